@@ -135,6 +135,6 @@ func (n *Node) newKafka() *kafka.Server {
 	if most == 0 {
 		most = kafkaConnectionsMax
 	}
-	return kafka.NewServer(kafka.Config{Seam: n.services.Direct(n.budget.partial), TLS: n.certs.client, AutoCreate: !n.cfg.KafkaNoAutoCreate, DataDir: n.cfg.DataDir,
+	return kafka.NewServer(kafka.Config{Broker: n.services.Direct(n.budget.partial), TLS: n.certs.client, AutoCreate: !n.cfg.KafkaNoAutoCreate, DataDir: n.cfg.DataDir,
 		Gate: n.gate, Passwords: n.passwords, Tokens: n.tokens, ConnectionsMax: most, Counters: &n.counters.kafka, Shed: &n.counters.router.Shed, Logger: n.cfg.Logger})
 }

@@ -13,6 +13,7 @@
 // The types in this package are aliases. The implementation is in these subpackages:
 //
 //	dispatch  the Router actor and its routing table
-//	api       the gRPC services
-//	refusal   the error reasons that all protocols share
+//	broker    appends, fetches and admin operations, independent of the protocol
+//	api       the gRPC services, an adapter over broker
+//	reason    the error reasons that all protocols share
 package router

@@ -20,6 +20,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/guard"
@@ -120,8 +121,8 @@ func TestAReaderThatTakesNoResultsIsNotReadFrom(t *testing.T) {
 	ctx, cancel := context.WithCancel(ctx)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	var taken sync.Map
-	st := &appendStream{s: &n.services.recordService, rpc: &deafClient{ctx: ctx, taken: &taken}, ctx: ctx, wake: make(chan struct{}, 1), room: make(chan struct{}, 1),
-		share: n.services.outflow.open(ctx), turn: n.services.turns.open(""), lanes: map[laneKey]*lane{}, forwards: map[raftcore.NodeID]*forwardStream{}}
+	st := &appendStream{s: &n.services.logService, rpc: &deafClient{ctx: ctx, taken: &taken}, ctx: ctx, wake: make(chan struct{}, 1), room: make(chan struct{}, 1),
+		share: n.services.broker.OpenOutflow(ctx), turn: n.services.turns.open(""), pipeline: n.services.broker.Appender.NewPipeline(ctx), lanes: map[laneKey]*lane{}, forwards: map[raftcore.NodeID]*forwardStream{}}
 	bad := &multiraftv1.AppendItem{TopicId: topic} // answered at once, with an error
 	deaf := st.rpc.(*deafClient)
 	deaf.items = slices.Repeat([]*multiraftv1.AppendItem{bad}, 1000)
@@ -141,7 +142,7 @@ func TestAReaderThatTakesNoResultsIsNotReadFrom(t *testing.T) {
 	}
 	cancel()
 	handler.Wait()
-	st.share.close()
+	st.share.Close()
 }
 
 // TestStreamsOfAHostTakeTurnsAtUnpacking: as many as there are processors, whatever other hosts do.
@@ -183,9 +184,9 @@ func TestAStreamGivesItsTurnBackWhateverHasCome(t *testing.T) {
 	ctx, cancel := context.WithCancel(testkit.Context(t))
 	defer cancel()
 	client := &deafClient{ctx: ctx}
-	st := &appendStream{s: &n.services.recordService, rpc: client, ctx: ctx, wake: make(chan struct{}, 1), share: n.services.outflow.open(ctx),
-		turn: n.services.turns.open(""), lanes: map[laneKey]*lane{}}
-	defer st.share.close()
+	st := &appendStream{s: &n.services.logService, rpc: client, ctx: ctx, wake: make(chan struct{}, 1), share: n.services.broker.OpenOutflow(ctx),
+		turn: n.services.turns.open(""), pipeline: n.services.broker.Appender.NewPipeline(ctx), lanes: map[laneKey]*lane{}}
+	defer st.share.Close()
 	bad := &multiraftv1.AppendItem{TopicId: 1 << 40}
 	for _, row := range []struct {
 		items int
@@ -246,7 +247,7 @@ func TestAClientThatGoesAwayLeavesNoAdmissionBehind(t *testing.T) {
 		once <- err
 	}()
 	testkit.Eventually(t, "all are with the replica", func() bool { return k.len() == 11 })
-	if got := n.services.admitted.bytes.Load(); got != int64(11*len(b)) {
+	if _, got := n.services.Admitted(); got != int64(11*len(b)) {
 		t.Fatalf("%d bytes admitted", got)
 	}
 	cancel()
@@ -254,15 +255,14 @@ func TestAClientThatGoesAwayLeavesNoAdmissionBehind(t *testing.T) {
 		t.Fatalf("the unary call ended with %v", err)
 	}
 	testkit.Eventually(t, "the handlers have ended", func() bool {
-		n.services.mu.Lock()
-		defer n.services.mu.Unlock()
-		return n.services.active == 0
+		active, _ := n.services.broker.Calls.Active()
+		return active == 0
 	})
-	if got := n.services.admitted.items.Load(); got != 11 {
+	if got := n.admitted(); got != 11 {
 		t.Fatalf("%d appends admitted while the replica has them", got)
 	}
 	k.answer(actors.ProposeResult{Err: actors.ErrOutcomeUnknown})
-	if h := firstHosted(n); n.services.admitted.items.Load() != 0 || loadOf(h).items.Load() != 0 || loadOf(h).bytes.Load() != 0 || loadOf(h).first != nil {
+	if h := firstHosted(n); n.admitted() != 0 || !flow.Idle(h) {
 		t.Fatal("admission leaked")
 	}
 }
@@ -299,7 +299,7 @@ func TestWhatAFailedReplicaHeldEndsAndTheOthersGoOn(t *testing.T) {
 	if got := n.counters.ReplicasFailed.Load(); got != 1 {
 		t.Errorf("%d replicas failed", got)
 	}
-	testkit.Eventually(t, "nothing is admitted", func() bool { return n.services.admitted.items.Load() == 0 })
+	testkit.Eventually(t, "nothing is admitted", func() bool { return n.admitted() == 0 })
 }
 
 func TestWhatWaitsForTooLongEndsButStaysAdmitted(t *testing.T) {
@@ -313,17 +313,17 @@ func TestWhatWaitsForTooLongEndsButStaysAdmitted(t *testing.T) {
 	must(t, err)
 	send(t, rpc, batchItem(1, topic, 0, batch(t, recordbatch.None, "v")))
 	testkit.Eventually(t, "it is with the replica", func() bool { return k.len() == 1 })
-	n.services.sweep(time.Now().Add(outcomeTimeout / 2))
+	n.services.broker.Admission.Sweep(time.Now().Add(flow.OutcomeTimeout / 2))
 	if n.counters.Abandoned.Load() != 0 {
 		t.Fatal("ended too early")
 	}
-	n.services.sweep(time.Now().Add(outcomeTimeout + time.Minute))
+	n.services.broker.Admission.Sweep(time.Now().Add(flow.OutcomeTimeout + time.Minute))
 	resp, err := rpc.Recv()
 	must(t, err)
 	if got := resp.GetResults()[0].GetError().GetReason(); got != "OUTCOME_UNKNOWN" {
 		t.Fatalf("it ended with %q", got)
 	}
-	if n.services.admitted.items.Load() != 1 {
+	if n.admitted() != 1 {
 		t.Error("the replica still holds it, but its admission was given back")
 	}
 	k.answer(actors.ProposeResult{Outcome: raftcore.Outcome{Count: 1}}) // too late to change the answer
@@ -354,7 +354,7 @@ func TestCloseEndsWhatIsInFlight(t *testing.T) {
 	testkit.Eventually(t, "it is with the replica", func() bool { return k.len() == 1 })
 	closed := make(chan struct{})
 	go func() { n.server.Close(); close(closed) }()
-	testkit.Eventually(t, "it is stopping", func() bool { return n.services.draining.Err() != nil })
+	testkit.Eventually(t, "it is stopping", func() bool { return n.services.broker.Calls.Draining.Err() != nil })
 	k.answer(actors.ProposeResult{Outcome: raftcore.Outcome{Offset: 7, Count: 1}})
 	resp, err := rpc.Recv()
 	must(t, err)
@@ -388,38 +388,7 @@ func TestCloseWaitsForNobodyForLong(t *testing.T) {
 		once <- err
 	}()
 	testkit.Eventually(t, "it is with the replica", func() bool { return k.len() == 1 })
-	n.services.patience = time.Millisecond
+	n.services.broker.Calls.DrainTimeout = time.Millisecond
 	n.services.Close()
 	wantReason(t, <-once, reason.OutcomeUnknown)
-}
-
-func TestAdmissionRefusesAboveEachLimitAndGivesBack(t *testing.T) {
-	const partitionBytesMax, nodeBytesMax = 1000, 3000
-	node := newAdmission(&ServicesConfig{PartitionBytesMax: partitionBytesMax, AdmittedBytesMax: nodeBytesMax})
-	h := &dispatch.Hosted{}
-	admit := func(h *dispatch.Hosted, bytes int64) (*proposal, error) {
-		p := &proposal{hosted: h, node: node, bytes: bytes, to: make(awaited, 1)}
-		return p, p.admit(time.Now())
-	}
-	first, err := admit(h, partitionBytesMax-1)
-	must(t, err)
-	_, err = admit(h, 2)
-	wantReason(t, err, reason.Overloaded)
-	second, err := admit(h, 1)
-	must(t, err)
-	_, err = admit(nil, nodeBytesMax)
-	wantReason(t, err, reason.Overloaded)
-	other, err := admit(&dispatch.Hosted{}, partitionBytesMax)
-	must(t, err)
-	loadOf(h).items.Store(partitionAppendsMax)
-	_, err = admit(h, 0)
-	wantReason(t, err, reason.Overloaded)
-	loadOf(h).items.Store(2)
-	for _, p := range []*proposal{second, other, first} { // from the middle, the end and the front of the list
-		p.Proposed(actors.ProposeResult{})
-		p.Proposed(actors.ProposeResult{}) // only the first counts
-	}
-	if node.bytes.Load() != 0 || node.items.Load() != 0 || loadOf(h).bytes.Load() != 0 || loadOf(h).first != nil {
-		t.Fatalf("left: %d bytes, %d items", node.bytes.Load(), node.items.Load())
-	}
 }

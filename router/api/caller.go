@@ -22,8 +22,10 @@ type Shown struct {
 }
 
 // Caller finds out who somebody is: a node, or a user by its password or its certificate. One whose log-in fails is nobody.
-func (s *seam) Caller(shown Shown) (access.Caller, error) {
-	who := access.Caller{Host: shown.Host, Node: s.nodeOf(shown.Cert)}
+func (s *Services) Caller(shown Shown) (access.Caller, error) { return door{s.shared}.identify(shown) }
+
+func (d door) identify(shown Shown) (access.Caller, error) {
+	who := access.Caller{Host: shown.Host, Node: d.nodeOf(shown.Cert)}
 	if who.Node != 0 {
 		return who, nil
 	}
@@ -33,15 +35,15 @@ func (s *seam) Caller(shown Shown) (access.Caller, error) {
 	if shown.Login == "" {
 		return who, nil
 	}
-	who, claimed, err := s.logIn(shown)
+	who, claimed, err := d.logIn(shown)
 	if err != nil && !IsRetriable(err) {
-		s.cfg.Gate.Note(access.Event{Who: access.Caller{User: claimed, Host: shown.Host}, Act: "log in", Decision: access.Refused, Why: err})
+		d.s.cfg.Gate.Note(access.Event{Who: access.Caller{User: claimed, Host: shown.Host}, Act: "log in", Decision: access.Refused, Why: err})
 	}
 	return who, err
 }
 
 // logIn returns whose name and password somebody shows, and the name also where the log-in fails.
-func (s *seam) logIn(shown Shown) (who access.Caller, claimed string, err error) {
+func (d door) logIn(shown Shown) (who access.Caller, claimed string, err error) {
 	who.Host = shown.Host
 	claimed, password, err := basic(shown.Login)
 	if err != nil {
@@ -50,12 +52,12 @@ func (s *seam) logIn(shown Shown) (who access.Caller, claimed string, err error)
 	if !shown.Encrypted && !net.ParseIP(who.Host).IsLoopback() {
 		return who, claimed, fail(reason.LoginFailed, "password rejected: remote clients must connect with TLS to send a password")
 	}
-	user, err := s.cfg.Passwords.Check(claimed, password)
+	user, err := d.s.cfg.Passwords.Check(claimed, password)
 	switch {
 	case err == nil:
 		who.User, who.Login = claimed, user
 		return who, claimed, nil
-	case s.core.Table().Meta.Access().Revision() == 0: // it is being founded, and its first user on the way
+	case d.s.cfg.Core.Table().Meta.Access().Revision() == 0: // it is being founded, and its first user on the way
 		return who, claimed, fail(reason.NoLeader, "cannot log in: the cluster has no users yet")
 	default:
 		return who, claimed, fail(reason.LoginFailed, "%v", err)
@@ -74,7 +76,7 @@ func basic(header string) (name, password string, err error) {
 }
 
 // nodeOf returns the node of this cluster to which a certificate is bound; 0 = there is none.
-func (s *seam) nodeOf(cert *x509.Certificate) uint64 {
+func (d door) nodeOf(cert *x509.Certificate) uint64 {
 	if cert == nil {
 		return 0
 	}
@@ -82,7 +84,7 @@ func (s *seam) nodeOf(cert *x509.Certificate) uint64 {
 	if err != nil || len(ids) == 0 {
 		return 0
 	}
-	meta := s.core.Table().Meta
+	meta := d.s.cfg.Core.Table().Meta
 	i := slices.IndexFunc(ids, func(id uint64) bool {
 		_, removed := meta.Removed(raftcore.NodeID(id))
 		return !removed

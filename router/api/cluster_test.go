@@ -12,7 +12,6 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -152,8 +151,6 @@ func TestANodeWithoutAReplicaAsksOneThatHasOne(t *testing.T) {
 			}
 		}
 	}
-	_, err := c.nodes[3].services.linearizable(ctx, 99, nil, 0)
-	wantReason(t, err, reason.NotLeader)
 }
 
 func TestAStreamCarriesPartitionsLedOnAllNodes(t *testing.T) {

@@ -21,6 +21,7 @@ import (
 const (
 	keepaliveInterval = 10 * time.Second
 	keepaliveTimeout  = 3 * time.Second // without an answer for this long a node is gone
+	connectTimeout    = 2 * time.Second
 	reconnectDelayMin = 50 * time.Millisecond
 	reconnectDelayMax = time.Second
 )
@@ -102,12 +103,12 @@ func (c *conns) dialOptions() []grpc.DialOption {
 }
 
 // connect returns a connection to a node that is up. When it fails, nothing was sent.
-func (s *seam) connect(ctx context.Context, n raftcore.NodeID) (*grpc.ClientConn, error) {
-	rec, ok := s.core.Table().Meta.Node(n)
+func (r *remote) connect(ctx context.Context, n raftcore.NodeID) (*grpc.ClientConn, error) {
+	rec, ok := r.cfg.Core.Table().Meta.Node(n)
 	if !ok {
 		return nil, fail(reason.NoLeader, "the address of node %d is not known yet", n)
 	}
-	conn, err := s.conns.get(n, rec.GetClientAddr())
+	conn, err := r.conns.get(n, rec.GetClientAddr())
 	if errors.Is(err, errConnsClosed) {
 		return nil, errStopping()
 	}

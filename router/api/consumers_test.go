@@ -9,6 +9,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/router/internal/lag"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -139,7 +140,7 @@ func (r *errorRig) addConsumers() {
 		r.addReplicaErrors(rpc, call)
 	}
 	r.add("ConsumerService.MeasureLag", reason.InvalidArgument, func() error {
-		_, err := asked.MeasureLag(r.ctx, &multiraftv1.MeasureLagRequest{Questions: make([]*multiraftv1.LagQuestion, lagQuestionsMax+1)})
+		_, err := asked.MeasureLag(r.ctx, &multiraftv1.MeasureLagRequest{Questions: make([]*multiraftv1.LagQuestion, lag.QuestionsMax+1)})
 		return err
 	})
 	r.add("ConsumerService.DescribeConsumerGroup", reason.UnknownConsumerGroup, describe("nobody"))

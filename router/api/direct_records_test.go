@@ -8,13 +8,14 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // led is a partition of topic t, when its leader can answer.
-func (n *testNode) led(ctx context.Context) *Led {
+func (n *testNode) led(ctx context.Context) *broker.Led {
 	n.t.Helper()
-	var l *Led
+	var l *broker.Led
 	retry(n.t, func() (err error) {
 		if l, err = n.services.Direct(0).Led("t", 0); err == nil {
 			_, _, err = l.Bounds(ctx)
@@ -24,7 +25,7 @@ func (n *testNode) led(ctx context.Context) *Led {
 	return l
 }
 
-func (l *Led) store(ctx context.Context, t *testing.T, millis ...int64) {
+func storeAt(ctx context.Context, t *testing.T, l *broker.Led, millis ...int64) {
 	t.Helper()
 	records := make([]recordbatch.Record, len(millis))
 	for i, at := range millis {
@@ -44,11 +45,11 @@ func TestRecordsFromBeforeTheUpgradeAreFoundByTheirTimes(t *testing.T) {
 	ctx := testkit.Context(t)
 	n.createTopic(ctx, "t", 1, 1)
 	l := n.led(ctx)
-	l.store(ctx, t, 10, 50)
-	l.store(ctx, t, 20)
+	storeAt(ctx, t, l, 10, 50)
+	storeAt(ctx, t, l, 20)
 	n.core.Raise(raftcore.Version4)
 	testkit.Eventually(t, "the store is raised", func() bool { return n.core.Version() == raftcore.Version4 })
-	l.store(ctx, t, 30)
+	storeAt(ctx, t, l, 30)
 	if got, ok, err := l.FirstSince(ctx, 20); err != nil || !ok || got.Offset != 1 || got.TimeMillis != 50 {
 		t.Errorf("%+v, %v, %v", got, ok, err)
 	}
@@ -87,7 +88,7 @@ func TestTheEndIsNeverBeforeWhatAClientWasTold(t *testing.T) {
 	for offset := range raftcore.Offset(5) {
 		hold := make(chan struct{})
 		late.hold.Store(&hold)
-		l.store(ctx, t, 1)
+		storeAt(ctx, t, l, 1)
 		ends := make(chan raftcore.Offset, 2)
 		go func() {
 			_, high, err := l.CurrentBounds(ctx)

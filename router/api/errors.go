@@ -4,10 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
-	"slices"
-	"strconv"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -16,15 +13,9 @@ import (
 	"google.golang.org/protobuf/protoadapt"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/proto/recordbatch"
-	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/raftcore/partition"
-	"github.com/multiraftd/multiraftd/raftcore/store"
-	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -98,13 +89,48 @@ type failure struct {
 }
 
 func fail(r reason.Reason, format string, args ...any) *failure {
-	return &failure{reason: r, code: reasons[r].code, message: fmt.Sprintf(format, args...)}
+	return fromCore(reason.Errorf(r, format, args...))
 }
 
-func badField(field, format string, args ...any) *failure {
-	f := fail(reason.InvalidArgument, field+": "+format, args...)
-	f.field = field
-	return f
+func errStopping() error { return statusError(flow.ErrStopping()) }
+
+// fromCore is the only place that maps errors of the broker core to gRPC statuses.
+func fromCore(e *reason.Error) *failure {
+	if e.Cause != nil {
+		return fromStatus(e.Cause)
+	}
+	return &failure{reason: e.Reason, code: reasons[e.Reason].code, message: e.Message, field: e.Field, metadata: e.Metadata, retry: e.Retry}
+}
+
+// toCore wraps a gRPC error for the broker core. fromCore restores it unchanged.
+func toCore(err error) error {
+	if err == nil {
+		return nil
+	}
+	f := fromStatus(err)
+	return &reason.Error{Reason: f.reason, Message: f.message, Field: f.field, Metadata: f.metadata, Retry: f.retry, Cause: f}
+}
+
+// statusError converts an error that the broker returned to one with a gRPC status. It returns nil
+// for nil.
+func statusError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fromStatus(err)
+}
+
+// explain classifies any error, including those of replicas, and gives it a gRPC status.
+func (s *shared) explain(err error) *failure {
+	return fromCore(broker.Explain(err, s.cfg.Core.Table().Meta))
+}
+
+// refused is explain for calls: nil stays nil.
+func (s *shared) refused(err error) error {
+	if err == nil {
+		return nil
+	}
+	return s.explain(err)
 }
 
 func (f *failure) Error() string { return f.message }
@@ -149,6 +175,9 @@ func fromStatus(err error) *failure {
 	if errors.As(err, &f) {
 		return f
 	}
+	if e, ok := errors.AsType[*reason.Error](err); ok {
+		return fromCore(e)
+	}
 	st := status.Convert(err)
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		st = status.FromContextError(err)
@@ -167,150 +196,6 @@ func fromStatus(err error) *failure {
 		}
 	}
 	return f
-}
-
-// explain is the one switch from errors to what a client sees.
-func explain(err error, m *metadata.State) *failure {
-	var f *failure
-	var led *actors.NotLeaderError
-	var badMeta *metadata.InvalidError
-	var limit *metadata.LimitError
-	var offset *partition.OutOfRangeError
-	var full *dispatch.DiskFullError
-	var denied *access.Denied
-	var quota *access.OverQuota
-	is := func(targets ...error) bool {
-		return slices.ContainsFunc(targets, func(t error) bool { return errors.Is(err, t) })
-	}
-	switch {
-	case errors.As(err, &f):
-		return f
-	case errors.As(err, &denied):
-		return notAllowed(denied)
-	case errors.As(err, &quota):
-		return overQuota(quota)
-	case errors.As(err, &led):
-		return leaderElsewhere(led.Leader, led.Term, m)
-	case is(actors.ErrOutcomeUnknown):
-		return fail(reason.OutcomeUnknown, "%v", err)
-	case is(actors.ErrOverloaded, actors.ErrDiskStalled, partition.ErrTooManyProducers):
-		return fail(reason.Overloaded, "%v", err)
-	case is(actors.ErrTooLarge, recordbatch.ErrBatchTooLarge):
-		return fail(reason.BatchTooLarge, "%v", err)
-	case is(recordbatch.ErrRecordTooLarge):
-		return fail(reason.RecordTooLarge, "%v", err)
-	case is(recordbatch.ErrCorrupt):
-		return fail(reason.CorruptBatch, "%v", err)
-	case is(recordbatch.ErrMalformed, recordbatch.ErrCompressed):
-		return fail(reason.InvalidBatch, "%v", err)
-	case errors.As(err, &full):
-		return fail(reason.DiskFull, "%v", err)
-	case is(dispatch.ErrNotHosted):
-		return fail(reason.NotLeader, "%v", err)
-	case is(actors.ErrReadTimeout, actors.ErrNoTime, store.ErrNoGroup, store.ErrTombstone):
-		return fail(reason.NoLeader, "%v", err)
-	case is(actors.ErrStopped, actors.ErrQuarantined, partition.ErrCorrupt, store.ErrDamaged, store.ErrNotFound):
-		return fail(reason.ReplicaFailed, "%v", err)
-	case is(store.ErrClosed, store.ErrFailed):
-		return fail(reason.Stopping, "%v", err)
-	case errors.As(err, &offset):
-		return outOfRange(offset)
-	case errors.As(err, &badMeta):
-		return badField(badMeta.Field, "%s", badMeta.Reason)
-	case errors.As(err, &limit):
-		return badField(limit.What, "the request would exceed the cluster-wide limit on %s, which is %d", limit.What, limit.Max)
-	case is(metadata.ErrUnknownTopic, metadata.ErrNotDeleted):
-		return fail(reason.UnknownTopic, "%v", err)
-	case is(metadata.ErrTopicExists):
-		return fail(reason.TopicExists, "%v", err)
-	case is(metadata.ErrNotEnoughNodes):
-		return fail(reason.NotEnoughNodes, "%v", err)
-	case is(metadata.ErrStoreChanged):
-		return fail(reason.StoreChanged, "%v", err)
-	case is(metadata.ErrStaleStart):
-		return fail(reason.StaleStart, "%v", err)
-	case is(metadata.ErrStoreCopied):
-		return fail(reason.StoreCopied, "%v", err)
-	case is(actors.ErrNoSuccessor, actors.ErrTransferTimeout, actors.ErrTransferUnderWay):
-		return fail(reason.NoSuccessor, "%v", err)
-	default:
-		return membershipFailure(err)
-	}
-}
-
-// membershipReasons says what the metadata machine's refusals to change nodes and groups are called outside.
-var membershipReasons = []struct {
-	err    error
-	reason reason.Reason
-}{
-	{metadata.ErrUnknownNode, reason.UnknownNode}, {metadata.ErrNodeRemoved, reason.NodeRemoved}, {metadata.ErrNodeDraining, reason.NodeDraining},
-	{metadata.ErrNodeInUse, reason.NodeInUse}, {metadata.ErrTargetOpen, reason.MoveUnderWay}, {metadata.ErrRemovalPending, reason.RemovalPending},
-	{metadata.ErrUnknownGroup, reason.UnknownGroup}, {metadata.ErrVotersUnknown, reason.NoLeader},
-	{metadata.ErrOldBuild, reason.OldBuild}, {metadata.ErrUnknownUser, reason.UnknownUser},
-}
-
-func membershipFailure(err error) *failure {
-	for _, m := range membershipReasons {
-		if errors.Is(err, m.err) {
-			return fail(m.reason, "%v", err)
-		}
-	}
-	return fromStatus(err)
-}
-
-// notAllowed names what is missing, for people and for programs.
-func notAllowed(d *access.Denied) *failure {
-	switch {
-	case d.Ended:
-		return fail(reason.LoginFailed, "%v", d)
-	case d.Unsure:
-		return fail(reason.NoLeader, "%v", d)
-	}
-	f := fail(reason.NotAllowed, "%v", d)
-	f.metadata = map[string]string{"principal": d.Who, "operation": d.Operation.String(), "resource": d.On.String()}
-	return f
-}
-
-// leaderElsewhere is NOT_LEADER with the way to the leader, or NO_LEADER.
-func leaderElsewhere(leader raftcore.NodeID, term uint64, m *metadata.State) *failure {
-	if leader == 0 {
-		return fail(reason.NoLeader, "the Raft group for this request has no leader (term %d): an election is in progress or a majority of its replicas is down", term)
-	}
-	f := fail(reason.NotLeader, "this node is not the leader; the leader is node %d (term %d)", leader, term)
-	f.metadata = map[string]string{"leader_id": strconv.FormatUint(uint64(leader), 10), "term": strconv.FormatUint(term, 10)}
-	if n, ok := m.Node(leader); ok {
-		f.metadata["leader_addr"] = n.GetClientAddr()
-	}
-	return f
-}
-
-func outOfRange(e *partition.OutOfRangeError) *failure {
-	f := fail(reason.OffsetOutOfRange, "offset %d is out of range (log start offset %d, end offset %d)", e.Offset, e.LogStart, e.HighWatermark)
-	f.metadata = map[string]string{
-		"start_offset":   strconv.FormatInt(int64(e.LogStart), 10),
-		"high_watermark": strconv.FormatInt(int64(e.HighWatermark), 10),
-	}
-	return f
-}
-
-// verdictReasons says what a machine's refusal is called outside.
-var verdictReasons = map[raftcore.Verdict]reason.Reason{
-	raftcore.SequenceGap:     reason.SequenceGap,
-	raftcore.UnknownProducer: reason.UnknownProducer,
-	raftcore.Fenced:          reason.ProducerFenced,
-	raftcore.TooLarge:        reason.BatchTooLarge,
-	raftcore.Invalid:         reason.InvalidBatch,
-}
-
-// judged turns an outcome that is neither Accepted nor Duplicate into an error.
-func judged(o raftcore.Outcome) error {
-	if err, ok := o.Value.(error); ok && o.Verdict == raftcore.Refused {
-		return err
-	}
-	if r, ok := verdictReasons[o.Verdict]; ok {
-		return fail(r, "the partition rejected the batch: %v", o.Verdict)
-	}
-	return fail(reason.InvalidArgument, "request rejected: %v", o.Verdict)
 }
 
 // IsRetriable says whether the same request may succeed later, here or at another node. It is meant for

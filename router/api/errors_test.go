@@ -8,18 +8,21 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -94,7 +97,7 @@ func newErrorRig(t *testing.T) *errorRig {
 	r := &errorRig{testNode: n, ctx: testkit.Context(t)}
 	r.topic = n.createTopic(r.ctx, "t", 1, 1)
 	n.append(r.ctx, r.topic, 0, "v")
-	r.stopped = NewServices(n.services.cfg)
+	r.stopped = NewServices(*n.services.cfg)
 	r.stopped.Close()
 	return r
 }
@@ -161,12 +164,16 @@ func (r *errorRig) addAppends() {
 		return err
 	})
 	r.add("LogService.Append", reason.Overloaded, func() error {
-		o := r.services.outflow
-		full := shareOf(r.ctx, o, "127.0.0.1")
-		must(r.t, full.take(r.ctx, outflowHostBytesMax))
-		defer full.close()
-		o.count(outflowWaitingMax)
-		defer o.count(-outflowWaitingMax)
+		o := r.services.broker.Outflow
+		full := o.Open(r.ctx, "127.0.0.1", false)
+		must(r.t, full.Take(r.ctx, outflowHostBytesMax))
+		var waiting sync.WaitGroup
+		defer waiting.Wait()
+		defer full.Close()
+		for range flow.OutflowWaitingMax {
+			waiting.Go(func() { _ = o.Open(r.ctx, "127.0.0.1", false).Await(r.ctx, 1) })
+		}
+		testkit.Eventually(r.t, "the limit of waiting calls is reached", func() bool { return o.Usage().Waiting == flow.OutflowWaitingMax })
 		rpc, err := r.log.Append(r.ctx)
 		if err == nil {
 			_, err = rpc.Recv()
@@ -263,8 +270,8 @@ func (r *errorRig) full(call func() error) func() error {
 
 func (r *errorRig) crowded(call func() error) func() error {
 	return func() error {
-		r.services.readsMax = 0
-		defer func() { r.services.readsMax = readStreamsMax }()
+		r.services.broker.Calls.ReadsMax = 0
+		defer func() { r.services.broker.Calls.ReadsMax = flow.ReadStreamsMax }()
 		return call()
 	}
 }
@@ -318,7 +325,7 @@ func (r *errorRig) addAdmin() {
 // refusing adds an RPC that meets refusals of the metadata machine.
 func (r *errorRig) refusing(rpc string, call func() error, errs ...error) {
 	for _, err := range errs {
-		r.add(rpc, explain(err, metadata.Empty()).reason, r.answering(fmt.Errorf("%w: planted", err), call))
+		r.add(rpc, broker.Explain(err, metadata.Empty()).Reason, r.answering(fmt.Errorf("%w: planted", err), call))
 	}
 }
 
@@ -417,7 +424,7 @@ func TestEveryRPCFailsAsItsRowInTheCommittedTableSays(t *testing.T) {
 			compareRow(t, rpc, rows[rpc], seen[rpc])
 		}
 	}
-	if got := r.services.admitted.items.Load(); got != 0 {
+	if got := r.admitted(); got != 0 {
 		t.Errorf("%d appends are still admitted", got)
 	}
 	if h := r.core.Table(); len(h.Meta.Topics()) != 1 || firstHosted(r.testNode).Board.Load().HighWatermark != 2 {
@@ -446,11 +453,26 @@ func compareRow(t *testing.T, rpc string, row, seen []string) {
 }
 
 func TestErrorsNobodyThoughtOfKeepTheirWords(t *testing.T) {
-	f := explain(errors.New("odd"), metadata.Empty())
+	f := fromCore(broker.Explain(errors.New("odd"), metadata.Empty()))
 	if f.reason != reason.Plain || f.code != codes.Unknown || f.message != "odd" {
 		t.Errorf("%+v", f)
 	}
-	if f := fromStatus(judged(raftcore.Outcome{Verdict: raftcore.Refused})); f.reason != reason.InvalidArgument {
-		t.Errorf("%+v", f)
+}
+
+// TestStatusSurvivesTheBrokerCore checks that another node's error reaches the client unchanged, even
+// with a code or a reason that this build does not know.
+func TestStatusSurvivesTheBrokerCore(t *testing.T) {
+	for _, err := range []error{
+		status.Error(codes.Unimplemented, "unknown method"),
+		context.DeadlineExceeded,
+		tooManyConnections(7),
+		fromItem(&multiraftv1.AppendError{Code: int32(codes.FailedPrecondition), Reason: "OF_A_LATER_BUILD", Message: "no"}),
+	} {
+		want := fromStatus(err).GRPCStatus().Proto()
+		for _, passed := range []error{toCore(err), err} {
+			if got := fromCore(broker.Explain(passed, metadata.Empty())).GRPCStatus().Proto(); !proto.Equal(got, want) {
+				t.Errorf("got %v, want %v", got, want)
+			}
+		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -95,8 +96,8 @@ func TestABrokenForwardEndsWhatWasSentAsUnknown(t *testing.T) {
 		send(t, rpc, batchItem(id, topic, 0, batch(t, recordbatch.None, "v")))
 	}
 	testkit.Eventually(t, "all are at the leader", func() bool { return k.len() == 6 })
-	if other.services.admitted.items.Load() != 5 {
-		t.Errorf("%d items admitted on the way", other.services.admitted.items.Load())
+	if other.admitted() != 5 {
+		t.Errorf("%d items admitted on the way", other.admitted())
 	}
 	leader.server.grpc.Stop()
 	for id := range uint64(5) {
@@ -105,7 +106,7 @@ func TestABrokenForwardEndsWhatWasSentAsUnknown(t *testing.T) {
 				t.Fatalf("item %d: %v", id, r)
 			}
 		}
-		if other.services.admitted.items.Load() == 0 {
+		if other.admitted() == 0 {
 			break
 		}
 	}
@@ -145,9 +146,9 @@ func TestAForwardOutlivesNoClient(t *testing.T) {
 	}
 	testkit.Eventually(t, "all are at the leader", func() bool { return k.len() == 5 })
 	cancel()
-	testkit.Eventually(t, "nothing is admitted on the way", func() bool { return other.services.admitted.items.Load() == 0 })
+	testkit.Eventually(t, "nothing is admitted on the way", func() bool { return other.admitted() == 0 })
 	k.answer(actors.ProposeResult{Outcome: raftcore.Outcome{Count: 1}})
-	if n := leader.services.admitted.items.Load(); n != 0 {
+	if n := leader.admitted(); n != 0 {
 		t.Errorf("%d items admitted at the leader", n)
 	}
 }
@@ -156,7 +157,7 @@ func TestProducerIDsComeInRangesFromTheMetadataGroup(t *testing.T) {
 	t.Parallel()
 	n := single(t)
 	ctx := testkit.Context(t)
-	for want := int64(1); want <= producerIDsPerRange+1; want++ {
+	for want := int64(1); want <= broker.ProducerIDsPerRange+1; want++ {
 		resp, err := n.services.InitProducer(ctx, &multiraftv1.InitProducerRequest{})
 		must(t, err)
 		if resp.GetProducerId() != want || resp.GetEpoch() != 0 {
@@ -164,8 +165,8 @@ func TestProducerIDsComeInRangesFromTheMetadataGroup(t *testing.T) {
 		}
 	}
 	next := func() int64 { return n.core.Table().Meta.Allocators().Producer }
-	testkit.Eventually(t, "the table shows the second range", func() bool { return next() >= 2*producerIDsPerRange+1 })
-	if got := next(); got != 2*producerIDsPerRange+1 {
+	testkit.Eventually(t, "the table shows the second range", func() bool { return next() >= 2*broker.ProducerIDsPerRange+1 })
+	if got := next(); got != 2*broker.ProducerIDsPerRange+1 {
 		t.Fatalf("the next range begins at %d: not one command per range", got)
 	}
 }

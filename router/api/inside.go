@@ -47,7 +47,7 @@ func (c inside) Invoke(ctx context.Context, method string, args, reply any, _ ..
 			if method != "/"+d.ServiceName+"/"+m.MethodName {
 				continue
 			}
-			resp, err := m.Handler(c.s, ctx, func(req any) error { proto.Merge(req.(proto.Message), args.(proto.Message)); return nil }, door{c.s.seam}.pass)
+			resp, err := m.Handler(c.s, ctx, func(req any) error { proto.Merge(req.(proto.Message), args.(proto.Message)); return nil }, door{c.s.shared}.pass)
 			if err == nil {
 				proto.Merge(reply.(proto.Message), resp.(proto.Message))
 			}
@@ -68,7 +68,7 @@ func (c inside) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string
 				continue
 			}
 			return &insideStream{ctx: ctx, serve: func(s grpc.ServerStream) error {
-				return door{c.s.seam}.passStream(c.s, s, method, desc.Handler)
+				return door{c.s.shared}.passStream(c.s, s, method, desc.Handler)
 			}, answers: make(chan []byte), ended: make(chan struct{})}, nil
 		}
 	}

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"strings"
 	"testing"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -28,8 +29,8 @@ func TestNobodyJoinsBeforeTheLeaderOfTheMetadataGroupHasRegistered(t *testing.T)
 	defer s.Close()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // nobody works off what would be proposed
-	h, _ := core.Table().Hosted(raftcore.MetadataGroup)
-	if _, err := s.joinHere(ctx, h, &multiraftv1.JoinNodeRequest{StoreId: "s", ClientAddr: "a:1", PeerAddr: "a:2"}); fromStatus(err).reason != reason.NoLeader {
+	if _, err := s.JoinNode(ctx, &multiraftv1.JoinNodeRequest{StoreId: "s", ClientAddr: "a:1", PeerAddr: "a:2"}); fromStatus(err).reason != reason.NoLeader ||
+		!strings.Contains(err.Error(), "has not registered") {
 		t.Errorf("%v, want a refusal that may be tried again", err)
 	}
 }

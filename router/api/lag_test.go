@@ -2,17 +2,32 @@ package api
 
 import (
 	"context"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/multiraftd/multiraftd/proto/consumerprotocol"
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/router/internal/lag"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
+
+// consult sends a request to the coordinator of a group on node n and waits for the response.
+func consult[T any](ctx context.Context, n *testNode, group string, ask func(reply func(T, error)) coordinator.Request) (T, error) {
+	type result struct {
+		value T
+		err   error
+	}
+	done := make(chan result, 1)
+	n.services.Direct(0).Coordinate(group, ask(func(v T, err error) { done <- result{v, err} }))
+	select {
+	case r := <-done:
+		return r.value, r.err
+	case <-ctx.Done():
+		return *new(T), ctx.Err()
+	}
+}
 
 // member joins a group, and is given partition 0 of a topic. It returns the node that coordinates the group, and the member's id.
 func (c *testCluster) member(ctx context.Context, group, topic string) (at *testNode, id string) {
@@ -25,15 +40,12 @@ func (c *testCluster) member(ctx context.Context, group, topic string) (at *test
 		}
 		return at != nil
 	})
-	g, err := at.services.coordinatorOf(group)
-	must(c.t, err)
-	h, _ := at.core.Table().Hosted(g)
-	joined, err := consult(ctx, at.services.seam, h, func(reply func(coordinator.Joined, error)) coordinator.Request {
+	joined, err := consult(ctx, at, group, func(reply func(coordinator.Joined, error)) coordinator.Request {
 		return &coordinator.Join{Group: group, NewID: "m", ClientID: "program", Host: "/here", SessionMillis: coordinator.SessionMillisMax, ProtocolType: consumerprotocol.Type,
 			Protocols: []*coordinatorv1.Protocol{{Name: "range"}}, Reply: reply}
 	})
 	must(c.t, err)
-	_, err = consult(ctx, at.services.seam, h, func(reply func(coordinator.Synced, error)) coordinator.Request {
+	_, err = consult(ctx, at, group, func(reply func(coordinator.Synced, error)) coordinator.Request {
 		given := consumerprotocol.AppendAssignment(nil, []consumerprotocol.Partitions{{Topic: topic, Partitions: []uint32{0}}})
 		return &coordinator.Sync{Group: group, Generation: joined.Generation, Member: joined.Member, Assignments: map[string][]byte{joined.Member: given}, Reply: reply}
 	})
@@ -49,23 +61,23 @@ func TestAMemberIsSeenToReadFromWhateverReplicaItDoes(t *testing.T) {
 	c.nodes[1].append(ctx, topic, 0, "a", "b", "c")
 	coordinated(t, c.nodes[1], c.nodes[2], c.nodes[3])
 	at, member := c.member(ctx, "g", "t")
-	look := func() *standing {
-		var all []*standing
+	look := func() *lag.Standing {
+		var all []*lag.Standing
 		testkit.Eventually(t, "the partition's leader answers", func() bool {
-			_, all, _ = at.services.consumerService.lookAtGroups(ctx)
-			return len(all) == 1 && all[0].answer != nil
+			_, all, _ = at.services.broker.LagMonitor.LookAtGroups(ctx)
+			return len(all) == 1 && all[0].Answer != nil
 		})
-		if p := all[0].position; p.GetMemberId() != member || p.GetEnd() != 3 || p.GetLag() != 3 || p.LagMs == nil || p.GetLagMs() > testkit.Timeout.Milliseconds() {
+		if p := all[0].Position; p.GetMemberId() != member || p.GetEnd() != 3 || p.GetLag() != 3 || p.LagMs == nil || p.GetLagMs() > testkit.Timeout.Milliseconds() {
 			t.Errorf("it stands at %v", p)
 		}
 		return all[0]
 	}
 	st := look()
-	if st.fetched >= 0 {
-		t.Errorf("it has fetched %v ago", st.fetched)
+	if st.Fetched >= 0 {
+		t.Errorf("it has fetched %v ago", st.Fetched)
 	}
 	for id, n := range c.nodes { // any of them: the order does not matter
-		if id == c.nodes[1].core.Leader(st.group).Node {
+		if id == c.nodes[1].core.Leader(st.Group).Node {
 			continue
 		}
 		r, err := n.log.Read(ctx, &multiraftv1.ReadRequest{TopicId: topic, From: &multiraftv1.ReadRequest_Offset{}, MemberId: member})
@@ -74,8 +86,8 @@ func TestAMemberIsSeenToReadFromWhateverReplicaItDoes(t *testing.T) {
 		}
 		break
 	}
-	if st := look(); st.fetched < 0 || st.fetched > testkit.Timeout {
-		t.Errorf("it has fetched %v ago", st.fetched)
+	if st := look(); st.Fetched < 0 || st.Fetched > testkit.Timeout {
+		t.Errorf("it has fetched %v ago", st.Fetched)
 	}
 }
 
@@ -86,8 +98,11 @@ func TestAGroupIsDescribedWithoutItsLagWhereAPartitionsLeaderDoesNotSay(t *testi
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 1)
 	coordinated(t, c.nodes[1], c.nodes[2], c.nodes[3])
 	at, _ := c.member(ctx, "g", "t")
-	id, err := groupOf(at.core.Table(), topic, 0)
-	must(t, err)
+	placed, ok := at.core.Table().Meta.Topic(topic)
+	if !ok {
+		t.Fatal("the coordinator's node does not know the topic")
+	}
+	id := raftcore.GroupID(placed.GetPartitions()[0].GetGroupId())
 	var leader raftcore.NodeID
 	testkit.Eventually(t, "the partition has a leader", func() bool { leader = at.core.Leader(id).Node; return leader != 0 })
 	if leader == at.id {
@@ -108,37 +123,5 @@ func TestAGroupIsDescribedWithoutItsLagWhereAPartitionsLeaderDoesNotSay(t *testi
 	c.nodes[leader].server.Close()
 	if p := describe(); p.End != nil || p.Lag != nil || p.LagMs != nil || p.GetMemberId() == "" {
 		t.Errorf("it stands at %v", p)
-	}
-}
-
-func TestWhoFetchesIsKnownForAWhile(t *testing.T) {
-	var f fetches
-	now := time.Now()
-	program := Fetcher{Client: "program", Host: "here", Conn: "1"}
-	asked := Fetcher{Member: "program-1", Client: "program", Host: "here"}
-	if _, ok := f.of(asked, now); ok {
-		t.Error("nobody has fetched")
-	}
-	f.note(program, 5, now)
-	f.note(program, 9, now)
-	other := program
-	other.Conn = "2"
-	f.note(other, 7, now.Add(time.Second)) // the same program, or one that can't be told apart
-	f.note(Fetcher{Member: "another"}, 1, now)
-	if l, ok := f.of(asked, now); !ok || l.first != 5 || l.next != 7 || !l.at.Equal(now.Add(time.Second)) {
-		t.Errorf("%+v, %v", l, ok)
-	}
-	f.note(program, 2, now.Add(2*time.Second)) // it begins anew
-	if l, _ := f.of(asked, now); l.first != 2 {
-		t.Errorf("%+v", l)
-	}
-	for i := range raftcore.Offset(2 * fetchersMax) {
-		f.note(Fetcher{Member: strings.Repeat("m", int(i)+1)}, i, now.Add(time.Minute))
-	}
-	if len(f.all) != fetchersMax {
-		t.Errorf("%d are known", len(f.all))
-	}
-	if _, ok := f.of(Fetcher{Member: "m"}, now.Add(time.Minute+fetcherForgets+1)); ok || f.all != nil {
-		t.Errorf("after a while %d are known", len(f.all))
 	}
 }

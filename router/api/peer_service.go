@@ -11,15 +11,16 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
 // Peers answers the canonical peer RPCs: the same path as frames take, router -> mailbox -> Step. Transport checks who may
 // speak for a node, raftcore who may for a replica.
-type Peers struct{ s *seam }
+type Peers struct{ s *shared }
 
 // Peers returns what the node's transport asks.
-func (s *Services) Peers() *Peers { return &Peers{s.seam} }
+func (s *Services) Peers() *Peers { return &Peers{s.shared} }
 
 // unaryAnswer carries the end of a Unary to the call that waits.
 type unaryAnswer chan actors.UnaryAnswer
@@ -68,21 +69,21 @@ func (p *Peers) InstallSnapshot(ctx context.Context, req *raftv1.InstallSnapshot
 }
 
 func (p *Peers) ask(ctx context.Context, h *raftv1.Header, u *actors.Unary) (actors.UnaryAnswer, error) {
-	if err := p.s.enter(); err != nil {
+	if err := p.s.broker.Calls.Enter(); err != nil {
 		return actors.UnaryAnswer{}, peerError(err)
 	}
-	defer p.s.exit()
-	ctx, cancel := bounded(ctx)
+	defer p.s.broker.Calls.Exit()
+	ctx, cancel := broker.Bounded(ctx)
 	defer cancel()
 	answer := make(unaryAnswer, 1)
 	u.From, u.Reply = raftcore.NodeID(h.GetFromNode()), answer
-	p.s.core.Dispatch(dispatch.Routed{Group: raftcore.GroupID(h.GetGroupId()), Msg: u})
+	p.s.cfg.Core.Dispatch(dispatch.Routed{Group: raftcore.GroupID(h.GetGroupId()), Msg: u})
 	select {
 	case a := <-answer:
 		return a, peerError(a.Err)
 	case <-ctx.Done():
 		return actors.UnaryAnswer{}, status.FromContextError(ctx.Err()).Err()
-	case <-p.s.closed.Done():
+	case <-p.s.broker.Calls.Closed.Done():
 		return actors.UnaryAnswer{}, peerError(errStopping())
 	}
 }
@@ -90,7 +91,7 @@ func (p *Peers) ask(ctx context.Context, h *raftv1.Header, u *actors.Unary) (act
 func (p *Peers) header(h *raftv1.Header) *raftv1.Header {
 	return &raftv1.Header{
 		ClusterId: p.s.cfg.Cluster, GroupId: h.GetGroupId(), FromReplica: h.GetToReplica(), ToReplica: h.GetFromReplica(),
-		FromNode: uint64(p.s.core.Node()), StartNumber: p.s.cfg.Start, BootId: p.s.cfg.BootID, Recovery: p.s.cfg.Recovery,
+		FromNode: uint64(p.s.cfg.Core.Node()), StartNumber: p.s.cfg.Start, BootId: p.s.cfg.BootID, Recovery: p.s.cfg.Recovery,
 	}
 }
 

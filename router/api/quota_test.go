@@ -2,67 +2,16 @@ package api
 
 import (
 	"context"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
-
-// late admits appends that are due so many seconds from now.
-func (q *queued) late(names string, seconds ...int) (ps []*proposal) {
-	h := &dispatch.Hosted{}
-	for i, s := range seconds {
-		p := &proposal{hosted: h, node: q.admission, bytes: 1, wait: time.Duration(s) * time.Second, to: ending{q, names[i : i+1]}}
-		p.msg.Payload, p.msg.Reply = []byte(names[i:i+1]), p
-		must(q.log.t, p.admit(time.Now()))
-		ps = append(ps, p)
-	}
-	return ps
-}
-
-func TestAppendsAboveAQuotaWaitForTheirTimeInOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		q, held := newQueued(t), new(atomic.Int64)
-		l := &lateAppends{disk: &q.disk, held: held, clock: func() int64 { return 7 }}
-		after := func(d time.Duration, want string) {
-			t.Helper()
-			<-time.After(d) // by the clock that the test has to itself
-			synctest.Wait()
-			l.mu.Lock() // under which the others are sent
-			defer l.mu.Unlock()
-			q.log.want(want)
-		}
-		l.send(q.late("ab", 0, 0))
-		after(0, "a b")
-		l.send(q.late("cde", 0, 1, 3))
-		after(0, "a b c")
-		l.send(q.late("f", 0)) // its quota has been raised, and it is behind the others
-		after(time.Second-1, "a b c")
-		after(1, "a b c d")
-		if held.Load() != 2 {
-			t.Errorf("%d bytes are held", held.Load())
-		}
-		after(2*time.Second, "a b c d e f")
-		l.send(q.late("g", 3600))
-		l.hurry()
-		after(0, "a b c d e f g")
-		if since := q.log.taken[6].Since; since != 7 {
-			t.Errorf("it has been with the node since %d", since)
-		}
-		q.log.write(7)
-		if q.empty(); held.Load() != 0 || l.waiting.Load() != 0 {
-			t.Errorf("%d bytes are held of %d appends", held.Load(), l.waiting.Load())
-		}
-	})
-}
 
 // limit gives all that have no quota of their own one, and waits until this node knows.
 func (n *testNode) limit(ctx context.Context, q *multiraftv1.UserQuota) {

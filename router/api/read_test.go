@@ -12,7 +12,6 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -141,16 +140,8 @@ func TestAFollowerOfTheLogAsksTheLeaderWhatThereIsWhereNothingIsYet(t *testing.T
 		t.Errorf("%v, and the log has one record", first)
 	}
 	cancel()
-	testkit.Eventually(t, "the reader has gone", func() bool { return n.services.reads.Load() == 0 })
+	testkit.Eventually(t, "the reader has gone", func() bool { return n.reads() == 0 })
 	unfreeze()
-}
-
-func TestTheStartOfAPartitionIsNotBeforeThatOfItsLeader(t *testing.T) {
-	for name, local := range map[string]bounds{"it is being filled": {}, "it is behind": {start: 50, high: 120}} {
-		if o, err := new(reading).position(fromStart(1, 0), local, bounds{start: 100, high: 200}); o != 100 || err != nil {
-			t.Errorf("a replica is read from %d, %v: %s", o, err, name)
-		}
-	}
 }
 
 func TestAReplicaThatIsBehindWaitsAndNeverServesPastItsMark(t *testing.T) {
@@ -207,40 +198,12 @@ func TestAReplicaThatIsBehindWaitsAndNeverServesPastItsMark(t *testing.T) {
 	}
 }
 
-func TestAReaderIsToldToLeaveAReplicaThatIsOfNoUse(t *testing.T) {
-	t.Parallel()
-	n := single(t)
-	r := &reading{s: &n.services.recordService, h: &dispatch.Hosted{}, known: 5}
-	for name, tc := range map[string]struct {
-		offset             raftcore.Offset
-		st                 actors.Status
-		waited, leaderless time.Duration
-		want               reason.Reason
-	}{
-		"it has failed":           {9, actors.Status{Failure: "broken"}, 0, 0, reason.ReplicaFailed},
-		"it is behind":            {4, actors.Status{Leader: 1}, catchUpTimeout + 1, 0, reason.NoLeader},
-		"it was cut off":          {9, actors.Status{}, time.Hour, readPatience*testElectionTimeout + 1, reason.NoLeader},
-		"nothing has come":        {9, actors.Status{Leader: 1}, time.Hour, 0, reason.Plain},
-		"an election is going on": {9, actors.Status{}, time.Hour, testElectionTimeout, reason.Plain},
-		"it is catching up":       {4, actors.Status{Leader: 1}, catchUpTimeout, 0, reason.Plain},
-	} {
-		err := r.giveUp(tc.offset, &tc.st, tc.waited, tc.leaderless)
-		if tc.want == reason.Plain {
-			if err != nil {
-				t.Errorf("%s: %v", name, err)
-			}
-			continue
-		}
-		wantReason(t, err, tc.want)
-	}
-}
-
 func TestReadsAreBoundedInNumber(t *testing.T) {
 	t.Parallel()
 	n := single(t)
 	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
-	n.services.readsMax = 1
+	n.services.broker.Calls.ReadsMax = 1
 	req := fromStart(topic, 0)
 	req.Follow = true
 	cctx, cancel := context.WithCancel(ctx)
@@ -253,35 +216,7 @@ func TestReadsAreBoundedInNumber(t *testing.T) {
 	_, err = again.Recv()
 	wantReason(t, err, reason.Overloaded)
 	cancel()
-	testkit.Eventually(t, "the first has ended", func() bool { return n.services.reads.Load() == 0 })
+	testkit.Eventually(t, "the first has ended", func() bool { return n.reads() == 0 })
 	_, err = n.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})
 	must(t, err)
-}
-
-func TestOnlyWhatAReplicaCannotKnowIsAskedOfTheLeader(t *testing.T) {
-	to := int64(5)
-	offset := func(o int64) *multiraftv1.ReadRequest {
-		return &multiraftv1.ReadRequest{From: &multiraftv1.ReadRequest_Offset{Offset: o}, Follow: true}
-	}
-	start := func(follow bool, to *int64) *multiraftv1.ReadRequest {
-		return &multiraftv1.ReadRequest{From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_START}, Follow: follow, ToOffset: to}
-	}
-	for _, c := range []struct {
-		what string
-		req  *multiraftv1.ReadRequest
-		high raftcore.Offset
-		want bool
-	}{
-		{"an offset that is here, and what follows", offset(3), 5, false},
-		{"an offset that is not here", offset(6), 5, true},
-		{"the first offset of a replica without any", offset(0), 0, true},
-		{"the start, up to an offset that is here", start(false, &to), 5, false},
-		{"the start, up to one that is not", start(false, &to), 4, true},
-		{"the start, up to the end", start(false, nil), 5, true},
-		{"the start, and what follows: retention may have dropped what is here", start(true, nil), 5, true},
-	} {
-		if got := needsEnd(c.req, c.high); got != c.want {
-			t.Errorf("%s: %v", c.what, got)
-		}
-	}
 }

@@ -298,12 +298,30 @@ func (n *testNode) close() {
 	n.link.Detach()
 	n.stop()
 	must(n.t, n.core.Stop())
-	if o := n.services.outflow; o.bytes != 0 || len(o.byHost) != 0 || len(o.sending) != 0 {
-		n.t.Errorf("node %d: %d bytes are still held for clients, %v", n.id, o.bytes, o.byHost)
+	if o := n.services.broker.Outflow.Usage(); o.Bytes != 0 || o.Hosts != 0 || o.Sending != 0 {
+		n.t.Errorf("node %d: %d bytes are still held for clients, %+v", n.id, o.Bytes, o)
 	}
-	if load := n.services.admitted.items.Load(); load != 0 {
+	if load := n.admitted(); load != 0 {
 		n.t.Errorf("node %d: %d appends are still admitted", n.id, load)
 	}
+}
+
+// admitted returns the number of proposals in flight.
+func (n *testNode) admitted() int64 {
+	items, _ := n.services.Admitted()
+	return items
+}
+
+// reads returns the number of reads in progress.
+func (n *testNode) reads() int64 {
+	_, reads := n.services.broker.Calls.Active()
+	return reads
+}
+
+// outflow returns the bytes in the response buffer and the number of calls that are blocked in a send.
+func (n *testNode) outflow() (bytes int64, sending int) {
+	u := n.services.broker.Outflow.Usage()
+	return u.Bytes, u.Sending
 }
 
 // kill makes a node vanish for the others.

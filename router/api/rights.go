@@ -7,7 +7,6 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -16,7 +15,7 @@ import (
 // asking is about one call: whether its caller may make it, and what of the answer it may see.
 type asking struct {
 	ctx context.Context
-	s   *seam
+	s   *shared
 }
 
 // need says what one kind of call takes. Either may be nil.
@@ -185,7 +184,7 @@ func onCluster(op acl.Operation) func(*asking, any) error {
 
 // overview is for answers that name whatever there is. A node that knows of none yet has nothing to name, and can say what it waits for.
 func overview(q *asking, _ any) error {
-	if len(q.s.core.Table().Meta.Nodes()) == 0 {
+	if len(q.s.cfg.Core.Table().Meta.Nodes()) == 0 {
 		return nil
 	}
 	if err := q.cluster(acl.Describe); err != nil {
@@ -198,7 +197,9 @@ func overview(q *asking, _ any) error {
 }
 
 // MayOverview says whether the caller in ctx may see what names all topics and groups.
-func (s *seam) MayOverview(ctx context.Context) error { return overview(&asking{ctx: ctx, s: s}, nil) }
+func (s *Services) MayOverview(ctx context.Context) error {
+	return overview(&asking{ctx: ctx, s: s.shared}, nil)
+}
 
 func (q *asking) cluster(op acl.Operation) error {
 	return q.s.cfg.Gate.May(q.ctx, op, acl.TheCluster)
@@ -220,25 +221,14 @@ func (q *asking) create(name string) error {
 }
 
 // topic is for requests that name a topic by its id.
-func (q *asking) topic(op acl.Operation, id uint64) error { return mayTopic(q.ctx, q.s, op, id) }
+func (q *asking) topic(op acl.Operation, id uint64) error {
+	return q.s.broker.Access.MayTopic(q.ctx, op, id)
+}
 
-// mayTopic says whether somebody may do something with a topic. Of one that he may not even know he hears what he hears of one that there
-// is not.
-func mayTopic(ctx context.Context, s *seam, op acl.Operation, id uint64) error {
-	if !s.cfg.Gate.On() {
-		return nil
-	}
-	table := s.core.Table()
-	t, ok := table.Meta.Known(id)
-	if !ok {
-		return nil // the service says so
-	}
-	on := acl.Resource{Kind: acl.Topic, Name: t.GetName()}
-	err := s.cfg.Gate.May(ctx, op, on)
-	if err != nil && access.Final(err) && !s.cfg.Gate.Sees(ctx, on) {
-		return unknownID(table, id)
-	}
-	return err
+// topicNamer is a request that names a topic, by name or id.
+type topicNamer interface {
+	GetName() string
+	GetTopicId() uint64
 }
 
 // namedTopic is for requests that name a topic by name or id.
@@ -247,10 +237,6 @@ func (q *asking) namedTopic(op acl.Operation, r topicNamer) error {
 		return q.topic(op, id)
 	}
 	return q.s.cfg.Gate.May(q.ctx, op, acl.Resource{Kind: acl.Topic, Name: r.GetName()})
-}
-
-func unknownID(table *dispatch.Table, id uint64) *failure {
-	return noTopic(table, "no topic with id %d: the topic was deleted or never existed", id)
 }
 
 // seeGroup leaves out the topics that somebody may not know of, though a group reads them.

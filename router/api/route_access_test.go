@@ -6,10 +6,11 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/broker"
 )
 
 func TestWhatIsPassedOnSaysForWhomUnlessItIsForANode(t *testing.T) {
-	s := &seam{cfg: ServicesConfig{Login: "Basic x", Gate: access.NewGate(access.Config{})}} // which asks no rules: others may
+	s := &remote{cfg: &ServicesConfig{Login: "Basic x", Gate: access.NewGate(access.Config{})}} // which asks no rules: others may
 	for name, tt := range map[string]struct {
 		who    *access.Caller
 		caller string
@@ -23,7 +24,7 @@ func TestWhatIsPassedOnSaysForWhomUnlessItIsForANode(t *testing.T) {
 		if tt.who != nil {
 			ctx = access.With(ctx, *tt.who)
 		}
-		md, _ := metadata.FromOutgoingContext(s.forwarded(ctx, origin{}))
+		md, _ := metadata.FromOutgoingContext(s.forwarded(ctx, broker.Origin{}))
 		caller, login := "", ""
 		for _, v := range md.Get(callerKey) {
 			caller = v

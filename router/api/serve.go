@@ -62,7 +62,7 @@ func NewServer(lis net.Listener, cfg ServerConfig, services ...Service) *Server 
 	for _, svc := range services {
 		if own, ok := svc.(*Services); ok {
 			counters = &own.cfg.Counters.Shed
-			of, asks := cluster{own.cfg.Cluster, own.cfg.Recovery}, door{own.seam}
+			of, asks := cluster{own.cfg.Cluster, own.cfg.Recovery}, door{own.shared}
 			opts = append(opts, grpc.ChainUnaryInterceptor(of.unary, asks.unary), grpc.ChainStreamInterceptor(of.stream, asks.stream))
 		}
 	}

@@ -22,7 +22,7 @@ const (
 )
 
 // door lets the calls of a server in: it finds out who makes each, and whether that one may.
-type door struct{ s *seam }
+type door struct{ s *shared }
 
 func (d door) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	ctx, err := d.enter(ctx)
@@ -88,9 +88,9 @@ func (d door) caller(ctx context.Context) (access.Caller, error) {
 		shown.Login = v
 		break
 	}
-	who, err := d.s.Caller(shown)
+	who, err := d.identify(shown)
 	// Where no rules are asked it matters for quotas only, and nodes may have nothing to prove who they are.
-	if who.Node != 0 || !d.s.cfg.Gate.On() && originOf(ctx).hops > 0 {
+	if who.Node != 0 || !d.s.cfg.Gate.On() && originOf(ctx).Hops > 0 {
 		return forwardedFor(ctx, who), nil
 	}
 	return who, err

@@ -21,7 +21,9 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -30,7 +32,8 @@ import (
 type closings int
 
 func (c *closings) Register(grpc.ServiceRegistrar) {}
-func (c *closings) Close()                         { *c++ }
+
+func (c *closings) Close() { *c++ }
 
 func TestServeEndsWithItsContextAndSaysWhyItCannotBegin(t *testing.T) {
 	lis, err := net.Listen("tcp", testkit.Addr(t))
@@ -182,11 +185,11 @@ func TestCreateTopicAnswersReadyOrAtTheDeadline(t *testing.T) {
 		return true
 	})
 	cancel()
-	if !leader.services.awaitLeaders(short, topic) {
+	if !leader.services.broker.Topics.AwaitLeaders(short, topic) {
 		t.Error("leaders that are there were waited for")
 	}
 	unborn := topicOf(req)
-	if leader.services.awaitLeaders(short, unborn) {
+	if leader.services.broker.Topics.AwaitLeaders(short, unborn) {
 		t.Error("ready without leaders")
 	}
 }
@@ -264,9 +267,9 @@ func TestTheCommittedLimitsOfTheClientAddressAreThese(t *testing.T) {
 
 		"Partially received messages, across all connections":        mib(partialBytesMax),
 		"Decompressed size of all compressed messages in flight":     mib(inflatedBytesMax) + ", half of that per host",
-		"Concurrent `Read` and `Describe` calls":                     fmt.Sprint(readStreamsMax),
-		"Response buffer (responses that clients have not read yet)": mib(outflowBytesMax) + ", " + mib(outflowHostBytesMax) + " per host",
-		"Calls waiting for response buffer space":                    fmt.Sprint(outflowWaitingMax),
+		"Concurrent `Read` and `Describe` calls":                     fmt.Sprint(flow.ReadStreamsMax),
+		"Response buffer (responses that clients have not read yet)": mib(flow.OutflowBytesMax) + ", " + mib(outflowHostBytesMax) + " per host",
+		"Calls waiting for response buffer space":                    fmt.Sprint(flow.OutflowWaitingMax),
 		"Unacknowledged items per `Append` stream":                   fmt.Sprint(streamItemsMax),
 	} {
 		if !strings.Contains(string(page), "\n| "+what+" | "+want+" | ") {
@@ -282,7 +285,7 @@ func TestThePageOnTheProtocolSaysHowLargeMessagesMayBe(t *testing.T) {
 	must(t, err)
 	for _, want := range []string{
 		fmt.Sprintf("A request can be up to %d MiB and a response up to %d MiB", requestBytesMax>>20, messageBytesMax>>20),
-		fmt.Sprintf("A node sends %d MiB of batches at a time", readBytesDefault>>20),
+		fmt.Sprintf("A node sends %d MiB of batches at a time", broker.ReadBytesDefault>>20),
 		fmt.Sprintf("MaxCallRecvMsgSize(%d << 20)", messageBytesMax>>20),
 		fmt.Sprintf(`("grpc.max_receive_message_length", %d << 20)`, messageBytesMax>>20), // the client in Python
 		fmt.Sprintf("-max-msg-sz %d`", messageBytesMax),

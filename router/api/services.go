@@ -1,61 +1,24 @@
 package api
 
 import (
+	"context"
 	"log/slog"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
-// Limits of the services. Those of admission are in admission.go.
-const (
-	unaryTimeout        = 30 * time.Second // of a call that names no deadline
-	outcomeTimeout      = 30 * time.Second // an append without an end for this long ends as unknown
-	sweepInterval       = 250 * time.Millisecond
-	drainTimeout        = 3 * time.Second // at the end, for what is in flight
-	connectTimeout      = 2 * time.Second // to another node
-	statusTimeout       = 2 * time.Second // of one node, when all are asked
-	readStreamsMax      = 4096            // Read and Describe calls under way
-	readBytesDefault    = 1 << 20
-	readBytesMax        = 8 << 20
-	catchUpTimeout      = 5 * time.Second // for records that exist to come to the replica that reads
-	streamItemsMax      = 8192            // of one Append stream: taken and not yet sent back
-	responseItemsMax    = 128             // results in one message; more would go out in a buffer of 1 MiB
-	forwardBytesMax     = 1 << 20         // soft bound of one forwarded message; one item always fits
-	leaderAttemptsMax   = 3               // ways tried to a leader that moves
-	producerIDsPerRange = 1000
-	detailedGroupsMax   = 16 // whose replicas are asked themselves in one call
-)
-
 // Backend is what the services need of a Core.
-type Backend interface {
-	Node() raftcore.NodeID
-	Table() *dispatch.Table
-	Dispatch(...dispatch.Routed)
-	View() (store.View, error)
-	RoomFor(*dispatch.Hosted) error
-	// LogPace is how many bytes a second the log has lately written; 0 = not known.
-	LogPace() int64
-	// Liveness says who was heard of lately; Findings what the Controller here wants done and can't do.
-	Liveness() *dispatch.Liveness
-	Findings() []actors.Finding
-	// Leader says who leads a group, as far as this node knows without asking.
-	Leader(raftcore.GroupID) dispatch.Leader
-	// Time is how late it is by the clocks of most nodes.
-	Time() actors.Time
-	// Version says what this node may use; Raise asks for more.
-	Version() raftcore.Version
-	Raise(raftcore.Version)
-}
+type Backend broker.Backend
 
 // ServicesConfig says what the services work with.
 type ServicesConfig struct {
@@ -110,18 +73,29 @@ type ServicesConfig struct {
 }
 
 // Services are LogService, AdminService and ConsumerService of one node, and what its transport asks for the canonical peer
-// RPCs. They decode, validate, admit and enqueue; what this node can't answer they forward. Each part serves some of the calls,
-// over one seam.
+// RPCs. Each handler calls one operation of the broker core and converts its error to a gRPC status.
 type Services struct {
-	*viewService
+	*shared
 	unimplemented
-	recordService
-	topicService
-	placementService
-	nodeService
-	statusService
+	logService
+	adminService
 	consumerService
 	accessService
+
+	closing sync.Once
+}
+
+// shared holds what all handlers and interceptors of a node use.
+type shared struct {
+	cfg    *ServicesConfig
+	broker *broker.Broker
+	remote *remote
+}
+
+// handle runs a broker operation for a unary call.
+func handle[Req, Resp any](ctx context.Context, req Req, op func(context.Context, Req) (Resp, error)) (Resp, error) {
+	resp, err := op(withOrigin(ctx), req)
+	return resp, statusError(err)
 }
 
 // unimplemented answers calls that a newer proto has.
@@ -147,19 +121,28 @@ func NewServices(cfg ServicesConfig) *Services {
 	if cfg.Quotas == nil {
 		cfg.Quotas = access.NewQuotas(meta, time.Now, new(access.QuotaCounters))
 	}
-	v := &viewService{newSeam(cfg)}
-	consumers := consumerService{v}
-	v.loops.Go(consumers.watchLag)
+	s := &shared{cfg: &cfg, remote: &remote{cfg: &cfg, conns: newConns(cfg.TLS, cfg.Proven)}}
+	s.broker = broker.New(broker.Config{
+		Core: cfg.Core, Remote: s.remote, Counters: cfg.Counters, Gate: cfg.Gate, Quotas: cfg.Quotas, Space: cfg.Space, Failed: cfg.Failed,
+		Tracer: cfg.Tracing.Tracer, TraceHeaders: cfg.Tracing.Headers,
+		Cluster: cfg.Cluster, Recovery: cfg.Recovery, Start: cfg.Start, TakesPlaintext: cfg.TakesPlaintext, Proven: cfg.Proven,
+		KafkaAddrs: cfg.KafkaAddrs, KafkaOpen: cfg.KafkaOpen,
+		RecordBytesMax: cfg.RecordBytesMax, BatchBytesMax: cfg.BatchBytesMax,
+		AdmittedBytesMax: cfg.AdmittedBytesMax, PartitionBytesMax: cfg.PartitionBytesMax, OutflowBytesMax: cfg.OutflowBytesMax,
+		ElectionTimeout: cfg.ElectionTimeout, LagInterval: cfg.LagInterval,
+	})
 	return &Services{
-		viewService: v, recordService: recordService{viewService: v, producers: producerIDs{turn: make(chan struct{}, 1)}},
-		topicService: topicService{v}, placementService: placementService{v}, nodeService: nodeService{v}, statusService: statusService{v}, consumerService: consumers,
-		accessService: accessService{v},
+		shared: s, logService: logService{shared: s}, adminService: adminService{s}, consumerService: consumerService{s}, accessService: accessService{s},
 	}
 }
 
-// Admitted returns how much is admitted on this node and has not ended.
-func (s *seam) Admitted() (items, bytes int64) {
-	return s.admitted.items.Load(), s.admitted.bytes.Load()
+// Close refuses new calls, waits for what is in flight, for a short time, and ends the rest as unknown.
+// Calling it again does nothing.
+func (s *Services) Close() {
+	s.closing.Do(func() {
+		s.broker.Close()
+		s.remote.conns.close()
+	})
 }
 
 // Register is part of Service.

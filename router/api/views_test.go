@@ -25,7 +25,7 @@ func (c *testCluster) part(a, b raftcore.NodeID) {
 		nowhere, err := grpc.NewClient("passthrough:///cut", grpc.WithTransportCredentials(insecure.NewCredentials()),
 			grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return nil, errors.New("the link is cut") }))
 		must(c.t, err)
-		from := c.nodes[way[0]].services.conns
+		from := c.nodes[way[0]].services.remote.conns
 		from.mu.Lock()
 		if old, ok := from.byNode[way[1]]; ok {
 			must(c.t, old.conn.Close())

@@ -21,6 +21,9 @@ type Hosted struct {
 	Joined bool
 	// Admission is what the services have let in for the replica and not ended: theirs alone.
 	Admission atomic.Value
+	// Readers holds the recent fetches and traced appends of the replica, for consumer lag. Only the
+	// services use it.
+	Readers atomic.Value
 
 	// The Router's own.
 	target      uint64 // of the group, as the replica was told

@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 
@@ -74,11 +73,6 @@ func permission(r acl.Rule) kmsg.ACLPermissionType {
 
 func invalidACL(format string, args ...any) error {
 	return &problem{kerr.InvalidRequest.Code, fmt.Sprintf(format, args...)}
-}
-
-func isProblem(err error) bool {
-	var p *problem
-	return errors.As(err, &p)
 }
 
 // absent are the kinds of resources that Kafka has rules for, and that there are not here.

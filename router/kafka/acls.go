@@ -4,24 +4,28 @@ import (
 	"context"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/raftcore/acl"
-	"github.com/multiraftd/multiraftd/router/api"
-	"github.com/multiraftd/multiraftd/router/reason"
+	"github.com/multiraftd/multiraftd/router/broker"
 )
 
-func (c *conn) describeACLs(ctx context.Context, req *kmsg.DescribeACLsRequest) kmsg.Response {
+// securityHandler describes and alters ACLs, SCRAM credentials and quotas.
+type securityHandler struct {
+	broker *broker.Direct
+	auth   *authorizer
+}
+
+func (h *securityHandler) describeACLs(ctx context.Context, req *kmsg.DescribeACLsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeACLsResponse()
 	f := aclFilter{req.ResourceType, req.ResourceName, req.ResourcePatternType, req.Principal, req.Host, req.Operation, req.PermissionType}
-	err := c.mayCluster(ctx, req)
+	err := h.auth.mayCluster(ctx, req)
 	if err == nil {
 		err = f.check()
 	}
 	var all []acl.Rule
 	if err == nil {
-		all, err = c.Seam.Rules(ctx)
+		all, err = h.broker.Rules(ctx)
 	}
 	resp.ErrorCode, resp.ErrorMessage = describeProblem(accessProblem(err))
 	resp.Resources = byPattern(f.matching(all))
@@ -47,9 +51,9 @@ func byPattern(rules []acl.Rule) (all []kmsg.DescribeACLsResponseResource) {
 }
 
 // createACLs makes all rules that can be made, and says of each other one what is wrong with it.
-func (c *conn) createACLs(ctx context.Context, req *kmsg.CreateACLsRequest) kmsg.Response {
+func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRequest) kmsg.Response {
 	resp, errs := kmsg.NewPtrCreateACLsResponse(), make([]error, len(req.Creations))
-	denied := c.mayCluster(ctx, req)
+	denied := h.auth.mayCluster(ctx, req)
 	var rules []acl.Rule
 	for i, wanted := range req.Creations {
 		rule, err := ruleWanted(wanted)
@@ -59,7 +63,7 @@ func (c *conn) createACLs(ctx context.Context, req *kmsg.CreateACLsRequest) kmsg
 	}
 	err := denied
 	if err == nil && len(rules) > 0 {
-		err = c.Seam.ChangeRules(ctx, rules, nil)
+		err = h.broker.ChangeRules(ctx, rules, nil)
 	}
 	for _, own := range errs {
 		if own == nil || denied != nil {
@@ -73,12 +77,12 @@ func (c *conn) createACLs(ctx context.Context, req *kmsg.CreateACLsRequest) kmsg
 }
 
 // deleteACLs deletes what the filters match, all at once, and tells each what it has matched.
-func (c *conn) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRequest) kmsg.Response {
+func (h *securityHandler) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDeleteACLsResponse()
-	err := c.mayCluster(ctx, req)
+	err := h.auth.mayCluster(ctx, req)
 	var all, gone []acl.Rule
 	if err == nil {
-		all, err = c.Seam.Rules(ctx)
+		all, err = h.broker.Rules(ctx)
 	}
 	matched, errs := make([][]acl.Rule, len(req.Filters)), make([]error, len(req.Filters))
 	for i, r := range req.Filters {
@@ -89,7 +93,7 @@ func (c *conn) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRequest) kmsg
 		}
 	}
 	if err == nil && len(gone) > 0 {
-		err = c.Seam.ChangeRules(ctx, nil, gone)
+		err = h.broker.ChangeRules(ctx, nil, gone)
 	}
 	for i := range req.Filters {
 		if err != nil {
@@ -111,18 +115,6 @@ func deletedACLs(rules []acl.Rule) (all []kmsg.DeleteACLsResponseResultMatchingA
 		all = append(all, acl)
 	}
 	return all
-}
-
-// accessProblem is what a refusal to show or change users and rules is called in Kafka.
-func accessProblem(err error) error {
-	if _, isDenial := denialOf(err); err == nil || isDenial || isProblem(err) {
-		return err
-	}
-	codes := map[reason.Reason]*kerr.Error{reason.InvalidArgument: kerr.InvalidRequest, reason.UnknownUser: kerr.ResourceNotFound, reason.UpgradeIncomplete: kerr.UnsupportedVersion}
-	if e, ok := codes[api.ReasonOf(err)]; ok {
-		return &problem{e.Code, err.Error()}
-	}
-	return adminProblem(err)
 }
 
 // matching are the rules that a filter lets through.

@@ -20,15 +20,15 @@ const (
 	consumerRate = "consumer_byte_rate"
 )
 
-func (c *conn) describeClientQuotas(ctx context.Context, req *kmsg.DescribeClientQuotasRequest) kmsg.Response {
+func (h *securityHandler) describeClientQuotas(ctx context.Context, req *kmsg.DescribeClientQuotasRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeClientQuotasResponse()
-	err := c.mayCluster(ctx, req)
+	err := h.auth.mayCluster(ctx, req)
 	if err == nil {
 		err = checkComponents(req.Components)
 	}
 	var all *multiraftv1.ListUsersResponse
 	if err == nil {
-		all, err = c.Seam.Users(ctx)
+		all, err = h.broker.Users(ctx)
 	}
 	if resp.ErrorCode, resp.ErrorMessage = describeProblem(accessProblem(err)); err != nil {
 		return resp
@@ -88,8 +88,8 @@ func boundsOf(q *multiraftv1.UserQuota, ofAll bool) (values []kmsg.DescribeClien
 	return values
 }
 
-func (c *conn) alterClientQuotas(ctx context.Context, req *kmsg.AlterClientQuotasRequest) kmsg.Response {
-	resp, denied := kmsg.NewPtrAlterClientQuotasResponse(), c.mayCluster(ctx, req)
+func (h *securityHandler) alterClientQuotas(ctx context.Context, req *kmsg.AlterClientQuotasRequest) kmsg.Response {
+	resp, denied := kmsg.NewPtrAlterClientQuotasResponse(), h.auth.mayCluster(ctx, req)
 	done := map[string]bool{}
 	for _, e := range req.Entries {
 		change, err := quotaChange(e)
@@ -102,7 +102,7 @@ func (c *conn) alterClientQuotas(ctx context.Context, req *kmsg.AlterClientQuota
 			err = denied
 		}
 		if err == nil && !req.ValidateOnly && len(e.Ops) > 0 {
-			err = c.Seam.AlterUser(ctx, change)
+			err = h.broker.AlterUser(ctx, change)
 		}
 		got := kmsg.NewAlterClientQuotasResponseEntry()
 		got.ErrorCode, got.ErrorMessage = describeProblem(accessProblem(err))

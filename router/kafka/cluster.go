@@ -11,20 +11,20 @@ import (
 
 const brokersType = 1 // of an endpoint; the other one is that of controllers, which have no address of their own here
 
-func (c *conn) describeCluster(ctx context.Context, req *kmsg.DescribeClusterRequest) kmsg.Response {
+func (h *metadataHandler) describeCluster(ctx context.Context, req *kmsg.DescribeClusterRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeClusterResponse()
-	resp.ClusterID, resp.EndpointType = c.Seam.Cluster(), req.EndpointType
+	resp.ClusterID, resp.EndpointType = h.broker.Cluster(), req.EndpointType
 	if req.EndpointType != brokersType {
 		resp.ErrorCode = kerr.MismatchedEndpointType.Code
 		resp.ErrorMessage = kmsg.StringPtr("multiraftd has no separate controller listener: use --bootstrap-server")
 		return resp
 	}
 	if req.IncludeClusterAuthorizedOperations {
-		resp.ClusterAuthorizedOperations = c.operations(ctx, acl.TheCluster)
+		resp.ClusterAuthorizedOperations = h.auth.operations(ctx, acl.TheCluster)
 	}
-	leader := c.metadataLeader()
-	for _, n := range c.Seam.Table().Meta.Nodes() {
-		b, ok := c.broker(n)
+	leader := h.catalog.metadataLeader()
+	for _, n := range h.broker.Table().Meta.Nodes() {
+		b, ok := h.catalog.brokerOf(n)
 		if !ok {
 			continue
 		}
@@ -38,17 +38,17 @@ func (c *conn) describeCluster(ctx context.Context, req *kmsg.DescribeClusterReq
 }
 
 // describeLogDirs tells the size of each partition that has a replica here. A node has one directory.
-func (c *conn) describeLogDirs(ctx context.Context, req *kmsg.DescribeLogDirsRequest) kmsg.Response {
+func (h *metadataHandler) describeLogDirs(ctx context.Context, req *kmsg.DescribeLogDirsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
-	if err := c.mayCluster(ctx, req); err != nil {
+	if err := h.auth.mayCluster(ctx, req); err != nil {
 		resp.ErrorCode = codeOf(err)
 		return resp
 	}
-	free, total := c.Seam.DiskBytes()
+	free, total := h.broker.DiskBytes()
 	dir := kmsg.NewDescribeLogDirsResponseDir()
-	dir.Dir, dir.TotalBytes, dir.UsableBytes = c.DataDir, int64(total), int64(free)
+	dir.Dir, dir.TotalBytes, dir.UsableBytes = h.dataDir, int64(total), int64(free)
 	if req.Topics == nil {
-		for _, t := range c.topicsSeen(ctx) {
+		for _, t := range h.auth.topicsSeen(ctx) {
 			req.Topics = append(req.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: t.GetName(), Partitions: allPartitions(len(t.GetPartitions()))})
 		}
 	}
@@ -56,11 +56,11 @@ func (c *conn) describeLogDirs(ctx context.Context, req *kmsg.DescribeLogDirsReq
 		got := kmsg.NewDescribeLogDirsResponseDirTopic()
 		got.Topic = t.Topic
 		for _, n := range t.Partitions {
-			placed, err := c.partitionOf(t.Topic, n)
-			if err != nil || !c.seesTopic(ctx, t.Topic) {
+			placed, err := h.catalog.partitionOf(t.Topic, n)
+			if err != nil || !h.auth.seesTopic(ctx, t.Topic) {
 				continue // it has nothing here, and the answer has no place to say why
 			}
-			if bytes, ok := c.Seam.RecordBytes(placed); ok {
+			if bytes, ok := h.broker.RecordBytes(placed); ok {
 				p := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
 				p.Partition, p.Size = n, bytes
 				got.Partitions = append(got.Partitions, p)

@@ -10,13 +10,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/router/api"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 // judge returns a topic as it would be with other settings, or why it can't.
-func (c *conn) judge(t settings.Topic, changes []*metav1.TopicSetting) (settings.Topic, error) {
+func judge(t settings.Topic, changes []*metav1.TopicSetting) (settings.Topic, error) {
 	config, err := settings.Apply(t, changes)
 	if err != nil {
 		return t, badSetting("%v", err)
@@ -36,7 +35,7 @@ func setting(name, value string) *metav1.TopicSetting {
 }
 
 // alterConfigs sets what it names, and takes back whatever else is set.
-func (c *conn) alterConfigs(ctx context.Context, req *kmsg.AlterConfigsRequest) kmsg.Response {
+func (h *configHandler) alterConfigs(ctx context.Context, req *kmsg.AlterConfigsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, topicTimeoutMax)
 	defer cancel()
 	resp := kmsg.NewPtrAlterConfigsResponse()
@@ -46,13 +45,13 @@ func (c *conn) alterConfigs(ctx context.Context, req *kmsg.AlterConfigsRequest) 
 		})
 		got := kmsg.NewAlterConfigsResponseResource()
 		got.ResourceType, got.ResourceName = r.ResourceType, r.ResourceName
-		got.ErrorCode, got.ErrorMessage = describeProblem(c.alter(ctx, req, alteration{r.ResourceType, r.ResourceName, twice, req.ValidateOnly, replacing(r.Configs)}))
+		got.ErrorCode, got.ErrorMessage = describeProblem(h.alter(ctx, req, alteration{r.ResourceType, r.ResourceName, twice, req.ValidateOnly, replacing(r.Configs)}))
 		resp.Resources = append(resp.Resources, got)
 	}
 	return resp
 }
 
-func (c *conn) incrementalAlterConfigs(ctx context.Context, req *kmsg.IncrementalAlterConfigsRequest) kmsg.Response {
+func (h *configHandler) incrementalAlterConfigs(ctx context.Context, req *kmsg.IncrementalAlterConfigsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, topicTimeoutMax)
 	defer cancel()
 	resp := kmsg.NewPtrIncrementalAlterConfigsResponse()
@@ -62,7 +61,7 @@ func (c *conn) incrementalAlterConfigs(ctx context.Context, req *kmsg.Incrementa
 		})
 		got := kmsg.NewIncrementalAlterConfigsResponseResource()
 		got.ResourceType, got.ResourceName = r.ResourceType, r.ResourceName
-		got.ErrorCode, got.ErrorMessage = describeProblem(c.alter(ctx, req, alteration{r.ResourceType, r.ResourceName, twice, req.ValidateOnly, changing(r.Configs)}))
+		got.ErrorCode, got.ErrorMessage = describeProblem(h.alter(ctx, req, alteration{r.ResourceType, r.ResourceName, twice, req.ValidateOnly, changing(r.Configs)}))
 		resp.Resources = append(resp.Resources, got)
 	}
 	return resp
@@ -77,8 +76,8 @@ type alteration struct {
 	changes      func(settings.Topic) ([]*metav1.TopicSetting, error)
 }
 
-func (c *conn) alter(ctx context.Context, req kmsg.Request, a alteration) error {
-	if err := c.mayConfigure(ctx, req, a.kind, a.name); err != nil {
+func (h *configHandler) alter(ctx context.Context, req kmsg.Request, a alteration) error {
+	if err := h.auth.mayConfigure(ctx, req, a.kind, a.name); err != nil {
 		return err
 	}
 	if a.twice {
@@ -86,35 +85,35 @@ func (c *conn) alter(ctx context.Context, req kmsg.Request, a alteration) error 
 	}
 	switch a.kind {
 	case kmsg.ConfigResourceTypeTopic:
-		return c.alterTopic(ctx, a)
+		return h.alterTopic(ctx, a)
 	case kmsg.ConfigResourceTypeBroker:
-		return c.alterNode(a)
+		return h.alterNode(a)
 	}
 	return noResource(a.kind)
 }
 
-func (c *conn) alterTopic(ctx context.Context, a alteration) error {
-	t, err := c.Seam.Topic(a.name)
+func (h *configHandler) alterTopic(ctx context.Context, a alteration) error {
+	t, err := h.broker.Topic(a.name)
 	if err != nil {
 		return err
 	}
-	changes, err := a.changes(c.settingsOf(t))
+	changes, err := a.changes(h.catalog.settingsOf(t))
 	if err == nil {
-		_, err = c.judge(c.settingsOf(t), changes)
+		_, err = judge(h.catalog.settingsOf(t), changes)
 	}
 	if err != nil || a.validateOnly || len(changes) == 0 {
 		return err
 	}
-	if err = c.Seam.AlterTopic(ctx, t, changes); api.ReasonOf(err) == reason.InvalidArgument {
+	if err = h.broker.AlterTopic(ctx, t, changes); reason.Of(err) == reason.InvalidArgument {
 		return badSetting("%v", err)
 	}
 	return adminProblem(err)
 }
 
 // alterNode lets tools take back what can't be set, as they do after a reassignment.
-func (c *conn) alterNode(a alteration) error {
+func (h *configHandler) alterNode(a alteration) error {
 	if a.name != "" {
-		if err := c.isHere(a.name); err != nil {
+		if err := h.isHere(a.name); err != nil {
 			return err
 		}
 	}

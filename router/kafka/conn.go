@@ -3,6 +3,7 @@ package kafka
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -16,12 +17,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/outgoing"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
-// Limits of requests. The largest one is half of what all may hold: api.Direct knows it.
+// Limits of requests. The largest one is half of what all may hold: broker.Direct knows it.
 const (
 	prefixBytes = 8 // of a request: its size, kind and version
 	idBytes     = 4 // the correlation id, which follows
@@ -37,19 +38,13 @@ const (
 // conn is one client's connection. Its embedded net.Conn is read by one goroutine and written by another, which ends when
 // nothing comes for a while: most connections are at rest, and a goroutine costs more than all else of them.
 type conn struct {
-	*Server
 	net.Conn
-	early   []byte // what has been read of it before
-	door    int    // of Serve
-	in, out api.Share
-	// user is who the client is, and as the context of what it asks for, which says so. Who reads the requests changes them.
-	user   access.Caller
-	as     context.Context
-	proof  proof
-	until  time.Time          // who has logged in by a token may stay; zero = another way, or not at all
-	end    context.CancelFunc // the connection
-	client string             // what it calls itself, in the request that begins
-	steps  steps
+	early    []byte // what has been read of it before
+	listener *listener
+	in, out  broker.Share
+	session  session
+	client   string // what it calls itself, in the request that begins
+	steps    steps
 	// throttled is until when no request is read because of the produce quota; zero = not.
 	throttled time.Time
 	// answering is what the answer under way has taken of out.
@@ -76,42 +71,43 @@ type pending struct {
 	held     int // of conn.in
 }
 
-func newConn(s *Server, c net.Conn, early []byte, door int) *conn {
-	k := &conn{Server: s, Conn: c, early: early, door: door, user: callerOn(c), steps: steps{since: time.Now()}}
+func newConn(l *listener, c net.Conn, early []byte) *conn {
+	_, encrypted := c.(*tls.Conn)
+	k := &conn{Conn: c, early: early, listener: l, session: session{server: l.server, encrypted: encrypted, user: callerOn(c)}, steps: steps{since: time.Now()}}
 	k.turn.L = &k.mu
 	return k
 }
 
 // run serves the connection until it ends; an error says what was wrong with the client.
 func (c *conn) run(ctx context.Context, cancel context.CancelFunc) error {
-	c.in, c.out = c.Seam.Inflow(ctx), c.Seam.Outflow(ctx)
+	c.in, c.out = c.listener.broker.Inflow(ctx), c.listener.broker.Outflow(ctx)
 	defer c.in.Close()
 	defer c.out.Close()
-	defer c.logins.leave(c)
-	c.as, c.end = access.With(ctx, c.user), cancel
+	defer c.listener.server.logins.leave(&c.session)
+	c.session.as, c.session.end = access.With(ctx, c.session.user), cancel
 	err := c.readAll(ctx)
 	cancel() // a Fetch may wait for records
 	c.rest()
 	c.answerer.Wait()
 	if c.steps.works {
-		c.arrivals.leave(c.steps.who)
+		c.listener.watcher.arrivals.leave(c.steps.who)
 	}
 	return err
 }
 
-// readAll begins the requests that come. Each has entered the seam; who answers it ends that.
+// readAll begins the requests that come. Each has entered the broker; who answers it ends that.
 func (c *conn) readAll(ctx context.Context) error {
 	for {
 		r, err := c.next(ctx)
 		if err != nil {
 			return unlessGone(ctx, err)
 		}
-		if c.Seam.Enter() != nil {
+		if c.listener.broker.Enter() != nil {
 			return nil // the node stops: the client finds another one
 		}
 		p, err := c.begin(r)
 		if err != nil {
-			c.Seam.Exit()
+			c.listener.broker.Exit()
 			return err
 		}
 		if c.push(p) {
@@ -119,7 +115,7 @@ func (c *conn) readAll(ctx context.Context) error {
 		}
 		if p.last {
 			<-ctx.Done() // who answers ends it
-			return c.proof.failed
+			return c.session.proof.failed
 		}
 	}
 }
@@ -166,9 +162,9 @@ func (c *conn) rest() {
 func (c *conn) answerAll() {
 	for p, ok := c.pop(); ok; p, ok = c.pop() {
 		if err := c.reply(p.as, p); err != nil || p.last {
-			c.end()
+			c.session.end()
 		}
-		c.Seam.Exit()
+		c.listener.broker.Exit()
 	}
 }
 
@@ -191,7 +187,7 @@ type request struct {
 
 // next reads a request.
 func (c *conn) next(ctx context.Context) (r request, err error) {
-	if c.proof.bare {
+	if c.session.proof.bare {
 		return c.nextToken(ctx)
 	}
 	var prefix [prefixBytes]byte
@@ -207,14 +203,14 @@ func (c *conn) next(ctx context.Context) (r request, err error) {
 		return r, err
 	}
 	var ok bool
-	if r.offer, ok = c.offered(key); !ok {
+	if r.offer, ok = c.listener.offers.find(key); !ok {
 		return r, fmt.Errorf("unsupported API key %d (%s)", key, kmsg.NameForKey(key))
 	}
 	factor := unpackedFactor
 	if r.key == kmsg.Produce {
 		factor = 1
 	}
-	if most := c.Seam.RequestBytesMax() / factor; size < idBytes || size > most {
+	if most := c.listener.broker.RequestBytesMax() / factor; size < idBytes || size > most {
 		return r, fmt.Errorf("invalid %s request of %d bytes: the size must be between %d and %d bytes", r.key.Name(), size, idBytes, most)
 	}
 	r.held = size * factor
@@ -248,7 +244,7 @@ func (c *conn) awaitRequest(ctx context.Context, b []byte) error {
 		b = b[n:]
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		c.miss(ctx)
+		c.listener.watcher.miss(ctx, c)
 		_, err = c.read(b, idleTimeout)
 	}
 	return err
@@ -267,10 +263,10 @@ func (c *conn) read(b []byte, patience time.Duration) (int, error) {
 
 // begin unpacks a request and begins it.
 func (c *conn) begin(r request) (p pending, err error) {
-	p.as, p.held, p.bare, p.version = c.as, r.held, r.bare, r.version
-	defer func() { p.last = c.proof.failed != nil }()
+	p.as, p.held, p.bare, p.version = c.session.as, r.held, r.bare, r.version
+	defer func() { p.last = c.session.proof.failed != nil }()
 	if r.bare {
-		p.answer = c.take(c.as, r.body)
+		p.answer = c.session.take(c.session.as, r.body)
 		return p, nil
 	}
 	p.id = int32(binary.BigEndian.Uint32(r.body))
@@ -278,18 +274,18 @@ func (c *conn) begin(r request) (p pending, err error) {
 		if r.key != kmsg.ApiVersions {
 			return p, fmt.Errorf("unsupported %s version %d: the supported versions are %d to %d", r.key.Name(), r.version, r.min, r.max)
 		}
-		p.version, p.answer = 0, r.offer.begin(c, c.as, &kmsg.ApiVersionsRequest{Version: -1}) // in version 0, which every client reads
+		p.version, p.answer = 0, r.offer.begin(c.session.as, c, &kmsg.ApiVersionsRequest{Version: -1}) // in version 0, which every client reads
 		return p, nil
 	}
-	c.Counters.request(r.key)
+	c.listener.server.Counters.request(r.key)
 	req := kmsg.RequestForKey(r.key.Int16())
 	req.SetVersion(r.version)
 	if c.client, err = unpack(req, r.body[idBytes:]); err != nil {
 		return p, fmt.Errorf("cannot decode %s request version %d: %w", r.key.Name(), r.version, err)
 	}
-	c.watch(c.as, req, len(r.body))
+	c.listener.watcher.watch(c.session.as, c, req, len(r.body))
 	p.flexible = req.IsFlexible() && r.key != kmsg.ApiVersions
-	p.answer = r.offer.begin(c, c.as, req)
+	p.answer = r.offer.begin(c.session.as, c, req)
 	return p, nil
 }
 
@@ -314,7 +310,7 @@ func (c *conn) reply(ctx context.Context, p pending) error {
 	if resp == nil || ctx.Err() != nil {
 		return ctx.Err()
 	}
-	c.Counters.answered(resp)
+	c.listener.server.Counters.answered(resp)
 	resp.SetVersion(p.version)
 	if p.last {
 		defer wait(ctx, farewellTime)
@@ -348,4 +344,33 @@ func (c *conn) send(p pending, resp kmsg.Response) error {
 	}
 	binary.BigEndian.PutUint32(m.Own, uint32(m.Len()-4))
 	return c.out.During(func() error { return guard.WriteBuffers(c.Conn, m.Buffers()) })
+}
+
+// nextToken reads a step of a log-in that comes without Kafka's header.
+func (c *conn) nextToken(ctx context.Context) (r request, err error) {
+	r.bare = true
+	var prefix [4]byte
+	if _, err := c.read(prefix[:], tokenTimeout); err != nil {
+		return r, err
+	}
+	size := int(binary.BigEndian.Uint32(prefix[:]))
+	if size > tokenBytesMax {
+		return r, fmt.Errorf("SASL message of %d bytes exceeds the limit of %d bytes", size, tokenBytesMax)
+	}
+	r.held = size
+	if err := c.in.Take(ctx, r.held); err != nil {
+		return r, err
+	}
+	r.body = make([]byte, size)
+	_, err = c.read(r.body, tokenTimeout)
+	return r, err
+}
+
+// sendToken answers such a step. That it has failed can't be said there.
+func (c *conn) sendToken(resp *kmsg.SASLAuthenticateResponse) error {
+	if resp.ErrorCode != 0 {
+		return nil
+	}
+	_, err := c.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(resp.SASLAuthBytes))), resp.SASLAuthBytes...))
+	return err
 }

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"encoding/binary"
 
 	"github.com/google/uuid"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -16,14 +15,14 @@ import (
 )
 
 // consumerHeartbeat is all that a member says to a group to which the coordinator assigns.
-func (c *conn) consumerHeartbeat(_ context.Context, r kmsg.Request) answer {
+func (h *groupHandler) consumerHeartbeat(_ context.Context, c *conn, r kmsg.Request) answer {
 	client := text(c.client)
 	return func(ctx context.Context) kmsg.Response {
-		return c.beat(ctx, r.(*kmsg.ConsumerGroupHeartbeatRequest), client)
+		return h.beat(ctx, r.(*kmsg.ConsumerGroupHeartbeatRequest), client)
 	}
 }
 
-func (c *conn) beat(ctx context.Context, req *kmsg.ConsumerGroupHeartbeatRequest, client string) kmsg.Response {
+func (h *groupHandler) beat(ctx context.Context, req *kmsg.ConsumerGroupHeartbeatRequest, client string) kmsg.Response {
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	if why := incomplete(req); why != "" {
 		resp.ErrorCode, resp.ErrorMessage = kerr.InvalidRequest.Code, &why
@@ -31,12 +30,12 @@ func (c *conn) beat(ctx context.Context, req *kmsg.ConsumerGroupHeartbeatRequest
 	}
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	beat := c.beatOf(req, client, guard.Host(ctx))
-	if err := c.mayBeat(ctx, req); err != nil {
+	beat := h.beatOf(req, client, guard.Host(ctx))
+	if err := h.auth.mayBeat(ctx, req); err != nil {
 		resp.ErrorCode, resp.ErrorMessage = describeProblem(err)
 		return resp
 	}
-	told, err := consult(ctx, c, req, req.Group, func(reply func(coordinator.Assigned, error)) coordinator.Request {
+	told, err := consult(ctx, h, req, req.Group, func(reply func(coordinator.Assigned, error)) coordinator.Request {
 		beat.Reply = reply
 		return beat
 	})
@@ -46,20 +45,9 @@ func (c *conn) beat(ctx context.Context, req *kmsg.ConsumerGroupHeartbeatRequest
 	}
 	resp.MemberID, resp.MemberEpoch, resp.HeartbeatIntervalMillis = &told.Member, told.Epoch, int32(told.IntervalMillis)
 	if told.Reads != nil {
-		resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{Topics: c.assigned(told.Reads)}
+		resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{Topics: h.assigned(told.Reads)}
 	}
 	return resp
-}
-
-// mayBeat says whether who asks may be in the group, and know the topics that it wants to read.
-func (c *conn) mayBeat(ctx context.Context, req *kmsg.ConsumerGroupHeartbeatRequest) error {
-	err := c.mayGroup(ctx, req, req.Group)
-	for _, t := range req.SubscribedTopicNames {
-		if err == nil {
-			err = c.mayTopic(ctx, req, t)
-		}
-	}
-	return err
 }
 
 // incomplete says what is missing in a request, as Kafka does.
@@ -82,7 +70,7 @@ func incomplete(req *kmsg.ConsumerGroupHeartbeatRequest) string {
 	return ""
 }
 
-func (c *conn) beatOf(req *kmsg.ConsumerGroupHeartbeatRequest, client, host string) *coordinator.ConsumerHeartbeat {
+func (h *groupHandler) beatOf(req *kmsg.ConsumerGroupHeartbeatRequest, client, host string) *coordinator.ConsumerHeartbeat {
 	b := &coordinator.ConsumerHeartbeat{
 		Group: req.Group, Member: text(req.MemberID), NewID: uuid.NewString(), Instance: orEmpty(req.InstanceID), Epoch: req.MemberEpoch,
 		ClientID: client, Host: "/" + host, Rack: orEmpty(req.RackID), RebalanceMillis: int64(max(0, req.RebalanceTimeoutMillis)),
@@ -99,28 +87,20 @@ func (c *conn) beatOf(req *kmsg.ConsumerGroupHeartbeatRequest, client, host stri
 	}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			b.Owned = append(b.Owned, coordinator.Partition{Topic: c.topicNumber(t.TopicID), Number: uint32(p)})
+			b.Owned = append(b.Owned, coordinator.Partition{Topic: h.catalog.topicNumber(t.TopicID), Number: uint32(p)})
 		}
 	}
 	return b
 }
 
-// topicNumber is the way back from topicID, for topics that are deleted too; 0 for an id that is not of this cluster.
-func (c *conn) topicNumber(id [16]byte) uint64 {
-	if number := binary.BigEndian.Uint64(id[8:]) & (1<<topicIDBits - 1); c.topicID(number) == id {
-		return number
-	}
-	return 0
-}
-
 // assigned names partitions by the ids of their topics.
-func (c *conn) assigned(all []coordinator.Partition) []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic {
+func (h *groupHandler) assigned(all []coordinator.Partition) []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic {
 	topics := []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{}
 	last := uint64(0)
 	for _, p := range all {
 		if len(topics) == 0 || p.Topic != last {
 			t := kmsg.NewConsumerGroupHeartbeatResponseAssignmentTopic()
-			t.TopicID, last = c.topicID(p.Topic), p.Topic
+			t.TopicID, last = h.catalog.topicID(p.Topic), p.Topic
 			topics = append(topics, t)
 		}
 		t := &topics[len(topics)-1]
@@ -130,15 +110,15 @@ func (c *conn) assigned(all []coordinator.Partition) []kmsg.ConsumerGroupHeartbe
 }
 
 // describeConsumerGroups is for groups to which the coordinator assigns. Of others clients ask DescribeGroups.
-func (c *conn) describeConsumerGroups(ctx context.Context, req *kmsg.ConsumerGroupDescribeRequest) kmsg.Response {
+func (h *groupHandler) describeConsumerGroups(ctx context.Context, req *kmsg.ConsumerGroupDescribeRequest) kmsg.Response {
 	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
 	for _, group := range req.Groups {
 		got := kmsg.NewConsumerGroupDescribeResponseGroup()
-		d, err := c.describeGroup(ctx, req, group)
+		d, err := h.describeGroup(ctx, req, group)
 		if err == nil && !d.Balanced {
 			err = coordinator.ErrUnknownGroup
 		}
-		if err == nil && c.readsHidden(ctx, d) {
+		if err == nil && h.auth.readsHidden(ctx, d) {
 			err = errReadsHidden
 		}
 		if got.Group, got.ErrorCode = group, groupCode(err); err != nil {
@@ -148,21 +128,21 @@ func (c *conn) describeConsumerGroups(ctx context.Context, req *kmsg.ConsumerGro
 		}
 		got.State, got.Epoch, got.AssignmentEpoch, got.AssignorName = d.State.String(), d.Epoch, d.Epoch, d.Protocol
 		for _, m := range d.Consumers {
-			got.Members = append(got.Members, c.describeConsumer(m, req.Version))
+			got.Members = append(got.Members, h.describeConsumer(m, req.Version))
 		}
 		if req.IncludeAuthorizedOperations {
-			got.AuthorizedOperations = c.operations(ctx, acl.Resource{Kind: acl.Group, Name: group})
+			got.AuthorizedOperations = h.auth.operations(ctx, acl.Resource{Kind: acl.Group, Name: group})
 		}
 		resp.Groups = append(resp.Groups, got)
 	}
 	return resp
 }
 
-func (c *conn) describeConsumer(m *coordinatorv1.Consumer, version int16) kmsg.ConsumerGroupDescribeResponseGroupMember {
+func (h *groupHandler) describeConsumer(m *coordinatorv1.Consumer, version int16) kmsg.ConsumerGroupDescribeResponseGroupMember {
 	d := kmsg.NewConsumerGroupDescribeResponseGroupMember()
 	d.MemberID, d.InstanceID, d.RackID, d.MemberEpoch = m.GetId(), orNull(m.GetInstance()), orNull(m.GetRack()), m.GetEpoch()
 	d.ClientID, d.ClientHost, d.SubscribedTopics, d.SubscribedTopicRegex = m.GetClientId(), m.GetHost(), m.GetTopics(), orNull(m.GetPattern())
-	d.Assignment, d.TargetAssignment = c.assignment(m.GetReads()), c.assignment(m.GetTarget())
+	d.Assignment, d.TargetAssignment = h.assignment(m.GetReads()), h.assignment(m.GetTarget())
 	if d.MemberType = memberConsumer; m.GetClassic() != nil {
 		d.MemberType = memberClassic
 	}
@@ -172,12 +152,12 @@ func (c *conn) describeConsumer(m *coordinatorv1.Consumer, version int16) kmsg.C
 // What a member speaks, from ConsumerGroupDescribe 1 on.
 const memberClassic, memberConsumer = 0, 1
 
-func (c *conn) assignment(all []*coordinatorv1.Assigned) kmsg.Assignment {
+func (h *groupHandler) assignment(all []*coordinatorv1.Assigned) kmsg.Assignment {
 	a := kmsg.NewAssignment()
 	for _, of := range all {
 		t := kmsg.NewAssignmentTopicPartition()
-		topic, _ := c.Seam.Table().Meta.Topic(of.GetTopicId())
-		t.TopicID, t.Topic = c.topicID(of.GetTopicId()), topic.GetName()
+		topic, _ := h.broker.Table().Meta.Topic(of.GetTopicId())
+		t.TopicID, t.Topic = h.catalog.topicID(of.GetTopicId()), topic.GetName()
 		for _, p := range of.GetPartitions() {
 			t.Partitions = append(t.Partitions, int32(p))
 		}
@@ -187,11 +167,11 @@ func (c *conn) assignment(all []*coordinatorv1.Assigned) kmsg.Assignment {
 }
 
 // asClassic shows members to tools that know the classic protocol only, as if one of them had assigned.
-func (c *conn) asClassic(d coordinator.Description) (all []*coordinatorv1.Member) {
+func (h *groupHandler) asClassic(d coordinator.Description) (all []*coordinatorv1.Member) {
 	for _, m := range d.Consumers {
 		var reads []consumerprotocol.Partitions
 		for _, of := range m.GetReads() {
-			if topic, ok := c.Seam.Table().Meta.Topic(of.GetTopicId()); ok {
+			if topic, ok := h.broker.Table().Meta.Topic(of.GetTopicId()); ok {
 				reads = append(reads, consumerprotocol.Partitions{Topic: topic.GetName(), Partitions: of.GetPartitions()})
 			}
 		}

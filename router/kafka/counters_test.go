@@ -36,10 +36,10 @@ func TestErrorsAreCountedWhereverAnAnswerHasThem(t *testing.T) {
 
 func TestRequestsOfToolsShareASeries(t *testing.T) {
 	var c Counters
-	for _, o := range offers() {
+	for _, o := range offers(new(listener)) {
 		c.request(o.key)
 	}
-	if one, others := c.shown("kafka_requests_total", "fetch"), c.shown("kafka_requests_total", "other"); one != 1 || others != uint64(len(offers())-len(countedKinds)) {
+	if one, others := c.shown("kafka_requests_total", "fetch"), c.shown("kafka_requests_total", "other"); one != 1 || others != uint64(len(offers(new(listener)))-len(countedKinds)) {
 		t.Errorf("fetch %d, others %d", one, others)
 	}
 }

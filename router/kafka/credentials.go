@@ -16,12 +16,12 @@ import (
 var scramMechanisms = map[int8]scram.Mechanism{1: scram.SHA256, 2: scram.SHA512}
 
 // describeCredentials says by which mechanisms users can log in. Who has no password is nobody there, as in Kafka.
-func (c *conn) describeCredentials(ctx context.Context, req *kmsg.DescribeUserSCRAMCredentialsRequest) kmsg.Response {
+func (h *securityHandler) describeCredentials(ctx context.Context, req *kmsg.DescribeUserSCRAMCredentialsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
-	err := c.mayCluster(ctx, req)
+	err := h.auth.mayCluster(ctx, req)
 	var all *multiraftv1.ListUsersResponse
 	if err == nil {
-		all, err = c.Seam.Users(ctx)
+		all, err = h.broker.Users(ctx)
 	}
 	if resp.ErrorCode, resp.ErrorMessage = describeProblem(accessProblem(err)); err != nil {
 		return resp
@@ -77,8 +77,8 @@ func credentialsOf(name string, u *multiraftv1.UserSummary) kmsg.DescribeUserSCR
 }
 
 // alterCredentials gives users passwords, and takes them away, one user after the other. What is wrong with one changes nothing of that user.
-func (c *conn) alterCredentials(ctx context.Context, req *kmsg.AlterUserSCRAMCredentialsRequest) kmsg.Response {
-	resp, denied := kmsg.NewPtrAlterUserSCRAMCredentialsResponse(), c.mayCluster(ctx, req)
+func (h *securityHandler) alterCredentials(ctx context.Context, req *kmsg.AlterUserSCRAMCredentialsRequest) kmsg.Response {
+	resp, denied := kmsg.NewPtrAlterUserSCRAMCredentialsResponse(), h.auth.mayCluster(ctx, req)
 	var order []string
 	changes := map[string]*keyChange{}
 	of := func(name string) *keyChange {
@@ -99,7 +99,7 @@ func (c *conn) alterCredentials(ctx context.Context, req *kmsg.AlterUserSCRAMCre
 			err = changes[name].err
 		}
 		if err == nil {
-			err = c.Seam.AlterUser(ctx, &multiraftv1.AlterUserRequest{Name: name, Keys: changes[name].keys, Partly: true})
+			err = h.broker.AlterUser(ctx, &multiraftv1.AlterUserRequest{Name: name, Keys: changes[name].keys, Partly: true})
 		}
 		result := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
 		result.User = name

@@ -14,7 +14,7 @@ import (
 const deleteTimeoutMax = 30 * time.Second
 
 // deleteRecords deletes the records before some offsets, one partition after the other: each is one small entry.
-func (c *conn) deleteRecords(ctx context.Context, req *kmsg.DeleteRecordsRequest) kmsg.Response {
+func (h *recordHandler) deleteRecords(ctx context.Context, req *kmsg.DeleteRecordsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, min(deleteTimeoutMax, time.Duration(max(0, req.TimeoutMillis))*time.Millisecond))
 	defer cancel()
 	resp := kmsg.NewPtrDeleteRecordsResponse()
@@ -24,7 +24,7 @@ func (c *conn) deleteRecords(ctx context.Context, req *kmsg.DeleteRecordsRequest
 		for _, p := range t.Partitions {
 			got := kmsg.NewDeleteRecordsResponseTopicPartition()
 			got.Partition, got.LowWatermark = p.Partition, -1
-			led, err := c.led(ctx, req, t.Topic, p.Partition)
+			led, err := h.auth.led(ctx, req, t.Topic, p.Partition)
 			var low raftcore.Offset
 			if err == nil {
 				low, err = led.DeleteRecords(ctx, raftcore.Offset(p.Offset))

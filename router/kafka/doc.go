@@ -1,11 +1,15 @@
-// Package kafka speaks Kafka's protocol for the clients of a node, beside the gRPC services and over the same seam (api.Direct).
+// Package kafka speaks Kafka's protocol for the clients of a node, beside the gRPC services and over the same core (broker.Direct).
 // Kafka's clients find the leader of a partition themselves: what is not led here is refused, and nothing is forwarded.
 //
 //	Server   listens, and gives each connection a place (transport/guard)
+//	listener the request handlers of one address: records, metadata, groups, topics, configs, placement and security
 //	conn     one connection: requests in, answers out, in the order of the requests
+//	session  the connection's authentication state and SASL exchange
 //	offers   which requests are served, in which versions: the one table, which is also what ApiVersions answers
 //	codes    what a refusal is called in Kafka
 //	arrivals who asks for the way and never comes, since the addresses that it is told lead nowhere for it
+//
+// The handlers hold no connection state. They share an authorizer, which checks ACLs, and a catalog, which looks up topics and brokers.
 //
 // kmsg has the messages, kerr the codes. A batch of records goes to its Raft entry, and from there to a socket, as it came.
 //

@@ -8,14 +8,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func (c *conn) epochEnds(ctx context.Context, req *kmsg.OffsetForLeaderEpochRequest) kmsg.Response {
+func (h *recordHandler) epochEnds(ctx context.Context, req *kmsg.OffsetForLeaderEpochRequest) kmsg.Response {
 	var found ledPartitions
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			found.add(c.led(ctx, req, t.Topic, p.Partition))
+			found.add(h.auth.led(ctx, req, t.Topic, p.Partition))
 		}
 	}
-	c.Seam.Confirm(ctx, found.leds...)
+	h.broker.Confirm(ctx, found.leds...)
 	resp := kmsg.NewPtrOffsetForLeaderEpochResponse()
 	for _, t := range req.Topics {
 		topic := kmsg.NewOffsetForLeaderEpochResponseTopic()

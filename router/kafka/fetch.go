@@ -9,7 +9,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
@@ -30,7 +30,8 @@ type fetched struct {
 
 // fetching is a Fetch under way. There are no sessions (KIP-227): each request names all that it wants.
 type fetching struct {
-	*conn
+	*recordHandler
+	conn               *conn
 	req                *kmsg.FetchRequest
 	client             string // what it calls itself
 	wants              []fetched
@@ -38,7 +39,7 @@ type fetching struct {
 	wait               time.Duration
 }
 
-func (c *conn) fetch(_ context.Context, r kmsg.Request) answer {
+func (h *recordHandler) fetch(_ context.Context, c *conn, r kmsg.Request) answer {
 	req := r.(*kmsg.FetchRequest)
 	if req.SessionEpoch > 0 {
 		return func(context.Context) kmsg.Response {
@@ -47,7 +48,7 @@ func (c *conn) fetch(_ context.Context, r kmsg.Request) answer {
 			return resp
 		}
 	}
-	f := &fetching{conn: c, req: req, client: text(c.client), bytesMin: int(req.MinBytes), bytesMax: min(int(req.MaxBytes), fetchBytesMax),
+	f := &fetching{recordHandler: h, conn: c, req: req, client: text(c.client), bytesMin: int(req.MinBytes), bytesMax: min(int(req.MaxBytes), fetchBytesMax),
 		wait: min(fetchWaitMax, time.Duration(max(0, req.MaxWaitMillis))*time.Millisecond)}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
@@ -59,20 +60,20 @@ func (c *conn) fetch(_ context.Context, r kmsg.Request) answer {
 
 // answer waits until there is enough to say, or the client's time is up.
 func (f *fetching) answer(ctx context.Context) kmsg.Response {
-	who := api.Fetcher{Client: f.client, Host: guard.Host(ctx), Conn: f.RemoteAddr().String()}
+	who := broker.Fetcher{Client: f.client, Host: guard.Host(ctx), Conn: f.conn.RemoteAddr().String()}
 	for _, want := range f.wants {
-		if led, err := f.led(ctx, f.req, want.topic, want.partition); err == nil { // else it is refused below
+		if led, err := f.auth.led(ctx, f.req, want.topic, want.partition); err == nil { // else it is refused below
 			led.FetchedBy(who, want.offset)
 		}
 	}
-	f.bytesMax = f.Seam.Quotas().AtOnce(ctx, access.Reads, f.bytesMax)
+	f.bytesMax = f.broker.Quotas().AtOnce(ctx, access.Reads, f.bytesMax)
 	waiting, cancel := context.WithTimeout(ctx, f.wait)
 	defer cancel()
 	for {
-		if owed := f.Seam.Quotas().Owed(ctx, access.Reads); owed > 0 {
+		if owed := f.broker.Quotas().Owed(ctx, access.Reads); owed > 0 {
 			return f.empty(ctx, owed)
 		}
-		if f.reserve(ctx, fetchBytesMax) != nil {
+		if f.conn.reserve(ctx, fetchBytesMax) != nil {
 			return nil // the connection has ended
 		}
 		pass := f.read(ctx, false)
@@ -84,7 +85,7 @@ func (f *fetching) answer(ctx context.Context) kmsg.Response {
 		f.shrink(0)
 		f.pause(waiting, pass)
 		select {
-		case <-f.Seam.Stopping():
+		case <-f.broker.Stopping():
 			return pass.resp
 		default:
 		}
@@ -93,9 +94,9 @@ func (f *fetching) answer(ctx context.Context) kmsg.Response {
 
 // shrink gives back what was reserved beyond so many bytes.
 func (f *fetching) shrink(bytes int) {
-	beyond := max(0, f.answering-bytes)
-	f.out.Give(beyond)
-	f.answering -= beyond
+	beyond := max(0, f.conn.answering-bytes)
+	f.conn.out.Give(beyond)
+	f.conn.answering -= beyond
 }
 
 // pause waits for more than a pass has found.
@@ -105,16 +106,16 @@ func (f *fetching) pause(ctx context.Context, p *pass) {
 		defer cancel()
 		<-gather.Done()
 	}
-	f.Seam.Await(ctx, p.ends)
+	f.broker.Await(ctx, p.ends)
 }
 
 // pass is one look at all partitions of a Fetch.
 type pass struct {
 	resp   *fetchedRecords
 	bytes  int
-	full   bool          // nothing more is read
-	failed bool          // for some partition: the client should know at once
-	ends   []api.Awaited // what comes next in each of them
+	full   bool             // nothing more is read
+	failed bool             // for some partition: the client should know at once
+	ends   []broker.Awaited // what comes next in each of them
 }
 
 // read reads what there is, or, as a full answer, only where the partitions begin and end.
@@ -136,10 +137,10 @@ func (f *fetching) read(ctx context.Context, full bool) *pass {
 }
 
 // readOne reads of one partition what there is room for: at least one batch, if it is the first of the answer.
-func (f *fetching) readOne(ctx context.Context, want fetched, p *pass) (got kmsg.FetchResponseTopicPartition, chunk api.Records) {
+func (f *fetching) readOne(ctx context.Context, want fetched, p *pass) (got kmsg.FetchResponseTopicPartition, chunk broker.Records) {
 	got = kmsg.NewFetchResponseTopicPartition()
 	got.Partition, got.HighWatermark, got.LastStableOffset, got.LogStartOffset = want.partition, -1, -1, -1
-	led, err := f.led(ctx, f.req, want.topic, want.partition)
+	led, err := f.auth.led(ctx, f.req, want.topic, want.partition)
 	switch {
 	case err != nil:
 	case p.full:
@@ -149,14 +150,14 @@ func (f *fetching) readOne(ctx context.Context, want fetched, p *pass) (got kmsg
 	}
 	if err != nil {
 		got.ErrorCode = codeOf(err)
-		return got, api.Records{}
+		return got, broker.Records{}
 	}
 	got.HighWatermark, got.LastStableOffset, got.LogStartOffset = int64(chunk.HighWatermark), int64(chunk.HighWatermark), int64(chunk.LogStart)
 	if p.full || !p.take(chunk.Batches, f.bytesMax) {
 		chunk.Release()
-		return got, api.Records{}
+		return got, broker.Records{}
 	}
-	p.ends = append(p.ends, api.Awaited{Led: led, Offset: chunk.Next})
+	p.ends = append(p.ends, broker.Awaited{Led: led, Offset: chunk.Next})
 	return got, chunk
 }
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/outgoing"
 )
 
@@ -13,7 +13,7 @@ import (
 // are not looked at.
 type fetchedRecords struct {
 	*kmsg.FetchResponse
-	records []api.Records // of all partitions, in order
+	records []broker.Records // of all partitions, in order
 }
 
 // batches are those of all partitions.
@@ -31,7 +31,7 @@ func (f *fetchedRecords) batches() (all [][]byte) {
 func (f *fetchedRecords) release() {
 	for i := range f.records {
 		f.records[i].Release()
-		f.records[i] = api.Records{}
+		f.records[i] = broker.Records{}
 	}
 }
 

@@ -9,13 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/raftcore/partition"
-	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/outgoing"
 )
 
 func TestAFetchIsAnsweredInTheBytesThatKmsgHasForIt(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
-	for _, o := range offers() {
+	for _, o := range offers(new(listener)) {
 		if o.key != kmsg.Fetch {
 			continue
 		}
@@ -43,7 +43,7 @@ func randomFetched(rnd *rand.Rand) *fetchedRecords {
 		for range rnd.IntN(4) {
 			p := kmsg.NewFetchResponseTopicPartition()
 			p.Partition, p.ErrorCode, p.HighWatermark, p.LastStableOffset, p.LogStartOffset = rnd.Int32(), int16(rnd.IntN(9)), rnd.Int64(), rnd.Int64(), rnd.Int64()
-			var r api.Records
+			var r broker.Records
 			for range rnd.IntN(3) {
 				r.Batches = append(r.Batches, bytes.Repeat([]byte{byte(rnd.Int())}, rnd.IntN(20_000)))
 			}
@@ -56,7 +56,7 @@ func randomFetched(rnd *rand.Rand) *fetchedRecords {
 }
 
 func TestAnAnswerWhoseRecordsWereReleasedHasNone(t *testing.T) {
-	f := &fetchedRecords{FetchResponse: kmsg.NewPtrFetchResponse(), records: []api.Records{{Chunk: partition.Chunk{Batches: [][]byte{{1}}}}}}
+	f := &fetchedRecords{FetchResponse: kmsg.NewPtrFetchResponse(), records: []broker.Records{{Chunk: partition.Chunk{Batches: [][]byte{{1}}}}}}
 	if f.release(); len(f.batches()) != 0 || len(f.records) != 1 {
 		t.Errorf("%+v", f.records)
 	}

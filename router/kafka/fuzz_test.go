@@ -14,7 +14,7 @@ const fuzzAllocPerByte = 256
 // FuzzUnpack: no request panics, and what one costs is bounded by its size.
 func FuzzUnpack(f *testing.F) {
 	format := kmsg.NewRequestFormatter(kmsg.FormatterClientID("fuzz"))
-	for _, o := range offers() {
+	for _, o := range offers(new(listener)) {
 		req := kmsg.RequestForKey(o.key.Int16())
 		for v := o.min; v <= o.max; v++ {
 			req.SetVersion(v)

@@ -28,33 +28,33 @@ func kindOf(g coordinator.Description) string {
 }
 
 // describeGroup describes a group for who may do with it what a request takes.
-func (c *conn) describeGroup(ctx context.Context, req kmsg.Request, group string) (coordinator.Description, error) {
+func (h *groupHandler) describeGroup(ctx context.Context, req kmsg.Request, group string) (coordinator.Description, error) {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	return consult(ctx, c, req, group, func(reply func(coordinator.Description, error)) coordinator.Request {
+	return consult(ctx, h, req, group, func(reply func(coordinator.Description, error)) coordinator.Request {
 		return &coordinator.Describe{Group: group, Reply: reply}
 	})
 }
 
-func (c *conn) describeGroups(ctx context.Context, req *kmsg.DescribeGroupsRequest) kmsg.Response {
+func (h *groupHandler) describeGroups(ctx context.Context, req *kmsg.DescribeGroupsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeGroupsResponse()
 	for _, group := range req.Groups {
-		d, err := c.describeGroup(ctx, req, group)
+		d, err := h.describeGroup(ctx, req, group)
 		got := kmsg.NewDescribeGroupsResponseGroup()
 		got.Group, got.ErrorCode = group, groupCode(err)
 		if err == nil {
 			got.State, got.ProtocolType, got.Protocol = d.State.String(), d.ProtocolType, d.Protocol
 		}
-		for _, m := range append(d.Members, c.asClassic(d)...) {
+		for _, m := range append(d.Members, h.asClassic(d)...) {
 			member := kmsg.NewDescribeGroupsResponseGroupMember()
 			member.MemberID, member.InstanceID, member.ClientID, member.ClientHost = m.GetId(), orNull(m.GetInstance()), m.GetClientId(), m.GetHost()
-			if !c.saysHidden(ctx, d.ProtocolType, m) {
+			if !h.auth.saysHidden(ctx, d.ProtocolType, m) {
 				member.MemberAssignment, member.ProtocolMetadata = m.GetAssignment(), said(m)
 			}
 			got.Members = append(got.Members, member)
 		}
 		if req.IncludeAuthorizedOperations && err == nil {
-			got.AuthorizedOperations = c.operations(ctx, acl.Resource{Kind: acl.Group, Name: group})
+			got.AuthorizedOperations = h.auth.operations(ctx, acl.Resource{Kind: acl.Group, Name: group})
 		}
 		resp.Groups = append(resp.Groups, got)
 	}
@@ -70,24 +70,24 @@ func said(m *coordinatorv1.Member) []byte {
 }
 
 // listGroups lists the groups that are coordinated here: clients ask all nodes.
-func (c *conn) listGroups(ctx context.Context, req *kmsg.ListGroupsRequest) kmsg.Response {
+func (h *groupHandler) listGroups(ctx context.Context, req *kmsg.ListGroupsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
 	type end struct {
 		groups []coordinator.Description
 		err    error
 	}
-	ended := make(chan end, len(c.Seam.Table().Meta.Coordinators().GetPartitions()))
-	asked := c.Seam.CoordinateAll(func() coordinator.Request {
+	ended := make(chan end, len(h.broker.Table().Meta.Coordinators().GetPartitions()))
+	asked := h.broker.CoordinateAll(func() coordinator.Request {
 		return &coordinator.List{Reply: func(all []coordinator.Description, err error) { ended <- end{all, err} }}
 	})
-	resp, all := kmsg.NewPtrListGroupsResponse(), c.mayAll(ctx, req)
+	resp, all := kmsg.NewPtrListGroupsResponse(), h.auth.mayAll(ctx, req)
 	for range asked {
 		select {
 		case e := <-ended:
 			resp.ErrorCode = max(resp.ErrorCode, groupCode(e.err))
 			for _, g := range e.groups {
-				if all || c.seesGroup(ctx, g.Group) {
+				if all || h.auth.seesGroup(ctx, g.Group) {
 					resp.Groups = appendListed(resp.Groups, req, g)
 				}
 			}
@@ -112,11 +112,11 @@ func appendListed(to []kmsg.ListGroupsResponseGroup, req *kmsg.ListGroupsRequest
 	return append(to, one)
 }
 
-func (c *conn) deleteGroups(ctx context.Context, req *kmsg.DeleteGroupsRequest) kmsg.Response {
+func (h *groupHandler) deleteGroups(ctx context.Context, req *kmsg.DeleteGroupsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDeleteGroupsResponse()
 	for _, group := range req.Groups {
 		got := kmsg.NewDeleteGroupsResponseGroup()
-		got.Group, got.ErrorCode = group, told(ctx, c, req, group, func(reply func(error)) coordinator.Request {
+		got.Group, got.ErrorCode = group, told(ctx, h, req, group, func(reply func(error)) coordinator.Request {
 			return &coordinator.Delete{Group: group, Reply: reply}
 		})
 		resp.Groups = append(resp.Groups, got)
@@ -125,9 +125,9 @@ func (c *conn) deleteGroups(ctx context.Context, req *kmsg.DeleteGroupsRequest) 
 }
 
 // offsetDelete removes what a group has committed for partitions that none of its members reads.
-func (c *conn) offsetDelete(ctx context.Context, req *kmsg.OffsetDeleteRequest) kmsg.Response {
+func (h *groupHandler) offsetDelete(ctx context.Context, req *kmsg.OffsetDeleteRequest) kmsg.Response {
 	resp := kmsg.NewPtrOffsetDeleteResponse()
-	d, err := c.describeGroup(ctx, req, req.Group)
+	d, err := h.describeGroup(ctx, req, req.Group)
 	if err == nil && d.State == coordinator.Dead {
 		err = coordinator.ErrUnknownGroup
 	}
@@ -138,14 +138,14 @@ func (c *conn) offsetDelete(ctx context.Context, req *kmsg.OffsetDeleteRequest) 
 	for _, t := range req.Topics {
 		topic := kmsg.NewOffsetDeleteResponseTopic()
 		topic.Topic = t.Topic
-		denied := codeOf(c.mayTopic(ctx, req, t.Topic))
+		denied := codeOf(h.auth.mayTopic(ctx, req, t.Topic))
 		for _, p := range t.Partitions {
 			got := kmsg.NewOffsetDeleteResponseTopicPartition()
 			if got.Partition, got.ErrorCode = p.Partition, denied; denied != 0 {
 			} else if reads(t.Topic) {
 				got.ErrorCode = kerr.GroupSubscribedToTopic.Code
 			} else {
-				got.ErrorCode = c.deleteOffset(ctx, req, t.Topic, p.Partition)
+				got.ErrorCode = h.deleteOffset(ctx, req, t.Topic, p.Partition)
 			}
 			topic.Partitions = append(topic.Partitions, got)
 		}
@@ -154,12 +154,12 @@ func (c *conn) offsetDelete(ctx context.Context, req *kmsg.OffsetDeleteRequest) 
 	return resp
 }
 
-func (c *conn) deleteOffset(ctx context.Context, req *kmsg.OffsetDeleteRequest, topic string, partition int32) int16 {
-	id, ok := c.partitionID(topic, partition)
+func (h *groupHandler) deleteOffset(ctx context.Context, req *kmsg.OffsetDeleteRequest, topic string, partition int32) int16 {
+	id, ok := h.catalog.partitionID(topic, partition)
 	if !ok {
 		return kerr.UnknownTopicOrPartition.Code
 	}
-	return told(ctx, c, req, req.Group, func(reply func(error)) coordinator.Request {
+	return told(ctx, h, req, req.Group, func(reply func(error)) coordinator.Request {
 		return &coordinator.DeleteOffsets{Group: req.Group, Partitions: []coordinator.Partition{id}, Reply: reply}
 	})
 }

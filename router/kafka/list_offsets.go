@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/raftcore/partition"
-	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/broker"
 )
 
 // What ListOffsets asks for instead of a time.
@@ -23,28 +23,28 @@ const (
 // ledPartitions queues the lookups of a request's partitions, so that they can all confirm their
 // leadership concurrently before any of them is answered.
 type ledPartitions struct {
-	leds []*api.Led
+	leds []*broker.Led
 	errs []error
 }
 
-func (p *ledPartitions) add(led *api.Led, err error) {
+func (p *ledPartitions) add(led *broker.Led, err error) {
 	p.leds, p.errs = append(p.leds, led), append(p.errs, err)
 }
 
-func (p *ledPartitions) next() (*api.Led, error) {
+func (p *ledPartitions) next() (*broker.Led, error) {
 	led, err := p.leds[0], p.errs[0]
 	p.leds, p.errs = p.leds[1:], p.errs[1:]
 	return led, err
 }
 
-func (c *conn) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest) kmsg.Response {
+func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest) kmsg.Response {
 	var found ledPartitions
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			found.add(c.led(ctx, req, t.Topic, p.Partition))
+			found.add(h.auth.led(ctx, req, t.Topic, p.Partition))
 		}
 	}
-	c.Seam.Confirm(ctx, found.leds...)
+	h.broker.Confirm(ctx, found.leds...)
 	resp := kmsg.NewPtrListOffsetsResponse()
 	for _, t := range req.Topics {
 		topic := kmsg.NewListOffsetsResponseTopic()
@@ -79,7 +79,7 @@ func listOffset(ctx context.Context, req *kmsg.ListOffsetsRequest, found *ledPar
 	return got
 }
 
-func listEnd(ctx context.Context, led *api.Led, got *kmsg.ListOffsetsResponseTopicPartition, which int64) error {
+func listEnd(ctx context.Context, led *broker.Led, got *kmsg.ListOffsetsResponseTopicPartition, which int64) error {
 	start, high, err := led.CurrentBounds(ctx)
 	if err != nil {
 		return err
@@ -91,7 +91,7 @@ func listEnd(ctx context.Context, led *api.Led, got *kmsg.ListOffsetsResponseTop
 	return nil
 }
 
-func listTimed(ctx context.Context, led *api.Led, got *kmsg.ListOffsetsResponseTopicPartition, millis int64) error {
+func listTimed(ctx context.Context, led *broker.Led, got *kmsg.ListOffsetsResponseTopicPartition, millis int64) error {
 	var found partition.Timed
 	var ok bool
 	var err error

@@ -38,26 +38,26 @@ func (l login) ended(now *metadata.Access, at time.Time) error {
 // logins are the connections whose clients have logged in by a password or a token.
 type logins struct {
 	mu sync.Mutex
-	of map[*conn]login
+	of map[*session]login
 }
 
-func (l *logins) enter(c *conn, is login) {
+func (l *logins) enter(c *session, is login) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.of[c] = is
 }
 
-func (l *logins) leave(c *conn) {
+func (l *logins) leave(c *session) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.of, c)
 }
 
 // over returns the connections whose log-ins hold no more, with why.
-func (l *logins) over(now *metadata.Access, at time.Time) map[*conn]error {
+func (l *logins) over(now *metadata.Access, at time.Time) map[*session]error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	all := map[*conn]error{}
+	all := map[*session]error{}
 	for c, is := range l.of { // in any order: each ends by itself
 		if err := is.ended(now, at); err != nil {
 			all[c] = err
@@ -71,7 +71,7 @@ func (s *Server) watchLogins() {
 	look := time.NewTicker(loginsInterval)
 	defer look.Stop()
 	for {
-		for c, why := range s.logins.over(s.Seam.Table().Meta.Access(), time.Now()) { // in any order, likewise
+		for c, why := range s.logins.over(s.Broker.Table().Meta.Access(), time.Now()) { // in any order, likewise
 			s.complain(c.user.Host, why)
 			c.end()
 		}

@@ -2,11 +2,13 @@ package kafka
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
@@ -55,8 +57,17 @@ func (s *steps) remember(question *sentHere, here sentHere, bytes int) {
 	}
 }
 
+// arrivalWatcher logs a warning for clients that fetch metadata but never connect to an advertised
+// address.
+type arrivalWatcher struct {
+	broker   *broker.Direct
+	catalog  *catalog
+	arrivals *arrivals
+	logger   *slog.Logger
+}
+
 // watch looks at a request, which came in so many bytes, for the way that its client takes.
-func (c *conn) watch(ctx context.Context, req kmsg.Request, bytes int) {
+func (w *arrivalWatcher) watch(ctx context.Context, c *conn, req kmsg.Request, bytes int) {
 	if c.steps.works {
 		return
 	}
@@ -68,48 +79,48 @@ func (c *conn) watch(ctx context.Context, req kmsg.Request, bytes int) {
 		c.steps.numbered = true
 	case *kmsg.MetadataRequest:
 		if len(r.Topics) > 0 {
-			here := func() (bool, bool) { return c.leads(r.Topics) }
+			here := func() (bool, bool) { return w.leads(r.Topics) }
 			c.steps.remember(&c.steps.topics, here, bytes)
 			if time.Since(c.steps.since) > lookTimeMax {
-				c.asks(ctx, here)
+				w.asks(ctx, c, here)
 			}
 		}
 	case *kmsg.FindCoordinatorRequest:
-		here := func() (bool, bool) { return c.coordinates(r) }
+		here := func() (bool, bool) { return w.coordinates(r) }
 		c.steps.remember(&c.steps.coordinator, here, bytes)
-		c.asks(ctx, here)
+		w.asks(ctx, c, here)
 	default:
 		c.steps = steps{works: true, who: callerOf(guard.Host(ctx), c.client)}
-		c.arrivals.arrive(c.steps.who)
+		w.arrivals.arrive(c.steps.who)
 	}
 }
 
 // asks notes a question for the way. Who is sent elsewhere is another node's affair.
-func (c *conn) asks(ctx context.Context, here sentHere) {
-	if !c.arrivals.ask(callerOf(guard.Host(ctx), c.client), time.Now()) {
+func (w *arrivalWatcher) asks(ctx context.Context, c *conn, here sentHere) {
+	if !w.arrivals.ask(callerOf(guard.Host(ctx), c.client), time.Now()) {
 		return
 	}
 	if some, _ := here(); some {
-		c.complainLost(ctx)
+		w.complainLost(ctx, c)
 	}
 }
 
 // leads says whether this node leads some of the partitions of topics, or all. While one has no leader clients ask again for that.
-func (c *conn) leads(topics []kmsg.MetadataRequestTopic) (some, all bool) {
+func (w *arrivalWatcher) leads(topics []kmsg.MetadataRequestTopic) (some, all bool) {
 	all = true
 	for _, want := range topics {
-		t, ok := c.Seam.Table().Meta.Topic(c.topicNumber(want.TopicID))
+		t, ok := w.broker.Table().Meta.Topic(w.catalog.topicNumber(want.TopicID))
 		if want.Topic != nil {
-			t, ok = c.Seam.Table().Meta.TopicByName(*want.Topic)
+			t, ok = w.broker.Table().Meta.TopicByName(*want.Topic)
 		}
 		if !ok {
 			return false, false
 		}
 		for _, p := range t.GetPartitions() {
-			switch c.Seam.Partition(p).Node {
+			switch w.broker.Partition(p).Node {
 			case 0:
 				return false, false
-			case raftcore.NodeID(c.Seam.Node()):
+			case raftcore.NodeID(w.broker.Node()):
 				some = true
 			default:
 				all = false
@@ -119,38 +130,38 @@ func (c *conn) leads(topics []kmsg.MetadataRequestTopic) (some, all bool) {
 	return some, some && all
 }
 
-func (c *conn) coordinates(req *kmsg.FindCoordinatorRequest) (some, all bool) {
+func (w *arrivalWatcher) coordinates(req *kmsg.FindCoordinatorRequest) (some, all bool) {
 	all = true
 	groups := req.CoordinatorKeys
 	if req.Version < 4 {
 		groups = []string{req.CoordinatorKey}
 	}
 	for _, group := range groups {
-		here := c.Seam.Coordinates(group)
+		here := w.broker.Coordinates(group)
 		some, all = some || here, all && here
 	}
 	return some, some && all
 }
 
 // miss notes that the client has been silent for silenceMax.
-func (c *conn) miss(ctx context.Context) {
-	if c.steps.expected() && !c.arrivals.isHere(callerOf(guard.Host(ctx), c.client)) {
-		c.complainLost(ctx)
+func (w *arrivalWatcher) miss(ctx context.Context, c *conn) {
+	if c.steps.expected() && !w.arrivals.isHere(callerOf(guard.Host(ctx), c.client)) {
+		w.complainLost(ctx, c)
 	}
 }
 
 // complainLost says what to do for a client that does not arrive.
-func (c *conn) complainLost(ctx context.Context) {
+func (w *arrivalWatcher) complainLost(ctx context.Context, c *conn) {
 	host := guard.Host(ctx)
-	if !c.arrivals.mayName(host, time.Now()) {
+	if !w.arrivals.mayName(host, time.Now()) {
 		return
 	}
 	var told []string
-	for _, n := range c.Seam.Table().Meta.Nodes() {
-		if c.door < len(n.GetKafkaAddrs()) {
-			told = append(told, n.GetKafkaAddrs()[c.door])
+	for _, n := range w.broker.Table().Meta.Nodes() {
+		if w.catalog.door < len(n.GetKafkaAddrs()) {
+			told = append(told, n.GetKafkaAddrs()[w.catalog.door])
 		}
 	}
-	c.Logger.Warn("Kafka client fetched metadata but never connected to an advertised address; if the client hangs, set --advertise-kafka on each node to an address that the client can reach",
+	w.logger.Warn("Kafka client fetched metadata but never connected to an advertised address; if the client hangs, set --advertise-kafka on each node to an address that the client can reach",
 		"host", host, "client", callerOf(host, c.client).name, "told", told)
 }

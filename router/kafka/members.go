@@ -16,14 +16,14 @@ import (
 const joinSlack = time.Minute
 
 // joinGroup is answered when the other members have come too.
-func (c *conn) joinGroup(_ context.Context, r kmsg.Request) answer {
+func (h *groupHandler) joinGroup(_ context.Context, c *conn, r kmsg.Request) answer {
 	client := text(c.client)
 	return func(ctx context.Context) kmsg.Response {
 		req := r.(*kmsg.JoinGroupRequest)
 		join := joinOf(req, client, guard.Host(ctx))
 		ctx, cancel := context.WithTimeout(ctx, joinSlack+time.Duration(min(coordinator.RebalanceMillisMax, max(join.SessionMillis, join.RebalanceMillis)))*time.Millisecond)
 		defer cancel()
-		joined, err := consult(ctx, c, req, req.Group, func(reply func(coordinator.Joined, error)) coordinator.Request {
+		joined, err := consult(ctx, h, req, req.Group, func(reply func(coordinator.Joined, error)) coordinator.Request {
 			join.Reply = reply
 			return join
 		})
@@ -66,10 +66,10 @@ func answerJoin(req *kmsg.JoinGroupRequest, j coordinator.Joined, err error) kms
 	return resp
 }
 
-func (c *conn) syncGroup(ctx context.Context, req *kmsg.SyncGroupRequest) kmsg.Response {
+func (h *groupHandler) syncGroup(ctx context.Context, req *kmsg.SyncGroupRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, joinSlack+coordinator.RebalanceMillisMax*time.Millisecond) // the leader assigns meanwhile, or is dropped
 	defer cancel()
-	synced, err := consult(ctx, c, req, req.Group, func(reply func(coordinator.Synced, error)) coordinator.Request {
+	synced, err := consult(ctx, h, req, req.Group, func(reply func(coordinator.Synced, error)) coordinator.Request {
 		s := &coordinator.Sync{Group: req.Group, Generation: req.Generation, Member: text(req.MemberID), Instance: orEmpty(req.InstanceID),
 			ProtocolType: orEmpty(req.ProtocolType), Protocol: orEmpty(req.Protocol), Assignments: map[string][]byte{}, Reply: reply}
 		for _, a := range req.GroupAssignment {
@@ -83,22 +83,22 @@ func (c *conn) syncGroup(ctx context.Context, req *kmsg.SyncGroupRequest) kmsg.R
 	return resp
 }
 
-func (c *conn) heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest) kmsg.Response {
+func (h *groupHandler) heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest) kmsg.Response {
 	resp := kmsg.NewPtrHeartbeatResponse()
-	resp.ErrorCode = told(ctx, c, req, req.Group, func(reply func(error)) coordinator.Request {
+	resp.ErrorCode = told(ctx, h, req, req.Group, func(reply func(error)) coordinator.Request {
 		return &coordinator.Heartbeat{Group: req.Group, Generation: req.Generation, Member: text(req.MemberID), Instance: orEmpty(req.InstanceID), Reply: reply}
 	})
 	return resp
 }
 
 // leaveGroup takes members out of a group: one up to version 2, several from then on.
-func (c *conn) leaveGroup(ctx context.Context, req *kmsg.LeaveGroupRequest) kmsg.Response {
+func (h *groupHandler) leaveGroup(ctx context.Context, req *kmsg.LeaveGroupRequest) kmsg.Response {
 	if req.Version < 3 {
 		req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: req.MemberID}}
 	}
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	errs, err := consult(ctx, c, req, req.Group, func(reply func([]error, error)) coordinator.Request {
+	errs, err := consult(ctx, h, req, req.Group, func(reply func([]error, error)) coordinator.Request {
 		l := &coordinator.Leave{Group: req.Group, Reply: reply}
 		for _, m := range req.Members {
 			l.Members = append(l.Members, coordinator.Identity{Member: text(m.MemberID), Instance: orEmpty(m.InstanceID)})

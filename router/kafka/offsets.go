@@ -9,53 +9,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
-	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// partitionID finds a partition by the name of its topic.
-func (c *conn) partitionID(topic string, number int32) (coordinator.Partition, bool) {
-	t, ok := c.Seam.Table().Meta.TopicByName(topic)
-	if !ok || number < 0 || int(number) >= len(t.GetPartitions()) {
-		return coordinator.Partition{}, false
-	}
-	return coordinator.Partition{Topic: t.GetTopicId(), Number: uint32(number)}, true
-}
-
-// readTopic returns the topic that committed offsets under a name belong to, or nil. If no topic has
-// the name, that is the latest deleted one: after an undelete, consumers continue in it.
-func readTopic(meta *metadata.State, name string) *metav1.Topic {
-	if t, ok := meta.TopicByName(name); ok {
-		return t
-	}
-	if deleted := meta.DeletedNamed(name); len(deleted) > 0 {
-		return deleted[0].GetTopic()
-	}
-	return nil
-}
-
-// readID is partitionID for the topic that readTopic finds.
-func (c *conn) readID(topic string, number int32) (coordinator.Partition, bool) {
-	t := readTopic(c.Seam.Table().Meta, topic)
-	if number < 0 || int(number) >= len(t.GetPartitions()) {
-		return coordinator.Partition{}, false
-	}
-	return coordinator.Partition{Topic: t.GetTopicId(), Number: uint32(number)}, true
-}
-
 // offsetCommit stores how far a group has come, in all partitions that there are.
-func (c *conn) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) kmsg.Response {
+func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) kmsg.Response {
 	commit := &coordinator.Commit{Group: req.Group, Generation: req.Generation, Member: text(req.MemberID), Instance: orEmpty(req.InstanceID)}
 	resp := kmsg.NewPtrOffsetCommitResponse()
 	for _, t := range req.Topics {
 		topic := kmsg.NewOffsetCommitResponseTopic()
 		topic.Topic = t.Topic
-		denied := codeOf(c.mayTopic(ctx, req, t.Topic))
+		denied := codeOf(h.auth.mayTopic(ctx, req, t.Topic))
 		for _, p := range t.Partitions {
 			got := kmsg.NewOffsetCommitResponseTopicPartition()
 			got.Partition = p.Partition
-			if id, ok := c.readID(t.Topic, p.Partition); denied != 0 {
+			if id, ok := h.catalog.readID(t.Topic, p.Partition); denied != 0 {
 				got.ErrorCode = denied
 			} else if ok {
 				commit.Offsets = append(commit.Offsets, &coordinatorv1.Committed{
@@ -67,7 +36,7 @@ func (c *conn) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) 
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
-	code := told(ctx, c, req, req.Group, func(reply func(error)) coordinator.Request {
+	code := told(ctx, h, req, req.Group, func(reply func(error)) coordinator.Request {
 		commit.Reply = reply
 		return commit
 	})
@@ -82,11 +51,11 @@ func (c *conn) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) 
 }
 
 // offsetFetch says how far groups have come. Versions below 8 ask for one group only, which is answered as if it were one of several.
-func (c *conn) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) kmsg.Response {
+func (h *groupHandler) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) kmsg.Response {
 	resp := kmsg.NewPtrOffsetFetchResponse()
 	if req.Version >= 8 {
 		for _, g := range req.Groups {
-			resp.Groups = append(resp.Groups, c.fetchOffsets(ctx, req, g))
+			resp.Groups = append(resp.Groups, h.fetchOffsets(ctx, req, g))
 		}
 		return resp
 	}
@@ -97,7 +66,7 @@ func (c *conn) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) km
 	for _, t := range req.Topics {
 		one.Topics = append(one.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
-	got := c.fetchOffsets(ctx, req, one)
+	got := h.fetchOffsets(ctx, req, one)
 	resp.ErrorCode = got.ErrorCode
 	for _, t := range got.Topics {
 		topic := kmsg.NewOffsetFetchResponseTopic()
@@ -111,23 +80,23 @@ func (c *conn) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) km
 }
 
 // fetchOffsets answers for the partitions that are asked for, or without any for all that have an offset.
-func (c *conn) fetchOffsets(ctx context.Context, whole *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
+func (h *groupHandler) fetchOffsets(ctx context.Context, whole *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	meta := c.Seam.Table().Meta
-	all, err := consult(ctx, c, whole, req.Group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
+	meta := h.broker.Table().Meta
+	all, err := consult(ctx, h, whole, req.Group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
 		return &coordinator.Fetch{Group: req.Group, Member: orEmpty(req.MemberID), Epoch: req.MemberEpoch, Partitions: wantedOffsets(meta, req), Reply: reply}
 	})
 	resp := kmsg.NewOffsetFetchResponseGroup()
 	resp.Group, resp.ErrorCode = req.Group, groupCode(err)
 	if err == nil {
-		resp.ErrorCode = c.checkTopicsKnown(ctx, whole, meta, req, all)
+		resp.ErrorCode = h.checkTopicsKnown(ctx, whole, meta, req, all)
 	}
 	if resp.ErrorCode != 0 {
 		all = nil
 	}
 	if req.Topics == nil {
-		resp.Topics = c.committedTopics(ctx, all)
+		resp.Topics = h.committedTopics(ctx, all)
 		return resp
 	}
 	committed := make(map[coordinator.Partition]*coordinatorv1.Committed, len(all))
@@ -137,7 +106,7 @@ func (c *conn) fetchOffsets(ctx context.Context, whole *kmsg.OffsetFetchRequest,
 	for _, t := range req.Topics {
 		topic := kmsg.NewOffsetFetchResponseGroupTopic()
 		topic.Topic = t.Topic
-		denied, topicID := codeOf(c.mayTopic(ctx, whole, t.Topic)), readTopic(meta, t.Topic).GetTopicId()
+		denied, topicID := codeOf(h.auth.mayTopic(ctx, whole, t.Topic)), readTopic(meta, t.Topic).GetTopicId()
 		for _, p := range t.Partitions {
 			got := committedOffset(p, committed[coordinator.Partition{Topic: topicID, Number: uint32(p)}])
 			if denied != 0 {
@@ -171,14 +140,14 @@ func wantedOffsets(meta *metadata.State, req kmsg.OffsetFetchRequestGroup) []coo
 // checkTopicsKnown returns a retriable error code if offsets may be missing from found only because
 // this node's metadata lags. A consumer that is told "no offset" resets its position. The metadata
 // lags if the group has an offset for a topic that was created after meta.
-func (c *conn) checkTopicsKnown(ctx context.Context, whole *kmsg.OffsetFetchRequest, meta *metadata.State, req kmsg.OffsetFetchRequestGroup, found []*coordinatorv1.Committed) int16 {
+func (h *groupHandler) checkTopicsKnown(ctx context.Context, whole *kmsg.OffsetFetchRequest, meta *metadata.State, req kmsg.OffsetFetchRequestGroup, found []*coordinatorv1.Committed) int16 {
 	asked := 0
 	for _, t := range req.Topics {
 		asked += len(t.Partitions)
 	}
 	if len(found) < asked {
 		var err error
-		found, err = consult(ctx, c, whole, req.Group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
+		found, err = consult(ctx, h, whole, req.Group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
 			return &coordinator.Fetch{Group: req.Group, Member: orEmpty(req.MemberID), Epoch: req.MemberEpoch, Reply: reply}
 		})
 		if err != nil {
@@ -196,11 +165,11 @@ func hasNewerTopic(meta *metadata.State, offsets []*coordinatorv1.Committed) boo
 }
 
 // committedTopics are the offsets of the topics that there still are, and that who asks may know.
-func (c *conn) committedTopics(ctx context.Context, all []*coordinatorv1.Committed) (topics []kmsg.OffsetFetchResponseGroupTopic) {
+func (h *groupHandler) committedTopics(ctx context.Context, all []*coordinatorv1.Committed) (topics []kmsg.OffsetFetchResponseGroupTopic) {
 	last := uint64(0)
 	for _, o := range all { // by topic
-		t, ok := c.Seam.Table().Meta.Topic(o.GetTopicId())
-		if !ok || !c.seesTopic(ctx, t.GetName()) {
+		t, ok := h.broker.Table().Meta.Topic(o.GetTopicId())
+		if !ok || !h.auth.seesTopic(ctx, t.GetName()) {
 			continue
 		}
 		if o.GetTopicId() != last {

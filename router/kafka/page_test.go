@@ -42,7 +42,7 @@ func holdTable(t *testing.T, page, head, rows string) {
 
 func TestThePageOnKafkaListsWhatIsServed(t *testing.T) {
 	var want strings.Builder
-	for _, o := range offers() {
+	for _, o := range offers(new(listener)) {
 		versions := fmt.Sprintf("%d to %d", o.min, o.max)
 		if o.min == o.max {
 			versions = fmt.Sprint(o.min)
@@ -72,7 +72,7 @@ func asRules(n need) string {
 
 func TestThePageOnRightsListsWhatKafkasRequestsNeed(t *testing.T) {
 	var want strings.Builder
-	for _, o := range offers() {
+	for _, o := range offers(new(listener)) {
 		needs := asRules(o.need)
 		if o.need == open {
 			needs = "none"

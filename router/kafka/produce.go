@@ -8,8 +8,14 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/broker"
 )
+
+// recordHandler serves the requests that write, read and delete records, and look up offsets.
+type recordHandler struct {
+	broker *broker.Direct
+	auth   *authorizer
+}
 
 // produceTimeoutMax bounds how long an append is waited for, whatever the client says. An append that has no end by then has had an
 // outcome that nobody knows.
@@ -18,28 +24,28 @@ const produceTimeoutMax = 30 * time.Second
 // batch is one batch of a Produce request, on its way.
 type batch struct {
 	partition int32
-	appending *api.Appending
+	appending *broker.Appending
 	err       error // instead
 }
 
 // produce begins the appends of a request, in their order, and answers when all have ended.
-func (c *conn) produce(ctx context.Context, r kmsg.Request) answer {
+func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) answer {
 	req := r.(*kmsg.ProduceRequest)
 	acks, patience := req.Acks, min(produceTimeoutMax, time.Duration(max(0, req.TimeoutMillis))*time.Millisecond)
 	admitting, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	begun := make([][]batch, len(req.Topics))
 	for i, t := range req.Topics {
-		err := c.mayTopic(ctx, req, t.Topic)
+		err := h.auth.mayTopic(ctx, req, t.Topic)
 		for _, p := range t.Partitions {
 			if err != nil {
 				begun[i] = append(begun[i], batch{partition: p.Partition, err: err})
 				continue
 			}
-			begun[i] = append(begun[i], c.append(admitting, t.Topic, p))
+			begun[i] = append(begun[i], h.append(admitting, t.Topic, p))
 		}
 	}
-	muted := c.throttle(c.Seam.Quotas().Owed(ctx, access.Appends))
+	muted := c.throttle(h.broker.Quotas().Owed(ctx, access.Appends))
 	names := make([]string, len(req.Topics)) // and not the request, whose records are the replicas' now
 	for i, t := range req.Topics {
 		names[i] = t.Topic
@@ -68,9 +74,9 @@ func (c *conn) produce(ctx context.Context, r kmsg.Request) answer {
 	}
 }
 
-func (c *conn) append(ctx context.Context, topic string, p kmsg.ProduceRequestTopicPartition) batch {
+func (h *recordHandler) append(ctx context.Context, topic string, p kmsg.ProduceRequestTopicPartition) batch {
 	b := batch{partition: p.Partition}
-	led, err := c.Seam.Led(topic, p.Partition)
+	led, err := h.broker.Led(topic, p.Partition)
 	if err == nil {
 		b.appending, err = led.Append(ctx, p.Records)
 	}

@@ -43,7 +43,7 @@ func (c *conn) awaitProduceQuota(ctx context.Context) {
 	for left := time.Until(c.throttled); left > 0 && ctx.Err() == nil; {
 		c.rest()
 		wait(ctx, min(left, access.QuotaWaitMax))
-		left = min(time.Until(c.throttled), c.Seam.Quotas().Owed(c.as, access.Appends))
+		left = min(time.Until(c.throttled), c.listener.broker.Quotas().Owed(c.session.as, access.Appends))
 	}
 	c.throttled = time.Time{}
 }
@@ -79,14 +79,14 @@ func (c *conn) awaitVoice(ctx context.Context) error {
 // empty answers a Fetch of a user that is over its quota: where the partitions end, and no records.
 func (f *fetching) empty(ctx context.Context, owed time.Duration) kmsg.Response {
 	p := f.read(ctx, true)
-	p.resp.ThrottleMillis = millisUntil(f.mute(owed))
+	p.resp.ThrottleMillis = millisUntil(f.conn.mute(owed))
 	return p.resp
 }
 
 // charge counts what a Fetch answers.
 func (f *fetching) charge(ctx context.Context, p *pass) kmsg.Response {
 	if p.bytes > 0 {
-		p.resp.ThrottleMillis = millisUntil(f.mute(f.Seam.Quotas().Count(ctx, access.Reads, p.bytes)))
+		p.resp.ThrottleMillis = millisUntil(f.conn.mute(f.broker.Quotas().Count(ctx, access.Reads, p.bytes)))
 	}
 	return p.resp
 }

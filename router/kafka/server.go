@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/tokens"
 	"github.com/multiraftd/multiraftd/transport/guard"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
@@ -29,7 +29,7 @@ const (
 
 // Config says what a Server works with.
 type Config struct {
-	Seam *api.Direct
+	Broker *broker.Direct
 	// TLS has the certificates for clients' connections. nil = plaintext.
 	TLS *tlsfiles.Files
 	// Gate says who may do what, and Passwords who logs in.
@@ -51,7 +51,6 @@ type Config struct {
 // Server serves Kafka's clients on one or several addresses.
 type Server struct {
 	Config
-	offers   []offer
 	arrivals *arrivals
 	logins   logins
 	ctx      context.Context // ends with Close
@@ -64,7 +63,7 @@ type Server struct {
 
 // NewServer returns a server that listens nowhere yet.
 func NewServer(cfg Config) *Server {
-	s := &Server{Config: cfg, offers: offers(), arrivals: newArrivals(), logins: logins{of: map[*conn]login{}}}
+	s := &Server{Config: cfg, arrivals: newArrivals(), logins: logins{of: map[*session]login{}}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.begin(s.watchLogins)
 	if s.Tokens != nil {
@@ -76,6 +75,7 @@ func NewServer(cfg Config) *Server {
 // Serve serves on a listener, which it owns, until Close. door says which of the node's addresses it is: clients are told the same
 // one of all other nodes. It returns an error when accepting fails.
 func (s *Server) Serve(lis net.Listener, door int) error {
+	l := newListener(s, door)
 	guarded := guard.Listen(lis, guard.Config{
 		Limits: guard.Limits{Connections: s.ConnectionsMax, ConnectionsPerHost: s.ConnectionsMax, ConnectionRate: connectionsPerSecond,
 			Offences: offencesMax, OffenceRate: offencesPerSecond, WriteTimeout: writeTimeout},
@@ -91,7 +91,7 @@ func (s *Server) Serve(lis net.Listener, door int) error {
 		if err != nil {
 			return err
 		}
-		s.begin(func() { s.serve(c, door) })
+		s.begin(func() { s.serve(c, l) })
 	}
 }
 
@@ -112,7 +112,7 @@ func (s *Server) Close() {
 	s.loops.Wait()
 }
 
-func (s *Server) serve(raw net.Conn, door int) {
+func (s *Server) serve(raw net.Conn, l *listener) {
 	ctx, cancel := context.WithCancel(guard.Context(s.ctx, raw))
 	defer cancel()
 	s.Counters.Connections.Add(1)
@@ -126,7 +126,7 @@ func (s *Server) serve(raw net.Conn, door int) {
 		}
 		return
 	}
-	if err := newConn(s, c, read, door).run(ctx, cancel); err != nil {
+	if err := newConn(l, c, read).run(ctx, cancel); err != nil {
 		s.complain(guard.Host(ctx), err)
 	}
 }

@@ -3,6 +3,8 @@ package kafka
 import (
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -11,12 +13,19 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
+
+// topicHandler creates and deletes topics, and adds partitions.
+type topicHandler struct {
+	broker  *broker.Direct
+	auth    *authorizer
+	catalog *catalog
+	logger  *slog.Logger
+}
 
 const (
 	topicTimeoutMax   = 30 * time.Second
@@ -33,27 +42,7 @@ type creation struct {
 // keptByDefault is how long records are kept of a topic whose creator does not say.
 var keptByDefault = &metav1.TopicConfig{RetentionMs: settings.RetentionDefault.Milliseconds()}
 
-// problem is why a request about a topic fails: Kafka's code, and a sentence.
-type problem struct {
-	code int16
-	text string
-}
-
-func (p *problem) Error() string { return p.text }
-
-// describeProblem is nil for nil.
-func describeProblem(err error) (code int16, text *string) {
-	var p *problem
-	switch {
-	case err == nil:
-		return 0, nil
-	case errors.As(err, &p):
-		return p.code, &p.text
-	}
-	return codeOf(err), kmsg.StringPtr(err.Error())
-}
-
-func (c *conn) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) kmsg.Response {
+func (h *topicHandler) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, min(topicTimeoutMax, time.Duration(max(0, req.TimeoutMillis))*time.Millisecond))
 	defer cancel()
 	resp := kmsg.NewPtrCreateTopicsResponse()
@@ -61,23 +50,23 @@ func (c *conn) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) 
 		got := kmsg.NewCreateTopicsResponseTopic()
 		got.Topic = t.Topic
 		var like settings.Topic
-		n, err := c.wanted(t)
-		if denied := c.mayCreate(ctx, t.Topic); denied != nil {
+		n, err := h.wanted(t)
+		if denied := h.auth.mayCreate(ctx, t.Topic); denied != nil {
 			err = denied
 		}
 		if err == nil {
-			err = c.canCreate(n)
+			err = h.canCreate(n)
 		}
 		if err == nil {
-			like, err = c.judge(settings.Topic{Config: keptByDefault, Replicas: int(n.replicas), BytesMax: c.Seam.RecordBytesMax()}, n.settings)
+			like, err = judge(settings.Topic{Config: keptByDefault, Replicas: int(n.replicas), BytesMax: h.broker.RecordBytesMax()}, n.settings)
 		}
 		if err == nil && !req.ValidateOnly {
-			err = c.create(ctx, n)
+			err = h.create(ctx, n)
 		}
 		if got.ErrorCode, got.ErrorMessage = describeProblem(err); err == nil {
 			got.NumPartitions, got.ReplicationFactor, got.Configs = int32(n.partitions), int16(n.replicas), createdWith(like)
-			if t, err := c.Seam.Topic(n.name); err == nil {
-				got.TopicID = c.topicID(t.GetTopicId())
+			if t, err := h.broker.Topic(n.name); err == nil {
+				got.TopicID = h.catalog.topicID(t.GetTopicId())
 			}
 		}
 		resp.Topics = append(resp.Topics, got)
@@ -99,8 +88,8 @@ func namedOnce(topics []kmsg.CreateTopicsRequestTopic, resp *kmsg.CreateTopicsRe
 }
 
 // wanted reads what a request says of a topic.
-func (c *conn) wanted(t kmsg.CreateTopicsRequestTopic) (creation, error) {
-	n := c.byDefault(t.Topic)
+func (h *topicHandler) wanted(t kmsg.CreateTopicsRequestTopic) (creation, error) {
+	n := h.byDefault(t.Topic)
 	if len(t.ReplicaAssignment) > 0 {
 		return n, &problem{kerr.InvalidReplicaAssignment.Code, "manual replica assignment is not supported: specify a partition count and a replication factor"}
 	}
@@ -118,12 +107,8 @@ func (c *conn) wanted(t kmsg.CreateTopicsRequestTopic) (creation, error) {
 	return n, nil
 }
 
-func (c *conn) byDefault(name string) creation {
-	return creation{name: name, partitions: topicdefaults.Partitions, replicas: c.replicasByDefault()}
-}
-
-func (c *conn) replicasByDefault() uint32 {
-	return uint32(min(topicdefaults.Replicas, len(c.Seam.Table().Meta.Nodes())))
+func (h *topicHandler) byDefault(name string) creation {
+	return creation{name: name, partitions: topicdefaults.Partitions, replicas: h.catalog.replicasByDefault()}
 }
 
 // fieldCodes says what is wrong, by the field that metadata name.
@@ -131,25 +116,20 @@ var fieldCodes = map[string]*kerr.Error{
 	"name": kerr.InvalidTopicException, "partitions": kerr.InvalidPartitions, "replicas": kerr.InvalidReplicationFactor,
 }
 
-// mayCreate says whether who asks may make a topic of a name, whatever request it comes with.
-func (c *conn) mayCreate(ctx context.Context, name string) error {
-	return c.Gate.May(ctx, acl.Create, acl.Resource{Kind: acl.Topic, Name: name}, acl.TheCluster)
-}
-
-func (c *conn) canCreate(n creation) error {
+func (h *topicHandler) canCreate(n creation) error {
 	var invalid *metadata.InvalidError
 	if err := metadata.ValidateTopic(n.name, n.partitions, n.replicas); errors.As(err, &invalid) {
 		return &problem{fieldCodes[invalid.Field].Code, invalid.Reason}
 	}
-	if _, err := c.Seam.Topic(n.name); err == nil {
+	if _, err := h.broker.Topic(n.name); err == nil {
 		return &problem{kerr.TopicAlreadyExists.Code, "a topic with this name already exists"}
 	}
 	return nil
 }
 
-func (c *conn) create(ctx context.Context, n creation) error {
-	err := c.Seam.CreateTopic(ctx, n.name, n.partitions, n.replicas, keptByDefault, n.settings)
-	switch api.ReasonOf(err) {
+func (h *topicHandler) create(ctx context.Context, n creation) error {
+	err := h.broker.CreateTopic(ctx, n.name, n.partitions, n.replicas, keptByDefault, n.settings)
+	switch reason.Of(err) {
 	case reason.TopicExists:
 		return &problem{kerr.TopicAlreadyExists.Code, err.Error()}
 	case reason.NotEnoughNodes:
@@ -160,38 +140,25 @@ func (c *conn) create(ctx context.Context, n creation) error {
 	return adminProblem(err)
 }
 
-// adminProblem is a problem that is not the topic's.
-func adminProblem(err error) error {
-	if err == nil {
-		return nil
-	}
-	if r := api.ReasonOf(err); r == reason.Plain || r == reason.OutcomeUnknown {
-		return &problem{kerr.RequestTimedOut.Code, err.Error()}
-	} else if r == reason.NoLeader || r == reason.NotLeader || r == reason.Stopping {
-		return &problem{kerr.NotController.Code, err.Error()} // clients look for another one, and try again
-	}
-	return err
-}
-
 // autoCreate makes a topic that somebody uses, where that is wanted.
-func (c *conn) autoCreate(ctx context.Context, name string) (*metav1.Topic, error) {
+func (h *topicHandler) autoCreate(ctx context.Context, name string) (*metav1.Topic, error) {
 	ctx, cancel := context.WithTimeout(ctx, autoCreateTimeout)
 	defer cancel()
-	n := c.byDefault(name)
-	if err := c.mayCreate(ctx, name); err != nil {
+	n := h.byDefault(name)
+	if err := h.auth.mayCreate(ctx, name); err != nil {
 		return nil, err
 	}
-	if err := c.canCreate(n); err != nil {
+	if err := h.canCreate(n); err != nil {
 		return nil, err
 	}
-	if err := c.create(ctx, n); err != nil {
+	if err := h.create(ctx, n); err != nil {
 		return nil, err
 	}
-	c.Logger.Info("auto-created topic for a Kafka client", "topic", name, "partitions", n.partitions, "replicas", n.replicas, "retention", settings.RetentionDefault)
-	return c.Seam.Topic(name)
+	h.logger.Info("auto-created topic for a Kafka client", "topic", name, "partitions", n.partitions, "replicas", n.replicas, "retention", settings.RetentionDefault)
+	return h.broker.Topic(name)
 }
 
-func (c *conn) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsRequest) kmsg.Response {
+func (h *topicHandler) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, min(topicTimeoutMax, time.Duration(max(0, req.TimeoutMillis))*time.Millisecond))
 	defer cancel()
 	resp := kmsg.NewPtrDeleteTopicsResponse()
@@ -201,13 +168,58 @@ func (c *conn) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsRequest) 
 	for _, t := range req.Topics {
 		got := kmsg.NewDeleteTopicsResponseTopic()
 		got.Topic, got.TopicID = t.Topic, t.TopicID
-		topic, err := c.lookUp(ctx, req, t.Topic, t.TopicID)
+		topic, err := h.auth.lookUp(ctx, req, t.Topic, t.TopicID)
 		if err == nil {
 			got.Topic = kmsg.StringPtr(topic.GetName())
-			err = adminProblem(c.Seam.DeleteTopic(ctx, topic.GetTopicId()))
+			err = adminProblem(h.broker.DeleteTopic(ctx, topic.GetTopicId()))
 		}
 		got.ErrorCode, got.ErrorMessage = describeProblem(err)
 		resp.Topics = append(resp.Topics, got)
 	}
 	return resp
+}
+
+// createPartitions gives topics more partitions.
+func (h *topicHandler) createPartitions(ctx context.Context, req *kmsg.CreatePartitionsRequest) kmsg.Response {
+	ctx, cancel := patience(ctx, req.TimeoutMillis)
+	defer cancel()
+	resp := kmsg.NewPtrCreatePartitionsResponse()
+	for i, t := range req.Topics {
+		got := kmsg.NewCreatePartitionsResponseTopic()
+		got.Topic = t.Topic
+		var err error
+		if slices.ContainsFunc(req.Topics[:i], func(o kmsg.CreatePartitionsRequestTopic) bool { return o.Topic == t.Topic }) {
+			err = &problem{kerr.InvalidRequest.Code, "the request lists the same topic more than once"}
+		} else {
+			err = h.extend(ctx, req, t)
+		}
+		got.ErrorCode, got.ErrorMessage = describeProblem(err)
+		resp.Topics = append(resp.Topics, got)
+	}
+	return resp
+}
+
+func (h *topicHandler) extend(ctx context.Context, req *kmsg.CreatePartitionsRequest, want kmsg.CreatePartitionsRequestTopic) error {
+	t, err := h.auth.lookUp(ctx, req, &want.Topic, [16]byte{})
+	if err != nil {
+		return err
+	}
+	switch have := len(t.GetPartitions()); {
+	case int(want.Count) <= have:
+		return &problem{kerr.InvalidPartitions.Code, fmt.Sprintf("cannot set the partition count to %d: the topic already has %d partitions, and the count can only be increased", want.Count, have)}
+	case want.Count > metadata.PartitionsMax:
+		return &problem{kerr.InvalidPartitions.Code, fmt.Sprintf("a topic can have at most %d partitions", metadata.PartitionsMax)}
+	case len(want.Assignment) > 0:
+		return &problem{kerr.InvalidReplicaAssignment.Code, "manual replica assignment is not supported: specify only the partition count"}
+	case req.ValidateOnly:
+		return nil
+	}
+	err = h.broker.AddPartitions(ctx, t, uint32(want.Count))
+	switch reason.Of(err) {
+	case reason.InvalidArgument: // somebody else has added some, or the cluster has too many
+		return &problem{kerr.InvalidPartitions.Code, err.Error()}
+	case reason.NotEnoughNodes:
+		return &problem{kerr.InvalidReplicationFactor.Code, err.Error()}
+	}
+	return adminProblem(err)
 }

@@ -60,8 +60,12 @@ var rooms = []room{
 	{at: "router/outgoing", ours: "raftcore/store transport/packing"},
 	{at: "router/settings", ours: "raftcore/metadata proto/..."},
 	{at: "router/dispatch", ours: "router/reason actors raftcore/... proto/... transport/guard"}, // guard: its counters
-	{at: "router/api", ours: "router/access router/outgoing router/dispatch router/reason router/settings actors raftcore/... proto/... transport/dial transport/guard transport/packing transport/tlsfiles", tests: "transport transport/guard/guardtest transport/tlsfiles/issue"},
-	{at: "router/kafka", ours: "internal/topicdefaults router/access router/outgoing router/api router/reason router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", tests: "node client client/backup transport/tlsfiles/issue test/testkit/nodes"}, // backup: consumers go on after a restore
+	{at: "router/internal/flow", ours: "router/access router/dispatch router/reason actors transport/guard"},
+	{at: "router/internal/health", ours: "raftcore raftcore/metadata proto/..."},
+	{at: "router/internal/lag", ours: "router/internal/health router/dispatch actors raftcore/... proto/..."},
+	{at: "router/broker", ours: "router/internal/... router/access router/outgoing router/dispatch router/reason router/settings actors raftcore/... proto/... transport/guard"},
+	{at: "router/api", ours: "router/broker router/internal/flow router/internal/lag router/access router/outgoing router/dispatch router/reason actors raftcore/... proto/... transport/dial transport/guard transport/packing transport/tlsfiles", tests: "transport transport/guard/guardtest transport/tlsfiles/issue"},
+	{at: "router/kafka", ours: "internal/topicdefaults router/access router/outgoing router/broker router/reason router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", tests: "node client client/backup transport/tlsfiles/issue test/testkit/nodes"}, // backup: consumers go on after a restore
 	{at: "node/console", ours: "internal/topicdefaults proto/... raftcore raftcore/metadata raftcore/acl router/access router/api", tests: "node client transport/tlsfiles/issue test/testkit/nodes"},
 	{at: "node", ours: "proto/... raftcore/... actors router/... transport transport/dial transport/guard transport/tlsfiles node/tracing node/httpapi node/console", tests: "test/rot client client/backup transport/guard/guardtest transport/tlsfiles/issue"},
 	{at: "node/tracing", ours: "proto/..."},

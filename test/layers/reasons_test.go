@@ -11,7 +11,7 @@ import (
 )
 
 // healthReasons finds what `mrctl cluster health` and `node can-stop` can say is wrong, as patterns: the first argument
-// of reasonList's add in router, and the field What of a Finding in actors and of a HealthReason in router.
+// of health.List's Add in router, and the field What of a Finding in actors and of a HealthReason in router.
 func healthReasons(t *testing.T, tree *tree) []string {
 	t.Helper()
 	var all []string
@@ -26,13 +26,14 @@ func healthReasons(t *testing.T, tree *tree) []string {
 		all = append(all, pattern)
 	}
 	for _, f := range tree.files {
-		if f.test || f.dir != "router/api" && f.dir != "actors" {
+		lists := f.dir == "router/internal/health" || f.dir == "router/internal/lag"
+		if f.test || !lists && f.dir != "router/broker" && f.dir != "actors" {
 			continue
 		}
 		ast.Inspect(f.syntax, func(n ast.Node) bool {
 			switch n := n.(type) {
 			case *ast.CallExpr:
-				if s, ok := n.Fun.(*ast.SelectorExpr); ok && s.Sel.Name == "add" && len(n.Args) == 3 && f.dir == "router/api" {
+				if s, ok := n.Fun.(*ast.SelectorExpr); ok && s.Sel.Name == "Add" && len(n.Args) == 3 && lists {
 					take(f, n.Args[0])
 				}
 			case *ast.KeyValueExpr:

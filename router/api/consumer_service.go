@@ -1,0 +1,34 @@
+package api
+
+import (
+	"context"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// consumerService implements multiraftv1.ConsumerServiceServer.
+type consumerService struct{ *shared }
+
+func (s *consumerService) ListConsumerGroups(ctx context.Context, req *multiraftv1.ListConsumerGroupsRequest) (*multiraftv1.ListConsumerGroupsResponse, error) {
+	return handle(ctx, req, s.broker.Groups.ListConsumerGroups)
+}
+
+func (s *consumerService) DescribeConsumerGroup(ctx context.Context, req *multiraftv1.DescribeConsumerGroupRequest) (*multiraftv1.DescribeConsumerGroupResponse, error) {
+	return handle(ctx, req, s.broker.Groups.DescribeConsumerGroup)
+}
+
+func (s *consumerService) DeleteConsumerGroup(ctx context.Context, req *multiraftv1.DeleteConsumerGroupRequest) (*multiraftv1.DeleteConsumerGroupResponse, error) {
+	return handle(ctx, req, s.broker.Groups.DeleteConsumerGroup)
+}
+
+func (s *consumerService) CommitOffsets(ctx context.Context, req *multiraftv1.CommitOffsetsRequest) (*multiraftv1.CommitOffsetsResponse, error) {
+	return handle(ctx, req, s.broker.Groups.CommitOffsets)
+}
+
+func (s *consumerService) ConsumerHeartbeat(ctx context.Context, req *multiraftv1.ConsumerHeartbeatRequest) (*multiraftv1.ConsumerHeartbeatResponse, error) {
+	return handle(ctx, req, s.broker.Groups.ConsumerHeartbeat)
+}
+
+func (s *consumerService) MeasureLag(ctx context.Context, req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
+	return handle(ctx, req, s.broker.Groups.MeasureLag)
+}

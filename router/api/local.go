@@ -1,0 +1,62 @@
+package api
+
+import (
+	"cmp"
+	"context"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/internal/lag"
+)
+
+// The declarations in this file give the rest of the node access to the broker core that [Services]
+// owns.
+
+// KafkaAddrsMax is how many addresses for Kafka's clients a node may have.
+const KafkaAddrsMax = broker.KafkaAddrsMax
+
+// These types are the results of the methods below.
+type (
+	Direct   = broker.Direct
+	Standing = broker.Standing
+	Survey   = broker.Survey
+	TopicLag = lag.TopicLag
+)
+
+// Direct returns the broker's interface for Kafka. requestBytesMax bounds what is held of requests; 0 = 128 MiB. Half of it is for one host.
+func (s *Services) Direct(requestBytesMax int) *Direct {
+	return s.broker.Direct(cmp.Or(requestBytesMax, partialBytesMax))
+}
+
+// Admitted returns how much is admitted on this node and has not ended.
+func (s *Services) Admitted() (items, bytes int64) { return s.broker.Admission.InFlight() }
+
+// HeldBytes is how much of what was made for clients they have not taken.
+func (s *Services) HeldBytes() int64 { return s.broker.Outflow.Usage().Bytes }
+
+// ConsumerLag returns the latest measured lag of the consumer groups that this node coordinates, by
+// group and topic, and the number of groups that were left out.
+func (s *Services) ConsumerLag() (all []TopicLag, left int) { return s.broker.Groups.ConsumerLag() }
+
+// Replicas returns the status of this node's replicas, ordered by Raft group.
+func (s *Services) Replicas(ctx context.Context) []*multiraftv1.ReplicaStatus {
+	return s.broker.Status.Replicas(ctx)
+}
+
+// Replica returns the detailed status of this node's replica of g, or nil if there is none.
+func (s *Services) Replica(ctx context.Context, g raftcore.GroupID) *multiraftv1.ReplicaStatus {
+	return s.broker.Status.Replica(ctx, g)
+}
+
+// Standing returns the leader, offsets and size of g according to this node's replica.
+func (s *Services) Standing(g raftcore.GroupID) (Standing, bool) { return s.broker.Status.Standing(g) }
+
+// StandingHere returns the [Standing] of each replica on this node, ordered by Raft group.
+func (s *Services) StandingHere() []Standing { return s.broker.Status.StandingHere() }
+
+// Survey returns the status of every live node and the [Standing] of every Raft group. It does not
+// check permissions: the caller must filter what it shows.
+func (s *Services) Survey(ctx context.Context) *Survey {
+	return s.broker.Status.Survey(withOrigin(ctx))
+}

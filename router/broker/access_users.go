@@ -1,0 +1,247 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// CreateUser makes a user, and rules with it.
+func (s *Access) CreateUser(ctx context.Context, req *multiraftv1.CreateUserRequest) (*multiraftv1.CreateUserResponse, error) {
+	return manage(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateUserResponse, error) {
+		rules, err := rulesOf(req.GetRules())
+		if err != nil {
+			return nil, err
+		}
+		_, err = s.changed(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
+			if _, ok := a.User(req.GetName()); ok {
+				return nil, reason.Errorf(reason.UserExists, "user %.80q already exists", req.GetName())
+			}
+			user := &metav1.User{Name: req.GetName(), Credentials: credentialsOf(req.GetKeys()), Quota: quotaOf(req.GetQuota())}
+			return &metav1.ChangeAccess{Users: []*metav1.User{user}, Rules: rules}, nil
+		})
+		return &multiraftv1.CreateUserResponse{}, err
+	})
+}
+
+// AlterUser gives a user another password or quota.
+func (s *Access) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest) (*multiraftv1.AlterUserResponse, error) {
+	return manage(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterUserResponse, error) {
+		if len(req.GetKeys()) == 0 && req.Quota == nil {
+			return nil, reason.InvalidField("keys", "the AlterUser request changes nothing; set new SCRAM credentials (field keys) or a quota (field quota)")
+		}
+		_, err := s.changed(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) { return alterUser(a, req) })
+		return &multiraftv1.AlterUserResponse{}, err
+	})
+}
+
+func alterUser(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*metav1.ChangeAccess, error) {
+	if req.GetPartly() {
+		return alterPartly(a, req)
+	}
+	if req.GetName() == "" && len(req.GetKeys()) == 0 {
+		return &metav1.ChangeAccess{Quota: quotaOf(req.GetQuota())}, nil
+	}
+	known, ok := a.User(req.GetName())
+	if !ok {
+		return nil, unknownUser(req.GetName())
+	}
+	next := proto.CloneOf(known)
+	if len(req.GetKeys()) > 0 {
+		next.Credentials = credentialsOf(req.GetKeys())
+	}
+	if req.Quota != nil {
+		next.Quota = quotaOf(req.GetQuota())
+	}
+	return &metav1.ChangeAccess{Users: []*metav1.User{next}}, nil
+}
+
+func unknownUser(name string) error {
+	return reason.Errorf(reason.UnknownUser, "no user named %.80q", name)
+}
+
+// DeleteUser deletes a user, and its rules.
+func (s *Access) DeleteUser(ctx context.Context, req *multiraftv1.DeleteUserRequest) (*multiraftv1.DeleteUserResponse, error) {
+	return manage(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteUserResponse, error) {
+		before, err := s.changed(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
+			if _, ok := a.User(req.GetName()); !ok {
+				return nil, unknownUser(req.GetName())
+			}
+			return &metav1.ChangeAccess{Gone: []string{req.GetName()}}, nil
+		})
+		if err != nil {
+			return nil, err
+		}
+		return &multiraftv1.DeleteUserResponse{Rules: uint32(len(before.Rules().Of(metadata.PrincipalOf(req.GetName()))))}, nil
+	})
+}
+
+// ListUsers lists users: as the metadata leader knows them, or, when it can't be asked, as this node does.
+func (s *Access) ListUsers(ctx context.Context, req *multiraftv1.ListUsersRequest) (*multiraftv1.ListUsersResponse, error) {
+	if req.GetWithKeys() && !s.mayHaveKeys(ctx) {
+		return nil, reason.Errorf(reason.NotAllowed, "cannot read SCRAM credentials: authorization must be enabled, and you must log in (mrctl --user) as a user listed in --admins")
+	}
+	return look(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListUsersResponse {
+		resp := &multiraftv1.ListUsersResponse{Authorization: s.cfg.Gate.On(), Quota: quotaProto(a.QuotaOf(""))}
+		for _, u := range a.Users() {
+			one := &multiraftv1.UserSummary{Name: u.GetName(), Quota: quotaProto(u.GetQuota()), Rules: uint32(len(a.Rules().Of(metadata.PrincipalOf(u.GetName()))))}
+			for _, c := range u.GetCredentials() {
+				one.Mechanisms, one.Iterations = append(one.Mechanisms, c.GetMechanism()), append(one.Iterations, c.GetIterations())
+				if req.GetWithKeys() {
+					one.Keys = append(one.Keys, &multiraftv1.PasswordKeys{Mechanism: c.GetMechanism(), Salt: c.GetSalt(), Iterations: c.GetIterations(), StoredKey: c.GetStoredKey(), ServerKey: c.GetServerKey()})
+				}
+			}
+			resp.Users = append(resp.Users, one)
+		}
+		return resp
+	})
+}
+
+// mayHaveKeys is for admins alone, and where it is asked who somebody is: who has the keys of a password can guess it at leisure.
+func (s *Access) mayHaveKeys(ctx context.Context) bool {
+	who, _ := access.Of(ctx)
+	return s.cfg.Gate.On() && s.cfg.Gate.IsAdmin(who)
+}
+
+// credentialsOf are keys as the metadata have them, by mechanism.
+func credentialsOf(keys []*multiraftv1.PasswordKeys) (all []*metav1.Credential) {
+	for _, k := range keys {
+		all = append(all, &metav1.Credential{Mechanism: k.GetMechanism(), Salt: k.GetSalt(), Iterations: k.GetIterations(), StoredKey: k.GetStoredKey(), ServerKey: k.GetServerKey()})
+	}
+	slices.SortFunc(all, func(a, b *metav1.Credential) int { return strings.Compare(a.GetMechanism(), b.GetMechanism()) })
+	return all
+}
+
+func quotaOf(q *multiraftv1.UserQuota) *metav1.Quota {
+	if q == nil {
+		return nil
+	}
+	return &metav1.Quota{AppendBytes: q.GetAppendBytes(), ReadBytes: q.GetReadBytes(), AppendsAsAll: q.GetAppendsAsAll(), ReadsAsAll: q.GetReadsAsAll()}
+}
+
+func quotaProto(q *metav1.Quota) *multiraftv1.UserQuota {
+	if q == nil {
+		return nil
+	}
+	return &multiraftv1.UserQuota{AppendBytes: q.GetAppendBytes(), ReadBytes: q.GetReadBytes(), AppendsAsAll: q.GetAppendsAsAll(), ReadsAsAll: q.GetReadsAsAll()}
+}
+
+// rulesOf reads rules as people write them.
+func rulesOf(list []*multiraftv1.AccessRule) (all []*metav1.Rule, err error) {
+	for _, r := range list {
+		rule, err := ruleOf(r)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, rule)
+	}
+	return all, nil
+}
+
+func ruleOf(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
+	kind, ok := acl.KindNamed(r.GetKind())
+	if !ok {
+		return nil, reason.InvalidField("kind", "unknown resource type %.40q; must be topic, group or cluster", r.GetKind())
+	}
+	operation, ok := acl.OperationNamed(r.GetOperation())
+	if !ok || !slices.Contains(kind.Operations(), operation) {
+		return nil, reason.InvalidField("operation", "%.40q is not a valid ACL operation for resource type %v; must be one of: %s", r.GetOperation(), kind, strings.Trim(fmt.Sprint(kind.Operations()), "[]"))
+	}
+	rule := acl.Rule{Principal: r.GetPrincipal(), Host: r.GetHost(), Operation: operation, Deny: r.GetDeny(),
+		Pattern: acl.Pattern{Resource: acl.Resource{Kind: kind, Name: r.GetName()}, Prefixed: r.GetPrefixed()}}
+	if kind == acl.Cluster {
+		rule.Pattern = acl.Pattern{Resource: acl.TheCluster}
+	}
+	if rule.Host == "" {
+		rule.Host = acl.AnyHost
+	}
+	made := metadata.RuleProto(rule)
+	if err := metadata.ValidateRule(made); err != nil {
+		return nil, Explain(err, nil)
+	}
+	return made, nil
+}
+
+func ruleProto(r acl.Rule) *multiraftv1.AccessRule {
+	p := &multiraftv1.AccessRule{Principal: r.Principal, Operation: r.Operation.String(), Kind: r.Kind.String(), Name: r.Name, Prefixed: r.Prefixed, Deny: r.Deny, Host: r.Host}
+	if r.Host == acl.AnyHost {
+		p.Host = ""
+	}
+	if r.Kind == acl.Cluster {
+		p.Name = ""
+	}
+	return p
+}
+
+// alterPartly changes what a request names, and makes the user if there is none: so do Kafka's requests, which know keys and bounds one by
+// one, and users that were never made.
+func alterPartly(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*metav1.ChangeAccess, error) {
+	if req.GetName() == "" && len(req.GetKeys()) == 0 {
+		all := withBounds(a.QuotaOf(""), req.GetQuota())
+		all.AppendsAsAll, all.ReadsAsAll = false, false // it is that of all: there is no bound then
+		return &metav1.ChangeAccess{Quota: all}, nil
+	}
+	next := &metav1.User{Name: req.GetName()}
+	known, ok := a.User(req.GetName())
+	if ok {
+		next = proto.CloneOf(known)
+	}
+	for _, c := range credentialsOf(req.GetKeys()) {
+		if err := putCredential(next, c); err != nil {
+			return nil, err
+		}
+	}
+	if req.Quota != nil {
+		own := next.GetQuota()
+		if own == nil {
+			own = &metav1.Quota{AppendsAsAll: true, ReadsAsAll: true}
+		}
+		if next.Quota = withBounds(own, req.GetQuota()); next.Quota.GetAppendsAsAll() && next.Quota.GetReadsAsAll() {
+			next.Quota = nil
+		}
+	}
+	if !ok && next.GetQuota() == nil && len(next.GetCredentials()) == 0 {
+		return &metav1.ChangeAccess{}, nil // nothing was to be taken from nobody
+	}
+	return &metav1.ChangeAccess{Users: []*metav1.User{next}}, nil
+}
+
+// putCredential replaces what a user has for a mechanism, or takes it away where there is no stored key.
+func putCredential(u *metav1.User, c *metav1.Credential) error {
+	i, ok := slices.BinarySearchFunc(u.GetCredentials(), c.GetMechanism(), func(c *metav1.Credential, m string) int { return strings.Compare(c.GetMechanism(), m) })
+	gone := len(c.GetStoredKey()) == 0
+	switch {
+	case gone && !ok:
+		return reason.Errorf(reason.UnknownUser, "cannot delete the credential: user %.80q has no SCRAM credential for SASL mechanism %.40s", u.GetName(), c.GetMechanism())
+	case gone:
+		u.Credentials = slices.Delete(u.Credentials, i, i+1)
+	case ok:
+		u.Credentials[i] = c
+	default:
+		u.Credentials = slices.Insert(u.Credentials, i, c)
+	}
+	return nil
+}
+
+// withBounds is a quota with those bounds changed that are above 0, or to be as all users have them.
+func withBounds(q *metav1.Quota, change *multiraftv1.UserQuota) *metav1.Quota {
+	next := &metav1.Quota{AppendBytes: q.GetAppendBytes(), ReadBytes: q.GetReadBytes(), AppendsAsAll: q.GetAppendsAsAll(), ReadsAsAll: q.GetReadsAsAll()}
+	if change.GetAppendsAsAll() || change.GetAppendBytes() > 0 {
+		next.AppendBytes, next.AppendsAsAll = change.GetAppendBytes(), change.GetAppendsAsAll()
+	}
+	if change.GetReadsAsAll() || change.GetReadBytes() > 0 {
+		next.ReadBytes, next.ReadsAsAll = change.GetReadBytes(), change.GetReadsAsAll()
+	}
+	return next
+}

@@ -1,0 +1,160 @@
+package broker
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/trace"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/internal/lag"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// admissionRetryInterval is how often an append that waits for admission tries again.
+const admissionRetryInterval = 5 * time.Millisecond
+
+// Appender is the write path. Every record batch passes through [Appender.admit], whichever protocol
+// it arrived by.
+type Appender struct{ *deps }
+
+// Append is the state of one batch from its admission to its result.
+type Append struct {
+	flow.Proposal
+	Span *trace.Span // nil unless the append is sampled
+
+	began int64 // when admission started, by Counters.Now; not set in a Pipeline
+}
+
+// backpressure selects what happens to an append when its user is over quota or the node is
+// overloaded.
+type backpressure uint8
+
+const (
+	// queueOverQuota never blocks: the append waits for the quota in its Pipeline, and is rejected
+	// under overload. gRPC streams use it.
+	queueOverQuota backpressure = iota
+	// queueUnmetered is queueOverQuota for a user who has no quota.
+	queueUnmetered
+	// sleepOverQuota blocks until the quota has capacity, and rejects the append under overload.
+	// Unary gRPC calls use it.
+	sleepOverQuota
+	// blockOverloaded only charges the quota, and blocks while the node or the partition is
+	// overloaded, until the context ends. Kafka uses it, because a client's later batches would
+	// overtake the retry of a rejected one.
+	blockOverloaded
+)
+
+// admit checks free disk space, validates the item, charges the user's quota and reserves in-flight
+// capacity. The caller has set a.Hosted and a.To. In the queue modes, arrived is when the item was
+// received and the caller must send the append. In the other modes admit sends it.
+func (s *Appender) admit(ctx context.Context, a *Append, it *multiraftv1.AppendItem, mode backpressure, arrived time.Time) error {
+	if err := s.core.RoomFor(a.Hosted); err != nil {
+		return err
+	}
+	batch, plain, err := s.validator.batchOf(it)
+	if err != nil {
+		return err
+	}
+	if a.Wait, err = s.chargeQuota(ctx, len(batch), mode); err != nil {
+		return err
+	}
+	s.proposer.prepare(&a.Proposal, batch, firstSentAgo(it))
+	switch mode {
+	case queueOverQuota, queueUnmetered:
+		a.Msg.Wait = s.proposer.startDispatch(a.Span)
+		return a.Admit(arrived)
+	case blockOverloaded:
+		// Kafka carries trace contexts only in record headers, which had to be decompressed first.
+		a.Span = s.traceBatch(it, plain)
+	}
+	s.cfg.Counters.AppendsAdmitted.Add(1)
+	a.began = s.cfg.Counters.Now()
+	for {
+		err := s.proposer.begin(&a.Proposal, a.Span)
+		if err == nil || mode != blockOverloaded || reason.Of(err) != reason.Overloaded || s.calls.Sleep(ctx, admissionRetryInterval) != nil {
+			return err
+		}
+	}
+}
+
+// chargeQuota counts an append against its user's quota and returns how long it must stay queued.
+func (s *Appender) chargeQuota(ctx context.Context, bytes int, mode backpressure) (wait time.Duration, err error) {
+	switch mode {
+	case queueOverQuota:
+		wait, err = s.admission.Afford(ctx, s.cfg.Quotas, bytes)
+	case sleepOverQuota:
+		err = s.admission.AffordNow(ctx, s.cfg.Quotas, s.calls, bytes)
+	case blockOverloaded:
+		s.cfg.Quotas.Count(ctx, access.Appends, bytes)
+	}
+	return wait, err
+}
+
+// Receipt returns the acknowledgement for an append that its replica has processed, or the error
+// with which the replica or the partition rejected it.
+func (a *Append) Receipt(partition uint32, res actors.ProposeResult) (*multiraftv1.Receipt, error) {
+	if res.Err != nil {
+		return nil, res.Err
+	}
+	receipt, err := receiptOf(a.Hosted, partition, res)
+	if err == nil {
+		lag.RecordAppend(a.Hosted, a.Span, receipt)
+	}
+	return receipt, err
+}
+
+// AppendOnce stores one item at its partition's leader and waits for the result. The caller must
+// have entered [Broker.Calls].
+func (s *Appender) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnceRequest) (*multiraftv1.AppendOnceResponse, error) {
+	it := req.GetItem()
+	if it == nil {
+		return nil, reason.InvalidField("item", "missing")
+	}
+	g, err := groupOf(s.core.Table(), it.GetTopicId(), it.GetPartition())
+	if err != nil {
+		return nil, err
+	}
+	return atLeader(ctx, s.routes, g, lostUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AppendOnceResponse, error) {
+			end := make(flow.Awaited, 1)
+			a := &Append{Proposal: flow.Proposal{To: end, Hosted: h}, Span: SpanOf(ctx)}
+			if err := s.admit(ctx, a, it, sleepOverQuota, time.Time{}); err != nil {
+				return nil, err
+			}
+			res, err := s.proposer.await(ctx, end)
+			if err != nil {
+				return nil, err
+			}
+			receipt, err := a.Receipt(it.GetPartition(), res)
+			return &multiraftv1.AppendOnceResponse{Receipt: receipt}, err
+		})
+}
+
+// firstSentAgo is actors.Propose's; beyond some weeks it makes no difference.
+func firstSentAgo(it *multiraftv1.AppendItem) int64 {
+	return int64(min(it.GetFirstSentMsAgo(), math.MaxUint32))
+}
+
+// receiptOf turns the end of a proposal without Err into an acknowledgement, or into the machine's refusal.
+func receiptOf(h *dispatch.Hosted, number uint32, res actors.ProposeResult) (*multiraftv1.Receipt, error) {
+	res.Outcome = partition.AppendOutcome(res.Outcome)
+	if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
+		return nil, judged(res.Outcome)
+	}
+	fsynced := res.Fsynced
+	if st := h.Board.Load(); st != nil { // a leader that has just lost its place no longer counts; a majority it is
+		fsynced = max(fsynced, len(st.Voters)/2+1)
+	}
+	return &multiraftv1.Receipt{
+		Partition: number, FirstOffset: int64(res.Outcome.Offset), Count: res.Outcome.Count,
+		Term: res.At.Term, Index: uint64(res.At.Index), FsyncedReplicas: uint32(fsynced),
+		Duplicate: res.Outcome.Verdict == raftcore.Duplicate,
+	}, nil
+}

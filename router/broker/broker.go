@@ -1,0 +1,163 @@
+package broker
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/internal/lag"
+	"github.com/multiraftd/multiraftd/transport/guard"
+)
+
+// unaryTimeout is the deadline of a call that has none of its own.
+const unaryTimeout = 30 * time.Second
+
+// Backend is what the services need of a Core.
+type Backend interface {
+	Node() raftcore.NodeID
+	Table() *dispatch.Table
+	Dispatch(...dispatch.Routed)
+	View() (store.View, error)
+	RoomFor(*dispatch.Hosted) error
+	// LogPace is how many bytes a second the log has lately written; 0 = not known.
+	LogPace() int64
+	// Liveness says who was heard of lately; Findings what the Controller here wants done and can't do.
+	Liveness() *dispatch.Liveness
+	Findings() []actors.Finding
+	// Leader says who leads a group, as far as this node knows without asking.
+	Leader(raftcore.GroupID) dispatch.Leader
+	// Time is how late it is by the clocks of most nodes.
+	Time() actors.Time
+	// Version says what this node may use; Raise asks for more.
+	Version() raftcore.Version
+	Raise(raftcore.Version)
+}
+
+// Config holds the dependencies and settings of a [Broker]. Fields without a comment have the same
+// meaning as in router.ServicesConfig.
+type Config struct {
+	Core     Backend
+	Remote   Remote // reaches the other nodes
+	Counters *dispatch.Counters
+	Gate     *access.Gate   // required
+	Quotas   *access.Quotas // required
+	Space    *actors.Space
+	Failed   <-chan struct{}
+
+	Tracer       actors.Tracer // nil disables tracing
+	TraceHeaders bool          // search record headers for trace contexts
+
+	// These fields identify the node and are reported in its status.
+	Cluster         string
+	Recovery, Start uint64
+	TakesPlaintext  bool
+	Proven          func() bool
+	KafkaAddrs      []string
+	KafkaOpen       func() bool
+
+	RecordBytesMax, BatchBytesMax       int
+	AdmittedBytesMax, PartitionBytesMax int64
+	OutflowBytesMax                     int
+	ElectionTimeout, LagInterval        time.Duration
+}
+
+// Broker holds the operations of one node, grouped by concern.
+type Broker struct {
+	Appender  *Appender
+	Reader    *Reader
+	Producers *Producers
+	Topics    *Topics
+	Placement *Placement
+	Nodes     *Nodes
+	Status    *Status
+	Groups    *Groups
+	Access    *Access
+
+	Calls      *flow.Calls     // requests in progress
+	Admission  *flow.Admission // appends in flight
+	Outflow    *flow.Outflow   // responses that clients have not read yet
+	LagMonitor *lag.Monitor
+
+	deps  *deps
+	loops sync.WaitGroup
+}
+
+// deps holds the components that the operations share. It has no methods of its own.
+type deps struct {
+	cfg       *Config
+	core      Backend
+	calls     *flow.Calls
+	admission *flow.Admission
+	routes    *routes
+	proposer  *proposer
+	validator *validator
+	inspector *inspector
+}
+
+// New returns a broker and starts its two goroutines, the proposal sweeper and the lag monitor. They
+// run until Close.
+func New(cfg Config) *Broker {
+	d := &deps{
+		cfg:   &cfg,
+		core:  cfg.Core,
+		calls: flow.NewCalls(),
+		admission: flow.NewAdmission(flow.Config{
+			Core: cfg.Core, Counters: cfg.Counters, ElectionTimeout: cfg.ElectionTimeout,
+			BytesMax: cfg.AdmittedBytesMax, PartitionBytesMax: cfg.PartitionBytesMax,
+		}),
+		routes:    &routes{core: cfg.Core, remote: cfg.Remote},
+		validator: &validator{cfg: &cfg, core: cfg.Core},
+	}
+	watch := lag.NewWatch(cfg.LagInterval)
+	monitor := lag.NewMonitor(watch, cfg.Core, lagCluster{d}, cfg.Tracer)
+	d.proposer = &proposer{cfg: &cfg, core: cfg.Core, calls: d.calls, admission: d.admission}
+	d.inspector = &inspector{cfg: &cfg, core: cfg.Core, routes: d.routes, proposer: d.proposer, lag: watch}
+	b := &Broker{
+		Appender:   &Appender{d},
+		Reader:     &Reader{deps: d},
+		Producers:  &Producers{deps: d, ids: producerIDs{turn: make(chan struct{}, 1)}},
+		Topics:     &Topics{d},
+		Placement:  &Placement{d},
+		Nodes:      &Nodes{d},
+		Status:     &Status{d},
+		Groups:     &Groups{deps: d, watch: watch, monitor: monitor},
+		Access:     &Access{d},
+		Calls:      d.calls,
+		Admission:  d.admission,
+		Outflow:    flow.NewOutflow(cfg.OutflowBytesMax),
+		LagMonitor: monitor,
+		deps:       d,
+	}
+	b.loops.Go(func() { d.admission.SweepLoop(d.calls.Closed) })
+	b.loops.Go(func() { monitor.Run(d.calls.Draining) })
+	return b
+}
+
+// Close refuses new calls, waits for what is in flight, for a short time, and ends the rest as unknown.
+// It must be called only once.
+func (b *Broker) Close() {
+	b.Calls.Drain(b.deps.cfg.Failed)
+	b.Admission.AbandonAll()
+	b.loops.Wait()
+}
+
+// OpenOutflow returns the share of the response buffer for the call or connection of ctx.
+func (b *Broker) OpenOutflow(ctx context.Context) *flow.Share { return openShare(ctx, b.Outflow) }
+
+func openShare(ctx context.Context, o *flow.Outflow) *flow.Share {
+	return o.Open(ctx, guard.Host(ctx), OriginOf(ctx).Hops > 0)
+}
+
+// Bounded gives a call that names no deadline one.
+func Bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, unaryTimeout)
+}

@@ -1,0 +1,107 @@
+package broker
+
+import (
+	"context"
+	"slices"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// Describe resolves a topic and says where its partitions are led.
+func (s *Topics) Describe(ctx context.Context, req *multiraftv1.DescribeRequest) (*multiraftv1.DescribeResponse, error) {
+	if err := s.calls.EnterRead(); err != nil {
+		return nil, err
+	}
+	defer s.calls.ExitRead()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	resp, err := s.describe(ctx, req)
+	return resp, refused(s.core, err)
+}
+
+func (s *Topics) describe(ctx context.Context, req *multiraftv1.DescribeRequest) (*multiraftv1.DescribeResponse, error) {
+	table := s.core.Table()
+	m := table.Meta
+	topic, err := topicNamed(table, req)
+	if err != nil {
+		if resp := s.describedByLeader(ctx, req, err); resp != nil {
+			return resp, nil
+		}
+		return nil, err
+	}
+	partitions, err := partitionsOf(topic, req.GetPartitions())
+	if err != nil {
+		return nil, err
+	}
+	resp := &multiraftv1.DescribeResponse{Name: topic.GetName(), TopicId: topic.GetTopicId(), RecordBytesMax: s.validator.recordBytesMax(topic.GetTopicId()),
+		RetentionMs: topic.GetConfig().GetRetentionMs(), RetentionBytes: topic.GetConfig().GetRetentionBytes(), Settings: settingsProto(topic.GetConfig().GetSettings()),
+		TakesCompressed: s.validator.takesCompressed()}
+	for _, n := range m.Nodes() {
+		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeAddress{NodeId: n.GetNodeId(), ClientAddr: n.GetClientAddr()})
+	}
+	resp.Partitions = s.inspector.partitionInfos(ctx, topic, partitions)
+	if req.GetLinearizable() {
+		err = s.unconfirmed(s.inspector.confirm(ctx, topic, resp.Partitions, req.GetRenewSettings()))
+	}
+	return resp, err
+}
+
+// unconfirmed says NO_LEADER for whatever kept a leader from confirming: Describe has no one leader to point at.
+func (s *Topics) unconfirmed(err error) error {
+	if err == nil {
+		return nil
+	}
+	f := Explain(err, s.core.Table().Meta)
+	if f.Reason == reason.NotLeader || f.Reason == reason.ReplicaFailed {
+		return reason.Errorf(reason.NoLeader, "cannot get the log end offset from the partition leader: %s", f.Message)
+	}
+	return f
+}
+
+func topicNamed(table *dispatch.Table, req *multiraftv1.DescribeRequest) (*metav1.Topic, error) {
+	switch by := req.GetTopic().(type) {
+	case *multiraftv1.DescribeRequest_Name:
+		if t, ok := table.Meta.TopicByName(by.Name); ok {
+			return t, nil
+		}
+		return nil, noTopic(table, "no topic named %.80q", by.Name)
+	case *multiraftv1.DescribeRequest_TopicId:
+		if t, ok := table.Meta.Topic(by.TopicId); ok {
+			return t, nil
+		}
+		return nil, unknownID(table, by.TopicId)
+	default:
+		return nil, reason.InvalidField("topic", "the request must identify a topic: set the name or topic_id field")
+	}
+}
+
+// describedByLeader asks the metadata leader about a topic that this node does not know: it may have been
+// created a moment ago. nil when that does not help.
+func (s *Topics) describedByLeader(ctx context.Context, req *multiraftv1.DescribeRequest, missing error) *multiraftv1.DescribeResponse {
+	if r := reason.Of(missing); r != reason.UnknownTopic && r != reason.NoLeader {
+		return nil
+	}
+	resp, _ := askMetadataLeader[multiraftv1.DescribeResponse](ctx, s.routes, req)
+	return resp
+}
+
+// partitionsOf returns the numbers that a request names, ascending; all when it names none.
+func partitionsOf(t *metav1.Topic, named []uint32) ([]uint32, error) {
+	if len(named) == 0 {
+		all := make([]uint32, len(t.GetPartitions()))
+		for i := range all {
+			all[i] = uint32(i)
+		}
+		return all, nil
+	}
+	named = slices.Clone(named)
+	slices.Sort(named)
+	named = slices.Compact(named)
+	if last := named[len(named)-1]; int64(last) >= int64(len(t.GetPartitions())) {
+		return nil, errUnknownPartition(t, last)
+	}
+	return named, nil
+}

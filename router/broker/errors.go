@@ -1,0 +1,201 @@
+package broker
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+
+	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// Explain is the one switch from errors to what a client sees.
+func Explain(err error, m *metadata.State) *reason.Error {
+	var f *reason.Error
+	var led *actors.NotLeaderError
+	var badMeta *metadata.InvalidError
+	var limit *metadata.LimitError
+	var offset *partition.OutOfRangeError
+	var full *dispatch.DiskFullError
+	var denied *access.Denied
+	var quota *access.OverQuota
+	is := func(targets ...error) bool {
+		return slices.ContainsFunc(targets, func(t error) bool { return errors.Is(err, t) })
+	}
+	switch {
+	case errors.As(err, &f):
+		return f
+	case errors.As(err, &denied):
+		return notAllowed(denied)
+	case errors.As(err, &quota):
+		return overQuota(quota)
+	case errors.As(err, &led):
+		return leaderElsewhere(led.Leader, led.Term, m)
+	case is(actors.ErrOutcomeUnknown):
+		return reason.Errorf(reason.OutcomeUnknown, "%v", err)
+	case is(actors.ErrOverloaded, actors.ErrDiskStalled, partition.ErrTooManyProducers):
+		return reason.Errorf(reason.Overloaded, "%v", err)
+	case is(actors.ErrTooLarge, recordbatch.ErrBatchTooLarge):
+		return reason.Errorf(reason.BatchTooLarge, "%v", err)
+	case is(recordbatch.ErrRecordTooLarge):
+		return reason.Errorf(reason.RecordTooLarge, "%v", err)
+	case is(recordbatch.ErrCorrupt):
+		return reason.Errorf(reason.CorruptBatch, "%v", err)
+	case is(recordbatch.ErrMalformed, recordbatch.ErrCompressed):
+		return reason.Errorf(reason.InvalidBatch, "%v", err)
+	case errors.As(err, &full):
+		return reason.Errorf(reason.DiskFull, "%v", err)
+	case is(dispatch.ErrNotHosted):
+		return reason.Errorf(reason.NotLeader, "%v", err)
+	case is(actors.ErrReadTimeout, actors.ErrNoTime, store.ErrNoGroup, store.ErrTombstone):
+		return reason.Errorf(reason.NoLeader, "%v", err)
+	case is(actors.ErrStopped, actors.ErrQuarantined, partition.ErrCorrupt, store.ErrDamaged, store.ErrNotFound):
+		return reason.Errorf(reason.ReplicaFailed, "%v", err)
+	case is(store.ErrClosed, store.ErrFailed):
+		return reason.Errorf(reason.Stopping, "%v", err)
+	case errors.As(err, &offset):
+		return outOfRange(offset)
+	case errors.As(err, &badMeta):
+		return reason.InvalidField(badMeta.Field, "%s", badMeta.Reason)
+	case errors.As(err, &limit):
+		return reason.InvalidField(limit.What, "the request would exceed the cluster-wide limit on %s, which is %d", limit.What, limit.Max)
+	case is(metadata.ErrUnknownTopic, metadata.ErrNotDeleted):
+		return reason.Errorf(reason.UnknownTopic, "%v", err)
+	case is(metadata.ErrTopicExists):
+		return reason.Errorf(reason.TopicExists, "%v", err)
+	case is(metadata.ErrNotEnoughNodes):
+		return reason.Errorf(reason.NotEnoughNodes, "%v", err)
+	case is(metadata.ErrStoreChanged):
+		return reason.Errorf(reason.StoreChanged, "%v", err)
+	case is(metadata.ErrStaleStart):
+		return reason.Errorf(reason.StaleStart, "%v", err)
+	case is(metadata.ErrStoreCopied):
+		return reason.Errorf(reason.StoreCopied, "%v", err)
+	case is(actors.ErrNoSuccessor, actors.ErrTransferTimeout, actors.ErrTransferUnderWay):
+		return reason.Errorf(reason.NoSuccessor, "%v", err)
+	default:
+		return membershipFailure(err)
+	}
+}
+
+// refused is Explain with the node addresses that core knows. It returns nil for nil.
+func refused(core Backend, err error) error {
+	if err == nil {
+		return nil
+	}
+	return Explain(err, core.Table().Meta)
+}
+
+// membershipReasons says what the metadata machine's refusals to change nodes and groups are called outside.
+var membershipReasons = []struct {
+	err    error
+	reason reason.Reason
+}{
+	{metadata.ErrUnknownNode, reason.UnknownNode}, {metadata.ErrNodeRemoved, reason.NodeRemoved}, {metadata.ErrNodeDraining, reason.NodeDraining},
+	{metadata.ErrNodeInUse, reason.NodeInUse}, {metadata.ErrTargetOpen, reason.MoveUnderWay}, {metadata.ErrRemovalPending, reason.RemovalPending},
+	{metadata.ErrUnknownGroup, reason.UnknownGroup}, {metadata.ErrVotersUnknown, reason.NoLeader},
+	{metadata.ErrOldBuild, reason.OldBuild}, {metadata.ErrUnknownUser, reason.UnknownUser},
+}
+
+func membershipFailure(err error) *reason.Error {
+	for _, m := range membershipReasons {
+		if errors.Is(err, m.err) {
+			return reason.Errorf(m.reason, "%v", err)
+		}
+	}
+	return &reason.Error{Message: err.Error(), Cause: err}
+}
+
+// notAllowed names what is missing, for people and for programs.
+func notAllowed(d *access.Denied) *reason.Error {
+	switch {
+	case d.Ended:
+		return reason.Errorf(reason.LoginFailed, "%v", d)
+	case d.Unsure:
+		return reason.Errorf(reason.NoLeader, "%v", d)
+	}
+	f := reason.Errorf(reason.NotAllowed, "%v", d)
+	f.Metadata = map[string]string{"principal": d.Who, "operation": d.Operation.String(), "resource": d.On.String()}
+	return f
+}
+
+// overQuota tells a client when to come back.
+func overQuota(e *access.OverQuota) *reason.Error {
+	f := reason.Errorf(reason.QuotaExceeded, "%v", e)
+	f.Retry = e.Retry
+	return f
+}
+
+// leaderElsewhere is NOT_LEADER with the way to the leader, or NO_LEADER.
+func leaderElsewhere(leader raftcore.NodeID, term uint64, m *metadata.State) *reason.Error {
+	if leader == 0 {
+		return reason.Errorf(reason.NoLeader, "the Raft group for this request has no leader (term %d): an election is in progress or a majority of its replicas is down", term)
+	}
+	f := reason.Errorf(reason.NotLeader, "this node is not the leader; the leader is node %d (term %d)", leader, term)
+	f.Metadata = map[string]string{"leader_id": strconv.FormatUint(uint64(leader), 10), "term": strconv.FormatUint(term, 10)}
+	if n, ok := m.Node(leader); ok {
+		f.Metadata["leader_addr"] = n.GetClientAddr()
+	}
+	return f
+}
+
+func outOfRange(e *partition.OutOfRangeError) *reason.Error {
+	f := reason.Errorf(reason.OffsetOutOfRange, "offset %d is out of range (log start offset %d, end offset %d)", e.Offset, e.LogStart, e.HighWatermark)
+	f.Metadata = map[string]string{
+		"start_offset":   strconv.FormatInt(int64(e.LogStart), 10),
+		"high_watermark": strconv.FormatInt(int64(e.HighWatermark), 10),
+	}
+	return f
+}
+
+// verdictReasons says what a machine's refusal is called outside.
+var verdictReasons = map[raftcore.Verdict]reason.Reason{
+	raftcore.SequenceGap:     reason.SequenceGap,
+	raftcore.UnknownProducer: reason.UnknownProducer,
+	raftcore.Fenced:          reason.ProducerFenced,
+	raftcore.TooLarge:        reason.BatchTooLarge,
+	raftcore.Invalid:         reason.InvalidBatch,
+}
+
+// judged turns an outcome that is neither Accepted nor Duplicate into an error.
+func judged(o raftcore.Outcome) error {
+	if err, ok := o.Value.(error); ok && o.Verdict == raftcore.Refused {
+		return err
+	}
+	if r, ok := verdictReasons[o.Verdict]; ok {
+		return reason.Errorf(r, "the partition rejected the batch: %v", o.Verdict)
+	}
+	return reason.Errorf(reason.InvalidArgument, "request rejected: %v", o.Verdict)
+}
+
+// noTopic is the answer about a topic that this node does not know. It is a final one only where the node has applied an
+// entry of the term of the metadata group's leader: so it has applied all that was committed in the terms before. One
+// that has just started has not, and may have forgotten topics that there are.
+func noTopic(t *dispatch.Table, format string, args ...any) *reason.Error {
+	if h, ok := t.Hosted(raftcore.MetadataGroup); ok {
+		if st := h.Board.Load(); st != nil && st.Leader != 0 && st.AppliedTerm == st.Term {
+			return reason.Errorf(reason.UnknownTopic, format, args...)
+		}
+	}
+	return reason.Errorf(reason.NoLeader, "this node's topic metadata may be out of date: the node has just started or has lost contact with the metadata leader")
+}
+
+func unknownID(table *dispatch.Table, id uint64) *reason.Error {
+	return noTopic(table, "no topic with id %d: the topic was deleted or never existed", id)
+}
+
+func errUnknownPartition(t *metav1.Topic, partition uint32) *reason.Error {
+	return reason.Errorf(reason.UnknownPartition, "topic %s has partitions 0 to %d; partition %d does not exist", t.GetName(), len(t.GetPartitions())-1, partition)
+}
+
+func errNoCoordinators() error {
+	return reason.Errorf(reason.NoLeader, "consumer group coordinators are not available yet: they are created once all of the cluster's initial nodes have started")
+}

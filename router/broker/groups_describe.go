@@ -1,0 +1,136 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/proto/consumerprotocol"
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+var groupStates = map[coordinator.State]multiraftv1.ConsumerGroupState{
+	coordinator.Empty:       multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY,
+	coordinator.Preparing:   multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_PREPARING_REBALANCE,
+	coordinator.Completing:  multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_COMPLETING_REBALANCE,
+	coordinator.Stable:      multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE,
+	coordinator.Reconciling: multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_RECONCILING,
+}
+
+// DescribeConsumerGroup says who reads what, and how far the group has come.
+func (s *Groups) DescribeConsumerGroup(ctx context.Context, req *multiraftv1.DescribeConsumerGroupRequest) (*multiraftv1.DescribeConsumerGroupResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	g, err := s.coordinatorOf(req.GetGroup())
+	if err != nil {
+		return nil, err
+	}
+	return atLeader(ctx, s.routes, g, lostHarmless, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DescribeConsumerGroupResponse, error) {
+			return s.describeGroupHere(ctx, h, req.GetGroup())
+		})
+}
+
+func (s *Groups) describeGroupHere(ctx context.Context, h *dispatch.Hosted, group string) (*multiraftv1.DescribeConsumerGroupResponse, error) {
+	d, err := consult(ctx, s.deps, h, func(reply func(coordinator.Description, error)) coordinator.Request {
+		return &coordinator.Describe{Group: group, Reply: reply}
+	})
+	if err != nil {
+		return nil, err
+	}
+	if d.State == coordinator.Dead {
+		return nil, reason.Errorf(reason.UnknownConsumerGroup, "no consumer group named %.80q", group)
+	}
+	committed, err := consult(ctx, s.deps, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
+		return &coordinator.Fetch{Group: group, Reply: reply}
+	})
+	if err != nil {
+		return nil, err
+	}
+	resp := described(s.core, d, committed)
+	s.monitor.Measure(ctx, []*multiraftv1.DescribeConsumerGroupResponse{resp})
+	return resp, nil
+}
+
+// described is a group without how far it is behind.
+func described(core Backend, d coordinator.Description, committed []*coordinatorv1.Committed) *multiraftv1.DescribeConsumerGroupResponse {
+	meta := core.Table().Meta
+	resp := &multiraftv1.DescribeConsumerGroupResponse{Group: d.Group, State: groupStates[d.State], Coordinator: uint64(core.Node())}
+	for _, m := range d.Members {
+		resp.Members = append(resp.Members, &multiraftv1.ConsumerGroupMember{MemberId: m.GetId(), Instance: m.GetInstance(),
+			ClientId: m.GetClientId(), Host: m.GetHost(), Partitions: readBy(meta, d.ProtocolType, m)})
+	}
+	for _, m := range d.Consumers {
+		resp.Members = append(resp.Members, &multiraftv1.ConsumerGroupMember{MemberId: m.GetId(), Instance: m.GetInstance(),
+			ClientId: m.GetClientId(), Host: m.GetHost(), Partitions: assignedTo(meta, m)})
+	}
+	resp.Positions = positionsOf(meta, resp.GetMembers(), committed)
+	return resp
+}
+
+// readBy says what a member reads. Of members that are no consumers of topics nobody here knows.
+func readBy(meta *metadata.State, protocolType string, m *coordinatorv1.Member) (all []*multiraftv1.TopicPartition) {
+	if protocolType != consumerprotocol.Type {
+		return nil
+	}
+	assigned, err := consumerprotocol.ParseAssignment(m.GetAssignment())
+	if err != nil {
+		return nil // its fellow member wrote something else, which only they understand
+	}
+	for _, t := range assigned {
+		topic, _ := meta.TopicByName(t.Topic)
+		for _, p := range t.Partitions {
+			all = append(all, &multiraftv1.TopicPartition{Topic: t.Topic, TopicId: topic.GetTopicId(), Partition: p})
+		}
+	}
+	return all
+}
+
+// assignedTo says what a member reads to which the coordinator assigns.
+func assignedTo(meta *metadata.State, m *coordinatorv1.Consumer) (all []*multiraftv1.TopicPartition) {
+	for _, a := range m.GetReads() {
+		topic, _ := meta.Topic(a.GetTopicId())
+		for _, p := range a.GetPartitions() {
+			all = append(all, &multiraftv1.TopicPartition{Topic: topic.GetName(), TopicId: a.GetTopicId(), Partition: p})
+		}
+	}
+	return all
+}
+
+// positionsOf has all partitions in which a group has committed something, or that a member reads, of the topics that there are.
+func positionsOf(meta *metadata.State, members []*multiraftv1.ConsumerGroupMember, committed []*coordinatorv1.Committed) (all []*multiraftv1.ConsumerPosition) {
+	at := map[coordinator.Partition]*multiraftv1.ConsumerPosition{}
+	position := func(p coordinator.Partition) *multiraftv1.ConsumerPosition {
+		topic, ok := meta.Topic(p.Topic)
+		if at[p] == nil && ok {
+			at[p] = &multiraftv1.ConsumerPosition{Topic: topic.GetName(), TopicId: p.Topic, Partition: p.Number}
+			all = append(all, at[p])
+		}
+		return at[p]
+	}
+	for _, o := range committed {
+		if p := position(coordinator.Partition{Topic: o.GetTopicId(), Number: o.GetPartition()}); p != nil {
+			p.Committed, p.CommittedTimeMs, p.Metadata = &o.Offset, o.GetTimeMs(), o.GetMetadata()
+		}
+	}
+	for _, m := range members {
+		for _, tp := range m.GetPartitions() {
+			if p := position(coordinator.Partition{Topic: tp.GetTopicId(), Number: tp.GetPartition()}); p != nil {
+				p.MemberId = m.GetMemberId()
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b *multiraftv1.ConsumerPosition) int {
+		return cmp.Or(cmp.Compare(a.GetTopic(), b.GetTopic()), cmp.Compare(a.GetPartition(), b.GetPartition()))
+	})
+	return all
+}

@@ -1,0 +1,76 @@
+package broker
+
+import (
+	"context"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/lag"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// MeasureLag says what this node knows of partitions and of who reads them.
+func (s *Groups) MeasureLag(_ context.Context, req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	if n := len(req.GetQuestions()); n > lag.QuestionsMax {
+		return nil, reason.InvalidField("questions", "the request has %d lag queries, which exceeds the limit of %d", n, lag.QuestionsMax)
+	}
+	resp, err := s.monitor.MeasureHere(req)
+	return resp, refused(s.core, err)
+}
+
+// lagCluster implements [lag.Cluster].
+type lagCluster struct{ *deps }
+
+func (s lagCluster) CoordinatedGroups(ctx context.Context, room int) (groups []*multiraftv1.DescribeConsumerGroupResponse, left int) {
+	table := s.core.Table()
+	for _, p := range table.Meta.Coordinators().GetPartitions() {
+		h, ok := table.Hosted(raftcore.GroupID(p.GetGroupId()))
+		if !ok {
+			continue
+		}
+		if st := h.Board.Load(); st == nil || st.Role != raftcore.Leader {
+			continue
+		}
+		surveyed, err := s.survey(ctx, h, room)
+		if err != nil {
+			continue // it leads no more, and the next one looks
+		}
+		left += surveyed.Left
+		for _, g := range surveyed.Groups {
+			room -= len(g.Committed)
+			groups = append(groups, described(s.core, g.Description, g.Committed))
+		}
+	}
+	return groups, left
+}
+
+func (s lagCluster) survey(ctx context.Context, h *dispatch.Hosted, room int) (coordinator.Surveyed, error) {
+	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
+	defer cancel()
+	return consult(ctx, s.deps, h, func(reply func(coordinator.Surveyed, error)) coordinator.Request {
+		return &coordinator.Survey{Most: room, Reply: reply}
+	})
+}
+
+func (lagCluster) GroupOf(t *dispatch.Table, topic uint64, partition uint32) (raftcore.GroupID, error) {
+	return groupOf(t, topic, partition)
+}
+
+func (s lagCluster) ReplicaNodes(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeID {
+	return s.routes.nodesOf(t, g)
+}
+
+func (s lagCluster) MeasureAt(ctx context.Context, n raftcore.NodeID, req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
+	return forward[multiraftv1.MeasureLagResponse](access.AsNode(ctx), s.routes, OriginOf(ctx), n, lostHarmless, req)
+}
+
+// ConsumerLag returns the latest measured lag of the groups that this node coordinates, and the
+// number of groups that were left out.
+func (s *Groups) ConsumerLag() (all []lag.TopicLag, left int) { return s.watch.ConsumerLag() }

@@ -1,0 +1,200 @@
+package broker
+
+import (
+	"context"
+
+	"github.com/multiraftd/multiraftd/actors"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/lag"
+)
+
+// inspector collects the state of replicas, from this node and from others.
+type inspector struct {
+	cfg      *Config
+	core     Backend
+	routes   *routes
+	proposer *proposer
+	lag      *lag.Watch
+}
+
+func (s *inspector) nodeStatus(ctx context.Context, req *multiraftv1.NodeStatusRequest) *multiraftv1.NodeStatusResponse {
+	groups := req.GetGroupIds()
+	t := s.core.Table()
+	free, total := s.cfg.Space.Bytes()
+	resp := &multiraftv1.NodeStatusResponse{NodeId: uint64(s.core.Node()), StartNumber: s.cfg.Start,
+		DiskSpace: spaces[s.cfg.Space.Level()], DiskFreeBytes: free, DiskBytes: total, KafkaAddrs: s.cfg.KafkaAddrs,
+		KafkaClosed: s.cfg.KafkaOpen != nil && !s.cfg.KafkaOpen()}
+	resp.TakesPlaintext = s.cfg.TakesPlaintext
+	resp.Proven = s.cfg.Proven != nil && s.cfg.Proven()
+	if meta := s.statusOf(t, raftcore.MetadataGroup); meta != nil {
+		resp.MetadataApplied = meta.GetApplied()
+	}
+	resp.Hears, resp.Misses = s.hearing()
+	for _, f := range s.core.Findings() {
+		resp.Findings = append(resp.Findings, &multiraftv1.HealthReason{What: f.What, Why: f.Why, Try: f.Try})
+	}
+	if len(groups) == 0 {
+		notes, more := s.lag.Notes()
+		resp.ConsumerNotes, resp.ConsumerNotesMore = notes, uint32(more)
+		for _, g := range t.Groups() {
+			groups = append(groups, uint64(g))
+		}
+	}
+	for _, g := range groups {
+		st := s.statusOf(t, raftcore.GroupID(g))
+		if st != nil && req.GetDetail() {
+			st = s.detailed(ctx, st)
+		}
+		if st != nil {
+			resp.Replicas = append(resp.Replicas, st)
+		}
+	}
+	return resp
+}
+
+var roles = map[raftcore.Role]multiraftv1.ReplicaRole{
+	raftcore.Follower:     multiraftv1.ReplicaRole_REPLICA_ROLE_FOLLOWER,
+	raftcore.PreCandidate: multiraftv1.ReplicaRole_REPLICA_ROLE_PRE_CANDIDATE,
+	raftcore.Candidate:    multiraftv1.ReplicaRole_REPLICA_ROLE_CANDIDATE,
+	raftcore.Leader:       multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER,
+}
+
+var spaces = map[actors.SpaceLevel]multiraftv1.DiskSpace{
+	actors.SpaceEnough: multiraftv1.DiskSpace_DISK_SPACE_ENOUGH,
+	actors.SpaceLow:    multiraftv1.DiskSpace_DISK_SPACE_LOW,
+	actors.SpaceShort:  multiraftv1.DiskSpace_DISK_SPACE_SHORT,
+}
+
+// statusOf is the state of this node's replica of g; nil when there is none, or it has not opened yet.
+func (s *inspector) statusOf(t *dispatch.Table, g raftcore.GroupID) *multiraftv1.ReplicaStatus {
+	h, ok := t.Hosted(g)
+	if !ok {
+		return nil
+	}
+	st := h.Board.Load()
+	if st == nil {
+		return nil
+	}
+	return statusProto(st, h.Board.Waiting())
+}
+
+func statusProto(st *actors.Status, waiting int) *multiraftv1.ReplicaStatus {
+	return &multiraftv1.ReplicaStatus{
+		GroupId: uint64(st.Group), NodeId: uint64(st.Node), ReplicaId: uint64(st.Replica), Role: roleOf(st), Term: st.Term,
+		Leader: uint64(st.Leader), LastIndex: uint64(st.Last), Commit: uint64(st.Commit), Applied: uint64(st.Applied),
+		HighWatermark: int64(st.HighWatermark), LogStart: int64(st.LogStart), Hash: st.Hash, MachineHash: st.MachineHash, Version: uint32(max(st.Version, raftcore.Version2)),
+		Voters: numbers(st.Voters), Learners: numbers(st.Learners), Failure: st.Failure, Damage: st.Damage,
+		Joint: st.Joint, Lagging: laggingOf(st), Waits: st.Waits.String(),
+		RecordBytes: st.Bytes, FirstIndex: uint64(st.FirstIndex), Stalled: st.Stalled, Quiet: st.Quiet, MailboxMessages: uint32(waiting),
+	}
+}
+
+// laggingOf returns the nodes of the members that the leader's status shows behind.
+func laggingOf(st *actors.Status) (nodes []uint64) {
+	for _, p := range st.Progress {
+		if p.Replica != st.Replica && !p.CaughtUp(st.Commit) {
+			nodes = append(nodes, uint64(p.Node))
+		}
+	}
+	return nodes
+}
+
+func roleOf(st *actors.Status) multiraftv1.ReplicaRole {
+	if st.Failure != "" {
+		return multiraftv1.ReplicaRole_REPLICA_ROLE_FAILED
+	}
+	for _, n := range st.Learners {
+		if n == st.Node {
+			return multiraftv1.ReplicaRole_REPLICA_ROLE_LEARNER
+		}
+	}
+	return roles[st.Role]
+}
+
+func numbers(ids []raftcore.NodeID) []uint64 {
+	all := make([]uint64, len(ids))
+	for i, id := range ids {
+		all[i] = uint64(id)
+	}
+	return all
+}
+
+// detailed asks a replica here for its own account. One that has failed, or does not come to it in time, leaves what
+// its board says.
+func (s *inspector) detailed(ctx context.Context, st *multiraftv1.ReplicaStatus) *multiraftv1.ReplicaStatus {
+	reply := make(chan *actors.Inspection, 1)
+	s.core.Dispatch(dispatch.Routed{Group: raftcore.GroupID(st.GetGroupId()), Msg: &actors.Inspect{Reply: reply}})
+	select {
+	case in := <-reply:
+		if in == nil {
+			return st
+		}
+		st = statusProto(&in.Status, in.Waiting)
+		st.Detail = detailProto(in)
+	case <-ctx.Done():
+	}
+	return st
+}
+
+func detailProto(in *actors.Inspection) *multiraftv1.ReplicaDetail {
+	d := &multiraftv1.ReplicaDetail{
+		Vote: uint64(in.Vote), ProposalsWaiting: uint32(in.Proposals), ReadsWaiting: uint32(in.Reads), ReadersWaiting: uint32(in.Readers),
+		WritesUnsynced: uint32(in.Unsynced), SnapshotsSending: uint32(in.Sending), SnapshotReceiving: in.Receiving, Generation: in.Generation,
+	}
+	for _, m := range in.Members {
+		d.Members = append(d.Members, &multiraftv1.MemberProgress{
+			ReplicaId: uint64(m.Replica), NodeId: uint64(m.Node), Voter: m.Voter, State: memberStates[m.State], Match: uint64(m.Match), Next: uint64(m.Next),
+			Active: m.Active, Paused: m.Paused, Inflight: uint32(m.Inflight), PendingSnapshot: uint64(m.PendingSnapshot),
+		})
+	}
+	for _, e := range in.Entries {
+		d.Entries = append(d.Entries, &multiraftv1.EntrySummary{
+			Index: uint64(e.At.Index), Term: e.At.Term, Kind: e.Kind, Appends: uint32(e.Appends), Bytes: uint32(e.Bytes), TimeMs: e.Time,
+		})
+	}
+	return d
+}
+
+var memberStates = map[raftcore.MemberState]multiraftv1.MemberState{
+	raftcore.MemberProbe:     multiraftv1.MemberState_MEMBER_STATE_PROBE,
+	raftcore.MemberReplicate: multiraftv1.MemberState_MEMBER_STATE_REPLICATE,
+	raftcore.MemberSnapshot:  multiraftv1.MemberState_MEMBER_STATE_SNAPSHOT,
+}
+
+// Standing is how far a group is: as much of it as a list of thousands needs.
+type Standing struct {
+	Group      raftcore.GroupID
+	Leader     raftcore.NodeID // 0 = none known
+	Start, End int64           // offsets; End has no record yet
+	Bytes      int64
+}
+
+// Standing says how far a group is that has a replica here. It asks nobody.
+func (s *inspector) Standing(g raftcore.GroupID) (Standing, bool) {
+	h, ok := s.core.Table().Hosted(g)
+	if !ok {
+		return Standing{}, false
+	}
+	st := h.Board.Load()
+	if st == nil || st.Failure != "" {
+		return Standing{}, false
+	}
+	return Standing{g, st.Leader, int64(st.LogStart), int64(st.HighWatermark), st.Bytes}, true
+}
+
+// hearing returns the nodes that this one has just heard of, and those that it takes for dead.
+func (s *inspector) hearing() (hears, misses []uint64) {
+	live := s.core.Liveness()
+	for _, n := range s.core.Table().Meta.Nodes() {
+		switch id := raftcore.NodeID(n.GetNodeId()); {
+		case id == s.core.Node():
+		case live.Hears(id):
+			hears = append(hears, n.GetNodeId())
+		case !live.Alive(id):
+			misses = append(misses, n.GetNodeId())
+		}
+	}
+	return hears, misses
+}

@@ -1,0 +1,149 @@
+package broker
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// partitionInfos says what this node knows; where it has no replica, and was asked first, what others know.
+func (s *inspector) partitionInfos(ctx context.Context, topic *metav1.Topic, partitions []uint32) []*multiraftv1.PartitionInfo {
+	unknown := map[uint64]*multiraftv1.PartitionInfo{}
+	infos := s.infosHere(topic, partitions, unknown)
+	if OriginOf(ctx).Hops == 0 {
+		s.learnLeaders(ctx, s.core.Table(), unknown)
+	}
+	return infos
+}
+
+// infosHere says what this node knows, and adds what others may know to unknown.
+func (s *inspector) infosHere(topic *metav1.Topic, partitions []uint32, unknown map[uint64]*multiraftv1.PartitionInfo) []*multiraftv1.PartitionInfo {
+	infos := make([]*multiraftv1.PartitionInfo, len(partitions))
+	t := s.core.Table()
+	for i, p := range partitions {
+		placed := topic.GetPartitions()[p]
+		infos[i] = &multiraftv1.PartitionInfo{Partition: p, GroupId: placed.GetGroupId(), HighWatermark: -1, LogStart: -1}
+		group := metadata.GroupOf(placed)
+		for _, m := range group.Current {
+			infos[i].Replicas = append(infos[i].Replicas, uint64(m.Node))
+		}
+		if st := s.statusOf(t, raftcore.GroupID(placed.GetGroupId())); st != nil && st.GetFailure() == "" {
+			inform(infos[i], st) // where it knows of no leader, others hardly do
+		} else {
+			unknown[placed.GetGroupId()] = infos[i]
+		}
+	}
+	return infos
+}
+
+// inform adds what a replica's status says to info.
+func inform(info *multiraftv1.PartitionInfo, st *multiraftv1.ReplicaStatus) {
+	if st.GetFailure() != "" || st.GetTerm() < info.GetTerm() {
+		return
+	}
+	info.Leader, info.Term = st.GetLeader(), st.GetTerm()
+	info.HighWatermark, info.LogStart = max(info.GetHighWatermark(), st.GetHighWatermark()), st.GetLogStart()
+	if len(st.GetVoters()) > 0 {
+		info.Replicas, info.Learners = st.GetVoters(), st.GetLearners()
+	}
+}
+
+// learnLeaders asks the other nodes with replicas of these groups.
+func (s *inspector) learnLeaders(ctx context.Context, t *dispatch.Table, unknown map[uint64]*multiraftv1.PartitionInfo) {
+	if len(unknown) == 0 {
+		return
+	}
+	var nodes []raftcore.NodeID
+	var groups []uint64
+	for g, info := range unknown {
+		groups = append(groups, g)
+		for _, n := range info.GetReplicas() {
+			if raftcore.NodeID(n) != s.core.Node() {
+				nodes = append(nodes, raftcore.NodeID(n))
+			}
+		}
+	}
+	slices.Sort(groups)
+	slices.Sort(nodes)
+	for _, answer := range s.askNodes(ctx, slices.Compact(nodes), groups) {
+		for _, st := range answer.GetReplicas() {
+			if info := unknown[st.GetGroupId()]; info != nil && st.GetLeader() != 0 {
+				inform(info, st)
+			}
+		}
+	}
+}
+
+// confirm fills in the linearizable bounds: of partitions led here through ReadIndex, of others by asking
+// their leaders' nodes, each once. With renew they ask for the topic's settings anew. One partition without an answer fails
+// all.
+func (s *inspector) confirm(ctx context.Context, topic *metav1.Topic, infos []*multiraftv1.PartitionInfo, renew bool) error {
+	var here []*multiraftv1.PartitionInfo
+	elsewhere := map[raftcore.NodeID][]*multiraftv1.PartitionInfo{}
+	o := OriginOf(ctx)
+	for _, info := range infos {
+		switch n := raftcore.NodeID(info.GetLeader()); {
+		case n == 0:
+			return reason.Errorf(reason.NoLeader, "partition %d of topic %s has no leader", info.GetPartition(), topic.GetName())
+		case n == s.core.Node():
+			here = append(here, info)
+		case !o.mayForward():
+			return leaderElsewhere(n, info.GetTerm(), s.core.Table().Meta)
+		default:
+			elsewhere[n] = append(elsewhere[n], info)
+		}
+	}
+	var wg sync.WaitGroup
+	failures := make(chan error, len(elsewhere)+1)
+	wg.Go(func() { failures <- s.confirmHere(ctx, here, renew) })
+	for n, infos := range elsewhere {
+		wg.Go(func() { failures <- s.confirmAt(ctx, o, n, topic.GetTopicId(), infos, renew) })
+	}
+	wg.Wait()
+	close(failures)
+	for err := range failures {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *inspector) confirmHere(ctx context.Context, infos []*multiraftv1.PartitionInfo, renew bool) error {
+	groups := make([]raftcore.GroupID, len(infos))
+	for i, info := range infos {
+		groups[i] = raftcore.GroupID(info.GetGroupId())
+	}
+	ends, err := s.proposer.readEnds(ctx, renew, groups...)
+	for i, b := range ends {
+		infos[i].HighWatermark, infos[i].LogStart, infos[i].Term = int64(b.high), int64(b.start), b.term
+	}
+	return err
+}
+
+func (s *inspector) confirmAt(ctx context.Context, o Origin, n raftcore.NodeID, topic uint64, infos []*multiraftv1.PartitionInfo, renew bool) error {
+	req := &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}, Linearizable: true, RenewSettings: renew}
+	for _, info := range infos {
+		req.Partitions = append(req.Partitions, info.GetPartition())
+	}
+	resp, err := forward[multiraftv1.DescribeResponse](access.AsNode(ctx), s.routes, o, n, lostHarmless, req)
+	if err != nil {
+		return err
+	}
+	if len(resp.GetPartitions()) != len(infos) {
+		return reason.Errorf(reason.NoLeader, "unexpected response: node %d returned offsets for %d of the %d requested partitions", n, len(resp.GetPartitions()), len(infos))
+	}
+	for i, p := range resp.GetPartitions() {
+		infos[i].Leader, infos[i].Term = p.GetLeader(), p.GetTerm()
+		infos[i].HighWatermark, infos[i].LogStart = p.GetHighWatermark(), p.GetLogStart()
+	}
+	return nil
+}

@@ -1,0 +1,41 @@
+package broker
+
+import (
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func wantReason(t *testing.T, err error, want reason.Reason) {
+	t.Helper()
+	if got := reason.Of(err); err == nil || got != want {
+		t.Fatalf("%q %v, want %s", got.Name(), err, want.Name())
+	}
+}
+
+const testElectionTimeout = time.Second
+
+// emptyCore is the core of a node that has no replicas and no metadata.
+type emptyCore struct {
+	Backend
+	table *dispatch.Table
+}
+
+func (emptyCore) Node() raftcore.NodeID { return 1 }
+
+func (c emptyCore) Table() *dispatch.Table { return c.table }
+
+// newBroker returns a broker on an emptyCore.
+func newBroker(t *testing.T, cfg Config) *Broker {
+	cfg.Core, cfg.ElectionTimeout = emptyCore{table: dispatch.NewTables().Load()}, testElectionTimeout
+	b := New(cfg)
+	t.Cleanup(b.Close)
+	return b
+}

@@ -1,0 +1,215 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// Placement moves replicas and leadership between nodes.
+type Placement struct{ *deps }
+
+// MovePartition moves a partition to other nodes, says how far that is, or takes it back.
+func (s *Placement) MovePartition(ctx context.Context, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	switch n := len(req.GetNodes()); {
+	case req.GetCancel() && (n > 0 || req.GetTargetId() != 0): // an earlier build that leads would move it
+		return nil, reason.InvalidField("cancel", "a request to cancel a partition move must not set the \"nodes\" or \"target_id\" field")
+	case !req.GetCancel() && n == 0 && req.GetTargetId() == 0:
+		return nil, reason.InvalidField("nodes", "the move request must list at least one node")
+	case n > metadata.ReplicasMax:
+		return nil, reason.InvalidField("nodes", "the move request lists %d nodes, which exceeds the limit of %d", n, metadata.ReplicasMax)
+	}
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.MovePartitionResponse, error) {
+			return s.moveHere(ctx, h, req)
+		})
+}
+
+func (s *Placement) moveHere(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
+	g, err := s.partitionNamed(req.GetTopic(), req.GetPartition())
+	if err != nil {
+		return nil, err
+	}
+	id := req.GetTargetId()
+	if id == 0 {
+		if err := s.mayMove(g, req.GetNodes()); err != nil {
+			return nil, err
+		}
+		target := &metav1.SetTarget{GroupId: uint64(g), Voters: req.GetNodes(), Supersede: req.GetSupersede(), Ordered: true}
+		if req.GetCancel() {
+			if target = s.back(g); target == nil {
+				latest, _ := s.core.Table().Meta.LatestTarget(g)
+				return s.moveState(ctx, g, latest), nil
+			}
+		}
+		if id, err = s.setTarget(ctx, h, req, target); err != nil {
+			return nil, err
+		}
+		if !s.awaitTarget(ctx, g, id) {
+			return &multiraftv1.MovePartitionResponse{TargetId: id}, nil
+		}
+	}
+	return s.moveState(ctx, g, id), nil
+}
+
+// mayMove refuses fewer replicas than the topic's settings promise.
+func (s *Placement) mayMove(g raftcore.GroupID, nodes []uint64) error {
+	t, _, ok := s.core.Table().Meta.Partition(g)
+	if !ok || len(nodes) == 0 || len(t.GetConfig().GetSettings()) == 0 {
+		return nil
+	}
+	_, err := applySettings(s.cfg.RecordBytesMax, t.GetConfig(), uint32(len(nodes)), nil)
+	return err
+}
+
+// back is the way back of a group that is moving: to the nodes that it had when it was last at rest; nil = it is. The group's
+// next steps depend on how far it is. A learner is dropped. A joint membership is left for the new one first, as it has to be,
+// and the nodes that had left come back as learners. Nothing of theirs is deleted before a target is reached.
+func (s *Placement) back(g raftcore.GroupID) *metav1.SetTarget {
+	group, _ := s.core.Table().Meta.Group(g)
+	if !group.Moving {
+		return nil
+	}
+	t := &metav1.SetTarget{GroupId: uint64(g), Supersede: true, Ordered: true}
+	for _, m := range group.Current {
+		t.Voters = append(t.Voters, uint64(m.Node))
+	}
+	return t
+}
+
+func (s *Placement) setTarget(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest, t *metav1.SetTarget) (id uint64, err error) {
+	o, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}})
+	var open *metadata.TargetOpenError
+	if errors.As(err, &open) {
+		return 0, reason.Errorf(reason.MoveUnderWay, "partition %d of topic %s is already moving to nodes %v; wait for the move to finish, or cancel it with mrctl partition move %s %d --cancel",
+			req.GetPartition(), req.GetTopic(), open.Target.Nodes(), req.GetTopic(), req.GetPartition())
+	}
+	if err != nil {
+		return 0, err
+	}
+	target, ok := o.Value.(*metadata.Target)
+	if !ok {
+		return 0, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for SetTarget", o.Value)
+	}
+	return target.ID, nil
+}
+
+// awaitTarget waits until this node's table shows what the command has made.
+func (s *Placement) awaitTarget(ctx context.Context, g raftcore.GroupID, id uint64) bool {
+	return s.calls.Poll(ctx, func() bool {
+		latest, ok := s.core.Table().Meta.LatestTarget(g)
+		return !ok || latest >= id
+	})
+}
+
+func (s *Placement) partitionNamed(topic string, partition uint32) (raftcore.GroupID, error) {
+	table := s.core.Table()
+	t, ok := table.Meta.TopicByName(topic)
+	if !ok {
+		return 0, noTopic(table, "no topic named %.80q", topic)
+	}
+	if int64(partition) >= int64(len(t.GetPartitions())) {
+		return 0, errUnknownPartition(t, partition)
+	}
+	return raftcore.GroupID(t.GetPartitions()[partition].GetGroupId()), nil
+}
+
+func (s *Placement) moveState(ctx context.Context, g raftcore.GroupID, id uint64) *multiraftv1.MovePartitionResponse {
+	resp := &multiraftv1.MovePartitionResponse{TargetId: id}
+	group, _ := s.core.Table().Meta.Group(g)
+	resp.Done = !group.Moving
+	for _, m := range group.Current {
+		resp.Voters = append(resp.Voters, uint64(m.Node))
+	}
+	if resp.GetDone() {
+		return resp
+	}
+	var nodes []raftcore.NodeID
+	for _, m := range group.Placed() {
+		if s.core.Liveness().Alive(m.Node) {
+			nodes = append(nodes, m.Node)
+		}
+	}
+	var leader *multiraftv1.ReplicaStatus
+	for _, answer := range s.inspector.askNodes(ctx, nodes, []uint64{uint64(g)}) {
+		for _, st := range answer.GetReplicas() {
+			if st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER && st.GetTerm() >= leader.GetTerm() {
+				leader = st
+			}
+		}
+	}
+	if leader == nil {
+		resp.Waits = "a leader"
+		return resp
+	}
+	resp.Voters, resp.Learners = leader.GetVoters(), leader.GetLearners()
+	resp.Waits = cmp.Or(leader.GetWaits(), "the controller to record the move as complete")
+	for _, n := range resp.GetLearners() {
+		if !s.core.Liveness().Alive(raftcore.NodeID(n)) {
+			resp.Waits = fmt.Sprintf("node %d, which is not alive", n)
+		}
+	}
+	return resp
+}
+
+// TransferLeader hands a partition's leadership over.
+func (s *Placement) TransferLeader(ctx context.Context, req *multiraftv1.TransferLeaderRequest) (*multiraftv1.TransferLeaderResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	g, err := s.partitionNamed(req.GetTopic(), req.GetPartition())
+	if err != nil {
+		return nil, refused(s.core, err)
+	}
+	return atLeader(ctx, s.routes, g, lostUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.TransferLeaderResponse, error) {
+			to, err := s.transferHere(ctx, h, raftcore.NodeID(req.GetNodeId()))
+			return &multiraftv1.TransferLeaderResponse{Leader: uint64(to)}, err
+		})
+}
+
+// transferred carries the end of a transfer to the call that waits.
+type transferred chan transferEnd
+
+type transferEnd struct {
+	to  raftcore.NodeID
+	err error
+}
+
+// Transferred is part of actors.TransferReply.
+func (t transferred) Transferred(to raftcore.NodeID, err error) { t <- transferEnd{to, err} }
+
+func (s *Placement) transferHere(ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID) (raftcore.NodeID, error) {
+	if to == s.core.Node() {
+		return to, nil // it leads already
+	}
+	end := make(transferred, 1)
+	s.core.Dispatch(dispatch.Routed{Group: h.Group, Msg: &actors.Transfer{To: to, Reply: end}})
+	select {
+	case e := <-end:
+		return e.to, e.err
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	case <-s.calls.Closed.Done():
+		return 0, flow.ErrStopping()
+	}
+}

@@ -1,0 +1,66 @@
+package broker
+
+import (
+	"context"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// ProducerIDsPerRange is how many producer IDs a node reserves with one metadata command.
+const ProducerIDsPerRange = 1000
+
+// Producers assigns IDs to idempotent producers.
+type Producers struct {
+	*deps
+	ids producerIDs
+}
+
+// producerIDs are those that this node may give out. Ranges come from the metadata group; what is left of one
+// when the node stops is never given out.
+type producerIDs struct {
+	turn      chan struct{} // one slot: whoever fills it owns next and end
+	next, end int64
+}
+
+// InitProducer gives out a producer id: from this node's range, or, when that is used up, from a new one, or
+// from the metadata leader's.
+func (s *Producers) InitProducer(ctx context.Context, req *multiraftv1.InitProducerRequest) (*multiraftv1.InitProducerResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostHarmless, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.InitProducerResponse, error) {
+			id, err := s.nextProducer(ctx, h)
+			return &multiraftv1.InitProducerResponse{ProducerId: id}, err
+		})
+}
+
+func (s *Producers) nextProducer(ctx context.Context, h *dispatch.Hosted) (int64, error) {
+	p := &s.ids
+	select {
+	case p.turn <- struct{}{}:
+		defer func() { <-p.turn }()
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
+	if p.next == p.end {
+		o, err := s.proposer.command(ctx, h, metadata.AllocatingProducers(ProducerIDsPerRange, s.core.Version(), s.cfg.Cluster))
+		if err != nil {
+			return 0, err
+		}
+		r, ok := o.Value.(*metadata.ProducerRange)
+		if !ok {
+			return 0, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for AllocateProducers", o.Value)
+		}
+		p.next, p.end = r.First, r.First+r.Count
+	}
+	p.next++
+	return p.next - 1, nil
+}

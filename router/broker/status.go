@@ -1,0 +1,137 @@
+package broker
+
+import (
+	"context"
+	"slices"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// One node's view is not the cluster's state: a link between two nodes may be cut while both are well. So questions about all
+// nodes are answered by the one that leads the metadata group, whoever is asked, and that one asks nodes which it does not
+// hear through others that do. A node that reaches no leader, not even through others, says what it sees, and that it is
+// alone.
+
+// detailedGroupsMax limits the Raft groups in one request for detailed status.
+const detailedGroupsMax = 16
+
+// Status answers questions about nodes, groups and the cluster.
+type Status struct{ *deps }
+
+// NodeStatus is this node's own view.
+func (s *Status) NodeStatus(ctx context.Context, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	if n := len(req.GetGroupIds()); n > metadata.GroupsMax {
+		return nil, reason.InvalidField("group_ids", "the status request lists %d Raft group IDs, which exceeds the limit of %d", n, metadata.GroupsMax)
+	} else if req.GetDetail() && (n == 0 || n > detailedGroupsMax) {
+		return nil, reason.InvalidField("detail", "a request for detailed status must list 1 to %d Raft groups in its group_ids field, but this request lists %d", detailedGroupsMax, n)
+	}
+	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
+	defer cancel()
+	slices.Sort(req.GetGroupIds())
+	req.GroupIds = slices.Compact(req.GetGroupIds()) // named twice, described once
+	if n := raftcore.NodeID(req.GetNodeId()); n != 0 && n != s.core.Node() {
+		return s.inspector.passOn(ctx, n, req)
+	}
+	return s.inspector.nodeStatus(ctx, req), nil
+}
+
+// DescribeGroup asks all replicas of a group for their state.
+func (s *Status) DescribeGroup(ctx context.Context, req *multiraftv1.DescribeGroupRequest) (*multiraftv1.DescribeGroupResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	t, g := s.core.Table(), raftcore.GroupID(req.GetGroupId())
+	if g == 0 {
+		return nil, reason.InvalidField("group_id", "this field is required")
+	}
+	resp := &multiraftv1.DescribeGroupResponse{GroupId: uint64(g)}
+	if g != raftcore.MetadataGroup {
+		topic, partition, ok := t.Meta.Partition(g)
+		if !ok {
+			return nil, reason.Errorf(reason.UnknownGroup, "no Raft group with id %d", g)
+		}
+		resp.Topic, resp.Partition = topic.GetName(), partition
+		for _, c := range t.Meta.Cuts(g) {
+			resp.Lost = append(resp.Lost, &multiraftv1.LostRange{Recovery: c.GetRecovery(), SureOffset: c.GetSure(), EndOffset: c.GetEnd(), ProvenOffset: c.GetProven()})
+		}
+	}
+	nodes := s.routes.nodesOf(t, g)
+	answers := s.inspector.askAll(ctx, nodes, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(g)}, Detail: true})
+	for _, n := range nodes {
+		resp.Replicas = append(resp.Replicas, answers[n].GetReplicas()...)
+	}
+	return resp, nil
+}
+
+// ClusterStatus asks all nodes, and says what it saw.
+func (s *Status) ClusterStatus(ctx context.Context, req *multiraftv1.ClusterStatusRequest) (*multiraftv1.ClusterStatusResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	if resp, ok, err := asLeaderSees[multiraftv1.ClusterStatusResponse](ctx, s.routes, req); ok || err != nil {
+		return resp, refused(s.core, err)
+	}
+	resp := s.inspector.clusterView(ctx).Status()
+	resp.ClusterId, resp.Recovery = s.cfg.Cluster, s.cfg.Recovery
+	return resp, nil
+}
+
+// ClusterHealth judges what all nodes say.
+func (s *Status) ClusterHealth(ctx context.Context, req *multiraftv1.ClusterHealthRequest) (*multiraftv1.ClusterHealthResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	if resp, ok, err := asLeaderSees[multiraftv1.ClusterHealthResponse](ctx, s.routes, req); ok || err != nil {
+		return resp, refused(s.core, err)
+	}
+	return s.inspector.clusterView(ctx).Health(s.cfg.Gate.On()), nil
+}
+
+// CanStop says whether every group goes on without a node.
+func (s *Status) CanStop(ctx context.Context, req *multiraftv1.CanStopRequest) (*multiraftv1.CanStopResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	if resp, ok, err := asLeaderSees[multiraftv1.CanStopResponse](ctx, s.routes, req); ok || err != nil {
+		return resp, refused(s.core, err)
+	}
+	n, meta := raftcore.NodeID(req.GetNodeId()), s.core.Table().Meta
+	if _, known := meta.Node(n); !known {
+		if _, removed := meta.Removed(n); removed {
+			return nil, reason.Errorf(reason.NodeRemoved, "node %d was removed", n)
+		}
+		return nil, reason.Errorf(reason.UnknownNode, "no node with ID %d", n)
+	}
+	reasons := s.inspector.clusterView(ctx).Needs(n)
+	return &multiraftv1.CanStopResponse{CanStop: len(reasons) == 0, Reasons: reasons}, nil
+}
+
+// Replicas returns what the boards of this node's replicas show, by group.
+func (s *Status) Replicas(ctx context.Context) []*multiraftv1.ReplicaStatus {
+	return s.inspector.nodeStatus(ctx, &multiraftv1.NodeStatusRequest{}).GetReplicas()
+}
+
+// Replica returns this node's replica of a group with its own account of itself; nil when there is none here.
+func (s *Status) Replica(ctx context.Context, g raftcore.GroupID) *multiraftv1.ReplicaStatus {
+	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
+	defer cancel()
+	if all := s.inspector.nodeStatus(ctx, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(g)}, Detail: true}).GetReplicas(); len(all) > 0 {
+		return all[0]
+	}
+	return nil
+}

@@ -1,0 +1,215 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// readyMargin is how long before its deadline CreateTopic stops waiting for leaders, so that the
+// response still arrives.
+const readyMargin = 250 * time.Millisecond
+
+// Topics creates, alters, describes, lists and deletes topics.
+type Topics struct{ *deps }
+
+// CreateTopic creates a topic, and waits until its partitions have leaders.
+func (s *Topics) CreateTopic(ctx context.Context, req *multiraftv1.CreateTopicRequest) (*multiraftv1.CreateTopicResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	if err := metadata.ValidateTopic(req.GetName(), req.GetPartitions(), req.GetReplicas()); err != nil {
+		return nil, refused(s.core, err)
+	}
+	if n := len(req.GetRequestId()); n != metadata.RequestIDBytes {
+		return nil, reason.InvalidField("request_id", "the request ID has %d bytes, but must have exactly %d bytes", n, metadata.RequestIDBytes)
+	}
+	if err := cmp.Or(s.maySet(req.GetSettings()), s.mayBegin(req)); err != nil {
+		return nil, err
+	}
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateTopicResponse, error) {
+			return s.createHere(ctx, h, req)
+		})
+}
+
+func (s *Topics) createHere(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.CreateTopicRequest) (*multiraftv1.CreateTopicResponse, error) {
+	if err := s.raiseCluster(ctx, h); err != nil {
+		return nil, err
+	}
+	config, err := s.configOf(req)
+	if err != nil {
+		return nil, err
+	}
+	if len(req.GetFirstOffsets()) > 0 && !s.core.Version().Has(raftcore.FeatureFirstOffsets) {
+		return nil, notYet(s.core, beginningKept, raftcore.FeatureFirstOffsets)
+	}
+	o, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
+		Name: req.GetName(), Partitions: req.GetPartitions(), Replicas: req.GetReplicas(), RequestId: req.GetRequestId(),
+		Config: config, Away: s.away(), FirstOffsets: req.GetFirstOffsets()}}})
+	if err != nil {
+		return nil, err
+	}
+	topic, ok := o.Value.(*metav1.Topic)
+	if !ok {
+		return nil, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for CreateTopic", o.Value)
+	}
+	return &multiraftv1.CreateTopicResponse{TopicId: topic.GetTopicId(), Ready: s.AwaitLeaders(ctx, topic), FirstOffsets: topic.GetFirstOffsets()}, nil
+}
+
+// configOf is how a new topic is set.
+func (s *Topics) configOf(req *multiraftv1.CreateTopicRequest) (*metav1.TopicConfig, error) {
+	config := topicConfig(req.GetRetention())
+	switch {
+	case len(req.GetSettings()) == 0:
+		return config, nil
+	case !s.core.Version().Has(raftcore.FeatureTopicSettings):
+		return nil, notYet(s.core, settingsKept, raftcore.FeatureTopicSettings)
+	}
+	return applySettings(s.cfg.RecordBytesMax, config, req.GetReplicas(), settingsOf(req.GetSettings()))
+}
+
+// away returns the nodes that had better not get replicas of a new topic: it would have fewer than it should, or no leader.
+func (s *Topics) away() (nodes []uint64) {
+	live, meta := s.core.Liveness(), s.core.Table().Meta
+	for _, n := range meta.Nodes() {
+		if id := raftcore.NodeID(n.GetNodeId()); !live.Alive(id) || live.Leaving(id) {
+			nodes = append(nodes, n.GetNodeId())
+		}
+	}
+	return nodes
+}
+
+// AwaitLeaders waits until every partition has a leader and this node's table has the topic, so that ListTopics
+// has it too, or until shortly before ctx ends.
+func (s *Topics) AwaitLeaders(ctx context.Context, topic *metav1.Topic) bool {
+	if deadline, ok := ctx.Deadline(); ok {
+		left := time.Until(deadline)
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, left-min(readyMargin, left/4))
+		defer cancel()
+	}
+	leaderless := map[uint64]*metav1.Partition{}
+	for _, p := range topic.GetPartitions() {
+		leaderless[p.GetGroupId()] = p
+	}
+	return s.calls.Poll(ctx, func() bool {
+		s.dropLed(ctx, leaderless)
+		here, _ := s.core.Table().Meta.Topic(topic.GetTopicId())
+		return len(here.GetPartitions()) >= len(topic.GetPartitions()) && len(leaderless) == 0
+	})
+}
+
+// dropLed removes the groups of which some replica knows a leader.
+func (s *Topics) dropLed(ctx context.Context, leaderless map[uint64]*metav1.Partition) {
+	t := s.core.Table()
+	unknown := map[uint64]*multiraftv1.PartitionInfo{}
+	for g, p := range leaderless {
+		if st := s.inspector.statusOf(t, raftcore.GroupID(g)); st.GetLeader() != 0 {
+			delete(leaderless, g)
+			continue
+		}
+		unknown[g] = &multiraftv1.PartitionInfo{GroupId: g}
+		group := metadata.GroupOf(p)
+		for _, m := range group.Current {
+			unknown[g].Replicas = append(unknown[g].Replicas, uint64(m.Node))
+		}
+	}
+	if len(unknown) == 0 {
+		return
+	}
+	s.inspector.learnLeaders(ctx, t, unknown)
+	for g, info := range unknown {
+		if info.GetLeader() != 0 {
+			delete(leaderless, g)
+		}
+	}
+}
+
+// ListTopics lists all topics: as the metadata leader knows them, or, when it can't be asked, as this node does.
+func (s *Topics) ListTopics(ctx context.Context, req *multiraftv1.ListTopicsRequest) (*multiraftv1.ListTopicsResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	if resp, ok := askMetadataLeader[multiraftv1.ListTopicsResponse](ctx, s.routes, req); ok {
+		return resp, nil
+	}
+	resp := &multiraftv1.ListTopicsResponse{}
+	for _, t := range s.core.Table().Meta.TopicsByName() {
+		resp.Topics = append(resp.Topics, &multiraftv1.TopicSummary{
+			Name: t.GetName(), TopicId: t.GetTopicId(), Partitions: uint32(len(t.GetPartitions())), Replicas: t.GetReplicas(),
+			Retention: retentionProto(t.GetConfig()), Settings: settingsProto(t.GetConfig().GetSettings())})
+	}
+	return resp, nil
+}
+
+// AddPartitions gives a topic more partitions, and waits until they have leaders.
+func (s *Topics) AddPartitions(ctx context.Context, req *multiraftv1.AddPartitionsRequest) (*multiraftv1.AddPartitionsResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	if known, _ := s.core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAddPartitions) { // the leader may be of a build that knows no such call
+		return nil, notYet(s.core, partitionsAdded, raftcore.FeatureAddPartitions)
+	}
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AddPartitionsResponse, error) {
+			return s.addHere(ctx, h, req)
+		})
+}
+
+func (s *Topics) addHere(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.AddPartitionsRequest) (*multiraftv1.AddPartitionsResponse, error) {
+	id, err := topicIDOf(s.core.Table(), req)
+	if err != nil {
+		return nil, err
+	}
+	if !s.core.Version().Has(raftcore.FeatureAddPartitions) {
+		return nil, notYet(s.core, partitionsAdded, raftcore.FeatureAddPartitions)
+	}
+	o, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_AddPartitions{AddPartitions: &metav1.AddPartitions{
+		TopicId: id, Partitions: req.GetPartitions(), Away: s.away()}}})
+	if err != nil {
+		return nil, err
+	}
+	topic, ok := o.Value.(*metav1.Topic)
+	if !ok {
+		return nil, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for AddPartitions", o.Value)
+	}
+	return &multiraftv1.AddPartitionsResponse{TopicId: id, Partitions: uint32(len(topic.GetPartitions())), Ready: s.AwaitLeaders(ctx, topic)}, nil
+}
+
+// topicNamer is a request that names a topic, by name or id.
+type topicNamer interface {
+	GetName() string
+	GetTopicId() uint64
+}
+
+// topicIDOf resolves a name, as this node knows it. An id stays what it is: the machine judges it.
+func topicIDOf(table *dispatch.Table, req topicNamer) (uint64, error) {
+	if id := req.GetTopicId(); id != 0 {
+		return id, nil
+	}
+	if req.GetName() == "" {
+		return 0, reason.InvalidField("topic", "the request must identify a topic: set the name or topic_id field")
+	}
+	t, ok := table.Meta.TopicByName(req.GetName())
+	if !ok {
+		return 0, noTopic(table, "no topic named %.80q", req.GetName())
+	}
+	return t.GetTopicId(), nil
+}

@@ -1,0 +1,188 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/health"
+	"github.com/multiraftd/multiraftd/router/reason"
+	"github.com/multiraftd/multiraftd/router/settings"
+)
+
+// retentionProto is how the API says how long a topic's records are kept.
+func retentionProto(c *metav1.TopicConfig) *multiraftv1.Retention {
+	return &multiraftv1.Retention{RetentionMs: c.GetRetentionMs(), RetentionBytes: c.GetRetentionBytes()}
+}
+
+// topicConfig is the way back; nil where nothing is asked for.
+func topicConfig(r *multiraftv1.Retention) *metav1.TopicConfig {
+	if r.GetRetentionMs() == 0 && r.GetRetentionBytes() == 0 {
+		return nil
+	}
+	return &metav1.TopicConfig{RetentionMs: r.GetRetentionMs(), RetentionBytes: r.GetRetentionBytes()}
+}
+
+// settingsProto is how the API lists settings; settingsOf is the way back.
+func settingsProto(list []*metav1.TopicSetting) (all []*multiraftv1.TopicSetting) {
+	for _, s := range list {
+		all = append(all, &multiraftv1.TopicSetting{Name: s.GetName(), Value: s.Value})
+	}
+	return all
+}
+
+func settingsOf(list []*multiraftv1.TopicSetting) (all []*metav1.TopicSetting) {
+	for _, s := range list {
+		all = append(all, &metav1.TopicSetting{Name: s.GetName(), Value: s.Value})
+	}
+	return all
+}
+
+// applySettings returns the config that a topic gets when some of Kafka's settings change.
+func applySettings(recordBytesMax int, c *metav1.TopicConfig, replicas uint32, changes []*metav1.TopicSetting) (*metav1.TopicConfig, error) {
+	next, err := settings.Apply(settings.Topic{Config: c, Replicas: int(replicas), BytesMax: recordBytesMax}, changes)
+	if err != nil {
+		return nil, reason.InvalidField("settings", "%v", err)
+	}
+	return next, nil
+}
+
+// AlterTopic changes how long a topic's records are kept, and answers when none goes by what was before; or how many replicas
+// its partitions should have.
+func (s *Topics) AlterTopic(ctx context.Context, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	if req.RetentionMs == nil && req.RetentionBytes == nil && req.Replicas == nil && len(req.GetSettings()) == 0 {
+		return nil, reason.InvalidField("retention_ms", "the request changes nothing; set retention_ms, retention_bytes, replicas or settings")
+	}
+	if err := cmp.Or(s.mayResize(req), s.maySet(req.GetSettings())); err != nil {
+		return nil, err
+	}
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterTopicResponse, error) {
+			return s.alterHere(ctx, h, req)
+		})
+}
+
+func (s *Topics) alterHere(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
+	id, err := topicIDOf(s.core.Table(), req)
+	if err != nil {
+		return nil, err
+	}
+	if req.Replicas != nil && !s.core.Version().Has(raftcore.FeatureAlterReplicationFactor) {
+		return nil, notYet(s.core, replicasAltered, raftcore.FeatureAlterReplicationFactor)
+	}
+	change, err := s.change(id, req)
+	if err != nil {
+		return nil, err
+	}
+	o, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: change}})
+	if err != nil {
+		return nil, err
+	}
+	topic, ok := o.Value.(*metav1.Topic)
+	if !ok {
+		return nil, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for AlterTopic", o.Value)
+	}
+	if change.RetentionMs != nil || change.RetentionBytes != nil {
+		err = s.renewSettings(ctx, topic)
+	}
+	return &multiraftv1.AlterTopicResponse{TopicId: id, Retention: retentionProto(topic.GetConfig()), Replicas: topic.GetReplicas(),
+		Settings: settingsProto(topic.GetConfig().GetSettings())}, err
+}
+
+// change is the command for a request. Settings may change how long records are kept, and may not fit another number of replicas.
+func (s *Topics) change(id uint64, req *multiraftv1.AlterTopicRequest) (*metav1.AlterTopic, error) {
+	c := &metav1.AlterTopic{TopicId: id, RetentionMs: req.RetentionMs, RetentionBytes: req.RetentionBytes, Replicas: req.Replicas, Settings: settingsOf(req.GetSettings())}
+	topic, ok := s.core.Table().Meta.Topic(id)
+	if !ok || len(req.GetSettings()) == 0 && (req.Replicas == nil || len(topic.GetConfig().GetSettings()) == 0) {
+		return c, nil // the machine judges the rest
+	}
+	if len(req.GetSettings()) > 0 && !s.core.Version().Has(raftcore.FeatureTopicSettings) {
+		return nil, notYet(s.core, settingsKept, raftcore.FeatureTopicSettings)
+	}
+	before := topic.GetConfig()
+	next, err := applySettings(s.cfg.RecordBytesMax, before, cmp.Or(req.GetReplicas(), topic.GetReplicas()), c.GetSettings())
+	if err != nil {
+		return nil, err
+	}
+	if c.RetentionMs == nil && next.GetRetentionMs() != before.GetRetentionMs() {
+		c.RetentionMs = &next.RetentionMs
+	}
+	if c.RetentionBytes == nil && next.GetRetentionBytes() != before.GetRetentionBytes() {
+		c.RetentionBytes = &next.RetentionBytes
+	}
+	return c, nil
+}
+
+// renewSettings has the leaders of all partitions of a topic ask for its settings anew before they drop another record, and
+// says which have not been reached in time (actors.RenewSettings). Leaders of builds from before only confirm that they lead:
+// there the settings hold as soon as their node has heard of them.
+func (s *Topics) renewSettings(ctx context.Context, topic *metav1.Topic) error {
+	own := WithOrigin(ctx, Origin{}) // these are questions of this node, forwarded for nobody
+	ctx, cancel := context.WithTimeout(own, min(renewTimeoutMax, renewElectionTimeouts*s.cfg.ElectionTimeout))
+	defer cancel()
+	left, err := partitionsOf(topic, nil)
+	if err != nil {
+		return err
+	}
+	if s.calls.Poll(ctx, func() bool {
+		left = s.renewOnce(ctx, topic, left)
+		return len(left) == 0
+	}) {
+		return nil
+	}
+	return reason.Errorf(reason.NoLeader, "the retention of topic %s was changed, but the leaders of some partitions have not confirmed the change (%s). Until they do, those partitions may still delete records under the previous retention",
+		topic.GetName(), partitionList(left))
+}
+
+// Leaders are waited for as long as an election may take, and shorter than clients wait for one attempt, so that they hear
+// which partitions are left.
+const (
+	renewElectionTimeouts = 3
+	renewTimeoutMax       = 3 * time.Second
+)
+
+// renewOnce asks each node once, for all that it leads, and returns the partitions that are left.
+func (s *Topics) renewOnce(ctx context.Context, topic *metav1.Topic, partitions []uint32) (left []uint32) {
+	led := map[uint64][]*multiraftv1.PartitionInfo{}
+	for _, info := range s.inspector.partitionInfos(ctx, topic, partitions) {
+		led[info.GetLeader()] = append(led[info.GetLeader()], info)
+	}
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, infos := range led {
+		wg.Go(func() {
+			if s.inspector.confirm(ctx, topic, infos, true) == nil {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for _, info := range infos {
+				left = append(left, info.GetPartition())
+			}
+		})
+	}
+	wg.Wait()
+	slices.Sort(left)
+	return left
+}
+
+// partitionList names some partitions.
+func partitionList(all []uint32) string {
+	if len(all) <= health.ReasonsPerKindMax {
+		return fmt.Sprintf("partitions %v", all)
+	}
+	return fmt.Sprintf("partitions %v and %d more", all[:health.ReasonsPerKindMax], len(all)-health.ReasonsPerKindMax)
+}

@@ -1,0 +1,228 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// DeleteTopic deletes a topic. If it can be taken back its replicas stop, else the nodes delete them when they have applied the order.
+func (s *Topics) DeleteTopic(ctx context.Context, req *multiraftv1.DeleteTopicRequest) (*multiraftv1.DeleteTopicResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteTopicResponse, error) {
+			return s.deleteHere(ctx, h, req)
+		})
+}
+
+func (s *Topics) deleteHere(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DeleteTopicRequest) (*multiraftv1.DeleteTopicResponse, error) {
+	meta := s.core.Table().Meta
+	id, err := topicIDOf(s.core.Table(), req)
+	if err != nil {
+		return nil, err
+	}
+	resp := &multiraftv1.DeleteTopicResponse{TopicId: id}
+	c := &metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: id}}}
+	if _, waits := meta.DeletedTopic(id); waits && req.GetNow() {
+		c = &metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: id}}}
+	} else if topic, ok := meta.Topic(id); ok && !req.GetNow() && s.core.Version().Has(raftcore.FeatureUndelete) && meta.KeepDeletedMillis() > 0 {
+		d := c.GetDeleteTopic()
+		d.Waits, d.TimeMs, d.RecordBytes = true, s.agreedTime(), s.recordBytes(ctx, topic)
+		resp.KeptMs = meta.KeepDeletedMillis()
+	}
+	o, err := s.proposer.command(ctx, h, c)
+	resp.WasDeleted = o.Verdict == raftcore.Duplicate
+	return resp, err
+}
+
+// agreedTime is how late it is by the clocks of most nodes; 0 = they do not agree.
+func (s *Topics) agreedTime() int64 {
+	if t := s.core.Time(); t.Agreed {
+		return t.Millis
+	}
+	return 0
+}
+
+// recordBytes is how many bytes the records of a topic have, each counted once; 0 = not all partitions are known. It is for people, and asks
+// others only for what has no replica here.
+func (s *Topics) recordBytes(ctx context.Context, t *metav1.Topic) (bytes uint64) {
+	ask := map[raftcore.NodeID][]uint64{}
+	missing := 0
+	for _, p := range t.GetPartitions() {
+		if st, ok := s.inspector.Standing(raftcore.GroupID(p.GetGroupId())); ok {
+			bytes += uint64(st.Bytes)
+			continue
+		}
+		missing++
+		for _, m := range metadata.Placed(p) {
+			if n := raftcore.NodeID(m.GetNodeId()); s.core.Liveness().Alive(n) {
+				ask[n] = append(ask[n], p.GetGroupId())
+				break
+			}
+		}
+	}
+	if missing == 0 {
+		return bytes
+	}
+	nodes := make([]raftcore.NodeID, 0, len(ask))
+	for n := range ask { // each is asked at once: the order does not matter
+		nodes = append(nodes, n)
+	}
+	for _, resp := range s.inspector.askEach(ctx, nodes, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
+		return s.inspector.askNode(ctx, n, &multiraftv1.NodeStatusRequest{GroupIds: ask[n]})
+	}) {
+		for _, st := range resp.GetReplicas() {
+			bytes += uint64(st.GetRecordBytes())
+			missing--
+		}
+	}
+	if missing > 0 {
+		return 0
+	}
+	return bytes
+}
+
+// mayUndelete keeps calls that earlier builds do not know away from a leader that might be of one.
+func (s *Topics) mayUndelete() error {
+	if known, _ := s.core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureUndelete) {
+		return notYet(s.core, deletedKept, raftcore.FeatureUndelete)
+	}
+	return nil
+}
+
+// UndeleteTopic takes a deleted topic back, and waits until its partitions have leaders.
+func (s *Topics) UndeleteTopic(ctx context.Context, req *multiraftv1.UndeleteTopicRequest) (*multiraftv1.UndeleteTopicResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	if err := s.mayUndelete(); err != nil {
+		return nil, err
+	}
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UndeleteTopicResponse, error) {
+			return s.undeleteHere(ctx, h, req)
+		})
+}
+
+func (s *Topics) undeleteHere(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.UndeleteTopicRequest) (*multiraftv1.UndeleteTopicResponse, error) {
+	if !s.core.Version().Has(raftcore.FeatureUndelete) {
+		return nil, notYet(s.core, deletedKept, raftcore.FeatureUndelete)
+	}
+	table := s.core.Table()
+	id, err := deletedIDOf(table, req)
+	if err != nil {
+		return nil, err
+	}
+	now := cmp.Or(s.agreedTime(), time.Now().UnixMilli()) // without a time, retention could empty the topic immediately
+	// Who may make rules brings them along to another name.
+	c := &metav1.UndeleteTopic{TopicId: id, Name: req.GetNewName(), TimeMs: now, Rules: s.cfg.Gate.Allows(ctx, acl.Alter, acl.TheCluster)}
+	o, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: c}})
+	was, _ := table.Meta.DeletedTopic(id)
+	old := was.GetTopic().GetName()
+	switch {
+	case errors.Is(err, metadata.ErrTopicExists):
+		return nil, reason.Errorf(reason.TopicExists, "cannot undelete the topic because another topic named %s already exists; choose a different name: mrctl topic undelete %s --as NEW", cmp.Or(req.GetNewName(), old), old)
+	case errors.Is(err, metadata.ErrNotDeleted):
+		return nil, reason.Errorf(reason.UnknownTopic, "no deleted topic with id %d is available to undelete; list deleted topics with: mrctl topic list --deleted", id)
+	case err != nil:
+		return nil, err
+	}
+	topic, ok := o.Value.(*metav1.Topic)
+	if !ok {
+		return nil, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for UndeleteTopic", o.Value)
+	}
+	resp := &multiraftv1.UndeleteTopicResponse{TopicId: id, Name: topic.GetName(), Ready: s.AwaitLeaders(ctx, topic)}
+	if was != nil && !c.GetRules() && old != topic.GetName() {
+		resp.RulesLeft = uint32(len(table.Meta.Access().RulesOn(old)))
+	}
+	return resp, nil
+}
+
+// deletedIDOf resolves the name that deleted topics had: the latest is meant.
+func deletedIDOf(table *dispatch.Table, req *multiraftv1.UndeleteTopicRequest) (uint64, error) {
+	if id := req.GetTopicId(); id != 0 {
+		return id, nil
+	}
+	if req.GetName() == "" {
+		return 0, reason.InvalidField("topic", "the request must identify a topic: set the name or topic_id field")
+	}
+	had := table.Meta.DeletedNamed(req.GetName())
+	if len(had) == 0 {
+		return 0, noTopic(table, "no deleted topic named %.80q is available to undelete; list deleted topics with: mrctl topic list --deleted", req.GetName())
+	}
+	return had[0].GetTopic().GetTopicId(), nil
+}
+
+// ListDeletedTopics lists the deleted topics that can be taken back, as ListTopics does those that there are.
+func (s *Topics) ListDeletedTopics(ctx context.Context, req *multiraftv1.ListDeletedTopicsRequest) (*multiraftv1.ListDeletedTopicsResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	if s.mayUndelete() != nil { // the cluster keeps none, and its leader may not know the question
+		return &multiraftv1.ListDeletedTopicsResponse{}, nil
+	}
+	if resp, ok := askMetadataLeader[multiraftv1.ListDeletedTopicsResponse](ctx, s.routes, req); ok {
+		return resp, nil
+	}
+	meta := s.core.Table().Meta
+	resp := &multiraftv1.ListDeletedTopicsResponse{}
+	if s.core.Version().Has(raftcore.FeatureUndelete) {
+		resp.KeepMs = meta.KeepDeletedMillis()
+	}
+	for _, d := range slices.SortedFunc(slices.Values(meta.Deleted()), byNameLatestFirst) {
+		t := d.GetTopic()
+		sum := &multiraftv1.DeletedTopicSummary{Name: t.GetName(), TopicId: t.GetTopicId(), Partitions: uint32(len(t.GetPartitions())), Replicas: t.GetReplicas(),
+			DeletedMs: d.GetTimeMs(), RecordBytes: d.GetRecordBytes()}
+		if sum.DeletedMs > 0 {
+			sum.EndsMs = sum.GetDeletedMs() + meta.KeepDeletedMillis()
+		}
+		resp.Topics = append(resp.Topics, sum)
+	}
+	return resp, nil
+}
+
+func byNameLatestFirst(a, b *metav1.DeletedTopic) int {
+	return cmp.Or(cmp.Compare(a.GetTopic().GetName(), b.GetTopic().GetName()), metadata.EarlierDeleted(b, a))
+}
+
+// KeepDeletedTopics sets for how long deleted topics can be taken back.
+func (s *Topics) KeepDeletedTopics(ctx context.Context, req *multiraftv1.KeepDeletedTopicsRequest) (*multiraftv1.KeepDeletedTopicsResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	if err := s.mayUndelete(); err != nil {
+		return nil, err
+	}
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.KeepDeletedTopicsResponse, error) {
+			if !s.core.Version().Has(raftcore.FeatureUndelete) {
+				return nil, notYet(s.core, deletedKept, raftcore.FeatureUndelete)
+			}
+			_, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{KeepDeletedMs: &req.KeepMs}}})
+			return &multiraftv1.KeepDeletedTopicsResponse{}, err
+		})
+}

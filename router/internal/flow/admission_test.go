@@ -1,0 +1,41 @@
+package flow
+
+import (
+	"testing"
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+func TestAdmissionRefusesAboveEachLimitAndGivesBack(t *testing.T) {
+	const partitionBytesMax, nodeBytesMax = 1000, 3000
+	node := NewAdmission(Config{PartitionBytesMax: partitionBytesMax, BytesMax: nodeBytesMax})
+	h := &dispatch.Hosted{}
+	admit := func(h *dispatch.Hosted, bytes int64) (*Proposal, error) {
+		p := &Proposal{Hosted: h, Node: node, Bytes: bytes, To: make(Awaited, 1)}
+		return p, p.Admit(time.Now())
+	}
+	first, err := admit(h, partitionBytesMax-1)
+	must(t, err)
+	_, err = admit(h, 2)
+	wantReason(t, err, reason.Overloaded)
+	second, err := admit(h, 1)
+	must(t, err)
+	_, err = admit(nil, nodeBytesMax)
+	wantReason(t, err, reason.Overloaded)
+	other, err := admit(&dispatch.Hosted{}, partitionBytesMax)
+	must(t, err)
+	loadOf(h).items.Store(partitionAppendsMax)
+	_, err = admit(h, 0)
+	wantReason(t, err, reason.Overloaded)
+	loadOf(h).items.Store(2)
+	for _, p := range []*Proposal{second, other, first} { // from the middle, the end and the front of the list
+		p.Proposed(actors.ProposeResult{})
+		p.Proposed(actors.ProposeResult{}) // only the first counts
+	}
+	if node.bytes.Load() != 0 || node.items.Load() != 0 || loadOf(h).bytes.Load() != 0 || loadOf(h).first != nil {
+		t.Fatalf("left: %d bytes, %d items", node.bytes.Load(), node.items.Load())
+	}
+}

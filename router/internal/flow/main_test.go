@@ -1,0 +1,21 @@
+package flow
+
+import (
+	"testing"
+
+	"go.uber.org/goleak"
+
+	"github.com/multiraftd/multiraftd/router/reason"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func wantReason(t *testing.T, err error, want reason.Reason) {
+	t.Helper()
+	if got := reason.Of(err); err == nil || got != want {
+		t.Fatalf("%q %v, want %s", got.Name(), err, want.Name())
+	}
+}
+
+var must = testkit.Must

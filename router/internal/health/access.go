@@ -1,0 +1,36 @@
+package health
+
+import (
+	"fmt"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// unproven names the nodes that the others take for clients, where rules are asked: what they pass on is refused.
+func (c *ClusterView) unproven() []*multiraftv1.HealthReason {
+	var nodes List
+	for _, n := range c.nodes {
+		id := raftcore.NodeID(n.GetNodeId())
+		if answer := c.answers[id]; answer == nil || answer.GetProven() || len(c.nodes) == 1 {
+			continue
+		}
+		nodes.Add(fmt.Sprintf("node %d cannot prove its identity to the other nodes", id),
+			"the node's TLS certificate (--client-tls-cert) does not contain its node ID. Because authorization is enabled, the other nodes reject requests that this node forwards",
+			fmt.Sprintf("issue a new node certificate: mrctl cert node DIR %d HOST (DIR is the directory of your CA). Replace the node's --client-tls-cert and --client-tls-key files with the new certificate and key; no restart is needed", id))
+	}
+	return nodes.all()
+}
+
+// changingOver names the nodes that take plaintext beside TLS. It is a note: nodes are upgraded meanwhile.
+func (c *ClusterView) changingOver() []*multiraftv1.HealthReason {
+	var nodes List
+	for _, n := range c.nodes {
+		if id := raftcore.NodeID(n.GetNodeId()); c.answers[id].GetTakesPlaintext() {
+			nodes.Add(fmt.Sprintf("node %d accepts plaintext as well as TLS", id),
+				"the node was started with --tls-optional, so clients and other nodes can connect without TLS",
+				"once all nodes have certificates and all clients use TLS, restart the node without --tls-optional")
+		}
+	}
+	return nodes.all()
+}

@@ -1,0 +1,114 @@
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// votes returns who votes in the metadata group: as its leader knows, else as this node's replica does.
+func (c *ClusterView) votes() []raftcore.NodeID {
+	if len(c.groups[0].voters) > 0 {
+		return c.groups[0].voters
+	}
+	for _, st := range c.answers[c.self].GetReplicas() {
+		if st.GetGroupId() == uint64(raftcore.MetadataGroup) {
+			return nodeIDs(st.GetVoters())
+		}
+	}
+	return nil
+}
+
+// reached returns those of nodes that have answered.
+func (c *ClusterView) reached(nodes []raftcore.NodeID) []raftcore.NodeID {
+	return slices.DeleteFunc(slices.Clone(nodes), func(n raftcore.NodeID) bool { return c.answers[n] == nil })
+}
+
+// isMinority says that most of those who vote do not answer this node: they may be well, and it cut off.
+func (c *ClusterView) isMinority() bool {
+	votes := c.votes()
+	return len(c.reached(votes)) < len(votes)/2+1 && len(votes) > 0
+}
+
+func (c *ClusterView) minority() []*multiraftv1.HealthReason {
+	if !c.isMinority() {
+		return nil
+	}
+	var alone List
+	others := "--addr ADDR"
+	for _, n := range c.nodes {
+		if c.answers[raftcore.NodeID(n.GetNodeId())] == nil {
+			others = "--addr " + n.GetClientAddr()
+			break
+		}
+	}
+	alone.Add(fmt.Sprintf("node %d cannot reach a majority of the nodes", c.self),
+		fmt.Sprintf("node %d can reach only nodes %v out of the metadata Raft group's voters %v. This node also produced the health report, so the report may be wrong about the other nodes", c.self, c.reached(c.votes()), c.votes()),
+		fmt.Sprintf("query another node: mrctl %s cluster health. If that node responds, check the network of node %d. If no other node responds, start the nodes that are down", others, c.self))
+	return alone.all()
+}
+
+// nodeReasons names the nodes that do not answer. One whose data are gone looks the same from here: it refuses to start. It
+// advises to remove a node only where nobody hears it, and most of the others were asked.
+func (c *ClusterView) nodeReasons() []*multiraftv1.HealthReason {
+	var nodes List
+	heard := map[raftcore.NodeID]raftcore.NodeID{}
+	for _, by := range slices.Sorted(maps.Keys(c.answers)) {
+		for _, n := range c.answers[by].GetHears() {
+			heard[raftcore.NodeID(n)] = by
+		}
+	}
+	for _, n := range c.nodes {
+		id := raftcore.NodeID(n.GetNodeId())
+		if c.answers[id] != nil {
+			continue
+		}
+		if by := heard[id]; by != 0 {
+			nodes.Add(fmt.Sprintf("node %d does not respond on its client address", id),
+				fmt.Sprintf("node %d still sends peer traffic to node %d, so it is running. However, it does not respond to requests on its client address %s", id, by, n.GetClientAddr()),
+				"the node may be starting or stopping, so wait a moment and check again. If the problem persists, check the node's log and the network path to its client address")
+			continue
+		}
+		try := "restart the node with its usual command line and data directory. If its data directory is lost, replace the node: " + c.anew(id)
+		if c.isMinority() {
+			try = "start the node if it is not running"
+		}
+		nodes.Add(fmt.Sprintf("node %d is not alive", id),
+			fmt.Sprintf("no reachable node has recently received a message from node %d (client address %s)", id, n.GetClientAddr()), try)
+	}
+	return nodes.all()
+}
+
+// linkReasons names the pairs of nodes that run, and of which one does not hear the other.
+func (c *ClusterView) linkReasons() []*multiraftv1.HealthReason {
+	type link struct{ a, b raftcore.NodeID }
+	deaf := map[link][]raftcore.NodeID{}
+	var cut []link
+	for _, n := range slices.Sorted(maps.Keys(c.answers)) {
+		for _, m := range nodeIDs(c.answers[n].GetMisses()) {
+			if c.answers[m] == nil {
+				continue
+			}
+			l := link{min(n, m), max(n, m)}
+			if deaf[l] == nil {
+				cut = append(cut, l)
+			}
+			deaf[l] = append(deaf[l], n)
+		}
+	}
+	var links List
+	for _, l := range cut {
+		links.Add(fmt.Sprintf("the network link between nodes %d and %d is down", l.a, l.b),
+			fmt.Sprintf("both nodes are running, but nodes %v receive no messages over this link", deaf[l]),
+			fmt.Sprintf("check the network between the peer addresses %s and %s. Do not remove either node. A Raft group stays available as long as a majority of its replicas can reach each other", c.peerAddr(l.a), c.peerAddr(l.b)))
+	}
+	return links.all()
+}
+
+func (c *ClusterView) peerAddr(n raftcore.NodeID) string {
+	node, _ := c.meta.Node(n)
+	return node.GetPeerAddr()
+}

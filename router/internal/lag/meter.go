@@ -1,0 +1,106 @@
+package lag
+
+import (
+	"errors"
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+)
+
+// QuestionsMax bounds those of one call. With its names each is five elements, of which a small message may hold 8192 (transport/guard).
+const QuestionsMax = 1500
+
+// MeasureHere answers lag queries from the replicas on this node.
+func (mon *Monitor) MeasureHere(req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
+	m := &lagMeter{core: mon.core, tracer: mon.tracer, table: mon.core.Table(), now: time.Now()}
+	resp := &multiraftv1.MeasureLagResponse{Answers: make([]*multiraftv1.LagAnswer, len(req.GetQuestions()))}
+	if t := mon.core.Time(); t.Known {
+		resp.NowMs = t.Millis
+	}
+	var err error
+	for i, q := range req.GetQuestions() {
+		if resp.Answers[i], err = m.answer(q); err != nil {
+			break
+		}
+	}
+	if m.view != nil {
+		err = errors.Join(err, m.view.Close())
+	}
+	return resp, err
+}
+
+// lagMeter answers the questions of one call. Where a group has everything, it looks at boards alone; the store is opened for the first
+// one that has not, and one image of it serves all.
+type lagMeter struct {
+	core   Core
+	tracer actors.Tracer // nil = nothing is traced
+	table  *dispatch.Table
+	now    time.Time
+	view   store.View
+}
+
+func (m *lagMeter) answer(q *multiraftv1.LagQuestion) (*multiraftv1.LagAnswer, error) {
+	a := &multiraftv1.LagAnswer{}
+	h, ok := m.table.Hosted(raftcore.GroupID(q.GetGroupId()))
+	if !ok {
+		return a, nil
+	}
+	if q.GetConsumerGroup() != "" && m.tracer != nil {
+		readersOf(h).journeys.settled(m.tracer, q)
+	}
+	last, seen := fetch{}, false
+	if q.GetMemberId() != "" {
+		last, seen = readersOf(h).fetches.of(Fetcher{Member: q.GetMemberId(), Client: q.GetClientId(), Host: q.GetHost()}, m.now)
+	}
+	if seen {
+		fetched := int64(last.next)
+		a.Fetched, a.FetchedMsAgo = &fetched, m.now.Sub(last.at).Milliseconds()
+	}
+	st := h.Board.Load()
+	if st == nil || st.Failure != "" || st.Role != raftcore.Leader || st.AppliedTerm != st.Term {
+		return a, nil
+	}
+	next := st.LogStart
+	switch {
+	case q.Committed != nil:
+		next = raftcore.Offset(q.GetCommitted())
+	case seen:
+		next = last.first
+	}
+	next = min(max(next, st.LogStart), st.HighWatermark)
+	end := int64(st.HighWatermark)
+	a.End, a.Next = &end, int64(next)
+	if next == st.HighWatermark || q.Timed != nil && q.GetTimed() == int64(next) {
+		return a, nil
+	}
+	var err error
+	a.TimeMs, err = m.storedAt(h.Group, next)
+	return a, err
+}
+
+// storedAt returns when a record was stored; 0 when its partition has just been deleted. One that cannot be seen in the store yet was
+// stored a moment ago.
+func (m *lagMeter) storedAt(g raftcore.GroupID, o raftcore.Offset) (millis int64, err error) {
+	if m.view == nil {
+		if m.view, err = m.core.View(); err != nil {
+			return 0, err
+		}
+	}
+	generation, err := store.CurrentGeneration(m.view, g)
+	if errors.Is(err, store.ErrNoGroup) || errors.Is(err, store.ErrTombstone) {
+		return 0, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	millis, ok, err := partition.StoredAt(m.view, store.MachinePrefix(g, generation), o)
+	if !ok && err == nil {
+		millis = m.core.Time().Millis
+	}
+	return millis, err
+}

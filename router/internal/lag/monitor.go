@@ -1,0 +1,176 @@
+package lag
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+)
+
+// askTimeout limits how long one round of lag queries waits for the other nodes.
+const askTimeout = 2 * time.Second
+
+// Core is the part of dispatch.Core that lag measurement uses.
+type Core interface {
+	Node() raftcore.NodeID
+	Table() *dispatch.Table
+	View() (store.View, error)
+	Leader(raftcore.GroupID) dispatch.Leader
+	Liveness() *dispatch.Liveness
+	Time() actors.Time
+}
+
+// Cluster gives a [Monitor] access to the group coordinators and to other nodes.
+type Cluster interface {
+	// CoordinatedGroups describes the consumer groups that this node coordinates, with at most
+	// offsetsMax committed offsets in total. left is the number of groups that did not fit.
+	CoordinatedGroups(ctx context.Context, offsetsMax int) (groups []*multiraftv1.DescribeConsumerGroupResponse, left int)
+	// GroupOf returns the Raft group of a partition.
+	GroupOf(t *dispatch.Table, topic uint64, partition uint32) (raftcore.GroupID, error)
+	// ReplicaNodes returns the nodes that have a replica of a Raft group.
+	ReplicaNodes(*dispatch.Table, raftcore.GroupID) []raftcore.NodeID
+	// MeasureAt sends lag queries to another node.
+	MeasureAt(context.Context, raftcore.NodeID, *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error)
+}
+
+// Monitor measures the lag of consumer groups by querying the nodes that hold their partitions.
+type Monitor struct {
+	watch   *Watch
+	core    Core
+	cluster Cluster
+	tracer  actors.Tracer
+}
+
+// NewMonitor returns a monitor that keeps its periodic results in w. tracer may be nil.
+func NewMonitor(w *Watch, core Core, cluster Cluster, tracer actors.Tracer) *Monitor {
+	return &Monitor{watch: w, core: core, cluster: cluster, tracer: tracer}
+}
+
+// Run measures all groups once per interval, until ctx ends.
+func (mon *Monitor) Run(ctx context.Context) {
+	t := time.NewTicker(mon.watch.interval)
+	defer t.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.C:
+			mon.watch.remember(mon.LookAtGroups(ctx))
+		}
+	}
+}
+
+// LookAtGroups returns all groups that are coordinated here, as they stand, and how many were left out.
+func (mon *Monitor) LookAtGroups(ctx context.Context) (groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Standing, left int) {
+	groups, left = mon.cluster.CoordinatedGroups(ctx, lagOffsetsMax)
+	return groups, mon.Measure(ctx, groups), left
+}
+
+// Measure fills in how far groups are behind, and why.
+func (mon *Monitor) Measure(ctx context.Context, groups []*multiraftv1.DescribeConsumerGroupResponse) []*Standing {
+	all := mon.standings(groups)
+	leaders := map[raftcore.NodeID][]*Standing{}
+	for _, st := range all {
+		if l := mon.core.Leader(st.Group); l.Node != 0 {
+			leaders[l.Node] = append(leaders[l.Node], st)
+		}
+	}
+	mon.askNodesForLag(ctx, leaders)
+	mon.askNodesForLag(ctx, mon.withOtherReplicas(all))
+	for _, st := range all {
+		st.measure()
+		mon.watch.judge(st)
+	}
+	mon.watch.blameTheSlow(all)
+	for _, g := range groups {
+		g.Notes, _ = noted(behindIn(g, func(*multiraftv1.ConsumerPosition) bool { return true })) // the positions have all
+	}
+	return all
+}
+
+// withOtherReplicas are those behind whose members have not fetched from the leader. Readers of LogService stay with a replica that
+// leads no more.
+func (mon *Monitor) withOtherReplicas(all []*Standing) map[raftcore.NodeID][]*Standing {
+	table, others := mon.core.Table(), map[raftcore.NodeID][]*Standing{}
+	for _, st := range all {
+		if st.Answer == nil || st.Answer.GetNext() == st.Answer.GetEnd() || st.question.GetMemberId() == "" || st.Fetched >= 0 {
+			continue
+		}
+		leader := mon.core.Leader(st.Group).Node
+		for _, n := range mon.cluster.ReplicaNodes(table, st.Group) {
+			if n != leader && (n == mon.core.Node() || mon.core.Liveness().Alive(n)) {
+				others[n] = append(others[n], st)
+			}
+		}
+	}
+	return others
+}
+
+// standings prepares the questions.
+func (mon *Monitor) standings(groups []*multiraftv1.DescribeConsumerGroupResponse) (all []*Standing) {
+	table := mon.core.Table()
+	for _, g := range groups {
+		members := map[string]*multiraftv1.ConsumerGroupMember{}
+		for _, m := range g.GetMembers() {
+			members[m.GetMemberId()] = m
+		}
+		for _, p := range g.GetPositions() {
+			id, err := mon.cluster.GroupOf(table, p.GetTopicId(), p.GetPartition())
+			if err != nil {
+				continue // it has just been deleted, or is not here yet
+			}
+			q := &multiraftv1.LagQuestion{GroupId: uint64(id), Committed: p.Committed}
+			if m := members[p.GetMemberId()]; m != nil {
+				q.MemberId, q.ClientId, q.Host = m.GetMemberId(), m.GetClientId(), hostOf(m)
+			}
+			if time.Since(time.UnixMilli(p.GetCommittedTimeMs())) < journeyPatience {
+				q.ConsumerGroup, q.CommittedTimeMs = g.GetGroup(), p.GetCommittedTimeMs()
+			}
+			st := &Standing{key: lagKey{g.GetGroup(), p.GetTopicId(), p.GetPartition()}, Group: id, state: g.GetState(), Position: p, question: q, Fetched: -1}
+			mon.watch.recall(st)
+			all = append(all, st)
+		}
+	}
+	return all
+}
+
+// askNodesForLag asks each node once, unless there is very much to ask. Of those that do not answer in time nothing is known.
+func (mon *Monitor) askNodesForLag(ctx context.Context, byNode map[raftcore.NodeID][]*Standing) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	var mu sync.Mutex // of the standings: two nodes may know of one
+	for n, all := range byNode {
+		for some := range slices.Chunk(all, QuestionsMax) {
+			wg.Go(func() {
+				resp, err := mon.askNodeForLag(ctx, n, some)
+				if err != nil || len(resp.GetAnswers()) != len(some) {
+					return
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				for i, a := range resp.GetAnswers() {
+					some[i].take(a, resp.GetNowMs())
+				}
+			})
+		}
+	}
+	wg.Wait()
+}
+
+func (mon *Monitor) askNodeForLag(ctx context.Context, n raftcore.NodeID, all []*Standing) (*multiraftv1.MeasureLagResponse, error) {
+	req := &multiraftv1.MeasureLagRequest{}
+	for _, st := range all {
+		req.Questions = append(req.Questions, st.question)
+	}
+	if n == mon.core.Node() {
+		return mon.MeasureHere(req)
+	}
+	return mon.cluster.MeasureAt(ctx, n, req)
+}

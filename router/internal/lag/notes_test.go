@@ -1,0 +1,184 @@
+package lag
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/internal/health"
+)
+
+const (
+	noMember      = multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER
+	notFetching   = multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING
+	notCommitting = multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING
+	slow          = multiraftv1.LagCause_LAG_CAUSE_SLOW
+)
+
+// lagging is the position of a group that stays behind, and has committed a while ago.
+func lagging(partition uint32, cause multiraftv1.LagCause, age, catchesUp, committed time.Duration) *multiraftv1.ConsumerPosition {
+	lag, millis := int64(7), age.Milliseconds()
+	p := &multiraftv1.ConsumerPosition{Topic: "orders", Partition: partition, Cause: cause, Lag: &lag, LagMs: &millis, CommittedTimeMs: time.Now().Add(-committed).UnixMilli()}
+	if cause != noMember {
+		p.MemberId = "m1"
+	}
+	if catchesUp > 0 {
+		soon := catchesUp.Milliseconds()
+		p.CatchesUpMs = &soon
+	}
+	return p
+}
+
+func billingWith(positions ...*multiraftv1.ConsumerPosition) *multiraftv1.DescribeConsumerGroupResponse {
+	return &multiraftv1.DescribeConsumerGroupResponse{Group: "billing", Positions: positions,
+		Members: []*multiraftv1.ConsumerGroupMember{{MemberId: "m1", ClientId: "biller", Host: "/10.0.0.7", Partitions: make([]*multiraftv1.TopicPartition, 3)}}}
+}
+
+func TestWhyAGroupIsBehindIsSaidInPlainWordsOnceForEachMember(t *testing.T) {
+	of := func(positions ...*multiraftv1.ConsumerPosition) []*multiraftv1.HealthReason {
+		notes, _ := noted(behindIn(billingWith(positions...), func(*multiraftv1.ConsumerPosition) bool { return true }))
+		return notes
+	}
+	notes := of(lagging(0, slow, time.Minute, 20*time.Minute, 0), lagging(1, 0, time.Hour, 0, 0), lagging(2, slow, 2*time.Minute, 3*time.Hour, 0),
+		lagging(3, noMember, 50*time.Hour, 0, 0))
+	if len(notes) != 2 || notes[1].What != "consumer group billing is 2d2h behind on topic orders: no consumer is reading" ||
+		notes[0].What != "consumer group billing is 2m behind on topic orders: member m1 is too slow" ||
+		notes[0].Why != "the lag is 14 records on partitions 0, 2, and at the current rate the consumer will catch up in 3h0m" ||
+		!strings.Contains(notes[0].Try, "biller on 10.0.0.7") {
+		t.Errorf("%q", notes)
+	}
+	for cause, want := range map[multiraftv1.LagCause]string{notFetching: "restart that consumer", notCommitting: "enable.auto.commit"} {
+		if notes := of(lagging(0, cause, time.Minute, 0, 0)); len(notes) != 1 || !strings.Contains(notes[0].Try, want) || !strings.Contains(notes[0].What, "member m1") {
+			t.Errorf("%v: %q", cause, notes)
+		}
+	}
+	var many []*multiraftv1.ConsumerPosition
+	for p := range uint32(12) {
+		many = append(many, lagging(p, slow, time.Minute, 0, 0))
+	}
+	if notes := of(many...); !strings.Contains(notes[0].Why, "partitions 0, 1, 2, 3, 4, 5, 6, 7, 8, 9 and 2 more") || !strings.Contains(notes[0].Why, "will not catch up") {
+		t.Errorf("%q", notes)
+	}
+}
+
+func TestHealthSaysOnlyWhatSomebodyHasToDoSomethingAbout(t *testing.T) {
+	hour, day := time.Hour, 24*time.Hour
+	for name, test := range map[string]struct {
+		p     *multiraftv1.ConsumerPosition
+		worth bool
+	}{
+		"a few minutes":                      {lagging(0, notFetching, 5*time.Minute, 0, 0), false},
+		"a member that hangs":                {lagging(0, notFetching, hour, 0, day), true},
+		"one that has caught up before long": {lagging(0, slow, hour, 20*time.Minute, 0), false},
+		"one that has not":                   {lagging(0, slow, hour, 2*hour, 0), true},
+		"one that never will":                {lagging(0, slow, hour, 0, 0), true},
+		"consumers that have stopped":        {lagging(0, noMember, hour, 0, hour), true},
+		"a group that was given up":          {lagging(0, noMember, 2*day, 0, 2*day), false},
+	} {
+		w := NewWatch(0)
+		w.remember([]*multiraftv1.DescribeConsumerGroupResponse{billingWith(test.p)}, nil, 0)
+		notes, more := w.Notes()
+		if (len(notes) == 1) != test.worth || more != 0 {
+			t.Errorf("%s: %q", name, notes)
+		}
+		nodes, answers := []*metav1.Node{{NodeId: 1}, {NodeId: 2}}, map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{2: {ConsumerNotes: notes}}
+		if notes := health.ConsumerNotes(nodes, answers); (len(notes) == 1) != test.worth {
+			t.Errorf("%s: health says %q", name, notes)
+		}
+	}
+}
+
+func TestWhereThereAreMoreGroupsThanAnybodyReadsAboutTheyAreCounted(t *testing.T) {
+	w := NewWatch(0)
+	var groups []*multiraftv1.DescribeConsumerGroupResponse
+	for range 50 {
+		groups = append(groups, billingWith(lagging(0, noMember, time.Hour, 0, time.Hour)))
+	}
+	w.remember(append(groups, billingWith(lagging(0, notFetching, 20*time.Minute, 0, 0))), nil, 0)
+	notes, more := w.Notes()
+	if len(notes) != health.ReasonsPerKindMax || more != 51-health.ReasonsPerKindMax || !strings.Contains(notes[0].What, "is not fetching") {
+		t.Errorf("%d and %d more, the first %v", len(notes), more, notes[0])
+	}
+	answer := &multiraftv1.NodeStatusResponse{ConsumerNotes: notes, ConsumerNotesMore: uint32(more)}
+	nodes, answers := []*metav1.Node{{NodeId: 1}, {NodeId: 2}}, map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: answer, 2: answer}
+	if all := health.ConsumerNotes(nodes, answers); len(all) != health.ReasonsPerKindMax+1 || all[health.ReasonsPerKindMax].What != "82 more like this" {
+		t.Errorf("%d, the last %v", len(all), all[len(all)-1])
+	}
+}
+
+func TestAMemberThatIsTooSlowIsNotSaidToHangWhereItsTurnDoesNotCome(t *testing.T) {
+	all := []*Standing{{Position: lagging(0, notFetching, time.Hour, 0, 0)}, {Position: lagging(1, slow, time.Hour, time.Minute, 0)}, {Position: lagging(2, notCommitting, time.Hour, 0, 0)},
+		{Position: lagging(3, notFetching, time.Hour, 0, 0), key: lagKey{group: "another"}}, {Position: lagging(4, noMember, time.Hour, 0, 0)},
+		{Position: lagging(5, 0, time.Hour, 0, 0)}, {Position: lagging(6, 0, 5*time.Second, 0, 0)}}
+	all[5].Position.MemberId, all[6].Position.MemberId = "m1", "m1"
+	NewWatch(0).blameTheSlow(all)
+	var causes []multiraftv1.LagCause
+	for _, st := range all {
+		causes = append(causes, st.Position.GetCause())
+	}
+	if !slices.Equal(causes, []multiraftv1.LagCause{slow, slow, slow, notFetching, noMember, slow, 0}) || all[0].Position.GetCatchesUpMs() != time.Minute.Milliseconds() {
+		t.Errorf("%v", causes)
+	}
+}
+
+func TestNobodyIsMissedWhereSomebodyCommitsWithoutBeingAMember(t *testing.T) {
+	now := time.Now()
+	for name, test := range map[string]struct {
+		state          multiraftv1.ConsumerGroupState
+		age, committed time.Duration
+		left           bool
+	}{
+		"its consumers have stopped":      {multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY, time.Hour, time.Hour, true},
+		"somebody has just committed":     {multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY, time.Hour, 5 * time.Second, false},
+		"members are being agreed on":     {multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_PREPARING_REBALANCE, time.Hour, time.Hour, false},
+		"its members read something else": {multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE, time.Hour, time.Hour, true},
+	} {
+		st := &Standing{state: test.state, Position: lagging(0, 0, test.age, 0, test.committed), now: now.UnixMilli()}
+		if st.isLeft(lagInterval) != test.left {
+			t.Errorf("%s: %v", name, !test.left)
+		}
+	}
+}
+
+func TestTheLagOfATopicIsThatOfItsWorstPartition(t *testing.T) {
+	old, other := lagging(0, notFetching, time.Hour, 0, 0), lagging(0, noMember, 48*time.Hour, 0, 48*time.Hour)
+	more := int64(100)
+	old.Lag, other.Topic = &more, "another" // which it has gone over from
+	got := topicsOf(billingWith(other, old, lagging(1, slow, 2*time.Hour, 0, 0)))
+	if len(got) != 1 || got[0] != (TopicLag{"billing", "orders", 100, 2 * time.Hour, slow}) {
+		t.Errorf("%+v", got)
+	}
+	alone := billingWith(other)
+	alone.Members = nil
+	if got := topicsOf(alone); len(got) != 1 || got[0].Age != 48*time.Hour {
+		t.Errorf("a group without members: %+v", got)
+	}
+}
+
+func TestMembersThatComeAndGoAreNotedAsSuchUntilOneStays(t *testing.T) {
+	w := NewWatch(0)
+	look := func(member string, ago time.Duration) *multiraftv1.ConsumerPosition {
+		w.began = time.Now().Add(-time.Hour + ago)
+		end := int64(9)
+		st := &Standing{key: lagKey{group: "g"}, Position: lagging(0, 0, time.Hour, 0, 0), Answer: &multiraftv1.LagAnswer{End: &end}, Fetched: time.Second}
+		st.Position.MemberId = member
+		w.judge(st)
+		w.remember(nil, []*Standing{st}, 0)
+		return st.Position
+	}
+	for i, member := range []string{"a", "a", "", "b", "c"} {
+		if p := look(member, 200*time.Second-time.Duration(i)*20*time.Second); p.GetCause() != 0 {
+			t.Errorf("look %d: %v", i, p)
+		}
+	}
+	if p := look("c", 100*time.Second); p.GetCause() != multiraftv1.LagCause_LAG_CAUSE_UNSETTLED {
+		t.Errorf("the third one in two minutes: %v", p)
+	}
+	if p := look("c", 50*time.Second); p.GetCause() != notCommitting {
+		t.Errorf("it has stayed for a minute: %v", p)
+	}
+}

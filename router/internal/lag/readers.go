@@ -1,0 +1,39 @@
+package lag
+
+import (
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/trace"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+)
+
+// readers holds what a node records about the consumers of one replica.
+type readers struct {
+	fetches  fetches
+	journeys journeys
+}
+
+func readersOf(h *dispatch.Hosted) *readers {
+	if r, ok := h.Readers.Load().(*readers); ok {
+		return r
+	}
+	h.Readers.CompareAndSwap(nil, new(readers))
+	return h.Readers.Load().(*readers)
+}
+
+// RecordFetch records that a consumer fetches from a replica, starting at an offset. tracer may be nil.
+func RecordFetch(h *dispatch.Hosted, tracer actors.Tracer, who Fetcher, from raftcore.Offset) {
+	r, now := readersOf(h), time.Now()
+	if f := r.fetches.note(who, from, now); tracer != nil {
+		r.journeys.fetched(tracer, f, now)
+	}
+}
+
+// RecordAppend remembers a sampled append, so that its trace can continue when the records are
+// fetched and committed. It does nothing if span is nil.
+func RecordAppend(h *dispatch.Hosted, span *trace.Span, receipt *multiraftv1.Receipt) {
+	readersOf(h).journeys.begin(span, receipt, time.Now())
+}

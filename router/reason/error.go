@@ -1,0 +1,43 @@
+package reason
+
+import (
+	"errors"
+	"fmt"
+	"time"
+)
+
+// Error is a failed request as the broker core reports it. Each protocol adapter maps it to its own
+// error codes in one place.
+type Error struct {
+	Reason   Reason
+	Message  string
+	Field    string            // the request field that an InvalidArgument error is about
+	Metadata map[string]string // details for programs, such as the leader's address
+	Retry    time.Duration     // how long the client should wait before a retry; 0 = the reason's default
+	// Cause is the original error if the core did not create this one: another node's response, a
+	// transport error or a context error. An adapter uses it to keep the original status code.
+	// It is deliberately not unwrapped, so that errors.Is does not classify an error twice.
+	Cause error
+}
+
+func (e *Error) Error() string { return e.Message }
+
+// Errorf returns an error with the given reason and a formatted message.
+func Errorf(r Reason, format string, args ...any) *Error {
+	return &Error{Reason: r, Message: fmt.Sprintf(format, args...)}
+}
+
+// InvalidField returns an InvalidArgument error whose message starts with the name of the field.
+func InvalidField(field, format string, args ...any) *Error {
+	e := Errorf(InvalidArgument, field+": "+format, args...)
+	e.Field = field
+	return e
+}
+
+// Of returns the reason of the first [Error] in err's tree, or Plain if there is none.
+func Of(err error) Reason {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e.Reason
+	}
+	return Plain
+}
