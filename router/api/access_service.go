@@ -7,7 +7,7 @@ import (
 )
 
 // accessService implements multiraftv1.AccessServiceServer.
-type accessService struct{ *shared }
+type accessService struct{ *serviceDeps }
 
 func (s *accessService) CreateUser(ctx context.Context, req *multiraftv1.CreateUserRequest) (*multiraftv1.CreateUserResponse, error) {
 	return handle(ctx, req, s.broker.Access.CreateUser)

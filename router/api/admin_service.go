@@ -7,7 +7,7 @@ import (
 )
 
 // adminService implements multiraftv1.AdminServiceServer. GetTrace is in trace.go.
-type adminService struct{ *shared }
+type adminService struct{ *serviceDeps }
 
 func (s *adminService) CreateTopic(ctx context.Context, req *multiraftv1.CreateTopicRequest) (*multiraftv1.CreateTopicResponse, error) {
 	return handle(ctx, req, s.broker.Topics.CreateTopic)

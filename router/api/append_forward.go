@@ -13,65 +13,69 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-const forwardBytesMax = 1 << 20 // soft bound of one forwarded message; one item always fits
+// forwardBytesMax limits the size of a forwarded message. A single larger item is sent on its own.
+const forwardBytesMax = 1 << 20
 
-// forwardStream carries the items of one Append stream whose partitions are led on one other node, over an
-// Append stream of its own to there. Its goroutines end with the handler of the client's stream.
+// forwardStream forwards the items of one client's Append stream to one other node, which leads
+// their partitions. It opens its own Append stream to that node. Its goroutines exit before the
+// handler of the client's stream returns.
 //
-// When it breaks, what was sent and has no result ends as OUTCOME_UNKNOWN, and what was not sent yet with
-// NO_LEADER: nothing was stored of it. The next item for that node begins a new one.
+// If the stream breaks, items that were sent but have no result fail with OUTCOME_UNKNOWN. Unsent
+// items fail with NO_LEADER, because they were definitely not stored. The next item for that node
+// starts a new forwardStream.
 type forwardStream struct {
 	st   *appendStream
 	node raftcore.NodeID
 	wake chan struct{}
 
-	mu     sync.Mutex
-	queue  []*multiraftv1.AppendItem // under ids of this stream's own
-	slots  map[uint64]*slot          // queued or sent, by that id
-	sent   uint64                    // ids up to here have been given to gRPC
-	next   uint64
-	broken bool
+	mu         sync.Mutex
+	queue      []*multiraftv1.AppendItem // unsent items, renumbered with this stream's request IDs
+	pending    map[uint64]*pendingItem   // queued and sent items, by this stream's request ID
+	lastSentID uint64                    // the highest request ID that was passed to gRPC
+	lastID     uint64
+	broken     bool
 }
 
-// forward admits an item to this node and hands it to the stream to another.
-func (st *appendStream) forward(n raftcore.NodeID, sl *slot, it *multiraftv1.AppendItem) error {
-	if err := st.pipeline.Reserve(&sl.Append, it); err != nil {
+// forward counts an item against this node's in-flight limits and queues it for node n.
+func (st *appendStream) forward(n raftcore.NodeID, pi *pendingItem, it *multiraftv1.AppendItem) error {
+	if err := st.pipeline.Reserve(&pi.Append, it); err != nil {
 		return err
 	}
 	st.s.cfg.Counters.Forwarded.Add(1)
-	if sl.Span != nil {
-		sl.startForward(n, it)
+	if pi.Span != nil {
+		pi.traceForward(n, it)
 	}
 	for {
 		f := st.forwardTo(n)
 		if f == nil {
-			sl.Release()
-			return errStopping() // the client has gone: nobody hears it
+			pi.Release()
+			return errStopping() // the client has disconnected and will not receive this error
 		}
-		if f.add(sl, it) {
+		if f.add(pi, it) {
 			return nil
 		}
-		st.forget(f)
+		st.removeForward(f)
 	}
 }
 
-// forwardTo returns the stream to a node, a new one if need be; nil when the handler is returning.
+// forwardTo returns the stream to node n, and starts it if necessary. It returns nil if the handler
+// is returning.
 func (st *appendStream) forwardTo(n raftcore.NodeID) *forwardStream {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if st.gone {
+	if st.closed {
 		return nil
 	}
 	f := st.forwards[n]
 	if f == nil {
-		f = &forwardStream{st: st, node: n, wake: make(chan struct{}, 1), slots: map[uint64]*slot{}}
+		f = &forwardStream{st: st, node: n, wake: make(chan struct{}, 1), pending: map[uint64]*pendingItem{}}
 		st.forwards[n] = f
-		st.running.Go(f.run)
+		st.forwardLoops.Go(f.run)
 	}
 	return f
 }
 
-func (st *appendStream) forget(f *forwardStream) {
+func (st *appendStream) removeForward(f *forwardStream) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if st.forwards[f.node] == f {
@@ -79,16 +83,16 @@ func (st *appendStream) forget(f *forwardStream) {
 	}
 }
 
-func (f *forwardStream) add(sl *slot, it *multiraftv1.AppendItem) bool {
+func (f *forwardStream) add(pi *pendingItem, it *multiraftv1.AppendItem) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.broken {
 		return false
 	}
-	f.next++
-	it.RequestId = f.next
+	f.lastID++
+	it.RequestId = f.lastID
 	f.queue = append(f.queue, it)
-	f.slots[f.next] = sl
+	f.pending[f.lastID] = pi
 	notify(f.wake)
 	return true
 }
@@ -97,24 +101,25 @@ func (f *forwardStream) run() {
 	ctx, cancel := context.WithCancel(f.st.ctx)
 	err := f.exchange(ctx, cancel)
 	cancel()
-	f.st.forget(f)
-	f.end(err)
+	f.st.removeForward(f)
+	f.failPending(err)
 }
 
-// exchange sends until the stream breaks; another goroutine receives.
+// exchange connects to the other node and sends items until the stream breaks. A second goroutine
+// receives the results.
 func (f *forwardStream) exchange(ctx context.Context, cancel context.CancelFunc) error {
 	conn, err := f.st.s.remote.connect(ctx, f.node)
 	if err != nil {
 		return err
 	}
-	rpc, err := multiraftv1.NewLogServiceClient(conn).Append(f.st.s.remote.forwarded(ctx, f.st.origin))
+	rpc, err := multiraftv1.NewLogServiceClient(conn).Append(f.st.s.remote.outgoingContext(ctx, f.st.origin))
 	if err != nil {
 		return err
 	}
 	received := make(chan error, 1)
 	go func() {
 		received <- f.receive(rpc)
-		cancel() // a Send that is stuck fails
+		cancel() // unblocks a Send in progress
 	}()
 	err = f.send(ctx, rpc)
 	cancel()
@@ -123,7 +128,7 @@ func (f *forwardStream) exchange(ctx context.Context, cancel context.CancelFunc)
 
 func (f *forwardStream) send(ctx context.Context, rpc grpc.BidiStreamingClient[multiraftv1.AppendRequest, multiraftv1.AppendResponse]) error {
 	for {
-		items := f.take()
+		items := f.dequeue()
 		if len(items) == 0 {
 			select {
 			case <-f.wake:
@@ -138,13 +143,13 @@ func (f *forwardStream) send(ctx context.Context, rpc grpc.BidiStreamingClient[m
 	}
 }
 
-// take removes what fits into one message from the queue. From now on it counts as sent.
-func (f *forwardStream) take() []*multiraftv1.AppendItem {
+// dequeue removes as many items from the queue as fit in one message, and marks them as sent.
+func (f *forwardStream) dequeue() []*multiraftv1.AppendItem {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	n, size := 0, int64(0)
-	for n < len(f.queue) && (n == 0 || size+f.slots[f.queue[n].RequestId].Bytes <= forwardBytesMax) {
-		size += f.slots[f.queue[n].RequestId].Bytes
+	for n < len(f.queue) && (n == 0 || size+f.pending[f.queue[n].RequestId].Bytes <= forwardBytesMax) {
+		size += f.pending[f.queue[n].RequestId].Bytes
 		n++
 	}
 	if n == 0 {
@@ -152,7 +157,7 @@ func (f *forwardStream) take() []*multiraftv1.AppendItem {
 	}
 	items := f.queue[:n:n]
 	f.queue = f.queue[n:]
-	f.sent = items[n-1].RequestId
+	f.lastSentID = items[n-1].RequestId
 	return items
 }
 
@@ -163,55 +168,57 @@ func (f *forwardStream) receive(rpc grpc.BidiStreamingClient[multiraftv1.AppendR
 			return err
 		}
 		for _, r := range resp.GetResults() {
-			f.answered(r)
+			f.handleResult(r)
 		}
 	}
 }
 
-func (f *forwardStream) answered(r *multiraftv1.AppendResult) {
+func (f *forwardStream) handleResult(r *multiraftv1.AppendResult) {
 	f.mu.Lock()
-	sl, ok := f.slots[r.GetRequestId()]
-	if ok = ok && r.GetRequestId() <= f.sent; ok {
-		delete(f.slots, r.GetRequestId())
+	pi, ok := f.pending[r.GetRequestId()]
+	if ok = ok && r.GetRequestId() <= f.lastSentID; ok {
+		delete(f.pending, r.GetRequestId())
 	}
 	f.mu.Unlock()
 	if !ok {
-		return // the other node answered twice, or what was not asked
+		return // ignore a duplicate result, or one for an item that was never sent
 	}
-	sl.Release()
+	pi.Release()
 	switch o := r.GetOutcome().(type) {
 	case *multiraftv1.AppendResult_Receipt:
-		sl.took(f.st.s.cfg.Counters.Now())
-		sl.finish(o.Receipt, nil)
+		pi.observeLatency(f.st.s.cfg.Counters.Now())
+		pi.finish(o.Receipt, nil)
 	case *multiraftv1.AppendResult_Error:
-		sl.finish(nil, secondHand(f.node, fromItem(o.Error)))
+		pi.finish(nil, translateRemoteError(f.node, fromItemError(o.Error)))
 	default:
-		sl.finish(nil, fail(reason.OutcomeUnknown, "node %d returned no result for the forwarded append; the batch may or may not be stored", f.node))
+		pi.finish(nil, rpcErrorf(reason.OutcomeUnknown, "node %d returned no result for the forwarded append; the batch may or may not be stored", f.node))
 	}
 }
 
-// end gives every slot that still waits its end.
-func (f *forwardStream) end(err error) {
+// failPending marks the stream as broken and fails every item that has no result yet.
+func (f *forwardStream) failPending(err error) {
 	f.mu.Lock()
 	f.broken = true
 	var ids []uint64
-	for id := range f.slots {
+	for id := range f.pending {
 		ids = append(ids, id)
 	}
 	f.mu.Unlock()
 	slices.Sort(ids)
-	taken := f.sent
-	if fromStatus(err).reason == reason.WrongCluster { // whoever has that node's address now refused the stream as a whole
-		taken = 0
+	maybeStored := f.lastSentID
+	// A node of another cluster now has that address. It rejected the whole stream, so it stored no
+	// item.
+	if fromStatus(err).reason == reason.WrongCluster {
+		maybeStored = 0
 	}
-	for _, id := range ids { // nobody else touches slots of a broken stream
-		sl := f.slots[id]
-		sl.Release()
-		if id <= taken {
-			sl.finish(nil, fail(reason.OutcomeUnknown, "the append was forwarded to node %d, but the stream failed before a response arrived: %v", f.node, err))
+	for _, id := range ids { // no lock is needed: no other goroutine uses a broken stream's items
+		pi := f.pending[id]
+		pi.Release()
+		if id <= maybeStored {
+			pi.finish(nil, rpcErrorf(reason.OutcomeUnknown, "the append was forwarded to node %d, but the stream failed before a response arrived: %v", f.node, err))
 			continue
 		}
-		sl.finish(nil, fail(reason.NoLeader, "cannot forward the append to node %d: %v", f.node, err))
+		pi.finish(nil, rpcErrorf(reason.NoLeader, "cannot forward the append to node %d: %v", f.node, err))
 	}
-	clear(f.slots)
+	clear(f.pending)
 }

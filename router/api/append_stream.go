@@ -19,78 +19,80 @@ import (
 )
 
 const (
-	streamItemsMax   = 8192 // of one Append stream: taken and not yet sent back
-	responseItemsMax = 128  // results in one message; more would go out in a buffer of 1 MiB
-	resultBytes      = 512  // counted for one result of an append
+	streamItemsMax   = 8192 // items per Append stream whose results have not been sent yet
+	responseItemsMax = 128  // results per response; with more, gRPC would use a 1 MiB buffer
+	resultBytes      = 512  // response buffer space reserved for each append result
 )
 
-// appendStream is one Append call.
+// appendStream holds the state of one Append call. Two goroutines serve it:
 //
-//	read:  Recv -> check each item -> admit -> one Dispatch per message;  items led elsewhere -> forwardStream
-//	write: wait -> everything that has a result -> Send
+//	read:  receive a message, validate and admit each item, then dispatch the items together.
+//	       Items for partitions that another node leads go to a forwardStream.
+//	write: wait for results, then send all that are ready.
 //
-// The handler's goroutine writes; one more reads, since a Recv can only be cut short by the handler's return.
-// Results come from replicas' turns and from forwardStreams; they are collected under mu, which is never held
-// while something waits. A reader that does not take its results is not read from any more.
+// The handler's goroutine writes. Reading needs its own goroutine, because only the handler's
+// return can interrupt a Recv. Replica actors and forwardStreams deliver results under mu, which is
+// never held while blocking. If the client stops receiving results, the stream stops reading
+// requests.
 //
-// Invariant: within a partition results are sent in the order of the items (lanes). Invariant: every slot gets
-// exactly one result, or outlives the stream, when the client has gone.
+// Within a partition, results are sent in the order of the items (see partitionQueue). Every item
+// gets exactly one result, unless the client disconnects first.
 type appendStream struct {
-	s        *logService
-	rpc      appendServer
-	ctx      context.Context // ends with the handler
-	origin   broker.Origin
-	share    *flow.Share
-	turn     *turn
-	pipeline *broker.Pipeline
-	wake     chan struct{} // for write; one slot
-	room     chan struct{} // for read; one slot
+	s             *logService
+	rpc           appendServer
+	ctx           context.Context // canceled when the handler returns
+	origin        broker.Origin
+	bufferShare   *flow.Share
+	permit        *decodePermit
+	pipeline      *broker.Pipeline
+	wake          chan struct{} // wakes the writer; capacity 1
+	capacityFreed chan struct{} // wakes the reader after results were sent; capacity 1
 
 	mu       sync.Mutex
-	lanes    map[laneKey]*lane
+	queues   map[partitionKey]*partitionQueue
 	results  []*multiraftv1.AppendResult
-	replies  []tracedReply // of the sampled among results
-	open     int           // slots without a result, or behind one
-	unsent   int           // results that the client has not taken
+	replies  []tracedReply // spans of the sampled items in results
+	pending  int           // items that have no result, or are queued behind one that has none
+	unsent   int           // results that are ready but have not been sent
 	readErr  error
 	readDone bool
-	gone     bool // the handler is returning
+	closed   bool // set when the handler is returning
 
-	forwards map[raftcore.NodeID]*forwardStream
-	running  sync.WaitGroup // forwards
+	forwards     map[raftcore.NodeID]*forwardStream
+	forwardLoops sync.WaitGroup // the goroutines of the forwardStreams
 }
 
-// appendServer is what an Append needs of gRPC.
+// appendServer is the subset of the gRPC server stream that appendStream uses.
 type appendServer interface {
 	RecvMsg(into any) error
 	Send(*multiraftv1.AppendResponse) error
 }
 
-type laneKey struct {
+type partitionKey struct {
 	topic     uint64
 	partition uint32
 }
 
-// lane holds the items of one partition that wait for results, in order.
-type lane struct {
-	key         laneKey
-	first, last *slot
+// partitionQueue is a linked list of one partition's pending items, in arrival order.
+type partitionQueue struct {
+	key         partitionKey
+	first, last *pendingItem
 }
 
-// slot is one item from its arrival to its result.
-type slot struct {
+// pendingItem tracks one item of an Append stream from its arrival until its result is ready.
+type pendingItem struct {
 	broker.Append
 	st        *appendStream
-	lane      *lane
-	next      *slot
+	queue     *partitionQueue
+	next      *pendingItem
 	requestID uint64
 	result    *multiraftv1.AppendResult
 
-	// Spans of it; nil = it is not sampled.
-	forwarding, reply *trace.Span
+	// These spans are nil unless the item is sampled for tracing.
+	forwardSpan, replySpan *trace.Span
 }
 
-// Append stores the items that a client streams.
+// Append appends the items that a client streams, and sends one result per item.
 func (s *logService) Append(rpc grpc.BidiStreamingServer[multiraftv1.AppendRequest, multiraftv1.AppendResponse]) error {
 	if err := s.broker.Calls.Enter(); err != nil {
 		return statusError(err)
@@ -98,26 +100,26 @@ func (s *logService) Append(rpc grpc.BidiStreamingServer[multiraftv1.AppendReque
 	defer s.broker.Calls.Exit()
 	ctx, cancel := context.WithCancel(withOrigin(rpc.Context()))
 	st := &appendStream{
-		s: s, rpc: rpc, ctx: ctx, origin: broker.OriginOf(ctx), share: s.broker.OpenOutflow(ctx), turn: s.turns.open(guard.Host(ctx)),
-		wake: make(chan struct{}, 1), room: make(chan struct{}, 1),
-		lanes: map[laneKey]*lane{}, forwards: map[raftcore.NodeID]*forwardStream{}, pipeline: s.broker.Appender.NewPipeline(ctx),
+		s: s, rpc: rpc, ctx: ctx, origin: broker.OriginOf(ctx), bufferShare: s.broker.OpenOutflow(ctx), permit: s.decodeLimiter.open(guard.Host(ctx)),
+		wake: make(chan struct{}, 1), capacityFreed: make(chan struct{}, 1),
+		queues: map[partitionKey]*partitionQueue{}, forwards: map[raftcore.NodeID]*forwardStream{}, pipeline: s.broker.Appender.NewPipeline(ctx),
 	}
 	defer context.AfterFunc(s.broker.Calls.Draining, st.pipeline.Hurry)()
-	defer st.share.Close()
-	defer s.turns.close(guard.Host(ctx))
-	go st.read() // ends soon after this handler: gRPC then fails its Recv
+	defer st.bufferShare.Close()
+	defer s.decodeLimiter.close(guard.Host(ctx))
+	go st.read() // exits after this handler returns, because gRPC then fails its Recv
 	err := st.write()
-	st.leave()
+	st.markClosed()
 	cancel()
-	st.running.Wait()
-	return s.refused(err)
+	st.forwardLoops.Wait()
+	return s.explainOrNil(err)
 }
 
-// leave makes sure that no forward begins any more.
-func (st *appendStream) leave() {
+// markClosed prevents new forwardStreams and ends the spans of results that were not sent.
+func (st *appendStream) markClosed() {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	st.gone = true
+	st.closed = true
 	for _, r := range st.replies {
 		r.end(errClientGone)
 	}
@@ -136,10 +138,10 @@ func (st *appendStream) read() {
 
 func (st *appendStream) readAll() error {
 	for {
-		if err := st.awaitRoom(); err != nil {
+		if err := st.awaitCapacity(); err != nil {
 			return err
 		}
-		if err := st.share.Await(st.ctx, streamItemsMax*resultBytes); err != nil {
+		if err := st.bufferShare.Await(st.ctx, streamItemsMax*resultBytes); err != nil {
 			return err
 		}
 		if err := st.readOne(); errors.Is(err, io.EOF) {
@@ -152,146 +154,150 @@ func (st *appendStream) readAll() error {
 
 func (st *appendStream) readOne() error {
 	req := &multiraftv1.AppendRequest{}
-	defer st.turn.end()
-	if err := st.rpc.RecvMsg(&guard.Unpacking{Message: req, Begin: st.turn.begin}); err != nil {
+	defer st.permit.release()
+	if err := st.rpc.RecvMsg(&guard.Unpacking{Message: req, Begin: st.permit.acquire}); err != nil {
 		return err
 	}
 	if n := len(req.GetItems()); n > streamItemsMax {
 		return reason.InvalidField("items", "the append request has %d items, which exceeds the limit of %d", n, streamItemsMax)
 	}
-	if err := st.share.MustTake(int64(len(req.GetItems())) * resultBytes); err != nil {
+	if err := st.bufferShare.MustTake(int64(len(req.GetItems())) * resultBytes); err != nil {
 		return err
 	}
-	st.take(req.GetItems())
+	st.startItems(req.GetItems())
 	return nil
 }
 
-// awaitRoom waits while too much of this stream is under way or not taken by the client.
-func (st *appendStream) awaitRoom() error {
+// awaitCapacity blocks while the stream has streamItemsMax or more pending items and unsent
+// results.
+func (st *appendStream) awaitCapacity() error {
 	for {
 		st.mu.Lock()
-		full := st.open+st.unsent >= streamItemsMax
+		full := st.pending+st.unsent >= streamItemsMax
 		st.mu.Unlock()
 		if !full {
 			return nil
 		}
 		select {
-		case <-st.room:
+		case <-st.capacityFreed:
 		case <-st.ctx.Done():
 			return st.ctx.Err()
 		}
 	}
 }
 
-// take starts the items of one message, in order. Those for replicas here go to the router together.
-func (st *appendStream) take(items []*multiraftv1.AppendItem) {
+// startItems starts the items of one message, in order. Items for local replicas are dispatched
+// together.
+func (st *appendStream) startItems(items []*multiraftv1.AppendItem) {
 	st.pipeline.Begin()
-	here := make([]*flow.Proposal, 0, len(items))
+	local := make([]*flow.Proposal, 0, len(items))
 	for _, it := range items {
-		sl := st.newSlot(it)
+		pi := st.enqueue(it)
 		if st.s.cfg.Tracing.Tracer != nil {
-			sl.Span = st.s.traceAppend(it, "Append")
+			pi.Span = st.s.traceAppend(it, "Append")
 		}
-		if err := st.start(sl, it); err != nil {
-			sl.finish(nil, err)
+		if err := st.start(pi, it); err != nil {
+			pi.finish(nil, err)
 			continue
 		}
-		if sl.Hosted != nil {
-			here = append(here, &sl.Proposal)
+		if pi.Hosted != nil {
+			local = append(local, &pi.Proposal)
 		}
 	}
-	st.pipeline.Send(here)
+	st.pipeline.Send(local)
 }
 
-// newSlot puts an item into its partition's lane.
-func (st *appendStream) newSlot(it *multiraftv1.AppendItem) *slot {
-	key := laneKey{it.GetTopicId(), it.GetPartition()}
-	sl := &slot{st: st, requestID: it.GetRequestId()}
-	sl.To = sl
+// enqueue adds an item to the end of its partition's queue.
+func (st *appendStream) enqueue(it *multiraftv1.AppendItem) *pendingItem {
+	key := partitionKey{it.GetTopicId(), it.GetPartition()}
+	pi := &pendingItem{st: st, requestID: it.GetRequestId()}
+	pi.To = pi
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	l := st.lanes[key]
+	l := st.queues[key]
 	if l == nil {
-		l = &lane{key: key}
-		st.lanes[key] = l
+		l = &partitionQueue{key: key}
+		st.queues[key] = l
 	}
-	if sl.lane = l; l.last == nil {
-		l.first = sl
+	if pi.queue = l; l.last == nil {
+		l.first = pi
 	} else {
-		l.last.next = sl
+		l.last.next = pi
 	}
-	l.last = sl
-	st.open++
-	return sl
+	l.last = pi
+	st.pending++
+	return pi
 }
 
-// start checks and admits one item. It is for a replica here when it then has a hosted one; else another node has been asked.
-func (st *appendStream) start(sl *slot, it *multiraftv1.AppendItem) error {
+// start validates and routes one item. It admits an item for a local replica and sets pi.Hosted. It
+// forwards any other item to the partition's leader.
+func (st *appendStream) start(pi *pendingItem, it *multiraftv1.AppendItem) error {
 	r, err := st.pipeline.Route(it)
 	if err != nil {
 		return err
 	}
 	if r.Here == nil {
-		return st.forward(r.Node, sl, it)
+		return st.forward(r.Node, pi, it)
 	}
-	return st.pipeline.Admit(&sl.Append, r.Here, it)
+	return st.pipeline.Admit(&pi.Append, r.Here, it)
 }
 
-// Ended is part of flow.Receiver: the replica, or whoever speaks for it, is done with a slot.
-func (sl *slot) Ended(res actors.ProposeResult) {
-	receipt, err := sl.Receipt(sl.lane.key.partition, res)
+// Ended implements flow.Receiver. It receives the item's result from the replica or the sweeper.
+func (pi *pendingItem) Ended(res actors.ProposeResult) {
+	receipt, err := pi.Receipt(pi.queue.key.partition, res)
 	if err == nil {
-		sl.took(res.Settled)
+		pi.observeLatency(res.Settled)
 	}
-	sl.finish(receipt, err)
+	pi.finish(receipt, err)
 }
 
-// took records how long it was until an acknowledgement.
-func (sl *slot) took(settled int64) {
+// observeLatency records the time from the item's arrival to its acknowledgement.
+func (pi *pendingItem) observeLatency(settled int64) {
 	if settled != 0 {
-		sl.st.s.cfg.Counters.Append.Observe(settled - sl.Msg.Since)
+		pi.st.s.cfg.Counters.Append.Observe(settled - pi.Msg.Since)
 	}
 }
 
-// finish gives the slot its result and releases the results that may be sent now.
-func (sl *slot) finish(receipt *multiraftv1.Receipt, err error) {
-	st := sl.st
-	r := &multiraftv1.AppendResult{RequestId: sl.requestID}
+// finish sets the item's result and passes the results that are now in order to the writer.
+func (pi *pendingItem) finish(receipt *multiraftv1.Receipt, err error) {
+	st := pi.st
+	r := &multiraftv1.AppendResult{RequestId: pi.requestID}
 	if err != nil {
 		f := st.s.explain(err)
 		st.s.cfg.Counters.AppendsRefused[f.reason].Add(1)
-		r.Outcome = &multiraftv1.AppendResult_Error{Error: f.item()}
+		r.Outcome = &multiraftv1.AppendResult_Error{Error: f.toItemError()}
 	} else {
 		r.Outcome = &multiraftv1.AppendResult_Receipt{Receipt: receipt}
 	}
 	st.mu.Lock()
-	if sl.result == nil {
-		if sl.Span != nil {
-			sl.answer(receipt, err)
+	if pi.result == nil {
+		if pi.Span != nil {
+			pi.traceResult(receipt, err)
 		}
-		sl.result = r
-		st.advance(sl.lane)
+		pi.result = r
+		st.releaseResults(pi.queue)
 	}
 	st.mu.Unlock()
 	notify(st.wake)
 }
 
-func (st *appendStream) advance(l *lane) {
+func (st *appendStream) releaseResults(l *partitionQueue) {
 	for l.first != nil && l.first.result != nil {
 		st.results = append(st.results, l.first.result)
 		if l.first.Span != nil {
-			st.replied(l.first)
+			st.trackReply(l.first)
 		}
-		st.open--
+		st.pending--
 		st.unsent++
 		l.first = l.first.next
 	}
 	if l.first == nil {
-		delete(st.lanes, l.key)
+		delete(st.queues, l.key)
 	}
 }
 
-// write sends results until the client is done and has them all, or has gone, or the node stops.
+// write sends results until the client has closed its side and all results are sent, the client
+// disconnects, or the node stops.
 func (st *appendStream) write() error {
 	draining := st.s.broker.Calls.Draining.Done()
 	for {
@@ -305,7 +311,7 @@ func (st *appendStream) write() error {
 		select {
 		case <-st.wake:
 		case <-draining:
-			draining = nil // from now on done as soon as nothing is open
+			draining = nil // from now on, collect reports done as soon as no item is pending
 		case <-st.s.broker.Calls.Closed.Done():
 			return errStopping()
 		case <-st.ctx.Done():
@@ -314,14 +320,14 @@ func (st *appendStream) write() error {
 	}
 }
 
-// send sends results, and ends the replies of the sampled among them.
+// send sends results to the client, then ends the spans of the sampled ones.
 func (st *appendStream) send(results []*multiraftv1.AppendResult, replies []tracedReply) (err error) {
 	for len(results) > 0 && err == nil {
 		n := min(len(results), responseItemsMax)
 		resp := &multiraftv1.AppendResponse{Results: results[:n]}
-		if err = st.share.During(func() error { return st.rpc.Send(resp) }); err == nil {
+		if err = st.bufferShare.During(func() error { return st.rpc.Send(resp) }); err == nil {
 			results = results[n:]
-			st.taken(n)
+			st.markSent(n)
 		}
 	}
 	for _, r := range replies {
@@ -330,26 +336,27 @@ func (st *appendStream) send(results []*multiraftv1.AppendResult, replies []trac
 	return err
 }
 
-// replied keeps what is traced of a slot's reply until it is sent. st.mu is held.
-func (st *appendStream) replied(sl *slot) {
-	r := tracedReply{sl.Span, sl.reply}
-	if st.gone {
+// trackReply keeps a sampled item's spans open until its result is sent. The caller must hold
+// st.mu.
+func (st *appendStream) trackReply(pi *pendingItem) {
+	r := tracedReply{pi.Span, pi.replySpan}
+	if st.closed {
 		r.end(errClientGone)
 		return
 	}
 	st.replies = append(st.replies, r)
 }
 
-// taken makes room for n more items.
-func (st *appendStream) taken(n int) {
+// markSent releases the capacity and buffer space of n results that were sent.
+func (st *appendStream) markSent(n int) {
 	st.mu.Lock()
 	st.unsent -= n
 	st.mu.Unlock()
-	st.share.Give(int64(n) * resultBytes)
-	notify(st.room)
+	st.bufferShare.Give(int64(n) * resultBytes)
+	notify(st.capacityFreed)
 }
 
-// collect takes the results that wait, and says whether they are the last ones.
+// collect removes the results that are ready to send, and reports whether the stream is finished.
 func (st *appendStream) collect() (results []*multiraftv1.AppendResult, replies []tracedReply, done bool, err error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -358,7 +365,7 @@ func (st *appendStream) collect() (results []*multiraftv1.AppendResult, replies 
 	switch {
 	case st.readDone && st.readErr != nil:
 		return results, replies, true, st.readErr
-	case st.open > 0:
+	case st.pending > 0:
 		return results, replies, false, nil
 	case st.readDone:
 		return results, replies, true, nil
@@ -369,7 +376,7 @@ func (st *appendStream) collect() (results []*multiraftv1.AppendResult, replies 
 	}
 }
 
-// notify wakes whoever waits on a channel with one slot.
+// notify signals a channel of capacity 1 without blocking.
 func notify(c chan struct{}) {
 	select {
 	case c <- struct{}{}:

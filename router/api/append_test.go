@@ -26,34 +26,34 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
-// keeper is a replica that answers when the test says so.
-type keeper struct {
+// proposalHolder intercepts partition proposals and holds them until the test completes them.
+type proposalHolder struct {
 	mu   sync.Mutex
-	kept []*actors.Propose
+	held []*actors.Propose
 }
 
-func (k *keeper) take(it dispatch.Routed) bool {
+func (k *proposalHolder) hold(it dispatch.Routed) bool {
 	p, ok := it.Msg.(*actors.Propose)
 	if !ok || it.Group == raftcore.MetadataGroup {
 		return false
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.kept = append(k.kept, p)
+	k.held = append(k.held, p)
 	return true
 }
 
-func (k *keeper) len() int {
+func (k *proposalHolder) len() int {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return len(k.kept)
+	return len(k.held)
 }
 
-// answer ends what is kept, in order.
-func (k *keeper) answer(res actors.ProposeResult) {
+// complete ends all held proposals with res, in order.
+func (k *proposalHolder) complete(res actors.ProposeResult) {
 	k.mu.Lock()
-	kept := k.kept
-	k.kept = nil
+	kept := k.held
+	k.held = nil
 	k.mu.Unlock()
 	for _, p := range kept {
 		p.Reply.Proposed(res)
@@ -65,9 +65,9 @@ func send(t *testing.T, rpc grpc.BidiStreamingClient[multiraftv1.AppendRequest, 
 	must(t, rpc.Send(&multiraftv1.AppendRequest{Items: items}))
 }
 
-func TestOneItemsErrorEndsNeitherTheStreamNorTheOrder(t *testing.T) {
+func TestAppendItemErrorKeepsStreamAndOrder(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 2, 1)
 	rpc, err := n.log.Append(ctx)
@@ -90,11 +90,11 @@ func TestOneItemsErrorEndsNeitherTheStreamNorTheOrder(t *testing.T) {
 		it.RequestId = uint64(i)
 	}
 	send(t, rpc, items...)
-	send(t, rpc) // nothing in it, nothing comes of it
+	send(t, rpc) // an empty request produces no result
 	must(t, rpc.CloseSend())
 	var order []uint64
 	got := map[uint64]string{}
-	for _, r := range results(t, rpc) {
+	for _, r := range readResults(t, rpc) {
 		if it := items[r.GetRequestId()]; it.GetTopicId() == topic && it.GetPartition() == 0 {
 			order = append(order, r.GetRequestId())
 		}
@@ -114,57 +114,57 @@ func TestOneItemsErrorEndsNeitherTheStreamNorTheOrder(t *testing.T) {
 	}
 }
 
-func TestAReaderThatTakesNoResultsIsNotReadFrom(t *testing.T) {
+func TestAppendStreamBackpressure(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	ctx, cancel := context.WithCancel(ctx)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	var taken sync.Map
-	st := &appendStream{s: &n.services.logService, rpc: &deafClient{ctx: ctx, taken: &taken}, ctx: ctx, wake: make(chan struct{}, 1), room: make(chan struct{}, 1),
-		share: n.services.broker.OpenOutflow(ctx), turn: n.services.turns.open(""), pipeline: n.services.broker.Appender.NewPipeline(ctx), lanes: map[laneKey]*lane{}, forwards: map[raftcore.NodeID]*forwardStream{}}
-	bad := &multiraftv1.AppendItem{TopicId: topic} // answered at once, with an error
-	deaf := st.rpc.(*deafClient)
-	deaf.items = slices.Repeat([]*multiraftv1.AppendItem{bad}, 1000)
+	st := &appendStream{s: &n.services.logService, rpc: &stalledClient{ctx: ctx, taken: &taken}, ctx: ctx, wake: make(chan struct{}, 1), capacityFreed: make(chan struct{}, 1),
+		bufferShare: n.services.broker.OpenOutflow(ctx), permit: n.services.decodeLimiter.open(""), pipeline: n.services.broker.Appender.NewPipeline(ctx), queues: map[partitionKey]*partitionQueue{}, forwards: map[raftcore.NodeID]*forwardStream{}}
+	bad := &multiraftv1.AppendItem{TopicId: topic} // fails immediately, because it has no content
+	client := st.rpc.(*stalledClient)
+	client.items = slices.Repeat([]*multiraftv1.AppendItem{bad}, 1000)
 	var handler sync.WaitGroup
 	handler.Go(st.read)
-	handler.Go(func() { _ = st.write() }) // its error is the client's end
+	handler.Go(func() { _ = st.write() }) // fails when the test cancels the context
 	testkit.Eventually(t, "reading stops", func() bool {
 		st.mu.Lock()
 		defer st.mu.Unlock()
-		return st.open+st.unsent >= streamItemsMax
+		return st.pending+st.unsent >= streamItemsMax
 	})
 	st.mu.Lock()
-	waiting := st.open + st.unsent
+	waiting := st.pending + st.unsent
 	st.mu.Unlock()
 	if waiting >= streamItemsMax+1000 {
 		t.Errorf("%d results wait, more than one message above %d", waiting, streamItemsMax)
 	}
 	cancel()
 	handler.Wait()
-	st.share.Close()
+	st.bufferShare.Close()
 }
 
-// TestStreamsOfAHostTakeTurnsAtUnpacking: as many as there are processors, whatever other hosts do.
-func TestStreamsOfAHostTakeTurnsAtUnpacking(t *testing.T) {
+// A host gets GOMAXPROCS permits, independently of other hosts.
+func TestDecodeLimiterIsPerHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		all := new(turns)
-		busy, began := make([]*turn, runtime.GOMAXPROCS(0)), false
+		all := new(decodeLimiter)
+		busy, began := make([]*decodePermit, runtime.GOMAXPROCS(0)), false
 		for i := range busy {
 			busy[i] = all.open("crowded")
-			busy[i].begin()
+			busy[i].acquire()
 		}
-		all.open("other").begin()
+		all.open("other").acquire()
 		next := all.open("crowded")
 		go func() {
-			next.begin()
+			next.acquire()
 			began = true
 		}()
 		synctest.Wait()
 		if began {
 			t.Error("a stream has not waited for its turn")
 		}
-		busy[0].end()
+		busy[0].release()
 		synctest.Wait()
 		if !began {
 			t.Error("a stream waits although there is a turn for it")
@@ -178,15 +178,15 @@ func TestStreamsOfAHostTakeTurnsAtUnpacking(t *testing.T) {
 	})
 }
 
-func TestAStreamGivesItsTurnBackWhateverHasCome(t *testing.T) {
+func TestAppendAlwaysReleasesDecodePermit(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx, cancel := context.WithCancel(testkit.Context(t))
 	defer cancel()
-	client := &deafClient{ctx: ctx}
-	st := &appendStream{s: &n.services.logService, rpc: client, ctx: ctx, wake: make(chan struct{}, 1), share: n.services.broker.OpenOutflow(ctx),
-		turn: n.services.turns.open(""), pipeline: n.services.broker.Appender.NewPipeline(ctx), lanes: map[laneKey]*lane{}}
-	defer st.share.Close()
+	client := &stalledClient{ctx: ctx}
+	st := &appendStream{s: &n.services.logService, rpc: client, ctx: ctx, wake: make(chan struct{}, 1), bufferShare: n.services.broker.OpenOutflow(ctx),
+		permit: n.services.decodeLimiter.open(""), pipeline: n.services.broker.Appender.NewPipeline(ctx), queues: map[partitionKey]*partitionQueue{}}
+	defer st.bufferShare.Close()
 	bad := &multiraftv1.AppendItem{TopicId: 1 << 40}
 	for _, row := range []struct {
 		items int
@@ -200,40 +200,40 @@ func TestAStreamGivesItsTurnBackWhateverHasCome(t *testing.T) {
 		if err == nil && row.want != "" || err != nil && (row.want == "" || !strings.Contains(err.Error(), row.want)) {
 			t.Errorf("%d items: %v, want %q", row.items, err, row.want)
 		}
-		if len(st.turn.host.taken) != 0 {
+		if len(st.permit.host.permits) != 0 {
 			t.Fatalf("%d items, %v: the turn is still taken", row.items, err)
 		}
 	}
 }
 
-// deafClient sends without end and takes nothing.
-type deafClient struct {
+// stalledClient is an Append client that sends requests forever and never reads a response.
+type stalledClient struct {
 	grpc.ServerStream
 	ctx   context.Context
 	items []*multiraftv1.AppendItem
 	taken *sync.Map
 }
 
-func (d *deafClient) RecvMsg(m any) error {
+func (d *stalledClient) RecvMsg(m any) error {
 	u := m.(*guard.Unpacking)
 	u.Begin()
 	u.Message.(*multiraftv1.AppendRequest).Items = d.items
 	return d.ctx.Err()
 }
 
-func (d *deafClient) Send(*multiraftv1.AppendResponse) error {
+func (d *stalledClient) Send(*multiraftv1.AppendResponse) error {
 	<-d.ctx.Done()
 	return d.ctx.Err()
 }
 
-func (d *deafClient) Context() context.Context { return d.ctx }
+func (d *stalledClient) Context() context.Context { return d.ctx }
 
-func TestAClientThatGoesAwayLeavesNoAdmissionBehind(t *testing.T) {
+func TestAppendDisconnectLeaksNoAdmission(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	topic := n.createTopic(testkit.Context(t), "t", 1, 1)
-	k := &keeper{}
-	n.held.intercept(k.take)
+	k := &proposalHolder{}
+	n.interceptor.intercept(k.hold)
 	ctx, cancel := context.WithCancel(testkit.Context(t))
 	rpc, err := n.log.Append(ctx)
 	must(t, err)
@@ -261,27 +261,27 @@ func TestAClientThatGoesAwayLeavesNoAdmissionBehind(t *testing.T) {
 	if got := n.admitted(); got != 11 {
 		t.Fatalf("%d appends admitted while the replica has them", got)
 	}
-	k.answer(actors.ProposeResult{Err: actors.ErrOutcomeUnknown})
+	k.complete(actors.ProposeResult{Err: actors.ErrOutcomeUnknown})
 	if h := firstHosted(n); n.admitted() != 0 || !flow.Idle(h) {
 		t.Fatal("admission leaked")
 	}
 }
 
-// firstHosted is the replica of the first topic's first partition.
+// firstHosted returns n's replica of the first partition of the first topic, or nil.
 func firstHosted(n *testNode) *dispatch.Hosted {
 	h, _ := n.core.Table().Hosted(2)
 	return h
 }
 
-func TestWhatAFailedReplicaHeldEndsAndTheOthersGoOn(t *testing.T) {
+func TestAppendReplicaFailureIsIsolated(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 2, 1)
 	n.append(ctx, topic, 0, "before")
 	rpc, err := n.log.Append(ctx)
 	must(t, err)
-	n.panics.Store(true) // in the replica's turn, before its proposals are in the log
+	n.panics.Store(true) // the replica panics before its proposals reach the log
 	send(t, rpc, batchItem(1, topic, 0, batch(t, recordbatch.None, "lost")))
 	resp, err := rpc.Recv()
 	must(t, err)
@@ -291,7 +291,7 @@ func TestWhatAFailedReplicaHeldEndsAndTheOthersGoOn(t *testing.T) {
 	n.panics.Store(false)
 	send(t, rpc, batchItem(2, topic, 0, batch(t, recordbatch.None, "late")), batchItem(3, topic, 1, batch(t, recordbatch.None, "other")))
 	must(t, rpc.CloseSend())
-	for _, r := range results(t, rpc) {
+	for _, r := range readResults(t, rpc) {
 		if want := map[uint64]string{2: "REPLICA_FAILED", 3: ""}[r.GetRequestId()]; r.GetError().GetReason() != want {
 			t.Errorf("item %d: %v, want %q", r.GetRequestId(), r, want)
 		}
@@ -302,13 +302,13 @@ func TestWhatAFailedReplicaHeldEndsAndTheOthersGoOn(t *testing.T) {
 	testkit.Eventually(t, "nothing is admitted", func() bool { return n.admitted() == 0 })
 }
 
-func TestWhatWaitsForTooLongEndsButStaysAdmitted(t *testing.T) {
+func TestAppendTimeoutKeepsAdmission(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
-	k := &keeper{}
-	n.held.intercept(k.take)
+	k := &proposalHolder{}
+	n.interceptor.intercept(k.hold)
 	rpc, err := n.log.Append(ctx)
 	must(t, err)
 	send(t, rpc, batchItem(1, topic, 0, batch(t, recordbatch.None, "v")))
@@ -326,20 +326,21 @@ func TestWhatWaitsForTooLongEndsButStaysAdmitted(t *testing.T) {
 	if n.admitted() != 1 {
 		t.Error("the replica still holds it, but its admission was given back")
 	}
-	k.answer(actors.ProposeResult{Outcome: raftcore.Outcome{Count: 1}}) // too late to change the answer
+	// Too late to change the result.
+	k.complete(actors.ProposeResult{Outcome: raftcore.Outcome{Count: 1}})
 	must(t, rpc.CloseSend())
-	if more := results(t, rpc); len(more) != 0 {
+	if more := readResults(t, rpc); len(more) != 0 {
 		t.Errorf("answered twice: %v", more)
 	}
 }
 
-func TestCloseEndsWhatIsInFlight(t *testing.T) {
+func TestCloseDrainsCallsInFlight(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
-	k := &keeper{}
-	n.held.intercept(k.take)
+	k := &proposalHolder{}
+	n.interceptor.intercept(k.hold)
 	rpc, err := n.log.Append(ctx)
 	must(t, err)
 	idle, err := n.log.Append(ctx)
@@ -355,7 +356,7 @@ func TestCloseEndsWhatIsInFlight(t *testing.T) {
 	closed := make(chan struct{})
 	go func() { n.server.Close(); close(closed) }()
 	testkit.Eventually(t, "it is stopping", func() bool { return n.services.broker.Calls.Draining.Err() != nil })
-	k.answer(actors.ProposeResult{Outcome: raftcore.Outcome{Offset: 7, Count: 1}})
+	k.complete(actors.ProposeResult{Outcome: raftcore.Outcome{Offset: 7, Count: 1}})
 	resp, err := rpc.Recv()
 	must(t, err)
 	if got := resp.GetResults()[0].GetReceipt().GetFirstOffset(); got != 7 {
@@ -375,13 +376,13 @@ func TestCloseEndsWhatIsInFlight(t *testing.T) {
 	wantReason(t, err, reason.Stopping)
 }
 
-func TestCloseWaitsForNobodyForLong(t *testing.T) {
+func TestCloseStopsWaitingAfterTimeout(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
-	k := &keeper{}
-	n.held.intercept(k.take)
+	k := &proposalHolder{}
+	n.interceptor.intercept(k.hold)
 	once := make(chan error, 1)
 	go func() {
 		_, err := n.services.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, batch(t, recordbatch.None, "v"))})

@@ -15,7 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// batch encodes values as one batch of a producer.
+// batch encodes values as one record batch from producer p.
 func batch(t *testing.T, p recordbatch.Producer, values ...string) []byte {
 	t.Helper()
 	var rs []recordbatch.Record
@@ -31,12 +31,13 @@ func batchItem(id, topic uint64, partition uint32, b []byte) *multiraftv1.Append
 	return &multiraftv1.AppendItem{RequestId: id, TopicId: topic, Partition: partition, Content: &multiraftv1.AppendItem_Batch{Batch: b}}
 }
 
-// testProducers counts ids that InitProducer does not give out.
+// testProducers generates producer IDs far above those that InitProducer assigns.
 var testProducers atomic.Int64
 
 func init() { testProducers.Store(1 << 40) }
 
-// append stores values once, also when an election leaves the outcome of an attempt unknown.
+// append stores values exactly once. It uses an idempotent producer, so that it can retry after a
+// leader election.
 func (n *testNode) append(ctx context.Context, topic uint64, partition uint32, values ...string) *multiraftv1.Receipt {
 	n.t.Helper()
 	b := batch(n.t, recordbatch.Producer{ID: testProducers.Add(1)}, values...)
@@ -48,8 +49,9 @@ func (n *testNode) append(ctx context.Context, topic uint64, partition uint32, v
 	return resp.GetReceipt()
 }
 
-// values reads to the end of a stream.
-func values(t *testing.T, rpc interface {
+// readValues reads a stream to its end. It returns each record as "offset:value", and the first
+// response.
+func readValues(t *testing.T, rpc interface {
 	Recv() (*multiraftv1.ReadResponse, error)
 }) (all []string, first *multiraftv1.ReadResponse, err error) {
 	t.Helper()
@@ -79,7 +81,7 @@ func fromStart(topic uint64, partition uint32) *multiraftv1.ReadRequest {
 		From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_START}}
 }
 
-func TestAnyNodeTakesAnyRequest(t *testing.T) {
+func TestAnyNodeServesAnyRequest(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)
@@ -109,7 +111,7 @@ func TestAnyNodeTakesAnyRequest(t *testing.T) {
 			}
 			rpc, err := n.log.Read(ctx, fromStart(topic, uint32(p)))
 			must(t, err)
-			got, first, err := values(t, rpc)
+			got, first, err := readValues(t, rpc)
 			must(t, err)
 			if len(got) != 9 || got[0] != "0:0/1" || got[8] != "8:2/3" || first.GetEndOffset() != 9 {
 				t.Fatalf("node %d, partition %d: %v after %v", id, p, got, first)
@@ -125,7 +127,7 @@ func TestAnyNodeTakesAnyRequest(t *testing.T) {
 	}
 }
 
-func TestANodeWithoutAReplicaAsksOneThatHasOne(t *testing.T) {
+func TestNodeWithoutReplicaForwards(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)
@@ -144,7 +146,7 @@ func TestANodeWithoutAReplicaAsksOneThatHasOne(t *testing.T) {
 		for p := range uint32(3) {
 			rpc, err := n.log.Read(ctx, fromStart(topic, p))
 			must(t, err)
-			got, _, err := values(t, rpc)
+			got, _, err := readValues(t, rpc)
 			must(t, err)
 			if len(got) != int(id) {
 				t.Fatalf("node %d, partition %d: %v", id, p, got)
@@ -153,7 +155,7 @@ func TestANodeWithoutAReplicaAsksOneThatHasOne(t *testing.T) {
 	}
 }
 
-func TestAStreamCarriesPartitionsLedOnAllNodes(t *testing.T) {
+func TestAppendStreamReachesAllLeaders(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)
@@ -166,13 +168,14 @@ func TestAStreamCarriesPartitionsLedOnAllNodes(t *testing.T) {
 			waiting = append(waiting, batchItem(uint64(len(waiting)), topic, p, batch(t, by, "v")))
 		}
 	}
-	// On a busy machine leaders change meanwhile. What a change has cost is sent again, in order, on another stream.
+	// Leaders can change on a busy machine. Items that fail for that reason are resent in order on
+	// a new stream.
 	for len(waiting) > 0 && !t.Failed() {
 		rpc, err := c.nodes[1].log.Append(ctx)
 		must(t, err)
 		must(t, rpc.Send(&multiraftv1.AppendRequest{Items: waiting}))
 		must(t, rpc.CloseSend())
-		ended := results(t, rpc)
+		ended := readResults(t, rpc)
 		if len(ended) != len(waiting) {
 			t.Fatalf("%d results of %d items", len(ended), len(waiting))
 		}
@@ -182,7 +185,7 @@ func TestAStreamCarriesPartitionsLedOnAllNodes(t *testing.T) {
 			if got := r.GetReceipt(); got != nil && (got.GetPartition() != p || got.GetFirstOffset() != offset) {
 				t.Fatalf("item %d: %v, want offset %d of partition %d", r.GetRequestId(), got, offset, p)
 			}
-			if r.GetReceipt() == nil && !costOfAChange[r.GetError().GetReason()] {
+			if r.GetReceipt() == nil && !leaderChangeReasons[r.GetError().GetReason()] {
 				t.Fatalf("item %d: %v", r.GetRequestId(), r.GetError())
 			}
 			failed[r.GetRequestId()] = r.GetReceipt() == nil
@@ -194,12 +197,12 @@ func TestAStreamCarriesPartitionsLedOnAllNodes(t *testing.T) {
 	}
 }
 
-// costOfAChange are the reasons that items of an idempotent producer may meet when a leader changes: the last two
-// are those of what followed the first that was lost.
-var costOfAChange = map[string]bool{"NO_LEADER": true, "NOT_LEADER": true, "OUTCOME_UNKNOWN": true, "SEQUENCE_GAP": true, "UNKNOWN_PRODUCER": true}
+// leaderChangeReasons lists the errors that an idempotent producer can get when a leader changes.
+// The last two apply to the items that follow a lost item.
+var leaderChangeReasons = map[string]bool{"NO_LEADER": true, "NOT_LEADER": true, "OUTCOME_UNKNOWN": true, "SEQUENCE_GAP": true, "UNKNOWN_PRODUCER": true}
 
-// results reads a stream of results to its end.
-func results(t *testing.T, rpc interface {
+// readResults reads an Append stream to its end and returns all results.
+func readResults(t *testing.T, rpc interface {
 	Recv() (*multiraftv1.AppendResponse, error)
 }) (all []*multiraftv1.AppendResult) {
 	t.Helper()
@@ -213,7 +216,7 @@ func results(t *testing.T, rpc interface {
 	}
 }
 
-func TestHealthNamesADeadNodeAndWhatItTakesWithIt(t *testing.T) {
+func TestHealthReportsDeadNode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)

@@ -15,16 +15,16 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// compressed is a batch that shrinks by much.
-func compressed(t *testing.T, codec recordbatch.Codec) []byte {
+// compressedBatch returns a batch of two highly compressible records.
+func compressedBatch(t *testing.T, codec recordbatch.Codec) []byte {
 	t.Helper()
 	b, err := recordbatch.Compress(batch(t, recordbatch.Producer{ID: testProducers.Add(1)}, strings.Repeat("a", 900), strings.Repeat("b", 900)), codec)
 	must(t, err)
 	return b
 }
 
-// batchesOf reads a partition to its end as it now is.
-func (n *testNode) batchesOf(req *multiraftv1.ReadRequest) (all [][]byte) {
+// readBatches returns the batches of a partition up to its current end.
+func (n *testNode) readBatches(req *multiraftv1.ReadRequest) (all [][]byte) {
 	n.t.Helper()
 	rpc, err := n.log.Read(testkit.Context(n.t), req)
 	must(n.t, err)
@@ -38,8 +38,8 @@ func (n *testNode) batchesOf(req *multiraftv1.ReadRequest) (all [][]byte) {
 	}
 }
 
-// The topic has one replica: two of the nodes pass on what they are asked.
-func TestOnlyWhoSaysThatHeCanDecompressIsSentCompressedBatchesWhicheverNodeHeAsks(t *testing.T) {
+// The topic has one replica, so two of the three nodes relay the read.
+func TestReadCompressedRequiresOptIn(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)
@@ -59,7 +59,7 @@ func TestOnlyWhoSaysThatHeCanDecompressIsSentCompressedBatchesWhicheverNodeHeAsk
 	}
 	var sent [][]byte
 	for codec := recordbatch.Plain; codec <= recordbatch.Zstd; codec++ {
-		b := compressed(t, codec)
+		b := compressedBatch(t, codec)
 		sent = append(sent, b)
 		retry(t, func() error {
 			_, err := c.nodes[1].log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, slices.Clone(b))})
@@ -70,7 +70,7 @@ func TestOnlyWhoSaysThatHeCanDecompressIsSentCompressedBatchesWhicheverNodeHeAsk
 		whole := int64(2 * len(sent))
 		as, plain := fromStart(topic, 0), fromStart(topic, 0)
 		as.TakesCompressed, as.ToOffset, plain.ToOffset = true, &whole, &whole
-		got, inflated := n.batchesOf(as), n.batchesOf(plain)
+		got, inflated := n.readBatches(as), n.readBatches(plain)
 		if len(got) != len(sent) || len(inflated) != len(sent) {
 			t.Fatalf("node %d: %d and %d batches of %d", n.id, len(got), len(inflated), len(sent))
 		}
@@ -85,9 +85,9 @@ func TestOnlyWhoSaysThatHeCanDecompressIsSentCompressedBatchesWhicheverNodeHeAsk
 	}
 }
 
-func TestWhatACompressedBatchHoldsIsCheckedBeforeItIsStored(t *testing.T) {
+func TestAppendValidatesCompressedBatch(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	n.core.Raise(raftcore.Version4)
@@ -96,13 +96,14 @@ func TestWhatACompressedBatchHoldsIsCheckedBeforeItIsStored(t *testing.T) {
 	must(t, err)
 	large, err := recordbatch.Compress(batch(t, recordbatch.None, slices.Repeat([]string{strings.Repeat("x", testRecordBytesMax)}, 40)...), recordbatch.Zstd)
 	must(t, err)
-	cut := compressed(t, recordbatch.Gzip)
+	cut := compressedBatch(t, recordbatch.Gzip)
 	cut[len(cut)-1] ^= 1
 	for want, b := range map[reason.Reason][]byte{reason.RecordTooLarge: big, reason.CorruptBatch: cut} {
 		_, err := n.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, b)})
 		wantReason(t, err, want)
 	}
-	// Its size is that of what is stored: a batch may have more without its compression than one that comes without.
+	// The batch size limit applies to the compressed size, so this batch is accepted although its
+	// uncompressed size exceeds the limit.
 	if len(large) > testBatchBytesMax {
 		t.Fatalf("%d bytes", len(large))
 	}

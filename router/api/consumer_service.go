@@ -7,7 +7,7 @@ import (
 )
 
 // consumerService implements multiraftv1.ConsumerServiceServer.
-type consumerService struct{ *shared }
+type consumerService struct{ *serviceDeps }
 
 func (s *consumerService) ListConsumerGroups(ctx context.Context, req *multiraftv1.ListConsumerGroupsRequest) (*multiraftv1.ListConsumerGroupsResponse, error) {
 	return handle(ctx, req, s.broker.Groups.ListConsumerGroups)

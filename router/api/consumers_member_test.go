@@ -15,14 +15,14 @@ func heartbeat(group, member string, epoch int32, reads ...*multiraftv1.Partitio
 	return &multiraftv1.ConsumerHeartbeatRequest{Group: group, MemberId: member, MemberEpoch: epoch, Topics: []string{"t"}, Reads: reads, ReleaseTimeoutMs: 60_000, ClientId: "test"}
 }
 
-func TestMembersShareTheirTopicWhicheverNodeTheyAsk(t *testing.T) {
+func TestHeartbeatRebalancesViaAnyNode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 2, 3)
-	coordinated(t, c.nodes[1], c.nodes[2], c.nodes[3])
+	enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
 	turn := 0
-	// ask has one node after the other asked, as long as there is an election.
+	// ask retries a call on each node in turn until no election is in progress.
 	ask := func(call func(multiraftv1.ConsumerServiceClient) error) {
 		t.Helper()
 		retry(t, func() error {
@@ -30,18 +30,19 @@ func TestMembersShareTheirTopicWhicheverNodeTheyAsk(t *testing.T) {
 			return call(multiraftv1.NewConsumerServiceClient(c.nodes[raftcore.NodeID(turn%3+1)].client))
 		})
 	}
-	told := map[string]*multiraftv1.ConsumerHeartbeatResponse{"a": {}, "b": {}}
-	// beat says that a member reads what it was told to.
+	assigned := map[string]*multiraftv1.ConsumerHeartbeatResponse{"a": {}, "b": {}}
+	// beat sends a heartbeat that confirms the member's last assignment, and returns the size of
+	// its new assignment.
 	beat := func(member string) (partitions int) {
 		t.Helper()
 		ask(func(s multiraftv1.ConsumerServiceClient) error {
-			resp, err := s.ConsumerHeartbeat(ctx, heartbeat("g", member, told[member].GetMemberEpoch(), told[member].GetReads()...))
+			resp, err := s.ConsumerHeartbeat(ctx, heartbeat("g", member, assigned[member].GetMemberEpoch(), assigned[member].GetReads()...))
 			if err == nil {
-				told[member] = resp
+				assigned[member] = resp
 			}
 			return err
 		})
-		for _, topic := range told[member].GetReads() {
+		for _, topic := range assigned[member].GetReads() {
 			partitions += len(topic.GetPartitions())
 		}
 		return partitions
@@ -50,7 +51,7 @@ func TestMembersShareTheirTopicWhicheverNodeTheyAsk(t *testing.T) {
 		t.Errorf("alone a reads %d partitions", n)
 	}
 	ask(func(s multiraftv1.ConsumerServiceClient) error {
-		_, err := s.CommitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: "g", MemberId: "a", MemberEpoch: told["a"].GetMemberEpoch(),
+		_, err := s.CommitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: "g", MemberId: "a", MemberEpoch: assigned["a"].GetMemberEpoch(),
 			Offsets: []*multiraftv1.OffsetToCommit{offsetAt(topic, 0, 5), offsetAt(topic, 1, 5)}})
 		return err
 	})
@@ -60,7 +61,7 @@ func TestMembersShareTheirTopicWhicheverNodeTheyAsk(t *testing.T) {
 	if n := beat("b"); n != 1 {
 		t.Fatalf("when a has let go, b reads %d partitions", n)
 	}
-	if at := told["b"].GetCommitted(); len(at) != 1 || at[0].GetCommitted() != 5 || at[0].GetPartition() != told["b"].GetReads()[0].GetPartitions()[0] {
+	if at := assigned["b"].GetCommitted(); len(at) != 1 || at[0].GetCommitted() != 5 || at[0].GetPartition() != assigned["b"].GetReads()[0].GetPartitions()[0] {
 		t.Errorf("b is to go on at %v", at)
 	}
 	ask(func(s multiraftv1.ConsumerServiceClient) error {
@@ -71,31 +72,31 @@ func TestMembersShareTheirTopicWhicheverNodeTheyAsk(t *testing.T) {
 		}
 		return err
 	})
-	told["a"].MemberEpoch = coordinator.EpochLeaves
+	assigned["a"].MemberEpoch = coordinator.EpochLeaves
 	beat("a")
 	if n := beat("b"); n != 2 {
 		t.Errorf("alone b reads %d partitions", n)
 	}
 }
 
-// addMembers adds what can go wrong for members of consumer groups.
-func (r *errorRig) addMembers(asked multiraftv1.ConsumerServiceClient, group string) {
+// addMembers adds the error cases for consumer group members.
+func (r *errorFixture) addMembers(client multiraftv1.ConsumerServiceClient, group string) {
 	member := func(change func(*multiraftv1.ConsumerHeartbeatRequest)) func() error {
 		return func() error {
 			req := heartbeat(group, "m", 0)
 			change(req)
-			_, err := asked.ConsumerHeartbeat(r.ctx, req)
+			_, err := client.ConsumerHeartbeat(r.ctx, req)
 			return err
 		}
 	}
 	unchanged := func(*multiraftv1.ConsumerHeartbeatRequest) {}
 	r.addReplicaErrors("ConsumerService.ConsumerHeartbeat", member(unchanged))
 	r.add("ConsumerService.CommitOffsets", reason.ConsumerReplaced, func() error {
-		_, err := asked.CommitOffsets(r.ctx, &multiraftv1.CommitOffsetsRequest{Group: group, MemberId: "gone", MemberEpoch: 3, Offsets: []*multiraftv1.OffsetToCommit{offsetAt(r.topic, 0, 1)}})
+		_, err := client.CommitOffsets(r.ctx, &multiraftv1.CommitOffsetsRequest{Group: group, MemberId: "gone", MemberEpoch: 3, Offsets: []*multiraftv1.OffsetToCommit{offsetAt(r.topic, 0, 1)}})
 		return err
 	})
 	r.add("ConsumerService.ConsumerHeartbeat", reason.ConsumerReplaced, member(func(req *multiraftv1.ConsumerHeartbeatRequest) { req.MemberEpoch = 7 }))
-	r.add("ConsumerService.ConsumerHeartbeat", reason.ConsumerGroupInUse, r.answering(coordinator.ErrOtherProtocol, member(unchanged)))
+	r.add("ConsumerService.ConsumerHeartbeat", reason.ConsumerGroupInUse, r.withReplicaError(coordinator.ErrOtherProtocol, member(unchanged)))
 	for _, change := range []func(*multiraftv1.ConsumerHeartbeatRequest){
 		func(req *multiraftv1.ConsumerHeartbeatRequest) { req.Group = "" },
 		func(req *multiraftv1.ConsumerHeartbeatRequest) { req.MemberId = "" },

@@ -14,8 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// coordinated waits until nodes speak for consumer groups.
-func coordinated(t *testing.T, nodes ...*testNode) {
+// enableConsumerGroups raises the cluster version and waits until the nodes serve consumer groups.
+func enableConsumerGroups(t *testing.T, nodes ...*testNode) {
 	t.Helper()
 	for _, n := range nodes {
 		n.core.Raise(raftcore.Version4)
@@ -32,23 +32,23 @@ func offsetAt(topic uint64, partition uint32, offset int64) *multiraftv1.OffsetT
 	return &multiraftv1.OffsetToCommit{TopicId: topic, Partition: partition, Offset: offset, Metadata: "by hand"}
 }
 
-func TestAnyNodeSaysHowFarConsumerGroupsHaveComeAndForgetsIt(t *testing.T) {
+func TestConsumerGroupAdminViaAnyNode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 2, 3)
-	coordinated(t, c.nodes[1], c.nodes[2], c.nodes[3])
+	enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
 	groups := []string{"a", "b", "c", "d", "e", "f", "g", "h"}
 	for i, g := range groups {
-		asked := multiraftv1.NewConsumerServiceClient(c.nodes[raftcore.NodeID(i%3+1)].client)
+		client := multiraftv1.NewConsumerServiceClient(c.nodes[raftcore.NodeID(i%3+1)].client)
 		retry(t, func() error {
-			_, err := asked.CommitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: g, Offsets: []*multiraftv1.OffsetToCommit{offsetAt(topic, 1, int64(i))}})
+			_, err := client.CommitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: g, Offsets: []*multiraftv1.OffsetToCommit{offsetAt(topic, 1, int64(i))}})
 			return err
 		})
 	}
 	for _, n := range c.nodes {
-		asked := multiraftv1.NewConsumerServiceClient(n.client)
-		list, err := asked.ListConsumerGroups(ctx, &multiraftv1.ListConsumerGroupsRequest{})
+		client := multiraftv1.NewConsumerServiceClient(n.client)
+		list, err := client.ListConsumerGroups(ctx, &multiraftv1.ListConsumerGroupsRequest{})
 		must(t, err)
 		var names []string
 		for _, g := range list.GetGroups() {
@@ -58,22 +58,22 @@ func TestAnyNodeSaysHowFarConsumerGroupsHaveComeAndForgetsIt(t *testing.T) {
 			t.Errorf("node %d lists %q", n.id, names)
 		}
 		for i, g := range groups {
-			wantPosition(ctx, t, asked, g, int64(i))
+			wantPosition(ctx, t, client, g, int64(i))
 		}
 	}
-	asked := multiraftv1.NewConsumerServiceClient(c.nodes[1].client)
-	_, err := asked.DeleteConsumerGroup(ctx, &multiraftv1.DeleteConsumerGroupRequest{Group: "a"})
+	client := multiraftv1.NewConsumerServiceClient(c.nodes[1].client)
+	_, err := client.DeleteConsumerGroup(ctx, &multiraftv1.DeleteConsumerGroupRequest{Group: "a"})
 	must(t, err)
-	_, err = asked.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: "a"})
+	_, err = client.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: "a"})
 	wantReason(t, err, reason.UnknownConsumerGroup)
 }
 
-// TestHealthAndStatusKnowOfCoordinators: without one its consumer groups stand still.
-func TestHealthAndStatusKnowOfCoordinators(t *testing.T) {
+// Status and health must cover coordinators, because consumer groups stall without theirs.
+func TestHealthAndStatusCoverCoordinators(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)
-	coordinated(t, c.nodes[1], c.nodes[2], c.nodes[3])
+	enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
 	st, err := c.nodes[1].admin.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
 	must(t, err)
 	if coordinators := c.nodes[1].core.Table().Meta.Coordinators().GetPartitions(); int(st.GetGroups()) != 1+len(coordinators) || st.GetNodes()[0].GetReplicas() != st.GetGroups() {
@@ -88,9 +88,9 @@ func TestHealthAndStatusKnowOfCoordinators(t *testing.T) {
 	})
 }
 
-func wantPosition(ctx context.Context, t *testing.T, asked multiraftv1.ConsumerServiceClient, group string, offset int64) {
+func wantPosition(ctx context.Context, t *testing.T, client multiraftv1.ConsumerServiceClient, group string, offset int64) {
 	t.Helper()
-	d, err := asked.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: group})
+	d, err := client.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: group})
 	must(t, err)
 	if d.GetState() != multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY || len(d.GetPositions()) != 1 {
 		t.Fatalf("group %s is described as %v", group, d)
@@ -100,57 +100,58 @@ func wantPosition(ctx context.Context, t *testing.T, asked multiraftv1.ConsumerS
 	}
 }
 
-// addConsumers adds what can go wrong with consumer groups. The first case ends the upgrade, which others need: it comes last.
-func (r *errorRig) addConsumers() {
+// addConsumers adds the error cases for consumer groups. Its first case raises the cluster version,
+// so it must follow the cases that need the old version.
+func (r *errorFixture) addConsumers() {
 	const group = "g"
-	asked := multiraftv1.NewConsumerServiceClient(r.client)
+	client := multiraftv1.NewConsumerServiceClient(r.client)
 	list := func(coordinator *uint32) func() error {
 		return func() error {
-			_, err := asked.ListConsumerGroups(r.ctx, &multiraftv1.ListConsumerGroupsRequest{Coordinator: coordinator})
+			_, err := client.ListConsumerGroups(r.ctx, &multiraftv1.ListConsumerGroupsRequest{Coordinator: coordinator})
 			return err
 		}
 	}
 	describe := func(group string) func() error {
 		return func() error {
-			_, err := asked.DescribeConsumerGroup(r.ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: group})
+			_, err := client.DescribeConsumerGroup(r.ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: group})
 			return err
 		}
 	}
-	forget := func(group string) func() error {
+	deleteGroup := func(group string) func() error {
 		return func() error {
-			_, err := asked.DeleteConsumerGroup(r.ctx, &multiraftv1.DeleteConsumerGroupRequest{Group: group})
+			_, err := client.DeleteConsumerGroup(r.ctx, &multiraftv1.DeleteConsumerGroupRequest{Group: group})
 			return err
 		}
 	}
 	commit := func(group string, offsets ...*multiraftv1.OffsetToCommit) func() error {
 		return func() error {
-			_, err := asked.CommitOffsets(r.ctx, &multiraftv1.CommitOffsetsRequest{Group: group, Offsets: offsets})
+			_, err := client.CommitOffsets(r.ctx, &multiraftv1.CommitOffsetsRequest{Group: group, Offsets: offsets})
 			return err
 		}
 	}
 	beyond := uint32(1000)
 	r.add("ConsumerService.ListConsumerGroups", reason.InvalidArgument, func() error {
-		coordinated(r.t, r.testNode)
+		enableConsumerGroups(r.t, r.testNode)
 		return list(&beyond)()
 	})
 	for rpc, call := range map[string]func() error{
 		"ConsumerService.ListConsumerGroups": list(nil), "ConsumerService.DescribeConsumerGroup": describe(group),
-		"ConsumerService.DeleteConsumerGroup": forget(group), "ConsumerService.CommitOffsets": commit(group, offsetAt(r.topic, 0, 1)),
+		"ConsumerService.DeleteConsumerGroup": deleteGroup(group), "ConsumerService.CommitOffsets": commit(group, offsetAt(r.topic, 0, 1)),
 	} {
 		r.addReplicaErrors(rpc, call)
 	}
 	r.add("ConsumerService.MeasureLag", reason.InvalidArgument, func() error {
-		_, err := asked.MeasureLag(r.ctx, &multiraftv1.MeasureLagRequest{Questions: make([]*multiraftv1.LagQuestion, lag.QuestionsMax+1)})
+		_, err := client.MeasureLag(r.ctx, &multiraftv1.MeasureLagRequest{Questions: make([]*multiraftv1.LagQuestion, lag.QuestionsMax+1)})
 		return err
 	})
 	r.add("ConsumerService.DescribeConsumerGroup", reason.UnknownConsumerGroup, describe("nobody"))
-	r.add("ConsumerService.DeleteConsumerGroup", reason.UnknownConsumerGroup, forget("nobody"))
-	r.add("ConsumerService.DeleteConsumerGroup", reason.ConsumerGroupInUse, r.answering(coordinator.ErrNotEmpty, forget(group)))
-	r.add("ConsumerService.CommitOffsets", reason.ConsumerGroupInUse, r.answering(coordinator.ErrUnknownMember, commit(group, offsetAt(r.topic, 0, 1))))
+	r.add("ConsumerService.DeleteConsumerGroup", reason.UnknownConsumerGroup, deleteGroup("nobody"))
+	r.add("ConsumerService.DeleteConsumerGroup", reason.ConsumerGroupInUse, r.withReplicaError(coordinator.ErrNotEmpty, deleteGroup(group)))
+	r.add("ConsumerService.CommitOffsets", reason.ConsumerGroupInUse, r.withReplicaError(coordinator.ErrUnknownMember, commit(group, offsetAt(r.topic, 0, 1))))
 	r.add("ConsumerService.CommitOffsets", reason.UnknownTopic, commit(group, offsetAt(99, 0, 1)))
 	r.add("ConsumerService.CommitOffsets", reason.UnknownPartition, commit(group, offsetAt(r.topic, 7, 1)))
 	r.add("ConsumerService.CommitOffsets", reason.InvalidArgument, commit(group))
 	r.add("ConsumerService.CommitOffsets", reason.InvalidArgument, commit("", offsetAt(r.topic, 0, 1)))
 	r.add("ConsumerService.CommitOffsets", reason.InvalidArgument, commit(group, offsetAt(r.topic, 0, -1)))
-	r.addMembers(asked, group)
+	r.addMembers(client, group)
 }

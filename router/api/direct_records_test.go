@@ -12,8 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// led is a partition of topic t, when its leader can answer.
-func (n *testNode) led(ctx context.Context) *broker.Led {
+// awaitLed waits until n leads partition 0 of topic t, and returns the broker's handle for it.
+func (n *testNode) awaitLed(ctx context.Context) *broker.Led {
 	n.t.Helper()
 	var l *broker.Led
 	retry(n.t, func() (err error) {
@@ -25,7 +25,7 @@ func (n *testNode) led(ctx context.Context) *broker.Led {
 	return l
 }
 
-func storeAt(ctx context.Context, t *testing.T, l *broker.Led, millis ...int64) {
+func appendWithTimestamps(ctx context.Context, t *testing.T, l *broker.Led, millis ...int64) {
 	t.Helper()
 	records := make([]recordbatch.Record, len(millis))
 	for i, at := range millis {
@@ -39,17 +39,17 @@ func storeAt(ctx context.Context, t *testing.T, l *broker.Led, millis ...int64) 
 	must(t, err)
 }
 
-func TestRecordsFromBeforeTheUpgradeAreFoundByTheirTimes(t *testing.T) {
+func TestTimestampLookupSpansUpgrade(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	n.createTopic(ctx, "t", 1, 1)
-	l := n.led(ctx)
-	storeAt(ctx, t, l, 10, 50)
-	storeAt(ctx, t, l, 20)
+	l := n.awaitLed(ctx)
+	appendWithTimestamps(ctx, t, l, 10, 50)
+	appendWithTimestamps(ctx, t, l, 20)
 	n.core.Raise(raftcore.Version4)
 	testkit.Eventually(t, "the store is raised", func() bool { return n.core.Version() == raftcore.Version4 })
-	storeAt(ctx, t, l, 30)
+	appendWithTimestamps(ctx, t, l, 30)
 	if got, ok, err := l.FirstSince(ctx, 20); err != nil || !ok || got.Offset != 1 || got.TimeMillis != 50 {
 		t.Errorf("%+v, %v, %v", got, ok, err)
 	}
@@ -64,31 +64,32 @@ func TestRecordsFromBeforeTheUpgradeAreFoundByTheirTimes(t *testing.T) {
 	}
 }
 
-// lateKV stores what was applied when the test lets it.
-type lateKV struct {
+// delayedKV blocks unsynced commits, which store applied entries, until the channel in hold is
+// closed.
+type delayedKV struct {
 	store.KV
 	hold atomic.Pointer[chan struct{}]
 }
 
-func (k *lateKV) Commit(b *store.Batch, sync bool) error {
+func (k *delayedKV) Commit(b *store.Batch, sync bool) error {
 	if hold := k.hold.Load(); hold != nil && !sync {
 		<-*hold
 	}
 	return k.KV.Commit(b, sync)
 }
 
-func TestTheEndIsNeverBeforeWhatAClientWasTold(t *testing.T) {
+func TestEndOffsetCoversAckedAppends(t *testing.T) {
 	t.Parallel()
-	late := &lateKV{}
-	n := newClusterOn(t, 1, func(_ raftcore.NodeID, kv store.KV) store.KV { late.KV = kv; return late }).nodes[1]
+	late := &delayedKV{}
+	n := newWrappedCluster(t, 1, func(_ raftcore.NodeID, kv store.KV) store.KV { late.KV = kv; return late }).nodes[1]
 	ctx := testkit.Context(t)
 	n.register(ctx)
 	n.createTopic(ctx, "t", 1, 1)
-	l := n.led(ctx)
+	l := n.awaitLed(ctx)
 	for offset := range raftcore.Offset(5) {
 		hold := make(chan struct{})
 		late.hold.Store(&hold)
-		storeAt(ctx, t, l, 1)
+		appendWithTimestamps(ctx, t, l, 1)
 		ends := make(chan raftcore.Offset, 2)
 		go func() {
 			_, high, err := l.CurrentBounds(ctx)

@@ -22,9 +22,9 @@ import (
 // errorDomain is the ErrorInfo domain of multiraftd.
 const errorDomain = "multiraft"
 
-// reasons is the one table of codes. retry is the pause that RetryInfo asks for; 0 = sending the request again
-// unchanged does not help.
-var reasons = [reason.Count]struct {
+// statusByReason maps each error reason to its gRPC code and to the delay that RetryInfo suggests.
+// A delay of 0 means that retrying the same request does not help.
+var statusByReason = [reason.Count]struct {
 	code  codes.Code
 	retry time.Duration
 }{
@@ -61,7 +61,8 @@ var reasons = [reason.Count]struct {
 	reason.RemovalPending:   {codes.Unavailable, 200 * time.Millisecond},
 	reason.NoSuccessor:      {codes.FailedPrecondition, 0},
 	reason.WrongCluster:     {codes.FailedPrecondition, 0},
-	// Not final: builds of version 2 would tell their owner to remove the node.
+	// OLD_BUILD must be retriable. On a permanent error, builds of cluster version 2 would advise
+	// the operator to remove the node.
 	reason.OldBuild:          {codes.Unavailable, time.Second},
 	reason.UpgradeIncomplete: {codes.FailedPrecondition, 0},
 
@@ -78,28 +79,28 @@ var reasons = [reason.Count]struct {
 	reason.QuotaExceeded: {codes.ResourceExhausted, time.Second},
 }
 
-// failure is an error as a client sees it.
-type failure struct {
+// rpcError is an error in the form that a client receives: a gRPC status with its details.
+type rpcError struct {
 	reason   reason.Reason
-	code     codes.Code // of a plain one
+	code     codes.Code // the only classification if reason is reason.Plain
 	message  string
-	field    string // of an INVALID_ARGUMENT
+	field    string // the invalid request field, for INVALID_ARGUMENT
 	metadata map[string]string
-	retry    time.Duration // that RetryInfo asks for; 0 = the reason's
+	retry    time.Duration // the delay for RetryInfo; 0 means the default for the reason
 }
 
-func fail(r reason.Reason, format string, args ...any) *failure {
+func rpcErrorf(r reason.Reason, format string, args ...any) *rpcError {
 	return fromCore(reason.Errorf(r, format, args...))
 }
 
 func errStopping() error { return statusError(flow.ErrStopping()) }
 
 // fromCore is the only place that maps errors of the broker core to gRPC statuses.
-func fromCore(e *reason.Error) *failure {
+func fromCore(e *reason.Error) *rpcError {
 	if e.Cause != nil {
 		return fromStatus(e.Cause)
 	}
-	return &failure{reason: e.Reason, code: reasons[e.Reason].code, message: e.Message, field: e.Field, metadata: e.Metadata, retry: e.Retry}
+	return &rpcError{reason: e.Reason, code: statusByReason[e.Reason].code, message: e.Message, field: e.Field, metadata: e.Metadata, retry: e.Retry}
 }
 
 // toCore wraps a gRPC error for the broker core. fromCore restores it unchanged.
@@ -121,57 +122,58 @@ func statusError(err error) error {
 }
 
 // explain classifies any error, including those of replicas, and gives it a gRPC status.
-func (s *shared) explain(err error) *failure {
+func (s *serviceDeps) explain(err error) *rpcError {
 	return fromCore(broker.Explain(err, s.cfg.Core.Table().Meta))
 }
 
-// refused is explain for calls: nil stays nil.
-func (s *shared) refused(err error) error {
+// explainOrNil is like explain, but returns nil for a nil error.
+func (s *serviceDeps) explainOrNil(err error) error {
 	if err == nil {
 		return nil
 	}
 	return s.explain(err)
 }
 
-func (f *failure) Error() string { return f.message }
+func (f *rpcError) Error() string { return f.message }
 
-func (f *failure) pause() time.Duration { return cmp.Or(f.retry, reasons[f.reason].retry) }
+func (f *rpcError) retryDelay() time.Duration { return cmp.Or(f.retry, statusByReason[f.reason].retry) }
 
-// GRPCStatus makes a failure the status of the call that returns it.
-func (f *failure) GRPCStatus() *status.Status {
+// GRPCStatus returns the status that gRPC sends when a handler returns this error.
+func (f *rpcError) GRPCStatus() *status.Status {
 	st := status.New(f.code, f.message)
 	if f.reason == reason.Plain {
 		return st
 	}
 	details := []protoadapt.MessageV1{&errdetails.ErrorInfo{Reason: f.reason.Name(), Domain: errorDomain, Metadata: f.metadata}}
-	if d := f.pause(); d > 0 {
+	if d := f.retryDelay(); d > 0 {
 		details = append(details, &errdetails.RetryInfo{RetryDelay: durationpb.New(d)})
 	}
 	if f.field != "" {
 		details = append(details, &errdetails.BadRequest{FieldViolations: []*errdetails.BadRequest_FieldViolation{{Field: f.field, Description: f.message}}})
 	}
 	full, err := st.WithDetails(details...)
-	if err != nil { // only for messages that cannot be marshalled, such as invalid UTF-8 in metadata
+	if err != nil { // happens only if a detail cannot be marshaled, as with invalid UTF-8
 		return st
 	}
 	return full
 }
 
-// item is the failure as the answer to one item of an Append stream.
-func (f *failure) item() *multiraftv1.AppendError {
+// toItemError converts the error to the result of one item in an Append stream.
+func (f *rpcError) toItemError() *multiraftv1.AppendError {
 	return &multiraftv1.AppendError{Code: int32(f.code), Reason: f.reason.Name(), Message: f.message, Metadata: f.metadata,
-		RetryAfterMs: uint32(f.pause().Milliseconds())}
+		RetryAfterMs: uint32(f.retryDelay().Milliseconds())}
 }
 
-// fromItem is the way back, for AppendErrors of another node.
-func fromItem(e *multiraftv1.AppendError) *failure {
-	return &failure{reason: reason.Named(e.GetReason()), code: codes.Code(e.GetCode()), message: e.GetMessage(), metadata: e.GetMetadata()}
+// fromItemError is the inverse of toItemError, for results from another node.
+func fromItemError(e *multiraftv1.AppendError) *rpcError {
+	return &rpcError{reason: reason.Named(e.GetReason()), code: codes.Code(e.GetCode()), message: e.GetMessage(), metadata: e.GetMetadata()}
 }
 
-// fromStatus is what another node answered. A plain failure did not come from its services, but from the
-// connection or from the caller's own end.
-func fromStatus(err error) *failure {
-	var f *failure
+// fromStatus converts any error, typically the status from another node, to an rpcError. A result
+// with reason.Plain comes from the connection or the caller's context, not from that node's
+// handlers.
+func fromStatus(err error) *rpcError {
+	var f *rpcError
 	if errors.As(err, &f) {
 		return f
 	}
@@ -182,7 +184,7 @@ func fromStatus(err error) *failure {
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		st = status.FromContextError(err)
 	}
-	f = &failure{code: st.Code(), message: st.Message()}
+	f = &rpcError{code: st.Code(), message: st.Message()}
 	for _, d := range st.Details() {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
@@ -198,8 +200,8 @@ func fromStatus(err error) *failure {
 	return f
 }
 
-// IsRetriable says whether the same request may succeed later, here or at another node. It is meant for
-// requests that may be repeated: an unknown outcome is retriable.
+// IsRetriable reports whether the same request may succeed later, on this node or another. It
+// treats an unknown outcome as retriable, so use it only for requests that are safe to repeat.
 func IsRetriable(err error) bool {
 	switch f := fromStatus(err); f.code {
 	case codes.Unavailable, codes.Aborted, codes.DeadlineExceeded, codes.Canceled:

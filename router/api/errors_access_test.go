@@ -9,52 +9,52 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// keysOf are those of a password that nobody knows.
-func keysOf(mechanism string) []*multiraftv1.PasswordKeys {
+// dummyKeys returns well-formed SCRAM keys that match no known password.
+func dummyKeys(mechanism string) []*multiraftv1.PasswordKeys {
 	return []*multiraftv1.PasswordKeys{{Mechanism: mechanism, Salt: []byte("salt"), Iterations: 4096, StoredKey: bytes.Repeat([]byte{1}, 32), ServerKey: bytes.Repeat([]byte{2}, 32)}}
 }
 
-// accessCalls change users and rules, each as it should.
-func (r *errorRig) accessCalls() map[string]func() error {
-	asked, good := multiraftv1.NewAccessServiceClient(r.client), keysOf("SCRAM-SHA-256")
+// accessCalls returns a valid call for each RPC that changes users or ACLs.
+func (r *errorFixture) accessCalls() map[string]func() error {
+	client, good := multiraftv1.NewAccessServiceClient(r.client), dummyKeys("SCRAM-SHA-256")
 	end := func(_ any, err error) error { return err }
 	return map[string]func() error{
 		"AccessService.CreateUser": func() error {
-			return end(asked.CreateUser(r.ctx, &multiraftv1.CreateUserRequest{Name: "eve", Keys: good}))
+			return end(client.CreateUser(r.ctx, &multiraftv1.CreateUserRequest{Name: "eve", Keys: good}))
 		},
 		"AccessService.AlterUser": func() error {
-			return end(asked.AlterUser(r.ctx, &multiraftv1.AlterUserRequest{Name: "ada", Keys: good}))
+			return end(client.AlterUser(r.ctx, &multiraftv1.AlterUserRequest{Name: "ada", Keys: good}))
 		},
-		"AccessService.DeleteUser": func() error { return end(asked.DeleteUser(r.ctx, &multiraftv1.DeleteUserRequest{Name: "ada"})) },
+		"AccessService.DeleteUser": func() error { return end(client.DeleteUser(r.ctx, &multiraftv1.DeleteUserRequest{Name: "ada"})) },
 		"AccessService.ChangeRules": func() error {
-			return end(asked.ChangeRules(r.ctx, &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "t"}}}))
+			return end(client.ChangeRules(r.ctx, &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "t"}}}))
 		},
-		"AccessService.SetAuthorization": func() error { return end(asked.SetAuthorization(r.ctx, &multiraftv1.SetAuthorizationRequest{})) },
+		"AccessService.SetAuthorization": func() error { return end(client.SetAuthorization(r.ctx, &multiraftv1.SetAuthorizationRequest{})) },
 	}
 }
 
-// addAccessTooEarly comes before anything raises the cluster's version.
-func (r *errorRig) addAccessTooEarly() {
+// addAccessBeforeUpgrade must be called before any case that raises the cluster version is added.
+func (r *errorFixture) addAccessBeforeUpgrade() {
 	for rpc, call := range r.accessCalls() {
 		r.add(rpc, reason.UpgradeIncomplete, call)
 	}
 }
 
-func (r *errorRig) addAccess() {
-	asked := multiraftv1.NewAccessServiceClient(r.client)
+func (r *errorFixture) addAccess() {
+	client := multiraftv1.NewAccessServiceClient(r.client)
 	end := func(_ any, err error) error { return err }
 	create := func(name string, keys ...*multiraftv1.PasswordKeys) func() error {
 		return func() error {
-			return end(asked.CreateUser(r.ctx, &multiraftv1.CreateUserRequest{Name: name, Keys: keys}))
+			return end(client.CreateUser(r.ctx, &multiraftv1.CreateUserRequest{Name: name, Keys: keys}))
 		}
 	}
 	alter := func(name string, keys ...*multiraftv1.PasswordKeys) func() error {
 		return func() error {
-			return end(asked.AlterUser(r.ctx, &multiraftv1.AlterUserRequest{Name: name, Keys: keys}))
+			return end(client.AlterUser(r.ctx, &multiraftv1.AlterUserRequest{Name: name, Keys: keys}))
 		}
 	}
 	change := func(rules ...*multiraftv1.AccessRule) func() error {
-		return func() error { return end(asked.ChangeRules(r.ctx, &multiraftv1.ChangeRulesRequest{Add: rules})) }
+		return func() error { return end(client.ChangeRules(r.ctx, &multiraftv1.ChangeRulesRequest{Add: rules})) }
 	}
 	r.add("AccessService.CreateUser", reason.UserExists, func() error {
 		r.core.Raise(raftcore.Version5)
@@ -66,23 +66,24 @@ func (r *errorRig) addAccess() {
 		r.addReplicaErrors(rpc, call)
 	}
 	r.add("AccessService.CreateUser", reason.InvalidArgument, create("a:b"))
-	r.add("AccessService.CreateUser", reason.InvalidArgument, create("eve", keysOf("PLAIN")...))
+	r.add("AccessService.CreateUser", reason.InvalidArgument, create("eve", dummyKeys("PLAIN")...))
 	r.add("AccessService.AlterUser", reason.InvalidArgument, alter("ada"))
-	r.add("AccessService.AlterUser", reason.UnknownUser, alter("nobody", keysOf("SCRAM-SHA-256")...))
+	r.add("AccessService.AlterUser", reason.UnknownUser, alter("nobody", dummyKeys("SCRAM-SHA-256")...))
 	r.add("AccessService.DeleteUser", reason.UnknownUser, func() error {
-		return end(asked.DeleteUser(r.ctx, &multiraftv1.DeleteUserRequest{Name: "nobody"}))
+		return end(client.DeleteUser(r.ctx, &multiraftv1.DeleteUserRequest{Name: "nobody"}))
 	})
 	r.add("AccessService.ChangeRules", reason.InvalidArgument, change())
 	r.add("AccessService.ChangeRules", reason.InvalidArgument, change(&multiraftv1.AccessRule{Principal: "ada", Operation: "read", Kind: "topic", Name: "t"}))
 	r.add("AccessService.ChangeRules", reason.InvalidArgument, change(&multiraftv1.AccessRule{Principal: "User:ada", Operation: "write", Kind: "group", Name: "g"}))
 	r.add("AccessService.ExplainAccess", reason.InvalidArgument, func() error {
-		return end(asked.ExplainAccess(r.ctx, &multiraftv1.ExplainAccessRequest{Principal: "User:*", Operation: "read", Kind: "topic", Name: "t"}))
+		return end(client.ExplainAccess(r.ctx, &multiraftv1.ExplainAccessRequest{Principal: "User:*", Operation: "read", Kind: "topic", Name: "t"}))
 	})
-	r.add("AccessService.ListUsers", reason.NotAllowed, func() error { // for admins, where rules are asked
-		return end(asked.ListUsers(r.ctx, &multiraftv1.ListUsersRequest{WithKeys: true}))
+	// Only admins may list keys, and only with authorization enabled.
+	r.add("AccessService.ListUsers", reason.NotAllowed, func() error {
+		return end(client.ListUsers(r.ctx, &multiraftv1.ListUsersRequest{WithKeys: true}))
 	})
 	authorize := func() error {
-		return end(asked.SetAuthorization(r.ctx, &multiraftv1.SetAuthorizationRequest{On: true}))
+		return end(client.SetAuthorization(r.ctx, &multiraftv1.SetAuthorizationRequest{On: true}))
 	}
 	r.add("AccessService.SetAuthorization", reason.NotAllowed, authorize)
 	r.add("AccessService.SetAuthorization", reason.NodeUnproven, func() error {

@@ -9,7 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func (r *errorRig) addNodes() {
+func (r *errorFixture) addNodes() {
 	join := func(storeID string) func() error {
 		return func() error {
 			_, err := r.admin.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: storeID, ClientAddr: "a:1", PeerAddr: "a:2"})
@@ -18,7 +18,7 @@ func (r *errorRig) addNodes() {
 	}
 	r.addReplicaErrors("AdminService.JoinNode", join("s"))
 	r.add("AdminService.JoinNode", reason.InvalidArgument, join(""))
-	r.refusing("AdminService.JoinNode", join("s"), metadata.ErrNodeRemoved, metadata.ErrVotersUnknown, metadata.ErrOldBuild)
+	r.addMetadataErrors("AdminService.JoinNode", join("s"), metadata.ErrNodeRemoved, metadata.ErrVotersUnknown, metadata.ErrOldBuild)
 	drain := func(id uint64) func() error {
 		return func() error {
 			_, err := r.admin.DrainNode(r.ctx, &multiraftv1.DrainNodeRequest{NodeId: id})
@@ -28,7 +28,7 @@ func (r *errorRig) addNodes() {
 	r.addReplicaErrors("AdminService.DrainNode", drain(5))
 	r.add("AdminService.DrainNode", reason.InvalidArgument, drain(0))
 	r.add("AdminService.DrainNode", reason.UnknownNode, drain(77))
-	r.refusing("AdminService.DrainNode", drain(5), metadata.ErrNodeRemoved)
+	r.addMetadataErrors("AdminService.DrainNode", drain(5), metadata.ErrNodeRemoved)
 	remove := func(id uint64) func() error {
 		return func() error {
 			_, err := r.admin.RemoveNode(r.ctx, &multiraftv1.RemoveNodeRequest{NodeId: id})
@@ -47,7 +47,7 @@ func (r *errorRig) addNodes() {
 		_, err := r.admin.CanStop(r.ctx, &multiraftv1.CanStopRequest{NodeId: 77})
 		return err
 	})
-	// A node that was removed: node 2 joins and goes.
+	// To get a removed node, this case joins a second node and removes it.
 	r.add("AdminService.CanStop", reason.NodeRemoved, func() error {
 		resp, err := r.admin.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: "gone", ClientAddr: "a:1", PeerAddr: "a:2"})
 		must(r.t, err)
@@ -61,7 +61,7 @@ func (r *errorRig) addNodes() {
 	})
 }
 
-func (r *errorRig) addMoves() {
+func (r *errorFixture) addMoves() {
 	move := func(topic string, partition uint32, nodes ...uint64) func() error {
 		return func() error {
 			_, err := r.admin.MovePartition(r.ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, Nodes: nodes})
@@ -74,7 +74,7 @@ func (r *errorRig) addMoves() {
 	r.add("AdminService.MovePartition", reason.UnknownTopic, move("nobody", 0, 1))
 	r.add("AdminService.MovePartition", reason.UnknownPartition, move("t", 9, 1))
 	r.add("AdminService.MovePartition", reason.UnknownNode, move("t", 0, 1, 77))
-	r.refusing("AdminService.MovePartition", move("t", 0, 1), metadata.ErrNodeRemoved, metadata.ErrNodeDraining, metadata.ErrTargetOpen, metadata.ErrRemovalPending, metadata.ErrUnknownGroup)
+	r.addMetadataErrors("AdminService.MovePartition", move("t", 0, 1), metadata.ErrNodeRemoved, metadata.ErrNodeDraining, metadata.ErrTargetOpen, metadata.ErrRemovalPending, metadata.ErrUnknownGroup)
 	transfer := func(topic string, partition uint32) func() error {
 		return func() error {
 			_, err := r.admin.TransferLeader(r.ctx, &multiraftv1.TransferLeaderRequest{Topic: topic, Partition: partition, NodeId: 2})
@@ -85,11 +85,11 @@ func (r *errorRig) addMoves() {
 	r.add("AdminService.TransferLeader", reason.UnknownTopic, transfer("nobody", 0))
 	r.add("AdminService.TransferLeader", reason.UnknownPartition, transfer("t", 9))
 	r.add("AdminService.TransferLeader", reason.NoSuccessor, transfer("t", 0))
-	r.add("AdminService.TransferLeader", reason.NoSuccessor, r.answering(actors.ErrTransferTimeout, transfer("t", 0)))
+	r.add("AdminService.TransferLeader", reason.NoSuccessor, r.withReplicaError(actors.ErrTransferTimeout, transfer("t", 0)))
 }
 
-// addUpgrade comes last: from the version on no node may join that does not know it.
-func (r *errorRig) addUpgrade() {
+// addUpgrade finalizes the upgrade, so it must follow the cases that join nodes with older builds.
+func (r *errorFixture) addUpgrade() {
 	finalize := func() error {
 		_, err := r.admin.FinalizeUpgrade(r.ctx, &multiraftv1.FinalizeUpgradeRequest{})
 		return err
@@ -130,6 +130,6 @@ func (r *errorRig) addUpgrade() {
 	r.add("AdminService.AddPartitions", reason.UpgradeIncomplete, extend)
 	r.addReplicaErrors("AdminService.FinalizeUpgrade", finalize)
 	r.addReplicaErrors("AdminService.AddPartitions", extend)
-	r.refusing("AdminService.AddPartitions", extend, metadata.ErrUnknownTopic, metadata.ErrNotEnoughNodes, &metadata.InvalidError{Field: "partitions"})
+	r.addMetadataErrors("AdminService.AddPartitions", extend, metadata.ErrUnknownTopic, metadata.ErrNotEnoughNodes, &metadata.InvalidError{Field: "partitions"})
 	r.add("AdminService.AlterTopic", reason.NotEnoughNodes, alter(2))
 }

@@ -32,12 +32,13 @@ func wantReason(t *testing.T, err error, want reason.Reason) {
 	if err == nil {
 		t.Fatalf("no error, want %s", want.Name())
 	}
-	if got := fromStatus(err); got.reason != want || got.code != reasons[want].code {
+	if got := fromStatus(err); got.reason != want || got.code != statusByReason[want].code {
 		t.Fatalf("%q %v %q, want %s", got.reason.Name(), got.code, got.message, want.Name())
 	}
 }
 
-// errorRows returns the rows of docs/errors.md: first cell, without quotes, to the others.
+// errorRows parses the tables in docs/errors.md. It maps each row's first cell, without backquotes,
+// to the remaining cells.
 func errorRows(t *testing.T) map[string][]string {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/errors.md")
@@ -52,12 +53,12 @@ func errorRows(t *testing.T) map[string][]string {
 	return rows
 }
 
-// codeNamed compares OUT_OF_RANGE with OutOfRange.
-func codeNamed(c codes.Code, name string) bool {
+// codeHasName reports whether name, such as OUT_OF_RANGE, is the name of code c.
+func codeHasName(c codes.Code, name string) bool {
 	return strings.EqualFold(strings.ReplaceAll(strings.Trim(strings.TrimSpace(name), "`"), "_", ""), c.String())
 }
 
-func TestTheCommittedTableHasEveryReasonWithItsCodeAndRetry(t *testing.T) {
+func TestErrorDocsMatchCodesAndRetries(t *testing.T) {
 	rows := errorRows(t)
 	for r := reason.Plain + 1; r < reason.Count; r++ {
 		row, ok := rows[r.Name()]
@@ -65,8 +66,8 @@ func TestTheCommittedTableHasEveryReasonWithItsCodeAndRetry(t *testing.T) {
 			t.Errorf("docs/errors.md has no row for %s", r.Name())
 			continue
 		}
-		if !codeNamed(reasons[r].code, row[0]) || (strings.TrimSpace(row[1]) == "yes") != (reasons[r].retry > 0) {
-			t.Errorf("%s: %v, retry after %v, but docs/errors.md says%s,%s", r.Name(), reasons[r].code, reasons[r].retry, row[0], row[1])
+		if !codeHasName(statusByReason[r].code, row[0]) || (strings.TrimSpace(row[1]) == "yes") != (statusByReason[r].retry > 0) {
+			t.Errorf("%s: %v, retry after %v, but docs/errors.md says%s,%s", r.Name(), statusByReason[r].code, statusByReason[r].retry, row[0], row[1])
 		}
 	}
 	for name := range rows {
@@ -83,8 +84,8 @@ type errorCase struct {
 	call func() error
 }
 
-// errorRig is a node on which every RPC can be made to fail.
-type errorRig struct {
+// errorFixture is a single node with a list of cases that make its RPCs fail.
+type errorFixture struct {
 	*testNode
 	ctx     context.Context
 	topic   uint64
@@ -92,9 +93,9 @@ type errorRig struct {
 	cases   []errorCase
 }
 
-func newErrorRig(t *testing.T) *errorRig {
-	n := single(t)
-	r := &errorRig{testNode: n, ctx: testkit.Context(t)}
+func newErrorFixture(t *testing.T) *errorFixture {
+	n := newSingleNode(t)
+	r := &errorFixture{testNode: n, ctx: testkit.Context(t)}
 	r.topic = n.createTopic(r.ctx, "t", 1, 1)
 	n.append(r.ctx, r.topic, 0, "v")
 	r.stopped = NewServices(*n.services.cfg)
@@ -102,14 +103,15 @@ func newErrorRig(t *testing.T) *errorRig {
 	return r
 }
 
-func (r *errorRig) add(rpc string, want reason.Reason, call func() error) {
+func (r *errorFixture) add(rpc string, want reason.Reason, call func() error) {
 	r.cases = append(r.cases, errorCase{rpc, want, call})
 }
 
-// answering makes replicas answer proposals and questions for the end with err.
-func (r *errorRig) answering(err error, call func() error) func() error {
+// withReplicaError wraps call so that replicas fail its proposals, end offset queries, leadership
+// transfers and coordinator requests with err.
+func (r *errorFixture) withReplicaError(err error, call func() error) func() error {
 	return func() error {
-		r.held.intercept(func(it dispatch.Routed) bool {
+		r.interceptor.intercept(func(it dispatch.Routed) bool {
 			switch m := it.Msg.(type) {
 			case *actors.Propose:
 				m.Reply.Proposed(actors.ProposeResult{Err: err})
@@ -124,30 +126,30 @@ func (r *errorRig) answering(err error, call func() error) func() error {
 			}
 			return true
 		})
-		defer r.held.intercept(nil)
+		defer r.interceptor.intercept(nil)
 		return call()
 	}
 }
 
-// addReplicaErrors adds what any RPC answers when the replica that it needs can't serve.
-func (r *errorRig) addReplicaErrors(rpc string, call func() error, except ...reason.Reason) {
+// addReplicaErrors adds the errors that any RPC returns when its replica cannot serve it.
+func (r *errorFixture) addReplicaErrors(rpc string, call func() error, except ...reason.Reason) {
 	for want, err := range map[reason.Reason]error{
 		reason.NotLeader: &actors.NotLeaderError{Leader: 9}, reason.NoLeader: &actors.NotLeaderError{}, reason.ReplicaFailed: actors.ErrStopped,
 		reason.OutcomeUnknown: actors.ErrOutcomeUnknown, reason.Overloaded: actors.ErrOverloaded,
 	} {
 		if !slices.Contains(except, want) {
-			r.add(rpc, want, r.answering(err, call))
+			r.add(rpc, want, r.withReplicaError(err, call))
 		}
 	}
 }
 
-func (r *errorRig) addAppends() {
+func (r *errorFixture) addAppends() {
 	call := func(it *multiraftv1.AppendItem) func() error {
-		return func() error { return r.both(it) }
+		return func() error { return r.appendBothWays(it) }
 	}
 	good := batchItem(0, r.topic, 0, batch(r.t, recordbatch.None, "v"))
 	r.addReplicaErrors("LogService.AppendOnce", call(good))
-	r.add("LogService.AppendOnce", reason.DiskFull, r.full(call(good)))
+	r.add("LogService.AppendOnce", reason.DiskFull, r.withFullDisk(call(good)))
 	from := func(epoch int16, seq int32) *multiraftv1.AppendItem {
 		return batchItem(0, r.topic, 0, batch(r.t, recordbatch.Producer{ID: 7, Epoch: epoch, Sequence: seq}, "v"))
 	}
@@ -166,7 +168,7 @@ func (r *errorRig) addAppends() {
 	r.add("LogService.Append", reason.Overloaded, func() error {
 		o := r.services.broker.Outflow
 		full := o.Open(r.ctx, "127.0.0.1", false)
-		must(r.t, full.Take(r.ctx, outflowHostBytesMax))
+		must(r.t, full.Take(r.ctx, hostBufferBytesMax))
 		var waiting sync.WaitGroup
 		defer waiting.Wait()
 		defer full.Close()
@@ -182,14 +184,14 @@ func (r *errorRig) addAppends() {
 	})
 	r.add("LogService.AppendOnce", reason.UnknownProducer, call(from(1, 3)))
 	r.add("LogService.AppendOnce", reason.SequenceGap, func() error {
-		return errors.Join(r.once(from(1, 0)), r.both(from(1, 5)))
+		return errors.Join(r.appendOnce(from(1, 0)), r.appendBothWays(from(1, 5)))
 	})
 	r.add("LogService.AppendOnce", reason.ProducerFenced, call(from(0, 0)))
 	r.add("LogService.AppendOnce", reason.RecordTooLarge, call(batchItem(0, r.topic, 0, big)))
 	r.add("LogService.AppendOnce", reason.BatchTooLarge, call(batchItem(0, r.topic, 0, long)))
-	r.add("LogService.AppendOnce", reason.BatchTooLarge, r.answering(actors.ErrTooLarge, call(good)))
+	r.add("LogService.AppendOnce", reason.BatchTooLarge, r.withReplicaError(actors.ErrTooLarge, call(good)))
 	r.add("LogService.AppendOnce", reason.InvalidBatch, call(batchItem(0, r.topic, 0, good.GetBatch()[:50])))
-	r.add("LogService.AppendOnce", reason.UpgradeIncomplete, call(batchItem(0, r.topic, 0, compressed(r.t, recordbatch.Zstd))))
+	r.add("LogService.AppendOnce", reason.UpgradeIncomplete, call(batchItem(0, r.topic, 0, compressedBatch(r.t, recordbatch.Zstd))))
 	r.add("LogService.AppendOnce", reason.CorruptBatch, call(batchItem(0, r.topic, 0, corrupt)))
 	r.add("LogService.AppendOnce", reason.UnknownTopic, call(batchItem(0, 99, 0, good.GetBatch())))
 	r.add("LogService.AppendOnce", reason.UnknownPartition, call(batchItem(0, r.topic, 1, good.GetBatch())))
@@ -198,40 +200,41 @@ func (r *errorRig) addAppends() {
 		Content: &multiraftv1.AppendItem_Records{Records: &multiraftv1.RecordList{}}}))
 }
 
-func (r *errorRig) once(it *multiraftv1.AppendItem) error {
+func (r *errorFixture) appendOnce(it *multiraftv1.AppendItem) error {
 	_, err := r.log.AppendOnce(r.ctx, &multiraftv1.AppendOnceRequest{Item: it})
 	return err
 }
 
-// both appends an item in both ways, which must fail alike.
-func (r *errorRig) both(it *multiraftv1.AppendItem) error {
-	err := r.once(it)
+// appendBothWays sends an item with AppendOnce and with Append, and checks that both fail with the
+// same error.
+func (r *errorFixture) appendBothWays(it *multiraftv1.AppendItem) error {
+	err := r.appendOnce(it)
 	rpc, streamErr := r.log.Append(r.ctx)
 	must(r.t, streamErr)
 	send(r.t, rpc, proto.CloneOf(it))
-	got := fromItem(recv(r.t, rpc)[0].GetError())
+	got := fromItemError(recv(r.t, rpc)[0].GetError())
 	must(r.t, rpc.CloseSend())
-	results(r.t, rpc)
+	readResults(r.t, rpc)
 	if one := fromStatus(err); got.reason != one.reason || got.code != one.code || got.message != one.message {
 		r.t.Errorf("on the stream %v, in a call %v", got, one)
 	}
 	return err
 }
 
-func (r *errorRig) addReads() {
+func (r *errorFixture) addReads() {
 	read := func(req *multiraftv1.ReadRequest) func() error {
 		return func() error {
 			rpc, err := r.log.Read(r.ctx, req)
 			if err == nil {
-				_, _, err = values(r.t, rpc)
+				_, _, err = readValues(r.t, rpc)
 			}
 			return err
 		}
 	}
 	whole := fromStart(r.topic, 0)
 	r.addReplicaErrors("LogService.Read", read(whole), reason.OutcomeUnknown, reason.Overloaded)
-	r.add("LogService.Read", reason.NoLeader, r.answering(actors.ErrReadTimeout, read(whole)))
-	r.add("LogService.Read", reason.Overloaded, r.crowded(read(whole)))
+	r.add("LogService.Read", reason.NoLeader, r.withReplicaError(actors.ErrReadTimeout, read(whole)))
+	r.add("LogService.Read", reason.Overloaded, r.withReadLimitReached(read(whole)))
 	r.add("LogService.Read", reason.UnknownTopic, read(fromStart(99, 0)))
 	r.add("LogService.Read", reason.UnknownPartition, read(fromStart(r.topic, 1)))
 	r.add("LogService.Read", reason.OffsetOutOfRange, read(fromOffset(r.topic, 1000)))
@@ -250,17 +253,17 @@ func (r *errorRig) addReads() {
 		return &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: name}, Linearizable: true, Partitions: ps}
 	}
 	for _, err := range []error{actors.ErrReadTimeout, actors.ErrStopped, &actors.NotLeaderError{Leader: 9}} {
-		r.add("LogService.Describe", reason.NoLeader, r.answering(err, describe(byName("t"))))
+		r.add("LogService.Describe", reason.NoLeader, r.withReplicaError(err, describe(byName("t"))))
 	}
-	r.add("LogService.Describe", reason.Overloaded, r.crowded(describe(byName("t"))))
+	r.add("LogService.Describe", reason.Overloaded, r.withReadLimitReached(describe(byName("t"))))
 	r.add("LogService.Describe", reason.UnknownTopic, describe(byName("u")))
 	r.add("LogService.Describe", reason.UnknownTopic, describe(&multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: 99}}))
 	r.add("LogService.Describe", reason.UnknownPartition, describe(byName("t", 0, 4)))
 	r.add("LogService.Describe", reason.InvalidArgument, describe(&multiraftv1.DescribeRequest{}))
 }
 
-// full makes an RPC meet a disk that is nearly full.
-func (r *errorRig) full(call func() error) func() error {
+// withFullDisk wraps call so that it runs while the disk is nearly full.
+func (r *errorFixture) withFullDisk(call func() error) func() error {
 	return func() error {
 		r.space.Set(actors.SpaceLow)
 		defer r.space.Set(actors.SpaceEnough)
@@ -268,7 +271,7 @@ func (r *errorRig) full(call func() error) func() error {
 	}
 }
 
-func (r *errorRig) crowded(call func() error) func() error {
+func (r *errorFixture) withReadLimitReached(call func() error) func() error {
 	return func() error {
 		r.services.broker.Calls.ReadsMax = 0
 		defer func() { r.services.broker.Calls.ReadsMax = flow.ReadStreamsMax }()
@@ -276,7 +279,7 @@ func (r *errorRig) crowded(call func() error) func() error {
 	}
 }
 
-func (r *errorRig) addAdmin() {
+func (r *errorFixture) addAdmin() {
 	r.addReplicaErrors("LogService.InitProducer", func() error {
 		_, err := r.log.InitProducer(r.ctx, &multiraftv1.InitProducerRequest{})
 		return err
@@ -294,7 +297,7 @@ func (r *errorRig) addAdmin() {
 	r.add("AdminService.CreateTopic", reason.InvalidArgument, create("../u", 1, 1, id))
 	r.add("AdminService.CreateTopic", reason.InvalidArgument, create("u", 0, 1, id))
 	r.add("AdminService.CreateTopic", reason.InvalidArgument, create("u", 1, 1, "short"))
-	r.add("AdminService.CreateTopic", reason.InvalidArgument, r.answering(&metadata.LimitError{What: "groups", Max: 1}, create("u", 1, 1, id)))
+	r.add("AdminService.CreateTopic", reason.InvalidArgument, r.withReplicaError(&metadata.LimitError{What: "groups", Max: 1}, create("u", 1, 1, id)))
 	r.addTopicChanges()
 	register := func(storeID string, start uint64) func() error {
 		return func() error {
@@ -303,7 +306,7 @@ func (r *errorRig) addAdmin() {
 		}
 	}
 	r.addReplicaErrors("AdminService.RegisterNode", register("s", 2))
-	r.refusing("AdminService.RegisterNode", register("s", 2), metadata.ErrStaleStart, metadata.ErrStoreCopied, metadata.ErrStoreChanged, metadata.ErrUnknownNode, metadata.ErrNodeRemoved, metadata.ErrOldBuild)
+	r.addMetadataErrors("AdminService.RegisterNode", register("s", 2), metadata.ErrStaleStart, metadata.ErrStoreCopied, metadata.ErrStoreChanged, metadata.ErrUnknownNode, metadata.ErrNodeRemoved, metadata.ErrOldBuild)
 	r.add("AdminService.RegisterNode", reason.InvalidArgument, register("", 3))
 	r.add("AdminService.RegisterNode", reason.InvalidArgument, register(strings.Repeat("s", metadata.NodeFieldBytesMax+1), 3))
 	r.add("AdminService.NodeStatus", reason.InvalidArgument, func() error {
@@ -322,14 +325,15 @@ func (r *errorRig) addAdmin() {
 	r.add("AdminService.DescribeGroup", reason.InvalidArgument, group(0))
 }
 
-// refusing adds an RPC that meets refusals of the metadata machine.
-func (r *errorRig) refusing(rpc string, call func() error, errs ...error) {
+// addMetadataErrors adds one case for each error with which the metadata state machine can reject
+// an RPC.
+func (r *errorFixture) addMetadataErrors(rpc string, call func() error, errs ...error) {
 	for _, err := range errs {
-		r.add(rpc, broker.Explain(err, metadata.Empty()).Reason, r.answering(fmt.Errorf("%w: planted", err), call))
+		r.add(rpc, broker.Explain(err, metadata.Empty()).Reason, r.withReplicaError(fmt.Errorf("%w: planted", err), call))
 	}
 }
 
-func (r *errorRig) addStopping() {
+func (r *errorFixture) addStopping() {
 	s, ctx := r.stopped, r.ctx
 	end := func(_ any, err error) error { return err }
 	for rpc, call := range map[string]func() error{
@@ -385,20 +389,20 @@ func (r *errorRig) addStopping() {
 	}
 }
 
-func TestEveryRPCFailsAsItsRowInTheCommittedTableSays(t *testing.T) {
+func TestErrorDocsMatchEveryRPC(t *testing.T) {
 	t.Parallel()
-	r := newErrorRig(t)
+	r := newErrorFixture(t)
 	r.addAppends()
 	r.addReads()
 	r.addAdmin()
 	r.addStopping()
-	r.addStrangers()
-	r.addAccessTooEarly()
+	r.addWrongCluster()
+	r.addAccessBeforeUpgrade()
 	r.addUpgrade()
 	r.addConsumers()
 	r.addAccess()
 	r.addQuotas()
-	r.addUndeletions()
+	r.addUndelete()
 	seen := map[string][]string{}
 	for _, c := range r.cases {
 		t.Run(c.rpc+" "+c.want.Name(), func(t *testing.T) {
@@ -432,7 +436,7 @@ func TestEveryRPCFailsAsItsRowInTheCommittedTableSays(t *testing.T) {
 	}
 }
 
-// compareRow holds the reasons that a test has seen against a row of docs/errors.md.
+// compareRow checks that a row of docs/errors.md lists exactly the reasons that the test has seen.
 func compareRow(t *testing.T, rpc string, row, seen []string) {
 	t.Helper()
 	if len(row) == 0 {
@@ -452,21 +456,21 @@ func compareRow(t *testing.T, rpc string, row, seen []string) {
 	}
 }
 
-func TestErrorsNobodyThoughtOfKeepTheirWords(t *testing.T) {
+func TestUnclassifiedErrorKeepsMessage(t *testing.T) {
 	f := fromCore(broker.Explain(errors.New("odd"), metadata.Empty()))
 	if f.reason != reason.Plain || f.code != codes.Unknown || f.message != "odd" {
 		t.Errorf("%+v", f)
 	}
 }
 
-// TestStatusSurvivesTheBrokerCore checks that another node's error reaches the client unchanged, even
-// with a code or a reason that this build does not know.
-func TestStatusSurvivesTheBrokerCore(t *testing.T) {
+// An error from another node must reach the client unchanged, even with a code or a reason that
+// this build does not know.
+func TestRemoteStatusPassesThroughBroker(t *testing.T) {
 	for _, err := range []error{
 		status.Error(codes.Unimplemented, "unknown method"),
 		context.DeadlineExceeded,
 		tooManyConnections(7),
-		fromItem(&multiraftv1.AppendError{Code: int32(codes.FailedPrecondition), Reason: "OF_A_LATER_BUILD", Message: "no"}),
+		fromItemError(&multiraftv1.AppendError{Code: int32(codes.FailedPrecondition), Reason: "OF_A_LATER_BUILD", Message: "no"}),
 	} {
 		want := fromStatus(err).GRPCStatus().Proto()
 		for _, passed := range []error{toCore(err), err} {

@@ -15,8 +15,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// ledBy returns the node that leads the first partition and one that does not and knows who does.
-func (c *testCluster) ledBy() (leader, other *testNode) {
+// leaderAndFollower returns the leader of the first partition, and a follower that knows that
+// leader.
+func (c *testCluster) leaderAndFollower() (leader, other *testNode) {
 	c.t.Helper()
 	testkit.Eventually(c.t, "all know the leader", func() bool {
 		leader, other = nil, nil
@@ -36,12 +37,12 @@ func (c *testCluster) ledBy() (leader, other *testNode) {
 	return leader, other
 }
 
-func TestForwardingEndsAfterTwoHopsOrWhenItIsNotWanted(t *testing.T) {
+func TestForwardHonorsHopLimitAndOptOut(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
-	leader, other := c.ledBy()
+	leader, other := c.leaderAndFollower()
 	for name, tc := range map[string]struct {
 		key, value string
 		forwarded  bool
@@ -60,7 +61,7 @@ func TestForwardingEndsAfterTwoHopsOrWhenItIsNotWanted(t *testing.T) {
 		must(t, streamErr)
 		send(t, rpc, batchItem(1, topic, 0, batch(t, recordbatch.None, "v")))
 		must(t, rpc.CloseSend())
-		rs := results(t, rpc)
+		rs := readResults(t, rpc)
 		if tc.forwarded {
 			must(t, err)
 			if len(rs) != 1 || rs[0].GetReceipt() == nil || rs[0].GetRequestId() != 1 {
@@ -69,7 +70,7 @@ func TestForwardingEndsAfterTwoHopsOrWhenItIsNotWanted(t *testing.T) {
 			continue
 		}
 		wantReason(t, err, reason.NotLeader)
-		for _, f := range []*failure{fromStatus(err), fromItem(rs[0].GetError())} {
+		for _, f := range []*rpcError{fromStatus(err), fromItemError(rs[0].GetError())} {
 			if f.reason != reason.NotLeader || f.metadata["leader_addr"] != leader.addr || f.metadata["leader_id"] == "" {
 				t.Errorf("%s: %v with %v", name, f, f.metadata)
 			}
@@ -77,14 +78,14 @@ func TestForwardingEndsAfterTwoHopsOrWhenItIsNotWanted(t *testing.T) {
 	}
 }
 
-func TestABrokenForwardEndsWhatWasSentAsUnknown(t *testing.T) {
+func TestForwardFailureIsOutcomeUnknown(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
-	leader, other := c.ledBy()
-	k := &keeper{}
-	leader.held.intercept(k.take)
+	leader, other := c.leaderAndFollower()
+	k := &proposalHolder{}
+	leader.interceptor.intercept(k.hold)
 	rpc, err := other.log.Append(ctx)
 	must(t, err)
 	once := make(chan error, 1)
@@ -111,15 +112,15 @@ func TestABrokenForwardEndsWhatWasSentAsUnknown(t *testing.T) {
 		}
 	}
 	wantReason(t, <-once, reason.OutcomeUnknown)
-	k.answer(actors.ProposeResult{Err: actors.ErrStopped})
-	// The node cannot be reached now: nothing is sent, so that the end is definite.
+	k.complete(actors.ProposeResult{Err: actors.ErrStopped})
+	// The leader is now unreachable. New items are never sent, so they fail with a definite error.
 	testkit.Eventually(t, "an item that was not sent says so", func() bool {
 		send(t, rpc, batchItem(9, topic, 0, batch(t, recordbatch.None, "v")))
 		r := recv(t, rpc)
 		return r[len(r)-1].GetError().GetReason() == "NO_LEADER"
 	})
 	must(t, rpc.CloseSend())
-	results(t, rpc)
+	readResults(t, rpc)
 }
 
 func recv(t *testing.T, rpc interface {
@@ -131,13 +132,13 @@ func recv(t *testing.T, rpc interface {
 	return resp.GetResults()
 }
 
-func TestAForwardOutlivesNoClient(t *testing.T) {
+func TestForwardEndsOnClientDisconnect(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	topic := c.nodes[1].createTopic(testkit.Context(t), "t", 1, 3)
-	leader, other := c.ledBy()
-	k := &keeper{}
-	leader.held.intercept(k.take)
+	leader, other := c.leaderAndFollower()
+	k := &proposalHolder{}
+	leader.interceptor.intercept(k.hold)
 	ctx, cancel := context.WithCancel(testkit.Context(t))
 	rpc, err := other.log.Append(ctx)
 	must(t, err)
@@ -147,15 +148,15 @@ func TestAForwardOutlivesNoClient(t *testing.T) {
 	testkit.Eventually(t, "all are at the leader", func() bool { return k.len() == 5 })
 	cancel()
 	testkit.Eventually(t, "nothing is admitted on the way", func() bool { return other.admitted() == 0 })
-	k.answer(actors.ProposeResult{Outcome: raftcore.Outcome{Count: 1}})
+	k.complete(actors.ProposeResult{Outcome: raftcore.Outcome{Count: 1}})
 	if n := leader.admitted(); n != 0 {
 		t.Errorf("%d items admitted at the leader", n)
 	}
 }
 
-func TestProducerIDsComeInRangesFromTheMetadataGroup(t *testing.T) {
+func TestProducerIDsAreAllocatedInRanges(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	for want := int64(1); want <= broker.ProducerIDsPerRange+1; want++ {
 		resp, err := n.services.InitProducer(ctx, &multiraftv1.InitProducerRequest{})
@@ -171,7 +172,7 @@ func TestProducerIDsComeInRangesFromTheMetadataGroup(t *testing.T) {
 	}
 }
 
-func TestProducerIDsOfAllNodesAreDistinct(t *testing.T) {
+func TestProducerIDsAreUniqueAcrossNodes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)

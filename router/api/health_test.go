@@ -14,8 +14,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// TestAPartitionIsLostWhenItsOnlyReplicaWentWithARemovedNode: as long as the node is only away, health asks for it.
-func TestAPartitionIsLostWhenItsOnlyReplicaWentWithARemovedNode(t *testing.T) {
+// While the node with the only replica is down, health advises restarting it. Once the node is
+// removed, health reports the partition as lost.
+func TestHealthReportsLostPartition(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)
@@ -27,43 +28,45 @@ func TestAPartitionIsLostWhenItsOnlyReplicaWentWithARemovedNode(t *testing.T) {
 	c.kill(raftcore.NodeID(gone))
 	asked := c.nodes[raftcore.NodeID(gone%3+1)]
 	const partition = "Raft group 2 (topic t, partition 0)"
-	var said map[string]*multiraftv1.HealthReason
-	says := func(what string) func() bool {
+	var reported map[string]*multiraftv1.HealthReason
+	reports := func(what string) func() bool {
 		return func() bool {
 			h, err := asked.admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
-			said = map[string]*multiraftv1.HealthReason{}
+			reported = map[string]*multiraftv1.HealthReason{}
 			for _, r := range h.GetReasons() {
-				said[r.GetWhat()] = r
+				reported[r.GetWhat()] = r
 			}
-			return err == nil && said[what] != nil
+			return err == nil && reported[what] != nil
 		}
 	}
-	testkit.Eventually(t, "the partition is under-replicated", says(partition+" is under-replicated"))
-	if try := said[partition+" is under-replicated"].GetTry(); !strings.HasPrefix(try, fmt.Sprintf("start node %d again", gone)) {
+	testkit.Eventually(t, "the partition is under-replicated", reports(partition+" is under-replicated"))
+	if try := reported[partition+" is under-replicated"].GetTry(); !strings.HasPrefix(try, fmt.Sprintf("start node %d again", gone)) {
 		t.Errorf("while node %d is away: %s", gone, try)
 	}
 	retry(t, func() error {
 		_, err := asked.admin.RemoveNode(ctx, &multiraftv1.RemoveNodeRequest{NodeId: gone, Force: true})
 		return err
 	})
-	testkit.Eventually(t, "the partition is lost", says(partition+" has permanently lost its quorum"))
-	if try := said[partition+" has permanently lost its quorum"].GetTry(); !strings.Contains(try, "mrctl topic delete t. ") {
+	testkit.Eventually(t, "the partition is lost", reports(partition+" has permanently lost its quorum"))
+	if try := reported[partition+" has permanently lost its quorum"].GetTry(); !strings.Contains(try, "mrctl topic delete t. ") {
 		t.Errorf("when node %d is removed: %s", gone, try)
 	}
-	if try := said["Raft group 3 (topic everywhere, partition 0) is under-replicated"].GetTry(); !strings.Contains(try, fmt.Sprintf("the removed nodes [%d] are rebuilt", gone)) {
+	if try := reported["Raft group 3 (topic everywhere, partition 0) is under-replicated"].GetTry(); !strings.Contains(try, fmt.Sprintf("the removed nodes [%d] are rebuilt", gone)) {
 		t.Errorf("of a group that goes on without node %d: %s", gone, try)
 	}
 }
 
-// alterReplicas is what mrctl topic alter --replicas asks for.
+// alterReplicas changes a topic's replication factor, like mrctl topic alter --replicas.
 func (n *testNode) alterReplicas(ctx context.Context, topic string, replicas uint32) error {
 	_, err := n.admin.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: topic}, Replicas: &replicas})
 	return err
 }
 
-// TestFewerCopiesThanMeantAreANoteUntilTheClusterCanBeToldWhatIsMeant: the RPC takes such a move, as earlier builds of mrctl
-// send it. Until the upgrade is finalized nobody can say that it is meant, and who upgrades waits for a healthy cluster.
-func TestFewerCopiesThanMeantAreANoteUntilTheClusterCanBeToldWhatIsMeant(t *testing.T) {
+// MovePartition accepts a move to fewer replicas than the replication factor, because older builds
+// of mrctl send such moves. Until the upgrade is finalized, health reports this only as a note: the
+// operator cannot lower the replication factor yet, and a rolling upgrade waits for a healthy
+// cluster.
+func TestHealthReportsTooFewReplicas(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 3), testkit.Context(t)
 	n := c.nodes[2]
@@ -74,18 +77,18 @@ func TestFewerCopiesThanMeantAreANoteUntilTheClusterCanBeToldWhatIsMeant(t *test
 	})
 	const what = "Raft group 2 (topic t, partition 0) has only 1 of 3 replicas"
 	var health *multiraftv1.ClusterHealthResponse
-	says := func(healthy bool, list func() []*multiraftv1.HealthReason, try string) {
+	reports := func(healthy bool, list func() []*multiraftv1.HealthReason, try string) {
 		t.Helper()
-		testkit.Eventually(t, "health says "+what, func() (said bool) {
+		testkit.Eventually(t, "health says "+what, func() (reported bool) {
 			var err error
 			health, err = n.admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 			for _, r := range list() {
-				said = said || r.GetWhat() == what && r.GetTry() == try
+				reported = reported || r.GetWhat() == what && r.GetTry() == try
 			}
-			return err == nil && said && health.GetHealthy() == healthy
+			return err == nil && reported && health.GetHealthy() == healthy
 		})
 	}
-	says(true, func() []*multiraftv1.HealthReason { return health.GetNotes() }, "mrctl partition move t 0 --to 1,2,3")
+	reports(true, func() []*multiraftv1.HealthReason { return health.GetNotes() }, "mrctl partition move t 0 --to 1,2,3")
 	err := n.alterReplicas(ctx, "t", 3)
 	wantReason(t, err, reason.UpgradeIncomplete)
 	if !strings.Contains(err.Error(), "run mrctl cluster finalize") {
@@ -95,20 +98,20 @@ func TestFewerCopiesThanMeantAreANoteUntilTheClusterCanBeToldWhatIsMeant(t *test
 		_, err := n.admin.FinalizeUpgrade(ctx, &multiraftv1.FinalizeUpgradeRequest{})
 		return err
 	})
-	says(false, func() []*multiraftv1.HealthReason { return health.GetReasons() }, "restore the missing replicas: mrctl topic alter t --replicas 3. If you want the topic to have fewer replicas, lower its replication factor instead: mrctl topic alter t --replicas 1")
+	reports(false, func() []*multiraftv1.HealthReason { return health.GetReasons() }, "restore the missing replicas: mrctl topic alter t --replicas 3. If you want the topic to have fewer replicas, lower its replication factor instead: mrctl topic alter t --replicas 1")
 	for _, replicas := range []uint32{1, 3} {
 		retry(t, func() error { return n.alterReplicas(ctx, "t", replicas) })
 		testkit.Eventually(t, fmt.Sprintf("%d replicas are healthy", replicas), func() bool {
 			h, err := n.admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
-			d, gone := n.log.Describe(ctx, topicNamedInRequest("t"))
+			d, gone := n.log.Describe(ctx, describeByName("t"))
 			return err == nil && gone == nil && h.GetHealthy() && len(d.GetPartitions()[0].GetReplicas()) == int(replicas)
 		})
 	}
 }
 
-func TestAnEarlierBuildThatMayLeadIsNotAskedForWhatItWouldPassOver(t *testing.T) {
+func TestAlterReplicasRejectedWithOldBuild(t *testing.T) {
 	t.Parallel()
-	n, ctx := single(t), testkit.Context(t)
+	n, ctx := newSingleNode(t), testkit.Context(t)
 	n.createTopic(ctx, "t", 1, 1)
 	_, err := n.admin.JoinNode(ctx, &multiraftv1.JoinNodeRequest{StoreId: "old", ClientAddr: "a:1", PeerAddr: "a:2", Rules: uint32(raftcore.Version2)})
 	must(t, err)

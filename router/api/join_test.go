@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func TestNobodyJoinsBeforeTheLeaderOfTheMetadataGroupHasRegistered(t *testing.T) {
+func TestJoinRequiresRegisteredLeader(t *testing.T) {
 	n := &testNode{t: t, id: 1, kv: store.NewMem()}
 	b := new(store.Batch)
 	store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1}})
@@ -28,7 +28,7 @@ func TestNobodyJoinsBeforeTheLeaderOfTheMetadataGroupHasRegistered(t *testing.T)
 	s := NewServices(ServicesConfig{Core: core, Cluster: "test", Counters: &dispatch.Counters{}})
 	defer s.Close()
 	ctx, cancel := context.WithCancel(t.Context())
-	cancel() // nobody works off what would be proposed
+	cancel() // the node is no longer ticked, so a proposal would wait forever
 	if _, err := s.JoinNode(ctx, &multiraftv1.JoinNodeRequest{StoreId: "s", ClientAddr: "a:1", PeerAddr: "a:2"}); fromStatus(err).reason != reason.NoLeader ||
 		!strings.Contains(err.Error(), "has not registered") {
 		t.Errorf("%v, want a refusal that may be tried again", err)

@@ -13,8 +13,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// consult sends a request to the coordinator of a group on node n and waits for the response.
-func consult[T any](ctx context.Context, n *testNode, group string, ask func(reply func(T, error)) coordinator.Request) (T, error) {
+// callCoordinator sends a request to the coordinator of a group on node n and waits for the
+// response.
+func callCoordinator[T any](ctx context.Context, n *testNode, group string, ask func(reply func(T, error)) coordinator.Request) (T, error) {
 	type result struct {
 		value T
 		err   error
@@ -29,8 +30,9 @@ func consult[T any](ctx context.Context, n *testNode, group string, ask func(rep
 	}
 }
 
-// member joins a group, and is given partition 0 of a topic. It returns the node that coordinates the group, and the member's id.
-func (c *testCluster) member(ctx context.Context, group, topic string) (at *testNode, id string) {
+// joinGroup adds a member to a consumer group and assigns it partition 0 of topic. It returns the
+// coordinator's node and the member ID.
+func (c *testCluster) joinGroup(ctx context.Context, group, topic string) (at *testNode, id string) {
 	c.t.Helper()
 	testkit.Eventually(c.t, "a node coordinates the group", func() bool {
 		for _, n := range c.nodes {
@@ -40,12 +42,12 @@ func (c *testCluster) member(ctx context.Context, group, topic string) (at *test
 		}
 		return at != nil
 	})
-	joined, err := consult(ctx, at, group, func(reply func(coordinator.Joined, error)) coordinator.Request {
+	joined, err := callCoordinator(ctx, at, group, func(reply func(coordinator.Joined, error)) coordinator.Request {
 		return &coordinator.Join{Group: group, NewID: "m", ClientID: "program", Host: "/here", SessionMillis: coordinator.SessionMillisMax, ProtocolType: consumerprotocol.Type,
 			Protocols: []*coordinatorv1.Protocol{{Name: "range"}}, Reply: reply}
 	})
 	must(c.t, err)
-	_, err = consult(ctx, at, group, func(reply func(coordinator.Synced, error)) coordinator.Request {
+	_, err = callCoordinator(ctx, at, group, func(reply func(coordinator.Synced, error)) coordinator.Request {
 		given := consumerprotocol.AppendAssignment(nil, []consumerprotocol.Partitions{{Topic: topic, Partitions: []uint32{0}}})
 		return &coordinator.Sync{Group: group, Generation: joined.Generation, Member: joined.Member, Assignments: map[string][]byte{joined.Member: given}, Reply: reply}
 	})
@@ -53,14 +55,14 @@ func (c *testCluster) member(ctx context.Context, group, topic string) (at *test
 	return at, joined.Member
 }
 
-func TestAMemberIsSeenToReadFromWhateverReplicaItDoes(t *testing.T) {
+func TestLagTracksFetchesFromFollowers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 	c.nodes[1].append(ctx, topic, 0, "a", "b", "c")
-	coordinated(t, c.nodes[1], c.nodes[2], c.nodes[3])
-	at, member := c.member(ctx, "g", "t")
+	enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
+	at, member := c.joinGroup(ctx, "g", "t")
 	look := func() *lag.Standing {
 		var all []*lag.Standing
 		testkit.Eventually(t, "the partition's leader answers", func() bool {
@@ -76,7 +78,7 @@ func TestAMemberIsSeenToReadFromWhateverReplicaItDoes(t *testing.T) {
 	if st.Fetched >= 0 {
 		t.Errorf("it has fetched %v ago", st.Fetched)
 	}
-	for id, n := range c.nodes { // any of them: the order does not matter
+	for id, n := range c.nodes { // any follower will do, so order does not matter
 		if id == c.nodes[1].core.Leader(st.Group).Node {
 			continue
 		}
@@ -91,13 +93,13 @@ func TestAMemberIsSeenToReadFromWhateverReplicaItDoes(t *testing.T) {
 	}
 }
 
-func TestAGroupIsDescribedWithoutItsLagWhereAPartitionsLeaderDoesNotSay(t *testing.T) {
+func TestLagOmittedIfLeaderUnreachable(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 1)
-	coordinated(t, c.nodes[1], c.nodes[2], c.nodes[3])
-	at, _ := c.member(ctx, "g", "t")
+	enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
+	at, _ := c.joinGroup(ctx, "g", "t")
 	placed, ok := at.core.Table().Meta.Topic(topic)
 	if !ok {
 		t.Fatal("the coordinator's node does not know the topic")

@@ -10,8 +10,8 @@ import (
 // logService implements multiraftv1.LogServiceServer. Its two streams are in append_stream.go and
 // read_stream.go.
 type logService struct {
-	*shared
-	turns turns
+	*serviceDeps
+	decodeLimiter decodeLimiter
 }
 
 func (s *logService) InitProducer(ctx context.Context, req *multiraftv1.InitProducerRequest) (*multiraftv1.InitProducerResponse, error) {
@@ -22,7 +22,7 @@ func (s *logService) Describe(ctx context.Context, req *multiraftv1.DescribeRequ
 	return handle(ctx, req, s.broker.Topics.Describe)
 }
 
-// AppendOnce stores one item.
+// AppendOnce appends a single item in a unary call.
 func (s *logService) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnceRequest) (*multiraftv1.AppendOnceResponse, error) {
 	if err := s.broker.Calls.Enter(); err != nil {
 		return nil, statusError(err)
@@ -30,7 +30,7 @@ func (s *logService) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnce
 	defer s.broker.Calls.Exit()
 	ctx, cancel := broker.Bounded(ctx)
 	defer cancel()
-	ctx, span := s.traceOnce(ctx, req.GetItem())
+	ctx, span := s.traceAppendOnce(ctx, req.GetItem())
 	resp, err := handle(ctx, req, s.broker.Appender.AppendOnce)
 	if span != nil {
 		span.Set(broker.ReceiptAttrs(resp.GetReceipt())...).Fail(err)

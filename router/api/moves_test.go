@@ -22,12 +22,13 @@ func (n *testNode) move(ctx context.Context, req *multiraftv1.MovePartitionReque
 	return resp
 }
 
-// wantBack takes a move back, and waits until the partition is where it was, with what was in it.
-func (c *testCluster) wantBack(ctx context.Context, topic uint64) {
+// cancelMoveAndVerify cancels the current move, and checks that the partition returns to nodes 1 to
+// 3 with its records.
+func (c *testCluster) cancelMoveAndVerify(ctx context.Context, topic uint64) {
 	c.t.Helper()
 	n := c.nodes[2]
 	id := n.move(ctx, &multiraftv1.MovePartitionRequest{Cancel: true}).GetTargetId()
-	for from := raftcore.NodeID(1); from <= 5; from++ { // whatever was cut
+	for from := raftcore.NodeID(1); from <= 5; from++ { // restore every network link
 		for to := raftcore.NodeID(1); to <= 5; to++ {
 			c.net.Heal(uint64(from), uint64(to))
 		}
@@ -43,7 +44,7 @@ func (c *testCluster) wantBack(ctx context.Context, topic uint64) {
 	n.append(ctx, topic, 0, "after")
 	rpc, err := n.log.Read(ctx, fromStart(topic, 0))
 	must(c.t, err)
-	if got, _, err := values(c.t, rpc); err != nil || len(got) != 2 {
+	if got, _, err := readValues(c.t, rpc); err != nil || len(got) != 2 {
 		c.t.Fatalf("%v, %v", got, err)
 	}
 	if again := n.move(ctx, &multiraftv1.MovePartitionRequest{Cancel: true}); !again.GetDone() || again.GetTargetId() != id {
@@ -51,7 +52,7 @@ func (c *testCluster) wantBack(ctx context.Context, topic uint64) {
 	}
 }
 
-func startedOnThree(t *testing.T) (c *testCluster, ctx context.Context, topic uint64) {
+func newMoveCluster(t *testing.T) (c *testCluster, ctx context.Context, topic uint64) {
 	c, ctx = newCluster(t, 5), testkit.Context(t)
 	topic = c.nodes[2].createTopic(ctx, "t", 1, 3)
 	if on := c.nodes[2].move(ctx, &multiraftv1.MovePartitionRequest{Cancel: true}); !on.GetDone() || !slices.Equal(on.GetVoters(), []uint64{1, 2, 3}) {
@@ -61,9 +62,9 @@ func startedOnThree(t *testing.T) (c *testCluster, ctx context.Context, topic ui
 	return c, ctx, topic
 }
 
-func TestAMoveToANodeThatIsDownIsTakenBack(t *testing.T) {
+func TestMoveCancelWithTargetNodeDown(t *testing.T) {
 	t.Parallel()
-	c, ctx, topic := startedOnThree(t)
+	c, ctx, topic := newMoveCluster(t)
 	n := c.nodes[2]
 	c.kill(4)
 	id := n.move(ctx, &multiraftv1.MovePartitionRequest{Nodes: []uint64{1, 2, 4}}).GetTargetId()
@@ -75,14 +76,15 @@ func TestAMoveToANodeThatIsDownIsTakenBack(t *testing.T) {
 	if !strings.Contains(err.Error(), "mrctl partition move t 0 --cancel") {
 		t.Errorf("it does not say how to take it back: %v", err)
 	}
-	c.wantBack(ctx, topic)
+	c.cancelMoveAndVerify(ctx, topic)
 }
 
-// TestAMoveIsTakenBackFromBetweenTwoMemberships cuts off two of the three new voters when the joint membership is in force: it
-// can't be left, and there is no leader. That is tried until it is so: it may be over before anybody has seen it.
-func TestAMoveIsTakenBackFromBetweenTwoMemberships(t *testing.T) {
+// The test isolates two of the three new voters during joint consensus, so the group has no leader
+// and cannot leave the joint configuration. It repeats the move until it catches that state, which
+// can pass unobserved.
+func TestMoveCancelDuringJointConsensus(t *testing.T) {
 	t.Parallel()
-	c, ctx, topic := startedOnThree(t)
+	c, ctx, topic := newMoveCluster(t)
 	n := c.nodes[2]
 	joint := func() bool {
 		st := firstHosted(n).Board.Load()
@@ -116,12 +118,12 @@ func TestAMoveIsTakenBackFromBetweenTwoMemberships(t *testing.T) {
 			testkit.Eventually(t, "it is back for another try", func() bool { return n.move(ctx, &multiraftv1.MovePartitionRequest{TargetId: back}).GetDone() })
 		}
 	}
-	c.wantBack(ctx, topic)
+	c.cancelMoveAndVerify(ctx, topic)
 }
 
-func TestACancelThatNamesNodesIsRefused(t *testing.T) {
+func TestMoveCancelRejectsNodesOrTarget(t *testing.T) {
 	t.Parallel()
-	n, ctx := single(t), testkit.Context(t)
+	n, ctx := newSingleNode(t), testkit.Context(t)
 	n.createTopic(ctx, "t", 1, 1)
 	for _, req := range []*multiraftv1.MovePartitionRequest{{Nodes: []uint64{1}}, {TargetId: 3}} {
 		req.Topic, req.Cancel = "t", true

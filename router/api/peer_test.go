@@ -16,10 +16,10 @@ import (
 
 var _ transport.RPC = (*Peers)(nil)
 
-// lonely starts one node of three: the test is the others.
-func lonely(t *testing.T) *testNode {
+// startOneOfThree starts one node of a three-node cluster. The test acts as the other two.
+func startOneOfThree(t *testing.T) *testNode {
 	t.Helper()
-	c := newSilentCluster(t)
+	c := newEmptyCluster(t)
 	n := c.start(1, c.members(3), nil)
 	testkit.Eventually(t, "the replica has opened", func() bool {
 		h, ok := n.core.Table().Hosted(1)
@@ -32,8 +32,8 @@ func header(group, from uint64) *raftv1.Header {
 	return &raftv1.Header{ClusterId: "test", GroupId: group, FromReplica: from, ToReplica: 1, FromNode: from, StartNumber: 1}
 }
 
-func TestTheCanonicalRPCsVoteAndAppendDurably(t *testing.T) {
-	n := lonely(t)
+func TestPeersHandleVoteAndAppendEntries(t *testing.T) {
+	n := startOneOfThree(t)
 	ctx := testkit.Context(t)
 	p := n.services.Peers()
 	const term = 50
@@ -59,8 +59,8 @@ func TestTheCanonicalRPCsVoteAndAppendDurably(t *testing.T) {
 	}
 }
 
-func TestPeersGetCodesForWhatIsRefused(t *testing.T) {
-	n := lonely(t)
+func TestPeersMapErrorsToCodes(t *testing.T) {
+	n := startOneOfThree(t)
 	ctx := testkit.Context(t)
 	p := n.services.Peers()
 	_, err := p.RequestVote(ctx, &raftv1.RequestVoteRequest{Header: header(99, 2), Term: 5, CandidateId: 2})
@@ -69,12 +69,12 @@ func TestPeersGetCodesForWhatIsRefused(t *testing.T) {
 	wantCode(t, err, codes.InvalidArgument)
 	_, err = p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{Header: header(1, 2), Term: 0, LeaderId: 2})
 	wantCode(t, err, codes.InvalidArgument)
-	n.held.intercept(func(it dispatch.Routed) bool { _, ok := it.Msg.(*actors.Unary); return ok })
+	n.interceptor.intercept(func(it dispatch.Routed) bool { _, ok := it.Msg.(*actors.Unary); return ok })
 	short, cancel := context.WithCancel(ctx)
 	cancel()
 	_, err = p.AppendEntries(short, &raftv1.AppendEntriesRequest{Header: header(1, 2), Term: 5, LeaderId: 2})
 	wantCode(t, err, codes.Canceled)
-	n.held.intercept(func(it dispatch.Routed) bool {
+	n.interceptor.intercept(func(it dispatch.Routed) bool {
 		it.Msg.(*actors.Unary).Reply.Answered(actors.UnaryAnswer{Err: actors.ErrStopped})
 		return true
 	})

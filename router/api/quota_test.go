@@ -13,8 +13,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// limit gives all that have no quota of their own one, and waits until this node knows.
-func (n *testNode) limit(ctx context.Context, q *multiraftv1.UserQuota) {
+// setDefaultQuota sets the quota for users without their own, and waits until this node has applied
+// it.
+func (n *testNode) setDefaultQuota(ctx context.Context, q *multiraftv1.UserQuota) {
 	n.t.Helper()
 	before := n.core.Table().Meta.Access().Revision()
 	_, err := multiraftv1.NewAccessServiceClient(n.client).AlterUser(ctx, &multiraftv1.AlterUserRequest{Quota: q})
@@ -22,30 +23,30 @@ func (n *testNode) limit(ctx context.Context, q *multiraftv1.UserQuota) {
 	testkit.Eventually(n.t, "the quota is known", func() bool { return n.core.Table().Meta.Access().Revision() > before })
 }
 
-// addQuotas comes when the cluster has users.
-func (r *errorRig) addQuotas() {
+// addQuotas must follow addAccess, which raises the cluster version to one that supports users.
+func (r *errorFixture) addQuotas() {
 	nobody := access.With(r.ctx, access.Caller{})
 	over := func(use access.Use, call func() error) func() error {
 		return func() error {
-			r.limit(r.ctx, &multiraftv1.UserQuota{AppendBytes: 1, ReadBytes: 1})
-			defer r.limit(r.ctx, &multiraftv1.UserQuota{})
+			r.setDefaultQuota(r.ctx, &multiraftv1.UserQuota{AppendBytes: 1, ReadBytes: 1})
+			defer r.setDefaultQuota(r.ctx, &multiraftv1.UserQuota{})
 			r.services.cfg.Quotas.Count(nobody, use, 3600)
 			return call()
 		}
 	}
 	r.add("LogService.AppendOnce", reason.QuotaExceeded, over(access.Appends, func() error {
-		return r.both(batchItem(0, r.topic, 0, batch(r.t, recordbatch.None, "v")))
+		return r.appendBothWays(batchItem(0, r.topic, 0, batch(r.t, recordbatch.None, "v")))
 	}))
 	r.add("LogService.Read", reason.QuotaExceeded, over(access.Reads, func() error {
 		rpc, err := r.log.Read(r.ctx, fromStart(r.topic, 0))
 		if err == nil {
-			_, _, err = values(r.t, rpc)
+			_, _, err = readValues(r.t, rpc)
 		}
 		return err
 	}))
 }
 
-func TestWhatANodePassesOnCountsForItsUserWhereItIsStoredAndRead(t *testing.T) {
+func TestQuotaChargedOnServingNode(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 2), testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 1)
@@ -60,15 +61,15 @@ func TestWhatANodePassesOnCountsForItsUserWhereItIsStoredAndRead(t *testing.T) {
 	if firstHosted(at) == nil {
 		at, other = other, at
 	}
-	(&guarded{testNode: at, ctx: ctx, access: multiraftv1.NewAccessServiceClient(at.client)}).createUser(ctx, "ada")
-	at.limit(ctx, &multiraftv1.UserQuota{AppendBytes: 1, ReadBytes: 1})
+	(&authFixture{testNode: at, ctx: ctx, access: multiraftv1.NewAccessServiceClient(at.client)}).createUser(ctx, "ada")
+	at.setDefaultQuota(ctx, &multiraftv1.UserQuota{AppendBytes: 1, ReadBytes: 1})
 	testkit.Eventually(t, "the other node knows the quota", func() bool { return other.core.Table().Meta.Access().QuotaOf("ada") != nil })
-	ada := (&guarded{ctx: ctx}).as("ada")
+	ada := (&authFixture{ctx: ctx}).as("ada")
 	_, err := other.log.AppendOnce(ada, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, batch(t, recordbatch.None, "v"))})
 	must(t, err)
 	rpc, err := other.log.Read(ada, fromStart(topic, 0))
 	must(t, err)
-	_, _, err = values(t, rpc)
+	_, _, err = readValues(t, rpc)
 	must(t, err)
 	for _, use := range []access.Use{access.Appends, access.Reads} {
 		if here, there := owed(at, use), owed(other, use); here == 0 || there != 0 {

@@ -18,8 +18,11 @@ import (
 )
 
 const (
-	queuedBytesMin = 32 << 10         // gRPC takes more than this of a stream from us before its client has taken any
-	relayStallMax  = 10 * time.Second // of a client to which this node passes on what another one reads
+	// queuedBytesMin is the size below which a sent response is not tracked. gRPC buffers more than
+	// this per stream, so the next Send would not show whether the client has read it.
+	queuedBytesMin = 32 << 10
+	// relayStallMax is how long the client of a relayed read may block a Send.
+	relayStallMax = 10 * time.Second
 )
 
 type readServer = grpc.ServerStreamingServer[multiraftv1.ReadResponse]
@@ -33,30 +36,33 @@ func (s *logService) Read(req *multiraftv1.ReadRequest, rpc readServer) error {
 	ctx, cancel := context.WithCancel(withOrigin(rpc.Context()))
 	defer cancel()
 	defer context.AfterFunc(s.broker.Calls.Draining, cancel)()
-	out := &outlet{Share: s.broker.OpenOutflow(ctx), ctx: ctx, rpc: rpc, remote: s.remote}
+	out := &readSink{Share: s.broker.OpenOutflow(ctx), ctx: ctx, rpc: rpc, remote: s.remote}
 	defer out.Close()
 	err := s.broker.Reader.Read(ctx, req, out)
 	if err != nil && s.broker.Calls.Draining.Err() != nil && rpc.Context().Err() == nil {
 		return errStopping()
 	}
-	return s.refused(err)
+	return s.explainOrNil(err)
 }
 
-// outlet sends what one Read reads, and keeps count of what its client has not taken.
-type outlet struct {
+// readSink sends the responses of one Read call, and counts the bytes that the client has not read
+// yet against the node's response buffer. It implements broker.ReadSink.
+type readSink struct {
 	*flow.Share
-	ctx    context.Context // the call's, which leads to its connection
-	remote *remote
+	ctx    context.Context // the call's context, which identifies its connection
+	remote *forwarder
 	rpc    readServer
-	last   *multiraftv1.ReadResponse // without its batches
-	queued int64                     // of the share: the last response, which gRPC may still hold
-	// stallEnd ends the client when it takes nothing for so long, whoever waits; 0 = never.
-	stallEnd time.Duration
+	last   *multiraftv1.ReadResponse // the last response sent, without its batches
+	// Bytes still reserved for the last response, which gRPC may be buffering.
+	queuedBytes int64
+	// stallTimeout closes the client's connection if a Send blocks for this long, even if no other
+	// call needs the buffer space. 0 means no timeout.
+	stallTimeout time.Duration
 }
 
-// Reserve makes room for a response that is not there yet. When there is none, it first waits until the client
-// has what was sent.
-func (o *outlet) Reserve(ctx context.Context, n int64) error {
+// Reserve reserves n bytes of buffer space for the next response. If the buffer is full, it first
+// waits until the client has read the previous response.
+func (o *readSink) Reserve(ctx context.Context, n int64) error {
 	if o.TryTake(n) {
 		return nil
 	}
@@ -66,54 +72,55 @@ func (o *outlet) Reserve(ctx context.Context, n int64) error {
 	return o.Take(ctx, n)
 }
 
-// Send sends a response, for which so many bytes were reserved. Its batches may be in lent memory, which is released when gRPC has
-// written them.
-func (o *outlet) Send(resp *multiraftv1.ReadResponse, lent *outgoing.Memory, reserved int64) error {
-	size := sendBytes(resp)
+// Send sends a response for which the caller has reserved buffer space. The batches may point into
+// lent, which is released once gRPC has written them.
+func (o *readSink) Send(resp *multiraftv1.ReadResponse, lent *outgoing.Memory, reserved int64) error {
+	size := responseBytes(resp)
 	o.Give(reserved - size)
-	packed, err := pack(resp, lent)
+	packed, err := marshalReadResponse(resp, lent)
 	if err != nil {
 		return err
 	}
-	if err := o.pass(packed); err != nil {
+	if err := o.sendMsg(packed); err != nil {
 		return err
 	}
 	o.last = &multiraftv1.ReadResponse{NextOffset: resp.GetNextOffset(), HighWatermark: resp.GetHighWatermark(), LogStart: resp.GetLogStart(), EndOffset: resp.GetEndOffset()}
-	// The Send has waited for the response before this one to go out.
-	o.Give(o.queued)
-	if o.queued = size; size < queuedBytesMin {
+	// SendMsg blocked until the previous response was written, so that response's space is free.
+	o.Give(o.queuedBytes)
+	if o.queuedBytes = size; size < queuedBytesMin {
 		o.Give(size)
-		o.queued = 0
+		o.queuedBytes = 0
 	}
 	return nil
 }
 
-// pass sends a message, packed or not.
-func (o *outlet) pass(resp any) error {
-	if o.stallEnd > 0 {
-		late := time.AfterFunc(o.stallEnd, func() { guard.Sever(o.ctx) })
-		defer late.Stop()
+// sendMsg sends a response message or its marshaled form, and enforces stallTimeout.
+func (o *readSink) sendMsg(resp any) error {
+	if o.stallTimeout > 0 {
+		timer := time.AfterFunc(o.stallTimeout, func() { guard.Sever(o.ctx) })
+		defer timer.Stop()
 	}
 	return o.During(func() error { return o.rpc.SendMsg(resp) })
 }
 
-// Flush waits until the client has taken what counts. A response without batches is sent behind it for that.
-func (o *outlet) Flush() error {
-	if o.queued == 0 {
+// Flush waits until the client has read the last response, and releases its buffer space. It does
+// so by sending an empty response, which blocks until the previous one is written.
+func (o *readSink) Flush() error {
+	if o.queuedBytes == 0 {
 		return nil
 	}
-	if err := o.pass(o.last); err != nil {
+	if err := o.sendMsg(o.last); err != nil {
 		return err
 	}
-	o.Give(o.queued)
-	o.queued = 0
+	o.Give(o.queuedBytes)
+	o.queuedBytes = 0
 	return nil
 }
 
-// Relay is part of broker.ReadSink.
-func (o *outlet) Relay(ctx context.Context, n raftcore.NodeID, origin broker.Origin, req *multiraftv1.ReadRequest) error {
-	o.stallEnd = relayStallMax
-	return toCore(o.remote.at(ctx, origin, n, reason.NoLeader, func(ctx context.Context, conn *grpc.ClientConn) error {
+// Relay implements broker.ReadSink.
+func (o *readSink) Relay(ctx context.Context, n raftcore.NodeID, origin broker.Origin, req *multiraftv1.ReadRequest) error {
+	o.stallTimeout = relayStallMax
+	return toCore(o.remote.callNode(ctx, origin, n, reason.NoLeader, func(ctx context.Context, conn *grpc.ClientConn) error {
 		from, err := multiraftv1.NewLogServiceClient(conn).Read(ctx, req)
 		if err != nil {
 			return err
@@ -122,8 +129,8 @@ func (o *outlet) Relay(ctx context.Context, n raftcore.NodeID, origin broker.Ori
 	}))
 }
 
-// relay passes on what another node reads, to the end.
-func (o *outlet) relay(ctx context.Context, from grpc.ServerStreamingClient[multiraftv1.ReadResponse]) error {
+// relay copies the responses of another node's Read stream to the client until that stream ends.
+func (o *readSink) relay(ctx context.Context, from grpc.ServerStreamingClient[multiraftv1.ReadResponse]) error {
 	for {
 		if !o.Room(broker.ReadBytesDefault) {
 			if err := o.Flush(); err != nil {
@@ -140,7 +147,7 @@ func (o *outlet) relay(ctx context.Context, from grpc.ServerStreamingClient[mult
 		if err != nil {
 			return err
 		}
-		size := sendBytes(resp)
+		size := responseBytes(resp)
 		if err := o.MustTake(size); err != nil {
 			return err
 		}
@@ -150,5 +157,5 @@ func (o *outlet) relay(ctx context.Context, from grpc.ServerStreamingClient[mult
 	}
 }
 
-// sendBytes is what a response takes on its way.
-func sendBytes(resp *multiraftv1.ReadResponse) int64 { return broker.BatchBytes(resp.GetBatches()) }
+// responseBytes returns the buffer space that a response occupies until the client reads it.
+func responseBytes(resp *multiraftv1.ReadResponse) int64 { return broker.BatchBytes(resp.GetBatches()) }

@@ -21,9 +21,9 @@ func fromOffset(topic uint64, o int64) *multiraftv1.ReadRequest {
 	return &multiraftv1.ReadRequest{TopicId: topic, From: &multiraftv1.ReadRequest_Offset{Offset: o}}
 }
 
-func TestReadsBeginAndEndWhereTheyAreAskedTo(t *testing.T) {
+func TestReadStartAndEndPositions(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	n.append(ctx, topic, 0, "a", "b")
@@ -31,10 +31,11 @@ func TestReadsBeginAndEndWhereTheyAreAskedTo(t *testing.T) {
 	testkit.Eventually(t, "time passes", func() bool { return time.Now().UnixMilli() > between })
 	n.append(ctx, topic, 0, "c")
 	n.append(ctx, topic, 0, "d", "e")
-	testkit.Eventually(t, "the last record can be read", func() bool { // an acknowledgement does not wait for that
+	// An append is acknowledged before it is readable.
+	testkit.Eventually(t, "the last record can be read", func() bool {
 		rpc, err := n.log.Read(ctx, fromOffset(topic, 0))
 		must(t, err)
-		got, _, err := values(t, rpc)
+		got, _, err := readValues(t, rpc)
 		must(t, err)
 		return len(got) == 5
 	})
@@ -46,7 +47,7 @@ func TestReadsBeginAndEndWhereTheyAreAskedTo(t *testing.T) {
 	small.MaxBytes = 1
 	for name, tc := range map[string]struct {
 		req       *multiraftv1.ReadRequest
-		want      []string // whole batches: the caller skips
+		want      []string // reads return whole batches; the client skips extra records
 		next, end int64
 	}{
 		"from the start":            {at(multiraftv1.Position_POSITION_START), []string{"0:a", "1:b", "2:c", "3:d", "4:e"}, 0, 5},
@@ -63,7 +64,7 @@ func TestReadsBeginAndEndWhereTheyAreAskedTo(t *testing.T) {
 	} {
 		rpc, err := n.log.Read(ctx, tc.req)
 		must(t, err)
-		got, first, err := values(t, rpc)
+		got, first, err := readValues(t, rpc)
 		must(t, err)
 		if !slices.Equal(got, tc.want) || first.GetNextOffset() != tc.next || first.GetEndOffset() != tc.end ||
 			first.GetHighWatermark() != 5 || first.GetLogStart() != 0 || len(first.GetBatches()) != 0 {
@@ -75,15 +76,15 @@ func TestReadsBeginAndEndWhereTheyAreAskedTo(t *testing.T) {
 	}
 }
 
-func TestAFollowerOfTheLogWaitsForRecordsAndLeavesNoWaitBehind(t *testing.T) {
+func TestReadFollowWaitsAndCleansUp(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	topic := c.nodes[1].createTopic(testkit.Context(t), "t", 1, 3)
-	_, other := c.ledBy()
+	_, other := c.leaderAndFollower()
 	ctx, cancel := context.WithCancel(testkit.Context(t))
 	defer cancel()
 	waits, canceled := make(chan uint64, 100), make(chan uint64, 100)
-	other.held.intercept(func(it dispatch.Routed) bool {
+	other.interceptor.intercept(func(it dispatch.Routed) bool {
 		switch m := it.Msg.(type) {
 		case *actors.WaitReadable:
 			waits <- m.ID
@@ -122,12 +123,13 @@ func TestAFollowerOfTheLogWaitsForRecordsAndLeavesNoWaitBehind(t *testing.T) {
 	}
 }
 
-func TestAFollowerOfTheLogAsksTheLeaderWhatThereIsWhereNothingIsYet(t *testing.T) {
+func TestReadFollowOnEmptyReplicaAsksLeader(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
-	unfreeze := n.held.freeze(t) // as a replica that waits for its first snapshot
+	// The store looks like that of a replica awaiting its first snapshot.
+	unfreeze := n.interceptor.freeze(t)
 	n.append(ctx, topic, 0, "a")
 	req := fromStart(topic, 0)
 	req.Follow = true
@@ -136,7 +138,8 @@ func TestAFollowerOfTheLogAsksTheLeaderWhatThereIsWhereNothingIsYet(t *testing.T
 	must(t, err)
 	first, err := rpc.Recv()
 	must(t, err)
-	if first.GetHighWatermark() != 1 { // below it a reader does not wait for ever
+	// The reader needs the true high watermark to know that records exist.
+	if first.GetHighWatermark() != 1 {
 		t.Errorf("%v, and the log has one record", first)
 	}
 	cancel()
@@ -144,26 +147,26 @@ func TestAFollowerOfTheLogAsksTheLeaderWhatThereIsWhereNothingIsYet(t *testing.T
 	unfreeze()
 }
 
-func TestAReplicaThatIsBehindWaitsAndNeverServesPastItsMark(t *testing.T) {
+func TestReadOnLaggingReplicaWaits(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 	c.nodes[1].append(ctx, topic, 0, "a")
-	_, behind := c.ledBy()
+	_, behind := c.leaderAndFollower()
 	ask := func() *multiraftv1.ReadResponse {
 		rpc, err := behind.log.Read(ctx, fromOffset(topic, 0))
 		must(t, err)
-		_, first, err := values(t, rpc)
+		_, first, err := readValues(t, rpc)
 		must(t, err)
 		return first
 	}
 	testkit.Eventually(t, "the first record is here", func() bool {
 		return ask().GetHighWatermark() == 1 && firstHosted(behind).Board.Load().HighWatermark == 1
 	})
-	unfreeze := behind.held.freeze(t)
+	unfreeze := behind.interceptor.freeze(t)
 	waits := make(chan *actors.WaitReadable, 100)
-	behind.held.intercept(func(it dispatch.Routed) bool {
+	behind.interceptor.intercept(func(it dispatch.Routed) bool {
 		m, ok := it.Msg.(*actors.WaitReadable)
 		if ok {
 			waits <- m
@@ -173,7 +176,7 @@ func TestAReplicaThatIsBehindWaitsAndNeverServesPastItsMark(t *testing.T) {
 	for _, v := range []string{"b", "c"} {
 		c.nodes[1].append(ctx, topic, 0, v)
 	}
-	// The end is the leader's; the records are not here yet.
+	// The end offset comes from the leader, although this replica cannot read those records yet.
 	rpc, err := behind.log.Read(ctx, fromOffset(topic, 0))
 	must(t, err)
 	first, err := rpc.Recv()
@@ -188,19 +191,19 @@ func TestAReplicaThatIsBehindWaitsAndNeverServesPastItsMark(t *testing.T) {
 		t.Fatalf("waits for offset %d", wait.Offset)
 	}
 	testkit.Eventually(t, "the records are here", func() bool { return firstHosted(behind).Board.Load().HighWatermark == 3 })
-	behind.held.intercept(nil)
+	behind.interceptor.intercept(nil)
 	unfreeze()
 	wait.Reply <- nil
-	rest, _, err := values(t, rpc)
+	rest, _, err := readValues(t, rpc)
 	must(t, err)
 	if !slices.Equal(rest, []string{"1:b", "2:c"}) {
 		t.Fatalf("then came %v", rest)
 	}
 }
 
-func TestReadsAreBoundedInNumber(t *testing.T) {
+func TestReadConcurrencyLimit(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	n.services.broker.Calls.ReadsMax = 1

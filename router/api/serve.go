@@ -18,8 +18,8 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
-// Service is something that a Server serves. Register is called once, before the server starts. Close ends
-// what is in flight, within a bounded time; calling it again does nothing.
+// Service is a gRPC service that a Server can serve. Register is called once, before the server
+// starts. Close ends the calls in flight within a bounded time, and must be idempotent.
 type Service interface {
 	Register(grpc.ServiceRegistrar)
 	Close()
@@ -27,46 +27,50 @@ type Service interface {
 
 // Server serves services on a client address, with grpc.health.v1 and reflection.
 type Server struct {
-	lis      net.Listener
-	grpc     *grpc.Server
-	health   *health.Server
-	services []Service
-	loops    sync.WaitGroup
-	done     chan struct{}
-	err      error // valid when done is closed
-	closing  sync.Once
+	lis       net.Listener
+	grpc      *grpc.Server
+	health    *health.Server
+	services  []Service
+	loops     sync.WaitGroup
+	done      chan struct{}
+	err       error // the error from Serve, valid once done is closed
+	closeOnce sync.Once
 }
 
-// ServerConfig is what a Server may have beyond its services; the zero value has none of it.
+// ServerConfig holds the optional settings of a Server. The zero value is valid.
 type ServerConfig struct {
-	// Tracer is for the unary calls whose callers sample them.
+	// Tracer traces the unary calls whose trace context is sampled.
 	Tracer actors.Tracer
-	// TLS has the certificates for clients' connections. nil = plaintext.
+	// TLS holds the certificates for client connections. nil means plaintext.
 	TLS *tlsfiles.Files
-	// ConnectionsMax is how many connections clients may have; 0 = 4096. One address gets three quarters of them at most.
+	// ConnectionsMax limits the number of client connections; 0 means 4096. One host may use at
+	// most three quarters of them.
 	ConnectionsMax int
-	// IsNode says whether another node is at a host, as guard.Host names it: its calls get through when there are too many
-	// connections from there. It must not wait. nil = nobody knows.
+	// IsNode reports whether another node runs on host, which has the form that guard.Host returns.
+	// Calls that such a host forwards are served even above the connection limit. IsNode must not
+	// block. If it is nil, no host counts as a node.
 	IsNode func(host string) bool
-	// Logger hears of connections that are refused. nil = nobody does.
+	// Logger logs rejected connections. nil disables logging.
 	Logger *slog.Logger
-	// PartialBytesMax bounds requests that have begun and not ended, from all connections, in bytes, and as well what compressed
-	// ones inflate to, half of it for one address; 0 = 128 MiB. Half of it must hold the largest request, 16 MiB.
+	// PartialBytesMax limits the total size of partially received requests across all connections;
+	// 0 means 128 MiB. The same limit applies separately to the decompressed size of compressed
+	// requests, of which one host may use half. Half of the limit must fit the largest request, 16
+	// MiB.
 	PartialBytesMax int
 }
 
-// NewServer returns a server on a listener, which it owns from then on.
+// NewServer creates a server for the given services. The server takes ownership of lis.
 func NewServer(lis net.Listener, cfg ServerConfig, services ...Service) *Server {
 	counters := new(guard.Counters)
 	var opts []grpc.ServerOption
 	for _, svc := range services {
 		if own, ok := svc.(*Services); ok {
 			counters = &own.cfg.Counters.Shed
-			of, asks := cluster{own.cfg.Cluster, own.cfg.Recovery}, door{own.shared}
-			opts = append(opts, grpc.ChainUnaryInterceptor(of.unary, asks.unary), grpc.ChainStreamInterceptor(of.stream, asks.stream))
+			identity, auth := clusterIdentity{own.cfg.Cluster, own.cfg.Recovery}, authInterceptor{own.serviceDeps}
+			opts = append(opts, grpc.ChainUnaryInterceptor(identity.unary, auth.unary), grpc.ChainStreamInterceptor(identity.stream, auth.stream))
 		}
 	}
-	guarded := guard.Listen(lis, cfg.guard(counters))
+	guarded := guard.Listen(lis, cfg.guardConfig(counters))
 	s := &Server{lis: guarded, services: services, health: health.NewServer(), done: make(chan struct{})}
 	opts = append(opts, serverOptions(guarded)...)
 	if cfg.Tracer != nil {
@@ -90,18 +94,19 @@ func NewServer(lis net.Listener, cfg ServerConfig, services ...Service) *Server 
 	return s
 }
 
-// Start serves until Close.
+// Start begins serving in a new goroutine, which runs until Close.
 func (s *Server) Start() {
 	s.loops.Go(func() {
-		s.err = s.grpc.Serve(s.lis) // nil after Close
+		s.err = s.grpc.Serve(s.lis) // returns nil after Close
 		close(s.done)
 	})
 }
 
-// Done is closed when the server has stopped serving; Err then says why, if not because of Close.
+// Done returns a channel that is closed when the server stops serving. Err then returns the cause,
+// or nil if the cause was Close.
 func (s *Server) Done() <-chan struct{} { return s.done }
 
-// Err returns why the server stopped, or nil.
+// Err returns the error that stopped the server, or nil.
 func (s *Server) Err() error {
 	select {
 	case <-s.done:
@@ -111,25 +116,26 @@ func (s *Server) Err() error {
 	}
 }
 
-// Close stops: health says so first, then the services end what is in flight, then connections close; who does
-// not take its answers by then loses them. Calling it again does nothing.
-func (s *Server) Close() { s.closing.Do(s.close) }
+// Close shuts the server down. It sets the health status to NOT_SERVING, lets the services end the
+// calls in flight, and then closes the connections. Responses that a client has not read by then
+// are lost. Close is idempotent.
+func (s *Server) Close() { s.closeOnce.Do(s.close) }
 
 func (s *Server) close() {
 	s.health.Shutdown()
 	for _, svc := range s.services {
 		svc.Close()
 	}
-	late := time.AfterFunc(stopTimeout, s.grpc.Stop)
+	forceStop := time.AfterFunc(stopTimeout, s.grpc.Stop)
 	s.grpc.GracefulStop()
-	late.Stop()
+	forceStop.Stop()
 	s.grpc.Stop()
-	_ = s.lis.Close() // for a server that was never started; otherwise it is closed already
+	_ = s.lis.Close() // needed only if the server was never started
 	s.loops.Wait()
 }
 
-// Serve serves services on addr until ctx ends, then stops gracefully. It returns an error when addr can't be
-// listened on or accepting fails.
+// Serve serves the given services on addr until ctx is canceled, then shuts down gracefully. It
+// returns an error if it cannot listen on addr or accept connections.
 func Serve(ctx context.Context, addr string, services ...Service) error {
 	lis, err := new(net.ListenConfig).Listen(ctx, "tcp", addr)
 	if err != nil {

@@ -10,66 +10,72 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// clusterKey has the id of a cluster: in a call, of the one that it is for; in the answer, of the one that gives it.
+// clusterKey is the metadata key for a cluster ID. In a request it names the intended cluster, and
+// in a response the cluster that responds.
 //
-// Ids of topics and nodes are numbers, and another cluster may give out the same ones. When it comes to have our addresses,
-// what is meant for a topic here would go into whichever has its id there. So clients name the cluster that they have
-// learned ids from, and nodes do when they forward. A call that names none is not checked.
+// Topic and node IDs are numbers that another cluster may also use. If that cluster took over this
+// one's addresses, records would be appended to whichever of its topics has the same ID. Clients
+// therefore name the cluster that they got their IDs from, and nodes name their own when they
+// forward. A call that names no cluster is not checked.
 const clusterKey = "multiraft-cluster"
 
-// ForCluster returns a context whose calls no other cluster serves.
+// ForCluster returns a context for calls that only the cluster with the given ID may serve.
 func ForCluster(ctx context.Context, id string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, clusterKey, id)
 }
 
-// IsWrongCluster says whether another cluster has refused such a call.
+// IsWrongCluster reports whether a call was rejected because it reached a different cluster.
 func IsWrongCluster(err error) bool {
 	return err != nil && fromStatus(err).reason == reason.WrongCluster
 }
 
-// recoveryKey has the number of the cluster's latest recovery from a minority of its disks: in a call, the highest that its client has met;
-// in the answer, the node's own. Absent = there was none. Old disks that come back may be a majority among themselves, and then nobody
-// but their callers can know that they are not the cluster any more.
+// recoveryKey is the metadata key for the number of the cluster's latest disaster recovery. A
+// request carries the highest number that the client has seen, and a response carries the node's
+// own. The key is absent if there was no recovery.
+//
+// A recovery rebuilds the cluster from a minority of its disks. If the other disks come back, they
+// can form a majority of their own, and only a client's request can reveal that they are obsolete.
 const recoveryKey = "multiraft-recovery"
 
-// cluster is the cluster that a server belongs to, by its id, and the latest recovery that the server's store has been through. Its
-// interceptors tell both, and keep calls for other clusters from the services.
-type cluster struct {
+// clusterIdentity holds the ID of a server's cluster and the latest recovery that its store took
+// part in. Its interceptors add both to every response, and reject calls for other clusters.
+type clusterIdentity struct {
 	id       string
 	recovery uint64
 }
 
-func (c cluster) unary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	if err := c.meet(ctx); err != nil {
+func (c clusterIdentity) unary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	if err := c.exchangeIdentity(ctx); err != nil {
 		return nil, err
 	}
 	return handler(ctx, req)
 }
 
-func (c cluster) stream(srv any, rpc grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	if err := c.meet(rpc.Context()); err != nil {
+func (c clusterIdentity) stream(srv any, rpc grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	if err := c.exchangeIdentity(rpc.Context()); err != nil {
 		return err
 	}
 	return handler(srv, rpc)
 }
 
-func (c cluster) meet(ctx context.Context) error {
-	told := metadata.Pairs(clusterKey, c.id)
+func (c clusterIdentity) exchangeIdentity(ctx context.Context) error {
+	header := metadata.Pairs(clusterKey, c.id)
 	if c.recovery > 0 {
-		told.Set(recoveryKey, strconv.FormatUint(c.recovery, 10))
+		header.Set(recoveryKey, strconv.FormatUint(c.recovery, 10))
 	}
-	if err := grpc.SetHeader(ctx, told); err != nil {
+	if err := grpc.SetHeader(ctx, header); err != nil {
 		return err
 	}
 	md, _ := metadata.FromIncomingContext(ctx)
 	return c.mayServe(md)
 }
 
-// mayServe refuses a call that is for another cluster, or for this one as it is after a recovery without the disk here.
-func (c cluster) mayServe(md metadata.MD) error {
-	for _, met := range md.Get(recoveryKey) {
-		if later, err := strconv.ParseUint(met, 10, 64); err == nil && later > c.recovery {
-			f := fail(reason.WrongCluster, "this node was left out of a disaster recovery (multiraftd recover) of cluster %q; do not use this node's data directory again", c.id)
+// mayServe rejects a call for another cluster, or from a client that has seen a recovery that this
+// node was not part of.
+func (c clusterIdentity) mayServe(md metadata.MD) error {
+	for _, value := range md.Get(recoveryKey) {
+		if seen, err := strconv.ParseUint(value, 10, 64); err == nil && seen > c.recovery {
+			f := rpcErrorf(reason.WrongCluster, "this node was left out of a disaster recovery (multiraftd recover) of cluster %q; do not use this node's data directory again", c.id)
 			f.metadata = map[string]string{"cluster_id": c.id}
 			return f
 		}
@@ -77,7 +83,7 @@ func (c cluster) mayServe(md metadata.MD) error {
 	for _, wanted := range md.Get(clusterKey) {
 		if wanted != "" && wanted != c.id {
 			// Clients, including released ones, match "and the call is for cluster" to add advice.
-			f := fail(reason.WrongCluster, "this node belongs to cluster %q, and the call is for cluster %.64q", c.id, wanted)
+			f := rpcErrorf(reason.WrongCluster, "this node belongs to cluster %q, and the call is for cluster %.64q", c.id, wanted)
 			f.metadata = map[string]string{"cluster_id": c.id}
 			return f
 		}

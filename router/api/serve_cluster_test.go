@@ -17,8 +17,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// addStrangers calls every RPC on behalf of another cluster.
-func (r *errorRig) addStrangers() {
+// addWrongCluster adds a case for every RPC in which the call names another cluster.
+func (r *errorFixture) addWrongCluster() {
 	ctx := metadata.AppendToOutgoingContext(r.ctx, clusterKey, "another")
 	for _, d := range []grpc.ServiceDesc{multiraftv1.LogService_ServiceDesc, multiraftv1.AdminService_ServiceDesc, multiraftv1.ConsumerService_ServiceDesc, multiraftv1.AccessService_ServiceDesc} {
 		service := strings.TrimPrefix(d.ServiceName, "multiraft.v1.")
@@ -39,18 +39,18 @@ func (r *errorRig) addStrangers() {
 	}
 }
 
-func TestARefusalOfACallForAnotherClusterNamesBoth(t *testing.T) {
+func TestWrongClusterErrorNamesBothIDs(t *testing.T) {
 	t.Parallel()
-	_, err := single(t).admin.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t), clusterKey, "another"), &multiraftv1.ListTopicsRequest{})
+	_, err := newSingleNode(t).admin.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t), clusterKey, "another"), &multiraftv1.ListTopicsRequest{})
 	wantReason(t, err, reason.WrongCluster)
 	if f := fromStatus(err); !strings.Contains(f.message, `"test"`) || !strings.Contains(f.message, `"another"`) || f.metadata["cluster_id"] != "test" {
 		t.Errorf("%q with %v", f.message, f.metadata)
 	}
 }
 
-func TestAnAnswerSaysWhichClusterGaveIt(t *testing.T) {
+func TestResponseCarriesClusterID(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	for name, ctx := range map[string]func(*testing.T) metadata.MD{
 		"of a client that names none":     func(*testing.T) metadata.MD { return nil },
 		"of a client that names this one": func(*testing.T) metadata.MD { return metadata.Pairs(clusterKey, "test") },
@@ -64,19 +64,19 @@ func TestAnAnswerSaysWhichClusterGaveIt(t *testing.T) {
 	}
 }
 
-func TestAForwardNeverEndsInAnotherCluster(t *testing.T) {
+func TestForwardRejectedByOtherCluster(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 3), testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "orders", 1, 3)
-	leader, other := c.ledBy()
-	stranger := single(t)
-	if id := stranger.createTopic(ctx, "users", 1, 1); id != topic {
+	leader, other := c.leaderAndFollower()
+	foreign := newSingleNode(t)
+	if id := foreign.createTopic(ctx, "users", 1, 1); id != topic {
 		t.Fatalf("the topics have the ids %d and %d: nothing could be mistaken", topic, id)
 	}
 	leader.server.Close()
 	lis, err := net.Listen("tcp", leader.addr)
 	must(t, err)
-	services := NewServices(ServicesConfig{Core: stranger.core, Cluster: "another", Counters: &dispatch.Counters{}, RecordBytesMax: testRecordBytesMax, BatchBytesMax: testBatchBytesMax})
+	services := NewServices(ServicesConfig{Core: foreign.core, Cluster: "another", Counters: &dispatch.Counters{}, RecordBytesMax: testRecordBytesMax, BatchBytesMax: testBatchBytesMax})
 	server := NewServer(lis, ServerConfig{}, services)
 	server.Start()
 	defer server.Close()
@@ -91,21 +91,21 @@ func TestAForwardNeverEndsInAnotherCluster(t *testing.T) {
 	must(t, err)
 	send(t, rpc, item())
 	must(t, rpc.CloseSend())
-	if rs := results(t, rpc); len(rs) != 1 || rs[0].GetError().GetReason() != "NO_LEADER" {
+	if rs := readResults(t, rpc); len(rs) != 1 || rs[0].GetError().GetReason() != "NO_LEADER" {
 		t.Errorf("%v, though it is known that nothing was stored", rs)
 	}
-	if high := firstHosted(stranger).Board.Load().HighWatermark; high != 0 {
+	if high := firstHosted(foreign).Board.Load().HighWatermark; high != 0 {
 		t.Errorf("the other cluster has taken %d records", high)
 	}
 }
 
-func TestACallFromAfterARecoveryIsRefusedOnAnOldDisk(t *testing.T) {
+func TestObsoleteNodeRejectsNewerRecovery(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	_, err := n.admin.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t), recoveryKey, "7"), &multiraftv1.ListTopicsRequest{})
 	wantReason(t, err, reason.WrongCluster)
 
-	recovered := cluster{id: "test", recovery: 7}
+	recovered := clusterIdentity{id: "test", recovery: 7}
 	for met, refused := range map[string]bool{"": false, "6": false, "7": false, "8": true, "no number": false} {
 		err := recovered.mayServe(metadata.Pairs(recoveryKey, met))
 		if (err != nil) != refused {

@@ -15,70 +15,75 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
-// Limits of a server on a client address. gRPC's own defaults are unlimited streams and two minutes for a
-// handshake.
+// These are the limits of the server on a client address. By default, gRPC would allow unlimited
+// streams and two minutes for a handshake.
 const (
-	messageBytesMax      = 32 << 20
-	requestBytesMax      = 16 << 20  // a batch far above its limit is still answered with a reason
-	partialBytesMax      = 128 << 20 // of requests that have begun and not ended, from all connections
+	messageBytesMax = 32 << 20
+	// requestBytesMax is far above the batch size limit, so that an oversized batch is still
+	// rejected with a specific error reason.
+	requestBytesMax      = 16 << 20
+	partialBytesMax      = 128 << 20 // partially received requests, across all connections
 	headerListMax        = 8 << 10
-	inflatedBytesMax     = 128 << 20       // of compressed requests under way, inflated; half of it for one address
-	connectionsMax       = 4096            // unless ServerConfig says otherwise
-	operatorsMax         = 64              // connections above that, for AdminService and health
-	nodesMax             = 64              // and for what other nodes pass on
-	connectionRetry      = 5 * time.Second // that clients above the limit are asked to wait
-	connectionsPerSecond = 100             // from one address, in the long run
-	resetsMax            = 1000            // calls that one address breaks off at once; for another node these are its clients
-	resetsPerSecond      = 500
-	offencesMax          = 128 // of one address, as guard.Limits has them
-	offencesPerSecond    = 4
-	connStreamsMax       = 1000 // of one connection; another node forwards all that it has on one
-	streamsMax           = 4096 // in all; above it a connection gets no more than streamsFloor
-	streamsFloor         = 8
-	streamWindowBytes    = 64 << 10 // what a stream may hold that nobody has read; a larger request gets more
-	connWindowBytes      = 4 << 20
-	handshakeTimeout     = 5 * time.Second
-	pingIntervalMin      = 5 * time.Second // clients may not ping more often
-	idlePingInterval     = 30 * time.Second
-	idlePingTimeout      = 10 * time.Second
-	idleConnectionMax    = 15 * time.Minute
-	writeTimeout         = 20 * time.Second // for a client to take something of what is written to it
-	connectionAgeMax     = 12 * time.Hour   // then it is asked to reconnect; what runs on it may finish
-	stopTimeout          = time.Second      // after the services are closed
+	inflatedBytesMax     = 128 << 20       // decompressed requests in flight; one host may use half
+	connectionsMax       = 4096            // the default for ServerConfig.ConnectionsMax
+	operatorConnsMax     = 64              // extra connections for AdminService and health checks
+	nodeConnsMax         = 64              // extra connections for calls that other nodes forward
+	connectionRetryDelay = 5 * time.Second // retry delay for clients above the connection limit
+	connectionsPerSecond = 100             // sustained rate of new connections per host
+	// resetsMax is the burst limit for canceled calls per host. A forwarding node's count includes
+	// the calls that its clients cancel.
+	resetsMax           = 1000
+	resetsPerSecond     = 500
+	violationsMax       = 128 // burst limit for protocol violations per host
+	violationsPerSecond = 4
+	connStreamsMax      = 1000 // calls per connection; a node forwards all calls over one
+	streamsMax          = 4096 // calls per node; above it, streamsFloor per connection
+	streamsFloor        = 8
+	streamWindowBytes   = 64 << 10 // unread bytes per stream; a larger request gets more
+	connWindowBytes     = 4 << 20
+	handshakeTimeout    = 5 * time.Second
+	pingIntervalMin     = 5 * time.Second // the minimum time between a client's pings
+	idlePingInterval    = 30 * time.Second
+	idlePingTimeout     = 10 * time.Second
+	idleConnectionMax   = 15 * time.Minute
+	writeTimeout        = 20 * time.Second // how long a write to a client may stay blocked
+	connectionAgeMax    = 12 * time.Hour   // older connections close gracefully
+	stopTimeout         = time.Second      // wait for connections after the services are closed
 )
 
-// guard says what strangers, and too many friends, may take of the server.
-func (c ServerConfig) guard(counters *guard.Counters) guard.Config {
-	most := cmp.Or(c.ConnectionsMax, connectionsMax)
+// guardConfig returns the limits that protect the server from untrusted clients and from overload.
+func (c ServerConfig) guardConfig(counters *guard.Counters) guard.Config {
+	limit := cmp.Or(c.ConnectionsMax, connectionsMax)
 	return guard.Config{
 		Limits: guard.Limits{
-			Connections: most, ConnectionsPerHost: most, Streams: streamsMax, StreamsFloor: streamsFloor,
-			ConnectionRate: connectionsPerSecond, Resets: resetsMax, ResetRate: resetsPerSecond, Offences: offencesMax, OffenceRate: offencesPerSecond,
+			Connections: limit, ConnectionsPerHost: limit, Streams: streamsMax, StreamsFloor: streamsFloor,
+			ConnectionRate: connectionsPerSecond, Resets: resetsMax, ResetRate: resetsPerSecond, Offences: violationsMax, OffenceRate: violationsPerSecond,
 			PartialBytes: int64(cmp.Or(c.PartialBytesMax, partialBytesMax)), MessageBytes: requestBytesMax, InflatedBytes: cmp.Or(c.PartialBytesMax, inflatedBytesMax), WriteTimeout: writeTimeout,
 		},
 		Above: guard.Above{
-			Connections: operatorsMax, NodeConnections: nodesMax, IsNode: c.IsNode, Allows: allowedAbove,
-			Refusal: tooManyConnections(most),
+			Connections: operatorConnsMax, NodeConnections: nodeConnsMax, IsNode: c.IsNode, Allows: allowedAboveLimit,
+			Refusal: tooManyConnections(limit),
 		},
-		Refusal: fail(reason.Overloaded, "too many calls are in progress on this node"), NoRoom: fail(reason.Overloaded, "this node is handling too many compressed requests and has reached its memory limit for decompression"),
+		Refusal: rpcErrorf(reason.Overloaded, "too many calls are in progress on this node"), NoRoom: rpcErrorf(reason.Overloaded, "this node is handling too many compressed requests and has reached its memory limit for decompression"),
 		Counters: counters, Logger: c.Logger,
 	}
 }
 
-// tooManyConnections is what other calls get on a connection above the limit. A client that came back at once would only take
-// the place of somebody who comes to look.
-func tooManyConnections(most int) error {
-	f := fail(reason.Overloaded, "this node has too many connections: it allows %d (--client-connections-max), and one client host may use at most 75%% of them. Connections over the limit can make only AdminService calls", most)
-	f.retry = connectionRetry
+// tooManyConnections returns the error for calls on a connection above the limit. It suggests a
+// long retry delay, because a client that reconnected immediately would use up the connections
+// reserved for operators.
+func tooManyConnections(limit int) error {
+	f := rpcErrorf(reason.Overloaded, "this node has too many connections: it allows %d (--client-connections-max), and one client host may use at most 75%% of them. Connections over the limit can make only AdminService calls", limit)
+	f.retry = connectionRetryDelay
 	return f
 }
 
-// allowedAbove says which calls may be made on connections above the limit: those of who looks after the cluster, and what
-// other nodes pass on.
-func allowedAbove(call *tap.Info, ofNode bool) bool {
+// allowedAboveLimit reports whether a call may use a connection above the limit. Admin calls,
+// health checks and calls forwarded by other nodes may.
+func allowedAboveLimit(call *tap.Info, fromNode bool) bool {
 	service, _, _ := strings.Cut(strings.TrimPrefix(call.FullMethodName, "/"), "/")
 	return service == multiraftv1.AdminService_ServiceDesc.ServiceName || service == healthv1.Health_ServiceDesc.ServiceName ||
-		ofNode && len(call.Header.Get(hopsKey)) > 0
+		fromNode && len(call.Header.Get(hopsKey)) > 0
 }
 
 func serverOptions(l *guard.Listener) []grpc.ServerOption {

@@ -28,18 +28,18 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// closings is a service without RPCs that counts how often it is closed.
-type closings int
+// closeCounter is a service without RPCs that counts the calls to Close.
+type closeCounter int
 
-func (c *closings) Register(grpc.ServiceRegistrar) {}
+func (c *closeCounter) Register(grpc.ServiceRegistrar) {}
 
-func (c *closings) Close() { *c++ }
+func (c *closeCounter) Close() { *c++ }
 
-func TestServeEndsWithItsContextAndSaysWhyItCannotBegin(t *testing.T) {
+func TestServeListenErrorAndCancel(t *testing.T) {
 	lis, err := net.Listen("tcp", testkit.Addr(t))
 	must(t, err)
 	ctx, cancel := context.WithCancel(testkit.Context(t))
-	svc := new(closings)
+	svc := new(closeCounter)
 	if err := Serve(ctx, lis.Addr().String(), svc); err == nil || !strings.Contains(err.Error(), "address already in use") {
 		t.Fatalf("%v", err)
 	}
@@ -58,7 +58,7 @@ func TestServeEndsWithItsContextAndSaysWhyItCannotBegin(t *testing.T) {
 	}
 }
 
-func TestAListenerThatBreaksEndsTheServerWithAReason(t *testing.T) {
+func TestServerReportsListenerFailure(t *testing.T) {
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	s := NewServer(lis, ServerConfig{})
@@ -73,9 +73,9 @@ func TestAListenerThatBreaksEndsTheServerWithAReason(t *testing.T) {
 	s.Close()
 }
 
-func TestHealthAndReflectionAreServedAndHealthEndsFirst(t *testing.T) {
+func TestServerHealthAndReflection(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	for _, name := range []string{"", "multiraft.v1.LogService", "multiraft.v1.AdminService"} {
 		resp, err := healthv1.NewHealthClient(n.client).Check(ctx, &healthv1.HealthCheckRequest{Service: name})
@@ -105,9 +105,9 @@ func TestHealthAndReflectionAreServedAndHealthEndsFirst(t *testing.T) {
 	}
 }
 
-func TestNodeStatusIsTheNodesOwnView(t *testing.T) {
+func TestNodeStatusListsLocalReplicas(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	n.createTopic(ctx, "t", 2, 1)
 	all, err := n.admin.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{})
@@ -122,9 +122,9 @@ func TestNodeStatusIsTheNodesOwnView(t *testing.T) {
 	}
 }
 
-func TestARegistrationThatCanNeverBeTakenStaysOutOfTheLog(t *testing.T) {
+func TestInvalidRegistrationIsNotProposed(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	h, _ := n.core.Table().Hosted(1)
 	testkit.Eventually(t, "the controller has recorded who votes, and that the group has heard so", func() bool {
 		b := h.Board.Load()
@@ -139,9 +139,9 @@ func TestARegistrationThatCanNeverBeTakenStaysOutOfTheLog(t *testing.T) {
 	}
 }
 
-func TestATopicsNameIsNotSaidBackWhateverItsLength(t *testing.T) {
+func TestErrorTruncatesLongTopicName(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	_, err := n.log.Describe(testkit.Context(t), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: strings.Repeat("n", 1<<20)}})
 	wantReason(t, err, reason.UnknownTopic)
 	if got := len(fromStatus(err).message); got > 200 {
@@ -149,16 +149,16 @@ func TestATopicsNameIsNotSaidBackWhateverItsLength(t *testing.T) {
 	}
 }
 
-func TestCreateTopicAnswersReadyOrAtTheDeadline(t *testing.T) {
+func TestCreateTopicWaitsForLeaders(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)
 	c.nodes[1].createTopic(ctx, "t", 2, 3)
-	again := c.nodes[3].createTopic(ctx, "t", 2, 3) // the same request id: the same topic
+	again := c.nodes[3].createTopic(ctx, "t", 2, 3) // the same request ID returns the same topic
 	if again != 1 {
 		t.Fatalf("a second topic %d", again)
 	}
-	// A replica that is alone never has a leader.
+	// This topic is never created, so its partitions never get leaders.
 	req := &multiraftv1.CreateTopicRequest{Name: "alone", Partitions: 2, Replicas: 3, RequestId: []byte("0123456789abcdef")}
 	var leader *testNode
 	testkit.Eventually(t, "the metadata leader is known", func() bool {
@@ -174,7 +174,8 @@ func TestCreateTopicAnswersReadyOrAtTheDeadline(t *testing.T) {
 	if !ok {
 		t.Fatal("the topic is gone")
 	}
-	// Ready may have been learned from another node: the first heartbeat of a new leader is still to come here.
+	// CreateTopic may have learned the leaders from another node, before their first heartbeats
+	// reached this one.
 	testkit.Eventually(t, "its own replicas know their leaders", func() bool {
 		for _, p := range topic.GetPartitions() {
 			h, ok := leader.core.Table().Hosted(raftcore.GroupID(p.GetGroupId()))
@@ -188,8 +189,8 @@ func TestCreateTopicAnswersReadyOrAtTheDeadline(t *testing.T) {
 	if !leader.services.broker.Topics.AwaitLeaders(short, topic) {
 		t.Error("leaders that are there were waited for")
 	}
-	unborn := topicOf(req)
-	if leader.services.broker.Topics.AwaitLeaders(short, unborn) {
+	uncreated := unhostedTopic(req)
+	if leader.services.broker.Topics.AwaitLeaders(short, uncreated) {
 		t.Error("ready without leaders")
 	}
 }
@@ -213,7 +214,7 @@ func TestEveryCounterHasANameAndHelp(t *testing.T) {
 	}
 }
 
-func TestAboveTheLimitOfConnectionsOperatorsAndNodesAreAnswered(t *testing.T) {
+func TestConnectionLimitExemptions(t *testing.T) {
 	passedOn := metadata.Pairs(hopsKey, "1")
 	for _, c := range []struct {
 		method string
@@ -228,7 +229,7 @@ func TestAboveTheLimitOfConnectionsOperatorsAndNodesAreAnswered(t *testing.T) {
 		{multiraftv1.LogService_Describe_FullMethodName, passedOn, false, false},
 		{multiraftv1.LogService_Describe_FullMethodName, passedOn, true, true},
 	} {
-		if got := allowedAbove(&tap.Info{FullMethodName: c.method, Header: c.header}, c.ofNode); got != c.want {
+		if got := allowedAboveLimit(&tap.Info{FullMethodName: c.method, Header: c.header}, c.ofNode); got != c.want {
 			t.Errorf("%+v: %v", c, got)
 		}
 	}
@@ -238,23 +239,23 @@ func TestAboveTheLimitOfConnectionsOperatorsAndNodesAreAnswered(t *testing.T) {
 			pause = r.GetRetryDelay().AsDuration()
 		}
 	}
-	if pause != connectionRetry {
-		t.Errorf("others are asked to wait %v, want %v", pause, connectionRetry)
+	if pause != connectionRetryDelay {
+		t.Errorf("others are asked to wait %v, want %v", pause, connectionRetryDelay)
 	}
 }
 
-func TestTheCommittedLimitsOfTheClientAddressAreThese(t *testing.T) {
+func TestLimitDocsMatchConstants(t *testing.T) {
 	page, err := os.ReadFile("../../docs/limits.md")
 	must(t, err)
 	mib := func(n int) string { return fmt.Sprintf("%d MiB", n>>20) }
-	if operatorsMax != 64 || nodesMax != 64 {
+	if operatorConnsMax != 64 || nodeConnsMax != 64 {
 		t.Error("docs/limits.md lists 64 reserved slots for any host and 64 for hosts of nodes")
 	}
 	for what, want := range map[string]string{
 		"Connections":                        "`--client-connections-max`",
 		"New connections per host":           fmt.Sprintf("%d per second, burst up to the connection limit", connectionsPerSecond),
 		"Canceled calls per host":            fmt.Sprintf("%d per second, burst of %d", resetsPerSecond, resetsMax),
-		"Protocol violations per host":       fmt.Sprintf("%d per second, burst of %d", offencesPerSecond, offencesMax),
+		"Protocol violations per host":       fmt.Sprintf("%d per second, burst of %d", violationsPerSecond, violationsMax),
 		"TLS and HTTP/2 handshake time":      seconds(handshakeTimeout),
 		"Concurrent calls per connection":    fmt.Sprint(connStreamsMax),
 		"Concurrent calls per node":          fmt.Sprintf("%d, then %d per connection", streamsMax, streamsFloor),
@@ -268,7 +269,7 @@ func TestTheCommittedLimitsOfTheClientAddressAreThese(t *testing.T) {
 		"Partially received messages, across all connections":        mib(partialBytesMax),
 		"Decompressed size of all compressed messages in flight":     mib(inflatedBytesMax) + ", half of that per host",
 		"Concurrent `Read` and `Describe` calls":                     fmt.Sprint(flow.ReadStreamsMax),
-		"Response buffer (responses that clients have not read yet)": mib(flow.OutflowBytesMax) + ", " + mib(outflowHostBytesMax) + " per host",
+		"Response buffer (responses that clients have not read yet)": mib(flow.OutflowBytesMax) + ", " + mib(hostBufferBytesMax) + " per host",
 		"Calls waiting for response buffer space":                    fmt.Sprint(flow.OutflowWaitingMax),
 		"Unacknowledged items per `Append` stream":                   fmt.Sprint(streamItemsMax),
 	} {
@@ -280,14 +281,15 @@ func TestTheCommittedLimitsOfTheClientAddressAreThese(t *testing.T) {
 
 func seconds(d time.Duration) string { return fmt.Sprintf("%.0f s", d.Seconds()) }
 
-func TestThePageOnTheProtocolSaysHowLargeMessagesMayBe(t *testing.T) {
+func TestThePageOnGRPCListsMessageSizes(t *testing.T) {
 	page, err := os.ReadFile("../../docs/grpc.md")
 	must(t, err)
 	for _, want := range []string{
 		fmt.Sprintf("A request can be up to %d MiB and a response up to %d MiB", requestBytesMax>>20, messageBytesMax>>20),
 		fmt.Sprintf("A node sends %d MiB of batches at a time", broker.ReadBytesDefault>>20),
 		fmt.Sprintf("MaxCallRecvMsgSize(%d << 20)", messageBytesMax>>20),
-		fmt.Sprintf(`("grpc.max_receive_message_length", %d << 20)`, messageBytesMax>>20), // the client in Python
+		// The Python example.
+		fmt.Sprintf(`("grpc.max_receive_message_length", %d << 20)`, messageBytesMax>>20),
 		fmt.Sprintf("-max-msg-sz %d`", messageBytesMax),
 	} {
 		if !strings.Contains(string(page), want) {

@@ -17,79 +17,88 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
-// Backend is what the services need of a Core.
+// Backend is the subset of dispatch.Core that the services depend on.
 type Backend broker.Backend
 
-// ServicesConfig says what the services work with.
+// ServicesConfig holds the dependencies and limits of [Services].
 type ServicesConfig struct {
 	Core    Backend
-	Cluster string // its UUID
-	// Recovery is the number of the latest recovery of the cluster that the node's store has been through; 0 = none.
+	Cluster string // the cluster's UUID
+	// Recovery is the number of the latest disaster recovery that the node's store took part in, or
+	// 0 if there was none.
 	Recovery uint64
-	Start    uint64 // the node's start number
-	// BootID is told in the headers of answers to canonical RPCs; optional.
+	Start    uint64 // the node's start number, which increases with every restart
+	// BootID is sent in the response headers of Raft RPCs. It is optional.
 	BootID   []byte
 	Counters *dispatch.Counters
-	Logger   *slog.Logger // nil = nothing
-	// RecordBytesMax is the largest record taken, in bytes of key, value and headers; BatchBytesMax the largest
-	// batch. Neither may be above what a replica takes as an entry.
+	Logger   *slog.Logger // nil disables logging
+	// RecordBytesMax limits the size of a record's key, value and headers together. BatchBytesMax
+	// limits the size of a batch. Neither may exceed the maximum size of a Raft log entry.
 	RecordBytesMax, BatchBytesMax int
-	// AdmittedBytesMax bounds the appends and commands that this node has taken and not ended; 0 = 256 MiB. PartitionBytesMax
-	// bounds them for one partition; 0 = 64 MiB. Less saves memory, and refuses clients that have more in flight (OVERLOADED).
-	// Neither may be below BatchBytesMax.
+	// AdmittedBytesMax limits the total size of the appends and commands in flight on this node; 0
+	// means 256 MiB. PartitionBytesMax is the limit per partition; 0 means 64 MiB. Requests above a
+	// limit fail with OVERLOADED. Neither limit may be below BatchBytesMax.
 	AdmittedBytesMax, PartitionBytesMax int64
-	// Space of the disk, with what there is to say about it; nil = always enough.
+	// Space reports how full the disk is. nil means that there is always enough space.
 	Space *actors.Space
-	// Login is what the node shows to others when it acts for itself, as the header authorization has it; empty = its certificate alone.
+	// Login is the authorization header that the node sends when it calls other nodes on its own
+	// behalf. If it is empty, the node authenticates with its certificate only.
 	Login string
-	// TakesPlaintext says that clients need no TLS though the node has it, for now.
+	// TakesPlaintext is true while the node accepts plaintext clients although TLS is configured.
 	TakesPlaintext bool
-	// Proven says that the node's certificate for clients is bound to it.
+	// Proven reports whether the certificate for the node's client address is bound to its node ID.
 	Proven func() bool
-	// Failed is closed when the replicas will answer nothing any more: Close then does not wait for them.
-	// nil = never.
+	// Failed is closed when the replicas can no longer respond, so that Close does not wait for
+	// them. It may be nil.
 	Failed <-chan struct{}
-	// KafkaAddrs are where the node serves Kafka's clients, or will when the cluster's version lets it.
+	// KafkaAddrs lists the addresses on which the node serves Kafka clients once the cluster
+	// version allows it.
 	KafkaAddrs []string
-	// KafkaOpen says whether clients can come there, if they are to by now; nil = they can.
+	// KafkaOpen returns false if the Kafka listener should accept clients by now but does not. nil
+	// means that it always does.
 	KafkaOpen func() bool
-	// Gate says who may do what, and Passwords who logs in; nil = as the metadata say.
+	// Gate checks ACLs, and Passwords verifies logins. If nil, they default to using the cluster
+	// metadata.
 	Gate      *access.Gate
 	Passwords *access.Passwords
-	// Quotas meter what users append and read; nil = as the metadata say.
+	// Quotas enforces the users' append and read quotas. If nil, it defaults to the quotas in the
+	// cluster metadata.
 	Quotas *access.Quotas
-	// Tracing observes; its zero value does not.
+	// Tracing configures tracing. The zero value disables it.
 	Tracing TracingConfig
-	// TLS has the certificates for connections to the client addresses of other nodes. nil = plaintext.
+	// TLS holds the certificates for connections to the client addresses of other nodes. nil means
+	// plaintext.
 	TLS *tlsfiles.Files
-	// ElectionTimeout of the groups: reads give a replica without leader ten of them.
+	// ElectionTimeout is the Raft election timeout. A read fails after its replica has had no
+	// leader for ten election timeouts.
 	ElectionTimeout time.Duration
-	// OutflowBytesMax bounds what has been made for clients and not been taken by them; half of it for those of one host.
-	// 0 = 64 MiB. Half of it must hold what one read may answer.
+	// OutflowBytesMax limits the total size of the responses that clients have not read yet; 0
+	// means 64 MiB. One host may use half of it, and that half must fit the largest read response.
 	OutflowBytesMax int
-	// LagInterval is between two looks at how far the consumer groups are behind that the node coordinates. Members are judged by six of
-	// them at least. 0 = 10 s.
+	// LagInterval is the time between lag measurements of the consumer groups that the node
+	// coordinates; 0 means 10 s. A member's progress is assessed over at least six measurements.
 	LagInterval time.Duration
 }
 
-// Services are LogService, AdminService and ConsumerService of one node, and what its transport asks for the canonical peer
-// RPCs. Each handler calls one operation of the broker core and converts its error to a gRPC status.
+// Services implements a node's LogService, AdminService, ConsumerService and AccessService, and
+// provides the Raft RPC handler for its transport. Each handler calls one operation of the broker
+// core and converts its error to a gRPC status.
 type Services struct {
-	*shared
+	*serviceDeps
 	unimplemented
 	logService
 	adminService
 	consumerService
 	accessService
 
-	closing sync.Once
+	closeOnce sync.Once
 }
 
-// shared holds what all handlers and interceptors of a node use.
-type shared struct {
+// serviceDeps holds the dependencies that all handlers and interceptors of a node share.
+type serviceDeps struct {
 	cfg    *ServicesConfig
 	broker *broker.Broker
-	remote *remote
+	remote *forwarder
 }
 
 // handle runs a broker operation for a unary call.
@@ -98,7 +107,7 @@ func handle[Req, Resp any](ctx context.Context, req Req, op func(context.Context
 	return resp, statusError(err)
 }
 
-// unimplemented answers calls that a newer proto has.
+// unimplemented returns UNIMPLEMENTED for RPCs that are added to the proto files later.
 type unimplemented struct {
 	multiraftv1.UnimplementedLogServiceServer
 	multiraftv1.UnimplementedAdminServiceServer
@@ -106,7 +115,7 @@ type unimplemented struct {
 	multiraftv1.UnimplementedAccessServiceServer
 }
 
-// NewServices returns the services of a node. They run until Close.
+// NewServices creates the services of a node. The caller must call Close to stop them.
 func NewServices(cfg ServicesConfig) *Services {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -121,7 +130,7 @@ func NewServices(cfg ServicesConfig) *Services {
 	if cfg.Quotas == nil {
 		cfg.Quotas = access.NewQuotas(meta, time.Now, new(access.QuotaCounters))
 	}
-	s := &shared{cfg: &cfg, remote: &remote{cfg: &cfg, conns: newConns(cfg.TLS, cfg.Proven)}}
+	s := &serviceDeps{cfg: &cfg, remote: &forwarder{cfg: &cfg, conns: newConns(cfg.TLS, cfg.Proven)}}
 	s.broker = broker.New(broker.Config{
 		Core: cfg.Core, Remote: s.remote, Counters: cfg.Counters, Gate: cfg.Gate, Quotas: cfg.Quotas, Space: cfg.Space, Failed: cfg.Failed,
 		Tracer: cfg.Tracing.Tracer, TraceHeaders: cfg.Tracing.Headers,
@@ -132,20 +141,20 @@ func NewServices(cfg ServicesConfig) *Services {
 		ElectionTimeout: cfg.ElectionTimeout, LagInterval: cfg.LagInterval,
 	})
 	return &Services{
-		shared: s, logService: logService{shared: s}, adminService: adminService{s}, consumerService: consumerService{s}, accessService: accessService{s},
+		serviceDeps: s, logService: logService{serviceDeps: s}, adminService: adminService{s}, consumerService: consumerService{s}, accessService: accessService{s},
 	}
 }
 
-// Close refuses new calls, waits for what is in flight, for a short time, and ends the rest as unknown.
-// Calling it again does nothing.
+// Close rejects new calls and waits briefly for the calls in flight. Calls that remain fail with
+// OUTCOME_UNKNOWN. Close is idempotent.
 func (s *Services) Close() {
-	s.closing.Do(func() {
+	s.closeOnce.Do(func() {
 		s.broker.Close()
 		s.remote.conns.close()
 	})
 }
 
-// Register is part of Service.
+// Register implements Service.
 func (s *Services) Register(r grpc.ServiceRegistrar) {
 	multiraftv1.RegisterLogServiceServer(r, s)
 	multiraftv1.RegisterAdminServiceServer(r, s)

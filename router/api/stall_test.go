@@ -13,10 +13,10 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// stallingKV holds synced commits while it is stalled, as a disk that does not answer does.
+// stallingKV blocks commits while disk is locked, like an unresponsive disk.
 type stallingKV struct {
 	store.KV
-	disk sync.RWMutex // held for writing while stalled
+	disk sync.RWMutex // write-locked during the stall
 }
 
 func (k *stallingKV) Commit(b *store.Batch, sync bool) error {
@@ -25,21 +25,21 @@ func (k *stallingKV) Commit(b *store.Batch, sync bool) error {
 	return k.KV.Commit(b, sync)
 }
 
-func TestLeadershipMovesAwayFromADiskThatHasStalledAndHealthSaysSo(t *testing.T) {
+func TestStalledDiskTransfersLeadership(t *testing.T) {
 	t.Parallel()
 	ctx := testkit.Context(t)
 	disks := map[raftcore.NodeID]*stallingKV{}
-	c := newClusterOn(t, 3, func(id raftcore.NodeID, kv store.KV) store.KV {
+	c := newWrappedCluster(t, 3, func(id raftcore.NodeID, kv store.KV) store.KV {
 		disks[id] = &stallingKV{KV: kv}
 		return disks[id]
 	})
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 	c.nodes[1].append(ctx, topic, 0, "before")
-	leader, other := c.ledBy()
+	leader, other := c.leaderAndFollower()
 	disk := disks[leader.id]
 	disk.disk.Lock()
 	stuck := make(chan error, 1)
-	go func() { // committed by the two others, or unknown to its client: either way it ends
+	go func() { // this append either commits on the other two nodes or ends with OUTCOME_UNKNOWN
 		_, err := leader.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, topic, 0, batch(t, recordbatch.None, "meanwhile"))})
 		stuck <- err
 	}()

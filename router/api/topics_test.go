@@ -19,11 +19,11 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func topicNamedInRequest(name string) *multiraftv1.DescribeRequest {
+func describeByName(name string) *multiraftv1.DescribeRequest {
 	return &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: name}, Linearizable: true}
 }
 
-func TestATopicsRetentionReachesItsReplicasOnAllNodes(t *testing.T) {
+func TestRetentionAppliesToAllReplicas(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 3), testkit.Context(t)
 	n := c.nodes[1]
@@ -46,14 +46,14 @@ func TestATopicsRetentionReachesItsReplicasOnAllNodes(t *testing.T) {
 			return st.LogStart == 15 && st.HighWatermark == 20 && st.Bytes == 5*size && st.FirstIndex > 15
 		})
 	}
-	desc, err := n.log.Describe(ctx, topicNamedInRequest("t"))
+	desc, err := n.log.Describe(ctx, describeByName("t"))
 	must(t, err)
 	if desc.GetRetentionBytes() != 5*size || desc.GetPartitions()[0].GetLogStart() != 15 {
 		t.Fatalf("%v", desc)
 	}
 	rpc, err := n.log.Read(ctx, fromStart(topic, 0))
 	must(t, err)
-	if got, _, _ := values(t, rpc); len(got) != 5 {
+	if got, _, _ := readValues(t, rpc); len(got) != 5 {
 		t.Fatalf("%d records from the start, want 5", len(got))
 	}
 	rpc, err = n.log.Read(ctx, fromOffset(topic, 14))
@@ -65,9 +65,9 @@ func TestATopicsRetentionReachesItsReplicasOnAllNodes(t *testing.T) {
 	}
 }
 
-func TestATopicCreatedWithARetentionHasIt(t *testing.T) {
+func TestCreateTopicWithRetention(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	_, err := n.admin.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: "t", Partitions: 1, Replicas: 1, RequestId: []byte("sixteen bytes id"),
 		Retention: &multiraftv1.Retention{RetentionMs: 1000, RetentionBytes: 50}})
@@ -84,8 +84,9 @@ func TestATopicCreatedWithARetentionHasIt(t *testing.T) {
 	testkit.Eventually(t, "the second for its age", func() bool { return firstHosted(n).Board.Load().LogStart == 2 })
 }
 
-// A leader that has not heard of a longer retention would drop what a client was told is kept.
-func TestAnAlteredTopicIsAnsweredWhenItsLeadersHaveTakenNote(t *testing.T) {
+// AlterTopic must wait for the partition leaders. A leader with the old, shorter retention would
+// delete records that the client expects to be kept.
+func TestAlterTopicWaitsForLeaders(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 3), testkit.Context(t)
 	n := c.nodes[1]
@@ -93,7 +94,7 @@ func TestAnAlteredTopicIsAnsweredWhenItsLeadersHaveTakenNote(t *testing.T) {
 	var mu sync.Mutex
 	told := map[raftcore.GroupID]bool{}
 	for _, node := range c.nodes {
-		node.held.intercept(func(r dispatch.Routed) bool {
+		node.interceptor.intercept(func(r dispatch.Routed) bool {
 			if _, ok := r.Msg.(*actors.RenewSettings); ok {
 				mu.Lock()
 				defer mu.Unlock()
@@ -127,13 +128,13 @@ func TestAnAlteredTopicIsAnsweredWhenItsLeadersHaveTakenNote(t *testing.T) {
 	})
 }
 
-func TestADeletedTopicIsUnknownAndItsNameBelongsToAnother(t *testing.T) {
+func TestDeleteTopicFreesItsName(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	old := n.createTopic(ctx, "t", 1, 1)
 	n.append(ctx, old, 0, "v")
-	for again := range 2 { // a repeated request is no failure
+	for again := range 2 { // repeating the request succeeds
 		resp, err := n.admin.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: old}})
 		must(t, err)
 		if resp.GetTopicId() != old || resp.GetWasDeleted() != (again == 1) {
@@ -154,14 +155,14 @@ func TestADeletedTopicIsUnknownAndItsNameBelongsToAnother(t *testing.T) {
 	n.append(ctx, resp.GetTopicId(), 0, "w")
 	rpc, err := n.log.Read(ctx, fromStart(resp.GetTopicId(), 0))
 	must(t, err)
-	if got, _, _ := values(t, rpc); !slices.Equal(got, []string{"0:w"}) {
+	if got, _, _ := readValues(t, rpc); !slices.Equal(got, []string{"0:w"}) {
 		t.Fatalf("the new topic holds %q", got)
 	}
 }
 
-func TestAppendsAreRefusedWhileTheDiskIsFullAndReadsGoOn(t *testing.T) {
+func TestDiskFullRejectsAppendsOnly(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	n.append(ctx, topic, 0, "v")
@@ -171,7 +172,7 @@ func TestAppendsAreRefusedWhileTheDiskIsFullAndReadsGoOn(t *testing.T) {
 		wantReason(t, err, reason.DiskFull)
 		rpc, err := n.log.Read(ctx, fromStart(topic, 0))
 		must(t, err)
-		if got, _, _ := values(t, rpc); !slices.Equal(got, []string{"0:v"}) {
+		if got, _, _ := readValues(t, rpc); !slices.Equal(got, []string{"0:v"}) {
 			t.Fatalf("%v: %q", level, got)
 		}
 		_, err = n.admin.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: topic}, RetentionMs: proto.Int64(1 << 40)})
@@ -181,12 +182,12 @@ func TestAppendsAreRefusedWhileTheDiskIsFullAndReadsGoOn(t *testing.T) {
 	n.append(ctx, topic, 0, "w")
 }
 
-func TestAppendsAreRefusedWhenNoMajorityOfFollowersHasRoom(t *testing.T) {
+func TestDiskFullOnMajorityRejectsAppends(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 3), testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 	c.nodes[1].append(ctx, topic, 0, "v")
-	leader, _ := c.ledBy()
+	leader, _ := c.leaderAndFollower()
 	full := func(nodes int) {
 		for id, n := range c.nodes {
 			n.space.Set(actors.SpaceEnough)
@@ -213,12 +214,12 @@ func TestAppendsAreRefusedWhenNoMajorityOfFollowersHasRoom(t *testing.T) {
 	leader.append(ctx, topic, 0, "v")
 }
 
-func TestAPartitionIsLedWhereThereIsRoomOnceItIsAppendedTo(t *testing.T) {
+func TestDiskFullLeaderTransfersOnAppend(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 3), testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 3)
 	c.nodes[1].append(ctx, topic, 0, "v")
-	first, second := c.ledBy()
+	first, second := c.leaderAndFollower()
 	for _, n := range c.nodes {
 		if n != first && n != second {
 			n.space.Set(actors.SpaceLow)
@@ -239,12 +240,12 @@ func TestAPartitionIsLedWhereThereIsRoomOnceItIsAppendedTo(t *testing.T) {
 		}
 	}
 	testkit.Eventually(t, "it is appended to", appended)
-	if leader, _ := c.ledBy(); leader == first {
+	if leader, _ := c.leaderAndFollower(); leader == first {
 		t.Fatal("by the node whose disk is full")
 	}
 }
 
-func (r *errorRig) addTopicChanges() {
+func (r *errorFixture) addTopicChanges() {
 	alter := func(req *multiraftv1.AlterTopicRequest) func() error {
 		return func() error {
 			_, err := r.admin.AlterTopic(r.ctx, req)
@@ -270,5 +271,5 @@ func (r *errorRig) addTopicChanges() {
 	r.add("AdminService.DeleteTopic", reason.InvalidArgument, remove(&multiraftv1.DeleteTopicRequest{}))
 	r.add("AdminService.DeleteTopic", reason.UnknownTopic, remove(&multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "nobody"}}))
 	r.add("AdminService.DeleteTopic", reason.UnknownTopic, remove(&multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: 99}}))
-	r.addUndeletionsTooEarly()
+	r.addUndeleteBeforeUpgrade()
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// TestANodeThatMayHaveForgottenTopicsDoesNotSayThatThereAreNone: after power loss a node knows what it had applied and
-// stored, and hears the rest from the next leader of the metadata group. Clients give up what there is not.
-func TestANodeThatMayHaveForgottenTopicsDoesNotSayThatThereAreNone(t *testing.T) {
+// After a power loss, a node's metadata can be stale until the next metadata leader updates it.
+// Until then the node must not return UNKNOWN_TOPIC, because clients do not retry that error.
+func TestUnknownTopicNeedsCurrentMetadata(t *testing.T) {
 	t.Parallel()
-	c, ctx := newSilentCluster(t), testkit.Context(t)
+	c, ctx := newEmptyCluster(t), testkit.Context(t)
 	first := c.start(1, c.members(3), nil)
 	ask := map[string]func() error{
 		"append": func() error {
@@ -26,12 +26,12 @@ func TestANodeThatMayHaveForgottenTopicsDoesNotSayThatThereAreNone(t *testing.T)
 			must(t, err)
 			must(t, rpc.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{batchItem(1, 7, 0, batch(t, recordbatch.None, "v"))}}))
 			must(t, rpc.CloseSend())
-			got := results(t, rpc)
+			got := readResults(t, rpc)
 			if len(got) != 1 || got[0].GetError() == nil {
 				t.Fatalf("%v", got)
 			}
 			if r := reason.Named(got[0].GetError().GetReason()); r != reason.Plain {
-				return fail(r, "%s", got[0].GetError().GetMessage())
+				return rpcErrorf(r, "%s", got[0].GetError().GetMessage())
 			}
 			t.Fatalf("%v", got)
 			return nil

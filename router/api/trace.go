@@ -16,22 +16,23 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// Traces remembers sampled traces.
+// Traces stores sampled traces.
 type Traces interface {
-	// Trace returns the spans of a trace that have ended here, in that order.
+	// Trace returns this node's finished spans of a trace, in the order in which they ended.
 	Trace(id [16]byte) []*trace.Span
 }
 
-// TracingConfig says what the services trace with. The zero value traces nothing.
+// TracingConfig configures tracing for the services. The zero value disables tracing.
 type TracingConfig struct {
 	Tracer actors.Tracer
-	// Headers makes the services look for contexts in the headers of records: it costs a search of each batch.
+	// Headers makes the services look for trace contexts in record headers, which requires a scan
+	// of each batch.
 	Headers bool
-	// Traces serves GetTrace; nil = nothing is remembered.
+	// Traces supplies the spans for GetTrace. If it is nil, GetTrace returns none.
 	Traces Traces
 }
 
-// traceAppend begins the span of one item that came by a call, if it is sampled.
+// traceAppend starts the span for an append item. It returns nil if the item is not sampled.
 func (s *logService) traceAppend(it *multiraftv1.AppendItem, method string) *trace.Span {
 	span := s.broker.Appender.StartSpan(it)
 	if span == nil {
@@ -41,8 +42,9 @@ func (s *logService) traceAppend(it *multiraftv1.AppendItem, method string) *tra
 		trace.Text(trace.AttrRPCMethod, method))
 }
 
-// traceOnce begins the span of a unary append, which its caller may have named in the item or in the call's metadata.
-func (s *logService) traceOnce(ctx context.Context, it *multiraftv1.AppendItem) (context.Context, *trace.Span) {
+// traceAppendOnce starts the span of an AppendOnce call. The parent trace context comes from the
+// item, or else from the call's metadata.
+func (s *logService) traceAppendOnce(ctx context.Context, it *multiraftv1.AppendItem) (context.Context, *trace.Span) {
 	if s.cfg.Tracing.Tracer == nil || it == nil {
 		return ctx, nil
 	}
@@ -57,18 +59,19 @@ func (s *logService) traceOnce(ctx context.Context, it *multiraftv1.AppendItem) 
 	if span == nil {
 		return ctx, nil
 	}
-	it.Traceparent = span.At().Traceparent() // should it be forwarded, the next node goes on from here
+	// If the item is forwarded, the next node's span is a child of this one.
+	it.Traceparent = span.At().Traceparent()
 	return broker.WithSpan(ctx, span), span
 }
 
-// TraceCalls returns an interceptor that traces the unary calls whose caller samples them, but for AppendOnce, which
-// does more.
+// TraceCalls returns an interceptor that starts a span for each unary call whose trace context is
+// sampled. It skips AppendOnce, which records its own spans.
 func TraceCalls(tracer actors.Tracer) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		md, _ := metadata.FromIncomingContext(ctx)
 		if v := md.Get(broker.TraceparentKey); len(v) > 0 && info.FullMethod != multiraftv1.LogService_AppendOnce_FullMethodName {
 			if parent, d := trace.Parse(v[0]); d == trace.Sampled {
-				return traceCall(ctx, tracer.Start(callName(info.FullMethod), parent), req, info, handler)
+				return traceCall(ctx, tracer.Start(spanName(info.FullMethod), parent), req, info, handler)
 			}
 		}
 		return handler(ctx, req)
@@ -92,8 +95,9 @@ func endCall(span *trace.Span, err error) {
 	span.End()
 }
 
-// contextOf is what the caller of a call samples; zero = nothing.
-func (s *shared) contextOf(ctx context.Context) trace.Context {
+// incomingTraceContext returns the trace context in a call's metadata, or the zero value if there
+// is none or tracing is disabled.
+func (s *serviceDeps) incomingTraceContext(ctx context.Context) trace.Context {
 	if s.cfg.Tracing.Tracer == nil {
 		return trace.Context{}
 	}
@@ -105,22 +109,22 @@ func (s *shared) contextOf(ctx context.Context) trace.Context {
 	return trace.Context{}
 }
 
-// tracePeer begins the span of a canonical RPC whose caller samples it.
-func (s *shared) tracePeer(ctx context.Context, full string) (trace.Context, *trace.Span) {
-	parent := s.contextOf(ctx)
+// tracePeer starts the span of a Raft RPC, if its trace context is sampled.
+func (s *serviceDeps) tracePeer(ctx context.Context, full string) (trace.Context, *trace.Span) {
+	parent := s.incomingTraceContext(ctx)
 	if !parent.Valid() {
 		return parent, nil
 	}
-	span := s.cfg.Tracing.Tracer.Start(callName(full), parent)
+	span := s.cfg.Tracing.Tracer.Start(spanName(full), parent)
 	describeCall(span, full)
 	return span.At(), span
 }
 
-// callName is a method's name as OpenTelemetry wants it for a span: without the leading slash.
-func callName(full string) string { return full[min(1, len(full)):] }
+// spanName returns a gRPC method name without its leading slash, as OpenTelemetry requires.
+func spanName(full string) string { return full[min(1, len(full)):] }
 
 func splitMethod(full string) (service, method string) {
-	name := callName(full)
+	name := spanName(full)
 	for i := len(name) - 1; i >= 0; i-- {
 		if name[i] == '/' {
 			return name[:i], name[i+1:]
@@ -129,7 +133,7 @@ func splitMethod(full string) (service, method string) {
 	return "", name
 }
 
-// GetTrace returns what this node remembers of a trace.
+// GetTrace returns the spans of a trace that this node has stored.
 func (s *adminService) GetTrace(_ context.Context, req *multiraftv1.GetTraceRequest) (*multiraftv1.GetTraceResponse, error) {
 	id, ok := trace.ParseID(req.GetTraceId())
 	if !ok {
@@ -140,12 +144,12 @@ func (s *adminService) GetTrace(_ context.Context, req *multiraftv1.GetTraceRequ
 		return resp, nil
 	}
 	for _, span := range s.cfg.Tracing.Traces.Trace(id) {
-		resp.Spans = append(resp.Spans, toWire(span))
+		resp.Spans = append(resp.Spans, spanToProto(span))
 	}
 	return resp, nil
 }
 
-func toWire(s *trace.Span) *multiraftv1.TraceSpan {
+func spanToProto(s *trace.Span) *multiraftv1.TraceSpan {
 	w := &multiraftv1.TraceSpan{
 		SpanId: s.Context.SpanID[:], Name: s.Name, StartUnixNano: s.Began.UnixNano(), EndUnixNano: s.Over.UnixNano(), Failure: s.Failure,
 	}
@@ -165,7 +169,7 @@ func toWire(s *trace.Span) *multiraftv1.TraceSpan {
 	return w
 }
 
-// tracedReply is an answer on its way to the client's stream, and the append that it ends.
+// tracedReply holds the spans of a sampled append and its reply until the result is sent.
 type tracedReply struct{ append, reply *trace.Span }
 
 func (t tracedReply) end(err error) {
@@ -174,26 +178,28 @@ func (t tracedReply) end(err error) {
 	t.append.End()
 }
 
-// answer notes what became of a sampled slot, and begins the reply. st.mu is not held.
-func (sl *slot) answer(receipt *multiraftv1.Receipt, err error) {
+// traceResult records the outcome of a sampled item and starts its reply span. The caller holds
+// st.mu.
+func (pi *pendingItem) traceResult(receipt *multiraftv1.Receipt, err error) {
 	if err == nil {
-		sl.Span.Set(broker.ReceiptAttrs(receipt)...)
+		pi.Span.Set(broker.ReceiptAttrs(receipt)...)
 	}
-	sl.st.s.cfg.Logger.Debug("append completed", "topic", sl.lane.key.topic, "partition", sl.lane.key.partition, "offset", receipt.GetFirstOffset(),
-		"term", receipt.GetTerm(), "index", receipt.GetIndex(), "err", err, "trace_id", sl.Span.At().ID())
-	sl.Span.Fail(err)
-	sl.forwarding.Fail(err)
-	sl.forwarding.End()
-	sl.reply = sl.st.s.cfg.Tracing.Tracer.Start(trace.SpanReply, sl.Span.At())
+	pi.st.s.cfg.Logger.Debug("append completed", "topic", pi.queue.key.topic, "partition", pi.queue.key.partition, "offset", receipt.GetFirstOffset(),
+		"term", receipt.GetTerm(), "index", receipt.GetIndex(), "err", err, "trace_id", pi.Span.At().ID())
+	pi.Span.Fail(err)
+	pi.forwardSpan.Fail(err)
+	pi.forwardSpan.End()
+	pi.replySpan = pi.st.s.cfg.Tracing.Tracer.Start(trace.SpanReply, pi.Span.At())
 }
 
-// startForward begins the span of an item that goes to another node, which continues the trace.
-func (sl *slot) startForward(n raftcore.NodeID, it *multiraftv1.AppendItem) {
-	sl.forwarding = sl.st.s.cfg.Tracing.Tracer.Start(trace.SpanForward, sl.Span.At()).As(trace.Client).Set(trace.Number(trace.AttrTo, uint64(n)))
-	it.Traceparent = sl.forwarding.At().Traceparent()
+// traceForward starts the span for forwarding an item, and makes it the parent of node n's spans.
+func (pi *pendingItem) traceForward(n raftcore.NodeID, it *multiraftv1.AppendItem) {
+	pi.forwardSpan = pi.st.s.cfg.Tracing.Tracer.Start(trace.SpanForward, pi.Span.At()).As(trace.Client).Set(trace.Number(trace.AttrTo, uint64(n)))
+	it.Traceparent = pi.forwardSpan.At().Traceparent()
 }
 
-// Spans asks all nodes that are heard what they remember of a trace. It is for the node itself, as Survey is.
+// Spans collects the spans of a trace from all live nodes. Like Survey, it does not check
+// permissions.
 func (s *adminService) Spans(ctx context.Context, id string) (found []*multiraftv1.GetTraceResponse) {
 	ctx, cancel := context.WithTimeout(access.AsNode(ctx), broker.StatusTimeout)
 	defer cancel()
@@ -207,7 +213,7 @@ func (s *adminService) Spans(ctx context.Context, id string) (found []*multiraft
 		wg.Go(func() {
 			resp, err := s.spansAt(ctx, node, &multiraftv1.GetTraceRequest{TraceId: id})
 			if err != nil {
-				return // the others' spans are worth seeing without it
+				return // the spans from the other nodes are still useful
 			}
 			mu.Lock()
 			defer mu.Unlock()

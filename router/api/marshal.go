@@ -9,12 +9,13 @@ import (
 	"github.com/multiraftd/multiraftd/router/outgoing"
 )
 
-// batchesField is the number of ReadResponse.batches. It is the lowest one: the batches come first.
+// batchesField is the field number of ReadResponse.batches. It is the lowest in the message, so the
+// batches are encoded first.
 const batchesField = 1
 
-// pack packs a response as protobuf does, byte for byte, but leaves large batches where they are. gRPC's codec here takes that in
-// place of a message.
-func pack(resp *multiraftv1.ReadResponse, lent *outgoing.Memory) (mem.BufferSlice, error) {
+// marshalReadResponse produces the same bytes as proto.Marshal, but references large batches
+// instead of copying them. The server's gRPC codec accepts the result in place of a message.
+func marshalReadResponse(resp *multiraftv1.ReadResponse, lent *outgoing.Memory) (mem.BufferSlice, error) {
 	batches := resp.GetBatches()
 	m := outgoing.NewMessage(batches)
 	for _, b := range batches {
@@ -32,6 +33,6 @@ func pack(resp *multiraftv1.ReadResponse, lent *outgoing.Memory) (mem.BufferSlic
 	if m.Refers() {
 		return m.Slice(lent.Release), nil
 	}
-	lent.Release() // all of it was copied
+	lent.Release() // every batch was copied, so the memory is no longer needed
 	return m.Slice(func() {}), nil
 }

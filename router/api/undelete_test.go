@@ -11,8 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// undeletions are the calls that only a cluster of Version6 answers.
-func (r *errorRig) undeletions() map[string]func() error {
+// undeleteCalls returns the calls that require cluster version 6.
+func (r *errorFixture) undeleteCalls() map[string]func() error {
 	return map[string]func() error{
 		"AdminService.UndeleteTopic": func() error {
 			_, err := r.admin.UndeleteTopic(r.ctx, &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: 99}})
@@ -25,24 +25,25 @@ func (r *errorRig) undeletions() map[string]func() error {
 	}
 }
 
-func (r *errorRig) addUndeletionsTooEarly() {
-	for rpc, call := range r.undeletions() {
+func (r *errorFixture) addUndeleteBeforeUpgrade() {
+	for rpc, call := range r.undeleteCalls() {
 		r.add(rpc, reason.UpgradeIncomplete, call)
 	}
 }
 
-func (r *errorRig) addUndeletions() {
-	calls := r.undeletions()
+func (r *errorFixture) addUndelete() {
+	calls := r.undeleteCalls()
 	undelete := calls["AdminService.UndeleteTopic"]
 	r.add("AdminService.UndeleteTopic", reason.UnknownTopic, func() error {
 		r.core.Raise(raftcore.Version6)
-		testkit.Eventually(r.t, "the version has risen", func() bool { return r.core.Version() >= raftcore.Version6 }) // an earlier row may have finalized it
+		// An earlier case may have finalized the upgrade.
+		testkit.Eventually(r.t, "the version has risen", func() bool { return r.core.Version() >= raftcore.Version6 })
 		return undelete()
 	})
 	for rpc, call := range calls {
 		r.addReplicaErrors(rpc, call)
 	}
-	r.refusing("AdminService.UndeleteTopic", undelete, metadata.ErrTopicExists)
+	r.addMetadataErrors("AdminService.UndeleteTopic", undelete, metadata.ErrTopicExists)
 	r.add("AdminService.UndeleteTopic", reason.InvalidArgument, func() error {
 		_, err := r.admin.UndeleteTopic(r.ctx, &multiraftv1.UndeleteTopicRequest{})
 		return err
@@ -57,9 +58,9 @@ func (r *errorRig) addUndeletions() {
 	})
 }
 
-func TestADeletedTopicIsListedAndTakenBackWithItsRecords(t *testing.T) {
+func TestUndeleteTopicRestoresRecords(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	n.core.Raise(raftcore.Version6)
 	testkit.Eventually(t, "the version has risen", func() bool { return n.core.Version() == raftcore.Version6 })
@@ -106,9 +107,9 @@ func TestADeletedTopicIsListedAndTakenBackWithItsRecords(t *testing.T) {
 	wantReason(t, err, reason.UnknownTopic)
 }
 
-func TestRulesSayWhoTakesADeletedTopicBack(t *testing.T) {
+func TestUndeleteTopicChecksACLs(t *testing.T) {
 	t.Parallel()
-	g := newGuarded(t)
+	g := newAuthFixture(t)
 	g.core.Raise(raftcore.Version6)
 	testkit.Eventually(t, "the version has risen", func() bool { return g.core.Version() == raftcore.Version6 })
 	_, err := g.admin.DeleteTopic(g.as("root"), &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: g.topic}})
@@ -118,16 +119,16 @@ func TestRulesSayWhoTakesADeletedTopicBack(t *testing.T) {
 		return g.admin.UndeleteTopic(g.as(user), &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: g.topic}, NewName: as})
 	}
 	_, err = undelete("ada", "")
-	wantReason(t, err, reason.UnknownTopic) // she may not even know it
+	wantReason(t, err, reason.UnknownTopic) // ada may not learn that the topic exists
 	list, err := g.admin.ListDeletedTopics(g.as("ada"), &multiraftv1.ListDeletedTopicsRequest{})
 	must(t, err)
 	if len(list.GetTopics()) != 0 {
 		t.Errorf("she is shown %v", list)
 	}
-	g.change([]*multiraftv1.AccessRule{parsed("delete topic:orders", false)}, nil)
+	g.changeACLs([]*multiraftv1.AccessRule{parseACL("delete topic:orders", false)}, nil)
 	_, err = undelete("ada", "new")
 	wantReason(t, err, reason.NotAllowed)
-	g.change([]*multiraftv1.AccessRule{parsed("create topic:new", false)}, nil)
+	g.changeACLs([]*multiraftv1.AccessRule{parseACL("create topic:new", false)}, nil)
 	back, err := undelete("ada", "new")
 	must(t, err)
 	if back.GetName() != "new" || back.GetRulesLeft() != 1 {

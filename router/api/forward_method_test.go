@@ -6,11 +6,10 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// TestEachRPCHasItsOwnRequestMessage checks the assumption that lets remote.Call choose the RPC from
-// the type of the request.
+// forwarder.Call chooses the RPC from the type of the request, so no two RPCs may share one.
 func TestEachRPCHasItsOwnRequestMessage(t *testing.T) {
 	rpcs := 0
-	for _, d := range servicesInside {
+	for _, d := range serviceDescs {
 		rpcs += len(d.Methods) + len(d.Streams)
 	}
 	if len(methodByRequest) != rpcs {

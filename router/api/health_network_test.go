@@ -17,8 +17,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// part cuts all that two nodes have to say to each other: peer connections, and those to client addresses.
-func (c *testCluster) part(a, b raftcore.NodeID) {
+// cutLink cuts all connections between two nodes, to both their peer and client addresses.
+func (c *testCluster) cutLink(a, b raftcore.NodeID) {
 	c.t.Helper()
 	for _, way := range [][2]raftcore.NodeID{{a, b}, {b, a}} {
 		c.net.Cut(uint64(way[0]), uint64(way[1]))
@@ -35,7 +35,7 @@ func (c *testCluster) part(a, b raftcore.NodeID) {
 	}
 }
 
-// health is what a node says is wrong, without what passes, and all that it says to try.
+// health returns the health findings that n reports, without the notes, and all suggested fixes.
 func (n *testNode) health(ctx context.Context) (what []string, try string) {
 	h, err := n.admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 	if err != nil {
@@ -48,12 +48,12 @@ func (n *testNode) health(ctx context.Context) (what []string, try string) {
 	return what, try
 }
 
-func TestACutLinkIsNamedAlikeByEveryNode(t *testing.T) {
+func TestHealthAgreesOnCutLink(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 3), testkit.Context(t)
 	c.nodes[1].createTopic(ctx, "t", 3, 3)
 	testkit.Eventually(t, "all is well", func() bool { what, _ := c.nodes[1].health(ctx); return len(what) == 0 })
-	c.part(1, 2)
+	c.cutLink(1, 2)
 	const link = "the network link between nodes 1 and 2 is down"
 	testkit.Eventually(t, "all say the same, and that it is the link", func() bool {
 		first, try := c.nodes[1].health(ctx)
@@ -78,12 +78,12 @@ func TestACutLinkIsNamedAlikeByEveryNode(t *testing.T) {
 	}
 }
 
-func TestANodeThatIsCutOffSaysSoAndRemovesNobody(t *testing.T) {
+func TestHealthOnIsolatedNode(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 3), testkit.Context(t)
 	c.nodes[1].createTopic(ctx, "t", 1, 3)
-	c.part(1, 2)
-	c.part(1, 3)
+	c.cutLink(1, 2)
+	c.cutLink(1, 3)
 	testkit.Eventually(t, "node 1 says that it is alone", func() bool {
 		what, try := c.nodes[1].health(ctx)
 		return slices.Contains(what, "node 1 cannot reach a majority of the nodes") && slices.Contains(what, "node 2 is not alive") && !strings.Contains(try, "node remove")

@@ -21,15 +21,15 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-const outflowHostBytesMax = flow.OutflowBytesMax / flow.OutflowHostShare
+const hostBufferBytesMax = flow.OutflowBytesMax / flow.OutflowHostShare
 
-// countedViews counts the images of the store that are open.
-type countedViews struct {
+// viewCountingKV counts the open read views of a store.
+type viewCountingKV struct {
 	store.KV
 	open *atomic.Int64
 }
 
-func (c countedViews) View() (store.View, error) {
+func (c viewCountingKV) View() (store.View, error) {
 	v, err := c.KV.View()
 	if err == nil {
 		c.open.Add(1)
@@ -47,15 +47,15 @@ func (c countedView) Close() error {
 	return c.View.Close()
 }
 
-// stuffed starts a node with a topic that holds the given number of 1000-byte records.
-func stuffed(t *testing.T, views *atomic.Int64, records int64) (n *testNode, topic uint64) {
+// newFilledNode starts a node with a topic that holds the given number of 1000-byte records.
+func newFilledNode(t *testing.T, views *atomic.Int64, records int64) (n *testNode, topic uint64) {
 	t.Helper()
-	c := newSilentCluster(t)
-	n = c.start(1, c.members(1), func(kv store.KV) store.KV { return countedViews{kv, views} })
+	c := newEmptyCluster(t)
+	n = c.start(1, c.members(1), func(kv store.KV) store.KV { return viewCountingKV{kv, views} })
 	ctx := testkit.Context(t)
 	n.register(ctx)
 	topic = n.createTopic(ctx, "t", 1, 1)
-	n.stuff(ctx, topic, records)
+	n.fill(ctx, topic, records)
 	// Records become readable shortly after they are acknowledged. A read that starts earlier gets
 	// responses of other sizes than the tests expect.
 	g := firstHosted(n).Board.Load().Group
@@ -72,9 +72,9 @@ func stuffed(t *testing.T, views *atomic.Int64, records int64) (n *testNode, top
 	return n, topic
 }
 
-const stuffedRecords = 3000 // of 1000 bytes
+const filledRecords = 3000 // 1000 bytes each
 
-func (n *testNode) stuff(ctx context.Context, topic uint64, records int64) {
+func (n *testNode) fill(ctx context.Context, topic uint64, records int64) {
 	n.t.Helper()
 	rpc, err := n.log.Append(ctx)
 	must(n.t, err)
@@ -84,15 +84,15 @@ func (n *testNode) stuff(ctx context.Context, topic uint64, records int64) {
 		must(n.t, rpc.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{batchItem(i, topic, 0, b)}}))
 	}
 	must(n.t, rpc.CloseSend())
-	for _, r := range results(n.t, rpc) {
+	for _, r := range readResults(n.t, rpc) {
 		if r.GetReceipt() == nil {
 			n.t.Fatalf("%v", r)
 		}
 	}
 }
 
-// slow reads over a connection of its own whose windows are as small as they get.
-func (n *testNode) slow(ctx context.Context, topic uint64) grpc.ServerStreamingClient[multiraftv1.ReadResponse] {
+// slowRead starts a read on a new connection with the smallest possible flow control window.
+func (n *testNode) slowRead(ctx context.Context, topic uint64) grpc.ServerStreamingClient[multiraftv1.ReadResponse] {
 	n.t.Helper()
 	conn, err := grpc.NewClient(n.addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(64<<10))
 	must(n.t, err)
@@ -102,24 +102,24 @@ func (n *testNode) slow(ctx context.Context, topic uint64) grpc.ServerStreamingC
 	return rpc
 }
 
-func TestASlowReaderHoldsNoImageOfTheStoreAndMakesRoomForOthers(t *testing.T) {
+func TestSlowReaderHoldsNoViewAndIsEvicted(t *testing.T) {
 	t.Parallel()
 	var views atomic.Int64
-	n, topic := stuffed(t, &views, stuffedRecords)
+	n, topic := newFilledNode(t, &views, filledRecords)
 	ctx := testkit.Context(t)
-	rpc := n.slow(ctx, topic)
+	rpc := n.slowRead(ctx, topic)
 	testkit.Eventually(t, "the reader is stuck", func() bool {
-		bytes, sending := n.outflow()
+		bytes, sending := n.responseBuffer()
 		return sending == 1 && bytes > broker.ReadBytesDefault
 	})
 	if v := views.Load(); v != 0 {
 		t.Errorf("%d images of the store are open", v)
 	}
-	if bytes, _ := n.outflow(); bytes > 2*broker.ReadBytesDefault {
+	if bytes, _ := n.responseBuffer(); bytes > 2*broker.ReadBytesDefault {
 		t.Errorf("it holds %d bytes", bytes)
 	}
 	waiting := n.services.broker.Outflow.Open(ctx, "127.0.0.1", false)
-	must(t, waiting.Take(ctx, outflowHostBytesMax))
+	must(t, waiting.Take(ctx, hostBufferBytesMax))
 	waiting.Close()
 	var err error
 	for err == nil {
@@ -131,28 +131,30 @@ func TestASlowReaderHoldsNoImageOfTheStoreAndMakesRoomForOthers(t *testing.T) {
 	}
 }
 
-func TestAReaderThatHasTakenEverythingHoldsNothing(t *testing.T) {
+func TestCaughtUpReaderHoldsNoBuffer(t *testing.T) {
 	t.Parallel()
 	var views atomic.Int64
-	// These fit in one response, which is larger than queuedBytesMin however they were batched.
+	// These records fit in one response, which is larger than queuedBytesMin however they were
+	// batched.
 	const records = 600
-	n, topic := stuffed(t, &views, records)
+	n, topic := newFilledNode(t, &views, records)
 	ctx := testkit.Context(t)
-	rpc := n.slow(ctx, topic)
-	_, err := rpc.Recv() // reports the start position
+	rpc := n.slowRead(ctx, topic)
+	_, err := rpc.Recv() // the first response only reports the start position
 	must(t, err)
 	resp, err := rpc.Recv()
 	must(t, err)
 	if resp.GetNextOffset() != records {
 		t.Fatalf("the response ends at offset %d, want %d", resp.GetNextOffset(), records)
 	}
-	// The node sends an empty response with the same offsets to learn that the client has the records.
+	// The node sends an empty response with the same offsets to learn that the client has the
+	// records.
 	resp, err = rpc.Recv()
 	must(t, err)
 	if len(resp.GetBatches()) != 0 || resp.GetNextOffset() != records || resp.GetHighWatermark() != records || resp.GetEndOffset() != -1 {
 		t.Errorf("%v", resp)
 	}
-	testkit.Eventually(t, "nothing is held", func() bool { bytes, sending := n.outflow(); return bytes == 0 && sending == 0 })
+	testkit.Eventually(t, "nothing is held", func() bool { bytes, sending := n.responseBuffer(); return bytes == 0 && sending == 0 })
 	n.append(ctx, topic, 0, "one more")
 	resp, err = rpc.Recv()
 	must(t, err)
@@ -161,12 +163,12 @@ func TestAReaderThatHasTakenEverythingHoldsNothing(t *testing.T) {
 	}
 }
 
-func TestAReadThatIsPassedOnCountsToo(t *testing.T) {
+func TestRelayedReadUsesResponseBuffer(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2)
 	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 2, 1)
-	c.nodes[1].stuff(ctx, topic, stuffedRecords)
+	c.nodes[1].fill(ctx, topic, filledRecords)
 	var at, other *testNode
 	for _, n := range c.nodes {
 		if _, ok := n.core.Table().Hosted(2); ok {
@@ -178,38 +180,38 @@ func TestAReadThatIsPassedOnCountsToo(t *testing.T) {
 	if at == nil || other == nil {
 		t.Fatal("the partition is not on one of two nodes")
 	}
-	rpc := other.slow(ctx, topic)
-	// What the other node has read is here by now, as far as gRPC's windows between the two have grown for it.
-	testkit.Eventually(t, "the node that passes it on holds something", func() bool { bytes, _ := other.outflow(); return bytes > 0 })
-	for next := int64(0); next < stuffedRecords; {
+	rpc := other.slowRead(ctx, topic)
+	// The relaying node buffers as much data as the gRPC window between the two nodes allows.
+	testkit.Eventually(t, "the node that passes it on holds something", func() bool { bytes, _ := other.responseBuffer(); return bytes > 0 })
+	for next := int64(0); next < filledRecords; {
 		resp, err := rpc.Recv()
 		must(t, err)
 		next = resp.GetNextOffset()
 	}
 	for _, n := range c.nodes {
-		testkit.Eventually(t, fmt.Sprintf("node %d holds nothing", n.id), func() bool { bytes, _ := n.outflow(); return bytes == 0 })
+		testkit.Eventually(t, fmt.Sprintf("node %d holds nothing", n.id), func() bool { bytes, _ := n.responseBuffer(); return bytes == 0 })
 	}
 }
 
-func TestResultsThatNobodyTakesTakeRoom(t *testing.T) {
+func TestAppendResultsUseResponseBuffer(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	rpc, err := n.log.Append(ctx)
 	must(t, err)
-	k := &keeper{}
-	n.held.intercept(k.take)
+	k := &proposalHolder{}
+	n.interceptor.intercept(k.hold)
 	const items = 100
 	for i := range uint64(items) {
 		must(t, rpc.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{batchItem(i, topic, 0, batch(t, recordbatch.None, "v"))}}))
 	}
-	testkit.Eventually(t, "all results have their room", func() bool { bytes, _ := n.outflow(); return bytes == items*resultBytes })
+	testkit.Eventually(t, "all results have their room", func() bool { bytes, _ := n.responseBuffer(); return bytes == items*resultBytes })
 	testkit.Eventually(t, "all are on their way", func() bool { return k.len() == items })
-	k.answer(actors.ProposeResult{Err: actors.ErrOverloaded})
+	k.complete(actors.ProposeResult{Err: actors.ErrOverloaded})
 	must(t, rpc.CloseSend())
-	if got := len(results(t, rpc)); got != items {
+	if got := len(readResults(t, rpc)); got != items {
 		t.Errorf("%d results", got)
 	}
-	testkit.Eventually(t, "nothing is held", func() bool { bytes, _ := n.outflow(); return bytes == 0 })
+	testkit.Eventually(t, "nothing is held", func() bool { bytes, _ := n.responseBuffer(); return bytes == 0 })
 }

@@ -23,28 +23,29 @@ import (
 
 var update = flag.Bool("update", false, "regenerate the table of RPCs in docs/permissions.md")
 
-// guarded is a cluster of one node in which rules are asked. root is its admin, and ada a user.
-type guarded struct {
+// authFixture is a one-node cluster with authorization enabled, the admin root and the user ada.
+type authFixture struct {
 	*testNode
 	ctx    context.Context
 	access multiraftv1.AccessServiceClient
 	topic  uint64
 }
 
-// as returns a context for the calls of a user, whose password is its name; "" = nobody.
-func (g *guarded) as(user string) context.Context {
+// as returns a context that logs in as user, whose password equals the name. An empty name is
+// anonymous.
+func (g *authFixture) as(user string) context.Context {
 	if user == "" {
 		return g.ctx
 	}
 	return metadata.AppendToOutgoingContext(g.ctx, loginKey, "Basic "+base64.StdEncoding.EncodeToString([]byte(user+":"+user)))
 }
 
-func newGuarded(t *testing.T) *guarded {
+func newAuthFixture(t *testing.T) *authFixture {
 	t.Helper()
-	g := &guarded{testNode: single(t), ctx: testkit.Context(t)}
+	g := &authFixture{testNode: newSingleNode(t), ctx: testkit.Context(t)}
 	g.access = multiraftv1.NewAccessServiceClient(g.client)
 	g.topic = g.createTopic(g.ctx, "orders", 1, 1)
-	coordinated(t, g.testNode)
+	enableConsumerGroups(t, g.testNode)
 	g.core.Raise(raftcore.Version5)
 	testkit.Eventually(t, "the cluster has users", func() bool { return g.core.Version() >= raftcore.Version5 })
 	for _, user := range []string{"root", "ada"} {
@@ -56,7 +57,7 @@ func newGuarded(t *testing.T) *guarded {
 	return g
 }
 
-func (g *guarded) createUser(ctx context.Context, name string) {
+func (g *authFixture) createUser(ctx context.Context, name string) {
 	g.t.Helper()
 	k, err := scram.SHA256.New(name)
 	must(g.t, err)
@@ -65,15 +66,15 @@ func (g *guarded) createUser(ctx context.Context, name string) {
 	must(g.t, err)
 }
 
-// parsed reads a rule for ada, as "read topic:orders".
-func parsed(text string, deny bool) *multiraftv1.AccessRule {
+// parseACL parses text such as "read topic:orders" into an ACL for ada.
+func parseACL(text string, deny bool) *multiraftv1.AccessRule {
 	op, on, _ := strings.Cut(text, " ")
 	kind, name, _ := strings.Cut(on, ":")
 	return &multiraftv1.AccessRule{Principal: "User:ada", Operation: op, Kind: kind, Name: name, Deny: deny}
 }
 
-// change makes rules hold, or ends them, and waits until this node knows.
-func (g *guarded) change(add, remove []*multiraftv1.AccessRule) {
+// changeACLs adds and removes ACLs, and waits until this node has applied the change.
+func (g *authFixture) changeACLs(add, remove []*multiraftv1.AccessRule) {
 	g.t.Helper()
 	if len(add)+len(remove) == 0 {
 		return
@@ -84,8 +85,9 @@ func (g *guarded) change(add, remove []*multiraftv1.AccessRule) {
 	testkit.Eventually(g.t, "the rules are known", func() bool { return g.core.Table().Meta.Access().Revision() > before })
 }
 
-// asked is a call with all the rights that it needs. One without any shows less to who has none.
-type asked struct {
+// permissionCase is a call and all the permissions that it requires. A call that requires none
+// filters its response instead.
+type permissionCase struct {
 	rpc   string
 	needs []string
 	call  func(context.Context) error
@@ -95,14 +97,14 @@ func unary[Req, Resp any](call func(context.Context, Req, ...grpc.CallOption) (R
 	return func(ctx context.Context) error { _, err := call(ctx, req); return err }
 }
 
-// calls has one call for each RPC, and more where what it needs depends on the request.
-func (g *guarded) calls() []asked {
+// permissionCases returns one case per RPC, and more if the permissions depend on the request.
+func (g *authFixture) permissionCases() []permissionCase {
 	topic, name := "topic:orders", &multiraftv1.AlterTopicRequest_Name{Name: "orders"}
 	item := batchItem(1, g.topic, 0, batch(g.t, recordbatch.None, "v"))
 	consumers := multiraftv1.NewConsumerServiceClient(g.client)
 	overview := []string{"describe cluster", "describe topic:*", "describe group:*"}
 	three, ms := uint32(1), int64(1)
-	return []asked{
+	return []permissionCase{
 		{"LogService.InitProducer", []string{"write topic:any"}, unary(g.log.InitProducer, &multiraftv1.InitProducerRequest{})},
 		{"LogService.Append", []string{"write " + topic}, func(ctx context.Context) error {
 			rpc, err := g.log.Append(ctx)
@@ -111,7 +113,7 @@ func (g *guarded) calls() []asked {
 			}
 			resp, err := rpc.Recv()
 			if e := resp.GetResults(); err == nil && e[0].GetError() != nil {
-				err = fromItem(e[0].GetError())
+				err = fromItemError(e[0].GetError())
 			}
 			return errors.Join(err, rpc.CloseSend())
 		}},
@@ -165,16 +167,18 @@ func (g *guarded) calls() []asked {
 	}
 }
 
-// allowed: a topic that is there and is said not to be there by its id is one that the caller may not know.
+// allowed reports whether a call passed authorization. The topic IDs in the cases exist, so "no
+// topic with id" means that the topic is hidden from the caller.
 func allowed(err error) bool {
 	return err == nil || fromStatus(err).reason != reason.NotAllowed && !strings.Contains(fromStatus(err).message, "no topic with id")
 }
 
-// check makes a call as nobody, without rules, with exactly those that it needs, without each of them, and with a deny beside each.
-func (g *guarded) check(t *testing.T, a asked) {
+// check makes the call anonymously, without ACLs, with each required ACL missing, with each one
+// denied, and with exactly the required ACLs.
+func (g *authFixture) check(t *testing.T, a permissionCase) {
 	var rules []*multiraftv1.AccessRule
 	for _, need := range a.needs {
-		rules = append(rules, parsed(need, false))
+		rules = append(rules, parseACL(need, false))
 	}
 	want := func(as, what string, may bool) {
 		t.Helper()
@@ -186,29 +190,29 @@ func (g *guarded) check(t *testing.T, a asked) {
 	want("ada", "without a rule", len(rules) == 0)
 	for i, r := range rules {
 		others := append(append([]*multiraftv1.AccessRule{}, rules[:i]...), rules[i+1:]...)
-		g.change(others, nil)
+		g.changeACLs(others, nil)
 		want("ada", "without "+a.needs[i], false)
-		deny := parsed(a.needs[i], true)
-		g.change([]*multiraftv1.AccessRule{r, deny}, nil)
+		deny := parseACL(a.needs[i], true)
+		g.changeACLs([]*multiraftv1.AccessRule{r, deny}, nil)
 		want("ada", "with a deny of "+a.needs[i], false)
-		g.change(nil, []*multiraftv1.AccessRule{deny})
+		g.changeACLs(nil, []*multiraftv1.AccessRule{deny})
 		want("ada", "with exactly its rules", true)
-		g.change(nil, rules)
+		g.changeACLs(nil, rules)
 	}
 }
 
-// otherwise says what a second call of an RPC asks for.
-var otherwise = map[string]string{"AdminService.AlterTopic": " to change the replication factor", "AdminService.UndeleteTopic": " with a new name"}
+// variantLabels distinguishes the second case of an RPC in the generated table.
+var variantLabels = map[string]string{"AdminService.AlterTopic": " to change the replication factor", "AdminService.UndeleteTopic": " with a new name"}
 
-// placeholders maps the names that some test calls use to the names that the page explains.
+// placeholders maps the resource names in some test calls to those that docs/permissions.md uses.
 var placeholders = strings.NewReplacer("topic:none", "topic:orders", "group:h", "group:g")
 
-func TestEveryRPCNeedsTheRightsThatTheTableSaysAndNoOthers(t *testing.T) {
+func TestPermissionsOfEveryRPC(t *testing.T) {
 	t.Parallel()
-	g := newGuarded(t)
+	g := newAuthFixture(t)
 	var table strings.Builder
 	seen := map[string]bool{}
-	for _, a := range g.calls() {
+	for _, a := range g.permissionCases() {
 		t.Run(a.rpc, func(t *testing.T) { g.check(t, a) })
 		seenBefore := seen[a.rpc]
 		seen[a.rpc] = true
@@ -218,7 +222,7 @@ func TestEveryRPCNeedsTheRightsThatTheTableSaysAndNoOthers(t *testing.T) {
 		}
 		name := "`" + a.rpc + "`"
 		if seenBefore {
-			name += otherwise[a.rpc]
+			name += variantLabels[a.rpc]
 		}
 		fmt.Fprintf(&table, "| %s | %s |\n", name, needs)
 	}
@@ -235,34 +239,35 @@ func TestEveryRPCNeedsTheRightsThatTheTableSaysAndNoOthers(t *testing.T) {
 			}
 		}
 	}
-	holdPage(t, table.String())
+	checkPermissionsPage(t, table.String())
 }
 
-const rightsPage = "../../docs/permissions.md"
+const permissionsPage = "../../docs/permissions.md"
 
-// holdPage holds the table against the page, or writes it there.
-func holdPage(t *testing.T, table string) {
+// checkPermissionsPage compares table with docs/permissions.md, or rewrites the page if -update is
+// set.
+func checkPermissionsPage(t *testing.T, table string) {
 	t.Helper()
-	page, err := os.ReadFile(rightsPage)
+	page, err := os.ReadFile(permissionsPage)
 	must(t, err)
 	const begin, end = "| RPC | Permissions |\n|---|---|\n", "\n## "
 	head, rest, found := strings.Cut(string(page), begin)
 	was, tail, more := strings.Cut(rest, end)
 	if !found || !more {
-		t.Fatalf("%s has no table of RPCs with a heading behind it", rightsPage)
+		t.Fatalf("%s has no table of RPCs with a heading behind it", permissionsPage)
 	}
 	if *update {
-		must(t, os.WriteFile(rightsPage, []byte(head+begin+table+end+tail), 0o644))
+		must(t, os.WriteFile(permissionsPage, []byte(head+begin+table+end+tail), 0o644))
 	} else if was != table {
-		t.Errorf("%s is not what the calls need: go test ./router/api -run TestEveryRPCNeeds -update\n%s", rightsPage, table)
+		t.Errorf("%s is not what the calls need: go test ./router/api -run TestPermissionsOfEveryRPC -update\n%s", permissionsPage, table)
 	}
 }
 
-func TestATopicThatSomebodyMayNotKnowIsNamedToHimNowhere(t *testing.T) {
+func TestHiddenTopicIsNeverRevealed(t *testing.T) {
 	t.Parallel()
-	g := newGuarded(t)
+	g := newAuthFixture(t)
 	g.createTopicAs("root", "secret")
-	g.change([]*multiraftv1.AccessRule{parsed("describe topic:orders", false), parsed("describe group:g", false)}, nil)
+	g.changeACLs([]*multiraftv1.AccessRule{parseACL("describe topic:orders", false), parseACL("describe group:g", false)}, nil)
 	topics, err := g.admin.ListTopics(g.as("ada"), &multiraftv1.ListTopicsRequest{})
 	must(t, err)
 	if len(topics.GetTopics()) != 1 || topics.GetTopics()[0].GetName() != "orders" {
@@ -277,7 +282,7 @@ func TestATopicThatSomebodyMayNotKnowIsNamedToHimNowhere(t *testing.T) {
 	if len(group.GetPositions()) != 1 || strings.Contains(group.String(), "secret") {
 		t.Errorf("a group shows %v", group)
 	}
-	by := func(id uint64) *failure {
+	by := func(id uint64) *rpcError {
 		_, err := g.log.Read(g.as("ada"), fromStart(id, 0))
 		if err == nil {
 			rpc, _ := g.log.Read(g.as("ada"), fromStart(id, 0))
@@ -291,7 +296,7 @@ func TestATopicThatSomebodyMayNotKnowIsNamedToHimNowhere(t *testing.T) {
 	}
 }
 
-func (g *guarded) createTopicAs(user, name string) {
+func (g *authFixture) createTopicAs(user, name string) {
 	g.t.Helper()
 	retry(g.t, func() error {
 		_, err := g.admin.CreateTopic(g.as(user), &multiraftv1.CreateTopicRequest{Name: name, Partitions: 1, Replicas: 1, RequestId: []byte("0123456789abcdef")})
@@ -299,23 +304,23 @@ func (g *guarded) createTopicAs(user, name string) {
 	})
 }
 
-func TestAPasswordThatHasChangedEndsWhatRuns(t *testing.T) {
+func TestPasswordChangeEndsOpenStreams(t *testing.T) {
 	t.Parallel()
-	g := newGuarded(t)
-	g.change([]*multiraftv1.AccessRule{parsed("read topic:orders", false)}, nil)
+	g := newAuthFixture(t)
+	g.changeACLs([]*multiraftv1.AccessRule{parseACL("read topic:orders", false)}, nil)
 	g.append(g.as("root"), g.topic, 0, "one")
 	follow := fromOffset(g.topic, 0)
 	follow.Follow = true
 	rpc, err := g.log.Read(g.as("ada"), follow)
 	must(t, err)
-	for range 2 { // where it begins, and the record
+	for range 2 { // receive the start position and the record
 		_, err := rpc.Recv()
 		must(t, err)
 	}
 	if _, err := g.log.Describe(g.as("root"), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "orders"}}); err != nil {
 		t.Fatal(err)
 	}
-	_, err = g.access.AlterUser(g.as("ada"), &multiraftv1.AlterUserRequest{Name: "ada", Keys: keysOf(string(scram.SHA256))})
+	_, err = g.access.AlterUser(g.as("ada"), &multiraftv1.AlterUserRequest{Name: "ada", Keys: dummyKeys(string(scram.SHA256))})
 	must(t, err)
 	testkit.Eventually(t, "the new password counts", func() bool {
 		_, err := g.log.Describe(g.as("ada"), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "orders"}})

@@ -9,8 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/broker"
 )
 
-func TestWhatIsPassedOnSaysForWhomUnlessItIsForANode(t *testing.T) {
-	s := &remote{cfg: &ServicesConfig{Login: "Basic x", Gate: access.NewGate(access.Config{})}} // which asks no rules: others may
+func TestForwardIdentifiesOriginalCaller(t *testing.T) {
+	// Authorization is disabled on this node, but the receiving node may already have enabled it.
+	s := &forwarder{cfg: &ServicesConfig{Login: "Basic x", Gate: access.NewGate(access.Config{})}}
 	for name, tt := range map[string]struct {
 		who    *access.Caller
 		caller string
@@ -24,7 +25,7 @@ func TestWhatIsPassedOnSaysForWhomUnlessItIsForANode(t *testing.T) {
 		if tt.who != nil {
 			ctx = access.With(ctx, *tt.who)
 		}
-		md, _ := metadata.FromOutgoingContext(s.forwarded(ctx, broker.Origin{}))
+		md, _ := metadata.FromOutgoingContext(s.outgoingContext(ctx, broker.Origin{}))
 		caller, login := "", ""
 		for _, v := range md.Get(callerKey) {
 			caller = v

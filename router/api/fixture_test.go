@@ -33,35 +33,36 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const (
-	testElectionTimeout = time.Second // a shorter one makes leaders change on a busy machine
+	testElectionTimeout = time.Second // a shorter timeout causes elections on a busy machine
 	testRecordBytesMax  = 1000
 	testBatchBytesMax   = 4000
 )
 
-// testNode is a whole node but for its disk, which is memory, and its peer connections, which are an
-// in-process network: Core, services and a server on a free port.
+// testNode is a complete node: a Core, its services and a server on a free port. It uses an
+// in-memory store and an in-process network to its peers.
 type testNode struct {
-	t        *testing.T
-	id       raftcore.NodeID
-	kv       store.KV
-	core     *dispatch.Core
-	link     *transport.InprocLink
-	held     *heldCore
-	services *Services
-	server   *Server
-	addr     string
-	counters dispatch.Counters
-	actors   actors.Counters
-	space    actors.Space
-	failed   atomic.Pointer[error]
-	panics   atomic.Bool // the clock panics, in the turn of a replica that proposes: others ask it as well
-	client   *grpc.ClientConn
-	log      multiraftv1.LogServiceClient
-	admin    multiraftv1.AdminServiceClient
-	stop     func()
+	t           *testing.T
+	id          raftcore.NodeID
+	kv          store.KV
+	core        *dispatch.Core
+	link        *transport.InprocLink
+	interceptor *interceptingCore
+	services    *Services
+	server      *Server
+	addr        string
+	counters    dispatch.Counters
+	actors      actors.Counters
+	space       actors.Space
+	failed      atomic.Pointer[error]
+	// panics makes NowMillis panic, but only when a replica calls it to propose an append.
+	panics atomic.Bool
+	client *grpc.ClientConn
+	log    multiraftv1.LogServiceClient
+	admin  multiraftv1.AdminServiceClient
+	stop   func()
 }
 
-// Send, SendControl and NowMillis make it the Sender and Clock of its Core.
+// Send, SendReport, SendControl and NowMillis implement the Sender and Clock of the node's Core.
 func (n *testNode) Send(to raftcore.NodeID, e *raftv1.Envelope) { n.link.Send(uint64(to), e) }
 
 func (n *testNode) SendReport(to raftcore.NodeID, r *raftv1.NodeReport) {
@@ -72,7 +73,7 @@ func (n *testNode) SendControl(to raftcore.NodeID, c *raftv1.Control) {
 	n.link.SendControl(uint64(to), c)
 }
 
-// SendSnapshot is part of actors.SnapshotSender.
+// SendSnapshot implements actors.SnapshotSender.
 func (n *testNode) SendSnapshot(to raftcore.NodeID, s *actors.SnapshotSource) {
 	n.link.SendSnapshot(uint64(to), s)
 }
@@ -84,49 +85,49 @@ func (n *testNode) NowMillis() int64 {
 	return time.Now().UnixMilli()
 }
 
-func (n *testNode) SteadyMillis() int64 { return time.Since(began).Milliseconds() }
+func (n *testNode) SteadyMillis() int64 { return time.Since(testStart).Milliseconds() }
 
-var began = time.Now()
+var testStart = time.Now()
 
-// heldCore is a mock core: the real one, but for the messages that a test takes.
-type heldCore struct {
+// interceptingCore wraps a real Core so that tests can intercept messages and freeze reads.
+type interceptingCore struct {
 	*dispatch.Core
-	mu   sync.Mutex
-	take func(dispatch.Routed) bool // says that it has taken the message
-	old  store.View                 // what is read instead of the store
+	mu      sync.Mutex
+	consume func(dispatch.Routed) bool // returns true if it has consumed the message
+	frozen  store.View                 // if set, reads use this view instead of the current store
 }
 
-func (h *heldCore) View() (store.View, error) {
+func (h *interceptingCore) View() (store.View, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.old != nil {
-		return unclosed{h.old}, nil
+	if h.frozen != nil {
+		return noCloseView{h.frozen}, nil
 	}
 	return h.Core.View()
 }
 
-// unclosed is a View that its user does not close.
-type unclosed struct{ store.View }
+// noCloseView is a View whose Close does nothing.
+type noCloseView struct{ store.View }
 
-func (unclosed) Close() error { return nil }
+func (noCloseView) Close() error { return nil }
 
-// freeze makes the services read what is in the store now, until unfreeze.
-func (h *heldCore) freeze(t *testing.T) (unfreeze func()) {
+// freeze makes the services read the store's current contents until unfreeze is called.
+func (h *interceptingCore) freeze(t *testing.T) (unfreeze func()) {
 	t.Helper()
 	v, err := h.Core.View()
 	must(t, err)
 	set := func(v store.View) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		h.old = v
+		h.frozen = v
 	}
 	set(v)
 	return func() { set(nil); must(t, v.Close()) }
 }
 
-func (h *heldCore) Dispatch(items ...dispatch.Routed) {
+func (h *interceptingCore) Dispatch(items ...dispatch.Routed) {
 	h.mu.Lock()
-	take := h.take
+	take := h.consume
 	h.mu.Unlock()
 	var rest []dispatch.Routed
 	for _, it := range items {
@@ -137,30 +138,31 @@ func (h *heldCore) Dispatch(items ...dispatch.Routed) {
 	h.Core.Dispatch(rest...)
 }
 
-// intercept lets f take messages from now on; nil = none.
-func (h *heldCore) intercept(f func(dispatch.Routed) bool) {
+// intercept passes all further messages to f, which returns true to consume one. nil stops
+// intercepting.
+func (h *interceptingCore) intercept(f func(dispatch.Routed) bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.take = f
+	h.consume = f
 }
 
-// testCluster is some testNodes that found a cluster.
+// testCluster is a set of testNodes on one in-process network.
 type testCluster struct {
 	t     *testing.T
 	net   *transport.Inproc
 	nodes map[raftcore.NodeID]*testNode
 }
 
-// newSilentCluster is a network without nodes.
-func newSilentCluster(t *testing.T) *testCluster {
-	var mu sync.Mutex // of the random numbers
+// newEmptyCluster returns a cluster whose nodes have not been started.
+func newEmptyCluster(t *testing.T) *testCluster {
+	var mu sync.Mutex // guards random
 	random := testkit.Rand()
 	return &testCluster{t: t, nodes: map[raftcore.NodeID]*testNode{}, net: transport.NewInproc(
 		func(d time.Duration, f func()) { time.AfterFunc(d, f) },
 		func(n uint64) uint64 { mu.Lock(); defer mu.Unlock(); return random.Uint64N(n) })}
 }
 
-// members are nodes 1 to n, as the metadata group has them.
+// members returns a metadata group membership of nodes 1 to n.
 func (c *testCluster) members(n int) map[raftcore.ReplicaID]raftcore.NodeID {
 	members := map[raftcore.ReplicaID]raftcore.NodeID{}
 	for id := 1; id <= n; id++ {
@@ -172,13 +174,13 @@ func (c *testCluster) members(n int) map[raftcore.ReplicaID]raftcore.NodeID {
 // newCluster starts n nodes and waits until all are registered.
 func newCluster(t *testing.T, n int) *testCluster {
 	t.Helper()
-	return newClusterOn(t, n, nil)
+	return newWrappedCluster(t, n, nil)
 }
 
-// newClusterOn is newCluster with something in front of each node's store.
-func newClusterOn(t *testing.T, n int, wrap func(raftcore.NodeID, store.KV) store.KV) *testCluster {
+// newWrappedCluster is like newCluster, but applies wrap to each node's store.
+func newWrappedCluster(t *testing.T, n int, wrap func(raftcore.NodeID, store.KV) store.KV) *testCluster {
 	t.Helper()
-	c := newSilentCluster(t)
+	c := newEmptyCluster(t)
 	for id := range raftcore.NodeID(n) {
 		var own func(store.KV) store.KV
 		if wrap != nil {
@@ -187,7 +189,8 @@ func newClusterOn(t *testing.T, n int, wrap func(raftcore.NodeID, store.KV) stor
 		c.start(id+1, c.members(n), own)
 	}
 	ctx := testkit.Context(t)
-	var all sync.WaitGroup // together: a node can be asked once the leader is registered
+	// Register concurrently, because followers cannot register before the metadata leader has.
+	var all sync.WaitGroup
 	for _, node := range c.nodes {
 		all.Go(func() { node.register(ctx) })
 	}
@@ -198,13 +201,13 @@ func newClusterOn(t *testing.T, n int, wrap func(raftcore.NodeID, store.KV) stor
 	return c
 }
 
-// single is a cluster of one node.
-func single(t *testing.T) *testNode {
+// newSingleNode starts a one-node cluster and returns its node.
+func newSingleNode(t *testing.T) *testNode {
 	t.Helper()
 	return newCluster(t, 1).nodes[1]
 }
 
-// start starts a node; wrap may put a store in front of its own.
+// start starts a node. If wrap is not nil, it is applied to the node's store.
 func (c *testCluster) start(id raftcore.NodeID, members map[raftcore.ReplicaID]raftcore.NodeID, wrap func(store.KV) store.KV) *testNode {
 	n := &testNode{t: c.t, id: id, kv: store.NewMem()}
 	b := new(store.Batch)
@@ -223,20 +226,20 @@ func (c *testCluster) start(id raftcore.NodeID, members map[raftcore.ReplicaID]r
 	n.core = dispatch.StartCore(n.config())
 	to.core.Store(n.core)
 	n.link.ServeSnapshots(Chunks{n.core})
-	n.held = &heldCore{Core: n.core}
-	n.services = NewServices(ServicesConfig{Core: n.held, Cluster: "test", Start: 1, BootID: boot, Counters: &n.counters,
+	n.interceptor = &interceptingCore{Core: n.core}
+	n.services = NewServices(ServicesConfig{Core: n.interceptor, Cluster: "test", Start: 1, BootID: boot, Counters: &n.counters,
 		RecordBytesMax: testRecordBytesMax, BatchBytesMax: testBatchBytesMax, ElectionTimeout: testElectionTimeout,
 		Space: &n.space, Gate: access.NewGate(access.Config{Meta: func() *metadata.State { return n.core.Table().Meta }, Admins: []string{"User:root"}})})
 	n.server = NewServer(lis, ServerConfig{}, n.services)
 	n.server.Start()
 	n.connect()
-	n.tick()
+	n.startTicker()
 	c.nodes[id] = n
 	c.t.Cleanup(n.close)
 	return n
 }
 
-// lateReceiver drops what arrives before there is a Core.
+// lateReceiver passes peer traffic to a Core, and drops it until the Core has started.
 type lateReceiver struct{ core atomic.Pointer[dispatch.Core] }
 
 func (r *lateReceiver) Frame(from uint64, f *raftv1.Frame) {
@@ -273,8 +276,8 @@ func (n *testNode) connect() {
 	n.log, n.admin = multiraftv1.NewLogServiceClient(n.client), multiraftv1.NewAdminServiceClient(n.client)
 }
 
-// tick drives the node's clock.
-func (n *testNode) tick() {
+// startTicker ticks the node's Core until n.stop is called.
+func (n *testNode) startTicker() {
 	end := make(chan struct{})
 	var loop sync.WaitGroup
 	loop.Go(func() {
@@ -318,13 +321,14 @@ func (n *testNode) reads() int64 {
 	return reads
 }
 
-// outflow returns the bytes in the response buffer and the number of calls that are blocked in a send.
-func (n *testNode) outflow() (bytes int64, sending int) {
+// responseBuffer returns the bytes in the response buffer and the number of calls that are blocked
+// in a send.
+func (n *testNode) responseBuffer() (bytes int64, sending int) {
 	u := n.services.broker.Outflow.Usage()
 	return u.Bytes, u.Sending
 }
 
-// kill makes a node vanish for the others.
+// kill stops a node's server, peer link and ticker, so that the other nodes see it as down.
 func (c *testCluster) kill(id raftcore.NodeID) {
 	n := c.nodes[id]
 	n.server.Close()
@@ -342,7 +346,7 @@ func (n *testNode) register(ctx context.Context) {
 	})
 }
 
-// createTopic creates a topic and returns its id.
+// createTopic creates a topic and returns its ID.
 func (n *testNode) createTopic(ctx context.Context, name string, partitions, replicas uint32) uint64 {
 	n.t.Helper()
 	id := make([]byte, 16)
@@ -373,8 +377,8 @@ func retry(t *testing.T, call func() error) {
 
 var must = testkit.Must
 
-// topicOf is a topic as it would be placed, in groups that nobody has.
-func topicOf(req *multiraftv1.CreateTopicRequest) *metav1.Topic {
+// unhostedTopic returns the metadata that req would create, with Raft groups that no node hosts.
+func unhostedTopic(req *multiraftv1.CreateTopicRequest) *metav1.Topic {
 	topic := &metav1.Topic{TopicId: 1000, Name: req.GetName()}
 	for p := range uint64(req.GetPartitions()) {
 		topic.Partitions = append(topic.Partitions, &metav1.Partition{GroupId: 1000 + p, Replicas: []*metav1.Replica{{ReplicaId: 1, NodeId: 1}}})

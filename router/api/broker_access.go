@@ -13,7 +13,7 @@ import (
 // The declarations in this file give the rest of the node access to the broker core that [Services]
 // owns.
 
-// KafkaAddrsMax is how many addresses for Kafka's clients a node may have.
+// KafkaAddrsMax is the maximum number of Kafka listener addresses per node.
 const KafkaAddrsMax = broker.KafkaAddrsMax
 
 // These types are the results of the methods below.
@@ -24,15 +24,16 @@ type (
 	TopicLag = lag.TopicLag
 )
 
-// Direct returns the broker's interface for Kafka. requestBytesMax bounds what is held of requests; 0 = 128 MiB. Half of it is for one host.
+// Direct returns the broker's interface for the Kafka adapter. requestBytesMax limits the memory
+// for Kafka requests in progress; 0 means 128 MiB. One client host may use half of it.
 func (s *Services) Direct(requestBytesMax int) *Direct {
 	return s.broker.Direct(cmp.Or(requestBytesMax, partialBytesMax))
 }
 
-// Admitted returns how much is admitted on this node and has not ended.
+// Admitted returns the number and total size of the proposals in flight on this node.
 func (s *Services) Admitted() (items, bytes int64) { return s.broker.Admission.InFlight() }
 
-// HeldBytes is how much of what was made for clients they have not taken.
+// HeldBytes returns the total size of the responses that clients have not read yet.
 func (s *Services) HeldBytes() int64 { return s.broker.Outflow.Usage().Bytes }
 
 // ConsumerLag returns the latest measured lag of the consumer groups that this node coordinates, by
@@ -49,14 +50,14 @@ func (s *Services) Replica(ctx context.Context, g raftcore.GroupID) *multiraftv1
 	return s.broker.Status.Replica(ctx, g)
 }
 
-// Standing returns the leader, offsets and size of g according to this node's replica.
+// Standing returns a status summary of g (leader, offsets and size) from this node's replica.
 func (s *Services) Standing(g raftcore.GroupID) (Standing, bool) { return s.broker.Status.Standing(g) }
 
-// StandingHere returns the [Standing] of each replica on this node, ordered by Raft group.
+// StandingHere returns the status summary of each replica on this node, ordered by Raft group.
 func (s *Services) StandingHere() []Standing { return s.broker.Status.StandingHere() }
 
-// Survey returns the status of every live node and the [Standing] of every Raft group. It does not
-// check permissions: the caller must filter what it shows.
+// Survey returns the status of every live node and the status summary of every Raft group. It does
+// not check permissions: the caller must filter what it shows.
 func (s *Services) Survey(ctx context.Context) *Survey {
 	return s.broker.Status.Survey(withOrigin(ctx))
 }

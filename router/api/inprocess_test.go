@@ -15,21 +15,22 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func TestCallsWithinTheNodePassTheSameDoor(t *testing.T) {
+func TestInProcessCallsAreAuthorized(t *testing.T) {
 	t.Parallel()
-	g := newGuarded(t)
+	g := newAuthFixture(t)
 	conn := g.services.Inside()
 	log, admin := multiraftv1.NewLogServiceClient(conn), multiraftv1.NewAdminServiceClient(conn)
 	ctx, cancel := context.WithCancel(g.ctx)
 	defer cancel()
 	_, err := log.AppendOnce(access.With(ctx, access.Caller{User: "root"}), &multiraftv1.AppendOnceRequest{Item: batchItem(1, g.topic, 0, batch(t, recordbatch.Producer{}, "a"))})
 	must(t, err)
-	for user, want := range map[string]codes.Code{"root": codes.OK, "ada": codes.NotFound} { // in any order
+	// Order does not matter.
+	for user, want := range map[string]codes.Code{"root": codes.OK, "ada": codes.NotFound} {
 		as := access.With(ctx, access.Caller{User: user, Host: "127.0.0.1"})
 		testkit.Eventually(t, "the record can be read", func() bool {
 			rpc, err := log.Read(as, fromOffset(g.topic, 0))
 			must(t, err)
-			got, _, err := values(t, rpc)
+			got, _, err := readValues(t, rpc)
 			if status.Code(err) != want {
 				t.Fatalf("%s reads with %v", user, err)
 			}
@@ -44,9 +45,9 @@ func TestCallsWithinTheNodePassTheSameDoor(t *testing.T) {
 	}
 }
 
-func TestAStreamWithinTheNodeEndsWithItsContext(t *testing.T) {
+func TestInProcessStreamEndsOnCancel(t *testing.T) {
 	t.Parallel()
-	n := single(t)
+	n := newSingleNode(t)
 	topic := n.createTopic(testkit.Context(t), "t", 1, 1)
 	ctx, cancel := context.WithCancel(access.With(testkit.Context(t), access.Caller{}))
 	req := fromOffset(topic, 0)

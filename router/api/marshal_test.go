@@ -10,20 +10,20 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-func TestAResponseIsPackedAsProtobufPacksIt(t *testing.T) {
+func TestMarshalReadResponseMatchesProto(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for range 300 {
 		resp := &multiraftv1.ReadResponse{NextOffset: rnd.Int64N(3), HighWatermark: rnd.Int64N(1000), LogStart: rnd.Int64N(3), EndOffset: rnd.Int64N(3) - 1}
 		for range rnd.IntN(5) {
 			resp.Batches = append(resp.Batches, bytes.Repeat([]byte{byte(rnd.Int())}, rnd.IntN(10_000)))
 		}
-		if rnd.IntN(2) == 0 { // of a later build, by way of this node
+		if rnd.IntN(2) == 0 { // an unknown field, as in a response relayed from a newer build
 			resp.ProtoReflect().SetUnknown([]byte{0x78, 1})
 		}
 		want, err := proto.Marshal(resp)
 		must(t, err)
 		before := len(resp.GetBatches())
-		got, err := pack(resp, nil)
+		got, err := marshalReadResponse(resp, nil)
 		must(t, err)
 		if !bytes.Equal(got.Materialize(), want) || len(resp.GetBatches()) != before {
 			t.Fatalf("%d bytes, want %d", got.Len(), len(want))

@@ -6,13 +6,13 @@ import (
 	"testing"
 )
 
-// FuzzBasic reads what anybody may send as a log-in: what is read is what was sent.
+// FuzzBasic checks that any authorization header that parses encodes back to the same token.
 func FuzzBasic(f *testing.F) {
 	for _, s := range []string{"", "Basic", "Basic YWRhOnNlY3JldA==", "basic OjpiOg==", "Bearer x", "Basic !"} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, header string) {
-		name, password, err := basic(header)
+		name, password, err := parseBasicAuth(header)
 		if err != nil {
 			return
 		}

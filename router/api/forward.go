@@ -23,10 +23,10 @@ const (
 	noForwardKey = "multiraft-no-forward"
 )
 
-// remote calls the client addresses of other nodes. It implements [broker.Remote].
-type remote struct {
+// forwarder calls the client addresses of other nodes. It implements [broker.Remote].
+type forwarder struct {
 	cfg   *ServicesConfig
-	conns *conns
+	conns *connPool
 }
 
 // methodByRequest maps each request message to the full name of the RPC that takes it. No two RPCs
@@ -48,20 +48,21 @@ var methodByRequest = func() map[protoreflect.FullName]string {
 	return all
 }()
 
-// Call is part of broker.Remote.
-func (r *remote) Call(ctx context.Context, n raftcore.NodeID, o broker.Origin, cut reason.Reason, req proto.Message, resp any) error {
-	return toCore(r.at(ctx, o, n, cut, func(ctx context.Context, conn *grpc.ClientConn) error {
+// Call implements broker.Remote.
+func (r *forwarder) Call(ctx context.Context, n raftcore.NodeID, o broker.Origin, cut reason.Reason, req proto.Message, resp any) error {
+	return toCore(r.callNode(ctx, o, n, cut, func(ctx context.Context, conn *grpc.ClientConn) error {
 		return conn.Invoke(ctx, methodByRequest[proto.MessageName(req)], req, resp, grpc.StaticMethod())
 	}))
 }
 
-// Failing is part of broker.Remote.
-func (r *remote) Failing(n raftcore.NodeID) bool { return r.conns.failing(n) }
+// Failing implements broker.Remote.
+func (r *forwarder) Failing(n raftcore.NodeID) bool { return r.conns.failing(n) }
 
 // withOrigin returns a context from which the broker can read the origin of a gRPC call.
 func withOrigin(ctx context.Context) context.Context { return broker.WithOrigin(ctx, originOf(ctx)) }
 
-// originOf reads a call's metadata. Metadata that can't be read count as forwarded to the end.
+// originOf reads the hop count and the no-forward flag from a call's metadata. A malformed hop
+// count is treated as the maximum, so the call is not forwarded again.
 func originOf(ctx context.Context) broker.Origin {
 	md, ok := metadata.FromIncomingContext(ctx)
 	if !ok {
@@ -81,12 +82,14 @@ func originOf(ctx context.Context) broker.Origin {
 	return o
 }
 
-// forwarded returns the context of a call to another node on behalf of this one. It names this node's cluster whether its
-// own caller did or not: somebody else's node may have the other's address by now.
-func (r *remote) forwarded(ctx context.Context, o broker.Origin) context.Context {
+// outgoingContext returns the context for forwarding a call to another node. It always names this
+// node's cluster, even if the client did not, because a node of another cluster may have taken over
+// the target's address.
+func (r *forwarder) outgoingContext(ctx context.Context, o broker.Origin) context.Context {
 	md := metadata.Pairs(hopsKey, strconv.Itoa(o.Hops+1), clusterKey, r.cfg.Cluster)
-	if who, outside := access.Of(ctx); outside && who.Node == 0 { // a node is believed whatever it asks for
-		md.Set(callerKey, who.User+"\x00"+who.Host)
+	// Nodes have every permission, so only clients need to be identified.
+	if caller, outside := access.Of(ctx); outside && caller.Node == 0 {
+		md.Set(callerKey, caller.User+"\x00"+caller.Host)
 	} else if r.cfg.Login != "" {
 		md.Set(loginKey, r.cfg.Login)
 	}
@@ -96,42 +99,43 @@ func (r *remote) forwarded(ctx context.Context, o broker.Origin) context.Context
 	return metadata.NewOutgoingContext(ctx, md)
 }
 
-// at makes a call to another node. Its error is a *failure.
-func (r *remote) at(ctx context.Context, o broker.Origin, n raftcore.NodeID, cut reason.Reason, call func(context.Context, *grpc.ClientConn) error) error {
+// callNode connects to node n and runs call. Any error that it returns is an *rpcError.
+func (r *forwarder) callNode(ctx context.Context, o broker.Origin, n raftcore.NodeID, cut reason.Reason, call func(context.Context, *grpc.ClientConn) error) error {
 	conn, err := r.connect(ctx, n)
 	if err != nil {
 		return err
 	}
 	r.cfg.Counters.Forwarded.Add(1)
-	if err := call(r.forwarded(ctx, o), conn); err != nil {
-		return broken(ctx, n, err, cut)
+	if err := call(r.outgoingContext(ctx, o), conn); err != nil {
+		return classifyCallError(ctx, n, err, cut)
 	}
 	return nil
 }
 
-// broken explains the error of a call to node n: what its services said, the caller's own end, or a
-// connection that was lost.
-func broken(ctx context.Context, n raftcore.NodeID, err error, cut reason.Reason) *failure {
+// classifyCallError classifies the error of a call to node n. The error comes from that node's
+// handlers, from the caller's context, or from a lost connection, which gets the reason cut.
+func classifyCallError(ctx context.Context, n raftcore.NodeID, err error, cut reason.Reason) *rpcError {
 	f := fromStatus(err)
 	if f.reason != reason.Plain || ctx.Err() != nil || f.code == codes.DeadlineExceeded {
-		return secondHand(n, f)
+		return translateRemoteError(n, f)
 	}
 	switch f.code {
 	case codes.Unavailable, codes.Canceled, codes.Unknown, codes.Internal, codes.Aborted:
-		return fail(cut, "the request was forwarded to node %d, but the call failed: %s", n, f.message)
+		return rpcErrorf(cut, "the request was forwarded to node %d, but the call failed: %s", n, f.message)
 	default:
 		return f
 	}
 }
 
-// secondHand is what another node's failure means to a client of this one: that the other is stopping, or has lost its
-// address to another cluster, is no reason to leave this one.
-func secondHand(n raftcore.NodeID, f *failure) *failure {
+// translateRemoteError adapts an error from node n for a client of this node. STOPPING and
+// WRONG_CLUSTER become NO_LEADER, because the client would otherwise abandon this node, which is
+// healthy.
+func translateRemoteError(n raftcore.NodeID, f *rpcError) *rpcError {
 	switch f.reason {
 	case reason.Stopping:
-		return fail(reason.NoLeader, "the leader, node %d, is shutting down", n)
+		return rpcErrorf(reason.NoLeader, "the leader, node %d, is shutting down", n)
 	case reason.WrongCluster:
-		return fail(reason.NoLeader, "cannot forward the request to node %d: that node's address now belongs to a different cluster: %s", n, f.message)
+		return rpcErrorf(reason.NoLeader, "cannot forward the request to node %d: that node's address now belongs to a different cluster: %s", n, f.message)
 	}
 	return f
 }

@@ -8,21 +8,21 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// TestWhoMayAlterSettingsMayAlterQuotasAndNoPasswords is about the right that Kafka asks for quotas.
-func TestWhoMayAlterSettingsMayAlterQuotasAndNoPasswords(t *testing.T) {
+// As in Kafka, the alter-configs permission allows changing quotas, but not passwords.
+func TestAlterConfigsAllowsOnlyQuotas(t *testing.T) {
 	t.Parallel()
-	g := newGuarded(t)
+	g := newAuthFixture(t)
 	quota := &multiraftv1.UserQuota{AppendBytes: 5}
 	_, err := g.access.AlterUser(g.as("ada"), &multiraftv1.AlterUserRequest{Name: "root", Quota: quota})
 	wantReason(t, err, reason.NotAllowed)
-	g.change([]*multiraftv1.AccessRule{parsed("alter-configs cluster", false)}, nil)
+	g.changeACLs([]*multiraftv1.AccessRule{parseACL("alter-configs cluster", false)}, nil)
 	_, err = g.access.AlterUser(g.as("ada"), &multiraftv1.AlterUserRequest{Name: "root", Quota: quota})
 	must(t, err)
 	for name, req := range map[string]*multiraftv1.AlterUserRequest{
-		"somebody else's password":  {Name: "root", Keys: keysOf(string(scram.SHA256))},
-		"a password beside a quota": {Name: "root", Keys: keysOf(string(scram.SHA256)), Quota: quota},
-		"one password of several":   {Name: "ada", Keys: keysOf(string(scram.SHA512)), Partly: true},
-	} { // in any order
+		"somebody else's password":  {Name: "root", Keys: dummyKeys(string(scram.SHA256))},
+		"a password beside a quota": {Name: "root", Keys: dummyKeys(string(scram.SHA256)), Quota: quota},
+		"one password of several":   {Name: "ada", Keys: dummyKeys(string(scram.SHA512)), Partly: true},
+	} { // order does not matter
 		if _, err := g.access.AlterUser(g.as("ada"), req); err == nil || fromStatus(err).reason != reason.NotAllowed {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -17,80 +17,82 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
-// How nodes hold connections to the client addresses of others.
+// These settings apply to connections to the client addresses of other nodes.
 const (
 	keepaliveInterval = 10 * time.Second
-	keepaliveTimeout  = 3 * time.Second // without an answer for this long a node is gone
+	// The connection is closed if a ping gets no response within this time.
+	keepaliveTimeout  = 3 * time.Second
 	connectTimeout    = 2 * time.Second
 	reconnectDelayMin = 50 * time.Millisecond
 	reconnectDelayMax = time.Second
 )
 
-// conns are the connections to the client addresses of other nodes, made when they are first used.
-type conns struct {
-	mu     sync.Mutex
-	byNode map[raftcore.NodeID]nodeConn
-	closed bool
-	certs  *tlsfiles.Files // nil = plaintext
-	proven func() bool     // whether they prove which node this is
+// connPool holds one connection to the client address of each other node, created on first use.
+type connPool struct {
+	mu          sync.Mutex
+	byNode      map[raftcore.NodeID]nodeConn
+	closed      bool
+	certs       *tlsfiles.Files // nil means plaintext
+	hasNodeCert func() bool     // reports whether the certificate in certs is bound to this node's ID
 }
 
 type nodeConn struct {
-	addr   string
-	proven bool // the other node may know who this one is, if it is up since
-	conn   *grpc.ClientConn
+	addr         string
+	withNodeCert bool // whether this node's certificate was bound to its ID when conn was created
+	conn         *grpc.ClientConn
 }
 
 var errConnsClosed = errors.New("cannot call another node: this node is shutting down and has closed its connections")
 
-func newConns(certs *tlsfiles.Files, proven func() bool) *conns {
-	return &conns{byNode: map[raftcore.NodeID]nodeConn{}, certs: certs, proven: proven}
+func newConns(certs *tlsfiles.Files, proven func() bool) *connPool {
+	return &connPool{byNode: map[raftcore.NodeID]nodeConn{}, certs: certs, hasNodeCert: proven}
 }
 
-// get returns the connection to a node, which may not be up. A node that has moved gets a new one, and so do all once this node can prove
-// who it is: on those before, others would refuse what it passes on.
-func (c *conns) get(n raftcore.NodeID, addr string) (*grpc.ClientConn, error) {
+// get returns the connection to node n, which may not be established yet. It replaces the
+// connection if the node's address has changed, or if this node has since received a certificate
+// bound to its ID. On the old connection, the other node would reject forwarded calls.
+func (c *connPool) get(n raftcore.NodeID, addr string) (*grpc.ClientConn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
 		return nil, errConnsClosed
 	}
 	old, ok := c.byNode[n]
-	if ok && old.addr == addr && (old.proven || !c.proves()) {
+	if ok && old.addr == addr && (old.withNodeCert || !c.canAuthenticate()) {
 		return old.conn, nil
 	}
 	conn, err := dial.Node(addr, c.dialOptions()...)
 	if err != nil {
 		return nil, err
 	}
-	c.byNode[n] = nodeConn{addr, c.proves(), conn}
+	c.byNode[n] = nodeConn{addr, c.canAuthenticate(), conn}
 	if ok {
 		return conn, old.conn.Close()
 	}
 	return conn, nil
 }
 
-func (c *conns) proves() bool { return c.proven != nil && c.proven() }
+func (c *connPool) canAuthenticate() bool { return c.hasNodeCert != nil && c.hasNodeCert() }
 
-// failing says that the last attempt to reach a node failed.
-func (c *conns) failing(n raftcore.NodeID) bool {
+// failing reports whether the last attempt to connect to node n failed.
+func (c *connPool) failing(n raftcore.NodeID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	nc, ok := c.byNode[n]
 	return ok && nc.conn.GetState() == connectivity.TransientFailure
 }
 
-func (c *conns) close() {
+func (c *connPool) close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.closed = true
 	for n, nc := range c.byNode {
 		delete(c.byNode, n)
-		_ = nc.conn.Close() // fails only when it is closed already
+		_ = nc.conn.Close() // fails only if the connection is already closed
 	}
 }
 
-func (c *conns) dialOptions() []grpc.DialOption {
+func (c *connPool) dialOptions() []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(c.certs.Dial(nil, c.certs.Complain)),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax), grpc.MaxCallSendMsgSize(messageBytesMax)),
@@ -102,18 +104,18 @@ func (c *conns) dialOptions() []grpc.DialOption {
 	}
 }
 
-// connect returns a connection to a node that is up. When it fails, nothing was sent.
-func (r *remote) connect(ctx context.Context, n raftcore.NodeID) (*grpc.ClientConn, error) {
+// connect returns an established connection to node n. If it fails, no request has been sent.
+func (r *forwarder) connect(ctx context.Context, n raftcore.NodeID) (*grpc.ClientConn, error) {
 	rec, ok := r.cfg.Core.Table().Meta.Node(n)
 	if !ok {
-		return nil, fail(reason.NoLeader, "the address of node %d is not known yet", n)
+		return nil, rpcErrorf(reason.NoLeader, "the address of node %d is not known yet", n)
 	}
 	conn, err := r.conns.get(n, rec.GetClientAddr())
 	if errors.Is(err, errConnsClosed) {
 		return nil, errStopping()
 	}
 	if err != nil {
-		return nil, fail(reason.NoLeader, "cannot connect to node %d at %s: %v", n, rec.GetClientAddr(), err)
+		return nil, rpcErrorf(reason.NoLeader, "cannot connect to node %d at %s: %v", n, rec.GetClientAddr(), err)
 	}
 	wait, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -122,7 +124,7 @@ func (r *remote) connect(ctx context.Context, n raftcore.NodeID) (*grpc.ClientCo
 		case connectivity.Ready:
 			return conn, nil
 		case connectivity.TransientFailure, connectivity.Shutdown:
-			return nil, fail(reason.NoLeader, "node %d at %s cannot be reached", n, rec.GetClientAddr())
+			return nil, rpcErrorf(reason.NoLeader, "node %d at %s cannot be reached", n, rec.GetClientAddr())
 		case connectivity.Idle:
 			conn.Connect()
 			fallthrough
@@ -133,7 +135,7 @@ func (r *remote) connect(ctx context.Context, n raftcore.NodeID) (*grpc.ClientCo
 			if ctx.Err() != nil {
 				return nil, fromStatus(ctx.Err())
 			}
-			return nil, fail(reason.NoLeader, "timed out connecting to node %d at %s", n, rec.GetClientAddr())
+			return nil, rpcErrorf(reason.NoLeader, "timed out connecting to node %d at %s", n, rec.GetClientAddr())
 		}
 	}
 }

@@ -1,0 +1,102 @@
+package api
+
+import (
+	"crypto/x509"
+	"encoding/base64"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/reason"
+	"github.com/multiraftd/multiraftd/transport/tlsfiles"
+)
+
+// Shown holds the credentials that a client presents over gRPC or HTTP.
+type Shown struct {
+	Host      string            // the client's IP address
+	Cert      *x509.Certificate // the client certificate, or nil
+	Login     string            // the value of the authorization header, or empty
+	Encrypted bool              // whether the connection uses TLS
+}
+
+// Caller authenticates a client as a node, or as a user by password or certificate. If the login
+// fails, it returns an anonymous caller and the error.
+func (s *Services) Caller(shown Shown) (access.Caller, error) {
+	return authInterceptor{s.serviceDeps}.identify(shown)
+}
+
+func (ai authInterceptor) identify(shown Shown) (access.Caller, error) {
+	caller := access.Caller{Host: shown.Host, Node: ai.nodeOf(shown.Cert)}
+	if caller.Node != 0 {
+		return caller, nil
+	}
+	if shown.Cert != nil {
+		caller.User = shown.Cert.Subject.CommonName
+	}
+	if shown.Login == "" {
+		return caller, nil
+	}
+	caller, claimed, err := ai.logIn(shown)
+	if err != nil && !IsRetriable(err) {
+		ai.s.cfg.Gate.Note(access.Event{Who: access.Caller{User: claimed, Host: shown.Host}, Act: "log in", Decision: access.Refused, Why: err})
+	}
+	return caller, err
+}
+
+// logIn verifies the user name and password in shown. It returns the claimed name even if the login
+// fails.
+func (ai authInterceptor) logIn(shown Shown) (caller access.Caller, claimed string, err error) {
+	caller.Host = shown.Host
+	claimed, password, err := parseBasicAuth(shown.Login)
+	if err != nil {
+		return caller, claimed, err
+	}
+	if !shown.Encrypted && !net.ParseIP(caller.Host).IsLoopback() {
+		return caller, claimed, rpcErrorf(reason.LoginFailed, "password rejected: remote clients must connect with TLS to send a password")
+	}
+	user, err := ai.s.cfg.Passwords.Check(claimed, password)
+	switch {
+	case err == nil:
+		caller.User, caller.Login = claimed, user
+		return caller, claimed, nil
+	// The cluster is still bootstrapping and has not created its first user.
+	case ai.s.cfg.Core.Table().Meta.Access().Revision() == 0:
+		return caller, claimed, rpcErrorf(reason.NoLeader, "cannot log in: the cluster has no users yet")
+	default:
+		return caller, claimed, rpcErrorf(reason.LoginFailed, "%v", err)
+	}
+}
+
+// parseBasicAuth parses an HTTP Basic authorization header.
+func parseBasicAuth(header string) (name, password string, err error) {
+	scheme, token, _ := strings.Cut(header, " ")
+	plain, err := base64.StdEncoding.Strict().DecodeString(token)
+	name, password, ok := strings.Cut(string(plain), ":")
+	if !strings.EqualFold(scheme, "basic") || err != nil || !ok {
+		return "", "", rpcErrorf(reason.LoginFailed, "malformed %s header: expected Basic followed by NAME:PASSWORD in base64", loginKey)
+	}
+	return name, password, nil
+}
+
+// nodeOf returns the ID of the node that cert is bound to. It returns 0 if there is none, or if
+// that node was removed from the cluster.
+func (ai authInterceptor) nodeOf(cert *x509.Certificate) uint64 {
+	if cert == nil {
+		return 0
+	}
+	ids, err := tlsfiles.NodeIDs(cert)
+	if err != nil || len(ids) == 0 {
+		return 0
+	}
+	meta := ai.s.cfg.Core.Table().Meta
+	i := slices.IndexFunc(ids, func(id uint64) bool {
+		_, removed := meta.Removed(raftcore.NodeID(id))
+		return !removed
+	})
+	if i < 0 {
+		return 0
+	}
+	return ids[i]
+}

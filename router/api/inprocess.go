@@ -1,0 +1,168 @@
+package api
+
+import (
+	"context"
+	"io"
+	"sync"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/transport/packing"
+)
+
+// Inside returns an in-process connection to the services, for adapters such as the web console. It
+// supports unary and server-streaming calls. Each call's context must identify the caller with
+// access.With, and must not carry forwarding metadata. Calls pass the same ACL checks as network
+// calls.
+func (s *Services) Inside() grpc.ClientConnInterface { return inProcessConn{s} }
+
+type inProcessConn struct{ s *Services }
+
+var serviceDescs = []*grpc.ServiceDesc{&multiraftv1.LogService_ServiceDesc, &multiraftv1.AdminService_ServiceDesc, &multiraftv1.ConsumerService_ServiceDesc, &multiraftv1.AccessService_ServiceDesc}
+
+func unknownMethodError(method string) error {
+	return status.Errorf(codes.Unimplemented, "gRPC method %s is not available to in-process clients (code that runs inside the node)", method)
+}
+
+// requireCaller rejects a context that identifies no caller. Such a call would otherwise run as the
+// node itself, which has every permission.
+func requireCaller(ctx context.Context) error {
+	if _, ok := access.Of(ctx); !ok {
+		return status.Error(codes.Internal, "internal error: cannot authorize an in-process gRPC call because its context does not identify the user")
+	}
+	return nil
+}
+
+// Invoke implements grpc.ClientConnInterface.
+func (c inProcessConn) Invoke(ctx context.Context, method string, args, reply any, _ ...grpc.CallOption) error {
+	if err := requireCaller(ctx); err != nil {
+		return err
+	}
+	for _, d := range serviceDescs {
+		for _, m := range d.Methods {
+			if method != "/"+d.ServiceName+"/"+m.MethodName {
+				continue
+			}
+			resp, err := m.Handler(c.s, ctx, func(req any) error { proto.Merge(req.(proto.Message), args.(proto.Message)); return nil }, authInterceptor{c.s.serviceDeps}.authorizeUnary)
+			if err == nil {
+				proto.Merge(reply.(proto.Message), resp.(proto.Message))
+			}
+			return err
+		}
+	}
+	return unknownMethodError(method)
+}
+
+// NewStream implements grpc.ClientConnInterface.
+func (c inProcessConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+	if err := requireCaller(ctx); err != nil {
+		return nil, err
+	}
+	for _, d := range serviceDescs {
+		for _, desc := range d.Streams {
+			if method != "/"+d.ServiceName+"/"+desc.StreamName || desc.ClientStreams {
+				continue
+			}
+			return &inProcessStream{ctx: ctx, serve: func(s grpc.ServerStream) error {
+				return authInterceptor{c.s.serviceDeps}.authorizeStream(c.s, s, method, desc.Handler)
+			}, responses: make(chan []byte), ended: make(chan struct{})}, nil
+		}
+	}
+	return nil, unknownMethodError(method)
+}
+
+// inProcessStream is the client side of an in-process server-streaming call. It ends when its
+// context is canceled or the handler returns.
+type inProcessStream struct {
+	ctx       context.Context
+	serve     func(grpc.ServerStream) error
+	startOnce sync.Once
+	request   proto.Message
+	responses chan []byte
+	ended     chan struct{}
+	err       error // the handler's error, valid once ended is closed
+}
+
+// CloseSend implements grpc.ClientStream. It starts the handler, because the request is now
+// complete.
+func (s *inProcessStream) CloseSend() error {
+	s.startOnce.Do(func() {
+		go func() { // exits at the latest when the caller cancels the context
+			s.err = s.serve(inProcessServerStream{s})
+			close(s.ended)
+		}()
+	})
+	return nil
+}
+
+// SendMsg implements grpc.ClientStream.
+func (s *inProcessStream) SendMsg(m any) error {
+	s.request = proto.Clone(m.(proto.Message))
+	return nil
+}
+
+// RecvMsg implements grpc.ClientStream.
+func (s *inProcessStream) RecvMsg(m any) error {
+	select {
+	case b := <-s.responses:
+		return proto.Unmarshal(b, m.(proto.Message))
+	case <-s.ended:
+		if s.err == nil {
+			return io.EOF
+		}
+		return s.err
+	}
+}
+
+// Context implements grpc.ClientStream.
+func (s *inProcessStream) Context() context.Context { return s.ctx }
+
+// Header implements grpc.ClientStream.
+func (s *inProcessStream) Header() (metadata.MD, error) { return nil, nil }
+
+// Trailer implements grpc.ClientStream.
+func (s *inProcessStream) Trailer() metadata.MD { return nil }
+
+// inProcessServerStream is the handler's side of an inProcessStream.
+type inProcessServerStream struct{ *inProcessStream }
+
+// RecvMsg implements grpc.ServerStream.
+func (e inProcessServerStream) RecvMsg(m any) error {
+	if e.request == nil {
+		return io.EOF
+	}
+	proto.Merge(m.(proto.Message), e.request)
+	e.request = nil
+	return nil
+}
+
+// SendMsg implements grpc.ServerStream.
+func (e inProcessServerStream) SendMsg(m any) error {
+	packed, err := packing.Codec().Marshal(m)
+	if err != nil {
+		return err
+	}
+	b := packed.Materialize()
+	packed.Free()
+	select {
+	case e.responses <- b:
+		return nil
+	case <-e.ctx.Done():
+		return status.FromContextError(e.ctx.Err()).Err()
+	}
+}
+
+// SetHeader implements grpc.ServerStream.
+func (inProcessServerStream) SetHeader(metadata.MD) error { return nil }
+
+// SendHeader implements grpc.ServerStream.
+func (inProcessServerStream) SendHeader(metadata.MD) error { return nil }
+
+// SetTrailer implements grpc.ServerStream.
+func (inProcessServerStream) SetTrailer(metadata.MD) {}

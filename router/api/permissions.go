@@ -1,0 +1,263 @@
+package api
+
+import (
+	"context"
+	"slices"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// The table rpcPolicies defines the permissions that each RPC requires. An RPC without an entry is
+// denied to every caller, and fails a test.
+
+// authorizer checks the permissions of one call and filters its response.
+type authorizer struct {
+	ctx context.Context
+	s   *serviceDeps
+}
+
+// rpcPolicy defines the authorization of one RPC. check accepts or denies the request. filter,
+// which may be nil, removes from the response what the caller may not see.
+type rpcPolicy struct {
+	check  func(*authorizer, any) error
+	filter func(*authorizer, any)
+}
+
+// allowAll is the check for RPCs that require no permission.
+func allowAll(*authorizer, any) error { return nil }
+
+func typedCheck[T any](f func(*authorizer, T) error) func(*authorizer, any) error {
+	return func(a *authorizer, req any) error { return f(a, req.(T)) }
+}
+
+func typedFilter[T any](f func(*authorizer, T)) func(*authorizer, any) {
+	return func(a *authorizer, resp any) { f(a, resp.(T)) }
+}
+
+// rpcPolicies holds the policy of each RPC, by full method name. Package router/kafka has its own
+// checks. Equivalent operations must require the same permissions in both protocols.
+var rpcPolicies = map[string]rpcPolicy{
+	multiraftv1.LogService_InitProducer_FullMethodName: {check: typedCheck(func(a *authorizer, _ *multiraftv1.InitProducerRequest) error {
+		return a.s.cfg.Gate.MaySome(a.ctx, acl.Write, acl.Topic)
+	})},
+	// For these two streams, the broker checks the ACLs on each item and each read.
+	multiraftv1.LogService_Append_FullMethodName: {check: allowAll},
+	multiraftv1.LogService_Read_FullMethodName:   {check: allowAll},
+	multiraftv1.LogService_AppendOnce_FullMethodName: {check: typedCheck(func(a *authorizer, r *multiraftv1.AppendOnceRequest) error {
+		return a.checkTopicID(acl.Write, r.GetItem().GetTopicId())
+	})},
+	multiraftv1.LogService_Describe_FullMethodName: {check: typedCheck(func(a *authorizer, r *multiraftv1.DescribeRequest) error {
+		return a.checkTopic(acl.Describe, r)
+	})},
+
+	multiraftv1.AdminService_CreateTopic_FullMethodName: {check: typedCheck(func(a *authorizer, r *multiraftv1.CreateTopicRequest) error {
+		return a.checkCreate(r.GetName())
+	})},
+	multiraftv1.AdminService_AlterTopic_FullMethodName: {check: typedCheck(func(a *authorizer, r *multiraftv1.AlterTopicRequest) error {
+		if r.Replicas != nil {
+			if err := a.checkCluster(acl.Alter); err != nil {
+				return err
+			}
+		}
+		return a.checkTopic(acl.AlterConfigs, r)
+	})},
+	multiraftv1.AdminService_AddPartitions_FullMethodName: {check: typedCheck(func(a *authorizer, r *multiraftv1.AddPartitionsRequest) error {
+		return a.checkTopic(acl.Alter, r)
+	})},
+	multiraftv1.AdminService_DeleteTopic_FullMethodName: {check: typedCheck(func(a *authorizer, r *multiraftv1.DeleteTopicRequest) error {
+		return a.checkTopic(acl.Delete, r)
+	})},
+	multiraftv1.AdminService_UndeleteTopic_FullMethodName: {check: typedCheck(func(a *authorizer, r *multiraftv1.UndeleteTopicRequest) error {
+		if err := a.checkTopic(acl.Delete, r); err != nil || r.GetNewName() == "" {
+			return err
+		}
+		return a.checkCreate(r.GetNewName())
+	})},
+	multiraftv1.AdminService_ListDeletedTopics_FullMethodName: {check: allowAll, filter: typedFilter(func(a *authorizer, r *multiraftv1.ListDeletedTopicsResponse) {
+		r.Topics = slices.DeleteFunc(r.GetTopics(), func(t *multiraftv1.DeletedTopicSummary) bool { return !a.canSeeTopic(t.GetName()) })
+	})},
+	multiraftv1.AdminService_KeepDeletedTopics_FullMethodName: {check: requireOnCluster(acl.AlterConfigs)},
+	multiraftv1.AdminService_ListTopics_FullMethodName: {check: allowAll, filter: typedFilter(func(a *authorizer, r *multiraftv1.ListTopicsResponse) {
+		r.Topics = slices.DeleteFunc(r.GetTopics(), func(t *multiraftv1.TopicSummary) bool { return !a.canSeeTopic(t.GetName()) })
+	})},
+
+	// These responses can name any topic or consumer group.
+	multiraftv1.AdminService_ClusterStatus_FullMethodName: {check: checkOverview},
+	multiraftv1.AdminService_ClusterHealth_FullMethodName: {check: checkOverview},
+	multiraftv1.AdminService_DescribeGroup_FullMethodName: {check: checkOverview},
+	multiraftv1.AdminService_NodeStatus_FullMethodName:    {check: checkOverview},
+	multiraftv1.AdminService_CanStop_FullMethodName:       {check: checkOverview},
+	multiraftv1.AdminService_GetTrace_FullMethodName:      {check: checkOverview},
+
+	multiraftv1.AdminService_RegisterNode_FullMethodName:    {check: requireOnCluster(acl.ClusterAction)},
+	multiraftv1.AdminService_JoinNode_FullMethodName:        {check: requireOnCluster(acl.ClusterAction)},
+	multiraftv1.AdminService_DrainNode_FullMethodName:       {check: requireOnCluster(acl.Alter)},
+	multiraftv1.AdminService_RemoveNode_FullMethodName:      {check: requireOnCluster(acl.Alter)},
+	multiraftv1.AdminService_FinalizeUpgrade_FullMethodName: {check: requireOnCluster(acl.Alter)},
+	multiraftv1.AdminService_MovePartition_FullMethodName:   {check: requireOnCluster(acl.Alter)},
+	multiraftv1.AdminService_TransferLeader_FullMethodName:  {check: requireOnCluster(acl.Alter)},
+
+	multiraftv1.ConsumerService_ListConsumerGroups_FullMethodName: {check: allowAll, filter: typedFilter(func(a *authorizer, r *multiraftv1.ListConsumerGroupsResponse) {
+		r.Groups = slices.DeleteFunc(r.GetGroups(), func(g *multiraftv1.ConsumerGroupSummary) bool { return !a.canSee(acl.Group, g.GetGroup()) })
+		for _, g := range r.GetGroups() {
+			g.Behind = slices.DeleteFunc(g.GetBehind(), func(t *multiraftv1.TopicLag) bool { return !a.canSeeTopic(t.GetTopic()) })
+		}
+	})},
+	multiraftv1.ConsumerService_DescribeConsumerGroup_FullMethodName: {check: typedCheck(func(a *authorizer, r *multiraftv1.DescribeConsumerGroupRequest) error {
+		return a.checkGroup(acl.Describe, r.GetGroup())
+	}), filter: typedFilter(filterConsumerGroup)},
+	multiraftv1.ConsumerService_CommitOffsets_FullMethodName: {check: typedCheck(func(a *authorizer, r *multiraftv1.CommitOffsetsRequest) error {
+		err := a.checkGroup(acl.Read, r.GetGroup())
+		for _, o := range r.GetOffsets() {
+			if err == nil {
+				err = a.checkTopicID(acl.Read, o.GetTopicId())
+			}
+		}
+		return err
+	})},
+	multiraftv1.ConsumerService_ConsumerHeartbeat_FullMethodName: {check: typedCheck(func(a *authorizer, r *multiraftv1.ConsumerHeartbeatRequest) error {
+		err := a.checkGroup(acl.Read, r.GetGroup())
+		for _, name := range r.GetTopics() {
+			if err == nil {
+				err = a.s.cfg.Gate.May(a.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: name})
+			}
+		}
+		return err
+	})},
+	multiraftv1.ConsumerService_DeleteConsumerGroup_FullMethodName: {check: typedCheck(func(a *authorizer, r *multiraftv1.DeleteConsumerGroupRequest) error {
+		return a.checkGroup(acl.Delete, r.GetGroup())
+	})},
+	multiraftv1.ConsumerService_MeasureLag_FullMethodName: {check: requireOnCluster(acl.ClusterAction)},
+
+	multiraftv1.AccessService_CreateUser_FullMethodName:       {check: requireOnCluster(acl.Alter)},
+	multiraftv1.AccessService_AlterUser_FullMethodName:        {check: typedCheck(checkAlterUser)},
+	multiraftv1.AccessService_DeleteUser_FullMethodName:       {check: requireOnCluster(acl.Alter)},
+	multiraftv1.AccessService_ListUsers_FullMethodName:        {check: requireOnCluster(acl.Describe)},
+	multiraftv1.AccessService_ChangeRules_FullMethodName:      {check: requireOnCluster(acl.Alter)},
+	multiraftv1.AccessService_ListRules_FullMethodName:        {check: requireOnCluster(acl.Describe)},
+	multiraftv1.AccessService_ExplainAccess_FullMethodName:    {check: requireOnCluster(acl.Describe)},
+	multiraftv1.AccessService_SetAuthorization_FullMethodName: {check: requireOnCluster(acl.Alter)},
+}
+
+// checkAlterUser lets any logged-in user change their own password. As in Kafka, the alter-configs
+// permission on the cluster is enough to change quotas. All other changes require the alter
+// permission.
+func checkAlterUser(a *authorizer, r *multiraftv1.AlterUserRequest) error {
+	caller, _ := access.Of(a.ctx)
+	switch {
+	case r.Quota == nil && !r.GetPartly() && caller.User != "" && caller.User == r.GetName():
+		return nil
+	case r.Quota != nil && len(r.GetKeys()) == 0 && a.s.cfg.Gate.Allows(a.ctx, acl.AlterConfigs, acl.TheCluster):
+		return nil
+	}
+	return a.checkCluster(acl.Alter)
+}
+
+// isMultiraftMethod reports whether method belongs to a service that needs authorization. The other
+// services, health and reflection, reveal nothing about the cluster.
+func isMultiraftMethod(method string) bool {
+	for _, s := range []string{multiraftv1.LogService_ServiceDesc.ServiceName, multiraftv1.AdminService_ServiceDesc.ServiceName, multiraftv1.ConsumerService_ServiceDesc.ServiceName, multiraftv1.AccessService_ServiceDesc.ServiceName} {
+		if len(method) > len(s)+1 && method[1:len(s)+1] == s {
+			return true
+		}
+	}
+	return false
+}
+
+func (a *authorizer) checkRequest(method string, req any) error {
+	if !a.s.cfg.Gate.On() || !isMultiraftMethod(method) {
+		return nil
+	}
+	n, ok := rpcPolicies[method]
+	if !ok {
+		return rpcErrorf(reason.NotAllowed, "access denied: this node has no permission check defined for gRPC method %s", method)
+	}
+	return n.check(a, req)
+}
+
+func (a *authorizer) filterResponse(method string, resp any) {
+	if n := rpcPolicies[method]; n.filter != nil && a.s.cfg.Gate.On() {
+		n.filter(a, resp)
+	}
+}
+
+func requireOnCluster(op acl.Operation) func(*authorizer, any) error {
+	return func(a *authorizer, _ any) error { return a.checkCluster(op) }
+}
+
+// checkOverview requires the describe permission on the cluster, all topics and all consumer
+// groups. It allows the call if the metadata lists no nodes yet: there is nothing to reveal then,
+// and the operator needs to see what the node is waiting for.
+func checkOverview(a *authorizer, _ any) error {
+	if len(a.s.cfg.Core.Table().Meta.Nodes()) == 0 {
+		return nil
+	}
+	if err := a.checkCluster(acl.Describe); err != nil {
+		return err
+	}
+	if err := a.s.cfg.Gate.MayAll(a.ctx, acl.Describe, acl.Topic); err != nil {
+		return err
+	}
+	return a.s.cfg.Gate.MayAll(a.ctx, acl.Describe, acl.Group)
+}
+
+// MayOverview returns nil if the caller in ctx may describe the cluster, all topics and all
+// consumer groups.
+func (s *Services) MayOverview(ctx context.Context) error {
+	return checkOverview(&authorizer{ctx: ctx, s: s.serviceDeps}, nil)
+}
+
+func (a *authorizer) checkCluster(op acl.Operation) error {
+	return a.s.cfg.Gate.May(a.ctx, op, acl.TheCluster)
+}
+
+func (a *authorizer) checkGroup(op acl.Operation, name string) error {
+	return a.s.cfg.Gate.May(a.ctx, op, acl.Resource{Kind: acl.Group, Name: name})
+}
+
+func (a *authorizer) canSee(kind acl.Kind, name string) bool {
+	return a.s.cfg.Gate.Sees(a.ctx, acl.Resource{Kind: kind, Name: name})
+}
+
+func (a *authorizer) canSeeTopic(name string) bool { return a.canSee(acl.Topic, name) }
+
+// checkCreate requires the create permission on either the named topic or the cluster.
+func (a *authorizer) checkCreate(name string) error {
+	return a.s.cfg.Gate.May(a.ctx, acl.Create, acl.Resource{Kind: acl.Topic, Name: name}, acl.TheCluster)
+}
+
+// checkTopicID requires op on the topic with the given ID.
+func (a *authorizer) checkTopicID(op acl.Operation, id uint64) error {
+	return a.s.broker.Access.MayTopic(a.ctx, op, id)
+}
+
+// topicRequest is a request that identifies a topic by name or ID.
+type topicRequest interface {
+	GetName() string
+	GetTopicId() uint64
+}
+
+// checkTopic requires op on the topic that r identifies.
+func (a *authorizer) checkTopic(op acl.Operation, r topicRequest) error {
+	if id := r.GetTopicId(); id != 0 {
+		return a.checkTopicID(op, id)
+	}
+	return a.s.cfg.Gate.May(a.ctx, op, acl.Resource{Kind: acl.Topic, Name: r.GetName()})
+}
+
+// filterConsumerGroup removes the topics that the caller may not describe from a consumer group's
+// description.
+func filterConsumerGroup(a *authorizer, r *multiraftv1.DescribeConsumerGroupResponse) {
+	hidden := func(p *multiraftv1.TopicPartition) bool { return !a.canSeeTopic(p.GetTopic()) }
+	before := len(r.GetPositions())
+	r.Positions = slices.DeleteFunc(r.GetPositions(), func(p *multiraftv1.ConsumerPosition) bool { return !a.canSeeTopic(p.GetTopic()) })
+	for _, m := range r.GetMembers() {
+		m.Partitions = slices.DeleteFunc(m.GetPartitions(), hidden)
+	}
+	if len(r.GetPositions()) < before {
+		r.Notes = nil // the text of a note can name a hidden topic
+	}
+}

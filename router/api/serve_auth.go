@@ -1,0 +1,142 @@
+package api
+
+import (
+	"context"
+	"net"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/transport/tlsfiles"
+)
+
+const (
+	// loginKey is the metadata key for a user name and password, in HTTP Basic format. Credentials
+	// belong to a call and not to its connection, because users behind a proxy share a connection.
+	loginKey = "authorization"
+	// callerKey is the metadata key for the client on whose behalf a node forwards a call: user
+	// name and host, separated by a zero byte. With authorization enabled, it is accepted only from
+	// nodes.
+	callerKey = "multiraft-caller-bin"
+)
+
+// authInterceptor authenticates each call and checks its permissions.
+type authInterceptor struct{ s *serviceDeps }
+
+func (ai authInterceptor) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	ctx, err := ai.authenticate(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return ai.authorizeUnary(ctx, req, info, handler)
+}
+
+// authorizeUnary checks the permissions of an authenticated call, runs its handler and filters the
+// response.
+func (ai authInterceptor) authorizeUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	a := &authorizer{ctx: ctx, s: ai.s}
+	if err := a.checkRequest(info.FullMethod, req); err != nil {
+		return nil, ai.s.explainOrNil(err)
+	}
+	resp, err := handler(ctx, req)
+	if err == nil {
+		a.filterResponse(info.FullMethod, resp)
+	}
+	return resp, err
+}
+
+func (ai authInterceptor) stream(srv any, rpc grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	ctx, err := ai.authenticate(rpc.Context())
+	if err != nil {
+		return err
+	}
+	return ai.authorizeStream(srv, &authenticatedStream{rpc, ctx}, info.FullMethod, handler)
+}
+
+func (ai authInterceptor) authorizeStream(srv any, rpc grpc.ServerStream, method string, handler grpc.StreamHandler) error {
+	if err := (&authorizer{ctx: rpc.Context(), s: ai.s}).checkRequest(method, nil); err != nil {
+		return ai.s.explainOrNil(err)
+	}
+	return handler(srv, rpc)
+}
+
+// authenticatedStream is a server stream whose context identifies the caller.
+type authenticatedStream struct {
+	grpc.ServerStream
+	ctx context.Context
+}
+
+// Context implements grpc.ServerStream.
+func (s *authenticatedStream) Context() context.Context { return s.ctx }
+
+// authenticate returns a context that identifies the caller. While authorization is disabled, it
+// ignores a failed login, because clients may be configured with passwords before their users
+// exist.
+func (ai authInterceptor) authenticate(ctx context.Context) (context.Context, error) {
+	caller, err := ai.caller(ctx)
+	if on := ai.s.cfg.Gate.On(); on && err != nil {
+		return nil, err
+	} else if on && caller.Node == 0 {
+		ctx = withoutHops(ctx)
+	}
+	return access.With(ctx, caller), nil
+}
+
+// caller identifies the caller: a node, a client on whose behalf a node forwards the call, or a
+// client with a password or certificate.
+func (ai authInterceptor) caller(ctx context.Context) (access.Caller, error) {
+	shown := Shown{Host: remoteIP(ctx), Cert: tlsfiles.CertOf(ctx), Encrypted: usesTLS(ctx)}
+	for _, v := range metadata.ValueFromIncomingContext(ctx, loginKey) {
+		shown.Login = v
+		break
+	}
+	caller, err := ai.identify(shown)
+	// With authorization disabled, any forwarded call is trusted. The identity then matters only
+	// for quotas, and nodes may have no certificates.
+	if caller.Node != 0 || !ai.s.cfg.Gate.On() && originOf(ctx).Hops > 0 {
+		return forwardedFor(ctx, caller), nil
+	}
+	return caller, err
+}
+
+// forwardedFor returns the client named in the call's metadata, or node itself if there is none.
+func forwardedFor(ctx context.Context, node access.Caller) access.Caller {
+	for _, v := range metadata.ValueFromIncomingContext(ctx, callerKey) {
+		if user, host, ok := strings.Cut(v, "\x00"); ok {
+			return access.Caller{User: user, Host: host, PassedOn: true}
+		}
+	}
+	return node
+}
+
+func usesTLS(ctx context.Context) bool {
+	p, ok := peer.FromContext(ctx)
+	return ok && p.AuthInfo != nil && p.AuthInfo.AuthType() == "tls"
+}
+
+// remoteIP returns the IP address that a call comes from.
+func remoteIP(ctx context.Context) string {
+	p, ok := peer.FromContext(ctx)
+	if !ok {
+		return ""
+	}
+	host, _, err := net.SplitHostPort(p.Addr.String())
+	if err != nil {
+		return p.Addr.String()
+	}
+	return host
+}
+
+// withoutHops removes the hop count from a call's metadata, because only nodes may forward calls.
+func withoutHops(ctx context.Context) context.Context {
+	md, _ := metadata.FromIncomingContext(ctx)
+	if len(md.Get(hopsKey)) == 0 {
+		return ctx
+	}
+	md = md.Copy()
+	md.Delete(hopsKey)
+	return metadata.NewIncomingContext(ctx, md)
+}
