@@ -19,17 +19,17 @@ import (
 	"github.com/multiraftd/multiraftd/test/ports"
 )
 
-// alone is the Sender and the clock of a node that has no peers.
-type alone struct{}
+// noPeers implements the Sender and the Clock for a node that has no peers.
+type noPeers struct{}
 
-func (alone) Send(raftcore.NodeID, *raftv1.Envelope)       {}
-func (alone) SendControl(raftcore.NodeID, *raftv1.Control) {}
+func (noPeers) Send(raftcore.NodeID, *raftv1.Envelope)       {}
+func (noPeers) SendControl(raftcore.NodeID, *raftv1.Control) {}
 
-func (alone) SendReport(raftcore.NodeID, *raftv1.NodeReport) {}
-func (alone) NowMillis() int64                               { return time.Now().UnixMilli() }
+func (noPeers) SendReport(raftcore.NodeID, *raftv1.NodeReport) {}
+func (noPeers) NowMillis() int64                               { return time.Now().UnixMilli() }
 
-// startAlone starts the actors of a single-node cluster with an in-memory store.
-func startAlone(counters *router.Counters) (*router.Core, error) {
+// startSingleNode starts the actors of a single-node cluster with an in-memory store.
+func startSingleNode(counters *router.Counters) (*router.Core, error) {
 	kv := store.NewMem()
 	b := new(store.Batch)
 	store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1}})
@@ -37,10 +37,10 @@ func startAlone(counters *router.Counters) (*router.Core, error) {
 		return nil, err
 	}
 	return router.StartCore(router.Config{
-		Replica: actors.ReplicaConfig{Node: 1, Start: 1, Log: kv, Clock: alone{}, Counters: &actors.Counters{}, Core: &raftcore.Counters{},
+		Replica: actors.ReplicaConfig{Node: 1, Start: 1, Log: kv, Clock: noPeers{}, Counters: &actors.Counters{}, Core: &raftcore.Counters{},
 			Logger: slog.New(slog.DiscardHandler)},
 		Writer: actors.LogWriterConfig{OnFailure: func(error) {}, Counters: &actors.Counters{}},
-		Sender: alone{}, Tables: router.NewTables(), Counters: counters,
+		Sender: noPeers{}, Tables: router.NewTables(), Counters: counters,
 	}), nil
 }
 
@@ -48,7 +48,7 @@ func startAlone(counters *router.Counters) (*router.Core, error) {
 // package node instead.
 func ExampleServe() {
 	var counters router.Counters
-	core, err := startAlone(&counters)
+	core, err := startSingleNode(&counters)
 	if err != nil {
 		fmt.Println(err)
 		return
