@@ -10,10 +10,10 @@ import (
 	"strings"
 )
 
-// check holds a tree against all tables and returns a sentence for each place that breaks one.
-func check(t *tree) []string {
-	var found findings
-	for _, name := range t.top {
+// check applies all rules to a source tree and returns one message per violation.
+func check(t *sourceTree) []string {
+	var found violations
+	for _, name := range t.topLevelNames {
 		if !slices.Contains(topLevel, name) {
 			found.add(name, "has no place at the top level: move it into a room, or add it to topLevel with a reason")
 		}
@@ -24,34 +24,34 @@ func check(t *tree) []string {
 	for _, f := range t.files {
 		found.checkSize(t.fset, f)
 		found.checkImports(f)
-		found.checkPurity(t.fset, f)
+		found.checkDeterminism(t.fset, f)
 		found.checkDocs(t.fset, f)
 	}
 	return found
 }
 
-type findings []string
+type violations []string
 
-func (fs *findings) add(where, format string, args ...any) {
+func (fs *violations) add(where, format string, args ...any) {
 	*fs = append(*fs, where+": "+fmt.Sprintf(format, args...))
 }
 
-// checkPackage looks at what a directory as a whole must have.
-func (fs *findings) checkPackage(files []file) {
+// checkPackage checks a package's name and its doc.go.
+func (fs *violations) checkPackage(files []sourceFile) {
 	dir := files[0].dir
-	if slices.Contains(badNames, path.Base(dir)) {
+	if slices.Contains(vagueNames, path.Base(dir)) {
 		fs.add(dir, "the name says nothing: name the package after what it does")
 	}
-	if !slices.ContainsFunc(files, func(f file) bool { return !f.generated }) {
+	if !slices.ContainsFunc(files, func(f sourceFile) bool { return !f.generated }) {
 		return
 	}
-	doc := slices.IndexFunc(files, func(f file) bool { return path.Base(f.path) == "doc.go" })
+	doc := slices.IndexFunc(files, func(f sourceFile) bool { return path.Base(f.path) == "doc.go" })
 	if doc < 0 || files[doc].syntax.Doc == nil {
 		fs.add(dir, "has no doc.go with a package comment")
 	}
 }
 
-func (fs *findings) checkSize(fset *token.FileSet, f file) {
+func (fs *violations) checkSize(fset *token.FileSet, f sourceFile) {
 	if f.generated {
 		return
 	}
@@ -70,60 +70,61 @@ func (fs *findings) checkSize(fset *token.FileSet, f file) {
 	}
 }
 
-func (fs *findings) checkImports(f file) {
-	at := slices.IndexFunc(rooms, func(r room) bool { return under(f.dir, words(r.at)) })
+func (fs *violations) checkImports(f sourceFile) {
+	at := slices.IndexFunc(importRules, func(r importRule) bool { return matchesAny(f.dir, words(r.pattern)) })
 	if at < 0 {
-		fs.add(f.path, "package without a room: add it to the table of rooms")
+		fs.add(f.path, "package without a room: add it to importRules")
 		return
 	}
-	allowed := append(words(rooms[at].ours), f.dir)
-	if f.test {
-		allowed = slices.Concat(allowed, words(rooms[at].tests), everyTest)
+	allowed := append(words(importRules[at].imports), f.dir)
+	if f.isTest {
+		allowed = slices.Concat(allowed, words(importRules[at].testImports), allowedInAllTests)
 	}
 	for _, imported := range imports(f) {
 		ours, is := strings.CutPrefix(imported, module+"/")
-		if is && !under(ours, allowed) {
+		if is && !matchesAny(ours, allowed) {
 			fs.add(f.path, "imports %s; %s may import only: %s", ours, f.dir, strings.Join(allowed, " "))
 		}
-		fs.checkFences(f, imported)
+		fs.checkDependencies(f, imported)
 	}
 }
 
-func (fs *findings) checkFences(f file, imported string) {
-	for _, fence := range fences {
-		exempt := f.test && !fence.tests
-		if !exempt && under(imported, words(fence.imports)) && !f.at(words(fence.only)) {
-			fs.add(f.path, "imports %s, which belongs in %s: %s", imported, fence.only, fence.because)
+func (fs *violations) checkDependencies(f sourceFile, imported string) {
+	for _, rule := range dependencyRules {
+		exempt := f.isTest && !rule.includeTests
+		if !exempt && matchesAny(imported, words(rule.imports)) && !f.matches(words(rule.onlyIn)) {
+			fs.add(f.path, "imports %s, which belongs in %s: %s", imported, rule.onlyIn, rule.reason)
 		}
 	}
 }
 
-func (fs *findings) checkPurity(fset *token.FileSet, f file) {
-	if f.test {
+func (fs *violations) checkDeterminism(fset *token.FileSet, f sourceFile) {
+	if f.isTest {
 		fs.checkUses(fset, f, bannedInTests, "wait for the event instead, or use testkit.Eventually")
 		return
 	}
-	for _, p := range purities {
-		if !f.at(words(p.at)) || f.at(words(p.except)) {
+	for _, p := range determinismRules {
+		if !f.matches(words(p.paths)) || f.matches(words(p.except)) {
 			continue
 		}
 		for _, imported := range imports(f) {
-			if under(imported, words(p.imports)) {
-				fs.add(f.path, "imports %s: %s", imported, p.because)
+			if matchesAny(imported, words(p.imports)) {
+				fs.add(f.path, "imports %s: %s", imported, p.reason)
 			}
 		}
-		fs.checkUses(fset, f, words(p.calls), p.because)
+		fs.checkUses(fset, f, words(p.calls), p.reason)
 		ast.Inspect(f.syntax, func(n ast.Node) bool {
 			if g, ok := n.(*ast.GoStmt); ok {
-				fs.add(position(fset.Position(g.Pos())), "go statement: %s", p.because)
+				fs.add(position(fset.Position(g.Pos())), "go statement: %s", p.reason)
 			}
 			return true
 		})
 	}
 }
 
-// checkUses finds mentions of standard-library names such as time.Now, called or passed on.
-func (fs *findings) checkUses(fset *token.FileSet, f file, banned []string, because string) {
+// checkUses reports references to banned standard library names such as time.Now, whether they are
+// called or passed as values.
+func (fs *violations) checkUses(fset *token.FileSet, f sourceFile, banned []string, because string) {
 	ast.Inspect(f.syntax, func(n ast.Node) bool {
 		sel, ok := n.(*ast.SelectorExpr)
 		if !ok {
@@ -137,10 +138,10 @@ func (fs *findings) checkUses(fset *token.FileSet, f file, banned []string, beca
 	})
 }
 
-// checkDocs wants a doc comment on each exported name of a package's level; a group's comment or a comment at
-// the end of the line counts for constants, variables and types in a group.
-func (fs *findings) checkDocs(fset *token.FileSet, f file) {
-	if f.generated || f.test {
+// checkDocs requires a doc comment on each exported package-level name. In a grouped declaration,
+// the group's comment or a trailing comment is enough.
+func (fs *violations) checkDocs(fset *token.FileSet, f sourceFile) {
+	if f.generated || f.isTest {
 		return
 	}
 	for _, d := range f.syntax.Decls {
@@ -157,7 +158,7 @@ func (fs *findings) checkDocs(fset *token.FileSet, f file) {
 	}
 }
 
-func (fs *findings) checkSpec(fset *token.FileSet, d *ast.GenDecl, spec ast.Spec) {
+func (fs *violations) checkSpec(fset *token.FileSet, d *ast.GenDecl, spec ast.Spec) {
 	var names []*ast.Ident
 	var comment bool
 	switch s := spec.(type) {
@@ -173,20 +174,20 @@ func (fs *findings) checkSpec(fset *token.FileSet, d *ast.GenDecl, spec ast.Spec
 	}
 }
 
-func imports(f file) []string {
+func imports(f sourceFile) []string {
 	var paths []string
 	for _, spec := range f.syntax.Imports {
 		p, err := strconv.Unquote(spec.Path.Value)
 		if err != nil {
-			p = spec.Path.Value // the parser has accepted it; an odd path is matched as it stands
+			p = spec.Path.Value // not expected after a successful parse; match the raw text
 		}
 		paths = append(paths, p)
 	}
 	return paths
 }
 
-// importedAs returns the import path that the file calls name, or "" when name is no package there.
-func importedAs(f file, name string) string {
+// importedAs returns the path of the package that f imports as name, or "" if there is none.
+func importedAs(f sourceFile, name string) string {
 	paths := imports(f)
 	for i, spec := range f.syntax.Imports {
 		if spec.Name != nil && spec.Name.Name == name || spec.Name == nil && path.Base(paths[i]) == name {

@@ -1,10 +1,12 @@
-// Package layers proves, by reading the source, that the rooms of the project keep to what they are for: who
-// may import whom, where there is no clock, goroutine or randomness, and how long things may get. It also
-// checks the manual: its links, its table of errors (docs/errors.md) and its health findings.
+// Package layers checks the project's structure by parsing its source. It enforces which packages
+// may import which, which packages must not use clocks, goroutines or randomness, and the maximum
+// length of files and functions. It also checks the documentation: links, the error table in
+// docs/errors.md and the list of health findings.
 //
-// It has no code outside its tests. The rules are the tables at the top of layers_test.go: a new package needs
-// a line there, and whoever widens a rule writes the reason beside it.
+// The package contains only tests. The rules are the tables in layers_test.go. A new package needs
+// an entry there, and any change that relaxes a rule needs a comment with the reason.
 //
-// It does not type-check and does not run the go tool: it parses files. So it cannot see iteration over a map,
-// or a clock that is reached through another package; reviews and the simulator have to.
+// Only the check for iteration over maps (maporder_test.go) uses type information and the go
+// command. The other checks see syntax only, so they miss a clock that is reached through another
+// package. Code review and the simulator must catch that.
 package layers

@@ -16,9 +16,10 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-var code = regexp.MustCompile("`([A-Z_]+)`")
+var constantInBackquotes = regexp.MustCompile("`([A-Z_]+)`")
 
-// errorRows reads the tables of docs/errors.md: the first cell, without its quotes, to the rest of the row.
+// errorRows parses the tables in docs/errors.md. It maps each row's first cell, without backquotes,
+// to the rest of the row.
 func errorRows(t *testing.T) map[string]string {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/errors.md")
@@ -39,7 +40,7 @@ func errorRows(t *testing.T) map[string]string {
 	return rows
 }
 
-func TestEveryRPCHasARowInTheTableOfErrorsAndEveryRowAnRPC(t *testing.T) {
+func TestErrorDocsListEveryRPC(t *testing.T) {
 	rows := errorRows(t)
 	protocol, err := os.ReadFile("../../docs/grpc.md")
 	if err != nil {
@@ -70,17 +71,17 @@ func TestEveryRPCHasARowInTheTableOfErrorsAndEveryRowAnRPC(t *testing.T) {
 	}
 }
 
-func TestTheTableOfErrorsUsesOnlyItsOwnReasonsAndCodesOfGRPC(t *testing.T) {
+func TestErrorDocsUseKnownReasonsAndCodes(t *testing.T) {
 	rows := errorRows(t)
 	used := make(map[string]bool)
 	for name, rest := range rows {
 		if !strings.Contains(name, ".") {
-			if first := code.FindStringSubmatch(rest); first == nil || !isCode(first[1]) {
+			if first := constantInBackquotes.FindStringSubmatch(rest); first == nil || !isCode(first[1]) {
 				t.Errorf("%s: the second cell is not a gRPC code: %s", name, rest)
 			}
 			continue
 		}
-		for _, m := range code.FindAllStringSubmatch(rest, -1) {
+		for _, m := range constantInBackquotes.FindAllStringSubmatch(rest, -1) {
 			used[m[1]] = true
 			if peers := strings.HasPrefix(name, "RaftService."); peers && !isCode(m[1]) || !peers && rows[m[1]] == "" {
 				t.Errorf("%s names %s, which has no meaning there", name, m[1])
@@ -88,20 +89,21 @@ func TestTheTableOfErrorsUsesOnlyItsOwnReasonsAndCodesOfGRPC(t *testing.T) {
 		}
 	}
 	for name := range rows {
-		if !strings.Contains(name, ".") && !used[name] && name != "LOGIN_FAILED" { // the page says that all can end with it
+		// The page states once that any RPC can return LOGIN_FAILED.
+		if !strings.Contains(name, ".") && !used[name] && name != "LOGIN_FAILED" {
 			t.Errorf("no RPC names the reason %s", name)
 		}
 	}
 }
 
-// isCode says whether gRPC has a status code of that name, as in google.rpc.Code.
+// isCode reports whether name is a gRPC status code, spelled as in google.rpc.Code.
 func isCode(name string) bool {
 	var c codes.Code
 	return c.UnmarshalJSON([]byte(strconv.Quote(name))) == nil
 }
 
-func TestEveryReasonTheClientKnowsIsInTheTableOfErrors(t *testing.T) {
-	tree, err := load(os.DirFS("../.."))
+func TestErrorDocsListEveryClientReason(t *testing.T) {
+	tree, err := loadTree(os.DirFS("../.."))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,10 +119,10 @@ func TestEveryReasonTheClientKnowsIsInTheTableOfErrors(t *testing.T) {
 	}
 }
 
-// clientReasons returns the values of client's constants of type Reason.
-func clientReasons(t *tree) []string {
+// clientReasons returns the values of the Reason constants in package client.
+func clientReasons(t *sourceTree) []string {
 	var reasons []string
-	at := slices.IndexFunc(t.files, func(f file) bool { return f.path == "client/errors.go" })
+	at := slices.IndexFunc(t.files, func(f sourceFile) bool { return f.path == "client/errors.go" })
 	if at < 0 {
 		return nil
 	}

@@ -7,183 +7,201 @@ import (
 
 const module = "github.com/multiraftd/multiraftd"
 
-// Limits of house style; generated code is exempt.
+// These size limits apply to all code except generated code.
 const (
 	functionLinesMax = 70
 	fileLinesMax     = 500
 )
 
-// topLevel is everything that may stand at the top of the project (docs/design.md has their sentences).
+// topLevel lists the names allowed in the project's root directory. docs/design.md describes them.
 var topLevel = words(`go.mod go.sum Makefile README.md LICENSE CONTRIBUTING.md .ci .git .gitignore bin dist
 	proto actors router raftcore transport node client cmd internal deploy docs test`)
 
-// badNames say nothing about what a package is for.
-var badNames = words("util utils common base types helper helpers misc shared lib")
+// vagueNames lists forbidden package names, which do not describe a purpose.
+var vagueNames = words("util utils common base types helper helpers misc shared lib")
 
-// room says which packages of ours the packages at `at` may import. "x/..." is x and all below it. The first
-// line that matches a package counts; a package without a line is a finding.
-type room struct {
-	at    string
-	ours  string // in any file
-	tests string // in addition, in test files
+// importRule lists the project packages that the packages matching pattern may import. "x/..."
+// matches x and all packages below it. The first matching rule applies, and a package without a
+// rule is a violation.
+type importRule struct {
+	pattern     string
+	imports     string // allowed in every file
+	testImports string // additionally allowed in test files
 }
 
-// everyTest lists the packages that all test files may import.
-var everyTest = words("test/testkit test/ports")
+// allowedInAllTests lists the packages that all test files may import.
+var allowedInAllTests = words("test/testkit test/ports")
 
-var rooms = []room{
-	{at: "proto/...", ours: "proto/..."},
-	{at: "internal/topicdefaults", ours: ""},
-	{at: "raftcore", ours: "proto/...", tests: "raftcore/..."},
-	{at: "raftcore/measure", ours: ""},
-	{at: "raftcore/store", ours: "raftcore raftcore/measure raftcore/store/journal proto/..."},
-	{at: "raftcore/store/journal", ours: ""}, // of keys and groups it knows nothing
-	{at: "raftcore/partition", ours: "raftcore raftcore/store proto/..."},
-	{at: "raftcore/acl", ours: ""},
-	{at: "raftcore/metadata", ours: "raftcore raftcore/acl raftcore/store proto/..."},
-	{at: "raftcore/coordinator", ours: "raftcore raftcore/store proto/..."},
-	{at: "raftcore/recovery", ours: "raftcore raftcore/store raftcore/metadata raftcore/partition raftcore/coordinator proto/..."},
-	{at: "actors", ours: "raftcore/... proto/...", tests: "test/rot"},
-	{at: "transport", ours: "proto/... raftcore/measure transport/dial transport/guard transport/tlsfiles", tests: "transport/guard/guardtest transport/tlsfiles/issue"}, // measure: it counts like every room; of Raft it knows nothing
-	{at: "transport/packing", ours: "", tests: "proto/..."},
-	{at: "transport/dial", ours: "transport/packing"}, // how nodes are reached, whoever calls: below all that do
-	// In front of both servers of a node, so below both rooms that have one.
-	{at: "transport/guard", ours: "transport/packing", tests: "proto/... transport/guard/guardtest transport/tlsfiles/issue"},
-	{at: "transport/guard/guardtest", ours: ""}, // a client for tests only
-	// Certificates are the same affair on peer and client addresses, and for the tools.
-	{at: "transport/tlsfiles", ours: "", tests: "transport/tlsfiles/issue"},
-	{at: "transport/tlsfiles/issue", ours: "transport/tlsfiles"},
-	{at: "router", ours: "actors router/api router/dispatch", tests: "raftcore/... proto/..."}, // names for programs that import them
-	{at: "router/reason", ours: ""},
-	{at: "router/access", ours: "raftcore raftcore/measure raftcore/acl raftcore/metadata proto/...", tests: "raftcore/store"},
-	{at: "router/tokens", ours: "", tests: "proto/decodetest"}, // others' log-ins: it knows none of ours
-	{at: "router/outgoing", ours: "raftcore/store transport/packing"},
-	{at: "router/settings", ours: "raftcore/metadata proto/..."},
-	{at: "router/dispatch", ours: "router/reason actors raftcore/... proto/... transport/guard"}, // guard: its counters
-	{at: "router/internal/flow", ours: "router/access router/dispatch router/reason actors transport/guard"},
-	{at: "router/internal/health", ours: "raftcore raftcore/metadata proto/..."},
-	{at: "router/internal/lag", ours: "router/internal/health router/dispatch actors raftcore/... proto/..."},
-	{at: "router/broker", ours: "router/internal/... router/access router/outgoing router/dispatch router/reason router/settings actors raftcore/... proto/... transport/guard"},
-	{at: "router/api", ours: "router/broker router/internal/flow router/internal/lag router/access router/outgoing router/dispatch router/reason actors raftcore/... proto/... transport/dial transport/guard transport/packing transport/tlsfiles", tests: "transport transport/guard/guardtest transport/tlsfiles/issue"},
-	{at: "router/kafka", ours: "internal/topicdefaults router/access router/outgoing router/broker router/reason router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", tests: "node client client/backup transport/tlsfiles/issue test/testkit/nodes"}, // backup: consumers go on after a restore
-	{at: "node/console", ours: "internal/topicdefaults proto/... raftcore raftcore/metadata raftcore/acl router/access router/api", tests: "node client transport/tlsfiles/issue test/testkit/nodes"},
-	{at: "node", ours: "proto/... raftcore/... actors router/... transport transport/dial transport/guard transport/tlsfiles node/tracing node/httpapi node/console", tests: "test/rot client client/backup transport/guard/guardtest transport/tlsfiles/issue"},
-	{at: "node/tracing", ours: "proto/..."},
-	{at: "node/httpapi", ours: "proto/...", tests: "node client raftcore test/testkit/nodes"},
-	{at: "client", ours: "proto/... transport/dial", tests: "node raftcore client/clienttest"}, // an Example starts a node, whose ids are raftcore's
-	{at: "client/backup", ours: "client proto/...", tests: "client/clienttest"},
-	{at: "client/backup/bucket", ours: "client/backup"},
-	{at: "client/clienttest", ours: "proto/..."}, // a fake server, for tests only
-	// What the programs share about command lines: it knows nothing of a cluster.
-	{at: "cmd/internal/cliutil", ours: ""},
-	{at: "cmd/internal/buildinfo", ours: ""},
-	{at: "cmd/internal/mangen", ours: ""}, // pages from commands, whoever's
-	{at: "cmd/multiraftd", ours: "cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... raftcore/... actors transport transport/tlsfiles transport/tlsfiles/issue node node/tracing", tests: "client client/backup cmd/... test/localcluster"},
-	{at: "cmd/mrctl", ours: "internal/topicdefaults cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... client client/backup client/backup/bucket node/tracing transport/tlsfiles transport/tlsfiles/issue", tests: "node client/clienttest test/testkit/nodes"},
-	{at: "cmd/mrbench", ours: "cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... client cmd/mrbench/load transport/tlsfiles", tests: "node client/clienttest"},
-	{at: "cmd/mrbench/load", ours: "", tests: "proto/recordbatch"}, // puts the same load on other systems too: knows none
-	{at: "test/sim", ours: "proto/... raftcore/... actors router/... transport node client test/sim/... test/v2/..."},
-	{at: "test/ports", ours: ""},
-	{at: "test/testkit", ours: "test/ports"}, // no product code, so that every package's tests can import it
-	{at: "test/testkit/nodes", ours: "client node raftcore raftcore/store test/testkit"},
-	{at: "test/rot", ours: "raftcore raftcore/store"}, // a store, for the tests of all that work on one
-	{at: "test/sim/planted", ours: ""},
-	{at: "test/sim/history", ours: ""},                                   // judges what clients saw: must not share a mistake with our code
-	{at: "test/v2/partition", ours: "raftcore raftcore/store proto/..."}, // the machines of an earlier build, which the simulator runs
-	{at: "test/v2/metadata", ours: "raftcore raftcore/store proto/..."},
-	{at: "test/layers", ours: "", tests: "proto/..."},
-	{at: "test/programs", ours: ""},               // programs of others import what they are promised
-	{at: "test/localcluster", ours: "test/ports"}, // starts binaries: needs none of our code, so that it tests all of it
-	{at: "test/demo", ours: "test/localcluster"},
-	{at: "test/jaeger", ours: "test/localcluster"},
-	{at: "test/kafka", ours: "test/localcluster"},
-	{at: "test/upgrade", ours: "test/localcluster"},
-	{at: "test/trial", ours: "test/localcluster"},
-	{at: "test/bench", ours: "test/localcluster test/trial"},
-	{at: "test/apachekafka", ours: "test/localcluster"},
-	{at: "test/peers", ours: "test/apachekafka test/localcluster test/trial"},
-	{at: "test/manifests", ours: "", tests: "test/localcluster"},
-	{at: "test/prometheus", ours: "", tests: "test/localcluster"},
-	{at: "test/protocol", ours: "", tests: "test/localcluster"},
-	{at: "test/systemd", ours: "", tests: "test/localcluster"},
-	{at: "test/page", ours: "", tests: "client proto/... test/localcluster test/page/browser"},
-	{at: "test/page/browser", ours: ""},
-	{at: "test/packages", ours: ""}, // what is installed, by what is shipped
-	{at: "test/flood", ours: "proto/... transport/guard/guardtest"},
-	{at: "test/chaos", ours: "test/localcluster"},
-	{at: "test/objectstore", ours: "", tests: "test/localcluster"},
-	{at: "test/idle", ours: ""}, // clients of others
+var importRules = []importRule{
+	{pattern: "proto/...", imports: "proto/..."},
+	{pattern: "internal/topicdefaults", imports: ""},
+	{pattern: "raftcore", imports: "proto/...", testImports: "raftcore/..."},
+	{pattern: "raftcore/measure", imports: ""},
+	{pattern: "raftcore/store", imports: "raftcore raftcore/measure raftcore/store/journal proto/..."},
+	{pattern: "raftcore/store/journal", imports: ""}, // independent of keys and Raft groups
+	{pattern: "raftcore/partition", imports: "raftcore raftcore/store proto/..."},
+	{pattern: "raftcore/acl", imports: ""},
+	{pattern: "raftcore/metadata", imports: "raftcore raftcore/acl raftcore/store proto/..."},
+	{pattern: "raftcore/coordinator", imports: "raftcore raftcore/store proto/..."},
+	{pattern: "raftcore/recovery", imports: "raftcore raftcore/store raftcore/metadata raftcore/partition raftcore/coordinator proto/..."},
+	{pattern: "actors", imports: "raftcore/... proto/...", testImports: "test/rot"},
+	// The transport uses raftcore/measure only for metrics, and does not depend on Raft.
+	{pattern: "transport", imports: "proto/... raftcore/measure transport/dial transport/guard transport/tlsfiles", testImports: "transport/guard/guardtest transport/tlsfiles/issue"},
+	{pattern: "transport/packing", imports: "", testImports: "proto/..."},
+	{pattern: "transport/dial", imports: "transport/packing"}, // shared by all code that dials nodes
+	// The guard protects both the peer server and the client server, so it is below both.
+	{pattern: "transport/guard", imports: "transport/packing", testImports: "proto/... transport/guard/guardtest transport/tlsfiles/issue"},
+	{pattern: "transport/guard/guardtest", imports: ""}, // a client for tests only
+	// The peer server, the client server and the command-line tools share the certificate code.
+	{pattern: "transport/tlsfiles", imports: "", testImports: "transport/tlsfiles/issue"},
+	{pattern: "transport/tlsfiles/issue", imports: "transport/tlsfiles"},
+	// Package router only provides aliases for external programs.
+	{pattern: "router", imports: "actors router/api router/dispatch", testImports: "raftcore/... proto/..."},
+	{pattern: "router/reason", imports: ""},
+	{pattern: "router/access", imports: "raftcore raftcore/measure raftcore/acl raftcore/metadata proto/...", testImports: "raftcore/store"},
+	// Package tokens verifies third-party JWTs, independently of the cluster's users.
+	{pattern: "router/tokens", imports: "", testImports: "proto/decodetest"},
+	{pattern: "router/outgoing", imports: "raftcore/store transport/packing"},
+	{pattern: "router/settings", imports: "raftcore/metadata proto/..."},
+	// Package dispatch imports transport/guard only for its counters.
+	{pattern: "router/dispatch", imports: "router/reason actors raftcore/... proto/... transport/guard"},
+	{pattern: "router/internal/flow", imports: "router/access router/dispatch router/reason actors transport/guard"},
+	{pattern: "router/internal/health", imports: "raftcore raftcore/metadata proto/..."},
+	{pattern: "router/internal/lag", imports: "router/internal/health router/dispatch actors raftcore/... proto/..."},
+	{pattern: "router/broker", imports: "router/internal/... router/access router/outgoing router/dispatch router/reason router/settings actors raftcore/... proto/... transport/guard"},
+	{pattern: "router/api", imports: "router/broker router/internal/flow router/internal/lag router/access router/outgoing router/dispatch router/reason actors raftcore/... proto/... transport/dial transport/guard transport/packing transport/tlsfiles", testImports: "transport transport/guard/guardtest transport/tlsfiles/issue"},
+	// The tests import client/backup to check that consumers resume after a restore.
+	{pattern: "router/kafka", imports: "internal/topicdefaults router/access router/outgoing router/broker router/reason router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", testImports: "node client client/backup transport/tlsfiles/issue test/testkit/nodes"},
+	{pattern: "node/console", imports: "internal/topicdefaults proto/... raftcore raftcore/metadata raftcore/acl router/access router/api", testImports: "node client transport/tlsfiles/issue test/testkit/nodes"},
+	{pattern: "node", imports: "proto/... raftcore/... actors router/... transport transport/dial transport/guard transport/tlsfiles node/tracing node/httpapi node/console", testImports: "test/rot client client/backup transport/guard/guardtest transport/tlsfiles/issue"},
+	{pattern: "node/tracing", imports: "proto/..."},
+	{pattern: "node/httpapi", imports: "proto/...", testImports: "node client raftcore test/testkit/nodes"},
+	// An example starts a node, which takes ID types from raftcore.
+	{pattern: "client", imports: "proto/... transport/dial", testImports: "node raftcore client/clienttest"},
+	{pattern: "client/backup", imports: "client proto/...", testImports: "client/clienttest"},
+	{pattern: "client/backup/bucket", imports: "client/backup"},
+	{pattern: "client/clienttest", imports: "proto/..."}, // a fake server for tests only
+	// The shared command-line helpers do not depend on cluster code.
+	{pattern: "cmd/internal/cliutil", imports: ""},
+	{pattern: "cmd/internal/buildinfo", imports: ""},
+	{pattern: "cmd/internal/mangen", imports: ""}, // generates man pages for any command
+	{pattern: "cmd/multiraftd", imports: "cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... raftcore/... actors transport transport/tlsfiles transport/tlsfiles/issue node node/tracing", testImports: "client client/backup cmd/... test/localcluster"},
+	{pattern: "cmd/mrctl", imports: "internal/topicdefaults cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... client client/backup client/backup/bucket node/tracing transport/tlsfiles transport/tlsfiles/issue", testImports: "node client/clienttest test/testkit/nodes"},
+	{pattern: "cmd/mrbench", imports: "cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... client cmd/mrbench/load transport/tlsfiles", testImports: "node client/clienttest"},
+	// The load generator also benchmarks other systems, so it depends on none of them.
+	{pattern: "cmd/mrbench/load", imports: "", testImports: "proto/recordbatch"},
+	{pattern: "test/sim", imports: "proto/... raftcore/... actors router/... transport node client test/sim/... test/v2/..."},
+	{pattern: "test/ports", imports: ""},
+	// Testkit imports no product code, so that every package's tests can import it.
+	{pattern: "test/testkit", imports: "test/ports"},
+	{pattern: "test/testkit/nodes", imports: "client node raftcore raftcore/store test/testkit"},
+	{pattern: "test/rot", imports: "raftcore raftcore/store"}, // a store that simulates corruption
+	{pattern: "test/sim/planted", imports: ""},
+	// The history checker imports no product code, so that it cannot share a bug with it.
+	{pattern: "test/sim/history", imports: ""},
+	// Test/v2 holds the state machines of an older build, which the simulator runs.
+	{pattern: "test/v2/partition", imports: "raftcore raftcore/store proto/..."},
+	{pattern: "test/v2/metadata", imports: "raftcore raftcore/store proto/..."},
+	{pattern: "test/layers", imports: "", testImports: "proto/..."},
+	{pattern: "test/programs", imports: ""}, // tests the public API from an external module
+	// Localcluster runs the binaries as black boxes, so it imports no product code.
+	{pattern: "test/localcluster", imports: "test/ports"},
+	{pattern: "test/demo", imports: "test/localcluster"},
+	{pattern: "test/jaeger", imports: "test/localcluster"},
+	{pattern: "test/kafka", imports: "test/localcluster"},
+	{pattern: "test/upgrade", imports: "test/localcluster"},
+	{pattern: "test/trial", imports: "test/localcluster"},
+	{pattern: "test/bench", imports: "test/localcluster test/trial"},
+	{pattern: "test/apachekafka", imports: "test/localcluster"},
+	{pattern: "test/peers", imports: "test/apachekafka test/localcluster test/trial"},
+	{pattern: "test/manifests", imports: "", testImports: "test/localcluster"},
+	{pattern: "test/prometheus", imports: "", testImports: "test/localcluster"},
+	{pattern: "test/protocol", imports: "", testImports: "test/localcluster"},
+	{pattern: "test/systemd", imports: "", testImports: "test/localcluster"},
+	{pattern: "test/page", imports: "", testImports: "client proto/... test/localcluster test/page/browser"},
+	{pattern: "test/page/browser", imports: ""},
+	{pattern: "test/packages", imports: ""}, // tests the release packages by installing them
+	{pattern: "test/flood", imports: "proto/... transport/guard/guardtest"},
+	{pattern: "test/chaos", imports: "test/localcluster"},
+	{pattern: "test/objectstore", imports: "", testImports: "test/localcluster"},
+	{pattern: "test/idle", imports: ""}, // uses only third-party clients
 }
 
-// fence says that an import path, or what lies below it, is found in some places only. Test files are exempt
-// unless tests is true.
-type fence struct {
-	imports string
-	only    string // places that may: directories ("x/..." with all below) or files ("x/name*.go")
-	tests   bool
-	because string
+// dependencyRule restricts an external import path pattern to certain directories and files. Test
+// files are exempt unless includeTests is true.
+type dependencyRule struct {
+	imports      string
+	onlyIn       string // directories ("x" or "x/...") and file patterns ("x/name*.go")
+	includeTests bool
+	reason       string
 }
 
-var fences = []fence{
-	{imports: "github.com/asynkron/protoactor-go/...", only: "actors router/dispatch node test/sim", tests: true,
-		because: "the rest must not know that there are actors"},
-	{imports: "go.etcd.io/raft/v3/...", only: "raftcore/... actors", tests: true,
-		because: "Raft is raftcore's business; actors pass raftpb messages on"},
-	{imports: "github.com/cockroachdb/pebble/v2/...", only: "raftcore/store/pebble*.go raftcore/store/damage.go node", // damage.go tells Pebble's checksums from other errors
-		because: "store is the only room that touches disk; node may hand it a file system"},
-	{imports: "go.opentelemetry.io/otel/...", only: "node/...", tests: true,
-		because: "the rooms have a narrow tracer of their own, which the simulator leaves out"},
-	{imports: "github.com/twmb/franz-go/...", only: "router/kafka proto/consumerprotocol test/chaos test/idle", // test: whose clients are others' programs
-		because: "the rest must not know Kafka's requests and codes"},
-	{imports: "github.com/minio/minio-go/v7/...", only: "client/backup/bucket",
-		because: "who imports client/backup for folders gets no object stores with it"},
-	{imports: "google.golang.org/grpc/...", only: "proto/... transport/... router router/api router/outgoing node/... client/... cmd/... test/flood",
-		because: "the core and the actors know nothing of RPC"},
+var dependencyRules = []dependencyRule{
+	{imports: "github.com/asynkron/protoactor-go/...", onlyIn: "actors router/dispatch node test/sim", includeTests: true,
+		reason: "the rest must not know that there are actors"},
+	{imports: "go.etcd.io/raft/v3/...", onlyIn: "raftcore/... actors", includeTests: true,
+		reason: "Raft is raftcore's business; actors pass raftpb messages on"},
+	// damage.go distinguishes Pebble's checksum errors from other errors.
+	{imports: "github.com/cockroachdb/pebble/v2/...", onlyIn: "raftcore/store/pebble*.go raftcore/store/damage.go node",
+		reason: "store is the only room that touches disk; node may hand it a file system"},
+	{imports: "go.opentelemetry.io/otel/...", onlyIn: "node/...", includeTests: true,
+		reason: "the rooms have a narrow tracer of their own, which the simulator leaves out"},
+	// Test/chaos and test/idle use franz-go as a third-party client.
+	{imports: "github.com/twmb/franz-go/...", onlyIn: "router/kafka proto/consumerprotocol test/chaos test/idle",
+		reason: "the rest must not know Kafka's requests and codes"},
+	{imports: "github.com/minio/minio-go/v7/...", onlyIn: "client/backup/bucket",
+		reason: "who imports client/backup for folders gets no object stores with it"},
+	{imports: "google.golang.org/grpc/...", onlyIn: "proto/... transport/... router router/api router/outgoing node/... client/... cmd/... test/flood",
+		reason: "the core and the actors know nothing of RPC"},
 }
 
-// pure says that the files at a place have no go statement, import none of these and use none of those. Test
-// files are exempt.
-type pure struct {
-	at      string // directories and file patterns, as in fence.only
-	except  string // files in them that the rule does not bind, each with its reason in because
+// determinismRule forbids go statements, the listed imports and the listed calls in the matching
+// files. Test files are exempt.
+type determinismRule struct {
+	paths   string // directories and file patterns, as in dependencyRule.onlyIn
+	except  string // file patterns that are exempt; a comment must give the reason
 	imports string
 	calls   string
-	because string
+	reason  string
 }
 
-const clocks = "time.Now time.Since time.Until time.Sleep time.After time.AfterFunc time.Tick time.NewTimer time.NewTicker"
+const clockCalls = "time.Now time.Since time.Until time.Sleep time.After time.AfterFunc time.Tick time.NewTimer time.NewTicker"
 
-var purities = []pure{
-	{at: "raftcore raftcore/measure raftcore/partition raftcore/metadata raftcore/acl raftcore/coordinator raftcore/recovery",
+var determinismRules = []determinismRule{
+	{paths: "raftcore raftcore/measure raftcore/partition raftcore/metadata raftcore/acl raftcore/coordinator raftcore/recovery",
 		imports: "time os net/... sync log/... context math/rand/... crypto/rand io/fs",
-		because: "the core and the machines take messages and ticks and return effects, nothing else"},
-	{at: "raftcore/store raftcore/store/journal", except: "raftcore/store/pebble*.go", // Pebble is the disk
+		reason:  "the core and the machines take messages and ticks and return effects, nothing else"},
+	// The Pebble files do the real disk I/O.
+	{paths: "raftcore/store raftcore/store/journal", except: "raftcore/store/pebble*.go",
 		imports: "time os net/... log/... context math/rand/... crypto/rand",
-		calls:   clocks,
-		because: "key layout, log and in-memory store run in the simulator"},
-	{at: "actors", except: "actors/steady.go", // has the process's steady time for clocks that tell only the date; the simulator's has its own
+		calls:   clockCalls,
+		reason:  "key layout, log and in-memory store run in the simulator"},
+	// steady.go adds the process's monotonic time to clocks that have only wall time. The
+	// simulator's clock provides its own.
+	{paths: "actors", except: "actors/steady.go",
 		imports: "os net/... math/rand/... crypto/rand",
-		calls:   clocks,
-		because: "actors run in the simulator; the node injects clock, randomness and disk"},
-	{at: "router/dispatch router/reason",
+		calls:   clockCalls,
+		reason:  "actors run in the simulator; the node injects clock, randomness and disk"},
+	{paths: "router/dispatch router/reason",
 		imports: "os net/... math/rand/... crypto/rand",
-		calls:   clocks,
-		because: "the Router actor runs in the simulator"},
-	{at: "transport/outbox*.go transport/inproc*.go transport/fifo*.go transport/queue*.go transport/size*.go transport/losses*.go transport/incarnations*.go transport/course*.go transport/carried*.go",
+		calls:   clockCalls,
+		reason:  "the Router actor runs in the simulator"},
+	{paths: "transport/outbox*.go transport/inproc*.go transport/fifo*.go transport/queue*.go transport/size*.go transport/losses*.go transport/incarnations*.go transport/course*.go transport/carried*.go",
 		imports: "os net/... math/rand/... crypto/rand",
-		calls:   clocks,
-		because: "the envelope logic and the in-process network run in the simulator"},
-	{at: "test/sim", except: "test/sim/main.go test/sim/sweep.go test/sim/selftest.go", // around the worlds: processes, files, wall time
+		calls:   clockCalls,
+		reason:  "the envelope logic and the in-process network run in the simulator"},
+	// These files run outside the simulated cluster, and use processes, files and wall time.
+	{paths: "test/sim", except: "test/sim/main.go test/sim/sweep.go test/sim/selftest.go",
 		imports: "os net/...",
-		calls:   clocks,
-		because: "a world knows no time, randomness or order but what its seed gives"},
+		calls:   clockCalls,
+		reason:  "a world knows no time, randomness or order but what its seed gives"},
 }
 
-// bannedInTests are calls that make a test slow or a matter of luck.
+// bannedInTests lists calls that make a test slow or flaky.
 var bannedInTests = words("time.Sleep")
 
-func TestTheRoomsKeepToTheirRules(t *testing.T) {
-	tree, err := load(os.DirFS("../.."))
+func TestSourceFollowsStructureRules(t *testing.T) {
+	tree, err := loadTree(os.DirFS("../.."))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -101,7 +101,7 @@ func TestLinksResolve(t *testing.T) {
 }
 
 func TestBrokenLinksAreFound(t *testing.T) {
-	const gone = "docs" + "/gone.md" // Split so that TestLinksResolve does not see it.
+	const gone = "docs" + "/gone.md" // split so that TestLinksResolve does not treat it as a link
 	got := brokenLinks(t, fstest.MapFS{
 		"a.md":     {Data: []byte("# A\n[1](#a) [2](#b) [3](sub/b.md#the-x-flag-1) [4](sub/b.md#comment) [5](c.md) `[6](d.md)` [7](https://example.org)")},
 		"sub/b.md": {Data: []byte("## The `x` flag\n## The `x` flag\n```sh\n# comment\n```\n[8](../a.md)")},

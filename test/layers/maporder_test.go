@@ -21,8 +21,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// exports finds the compiled interface of each package that those in dirs import, as the go command keeps it.
-func exports(dirs []string) (func(string) (io.ReadCloser, error), error) {
+// exportLookup runs go list and returns a function that opens the export data of any dependency of
+// the packages in dirs.
+func exportLookup(dirs []string) (func(string) (io.ReadCloser, error), error) {
 	args := []string{"list", "-export", "-deps", "-f", "{{if .Export}}{{.ImportPath}} {{.Export}}{{end}}"}
 	for _, d := range dirs {
 		args = append(args, "./"+d)
@@ -50,9 +51,9 @@ func exports(dirs []string) (func(string) (io.ReadCloser, error), error) {
 	}, nil
 }
 
-// mapRanges returns the statements of a package that range over a map and do not say why the order does not
-// matter: a comment on the line, or on the lines above it, that speaks of the order.
-func mapRanges(fset *token.FileSet, pkg string, files []file, lookup importer.Lookup) ([]string, error) {
+// unexplainedMapRanges returns a package's range statements over maps that lack a comment with the
+// word "order", on the same line or directly above.
+func unexplainedMapRanges(fset *token.FileSet, pkg string, files []sourceFile, lookup importer.Lookup) ([]string, error) {
 	var syntax []*ast.File
 	for _, f := range files {
 		syntax = append(syntax, f.syntax)
@@ -69,7 +70,7 @@ func mapRanges(fset *token.FileSet, pkg string, files []file, lookup importer.Lo
 			if !ok {
 				return true
 			}
-			if _, is := info.TypeOf(r.X).Underlying().(*types.Map); is && !speaksOfOrder(fset, f, r.Pos()) {
+			if _, is := info.TypeOf(r.X).Underlying().(*types.Map); is && !hasOrderComment(fset, f, r.Pos()) {
 				found = append(found, position(fset.Position(r.Pos()))+": ranges over a map: sort the keys, or say in a comment why the order does not matter")
 			}
 			return true
@@ -78,7 +79,7 @@ func mapRanges(fset *token.FileSet, pkg string, files []file, lookup importer.Lo
 	return found, nil
 }
 
-func speaksOfOrder(fset *token.FileSet, f file, at token.Pos) bool {
+func hasOrderComment(fset *token.FileSet, f sourceFile, at token.Pos) bool {
 	line := fset.Position(at).Line
 	return slices.ContainsFunc(f.syntax.Comments, func(c *ast.CommentGroup) bool {
 		first, last := fset.Position(c.Pos()).Line, fset.Position(c.End()).Line
@@ -86,15 +87,16 @@ func speaksOfOrder(fset *token.FileSet, f file, at token.Pos) bool {
 	})
 }
 
-// pureFiles are the files of a directory that the simulator runs, as the tables name them.
-func pureFiles(t *tree, dir string) (pure, all []file) {
+// deterministicFiles returns the files of dir that a determinismRule covers, and all of its
+// non-test files.
+func deterministicFiles(t *sourceTree, dir string) (pure, all []sourceFile) {
 	for _, f := range t.files {
-		if built, err := build.Default.MatchFile("../../"+f.dir, path.Base(f.path)); f.dir != dir || f.test || err == nil && !built {
-			continue // another system's
+		if built, err := build.Default.MatchFile("../../"+f.dir, path.Base(f.path)); f.dir != dir || f.isTest || err == nil && !built {
+			continue // skip other directories, tests, and files for other platforms
 		}
 		all = append(all, f)
-		for _, p := range purities {
-			if f.at(words(p.at)) && !f.at(words(p.except)) && !f.generated {
+		for _, p := range determinismRules {
+			if f.matches(words(p.paths)) && !f.matches(words(p.except)) && !f.generated {
 				pure = append(pure, f)
 				break
 			}
@@ -103,15 +105,15 @@ func pureFiles(t *tree, dir string) (pure, all []file) {
 	return pure, all
 }
 
-func TestWhatTheSimulatorRunsDoesNotDependOnTheOrderOfMaps(t *testing.T) {
+func TestSimulatedCodeIgnoresMapOrder(t *testing.T) {
 	testkit.Long(t, "type-checks the product; make lint runs it too")
-	tree, err := load(os.DirFS("../.."))
+	tree, err := loadTree(os.DirFS("../.."))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var dirs []string
-	for _, p := range purities {
-		for _, at := range words(p.at) {
+	for _, p := range determinismRules {
+		for _, at := range words(p.paths) {
 			dir := strings.TrimSuffix(at, "/...")
 			if strings.HasSuffix(dir, ".go") {
 				dir = path.Dir(dir)
@@ -121,29 +123,29 @@ func TestWhatTheSimulatorRunsDoesNotDependOnTheOrderOfMaps(t *testing.T) {
 			}
 		}
 	}
-	lookup, err := exports(dirs)
+	lookup, err := exportLookup(dirs)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, dir := range dirs {
-		pure, all := pureFiles(tree, dir)
+		pure, all := deterministicFiles(tree, dir)
 		if len(pure) == 0 {
 			t.Errorf("%s has no files", dir)
 		}
-		found, err := mapRanges(tree.fset, module+"/"+dir, all, lookup)
+		found, err := unexplainedMapRanges(tree.fset, module+"/"+dir, all, lookup)
 		if err != nil {
 			t.Fatalf("%s: %v", dir, err)
 		}
 		for _, at := range found {
 			name, _, _ := strings.Cut(at, ":")
-			if slices.ContainsFunc(pure, func(p file) bool { return p.path == name }) {
+			if slices.ContainsFunc(pure, func(p sourceFile) bool { return p.path == name }) {
 				t.Error(at)
 			}
 		}
 	}
 }
 
-func TestARangeOverAMapIsFoundUnlessItSpeaksOfTheOrder(t *testing.T) {
+func TestMapRangeRequiresOrderComment(t *testing.T) {
 	for _, c := range []struct {
 		name, body string
 		want       int
@@ -156,11 +158,11 @@ func TestARangeOverAMapIsFoundUnlessItSpeaksOfTheOrder(t *testing.T) {
 		{"explained further up", "// The order does not matter.\n\nfor range m {}", 1},
 		{"a slice", "for range []int{1} {}", 0},
 	} {
-		tree, err := load(fstest.MapFS{"actors/a.go": {Data: []byte("package actors\n\ntype named map[int]int\n\nfunc f(m map[int]int) {\n" + c.body + "\n}\n")}})
+		tree, err := loadTree(fstest.MapFS{"actors/a.go": {Data: []byte("package actors\n\ntype named map[int]int\n\nfunc f(m map[int]int) {\n" + c.body + "\n}\n")}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		found, err := mapRanges(tree.fset, "actors", tree.files, nil)
+		found, err := unexplainedMapRanges(tree.fset, "actors", tree.files, nil)
 		if err != nil || len(found) != c.want {
 			t.Errorf("%s: %d found, want %d: %q (%v)", c.name, len(found), c.want, found, err)
 		}

@@ -10,15 +10,16 @@ import (
 	"testing"
 )
 
-// healthReasons finds what `mrctl cluster health` and `node can-stop` can say is wrong, as patterns: the first argument
-// of health.List's Add in router, and the field What of a Finding in actors and of a HealthReason in router.
-func healthReasons(t *testing.T, tree *tree) []string {
+// healthReasons returns a regular expression for each finding that `mrctl cluster health` and
+// `mrctl node can-stop` can report. It takes them from the first argument of health.List.Add, and
+// from the What field of Finding and HealthReason literals.
+func healthReasons(t *testing.T, tree *sourceTree) []string {
 	t.Helper()
 	var all []string
-	take := func(f file, e ast.Expr) {
+	take := func(f sourceFile, e ast.Expr) {
 		pattern, ok := patternOf(e)
 		if !ok {
-			return // it passes on what another place says
+			return // a variable, whose text is collected where it is defined
 		}
 		if pattern == "" {
 			t.Errorf("%s: a reason whose text can't be read from the source", f.path)
@@ -27,7 +28,7 @@ func healthReasons(t *testing.T, tree *tree) []string {
 	}
 	for _, f := range tree.files {
 		lists := f.dir == "router/internal/health" || f.dir == "router/internal/lag"
-		if f.test || !lists && f.dir != "router/broker" && f.dir != "actors" {
+		if f.isTest || !lists && f.dir != "router/broker" && f.dir != "actors" {
 			continue
 		}
 		ast.Inspect(f.syntax, func(n ast.Node) bool {
@@ -47,9 +48,10 @@ func healthReasons(t *testing.T, tree *tree) []string {
 	return all
 }
 
-var verb = regexp.MustCompile(`%[a-z]`)
+var formatVerb = regexp.MustCompile(`%[a-z]`)
 
-// patternOf turns a text with verbs into one with gaps. ok is false for a variable.
+// patternOf converts a format string to a regular expression with a wildcard for each verb. ok is
+// false if e is a variable.
 func patternOf(e ast.Expr) (pattern string, ok bool) {
 	switch e := e.(type) {
 	case *ast.Ident, *ast.SelectorExpr:
@@ -59,8 +61,8 @@ func patternOf(e ast.Expr) (pattern string, ok bool) {
 		if err != nil {
 			return "", true
 		}
-		return verb.ReplaceAllString(regexp.QuoteMeta(text), `\S+`), true
-	case *ast.BinaryExpr: // what is wrong + "..."
+		return formatVerb.ReplaceAllString(regexp.QuoteMeta(text), `\S+`), true
+	case *ast.BinaryExpr: // a concatenation such as subject + " is down"
 		if rest, ok := patternOf(e.Y); ok && e.Op == token.ADD {
 			return `\S+` + rest, true
 		}
@@ -81,7 +83,7 @@ var (
 // TestHealthFindingsAreDocumented checks that docs/troubleshooting.md gives a cause and a fix for
 // every health finding in the code, and lists no finding that the code cannot report.
 func TestHealthFindingsAreDocumented(t *testing.T) {
-	tree, err := load(os.DirFS("../.."))
+	tree, err := loadTree(os.DirFS("../.."))
 	if err != nil {
 		t.Fatal(err)
 	}

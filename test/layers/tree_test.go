@@ -12,36 +12,36 @@ import (
 	"strings"
 )
 
-// tree is the project's source.
-type tree struct {
-	fset  *token.FileSet
-	top   []string // names at the top level
-	files []file   // Go files of the module, in path order
+// sourceTree holds the parsed source of the project.
+type sourceTree struct {
+	fset          *token.FileSet
+	topLevelNames []string     // names in the project's root directory
+	files         []sourceFile // the module's Go files, sorted by path
 }
 
-// file is one parsed Go file.
-type file struct {
-	path      string // from the top, with slashes
+// sourceFile is one parsed Go file.
+type sourceFile struct {
+	path      string // slash-separated, relative to the project root
 	dir       string
 	lines     int
 	generated bool
-	test      bool
+	isTest    bool
 	syntax    *ast.File
 }
 
-// load parses all Go files of the module at the top of fsys. Nested modules, testdata and hidden folders are
-// not part of it.
-func load(fsys fs.FS) (*tree, error) {
-	t := &tree{fset: token.NewFileSet()}
+// loadTree parses all Go files of the module at the root of fsys. It skips nested modules, testdata
+// and hidden directories.
+func loadTree(fsys fs.FS) (*sourceTree, error) {
+	t := &sourceTree{fset: token.NewFileSet()}
 	err := fs.WalkDir(fsys, ".", func(at string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
 		if at != "." && path.Dir(at) == "." {
-			t.top = append(t.top, at)
+			t.topLevelNames = append(t.topLevelNames, at)
 		}
 		if d.IsDir() {
-			return skip(fsys, at)
+			return skipNonPackageDir(fsys, at)
 		}
 		if path.Ext(at) != ".go" {
 			return nil
@@ -53,8 +53,8 @@ func load(fsys fs.FS) (*tree, error) {
 	return t, err
 }
 
-// skip tells WalkDir which directories hold none of the module's packages.
-func skip(fsys fs.FS, dir string) error {
+// skipNonPackageDir returns fs.SkipDir for a directory that holds none of the module's packages.
+func skipNonPackageDir(fsys fs.FS, dir string) error {
 	name := path.Base(dir)
 	if dir == "." {
 		return nil
@@ -68,28 +68,28 @@ func skip(fsys fs.FS, dir string) error {
 	return nil
 }
 
-func (t *tree) parse(fsys fs.FS, at string) (file, error) {
+func (t *sourceTree) parse(fsys fs.FS, at string) (sourceFile, error) {
 	source, err := fs.ReadFile(fsys, at)
 	if err != nil {
-		return file{}, err
+		return sourceFile{}, err
 	}
 	syntax, err := parser.ParseFile(t.fset, at, source, parser.ParseComments|parser.SkipObjectResolution)
 	if err != nil {
-		return file{}, fmt.Errorf("parsing: %w", err)
+		return sourceFile{}, fmt.Errorf("parsing: %w", err)
 	}
-	return file{
+	return sourceFile{
 		path: at, dir: path.Dir(at), syntax: syntax,
 		lines:     bytes.Count(source, []byte("\n")),
 		generated: ast.IsGenerated(syntax),
-		test:      strings.HasSuffix(at, "_test.go"),
+		isTest:    strings.HasSuffix(at, "_test.go"),
 	}, nil
 }
 
-// packages groups the files by directory, in order.
-func (t *tree) packages() [][]file {
+// packages groups the files by directory, sorted by directory name.
+func (t *sourceTree) packages() [][]sourceFile {
 	files := slices.Clone(t.files)
-	slices.SortStableFunc(files, func(a, b file) int { return strings.Compare(a.dir, b.dir) })
-	var all [][]file
+	slices.SortStableFunc(files, func(a, b sourceFile) int { return strings.Compare(a.dir, b.dir) })
+	var all [][]sourceFile
 	for len(files) > 0 {
 		n := 0
 		for n < len(files) && files[n].dir == files[0].dir {
@@ -100,20 +100,21 @@ func (t *tree) packages() [][]file {
 	return all
 }
 
-// words splits a list of the tables.
+// words splits a space-separated list in the rule tables.
 func words(s string) []string { return strings.Fields(s) }
 
-// under says whether p is named by one of the patterns: itself, or below "x/...".
-func under(p string, patterns []string) bool {
+// matchesAny reports whether p equals one of the patterns, or is below a pattern of the form
+// "x/...".
+func matchesAny(p string, patterns []string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool {
 		below, tree := strings.CutSuffix(pattern, "/...")
 		return p == below || tree && strings.HasPrefix(p, below+"/")
 	})
 }
 
-// at says whether a file is named by one of the places: by its directory or by a file pattern.
-func (f file) at(places []string) bool {
-	return under(f.dir, places) || slices.ContainsFunc(places, func(pattern string) bool {
+// matches reports whether one of the patterns matches the file's directory or its path.
+func (f sourceFile) matches(places []string) bool {
+	return matchesAny(f.dir, places) || slices.ContainsFunc(places, func(pattern string) bool {
 		matched, err := path.Match(pattern, f.path)
 		return err == nil && matched
 	})
