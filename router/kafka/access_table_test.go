@@ -18,8 +18,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// asked is each request, about a topic and a group of that name.
-func asked(t *testing.T, name string) map[kmsg.Key]kmsg.Request {
+// sampleRequests returns one request of each type. The requests use name for both the topic and the
+// group.
+func sampleRequests(t *testing.T, name string) map[kmsg.Key]kmsg.Request {
 	batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: []byte("x")}})
 	must(t, err)
 	text := kmsg.StringPtr
@@ -72,8 +73,9 @@ func asked(t *testing.T, name string) map[kmsg.Key]kmsg.Request {
 	}
 }
 
-// deniedIn says whether an answer refuses anything for want of a right.
-func deniedIn(v reflect.Value) bool {
+// hasAuthorizationError reports whether a response contains an authorization error code at any
+// depth.
+func hasAuthorizationError(v reflect.Value) bool {
 	if code := v.FieldByName("ErrorCode"); code.IsValid() && slices.Contains([]int64{
 		int64(kerr.TopicAuthorizationFailed.Code), int64(kerr.GroupAuthorizationFailed.Code), int64(kerr.ClusterAuthorizationFailed.Code)}, code.Int()) {
 		return true
@@ -81,7 +83,7 @@ func deniedIn(v reflect.Value) bool {
 	for i := range v.NumField() {
 		if f := v.Field(i); f.Kind() == reflect.Slice && f.Type().Elem().Kind() == reflect.Struct {
 			for j := range f.Len() {
-				if deniedIn(f.Index(j)) {
+				if hasAuthorizationError(f.Index(j)) {
 					return true
 				}
 			}
@@ -90,68 +92,72 @@ func deniedIn(v reflect.Value) bool {
 	return false
 }
 
-// TestEachRequestTakesTheRightThatStandsInTheTable asks as nobody, as a user without rules, with the rules of the row, and with a deny beside
-// each of them.
-func TestEachRequestTakesTheRightThatStandsInTheTable(t *testing.T) {
+// Each request is sent anonymously, as a user without ACLs, with the ACLs that supportedAPIs
+// requires, and with a DENY added for each of those ACLs in turn.
+func TestRequestsRequireListedACLs(t *testing.T) {
 	t.Parallel()
-	g := startGuarded(t)
-	g.user("ada")
-	nobody, ada, root := g.kafka(), g.kafka(as("ada")), g.kafka(byPassword("root", rootPassword))
-	for key, need := range kafka.Needs() { // in any order
+	g := startAuthCluster(t)
+	g.createUser("ada")
+	anonymous, ada, root := g.kafkaClient(), g.kafkaClient(asUser("ada")), g.kafkaClient(withPassword("root", rootPassword))
+	for key, need := range kafka.RequiredOps() { // order does not matter
 		if key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate {
-			continue // the client sends them itself
+			continue // the client library sends these itself
 		}
 		name := strings.ToLower(key.Name())
 		if key != kmsg.CreateTopics {
-			g.newTopic(name)
+			g.createTopicAsAdmin(name)
 		}
-		refuses := func(cl *kgo.Client, req kmsg.Request) bool {
-			if key == kmsg.ListGroups || key == kmsg.OffsetDelete { // there must be a group, with an offset
+		denied := func(cl *kgo.Client, req kmsg.Request) bool {
+			// These requests need a group with a committed offset.
+			if key == kmsg.ListGroups || key == kmsg.OffsetDelete {
 				testkit.Eventually(g.t, "an offset is committed", func() bool {
-					resp := askNode[*kmsg.OffsetCommitResponse](g.cluster, root, 1, asked(t, name)[kmsg.OffsetCommit])
+					resp := requestFromNode[*kmsg.OffsetCommitResponse](g.cluster, root, 1, sampleRequests(t, name)[kmsg.OffsetCommit])
 					return resp.Topics[0].Partitions[0].ErrorCode == 0
 				})
 			}
-			return g.refuses(cl, req)
+			return g.isDenied(cl, req)
 		}
-		for who, cl := range map[string]*kgo.Client{"nobody": nobody, "a user without rules": ada} { // in any order
-			if got := refuses(cl, asked(t, name)[key]); got != (len(need) > 0) {
+		// The order does not matter.
+		for who, cl := range map[string]*kgo.Client{"nobody": anonymous, "a user without rules": ada} {
+			if got := denied(cl, sampleRequests(t, name)[key]); got != (len(need) > 0) {
 				t.Errorf("%s: %s is refused: %v", key.Name(), who, got)
 			}
 		}
-		for _, rules := range sufficient(need, name) {
-			req := asked(t, name)[key]
+		for _, rules := range sufficientACLs(need, name) {
+			req := sampleRequests(t, name)[key]
 			if rules[0].GetKind() == "cluster" {
-				req = ofNode(req)
+				req = retargetToBroker(req)
 			}
-			allowed := func() bool { return !refuses(ada, req) }
-			g.change(rules, nil)
+			allowed := func() bool { return !denied(ada, req) }
+			g.changeACLs(rules, nil)
 			testkit.Eventually(g.t, fmt.Sprintf("%s is allowed by %v", key.Name(), rules), allowed)
 			for _, r := range rules {
 				deny := []*multiraftv1.AccessRule{{Principal: r.GetPrincipal(), Operation: r.GetOperation(), Kind: r.GetKind(), Name: r.GetName(), Deny: true}}
-				g.change(deny, nil)
+				g.changeACLs(deny, nil)
 				testkit.Eventually(g.t, fmt.Sprintf("%s is refused where %v is denied", key.Name(), r), func() bool { return !allowed() })
-				g.change(nil, deny)
+				g.changeACLs(nil, deny)
 				testkit.Eventually(g.t, key.Name()+" is allowed again", allowed)
 			}
-			g.change(nil, rules)
+			g.changeACLs(nil, rules)
 			testkit.Eventually(g.t, key.Name()+" is refused again", func() bool { return !allowed() })
 		}
 	}
 }
 
-// refuses says whether a request is refused for want of a right. Lists leave out what they refuse.
-func (g *guarded) refuses(cl *kgo.Client, req kmsg.Request) bool {
+// isDenied sends a request and reports whether authorization failed. ListGroups omits denied
+// groups, so an empty list counts as a denial.
+func (g *authCluster) isDenied(cl *kgo.Client, req kmsg.Request) bool {
 	g.t.Helper()
-	resp := askNode[kmsg.Response](g.cluster, cl, 1, req)
+	resp := requestFromNode[kmsg.Response](g.cluster, cl, 1, req)
 	if listed, ok := resp.(*kmsg.ListGroupsResponse); ok {
 		return len(listed.Groups) == 0
 	}
-	return deniedIn(reflect.ValueOf(resp).Elem())
+	return hasAuthorizationError(reflect.ValueOf(resp).Elem())
 }
 
-// ofNode is a request about the settings of a node instead of those of a topic; others stay what they are.
-func ofNode(req kmsg.Request) kmsg.Request {
+// retargetToBroker changes a config request to name broker 1 instead of a topic. It returns other
+// requests unchanged.
+func retargetToBroker(req kmsg.Request) kmsg.Request {
 	switch r := req.(type) {
 	case *kmsg.DescribeConfigsRequest:
 		r.Resources[0].ResourceType, r.Resources[0].ResourceName = kmsg.ConfigResourceTypeBroker, "1"
@@ -163,19 +169,20 @@ func ofNode(req kmsg.Request) kmsg.Request {
 	return req
 }
 
-// sufficient are the sets of rules of which each should do: that on the cluster stands for the others.
-func sufficient(need map[acl.Kind]acl.Operation, name string) (sets [][]*multiraftv1.AccessRule) {
+// sufficientACLs returns the alternative ACL sets that should each authorize a request: the topic
+// and group ACLs together, or the cluster ACL alone.
+func sufficientACLs(need map[acl.Kind]acl.Operation, name string) (sets [][]*multiraftv1.AccessRule) {
 	var own []*multiraftv1.AccessRule
 	for _, kind := range []acl.Kind{acl.Group, acl.Topic} {
 		if op := need[kind]; op != 0 {
-			own = append(own, rule("ada", op, kind, name))
+			own = append(own, allowRule("ada", op, kind, name))
 		}
 	}
 	if len(own) > 0 {
 		sets = append(sets, own)
 	}
 	if op := need[acl.Cluster]; op != 0 {
-		sets = append(sets, []*multiraftv1.AccessRule{rule("ada", op, acl.Cluster, "")})
+		sets = append(sets, []*multiraftv1.AccessRule{allowRule("ada", op, acl.Cluster, "")})
 	}
 	return sets
 }

@@ -19,21 +19,21 @@ type securityHandler struct {
 func (h *securityHandler) describeACLs(ctx context.Context, req *kmsg.DescribeACLsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeACLsResponse()
 	f := aclFilter{req.ResourceType, req.ResourceName, req.ResourcePatternType, req.Principal, req.Host, req.Operation, req.PermissionType}
-	err := h.auth.mayCluster(ctx, req)
+	err := h.auth.checkCluster(ctx, req)
 	if err == nil {
-		err = f.check()
+		err = f.validate()
 	}
 	var all []acl.Rule
 	if err == nil {
 		all, err = h.broker.Rules(ctx)
 	}
-	resp.ErrorCode, resp.ErrorMessage = describeProblem(accessProblem(err))
-	resp.Resources = byPattern(f.matching(all))
+	resp.ErrorCode, resp.ErrorMessage = codeAndMessage(securityError(err))
+	resp.Resources = groupByPattern(f.matching(all))
 	return resp
 }
 
-// byPattern lists rules as clients are told them: those of each pattern together.
-func byPattern(rules []acl.Rule) (all []kmsg.DescribeACLsResponseResource) {
+// groupByPattern groups ACLs by resource pattern, as a DescribeAcls response lists them.
+func groupByPattern(rules []acl.Rule) (all []kmsg.DescribeACLsResponseResource) {
 	at := map[acl.Pattern]int{}
 	for _, r := range rules {
 		i, ok := at[r.Pattern]
@@ -44,19 +44,19 @@ func byPattern(rules []acl.Rule) (all []kmsg.DescribeACLsResponseResource) {
 			all = append(all, of)
 		}
 		acl := kmsg.NewDescribeACLsResponseResourceACL()
-		acl.Principal, acl.Host, acl.Operation, acl.PermissionType = r.Principal, r.Host, kmsg.ACLOperation(r.Operation), permission(r)
+		acl.Principal, acl.Host, acl.Operation, acl.PermissionType = r.Principal, r.Host, kmsg.ACLOperation(r.Operation), permissionType(r)
 		all[i].ACLs = append(all[i].ACLs, acl)
 	}
 	return all
 }
 
-// createACLs makes all rules that can be made, and says of each other one what is wrong with it.
+// createACLs creates all valid ACLs of the request and returns an error for each invalid one.
 func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRequest) kmsg.Response {
 	resp, errs := kmsg.NewPtrCreateACLsResponse(), make([]error, len(req.Creations))
-	denied := h.auth.mayCluster(ctx, req)
+	denied := h.auth.checkCluster(ctx, req)
 	var rules []acl.Rule
 	for i, wanted := range req.Creations {
-		rule, err := ruleWanted(wanted)
+		rule, err := ruleFromCreation(wanted)
 		if errs[i] = err; err == nil {
 			rules = append(rules, rule)
 		}
@@ -70,16 +70,16 @@ func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRe
 			own = err
 		}
 		result := kmsg.NewCreateACLsResponseResult()
-		result.ErrorCode, result.ErrorMessage = describeProblem(accessProblem(own))
+		result.ErrorCode, result.ErrorMessage = codeAndMessage(securityError(own))
 		resp.Results = append(resp.Results, result)
 	}
 	return resp
 }
 
-// deleteACLs deletes what the filters match, all at once, and tells each what it has matched.
+// deleteACLs deletes all matching ACLs in one change, and returns the matches of each filter.
 func (h *securityHandler) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDeleteACLsResponse()
-	err := h.auth.mayCluster(ctx, req)
+	err := h.auth.checkCluster(ctx, req)
 	var all, gone []acl.Rule
 	if err == nil {
 		all, err = h.broker.Rules(ctx)
@@ -87,7 +87,7 @@ func (h *securityHandler) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRe
 	matched, errs := make([][]acl.Rule, len(req.Filters)), make([]error, len(req.Filters))
 	for i, r := range req.Filters {
 		f := aclFilter{r.ResourceType, r.ResourceName, r.ResourcePatternType, r.Principal, r.Host, r.Operation, r.PermissionType}
-		if errs[i] = f.check(); errs[i] == nil {
+		if errs[i] = f.validate(); errs[i] == nil {
 			matched[i] = f.matching(all)
 			gone = append(gone, matched[i]...)
 		}
@@ -100,7 +100,7 @@ func (h *securityHandler) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRe
 			matched[i], errs[i] = nil, err
 		}
 		result := kmsg.NewDeleteACLsResponseResult()
-		result.ErrorCode, result.ErrorMessage = describeProblem(accessProblem(errs[i]))
+		result.ErrorCode, result.ErrorMessage = codeAndMessage(securityError(errs[i]))
 		result.MatchingACLs = deletedACLs(matched[i])
 		resp.Results = append(resp.Results, result)
 	}
@@ -111,13 +111,13 @@ func deletedACLs(rules []acl.Rule) (all []kmsg.DeleteACLsResponseResultMatchingA
 	for _, r := range rules {
 		acl := kmsg.NewDeleteACLsResponseResultMatchingACL()
 		acl.ResourceType, acl.ResourceName, acl.ResourcePatternType = kmsg.ACLResourceType(r.Kind), r.Name, patternType(r)
-		acl.Principal, acl.Host, acl.Operation, acl.PermissionType = r.Principal, r.Host, kmsg.ACLOperation(r.Operation), permission(r)
+		acl.Principal, acl.Host, acl.Operation, acl.PermissionType = r.Principal, r.Host, kmsg.ACLOperation(r.Operation), permissionType(r)
 		all = append(all, acl)
 	}
 	return all
 }
 
-// matching are the rules that a filter lets through.
+// matching returns the ACLs that match the filter.
 func (f aclFilter) matching(rules []acl.Rule) []acl.Rule {
 	return slices.DeleteFunc(slices.Clone(rules), func(r acl.Rule) bool { return !f.matches(r) })
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
-// aclFor lets a user read a topic.
+// aclFor returns an ACL that allows a user to read a topic.
 func aclFor(user, topic string) kmsg.CreateACLsRequestCreation {
 	return kmsg.CreateACLsRequestCreation{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: topic, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
 		Principal: "User:" + user, Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow}
@@ -31,7 +31,8 @@ func quotaFor(user *string, key string, value float64) kmsg.AlterClientQuotasReq
 	return kmsg.AlterClientQuotasRequestEntry{Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: user}}, Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: key, Value: value, Remove: value == 0}}}
 }
 
-// passwordFor hashes a password as clients do, for SCRAM-SHA-256 (1) or SCRAM-SHA-512 (2).
+// passwordFor salts and hashes a password as clients do. mechanism is 1 for SCRAM-SHA-256 or 2 for
+// SCRAM-SHA-512.
 func passwordFor(t *testing.T, user, password string, mechanism int8) kmsg.AlterUserSCRAMCredentialsRequestUpsertion {
 	salt := []byte("salt of " + user)
 	salted, err := pbkdf2.Key(sha256.New, password, salt, 4096, sha256.Size)
@@ -42,10 +43,10 @@ func passwordFor(t *testing.T, user, password string, mechanism int8) kmsg.Alter
 	return kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: user, Mechanism: mechanism, Iterations: 4096, Salt: salt, SaltedPassword: salted}
 }
 
-// listed describes rules, briefly and in order.
-func listed(g *cluster, cl *kgo.Client, f kmsg.DescribeACLsRequest) string {
+// listACLs returns the ACLs that match a filter, as a sorted list of user:resource:pattern.
+func listACLs(g *cluster, cl *kgo.Client, f kmsg.DescribeACLsRequest) string {
 	g.t.Helper()
-	resp := askNode[*kmsg.DescribeACLsResponse](g, cl, 1, &f)
+	resp := requestFromNode[*kmsg.DescribeACLsResponse](g, cl, 1, &f)
 	must(g.t, kerr.ErrorForCode(resp.ErrorCode))
 	var all []string
 	for _, of := range resp.Resources {
@@ -57,13 +58,13 @@ func listed(g *cluster, cl *kgo.Client, f kmsg.DescribeACLsRequest) string {
 	return strings.Join(all, " ")
 }
 
-func TestRulesAreFoundByTheFiltersOfKafka(t *testing.T) {
+func TestACLFiltersMatch(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1)
-	cl, text := c.kafka(), kmsg.StringPtr
+	c := startCluster(t, 1)
+	cl, text := c.kafkaClient(), kmsg.StringPtr
 	literal, prefixed, all := aclFor("ada", "orders"), aclFor("bob", "ord"), aclFor("eve", "*")
 	prefixed.ResourcePatternType = kmsg.ACLResourcePatternTypePrefixed
-	made := askNode[*kmsg.CreateACLsResponse](c, cl, 1, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{literal, prefixed, all}})
+	made := requestFromNode[*kmsg.CreateACLsResponse](c, cl, 1, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{literal, prefixed, all}})
 	for _, r := range made.Results {
 		must(t, kerr.ErrorForCode(r.ErrorCode))
 	}
@@ -78,12 +79,12 @@ func TestRulesAreFoundByTheFiltersOfKafka(t *testing.T) {
 		"eve:*:LITERAL":                    filter(text("*"), kmsg.ACLResourcePatternTypeLiteral),
 		"bob:ord:PREFIXED eve:*:LITERAL":   filter(text("order"), kmsg.ACLResourcePatternTypeMatch),
 		"":                                 filter(text("order"), kmsg.ACLResourcePatternTypeLiteral),
-	} { // in any order
-		if got := listed(c, cl, f); got != want {
+	} { // order does not matter
+		if got := listACLs(c, cl, f); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
-	gone := askNode[*kmsg.DeleteACLsResponse](c, cl, 1, &kmsg.DeleteACLsRequest{Filters: []kmsg.DeleteACLsRequestFilter{
+	gone := requestFromNode[*kmsg.DeleteACLsResponse](c, cl, 1, &kmsg.DeleteACLsRequest{Filters: []kmsg.DeleteACLsRequestFilter{
 		{ResourceType: 1, ResourcePatternType: 1, Principal: text("User:ada"), Operation: 1, PermissionType: 1},
 		{ResourceType: 2, ResourceName: text("orders"), ResourcePatternType: kmsg.ACLResourcePatternTypeMatch, Host: text("*"), Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow},
 		{ResourceType: 99, ResourcePatternType: 1, Operation: 1, PermissionType: 1},
@@ -91,15 +92,15 @@ func TestRulesAreFoundByTheFiltersOfKafka(t *testing.T) {
 	if n := []int{len(gone.Results[0].MatchingACLs), len(gone.Results[1].MatchingACLs)}; !slices.Equal(n, []int{1, 3}) || gone.Results[2].ErrorCode != kerr.InvalidRequest.Code {
 		t.Errorf("the filters have matched %v, and one that is unknown got %d", n, gone.Results[2].ErrorCode)
 	}
-	if got := listed(c, cl, filter(nil, kmsg.ACLResourcePatternTypeAny)); got != "" {
+	if got := listACLs(c, cl, filter(nil, kmsg.ACLResourcePatternTypeAny)); got != "" {
 		t.Errorf("after all were deleted there are %s", got)
 	}
 }
 
-func TestARuleThatCanNotBeIsRefusedByItself(t *testing.T) {
+func TestCreateACLsRejectsOnlyInvalidEntry(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1)
-	cl, right := c.kafka(), aclFor("ada", "orders")
+	c := startCluster(t, 1)
+	cl, right := c.kafkaClient(), aclFor("ada", "orders")
 	wrong := map[string]func(*kmsg.CreateACLsRequestCreation){
 		"on transactional IDs":           func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeTransactionalId },
 		"on delegation tokens":           func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeDelegationToken },
@@ -113,31 +114,31 @@ func TestARuleThatCanNotBeIsRefusedByItself(t *testing.T) {
 			a.ResourceType, a.Operation = kmsg.ACLResourceTypeCluster, kmsg.ACLOperationAlter
 		},
 	}
-	for says, spoil := range wrong { // in any order
+	for wantMessage, corrupt := range wrong { // order does not matter
 		bad := right
-		spoil(&bad)
-		got := askNode[*kmsg.CreateACLsResponse](c, cl, 1, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{bad, right}}).Results
-		if got[0].ErrorCode != kerr.InvalidRequest.Code || !strings.Contains(*got[0].ErrorMessage, says) || got[1].ErrorCode != 0 {
-			t.Errorf("want %q, got %d %q, and %d for a right one beside it", says, got[0].ErrorCode, *got[0].ErrorMessage, got[1].ErrorCode)
+		corrupt(&bad)
+		got := requestFromNode[*kmsg.CreateACLsResponse](c, cl, 1, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{bad, right}}).Results
+		if got[0].ErrorCode != kerr.InvalidRequest.Code || !strings.Contains(*got[0].ErrorMessage, wantMessage) || got[1].ErrorCode != 0 {
+			t.Errorf("want %q, got %d %q, and %d for a right one beside it", wantMessage, got[0].ErrorCode, *got[0].ErrorMessage, got[1].ErrorCode)
 		}
 	}
 }
 
-// TestPasswordsComeAndGoOneByOne has a user log in by each mechanism for as long as there is a password for it.
-func TestPasswordsComeAndGoOneByOne(t *testing.T) {
+// A user can authenticate with a SCRAM mechanism only while it has a password for that mechanism.
+func TestSCRAMCredentialsPerMechanism(t *testing.T) {
 	t.Parallel()
-	g := startGuarded(t)
-	root := g.kafka(byPassword("root", rootPassword))
+	g := startAuthCluster(t)
+	root := g.kafkaClient(withPassword("root", rootPassword))
 	alter := func(req kmsg.AlterUserSCRAMCredentialsRequest) (codes []int16) {
-		for _, r := range askNode[*kmsg.AlterUserSCRAMCredentialsResponse](g.cluster, root, 1, &req).Results {
+		for _, r := range requestFromNode[*kmsg.AlterUserSCRAMCredentialsResponse](g.cluster, root, 1, &req).Results {
 			codes = append(codes, r.ErrorCode)
 		}
 		return codes
 	}
 	logsIn := func(want ...bool) {
 		t.Helper()
-		sha256 := g.kafka(byPassword("ada", "ada's")).Ping(g.ctx)
-		sha512 := g.kafka(kgo.SASL(scram.Auth{User: "ada", Pass: "ada's"}.AsSha512Mechanism())).Ping(g.ctx)
+		sha256 := g.kafkaClient(withPassword("ada", "ada's")).Ping(g.ctx)
+		sha512 := g.kafkaClient(kgo.SASL(scram.Auth{User: "ada", Pass: "ada's"}.AsSha512Mechanism())).Ping(g.ctx)
 		if got := []bool{sha256 == nil, sha512 == nil}; !slices.Equal(got, want) {
 			t.Errorf("ada logs in by 256 and 512: %v, want %v (%v, %v)", got, want, sha256, sha512)
 		}
@@ -151,7 +152,7 @@ func TestPasswordsComeAndGoOneByOne(t *testing.T) {
 		t.Errorf("a password goes, and one that is not there: %v", codes)
 	}
 	logsIn(false, true)
-	described := askNode[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root, 1, &kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "ada"}, {Name: "eve"}, {Name: "root"}, {Name: "root"}}})
+	described := requestFromNode[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root, 1, &kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "ada"}, {Name: "eve"}, {Name: "root"}, {Name: "root"}}})
 	got := fmt.Sprint(described.Results[0].CredentialInfos[0].Mechanism, described.Results[0].CredentialInfos[0].Iterations, described.Results[1].ErrorCode, described.Results[2].ErrorCode, len(described.Results))
 	if want := fmt.Sprint(2, 4096, kerr.ResourceNotFound.Code, kerr.DuplicateResource.Code, 3); got != want {
 		t.Errorf("described as %s, want %s", got, want)
@@ -165,23 +166,23 @@ func TestPasswordsComeAndGoOneByOne(t *testing.T) {
 		[]int16{bad, bad, bad, kerr.UnsupportedSaslMechanism.Code, kerr.DuplicateResource.Code, bad}; !slices.Equal(codes, want) {
 		t.Errorf("wrong ones are refused with %v, want %v", codes, want)
 	}
-	if all := askNode[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root, 1, &kmsg.DescribeUserSCRAMCredentialsRequest{}); len(all.Results) != 2 {
+	if all := requestFromNode[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root, 1, &kmsg.DescribeUserSCRAMCredentialsRequest{}); len(all.Results) != 2 {
 		t.Errorf("there are %d users: %v", len(all.Results), all.Results)
 	}
 }
 
-// TestAUserWithoutPasswordsKeepsItsRules is also about one that never had any, and comes by certificate.
-func TestAUserWithoutPasswordsKeepsItsRules(t *testing.T) {
+// The user starts without any password, like a user that authenticates with a certificate.
+func TestUserWithoutPasswordKeepsACLs(t *testing.T) {
 	t.Parallel()
-	g := startGuarded(t)
-	root := g.kafka(byPassword("root", rootPassword))
-	_, err := g.access.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Rules: []*multiraftv1.AccessRule{rule("ada", acl.Read, acl.Topic, "t")}})
+	g := startAuthCluster(t)
+	root := g.kafkaClient(withPassword("root", rootPassword))
+	_, err := g.access.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Rules: []*multiraftv1.AccessRule{allowRule("ada", acl.Read, acl.Topic, "t")}})
 	must(t, err)
 	alter := func(req kmsg.AlterUserSCRAMCredentialsRequest) int16 {
-		return ask[*kmsg.AlterUserSCRAMCredentialsResponse](g.cluster, root, &req).Results[0].ErrorCode
+		return doRequest[*kmsg.AlterUserSCRAMCredentialsResponse](g.cluster, root, &req).Results[0].ErrorCode
 	}
 	described := func() int16 {
-		return ask[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root, &kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "ada"}}}).Results[0].ErrorCode
+		return doRequest[*kmsg.DescribeUserSCRAMCredentialsResponse](g.cluster, root, &kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "ada"}}}).Results[0].ErrorCode
 	}
 	gone := kmsg.AlterUserSCRAMCredentialsRequest{Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "ada", Mechanism: 1}}}
 	none := kerr.ResourceNotFound.Code
@@ -189,25 +190,25 @@ func TestAUserWithoutPasswordsKeepsItsRules(t *testing.T) {
 	if want := []int16{none, none, 0, 0, 0, none}; !slices.Equal(got, want) {
 		t.Errorf("without a password, one taken away, given, with it, taken away, without: %v, want %v", got, want)
 	}
-	if rules := listed(g.cluster, root, kmsg.DescribeACLsRequest{ResourceType: 1, ResourcePatternType: 1, Principal: kmsg.StringPtr("User:ada"), Operation: 1, PermissionType: 1}); rules != "ada:t:LITERAL" {
+	if rules := listACLs(g.cluster, root, kmsg.DescribeACLsRequest{ResourceType: 1, ResourcePatternType: 1, Principal: kmsg.StringPtr("User:ada"), Operation: 1, PermissionType: 1}); rules != "ada:t:LITERAL" {
 		t.Errorf("its rules are %q", rules)
 	}
 }
 
-// TestQuotasAreThoseOfUsers changes them key by key, as Kafka's tools do.
-func TestQuotasAreThoseOfUsers(t *testing.T) {
+// The test changes quotas one key at a time, as Kafka's tools do.
+func TestClientQuotasAlterAndDescribe(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1)
-	cl, ada := c.kafka(), kmsg.StringPtr("ada")
+	c := startCluster(t, 1)
+	cl, ada := c.kafkaClient(), kmsg.StringPtr("ada")
 	alter := func(entries ...kmsg.AlterClientQuotasRequestEntry) (codes []int16) {
-		for _, e := range askNode[*kmsg.AlterClientQuotasResponse](c, cl, 1, &kmsg.AlterClientQuotasRequest{Entries: entries}).Entries {
+		for _, e := range requestFromNode[*kmsg.AlterClientQuotasResponse](c, cl, 1, &kmsg.AlterClientQuotasRequest{Entries: entries}).Entries {
 			codes = append(codes, e.ErrorCode)
 		}
 		return codes
 	}
 	shown := func(want string, components ...kmsg.DescribeClientQuotasRequestComponent) {
 		t.Helper()
-		resp := askNode[*kmsg.DescribeClientQuotasResponse](c, cl, 1, &kmsg.DescribeClientQuotasRequest{Components: components})
+		resp := requestFromNode[*kmsg.DescribeClientQuotasResponse](c, cl, 1, &kmsg.DescribeClientQuotasRequest{Components: components})
 		must(t, kerr.ErrorForCode(resp.ErrorCode))
 		var got []string
 		for _, e := range resp.Entries {
@@ -242,37 +243,37 @@ func TestQuotasAreThoseOfUsers(t *testing.T) {
 	shown("ada:c=3000")
 }
 
-// TestAQuotaThatKafkasToolsHaveSetHolds is for a user who has none of its own, and gets one for reads alone.
-func TestAQuotaThatKafkasToolsHaveSetHolds(t *testing.T) {
+// A user that has only its own fetch quota is still subject to the default produce quota.
+func TestClientQuotasDefaultIsEnforced(t *testing.T) {
 	t.Parallel()
-	g := startGuarded(t)
-	g.newTopic("t")
-	g.user("ada", rule("ada", acl.All, acl.Topic, "t"))
-	root := g.kafka(byPassword("root", rootPassword))
-	set := ask[*kmsg.AlterClientQuotasResponse](g.cluster, root, &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{
+	g := startAuthCluster(t)
+	g.createTopicAsAdmin("t")
+	g.createUser("ada", allowRule("ada", acl.All, acl.Topic, "t"))
+	root := g.kafkaClient(withPassword("root", rootPassword))
+	set := doRequest[*kmsg.AlterClientQuotasResponse](g.cluster, root, &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{
 		quotaFor(nil, "producer_byte_rate", 1), quotaFor(kmsg.StringPtr("ada"), "consumer_byte_rate", 1e9)}})
 	for _, e := range set.Entries {
 		must(t, kerr.ErrorForCode(e.ErrorCode))
 	}
-	resp, err := g.kafka(as("ada")).Broker(1).Request(g.ctx, asked(t, "t")[kmsg.Produce])
+	resp, err := g.kafkaClient(asUser("ada")).Broker(1).Request(g.ctx, sampleRequests(t, "t")[kmsg.Produce])
 	must(t, err)
 	if p := resp.(*kmsg.ProduceResponse); p.Topics[0].Partitions[0].ErrorCode != 0 || p.ThrottleMillis == 0 {
 		t.Errorf("a byte a second for all, and ada's append is answered by %+v", p)
 	}
 }
 
-// TestEachNodeChangesUsersAndRules asks the nodes one after the other: one of them leads the metadata group, and the others pass it on.
-func TestEachNodeChangesUsersAndRules(t *testing.T) {
+// One node leads the metadata group, and the other must forward the changes to it.
+func TestAnyNodeAltersUsersAndACLs(t *testing.T) {
 	t.Parallel()
-	c := start(t, 2)
-	cl := c.kafka()
+	c := startCluster(t, 2)
+	cl := c.kafkaClient()
 	for id := range 2 {
 		name := fmt.Sprint("user", id)
-		made := askNode[*kmsg.CreateACLsResponse](c, cl, id+1, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{aclFor(name, "t")}})
+		made := requestFromNode[*kmsg.CreateACLsResponse](c, cl, id+1, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{aclFor(name, "t")}})
 		must(t, kerr.ErrorForCode(made.Results[0].ErrorCode))
-		altered := askNode[*kmsg.AlterUserSCRAMCredentialsResponse](c, cl, id+1, &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{passwordFor(t, name, "x", 1)}})
+		altered := requestFromNode[*kmsg.AlterUserSCRAMCredentialsResponse](c, cl, id+1, &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{passwordFor(t, name, "x", 1)}})
 		must(t, kerr.ErrorForCode(altered.Results[0].ErrorCode))
-		at, err := kgo.NewClient(kgo.SeedBrokers(c.Nodes[raftcore.NodeID(id+1)].KafkaAddrs()...), byPassword(name, "x"))
+		at, err := kgo.NewClient(kgo.SeedBrokers(c.Nodes[raftcore.NodeID(id+1)].KafkaAddrs()...), withPassword(name, "x"))
 		must(t, err)
 		if err := at.Ping(c.ctx); err != nil {
 			t.Errorf("node %d has made %s, who can't log in there: %v", id+1, name, err)

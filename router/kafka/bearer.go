@@ -9,15 +9,16 @@ import (
 	"github.com/multiraftd/multiraftd/router/tokens"
 )
 
-const bearer = "OAUTHBEARER" // SASL's mechanism that shows a token, whoever has which can be its holder
+const mechanismOAuthBearer = "OAUTHBEARER" // SASL mechanism that sends an OAuth bearer token
 
-// proveBearer logs in whom a token is about, until that expires. The client is told when, and logs in again on the same connection before,
-// as the same user (KIP-368).
-func (s *session) proveBearer(message []byte) error {
-	if len(message) > tokenBytesMax {
-		return fmt.Errorf("%w: the token has %d bytes, and the limit is %d", tokens.ErrInvalid, len(message), tokenBytesMax)
+// authenticateBearer authenticates the connection as the token's user until the token expires. The
+// client receives the session lifetime, and must reauthenticate as the same user on the same
+// connection before then (KIP-368).
+func (s *session) authenticateBearer(message []byte) error {
+	if len(message) > saslMessageBytesMax {
+		return fmt.Errorf("%w: the token has %d bytes, and the limit is %d", tokens.ErrInvalid, len(message), saslMessageBytesMax)
 	}
-	token, as, err := tokens.Carried(message)
+	token, authzID, err := tokens.Carried(message)
 	if err != nil {
 		return err
 	}
@@ -29,22 +30,23 @@ func (s *session) proveBearer(message []byte) error {
 		return fmt.Errorf("%w: the user claim is not a valid user name: %w", tokens.ErrInvalid, err)
 	}
 	switch {
-	case as != "" && as != h.User:
-		return fmt.Errorf("the OAuth token is for user %s, but the client requested the SASL authorization ID %.80q", h.User, as)
-	case !s.until.IsZero() && s.user.User != h.User:
-		return fmt.Errorf("the connection is authenticated as %s and cannot reauthenticate as %s", s.user.User, h.User)
+	case authzID != "" && authzID != h.User:
+		return fmt.Errorf("the OAuth token is for user %s, but the client requested the SASL authorization ID %.80q", h.User, authzID)
+	case !s.tokenExpiry.IsZero() && s.caller.User != h.User:
+		return fmt.Errorf("the connection is authenticated as %s and cannot reauthenticate as %s", s.caller.User, h.User)
 	}
-	s.proof, s.until = proof{}, h.Until
-	s.user.User = h.User
-	s.as = access.With(s.as, s.user)
-	s.server.logins.enter(s, login{until: h.Until})
+	s.sasl, s.tokenExpiry = saslState{}, h.Until
+	s.caller.User = h.User
+	s.callerCtx = access.With(s.callerCtx, s.caller)
+	s.server.logins.add(s, login{expiry: h.Until})
 	return nil
 }
 
-// lifetime is for how long a log-in holds, as clients are told; 0 = until the user changes.
-func (s *session) lifetime() int64 {
-	if s.until.IsZero() {
+// lifetimeMillis returns the remaining session lifetime for a SaslAuthenticate response. It returns
+// 0 if the session has no expiry time.
+func (s *session) lifetimeMillis() int64 {
+	if s.tokenExpiry.IsZero() {
 		return 0
 	}
-	return max(1, time.Until(s.until).Milliseconds())
+	return max(1, time.Until(s.tokenExpiry).Milliseconds())
 }

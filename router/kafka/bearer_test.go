@@ -25,11 +25,11 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
-// issuer signs tokens, and has its keys in a file.
+// issuer signs OAuth tokens and publishes its public key in a JWKS file.
 type issuer struct {
-	t      *testing.T
-	signer jose.Signer
-	keys   string
+	t        *testing.T
+	signer   jose.Signer
+	keysFile string
 }
 
 func newIssuer(t *testing.T) *issuer {
@@ -45,9 +45,9 @@ func newIssuer(t *testing.T) *issuer {
 	return &issuer{t, signer, file}
 }
 
-// trusted has a node take the issuer's tokens.
-func (i *issuer) trusted(cfg *node.Config) {
-	cfg.OAuth.Keys, cfg.OAuth.Issuer, cfg.OAuth.Audience = i.keys, "issuer", "multiraftd"
+// configureNode makes a node accept the issuer's tokens.
+func (i *issuer) configureNode(cfg *node.Config) {
+	cfg.OAuth.Keys, cfg.OAuth.Issuer, cfg.OAuth.Audience = i.keysFile, "issuer", "multiraftd"
 }
 
 func (i *issuer) token(user string, until time.Time) string {
@@ -57,71 +57,72 @@ func (i *issuer) token(user string, until time.Time) string {
 	return token
 }
 
-func (i *issuer) as(user string, until time.Time) kgo.Opt {
+func (i *issuer) asUser(user string, until time.Time) kgo.Opt {
 	return kgo.SASL(oauth.Oauth(func(context.Context) (oauth.Auth, error) { return oauth.Auth{Token: i.token(user, until)}, nil }))
 }
 
-func TestClientsLogInByTokens(t *testing.T) {
+func TestOAuthAuthenticatesClients(t *testing.T) {
 	t.Parallel()
 	i := newIssuer(t)
-	g := startGuarded(t, i.trusted)
-	g.newTopic("t")
-	g.newTopic("else")
-	ada := rule("ada", acl.Write, acl.Topic, "t")
-	g.change([]*multiraftv1.AccessRule{ada}, nil)
-	cl := g.kafka(i.as("ada", time.Now().Add(time.Hour)))
+	g := startAuthCluster(t, i.configureNode)
+	g.createTopicAsAdmin("t")
+	g.createTopicAsAdmin("else")
+	ada := allowRule("ada", acl.Write, acl.Topic, "t")
+	g.changeACLs([]*multiraftv1.AccessRule{ada}, nil)
+	cl := g.kafkaClient(i.asUser("ada", time.Now().Add(time.Hour)))
 	if err := cl.ProduceSync(g.ctx, &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
 		t.Errorf("with a rule: %v", err)
 	}
 	if err := cl.ProduceSync(g.ctx, &kgo.Record{Topic: "else"}).FirstErr(); !errors.Is(err, kerr.TopicAuthorizationFailed) {
 		t.Errorf("without one: %v", err)
 	}
-	for says, opt := range map[string]kgo.Opt{
-		"the token has expired":  i.as("ada", time.Now().Add(-time.Second)),
-		"signature is invalid":   newIssuer(t).as("ada", time.Now().Add(time.Hour)),
-		"not a valid user name:": i.as("a:b", time.Now().Add(time.Hour)),
-	} { // in any order
-		if err := g.kafka(opt).Ping(g.ctx); !errors.Is(err, kerr.SaslAuthenticationFailed) || !strings.Contains(err.Error(), "invalid_token") || !strings.Contains(err.Error(), says) {
-			t.Errorf("want %q, got %v", says, err)
+	for wantMessage, opt := range map[string]kgo.Opt{
+		"the token has expired":  i.asUser("ada", time.Now().Add(-time.Second)),
+		"signature is invalid":   newIssuer(t).asUser("ada", time.Now().Add(time.Hour)),
+		"not a valid user name:": i.asUser("a:b", time.Now().Add(time.Hour)),
+	} { // order does not matter
+		if err := g.kafkaClient(opt).Ping(g.ctx); !errors.Is(err, kerr.SaslAuthenticationFailed) || !strings.Contains(err.Error(), "invalid_token") || !strings.Contains(err.Error(), wantMessage) {
+			t.Errorf("want %q, got %v", wantMessage, err)
 		}
 	}
 }
 
-// shows logs in by a token, and returns for how long that holds, or the code.
-func (w *wire) shows(token string) (lifetime time.Duration, code int16) {
+// authenticateBearer authenticates with an OAuth token, and returns the session lifetime and the
+// error code.
+func (w *rawConn) authenticateBearer(token string) (lifetime time.Duration, code int16) {
 	w.t.Helper()
-	shaken := kmsg.NewPtrSASLHandshakeResponse()
-	shaken.Version = 1
-	must(w.t, shaken.ReadFrom(w.ask(1, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "OAUTHBEARER"})[4:]))
-	must(w.t, kerr.ErrorForCode(shaken.ErrorCode))
+	handshake := kmsg.NewPtrSASLHandshakeResponse()
+	handshake.Version = 1
+	must(w.t, handshake.ReadFrom(w.roundTrip(1, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "OAUTHBEARER"})[4:]))
+	must(w.t, kerr.ErrorForCode(handshake.ErrorCode))
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
 	resp.Version = 1
-	must(w.t, resp.ReadFrom(w.ask(2, &kmsg.SASLAuthenticateRequest{Version: 1, SASLAuthBytes: []byte("n,,\x01auth=Bearer " + token + "\x01\x01")})[4:]))
+	must(w.t, resp.ReadFrom(w.roundTrip(2, &kmsg.SASLAuthenticateRequest{Version: 1, SASLAuthBytes: []byte("n,,\x01auth=Bearer " + token + "\x01\x01")})[4:]))
 	return time.Duration(resp.SessionLifetimeMillis) * time.Millisecond, resp.ErrorCode
 }
 
-// TestATokenThatExpiresEndsItsConnectionUnlessThereIsAnother has one connection that shows the next token in time, and one that does not.
-func TestATokenThatExpiresEndsItsConnectionUnlessThereIsAnother(t *testing.T) {
+// A connection closes when its token expires, unless it has reauthenticated as the same user.
+func TestOAuthExpiryClosesConnection(t *testing.T) {
 	t.Parallel()
 	i := newIssuer(t)
-	g := startGuarded(t, i.trusted)
+	g := startAuthCluster(t, i.configureNode)
 	soon, later := time.Now().Add(3*time.Second), time.Now().Add(time.Hour)
-	ends, stays, becomes := g.dial(g.Nodes[1].KafkaAddrs()[0]), g.dial(g.Nodes[1].KafkaAddrs()[0]), g.dial(g.Nodes[1].KafkaAddrs()[0])
-	for _, w := range []*wire{ends, stays, becomes} {
-		if lifetime, code := w.shows(i.token("ada", soon)); code != 0 || lifetime <= 0 || lifetime > 3*time.Second {
+	ends, stays, switchesUser := g.dial(g.Nodes[1].KafkaAddrs()[0]), g.dial(g.Nodes[1].KafkaAddrs()[0]), g.dial(g.Nodes[1].KafkaAddrs()[0])
+	for _, w := range []*rawConn{ends, stays, switchesUser} {
+		if lifetime, code := w.authenticateBearer(i.token("ada", soon)); code != 0 || lifetime <= 0 || lifetime > 3*time.Second {
 			t.Fatalf("it holds for %v, code %d", lifetime, code)
 		}
 	}
-	if lifetime, code := stays.shows(i.token("ada", later)); code != 0 || lifetime < 50*time.Minute {
+	if lifetime, code := stays.authenticateBearer(i.token("ada", later)); code != 0 || lifetime < 50*time.Minute {
 		t.Errorf("the next token holds for %v, code %d", lifetime, code)
 	}
-	if _, code := becomes.shows(i.token("eve", later)); code != kerr.SaslAuthenticationFailed.Code || !becomes.ends() {
-		t.Errorf("somebody becomes another one on the same connection: code %d", code)
+	if _, code := switchesUser.authenticateBearer(i.token("eve", later)); code != kerr.SaslAuthenticationFailed.Code || !switchesUser.isClosedByNode() {
+		t.Errorf("reauthentication as another user: code %d", code)
 	}
-	if !ends.ends() || time.Now().Before(soon.Truncate(time.Second)) {
+	if !ends.isClosedByNode() || time.Now().Before(soon.Truncate(time.Second)) {
 		t.Error("an expired token is still good")
 	}
-	if got := stays.ask(3, &kmsg.ApiVersionsRequest{}); len(got) == 0 {
+	if got := stays.roundTrip(3, &kmsg.ApiVersionsRequest{}); len(got) == 0 {
 		t.Error("who has shown the next token is not answered")
 	}
 }

@@ -9,29 +9,31 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/encoding"
-	_ "google.golang.org/grpc/encoding/proto" // the codec that discarding is made of
+	_ "google.golang.org/grpc/encoding/proto" // registers the codec that discardCodec wraps
 	"google.golang.org/grpc/mem"
 
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// BenchmarkOneRequestAtATime is what a request costs of which nothing is to be waited for, on a connection that is at rest before.
-func BenchmarkOneRequestAtATime(b *testing.B) {
-	c := start(b, 1)
+// BenchmarkRequestRoundTrip measures the overhead of a request that needs no waiting, with one
+// request in flight at a time.
+func BenchmarkRequestRoundTrip(b *testing.B) {
+	c := startCluster(b, 1)
 	w := c.dial(c.Nodes[1].KafkaAddrs()[0])
 	req := kmsg.NewRequestFormatter().AppendRequest(nil, &kmsg.ApiVersionsRequest{}, 1)
 	for b.Loop() {
 		w.send(req)
-		w.answer()
+		w.readResponse()
 	}
 }
 
-// BenchmarkRead reads the same eight batches of 120 KB over both protocols. The clients look at nothing.
+// BenchmarkRead reads the same eight batches of 120 KB over both protocols. The clients do not
+// decode the responses.
 func BenchmarkRead(b *testing.B) {
-	c := start(b, 1)
-	c.topic("t", 1)
-	topic, err := c.ours.Describe(c.ctx, "t", false)
+	c := startCluster(b, 1)
+	c.createTopic("t", 1)
+	topic, err := c.goClient.Describe(c.ctx, "t", false)
 	must(b, err)
 	bytes := 0
 	for range 8 {
@@ -40,7 +42,7 @@ func BenchmarkRead(b *testing.B) {
 			records[i].Value = make([]byte, 1000)
 			bytes += len(records[i].Value)
 		}
-		_, err := c.ours.AppendOnce(c.ctx, "t", 0, records...)
+		_, err := c.goClient.AppendOnce(c.ctx, "t", 0, records...)
 		must(b, err)
 	}
 	b.Run("kafka", func(b *testing.B) {
@@ -51,7 +53,7 @@ func BenchmarkRead(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
 			w.send(fetch)
-			if n := w.skip(); n < bytes {
+			if n := w.discardResponse(); n < bytes {
 				b.Fatalf("%d bytes", n)
 			}
 		}
@@ -61,7 +63,7 @@ func BenchmarkRead(b *testing.B) {
 			grpc.WithStaticStreamWindowSize(4<<20), grpc.WithStaticConnWindowSize(4<<20))
 		must(b, err)
 		defer conn.Close()
-		got := &discarding{CodecV2: encoding.GetCodecV2("proto")}
+		got := &discardCodec{CodecV2: encoding.GetCodecV2("proto")}
 		req := &multiraftv1.ReadRequest{TopicId: topic.GetTopicId(), From: &multiraftv1.ReadRequest_Offset{}, MaxBytes: 1 << 20}
 		b.SetBytes(int64(bytes))
 		b.ReportAllocs()
@@ -78,22 +80,22 @@ func BenchmarkRead(b *testing.B) {
 	})
 }
 
-// skip passes over an answer and returns its size.
-func (w *wire) skip() int {
+// discardResponse reads and discards one response, and returns its size.
+func (w *rawConn) discardResponse() int {
 	w.t.Helper()
-	size := w.size()
+	size := w.readSize()
 	n, err := io.CopyN(io.Discard, w.Conn, int64(size))
 	must(w.t, err)
 	return int(n)
 }
 
-// discarding counts what comes and leaves messages empty.
-type discarding struct {
+// discardCodec is a gRPC codec that counts received bytes instead of decoding them.
+type discardCodec struct {
 	encoding.CodecV2
 	bytes int
 }
 
-func (d *discarding) Unmarshal(data mem.BufferSlice, _ any) error {
+func (d *discardCodec) Unmarshal(data mem.BufferSlice, _ any) error {
 	d.bytes += data.Len()
 	return nil
 }

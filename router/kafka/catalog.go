@@ -22,17 +22,17 @@ import (
 // catalog looks up topics, partitions and brokers in the cluster metadata, by the names and IDs
 // that Kafka uses.
 type catalog struct {
-	broker *broker.Direct
-	door   int // index of the listener among each node's Kafka addresses
+	broker    *broker.Direct
+	addrIndex int // index of the listener among each node's Kafka addresses
 }
 
-func (c *catalog) brokerOf(n *metav1.Node) (b kmsg.MetadataResponseBroker, ok bool) {
-	if c.door >= len(n.GetKafkaAddrs()) {
+func (c *catalog) brokerForNode(n *metav1.Node) (b kmsg.MetadataResponseBroker, ok bool) {
+	if c.addrIndex >= len(n.GetKafkaAddrs()) {
 		return b, false
 	}
-	host, port, err := net.SplitHostPort(n.GetKafkaAddrs()[c.door])
+	host, port, err := net.SplitHostPort(n.GetKafkaAddrs()[c.addrIndex])
 	number, badPort := strconv.ParseUint(port, 10, 16)
-	if err != nil || badPort != nil { // no node of ours registers such a one
+	if err != nil || badPort != nil { // not expected: nodes register only valid addresses
 		return b, false
 	}
 	b = kmsg.NewMetadataResponseBroker()
@@ -51,40 +51,44 @@ func (c *catalog) metadataLeader() uint64 {
 	return uint64(h.Board.Load().Leader)
 }
 
-// topicID is a UUID that has the topic's own id in its last half (RFC 9562, version 8), and something of the cluster's in the first:
-// it is the same one on every node, and no topic of another cluster has it.
-func (c *catalog) topicID(id uint64) (u [16]byte) {
-	cluster, _ := uuid.Parse(c.broker.Cluster()) // it is one
+// topicUUID converts an internal topic ID to a Kafka topic ID, a version 8 UUID (RFC 9562). The
+// first half comes from the cluster ID and the second half holds the internal ID, so the UUID is
+// the same on every node and differs between clusters.
+func (c *catalog) topicUUID(id uint64) (u [16]byte) {
+	cluster, _ := uuid.Parse(c.broker.Cluster()) // the cluster ID is always a UUID
 	copy(u[:8], cluster[:8])
 	binary.BigEndian.PutUint64(u[8:], id)
 	u[6], u[8] = u[6]&0x0f|0x80, u[8]&0x3f|0x80
 	return u
 }
 
-// topicIDBits are those of the last half that are the topic's id.
+// topicIDBits is the number of low bits of a topic UUID that hold the internal topic ID.
 const topicIDBits = 62
 
-// topicNumber is the way back from topicID, for topics that are deleted too; 0 for an id that is not of this cluster.
-func (c *catalog) topicNumber(id [16]byte) uint64 {
-	if number := binary.BigEndian.Uint64(id[8:]) & (1<<topicIDBits - 1); c.topicID(number) == id {
+// topicIDFromUUID is the inverse of topicUUID and also works for deleted topics. It returns 0 for a
+// UUID of another cluster.
+func (c *catalog) topicIDFromUUID(id [16]byte) uint64 {
+	if number := binary.BigEndian.Uint64(id[8:]) & (1<<topicIDBits - 1); c.topicUUID(number) == id {
 		return number
 	}
 	return 0
 }
 
-// partitionOf finds a partition, or says why there is none.
-func (c *catalog) partitionOf(topic string, n int32) (*metav1.Partition, error) {
+// findPartition returns a partition's metadata, or an error if the topic or the partition does not
+// exist.
+func (c *catalog) findPartition(topic string, n int32) (*metav1.Partition, error) {
 	t, err := c.broker.Topic(topic)
 	if err != nil {
 		return nil, err
 	}
 	if n < 0 || int(n) >= len(t.GetPartitions()) {
-		return nil, &problem{kerr.UnknownTopicOrPartition.Code, fmt.Sprintf("topic %s has partitions 0 to %d; partition %d does not exist", topic, len(t.GetPartitions())-1, n)}
+		return nil, &codedError{kerr.UnknownTopicOrPartition.Code, fmt.Sprintf("topic %s has partitions 0 to %d; partition %d does not exist", topic, len(t.GetPartitions())-1, n)}
 	}
 	return t.GetPartitions()[n], nil
 }
 
-// partitionID finds a partition by the name of its topic.
+// partitionID converts a topic name and a partition number to the coordinator's partition key. It
+// returns false if the partition does not exist.
 func (c *catalog) partitionID(topic string, number int32) (coordinator.Partition, bool) {
 	t, ok := c.broker.Table().Meta.TopicByName(topic)
 	if !ok || number < 0 || int(number) >= len(t.GetPartitions()) {
@@ -93,9 +97,10 @@ func (c *catalog) partitionID(topic string, number int32) (coordinator.Partition
 	return coordinator.Partition{Topic: t.GetTopicId(), Number: uint32(number)}, true
 }
 
-// readTopic returns the topic that committed offsets under a name belong to, or nil. If no topic has
-// the name, that is the latest deleted one: after an undelete, consumers continue in it.
-func readTopic(meta *metadata.State, name string) *metav1.Topic {
+// topicForOffsets returns the topic that owns the committed offsets under a name, or nil. If no
+// live topic has the name, it returns the most recently deleted one, so that consumers can resume
+// after an undelete.
+func topicForOffsets(meta *metadata.State, name string) *metav1.Topic {
 	if t, ok := meta.TopicByName(name); ok {
 		return t
 	}
@@ -105,20 +110,20 @@ func readTopic(meta *metadata.State, name string) *metav1.Topic {
 	return nil
 }
 
-// readID is partitionID for the topic that readTopic finds.
-func (c *catalog) readID(topic string, number int32) (coordinator.Partition, bool) {
-	t := readTopic(c.broker.Table().Meta, topic)
+// partitionIDForOffsets is like partitionID, but resolves the name with topicForOffsets.
+func (c *catalog) partitionIDForOffsets(topic string, number int32) (coordinator.Partition, bool) {
+	t := topicForOffsets(c.broker.Table().Meta, topic)
 	if number < 0 || int(number) >= len(t.GetPartitions()) {
 		return coordinator.Partition{}, false
 	}
 	return coordinator.Partition{Topic: t.GetTopicId(), Number: uint32(number)}, true
 }
 
-// settingsOf is a topic as its settings are judged.
-func (c *catalog) settingsOf(t *metav1.Topic) settings.Topic {
+// topicSettings returns what package settings needs to validate and describe a topic's configs.
+func (c *catalog) topicSettings(t *metav1.Topic) settings.Topic {
 	return settings.Topic{Config: t.GetConfig(), Replicas: int(t.GetReplicas()), BytesMax: c.broker.RecordBytesMax()}
 }
 
-func (c *catalog) replicasByDefault() uint32 {
+func (c *catalog) defaultReplicationFactor() uint32 {
 	return uint32(min(topicdefaults.Replicas, len(c.broker.Table().Meta.Nodes())))
 }

@@ -9,22 +9,22 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
-const brokersType = 1 // of an endpoint; the other one is that of controllers, which have no address of their own here
+const endpointTypeBroker = 1 // the only endpoint type served: controllers have no separate listener
 
 func (h *metadataHandler) describeCluster(ctx context.Context, req *kmsg.DescribeClusterRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeClusterResponse()
 	resp.ClusterID, resp.EndpointType = h.broker.Cluster(), req.EndpointType
-	if req.EndpointType != brokersType {
+	if req.EndpointType != endpointTypeBroker {
 		resp.ErrorCode = kerr.MismatchedEndpointType.Code
 		resp.ErrorMessage = kmsg.StringPtr("multiraftd has no separate controller listener: use --bootstrap-server")
 		return resp
 	}
 	if req.IncludeClusterAuthorizedOperations {
-		resp.ClusterAuthorizedOperations = h.auth.operations(ctx, acl.TheCluster)
+		resp.ClusterAuthorizedOperations = h.auth.authorizedOperations(ctx, acl.TheCluster)
 	}
 	leader := h.catalog.metadataLeader()
 	for _, n := range h.broker.Table().Meta.Nodes() {
-		b, ok := h.catalog.brokerOf(n)
+		b, ok := h.catalog.brokerForNode(n)
 		if !ok {
 			continue
 		}
@@ -37,18 +37,19 @@ func (h *metadataHandler) describeCluster(ctx context.Context, req *kmsg.Describ
 	return resp
 }
 
-// describeLogDirs tells the size of each partition that has a replica here. A node has one directory.
+// describeLogDirs reports the size of each partition that has a replica on this node. A node has
+// one log directory.
 func (h *metadataHandler) describeLogDirs(ctx context.Context, req *kmsg.DescribeLogDirsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
-	if err := h.auth.mayCluster(ctx, req); err != nil {
-		resp.ErrorCode = codeOf(err)
+	if err := h.auth.checkCluster(ctx, req); err != nil {
+		resp.ErrorCode = errorCode(err)
 		return resp
 	}
 	free, total := h.broker.DiskBytes()
 	dir := kmsg.NewDescribeLogDirsResponseDir()
 	dir.Dir, dir.TotalBytes, dir.UsableBytes = h.dataDir, int64(total), int64(free)
 	if req.Topics == nil {
-		for _, t := range h.auth.topicsSeen(ctx) {
+		for _, t := range h.auth.visibleTopics(ctx) {
 			req.Topics = append(req.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: t.GetName(), Partitions: allPartitions(len(t.GetPartitions()))})
 		}
 	}
@@ -56,9 +57,9 @@ func (h *metadataHandler) describeLogDirs(ctx context.Context, req *kmsg.Describ
 		got := kmsg.NewDescribeLogDirsResponseDirTopic()
 		got.Topic = t.Topic
 		for _, n := range t.Partitions {
-			placed, err := h.catalog.partitionOf(t.Topic, n)
-			if err != nil || !h.auth.seesTopic(ctx, t.Topic) {
-				continue // it has nothing here, and the answer has no place to say why
+			placed, err := h.catalog.findPartition(t.Topic, n)
+			if err != nil || !h.auth.canSeeTopic(ctx, t.Topic) {
+				continue // the response has no per-partition error code
 			}
 			if bytes, ok := h.broker.RecordBytes(placed); ok {
 				p := kmsg.NewDescribeLogDirsResponseDirTopicPartition()

@@ -16,10 +16,10 @@ import (
 
 // configHandler describes and alters the configs of topics and brokers.
 type configHandler struct {
-	broker      *broker.Direct
-	auth        *authorizer
-	catalog     *catalog
-	autoCreates bool
+	broker           *broker.Direct
+	auth             *authorizer
+	catalog          *catalog
+	autoCreateTopics bool
 }
 
 func (h *configHandler) describeConfigs(ctx context.Context, req *kmsg.DescribeConfigsRequest) kmsg.Response {
@@ -28,11 +28,11 @@ func (h *configHandler) describeConfigs(ctx context.Context, req *kmsg.DescribeC
 		got := kmsg.NewDescribeConfigsResponseResource()
 		got.ResourceType, got.ResourceName = r.ResourceType, r.ResourceName
 		var all []kmsg.DescribeConfigsResponseResourceConfig
-		err := h.auth.mayConfigure(ctx, req, r.ResourceType, r.ResourceName)
+		err := h.auth.checkConfig(ctx, req, r.ResourceType, r.ResourceName)
 		if err == nil {
-			all, err = h.configsOf(r.ResourceType, r.ResourceName)
+			all, err = h.resourceConfigs(r.ResourceType, r.ResourceName)
 		}
-		got.ErrorCode, got.ErrorMessage = describeProblem(err)
+		got.ErrorCode, got.ErrorMessage = codeAndMessage(err)
 		for _, d := range all {
 			if len(r.ConfigNames) > 0 && !slices.Contains(r.ConfigNames, d.Name) {
 				continue
@@ -50,7 +50,7 @@ func (h *configHandler) describeConfigs(ctx context.Context, req *kmsg.DescribeC
 	return resp
 }
 
-func (h *configHandler) configsOf(kind kmsg.ConfigResourceType, name string) (all []kmsg.DescribeConfigsResponseResourceConfig, err error) {
+func (h *configHandler) resourceConfigs(kind kmsg.ConfigResourceType, name string) (all []kmsg.DescribeConfigsResponseResourceConfig, err error) {
 	switch kind {
 	case kmsg.ConfigResourceTypeTopic:
 		t, err := h.broker.Topic(name)
@@ -58,31 +58,34 @@ func (h *configHandler) configsOf(kind kmsg.ConfigResourceType, name string) (al
 			return nil, err
 		}
 		for i := range settings.All {
-			all = append(all, describeSetting(&settings.All[i], h.catalog.settingsOf(t)))
+			all = append(all, describeSetting(&settings.All[i], h.catalog.topicSettings(t)))
 		}
 		return all, nil
 	case kmsg.ConfigResourceTypeBroker:
-		if name == "" { // what was set for all nodes at once, and nothing can be
+		// An empty name selects the cluster-wide dynamic configs, and there are none.
+		if name == "" {
 			return nil, nil
 		}
-		return h.nodeConfigs(), h.isHere(name)
+		return h.nodeConfigs(), h.checkLocalBroker(name)
 	}
-	return nil, noResource(kind)
+	return nil, unsupportedResourceError(kind)
 }
 
-func noResource(kind kmsg.ConfigResourceType) error {
-	return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("config resource type %d (%v) is not supported: use a topic or a broker", kind, kind)}
+func unsupportedResourceError(kind kmsg.ConfigResourceType) error {
+	return &codedError{kerr.InvalidRequest.Code, fmt.Sprintf("config resource type %d (%v) is not supported: use a topic or a broker", kind, kind)}
 }
 
-// isHere says whether a node is this one: of its settings no other one knows.
-func (h *configHandler) isHere(name string) error {
+// checkLocalBroker returns an error unless name is this node's ID. A node knows only its own
+// configs.
+func (h *configHandler) checkLocalBroker(name string) error {
 	if id, err := strconv.ParseUint(name, 10, 32); err != nil || id != h.broker.Node() {
-		return &problem{kerr.InvalidRequest.Code, fmt.Sprintf("broker %d cannot describe the configuration of broker %.40q: send the request to the broker that you want to describe", h.broker.Node(), name)}
+		return &codedError{kerr.InvalidRequest.Code, fmt.Sprintf("broker %d cannot describe the configuration of broker %.40q: send the request to the broker that you want to describe", h.broker.Node(), name)}
 	}
 	return nil
 }
 
-// nodeConfigs are settings of Kafka's brokers that tools look for, with what they would say of this node.
+// nodeConfigs returns the Kafka broker configs that tools commonly read, with the equivalent values
+// of this node.
 func (h *configHandler) nodeConfigs() (all []kmsg.DescribeConfigsResponseResourceConfig) {
 	add := func(name, value string, kind kmsg.ConfigType, source kmsg.ConfigSource, why string) {
 		d := kmsg.NewDescribeConfigsResponseResourceConfig()
@@ -94,11 +97,11 @@ func (h *configHandler) nodeConfigs() (all []kmsg.DescribeConfigsResponseResourc
 	node := strconv.FormatUint(h.broker.Node(), 10)
 	add("node.id", node, kmsg.ConfigTypeInt, kmsg.ConfigSourceStaticBrokerConfig, "The ID of this broker (--node-id).")
 	add("broker.id", node, kmsg.ConfigTypeInt, kmsg.ConfigSourceStaticBrokerConfig, "The ID of this broker (--node-id).")
-	add("auto.create.topics.enable", strconv.FormatBool(h.autoCreates), kmsg.ConfigTypeBoolean, kmsg.ConfigSourceStaticBrokerConfig, "Whether topics are created on first use (--kafka-auto-create).")
+	add("auto.create.topics.enable", strconv.FormatBool(h.autoCreateTopics), kmsg.ConfigTypeBoolean, kmsg.ConfigSourceStaticBrokerConfig, "Whether topics are created on first use (--kafka-auto-create).")
 	add("delete.topic.enable", "true", kmsg.ConfigTypeBoolean, kmsg.ConfigSourceDefaultConfig, "Whether topics can be deleted. Always true.")
 	add("num.partitions", strconv.Itoa(topicdefaults.Partitions), kmsg.ConfigTypeInt, kmsg.ConfigSourceDefaultConfig, "The default number of partitions of a new topic.")
-	add("default.replication.factor", strconv.Itoa(int(h.catalog.replicasByDefault())), kmsg.ConfigTypeInt, kmsg.ConfigSourceDefaultConfig, "The default replication factor of a new topic.")
-	t := settings.Topic{Replicas: int(h.catalog.replicasByDefault()), BytesMax: h.broker.RecordBytesMax()}
+	add("default.replication.factor", strconv.Itoa(int(h.catalog.defaultReplicationFactor())), kmsg.ConfigTypeInt, kmsg.ConfigSourceDefaultConfig, "The default replication factor of a new topic.")
+	t := settings.Topic{Replicas: int(h.catalog.defaultReplicationFactor()), BytesMax: h.broker.RecordBytesMax()}
 	for i := range settings.All {
 		if s := &settings.All[i]; s.Node != "" {
 			add(s.Node, s.Default(t), kmsg.ConfigType(s.Kind), kmsg.ConfigSourceDefaultConfig, s.Means)
@@ -107,8 +110,8 @@ func (h *configHandler) nodeConfigs() (all []kmsg.DescribeConfigsResponseResourc
 	return all
 }
 
-// describeSetting is a setting as DescribeConfigs shows it. What is set comes first among its synonyms, and then what would hold
-// without it.
+// describeSetting converts a topic setting to a DescribeConfigs entry. Its synonyms list the
+// topic's own value first, if one is set, and then the default.
 func describeSetting(s *settings.Setting, t settings.Topic) kmsg.DescribeConfigsResponseResourceConfig {
 	value, set := s.Of(t)
 	d := kmsg.NewDescribeConfigsResponseResourceConfig()
@@ -125,8 +128,9 @@ func describeSetting(s *settings.Setting, t settings.Topic) kmsg.DescribeConfigs
 	return d
 }
 
-// createdWith are all settings of a new topic, as its creator is told: Java's client can't do without.
-func createdWith(t settings.Topic) (all []kmsg.CreateTopicsResponseTopicConfig) {
+// createdTopicConfigs returns all configs of a new topic for the CreateTopics response. The Java
+// client requires them.
+func createdTopicConfigs(t settings.Topic) (all []kmsg.CreateTopicsResponseTopicConfig) {
 	for i := range settings.All {
 		d := describeSetting(&settings.All[i], t)
 		c := kmsg.NewCreateTopicsResponseTopicConfig()

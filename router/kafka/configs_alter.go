@@ -14,38 +14,39 @@ import (
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-// judge returns a topic as it would be with other settings, or why it can't.
-func judge(t settings.Topic, changes []*metav1.TopicSetting) (settings.Topic, error) {
+// applySettings validates the changes and returns a copy of t with them applied.
+func applySettings(t settings.Topic, changes []*metav1.TopicSetting) (settings.Topic, error) {
 	config, err := settings.Apply(t, changes)
 	if err != nil {
-		return t, badSetting("%v", err)
+		return t, invalidConfig("%v", err)
 	}
 	t.Config = config
 	return t, nil
 }
 
-func badSetting(format string, args ...any) error {
-	return &problem{kerr.InvalidConfig.Code, fmt.Sprintf(format, args...)}
+func invalidConfig(format string, args ...any) error {
+	return &codedError{kerr.InvalidConfig.Code, fmt.Sprintf(format, args...)}
 }
 
-// setting is one that a client sets. Kafka takes values with space around them.
-func setting(name, value string) *metav1.TopicSetting {
+// newSetting returns a change that sets a value. Like Kafka, it ignores whitespace around the
+// value.
+func newSetting(name, value string) *metav1.TopicSetting {
 	value = strings.TrimSpace(value)
 	return &metav1.TopicSetting{Name: name, Value: &value}
 }
 
-// alterConfigs sets what it names, and takes back whatever else is set.
+// alterConfigs sets the configs in the request and resets all others to their defaults.
 func (h *configHandler) alterConfigs(ctx context.Context, req *kmsg.AlterConfigsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, topicTimeoutMax)
 	defer cancel()
 	resp := kmsg.NewPtrAlterConfigsResponse()
 	for i, r := range req.Resources {
-		twice := slices.ContainsFunc(req.Resources[:i], func(o kmsg.AlterConfigsRequestResource) bool {
+		duplicate := slices.ContainsFunc(req.Resources[:i], func(o kmsg.AlterConfigsRequestResource) bool {
 			return o.ResourceType == r.ResourceType && o.ResourceName == r.ResourceName
 		})
 		got := kmsg.NewAlterConfigsResponseResource()
 		got.ResourceType, got.ResourceName = r.ResourceType, r.ResourceName
-		got.ErrorCode, got.ErrorMessage = describeProblem(h.alter(ctx, req, alteration{r.ResourceType, r.ResourceName, twice, req.ValidateOnly, replacing(r.Configs)}))
+		got.ErrorCode, got.ErrorMessage = codeAndMessage(h.alter(ctx, req, configUpdate{r.ResourceType, r.ResourceName, duplicate, req.ValidateOnly, replacementChanges(r.Configs)}))
 		resp.Resources = append(resp.Resources, got)
 	}
 	return resp
@@ -56,84 +57,86 @@ func (h *configHandler) incrementalAlterConfigs(ctx context.Context, req *kmsg.I
 	defer cancel()
 	resp := kmsg.NewPtrIncrementalAlterConfigsResponse()
 	for i, r := range req.Resources {
-		twice := slices.ContainsFunc(req.Resources[:i], func(o kmsg.IncrementalAlterConfigsRequestResource) bool {
+		duplicate := slices.ContainsFunc(req.Resources[:i], func(o kmsg.IncrementalAlterConfigsRequestResource) bool {
 			return o.ResourceType == r.ResourceType && o.ResourceName == r.ResourceName
 		})
 		got := kmsg.NewIncrementalAlterConfigsResponseResource()
 		got.ResourceType, got.ResourceName = r.ResourceType, r.ResourceName
-		got.ErrorCode, got.ErrorMessage = describeProblem(h.alter(ctx, req, alteration{r.ResourceType, r.ResourceName, twice, req.ValidateOnly, changing(r.Configs)}))
+		got.ErrorCode, got.ErrorMessage = codeAndMessage(h.alter(ctx, req, configUpdate{r.ResourceType, r.ResourceName, duplicate, req.ValidateOnly, incrementalChanges(r.Configs)}))
 		resp.Resources = append(resp.Resources, got)
 	}
 	return resp
 }
 
-// alteration is what is to become of the settings of one resource.
-type alteration struct {
-	kind         kmsg.ConfigResourceType
+// configUpdate describes the requested config changes of one topic or broker.
+type configUpdate struct {
+	resourceType kmsg.ConfigResourceType
 	name         string
-	twice        bool // the request has named it before
+	duplicate    bool // an earlier entry of the request names the same resource
 	validateOnly bool
 	changes      func(settings.Topic) ([]*metav1.TopicSetting, error)
 }
 
-func (h *configHandler) alter(ctx context.Context, req kmsg.Request, a alteration) error {
-	if err := h.auth.mayConfigure(ctx, req, a.kind, a.name); err != nil {
+func (h *configHandler) alter(ctx context.Context, req kmsg.Request, a configUpdate) error {
+	if err := h.auth.checkConfig(ctx, req, a.resourceType, a.name); err != nil {
 		return err
 	}
-	if a.twice {
-		return &problem{kerr.InvalidRequest.Code, "the request lists the same topic or broker more than once"}
+	if a.duplicate {
+		return &codedError{kerr.InvalidRequest.Code, "the request lists the same topic or broker more than once"}
 	}
-	switch a.kind {
+	switch a.resourceType {
 	case kmsg.ConfigResourceTypeTopic:
 		return h.alterTopic(ctx, a)
 	case kmsg.ConfigResourceTypeBroker:
 		return h.alterNode(a)
 	}
-	return noResource(a.kind)
+	return unsupportedResourceError(a.resourceType)
 }
 
-func (h *configHandler) alterTopic(ctx context.Context, a alteration) error {
+func (h *configHandler) alterTopic(ctx context.Context, a configUpdate) error {
 	t, err := h.broker.Topic(a.name)
 	if err != nil {
 		return err
 	}
-	changes, err := a.changes(h.catalog.settingsOf(t))
+	changes, err := a.changes(h.catalog.topicSettings(t))
 	if err == nil {
-		_, err = judge(h.catalog.settingsOf(t), changes)
+		_, err = applySettings(h.catalog.topicSettings(t), changes)
 	}
 	if err != nil || a.validateOnly || len(changes) == 0 {
 		return err
 	}
 	if err = h.broker.AlterTopic(ctx, t, changes); reason.Of(err) == reason.InvalidArgument {
-		return badSetting("%v", err)
+		return invalidConfig("%v", err)
 	}
-	return adminProblem(err)
+	return adminError(err)
 }
 
-// alterNode lets tools take back what can't be set, as they do after a reassignment.
-func (h *configHandler) alterNode(a alteration) error {
+// alterNode rejects setting a broker config but accepts deleting one, because tools delete the
+// throttle configs after a reassignment.
+func (h *configHandler) alterNode(a configUpdate) error {
 	if a.name != "" {
-		if err := h.isHere(a.name); err != nil {
+		if err := h.checkLocalBroker(a.name); err != nil {
 			return err
 		}
 	}
 	changes, err := a.changes(settings.Topic{})
 	for _, s := range changes {
 		if err == nil && s.Value != nil {
-			err = badSetting("broker setting %s cannot be changed at run time: use the flags in docs/configuration.md and restart the node", s.GetName())
+			err = invalidConfig("broker setting %s cannot be changed at run time: use the flags in docs/configuration.md and restart the node", s.GetName())
 		}
 	}
 	return err
 }
 
-// replacing makes changes of a list of all that is to be set.
-func replacing(list []kmsg.AlterConfigsRequestResourceConfig) func(settings.Topic) ([]*metav1.TopicSetting, error) {
+// replacementChanges returns a function that computes the changes for AlterConfigs: set every
+// listed config and reset all others.
+func replacementChanges(list []kmsg.AlterConfigsRequestResourceConfig) func(settings.Topic) ([]*metav1.TopicSetting, error) {
 	return func(t settings.Topic) (changes []*metav1.TopicSetting, err error) {
 		for _, s := range list {
 			if s.Value == nil {
-				return nil, badSetting("setting %s has no value", s.Name)
+				return nil, invalidConfig("setting %s has no value", s.Name)
 			}
-			changes = append(changes, setting(s.Name, *s.Value))
+			changes = append(changes, newSetting(s.Name, *s.Value))
 		}
 		for i := range settings.All {
 			s := &settings.All[i]
@@ -146,11 +149,12 @@ func replacing(list []kmsg.AlterConfigsRequestResourceConfig) func(settings.Topi
 	}
 }
 
-// changing makes changes of operations.
-func changing(list []kmsg.IncrementalAlterConfigsRequestResourceConfig) func(settings.Topic) ([]*metav1.TopicSetting, error) {
+// incrementalChanges returns a function that converts the operations of IncrementalAlterConfigs to
+// changes.
+func incrementalChanges(list []kmsg.IncrementalAlterConfigsRequestResourceConfig) func(settings.Topic) ([]*metav1.TopicSetting, error) {
 	return func(t settings.Topic) (changes []*metav1.TopicSetting, err error) {
 		for _, o := range list {
-			s, err := changed(t, o)
+			s, err := incrementalChange(t, o)
 			if err != nil {
 				return nil, err
 			}
@@ -160,20 +164,20 @@ func changing(list []kmsg.IncrementalAlterConfigsRequestResourceConfig) func(set
 	}
 }
 
-func changed(t settings.Topic, o kmsg.IncrementalAlterConfigsRequestResourceConfig) (*metav1.TopicSetting, error) {
+func incrementalChange(t settings.Topic, o kmsg.IncrementalAlterConfigsRequestResourceConfig) (*metav1.TopicSetting, error) {
 	switch {
 	case o.Op == kmsg.IncrementalAlterConfigOpDelete:
 		return &metav1.TopicSetting{Name: o.Name}, nil
 	case o.Value == nil:
-		return nil, badSetting("setting %s has no value", o.Name)
+		return nil, invalidConfig("setting %s has no value", o.Name)
 	case o.Op == kmsg.IncrementalAlterConfigOpSet:
-		return setting(o.Name, *o.Value), nil
+		return newSetting(o.Name, *o.Value), nil
 	case o.Op != kmsg.IncrementalAlterConfigOpAppend && o.Op != kmsg.IncrementalAlterConfigOpSubtract:
-		return nil, &problem{kerr.InvalidRequest.Code, fmt.Sprintf("unknown config operation %d", o.Op)}
+		return nil, &codedError{kerr.InvalidRequest.Code, fmt.Sprintf("unknown config operation %d", o.Op)}
 	}
 	s, ok := settings.Find(o.Name)
 	if !ok || s.Kind != settings.List {
-		return nil, badSetting("cannot append to or subtract from %s: the setting is not a list", o.Name)
+		return nil, invalidConfig("cannot append to or subtract from %s: the setting is not a list", o.Name)
 	}
 	value, _ := s.Of(t)
 	items := slices.DeleteFunc(strings.Split(value, ","), func(v string) bool { return v == "" })
@@ -184,5 +188,5 @@ func changed(t settings.Topic, o kmsg.IncrementalAlterConfigsRequestResourceConf
 			items = append(items, v)
 		}
 	}
-	return setting(o.Name, strings.Join(items, ",")), nil
+	return newSetting(o.Name, strings.Join(items, ",")), nil
 }

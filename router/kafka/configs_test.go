@@ -16,13 +16,13 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// configs is what a node says of the settings of something, by name.
-func (c *cluster) configs(cl *kgo.Client, kind kmsg.ConfigResourceType, name string, names ...string) map[string]kmsg.DescribeConfigsResponseResourceConfig {
+// describeConfigs returns the configs of a topic or broker as node 1 reports them, keyed by name.
+func (c *cluster) describeConfigs(cl *kgo.Client, kind kmsg.ConfigResourceType, name string, names ...string) map[string]kmsg.DescribeConfigsResponseResourceConfig {
 	c.t.Helper()
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.IncludeSynonyms, req.IncludeDocumentation = true, true
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name, ConfigNames: names}}
-	r := askNode[*kmsg.DescribeConfigsResponse](c, cl, 1, req).Resources[0]
+	r := requestFromNode[*kmsg.DescribeConfigsResponse](c, cl, 1, req).Resources[0]
 	if r.ErrorCode != 0 {
 		c.t.Fatalf("%s: %v: %s", name, kerr.ErrorForCode(r.ErrorCode), *r.ErrorMessage)
 	}
@@ -33,19 +33,21 @@ func (c *cluster) configs(cl *kgo.Client, kind kmsg.ConfigResourceType, name str
 	return all
 }
 
-// ops are the marks of the operations of an IncrementalAlterConfigs in tests, as in retention.ms=5 and cleanup.policy+=compact.
-var ops = []struct {
+// configOps maps the tests' shorthand to IncrementalAlterConfigs operations, as in retention.ms=5
+// and cleanup.policy+=compact.
+var configOps = []struct {
 	mark string
 	op   kmsg.IncrementalAlterConfigOp
 }{{"+=", kmsg.IncrementalAlterConfigOpAppend}, {"-=", kmsg.IncrementalAlterConfigOpSubtract}, {"=", kmsg.IncrementalAlterConfigOpSet}, {"!", kmsg.IncrementalAlterConfigOpDelete}}
 
-// alter changes settings, and returns the code.
-func (c *cluster) alter(cl *kgo.Client, kind kmsg.ConfigResourceType, name, changes string, validateOnly bool) (int16, string) {
+// alterConfigs applies space-separated changes in configOps shorthand, and returns the error code
+// and message.
+func (c *cluster) alterConfigs(cl *kgo.Client, kind kmsg.ConfigResourceType, name, changes string, validateOnly bool) (int16, string) {
 	c.t.Helper()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
 	r.ResourceType, r.ResourceName = kind, name
 	for _, f := range strings.Fields(changes) {
-		for _, o := range ops {
+		for _, o := range configOps {
 			if name, value, ok := strings.Cut(f, o.mark); ok {
 				r.Configs = append(r.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Op: o.op, Value: &value})
 				break
@@ -54,33 +56,35 @@ func (c *cluster) alter(cl *kgo.Client, kind kmsg.ConfigResourceType, name, chan
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources, req.ValidateOnly = []kmsg.IncrementalAlterConfigsRequestResource{r}, validateOnly
-	got := askNode[*kmsg.IncrementalAlterConfigsResponse](c, cl, 1, req).Resources[0]
+	got := requestFromNode[*kmsg.IncrementalAlterConfigsResponse](c, cl, 1, req).Resources[0]
 	if got.ErrorCode == 0 {
 		return 0, ""
 	}
 	return got.ErrorCode, *got.ErrorMessage
 }
 
-func TestSettingsOfATopicAreChangedAndShown(t *testing.T) {
+func TestTopicConfigsAlterAndDescribe(t *testing.T) {
 	t.Parallel()
-	c := start(t, 3)
-	c.topic("t", 2)
-	cl := c.kafka()
+	c := startCluster(t, 3)
+	c.createTopic("t", 2)
+	cl := c.kafkaClient()
 	for _, x := range []struct {
 		change       string
 		validateOnly bool
 		want         *kerr.Error
-		name, value  string // that is shown then
+		name, value  string // the config expected after the change
 		set          bool
 	}{
-		{"", false, nil, "retention.ms", "-1", true}, // as it was created over gRPC
+		// The topic was created over gRPC, with unlimited retention.
+		{"", false, nil, "retention.ms", "-1", true},
 		{"retention.ms=86400000 segment.bytes=1000", false, nil, "retention.ms", "86400000", true},
 		{"retention.ms=5", true, nil, "retention.ms", "86400000", true},
 		{"retention.ms=soon", true, kerr.InvalidConfig, "segment.bytes", "1000", true},
 		{"cleanup.policy+=compact", false, kerr.InvalidConfig, "cleanup.policy", "delete", false},
 		{"cleanup.policy=compact", false, kerr.InvalidConfig, "cleanup.policy", "delete", false},
 		{"retention.ms!", false, nil, "retention.ms", "604800000", false},
-		{"cleanup.policy+=compact cleanup.policy-=delete", false, kerr.InvalidConfig, "cleanup.policy", "delete", false}, // each once
+		// A request may change each config only once.
+		{"cleanup.policy+=compact cleanup.policy-=delete", false, kerr.InvalidConfig, "cleanup.policy", "delete", false},
 		{"cleanup.policy=compact", false, nil, "cleanup.policy", "compact", true},
 		{"", false, nil, "retention.ms", "-1", false},
 		{"cleanup.policy-=compact", false, kerr.InvalidConfig, "cleanup.policy", "compact", true},
@@ -91,11 +95,11 @@ func TestSettingsOfATopicAreChangedAndShown(t *testing.T) {
 		{"compression.type=gzip", false, kerr.InvalidConfig, "compression.type", "producer", false},
 		{"no.such=1", false, kerr.InvalidConfig, "min.insync.replicas", "2", true},
 	} {
-		code, text := c.alter(cl, kmsg.ConfigResourceTypeTopic, "t", x.change, x.validateOnly)
+		code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", x.change, x.validateOnly)
 		if want := x.want; want == nil && code != 0 || want != nil && (code != want.Code || text == "") {
 			t.Errorf("%s: %v %s, want %v", x.change, kerr.ErrorForCode(code), text, x.want)
 		}
-		got := c.configs(cl, kmsg.ConfigResourceTypeTopic, "t", x.name)
+		got := c.describeConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", x.name)
 		source := kmsg.ConfigSourceDefaultConfig
 		if x.set {
 			source = kmsg.ConfigSourceDynamicTopicConfig
@@ -104,14 +108,14 @@ func TestSettingsOfATopicAreChangedAndShown(t *testing.T) {
 			t.Errorf("after %q there is %s=%s from %v with %+v", x.change, x.name, *s.Value, s.Source, s.ConfigSynonyms)
 		}
 	}
-	if code, text := c.alter(cl, kmsg.ConfigResourceTypeTopic, "t", "retention.ms=5000", false); code != 0 {
+	if code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", "retention.ms=5000", false); code != 0 {
 		t.Error(text)
 	}
-	day := 24 * time.Hour // by our own client
-	_, _, err := c.ours.AlterTopic(c.ctx, "t", client.RetentionChange{Age: &day})
+	day := 24 * time.Hour // the next change goes through the Go client
+	_, _, err := c.goClient.AlterTopic(c.ctx, "t", client.RetentionChange{Age: &day})
 	must(t, err)
 	testkit.Eventually(t, "Describe shows the change", func() error {
-		desc, err := c.ours.Describe(c.ctx, "t", false)
+		desc, err := c.goClient.Describe(c.ctx, "t", false)
 		must(t, err)
 		text := ""
 		for _, s := range desc.GetSettings() {
@@ -124,11 +128,11 @@ func TestSettingsOfATopicAreChangedAndShown(t *testing.T) {
 	})
 }
 
-func TestAlterConfigsTakesBackWhatItDoesNotName(t *testing.T) {
+func TestAlterConfigsResetsOmittedConfigs(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1)
-	c.topic("t", 1)
-	cl := c.kafka()
+	c := startCluster(t, 1)
+	c.createTopic("t", 1)
+	cl := c.kafkaClient()
 	alter := func(names ...string) (codes []int16) {
 		req := kmsg.NewPtrAlterConfigsRequest()
 		for _, name := range names {
@@ -137,37 +141,37 @@ func TestAlterConfigsTakesBackWhatItDoesNotName(t *testing.T) {
 			r.ResourceType, r.ResourceName, r.Configs = kmsg.ConfigResourceTypeTopic, name, []kmsg.AlterConfigsRequestResourceConfig{{Name: "segment.ms", Value: &value}}
 			req.Resources = append(req.Resources, r)
 		}
-		for _, r := range askNode[*kmsg.AlterConfigsResponse](c, cl, 1, req).Resources {
+		for _, r := range requestFromNode[*kmsg.AlterConfigsResponse](c, cl, 1, req).Resources {
 			codes = append(codes, r.ErrorCode)
 		}
 		return codes
 	}
-	if code, text := c.alter(cl, kmsg.ConfigResourceTypeTopic, "t", "retention.bytes=1000 flush.ms=1", false); code != 0 {
+	if code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", "retention.bytes=1000 flush.ms=1", false); code != 0 {
 		t.Fatal(text)
 	}
 	if codes := alter("t", "t", "nobody"); codes[0] != 0 || codes[1] != kerr.InvalidRequest.Code || codes[2] != kerr.UnknownTopicOrPartition.Code {
 		t.Errorf("codes %v", codes)
 	}
 	for name, want := range map[string]string{"segment.ms": "5000", "retention.bytes": "-1", "flush.ms": "0", "retention.ms": "604800000"} {
-		s := c.configs(cl, kmsg.ConfigResourceTypeTopic, "t")[name]
+		s := c.describeConfigs(cl, kmsg.ConfigResourceTypeTopic, "t")[name]
 		if set := s.Source == kmsg.ConfigSourceDynamicTopicConfig; *s.Value != want || set != (name == "segment.ms") {
 			t.Errorf("%s=%s, set: %v", name, *s.Value, set)
 		}
 	}
 }
 
-func TestANodeShowsTheSettingsThatToolsLookForAndTakesNone(t *testing.T) {
+func TestBrokerConfigsAreReadOnly(t *testing.T) {
 	t.Parallel()
-	c := start(t, 3)
-	cl := c.kafka()
-	all := c.configs(cl, kmsg.ConfigResourceTypeBroker, "1")
+	c := startCluster(t, 3)
+	cl := c.kafkaClient()
+	all := c.describeConfigs(cl, kmsg.ConfigResourceTypeBroker, "1")
 	for name, want := range map[string]string{"broker.id": "1", "auto.create.topics.enable": "true", "num.partitions": "4", "default.replication.factor": "3",
 		"min.insync.replicas": "2", "log.retention.ms": "604800000", "delete.topic.enable": "true", "message.max.bytes": strconv.Itoa(4 << 20)} {
 		if s, ok := all[name]; !ok || *s.Value != want || !s.ReadOnly {
 			t.Errorf("%s: %+v", name, s)
 		}
 	}
-	if all := c.configs(cl, kmsg.ConfigResourceTypeBroker, ""); len(all) != 0 {
+	if all := c.describeConfigs(cl, kmsg.ConfigResourceTypeBroker, ""); len(all) != 0 {
 		t.Errorf("of all nodes together: %v", all)
 	}
 	for _, x := range []struct {
@@ -177,23 +181,24 @@ func TestANodeShowsTheSettingsThatToolsLookForAndTakesNone(t *testing.T) {
 	}{
 		{kmsg.ConfigResourceTypeBroker, "1", "log.retention.ms=5", kerr.InvalidConfig},
 		{kmsg.ConfigResourceTypeBroker, "", "log.retention.ms=5", kerr.InvalidConfig},
-		{kmsg.ConfigResourceTypeBroker, "1", "leader.replication.throttled.rate!", nil}, // as kafka-reassign-partitions does at its end
+		// Kafka-reassign-partitions sends this when it finishes.
+		{kmsg.ConfigResourceTypeBroker, "1", "leader.replication.throttled.rate!", nil},
 		{kmsg.ConfigResourceTypeBroker, "2", "log.retention.ms!", kerr.InvalidRequest},
 		{kmsg.ConfigResourceTypeBrokerLogger, "1", "root=DEBUG", kerr.InvalidRequest},
 		{kmsg.ConfigResourceTypeTopic, "nobody", "retention.ms=5", kerr.UnknownTopicOrPartition},
 	} {
-		if code, text := c.alter(cl, x.kind, x.name, x.change, false); x.want == nil && code != 0 || x.want != nil && code != x.want.Code {
+		if code, text := c.alterConfigs(cl, x.kind, x.name, x.change, false); x.want == nil && code != 0 || x.want != nil && code != x.want.Code {
 			t.Errorf("%v %s %s: %v %s", x.kind, x.name, x.change, kerr.ErrorForCode(code), text)
 		}
 	}
 }
 
-func TestNoBatchIsLargerThanItsTopicAllows(t *testing.T) {
+func TestProduceEnforcesMaxMessageBytes(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1)
-	c.topic("t", 1)
-	cl := c.kafka(kgo.ProducerBatchCompression(kgo.NoCompression()))
-	if code, text := c.alter(cl, kmsg.ConfigResourceTypeTopic, "t", "max.message.bytes=2000", false); code != 0 {
+	c := startCluster(t, 1)
+	c.createTopic("t", 1)
+	cl := c.kafkaClient(kgo.ProducerBatchCompression(kgo.NoCompression()))
+	if code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", "max.message.bytes=2000", false); code != 0 {
 		t.Fatal(text)
 	}
 	err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: make([]byte, 2000)}).FirstErr()
@@ -201,8 +206,9 @@ func TestNoBatchIsLargerThanItsTopicAllows(t *testing.T) {
 		t.Errorf("a record of 2000 bytes: %v", err)
 	}
 	must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: make([]byte, 1800)}).FirstErr())
-	// Over gRPC it holds too, and a producer learns it: what it says is the limit can be stored.
-	p, err := c.ours.NewProducer(c.ctx, "t", client.ProducerConfig{})
+	// The limit also applies over gRPC. The producer learns it, and a record of the size that the
+	// producer reports is accepted.
+	p, err := c.goClient.NewProducer(c.ctx, "t", client.ProducerConfig{})
 	must(t, err)
 	for range 3 {
 		_, err = p.Append(c.ctx, 0, client.Record{Value: make([]byte, p.RecordBytesMax())})
@@ -211,6 +217,6 @@ func TestNoBatchIsLargerThanItsTopicAllows(t *testing.T) {
 	must(t, p.Flush(c.ctx))
 	must(t, p.Close(c.ctx))
 	if n := p.RecordBytesMax(); n < 1800 || n >= 2000 {
-		t.Errorf("a producer is told %d bytes", n)
+		t.Errorf("the producer reports a limit of %d bytes", n)
 	}
 }

@@ -22,211 +22,223 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
-// Limits of requests. The largest one is half of what all may hold: broker.Direct knows it.
+// Request limits. The maximum request size comes from broker.Direct.RequestBytesMax and is half of
+// the memory that all requests may hold together.
 const (
-	prefixBytes = 8 // of a request: its size, kind and version
-	idBytes     = 4 // the correlation id, which follows
-	// unpackedFactor is how many times its size a request may take once it is unpacked, unless records are most of it.
-	unpackedFactor = 32
-	pendingMax     = 64               // requests of one connection that have begun and not been answered
-	idleTimeout    = 10 * time.Minute // between two requests; Kafka's default
-	restTime       = time.Second      // without a request, after which a connection has one goroutine
-	uploadTimeout  = 10 * time.Second // for a request, and a second more for each uploadRate
-	uploadRate     = 1 << 20
+	prefixBytes        = 8 // the start of a request: size, API key and version
+	correlationIDBytes = 4 // the correlation ID follows the prefix
+	// decodedSizeFactor is the memory reserved for a decoded request, as a multiple of its encoded
+	// size. It does not apply to Produce requests, which consist mostly of records.
+	decodedSizeFactor    = 32
+	pendingMax           = 64               // requests per connection that are queued for a response
+	idleTimeout          = 10 * time.Minute // between two requests; Kafka's default
+	responderIdleTimeout = time.Second      // idle time after which the response goroutine exits
+	// A request must arrive within uploadTimeout, plus 1 s per uploadBytesPerSecond bytes.
+	uploadTimeout        = 10 * time.Second
+	uploadBytesPerSecond = 1 << 20
 )
 
-// conn is one client's connection. Its embedded net.Conn is read by one goroutine and written by another, which ends when
-// nothing comes for a while: most connections are at rest, and a goroutine costs more than all else of them.
+// conn is one client connection. One goroutine reads requests. A second one, the responder, writes
+// the responses and exits when the connection is idle: most connections are idle, and a goroutine
+// is the largest part of their memory cost.
 type conn struct {
 	net.Conn
-	early    []byte // what has been read of it before
+	peeked   []byte // bytes consumed while detecting TLS; read returns them first
 	listener *listener
 	in, out  broker.Share
 	session  session
-	client   string // what it calls itself, in the request that begins
-	steps    steps
-	// throttled is until when no request is read because of the produce quota; zero = not.
-	throttled time.Time
-	// answering is what the answer under way has taken of out.
-	answering int
-	answerer  sync.WaitGroup
+	clientID string // from the header of the request being started
+	progress connProgress
+	// throttledUntil is when the produce quota allows reading the next request. It is zero if the
+	// connection is not throttled.
+	throttledUntil time.Time
+	// reservedBytes is how much of the send budget (out) the current response holds.
+	reservedBytes int
+	responder     sync.WaitGroup
 
-	mu      sync.Mutex // guards what follows
-	turn    sync.Cond  // to go on: there is room in pending, or something
-	pending []pending
-	answers bool      // answerer has one
-	rests   bool      // nothing has come for restTime
-	muted   time.Time // until when no request is read, since the user is over its quota
+	mu               sync.Mutex // guards the fields below
+	queueChanged     sync.Cond  // signaled when pending or idle changes
+	pending          []pendingRequest
+	responderRunning bool      // the responder goroutine is running
+	idle             bool      // the responder should exit when pending is empty
+	mutedUntil       time.Time // no request is read before this time because of the fetch quota
 }
 
-// pending is a request that has begun.
-type pending struct {
-	id       int32
-	version  int16
-	flexible bool // the answer's header has tags
-	bare     bool // it is a step of a log-in, and has no header
-	last     bool // the connection ends after it
-	as       context.Context
-	answer   answer
-	held     int // of conn.in
+// pendingRequest is a request that has started and is waiting for its response.
+type pendingRequest struct {
+	correlationID int32
+	version       int16
+	flexible      bool // the response header has tagged fields
+	headerless    bool // a SASL message without a Kafka header
+	closeAfter    bool // close the connection after the response
+	callerCtx     context.Context
+	respond       respondFunc
+	heldBytes     int // bytes taken from the receive budget, conn.in
 }
 
-func newConn(l *listener, c net.Conn, early []byte) *conn {
+func newConn(l *listener, c net.Conn, peeked []byte) *conn {
 	_, encrypted := c.(*tls.Conn)
-	k := &conn{Conn: c, early: early, listener: l, session: session{server: l.server, encrypted: encrypted, user: callerOn(c)}, steps: steps{since: time.Now()}}
-	k.turn.L = &k.mu
+	k := &conn{Conn: c, peeked: peeked, listener: l, session: session{server: l.server, encrypted: encrypted, caller: callerFromConn(c)}, progress: connProgress{openedAt: time.Now()}}
+	k.queueChanged.L = &k.mu
 	return k
 }
 
-// run serves the connection until it ends; an error says what was wrong with the client.
+// run serves the connection until it closes. An error describes what the client did wrong.
 func (c *conn) run(ctx context.Context, cancel context.CancelFunc) error {
 	c.in, c.out = c.listener.broker.Inflow(ctx), c.listener.broker.Outflow(ctx)
 	defer c.in.Close()
 	defer c.out.Close()
-	defer c.listener.server.logins.leave(&c.session)
-	c.session.as, c.session.end = access.With(ctx, c.session.user), cancel
-	err := c.readAll(ctx)
-	cancel() // a Fetch may wait for records
-	c.rest()
-	c.answerer.Wait()
-	if c.steps.works {
-		c.listener.watcher.arrivals.leave(c.steps.who)
+	defer c.listener.server.logins.remove(&c.session)
+	c.session.callerCtx, c.session.closeConn = access.With(ctx, c.session.caller), cancel
+	err := c.readLoop(ctx)
+	cancel() // wakes a Fetch that is waiting for records
+	c.markIdle()
+	c.responder.Wait()
+	if c.progress.active {
+		c.listener.watcher.tracker.removeActive(c.progress.client)
 	}
 	return err
 }
 
-// readAll begins the requests that come. Each has entered the broker; who answers it ends that.
-func (c *conn) readAll(ctx context.Context) error {
+// readLoop reads and starts requests. It calls broker.Enter for each one, and respondLoop calls the
+// matching Exit.
+func (c *conn) readLoop(ctx context.Context) error {
 	for {
-		r, err := c.next(ctx)
+		r, err := c.readRequest(ctx)
 		if err != nil {
-			return unlessGone(ctx, err)
+			return ignoreDisconnect(ctx, err)
 		}
 		if c.listener.broker.Enter() != nil {
-			return nil // the node stops: the client finds another one
+			return nil // the node is shutting down, and the client will use another one
 		}
-		p, err := c.begin(r)
+		p, err := c.startRequest(r)
 		if err != nil {
 			c.listener.broker.Exit()
 			return err
 		}
 		if c.push(p) {
-			c.answerer.Go(c.answerAll)
+			c.responder.Go(c.respondLoop)
 		}
-		if p.last {
-			<-ctx.Done() // who answers ends it
-			return c.session.proof.failed
+		if p.closeAfter {
+			<-ctx.Done() // the responder cancels ctx after the last response
+			return c.session.sasl.err
 		}
 	}
 }
 
-// push leaves a request to who answers, and says whether there is nobody. It waits while too many have not been answered.
-func (c *conn) push(p pending) (alone bool) {
+// push queues a request for the responder, and reports whether the caller must start the responder.
+// It blocks while pendingMax requests are queued.
+func (c *conn) push(p pendingRequest) (startResponder bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for len(c.pending) >= pendingMax {
-		c.turn.Wait()
+		c.queueChanged.Wait()
 	}
 	c.pending = append(c.pending, p)
-	c.turn.Signal()
-	alone, c.answers, c.rests = !c.answers, true, false
-	return alone
+	c.queueChanged.Signal()
+	startResponder, c.responderRunning, c.idle = !c.responderRunning, true, false
+	return startResponder
 }
 
-// pop returns the request that is to be answered next, and waits for one, unless the connection is at rest.
-func (c *conn) pop() (p pending, ok bool) {
+// pop returns the oldest queued request, and waits for one if necessary. It returns false if the
+// queue is empty and the connection is idle.
+func (c *conn) pop() (p pendingRequest, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for len(c.pending) == 0 {
-		if c.rests {
-			c.pending, c.answers = nil, false
+		if c.idle {
+			c.pending, c.responderRunning = nil, false
 			return p, false
 		}
-		c.turn.Wait()
+		c.queueChanged.Wait()
 	}
 	p, c.pending[0] = c.pending[0], p
 	c.pending = c.pending[1:]
-	c.turn.Signal()
+	c.queueChanged.Signal()
 	return p, true
 }
 
-// rest ends who answers, when all is answered.
-func (c *conn) rest() {
+// markIdle lets the responder exit after it has sent all pending responses.
+func (c *conn) markIdle() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.rests = true
-	c.turn.Signal()
+	c.idle = true
+	c.queueChanged.Signal()
 }
 
-// answerAll answers until the connection is at rest.
-func (c *conn) answerAll() {
+// respondLoop is the responder goroutine. It sends responses in request order until the connection
+// is idle.
+func (c *conn) respondLoop() {
 	for p, ok := c.pop(); ok; p, ok = c.pop() {
-		if err := c.reply(p.as, p); err != nil || p.last {
-			c.session.end()
+		if err := c.reply(p.callerCtx, p); err != nil || p.closeAfter {
+			c.session.closeConn()
 		}
 		c.listener.broker.Exit()
 	}
 }
 
-// unlessGone is nil where a connection has ended as connections do.
-func unlessGone(ctx context.Context, err error) error {
+// ignoreDisconnect returns nil if the connection was closed or reset in an ordinary way, and err
+// otherwise.
+func ignoreDisconnect(ctx context.Context, err error) error {
 	if ctx.Err() != nil || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, net.ErrClosed) {
 		return nil
 	}
 	return err
 }
 
-// request is one as it came.
-type request struct {
-	offer
-	version int16
-	bare    bool   // it is a step of a log-in, without a header
-	body    []byte // from the correlation id on
-	held    int    // of conn.in
+// rawRequest is a request that has been read but not decoded.
+type rawRequest struct {
+	apiSpec
+	version    int16
+	headerless bool   // a SASL message without a Kafka header
+	body       []byte // starts at the correlation ID
+	heldBytes  int    // bytes taken from the receive budget, conn.in
 }
 
-// next reads a request.
-func (c *conn) next(ctx context.Context) (r request, err error) {
-	if c.session.proof.bare {
-		return c.nextToken(ctx)
+// readRequest reads the next request, after waiting for the quota and for space in the receive
+// budget.
+func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
+	if c.session.sasl.headerless {
+		return c.readSASLMessage(ctx)
 	}
 	var prefix [prefixBytes]byte
-	if err := c.awaitRequest(ctx, prefix[:]); err != nil {
+	if err := c.readPrefix(ctx, prefix[:]); err != nil {
 		return r, err
 	}
-	if err := c.awaitVoice(ctx); err != nil {
+	if err := c.awaitQuota(ctx); err != nil {
 		return r, err
 	}
 	size, key := int(int32(binary.BigEndian.Uint32(prefix[:])))-(prefixBytes-4), int16(binary.BigEndian.Uint16(prefix[4:]))
 	r.version = int16(binary.BigEndian.Uint16(prefix[6:]))
-	if err := foreign(prefix); err != nil {
+	if err := detectOtherProtocol(prefix); err != nil {
 		return r, err
 	}
 	var ok bool
-	if r.offer, ok = c.listener.offers.find(key); !ok {
+	if r.apiSpec, ok = c.listener.apis.find(key); !ok {
 		return r, fmt.Errorf("unsupported API key %d (%s)", key, kmsg.NameForKey(key))
 	}
-	factor := unpackedFactor
+	factor := decodedSizeFactor
 	if r.key == kmsg.Produce {
 		factor = 1
 	}
-	if most := c.listener.broker.RequestBytesMax() / factor; size < idBytes || size > most {
-		return r, fmt.Errorf("invalid %s request of %d bytes: the size must be between %d and %d bytes", r.key.Name(), size, idBytes, most)
+	if limit := c.listener.broker.RequestBytesMax() / factor; size < correlationIDBytes || size > limit {
+		return r, fmt.Errorf("invalid %s request of %d bytes: the size must be between %d and %d bytes", r.key.Name(), size, correlationIDBytes, limit)
 	}
-	r.held = size * factor
-	if err := c.in.Take(ctx, r.held); err != nil {
+	r.heldBytes = size * factor
+	if err := c.in.Take(ctx, r.heldBytes); err != nil {
 		return r, err
 	}
 	r.body = make([]byte, size)
-	_, err = c.read(r.body, uploadTimeout+time.Duration(size/uploadRate)*time.Second)
+	_, err = c.read(r.body, uploadTimeout+time.Duration(size/uploadBytesPerSecond)*time.Second)
 	return r, err
 }
 
-// foreign says what a client speaks that does not speak Kafka's protocol. Taken for one of that, what it sends would be the size of a
-// request that is above every limit, and may well be of a kind that is served.
-func foreign(prefix [prefixBytes]byte) error {
+// detectOtherProtocol returns an error if the first bytes look like TLS or a text protocol such as
+// HTTP. Parsed as a Kafka request, these bytes would have a size above every limit and possibly a
+// valid API key, which would yield a misleading error.
+func detectOtherProtocol(prefix [prefixBytes]byte) error {
 	switch {
-	case prefix[0] == 0x16 && prefix[1] == 3: // a handshake record of any version
+	case prefix[0] == 0x16 && prefix[1] == 3: // a TLS handshake record of any version
 		return errors.New("the client uses TLS on a plaintext listener: start the node with --client-tls-cert, or set security.protocol=PLAINTEXT in the client")
 	case !bytes.ContainsFunc(prefix[:4], func(r rune) bool { return r < ' ' || r > '~' }):
 		return fmt.Errorf("the client does not use the Kafka protocol: its first bytes were %q", prefix[:])
@@ -234,107 +246,110 @@ func foreign(prefix [prefixBytes]byte) error {
 	return nil
 }
 
-// awaitRequest reads how a request begins. Until one does the connection goes to rest, and its client may turn out to be lost.
-func (c *conn) awaitRequest(ctx context.Context, b []byte) error {
-	n, err := c.read(b, restTime)
+// readPrefix waits for the next request and reads its first bytes into b. It marks the connection
+// idle after responderIdleTimeout, and checks for a stuck client after a further silenceMax.
+func (c *conn) readPrefix(ctx context.Context, b []byte) error {
+	n, err := c.read(b, responderIdleTimeout)
 	b = b[n:]
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		c.rest()
+		c.markIdle()
 		n, err = c.read(b, silenceMax)
 		b = b[n:]
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		c.listener.watcher.miss(ctx, c)
+		c.listener.watcher.onSilence(ctx, c)
 		_, err = c.read(b, idleTimeout)
 	}
 	return err
 }
 
-// read fills b, and returns how much of it.
-func (c *conn) read(b []byte, patience time.Duration) (int, error) {
-	if err := c.SetReadDeadline(time.Now().Add(patience)); err != nil {
+// read fills b within the timeout and returns the number of bytes read.
+func (c *conn) read(b []byte, timeout time.Duration) (int, error) {
+	if err := c.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 		return 0, err
 	}
-	n := copy(b, c.early)
-	c.early = c.early[n:]
+	n := copy(b, c.peeked)
+	c.peeked = c.peeked[n:]
 	more, err := io.ReadFull(c.Conn, b[n:])
 	return n + more, err
 }
 
-// begin unpacks a request and begins it.
-func (c *conn) begin(r request) (p pending, err error) {
-	p.as, p.held, p.bare, p.version = c.session.as, r.held, r.bare, r.version
-	defer func() { p.last = c.session.proof.failed != nil }()
-	if r.bare {
-		p.answer = c.session.take(c.session.as, r.body)
+// startRequest decodes a request and runs the first phase of its handler.
+func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
+	p.callerCtx, p.heldBytes, p.headerless, p.version = c.session.callerCtx, r.heldBytes, r.headerless, r.version
+	defer func() { p.closeAfter = c.session.sasl.err != nil }()
+	if r.headerless {
+		p.respond = c.session.authenticate(c.session.callerCtx, r.body)
 		return p, nil
 	}
-	p.id = int32(binary.BigEndian.Uint32(r.body))
-	if r.version < r.min || r.version > r.max {
+	p.correlationID = int32(binary.BigEndian.Uint32(r.body))
+	if r.version < r.minVersion || r.version > r.maxVersion {
 		if r.key != kmsg.ApiVersions {
-			return p, fmt.Errorf("unsupported %s version %d: the supported versions are %d to %d", r.key.Name(), r.version, r.min, r.max)
+			return p, fmt.Errorf("unsupported %s version %d: the supported versions are %d to %d", r.key.Name(), r.version, r.minVersion, r.maxVersion)
 		}
-		p.version, p.answer = 0, r.offer.begin(c.session.as, c, &kmsg.ApiVersionsRequest{Version: -1}) // in version 0, which every client reads
+		// Respond in version 0, which every client can decode.
+		p.version, p.respond = 0, r.apiSpec.start(c.session.callerCtx, c, &kmsg.ApiVersionsRequest{Version: -1})
 		return p, nil
 	}
-	c.listener.server.Counters.request(r.key)
+	c.listener.server.Counters.countRequest(r.key)
 	req := kmsg.RequestForKey(r.key.Int16())
 	req.SetVersion(r.version)
-	if c.client, err = unpack(req, r.body[idBytes:]); err != nil {
+	if c.clientID, err = decodeRequest(req, r.body[correlationIDBytes:]); err != nil {
 		return p, fmt.Errorf("cannot decode %s request version %d: %w", r.key.Name(), r.version, err)
 	}
-	c.listener.watcher.watch(c.session.as, c, req, len(r.body))
+	c.listener.watcher.observe(c.session.callerCtx, c, req, len(r.body))
 	p.flexible = req.IsFlexible() && r.key != kmsg.ApiVersions
-	p.answer = r.offer.begin(c.session.as, c, req)
+	p.respond = r.apiSpec.start(c.session.callerCtx, c, req)
 	return p, nil
 }
 
-// reserve makes room for an answer. reply gives it back.
+// reserve waits for space in the send budget for the current response. reply releases it.
 func (c *conn) reserve(ctx context.Context, bytes int) error {
 	bytes = min(bytes, fetchBytesMax)
 	if err := c.out.Take(ctx, bytes); err != nil {
 		return err
 	}
-	c.answering += bytes
+	c.reservedBytes += bytes
 	return nil
 }
 
-// reply answers a request.
-func (c *conn) reply(ctx context.Context, p pending) error {
-	resp := p.answer(ctx)
-	c.in.Give(p.held)
+// reply builds the response to a request, sends it, and releases the request's budgets.
+func (c *conn) reply(ctx context.Context, p pendingRequest) error {
+	resp := p.respond(ctx)
+	c.in.Give(p.heldBytes)
 	defer func() {
-		c.out.Give(c.answering)
-		c.answering = 0
+		c.out.Give(c.reservedBytes)
+		c.reservedBytes = 0
 	}()
 	if resp == nil || ctx.Err() != nil {
 		return ctx.Err()
 	}
-	c.listener.server.Counters.answered(resp)
+	c.listener.server.Counters.countResponse(resp)
 	resp.SetVersion(p.version)
-	if p.last {
-		defer wait(ctx, farewellTime)
+	if p.closeAfter {
+		defer sleep(ctx, failedLoginDelay)
 	}
-	if p.bare {
-		return c.sendToken(resp.(*kmsg.SASLAuthenticateResponse))
+	if p.headerless {
+		return c.sendSASLMessage(resp.(*kmsg.SASLAuthenticateResponse))
 	}
 	return c.send(p, resp)
 }
 
-func wait(ctx context.Context, d time.Duration) {
+func sleep(ctx context.Context, d time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
 	<-ctx.Done()
 }
 
-// send writes an answer. What a Fetch has read goes out from where it was read to.
-func (c *conn) send(p pending, resp kmsg.Response) error {
-	records, _ := resp.(*fetchedRecords)
+// send writes a response. The records of a Fetch are written from their read buffers without
+// copying.
+func (c *conn) send(p pendingRequest, resp kmsg.Response) error {
+	records, _ := resp.(*fetchResponse)
 	m := outgoing.NewMessage(records.batches())
 	defer m.Release()
-	m.Own = binary.BigEndian.AppendUint32(append(m.Own, 0, 0, 0, 0), uint32(p.id))
+	m.Own = binary.BigEndian.AppendUint32(append(m.Own, 0, 0, 0, 0), uint32(p.correlationID))
 	if p.flexible {
-		m.Own = append(m.Own, 0) // no tags
+		m.Own = append(m.Own, 0) // no tagged fields
 	}
 	if records != nil {
 		defer records.release()
@@ -346,28 +361,30 @@ func (c *conn) send(p pending, resp kmsg.Response) error {
 	return c.out.During(func() error { return guard.WriteBuffers(c.Conn, m.Buffers()) })
 }
 
-// nextToken reads a step of a log-in that comes without Kafka's header.
-func (c *conn) nextToken(ctx context.Context) (r request, err error) {
-	r.bare = true
+// readSASLMessage reads a size-prefixed SASL message that has no Kafka header, as clients send
+// after SaslHandshake version 0.
+func (c *conn) readSASLMessage(ctx context.Context) (r rawRequest, err error) {
+	r.headerless = true
 	var prefix [4]byte
-	if _, err := c.read(prefix[:], tokenTimeout); err != nil {
+	if _, err := c.read(prefix[:], saslMessageTimeout); err != nil {
 		return r, err
 	}
 	size := int(binary.BigEndian.Uint32(prefix[:]))
-	if size > tokenBytesMax {
-		return r, fmt.Errorf("SASL message of %d bytes exceeds the limit of %d bytes", size, tokenBytesMax)
+	if size > saslMessageBytesMax {
+		return r, fmt.Errorf("SASL message of %d bytes exceeds the limit of %d bytes", size, saslMessageBytesMax)
 	}
-	r.held = size
-	if err := c.in.Take(ctx, r.held); err != nil {
+	r.heldBytes = size
+	if err := c.in.Take(ctx, r.heldBytes); err != nil {
 		return r, err
 	}
 	r.body = make([]byte, size)
-	_, err = c.read(r.body, tokenTimeout)
+	_, err = c.read(r.body, saslMessageTimeout)
 	return r, err
 }
 
-// sendToken answers such a step. That it has failed can't be said there.
-func (c *conn) sendToken(resp *kmsg.SASLAuthenticateResponse) error {
+// sendSASLMessage writes a SASL response without a Kafka header. That format cannot carry an error,
+// so nothing is written after a failure.
+func (c *conn) sendSASLMessage(resp *kmsg.SASLAuthenticateResponse) error {
 	if resp.ErrorCode != 0 {
 		return nil
 	}

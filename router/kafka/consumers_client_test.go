@@ -17,8 +17,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// consumer adds a member that uses our client, over connections of its own: when they are closed, the member is as good as killed.
-func (c *cluster) consumer(cfg client.ConsumerConfig) (*client.Consumer, *client.Client) {
+// newConsumer adds a group member that uses the Go client, with its own connections. Closing the
+// returned client simulates a crash of the member.
+func (c *cluster) newConsumer(cfg client.ConsumerConfig) (*client.Consumer, *client.Client) {
 	c.t.Helper()
 	conns := c.Client(client.Config{})
 	k, err := conns.NewConsumer(c.ctx, "readers", []string{"t"}, cfg)
@@ -26,11 +27,12 @@ func (c *cluster) consumer(cfg client.ConsumerConfig) (*client.Consumer, *client
 	return k, conns
 }
 
-// shared waits until so many members read so many partitions each.
-func (c *cluster) shared(members, partitions int) (coordinator uint64) {
+// awaitAssignment waits until the group has the given number of members, each with the given number
+// of partitions. It returns the coordinator's node ID.
+func (c *cluster) awaitAssignment(members, partitions int) (coordinator uint64) {
 	c.t.Helper()
 	testkit.Eventually(c.t, fmt.Sprintf("%d members have %d partitions each", members, partitions), func() bool {
-		d, err := c.ours.DescribeConsumerGroup(c.ctx, "readers")
+		d, err := c.goClient.DescribeConsumerGroup(c.ctx, "readers")
 		must(c.t, err)
 		coordinator = d.GetCoordinator()
 		return len(d.GetMembers()) == members && !slices.ContainsFunc(d.GetMembers(), func(m *multiraftv1.ConsumerGroupMember) bool { return len(m.GetPartitions()) != partitions })
@@ -38,8 +40,8 @@ func (c *cluster) shared(members, partitions int) (coordinator uint64) {
 	return coordinator
 }
 
-// work notes what k reads, until ctx ends; then it leaves.
-func (c *cluster) work(ctx context.Context, k *client.Consumer, r *reading) (ended chan struct{}) {
+// runConsumer records in r what k reads until ctx is canceled, and then closes k.
+func (c *cluster) runConsumer(ctx context.Context, k *client.Consumer, r *readTally) (ended chan struct{}) {
 	ended = make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -47,7 +49,7 @@ func (c *cluster) work(ctx context.Context, k *client.Consumer, r *reading) (end
 			if err != nil {
 				break
 			}
-			r.note(&kgo.Record{Value: rec.Value})
+			r.add(&kgo.Record{Value: rec.Value})
 		}
 		if err := errors.Join(context.Cause(ctx), k.Close()); !errors.Is(err, context.Canceled) {
 			c.t.Error(err)
@@ -56,19 +58,19 @@ func (c *cluster) work(ctx context.Context, k *client.Consumer, r *reading) (end
 	return ended
 }
 
-func TestWhatAKilledConsumerHasNotCommittedComesToTheOthers(t *testing.T) {
+func TestConsumerCrashRedeliversUncommitted(t *testing.T) {
 	t.Parallel()
-	c := start(t, 3, func(cfg *node.Config) { cfg.ConsumerSessionTimeout = 6 * time.Second })
-	c.topic("t", 8)
-	killed, conns := c.consumer(client.ConsumerConfig{ReleaseTimeout: time.Second})
-	stays, _ := c.consumer(client.ConsumerConfig{})
-	c.shared(2, 4)
+	c := startCluster(t, 3, func(cfg *node.Config) { cfg.ConsumerSessionTimeout = 6 * time.Second })
+	c.createTopic("t", 8)
+	killed, conns := c.newConsumer(client.ConsumerConfig{ReleaseTimeout: time.Second})
+	stays, _ := c.newConsumer(client.ConsumerConfig{})
+	c.awaitAssignment(2, 4)
 	for p := range 8 {
 		var records []client.Record
 		for i := range 250 {
 			records = append(records, client.Record{Value: fmt.Appendf(nil, "%d/%d", p, i)})
 		}
-		_, err := c.ours.AppendOnce(c.ctx, "t", p, records...)
+		_, err := c.goClient.AppendOnce(c.ctx, "t", p, records...)
 		must(t, err)
 	}
 	committed := map[string]bool{}
@@ -85,12 +87,13 @@ func TestWhatAKilledConsumerHasNotCommittedComesToTheOthers(t *testing.T) {
 		t.Errorf("a Consumer without its Client ends with %v", err)
 	}
 
-	rest := newReading(2000 - len(committed))
+	rest := newReadTally(2000 - len(committed))
 	ctx, cancel := context.WithCancel(c.ctx)
-	first := c.work(ctx, stays, rest)
-	again, _ := c.consumer(client.ConsumerConfig{}) // the dead one has to let go, and does not
-	second := c.work(ctx, again, rest)
-	<-rest.all
+	first := c.runConsumer(ctx, stays, rest)
+	// The crashed member never releases its partitions in this rebalance.
+	again, _ := c.newConsumer(client.ConsumerConfig{})
+	second := c.runConsumer(ctx, again, rest)
+	<-rest.done
 	cancel()
 	<-first
 	<-second
@@ -101,29 +104,29 @@ func TestWhatAKilledConsumerHasNotCommittedComesToTheOthers(t *testing.T) {
 	}
 }
 
-func TestAGroupHasMembersThatUseOurClientAndSuchThatUseKafkas(t *testing.T) {
+func TestGroupMixesGoAndKafkaClients(t *testing.T) {
 	t.Parallel()
 	for name, balancer := range map[string]kgo.GroupOpt{"classic": kgo.Balancers(kgo.CooperativeStickyBalancer()), "consumer": kgo.ServerSideBalancer()} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			sharesWith(t, balancer)
+			testMixedGroup(t, balancer)
 		})
 	}
 }
 
-func sharesWith(t *testing.T, balancer kgo.GroupOpt) {
-	c := start(t, 3)
-	c.topic("t", 6)
+func testMixedGroup(t *testing.T, balancer kgo.GroupOpt) {
+	c := startCluster(t, 3)
+	c.createTopic("t", 6)
 	ctx, cancel := context.WithCancel(c.ctx)
-	r := newReading(1000)
-	ours, _ := c.consumer(client.ConsumerConfig{})
-	ended := c.work(ctx, ours, r)
-	stop := c.rolling(r, balancer)
-	c.shared(2, 3)
-	c.fill("t", 1000)
-	<-r.all
+	r := newReadTally(1000)
+	ours, _ := c.newConsumer(client.ConsumerConfig{})
+	ended := c.runConsumer(ctx, ours, r)
+	stop := c.startMember(r, balancer)
+	c.awaitAssignment(2, 3)
+	c.produceN("t", 1000)
+	<-r.done
 	stop()
-	c.shared(1, 6)
+	c.awaitAssignment(1, 6)
 	cancel()
 	<-ended
 	for v, n := range r.seen {
@@ -133,32 +136,32 @@ func sharesWith(t *testing.T, balancer kgo.GroupOpt) {
 	}
 }
 
-func TestAConsumerOutlivesItsCoordinator(t *testing.T) {
+func TestConsumerSurvivesCoordinatorFailover(t *testing.T) {
 	t.Parallel()
-	c := start(t, 3)
-	c.topic("t", 6)
-	c.fill("t", 1000)
-	k, _ := c.consumer(client.ConsumerConfig{})
-	r := newReading(2000)
+	c := startCluster(t, 3)
+	c.createTopic("t", 6)
+	c.produceN("t", 1000)
+	k, _ := c.newConsumer(client.ConsumerConfig{})
+	r := newReadTally(2000)
 	for range 500 {
 		rec, err := k.Next(c.ctx)
 		must(t, err)
-		r.note(&kgo.Record{Value: rec.Value})
+		r.add(&kgo.Record{Value: rec.Value})
 	}
-	coordinator := c.shared(1, 6)
+	coordinator := c.awaitAssignment(1, 6)
 	c.Stop(raftcore.NodeID(coordinator))
 	must(t, k.Commit(c.ctx))
 	for range 500 {
 		rec, err := k.Next(c.ctx)
 		must(t, err)
-		r.note(&kgo.Record{Value: rec.Value})
+		r.add(&kgo.Record{Value: rec.Value})
 	}
 	must(t, k.Commit(c.ctx))
 	must(t, k.Close())
 	if len(r.seen) != 1000 {
 		t.Errorf("%d records came, of 1000", len(r.seen))
 	}
-	next, _ := c.consumer(client.ConsumerConfig{ToEnd: true})
+	next, _ := c.newConsumer(client.ConsumerConfig{ToEnd: true})
 	for rec, err := range next.All(c.ctx) {
 		t.Errorf("%q comes again, %v", rec.Value, err)
 	}

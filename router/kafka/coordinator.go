@@ -21,14 +21,15 @@ type groupHandler struct {
 }
 
 const (
-	noTransactions = "transactions are not supported: remove transactional.id from the producer's configuration (idempotent producers work without it)"
+	noTransactionsMessage = "transactions are not supported: remove transactional.id from the producer's configuration (idempotent producers work without it)"
 
-	groupType = 0 // a coordinator's type; the others are for transactions and for groups that share partitions
+	coordinatorTypeGroup = 0 // FindCoordinator key type; the others are for transactions and share groups
 
-	coordinatorTimeout = 30 * time.Second // of all requests but JoinGroup, which waits for others
+	// Except JoinGroup and SyncGroup, which wait for other members.
+	coordinatorTimeout = 30 * time.Second
 )
 
-// groupCodes says what the refusals of a coordinator are called in Kafka.
+// groupCodes maps group coordinator errors to Kafka errors.
 var groupCodes = map[error]*kerr.Error{
 	coordinator.ErrInvalidGroup:     kerr.InvalidGroupID,
 	coordinator.ErrUnknownGroup:     kerr.GroupIDNotFound,
@@ -49,16 +50,17 @@ var groupCodes = map[error]*kerr.Error{
 	coordinator.ErrFull:             kerr.GroupMaxSizeReached,
 	coordinator.ErrNoteTooLarge:     kerr.OffsetMetadataTooLarge,
 	coordinator.ErrNotStored:        kerr.CoordinatorNotAvailable,
-	errReadsHidden:                  kerr.TopicAuthorizationFailed,
+	errHiddenTopics:                 kerr.TopicAuthorizationFailed,
 }
 
-// groupCode is the code of an error of a coordinator; 0 for none. Whatever else is in the way, clients look for the coordinator again
-// and repeat their request, which does no harm.
-func groupCode(err error) int16 {
+// groupErrorCode returns the Kafka error code for a coordinator error, or 0 for nil. Any other
+// error becomes NOT_COORDINATOR, after which clients look up the coordinator again and safely
+// retry.
+func groupErrorCode(err error) int16 {
 	if err == nil {
 		return 0
 	}
-	if code, ok := denialOf(err); ok {
+	if code, ok := denialCode(err); ok {
 		return code
 	}
 	if e, ok := groupCodes[err]; ok {
@@ -67,50 +69,53 @@ func groupCode(err error) int16 {
 	return kerr.NotCoordinator.Code
 }
 
-var errNoAnswer = errors.New("the group coordinator did not respond")
+var errNoCoordinatorResponse = errors.New("the group coordinator did not respond")
 
-// consult asks the coordinator of a group, for who may do with that what a request takes, and waits for its answer.
-func consult[T any](ctx context.Context, h *groupHandler, req kmsg.Request, group string, ask func(reply func(T, error)) coordinator.Request) (T, error) {
+// callCoordinator authorizes req on the group, sends the result of build to the group's
+// coordinator, and waits for the reply.
+func callCoordinator[T any](ctx context.Context, h *groupHandler, req kmsg.Request, group string, build func(reply func(T, error)) coordinator.Request) (T, error) {
 	var none T
-	if err := h.auth.mayGroup(ctx, req, group); err != nil {
+	if err := h.auth.checkGroup(ctx, req, group); err != nil {
 		return none, err
 	}
-	type end struct {
+	type result struct {
 		value T
 		err   error
 	}
-	ended := make(chan end, 1)
-	h.broker.Coordinate(group, ask(func(v T, err error) { ended <- end{v, err} }))
+	results := make(chan result, 1)
+	h.broker.Coordinate(group, build(func(v T, err error) { results <- result{v, err} }))
 	select {
-	case e := <-ended:
+	case e := <-results:
 		return e.value, e.err
 	case <-ctx.Done():
 	case <-h.broker.Stopping():
 	}
-	return none, errNoAnswer
+	return none, errNoCoordinatorResponse
 }
 
-// told is consult for requests that are answered with an error alone.
-func told(ctx context.Context, h *groupHandler, req kmsg.Request, group string, ask func(reply func(error)) coordinator.Request) int16 {
+// callCoordinatorForCode is callCoordinator with coordinatorTimeout, for requests whose only result
+// is an error code.
+func callCoordinatorForCode(ctx context.Context, h *groupHandler, req kmsg.Request, group string, build func(reply func(error)) coordinator.Request) int16 {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	_, err := consult(ctx, h, req, group, func(reply func(struct{}, error)) coordinator.Request {
-		return ask(func(err error) { reply(struct{}{}, err) })
+	_, err := callCoordinator(ctx, h, req, group, func(reply func(struct{}, error)) coordinator.Request {
+		return build(func(err error) { reply(struct{}{}, err) })
 	})
-	return groupCode(err)
+	return groupErrorCode(err)
 }
 
-// text is what a client calls something, as it can be stored.
-func text(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
+// validUTF8 replaces invalid UTF-8 in a client's string, so that it can be stored in a protobuf
+// message.
+func validUTF8(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
 func orEmpty(s *string) string {
 	if s == nil {
 		return ""
 	}
-	return text(*s)
+	return validUTF8(*s)
 }
 
-// orNull is the way back.
+// orNull returns nil for an empty string, and otherwise a pointer to it.
 func orNull(s string) *string {
 	if s == "" {
 		return nil

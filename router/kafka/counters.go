@@ -10,8 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// countedKinds are the requests that have a series of their own: what clients send all day. Those of tools are "other".
-var countedKinds = [...]struct {
+// countedAPIs lists the frequent request types, which have their own metric series. All others,
+// mostly admin requests, are counted as "other".
+var countedAPIs = [...]struct {
 	key   kmsg.Key
 	label string
 }{
@@ -21,15 +22,16 @@ var countedKinds = [...]struct {
 	{kmsg.ConsumerGroupHeartbeat, "consumer_group_heartbeat"},
 }
 
-// countedCodes are the errors that have one: what the tables of codes can say, each once.
+// countedCodes lists the Kafka errors that have their own metric series: mainly those in the error
+// mapping tables, sorted and without duplicates.
 var countedCodes = func() (all []*kerr.Error) {
-	for _, e := range codes {
+	for _, e := range reasonCodes {
 		all = append(all, e)
 	}
 	for _, e := range groupCodes {
 		all = append(all, e)
 	}
-	for _, e := range denials {
+	for _, e := range denialCodes {
 		all = append(all, e[:]...)
 	}
 	all = append(all, kerr.LeaderNotAvailable, kerr.UnsupportedVersion, kerr.SaslAuthenticationFailed)
@@ -37,41 +39,41 @@ var countedCodes = func() (all []*kerr.Error) {
 	return slices.Compact(all)
 }()
 
-// codesMax is above all codes of Kafka's that are counted.
-const codesMax = 192
+// errorCodesMax is greater than every code in countedCodes.
+const errorCodesMax = 192
 
-// Counters count what Kafka's clients of one node did.
+// Counters holds a node's metrics on Kafka connections, requests and errors.
 type Counters struct {
-	Connections atomic.Int64 // open now
+	Connections atomic.Int64 // currently open
 
-	requests [len(countedKinds) + 1]atomic.Uint64 // the last one is of all others
-	errors   [codesMax]atomic.Uint64              // by code; 0 is of those without a series of their own
+	requests [len(countedAPIs) + 1]atomic.Uint64 // indexed like countedAPIs; the last is "other"
+	errors   [errorCodesMax]atomic.Uint64        // indexed by error code; 0 is "other"
 }
 
 // Each calls f for every counter.
 func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	const requests, errors = "Kafka requests received by this node.", "Errors returned to Kafka clients. Each partition, consumer group or topic that fails in a request counts as one error."
-	for i, k := range countedKinds {
+	for i, k := range countedAPIs {
 		f("kafka_requests_total", "request", k.label, requests, c.requests[i].Load())
 	}
-	f("kafka_requests_total", "request", "other", requests, c.requests[len(countedKinds)].Load())
+	f("kafka_requests_total", "request", "other", requests, c.requests[len(countedAPIs)].Load())
 	for _, e := range countedCodes {
 		f("kafka_errors_total", "code", strings.ToLower(e.Message), errors, c.errors[e.Code].Load())
 	}
 	f("kafka_errors_total", "code", "other", errors, c.errors[0].Load())
 }
 
-func (c *Counters) request(key kmsg.Key) {
-	for i := range countedKinds {
-		if countedKinds[i].key == key {
+func (c *Counters) countRequest(key kmsg.Key) {
+	for i := range countedAPIs {
+		if countedAPIs[i].key == key {
 			c.requests[i].Add(1)
 			return
 		}
 	}
-	c.requests[len(countedKinds)].Add(1)
+	c.requests[len(countedAPIs)].Add(1)
 }
 
-func (c *Counters) error(code int16) {
+func (c *Counters) countError(code int16) {
 	if code == 0 {
 		return
 	}
@@ -81,45 +83,47 @@ func (c *Counters) error(code int16) {
 	c.errors[code].Add(1)
 }
 
-// answered counts the errors in an answer. The large and frequent ones are looked through as what they are.
-func (c *Counters) answered(resp kmsg.Response) {
+// countResponse counts the errors in a response. It handles the large and frequent response types
+// without reflection.
+func (c *Counters) countResponse(resp kmsg.Response) {
 	switch r := resp.(type) {
 	case *kmsg.ProduceResponse:
 		for i := range r.Topics {
 			for j := range r.Topics[i].Partitions {
-				c.error(r.Topics[i].Partitions[j].ErrorCode)
+				c.countError(r.Topics[i].Partitions[j].ErrorCode)
 			}
 		}
-	case *fetchedRecords:
-		c.answered(r.FetchResponse)
+	case *fetchResponse:
+		c.countResponse(r.FetchResponse)
 	case *kmsg.FetchResponse:
-		c.error(r.ErrorCode)
+		c.countError(r.ErrorCode)
 		for i := range r.Topics {
 			for j := range r.Topics[i].Partitions {
-				c.error(r.Topics[i].Partitions[j].ErrorCode)
+				c.countError(r.Topics[i].Partitions[j].ErrorCode)
 			}
 		}
 	case *kmsg.MetadataResponse:
 		for i := range r.Topics {
-			c.error(r.Topics[i].ErrorCode)
+			c.countError(r.Topics[i].ErrorCode)
 			for j := range r.Topics[i].Partitions {
-				c.error(r.Topics[i].Partitions[j].ErrorCode)
+				c.countError(r.Topics[i].Partitions[j].ErrorCode)
 			}
 		}
 	default:
-		c.within(reflect.ValueOf(resp).Elem())
+		c.countErrorFields(reflect.ValueOf(resp).Elem())
 	}
 }
 
-// within counts the errors in what kmsg makes of an answer: structs, lists of structs, and a field ErrorCode wherever there is an error.
-func (c *Counters) within(v reflect.Value) {
+// countErrorFields uses reflection to count the ErrorCode fields of a kmsg struct and of the
+// structs in its slices.
+func (c *Counters) countErrorFields(v reflect.Value) {
 	if code := v.FieldByName("ErrorCode"); code.IsValid() {
-		c.error(int16(code.Int()))
+		c.countError(int16(code.Int()))
 	}
 	for i := range v.NumField() {
 		if f := v.Field(i); f.Kind() == reflect.Slice && f.Type().Elem().Kind() == reflect.Struct {
 			for j := range f.Len() {
-				c.within(f.Index(j))
+				c.countErrorFields(f.Index(j))
 			}
 		}
 	}

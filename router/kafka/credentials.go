@@ -12,24 +12,25 @@ import (
 	"github.com/multiraftd/multiraftd/proto/scram"
 )
 
-// scramMechanisms are SCRAM's mechanisms by their numbers in Kafka's protocol.
+// scramMechanisms maps Kafka's SCRAM mechanism numbers to mechanisms.
 var scramMechanisms = map[int8]scram.Mechanism{1: scram.SHA256, 2: scram.SHA512}
 
-// describeCredentials says by which mechanisms users can log in. Who has no password is nobody there, as in Kafka.
+// describeCredentials lists the SCRAM mechanisms of users. As in Kafka, a user without a password
+// is treated as not found.
 func (h *securityHandler) describeCredentials(ctx context.Context, req *kmsg.DescribeUserSCRAMCredentialsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
-	err := h.auth.mayCluster(ctx, req)
+	err := h.auth.checkCluster(ctx, req)
 	var all *multiraftv1.ListUsersResponse
 	if err == nil {
 		all, err = h.broker.Users(ctx)
 	}
-	if resp.ErrorCode, resp.ErrorMessage = describeProblem(accessProblem(err)); err != nil {
+	if resp.ErrorCode, resp.ErrorMessage = codeAndMessage(securityError(err)); err != nil {
 		return resp
 	}
 	if len(req.Users) == 0 {
 		for _, u := range all.GetUsers() {
 			if len(u.GetMechanisms()) > 0 {
-				resp.Results = append(resp.Results, credentialsOf(u.GetName(), u))
+				resp.Results = append(resp.Results, credentialsResult(u.GetName(), u))
 			}
 		}
 		return resp
@@ -40,14 +41,14 @@ func (h *securityHandler) describeCredentials(ctx context.Context, req *kmsg.Des
 	}
 	for _, u := range req.Users {
 		if mentions[u.Name] > 0 {
-			resp.Results = append(resp.Results, credentialsNamed(u.Name, mentions[u.Name], all.GetUsers()))
+			resp.Results = append(resp.Results, findCredentials(u.Name, mentions[u.Name], all.GetUsers()))
 			mentions[u.Name] = 0
 		}
 	}
 	return resp
 }
 
-func credentialsNamed(name string, mentions int, users []*multiraftv1.UserSummary) kmsg.DescribeUserSCRAMCredentialsResponseResult {
+func findCredentials(name string, mentions int, users []*multiraftv1.UserSummary) kmsg.DescribeUserSCRAMCredentialsResponseResult {
 	i := slices.IndexFunc(users, func(u *multiraftv1.UserSummary) bool { return u.GetName() == name && len(u.GetMechanisms()) > 0 })
 	result := kmsg.NewDescribeUserSCRAMCredentialsResponseResult()
 	result.User = name
@@ -57,12 +58,12 @@ func credentialsNamed(name string, mentions int, users []*multiraftv1.UserSummar
 	case i < 0:
 		result.ErrorCode, result.ErrorMessage = kerr.ResourceNotFound.Code, kmsg.StringPtr(fmt.Sprintf("user %.80q has no SCRAM credentials", name))
 	default:
-		return credentialsOf(name, users[i])
+		return credentialsResult(name, users[i])
 	}
 	return result
 }
 
-func credentialsOf(name string, u *multiraftv1.UserSummary) kmsg.DescribeUserSCRAMCredentialsResponseResult {
+func credentialsResult(name string, u *multiraftv1.UserSummary) kmsg.DescribeUserSCRAMCredentialsResponseResult {
 	result := kmsg.NewDescribeUserSCRAMCredentialsResponseResult()
 	result.User = name
 	for number := range int8(len(scramMechanisms)) {
@@ -76,14 +77,15 @@ func credentialsOf(name string, u *multiraftv1.UserSummary) kmsg.DescribeUserSCR
 	return result
 }
 
-// alterCredentials gives users passwords, and takes them away, one user after the other. What is wrong with one changes nothing of that user.
+// alterCredentials sets and deletes SCRAM credentials, one user at a time. If any change for a user
+// is invalid, that user is left unchanged.
 func (h *securityHandler) alterCredentials(ctx context.Context, req *kmsg.AlterUserSCRAMCredentialsRequest) kmsg.Response {
-	resp, denied := kmsg.NewPtrAlterUserSCRAMCredentialsResponse(), h.auth.mayCluster(ctx, req)
+	resp, denied := kmsg.NewPtrAlterUserSCRAMCredentialsResponse(), h.auth.checkCluster(ctx, req)
 	var order []string
-	changes := map[string]*keyChange{}
-	of := func(name string) *keyChange {
+	changes := map[string]*credentialChange{}
+	of := func(name string) *credentialChange {
 		if changes[name] == nil {
-			order, changes[name] = append(order, name), &keyChange{}
+			order, changes[name] = append(order, name), &credentialChange{}
 		}
 		return changes[name]
 	}
@@ -91,7 +93,7 @@ func (h *securityHandler) alterCredentials(ctx context.Context, req *kmsg.AlterU
 		of(d.Name).remove(d.Name, d.Mechanism)
 	}
 	for _, u := range req.Upsertions {
-		of(u.Name).put(u)
+		of(u.Name).upsert(u)
 	}
 	for _, name := range order {
 		err := denied
@@ -103,23 +105,23 @@ func (h *securityHandler) alterCredentials(ctx context.Context, req *kmsg.AlterU
 		}
 		result := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
 		result.User = name
-		result.ErrorCode, result.ErrorMessage = describeProblem(accessProblem(err))
+		result.ErrorCode, result.ErrorMessage = codeAndMessage(securityError(err))
 		resp.Results = append(resp.Results, result)
 	}
 	return resp
 }
 
-// keyChange is what becomes of one user's keys, or why nothing does.
-type keyChange struct {
+// credentialChange collects the changes to one user's SCRAM keys, or the first validation error.
+type credentialChange struct {
 	keys []*multiraftv1.PasswordKeys
 	err  error
 }
 
-func (k *keyChange) remove(user string, mechanism int8) {
+func (k *credentialChange) remove(user string, mechanism int8) {
 	k.add(user, mechanism, &multiraftv1.PasswordKeys{})
 }
 
-func (k *keyChange) put(u kmsg.AlterUserSCRAMCredentialsRequestUpsertion) {
+func (k *credentialChange) upsert(u kmsg.AlterUserSCRAMCredentialsRequestUpsertion) {
 	m := scramMechanisms[u.Mechanism]
 	if m.Valid() && len(u.SaltedPassword) != m.KeyBytes() {
 		k.fail(kerr.UnacceptableCredential, "a salted password for SASL mechanism %s must have %d bytes, but has %d", m, m.KeyBytes(), len(u.SaltedPassword))
@@ -133,7 +135,7 @@ func (k *keyChange) put(u kmsg.AlterUserSCRAMCredentialsRequestUpsertion) {
 	k.add(u.Name, u.Mechanism, &multiraftv1.PasswordKeys{Salt: u.Salt, Iterations: uint32(u.Iterations), StoredKey: made.Stored, ServerKey: made.Server})
 }
 
-func (k *keyChange) add(user string, mechanism int8, keys *multiraftv1.PasswordKeys) {
+func (k *credentialChange) add(user string, mechanism int8, keys *multiraftv1.PasswordKeys) {
 	m, known := scramMechanisms[mechanism]
 	keys.Mechanism = string(m)
 	switch {
@@ -148,9 +150,9 @@ func (k *keyChange) add(user string, mechanism int8, keys *multiraftv1.PasswordK
 	}
 }
 
-// fail keeps the first thing that is wrong.
-func (k *keyChange) fail(code *kerr.Error, format string, args ...any) {
+// fail records an error, unless one is already recorded.
+func (k *credentialChange) fail(code *kerr.Error, format string, args ...any) {
 	if k.err == nil {
-		k.err = &problem{code.Code, fmt.Sprintf(format, args...)}
+		k.err = &codedError{code.Code, fmt.Sprintf(format, args...)}
 	}
 }

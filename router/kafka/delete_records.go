@@ -10,10 +10,11 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// deleteTimeoutMax bounds how long a deletion is waited for, whatever the client says.
+// deleteTimeoutMax caps the timeout of a DeleteRecords request.
 const deleteTimeoutMax = 30 * time.Second
 
-// deleteRecords deletes the records before some offsets, one partition after the other: each is one small entry.
+// deleteRecords deletes the records before the given offsets. It handles the partitions
+// sequentially, because each deletion is one small Raft entry.
 func (h *recordHandler) deleteRecords(ctx context.Context, req *kmsg.DeleteRecordsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, min(deleteTimeoutMax, time.Duration(max(0, req.TimeoutMillis))*time.Millisecond))
 	defer cancel()
@@ -24,7 +25,7 @@ func (h *recordHandler) deleteRecords(ctx context.Context, req *kmsg.DeleteRecor
 		for _, p := range t.Partitions {
 			got := kmsg.NewDeleteRecordsResponseTopicPartition()
 			got.Partition, got.LowWatermark = p.Partition, -1
-			led, err := h.auth.led(ctx, req, t.Topic, p.Partition)
+			led, err := h.auth.leaderPartition(ctx, req, t.Topic, p.Partition)
 			var low raftcore.Offset
 			if err == nil {
 				low, err = led.DeleteRecords(ctx, raftcore.Offset(p.Offset))
@@ -35,7 +36,7 @@ func (h *recordHandler) deleteRecords(ctx context.Context, req *kmsg.DeleteRecor
 			case ctx.Err() != nil:
 				got.ErrorCode = kerr.RequestTimedOut.Code
 			default:
-				got.ErrorCode = codeOf(err)
+				got.ErrorCode = errorCode(err)
 			}
 			topic.Partitions = append(topic.Partitions, got)
 		}

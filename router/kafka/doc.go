@@ -1,29 +1,42 @@
-// Package kafka speaks Kafka's protocol for the clients of a node, beside the gRPC services and over the same core (broker.Direct).
-// Kafka's clients find the leader of a partition themselves: what is not led here is refused, and nothing is forwarded.
+// Package kafka serves the Kafka protocol. It is an adapter over broker.Direct, and shares the
+// broker core with the gRPC services. Kafka clients find partition leaders themselves, so a request
+// for a partition that this node does not lead is rejected, never forwarded.
 //
-//	Server   listens, and gives each connection a place (transport/guard)
-//	listener the request handlers of one address: records, metadata, groups, topics, configs, placement and security
-//	conn     one connection: requests in, answers out, in the order of the requests
-//	session  the connection's authentication state and SASL exchange
-//	offers   which requests are served, in which versions: the one table, which is also what ApiVersions answers
-//	codes    what a refusal is called in Kafka
-//	arrivals who asks for the way and never comes, since the addresses that it is told lead nowhere for it
+// The main types are:
 //
-// The handlers hold no connection state. They share an authorizer, which checks ACLs, and a catalog, which looks up topics and brokers.
+//	Server              accepts connections, within the limits of transport/guard
+//	listener            holds the request handlers of one Kafka address
+//	conn                reads one connection's requests and responds in request order
+//	session             holds a connection's authentication state and SASL exchange
+//	apiTable            lists the supported requests and versions, for dispatch and ApiVersions
+//	stuckClientWatcher  warns about clients that cannot reach the advertised addresses
 //
-// kmsg has the messages, kerr the codes. A batch of records goes to its Raft entry, and from there to a socket, as it came.
+// There are handlers for records, metadata, groups, topics, configs, placement and security. They
+// hold no connection state. They share an authorizer, which checks ACLs, and a catalog, which looks
+// up topics and brokers. errors.go maps broker errors to Kafka error codes.
 //
-// # What one connection may take
+// The message types and error codes come from franz-go's kmsg and kerr. A record batch passes from
+// the producer to its Raft entry, and from there to consumers, without re-encoding.
 //
-// A request is read when there is room for it, and held until it has been answered. Its arrays may announce more than there is,
-// and unpack to many times their size: requests without records count for unpackedFactor times theirs, and those with records are
-// looked through first (unpack.go). An answer to a Fetch is made when there is room for that. Nobody is cut off for
-// reading slowly, as consumers do by custom, unless others wait for the room. A client whose user is over its quota is answered, and then
-// not read from for a while (quota.go).
+// # Memory limits
+//
+// A request is read only when the connection's receive budget has space for it, and holds that
+// space until its response is built. A request can declare arrays longer than its data, and can
+// decode to many times its size. Requests are therefore charged decodedSizeFactor times their size,
+// except Produce requests, whose array lengths are validated before decoding (decode.go).
+//
+// A Fetch response is built only when the send budget has space for it. Consumers commonly read
+// slowly, so a slow client is disconnected only if others are waiting for that space.
+//
+// A client whose user is over its quota receives its response, and its connection is then not read
+// for a while (quota.go).
 //
 // # Goroutines
 //
-//	Server.Serve   accepts, until Close
-//	a connection   one reads requests and begins appends, in order; while some come, another one answers. Both end with it
-//	an answer      some at once where leaders are elected or partitions move; they end before it
+//   - Server.Serve accepts connections until Close.
+//   - Each connection has a goroutine that reads requests and starts appends in order. While
+//     requests keep arriving, a second goroutine sends the responses. Both exit when the connection
+//     closes.
+//   - Leader elections and reassignments handle several partitions concurrently. These goroutines
+//     exit before the response is sent.
 package kafka

@@ -8,14 +8,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func (h *recordHandler) epochEnds(ctx context.Context, req *kmsg.OffsetForLeaderEpochRequest) kmsg.Response {
-	var found ledPartitions
+func (h *recordHandler) offsetForLeaderEpoch(ctx context.Context, req *kmsg.OffsetForLeaderEpochRequest) kmsg.Response {
+	var found partitionLookups
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			found.add(h.auth.led(ctx, req, t.Topic, p.Partition))
+			found.add(h.auth.leaderPartition(ctx, req, t.Topic, p.Partition))
 		}
 	}
-	h.broker.Confirm(ctx, found.leds...)
+	h.broker.Confirm(ctx, found.partitions...)
 	resp := kmsg.NewPtrOffsetForLeaderEpochResponse()
 	for _, t := range req.Topics {
 		topic := kmsg.NewOffsetForLeaderEpochResponseTopic()
@@ -28,37 +28,40 @@ func (h *recordHandler) epochEnds(ctx context.Context, req *kmsg.OffsetForLeader
 	return resp
 }
 
-// epochEnd says where the records of a leader's epoch end. A consumer asks it of each new leader about its last record: if they end
-// before its position, it has read what was lost, and goes back. That never happens to what is committed, so the answer is never below
-// the position of somebody who has read here. Without an answer (-1) consumers begin anew, by their policy: only who names an epoch
-// that there has never been gets it.
+// epochEnd returns the end offset of a leader epoch. After a leader change, a consumer requests it
+// for the epoch of its last record. If the epoch ends before the consumer's position, the log was
+// truncated and the consumer rewinds. Committed records are never truncated here, so the result is
+// never below the position of a consumer of this log. An end offset of -1 makes consumers apply
+// their reset policy, and is returned only for an epoch that never existed.
 //
-// Who still knows an older leader's epoch as the current one is answered all the same: Kafka refuses it, to have it learn the new one.
-func epochEnd(ctx context.Context, found *ledPartitions, want kmsg.OffsetForLeaderEpochRequestTopicPartition) kmsg.OffsetForLeaderEpochResponseTopicPartition {
+// A request with a stale current leader epoch is served normally. Kafka rejects it, to make the
+// client refresh its metadata.
+func epochEnd(ctx context.Context, found *partitionLookups, want kmsg.OffsetForLeaderEpochRequestTopicPartition) kmsg.OffsetForLeaderEpochResponseTopicPartition {
 	got := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 	got.Partition, got.LeaderEpoch, got.EndOffset = want.Partition, -1, -1
 	led, err := found.next()
 	if err != nil {
-		got.ErrorCode = codeOf(err)
+		got.ErrorCode = errorCode(err)
 		return got
 	}
-	switch current := epochOf(led.Term); {
-	case want.CurrentLeaderEpoch > current: // another node leads, and this one has not heard of it
+	switch current := leaderEpoch(led.Term); {
+	case want.CurrentLeaderEpoch > current: // this node has not yet learned of a newer leader
 		got.ErrorCode = kerr.UnknownLeaderEpoch.Code
 		return got
 	case want.LeaderEpoch < 0, want.LeaderEpoch > current:
 		return got
 	}
 	term := uint64(want.LeaderEpoch)
-	if want.LeaderEpoch == math.MaxInt32 { // all from there on look alike
+	if want.LeaderEpoch == math.MaxInt32 { // leaderEpoch maps all higher terms to this epoch
 		term = math.MaxUint64
 	}
 	last, end, err := led.EpochEnd(ctx, term)
 	if err != nil {
-		got.ErrorCode = codeOf(err)
+		got.ErrorCode = errorCode(err)
 		return got
 	}
-	if got.LeaderEpoch, got.EndOffset = epochOf(last), int64(end); last == 0 { // its records have gone
+	// The epoch's records have been deleted.
+	if got.LeaderEpoch, got.EndOffset = leaderEpoch(last), int64(end); last == 0 {
 		got.LeaderEpoch = want.LeaderEpoch
 	}
 	return got

@@ -6,13 +6,14 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
-// Needs is what each request takes, by the kind of resource, for tests from outside.
-func Needs() map[kmsg.Key]map[acl.Kind]acl.Operation {
+// RequiredOps exposes the ACL operations that each request requires, by resource kind, to external
+// tests.
+func RequiredOps() map[kmsg.Key]map[acl.Kind]acl.Operation {
 	all := map[kmsg.Key]map[acl.Kind]acl.Operation{}
-	for _, o := range offers(new(listener)) {
+	for _, o := range supportedAPIs(new(listener)) {
 		all[o.key] = map[acl.Kind]acl.Operation{}
 		for _, kind := range []acl.Kind{acl.Topic, acl.Group, acl.Cluster} {
-			if op := o.need.on(kind); op != 0 {
+			if op := o.required.forKind(kind); op != 0 {
 				all[o.key][kind] = op
 			}
 		}

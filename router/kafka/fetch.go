@@ -14,32 +14,34 @@ import (
 )
 
 const (
-	fetchBytesMax = 8 << 20          // of one answer, but for a batch that is larger alone
-	fetchWaitMax  = 30 * time.Second // for records
-	// gatherInterval is how long a Fetch that wants more than there is waits at least until it looks again: each time it reads anew.
-	gatherInterval = 20 * time.Millisecond
+	fetchBytesMax = 8 << 20          // per response, unless a single batch is larger
+	fetchWaitMax  = 30 * time.Second // caps how long a Fetch waits for records
+	// rereadInterval is the minimum wait before a Fetch that found fewer than its minimum bytes
+	// tries again. Each attempt rereads all the records.
+	rereadInterval = 20 * time.Millisecond
 )
 
-// fetched is a partition that a Fetch names.
-type fetched struct {
+// fetchPartition is one partition of a Fetch request.
+type fetchPartition struct {
 	topic     string
 	partition int32
 	bytesMax  int32
 	offset    raftcore.Offset
 }
 
-// fetching is a Fetch under way. There are no sessions (KIP-227): each request names all that it wants.
-type fetching struct {
+// activeFetch is a Fetch request in progress. Fetch sessions (KIP-227) are not supported, so each
+// request lists all its partitions.
+type activeFetch struct {
 	*recordHandler
 	conn               *conn
 	req                *kmsg.FetchRequest
-	client             string // what it calls itself
-	wants              []fetched
+	clientID           string
+	partitions         []fetchPartition
 	bytesMin, bytesMax int
-	wait               time.Duration
+	maxWait            time.Duration
 }
 
-func (h *recordHandler) fetch(_ context.Context, c *conn, r kmsg.Request) answer {
+func (h *recordHandler) fetch(_ context.Context, c *conn, r kmsg.Request) respondFunc {
 	req := r.(*kmsg.FetchRequest)
 	if req.SessionEpoch > 0 {
 		return func(context.Context) kmsg.Response {
@@ -48,42 +50,44 @@ func (h *recordHandler) fetch(_ context.Context, c *conn, r kmsg.Request) answer
 			return resp
 		}
 	}
-	f := &fetching{recordHandler: h, conn: c, req: req, client: text(c.client), bytesMin: int(req.MinBytes), bytesMax: min(int(req.MaxBytes), fetchBytesMax),
-		wait: min(fetchWaitMax, time.Duration(max(0, req.MaxWaitMillis))*time.Millisecond)}
+	f := &activeFetch{recordHandler: h, conn: c, req: req, clientID: validUTF8(c.clientID), bytesMin: int(req.MinBytes), bytesMax: min(int(req.MaxBytes), fetchBytesMax),
+		maxWait: min(fetchWaitMax, time.Duration(max(0, req.MaxWaitMillis))*time.Millisecond)}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			f.wants = append(f.wants, fetched{t.Topic, p.Partition, p.PartitionMaxBytes, raftcore.Offset(p.FetchOffset)})
+			f.partitions = append(f.partitions, fetchPartition{t.Topic, p.Partition, p.PartitionMaxBytes, raftcore.Offset(p.FetchOffset)})
 		}
 	}
-	return f.answer
+	return f.respond
 }
 
-// answer waits until there is enough to say, or the client's time is up.
-func (f *fetching) answer(ctx context.Context) kmsg.Response {
-	who := broker.Fetcher{Client: f.client, Host: guard.Host(ctx), Conn: f.conn.RemoteAddr().String()}
-	for _, want := range f.wants {
-		if led, err := f.auth.led(ctx, f.req, want.topic, want.partition); err == nil { // else it is refused below
-			led.FetchedBy(who, want.offset)
+// respond returns the response when enough bytes are available or the request's maximum wait has
+// passed.
+func (f *activeFetch) respond(ctx context.Context) kmsg.Response {
+	fetcher := broker.Fetcher{Client: f.clientID, Host: guard.Host(ctx), Conn: f.conn.RemoteAddr().String()}
+	for _, want := range f.partitions {
+		// readPartition reports the error later.
+		if led, err := f.auth.leaderPartition(ctx, f.req, want.topic, want.partition); err == nil {
+			led.FetchedBy(fetcher, want.offset)
 		}
 	}
 	f.bytesMax = f.broker.Quotas().AtOnce(ctx, access.Reads, f.bytesMax)
-	waiting, cancel := context.WithTimeout(ctx, f.wait)
+	waitCtx, cancel := context.WithTimeout(ctx, f.maxWait)
 	defer cancel()
 	for {
 		if owed := f.broker.Quotas().Owed(ctx, access.Reads); owed > 0 {
-			return f.empty(ctx, owed)
+			return f.throttledResponse(ctx, owed)
 		}
 		if f.conn.reserve(ctx, fetchBytesMax) != nil {
-			return nil // the connection has ended
+			return nil // the connection has closed
 		}
 		pass := f.read(ctx, false)
-		f.shrink(pass.bytes)
-		if pass.failed || pass.full || pass.bytes >= max(1, f.bytesMin) || waiting.Err() != nil {
-			return f.charge(ctx, pass)
+		f.shrinkReservation(pass.bytes)
+		if pass.failed || pass.full || pass.bytes >= max(1, f.bytesMin) || waitCtx.Err() != nil {
+			return f.chargeQuota(ctx, pass)
 		}
 		pass.resp.release()
-		f.shrink(0)
-		f.pause(waiting, pass)
+		f.shrinkReservation(0)
+		f.awaitRecords(waitCtx, pass)
 		select {
 		case <-f.broker.Stopping():
 			return pass.resp
@@ -92,37 +96,38 @@ func (f *fetching) answer(ctx context.Context) kmsg.Response {
 	}
 }
 
-// shrink gives back what was reserved beyond so many bytes.
-func (f *fetching) shrink(bytes int) {
-	beyond := max(0, f.conn.answering-bytes)
-	f.conn.out.Give(beyond)
-	f.conn.answering -= beyond
+// shrinkReservation releases the part of the reserved send budget that exceeds bytes.
+func (f *activeFetch) shrinkReservation(bytes int) {
+	excess := max(0, f.conn.reservedBytes-bytes)
+	f.conn.out.Give(excess)
+	f.conn.reservedBytes -= excess
 }
 
-// pause waits for more than a pass has found.
-func (f *fetching) pause(ctx context.Context, p *pass) {
+// awaitRecords waits for records beyond those that the pass found.
+func (f *activeFetch) awaitRecords(ctx context.Context, p *fetchPass) {
 	if p.bytes > 0 {
-		gather, cancel := context.WithTimeout(ctx, gatherInterval)
+		gather, cancel := context.WithTimeout(ctx, rereadInterval)
 		defer cancel()
 		<-gather.Done()
 	}
-	f.broker.Await(ctx, p.ends)
+	f.broker.Await(ctx, p.nextOffsets)
 }
 
-// pass is one look at all partitions of a Fetch.
-type pass struct {
-	resp   *fetchedRecords
-	bytes  int
-	full   bool             // nothing more is read
-	failed bool             // for some partition: the client should know at once
-	ends   []broker.Awaited // what comes next in each of them
+// fetchPass is the result of reading all partitions of a Fetch once.
+type fetchPass struct {
+	resp        *fetchResponse
+	bytes       int
+	full        bool             // no more records are read in this pass
+	failed      bool             // a partition has an error, so the response is sent immediately
+	nextOffsets []broker.Awaited // the next offset of each partition that was read
 }
 
-// read reads what there is, or, as a full answer, only where the partitions begin and end.
-func (f *fetching) read(ctx context.Context, full bool) *pass {
-	p := &pass{resp: &fetchedRecords{FetchResponse: kmsg.NewPtrFetchResponse()}, full: full}
-	for _, want := range f.wants {
-		got, records := f.readOne(ctx, want, p)
+// read makes one pass over the partitions. If full is true, it returns only their log start offsets
+// and high watermarks, without records.
+func (f *activeFetch) read(ctx context.Context, full bool) *fetchPass {
+	p := &fetchPass{resp: &fetchResponse{FetchResponse: kmsg.NewPtrFetchResponse()}, full: full}
+	for _, want := range f.partitions {
+		got, records := f.readPartition(ctx, want, p)
 		p.resp.records = append(p.resp.records, records)
 		if n := len(p.resp.Topics); n == 0 || p.resp.Topics[n-1].Topic != want.topic {
 			t := kmsg.NewFetchResponseTopic()
@@ -136,11 +141,12 @@ func (f *fetching) read(ctx context.Context, full bool) *pass {
 	return p
 }
 
-// readOne reads of one partition what there is room for: at least one batch, if it is the first of the answer.
-func (f *fetching) readOne(ctx context.Context, want fetched, p *pass) (got kmsg.FetchResponseTopicPartition, chunk broker.Records) {
+// readPartition reads from one partition within the byte limits. The first batch of a response is
+// returned even if it exceeds them.
+func (f *activeFetch) readPartition(ctx context.Context, want fetchPartition, p *fetchPass) (got kmsg.FetchResponseTopicPartition, chunk broker.Records) {
 	got = kmsg.NewFetchResponseTopicPartition()
 	got.Partition, got.HighWatermark, got.LastStableOffset, got.LogStartOffset = want.partition, -1, -1, -1
-	led, err := f.auth.led(ctx, f.req, want.topic, want.partition)
+	led, err := f.auth.leaderPartition(ctx, f.req, want.topic, want.partition)
 	switch {
 	case err != nil:
 	case p.full:
@@ -149,29 +155,30 @@ func (f *fetching) readOne(ctx context.Context, want fetched, p *pass) (got kmsg
 		chunk, err = led.Read(ctx, want.offset, max(0, min(int(want.bytesMax), f.bytesMax-p.bytes)))
 	}
 	if err != nil {
-		got.ErrorCode = codeOf(err)
+		got.ErrorCode = errorCode(err)
 		return got, broker.Records{}
 	}
 	got.HighWatermark, got.LastStableOffset, got.LogStartOffset = int64(chunk.HighWatermark), int64(chunk.HighWatermark), int64(chunk.LogStart)
-	if p.full || !p.take(chunk.Batches, f.bytesMax) {
+	if p.full || !p.tryAdd(chunk.Batches, f.bytesMax) {
 		chunk.Release()
 		return got, broker.Records{}
 	}
-	p.ends = append(p.ends, broker.Awaited{Led: led, Offset: chunk.Next})
+	p.nextOffsets = append(p.nextOffsets, broker.Awaited{Led: led, Offset: chunk.Next})
 	return got, chunk
 }
 
-// take makes batches part of the answer, unless they are too many: the client asks for them again, and for the partitions after it.
-func (p *pass) take(batches [][]byte, most int) bool {
+// tryAdd counts batches toward the response, or returns false if they would exceed the limit. The
+// client then gets them, and the remaining partitions, in a later Fetch.
+func (p *fetchPass) tryAdd(batches [][]byte, limit int) bool {
 	size := 0
 	for _, b := range batches {
 		size += len(b)
 	}
-	if p.bytes > 0 && p.bytes+size > most {
+	if p.bytes > 0 && p.bytes+size > limit {
 		p.full = true
 		return false
 	}
 	p.bytes += size
-	p.full = p.bytes >= most
+	p.full = p.bytes >= limit
 	return true
 }

@@ -8,24 +8,25 @@ import (
 	"github.com/multiraftd/multiraftd/proto/decodetest"
 )
 
-// fuzzAllocPerByte: kmsg makes room for as many elements as are announced, up to one for each byte.
+// fuzzAllocPerByte limits the allocation per input byte. It is high because kmsg allocates as many
+// array elements as a request declares, up to one per byte.
 const fuzzAllocPerByte = 256
 
-// FuzzUnpack: no request panics, and what one costs is bounded by its size.
+// FuzzUnpack checks that decoding never panics and allocates in proportion to the request's size.
 func FuzzUnpack(f *testing.F) {
 	format := kmsg.NewRequestFormatter(kmsg.FormatterClientID("fuzz"))
-	for _, o := range offers(new(listener)) {
+	for _, o := range supportedAPIs(new(listener)) {
 		req := kmsg.RequestForKey(o.key.Int16())
-		for v := o.min; v <= o.max; v++ {
+		for v := o.minVersion; v <= o.maxVersion; v++ {
 			req.SetVersion(v)
-			f.Add(o.key.Int16(), v, format.AppendRequest(nil, req, 1)[prefixBytes+idBytes:])
+			f.Add(o.key.Int16(), v, format.AppendRequest(nil, req, 1)[prefixBytes+correlationIDBytes:])
 		}
 	}
 	produce := kmsg.NewPtrProduceRequest()
 	produce.Topics = []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: make([]byte, 70)}}}}
 	for _, v := range []int16{3, 11} {
 		produce.Version = v
-		f.Add(int16(0), v, format.AppendRequest(nil, produce, 1)[prefixBytes+idBytes:])
+		f.Add(int16(0), v, format.AppendRequest(nil, produce, 1)[prefixBytes+correlationIDBytes:])
 	}
 	f.Fuzz(func(t *testing.T, key, version int16, b []byte) {
 		req := kmsg.RequestForKey(key)
@@ -33,12 +34,12 @@ func FuzzUnpack(f *testing.F) {
 			return
 		}
 		req.SetVersion(version)
-		decodetest.Bounded(t, len(b), fuzzAllocPerByte, func() { _, _ = unpack(req, b) })
+		decodetest.Bounded(t, len(b), fuzzAllocPerByte, func() { _, _ = decodeRequest(req, b) })
 	})
 }
 
-// TestAWellFormedRequestPasses: what countRecords goes through is what kmsg writes.
-func TestAWellFormedRequestPasses(t *testing.T) {
+// validateProduceLengths must accept what kmsg encodes, and reject it when it is truncated.
+func TestDecodeAcceptsValidProduce(t *testing.T) {
 	id := "transaction"
 	for v := int16(3); v <= 11; v++ {
 		req := kmsg.NewPtrProduceRequest()
@@ -51,13 +52,13 @@ func TestAWellFormedRequestPasses(t *testing.T) {
 			}
 			req.Topics = append(req.Topics, topic)
 		}
-		b := kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, 1)[prefixBytes+idBytes:]
+		b := kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, 1)[prefixBytes+correlationIDBytes:]
 		got := kmsg.NewPtrProduceRequest()
 		got.Version = v
-		if _, err := unpack(got, b); err != nil || len(got.Topics) != 2 || len(got.Topics[1].Partitions[2].Records) != 661 {
+		if _, err := decodeRequest(got, b); err != nil || len(got.Topics) != 2 || len(got.Topics[1].Partitions[2].Records) != 661 {
 			t.Errorf("version %d: %v, %+v", v, err, got)
 		}
-		if _, err := unpack(got, b[:len(b)-1]); err == nil {
+		if _, err := decodeRequest(got, b[:len(b)-1]); err == nil {
 			t.Errorf("version %d passes without its last byte", v)
 		}
 	}

@@ -13,25 +13,26 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 )
 
-// groupKind is what Kafka calls groups that go by the classic protocol; consumers is the type of those that read topics.
+// Kafka's group types. "consumer" is also the protocol type of classic groups that consume topics.
 const (
-	groupKind = "classic"
-	consumers = "consumer"
+	groupTypeClassic  = "classic"
+	groupTypeConsumer = "consumer"
 )
 
-// kindOf is what Kafka calls a group by who assigns.
-func kindOf(g coordinator.Description) string {
+// groupTypeOf returns "consumer" if the coordinator assigns the partitions (KIP-848), and "classic"
+// otherwise.
+func groupTypeOf(g coordinator.Description) string {
 	if g.Balanced {
-		return consumers
+		return groupTypeConsumer
 	}
-	return groupKind
+	return groupTypeClassic
 }
 
-// describeGroup describes a group for who may do with it what a request takes.
+// describeGroup authorizes req on the group and returns the coordinator's description of it.
 func (h *groupHandler) describeGroup(ctx context.Context, req kmsg.Request, group string) (coordinator.Description, error) {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	return consult(ctx, h, req, group, func(reply func(coordinator.Description, error)) coordinator.Request {
+	return callCoordinator(ctx, h, req, group, func(reply func(coordinator.Description, error)) coordinator.Request {
 		return &coordinator.Describe{Group: group, Reply: reply}
 	})
 }
@@ -41,35 +42,36 @@ func (h *groupHandler) describeGroups(ctx context.Context, req *kmsg.DescribeGro
 	for _, group := range req.Groups {
 		d, err := h.describeGroup(ctx, req, group)
 		got := kmsg.NewDescribeGroupsResponseGroup()
-		got.Group, got.ErrorCode = group, groupCode(err)
+		got.Group, got.ErrorCode = group, groupErrorCode(err)
 		if err == nil {
 			got.State, got.ProtocolType, got.Protocol = d.State.String(), d.ProtocolType, d.Protocol
 		}
-		for _, m := range append(d.Members, h.asClassic(d)...) {
+		for _, m := range append(d.Members, h.asClassicMembers(d)...) {
 			member := kmsg.NewDescribeGroupsResponseGroupMember()
 			member.MemberID, member.InstanceID, member.ClientID, member.ClientHost = m.GetId(), orNull(m.GetInstance()), m.GetClientId(), m.GetHost()
-			if !h.auth.saysHidden(ctx, d.ProtocolType, m) {
-				member.MemberAssignment, member.ProtocolMetadata = m.GetAssignment(), said(m)
+			if !h.auth.memberUsesHiddenTopic(ctx, d.ProtocolType, m) {
+				member.MemberAssignment, member.ProtocolMetadata = m.GetAssignment(), memberMetadata(m)
 			}
 			got.Members = append(got.Members, member)
 		}
 		if req.IncludeAuthorizedOperations && err == nil {
-			got.AuthorizedOperations = h.auth.operations(ctx, acl.Resource{Kind: acl.Group, Name: group})
+			got.AuthorizedOperations = h.auth.authorizedOperations(ctx, acl.Resource{Kind: acl.Group, Name: group})
 		}
 		resp.Groups = append(resp.Groups, got)
 	}
 	return resp
 }
 
-// said is what a member has told the others.
-func said(m *coordinatorv1.Member) []byte {
+// memberMetadata returns the metadata of a member's first protocol. For a consumer, this is its
+// subscription.
+func memberMetadata(m *coordinatorv1.Member) []byte {
 	if len(m.GetProtocols()) == 0 {
 		return nil
 	}
 	return m.GetProtocols()[0].GetMetadata()
 }
 
-// listGroups lists the groups that are coordinated here: clients ask all nodes.
+// listGroups lists only the groups that this node coordinates. Clients query every node.
 func (h *groupHandler) listGroups(ctx context.Context, req *kmsg.ListGroupsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
@@ -81,14 +83,14 @@ func (h *groupHandler) listGroups(ctx context.Context, req *kmsg.ListGroupsReque
 	asked := h.broker.CoordinateAll(func() coordinator.Request {
 		return &coordinator.List{Reply: func(all []coordinator.Description, err error) { ended <- end{all, err} }}
 	})
-	resp, all := kmsg.NewPtrListGroupsResponse(), h.auth.mayAll(ctx, req)
+	resp, all := kmsg.NewPtrListGroupsResponse(), h.auth.hasClusterPermission(ctx, req)
 	for range asked {
 		select {
 		case e := <-ended:
-			resp.ErrorCode = max(resp.ErrorCode, groupCode(e.err))
+			resp.ErrorCode = max(resp.ErrorCode, groupErrorCode(e.err))
 			for _, g := range e.groups {
-				if all || h.auth.seesGroup(ctx, g.Group) {
-					resp.Groups = appendListed(resp.Groups, req, g)
+				if all || h.auth.canSeeGroup(ctx, g.Group) {
+					resp.Groups = appendListedGroup(resp.Groups, req, g)
 				}
 			}
 		case <-ctx.Done():
@@ -99,16 +101,16 @@ func (h *groupHandler) listGroups(ctx context.Context, req *kmsg.ListGroupsReque
 	return resp
 }
 
-// appendListed adds a group, unless the client wants others only.
-func appendListed(to []kmsg.ListGroupsResponseGroup, req *kmsg.ListGroupsRequest, g coordinator.Description) []kmsg.ListGroupsResponseGroup {
+// appendListedGroup appends the group if it matches the request's state and type filters.
+func appendListedGroup(to []kmsg.ListGroupsResponseGroup, req *kmsg.ListGroupsRequest, g coordinator.Description) []kmsg.ListGroupsResponseGroup {
 	wanted := func(filter []string, value string) bool {
 		return len(filter) == 0 || slices.ContainsFunc(filter, func(f string) bool { return strings.EqualFold(f, value) })
 	}
-	if !wanted(req.StatesFilter, g.State.String()) || !wanted(req.TypesFilter, kindOf(g)) {
+	if !wanted(req.StatesFilter, g.State.String()) || !wanted(req.TypesFilter, groupTypeOf(g)) {
 		return to
 	}
 	one := kmsg.NewListGroupsResponseGroup()
-	one.Group, one.ProtocolType, one.GroupState, one.GroupType = g.Group, g.ProtocolType, g.State.String(), kindOf(g)
+	one.Group, one.ProtocolType, one.GroupState, one.GroupType = g.Group, g.ProtocolType, g.State.String(), groupTypeOf(g)
 	return append(to, one)
 }
 
@@ -116,7 +118,7 @@ func (h *groupHandler) deleteGroups(ctx context.Context, req *kmsg.DeleteGroupsR
 	resp := kmsg.NewPtrDeleteGroupsResponse()
 	for _, group := range req.Groups {
 		got := kmsg.NewDeleteGroupsResponseGroup()
-		got.Group, got.ErrorCode = group, told(ctx, h, req, group, func(reply func(error)) coordinator.Request {
+		got.Group, got.ErrorCode = group, callCoordinatorForCode(ctx, h, req, group, func(reply func(error)) coordinator.Request {
 			return &coordinator.Delete{Group: group, Reply: reply}
 		})
 		resp.Groups = append(resp.Groups, got)
@@ -124,25 +126,25 @@ func (h *groupHandler) deleteGroups(ctx context.Context, req *kmsg.DeleteGroupsR
 	return resp
 }
 
-// offsetDelete removes what a group has committed for partitions that none of its members reads.
+// offsetDelete deletes a group's committed offsets, except for topics that a member subscribes to.
 func (h *groupHandler) offsetDelete(ctx context.Context, req *kmsg.OffsetDeleteRequest) kmsg.Response {
 	resp := kmsg.NewPtrOffsetDeleteResponse()
 	d, err := h.describeGroup(ctx, req, req.Group)
 	if err == nil && d.State == coordinator.Dead {
 		err = coordinator.ErrUnknownGroup
 	}
-	if resp.ErrorCode = groupCode(err); err != nil {
+	if resp.ErrorCode = groupErrorCode(err); err != nil {
 		return resp
 	}
-	reads := subscriptions(d)
+	subscribed := subscriptions(d)
 	for _, t := range req.Topics {
 		topic := kmsg.NewOffsetDeleteResponseTopic()
 		topic.Topic = t.Topic
-		denied := codeOf(h.auth.mayTopic(ctx, req, t.Topic))
+		denied := errorCode(h.auth.checkTopic(ctx, req, t.Topic))
 		for _, p := range t.Partitions {
 			got := kmsg.NewOffsetDeleteResponseTopicPartition()
 			if got.Partition, got.ErrorCode = p.Partition, denied; denied != 0 {
-			} else if reads(t.Topic) {
+			} else if subscribed(t.Topic) {
 				got.ErrorCode = kerr.GroupSubscribedToTopic.Code
 			} else {
 				got.ErrorCode = h.deleteOffset(ctx, req, t.Topic, p.Partition)
@@ -159,20 +161,22 @@ func (h *groupHandler) deleteOffset(ctx context.Context, req *kmsg.OffsetDeleteR
 	if !ok {
 		return kerr.UnknownTopicOrPartition.Code
 	}
-	return told(ctx, h, req, req.Group, func(reply func(error)) coordinator.Request {
+	return callCoordinatorForCode(ctx, h, req, req.Group, func(reply func(error)) coordinator.Request {
 		return &coordinator.DeleteOffsets{Group: req.Group, Partitions: []coordinator.Partition{id}, Reply: reply}
 	})
 }
 
-// subscriptions says which topics the members of a group read. What is no consumer, or can't be understood, may read any.
+// subscriptions returns a function that reports whether a member of the group subscribes to a
+// topic. A member counts as subscribed to every topic if it is not a consumer, its metadata cannot
+// be decoded, or it subscribes by pattern.
 func subscriptions(d coordinator.Description) func(topic string) bool {
 	topics := map[string]bool{}
 	for _, m := range d.Members {
-		var says kmsg.ConsumerMemberMetadata
-		if d.ProtocolType != consumers || len(m.GetProtocols()) == 0 || says.ReadFrom(m.GetProtocols()[0].GetMetadata()) != nil {
+		var subscription kmsg.ConsumerMemberMetadata
+		if d.ProtocolType != groupTypeConsumer || len(m.GetProtocols()) == 0 || subscription.ReadFrom(m.GetProtocols()[0].GetMetadata()) != nil {
 			return func(string) bool { return true }
 		}
-		for _, t := range says.Topics {
+		for _, t := range subscription.Topics {
 			topics[t] = true
 		}
 	}

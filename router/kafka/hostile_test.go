@@ -21,57 +21,58 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// hostilePage has a table of its own about Kafka's protocol.
+// hostilePage documents the responses to malformed input. It has one table for the Kafka protocol.
 const hostilePage = "../../node/testdata/hostile.md"
 
-// journal is a node's log, as a test waits for it.
-type journal struct {
+// disconnectLog is a slog.Handler that collects the reasons why a node closed connections.
+type disconnectLog struct {
 	slog.Handler
-	mu    sync.Mutex
-	lines []string
-	news  chan struct{} // one slot
+	mu      sync.Mutex
+	reasons []string
+	logged  chan struct{} // signals a new log record; capacity 1
 }
 
-func (j *journal) Enabled(context.Context, slog.Level) bool { return true }
+func (j *disconnectLog) Enabled(context.Context, slog.Level) bool { return true }
 
-func (j *journal) WithAttrs([]slog.Attr) slog.Handler { return j }
+func (j *disconnectLog) WithAttrs([]slog.Attr) slog.Handler { return j }
 
-func (j *journal) Handle(_ context.Context, r slog.Record) error {
+func (j *disconnectLog) Handle(_ context.Context, r slog.Record) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	r.Attrs(func(a slog.Attr) bool {
 		if a.Key == "why" {
-			j.lines = append(j.lines, a.Value.String())
+			j.reasons = append(j.reasons, a.Value.String())
 		}
 		return true
 	})
 	select {
-	case j.news <- struct{}{}:
+	case j.logged <- struct{}{}:
 	default:
 	}
 	return nil
 }
 
-// next waits for why the next connection was closed.
-func (j *journal) next(ctx context.Context) string {
+// next waits for the next disconnect and returns its reason.
+func (j *disconnectLog) next(ctx context.Context) string {
 	for {
 		j.mu.Lock()
-		if len(j.lines) > 0 {
-			line := j.lines[0]
-			j.lines = j.lines[1:]
+		if len(j.reasons) > 0 {
+			line := j.reasons[0]
+			j.reasons = j.reasons[1:]
 			j.mu.Unlock()
 			return line
 		}
 		j.mu.Unlock()
 		select {
-		case <-j.news:
+		case <-j.logged:
 		case <-ctx.Done():
 			return "nothing"
 		}
 	}
 }
 
-// hostileRows reads the table: what is sent, and the error that it is answered with, or else why the connection is closed.
+// hostileRows parses the table in hostilePage. It maps each input to the expected error or
+// disconnect reason.
 func hostileRows(t *testing.T) map[string]string {
 	t.Helper()
 	page, err := os.ReadFile(hostilePage)
@@ -89,10 +90,11 @@ func frame(size uint32, rest ...byte) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, size), rest...)
 }
 
-// severed are requests that end their connection.
-var severed = map[string][]byte{
-	"HTTP":                             []byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),
-	"TLS on a plaintext address":       {0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3}, // as OpenSSL fills it up; the length looks like a Fetch
+// fatalInputs holds inputs that make the node close the connection.
+var fatalInputs = map[string][]byte{
+	"HTTP": []byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),
+	// Padded as by OpenSSL, so that the record length looks like the API key of Fetch.
+	"TLS on a plaintext address":       {0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3},
 	"TLS with another length":          {0x16, 3, 1, 1, 55, 1, 0, 1, 0x33, 3, 3},
 	"a size below zero":                frame(1<<31, 0, 3, 0, 1, 0, 0, 0, 1),
 	"a request above the limit":        frame(1<<30, 0, 0, 0, 9, 0, 0, 0, 1),
@@ -105,32 +107,33 @@ var severed = map[string][]byte{
 	"a Produce that ends in its topic": frame(20, 0, 0, 0, 3, 0, 0, 0, 1, 255, 255, 255, 255, 0, 1, 0, 0, 0, 1, 0, 0),
 }
 
-// spoilt are batches of one record, changed.
-var spoilt = map[string]func(b []byte) []byte{
+// batchCorruptions holds functions that each corrupt a batch of one record.
+var batchCorruptions = map[string]func(b []byte) []byte{
 	"records with a wrong magic":    func(b []byte) []byte { b[16] = 1; return b },
 	"records with a wrong checksum": func(b []byte) []byte { b[17]++; return b },
 	"records that are none":         func([]byte) []byte { return bytes.Repeat([]byte("records "), 20) },
 	"a batch with a wrong count": func(b []byte) []byte {
-		b[60]++ // of records, and the last one's place among them
+		b[60]++ // the record count, and below it the last offset delta
 		b[26]++
 		binary.BigEndian.PutUint32(b[17:], crc32.Checksum(b[21:], crc32.MakeTable(crc32.Castagnoli)))
 		return b
 	},
 }
 
-// groups are names that none may have.
-var groups = map[string]string{"a group without a name": "", "a group with a name of 10 KiB": strings.Repeat("g", 10<<10)}
+// invalidGroupIDs holds group IDs that the node must reject.
+var invalidGroupIDs = map[string]string{"a group without a name": "", "a group with a name of 10 KiB": strings.Repeat("g", 10<<10)}
 
-// TestHostileInputIsAnsweredAsThePageSaysAndOthersNoticeNothing: after each a client that means well goes on, on its own connection.
-func TestHostileInputIsAnsweredAsThePageSaysAndOthersNoticeNothing(t *testing.T) {
+// Each malformed input must have the result that hostilePage documents, and must not affect a
+// well-behaved client on another connection.
+func TestHostileInputHandledAsDocumented(t *testing.T) {
 	t.Parallel()
-	said := &journal{Handler: slog.DiscardHandler, news: make(chan struct{}, 1)}
-	c := start(t, 1, func(cfg *node.Config) { cfg.Logger = slog.New(said) })
-	c.topic("t", 1)
-	cl := c.kafka(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	disconnects := &disconnectLog{Handler: slog.DiscardHandler, logged: make(chan struct{}, 1)}
+	c := startCluster(t, 1, func(cfg *node.Config) { cfg.Logger = slog.New(disconnects) })
+	c.createTopic("t", 1)
+	cl := c.kafkaClient(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	must(t, cl.ProduceSync(c.ctx, kgo.StringRecord("before")).FirstErr())
 	rows := hostileRows(t)
-	hold := func(what, got string) {
+	check := func(what, got string) {
 		want, there := rows[what]
 		if !there || !strings.Contains(got, want) {
 			t.Errorf("%s is answered with %q; the page has %q", what, got, want)
@@ -139,35 +142,35 @@ func TestHostileInputIsAnsweredAsThePageSaysAndOthersNoticeNothing(t *testing.T)
 		must(t, cl.ProduceSync(c.ctx, kgo.StringRecord("after "+what)).FirstErr())
 	}
 	addr := c.Nodes[1].KafkaAddrs()[0]
-	for what, b := range severed { // in any order, like what follows
+	for what, b := range fatalInputs { // order does not matter, here or in the loops below
 		w := c.dial(addr)
 		w.send(b)
-		if !w.ends() {
+		if !w.isClosedByNode() {
 			t.Errorf("%s: the connection goes on", what)
 		}
-		hold(what, said.next(c.ctx))
+		check(what, disconnects.next(c.ctx))
 	}
-	for what, spoil := range spoilt {
+	for what, corrupt := range batchCorruptions {
 		batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: bytes.Repeat([]byte("x"), 100)}})
 		must(t, err)
-		hold(what, kerr.ErrorForCode(c.dial(addr).produce(spoil(batch))).Error())
+		check(what, kerr.ErrorForCode(c.dial(addr).produce(corrupt(batch))).Error())
 	}
 	c.awaitCoordinators()
-	for what, group := range groups {
+	for what, group := range invalidGroupIDs {
 		resp := new(kmsg.JoinGroupResponse)
-		must(t, resp.ReadFrom(c.dial(addr).ask(1, &kmsg.JoinGroupRequest{Group: group, SessionTimeoutMillis: 10_000, ProtocolType: "consumer"})[4:]))
-		hold(what, kerr.ErrorForCode(resp.ErrorCode).Error())
+		must(t, resp.ReadFrom(c.dial(addr).roundTrip(1, &kmsg.JoinGroupRequest{Group: group, SessionTimeoutMillis: 10_000, ProtocolType: "consumer"})[4:]))
+		check(what, kerr.ErrorForCode(resp.ErrorCode).Error())
 	}
 	if len(rows) > 0 {
 		t.Errorf("nothing tests these rows: %v", rows)
 	}
 }
 
-// produce sends a batch as it is, and returns the code of the answer.
-func (w *wire) produce(batch []byte) int16 {
+// produce sends a batch unmodified and returns the response's error code.
+func (w *rawConn) produce(batch []byte) int16 {
 	w.t.Helper()
 	resp := &kmsg.ProduceResponse{Version: 3}
-	must(w.t, resp.ReadFrom(w.ask(1, &kmsg.ProduceRequest{Version: 3, Acks: -1, TimeoutMillis: 10_000,
+	must(w.t, resp.ReadFrom(w.roundTrip(1, &kmsg.ProduceRequest{Version: 3, Acks: -1, TimeoutMillis: 10_000,
 		Topics: []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}})[4:]))
 	return resp.Topics[0].Partitions[0].ErrorCode
 }

@@ -17,10 +17,10 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func TestWhatAKafkaProducerWritesAnybodyReads(t *testing.T) {
+func TestProduceIsReadableOverBothProtocols(t *testing.T) {
 	t.Parallel()
-	c := start(t, 3)
-	for codec, how := range map[string]kgo.CompressionCodec{ // in any order
+	c := startCluster(t, 3)
+	for codec, how := range map[string]kgo.CompressionCodec{ // order does not matter
 		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 	} {
 		t.Run(codec, func(t *testing.T) { c.writeAndRead(t, codec, how) })
@@ -28,8 +28,8 @@ func TestWhatAKafkaProducerWritesAnybodyReads(t *testing.T) {
 }
 
 func (c *cluster) writeAndRead(t *testing.T, topic string, how kgo.CompressionCodec) {
-	c.topic(topic, 3)
-	cl := c.kafka(kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(how), kgo.ConsumeTopics(topic))
+	c.createTopic(topic, 3)
+	cl := c.kafkaClient(kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(how), kgo.ConsumeTopics(topic))
 	var want []string
 	for i := range 1000 {
 		want = append(want, fmt.Sprintf("record %04d", i))
@@ -51,7 +51,7 @@ func (c *cluster) writeAndRead(t *testing.T, topic string, how kgo.CompressionCo
 			}
 		})
 	}
-	ours := c.read(topic, 3)
+	ours := c.readTopic(topic, 3)
 	slices.Sort(theirs)
 	slices.Sort(ours)
 	if !slices.Equal(theirs, want) || !slices.Equal(ours, want) {
@@ -59,11 +59,11 @@ func (c *cluster) writeAndRead(t *testing.T, topic string, how kgo.CompressionCo
 	}
 }
 
-// read reads a whole topic with our own client.
-func (c *cluster) read(topic string, partitions int) (values []string) {
+// readTopic reads a whole topic with the Go client.
+func (c *cluster) readTopic(topic string, partitions int) (values []string) {
 	c.t.Helper()
 	for p := range partitions {
-		r, err := c.ours.NewReader(c.ctx, topic, client.ReadConfig{Partition: uint32(p)})
+		r, err := c.goClient.NewReader(c.ctx, topic, client.ReadConfig{Partition: uint32(p)})
 		must(c.t, err)
 		for rec, err := range r.All(c.ctx) {
 			must(c.t, err)
@@ -74,11 +74,11 @@ func (c *cluster) read(topic string, partitions int) (values []string) {
 	return values
 }
 
-func TestAFetchWaitsForTheNextRecord(t *testing.T) {
+func TestFetchWaitsForNextRecord(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1)
-	c.topic("t", 1)
-	cl := c.kafka(kgo.ConsumeTopics("t"), kgo.FetchMaxWait(20*time.Second))
+	c := startCluster(t, 1)
+	c.createTopic("t", 1)
+	cl := c.kafkaClient(kgo.ConsumeTopics("t"), kgo.FetchMaxWait(20*time.Second))
 	got := make(chan string, 1)
 	go func() {
 		cl.PollFetches(c.ctx).EachRecord(func(r *kgo.Record) { got <- string(r.Value) })
@@ -88,42 +88,42 @@ func TestAFetchWaitsForTheNextRecord(t *testing.T) {
 		t.Fatalf("read %q from an empty topic", v)
 	case <-time.After(300 * time.Millisecond):
 	}
-	_, err := c.ours.AppendOnce(c.ctx, "t", 0, client.Record{Value: []byte("late")})
+	_, err := c.goClient.AppendOnce(c.ctx, "t", 0, client.Record{Value: []byte("late")})
 	must(t, err)
 	if v := <-got; v != "late" {
 		t.Errorf("read %q", v)
 	}
 }
 
-func TestClientsAreToldTheAddressesThatGoWithTheirOwn(t *testing.T) {
+func TestMetadataAdvertisesMatchingListener(t *testing.T) {
 	t.Parallel()
-	doors := [][]string{{testkit.Addr(t), testkit.Addr(t)}, {testkit.Addr(t), testkit.Addr(t)}}
-	c := start(t, 2, func(cfg *node.Config) {
-		cfg.KafkaAddrs = doors[cfg.ID-1]
+	addrs := [][]string{{testkit.Addr(t), testkit.Addr(t)}, {testkit.Addr(t), testkit.Addr(t)}}
+	c := startCluster(t, 2, func(cfg *node.Config) {
+		cfg.KafkaAddrs = addrs[cfg.ID-1]
 		cfg.AdvertiseKafka = []string{fmt.Sprintf("host:%d", 9091+cfg.ID), fmt.Sprintf("container-%d:9092", cfg.ID)}
 	})
-	for door, want := range []string{"host:9092 host:9093", "container-1:9092 container-2:9092"} {
-		var told []string
+	for addrIndex, want := range []string{"host:9092 host:9093", "container-1:9092 container-2:9092"} {
+		var advertised []string
 		testkit.Eventually(t, "node 1 lists both brokers", func() bool {
 			resp := kmsg.NewPtrMetadataResponse()
-			must(t, resp.ReadFrom(c.dial(doors[0][door]).ask(1, kmsg.NewPtrMetadataRequest())[4:]))
-			told = nil
+			must(t, resp.ReadFrom(c.dial(addrs[0][addrIndex]).roundTrip(1, kmsg.NewPtrMetadataRequest())[4:]))
+			advertised = nil
 			for _, b := range resp.Brokers {
-				told = append(told, fmt.Sprintf("%s:%d", b.Host, b.Port))
+				advertised = append(advertised, fmt.Sprintf("%s:%d", b.Host, b.Port))
 			}
-			return len(told) >= 2
+			return len(advertised) >= 2
 		})
-		if got := strings.Join(told, " "); got != want {
-			t.Errorf("who comes by address %d is told %s, want %s", door, got, want)
+		if got := strings.Join(advertised, " "); got != want {
+			t.Errorf("listener %d advertises %s, want %s", addrIndex, got, want)
 		}
 	}
 }
 
-func TestAProducerHearsWhatIsWrong(t *testing.T) {
+func TestProduceReturnsErrorCodes(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1, func(cfg *node.Config) { cfg.RecordBytesMax = 1000 })
-	c.topic("t", 1)
-	cl := c.kafka(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.UnknownTopicRetries(1))
+	c := startCluster(t, 1, func(cfg *node.Config) { cfg.RecordBytesMax = 1000 })
+	c.createTopic("t", 1)
+	cl := c.kafkaClient(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.UnknownTopicRetries(1))
 	for _, x := range []struct {
 		topic string
 		bytes int
@@ -140,10 +140,10 @@ func TestAProducerHearsWhatIsWrong(t *testing.T) {
 	}
 }
 
-func TestRequestsAreAnsweredInTheirOrder(t *testing.T) {
+func TestResponsesFollowRequestOrder(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1)
-	c.topic("t", 1)
+	c := startCluster(t, 1)
+	c.createTopic("t", 1)
 	w := c.dial(c.Nodes[1].KafkaAddrs()[0])
 	f := kmsg.NewRequestFormatter()
 	var all []byte
@@ -152,22 +152,22 @@ func TestRequestsAreAnsweredInTheirOrder(t *testing.T) {
 	}
 	w.send(all)
 	for id := range int32(100) {
-		if got := w.answer()[:4]; got[3] != byte(id) {
+		if got := w.readResponse()[:4]; got[3] != byte(id) {
 			t.Fatalf("answer %d is for request %v", id, got)
 		}
 	}
 }
 
-func TestVersionsThatAreNotOffered(t *testing.T) {
+func TestAPIVersionsUnsupportedVersion(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1)
+	c := startCluster(t, 1)
 	w := c.dial(c.Nodes[1].KafkaAddrs()[0])
 	req := kmsg.NewPtrApiVersionsRequest()
 	b := kmsg.NewRequestFormatter().AppendRequest(nil, req, 7)
-	b[7] = 99 // its version
+	b[7] = 99 // low byte of the request version
 	w.send(b)
-	resp := kmsg.NewPtrApiVersionsResponse() // in version 0
-	must(t, resp.ReadFrom(w.answer()[4:]))
+	resp := kmsg.NewPtrApiVersionsResponse() // the response uses version 0
+	must(t, resp.ReadFrom(w.readResponse()[4:]))
 	if resp.ErrorCode != kerr.UnsupportedVersion.Code || len(resp.ApiKeys) == 0 {
 		t.Errorf("an ApiVersions request of version 99 is answered by %+v", resp)
 	}
@@ -178,9 +178,9 @@ func TestVersionsThatAreNotOffered(t *testing.T) {
 	}
 }
 
-func TestWhoWantsNoAnswerIsCutOffWhenRecordsAreNotTaken(t *testing.T) {
+func TestProduceAcksZeroErrorClosesConnection(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1)
+	c := startCluster(t, 1)
 	w := c.dial(c.Nodes[1].KafkaAddrs()[0])
 	partition := kmsg.NewProduceRequestTopicPartition()
 	topic := kmsg.NewProduceRequestTopic()
@@ -188,7 +188,7 @@ func TestWhoWantsNoAnswerIsCutOffWhenRecordsAreNotTaken(t *testing.T) {
 	req := kmsg.NewPtrProduceRequest()
 	req.Version, req.Acks, req.TimeoutMillis, req.Topics = 7, 0, 10_000, []kmsg.ProduceRequestTopic{topic}
 	w.send(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1))
-	if !w.ends() {
+	if !w.isClosedByNode() {
 		t.Error("the client believes that its records were taken")
 	}
 }

@@ -15,25 +15,26 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// faults are what is planted in consumers, each in a group of its own name.
-var faults = map[string]multiraftv1.LagCause{
+// lagCauses maps each consumer group to the expected diagnosis. The group's name selects the fault
+// that its consumer simulates.
+var lagCauses = map[string]multiraftv1.LagCause{
 	"nobody": multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER, "idle": multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING,
 	"careless": multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING, "slow": multiraftv1.LagCause_LAG_CAUSE_SLOW,
 	"well": multiraftv1.LagCause_LAG_CAUSE_UNSPECIFIED,
 }
 
-func TestEachOfFourFaultsOfConsumersIsNamedAndHowLongTheyAreBehind(t *testing.T) {
+func TestConsumerLagReportsCauseAndDuration(t *testing.T) {
 	t.Parallel()
-	c := start(t, 3, func(cfg *node.Config) { cfg.LagInterval = time.Second })
-	c.topic("t", 1)
+	c := startCluster(t, 3, func(cfg *node.Config) { cfg.LagInterval = time.Second })
+	c.createTopic("t", 1)
 	c.awaitCoordinators()
 	fill := func(records int) [2]time.Time {
 		began := time.Now()
-		c.fill("t", records)
+		c.produceN("t", records)
 		return [2]time.Time{began, time.Now()}
 	}
 	early := fill(5)
-	c.commitAll("nobody")
+	c.pollAndCommit("nobody")
 	late := fill(1000)
 	// The interval in which each group's oldest uncommitted record was stored. A group that commits
 	// moves from the early records to the late ones.
@@ -42,39 +43,39 @@ func TestEachOfFourFaultsOfConsumersIsNamedAndHowLongTheyAreBehind(t *testing.T)
 	var work sync.WaitGroup
 	ctx, stop := context.WithCancel(c.ctx)
 	t.Cleanup(func() { stop(); work.Wait() })
-	for name := range faults { // each by itself: the order does not matter
+	for name := range lagCauses { // order does not matter
 		if name != "nobody" {
-			work.Go(func() { consume(ctx, c.member(name), name) })
+			work.Go(func() { consumeWithFault(ctx, c.newManualCommitMember(name), name) })
 		}
 	}
 	left := []string{"nobody", "idle", "careless", "slow"}
 	testkit.Eventually(t, "every fault is diagnosed", func() error {
-		left = slices.DeleteFunc(left, func(g string) bool { return c.blamed(g, stored[g]) })
-		if c.blamed("well", stored["well"]); len(left) > 0 {
+		left = slices.DeleteFunc(left, func(g string) bool { return c.hasLagCause(g, stored[g]) })
+		if c.hasLagCause("well", stored["well"]); len(left) > 0 {
 			return fmt.Errorf("no cause for the groups %q", left)
 		}
 		return nil
 	})
-	c.wantLagInMetrics(stored)
+	c.checkLagMetrics(stored)
 }
 
-// commitAll has a group read all that there is.
-func (c *cluster) commitAll(group string) {
+// pollAndCommit makes a group read the available records and commit their offsets.
+func (c *cluster) pollAndCommit(group string) {
 	c.t.Helper()
-	cl := c.member(group)
+	cl := c.newManualCommitMember(group)
 	must(c.t, cl.PollFetches(c.ctx).Err())
 	must(c.t, cl.CommitUncommittedOffsets(c.ctx))
 	cl.Close()
 }
 
-func (c *cluster) member(group string) *kgo.Client {
+func (c *cluster) newManualCommitMember(group string) *kgo.Client {
 	c.t.Helper()
-	return c.kafka(kgo.ClientID(group), kgo.ConsumerGroup(group), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(),
+	return c.kafkaClient(kgo.ClientID(group), kgo.ConsumerGroup(group), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(),
 		kgo.FetchMaxWait(250*time.Millisecond))
 }
 
-// consume reads as one does who has a fault.
-func consume(ctx context.Context, cl *kgo.Client, fault string) {
+// consumeWithFault runs a consumer that simulates the named fault, until ctx is canceled.
+func consumeWithFault(ctx context.Context, cl *kgo.Client, fault string) {
 	if fault == "idle" {
 		cl.PauseFetchTopics("t")
 	}
@@ -86,26 +87,27 @@ func consume(ctx context.Context, cl *kgo.Client, fault string) {
 	defer pause.Stop()
 	for ctx.Err() == nil {
 		if got := cl.PollRecords(ctx, most); got.NumRecords() > 0 && fault != "careless" {
-			_ = cl.CommitUncommittedOffsets(ctx) // what was not committed shows as another cause
+			_ = cl.CommitUncommittedOffsets(ctx) // a failed commit shows up as a wrong lag cause
 		}
 		<-pause.C
 	}
 }
 
-// blamed says whether the fault of a group is known, and fails for another one, and for a lag that is wrong by a second.
-func (c *cluster) blamed(group string, stored [2]time.Time) bool {
+// hasLagCause reports whether the cause of a group's lag has been diagnosed. It fails the test if
+// the cause is wrong or the lag is off by more than a second.
+func (c *cluster) hasLagCause(group string, stored [2]time.Time) bool {
 	c.t.Helper()
 	before := time.Now()
-	d, err := c.ours.DescribeConsumerGroup(c.ctx, group)
+	d, err := c.goClient.DescribeConsumerGroup(c.ctx, group)
 	if err != nil || len(d.GetPositions()) == 0 {
-		return false // it is about to begin
+		return false // the group has not started yet
 	}
 	p := d.GetPositions()[0]
 	lag := time.Duration(p.GetLagMs()) * time.Millisecond
 	if p.GetLag() > 0 && (lag < before.Sub(stored[1])-time.Second || lag > time.Since(stored[0])+time.Second) || p.LagMs == nil {
 		c.t.Errorf("group %s lacks %d records for %v: the first was stored %v ago, the others %v", group, p.GetLag(), lag, time.Since(stored[0]), time.Since(stored[1]))
 	}
-	if cause := p.GetCause(); cause != 0 && cause != faults[group] {
+	if cause := p.GetCause(); cause != 0 && cause != lagCauses[group] {
 		c.t.Errorf("group %s: %v", group, d)
 	}
 	if p.GetCause() == 0 {
@@ -117,15 +119,15 @@ func (c *cluster) blamed(group string, stored [2]time.Time) bool {
 	return true
 }
 
-func (c *cluster) wantLagInMetrics(stored map[string][2]time.Time) {
+func (c *cluster) checkLagMetrics(stored map[string][2]time.Time) {
 	c.t.Helper()
-	const tolerance = 3 * time.Second // the figures are refreshed once per LagInterval
+	const tolerance = 3 * time.Second // the metrics are refreshed once per LagInterval
 	began := time.Now()
-	groups, err := c.ours.ListConsumerGroups(c.ctx)
+	groups, err := c.goClient.ListConsumerGroups(c.ctx)
 	must(c.t, err)
 	sums := map[string]float64{}
 	for id := range c.Nodes {
-		for name, v := range c.shown(id) {
+		for name, v := range c.metricSums(id) {
 			sums[name] += v
 		}
 	}
@@ -147,6 +149,6 @@ func (c *cluster) wantLagInMetrics(stored map[string][2]time.Time) {
 		c.t.Errorf("the metrics report %v s of lag in total, want %v to %v", s, leastSum, mostSum)
 	}
 	if n := sums["consumer_lag_records"]; n < 1000+2*1005 || n > 1000+3*1005 {
-		c.t.Errorf("the metrics say that %v records lack: %s", n, fmt.Sprint(sums))
+		c.t.Errorf("the metrics report a lag of %v records: %s", n, fmt.Sprint(sums))
 	}
 }

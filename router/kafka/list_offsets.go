@@ -11,40 +11,40 @@ import (
 	"github.com/multiraftd/multiraftd/router/broker"
 )
 
-// What ListOffsets asks for instead of a time.
+// Special values of the timestamp in a ListOffsets request.
 const (
-	latest   = -1
-	earliest = -2
-	newest   = -3 // the record with the largest timestamp
+	timestampLatest   = -1
+	timestampEarliest = -2
+	timestampLargest  = -3 // selects the record with the largest timestamp
 
-	newestVersion = 7 // has newest
+	timestampLargestVersion = 7 // first request version that supports timestampLargest
 )
 
-// ledPartitions queues the lookups of a request's partitions, so that they can all confirm their
-// leadership concurrently before any of them is answered.
-type ledPartitions struct {
-	leds []*broker.Led
-	errs []error
+// partitionLookups queues the lookup results of a request's partitions, so that all of them can
+// confirm their leadership concurrently before the response is built.
+type partitionLookups struct {
+	partitions []*broker.Led
+	errs       []error
 }
 
-func (p *ledPartitions) add(led *broker.Led, err error) {
-	p.leds, p.errs = append(p.leds, led), append(p.errs, err)
+func (p *partitionLookups) add(led *broker.Led, err error) {
+	p.partitions, p.errs = append(p.partitions, led), append(p.errs, err)
 }
 
-func (p *ledPartitions) next() (*broker.Led, error) {
-	led, err := p.leds[0], p.errs[0]
-	p.leds, p.errs = p.leds[1:], p.errs[1:]
+func (p *partitionLookups) next() (*broker.Led, error) {
+	led, err := p.partitions[0], p.errs[0]
+	p.partitions, p.errs = p.partitions[1:], p.errs[1:]
 	return led, err
 }
 
 func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest) kmsg.Response {
-	var found ledPartitions
+	var found partitionLookups
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			found.add(h.auth.led(ctx, req, t.Topic, p.Partition))
+			found.add(h.auth.leaderPartition(ctx, req, t.Topic, p.Partition))
 		}
 	}
-	h.broker.Confirm(ctx, found.leds...)
+	h.broker.Confirm(ctx, found.partitions...)
 	resp := kmsg.NewPtrListOffsetsResponse()
 	for _, t := range req.Topics {
 		topic := kmsg.NewListOffsetsResponseTopic()
@@ -57,45 +57,47 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 	return resp
 }
 
-// listOffset finds an offset of a partition. By a time it is that of the first record which has that time or a later one from its
-// client; without any, the answer has no offset and no error.
-func listOffset(ctx context.Context, req *kmsg.ListOffsetsRequest, found *ledPartitions, want kmsg.ListOffsetsRequestTopicPartition) kmsg.ListOffsetsResponseTopicPartition {
+// listOffset resolves the offset of one partition. For a timestamp, it finds the first record whose
+// producer timestamp is equal or later. If there is none, it returns offset -1 and no error.
+func listOffset(ctx context.Context, req *kmsg.ListOffsetsRequest, found *partitionLookups, want kmsg.ListOffsetsRequestTopicPartition) kmsg.ListOffsetsResponseTopicPartition {
 	got := kmsg.NewListOffsetsResponseTopicPartition()
 	got.Partition, got.Timestamp, got.Offset, got.LeaderEpoch = want.Partition, -1, -1, -1
 	led, err := found.next()
 	switch {
 	case err != nil:
-	case want.Timestamp < newest, want.Timestamp == newest && req.Version < newestVersion:
+	case want.Timestamp < timestampLargest, want.Timestamp == timestampLargest && req.Version < timestampLargestVersion:
 		got.ErrorCode = kerr.UnsupportedVersion.Code
 		return got
-	case want.Timestamp == latest, want.Timestamp == earliest:
-		err = listEnd(ctx, led, &got, want.Timestamp)
+	case want.Timestamp == timestampLatest, want.Timestamp == timestampEarliest:
+		err = listLogBound(ctx, led, &got, want.Timestamp)
 	default:
-		err = listTimed(ctx, led, &got, want.Timestamp)
+		err = listByTimestamp(ctx, led, &got, want.Timestamp)
 	}
-	if got.ErrorCode = codeOf(err); errors.Is(err, partition.ErrNotSummedUp) {
-		got.ErrorCode = kerr.LeaderNotAvailable.Code // all clients ask again: librdkafka does not after OFFSET_NOT_AVAILABLE
+	if got.ErrorCode = errorCode(err); errors.Is(err, partition.ErrNotSummedUp) {
+		// All clients retry after this code, whereas librdkafka does not after
+		// OFFSET_NOT_AVAILABLE.
+		got.ErrorCode = kerr.LeaderNotAvailable.Code
 	}
 	return got
 }
 
-func listEnd(ctx context.Context, led *broker.Led, got *kmsg.ListOffsetsResponseTopicPartition, which int64) error {
+func listLogBound(ctx context.Context, led *broker.Led, got *kmsg.ListOffsetsResponseTopicPartition, which int64) error {
 	start, high, err := led.CurrentBounds(ctx)
 	if err != nil {
 		return err
 	}
-	if got.Offset = int64(high); which == earliest {
+	if got.Offset = int64(high); which == timestampEarliest {
 		got.Offset = int64(start)
 	}
-	got.LeaderEpoch = epochOf(led.Term)
+	got.LeaderEpoch = leaderEpoch(led.Term)
 	return nil
 }
 
-func listTimed(ctx context.Context, led *broker.Led, got *kmsg.ListOffsetsResponseTopicPartition, millis int64) error {
+func listByTimestamp(ctx context.Context, led *broker.Led, got *kmsg.ListOffsetsResponseTopicPartition, millis int64) error {
 	var found partition.Timed
 	var ok bool
 	var err error
-	if millis == newest {
+	if millis == timestampLargest {
 		found, ok, err = led.Latest(ctx)
 	} else {
 		found, ok, err = led.FirstSince(ctx, millis)

@@ -7,8 +7,8 @@ import "github.com/multiraftd/multiraftd/router/broker"
 type listener struct {
 	server  *Server
 	broker  *broker.Direct
-	offers  offerTable
-	watcher arrivalWatcher
+	apis    apiTable
+	watcher stuckClientWatcher
 
 	records   recordHandler
 	cluster   metadataHandler
@@ -19,24 +19,24 @@ type listener struct {
 	security  securityHandler
 }
 
-// newListener wires the handlers for the node's Kafka address with the index door.
-func newListener(s *Server, door int) *listener {
+// newListener wires the handlers for the node's Kafka address at addrIndex.
+func newListener(s *Server, addrIndex int) *listener {
 	b := s.Broker
-	cat := &catalog{broker: b, door: door}
+	cat := &catalog{broker: b, addrIndex: addrIndex}
 	auth := &authorizer{gate: s.Gate, broker: b, catalog: cat}
 	l := &listener{
 		server:    s,
 		broker:    b,
-		watcher:   arrivalWatcher{broker: b, catalog: cat, arrivals: s.arrivals, logger: s.Logger},
+		watcher:   stuckClientWatcher{broker: b, catalog: cat, tracker: s.stuckClients, logger: s.Logger},
 		records:   recordHandler{broker: b, auth: auth},
 		groups:    groupHandler{broker: b, auth: auth, catalog: cat},
 		topics:    topicHandler{broker: b, auth: auth, catalog: cat, logger: s.Logger},
-		configs:   configHandler{broker: b, auth: auth, catalog: cat, autoCreates: s.AutoCreate},
+		configs:   configHandler{broker: b, auth: auth, catalog: cat, autoCreateTopics: s.AutoCreate},
 		placement: placementHandler{broker: b, auth: auth, catalog: cat},
 		security:  securityHandler{broker: b, auth: auth},
 	}
-	l.cluster = metadataHandler{broker: b, auth: auth, catalog: cat, topics: &l.topics, autoCreates: s.AutoCreate, dataDir: s.DataDir}
-	l.offers = offers(l)
-	auth.offers = l.offers
+	l.cluster = metadataHandler{broker: b, auth: auth, catalog: cat, topics: &l.topics, autoCreateTopics: s.AutoCreate, dataDir: s.DataDir}
+	l.apis = supportedAPIs(l)
+	auth.apis = l.apis
 	return l
 }

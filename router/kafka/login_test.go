@@ -22,94 +22,94 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func TestClientsLogInByEachMechanism(t *testing.T) {
+func TestSASLPasswordMechanisms(t *testing.T) {
 	t.Parallel()
-	g := startGuarded(t)
-	g.user("ada", rule("ada", acl.All, acl.Topic, "t"))
-	g.newTopic("t")
+	g := startAuthCluster(t)
+	g.createUser("ada", allowRule("ada", acl.All, acl.Topic, "t"))
+	g.createTopicAsAdmin("t")
 	for name, opt := range map[string]func(password string) kgo.Opt{
-		"SCRAM-SHA-256": func(p string) kgo.Opt { return byPassword("ada", p) },
+		"SCRAM-SHA-256": func(p string) kgo.Opt { return withPassword("ada", p) },
 		"SCRAM-SHA-512": func(p string) kgo.Opt { return kgo.SASL(scram.Auth{User: "ada", Pass: p}.AsSha512Mechanism()) },
 		"PLAIN":         func(p string) kgo.Opt { return kgo.SASL(plain.Auth{User: "ada", Pass: p}.AsMechanism()) },
-	} { // in any order
-		if err := g.kafka(opt("ada")).ProduceSync(g.ctx, &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
+	} { // order does not matter
+		if err := g.kafkaClient(opt("ada")).ProduceSync(g.ctx, &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		err := g.kafka(opt("adam")).Ping(g.ctx)
+		err := g.kafkaClient(opt("adam")).Ping(g.ctx)
 		if !errors.Is(err, kerr.SaslAuthenticationFailed) || !strings.Contains(err.Error(), "user or password is wrong") {
 			t.Errorf("%s with a wrong password: %v", name, err)
 		}
 	}
-	if err := g.kafka(byPassword("eve", "eve")).Ping(g.ctx); !errors.Is(err, kerr.SaslAuthenticationFailed) {
-		t.Errorf("somebody who is no user: %v", err)
+	if err := g.kafkaClient(withPassword("eve", "eve")).Ping(g.ctx); !errors.Is(err, kerr.SaslAuthenticationFailed) {
+		t.Errorf("unknown user: %v", err)
 	}
 }
 
-// TestALogInWithoutKafkasHeaderIsUnderstood speaks as clients of Kafka 0.10 do.
-func TestALogInWithoutKafkasHeaderIsUnderstood(t *testing.T) {
+// Kafka 0.10 clients send SASL messages without a Kafka header.
+func TestSASLWithoutKafkaHeader(t *testing.T) {
 	t.Parallel()
-	g := startGuarded(t)
+	g := startAuthCluster(t)
 	addr := g.Nodes[1].KafkaAddrs()[0]
-	handshake := func(w *wire) {
+	handshake := func(w *rawConn) {
 		resp := kmsg.NewPtrSASLHandshakeResponse()
-		must(t, resp.ReadFrom(w.ask(1, &kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"})[4:]))
+		must(t, resp.ReadFrom(w.roundTrip(1, &kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"})[4:]))
 		must(t, kerr.ErrorForCode(resp.ErrorCode))
 	}
 	token := func(password string) []byte {
-		said := "\x00root\x00" + password
-		return append(binary.BigEndian.AppendUint32(nil, uint32(len(said))), said...)
+		message := "\x00root\x00" + password
+		return append(binary.BigEndian.AppendUint32(nil, uint32(len(message))), message...)
 	}
 	w := g.dial(addr)
 	handshake(w)
 	w.send(token(rootPassword))
-	if n := w.size(); n != 0 {
+	if n := w.readSize(); n != 0 {
 		t.Errorf("the log-in is answered with %d bytes", n)
 	}
 	made := kmsg.NewPtrCreateTopicsResponse()
-	must(t, made.ReadFrom(w.ask(2, &kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "t", NumPartitions: 1, ReplicationFactor: 1}}})[4:]))
+	must(t, made.ReadFrom(w.roundTrip(2, &kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "t", NumPartitions: 1, ReplicationFactor: 1}}})[4:]))
 	must(t, kerr.ErrorForCode(made.Topics[0].ErrorCode))
 
 	w = g.dial(addr)
 	handshake(w)
 	w.send(token("wrong"))
-	if !w.ends() {
+	if !w.isClosedByNode() {
 		t.Error("a wrong password is answered")
 	}
 }
 
-func TestWhoFailsToLogInWaitsForTheEnd(t *testing.T) {
+func TestSASLFailureDelaysClose(t *testing.T) {
 	t.Parallel()
-	g := startGuarded(t)
+	g := startAuthCluster(t)
 	w := g.dial(g.Nodes[1].KafkaAddrs()[0])
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
 	sent := time.Now()
-	must(t, resp.ReadFrom(w.ask(1, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00root\x00" + rootPassword)})[4:]))
+	must(t, resp.ReadFrom(w.roundTrip(1, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00root\x00" + rootPassword)})[4:]))
 	if resp.ErrorCode != kerr.SaslAuthenticationFailed.Code || resp.ErrorMessage == nil {
 		t.Errorf("without a handshake: %+v", resp)
 	}
-	if !w.ends() || time.Since(sent) < 100*time.Millisecond {
+	if !w.isClosedByNode() || time.Since(sent) < 100*time.Millisecond {
 		t.Errorf("the connection ends after %v", time.Since(sent))
 	}
 }
 
-// TestAnotherPasswordEndsConnections also has one end that only waits for records.
-func TestAnotherPasswordEndsConnections(t *testing.T) {
-	g := startGuarded(t)
-	g.newTopic("t")
+// Changing a password or deleting the user closes the connection, even while a Fetch is waiting.
+func TestPasswordChangeClosesConnections(t *testing.T) {
+	g := startAuthCluster(t)
+	g.createTopicAsAdmin("t")
 	for name, end := range map[string]func() error{
 		"ada": func() error {
-			_, err := g.access.AlterUser(g.ctx, &multiraftv1.AlterUserRequest{Name: "ada", Keys: keysFor(t, "other")})
+			_, err := g.access.AlterUser(g.ctx, &multiraftv1.AlterUserRequest{Name: "ada", Keys: passwordKeys(t, "other")})
 			return err
 		},
 		"bob": func() error {
 			_, err := g.access.DeleteUser(g.ctx, &multiraftv1.DeleteUserRequest{Name: "bob"})
 			return err
 		},
-	} { // in any order
-		g.user(name, rule(name, acl.Read, acl.Topic, "t"))
-		cl := g.kafka(as(name))
+	} { // order does not matter
+		g.createUser(name, allowRule(name, acl.Read, acl.Topic, "t"))
+		cl := g.kafkaClient(asUser(name))
 		must(t, cl.Ping(g.ctx))
-		fetch := asked(t, "t")[kmsg.Fetch].(*kmsg.FetchRequest)
+		fetch := sampleRequests(t, "t")[kmsg.Fetch].(*kmsg.FetchRequest)
 		testkit.Eventually(g.t, "the partition has a leader", func() bool {
 			got, err := fetch.RequestWith(g.ctx, cl)
 			must(t, err)
@@ -137,24 +137,25 @@ func TestAnotherPasswordEndsConnections(t *testing.T) {
 	}
 }
 
-// fetchIsWaiting reports whether any node in this process has a Fetch that waits for records. A test
-// that calls it must not be parallel.
+// fetchIsWaiting reports whether any node in this process has a Fetch that waits for records. A
+// test that calls it must not be parallel.
 func fetchIsWaiting() bool {
 	stacks := make([]byte, 4<<20)
-	return bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("kafka.(*fetching).pause("))
+	return bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("kafka.(*activeFetch).awaitRecords("))
 }
 
-// TestBeforeAuthorizationLogInsAreTaken: clients can be given their passwords before the cluster asks for them.
-func TestBeforeAuthorizationLogInsAreTaken(t *testing.T) {
+// Authentication works while authorization is off, so that clients can get their passwords before
+// it is enabled.
+func TestSASLWorksWithAuthorizationOff(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1)
-	g := administrate(c, insecure.NewCredentials())
-	g.user("ada")
-	for name, want := range map[string]bool{"ada": true, "eve": false} { // in any order
-		if err := c.kafka(as(name)).Ping(c.ctx); (err == nil) != want {
+	c := startCluster(t, 1)
+	g := withAdminClients(c, insecure.NewCredentials())
+	g.createUser("ada")
+	for name, want := range map[string]bool{"ada": true, "eve": false} { // order does not matter
+		if err := c.kafkaClient(asUser(name)).Ping(c.ctx); (err == nil) != want {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	c.topic("t", 1)
-	must(t, c.kafka().ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
+	c.createTopic("t", 1)
+	must(t, c.kafkaClient().ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
 }

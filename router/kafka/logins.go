@@ -9,74 +9,77 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// loginsInterval is between two looks whether users are what they were: for so long at most a connection outlives a password, once the
-// node has heard of another one.
-const loginsInterval = time.Second
+// loginCheckInterval is how often logins are revalidated. A connection stays open at most this long
+// after the node learns of a password change.
+const loginCheckInterval = time.Second
 
 var (
 	errPasswordChanged = errors.New("the connection's login is no longer valid: the user's password changed, or the user was deleted")
 	errTokenExpired    = errors.New("the client's OAuth token expired")
 )
 
-// login is how long one holds.
+// login holds what determines how long a connection's authentication stays valid.
 type login struct {
-	user  *metav1.User // by a password: for as long as the user has the same; nil = by a token
-	until time.Time    // by a token
+	user   *metav1.User // the user at the time of a password login; nil for a token login
+	expiry time.Time    // expiry time of the token
 }
 
-// ended says why a login holds no more.
-func (l login) ended(now *metadata.Access, at time.Time) error {
+// validate returns an error if the token has expired, the password has changed or the user was
+// deleted.
+func (l login) validate(users *metadata.Access, at time.Time) error {
 	switch {
-	case l.user == nil && !at.Before(l.until):
+	case l.user == nil && !at.Before(l.expiry):
 		return errTokenExpired
-	case l.user != nil && !now.StillHolds(l.user):
+	case l.user != nil && !users.StillHolds(l.user):
 		return errPasswordChanged
 	}
 	return nil
 }
 
-// logins are the connections whose clients have logged in by a password or a token.
-type logins struct {
-	mu sync.Mutex
-	of map[*session]login
+// loginRegistry tracks the sessions that authenticated with a password or a token.
+type loginRegistry struct {
+	mu        sync.Mutex
+	bySession map[*session]login
 }
 
-func (l *logins) enter(c *session, is login) {
+func (l *loginRegistry) add(c *session, entry login) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.of[c] = is
+	l.bySession[c] = entry
 }
 
-func (l *logins) leave(c *session) {
+func (l *loginRegistry) remove(c *session) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.of, c)
+	delete(l.bySession, c)
 }
 
-// over returns the connections whose log-ins hold no more, with why.
-func (l *logins) over(now *metadata.Access, at time.Time) map[*session]error {
+// expired returns the sessions whose login is no longer valid, each with the reason.
+func (l *loginRegistry) expired(users *metadata.Access, at time.Time) map[*session]error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := map[*session]error{}
-	for c, is := range l.of { // in any order: each ends by itself
-		if err := is.ended(now, at); err != nil {
+	for c, entry := range l.bySession { // order does not matter: sessions are independent
+		if err := entry.validate(users, at); err != nil {
 			all[c] = err
 		}
 	}
 	return all
 }
 
-// watchLogins ends connections, also those that only wait for records.
+// watchLogins periodically closes the connections whose login has expired, including those that are
+// only waiting for records.
 func (s *Server) watchLogins() {
-	look := time.NewTicker(loginsInterval)
-	defer look.Stop()
+	ticker := time.NewTicker(loginCheckInterval)
+	defer ticker.Stop()
 	for {
-		for c, why := range s.logins.over(s.Broker.Table().Meta.Access(), time.Now()) { // in any order, likewise
-			s.complain(c.user.Host, why)
-			c.end()
+		// The order does not matter: sessions are independent.
+		for c, why := range s.logins.expired(s.Broker.Table().Meta.Access(), time.Now()) {
+			s.logDisconnect(c.caller.Host, why)
+			c.closeConn()
 		}
 		select {
-		case <-look.C:
+		case <-ticker.C:
 		case <-s.ctx.Done():
 			return
 		}

@@ -17,38 +17,41 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// metadataHandler serves the requests that describe the cluster and locate leaders and coordinators.
+// metadataHandler serves the requests that describe the cluster and locate leaders and
+// coordinators.
 type metadataHandler struct {
-	broker      *broker.Direct
-	auth        *authorizer
-	catalog     *catalog
-	topics      *topicHandler // creates topics on first use
-	autoCreates bool
-	dataDir     string
+	broker           *broker.Direct
+	auth             *authorizer
+	catalog          *catalog
+	topics           *topicHandler // creates topics on first use
+	autoCreateTopics bool
+	dataDir          string
 }
 
-// epochOf is a leader's epoch: the term of its leadership.
-func epochOf(term uint64) int32 { return int32(min(term, math.MaxInt32)) }
+// leaderEpoch converts a Raft term to a Kafka leader epoch, capped at math.MaxInt32.
+func leaderEpoch(term uint64) int32 { return int32(min(term, math.MaxInt32)) }
 
-// partitionBytes is what a partition takes in an answer, with its replicas, and while that is made.
+// partitionBytes estimates the memory needed to build and encode one partition of a Metadata
+// response, including its replicas.
 const partitionBytes = 256
 
-// When leadership is handed over, as it is soon after a topic's creation, a partition has no leader for some milliseconds. Clients
-// would ask again, but some go where they are sent, and -1 is nowhere. So an answer waits for leaders, and no longer than this, since
-// what the client has asked for meanwhile waits too.
+// During a leadership transfer, which is common soon after a topic is created, a partition has no
+// leader for a few milliseconds. Most clients retry, but some try to connect to leader -1. A
+// Metadata response therefore waits for leaders. The wait is short because it also delays the
+// connection's later responses.
 const (
-	handoverTimeout = 100 * time.Millisecond
-	handoverLook    = 5 * time.Millisecond
+	leaderWaitMax      = 100 * time.Millisecond
+	leaderPollInterval = 5 * time.Millisecond
 )
 
-// metadata says where the nodes are, and which of them lead what. Nodes without an address at this door are none to Kafka's
-// clients.
+// metadata returns the brokers and the partition leaders. It omits nodes that have no Kafka address
+// for this listener.
 func (h *metadataHandler) metadata(ctx context.Context, c *conn, req *kmsg.MetadataRequest) kmsg.Response {
 	resp := kmsg.NewPtrMetadataResponse()
 	resp.ClusterID, resp.ControllerID = kmsg.StringPtr(h.broker.Cluster()), -1
 	known := map[uint64]bool{}
 	for _, n := range h.broker.Table().Meta.Nodes() {
-		if b, ok := h.catalog.brokerOf(n); ok {
+		if b, ok := h.catalog.brokerForNode(n); ok {
 			resp.Brokers, known[n.GetNodeId()] = append(resp.Brokers, b), true
 		}
 	}
@@ -57,43 +60,43 @@ func (h *metadataHandler) metadata(ctx context.Context, c *conn, req *kmsg.Metad
 	}
 	var topics []*metav1.Topic
 	if req.Topics != nil && (req.Version > 0 || len(req.Topics) > 0) {
-		topics, resp.Topics = h.find(ctx, req)
+		topics, resp.Topics = h.resolveTopics(ctx, req)
 	} else {
-		topics = h.auth.topicsSeen(ctx)
+		topics = h.auth.visibleTopics(ctx)
 	}
 	partitions := 0
 	for _, t := range topics {
 		partitions += len(t.GetPartitions())
 	}
 	if c.reserve(ctx, partitions*partitionBytes) != nil {
-		return nil // the connection has ended
+		return nil // the connection has closed
 	}
 	h.awaitLeaders(ctx, topics)
 	for _, t := range topics {
-		got := h.describe(t, known)
+		got := h.describeTopic(t, known)
 		if req.IncludeTopicAuthorizedOperations {
-			got.AuthorizedOperations = h.auth.operations(ctx, acl.Resource{Kind: acl.Topic, Name: t.GetName()})
+			got.AuthorizedOperations = h.auth.authorizedOperations(ctx, acl.Resource{Kind: acl.Topic, Name: t.GetName()})
 		}
 		resp.Topics = append(resp.Topics, got)
 	}
 	if req.IncludeClusterAuthorizedOperations {
-		resp.AuthorizedOperations = h.auth.operations(ctx, acl.TheCluster)
+		resp.AuthorizedOperations = h.auth.authorizedOperations(ctx, acl.TheCluster)
 	}
 	return resp
 }
 
-// awaitLeaders returns when all partitions of some topics have a leader, or it has waited long enough.
+// awaitLeaders waits until all partitions of the topics have a leader, for at most leaderWaitMax.
 func (h *metadataHandler) awaitLeaders(ctx context.Context, topics []*metav1.Topic) {
-	patience := time.NewTimer(handoverTimeout)
-	defer patience.Stop()
-	look := time.NewTicker(handoverLook)
-	defer look.Stop()
+	timeout := time.NewTimer(leaderWaitMax)
+	defer timeout.Stop()
+	ticker := time.NewTicker(leaderPollInterval)
+	defer ticker.Stop()
 	for _, t := range topics {
 		for _, p := range t.GetPartitions() {
 			for h.broker.Partition(p).Node == 0 {
 				select {
-				case <-look.C:
-				case <-patience.C:
+				case <-ticker.C:
+				case <-timeout.C:
 					return
 				case <-ctx.Done():
 					return
@@ -103,11 +106,12 @@ func (h *metadataHandler) awaitLeaders(ctx context.Context, topics []*metav1.Top
 	}
 }
 
-// find returns the topics that a request names, each once, and answers for those that there are not.
-func (h *metadataHandler) find(ctx context.Context, req *kmsg.MetadataRequest) (topics []*metav1.Topic, missing []kmsg.MetadataResponseTopic) {
-	create, seen := h.autoCreates && (req.AllowAutoTopicCreation || req.Version < 4), map[any]bool{}
+// resolveTopics returns the requested topics without duplicates, and an error entry for each topic
+// that cannot be returned. It auto-creates missing topics if that is allowed.
+func (h *metadataHandler) resolveTopics(ctx context.Context, req *kmsg.MetadataRequest) (topics []*metav1.Topic, missing []kmsg.MetadataResponseTopic) {
+	create, seen := h.autoCreateTopics && (req.AllowAutoTopicCreation || req.Version < 4), map[any]bool{}
 	for _, want := range req.Topics {
-		t, err := h.auth.lookUp(ctx, req, want.Topic, want.TopicID)
+		t, err := h.auth.findTopic(ctx, req, want.Topic, want.TopicID)
 		key := any(want.TopicID)
 		if t != nil {
 			key = t.GetTopicId()
@@ -127,26 +131,27 @@ func (h *metadataHandler) find(ctx context.Context, req *kmsg.MetadataRequest) (
 		}
 		got := kmsg.NewMetadataResponseTopic()
 		got.Topic, got.TopicID = want.Topic, want.TopicID
-		got.ErrorCode, _ = describeProblem(err)
+		got.ErrorCode, _ = codeAndMessage(err)
 		missing = append(missing, got)
 	}
 	return topics, missing
 }
 
-func (h *metadataHandler) describe(t *metav1.Topic, known map[uint64]bool) kmsg.MetadataResponseTopic {
+func (h *metadataHandler) describeTopic(t *metav1.Topic, known map[uint64]bool) kmsg.MetadataResponseTopic {
 	got := kmsg.NewMetadataResponseTopic()
-	got.Topic, got.TopicID = kmsg.StringPtr(t.GetName()), h.catalog.topicID(t.GetTopicId())
+	got.Topic, got.TopicID = kmsg.StringPtr(t.GetName()), h.catalog.topicUUID(t.GetTopicId())
 	for i, p := range t.GetPartitions() {
 		got.Partitions = append(got.Partitions, h.describePartition(int32(i), h.broker.Partition(p), known))
 	}
 	return got
 }
 
-// describePartition lists the replica first that should lead, as tools expect. Those that a move is adding are replicas too, as in
-// Kafka, and in sync from when one leads or the move has ended.
+// describePartition lists the preferred leader as the first replica, as tools expect. As in Kafka,
+// the list includes the replicas that a reassignment is adding. Such a replica is in the ISR once
+// it leads or the reassignment has finished.
 func (h *metadataHandler) describePartition(number int32, v broker.Partition, known map[uint64]bool) kmsg.MetadataResponseTopicPartition {
 	p := kmsg.NewMetadataResponseTopicPartition()
-	p.Partition, p.Leader, p.LeaderEpoch = number, -1, epochOf(v.Term)
+	p.Partition, p.Leader, p.LeaderEpoch = number, -1, leaderEpoch(v.Term)
 	if known[uint64(v.Node)] {
 		p.Leader = int32(v.Node)
 	} else {
@@ -164,43 +169,44 @@ func (h *metadataHandler) describePartition(number int32, v broker.Partition, kn
 	return p
 }
 
-// electionPatience is how long a client that looks for coordinators waits for one that is being elected.
-const electionPatience = 2 * time.Second
+// coordinatorElectionTimeout is how long FindCoordinator waits for a coordinator to be elected.
+const coordinatorElectionTimeout = 2 * time.Second
 
-// findCoordinator says which node coordinates consumer groups. Versions below 4 ask for one only.
+// findCoordinator returns the coordinator node of each requested consumer group. Requests below
+// version 4 name a single group.
 func (h *metadataHandler) findCoordinator(ctx context.Context, req *kmsg.FindCoordinatorRequest) kmsg.Response {
-	ctx, cancel := context.WithTimeout(ctx, electionPatience)
+	ctx, cancel := context.WithTimeout(ctx, coordinatorElectionTimeout)
 	defer cancel()
 	resp := kmsg.NewPtrFindCoordinatorResponse()
 	if req.Version < 4 {
-		one := h.coordinatorOf(ctx, req, req.CoordinatorKey)
+		one := h.lookUpCoordinator(ctx, req, req.CoordinatorKey)
 		resp.NodeID, resp.Host, resp.Port, resp.ErrorCode, resp.ErrorMessage = one.NodeID, one.Host, one.Port, one.ErrorCode, one.ErrorMessage
 		return resp
 	}
 	for _, key := range req.CoordinatorKeys {
-		resp.Coordinators = append(resp.Coordinators, h.coordinatorOf(ctx, req, key))
+		resp.Coordinators = append(resp.Coordinators, h.lookUpCoordinator(ctx, req, key))
 	}
 	return resp
 }
 
-func (h *metadataHandler) coordinatorOf(ctx context.Context, req *kmsg.FindCoordinatorRequest, key string) kmsg.FindCoordinatorResponseCoordinator {
+func (h *metadataHandler) lookUpCoordinator(ctx context.Context, req *kmsg.FindCoordinatorRequest, key string) kmsg.FindCoordinatorResponseCoordinator {
 	one := kmsg.NewFindCoordinatorResponseCoordinator()
 	one.Key, one.NodeID, one.Port = key, -1, -1
-	if req.CoordinatorType != groupType {
-		one.ErrorCode, one.ErrorMessage = kerr.InvalidRequest.Code, kmsg.StringPtr(noTransactions)
+	if req.CoordinatorType != coordinatorTypeGroup {
+		one.ErrorCode, one.ErrorMessage = kerr.InvalidRequest.Code, kmsg.StringPtr(noTransactionsMessage)
 		return one
 	}
 	if key == "" {
 		one.ErrorCode, one.ErrorMessage = kerr.InvalidGroupID.Code, kmsg.StringPtr(coordinator.ErrInvalidGroup.Error())
 		return one
 	}
-	if err := h.auth.mayGroup(ctx, req, key); err != nil {
-		one.ErrorCode, one.ErrorMessage = groupCode(err), kmsg.StringPtr(err.Error())
+	if err := h.auth.checkGroup(ctx, req, key); err != nil {
+		one.ErrorCode, one.ErrorMessage = groupErrorCode(err), kmsg.StringPtr(err.Error())
 		return one
 	}
 	id, err := h.broker.CoordinatorNode(ctx, key)
 	n, known := h.broker.Table().Meta.Node(id)
-	if b, serves := h.catalog.brokerOf(n); err == nil && known && serves {
+	if b, serves := h.catalog.brokerForNode(n); err == nil && known && serves {
 		one.NodeID, one.Host, one.Port = b.NodeID, b.Host, b.Port
 		return one
 	}

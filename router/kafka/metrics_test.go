@@ -15,8 +15,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// shown is what a node's metrics add up to, by name.
-func (c *cluster) shown(id raftcore.NodeID) map[string]float64 {
+// metricSums scrapes a node's metrics and sums the series of each metric name.
+func (c *cluster) metricSums(id raftcore.NodeID) map[string]float64 {
 	c.t.Helper()
 	resp, err := http.Get("http://" + c.Nodes[id].HTTPAddr() + "/metrics")
 	must(c.t, err)
@@ -31,24 +31,24 @@ func (c *cluster) shown(id raftcore.NodeID) map[string]float64 {
 	return sums
 }
 
-func TestWhatKafkasClientsDoShowsInTheMetrics(t *testing.T) {
+func TestMetricsCountKafkaActivity(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1, func(cfg *node.Config) { cfg.KafkaNoAutoCreate = true })
-	c.topic("t", 1)
+	c := startCluster(t, 1, func(cfg *node.Config) { cfg.KafkaNoAutoCreate = true })
+	c.createTopic("t", 1)
 	names := []string{"kafka_requests_total", "kafka_errors_total", "kafka_rebalances_total", "kafka_connections", "kafka_groups", "kafka_group_members"}
-	before := c.shown(1)
+	before := c.metricSums(1)
 	for _, name := range names {
 		if v, there := before[name]; !there || v != 0 {
 			t.Errorf("%s is %v before there is a client, there: %v", name, v, there)
 		}
 	}
-	cl := c.kafka(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.UnknownTopicRetries(1))
+	cl := c.kafkaClient(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.UnknownTopicRetries(1))
 	must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
 	if err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "other"}).FirstErr(); !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		t.Errorf("a topic that is not there: %v", err)
 	}
 	must(t, cl.PollFetches(c.ctx).Err())
-	during := c.shown(1)
+	during := c.metricSums(1)
 	for _, name := range names {
 		if during[name] == 0 {
 			t.Errorf("%s has not moved", name)

@@ -13,18 +13,18 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// offsetCommit stores how far a group has come, in all partitions that there are.
+// offsetCommit stores a group's offsets. Unknown and unauthorized partitions fail individually.
 func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) kmsg.Response {
-	commit := &coordinator.Commit{Group: req.Group, Generation: req.Generation, Member: text(req.MemberID), Instance: orEmpty(req.InstanceID)}
+	commit := &coordinator.Commit{Group: req.Group, Generation: req.Generation, Member: validUTF8(req.MemberID), Instance: orEmpty(req.InstanceID)}
 	resp := kmsg.NewPtrOffsetCommitResponse()
 	for _, t := range req.Topics {
 		topic := kmsg.NewOffsetCommitResponseTopic()
 		topic.Topic = t.Topic
-		denied := codeOf(h.auth.mayTopic(ctx, req, t.Topic))
+		denied := errorCode(h.auth.checkTopic(ctx, req, t.Topic))
 		for _, p := range t.Partitions {
 			got := kmsg.NewOffsetCommitResponseTopicPartition()
 			got.Partition = p.Partition
-			if id, ok := h.catalog.readID(t.Topic, p.Partition); denied != 0 {
+			if id, ok := h.catalog.partitionIDForOffsets(t.Topic, p.Partition); denied != 0 {
 				got.ErrorCode = denied
 			} else if ok {
 				commit.Offsets = append(commit.Offsets, &coordinatorv1.Committed{
@@ -36,7 +36,7 @@ func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitR
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
-	code := told(ctx, h, req, req.Group, func(reply func(error)) coordinator.Request {
+	code := callCoordinatorForCode(ctx, h, req, req.Group, func(reply func(error)) coordinator.Request {
 		commit.Reply = reply
 		return commit
 	})
@@ -50,7 +50,8 @@ func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitR
 	return resp
 }
 
-// offsetFetch says how far groups have come. Versions below 8 ask for one group only, which is answered as if it were one of several.
+// offsetFetch returns committed offsets. A request below version 8 names a single group, and is
+// converted to and from the multi-group format.
 func (h *groupHandler) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) kmsg.Response {
 	resp := kmsg.NewPtrOffsetFetchResponse()
 	if req.Version >= 8 {
@@ -79,18 +80,19 @@ func (h *groupHandler) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchReq
 	return resp
 }
 
-// fetchOffsets answers for the partitions that are asked for, or without any for all that have an offset.
-func (h *groupHandler) fetchOffsets(ctx context.Context, whole *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
+// fetchOffsets returns one group's committed offsets for the requested partitions, or all its
+// offsets if the topic list is null.
+func (h *groupHandler) fetchOffsets(ctx context.Context, parent *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
 	meta := h.broker.Table().Meta
-	all, err := consult(ctx, h, whole, req.Group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
-		return &coordinator.Fetch{Group: req.Group, Member: orEmpty(req.MemberID), Epoch: req.MemberEpoch, Partitions: wantedOffsets(meta, req), Reply: reply}
+	all, err := callCoordinator(ctx, h, parent, req.Group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
+		return &coordinator.Fetch{Group: req.Group, Member: orEmpty(req.MemberID), Epoch: req.MemberEpoch, Partitions: requestedPartitions(meta, req), Reply: reply}
 	})
 	resp := kmsg.NewOffsetFetchResponseGroup()
-	resp.Group, resp.ErrorCode = req.Group, groupCode(err)
+	resp.Group, resp.ErrorCode = req.Group, groupErrorCode(err)
 	if err == nil {
-		resp.ErrorCode = h.checkTopicsKnown(ctx, whole, meta, req, all)
+		resp.ErrorCode = h.checkTopicsKnown(ctx, parent, meta, req, all)
 	}
 	if resp.ErrorCode != 0 {
 		all = nil
@@ -106,13 +108,14 @@ func (h *groupHandler) fetchOffsets(ctx context.Context, whole *kmsg.OffsetFetch
 	for _, t := range req.Topics {
 		topic := kmsg.NewOffsetFetchResponseGroupTopic()
 		topic.Topic = t.Topic
-		denied, topicID := codeOf(h.auth.mayTopic(ctx, whole, t.Topic)), readTopic(meta, t.Topic).GetTopicId()
+		denied, topicID := errorCode(h.auth.checkTopic(ctx, parent, t.Topic)), topicForOffsets(meta, t.Topic).GetTopicId()
 		for _, p := range t.Partitions {
 			got := committedOffset(p, committed[coordinator.Partition{Topic: topicID, Number: uint32(p)}])
 			if denied != 0 {
 				got = committedOffset(p, nil)
 			}
-			got.ErrorCode = cmp.Or(resp.ErrorCode, denied) // versions below 2 have no other place for that of the group
+			// Versions below 2 have no group-level error code, so each partition repeats it.
+			got.ErrorCode = cmp.Or(resp.ErrorCode, denied)
 			topic.Partitions = append(topic.Partitions, got)
 		}
 		resp.Topics = append(resp.Topics, topic)
@@ -120,15 +123,15 @@ func (h *groupHandler) fetchOffsets(ctx context.Context, whole *kmsg.OffsetFetch
 	return resp
 }
 
-// wantedOffsets returns the partitions that a request names. It does not check their numbers: the
-// coordinator may have an offset for a partition that was added and that meta does not have yet.
-func wantedOffsets(meta *metadata.State, req kmsg.OffsetFetchRequestGroup) []coordinator.Partition {
+// requestedPartitions returns the partitions that a request names. It does not check their numbers:
+// the coordinator may have an offset for a new partition that meta does not have yet.
+func requestedPartitions(meta *metadata.State, req kmsg.OffsetFetchRequestGroup) []coordinator.Partition {
 	if req.Topics == nil {
 		return nil
 	}
 	wanted := []coordinator.Partition{}
 	for _, t := range req.Topics {
-		if topic := readTopic(meta, t.Topic); topic != nil {
+		if topic := topicForOffsets(meta, t.Topic); topic != nil {
 			for _, p := range t.Partitions {
 				wanted = append(wanted, coordinator.Partition{Topic: topic.GetTopicId(), Number: uint32(p)})
 			}
@@ -138,20 +141,20 @@ func wantedOffsets(meta *metadata.State, req kmsg.OffsetFetchRequestGroup) []coo
 }
 
 // checkTopicsKnown returns a retriable error code if offsets may be missing from found only because
-// this node's metadata lags. A consumer that is told "no offset" resets its position. The metadata
-// lags if the group has an offset for a topic that was created after meta.
-func (h *groupHandler) checkTopicsKnown(ctx context.Context, whole *kmsg.OffsetFetchRequest, meta *metadata.State, req kmsg.OffsetFetchRequestGroup, found []*coordinatorv1.Committed) int16 {
+// this node's metadata lags. A consumer that receives "no offset" would reset its position. The
+// metadata lags if the group has an offset for a topic that was created after meta.
+func (h *groupHandler) checkTopicsKnown(ctx context.Context, parent *kmsg.OffsetFetchRequest, meta *metadata.State, req kmsg.OffsetFetchRequestGroup, found []*coordinatorv1.Committed) int16 {
 	asked := 0
 	for _, t := range req.Topics {
 		asked += len(t.Partitions)
 	}
 	if len(found) < asked {
 		var err error
-		found, err = consult(ctx, h, whole, req.Group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
+		found, err = callCoordinator(ctx, h, parent, req.Group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
 			return &coordinator.Fetch{Group: req.Group, Member: orEmpty(req.MemberID), Epoch: req.MemberEpoch, Reply: reply}
 		})
 		if err != nil {
-			return groupCode(err)
+			return groupErrorCode(err)
 		}
 	}
 	if hasNewerTopic(meta, found) {
@@ -164,12 +167,13 @@ func hasNewerTopic(meta *metadata.State, offsets []*coordinatorv1.Committed) boo
 	return slices.ContainsFunc(offsets, func(o *coordinatorv1.Committed) bool { return o.GetTopicId() >= meta.Allocators().Topic })
 }
 
-// committedTopics are the offsets of the topics that there still are, and that who asks may know.
+// committedTopics groups offsets by topic. It omits deleted topics and topics that the caller
+// cannot see.
 func (h *groupHandler) committedTopics(ctx context.Context, all []*coordinatorv1.Committed) (topics []kmsg.OffsetFetchResponseGroupTopic) {
 	last := uint64(0)
-	for _, o := range all { // by topic
+	for _, o := range all { // all is sorted by topic
 		t, ok := h.broker.Table().Meta.Topic(o.GetTopicId())
-		if !ok || !h.auth.seesTopic(ctx, t.GetName()) {
+		if !ok || !h.auth.canSeeTopic(ctx, t.GetName()) {
 			continue
 		}
 		if o.GetTopicId() != last {
@@ -183,7 +187,7 @@ func (h *groupHandler) committedTopics(ctx context.Context, all []*coordinatorv1
 	return topics
 }
 
-// committedOffset says how far a group has come in a partition; -1 where it has committed nothing.
+// committedOffset builds the response entry of one partition. The offset is -1 if o is nil.
 func committedOffset(partition int32, o *coordinatorv1.Committed) kmsg.OffsetFetchResponseGroupTopicPartition {
 	p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 	p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = partition, -1, -1, kmsg.StringPtr(o.GetMetadata())

@@ -18,28 +18,28 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
-// partition is what a node says of partition 0 of a topic.
-func (c *cluster) partition(cl *kgo.Client, node int, topic string) kmsg.MetadataResponseTopicPartition {
+// partitionMetadata returns a node's Metadata entry for partition 0 of a topic.
+func (c *cluster) partitionMetadata(cl *kgo.Client, node int, topic string) kmsg.MetadataResponseTopicPartition {
 	c.t.Helper()
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
-	return askNode[*kmsg.MetadataResponse](c, cl, node, req).Topics[0].Partitions[0]
+	return requestFromNode[*kmsg.MetadataResponse](c, cl, node, req).Topics[0].Partitions[0]
 }
 
 // awaitLeader waits until every node reports the leader of partition 0 of topic "t", and every
-// replica has applied the leader's whole log and is quiesced. Leadership can then move to any of them:
-// a leader that still ticks marks its followers inactive once per election timeout.
+// replica has applied the leader's whole log and is quiesced. Leadership can then move to any of
+// them: a leader that still ticks marks its followers inactive once per election timeout.
 func (c *cluster) awaitLeader(cl *kgo.Client, leader int32) {
 	c.t.Helper()
-	topic, err := c.ours.Describe(c.ctx, "t", false)
+	topic, err := c.goClient.Describe(c.ctx, "t", false)
 	must(c.t, err)
 	testkit.Eventually(c.t, fmt.Sprintf("all replicas follow node %d", leader), func() bool {
 		for id := range c.Nodes {
-			if c.partition(cl, int(id), "t").Leader != leader {
+			if c.partitionMetadata(cl, int(id), "t").Leader != leader {
 				return false
 			}
 		}
-		group, err := c.ours.DescribeGroup(c.ctx, topic.GetPartitions()[0].GetGroupId())
+		group, err := c.goClient.DescribeGroup(c.ctx, topic.GetPartitions()[0].GetGroupId())
 		must(c.t, err)
 		first := group.GetReplicas()[0]
 		return !slices.ContainsFunc(group.GetReplicas(), func(r *multiraftv1.ReplicaStatus) bool {
@@ -48,26 +48,26 @@ func (c *cluster) awaitLeader(cl *kgo.Client, leader int32) {
 	})
 }
 
-func TestLeadershipGoesToTheReplicaThatShouldHaveIt(t *testing.T) {
+func TestElectLeadersPicksPreferredReplica(t *testing.T) {
 	t.Parallel()
 	// A node that misses three ticks is refused leadership, so the ticks are long.
-	c := start(t, 3, func(cfg *node.Config) { cfg.ElectionTimeout = 3 * time.Second })
-	c.topic("t", 1)
-	cl := c.kafka()
+	c := startCluster(t, 3, func(cfg *node.Config) { cfg.ElectionTimeout = 3 * time.Second })
+	c.createTopic("t", 1)
+	cl := c.kafkaClient()
 	elect := func(kind int8, topics ...kmsg.ElectLeadersRequestTopic) map[string]int16 {
 		req := kmsg.NewPtrElectLeadersRequest()
 		req.ElectionType, req.Topics, req.TimeoutMillis = kind, topics, 20_000
 		codes := map[string]int16{}
-		for _, t := range askNode[*kmsg.ElectLeadersResponse](c, cl, 1, req).Topics {
+		for _, t := range requestFromNode[*kmsg.ElectLeadersResponse](c, cl, 1, req).Topics {
 			for _, p := range t.Partitions {
 				codes[t.Topic] = p.ErrorCode
 			}
 		}
 		return codes
 	}
-	preferred := c.partition(cl, 1, "t").Replicas[0]
+	preferred := c.partitionMetadata(cl, 1, "t").Replicas[0]
 	c.awaitLeader(cl, preferred)
-	_, err := c.ours.TransferLeader(c.ctx, "t", 0, uint64(preferred%3+1))
+	_, err := c.goClient.TransferLeader(c.ctx, "t", 0, uint64(preferred%3+1))
 	must(t, err)
 	c.awaitLeader(cl, preferred%3+1)
 	if codes := elect(0); len(codes) != 1 || codes["t"] != 0 {
@@ -96,41 +96,42 @@ func TestLeadershipGoesToTheReplicaThatShouldHaveIt(t *testing.T) {
 	c.Stop(raftcore.NodeID(preferred))
 	other := int(preferred%3 + 1)
 	testkit.Eventually(t, "the stopped node is offline", func() bool {
-		return slices.Contains(c.partition(cl, other, "t").OfflineReplicas, preferred)
+		return slices.Contains(c.partitionMetadata(cl, other, "t").OfflineReplicas, preferred)
 	})
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.Topics, req.TimeoutMillis = []kmsg.ElectLeadersRequestTopic{named}, 20_000
-	if p := askNode[*kmsg.ElectLeadersResponse](c, cl, other, req).Topics[0].Partitions[0]; p.ErrorCode != kerr.PreferredLeaderNotAvailable.Code || p.ErrorMessage == nil {
+	if p := requestFromNode[*kmsg.ElectLeadersResponse](c, cl, other, req).Topics[0].Partitions[0]; p.ErrorCode != kerr.PreferredLeaderNotAvailable.Code || p.ErrorMessage == nil {
 		t.Errorf("its node is gone: %+v", p)
 	}
 }
 
-func TestPartitionsMoveAsKafkasToolsHaveThem(t *testing.T) {
+func TestReassignmentMovesPartition(t *testing.T) {
 	t.Parallel()
-	c := start(t, 3)
-	_, _, err := c.ours.CreateTopic(c.ctx, "t", 1, 2)
+	c := startCluster(t, 3)
+	_, _, err := c.goClient.CreateTopic(c.ctx, "t", 1, 2)
 	must(t, err)
-	cl := c.kafka()
+	cl := c.kafkaClient()
 	move := func(topic string, partition int32, replicas []int32) int16 {
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 		req.TimeoutMillis = 20_000
 		req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: partition, Replicas: replicas}}}}
-		p := askNode[*kmsg.AlterPartitionAssignmentsResponse](c, cl, 1, req).Topics[0].Partitions[0]
+		p := requestFromNode[*kmsg.AlterPartitionAssignmentsResponse](c, cl, 1, req).Topics[0].Partitions[0]
 		if (p.ErrorCode == 0) != (p.ErrorMessage == nil) {
 			t.Errorf("code %d without a word", p.ErrorCode)
 		}
 		return p.ErrorCode
 	}
-	under := func() []kmsg.ListPartitionReassignmentsResponseTopic {
-		return askNode[*kmsg.ListPartitionReassignmentsResponse](c, cl, 1, kmsg.NewPtrListPartitionReassignmentsRequest()).Topics
+	inProgress := func() []kmsg.ListPartitionReassignmentsResponseTopic {
+		return requestFromNode[*kmsg.ListPartitionReassignmentsResponse](c, cl, 1, kmsg.NewPtrListPartitionReassignmentsRequest()).Topics
 	}
-	before := c.partition(cl, 1, "t").Replicas
-	to := []int32{6 - before[0] - before[1], before[1]} // the third node leads, in place of the first
+	before := c.partitionMetadata(cl, 1, "t").Replicas
+	// The third node replaces the first as the preferred leader.
+	to := []int32{6 - before[0] - before[1], before[1]}
 	if code := move("t", 0, to); code != 0 {
 		t.Fatalf("code %d", code)
 	}
-	testkit.Eventually(t, "the move has ended", func() bool { return len(under()) == 0 })
-	if p := c.partition(cl, 1, "t"); !slices.Equal(p.Replicas, to) {
+	testkit.Eventually(t, "the move has ended", func() bool { return len(inProgress()) == 0 })
+	if p := c.partitionMetadata(cl, 1, "t"); !slices.Equal(p.Replicas, to) {
 		t.Errorf("moved to %v, want %v", p.Replicas, to)
 	}
 	for _, x := range []struct {
@@ -151,7 +152,7 @@ func TestPartitionsMoveAsKafkasToolsHaveThem(t *testing.T) {
 			t.Errorf("%s %d to %v: %v, want %v", x.topic, x.partition, x.to, kerr.ErrorForCode(code), x.want)
 		}
 	}
-	if code, text := c.alter(cl, kmsg.ConfigResourceTypeTopic, "t", "min.insync.replicas=2", false); code != 0 {
+	if code, text := c.alterConfigs(cl, kmsg.ConfigResourceTypeTopic, "t", "min.insync.replicas=2", false); code != 0 {
 		t.Fatal(text)
 	}
 	if code := move("t", 0, []int32{1}); code != kerr.InvalidReplicaAssignment.Code {
@@ -159,18 +160,18 @@ func TestPartitionsMoveAsKafkasToolsHaveThem(t *testing.T) {
 	}
 }
 
-func TestAMoveCanBeTakenBack(t *testing.T) {
+func TestReassignmentCanBeCanceled(t *testing.T) {
 	t.Parallel()
-	c := start(t, 3)
-	_, _, err := c.ours.CreateTopic(c.ctx, "t", 1, 1)
+	c := startCluster(t, 3)
+	_, _, err := c.goClient.CreateTopic(c.ctx, "t", 1, 1)
 	must(t, err)
-	cl := c.kafka()
-	home := c.partition(cl, 1, "t").Replicas
-	gone := home[0]%3 + 1 // a node that can't take what it is to have
+	cl := c.kafkaClient()
+	home := c.partitionMetadata(cl, 1, "t").Replicas
+	gone := home[0]%3 + 1 // this node is stopped, so a move to it cannot finish
 	by := int(6 - home[0] - gone)
 	c.Stop(raftcore.NodeID(gone))
 	testkit.Eventually(t, "a running node is the controller", func() bool {
-		id := askNode[*kmsg.DescribeClusterResponse](c, cl, by, kmsg.NewPtrDescribeClusterRequest()).ControllerID
+		id := requestFromNode[*kmsg.DescribeClusterResponse](c, cl, by, kmsg.NewPtrDescribeClusterRequest()).ControllerID
 		return id > 0 && id != gone
 	})
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
@@ -180,12 +181,12 @@ func TestAMoveCanBeTakenBack(t *testing.T) {
 		moving bool
 	}{{[]int32{gone}, true}, {nil, false}} {
 		req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: x.to}}}}
-		p := askNode[*kmsg.AlterPartitionAssignmentsResponse](c, cl, by, req).Topics[0].Partitions[0]
+		p := requestFromNode[*kmsg.AlterPartitionAssignmentsResponse](c, cl, by, req).Topics[0].Partitions[0]
 		if p.ErrorCode != 0 {
 			t.Fatalf("to %v: %s", x.to, *p.ErrorMessage)
 		}
 		moves := func() []kmsg.ListPartitionReassignmentsResponseTopic {
-			return askNode[*kmsg.ListPartitionReassignmentsResponse](c, cl, by, kmsg.NewPtrListPartitionReassignmentsRequest()).Topics
+			return requestFromNode[*kmsg.ListPartitionReassignmentsResponse](c, cl, by, kmsg.NewPtrListPartitionReassignmentsRequest()).Topics
 		}
 		if !x.moving {
 			testkit.Eventually(t, "the canceled move is no longer listed", func() bool { return len(moves()) == 0 })
@@ -195,24 +196,24 @@ func TestAMoveCanBeTakenBack(t *testing.T) {
 			t.Errorf("on its way to %v: %+v", x.to, list)
 		}
 	}
-	if p := c.partition(cl, by, "t"); !slices.Equal(p.Replicas, home) {
+	if p := c.partitionMetadata(cl, by, "t"); !slices.Equal(p.Replicas, home) {
 		t.Errorf("back on %v, want %v", p.Replicas, home)
 	}
 }
 
-func TestTheClusterAndItsDisksAreDescribed(t *testing.T) {
+func TestDescribeClusterAndLogDirs(t *testing.T) {
 	t.Parallel()
-	c := start(t, 3, nodes.OnDisk(t))
-	_, _, err := c.ours.CreateTopic(c.ctx, "t", 3, 1)
+	c := startCluster(t, 3, nodes.OnDisk(t))
+	_, _, err := c.goClient.CreateTopic(c.ctx, "t", 3, 1)
 	must(t, err)
-	cl := c.kafka(kgo.ProducerBatchCompression(kgo.NoCompression()))
+	cl := c.kafkaClient(kgo.ProducerBatchCompression(kgo.NoCompression()))
 	must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: make([]byte, 5000)}).FirstErr())
 	req := kmsg.NewPtrDescribeClusterRequest()
-	resp := askNode[*kmsg.DescribeClusterResponse](c, cl, 1, req)
+	resp := requestFromNode[*kmsg.DescribeClusterResponse](c, cl, 1, req)
 	if len(resp.Brokers) != 3 || resp.ControllerID < 1 || resp.ClusterID == "" || resp.ErrorCode != 0 {
 		t.Errorf("%+v", resp)
 	}
-	if req.EndpointType = 2; askNode[*kmsg.DescribeClusterResponse](c, cl, 1, req).ErrorCode != kerr.MismatchedEndpointType.Code {
+	if req.EndpointType = 2; requestFromNode[*kmsg.DescribeClusterResponse](c, cl, 1, req).ErrorCode != kerr.MismatchedEndpointType.Code {
 		t.Error("there are no controllers to be described")
 	}
 	partitions, bytes := 0, int64(0)
@@ -220,7 +221,7 @@ func TestTheClusterAndItsDisksAreDescribed(t *testing.T) {
 		for _, topics := range [][]kmsg.DescribeLogDirsRequestTopic{nil, {{Topic: "t", Partitions: []int32{0, 1, 2, 3, -1}}, {Topic: "nobody", Partitions: []int32{0}}}} {
 			req := kmsg.NewPtrDescribeLogDirsRequest()
 			req.Topics = topics
-			resp := askNode[*kmsg.DescribeLogDirsResponse](c, cl, node, req)
+			resp := requestFromNode[*kmsg.DescribeLogDirsResponse](c, cl, node, req)
 			if len(resp.Dirs) != 1 || resp.Dirs[0].Dir == "" || resp.Dirs[0].TotalBytes <= 0 || resp.Dirs[0].UsableBytes > resp.Dirs[0].TotalBytes || len(resp.Dirs[0].Topics) != 1 {
 				t.Fatalf("%+v", resp)
 			}

@@ -17,65 +17,70 @@ type recordHandler struct {
 	auth   *authorizer
 }
 
-// produceTimeoutMax bounds how long an append is waited for, whatever the client says. An append that has no end by then has had an
-// outcome that nobody knows.
+// produceTimeoutMax caps the timeout of a Produce request. An append that has not completed by then
+// has an unknown outcome.
 const produceTimeoutMax = 30 * time.Second
 
-// batch is one batch of a Produce request, on its way.
-type batch struct {
+// pendingBatch is one record batch of a Produce request that is being appended.
+type pendingBatch struct {
 	partition int32
 	appending *broker.Appending
-	err       error // instead
+	err       error // set if the append could not start
 }
 
-// produce begins the appends of a request, in their order, and answers when all have ended.
-func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) answer {
+// produce starts the appends of a request in order. The returned function waits for all of them and
+// builds the response.
+func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) respondFunc {
 	req := r.(*kmsg.ProduceRequest)
-	acks, patience := req.Acks, min(produceTimeoutMax, time.Duration(max(0, req.TimeoutMillis))*time.Millisecond)
-	admitting, cancel := context.WithTimeout(ctx, patience)
+	acks, timeout := req.Acks, min(produceTimeoutMax, time.Duration(max(0, req.TimeoutMillis))*time.Millisecond)
+	admitCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	begun := make([][]batch, len(req.Topics))
+	started := make([][]pendingBatch, len(req.Topics))
 	for i, t := range req.Topics {
-		err := h.auth.mayTopic(ctx, req, t.Topic)
+		err := h.auth.checkTopic(ctx, req, t.Topic)
 		for _, p := range t.Partitions {
 			if err != nil {
-				begun[i] = append(begun[i], batch{partition: p.Partition, err: err})
+				started[i] = append(started[i], pendingBatch{partition: p.Partition, err: err})
 				continue
 			}
-			begun[i] = append(begun[i], h.append(admitting, t.Topic, p))
+			started[i] = append(started[i], h.startAppend(admitCtx, t.Topic, p))
 		}
 	}
-	muted := c.throttle(h.broker.Quotas().Owed(ctx, access.Appends))
-	names := make([]string, len(req.Topics)) // and not the request, whose records are the replicas' now
+	throttledUntil := c.throttle(h.broker.Quotas().Owed(ctx, access.Appends))
+	// Copy the names so that the closure does not retain req, whose records now belong to the
+	// replicas.
+	names := make([]string, len(req.Topics))
 	for i, t := range req.Topics {
 		names[i] = t.Topic
 	}
 	return func(ctx context.Context) kmsg.Response {
-		ctx, cancel := context.WithTimeout(ctx, patience)
+		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		resp, failed := kmsg.NewPtrProduceResponse(), false
-		for i, batches := range begun {
+		for i, batches := range started {
 			t := kmsg.NewProduceResponseTopic()
 			t.Topic = names[i]
 			for _, b := range batches {
-				p := b.end(ctx)
+				p := b.awaitResult(ctx)
 				t.Partitions, failed = append(t.Partitions, p), failed || p.ErrorCode != 0
 			}
 			resp.Topics = append(resp.Topics, t)
 		}
-		resp.ThrottleMillis = millisUntil(muted)
+		resp.ThrottleMillis = millisUntil(throttledUntil)
 		if acks != 0 {
 			return resp
 		}
-		if failed { // who wants no answer learns by this that something is wrong, and asks where the leaders are
+		// With acks=0, closing the connection is the only way to report an error. The client then
+		// refreshes its metadata.
+		if failed {
 			_ = c.Conn.Close()
 		}
 		return nil
 	}
 }
 
-func (h *recordHandler) append(ctx context.Context, topic string, p kmsg.ProduceRequestTopicPartition) batch {
-	b := batch{partition: p.Partition}
+func (h *recordHandler) startAppend(ctx context.Context, topic string, p kmsg.ProduceRequestTopicPartition) pendingBatch {
+	b := pendingBatch{partition: p.Partition}
 	led, err := h.broker.Led(topic, p.Partition)
 	if err == nil {
 		b.appending, err = led.Append(ctx, p.Records)
@@ -84,8 +89,8 @@ func (h *recordHandler) append(ctx context.Context, topic string, p kmsg.Produce
 	return b
 }
 
-// end waits for the end of a batch.
-func (b *batch) end(ctx context.Context) kmsg.ProduceResponseTopicPartition {
+// awaitResult waits for the append to complete and returns the partition's response entry.
+func (b *pendingBatch) awaitResult(ctx context.Context) kmsg.ProduceResponseTopicPartition {
 	p := kmsg.NewProduceResponseTopicPartition()
 	p.Partition, p.BaseOffset = b.partition, -1
 	err := b.err
@@ -95,7 +100,7 @@ func (b *batch) end(ctx context.Context) kmsg.ProduceResponseTopicPartition {
 		p.BaseOffset = receipt.GetFirstOffset()
 	}
 	if err != nil {
-		p.BaseOffset, p.ErrorCode, p.ErrorMessage = -1, codeOf(err), kmsg.StringPtr(err.Error())
+		p.BaseOffset, p.ErrorCode, p.ErrorMessage = -1, errorCode(err), kmsg.StringPtr(err.Error())
 	}
 	return p
 }

@@ -13,15 +13,16 @@ import (
 
 const initProducerTimeout = 5 * time.Second
 
-// initProducerID gives out an id for an idempotent producer: always a new one, as Kafka does without a transaction's id.
+// initProducerID allocates an ID for an idempotent producer. The ID is always new, as in Kafka when
+// there is no transactional ID.
 func (h *recordHandler) initProducerID(ctx context.Context, req *kmsg.InitProducerIDRequest) kmsg.Response {
 	resp := kmsg.NewPtrInitProducerIDResponse()
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
-	if req.TransactionalID != nil { // there are no transactions: a code after which nobody tries again
+	if req.TransactionalID != nil { // transactions are unsupported; clients do not retry this code
 		resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
 		return resp
 	}
-	if err := h.auth.mayWrite(ctx, req); err != nil {
+	if err := h.auth.checkWriteAny(ctx, req); err != nil {
 		if resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code; access.Final(err) {
 			resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		}
@@ -33,10 +34,11 @@ func (h *recordHandler) initProducerID(ctx context.Context, req *kmsg.InitProduc
 	switch {
 	case err == nil:
 		resp.ProducerID, resp.ProducerEpoch = id, 0
-	case reason.Of(err) == reason.Plain: // its time was up
+	case reason.Of(err) == reason.Plain: // timed out
 		resp.ErrorCode = kerr.CoordinatorNotAvailable.Code
 	default:
-		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code // as Kafka's own, which clients try again after
+		// Kafka returns this code too, and clients retry after it.
+		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code
 	}
 	return resp
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
-func TestAMutedConnectionIsReadFromWhenItsTimeIsOver(t *testing.T) {
+func TestQuotaMuteExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, began := new(conn), time.Now()
-		c.turn.L = &c.mu
+		c.queueChanged.L = &c.mu
 		if c.mute(0) != (time.Time{}) {
 			t.Error("who owes nothing is muted")
 		}
@@ -19,9 +19,9 @@ func TestAMutedConnectionIsReadFromWhenItsTimeIsOver(t *testing.T) {
 		c.mute(time.Second)
 		go func() {
 			<-time.After(1500 * time.Millisecond)
-			c.mute(time.Hour) // by the answer to another request
+			c.mute(time.Hour) // as the response to another request would
 		}()
-		if err := c.awaitVoice(t.Context()); err != nil || time.Since(began) != 1500*time.Millisecond+access.QuotaWaitMax {
+		if err := c.awaitQuota(t.Context()); err != nil || time.Since(began) != 1500*time.Millisecond+access.QuotaWaitMax {
 			t.Errorf("it is read from after %v, %v", time.Since(began), err)
 		}
 	})

@@ -10,19 +10,20 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
-func TestWhoIsOverItsQuotaIsToldToWaitAndGetsNoRecords(t *testing.T) {
+func TestQuotaThrottlesProduceAndFetch(t *testing.T) {
 	t.Parallel()
-	g := startGuarded(t)
-	g.newTopic("t")
+	g := startAuthCluster(t)
+	g.createTopicAsAdmin("t")
 	for _, name := range []string{"ada", "bob"} {
-		g.user(name, rule(name, acl.All, acl.Topic, "t"))
+		g.createUser(name, allowRule(name, acl.All, acl.Topic, "t"))
 	}
 	_, err := g.access.AlterUser(g.ctx, &multiraftv1.AlterUserRequest{Name: "ada", Quota: &multiraftv1.UserQuota{AppendBytes: 1, ReadBytes: 1}})
 	must(t, err)
-	must(t, g.kafka(as("bob")).ProduceSync(g.ctx, &kgo.Record{Topic: "t", Value: []byte("v")}).FirstErr())
+	must(t, g.kafkaClient(asUser("bob")).ProduceSync(g.ctx, &kgo.Record{Topic: "t", Value: []byte("v")}).FirstErr())
 
-	ask := func(name string, key kmsg.Key) kmsg.Response { // each time on a connection that is not muted
-		resp, err := g.kafka(as(name)).Broker(1).Request(g.ctx, asked(t, "t")[key])
+	// Each request uses a new connection, which is not muted yet.
+	ask := func(name string, key kmsg.Key) kmsg.Response {
+		resp, err := g.kafkaClient(asUser(name)).Broker(1).Request(g.ctx, sampleRequests(t, "t")[key])
 		must(t, err)
 		return resp
 	}

@@ -20,20 +20,22 @@ const (
 	readersRecords    = 24
 )
 
-// readersValue is a record of a size of its own, which says what it is from end to end.
+// readersValue returns a value that repeats its partition and offset throughout, and whose size
+// depends on the offset.
 func readersValue(partition, offset int) string {
 	return strings.Repeat(fmt.Sprintf("%d-%d ", partition, offset), 100+400*offset)
 }
 
-// What is read for one goes to memory in which others have read before, and over both protocols.
-func TestReadersAtOnceSeeTheRecordsOfTheirOwnPartition(t *testing.T) {
+// Read buffers are reused across readers and across both protocols. No reader may see another
+// reader's data.
+func TestConcurrentReadersSeeOwnPartition(t *testing.T) {
 	t.Parallel()
 	const readers, rounds = 4, 15
-	c := start(t, 1)
-	c.topic("t", readersPartitions)
+	c := startCluster(t, 1)
+	c.createTopic("t", readersPartitions)
 	for p := range readersPartitions {
 		for o := range readersRecords {
-			_, err := c.ours.AppendOnce(c.ctx, "t", p, client.Record{Value: []byte(readersValue(p, o))})
+			_, err := c.goClient.AppendOnce(c.ctx, "t", p, client.Record{Value: []byte(readersValue(p, o))})
 			must(t, err)
 		}
 	}
@@ -42,21 +44,22 @@ func TestReadersAtOnceSeeTheRecordsOfTheirOwnPartition(t *testing.T) {
 		p, rnd, sizes := reader%readersPartitions, rand.New(rand.NewPCG(uint64(reader), 1)), rand.New(rand.NewPCG(uint64(reader), 2))
 		all.Go(func() {
 			for range rounds {
-				c.readOurs(p, 1+rnd.IntN(readersRecords), uint32(1+rnd.IntN(200_000)))
+				c.readWithGoClient(p, 1+rnd.IntN(readersRecords), uint32(1+rnd.IntN(200_000)))
 			}
 		})
 		all.Go(func() {
 			for range rounds {
-				c.readKafkas(p, 1+sizes.IntN(readersRecords), int32(1+sizes.IntN(200_000)))
+				c.readWithKafkaClient(p, 1+sizes.IntN(readersRecords), int32(1+sizes.IntN(200_000)))
 			}
 		})
 	}
 	all.Wait()
 }
 
-// readOurs reads some records and leaves, in the middle of what is sent as a rule.
-func (c *cluster) readOurs(partition, records int, bytes uint32) {
-	r, err := c.ours.NewReader(c.ctx, "t", client.ReadConfig{Partition: uint32(partition), ResponseBytes: bytes})
+// readWithGoClient reads and verifies some records, and then closes the reader, usually in the
+// middle of a response.
+func (c *cluster) readWithGoClient(partition, records int, bytes uint32) {
+	r, err := c.goClient.NewReader(c.ctx, "t", client.ReadConfig{Partition: uint32(partition), ResponseBytes: bytes})
 	if err != nil {
 		c.t.Error(err)
 		return
@@ -73,8 +76,8 @@ func (c *cluster) readOurs(partition, records int, bytes uint32) {
 	}
 }
 
-// readKafkas does that with a client of Kafka's.
-func (c *cluster) readKafkas(partition, records int, bytes int32) {
+// readWithKafkaClient is like readWithGoClient, but uses a Kafka client.
+func (c *cluster) readWithKafkaClient(partition, records int, bytes int32) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Nodes[1].KafkaAddrs()...), kgo.FetchMaxPartitionBytes(bytes),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"t": {int32(partition): kgo.NewOffset().AtStart()}}))
 	if err != nil {
@@ -98,14 +101,14 @@ func (c *cluster) readKafkas(partition, records int, bytes int32) {
 	}
 }
 
-func TestOthersReadWhileAnAnswerWaitsForItsClient(t *testing.T) {
+func TestFetchBySlowClientKeepsItsBuffers(t *testing.T) {
 	t.Parallel()
-	const batches, batchBytes = 30, 250_000 // more than the system takes of a connection whose client takes nothing
-	c := start(t, 1)
-	c.topic("t", 2)
+	const batches, batchBytes = 30, 250_000 // more than the kernel buffers for an unread socket
+	c := startCluster(t, 1)
+	c.createTopic("t", 2)
 	for p := range 2 {
 		for range batches {
-			_, err := c.ours.AppendOnce(c.ctx, "t", p, client.Record{Value: bytes.Repeat([]byte{byte('a' + p)}, batchBytes)})
+			_, err := c.goClient.AppendOnce(c.ctx, "t", p, client.Record{Value: bytes.Repeat([]byte{byte('a' + p)}, batchBytes)})
 			must(t, err)
 		}
 	}
@@ -115,11 +118,11 @@ func TestOthersReadWhileAnAnswerWaitsForItsClient(t *testing.T) {
 	}
 	slow := c.dial(c.Nodes[1].KafkaAddrs()[0])
 	slow.send(fetch(0))
-	answer := make([]byte, slow.size()) // it is on its way
+	answer := make([]byte, slow.readSize()) // the node has started to send the response
 	for range 4 {
 		other := c.dial(c.Nodes[1].KafkaAddrs()[0])
 		other.send(fetch(1))
-		other.answer()
+		other.readResponse()
 	}
 	_, err := io.ReadFull(slow, answer)
 	must(t, err)

@@ -15,14 +15,15 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// call asks the first node something, in a version.
-func call[R kmsg.Response](c *cluster, version int16, req kmsg.Request) R {
+// requestAtVersion sends a request of the given version to node 1 on a new connection, and returns
+// the response.
+func requestAtVersion[R kmsg.Response](c *cluster, version int16, req kmsg.Request) R {
 	c.t.Helper()
 	req.SetVersion(version)
 	resp := req.ResponseKind().(R)
-	body := c.dial(c.Nodes[1].KafkaAddrs()[0]).ask(1, req)[4:]
+	body := c.dial(c.Nodes[1].KafkaAddrs()[0]).roundTrip(1, req)[4:]
 	if resp.IsFlexible() {
-		body = body[1:] // the header's tags
+		body = body[1:] // skip the header's tagged fields
 	}
 	must(c.t, resp.ReadFrom(body))
 	return resp
@@ -34,7 +35,7 @@ func (c *cluster) listOffset(version int16, topic string, millis int64) kmsg.Lis
 	p := kmsg.NewListOffsetsRequestTopicPartition()
 	p.Timestamp = millis
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
-	return call[*kmsg.ListOffsetsResponse](c, version, req).Topics[0].Partitions[0]
+	return requestAtVersion[*kmsg.ListOffsetsResponse](c, version, req).Topics[0].Partitions[0]
 }
 
 func (c *cluster) deleteRecords(version int16, topic string, before int64) kmsg.DeleteRecordsResponseTopicPartition {
@@ -42,7 +43,7 @@ func (c *cluster) deleteRecords(version int16, topic string, before int64) kmsg.
 	req := kmsg.NewPtrDeleteRecordsRequest()
 	req.TimeoutMillis = int32(testkit.Timeout.Milliseconds())
 	req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: topic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: before}}}}
-	return call[*kmsg.DeleteRecordsResponse](c, version, req).Topics[0].Partitions[0]
+	return requestAtVersion[*kmsg.DeleteRecordsResponse](c, version, req).Topics[0].Partitions[0]
 }
 
 func (c *cluster) epochEnd(version int16, topic string, current, epoch int32) kmsg.OffsetForLeaderEpochResponseTopicPartition {
@@ -51,10 +52,10 @@ func (c *cluster) epochEnd(version int16, topic string, current, epoch int32) km
 	p := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
 	p.CurrentLeaderEpoch, p.LeaderEpoch = current, epoch
 	req.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: topic, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{p}}}
-	return call[*kmsg.OffsetForLeaderEpochResponse](c, version, req).Topics[0].Partitions[0]
+	return requestAtVersion[*kmsg.OffsetForLeaderEpochResponse](c, version, req).Topics[0].Partitions[0]
 }
 
-// produce stores one batch with a record for each time.
+// produce writes one batch that has one record per timestamp.
 func (c *cluster) produce(cl *kgo.Client, topic string, millis ...int64) {
 	c.t.Helper()
 	var records []*kgo.Record
@@ -64,11 +65,11 @@ func (c *cluster) produce(cl *kgo.Client, topic string, millis ...int64) {
 	must(c.t, cl.ProduceSync(c.ctx, records...).FirstErr())
 }
 
-func TestATimeMeansTheRecordsOwnAndNotWhenTheyWereStored(t *testing.T) {
+func TestListOffsetsUsesRecordTimestamps(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1)
-	c.topic("t", 1)
-	cl := c.kafka(kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.ProducerLinger(time.Second))
+	c := startCluster(t, 1)
+	c.createTopic("t", 1)
+	cl := c.kafkaClient(kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.ProducerLinger(time.Second))
 	c.produce(cl, "t", 1000, 5000, 2000)
 	c.produce(cl, "t", 3000, 5000)
 	for version := int16(1); version <= 7; version++ {
@@ -88,13 +89,14 @@ func TestATimeMeansTheRecordsOwnAndNotWhenTheyWereStored(t *testing.T) {
 	}
 }
 
-func TestRecordsBeforeAnyOffsetAreDeletedForEverybody(t *testing.T) {
+func TestDeleteRecordsAdvancesLogStart(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1)
-	c.topic("t", 1)
-	cl := c.kafka(kgo.ProducerLinger(time.Second))
+	c := startCluster(t, 1)
+	c.createTopic("t", 1)
+	cl := c.kafkaClient(kgo.ProducerLinger(time.Second))
 	c.produce(cl, "t", 1, 2, 3, 4, 5)
-	for version, want := range []int64{2, 1, 3} { // the second one is gone already
+	// Offset 1 is already deleted by the first request.
+	for version, want := range []int64{2, 1, 3} {
 		if got := c.deleteRecords(int16(version), "t", want); got.ErrorCode != 0 || got.LowWatermark != max(2, want) {
 			t.Fatalf("before %d: %+v", want, got)
 		}
@@ -102,10 +104,10 @@ func TestRecordsBeforeAnyOffsetAreDeletedForEverybody(t *testing.T) {
 			t.Errorf("the first offset, after those before %d have been deleted: %+v", want, got)
 		}
 	}
-	if got := c.read("t", 1); !slices.Equal(got, []string{"3", "4"}) {
+	if got := c.readTopic("t", 1); !slices.Equal(got, []string{"3", "4"}) {
 		t.Errorf("our client reads %q", got)
 	}
-	theirs := c.kafka(kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	theirs := c.kafkaClient(kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if got := theirs.PollRecords(c.ctx, 1).Records(); len(got) != 1 || got[0].Offset != 3 {
 		t.Errorf("a Kafka client reads %+v", got)
 	}
@@ -122,11 +124,11 @@ func TestRecordsBeforeAnyOffsetAreDeletedForEverybody(t *testing.T) {
 	}
 }
 
-func TestAnEpochEndsWhereRecordsOfALaterOneBegin(t *testing.T) {
+func TestOffsetForLeaderEpochReturnsEnd(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1)
-	c.topic("t", 1)
-	c.produce(c.kafka(), "t", 1, 2, 3)
+	c := startCluster(t, 1)
+	c.createTopic("t", 1)
+	c.produce(c.kafkaClient(), "t", 1, 2, 3)
 	term := c.listOffset(7, "t", -1).LeaderEpoch
 	for version := int16(2); version <= 4; version++ {
 		for _, want := range []struct {
@@ -144,25 +146,26 @@ func TestAnEpochEndsWhereRecordsOfALaterOneBegin(t *testing.T) {
 	}
 }
 
-// validations counts how often a client asks whether it has read what was lost.
-type validations struct{ atomic.Int64 }
+// epochRequestCounter counts a client's OffsetForLeaderEpoch requests, which check for log
+// truncation.
+type epochRequestCounter struct{ atomic.Int64 }
 
-func (v *validations) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, err error) {
+func (v *epochRequestCounter) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, err error) {
 	if key == kmsg.OffsetForLeaderEpoch.Int16() && err == nil {
 		v.Add(1)
 	}
 }
 
-func TestAConsumerGoesOnAtTheNextLeaderWhereItWas(t *testing.T) {
+func TestConsumerResumesAfterLeaderFailover(t *testing.T) {
 	t.Parallel()
-	c := start(t, 3)
-	c.topic("t", 1)
+	c := startCluster(t, 3)
+	c.createTopic("t", 1)
 	var addrs []string
 	for _, n := range c.Nodes {
 		addrs = append(addrs, n.KafkaAddrs()...)
 	}
-	asked := &validations{}
-	cl := c.kafka(kgo.SeedBrokers(addrs...), kgo.ConsumeTopics("t"), kgo.WithHooks(asked), kgo.MetadataMinAge(50*time.Millisecond), kgo.MetadataMaxAge(time.Second))
+	asked := &epochRequestCounter{}
+	cl := c.kafkaClient(kgo.SeedBrokers(addrs...), kgo.ConsumeTopics("t"), kgo.WithHooks(asked), kgo.MetadataMinAge(50*time.Millisecond), kgo.MetadataMaxAge(time.Second))
 	next := int64(0)
 	consume := func(to int64) {
 		for next < to {
@@ -178,7 +181,7 @@ func TestAConsumerGoesOnAtTheNextLeaderWhereItWas(t *testing.T) {
 	}
 	c.produce(cl, "t", 1, 2, 3)
 	consume(3)
-	c.closeLeader(cl, "t")
+	c.stopLeader(cl, "t")
 	c.produce(cl, "t", 4, 5)
 	consume(5)
 	if asked.Load() == 0 {
@@ -186,8 +189,8 @@ func TestAConsumerGoesOnAtTheNextLeaderWhereItWas(t *testing.T) {
 	}
 }
 
-// closeLeader stops the node that leads the first partition of a topic.
-func (c *cluster) closeLeader(cl *kgo.Client, topic string) {
+// stopLeader stops the node that leads the first partition of a topic.
+func (c *cluster) stopLeader(cl *kgo.Client, topic string) {
 	c.t.Helper()
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr(topic)}}

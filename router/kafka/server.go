@@ -15,74 +15,76 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
-// Limits of connections. Those of requests are in conn.go.
+// Connection limits. The request limits are in conn.go.
 const (
-	connectionsPerSecond = 100 // from one host, in the long run
-	offencesMax          = 128 // of one host at once, which are log-ins that fail
-	offencesPerSecond    = 4   // that it is forgiven
-	handshakeTimeout     = 5 * time.Second
-	// writeTimeout is for a client to take something of an answer: a consumer reads only between two of its polls, for which
-	// Kafka gives it five minutes.
-	writeTimeout      = 5 * time.Minute
-	complaintInterval = time.Second // between two lines of the log about clients that were disconnected
+	connectionsPerSecond  = 100 // sustained rate of new connections per host
+	failedLoginsMax       = 128 // burst of failed logins per host
+	failedLoginsPerSecond = 4   // sustained rate of failed logins per host
+	handshakeTimeout      = 5 * time.Second
+	// writeTimeout is how long a write may make no progress. A consumer reads only when it polls,
+	// and Kafka allows five minutes between polls by default.
+	writeTimeout              = 5 * time.Minute
+	disconnectWarningInterval = time.Second // minimum time between two disconnect warnings
 )
 
-// Config says what a Server works with.
+// Config holds the dependencies and settings of a Server.
 type Config struct {
 	Broker *broker.Direct
-	// TLS has the certificates for clients' connections. nil = plaintext.
+	// TLS holds the certificates for client connections. If it is nil, connections use plaintext.
 	TLS *tlsfiles.Files
-	// Gate says who may do what, and Passwords who logs in.
+	// Gate authorizes requests, and Passwords authenticates users.
 	Gate      *access.Gate
 	Passwords *access.Passwords
-	// Tokens says who logs in by a token of somebody else's. nil = nobody can.
+	// Tokens validates OAuth tokens. If it is nil, OAUTHBEARER is disabled.
 	Tokens *tokens.Checker
-	// AutoCreate has topics made when a client first asks for them, if it wants that.
+	// AutoCreate creates a missing topic when a Metadata request names it and allows auto-creation.
 	AutoCreate bool
-	// DataDir is where the node keeps everything, as clients are told that ask how much there is.
+	// DataDir is the node's data directory, which DescribeLogDirs reports.
 	DataDir string
-	// ConnectionsMax is how many connections each address takes; one host gets three quarters of them at most.
+	// ConnectionsMax limits the connections per address. One host can use at most three quarters of
+	// them.
 	ConnectionsMax int
 	Counters       *Counters
-	Shed           *guard.Counters // what was kept out to bound memory
+	Shed           *guard.Counters // counts the load that was rejected to limit memory use
 	Logger         *slog.Logger
 }
 
-// Server serves Kafka's clients on one or several addresses.
+// Server serves Kafka clients on one or more addresses.
 type Server struct {
 	Config
-	arrivals *arrivals
-	logins   logins
-	ctx      context.Context // ends with Close
-	cancel   context.CancelFunc
-	loops    sync.WaitGroup
+	stuckClients *stuckClientTracker
+	logins       loginRegistry
+	ctx          context.Context // canceled by Close
+	cancel       context.CancelFunc
+	goroutines   sync.WaitGroup
 
-	mu           sync.Mutex // guards what follows, and that nothing begins in loops after Close
-	complainedAt time.Time
+	mu       sync.Mutex // guards warnedAt and prevents new goroutines after Close
+	warnedAt time.Time
 }
 
-// NewServer returns a server that listens nowhere yet.
+// NewServer returns a server that has no listeners yet.
 func NewServer(cfg Config) *Server {
-	s := &Server{Config: cfg, arrivals: newArrivals(), logins: logins{of: map[*session]login{}}}
+	s := &Server{Config: cfg, stuckClients: newStuckClientTracker(), logins: loginRegistry{bySession: map[*session]login{}}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.begin(s.watchLogins)
+	s.spawn(s.watchLogins)
 	if s.Tokens != nil {
-		s.begin(func() { s.Tokens.Watch(s.ctx) })
+		s.spawn(func() { s.Tokens.Watch(s.ctx) })
 	}
 	return s
 }
 
-// Serve serves on a listener, which it owns, until Close. door says which of the node's addresses it is: clients are told the same
-// one of all other nodes. It returns an error when accepting fails.
-func (s *Server) Serve(lis net.Listener, door int) error {
-	l := newListener(s, door)
+// Serve accepts connections on lis until Close, and takes ownership of lis. addrIndex is the
+// position of lis among the node's Kafka addresses: its clients receive the address at the same
+// position for every other node. Serve returns an error if Accept fails.
+func (s *Server) Serve(lis net.Listener, addrIndex int) error {
+	l := newListener(s, addrIndex)
 	guarded := guard.Listen(lis, guard.Config{
 		Limits: guard.Limits{Connections: s.ConnectionsMax, ConnectionsPerHost: s.ConnectionsMax, ConnectionRate: connectionsPerSecond,
-			Offences: offencesMax, OffenceRate: offencesPerSecond, WriteTimeout: writeTimeout},
+			Offences: failedLoginsMax, OffenceRate: failedLoginsPerSecond, WriteTimeout: writeTimeout},
 		Above:  guard.Above{Refusal: errors.New("too many Kafka connections, in total or from one client host; the limit is set by --client-connections-max")},
 		Opaque: true, Counters: s.Shed, Logger: s.Logger,
 	})
-	defer context.AfterFunc(s.ctx, func() { _ = guarded.Close() })() // Accept says so
+	defer context.AfterFunc(s.ctx, func() { _ = guarded.Close() })() // unblocks Accept
 	for {
 		c, err := guarded.Accept()
 		if s.ctx.Err() != nil {
@@ -91,52 +93,54 @@ func (s *Server) Serve(lis net.Listener, door int) error {
 		if err != nil {
 			return err
 		}
-		s.begin(func() { s.serve(c, l) })
+		s.spawn(func() { s.serveConn(c, l) })
 	}
 }
 
-// begin runs f in a goroutine, for which Close waits.
-func (s *Server) begin(f func()) {
+// spawn runs f in a goroutine that Close waits for. It does nothing after Close.
+func (s *Server) spawn(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ctx.Err() == nil {
-		s.loops.Go(f)
+		s.goroutines.Go(f)
 	}
 }
 
-// Close ends all connections. What is in flight has ended before, when the services are closed first.
+// Close closes all connections and waits for their goroutines. To let requests in flight finish,
+// close the broker first.
 func (s *Server) Close() {
 	s.mu.Lock()
 	s.cancel()
 	s.mu.Unlock()
-	s.loops.Wait()
+	s.goroutines.Wait()
 }
 
-func (s *Server) serve(raw net.Conn, l *listener) {
+func (s *Server) serveConn(raw net.Conn, l *listener) {
 	ctx, cancel := context.WithCancel(guard.Context(s.ctx, raw))
 	defer cancel()
 	s.Counters.Connections.Add(1)
 	defer s.Counters.Connections.Add(-1)
 	defer raw.Close() //nolint:errcheck // it is of no use any more
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
-	c, read, err := s.secure(ctx, raw)
+	c, peeked, err := s.handshakeTLS(ctx, raw)
 	if err != nil {
-		if err = unlessGone(ctx, err); err != nil {
+		if err = ignoreDisconnect(ctx, err); err != nil {
 			s.TLS.Complain(guard.Host(ctx), err)
 		}
 		return
 	}
-	if err := newConn(l, c, read).run(ctx, cancel); err != nil {
-		s.complain(guard.Host(ctx), err)
+	if err := newConn(l, c, peeked).run(ctx, cancel); err != nil {
+		s.logDisconnect(guard.Host(ctx), err)
 	}
 }
 
-// complain says why a client was disconnected: at most once in complaintInterval, and else at debug.
-func (s *Server) complain(host string, err error) {
+// logDisconnect logs why a client was disconnected. It logs a warning at most once per
+// disconnectWarningInterval, and otherwise logs at debug level.
+func (s *Server) logDisconnect(host string, err error) {
 	log, now := s.Logger.Debug, time.Now()
 	s.mu.Lock()
-	if now.Sub(s.complainedAt) >= complaintInterval {
-		s.complainedAt, log = now, s.Logger.Warn
+	if now.Sub(s.warnedAt) >= disconnectWarningInterval {
+		s.warnedAt, log = now, s.Logger.Warn
 	}
 	s.mu.Unlock()
 	log("closed Kafka client connection", "host", host, "why", err)

@@ -24,34 +24,37 @@ import (
 type session struct {
 	server    *Server
 	encrypted bool // the connection uses TLS
-	// user is who the client is, and as the context of what it asks for, which says so. Who reads the requests changes them.
-	user  access.Caller
-	as    context.Context
-	proof proof
-	until time.Time          // who has logged in by a token may stay; zero = another way, or not at all
-	end   context.CancelFunc // the connection
+	// caller is the client's identity, and callerCtx is the request context that carries it. Only
+	// the goroutine that reads requests changes them.
+	caller      access.Caller
+	callerCtx   context.Context
+	sasl        saslState
+	tokenExpiry time.Time // zero unless the client authenticated with an OAuth token
+	closeConn   context.CancelFunc
 }
 
 const (
-	plain = "PLAIN" // SASL's mechanism that shows the password itself
+	mechanismPlain = "PLAIN" // SASL mechanism that sends the password itself
 
-	tokenBytesMax = 64 << 10               // of what a client shows in one step
-	tokenTimeout  = 10 * time.Second       // for the next step, where it comes without Kafka's header
-	farewellTime  = 100 * time.Millisecond // after a log-in that has failed: who tries passwords waits too
+	saslMessageBytesMax = 64 << 10
+	saslMessageTimeout  = 10 * time.Second // for reading a SASL message that has no Kafka header
+	// failedLoginDelay postpones the close after a failed login, to slow down password guessing.
+	failedLoginDelay = 100 * time.Millisecond
 )
 
-// proof is how far a client has come with proving who it is.
-type proof struct {
-	mechanism string // that the handshake has named; empty = there was none
-	bare      bool   // what follows comes without Kafka's header, as after a handshake of version 0
-	exchange  *scram.Exchange
-	user      *metav1.User // whom the exchange is about, as it was when that began; nil = there is none
-	claimed   string       // whose name the client has given
-	failed    error        // why nothing more is read
+// saslState is the progress of a connection's SASL exchange.
+type saslState struct {
+	mechanism   string // chosen in the handshake; empty before it
+	headerless  bool   // messages have no Kafka header, as after SaslHandshake version 0
+	exchange    *scram.Exchange
+	user        *metav1.User // the user when the SCRAM exchange began; nil if unknown
+	claimedUser string       // user name sent by the client, not yet verified
+	err         error        // set when authentication fails; no more requests are read
 }
 
-// callerOn is who a client is before it has logged in: whom its certificate names, or nobody.
-func callerOn(c net.Conn) access.Caller {
+// callerFromConn returns the client's identity before SASL: its host, and the common name of its
+// TLS certificate if it has one.
+func callerFromConn(c net.Conn) access.Caller {
 	var who access.Caller
 	if host, _, err := net.SplitHostPort(c.RemoteAddr().String()); err == nil {
 		who.Host = host
@@ -64,70 +67,77 @@ func callerOn(c net.Conn) access.Caller {
 	return who
 }
 
-// mechanisms are those that the client may log in by. Passwords themselves, and tokens, are not taken in plaintext from other hosts, and who
-// asks first never sends one.
+// mechanisms returns the SASL mechanisms that this client may use. PLAIN and OAUTHBEARER expose the
+// secret, so they are offered only over TLS or loopback. A client that sends the handshake first
+// therefore never sends a secret over the network in plaintext.
 func (s *session) mechanisms() []string {
 	all := []string{string(scram.SHA512), string(scram.SHA256)}
-	if s.encrypted || net.ParseIP(s.user.Host).IsLoopback() {
-		all = append(all, plain)
+	if s.encrypted || net.ParseIP(s.caller.Host).IsLoopback() {
+		all = append(all, mechanismPlain)
 		if s.server.Tokens != nil {
-			all = append(all, bearer)
+			all = append(all, mechanismOAuthBearer)
 		}
 	}
 	return all
 }
 
-// handshake names the mechanism. It is begun in the order of requests, since it decides how the next one is read.
-func (s *session) handshake(r kmsg.Request) answer {
+// handshake selects the SASL mechanism. It runs on the read goroutine, because it determines how
+// the next message is read.
+func (s *session) handshake(r kmsg.Request) respondFunc {
 	req, resp := r.(*kmsg.SASLHandshakeRequest), kmsg.NewPtrSASLHandshakeResponse()
 	resp.SupportedMechanisms = s.mechanisms()
 	switch {
-	case s.user.Login != nil || s.proof.mechanism != "" || !s.until.IsZero() && req.Mechanism != bearer:
+	case s.caller.Login != nil || s.sasl.mechanism != "" || !s.tokenExpiry.IsZero() && req.Mechanism != mechanismOAuthBearer:
 		resp.ErrorCode = kerr.IllegalSaslState.Code
 	case !slices.Contains(resp.SupportedMechanisms, req.Mechanism):
 		resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code
 	default:
-		s.proof = proof{mechanism: req.Mechanism, bare: req.Version == 0}
+		s.sasl = saslState{mechanism: req.Mechanism, headerless: req.Version == 0}
 	}
 	return func(context.Context) kmsg.Response { return resp }
 }
 
-func beginHandshake(_ context.Context, c *conn, r kmsg.Request) answer { return c.session.handshake(r) }
-
-func beginAuthenticate(ctx context.Context, c *conn, r kmsg.Request) answer {
-	return c.session.take(ctx, r.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes)
+func startSASLHandshake(_ context.Context, c *conn, r kmsg.Request) respondFunc {
+	return c.session.handshake(r)
 }
 
-// take takes the next step of a log-in, before anything else is read. What fails is said once, and ends the connection.
-func (s *session) take(ctx context.Context, token []byte) answer {
+func startSASLAuthenticate(ctx context.Context, c *conn, r kmsg.Request) respondFunc {
+	return c.session.authenticate(ctx, r.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes)
+}
+
+// authenticate processes one SASL message before the next request is read. A failure is reported
+// once and then closes the connection.
+func (s *session) authenticate(ctx context.Context, token []byte) respondFunc {
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
 	var err error
-	if resp.SASLAuthBytes, err = s.prove(token); err != nil {
+	if resp.SASLAuthBytes, err = s.advanceSASL(token); err != nil {
 		resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, kmsg.StringPtr(err.Error())
-		s.proof.failed = fmt.Errorf("authentication failed: %w", err)
-		s.server.Gate.Note(access.Event{Who: access.Caller{User: s.proof.claimed, Host: s.user.Host}, Act: "log in", Decision: access.Refused, Why: err})
+		s.sasl.err = fmt.Errorf("authentication failed: %w", err)
+		s.server.Gate.Note(access.Event{Who: access.Caller{User: s.sasl.claimedUser, Host: s.caller.Host}, Act: "log in", Decision: access.Refused, Why: err})
 		guard.Offend(ctx)
 	}
-	resp.SessionLifetimeMillis = s.lifetime()
+	resp.SessionLifetimeMillis = s.lifetimeMillis()
 	return func(context.Context) kmsg.Response { return resp }
 }
 
-func (s *session) prove(token []byte) (reply []byte, err error) {
-	p := &s.proof
+func (s *session) advanceSASL(token []byte) (reply []byte, err error) {
+	p := &s.sasl
 	switch m := scram.Mechanism(p.mechanism); {
 	case p.mechanism == "":
 		return nil, errors.New("the client must send SaslHandshake before SaslAuthenticate")
-	case p.mechanism == plain:
-		return nil, s.provePlain(token)
-	case p.mechanism == bearer:
-		return nil, s.proveBearer(token)
+	case p.mechanism == mechanismPlain:
+		return nil, s.authenticatePlain(token)
+	case p.mechanism == mechanismOAuthBearer:
+		return nil, s.authenticateBearer(token)
 	case p.exchange == nil:
 		if p.exchange, err = scram.Begin(m, token); err != nil {
 			return nil, err
 		}
-		p.claimed = p.exchange.User()
-		p.user, _ = s.server.Broker.Table().Meta.Access().User(p.claimed) // before its keys: the log-in must not outlive the password that it is by
-		_, keys := s.server.Passwords.Keys(p.claimed, m)
+		p.claimedUser = p.exchange.User()
+		// Read the user before its keys, so that a concurrent password change invalidates this
+		// login.
+		p.user, _ = s.server.Broker.Table().Meta.Access().User(p.claimedUser)
+		_, keys := s.server.Passwords.Keys(p.claimedUser, m)
 		return p.exchange.Challenge(keys, rand.Text()), nil
 	}
 	reply, err = p.exchange.Finish(token)
@@ -135,29 +145,30 @@ func (s *session) prove(token []byte) (reply []byte, err error) {
 		err = access.ErrLogin
 	}
 	if err == nil {
-		s.loggedIn(p.user)
+		s.completeLogin(p.user)
 	}
 	return reply, err
 }
 
-// provePlain reads whom the client wants to be, who it is, and the password, with a zero between them.
-func (s *session) provePlain(token []byte) error {
+// authenticatePlain checks a PLAIN message: the authorization ID, user name and password, separated
+// by zero bytes.
+func (s *session) authenticatePlain(token []byte) error {
 	parts := strings.Split(string(token), "\x00")
 	if len(parts) != 3 || parts[0] != "" && parts[0] != parts[1] {
 		return errors.New("invalid SASL PLAIN message: a user name and a password are required; the authorization ID, if set, must equal the user name")
 	}
-	s.proof.claimed = parts[1]
+	s.sasl.claimedUser = parts[1]
 	user, err := s.server.Passwords.Check(parts[1], parts[2])
 	if err == nil {
-		s.loggedIn(user)
+		s.completeLogin(user)
 	}
 	return err
 }
 
-// loggedIn has what the client asks for from now on happen for a user, until that has another password.
-func (s *session) loggedIn(user *metav1.User) {
-	s.proof = proof{}
-	s.user.User, s.user.Login = user.GetName(), user
-	s.as = access.With(s.as, s.user)
-	s.server.logins.enter(s, login{user: user})
+// completeLogin runs all further requests as the user, until the user's password changes.
+func (s *session) completeLogin(user *metav1.User) {
+	s.sasl = saslState{}
+	s.caller.User, s.caller.Login = user.GetName(), user
+	s.callerCtx = access.With(s.callerCtx, s.caller)
+	s.server.logins.add(s, login{user: user})
 }

@@ -32,41 +32,41 @@ const (
 	autoCreateTimeout = 5 * time.Second
 )
 
-// creation is a topic to be made.
-type creation struct {
+// topicSpec describes a topic to create.
+type topicSpec struct {
 	name                 string
 	partitions, replicas uint32
 	settings             []*metav1.TopicSetting
 }
 
-// keptByDefault is how long records are kept of a topic whose creator does not say.
-var keptByDefault = &metav1.TopicConfig{RetentionMs: settings.RetentionDefault.Milliseconds()}
+// defaultTopicConfig holds the retention of a topic that is created without a retention config.
+var defaultTopicConfig = &metav1.TopicConfig{RetentionMs: settings.RetentionDefault.Milliseconds()}
 
 func (h *topicHandler) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, min(topicTimeoutMax, time.Duration(max(0, req.TimeoutMillis))*time.Millisecond))
 	defer cancel()
 	resp := kmsg.NewPtrCreateTopicsResponse()
-	for _, t := range namedOnce(req.Topics, resp) {
+	for _, t := range rejectDuplicateTopics(req.Topics, resp) {
 		got := kmsg.NewCreateTopicsResponseTopic()
 		got.Topic = t.Topic
-		var like settings.Topic
-		n, err := h.wanted(t)
-		if denied := h.auth.mayCreate(ctx, t.Topic); denied != nil {
+		var effective settings.Topic
+		n, err := h.parseTopic(t)
+		if denied := h.auth.checkCreate(ctx, t.Topic); denied != nil {
 			err = denied
 		}
 		if err == nil {
-			err = h.canCreate(n)
+			err = h.validateSpec(n)
 		}
 		if err == nil {
-			like, err = judge(settings.Topic{Config: keptByDefault, Replicas: int(n.replicas), BytesMax: h.broker.RecordBytesMax()}, n.settings)
+			effective, err = applySettings(settings.Topic{Config: defaultTopicConfig, Replicas: int(n.replicas), BytesMax: h.broker.RecordBytesMax()}, n.settings)
 		}
 		if err == nil && !req.ValidateOnly {
 			err = h.create(ctx, n)
 		}
-		if got.ErrorCode, got.ErrorMessage = describeProblem(err); err == nil {
-			got.NumPartitions, got.ReplicationFactor, got.Configs = int32(n.partitions), int16(n.replicas), createdWith(like)
+		if got.ErrorCode, got.ErrorMessage = codeAndMessage(err); err == nil {
+			got.NumPartitions, got.ReplicationFactor, got.Configs = int32(n.partitions), int16(n.replicas), createdTopicConfigs(effective)
 			if t, err := h.broker.Topic(n.name); err == nil {
-				got.TopicID = h.catalog.topicID(t.GetTopicId())
+				got.TopicID = h.catalog.topicUUID(t.GetTopicId())
 			}
 		}
 		resp.Topics = append(resp.Topics, got)
@@ -74,8 +74,9 @@ func (h *topicHandler) createTopics(ctx context.Context, req *kmsg.CreateTopicsR
 	return resp
 }
 
-// namedOnce leaves out the topics that a request names more than once, and refuses them: it can't mean all that it says.
-func namedOnce(topics []kmsg.CreateTopicsRequestTopic, resp *kmsg.CreateTopicsResponse) []kmsg.CreateTopicsRequestTopic {
+// rejectDuplicateTopics adds an error to resp for each topic that the request lists more than once,
+// and returns the other topics.
+func rejectDuplicateTopics(topics []kmsg.CreateTopicsRequestTopic, resp *kmsg.CreateTopicsResponse) []kmsg.CreateTopicsRequestTopic {
 	mentions := map[string]int{}
 	for _, t := range topics {
 		if mentions[t.Topic]++; mentions[t.Topic] == 2 {
@@ -87,11 +88,11 @@ func namedOnce(topics []kmsg.CreateTopicsRequestTopic, resp *kmsg.CreateTopicsRe
 	return slices.DeleteFunc(topics, func(t kmsg.CreateTopicsRequestTopic) bool { return mentions[t.Topic] > 1 })
 }
 
-// wanted reads what a request says of a topic.
-func (h *topicHandler) wanted(t kmsg.CreateTopicsRequestTopic) (creation, error) {
-	n := h.byDefault(t.Topic)
+// parseTopic converts one topic of a CreateTopics request to a topicSpec, filling in the defaults.
+func (h *topicHandler) parseTopic(t kmsg.CreateTopicsRequestTopic) (topicSpec, error) {
+	n := h.defaultSpec(t.Topic)
 	if len(t.ReplicaAssignment) > 0 {
-		return n, &problem{kerr.InvalidReplicaAssignment.Code, "manual replica assignment is not supported: specify a partition count and a replication factor"}
+		return n, &codedError{kerr.InvalidReplicaAssignment.Code, "manual replica assignment is not supported: specify a partition count and a replication factor"}
 	}
 	if t.NumPartitions != -1 {
 		n.partitions = uint32(t.NumPartitions)
@@ -100,55 +101,55 @@ func (h *topicHandler) wanted(t kmsg.CreateTopicsRequestTopic) (creation, error)
 		n.replicas = uint32(t.ReplicationFactor)
 	}
 	for _, s := range t.Configs {
-		if s.Value != nil { // else it asks for the default
-			n.settings = append(n.settings, setting(s.Name, *s.Value))
+		if s.Value != nil { // a null value selects the default
+			n.settings = append(n.settings, newSetting(s.Name, *s.Value))
 		}
 	}
 	return n, nil
 }
 
-func (h *topicHandler) byDefault(name string) creation {
-	return creation{name: name, partitions: topicdefaults.Partitions, replicas: h.catalog.replicasByDefault()}
+func (h *topicHandler) defaultSpec(name string) topicSpec {
+	return topicSpec{name: name, partitions: topicdefaults.Partitions, replicas: h.catalog.defaultReplicationFactor()}
 }
 
-// fieldCodes says what is wrong, by the field that metadata name.
-var fieldCodes = map[string]*kerr.Error{
+// invalidFieldCodes maps the Field of a metadata.InvalidError to a Kafka error.
+var invalidFieldCodes = map[string]*kerr.Error{
 	"name": kerr.InvalidTopicException, "partitions": kerr.InvalidPartitions, "replicas": kerr.InvalidReplicationFactor,
 }
 
-func (h *topicHandler) canCreate(n creation) error {
+func (h *topicHandler) validateSpec(n topicSpec) error {
 	var invalid *metadata.InvalidError
 	if err := metadata.ValidateTopic(n.name, n.partitions, n.replicas); errors.As(err, &invalid) {
-		return &problem{fieldCodes[invalid.Field].Code, invalid.Reason}
+		return &codedError{invalidFieldCodes[invalid.Field].Code, invalid.Reason}
 	}
 	if _, err := h.broker.Topic(n.name); err == nil {
-		return &problem{kerr.TopicAlreadyExists.Code, "a topic with this name already exists"}
+		return &codedError{kerr.TopicAlreadyExists.Code, "a topic with this name already exists"}
 	}
 	return nil
 }
 
-func (h *topicHandler) create(ctx context.Context, n creation) error {
-	err := h.broker.CreateTopic(ctx, n.name, n.partitions, n.replicas, keptByDefault, n.settings)
+func (h *topicHandler) create(ctx context.Context, n topicSpec) error {
+	err := h.broker.CreateTopic(ctx, n.name, n.partitions, n.replicas, defaultTopicConfig, n.settings)
 	switch reason.Of(err) {
 	case reason.TopicExists:
-		return &problem{kerr.TopicAlreadyExists.Code, err.Error()}
+		return &codedError{kerr.TopicAlreadyExists.Code, err.Error()}
 	case reason.NotEnoughNodes:
-		return &problem{kerr.InvalidReplicationFactor.Code, err.Error()}
+		return &codedError{kerr.InvalidReplicationFactor.Code, err.Error()}
 	case reason.InvalidArgument:
-		return &problem{kerr.PolicyViolation.Code, err.Error()}
+		return &codedError{kerr.PolicyViolation.Code, err.Error()}
 	}
-	return adminProblem(err)
+	return adminError(err)
 }
 
-// autoCreate makes a topic that somebody uses, where that is wanted.
+// autoCreate creates a topic with the default settings on first use, if the caller may create it.
 func (h *topicHandler) autoCreate(ctx context.Context, name string) (*metav1.Topic, error) {
 	ctx, cancel := context.WithTimeout(ctx, autoCreateTimeout)
 	defer cancel()
-	n := h.byDefault(name)
-	if err := h.auth.mayCreate(ctx, name); err != nil {
+	n := h.defaultSpec(name)
+	if err := h.auth.checkCreate(ctx, name); err != nil {
 		return nil, err
 	}
-	if err := h.canCreate(n); err != nil {
+	if err := h.validateSpec(n); err != nil {
 		return nil, err
 	}
 	if err := h.create(ctx, n); err != nil {
@@ -162,26 +163,26 @@ func (h *topicHandler) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsR
 	ctx, cancel := context.WithTimeout(ctx, min(topicTimeoutMax, time.Duration(max(0, req.TimeoutMillis))*time.Millisecond))
 	defer cancel()
 	resp := kmsg.NewPtrDeleteTopicsResponse()
-	for _, name := range req.TopicNames { // of versions below 6
+	for _, name := range req.TopicNames { // versions below 6 use TopicNames
 		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
 	}
 	for _, t := range req.Topics {
 		got := kmsg.NewDeleteTopicsResponseTopic()
 		got.Topic, got.TopicID = t.Topic, t.TopicID
-		topic, err := h.auth.lookUp(ctx, req, t.Topic, t.TopicID)
+		topic, err := h.auth.findTopic(ctx, req, t.Topic, t.TopicID)
 		if err == nil {
 			got.Topic = kmsg.StringPtr(topic.GetName())
-			err = adminProblem(h.broker.DeleteTopic(ctx, topic.GetTopicId()))
+			err = adminError(h.broker.DeleteTopic(ctx, topic.GetTopicId()))
 		}
-		got.ErrorCode, got.ErrorMessage = describeProblem(err)
+		got.ErrorCode, got.ErrorMessage = codeAndMessage(err)
 		resp.Topics = append(resp.Topics, got)
 	}
 	return resp
 }
 
-// createPartitions gives topics more partitions.
+// createPartitions increases the partition count of topics.
 func (h *topicHandler) createPartitions(ctx context.Context, req *kmsg.CreatePartitionsRequest) kmsg.Response {
-	ctx, cancel := patience(ctx, req.TimeoutMillis)
+	ctx, cancel := withRequestTimeout(ctx, req.TimeoutMillis)
 	defer cancel()
 	resp := kmsg.NewPtrCreatePartitionsResponse()
 	for i, t := range req.Topics {
@@ -189,37 +190,37 @@ func (h *topicHandler) createPartitions(ctx context.Context, req *kmsg.CreatePar
 		got.Topic = t.Topic
 		var err error
 		if slices.ContainsFunc(req.Topics[:i], func(o kmsg.CreatePartitionsRequestTopic) bool { return o.Topic == t.Topic }) {
-			err = &problem{kerr.InvalidRequest.Code, "the request lists the same topic more than once"}
+			err = &codedError{kerr.InvalidRequest.Code, "the request lists the same topic more than once"}
 		} else {
-			err = h.extend(ctx, req, t)
+			err = h.addPartitions(ctx, req, t)
 		}
-		got.ErrorCode, got.ErrorMessage = describeProblem(err)
+		got.ErrorCode, got.ErrorMessage = codeAndMessage(err)
 		resp.Topics = append(resp.Topics, got)
 	}
 	return resp
 }
 
-func (h *topicHandler) extend(ctx context.Context, req *kmsg.CreatePartitionsRequest, want kmsg.CreatePartitionsRequestTopic) error {
-	t, err := h.auth.lookUp(ctx, req, &want.Topic, [16]byte{})
+func (h *topicHandler) addPartitions(ctx context.Context, req *kmsg.CreatePartitionsRequest, want kmsg.CreatePartitionsRequestTopic) error {
+	t, err := h.auth.findTopic(ctx, req, &want.Topic, [16]byte{})
 	if err != nil {
 		return err
 	}
 	switch have := len(t.GetPartitions()); {
 	case int(want.Count) <= have:
-		return &problem{kerr.InvalidPartitions.Code, fmt.Sprintf("cannot set the partition count to %d: the topic already has %d partitions, and the count can only be increased", want.Count, have)}
+		return &codedError{kerr.InvalidPartitions.Code, fmt.Sprintf("cannot set the partition count to %d: the topic already has %d partitions, and the count can only be increased", want.Count, have)}
 	case want.Count > metadata.PartitionsMax:
-		return &problem{kerr.InvalidPartitions.Code, fmt.Sprintf("a topic can have at most %d partitions", metadata.PartitionsMax)}
+		return &codedError{kerr.InvalidPartitions.Code, fmt.Sprintf("a topic can have at most %d partitions", metadata.PartitionsMax)}
 	case len(want.Assignment) > 0:
-		return &problem{kerr.InvalidReplicaAssignment.Code, "manual replica assignment is not supported: specify only the partition count"}
+		return &codedError{kerr.InvalidReplicaAssignment.Code, "manual replica assignment is not supported: specify only the partition count"}
 	case req.ValidateOnly:
 		return nil
 	}
 	err = h.broker.AddPartitions(ctx, t, uint32(want.Count))
 	switch reason.Of(err) {
-	case reason.InvalidArgument: // somebody else has added some, or the cluster has too many
-		return &problem{kerr.InvalidPartitions.Code, err.Error()}
+	case reason.InvalidArgument: // a concurrent increase, or the cluster's partition limit
+		return &codedError{kerr.InvalidPartitions.Code, err.Error()}
 	case reason.NotEnoughNodes:
-		return &problem{kerr.InvalidReplicationFactor.Code, err.Error()}
+		return &codedError{kerr.InvalidReplicationFactor.Code, err.Error()}
 	}
-	return adminProblem(err)
+	return adminError(err)
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// summary is what our own client knows of a topic; nil = there is none.
-func (c *cluster) summary(name string) *multiraftv1.TopicSummary {
+// topicSummary returns a topic's summary from the Go client, or nil if the topic does not exist.
+func (c *cluster) topicSummary(name string) *multiraftv1.TopicSummary {
 	c.t.Helper()
-	all, err := c.ours.ListTopics(c.ctx)
+	all, err := c.goClient.ListTopics(c.ctx)
 	must(c.t, err)
 	i := slices.IndexFunc(all, func(s *multiraftv1.TopicSummary) bool { return s.GetName() == name })
 	if i < 0 {
@@ -27,16 +27,16 @@ func (c *cluster) summary(name string) *multiraftv1.TopicSummary {
 	return all[i]
 }
 
-func TestTopicsAreCreatedAndDeleted(t *testing.T) {
+func TestCreateAndDeleteTopics(t *testing.T) {
 	t.Parallel()
-	c := start(t, 3)
-	cl := c.kafka()
+	c := startCluster(t, 3)
+	cl := c.kafkaClient()
 	const day = 24 * 3600 * 1000
 	for _, x := range []struct {
 		name       string
 		partitions int32
 		replicas   int16
-		configs    []string // name, value, ...
+		configs    []string // alternating names and values
 		want       *kerr.Error
 	}{
 		{"plain", -1, -1, nil, nil},
@@ -71,16 +71,16 @@ func TestTopicsAreCreatedAndDeleted(t *testing.T) {
 		} else if got.ErrorCode != want {
 			t.Errorf("%s: code %d: %s", x.name, got.ErrorCode, *got.ErrorMessage)
 		} else if len(got.Configs) != len(settings.All) || got.Configs[0].Name != "cleanup.policy" || got.Configs[0].Value == nil {
-			t.Errorf("%s: told %+v", x.name, got.Configs)
+			t.Errorf("%s: returned configs %+v", x.name, got.Configs)
 		}
 	}
-	if s := c.summary("plain"); s.GetPartitions() != 4 || s.GetReplicas() != 3 || s.GetRetention().GetRetentionMs() != 7*day {
+	if s := c.topicSummary("plain"); s.GetPartitions() != 4 || s.GetReplicas() != 3 || s.GetRetention().GetRetentionMs() != 7*day {
 		t.Errorf("by default a topic has %+v", s)
 	}
-	if s := c.summary("compact"); s.GetRetention().GetRetentionMs() != 0 {
-		t.Errorf("compacted, and so kept for good: %+v", s)
+	if s := c.topicSummary("compact"); s.GetRetention().GetRetentionMs() != 0 {
+		t.Errorf("a compacted topic should have unlimited retention: %+v", s)
 	}
-	if s := c.summary("kept"); s.GetPartitions() != 2 || s.GetRetention().GetRetentionMs() != day {
+	if s := c.topicSummary("kept"); s.GetPartitions() != 2 || s.GetRetention().GetRetentionMs() != day {
 		t.Errorf("kept for a day: %+v", s)
 	}
 	req := kmsg.NewPtrDeleteTopicsRequest()
@@ -91,16 +91,16 @@ func TestTopicsAreCreatedAndDeleted(t *testing.T) {
 	if resp.Topics[0].ErrorCode != 0 || resp.Topics[1].ErrorCode != kerr.UnknownTopicOrPartition.Code {
 		t.Errorf("deleted: %+v", resp.Topics)
 	}
-	if s := c.summary("plain"); s != nil {
+	if s := c.topicSummary("plain"); s != nil {
 		t.Errorf("after its deletion there is %+v", s)
 	}
 }
 
-func TestATopicIsGivenMorePartitions(t *testing.T) {
+func TestCreatePartitionsIncreasesCount(t *testing.T) {
 	t.Parallel()
-	c := start(t, 3)
-	c.topic("t", 2)
-	cl := c.kafka(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	c := startCluster(t, 3)
+	c.createTopic("t", 2)
+	cl := c.kafkaClient(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	for _, x := range []struct {
 		topic        string
 		count        int32
@@ -124,33 +124,33 @@ func TestATopicIsGivenMorePartitions(t *testing.T) {
 			topic.Assignment = []kmsg.CreatePartitionsRequestTopicAssignment{{Replicas: []int32{1, 2, 3}}}
 		}
 		req.Topics, req.ValidateOnly, req.TimeoutMillis = []kmsg.CreatePartitionsRequestTopic{topic}, x.validateOnly, 20_000
-		got := askNode[*kmsg.CreatePartitionsResponse](c, cl, 1, req).Topics[0]
+		got := requestFromNode[*kmsg.CreatePartitionsResponse](c, cl, 1, req).Topics[0]
 		if x.want == nil && got.ErrorCode != 0 || x.want != nil && (got.ErrorCode != x.want.Code || got.ErrorMessage == nil) {
 			t.Errorf("%s with %d: %v, want %v", x.topic, x.count, kerr.ErrorForCode(got.ErrorCode), x.want)
 		}
-		if n := c.summary("t").GetPartitions(); n != x.have {
+		if n := c.topicSummary("t").GetPartitions(); n != x.have {
 			t.Errorf("after %d there are %d partitions, want %d", x.count, n, x.have)
 		}
 	}
 	must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Partition: 4, Value: []byte("x")}).FirstErr())
 }
 
-func TestATopicIsCreatedForWhoUsesItUnlessThatIsSwitchedOff(t *testing.T) {
+func TestAutoCreateTopicUnlessDisabled(t *testing.T) {
 	t.Parallel()
 	for _, off := range []bool{false, true} {
-		c := start(t, 1, func(cfg *node.Config) { cfg.KafkaNoAutoCreate = off })
-		cl := c.kafka(kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(1))
+		c := startCluster(t, 1, func(cfg *node.Config) { cfg.KafkaNoAutoCreate = off })
+		cl := c.kafkaClient(kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(1))
 		err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "new", Value: []byte("x")}).FirstErr()
-		s := c.summary("new")
+		s := c.topicSummary("new")
 		if (err != nil) != off || (s == nil) != off || !off && (s.GetPartitions() != 4 || s.GetReplicas() != 1) {
 			t.Errorf("switched off: %v; %v, and there is %+v", off, err, s)
 		}
 	}
 }
 
-func TestATopicThatARequestNamesTwiceIsNotCreated(t *testing.T) {
+func TestCreateTopicsRejectsDuplicates(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1)
+	c := startCluster(t, 1)
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 20_000
 	for _, name := range []string{"twice", "once", "twice"} {
@@ -158,7 +158,7 @@ func TestATopicThatARequestNamesTwiceIsNotCreated(t *testing.T) {
 		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, 1, 1
 		req.Topics = append(req.Topics, topic)
 	}
-	resp, err := req.RequestWith(c.ctx, c.kafka())
+	resp, err := req.RequestWith(c.ctx, c.kafkaClient())
 	must(t, err)
 	codes := map[string]int16{}
 	for _, topic := range resp.Topics {
@@ -167,20 +167,20 @@ func TestATopicThatARequestNamesTwiceIsNotCreated(t *testing.T) {
 	if len(resp.Topics) != 2 || codes["once"] != 0 || codes["twice"] != kerr.InvalidRequest.Code {
 		t.Errorf("%+v", resp.Topics)
 	}
-	if c.summary("once") == nil || c.summary("twice") != nil {
-		t.Error("what the answer says is not what was done")
+	if c.topicSummary("once") == nil || c.topicSummary("twice") != nil {
+		t.Error("the created topics do not match the response")
 	}
 }
 
-func TestATopicIsDescribedOnceHoweverOftenAndByWhateverNameItIsAskedFor(t *testing.T) {
+func TestMetadataDeduplicatesTopics(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1)
-	c.topic("t", 2)
+	c := startCluster(t, 1)
+	c.createTopic("t", 2)
 	w := c.dial(c.Nodes[1].KafkaAddrs()[0])
 	ask := func(topics ...kmsg.MetadataRequestTopic) []kmsg.MetadataResponseTopic {
 		req, resp := kmsg.NewPtrMetadataRequest(), kmsg.NewPtrMetadataResponse()
 		req.Version, resp.Version, req.Topics = 12, 12, topics
-		must(t, resp.ReadFrom(w.ask(1, req)[5:])) // behind the id and no tags
+		must(t, resp.ReadFrom(w.roundTrip(1, req)[5:])) // skip the correlation ID and the tagged fields
 		return resp.Topics
 	}
 	name, other := "t", "other"
@@ -189,7 +189,7 @@ func TestATopicIsDescribedOnceHoweverOftenAndByWhateverNameItIsAskedFor(t *testi
 		t.Fatalf("by its name: %+v", first)
 	}
 	id, foreign := first[0].TopicID, first[0].TopicID
-	foreign[0]++ // another cluster's
+	foreign[0]++ // a topic ID from another cluster
 	got := ask(kmsg.MetadataRequestTopic{Topic: &name}, kmsg.MetadataRequestTopic{TopicID: id}, kmsg.MetadataRequestTopic{Topic: &name},
 		kmsg.MetadataRequestTopic{Topic: &other}, kmsg.MetadataRequestTopic{TopicID: foreign}, kmsg.MetadataRequestTopic{Topic: &other})
 	codes := map[int16]int{}
@@ -201,18 +201,18 @@ func TestATopicIsDescribedOnceHoweverOftenAndByWhateverNameItIsAskedFor(t *testi
 	}
 }
 
-func TestANodeNamesTheLeadersOfPartitionsThatAreElsewhere(t *testing.T) {
+func TestMetadataNamesRemoteLeaders(t *testing.T) {
 	t.Parallel()
-	c := start(t, 3)
-	_, _, err := c.ours.CreateTopic(c.ctx, "t", 6, 1)
+	c := startCluster(t, 3)
+	_, _, err := c.goClient.CreateTopic(c.ctx, "t", 6, 1)
 	must(t, err)
-	cl, name := c.kafka(), "t"
+	cl, name := c.kafkaClient(), "t"
 	for node := 1; node <= 3; node++ {
 		testkit.Eventually(t, fmt.Sprintf("node %d knows all leaders", node), func() bool {
 			req := kmsg.NewPtrMetadataRequest()
 			req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
 			leaders := map[int32]int{}
-			for _, p := range askNode[*kmsg.MetadataResponse](c, cl, node, req).Topics[0].Partitions {
+			for _, p := range requestFromNode[*kmsg.MetadataResponse](c, cl, node, req).Topics[0].Partitions {
 				if leaders[p.Leader]++; p.Leader != -1 && (len(p.Replicas) != 1 || p.Leader != p.Replicas[0]) {
 					t.Fatalf("node %d: %+v", node, p)
 				}

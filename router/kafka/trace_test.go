@@ -12,27 +12,28 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// TestAProduceRequestIsOneTraceOverAllReplicas: who made the records names the trace in a header, compressed or not.
-func TestAProduceRequestIsOneTraceOverAllReplicas(t *testing.T) {
+// The producer passes the trace ID in a record header, in both uncompressed and compressed batches.
+func TestTraceCoversProduceOnAllReplicas(t *testing.T) {
 	t.Parallel()
-	c := start(t, 3, func(cfg *node.Config) { cfg.Tracing.Ratio = 1e-9 }) // so that headers are looked at, and nothing else is sampled
-	c.topic("t", 1)
+	// A tiny ratio enables tracing, but samples only the records that have a trace header.
+	c := startCluster(t, 3, func(cfg *node.Config) { cfg.Tracing.Ratio = 1e-9 })
+	c.createTopic("t", 1)
 	for i, how := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.SnappyCompression()} {
 		id := fmt.Sprintf("%032x", i+1)
-		cl := c.kafka(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(how))
+		cl := c.kafkaClient(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(how))
 		must(t, cl.ProduceSync(c.ctx, &kgo.Record{Value: make([]byte, 1000), Headers: []kgo.RecordHeader{{Key: "traceparent", Value: []byte("00-" + id + "-b7ad6b7169203331-01")}}}).FirstErr())
 		c.awaitSpans(id, "append receive", "commit", "apply", "log write", "log write", "log write")
 	}
 }
 
-func TestATraceSaysWhichGroupHasReadARecordAndCommittedIt(t *testing.T) {
+func TestTraceCoversFetchAndCommit(t *testing.T) {
 	t.Parallel()
-	c := start(t, 3, func(cfg *node.Config) { cfg.Tracing.Ratio, cfg.LagInterval = 1e-9, time.Second })
-	c.topic("t", 1)
+	c := startCluster(t, 3, func(cfg *node.Config) { cfg.Tracing.Ratio, cfg.LagInterval = 1e-9, time.Second })
+	c.createTopic("t", 1)
 	id := fmt.Sprintf("%032x", 7)
-	cl := c.kafka(kgo.DefaultProduceTopic("t"))
+	cl := c.kafkaClient(kgo.DefaultProduceTopic("t"))
 	must(t, cl.ProduceSync(c.ctx, &kgo.Record{Value: []byte("v"), Headers: []kgo.RecordHeader{{Key: "traceparent", Value: []byte("00-" + id + "-b7ad6b7169203331-01")}}}).FirstErr())
-	billing := c.kafka(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
+	billing := c.kafkaClient(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit())
 	must(t, billing.PollFetches(c.ctx).Err())
 	must(t, billing.CommitUncommittedOffsets(c.ctx))
 	c.awaitSpans(id, "append receive", "fetch", "consume")
@@ -41,17 +42,17 @@ func TestATraceSaysWhichGroupHasReadARecordAndCommittedIt(t *testing.T) {
 func (c *cluster) awaitSpans(trace string, spans ...string) {
 	c.t.Helper()
 	testkit.Eventually(c.t, "trace "+trace+" is complete", func() error {
-		if missing := c.lacks(trace, slices.Clone(spans)...); len(missing) > 0 {
+		if missing := c.missingSpans(trace, slices.Clone(spans)...); len(missing) > 0 {
 			return fmt.Errorf("missing spans: %q", missing)
 		}
 		return nil
 	})
 }
 
-// lacks returns which of the spans are not in a trace yet.
-func (c *cluster) lacks(trace string, spans ...string) []string {
+// missingSpans returns the given spans that are not in the trace yet.
+func (c *cluster) missingSpans(trace string, spans ...string) []string {
 	c.t.Helper()
-	answers, err := c.ours.Trace(c.ctx, trace)
+	answers, err := c.goClient.Trace(c.ctx, trace)
 	must(c.t, err)
 	for _, a := range answers {
 		for _, s := range a.GetSpans() {

@@ -22,20 +22,20 @@ import (
 
 const rootPassword = "root's"
 
-// guarded is a cluster of one node that asks who may do what, and its admin.
-type guarded struct {
+// authCluster is a one-node cluster with authorization enabled, and gRPC clients to administer it.
+type authCluster struct {
 	*cluster
 	access multiraftv1.AccessServiceClient
 	admin  multiraftv1.AdminServiceClient
 }
 
-func startGuarded(t testing.TB, change ...func(*node.Config)) *guarded {
+func startAuthCluster(t testing.TB, change ...func(*node.Config)) *authCluster {
 	t.Helper()
-	c := start(t, 1, append(change, func(cfg *node.Config) {
+	c := startCluster(t, 1, append(change, func(cfg *node.Config) {
 		cfg.Authorization, cfg.Admins, cfg.User, cfg.Password = true, []string{"User:root"}, "root", rootPassword
 	})...)
 	c.ctx = metadata.AppendToOutgoingContext(c.ctx, "authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("root:"+rootPassword)))
-	g := administrate(c, insecure.NewCredentials())
+	g := withAdminClients(c, insecure.NewCredentials())
 	testkit.Eventually(g.t, "the first user is there", func() bool {
 		all, err := g.access.ListUsers(c.ctx, &multiraftv1.ListUsersRequest{})
 		return err == nil && len(all.GetUsers()) == 1
@@ -43,15 +43,15 @@ func startGuarded(t testing.TB, change ...func(*node.Config)) *guarded {
 	return g
 }
 
-func administrate(c *cluster, creds credentials.TransportCredentials) *guarded {
+func withAdminClients(c *cluster, creds credentials.TransportCredentials) *authCluster {
 	c.t.Helper()
 	conn, err := grpc.NewClient(c.Nodes[1].ClientAddr(), grpc.WithTransportCredentials(creds))
 	must(c.t, err)
 	c.t.Cleanup(func() { must(c.t, conn.Close()) })
-	return &guarded{c, multiraftv1.NewAccessServiceClient(conn), multiraftv1.NewAdminServiceClient(conn)}
+	return &authCluster{c, multiraftv1.NewAccessServiceClient(conn), multiraftv1.NewAdminServiceClient(conn)}
 }
 
-func keysFor(t testing.TB, password string) (all []*multiraftv1.PasswordKeys) {
+func passwordKeys(t testing.TB, password string) (all []*multiraftv1.PasswordKeys) {
 	t.Helper()
 	for _, m := range []keys.Mechanism{keys.SHA256, keys.SHA512} {
 		k, err := m.New(password)
@@ -61,33 +61,33 @@ func keysFor(t testing.TB, password string) (all []*multiraftv1.PasswordKeys) {
 	return all
 }
 
-// user makes a user, whose password is its name, with rules.
-func (g *guarded) user(name string, rules ...*multiraftv1.AccessRule) {
+// createUser creates a user with the given ACLs. The password equals the user name.
+func (g *authCluster) createUser(name string, rules ...*multiraftv1.AccessRule) {
 	g.t.Helper()
-	_, err := g.access.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: name, Keys: keysFor(g.t, name), Rules: rules})
+	_, err := g.access.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: name, Keys: passwordKeys(g.t, name), Rules: rules})
 	must(g.t, err)
 }
 
-func (g *guarded) change(add, remove []*multiraftv1.AccessRule) {
+func (g *authCluster) changeACLs(add, remove []*multiraftv1.AccessRule) {
 	g.t.Helper()
 	_, err := g.access.ChangeRules(g.ctx, &multiraftv1.ChangeRulesRequest{Add: add, Remove: remove})
 	must(g.t, err)
 }
 
-func (g *guarded) newTopic(name string) {
+func (g *authCluster) createTopicAsAdmin(name string) {
 	g.t.Helper()
 	id := uuid.New()
 	_, err := g.admin.CreateTopic(g.ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: 1, Replicas: 1, RequestId: id[:]})
 	must(g.t, err)
 }
 
-func rule(user string, op acl.Operation, kind acl.Kind, name string) *multiraftv1.AccessRule {
+func allowRule(user string, op acl.Operation, kind acl.Kind, name string) *multiraftv1.AccessRule {
 	return &multiraftv1.AccessRule{Principal: "User:" + user, Operation: op.String(), Kind: kind.String(), Name: name}
 }
 
-// as is a client that logs in by a name, which is its password too.
-func as(name string) kgo.Opt { return byPassword(name, name) }
+// asUser returns a client option that authenticates as a user made by createUser.
+func asUser(name string) kgo.Opt { return withPassword(name, name) }
 
-func byPassword(name, password string) kgo.Opt {
+func withPassword(name, password string) kgo.Opt {
 	return kgo.SASL(scram.Sha256(func(context.Context) (scram.Auth, error) { return scram.Auth{User: name, Pass: password}, nil }))
 }

@@ -11,23 +11,24 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// aclFilter says which rules a client means. What it leaves open may be anything.
+// aclFilter selects ACLs in DescribeAcls and DeleteAcls requests. A field that is nil or ANY
+// matches every value.
 type aclFilter struct {
-	kind       kmsg.ACLResourceType
-	name       *string
-	pattern    kmsg.ACLResourcePatternType
-	principal  *string
-	host       *string
-	operation  kmsg.ACLOperation
-	permission kmsg.ACLPermissionType
+	resourceType kmsg.ACLResourceType
+	name         *string
+	pattern      kmsg.ACLResourcePatternType
+	principal    *string
+	host         *string
+	operation    kmsg.ACLOperation
+	permission   kmsg.ACLPermissionType
 }
 
-// check refuses what this build does not know: it would match nothing, or too much. Kinds and operations that Kafka has, and that there
-// are not here, match nothing.
-func (f aclFilter) check() error {
+// validate rejects unknown enum values, which would match nothing or too much. Resource types and
+// operations that Kafka defines but multiraftd does not support are valid and match nothing.
+func (f aclFilter) validate() error {
 	switch {
-	case f.kind < kmsg.ACLResourceTypeAny || f.kind > kmsg.ACLResourceTypeUser:
-		return invalidACL("unknown ACL resource type %d", f.kind)
+	case f.resourceType < kmsg.ACLResourceTypeAny || f.resourceType > kmsg.ACLResourceTypeUser:
+		return invalidACL("unknown ACL resource type %d", f.resourceType)
 	case f.pattern < kmsg.ACLResourcePatternTypeAny || f.pattern > kmsg.ACLResourcePatternTypePrefixed:
 		return invalidACL("unknown ACL pattern type %d", f.pattern)
 	case f.operation < kmsg.ACLOperationAny || f.operation > kmsg.ACLOperationDescribeTokens:
@@ -40,13 +41,14 @@ func (f aclFilter) check() error {
 
 func (f aclFilter) matches(r acl.Rule) bool {
 	same := func(want *string, is string) bool { return want == nil || *want == is }
-	return (f.kind == kmsg.ACLResourceTypeAny || f.kind == kmsg.ACLResourceType(r.Kind)) && f.matchesPattern(r) &&
+	return (f.resourceType == kmsg.ACLResourceTypeAny || f.resourceType == kmsg.ACLResourceType(r.Kind)) && f.matchesPattern(r) &&
 		same(f.principal, r.Principal) && same(f.host, r.Host) &&
 		(f.operation == kmsg.ACLOperationAny || f.operation == kmsg.ACLOperation(r.Operation)) &&
-		(f.permission == kmsg.ACLPermissionTypeAny || f.permission == permission(r))
+		(f.permission == kmsg.ACLPermissionTypeAny || f.permission == permissionType(r))
 }
 
-// matchesPattern goes by the pattern itself, or, where the client wants that, by whether it takes in a resource of the name.
+// matchesPattern compares the filter's pattern type and name with the ACL's. With pattern type
+// MATCH, it reports whether the ACL applies to a resource of the filter's name.
 func (f aclFilter) matchesPattern(r acl.Rule) bool {
 	switch {
 	case f.pattern == kmsg.ACLResourcePatternTypeMatch:
@@ -64,7 +66,7 @@ func patternType(r acl.Rule) kmsg.ACLResourcePatternType {
 	return kmsg.ACLResourcePatternTypeLiteral
 }
 
-func permission(r acl.Rule) kmsg.ACLPermissionType {
+func permissionType(r acl.Rule) kmsg.ACLPermissionType {
 	if r.Deny {
 		return kmsg.ACLPermissionTypeDeny
 	}
@@ -72,21 +74,21 @@ func permission(r acl.Rule) kmsg.ACLPermissionType {
 }
 
 func invalidACL(format string, args ...any) error {
-	return &problem{kerr.InvalidRequest.Code, fmt.Sprintf(format, args...)}
+	return &codedError{kerr.InvalidRequest.Code, fmt.Sprintf(format, args...)}
 }
 
-// absent are the kinds of resources that Kafka has rules for, and that there are not here.
-var absent = map[kmsg.ACLResourceType]string{
+// unsupportedResourceTypes names the Kafka ACL resource types that multiraftd does not have.
+var unsupportedResourceTypes = map[kmsg.ACLResourceType]string{
 	kmsg.ACLResourceTypeTransactionalId: "transactional IDs",
 	kmsg.ACLResourceTypeDelegationToken: "delegation tokens",
 	kmsg.ACLResourceTypeUser:            "users",
 }
 
-// ruleWanted is the rule that a client describes.
-func ruleWanted(w kmsg.CreateACLsRequestCreation) (acl.Rule, error) {
+// ruleFromCreation validates one entry of a CreateAcls request and converts it to an ACL.
+func ruleFromCreation(w kmsg.CreateACLsRequestCreation) (acl.Rule, error) {
 	r := acl.Rule{Principal: w.Principal, Host: w.Host, Operation: acl.Operation(w.Operation), Deny: w.PermissionType == kmsg.ACLPermissionTypeDeny,
 		Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Kind(w.ResourceType), Name: w.ResourceName}, Prefixed: w.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed}}
-	switch what := absent[w.ResourceType]; {
+	switch what := unsupportedResourceTypes[w.ResourceType]; {
 	case what != "":
 		return r, invalidACL("ACLs on %s are not supported", what)
 	case w.PermissionType != kmsg.ACLPermissionTypeDeny && w.PermissionType != kmsg.ACLPermissionTypeAllow:

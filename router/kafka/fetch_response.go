@@ -9,15 +9,15 @@ import (
 	"github.com/multiraftd/multiraftd/router/outgoing"
 )
 
-// fetchedRecords is the answer to a Fetch, whose records stay where they were read to. Those in the partitions of the FetchResponse
-// are not looked at.
-type fetchedRecords struct {
+// fetchResponse is a Fetch response whose records stay in their read buffers. The RecordBatches
+// fields of the embedded FetchResponse are ignored.
+type fetchResponse struct {
 	*kmsg.FetchResponse
-	records []broker.Records // of all partitions, in order
+	records []broker.Records // one element per partition, in response order
 }
 
-// batches are those of all partitions.
-func (f *fetchedRecords) batches() (all [][]byte) {
+// batches returns the record batches of all partitions. The receiver may be nil.
+func (f *fetchResponse) batches() (all [][]byte) {
 	if f == nil {
 		return nil
 	}
@@ -27,17 +27,17 @@ func (f *fetchedRecords) batches() (all [][]byte) {
 	return all
 }
 
-// release gives the records' memory back, and leaves an answer without any.
-func (f *fetchedRecords) release() {
+// release returns the read buffers to their pool. The response remains valid, without records.
+func (f *fetchResponse) release() {
 	for i := range f.records {
 		f.records[i].Release()
 		f.records[i] = broker.Records{}
 	}
 }
 
-// addTo adds what AppendTo of kmsg.FetchResponse appends in the versions that are served, as far as there is something to say. That would
-// copy the records.
-func (f *fetchedRecords) addTo(m *outgoing.Message) {
+// addTo encodes the response into m. For the supported versions and the fields in use, it produces
+// the same bytes as kmsg.FetchResponse.AppendTo, but does not copy the records.
+func (f *fetchResponse) addTo(m *outgoing.Message) {
 	flexible := f.IsFlexible()
 	m.Own = binary.BigEndian.AppendUint32(m.Own, uint32(f.ThrottleMillis))
 	if f.Version >= 7 {
@@ -71,7 +71,7 @@ func addPartition(m *outgoing.Message, p *kmsg.FetchResponseTopicPartition, batc
 	if version >= 5 {
 		m.Own = binary.BigEndian.AppendUint64(m.Own, uint64(p.LogStartOffset))
 	}
-	m.Own = appendLength(m.Own, -1, flexible) // no transactions
+	m.Own = appendLength(m.Own, -1, flexible) // no aborted transactions
 	if version >= 11 {
 		m.Own = binary.BigEndian.AppendUint32(m.Own, uint32(p.PreferredReadReplica))
 	}
@@ -79,14 +79,15 @@ func addPartition(m *outgoing.Message, p *kmsg.FetchResponseTopicPartition, batc
 	for _, b := range batches {
 		size += len(b)
 	}
-	m.Own = appendLength(m.Own, size, flexible) // 0 and never -1: librdkafka can't read null
+	m.Own = appendLength(m.Own, size, flexible) // never -1: librdkafka cannot parse null records
 	for _, b := range batches {
 		m.Add(b)
 	}
 	m.Own = appendNoTags(m.Own, flexible)
 }
 
-// appendLength appends that of an array, or of bytes; -1 = null. In flexible versions strings have it as well.
+// appendLength appends the length of an array or a byte string, where -1 means null. In flexible
+// versions, strings use the same encoding.
 func appendLength(dst []byte, n int, flexible bool) []byte {
 	if flexible {
 		return binary.AppendUvarint(dst, uint64(n+1))

@@ -13,32 +13,34 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// TestConsumersGoOnInATopicThatWasTakenBack: half is read, a client of Kafka's deletes the topic, it is taken back, and the rest is read.
-func TestConsumersGoOnInATopicThatWasTakenBack(t *testing.T) {
+// A group reads half of a topic, a Kafka client deletes the topic, and the group reads the rest
+// after an undelete.
+func TestConsumersResumeAfterUndelete(t *testing.T) {
 	t.Parallel()
-	c := start(t, 3)
-	c.topic("orders", resumedPartitions)
-	_, err := c.ours.FinalizeUpgrade(c.ctx)
+	c := startCluster(t, 3)
+	c.createTopic("orders", ordersPartitions)
+	_, err := c.goClient.FinalizeUpgrade(c.ctx)
 	must(t, err)
-	j := &diary{read: map[string][]string{}, all: make(chan struct{})}
-	values := produced(c)
-	before, err := c.ours.Describe(c.ctx, "orders", true)
+	j := &readHistory{read: map[string][]string{}, done: make(chan struct{})}
+	values := produceOrders(c)
+	before, err := c.goClient.Describe(c.ctx, "orders", true)
 	must(t, err)
-	// A group without positions begins at the end, and would read nothing.
+	// A group without committed offsets would start at the end and read nothing.
 	for _, p := range before.GetPartitions() {
-		must(t, c.ours.CommitOffsets(c.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: before.GetTopicId(), Partition: p.GetPartition()}))
+		must(t, c.goClient.CommitOffsets(c.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: before.GetTopicId(), Partition: p.GetPartition()}))
 	}
-	committed := j.member(c.ctx, c, firstHalf)
+	committed := j.runMember(c.ctx, c, firstHalf)
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	name := "orders"
 	req.TopicNames, req.Topics, req.TimeoutMillis = []string{name}, []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}, 20_000
-	must(t, kerr.ErrorForCode(ask[*kmsg.DeleteTopicsResponse](c, c.kafka(), req).Topics[0].ErrorCode))
+	must(t, kerr.ErrorForCode(doRequest[*kmsg.DeleteTopicsResponse](c, c.kafkaClient(), req).Topics[0].ErrorCode))
 	for _, p := range before.GetPartitions() {
-		c.awaitStopped(p.GetGroupId()) // else a replica may see both changes at once and keep running
+		// Otherwise a replica may see the delete and the undelete together and keep running.
+		c.awaitStopped(p.GetGroupId())
 	}
-	back, err := c.ours.UndeleteTopic(c.ctx, client.Undelete{Name: "orders"})
+	back, err := c.goClient.UndeleteTopic(c.ctx, client.Undelete{Name: "orders"})
 	must(t, err)
-	after, err := c.ours.Describe(c.ctx, "orders", true)
+	after, err := c.goClient.Describe(c.ctx, "orders", true)
 	must(t, err)
 	if !back.GetReady() || after.GetTopicId() != before.GetTopicId() {
 		t.Fatalf("%v, it was %v", back, before)
@@ -48,7 +50,7 @@ func TestConsumersGoOnInATopicThatWasTakenBack(t *testing.T) {
 			t.Errorf("partition %d ends at %d in term %d, it was %d in term %d", i, p.GetHighWatermark(), p.GetTerm(), was.GetHighWatermark(), was.GetTerm())
 		}
 	}
-	j.finish(c, values, committed)
+	j.finishAndVerify(c, values, committed)
 }
 
 // awaitStopped waits until no node runs a replica of a Raft group.
@@ -64,16 +66,16 @@ func (c *cluster) awaitStopped(group uint64) {
 	}
 }
 
-// TestARunningConsumerGoesOnWhenItsTopicIsBack: it has read half when the topic is deleted, and commits that afterwards.
-func TestARunningConsumerGoesOnWhenItsTopicIsBack(t *testing.T) {
+// The consumer has read half of the topic when the topic is deleted, and commits only afterwards.
+func TestRunningConsumerSurvivesUndelete(t *testing.T) {
 	t.Parallel()
 	const records = 1000
-	c := start(t, 3)
-	c.topic("t", 2)
-	_, err := c.ours.FinalizeUpgrade(c.ctx)
+	c := startCluster(t, 3)
+	c.createTopic("t", 2)
+	_, err := c.goClient.FinalizeUpgrade(c.ctx)
 	must(t, err)
-	c.fill("t", records)
-	reader, err := c.ours.NewConsumer(c.ctx, "readers", []string{"t"}, client.ConsumerConfig{})
+	c.produceN("t", records)
+	reader, err := c.goClient.NewConsumer(c.ctx, "readers", []string{"t"}, client.ConsumerConfig{})
 	must(t, err)
 	defer reader.Close()
 	seen := map[string]int{}
@@ -86,15 +88,15 @@ func TestARunningConsumerGoesOnWhenItsTopicIsBack(t *testing.T) {
 	for range records / 2 {
 		next()
 	}
-	_, err = c.ours.DeleteTopic(c.ctx, "t")
+	_, err = c.goClient.DeleteTopic(c.ctx, "t")
 	must(t, err)
 	testkit.Eventually(t, "the group has revoked the partitions", func() bool {
 		must(t, reader.Commit(c.ctx))
-		group, err := c.ours.DescribeConsumerGroup(c.ctx, "readers")
+		group, err := c.goClient.DescribeConsumerGroup(c.ctx, "readers")
 		must(t, err)
 		return len(group.GetMembers()[0].GetPartitions()) == 0
 	})
-	_, err = c.ours.UndeleteTopic(c.ctx, client.Undelete{Name: "t"})
+	_, err = c.goClient.UndeleteTopic(c.ctx, client.Undelete{Name: "t"})
 	must(t, err)
 	for len(seen) < records {
 		next()

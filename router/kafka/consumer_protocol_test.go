@@ -12,21 +12,21 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func TestTheCoordinatorAssignsToMembersOfTheConsumerProtocol(t *testing.T) {
+func TestConsumerProtocolAssignsPartitions(t *testing.T) {
 	t.Parallel()
-	c := start(t, 3)
-	c.topic("t", 6)
-	c.fill("t", 1000)
+	c := startCluster(t, 3)
+	c.createTopic("t", 6)
+	c.produceN("t", 1000)
 	ctx, cancel := context.WithCancel(c.ctx)
-	first := newReading(1000)
+	first := newReadTally(1000)
 	a, b := c.consume(ctx, first, kgo.ConsumeTopics("t"), kgo.ServerSideBalancer()), c.consume(ctx, first, kgo.ConsumeRegex(), kgo.ConsumeTopics("^t$"), kgo.ServerSideBalancer())
-	<-first.all
-	cl := c.kafka()
+	<-first.done
+	cl := c.kafkaClient()
 	describe := kmsg.NewPtrConsumerGroupDescribeRequest()
 	describe.Groups = []string{"readers"}
 	testkit.Eventually(t, "two members share all partitions", func() bool {
 		reads := 0
-		g := ask[*kmsg.ConsumerGroupDescribeResponse](c, cl, describe).Groups[0]
+		g := doRequest[*kmsg.ConsumerGroupDescribeResponse](c, cl, describe).Groups[0]
 		if g.ErrorCode != 0 || g.AssignorName != "uniform" {
 			t.Fatalf("described %+v", g)
 		}
@@ -42,12 +42,12 @@ func TestTheCoordinatorAssignsToMembersOfTheConsumerProtocol(t *testing.T) {
 	cancel()
 	a.Close()
 	b.Close()
-	c.fill("t", 10)
+	c.produceN("t", 10)
 	ctx, cancel = context.WithCancel(c.ctx)
 	defer cancel()
-	second := newReading(10)
+	second := newReadTally(10)
 	c.consume(ctx, second, kgo.ConsumeTopics("t"), kgo.ServerSideBalancer())
-	<-second.all
+	<-second.done
 	second.mu.Lock()
 	defer second.mu.Unlock()
 	if len(second.seen) != 10 {
@@ -55,17 +55,18 @@ func TestTheCoordinatorAssignsToMembersOfTheConsumerProtocol(t *testing.T) {
 	}
 }
 
-// rolling is a member that commits what it has read before it lets go of anything. Without GreedyAutoCommit franz-go would leave out what
-// the last poll returned when a rebalance comes between two polls.
-func (c *cluster) rolling(r *reading, opts ...kgo.Opt) (stop func()) {
+// startMember starts a group member that commits what it has read before it releases a partition.
+// Without GreedyAutoCommit, franz-go would not commit the last poll's records when a rebalance
+// occurs between two polls.
+func (c *cluster) startMember(r *readTally, opts ...kgo.Opt) (stop func()) {
 	ctx, cancel := context.WithCancel(c.ctx)
-	cl := c.kafka(append([]kgo.Opt{kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+	cl := c.kafkaClient(append([]kgo.Opt{kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.BlockRebalanceOnPoll(), kgo.GreedyAutoCommit(), kgo.HeartbeatInterval(100 * time.Millisecond)}, opts...)...)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		for ctx.Err() == nil {
-			cl.PollFetches(ctx).EachRecord(r.note)
+			cl.PollFetches(ctx).EachRecord(r.add)
 			cl.AllowRebalance()
 		}
 	}()
@@ -77,17 +78,17 @@ func (c *cluster) rolling(r *reading, opts ...kgo.Opt) (stop func()) {
 	}
 }
 
-func TestAGroupIsRolledOverToTheOtherProtocolAndBack(t *testing.T) {
+func TestGroupMigratesBetweenProtocols(t *testing.T) {
 	t.Parallel()
-	c := start(t, 3)
-	c.topic("t", 6)
+	c := startCluster(t, 3)
+	c.createTopic("t", 6)
 	const each, steps = 300, 7
-	r := newReading(each * steps)
+	r := newReadTally(each * steps)
 	classic, balanced := []kgo.Opt{kgo.Balancers(kgo.CooperativeStickyBalancer())}, []kgo.Opt{kgo.ServerSideBalancer()}
-	members := []func(){c.rolling(r, classic...), c.rolling(r, classic...), c.rolling(r, kgo.Balancers(kgo.RangeBalancer(), kgo.CooperativeStickyBalancer()))}
+	members := []func(){c.startMember(r, classic...), c.startMember(r, classic...), c.startMember(r, kgo.Balancers(kgo.RangeBalancer(), kgo.CooperativeStickyBalancer()))}
 	produced := 0
 	produce := func() {
-		cl := c.kafka(kgo.DefaultProduceTopic("t"))
+		cl := c.kafkaClient(kgo.DefaultProduceTopic("t"))
 		for range each {
 			cl.Produce(c.ctx, kgo.StringRecord(strconv.Itoa(produced)), nil)
 			produced++
@@ -97,11 +98,11 @@ func TestAGroupIsRolledOverToTheOtherProtocolAndBack(t *testing.T) {
 	produce()
 	for _, protocol := range [][]kgo.Opt{balanced, balanced, balanced, classic, classic, classic} {
 		members[0]()
-		members = append(members[1:], c.rolling(r, protocol...))
+		members = append(members[1:], c.startMember(r, protocol...))
 		produce()
 	}
 	select {
-	case <-r.all:
+	case <-r.done:
 	case <-c.ctx.Done():
 		t.Errorf("%d of %d records were read", len(r.seen), produced)
 	}
@@ -110,7 +111,7 @@ func TestAGroupIsRolledOverToTheOtherProtocolAndBack(t *testing.T) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for v, n := range r.seen { // any of them: the order does not matter
+	for v, n := range r.seen { // order does not matter
 		if n != 1 {
 			t.Errorf("%s was read %d times", v, n)
 		}

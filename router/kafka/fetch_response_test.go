@@ -13,15 +13,15 @@ import (
 	"github.com/multiraftd/multiraftd/router/outgoing"
 )
 
-func TestAFetchIsAnsweredInTheBytesThatKmsgHasForIt(t *testing.T) {
+func TestFetchResponseEncodingMatchesKmsg(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
-	for _, o := range offers(new(listener)) {
+	for _, o := range supportedAPIs(new(listener)) {
 		if o.key != kmsg.Fetch {
 			continue
 		}
-		for version := o.min; version <= o.max; version++ {
+		for version := o.minVersion; version <= o.maxVersion; version++ {
 			for range 100 {
-				f := randomFetched(rnd)
+				f := randomFetchResponse(rnd)
 				f.SetVersion(version)
 				m := outgoing.NewMessage(f.batches())
 				f.addTo(m)
@@ -33,9 +33,10 @@ func TestAFetchIsAnsweredInTheBytesThatKmsgHasForIt(t *testing.T) {
 	}
 }
 
-// randomFetched returns an answer that has its records in both places.
-func randomFetched(rnd *rand.Rand) *fetchedRecords {
-	f := &fetchedRecords{FetchResponse: kmsg.NewPtrFetchResponse()}
+// randomFetchResponse returns a response whose records are both in the kmsg struct and in the
+// records field, so that the two encoders can be compared.
+func randomFetchResponse(rnd *rand.Rand) *fetchResponse {
+	f := &fetchResponse{FetchResponse: kmsg.NewPtrFetchResponse()}
 	f.ErrorCode, f.SessionID = int16(rnd.IntN(3)), rnd.Int32()
 	for i := range rnd.IntN(3) {
 		topic := kmsg.NewFetchResponseTopic()
@@ -55,8 +56,8 @@ func randomFetched(rnd *rand.Rand) *fetchedRecords {
 	return f
 }
 
-func TestAnAnswerWhoseRecordsWereReleasedHasNone(t *testing.T) {
-	f := &fetchedRecords{FetchResponse: kmsg.NewPtrFetchResponse(), records: []broker.Records{{Chunk: partition.Chunk{Batches: [][]byte{{1}}}}}}
+func TestFetchResponseReleaseDropsRecords(t *testing.T) {
+	f := &fetchResponse{FetchResponse: kmsg.NewPtrFetchResponse(), records: []broker.Records{{Chunk: partition.Chunk{Batches: [][]byte{{1}}}}}}
 	if f.release(); len(f.batches()) != 0 || len(f.records) != 1 {
 		t.Errorf("%+v", f.records)
 	}

@@ -13,8 +13,9 @@ import (
 
 var update = flag.Bool("update", false, "regenerate the tables in docs/kafka.md and docs/permissions.md")
 
-// holdTable holds the table that begins with a head against a page, or writes it there.
-func holdTable(t *testing.T, page, head, rows string) {
+// checkDocTable compares rows with the table that starts with head in a docs page. With -update, it
+// rewrites the table instead.
+func checkDocTable(t *testing.T, page, head, rows string) {
 	t.Helper()
 	text, err := os.ReadFile(page)
 	if err != nil {
@@ -40,23 +41,23 @@ func holdTable(t *testing.T, page, head, rows string) {
 	}
 }
 
-func TestThePageOnKafkaListsWhatIsServed(t *testing.T) {
+func TestThePageOnKafkaListsSupportedAPIs(t *testing.T) {
 	var want strings.Builder
-	for _, o := range offers(new(listener)) {
-		versions := fmt.Sprintf("%d to %d", o.min, o.max)
-		if o.min == o.max {
-			versions = fmt.Sprint(o.min)
+	for _, o := range supportedAPIs(new(listener)) {
+		versions := fmt.Sprintf("%d to %d", o.minVersion, o.maxVersion)
+		if o.minVersion == o.maxVersion {
+			versions = fmt.Sprint(o.minVersion)
 		}
 		fmt.Fprintf(&want, "| `%s` | %s |\n", o.key.Name(), versions)
 	}
-	holdTable(t, "../../docs/kafka.md", "| Request | Versions |\n|---|---|\n", want.String())
+	checkDocTable(t, "../../docs/kafka.md", "| Request | Versions |\n|---|---|\n", want.String())
 }
 
-// asRules is a need as rules are typed.
-func asRules(n need) string {
+// formatRequiredOps formats the required operations in the ACL syntax of the docs.
+func formatRequiredOps(n requiredOps) string {
 	var own []string
 	for _, on := range []acl.Resource{{Kind: acl.Group, Name: "g"}, {Kind: acl.Topic, Name: "orders"}} {
-		if op := n.on(on.Kind); op != 0 {
+		if op := n.forKind(on.Kind); op != 0 {
 			own = append(own, fmt.Sprintf("`%v %v`", op, on))
 		}
 	}
@@ -70,19 +71,19 @@ func asRules(n need) string {
 	return strings.Join(own, " ") + " or " + cluster
 }
 
-func TestThePageOnRightsListsWhatKafkasRequestsNeed(t *testing.T) {
+func TestThePageOnPermissionsListsKafkaACLs(t *testing.T) {
 	var want strings.Builder
-	for _, o := range offers(new(listener)) {
-		needs := asRules(o.need)
-		if o.need == open {
+	for _, o := range supportedAPIs(new(listener)) {
+		needs := formatRequiredOps(o.required)
+		if o.required == noACLRequired {
 			needs = "none"
 		}
 		fmt.Fprintf(&want, "| `%s` | %s |\n", o.key.Name(), needs)
 	}
-	holdTable(t, "../../docs/permissions.md", "| Request | Permissions |\n|---|---|\n", want.String())
+	checkDocTable(t, "../../docs/permissions.md", "| Request | Permissions |\n|---|---|\n", want.String())
 }
 
-func TestThePageOnKafkaSaysWhatBecomesOfEachSettingOfATopic(t *testing.T) {
+func TestThePageOnKafkaListsTopicConfigs(t *testing.T) {
 	var want strings.Builder
 	for _, part := range []struct {
 		standing settings.Standing
@@ -103,5 +104,5 @@ func TestThePageOnKafkaSaysWhatBecomesOfEachSettingOfATopic(t *testing.T) {
 			fmt.Fprintf(&want, "| %s | %s | %s |\n", strings.Join(names[means], " "), part.title, means)
 		}
 	}
-	holdTable(t, "../../docs/kafka.md", "| Setting | Support | Behavior |\n|---|---|---|\n", want.String())
+	checkDocTable(t, "../../docs/kafka.md", "| Setting | Support | Behavior |\n|---|---|---|\n", want.String())
 }

@@ -16,12 +16,12 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// After PurgeTopicsFromClient, franz-go restarts at sequence 0 with the same producer id and epoch.
+// After PurgeTopicsFromClient, franz-go restarts at sequence 0 with the same producer ID and epoch.
 func TestProduceAfterSequenceRestart(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1)
-	c.topic("t", 1)
-	cl := c.kafka()
+	c := startCluster(t, 1)
+	c.createTopic("t", 1)
+	cl := c.kafkaClient()
 	for i := range 30 {
 		if i == 20 {
 			cl.PurgeTopicsFromClient("t")
@@ -33,11 +33,11 @@ func TestProduceAfterSequenceRestart(t *testing.T) {
 	}
 }
 
-// laggingViews is a store whose views can be held at an earlier state.
+// laggingViews is a store whose read views can be frozen at an earlier state.
 type laggingViews struct {
 	store.KV
-	mu   sync.Mutex
-	held store.View
+	mu     sync.Mutex
+	frozen store.View
 }
 
 type sharedView struct{ store.View }
@@ -47,55 +47,57 @@ func (sharedView) Close() error { return nil }
 func (k *laggingViews) View() (store.View, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.held != nil {
-		return sharedView{k.held}, nil
+	if k.frozen != nil {
+		return sharedView{k.frozen}, nil
 	}
 	return k.KV.View()
 }
 
-func (k *laggingViews) hold() (err error) {
+func (k *laggingViews) freeze() (err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.held, err = k.KV.View()
+	k.frozen, err = k.KV.View()
 	return err
 }
 
-// A record is acknowledged before the store shows it. The offset after it is valid all the same.
+// A record can be acknowledged before the store's read view includes it. A Fetch at the next offset
+// must still be valid.
 func TestFetchAfterAcknowledgedRecord(t *testing.T) {
 	t.Parallel()
 	kv := &laggingViews{KV: store.NewMem()}
-	c := start(t, 1, func(cfg *node.Config) { cfg.KV = kv })
-	c.topic("t", 1)
-	cl := c.kafka()
+	c := startCluster(t, 1, func(cfg *node.Config) { cfg.KV = kv })
+	c.createTopic("t", 1)
+	cl := c.kafkaClient()
 	must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
-	must(t, kv.hold())
+	must(t, kv.freeze())
 	must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
 	for offset, want := range map[int64]error{2: nil, 3: kerr.OffsetOutOfRange} {
-		req := asked(t, "t")[kmsg.Fetch].(*kmsg.FetchRequest)
+		req := sampleRequests(t, "t")[kmsg.Fetch].(*kmsg.FetchRequest)
 		req.Topics[0].Partitions[0].FetchOffset = offset
-		got := askNode[*kmsg.FetchResponse](c, cl, 1, req).Topics[0].Partitions[0]
+		got := requestFromNode[*kmsg.FetchResponse](c, cl, 1, req).Topics[0].Partitions[0]
 		if err := kerr.ErrorForCode(got.ErrorCode); !errors.Is(err, want) || want == nil && got.HighWatermark != 2 {
 			t.Errorf("offset %d: %v, high watermark %d", offset, err, got.HighWatermark)
 		}
 	}
 }
 
-// "No offset" would make a consumer reset its position, and skip records after an undelete.
+// A deleted topic keeps its committed offsets. Otherwise a consumer would reset its position and
+// skip records after an undelete.
 func TestOffsetFetchOfDeletedTopic(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1)
-	c.topic("t", 1)
-	c.fill("t", 100)
-	topic, err := c.ours.Describe(c.ctx, "t", false)
+	c := startCluster(t, 1)
+	c.createTopic("t", 1)
+	c.produceN("t", 100)
+	topic, err := c.goClient.Describe(c.ctx, "t", false)
 	must(t, err)
-	must(t, c.ours.CommitOffsets(c.ctx, "t", &multiraftv1.OffsetToCommit{TopicId: topic.GetTopicId(), Offset: 40}))
-	_, err = c.ours.DeleteTopic(c.ctx, "t")
+	must(t, c.goClient.CommitOffsets(c.ctx, "t", &multiraftv1.OffsetToCommit{TopicId: topic.GetTopicId(), Offset: 40}))
+	_, err = c.goClient.DeleteTopic(c.ctx, "t")
 	must(t, err)
-	cl := c.kafka()
+	cl := c.kafkaClient()
 	testkit.Eventually(t, "the node has applied the deletion", func() bool {
-		return ask[*kmsg.MetadataResponse](c, cl, asked(t, "t")[kmsg.Metadata]).Topics[0].ErrorCode != 0
+		return doRequest[*kmsg.MetadataResponse](c, cl, sampleRequests(t, "t")[kmsg.Metadata]).Topics[0].ErrorCode != 0
 	})
-	got := ask[*kmsg.OffsetFetchResponse](c, cl, asked(t, "t")[kmsg.OffsetFetch]).Groups[0].Topics[0].Partitions[0]
+	got := doRequest[*kmsg.OffsetFetchResponse](c, cl, sampleRequests(t, "t")[kmsg.OffsetFetch]).Groups[0].Topics[0].Partitions[0]
 	if got.ErrorCode != 0 || got.Offset != 40 {
 		t.Errorf("offset %d, error code %d", got.Offset, got.ErrorCode)
 	}

@@ -14,44 +14,46 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
-// consumerHeartbeat is all that a member says to a group to which the coordinator assigns.
-func (h *groupHandler) consumerHeartbeat(_ context.Context, c *conn, r kmsg.Request) answer {
-	client := text(c.client)
+// consumerHeartbeat serves ConsumerGroupHeartbeat, the only membership request of the consumer
+// protocol (KIP-848), in which the coordinator assigns the partitions.
+func (h *groupHandler) consumerHeartbeat(_ context.Context, c *conn, r kmsg.Request) respondFunc {
+	client := validUTF8(c.clientID)
 	return func(ctx context.Context) kmsg.Response {
-		return h.beat(ctx, r.(*kmsg.ConsumerGroupHeartbeatRequest), client)
+		return h.handleConsumerHeartbeat(ctx, r.(*kmsg.ConsumerGroupHeartbeatRequest), client)
 	}
 }
 
-func (h *groupHandler) beat(ctx context.Context, req *kmsg.ConsumerGroupHeartbeatRequest, client string) kmsg.Response {
+func (h *groupHandler) handleConsumerHeartbeat(ctx context.Context, req *kmsg.ConsumerGroupHeartbeatRequest, client string) kmsg.Response {
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
-	if why := incomplete(req); why != "" {
+	if why := validateHeartbeat(req); why != "" {
 		resp.ErrorCode, resp.ErrorMessage = kerr.InvalidRequest.Code, &why
 		return resp
 	}
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	beat := h.beatOf(req, client, guard.Host(ctx))
-	if err := h.auth.mayBeat(ctx, req); err != nil {
-		resp.ErrorCode, resp.ErrorMessage = describeProblem(err)
+	beat := h.newConsumerHeartbeat(req, client, guard.Host(ctx))
+	if err := h.auth.checkHeartbeat(ctx, req); err != nil {
+		resp.ErrorCode, resp.ErrorMessage = codeAndMessage(err)
 		return resp
 	}
-	told, err := consult(ctx, h, req, req.Group, func(reply func(coordinator.Assigned, error)) coordinator.Request {
+	assigned, err := callCoordinator(ctx, h, req, req.Group, func(reply func(coordinator.Assigned, error)) coordinator.Request {
 		beat.Reply = reply
 		return beat
 	})
 	if err != nil {
-		resp.ErrorCode, resp.ErrorMessage = groupCode(err), kmsg.StringPtr(err.Error())
+		resp.ErrorCode, resp.ErrorMessage = groupErrorCode(err), kmsg.StringPtr(err.Error())
 		return resp
 	}
-	resp.MemberID, resp.MemberEpoch, resp.HeartbeatIntervalMillis = &told.Member, told.Epoch, int32(told.IntervalMillis)
-	if told.Reads != nil {
-		resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{Topics: h.assigned(told.Reads)}
+	resp.MemberID, resp.MemberEpoch, resp.HeartbeatIntervalMillis = &assigned.Member, assigned.Epoch, int32(assigned.IntervalMillis)
+	if assigned.Reads != nil {
+		resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{Topics: h.heartbeatAssignment(assigned.Reads)}
 	}
 	return resp
 }
 
-// incomplete says what is missing in a request, as Kafka does.
-func incomplete(req *kmsg.ConsumerGroupHeartbeatRequest) string {
+// validateHeartbeat returns Kafka's error message for a missing or invalid field, or "" if the
+// request is valid.
+func validateHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) string {
 	joins := req.MemberEpoch == coordinator.EpochJoins
 	switch {
 	case req.MemberID == "" && (req.Version > 0 || !joins):
@@ -70,9 +72,9 @@ func incomplete(req *kmsg.ConsumerGroupHeartbeatRequest) string {
 	return ""
 }
 
-func (h *groupHandler) beatOf(req *kmsg.ConsumerGroupHeartbeatRequest, client, host string) *coordinator.ConsumerHeartbeat {
+func (h *groupHandler) newConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest, client, host string) *coordinator.ConsumerHeartbeat {
 	b := &coordinator.ConsumerHeartbeat{
-		Group: req.Group, Member: text(req.MemberID), NewID: uuid.NewString(), Instance: orEmpty(req.InstanceID), Epoch: req.MemberEpoch,
+		Group: req.Group, Member: validUTF8(req.MemberID), NewID: uuid.NewString(), Instance: orEmpty(req.InstanceID), Epoch: req.MemberEpoch,
 		ClientID: client, Host: "/" + host, Rack: orEmpty(req.RackID), RebalanceMillis: int64(max(0, req.RebalanceTimeoutMillis)),
 		Assignor: orEmpty(req.ServerAssignor), Pattern: req.SubscribedTopicRegex,
 	}
@@ -80,27 +82,28 @@ func (h *groupHandler) beatOf(req *kmsg.ConsumerGroupHeartbeatRequest, client, h
 		b.Topics = []string{}
 	}
 	for _, t := range req.SubscribedTopicNames {
-		b.Topics = append(b.Topics, text(t))
+		b.Topics = append(b.Topics, validUTF8(t))
 	}
 	if req.Topics != nil {
 		b.Owned = []coordinator.Partition{}
 	}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			b.Owned = append(b.Owned, coordinator.Partition{Topic: h.catalog.topicNumber(t.TopicID), Number: uint32(p)})
+			b.Owned = append(b.Owned, coordinator.Partition{Topic: h.catalog.topicIDFromUUID(t.TopicID), Number: uint32(p)})
 		}
 	}
 	return b
 }
 
-// assigned names partitions by the ids of their topics.
-func (h *groupHandler) assigned(all []coordinator.Partition) []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic {
+// heartbeatAssignment groups partitions by topic UUID for a heartbeat response. The partitions of a
+// topic must be adjacent in all.
+func (h *groupHandler) heartbeatAssignment(all []coordinator.Partition) []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic {
 	topics := []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{}
 	last := uint64(0)
 	for _, p := range all {
 		if len(topics) == 0 || p.Topic != last {
 			t := kmsg.NewConsumerGroupHeartbeatResponseAssignmentTopic()
-			t.TopicID, last = h.catalog.topicID(p.Topic), p.Topic
+			t.TopicID, last = h.catalog.topicUUID(p.Topic), p.Topic
 			topics = append(topics, t)
 		}
 		t := &topics[len(topics)-1]
@@ -109,7 +112,8 @@ func (h *groupHandler) assigned(all []coordinator.Partition) []kmsg.ConsumerGrou
 	return topics
 }
 
-// describeConsumerGroups is for groups to which the coordinator assigns. Of others clients ask DescribeGroups.
+// describeConsumerGroups describes groups that use the consumer protocol (KIP-848). Clients use
+// DescribeGroups for classic groups.
 func (h *groupHandler) describeConsumerGroups(ctx context.Context, req *kmsg.ConsumerGroupDescribeRequest) kmsg.Response {
 	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
 	for _, group := range req.Groups {
@@ -118,10 +122,10 @@ func (h *groupHandler) describeConsumerGroups(ctx context.Context, req *kmsg.Con
 		if err == nil && !d.Balanced {
 			err = coordinator.ErrUnknownGroup
 		}
-		if err == nil && h.auth.readsHidden(ctx, d) {
-			err = errReadsHidden
+		if err == nil && h.auth.groupUsesHiddenTopic(ctx, d) {
+			err = errHiddenTopics
 		}
-		if got.Group, got.ErrorCode = group, groupCode(err); err != nil {
+		if got.Group, got.ErrorCode = group, groupErrorCode(err); err != nil {
 			got.ErrorMessage = kmsg.StringPtr(err.Error())
 			resp.Groups = append(resp.Groups, got)
 			continue
@@ -131,7 +135,7 @@ func (h *groupHandler) describeConsumerGroups(ctx context.Context, req *kmsg.Con
 			got.Members = append(got.Members, h.describeConsumer(m, req.Version))
 		}
 		if req.IncludeAuthorizedOperations {
-			got.AuthorizedOperations = h.auth.operations(ctx, acl.Resource{Kind: acl.Group, Name: group})
+			got.AuthorizedOperations = h.auth.authorizedOperations(ctx, acl.Resource{Kind: acl.Group, Name: group})
 		}
 		resp.Groups = append(resp.Groups, got)
 	}
@@ -142,22 +146,22 @@ func (h *groupHandler) describeConsumer(m *coordinatorv1.Consumer, version int16
 	d := kmsg.NewConsumerGroupDescribeResponseGroupMember()
 	d.MemberID, d.InstanceID, d.RackID, d.MemberEpoch = m.GetId(), orNull(m.GetInstance()), orNull(m.GetRack()), m.GetEpoch()
 	d.ClientID, d.ClientHost, d.SubscribedTopics, d.SubscribedTopicRegex = m.GetClientId(), m.GetHost(), m.GetTopics(), orNull(m.GetPattern())
-	d.Assignment, d.TargetAssignment = h.assignment(m.GetReads()), h.assignment(m.GetTarget())
-	if d.MemberType = memberConsumer; m.GetClassic() != nil {
-		d.MemberType = memberClassic
+	d.Assignment, d.TargetAssignment = h.describeAssignment(m.GetReads()), h.describeAssignment(m.GetTarget())
+	if d.MemberType = memberTypeConsumer; m.GetClassic() != nil {
+		d.MemberType = memberTypeClassic
 	}
 	return d
 }
 
-// What a member speaks, from ConsumerGroupDescribe 1 on.
-const memberClassic, memberConsumer = 0, 1
+// Member types in ConsumerGroupDescribe version 1 and later: the group protocol that a member uses.
+const memberTypeClassic, memberTypeConsumer = 0, 1
 
-func (h *groupHandler) assignment(all []*coordinatorv1.Assigned) kmsg.Assignment {
+func (h *groupHandler) describeAssignment(all []*coordinatorv1.Assigned) kmsg.Assignment {
 	a := kmsg.NewAssignment()
 	for _, of := range all {
 		t := kmsg.NewAssignmentTopicPartition()
 		topic, _ := h.broker.Table().Meta.Topic(of.GetTopicId())
-		t.TopicID, t.Topic = h.catalog.topicID(of.GetTopicId()), topic.GetName()
+		t.TopicID, t.Topic = h.catalog.topicUUID(of.GetTopicId()), topic.GetName()
 		for _, p := range of.GetPartitions() {
 			t.Partitions = append(t.Partitions, int32(p))
 		}
@@ -166,8 +170,9 @@ func (h *groupHandler) assignment(all []*coordinatorv1.Assigned) kmsg.Assignment
 	return a
 }
 
-// asClassic shows members to tools that know the classic protocol only, as if one of them had assigned.
-func (h *groupHandler) asClassic(d coordinator.Description) (all []*coordinatorv1.Member) {
+// asClassicMembers converts consumer-protocol members to classic ones with encoded assignments, for
+// tools that support only the classic protocol.
+func (h *groupHandler) asClassicMembers(d coordinator.Description) (all []*coordinatorv1.Member) {
 	for _, m := range d.Consumers {
 		var reads []consumerprotocol.Partitions
 		for _, of := range m.GetReads() {

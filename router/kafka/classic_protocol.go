@@ -1,0 +1,121 @@
+package kafka
+
+import (
+	"context"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/transport/guard"
+)
+
+// joinGracePeriod is how long a member waits beyond its rebalance timeout. Other members may join
+// late, and a new group delays its first rebalance to wait for more members.
+const joinGracePeriod = time.Minute
+
+// joinGroup serves JoinGroup. It responds when the other members have joined too.
+func (h *groupHandler) joinGroup(_ context.Context, c *conn, r kmsg.Request) respondFunc {
+	client := validUTF8(c.clientID)
+	return func(ctx context.Context) kmsg.Response {
+		req := r.(*kmsg.JoinGroupRequest)
+		join := newJoin(req, client, guard.Host(ctx))
+		ctx, cancel := context.WithTimeout(ctx, joinGracePeriod+time.Duration(min(coordinator.RebalanceMillisMax, max(join.SessionMillis, join.RebalanceMillis)))*time.Millisecond)
+		defer cancel()
+		joined, err := callCoordinator(ctx, h, req, req.Group, func(reply func(coordinator.Joined, error)) coordinator.Request {
+			join.Reply = reply
+			return join
+		})
+		return joinResponse(req, joined, err)
+	}
+}
+
+func newJoin(req *kmsg.JoinGroupRequest, client, host string) *coordinator.Join {
+	j := &coordinator.Join{
+		Group: req.Group, Member: validUTF8(req.MemberID), Instance: orEmpty(req.InstanceID), ClientID: client, Host: "/" + host,
+		AsksTwice: req.Version >= 4, SkipsAssignment: req.Version >= 9,
+		SessionMillis: int64(req.SessionTimeoutMillis), RebalanceMillis: int64(max(0, req.RebalanceTimeoutMillis)), ProtocolType: validUTF8(req.ProtocolType),
+	}
+	j.NewID = client
+	if j.Instance != "" {
+		j.NewID = j.Instance
+	}
+	j.NewID += "-" + uuid.NewString()
+	for _, p := range req.Protocols {
+		j.Protocols = append(j.Protocols, &coordinatorv1.Protocol{Name: validUTF8(p.Name), Metadata: p.Metadata})
+	}
+	return j
+}
+
+func joinResponse(req *kmsg.JoinGroupRequest, j coordinator.Joined, err error) kmsg.Response {
+	resp := kmsg.NewPtrJoinGroupResponse()
+	resp.ErrorCode, resp.MemberID, resp.Generation, resp.Protocol = groupErrorCode(err), req.MemberID, -1, kmsg.StringPtr("")
+	if j.Member != "" {
+		resp.MemberID = j.Member
+	}
+	if err != nil {
+		return resp
+	}
+	resp.Generation, resp.ProtocolType, resp.Protocol, resp.LeaderID, resp.SkipAssignment = j.Generation, &j.ProtocolType, &j.Protocol, j.Leader, j.SkipAssignment
+	for _, m := range j.Members {
+		member := kmsg.NewJoinGroupResponseMember()
+		member.MemberID, member.InstanceID, member.ProtocolMetadata = m.GetId(), orNull(m.GetInstance()), m.GetProtocols()[0].GetMetadata()
+		resp.Members = append(resp.Members, member)
+	}
+	return resp
+}
+
+func (h *groupHandler) syncGroup(ctx context.Context, req *kmsg.SyncGroupRequest) kmsg.Response {
+	// SyncGroup waits until the group leader sends the assignment or is removed.
+	ctx, cancel := context.WithTimeout(ctx, joinGracePeriod+coordinator.RebalanceMillisMax*time.Millisecond)
+	defer cancel()
+	synced, err := callCoordinator(ctx, h, req, req.Group, func(reply func(coordinator.Synced, error)) coordinator.Request {
+		s := &coordinator.Sync{Group: req.Group, Generation: req.Generation, Member: validUTF8(req.MemberID), Instance: orEmpty(req.InstanceID),
+			ProtocolType: orEmpty(req.ProtocolType), Protocol: orEmpty(req.Protocol), Assignments: map[string][]byte{}, Reply: reply}
+		for _, a := range req.GroupAssignment {
+			s.Assignments[a.MemberID] = a.MemberAssignment
+		}
+		return s
+	})
+	resp := kmsg.NewPtrSyncGroupResponse()
+	resp.ErrorCode, resp.MemberAssignment = groupErrorCode(err), synced.Assignment
+	resp.ProtocolType, resp.Protocol = orNull(synced.ProtocolType), orNull(synced.Protocol)
+	return resp
+}
+
+func (h *groupHandler) heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest) kmsg.Response {
+	resp := kmsg.NewPtrHeartbeatResponse()
+	resp.ErrorCode = callCoordinatorForCode(ctx, h, req, req.Group, func(reply func(error)) coordinator.Request {
+		return &coordinator.Heartbeat{Group: req.Group, Generation: req.Generation, Member: validUTF8(req.MemberID), Instance: orEmpty(req.InstanceID), Reply: reply}
+	})
+	return resp
+}
+
+// leaveGroup removes members from a group. A request names one member up to version 2, and a list
+// of members from version 3.
+func (h *groupHandler) leaveGroup(ctx context.Context, req *kmsg.LeaveGroupRequest) kmsg.Response {
+	if req.Version < 3 {
+		req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: req.MemberID}}
+	}
+	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
+	defer cancel()
+	errs, err := callCoordinator(ctx, h, req, req.Group, func(reply func([]error, error)) coordinator.Request {
+		l := &coordinator.Leave{Group: req.Group, Reply: reply}
+		for _, m := range req.Members {
+			l.Members = append(l.Members, coordinator.Identity{Member: validUTF8(m.MemberID), Instance: orEmpty(m.InstanceID)})
+		}
+		return l
+	})
+	resp := kmsg.NewPtrLeaveGroupResponse()
+	resp.ErrorCode = groupErrorCode(err)
+	for i, e := range errs {
+		m := kmsg.NewLeaveGroupResponseMember()
+		m.MemberID, m.InstanceID, m.ErrorCode = req.Members[i].MemberID, req.Members[i].InstanceID, groupErrorCode(e)
+		if resp.Members = append(resp.Members, m); req.Version < 3 {
+			resp.ErrorCode = m.ErrorCode
+		}
+	}
+	return resp
+}

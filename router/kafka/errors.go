@@ -1,0 +1,106 @@
+package kafka
+
+import (
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// reasonCodes maps the broker's error reasons to Kafka errors. Each code is chosen for how clients
+// react to it: after a leadership or storage error, they refresh their metadata and retry.
+// NOT_ENOUGH_REPLICAS_AFTER_APPEND marks an unknown outcome because all clients, including
+// librdkafka, then report that the record may have been stored.
+var reasonCodes = map[reason.Reason]*kerr.Error{
+	reason.NotLeader: kerr.NotLeaderForPartition,
+	reason.NoLeader:  kerr.NotLeaderForPartition,
+	reason.Stopping:  kerr.NotLeaderForPartition,
+
+	reason.OutcomeUnknown: kerr.NotEnoughReplicasAfterAppend,
+	reason.ReplicaFailed:  kerr.KafkaStorageError,
+	reason.DiskFull:       kerr.KafkaStorageError,
+	reason.Overloaded:     kerr.NotEnoughReplicas,
+
+	reason.SequenceGap:     kerr.OutOfOrderSequenceNumber,
+	reason.UnknownProducer: kerr.UnknownProducerID,
+	reason.ProducerFenced:  kerr.InvalidProducerEpoch,
+
+	reason.RecordTooLarge:   kerr.MessageTooLarge,
+	reason.BatchTooLarge:    kerr.MessageTooLarge,
+	reason.InvalidBatch:     kerr.InvalidRecord,
+	reason.CorruptBatch:     kerr.CorruptMessage,
+	reason.UnknownTopic:     kerr.UnknownTopicOrPartition,
+	reason.UnknownPartition: kerr.UnknownTopicOrPartition,
+	reason.OffsetOutOfRange: kerr.OffsetOutOfRange,
+
+	reason.NotAllowed: kerr.ClusterAuthorizationFailed, // denied by another node
+}
+
+// errorCode returns the Kafka error code for a broker error, or 0 for nil.
+func errorCode(err error) int16 {
+	if err == nil {
+		return 0
+	}
+	if code, ok := denialCode(err); ok {
+		return code
+	}
+	if e, ok := reasonCodes[reason.Of(err)]; ok {
+		return e.Code
+	}
+	return kerr.UnknownServerError.Code
+}
+
+// codedError is an error with an explicit Kafka error code and a message for the client.
+type codedError struct {
+	code    int16
+	message string
+}
+
+func (p *codedError) Error() string { return p.message }
+
+// codeAndMessage returns the error code and error message of a response. For a nil error it returns
+// 0 and nil.
+func codeAndMessage(err error) (code int16, text *string) {
+	var p *codedError
+	switch {
+	case err == nil:
+		return 0, nil
+	case errors.As(err, &p):
+		return p.code, &p.message
+	}
+	return errorCode(err), kmsg.StringPtr(err.Error())
+}
+
+// adminError maps the timeouts and leadership errors of an admin operation to Kafka errors. It
+// returns other errors unchanged.
+func adminError(err error) error {
+	if err == nil {
+		return nil
+	}
+	if r := reason.Of(err); r == reason.Plain || r == reason.OutcomeUnknown {
+		return &codedError{kerr.RequestTimedOut.Code, err.Error()}
+	} else if r == reason.NoLeader || r == reason.NotLeader || r == reason.Stopping {
+		// Clients look up the controller again and retry.
+		return &codedError{kerr.NotController.Code, err.Error()}
+	}
+	return err
+}
+
+// securityError maps the error of an operation on users, quotas or ACLs to a Kafka error.
+func securityError(err error) error {
+	if _, isDenial := denialCode(err); err == nil || isDenial || isCodedError(err) {
+		return err
+	}
+	codes := map[reason.Reason]*kerr.Error{reason.InvalidArgument: kerr.InvalidRequest, reason.UnknownUser: kerr.ResourceNotFound, reason.UpgradeIncomplete: kerr.UnsupportedVersion}
+	if e, ok := codes[reason.Of(err)]; ok {
+		return &codedError{e.Code, err.Error()}
+	}
+	return adminError(err)
+}
+
+func isCodedError(err error) bool {
+	var p *codedError
+	return errors.As(err, &p)
+}

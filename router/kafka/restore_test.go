@@ -1,0 +1,186 @@
+package kafka_test
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/client/backup"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+const (
+	ordersPartitions = 3
+	ordersRecords    = 3000
+)
+
+// readHistory records the values that a group's members have read, by partition and offset, across
+// clusters.
+type readHistory struct {
+	mu   sync.Mutex
+	read map[string][]string
+	done chan struct{} // closed when every record has been read
+}
+
+func positionKey(partition int32, offset int64) string {
+	return fmt.Sprintf("%d/%d", partition, offset)
+}
+
+// End offsets by partition, for runMember. The first half includes all of partition 0.
+var (
+	firstHalf  = [ordersPartitions]int64{1000, 300, 200}
+	allRecords = [ordersPartitions]int64{1000, 1000, 1000}
+)
+
+// runMember reads and commits each partition up to its offset in ends, or until ctx is canceled. A
+// member without a committed offset would start at the end of the log and skip records.
+func (j *readHistory) runMember(ctx context.Context, c *cluster, ends [ordersPartitions]int64) (committed map[int32]int64) {
+	cl := c.kafkaClient(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()), kgo.DisableAutoCommit(),
+		kgo.BlockRebalanceOnPoll()) // commit before another member takes over the partition
+	defer cl.CloseAllowingRebalance()
+	committed = map[int32]int64{}
+	for reached := [ordersPartitions]int64{}; reached != ends; {
+		records := slices.DeleteFunc(cl.PollRecords(ctx, 100).Records(), func(r *kgo.Record) bool { return r.Offset >= ends[r.Partition] })
+		if ctx.Err() != nil {
+			return committed
+		}
+		j.mu.Lock()
+		for _, r := range records {
+			j.read[positionKey(r.Partition, r.Offset)] = append(j.read[positionKey(r.Partition, r.Offset)], string(r.Value))
+			committed[r.Partition], reached[r.Partition] = r.Offset+1, r.Offset+1
+		}
+		if len(records) > 0 && len(j.read) == ordersRecords {
+			close(j.done)
+		}
+		j.mu.Unlock()
+		if err := cl.CommitRecords(ctx, records...); err != nil && ctx.Err() == nil {
+			c.t.Error(err)
+		}
+		cl.AllowRebalance()
+	}
+	return committed
+}
+
+// finishAndVerify runs two members that read the remaining records, and checks that every produced
+// record was read exactly once.
+func (j *readHistory) finishAndVerify(c *cluster, values map[string]string, committed map[int32]int64) {
+	c.t.Helper()
+	ctx, cancel := context.WithCancel(c.ctx)
+	var members sync.WaitGroup
+	for range 2 {
+		members.Go(func() { j.runMember(ctx, c, allRecords) })
+	}
+	select {
+	case <-j.done:
+	case <-c.ctx.Done():
+		c.t.Errorf("%d records were read in time", len(j.read))
+	}
+	cancel()
+	members.Wait()
+	twice, skipped, other := 0, 0, 0
+	for where, value := range values {
+		switch read := j.read[where]; {
+		case len(read) == 0:
+			skipped++
+		case len(read) > 1:
+			twice++
+		case read[0] != value:
+			other++
+		}
+	}
+	if c.t.Logf("committed %v before; records read twice %d, skipped %d, others than at that offset before %d", committed, twice, skipped, other); twice+skipped+other > 0 {
+		c.t.Error("consumers did not resume at their committed offsets")
+	}
+}
+
+// produceOrders writes the test records and returns their values, keyed by positionKey.
+func produceOrders(c *cluster) map[string]string {
+	cl := c.kafkaClient(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic("orders"))
+	values := map[string]string{}
+	var records []*kgo.Record
+	for i := range ordersRecords {
+		records = append(records, &kgo.Record{Partition: int32(i % ordersPartitions), Value: fmt.Append(nil, i)})
+	}
+	for _, r := range cl.ProduceSync(c.ctx, records...) {
+		must(c.t, r.Err)
+		values[positionKey(r.Record.Partition, r.Record.Offset)] = string(r.Record.Value)
+	}
+	return values
+}
+
+// trimOrders deletes the records before an offset in one partition of topic "orders".
+func (c *cluster) trimOrders(partition int32, before int64) {
+	c.t.Helper()
+	req := kmsg.NewPtrDeleteRecordsRequest()
+	req.TimeoutMillis = int32(testkit.Timeout.Milliseconds())
+	req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: "orders", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: partition, Offset: before}}}}
+	if got := requestAtVersion[*kmsg.DeleteRecordsResponse](c, 2, req).Topics[0].Partitions[0]; got.LowWatermark != before {
+		c.t.Fatalf("partition %d begins at %d after those before %d were deleted", partition, got.LowWatermark, before)
+	}
+}
+
+// offsetAt sends ListOffsets for a timestamp to the partition's leader and returns the offset.
+func (c *cluster) offsetAt(topic string, partition int32, millis int64) int64 {
+	c.t.Helper()
+	req := kmsg.NewPtrListOffsetsRequest()
+	p := kmsg.NewListOffsetsRequestTopicPartition()
+	p.Partition, p.Timestamp = partition, millis
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
+	got := doRequest[*kmsg.ListOffsetsResponse](c, c.kafkaClient(), req).Topics[0].Partitions[0]
+	must(c.t, kerr.ErrorForCode(got.ErrorCode))
+	return got.Offset
+}
+
+// A group reads half of a topic, the oldest records are deleted, and a backup is restored to
+// another cluster. The group must resume there at the next record.
+func TestConsumersResumeAfterRestore(t *testing.T) {
+	t.Parallel()
+	from := startCluster(t, 1)
+	from.createTopic("orders", ordersPartitions)
+	j := &readHistory{read: map[string][]string{}, done: make(chan struct{})}
+	desc, err := from.goClient.Describe(from.ctx, "orders", false)
+	must(t, err)
+	for p := range uint32(ordersPartitions) {
+		must(t, from.goClient.CommitOffsets(from.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: desc.GetTopicId(), Partition: p}))
+	}
+	values := produceOrders(from)
+	committed := j.runMember(from.ctx, from, firstHalf)
+	starts := map[int32]int64{}
+	for p, next := range committed {
+		// Partition 0 loses all consumed records, and the others keep some.
+		starts[p] = next - int64(p)
+		from.trimOrders(p, starts[p])
+	}
+	dir := filepath.Join(t.TempDir(), "backup")
+	_, err = backup.Backup(from.ctx, from.goClient, backup.Options{Dir: dir})
+	must(t, err)
+
+	to := startCluster(t, 3)
+	restored, err := backup.Restore(to.ctx, to.goClient, backup.RestoreOptions{Dir: dir, Replicas: 3})
+	must(t, err)
+	if len(restored) != 1 || len(restored[0].Groups) != 1 || restored[0].Groups[0].Left != "" || len(restored[0].Renumbered) > 0 {
+		t.Fatalf("%+v", restored)
+	}
+	j.finishAndVerify(to, values, committed)
+	// The earliest and latest offsets of an empty partition.
+	for _, millis := range []int64{-2, -1} {
+		if got := to.offsetAt("orders", 0, millis); got != starts[0] {
+			t.Errorf("ListOffsets returned %d for timestamp %d, want %d", got, millis, starts[0])
+		}
+	}
+	desc, err = to.goClient.Describe(to.ctx, "orders", true)
+	must(t, err)
+	for _, p := range desc.GetPartitions() {
+		if want := starts[int32(p.GetPartition())]; p.GetLogStart() != want || p.GetHighWatermark() != ordersRecords/ordersPartitions {
+			t.Errorf("partition %d is [%d, %d), want it from %d", p.GetPartition(), p.GetLogStart(), p.GetHighWatermark(), want)
+		}
+	}
+}

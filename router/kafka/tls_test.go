@@ -1,0 +1,79 @@
+package kafka_test
+
+import (
+	"context"
+	"crypto/tls"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/transport/tlsfiles"
+	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
+)
+
+// newCertificates writes a CA and a node certificate. It returns their paths and a client TLS
+// config that presents the same certificate.
+func newCertificates(t *testing.T) (tlsfiles.Paths, *tls.Config) {
+	t.Helper()
+	ca, root, err := issue.NewAuthority(time.Now().Add(time.Hour))
+	must(t, err)
+	dir := t.TempDir()
+	file := func(name string) string { return filepath.Join(dir, name) }
+	must(t, root.Write(file("ca.crt"), file("ca.key")))
+	pair, err := ca.Node(1, []string{"127.0.0.1"}, ca.Until())
+	must(t, err)
+	must(t, pair.Write(file("node.crt"), file("node.key")))
+	paths := tlsfiles.Paths{Cert: file("node.crt"), Key: file("node.key"), CA: file("ca.crt")}
+	clientTLS, faults := tlsfiles.ForClient(paths, "")
+	if faults != nil {
+		t.Fatal(faults)
+	}
+	return paths, clientTLS
+}
+
+func TestTLSRequiresClientCertificate(t *testing.T) {
+	t.Parallel()
+	paths, clientTLS := newCertificates(t)
+	c := startCluster(t, 1, func(cfg *node.Config) { cfg.ClientTLS = paths })
+	clientTLS.MinVersion, clientTLS.MaxVersion = tls.VersionTLS12, tls.VersionTLS12 // like Java 8
+	must(t, c.kafkaClient(kgo.DialTLSConfig(clientTLS)).Ping(c.ctx))
+	none := clientTLS.Clone()
+	none.GetClientCertificate = nil
+	// The order does not matter.
+	for what, opts := range map[string][]kgo.Opt{"without a certificate": {kgo.DialTLSConfig(none)}, "in plaintext": nil} {
+		ctx, cancel := context.WithTimeout(c.ctx, time.Second)
+		if c.kafkaClient(opts...).Ping(ctx) == nil {
+			t.Errorf("a client %s is served", what)
+		}
+		cancel()
+	}
+}
+
+// While a cluster migrates to TLS, plaintext and TLS clients write and read the same topic through
+// one address.
+func TestTLSOptionalAcceptsPlaintext(t *testing.T) {
+	t.Parallel()
+	paths, clientTLS := newCertificates(t)
+	c := startCluster(t, 1, func(cfg *node.Config) { cfg.ClientTLS, cfg.TLSOptional = paths, true })
+	c.createTopic("t", 1)
+	// Spans several packets.
+	value := make([]byte, 100_000)
+	// The order does not matter.
+	for name, opts := range map[string][]kgo.Opt{"TLS": {kgo.DialTLSConfig(clientTLS)}, "plaintext": nil} {
+		cl := c.kafkaClient(append(opts, kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
+		if err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: value}).FirstErr(); err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		if got := cl.PollRecords(c.ctx, 1).Records(); len(got) != 1 || len(got[0].Value) != len(value) {
+			t.Errorf("%s: read are %d records", name, len(got))
+		}
+	}
+	w := c.dial(c.Nodes[1].KafkaAddrs()[0])
+	w.send([]byte("GET / HTTP/1.1\r\n\r\n"))
+	if !w.isClosedByNode() {
+		t.Error("another protocol is answered")
+	}
+}
