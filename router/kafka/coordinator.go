@@ -25,7 +25,8 @@ const (
 
 	coordinatorTypeGroup = 0 // FindCoordinator key type; the others are for transactions and share groups
 
-	// Except JoinGroup and SyncGroup, which wait for other members.
+	// coordinatorTimeout limits every group request except JoinGroup and SyncGroup, which wait for
+	// other members.
 	coordinatorTimeout = 30 * time.Second
 )
 

@@ -60,7 +60,7 @@ func epochEnd(ctx context.Context, found *partitionLookups, want kmsg.OffsetForL
 		got.ErrorCode = errorCode(err)
 		return got
 	}
-	// The epoch's records have been deleted.
+	// last is 0 if the epoch's records have been deleted.
 	if got.LeaderEpoch, got.EndOffset = leaderEpoch(last), int64(end); last == 0 {
 		got.LeaderEpoch = want.LeaderEpoch
 	}

@@ -24,7 +24,8 @@ type placementHandler struct {
 const (
 	concurrentPartitionsMax = 16 // elections or reassignments in flight per request
 	successorTimeout        = time.Second
-	// Election type; the other type is unclean election, which can lose records.
+	// preferredElection is the only supported election type. The other type, unclean election, can
+	// lose records.
 	preferredElection = 0
 )
 
