@@ -103,6 +103,8 @@ func fromCore(e *reason.Error) *rpcError {
 	return &rpcError{reason: e.Reason, code: statusByReason[e.Reason].code, message: e.Message, field: e.Field, metadata: e.Metadata, retry: e.Retry}
 }
 
+func init() { reason.WithStatus = func(e *reason.Error) error { return fromCore(e) } }
+
 // toCore wraps a gRPC error for the broker core. fromCore restores it unchanged.
 func toCore(err error) error {
 	if err == nil {

@@ -1,5 +1,6 @@
-// Package reason names the reasons for which a node refuses what a client asks, whatever that client speaks: each listener
-// turns them into codes of its protocol. docs/errors.md says what each means, and what a client should do.
+// Package reason defines the protocol-neutral reasons for which a client request fails. Each
+// protocol adapter maps them to its own error codes. docs/errors.md describes each reason and what a
+// client should do about it.
 //
 // [Error] carries a reason from the broker core to the protocol adapters.
 package reason

@@ -22,6 +22,14 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Message }
 
+// WithStatus converts an Error to an error that has a gRPC status. Package api sets it during
+// initialization, so that the broker core does not import gRPC.
+var WithStatus func(*Error) error
+
+// As lets errors.As, and so status.FromError, find the gRPC status of e. Programs may depend on
+// that for the errors of router.Services.Direct, which had a status in earlier releases.
+func (e *Error) As(target any) bool { return WithStatus != nil && errors.As(WithStatus(e), target) }
+
 // Errorf returns an error with the given reason and a formatted message.
 func Errorf(r Reason, format string, args ...any) *Error {
 	return &Error{Reason: r, Message: fmt.Sprintf(format, args...)}

@@ -1,0 +1,16 @@
+package api
+
+import (
+	"testing"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+func TestDirectErrorHasGRPCStatus(t *testing.T) {
+	t.Parallel()
+	_, err := newSingleNode(t).services.Direct(0).Topic("missing")
+	if st := status.Convert(err); st.Code() != codes.NotFound || len(st.Details()) == 0 {
+		t.Errorf("got status %v with details %v, want NotFound with details", st.Code(), st.Details())
+	}
+}

@@ -1,0 +1,126 @@
+package reason
+
+import "strings"
+
+// Reason is the machine-readable cause of a failed request. A test checks that docs/errors.md
+// describes every reason.
+type Reason uint8
+
+// Reasons for a failed request.
+const (
+	Plain                Reason = iota // no specific reason, such as a context or transport error
+	NotLeader                          // another node leads the partition
+	NoLeader                           // there is no leader, or this node does not know it yet
+	Stopping                           // this node is shutting down
+	ReplicaFailed                      // the local replica violated an invariant
+	OutcomeUnknown                     // the write may or may not have been stored
+	Overloaded                         // a limit on requests in flight was reached
+	DiskFull                           // the disk of this node or of a majority is full
+	SequenceGap                        // an earlier batch of the producer is missing
+	UnknownProducer                    // the producer state expired or never existed
+	ProducerFenced                     // the producer has a newer epoch
+	RecordTooLarge                     // above --record-bytes-max
+	BatchTooLarge                      // larger than a log entry may be
+	InvalidBatch                       // the batch is malformed
+	CorruptBatch                       // the batch checksum is wrong
+	UnknownTopic                       // deleted, or never created
+	UnknownPartition                   // the topic has no such partition
+	UnknownGroup                       // no Raft group has this ID
+	OffsetOutOfRange                   // before the log start offset or after the log end
+	TopicExists                        // a topic of this name exists with other settings
+	NotEnoughNodes                     // fewer nodes than the replication factor
+	InvalidArgument                    // a request field is invalid; the error names it
+	StoreChanged                       // the node registered with another data directory
+	StaleStart                         // the node has registered a later start
+	StoreCopied                        // two nodes run on copies of one data directory
+	UnknownNode                        // no node has this ID
+	NodeRemoved                        // the node was removed permanently
+	NodeDraining                       // the node accepts no new replicas
+	NodeInUse                          // the node still has replicas
+	MoveUnderWay                       // a reassignment of the partition is in progress
+	RemovalPending                     // the node has not yet deleted its old replica
+	NoSuccessor                        // no replica can take over leadership
+	WrongCluster                       // the request is for another cluster
+	OldBuild                           // the node's build does not support the cluster version
+	UpgradeIncomplete                  // some node still runs an earlier build
+	UnknownConsumerGroup               // no consumer group has this name
+	ConsumerGroupInUse                 // the consumer group has members
+	ConsumerReplaced                   // the caller is no longer a member of the group
+	LoginFailed                        // the user name or password is wrong or has changed
+	NotAllowed                         // no ACL allows the operation
+	UserExists                         // a user of this name exists
+	UnknownUser                        // no user has this name
+	NodeUnproven                       // a node has no TLS certificate bound to its ID
+	QuotaExceeded                      // the user has exceeded a produce or fetch quota
+	Count                              // the number of reasons
+)
+
+var reasonNames = [Count]string{
+	NotLeader:         "NOT_LEADER",
+	NoLeader:          "NO_LEADER",
+	Stopping:          "STOPPING",
+	ReplicaFailed:     "REPLICA_FAILED",
+	OutcomeUnknown:    "OUTCOME_UNKNOWN",
+	Overloaded:        "OVERLOADED",
+	DiskFull:          "DISK_FULL",
+	SequenceGap:       "SEQUENCE_GAP",
+	UnknownProducer:   "UNKNOWN_PRODUCER",
+	ProducerFenced:    "PRODUCER_FENCED",
+	RecordTooLarge:    "RECORD_TOO_LARGE",
+	BatchTooLarge:     "BATCH_TOO_LARGE",
+	InvalidBatch:      "INVALID_BATCH",
+	CorruptBatch:      "CORRUPT_BATCH",
+	UnknownTopic:      "UNKNOWN_TOPIC",
+	UnknownPartition:  "UNKNOWN_PARTITION",
+	UnknownGroup:      "UNKNOWN_GROUP",
+	OffsetOutOfRange:  "OFFSET_OUT_OF_RANGE",
+	TopicExists:       "TOPIC_EXISTS",
+	NotEnoughNodes:    "NOT_ENOUGH_NODES",
+	InvalidArgument:   "INVALID_ARGUMENT",
+	StoreChanged:      "STORE_CHANGED",
+	StaleStart:        "STALE_START",
+	StoreCopied:       "STORE_COPIED",
+	UnknownNode:       "UNKNOWN_NODE",
+	NodeRemoved:       "NODE_REMOVED",
+	NodeDraining:      "NODE_DRAINING",
+	NodeInUse:         "NODE_IN_USE",
+	MoveUnderWay:      "MOVE_UNDER_WAY",
+	RemovalPending:    "REMOVAL_PENDING",
+	NoSuccessor:       "NO_SUCCESSOR",
+	WrongCluster:      "WRONG_CLUSTER",
+	OldBuild:          "OLD_BUILD",
+	UpgradeIncomplete: "UPGRADE_INCOMPLETE",
+
+	UnknownConsumerGroup: "UNKNOWN_CONSUMER_GROUP",
+	ConsumerGroupInUse:   "CONSUMER_GROUP_IN_USE",
+	ConsumerReplaced:     "CONSUMER_REPLACED",
+
+	LoginFailed:  "LOGIN_FAILED",
+	NotAllowed:   "NOT_ALLOWED",
+	UserExists:   "USER_EXISTS",
+	UnknownUser:  "UNKNOWN_USER",
+	NodeUnproven: "NODE_UNPROVEN",
+
+	QuotaExceeded: "QUOTA_EXCEEDED",
+}
+
+// Named returns the reason with the given name, or Plain if there is none.
+func Named(name string) Reason {
+	for r := Plain + 1; r < Count; r++ {
+		if reasonNames[r] == name {
+			return r
+		}
+	}
+	return Plain
+}
+
+// Name returns the name that clients receive, such as NOT_LEADER.
+func (r Reason) Name() string { return reasonNames[r] }
+
+// Label returns the name for use as a metric label value.
+func (r Reason) Label() string {
+	if r == Plain {
+		return "other"
+	}
+	return strings.ToLower(reasonNames[r])
+}
