@@ -20,18 +20,19 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// Access looks after users and rules.
+// Access manages users, ACLs and quotas.
 type Access struct{ *deps }
 
-// changed has the node that leads the metadata group make a change, from what it knows, and returns what was before. When somebody else has
-// made another one meanwhile, it begins anew.
-func (s *Access) changed(ctx context.Context, h *dispatch.Hosted, make func(*metadata.Access) (*metav1.ChangeAccess, error)) (*metadata.Access, error) {
+// applyChange builds an access change from the metadata leader's current state, commits it, and
+// returns the state before the change. If another change is committed in between, it builds the
+// change again and retries.
+func (s *Access) applyChange(ctx context.Context, h *dispatch.Hosted, build func(*metadata.Access) (*metav1.ChangeAccess, error)) (*metadata.Access, error) {
 	if !s.core.Version().Has(raftcore.FeatureAccessControl) {
-		return nil, notYet(s.core, usersKept, raftcore.FeatureAccessControl)
+		return nil, errNeedsUpgrade(s.core, descAccessControl, raftcore.FeatureAccessControl)
 	}
 	for {
 		before := s.core.Table().Meta.Access()
-		c, err := make(before)
+		c, err := build(before)
 		if err != nil {
 			return nil, err
 		}
@@ -41,34 +42,38 @@ func (s *Access) changed(ctx context.Context, h *dispatch.Hosted, make func(*met
 		if err != nil && !errors.Is(err, metadata.ErrAccessChanged) {
 			return nil, err
 		}
-		// Whoever asked hears of it when it shows here: one node at least then lets a user in who comes at once.
-		shows := s.calls.Poll(ctx, func() bool { return s.core.Table().Meta.Access() != before })
+		// Respond only once the change is visible locally, so that at least this node accepts a new
+		// user who logs in immediately.
+		visible := s.calls.Poll(ctx, func() bool { return s.core.Table().Meta.Access() != before })
 		switch {
 		case err == nil:
-			s.noteChange(ctx, c)
+			s.auditChange(ctx, c)
 			return before, nil
-		case !shows:
+		case !visible:
 			return nil, cmp.Or(ctx.Err(), flow.ErrStopping())
 		}
 	}
 }
 
-// manage is atLeader for the calls of AccessService. here makes the change, and says how it went.
-func manage[T any](ctx context.Context, s *Access, req proto.Message, here func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
+// runAccessChange runs a request that modifies users or ACLs on the metadata leader. It calls here
+// if this node is the leader, and forwards req otherwise.
+func runAccessChange[T any](ctx context.Context, s *Access, req proto.Message, here func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
-	if known, _ := s.core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAccessControl) { // the leader may be of a build that knows no such call
-		return nil, notYet(s.core, usersKept, raftcore.FeatureAccessControl)
+	// The leader may run an older build that lacks this RPC.
+	if known, _ := s.core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAccessControl) {
+		return nil, errNeedsUpgrade(s.core, descAccessControl, raftcore.FeatureAccessControl)
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostUnknown, req, here)
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req, here)
 }
 
-// look is for calls that only look: here is what this node says where the metadata leader can't be asked.
-func look[T any](ctx context.Context, s *Access, req proto.Message, here func(*metadata.Access) *T) (*T, error) {
+// runAccessQuery runs a read-only request for users or ACLs on the metadata leader. If this node is
+// the leader or cannot reach it, here builds the response from the local metadata.
+func runAccessQuery[T any](ctx context.Context, s *Access, req proto.Message, here func(*metadata.Access) *T) (*T, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
@@ -81,32 +86,32 @@ func look[T any](ctx context.Context, s *Access, req proto.Message, here func(*m
 	return here(s.core.Table().Meta.Access()), nil
 }
 
-// ChangeRules adds rules and removes others.
+// ChangeRules adds and removes ACLs in one atomic change.
 func (s *Access) ChangeRules(ctx context.Context, req *multiraftv1.ChangeRulesRequest) (*multiraftv1.ChangeRulesResponse, error) {
-	return manage(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ChangeRulesResponse, error) {
-		add, err := rulesOf(req.GetAdd())
+	return runAccessChange(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ChangeRulesResponse, error) {
+		add, err := parseRules(req.GetAdd())
 		if err != nil {
 			return nil, err
 		}
-		remove, err := rulesOf(req.GetRemove())
+		remove, err := parseRules(req.GetRemove())
 		if err != nil {
 			return nil, err
 		}
 		if len(add)+len(remove) == 0 {
 			return nil, reason.InvalidField("add", "the request has no ACLs to add or remove")
 		}
-		before, err := s.changed(ctx, h, func(*metadata.Access) (*metav1.ChangeAccess, error) {
+		before, err := s.applyChange(ctx, h, func(*metadata.Access) (*metav1.ChangeAccess, error) {
 			return &metav1.ChangeAccess{Rules: add, Lifted: remove}, nil
 		})
 		if err != nil {
 			return nil, err
 		}
-		return &multiraftv1.ChangeRulesResponse{Added: uint32(len(add) - present(before, add)), Removed: uint32(present(before, remove))}, nil
+		return &multiraftv1.ChangeRulesResponse{Added: uint32(len(add) - countExisting(before, add)), Removed: uint32(countExisting(before, remove))}, nil
 	})
 }
 
-// present counts the rules that there are.
-func present(a *metadata.Access, rules []*metav1.Rule) (n int) {
+// countExisting returns how many of the given ACLs exist in a.
+func countExisting(a *metadata.Access, rules []*metav1.Rule) (n int) {
 	for _, r := range rules {
 		if a.Rules().Has(metadata.RuleOf(r)) {
 			n++
@@ -115,9 +120,9 @@ func present(a *metadata.Access, rules []*metav1.Rule) (n int) {
 	return n
 }
 
-// ListRules lists rules, as ListUsers does users.
+// ListRules lists ACLs. It uses the local metadata if the metadata leader is unreachable.
 func (s *Access) ListRules(ctx context.Context, req *multiraftv1.ListRulesRequest) (*multiraftv1.ListRulesResponse, error) {
-	return look(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListRulesResponse {
+	return runAccessQuery(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListRulesResponse {
 		list := a.Rules().List()
 		if req.GetPrincipal() != "" {
 			list = a.Rules().Of(req.GetPrincipal())
@@ -130,13 +135,14 @@ func (s *Access) ListRules(ctx context.Context, req *multiraftv1.ListRulesReques
 	})
 }
 
-// ExplainAccess says which rule decides, as this node knows them: it is the one that lets in, or does not.
+// ExplainAccess reports whether an operation is allowed and which ACL decides that. It uses this
+// node's copy of the ACLs, because that is the copy which this node enforces.
 func (s *Access) ExplainAccess(_ context.Context, req *multiraftv1.ExplainAccessRequest) (*multiraftv1.ExplainAccessResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	rule, err := ruleOf(&multiraftv1.AccessRule{Principal: req.GetPrincipal(), Operation: req.GetOperation(), Kind: req.GetKind(), Name: req.GetName()})
+	rule, err := parseRule(&multiraftv1.AccessRule{Principal: req.GetPrincipal(), Operation: req.GetOperation(), Kind: req.GetKind(), Name: req.GetName()})
 	if err != nil {
 		return nil, err
 	}
@@ -153,29 +159,30 @@ func (s *Access) ExplainAccess(_ context.Context, req *multiraftv1.ExplainAccess
 	return resp, nil
 }
 
-// SetAuthorization has rules asked, or not.
+// SetAuthorization enables or disables ACL enforcement.
 func (s *Access) SetAuthorization(ctx context.Context, req *multiraftv1.SetAuthorizationRequest) (*multiraftv1.SetAuthorizationResponse, error) {
-	return manage(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
+	return runAccessChange(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
 		if req.First != nil {
-			return &multiraftv1.SetAuthorizationResponse{}, s.found(ctx, h, req.GetFirst())
+			return &multiraftv1.SetAuthorizationResponse{}, s.bootstrap(ctx, h, req.GetFirst())
 		}
 		on := req.GetOn()
 		if on {
-			if err := s.mayAuthorize(ctx); err != nil {
+			if err := s.checkCanEnable(ctx); err != nil {
 				return nil, err
 			}
 		}
-		_, err := s.changed(ctx, h, func(*metadata.Access) (*metav1.ChangeAccess, error) {
+		_, err := s.applyChange(ctx, h, func(*metadata.Access) (*metav1.ChangeAccess, error) {
 			return &metav1.ChangeAccess{Authorization: &on}, nil
 		})
 		return &multiraftv1.SetAuthorizationResponse{}, err
 	})
 }
 
-// found has a new cluster ask rules, with a first user if there is one. Of the nodes that found it one is first.
-func (s *Access) found(ctx context.Context, h *dispatch.Hosted, first *multiraftv1.CreateUserRequest) error {
+// bootstrap enables authorization on a new cluster and creates the first user, if one is given.
+// Every bootstrap node may request this; only the first request has an effect.
+func (s *Access) bootstrap(ctx context.Context, h *dispatch.Hosted, first *multiraftv1.CreateUserRequest) error {
 	if !s.core.Version().Has(raftcore.FeatureAccessControl) {
-		return notYet(s.core, usersKept, raftcore.FeatureAccessControl)
+		return errNeedsUpgrade(s.core, descAccessControl, raftcore.FeatureAccessControl)
 	}
 	c := &metav1.ChangeAccess{Revision: new(uint64), Authorization: new(bool)}
 	if *c.Authorization = true; first.GetName() != "" {
@@ -186,28 +193,30 @@ func (s *Access) found(ctx context.Context, h *dispatch.Hosted, first *multiraft
 		return nil
 	}
 	if err == nil {
-		s.noteChange(ctx, c)
+		s.auditChange(ctx, c)
 	}
 	return err
 }
 
-// mayAuthorize keeps a cluster from locking out its own nodes, or whoever asks for it.
-func (s *Access) mayAuthorize(ctx context.Context) error {
-	if unproven := s.unproven(ctx); len(unproven) > 0 {
-		return reason.Errorf(reason.NodeUnproven, "cannot enable authorization: nodes %v are unreachable or cannot authenticate to the other nodes. Start every node with --client-tls-ca and a certificate that contains its node ID. To issue a certificate, run: mrctl cert node DIR ID HOST", unproven)
+// checkCanEnable returns an error if enabling authorization would lock out the caller or one of the
+// cluster's own nodes.
+func (s *Access) checkCanEnable(ctx context.Context) error {
+	if unverified := s.unverifiedNodes(ctx); len(unverified) > 0 {
+		return reason.Errorf(reason.NodeUnproven, "cannot enable authorization: nodes %v are unreachable or cannot authenticate to the other nodes. Start every node with --client-tls-ca and a certificate that contains its node ID. To issue a certificate, run: mrctl cert node DIR ID HOST", unverified)
 	}
-	who, outside := access.Of(ctx)
-	if !outside || who.Node != 0 {
+	caller, external := access.Of(ctx)
+	if !external || caller.Node != 0 {
 		return nil
 	}
-	if d, _ := s.cfg.Gate.Explain(who, acl.Alter, acl.TheCluster); !d.Allowed {
-		return reason.Errorf(reason.NotAllowed, "cannot enable authorization: you (%s) would lose the permission to disable it again. Log in as an administrator with mrctl --user or --tls-cert. An administrator has the alter permission on the cluster or is listed in --admins on every node", who.Principal())
+	if d, _ := s.cfg.Gate.Explain(caller, acl.Alter, acl.TheCluster); !d.Allowed {
+		return reason.Errorf(reason.NotAllowed, "cannot enable authorization: you (%s) would lose the permission to disable it again. Log in as an administrator with mrctl --user or --tls-cert. An administrator has the alter permission on the cluster or is listed in --admins on every node", caller.Principal())
 	}
 	return nil
 }
 
-// unproven returns the nodes that the others would take for clients. One that is alone has no others.
-func (s *Access) unproven(ctx context.Context) []raftcore.NodeID {
+// unverifiedNodes returns the nodes that have not confirmed a TLS certificate bound to their node
+// ID. Other nodes would treat them as clients. A single-node cluster needs no such certificate.
+func (s *Access) unverifiedNodes(ctx context.Context) []raftcore.NodeID {
 	nodes := s.core.Table().Meta.Nodes()
 	if len(nodes) == 1 {
 		return nil
@@ -216,25 +225,25 @@ func (s *Access) unproven(ctx context.Context) []raftcore.NodeID {
 	for i, n := range nodes {
 		ids[i] = raftcore.NodeID(n.GetNodeId())
 	}
-	answers := s.inspector.askAll(ctx, ids, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(raftcore.MetadataGroup)}})
-	return slices.DeleteFunc(ids, func(n raftcore.NodeID) bool { return answers[n].GetProven() })
+	responses := s.inspector.askAll(ctx, ids, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(raftcore.MetadataGroup)}})
+	return slices.DeleteFunc(ids, func(n raftcore.NodeID) bool { return responses[n].GetProven() })
 }
 
-// mayTopic says whether somebody may do something with a topic. Of one that he may not even know he hears what he hears of one that there
-// is not.
-func mayTopic(ctx context.Context, s *deps, op acl.Operation, id uint64) error {
+// authorizeTopic checks whether the caller in ctx may perform op on a topic. A topic that the
+// caller may not describe is reported as unknown, which hides its existence.
+func authorizeTopic(ctx context.Context, s *deps, op acl.Operation, id uint64) error {
 	if !s.cfg.Gate.On() {
 		return nil
 	}
 	table := s.core.Table()
 	t, ok := table.Meta.Known(id)
 	if !ok {
-		return nil // the service says so
+		return nil // the operation itself reports the unknown topic
 	}
 	on := acl.Resource{Kind: acl.Topic, Name: t.GetName()}
 	err := s.cfg.Gate.May(ctx, op, on)
 	if err != nil && access.Final(err) && !s.cfg.Gate.Sees(ctx, on) {
-		return unknownID(table, id)
+		return errUnknownTopicID(table, id)
 	}
 	return err
 }
@@ -242,21 +251,21 @@ func mayTopic(ctx context.Context, s *deps, op acl.Operation, id uint64) error {
 // MayTopic checks whether the caller in ctx may perform op on a topic. A topic that the caller may
 // not describe is reported as unknown.
 func (s *Access) MayTopic(ctx context.Context, op acl.Operation, id uint64) error {
-	return mayTopic(ctx, s.deps, op, id)
+	return authorizeTopic(ctx, s.deps, op, id)
 }
 
-// noteChange tells an auditor what has become of who may do what.
-func (s *Access) noteChange(ctx context.Context, c *metav1.ChangeAccess) {
-	who, outside := access.Of(ctx)
-	if !outside {
-		who.Node = uint64(s.core.Node())
+// auditChange writes an audit event for each part of an access change.
+func (s *Access) auditChange(ctx context.Context, c *metav1.ChangeAccess) {
+	caller, external := access.Of(ctx)
+	if !external {
+		caller.Node = uint64(s.core.Node())
 	}
-	for _, what := range changesIn(c) {
-		s.cfg.Gate.Note(access.Event{Who: who, Act: what, Decision: access.Done})
+	for _, what := range describeChanges(c) {
+		s.cfg.Gate.Note(access.Event{Who: caller, Act: what, Decision: access.Done})
 	}
 }
 
-func changesIn(c *metav1.ChangeAccess) (all []string) {
+func describeChanges(c *metav1.ChangeAccess) (all []string) {
 	add := func(format string, args ...any) { all = append(all, fmt.Sprintf(format, args...)) }
 	for _, name := range c.GetGone() {
 		add("delete user %s", name)

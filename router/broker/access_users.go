@@ -17,14 +17,14 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// CreateUser makes a user, and rules with it.
+// CreateUser creates a user together with the ACLs in the request.
 func (s *Access) CreateUser(ctx context.Context, req *multiraftv1.CreateUserRequest) (*multiraftv1.CreateUserResponse, error) {
-	return manage(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateUserResponse, error) {
-		rules, err := rulesOf(req.GetRules())
+	return runAccessChange(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateUserResponse, error) {
+		rules, err := parseRules(req.GetRules())
 		if err != nil {
 			return nil, err
 		}
-		_, err = s.changed(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
+		_, err = s.applyChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
 			if _, ok := a.User(req.GetName()); ok {
 				return nil, reason.Errorf(reason.UserExists, "user %.80q already exists", req.GetName())
 			}
@@ -35,27 +35,27 @@ func (s *Access) CreateUser(ctx context.Context, req *multiraftv1.CreateUserRequ
 	})
 }
 
-// AlterUser gives a user another password or quota.
+// AlterUser changes a user's password or quota.
 func (s *Access) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest) (*multiraftv1.AlterUserResponse, error) {
-	return manage(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterUserResponse, error) {
+	return runAccessChange(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterUserResponse, error) {
 		if len(req.GetKeys()) == 0 && req.Quota == nil {
 			return nil, reason.InvalidField("keys", "the AlterUser request changes nothing; set new SCRAM credentials (field keys) or a quota (field quota)")
 		}
-		_, err := s.changed(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) { return alterUser(a, req) })
+		_, err := s.applyChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) { return alterUser(a, req) })
 		return &multiraftv1.AlterUserResponse{}, err
 	})
 }
 
 func alterUser(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*metav1.ChangeAccess, error) {
 	if req.GetPartly() {
-		return alterPartly(a, req)
+		return patchUser(a, req)
 	}
 	if req.GetName() == "" && len(req.GetKeys()) == 0 {
 		return &metav1.ChangeAccess{Quota: quotaOf(req.GetQuota())}, nil
 	}
 	known, ok := a.User(req.GetName())
 	if !ok {
-		return nil, unknownUser(req.GetName())
+		return nil, errUnknownUser(req.GetName())
 	}
 	next := proto.CloneOf(known)
 	if len(req.GetKeys()) > 0 {
@@ -67,16 +67,16 @@ func alterUser(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*metav1.C
 	return &metav1.ChangeAccess{Users: []*metav1.User{next}}, nil
 }
 
-func unknownUser(name string) error {
+func errUnknownUser(name string) error {
 	return reason.Errorf(reason.UnknownUser, "no user named %.80q", name)
 }
 
-// DeleteUser deletes a user, and its rules.
+// DeleteUser deletes a user and its ACLs.
 func (s *Access) DeleteUser(ctx context.Context, req *multiraftv1.DeleteUserRequest) (*multiraftv1.DeleteUserResponse, error) {
-	return manage(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteUserResponse, error) {
-		before, err := s.changed(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
+	return runAccessChange(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteUserResponse, error) {
+		before, err := s.applyChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
 			if _, ok := a.User(req.GetName()); !ok {
-				return nil, unknownUser(req.GetName())
+				return nil, errUnknownUser(req.GetName())
 			}
 			return &metav1.ChangeAccess{Gone: []string{req.GetName()}}, nil
 		})
@@ -87,12 +87,12 @@ func (s *Access) DeleteUser(ctx context.Context, req *multiraftv1.DeleteUserRequ
 	})
 }
 
-// ListUsers lists users: as the metadata leader knows them, or, when it can't be asked, as this node does.
+// ListUsers lists users. It uses the local metadata if the metadata leader is unreachable.
 func (s *Access) ListUsers(ctx context.Context, req *multiraftv1.ListUsersRequest) (*multiraftv1.ListUsersResponse, error) {
-	if req.GetWithKeys() && !s.mayHaveKeys(ctx) {
+	if req.GetWithKeys() && !s.mayReadCredentials(ctx) {
 		return nil, reason.Errorf(reason.NotAllowed, "cannot read SCRAM credentials: authorization must be enabled, and you must log in (mrctl --user) as a user listed in --admins")
 	}
-	return look(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListUsersResponse {
+	return runAccessQuery(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListUsersResponse {
 		resp := &multiraftv1.ListUsersResponse{Authorization: s.cfg.Gate.On(), Quota: quotaProto(a.QuotaOf(""))}
 		for _, u := range a.Users() {
 			one := &multiraftv1.UserSummary{Name: u.GetName(), Quota: quotaProto(u.GetQuota()), Rules: uint32(len(a.Rules().Of(metadata.PrincipalOf(u.GetName()))))}
@@ -108,13 +108,14 @@ func (s *Access) ListUsers(ctx context.Context, req *multiraftv1.ListUsersReques
 	})
 }
 
-// mayHaveKeys is for admins alone, and where it is asked who somebody is: who has the keys of a password can guess it at leisure.
-func (s *Access) mayHaveKeys(ctx context.Context) bool {
+// mayReadCredentials reports whether the caller is an administrator and authorization is enabled.
+// SCRAM credentials are restricted because they allow offline password guessing.
+func (s *Access) mayReadCredentials(ctx context.Context) bool {
 	who, _ := access.Of(ctx)
 	return s.cfg.Gate.On() && s.cfg.Gate.IsAdmin(who)
 }
 
-// credentialsOf are keys as the metadata have them, by mechanism.
+// credentialsOf converts SCRAM credentials to their metadata form, sorted by mechanism.
 func credentialsOf(keys []*multiraftv1.PasswordKeys) (all []*metav1.Credential) {
 	for _, k := range keys {
 		all = append(all, &metav1.Credential{Mechanism: k.GetMechanism(), Salt: k.GetSalt(), Iterations: k.GetIterations(), StoredKey: k.GetStoredKey(), ServerKey: k.GetServerKey()})
@@ -137,10 +138,10 @@ func quotaProto(q *metav1.Quota) *multiraftv1.UserQuota {
 	return &multiraftv1.UserQuota{AppendBytes: q.GetAppendBytes(), ReadBytes: q.GetReadBytes(), AppendsAsAll: q.GetAppendsAsAll(), ReadsAsAll: q.GetReadsAsAll()}
 }
 
-// rulesOf reads rules as people write them.
-func rulesOf(list []*multiraftv1.AccessRule) (all []*metav1.Rule, err error) {
+// parseRules validates ACLs from the API and converts them to their metadata form.
+func parseRules(list []*multiraftv1.AccessRule) (all []*metav1.Rule, err error) {
 	for _, r := range list {
-		rule, err := ruleOf(r)
+		rule, err := parseRule(r)
 		if err != nil {
 			return nil, err
 		}
@@ -149,7 +150,7 @@ func rulesOf(list []*multiraftv1.AccessRule) (all []*metav1.Rule, err error) {
 	return all, nil
 }
 
-func ruleOf(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
+func parseRule(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
 	kind, ok := acl.KindNamed(r.GetKind())
 	if !ok {
 		return nil, reason.InvalidField("kind", "unknown resource type %.40q; must be topic, group or cluster", r.GetKind())
@@ -184,12 +185,14 @@ func ruleProto(r acl.Rule) *multiraftv1.AccessRule {
 	return p
 }
 
-// alterPartly changes what a request names, and makes the user if there is none: so do Kafka's requests, which know keys and bounds one by
-// one, and users that were never made.
-func alterPartly(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*metav1.ChangeAccess, error) {
+// patchUser changes only the credentials and quota limits that req sets, and creates the user if
+// necessary. Kafka's admin requests work this way: they set each value separately and have no
+// operation that creates a user.
+func patchUser(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*metav1.ChangeAccess, error) {
 	if req.GetName() == "" && len(req.GetKeys()) == 0 {
-		all := withBounds(a.QuotaOf(""), req.GetQuota())
-		all.AppendsAsAll, all.ReadsAsAll = false, false // it is that of all: there is no bound then
+		all := mergeQuota(a.QuotaOf(""), req.GetQuota())
+		// The default quota has no default to inherit, so these flags mean "no limit".
+		all.AppendsAsAll, all.ReadsAsAll = false, false
 		return &metav1.ChangeAccess{Quota: all}, nil
 	}
 	next := &metav1.User{Name: req.GetName()}
@@ -207,24 +210,26 @@ func alterPartly(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*metav1
 		if own == nil {
 			own = &metav1.Quota{AppendsAsAll: true, ReadsAsAll: true}
 		}
-		if next.Quota = withBounds(own, req.GetQuota()); next.Quota.GetAppendsAsAll() && next.Quota.GetReadsAsAll() {
+		if next.Quota = mergeQuota(own, req.GetQuota()); next.Quota.GetAppendsAsAll() && next.Quota.GetReadsAsAll() {
 			next.Quota = nil
 		}
 	}
 	if !ok && next.GetQuota() == nil && len(next.GetCredentials()) == 0 {
-		return &metav1.ChangeAccess{}, nil // nothing was to be taken from nobody
+		// The request only removes values from a user that does not exist.
+		return &metav1.ChangeAccess{}, nil
 	}
 	return &metav1.ChangeAccess{Users: []*metav1.User{next}}, nil
 }
 
-// putCredential replaces what a user has for a mechanism, or takes it away where there is no stored key.
+// putCredential sets a user's credential for one SASL mechanism, or deletes it if c has no stored
+// key.
 func putCredential(u *metav1.User, c *metav1.Credential) error {
 	i, ok := slices.BinarySearchFunc(u.GetCredentials(), c.GetMechanism(), func(c *metav1.Credential, m string) int { return strings.Compare(c.GetMechanism(), m) })
-	gone := len(c.GetStoredKey()) == 0
+	deleting := len(c.GetStoredKey()) == 0
 	switch {
-	case gone && !ok:
+	case deleting && !ok:
 		return reason.Errorf(reason.UnknownUser, "cannot delete the credential: user %.80q has no SCRAM credential for SASL mechanism %.40s", u.GetName(), c.GetMechanism())
-	case gone:
+	case deleting:
 		u.Credentials = slices.Delete(u.Credentials, i, i+1)
 	case ok:
 		u.Credentials[i] = c
@@ -234,8 +239,9 @@ func putCredential(u *metav1.User, c *metav1.Credential) error {
 	return nil
 }
 
-// withBounds is a quota with those bounds changed that are above 0, or to be as all users have them.
-func withBounds(q *metav1.Quota, change *multiraftv1.UserQuota) *metav1.Quota {
+// mergeQuota returns q with the limits that change sets. A limit counts as set if it is positive or
+// is reset to the default quota.
+func mergeQuota(q *metav1.Quota, change *multiraftv1.UserQuota) *metav1.Quota {
 	next := &metav1.Quota{AppendBytes: q.GetAppendBytes(), ReadBytes: q.GetReadBytes(), AppendsAsAll: q.GetAppendsAsAll(), ReadsAsAll: q.GetReadsAsAll()}
 	if change.GetAppendsAsAll() || change.GetAppendBytes() > 0 {
 		next.AppendBytes, next.AppendsAsAll = change.GetAppendBytes(), change.GetAppendsAsAll()

@@ -20,8 +20,8 @@ import (
 // admissionRetryInterval is how often an append that waits for admission tries again.
 const admissionRetryInterval = 5 * time.Millisecond
 
-// Appender is the write path. Every record batch passes through [Appender.admit], whichever protocol
-// it arrived by.
+// Appender is the write path. Every record batch passes through [Appender.admit], whichever
+// protocol it arrived by.
 type Appender struct{ *deps }
 
 // Append is the state of one batch from its admission to its result.
@@ -29,7 +29,7 @@ type Append struct {
 	flow.Proposal
 	Span *trace.Span // nil unless the append is sampled
 
-	began int64 // when admission started, by Counters.Now; not set in a Pipeline
+	admittedAt int64 // admission start time, from Counters.Now; unset in a Pipeline
 }
 
 // backpressure selects what happens to an append when its user is over quota or the node is
@@ -75,7 +75,7 @@ func (s *Appender) admit(ctx context.Context, a *Append, it *multiraftv1.AppendI
 		a.Span = s.traceBatch(it, plain)
 	}
 	s.cfg.Counters.AppendsAdmitted.Add(1)
-	a.began = s.cfg.Counters.Now()
+	a.admittedAt = s.cfg.Counters.Now()
 	for {
 		err := s.proposer.begin(&a.Proposal, a.Span)
 		if err == nil || mode != blockOverloaded || reason.Of(err) != reason.Overloaded || s.calls.Sleep(ctx, admissionRetryInterval) != nil {
@@ -121,14 +121,14 @@ func (s *Appender) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnceRe
 	if err != nil {
 		return nil, err
 	}
-	return atLeader(ctx, s.routes, g, lostUnknown, req,
+	return atLeader(ctx, s.routes, g, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AppendOnceResponse, error) {
-			end := make(flow.Awaited, 1)
-			a := &Append{Proposal: flow.Proposal{To: end, Hosted: h}, Span: SpanOf(ctx)}
+			result := make(flow.Awaited, 1)
+			a := &Append{Proposal: flow.Proposal{To: result, Hosted: h}, Span: SpanOf(ctx)}
 			if err := s.admit(ctx, a, it, sleepOverQuota, time.Time{}); err != nil {
 				return nil, err
 			}
-			res, err := s.proposer.await(ctx, end)
+			res, err := s.proposer.await(ctx, result)
 			if err != nil {
 				return nil, err
 			}
@@ -137,19 +137,23 @@ func (s *Appender) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnceRe
 		})
 }
 
-// firstSentAgo is actors.Propose's; beyond some weeks it makes no difference.
+// firstSentAgo returns how many milliseconds ago the client first sent a retried item, for
+// actors.Propose.FirstSentAgo. The value is capped at about 50 days, beyond which it has no effect.
 func firstSentAgo(it *multiraftv1.AppendItem) int64 {
 	return int64(min(it.GetFirstSentMsAgo(), math.MaxUint32))
 }
 
-// receiptOf turns the end of a proposal without Err into an acknowledgement, or into the machine's refusal.
+// receiptOf converts a proposal result whose Err is nil into an acknowledgement, or into an error
+// if the partition's state machine rejected the batch.
 func receiptOf(h *dispatch.Hosted, number uint32, res actors.ProposeResult) (*multiraftv1.Receipt, error) {
 	res.Outcome = partition.AppendOutcome(res.Outcome)
 	if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
-		return nil, judged(res.Outcome)
+		return nil, outcomeError(res.Outcome)
 	}
 	fsynced := res.Fsynced
-	if st := h.Board.Load(); st != nil { // a leader that has just lost its place no longer counts; a majority it is
+	// A leader that was just deposed no longer counts fsyncs, but a committed entry is on at least
+	// a majority.
+	if st := h.Board.Load(); st != nil {
 		fsynced = max(fsynced, len(st.Voters)/2+1)
 	}
 	return &multiraftv1.Receipt{

@@ -17,28 +17,28 @@ import (
 // replicas in order. For each message the caller calls Begin, then Route and Admit for every item,
 // then Send. Only Hurry may be called concurrently.
 type Pipeline struct {
-	appender *Appender
-	ctx      context.Context
-	origin   Origin
-	late     flow.LateAppends // on their way to the disk's queue
+	appender   *Appender
+	ctx        context.Context
+	origin     Origin
+	quotaQueue flow.LateAppends // admitted appends that wait for their user's quota
 
 	// These fields describe the current message.
-	table   *dispatch.Table
-	arrived time.Time
-	since   int64 // arrived, by Counters.Now
-	mode    backpressure
+	table        *dispatch.Table
+	arrived      time.Time
+	arrivedNanos int64 // the arrival time, from Counters.Now
+	mode         backpressure
 }
 
 // NewPipeline returns a pipeline for the client that ctx identifies. The caller must have entered
 // [Broker.Calls].
 func (s *Appender) NewPipeline(ctx context.Context) *Pipeline {
-	return &Pipeline{appender: s, ctx: ctx, origin: OriginOf(ctx), late: s.admission.LateAppends()}
+	return &Pipeline{appender: s, ctx: ctx, origin: OriginOf(ctx), quotaQueue: s.admission.LateAppends()}
 }
 
 // Begin starts a message. Its items share one routing table, arrival time and quota lookup.
 func (p *Pipeline) Begin() {
 	s := p.appender
-	p.table, p.arrived, p.since = s.core.Table(), time.Now(), s.cfg.Counters.Now()
+	p.table, p.arrived, p.arrivedNanos = s.core.Table(), time.Now(), s.cfg.Counters.Now()
 	p.mode = queueUnmetered
 	if s.cfg.Quotas.Bound(p.ctx, access.Appends) {
 		p.mode = queueOverQuota
@@ -55,7 +55,7 @@ func (p *Pipeline) Route(it *multiraftv1.AppendItem) (Route, error) {
 	if err != nil {
 		return Route{}, err
 	}
-	if err := mayTopic(p.ctx, s.deps, acl.Write, it.GetTopicId()); err != nil {
+	if err := authorizeTopic(p.ctx, s.deps, acl.Write, it.GetTopicId()); err != nil {
 		return Route{}, err
 	}
 	return s.routes.leaderOf(p.table, g, p.origin)
@@ -64,14 +64,14 @@ func (p *Pipeline) Route(it *multiraftv1.AppendItem) (Route, error) {
 // Admit admits an item for the local replica h. The caller has set a.To, which receives the result,
 // and must pass the append to Send.
 func (p *Pipeline) Admit(a *Append, h *dispatch.Hosted, it *multiraftv1.AppendItem) error {
-	a.Hosted, a.Msg.Since = h, p.since
+	a.Hosted, a.Msg.Since = h, p.arrivedNanos
 	return p.appender.admit(p.ctx, a, it, p.mode, p.arrived)
 }
 
 // Reserve counts an item that the caller forwards to another node against this node's in-flight
 // limits. The caller must release the append when the other node has responded.
 func (p *Pipeline) Reserve(a *Append, it *multiraftv1.AppendItem) error {
-	a.Node, a.Bytes, a.Msg.Since = p.appender.admission, int64(proto.Size(it)), p.since
+	a.Node, a.Bytes, a.Msg.Since = p.appender.admission, int64(proto.Size(it)), p.arrivedNanos
 	return a.Admit(p.arrived)
 }
 
@@ -80,9 +80,9 @@ func (p *Pipeline) Send(admitted []*flow.Proposal) {
 	p.table = nil // an idle stream must not keep old metadata in memory
 	if len(admitted) > 0 {
 		p.appender.cfg.Counters.AppendsAdmitted.Add(uint64(len(admitted)))
-		p.late.Send(admitted)
+		p.quotaQueue.Send(admitted)
 	}
 }
 
-// Hurry sends the appends that wait for their user's quota immediately, for a shutdown.
-func (p *Pipeline) Hurry() { p.late.Hurry() }
+// Hurry immediately sends the appends that wait for their user's quota. It is used at shutdown.
+func (p *Pipeline) Hurry() { p.quotaQueue.Hurry() }

@@ -15,26 +15,27 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
-// unaryTimeout is the deadline of a call that has none of its own.
+// unaryTimeout is the timeout for a call whose client set no deadline.
 const unaryTimeout = 30 * time.Second
 
-// Backend is what the services need of a Core.
+// Backend is the part of dispatch.Core that the broker uses.
 type Backend interface {
 	Node() raftcore.NodeID
 	Table() *dispatch.Table
 	Dispatch(...dispatch.Routed)
 	View() (store.View, error)
 	RoomFor(*dispatch.Hosted) error
-	// LogPace is how many bytes a second the log has lately written; 0 = not known.
+	// LogPace returns the log's recent write rate in bytes per second, or 0 if it is unknown.
 	LogPace() int64
-	// Liveness says who was heard of lately; Findings what the Controller here wants done and can't do.
+	// Liveness reports which nodes have sent messages recently. Findings returns the problems that
+	// keep the controller on this node from completing its work.
 	Liveness() *dispatch.Liveness
 	Findings() []actors.Finding
-	// Leader says who leads a group, as far as this node knows without asking.
+	// Leader returns a Raft group's leader as known locally, without querying other nodes.
 	Leader(raftcore.GroupID) dispatch.Leader
-	// Time is how late it is by the clocks of most nodes.
+	// Time returns the cluster time: the time on which a majority of the nodes' clocks agree.
 	Time() actors.Time
-	// Version says what this node may use; Raise asks for more.
+	// Version returns the cluster version that this node may use. Raise requests a higher one.
 	Version() raftcore.Version
 	Raise(raftcore.Version)
 }
@@ -43,7 +44,7 @@ type Backend interface {
 // meaning as in router.ServicesConfig.
 type Config struct {
 	Core     Backend
-	Remote   Remote // reaches the other nodes
+	Remote   Remote // sends requests to other nodes
 	Counters *dispatch.Counters
 	Gate     *access.Gate   // required
 	Quotas   *access.Quotas // required
@@ -100,8 +101,8 @@ type deps struct {
 	inspector *inspector
 }
 
-// New returns a broker and starts its two goroutines, the proposal sweeper and the lag monitor. They
-// run until Close.
+// New returns a broker and starts its two goroutines, the proposal sweeper and the lag monitor.
+// They run until Close.
 func New(cfg Config) *Broker {
 	d := &deps{
 		cfg:   &cfg,
@@ -121,7 +122,7 @@ func New(cfg Config) *Broker {
 	b := &Broker{
 		Appender:   &Appender{d},
 		Reader:     &Reader{deps: d},
-		Producers:  &Producers{deps: d, ids: producerIDs{turn: make(chan struct{}, 1)}},
+		Producers:  &Producers{deps: d, ids: producerIDs{lock: make(chan struct{}, 1)}},
 		Topics:     &Topics{d},
 		Placement:  &Placement{d},
 		Nodes:      &Nodes{d},
@@ -139,8 +140,8 @@ func New(cfg Config) *Broker {
 	return b
 }
 
-// Close refuses new calls, waits for what is in flight, for a short time, and ends the rest as unknown.
-// It must be called only once.
+// Close rejects new calls and waits briefly for those in flight. Appends that remain end with an
+// unknown outcome. Close must be called only once.
 func (b *Broker) Close() {
 	b.Calls.Drain(b.deps.cfg.Failed)
 	b.Admission.AbandonAll()
@@ -154,7 +155,7 @@ func openShare(ctx context.Context, o *flow.Outflow) *flow.Share {
 	return o.Open(ctx, guard.Host(ctx), OriginOf(ctx).Hops > 0)
 }
 
-// Bounded gives a call that names no deadline one.
+// Bounded adds the default timeout to ctx if it has no deadline.
 func Bounded(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}

@@ -10,7 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// Describe resolves a topic and says where its partitions are led.
+// Describe looks up a topic and returns its config and the leader of each partition.
 func (s *Topics) Describe(ctx context.Context, req *multiraftv1.DescribeRequest) (*multiraftv1.DescribeResponse, error) {
 	if err := s.calls.EnterRead(); err != nil {
 		return nil, err
@@ -19,15 +19,15 @@ func (s *Topics) Describe(ctx context.Context, req *multiraftv1.DescribeRequest)
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
 	resp, err := s.describe(ctx, req)
-	return resp, refused(s.core, err)
+	return resp, clientError(s.core, err)
 }
 
 func (s *Topics) describe(ctx context.Context, req *multiraftv1.DescribeRequest) (*multiraftv1.DescribeResponse, error) {
 	table := s.core.Table()
 	m := table.Meta
-	topic, err := topicNamed(table, req)
+	topic, err := lookupTopic(table, req)
 	if err != nil {
-		if resp := s.describedByLeader(ctx, req, err); resp != nil {
+		if resp := s.describeAtLeader(ctx, req, err); resp != nil {
 			return resp, nil
 		}
 		return nil, err
@@ -38,19 +38,20 @@ func (s *Topics) describe(ctx context.Context, req *multiraftv1.DescribeRequest)
 	}
 	resp := &multiraftv1.DescribeResponse{Name: topic.GetName(), TopicId: topic.GetTopicId(), RecordBytesMax: s.validator.recordBytesMax(topic.GetTopicId()),
 		RetentionMs: topic.GetConfig().GetRetentionMs(), RetentionBytes: topic.GetConfig().GetRetentionBytes(), Settings: settingsProto(topic.GetConfig().GetSettings()),
-		TakesCompressed: s.validator.takesCompressed()}
+		TakesCompressed: s.validator.acceptsCompressed()}
 	for _, n := range m.Nodes() {
 		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeAddress{NodeId: n.GetNodeId(), ClientAddr: n.GetClientAddr()})
 	}
 	resp.Partitions = s.inspector.partitionInfos(ctx, topic, partitions)
 	if req.GetLinearizable() {
-		err = s.unconfirmed(s.inspector.confirm(ctx, topic, resp.Partitions, req.GetRenewSettings()))
+		err = s.asNoLeader(s.inspector.confirmBounds(ctx, topic, resp.Partitions, req.GetRenewSettings()))
 	}
 	return resp, err
 }
 
-// unconfirmed says NO_LEADER for whatever kept a leader from confirming: Describe has no one leader to point at.
-func (s *Topics) unconfirmed(err error) error {
+// asNoLeader converts NOT_LEADER and REPLICA_FAILED errors to NO_LEADER. Describe covers several
+// partitions, so it has no single leader to redirect the client to.
+func (s *Topics) asNoLeader(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -61,26 +62,26 @@ func (s *Topics) unconfirmed(err error) error {
 	return f
 }
 
-func topicNamed(table *dispatch.Table, req *multiraftv1.DescribeRequest) (*metav1.Topic, error) {
+func lookupTopic(table *dispatch.Table, req *multiraftv1.DescribeRequest) (*metav1.Topic, error) {
 	switch by := req.GetTopic().(type) {
 	case *multiraftv1.DescribeRequest_Name:
 		if t, ok := table.Meta.TopicByName(by.Name); ok {
 			return t, nil
 		}
-		return nil, noTopic(table, "no topic named %.80q", by.Name)
+		return nil, errUnknownTopic(table, "no topic named %.80q", by.Name)
 	case *multiraftv1.DescribeRequest_TopicId:
 		if t, ok := table.Meta.Topic(by.TopicId); ok {
 			return t, nil
 		}
-		return nil, unknownID(table, by.TopicId)
+		return nil, errUnknownTopicID(table, by.TopicId)
 	default:
 		return nil, reason.InvalidField("topic", "the request must identify a topic: set the name or topic_id field")
 	}
 }
 
-// describedByLeader asks the metadata leader about a topic that this node does not know: it may have been
-// created a moment ago. nil when that does not help.
-func (s *Topics) describedByLeader(ctx context.Context, req *multiraftv1.DescribeRequest, missing error) *multiraftv1.DescribeResponse {
+// describeAtLeader asks the metadata leader about a topic that this node does not know, because the
+// topic may have just been created. It returns nil if the leader cannot describe the topic either.
+func (s *Topics) describeAtLeader(ctx context.Context, req *multiraftv1.DescribeRequest, missing error) *multiraftv1.DescribeResponse {
 	if r := reason.Of(missing); r != reason.UnknownTopic && r != reason.NoLeader {
 		return nil
 	}
@@ -88,7 +89,8 @@ func (s *Topics) describedByLeader(ctx context.Context, req *multiraftv1.Describ
 	return resp
 }
 
-// partitionsOf returns the numbers that a request names, ascending; all when it names none.
+// partitionsOf validates the requested partition numbers and returns them sorted, without
+// duplicates. An empty request selects all partitions.
 func partitionsOf(t *metav1.Topic, named []uint32) ([]uint32, error) {
 	if len(named) == 0 {
 		all := make([]uint32, len(t.GetPartitions()))

@@ -12,107 +12,117 @@ import (
 	"github.com/multiraftd/multiraftd/router/internal/flow"
 )
 
-// Direct is the broker's interface for protocols whose clients go to a partition's leader themselves, as Kafka's do. Appends and reads are
-// not forwarded: those clients would never learn where the leader is. reason.Of says why one of its calls has failed.
+// Direct is the broker's interface for protocols such as Kafka, whose clients connect directly to
+// partition leaders. It never forwards appends or reads, because the client would then never learn
+// where the leader is. Use reason.Of to classify its errors.
 type Direct struct {
-	b      *Broker
-	s      *deps
-	inflow *flow.Outflow // of requests on their way in, by the same rules
+	broker        *Broker
+	deps          *deps
+	requestBuffer *flow.Outflow // limits buffered requests, with the same policy as the response buffer
 }
 
-// Direct returns a new Direct. requestBytesMax bounds what is held of requests. Half of it is for one host.
+// Direct returns a new Direct. requestBytesMax limits the total size of buffered requests; one
+// client host may use half of it.
 func (b *Broker) Direct(requestBytesMax int) *Direct {
-	return &Direct{b: b, s: b.deps, inflow: flow.NewOutflow(requestBytesMax)}
+	return &Direct{broker: b, deps: b.deps, requestBuffer: flow.NewOutflow(requestBytesMax)}
 }
 
-// Enter counts a request in, or refuses it because the node is stopping. Every request that has entered exits.
-func (d *Direct) Enter() error { return d.s.calls.Enter() }
+// Enter registers a request, or rejects it if the node is stopping. After a successful Enter, the
+// caller must call Exit.
+func (d *Direct) Enter() error { return d.deps.calls.Enter() }
 
-// Exit ends what Enter began.
-func (d *Direct) Exit() { d.s.calls.Exit() }
+// Exit marks a request that was registered with Enter as finished.
+func (d *Direct) Exit() { d.deps.calls.Exit() }
 
-// Stopping is closed when the node begins to stop: who waits for records then waits for nothing.
-func (d *Direct) Stopping() <-chan struct{} { return d.s.calls.Draining.Done() }
+// Stopping returns a channel that is closed when shutdown begins. Fetches should then stop waiting
+// for records.
+func (d *Direct) Stopping() <-chan struct{} { return d.deps.calls.Draining.Done() }
 
-// Cluster is the id of the cluster.
-func (d *Direct) Cluster() string { return d.s.cfg.Cluster }
+// Cluster returns the cluster ID.
+func (d *Direct) Cluster() string { return d.deps.cfg.Cluster }
 
-// RequestBytesMax is the largest request for which there can be room.
-func (d *Direct) RequestBytesMax() int { return int(d.inflow.HostBytesMax()) }
+// RequestBytesMax returns the size of the largest request that fits in the request buffer.
+func (d *Direct) RequestBytesMax() int { return int(d.requestBuffer.HostBytesMax()) }
 
-// Table is what this node knows of topics, nodes and its own replicas.
-func (d *Direct) Table() *dispatch.Table { return d.s.core.Table() }
+// Table returns this node's routing table: the topics, the nodes and the local replicas.
+func (d *Direct) Table() *dispatch.Table { return d.deps.core.Table() }
 
-// Alive says whether a node has been heard of lately.
+// Alive reports whether n is this node or has sent a message recently.
 func (d *Direct) Alive(n raftcore.NodeID) bool {
-	return n == d.s.core.Node() || d.s.core.Liveness().Alive(n)
+	return n == d.deps.core.Node() || d.deps.core.Liveness().Alive(n)
 }
 
-// Quotas are those of users, for who reads. Appends count by themselves, and their clients are to wait for what is owed then.
-func (d *Direct) Quotas() *access.Quotas { return d.s.cfg.Quotas }
+// Quotas returns the per-user quotas. The caller must charge reads itself. Appends are charged
+// automatically, but the caller must throttle a client that is over its quota.
+func (d *Direct) Quotas() *access.Quotas { return d.deps.cfg.Quotas }
 
-// Topic finds a topic by its name.
+// Topic looks up a topic by name.
 func (d *Direct) Topic(name string) (*metav1.Topic, error) {
 	t := d.Table()
 	if topic, ok := t.Meta.TopicByName(name); ok {
 		return topic, nil
 	}
-	return nil, noTopic(t, "no topic named %.80q", name)
+	return nil, errUnknownTopic(t, "no topic named %.80q", name)
 }
 
-// InitProducer gives out a producer id, to whoever is let ask.
+// InitProducer allocates a producer ID. The caller is responsible for authorization.
 func (d *Direct) InitProducer(ctx context.Context) (int64, error) {
-	resp, err := d.b.Producers.InitProducer(access.AsNode(ctx), &multiraftv1.InitProducerRequest{})
+	resp, err := d.broker.Producers.InitProducer(access.AsNode(ctx), &multiraftv1.InitProducerRequest{})
 	return resp.GetProducerId(), err
 }
 
-// Awaited is an offset of a partition.
+// Awaited identifies a partition offset that [Direct.Await] waits for.
 type Awaited struct {
 	*Led
 	Offset raftcore.Offset
 }
 
-// Await waits until one of the offsets can be read, a replica ends, or ctx does. It costs no goroutine, whatever their number.
+// Await blocks until one of the offsets is readable, one of the replicas stops, ctx ends or
+// shutdown begins. It starts no goroutines, however many offsets there are.
 func (d *Direct) Await(ctx context.Context, offsets []Awaited) {
 	reply := make(chan error, len(offsets))
 	waits, cancels := make([]dispatch.Routed, len(offsets)), make([]dispatch.Routed, len(offsets))
 	for i, o := range offsets {
-		id := d.b.Reader.waitIDs.Add(1)
+		id := d.broker.Reader.waitIDs.Add(1)
 		waits[i] = dispatch.Routed{Group: o.hosted.Group, Msg: &actors.WaitReadable{ID: id, Offset: o.Offset, Reply: reply}}
 		cancels[i] = dispatch.Routed{Group: o.hosted.Group, Msg: &actors.CancelWait{ID: id}}
 	}
-	d.s.core.Dispatch(waits...)
+	d.deps.core.Dispatch(waits...)
 	select {
-	case <-reply: // how it ended shows when it is read again
+	case <-reply: // an error is ignored here because the next read reports it
 	case <-ctx.Done():
 	case <-d.Stopping():
 	}
-	d.s.core.Dispatch(cancels...)
+	d.deps.core.Dispatch(cancels...)
 }
 
-// Share is what one connection holds, of requests or of answers. Hosts take turns where there is no room.
+// Share is one connection's part of the request buffer or the response buffer. When a buffer is
+// full, client hosts are served round-robin.
 type Share struct{ share *flow.Share }
 
-// Inflow is the share of a connection's requests; Outflow that of its answers. ctx leads to the connection (guard.Context).
-func (d *Direct) Inflow(ctx context.Context) Share { return Share{openShare(ctx, d.inflow)} }
+// Inflow opens a connection's share of the request buffer. ctx must identify the connection (see
+// guard.Context).
+func (d *Direct) Inflow(ctx context.Context) Share { return Share{openShare(ctx, d.requestBuffer)} }
 
-// Outflow is the share of a connection's answers. Who takes none of them while others need the room loses the connection.
-func (d *Direct) Outflow(ctx context.Context) Share { return Share{d.b.OpenOutflow(ctx)} }
+// Outflow opens a connection's share of the response buffer. A client that stops reading while
+// others wait for buffer space is disconnected.
+func (d *Direct) Outflow(ctx context.Context) Share { return Share{d.broker.OpenOutflow(ctx)} }
 
-// Take waits for room for n bytes.
+// Take reserves n bytes, and waits for buffer space if necessary.
 func (s Share) Take(ctx context.Context, n int) error { return s.share.Take(ctx, int64(n)) }
 
-// Give gives n bytes back.
+// Give releases n reserved bytes.
 func (s Share) Give(n int) { s.share.Give(int64(n)) }
 
-// During runs what sends an answer.
+// During calls send, which writes a response, and tracks how long it blocks to detect a stalled
+// client.
 func (s Share) During(send func() error) error { return s.share.During(send) }
 
-// Close gives all back.
+// Close releases all bytes that the share holds.
 func (s Share) Close() { s.share.Close() }
 
 // Confirm has all these partitions confirm their leadership concurrently. Otherwise each does so
 // by itself before its first response that depends on the end of the log. Nil elements are skipped.
 func (d *Direct) Confirm(ctx context.Context, partitions ...*Led) {
-	d.s.proposer.confirmLeaders(ctx, partitions...)
+	d.deps.proposer.confirmLeaders(ctx, partitions...)
 }

@@ -16,31 +16,32 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// What Direct has for administrators goes to whoever leads the metadata group, as AdminService does.
+// The admin operations in this file are forwarded to the metadata leader, like those of the gRPC
+// AdminService.
 
-// Node is this node's id.
-func (d *Direct) Node() uint64 { return uint64(d.s.core.Node()) }
+// Node returns this node's ID.
+func (d *Direct) Node() uint64 { return uint64(d.deps.core.Node()) }
 
-// RecordBytesMax is the largest record that this node takes.
-func (d *Direct) RecordBytesMax() int { return d.s.cfg.RecordBytesMax }
+// RecordBytesMax returns the size of the largest record that this node accepts.
+func (d *Direct) RecordBytesMax() int { return d.deps.cfg.RecordBytesMax }
 
-// CreateTopic creates a topic, and waits until it is led, or ctx is about to end. config has how long its records are kept; settings
-// are judged with that.
+// CreateTopic creates a topic and waits until its partitions have leaders or ctx is about to
+// expire. config holds the retention, and settings are validated together with it.
 func (d *Direct) CreateTopic(ctx context.Context, name string, partitions, replicas uint32, config *metav1.TopicConfig, settings []*metav1.TopicSetting) error {
 	id := uuid.New()
-	_, err := d.b.Topics.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: id[:],
+	_, err := d.broker.Topics.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: id[:],
 		Retention: retentionProto(config), Settings: settingsProto(settings)})
 	return err
 }
 
-// AlterTopic changes settings of a topic, and waits until this node knows.
+// AlterTopic changes a topic's configs and waits until the change is visible on this node.
 func (d *Direct) AlterTopic(ctx context.Context, t *metav1.Topic, changes []*metav1.TopicSetting) error {
-	resp, err := d.b.Topics.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: t.GetTopicId()}, Settings: settingsProto(changes)})
+	resp, err := d.broker.Topics.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: t.GetTopicId()}, Settings: settingsProto(changes)})
 	if err != nil {
 		return err
 	}
 	want := &metav1.TopicConfig{RetentionMs: resp.GetRetention().GetRetentionMs(), RetentionBytes: resp.GetRetention().GetRetentionBytes(), Settings: settingsOf(resp.GetSettings())}
-	d.s.calls.Poll(ctx, func() bool { // else who asks here next would see what was before
+	d.deps.calls.Poll(ctx, func() bool { // so that the next request to this node sees the change
 		now, ok := d.Table().Meta.Topic(t.GetTopicId())
 		return !ok || proto.Equal(now.GetConfig(), want) || !proto.Equal(now.GetConfig(), t.GetConfig())
 	})
@@ -49,36 +50,38 @@ func (d *Direct) AlterTopic(ctx context.Context, t *metav1.Topic, changes []*met
 
 // DeleteTopic deletes a topic.
 func (d *Direct) DeleteTopic(ctx context.Context, id uint64) error {
-	_, err := d.b.Topics.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: id}})
+	_, err := d.broker.Topics.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: id}})
 	return err
 }
 
-// AddPartitions gives a topic more partitions, and waits until they are led, or ctx is about to end.
+// AddPartitions increases a topic's partition count and waits until the new partitions have leaders
+// or ctx is about to expire.
 func (d *Direct) AddPartitions(ctx context.Context, t *metav1.Topic, partitions uint32) error {
-	_, err := d.b.Topics.AddPartitions(ctx, &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_TopicId{TopicId: t.GetTopicId()}, Partitions: partitions})
+	_, err := d.broker.Topics.AddPartitions(ctx, &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_TopicId{TopicId: t.GetTopicId()}, Partitions: partitions})
 	if err != nil {
 		return err
 	}
-	d.s.calls.Poll(ctx, func() bool { // else who asks here next would see fewer
+	// So that the next request to this node sees the new partitions.
+	d.deps.calls.Poll(ctx, func() bool {
 		now, ok := d.Table().Meta.Topic(t.GetTopicId())
 		return !ok || len(now.GetPartitions()) >= int(partitions)
 	})
 	return nil
 }
 
-// Partition is a partition as clients see it that look for its leader.
+// Partition describes a partition's leader and replicas, for metadata responses.
 type Partition struct {
 	dispatch.Leader
-	// Replicas are the nodes that have one, the one that should lead first; Adding and Removing those that get one and lose one by a
-	// move that is under way.
+	// Replicas lists the nodes that have a replica, with the preferred leader first. Adding and
+	// Removing list the nodes that gain or lose a replica in a move that is in progress.
 	Replicas, Adding, Removing []raftcore.NodeID
 	Moving                     bool
 }
 
-// Partition describes a partition from what this node knows. It asks nobody.
+// Partition describes a partition from local state, without querying other nodes.
 func (d *Direct) Partition(p *metav1.Partition) Partition {
 	g := metadata.GroupOf(p)
-	v := Partition{Leader: d.s.core.Leader(g.ID), Moving: g.Moving}
+	v := Partition{Leader: d.deps.core.Leader(g.ID), Moving: g.Moving}
 	for _, m := range g.Current {
 		v.Replicas = append(v.Replicas, m.Node)
 	}
@@ -99,80 +102,86 @@ func (d *Direct) Partition(p *metav1.Partition) Partition {
 	return v
 }
 
-// TransferLeader hands a partition's leadership to a node, and returns when that leads.
+// TransferLeader transfers a partition's leadership to a node and returns once that node is the
+// leader.
 func (d *Direct) TransferLeader(ctx context.Context, topic string, partition int32, to raftcore.NodeID) error {
-	_, err := d.b.Placement.TransferLeader(ctx, &multiraftv1.TransferLeaderRequest{Topic: topic, Partition: uint32(partition), NodeId: uint64(to)})
+	_, err := d.broker.Placement.TransferLeader(ctx, &multiraftv1.TransferLeaderRequest{Topic: topic, Partition: uint32(partition), NodeId: uint64(to)})
 	return err
 }
 
-// Move moves a partition to other nodes, in place of a move that is under way; without nodes it takes that one back. It returns when
-// the move has begun and this node knows.
+// Move reassigns a partition to the given nodes, replacing any move in progress. If nodes is empty,
+// it cancels the move in progress. It returns once the change is visible on this node, without
+// waiting for the move to finish.
 func (d *Direct) Move(ctx context.Context, topic string, partition int32, nodes []uint64) error {
-	resp, err := d.b.Placement.MovePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: uint32(partition), Nodes: nodes, Supersede: len(nodes) > 0, Cancel: len(nodes) == 0})
+	resp, err := d.broker.Placement.MovePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: uint32(partition), Nodes: nodes, Supersede: len(nodes) > 0, Cancel: len(nodes) == 0})
 	if err != nil {
 		return err
 	}
-	g, err := d.b.Placement.partitionNamed(topic, uint32(partition))
+	g, err := d.broker.Placement.lookupPartition(topic, uint32(partition))
 	if err == nil {
-		d.b.Placement.awaitTarget(ctx, g, resp.GetTargetId())
+		d.broker.Placement.awaitTarget(ctx, g, resp.GetTargetId())
 	}
 	return err
 }
 
-// RecordBytes is how large a partition's records are here; false = it has no replica here.
+// RecordBytes returns the size of a partition's records on this node, or false if the partition has
+// no local replica.
 func (d *Direct) RecordBytes(p *metav1.Partition) (int64, bool) {
-	st := d.s.inspector.statusOf(d.Table(), raftcore.GroupID(p.GetGroupId()))
+	st := d.deps.inspector.statusOf(d.Table(), raftcore.GroupID(p.GetGroupId()))
 	return st.GetRecordBytes(), st != nil
 }
 
-// DiskBytes is how much room there is on this node's disk, and how large that is.
-func (d *Direct) DiskBytes() (free, total uint64) { return d.s.cfg.Space.Bytes() }
+// DiskBytes returns the free space and the total size of this node's disk.
+func (d *Direct) DiskBytes() (free, total uint64) { return d.deps.cfg.Space.Bytes() }
 
-// What Direct has for users and rules goes to whoever leads the metadata group, as AccessService does. Changes are made for who asks, and
-// that node asks once more whether he may. What there is it tells this node: which right it takes to see it depends on the protocol.
+// The user and ACL operations below are forwarded to the metadata leader, like those of the gRPC
+// AccessService. Changes run as the client, and the leader checks the client's permission again.
+// Listings run as this node, because the permission to see them depends on the protocol, so the
+// adapter must check it.
 
-// Users are all users, without their keys.
+// Users lists all users, without their credentials.
 func (d *Direct) Users(ctx context.Context) (*multiraftv1.ListUsersResponse, error) {
-	return d.b.Access.ListUsers(access.AsNode(ctx), &multiraftv1.ListUsersRequest{})
+	return d.broker.Access.ListUsers(access.AsNode(ctx), &multiraftv1.ListUsersRequest{})
 }
 
-// Rules are all rules.
+// Rules lists all ACLs.
 func (d *Direct) Rules(ctx context.Context) (all []acl.Rule, err error) {
-	resp, err := d.b.Access.ListRules(access.AsNode(ctx), &multiraftv1.ListRulesRequest{})
+	resp, err := d.broker.Access.ListRules(access.AsNode(ctx), &multiraftv1.ListRulesRequest{})
 	if err != nil {
 		return nil, err
 	}
-	listed, err := rulesOf(resp.GetRules())
+	listed, err := parseRules(resp.GetRules())
 	for _, r := range listed {
 		all = append(all, metadata.RuleOf(r))
 	}
 	return all, err
 }
 
-// ChangeRules adds rules and removes others, all or none.
+// ChangeRules adds and removes ACLs in one atomic change.
 func (d *Direct) ChangeRules(ctx context.Context, add, remove []acl.Rule) error {
-	return d.showing(ctx, func() error {
-		_, err := d.b.Access.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Add: ruleProtos(add), Remove: ruleProtos(remove)})
+	return d.changeAndAwait(ctx, func() error {
+		_, err := d.broker.Access.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Add: ruleProtos(add), Remove: ruleProtos(remove)})
 		return err
 	})
 }
 
-// AlterUser changes keys and quotas.
+// AlterUser changes a user's credentials and quotas.
 func (d *Direct) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest) error {
-	return d.showing(ctx, func() error {
-		_, err := d.b.Access.AlterUser(ctx, req)
+	return d.changeAndAwait(ctx, func() error {
+		_, err := d.broker.Access.AlterUser(ctx, req)
 		return err
 	})
 }
 
-// showing makes a change, and waits until it shows here: else who logs in here next would be refused.
-func (d *Direct) showing(ctx context.Context, change func() error) error {
+// changeAndAwait makes an access change and waits until it is visible on this node. Otherwise a
+// login that immediately follows the change could be rejected.
+func (d *Direct) changeAndAwait(ctx context.Context, change func() error) error {
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
 	before := d.Table().Meta.Access().Revision()
 	err := change()
 	if err == nil {
-		d.s.calls.Poll(ctx, func() bool { return d.Table().Meta.Access().Revision() > before })
+		d.deps.calls.Poll(ctx, func() bool { return d.Table().Meta.Access().Revision() > before })
 	}
 	return err
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// Coordinate brings a request about a consumer group to its coordinator, if that is led here. Else it ends at once.
+// Coordinate passes a request to the coordinator of a consumer group. If the coordinator's leader
+// is not on this node, the request fails immediately.
 func (d *Direct) Coordinate(group string, r coordinator.Request) {
 	t := d.Table()
 	p, ok := t.Meta.CoordinatorOf(group)
@@ -19,30 +20,32 @@ func (d *Direct) Coordinate(group string, r coordinator.Request) {
 		return
 	}
 	g := raftcore.GroupID(t.Meta.Coordinators().GetPartitions()[p].GetGroupId())
-	to, err := d.s.routes.leaderOf(t, g, Origin{NoForward: true})
+	to, err := d.deps.routes.leaderOf(t, g, Origin{NoForward: true})
 	if err != nil {
 		r.Refuse(err)
 		return
 	}
-	d.s.core.Dispatch(dispatch.Routed{Group: to.Here.Group, Msg: &actors.Coordinate{Request: r}})
+	d.deps.core.Dispatch(dispatch.Routed{Group: to.Here.Group, Msg: &actors.Coordinate{Request: r}})
 }
 
-// CoordinateAll brings a request of its own to each coordinator that is led here, and says how many these are.
+// CoordinateAll sends a new request, built by ask, to each coordinator that this node leads. It
+// returns the number of requests sent.
 func (d *Direct) CoordinateAll(ask func() coordinator.Request) (n int) {
 	t := d.Table()
 	for _, p := range t.Meta.Coordinators().GetPartitions() {
 		h, ok := t.Hosted(raftcore.GroupID(p.GetGroupId()))
-		if !ok || h.Board.Load() == nil || h.Board.Load().Leader != d.s.core.Node() {
+		if !ok || h.Board.Load() == nil || h.Board.Load().Leader != d.deps.core.Node() {
 			continue
 		}
-		d.s.core.Dispatch(dispatch.Routed{Group: h.Group, Msg: &actors.Coordinate{Request: ask()}})
+		d.deps.core.Dispatch(dispatch.Routed{Group: h.Group, Msg: &actors.Coordinate{Request: ask()}})
 		n++
 	}
 	return n
 }
 
-// CoordinatorNode returns the node that leads the coordinator of a consumer group. It asks nobody, and until ctx ends it waits for the
-// end of an election: some clients give up when they are told that there is no coordinator now, or one that has gone.
+// CoordinatorNode returns the node that leads a consumer group's coordinator, using only local
+// state. During an election it waits for a live leader until ctx ends, because some clients give up
+// if the coordinator is unavailable or is a dead node.
 func (d *Direct) CoordinatorNode(ctx context.Context, group string) (leader raftcore.NodeID, err error) {
 	meta := d.Table().Meta
 	p, ok := meta.CoordinatorOf(group)
@@ -50,9 +53,9 @@ func (d *Direct) CoordinatorNode(ctx context.Context, group string) (leader raft
 		return 0, errNoCoordinators()
 	}
 	g := raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId())
-	d.s.calls.Poll(ctx, func() bool {
-		leader = d.s.core.Leader(g).Node
-		return leader != 0 && !d.s.core.Liveness().MayBeDown(leader)
+	d.deps.calls.Poll(ctx, func() bool {
+		leader = d.deps.core.Leader(g).Node
+		return leader != 0 && !d.deps.core.Liveness().MayBeDown(leader)
 	})
 	if leader == 0 {
 		return 0, reason.Errorf(reason.NoLeader, "the consumer group's coordinator is unavailable: a leader election is in progress")
@@ -60,9 +63,9 @@ func (d *Direct) CoordinatorNode(ctx context.Context, group string) (leader raft
 	return leader, nil
 }
 
-// Coordinates says whether this node speaks for a consumer group now.
+// Coordinates reports whether this node is currently the coordinator of a consumer group.
 func (d *Direct) Coordinates(group string) bool {
 	meta := d.Table().Meta
 	p, ok := meta.CoordinatorOf(group)
-	return ok && d.s.core.Leader(raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId())).Node == d.s.core.Node()
+	return ok && d.deps.core.Leader(raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId())).Node == d.deps.core.Node()
 }

@@ -1,6 +1,6 @@
-// Package broker is the protocol-neutral core of a node: it appends and fetches records and runs the
-// admin operations. Packages api (gRPC) and kafka are adapters that decode a request, call the broker
-// and map its error. The broker imports neither of them, nor gRPC.
+// Package broker is the protocol-neutral core of a node: it appends and fetches records and runs
+// the admin operations. Packages api (gRPC) and kafka are adapters that decode a request, call the
+// broker and map its error. The broker imports neither of them, nor gRPC.
 //
 // A [Broker] groups its operations by concern:
 //
@@ -33,9 +33,9 @@
 // of replicas, the store and the metadata state machine.
 //
 // Every request ends with success, a definite error, or OUTCOME_UNKNOWN. A replica completes every
-// request that it receives, but a panic can leave requests in its mailbox. The sweeper therefore ends
-// the proposals of a failed replica, and any proposal that is 30 s old. Reads check the replica's
-// status while they wait. All other calls have the client's deadline, or 30 s.
+// request that it receives, but a panic can leave requests in its mailbox. The sweeper therefore
+// ends the proposals of a failed replica, and any proposal that is 30 s old. Reads check the
+// replica's status while they wait. All other calls have the client's deadline, or 30 s.
 //
 // # Forwarding
 //

@@ -17,7 +17,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// Explain is the one switch from errors to what a client sees.
+// Explain converts an internal error to the error that a client receives. All such classification
+// happens here.
 func Explain(err error, m *metadata.State) *reason.Error {
 	var f *reason.Error
 	var led *actors.NotLeaderError
@@ -34,11 +35,11 @@ func Explain(err error, m *metadata.State) *reason.Error {
 	case errors.As(err, &f):
 		return f
 	case errors.As(err, &denied):
-		return notAllowed(denied)
+		return deniedError(denied)
 	case errors.As(err, &quota):
-		return overQuota(quota)
+		return quotaError(quota)
 	case errors.As(err, &led):
-		return leaderElsewhere(led.Leader, led.Term, m)
+		return notLeaderError(led.Leader, led.Term, m)
 	case is(actors.ErrOutcomeUnknown):
 		return reason.Errorf(reason.OutcomeUnknown, "%v", err)
 	case is(actors.ErrOverloaded, actors.ErrDiskStalled, partition.ErrTooManyProducers):
@@ -62,7 +63,7 @@ func Explain(err error, m *metadata.State) *reason.Error {
 	case is(store.ErrClosed, store.ErrFailed):
 		return reason.Errorf(reason.Stopping, "%v", err)
 	case errors.As(err, &offset):
-		return outOfRange(offset)
+		return outOfRangeError(offset)
 	case errors.As(err, &badMeta):
 		return reason.InvalidField(badMeta.Field, "%s", badMeta.Reason)
 	case errors.As(err, &limit):
@@ -82,19 +83,20 @@ func Explain(err error, m *metadata.State) *reason.Error {
 	case is(actors.ErrNoSuccessor, actors.ErrTransferTimeout, actors.ErrTransferUnderWay):
 		return reason.Errorf(reason.NoSuccessor, "%v", err)
 	default:
-		return membershipFailure(err)
+		return membershipError(err)
 	}
 }
 
-// refused is Explain with the node addresses that core knows. It returns nil for nil.
-func refused(core Backend, err error) error {
+// clientError calls [Explain] with the node's current metadata. It returns nil if err is nil.
+func clientError(core Backend, err error) error {
 	if err == nil {
 		return nil
 	}
 	return Explain(err, core.Table().Meta)
 }
 
-// membershipReasons says what the metadata machine's refusals to change nodes and groups are called outside.
+// membershipReasons maps the metadata state machine's errors about nodes, Raft groups and users to
+// client error reasons.
 var membershipReasons = []struct {
 	err    error
 	reason reason.Reason
@@ -105,7 +107,7 @@ var membershipReasons = []struct {
 	{metadata.ErrOldBuild, reason.OldBuild}, {metadata.ErrUnknownUser, reason.UnknownUser},
 }
 
-func membershipFailure(err error) *reason.Error {
+func membershipError(err error) *reason.Error {
 	for _, m := range membershipReasons {
 		if errors.Is(err, m.err) {
 			return reason.Errorf(m.reason, "%v", err)
@@ -114,8 +116,9 @@ func membershipFailure(err error) *reason.Error {
 	return &reason.Error{Message: err.Error(), Cause: err}
 }
 
-// notAllowed names what is missing, for people and for programs.
-func notAllowed(d *access.Denied) *reason.Error {
+// deniedError converts an authorization failure to a client error. The missing permission appears
+// both in the message and, for programs, in the error's metadata.
+func deniedError(d *access.Denied) *reason.Error {
 	switch {
 	case d.Ended:
 		return reason.Errorf(reason.LoginFailed, "%v", d)
@@ -127,15 +130,15 @@ func notAllowed(d *access.Denied) *reason.Error {
 	return f
 }
 
-// overQuota tells a client when to come back.
-func overQuota(e *access.OverQuota) *reason.Error {
+// quotaError returns a QUOTA_EXCEEDED error with the delay after which the client may retry.
+func quotaError(e *access.OverQuota) *reason.Error {
 	f := reason.Errorf(reason.QuotaExceeded, "%v", e)
 	f.Retry = e.Retry
 	return f
 }
 
-// leaderElsewhere is NOT_LEADER with the way to the leader, or NO_LEADER.
-func leaderElsewhere(leader raftcore.NodeID, term uint64, m *metadata.State) *reason.Error {
+// notLeaderError returns NOT_LEADER with the leader's ID and address, or NO_LEADER if leader is 0.
+func notLeaderError(leader raftcore.NodeID, term uint64, m *metadata.State) *reason.Error {
 	if leader == 0 {
 		return reason.Errorf(reason.NoLeader, "the Raft group for this request has no leader (term %d): an election is in progress or a majority of its replicas is down", term)
 	}
@@ -147,7 +150,7 @@ func leaderElsewhere(leader raftcore.NodeID, term uint64, m *metadata.State) *re
 	return f
 }
 
-func outOfRange(e *partition.OutOfRangeError) *reason.Error {
+func outOfRangeError(e *partition.OutOfRangeError) *reason.Error {
 	f := reason.Errorf(reason.OffsetOutOfRange, "offset %d is out of range (log start offset %d, end offset %d)", e.Offset, e.LogStart, e.HighWatermark)
 	f.Metadata = map[string]string{
 		"start_offset":   strconv.FormatInt(int64(e.LogStart), 10),
@@ -156,8 +159,8 @@ func outOfRange(e *partition.OutOfRangeError) *reason.Error {
 	return f
 }
 
-// verdictReasons says what a machine's refusal is called outside.
-var verdictReasons = map[raftcore.Verdict]reason.Reason{
+// rejectionReasons maps a state machine's rejections to client error reasons.
+var rejectionReasons = map[raftcore.Verdict]reason.Reason{
 	raftcore.SequenceGap:     reason.SequenceGap,
 	raftcore.UnknownProducer: reason.UnknownProducer,
 	raftcore.Fenced:          reason.ProducerFenced,
@@ -165,21 +168,23 @@ var verdictReasons = map[raftcore.Verdict]reason.Reason{
 	raftcore.Invalid:         reason.InvalidBatch,
 }
 
-// judged turns an outcome that is neither Accepted nor Duplicate into an error.
-func judged(o raftcore.Outcome) error {
+// outcomeError converts an outcome that is neither Accepted nor Duplicate to an error.
+func outcomeError(o raftcore.Outcome) error {
 	if err, ok := o.Value.(error); ok && o.Verdict == raftcore.Refused {
 		return err
 	}
-	if r, ok := verdictReasons[o.Verdict]; ok {
+	if r, ok := rejectionReasons[o.Verdict]; ok {
 		return reason.Errorf(r, "the partition rejected the batch: %v", o.Verdict)
 	}
 	return reason.Errorf(reason.InvalidArgument, "request rejected: %v", o.Verdict)
 }
 
-// noTopic is the answer about a topic that this node does not know. It is a final one only where the node has applied an
-// entry of the term of the metadata group's leader: so it has applied all that was committed in the terms before. One
-// that has just started has not, and may have forgotten topics that there are.
-func noTopic(t *dispatch.Table, format string, args ...any) *reason.Error {
+// errUnknownTopic returns the error for a topic that is not in the local metadata.
+//
+// The error is the definite UNKNOWN_TOPIC only if this node has applied an entry from the metadata
+// leader's current term, and therefore everything committed in earlier terms. Otherwise it is the
+// retriable NO_LEADER, because a node that has just started may be missing topics that exist.
+func errUnknownTopic(t *dispatch.Table, format string, args ...any) *reason.Error {
 	if h, ok := t.Hosted(raftcore.MetadataGroup); ok {
 		if st := h.Board.Load(); st != nil && st.Leader != 0 && st.AppliedTerm == st.Term {
 			return reason.Errorf(reason.UnknownTopic, format, args...)
@@ -188,8 +193,8 @@ func noTopic(t *dispatch.Table, format string, args ...any) *reason.Error {
 	return reason.Errorf(reason.NoLeader, "this node's topic metadata may be out of date: the node has just started or has lost contact with the metadata leader")
 }
 
-func unknownID(table *dispatch.Table, id uint64) *reason.Error {
-	return noTopic(table, "no topic with id %d: the topic was deleted or never existed", id)
+func errUnknownTopicID(table *dispatch.Table, id uint64) *reason.Error {
+	return errUnknownTopic(table, "no topic with id %d: the topic was deleted or never existed", id)
 }
 
 func errUnknownPartition(t *metav1.Topic, partition uint32) *reason.Error {

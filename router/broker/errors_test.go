@@ -7,6 +7,6 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-func TestRefusalWithoutErrorIsInvalidArgument(t *testing.T) {
-	wantReason(t, judged(raftcore.Outcome{Verdict: raftcore.Refused}), reason.InvalidArgument)
+func TestOutcomeErrorDefaultsToInvalidArgument(t *testing.T) {
+	wantReason(t, outcomeError(raftcore.Outcome{Verdict: raftcore.Refused}), reason.InvalidArgument)
 }

@@ -15,36 +15,38 @@ import (
 // Remote sends requests to other nodes. Package api implements it over gRPC.
 type Remote interface {
 	// Call sends req to node n on behalf of a request with origin o, and decodes the response into
-	// resp. The type of req selects the operation. The error is a [reason.Error], whose reason is
-	// cut if the connection failed after the request was sent.
-	Call(ctx context.Context, n raftcore.NodeID, o Origin, cut reason.Reason, req proto.Message, resp any) error
+	// resp. The type of req selects the operation. The error is a [reason.Error]. If the connection
+	// fails after the request was sent, the error's reason is onLoss.
+	Call(ctx context.Context, n raftcore.NodeID, o Origin, onLoss reason.Reason, req proto.Message, resp any) error
 	// Failing reports whether the last attempt to connect to node n failed.
 	Failing(n raftcore.NodeID) bool
 }
 
-// These are the reasons to report when a call to another node is cut short.
+// These are the reasons to report when the connection fails during a call to another node.
 const (
-	lostUnknown  = reason.OutcomeUnknown // it may have had its effect
-	lostHarmless = reason.NoLeader       // it only asked
+	onLossUnknown = reason.OutcomeUnknown // the request may have taken effect
+	onLossRetry   = reason.NoLeader       // the request is safe to retry
 )
 
 // forward sends req to node n and returns its response, which has the type T.
-func forward[T any](ctx context.Context, s *routes, o Origin, n raftcore.NodeID, cut reason.Reason, req proto.Message) (*T, error) {
+func forward[T any](ctx context.Context, s *routes, o Origin, n raftcore.NodeID, onLoss reason.Reason, req proto.Message) (*T, error) {
 	resp := new(T)
-	if err := s.remote.Call(ctx, n, o, cut, req, resp); err != nil {
+	if err := s.remote.Call(ctx, n, o, onLoss, req, resp); err != nil {
 		return nil, err
 	}
 	return resp, nil
 }
 
-// atLeader runs here when this node leads g, else it forwards req to the node that does. A leader that moves is
-// followed a few times; everything else is up to the client.
-func atLeader[T any](ctx context.Context, s *routes, g raftcore.GroupID, cut reason.Reason, req proto.Message,
+// atLeader calls the function here if this node leads group g, and forwards req to the leader
+// otherwise. If leadership moves, it tries up to leaderAttemptsMax times. All other retries are
+// left to the client.
+func atLeader[T any](ctx context.Context, s *routes, g raftcore.GroupID, onLoss reason.Reason, req proto.Message,
 	here func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
-	return routeToLeader(ctx, s, g, here, func(o Origin, n raftcore.NodeID) (*T, error) { return forward[T](ctx, s, o, n, cut, req) })
+	return routeToLeader(ctx, s, g, here, func(o Origin, n raftcore.NodeID) (*T, error) { return forward[T](ctx, s, o, n, onLoss, req) })
 }
 
-// routeToLeader is atLeader for an operation whose local result is not the other node's response.
+// routeToLeader is like atLeader, but calls there instead of forwarding a request. It serves
+// operations whose result type differs from the other node's response.
 func routeToLeader[T any](ctx context.Context, s *routes, g raftcore.GroupID,
 	here func(context.Context, *dispatch.Hosted) (T, error), there func(Origin, raftcore.NodeID) (T, error)) (T, error) {
 	o := OriginOf(ctx)
@@ -60,24 +62,27 @@ func routeToLeader[T any](ctx context.Context, s *routes, g raftcore.GroupID,
 		}
 		var moved *actors.NotLeaderError
 		if err == nil || attempt == leaderAttemptsMax || !errors.As(err, &moved) || moved.Leader == 0 {
-			return v, refused(s.core, err)
+			return v, clientError(s.core, err)
 		}
 	}
 }
 
-// asLeaderSees has the node that leads the metadata group answer. ok is false where that is this one, or where it can't be reached:
-// then this node says what it sees, unless another one asked it for the leader's view. One that does not hear the leader asks others
-// that may.
-func asLeaderSees[T any](ctx context.Context, s *routes, req proto.Message) (resp *T, ok bool, err error) {
+// queryLeaderView forwards a cluster-wide query to the metadata leader, through other nodes if the
+// leader is not directly reachable.
+//
+// ok is false if this node is the leader or no route works, and the caller then responds with its
+// local view. A request that another node forwarded fails instead, because that node wants the
+// leader's view.
+func queryLeaderView[T any](ctx context.Context, s *routes, req proto.Message) (resp *T, ok bool, err error) {
 	o := OriginOf(ctx)
-	r, unknown := s.leaderOf(s.core.Table(), raftcore.MetadataGroup, o)
+	r, routeErr := s.leaderOf(s.core.Table(), raftcore.MetadataGroup, o)
 	if r.Here != nil {
 		return resp, false, nil
 	}
-	within, cancel := context.WithTimeout(ctx, viewTimeout(ctx))
+	viewCtx, cancel := context.WithTimeout(ctx, viewTimeout(ctx))
 	defer cancel()
-	for _, n := range s.waysToLeader(o, r.Node, unknown == nil) {
-		resp, err := forward[T](within, s, o, n, lostHarmless, req)
+	for _, n := range s.leaderCandidates(o, r.Node, routeErr == nil) {
+		resp, err := forward[T](viewCtx, s, o, n, onLossRetry, req)
 		if err == nil {
 			return resp, true, nil
 		}
@@ -88,8 +93,8 @@ func asLeaderSees[T any](ctx context.Context, s *routes, req proto.Message) (res
 	return resp, false, nil
 }
 
-// askMetadataLeader makes a call to the node that leads the metadata group; the zero value and false when
-// that is this one, or none, or it fails.
+// askMetadataLeader forwards req to the metadata leader. It returns false if this node is the
+// leader, there is no leader, or the call fails.
 func askMetadataLeader[T any](ctx context.Context, s *routes, req proto.Message) (*T, bool) {
 	o := OriginOf(ctx)
 	r, err := s.leaderOf(s.core.Table(), raftcore.MetadataGroup, o)
@@ -98,6 +103,6 @@ func askMetadataLeader[T any](ctx context.Context, s *routes, req proto.Message)
 	}
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
-	v, err := forward[T](ctx, s, o, r.Node, lostHarmless, req)
+	v, err := forward[T](ctx, s, o, r.Node, onLossRetry, req)
 	return v, err == nil
 }

@@ -19,14 +19,14 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// Groups looks after groups of consumers, whatever they speak.
+// Groups manages consumer groups, whichever protocol their members use.
 type Groups struct {
 	*deps
 	watch   *lag.Watch
 	monitor *lag.Monitor
 }
 
-// ListConsumerGroups asks all coordinators, or one.
+// ListConsumerGroups lists the groups of all coordinators, or of the one that req selects.
 func (s *Groups) ListConsumerGroups(ctx context.Context, req *multiraftv1.ListConsumerGroupsRequest) (*multiraftv1.ListConsumerGroupsResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -41,16 +41,16 @@ func (s *Groups) ListConsumerGroups(ctx context.Context, req *multiraftv1.ListCo
 	case req.Coordinator != nil && int(req.GetCoordinator()) >= len(all):
 		return nil, reason.InvalidField("coordinator", "the coordinator index is out of range: the cluster has %d consumer group coordinators, numbered from 0", len(all))
 	case req.Coordinator != nil:
-		return s.listed(ctx, req.GetCoordinator(), req.GetByTopic())
+		return s.listCoordinator(ctx, req.GetCoordinator(), req.GetByTopic())
 	}
-	answers, errs := make([]*multiraftv1.ListConsumerGroupsResponse, len(all)), make([]error, len(all))
-	var asked sync.WaitGroup
+	responses, errs := make([]*multiraftv1.ListConsumerGroupsResponse, len(all)), make([]error, len(all))
+	var wg sync.WaitGroup
 	for i := range all {
-		asked.Go(func() { answers[i], errs[i] = s.listed(ctx, uint32(i), req.GetByTopic()) })
+		wg.Go(func() { responses[i], errs[i] = s.listCoordinator(ctx, uint32(i), req.GetByTopic()) })
 	}
-	asked.Wait()
+	wg.Wait()
 	resp := &multiraftv1.ListConsumerGroupsResponse{}
-	for i, a := range answers {
+	for i, a := range responses {
 		if errs[i] != nil {
 			return nil, errs[i]
 		}
@@ -60,11 +60,11 @@ func (s *Groups) ListConsumerGroups(ctx context.Context, req *multiraftv1.ListCo
 	return resp, nil
 }
 
-// listed has the groups of one coordinator.
-func (s *Groups) listed(ctx context.Context, number uint32, byTopic bool) (*multiraftv1.ListConsumerGroupsResponse, error) {
-	return atLeader(ctx, s.routes, raftcore.GroupID(s.core.Table().Meta.Coordinators().GetPartitions()[number].GetGroupId()), lostHarmless, &multiraftv1.ListConsumerGroupsRequest{Coordinator: &number, ByTopic: byTopic},
+// listCoordinator lists the consumer groups of one coordinator.
+func (s *Groups) listCoordinator(ctx context.Context, number uint32, byTopic bool) (*multiraftv1.ListConsumerGroupsResponse, error) {
+	return atLeader(ctx, s.routes, raftcore.GroupID(s.core.Table().Meta.Coordinators().GetPartitions()[number].GetGroupId()), onLossRetry, &multiraftv1.ListConsumerGroupsRequest{Coordinator: &number, ByTopic: byTopic},
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ListConsumerGroupsResponse, error) {
-			all, err := consult(ctx, s.deps, h, func(reply func([]coordinator.Description, error)) coordinator.Request {
+			all, err := callCoordinator(ctx, s.deps, h, func(reply func([]coordinator.Description, error)) coordinator.Request {
 				return &coordinator.List{Reply: reply}
 			})
 			resp, ages := &multiraftv1.ListConsumerGroupsResponse{}, s.watch.Ages()
@@ -79,7 +79,8 @@ func (s *Groups) listed(ctx context.Context, number uint32, byTopic bool) (*mult
 		})
 }
 
-// CommitOffsets stores how far a group has come, for a member, or while there are none.
+// CommitOffsets commits offsets for a group member. A request without a member ID is allowed only
+// while the group has no members.
 func (s *Groups) CommitOffsets(ctx context.Context, req *multiraftv1.CommitOffsetsRequest) (*multiraftv1.CommitOffsetsResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -87,7 +88,7 @@ func (s *Groups) CommitOffsets(ctx context.Context, req *multiraftv1.CommitOffse
 	defer s.calls.Exit()
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
-	offsets, err := s.committedOf(req)
+	offsets, err := s.parseCommit(req)
 	if err != nil {
 		return nil, err
 	}
@@ -96,30 +97,31 @@ func (s *Groups) CommitOffsets(ctx context.Context, req *multiraftv1.CommitOffse
 			return &coordinator.Commit{Group: req.GetGroup(), Generation: -1, Offsets: offsets, Reply: reply}
 		}
 		return &coordinator.Commit{Group: req.GetGroup(), Generation: req.GetMemberEpoch(), Member: req.GetMemberId(), Offsets: offsets,
-			Reply: func(err error) { reply(memberFailure(err)) }}
+			Reply: func(err error) { reply(memberError(err)) }}
 	})
 	return &multiraftv1.CommitOffsetsResponse{}, err
 }
 
-func (s *Groups) committedOf(req *multiraftv1.CommitOffsetsRequest) (all []*coordinatorv1.Committed, err error) {
+func (s *Groups) parseCommit(req *multiraftv1.CommitOffsetsRequest) (all []*coordinatorv1.Committed, err error) {
 	if len(req.GetOffsets()) == 0 {
 		return nil, reason.InvalidField("offsets", "the commit request must contain at least one offset")
 	}
 	table := s.core.Table()
 	for _, o := range req.GetOffsets() {
-		if err := positionIn(table, o.GetTopicId(), o.GetPartition()); err != nil {
-			return nil, refused(s.core, err)
+		if err := checkCommitPartition(table, o.GetTopicId(), o.GetPartition()); err != nil {
+			return nil, clientError(s.core, err)
 		}
 		if o.GetOffset() < 0 {
 			return nil, reason.InvalidField("offset", "%d is negative", o.GetOffset())
 		}
-		// The epoch is not known: with any other, Java's clients would ask for one that nobody knows, and begin anew.
+		// The leader epoch must be -1 (unknown). With any other value, Java clients would query an
+		// epoch that no leader knows and then reset their position.
 		all = append(all, &coordinatorv1.Committed{TopicId: o.GetTopicId(), Partition: o.GetPartition(), Offset: o.GetOffset(), LeaderEpoch: -1, Metadata: o.GetMetadata()})
 	}
 	return all, nil
 }
 
-// DeleteConsumerGroup forgets a group without members.
+// DeleteConsumerGroup deletes a consumer group that has no members.
 func (s *Groups) DeleteConsumerGroup(ctx context.Context, req *multiraftv1.DeleteConsumerGroupRequest) (*multiraftv1.DeleteConsumerGroupResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -133,7 +135,7 @@ func (s *Groups) DeleteConsumerGroup(ctx context.Context, req *multiraftv1.Delet
 	return &multiraftv1.DeleteConsumerGroupResponse{}, err
 }
 
-// coordinatorOf finds the Raft group that coordinates a group of consumers.
+// coordinatorOf returns the Raft group that coordinates a consumer group.
 func (s *Groups) coordinatorOf(group string) (raftcore.GroupID, error) {
 	meta := s.core.Table().Meta
 	p, ok := meta.CoordinatorOf(group)
@@ -143,7 +145,8 @@ func (s *Groups) coordinatorOf(group string) (raftcore.GroupID, error) {
 	return raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId()), nil
 }
 
-// atCoordinator asks the coordinator of a group, here or there, for something that is answered with an error alone.
+// atCoordinator runs a request whose only result is an error on a consumer group's coordinator. It
+// forwards req if the coordinator is on another node.
 func (s *Groups) atCoordinator(ctx context.Context, group string, req proto.Message, resp any, ask func(reply func(error)) coordinator.Request) error {
 	g, err := s.coordinatorOf(group)
 	if err != nil {
@@ -151,17 +154,17 @@ func (s *Groups) atCoordinator(ctx context.Context, group string, req proto.Mess
 	}
 	type none = struct{}
 	_, err = routeToLeader(ctx, s.routes, g, func(ctx context.Context, h *dispatch.Hosted) (none, error) {
-		return consult(ctx, s.deps, h, func(reply func(none, error)) coordinator.Request {
+		return callCoordinator(ctx, s.deps, h, func(reply func(none, error)) coordinator.Request {
 			return ask(func(err error) { reply(none{}, err) })
 		})
 	}, func(o Origin, n raftcore.NodeID) (none, error) {
-		return none{}, s.routes.remote.Call(ctx, n, o, lostUnknown, req, resp)
+		return none{}, s.routes.remote.Call(ctx, n, o, onLossUnknown, req, resp)
 	})
 	return err
 }
 
-// consult asks a coordinator that is led here, and waits for its answer.
-func consult[T any](ctx context.Context, s *deps, h *dispatch.Hosted, ask func(reply func(T, error)) coordinator.Request) (T, error) {
+// callCoordinator sends a request to a coordinator that this node leads and waits for the response.
+func callCoordinator[T any](ctx context.Context, s *deps, h *dispatch.Hosted, ask func(reply func(T, error)) coordinator.Request) (T, error) {
 	type end struct {
 		value T
 		err   error
@@ -171,7 +174,7 @@ func consult[T any](ctx context.Context, s *deps, h *dispatch.Hosted, ask func(r
 	var none T
 	select {
 	case e := <-ended:
-		return e.value, groupFailure(e.err)
+		return e.value, coordinatorError(e.err)
 	case <-ctx.Done():
 		return none, ctx.Err()
 	case <-s.calls.Closed.Done():
@@ -179,8 +182,8 @@ func consult[T any](ctx context.Context, s *deps, h *dispatch.Hosted, ask func(r
 	}
 }
 
-// groupFailure is what a coordinator's refusals are called outside; what is none of them stays as it is.
-func groupFailure(err error) error {
+// coordinatorError maps a coordinator's errors to client errors. It returns other errors unchanged.
+func coordinatorError(err error) error {
 	switch {
 	case errors.Is(err, coordinator.ErrInvalidGroup):
 		return reason.InvalidField("group", "%v", err)

@@ -22,7 +22,7 @@ var groupStates = map[coordinator.State]multiraftv1.ConsumerGroupState{
 	coordinator.Reconciling: multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_RECONCILING,
 }
 
-// DescribeConsumerGroup says who reads what, and how far the group has come.
+// DescribeConsumerGroup returns a group's members, their assignments, and its offsets and lag.
 func (s *Groups) DescribeConsumerGroup(ctx context.Context, req *multiraftv1.DescribeConsumerGroupRequest) (*multiraftv1.DescribeConsumerGroupResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -34,14 +34,14 @@ func (s *Groups) DescribeConsumerGroup(ctx context.Context, req *multiraftv1.Des
 	if err != nil {
 		return nil, err
 	}
-	return atLeader(ctx, s.routes, g, lostHarmless, req,
+	return atLeader(ctx, s.routes, g, onLossRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DescribeConsumerGroupResponse, error) {
-			return s.describeGroupHere(ctx, h, req.GetGroup())
+			return s.describeAsLeader(ctx, h, req.GetGroup())
 		})
 }
 
-func (s *Groups) describeGroupHere(ctx context.Context, h *dispatch.Hosted, group string) (*multiraftv1.DescribeConsumerGroupResponse, error) {
-	d, err := consult(ctx, s.deps, h, func(reply func(coordinator.Description, error)) coordinator.Request {
+func (s *Groups) describeAsLeader(ctx context.Context, h *dispatch.Hosted, group string) (*multiraftv1.DescribeConsumerGroupResponse, error) {
+	d, err := callCoordinator(ctx, s.deps, h, func(reply func(coordinator.Description, error)) coordinator.Request {
 		return &coordinator.Describe{Group: group, Reply: reply}
 	})
 	if err != nil {
@@ -50,41 +50,42 @@ func (s *Groups) describeGroupHere(ctx context.Context, h *dispatch.Hosted, grou
 	if d.State == coordinator.Dead {
 		return nil, reason.Errorf(reason.UnknownConsumerGroup, "no consumer group named %.80q", group)
 	}
-	committed, err := consult(ctx, s.deps, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
+	committed, err := callCoordinator(ctx, s.deps, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
 		return &coordinator.Fetch{Group: group, Reply: reply}
 	})
 	if err != nil {
 		return nil, err
 	}
-	resp := described(s.core, d, committed)
+	resp := groupDescription(s.core, d, committed)
 	s.monitor.Measure(ctx, []*multiraftv1.DescribeConsumerGroupResponse{resp})
 	return resp, nil
 }
 
-// described is a group without how far it is behind.
-func described(core Backend, d coordinator.Description, committed []*coordinatorv1.Committed) *multiraftv1.DescribeConsumerGroupResponse {
+// groupDescription builds the description of a consumer group, without its lag.
+func groupDescription(core Backend, d coordinator.Description, committed []*coordinatorv1.Committed) *multiraftv1.DescribeConsumerGroupResponse {
 	meta := core.Table().Meta
 	resp := &multiraftv1.DescribeConsumerGroupResponse{Group: d.Group, State: groupStates[d.State], Coordinator: uint64(core.Node())}
 	for _, m := range d.Members {
 		resp.Members = append(resp.Members, &multiraftv1.ConsumerGroupMember{MemberId: m.GetId(), Instance: m.GetInstance(),
-			ClientId: m.GetClientId(), Host: m.GetHost(), Partitions: readBy(meta, d.ProtocolType, m)})
+			ClientId: m.GetClientId(), Host: m.GetHost(), Partitions: classicAssignment(meta, d.ProtocolType, m)})
 	}
 	for _, m := range d.Consumers {
 		resp.Members = append(resp.Members, &multiraftv1.ConsumerGroupMember{MemberId: m.GetId(), Instance: m.GetInstance(),
-			ClientId: m.GetClientId(), Host: m.GetHost(), Partitions: assignedTo(meta, m)})
+			ClientId: m.GetClientId(), Host: m.GetHost(), Partitions: serverAssignment(meta, m)})
 	}
 	resp.Positions = positionsOf(meta, resp.GetMembers(), committed)
 	return resp
 }
 
-// readBy says what a member reads. Of members that are no consumers of topics nobody here knows.
-func readBy(meta *metadata.State, protocolType string, m *coordinatorv1.Member) (all []*multiraftv1.TopicPartition) {
+// classicAssignment returns the partitions assigned to a member of a classic-protocol group. It
+// returns nil for other protocol types than "consumer", whose assignments are opaque to the broker.
+func classicAssignment(meta *metadata.State, protocolType string, m *coordinatorv1.Member) (all []*multiraftv1.TopicPartition) {
 	if protocolType != consumerprotocol.Type {
 		return nil
 	}
 	assigned, err := consumerprotocol.ParseAssignment(m.GetAssignment())
 	if err != nil {
-		return nil // its fellow member wrote something else, which only they understand
+		return nil // the group leader wrote a custom format that only the members understand
 	}
 	for _, t := range assigned {
 		topic, _ := meta.TopicByName(t.Topic)
@@ -95,8 +96,8 @@ func readBy(meta *metadata.State, protocolType string, m *coordinatorv1.Member) 
 	return all
 }
 
-// assignedTo says what a member reads to which the coordinator assigns.
-func assignedTo(meta *metadata.State, m *coordinatorv1.Consumer) (all []*multiraftv1.TopicPartition) {
+// serverAssignment returns the partitions of a member whose assignment the coordinator computes.
+func serverAssignment(meta *metadata.State, m *coordinatorv1.Consumer) (all []*multiraftv1.TopicPartition) {
 	for _, a := range m.GetReads() {
 		topic, _ := meta.Topic(a.GetTopicId())
 		for _, p := range a.GetPartitions() {
@@ -106,7 +107,8 @@ func assignedTo(meta *metadata.State, m *coordinatorv1.Consumer) (all []*multira
 	return all
 }
 
-// positionsOf has all partitions in which a group has committed something, or that a member reads, of the topics that there are.
+// positionsOf returns a position for every partition that has a committed offset or an assigned
+// member. It skips topics that no longer exist.
 func positionsOf(meta *metadata.State, members []*multiraftv1.ConsumerGroupMember, committed []*coordinatorv1.Committed) (all []*multiraftv1.ConsumerPosition) {
 	at := map[coordinator.Partition]*multiraftv1.ConsumerPosition{}
 	position := func(p coordinator.Partition) *multiraftv1.ConsumerPosition {

@@ -12,7 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// MeasureLag says what this node knows of partitions and of who reads them.
+// MeasureLag returns the end offsets and latest consumer fetches of the local replicas that req
+// lists.
 func (s *Groups) MeasureLag(_ context.Context, req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -22,13 +23,13 @@ func (s *Groups) MeasureLag(_ context.Context, req *multiraftv1.MeasureLagReques
 		return nil, reason.InvalidField("questions", "the request has %d lag queries, which exceeds the limit of %d", n, lag.QuestionsMax)
 	}
 	resp, err := s.monitor.MeasureHere(req)
-	return resp, refused(s.core, err)
+	return resp, clientError(s.core, err)
 }
 
 // lagCluster implements [lag.Cluster].
 type lagCluster struct{ *deps }
 
-func (s lagCluster) CoordinatedGroups(ctx context.Context, room int) (groups []*multiraftv1.DescribeConsumerGroupResponse, left int) {
+func (s lagCluster) CoordinatedGroups(ctx context.Context, offsetsMax int) (groups []*multiraftv1.DescribeConsumerGroupResponse, left int) {
 	table := s.core.Table()
 	for _, p := range table.Meta.Coordinators().GetPartitions() {
 		h, ok := table.Hosted(raftcore.GroupID(p.GetGroupId()))
@@ -38,24 +39,24 @@ func (s lagCluster) CoordinatedGroups(ctx context.Context, room int) (groups []*
 		if st := h.Board.Load(); st == nil || st.Role != raftcore.Leader {
 			continue
 		}
-		surveyed, err := s.survey(ctx, h, room)
+		surveyed, err := s.describeGroups(ctx, h, offsetsMax)
 		if err != nil {
-			continue // it leads no more, and the next one looks
+			continue // leadership has moved, and the new leader measures these groups
 		}
 		left += surveyed.Left
 		for _, g := range surveyed.Groups {
-			room -= len(g.Committed)
-			groups = append(groups, described(s.core, g.Description, g.Committed))
+			offsetsMax -= len(g.Committed)
+			groups = append(groups, groupDescription(s.core, g.Description, g.Committed))
 		}
 	}
 	return groups, left
 }
 
-func (s lagCluster) survey(ctx context.Context, h *dispatch.Hosted, room int) (coordinator.Surveyed, error) {
+func (s lagCluster) describeGroups(ctx context.Context, h *dispatch.Hosted, offsetsMax int) (coordinator.Surveyed, error) {
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
-	return consult(ctx, s.deps, h, func(reply func(coordinator.Surveyed, error)) coordinator.Request {
-		return &coordinator.Survey{Most: room, Reply: reply}
+	return callCoordinator(ctx, s.deps, h, func(reply func(coordinator.Surveyed, error)) coordinator.Request {
+		return &coordinator.Survey{Most: offsetsMax, Reply: reply}
 	})
 }
 
@@ -68,7 +69,7 @@ func (s lagCluster) ReplicaNodes(t *dispatch.Table, g raftcore.GroupID) []raftco
 }
 
 func (s lagCluster) MeasureAt(ctx context.Context, n raftcore.NodeID, req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
-	return forward[multiraftv1.MeasureLagResponse](access.AsNode(ctx), s.routes, OriginOf(ctx), n, lostHarmless, req)
+	return forward[multiraftv1.MeasureLagResponse](access.AsNode(ctx), s.routes, OriginOf(ctx), n, onLossRetry, req)
 }
 
 // ConsumerLag returns the latest measured lag of the groups that this node coordinates, and the

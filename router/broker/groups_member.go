@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
-// ConsumerHeartbeat tells a member of a group what to read.
+// ConsumerHeartbeat processes a group member's heartbeat and returns its partition assignment.
 func (s *Groups) ConsumerHeartbeat(ctx context.Context, req *multiraftv1.ConsumerHeartbeatRequest) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -31,55 +31,57 @@ func (s *Groups) ConsumerHeartbeat(ctx context.Context, req *multiraftv1.Consume
 	if err != nil {
 		return nil, err
 	}
-	return atLeader(ctx, s.routes, g, lostHarmless, req,
+	return atLeader(ctx, s.routes, g, onLossRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ConsumerHeartbeatResponse, error) {
-			return s.heartbeatHere(ctx, h, req)
+			return s.heartbeatAsLeader(ctx, h, req)
 		})
 }
 
 func checkHeartbeat(req *multiraftv1.ConsumerHeartbeatRequest) error {
-	leaves := req.GetMemberEpoch() == coordinator.EpochLeaves
+	leaving := req.GetMemberEpoch() == coordinator.EpochLeaves
 	switch {
 	case req.GetMemberId() == "" || len(req.GetMemberId()) > coordinator.GroupBytesMax:
 		return reason.InvalidField("member_id", "the member ID must be 1 to %d bytes long", coordinator.GroupBytesMax)
 	case len(req.GetClientId()) > coordinator.GroupBytesMax:
 		return reason.InvalidField("client_id", "the client ID must be at most %d bytes long", coordinator.GroupBytesMax)
-	case req.GetMemberEpoch() < 0 && !leaves:
+	case req.GetMemberEpoch() < 0 && !leaving:
 		return reason.InvalidField("member_epoch", "%d is not a valid member epoch", req.GetMemberEpoch())
-	case len(req.GetTopics()) == 0 && !leaves:
+	case len(req.GetTopics()) == 0 && !leaving:
 		return reason.InvalidField("topics", "the consumer must subscribe to at least one topic")
-	case req.GetReleaseTimeoutMs() == 0 && !leaves:
+	case req.GetReleaseTimeoutMs() == 0 && !leaving:
 		return reason.InvalidField("release_timeout_ms", "this field is required")
 	}
 	return nil
 }
 
-func (s *Groups) heartbeatHere(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.ConsumerHeartbeatRequest) (*multiraftv1.ConsumerHeartbeatResponse, error) {
+func (s *Groups) heartbeatAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.ConsumerHeartbeatRequest) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 	reads := []coordinator.Partition{}
 	for _, t := range req.GetReads() {
 		for _, p := range t.GetPartitions() {
 			reads = append(reads, coordinator.Partition{Topic: t.GetTopicId(), Number: p})
 		}
 	}
-	told, err := consult(ctx, s.deps, h, func(reply func(coordinator.Assigned, error)) coordinator.Request {
+	assigned, err := callCoordinator(ctx, s.deps, h, func(reply func(coordinator.Assigned, error)) coordinator.Request {
 		return &coordinator.ConsumerHeartbeat{Group: req.GetGroup(), Member: req.GetMemberId(), Epoch: req.GetMemberEpoch(),
-			ClientID: req.GetClientId(), Host: "/" + req.GetHost(), // as Kafka's tools show it
+			// Kafka's tools expect the leading slash.
+			ClientID: req.GetClientId(), Host: "/" + req.GetHost(),
 			RebalanceMillis: int64(req.GetReleaseTimeoutMs()), Topics: req.GetTopics(), Owned: reads,
-			Reply: func(a coordinator.Assigned, err error) { reply(a, memberFailure(err)) }}
+			Reply: func(a coordinator.Assigned, err error) { reply(a, memberError(err)) }}
 	})
 	if err != nil {
 		return nil, err
 	}
-	resp := &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: told.Epoch, HeartbeatIntervalMs: uint32(told.IntervalMillis), Reads: byTopic(s.core.Table().Meta, told.Reads)}
-	resp.Committed, err = s.committedIn(ctx, h, req.GetGroup(), without(told.Reads, reads))
+	resp := &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: assigned.Epoch, HeartbeatIntervalMs: uint32(assigned.IntervalMillis), Reads: groupByTopic(s.core.Table().Meta, assigned.Reads)}
+	resp.Committed, err = s.committedOffsets(ctx, h, req.GetGroup(), subtractPartitions(assigned.Reads, reads))
 	return resp, err
 }
 
-// memberFailure is what the refusals mean that only members get.
-func memberFailure(err error) error {
+// memberError maps the coordinator errors that only group members receive to client errors.
+func memberError(err error) error {
 	switch {
 	case errors.Is(err, coordinator.ErrUnknownMember), errors.Is(err, coordinator.ErrFencedEpoch), errors.Is(err, coordinator.ErrStaleEpoch),
-		errors.Is(err, coordinator.ErrOldGeneration): // of a group that has forgotten its members
+		// Returned when the group no longer has any member state.
+		errors.Is(err, coordinator.ErrOldGeneration):
 		return reason.Errorf(reason.ConsumerReplaced, "this member was removed from the consumer group and must rejoin: %v", err)
 	case errors.Is(err, coordinator.ErrOtherProtocol):
 		return reason.Errorf(reason.ConsumerGroupInUse, "cannot join the consumer group: %v; use a different consumer group", err)
@@ -87,7 +89,7 @@ func memberFailure(err error) error {
 	return err
 }
 
-func without(all, some []coordinator.Partition) (rest []coordinator.Partition) {
+func subtractPartitions(all, some []coordinator.Partition) (rest []coordinator.Partition) {
 	out := map[coordinator.Partition]bool{}
 	for _, p := range some {
 		out[p] = true
@@ -100,8 +102,9 @@ func without(all, some []coordinator.Partition) (rest []coordinator.Partition) {
 	return rest
 }
 
-// byTopic has partitions, which come topic by topic, with the topics' names.
-func byTopic(meta *metadata.State, all []coordinator.Partition) (topics []*multiraftv1.PartitionsOfTopic) {
+// groupByTopic groups partitions by topic and adds the topic names. Partitions of the same topic
+// must be adjacent in all.
+func groupByTopic(meta *metadata.State, all []coordinator.Partition) (topics []*multiraftv1.PartitionsOfTopic) {
 	for _, p := range all {
 		if n := len(topics); n == 0 || topics[n-1].GetTopicId() != p.Topic {
 			t, _ := meta.Topic(p.Topic)
@@ -113,12 +116,12 @@ func byTopic(meta *metadata.State, all []coordinator.Partition) (topics []*multi
 	return topics
 }
 
-// committedIn is how far a group has come in some partitions.
-func (s *Groups) committedIn(ctx context.Context, h *dispatch.Hosted, group string, partitions []coordinator.Partition) ([]*multiraftv1.ConsumerPosition, error) {
+// committedOffsets returns a group's committed offsets for the given partitions.
+func (s *Groups) committedOffsets(ctx context.Context, h *dispatch.Hosted, group string, partitions []coordinator.Partition) ([]*multiraftv1.ConsumerPosition, error) {
 	if len(partitions) == 0 {
 		return nil, nil
 	}
-	committed, err := consult(ctx, s.deps, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
+	committed, err := callCoordinator(ctx, s.deps, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
 		return &coordinator.Fetch{Group: group, Partitions: partitions, Reply: reply}
 	})
 	return positionsOf(s.core.Table().Meta, nil, committed), err

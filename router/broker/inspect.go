@@ -24,14 +24,14 @@ func (s *inspector) nodeStatus(ctx context.Context, req *multiraftv1.NodeStatusR
 	t := s.core.Table()
 	free, total := s.cfg.Space.Bytes()
 	resp := &multiraftv1.NodeStatusResponse{NodeId: uint64(s.core.Node()), StartNumber: s.cfg.Start,
-		DiskSpace: spaces[s.cfg.Space.Level()], DiskFreeBytes: free, DiskBytes: total, KafkaAddrs: s.cfg.KafkaAddrs,
+		DiskSpace: diskSpaceLevels[s.cfg.Space.Level()], DiskFreeBytes: free, DiskBytes: total, KafkaAddrs: s.cfg.KafkaAddrs,
 		KafkaClosed: s.cfg.KafkaOpen != nil && !s.cfg.KafkaOpen()}
 	resp.TakesPlaintext = s.cfg.TakesPlaintext
 	resp.Proven = s.cfg.Proven != nil && s.cfg.Proven()
 	if meta := s.statusOf(t, raftcore.MetadataGroup); meta != nil {
 		resp.MetadataApplied = meta.GetApplied()
 	}
-	resp.Hears, resp.Misses = s.hearing()
+	resp.Hears, resp.Misses = s.peerLiveness()
 	for _, f := range s.core.Findings() {
 		resp.Findings = append(resp.Findings, &multiraftv1.HealthReason{What: f.What, Why: f.Why, Try: f.Try})
 	}
@@ -45,7 +45,7 @@ func (s *inspector) nodeStatus(ctx context.Context, req *multiraftv1.NodeStatusR
 	for _, g := range groups {
 		st := s.statusOf(t, raftcore.GroupID(g))
 		if st != nil && req.GetDetail() {
-			st = s.detailed(ctx, st)
+			st = s.withDetail(ctx, st)
 		}
 		if st != nil {
 			resp.Replicas = append(resp.Replicas, st)
@@ -54,20 +54,21 @@ func (s *inspector) nodeStatus(ctx context.Context, req *multiraftv1.NodeStatusR
 	return resp
 }
 
-var roles = map[raftcore.Role]multiraftv1.ReplicaRole{
+var replicaRoles = map[raftcore.Role]multiraftv1.ReplicaRole{
 	raftcore.Follower:     multiraftv1.ReplicaRole_REPLICA_ROLE_FOLLOWER,
 	raftcore.PreCandidate: multiraftv1.ReplicaRole_REPLICA_ROLE_PRE_CANDIDATE,
 	raftcore.Candidate:    multiraftv1.ReplicaRole_REPLICA_ROLE_CANDIDATE,
 	raftcore.Leader:       multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER,
 }
 
-var spaces = map[actors.SpaceLevel]multiraftv1.DiskSpace{
+var diskSpaceLevels = map[actors.SpaceLevel]multiraftv1.DiskSpace{
 	actors.SpaceEnough: multiraftv1.DiskSpace_DISK_SPACE_ENOUGH,
 	actors.SpaceLow:    multiraftv1.DiskSpace_DISK_SPACE_LOW,
 	actors.SpaceShort:  multiraftv1.DiskSpace_DISK_SPACE_SHORT,
 }
 
-// statusOf is the state of this node's replica of g; nil when there is none, or it has not opened yet.
+// statusOf returns the status of the local replica of g, or nil if there is none or it is still
+// opening.
 func (s *inspector) statusOf(t *dispatch.Table, g raftcore.GroupID) *multiraftv1.ReplicaStatus {
 	h, ok := t.Hosted(g)
 	if !ok {
@@ -85,13 +86,13 @@ func statusProto(st *actors.Status, waiting int) *multiraftv1.ReplicaStatus {
 		GroupId: uint64(st.Group), NodeId: uint64(st.Node), ReplicaId: uint64(st.Replica), Role: roleOf(st), Term: st.Term,
 		Leader: uint64(st.Leader), LastIndex: uint64(st.Last), Commit: uint64(st.Commit), Applied: uint64(st.Applied),
 		HighWatermark: int64(st.HighWatermark), LogStart: int64(st.LogStart), Hash: st.Hash, MachineHash: st.MachineHash, Version: uint32(max(st.Version, raftcore.Version2)),
-		Voters: numbers(st.Voters), Learners: numbers(st.Learners), Failure: st.Failure, Damage: st.Damage,
+		Voters: nodeIDsProto(st.Voters), Learners: nodeIDsProto(st.Learners), Failure: st.Failure, Damage: st.Damage,
 		Joint: st.Joint, Lagging: laggingOf(st), Waits: st.Waits.String(),
 		RecordBytes: st.Bytes, FirstIndex: uint64(st.FirstIndex), Stalled: st.Stalled, Quiet: st.Quiet, MailboxMessages: uint32(waiting),
 	}
 }
 
-// laggingOf returns the nodes of the members that the leader's status shows behind.
+// laggingOf returns the nodes whose replicas have not caught up, according to the leader's status.
 func laggingOf(st *actors.Status) (nodes []uint64) {
 	for _, p := range st.Progress {
 		if p.Replica != st.Replica && !p.CaughtUp(st.Commit) {
@@ -110,10 +111,10 @@ func roleOf(st *actors.Status) multiraftv1.ReplicaRole {
 			return multiraftv1.ReplicaRole_REPLICA_ROLE_LEARNER
 		}
 	}
-	return roles[st.Role]
+	return replicaRoles[st.Role]
 }
 
-func numbers(ids []raftcore.NodeID) []uint64 {
+func nodeIDsProto(ids []raftcore.NodeID) []uint64 {
 	all := make([]uint64, len(ids))
 	for i, id := range ids {
 		all[i] = uint64(id)
@@ -121,9 +122,9 @@ func numbers(ids []raftcore.NodeID) []uint64 {
 	return all
 }
 
-// detailed asks a replica here for its own account. One that has failed, or does not come to it in time, leaves what
-// its board says.
-func (s *inspector) detailed(ctx context.Context, st *multiraftv1.ReplicaStatus) *multiraftv1.ReplicaStatus {
+// withDetail asks a local replica for its detailed status. It returns st, the published status, if
+// the replica has failed or does not respond before ctx ends.
+func (s *inspector) withDetail(ctx context.Context, st *multiraftv1.ReplicaStatus) *multiraftv1.ReplicaStatus {
 	reply := make(chan *actors.Inspection, 1)
 	s.core.Dispatch(dispatch.Routed{Group: raftcore.GroupID(st.GetGroupId()), Msg: &actors.Inspect{Reply: reply}})
 	select {
@@ -163,15 +164,16 @@ var memberStates = map[raftcore.MemberState]multiraftv1.MemberState{
 	raftcore.MemberSnapshot:  multiraftv1.MemberState_MEMBER_STATE_SNAPSHOT,
 }
 
-// Standing is how far a group is: as much of it as a list of thousands needs.
+// Standing is a status summary of one Raft group, small enough to list for thousands of groups.
 type Standing struct {
 	Group      raftcore.GroupID
-	Leader     raftcore.NodeID // 0 = none known
-	Start, End int64           // offsets; End has no record yet
+	Leader     raftcore.NodeID // 0 if no leader is known
+	Start, End int64           // log start offset and high watermark (exclusive)
 	Bytes      int64
 }
 
-// Standing says how far a group is that has a replica here. It asks nobody.
+// Standing returns the status summary of the local replica of g, or false if no such replica is
+// running. It does not query other nodes.
 func (s *inspector) Standing(g raftcore.GroupID) (Standing, bool) {
 	h, ok := s.core.Table().Hosted(g)
 	if !ok {
@@ -184,17 +186,18 @@ func (s *inspector) Standing(g raftcore.GroupID) (Standing, bool) {
 	return Standing{g, st.Leader, int64(st.LogStart), int64(st.HighWatermark), st.Bytes}, true
 }
 
-// hearing returns the nodes that this one has just heard of, and those that it takes for dead.
-func (s *inspector) hearing() (hears, misses []uint64) {
+// peerLiveness returns the nodes that have just sent this node a message, and the nodes that it
+// considers dead.
+func (s *inspector) peerLiveness() (reachable, dead []uint64) {
 	live := s.core.Liveness()
 	for _, n := range s.core.Table().Meta.Nodes() {
 		switch id := raftcore.NodeID(n.GetNodeId()); {
 		case id == s.core.Node():
 		case live.Hears(id):
-			hears = append(hears, n.GetNodeId())
+			reachable = append(reachable, n.GetNodeId())
 		case !live.Alive(id):
-			misses = append(misses, n.GetNodeId())
+			dead = append(dead, n.GetNodeId())
 		}
 	}
-	return hears, misses
+	return reachable, dead
 }

@@ -14,18 +14,20 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// partitionInfos says what this node knows; where it has no replica, and was asked first, what others know.
+// partitionInfos describes partitions from local state. For partitions without a local replica it
+// queries other nodes, unless the request was itself forwarded.
 func (s *inspector) partitionInfos(ctx context.Context, topic *metav1.Topic, partitions []uint32) []*multiraftv1.PartitionInfo {
 	unknown := map[uint64]*multiraftv1.PartitionInfo{}
-	infos := s.infosHere(topic, partitions, unknown)
+	infos := s.localInfos(topic, partitions, unknown)
 	if OriginOf(ctx).Hops == 0 {
 		s.learnLeaders(ctx, s.core.Table(), unknown)
 	}
 	return infos
 }
 
-// infosHere says what this node knows, and adds what others may know to unknown.
-func (s *inspector) infosHere(topic *metav1.Topic, partitions []uint32, unknown map[uint64]*multiraftv1.PartitionInfo) []*multiraftv1.PartitionInfo {
+// localInfos describes partitions from local state. It adds the partitions that have no running
+// local replica to unknown, keyed by Raft group ID.
+func (s *inspector) localInfos(topic *metav1.Topic, partitions []uint32, unknown map[uint64]*multiraftv1.PartitionInfo) []*multiraftv1.PartitionInfo {
 	infos := make([]*multiraftv1.PartitionInfo, len(partitions))
 	t := s.core.Table()
 	for i, p := range partitions {
@@ -36,7 +38,7 @@ func (s *inspector) infosHere(topic *metav1.Topic, partitions []uint32, unknown 
 			infos[i].Replicas = append(infos[i].Replicas, uint64(m.Node))
 		}
 		if st := s.statusOf(t, raftcore.GroupID(placed.GetGroupId())); st != nil && st.GetFailure() == "" {
-			inform(infos[i], st) // where it knows of no leader, others hardly do
+			mergeStatus(infos[i], st) // if this replica knows no leader, the others are unlikely to
 		} else {
 			unknown[placed.GetGroupId()] = infos[i]
 		}
@@ -44,8 +46,9 @@ func (s *inspector) infosHere(topic *metav1.Topic, partitions []uint32, unknown 
 	return infos
 }
 
-// inform adds what a replica's status says to info.
-func inform(info *multiraftv1.PartitionInfo, st *multiraftv1.ReplicaStatus) {
+// mergeStatus updates info from a replica's status, unless the replica has failed or has an older
+// term.
+func mergeStatus(info *multiraftv1.PartitionInfo, st *multiraftv1.ReplicaStatus) {
 	if st.GetFailure() != "" || st.GetTerm() < info.GetTerm() {
 		return
 	}
@@ -56,7 +59,8 @@ func inform(info *multiraftv1.PartitionInfo, st *multiraftv1.ReplicaStatus) {
 	}
 }
 
-// learnLeaders asks the other nodes with replicas of these groups.
+// learnLeaders fills in the entries of unknown by querying the other nodes that have replicas of
+// those groups.
 func (s *inspector) learnLeaders(ctx context.Context, t *dispatch.Table, unknown map[uint64]*multiraftv1.PartitionInfo) {
 	if len(unknown) == 0 {
 		return
@@ -73,19 +77,19 @@ func (s *inspector) learnLeaders(ctx context.Context, t *dispatch.Table, unknown
 	}
 	slices.Sort(groups)
 	slices.Sort(nodes)
-	for _, answer := range s.askNodes(ctx, slices.Compact(nodes), groups) {
-		for _, st := range answer.GetReplicas() {
+	for _, status := range s.askNodes(ctx, slices.Compact(nodes), groups) {
+		for _, st := range status.GetReplicas() {
 			if info := unknown[st.GetGroupId()]; info != nil && st.GetLeader() != 0 {
-				inform(info, st)
+				mergeStatus(info, st)
 			}
 		}
 	}
 }
 
-// confirm fills in the linearizable bounds: of partitions led here through ReadIndex, of others by asking
-// their leaders' nodes, each once. With renew they ask for the topic's settings anew. One partition without an answer fails
-// all.
-func (s *inspector) confirm(ctx context.Context, topic *metav1.Topic, infos []*multiraftv1.PartitionInfo, renew bool) error {
+// confirmBounds fills in the linearizable log bounds of partitions. It uses ReadIndex for
+// partitions that this node leads, and sends one request to each other leader node. If renew is
+// true, the leaders also reload the topic's settings. The call fails if any partition fails.
+func (s *inspector) confirmBounds(ctx context.Context, topic *metav1.Topic, infos []*multiraftv1.PartitionInfo, renew bool) error {
 	var here []*multiraftv1.PartitionInfo
 	elsewhere := map[raftcore.NodeID][]*multiraftv1.PartitionInfo{}
 	o := OriginOf(ctx)
@@ -96,16 +100,16 @@ func (s *inspector) confirm(ctx context.Context, topic *metav1.Topic, infos []*m
 		case n == s.core.Node():
 			here = append(here, info)
 		case !o.mayForward():
-			return leaderElsewhere(n, info.GetTerm(), s.core.Table().Meta)
+			return notLeaderError(n, info.GetTerm(), s.core.Table().Meta)
 		default:
 			elsewhere[n] = append(elsewhere[n], info)
 		}
 	}
 	var wg sync.WaitGroup
 	failures := make(chan error, len(elsewhere)+1)
-	wg.Go(func() { failures <- s.confirmHere(ctx, here, renew) })
+	wg.Go(func() { failures <- s.confirmLocalBounds(ctx, here, renew) })
 	for n, infos := range elsewhere {
-		wg.Go(func() { failures <- s.confirmAt(ctx, o, n, topic.GetTopicId(), infos, renew) })
+		wg.Go(func() { failures <- s.confirmRemoteBounds(ctx, o, n, topic.GetTopicId(), infos, renew) })
 	}
 	wg.Wait()
 	close(failures)
@@ -117,7 +121,7 @@ func (s *inspector) confirm(ctx context.Context, topic *metav1.Topic, infos []*m
 	return nil
 }
 
-func (s *inspector) confirmHere(ctx context.Context, infos []*multiraftv1.PartitionInfo, renew bool) error {
+func (s *inspector) confirmLocalBounds(ctx context.Context, infos []*multiraftv1.PartitionInfo, renew bool) error {
 	groups := make([]raftcore.GroupID, len(infos))
 	for i, info := range infos {
 		groups[i] = raftcore.GroupID(info.GetGroupId())
@@ -129,12 +133,12 @@ func (s *inspector) confirmHere(ctx context.Context, infos []*multiraftv1.Partit
 	return err
 }
 
-func (s *inspector) confirmAt(ctx context.Context, o Origin, n raftcore.NodeID, topic uint64, infos []*multiraftv1.PartitionInfo, renew bool) error {
+func (s *inspector) confirmRemoteBounds(ctx context.Context, o Origin, n raftcore.NodeID, topic uint64, infos []*multiraftv1.PartitionInfo, renew bool) error {
 	req := &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}, Linearizable: true, RenewSettings: renew}
 	for _, info := range infos {
 		req.Partitions = append(req.Partitions, info.GetPartition())
 	}
-	resp, err := forward[multiraftv1.DescribeResponse](access.AsNode(ctx), s.routes, o, n, lostHarmless, req)
+	resp, err := forward[multiraftv1.DescribeResponse](access.AsNode(ctx), s.routes, o, n, onLossRetry, req)
 	if err != nil {
 		return err
 	}

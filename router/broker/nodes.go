@@ -13,10 +13,10 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// Nodes lets nodes join, drain and leave, and the cluster use what all of them know.
+// Nodes registers, adds, drains and removes nodes, and finalizes upgrades.
 type Nodes struct{ *deps }
 
-// KafkaAddrsMax is how many addresses for Kafka's clients a node may have.
+// KafkaAddrsMax limits the number of Kafka addresses that a node may advertise.
 const KafkaAddrsMax = 16
 
 // RegisterNode records a node in the metadata group.
@@ -30,16 +30,17 @@ func (s *Nodes) RegisterNode(ctx context.Context, req *multiraftv1.RegisterNodeR
 	node := &metav1.Node{NodeId: req.GetNodeId(), StoreId: req.GetStoreId(), StartNumber: req.GetStartNumber(),
 		ClientAddr: req.GetClientAddr(), PeerAddr: req.GetPeerAddr(), Rack: req.GetRack(), BootId: req.GetBootId(), Rules: req.GetRules(), KafkaAddrs: req.GetKafkaAddrs()}
 	if err := checkRegistration(node, req.GetEarlierBootIds()); err != nil {
-		return nil, refused(s.core, err)
+		return nil, clientError(s.core, err)
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostUnknown, req,
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.RegisterNodeResponse, error) {
 			_, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: node, EarlierBootIds: req.GetEarlierBootIds()}}})
 			return &multiraftv1.RegisterNodeResponse{}, err
 		})
 }
 
-// checkRegistration keeps out of the log what the metadata machine would only refuse there.
+// checkRegistration rejects an invalid registration before it is proposed, which keeps it out of
+// the metadata log.
 func checkRegistration(n *metav1.Node, earlier [][]byte) error {
 	for _, f := range []struct {
 		name string
@@ -55,7 +56,8 @@ func checkRegistration(n *metav1.Node, earlier [][]byte) error {
 	return cmp.Or(metadata.ValidateNode(n), metadata.ValidateStarts(n, earlier), checkKafkaAddrs(n.GetKafkaAddrs()))
 }
 
-// checkKafkaAddrs is not part of the machine: replicas of earlier builds take whatever comes.
+// checkKafkaAddrs validates a node's advertised Kafka addresses. The state machine cannot do this,
+// because replicas on older builds accept any addresses and would diverge.
 func checkKafkaAddrs(addrs []string) error {
 	if len(addrs) > KafkaAddrsMax {
 		return reason.InvalidField("kafka_addrs", "the request lists %d Kafka addresses, which exceeds the limit of %d", len(addrs), KafkaAddrsMax)
@@ -68,7 +70,7 @@ func checkKafkaAddrs(addrs []string) error {
 	return nil
 }
 
-// JoinNode makes a node a member and gives it an id.
+// JoinNode adds a node to the cluster and assigns its node ID.
 func (s *Nodes) JoinNode(ctx context.Context, req *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -83,28 +85,28 @@ func (s *Nodes) JoinNode(ctx context.Context, req *multiraftv1.JoinNodeRequest) 
 			return nil, reason.InvalidField(f.name, "this field is required")
 		}
 	}
-	// The log is kept clean of what the metadata machine would only refuse there.
-	if err := metadata.ValidateStore(joining(req)); err != nil {
-		return nil, refused(s.core, err)
+	// Validate before proposing, to keep invalid commands out of the metadata log.
+	if err := metadata.ValidateStore(joiningNode(req)); err != nil {
+		return nil, clientError(s.core, err)
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostUnknown, req,
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.JoinNodeResponse, error) {
-			return s.joinHere(ctx, h, req)
+			return s.joinAsLeader(ctx, h, req)
 		})
 }
 
-func joining(req *multiraftv1.JoinNodeRequest) *metav1.Node {
+func joiningNode(req *multiraftv1.JoinNodeRequest) *metav1.Node {
 	return &metav1.Node{StoreId: req.GetStoreId(), ClientAddr: req.GetClientAddr(), PeerAddr: req.GetPeerAddr(), Rack: req.GetRack(), Rules: req.GetRules()}
 }
 
-func (s *Nodes) joinHere(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error) {
+func (s *Nodes) joinAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error) {
 	if _, ok := s.core.Table().Meta.Node(s.core.Node()); !ok {
 		return nil, reason.Errorf(reason.NoLeader, "cannot add a node yet: the metadata leader is still starting and has not registered its own addresses; retry shortly")
 	}
 	if err := s.recordVoters(ctx, h); err != nil {
 		return nil, err
 	}
-	o, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: joining(req)}}})
+	o, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: joiningNode(req)}}})
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +121,8 @@ func (s *Nodes) joinHere(ctx context.Context, h *dispatch.Hosted, req *multiraft
 	return resp, nil
 }
 
-// recordVoters records who votes in the metadata group, when nobody has yet. The Controller does it too.
+// recordVoters writes the metadata group's current voters to the metadata, unless they are already
+// recorded. The controller also does this, but may not have run yet.
 func (s *Nodes) recordVoters(ctx context.Context, h *dispatch.Hosted) error {
 	if _, ok := s.core.Table().Meta.Target(raftcore.MetadataGroup); ok {
 		return nil
@@ -129,11 +132,11 @@ func (s *Nodes) recordVoters(ctx context.Context, h *dispatch.Hosted) error {
 		return reason.Errorf(reason.NoLeader, "cannot add or remove a node yet: the voters of the metadata Raft group are changing or not known yet; retry shortly")
 	}
 	_, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{
-		GroupId: uint64(raftcore.MetadataGroup), Voters: numbers(st.Voters)}}})
+		GroupId: uint64(raftcore.MetadataGroup), Voters: nodeIDsProto(st.Voters)}}})
 	return err
 }
 
-// DrainNode begins or ends a drain, and says what is left.
+// DrainNode starts or cancels a drain and returns its progress.
 func (s *Nodes) DrainNode(ctx context.Context, req *multiraftv1.DrainNodeRequest) (*multiraftv1.DrainNodeResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -144,18 +147,18 @@ func (s *Nodes) DrainNode(ctx context.Context, req *multiraftv1.DrainNodeRequest
 	if req.GetNodeId() == 0 {
 		return nil, reason.InvalidField("node_id", "this field is required")
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostUnknown, req,
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DrainNodeResponse, error) {
-			return s.drainHere(ctx, h, req)
+			return s.drainAsLeader(ctx, h, req)
 		})
 }
 
-func (s *Nodes) drainHere(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DrainNodeRequest) (*multiraftv1.DrainNodeResponse, error) {
+func (s *Nodes) drainAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DrainNodeRequest) (*multiraftv1.DrainNodeResponse, error) {
 	want := metav1.NodeState_NODE_STATE_DRAINING
 	if req.GetCancel() {
 		want = metav1.NodeState_NODE_STATE_UNSPECIFIED
 	}
-	// Asked again, to see how far it is, it writes nothing.
+	// Clients repeat the request to poll for progress, so propose only if the state changes.
 	n, known := s.core.Table().Meta.Node(raftcore.NodeID(req.GetNodeId()))
 	if !known || n.GetState() != want {
 		if _, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{
@@ -163,10 +166,10 @@ func (s *Nodes) drainHere(ctx context.Context, h *dispatch.Hosted, req *multiraf
 			return nil, err
 		}
 	}
-	return s.drainState(ctx, raftcore.NodeID(req.GetNodeId())), nil
+	return s.drainProgress(ctx, raftcore.NodeID(req.GetNodeId())), nil
 }
 
-func (s *Nodes) drainState(ctx context.Context, n raftcore.NodeID) *multiraftv1.DrainNodeResponse {
+func (s *Nodes) drainProgress(ctx context.Context, n raftcore.NodeID) *multiraftv1.DrainNodeResponse {
 	meta := s.core.Table().Meta
 	resp := &multiraftv1.DrainNodeResponse{}
 	meta.Groups(func(g metadata.Group) bool {
@@ -178,7 +181,7 @@ func (s *Nodes) drainState(ctx context.Context, n raftcore.NodeID) *multiraftv1.
 	t, _ := meta.Target(raftcore.MetadataGroup)
 	h, hosted := s.core.Table().Hosted(raftcore.MetadataGroup)
 	resp.Votes = slices.Contains(t.Nodes(), n)
-	if hosted && h.Board.Load() != nil { // the members as they are count, not only as they should be
+	if hosted && h.Board.Load() != nil { // check the actual voters as well as the target
 		resp.Votes = resp.Votes || slices.Contains(h.Board.Load().Voters, n) || h.Board.Load().Joint
 	}
 	if s.core.Liveness().Alive(n) {
@@ -197,7 +200,7 @@ func (s *Nodes) drainState(ctx context.Context, n raftcore.NodeID) *multiraftv1.
 	return resp
 }
 
-// RemoveNode ends a node's membership for good.
+// RemoveNode permanently removes a node from the cluster.
 func (s *Nodes) RemoveNode(ctx context.Context, req *multiraftv1.RemoveNodeRequest) (*multiraftv1.RemoveNodeResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -208,7 +211,7 @@ func (s *Nodes) RemoveNode(ctx context.Context, req *multiraftv1.RemoveNodeReque
 	if req.GetNodeId() == 0 {
 		return nil, reason.InvalidField("node_id", "this field is required")
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostUnknown, req,
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.RemoveNodeResponse, error) {
 			if err := s.recordVoters(ctx, h); err != nil {
 				return nil, err

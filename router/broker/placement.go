@@ -19,7 +19,7 @@ import (
 // Placement moves replicas and leadership between nodes.
 type Placement struct{ *deps }
 
-// MovePartition moves a partition to other nodes, says how far that is, or takes it back.
+// MovePartition starts a partition move, reports its progress, or cancels it.
 func (s *Placement) MovePartition(ctx context.Context, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -28,34 +28,35 @@ func (s *Placement) MovePartition(ctx context.Context, req *multiraftv1.MovePart
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
 	switch n := len(req.GetNodes()); {
-	case req.GetCancel() && (n > 0 || req.GetTargetId() != 0): // an earlier build that leads would move it
+	// A leader on an older build would ignore cancel and start the move.
+	case req.GetCancel() && (n > 0 || req.GetTargetId() != 0):
 		return nil, reason.InvalidField("cancel", "a request to cancel a partition move must not set the \"nodes\" or \"target_id\" field")
 	case !req.GetCancel() && n == 0 && req.GetTargetId() == 0:
 		return nil, reason.InvalidField("nodes", "the move request must list at least one node")
 	case n > metadata.ReplicasMax:
 		return nil, reason.InvalidField("nodes", "the move request lists %d nodes, which exceeds the limit of %d", n, metadata.ReplicasMax)
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostUnknown, req,
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.MovePartitionResponse, error) {
-			return s.moveHere(ctx, h, req)
+			return s.moveAsLeader(ctx, h, req)
 		})
 }
 
-func (s *Placement) moveHere(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
-	g, err := s.partitionNamed(req.GetTopic(), req.GetPartition())
+func (s *Placement) moveAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
+	g, err := s.lookupPartition(req.GetTopic(), req.GetPartition())
 	if err != nil {
 		return nil, err
 	}
 	id := req.GetTargetId()
 	if id == 0 {
-		if err := s.mayMove(g, req.GetNodes()); err != nil {
+		if err := s.checkMove(g, req.GetNodes()); err != nil {
 			return nil, err
 		}
 		target := &metav1.SetTarget{GroupId: uint64(g), Voters: req.GetNodes(), Supersede: req.GetSupersede(), Ordered: true}
 		if req.GetCancel() {
-			if target = s.back(g); target == nil {
+			if target = s.rollbackTarget(g); target == nil {
 				latest, _ := s.core.Table().Meta.LatestTarget(g)
-				return s.moveState(ctx, g, latest), nil
+				return s.moveProgress(ctx, g, latest), nil
 			}
 		}
 		if id, err = s.setTarget(ctx, h, req, target); err != nil {
@@ -65,11 +66,11 @@ func (s *Placement) moveHere(ctx context.Context, h *dispatch.Hosted, req *multi
 			return &multiraftv1.MovePartitionResponse{TargetId: id}, nil
 		}
 	}
-	return s.moveState(ctx, g, id), nil
+	return s.moveProgress(ctx, g, id), nil
 }
 
-// mayMove refuses fewer replicas than the topic's settings promise.
-func (s *Placement) mayMove(g raftcore.GroupID, nodes []uint64) error {
+// checkMove rejects a move that would leave fewer replicas than the topic's configs require.
+func (s *Placement) checkMove(g raftcore.GroupID, nodes []uint64) error {
 	t, _, ok := s.core.Table().Meta.Partition(g)
 	if !ok || len(nodes) == 0 || len(t.GetConfig().GetSettings()) == 0 {
 		return nil
@@ -78,10 +79,13 @@ func (s *Placement) mayMove(g raftcore.GroupID, nodes []uint64) error {
 	return err
 }
 
-// back is the way back of a group that is moving: to the nodes that it had when it was last at rest; nil = it is. The group's
-// next steps depend on how far it is. A learner is dropped. A joint membership is left for the new one first, as it has to be,
-// and the nodes that had left come back as learners. Nothing of theirs is deleted before a target is reached.
-func (s *Placement) back(g raftcore.GroupID) *metav1.SetTarget {
+// rollbackTarget returns the target that cancels a move: the group's nodes before the move began.
+// It returns nil if the group is not moving.
+//
+// The rollback steps depend on the move's progress. A learner is dropped. A joint configuration
+// must first complete its change to the new voters, and the removed nodes then return as learners.
+// Their data is kept until a target is reached.
+func (s *Placement) rollbackTarget(g raftcore.GroupID) *metav1.SetTarget {
 	group, _ := s.core.Table().Meta.Group(g)
 	if !group.Moving {
 		return nil
@@ -110,7 +114,7 @@ func (s *Placement) setTarget(ctx context.Context, h *dispatch.Hosted, req *mult
 	return target.ID, nil
 }
 
-// awaitTarget waits until this node's table shows what the command has made.
+// awaitTarget waits until the placement target with the given ID is visible in the local metadata.
 func (s *Placement) awaitTarget(ctx context.Context, g raftcore.GroupID, id uint64) bool {
 	return s.calls.Poll(ctx, func() bool {
 		latest, ok := s.core.Table().Meta.LatestTarget(g)
@@ -118,11 +122,11 @@ func (s *Placement) awaitTarget(ctx context.Context, g raftcore.GroupID, id uint
 	})
 }
 
-func (s *Placement) partitionNamed(topic string, partition uint32) (raftcore.GroupID, error) {
+func (s *Placement) lookupPartition(topic string, partition uint32) (raftcore.GroupID, error) {
 	table := s.core.Table()
 	t, ok := table.Meta.TopicByName(topic)
 	if !ok {
-		return 0, noTopic(table, "no topic named %.80q", topic)
+		return 0, errUnknownTopic(table, "no topic named %.80q", topic)
 	}
 	if int64(partition) >= int64(len(t.GetPartitions())) {
 		return 0, errUnknownPartition(t, partition)
@@ -130,7 +134,7 @@ func (s *Placement) partitionNamed(topic string, partition uint32) (raftcore.Gro
 	return raftcore.GroupID(t.GetPartitions()[partition].GetGroupId()), nil
 }
 
-func (s *Placement) moveState(ctx context.Context, g raftcore.GroupID, id uint64) *multiraftv1.MovePartitionResponse {
+func (s *Placement) moveProgress(ctx context.Context, g raftcore.GroupID, id uint64) *multiraftv1.MovePartitionResponse {
 	resp := &multiraftv1.MovePartitionResponse{TargetId: id}
 	group, _ := s.core.Table().Meta.Group(g)
 	resp.Done = !group.Moving
@@ -147,8 +151,8 @@ func (s *Placement) moveState(ctx context.Context, g raftcore.GroupID, id uint64
 		}
 	}
 	var leader *multiraftv1.ReplicaStatus
-	for _, answer := range s.inspector.askNodes(ctx, nodes, []uint64{uint64(g)}) {
-		for _, st := range answer.GetReplicas() {
+	for _, status := range s.inspector.askNodes(ctx, nodes, []uint64{uint64(g)}) {
+		for _, st := range status.GetReplicas() {
 			if st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER && st.GetTerm() >= leader.GetTerm() {
 				leader = st
 			}
@@ -168,7 +172,7 @@ func (s *Placement) moveState(ctx context.Context, g raftcore.GroupID, id uint64
 	return resp
 }
 
-// TransferLeader hands a partition's leadership over.
+// TransferLeader transfers a partition's leadership to another replica.
 func (s *Placement) TransferLeader(ctx context.Context, req *multiraftv1.TransferLeaderRequest) (*multiraftv1.TransferLeaderResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -176,33 +180,33 @@ func (s *Placement) TransferLeader(ctx context.Context, req *multiraftv1.Transfe
 	defer s.calls.Exit()
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
-	g, err := s.partitionNamed(req.GetTopic(), req.GetPartition())
+	g, err := s.lookupPartition(req.GetTopic(), req.GetPartition())
 	if err != nil {
-		return nil, refused(s.core, err)
+		return nil, clientError(s.core, err)
 	}
-	return atLeader(ctx, s.routes, g, lostUnknown, req,
+	return atLeader(ctx, s.routes, g, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.TransferLeaderResponse, error) {
-			to, err := s.transferHere(ctx, h, raftcore.NodeID(req.GetNodeId()))
+			to, err := s.transferAsLeader(ctx, h, raftcore.NodeID(req.GetNodeId()))
 			return &multiraftv1.TransferLeaderResponse{Leader: uint64(to)}, err
 		})
 }
 
-// transferred carries the end of a transfer to the call that waits.
-type transferred chan transferEnd
+// transferReply delivers the result of a leadership transfer to the waiting call.
+type transferReply chan transferResult
 
-type transferEnd struct {
+type transferResult struct {
 	to  raftcore.NodeID
 	err error
 }
 
-// Transferred is part of actors.TransferReply.
-func (t transferred) Transferred(to raftcore.NodeID, err error) { t <- transferEnd{to, err} }
+// Transferred implements actors.TransferReply.
+func (t transferReply) Transferred(to raftcore.NodeID, err error) { t <- transferResult{to, err} }
 
-func (s *Placement) transferHere(ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID) (raftcore.NodeID, error) {
+func (s *Placement) transferAsLeader(ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID) (raftcore.NodeID, error) {
 	if to == s.core.Node() {
-		return to, nil // it leads already
+		return to, nil // this node is already the leader
 	}
-	end := make(transferred, 1)
+	end := make(transferReply, 1)
 	s.core.Dispatch(dispatch.Routed{Group: h.Group, Msg: &actors.Transfer{To: to, Reply: end}})
 	select {
 	case e := <-end:

@@ -19,15 +19,15 @@ type Producers struct {
 	ids producerIDs
 }
 
-// producerIDs are those that this node may give out. Ranges come from the metadata group; what is left of one
-// when the node stops is never given out.
+// producerIDs is the range of IDs that this node has reserved from the metadata group. IDs that are
+// unused when the node stops are never assigned.
 type producerIDs struct {
-	turn      chan struct{} // one slot: whoever fills it owns next and end
+	lock      chan struct{} // one-slot semaphore that guards next and end
 	next, end int64
 }
 
-// InitProducer gives out a producer id: from this node's range, or, when that is used up, from a new one, or
-// from the metadata leader's.
+// InitProducer allocates a producer ID on the metadata leader, which reserves a new range of IDs
+// when its current range is used up.
 func (s *Producers) InitProducer(ctx context.Context, req *multiraftv1.InitProducerRequest) (*multiraftv1.InitProducerResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -35,18 +35,18 @@ func (s *Producers) InitProducer(ctx context.Context, req *multiraftv1.InitProdu
 	defer s.calls.Exit()
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostHarmless, req,
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.InitProducerResponse, error) {
-			id, err := s.nextProducer(ctx, h)
+			id, err := s.nextProducerID(ctx, h)
 			return &multiraftv1.InitProducerResponse{ProducerId: id}, err
 		})
 }
 
-func (s *Producers) nextProducer(ctx context.Context, h *dispatch.Hosted) (int64, error) {
+func (s *Producers) nextProducerID(ctx context.Context, h *dispatch.Hosted) (int64, error) {
 	p := &s.ids
 	select {
-	case p.turn <- struct{}{}:
-		defer func() { <-p.turn }()
+	case p.lock <- struct{}{}:
+		defer func() { <-p.lock }()
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}

@@ -25,31 +25,33 @@ type proposer struct {
 	admission *flow.Admission
 }
 
-// propose admits one payload to a replica here and waits for its end. When ctx ends first, the payload may
-// still be stored; its admission is given back when its replica is done with it.
+// propose admits a payload, sends it to a local replica and waits for the result. If ctx ends
+// first, the payload may still be committed, and its admission capacity stays reserved until the
+// replica is done with it.
 func (s *proposer) propose(ctx context.Context, h *dispatch.Hosted, payload []byte) (actors.ProposeResult, error) {
-	end := make(flow.Awaited, 1)
-	p := &flow.Proposal{To: end, Hosted: h}
+	result := make(flow.Awaited, 1)
+	p := &flow.Proposal{To: result, Hosted: h}
 	s.prepare(p, payload, 0)
 	if err := s.begin(p, SpanOf(ctx)); err != nil {
 		return actors.ProposeResult{}, err
 	}
-	return s.await(ctx, end)
+	return s.await(ctx, result)
 }
 
-// prepare sets the payload of a proposal. firstSentAgo is actors.Propose's.
+// prepare sets the payload of a proposal. See actors.Propose for the meaning of firstSentAgo.
 func (s *proposer) prepare(p *flow.Proposal, payload []byte, firstSentAgo int64) {
 	p.Node, p.Bytes = s.admission, int64(len(payload))
 	p.Msg.Payload, p.Msg.Reply, p.Msg.FirstSentAgo = payload, p, firstSentAgo
 }
 
-// begin is the first half of propose: the payload is on its way.
+// begin admits a prepared proposal and sends it to its replica, without waiting for the result.
 func (s *proposer) begin(p *flow.Proposal, span *trace.Span) error {
 	p.Msg.Since, p.Msg.Wait = s.cfg.Counters.Now(), s.startDispatch(span)
 	if err := p.Admit(time.Now()); err != nil {
 		return err
 	}
-	if p.Hosted.Group == raftcore.MetadataGroup { // its commands are small, and others wait for them
+	// Metadata commands skip the disk queue, because they are small and other work waits for them.
+	if p.Hosted.Group == raftcore.MetadataGroup {
 		s.core.Dispatch(dispatch.Routed{Group: p.Hosted.Group, Msg: &p.Msg})
 	} else {
 		s.admission.Send(p)
@@ -57,10 +59,10 @@ func (s *proposer) begin(p *flow.Proposal, span *trace.Span) error {
 	return nil
 }
 
-// await is the second one.
-func (s *proposer) await(ctx context.Context, end flow.Awaited) (actors.ProposeResult, error) {
+// await waits for the result of a proposal that begin has sent.
+func (s *proposer) await(ctx context.Context, result flow.Awaited) (actors.ProposeResult, error) {
 	select {
-	case res := <-end:
+	case res := <-result:
 		return res, res.Err
 	case <-ctx.Done():
 		return actors.ProposeResult{}, ctx.Err()
@@ -69,7 +71,7 @@ func (s *proposer) await(ctx context.Context, end flow.Awaited) (actors.ProposeR
 	}
 }
 
-// command proposes a command to the metadata replica here and returns what the machine made of it.
+// command proposes a command to the local metadata replica and returns the state machine's outcome.
 func (s *proposer) command(ctx context.Context, h *dispatch.Hosted, c *metav1.Command) (raftcore.Outcome, error) {
 	payload, err := proto.Marshal(c)
 	if err != nil {
@@ -80,45 +82,47 @@ func (s *proposer) command(ctx context.Context, h *dispatch.Hosted, c *metav1.Co
 		return raftcore.Outcome{}, err
 	}
 	if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
-		return raftcore.Outcome{}, judged(res.Outcome)
+		return raftcore.Outcome{}, outcomeError(res.Outcome)
 	}
 	return res.Outcome, nil
 }
 
-// bounds is the end of a ReadEnd.
-type bounds struct {
+// logBounds is the result of an actors.ReadEnd request: the log start offset, the high watermark
+// and the leader's term, or an error.
+type logBounds struct {
 	start, high raftcore.Offset
 	term        uint64
 	err         error
 }
 
-// endAnswer carries it to the call that waits.
-type endAnswer chan bounds
+// boundsReply delivers log bounds to the waiting call.
+type boundsReply chan logBounds
 
-// ReadEnd is part of actors.ReadEndReply.
-func (a endAnswer) ReadEnd(start, high raftcore.Offset, term uint64, err error) {
+// ReadEnd implements actors.ReadEndReply.
+func (a boundsReply) ReadEnd(start, high raftcore.Offset, term uint64, err error) {
 	select {
-	case a <- bounds{start, high, term, err}:
-	default: // a second answer has nobody to go to
+	case a <- logBounds{start, high, term, err}:
+	default: // drop a duplicate reply instead of blocking the replica
 	}
 }
 
-// readEnds asks the leaders here for the linearizable bounds of their logs, all in one message, and returns
-// the answers in the order of the groups. With renew they ask for their topics' settings anew.
-func (s *proposer) readEnds(ctx context.Context, renew bool, groups ...raftcore.GroupID) ([]bounds, error) {
+// readEnds asks the local leaders of groups for their linearizable log bounds, in one dispatch, and
+// returns the results in the same order. If renew is true, the leaders also reload their topic
+// settings.
+func (s *proposer) readEnds(ctx context.Context, renew bool, groups ...raftcore.GroupID) ([]logBounds, error) {
 	began := time.Now()
 	items := make([]dispatch.Routed, len(groups))
-	answers := make([]endAnswer, len(groups))
+	replies := make([]boundsReply, len(groups))
 	for i, g := range groups {
-		answers[i] = make(endAnswer, 1)
-		items[i] = dispatch.Routed{Group: g, Msg: &actors.ReadEnd{Reply: answers[i]}}
+		replies[i] = make(boundsReply, 1)
+		items[i] = dispatch.Routed{Group: g, Msg: &actors.ReadEnd{Reply: replies[i]}}
 		if renew {
-			items[i].Msg = &actors.RenewSettings{Reply: answers[i]}
+			items[i].Msg = &actors.RenewSettings{Reply: replies[i]}
 		}
 	}
 	s.core.Dispatch(items...)
-	all := make([]bounds, len(groups))
-	for i, a := range answers {
+	all := make([]logBounds, len(groups))
+	for i, a := range replies {
 		select {
 		case all[i] = <-a:
 			if all[i].err != nil {
@@ -134,36 +138,38 @@ func (s *proposer) readEnds(ctx context.Context, renew bool, groups ...raftcore.
 	return all, nil
 }
 
-// confirmLeaders sets Led.confirmed where it is not set yet.
+// confirmLeaders runs ReadIndex concurrently on the partitions that have not confirmed their
+// leadership yet, and stores each result in Led.confirmed.
 func (s *proposer) confirmLeaders(ctx context.Context, partitions ...*Led) {
 	partitions = slices.DeleteFunc(slices.Clone(partitions), func(l *Led) bool { return l == nil || l.confirmed != nil })
 	if len(partitions) == 0 {
 		return
 	}
-	items, answers := make([]dispatch.Routed, len(partitions)), make([]endAnswer, len(partitions))
+	items, replies := make([]dispatch.Routed, len(partitions)), make([]boundsReply, len(partitions))
 	for i, l := range partitions {
-		answers[i] = make(endAnswer, 1)
-		items[i] = dispatch.Routed{Group: l.hosted.Group, Msg: &actors.ReadEnd{Reply: answers[i]}}
+		replies[i] = make(boundsReply, 1)
+		items[i] = dispatch.Routed{Group: l.hosted.Group, Msg: &actors.ReadEnd{Reply: replies[i]}}
 	}
 	s.core.Dispatch(items...)
 	ctx, cancel := context.WithTimeout(ctx, unaryTimeout)
 	defer cancel()
 	for i, l := range partitions {
 		select {
-		case b := <-answers[i]:
+		case b := <-replies[i]:
 			l.confirmed = &b
 		case <-ctx.Done():
-			l.confirmed = &bounds{err: reason.Errorf(reason.NoLeader, "the leader of Raft group %d cannot reach a majority of the replicas to confirm that it is still the leader", l.hosted.Group)}
+			l.confirmed = &logBounds{err: reason.Errorf(reason.NoLeader, "the leader of Raft group %d cannot reach a majority of the replicas to confirm that it is still the leader", l.hosted.Group)}
 		case <-s.calls.Closed.Done():
-			l.confirmed = &bounds{err: flow.ErrStopping()}
+			l.confirmed = &logBounds{err: flow.ErrStopping()}
 		}
 	}
 }
 
-// startDispatch begins a proposal's way from the service to its replica's mailbox.
-func (s *proposer) startDispatch(of *trace.Span) *trace.Span {
-	if of == nil {
+// startDispatch starts the span that measures the time until a proposal reaches its replica. It
+// returns nil if the parent span is nil.
+func (s *proposer) startDispatch(parent *trace.Span) *trace.Span {
+	if parent == nil {
 		return nil
 	}
-	return s.cfg.Tracer.Start(trace.SpanDispatch, of.At())
+	return s.cfg.Tracer.Start(trace.SpanDispatch, parent.At())
 }

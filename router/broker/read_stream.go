@@ -23,19 +23,22 @@ import (
 )
 
 const (
-	ReadBytesDefault = 1 << 20 // of batches in one response, unless the client sets a size
+	ReadBytesDefault = 1 << 20 // batch bytes per response, unless the client sets a size
 	readBytesMax     = 8 << 20
-	// readWaitMax is how long a Read waits for its user's quota. It is longer than for appends: nobody waits for the answer, and a client
-	// that begins again costs more than one that waits.
-	readWaitMax = 30 * time.Second
+	// readQuotaWaitMax is how long a Read waits for its user's quota. It is longer than the limit
+	// for appends, because no acknowledgement is pending and restarting a read costs more than
+	// waiting.
+	readQuotaWaitMax = 30 * time.Second
 )
 
 // ReadSink receives the responses of a streaming read and accounts for the memory that they hold.
 type ReadSink interface {
-	// Reserve waits for buffer space for a response of n bytes. Give returns space that was not used.
+	// Reserve waits for buffer space for a response of n bytes. Give returns space that was not
+	// used.
 	Reserve(ctx context.Context, n int64) error
 	Give(n int64)
-	// Send sends a response for which reserved bytes were reserved, and releases lent afterwards.
+	// Send sends a response and then releases lent. reserved is the number of bytes that the caller
+	// reserved for the response.
 	Send(resp *multiraftv1.ReadResponse, lent *outgoing.Memory, reserved int64) error
 	// Flush waits until the client has received the responses that hold buffer space.
 	Flush() error
@@ -46,7 +49,7 @@ type ReadSink interface {
 // Read streams the committed records of one partition to out. The caller must have entered
 // [Broker.Calls] as a read.
 func (s *Reader) Read(ctx context.Context, req *multiraftv1.ReadRequest, out ReadSink) error {
-	if err := cmp.Or(checkRead(req), mayTopic(ctx, s.deps, acl.Read, req.GetTopicId())); err != nil {
+	if err := cmp.Or(checkRead(req), authorizeTopic(ctx, s.deps, acl.Read, req.GetTopicId())); err != nil {
 		return err
 	}
 	t := s.core.Table()
@@ -61,10 +64,10 @@ func (s *Reader) Read(ctx context.Context, req *multiraftv1.ReadRequest, out Rea
 		st = h.Board.Load()
 	}
 	if st == nil || st.Failure != "" {
-		return s.readElsewhere(ctx, t, g, st, req, out)
+		return s.relayRead(ctx, t, g, st, req, out)
 	}
-	r := &reading{s: s, ctx: ctx, h: h, topic: topic, partition: req.GetPartition(), out: out,
-		bytesMax: min(cmp.Or(int(req.GetMaxBytes()), ReadBytesDefault), readBytesMax), inflates: req.GetTakesCompressed(), times: req.GetLogTimes(), member: req.GetMemberId()}
+	r := &readCursor{reader: s, ctx: ctx, hosted: h, topic: topic, partition: req.GetPartition(), out: out,
+		bytesMax: min(cmp.Or(int(req.GetMaxBytes()), ReadBytesDefault), readBytesMax), acceptsCompressed: req.GetTakesCompressed(), wantsLogTimes: req.GetLogTimes(), memberID: req.GetMemberId()}
 	first, err := r.begin(req)
 	if err != nil {
 		return err
@@ -101,39 +104,41 @@ func checkRead(req *multiraftv1.ReadRequest) error {
 	return nil
 }
 
-// readElsewhere passes on what another node reads.
-func (s *Reader) readElsewhere(ctx context.Context, t *dispatch.Table, g raftcore.GroupID, st *actors.Status, req *multiraftv1.ReadRequest, out ReadSink) error {
+// relayRead relays a read to another node that has a replica of the partition.
+func (s *Reader) relayRead(ctx context.Context, t *dispatch.Table, g raftcore.GroupID, st *actors.Status, req *multiraftv1.ReadRequest, out ReadSink) error {
 	o := OriginOf(ctx)
 	otherwise := reason.Errorf(reason.NotLeader, "Raft group %d has no replica on node %d", g, s.core.Node())
 	if st != nil {
 		otherwise = reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", g, s.core.Node(), st.Failure)
 	}
-	r, err := s.routes.aside(t, g, o, otherwise)
+	r, err := s.routes.otherReplica(t, g, o, otherwise)
 	if err != nil {
 		return err
 	}
 	req = proto.CloneOf(req)
-	req.MaxBytes = min(cmp.Or(req.GetMaxBytes(), ReadBytesDefault), ReadBytesDefault) // a response is held here before there is room for it
+	// Limit the size, because a relayed response arrives before buffer space is reserved for it.
+	req.MaxBytes = min(cmp.Or(req.GetMaxBytes(), ReadBytesDefault), ReadBytesDefault)
 	return out.Relay(ctx, r.Node, o, req)
 }
 
-// begin finds where to begin and to stop. The leader is asked only where the answer depends on the end.
-func (r *reading) begin(req *multiraftv1.ReadRequest) (*multiraftv1.ReadResponse, error) {
-	local, err := r.bounds()
+// begin determines the start and end offsets of a read and returns the first response. It queries
+// the leader only if the offsets depend on the end of the log.
+func (r *readCursor) begin(req *multiraftv1.ReadRequest) (*multiraftv1.ReadResponse, error) {
+	local, err := r.localBounds()
 	if err != nil {
 		return nil, err
 	}
-	if req, err = r.resumed(req, local.start); err != nil {
+	if req, err = r.rewindAfterRecovery(req, local.start); err != nil {
 		return nil, err
 	}
 	end := local
 	if needsEnd(req, local.high) {
-		if end, err = r.linearizable(); err != nil {
+		if end, err = r.leaderBounds(); err != nil {
 			return nil, err
 		}
 	}
-	r.known = max(local.high, end.high)
-	if r.next, err = r.position(req, local, end); err != nil {
+	r.knownEnd = max(local.high, end.high)
+	if r.next, err = r.startOffset(req, local, end); err != nil {
 		return nil, err
 	}
 	r.end = end.high
@@ -141,22 +146,23 @@ func (r *reading) begin(req *multiraftv1.ReadRequest) (*multiraftv1.ReadResponse
 	case req.GetFollow():
 		r.end = -1
 	case req.ToOffset != nil:
-		r.end = min(raftcore.Offset(req.GetToOffset()), r.known)
+		r.end = min(raftcore.Offset(req.GetToOffset()), r.knownEnd)
 	}
 	if r.end >= 0 {
 		if _, byTime := req.GetFrom().(*multiraftv1.ReadRequest_TimestampMs); byTime {
 			r.next = min(r.next, r.end)
 		}
 	}
-	return &multiraftv1.ReadResponse{NextOffset: int64(r.next), HighWatermark: int64(r.known), LogStart: int64(local.start), EndOffset: int64(r.end),
-		Recovery: &r.s.cfg.Recovery}, nil
+	return &multiraftv1.ReadResponse{NextOffset: int64(r.next), HighWatermark: int64(r.knownEnd), LogStart: int64(local.start), EndOffset: int64(r.end),
+		Recovery: &r.reader.cfg.Recovery}, nil
 }
 
-// needsEnd says whether a read depends on where the log ends, which only the leader knows.
+// needsEnd reports whether a read depends on the end of the log, which only the leader knows. high
+// is the local high watermark.
 func needsEnd(req *multiraftv1.ReadRequest, high raftcore.Offset) bool {
 	switch from := req.GetFrom().(type) {
 	case *multiraftv1.ReadRequest_TimestampMs:
-		return true // the first record since then may not be here yet
+		return true // the first matching record may not have been replicated here yet
 	case *multiraftv1.ReadRequest_Position:
 		if from.Position == multiraftv1.Position_POSITION_END {
 			return true
@@ -169,17 +175,19 @@ func needsEnd(req *multiraftv1.ReadRequest, high raftcore.Offset) bool {
 	if req.ToOffset != nil {
 		return raftcore.Offset(req.GetToOffset()) > high
 	}
-	// Of one who follows from the start too: a replica that was away may have what retention has dropped since, and
-	// lack what comes after it; one that is still being filled has nothing, whatever there is.
+	// Even a read that follows the log from its start needs the leader. A replica that was offline
+	// may still have records that retention has deleted and lack the later ones. A replica that is
+	// still being built looks empty whatever the partition holds.
 	_, offset := req.GetFrom().(*multiraftv1.ReadRequest_Offset)
 	return !req.GetFollow() || !offset || high == 0
 }
 
-func (r *reading) position(req *multiraftv1.ReadRequest, local, end bounds) (raftcore.Offset, error) {
+func (r *readCursor) startOffset(req *multiraftv1.ReadRequest, local, end logBounds) (raftcore.Offset, error) {
 	switch from := req.GetFrom().(type) {
 	case *multiraftv1.ReadRequest_Offset:
 		o := raftcore.Offset(from.Offset)
-		return o, partition.CheckOffset(o, local.start, local.high, end.high) // needsEnd has had end confirmed if it matters
+		// If needsEnd was true, the leader has confirmed end.
+		return o, partition.CheckOffset(o, local.start, local.high, end.high)
 	case *multiraftv1.ReadRequest_TimestampMs:
 		if err := r.awaitReadable(end.high - 1); err != nil {
 			return 0, err
@@ -190,32 +198,35 @@ func (r *reading) position(req *multiraftv1.ReadRequest, local, end bounds) (raf
 			return end.high, nil
 		}
 	}
-	return max(local.start, end.start), nil // what a snapshot brings begins where the leader's log does
+	// After a snapshot, the local log starts where the leader's does.
+	return max(local.start, end.start), nil
 }
 
-func (r *reading) run() error {
-	room := int64(max(r.bytesMax, r.s.cfg.BatchBytesMax)) // a batch is read whatever its size
+func (r *readCursor) run() error {
+	// A batch is returned whole even if it exceeds bytesMax.
+	reserved := int64(max(r.bytesMax, r.reader.cfg.BatchBytesMax))
 	for r.end < 0 || r.next < r.end {
 		if err := r.awaitQuota(); err != nil {
 			return err
 		}
-		if err := mayTopic(r.ctx, r.s.deps, acl.Read, r.topic.GetTopicId()); err != nil { // it may have been taken back since
+		// The permission may have been revoked since the last chunk.
+		if err := authorizeTopic(r.ctx, r.reader.deps, acl.Read, r.topic.GetTopicId()); err != nil {
 			return err
 		}
-		r.noteMember()
-		if err := r.out.Reserve(r.ctx, room); err != nil {
+		r.recordFetch()
+		if err := r.out.Reserve(r.ctx, reserved); err != nil {
 			return err
 		}
-		chunk, err := r.chunk()
-		if err == nil && !r.inflates {
-			err = r.inflate(&chunk.Chunk, room)
+		chunk, err := r.readChunk()
+		if err == nil && !r.acceptsCompressed {
+			err = r.decompress(&chunk.Chunk, reserved)
 		}
 		if err != nil {
 			return err
 		}
-		r.settle(BatchBytes(chunk.Batches))
+		r.correctQuota(BatchBytes(chunk.Batches))
 		if len(chunk.Batches) == 0 {
-			r.out.Give(room)
+			r.out.Give(reserved)
 			if err := r.out.Flush(); err != nil {
 				return err
 			}
@@ -227,53 +238,56 @@ func (r *reading) run() error {
 		r.next = chunk.Next
 		resp := &multiraftv1.ReadResponse{Batches: chunk.Batches, NextOffset: int64(chunk.Next), HighWatermark: int64(chunk.HighWatermark),
 			LogStart: int64(chunk.LogStart), EndOffset: int64(r.end)}
-		if err := r.out.Send(resp, &chunk.Memory, room); err != nil {
+		if err := r.out.Send(resp, &chunk.Memory, reserved); err != nil {
 			return err
 		}
 	}
-	return r.out.Flush() // what this call holds ends with it
+	// Wait for delivery, because the call's buffer share is released when it returns.
+	return r.out.Flush()
 }
 
-func (r *reading) linearizable() (bounds, error) {
+func (r *readCursor) leaderBounds() (logBounds, error) {
 	ctx, cancel := context.WithTimeout(r.ctx, unaryTimeout)
 	defer cancel()
-	return r.s.linearizable(ctx, r.h.Group, r.topic, r.partition)
+	return r.reader.leaderBounds(ctx, r.hosted.Group, r.topic, r.partition)
 }
 
-// awaitQuota waits until the quota of who reads has room for as much as was read the last time. What was sent before is out by then.
-func (r *reading) awaitQuota() error {
-	wait, err := r.s.cfg.Quotas.Take(r.ctx, access.Reads, r.expected, readWaitMax)
+// awaitQuota waits until the user's read quota covers another chunk of the same size as the
+// previous one. It flushes earlier responses before it sleeps.
+func (r *readCursor) awaitQuota() error {
+	wait, err := r.reader.cfg.Quotas.Take(r.ctx, access.Reads, r.chargedBytes, readQuotaWaitMax)
 	if err != nil || wait == 0 {
 		return err
 	}
 	if err = r.out.Flush(); err == nil {
-		err = r.s.calls.Sleep(r.ctx, wait)
+		err = r.reader.calls.Sleep(r.ctx, wait)
 	}
 	if err != nil {
-		r.settle(0)
+		r.correctQuota(0)
 	}
 	return err
 }
 
-// settle has what was read count, in place of what was expected.
-func (r *reading) settle(bytes int64) {
-	r.s.cfg.Quotas.Correct(r.ctx, access.Reads, int(bytes)-r.expected)
-	r.expected = int(bytes)
+// correctQuota replaces the estimated quota charge for a chunk with its actual size.
+func (r *readCursor) correctQuota(bytes int64) {
+	r.reader.cfg.Quotas.Correct(r.ctx, access.Reads, int(bytes)-r.chargedBytes)
+	r.chargedBytes = int(bytes)
 }
 
-// inflate unpacks the compressed batches of a chunk, for readers that have not said that they can. What there is no room for then is read again.
-func (r *reading) inflate(c *partition.Chunk, room int64) error {
+// decompress decompresses a chunk's batches, for clients that do not accept compressed batches.
+// Batches that then exceed the reserved space are dropped from the chunk and read again later.
+func (r *readCursor) decompress(c *partition.Chunk, reserved int64) error {
 	for i, b := range c.Batches {
 		info, err := recordbatch.ParseHeader(b)
 		if err != nil {
 			return errors.Join(partition.ErrCorrupt, err)
 		}
 		if info.Compression != 0 {
-			if b, err = inflate(b); err != nil {
+			if b, err = decompressBatch(b); err != nil {
 				return errors.Join(partition.ErrCorrupt, err)
 			}
 		}
-		if room -= int64(len(b)); room < 0 && i > 0 {
+		if reserved -= int64(len(b)); reserved < 0 && i > 0 {
 			c.Batches, c.Next = c.Batches[:i], raftcore.Offset(info.BaseOffset)
 			return nil
 		}
@@ -282,10 +296,11 @@ func (r *reading) inflate(c *partition.Chunk, room int64) error {
 	return nil
 }
 
-// noteMember takes note of a member of a group that reads by LogService, and has taken what is before r.next but for what is on its way.
-func (r *reading) noteMember() {
-	if r.member != "" {
-		lag.RecordFetch(r.h, r.s.cfg.Tracer, lag.Fetcher{Member: r.member}, r.next)
+// recordFetch records the position of a consumer group member that reads through gRPC. The member
+// has received everything before r.next, except responses still in flight.
+func (r *readCursor) recordFetch() {
+	if r.memberID != "" {
+		lag.RecordFetch(r.hosted, r.reader.cfg.Tracer, lag.Fetcher{Member: r.memberID}, r.next)
 	}
 }
 
@@ -297,26 +312,27 @@ func BatchBytes(batches [][]byte) (n int64) {
 	return n
 }
 
-// linearizable asks the leader of a partition for its bounds, wherever it is.
-func (s *Reader) linearizable(ctx context.Context, g raftcore.GroupID, topic *metav1.Topic, partition uint32) (bounds, error) {
+// leaderBounds returns a partition's linearizable log bounds from its leader, which may be on
+// another node.
+func (s *Reader) leaderBounds(ctx context.Context, g raftcore.GroupID, topic *metav1.Topic, partition uint32) (logBounds, error) {
 	return routeToLeader(ctx, s.routes, g,
-		func(ctx context.Context, _ *dispatch.Hosted) (bounds, error) {
+		func(ctx context.Context, _ *dispatch.Hosted) (logBounds, error) {
 			all, err := s.proposer.readEnds(ctx, false, g)
 			if err != nil {
-				return bounds{}, err
+				return logBounds{}, err
 			}
 			return all[0], nil
 		},
-		func(o Origin, n raftcore.NodeID) (bounds, error) {
-			resp, err := forward[multiraftv1.DescribeResponse](ctx, s.routes, o, n, lostHarmless, &multiraftv1.DescribeRequest{
+		func(o Origin, n raftcore.NodeID) (logBounds, error) {
+			resp, err := forward[multiraftv1.DescribeResponse](ctx, s.routes, o, n, onLossRetry, &multiraftv1.DescribeRequest{
 				Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic.GetTopicId()}, Linearizable: true, Partitions: []uint32{partition}})
 			if err != nil {
-				return bounds{}, err
+				return logBounds{}, err
 			}
 			if len(resp.GetPartitions()) != 1 {
-				return bounds{}, reason.Errorf(reason.NoLeader, "unexpected response: the leader of Raft group %d returned offsets for %d partitions, but the request was for one partition", g, len(resp.GetPartitions()))
+				return logBounds{}, reason.Errorf(reason.NoLeader, "unexpected response: the leader of Raft group %d returned offsets for %d partitions, but the request was for one partition", g, len(resp.GetPartitions()))
 			}
 			p := resp.GetPartitions()[0]
-			return bounds{raftcore.Offset(p.GetLogStart()), raftcore.Offset(p.GetHighWatermark()), p.GetTerm(), nil}, nil
+			return logBounds{raftcore.Offset(p.GetLogStart()), raftcore.Offset(p.GetHighWatermark()), p.GetTerm(), nil}, nil
 		})
 }

@@ -11,32 +11,32 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-func TestTheStartOfAPartitionIsNotBeforeThatOfItsLeader(t *testing.T) {
+func TestReadFromStartUsesLeaderLogStart(t *testing.T) {
 	fromStart := &multiraftv1.ReadRequest{TopicId: 1, From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_START}}
-	for name, local := range map[string]bounds{"it is being filled": {}, "it is behind": {start: 50, high: 120}} {
-		if o, err := new(reading).position(fromStart, local, bounds{start: 100, high: 200}); o != 100 || err != nil {
+	for name, local := range map[string]logBounds{"empty replica": {}, "lagging replica": {start: 50, high: 120}} {
+		if o, err := new(readCursor).startOffset(fromStart, local, logBounds{start: 100, high: 200}); o != 100 || err != nil {
 			t.Errorf("a replica is read from %d, %v: %s", o, err, name)
 		}
 	}
 }
 
-func TestAReaderIsToldToLeaveAReplicaThatIsOfNoUse(t *testing.T) {
+func TestReadFailsOnUnusableReplica(t *testing.T) {
 	t.Parallel()
-	r := &reading{s: newBroker(t, Config{}).Reader, h: &dispatch.Hosted{}, known: 5}
+	r := &readCursor{reader: newBroker(t, Config{}).Reader, hosted: &dispatch.Hosted{}, knownEnd: 5}
 	for name, tc := range map[string]struct {
 		offset             raftcore.Offset
 		st                 actors.Status
 		waited, leaderless time.Duration
 		want               reason.Reason
 	}{
-		"it has failed":           {9, actors.Status{Failure: "broken"}, 0, 0, reason.ReplicaFailed},
-		"it is behind":            {4, actors.Status{Leader: 1}, catchUpTimeout + 1, 0, reason.NoLeader},
-		"it was cut off":          {9, actors.Status{}, time.Hour, readPatience*testElectionTimeout + 1, reason.NoLeader},
-		"nothing has come":        {9, actors.Status{Leader: 1}, time.Hour, 0, reason.Plain},
-		"an election is going on": {9, actors.Status{}, time.Hour, testElectionTimeout, reason.Plain},
-		"it is catching up":       {4, actors.Status{Leader: 1}, catchUpTimeout, 0, reason.Plain},
+		"failed replica":       {9, actors.Status{Failure: "broken"}, 0, 0, reason.ReplicaFailed},
+		"lagging replica":      {4, actors.Status{Leader: 1}, catchUpTimeout + 1, 0, reason.NoLeader},
+		"partitioned replica":  {9, actors.Status{}, time.Hour, leaderlessElectionTimeouts*testElectionTimeout + 1, reason.NoLeader},
+		"no new records":       {9, actors.Status{Leader: 1}, time.Hour, 0, reason.Plain},
+		"election in progress": {9, actors.Status{}, time.Hour, testElectionTimeout, reason.Plain},
+		"catching up":          {4, actors.Status{Leader: 1}, catchUpTimeout, 0, reason.Plain},
 	} {
-		err := r.giveUp(tc.offset, &tc.st, tc.waited, tc.leaderless)
+		err := r.checkReplica(tc.offset, &tc.st, tc.waited, tc.leaderless)
 		if tc.want == reason.Plain {
 			if err != nil {
 				t.Errorf("%s: %v", name, err)
@@ -47,7 +47,7 @@ func TestAReaderIsToldToLeaveAReplicaThatIsOfNoUse(t *testing.T) {
 	}
 }
 
-func TestOnlyWhatAReplicaCannotKnowIsAskedOfTheLeader(t *testing.T) {
+func TestReadQueriesLeaderOnlyWhenNeeded(t *testing.T) {
 	to := int64(5)
 	offset := func(o int64) *multiraftv1.ReadRequest {
 		return &multiraftv1.ReadRequest{From: &multiraftv1.ReadRequest_Offset{Offset: o}, Follow: true}
@@ -75,7 +75,7 @@ func TestOnlyWhatAReplicaCannotKnowIsAskedOfTheLeader(t *testing.T) {
 	}
 }
 
-func TestLinearizableBoundsOfUnknownGroup(t *testing.T) {
-	_, err := newBroker(t, Config{}).Reader.linearizable(t.Context(), 99, nil, 0)
+func TestLeaderBoundsOfUnknownGroup(t *testing.T) {
+	_, err := newBroker(t, Config{}).Reader.leaderBounds(t.Context(), 99, nil, 0)
 	wantReason(t, err, reason.NotLeader)
 }

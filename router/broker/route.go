@@ -10,14 +10,14 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// Forwarding: a request goes from the node that took it to the leader's node, or, from a node without a
-// replica, to one with, and from there to the leader's. Never further.
+// A request is forwarded at most twice: from a node without a replica to a node with one, and from
+// there to the leader.
 const (
 	HopsMax           = 2
-	leaderAttemptsMax = 3 // ways tried to a leader that moves
+	leaderAttemptsMax = 3 // attempts to reach a leader that keeps moving
 )
 
-// Origin says where a call comes from.
+// Origin records how a request reached this node and whether it may be forwarded.
 type Origin struct {
 	Hops      int  // how many nodes have forwarded the request
 	NoForward bool // the client asked for an error instead of forwarding
@@ -41,7 +41,7 @@ func OriginOf(ctx context.Context) Origin {
 
 func (o Origin) mayForward() bool { return !o.NoForward && o.Hops < HopsMax }
 
-// Route is where a request for a group's leader goes: to a replica here, or to another node.
+// Route is the next hop toward a Raft group's leader: either the local replica or another node.
 type Route struct {
 	Here *dispatch.Hosted
 	Node raftcore.NodeID
@@ -53,34 +53,36 @@ type routes struct {
 	remote Remote
 }
 
-// leaderOf finds the way to the leader of g as far as this node knows.
+// leaderOf returns the route to the leader of g, using only local state.
 func (s *routes) leaderOf(t *dispatch.Table, g raftcore.GroupID, o Origin) (Route, error) {
 	self := s.core.Node()
 	h, ok := t.Hosted(g)
 	if !ok {
-		return s.aside(t, g, o, reason.Errorf(reason.NotLeader, "Raft group %d has no replica on node %d", g, self))
+		return s.otherReplica(t, g, o, reason.Errorf(reason.NotLeader, "Raft group %d has no replica on node %d", g, self))
 	}
 	st := h.Board.Load()
 	switch {
 	case st == nil:
 		return Route{}, reason.Errorf(reason.NoLeader, "the replica of Raft group %d is still starting", g)
 	case st.Failure != "":
-		return s.aside(t, g, o, reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", g, self, st.Failure))
+		return s.otherReplica(t, g, o, reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", g, self, st.Failure))
 	case st.Leader == self:
 		return Route{Here: h}, nil
 	case st.Leader == 0:
-		return Route{}, leaderElsewhere(0, st.Term, t.Meta)
+		return Route{}, notLeaderError(0, st.Term, t.Meta)
 	case !o.mayForward():
-		return Route{}, leaderElsewhere(st.Leader, st.Term, t.Meta)
+		return Route{}, notLeaderError(st.Leader, st.Term, t.Meta)
 	default:
 		return Route{Node: st.Leader}, nil
 	}
 }
 
-// aside finds another node with a replica of g, which knows more; otherwise says whatever is wrong here.
-func (s *routes) aside(t *dispatch.Table, g raftcore.GroupID, o Origin, otherwise *reason.Error) (Route, error) {
+// otherReplica returns a route to another node that has a replica of g, preferring nodes that
+// accept connections. It returns the error fallback if there is no such node or the request may
+// not be forwarded.
+func (s *routes) otherReplica(t *dispatch.Table, g raftcore.GroupID, o Origin, fallback *reason.Error) (Route, error) {
 	if !o.mayForward() {
-		return Route{}, otherwise
+		return Route{}, fallback
 	}
 	nodes := s.nodesOf(t, g)
 	for _, n := range nodes {
@@ -93,10 +95,11 @@ func (s *routes) aside(t *dispatch.Table, g raftcore.GroupID, o Origin, otherwis
 			return Route{Node: n}, nil
 		}
 	}
-	return Route{}, otherwise
+	return Route{}, fallback
 }
 
-// nodesOf returns the nodes with a replica of g: its members where they are known, else as it was placed.
+// nodesOf returns the nodes that have a replica of g. It uses the Raft membership if the local
+// replica knows it, and the placement in the metadata otherwise.
 func (s *routes) nodesOf(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeID {
 	if h, ok := t.Hosted(g); ok {
 		if st := h.Board.Load(); st != nil && len(st.Voters) > 0 {
@@ -104,7 +107,7 @@ func (s *routes) nodesOf(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeI
 		}
 	}
 	var nodes []raftcore.NodeID
-	if g == raftcore.MetadataGroup { // every node is one
+	if g == raftcore.MetadataGroup { // every node has a metadata replica
 		for _, n := range t.Meta.Nodes() {
 			nodes = append(nodes, raftcore.NodeID(n.GetNodeId()))
 		}
@@ -117,25 +120,28 @@ func (s *routes) nodesOf(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeI
 	return nodes
 }
 
-// waysToLeader returns the leader, if it is heard, and then a few nodes that may hear it, unless this one was asked for that itself.
-func (s *routes) waysToLeader(o Origin, leader raftcore.NodeID, known bool) (ways []raftcore.NodeID) {
+// leaderCandidates returns the nodes to try for a request to the metadata leader: the leader if it
+// is alive, then a few live nodes that may be able to reach it. A request that was already
+// forwarded goes only to the leader.
+func (s *routes) leaderCandidates(o Origin, leader raftcore.NodeID, known bool) (candidates []raftcore.NodeID) {
 	live := s.core.Liveness()
 	if !o.mayForward() {
 		return nil
 	}
 	if known && live.Alive(leader) {
-		ways = append(ways, leader)
+		candidates = append(candidates, leader)
 	}
 	for _, n := range s.core.Table().Meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
-		if o.Hops == 0 && len(ways) < leaderAttemptsMax && id != s.core.Node() && id != leader && live.Hears(id) {
-			ways = append(ways, id)
+		if o.Hops == 0 && len(candidates) < leaderAttemptsMax && id != s.core.Node() && id != leader && live.Hears(id) {
+			candidates = append(candidates, id)
 		}
 	}
-	return ways
+	return candidates
 }
 
-// viewTimeout leaves half of the time that the caller gives for a look of this node's own.
+// viewTimeout returns how long to wait for the metadata leader's view. It leaves at least half of
+// the caller's time for falling back to the local view.
 func viewTimeout(ctx context.Context) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
 		return min(2*StatusTimeout, time.Until(deadline)/2)
@@ -143,22 +149,23 @@ func viewTimeout(ctx context.Context) time.Duration {
 	return 2 * StatusTimeout
 }
 
-// groupOf finds the group of a partition.
+// groupOf returns the Raft group of a partition.
 func groupOf(table *dispatch.Table, topic uint64, partition uint32) (raftcore.GroupID, error) {
 	t, ok := table.Meta.Topic(topic)
-	return groupIn(table, t, ok, topic, partition)
+	return partitionGroup(table, t, ok, topic, partition)
 }
 
-// positionIn is groupOf for who has read a partition, and may say so also when the topic has been deleted since: taken back, it is read from there.
-func positionIn(table *dispatch.Table, topic uint64, partition uint32) error {
+// checkCommitPartition checks that a partition exists for an offset commit. It also accepts a
+// deleted topic that can still be undeleted, so that consumers resume at the right offset if it is.
+func checkCommitPartition(table *dispatch.Table, topic uint64, partition uint32) error {
 	t, ok := table.Meta.Known(topic)
-	_, err := groupIn(table, t, ok, topic, partition)
+	_, err := partitionGroup(table, t, ok, topic, partition)
 	return err
 }
 
-func groupIn(table *dispatch.Table, t *metav1.Topic, ok bool, topic uint64, partition uint32) (raftcore.GroupID, error) {
+func partitionGroup(table *dispatch.Table, t *metav1.Topic, ok bool, topic uint64, partition uint32) (raftcore.GroupID, error) {
 	if !ok {
-		return 0, unknownID(table, topic)
+		return 0, errUnknownTopicID(table, topic)
 	}
 	if int64(partition) >= int64(len(t.GetPartitions())) {
 		return 0, errUnknownPartition(t, partition)

@@ -10,18 +10,18 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// One node's view is not the cluster's state: a link between two nodes may be cut while both are well. So questions about all
-// nodes are answered by the one that leads the metadata group, whoever is asked, and that one asks nodes which it does not
-// hear through others that do. A node that reaches no leader, not even through others, says what it sees, and that it is
-// alone.
+// One node's view can be misleading, because the link between two healthy nodes may be down.
+// Cluster-wide queries are therefore forwarded to the metadata leader, which reaches unresponsive
+// nodes through other nodes. A node that cannot reach the leader, even indirectly, returns its own
+// view and reports that it is isolated.
 
 // detailedGroupsMax limits the Raft groups in one request for detailed status.
 const detailedGroupsMax = 16
 
-// Status answers questions about nodes, groups and the cluster.
+// Status reports the status and health of nodes, Raft groups and the cluster.
 type Status struct{ *deps }
 
-// NodeStatus is this node's own view.
+// NodeStatus returns this node's status, or relays the request to the node that req selects.
 func (s *Status) NodeStatus(ctx context.Context, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -35,14 +35,14 @@ func (s *Status) NodeStatus(ctx context.Context, req *multiraftv1.NodeStatusRequ
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
 	slices.Sort(req.GetGroupIds())
-	req.GroupIds = slices.Compact(req.GetGroupIds()) // named twice, described once
+	req.GroupIds = slices.Compact(req.GetGroupIds()) // describe each group only once
 	if n := raftcore.NodeID(req.GetNodeId()); n != 0 && n != s.core.Node() {
-		return s.inspector.passOn(ctx, n, req)
+		return s.inspector.relayStatus(ctx, n, req)
 	}
 	return s.inspector.nodeStatus(ctx, req), nil
 }
 
-// DescribeGroup asks all replicas of a group for their state.
+// DescribeGroup returns the detailed status of every replica of a Raft group.
 func (s *Status) DescribeGroup(ctx context.Context, req *multiraftv1.DescribeGroupRequest) (*multiraftv1.DescribeGroupResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -66,40 +66,40 @@ func (s *Status) DescribeGroup(ctx context.Context, req *multiraftv1.DescribeGro
 		}
 	}
 	nodes := s.routes.nodesOf(t, g)
-	answers := s.inspector.askAll(ctx, nodes, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(g)}, Detail: true})
+	responses := s.inspector.askAll(ctx, nodes, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(g)}, Detail: true})
 	for _, n := range nodes {
-		resp.Replicas = append(resp.Replicas, answers[n].GetReplicas()...)
+		resp.Replicas = append(resp.Replicas, responses[n].GetReplicas()...)
 	}
 	return resp, nil
 }
 
-// ClusterStatus asks all nodes, and says what it saw.
+// ClusterStatus queries all nodes and returns a summary of the nodes and Raft groups.
 func (s *Status) ClusterStatus(ctx context.Context, req *multiraftv1.ClusterStatusRequest) (*multiraftv1.ClusterStatusResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	if resp, ok, err := asLeaderSees[multiraftv1.ClusterStatusResponse](ctx, s.routes, req); ok || err != nil {
-		return resp, refused(s.core, err)
+	if resp, ok, err := queryLeaderView[multiraftv1.ClusterStatusResponse](ctx, s.routes, req); ok || err != nil {
+		return resp, clientError(s.core, err)
 	}
 	resp := s.inspector.clusterView(ctx).Status()
 	resp.ClusterId, resp.Recovery = s.cfg.Cluster, s.cfg.Recovery
 	return resp, nil
 }
 
-// ClusterHealth judges what all nodes say.
+// ClusterHealth queries all nodes and returns the cluster's health report.
 func (s *Status) ClusterHealth(ctx context.Context, req *multiraftv1.ClusterHealthRequest) (*multiraftv1.ClusterHealthResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	if resp, ok, err := asLeaderSees[multiraftv1.ClusterHealthResponse](ctx, s.routes, req); ok || err != nil {
-		return resp, refused(s.core, err)
+	if resp, ok, err := queryLeaderView[multiraftv1.ClusterHealthResponse](ctx, s.routes, req); ok || err != nil {
+		return resp, clientError(s.core, err)
 	}
 	return s.inspector.clusterView(ctx).Health(s.cfg.Gate.On()), nil
 }
 
-// CanStop says whether every group goes on without a node.
+// CanStop reports whether every Raft group would keep its quorum if a node stopped.
 func (s *Status) CanStop(ctx context.Context, req *multiraftv1.CanStopRequest) (*multiraftv1.CanStopResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -107,8 +107,8 @@ func (s *Status) CanStop(ctx context.Context, req *multiraftv1.CanStopRequest) (
 	defer s.calls.Exit()
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
-	if resp, ok, err := asLeaderSees[multiraftv1.CanStopResponse](ctx, s.routes, req); ok || err != nil {
-		return resp, refused(s.core, err)
+	if resp, ok, err := queryLeaderView[multiraftv1.CanStopResponse](ctx, s.routes, req); ok || err != nil {
+		return resp, clientError(s.core, err)
 	}
 	n, meta := raftcore.NodeID(req.GetNodeId()), s.core.Table().Meta
 	if _, known := meta.Node(n); !known {
@@ -121,12 +121,12 @@ func (s *Status) CanStop(ctx context.Context, req *multiraftv1.CanStopRequest) (
 	return &multiraftv1.CanStopResponse{CanStop: len(reasons) == 0, Reasons: reasons}, nil
 }
 
-// Replicas returns what the boards of this node's replicas show, by group.
+// Replicas returns the published status of every local replica, sorted by Raft group.
 func (s *Status) Replicas(ctx context.Context) []*multiraftv1.ReplicaStatus {
 	return s.inspector.nodeStatus(ctx, &multiraftv1.NodeStatusRequest{}).GetReplicas()
 }
 
-// Replica returns this node's replica of a group with its own account of itself; nil when there is none here.
+// Replica returns the detailed status of the local replica of g, or nil if there is none.
 func (s *Status) Replica(ctx context.Context, g raftcore.GroupID) *multiraftv1.ReplicaStatus {
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()

@@ -29,22 +29,22 @@ func (s *Topics) CreateTopic(ctx context.Context, req *multiraftv1.CreateTopicRe
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
 	if err := metadata.ValidateTopic(req.GetName(), req.GetPartitions(), req.GetReplicas()); err != nil {
-		return nil, refused(s.core, err)
+		return nil, clientError(s.core, err)
 	}
 	if n := len(req.GetRequestId()); n != metadata.RequestIDBytes {
 		return nil, reason.InvalidField("request_id", "the request ID has %d bytes, but must have exactly %d bytes", n, metadata.RequestIDBytes)
 	}
-	if err := cmp.Or(s.maySet(req.GetSettings()), s.mayBegin(req)); err != nil {
+	if err := cmp.Or(s.checkSettingsSupported(req.GetSettings()), s.checkFirstOffsets(req)); err != nil {
 		return nil, err
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostUnknown, req,
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateTopicResponse, error) {
-			return s.createHere(ctx, h, req)
+			return s.createAsLeader(ctx, h, req)
 		})
 }
 
-func (s *Topics) createHere(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.CreateTopicRequest) (*multiraftv1.CreateTopicResponse, error) {
-	if err := s.raiseCluster(ctx, h); err != nil {
+func (s *Topics) createAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.CreateTopicRequest) (*multiraftv1.CreateTopicResponse, error) {
+	if err := s.raiseClusterVersion(ctx, h); err != nil {
 		return nil, err
 	}
 	config, err := s.configOf(req)
@@ -52,11 +52,11 @@ func (s *Topics) createHere(ctx context.Context, h *dispatch.Hosted, req *multir
 		return nil, err
 	}
 	if len(req.GetFirstOffsets()) > 0 && !s.core.Version().Has(raftcore.FeatureFirstOffsets) {
-		return nil, notYet(s.core, beginningKept, raftcore.FeatureFirstOffsets)
+		return nil, errNeedsUpgrade(s.core, descFirstOffsets, raftcore.FeatureFirstOffsets)
 	}
 	o, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: req.GetName(), Partitions: req.GetPartitions(), Replicas: req.GetReplicas(), RequestId: req.GetRequestId(),
-		Config: config, Away: s.away(), FirstOffsets: req.GetFirstOffsets()}}})
+		Config: config, Away: s.unavailableNodes(), FirstOffsets: req.GetFirstOffsets()}}})
 	if err != nil {
 		return nil, err
 	}
@@ -67,20 +67,21 @@ func (s *Topics) createHere(ctx context.Context, h *dispatch.Hosted, req *multir
 	return &multiraftv1.CreateTopicResponse{TopicId: topic.GetTopicId(), Ready: s.AwaitLeaders(ctx, topic), FirstOffsets: topic.GetFirstOffsets()}, nil
 }
 
-// configOf is how a new topic is set.
+// configOf validates and returns the config of a new topic.
 func (s *Topics) configOf(req *multiraftv1.CreateTopicRequest) (*metav1.TopicConfig, error) {
 	config := topicConfig(req.GetRetention())
 	switch {
 	case len(req.GetSettings()) == 0:
 		return config, nil
 	case !s.core.Version().Has(raftcore.FeatureTopicSettings):
-		return nil, notYet(s.core, settingsKept, raftcore.FeatureTopicSettings)
+		return nil, errNeedsUpgrade(s.core, descTopicSettings, raftcore.FeatureTopicSettings)
 	}
 	return applySettings(s.cfg.RecordBytesMax, config, req.GetReplicas(), settingsOf(req.GetSettings()))
 }
 
-// away returns the nodes that had better not get replicas of a new topic: it would have fewer than it should, or no leader.
-func (s *Topics) away() (nodes []uint64) {
+// unavailableNodes returns the nodes that are down or shutting down. New partitions avoid them,
+// because they would start under-replicated or leaderless.
+func (s *Topics) unavailableNodes() (nodes []uint64) {
 	live, meta := s.core.Liveness(), s.core.Table().Meta
 	for _, n := range meta.Nodes() {
 		if id := raftcore.NodeID(n.GetNodeId()); !live.Alive(id) || live.Leaving(id) {
@@ -90,8 +91,8 @@ func (s *Topics) away() (nodes []uint64) {
 	return nodes
 }
 
-// AwaitLeaders waits until every partition has a leader and this node's table has the topic, so that ListTopics
-// has it too, or until shortly before ctx ends.
+// AwaitLeaders waits until every partition has a leader and the topic is in the local metadata, so
+// that ListTopics includes it. It gives up and returns false shortly before ctx expires.
 func (s *Topics) AwaitLeaders(ctx context.Context, topic *metav1.Topic) bool {
 	if deadline, ok := ctx.Deadline(); ok {
 		left := time.Until(deadline)
@@ -104,14 +105,14 @@ func (s *Topics) AwaitLeaders(ctx context.Context, topic *metav1.Topic) bool {
 		leaderless[p.GetGroupId()] = p
 	}
 	return s.calls.Poll(ctx, func() bool {
-		s.dropLed(ctx, leaderless)
+		s.removeElected(ctx, leaderless)
 		here, _ := s.core.Table().Meta.Topic(topic.GetTopicId())
 		return len(here.GetPartitions()) >= len(topic.GetPartitions()) && len(leaderless) == 0
 	})
 }
 
-// dropLed removes the groups of which some replica knows a leader.
-func (s *Topics) dropLed(ctx context.Context, leaderless map[uint64]*metav1.Partition) {
+// removeElected removes from leaderless every Raft group for which some replica reports a leader.
+func (s *Topics) removeElected(ctx context.Context, leaderless map[uint64]*metav1.Partition) {
 	t := s.core.Table()
 	unknown := map[uint64]*multiraftv1.PartitionInfo{}
 	for g, p := range leaderless {
@@ -136,7 +137,7 @@ func (s *Topics) dropLed(ctx context.Context, leaderless map[uint64]*metav1.Part
 	}
 }
 
-// ListTopics lists all topics: as the metadata leader knows them, or, when it can't be asked, as this node does.
+// ListTopics lists all topics. It uses the local metadata if the metadata leader is unreachable.
 func (s *Topics) ListTopics(ctx context.Context, req *multiraftv1.ListTopicsRequest) (*multiraftv1.ListTopicsResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -156,7 +157,8 @@ func (s *Topics) ListTopics(ctx context.Context, req *multiraftv1.ListTopicsRequ
 	return resp, nil
 }
 
-// AddPartitions gives a topic more partitions, and waits until they have leaders.
+// AddPartitions increases a topic's partition count and waits until the new partitions have
+// leaders.
 func (s *Topics) AddPartitions(ctx context.Context, req *multiraftv1.AddPartitionsRequest) (*multiraftv1.AddPartitionsResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -164,25 +166,26 @@ func (s *Topics) AddPartitions(ctx context.Context, req *multiraftv1.AddPartitio
 	defer s.calls.Exit()
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
-	if known, _ := s.core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAddPartitions) { // the leader may be of a build that knows no such call
-		return nil, notYet(s.core, partitionsAdded, raftcore.FeatureAddPartitions)
+	// The leader may run an older build that lacks this RPC.
+	if known, _ := s.core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAddPartitions) {
+		return nil, errNeedsUpgrade(s.core, descAddPartitions, raftcore.FeatureAddPartitions)
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostUnknown, req,
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AddPartitionsResponse, error) {
-			return s.addHere(ctx, h, req)
+			return s.addPartitionsAsLeader(ctx, h, req)
 		})
 }
 
-func (s *Topics) addHere(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.AddPartitionsRequest) (*multiraftv1.AddPartitionsResponse, error) {
+func (s *Topics) addPartitionsAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.AddPartitionsRequest) (*multiraftv1.AddPartitionsResponse, error) {
 	id, err := topicIDOf(s.core.Table(), req)
 	if err != nil {
 		return nil, err
 	}
 	if !s.core.Version().Has(raftcore.FeatureAddPartitions) {
-		return nil, notYet(s.core, partitionsAdded, raftcore.FeatureAddPartitions)
+		return nil, errNeedsUpgrade(s.core, descAddPartitions, raftcore.FeatureAddPartitions)
 	}
 	o, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_AddPartitions{AddPartitions: &metav1.AddPartitions{
-		TopicId: id, Partitions: req.GetPartitions(), Away: s.away()}}})
+		TopicId: id, Partitions: req.GetPartitions(), Away: s.unavailableNodes()}}})
 	if err != nil {
 		return nil, err
 	}
@@ -193,14 +196,15 @@ func (s *Topics) addHere(ctx context.Context, h *dispatch.Hosted, req *multiraft
 	return &multiraftv1.AddPartitionsResponse{TopicId: id, Partitions: uint32(len(topic.GetPartitions())), Ready: s.AwaitLeaders(ctx, topic)}, nil
 }
 
-// topicNamer is a request that names a topic, by name or id.
-type topicNamer interface {
+// topicRef is a request that identifies a topic by name or by ID.
+type topicRef interface {
 	GetName() string
 	GetTopicId() uint64
 }
 
-// topicIDOf resolves a name, as this node knows it. An id stays what it is: the machine judges it.
-func topicIDOf(table *dispatch.Table, req topicNamer) (uint64, error) {
+// topicIDOf returns the ID of the topic that req identifies. A name is resolved from the local
+// metadata. An ID is returned unchecked, because the state machine validates it.
+func topicIDOf(table *dispatch.Table, req topicRef) (uint64, error) {
 	if id := req.GetTopicId(); id != 0 {
 		return id, nil
 	}
@@ -209,7 +213,7 @@ func topicIDOf(table *dispatch.Table, req topicNamer) (uint64, error) {
 	}
 	t, ok := table.Meta.TopicByName(req.GetName())
 	if !ok {
-		return 0, noTopic(table, "no topic named %.80q", req.GetName())
+		return 0, errUnknownTopic(table, "no topic named %.80q", req.GetName())
 	}
 	return t.GetTopicId(), nil
 }

@@ -17,12 +17,12 @@ import (
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-// retentionProto is how the API says how long a topic's records are kept.
+// retentionProto converts a topic's retention config to its API form.
 func retentionProto(c *metav1.TopicConfig) *multiraftv1.Retention {
 	return &multiraftv1.Retention{RetentionMs: c.GetRetentionMs(), RetentionBytes: c.GetRetentionBytes()}
 }
 
-// topicConfig is the way back; nil where nothing is asked for.
+// topicConfig converts retention from its API form. It returns nil if no limit is set.
 func topicConfig(r *multiraftv1.Retention) *metav1.TopicConfig {
 	if r.GetRetentionMs() == 0 && r.GetRetentionBytes() == 0 {
 		return nil
@@ -30,7 +30,7 @@ func topicConfig(r *multiraftv1.Retention) *metav1.TopicConfig {
 	return &metav1.TopicConfig{RetentionMs: r.GetRetentionMs(), RetentionBytes: r.GetRetentionBytes()}
 }
 
-// settingsProto is how the API lists settings; settingsOf is the way back.
+// settingsProto converts topic configs to their API form. settingsOf is its inverse.
 func settingsProto(list []*metav1.TopicSetting) (all []*multiraftv1.TopicSetting) {
 	for _, s := range list {
 		all = append(all, &multiraftv1.TopicSetting{Name: s.GetName(), Value: s.Value})
@@ -45,7 +45,7 @@ func settingsOf(list []*multiraftv1.TopicSetting) (all []*metav1.TopicSetting) {
 	return all
 }
 
-// applySettings returns the config that a topic gets when some of Kafka's settings change.
+// applySettings validates changes to a topic's Kafka configs and returns the resulting config.
 func applySettings(recordBytesMax int, c *metav1.TopicConfig, replicas uint32, changes []*metav1.TopicSetting) (*metav1.TopicConfig, error) {
 	next, err := settings.Apply(settings.Topic{Config: c, Replicas: int(replicas), BytesMax: recordBytesMax}, changes)
 	if err != nil {
@@ -54,8 +54,8 @@ func applySettings(recordBytesMax int, c *metav1.TopicConfig, replicas uint32, c
 	return next, nil
 }
 
-// AlterTopic changes how long a topic's records are kept, and answers when none goes by what was before; or how many replicas
-// its partitions should have.
+// AlterTopic changes a topic's retention, replication factor or Kafka configs. After a retention
+// change, it returns only when no partition leader uses the previous retention.
 func (s *Topics) AlterTopic(ctx context.Context, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -66,24 +66,24 @@ func (s *Topics) AlterTopic(ctx context.Context, req *multiraftv1.AlterTopicRequ
 	if req.RetentionMs == nil && req.RetentionBytes == nil && req.Replicas == nil && len(req.GetSettings()) == 0 {
 		return nil, reason.InvalidField("retention_ms", "the request changes nothing; set retention_ms, retention_bytes, replicas or settings")
 	}
-	if err := cmp.Or(s.mayResize(req), s.maySet(req.GetSettings())); err != nil {
+	if err := cmp.Or(s.checkResizeSupported(req), s.checkSettingsSupported(req.GetSettings())); err != nil {
 		return nil, err
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostUnknown, req,
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterTopicResponse, error) {
-			return s.alterHere(ctx, h, req)
+			return s.alterAsLeader(ctx, h, req)
 		})
 }
 
-func (s *Topics) alterHere(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
+func (s *Topics) alterAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
 	id, err := topicIDOf(s.core.Table(), req)
 	if err != nil {
 		return nil, err
 	}
 	if req.Replicas != nil && !s.core.Version().Has(raftcore.FeatureAlterReplicationFactor) {
-		return nil, notYet(s.core, replicasAltered, raftcore.FeatureAlterReplicationFactor)
+		return nil, errNeedsUpgrade(s.core, descAlterReplication, raftcore.FeatureAlterReplicationFactor)
 	}
-	change, err := s.change(id, req)
+	change, err := s.alterCommand(id, req)
 	if err != nil {
 		return nil, err
 	}
@@ -102,15 +102,16 @@ func (s *Topics) alterHere(ctx context.Context, h *dispatch.Hosted, req *multira
 		Settings: settingsProto(topic.GetConfig().GetSettings())}, err
 }
 
-// change is the command for a request. Settings may change how long records are kept, and may not fit another number of replicas.
-func (s *Topics) change(id uint64, req *multiraftv1.AlterTopicRequest) (*metav1.AlterTopic, error) {
+// alterCommand builds the metadata command for req. Kafka configs can imply a retention change, and
+// they must be valid for the new replication factor.
+func (s *Topics) alterCommand(id uint64, req *multiraftv1.AlterTopicRequest) (*metav1.AlterTopic, error) {
 	c := &metav1.AlterTopic{TopicId: id, RetentionMs: req.RetentionMs, RetentionBytes: req.RetentionBytes, Replicas: req.Replicas, Settings: settingsOf(req.GetSettings())}
 	topic, ok := s.core.Table().Meta.Topic(id)
 	if !ok || len(req.GetSettings()) == 0 && (req.Replicas == nil || len(topic.GetConfig().GetSettings()) == 0) {
-		return c, nil // the machine judges the rest
+		return c, nil // the state machine validates everything else
 	}
 	if len(req.GetSettings()) > 0 && !s.core.Version().Has(raftcore.FeatureTopicSettings) {
-		return nil, notYet(s.core, settingsKept, raftcore.FeatureTopicSettings)
+		return nil, errNeedsUpgrade(s.core, descTopicSettings, raftcore.FeatureTopicSettings)
 	}
 	before := topic.GetConfig()
 	next, err := applySettings(s.cfg.RecordBytesMax, before, cmp.Or(req.GetReplicas(), topic.GetReplicas()), c.GetSettings())
@@ -126,11 +127,12 @@ func (s *Topics) change(id uint64, req *multiraftv1.AlterTopicRequest) (*metav1.
 	return c, nil
 }
 
-// renewSettings has the leaders of all partitions of a topic ask for its settings anew before they drop another record, and
-// says which have not been reached in time (actors.RenewSettings). Leaders of builds from before only confirm that they lead:
-// there the settings hold as soon as their node has heard of them.
+// renewSettings makes every partition leader of a topic reload its settings before deleting more
+// records (see actors.RenewSettings). The error lists the partitions that did not confirm in time.
+// Leaders on older builds only confirm their leadership; they use the new settings as soon as their
+// node has applied the change.
 func (s *Topics) renewSettings(ctx context.Context, topic *metav1.Topic) error {
-	own := WithOrigin(ctx, Origin{}) // these are questions of this node, forwarded for nobody
+	own := WithOrigin(ctx, Origin{}) // these are this node's own requests, so reset the hop count
 	ctx, cancel := context.WithTimeout(own, min(renewTimeoutMax, renewElectionTimeouts*s.cfg.ElectionTimeout))
 	defer cancel()
 	left, err := partitionsOf(topic, nil)
@@ -147,14 +149,14 @@ func (s *Topics) renewSettings(ctx context.Context, topic *metav1.Topic) error {
 		topic.GetName(), partitionList(left))
 }
 
-// Leaders are waited for as long as an election may take, and shorter than clients wait for one attempt, so that they hear
-// which partitions are left.
+// renewSettings waits long enough for an election, but less than a client's timeout for one
+// attempt, so that the client receives the list of unconfirmed partitions.
 const (
 	renewElectionTimeouts = 3
 	renewTimeoutMax       = 3 * time.Second
 )
 
-// renewOnce asks each node once, for all that it leads, and returns the partitions that are left.
+// renewOnce sends one request to each leader node and returns the partitions that did not confirm.
 func (s *Topics) renewOnce(ctx context.Context, topic *metav1.Topic, partitions []uint32) (left []uint32) {
 	led := map[uint64][]*multiraftv1.PartitionInfo{}
 	for _, info := range s.inspector.partitionInfos(ctx, topic, partitions) {
@@ -164,7 +166,7 @@ func (s *Topics) renewOnce(ctx context.Context, topic *metav1.Topic, partitions 
 	var wg sync.WaitGroup
 	for _, infos := range led {
 		wg.Go(func() {
-			if s.inspector.confirm(ctx, topic, infos, true) == nil {
+			if s.inspector.confirmBounds(ctx, topic, infos, true) == nil {
 				return
 			}
 			mu.Lock()
@@ -179,7 +181,7 @@ func (s *Topics) renewOnce(ctx context.Context, topic *metav1.Topic, partitions 
 	return left
 }
 
-// partitionList names some partitions.
+// partitionList formats partition numbers for an error message and truncates a long list.
 func partitionList(all []uint32) string {
 	if len(all) <= health.ReasonsPerKindMax {
 		return fmt.Sprintf("partitions %v", all)

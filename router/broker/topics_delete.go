@@ -16,7 +16,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// DeleteTopic deletes a topic. If it can be taken back its replicas stop, else the nodes delete them when they have applied the order.
+// DeleteTopic deletes a topic. If the cluster keeps deleted topics for undeletion, the replicas
+// only stop. Otherwise each node removes its replicas when it applies the command.
 func (s *Topics) DeleteTopic(ctx context.Context, req *multiraftv1.DeleteTopicRequest) (*multiraftv1.DeleteTopicResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -24,13 +25,13 @@ func (s *Topics) DeleteTopic(ctx context.Context, req *multiraftv1.DeleteTopicRe
 	defer s.calls.Exit()
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostUnknown, req,
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteTopicResponse, error) {
-			return s.deleteHere(ctx, h, req)
+			return s.deleteAsLeader(ctx, h, req)
 		})
 }
 
-func (s *Topics) deleteHere(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DeleteTopicRequest) (*multiraftv1.DeleteTopicResponse, error) {
+func (s *Topics) deleteAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DeleteTopicRequest) (*multiraftv1.DeleteTopicResponse, error) {
 	meta := s.core.Table().Meta
 	id, err := topicIDOf(s.core.Table(), req)
 	if err != nil {
@@ -38,7 +39,7 @@ func (s *Topics) deleteHere(ctx context.Context, h *dispatch.Hosted, req *multir
 	}
 	resp := &multiraftv1.DeleteTopicResponse{TopicId: id}
 	c := &metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: id}}}
-	if _, waits := meta.DeletedTopic(id); waits && req.GetNow() {
+	if _, kept := meta.DeletedTopic(id); kept && req.GetNow() {
 		c = &metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: id}}}
 	} else if topic, ok := meta.Topic(id); ok && !req.GetNow() && s.core.Version().Has(raftcore.FeatureUndelete) && meta.KeepDeletedMillis() > 0 {
 		d := c.GetDeleteTopic()
@@ -50,7 +51,8 @@ func (s *Topics) deleteHere(ctx context.Context, h *dispatch.Hosted, req *multir
 	return resp, err
 }
 
-// agreedTime is how late it is by the clocks of most nodes; 0 = they do not agree.
+// agreedTime returns the cluster time in Unix milliseconds, or 0 if no majority of the nodes'
+// clocks agrees.
 func (s *Topics) agreedTime() int64 {
 	if t := s.core.Time(); t.Agreed {
 		return t.Millis
@@ -58,8 +60,9 @@ func (s *Topics) agreedTime() int64 {
 	return 0
 }
 
-// recordBytes is how many bytes the records of a topic have, each counted once; 0 = not all partitions are known. It is for people, and asks
-// others only for what has no replica here.
+// recordBytes returns the size of a topic's records, counting one replica per partition, or 0 if
+// any partition's size is unknown. The value is only for display. Other nodes are queried only for
+// partitions without a local replica.
 func (s *Topics) recordBytes(ctx context.Context, t *metav1.Topic) (bytes uint64) {
 	ask := map[raftcore.NodeID][]uint64{}
 	missing := 0
@@ -80,7 +83,7 @@ func (s *Topics) recordBytes(ctx context.Context, t *metav1.Topic) (bytes uint64
 		return bytes
 	}
 	nodes := make([]raftcore.NodeID, 0, len(ask))
-	for n := range ask { // each is asked at once: the order does not matter
+	for n := range ask { // the nodes are queried concurrently, so the order does not matter
 		nodes = append(nodes, n)
 	}
 	for _, resp := range s.inspector.askEach(ctx, nodes, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
@@ -97,15 +100,16 @@ func (s *Topics) recordBytes(ctx context.Context, t *metav1.Topic) (bytes uint64
 	return bytes
 }
 
-// mayUndelete keeps calls that earlier builds do not know away from a leader that might be of one.
-func (s *Topics) mayUndelete() error {
+// checkUndeleteSupported returns an error unless every node's build supports undeletion. Otherwise
+// the request could reach a metadata leader that lacks the RPC.
+func (s *Topics) checkUndeleteSupported() error {
 	if known, _ := s.core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureUndelete) {
-		return notYet(s.core, deletedKept, raftcore.FeatureUndelete)
+		return errNeedsUpgrade(s.core, descUndelete, raftcore.FeatureUndelete)
 	}
 	return nil
 }
 
-// UndeleteTopic takes a deleted topic back, and waits until its partitions have leaders.
+// UndeleteTopic restores a deleted topic and waits until its partitions have leaders.
 func (s *Topics) UndeleteTopic(ctx context.Context, req *multiraftv1.UndeleteTopicRequest) (*multiraftv1.UndeleteTopicResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -113,26 +117,27 @@ func (s *Topics) UndeleteTopic(ctx context.Context, req *multiraftv1.UndeleteTop
 	defer s.calls.Exit()
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
-	if err := s.mayUndelete(); err != nil {
+	if err := s.checkUndeleteSupported(); err != nil {
 		return nil, err
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostUnknown, req,
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UndeleteTopicResponse, error) {
-			return s.undeleteHere(ctx, h, req)
+			return s.undeleteAsLeader(ctx, h, req)
 		})
 }
 
-func (s *Topics) undeleteHere(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.UndeleteTopicRequest) (*multiraftv1.UndeleteTopicResponse, error) {
+func (s *Topics) undeleteAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.UndeleteTopicRequest) (*multiraftv1.UndeleteTopicResponse, error) {
 	if !s.core.Version().Has(raftcore.FeatureUndelete) {
-		return nil, notYet(s.core, deletedKept, raftcore.FeatureUndelete)
+		return nil, errNeedsUpgrade(s.core, descUndelete, raftcore.FeatureUndelete)
 	}
 	table := s.core.Table()
 	id, err := deletedIDOf(table, req)
 	if err != nil {
 		return nil, err
 	}
-	now := cmp.Or(s.agreedTime(), time.Now().UnixMilli()) // without a time, retention could empty the topic immediately
-	// Who may make rules brings them along to another name.
+	// Fall back to the local clock: without a time, retention could empty the topic immediately.
+	now := cmp.Or(s.agreedTime(), time.Now().UnixMilli())
+	// The topic's ACLs move to the new name only if the caller may manage ACLs.
 	c := &metav1.UndeleteTopic{TopicId: id, Name: req.GetNewName(), TimeMs: now, Rules: s.cfg.Gate.Allows(ctx, acl.Alter, acl.TheCluster)}
 	o, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: c}})
 	was, _ := table.Meta.DeletedTopic(id)
@@ -156,7 +161,8 @@ func (s *Topics) undeleteHere(ctx context.Context, h *dispatch.Hosted, req *mult
 	return resp, nil
 }
 
-// deletedIDOf resolves the name that deleted topics had: the latest is meant.
+// deletedIDOf returns the ID of the deleted topic that req identifies. If several deleted topics
+// had the name, it selects the most recently deleted one.
 func deletedIDOf(table *dispatch.Table, req *multiraftv1.UndeleteTopicRequest) (uint64, error) {
 	if id := req.GetTopicId(); id != 0 {
 		return id, nil
@@ -164,14 +170,15 @@ func deletedIDOf(table *dispatch.Table, req *multiraftv1.UndeleteTopicRequest) (
 	if req.GetName() == "" {
 		return 0, reason.InvalidField("topic", "the request must identify a topic: set the name or topic_id field")
 	}
-	had := table.Meta.DeletedNamed(req.GetName())
-	if len(had) == 0 {
-		return 0, noTopic(table, "no deleted topic named %.80q is available to undelete; list deleted topics with: mrctl topic list --deleted", req.GetName())
+	matches := table.Meta.DeletedNamed(req.GetName())
+	if len(matches) == 0 {
+		return 0, errUnknownTopic(table, "no deleted topic named %.80q is available to undelete; list deleted topics with: mrctl topic list --deleted", req.GetName())
 	}
-	return had[0].GetTopic().GetTopicId(), nil
+	return matches[0].GetTopic().GetTopicId(), nil
 }
 
-// ListDeletedTopics lists the deleted topics that can be taken back, as ListTopics does those that there are.
+// ListDeletedTopics lists the deleted topics that can still be undeleted. It uses the local
+// metadata if the metadata leader is unreachable.
 func (s *Topics) ListDeletedTopics(ctx context.Context, req *multiraftv1.ListDeletedTopicsRequest) (*multiraftv1.ListDeletedTopicsResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -179,7 +186,8 @@ func (s *Topics) ListDeletedTopics(ctx context.Context, req *multiraftv1.ListDel
 	defer s.calls.Exit()
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
-	if s.mayUndelete() != nil { // the cluster keeps none, and its leader may not know the question
+	// Until every node supports undeletion, no topics are kept and the leader may lack this RPC.
+	if s.checkUndeleteSupported() != nil {
 		return &multiraftv1.ListDeletedTopicsResponse{}, nil
 	}
 	if resp, ok := askMetadataLeader[multiraftv1.ListDeletedTopicsResponse](ctx, s.routes, req); ok {
@@ -206,7 +214,7 @@ func byNameLatestFirst(a, b *metav1.DeletedTopic) int {
 	return cmp.Or(cmp.Compare(a.GetTopic().GetName(), b.GetTopic().GetName()), metadata.EarlierDeleted(b, a))
 }
 
-// KeepDeletedTopics sets for how long deleted topics can be taken back.
+// KeepDeletedTopics sets how long deleted topics remain available for undeletion.
 func (s *Topics) KeepDeletedTopics(ctx context.Context, req *multiraftv1.KeepDeletedTopicsRequest) (*multiraftv1.KeepDeletedTopicsResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -214,13 +222,13 @@ func (s *Topics) KeepDeletedTopics(ctx context.Context, req *multiraftv1.KeepDel
 	defer s.calls.Exit()
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
-	if err := s.mayUndelete(); err != nil {
+	if err := s.checkUndeleteSupported(); err != nil {
 		return nil, err
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, lostUnknown, req,
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.KeepDeletedTopicsResponse, error) {
 			if !s.core.Version().Has(raftcore.FeatureUndelete) {
-				return nil, notYet(s.core, deletedKept, raftcore.FeatureUndelete)
+				return nil, errNeedsUpgrade(s.core, descUndelete, raftcore.FeatureUndelete)
 			}
 			_, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{KeepDeletedMs: &req.KeepMs}}})
 			return &multiraftv1.KeepDeletedTopicsResponse{}, err

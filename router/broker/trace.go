@@ -12,14 +12,16 @@ import (
 )
 
 const (
-	// TraceparentKey is both the metadata of a call and the header of a record in which W3C Trace Context travels.
+	// TraceparentKey is the gRPC metadata key and the record header that carry a W3C trace context.
 	TraceparentKey = "traceparent"
-	// recordLinksMax bounds how many traces of the records of one batch its append names.
+	// recordLinksMax limits the links from an append's span to the traces of its records.
 	recordLinksMax  = 16
 	messagingSystem = "multiraft"
 )
 
-// StartSpan decides whether an item is sampled: by its caller, by who made its records, or by this node. nil = it is not.
+// StartSpan starts the span of an append, or returns nil if the append is not sampled. The sampling
+// decision comes from the item's trace context, else from its record headers, else from this node's
+// tracer.
 func (s *Appender) StartSpan(it *multiraftv1.AppendItem) *trace.Span {
 	parent, decision := trace.Parse(it.GetTraceparent())
 	var links []trace.Context
@@ -37,7 +39,7 @@ func (s *Appender) StartSpan(it *multiraftv1.AppendItem) *trace.Span {
 	return span.As(trace.Server)
 }
 
-// DescribeSpan says what an append is about, in OpenTelemetry's words and ours.
+// DescribeSpan sets the OpenTelemetry messaging attributes and the Raft group on an append's span.
 func (s *Appender) DescribeSpan(span *trace.Span, it *multiraftv1.AppendItem) *trace.Span {
 	meta := s.core.Table().Meta
 	topic := strconv.FormatUint(it.GetTopicId(), 10)
@@ -58,7 +60,8 @@ func (s *Appender) DescribeSpan(span *trace.Span, it *multiraftv1.AppendItem) *t
 		trace.Number(trace.AttrBatchCount, records), trace.Number(trace.AttrBodyBytes, size))
 }
 
-// traceBatch begins the span of an append, if it is sampled. Who made the records may have said so in their headers.
+// traceBatch starts and describes the span of an append, or returns nil if it is not sampled. plain
+// is the decompressed batch, whose record headers may carry a trace context.
 func (s *Appender) traceBatch(it *multiraftv1.AppendItem, plain []byte) *trace.Span {
 	if s.cfg.Tracer == nil {
 		return nil
@@ -77,8 +80,8 @@ func groupAttr(t *metav1.Topic, partition uint32) []trace.Attr {
 	return []trace.Attr{trace.Number(trace.AttrGroup, t.GetPartitions()[partition].GetGroupId())}
 }
 
-// recordContexts finds the contexts in the headers of an item's records: the first sampled one is the parent, others
-// are links.
+// recordContexts extracts the trace contexts from an item's record headers. The first sampled
+// context becomes the parent, and the others become links.
 func recordContexts(it *multiraftv1.AppendItem) (parent trace.Context, links []trace.Context, d trace.Decision) {
 	take := func(value []byte) {
 		c, decision := trace.Parse(string(value))
@@ -105,7 +108,7 @@ func recordContexts(it *multiraftv1.AppendItem) (parent trace.Context, links []t
 	}
 	records, err := recordbatch.Decode(batch)
 	if err != nil {
-		return trace.Context{}, nil, trace.Undecided // it will be refused, with a reason
+		return trace.Context{}, nil, trace.Undecided // validation rejects the batch later
 	}
 	for i := range records {
 		for _, h := range records[i].Headers {
@@ -117,7 +120,7 @@ func recordContexts(it *multiraftv1.AppendItem) (parent trace.Context, links []t
 	return parent, links, d
 }
 
-// ReceiptAttrs are what an acknowledgement says.
+// ReceiptAttrs returns the span attributes that describe an acknowledgement.
 func ReceiptAttrs(r *multiraftv1.Receipt) []trace.Attr {
 	attrs := []trace.Attr{
 		trace.Number(trace.AttrTerm, r.GetTerm()), trace.Number(trace.AttrIndex, r.GetIndex()),
@@ -129,10 +132,10 @@ func ReceiptAttrs(r *multiraftv1.Receipt) []trace.Attr {
 	return attrs
 }
 
-// spanKey is where a sampled call's span is in its context.
+// spanKey is the context key for the span of a sampled call.
 type spanKey struct{}
 
-// SpanOf returns the span of the call that ctx belongs to; nil = it is not sampled.
+// SpanOf returns the span of the call that ctx belongs to, or nil if the call is not sampled.
 func SpanOf(ctx context.Context) *trace.Span {
 	span, _ := ctx.Value(spanKey{}).(*trace.Span)
 	return span

@@ -9,13 +9,13 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
-// samples is a tracer that samples traces as it is told, and every context.
-type samples struct {
+// fakeTracer samples every span that has a parent. It samples root spans only if roots is true.
+type fakeTracer struct {
 	roots bool
 	spans int
 }
 
-func (s *samples) Start(name string, parent trace.Context) *trace.Span {
+func (s *fakeTracer) Start(name string, parent trace.Context) *trace.Span {
 	if !parent.Valid() && !s.roots {
 		return nil
 	}
@@ -23,8 +23,8 @@ func (s *samples) Start(name string, parent trace.Context) *trace.Span {
 	return trace.New(name, trace.Context{TraceID: [16]byte{1}, SpanID: [8]byte{byte(s.spans)}}, parent.SpanID, time.Time{}, nil)
 }
 
-func TestAnAppendThatNobodySamplesCostsNoAllocation(t *testing.T) {
-	s := newBroker(t, Config{Tracer: &samples{}}).Appender
+func TestUnsampledAppendDoesNotAllocate(t *testing.T) {
+	s := newBroker(t, Config{Tracer: &fakeTracer{}}).Appender
 	it := &multiraftv1.AppendItem{TopicId: 1, Content: &multiraftv1.AppendItem_Batch{Batch: make([]byte, 1024)}}
 	if per := testing.AllocsPerRun(100, func() {
 		if s.proposer.startDispatch(s.StartSpan(it)) != nil || s.traceBatch(it, it.GetBatch()) != nil {
@@ -36,12 +36,12 @@ func TestAnAppendThatNobodySamplesCostsNoAllocation(t *testing.T) {
 }
 
 const (
-	sampledA = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
-	sampledB = "00-1bf7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
-	dropped  = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
+	sampledA  = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+	sampledB  = "00-1bf7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+	unsampled = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
 )
 
-func TestTheContextOfAnAppendIsItsOwnElseThatOfItsRecords(t *testing.T) {
+func TestAppendSpanFallsBackToRecordHeaders(t *testing.T) {
 	t.Parallel()
 	header := func(values ...string) []recordbatch.Record {
 		var records []recordbatch.Record
@@ -60,18 +60,18 @@ func TestTheContextOfAnAppendIsItsOwnElseThatOfItsRecords(t *testing.T) {
 	}{
 		{"none", "", nil, true, false, "", 0},
 		{"its own", sampledA, header(sampledB), true, true, sampledA, 0},
-		{"its own, which is not sampled", dropped, header(sampledB), true, false, "", 0},
+		{"its own, which is not sampled", unsampled, header(sampledB), true, false, "", 0},
 		{"a record's", "", header(sampledB), true, true, sampledB, 0},
 		{"two records'", "", header(sampledB, sampledA, sampledA), true, true, sampledB, 2},
-		{"a record's that is not sampled", "", header(dropped), true, false, "", 0},
-		{"one record's of two", "", header(dropped, sampledA), true, true, sampledA, 0},
-		{"a record's, which nobody looks for", "", header(sampledB), false, false, "", 0},
+		{"a record's that is not sampled", "", header(unsampled), true, false, "", 0},
+		{"one record's of two", "", header(unsampled, sampledA), true, true, sampledA, 0},
+		{"a record's, with header search disabled", "", header(sampledB), false, false, "", 0},
 		{"what can't be read", "00-0", header("junk"), true, false, "", 0},
 	} {
 		for _, encoded := range []bool{true, false} {
 			it := &multiraftv1.AppendItem{TopicId: 1, Traceparent: c.own}
 			setContent(t, it, c.records, encoded)
-			s := newBroker(t, Config{Tracer: &samples{}, TraceHeaders: c.headers}).Appender
+			s := newBroker(t, Config{Tracer: &fakeTracer{}, TraceHeaders: c.headers}).Appender
 			span := s.StartSpan(it)
 			if (span != nil) != c.sampled {
 				t.Errorf("%s, encoded %v: sampled %v", c.name, encoded, span != nil)

@@ -19,8 +19,8 @@ type validator struct {
 	core Backend
 }
 
-// batchOf checks an item's batch, or encodes its records. A batch that passes can be stored and read by anybody.
-// plain is the batch without compression.
+// batchOf validates an item's batch, or encodes its records into a batch. A valid batch is safe to
+// store, and every client can read it. plain is the decompressed batch.
 func (s *validator) batchOf(it *multiraftv1.AppendItem) (batch, plain []byte, err error) {
 	lim := s.limitsOf(it.GetTopicId())
 	switch c := it.GetContent().(type) {
@@ -28,56 +28,62 @@ func (s *validator) batchOf(it *multiraftv1.AppendItem) (batch, plain []byte, er
 		if plain, err = s.checkBatch(c.Batch, lim); err != nil {
 			return nil, nil, err
 		}
-		recordbatch.SetBase(c.Batch, 0, 0) // not the client's to say: partition.Repeated has a use for it
+		// Clear the client's base offset, because partition.Repeated uses that field.
+		recordbatch.SetBase(c.Batch, 0, 0)
 		return c.Batch, plain, nil
 	case *multiraftv1.AppendItem_Records:
 		if batch, err = encodeRecords(c.Records.GetRecords(), time.Now().UnixMilli()); err == nil {
 			_, err = recordbatch.Validate(batch, lim)
 		}
-		return batch, batch, s.sized(err, lim)
+		return batch, batch, s.explainSize(err, lim)
 	default:
 		return nil, nil, reason.InvalidField("content", "the append request has no data: set the batch or records field")
 	}
 }
 
-// checkBatch looks at a batch as it came, compressed or not, and returns it unpacked.
+// checkBatch validates a batch that may be compressed and returns it decompressed.
 func (s *validator) checkBatch(b []byte, lim recordbatch.Limits) ([]byte, error) {
 	if info, err := recordbatch.ParseHeader(b); err == nil && info.Compression != 0 {
 		return s.checkCompressed(b, lim)
 	}
 	info, err := recordbatch.Validate(b, lim)
 	if err != nil {
-		return nil, s.sized(err, lim)
+		return nil, s.explainSize(err, lim)
 	}
 	recordbatch.SetMaxTimestamp(b, info.MaxTimestamp)
 	return b, nil
 }
 
-// checkCompressed looks into a compressed batch, which then is stored as it came. Its header says how many records there are, and so
-// which offsets they get: were that wrong, no reader would get past it. It returns what was unpacked.
+// checkCompressed validates a compressed batch and returns it decompressed. The batch is stored
+// compressed, but its contents must be checked: offsets are assigned from the record count in its
+// header, and a wrong count would block every reader.
 func (s *validator) checkCompressed(b []byte, lim recordbatch.Limits) ([]byte, error) {
-	if !s.takesCompressed() {
+	if !s.acceptsCompressed() {
 		return nil, reason.Errorf(reason.UpgradeIncomplete, "compressed batches require cluster version %d, but the cluster is at version %d; finish the upgrade with: mrctl cluster finalize", raftcore.FeatureCompression.Version(), s.core.Version())
 	}
 	if len(b) > lim.BatchBytesMax {
-		return nil, s.sized(recordbatch.ErrBatchTooLarge, lim)
+		return nil, s.explainSize(recordbatch.ErrBatchTooLarge, lim)
 	}
-	plain, err := inflate(b)
+	plain, err := decompressBatch(b)
 	var info recordbatch.Info
 	if err == nil {
 		info, err = recordbatch.Validate(plain, recordbatch.Limits{RecordBytesMax: s.cfg.RecordBytesMax, BatchBytesMax: recordbatch.InflatedBytesMax})
 	}
 	if err != nil {
-		return nil, s.sized(err, lim)
+		return nil, s.explainSize(err, lim)
 	}
 	recordbatch.SetMaxTimestamp(b, info.MaxTimestamp)
 	return plain, nil
 }
 
-// takesCompressed says whether compressed batches are taken: readers that ask an earlier build would get them as they are.
-func (s *validator) takesCompressed() bool { return s.core.Version().Has(raftcore.FeatureCompression) }
+// acceptsCompressed reports whether the cluster version allows compressed batches. Older builds
+// would send them unchanged to clients that cannot decompress them.
+func (s *validator) acceptsCompressed() bool {
+	return s.core.Version().Has(raftcore.FeatureCompression)
+}
 
-// limitsOf are the node's, or a topic's own.
+// limitsOf returns the node's size limits, lowered to the topic's max.message.bytes if that is
+// smaller.
 func (s *validator) limitsOf(topic uint64) recordbatch.Limits {
 	lim := recordbatch.Limits{RecordBytesMax: s.cfg.RecordBytesMax, BatchBytesMax: s.cfg.BatchBytesMax}
 	if t, ok := s.core.Table().Meta.Topic(topic); ok {
@@ -86,27 +92,29 @@ func (s *validator) limitsOf(topic uint64) recordbatch.Limits {
 	return lim
 }
 
-// recordBytesMax is the largest record of which a batch can be made that a topic takes, if it has no headers.
+// recordBytesMax returns the size of the largest record without headers that fits in a batch for
+// the topic.
 func (s *validator) recordBytesMax(topic uint64) uint32 {
 	lim := s.limitsOf(topic)
 	alone := recordbatch.HeaderBytes + (&recordbatch.Record{}).EncodedBytesMax()
 	return uint32(max(1, min(lim.RecordBytesMax, lim.BatchBytesMax-alone)))
 }
 
-// sized adds the limits to an error about size.
-func (s *validator) sized(err error, lim recordbatch.Limits) error {
+// explainSize converts err to a client error. If a size limit was exceeded, it adds that limit to
+// the message.
+func (s *validator) explainSize(err error, lim recordbatch.Limits) error {
 	if err == nil {
 		return nil
 	}
 	f := Explain(err, s.core.Table().Meta)
 	switch f.Reason {
 	case reason.RecordTooLarge:
-		f.Message += "; this node accepts records of at most " + bytesOf(lim.RecordBytesMax)
+		f.Message += "; this node accepts records of at most " + formatBytes(lim.RecordBytesMax)
 	case reason.BatchTooLarge:
 		if lim.BatchBytesMax < s.cfg.BatchBytesMax {
-			f.Message += "; the topic's " + settings.MaxMessageBytes + " limits batches to at most " + bytesOf(lim.BatchBytesMax)
+			f.Message += "; the topic's " + settings.MaxMessageBytes + " limits batches to at most " + formatBytes(lim.BatchBytesMax)
 		} else {
-			f.Message += "; this node accepts batches of at most " + bytesOf(lim.BatchBytesMax)
+			f.Message += "; this node accepts batches of at most " + formatBytes(lim.BatchBytesMax)
 		}
 	}
 	return f
@@ -135,13 +143,14 @@ func encodeRecords(list []*multiraftv1.Record, nowMillis int64) ([]byte, error) 
 	return recordbatch.Encode(nil, recordbatch.None, records)
 }
 
-func bytesOf(n int) string { return fmt.Sprintf("%d bytes", n) }
+func formatBytes(n int) string { return fmt.Sprintf("%d bytes", n) }
 
-// inflating bounds how many batches are unpacked at once, in the whole process: each may take some megabytes, and a processor.
-var inflating = make(chan struct{}, runtime.GOMAXPROCS(0))
+// decompressSlots is a process-wide semaphore that limits concurrent decompression, because each
+// batch can use a CPU and several megabytes.
+var decompressSlots = make(chan struct{}, runtime.GOMAXPROCS(0))
 
-func inflate(b []byte) ([]byte, error) {
-	inflating <- struct{}{}
-	defer func() { <-inflating }()
+func decompressBatch(b []byte) ([]byte, error) {
+	decompressSlots <- struct{}{}
+	defer func() { <-decompressSlots }()
 	return recordbatch.Inflate(b)
 }

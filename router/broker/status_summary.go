@@ -11,10 +11,11 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
-// Standing says how far a group is that has a replica here. It asks nobody.
+// Standing returns the status summary of the local replica of g, or false if no such replica is
+// running. It does not query other nodes.
 func (s *Status) Standing(g raftcore.GroupID) (Standing, bool) { return s.inspector.Standing(g) }
 
-// StandingHere says how far the groups are that have a replica here, ascending.
+// StandingHere returns the status summaries of all running local replicas, sorted by Raft group.
 func (s *Status) StandingHere() []Standing {
 	groups := s.core.Table().Groups()
 	all := make([]Standing, 0, len(groups))
@@ -26,19 +27,20 @@ func (s *Status) StandingHere() []Standing {
 	return all
 }
 
-// Survey is what a look at all nodes has found.
+// Survey is the result of a status query to all nodes.
 type Survey struct {
-	// Nodes are those that answered, without their replicas.
+	// Nodes holds the status of each node that responded, without its replica list.
 	Nodes map[raftcore.NodeID]*multiraftv1.NodeStatusResponse
-	// Groups are all of which somebody knows, ascending.
+	// Groups has a summary of every Raft group that any node reported, sorted by group ID.
 	Groups []Standing
 }
 
-// Survey asks the nodes that are heard how they are, and for the groups that have no replica here. It is for the node itself, not for a
-// caller: whoever shows something of it asks what that one may see.
+// Survey queries the live nodes for their own status and for the Raft groups that have no local
+// replica. It runs with this node's permissions, so the caller must check ACLs before showing the
+// result to a client.
 func (s *Status) Survey(ctx context.Context) *Survey {
 	found := &Survey{Groups: s.StandingHere()}
-	ask := s.questions(found.Groups)
+	ask := s.groupsToQuery(found.Groups)
 	nodes := make([]raftcore.NodeID, 0, len(ask))
 	for n := range ask {
 		nodes = append(nodes, n)
@@ -55,12 +57,13 @@ func (s *Status) Survey(ctx context.Context) *Survey {
 		}
 		resp.Replicas = nil
 	}
-	found.Groups = merged(found.Groups, others)
+	found.Groups = mergeSummaries(found.Groups, others)
 	return found
 }
 
-// questions says which groups to ask each node for that is heard. Each is asked for the metadata group too: who is asked for none, tells of all.
-func (s *Status) questions(here []Standing) map[raftcore.NodeID][]uint64 {
+// groupsToQuery returns, for each live node, the Raft groups to query. Every list includes the
+// metadata group, because an empty list would request all groups.
+func (s *Status) groupsToQuery(here []Standing) map[raftcore.NodeID][]uint64 {
 	t, live := s.core.Table(), s.core.Liveness()
 	ask := map[raftcore.NodeID][]uint64{}
 	for _, n := range t.Meta.Nodes() {
@@ -81,8 +84,9 @@ func (s *Status) questions(here []Standing) map[raftcore.NodeID][]uint64 {
 	return ask
 }
 
-// merged has each group once, as the replica says that is furthest.
-func merged(here, others []Standing) []Standing {
+// mergeSummaries keeps one summary per Raft group: that of the replica with the largest high
+// watermark.
+func mergeSummaries(here, others []Standing) []Standing {
 	all := append(here, others...)
 	slices.SortFunc(all, func(a, b Standing) int { return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(b.End, a.End)) })
 	return slices.CompactFunc(all, func(a, b Standing) bool { return a.Group == b.Group })
