@@ -11,9 +11,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// Limits of what is admitted and not yet ended; the services' configuration may say otherwise about bytes. Mailboxes
-// never refuse, so this is where an open loop of clients is stopped. One forwarded item counts on its way through a node
-// as well.
+// These limit the appends in flight; Config can override the byte limits. Actor mailboxes are
+// unbounded, so these limits are the only backpressure on clients that do not wait for responses. A
+// forwarded append also counts on the node that forwards it.
 const (
 	partitionBytesMax   = 64 << 20
 	partitionAppendsMax = 65_536
@@ -21,12 +21,12 @@ const (
 	nodeAppendsMax      = 1 << 20
 )
 
-// Admission is what a node has admitted, and how much it may.
+// Admission tracks and limits the appends in flight on a node.
 type Admission struct {
 	gauge
 	bytesMax, partitionBytesMax int64
 	disk                        diskQueue
-	held                        atomic.Int64 // bytes of appends that wait for their user's quota
+	throttledBytes              atomic.Int64 // bytes of appends that wait for their user's quota
 	core                        Core
 	counters                    *dispatch.Counters
 }
@@ -50,10 +50,10 @@ type Config struct {
 
 // NewAdmission returns the admission control of a node. The caller must run [Admission.SweepLoop].
 func NewAdmission(cfg Config) *Admission {
-	most := cmp.Or(cfg.BytesMax, nodeBytesMax)
+	bytesMax := cmp.Or(cfg.BytesMax, nodeBytesMax)
 	return &Admission{
-		bytesMax: most, partitionBytesMax: cmp.Or(cfg.PartitionBytesMax, partitionBytesMax),
-		disk: diskQueue{core: cfg.Core, soon: cfg.ElectionTimeout / 4, most: most / underWayShare},
+		bytesMax: bytesMax, partitionBytesMax: cmp.Or(cfg.PartitionBytesMax, partitionBytesMax),
+		disk: diskQueue{core: cfg.Core, windowTime: cfg.ElectionTimeout / 4, windowBytesMax: bytesMax / dispatchedDivisor},
 		core: cfg.Core, counters: cfg.Counters,
 	}
 }
@@ -64,12 +64,13 @@ func (a *Admission) InFlight() (items, bytes int64) { return a.items.Load(), a.b
 // Send dispatches an admitted proposal to its replica, or queues it until the disk has capacity.
 func (a *Admission) Send(p *Proposal) { a.disk.send(p) }
 
-// gauge counts what is admitted. Invariant: never below zero, and zero when nothing is on its way; checked in
-// put and by the tests of everything that can end a proposal.
+// gauge counts admitted proposals and their bytes. The counts are never negative, which release
+// checks, and are zero when nothing is in flight, which the tests check for each way a proposal can
+// end.
 type gauge struct{ bytes, items atomic.Int64 }
 
-// take admits one item, unless that would go over a limit.
-func (g *gauge) take(bytes, bytesMax, itemsMax int64) bool {
+// tryAcquire counts one proposal, or returns false if that would exceed a limit.
+func (g *gauge) tryAcquire(bytes, bytesMax, itemsMax int64) bool {
 	if g.bytes.Add(bytes) > bytesMax {
 		g.bytes.Add(-bytes)
 		return false
@@ -82,27 +83,27 @@ func (g *gauge) take(bytes, bytesMax, itemsMax int64) bool {
 	return true
 }
 
-func (g *gauge) put(bytes int64) {
+func (g *gauge) release(bytes int64) {
 	if g.bytes.Add(-bytes) < 0 || g.items.Add(-1) < 0 {
 		panic("internal error: the count of in-flight requests or bytes is negative")
 	}
 }
 
-// load is what is admitted to one replica: how much, and the proposals themselves, so that they can be ended
-// when the replica will not do it any more.
-type load struct {
+// replicaLoad tracks the proposals admitted to one replica. It keeps them in a linked list, so that
+// the sweeper can fail them if the replica never responds.
+type replicaLoad struct {
 	gauge
 	mu    sync.Mutex
 	first *Proposal
 }
 
-// loadOf is the load of a replica here.
-func loadOf(h *dispatch.Hosted) *load {
-	if l, ok := h.Admission.Load().(*load); ok {
+// loadOf returns the load of a local replica, creating it on first use.
+func loadOf(h *dispatch.Hosted) *replicaLoad {
+	if l, ok := h.Admission.Load().(*replicaLoad); ok {
 		return l
 	}
-	h.Admission.CompareAndSwap(nil, new(load))
-	return h.Admission.Load().(*load)
+	h.Admission.CompareAndSwap(nil, new(replicaLoad))
+	return h.Admission.Load().(*replicaLoad)
 }
 
 // Idle reports whether no proposal is admitted to a replica.
@@ -113,7 +114,7 @@ func Idle(h *dispatch.Hosted) bool {
 	return l.items.Load() == 0 && l.bytes.Load() == 0 && l.first == nil
 }
 
-func (l *load) add(p *Proposal) {
+func (l *replicaLoad) add(p *Proposal) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if p.next = l.first; p.next != nil {
@@ -122,7 +123,7 @@ func (l *load) add(p *Proposal) {
 	l.first = p
 }
 
-func (l *load) remove(p *Proposal) {
+func (l *replicaLoad) remove(p *Proposal) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if p.next != nil {
@@ -136,59 +137,61 @@ func (l *load) remove(p *Proposal) {
 	p.prev, p.next = nil, nil
 }
 
-// admittedBefore returns the proposals that wait since before a time.
-func (l *load) admittedBefore(t time.Time) []*Proposal {
+// admittedBefore returns the proposals that were admitted before t, newest first.
+func (l *replicaLoad) admittedBefore(t time.Time) []*Proposal {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var old []*Proposal
 	for p := l.first; p != nil; p = p.next {
-		if p.since.Before(t) {
+		if p.admittedAt.Before(t) {
 			old = append(old, p)
 		}
 	}
 	return old
 }
 
-// Proposal is one Propose from its admission to its end. Whoever asked may hear the end earlier than the
-// Admission is given back: a proposal that its client has given up on still is in memory.
+// Proposal tracks an actors.Propose message from admission to completion. Its result may be
+// delivered before its capacity is released, because a proposal that has timed out still occupies
+// memory.
 type Proposal struct {
-	Msg    actors.Propose
-	To     Receiver
-	Hosted *dispatch.Hosted // nil for one that is forwarded
-	Node   *Admission
-	Bytes  int64
-	since  time.Time
-	Wait   time.Duration // after since, until the user's quota has room for it
+	Msg        actors.Propose
+	To         Receiver
+	Hosted     *dispatch.Hosted // nil if the append is forwarded to another node
+	Node       *Admission
+	Bytes      int64
+	admittedAt time.Time
+	Wait       time.Duration // how long after admittedAt the user's quota allows the append
 
-	answered   atomic.Bool
+	delivered  atomic.Bool
 	stage      atomic.Int32
-	load       *load     // of Hosted
-	prev, next *Proposal // in load, under its lock
+	load       *replicaLoad // the load of Hosted
+	prev, next *Proposal    // links in load's list, guarded by load.mu
 }
 
-// The stages of a proposal. One that does not wait for the disk, a command or one that is forwarded, is never under way.
+// These are the stages of a proposal. Metadata commands and forwarded appends bypass the disk
+// queue, so they never enter stageDispatched.
 const (
 	stageAdmitted int32 = iota
-	stageUnderWay
+	stageDispatched
 	stageReleased
 )
 
-// Receiver hears the end of a proposal, once. It must not block.
+// Receiver receives the result of a proposal exactly once. Ended must not block.
 type Receiver interface{ Ended(actors.ProposeResult) }
 
-// Admit reserves room for p, or says which limit is reached. An admitted proposal must end: through
-// Proposed, or through answer and Release.
+// Admit reserves capacity for p, or returns an error that names the exceeded limit. An admitted
+// proposal must later be completed, either by Proposed or by deliver and Release.
 func (p *Proposal) Admit(now time.Time) error {
-	if !p.Node.take(p.Bytes, p.Node.bytesMax, nodeAppendsMax) {
+	if !p.Node.tryAcquire(p.Bytes, p.Node.bytesMax, nodeAppendsMax) {
 		return reason.Errorf(reason.Overloaded, "the node is overloaded: %d appends totaling %d bytes are in flight; retry later", p.Node.items.Load(), p.Node.bytes.Load())
 	}
-	p.since = now
+	p.admittedAt = now
 	if p.Hosted == nil {
 		return nil
 	}
 	l := loadOf(p.Hosted)
-	if !l.take(p.Bytes, p.Node.partitionBytesMax, partitionAppendsMax) {
-		p.Node.put(p.Bytes)
+	if !l.tryAcquire(p.Bytes, p.Node.partitionBytesMax, partitionAppendsMax) {
+		p.Node.release(p.Bytes)
 		return reason.Errorf(reason.Overloaded, "the partition is overloaded: %d appends totaling %d bytes are in flight; retry later", l.items.Load(), l.bytes.Load())
 	}
 	p.load = l
@@ -196,15 +199,15 @@ func (p *Proposal) Admit(now time.Time) error {
 	return nil
 }
 
-// Proposed is part of actors.ProposeReply.
+// Proposed implements actors.ProposeReply.
 func (p *Proposal) Proposed(res actors.ProposeResult) {
-	p.Msg.Payload = nil // copied into its entry, or refused
+	p.Msg.Payload = nil // the replica has copied or rejected the payload
 	p.Release()
-	p.answer(res)
+	p.deliver(res)
 }
 
-func (p *Proposal) answer(res actors.ProposeResult) {
-	if p.answered.CompareAndSwap(false, true) {
+func (p *Proposal) deliver(res actors.ProposeResult) {
+	if p.delivered.CompareAndSwap(false, true) {
 		p.To.Ended(res)
 	}
 }
@@ -217,15 +220,15 @@ func (p *Proposal) Release() {
 	}
 	if p.load != nil {
 		p.load.remove(p)
-		p.load.put(p.Bytes)
+		p.load.release(p.Bytes)
 	}
-	p.Node.put(p.Bytes)
-	if stage == stageUnderWay {
-		p.Node.disk.landed(p)
+	p.Node.release(p.Bytes)
+	if stage == stageDispatched {
+		p.Node.disk.released(p)
 	}
 }
 
-// Awaited carries the end of a proposal to the call that waits for it.
+// Awaited is a [Receiver] that passes the result to a waiting call. It needs a buffer of one.
 type Awaited chan actors.ProposeResult
 
 func (a Awaited) Ended(res actors.ProposeResult) { a <- res }

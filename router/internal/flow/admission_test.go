@@ -9,7 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-func TestAdmissionRefusesAboveEachLimitAndGivesBack(t *testing.T) {
+func TestAdmissionEnforcesLimitsAndReleases(t *testing.T) {
 	const partitionBytesMax, nodeBytesMax = 1000, 3000
 	node := NewAdmission(Config{PartitionBytesMax: partitionBytesMax, BytesMax: nodeBytesMax})
 	h := &dispatch.Hosted{}
@@ -31,9 +31,10 @@ func TestAdmissionRefusesAboveEachLimitAndGivesBack(t *testing.T) {
 	_, err = admit(h, 0)
 	wantReason(t, err, reason.Overloaded)
 	loadOf(h).items.Store(2)
-	for _, p := range []*Proposal{second, other, first} { // from the middle, the end and the front of the list
+	// Exercise removal at different list positions.
+	for _, p := range []*Proposal{second, other, first} {
 		p.Proposed(actors.ProposeResult{})
-		p.Proposed(actors.ProposeResult{}) // only the first counts
+		p.Proposed(actors.ProposeResult{}) // a second result is ignored
 	}
 	if node.bytes.Load() != 0 || node.items.Load() != 0 || loadOf(h).bytes.Load() != 0 || loadOf(h).first != nil {
 		t.Fatalf("left: %d bytes, %d items", node.bytes.Load(), node.items.Load())

@@ -10,40 +10,41 @@ import (
 )
 
 const (
-	ReadStreamsMax = 4096            // Read and Describe calls under way
-	drainTimeout   = 3 * time.Second // at the end, for what is in flight
+	ReadStreamsMax = 4096            // limit on concurrent Read and Describe calls
+	drainTimeout   = 3 * time.Second // how long a shutdown waits for calls in flight
 
 	// Poll doubles its pause from pollMin up to pollMax.
 	pollMin = 10 * time.Millisecond
 	pollMax = 200 * time.Millisecond
 )
 
-// Calls counts the client requests in progress on a node, so that a shutdown can reject new requests
-// and wait for the others.
+// Calls counts the client requests in progress on a node, so that a shutdown can reject new
+// requests and wait for the others.
 type Calls struct {
-	Draining context.Context // ends when Drain begins
-	Closed   context.Context // ends when Drain no longer waits
+	Draining context.Context // canceled when Drain begins
+	Closed   context.Context // canceled when Drain stops waiting
 
-	ReadsMax     int64         // ReadStreamsMax but in tests
-	DrainTimeout time.Duration // drainTimeout but in tests
+	ReadsMax     int64         // defaults to ReadStreamsMax; tests override it
+	DrainTimeout time.Duration // defaults to drainTimeout; tests override it
 
-	drain, finish context.CancelFunc
-	reads         atomic.Int64
+	cancelDraining, cancelClosed context.CancelFunc
+	reads                        atomic.Int64
 
 	mu     sync.Mutex
-	active int           // calls under way
+	active int           // number of calls in progress
 	idle   chan struct{} // closed when draining and active is 0
 }
 
 // NewCalls returns a counter that accepts requests until [Calls.Drain].
 func NewCalls() *Calls {
 	c := &Calls{ReadsMax: ReadStreamsMax, DrainTimeout: drainTimeout, idle: make(chan struct{})}
-	c.Draining, c.drain = context.WithCancel(context.Background())
-	c.Closed, c.finish = context.WithCancel(context.Background())
+	c.Draining, c.cancelDraining = context.WithCancel(context.Background())
+	c.Closed, c.cancelClosed = context.WithCancel(context.Background())
 	return c
 }
 
-// Enter counts a call in, or refuses it. Every call that has entered exits.
+// Enter registers a call, or rejects it if the node is stopping. After a successful Enter, the
+// caller must call Exit.
 func (c *Calls) Enter() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -62,7 +63,7 @@ func (c *Calls) Exit() {
 	}
 }
 
-// EnterRead is Enter for calls that read, of which only so many run at once.
+// EnterRead is Enter for reads. It also enforces ReadsMax, and must be paired with ExitRead.
 func (c *Calls) EnterRead() error {
 	if err := c.Enter(); err != nil {
 		return err
@@ -90,25 +91,25 @@ func (c *Calls) Active() (calls int, reads int64) {
 // DrainTimeout has passed. It must be called only once.
 func (c *Calls) Drain(failed <-chan struct{}) {
 	c.mu.Lock()
-	c.drain()
+	c.cancelDraining()
 	if c.active == 0 {
 		close(c.idle)
 	}
 	c.mu.Unlock()
-	late := time.NewTimer(c.DrainTimeout)
-	defer late.Stop()
+	timeout := time.NewTimer(c.DrainTimeout)
+	defer timeout.Stop()
 	select {
 	case <-c.idle:
 	case <-failed:
-	case <-late.C:
+	case <-timeout.C:
 	}
-	c.finish()
+	c.cancelClosed()
 }
 
 // ErrStopping returns the error for a request that a shutdown rejects or interrupts.
 func ErrStopping() error { return reason.Errorf(reason.Stopping, "the node is stopping") }
 
-// Sleep waits, unless the node stops.
+// Sleep waits for d. It returns an error early if ctx ends or the node begins to stop.
 func (c *Calls) Sleep(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -122,20 +123,21 @@ func (c *Calls) Sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// Poll asks until the answer is yes, ctx ends or the services stop.
-func (c *Calls) Poll(ctx context.Context, yes func() bool) bool {
+// Poll calls done with exponential backoff until it returns true. Poll returns false if ctx ends or
+// the node begins to stop first.
+func (c *Calls) Poll(ctx context.Context, done func() bool) bool {
 	for pause := pollMin; ; pause = min(2*pause, pollMax) {
-		if yes() {
+		if done() {
 			return true
 		}
-		again := time.NewTimer(pause)
+		timer := time.NewTimer(pause)
 		select {
-		case <-again.C:
+		case <-timer.C:
 		case <-ctx.Done():
-			again.Stop()
+			timer.Stop()
 			return false
 		case <-c.Draining.Done():
-			again.Stop()
+			timer.Stop()
 			return false
 		}
 	}

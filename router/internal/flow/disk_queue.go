@@ -10,46 +10,49 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// Limits of what waits for the log.
+// These limits control the disk queue.
 const (
-	// underWayBytesMin may always be with the replicas: it is what an idle log is given to show how fast it is. An append
-	// that is larger goes when it is alone.
-	underWayBytesMin = 8 << 20
-	// underWayShare of what is admitted, a quarter, is with the replicas at most, however fast the log is.
-	underWayShare = 4
-	// queueTimeout is less than clients wait for an answer: what they would send again must not be stored behind their backs.
+	// dispatchedBytesMin is the lower bound of the dispatch window. It gives an idle log enough
+	// work to measure its write rate. A larger append is dispatched when no other is outstanding.
+	dispatchedBytesMin = 8 << 20
+	// dispatchedDivisor caps the dispatch window at a quarter of the node's admission limit,
+	// however fast the log is.
+	dispatchedDivisor = 4
+	// queueTimeout is shorter than the clients' request timeout, so that a queued append is not
+	// written after its client has given up and resent it.
 	queueTimeout = 5 * time.Second
 )
 
-// diskQueue holds admitted appends back that the log could not write soon:
+// diskQueue holds back admitted appends that the log could not write soon. It dispatches appends to
+// their replicas only while the outstanding bytes fit in a window: the amount that the log writes
+// in a quarter of an election timeout.
 //
-//	admitted --> queue --> replica, while less is under way than the log writes in a quarter of an election timeout
+// Dispatching more would delay votes and follower appends, because the disk writes in arrival
+// order. Rejecting the excess instead would make clients resend the same bytes for as long as the
+// load exceeds the log's throughput.
 //
-// With the replicas they would be in everybody's way: a disk writes in the order of arrival, votes and what followers have to
-// store too. Refusing them instead would have clients send the same bytes again and again, as long as there are more than
-// the log takes.
-//
-// Invariant: one goroutine at a time takes from the queue, and waiting is 0 only when all that was in it has been dispatched.
-// So no append overtakes another one.
+// Invariant: only one goroutine at a time takes from the queue, and waiting is 0 only after every
+// queued append has been dispatched. Appends are therefore never reordered.
 type diskQueue struct {
-	core     Core
-	soon     time.Duration // a quarter of an election timeout
-	most     int64         // bytes under way: followers hold as much for each leader
-	underWay atomic.Int64  // bytes dispatched and not released
-	waiting  atomic.Int64  // appends in queue, or on their way from there
-	calls    atomic.Int32  // of pump, since nobody was in it
+	core            Core
+	windowTime      time.Duration // a quarter of an election timeout
+	windowBytesMax  int64         // upper bound of the window; followers buffer this much per leader
+	dispatchedBytes atomic.Int64  // bytes dispatched and not yet released
+	waiting         atomic.Int64  // appends that are queued or being dispatched from the queue
+	pumpCalls       atomic.Int32  // calls to pump that the running pump has not handled yet
 
 	mu    sync.Mutex
-	queue []*Proposal // the oldest first
+	queue []*Proposal // oldest first
 }
 
-// send dispatches admitted appends, or lets them wait behind those before them.
+// send dispatches admitted appends, or queues them if the window is full or earlier appends are
+// waiting.
 func (q *diskQueue) send(ps ...*Proposal) {
 	bytes := int64(0)
 	for _, p := range ps {
 		bytes += p.Bytes
 	}
-	if q.waiting.Load() == 0 && bytes <= q.room() {
+	if q.waiting.Load() == 0 && bytes <= q.freeBytes() {
 		q.dispatch(ps)
 		return
 	}
@@ -60,18 +63,18 @@ func (q *diskQueue) send(ps ...*Proposal) {
 	q.pump()
 }
 
-// room is how many bytes more may be under way.
-func (q *diskQueue) room() int64 {
-	return max(underWayBytesMin, min(q.most, q.core.LogPace()*q.soon.Milliseconds()/1000)) - q.underWay.Load()
+// freeBytes returns how many more bytes fit in the dispatch window.
+func (q *diskQueue) freeBytes() int64 {
+	return max(dispatchedBytesMin, min(q.windowBytesMax, q.core.LogPace()*q.windowTime.Milliseconds()/1000)) - q.dispatchedBytes.Load()
 }
 
-// dispatch sends proposals to their replicas, but for those that have been given up.
+// dispatch sends proposals to their replicas, skipping those that were abandoned while queued.
 func (q *diskQueue) dispatch(ps []*Proposal) {
 	items := make([]dispatch.Routed, 0, len(ps))
 	for _, p := range ps {
 		switch {
-		case !q.depart(p):
-		case p.answered.Load():
+		case !q.markDispatched(p):
+		case p.delivered.Load():
 			actors.End(&p.Msg, actors.ErrOutcomeUnknown)
 		default:
 			items = append(items, dispatch.Routed{Group: p.Hosted.Group, Msg: &p.Msg})
@@ -82,83 +85,87 @@ func (q *diskQueue) dispatch(ps []*Proposal) {
 	}
 }
 
-// depart counts a proposal as under way. Whoever does has to see to its end; nobody else can any more.
-func (q *diskQueue) depart(p *Proposal) bool {
-	if !p.stage.CompareAndSwap(stageAdmitted, stageUnderWay) {
+// markDispatched moves a proposal to stageDispatched, or returns false if it has already left
+// stageAdmitted. On success, the caller alone is responsible for completing the proposal.
+func (q *diskQueue) markDispatched(p *Proposal) bool {
+	if !p.stage.CompareAndSwap(stageAdmitted, stageDispatched) {
 		return false
 	}
-	q.underWay.Add(p.Bytes)
+	q.dispatchedBytes.Add(p.Bytes)
 	return true
 }
 
-// landed takes note that a proposal is under way no more.
-func (q *diskQueue) landed(p *Proposal) {
-	q.underWay.Add(-p.Bytes)
+// released removes a completed proposal from the window and dispatches the queued appends that now
+// fit.
+func (q *diskQueue) released(p *Proposal) {
+	q.dispatchedBytes.Add(-p.Bytes)
 	if q.waiting.Load() > 0 {
 		q.pump()
 	}
 }
 
-// pump dispatches what there is room for. A caller who finds another one at it, perhaps the same goroutine further up, has
-// that one look again.
+// pump dispatches queued appends while they fit in the window. If a pump is already running,
+// possibly higher up the same call stack, this call only makes that pump check the queue again.
 func (q *diskQueue) pump() {
-	if q.calls.Add(1) > 1 {
+	if q.pumpCalls.Add(1) > 1 {
 		return
 	}
 	for {
-		calls := q.calls.Load()
+		calls := q.pumpCalls.Load()
 		for ps := q.take(); len(ps) > 0; ps = q.take() {
 			q.dispatch(ps)
 			q.waiting.Add(-int64(len(ps)))
 		}
-		if q.calls.Add(-calls) == 0 {
+		if q.pumpCalls.Add(-calls) == 0 {
 			return
 		}
 	}
 }
 
-// take removes from the queue what there is room for, and what has been given up before it.
+// take removes and returns the leading appends that fit in the window. Abandoned appends among them
+// do not count against it.
 func (q *diskQueue) take() []*Proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	room, alone := q.room(), q.underWay.Load() <= 0
+	free, alone := q.freeBytes(), q.dispatchedBytes.Load() <= 0
 	n := 0
 	for ; n < len(q.queue); n++ {
 		p := q.queue[n]
 		if p.stage.Load() != stageAdmitted {
 			continue
 		}
-		if p.Bytes > room && !alone {
+		if p.Bytes > free && !alone {
 			break
 		}
-		room, alone = room-p.Bytes, false
+		free, alone = free-p.Bytes, false
 	}
 	ps := q.queue[:n:n]
 	if q.queue = q.queue[n:]; len(q.queue) == 0 {
-		q.queue = nil // lets go of those that have gone
+		q.queue = nil // drop the backing array so that its proposals can be collected
 	}
 	return ps
 }
 
-// expire refuses what has waited for too long, with all that waits behind it for the same partition: what its producer has sent
-// after it would be written only to be refused for the gap.
+// expire rejects the appends that have been queued longer than queueTimeout, and all later appends
+// for the same partitions. The later ones would only be rejected for a sequence gap after being
+// written.
 func (q *diskQueue) expire(now time.Time) {
-	for _, p := range q.late(now.Add(-queueTimeout)) {
-		if q.depart(p) {
+	for _, p := range q.findExpired(now.Add(-queueTimeout)) {
+		if q.markDispatched(p) {
 			actors.End(&p.Msg, reason.Errorf(reason.Overloaded, "the append waited more than %v for the partition leader's disk; retry later", queueTimeout))
 		}
 	}
 }
 
-func (q *diskQueue) late(before time.Time) (ps []*Proposal) {
+func (q *diskQueue) findExpired(before time.Time) (ps []*Proposal) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.queue) == 0 || !q.queue[0].since.Before(before) {
+	if len(q.queue) == 0 || !q.queue[0].admittedAt.Before(before) {
 		return nil
 	}
-	late := map[*dispatch.Hosted]bool{}
+	expired := map[*dispatch.Hosted]bool{}
 	for _, p := range q.queue {
-		if late[p.Hosted] = late[p.Hosted] || p.since.Before(before); late[p.Hosted] {
+		if expired[p.Hosted] = expired[p.Hosted] || p.admittedAt.Before(before); expired[p.Hosted] {
 			ps = append(ps, p)
 		}
 	}

@@ -9,62 +9,67 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// Limits of what has been made for clients and not been taken by them: record batches on their way out (the memory that is lent
-// for them may be twice as large), and results of appends.
+// These limit the responses that clients have not read yet: record batches and append results. The
+// pooled memory that holds the batches may be twice their size.
 const (
-	OutflowBytesMax   = 64 << 20
-	OutflowHostShare  = 2   // of it, for the clients of one host
-	OutflowWaitingMax = 256 // calls that wait for room before they take a message: each may have some in its window
-	stallMax          = 2 * time.Second
-	forwardedStallMax = 15 * time.Second // of a client that is a node: it ends its own stalled clients sooner
+	OutflowBytesMax  = 64 << 20
+	OutflowHostShare = 2 // the clients of one host may use 1/OutflowHostShare of the buffer
+	// Limit on calls blocked in Await, each of which may hold data in its gRPC receive window.
+	OutflowWaitingMax = 256
+	stallMax          = 2 * time.Second // how long a client may stall while calls wait for space
+	// Stall limit for a client that is another node, which disconnects its own stalled clients
+	// sooner.
+	forwardedStallMax = 15 * time.Second
 )
 
-// Outflow is what all calls of a node hold for clients that have not taken it.
+// Outflow is a node's response buffer: it limits the bytes that all calls hold for clients that
+// have not read them yet.
 //
-// When it is full, calls wait in line for room. Clients that have taken nothing for a while then make room, the longest
-// first: their connections are closed, because what gRPC has queued for a stream can't be taken back otherwise.
-// While there is room, a client may take as long as it likes.
+// When the buffer is full, calls queue for space, and stalled clients are disconnected, starting
+// with the one that has been stalled longest. Closing the connection is the only way to free data
+// that gRPC has queued for a stream. While there is space, a client may read as slowly as it likes.
 //
-// Invariant: bytes is the sum of byHost, which is the sum of the shares; 0 when no call is under way.
+// Invariant: bytes equals the sum of byHost and the sum of all shares, so it is 0 when no call is
+// in progress.
 type Outflow struct {
 	bytesMax, hostBytesMax int64
 
-	mu      sync.Mutex
-	bytes   int64
-	byHost  map[string]int64
-	sending map[*Share]struct{}
-	waiting int              // in await
-	lines   map[string]*line // who waits, by host
-	turns   []string         // the hosts in lines, in the order of their turns
-	look    *time.Timer      // runs shed while somebody waits
+	mu         sync.Mutex
+	bytes      int64
+	byHost     map[string]int64
+	sending    map[*Share]struct{}
+	waiting    int                   // number of calls blocked in Await
+	queues     map[string]*hostQueue // waiting calls, by client host
+	hostOrder  []string              // the keys of queues, in round-robin order
+	evictTimer *time.Timer           // runs evictStalled while calls are waiting
 }
 
-// Share is what one call holds.
+// Share is the part of an [Outflow] that one call holds.
 type Share struct {
-	of     *Outflow
-	ctx    context.Context // the call's, which leads to its connection
-	host   string
-	stall  time.Duration // how long its client may take nothing while others wait for room
-	bytes  int64
-	since  time.Time // of the Send that is under way
-	closed bool
-	// severed: its client's connection is being closed, which ends the Send.
-	severed bool
+	buffer       *Outflow
+	ctx          context.Context // the call's context, which identifies its connection
+	host         string
+	stallLimit   time.Duration // how long the client may stall while other calls wait for space
+	bytes        int64
+	sendingSince time.Time // start of the send in progress, or zero
+	closed       bool
+	// evicted is set once the client's connection is being closed, which unblocks the send.
+	evicted bool
 }
 
-// NewOutflow returns one of so many bytes; 0 = outflowBytesMax.
+// NewOutflow returns a buffer of bytesMax bytes. Zero selects OutflowBytesMax.
 func NewOutflow(bytesMax int) *Outflow {
-	most := int64(cmp.Or(bytesMax, OutflowBytesMax))
-	o := &Outflow{bytesMax: most, hostBytesMax: most / OutflowHostShare, byHost: map[string]int64{}, sending: map[*Share]struct{}{}, lines: map[string]*line{}}
-	o.look = time.AfterFunc(0, o.shed)
-	o.look.Stop()
+	limit := int64(cmp.Or(bytesMax, OutflowBytesMax))
+	o := &Outflow{bytesMax: limit, hostBytesMax: limit / OutflowHostShare, byHost: map[string]int64{}, sending: map[*Share]struct{}{}, queues: map[string]*hostQueue{}}
+	o.evictTimer = time.AfterFunc(0, o.evictStalled)
+	o.evictTimer.Stop()
 	return o
 }
 
 // Usage is a snapshot of an [Outflow].
 type Usage struct {
 	Bytes   int64 // held by all shares
-	Hosts   int   // that hold bytes
+	Hosts   int   // number of client hosts that hold bytes
 	Sending int   // shares that are blocked in [Share.During]
 	Waiting int   // calls that are blocked in [Share.Await]
 }
@@ -79,24 +84,25 @@ func (o *Outflow) Usage() Usage {
 // HostBytesMax returns the limit for the clients of one host.
 func (o *Outflow) HostBytesMax() int64 { return o.hostBytesMax }
 
-// Open begins a call's share. forwarded reports whether the client is another node.
+// Open returns an empty share for a call. forwarded is true if the client is another node.
 func (o *Outflow) Open(ctx context.Context, host string, forwarded bool) *Share {
-	s := &Share{of: o, ctx: ctx, host: host, stall: stallMax}
+	s := &Share{buffer: o, ctx: ctx, host: host, stallLimit: stallMax}
 	if forwarded {
-		s.stall = forwardedStallMax
+		s.stallLimit = forwardedStallMax
 	}
 	return s
 }
 
-// fits says whether there is room for n bytes more. of.mu is held.
+// fits reports whether n more bytes are within the total and per-host limits. The caller must hold
+// s.buffer.mu.
 func (s *Share) fits(n int64) bool {
-	return s.of.bytes+n <= s.of.bytesMax && s.of.byHost[s.host]+n <= s.of.hostBytesMax
+	return s.buffer.bytes+n <= s.buffer.bytesMax && s.buffer.byHost[s.host]+n <= s.buffer.hostBytesMax
 }
 
-// TryTake adds n bytes to the share, if there is room.
+// TryTake reserves n bytes if they fit, and reports whether it did.
 func (s *Share) TryTake(n int64) bool {
-	s.of.mu.Lock()
-	defer s.of.mu.Unlock()
+	s.buffer.mu.Lock()
+	defer s.buffer.mu.Unlock()
 	if !s.fits(n) {
 		return false
 	}
@@ -104,8 +110,9 @@ func (s *Share) TryTake(n int64) bool {
 	return true
 }
 
-// MustTake adds n bytes for a message that is here already, or ends the call: a message that waited for room would
-// be held meanwhile. await, before the message was taken, is what makes this rare.
+// MustTake reserves n bytes for a message that has already been received, or returns OVERLOADED. It
+// does not wait, because the message would occupy memory meanwhile. Calling Await before receiving
+// the message makes the error rare.
 func (s *Share) MustTake(n int64) error {
 	if s.TryTake(n) {
 		return nil
@@ -113,8 +120,8 @@ func (s *Share) MustTake(n int64) error {
 	return reason.Errorf(reason.Overloaded, "this node's response buffer is full because clients are reading responses too slowly; retry later")
 }
 
-// Take waits for room. A call that waits must hold nothing that only its own client can release, or all might wait for each
-// other.
+// Take reserves n bytes, and waits for space if necessary. To avoid deadlock, a waiting call must
+// not hold bytes that only its own client can release.
 func (s *Share) Take(ctx context.Context, n int64) error {
 	if s.TryTake(n) {
 		return nil
@@ -122,80 +129,82 @@ func (s *Share) Take(ctx context.Context, n int64) error {
 	return s.wait(ctx, n, true)
 }
 
-// Await waits until there would be room for n bytes. Not everybody may: what has been sent to a call that waits is
-// held too.
+// Await waits until n bytes would fit, without reserving them. At most OutflowWaitingMax calls may
+// wait, because data sent to a waiting call also occupies memory.
 func (s *Share) Await(ctx context.Context, n int64) error {
 	if s.Room(n) {
 		return nil
 	}
-	defer s.of.count(-1)
-	if s.of.count(1) > OutflowWaitingMax {
+	defer s.buffer.addWaiting(-1)
+	if s.buffer.addWaiting(1) > OutflowWaitingMax {
 		return reason.Errorf(reason.Overloaded, "this node's response buffer is full and %d calls are already waiting for space; retry later", OutflowWaitingMax)
 	}
 	return s.wait(ctx, n, false)
 }
 
-// count counts calls that wait in await.
-func (o *Outflow) count(n int) (waiting int) {
+// addWaiting adds n to the number of calls blocked in Await and returns the new count.
+func (o *Outflow) addWaiting(n int) (waiting int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.waiting += n
 	return o.waiting
 }
 
-// Room says whether there is room for n bytes more, at this moment.
+// Room reports whether n more bytes currently fit.
 func (s *Share) Room(n int64) bool {
-	s.of.mu.Lock()
-	defer s.of.mu.Unlock()
+	s.buffer.mu.Lock()
+	defer s.buffer.mu.Unlock()
 	return s.fits(n)
 }
 
-// Give takes n bytes off the share.
+// Give releases n bytes.
 func (s *Share) Give(n int64) {
-	s.of.mu.Lock()
-	defer s.of.mu.Unlock()
+	s.buffer.mu.Lock()
+	defer s.buffer.mu.Unlock()
 	s.add(-n)
 }
 
-// Close gives back the whole share; what comes later counts for nothing.
+// Close releases all bytes of the share. Later reservations and releases have no effect.
 func (s *Share) Close() {
-	s.of.mu.Lock()
-	defer s.of.mu.Unlock()
+	s.buffer.mu.Lock()
+	defer s.buffer.mu.Unlock()
 	s.add(-s.bytes)
 	s.closed = true
 }
 
-// During runs a Send, which ends when the client has taken enough of what came before, or has gone.
+// During calls send and tracks how long it blocks, to detect a stalled client. send is expected to
+// block until the client has read enough earlier data or has disconnected.
 func (s *Share) During(send func() error) error {
-	s.mark(time.Now())
-	defer s.mark(time.Time{})
+	s.setSendingSince(time.Now())
+	defer s.setSendingSince(time.Time{})
 	return send()
 }
 
-func (s *Share) mark(since time.Time) {
-	s.of.mu.Lock()
-	defer s.of.mu.Unlock()
-	if s.since = since; since.IsZero() {
-		delete(s.of.sending, s)
+func (s *Share) setSendingSince(since time.Time) {
+	s.buffer.mu.Lock()
+	defer s.buffer.mu.Unlock()
+	if s.sendingSince = since; since.IsZero() {
+		delete(s.buffer.sending, s)
 		return
 	}
-	s.of.sending[s] = struct{}{}
+	s.buffer.sending[s] = struct{}{}
 }
 
-// add changes the share. of.mu is held.
+// add changes the share's size by n bytes, and serves waiters if that frees space. The caller must
+// hold s.buffer.mu.
 func (s *Share) add(n int64) {
 	if s.closed || n == 0 {
 		return
 	}
 	s.bytes += n
-	s.of.bytes += n
-	if s.of.byHost[s.host] += n; s.of.byHost[s.host] == 0 {
-		delete(s.of.byHost, s.host)
+	s.buffer.bytes += n
+	if s.buffer.byHost[s.host] += n; s.buffer.byHost[s.host] == 0 {
+		delete(s.buffer.byHost, s.host)
 	}
-	if s.bytes < 0 || s.of.bytes < 0 {
+	if s.bytes < 0 || s.buffer.bytes < 0 {
 		panic("internal error: more bytes were released from the response buffer than were reserved")
 	}
-	if n < 0 && len(s.of.turns) > 0 {
-		s.of.serve(false)
+	if n < 0 && len(s.buffer.hostOrder) > 0 {
+		s.buffer.serve(false)
 	}
 }

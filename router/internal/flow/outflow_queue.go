@@ -10,68 +10,69 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
-// waiter is a call that waits for room.
+// waiter is a call that waits for buffer space.
 type waiter struct {
-	share  *Share
-	n      int64
-	takes  bool          // room becomes the share's
-	served chan struct{} // closed when there is room
-	place  *list.Element // in its line
+	share    *Share
+	bytes    int64
+	reserves bool          // reserve the space (Take) instead of only waiting for it (Await)
+	served   chan struct{} // closed when space is available
+	element  *list.Element // position in its host's queue
 }
 
-// line is who waits of one host. Those that only want to know of room go first: they want little, and what they do
-// with it ends soon.
-type line struct{ asking, taking list.List }
+// hostQueue holds the waiters of one client host. Await callers go before Take callers, because
+// they need little space and release it soon.
+type hostQueue struct{ awaiting, taking list.List }
 
-func (l *line) of(w *waiter) *list.List {
-	if w.takes {
+func (l *hostQueue) listFor(w *waiter) *list.List {
+	if w.reserves {
 		return &l.taking
 	}
-	return &l.asking
+	return &l.awaiting
 }
 
-func (l *line) first() *waiter {
-	if e := l.asking.Front(); e != nil {
+func (l *hostQueue) first() *waiter {
+	if e := l.awaiting.Front(); e != nil {
 		return e.Value.(*waiter)
 	}
 	return l.taking.Front().Value.(*waiter)
 }
 
-func (l *line) empty() bool { return l.asking.Len()+l.taking.Len() == 0 }
+func (l *hostQueue) empty() bool { return l.awaiting.Len()+l.taking.Len() == 0 }
 
-// wait waits for room for n bytes, and takes it if it is told to. First come, first served within a host; the hosts take
-// turns. Only who is served wakes up: thousands of calls may wait, and room comes and goes with every message.
-func (s *Share) wait(ctx context.Context, n int64, takes bool) error {
-	w := &waiter{share: s, n: n, takes: takes, served: make(chan struct{})}
-	s.of.enqueue(w)
+// wait blocks until n bytes fit, and reserves them if reserves is true. Waiters of one host are
+// served in FIFO order, and hosts are served round-robin. Only the served waiter wakes up, because
+// thousands may be waiting and every message changes the free space.
+func (s *Share) wait(ctx context.Context, n int64, reserves bool) error {
+	w := &waiter{share: s, bytes: n, reserves: reserves, served: make(chan struct{})}
+	s.buffer.enqueue(w)
 	select {
 	case <-w.served:
 		return nil
 	case <-ctx.Done():
-		if s.of.leave(w) {
+		if s.buffer.cancel(w) {
 			return ctx.Err()
 		}
-		return nil // served meanwhile
+		return nil // the waiter was served just as ctx ended
 	}
 }
 
 func (o *Outflow) enqueue(w *waiter) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	l := o.lines[w.share.host]
+	l := o.queues[w.share.host]
 	if l == nil {
-		l = new(line)
-		o.lines[w.share.host] = l
-		o.turns = append(o.turns, w.share.host)
+		l = new(hostQueue)
+		o.queues[w.share.host] = l
+		o.hostOrder = append(o.hostOrder, w.share.host)
 	}
-	w.place = l.of(w).PushBack(w)
+	w.element = l.listFor(w).PushBack(w)
 	if l.first() == w {
 		o.serve(true)
 	}
 }
 
-// leave takes a waiter out of its line, unless it has been served.
-func (o *Outflow) leave(w *waiter) bool {
+// cancel removes a waiter from its queue. It returns false if the waiter was already served.
+func (o *Outflow) cancel(w *waiter) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	select {
@@ -79,114 +80,119 @@ func (o *Outflow) leave(w *waiter) bool {
 		return false
 	default:
 	}
-	first := o.lines[w.share.host].first() == w
+	first := o.queues[w.share.host].first() == w
 	o.remove(w)
-	if first { // who comes next may want less
+	if first { // the next waiter may need less space
 		o.serve(true)
 	}
 	return true
 }
 
-// remove takes a waiter out of its line, and its host out of the turns when nobody waits there any more. o.mu is held.
+// remove deletes a waiter from its host's queue, and drops the host if its queue becomes empty. The
+// caller must hold o.mu.
 func (o *Outflow) remove(w *waiter) {
 	host := w.share.host
-	l := o.lines[host]
-	l.of(w).Remove(w.place)
+	l := o.queues[host]
+	l.listFor(w).Remove(w.element)
 	if !l.empty() {
 		return
 	}
-	delete(o.lines, host)
-	i := slices.Index(o.turns, host)
-	o.turns = slices.Delete(o.turns, i, i+1)
+	delete(o.queues, host)
+	i := slices.Index(o.hostOrder, host)
+	o.hostOrder = slices.Delete(o.hostOrder, i, i+1)
 }
 
-// serve gives room to those whose turn it is, and sees to it that clients that have stalled make room for the next ones,
-// if these are others than before. o.mu is held.
-func (o *Outflow) serve(others bool) {
+// serve grants space to waiters in round-robin order. If the first waiter of any queue has changed,
+// it also schedules an eviction of stalled clients. The caller must hold o.mu.
+func (o *Outflow) serve(changed bool) {
 	for o.serveOne() {
-		others = true
+		changed = true
 	}
 	switch {
-	case len(o.turns) == 0:
-		o.look.Stop()
-	case others:
-		o.look.Reset(0)
+	case len(o.hostOrder) == 0:
+		o.evictTimer.Stop()
+	case changed:
+		o.evictTimer.Reset(0)
 	}
 }
 
 func (o *Outflow) serveOne() bool {
-	for i, host := range o.turns {
-		w := o.lines[host].first()
+	for i, host := range o.hostOrder {
+		w := o.queues[host].first()
 		switch {
-		case w.share.fits(w.n):
-			o.turns = append(slices.Delete(o.turns, i, i+1), host)
+		case w.share.fits(w.bytes):
+			o.hostOrder = append(slices.Delete(o.hostOrder, i, i+1), host)
 			o.remove(w)
-			if w.takes {
-				w.share.add(w.n)
+			if w.reserves {
+				w.share.add(w.bytes)
 			}
 			close(w.served)
 			return true
-		case o.bytes+w.n > o.bytesMax:
-			return false // nobody may pass who wants less, or who wants much would wait for ever
+		case o.bytes+w.bytes > o.bytesMax:
+			return false // smaller requests must not overtake, or large ones would starve
 		}
-		// The host has all that it may have: the others go on.
+		// This host is at its own limit, so try the next host.
 	}
 	return false
 }
 
-// shed closes connections of clients that have stalled, and looks again when the next one may have.
-func (o *Outflow) shed() {
+// evictStalled closes the connections of stalled clients that hold space which waiters need.
+func (o *Outflow) evictStalled() {
 	for _, victim := range o.victims(time.Now()) {
 		guard.Sever(victim.ctx)
 	}
 }
 
-// victims are the clients that make room for those whose turn it is.
+// victims selects the stalled clients to disconnect for the first waiter of each host, and
+// schedules the next check.
 func (o *Outflow) victims(now time.Time) (victims []*Share) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.turns) == 0 {
+	if len(o.hostOrder) == 0 {
 		return nil
 	}
 	next := stallMax
-	for _, host := range o.turns {
-		w := o.lines[host].first()
-		some, again := o.stalled(w.share, w.n, now)
+	for _, host := range o.hostOrder {
+		w := o.queues[host].first()
+		some, again := o.selectStalled(w.share, w.bytes, now)
 		victims, next = append(victims, some...), min(next, again)
-		if o.bytes+w.n > o.bytesMax {
-			break // as in serveOne
+		if o.bytes+w.bytes > o.bytesMax {
+			break // later hosts cannot be served before this one; see serveOne
 		}
 	}
-	o.look.Reset(next)
+	o.evictTimer.Reset(next)
 	return victims
 }
 
-// stalled finds who makes room for a call that waits for n bytes: clients that have taken nothing for too long, the
-// longest first, as many as it takes with those that are on their way out already. It also says when to look again.
-// o.mu is held.
-func (o *Outflow) stalled(waiting *Share, n int64, now time.Time) (victims []*Share, next time.Duration) {
-	own := o.byHost[waiting.host] + n - o.hostBytesMax // above 0: only clients of the same host can make room
-	need := max(own, o.bytes+n-o.bytesMax)
+// selectStalled selects the clients to disconnect so that a waiting share can reserve n bytes. It
+// takes the longest-stalled clients first, and only as many as are needed in addition to those
+// already evicted. next is the delay until the next check. The caller must hold o.mu.
+func (o *Outflow) selectStalled(waiting *Share, n int64, now time.Time) (victims []*Share, next time.Duration) {
+	// If positive, only evicting clients of the same host helps.
+	hostExcess := o.byHost[waiting.host] + n - o.hostBytesMax
+	need := max(hostExcess, o.bytes+n-o.bytesMax)
 	next = stallMax
-	var late []*Share
+	var stalled []*Share
 	for s := range o.sending {
-		switch left := s.stall - now.Sub(s.since); {
-		case s.bytes == 0 || own > 0 && s.host != waiting.host:
-		case s.severed:
+		switch left := s.stallLimit - now.Sub(s.sendingSince); {
+		case s.bytes == 0 || hostExcess > 0 && s.host != waiting.host:
+		case s.evicted:
 			need -= s.bytes
 		case left > 0:
 			next = min(next, left)
 		default:
-			late = append(late, s)
+			stalled = append(stalled, s)
 		}
 	}
-	slices.SortFunc(late, func(a, b *Share) int { return cmp.Or(a.since.Compare(b.since), cmp.Compare(b.bytes, a.bytes)) })
-	for _, s := range late {
+	slices.SortFunc(stalled, func(a, b *Share) int {
+		return cmp.Or(a.sendingSince.Compare(b.sendingSince), cmp.Compare(b.bytes, a.bytes))
+	})
+	for _, s := range stalled {
 		if need <= 0 {
 			break
 		}
 		need -= s.bytes
-		s.severed = true
+		s.evicted = true
 		victims = append(victims, s)
 	}
 	return victims, next

@@ -13,12 +13,12 @@ import (
 
 const outflowHostBytesMax = OutflowBytesMax / OutflowHostShare
 
-// shareOf opens a share of a host.
+// shareOf opens a share for a direct client on the given host.
 func shareOf(ctx context.Context, o *Outflow, host string) *Share {
 	return o.Open(ctx, host, false)
 }
 
-func TestTheClientThatHasTakenNothingForLongestMakesRoom(t *testing.T) {
+func TestOutflowEvictsLongestStalledClient(t *testing.T) {
 	o, began := NewOutflow(0), time.Now()
 	at := func(d time.Duration) time.Time { return began.Add(d) }
 	first, second, node := shareOf(t.Context(), o, "a"), shareOf(t.Context(), o, "b"), o.Open(t.Context(), "c", true)
@@ -28,9 +28,9 @@ func TestTheClientThatHasTakenNothingForLongestMakesRoom(t *testing.T) {
 		since time.Duration
 	}{node: {16 << 20, 0}, idle: {0, 0}, first: {8 << 20, time.Second / 2}, second: {8 << 20, time.Second}} {
 		if !s.TryTake(has.bytes) {
-			t.Fatal("there is no room at the start")
+			t.Fatal("the initial reservation failed")
 		}
-		s.mark(at(has.since))
+		s.setSendingSince(at(has.since))
 	}
 	if !shareOf(t.Context(), o, "f").TryTake(32<<20) || elsewhere.TryTake(1) {
 		t.Fatal("64 MiB, and no more")
@@ -43,67 +43,70 @@ func TestTheClientThatHasTakenNothingForLongestMakesRoom(t *testing.T) {
 	}{
 		{1, 2 * time.Second, nil, time.Second / 2},
 		{1, 5 * time.Second, []*Share{first}, stallMax},
-		{8 << 20, 5 * time.Second, nil, stallMax}, // what the first one holds is as good as given back
+		// The bytes of the evicted client already count as free.
+		{8 << 20, 5 * time.Second, nil, stallMax},
 		{9 << 20, 5 * time.Second, []*Share{second}, stallMax},
-		{17 << 20, 5 * time.Second, nil, stallMax}, // another node has more time
+		// A client that is a node has a longer stall limit.
+		{17 << 20, 5 * time.Second, nil, stallMax},
 		{17 << 20, time.Hour, []*Share{node}, stallMax},
-		{outflowHostBytesMax, time.Hour, nil, stallMax}, // who holds nothing can make no room
+		// Evicting a client that holds nothing frees nothing.
+		{outflowHostBytesMax, time.Hour, nil, stallMax},
 	} {
-		victims, next := o.stalled(elsewhere, step.wanted, at(step.now))
+		victims, next := o.selectStalled(elsewhere, step.wanted, at(step.now))
 		if !slices.Equal(victims, step.victims) || next != step.next {
 			t.Errorf("%d MiB after %v: %+v and %v, want %+v and %v", step.wanted>>20, step.now, victims, next, step.victims, step.next)
 		}
 	}
 }
 
-func TestAHostThatIsFullMakesRoomItselfAndLeavesTheRest(t *testing.T) {
+func TestOutflowHostLimitEvictsOnlyThatHost(t *testing.T) {
 	o, long := NewOutflow(0), time.Now().Add(time.Hour)
 	other, own := shareOf(t.Context(), o, "other"), shareOf(t.Context(), o, "host")
 	for _, s := range []*Share{other, own} {
 		if !s.TryTake(outflowHostBytesMax - 10) {
-			t.Fatal("there is no room at the start")
+			t.Fatal("the initial reservation failed")
 		}
-		s.mark(time.Now())
+		s.setSendingSince(time.Now())
 	}
 	waiting := shareOf(t.Context(), o, "host")
 	if waiting.TryTake(11) || !waiting.TryTake(10) || !shareOf(t.Context(), o, "third").TryTake(10) {
 		t.Error("a host may have half of it")
 	}
-	if victims, _ := o.stalled(waiting, 1, long); !slices.Equal(victims, []*Share{own}) {
-		t.Errorf("%+v make room for their neighbour", victims)
+	if victims, _ := o.selectStalled(waiting, 1, long); !slices.Equal(victims, []*Share{own}) {
+		t.Errorf("evicted %+v, want only the client on the same host", victims)
 	}
-	if victims, _ := o.stalled(waiting, outflowHostBytesMax, long); len(victims) != 0 {
-		t.Errorf("%+v make room for another host's client", victims)
+	if victims, _ := o.selectStalled(waiting, outflowHostBytesMax, long); len(victims) != 0 {
+		t.Errorf("evicted %+v, want no client of another host", victims)
 	}
 }
 
-// waits begins to wait for n bytes, and returns when it is in line.
-func (s *Share) waits(t *testing.T, n int64, takes bool) (served <-chan error) {
+// startWait starts waiting for n bytes in a goroutine, and returns once the waiter is queued.
+func (s *Share) startWait(t *testing.T, n int64, reserves bool) (served <-chan error) {
 	t.Helper()
 	waiting := func() (n int) {
-		s.of.mu.Lock()
-		defer s.of.mu.Unlock()
-		for _, l := range s.of.lines {
-			n += l.asking.Len() + l.taking.Len()
+		s.buffer.mu.Lock()
+		defer s.buffer.mu.Unlock()
+		for _, l := range s.buffer.queues {
+			n += l.awaiting.Len() + l.taking.Len()
 		}
 		return n
 	}
 	before, ctx, done := waiting(), testkit.Context(t), make(chan error, 1)
-	go func() { done <- s.wait(ctx, n, takes) }()
-	testkit.Eventually(t, "it is in line", func() bool { return waiting() == before+1 })
+	go func() { done <- s.wait(ctx, n, reserves) }()
+	testkit.Eventually(t, "the waiter is queued", func() bool { return waiting() == before+1 })
 	return done
 }
 
-func TestRoomIsGivenInTurnAndNobodyElseWakesUp(t *testing.T) {
+func TestOutflowServesHostsRoundRobin(t *testing.T) {
 	o, ctx := NewOutflow(0), testkit.Context(t)
 	a, b, other := shareOf(ctx, o, "a"), shareOf(ctx, o, "b"), shareOf(ctx, o, "c")
 	for _, s := range []*Share{a, b} {
-		must(t, s.Take(ctx, outflowHostBytesMax)) // all there is
+		must(t, s.Take(ctx, outflowHostBytesMax)) // together they fill the buffer
 	}
-	much := shareOf(ctx, o, "a").waits(t, 4<<20, true)
-	little := shareOf(ctx, o, "a").waits(t, 1, true)
-	asks := shareOf(ctx, o, "a").waits(t, 1<<20, false)
-	another := other.waits(t, 3<<20, true)
+	much := shareOf(ctx, o, "a").startWait(t, 4<<20, true)
+	little := shareOf(ctx, o, "a").startWait(t, 1, true)
+	asks := shareOf(ctx, o, "a").startWait(t, 1<<20, false)
+	another := other.startWait(t, 3<<20, true)
 	held := func(want int64, what string) {
 		t.Helper()
 		if bytes, _ := o.snapshot(); bytes != want {
@@ -111,31 +114,31 @@ func TestRoomIsGivenInTurnAndNobodyElseWakesUp(t *testing.T) {
 		}
 	}
 	a.Give(1 << 20)
-	must(t, <-asks) // before those of its host that take, and it takes nothing
+	must(t, <-asks) // served before its host's Take callers, and reserves nothing
 	held(63<<20, "asked")
-	a.Give(1 << 20) // the other host's turn, which needs more
+	a.Give(1 << 20) // host c is next, but needs more than is free
 	b.Give(1 << 20)
 	must(t, <-another)
 	held(64<<20, "another host served")
-	b.Give(4 << 20) // the first host has given 2 MiB of what it may have
+	b.Give(4 << 20) // host a is still only 2 MiB below its own limit
 	held(60<<20, "a host that may not have more")
-	must(t, shareOf(ctx, o, "d").Take(ctx, 1<<20)) // and nobody waits for it
+	must(t, shareOf(ctx, o, "d").Take(ctx, 1<<20)) // a host at its limit does not block other hosts
 	a.Give(2 << 20)
 	must(t, <-much)
 	select {
 	case <-little:
-		t.Error("one was served for whom there is no room")
+		t.Error("a waiter was served although its bytes do not fit")
 	default:
 	}
 	b.Give(1 << 20)
 	a.Give(1)
 	must(t, <-little)
-	if len(o.lines)+len(o.turns) != 0 {
-		t.Errorf("somebody still waits: %v", o.turns)
+	if len(o.queues)+len(o.hostOrder) != 0 {
+		t.Errorf("hosts still waiting: %v", o.hostOrder)
 	}
 }
 
-func TestWhoGoesAwayLeavesTheLineToOthers(t *testing.T) {
+func TestOutflowCanceledWaiterUnblocksNext(t *testing.T) {
 	o, ctx := NewOutflow(0), testkit.Context(t)
 	full := shareOf(ctx, o, "a")
 	must(t, full.Take(ctx, outflowHostBytesMax-5))
@@ -143,8 +146,8 @@ func TestWhoGoesAwayLeavesTheLineToOthers(t *testing.T) {
 	wanted := shareOf(gone, o, "a")
 	left := make(chan error, 1)
 	go func() { left <- wanted.wait(gone, 6, true) }()
-	testkit.Eventually(t, "one waits", func() bool { o.mu.Lock(); defer o.mu.Unlock(); return len(o.turns) == 1 })
-	behind := shareOf(ctx, o, "a").waits(t, 5, true)
+	testkit.Eventually(t, "one waits", func() bool { o.mu.Lock(); defer o.mu.Unlock(); return len(o.hostOrder) == 1 })
+	behind := shareOf(ctx, o, "a").startWait(t, 5, true)
 	cancel()
 	if err := <-left; !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
@@ -152,7 +155,7 @@ func TestWhoGoesAwayLeavesTheLineToOthers(t *testing.T) {
 	must(t, <-behind)
 }
 
-func TestWhoWaitsForRoomGetsItWhenItIsGiven(t *testing.T) {
+func TestOutflowTakeWaitsForRelease(t *testing.T) {
 	o, ctx := NewOutflow(0), testkit.Context(t)
 	full, waiting := shareOf(ctx, o, "host"), shareOf(ctx, o, "host")
 	must(t, full.Take(ctx, outflowHostBytesMax))
@@ -171,13 +174,13 @@ func TestWhoWaitsForRoomGetsItWhenItIsGiven(t *testing.T) {
 	}
 	waiting.Close()
 	full.Close()
-	full.Give(7) // what comes after the call counts for nothing
+	full.Give(7) // a release after Close is ignored
 	if !full.TryTake(7) || o.bytes != 0 || len(o.byHost) != 0 {
 		t.Errorf("%d bytes are held, %v", o.bytes, o.byHost)
 	}
 }
 
-func TestAMessageThatIsHereDoesNotWaitAndFewWaitForOneThatIsNot(t *testing.T) {
+func TestOutflowMustTakeAndAwaitLimits(t *testing.T) {
 	o, ctx := NewOutflow(0), testkit.Context(t)
 	full, s := shareOf(ctx, o, "host"), shareOf(ctx, o, "host")
 	must(t, full.Take(ctx, outflowHostBytesMax-10))
@@ -188,13 +191,13 @@ func TestAMessageThatIsHereDoesNotWaitAndFewWaitForOneThatIsNot(t *testing.T) {
 	wantReason(t, s.MustTake(1), reason.Overloaded)
 	waited := make(chan error)
 	go func() { waited <- s.Await(ctx, 1) }()
-	testkit.Eventually(t, "one waits", func() bool { return o.count(0) == 1 })
-	o.count(OutflowWaitingMax - 1)
+	testkit.Eventually(t, "one waits", func() bool { return o.addWaiting(0) == 1 })
+	o.addWaiting(OutflowWaitingMax - 1)
 	wantReason(t, shareOf(ctx, o, "host").Await(ctx, 1), reason.Overloaded)
 	must(t, shareOf(ctx, o, "another").Await(ctx, 1))
 	full.Close()
 	must(t, <-waited)
-	if n := o.count(0); n != OutflowWaitingMax-1 {
+	if n := o.addWaiting(0); n != OutflowWaitingMax-1 {
 		t.Errorf("%d wait", n)
 	}
 }

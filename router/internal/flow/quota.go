@@ -9,52 +9,57 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
-// heldShare of what is admitted, a quarter, may wait for quotas at most: others need the room.
-const heldShare = 4
+// throttledDivisor limits appends that wait for a quota to a quarter of the node's admission limit,
+// which leaves capacity for other users.
+const throttledDivisor = 4
 
-// Afford counts an append for its user, and returns how long it has to wait for those before it, or refuses it.
+// Afford charges an append to its user's quota and returns how long the append must be delayed. It
+// returns an error if the delay would be too long, or if too many bytes are already delayed.
 func (a *Admission) Afford(ctx context.Context, quotas *access.Quotas, bytes int) (time.Duration, error) {
-	patience := access.QuotaWaitMax
-	if a.held.Load() > a.bytesMax/heldShare {
-		patience = 0
+	waitMax := access.QuotaWaitMax
+	if a.throttledBytes.Load() > a.bytesMax/throttledDivisor {
+		waitMax = 0
 	}
-	return quotas.Take(ctx, access.Appends, bytes, patience)
+	return quotas.Take(ctx, access.Appends, bytes, waitMax)
 }
 
-// AffordNow is Afford for a call of its own, which waits here.
+// AffordNow is like Afford, but sleeps for the delay. It is meant for unary calls.
 func (a *Admission) AffordNow(ctx context.Context, quotas *access.Quotas, calls *Calls, bytes int) error {
 	wait, err := a.Afford(ctx, quotas, bytes)
 	if err != nil || wait == 0 {
 		return err
 	}
-	a.held.Add(int64(bytes))
-	defer a.held.Add(-int64(bytes))
+	a.throttledBytes.Add(int64(bytes))
+	defer a.throttledBytes.Add(-int64(bytes))
 	return calls.Sleep(ctx, wait)
 }
 
-// left is how long an append has to wait yet.
-func (p *Proposal) left(now time.Time) time.Duration { return p.Wait - now.Sub(p.since) }
+// remainingWait returns how much longer the append must wait for its quota.
+func (p *Proposal) remainingWait(now time.Time) time.Duration { return p.Wait - now.Sub(p.admittedAt) }
 
-// LateAppends holds the appends of one stream back until their user's quota has room for them. They have been admitted.
+// LateAppends is the quota queue of one stream. It delays admitted appends until their user's quota
+// allows them.
 //
-// Invariant: no append overtakes another one. So waiting is 0 only when all that was in the queue has been sent on.
+// Invariant: waiting is 0 only after every queued append has been sent, so appends are never
+// reordered.
 type LateAppends struct {
-	disk    *diskQueue
-	held    *atomic.Int64 // bytes, of all streams
-	clock   func() int64  // of actors.Propose.Since
-	waiting atomic.Int64  // appends
+	disk           *diskQueue
+	throttledBytes *atomic.Int64 // bytes delayed by quotas, shared by all streams
+	clock          func() int64  // time source for actors.Propose.Since
+	waiting        atomic.Int64  // number of queued appends
 
-	mu    sync.Mutex // guards what follows, and is held while appends are sent on
+	mu    sync.Mutex // guards the fields below, and is held while appends are sent
 	queue []*Proposal
-	look  *time.Timer
+	timer *time.Timer
 }
 
 // LateAppends returns the quota queue for one append stream.
 func (a *Admission) LateAppends() LateAppends {
-	return LateAppends{disk: &a.disk, held: &a.held, clock: a.counters.Now}
+	return LateAppends{disk: &a.disk, throttledBytes: &a.throttledBytes, clock: a.counters.Now}
 }
 
-// Send sends appends on, or lets them wait behind those before them. The last of them waits for longest.
+// Send passes appends to the disk queue, or delays them if they or earlier appends must wait for
+// the quota. The last append in ps must have the longest wait.
 func (l *LateAppends) Send(ps []*Proposal) {
 	if l.waiting.Load() == 0 && ps[len(ps)-1].Wait == 0 {
 		l.disk.send(ps...)
@@ -64,18 +69,19 @@ func (l *LateAppends) Send(ps []*Proposal) {
 	defer l.mu.Unlock()
 	l.waiting.Add(int64(len(ps)))
 	for _, p := range ps {
-		l.held.Add(p.Bytes)
+		l.throttledBytes.Add(p.Bytes)
 	}
 	l.queue = append(l.queue, ps...)
-	l.pass(time.Now())
+	l.sendDue(time.Now())
 }
 
-// pass sends on what is due, and sees to the next one. Invariant: mu is held.
-func (l *LateAppends) pass(now time.Time) {
+// sendDue sends the appends whose delay has passed and sets the timer for the next one. The caller
+// must hold l.mu.
+func (l *LateAppends) sendDue(now time.Time) {
 	n := 0
-	for ; n < len(l.queue) && l.queue[n].left(now) <= 0; n++ {
-		l.held.Add(-l.queue[n].Bytes)
-		l.queue[n].Msg.Since = l.clock() // it says how fast the node is, and not the user
+	for ; n < len(l.queue) && l.queue[n].remainingWait(now) <= 0; n++ {
+		l.throttledBytes.Add(-l.queue[n].Bytes)
+		l.queue[n].Msg.Since = l.clock() // exclude the quota delay from the append latency metric
 	}
 	if n > 0 {
 		l.disk.send(l.queue[:n:n]...)
@@ -83,28 +89,28 @@ func (l *LateAppends) pass(now time.Time) {
 		l.waiting.Add(-int64(n))
 	}
 	if len(l.queue) == 0 {
-		l.queue = nil // lets go of those that have gone
+		l.queue = nil // drop the backing array so that its proposals can be collected
 		return
 	}
-	if wait := l.queue[0].left(now); l.look == nil {
-		l.look = time.AfterFunc(wait, l.wake)
+	if wait := l.queue[0].remainingWait(now); l.timer == nil {
+		l.timer = time.AfterFunc(wait, l.wake)
 	} else {
-		l.look.Reset(wait)
+		l.timer.Reset(wait)
 	}
 }
 
 func (l *LateAppends) wake() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.pass(time.Now())
+	l.sendDue(time.Now())
 }
 
-// Hurry sends all on: the node stops, and what it has admitted is to have an end.
+// Hurry sends all queued appends immediately, so that they can complete before the node stops.
 func (l *LateAppends) Hurry() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, p := range l.queue {
 		p.Wait = 0
 	}
-	l.pass(time.Now())
+	l.sendDue(time.Now())
 }

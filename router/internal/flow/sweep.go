@@ -10,11 +10,12 @@ import (
 )
 
 const (
-	OutcomeTimeout = 30 * time.Second       // an append without an end for this long ends as unknown
-	SweepInterval  = 250 * time.Millisecond // between two checks for failed or stalled replicas
+	// An append still pending after this long fails with an unknown outcome.
+	OutcomeTimeout = 30 * time.Second
+	SweepInterval  = 250 * time.Millisecond // time between checks for failed or stalled replicas
 )
 
-// SweepLoop looks for proposals that their replica will not end any more.
+// SweepLoop calls Sweep every SweepInterval until ctx ends.
 func (a *Admission) SweepLoop(ctx context.Context) {
 	t := time.NewTicker(SweepInterval)
 	defer t.Stop()
@@ -28,14 +29,15 @@ func (a *Admission) SweepLoop(ctx context.Context) {
 	}
 }
 
-// Sweep ends what a failed replica left, with its admission, and what has waited for too long, whose
-// Admission stays taken: a stalled replica still holds it in memory.
+// Sweep fails the proposals that their replica will not complete. The proposals of a failed replica
+// also release their capacity. Proposals older than OutcomeTimeout keep it, because a stalled
+// replica still holds them in memory.
 func (a *Admission) Sweep(now time.Time) {
-	if a.items.Load() == 0 { // an idle node, however many groups it has, does nothing here
+	if a.items.Load() == 0 { // keeps an idle node cheap, however many Raft groups it has
 		return
 	}
 	a.disk.expire(now)
-	for h, l := range a.loads() {
+	for h, l := range a.activeLoads() {
 		if st := h.Board.Load(); st != nil && st.Failure != "" {
 			a.abandon(l.admittedBefore(now), true)
 			continue
@@ -46,17 +48,17 @@ func (a *Admission) Sweep(now time.Time) {
 
 // AbandonAll releases every admitted proposal and ends it with an unknown outcome.
 func (a *Admission) AbandonAll() {
-	for _, l := range a.loads() {
+	for _, l := range a.activeLoads() {
 		a.abandon(l.admittedBefore(time.Now().Add(time.Hour)), true)
 	}
 }
 
-// loads are those of the replicas here to which something is admitted.
-func (a *Admission) loads() map[*dispatch.Hosted]*load {
-	busy, t := map[*dispatch.Hosted]*load{}, a.core.Table()
+// activeLoads returns the loads of the local replicas that have proposals in flight.
+func (a *Admission) activeLoads() map[*dispatch.Hosted]*replicaLoad {
+	busy, t := map[*dispatch.Hosted]*replicaLoad{}, a.core.Table()
 	for _, g := range t.Groups() {
 		h, _ := t.Hosted(g)
-		if l, ok := h.Admission.Load().(*load); ok && l.items.Load() > 0 {
+		if l, ok := h.Admission.Load().(*replicaLoad); ok && l.items.Load() > 0 {
 			busy[h] = l
 		}
 	}
@@ -64,14 +66,14 @@ func (a *Admission) loads() map[*dispatch.Hosted]*load {
 }
 
 func (a *Admission) abandon(ps []*Proposal, release bool) {
-	slices.Reverse(ps) // the oldest first
+	slices.Reverse(ps) // oldest first
 	for _, p := range ps {
 		if release {
 			p.Release()
 		}
-		if !p.answered.Load() {
+		if !p.delivered.Load() {
 			a.counters.Abandoned.Add(1)
 		}
-		p.answer(actors.ProposeResult{Err: actors.ErrOutcomeUnknown})
+		p.deliver(actors.ProposeResult{Err: actors.ErrOutcomeUnknown})
 	}
 }
