@@ -7,12 +7,14 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// unproven names the nodes that the others take for clients, where rules are asked: what they pass on is refused.
-func (c *ClusterView) unproven() []*multiraftv1.HealthReason {
+// unverifiedNodeReasons reports the nodes whose TLS certificate lacks their node ID. With
+// authorization enabled, other nodes treat them as clients and reject the requests that they
+// forward.
+func (c *ClusterView) unverifiedNodeReasons() []*multiraftv1.HealthReason {
 	var nodes List
 	for _, n := range c.nodes {
 		id := raftcore.NodeID(n.GetNodeId())
-		if answer := c.answers[id]; answer == nil || answer.GetProven() || len(c.nodes) == 1 {
+		if resp := c.responses[id]; resp == nil || resp.GetProven() || len(c.nodes) == 1 {
 			continue
 		}
 		nodes.Add(fmt.Sprintf("node %d cannot prove its identity to the other nodes", id),
@@ -22,11 +24,12 @@ func (c *ClusterView) unproven() []*multiraftv1.HealthReason {
 	return nodes.all()
 }
 
-// changingOver names the nodes that take plaintext beside TLS. It is a note: nodes are upgraded meanwhile.
-func (c *ClusterView) changingOver() []*multiraftv1.HealthReason {
+// plaintextNotes reports the nodes that accept plaintext as well as TLS. These are notes, not
+// failures, so that a rolling migration to TLS can proceed.
+func (c *ClusterView) plaintextNotes() []*multiraftv1.HealthReason {
 	var nodes List
 	for _, n := range c.nodes {
-		if id := raftcore.NodeID(n.GetNodeId()); c.answers[id].GetTakesPlaintext() {
+		if id := raftcore.NodeID(n.GetNodeId()); c.responses[id].GetTakesPlaintext() {
 			nodes.Add(fmt.Sprintf("node %d accepts plaintext as well as TLS", id),
 				"the node was started with --tls-optional, so clients and other nodes can connect without TLS",
 				"once all nodes have certificates and all clients use TLS, restart the node without --tls-optional")

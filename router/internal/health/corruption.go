@@ -7,40 +7,41 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// damageReasons lists the replicas that are damaged, and those that take the place of one.
-func (c *ClusterView) damageReasons() []*multiraftv1.HealthReason {
-	var damaged List
+// corruptionReasons reports corrupt replicas, including those that are being rebuilt.
+func (c *ClusterView) corruptionReasons() []*multiraftv1.HealthReason {
+	var corrupt List
 	for i := range c.groups {
 		g := &c.groups[i]
-		n, replaced := g.placed.Replaces()
+		n, replaced := g.placement.Replaces()
 		if replaced {
-			damaged.Add(fmt.Sprintf("the replica of %s on node %d is corrupt: %s", g.what, n, g.placed.Open.Damage),
+			corrupt.Add(fmt.Sprintf("the replica of %s on node %d is corrupt: %s", g.label, n, g.placement.Open.Damage),
 				"some of the replica's stored data cannot be read",
 				"wait: the replica is being rebuilt on the same node from the other replicas")
 		}
-		for _, st := range g.damaged {
+		for _, st := range g.corrupt {
 			if on := raftcore.NodeID(st.GetNodeId()); !replaced || on != n {
 				why := st.GetFailure()
 				if why == "" {
 					why = "some of the replica's stored data is corrupt; the replica keeps running and serves its intact data"
 				}
-				damaged.Add(fmt.Sprintf("the replica of %s on node %d is corrupt: %s", g.what, on, st.GetDamage()), why, c.damagedTry(g, st))
+				corrupt.Add(fmt.Sprintf("the replica of %s on node %d is corrupt: %s", g.label, on, st.GetDamage()), why, c.corruptionAdvice(g, st))
 			}
 		}
 	}
-	return damaged.all()
+	return corrupt.all()
 }
 
-// damagedTry says how the replica is replaced: by itself, where the others are a majority and the cluster's version has it.
-func (c *ClusterView) damagedTry(g *groupState, st *multiraftv1.ReplicaStatus) string {
+// corruptionAdvice returns how to repair a corrupt replica. The rebuild is automatic if the other
+// replicas form a majority and the cluster version supports it.
+func (c *ClusterView) corruptionAdvice(g *groupState, st *multiraftv1.ReplicaStatus) string {
 	switch {
 	case g.id == raftcore.MetadataGroup:
-		return fmt.Sprintf("wait while the corrupt entries are repaired from the other nodes. If the corruption persists, stop the node and replace it: %s", c.anew(raftcore.NodeID(st.GetNodeId())))
+		return fmt.Sprintf("wait while the corrupt entries are repaired from the other nodes. If the corruption persists, stop the node and replace it: %s", c.replaceNodeCommands(raftcore.NodeID(st.GetNodeId())))
 	case len(g.members) < 2:
 		return fmt.Sprintf("the corrupt replica cannot be repaired because the partition has no other replica. Export the records that are still readable, then delete the topic: mrctl topic delete %s. Restore the topic from a backup if you have one", g.topic)
 	case g.leader == 0:
 		return "start the nodes that are not alive: their replicas are needed to repair the corrupt replica"
-	case !max(c.meta.Version(), c.raised).Has(raftcore.FeatureReplaceCorrupt):
+	case !max(c.meta.Version(), c.localVersion).Has(raftcore.FeatureReplaceCorrupt):
 		return "upgrade all nodes and run mrctl cluster finalize, which enables automatic rebuilding of corrupt replicas. Alternatively, replace the replica manually: " + moveAwayAndBack(g, raftcore.NodeID(st.GetNodeId()))
 	case st.GetFailure() == "" && len(g.voters) < 3:
 		return "wait while the corrupt entries are repaired from the other replica. If the corruption persists, replace the replica: " + moveAwayAndBack(g, raftcore.NodeID(st.GetNodeId()))

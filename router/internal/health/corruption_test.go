@@ -10,7 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-func TestHealthSaysWhatBecomesOfADamagedReplica(t *testing.T) {
+func TestHealthAdviceForCorruptReplica(t *testing.T) {
 	current := []metadata.Member{{ID: 1, Node: 1}, {ID: 2, Node: 2}, {ID: 3, Node: 3}}
 	filling := metadata.Group{Current: current, Moving: true, Open: metadata.Target{
 		Voters: []metadata.Member{{ID: 1, Node: 1}, {ID: 2, Node: 2}, {ID: 4, Node: 3}}, Damage: "000007.seg"}}
@@ -21,18 +21,18 @@ func TestHealthSaysWhatBecomesOfADamagedReplica(t *testing.T) {
 		raised raftcore.Version
 		try    string
 	}{
-		{groupState{placed: filling}, raftcore.Version4, "the replica is being rebuilt"},
-		{groupState{placed: filling, damaged: damaged}, raftcore.Version4, "the replica is being rebuilt"},
-		{groupState{damaged: damaged, leader: 1, members: members}, raftcore.Version4, "the corrupt replica is rebuilt automatically"},
-		{groupState{damaged: damaged, leader: 1, members: members}, raftcore.Version3, "mrctl cluster finalize"},
-		{groupState{damaged: damaged, members: members}, raftcore.Version4, "start the nodes that are not alive"},
-		{groupState{damaged: damaged, leader: 3, members: members[2:]}, raftcore.Version4, "no other replica"},
+		{groupState{placement: filling}, raftcore.Version4, "the replica is being rebuilt"},
+		{groupState{placement: filling, corrupt: damaged}, raftcore.Version4, "the replica is being rebuilt"},
+		{groupState{corrupt: damaged, leader: 1, members: members}, raftcore.Version4, "the corrupt replica is rebuilt automatically"},
+		{groupState{corrupt: damaged, leader: 1, members: members}, raftcore.Version3, "mrctl cluster finalize"},
+		{groupState{corrupt: damaged, members: members}, raftcore.Version4, "start the nodes that are not alive"},
+		{groupState{corrupt: damaged, leader: 3, members: members[2:]}, raftcore.Version4, "no other replica"},
 	} {
-		row.group.id, row.group.what, row.group.topic = 5, "group 5 (topic t, partition 0)", "t"
-		c := &ClusterView{meta: metadata.Empty(), raised: row.raised, nodes: []*metav1.Node{{NodeId: 1}}, groups: []groupState{row.group}}
-		reasons := c.damageReasons()
+		row.group.id, row.group.label, row.group.topic = 5, "group 5 (topic t, partition 0)", "t"
+		c := &ClusterView{meta: metadata.Empty(), localVersion: row.raised, nodes: []*metav1.Node{{NodeId: 1}}, groups: []groupState{row.group}}
+		reasons := c.corruptionReasons()
 		if len(reasons) != 1 || reasons[0].GetWhat() != "the replica of group 5 (topic t, partition 0) on node 3 is corrupt: 000007.seg" || !strings.Contains(reasons[0].GetTry(), row.try) {
-			t.Errorf("it says %v, want %q", reasons, row.try)
+			t.Errorf("got %v, want %q", reasons, row.try)
 		}
 	}
 }

@@ -8,23 +8,23 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// diskReasons says which nodes' disks are nearly full or have stalled, by node.
+// diskReasons reports the nodes whose disks have stalled or are nearly full.
 func (c *ClusterView) diskReasons() []*multiraftv1.HealthReason {
 	var full, stalled List
 	for _, n := range c.nodes {
-		answer := c.answers[raftcore.NodeID(n.GetNodeId())]
-		if level := answer.GetDiskSpace(); level == multiraftv1.DiskSpace_DISK_SPACE_LOW || level == multiraftv1.DiskSpace_DISK_SPACE_SHORT {
-			why := fmt.Sprintf("only %d MiB of %d MiB are free. Partition leadership moves to other nodes. Appends to a partition fail with DISK_FULL unless a majority of its replicas has free space", answer.GetDiskFreeBytes()>>20, answer.GetDiskBytes()>>20)
+		resp := c.responses[raftcore.NodeID(n.GetNodeId())]
+		if level := resp.GetDiskSpace(); level == multiraftv1.DiskSpace_DISK_SPACE_LOW || level == multiraftv1.DiskSpace_DISK_SPACE_SHORT {
+			why := fmt.Sprintf("only %d MiB of %d MiB are free. Partition leadership moves to other nodes. Appends to a partition fail with DISK_FULL unless a majority of its replicas has free space", resp.GetDiskFreeBytes()>>20, resp.GetDiskBytes()>>20)
 			if level == multiraftv1.DiskSpace_DISK_SPACE_SHORT {
 				why += ". Free space is so low that the node has deleted its reserve file (disk space set aside for emergencies). The node's replicas are falling behind their leaders"
 			}
 			full.Add(fmt.Sprintf("the disk of node %d is nearly full", n.GetNodeId()), why,
 				"enlarge the disk or delete files outside the data directory. To store less data: mrctl topic alter NAME --retention-bytes SIZE, or mrctl topic delete NAME")
 		}
-		i := slices.IndexFunc(answer.GetReplicas(), (*multiraftv1.ReplicaStatus).GetStalled)
+		i := slices.IndexFunc(resp.GetReplicas(), (*multiraftv1.ReplicaStatus).GetStalled)
 		if i >= 0 {
 			stalled.Add(fmt.Sprintf("the disk of node %d has stalled", n.GetNodeId()),
-				fmt.Sprintf("an fsync for Raft group %d is taking longer than the election timeout, so the node is transferring leadership to other nodes", answer.GetReplicas()[i].GetGroupId()),
+				fmt.Sprintf("an fsync for Raft group %d is taking longer than the election timeout, so the node is transferring leadership to other nodes", resp.GetReplicas()[i].GetGroupId()),
 				fmt.Sprintf("check the disk of node %d (iostat -x, dmesg). If the disk does not recover, stop the node; partitions stay available while a majority of their replicas is up", n.GetNodeId()))
 		}
 	}

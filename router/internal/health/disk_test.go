@@ -9,13 +9,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestHealthSaysWhoseDiskIsFullOrStalledAndWhatToDo(t *testing.T) {
-	c := ClusterView{answers: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{
+func TestHealthReportsFullAndStalledDisks(t *testing.T) {
+	c := ClusterView{responses: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{
 		1: {DiskSpace: multiraftv1.DiskSpace_DISK_SPACE_ENOUGH, Replicas: []*multiraftv1.ReplicaStatus{{GroupId: 4}}},
 		2: {DiskSpace: multiraftv1.DiskSpace_DISK_SPACE_LOW, DiskFreeBytes: 300 << 20, DiskBytes: 9 << 30},
 		3: {DiskSpace: multiraftv1.DiskSpace_DISK_SPACE_SHORT, Replicas: []*multiraftv1.ReplicaStatus{{GroupId: 4}, {GroupId: 5, Stalled: true}}},
 	}}
-	for id := range uint64(4) { // node 4 does not answer
+	for id := range uint64(4) { // node 4 does not respond
 		c.nodes = append(c.nodes, &metav1.Node{NodeId: id + 1})
 	}
 	got := c.diskReasons()

@@ -1,9 +1,10 @@
-// Package health turns the status responses of all nodes into the cluster's health report, its status
-// summary, and the reasons why a node cannot be stopped safely.
+// Package health turns the status responses of all nodes into the cluster's health report, its
+// status summary, and the reasons why a node cannot be stopped safely.
 //
 // The package does no I/O and needs no interface to the rest of the node. The broker collects the
 // responses and passes them to [NewClusterView], so each check is a function of plain data.
 //
-// A finding states what is wrong, why, and what to try. docs/troubleshooting.md must list every
-// finding, which test/layers checks.
+// A finding states what is wrong, why, and what to try. It is either a reason, which makes the
+// cluster unhealthy, or a note, which does not. docs/troubleshooting.md must list every finding,
+// which test/layers checks.
 package health

@@ -8,36 +8,38 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// kafkaReasons names the nodes that Kafka's clients can't be sent to, as soon as there is one to which they can. It is a note while a
-// node leads nothing: they lack nothing then, and who gives one node after the other an address can wait for a healthy cluster.
+// kafkaReasons reports the nodes that have no Kafka address although another node has one. A node
+// that leads nothing only gets a note: no client is affected, and an operator who adds addresses
+// node by node can wait for a healthy cluster after each step.
 func (c *ClusterView) kafkaReasons() (reasons, notes []*multiraftv1.HealthReason) {
 	var leading, idle List
-	like := ""
+	example := ""
 	for _, n := range c.nodes {
 		if len(n.GetKafkaAddrs()) > 0 {
-			like = n.GetKafkaAddrs()[0]
+			example = n.GetKafkaAddrs()[0]
 			break
 		}
 	}
 	for _, n := range c.nodes {
-		if like == "" || len(n.GetKafkaAddrs()) > 0 {
+		if example == "" || len(n.GetKafkaAddrs()) > 0 {
 			continue
 		}
 		list, why := &idle, "Kafka clients will be unable to reach any partition that this node leads. The node leads no partitions at the moment"
-		if led := c.ledBy(n); led > 0 {
+		if led := c.leaderCount(n); led > 0 {
 			list, why = &leading, fmt.Sprintf("this node leads %d Raft groups (partitions or consumer group coordinators). Kafka clients cannot reach those groups, because they must connect directly to the leader", led)
 		}
 		list.Add(fmt.Sprintf("node %d has no address for Kafka clients", n.GetNodeId()), why,
-			fmt.Sprintf("restart the node with --kafka-addr set (for comparison, another node's Kafka address is %s). If you do not use Kafka clients, remove --kafka-addr from all nodes instead", like))
+			fmt.Sprintf("restart the node with --kafka-addr set (for comparison, another node's Kafka address is %s). If you do not use Kafka clients, remove --kafka-addr from all nodes instead", example))
 	}
 	return leading.all(), idle.all()
 }
 
-// kafkaClosed names the nodes that are about to serve Kafka's clients: whoever waits for a healthy cluster may start one then.
-func (c *ClusterView) kafkaClosed() []*multiraftv1.HealthReason {
+// kafkaClosedReasons reports the nodes whose Kafka listener is not serving yet, so that a healthy
+// report means that Kafka clients can connect.
+func (c *ClusterView) kafkaClosedReasons() []*multiraftv1.HealthReason {
 	var closed List
 	for _, n := range c.nodes {
-		if c.answers[raftcore.NodeID(n.GetNodeId())].GetKafkaClosed() {
+		if c.responses[raftcore.NodeID(n.GetNodeId())].GetKafkaClosed() {
 			closed.Add(fmt.Sprintf("node %d does not serve Kafka clients yet", n.GetNodeId()),
 				"the other nodes have not learned this node's Kafka address yet, because the node has just started or an upgrade was just finalized",
 				"wait a moment. If the problem persists, check the node's log")
@@ -46,9 +48,9 @@ func (c *ClusterView) kafkaClosed() []*multiraftv1.HealthReason {
 	return closed.all()
 }
 
-// ledBy counts what a node leads, without the metadata group.
-func (c *ClusterView) ledBy(n *metav1.Node) (led int) {
-	for _, st := range c.answers[raftcore.NodeID(n.GetNodeId())].GetReplicas() {
+// leaderCount returns how many Raft groups a node leads, excluding the metadata group.
+func (c *ClusterView) leaderCount(n *metav1.Node) (led int) {
+	for _, st := range c.responses[raftcore.NodeID(n.GetNodeId())].GetReplicas() {
 		if st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER && st.GetGroupId() != uint64(raftcore.MetadataGroup) {
 			led++
 		}
@@ -56,15 +58,16 @@ func (c *ClusterView) ledBy(n *metav1.Node) (led int) {
 	return led
 }
 
-// kafkaWaits says that Kafka's clients are refused though nodes have an address for them. Like all about an upgrade it is a note.
-func (c *ClusterView) kafkaWaits() []*multiraftv1.HealthReason {
+// kafkaUpgradeNotes reports that the cluster version is too low to serve Kafka clients although
+// nodes have Kafka addresses. Like all upgrade findings, it is only a note.
+func (c *ClusterView) kafkaUpgradeNotes() []*multiraftv1.HealthReason {
 	var waiting []raftcore.NodeID
 	for _, n := range c.nodes {
-		if id := raftcore.NodeID(n.GetNodeId()); len(c.answers[id].GetKafkaAddrs()) > 0 {
+		if id := raftcore.NodeID(n.GetNodeId()); len(c.responses[id].GetKafkaAddrs()) > 0 {
 			waiting = append(waiting, id)
 		}
 	}
-	if max(c.meta.Version(), c.raised).Has(raftcore.FeatureKafkaListener) || len(waiting) == 0 {
+	if max(c.meta.Version(), c.localVersion).Has(raftcore.FeatureKafkaListener) || len(waiting) == 0 {
 		return nil
 	}
 	known, behind := c.meta.KnownByAll()

@@ -10,7 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-func leads(groups ...uint64) *multiraftv1.NodeStatusResponse {
+func statusLeading(groups ...uint64) *multiraftv1.NodeStatusResponse {
 	r := &multiraftv1.NodeStatusResponse{}
 	for _, g := range groups {
 		r.Replicas = append(r.Replicas, &multiraftv1.ReplicaStatus{GroupId: g, Role: multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER})
@@ -18,42 +18,42 @@ func leads(groups ...uint64) *multiraftv1.NodeStatusResponse {
 	return r
 }
 
-func TestHealthNamesNodesThatKafkasClientsCantBeSentTo(t *testing.T) {
-	c := ClusterView{answers: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: leads(4, 5), 2: leads(uint64(raftcore.MetadataGroup), 6, 7), 3: leads()}}
+func TestHealthReportsMissingKafkaAddress(t *testing.T) {
+	c := ClusterView{responses: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: statusLeading(4, 5), 2: statusLeading(uint64(raftcore.MetadataGroup), 6, 7), 3: statusLeading()}}
 	for id := range uint64(3) {
 		c.nodes = append(c.nodes, &metav1.Node{NodeId: id + 1})
 	}
 	if reasons, notes := c.kafkaReasons(); len(reasons)+len(notes) > 0 {
-		t.Errorf("where nobody serves Kafka's clients health says %v %v", reasons, notes)
+		t.Errorf("without Kafka listeners, health reports %v %v", reasons, notes)
 	}
 	c.nodes[0].KafkaAddrs = []string{"kafka-1:9092"}
 	reasons, notes := c.kafkaReasons()
 	if len(reasons) != 1 || !strings.HasPrefix(reasons[0].GetWhat(), "node 2 ") || !strings.Contains(reasons[0].GetWhy(), "leads 2 Raft groups") || !strings.Contains(reasons[0].GetTry(), "kafka-1:9092") {
-		t.Errorf("of a node that leads something without an address health says %v", reasons)
+		t.Errorf("of a node that leads something without an address health reports %v", reasons)
 	}
 	if len(notes) != 1 || !strings.HasPrefix(notes[0].GetWhat(), "node 3 ") {
 		t.Errorf("of one that leads nothing it notes %v", notes)
 	}
 }
 
-func TestHealthNamesNodesThatDoNotServeKafkasClientsYet(t *testing.T) {
-	c := ClusterView{nodes: []*metav1.Node{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}}, answers: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}, 2: {KafkaClosed: true}}}
-	if reasons := c.kafkaClosed(); len(reasons) != 1 || !strings.HasPrefix(reasons[0].GetWhat(), "node 2 ") {
-		t.Errorf("health says %v", reasons)
+func TestHealthReportsClosedKafkaListener(t *testing.T) {
+	c := ClusterView{nodes: []*metav1.Node{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}}, responses: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}, 2: {KafkaClosed: true}}}
+	if reasons := c.kafkaClosedReasons(); len(reasons) != 1 || !strings.HasPrefix(reasons[0].GetWhat(), "node 2 ") {
+		t.Errorf("health reports %v", reasons)
 	}
 }
 
-func TestHealthSaysThatTheClustersVersionKeepsKafkasClientsOut(t *testing.T) {
-	c := ClusterView{meta: metadata.Empty(), nodes: []*metav1.Node{{NodeId: 1}, {NodeId: 2}}, answers: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}, 2: {}}}
-	if notes := c.kafkaWaits(); len(notes) > 0 {
-		t.Errorf("where nobody has an address for them health says %v", notes)
+func TestHealthNotesKafkaNeedsUpgrade(t *testing.T) {
+	c := ClusterView{meta: metadata.Empty(), nodes: []*metav1.Node{{NodeId: 1}, {NodeId: 2}}, responses: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}, 2: {}}}
+	if notes := c.kafkaUpgradeNotes(); len(notes) > 0 {
+		t.Errorf("without Kafka addresses, health reports %v", notes)
 	}
-	c.answers[2].KafkaAddrs = []string{"kafka-2:9092"}
-	if notes := c.kafkaWaits(); len(notes) != 1 || !strings.Contains(notes[0].GetWhy(), "[2]") || !strings.Contains(notes[0].GetTry(), "cluster finalize") {
+	c.responses[2].KafkaAddrs = []string{"kafka-2:9092"}
+	if notes := c.kafkaUpgradeNotes(); len(notes) != 1 || !strings.Contains(notes[0].GetWhy(), "[2]") || !strings.Contains(notes[0].GetTry(), "cluster finalize") {
 		t.Errorf("health notes %v", notes)
 	}
-	c.raised = raftcore.Version4
-	if notes := c.kafkaWaits(); len(notes) > 0 {
-		t.Errorf("once the version is raised health says %v", notes)
+	c.localVersion = raftcore.Version4
+	if notes := c.kafkaUpgradeNotes(); len(notes) > 0 {
+		t.Errorf("once the version is raised health reports %v", notes)
 	}
 }

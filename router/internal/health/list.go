@@ -9,27 +9,27 @@ import (
 // ReasonsPerKindMax limits the findings of one kind in a report. The rest are only counted.
 const ReasonsPerKindMax = 20
 
-// List keeps the first few reasons of a kind and counts the rest.
+// List keeps the first ReasonsPerKindMax findings of one kind and counts the rest.
 type List struct {
-	kept []*multiraftv1.HealthReason
-	more int
+	kept    []*multiraftv1.HealthReason
+	omitted int
 }
 
 func (l *List) Add(what, why, try string) {
 	if len(l.kept) == ReasonsPerKindMax {
-		l.more++
+		l.omitted++
 		return
 	}
 	l.kept = append(l.kept, &multiraftv1.HealthReason{What: what, Why: why, Try: try})
 }
 
 func (l *List) all() []*multiraftv1.HealthReason {
-	if l.more == 0 {
+	if l.omitted == 0 {
 		return l.kept
 	}
 	last := l.kept[len(l.kept)-1]
-	return append(l.kept, &multiraftv1.HealthReason{What: fmt.Sprintf("%d more like this", l.more), Why: last.GetWhy(), Try: last.GetTry()})
+	return append(l.kept, &multiraftv1.HealthReason{What: fmt.Sprintf("%d more like this", l.omitted), Why: last.GetWhy(), Try: last.GetTry()})
 }
 
 // Kept returns the findings that fit in the list, and the number of those that did not.
-func (l *List) Kept() (kept []*multiraftv1.HealthReason, more int) { return l.kept, l.more }
+func (l *List) Kept() (kept []*multiraftv1.HealthReason, more int) { return l.kept, l.omitted }

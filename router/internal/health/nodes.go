@@ -9,12 +9,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// votes returns who votes in the metadata group: as its leader knows, else as this node's replica does.
-func (c *ClusterView) votes() []raftcore.NodeID {
+// metadataVoters returns the metadata group's voters according to its leader, or according to this
+// node's replica if there is no leader.
+func (c *ClusterView) metadataVoters() []raftcore.NodeID {
 	if len(c.groups[0].voters) > 0 {
 		return c.groups[0].voters
 	}
-	for _, st := range c.answers[c.self].GetReplicas() {
+	for _, st := range c.responses[c.self].GetReplicas() {
 		if st.GetGroupId() == uint64(raftcore.MetadataGroup) {
 			return nodeIDs(st.GetVoters())
 		}
@@ -22,48 +23,50 @@ func (c *ClusterView) votes() []raftcore.NodeID {
 	return nil
 }
 
-// reached returns those of nodes that have answered.
-func (c *ClusterView) reached(nodes []raftcore.NodeID) []raftcore.NodeID {
-	return slices.DeleteFunc(slices.Clone(nodes), func(n raftcore.NodeID) bool { return c.answers[n] == nil })
+// responding returns the subset of nodes that responded to the status query.
+func (c *ClusterView) responding(nodes []raftcore.NodeID) []raftcore.NodeID {
+	return slices.DeleteFunc(slices.Clone(nodes), func(n raftcore.NodeID) bool { return c.responses[n] == nil })
 }
 
-// isMinority says that most of those who vote do not answer this node: they may be well, and it cut off.
+// isMinority reports whether this node cannot reach a majority of the metadata voters. The voters
+// may be healthy, and this node partitioned from them.
 func (c *ClusterView) isMinority() bool {
-	votes := c.votes()
-	return len(c.reached(votes)) < len(votes)/2+1 && len(votes) > 0
+	voters := c.metadataVoters()
+	return len(c.responding(voters)) < len(voters)/2+1 && len(voters) > 0
 }
 
-func (c *ClusterView) minority() []*multiraftv1.HealthReason {
+func (c *ClusterView) minorityReasons() []*multiraftv1.HealthReason {
 	if !c.isMinority() {
 		return nil
 	}
 	var alone List
 	others := "--addr ADDR"
 	for _, n := range c.nodes {
-		if c.answers[raftcore.NodeID(n.GetNodeId())] == nil {
+		if c.responses[raftcore.NodeID(n.GetNodeId())] == nil {
 			others = "--addr " + n.GetClientAddr()
 			break
 		}
 	}
 	alone.Add(fmt.Sprintf("node %d cannot reach a majority of the nodes", c.self),
-		fmt.Sprintf("node %d can reach only nodes %v out of the metadata Raft group's voters %v. This node also produced the health report, so the report may be wrong about the other nodes", c.self, c.reached(c.votes()), c.votes()),
+		fmt.Sprintf("node %d can reach only nodes %v out of the metadata Raft group's voters %v. This node also produced the health report, so the report may be wrong about the other nodes", c.self, c.responding(c.metadataVoters()), c.metadataVoters()),
 		fmt.Sprintf("query another node: mrctl %s cluster health. If that node responds, check the network of node %d. If no other node responds, start the nodes that are down", others, c.self))
 	return alone.all()
 }
 
-// nodeReasons names the nodes that do not answer. One whose data are gone looks the same from here: it refuses to start. It
-// advises to remove a node only where nobody hears it, and most of the others were asked.
+// nodeReasons reports the nodes that did not respond. A node that has lost its data looks the same,
+// because it refuses to start. Removal is advised only if no node receives messages from it and
+// this node can reach a majority.
 func (c *ClusterView) nodeReasons() []*multiraftv1.HealthReason {
 	var nodes List
 	heard := map[raftcore.NodeID]raftcore.NodeID{}
-	for _, by := range slices.Sorted(maps.Keys(c.answers)) {
-		for _, n := range c.answers[by].GetHears() {
+	for _, by := range slices.Sorted(maps.Keys(c.responses)) {
+		for _, n := range c.responses[by].GetHears() {
 			heard[raftcore.NodeID(n)] = by
 		}
 	}
 	for _, n := range c.nodes {
 		id := raftcore.NodeID(n.GetNodeId())
-		if c.answers[id] != nil {
+		if c.responses[id] != nil {
 			continue
 		}
 		if by := heard[id]; by != 0 {
@@ -72,7 +75,7 @@ func (c *ClusterView) nodeReasons() []*multiraftv1.HealthReason {
 				"the node may be starting or stopping, so wait a moment and check again. If the problem persists, check the node's log and the network path to its client address")
 			continue
 		}
-		try := "restart the node with its usual command line and data directory. If its data directory is lost, replace the node: " + c.anew(id)
+		try := "restart the node with its usual command line and data directory. If its data directory is lost, replace the node: " + c.replaceNodeCommands(id)
 		if c.isMinority() {
 			try = "start the node if it is not running"
 		}
@@ -82,27 +85,28 @@ func (c *ClusterView) nodeReasons() []*multiraftv1.HealthReason {
 	return nodes.all()
 }
 
-// linkReasons names the pairs of nodes that run, and of which one does not hear the other.
+// linkReasons reports pairs of running nodes of which at least one receives no messages from the
+// other.
 func (c *ClusterView) linkReasons() []*multiraftv1.HealthReason {
 	type link struct{ a, b raftcore.NodeID }
-	deaf := map[link][]raftcore.NodeID{}
+	notReceiving := map[link][]raftcore.NodeID{}
 	var cut []link
-	for _, n := range slices.Sorted(maps.Keys(c.answers)) {
-		for _, m := range nodeIDs(c.answers[n].GetMisses()) {
-			if c.answers[m] == nil {
+	for _, n := range slices.Sorted(maps.Keys(c.responses)) {
+		for _, m := range nodeIDs(c.responses[n].GetMisses()) {
+			if c.responses[m] == nil {
 				continue
 			}
 			l := link{min(n, m), max(n, m)}
-			if deaf[l] == nil {
+			if notReceiving[l] == nil {
 				cut = append(cut, l)
 			}
-			deaf[l] = append(deaf[l], n)
+			notReceiving[l] = append(notReceiving[l], n)
 		}
 	}
 	var links List
 	for _, l := range cut {
 		links.Add(fmt.Sprintf("the network link between nodes %d and %d is down", l.a, l.b),
-			fmt.Sprintf("both nodes are running, but nodes %v receive no messages over this link", deaf[l]),
+			fmt.Sprintf("both nodes are running, but nodes %v receive no messages over this link", notReceiving[l]),
 			fmt.Sprintf("check the network between the peer addresses %s and %s. Do not remove either node. A Raft group stays available as long as a majority of its replicas can reach each other", c.peerAddr(l.a), c.peerAddr(l.b)))
 	}
 	return links.all()

@@ -10,8 +10,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// TestTheRemedyForFewCopiesTakesNothingFromOtherPartitions: that fewer are meant can be said of a topic only as a whole.
-func TestTheRemedyForFewCopiesTakesNothingFromOtherPartitions(t *testing.T) {
+// The replication factor applies to a whole topic, so the advice to lower it must not cost another
+// partition a replica.
+func TestHealthAdviceForTooFewReplicas(t *testing.T) {
 	const more, add = "restore the missing replicas: mrctl topic alter t --replicas 3", "add a node"
 	for _, c := range []struct {
 		name   string
@@ -23,18 +24,18 @@ func TestTheRemedyForFewCopiesTakesNothingFromOtherPartitions(t *testing.T) {
 		{"another partition has more", [][]raftcore.NodeID{{1}, {1, 2}}, 3, more + ". If you want the topic to have fewer replicas, lower its replication factor instead: mrctl topic alter t --replicas 2"},
 		{"there is no node for them", [][]raftcore.NodeID{{1}, {1}}, 2, add},
 	} {
-		s := ClusterView{raised: raftcore.Version3, meta: metadata.Empty(), answers: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{}}
+		s := ClusterView{localVersion: raftcore.Version3, meta: metadata.Empty(), responses: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{}}
 		topic := &metav1.Topic{Name: "t", Replicas: 3}
 		for n := range c.nodes {
 			s.nodes = append(s.nodes, &metav1.Node{NodeId: n + 1})
-			s.answers[raftcore.NodeID(n+1)] = &multiraftv1.NodeStatusResponse{}
+			s.responses[raftcore.NodeID(n+1)] = &multiraftv1.NodeStatusResponse{}
 		}
 		for i, voters := range c.voters {
 			topic.Partitions = append(topic.Partitions, &metav1.Partition{})
 			g := metadata.Group{Topic: topic, Partition: uint32(i), Current: make([]metadata.Member, len(voters))}
-			s.groups = append(s.groups, groupState{leader: 1, topic: "t", partition: i, placed: g, voters: voters, members: voters})
+			s.groups = append(s.groups, groupState{leader: 1, topic: "t", partition: i, placement: g, voters: voters, members: voters})
 		}
-		if got := s.fewCopies()[0].GetTry(); got != c.want && !(c.want == add && strings.HasPrefix(got, add)) {
+		if got := s.tooFewReplicas()[0].GetTry(); got != c.want && !(c.want == add && strings.HasPrefix(got, add)) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}

@@ -10,46 +10,47 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-func TestAClusterThatIsBeingFoundedHasOneIllness(t *testing.T) {
+func TestHealthHasOneReasonDuringBootstrap(t *testing.T) {
 	members := []raftcore.NodeID{1, 2, 3}
-	c := ClusterView{groups: []groupState{{id: raftcore.MetadataGroup, what: "the metadata Raft group", members: members, missing: members[:2]}}}
+	c := ClusterView{groups: []groupState{{id: raftcore.MetadataGroup, label: "the metadata Raft group", members: members, missing: members[:2]}}}
 	if r := c.reasons(); len(r) != 1 || !strings.Contains(r[0].GetWhat(), "still bootstrapping") || !strings.Contains(r[0].GetWhy(), "[1 2 3]") {
-		t.Errorf("health says %v", r)
+		t.Errorf("health reports %v", r)
 	}
 	c.nodes = []*metav1.Node{{NodeId: 1, ClientAddr: "a:1"}}
 	var all []string
 	for _, r := range c.reasons() {
 		all = append(all, r.GetWhat())
 	}
-	if said := strings.Join(all, "; "); !strings.Contains(said, "node 2 is not registered; node 3 is not registered; the metadata Raft group has no leader") {
-		t.Errorf("when one is registered health says %s", said)
+	if text := strings.Join(all, "; "); !strings.Contains(text, "node 2 is not registered; node 3 is not registered; the metadata Raft group has no leader") {
+		t.Errorf("when one is registered health reports %s", text)
 	}
 }
 
-// TestAFailedReplicaIsReplacedByAMoveWhereItsNodeCanHearOfIt: a node learns of a move from its replica of the metadata
-// group. With that failed, as after a disk that went back in time, a move would never end.
-func TestAFailedReplicaIsReplacedByAMoveWhereItsNodeCanHearOfIt(t *testing.T) {
+// A failed replica is normally replaced by a move. A node learns of moves through its metadata
+// replica, so if that has failed too, for example after a disk rollback, a move would never finish
+// and the advice is to replace the node.
+func TestHealthAdviceForFailedReplica(t *testing.T) {
 	const failure = "the replica is quarantined"
-	c := ClusterView{answers: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}, 2: {}, 3: {}}}
+	c := ClusterView{responses: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}, 2: {}, 3: {}}}
 	for id := range uint64(3) {
 		c.nodes = append(c.nodes, &metav1.Node{NodeId: id + 1, ClientAddr: strings.Repeat("abc"[id:id+1], 3) + ":1"})
 	}
 	members := []raftcore.NodeID{1, 2, 3}
 	c.groups = []groupState{
-		{id: raftcore.MetadataGroup, what: "the metadata Raft group", leader: 2, members: members, failed: []*multiraftv1.ReplicaStatus{{NodeId: 1, Failure: failure}}},
-		{id: 7, what: "group 7", topic: "t", partition: 3, leader: 2, members: members,
+		{id: raftcore.MetadataGroup, label: "the metadata Raft group", leader: 2, members: members, failed: []*multiraftv1.ReplicaStatus{{NodeId: 1, Failure: failure}}},
+		{id: 7, label: "group 7", topic: "t", partition: 3, leader: 2, members: members,
 			failed: []*multiraftv1.ReplicaStatus{{NodeId: 1, Failure: failure}, {NodeId: 3, Failure: failure}}},
 	}
-	const anew = "mrctl node remove 1 --force, then multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join bbb:1"
+	const replaceNode = "mrctl node remove 1 --force, then multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join bbb:1"
 	want := map[string]string{
-		"the replica of the metadata Raft group on node 1 has failed": anew,
-		"the replica of group 7 on node 1 has failed":                 anew,
+		"the replica of the metadata Raft group on node 1 has failed": replaceNode,
+		"the replica of group 7 on node 1 has failed":                 replaceNode,
 		"the replica of group 7 on node 3 has failed":                 "mrctl partition move t 3 --to 1,2 --fewer-copies && mrctl partition move t 3 --to 1,2,3",
 	}
 	for _, r := range c.reasons() {
 		try, ok := want[r.GetWhat()]
 		if !ok {
-			t.Errorf("health says %v", r)
+			t.Errorf("health reports %v", r)
 		}
 		if !strings.HasSuffix(r.GetTry(), "replace it: "+try) {
 			t.Errorf("%s: try %q, which should end with %q", r.GetWhat(), r.GetTry(), try)
@@ -57,19 +58,20 @@ func TestAFailedReplicaIsReplacedByAMoveWhereItsNodeCanHearOfIt(t *testing.T) {
 		delete(want, r.GetWhat())
 	}
 	if len(want) > 0 {
-		t.Errorf("health does not say %v", want)
+		t.Errorf("health does not report %v", want)
 	}
 }
 
-// TestAGroupIsLostOnlyWhenNobodyWhoIsLeftMayLeadIt: the advice is to delete the topic, so a doubt is a no.
-func TestAGroupIsLostOnlyWhenNobodyWhoIsLeftMayLeadIt(t *testing.T) {
+// The advice for a lost partition includes deleting the topic, so quorum must not be reported as
+// lost while any remaining replica could still become the leader.
+func TestQuorumReportedLostOnlyWhenCertain(t *testing.T) {
 	on := func(nodes ...raftcore.NodeID) (members []metadata.Member) {
 		for _, n := range nodes {
 			members = append(members, metadata.Member{ID: raftcore.ReplicaID(n), Node: n})
 		}
 		return members
 	}
-	says := func(node uint64, voters ...uint64) *multiraftv1.ReplicaStatus {
+	status := func(node uint64, voters ...uint64) *multiraftv1.ReplicaStatus {
 		return &multiraftv1.ReplicaStatus{NodeId: node, Voters: voters}
 	}
 	moving := metadata.Group{Current: on(1, 4, 5), Open: metadata.Target{Voters: on(1, 2, 3)}, Moving: true}
@@ -79,21 +81,21 @@ func TestAGroupIsLostOnlyWhenNobodyWhoIsLeftMayLeadIt(t *testing.T) {
 		replicas []*multiraftv1.ReplicaStatus
 		want     bool
 	}{
-		{"a minority was removed", metadata.Group{Current: on(1, 2, 4)}, []*multiraftv1.ReplicaStatus{says(1, 1, 2, 4), says(2, 1, 2, 4)}, false},
-		{"a majority was removed", metadata.Group{Current: on(1, 4, 5)}, []*multiraftv1.ReplicaStatus{says(1, 1, 4, 5)}, true},
+		{"a minority was removed", metadata.Group{Current: on(1, 2, 4)}, []*multiraftv1.ReplicaStatus{status(1, 1, 2, 4), status(2, 1, 2, 4)}, false},
+		{"a majority was removed", metadata.Group{Current: on(1, 4, 5)}, []*multiraftv1.ReplicaStatus{status(1, 1, 4, 5)}, true},
 		{"the one that is left is away", metadata.Group{Current: on(1, 4, 5)}, nil, false},
 		{"the one that is left has failed", metadata.Group{Current: on(1, 4, 5)}, []*multiraftv1.ReplicaStatus{{NodeId: 1, Voters: []uint64{1, 4, 5}, Failure: "x"}}, false},
-		{"those in their place are empty", moving, []*multiraftv1.ReplicaStatus{says(1, 1, 4, 5), says(2), says(3)}, true},
-		{"one in their place is away", moving, []*multiraftv1.ReplicaStatus{says(1, 1, 4, 5), says(2)}, false},
-		{"one in their place knows newer voters", moving, []*multiraftv1.ReplicaStatus{says(1, 1, 4, 5), says(2), says(3, 1, 2, 3)}, false},
+		{"those in their place are empty", moving, []*multiraftv1.ReplicaStatus{status(1, 1, 4, 5), status(2), status(3)}, true},
+		{"one in their place is away", moving, []*multiraftv1.ReplicaStatus{status(1, 1, 4, 5), status(2)}, false},
+		{"one in their place knows newer voters", moving, []*multiraftv1.ReplicaStatus{status(1, 1, 4, 5), status(2), status(3, 1, 2, 3)}, false},
 	} {
-		if got := isLost(&c.group, c.replicas, func(n raftcore.NodeID) bool { return n > 3 }); got != c.want {
+		if got := hasLostQuorum(&c.group, c.replicas, func(n raftcore.NodeID) bool { return n > 3 }); got != c.want {
 			t.Errorf("%s: lost is %v", c.name, got)
 		}
 	}
 }
 
-func TestHealthSaysHowFarALostPartitionCanBeRead(t *testing.T) {
+func TestLostQuorumAdviceHasEndOffset(t *testing.T) {
 	for _, c := range []struct {
 		replicas []*multiraftv1.ReplicaStatus
 		want     string
@@ -103,8 +105,8 @@ func TestHealthSaysHowFarALostPartitionCanBeRead(t *testing.T) {
 		{[]*multiraftv1.ReplicaStatus{{NodeId: 1, HighWatermark: 7, LogStart: 7}}, "this partition has no records left to export. "},
 		{nil, "this partition has no records left to export. "},
 	} {
-		g := judge(groupState{topic: "t", partition: 4}, c.replicas)
-		if got := g.lostTry(); !strings.Contains(got, c.want) {
+		g := combineStatuses(groupState{topic: "t", partition: 4}, c.replicas)
+		if got := g.lostQuorumAdvice(); !strings.Contains(got, c.want) {
 			t.Errorf("%q, want %q", got, c.want)
 		}
 	}

@@ -9,9 +9,9 @@ import (
 // Status summarizes the nodes and Raft groups. The caller sets the cluster ID and recovery number.
 func (c *ClusterView) Status() *multiraftv1.ClusterStatusResponse {
 	resp := &multiraftv1.ClusterStatusResponse{MetadataLeader: uint64(c.groups[0].leader), Groups: uint32(len(c.groups)), Version: uint32(c.meta.Version())}
-	placed := c.placed()
+	placed := c.placedReplicas()
 	for _, n := range c.nodes {
-		resp.Nodes = append(resp.Nodes, c.node(n, placed))
+		resp.Nodes = append(resp.Nodes, c.nodeInfo(n, placed))
 	}
 	for _, g := range c.groups {
 		if g.leader == 0 {
@@ -24,25 +24,26 @@ func (c *ClusterView) Status() *multiraftv1.ClusterStatusResponse {
 	return resp
 }
 
-// placed counts the replicas that nodes should have, the metadata group's included.
-func (c *ClusterView) placed() map[raftcore.NodeID]int {
+// placedReplicas returns how many replicas each node should have, including its metadata replica.
+func (c *ClusterView) placedReplicas() map[raftcore.NodeID]int {
 	placed := map[raftcore.NodeID]int{}
 	for _, n := range c.nodes {
 		placed[raftcore.NodeID(n.GetNodeId())]++
 	}
 	for _, g := range c.groups {
-		for _, m := range g.placed.Current {
+		for _, m := range g.placement.Current {
 			placed[m.Node]++
 		}
 	}
 	return placed
 }
 
-// node describes a node. One that does not answer has what was placed there.
-func (c *ClusterView) node(n *metav1.Node, placed map[raftcore.NodeID]int) *multiraftv1.NodeInfo {
-	answer, alive := c.answers[raftcore.NodeID(n.GetNodeId())]
+// nodeInfo describes a node. For a node that did not respond, the replica count comes from the
+// placement in the metadata.
+func (c *ClusterView) nodeInfo(n *metav1.Node, placed map[raftcore.NodeID]int) *multiraftv1.NodeInfo {
+	resp, alive := c.responses[raftcore.NodeID(n.GetNodeId())]
 	info := &multiraftv1.NodeInfo{NodeId: n.GetNodeId(), ClientAddr: n.GetClientAddr(), PeerAddr: n.GetPeerAddr(), Rack: n.GetRack(),
-		Alive: alive, Replicas: uint32(len(answer.GetReplicas())), Draining: n.GetState() == metav1.NodeState_NODE_STATE_DRAINING,
+		Alive: alive, Replicas: uint32(len(resp.GetReplicas())), Draining: n.GetState() == metav1.NodeState_NODE_STATE_DRAINING,
 		Version: max(n.GetRules(), uint32(raftcore.Version2))}
 	if !alive {
 		info.Replicas = uint32(placed[raftcore.NodeID(n.GetNodeId())])

@@ -7,8 +7,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// versionNotes says how far an upgrade is. It is no reason to call the cluster unhealthy: an operator who upgrades one node
-// after the other waits for a healthy cluster in between.
+// versionNotes reports the progress of an upgrade. An upgrade does not make the cluster unhealthy,
+// because a rolling upgrade waits for a healthy cluster after each node.
 func (c *ClusterView) versionNotes() []*multiraftv1.HealthReason {
 	known, behind := c.meta.KnownByAll()
 	switch {
@@ -18,7 +18,7 @@ func (c *ClusterView) versionNotes() []*multiraftv1.HealthReason {
 			Why:  fmt.Sprintf("the cluster is limited to version %d, the highest version that all nodes support", known),
 			Try:  "upgrade the remaining nodes. A node that is permanently lost blocks the upgrade until you remove it: mrctl node remove ID --force",
 		}}
-	case known > max(c.meta.Version(), c.raised):
+	case known > max(c.meta.Version(), c.localVersion):
 		return []*multiraftv1.HealthReason{{
 			What: "an upgrade is ready to be finalized",
 			Why:  fmt.Sprintf("all nodes support cluster version %d, but the cluster is still at version %d. The upgrade can be rolled back until it is finalized. The upgrade is finalized automatically once all nodes have been up for a day", known, c.meta.Version()),
@@ -28,9 +28,9 @@ func (c *ClusterView) versionNotes() []*multiraftv1.HealthReason {
 	return nil
 }
 
-// differing returns the nodes whose replicas have applied as much as the leader's and are not the same. The running hashes of
-// log and machine tell; builds of before Version3 have none of the machine.
-func differing(leader *multiraftv1.ReplicaStatus, replicas []*multiraftv1.ReplicaStatus) (nodes []raftcore.NodeID) {
+// divergedNodes returns the nodes whose replicas have the leader's applied index but a different
+// log hash or state machine hash. Replicas before cluster version 3 have no state machine hash.
+func divergedNodes(leader *multiraftv1.ReplicaStatus, replicas []*multiraftv1.ReplicaStatus) (nodes []raftcore.NodeID) {
 	for _, st := range replicas {
 		if st.GetFailure() != "" || st.GetApplied() != leader.GetApplied() {
 			continue
@@ -43,10 +43,10 @@ func differing(leader *multiraftv1.ReplicaStatus, replicas []*multiraftv1.Replic
 	return nodes
 }
 
-// differTry is how to have one state again: that of the leader.
-func (c *ClusterView) differTry(g *groupState, n raftcore.NodeID) string {
+// divergedAdvice returns how to replace a diverged replica with a copy of the leader's state.
+func (c *ClusterView) divergedAdvice(g *groupState, n raftcore.NodeID) string {
 	if g.topic == "" {
-		return fmt.Sprintf("copy the data directories of nodes %d and %d for a bug report. Then stop node %d and replace it: %s", n, g.leader, n, c.anew(n))
+		return fmt.Sprintf("copy the data directories of nodes %d and %d for a bug report. Then stop node %d and replace it: %s", n, g.leader, n, c.replaceNodeCommands(n))
 	}
 	return fmt.Sprintf("copy the data directories of nodes %d and %d for a bug report. Then replace the diverged replica: %s", n, g.leader, moveAwayAndBack(g, n))
 }

@@ -13,34 +13,35 @@ import (
 
 // ClusterView is the cluster as its nodes describe it at one moment.
 type ClusterView struct {
-	self    raftcore.NodeID // who looks
-	meta    *metadata.State
-	raised  raftcore.Version // what this node may use, which the metadata say a moment later
-	nodes   []*metav1.Node   // as registered
-	answers map[raftcore.NodeID]*multiraftv1.NodeStatusResponse
-	groups  []groupState // ascending; the metadata group is the first
+	self         raftcore.NodeID // the node that collected the responses
+	meta         *metadata.State
+	localVersion raftcore.Version // cluster version that self may use; meta can briefly lag behind it
+	nodes        []*metav1.Node   // all registered nodes
+	responses    map[raftcore.NodeID]*multiraftv1.NodeStatusResponse
+	groups       []groupState // sorted by ID, so the metadata group is first
 }
 
-// groupState is what all answers together say about one group.
+// groupState is the state of one Raft group, combined from the responses of all nodes.
 type groupState struct {
-	id   raftcore.GroupID
-	what string // for people
-	// topic and partition of it; empty for the metadata group.
-	topic     string
-	partition int
-	leader    raftcore.NodeID
-	members   []raftcore.NodeID // who should have a replica
-	missing   []raftcore.NodeID // of these, who has none that runs
-	removed   []raftcore.NodeID // of the missing, who was removed from the cluster and never comes back
-	lost      bool              // it will never have a leader again
-	placed    metadata.Group    // zero for the metadata group
-	voters    []raftcore.NodeID // as the leader knows them, like what follows
-	lagging   []raftcore.NodeID
-	joint     bool
-	failed    []*multiraftv1.ReplicaStatus
-	damaged   []*multiraftv1.ReplicaStatus // not among the failed
-	differ    []raftcore.NodeID            // whose replica has made another state of the same entries than the leader's
-	fullest   *multiraftv1.ReplicaStatus   // of those that run, the one whose records go furthest
+	id    raftcore.GroupID
+	label string // name of the group in messages
+	// topic and partition are unset for the metadata group.
+	topic      string
+	partition  int
+	leader     raftcore.NodeID
+	members    []raftcore.NodeID // nodes that should have a replica
+	missing    []raftcore.NodeID // members without a running replica
+	removed    []raftcore.NodeID // missing members that were permanently removed from the cluster
+	quorumLost bool              // the group can never elect a leader again
+	placement  metadata.Group    // placement in the metadata; zero for the metadata group
+	voters     []raftcore.NodeID // voters, lagging and joint are as reported by the leader
+	lagging    []raftcore.NodeID
+	joint      bool
+	failed     []*multiraftv1.ReplicaStatus
+	corrupt    []*multiraftv1.ReplicaStatus // corrupt replicas, which are not also listed in failed
+	// Nodes whose state differs from the leader's at the same index.
+	diverged     []raftcore.NodeID
+	mostComplete *multiraftv1.ReplicaStatus // the running replica with the largest high watermark
 }
 
 // Input is the data that a [ClusterView] is built from.
@@ -58,10 +59,10 @@ type Input struct {
 
 // NewClusterView combines the nodes' responses into the state of each Raft group.
 func NewClusterView(in Input) *ClusterView {
-	c := &ClusterView{self: in.Self, nodes: in.Meta.Nodes(), meta: in.Meta, raised: in.Version, answers: in.Responses}
+	c := &ClusterView{self: in.Self, nodes: in.Meta.Nodes(), meta: in.Meta, localVersion: in.Version, responses: in.Responses}
 	byGroup := map[raftcore.GroupID][]*multiraftv1.ReplicaStatus{}
 	for _, n := range in.Nodes {
-		for _, st := range c.answers[n].GetReplicas() {
+		for _, st := range c.responses[n].GetReplicas() {
 			byGroup[raftcore.GroupID(st.GetGroupId())] = append(byGroup[raftcore.GroupID(st.GetGroupId())], st)
 		}
 	}
@@ -71,36 +72,37 @@ func NewClusterView(in Input) *ClusterView {
 	}
 	count := func(g groupState) {
 		g.members = in.ReplicaNodes(g.id)
-		g = judge(g, byGroup[g.id])
+		g = combineStatuses(g, byGroup[g.id])
 		g.removed = slices.DeleteFunc(slices.Clone(g.missing), func(n raftcore.NodeID) bool { return !removed(n) })
 		if placed, ok := c.meta.Group(g.id); ok {
-			g.placed = placed
-			g.lost = g.leader == 0 && isLost(&placed, byGroup[g.id], removed)
+			g.placement = placed
+			g.quorumLost = g.leader == 0 && hasLostQuorum(&placed, byGroup[g.id], removed)
 		}
 		c.groups = append(c.groups, g)
 	}
-	count(groupState{id: raftcore.MetadataGroup, what: "the metadata Raft group"})
+	count(groupState{id: raftcore.MetadataGroup, label: "the metadata Raft group"})
 	for _, topic := range c.meta.Topics() {
 		for i, p := range topic.GetPartitions() {
 			count(groupState{id: raftcore.GroupID(p.GetGroupId()), topic: topic.GetName(), partition: i,
-				what: fmt.Sprintf("Raft group %d (topic %s, partition %d)", p.GetGroupId(), topic.GetName(), i)})
+				label: fmt.Sprintf("Raft group %d (topic %s, partition %d)", p.GetGroupId(), topic.GetName(), i)})
 		}
 	}
 	for i, p := range c.meta.Coordinators().GetPartitions() {
 		count(groupState{id: raftcore.GroupID(p.GetGroupId()), topic: metadata.CoordinatorsName, partition: i,
-			what: fmt.Sprintf("Raft group %d (consumer group coordinator %d)", p.GetGroupId(), i)})
+			label: fmt.Sprintf("Raft group %d (consumer group coordinator %d)", p.GetGroupId(), i)})
 	}
 	slices.SortFunc(c.groups, func(a, b groupState) int { return cmp.Compare(a.id, b.id) })
 	return c
 }
 
-// judge completes g from what its replicas say. The newest leader counts: an older one may not know yet.
-func judge(g groupState, replicas []*multiraftv1.ReplicaStatus) groupState {
+// combineStatuses fills in g from the statuses of its replicas. If several claim to be the leader,
+// the highest term wins, because a deposed leader may not have noticed yet.
+func combineStatuses(g groupState, replicas []*multiraftv1.ReplicaStatus) groupState {
 	var leader *multiraftv1.ReplicaStatus
 	runs := map[raftcore.NodeID]bool{}
 	for _, st := range replicas {
 		if st.GetDamage() != "" {
-			g.damaged = append(g.damaged, st)
+			g.corrupt = append(g.corrupt, st)
 		} else if st.GetFailure() != "" {
 			g.failed = append(g.failed, st)
 		}
@@ -108,8 +110,8 @@ func judge(g groupState, replicas []*multiraftv1.ReplicaStatus) groupState {
 			continue
 		}
 		runs[raftcore.NodeID(st.GetNodeId())] = true
-		if st.GetHighWatermark() >= g.fullest.GetHighWatermark() {
-			g.fullest = st
+		if st.GetHighWatermark() >= g.mostComplete.GetHighWatermark() {
+			g.mostComplete = st
 		}
 		if st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER && st.GetTerm() >= leader.GetTerm() {
 			leader = st
@@ -119,7 +121,7 @@ func judge(g groupState, replicas []*multiraftv1.ReplicaStatus) groupState {
 		g.leader = raftcore.NodeID(leader.GetNodeId())
 		g.voters, g.lagging, g.joint = nodeIDs(leader.GetVoters()), nodeIDs(leader.GetLagging()), leader.GetJoint()
 		g.members = append(slices.Clone(g.voters), nodeIDs(leader.GetLearners())...)
-		g.differ = differing(leader, replicas)
+		g.diverged = divergedNodes(leader, replicas)
 	}
 	for _, n := range g.members {
 		if !runs[n] {
@@ -129,10 +131,10 @@ func judge(g groupState, replicas []*multiraftv1.ReplicaStatus) groupState {
 	return g
 }
 
-// isLost says whether a group without a leader can never have one again, because most of its voters went with removed nodes. A
-// candidate counts the voters that it knows, which may be newer ones than metadata has: so every replica that is left has to
-// answer, and to agree.
-func isLost(g *metadata.Group, replicas []*multiraftv1.ReplicaStatus, removed func(raftcore.NodeID) bool) bool {
+// hasLostQuorum reports whether a leaderless group can never elect a leader again, because too many
+// of its voters were on removed nodes. A candidate uses its own voter list, which may be newer than
+// the metadata, so every remaining replica must respond and confirm the loss.
+func hasLostQuorum(g *metadata.Group, replicas []*multiraftv1.ReplicaStatus, removed func(raftcore.NodeID) bool) bool {
 	mostGone := func(voters []raftcore.NodeID) bool {
 		left := slices.DeleteFunc(slices.Clone(voters), removed)
 		return len(left) < len(voters)/2+1
