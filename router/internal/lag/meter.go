@@ -12,7 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// QuestionsMax bounds those of one call. With its names each is five elements, of which a small message may hold 8192 (transport/guard).
+// QuestionsMax limits the lag queries in one call. Each query counts as five protobuf elements, and
+// transport/guard allows 8192 in a small message.
 const QuestionsMax = 1500
 
 // MeasureHere answers lag queries from the replicas on this node.
@@ -24,7 +25,7 @@ func (mon *Monitor) MeasureHere(req *multiraftv1.MeasureLagRequest) (*multiraftv
 	}
 	var err error
 	for i, q := range req.GetQuestions() {
-		if resp.Answers[i], err = m.answer(q); err != nil {
+		if resp.Answers[i], err = m.measure(q); err != nil {
 			break
 		}
 	}
@@ -34,32 +35,32 @@ func (mon *Monitor) MeasureHere(req *multiraftv1.MeasureLagRequest) (*multiraftv
 	return resp, err
 }
 
-// lagMeter answers the questions of one call. Where a group has everything, it looks at boards alone; the store is opened for the first
-// one that has not, and one image of it serves all.
+// lagMeter evaluates the lag queries of one call. A query with no lag needs only the replica's
+// published status. The store view is opened for the first query with lag, and shared by the rest.
 type lagMeter struct {
 	core   Core
-	tracer actors.Tracer // nil = nothing is traced
+	tracer actors.Tracer // nil disables tracing
 	table  *dispatch.Table
 	now    time.Time
 	view   store.View
 }
 
-func (m *lagMeter) answer(q *multiraftv1.LagQuestion) (*multiraftv1.LagAnswer, error) {
+func (m *lagMeter) measure(q *multiraftv1.LagQuestion) (*multiraftv1.LagAnswer, error) {
 	a := &multiraftv1.LagAnswer{}
 	h, ok := m.table.Hosted(raftcore.GroupID(q.GetGroupId()))
 	if !ok {
 		return a, nil
 	}
 	if q.GetConsumerGroup() != "" && m.tracer != nil {
-		readersOf(h).journeys.settled(m.tracer, q)
+		readersOf(h).traces.recordCommit(m.tracer, q)
 	}
-	last, seen := fetch{}, false
+	last, seen := fetchPosition{}, false
 	if q.GetMemberId() != "" {
-		last, seen = readersOf(h).fetches.of(Fetcher{Member: q.GetMemberId(), Client: q.GetClientId(), Host: q.GetHost()}, m.now)
+		last, seen = readersOf(h).fetches.lookup(Fetcher{Member: q.GetMemberId(), Client: q.GetClientId(), Host: q.GetHost()}, m.now)
 	}
 	if seen {
 		fetched := int64(last.next)
-		a.Fetched, a.FetchedMsAgo = &fetched, m.now.Sub(last.at).Milliseconds()
+		a.Fetched, a.FetchedMsAgo = &fetched, m.now.Sub(last.fetchedAt).Milliseconds()
 	}
 	st := h.Board.Load()
 	if st == nil || st.Failure != "" || st.Role != raftcore.Leader || st.AppliedTerm != st.Term {
@@ -83,8 +84,9 @@ func (m *lagMeter) answer(q *multiraftv1.LagQuestion) (*multiraftv1.LagAnswer, e
 	return a, err
 }
 
-// storedAt returns when a record was stored; 0 when its partition has just been deleted. One that cannot be seen in the store yet was
-// stored a moment ago.
+// storedAt returns a record's log append time in Unix milliseconds, or 0 if its partition has just
+// been deleted. A record that is not visible in the store yet was just written, so it gets the
+// current time.
 func (m *lagMeter) storedAt(g raftcore.GroupID, o raftcore.Offset) (millis int64, err error) {
 	if m.view == nil {
 		if m.view, err = m.core.View(); err != nil {

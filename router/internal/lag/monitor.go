@@ -13,8 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// askTimeout limits how long one round of lag queries waits for the other nodes.
-const askTimeout = 2 * time.Second
+// queryTimeout limits how long one round of lag queries waits for the other nodes.
+const queryTimeout = 2 * time.Second
 
 // Core is the part of dispatch.Core that lag measurement uses.
 type Core interface {
@@ -61,45 +61,48 @@ func (mon *Monitor) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-t.C:
-			mon.watch.remember(mon.LookAtGroups(ctx))
+			mon.watch.update(mon.LookAtGroups(ctx))
 		}
 	}
 }
 
-// LookAtGroups returns all groups that are coordinated here, as they stand, and how many were left out.
+// LookAtGroups measures the consumer groups that this node coordinates. left is the number of
+// groups that were skipped because of trackedOffsetsMax.
 func (mon *Monitor) LookAtGroups(ctx context.Context) (groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Standing, left int) {
-	groups, left = mon.cluster.CoordinatedGroups(ctx, lagOffsetsMax)
+	groups, left = mon.cluster.CoordinatedGroups(ctx, trackedOffsetsMax)
 	return groups, mon.Measure(ctx, groups), left
 }
 
-// Measure fills in how far groups are behind, and why.
+// Measure fills in the lag of each position in groups, and its likely cause.
 func (mon *Monitor) Measure(ctx context.Context, groups []*multiraftv1.DescribeConsumerGroupResponse) []*Standing {
-	all := mon.standings(groups)
+	all := mon.prepareQueries(groups)
 	leaders := map[raftcore.NodeID][]*Standing{}
 	for _, st := range all {
 		if l := mon.core.Leader(st.Group); l.Node != 0 {
 			leaders[l.Node] = append(leaders[l.Node], st)
 		}
 	}
-	mon.askNodesForLag(ctx, leaders)
-	mon.askNodesForLag(ctx, mon.withOtherReplicas(all))
+	mon.queryNodes(ctx, leaders)
+	mon.queryNodes(ctx, mon.followerQueries(all))
 	for _, st := range all {
-		st.measure()
-		mon.watch.judge(st)
+		st.computeLag()
+		mon.watch.diagnose(st)
 	}
-	mon.watch.blameTheSlow(all)
+	mon.watch.propagateSlow(all)
 	for _, g := range groups {
-		g.Notes, _ = noted(behindIn(g, func(*multiraftv1.ConsumerPosition) bool { return true })) // the positions have all
+		// The omitted count is not needed, because the positions list every cause.
+		g.Notes, _ = formatFindings(findingsOf(g, func(*multiraftv1.ConsumerPosition) bool { return true }))
 	}
 	return all
 }
 
-// withOtherReplicas are those behind whose members have not fetched from the leader. Readers of LogService stay with a replica that
-// leads no more.
-func (mon *Monitor) withOtherReplicas(all []*Standing) map[raftcore.NodeID][]*Standing {
+// followerQueries selects the lagging partitions whose member has not fetched from the leader, and
+// groups them by the other nodes that have a replica. A gRPC consumer keeps reading from a replica
+// that has lost leadership.
+func (mon *Monitor) followerQueries(all []*Standing) map[raftcore.NodeID][]*Standing {
 	table, others := mon.core.Table(), map[raftcore.NodeID][]*Standing{}
 	for _, st := range all {
-		if st.Answer == nil || st.Answer.GetNext() == st.Answer.GetEnd() || st.question.GetMemberId() == "" || st.Fetched >= 0 {
+		if st.Answer == nil || st.Answer.GetNext() == st.Answer.GetEnd() || st.query.GetMemberId() == "" || st.Fetched >= 0 {
 			continue
 		}
 		leader := mon.core.Leader(st.Group).Node
@@ -112,8 +115,8 @@ func (mon *Monitor) withOtherReplicas(all []*Standing) map[raftcore.NodeID][]*St
 	return others
 }
 
-// standings prepares the questions.
-func (mon *Monitor) standings(groups []*multiraftv1.DescribeConsumerGroupResponse) (all []*Standing) {
+// prepareQueries returns a Standing with a lag query for each position of each group.
+func (mon *Monitor) prepareQueries(groups []*multiraftv1.DescribeConsumerGroupResponse) (all []*Standing) {
 	table := mon.core.Table()
 	for _, g := range groups {
 		members := map[string]*multiraftv1.ConsumerGroupMember{}
@@ -123,40 +126,41 @@ func (mon *Monitor) standings(groups []*multiraftv1.DescribeConsumerGroupRespons
 		for _, p := range g.GetPositions() {
 			id, err := mon.cluster.GroupOf(table, p.GetTopicId(), p.GetPartition())
 			if err != nil {
-				continue // it has just been deleted, or is not here yet
+				continue // the topic was just deleted, or is not in the local metadata yet
 			}
 			q := &multiraftv1.LagQuestion{GroupId: uint64(id), Committed: p.Committed}
 			if m := members[p.GetMemberId()]; m != nil {
 				q.MemberId, q.ClientId, q.Host = m.GetMemberId(), m.GetClientId(), hostOf(m)
 			}
-			if time.Since(time.UnixMilli(p.GetCommittedTimeMs())) < journeyPatience {
+			if time.Since(time.UnixMilli(p.GetCommittedTimeMs())) < tracedAppendTTL {
 				q.ConsumerGroup, q.CommittedTimeMs = g.GetGroup(), p.GetCommittedTimeMs()
 			}
-			st := &Standing{key: lagKey{g.GetGroup(), p.GetTopicId(), p.GetPartition()}, Group: id, state: g.GetState(), Position: p, question: q, Fetched: -1}
-			mon.watch.recall(st)
+			st := &Standing{key: lagKey{g.GetGroup(), p.GetTopicId(), p.GetPartition()}, Group: id, state: g.GetState(), Position: p, query: q, Fetched: -1}
+			mon.watch.addCachedTime(st)
 			all = append(all, st)
 		}
 	}
 	return all
 }
 
-// askNodesForLag asks each node once, unless there is very much to ask. Of those that do not answer in time nothing is known.
-func (mon *Monitor) askNodesForLag(ctx context.Context, byNode map[raftcore.NodeID][]*Standing) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+// queryNodes sends the lag queries concurrently, in one call per node and QuestionsMax queries.
+// Queries to a node that does not respond in time get no result.
+func (mon *Monitor) queryNodes(ctx context.Context, byNode map[raftcore.NodeID][]*Standing) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	var mu sync.Mutex // of the standings: two nodes may know of one
+	var mu sync.Mutex // guards the standings, because several nodes may report on the same one
 	for n, all := range byNode {
 		for some := range slices.Chunk(all, QuestionsMax) {
 			wg.Go(func() {
-				resp, err := mon.askNodeForLag(ctx, n, some)
+				resp, err := mon.queryNode(ctx, n, some)
 				if err != nil || len(resp.GetAnswers()) != len(some) {
 					return
 				}
 				mu.Lock()
 				defer mu.Unlock()
 				for i, a := range resp.GetAnswers() {
-					some[i].take(a, resp.GetNowMs())
+					some[i].mergeResponse(a, resp.GetNowMs())
 				}
 			})
 		}
@@ -164,10 +168,10 @@ func (mon *Monitor) askNodesForLag(ctx context.Context, byNode map[raftcore.Node
 	wg.Wait()
 }
 
-func (mon *Monitor) askNodeForLag(ctx context.Context, n raftcore.NodeID, all []*Standing) (*multiraftv1.MeasureLagResponse, error) {
+func (mon *Monitor) queryNode(ctx context.Context, n raftcore.NodeID, all []*Standing) (*multiraftv1.MeasureLagResponse, error) {
 	req := &multiraftv1.MeasureLagRequest{}
 	for _, st := range all {
-		req.Questions = append(req.Questions, st.question)
+		req.Questions = append(req.Questions, st.query)
 	}
 	if n == mon.core.Node() {
 		return mon.MeasureHere(req)

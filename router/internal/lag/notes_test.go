@@ -19,7 +19,7 @@ const (
 	slow          = multiraftv1.LagCause_LAG_CAUSE_SLOW
 )
 
-// lagging is the position of a group that stays behind, and has committed a while ago.
+// lagging returns a lagging position. committed is the time since its last offset commit.
 func lagging(partition uint32, cause multiraftv1.LagCause, age, catchesUp, committed time.Duration) *multiraftv1.ConsumerPosition {
 	lag, millis := int64(7), age.Milliseconds()
 	p := &multiraftv1.ConsumerPosition{Topic: "orders", Partition: partition, Cause: cause, Lag: &lag, LagMs: &millis, CommittedTimeMs: time.Now().Add(-committed).UnixMilli()}
@@ -33,14 +33,14 @@ func lagging(partition uint32, cause multiraftv1.LagCause, age, catchesUp, commi
 	return p
 }
 
-func billingWith(positions ...*multiraftv1.ConsumerPosition) *multiraftv1.DescribeConsumerGroupResponse {
+func billingGroup(positions ...*multiraftv1.ConsumerPosition) *multiraftv1.DescribeConsumerGroupResponse {
 	return &multiraftv1.DescribeConsumerGroupResponse{Group: "billing", Positions: positions,
 		Members: []*multiraftv1.ConsumerGroupMember{{MemberId: "m1", ClientId: "biller", Host: "/10.0.0.7", Partitions: make([]*multiraftv1.TopicPartition, 3)}}}
 }
 
-func TestWhyAGroupIsBehindIsSaidInPlainWordsOnceForEachMember(t *testing.T) {
+func TestNotesExplainLagOncePerMember(t *testing.T) {
 	of := func(positions ...*multiraftv1.ConsumerPosition) []*multiraftv1.HealthReason {
-		notes, _ := noted(behindIn(billingWith(positions...), func(*multiraftv1.ConsumerPosition) bool { return true }))
+		notes, _ := formatFindings(findingsOf(billingGroup(positions...), func(*multiraftv1.ConsumerPosition) bool { return true }))
 		return notes
 	}
 	notes := of(lagging(0, slow, time.Minute, 20*time.Minute, 0), lagging(1, 0, time.Hour, 0, 0), lagging(2, slow, 2*time.Minute, 3*time.Hour, 0),
@@ -65,7 +65,7 @@ func TestWhyAGroupIsBehindIsSaidInPlainWordsOnceForEachMember(t *testing.T) {
 	}
 }
 
-func TestHealthSaysOnlyWhatSomebodyHasToDoSomethingAbout(t *testing.T) {
+func TestNotesReportOnlyActionableLag(t *testing.T) {
 	hour, day := time.Hour, 24*time.Hour
 	for name, test := range map[string]struct {
 		p     *multiraftv1.ConsumerPosition
@@ -80,25 +80,25 @@ func TestHealthSaysOnlyWhatSomebodyHasToDoSomethingAbout(t *testing.T) {
 		"a group that was given up":          {lagging(0, noMember, 2*day, 0, 2*day), false},
 	} {
 		w := NewWatch(0)
-		w.remember([]*multiraftv1.DescribeConsumerGroupResponse{billingWith(test.p)}, nil, 0)
+		w.update([]*multiraftv1.DescribeConsumerGroupResponse{billingGroup(test.p)}, nil, 0)
 		notes, more := w.Notes()
 		if (len(notes) == 1) != test.worth || more != 0 {
 			t.Errorf("%s: %q", name, notes)
 		}
 		nodes, answers := []*metav1.Node{{NodeId: 1}, {NodeId: 2}}, map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{2: {ConsumerNotes: notes}}
 		if notes := health.ConsumerNotes(nodes, answers); (len(notes) == 1) != test.worth {
-			t.Errorf("%s: health says %q", name, notes)
+			t.Errorf("%s: health reports %q", name, notes)
 		}
 	}
 }
 
-func TestWhereThereAreMoreGroupsThanAnybodyReadsAboutTheyAreCounted(t *testing.T) {
+func TestNotesBeyondLimitAreCounted(t *testing.T) {
 	w := NewWatch(0)
 	var groups []*multiraftv1.DescribeConsumerGroupResponse
 	for range 50 {
-		groups = append(groups, billingWith(lagging(0, noMember, time.Hour, 0, time.Hour)))
+		groups = append(groups, billingGroup(lagging(0, noMember, time.Hour, 0, time.Hour)))
 	}
-	w.remember(append(groups, billingWith(lagging(0, notFetching, 20*time.Minute, 0, 0))), nil, 0)
+	w.update(append(groups, billingGroup(lagging(0, notFetching, 20*time.Minute, 0, 0))), nil, 0)
 	notes, more := w.Notes()
 	if len(notes) != health.ReasonsPerKindMax || more != 51-health.ReasonsPerKindMax || !strings.Contains(notes[0].What, "is not fetching") {
 		t.Errorf("%d and %d more, the first %v", len(notes), more, notes[0])
@@ -110,12 +110,12 @@ func TestWhereThereAreMoreGroupsThanAnybodyReadsAboutTheyAreCounted(t *testing.T
 	}
 }
 
-func TestAMemberThatIsTooSlowIsNotSaidToHangWhereItsTurnDoesNotCome(t *testing.T) {
+func TestSlowMemberIsNotReportedAsStalled(t *testing.T) {
 	all := []*Standing{{Position: lagging(0, notFetching, time.Hour, 0, 0)}, {Position: lagging(1, slow, time.Hour, time.Minute, 0)}, {Position: lagging(2, notCommitting, time.Hour, 0, 0)},
 		{Position: lagging(3, notFetching, time.Hour, 0, 0), key: lagKey{group: "another"}}, {Position: lagging(4, noMember, time.Hour, 0, 0)},
 		{Position: lagging(5, 0, time.Hour, 0, 0)}, {Position: lagging(6, 0, 5*time.Second, 0, 0)}}
 	all[5].Position.MemberId, all[6].Position.MemberId = "m1", "m1"
-	NewWatch(0).blameTheSlow(all)
+	NewWatch(0).propagateSlow(all)
 	var causes []multiraftv1.LagCause
 	for _, st := range all {
 		causes = append(causes, st.Position.GetCause())
@@ -125,7 +125,7 @@ func TestAMemberThatIsTooSlowIsNotSaidToHangWhereItsTurnDoesNotCome(t *testing.T
 	}
 }
 
-func TestNobodyIsMissedWhereSomebodyCommitsWithoutBeingAMember(t *testing.T) {
+func TestNonMemberCommitCountsAsConsumer(t *testing.T) {
 	now := time.Now()
 	for name, test := range map[string]struct {
 		state          multiraftv1.ConsumerGroupState
@@ -133,52 +133,52 @@ func TestNobodyIsMissedWhereSomebodyCommitsWithoutBeingAMember(t *testing.T) {
 		left           bool
 	}{
 		"its consumers have stopped":      {multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY, time.Hour, time.Hour, true},
-		"somebody has just committed":     {multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY, time.Hour, 5 * time.Second, false},
-		"members are being agreed on":     {multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_PREPARING_REBALANCE, time.Hour, time.Hour, false},
+		"a non-member has just committed": {multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY, time.Hour, 5 * time.Second, false},
+		"a rebalance is in progress":      {multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_PREPARING_REBALANCE, time.Hour, time.Hour, false},
 		"its members read something else": {multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE, time.Hour, time.Hour, true},
 	} {
 		st := &Standing{state: test.state, Position: lagging(0, 0, test.age, 0, test.committed), now: now.UnixMilli()}
-		if st.isLeft(lagInterval) != test.left {
+		if st.isUnconsumed(lagInterval) != test.left {
 			t.Errorf("%s: %v", name, !test.left)
 		}
 	}
 }
 
-func TestTheLagOfATopicIsThatOfItsWorstPartition(t *testing.T) {
+func TestTopicLagIsWorstPartitionLag(t *testing.T) {
 	old, other := lagging(0, notFetching, time.Hour, 0, 0), lagging(0, noMember, 48*time.Hour, 0, 48*time.Hour)
 	more := int64(100)
-	old.Lag, other.Topic = &more, "another" // which it has gone over from
-	got := topicsOf(billingWith(other, old, lagging(1, slow, 2*time.Hour, 0, 0)))
+	old.Lag, other.Topic = &more, "another" // a topic that the group no longer consumes
+	got := topicsOf(billingGroup(other, old, lagging(1, slow, 2*time.Hour, 0, 0)))
 	if len(got) != 1 || got[0] != (TopicLag{"billing", "orders", 100, 2 * time.Hour, slow}) {
 		t.Errorf("%+v", got)
 	}
-	alone := billingWith(other)
+	alone := billingGroup(other)
 	alone.Members = nil
 	if got := topicsOf(alone); len(got) != 1 || got[0].Age != 48*time.Hour {
 		t.Errorf("a group without members: %+v", got)
 	}
 }
 
-func TestMembersThatComeAndGoAreNotedAsSuchUntilOneStays(t *testing.T) {
+func TestChurnIsReportedUntilMemberStays(t *testing.T) {
 	w := NewWatch(0)
-	look := func(member string, ago time.Duration) *multiraftv1.ConsumerPosition {
-		w.began = time.Now().Add(-time.Hour + ago)
+	measure := func(member string, ago time.Duration) *multiraftv1.ConsumerPosition {
+		w.createdAt = time.Now().Add(-time.Hour + ago)
 		end := int64(9)
 		st := &Standing{key: lagKey{group: "g"}, Position: lagging(0, 0, time.Hour, 0, 0), Answer: &multiraftv1.LagAnswer{End: &end}, Fetched: time.Second}
 		st.Position.MemberId = member
-		w.judge(st)
-		w.remember(nil, []*Standing{st}, 0)
+		w.diagnose(st)
+		w.update(nil, []*Standing{st}, 0)
 		return st.Position
 	}
 	for i, member := range []string{"a", "a", "", "b", "c"} {
-		if p := look(member, 200*time.Second-time.Duration(i)*20*time.Second); p.GetCause() != 0 {
+		if p := measure(member, 200*time.Second-time.Duration(i)*20*time.Second); p.GetCause() != 0 {
 			t.Errorf("look %d: %v", i, p)
 		}
 	}
-	if p := look("c", 100*time.Second); p.GetCause() != multiraftv1.LagCause_LAG_CAUSE_UNSETTLED {
+	if p := measure("c", 100*time.Second); p.GetCause() != multiraftv1.LagCause_LAG_CAUSE_UNSETTLED {
 		t.Errorf("the third one in two minutes: %v", p)
 	}
-	if p := look("c", 50*time.Second); p.GetCause() != notCommitting {
+	if p := measure("c", 50*time.Second); p.GetCause() != notCommitting {
 		t.Errorf("it has stayed for a minute: %v", p)
 	}
 }

@@ -12,8 +12,8 @@ import (
 
 // readers holds what a node records about the consumers of one replica.
 type readers struct {
-	fetches  fetches
-	journeys journeys
+	fetches fetchTracker
+	traces  tracedAppends
 }
 
 func readersOf(h *dispatch.Hosted) *readers {
@@ -24,16 +24,17 @@ func readersOf(h *dispatch.Hosted) *readers {
 	return h.Readers.Load().(*readers)
 }
 
-// RecordFetch records that a consumer fetches from a replica, starting at an offset. tracer may be nil.
+// RecordFetch records that a consumer fetches from a replica, starting at an offset. tracer may be
+// nil.
 func RecordFetch(h *dispatch.Hosted, tracer actors.Tracer, who Fetcher, from raftcore.Offset) {
 	r, now := readersOf(h), time.Now()
-	if f := r.fetches.note(who, from, now); tracer != nil {
-		r.journeys.fetched(tracer, f, now)
+	if f := r.fetches.record(who, from, now); tracer != nil {
+		r.traces.recordFetch(tracer, f, now)
 	}
 }
 
 // RecordAppend remembers a sampled append, so that its trace can continue when the records are
 // fetched and committed. It does nothing if span is nil.
 func RecordAppend(h *dispatch.Hosted, span *trace.Span, receipt *multiraftv1.Receipt) {
-	readersOf(h).journeys.begin(span, receipt, time.Now())
+	readersOf(h).traces.add(span, receipt, time.Now())
 }

@@ -8,19 +8,19 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// TopicLag is how far a consumer group is behind in a topic: in the partition where it lacks most, and in that where it has lacked
-// something for longest.
+// TopicLag is a consumer group's lag on a topic. Records and Age are each the maximum over the
+// topic's partitions.
 type TopicLag struct {
 	Group, Topic string
 	Records      int64
 	Age          time.Duration
-	cause        multiraftv1.LagCause // where that is longest
+	cause        multiraftv1.LagCause // the cause on the partition with the largest Age
 }
 
-// ConsumerLag returns how far the consumer groups are behind that this node coordinates, by group and topic, as of its last look, and how
-// many groups it left out, having no room for them.
+// ConsumerLag returns the latest measured lag of the groups that this node coordinates, sorted by
+// group and topic. left is the number of groups that were skipped because of trackedOffsetsMax.
 func (w *Watch) ConsumerLag() (all []TopicLag, left int) {
-	groups, left := w.last()
+	groups, left := w.latest()
 	for _, g := range groups {
 		all = append(all, topicsOf(g)...)
 	}
@@ -28,10 +28,10 @@ func (w *Watch) ConsumerLag() (all []TopicLag, left int) {
 	return all, left
 }
 
-// Ages says for how long each group has been behind, in milliseconds.
+// Ages returns the age of each group's oldest uncommitted record, in milliseconds.
 func (w *Watch) Ages() map[string]*int64 {
 	ages := map[string]*int64{}
-	groups, _ := w.last()
+	groups, _ := w.latest()
 	for _, g := range groups {
 		for _, t := range topicsOf(g) {
 			if age := t.Age.Milliseconds(); ages[t.Group] == nil || *ages[t.Group] < age {
@@ -42,11 +42,11 @@ func (w *Watch) Ages() map[string]*int64 {
 	return ages
 }
 
-// FillTopics says of each group in which topics it is behind.
+// FillTopics adds to each group summary the topics on which the group is lagging.
 func (w *Watch) FillTopics(groups []*multiraftv1.ConsumerGroupSummary) {
 	behind := map[string][]*multiraftv1.TopicLag{}
-	looked, _ := w.last()
-	for _, g := range looked {
+	measured, _ := w.latest()
+	for _, g := range measured {
 		for _, t := range topicsOf(g) {
 			if t.Age > 0 {
 				behind[t.Group] = append(behind[t.Group], &multiraftv1.TopicLag{Topic: t.Topic, Lag: t.Records, LagMs: t.Age.Milliseconds(), Cause: t.cause})
@@ -58,17 +58,17 @@ func (w *Watch) FillTopics(groups []*multiraftv1.ConsumerGroupSummary) {
 	}
 }
 
-// last is what the last look has found, and how many groups it has left out.
-func (w *Watch) last() ([]*multiraftv1.DescribeConsumerGroupResponse, int) {
+// latest returns the groups of the latest measurement, and the number of groups that it skipped.
+func (w *Watch) latest() ([]*multiraftv1.DescribeConsumerGroupResponse, int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.groups, w.left
+	return w.groups, w.skipped
 }
 
-// topicsOf sums up a group's positions, which are in the order of their topics.
+// topicsOf aggregates a group's positions by topic. The positions must be sorted by topic.
 func topicsOf(g *multiraftv1.DescribeConsumerGroupResponse) (all []TopicLag) {
 	for _, p := range g.GetPositions() {
-		if p.LagMs == nil || len(g.GetMembers()) > 0 && givenUp(p) {
+		if p.LagMs == nil || len(g.GetMembers()) > 0 && isAbandoned(p) {
 			continue
 		}
 		if n := len(all); n == 0 || all[n-1].Topic != p.GetTopic() {
@@ -83,7 +83,8 @@ func topicsOf(g *multiraftv1.DescribeConsumerGroupResponse) (all []TopicLag) {
 	return all
 }
 
-// givenUp says that a group has long ceased to read a partition, as one does that has gone over to another topic.
-func givenUp(p *multiraftv1.ConsumerPosition) bool {
-	return p.GetMemberId() == "" && time.Since(time.UnixMilli(p.GetCommittedTimeMs())) > lagGivenUp
+// isAbandoned reports whether a group stopped consuming a partition long ago, for example because
+// it switched to another topic.
+func isAbandoned(p *multiraftv1.ConsumerPosition) bool {
+	return p.GetMemberId() == "" && time.Since(time.UnixMilli(p.GetCommittedTimeMs())) > abandonedAfter
 }

@@ -8,99 +8,102 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// lagOffsetsMax bounds the offsets that a node watches, of all groups that it coordinates.
-const lagOffsetsMax = 50_000
+// trackedOffsetsMax limits the committed offsets that a node monitors, over all groups that it
+// coordinates.
+const trackedOffsetsMax = 50_000
 
-// Watch remembers how far the groups are behind that this node coordinates, so that who asks for metrics or health asks nobody else.
+// Watch holds the latest lag of the consumer groups that this node coordinates, so that metrics and
+// health checks need not query other nodes. A [Monitor] updates it once per interval.
 //
-// Each interval it asks the coordinators here for their groups, and the partitions' leaders for the rest: one question per node. What a
-// group lacks it remembers with the time at which the next record was stored, which never changes; of who has everything it remembers
-// nothing.
+// For each lagging partition it also keeps a history, and caches the log append time of the next
+// uncommitted record, which never changes. It keeps no history for partitions without lag.
 type Watch struct {
-	interval time.Duration
-	began    time.Time
+	interval  time.Duration
+	createdAt time.Time
 
 	mu     sync.Mutex
-	groups []*multiraftv1.DescribeConsumerGroupResponse // never changed once they are here
-	left   int                                          // groups that there was no room for
-	trails map[lagKey]*trail
+	groups []*multiraftv1.DescribeConsumerGroupResponse // immutable once stored here
+	// Number of groups skipped because of trackedOffsetsMax.
+	skipped   int
+	histories map[lagKey]*history
 }
 
-// lagKey names a group in a partition.
+// lagKey identifies a consumer group's position on one partition.
 type lagKey struct {
 	group     string
 	topic     uint64
 	partition uint32
 }
 
-// NewWatch returns a watch that looks each interval; 0 = lagInterval.
+// NewWatch returns a Watch with the given measurement interval. Zero selects lagInterval.
 func NewWatch(interval time.Duration) *Watch {
-	return &Watch{interval: cmp.Or(interval, lagInterval), began: time.Now()}
+	return &Watch{interval: cmp.Or(interval, lagInterval), createdAt: time.Now()}
 }
 
-// recall adds to a question what need not be asked again.
-func (w *Watch) recall(st *Standing) {
+// addCachedTime adds the cached log append time to a measurement, so that the leader need not read
+// it from the store again.
+func (w *Watch) addCachedTime(st *Standing) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if t := w.trails[st.key]; t != nil {
-		timed := t.timed
-		st.question.Timed, st.storedAt = &timed, t.storedAt
+	if h := w.histories[st.key]; h != nil {
+		timed := h.nextOffset
+		st.query.Timed, st.storedAt = &timed, h.storedAt
 	}
 }
 
-// judge says why a group is behind.
-func (w *Watch) judge(st *Standing) {
-	p, now := st.Position, time.Since(w.began)
-	if p.GetLagMs() < (lagUsual * w.interval).Milliseconds() {
+// diagnose sets the likely cause of a position's lag.
+func (w *Watch) diagnose(st *Standing) {
+	p, now := st.Position, time.Since(w.createdAt)
+	if p.GetLagMs() < (normalLagIntervals * w.interval).Milliseconds() {
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	t := w.trails[st.key]
+	h := w.histories[st.key]
 	switch {
-	case t != nil && t.unsettled(now, w.interval):
+	case h != nil && h.isChurning(now, w.interval):
 		p.Cause = multiraftv1.LagCause_LAG_CAUSE_UNSETTLED
-	case p.GetMemberId() == "" && st.isLeft(w.interval):
+	case p.GetMemberId() == "" && st.isUnconsumed(w.interval):
 		p.Cause = multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER
-	case p.GetMemberId() != "" && t != nil && t.member == p.GetMemberId():
-		v := t.judge(st.point(now), st.Fetched, w.interval)
-		if p.Cause = v.cause; v.catchesUp > 0 {
-			millis := v.catchesUp.Milliseconds()
+	case p.GetMemberId() != "" && h != nil && h.member == p.GetMemberId():
+		v := h.diagnose(st.sample(now), st.Fetched, w.interval)
+		if p.Cause = v.cause; v.catchUpTime > 0 {
+			millis := v.catchUpTime.Milliseconds()
 			p.CatchesUpMs = &millis
 		}
 	}
 }
 
-// remember keeps what a look has found, in the place of what the one before has.
-func (w *Watch) remember(groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Standing, left int) {
+// update replaces the previous measurement with a new one and extends the histories.
+func (w *Watch) update(groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Standing, left int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	trails := map[lagKey]*trail{}
+	histories := map[lagKey]*history{}
 	for _, st := range all {
-		t := w.trails[st.key]
-		if st.Answer == nil { // the leader is changing
-			if t != nil {
-				trails[st.key] = t
+		h := w.histories[st.key]
+		if st.Answer == nil { // no leader responded, so keep the history unchanged
+			if h != nil {
+				histories[st.key] = h
 			}
 			continue
 		}
 		if st.Position.GetLag() == 0 {
 			continue
 		}
-		if member := st.Position.GetMemberId(); t == nil || t.member != member {
-			t = t.next(member, time.Since(w.began))
+		if member := st.Position.GetMemberId(); h == nil || h.member != member {
+			h = h.reassign(member, time.Since(w.createdAt))
 		}
-		if t.timed, t.storedAt = st.Answer.GetNext(), st.storedAt; t.member != "" && st.Position.LagMs != nil {
-			t.add(st.point(time.Since(w.began)))
+		if h.nextOffset, h.storedAt = st.Answer.GetNext(), st.storedAt; h.member != "" && st.Position.LagMs != nil {
+			h.add(st.sample(time.Since(w.createdAt)))
 		}
-		trails[st.key] = t
+		histories[st.key] = h
 	}
-	w.groups, w.left, w.trails = groups, left, trails
+	w.groups, w.skipped, w.histories = groups, left, histories
 }
 
-// blameTheSlow corrects what looks like a standstill, or could not be judged yet, in partitions whose turn does not come because their
-// member is busy with others.
-func (w *Watch) blameTheSlow(all []*Standing) {
+// propagateSlow marks all lagging partitions of a slow member as slow. A partition can look
+// stalled, or have no diagnosis yet, only because its member is busy with other partitions.
+func (w *Watch) propagateSlow(all []*Standing) {
 	type member struct{ group, id string }
 	slow := map[member]*multiraftv1.ConsumerPosition{}
 	for _, st := range all {
@@ -110,7 +113,7 @@ func (w *Watch) blameTheSlow(all []*Standing) {
 	}
 	for _, st := range all {
 		busy := slow[member{st.key.group, st.Position.GetMemberId()}]
-		if busy == nil || st.Position.GetLagMs() < (lagUsual*w.interval).Milliseconds() {
+		if busy == nil || st.Position.GetLagMs() < (normalLagIntervals*w.interval).Milliseconds() {
 			continue
 		}
 		if c := st.Position.GetCause(); c != multiraftv1.LagCause_LAG_CAUSE_SLOW && c != multiraftv1.LagCause_LAG_CAUSE_UNSETTLED {

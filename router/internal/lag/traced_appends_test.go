@@ -1,0 +1,80 @@
+package lag
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/trace"
+)
+
+// spanRecorder is a tracer that collects the finished spans.
+type spanRecorder struct{ spans []*trace.Span }
+
+func (e *spanRecorder) Start(name string, parent trace.Context) *trace.Span {
+	return trace.New(name, trace.Context{TraceID: parent.TraceID, SpanID: [8]byte{byte(len(e.spans) + 100)}}, parent.SpanID, time.Now(), e)
+}
+
+func (e *spanRecorder) Ended(s *trace.Span) { e.spans = append(e.spans, s) }
+
+func (e *spanRecorder) names() (all []string) {
+	for _, s := range e.spans {
+		all = append(all, s.Name)
+	}
+	return all
+}
+
+func TestTracedAppendFetchAndConsumeSpans(t *testing.T) {
+	var ts tracedAppends
+	var f fetchTracker
+	tracer, stored := new(spanRecorder), time.Now()
+	appended := trace.New(trace.SpanAppend, trace.Context{TraceID: [16]byte{1}, SpanID: [8]byte{1}}, [8]byte{}, stored, nil)
+	ts.add(appended, &multiraftv1.Receipt{FirstOffset: 10, Count: 2}, stored)
+	ts.add(appended, &multiraftv1.Receipt{FirstOffset: 10, Count: 2, Duplicate: true}, stored)
+	anna, late := Fetcher{Client: "anna", Host: "h"}, Fetcher{Client: "late", Host: "h"}
+	ts.recordFetch(tracer, f.record(anna, 5, stored), stored)
+	ts.recordFetch(tracer, f.record(anna, 11, stored), stored) // has received only half of the append
+	ts.recordFetch(tracer, f.record(late, 12, stored), stored) // starts after the append
+	ts.recordFetch(tracer, f.record(late, 20, stored), stored)
+	if len(tracer.spans) > 0 {
+		t.Fatalf("%q emitted before any complete fetch", tracer.names())
+	}
+	got, done := stored.Add(time.Second), stored.Add(3*time.Second).Truncate(time.Millisecond)
+	// Like a manual offset reset: no consumer has fetched the records.
+	ts.recordCommit(tracer, commitQuery("billing", 12, done))
+	ts.recordFetch(tracer, f.record(anna, 12, got), got)
+	ts.recordFetch(tracer, f.record(anna, 13, got), got)
+	for _, q := range []*multiraftv1.LagQuestion{commitQuery("billing", 11, done), commitQuery("billing", 12, done), commitQuery("billing", 30, done), commitQuery("audit", 12, done), commitQuery("old", 12, stored.Add(-time.Hour))} {
+		ts.recordCommit(tracer, q)
+	}
+	if want := []string{trace.SpanFetch, trace.SpanConsume, trace.SpanConsume}; !slices.Equal(tracer.names(), want) {
+		t.Fatalf("%q, want %q", tracer.names(), want)
+	}
+	fetch, consume := tracer.spans[0], tracer.spans[1]
+	if fetch.Parent != appended.Context.SpanID || !fetch.Began.Equal(stored) || !fetch.Over.Equal(got) {
+		t.Errorf("%+v", fetch)
+	}
+	if consume.Parent != fetch.Context.SpanID || !consume.Began.Equal(got) || !consume.Over.Equal(done) || consume.Attrs[0].Text != "billing" {
+		t.Errorf("%+v", consume)
+	}
+}
+
+func commitQuery(group string, committed int64, at time.Time) *multiraftv1.LagQuestion {
+	return &multiraftv1.LagQuestion{ConsumerGroup: group, Committed: &committed, CommittedTimeMs: at.UnixMilli(), ClientId: "anna", Host: "h"}
+}
+
+func TestTracedAppendsAreBoundedAndExpire(t *testing.T) {
+	var ts tracedAppends
+	now := time.Now()
+	for i := range 3 * tracedAppendsMax {
+		ts.add(&trace.Span{}, &multiraftv1.Receipt{FirstOffset: int64(i), Count: 1}, now)
+	}
+	if len(ts.appends) != tracedAppendsMax || ts.appends[0].first != 2*tracedAppendsMax {
+		t.Errorf("%d are remembered, from offset %d on", len(ts.appends), ts.appends[0].first)
+	}
+	ts.add(&trace.Span{}, &multiraftv1.Receipt{Count: 1}, now.Add(2*tracedAppendTTL))
+	if len(ts.appends) != 1 {
+		t.Errorf("%d are remembered for ever", len(ts.appends))
+	}
+}
