@@ -140,6 +140,6 @@ func (n *Node) newKafka() *kafka.Server {
 	if limit == 0 {
 		limit = kafkaConnectionsMax
 	}
-	return kafka.NewServer(kafka.Config{Seam: n.services.Direct(n.budget.partial), TLS: n.certs.client, AutoCreate: !n.cfg.KafkaNoAutoCreate, DataDir: n.cfg.DataDir,
+	return kafka.NewServer(kafka.Config{Broker: n.services.Direct(n.budget.partial), TLS: n.certs.client, AutoCreate: !n.cfg.KafkaNoAutoCreate, DataDir: n.cfg.DataDir,
 		Gate: n.gate, Passwords: n.passwords, Tokens: n.tokens, ConnectionsMax: limit, Counters: &n.counters.kafka, Shed: &n.counters.router.Shed, Logger: n.cfg.Logger})
 }

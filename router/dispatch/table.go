@@ -22,6 +22,9 @@ type Hosted struct {
 	// Admission holds the replica's admission control state for in-flight requests. Only the client
 	// services use it.
 	Admission atomic.Value
+	// Readers holds the recent fetches and traced appends of the replica, for consumer lag. Only the
+	// services use it.
+	Readers atomic.Value
 
 	// The remaining fields are accessed only by the Router.
 	target  uint64 // ID of the last target membership sent to the replica

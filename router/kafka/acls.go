@@ -4,32 +4,36 @@ import (
 	"context"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/raftcore/acl"
-	"github.com/multiraftd/multiraftd/router/api"
-	"github.com/multiraftd/multiraftd/router/reason"
+	"github.com/multiraftd/multiraftd/router/broker"
 )
 
-func (c *conn) describeACLs(ctx context.Context, req *kmsg.DescribeACLsRequest) kmsg.Response {
+// securityHandler describes and alters ACLs, SCRAM credentials and quotas.
+type securityHandler struct {
+	broker *broker.Direct
+	auth   *authorizer
+}
+
+func (h *securityHandler) describeACLs(ctx context.Context, req *kmsg.DescribeACLsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeACLsResponse()
 	f := aclFilter{req.ResourceType, req.ResourceName, req.ResourcePatternType, req.Principal, req.Host, req.Operation, req.PermissionType}
-	err := c.mayCluster(ctx, req)
+	err := h.auth.checkCluster(ctx, req)
 	if err == nil {
-		err = f.check()
+		err = f.validate()
 	}
 	var all []acl.Rule
 	if err == nil {
-		all, err = c.Seam.Rules(ctx)
+		all, err = h.broker.Rules(ctx)
 	}
-	resp.ErrorCode, resp.ErrorMessage = describeProblem(accessProblem(err))
-	resp.Resources = byPattern(f.matching(all))
+	resp.ErrorCode, resp.ErrorMessage = codeAndMessage(securityError(err))
+	resp.Resources = groupByPattern(f.matching(all))
 	return resp
 }
 
-// byPattern lists rules as clients are told them: those of each pattern together.
-func byPattern(rules []acl.Rule) (all []kmsg.DescribeACLsResponseResource) {
+// groupByPattern groups ACLs by resource pattern, as a DescribeAcls response lists them.
+func groupByPattern(rules []acl.Rule) (all []kmsg.DescribeACLsResponseResource) {
 	at := map[acl.Pattern]int{}
 	for _, r := range rules {
 		i, ok := at[r.Pattern]
@@ -40,63 +44,63 @@ func byPattern(rules []acl.Rule) (all []kmsg.DescribeACLsResponseResource) {
 			all = append(all, of)
 		}
 		acl := kmsg.NewDescribeACLsResponseResourceACL()
-		acl.Principal, acl.Host, acl.Operation, acl.PermissionType = r.Principal, r.Host, kmsg.ACLOperation(r.Operation), permission(r)
+		acl.Principal, acl.Host, acl.Operation, acl.PermissionType = r.Principal, r.Host, kmsg.ACLOperation(r.Operation), permissionType(r)
 		all[i].ACLs = append(all[i].ACLs, acl)
 	}
 	return all
 }
 
-// createACLs makes all rules that can be made, and says of each other one what is wrong with it.
-func (c *conn) createACLs(ctx context.Context, req *kmsg.CreateACLsRequest) kmsg.Response {
+// createACLs creates all valid ACLs of the request and returns an error for each invalid one.
+func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRequest) kmsg.Response {
 	resp, errs := kmsg.NewPtrCreateACLsResponse(), make([]error, len(req.Creations))
-	denied := c.mayCluster(ctx, req)
+	denied := h.auth.checkCluster(ctx, req)
 	var rules []acl.Rule
 	for i, wanted := range req.Creations {
-		rule, err := ruleWanted(wanted)
+		rule, err := ruleFromCreation(wanted)
 		if errs[i] = err; err == nil {
 			rules = append(rules, rule)
 		}
 	}
 	err := denied
 	if err == nil && len(rules) > 0 {
-		err = c.Seam.ChangeRules(ctx, rules, nil)
+		err = h.broker.ChangeRules(ctx, rules, nil)
 	}
 	for _, own := range errs {
 		if own == nil || denied != nil {
 			own = err
 		}
 		result := kmsg.NewCreateACLsResponseResult()
-		result.ErrorCode, result.ErrorMessage = describeProblem(accessProblem(own))
+		result.ErrorCode, result.ErrorMessage = codeAndMessage(securityError(own))
 		resp.Results = append(resp.Results, result)
 	}
 	return resp
 }
 
-// deleteACLs deletes what the filters match, all at once, and tells each what it has matched.
-func (c *conn) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRequest) kmsg.Response {
+// deleteACLs deletes all matching ACLs in one change, and returns the matches of each filter.
+func (h *securityHandler) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDeleteACLsResponse()
-	err := c.mayCluster(ctx, req)
+	err := h.auth.checkCluster(ctx, req)
 	var all, gone []acl.Rule
 	if err == nil {
-		all, err = c.Seam.Rules(ctx)
+		all, err = h.broker.Rules(ctx)
 	}
 	matched, errs := make([][]acl.Rule, len(req.Filters)), make([]error, len(req.Filters))
 	for i, r := range req.Filters {
 		f := aclFilter{r.ResourceType, r.ResourceName, r.ResourcePatternType, r.Principal, r.Host, r.Operation, r.PermissionType}
-		if errs[i] = f.check(); errs[i] == nil {
+		if errs[i] = f.validate(); errs[i] == nil {
 			matched[i] = f.matching(all)
 			gone = append(gone, matched[i]...)
 		}
 	}
 	if err == nil && len(gone) > 0 {
-		err = c.Seam.ChangeRules(ctx, nil, gone)
+		err = h.broker.ChangeRules(ctx, nil, gone)
 	}
 	for i := range req.Filters {
 		if err != nil {
 			matched[i], errs[i] = nil, err
 		}
 		result := kmsg.NewDeleteACLsResponseResult()
-		result.ErrorCode, result.ErrorMessage = describeProblem(accessProblem(errs[i]))
+		result.ErrorCode, result.ErrorMessage = codeAndMessage(securityError(errs[i]))
 		result.MatchingACLs = deletedACLs(matched[i])
 		resp.Results = append(resp.Results, result)
 	}
@@ -107,25 +111,13 @@ func deletedACLs(rules []acl.Rule) (all []kmsg.DeleteACLsResponseResultMatchingA
 	for _, r := range rules {
 		acl := kmsg.NewDeleteACLsResponseResultMatchingACL()
 		acl.ResourceType, acl.ResourceName, acl.ResourcePatternType = kmsg.ACLResourceType(r.Kind), r.Name, patternType(r)
-		acl.Principal, acl.Host, acl.Operation, acl.PermissionType = r.Principal, r.Host, kmsg.ACLOperation(r.Operation), permission(r)
+		acl.Principal, acl.Host, acl.Operation, acl.PermissionType = r.Principal, r.Host, kmsg.ACLOperation(r.Operation), permissionType(r)
 		all = append(all, acl)
 	}
 	return all
 }
 
-// accessProblem is what a refusal to show or change users and rules is called in Kafka.
-func accessProblem(err error) error {
-	if _, isDenial := denialOf(err); err == nil || isDenial || isProblem(err) {
-		return err
-	}
-	codes := map[reason.Reason]*kerr.Error{reason.InvalidArgument: kerr.InvalidRequest, reason.UnknownUser: kerr.ResourceNotFound, reason.UpgradeIncomplete: kerr.UnsupportedVersion}
-	if e, ok := codes[api.ReasonOf(err)]; ok {
-		return &problem{e.Code, err.Error()}
-	}
-	return adminProblem(err)
-}
-
-// matching are the rules that a filter lets through.
+// matching returns the ACLs that match the filter.
 func (f aclFilter) matching(rules []acl.Rule) []acl.Rule {
 	return slices.DeleteFunc(slices.Clone(rules), func(r acl.Rule) bool { return !f.matches(r) })
 }

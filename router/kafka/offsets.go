@@ -9,53 +9,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
-	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// partitionID finds a partition by the name of its topic.
-func (c *conn) partitionID(topic string, number int32) (coordinator.Partition, bool) {
-	t, ok := c.Seam.Table().Meta.TopicByName(topic)
-	if !ok || number < 0 || int(number) >= len(t.GetPartitions()) {
-		return coordinator.Partition{}, false
-	}
-	return coordinator.Partition{Topic: t.GetTopicId(), Number: uint32(number)}, true
-}
-
-// readTopic returns the topic that committed offsets under a name belong to, or nil. If no topic has
-// the name, that is the latest deleted one: after an undelete, consumers continue in it.
-func readTopic(meta *metadata.State, name string) *metav1.Topic {
-	if t, ok := meta.TopicByName(name); ok {
-		return t
-	}
-	if deleted := meta.DeletedNamed(name); len(deleted) > 0 {
-		return deleted[0].GetTopic()
-	}
-	return nil
-}
-
-// readID is partitionID for the topic that readTopic finds.
-func (c *conn) readID(topic string, number int32) (coordinator.Partition, bool) {
-	t := readTopic(c.Seam.Table().Meta, topic)
-	if number < 0 || int(number) >= len(t.GetPartitions()) {
-		return coordinator.Partition{}, false
-	}
-	return coordinator.Partition{Topic: t.GetTopicId(), Number: uint32(number)}, true
-}
-
-// offsetCommit stores how far a group has come, in all partitions that there are.
-func (c *conn) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) kmsg.Response {
-	commit := &coordinator.Commit{Group: req.Group, Generation: req.Generation, Member: text(req.MemberID), Instance: orEmpty(req.InstanceID)}
+// offsetCommit stores a group's offsets. Unknown and unauthorized partitions fail individually.
+func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) kmsg.Response {
+	commit := &coordinator.Commit{Group: req.Group, Generation: req.Generation, Member: validUTF8(req.MemberID), Instance: orEmpty(req.InstanceID)}
 	resp := kmsg.NewPtrOffsetCommitResponse()
 	for _, t := range req.Topics {
 		topic := kmsg.NewOffsetCommitResponseTopic()
 		topic.Topic = t.Topic
-		denied := codeOf(c.mayTopic(ctx, req, t.Topic))
+		denied := errorCode(h.auth.checkTopic(ctx, req, t.Topic))
 		for _, p := range t.Partitions {
 			got := kmsg.NewOffsetCommitResponseTopicPartition()
 			got.Partition = p.Partition
-			if id, ok := c.readID(t.Topic, p.Partition); denied != 0 {
+			if id, ok := h.catalog.partitionIDForOffsets(t.Topic, p.Partition); denied != 0 {
 				got.ErrorCode = denied
 			} else if ok {
 				commit.Offsets = append(commit.Offsets, &coordinatorv1.Committed{
@@ -67,7 +36,7 @@ func (c *conn) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) 
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
-	code := told(ctx, c, req, req.Group, func(reply func(error)) coordinator.Request {
+	code := callCoordinatorForCode(ctx, h, req, req.Group, func(reply func(error)) coordinator.Request {
 		commit.Reply = reply
 		return commit
 	})
@@ -81,12 +50,13 @@ func (c *conn) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) 
 	return resp
 }
 
-// offsetFetch says how far groups have come. Versions below 8 ask for one group only, which is answered as if it were one of several.
-func (c *conn) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) kmsg.Response {
+// offsetFetch returns committed offsets. A request below version 8 names a single group, and is
+// converted to and from the multi-group format.
+func (h *groupHandler) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) kmsg.Response {
 	resp := kmsg.NewPtrOffsetFetchResponse()
 	if req.Version >= 8 {
 		for _, g := range req.Groups {
-			resp.Groups = append(resp.Groups, c.fetchOffsets(ctx, req, g))
+			resp.Groups = append(resp.Groups, h.fetchOffsets(ctx, req, g))
 		}
 		return resp
 	}
@@ -97,7 +67,7 @@ func (c *conn) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) km
 	for _, t := range req.Topics {
 		one.Topics = append(one.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
-	got := c.fetchOffsets(ctx, req, one)
+	got := h.fetchOffsets(ctx, req, one)
 	resp.ErrorCode = got.ErrorCode
 	for _, t := range got.Topics {
 		topic := kmsg.NewOffsetFetchResponseTopic()
@@ -110,24 +80,25 @@ func (c *conn) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) km
 	return resp
 }
 
-// fetchOffsets answers for the partitions that are asked for, or without any for all that have an offset.
-func (c *conn) fetchOffsets(ctx context.Context, whole *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
+// fetchOffsets returns one group's committed offsets for the requested partitions, or all its
+// offsets if the topic list is null.
+func (h *groupHandler) fetchOffsets(ctx context.Context, parent *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
-	meta := c.Seam.Table().Meta
-	all, err := consult(ctx, c, whole, req.Group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
-		return &coordinator.Fetch{Group: req.Group, Member: orEmpty(req.MemberID), Epoch: req.MemberEpoch, Partitions: wantedOffsets(meta, req), Reply: reply}
+	meta := h.broker.Table().Meta
+	all, err := callCoordinator(ctx, h, parent, req.Group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
+		return &coordinator.Fetch{Group: req.Group, Member: orEmpty(req.MemberID), Epoch: req.MemberEpoch, Partitions: requestedPartitions(meta, req), Reply: reply}
 	})
 	resp := kmsg.NewOffsetFetchResponseGroup()
-	resp.Group, resp.ErrorCode = req.Group, groupCode(err)
+	resp.Group, resp.ErrorCode = req.Group, groupErrorCode(err)
 	if err == nil {
-		resp.ErrorCode = c.checkTopicsKnown(ctx, whole, meta, req, all)
+		resp.ErrorCode = h.checkTopicsKnown(ctx, parent, meta, req, all)
 	}
 	if resp.ErrorCode != 0 {
 		all = nil
 	}
 	if req.Topics == nil {
-		resp.Topics = c.committedTopics(ctx, all)
+		resp.Topics = h.committedTopics(ctx, all)
 		return resp
 	}
 	committed := make(map[coordinator.Partition]*coordinatorv1.Committed, len(all))
@@ -137,13 +108,14 @@ func (c *conn) fetchOffsets(ctx context.Context, whole *kmsg.OffsetFetchRequest,
 	for _, t := range req.Topics {
 		topic := kmsg.NewOffsetFetchResponseGroupTopic()
 		topic.Topic = t.Topic
-		denied, topicID := codeOf(c.mayTopic(ctx, whole, t.Topic)), readTopic(meta, t.Topic).GetTopicId()
+		denied, topicID := errorCode(h.auth.checkTopic(ctx, parent, t.Topic)), topicForOffsets(meta, t.Topic).GetTopicId()
 		for _, p := range t.Partitions {
 			got := committedOffset(p, committed[coordinator.Partition{Topic: topicID, Number: uint32(p)}])
 			if denied != 0 {
 				got = committedOffset(p, nil)
 			}
-			got.ErrorCode = cmp.Or(resp.ErrorCode, denied) // versions below 2 have no other place for that of the group
+			// Versions below 2 have no group-level error code, so each partition repeats it.
+			got.ErrorCode = cmp.Or(resp.ErrorCode, denied)
 			topic.Partitions = append(topic.Partitions, got)
 		}
 		resp.Topics = append(resp.Topics, topic)
@@ -151,15 +123,15 @@ func (c *conn) fetchOffsets(ctx context.Context, whole *kmsg.OffsetFetchRequest,
 	return resp
 }
 
-// wantedOffsets returns the partitions that a request names. It does not check their numbers: the
-// coordinator may have an offset for a partition that was added and that meta does not have yet.
-func wantedOffsets(meta *metadata.State, req kmsg.OffsetFetchRequestGroup) []coordinator.Partition {
+// requestedPartitions returns the partitions that a request names. It does not check their numbers:
+// the coordinator may have an offset for a new partition that meta does not have yet.
+func requestedPartitions(meta *metadata.State, req kmsg.OffsetFetchRequestGroup) []coordinator.Partition {
 	if req.Topics == nil {
 		return nil
 	}
 	wanted := []coordinator.Partition{}
 	for _, t := range req.Topics {
-		if topic := readTopic(meta, t.Topic); topic != nil {
+		if topic := topicForOffsets(meta, t.Topic); topic != nil {
 			for _, p := range t.Partitions {
 				wanted = append(wanted, coordinator.Partition{Topic: topic.GetTopicId(), Number: uint32(p)})
 			}
@@ -169,20 +141,20 @@ func wantedOffsets(meta *metadata.State, req kmsg.OffsetFetchRequestGroup) []coo
 }
 
 // checkTopicsKnown returns a retriable error code if offsets may be missing from found only because
-// this node's metadata lags. A consumer that is told "no offset" resets its position. The metadata
-// lags if the group has an offset for a topic that was created after meta.
-func (c *conn) checkTopicsKnown(ctx context.Context, whole *kmsg.OffsetFetchRequest, meta *metadata.State, req kmsg.OffsetFetchRequestGroup, found []*coordinatorv1.Committed) int16 {
+// this node's metadata lags. A consumer that receives "no offset" would reset its position. The
+// metadata lags if the group has an offset for a topic that was created after meta.
+func (h *groupHandler) checkTopicsKnown(ctx context.Context, parent *kmsg.OffsetFetchRequest, meta *metadata.State, req kmsg.OffsetFetchRequestGroup, found []*coordinatorv1.Committed) int16 {
 	asked := 0
 	for _, t := range req.Topics {
 		asked += len(t.Partitions)
 	}
 	if len(found) < asked {
 		var err error
-		found, err = consult(ctx, c, whole, req.Group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
+		found, err = callCoordinator(ctx, h, parent, req.Group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
 			return &coordinator.Fetch{Group: req.Group, Member: orEmpty(req.MemberID), Epoch: req.MemberEpoch, Reply: reply}
 		})
 		if err != nil {
-			return groupCode(err)
+			return groupErrorCode(err)
 		}
 	}
 	if hasNewerTopic(meta, found) {
@@ -195,12 +167,13 @@ func hasNewerTopic(meta *metadata.State, offsets []*coordinatorv1.Committed) boo
 	return slices.ContainsFunc(offsets, func(o *coordinatorv1.Committed) bool { return o.GetTopicId() >= meta.Allocators().Topic })
 }
 
-// committedTopics are the offsets of the topics that there still are, and that who asks may know.
-func (c *conn) committedTopics(ctx context.Context, all []*coordinatorv1.Committed) (topics []kmsg.OffsetFetchResponseGroupTopic) {
+// committedTopics groups offsets by topic. It omits deleted topics and topics that the caller
+// cannot see.
+func (h *groupHandler) committedTopics(ctx context.Context, all []*coordinatorv1.Committed) (topics []kmsg.OffsetFetchResponseGroupTopic) {
 	last := uint64(0)
-	for _, o := range all { // by topic
-		t, ok := c.Seam.Table().Meta.Topic(o.GetTopicId())
-		if !ok || !c.seesTopic(ctx, t.GetName()) {
+	for _, o := range all { // all is sorted by topic
+		t, ok := h.broker.Table().Meta.Topic(o.GetTopicId())
+		if !ok || !h.auth.canSeeTopic(ctx, t.GetName()) {
 			continue
 		}
 		if o.GetTopicId() != last {
@@ -214,7 +187,7 @@ func (c *conn) committedTopics(ctx context.Context, all []*coordinatorv1.Committ
 	return topics
 }
 
-// committedOffset says how far a group has come in a partition; -1 where it has committed nothing.
+// committedOffset builds the response entry of one partition. The offset is -1 if o is nil.
 func committedOffset(partition int32, o *coordinatorv1.Committed) kmsg.OffsetFetchResponseGroupTopicPartition {
 	p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 	p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = partition, -1, -1, kmsg.StringPtr(o.GetMetadata())

@@ -1,0 +1,224 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+
+	"google.golang.org/grpc"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// forwardBytesMax limits the size of a forwarded message. A single larger item is sent on its own.
+const forwardBytesMax = 1 << 20
+
+// forwardStream forwards the items of one client's Append stream to one other node, which leads
+// their partitions. It opens its own Append stream to that node. Its goroutines exit before the
+// handler of the client's stream returns.
+//
+// If the stream breaks, items that were sent but have no result fail with OUTCOME_UNKNOWN. Unsent
+// items fail with NO_LEADER, because they were definitely not stored. The next item for that node
+// starts a new forwardStream.
+type forwardStream struct {
+	st   *appendStream
+	node raftcore.NodeID
+	wake chan struct{}
+
+	mu         sync.Mutex
+	queue      []*multiraftv1.AppendItem // unsent items, renumbered with this stream's request IDs
+	pending    map[uint64]*pendingItem   // queued and sent items, by this stream's request ID
+	lastSentID uint64                    // the highest request ID that was passed to gRPC
+	lastID     uint64
+	broken     bool
+}
+
+// forward counts an item against this node's in-flight limits and queues it for node n.
+func (st *appendStream) forward(n raftcore.NodeID, pi *pendingItem, it *multiraftv1.AppendItem) error {
+	if err := st.pipeline.Reserve(&pi.Append, it); err != nil {
+		return err
+	}
+	st.s.cfg.Counters.Forwarded.Add(1)
+	if pi.Span != nil {
+		pi.traceForward(n, it)
+	}
+	for {
+		f := st.forwardTo(n)
+		if f == nil {
+			pi.Release()
+			return errStopping() // the client has disconnected and will not receive this error
+		}
+		if f.add(pi, it) {
+			return nil
+		}
+		st.removeForward(f)
+	}
+}
+
+// forwardTo returns the stream to node n, and starts it if necessary. It returns nil if the handler
+// is returning.
+func (st *appendStream) forwardTo(n raftcore.NodeID) *forwardStream {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.closed {
+		return nil
+	}
+	f := st.forwards[n]
+	if f == nil {
+		f = &forwardStream{st: st, node: n, wake: make(chan struct{}, 1), pending: map[uint64]*pendingItem{}}
+		st.forwards[n] = f
+		st.forwardLoops.Go(f.run)
+	}
+	return f
+}
+
+func (st *appendStream) removeForward(f *forwardStream) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.forwards[f.node] == f {
+		delete(st.forwards, f.node)
+	}
+}
+
+func (f *forwardStream) add(pi *pendingItem, it *multiraftv1.AppendItem) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.broken {
+		return false
+	}
+	f.lastID++
+	it.RequestId = f.lastID
+	f.queue = append(f.queue, it)
+	f.pending[f.lastID] = pi
+	notify(f.wake)
+	return true
+}
+
+func (f *forwardStream) run() {
+	ctx, cancel := context.WithCancel(f.st.ctx)
+	err := f.exchange(ctx, cancel)
+	cancel()
+	f.st.removeForward(f)
+	f.failPending(err)
+}
+
+// exchange connects to the other node and sends items until the stream breaks. A second goroutine
+// receives the results.
+func (f *forwardStream) exchange(ctx context.Context, cancel context.CancelFunc) error {
+	conn, err := f.st.s.remote.connect(ctx, f.node)
+	if err != nil {
+		return err
+	}
+	rpc, err := multiraftv1.NewLogServiceClient(conn).Append(f.st.s.remote.outgoingContext(ctx, f.st.origin))
+	if err != nil {
+		return err
+	}
+	received := make(chan error, 1)
+	go func() {
+		received <- f.receive(rpc)
+		cancel() // unblocks a Send in progress
+	}()
+	err = f.send(ctx, rpc)
+	cancel()
+	return cmp.Or(<-received, err)
+}
+
+func (f *forwardStream) send(ctx context.Context, rpc grpc.BidiStreamingClient[multiraftv1.AppendRequest, multiraftv1.AppendResponse]) error {
+	for {
+		items := f.dequeue()
+		if len(items) == 0 {
+			select {
+			case <-f.wake:
+				continue
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+		if err := rpc.Send(&multiraftv1.AppendRequest{Items: items}); err != nil {
+			return err
+		}
+	}
+}
+
+// dequeue removes as many items from the queue as fit in one message, and marks them as sent.
+func (f *forwardStream) dequeue() []*multiraftv1.AppendItem {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	n, size := 0, int64(0)
+	for n < len(f.queue) && (n == 0 || size+f.pending[f.queue[n].RequestId].Bytes <= forwardBytesMax) {
+		size += f.pending[f.queue[n].RequestId].Bytes
+		n++
+	}
+	if n == 0 {
+		return nil
+	}
+	items := f.queue[:n:n]
+	f.queue = f.queue[n:]
+	f.lastSentID = items[n-1].RequestId
+	return items
+}
+
+func (f *forwardStream) receive(rpc grpc.BidiStreamingClient[multiraftv1.AppendRequest, multiraftv1.AppendResponse]) error {
+	for {
+		resp, err := rpc.Recv()
+		if err != nil {
+			return err
+		}
+		for _, r := range resp.GetResults() {
+			f.handleResult(r)
+		}
+	}
+}
+
+func (f *forwardStream) handleResult(r *multiraftv1.AppendResult) {
+	f.mu.Lock()
+	pi, ok := f.pending[r.GetRequestId()]
+	if ok = ok && r.GetRequestId() <= f.lastSentID; ok {
+		delete(f.pending, r.GetRequestId())
+	}
+	f.mu.Unlock()
+	if !ok {
+		return // ignore a duplicate result, or one for an item that was never sent
+	}
+	pi.Release()
+	switch o := r.GetOutcome().(type) {
+	case *multiraftv1.AppendResult_Receipt:
+		pi.observeLatency(f.st.s.cfg.Counters.Now())
+		pi.finish(o.Receipt, nil)
+	case *multiraftv1.AppendResult_Error:
+		pi.finish(nil, translateRemoteError(f.node, fromItemError(o.Error)))
+	default:
+		pi.finish(nil, rpcErrorf(reason.OutcomeUnknown, "node %d returned no result for the forwarded append; the batch may or may not be stored", f.node))
+	}
+}
+
+// failPending marks the stream as broken and fails every item that has no result yet.
+func (f *forwardStream) failPending(err error) {
+	f.mu.Lock()
+	f.broken = true
+	var ids []uint64
+	for id := range f.pending {
+		ids = append(ids, id)
+	}
+	f.mu.Unlock()
+	slices.Sort(ids)
+	maybeStored := f.lastSentID
+	// A node of another cluster now has that address. It rejected the whole stream, so it stored no
+	// item.
+	if fromStatus(err).reason == reason.WrongCluster {
+		maybeStored = 0
+	}
+	for _, id := range ids { // no lock is needed: no other goroutine uses a broken stream's items
+		pi := f.pending[id]
+		pi.Release()
+		if id <= maybeStored {
+			pi.finish(nil, rpcErrorf(reason.OutcomeUnknown, "the append was forwarded to node %d, but the stream failed before a response arrived: %v", f.node, err))
+			continue
+		}
+		pi.finish(nil, rpcErrorf(reason.NoLeader, "cannot forward the append to node %d: %v", f.node, err))
+	}
+	clear(f.pending)
+}

@@ -1,0 +1,385 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync"
+
+	"google.golang.org/grpc"
+
+	"github.com/multiraftd/multiraftd/actors"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/trace"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/reason"
+	"github.com/multiraftd/multiraftd/transport/guard"
+)
+
+const (
+	streamItemsMax   = 8192 // items per Append stream whose results have not been sent yet
+	responseItemsMax = 128  // results per response; with more, gRPC would use a 1 MiB buffer
+	resultBytes      = 512  // response buffer space reserved for each append result
+)
+
+// appendStream holds the state of one Append call. Two goroutines serve it:
+//
+//	read:  receive a message, validate and admit each item, then dispatch the items together.
+//	       Items for partitions that another node leads go to a forwardStream.
+//	write: wait for results, then send all that are ready.
+//
+// The handler's goroutine writes. Reading needs its own goroutine, because only the handler's
+// return can interrupt a Recv. Replica actors and forwardStreams deliver results under mu, which is
+// never held while blocking. If the client stops receiving results, the stream stops reading
+// requests.
+//
+// Within a partition, results are sent in the order of the items (see partitionQueue). Every item
+// gets exactly one result, unless the client disconnects first.
+type appendStream struct {
+	s             *logService
+	rpc           appendServer
+	ctx           context.Context // canceled when the handler returns
+	origin        broker.Origin
+	bufferShare   *flow.Share
+	permit        *decodePermit
+	pipeline      *broker.Pipeline
+	wake          chan struct{} // wakes the writer; capacity 1
+	capacityFreed chan struct{} // wakes the reader after results were sent; capacity 1
+
+	mu       sync.Mutex
+	queues   map[partitionKey]*partitionQueue
+	results  []*multiraftv1.AppendResult
+	replies  []tracedReply // spans of the sampled items in results
+	pending  int           // items that have no result, or are queued behind one that has none
+	unsent   int           // results that are ready but have not been sent
+	readErr  error
+	readDone bool
+	closed   bool // set when the handler is returning
+
+	forwards     map[raftcore.NodeID]*forwardStream
+	forwardLoops sync.WaitGroup // the goroutines of the forwardStreams
+}
+
+// appendServer is the subset of the gRPC server stream that appendStream uses.
+type appendServer interface {
+	RecvMsg(into any) error
+	Send(*multiraftv1.AppendResponse) error
+}
+
+type partitionKey struct {
+	topic     uint64
+	partition uint32
+}
+
+// partitionQueue is a linked list of one partition's pending items, in arrival order.
+type partitionQueue struct {
+	key         partitionKey
+	first, last *pendingItem
+}
+
+// pendingItem tracks one item of an Append stream from its arrival until its result is ready.
+type pendingItem struct {
+	broker.Append
+	st        *appendStream
+	queue     *partitionQueue
+	next      *pendingItem
+	requestID uint64
+	result    *multiraftv1.AppendResult
+
+	// These spans are nil unless the item is sampled for tracing.
+	forwardSpan, replySpan *trace.Span
+}
+
+// Append appends the items that a client streams, and sends one result per item.
+func (s *logService) Append(rpc grpc.BidiStreamingServer[multiraftv1.AppendRequest, multiraftv1.AppendResponse]) error {
+	if err := s.broker.Calls.Enter(); err != nil {
+		return statusError(err)
+	}
+	defer s.broker.Calls.Exit()
+	ctx, cancel := context.WithCancel(withOrigin(rpc.Context()))
+	st := &appendStream{
+		s: s, rpc: rpc, ctx: ctx, origin: broker.OriginOf(ctx), bufferShare: s.broker.OpenOutflow(ctx), permit: s.decodeLimiter.open(guard.Host(ctx)),
+		wake: make(chan struct{}, 1), capacityFreed: make(chan struct{}, 1),
+		queues: map[partitionKey]*partitionQueue{}, forwards: map[raftcore.NodeID]*forwardStream{}, pipeline: s.broker.Appender.NewPipeline(ctx),
+	}
+	defer context.AfterFunc(s.broker.Calls.Draining, st.pipeline.Hurry)()
+	defer st.bufferShare.Close()
+	defer s.decodeLimiter.close(guard.Host(ctx))
+	go st.read() // exits after this handler returns, because gRPC then fails its Recv
+	err := st.write()
+	st.markClosed()
+	cancel()
+	st.forwardLoops.Wait()
+	return s.explainOrNil(err)
+}
+
+// markClosed prevents new forwardStreams and ends the spans of results that were not sent.
+func (st *appendStream) markClosed() {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.closed = true
+	for _, r := range st.replies {
+		r.end(errClientGone)
+	}
+	st.replies = nil
+}
+
+var errClientGone = errors.New("the client disconnected")
+
+func (st *appendStream) read() {
+	err := st.readAll()
+	st.mu.Lock()
+	st.readDone, st.readErr = true, err
+	st.mu.Unlock()
+	notify(st.wake)
+}
+
+func (st *appendStream) readAll() error {
+	for {
+		if err := st.awaitCapacity(); err != nil {
+			return err
+		}
+		if err := st.bufferShare.Await(st.ctx, streamItemsMax*resultBytes); err != nil {
+			return err
+		}
+		if err := st.readOne(); errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+}
+
+func (st *appendStream) readOne() error {
+	req := &multiraftv1.AppendRequest{}
+	defer st.permit.release()
+	if err := st.rpc.RecvMsg(&guard.Unpacking{Message: req, Begin: st.permit.acquire}); err != nil {
+		return err
+	}
+	if n := len(req.GetItems()); n > streamItemsMax {
+		return reason.InvalidField("items", "the append request has %d items, which exceeds the limit of %d", n, streamItemsMax)
+	}
+	if err := st.bufferShare.MustTake(int64(len(req.GetItems())) * resultBytes); err != nil {
+		return err
+	}
+	st.startItems(req.GetItems())
+	return nil
+}
+
+// awaitCapacity blocks while the stream has streamItemsMax or more pending items and unsent
+// results.
+func (st *appendStream) awaitCapacity() error {
+	for {
+		st.mu.Lock()
+		full := st.pending+st.unsent >= streamItemsMax
+		st.mu.Unlock()
+		if !full {
+			return nil
+		}
+		select {
+		case <-st.capacityFreed:
+		case <-st.ctx.Done():
+			return st.ctx.Err()
+		}
+	}
+}
+
+// startItems starts the items of one message, in order. Items for local replicas are dispatched
+// together.
+func (st *appendStream) startItems(items []*multiraftv1.AppendItem) {
+	st.pipeline.Begin()
+	local := make([]*flow.Proposal, 0, len(items))
+	for _, it := range items {
+		pi := st.enqueue(it)
+		if st.s.cfg.Tracing.Tracer != nil {
+			pi.Span = st.s.traceAppend(it, "Append")
+		}
+		if err := st.start(pi, it); err != nil {
+			pi.finish(nil, err)
+			continue
+		}
+		if pi.Hosted != nil {
+			local = append(local, &pi.Proposal)
+		}
+	}
+	st.pipeline.Send(local)
+}
+
+// enqueue adds an item to the end of its partition's queue.
+func (st *appendStream) enqueue(it *multiraftv1.AppendItem) *pendingItem {
+	key := partitionKey{it.GetTopicId(), it.GetPartition()}
+	pi := &pendingItem{st: st, requestID: it.GetRequestId()}
+	pi.To = pi
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	l := st.queues[key]
+	if l == nil {
+		l = &partitionQueue{key: key}
+		st.queues[key] = l
+	}
+	if pi.queue = l; l.last == nil {
+		l.first = pi
+	} else {
+		l.last.next = pi
+	}
+	l.last = pi
+	st.pending++
+	return pi
+}
+
+// start validates and routes one item. It admits an item for a local replica and sets pi.Hosted. It
+// forwards any other item to the partition's leader.
+func (st *appendStream) start(pi *pendingItem, it *multiraftv1.AppendItem) error {
+	r, err := st.pipeline.Route(it)
+	if err != nil {
+		return err
+	}
+	if r.Here == nil {
+		return st.forward(r.Node, pi, it)
+	}
+	return st.pipeline.Admit(&pi.Append, r.Here, it)
+}
+
+// Ended implements flow.Receiver. It receives the item's result from the replica or the sweeper.
+func (pi *pendingItem) Ended(res actors.ProposeResult) {
+	receipt, err := pi.Receipt(pi.queue.key.partition, res)
+	if err == nil {
+		pi.observeLatency(res.Settled)
+	}
+	pi.finish(receipt, err)
+}
+
+// observeLatency records the time from the item's arrival to its acknowledgement.
+func (pi *pendingItem) observeLatency(settled int64) {
+	if settled != 0 {
+		pi.st.s.cfg.Counters.Append.Observe(settled - pi.Msg.Since)
+	}
+}
+
+// finish sets the item's result and passes the results that are now in order to the writer.
+func (pi *pendingItem) finish(receipt *multiraftv1.Receipt, err error) {
+	st := pi.st
+	r := &multiraftv1.AppendResult{RequestId: pi.requestID}
+	if err != nil {
+		f := st.s.explain(err)
+		st.s.cfg.Counters.AppendsRefused[f.reason].Add(1)
+		r.Outcome = &multiraftv1.AppendResult_Error{Error: f.toItemError()}
+	} else {
+		r.Outcome = &multiraftv1.AppendResult_Receipt{Receipt: receipt}
+	}
+	st.mu.Lock()
+	if pi.result == nil {
+		if pi.Span != nil {
+			pi.traceResult(receipt, err)
+		}
+		pi.result = r
+		st.releaseResults(pi.queue)
+	}
+	st.mu.Unlock()
+	notify(st.wake)
+}
+
+func (st *appendStream) releaseResults(l *partitionQueue) {
+	for l.first != nil && l.first.result != nil {
+		st.results = append(st.results, l.first.result)
+		if l.first.Span != nil {
+			st.trackReply(l.first)
+		}
+		st.pending--
+		st.unsent++
+		l.first = l.first.next
+	}
+	if l.first == nil {
+		delete(st.queues, l.key)
+	}
+}
+
+// write sends results until the client has closed its side and all results are sent, the client
+// disconnects, or the node stops.
+func (st *appendStream) write() error {
+	draining := st.s.broker.Calls.Draining.Done()
+	for {
+		results, replies, done, err := st.collect()
+		if err := st.send(results, replies); err != nil {
+			return err
+		}
+		if done {
+			return err
+		}
+		select {
+		case <-st.wake:
+		case <-draining:
+			draining = nil // from now on, collect reports done as soon as no item is pending
+		case <-st.s.broker.Calls.Closed.Done():
+			return errStopping()
+		case <-st.ctx.Done():
+			return st.ctx.Err()
+		}
+	}
+}
+
+// send sends results to the client, then ends the spans of the sampled ones.
+func (st *appendStream) send(results []*multiraftv1.AppendResult, replies []tracedReply) (err error) {
+	for len(results) > 0 && err == nil {
+		n := min(len(results), responseItemsMax)
+		resp := &multiraftv1.AppendResponse{Results: results[:n]}
+		if err = st.bufferShare.During(func() error { return st.rpc.Send(resp) }); err == nil {
+			results = results[n:]
+			st.markSent(n)
+		}
+	}
+	for _, r := range replies {
+		r.end(err)
+	}
+	return err
+}
+
+// trackReply keeps a sampled item's spans open until its result is sent. The caller must hold
+// st.mu.
+func (st *appendStream) trackReply(pi *pendingItem) {
+	r := tracedReply{pi.Span, pi.replySpan}
+	if st.closed {
+		r.end(errClientGone)
+		return
+	}
+	st.replies = append(st.replies, r)
+}
+
+// markSent releases the capacity and buffer space of n results that were sent.
+func (st *appendStream) markSent(n int) {
+	st.mu.Lock()
+	st.unsent -= n
+	st.mu.Unlock()
+	st.bufferShare.Give(int64(n) * resultBytes)
+	notify(st.capacityFreed)
+}
+
+// collect removes the results that are ready to send, and reports whether the stream is finished.
+func (st *appendStream) collect() (results []*multiraftv1.AppendResult, replies []tracedReply, done bool, err error) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	results, st.results = st.results, nil
+	replies, st.replies = st.replies, nil
+	switch {
+	case st.readDone && st.readErr != nil:
+		return results, replies, true, st.readErr
+	case st.pending > 0:
+		return results, replies, false, nil
+	case st.readDone:
+		return results, replies, true, nil
+	case st.s.broker.Calls.Draining.Err() != nil:
+		return results, replies, true, errStopping()
+	default:
+		return results, replies, false, nil
+	}
+}
+
+// notify signals a channel of capacity 1 without blocking.
+func notify(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

@@ -1,0 +1,141 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/keepalive"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/reason"
+	"github.com/multiraftd/multiraftd/transport/dial"
+	"github.com/multiraftd/multiraftd/transport/tlsfiles"
+)
+
+// These settings apply to connections to the client addresses of other nodes.
+const (
+	keepaliveInterval = 10 * time.Second
+	// The connection is closed if a ping gets no response within this time.
+	keepaliveTimeout  = 3 * time.Second
+	connectTimeout    = 2 * time.Second
+	reconnectDelayMin = 50 * time.Millisecond
+	reconnectDelayMax = time.Second
+)
+
+// connPool holds one connection to the client address of each other node, created on first use.
+type connPool struct {
+	mu          sync.Mutex
+	byNode      map[raftcore.NodeID]nodeConn
+	closed      bool
+	certs       *tlsfiles.Files // nil means plaintext
+	hasNodeCert func() bool     // reports whether the certificate in certs is bound to this node's ID
+}
+
+type nodeConn struct {
+	addr         string
+	withNodeCert bool // whether this node's certificate was bound to its ID when conn was created
+	conn         *grpc.ClientConn
+}
+
+var errConnsClosed = errors.New("cannot call another node: this node is shutting down and has closed its connections")
+
+func newConns(certs *tlsfiles.Files, proven func() bool) *connPool {
+	return &connPool{byNode: map[raftcore.NodeID]nodeConn{}, certs: certs, hasNodeCert: proven}
+}
+
+// get returns the connection to node n, which may not be established yet. It replaces the
+// connection if the node's address has changed, or if this node has since received a certificate
+// bound to its ID. On the old connection, the other node would reject forwarded calls.
+func (c *connPool) get(n raftcore.NodeID, addr string) (*grpc.ClientConn, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
+		return nil, errConnsClosed
+	}
+	old, ok := c.byNode[n]
+	if ok && old.addr == addr && (old.withNodeCert || !c.canAuthenticate()) {
+		return old.conn, nil
+	}
+	conn, err := dial.Node(addr, c.dialOptions()...)
+	if err != nil {
+		return nil, err
+	}
+	c.byNode[n] = nodeConn{addr, c.canAuthenticate(), conn}
+	if ok {
+		return conn, old.conn.Close()
+	}
+	return conn, nil
+}
+
+func (c *connPool) canAuthenticate() bool { return c.hasNodeCert != nil && c.hasNodeCert() }
+
+// failing reports whether the last attempt to connect to node n failed.
+func (c *connPool) failing(n raftcore.NodeID) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	nc, ok := c.byNode[n]
+	return ok && nc.conn.GetState() == connectivity.TransientFailure
+}
+
+func (c *connPool) close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.closed = true
+	for n, nc := range c.byNode {
+		delete(c.byNode, n)
+		_ = nc.conn.Close() // fails only if the connection is already closed
+	}
+}
+
+func (c *connPool) dialOptions() []grpc.DialOption {
+	return []grpc.DialOption{
+		grpc.WithTransportCredentials(c.certs.Dial(nil, c.certs.Complain)),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax), grpc.MaxCallSendMsgSize(messageBytesMax)),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveInterval, Timeout: keepaliveTimeout}),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: reconnectDelayMin, Multiplier: 1.6, Jitter: 0.2, MaxDelay: reconnectDelayMax},
+			MinConnectTimeout: connectTimeout,
+		}),
+	}
+}
+
+// connect returns an established connection to node n. If it fails, no request has been sent.
+func (r *forwarder) connect(ctx context.Context, n raftcore.NodeID) (*grpc.ClientConn, error) {
+	rec, ok := r.cfg.Core.Table().Meta.Node(n)
+	if !ok {
+		return nil, rpcErrorf(reason.NoLeader, "the address of node %d is not known yet", n)
+	}
+	conn, err := r.conns.get(n, rec.GetClientAddr())
+	if errors.Is(err, errConnsClosed) {
+		return nil, errStopping()
+	}
+	if err != nil {
+		return nil, rpcErrorf(reason.NoLeader, "cannot connect to node %d at %s: %v", n, rec.GetClientAddr(), err)
+	}
+	wait, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	for {
+		switch st := conn.GetState(); st {
+		case connectivity.Ready:
+			return conn, nil
+		case connectivity.TransientFailure, connectivity.Shutdown:
+			return nil, rpcErrorf(reason.NoLeader, "node %d at %s cannot be reached", n, rec.GetClientAddr())
+		case connectivity.Idle:
+			conn.Connect()
+			fallthrough
+		default:
+			if conn.WaitForStateChange(wait, st) {
+				continue
+			}
+			if ctx.Err() != nil {
+				return nil, fromStatus(ctx.Err())
+			}
+			return nil, rpcErrorf(reason.NoLeader, "timed out connecting to node %d at %s", n, rec.GetClientAddr())
+		}
+	}
+}

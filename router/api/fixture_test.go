@@ -1,0 +1,387 @@
+package api
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"runtime/debug"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/proto/lineage"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/transport"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+const (
+	testElectionTimeout = time.Second // a shorter timeout causes elections on a busy machine
+	testRecordBytesMax  = 1000
+	testBatchBytesMax   = 4000
+)
+
+// testNode is a complete node: a Core, its services and a server on a free port. It uses an
+// in-memory store and an in-process network to its peers.
+type testNode struct {
+	t           *testing.T
+	id          raftcore.NodeID
+	kv          store.KV
+	core        *dispatch.Core
+	link        *transport.InprocLink
+	interceptor *interceptingCore
+	services    *Services
+	server      *Server
+	addr        string
+	counters    dispatch.Counters
+	actors      actors.Counters
+	space       actors.Space
+	failed      atomic.Pointer[error]
+	// panics makes NowMillis panic, but only when a replica calls it to propose an append.
+	panics atomic.Bool
+	client *grpc.ClientConn
+	log    multiraftv1.LogServiceClient
+	admin  multiraftv1.AdminServiceClient
+	stop   func()
+}
+
+// Send, SendReport, SendControl and NowMillis implement the Sender and Clock of the node's Core.
+func (n *testNode) Send(to raftcore.NodeID, e *raftv1.Envelope) { n.link.Send(uint64(to), e) }
+
+func (n *testNode) SendReport(to raftcore.NodeID, r *raftv1.NodeReport) {
+	n.link.SendReport(uint64(to), r)
+}
+
+func (n *testNode) SendControl(to raftcore.NodeID, c *raftv1.Control) {
+	n.link.SendControl(uint64(to), c)
+}
+
+// SendSnapshot implements actors.SnapshotSender.
+func (n *testNode) SendSnapshot(to raftcore.NodeID, s *actors.SnapshotSource) {
+	n.link.SendSnapshot(uint64(to), s)
+}
+
+func (n *testNode) NowMillis() int64 {
+	if n.panics.Load() && bytes.Contains(debug.Stack(), []byte("(*appends).propose(")) {
+		panic("planted")
+	}
+	return time.Now().UnixMilli()
+}
+
+func (n *testNode) SteadyMillis() int64 { return time.Since(testStart).Milliseconds() }
+
+var testStart = time.Now()
+
+// interceptingCore wraps a real Core so that tests can intercept messages and freeze reads.
+type interceptingCore struct {
+	*dispatch.Core
+	mu      sync.Mutex
+	consume func(dispatch.Routed) bool // returns true if it has consumed the message
+	frozen  store.View                 // if set, reads use this view instead of the current store
+}
+
+func (h *interceptingCore) View() (store.View, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.frozen != nil {
+		return noCloseView{h.frozen}, nil
+	}
+	return h.Core.View()
+}
+
+// noCloseView is a View whose Close does nothing.
+type noCloseView struct{ store.View }
+
+func (noCloseView) Close() error { return nil }
+
+// freeze makes the services read the store's current contents until unfreeze is called.
+func (h *interceptingCore) freeze(t *testing.T) (unfreeze func()) {
+	t.Helper()
+	v, err := h.Core.View()
+	must(t, err)
+	set := func(v store.View) {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.frozen = v
+	}
+	set(v)
+	return func() { set(nil); must(t, v.Close()) }
+}
+
+func (h *interceptingCore) Dispatch(items ...dispatch.Routed) {
+	h.mu.Lock()
+	take := h.consume
+	h.mu.Unlock()
+	var rest []dispatch.Routed
+	for _, it := range items {
+		if take == nil || !take(it) {
+			rest = append(rest, it)
+		}
+	}
+	h.Core.Dispatch(rest...)
+}
+
+// intercept passes all further messages to f, which returns true to consume one. nil stops
+// intercepting.
+func (h *interceptingCore) intercept(f func(dispatch.Routed) bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.consume = f
+}
+
+// testCluster is a set of testNodes on one in-process network.
+type testCluster struct {
+	t     *testing.T
+	net   *transport.Inproc
+	nodes map[raftcore.NodeID]*testNode
+}
+
+// newEmptyCluster returns a cluster whose nodes have not been started.
+func newEmptyCluster(t *testing.T) *testCluster {
+	var mu sync.Mutex // guards random
+	random := testkit.Rand()
+	return &testCluster{t: t, nodes: map[raftcore.NodeID]*testNode{}, net: transport.NewInproc(
+		func(d time.Duration, f func()) { time.AfterFunc(d, f) },
+		func(n uint64) uint64 { mu.Lock(); defer mu.Unlock(); return random.Uint64N(n) })}
+}
+
+// members returns a metadata group membership of nodes 1 to n.
+func (c *testCluster) members(n int) map[raftcore.ReplicaID]raftcore.NodeID {
+	members := map[raftcore.ReplicaID]raftcore.NodeID{}
+	for id := 1; id <= n; id++ {
+		members[raftcore.ReplicaID(id)] = raftcore.NodeID(id)
+	}
+	return members
+}
+
+// newCluster starts n nodes and waits until all are registered.
+func newCluster(t *testing.T, n int) *testCluster {
+	t.Helper()
+	return newWrappedCluster(t, n, nil)
+}
+
+// newWrappedCluster is like newCluster, but applies wrap to each node's store.
+func newWrappedCluster(t *testing.T, n int, wrap func(raftcore.NodeID, store.KV) store.KV) *testCluster {
+	t.Helper()
+	c := newEmptyCluster(t)
+	for id := range raftcore.NodeID(n) {
+		var own func(store.KV) store.KV
+		if wrap != nil {
+			own = func(kv store.KV) store.KV { return wrap(id+1, kv) }
+		}
+		c.start(id+1, c.members(n), own)
+	}
+	ctx := testkit.Context(t)
+	// Register concurrently, because followers cannot register before the metadata leader has.
+	var all sync.WaitGroup
+	for _, node := range c.nodes {
+		all.Go(func() { node.register(ctx) })
+	}
+	all.Wait()
+	for _, node := range c.nodes {
+		testkit.Eventually(t, "all nodes are registered everywhere", func() bool { return len(node.core.Table().Meta.Nodes()) == n })
+	}
+	return c
+}
+
+// newSingleNode starts a one-node cluster and returns its node.
+func newSingleNode(t *testing.T) *testNode {
+	t.Helper()
+	return newCluster(t, 1).nodes[1]
+}
+
+// start starts a node. If wrap is not nil, it is applied to the node's store.
+func (c *testCluster) start(id raftcore.NodeID, members map[raftcore.ReplicaID]raftcore.NodeID, wrap func(store.KV) store.KV) *testNode {
+	n := &testNode{t: c.t, id: id, kv: store.NewMem()}
+	b := new(store.Batch)
+	store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: raftcore.ReplicaID(id), Members: members})
+	must(c.t, n.kv.Commit(b, true))
+	if wrap != nil {
+		n.kv = wrap(n.kv)
+	}
+	lis, err := net.Listen("tcp", testkit.Addr(c.t))
+	must(c.t, err)
+	n.addr = lis.Addr().String()
+	boot := make([]byte, 16)
+	boot[0] = byte(id)
+	to := new(lateReceiver)
+	n.link = c.net.Attach(transport.Identity{Cluster: "test", StoreID: fmt.Sprint("store-", id), Node: uint64(id), Start: lineage.Start{Number: 1, ID: boot}}, to)
+	n.core = dispatch.StartCore(n.config())
+	to.core.Store(n.core)
+	n.link.ServeSnapshots(Chunks{n.core})
+	n.interceptor = &interceptingCore{Core: n.core}
+	n.services = NewServices(ServicesConfig{Core: n.interceptor, Cluster: "test", Start: 1, BootID: boot, Counters: &n.counters,
+		RecordBytesMax: testRecordBytesMax, BatchBytesMax: testBatchBytesMax, ElectionTimeout: testElectionTimeout,
+		Space: &n.space, Gate: access.NewGate(access.Config{Meta: func() *metadata.State { return n.core.Table().Meta }, Admins: []string{"User:root"}})})
+	n.server = NewServer(lis, ServerConfig{}, n.services)
+	n.server.Start()
+	n.connect()
+	n.startTicker()
+	c.nodes[id] = n
+	c.t.Cleanup(n.close)
+	return n
+}
+
+// lateReceiver passes peer traffic to a Core, and drops it until the Core has started.
+type lateReceiver struct{ core atomic.Pointer[dispatch.Core] }
+
+func (r *lateReceiver) Frame(from uint64, f *raftv1.Frame) {
+	if c := r.core.Load(); c != nil {
+		c.Frame(from, f)
+	}
+}
+
+func (r *lateReceiver) Lost(node uint64, groups []uint64) {
+	if c := r.core.Load(); c != nil {
+		c.Lost(node, groups)
+	}
+}
+
+func (r *lateReceiver) Gone(node uint64) {
+	if c := r.core.Load(); c != nil {
+		c.Gone(node)
+	}
+}
+
+func (n *testNode) config() dispatch.Config {
+	return dispatch.Config{
+		Replica: actors.ReplicaConfig{Node: n.id, Start: 1, Log: n.kv, Clock: n, Snapshots: n, Gate: actors.NewGate(raftcore.Version2, nil), Counters: &n.actors,
+			Core: &raftcore.Counters{}, Logger: slog.New(slog.DiscardHandler), Space: &n.space, RetentionTicks: 10},
+		Sender: n, Tables: dispatch.NewTables(), Counters: &n.counters,
+		Writer: actors.LogWriterConfig{OnFailure: func(err error) { n.failed.Store(&err) }, Counters: &actors.Counters{}},
+	}
+}
+
+func (n *testNode) connect() {
+	var err error
+	n.client, err = grpc.NewClient(n.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	must(n.t, err)
+	n.log, n.admin = multiraftv1.NewLogServiceClient(n.client), multiraftv1.NewAdminServiceClient(n.client)
+}
+
+// startTicker ticks the node's Core until n.stop is called.
+func (n *testNode) startTicker() {
+	end := make(chan struct{})
+	var loop sync.WaitGroup
+	loop.Go(func() {
+		t := time.NewTicker(testElectionTimeout / 10)
+		defer t.Stop()
+		for {
+			select {
+			case <-end:
+				return
+			case <-t.C:
+				n.core.Tick()
+			}
+		}
+	})
+	n.stop = sync.OnceFunc(func() { close(end); loop.Wait() })
+}
+
+func (n *testNode) close() {
+	must(n.t, n.client.Close())
+	n.server.Close()
+	n.link.Detach()
+	n.stop()
+	must(n.t, n.core.Stop())
+	if o := n.services.broker.Outflow.Usage(); o.Bytes != 0 || o.Hosts != 0 || o.Sending != 0 {
+		n.t.Errorf("node %d: %d bytes are still held for clients, %+v", n.id, o.Bytes, o)
+	}
+	if load := n.admitted(); load != 0 {
+		n.t.Errorf("node %d: %d appends are still admitted", n.id, load)
+	}
+}
+
+// admitted returns the number of proposals in flight.
+func (n *testNode) admitted() int64 {
+	items, _ := n.services.Admitted()
+	return items
+}
+
+// reads returns the number of reads in progress.
+func (n *testNode) reads() int64 {
+	_, reads := n.services.broker.Calls.Active()
+	return reads
+}
+
+// responseBuffer returns the bytes in the response buffer and the number of calls that are blocked
+// in a send.
+func (n *testNode) responseBuffer() (bytes int64, sending int) {
+	u := n.services.broker.Outflow.Usage()
+	return u.Bytes, u.Sending
+}
+
+// kill stops a node's server, peer link and ticker, so that the other nodes see it as down.
+func (c *testCluster) kill(id raftcore.NodeID) {
+	n := c.nodes[id]
+	n.server.Close()
+	n.link.Detach()
+	n.stop()
+	delete(c.nodes, id)
+}
+
+func (n *testNode) register(ctx context.Context) {
+	n.t.Helper()
+	retry(n.t, func() error {
+		_, err := n.services.RegisterNode(ctx, &multiraftv1.RegisterNodeRequest{NodeId: uint64(n.id), StoreId: fmt.Sprint("store-", n.id),
+			StartNumber: 1, ClientAddr: n.addr, PeerAddr: "unused", Rack: "", Rules: uint32(raftcore.VersionKnown)})
+		return err
+	})
+}
+
+// createTopic creates a topic and returns its ID.
+func (n *testNode) createTopic(ctx context.Context, name string, partitions, replicas uint32) uint64 {
+	n.t.Helper()
+	id := make([]byte, 16)
+	copy(id, name)
+	var resp *multiraftv1.CreateTopicResponse
+	retry(n.t, func() (err error) {
+		resp, err = n.admin.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: id})
+		return err
+	})
+	if !resp.GetReady() {
+		n.t.Fatalf("topic %s is not ready", name)
+	}
+	return resp.GetTopicId()
+}
+
+// retry repeats a call while it fails with a retriable error, as the API requires of its clients.
+func retry(t *testing.T, call func() error) {
+	t.Helper()
+	var err error
+	testkit.Eventually(t, "the call has a final result", func() error {
+		if err = call(); err != nil && IsRetriable(err) {
+			return err
+		}
+		return nil
+	})
+	must(t, err)
+}
+
+var must = testkit.Must
+
+// unhostedTopic returns the metadata that req would create, with Raft groups that no node hosts.
+func unhostedTopic(req *multiraftv1.CreateTopicRequest) *metav1.Topic {
+	topic := &metav1.Topic{TopicId: 1000, Name: req.GetName()}
+	for p := range uint64(req.GetPartitions()) {
+		topic.Partitions = append(topic.Partitions, &metav1.Partition{GroupId: 1000 + p, Replicas: []*metav1.Replica{{ReplicaId: 1, NodeId: 1}}})
+	}
+	return topic
+}

@@ -1,0 +1,141 @@
+package api
+
+import (
+	"context"
+	"strconv"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// These metadata keys carry a call's [broker.Origin].
+const (
+	hopsKey      = "multiraft-hops"
+	noForwardKey = "multiraft-no-forward"
+)
+
+// forwarder calls the client addresses of other nodes. It implements [broker.Remote].
+type forwarder struct {
+	cfg   *ServicesConfig
+	conns *connPool
+}
+
+// methodByRequest maps each request message to the full name of the RPC that takes it. No two RPCs
+// share a request message, which buf lint enforces.
+var methodByRequest = func() map[protoreflect.FullName]string {
+	all := map[protoreflect.FullName]string{}
+	for _, file := range []protoreflect.FileDescriptor{
+		multiraftv1.File_multiraft_v1_log_proto, multiraftv1.File_multiraft_v1_admin_proto,
+		multiraftv1.File_multiraft_v1_consumer_proto, multiraftv1.File_multiraft_v1_access_proto,
+	} {
+		for i := range file.Services().Len() {
+			service := file.Services().Get(i)
+			for j := range service.Methods().Len() {
+				m := service.Methods().Get(j)
+				all[m.Input().FullName()] = "/" + string(service.FullName()) + "/" + string(m.Name())
+			}
+		}
+	}
+	return all
+}()
+
+// Call implements broker.Remote.
+func (r *forwarder) Call(ctx context.Context, n raftcore.NodeID, o broker.Origin, cut reason.Reason, req proto.Message, resp any) error {
+	return toCore(r.callNode(ctx, o, n, cut, func(ctx context.Context, conn *grpc.ClientConn) error {
+		return conn.Invoke(ctx, methodByRequest[proto.MessageName(req)], req, resp, grpc.StaticMethod())
+	}))
+}
+
+// Failing implements broker.Remote.
+func (r *forwarder) Failing(n raftcore.NodeID) bool { return r.conns.failing(n) }
+
+// withOrigin returns a context from which the broker can read the origin of a gRPC call.
+func withOrigin(ctx context.Context) context.Context { return broker.WithOrigin(ctx, originOf(ctx)) }
+
+// originOf reads the hop count and the no-forward flag from a call's metadata. A malformed hop
+// count is treated as the maximum, so the call is not forwarded again.
+func originOf(ctx context.Context) broker.Origin {
+	md, ok := metadata.FromIncomingContext(ctx)
+	if !ok {
+		return broker.Origin{}
+	}
+	var o broker.Origin
+	if v := md.Get(hopsKey); len(v) > 0 {
+		n, err := strconv.ParseUint(v[0], 10, 8)
+		if err != nil {
+			n = broker.HopsMax
+		}
+		o.Hops = int(n)
+	}
+	if v := md.Get(noForwardKey); len(v) > 0 {
+		o.NoForward = v[0] == "1"
+	}
+	return o
+}
+
+// outgoingContext returns the context for forwarding a call to another node. It always names this
+// node's cluster, even if the client did not, because a node of another cluster may have taken over
+// the target's address.
+func (r *forwarder) outgoingContext(ctx context.Context, o broker.Origin) context.Context {
+	md := metadata.Pairs(hopsKey, strconv.Itoa(o.Hops+1), clusterKey, r.cfg.Cluster)
+	// Nodes have every permission, so only clients need to be identified.
+	if caller, outside := access.Of(ctx); outside && caller.Node == 0 {
+		md.Set(callerKey, caller.User+"\x00"+caller.Host)
+	} else if r.cfg.Login != "" {
+		md.Set(loginKey, r.cfg.Login)
+	}
+	if span := broker.SpanOf(ctx); span != nil {
+		md.Set(broker.TraceparentKey, span.At().Traceparent())
+	}
+	return metadata.NewOutgoingContext(ctx, md)
+}
+
+// callNode connects to node n and runs call. Any error that it returns is an *rpcError.
+func (r *forwarder) callNode(ctx context.Context, o broker.Origin, n raftcore.NodeID, cut reason.Reason, call func(context.Context, *grpc.ClientConn) error) error {
+	conn, err := r.connect(ctx, n)
+	if err != nil {
+		return err
+	}
+	r.cfg.Counters.Forwarded.Add(1)
+	if err := call(r.outgoingContext(ctx, o), conn); err != nil {
+		return classifyCallError(ctx, n, err, cut)
+	}
+	return nil
+}
+
+// classifyCallError classifies the error of a call to node n. The error comes from that node's
+// handlers, from the caller's context, or from a lost connection, which gets the reason cut.
+func classifyCallError(ctx context.Context, n raftcore.NodeID, err error, cut reason.Reason) *rpcError {
+	f := fromStatus(err)
+	if f.reason != reason.Plain || ctx.Err() != nil || f.code == codes.DeadlineExceeded {
+		return translateRemoteError(n, f)
+	}
+	switch f.code {
+	case codes.Unavailable, codes.Canceled, codes.Unknown, codes.Internal, codes.Aborted:
+		return rpcErrorf(cut, "the request was forwarded to node %d, but the call failed: %s", n, f.message)
+	default:
+		return f
+	}
+}
+
+// translateRemoteError adapts an error from node n for a client of this node. STOPPING and
+// WRONG_CLUSTER become NO_LEADER, because the client would otherwise abandon this node, which is
+// healthy.
+func translateRemoteError(n raftcore.NodeID, f *rpcError) *rpcError {
+	switch f.reason {
+	case reason.Stopping:
+		return rpcErrorf(reason.NoLeader, "the leader, node %d, is shutting down", n)
+	case reason.WrongCluster:
+		return rpcErrorf(reason.NoLeader, "cannot forward the request to node %d: that node's address now belongs to a different cluster: %s", n, f.message)
+	}
+	return f
+}

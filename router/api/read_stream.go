@@ -1,0 +1,161 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"google.golang.org/grpc"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/outgoing"
+	"github.com/multiraftd/multiraftd/router/reason"
+	"github.com/multiraftd/multiraftd/transport/guard"
+)
+
+const (
+	// queuedBytesMin is the size below which a sent response is not tracked. gRPC buffers more than
+	// this per stream, so the next Send would not show whether the client has read it.
+	queuedBytesMin = 32 << 10
+	// relayStallMax is how long the client of a relayed read may block a Send.
+	relayStallMax = 10 * time.Second
+)
+
+type readServer = grpc.ServerStreamingServer[multiraftv1.ReadResponse]
+
+// Read streams the committed records of one partition.
+func (s *logService) Read(req *multiraftv1.ReadRequest, rpc readServer) error {
+	if err := s.broker.Calls.EnterRead(); err != nil {
+		return statusError(err)
+	}
+	defer s.broker.Calls.ExitRead()
+	ctx, cancel := context.WithCancel(withOrigin(rpc.Context()))
+	defer cancel()
+	defer context.AfterFunc(s.broker.Calls.Draining, cancel)()
+	out := &readSink{Share: s.broker.OpenOutflow(ctx), ctx: ctx, rpc: rpc, remote: s.remote}
+	defer out.Close()
+	err := s.broker.Reader.Read(ctx, req, out)
+	if err != nil && s.broker.Calls.Draining.Err() != nil && rpc.Context().Err() == nil {
+		return errStopping()
+	}
+	return s.explainOrNil(err)
+}
+
+// readSink sends the responses of one Read call, and counts the bytes that the client has not read
+// yet against the node's response buffer. It implements broker.ReadSink.
+type readSink struct {
+	*flow.Share
+	ctx    context.Context // the call's context, which identifies its connection
+	remote *forwarder
+	rpc    readServer
+	last   *multiraftv1.ReadResponse // the last response sent, without its batches
+	// Bytes still reserved for the last response, which gRPC may be buffering.
+	queuedBytes int64
+	// stallTimeout closes the client's connection if a Send blocks for this long, even if no other
+	// call needs the buffer space. 0 means no timeout.
+	stallTimeout time.Duration
+}
+
+// Reserve reserves n bytes of buffer space for the next response. If the buffer is full, it first
+// waits until the client has read the previous response.
+func (o *readSink) Reserve(ctx context.Context, n int64) error {
+	if o.TryTake(n) {
+		return nil
+	}
+	if err := o.Flush(); err != nil {
+		return err
+	}
+	return o.Take(ctx, n)
+}
+
+// Send sends a response for which the caller has reserved buffer space. The batches may point into
+// lent, which is released once gRPC has written them.
+func (o *readSink) Send(resp *multiraftv1.ReadResponse, lent *outgoing.Memory, reserved int64) error {
+	size := responseBytes(resp)
+	o.Give(reserved - size)
+	packed, err := marshalReadResponse(resp, lent)
+	if err != nil {
+		return err
+	}
+	if err := o.sendMsg(packed); err != nil {
+		return err
+	}
+	o.last = &multiraftv1.ReadResponse{NextOffset: resp.GetNextOffset(), HighWatermark: resp.GetHighWatermark(), LogStart: resp.GetLogStart(), EndOffset: resp.GetEndOffset()}
+	// SendMsg blocked until the previous response was written, so that response's space is free.
+	o.Give(o.queuedBytes)
+	if o.queuedBytes = size; size < queuedBytesMin {
+		o.Give(size)
+		o.queuedBytes = 0
+	}
+	return nil
+}
+
+// sendMsg sends a response message or its marshaled form, and enforces stallTimeout.
+func (o *readSink) sendMsg(resp any) error {
+	if o.stallTimeout > 0 {
+		timer := time.AfterFunc(o.stallTimeout, func() { guard.Sever(o.ctx) })
+		defer timer.Stop()
+	}
+	return o.During(func() error { return o.rpc.SendMsg(resp) })
+}
+
+// Flush waits until the client has read the last response, and releases its buffer space. It does
+// so by sending an empty response, which blocks until the previous one is written.
+func (o *readSink) Flush() error {
+	if o.queuedBytes == 0 {
+		return nil
+	}
+	if err := o.sendMsg(o.last); err != nil {
+		return err
+	}
+	o.Give(o.queuedBytes)
+	o.queuedBytes = 0
+	return nil
+}
+
+// Relay implements broker.ReadSink.
+func (o *readSink) Relay(ctx context.Context, n raftcore.NodeID, origin broker.Origin, req *multiraftv1.ReadRequest) error {
+	o.stallTimeout = relayStallMax
+	return toCore(o.remote.callNode(ctx, origin, n, reason.NoLeader, func(ctx context.Context, conn *grpc.ClientConn) error {
+		from, err := multiraftv1.NewLogServiceClient(conn).Read(ctx, req)
+		if err != nil {
+			return err
+		}
+		return o.relay(ctx, from)
+	}))
+}
+
+// relay copies the responses of another node's Read stream to the client until that stream ends.
+func (o *readSink) relay(ctx context.Context, from grpc.ServerStreamingClient[multiraftv1.ReadResponse]) error {
+	for {
+		if !o.Room(broker.ReadBytesDefault) {
+			if err := o.Flush(); err != nil {
+				return err
+			}
+			if err := o.Await(ctx, broker.ReadBytesDefault); err != nil {
+				return err
+			}
+		}
+		resp, err := from.Recv()
+		if errors.Is(err, io.EOF) {
+			return o.Flush()
+		}
+		if err != nil {
+			return err
+		}
+		size := responseBytes(resp)
+		if err := o.MustTake(size); err != nil {
+			return err
+		}
+		if err := o.Send(resp, nil, size); err != nil {
+			return err
+		}
+	}
+}
+
+// responseBytes returns the buffer space that a response occupies until the client reads it.
+func responseBytes(resp *multiraftv1.ReadResponse) int64 { return broker.BatchBytes(resp.GetBatches()) }

@@ -1,0 +1,217 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/multiraftd/multiraftd/actors"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+const hostBufferBytesMax = flow.OutflowBytesMax / flow.OutflowHostShare
+
+// viewCountingKV counts the open read views of a store.
+type viewCountingKV struct {
+	store.KV
+	open *atomic.Int64
+}
+
+func (c viewCountingKV) View() (store.View, error) {
+	v, err := c.KV.View()
+	if err == nil {
+		c.open.Add(1)
+	}
+	return countedView{v, c.open}, err
+}
+
+type countedView struct {
+	store.View
+	open *atomic.Int64
+}
+
+func (c countedView) Close() error {
+	c.open.Add(-1)
+	return c.View.Close()
+}
+
+// newFilledNode starts a node with a topic that holds the given number of 1000-byte records.
+func newFilledNode(t *testing.T, views *atomic.Int64, records int64) (n *testNode, topic uint64) {
+	t.Helper()
+	c := newEmptyCluster(t)
+	n = c.start(1, c.members(1), func(kv store.KV) store.KV { return viewCountingKV{kv, views} })
+	ctx := testkit.Context(t)
+	n.register(ctx)
+	topic = n.createTopic(ctx, "t", 1, 1)
+	n.fill(ctx, topic, records)
+	// Records become readable shortly after they are acknowledged. A read that starts earlier gets
+	// responses of other sizes than the tests expect.
+	g := firstHosted(n).Board.Load().Group
+	testkit.Eventually(t, "all records are readable", func() bool {
+		v, err := n.kv.View()
+		must(t, err)
+		defer func() { must(t, v.Close()) }()
+		generation, err := store.CurrentGeneration(v, g)
+		must(t, err)
+		_, high, err := partition.ReadBounds(v, store.MachinePrefix(g, generation))
+		must(t, err)
+		return int64(high) == records
+	})
+	return n, topic
+}
+
+const filledRecords = 3000 // 1000 bytes each
+
+func (n *testNode) fill(ctx context.Context, topic uint64, records int64) {
+	n.t.Helper()
+	rpc, err := n.log.Append(ctx)
+	must(n.t, err)
+	record := strings.Repeat("x", testRecordBytesMax)
+	b := batch(n.t, recordbatch.None, record, record, record)
+	for i := range uint64(records / 3) {
+		must(n.t, rpc.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{batchItem(i, topic, 0, b)}}))
+	}
+	must(n.t, rpc.CloseSend())
+	for _, r := range readResults(n.t, rpc) {
+		if r.GetReceipt() == nil {
+			n.t.Fatalf("%v", r)
+		}
+	}
+}
+
+// slowRead starts a read on a new connection with the smallest possible flow control window.
+func (n *testNode) slowRead(ctx context.Context, topic uint64) grpc.ServerStreamingClient[multiraftv1.ReadResponse] {
+	n.t.Helper()
+	conn, err := grpc.NewClient(n.addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(64<<10))
+	must(n.t, err)
+	n.t.Cleanup(func() { must(n.t, conn.Close()) })
+	rpc, err := multiraftv1.NewLogServiceClient(conn).Read(ctx, &multiraftv1.ReadRequest{TopicId: topic, From: &multiraftv1.ReadRequest_Offset{}, Follow: true})
+	must(n.t, err)
+	return rpc
+}
+
+func TestSlowReaderHoldsNoViewAndIsEvicted(t *testing.T) {
+	t.Parallel()
+	var views atomic.Int64
+	n, topic := newFilledNode(t, &views, filledRecords)
+	ctx := testkit.Context(t)
+	rpc := n.slowRead(ctx, topic)
+	testkit.Eventually(t, "the reader is stuck", func() bool {
+		bytes, sending := n.responseBuffer()
+		return sending == 1 && bytes > broker.ReadBytesDefault
+	})
+	if v := views.Load(); v != 0 {
+		t.Errorf("%d images of the store are open", v)
+	}
+	if bytes, _ := n.responseBuffer(); bytes > 2*broker.ReadBytesDefault {
+		t.Errorf("it holds %d bytes", bytes)
+	}
+	waiting := n.services.broker.Outflow.Open(ctx, "127.0.0.1", false)
+	must(t, waiting.Take(ctx, hostBufferBytesMax))
+	waiting.Close()
+	var err error
+	for err == nil {
+		_, err = rpc.Recv()
+	}
+	wantCode(t, err, codes.Unavailable)
+	if got := n.counters.Shed.Severed.Load(); got != 1 {
+		t.Errorf("%d clients severed, want 1", got)
+	}
+}
+
+func TestCaughtUpReaderHoldsNoBuffer(t *testing.T) {
+	t.Parallel()
+	var views atomic.Int64
+	// These records fit in one response, which is larger than queuedBytesMin however they were
+	// batched.
+	const records = 600
+	n, topic := newFilledNode(t, &views, records)
+	ctx := testkit.Context(t)
+	rpc := n.slowRead(ctx, topic)
+	_, err := rpc.Recv() // the first response only reports the start position
+	must(t, err)
+	resp, err := rpc.Recv()
+	must(t, err)
+	if resp.GetNextOffset() != records {
+		t.Fatalf("the response ends at offset %d, want %d", resp.GetNextOffset(), records)
+	}
+	// The node sends an empty response with the same offsets to learn that the client has the
+	// records.
+	resp, err = rpc.Recv()
+	must(t, err)
+	if len(resp.GetBatches()) != 0 || resp.GetNextOffset() != records || resp.GetHighWatermark() != records || resp.GetEndOffset() != -1 {
+		t.Errorf("%v", resp)
+	}
+	testkit.Eventually(t, "nothing is held", func() bool { bytes, sending := n.responseBuffer(); return bytes == 0 && sending == 0 })
+	n.append(ctx, topic, 0, "one more")
+	resp, err = rpc.Recv()
+	must(t, err)
+	if len(resp.GetBatches()) != 1 || resp.GetNextOffset() != records+1 {
+		t.Errorf("%v", resp)
+	}
+}
+
+func TestRelayedReadUsesResponseBuffer(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 2)
+	ctx := testkit.Context(t)
+	topic := c.nodes[1].createTopic(ctx, "t", 2, 1)
+	c.nodes[1].fill(ctx, topic, filledRecords)
+	var at, other *testNode
+	for _, n := range c.nodes {
+		if _, ok := n.core.Table().Hosted(2); ok {
+			at = n
+		} else {
+			other = n
+		}
+	}
+	if at == nil || other == nil {
+		t.Fatal("the partition is not on one of two nodes")
+	}
+	rpc := other.slowRead(ctx, topic)
+	// The relaying node buffers as much data as the gRPC window between the two nodes allows.
+	testkit.Eventually(t, "the node that passes it on holds something", func() bool { bytes, _ := other.responseBuffer(); return bytes > 0 })
+	for next := int64(0); next < filledRecords; {
+		resp, err := rpc.Recv()
+		must(t, err)
+		next = resp.GetNextOffset()
+	}
+	for _, n := range c.nodes {
+		testkit.Eventually(t, fmt.Sprintf("node %d holds nothing", n.id), func() bool { bytes, _ := n.responseBuffer(); return bytes == 0 })
+	}
+}
+
+func TestAppendResultsUseResponseBuffer(t *testing.T) {
+	t.Parallel()
+	n := newSingleNode(t)
+	ctx := testkit.Context(t)
+	topic := n.createTopic(ctx, "t", 1, 1)
+	rpc, err := n.log.Append(ctx)
+	must(t, err)
+	k := &proposalHolder{}
+	n.interceptor.intercept(k.hold)
+	const items = 100
+	for i := range uint64(items) {
+		must(t, rpc.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{batchItem(i, topic, 0, batch(t, recordbatch.None, "v"))}}))
+	}
+	testkit.Eventually(t, "all results have their room", func() bool { bytes, _ := n.responseBuffer(); return bytes == items*resultBytes })
+	testkit.Eventually(t, "all are on their way", func() bool { return k.len() == items })
+	k.complete(actors.ProposeResult{Err: actors.ErrOverloaded})
+	must(t, rpc.CloseSend())
+	if got := len(readResults(t, rpc)); got != items {
+		t.Errorf("%d results", got)
+	}
+	testkit.Eventually(t, "nothing is held", func() bool { bytes, _ := n.responseBuffer(); return bytes == 0 })
+}

@@ -1,0 +1,233 @@
+package api
+
+import (
+	"context"
+	"sync"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/multiraftd/multiraftd/actors"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/trace"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// Traces stores sampled traces.
+type Traces interface {
+	// Trace returns this node's finished spans of a trace, in the order in which they ended.
+	Trace(id [16]byte) []*trace.Span
+}
+
+// TracingConfig configures tracing for the services. The zero value disables tracing.
+type TracingConfig struct {
+	Tracer actors.Tracer
+	// Headers makes the services look for trace contexts in record headers, which requires a scan
+	// of each batch.
+	Headers bool
+	// Traces supplies the spans for GetTrace. If it is nil, GetTrace returns none.
+	Traces Traces
+}
+
+// traceAppend starts the span for an append item. It returns nil if the item is not sampled.
+func (s *logService) traceAppend(it *multiraftv1.AppendItem, method string) *trace.Span {
+	span := s.broker.Appender.StartSpan(it)
+	if span == nil {
+		return nil
+	}
+	return s.broker.Appender.DescribeSpan(span, it).Set(trace.Text(trace.AttrRPCSystem, "grpc"), trace.Text(trace.AttrRPCService, multiraftv1.LogService_ServiceDesc.ServiceName),
+		trace.Text(trace.AttrRPCMethod, method))
+}
+
+// traceAppendOnce starts the span of an AppendOnce call. The parent trace context comes from the
+// item, or else from the call's metadata.
+func (s *logService) traceAppendOnce(ctx context.Context, it *multiraftv1.AppendItem) (context.Context, *trace.Span) {
+	if s.cfg.Tracing.Tracer == nil || it == nil {
+		return ctx, nil
+	}
+	if it.GetTraceparent() == "" {
+		if md, ok := metadata.FromIncomingContext(ctx); ok {
+			if v := md.Get(broker.TraceparentKey); len(v) > 0 {
+				it.Traceparent = v[0]
+			}
+		}
+	}
+	span := s.traceAppend(it, "AppendOnce")
+	if span == nil {
+		return ctx, nil
+	}
+	// If the item is forwarded, the next node's span is a child of this one.
+	it.Traceparent = span.At().Traceparent()
+	return broker.WithSpan(ctx, span), span
+}
+
+// TraceCalls returns an interceptor that starts a span for each unary call whose trace context is
+// sampled. It skips AppendOnce, which records its own spans.
+func TraceCalls(tracer actors.Tracer) grpc.UnaryServerInterceptor {
+	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+		md, _ := metadata.FromIncomingContext(ctx)
+		if v := md.Get(broker.TraceparentKey); len(v) > 0 && info.FullMethod != multiraftv1.LogService_AppendOnce_FullMethodName {
+			if parent, d := trace.Parse(v[0]); d == trace.Sampled {
+				return traceCall(ctx, tracer.Start(spanName(info.FullMethod), parent), req, info, handler)
+			}
+		}
+		return handler(ctx, req)
+	}
+}
+
+func traceCall(ctx context.Context, span *trace.Span, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	describeCall(span, info.FullMethod)
+	resp, err := handler(broker.WithSpan(ctx, span), req)
+	endCall(span, err)
+	return resp, err
+}
+
+func describeCall(span *trace.Span, full string) {
+	service, method := splitMethod(full)
+	span.As(trace.Server).Set(trace.Text(trace.AttrRPCSystem, "grpc"), trace.Text(trace.AttrRPCService, service), trace.Text(trace.AttrRPCMethod, method))
+}
+
+func endCall(span *trace.Span, err error) {
+	span.Fail(err)
+	span.End()
+}
+
+// incomingTraceContext returns the trace context in a call's metadata, or the zero value if there
+// is none or tracing is disabled.
+func (s *serviceDeps) incomingTraceContext(ctx context.Context) trace.Context {
+	if s.cfg.Tracing.Tracer == nil {
+		return trace.Context{}
+	}
+	md, _ := metadata.FromIncomingContext(ctx)
+	if v := md.Get(broker.TraceparentKey); len(v) > 0 {
+		at, _ := trace.Parse(v[0])
+		return at
+	}
+	return trace.Context{}
+}
+
+// tracePeer starts the span of a Raft RPC, if its trace context is sampled.
+func (s *serviceDeps) tracePeer(ctx context.Context, full string) (trace.Context, *trace.Span) {
+	parent := s.incomingTraceContext(ctx)
+	if !parent.Valid() {
+		return parent, nil
+	}
+	span := s.cfg.Tracing.Tracer.Start(spanName(full), parent)
+	describeCall(span, full)
+	return span.At(), span
+}
+
+// spanName returns a gRPC method name without its leading slash, as OpenTelemetry requires.
+func spanName(full string) string { return full[min(1, len(full)):] }
+
+func splitMethod(full string) (service, method string) {
+	name := spanName(full)
+	for i := len(name) - 1; i >= 0; i-- {
+		if name[i] == '/' {
+			return name[:i], name[i+1:]
+		}
+	}
+	return "", name
+}
+
+// GetTrace returns the spans of a trace that this node has stored.
+func (s *adminService) GetTrace(_ context.Context, req *multiraftv1.GetTraceRequest) (*multiraftv1.GetTraceResponse, error) {
+	id, ok := trace.ParseID(req.GetTraceId())
+	if !ok {
+		return nil, fromCore(reason.InvalidField("trace_id", "%q is not a valid trace ID, which must be 32 lowercase hexadecimal digits and not all zeros", req.GetTraceId()))
+	}
+	resp := &multiraftv1.GetTraceResponse{NodeId: uint64(s.cfg.Core.Node())}
+	if s.cfg.Tracing.Traces == nil {
+		return resp, nil
+	}
+	for _, span := range s.cfg.Tracing.Traces.Trace(id) {
+		resp.Spans = append(resp.Spans, spanToProto(span))
+	}
+	return resp, nil
+}
+
+func spanToProto(s *trace.Span) *multiraftv1.TraceSpan {
+	w := &multiraftv1.TraceSpan{
+		SpanId: s.Context.SpanID[:], Name: s.Name, StartUnixNano: s.Began.UnixNano(), EndUnixNano: s.Over.UnixNano(), Failure: s.Failure,
+	}
+	if s.Parent != [8]byte{} {
+		w.ParentSpanId = s.Parent[:]
+	}
+	for _, a := range s.Attrs {
+		attr := &multiraftv1.TraceAttribute{Key: a.Key, Value: &multiraftv1.TraceAttribute_Number{Number: a.Number}}
+		if a.IsText {
+			attr.Value = &multiraftv1.TraceAttribute_Text{Text: a.Text}
+		}
+		w.Attributes = append(w.Attributes, attr)
+	}
+	for _, l := range s.Links {
+		w.Links = append(w.Links, l.Traceparent())
+	}
+	return w
+}
+
+// tracedReply holds the spans of a sampled append and its reply until the result is sent.
+type tracedReply struct{ append, reply *trace.Span }
+
+func (t tracedReply) end(err error) {
+	t.reply.Fail(err)
+	t.reply.End()
+	t.append.End()
+}
+
+// traceResult records the outcome of a sampled item and starts its reply span. The caller holds
+// st.mu.
+func (pi *pendingItem) traceResult(receipt *multiraftv1.Receipt, err error) {
+	if err == nil {
+		pi.Span.Set(broker.ReceiptAttrs(receipt)...)
+	}
+	pi.st.s.cfg.Logger.Debug("append completed", "topic", pi.queue.key.topic, "partition", pi.queue.key.partition, "offset", receipt.GetFirstOffset(),
+		"term", receipt.GetTerm(), "index", receipt.GetIndex(), "err", err, "trace_id", pi.Span.At().ID())
+	pi.Span.Fail(err)
+	pi.forwardSpan.Fail(err)
+	pi.forwardSpan.End()
+	pi.replySpan = pi.st.s.cfg.Tracing.Tracer.Start(trace.SpanReply, pi.Span.At())
+}
+
+// traceForward starts the span for forwarding an item, and makes it the parent of node n's spans.
+func (pi *pendingItem) traceForward(n raftcore.NodeID, it *multiraftv1.AppendItem) {
+	pi.forwardSpan = pi.st.s.cfg.Tracing.Tracer.Start(trace.SpanForward, pi.Span.At()).As(trace.Client).Set(trace.Number(trace.AttrTo, uint64(n)))
+	it.Traceparent = pi.forwardSpan.At().Traceparent()
+}
+
+// Spans collects the spans of a trace from all live nodes. Like Survey, it does not check
+// permissions.
+func (s *adminService) Spans(ctx context.Context, id string) (found []*multiraftv1.GetTraceResponse) {
+	ctx, cancel := context.WithTimeout(access.AsNode(ctx), broker.StatusTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, n := range s.cfg.Core.Table().Meta.Nodes() {
+		node := raftcore.NodeID(n.GetNodeId())
+		if node != s.cfg.Core.Node() && !s.cfg.Core.Liveness().Alive(node) {
+			continue
+		}
+		wg.Go(func() {
+			resp, err := s.spansAt(ctx, node, &multiraftv1.GetTraceRequest{TraceId: id})
+			if err != nil {
+				return // the spans from the other nodes are still useful
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			found = append(found, resp)
+		})
+	}
+	wg.Wait()
+	return found
+}
+
+func (s *adminService) spansAt(ctx context.Context, n raftcore.NodeID, req *multiraftv1.GetTraceRequest) (*multiraftv1.GetTraceResponse, error) {
+	if n == s.cfg.Core.Node() {
+		return s.GetTrace(ctx, req)
+	}
+	resp := new(multiraftv1.GetTraceResponse)
+	return resp, s.remote.Call(ctx, n, originOf(ctx), reason.NoLeader, req, resp)
+}

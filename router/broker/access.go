@@ -1,0 +1,289 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// Access manages users, ACLs and quotas.
+type Access struct{ *deps }
+
+// applyChange builds an access change from the metadata leader's current state, commits it, and
+// returns the state before the change. If another change is committed in between, it builds the
+// change again and retries.
+func (s *Access) applyChange(ctx context.Context, h *dispatch.Hosted, build func(*metadata.Access) (*metav1.ChangeAccess, error)) (*metadata.Access, error) {
+	if !s.core.Version().Has(raftcore.FeatureAccessControl) {
+		return nil, errNeedsUpgrade(s.core, descAccessControl, raftcore.FeatureAccessControl)
+	}
+	for {
+		before := s.core.Table().Meta.Access()
+		c, err := build(before)
+		if err != nil {
+			return nil, err
+		}
+		revision := before.Revision()
+		c.Revision = &revision
+		_, err = s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}})
+		if err != nil && !errors.Is(err, metadata.ErrAccessChanged) {
+			return nil, err
+		}
+		// Respond only once the change is visible locally, so that at least this node accepts a new
+		// user who logs in immediately.
+		visible := s.calls.Poll(ctx, func() bool { return s.core.Table().Meta.Access() != before })
+		switch {
+		case err == nil:
+			s.auditChange(ctx, c)
+			return before, nil
+		case !visible:
+			return nil, cmp.Or(ctx.Err(), flow.ErrStopping())
+		}
+	}
+}
+
+// runAccessChange runs a request that modifies users or ACLs on the metadata leader. It calls here
+// if this node is the leader, and forwards req otherwise.
+func runAccessChange[T any](ctx context.Context, s *Access, req proto.Message, here func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	// The leader may run an older build that lacks this RPC.
+	if known, _ := s.core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAccessControl) {
+		return nil, errNeedsUpgrade(s.core, descAccessControl, raftcore.FeatureAccessControl)
+	}
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req, here)
+}
+
+// runAccessQuery runs a read-only request for users or ACLs on the metadata leader. If this node is
+// the leader or cannot reach it, here builds the response from the local metadata.
+func runAccessQuery[T any](ctx context.Context, s *Access, req proto.Message, here func(*metadata.Access) *T) (*T, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	if resp, ok := askMetadataLeader[T](ctx, s.routes, req); ok {
+		return resp, nil
+	}
+	return here(s.core.Table().Meta.Access()), nil
+}
+
+// ChangeRules adds and removes ACLs in one atomic change.
+func (s *Access) ChangeRules(ctx context.Context, req *multiraftv1.ChangeRulesRequest) (*multiraftv1.ChangeRulesResponse, error) {
+	return runAccessChange(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ChangeRulesResponse, error) {
+		add, err := parseRules(req.GetAdd())
+		if err != nil {
+			return nil, err
+		}
+		remove, err := parseRules(req.GetRemove())
+		if err != nil {
+			return nil, err
+		}
+		if len(add)+len(remove) == 0 {
+			return nil, reason.InvalidField("add", "the request has no ACLs to add or remove")
+		}
+		before, err := s.applyChange(ctx, h, func(*metadata.Access) (*metav1.ChangeAccess, error) {
+			return &metav1.ChangeAccess{Rules: add, Lifted: remove}, nil
+		})
+		if err != nil {
+			return nil, err
+		}
+		return &multiraftv1.ChangeRulesResponse{Added: uint32(len(add) - countExisting(before, add)), Removed: uint32(countExisting(before, remove))}, nil
+	})
+}
+
+// countExisting returns how many of the given ACLs exist in a.
+func countExisting(a *metadata.Access, rules []*metav1.Rule) (n int) {
+	for _, r := range rules {
+		if a.Rules().Has(metadata.RuleOf(r)) {
+			n++
+		}
+	}
+	return n
+}
+
+// ListRules lists ACLs. It uses the local metadata if the metadata leader is unreachable.
+func (s *Access) ListRules(ctx context.Context, req *multiraftv1.ListRulesRequest) (*multiraftv1.ListRulesResponse, error) {
+	return runAccessQuery(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListRulesResponse {
+		list := a.Rules().List()
+		if req.GetPrincipal() != "" {
+			list = a.Rules().Of(req.GetPrincipal())
+		}
+		resp := &multiraftv1.ListRulesResponse{}
+		for _, r := range list {
+			resp.Rules = append(resp.Rules, ruleProto(r))
+		}
+		return resp
+	})
+}
+
+// ExplainAccess reports whether an operation is allowed and which ACL decides that. It uses this
+// node's copy of the ACLs, because that is the copy which this node enforces.
+func (s *Access) ExplainAccess(_ context.Context, req *multiraftv1.ExplainAccessRequest) (*multiraftv1.ExplainAccessResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	rule, err := parseRule(&multiraftv1.AccessRule{Principal: req.GetPrincipal(), Operation: req.GetOperation(), Kind: req.GetKind(), Name: req.GetName()})
+	if err != nil {
+		return nil, err
+	}
+	r := metadata.RuleOf(rule)
+	user, named := metadata.UserOf(r.Principal)
+	if !named {
+		return nil, reason.InvalidField("principal", "cannot check permissions for the wildcard principal %s; specify a single user", r.Principal)
+	}
+	d, admin := s.cfg.Gate.Explain(access.Caller{User: user, Host: req.GetHost()}, r.Operation, r.Resource)
+	resp := &multiraftv1.ExplainAccessResponse{Allowed: d.Allowed, Admin: admin, Authorization: s.cfg.Gate.On()}
+	if d.By != nil {
+		resp.Rule = ruleProto(*d.By)
+	}
+	return resp, nil
+}
+
+// SetAuthorization enables or disables ACL enforcement.
+func (s *Access) SetAuthorization(ctx context.Context, req *multiraftv1.SetAuthorizationRequest) (*multiraftv1.SetAuthorizationResponse, error) {
+	return runAccessChange(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
+		if req.First != nil {
+			return &multiraftv1.SetAuthorizationResponse{}, s.bootstrap(ctx, h, req.GetFirst())
+		}
+		on := req.GetOn()
+		if on {
+			if err := s.checkCanEnable(ctx); err != nil {
+				return nil, err
+			}
+		}
+		_, err := s.applyChange(ctx, h, func(*metadata.Access) (*metav1.ChangeAccess, error) {
+			return &metav1.ChangeAccess{Authorization: &on}, nil
+		})
+		return &multiraftv1.SetAuthorizationResponse{}, err
+	})
+}
+
+// bootstrap enables authorization on a new cluster and creates the first user, if one is given.
+// Every bootstrap node may request this; only the first request has an effect.
+func (s *Access) bootstrap(ctx context.Context, h *dispatch.Hosted, first *multiraftv1.CreateUserRequest) error {
+	if !s.core.Version().Has(raftcore.FeatureAccessControl) {
+		return errNeedsUpgrade(s.core, descAccessControl, raftcore.FeatureAccessControl)
+	}
+	c := &metav1.ChangeAccess{Revision: new(uint64), Authorization: new(bool)}
+	if *c.Authorization = true; first.GetName() != "" {
+		c.Users = []*metav1.User{{Name: first.GetName(), Credentials: credentialsOf(first.GetKeys())}}
+	}
+	_, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}})
+	if errors.Is(err, metadata.ErrAccessChanged) {
+		return nil
+	}
+	if err == nil {
+		s.auditChange(ctx, c)
+	}
+	return err
+}
+
+// checkCanEnable returns an error if enabling authorization would lock out the caller or one of the
+// cluster's own nodes.
+func (s *Access) checkCanEnable(ctx context.Context) error {
+	if unverified := s.unverifiedNodes(ctx); len(unverified) > 0 {
+		return reason.Errorf(reason.NodeUnproven, "cannot enable authorization: nodes %v are unreachable or cannot authenticate to the other nodes. Start every node with --client-tls-ca and a certificate that contains its node ID. To issue a certificate, run: mrctl cert node DIR ID HOST", unverified)
+	}
+	caller, external := access.Of(ctx)
+	if !external || caller.Node != 0 {
+		return nil
+	}
+	if d, _ := s.cfg.Gate.Explain(caller, acl.Alter, acl.TheCluster); !d.Allowed {
+		return reason.Errorf(reason.NotAllowed, "cannot enable authorization: you (%s) would lose the permission to disable it again. Log in as an administrator with mrctl --user or --tls-cert. An administrator has the alter permission on the cluster or is listed in --admins on every node", caller.Principal())
+	}
+	return nil
+}
+
+// unverifiedNodes returns the nodes that have not confirmed a TLS certificate bound to their node
+// ID. Other nodes would treat them as clients. A single-node cluster needs no such certificate.
+func (s *Access) unverifiedNodes(ctx context.Context) []raftcore.NodeID {
+	nodes := s.core.Table().Meta.Nodes()
+	if len(nodes) == 1 {
+		return nil
+	}
+	ids := make([]raftcore.NodeID, len(nodes))
+	for i, n := range nodes {
+		ids[i] = raftcore.NodeID(n.GetNodeId())
+	}
+	responses := s.inspector.askAll(ctx, ids, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(raftcore.MetadataGroup)}})
+	return slices.DeleteFunc(ids, func(n raftcore.NodeID) bool { return responses[n].GetProven() })
+}
+
+// authorizeTopic checks whether the caller in ctx may perform op on a topic. A topic that the
+// caller may not describe is reported as unknown, which hides its existence.
+func authorizeTopic(ctx context.Context, s *deps, op acl.Operation, id uint64) error {
+	if !s.cfg.Gate.On() {
+		return nil
+	}
+	table := s.core.Table()
+	t, ok := table.Meta.Known(id)
+	if !ok {
+		return nil // the operation itself reports the unknown topic
+	}
+	on := acl.Resource{Kind: acl.Topic, Name: t.GetName()}
+	err := s.cfg.Gate.May(ctx, op, on)
+	if err != nil && access.Final(err) && !s.cfg.Gate.Sees(ctx, on) {
+		return errUnknownTopicID(table, id)
+	}
+	return err
+}
+
+// MayTopic checks whether the caller in ctx may perform op on a topic. A topic that the caller may
+// not describe is reported as unknown.
+func (s *Access) MayTopic(ctx context.Context, op acl.Operation, id uint64) error {
+	return authorizeTopic(ctx, s.deps, op, id)
+}
+
+// auditChange writes an audit event for each part of an access change.
+func (s *Access) auditChange(ctx context.Context, c *metav1.ChangeAccess) {
+	caller, external := access.Of(ctx)
+	if !external {
+		caller.Node = uint64(s.core.Node())
+	}
+	for _, what := range describeChanges(c) {
+		s.cfg.Gate.Note(access.Event{Who: caller, Act: what, Decision: access.Done})
+	}
+}
+
+func describeChanges(c *metav1.ChangeAccess) (all []string) {
+	add := func(format string, args ...any) { all = append(all, fmt.Sprintf(format, args...)) }
+	for _, name := range c.GetGone() {
+		add("delete user %s", name)
+	}
+	for _, u := range c.GetUsers() {
+		add("put user %s", u.GetName())
+	}
+	for _, r := range c.GetLifted() {
+		add("remove rule: %s", metadata.RuleOf(r))
+	}
+	for _, r := range c.GetRules() {
+		add("add rule: %s", metadata.RuleOf(r))
+	}
+	if c.Authorization != nil {
+		add("authorization: %v", c.GetAuthorization())
+	}
+	if c.Quota != nil {
+		add("set the default user quota: %d bytes per second for appends, %d bytes per second for reads", c.GetQuota().GetAppendBytes(), c.GetQuota().GetReadBytes())
+	}
+	return all
+}

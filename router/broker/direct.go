@@ -1,0 +1,128 @@
+package broker
+
+import (
+	"context"
+
+	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
+)
+
+// Direct is the broker's interface for protocols such as Kafka, whose clients connect directly to
+// partition leaders. It never forwards appends or reads, because the client would then never learn
+// where the leader is. Use reason.Of to classify its errors.
+type Direct struct {
+	broker        *Broker
+	deps          *deps
+	requestBuffer *flow.Outflow // limits buffered requests, with the same policy as the response buffer
+}
+
+// Direct returns a new Direct. requestBytesMax limits the total size of buffered requests; one
+// client host may use half of it.
+func (b *Broker) Direct(requestBytesMax int) *Direct {
+	return &Direct{broker: b, deps: b.deps, requestBuffer: flow.NewOutflow(requestBytesMax)}
+}
+
+// Enter registers a request, or rejects it if the node is stopping. After a successful Enter, the
+// caller must call Exit.
+func (d *Direct) Enter() error { return d.deps.calls.Enter() }
+
+// Exit marks a request that was registered with Enter as finished.
+func (d *Direct) Exit() { d.deps.calls.Exit() }
+
+// Stopping returns a channel that is closed when shutdown begins. Fetches should then stop waiting
+// for records.
+func (d *Direct) Stopping() <-chan struct{} { return d.deps.calls.Draining.Done() }
+
+// Cluster returns the cluster ID.
+func (d *Direct) Cluster() string { return d.deps.cfg.Cluster }
+
+// RequestBytesMax returns the size of the largest request that fits in the request buffer.
+func (d *Direct) RequestBytesMax() int { return int(d.requestBuffer.HostBytesMax()) }
+
+// Table returns this node's routing table: the topics, the nodes and the local replicas.
+func (d *Direct) Table() *dispatch.Table { return d.deps.core.Table() }
+
+// Alive reports whether n is this node or has sent a message recently.
+func (d *Direct) Alive(n raftcore.NodeID) bool {
+	return n == d.deps.core.Node() || d.deps.core.Liveness().Alive(n)
+}
+
+// Quotas returns the per-user quotas. The caller must charge reads itself. Appends are charged
+// automatically, but the caller must throttle a client that is over its quota.
+func (d *Direct) Quotas() *access.Quotas { return d.deps.cfg.Quotas }
+
+// Topic looks up a topic by name.
+func (d *Direct) Topic(name string) (*metav1.Topic, error) {
+	t := d.Table()
+	if topic, ok := t.Meta.TopicByName(name); ok {
+		return topic, nil
+	}
+	return nil, errUnknownTopic(t, "no topic named %.80q", name)
+}
+
+// InitProducer allocates a producer ID. The caller is responsible for authorization.
+func (d *Direct) InitProducer(ctx context.Context) (int64, error) {
+	resp, err := d.broker.Producers.InitProducer(access.AsNode(ctx), &multiraftv1.InitProducerRequest{})
+	return resp.GetProducerId(), err
+}
+
+// Awaited identifies a partition offset that [Direct.Await] waits for.
+type Awaited struct {
+	*Led
+	Offset raftcore.Offset
+}
+
+// Await blocks until one of the offsets is readable, one of the replicas stops, ctx ends or
+// shutdown begins. It starts no goroutines, however many offsets there are.
+func (d *Direct) Await(ctx context.Context, offsets []Awaited) {
+	reply := make(chan error, len(offsets))
+	waits, cancels := make([]dispatch.Routed, len(offsets)), make([]dispatch.Routed, len(offsets))
+	for i, o := range offsets {
+		id := d.broker.Reader.waitIDs.Add(1)
+		waits[i] = dispatch.Routed{Group: o.hosted.Group, Msg: &actors.WaitReadable{ID: id, Offset: o.Offset, Reply: reply}}
+		cancels[i] = dispatch.Routed{Group: o.hosted.Group, Msg: &actors.CancelWait{ID: id}}
+	}
+	d.deps.core.Dispatch(waits...)
+	select {
+	case <-reply: // an error is ignored here because the next read reports it
+	case <-ctx.Done():
+	case <-d.Stopping():
+	}
+	d.deps.core.Dispatch(cancels...)
+}
+
+// Share is one connection's part of the request buffer or the response buffer. When a buffer is
+// full, client hosts are served round-robin.
+type Share struct{ share *flow.Share }
+
+// Inflow opens a connection's share of the request buffer. ctx must identify the connection (see
+// guard.Context).
+func (d *Direct) Inflow(ctx context.Context) Share { return Share{openShare(ctx, d.requestBuffer)} }
+
+// Outflow opens a connection's share of the response buffer. A client that stops reading while
+// others wait for buffer space is disconnected.
+func (d *Direct) Outflow(ctx context.Context) Share { return Share{d.broker.OpenOutflow(ctx)} }
+
+// Take reserves n bytes, and waits for buffer space if necessary.
+func (s Share) Take(ctx context.Context, n int) error { return s.share.Take(ctx, int64(n)) }
+
+// Give releases n reserved bytes.
+func (s Share) Give(n int) { s.share.Give(int64(n)) }
+
+// During calls send, which writes a response, and tracks how long it blocks to detect a stalled
+// client.
+func (s Share) During(send func() error) error { return s.share.During(send) }
+
+// Close releases all bytes that the share holds.
+func (s Share) Close() { s.share.Close() }
+
+// Confirm has all these partitions confirm their leadership concurrently. Otherwise each does so
+// by itself before its first response that depends on the end of the log. Nil elements are skipped.
+func (d *Direct) Confirm(ctx context.Context, partitions ...*Led) {
+	d.deps.proposer.confirmLeaders(ctx, partitions...)
+}

@@ -1,0 +1,194 @@
+package broker
+
+import (
+	"context"
+	"slices"
+
+	"github.com/google/uuid"
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+)
+
+// The admin operations in this file are forwarded to the metadata leader, like those of the gRPC
+// AdminService.
+
+// Node returns this node's ID.
+func (d *Direct) Node() uint64 { return uint64(d.deps.core.Node()) }
+
+// RecordBytesMax returns the size of the largest record that this node accepts.
+func (d *Direct) RecordBytesMax() int { return d.deps.cfg.RecordBytesMax }
+
+// CreateTopic creates a topic and waits until its partitions have leaders or ctx is about to
+// expire. config holds the retention, and settings are validated together with it.
+func (d *Direct) CreateTopic(ctx context.Context, name string, partitions, replicas uint32, config *metav1.TopicConfig, settings []*metav1.TopicSetting) error {
+	id := uuid.New()
+	_, err := d.broker.Topics.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: id[:],
+		Retention: retentionProto(config), Settings: settingsProto(settings)})
+	return err
+}
+
+// AlterTopic changes a topic's configs and waits until the change is visible on this node.
+func (d *Direct) AlterTopic(ctx context.Context, t *metav1.Topic, changes []*metav1.TopicSetting) error {
+	resp, err := d.broker.Topics.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: t.GetTopicId()}, Settings: settingsProto(changes)})
+	if err != nil {
+		return err
+	}
+	want := &metav1.TopicConfig{RetentionMs: resp.GetRetention().GetRetentionMs(), RetentionBytes: resp.GetRetention().GetRetentionBytes(), Settings: settingsOf(resp.GetSettings())}
+	d.deps.calls.Poll(ctx, func() bool { // so that the next request to this node sees the change
+		now, ok := d.Table().Meta.Topic(t.GetTopicId())
+		return !ok || proto.Equal(now.GetConfig(), want) || !proto.Equal(now.GetConfig(), t.GetConfig())
+	})
+	return nil
+}
+
+// DeleteTopic deletes a topic.
+func (d *Direct) DeleteTopic(ctx context.Context, id uint64) error {
+	_, err := d.broker.Topics.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: id}})
+	return err
+}
+
+// AddPartitions increases a topic's partition count and waits until the new partitions have leaders
+// or ctx is about to expire.
+func (d *Direct) AddPartitions(ctx context.Context, t *metav1.Topic, partitions uint32) error {
+	_, err := d.broker.Topics.AddPartitions(ctx, &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_TopicId{TopicId: t.GetTopicId()}, Partitions: partitions})
+	if err != nil {
+		return err
+	}
+	// So that the next request to this node sees the new partitions.
+	d.deps.calls.Poll(ctx, func() bool {
+		now, ok := d.Table().Meta.Topic(t.GetTopicId())
+		return !ok || len(now.GetPartitions()) >= int(partitions)
+	})
+	return nil
+}
+
+// Partition describes a partition's leader and replicas, for metadata responses.
+type Partition struct {
+	dispatch.Leader
+	// Replicas lists the nodes that have a replica, with the preferred leader first. Adding and
+	// Removing list the nodes that gain or lose a replica in a move that is in progress.
+	Replicas, Adding, Removing []raftcore.NodeID
+	Moving                     bool
+}
+
+// Partition describes a partition from local state, without querying other nodes.
+func (d *Direct) Partition(p *metav1.Partition) Partition {
+	g := metadata.GroupOf(p)
+	v := Partition{Leader: d.deps.core.Leader(g.ID), Moving: g.Moving}
+	for _, m := range g.Current {
+		v.Replicas = append(v.Replicas, m.Node)
+	}
+	if !g.Moving {
+		return v
+	}
+	target := g.Open.Nodes()
+	for _, n := range target {
+		if !slices.Contains(v.Replicas, n) {
+			v.Adding = append(v.Adding, n)
+		}
+	}
+	for _, n := range v.Replicas {
+		if !slices.Contains(target, n) {
+			v.Removing = append(v.Removing, n)
+		}
+	}
+	return v
+}
+
+// TransferLeader transfers a partition's leadership to a node and returns once that node is the
+// leader.
+func (d *Direct) TransferLeader(ctx context.Context, topic string, partition int32, to raftcore.NodeID) error {
+	_, err := d.broker.Placement.TransferLeader(ctx, &multiraftv1.TransferLeaderRequest{Topic: topic, Partition: uint32(partition), NodeId: uint64(to)})
+	return err
+}
+
+// Move reassigns a partition to the given nodes, replacing any move in progress. If nodes is empty,
+// it cancels the move in progress. It returns once the change is visible on this node, without
+// waiting for the move to finish.
+func (d *Direct) Move(ctx context.Context, topic string, partition int32, nodes []uint64) error {
+	resp, err := d.broker.Placement.MovePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: uint32(partition), Nodes: nodes, Supersede: len(nodes) > 0, Cancel: len(nodes) == 0})
+	if err != nil {
+		return err
+	}
+	g, err := d.broker.Placement.lookupPartition(topic, uint32(partition))
+	if err == nil {
+		d.broker.Placement.awaitTarget(ctx, g, resp.GetTargetId())
+	}
+	return err
+}
+
+// RecordBytes returns the size of a partition's records on this node, or false if the partition has
+// no local replica.
+func (d *Direct) RecordBytes(p *metav1.Partition) (int64, bool) {
+	st := d.deps.inspector.statusOf(d.Table(), raftcore.GroupID(p.GetGroupId()))
+	return st.GetRecordBytes(), st != nil
+}
+
+// DiskBytes returns the free space and the total size of this node's disk.
+func (d *Direct) DiskBytes() (free, total uint64) { return d.deps.cfg.Space.Bytes() }
+
+// The user and ACL operations below are forwarded to the metadata leader, like those of the gRPC
+// AccessService. Changes run as the client, and the leader checks the client's permission again.
+// Listings run as this node, because the permission to see them depends on the protocol, so the
+// adapter must check it.
+
+// Users lists all users, without their credentials.
+func (d *Direct) Users(ctx context.Context) (*multiraftv1.ListUsersResponse, error) {
+	return d.broker.Access.ListUsers(access.AsNode(ctx), &multiraftv1.ListUsersRequest{})
+}
+
+// Rules lists all ACLs.
+func (d *Direct) Rules(ctx context.Context) (all []acl.Rule, err error) {
+	resp, err := d.broker.Access.ListRules(access.AsNode(ctx), &multiraftv1.ListRulesRequest{})
+	if err != nil {
+		return nil, err
+	}
+	listed, err := parseRules(resp.GetRules())
+	for _, r := range listed {
+		all = append(all, metadata.RuleOf(r))
+	}
+	return all, err
+}
+
+// ChangeRules adds and removes ACLs in one atomic change.
+func (d *Direct) ChangeRules(ctx context.Context, add, remove []acl.Rule) error {
+	return d.changeAndAwait(ctx, func() error {
+		_, err := d.broker.Access.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Add: ruleProtos(add), Remove: ruleProtos(remove)})
+		return err
+	})
+}
+
+// AlterUser changes a user's credentials and quotas.
+func (d *Direct) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest) error {
+	return d.changeAndAwait(ctx, func() error {
+		_, err := d.broker.Access.AlterUser(ctx, req)
+		return err
+	})
+}
+
+// changeAndAwait makes an access change and waits until it is visible on this node. Otherwise a
+// login that immediately follows the change could be rejected.
+func (d *Direct) changeAndAwait(ctx context.Context, change func() error) error {
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	before := d.Table().Meta.Access().Revision()
+	err := change()
+	if err == nil {
+		d.deps.calls.Poll(ctx, func() bool { return d.Table().Meta.Access().Revision() > before })
+	}
+	return err
+}
+
+func ruleProtos(rules []acl.Rule) (all []*multiraftv1.AccessRule) {
+	for _, r := range rules {
+		all = append(all, ruleProto(r))
+	}
+	return all
+}

@@ -1,0 +1,202 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/outgoing"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// catchUpTimeout limits how long a read waits for existing records to reach the local replica.
+const catchUpTimeout = 5 * time.Second
+
+// Reader is the fetch path. Every record that a client reads comes from [readCursor.readChunk],
+// whichever protocol the client uses.
+type Reader struct {
+	*deps
+	waitIDs atomic.Uint64
+}
+
+// leaderlessElectionTimeouts is how many election timeouts a read waits on a replica that has no
+// leader.
+const leaderlessElectionTimeouts = 10
+
+// readCursor is the state of one read from a local replica. Each chunk is read from a new store
+// view, which is closed before the chunk is sent, so a slow client never pins a store snapshot.
+type readCursor struct {
+	reader            *Reader
+	out               ReadSink
+	ctx               context.Context
+	hosted            *dispatch.Hosted
+	topic             *metav1.Topic
+	partition         uint32
+	next, end         raftcore.Offset // end is -1 when the read follows the log indefinitely
+	bytesMax          int
+	acceptsCompressed bool   // the client can decompress, so batches are sent as stored
+	wantsLogTimes     bool   // the client asked for each batch's log append time
+	memberID          string // consumer group member ID, or "" if there is none
+	chargedBytes      int    // bytes charged to the quota in advance: the size of the previous chunk
+	// knownEnd is the high watermark that was known when the read began. If an offset below it is
+	// missing locally, the replica is lagging. Offsets above it may not have been written yet.
+	knownEnd raftcore.Offset
+}
+
+// Records holds record batches in pooled memory. The caller may release the memory when it no
+// longer needs the batches.
+type Records struct {
+	partition.Chunk
+	outgoing.Memory
+}
+
+// readChunk reads batches starting at r.next. It returns no batches if that offset has not reached
+// the local replica yet.
+func (r *readCursor) readChunk() (c Records, err error) {
+	began := time.Now()
+	err = r.withView(func(v store.View, prefix []byte, generation uint64) (err error) {
+		source := r.entrySource(c.Memory.View(v), generation)
+		c.Chunk, err = partition.Read(v, prefix, source, r.next, partition.Room{Bytes: r.reader.cfg.Quotas.AtOnce(r.ctx, access.Reads, r.bytesMax), Expect: c.Memory.Expect, Times: r.wantsLogTimes})
+		return err
+	})
+	var out *partition.OutOfRangeError
+	if errors.As(err, &out) && out.Offset > out.HighWatermark {
+		return Records{}, nil
+	}
+	if err != nil {
+		return Records{}, err
+	}
+	if err := r.trim(&c.Chunk); err != nil {
+		return Records{}, err
+	}
+	for _, b := range c.Batches {
+		r.reader.cfg.Counters.ReadBytes.Add(uint64(len(b)))
+	}
+	r.reader.cfg.Counters.ReadBatches.Add(uint64(len(c.Batches)))
+	if len(c.Batches) > 0 {
+		r.reader.cfg.Counters.Read.Observe(time.Since(began).Nanoseconds())
+	}
+	return c, nil
+}
+
+// trim drops the batches that start at or after r.end.
+func (r *readCursor) trim(c *partition.Chunk) error {
+	for r.end >= 0 && len(c.Batches) > 1 {
+		last := c.Batches[len(c.Batches)-1]
+		info, err := recordbatch.ParseHeader(last)
+		if err != nil {
+			return errors.Join(partition.ErrCorrupt, err)
+		}
+		if raftcore.Offset(info.BaseOffset) < r.end {
+			return nil
+		}
+		c.Batches, c.Next = c.Batches[:len(c.Batches)-1], raftcore.Offset(info.BaseOffset)
+	}
+	return nil
+}
+
+// withView calls f with a read view of the store. It reports any corruption that f finds to the
+// replica.
+func (r *readCursor) withView(f func(v store.View, prefix []byte, generation uint64) error) error {
+	v, err := r.reader.core.View()
+	if err != nil {
+		return err
+	}
+	generation, err := store.CurrentGeneration(v, r.hosted.Group)
+	if err == nil {
+		err = f(v, store.MachinePrefix(r.hosted.Group, generation), generation)
+	}
+	if corruption := store.Damage(r.hosted.Group, err); corruption != nil {
+		r.reader.core.Dispatch(dispatch.Routed{Group: r.hosted.Group, Msg: &actors.Damaged{Err: corruption}})
+		err = corruption
+	}
+	return errors.Join(err, v.Close())
+}
+
+// withEntries calls f with a read view of the store and a source for the log entries in that view.
+func (r *readCursor) withEntries(f func(v store.View, prefix []byte, src partition.Source) error) error {
+	return r.withView(func(v store.View, prefix []byte, generation uint64) error {
+		return f(v, prefix, r.entrySource(v, generation))
+	})
+}
+
+// withDecompression is withEntries for an f that may decompress batches. It holds a decompression
+// slot while f runs.
+func (r *readCursor) withDecompression(f func(v store.View, prefix []byte, src partition.Source) error) error {
+	decompressSlots <- struct{}{}
+	defer func() { <-decompressSlots }()
+	return r.withEntries(f)
+}
+
+func (r *readCursor) entrySource(v store.View, generation uint64) partition.Source {
+	return func(i raftcore.Index) (raftcore.Position, []byte, error) {
+		return store.EntryData(v, r.hosted.Group, generation, i)
+	}
+}
+
+func (r *readCursor) localBounds() (b logBounds, err error) {
+	err = r.withView(func(v store.View, prefix []byte, _ uint64) (err error) {
+		b.start, b.high, err = partition.ReadBounds(v, prefix)
+		return err
+	})
+	return b, err
+}
+
+func (r *readCursor) offsetAt(millis int64) (o raftcore.Offset, err error) {
+	err = r.withView(func(v store.View, prefix []byte, _ uint64) (err error) {
+		o, err = partition.OffsetAt(v, prefix, millis)
+		return err
+	})
+	return o, err
+}
+
+// awaitReadable waits until offset o, which may be actors.AllApplied, is visible in a store view.
+// It returns an error if the replica fails, lags or stays leaderless, so that the client can try
+// another replica.
+func (r *readCursor) awaitReadable(o raftcore.Offset) error {
+	id, reply := r.reader.waitIDs.Add(1), make(chan error, 1)
+	r.reader.core.Dispatch(dispatch.Routed{Group: r.hosted.Group, Msg: &actors.WaitReadable{ID: id, Offset: o, Reply: reply}})
+	began, lastLed := time.Now(), time.Now()
+	ticker := time.NewTicker(flow.SweepInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case err := <-reply:
+			return err
+		case <-r.ctx.Done():
+			r.reader.core.Dispatch(dispatch.Routed{Group: r.hosted.Group, Msg: &actors.CancelWait{ID: id}})
+			return r.ctx.Err()
+		case now := <-ticker.C:
+			st := r.hosted.Board.Load()
+			if st.Leader != 0 {
+				lastLed = now
+			}
+			if err := r.checkReplica(o, st, now.Sub(began), now.Sub(lastLed)); err != nil {
+				r.reader.core.Dispatch(dispatch.Routed{Group: r.hosted.Group, Msg: &actors.CancelWait{ID: id}})
+				return err
+			}
+		}
+	}
+}
+
+func (r *readCursor) checkReplica(o raftcore.Offset, st *actors.Status, waited, leaderless time.Duration) error {
+	switch {
+	case st.Failure != "":
+		return reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", r.hosted.Group, r.reader.core.Node(), st.Failure)
+	case o < r.knownEnd && waited > catchUpTimeout:
+		return reason.Errorf(reason.NoLeader, "the replica on node %d is lagging: its high watermark is %d, but the read needs offset %d", r.reader.core.Node(), st.HighWatermark, o)
+	case leaderless > leaderlessElectionTimeouts*r.reader.cfg.ElectionTimeout:
+		return reason.Errorf(reason.NoLeader, "cannot read from the replica on node %d: the partition has no leader", r.reader.core.Node())
+	}
+	return nil
+}

@@ -1,0 +1,202 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/multiraftd/multiraftd/actors"
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/lag"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// Groups manages consumer groups, whichever protocol their members use.
+type Groups struct {
+	*deps
+	watch   *lag.Watch
+	monitor *lag.Monitor
+}
+
+// ListConsumerGroups lists the groups of all coordinators, or of the one that req selects.
+func (s *Groups) ListConsumerGroups(ctx context.Context, req *multiraftv1.ListConsumerGroupsRequest) (*multiraftv1.ListConsumerGroupsResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	all := s.core.Table().Meta.Coordinators().GetPartitions()
+	switch {
+	case len(all) == 0:
+		return nil, errNoCoordinators()
+	case req.Coordinator != nil && int(req.GetCoordinator()) >= len(all):
+		return nil, reason.InvalidField("coordinator", "the coordinator index is out of range: the cluster has %d consumer group coordinators, numbered from 0", len(all))
+	case req.Coordinator != nil:
+		return s.listCoordinator(ctx, req.GetCoordinator(), req.GetByTopic())
+	}
+	responses, errs := make([]*multiraftv1.ListConsumerGroupsResponse, len(all)), make([]error, len(all))
+	var wg sync.WaitGroup
+	for i := range all {
+		wg.Go(func() { responses[i], errs[i] = s.listCoordinator(ctx, uint32(i), req.GetByTopic()) })
+	}
+	wg.Wait()
+	resp := &multiraftv1.ListConsumerGroupsResponse{}
+	for i, a := range responses {
+		if errs[i] != nil {
+			return nil, errs[i]
+		}
+		resp.Groups = append(resp.Groups, a.GetGroups()...)
+	}
+	slices.SortFunc(resp.Groups, func(a, b *multiraftv1.ConsumerGroupSummary) int { return cmp.Compare(a.GetGroup(), b.GetGroup()) })
+	return resp, nil
+}
+
+// listCoordinator lists the consumer groups of one coordinator.
+func (s *Groups) listCoordinator(ctx context.Context, number uint32, byTopic bool) (*multiraftv1.ListConsumerGroupsResponse, error) {
+	return atLeader(ctx, s.routes, raftcore.GroupID(s.core.Table().Meta.Coordinators().GetPartitions()[number].GetGroupId()), onLossRetry, &multiraftv1.ListConsumerGroupsRequest{Coordinator: &number, ByTopic: byTopic},
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ListConsumerGroupsResponse, error) {
+			all, err := callCoordinator(ctx, s.deps, h, func(reply func([]coordinator.Description, error)) coordinator.Request {
+				return &coordinator.List{Reply: reply}
+			})
+			resp, ages := &multiraftv1.ListConsumerGroupsResponse{}, s.watch.Ages()
+			for _, d := range all {
+				resp.Groups = append(resp.Groups, &multiraftv1.ConsumerGroupSummary{Group: d.Group, State: groupStates[d.State],
+					Members: uint32(len(d.Members) + len(d.Consumers)), Coordinator: uint64(s.core.Node()), LagMs: ages[d.Group]})
+			}
+			if byTopic {
+				s.watch.FillTopics(resp.GetGroups())
+			}
+			return resp, err
+		})
+}
+
+// CommitOffsets commits offsets for a group member. A request without a member ID is allowed only
+// while the group has no members.
+func (s *Groups) CommitOffsets(ctx context.Context, req *multiraftv1.CommitOffsetsRequest) (*multiraftv1.CommitOffsetsResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	offsets, err := s.parseCommit(req)
+	if err != nil {
+		return nil, err
+	}
+	err = s.atCoordinator(ctx, req.GetGroup(), req, new(multiraftv1.CommitOffsetsResponse), func(reply func(error)) coordinator.Request {
+		if req.GetMemberId() == "" {
+			return &coordinator.Commit{Group: req.GetGroup(), Generation: -1, Offsets: offsets, Reply: reply}
+		}
+		return &coordinator.Commit{Group: req.GetGroup(), Generation: req.GetMemberEpoch(), Member: req.GetMemberId(), Offsets: offsets,
+			Reply: func(err error) { reply(memberError(err)) }}
+	})
+	return &multiraftv1.CommitOffsetsResponse{}, err
+}
+
+func (s *Groups) parseCommit(req *multiraftv1.CommitOffsetsRequest) (all []*coordinatorv1.Committed, err error) {
+	if len(req.GetOffsets()) == 0 {
+		return nil, reason.InvalidField("offsets", "the commit request must contain at least one offset")
+	}
+	table := s.core.Table()
+	for _, o := range req.GetOffsets() {
+		if err := checkCommitPartition(table, o.GetTopicId(), o.GetPartition()); err != nil {
+			return nil, clientError(s.core, err)
+		}
+		if o.GetOffset() < 0 {
+			return nil, reason.InvalidField("offset", "%d is negative", o.GetOffset())
+		}
+		// The leader epoch must be -1 (unknown). With any other value, Java clients would query an
+		// epoch that no leader knows and then reset their position.
+		all = append(all, &coordinatorv1.Committed{TopicId: o.GetTopicId(), Partition: o.GetPartition(), Offset: o.GetOffset(), LeaderEpoch: -1, Metadata: o.GetMetadata()})
+	}
+	return all, nil
+}
+
+// DeleteConsumerGroup deletes a consumer group that has no members.
+func (s *Groups) DeleteConsumerGroup(ctx context.Context, req *multiraftv1.DeleteConsumerGroupRequest) (*multiraftv1.DeleteConsumerGroupResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	err := s.atCoordinator(ctx, req.GetGroup(), req, new(multiraftv1.DeleteConsumerGroupResponse), func(reply func(error)) coordinator.Request {
+		return &coordinator.Delete{Group: req.GetGroup(), Reply: reply}
+	})
+	return &multiraftv1.DeleteConsumerGroupResponse{}, err
+}
+
+// coordinatorOf returns the Raft group that coordinates a consumer group.
+func (s *Groups) coordinatorOf(group string) (raftcore.GroupID, error) {
+	meta := s.core.Table().Meta
+	p, ok := meta.CoordinatorOf(group)
+	if !ok {
+		return 0, errNoCoordinators()
+	}
+	return raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId()), nil
+}
+
+// atCoordinator runs a request whose only result is an error on a consumer group's coordinator. It
+// forwards req if the coordinator is on another node.
+func (s *Groups) atCoordinator(ctx context.Context, group string, req proto.Message, resp any, ask func(reply func(error)) coordinator.Request) error {
+	g, err := s.coordinatorOf(group)
+	if err != nil {
+		return err
+	}
+	type none = struct{}
+	_, err = routeToLeader(ctx, s.routes, g, func(ctx context.Context, h *dispatch.Hosted) (none, error) {
+		return callCoordinator(ctx, s.deps, h, func(reply func(none, error)) coordinator.Request {
+			return ask(func(err error) { reply(none{}, err) })
+		})
+	}, func(o Origin, n raftcore.NodeID) (none, error) {
+		return none{}, s.routes.remote.Call(ctx, n, o, onLossUnknown, req, resp)
+	})
+	return err
+}
+
+// callCoordinator sends a request to a coordinator that this node leads and waits for the response.
+func callCoordinator[T any](ctx context.Context, s *deps, h *dispatch.Hosted, ask func(reply func(T, error)) coordinator.Request) (T, error) {
+	type end struct {
+		value T
+		err   error
+	}
+	ended := make(chan end, 1)
+	s.core.Dispatch(dispatch.Routed{Group: h.Group, Msg: &actors.Coordinate{Request: ask(func(v T, err error) { ended <- end{v, err} })}})
+	var none T
+	select {
+	case e := <-ended:
+		return e.value, coordinatorError(e.err)
+	case <-ctx.Done():
+		return none, ctx.Err()
+	case <-s.calls.Closed.Done():
+		return none, actors.ErrOutcomeUnknown
+	}
+}
+
+// coordinatorError maps a coordinator's errors to client errors. It returns other errors unchanged.
+func coordinatorError(err error) error {
+	switch {
+	case errors.Is(err, coordinator.ErrInvalidGroup):
+		return reason.InvalidField("group", "%v", err)
+	case errors.Is(err, coordinator.ErrNoteTooLarge):
+		return reason.InvalidField("metadata", "%v", err)
+	case errors.Is(err, coordinator.ErrUnknownGroup):
+		return reason.Errorf(reason.UnknownConsumerGroup, "%v", err)
+	case errors.Is(err, coordinator.ErrNotEmpty), errors.Is(err, coordinator.ErrUnknownMember):
+		return reason.Errorf(reason.ConsumerGroupInUse, "%v", coordinator.ErrNotEmpty)
+	case errors.Is(err, coordinator.ErrFull):
+		return reason.Errorf(reason.Overloaded, "%v", err)
+	case errors.Is(err, coordinator.ErrNotStored):
+		return reason.Errorf(reason.OutcomeUnknown, "%v", err)
+	}
+	return err
+}

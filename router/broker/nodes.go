@@ -1,0 +1,223 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// Nodes registers, adds, drains and removes nodes, and finalizes upgrades.
+type Nodes struct{ *deps }
+
+// KafkaAddrsMax limits the number of Kafka addresses that a node may advertise.
+const KafkaAddrsMax = 16
+
+// RegisterNode records a node in the metadata group.
+func (s *Nodes) RegisterNode(ctx context.Context, req *multiraftv1.RegisterNodeRequest) (*multiraftv1.RegisterNodeResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	node := &metav1.Node{NodeId: req.GetNodeId(), StoreId: req.GetStoreId(), StartNumber: req.GetStartNumber(),
+		ClientAddr: req.GetClientAddr(), PeerAddr: req.GetPeerAddr(), Rack: req.GetRack(), BootId: req.GetBootId(), Rules: req.GetRules(), KafkaAddrs: req.GetKafkaAddrs()}
+	if err := checkRegistration(node, req.GetEarlierBootIds()); err != nil {
+		return nil, clientError(s.core, err)
+	}
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.RegisterNodeResponse, error) {
+			_, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: node, EarlierBootIds: req.GetEarlierBootIds()}}})
+			return &multiraftv1.RegisterNodeResponse{}, err
+		})
+}
+
+// checkRegistration rejects an invalid registration before it is proposed, which keeps it out of
+// the metadata log.
+func checkRegistration(n *metav1.Node, earlier [][]byte) error {
+	for _, f := range []struct {
+		name string
+		ok   bool
+	}{
+		{"node_id", n.GetNodeId() > 0}, {"store_id", n.GetStoreId() != ""}, {"start_number", n.GetStartNumber() > 0},
+		{"client_addr", n.GetClientAddr() != ""}, {"peer_addr", n.GetPeerAddr() != ""},
+	} {
+		if !f.ok {
+			return reason.InvalidField(f.name, "this field is required")
+		}
+	}
+	return cmp.Or(metadata.ValidateNode(n), metadata.ValidateStarts(n, earlier), checkKafkaAddrs(n.GetKafkaAddrs()))
+}
+
+// checkKafkaAddrs validates a node's advertised Kafka addresses. The state machine cannot do this,
+// because replicas on older builds accept any addresses and would diverge.
+func checkKafkaAddrs(addrs []string) error {
+	if len(addrs) > KafkaAddrsMax {
+		return reason.InvalidField("kafka_addrs", "the request lists %d Kafka addresses, which exceeds the limit of %d", len(addrs), KafkaAddrsMax)
+	}
+	for _, a := range addrs {
+		if len(a) > metadata.NodeFieldBytesMax {
+			return reason.InvalidField("kafka_addrs", "a Kafka address is %d bytes long, which exceeds the limit of %d bytes", len(a), metadata.NodeFieldBytesMax)
+		}
+	}
+	return nil
+}
+
+// JoinNode adds a node to the cluster and assigns its node ID.
+func (s *Nodes) JoinNode(ctx context.Context, req *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	for _, f := range []struct{ name, value string }{
+		{"store_id", req.GetStoreId()}, {"client_addr", req.GetClientAddr()}, {"peer_addr", req.GetPeerAddr()},
+	} {
+		if f.value == "" {
+			return nil, reason.InvalidField(f.name, "this field is required")
+		}
+	}
+	// Validate before proposing, to keep invalid commands out of the metadata log.
+	if err := metadata.ValidateStore(joiningNode(req)); err != nil {
+		return nil, clientError(s.core, err)
+	}
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.JoinNodeResponse, error) {
+			return s.joinAsLeader(ctx, h, req)
+		})
+}
+
+func joiningNode(req *multiraftv1.JoinNodeRequest) *metav1.Node {
+	return &metav1.Node{StoreId: req.GetStoreId(), ClientAddr: req.GetClientAddr(), PeerAddr: req.GetPeerAddr(), Rack: req.GetRack(), Rules: req.GetRules()}
+}
+
+func (s *Nodes) joinAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error) {
+	if _, ok := s.core.Table().Meta.Node(s.core.Node()); !ok {
+		return nil, reason.Errorf(reason.NoLeader, "cannot add a node yet: the metadata leader is still starting and has not registered its own addresses; retry shortly")
+	}
+	if err := s.recordVoters(ctx, h); err != nil {
+		return nil, err
+	}
+	o, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: joiningNode(req)}}})
+	if err != nil {
+		return nil, err
+	}
+	node, ok := o.Value.(*metav1.Node)
+	if !ok {
+		return nil, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for JoinNode", o.Value)
+	}
+	resp := &multiraftv1.JoinNodeResponse{ClusterId: s.cfg.Cluster, Recovery: s.cfg.Recovery, NodeId: node.GetNodeId()}
+	for _, n := range s.core.Table().Meta.Nodes() {
+		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeInfo{NodeId: n.GetNodeId(), ClientAddr: n.GetClientAddr(), PeerAddr: n.GetPeerAddr(), Rack: n.GetRack()})
+	}
+	return resp, nil
+}
+
+// recordVoters writes the metadata group's current voters to the metadata, unless they are already
+// recorded. The controller also does this, but may not have run yet.
+func (s *Nodes) recordVoters(ctx context.Context, h *dispatch.Hosted) error {
+	if _, ok := s.core.Table().Meta.Target(raftcore.MetadataGroup); ok {
+		return nil
+	}
+	st := h.Board.Load()
+	if st == nil || st.Joint || len(st.Voters) == 0 {
+		return reason.Errorf(reason.NoLeader, "cannot add or remove a node yet: the voters of the metadata Raft group are changing or not known yet; retry shortly")
+	}
+	_, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{
+		GroupId: uint64(raftcore.MetadataGroup), Voters: nodeIDsProto(st.Voters)}}})
+	return err
+}
+
+// DrainNode starts or cancels a drain and returns its progress.
+func (s *Nodes) DrainNode(ctx context.Context, req *multiraftv1.DrainNodeRequest) (*multiraftv1.DrainNodeResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	if req.GetNodeId() == 0 {
+		return nil, reason.InvalidField("node_id", "this field is required")
+	}
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DrainNodeResponse, error) {
+			return s.drainAsLeader(ctx, h, req)
+		})
+}
+
+func (s *Nodes) drainAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DrainNodeRequest) (*multiraftv1.DrainNodeResponse, error) {
+	want := metav1.NodeState_NODE_STATE_DRAINING
+	if req.GetCancel() {
+		want = metav1.NodeState_NODE_STATE_UNSPECIFIED
+	}
+	// Clients repeat the request to poll for progress, so propose only if the state changes.
+	n, known := s.core.Table().Meta.Node(raftcore.NodeID(req.GetNodeId()))
+	if !known || n.GetState() != want {
+		if _, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{
+			NodeId: req.GetNodeId(), State: want}}}); err != nil {
+			return nil, err
+		}
+	}
+	return s.drainProgress(ctx, raftcore.NodeID(req.GetNodeId())), nil
+}
+
+func (s *Nodes) drainProgress(ctx context.Context, n raftcore.NodeID) *multiraftv1.DrainNodeResponse {
+	meta := s.core.Table().Meta
+	resp := &multiraftv1.DrainNodeResponse{}
+	meta.Groups(func(g metadata.Group) bool {
+		if slices.ContainsFunc(g.Placed(), func(m metadata.Member) bool { return m.Node == n }) {
+			resp.ReplicasLeft++
+		}
+		return true
+	})
+	t, _ := meta.Target(raftcore.MetadataGroup)
+	h, hosted := s.core.Table().Hosted(raftcore.MetadataGroup)
+	resp.Votes = slices.Contains(t.Nodes(), n)
+	if hosted && h.Board.Load() != nil { // check the actual voters as well as the target
+		resp.Votes = resp.Votes || slices.Contains(h.Board.Load().Voters, n) || h.Board.Load().Joint
+	}
+	if s.core.Liveness().Alive(n) {
+		for _, st := range s.inspector.askNodes(ctx, []raftcore.NodeID{n}, nil)[n].GetReplicas() {
+			if st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER {
+				resp.LeadersLeft++
+			}
+		}
+	}
+	resp.Done = resp.ReplicasLeft == 0 && resp.LeadersLeft == 0 && !resp.Votes
+	for _, f := range s.core.Findings() {
+		if f.Node == n && !resp.Done {
+			resp.Stuck, resp.Try = f.What+": "+f.Why, f.Try
+		}
+	}
+	return resp
+}
+
+// RemoveNode permanently removes a node from the cluster.
+func (s *Nodes) RemoveNode(ctx context.Context, req *multiraftv1.RemoveNodeRequest) (*multiraftv1.RemoveNodeResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	if req.GetNodeId() == 0 {
+		return nil, reason.InvalidField("node_id", "this field is required")
+	}
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.RemoveNodeResponse, error) {
+			if err := s.recordVoters(ctx, h); err != nil {
+				return nil, err
+			}
+			_, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{
+				NodeId: req.GetNodeId(), Force: req.GetForce(), Forget: true}}})
+			return &multiraftv1.RemoveNodeResponse{}, err
+		})
+}

@@ -1,0 +1,219 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// Placement moves replicas and leadership between nodes.
+type Placement struct{ *deps }
+
+// MovePartition starts a partition move, reports its progress, or cancels it.
+func (s *Placement) MovePartition(ctx context.Context, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	switch n := len(req.GetNodes()); {
+	// A leader on an older build would ignore cancel and start the move.
+	case req.GetCancel() && (n > 0 || req.GetTargetId() != 0):
+		return nil, reason.InvalidField("cancel", "a request to cancel a partition move must not set the \"nodes\" or \"target_id\" field")
+	case !req.GetCancel() && n == 0 && req.GetTargetId() == 0:
+		return nil, reason.InvalidField("nodes", "the move request must list at least one node")
+	case n > metadata.ReplicasMax:
+		return nil, reason.InvalidField("nodes", "the move request lists %d nodes, which exceeds the limit of %d", n, metadata.ReplicasMax)
+	}
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.MovePartitionResponse, error) {
+			return s.moveAsLeader(ctx, h, req)
+		})
+}
+
+func (s *Placement) moveAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
+	g, err := s.lookupPartition(req.GetTopic(), req.GetPartition())
+	if err != nil {
+		return nil, err
+	}
+	id := req.GetTargetId()
+	if id == 0 {
+		if err := s.checkMove(g, req.GetNodes()); err != nil {
+			return nil, err
+		}
+		target := &metav1.SetTarget{GroupId: uint64(g), Voters: req.GetNodes(), Supersede: req.GetSupersede(), Ordered: true}
+		if req.GetCancel() {
+			if target = s.rollbackTarget(g); target == nil {
+				latest, _ := s.core.Table().Meta.LatestTarget(g)
+				return s.moveProgress(ctx, g, latest), nil
+			}
+		}
+		if id, err = s.setTarget(ctx, h, req, target); err != nil {
+			return nil, err
+		}
+		if !s.awaitTarget(ctx, g, id) {
+			return &multiraftv1.MovePartitionResponse{TargetId: id}, nil
+		}
+	}
+	return s.moveProgress(ctx, g, id), nil
+}
+
+// checkMove rejects a move that would leave fewer replicas than the topic's configs require.
+func (s *Placement) checkMove(g raftcore.GroupID, nodes []uint64) error {
+	t, _, ok := s.core.Table().Meta.Partition(g)
+	if !ok || len(nodes) == 0 || len(t.GetConfig().GetSettings()) == 0 {
+		return nil
+	}
+	_, err := applySettings(s.cfg.RecordBytesMax, t.GetConfig(), uint32(len(nodes)), nil)
+	return err
+}
+
+// rollbackTarget returns the target that cancels a move: the group's nodes before the move began.
+// It returns nil if the group is not moving.
+//
+// The rollback steps depend on the move's progress. A learner is dropped. A joint configuration
+// must first complete its change to the new voters, and the removed nodes then return as learners.
+// Their data is kept until a target is reached.
+func (s *Placement) rollbackTarget(g raftcore.GroupID) *metav1.SetTarget {
+	group, _ := s.core.Table().Meta.Group(g)
+	if !group.Moving {
+		return nil
+	}
+	t := &metav1.SetTarget{GroupId: uint64(g), Supersede: true, Ordered: true}
+	for _, m := range group.Current {
+		t.Voters = append(t.Voters, uint64(m.Node))
+	}
+	return t
+}
+
+func (s *Placement) setTarget(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest, t *metav1.SetTarget) (id uint64, err error) {
+	o, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}})
+	var open *metadata.TargetOpenError
+	if errors.As(err, &open) {
+		return 0, reason.Errorf(reason.MoveUnderWay, "partition %d of topic %s is already moving to nodes %v; wait for the move to finish, or cancel it with mrctl partition move %s %d --cancel",
+			req.GetPartition(), req.GetTopic(), open.Target.Nodes(), req.GetTopic(), req.GetPartition())
+	}
+	if err != nil {
+		return 0, err
+	}
+	target, ok := o.Value.(*metadata.Target)
+	if !ok {
+		return 0, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for SetTarget", o.Value)
+	}
+	return target.ID, nil
+}
+
+// awaitTarget waits until the placement target with the given ID is visible in the local metadata.
+func (s *Placement) awaitTarget(ctx context.Context, g raftcore.GroupID, id uint64) bool {
+	return s.calls.Poll(ctx, func() bool {
+		latest, ok := s.core.Table().Meta.LatestTarget(g)
+		return !ok || latest >= id
+	})
+}
+
+func (s *Placement) lookupPartition(topic string, partition uint32) (raftcore.GroupID, error) {
+	table := s.core.Table()
+	t, ok := table.Meta.TopicByName(topic)
+	if !ok {
+		return 0, errUnknownTopic(table, "no topic named %.80q", topic)
+	}
+	if int64(partition) >= int64(len(t.GetPartitions())) {
+		return 0, errUnknownPartition(t, partition)
+	}
+	return raftcore.GroupID(t.GetPartitions()[partition].GetGroupId()), nil
+}
+
+func (s *Placement) moveProgress(ctx context.Context, g raftcore.GroupID, id uint64) *multiraftv1.MovePartitionResponse {
+	resp := &multiraftv1.MovePartitionResponse{TargetId: id}
+	group, _ := s.core.Table().Meta.Group(g)
+	resp.Done = !group.Moving
+	for _, m := range group.Current {
+		resp.Voters = append(resp.Voters, uint64(m.Node))
+	}
+	if resp.GetDone() {
+		return resp
+	}
+	var nodes []raftcore.NodeID
+	for _, m := range group.Placed() {
+		if s.core.Liveness().Alive(m.Node) {
+			nodes = append(nodes, m.Node)
+		}
+	}
+	var leader *multiraftv1.ReplicaStatus
+	for _, status := range s.inspector.askNodes(ctx, nodes, []uint64{uint64(g)}) {
+		for _, st := range status.GetReplicas() {
+			if st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER && st.GetTerm() >= leader.GetTerm() {
+				leader = st
+			}
+		}
+	}
+	if leader == nil {
+		resp.Waits = "a leader"
+		return resp
+	}
+	resp.Voters, resp.Learners = leader.GetVoters(), leader.GetLearners()
+	resp.Waits = cmp.Or(leader.GetWaits(), "the controller to record the move as complete")
+	for _, n := range resp.GetLearners() {
+		if !s.core.Liveness().Alive(raftcore.NodeID(n)) {
+			resp.Waits = fmt.Sprintf("node %d, which is not alive", n)
+		}
+	}
+	return resp
+}
+
+// TransferLeader transfers a partition's leadership to another replica.
+func (s *Placement) TransferLeader(ctx context.Context, req *multiraftv1.TransferLeaderRequest) (*multiraftv1.TransferLeaderResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	g, err := s.lookupPartition(req.GetTopic(), req.GetPartition())
+	if err != nil {
+		return nil, clientError(s.core, err)
+	}
+	return atLeader(ctx, s.routes, g, onLossUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.TransferLeaderResponse, error) {
+			to, err := s.transferAsLeader(ctx, h, raftcore.NodeID(req.GetNodeId()))
+			return &multiraftv1.TransferLeaderResponse{Leader: uint64(to)}, err
+		})
+}
+
+// transferReply delivers the result of a leadership transfer to the waiting call.
+type transferReply chan transferResult
+
+type transferResult struct {
+	to  raftcore.NodeID
+	err error
+}
+
+// Transferred implements actors.TransferReply.
+func (t transferReply) Transferred(to raftcore.NodeID, err error) { t <- transferResult{to, err} }
+
+func (s *Placement) transferAsLeader(ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID) (raftcore.NodeID, error) {
+	if to == s.core.Node() {
+		return to, nil // this node is already the leader
+	}
+	end := make(transferReply, 1)
+	s.core.Dispatch(dispatch.Routed{Group: h.Group, Msg: &actors.Transfer{To: to, Reply: end}})
+	select {
+	case e := <-end:
+		return e.to, e.err
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	case <-s.calls.Closed.Done():
+		return 0, flow.ErrStopping()
+	}
+}

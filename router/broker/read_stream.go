@@ -1,0 +1,338 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/lag"
+	"github.com/multiraftd/multiraftd/router/outgoing"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+const (
+	ReadBytesDefault = 1 << 20 // batch bytes per response, unless the client sets a size
+	readBytesMax     = 8 << 20
+	// readQuotaWaitMax is how long a Read waits for its user's quota. It is longer than the limit
+	// for appends, because no acknowledgement is pending and restarting a read costs more than
+	// waiting.
+	readQuotaWaitMax = 30 * time.Second
+)
+
+// ReadSink receives the responses of a streaming read and accounts for the memory that they hold.
+type ReadSink interface {
+	// Reserve waits for buffer space for a response of n bytes. Give returns space that was not
+	// used.
+	Reserve(ctx context.Context, n int64) error
+	Give(n int64)
+	// Send sends a response and then releases lent. reserved is the number of bytes that the caller
+	// reserved for the response.
+	Send(resp *multiraftv1.ReadResponse, lent *outgoing.Memory, reserved int64) error
+	// Flush waits until the client has received the responses that hold buffer space.
+	Flush() error
+	// Relay sends req to node n and passes that node's responses on.
+	Relay(ctx context.Context, n raftcore.NodeID, o Origin, req *multiraftv1.ReadRequest) error
+}
+
+// Read streams the committed records of one partition to out. The caller must have entered
+// [Broker.Calls] as a read.
+func (s *Reader) Read(ctx context.Context, req *multiraftv1.ReadRequest, out ReadSink) error {
+	if err := cmp.Or(checkRead(req), authorizeTopic(ctx, s.deps, acl.Read, req.GetTopicId())); err != nil {
+		return err
+	}
+	t := s.core.Table()
+	g, err := groupOf(t, req.GetTopicId(), req.GetPartition())
+	if err != nil {
+		return err
+	}
+	topic, _ := t.Meta.Topic(req.GetTopicId())
+	h, ok := t.Hosted(g)
+	var st *actors.Status
+	if ok {
+		st = h.Board.Load()
+	}
+	if st == nil || st.Failure != "" {
+		return s.relayRead(ctx, t, g, st, req, out)
+	}
+	r := &readCursor{reader: s, ctx: ctx, hosted: h, topic: topic, partition: req.GetPartition(), out: out,
+		bytesMax: min(cmp.Or(int(req.GetMaxBytes()), ReadBytesDefault), readBytesMax), acceptsCompressed: req.GetTakesCompressed(), wantsLogTimes: req.GetLogTimes(), memberID: req.GetMemberId()}
+	first, err := r.begin(req)
+	if err != nil {
+		return err
+	}
+	if err := r.out.Send(first, nil, 0); err != nil {
+		return err
+	}
+	return r.run()
+}
+
+func checkRead(req *multiraftv1.ReadRequest) error {
+	switch from := req.GetFrom().(type) {
+	case *multiraftv1.ReadRequest_Offset:
+		if from.Offset < 0 {
+			return reason.InvalidField("offset", "%d is negative", from.Offset)
+		}
+	case *multiraftv1.ReadRequest_Position:
+		if p := from.Position; p != multiraftv1.Position_POSITION_START && p != multiraftv1.Position_POSITION_END {
+			return reason.InvalidField("position", "the read request's position must be POSITION_START or POSITION_END, not %v", p)
+		}
+	case *multiraftv1.ReadRequest_TimestampMs:
+	default:
+		return reason.InvalidField("from", "the read request has no starting point; set the offset, position or timestamp_ms field")
+	}
+	if req.ToOffset == nil {
+		return nil
+	}
+	if req.GetFollow() {
+		return reason.InvalidField("to_offset", "a read request cannot both stop at an offset (to_offset) and keep waiting for new records (follow)")
+	}
+	if req.GetToOffset() < 0 {
+		return reason.InvalidField("to_offset", "%d is negative", req.GetToOffset())
+	}
+	return nil
+}
+
+// relayRead relays a read to another node that has a replica of the partition.
+func (s *Reader) relayRead(ctx context.Context, t *dispatch.Table, g raftcore.GroupID, st *actors.Status, req *multiraftv1.ReadRequest, out ReadSink) error {
+	o := OriginOf(ctx)
+	otherwise := reason.Errorf(reason.NotLeader, "Raft group %d has no replica on node %d", g, s.core.Node())
+	if st != nil {
+		otherwise = reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", g, s.core.Node(), st.Failure)
+	}
+	r, err := s.routes.otherReplica(t, g, o, otherwise)
+	if err != nil {
+		return err
+	}
+	req = proto.CloneOf(req)
+	// Limit the size, because a relayed response arrives before buffer space is reserved for it.
+	req.MaxBytes = min(cmp.Or(req.GetMaxBytes(), ReadBytesDefault), ReadBytesDefault)
+	return out.Relay(ctx, r.Node, o, req)
+}
+
+// begin determines the start and end offsets of a read and returns the first response. It queries
+// the leader only if the offsets depend on the end of the log.
+func (r *readCursor) begin(req *multiraftv1.ReadRequest) (*multiraftv1.ReadResponse, error) {
+	local, err := r.localBounds()
+	if err != nil {
+		return nil, err
+	}
+	if req, err = r.rewindAfterRecovery(req, local.start); err != nil {
+		return nil, err
+	}
+	end := local
+	if needsEnd(req, local.high) {
+		if end, err = r.leaderBounds(); err != nil {
+			return nil, err
+		}
+	}
+	r.knownEnd = max(local.high, end.high)
+	if r.next, err = r.startOffset(req, local, end); err != nil {
+		return nil, err
+	}
+	r.end = end.high
+	switch {
+	case req.GetFollow():
+		r.end = -1
+	case req.ToOffset != nil:
+		r.end = min(raftcore.Offset(req.GetToOffset()), r.knownEnd)
+	}
+	if r.end >= 0 {
+		if _, byTime := req.GetFrom().(*multiraftv1.ReadRequest_TimestampMs); byTime {
+			r.next = min(r.next, r.end)
+		}
+	}
+	return &multiraftv1.ReadResponse{NextOffset: int64(r.next), HighWatermark: int64(r.knownEnd), LogStart: int64(local.start), EndOffset: int64(r.end),
+		Recovery: &r.reader.cfg.Recovery}, nil
+}
+
+// needsEnd reports whether a read depends on the end of the log, which only the leader knows. high
+// is the local high watermark.
+func needsEnd(req *multiraftv1.ReadRequest, high raftcore.Offset) bool {
+	switch from := req.GetFrom().(type) {
+	case *multiraftv1.ReadRequest_TimestampMs:
+		return true // the first matching record may not have been replicated here yet
+	case *multiraftv1.ReadRequest_Position:
+		if from.Position == multiraftv1.Position_POSITION_END {
+			return true
+		}
+	case *multiraftv1.ReadRequest_Offset:
+		if errors.Is(partition.CheckOffset(raftcore.Offset(from.Offset), 0, high, partition.Unconfirmed), partition.ErrUnconfirmed) {
+			return true
+		}
+	}
+	if req.ToOffset != nil {
+		return raftcore.Offset(req.GetToOffset()) > high
+	}
+	// Even a read that follows the log from its start needs the leader. A replica that was offline
+	// may still have records that retention has deleted and lack the later ones. A replica that is
+	// still being built looks empty whatever the partition holds.
+	_, offset := req.GetFrom().(*multiraftv1.ReadRequest_Offset)
+	return !req.GetFollow() || !offset || high == 0
+}
+
+func (r *readCursor) startOffset(req *multiraftv1.ReadRequest, local, end logBounds) (raftcore.Offset, error) {
+	switch from := req.GetFrom().(type) {
+	case *multiraftv1.ReadRequest_Offset:
+		o := raftcore.Offset(from.Offset)
+		// If needsEnd was true, the leader has confirmed end.
+		return o, partition.CheckOffset(o, local.start, local.high, end.high)
+	case *multiraftv1.ReadRequest_TimestampMs:
+		if err := r.awaitReadable(end.high - 1); err != nil {
+			return 0, err
+		}
+		return r.offsetAt(from.TimestampMs)
+	case *multiraftv1.ReadRequest_Position:
+		if from.Position == multiraftv1.Position_POSITION_END {
+			return end.high, nil
+		}
+	}
+	// After a snapshot, the local log starts where the leader's does.
+	return max(local.start, end.start), nil
+}
+
+func (r *readCursor) run() error {
+	// A batch is returned whole even if it exceeds bytesMax.
+	reserved := int64(max(r.bytesMax, r.reader.cfg.BatchBytesMax))
+	for r.end < 0 || r.next < r.end {
+		if err := r.awaitQuota(); err != nil {
+			return err
+		}
+		// The permission may have been revoked since the last chunk.
+		if err := authorizeTopic(r.ctx, r.reader.deps, acl.Read, r.topic.GetTopicId()); err != nil {
+			return err
+		}
+		r.recordFetch()
+		if err := r.out.Reserve(r.ctx, reserved); err != nil {
+			return err
+		}
+		chunk, err := r.readChunk()
+		if err == nil && !r.acceptsCompressed {
+			err = r.decompress(&chunk.Chunk, reserved)
+		}
+		if err != nil {
+			return err
+		}
+		r.correctQuota(BatchBytes(chunk.Batches))
+		if len(chunk.Batches) == 0 {
+			r.out.Give(reserved)
+			if err := r.out.Flush(); err != nil {
+				return err
+			}
+			if err := r.awaitReadable(r.next); err != nil {
+				return err
+			}
+			continue
+		}
+		r.next = chunk.Next
+		resp := &multiraftv1.ReadResponse{Batches: chunk.Batches, NextOffset: int64(chunk.Next), HighWatermark: int64(chunk.HighWatermark),
+			LogStart: int64(chunk.LogStart), EndOffset: int64(r.end)}
+		if err := r.out.Send(resp, &chunk.Memory, reserved); err != nil {
+			return err
+		}
+	}
+	// Wait for delivery, because the call's buffer share is released when it returns.
+	return r.out.Flush()
+}
+
+func (r *readCursor) leaderBounds() (logBounds, error) {
+	ctx, cancel := context.WithTimeout(r.ctx, unaryTimeout)
+	defer cancel()
+	return r.reader.leaderBounds(ctx, r.hosted.Group, r.topic, r.partition)
+}
+
+// awaitQuota waits until the user's read quota covers another chunk of the same size as the
+// previous one. It flushes earlier responses before it sleeps.
+func (r *readCursor) awaitQuota() error {
+	wait, err := r.reader.cfg.Quotas.Take(r.ctx, access.Reads, r.chargedBytes, readQuotaWaitMax)
+	if err != nil || wait == 0 {
+		return err
+	}
+	if err = r.out.Flush(); err == nil {
+		err = r.reader.calls.Sleep(r.ctx, wait)
+	}
+	if err != nil {
+		r.correctQuota(0)
+	}
+	return err
+}
+
+// correctQuota replaces the estimated quota charge for a chunk with its actual size.
+func (r *readCursor) correctQuota(bytes int64) {
+	r.reader.cfg.Quotas.Correct(r.ctx, access.Reads, int(bytes)-r.chargedBytes)
+	r.chargedBytes = int(bytes)
+}
+
+// decompress decompresses a chunk's batches, for clients that do not accept compressed batches.
+// Batches that then exceed the reserved space are dropped from the chunk and read again later.
+func (r *readCursor) decompress(c *partition.Chunk, reserved int64) error {
+	for i, b := range c.Batches {
+		info, err := recordbatch.ParseHeader(b)
+		if err != nil {
+			return errors.Join(partition.ErrCorrupt, err)
+		}
+		if info.Compression != 0 {
+			if b, err = decompressBatch(b); err != nil {
+				return errors.Join(partition.ErrCorrupt, err)
+			}
+		}
+		if reserved -= int64(len(b)); reserved < 0 && i > 0 {
+			c.Batches, c.Next = c.Batches[:i], raftcore.Offset(info.BaseOffset)
+			return nil
+		}
+		c.Batches[i] = b
+	}
+	return nil
+}
+
+// recordFetch records the position of a consumer group member that reads through gRPC. The member
+// has received everything before r.next, except responses still in flight.
+func (r *readCursor) recordFetch() {
+	if r.memberID != "" {
+		lag.RecordFetch(r.hosted, r.reader.cfg.Tracer, lag.Fetcher{Member: r.memberID}, r.next)
+	}
+}
+
+// BatchBytes returns the total size of batches.
+func BatchBytes(batches [][]byte) (n int64) {
+	for _, b := range batches {
+		n += int64(len(b))
+	}
+	return n
+}
+
+// leaderBounds returns a partition's linearizable log bounds from its leader, which may be on
+// another node.
+func (s *Reader) leaderBounds(ctx context.Context, g raftcore.GroupID, topic *metav1.Topic, partition uint32) (logBounds, error) {
+	return routeToLeader(ctx, s.routes, g,
+		func(ctx context.Context, _ *dispatch.Hosted) (logBounds, error) {
+			all, err := s.proposer.readEnds(ctx, false, g)
+			if err != nil {
+				return logBounds{}, err
+			}
+			return all[0], nil
+		},
+		func(o Origin, n raftcore.NodeID) (logBounds, error) {
+			resp, err := forward[multiraftv1.DescribeResponse](ctx, s.routes, o, n, onLossRetry, &multiraftv1.DescribeRequest{
+				Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic.GetTopicId()}, Linearizable: true, Partitions: []uint32{partition}})
+			if err != nil {
+				return logBounds{}, err
+			}
+			if len(resp.GetPartitions()) != 1 {
+				return logBounds{}, reason.Errorf(reason.NoLeader, "unexpected response: the leader of Raft group %d returned offsets for %d partitions, but the request was for one partition", g, len(resp.GetPartitions()))
+			}
+			p := resp.GetPartitions()[0]
+			return logBounds{raftcore.Offset(p.GetLogStart()), raftcore.Offset(p.GetHighWatermark()), p.GetTerm(), nil}, nil
+		})
+}

@@ -1,0 +1,174 @@
+package broker
+
+import (
+	"context"
+	"time"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// A request is forwarded at most twice: from a node without a replica to a node with one, and from
+// there to the leader.
+const (
+	HopsMax           = 2
+	leaderAttemptsMax = 3 // attempts to reach a leader that keeps moving
+)
+
+// Origin records how a request reached this node and whether it may be forwarded.
+type Origin struct {
+	Hops      int  // how many nodes have forwarded the request
+	NoForward bool // the client asked for an error instead of forwarding
+}
+
+type originKey struct{}
+
+// WithOrigin returns a context that carries the origin of a request.
+func WithOrigin(ctx context.Context, o Origin) context.Context {
+	if OriginOf(ctx) == o {
+		return ctx
+	}
+	return context.WithValue(ctx, originKey{}, o)
+}
+
+// OriginOf returns the origin that ctx carries. The default is a request straight from a client.
+func OriginOf(ctx context.Context) Origin {
+	o, _ := ctx.Value(originKey{}).(Origin)
+	return o
+}
+
+func (o Origin) mayForward() bool { return !o.NoForward && o.Hops < HopsMax }
+
+// Route is the next hop toward a Raft group's leader: either the local replica or another node.
+type Route struct {
+	Here *dispatch.Hosted
+	Node raftcore.NodeID
+}
+
+// routes finds the node that can serve a request for a Raft group.
+type routes struct {
+	core   Backend
+	remote Remote
+}
+
+// leaderOf returns the route to the leader of g, using only local state.
+func (s *routes) leaderOf(t *dispatch.Table, g raftcore.GroupID, o Origin) (Route, error) {
+	self := s.core.Node()
+	h, ok := t.Hosted(g)
+	if !ok {
+		return s.otherReplica(t, g, o, reason.Errorf(reason.NotLeader, "Raft group %d has no replica on node %d", g, self))
+	}
+	st := h.Board.Load()
+	switch {
+	case st == nil:
+		return Route{}, reason.Errorf(reason.NoLeader, "the replica of Raft group %d is still starting", g)
+	case st.Failure != "":
+		return s.otherReplica(t, g, o, reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", g, self, st.Failure))
+	case st.Leader == self:
+		return Route{Here: h}, nil
+	case st.Leader == 0:
+		return Route{}, notLeaderError(0, st.Term, t.Meta)
+	case !o.mayForward():
+		return Route{}, notLeaderError(st.Leader, st.Term, t.Meta)
+	default:
+		return Route{Node: st.Leader}, nil
+	}
+}
+
+// otherReplica returns a route to another node that has a replica of g, preferring nodes that
+// accept connections. It returns the error fallback if there is no such node or the request may
+// not be forwarded.
+func (s *routes) otherReplica(t *dispatch.Table, g raftcore.GroupID, o Origin, fallback *reason.Error) (Route, error) {
+	if !o.mayForward() {
+		return Route{}, fallback
+	}
+	nodes := s.nodesOf(t, g)
+	for _, n := range nodes {
+		if n != s.core.Node() && !s.remote.Failing(n) {
+			return Route{Node: n}, nil
+		}
+	}
+	for _, n := range nodes {
+		if n != s.core.Node() {
+			return Route{Node: n}, nil
+		}
+	}
+	return Route{}, fallback
+}
+
+// nodesOf returns the nodes that have a replica of g. It uses the Raft membership if the local
+// replica knows it, and the placement in the metadata otherwise.
+func (s *routes) nodesOf(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeID {
+	if h, ok := t.Hosted(g); ok {
+		if st := h.Board.Load(); st != nil && len(st.Voters) > 0 {
+			return append(append([]raftcore.NodeID{}, st.Voters...), st.Learners...)
+		}
+	}
+	var nodes []raftcore.NodeID
+	if g == raftcore.MetadataGroup { // every node has a metadata replica
+		for _, n := range t.Meta.Nodes() {
+			nodes = append(nodes, raftcore.NodeID(n.GetNodeId()))
+		}
+		return nodes
+	}
+	group, _ := t.Meta.Group(g)
+	for _, m := range group.Placed() {
+		nodes = append(nodes, m.Node)
+	}
+	return nodes
+}
+
+// leaderCandidates returns the nodes to try for a request to the metadata leader: the leader if it
+// is alive, then a few live nodes that may be able to reach it. A request that was already
+// forwarded goes only to the leader.
+func (s *routes) leaderCandidates(o Origin, leader raftcore.NodeID, known bool) (candidates []raftcore.NodeID) {
+	live := s.core.Liveness()
+	if !o.mayForward() {
+		return nil
+	}
+	if known && live.Alive(leader) {
+		candidates = append(candidates, leader)
+	}
+	for _, n := range s.core.Table().Meta.Nodes() {
+		id := raftcore.NodeID(n.GetNodeId())
+		if o.Hops == 0 && len(candidates) < leaderAttemptsMax && id != s.core.Node() && id != leader && live.Hears(id) {
+			candidates = append(candidates, id)
+		}
+	}
+	return candidates
+}
+
+// viewTimeout returns how long to wait for the metadata leader's view. It leaves at least half of
+// the caller's time for falling back to the local view.
+func viewTimeout(ctx context.Context) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(2*StatusTimeout, time.Until(deadline)/2)
+	}
+	return 2 * StatusTimeout
+}
+
+// groupOf returns the Raft group of a partition.
+func groupOf(table *dispatch.Table, topic uint64, partition uint32) (raftcore.GroupID, error) {
+	t, ok := table.Meta.Topic(topic)
+	return partitionGroup(table, t, ok, topic, partition)
+}
+
+// checkCommitPartition checks that a partition exists for an offset commit. It also accepts a
+// deleted topic that can still be undeleted, so that consumers resume at the right offset if it is.
+func checkCommitPartition(table *dispatch.Table, topic uint64, partition uint32) error {
+	t, ok := table.Meta.Known(topic)
+	_, err := partitionGroup(table, t, ok, topic, partition)
+	return err
+}
+
+func partitionGroup(table *dispatch.Table, t *metav1.Topic, ok bool, topic uint64, partition uint32) (raftcore.GroupID, error) {
+	if !ok {
+		return 0, errUnknownTopicID(table, topic)
+	}
+	if int64(partition) >= int64(len(t.GetPartitions())) {
+		return 0, errUnknownPartition(t, partition)
+	}
+	return raftcore.GroupID(t.GetPartitions()[partition].GetGroupId()), nil
+}

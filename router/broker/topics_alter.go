@@ -1,0 +1,190 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/health"
+	"github.com/multiraftd/multiraftd/router/reason"
+	"github.com/multiraftd/multiraftd/router/settings"
+)
+
+// retentionProto converts a topic's retention config to its API form.
+func retentionProto(c *metav1.TopicConfig) *multiraftv1.Retention {
+	return &multiraftv1.Retention{RetentionMs: c.GetRetentionMs(), RetentionBytes: c.GetRetentionBytes()}
+}
+
+// topicConfig converts retention from its API form. It returns nil if no limit is set.
+func topicConfig(r *multiraftv1.Retention) *metav1.TopicConfig {
+	if r.GetRetentionMs() == 0 && r.GetRetentionBytes() == 0 {
+		return nil
+	}
+	return &metav1.TopicConfig{RetentionMs: r.GetRetentionMs(), RetentionBytes: r.GetRetentionBytes()}
+}
+
+// settingsProto converts topic configs to their API form. settingsOf is its inverse.
+func settingsProto(list []*metav1.TopicSetting) (all []*multiraftv1.TopicSetting) {
+	for _, s := range list {
+		all = append(all, &multiraftv1.TopicSetting{Name: s.GetName(), Value: s.Value})
+	}
+	return all
+}
+
+func settingsOf(list []*multiraftv1.TopicSetting) (all []*metav1.TopicSetting) {
+	for _, s := range list {
+		all = append(all, &metav1.TopicSetting{Name: s.GetName(), Value: s.Value})
+	}
+	return all
+}
+
+// applySettings validates changes to a topic's Kafka configs and returns the resulting config.
+func applySettings(recordBytesMax int, c *metav1.TopicConfig, replicas uint32, changes []*metav1.TopicSetting) (*metav1.TopicConfig, error) {
+	next, err := settings.Apply(settings.Topic{Config: c, Replicas: int(replicas), BytesMax: recordBytesMax}, changes)
+	if err != nil {
+		return nil, reason.InvalidField("settings", "%v", err)
+	}
+	return next, nil
+}
+
+// AlterTopic changes a topic's retention, replication factor or Kafka configs. After a retention
+// change, it returns only when no partition leader uses the previous retention.
+func (s *Topics) AlterTopic(ctx context.Context, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	if req.RetentionMs == nil && req.RetentionBytes == nil && req.Replicas == nil && len(req.GetSettings()) == 0 {
+		return nil, reason.InvalidField("retention_ms", "the request changes nothing; set retention_ms, retention_bytes, replicas or settings")
+	}
+	if err := cmp.Or(s.checkResizeSupported(req), s.checkSettingsSupported(req.GetSettings())); err != nil {
+		return nil, err
+	}
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterTopicResponse, error) {
+			return s.alterAsLeader(ctx, h, req)
+		})
+}
+
+func (s *Topics) alterAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
+	id, err := topicIDOf(s.core.Table(), req)
+	if err != nil {
+		return nil, err
+	}
+	if req.Replicas != nil && !s.core.Version().Has(raftcore.FeatureAlterReplicationFactor) {
+		return nil, errNeedsUpgrade(s.core, descAlterReplication, raftcore.FeatureAlterReplicationFactor)
+	}
+	change, err := s.alterCommand(id, req)
+	if err != nil {
+		return nil, err
+	}
+	o, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: change}})
+	if err != nil {
+		return nil, err
+	}
+	topic, ok := o.Value.(*metav1.Topic)
+	if !ok {
+		return nil, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for AlterTopic", o.Value)
+	}
+	if change.RetentionMs != nil || change.RetentionBytes != nil {
+		err = s.renewSettings(ctx, topic)
+	}
+	return &multiraftv1.AlterTopicResponse{TopicId: id, Retention: retentionProto(topic.GetConfig()), Replicas: topic.GetReplicas(),
+		Settings: settingsProto(topic.GetConfig().GetSettings())}, err
+}
+
+// alterCommand builds the metadata command for req. Kafka configs can imply a retention change, and
+// they must be valid for the new replication factor.
+func (s *Topics) alterCommand(id uint64, req *multiraftv1.AlterTopicRequest) (*metav1.AlterTopic, error) {
+	c := &metav1.AlterTopic{TopicId: id, RetentionMs: req.RetentionMs, RetentionBytes: req.RetentionBytes, Replicas: req.Replicas, Settings: settingsOf(req.GetSettings())}
+	topic, ok := s.core.Table().Meta.Topic(id)
+	if !ok || len(req.GetSettings()) == 0 && (req.Replicas == nil || len(topic.GetConfig().GetSettings()) == 0) {
+		return c, nil // the state machine validates everything else
+	}
+	if len(req.GetSettings()) > 0 && !s.core.Version().Has(raftcore.FeatureTopicSettings) {
+		return nil, errNeedsUpgrade(s.core, descTopicSettings, raftcore.FeatureTopicSettings)
+	}
+	before := topic.GetConfig()
+	next, err := applySettings(s.cfg.RecordBytesMax, before, cmp.Or(req.GetReplicas(), topic.GetReplicas()), c.GetSettings())
+	if err != nil {
+		return nil, err
+	}
+	if c.RetentionMs == nil && next.GetRetentionMs() != before.GetRetentionMs() {
+		c.RetentionMs = &next.RetentionMs
+	}
+	if c.RetentionBytes == nil && next.GetRetentionBytes() != before.GetRetentionBytes() {
+		c.RetentionBytes = &next.RetentionBytes
+	}
+	return c, nil
+}
+
+// renewSettings makes every partition leader of a topic reload its settings before deleting more
+// records (see actors.RenewSettings). The error lists the partitions that did not confirm in time.
+// Leaders on older builds only confirm their leadership; they use the new settings as soon as their
+// node has applied the change.
+func (s *Topics) renewSettings(ctx context.Context, topic *metav1.Topic) error {
+	own := WithOrigin(ctx, Origin{}) // these are this node's own requests, so reset the hop count
+	ctx, cancel := context.WithTimeout(own, min(renewTimeoutMax, renewElectionTimeouts*s.cfg.ElectionTimeout))
+	defer cancel()
+	left, err := partitionsOf(topic, nil)
+	if err != nil {
+		return err
+	}
+	if s.calls.Poll(ctx, func() bool {
+		left = s.renewOnce(ctx, topic, left)
+		return len(left) == 0
+	}) {
+		return nil
+	}
+	return reason.Errorf(reason.NoLeader, "the retention of topic %s was changed, but the leaders of some partitions have not confirmed the change (%s). Until they do, those partitions may still delete records under the previous retention",
+		topic.GetName(), partitionList(left))
+}
+
+// renewSettings waits long enough for an election, but less than a client's timeout for one
+// attempt, so that the client receives the list of unconfirmed partitions.
+const (
+	renewElectionTimeouts = 3
+	renewTimeoutMax       = 3 * time.Second
+)
+
+// renewOnce sends one request to each leader node and returns the partitions that did not confirm.
+func (s *Topics) renewOnce(ctx context.Context, topic *metav1.Topic, partitions []uint32) (left []uint32) {
+	led := map[uint64][]*multiraftv1.PartitionInfo{}
+	for _, info := range s.inspector.partitionInfos(ctx, topic, partitions) {
+		led[info.GetLeader()] = append(led[info.GetLeader()], info)
+	}
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, infos := range led {
+		wg.Go(func() {
+			if s.inspector.confirmBounds(ctx, topic, infos, true) == nil {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for _, info := range infos {
+				left = append(left, info.GetPartition())
+			}
+		})
+	}
+	wg.Wait()
+	slices.Sort(left)
+	return left
+}
+
+// partitionList formats partition numbers for an error message and truncates a long list.
+func partitionList(all []uint32) string {
+	if len(all) <= health.ReasonsPerKindMax {
+		return fmt.Sprintf("partitions %v", all)
+	}
+	return fmt.Sprintf("partitions %v and %d more", all[:health.ReasonsPerKindMax], len(all)-health.ReasonsPerKindMax)
+}

@@ -1,0 +1,147 @@
+package broker
+
+import (
+	"bytes"
+	"context"
+	"strconv"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/proto/trace"
+)
+
+const (
+	// TraceparentKey is the gRPC metadata key and the record header that carry a W3C trace context.
+	TraceparentKey = "traceparent"
+	// recordLinksMax limits the links from an append's span to the traces of its records.
+	recordLinksMax  = 16
+	messagingSystem = "multiraft"
+)
+
+// StartSpan starts the span of an append, or returns nil if the append is not sampled. The sampling
+// decision comes from the item's trace context, else from its record headers, else from this node's
+// tracer.
+func (s *Appender) StartSpan(it *multiraftv1.AppendItem) *trace.Span {
+	parent, decision := trace.Parse(it.GetTraceparent())
+	var links []trace.Context
+	if decision == trace.Undecided && s.cfg.TraceHeaders {
+		parent, links, decision = recordContexts(it)
+	}
+	if decision == trace.Dropped {
+		return nil
+	}
+	span := s.cfg.Tracer.Start(trace.SpanAppend, parent)
+	if span == nil {
+		return nil
+	}
+	span.Link(links...)
+	return span.As(trace.Server)
+}
+
+// DescribeSpan sets the OpenTelemetry messaging attributes and the Raft group on an append's span.
+func (s *Appender) DescribeSpan(span *trace.Span, it *multiraftv1.AppendItem) *trace.Span {
+	meta := s.core.Table().Meta
+	topic := strconv.FormatUint(it.GetTopicId(), 10)
+	if t, ok := meta.Topic(it.GetTopicId()); ok {
+		topic = t.GetName()
+		span.Set(groupAttr(t, it.GetPartition())...)
+	}
+	records, size := len(it.GetRecords().GetRecords()), 0
+	if batch := it.GetBatch(); batch != nil {
+		size = len(batch)
+		if info, err := recordbatch.ParseHeader(batch); err == nil {
+			records = info.Count
+		}
+	}
+	return span.Set(
+		trace.Text(trace.AttrMessagingSystem, messagingSystem), trace.Text(trace.AttrMessagingOperation, "append"), trace.Text(trace.AttrMessagingType, "send"),
+		trace.Text(trace.AttrDestination, topic), trace.Text(trace.AttrPartition, strconv.FormatUint(uint64(it.GetPartition()), 10)),
+		trace.Number(trace.AttrBatchCount, records), trace.Number(trace.AttrBodyBytes, size))
+}
+
+// traceBatch starts and describes the span of an append, or returns nil if it is not sampled. plain
+// is the decompressed batch, whose record headers may carry a trace context.
+func (s *Appender) traceBatch(it *multiraftv1.AppendItem, plain []byte) *trace.Span {
+	if s.cfg.Tracer == nil {
+		return nil
+	}
+	span := s.StartSpan(&multiraftv1.AppendItem{Content: &multiraftv1.AppendItem_Batch{Batch: plain}})
+	if span != nil {
+		s.DescribeSpan(span, it)
+	}
+	return span
+}
+
+func groupAttr(t *metav1.Topic, partition uint32) []trace.Attr {
+	if int64(partition) >= int64(len(t.GetPartitions())) {
+		return nil
+	}
+	return []trace.Attr{trace.Number(trace.AttrGroup, t.GetPartitions()[partition].GetGroupId())}
+}
+
+// recordContexts extracts the trace contexts from an item's record headers. The first sampled
+// context becomes the parent, and the others become links.
+func recordContexts(it *multiraftv1.AppendItem) (parent trace.Context, links []trace.Context, d trace.Decision) {
+	take := func(value []byte) {
+		c, decision := trace.Parse(string(value))
+		switch {
+		case decision == trace.Undecided || decision == trace.Dropped && d != trace.Undecided:
+		case decision == trace.Dropped:
+			d = trace.Dropped
+		case d != trace.Sampled:
+			parent, d = c, trace.Sampled
+		case c != parent && len(links) < recordLinksMax:
+			links = append(links, c)
+		}
+	}
+	for _, r := range it.GetRecords().GetRecords() {
+		for _, h := range r.GetHeaders() {
+			if h.GetKey() == TraceparentKey {
+				take(h.GetValue())
+			}
+		}
+	}
+	batch := it.GetBatch()
+	if !bytes.Contains(batch, []byte(TraceparentKey)) {
+		return parent, links, d
+	}
+	records, err := recordbatch.Decode(batch)
+	if err != nil {
+		return trace.Context{}, nil, trace.Undecided // validation rejects the batch later
+	}
+	for i := range records {
+		for _, h := range records[i].Headers {
+			if h.Key == TraceparentKey {
+				take(h.Value)
+			}
+		}
+	}
+	return parent, links, d
+}
+
+// ReceiptAttrs returns the span attributes that describe an acknowledgement.
+func ReceiptAttrs(r *multiraftv1.Receipt) []trace.Attr {
+	attrs := []trace.Attr{
+		trace.Number(trace.AttrTerm, r.GetTerm()), trace.Number(trace.AttrIndex, r.GetIndex()),
+		trace.Number(trace.AttrOffset, r.GetFirstOffset()), trace.Number(trace.AttrFsynced, r.GetFsyncedReplicas()),
+	}
+	if r.GetDuplicate() {
+		attrs = append(attrs, trace.Text(trace.AttrDuplicate, "true"))
+	}
+	return attrs
+}
+
+// spanKey is the context key for the span of a sampled call.
+type spanKey struct{}
+
+// SpanOf returns the span of the call that ctx belongs to, or nil if the call is not sampled.
+func SpanOf(ctx context.Context) *trace.Span {
+	span, _ := ctx.Value(spanKey{}).(*trace.Span)
+	return span
+}
+
+// WithSpan returns a context that carries the span of a sampled call.
+func WithSpan(ctx context.Context, span *trace.Span) context.Context {
+	return context.WithValue(ctx, spanKey{}, span)
+}

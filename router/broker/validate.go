@@ -1,0 +1,156 @@
+package broker
+
+import (
+	"cmp"
+	"fmt"
+	"runtime"
+	"time"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/reason"
+	"github.com/multiraftd/multiraftd/router/settings"
+)
+
+// validator checks record batches against the limits of the node and the topic.
+type validator struct {
+	cfg  *Config
+	core Backend
+}
+
+// batchOf validates an item's batch, or encodes its records into a batch. A valid batch is safe to
+// store, and every client can read it. plain is the decompressed batch.
+func (s *validator) batchOf(it *multiraftv1.AppendItem) (batch, plain []byte, err error) {
+	lim := s.limitsOf(it.GetTopicId())
+	switch c := it.GetContent().(type) {
+	case *multiraftv1.AppendItem_Batch:
+		if plain, err = s.checkBatch(c.Batch, lim); err != nil {
+			return nil, nil, err
+		}
+		// Clear the client's base offset, because partition.Repeated uses that field.
+		recordbatch.SetBase(c.Batch, 0, 0)
+		return c.Batch, plain, nil
+	case *multiraftv1.AppendItem_Records:
+		if batch, err = encodeRecords(c.Records.GetRecords(), time.Now().UnixMilli()); err == nil {
+			_, err = recordbatch.Validate(batch, lim)
+		}
+		return batch, batch, s.explainSize(err, lim)
+	default:
+		return nil, nil, reason.InvalidField("content", "the append request has no data: set the batch or records field")
+	}
+}
+
+// checkBatch validates a batch that may be compressed and returns it decompressed.
+func (s *validator) checkBatch(b []byte, lim recordbatch.Limits) ([]byte, error) {
+	if info, err := recordbatch.ParseHeader(b); err == nil && info.Compression != 0 {
+		return s.checkCompressed(b, lim)
+	}
+	info, err := recordbatch.Validate(b, lim)
+	if err != nil {
+		return nil, s.explainSize(err, lim)
+	}
+	recordbatch.SetMaxTimestamp(b, info.MaxTimestamp)
+	return b, nil
+}
+
+// checkCompressed validates a compressed batch and returns it decompressed. The batch is stored
+// compressed, but its contents must be checked: offsets are assigned from the record count in its
+// header, and a wrong count would block every reader.
+func (s *validator) checkCompressed(b []byte, lim recordbatch.Limits) ([]byte, error) {
+	if !s.acceptsCompressed() {
+		return nil, reason.Errorf(reason.UpgradeIncomplete, "compressed batches require cluster version %d, but the cluster is at version %d; finish the upgrade with: mrctl cluster finalize", raftcore.FeatureCompression.Version(), s.core.Version())
+	}
+	if len(b) > lim.BatchBytesMax {
+		return nil, s.explainSize(recordbatch.ErrBatchTooLarge, lim)
+	}
+	plain, err := decompressBatch(b)
+	var info recordbatch.Info
+	if err == nil {
+		info, err = recordbatch.Validate(plain, recordbatch.Limits{RecordBytesMax: s.cfg.RecordBytesMax, BatchBytesMax: recordbatch.InflatedBytesMax})
+	}
+	if err != nil {
+		return nil, s.explainSize(err, lim)
+	}
+	recordbatch.SetMaxTimestamp(b, info.MaxTimestamp)
+	return plain, nil
+}
+
+// acceptsCompressed reports whether the cluster version allows compressed batches. Older builds
+// would send them unchanged to clients that cannot decompress them.
+func (s *validator) acceptsCompressed() bool {
+	return s.core.Version().Has(raftcore.FeatureCompression)
+}
+
+// limitsOf returns the node's size limits, lowered to the topic's max.message.bytes if that is
+// smaller.
+func (s *validator) limitsOf(topic uint64) recordbatch.Limits {
+	lim := recordbatch.Limits{RecordBytesMax: s.cfg.RecordBytesMax, BatchBytesMax: s.cfg.BatchBytesMax}
+	if t, ok := s.core.Table().Meta.Topic(topic); ok {
+		lim.BatchBytesMax = min(lim.BatchBytesMax, cmp.Or(settings.MessageBytesMax(t.GetConfig()), lim.BatchBytesMax))
+	}
+	return lim
+}
+
+// recordBytesMax returns the size of the largest record without headers that fits in a batch for
+// the topic.
+func (s *validator) recordBytesMax(topic uint64) uint32 {
+	lim := s.limitsOf(topic)
+	alone := recordbatch.HeaderBytes + (&recordbatch.Record{}).EncodedBytesMax()
+	return uint32(max(1, min(lim.RecordBytesMax, lim.BatchBytesMax-alone)))
+}
+
+// explainSize converts err to a client error. If a size limit was exceeded, it adds that limit to
+// the message.
+func (s *validator) explainSize(err error, lim recordbatch.Limits) error {
+	if err == nil {
+		return nil
+	}
+	f := Explain(err, s.core.Table().Meta)
+	switch f.Reason {
+	case reason.RecordTooLarge:
+		f.Message += "; this node accepts records of at most " + formatBytes(lim.RecordBytesMax)
+	case reason.BatchTooLarge:
+		if lim.BatchBytesMax < s.cfg.BatchBytesMax {
+			f.Message += "; the topic's " + settings.MaxMessageBytes + " limits batches to at most " + formatBytes(lim.BatchBytesMax)
+		} else {
+			f.Message += "; this node accepts batches of at most " + formatBytes(lim.BatchBytesMax)
+		}
+	}
+	return f
+}
+
+func encodeRecords(list []*multiraftv1.Record, nowMillis int64) ([]byte, error) {
+	if len(list) == 0 {
+		return nil, reason.InvalidField("records", "the append request must contain at least one record")
+	}
+	records := make([]recordbatch.Record, len(list))
+	for i, r := range list {
+		records[i] = recordbatch.Record{Key: r.GetKey(), Value: r.GetValue(), TimestampMillis: r.GetTimestampMs()}
+		if r.Key != nil && records[i].Key == nil {
+			records[i].Key = []byte{}
+		}
+		if r.Value != nil && records[i].Value == nil {
+			records[i].Value = []byte{}
+		}
+		if records[i].TimestampMillis == 0 {
+			records[i].TimestampMillis = nowMillis
+		}
+		for _, h := range r.GetHeaders() {
+			records[i].Headers = append(records[i].Headers, recordbatch.Header{Key: h.GetKey(), Value: h.GetValue()})
+		}
+	}
+	return recordbatch.Encode(nil, recordbatch.None, records)
+}
+
+func formatBytes(n int) string { return fmt.Sprintf("%d bytes", n) }
+
+// decompressSlots is a process-wide semaphore that limits concurrent decompression, because each
+// batch can use a CPU and several megabytes.
+var decompressSlots = make(chan struct{}, runtime.GOMAXPROCS(0))
+
+func decompressBatch(b []byte) ([]byte, error) {
+	decompressSlots <- struct{}{}
+	defer func() { <-decompressSlots }()
+	return recordbatch.Inflate(b)
+}

@@ -1,0 +1,105 @@
+package broker
+
+import (
+	"context"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// These describe features for errNeedsUpgrade. Each is the subject of "requires cluster version N".
+const (
+	descAlterReplication = "changing a topic's replication factor"
+	descTopicSettings    = "setting Kafka topic configs"
+	descAddPartitions    = "adding partitions to a topic"
+	descFirstOffsets     = "creating a topic whose offsets do not start at 0"
+	descUndelete         = "keeping and undeleting deleted topics"
+	descAccessControl    = "managing users and ACLs"
+)
+
+// errNeedsUpgrade returns the error for a feature that requires a higher cluster version. The
+// message explains how to complete the upgrade.
+func errNeedsUpgrade(core Backend, what string, f raftcore.Feature) error {
+	v := f.Version()
+	meta := core.Table().Meta
+	if known, behind := meta.KnownByAll(); known < v {
+		return reason.Errorf(reason.UpgradeIncomplete, "%s requires cluster version %d, but nodes %v run an earlier build: upgrade them, then run mrctl cluster finalize", what, v, behind)
+	}
+	return reason.Errorf(reason.UpgradeIncomplete, "%s requires cluster version %d, but the cluster is at version %d: run mrctl cluster finalize to finish the upgrade (the nodes then cannot be rolled back to an earlier build)", what, v, meta.Version())
+}
+
+// checkResizeSupported rejects a replication factor change unless every node's build supports it,
+// because an older metadata leader would silently ignore the field. The cluster version is left for
+// the leader to check, because this node's copy may be stale.
+func (s *Topics) checkResizeSupported(req *multiraftv1.AlterTopicRequest) error {
+	if known, _ := s.core.Table().Meta.KnownByAll(); req.Replicas != nil && !known.Has(raftcore.FeatureAlterReplicationFactor) {
+		return errNeedsUpgrade(s.core, descAlterReplication, raftcore.FeatureAlterReplicationFactor)
+	}
+	return nil
+}
+
+// checkSettingsSupported rejects Kafka topic configs unless every node's build supports them.
+func (s *Topics) checkSettingsSupported(settings []*multiraftv1.TopicSetting) error {
+	if known, _ := s.core.Table().Meta.KnownByAll(); len(settings) > 0 && !known.Has(raftcore.FeatureTopicSettings) {
+		return errNeedsUpgrade(s.core, descTopicSettings, raftcore.FeatureTopicSettings)
+	}
+	return nil
+}
+
+// checkFirstOffsets validates a new topic's first offsets, and rejects them unless every node's
+// build supports them.
+func (s *Topics) checkFirstOffsets(req *multiraftv1.CreateTopicRequest) error {
+	if known, _ := s.core.Table().Meta.KnownByAll(); len(req.GetFirstOffsets()) > 0 && !known.Has(raftcore.FeatureFirstOffsets) {
+		return errNeedsUpgrade(s.core, descFirstOffsets, raftcore.FeatureFirstOffsets)
+	}
+	return clientError(s.core, metadata.ValidateFirstOffsets(req.GetFirstOffsets(), req.GetPartitions()))
+}
+
+// FinalizeUpgrade raises the cluster version to the highest version that all nodes support.
+func (s *Nodes) FinalizeUpgrade(ctx context.Context, req *multiraftv1.FinalizeUpgradeRequest) (*multiraftv1.FinalizeUpgradeResponse, error) {
+	if err := s.calls.Enter(); err != nil {
+		return nil, err
+	}
+	defer s.calls.Exit()
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.FinalizeUpgradeResponse, error) {
+			v, err := s.finalizeAsLeader(ctx, h)
+			return &multiraftv1.FinalizeUpgradeResponse{Version: uint32(v)}, err
+		})
+}
+
+func (s *Nodes) finalizeAsLeader(ctx context.Context, h *dispatch.Hosted) (raftcore.Version, error) {
+	meta := s.core.Table().Meta
+	known, behind := meta.KnownByAll()
+	if known <= meta.Version() && len(behind) > 0 {
+		return 0, reason.Errorf(reason.UpgradeIncomplete, "cannot finalize the upgrade: nodes %v support only cluster version %d; restart them with the same build as the other nodes", behind, known)
+	}
+	raised := s.calls.Poll(ctx, func() bool {
+		s.core.Raise(known)
+		return s.core.Version() >= known
+	})
+	if !raised {
+		return 0, reason.Errorf(reason.UpgradeIncomplete, "cannot finalize the upgrade: a node has just started and has not reported its build yet; try again in a moment")
+	}
+	// Propose even if the version appears unchanged, so that a majority confirms the result. The
+	// local metadata may be stale.
+	_, err := s.proposer.command(ctx, h, metadata.Raising(known, s.cfg.Cluster))
+	return known, err
+}
+
+// raiseClusterVersion records the version of this node's store in the metadata, if it is higher.
+// The controller does the same a little later, but a topic must not be created under the old
+// version in between.
+func (s *Topics) raiseClusterVersion(ctx context.Context, h *dispatch.Hosted) error {
+	v := s.core.Version()
+	if v <= s.core.Table().Meta.Version() {
+		return nil
+	}
+	_, err := s.proposer.command(ctx, h, metadata.Raising(v, s.cfg.Cluster))
+	return err
+}

@@ -1,0 +1,144 @@
+package flow
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+const (
+	ReadStreamsMax = 4096            // limit on concurrent Read and Describe calls
+	drainTimeout   = 3 * time.Second // how long a shutdown waits for calls in flight
+
+	// Poll doubles its pause from pollMin up to pollMax.
+	pollMin = 10 * time.Millisecond
+	pollMax = 200 * time.Millisecond
+)
+
+// Calls counts the client requests in progress on a node, so that a shutdown can reject new
+// requests and wait for the others.
+type Calls struct {
+	Draining context.Context // canceled when Drain begins
+	Closed   context.Context // canceled when Drain stops waiting
+
+	ReadsMax     int64         // defaults to ReadStreamsMax; tests override it
+	DrainTimeout time.Duration // defaults to drainTimeout; tests override it
+
+	cancelDraining, cancelClosed context.CancelFunc
+	reads                        atomic.Int64
+
+	mu     sync.Mutex
+	active int           // number of calls in progress
+	idle   chan struct{} // closed when draining and active is 0
+}
+
+// NewCalls returns a counter that accepts requests until [Calls.Drain].
+func NewCalls() *Calls {
+	c := &Calls{ReadsMax: ReadStreamsMax, DrainTimeout: drainTimeout, idle: make(chan struct{})}
+	c.Draining, c.cancelDraining = context.WithCancel(context.Background())
+	c.Closed, c.cancelClosed = context.WithCancel(context.Background())
+	return c
+}
+
+// Enter registers a call, or rejects it if the node is stopping. After a successful Enter, the
+// caller must call Exit.
+func (c *Calls) Enter() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.Draining.Err() != nil {
+		return ErrStopping()
+	}
+	c.active++
+	return nil
+}
+
+func (c *Calls) Exit() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.active--; c.active == 0 && c.Draining.Err() != nil {
+		close(c.idle)
+	}
+}
+
+// EnterRead is Enter for reads. It also enforces ReadsMax, and must be paired with ExitRead.
+func (c *Calls) EnterRead() error {
+	if err := c.Enter(); err != nil {
+		return err
+	}
+	if c.reads.Add(1) > c.ReadsMax {
+		c.ExitRead()
+		return reason.Errorf(reason.Overloaded, "the node is overloaded: %d reads are in progress; retry later", c.ReadsMax)
+	}
+	return nil
+}
+
+func (c *Calls) ExitRead() {
+	c.reads.Add(-1)
+	c.Exit()
+}
+
+// Active returns the number of requests in progress, and how many of them are reads.
+func (c *Calls) Active() (calls int, reads int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.active, c.reads.Load()
+}
+
+// Drain rejects new requests and waits until those in progress have exited, failed is closed or
+// DrainTimeout has passed. It must be called only once.
+func (c *Calls) Drain(failed <-chan struct{}) {
+	c.mu.Lock()
+	c.cancelDraining()
+	if c.active == 0 {
+		close(c.idle)
+	}
+	c.mu.Unlock()
+	timeout := time.NewTimer(c.DrainTimeout)
+	defer timeout.Stop()
+	select {
+	case <-c.idle:
+	case <-failed:
+	case <-timeout.C:
+	}
+	c.cancelClosed()
+}
+
+// ErrStopping returns the error for a request that a shutdown rejects or interrupts.
+func ErrStopping() error { return reason.Errorf(reason.Stopping, "the node is stopping") }
+
+// Sleep waits for d. It returns an error early if ctx ends or the node begins to stop.
+func (c *Calls) Sleep(ctx context.Context, d time.Duration) error {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-c.Draining.Done():
+		return ErrStopping()
+	}
+}
+
+// Poll calls done with exponential backoff until it returns true. Poll returns false if ctx ends or
+// the node begins to stop first.
+func (c *Calls) Poll(ctx context.Context, done func() bool) bool {
+	for pause := pollMin; ; pause = min(2*pause, pollMax) {
+		if done() {
+			return true
+		}
+		timer := time.NewTimer(pause)
+		select {
+		case <-timer.C:
+		case <-ctx.Done():
+			timer.Stop()
+			return false
+		case <-c.Draining.Done():
+			timer.Stop()
+			return false
+		}
+	}
+}

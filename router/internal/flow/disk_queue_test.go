@@ -1,0 +1,183 @@
+package flow
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// slowLog is a fake Core that holds dispatched appends until the test completes them.
+type slowLog struct {
+	Core
+	t         *testing.T
+	writeRate int64 // bytes per second
+	pending   []*actors.Propose
+	stopped   bool // fail every append immediately, like a stopped actor's mailbox
+}
+
+func (l *slowLog) LogPace() int64 { return l.writeRate }
+
+func (l *slowLog) Dispatch(items ...dispatch.Routed) {
+	for _, it := range items {
+		p := it.Msg.(*actors.Propose)
+		if l.stopped {
+			actors.End(p, actors.ErrStopped)
+			continue
+		}
+		l.pending = append(l.pending, p)
+	}
+}
+
+// write completes the n oldest appends.
+func (l *slowLog) write(n int) {
+	for range n {
+		p := l.pending[0]
+		l.pending = l.pending[1:]
+		p.Reply.Proposed(actors.ProposeResult{})
+	}
+}
+
+// payloads returns the payloads of the pending appends, separated by spaces.
+func (l *slowLog) payloads() string {
+	var all []string
+	for _, p := range l.pending {
+		all = append(all, string(p.Payload))
+	}
+	return strings.Join(all, " ")
+}
+
+func (l *slowLog) want(payloads string) {
+	l.t.Helper()
+	if got := l.payloads(); got != payloads {
+		l.t.Fatalf("with the log: %q, want %q", got, payloads)
+	}
+}
+
+// queueFixture is an Admission that dispatches to a slowLog.
+type queueFixture struct {
+	*Admission
+	log     *slowLog
+	results map[string]error
+	now     time.Time
+}
+
+// resultRecorder stores the result of a named append in its fixture.
+type resultRecorder struct {
+	q    *queueFixture
+	name string
+}
+
+func (e resultRecorder) Ended(res actors.ProposeResult) { e.q.results[e.name] = res.Err }
+
+func newQueueFixture(t *testing.T) *queueFixture {
+	log := &slowLog{t: t}
+	return &queueFixture{NewAdmission(Config{Core: log, ElectionTimeout: time.Second}), log, map[string]error{}, time.Unix(1_700_000_000, 0)}
+}
+
+// send admits one append of the given size per name, and sends them together.
+func (q *queueFixture) send(h *dispatch.Hosted, bytes int64, names ...string) (ps []*Proposal) {
+	q.log.t.Helper()
+	for _, name := range names {
+		p := &Proposal{Hosted: h, Node: q.Admission, Bytes: bytes, To: resultRecorder{q, name}, Msg: actors.Propose{Payload: []byte(name)}}
+		p.Msg.Reply = p
+		must(q.log.t, p.Admit(q.now))
+		ps = append(ps, p)
+	}
+	q.disk.send(ps...)
+	return ps
+}
+
+func (q *queueFixture) wantEmpty() {
+	q.log.t.Helper()
+	if q.items.Load() != 0 || q.bytes.Load() != 0 || q.disk.dispatchedBytes.Load() != 0 || q.disk.waiting.Load() != 0 || q.disk.queue != nil {
+		q.log.t.Fatalf("left: %d appends, %d bytes, %d dispatched, %d waiting", q.items.Load(), q.bytes.Load(), q.disk.dispatchedBytes.Load(), q.disk.waiting.Load())
+	}
+}
+
+func TestDiskQueuePreservesOrder(t *testing.T) {
+	q, h := newQueueFixture(t), &dispatch.Hosted{}
+	const third = dispatchedBytesMin / 3
+	q.send(h, third, "a", "b")
+	q.send(h, third, "c", "d")
+	q.log.want("a b c")
+	q.send(h, 1, "e") // fits in the window, but must not overtake d
+	q.log.want("a b c")
+	q.log.write(1)
+	q.log.want("b c d e")
+	q.log.write(4)
+	q.send(h, dispatchedBytesMin+1, "large")
+	q.send(h, 1, "small")
+	q.log.want("large")
+	q.log.write(1)
+	q.log.want("small")
+	q.log.write(1)
+	q.wantEmpty()
+}
+
+func TestDiskQueueWindowFollowsWriteRate(t *testing.T) {
+	q, h := newQueueFixture(t), &dispatch.Hosted{}
+	q.log.writeRate = 4 * 3 * dispatchedBytesMin
+	q.send(h, dispatchedBytesMin, "a", "b")
+	q.send(h, dispatchedBytesMin, "c")
+	q.send(h, 1, "d")
+	q.log.want("a b c")
+	q.log.write(1)
+	q.log.want("b c d")
+}
+
+func TestDiskQueueSkipsAbandonedAppends(t *testing.T) {
+	q, h := newQueueFixture(t), &dispatch.Hosted{}
+	q.send(h, dispatchedBytesMin, "a")
+	given := q.send(h, 1, "b", "c", "d")
+	// Its capacity stays reserved.
+	given[0].deliver(actors.ProposeResult{Err: actors.ErrOutcomeUnknown})
+	given[1].Release()
+	q.log.write(1)
+	q.log.want("d")
+	q.log.write(1)
+	q.wantEmpty()
+}
+
+func TestDiskQueueTimeoutRejectsLaterAppends(t *testing.T) {
+	q, one, other := newQueueFixture(t), &dispatch.Hosted{}, &dispatch.Hosted{}
+	q.send(one, dispatchedBytesMin, "a")
+	q.send(one, 1, "b")
+	q.now = q.now.Add(time.Second)
+	q.send(other, 1, "c")
+	q.send(one, 1, "d")
+	q.disk.expire(q.now.Add(queueTimeout - time.Second))
+	if len(q.results) != 0 {
+		t.Fatalf("refused early: %v", q.results)
+	}
+	q.disk.expire(q.now.Add(queueTimeout - time.Second/2))
+	wantReason(t, q.results["b"], reason.Overloaded)
+	wantReason(t, q.results["d"], reason.Overloaded)
+	q.log.write(1)
+	q.log.want("c")
+	q.log.write(1)
+	q.wantEmpty()
+}
+
+func TestDiskQueueDrainsToStoppedReplica(t *testing.T) {
+	q, h := newQueueFixture(t), &dispatch.Hosted{}
+	q.send(h, dispatchedBytesMin, "a")
+	var names []string
+	for i := range 1000 {
+		names = append(names, fmt.Sprint(i))
+	}
+	q.send(h, dispatchedBytesMin/2, names[:4]...)
+	q.send(h, 1, names[4:]...)
+	q.log.stopped = true
+	q.log.write(1)
+	if i := slices.IndexFunc(names, func(n string) bool { return !errors.Is(q.results[n], actors.ErrStopped) }); i >= 0 {
+		t.Fatalf("append %d ended with %v", i, q.results[names[i]])
+	}
+	q.wantEmpty()
+}

@@ -1,0 +1,39 @@
+package health
+
+import (
+	"fmt"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// unverifiedNodeReasons reports the nodes whose TLS certificate lacks their node ID. With
+// authorization enabled, other nodes treat them as clients and reject the requests that they
+// forward.
+func (c *ClusterView) unverifiedNodeReasons() []*multiraftv1.HealthReason {
+	var nodes List
+	for _, n := range c.nodes {
+		id := raftcore.NodeID(n.GetNodeId())
+		if resp := c.responses[id]; resp == nil || resp.GetProven() || len(c.nodes) == 1 {
+			continue
+		}
+		nodes.Add(fmt.Sprintf("node %d cannot prove its identity to the other nodes", id),
+			"the node's TLS certificate (--client-tls-cert) does not contain its node ID. Because authorization is enabled, the other nodes reject requests that this node forwards",
+			fmt.Sprintf("issue a new node certificate: mrctl cert node DIR %d HOST (DIR is the directory of your CA). Replace the node's --client-tls-cert and --client-tls-key files with the new certificate and key; no restart is needed", id))
+	}
+	return nodes.all()
+}
+
+// plaintextNotes reports the nodes that accept plaintext as well as TLS. These are notes, not
+// failures, so that a rolling migration to TLS can proceed.
+func (c *ClusterView) plaintextNotes() []*multiraftv1.HealthReason {
+	var nodes List
+	for _, n := range c.nodes {
+		if id := raftcore.NodeID(n.GetNodeId()); c.responses[id].GetTakesPlaintext() {
+			nodes.Add(fmt.Sprintf("node %d accepts plaintext as well as TLS", id),
+				"the node was started with --tls-optional, so clients and other nodes can connect without TLS",
+				"once all nodes have certificates and all clients use TLS, restart the node without --tls-optional")
+		}
+	}
+	return nodes.all()
+}

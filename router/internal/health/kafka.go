@@ -1,0 +1,83 @@
+package health
+
+import (
+	"fmt"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// kafkaReasons reports the nodes that have no Kafka address although another node has one. A node
+// that leads nothing only gets a note: no client is affected, and an operator who adds addresses
+// node by node can wait for a healthy cluster after each step.
+func (c *ClusterView) kafkaReasons() (reasons, notes []*multiraftv1.HealthReason) {
+	var leading, idle List
+	example := ""
+	for _, n := range c.nodes {
+		if len(n.GetKafkaAddrs()) > 0 {
+			example = n.GetKafkaAddrs()[0]
+			break
+		}
+	}
+	for _, n := range c.nodes {
+		if example == "" || len(n.GetKafkaAddrs()) > 0 {
+			continue
+		}
+		list, why := &idle, "Kafka clients will be unable to reach any partition that this node leads. The node leads no partitions at the moment"
+		if led := c.leaderCount(n); led > 0 {
+			list, why = &leading, fmt.Sprintf("this node leads %d Raft groups (partitions or consumer group coordinators). Kafka clients cannot reach those groups, because they must connect directly to the leader", led)
+		}
+		list.Add(fmt.Sprintf("node %d has no address for Kafka clients", n.GetNodeId()), why,
+			fmt.Sprintf("restart the node with --kafka-addr set (for comparison, another node's Kafka address is %s). If you do not use Kafka clients, remove --kafka-addr from all nodes instead", example))
+	}
+	return leading.all(), idle.all()
+}
+
+// kafkaClosedReasons reports the nodes whose Kafka listener is not serving yet, so that a healthy
+// report means that Kafka clients can connect.
+func (c *ClusterView) kafkaClosedReasons() []*multiraftv1.HealthReason {
+	var closed List
+	for _, n := range c.nodes {
+		if c.responses[raftcore.NodeID(n.GetNodeId())].GetKafkaClosed() {
+			closed.Add(fmt.Sprintf("node %d does not serve Kafka clients yet", n.GetNodeId()),
+				"the other nodes have not learned this node's Kafka address yet, because the node has just started or an upgrade was just finalized",
+				"wait a moment. If the problem persists, check the node's log")
+		}
+	}
+	return closed.all()
+}
+
+// leaderCount returns how many Raft groups a node leads, excluding the metadata group.
+func (c *ClusterView) leaderCount(n *metav1.Node) (led int) {
+	for _, st := range c.responses[raftcore.NodeID(n.GetNodeId())].GetReplicas() {
+		if st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER && st.GetGroupId() != uint64(raftcore.MetadataGroup) {
+			led++
+		}
+	}
+	return led
+}
+
+// kafkaUpgradeNotes reports that the cluster version is too low to serve Kafka clients although
+// nodes have Kafka addresses. Like all upgrade findings, it is only a note.
+func (c *ClusterView) kafkaUpgradeNotes() []*multiraftv1.HealthReason {
+	var waiting []raftcore.NodeID
+	for _, n := range c.nodes {
+		if id := raftcore.NodeID(n.GetNodeId()); len(c.responses[id].GetKafkaAddrs()) > 0 {
+			waiting = append(waiting, id)
+		}
+	}
+	if max(c.meta.Version(), c.localVersion).Has(raftcore.FeatureKafkaListener) || len(waiting) == 0 {
+		return nil
+	}
+	known, behind := c.meta.KnownByAll()
+	try := "mrctl cluster finalize"
+	if !known.Has(raftcore.FeatureKafkaListener) {
+		try = fmt.Sprintf("upgrade nodes %v, then run mrctl cluster finalize", behind)
+	}
+	return []*multiraftv1.HealthReason{{
+		What: "Kafka clients are rejected until the upgrade is finalized",
+		Why:  fmt.Sprintf("nodes %v have a Kafka listener but cannot use it yet. Serving Kafka clients requires cluster version %d, and the cluster is at version %d", waiting, raftcore.FeatureKafkaListener.Version(), c.meta.Version()),
+		Try:  try,
+	}}
+}

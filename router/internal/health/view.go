@@ -1,0 +1,167 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// ClusterView is the cluster as its nodes describe it at one moment.
+type ClusterView struct {
+	self         raftcore.NodeID // the node that collected the responses
+	meta         *metadata.State
+	localVersion raftcore.Version // cluster version that self may use; meta can briefly lag behind it
+	nodes        []*metav1.Node   // all registered nodes
+	responses    map[raftcore.NodeID]*multiraftv1.NodeStatusResponse
+	groups       []groupState // sorted by ID, so the metadata group is first
+}
+
+// groupState is the state of one Raft group, combined from the responses of all nodes.
+type groupState struct {
+	id    raftcore.GroupID
+	label string // name of the group in messages
+	// topic and partition are unset for the metadata group.
+	topic      string
+	partition  int
+	leader     raftcore.NodeID
+	members    []raftcore.NodeID // nodes that should have a replica
+	missing    []raftcore.NodeID // members without a running replica
+	removed    []raftcore.NodeID // missing members that were permanently removed from the cluster
+	quorumLost bool              // the group can never elect a leader again
+	placement  metadata.Group    // placement in the metadata; zero for the metadata group
+	voters     []raftcore.NodeID // voters, lagging and joint are as reported by the leader
+	lagging    []raftcore.NodeID
+	joint      bool
+	failed     []*multiraftv1.ReplicaStatus
+	corrupt    []*multiraftv1.ReplicaStatus // corrupt replicas, which are not also listed in failed
+	// Nodes whose state differs from the leader's at the same index.
+	diverged     []raftcore.NodeID
+	mostComplete *multiraftv1.ReplicaStatus // the running replica with the largest high watermark
+}
+
+// Input is the data that a [ClusterView] is built from.
+type Input struct {
+	Self    raftcore.NodeID // the node that collected the responses
+	Meta    *metadata.State
+	Version raftcore.Version // the cluster version that Self may use
+	// Nodes lists Self first, then the other registered nodes.
+	Nodes []raftcore.NodeID
+	// Responses holds the status of each node that responded.
+	Responses map[raftcore.NodeID]*multiraftv1.NodeStatusResponse
+	// ReplicaNodes returns the nodes that should have a replica of a Raft group.
+	ReplicaNodes func(raftcore.GroupID) []raftcore.NodeID
+}
+
+// NewClusterView combines the nodes' responses into the state of each Raft group.
+func NewClusterView(in Input) *ClusterView {
+	c := &ClusterView{self: in.Self, nodes: in.Meta.Nodes(), meta: in.Meta, localVersion: in.Version, responses: in.Responses}
+	byGroup := map[raftcore.GroupID][]*multiraftv1.ReplicaStatus{}
+	for _, n := range in.Nodes {
+		for _, st := range c.responses[n].GetReplicas() {
+			byGroup[raftcore.GroupID(st.GetGroupId())] = append(byGroup[raftcore.GroupID(st.GetGroupId())], st)
+		}
+	}
+	removed := func(n raftcore.NodeID) bool {
+		_, ok := c.meta.Removed(n)
+		return ok
+	}
+	count := func(g groupState) {
+		g.members = in.ReplicaNodes(g.id)
+		g = combineStatuses(g, byGroup[g.id])
+		g.removed = slices.DeleteFunc(slices.Clone(g.missing), func(n raftcore.NodeID) bool { return !removed(n) })
+		if placed, ok := c.meta.Group(g.id); ok {
+			g.placement = placed
+			g.quorumLost = g.leader == 0 && hasLostQuorum(&placed, byGroup[g.id], removed)
+		}
+		c.groups = append(c.groups, g)
+	}
+	count(groupState{id: raftcore.MetadataGroup, label: "the metadata Raft group"})
+	for _, topic := range c.meta.Topics() {
+		for i, p := range topic.GetPartitions() {
+			count(groupState{id: raftcore.GroupID(p.GetGroupId()), topic: topic.GetName(), partition: i,
+				label: fmt.Sprintf("Raft group %d (topic %s, partition %d)", p.GetGroupId(), topic.GetName(), i)})
+		}
+	}
+	for i, p := range c.meta.Coordinators().GetPartitions() {
+		count(groupState{id: raftcore.GroupID(p.GetGroupId()), topic: metadata.CoordinatorsName, partition: i,
+			label: fmt.Sprintf("Raft group %d (consumer group coordinator %d)", p.GetGroupId(), i)})
+	}
+	slices.SortFunc(c.groups, func(a, b groupState) int { return cmp.Compare(a.id, b.id) })
+	return c
+}
+
+// combineStatuses fills in g from the statuses of its replicas. If several claim to be the leader,
+// the highest term wins, because a deposed leader may not have noticed yet.
+func combineStatuses(g groupState, replicas []*multiraftv1.ReplicaStatus) groupState {
+	var leader *multiraftv1.ReplicaStatus
+	runs := map[raftcore.NodeID]bool{}
+	for _, st := range replicas {
+		if st.GetDamage() != "" {
+			g.corrupt = append(g.corrupt, st)
+		} else if st.GetFailure() != "" {
+			g.failed = append(g.failed, st)
+		}
+		if st.GetFailure() != "" {
+			continue
+		}
+		runs[raftcore.NodeID(st.GetNodeId())] = true
+		if st.GetHighWatermark() >= g.mostComplete.GetHighWatermark() {
+			g.mostComplete = st
+		}
+		if st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER && st.GetTerm() >= leader.GetTerm() {
+			leader = st
+		}
+	}
+	if leader != nil {
+		g.leader = raftcore.NodeID(leader.GetNodeId())
+		g.voters, g.lagging, g.joint = nodeIDs(leader.GetVoters()), nodeIDs(leader.GetLagging()), leader.GetJoint()
+		g.members = append(slices.Clone(g.voters), nodeIDs(leader.GetLearners())...)
+		g.diverged = divergedNodes(leader, replicas)
+	}
+	for _, n := range g.members {
+		if !runs[n] {
+			g.missing = append(g.missing, n)
+		}
+	}
+	return g
+}
+
+// hasLostQuorum reports whether a leaderless group can never elect a leader again, because too many
+// of its voters were on removed nodes. A candidate uses its own voter list, which may be newer than
+// the metadata, so every remaining replica must respond and confirm the loss.
+func hasLostQuorum(g *metadata.Group, replicas []*multiraftv1.ReplicaStatus, removed func(raftcore.NodeID) bool) bool {
+	mostGone := func(voters []raftcore.NodeID) bool {
+		left := slices.DeleteFunc(slices.Clone(voters), removed)
+		return len(left) < len(voters)/2+1
+	}
+	var current []raftcore.NodeID
+	for _, m := range g.Current {
+		current = append(current, m.Node)
+	}
+	if !mostGone(current) {
+		return false
+	}
+	for _, m := range g.Placed() {
+		if removed(m.Node) {
+			continue
+		}
+		i := slices.IndexFunc(replicas, func(st *multiraftv1.ReplicaStatus) bool { return st.GetNodeId() == uint64(m.Node) })
+		if i < 0 || replicas[i].GetFailure() != "" || !mostGone(nodeIDs(replicas[i].GetVoters())) {
+			return false
+		}
+	}
+	return true
+}
+
+func nodeIDs(numbers []uint64) []raftcore.NodeID {
+	ids := make([]raftcore.NodeID, len(numbers))
+	for i, n := range numbers {
+		ids[i] = raftcore.NodeID(n)
+	}
+	return ids
+}

@@ -1,0 +1,180 @@
+package lag
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+)
+
+// queryTimeout limits how long one round of lag queries waits for the other nodes.
+const queryTimeout = 2 * time.Second
+
+// Core is the part of dispatch.Core that lag measurement uses.
+type Core interface {
+	Node() raftcore.NodeID
+	Table() *dispatch.Table
+	View() (store.View, error)
+	Leader(raftcore.GroupID) dispatch.Leader
+	Liveness() *dispatch.Liveness
+	Time() actors.Time
+}
+
+// Cluster gives a [Monitor] access to the group coordinators and to other nodes.
+type Cluster interface {
+	// CoordinatedGroups describes the consumer groups that this node coordinates, with at most
+	// offsetsMax committed offsets in total. left is the number of groups that did not fit.
+	CoordinatedGroups(ctx context.Context, offsetsMax int) (groups []*multiraftv1.DescribeConsumerGroupResponse, left int)
+	// GroupOf returns the Raft group of a partition.
+	GroupOf(t *dispatch.Table, topic uint64, partition uint32) (raftcore.GroupID, error)
+	// ReplicaNodes returns the nodes that have a replica of a Raft group.
+	ReplicaNodes(*dispatch.Table, raftcore.GroupID) []raftcore.NodeID
+	// MeasureAt sends lag queries to another node.
+	MeasureAt(context.Context, raftcore.NodeID, *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error)
+}
+
+// Monitor measures the lag of consumer groups by querying the nodes that hold their partitions.
+type Monitor struct {
+	watch   *Watch
+	core    Core
+	cluster Cluster
+	tracer  actors.Tracer
+}
+
+// NewMonitor returns a monitor that keeps its periodic results in w. tracer may be nil.
+func NewMonitor(w *Watch, core Core, cluster Cluster, tracer actors.Tracer) *Monitor {
+	return &Monitor{watch: w, core: core, cluster: cluster, tracer: tracer}
+}
+
+// Run measures all groups once per interval, until ctx ends.
+func (mon *Monitor) Run(ctx context.Context) {
+	t := time.NewTicker(mon.watch.interval)
+	defer t.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.C:
+			mon.watch.update(mon.LookAtGroups(ctx))
+		}
+	}
+}
+
+// LookAtGroups measures the consumer groups that this node coordinates. left is the number of
+// groups that were skipped because of trackedOffsetsMax.
+func (mon *Monitor) LookAtGroups(ctx context.Context) (groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Standing, left int) {
+	groups, left = mon.cluster.CoordinatedGroups(ctx, trackedOffsetsMax)
+	return groups, mon.Measure(ctx, groups), left
+}
+
+// Measure fills in the lag of each position in groups, and its likely cause.
+func (mon *Monitor) Measure(ctx context.Context, groups []*multiraftv1.DescribeConsumerGroupResponse) []*Standing {
+	all := mon.prepareQueries(groups)
+	leaders := map[raftcore.NodeID][]*Standing{}
+	for _, st := range all {
+		if l := mon.core.Leader(st.Group); l.Node != 0 {
+			leaders[l.Node] = append(leaders[l.Node], st)
+		}
+	}
+	mon.queryNodes(ctx, leaders)
+	mon.queryNodes(ctx, mon.followerQueries(all))
+	for _, st := range all {
+		st.computeLag()
+		mon.watch.diagnose(st)
+	}
+	mon.watch.propagateSlow(all)
+	for _, g := range groups {
+		// The omitted count is not needed, because the positions list every cause.
+		g.Notes, _ = formatFindings(findingsOf(g, func(*multiraftv1.ConsumerPosition) bool { return true }))
+	}
+	return all
+}
+
+// followerQueries selects the lagging partitions whose member has not fetched from the leader, and
+// groups them by the other nodes that have a replica. A gRPC consumer keeps reading from a replica
+// that has lost leadership.
+func (mon *Monitor) followerQueries(all []*Standing) map[raftcore.NodeID][]*Standing {
+	table, others := mon.core.Table(), map[raftcore.NodeID][]*Standing{}
+	for _, st := range all {
+		if st.Answer == nil || st.Answer.GetNext() == st.Answer.GetEnd() || st.query.GetMemberId() == "" || st.Fetched >= 0 {
+			continue
+		}
+		leader := mon.core.Leader(st.Group).Node
+		for _, n := range mon.cluster.ReplicaNodes(table, st.Group) {
+			if n != leader && (n == mon.core.Node() || mon.core.Liveness().Alive(n)) {
+				others[n] = append(others[n], st)
+			}
+		}
+	}
+	return others
+}
+
+// prepareQueries returns a Standing with a lag query for each position of each group.
+func (mon *Monitor) prepareQueries(groups []*multiraftv1.DescribeConsumerGroupResponse) (all []*Standing) {
+	table := mon.core.Table()
+	for _, g := range groups {
+		members := map[string]*multiraftv1.ConsumerGroupMember{}
+		for _, m := range g.GetMembers() {
+			members[m.GetMemberId()] = m
+		}
+		for _, p := range g.GetPositions() {
+			id, err := mon.cluster.GroupOf(table, p.GetTopicId(), p.GetPartition())
+			if err != nil {
+				continue // the topic was just deleted, or is not in the local metadata yet
+			}
+			q := &multiraftv1.LagQuestion{GroupId: uint64(id), Committed: p.Committed}
+			if m := members[p.GetMemberId()]; m != nil {
+				q.MemberId, q.ClientId, q.Host = m.GetMemberId(), m.GetClientId(), hostOf(m)
+			}
+			if time.Since(time.UnixMilli(p.GetCommittedTimeMs())) < tracedAppendTTL {
+				q.ConsumerGroup, q.CommittedTimeMs = g.GetGroup(), p.GetCommittedTimeMs()
+			}
+			st := &Standing{key: lagKey{g.GetGroup(), p.GetTopicId(), p.GetPartition()}, Group: id, state: g.GetState(), Position: p, query: q, Fetched: -1}
+			mon.watch.addCachedTime(st)
+			all = append(all, st)
+		}
+	}
+	return all
+}
+
+// queryNodes sends the lag queries concurrently, in one call per node and QuestionsMax queries.
+// Queries to a node that does not respond in time get no result.
+func (mon *Monitor) queryNodes(ctx context.Context, byNode map[raftcore.NodeID][]*Standing) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	var mu sync.Mutex // guards the standings, because several nodes may report on the same one
+	for n, all := range byNode {
+		for some := range slices.Chunk(all, QuestionsMax) {
+			wg.Go(func() {
+				resp, err := mon.queryNode(ctx, n, some)
+				if err != nil || len(resp.GetAnswers()) != len(some) {
+					return
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				for i, a := range resp.GetAnswers() {
+					some[i].mergeResponse(a, resp.GetNowMs())
+				}
+			})
+		}
+	}
+	wg.Wait()
+}
+
+func (mon *Monitor) queryNode(ctx context.Context, n raftcore.NodeID, all []*Standing) (*multiraftv1.MeasureLagResponse, error) {
+	req := &multiraftv1.MeasureLagRequest{}
+	for _, st := range all {
+		req.Questions = append(req.Questions, st.query)
+	}
+	if n == mon.core.Node() {
+		return mon.MeasureHere(req)
+	}
+	return mon.cluster.MeasureAt(ctx, n, req)
+}

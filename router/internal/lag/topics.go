@@ -1,0 +1,90 @@
+package lag
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// TopicLag is a consumer group's lag on a topic. Records and Age are each the maximum over the
+// topic's partitions.
+type TopicLag struct {
+	Group, Topic string
+	Records      int64
+	Age          time.Duration
+	cause        multiraftv1.LagCause // the cause on the partition with the largest Age
+}
+
+// ConsumerLag returns the latest measured lag of the groups that this node coordinates, sorted by
+// group and topic. left is the number of groups that were skipped because of trackedOffsetsMax.
+func (w *Watch) ConsumerLag() (all []TopicLag, left int) {
+	groups, left := w.latest()
+	for _, g := range groups {
+		all = append(all, topicsOf(g)...)
+	}
+	slices.SortFunc(all, func(a, b TopicLag) int { return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Topic, b.Topic)) })
+	return all, left
+}
+
+// Ages returns the age of each group's oldest uncommitted record, in milliseconds.
+func (w *Watch) Ages() map[string]*int64 {
+	ages := map[string]*int64{}
+	groups, _ := w.latest()
+	for _, g := range groups {
+		for _, t := range topicsOf(g) {
+			if age := t.Age.Milliseconds(); ages[t.Group] == nil || *ages[t.Group] < age {
+				ages[t.Group] = &age
+			}
+		}
+	}
+	return ages
+}
+
+// FillTopics adds to each group summary the topics on which the group is lagging.
+func (w *Watch) FillTopics(groups []*multiraftv1.ConsumerGroupSummary) {
+	behind := map[string][]*multiraftv1.TopicLag{}
+	measured, _ := w.latest()
+	for _, g := range measured {
+		for _, t := range topicsOf(g) {
+			if t.Age > 0 {
+				behind[t.Group] = append(behind[t.Group], &multiraftv1.TopicLag{Topic: t.Topic, Lag: t.Records, LagMs: t.Age.Milliseconds(), Cause: t.cause})
+			}
+		}
+	}
+	for _, g := range groups {
+		g.Behind = behind[g.GetGroup()]
+	}
+}
+
+// latest returns the groups of the latest measurement, and the number of groups that it skipped.
+func (w *Watch) latest() ([]*multiraftv1.DescribeConsumerGroupResponse, int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.groups, w.skipped
+}
+
+// topicsOf aggregates a group's positions by topic. The positions must be sorted by topic.
+func topicsOf(g *multiraftv1.DescribeConsumerGroupResponse) (all []TopicLag) {
+	for _, p := range g.GetPositions() {
+		if p.LagMs == nil || len(g.GetMembers()) > 0 && isAbandoned(p) {
+			continue
+		}
+		if n := len(all); n == 0 || all[n-1].Topic != p.GetTopic() {
+			all = append(all, TopicLag{Group: g.GetGroup(), Topic: p.GetTopic()})
+		}
+		t := &all[len(all)-1]
+		if age := time.Duration(p.GetLagMs()) * time.Millisecond; age >= t.Age {
+			t.Age, t.cause = age, p.GetCause()
+		}
+		t.Records = max(t.Records, p.GetLag())
+	}
+	return all
+}
+
+// isAbandoned reports whether a group stopped consuming a partition long ago, for example because
+// it switched to another topic.
+func isAbandoned(p *multiraftv1.ConsumerPosition) bool {
+	return p.GetMemberId() == "" && time.Since(time.UnixMilli(p.GetCommittedTimeMs())) > abandonedAfter
+}

@@ -1,0 +1,123 @@
+package lag
+
+import (
+	"cmp"
+	"sync"
+	"time"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// trackedOffsetsMax limits the committed offsets that a node monitors, over all groups that it
+// coordinates.
+const trackedOffsetsMax = 50_000
+
+// Watch holds the latest lag of the consumer groups that this node coordinates, so that metrics and
+// health checks need not query other nodes. A [Monitor] updates it once per interval.
+//
+// For each lagging partition it also keeps a history, and caches the log append time of the next
+// uncommitted record, which never changes. It keeps no history for partitions without lag.
+type Watch struct {
+	interval  time.Duration
+	createdAt time.Time
+
+	mu     sync.Mutex
+	groups []*multiraftv1.DescribeConsumerGroupResponse // immutable once stored here
+	// Number of groups skipped because of trackedOffsetsMax.
+	skipped   int
+	histories map[lagKey]*history
+}
+
+// lagKey identifies a consumer group's position on one partition.
+type lagKey struct {
+	group     string
+	topic     uint64
+	partition uint32
+}
+
+// NewWatch returns a Watch with the given measurement interval. Zero selects lagInterval.
+func NewWatch(interval time.Duration) *Watch {
+	return &Watch{interval: cmp.Or(interval, lagInterval), createdAt: time.Now()}
+}
+
+// addCachedTime adds the cached log append time to a measurement, so that the leader need not read
+// it from the store again.
+func (w *Watch) addCachedTime(st *Standing) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if h := w.histories[st.key]; h != nil {
+		timed := h.nextOffset
+		st.query.Timed, st.storedAt = &timed, h.storedAt
+	}
+}
+
+// diagnose sets the likely cause of a position's lag.
+func (w *Watch) diagnose(st *Standing) {
+	p, now := st.Position, time.Since(w.createdAt)
+	if p.GetLagMs() < (normalLagIntervals * w.interval).Milliseconds() {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	h := w.histories[st.key]
+	switch {
+	case h != nil && h.isChurning(now, w.interval):
+		p.Cause = multiraftv1.LagCause_LAG_CAUSE_UNSETTLED
+	case p.GetMemberId() == "" && st.isUnconsumed(w.interval):
+		p.Cause = multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER
+	case p.GetMemberId() != "" && h != nil && h.member == p.GetMemberId():
+		v := h.diagnose(st.sample(now), st.Fetched, w.interval)
+		if p.Cause = v.cause; v.catchUpTime > 0 {
+			millis := v.catchUpTime.Milliseconds()
+			p.CatchesUpMs = &millis
+		}
+	}
+}
+
+// update replaces the previous measurement with a new one and extends the histories.
+func (w *Watch) update(groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Standing, left int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	histories := map[lagKey]*history{}
+	for _, st := range all {
+		h := w.histories[st.key]
+		if st.Answer == nil { // no leader responded, so keep the history unchanged
+			if h != nil {
+				histories[st.key] = h
+			}
+			continue
+		}
+		if st.Position.GetLag() == 0 {
+			continue
+		}
+		if member := st.Position.GetMemberId(); h == nil || h.member != member {
+			h = h.reassign(member, time.Since(w.createdAt))
+		}
+		if h.nextOffset, h.storedAt = st.Answer.GetNext(), st.storedAt; h.member != "" && st.Position.LagMs != nil {
+			h.add(st.sample(time.Since(w.createdAt)))
+		}
+		histories[st.key] = h
+	}
+	w.groups, w.skipped, w.histories = groups, left, histories
+}
+
+// propagateSlow marks all lagging partitions of a slow member as slow. A partition can look
+// stalled, or have no diagnosis yet, only because its member is busy with other partitions.
+func (w *Watch) propagateSlow(all []*Standing) {
+	type member struct{ group, id string }
+	slow := map[member]*multiraftv1.ConsumerPosition{}
+	for _, st := range all {
+		if st.Position.GetCause() == multiraftv1.LagCause_LAG_CAUSE_SLOW {
+			slow[member{st.key.group, st.Position.GetMemberId()}] = st.Position
+		}
+	}
+	for _, st := range all {
+		busy := slow[member{st.key.group, st.Position.GetMemberId()}]
+		if busy == nil || st.Position.GetLagMs() < (normalLagIntervals*w.interval).Milliseconds() {
+			continue
+		}
+		if c := st.Position.GetCause(); c != multiraftv1.LagCause_LAG_CAUSE_SLOW && c != multiraftv1.LagCause_LAG_CAUSE_UNSETTLED {
+			st.Position.Cause, st.Position.CatchesUpMs = busy.GetCause(), busy.CatchesUpMs
+		}
+	}
+}

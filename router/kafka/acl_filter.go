@@ -1,0 +1,103 @@
+package kafka
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// aclFilter selects ACLs in DescribeAcls and DeleteAcls requests. A field that is nil or ANY
+// matches every value.
+type aclFilter struct {
+	resourceType kmsg.ACLResourceType
+	name         *string
+	pattern      kmsg.ACLResourcePatternType
+	principal    *string
+	host         *string
+	operation    kmsg.ACLOperation
+	permission   kmsg.ACLPermissionType
+}
+
+// validate rejects unknown enum values, which would match nothing or too much. Resource types and
+// operations that Kafka defines but multiraftd does not support are valid and match nothing.
+func (f aclFilter) validate() error {
+	switch {
+	case f.resourceType < kmsg.ACLResourceTypeAny || f.resourceType > kmsg.ACLResourceTypeUser:
+		return invalidACL("unknown ACL resource type %d", f.resourceType)
+	case f.pattern < kmsg.ACLResourcePatternTypeAny || f.pattern > kmsg.ACLResourcePatternTypePrefixed:
+		return invalidACL("unknown ACL pattern type %d", f.pattern)
+	case f.operation < kmsg.ACLOperationAny || f.operation > kmsg.ACLOperationDescribeTokens:
+		return invalidACL("unknown ACL operation %d", f.operation)
+	case f.permission < kmsg.ACLPermissionTypeAny || f.permission > kmsg.ACLPermissionTypeAllow:
+		return invalidACL("invalid ACL permission type %d: use ALLOW or DENY", f.permission)
+	}
+	return nil
+}
+
+func (f aclFilter) matches(r acl.Rule) bool {
+	same := func(want *string, is string) bool { return want == nil || *want == is }
+	return (f.resourceType == kmsg.ACLResourceTypeAny || f.resourceType == kmsg.ACLResourceType(r.Kind)) && f.matchesPattern(r) &&
+		same(f.principal, r.Principal) && same(f.host, r.Host) &&
+		(f.operation == kmsg.ACLOperationAny || f.operation == kmsg.ACLOperation(r.Operation)) &&
+		(f.permission == kmsg.ACLPermissionTypeAny || f.permission == permissionType(r))
+}
+
+// matchesPattern compares the filter's pattern type and name with the ACL's. With pattern type
+// MATCH, it reports whether the ACL applies to a resource of the filter's name.
+func (f aclFilter) matchesPattern(r acl.Rule) bool {
+	switch {
+	case f.pattern == kmsg.ACLResourcePatternTypeMatch:
+		return f.name == nil || r.Prefixed && strings.HasPrefix(*f.name, r.Name) || !r.Prefixed && (r.Name == *f.name || r.Name == acl.Everything)
+	case f.pattern != kmsg.ACLResourcePatternTypeAny && f.pattern != patternType(r):
+		return false
+	}
+	return f.name == nil || *f.name == r.Name
+}
+
+func patternType(r acl.Rule) kmsg.ACLResourcePatternType {
+	if r.Prefixed {
+		return kmsg.ACLResourcePatternTypePrefixed
+	}
+	return kmsg.ACLResourcePatternTypeLiteral
+}
+
+func permissionType(r acl.Rule) kmsg.ACLPermissionType {
+	if r.Deny {
+		return kmsg.ACLPermissionTypeDeny
+	}
+	return kmsg.ACLPermissionTypeAllow
+}
+
+func invalidACL(format string, args ...any) error {
+	return &codedError{kerr.InvalidRequest.Code, fmt.Sprintf(format, args...)}
+}
+
+// unsupportedResourceTypes names the Kafka ACL resource types that multiraftd does not have.
+var unsupportedResourceTypes = map[kmsg.ACLResourceType]string{
+	kmsg.ACLResourceTypeTransactionalId: "transactional IDs",
+	kmsg.ACLResourceTypeDelegationToken: "delegation tokens",
+	kmsg.ACLResourceTypeUser:            "users",
+}
+
+// ruleFromCreation validates one entry of a CreateAcls request and converts it to an ACL.
+func ruleFromCreation(w kmsg.CreateACLsRequestCreation) (acl.Rule, error) {
+	r := acl.Rule{Principal: w.Principal, Host: w.Host, Operation: acl.Operation(w.Operation), Deny: w.PermissionType == kmsg.ACLPermissionTypeDeny,
+		Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Kind(w.ResourceType), Name: w.ResourceName}, Prefixed: w.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed}}
+	switch what := unsupportedResourceTypes[w.ResourceType]; {
+	case what != "":
+		return r, invalidACL("ACLs on %s are not supported", what)
+	case w.PermissionType != kmsg.ACLPermissionTypeDeny && w.PermissionType != kmsg.ACLPermissionTypeAllow:
+		return r, invalidACL("invalid ACL permission type %d: use ALLOW or DENY", w.PermissionType)
+	case w.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral && w.ResourcePatternType != kmsg.ACLResourcePatternTypePrefixed:
+		return r, invalidACL("invalid ACL pattern type %d: use LITERAL or PREFIXED", w.ResourcePatternType)
+	}
+	if err := metadata.ValidateRule(metadata.RuleProto(r)); err != nil {
+		return r, invalidACL("%v", err)
+	}
+	return r, nil
+}

@@ -1,0 +1,187 @@
+package kafka
+
+import (
+	"context"
+
+	"github.com/google/uuid"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/proto/consumerprotocol"
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/transport/guard"
+)
+
+// consumerHeartbeat serves ConsumerGroupHeartbeat, the only membership request of the consumer
+// protocol (KIP-848), in which the coordinator assigns the partitions.
+func (h *groupHandler) consumerHeartbeat(_ context.Context, c *conn, r kmsg.Request) respondFunc {
+	client := validUTF8(c.clientID)
+	return func(ctx context.Context) kmsg.Response {
+		return h.handleConsumerHeartbeat(ctx, r.(*kmsg.ConsumerGroupHeartbeatRequest), client)
+	}
+}
+
+func (h *groupHandler) handleConsumerHeartbeat(ctx context.Context, req *kmsg.ConsumerGroupHeartbeatRequest, client string) kmsg.Response {
+	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
+	if why := validateHeartbeat(req); why != "" {
+		resp.ErrorCode, resp.ErrorMessage = kerr.InvalidRequest.Code, &why
+		return resp
+	}
+	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
+	defer cancel()
+	beat := h.newConsumerHeartbeat(req, client, guard.Host(ctx))
+	if err := h.auth.checkHeartbeat(ctx, req); err != nil {
+		resp.ErrorCode, resp.ErrorMessage = codeAndMessage(err)
+		return resp
+	}
+	assigned, err := callCoordinator(ctx, h, req, req.Group, func(reply func(coordinator.Assigned, error)) coordinator.Request {
+		beat.Reply = reply
+		return beat
+	})
+	if err != nil {
+		resp.ErrorCode, resp.ErrorMessage = groupErrorCode(err), kmsg.StringPtr(err.Error())
+		return resp
+	}
+	resp.MemberID, resp.MemberEpoch, resp.HeartbeatIntervalMillis = &assigned.Member, assigned.Epoch, int32(assigned.IntervalMillis)
+	if assigned.Reads != nil {
+		resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{Topics: h.heartbeatAssignment(assigned.Reads)}
+	}
+	return resp
+}
+
+// validateHeartbeat returns Kafka's error message for a missing or invalid field, or "" if the
+// request is valid.
+func validateHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) string {
+	joins := req.MemberEpoch == coordinator.EpochJoins
+	switch {
+	case req.MemberID == "" && (req.Version > 0 || !joins):
+		return "MemberId can't be empty."
+	case joins && req.RebalanceTimeoutMillis <= 0:
+		return "RebalanceTimeoutMs must be provided in first request."
+	case joins && req.SubscribedTopicNames == nil && req.SubscribedTopicRegex == nil:
+		return "SubscribedTopicNames or SubscribedTopicRegex must be set in first request."
+	case joins && len(req.Topics) > 0:
+		return "TopicPartitions must be empty when (re-)joining."
+	case req.MemberEpoch == coordinator.EpochPauses && req.InstanceID == nil:
+		return "InstanceId can't be null."
+	case req.MemberEpoch < coordinator.EpochPauses:
+		return "MemberEpoch is invalid."
+	}
+	return ""
+}
+
+func (h *groupHandler) newConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest, client, host string) *coordinator.ConsumerHeartbeat {
+	b := &coordinator.ConsumerHeartbeat{
+		Group: req.Group, Member: validUTF8(req.MemberID), NewID: uuid.NewString(), Instance: orEmpty(req.InstanceID), Epoch: req.MemberEpoch,
+		ClientID: client, Host: "/" + host, Rack: orEmpty(req.RackID), RebalanceMillis: int64(max(0, req.RebalanceTimeoutMillis)),
+		Assignor: orEmpty(req.ServerAssignor), Pattern: req.SubscribedTopicRegex,
+	}
+	if req.SubscribedTopicNames != nil {
+		b.Topics = []string{}
+	}
+	for _, t := range req.SubscribedTopicNames {
+		b.Topics = append(b.Topics, validUTF8(t))
+	}
+	if req.Topics != nil {
+		b.Owned = []coordinator.Partition{}
+	}
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			b.Owned = append(b.Owned, coordinator.Partition{Topic: h.catalog.topicIDFromUUID(t.TopicID), Number: uint32(p)})
+		}
+	}
+	return b
+}
+
+// heartbeatAssignment groups partitions by topic UUID for a heartbeat response. The partitions of a
+// topic must be adjacent in all.
+func (h *groupHandler) heartbeatAssignment(all []coordinator.Partition) []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic {
+	topics := []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{}
+	last := uint64(0)
+	for _, p := range all {
+		if len(topics) == 0 || p.Topic != last {
+			t := kmsg.NewConsumerGroupHeartbeatResponseAssignmentTopic()
+			t.TopicID, last = h.catalog.topicUUID(p.Topic), p.Topic
+			topics = append(topics, t)
+		}
+		t := &topics[len(topics)-1]
+		t.Partitions = append(t.Partitions, int32(p.Number))
+	}
+	return topics
+}
+
+// describeConsumerGroups describes groups that use the consumer protocol (KIP-848). Clients use
+// DescribeGroups for classic groups.
+func (h *groupHandler) describeConsumerGroups(ctx context.Context, req *kmsg.ConsumerGroupDescribeRequest) kmsg.Response {
+	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
+	for _, group := range req.Groups {
+		got := kmsg.NewConsumerGroupDescribeResponseGroup()
+		d, err := h.describeGroup(ctx, req, group)
+		if err == nil && !d.Balanced {
+			err = coordinator.ErrUnknownGroup
+		}
+		if err == nil && h.auth.groupUsesHiddenTopic(ctx, d) {
+			err = errHiddenTopics
+		}
+		if got.Group, got.ErrorCode = group, groupErrorCode(err); err != nil {
+			got.ErrorMessage = kmsg.StringPtr(err.Error())
+			resp.Groups = append(resp.Groups, got)
+			continue
+		}
+		got.State, got.Epoch, got.AssignmentEpoch, got.AssignorName = d.State.String(), d.Epoch, d.Epoch, d.Protocol
+		for _, m := range d.Consumers {
+			got.Members = append(got.Members, h.describeConsumer(m, req.Version))
+		}
+		if req.IncludeAuthorizedOperations {
+			got.AuthorizedOperations = h.auth.authorizedOperations(ctx, acl.Resource{Kind: acl.Group, Name: group})
+		}
+		resp.Groups = append(resp.Groups, got)
+	}
+	return resp
+}
+
+func (h *groupHandler) describeConsumer(m *coordinatorv1.Consumer, version int16) kmsg.ConsumerGroupDescribeResponseGroupMember {
+	d := kmsg.NewConsumerGroupDescribeResponseGroupMember()
+	d.MemberID, d.InstanceID, d.RackID, d.MemberEpoch = m.GetId(), orNull(m.GetInstance()), orNull(m.GetRack()), m.GetEpoch()
+	d.ClientID, d.ClientHost, d.SubscribedTopics, d.SubscribedTopicRegex = m.GetClientId(), m.GetHost(), m.GetTopics(), orNull(m.GetPattern())
+	d.Assignment, d.TargetAssignment = h.describeAssignment(m.GetReads()), h.describeAssignment(m.GetTarget())
+	if d.MemberType = memberTypeConsumer; m.GetClassic() != nil {
+		d.MemberType = memberTypeClassic
+	}
+	return d
+}
+
+// Member types in ConsumerGroupDescribe version 1 and later: the group protocol that a member uses.
+const memberTypeClassic, memberTypeConsumer = 0, 1
+
+func (h *groupHandler) describeAssignment(all []*coordinatorv1.Assigned) kmsg.Assignment {
+	a := kmsg.NewAssignment()
+	for _, of := range all {
+		t := kmsg.NewAssignmentTopicPartition()
+		topic, _ := h.broker.Table().Meta.Topic(of.GetTopicId())
+		t.TopicID, t.Topic = h.catalog.topicUUID(of.GetTopicId()), topic.GetName()
+		for _, p := range of.GetPartitions() {
+			t.Partitions = append(t.Partitions, int32(p))
+		}
+		a.TopicPartitions = append(a.TopicPartitions, t)
+	}
+	return a
+}
+
+// asClassicMembers converts consumer-protocol members to classic ones with encoded assignments, for
+// tools that support only the classic protocol.
+func (h *groupHandler) asClassicMembers(d coordinator.Description) (all []*coordinatorv1.Member) {
+	for _, m := range d.Consumers {
+		var reads []consumerprotocol.Partitions
+		for _, of := range m.GetReads() {
+			if topic, ok := h.broker.Table().Meta.Topic(of.GetTopicId()); ok {
+				reads = append(reads, consumerprotocol.Partitions{Topic: topic.GetName(), Partitions: of.GetPartitions()})
+			}
+		}
+		all = append(all, &coordinatorv1.Member{Id: m.GetId(), Instance: m.GetInstance(), ClientId: m.GetClientId(), Host: m.GetHost(),
+			Assignment: consumerprotocol.AppendAssignment(nil, reads)})
+	}
+	return all
+}

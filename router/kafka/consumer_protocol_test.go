@@ -1,0 +1,119 @@
+package kafka_test
+
+import (
+	"context"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+func TestConsumerProtocolAssignsPartitions(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	c.createTopic("t", 6)
+	c.produceN("t", 1000)
+	ctx, cancel := context.WithCancel(c.ctx)
+	first := newReadTally(1000)
+	a, b := c.consume(ctx, first, kgo.ConsumeTopics("t"), kgo.ServerSideBalancer()), c.consume(ctx, first, kgo.ConsumeRegex(), kgo.ConsumeTopics("^t$"), kgo.ServerSideBalancer())
+	<-first.done
+	cl := c.kafkaClient()
+	describe := kmsg.NewPtrConsumerGroupDescribeRequest()
+	describe.Groups = []string{"readers"}
+	testkit.Eventually(t, "two members share all partitions", func() bool {
+		reads := 0
+		g := doRequest[*kmsg.ConsumerGroupDescribeResponse](c, cl, describe).Groups[0]
+		if g.ErrorCode != 0 || g.AssignorName != "uniform" {
+			t.Fatalf("described %+v", g)
+		}
+		for _, m := range g.Members {
+			if n := len(m.Assignment.TopicPartitions); n > 0 && len(g.Members) == 2 && m.MemberType == 1 && g.State == "Stable" {
+				reads += len(m.Assignment.TopicPartitions[0].Partitions)
+			}
+		}
+		return reads >= 6
+	})
+	must(t, a.CommitUncommittedOffsets(c.ctx))
+	must(t, b.CommitUncommittedOffsets(c.ctx))
+	cancel()
+	a.Close()
+	b.Close()
+	c.produceN("t", 10)
+	ctx, cancel = context.WithCancel(c.ctx)
+	defer cancel()
+	second := newReadTally(10)
+	c.consume(ctx, second, kgo.ConsumeTopics("t"), kgo.ServerSideBalancer())
+	<-second.done
+	second.mu.Lock()
+	defer second.mu.Unlock()
+	if len(second.seen) != 10 {
+		t.Errorf("the next member has read %v", second.seen)
+	}
+}
+
+// startMember starts a group member that commits what it has read before it releases a partition.
+// Without GreedyAutoCommit, franz-go would not commit the last poll's records when a rebalance
+// occurs between two polls.
+func (c *cluster) startMember(r *readTally, opts ...kgo.Opt) (stop func()) {
+	ctx, cancel := context.WithCancel(c.ctx)
+	cl := c.kafkaClient(append([]kgo.Opt{kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.BlockRebalanceOnPoll(), kgo.GreedyAutoCommit(), kgo.HeartbeatInterval(100 * time.Millisecond)}, opts...)...)
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		for ctx.Err() == nil {
+			cl.PollFetches(ctx).EachRecord(r.add)
+			cl.AllowRebalance()
+		}
+	}()
+	return func() {
+		cancel()
+		<-ended
+		must(c.t, cl.CommitUncommittedOffsets(c.ctx))
+		cl.Close()
+	}
+}
+
+func TestGroupMigratesBetweenProtocols(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	c.createTopic("t", 6)
+	const each, steps = 300, 7
+	r := newReadTally(each * steps)
+	classic, balanced := []kgo.Opt{kgo.Balancers(kgo.CooperativeStickyBalancer())}, []kgo.Opt{kgo.ServerSideBalancer()}
+	members := []func(){c.startMember(r, classic...), c.startMember(r, classic...), c.startMember(r, kgo.Balancers(kgo.RangeBalancer(), kgo.CooperativeStickyBalancer()))}
+	produced := 0
+	produce := func() {
+		cl := c.kafkaClient(kgo.DefaultProduceTopic("t"))
+		for range each {
+			cl.Produce(c.ctx, kgo.StringRecord(strconv.Itoa(produced)), nil)
+			produced++
+		}
+		must(t, cl.Flush(c.ctx))
+	}
+	produce()
+	for _, protocol := range [][]kgo.Opt{balanced, balanced, balanced, classic, classic, classic} {
+		members[0]()
+		members = append(members[1:], c.startMember(r, protocol...))
+		produce()
+	}
+	select {
+	case <-r.done:
+	case <-c.ctx.Done():
+		t.Errorf("%d of %d records were read", len(r.seen), produced)
+	}
+	for _, stop := range members {
+		stop()
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for v, n := range r.seen { // order does not matter
+		if n != 1 {
+			t.Errorf("%s was read %d times", v, n)
+		}
+	}
+}

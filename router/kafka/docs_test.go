@@ -1,0 +1,108 @@
+package kafka
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/router/settings"
+)
+
+var update = flag.Bool("update", false, "regenerate the tables in docs/kafka.md and docs/permissions.md")
+
+// checkDocTable compares rows with the table that starts with head in a docs page. With -update, it
+// rewrites the table instead.
+func checkDocTable(t *testing.T, page, head, rows string) {
+	t.Helper()
+	text, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	before, rest, found := strings.Cut(string(text), head)
+	if !found {
+		t.Fatalf("%s has no table that begins with %q", page, head)
+	}
+	end := 0
+	for line := range strings.Lines(rest) {
+		if !strings.HasPrefix(line, "|") {
+			break
+		}
+		end += len(line)
+	}
+	if *update {
+		if err := os.WriteFile(page, []byte(before+head+rows+rest[end:]), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	} else if rest[:end] != rows {
+		t.Errorf("%s is out of date: run go test ./router/kafka -run TestThePageOn -update\n%s", page, rows)
+	}
+}
+
+func TestThePageOnKafkaListsSupportedAPIs(t *testing.T) {
+	var want strings.Builder
+	for _, o := range supportedAPIs(new(listener)) {
+		versions := fmt.Sprintf("%d to %d", o.minVersion, o.maxVersion)
+		if o.minVersion == o.maxVersion {
+			versions = fmt.Sprint(o.minVersion)
+		}
+		fmt.Fprintf(&want, "| `%s` | %s |\n", o.key.Name(), versions)
+	}
+	checkDocTable(t, "../../docs/kafka.md", "| Request | Versions |\n|---|---|\n", want.String())
+}
+
+// formatRequiredOps formats the required operations in the ACL syntax of the docs.
+func formatRequiredOps(n requiredOps) string {
+	var own []string
+	for _, on := range []acl.Resource{{Kind: acl.Group, Name: "g"}, {Kind: acl.Topic, Name: "orders"}} {
+		if op := n.forKind(on.Kind); op != 0 {
+			own = append(own, fmt.Sprintf("`%v %v`", op, on))
+		}
+	}
+	if n.cluster == 0 {
+		return strings.Join(own, " ")
+	}
+	cluster := fmt.Sprintf("`%v %v`", n.cluster, acl.TheCluster)
+	if len(own) == 0 {
+		return cluster
+	}
+	return strings.Join(own, " ") + " or " + cluster
+}
+
+func TestThePageOnPermissionsListsKafkaACLs(t *testing.T) {
+	var want strings.Builder
+	for _, o := range supportedAPIs(new(listener)) {
+		needs := formatRequiredOps(o.required)
+		if o.required == noACLRequired {
+			needs = "none"
+		}
+		fmt.Fprintf(&want, "| `%s` | %s |\n", o.key.Name(), needs)
+	}
+	checkDocTable(t, "../../docs/permissions.md", "| Request | Permissions |\n|---|---|\n", want.String())
+}
+
+func TestThePageOnKafkaListsTopicConfigs(t *testing.T) {
+	var want strings.Builder
+	for _, part := range []struct {
+		standing settings.Standing
+		title    string
+	}{{settings.Acts, "Supported"}, {settings.Promised, "Accepted"}, {settings.Refused, "Fixed"}} {
+		names := map[string][]string{}
+		var order []string
+		for _, s := range settings.All {
+			if s.Standing != part.standing {
+				continue
+			}
+			if names[s.Means] == nil {
+				order = append(order, s.Means)
+			}
+			names[s.Means] = append(names[s.Means], "`"+s.Name+"`")
+		}
+		for _, means := range order {
+			fmt.Fprintf(&want, "| %s | %s | %s |\n", strings.Join(names[means], " "), part.title, means)
+		}
+	}
+	checkDocTable(t, "../../docs/kafka.md", "| Setting | Support | Behavior |\n|---|---|---|\n", want.String())
+}

@@ -1,0 +1,103 @@
+package kafka
+
+import (
+	"encoding/binary"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/outgoing"
+)
+
+// fetchResponse is a Fetch response whose records stay in their read buffers. The RecordBatches
+// fields of the embedded FetchResponse are ignored.
+type fetchResponse struct {
+	*kmsg.FetchResponse
+	records []broker.Records // one element per partition, in response order
+}
+
+// batches returns the record batches of all partitions. The receiver may be nil.
+func (f *fetchResponse) batches() (all [][]byte) {
+	if f == nil {
+		return nil
+	}
+	for i := range f.records {
+		all = append(all, f.records[i].Batches...)
+	}
+	return all
+}
+
+// release returns the read buffers to their pool. The response remains valid, without records.
+func (f *fetchResponse) release() {
+	for i := range f.records {
+		f.records[i].Release()
+		f.records[i] = broker.Records{}
+	}
+}
+
+// addTo encodes the response into m. For the supported versions and the fields in use, it produces
+// the same bytes as kmsg.FetchResponse.AppendTo, but does not copy the records.
+func (f *fetchResponse) addTo(m *outgoing.Message) {
+	flexible := f.IsFlexible()
+	m.Own = binary.BigEndian.AppendUint32(m.Own, uint32(f.ThrottleMillis))
+	if f.Version >= 7 {
+		m.Own = binary.BigEndian.AppendUint16(m.Own, uint16(f.ErrorCode))
+		m.Own = binary.BigEndian.AppendUint32(m.Own, uint32(f.SessionID))
+	}
+	m.Own = appendLength(m.Own, len(f.Topics), flexible)
+	records := f.records
+	for i := range f.Topics {
+		t := &f.Topics[i]
+		if flexible {
+			m.Own = appendLength(m.Own, len(t.Topic), flexible)
+		} else {
+			m.Own = binary.BigEndian.AppendUint16(m.Own, uint16(len(t.Topic)))
+		}
+		m.Own = appendLength(append(m.Own, t.Topic...), len(t.Partitions), flexible)
+		for j := range t.Partitions {
+			addPartition(m, &t.Partitions[j], records[0].Batches, f.Version, flexible)
+			records = records[1:]
+		}
+		m.Own = appendNoTags(m.Own, flexible)
+	}
+	m.Own = appendNoTags(m.Own, flexible)
+}
+
+func addPartition(m *outgoing.Message, p *kmsg.FetchResponseTopicPartition, batches [][]byte, version int16, flexible bool) {
+	m.Own = binary.BigEndian.AppendUint32(m.Own, uint32(p.Partition))
+	m.Own = binary.BigEndian.AppendUint16(m.Own, uint16(p.ErrorCode))
+	m.Own = binary.BigEndian.AppendUint64(m.Own, uint64(p.HighWatermark))
+	m.Own = binary.BigEndian.AppendUint64(m.Own, uint64(p.LastStableOffset))
+	if version >= 5 {
+		m.Own = binary.BigEndian.AppendUint64(m.Own, uint64(p.LogStartOffset))
+	}
+	m.Own = appendLength(m.Own, -1, flexible) // no aborted transactions
+	if version >= 11 {
+		m.Own = binary.BigEndian.AppendUint32(m.Own, uint32(p.PreferredReadReplica))
+	}
+	size := 0
+	for _, b := range batches {
+		size += len(b)
+	}
+	m.Own = appendLength(m.Own, size, flexible) // never -1: librdkafka cannot parse null records
+	for _, b := range batches {
+		m.Add(b)
+	}
+	m.Own = appendNoTags(m.Own, flexible)
+}
+
+// appendLength appends the length of an array or a byte string, where -1 means null. In flexible
+// versions, strings use the same encoding.
+func appendLength(dst []byte, n int, flexible bool) []byte {
+	if flexible {
+		return binary.AppendUvarint(dst, uint64(n+1))
+	}
+	return binary.BigEndian.AppendUint32(dst, uint32(n))
+}
+
+func appendNoTags(dst []byte, flexible bool) []byte {
+	if flexible {
+		return append(dst, 0)
+	}
+	return dst
+}

@@ -1,0 +1,104 @@
+package kafka_test
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/node"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// After PurgeTopicsFromClient, franz-go restarts at sequence 0 with the same producer ID and epoch.
+func TestProduceAfterSequenceRestart(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1)
+	c.createTopic("t", 1)
+	cl := c.kafkaClient()
+	for i := range 30 {
+		if i == 20 {
+			cl.PurgeTopicsFromClient("t")
+		}
+		r, err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: fmt.Append(nil, i)}).First()
+		if err != nil || r.Offset != int64(i) {
+			t.Fatalf("record %d: offset %d, %v", i, r.Offset, err)
+		}
+	}
+}
+
+// laggingViews is a store whose read views can be frozen at an earlier state.
+type laggingViews struct {
+	store.KV
+	mu     sync.Mutex
+	frozen store.View
+}
+
+type sharedView struct{ store.View }
+
+func (sharedView) Close() error { return nil }
+
+func (k *laggingViews) View() (store.View, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.frozen != nil {
+		return sharedView{k.frozen}, nil
+	}
+	return k.KV.View()
+}
+
+func (k *laggingViews) freeze() (err error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.frozen, err = k.KV.View()
+	return err
+}
+
+// A record can be acknowledged before the store's read view includes it. A Fetch at the next offset
+// must still be valid.
+func TestFetchAfterAcknowledgedRecord(t *testing.T) {
+	t.Parallel()
+	kv := &laggingViews{KV: store.NewMem()}
+	c := startCluster(t, 1, func(cfg *node.Config) { cfg.KV = kv })
+	c.createTopic("t", 1)
+	cl := c.kafkaClient()
+	must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
+	must(t, kv.freeze())
+	must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t"}).FirstErr())
+	for offset, want := range map[int64]error{2: nil, 3: kerr.OffsetOutOfRange} {
+		req := sampleRequests(t, "t")[kmsg.Fetch].(*kmsg.FetchRequest)
+		req.Topics[0].Partitions[0].FetchOffset = offset
+		got := requestFromNode[*kmsg.FetchResponse](c, cl, 1, req).Topics[0].Partitions[0]
+		if err := kerr.ErrorForCode(got.ErrorCode); !errors.Is(err, want) || want == nil && got.HighWatermark != 2 {
+			t.Errorf("offset %d: %v, high watermark %d", offset, err, got.HighWatermark)
+		}
+	}
+}
+
+// A deleted topic keeps its committed offsets. Otherwise a consumer would reset its position and
+// skip records after an undelete.
+func TestOffsetFetchOfDeletedTopic(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1)
+	c.createTopic("t", 1)
+	c.produceN("t", 100)
+	topic, err := c.goClient.Describe(c.ctx, "t", false)
+	must(t, err)
+	must(t, c.goClient.CommitOffsets(c.ctx, "t", &multiraftv1.OffsetToCommit{TopicId: topic.GetTopicId(), Offset: 40}))
+	_, err = c.goClient.DeleteTopic(c.ctx, "t")
+	must(t, err)
+	cl := c.kafkaClient()
+	testkit.Eventually(t, "the node has applied the deletion", func() bool {
+		return doRequest[*kmsg.MetadataResponse](c, cl, sampleRequests(t, "t")[kmsg.Metadata]).Topics[0].ErrorCode != 0
+	})
+	got := doRequest[*kmsg.OffsetFetchResponse](c, cl, sampleRequests(t, "t")[kmsg.OffsetFetch]).Groups[0].Topics[0].Partitions[0]
+	if got.ErrorCode != 0 || got.Offset != 40 {
+		t.Errorf("offset %d, error code %d", got.Offset, got.ErrorCode)
+	}
+}

@@ -1,0 +1,174 @@
+package kafka
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/proto/scram"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/transport/guard"
+)
+
+// session holds the authentication state of one connection and runs its SASL exchange.
+type session struct {
+	server    *Server
+	encrypted bool // the connection uses TLS
+	// caller is the client's identity, and callerCtx is the request context that carries it. Only
+	// the goroutine that reads requests changes them.
+	caller      access.Caller
+	callerCtx   context.Context
+	sasl        saslState
+	tokenExpiry time.Time // zero unless the client authenticated with an OAuth token
+	closeConn   context.CancelFunc
+}
+
+const (
+	mechanismPlain = "PLAIN" // SASL mechanism that sends the password itself
+
+	saslMessageBytesMax = 64 << 10
+	saslMessageTimeout  = 10 * time.Second // for reading a SASL message that has no Kafka header
+	// failedLoginDelay postpones the close after a failed login, to slow down password guessing.
+	failedLoginDelay = 100 * time.Millisecond
+)
+
+// saslState is the progress of a connection's SASL exchange.
+type saslState struct {
+	mechanism   string // chosen in the handshake; empty before it
+	headerless  bool   // messages have no Kafka header, as after SaslHandshake version 0
+	exchange    *scram.Exchange
+	user        *metav1.User // the user when the SCRAM exchange began; nil if unknown
+	claimedUser string       // user name sent by the client, not yet verified
+	err         error        // set when authentication fails; no more requests are read
+}
+
+// callerFromConn returns the client's identity before SASL: its host, and the common name of its
+// TLS certificate if it has one.
+func callerFromConn(c net.Conn) access.Caller {
+	var who access.Caller
+	if host, _, err := net.SplitHostPort(c.RemoteAddr().String()); err == nil {
+		who.Host = host
+	}
+	if t, ok := c.(*tls.Conn); ok {
+		if shown := t.ConnectionState().PeerCertificates; len(shown) > 0 {
+			who.User = shown[0].Subject.CommonName
+		}
+	}
+	return who
+}
+
+// mechanisms returns the SASL mechanisms that this client may use. PLAIN and OAUTHBEARER expose the
+// secret, so they are offered only over TLS or loopback. A client that sends the handshake first
+// therefore never sends a secret over the network in plaintext.
+func (s *session) mechanisms() []string {
+	all := []string{string(scram.SHA512), string(scram.SHA256)}
+	if s.encrypted || net.ParseIP(s.caller.Host).IsLoopback() {
+		all = append(all, mechanismPlain)
+		if s.server.Tokens != nil {
+			all = append(all, mechanismOAuthBearer)
+		}
+	}
+	return all
+}
+
+// handshake selects the SASL mechanism. It runs on the read goroutine, because it determines how
+// the next message is read.
+func (s *session) handshake(r kmsg.Request) respondFunc {
+	req, resp := r.(*kmsg.SASLHandshakeRequest), kmsg.NewPtrSASLHandshakeResponse()
+	resp.SupportedMechanisms = s.mechanisms()
+	switch {
+	case s.caller.Login != nil || s.sasl.mechanism != "" || !s.tokenExpiry.IsZero() && req.Mechanism != mechanismOAuthBearer:
+		resp.ErrorCode = kerr.IllegalSaslState.Code
+	case !slices.Contains(resp.SupportedMechanisms, req.Mechanism):
+		resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code
+	default:
+		s.sasl = saslState{mechanism: req.Mechanism, headerless: req.Version == 0}
+	}
+	return func(context.Context) kmsg.Response { return resp }
+}
+
+func startSASLHandshake(_ context.Context, c *conn, r kmsg.Request) respondFunc {
+	return c.session.handshake(r)
+}
+
+func startSASLAuthenticate(ctx context.Context, c *conn, r kmsg.Request) respondFunc {
+	return c.session.authenticate(ctx, r.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes)
+}
+
+// authenticate processes one SASL message before the next request is read. A failure is reported
+// once and then closes the connection.
+func (s *session) authenticate(ctx context.Context, token []byte) respondFunc {
+	resp := kmsg.NewPtrSASLAuthenticateResponse()
+	var err error
+	if resp.SASLAuthBytes, err = s.advanceSASL(token); err != nil {
+		resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, kmsg.StringPtr(err.Error())
+		s.sasl.err = fmt.Errorf("authentication failed: %w", err)
+		s.server.Gate.Note(access.Event{Who: access.Caller{User: s.sasl.claimedUser, Host: s.caller.Host}, Act: "log in", Decision: access.Refused, Why: err})
+		guard.Offend(ctx)
+	}
+	resp.SessionLifetimeMillis = s.lifetimeMillis()
+	return func(context.Context) kmsg.Response { return resp }
+}
+
+func (s *session) advanceSASL(token []byte) (reply []byte, err error) {
+	p := &s.sasl
+	switch m := scram.Mechanism(p.mechanism); {
+	case p.mechanism == "":
+		return nil, errors.New("the client must send SaslHandshake before SaslAuthenticate")
+	case p.mechanism == mechanismPlain:
+		return nil, s.authenticatePlain(token)
+	case p.mechanism == mechanismOAuthBearer:
+		return nil, s.authenticateBearer(token)
+	case p.exchange == nil:
+		if p.exchange, err = scram.Begin(m, token); err != nil {
+			return nil, err
+		}
+		p.claimedUser = p.exchange.User()
+		// Read the user before its keys, so that a concurrent password change invalidates this
+		// login.
+		p.user, _ = s.server.Broker.Table().Meta.Access().User(p.claimedUser)
+		_, keys := s.server.Passwords.Keys(p.claimedUser, m)
+		return p.exchange.Challenge(keys, rand.Text()), nil
+	}
+	reply, err = p.exchange.Finish(token)
+	if errors.Is(err, scram.ErrRefused) || err == nil && p.user == nil {
+		err = access.ErrLogin
+	}
+	if err == nil {
+		s.completeLogin(p.user)
+	}
+	return reply, err
+}
+
+// authenticatePlain checks a PLAIN message: the authorization ID, user name and password, separated
+// by zero bytes.
+func (s *session) authenticatePlain(token []byte) error {
+	parts := strings.Split(string(token), "\x00")
+	if len(parts) != 3 || parts[0] != "" && parts[0] != parts[1] {
+		return errors.New("invalid SASL PLAIN message: a user name and a password are required; the authorization ID, if set, must equal the user name")
+	}
+	s.sasl.claimedUser = parts[1]
+	user, err := s.server.Passwords.Check(parts[1], parts[2])
+	if err == nil {
+		s.completeLogin(user)
+	}
+	return err
+}
+
+// completeLogin runs all further requests as the user, until the user's password changes.
+func (s *session) completeLogin(user *metav1.User) {
+	s.sasl = saslState{}
+	s.caller.User, s.caller.Login = user.GetName(), user
+	s.callerCtx = access.With(s.callerCtx, s.caller)
+	s.server.logins.add(s, login{user: user})
+}

@@ -1,0 +1,109 @@
+package kafka_test
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/client"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// A group reads half of a topic, a Kafka client deletes the topic, and the group reads the rest
+// after an undelete.
+func TestConsumersResumeAfterUndelete(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	c.createTopic("orders", ordersPartitions)
+	_, err := c.goClient.FinalizeUpgrade(c.ctx)
+	must(t, err)
+	j := &readHistory{read: map[string][]string{}, done: make(chan struct{})}
+	values := produceOrders(c)
+	before, err := c.goClient.Describe(c.ctx, "orders", true)
+	must(t, err)
+	// A group without committed offsets would start at the end and read nothing.
+	for _, p := range before.GetPartitions() {
+		must(t, c.goClient.CommitOffsets(c.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: before.GetTopicId(), Partition: p.GetPartition()}))
+	}
+	committed := j.runMember(c.ctx, c, firstHalf)
+	req := kmsg.NewPtrDeleteTopicsRequest()
+	name := "orders"
+	req.TopicNames, req.Topics, req.TimeoutMillis = []string{name}, []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}, 20_000
+	must(t, kerr.ErrorForCode(doRequest[*kmsg.DeleteTopicsResponse](c, c.kafkaClient(), req).Topics[0].ErrorCode))
+	for _, p := range before.GetPartitions() {
+		// Otherwise a replica may see the delete and the undelete together and keep running.
+		c.awaitStopped(p.GetGroupId())
+	}
+	back, err := c.goClient.UndeleteTopic(c.ctx, client.Undelete{Name: "orders"})
+	must(t, err)
+	after, err := c.goClient.Describe(c.ctx, "orders", true)
+	must(t, err)
+	if !back.GetReady() || after.GetTopicId() != before.GetTopicId() {
+		t.Fatalf("%v, it was %v", back, before)
+	}
+	for i, p := range after.GetPartitions() {
+		if was := before.GetPartitions()[i]; p.GetHighWatermark() != was.GetHighWatermark() || p.GetTerm() <= was.GetTerm() {
+			t.Errorf("partition %d ends at %d in term %d, it was %d in term %d", i, p.GetHighWatermark(), p.GetTerm(), was.GetHighWatermark(), was.GetTerm())
+		}
+	}
+	j.finishAndVerify(c, values, committed)
+}
+
+// awaitStopped waits until no node runs a replica of a Raft group.
+func (c *cluster) awaitStopped(group uint64) {
+	c.t.Helper()
+	for id, n := range c.Nodes {
+		testkit.Eventually(c.t, fmt.Sprintf("node %d has stopped its replica of group %d", id, group), func() bool {
+			resp, err := http.Get(fmt.Sprintf("http://%s/debug/groups/%d", n.HTTPAddr(), group))
+			must(c.t, err)
+			must(c.t, resp.Body.Close())
+			return resp.StatusCode == http.StatusNotFound
+		})
+	}
+}
+
+// The consumer has read half of the topic when the topic is deleted, and commits only afterwards.
+func TestRunningConsumerSurvivesUndelete(t *testing.T) {
+	t.Parallel()
+	const records = 1000
+	c := startCluster(t, 3)
+	c.createTopic("t", 2)
+	_, err := c.goClient.FinalizeUpgrade(c.ctx)
+	must(t, err)
+	c.produceN("t", records)
+	reader, err := c.goClient.NewConsumer(c.ctx, "readers", []string{"t"}, client.ConsumerConfig{})
+	must(t, err)
+	defer reader.Close()
+	seen := map[string]int{}
+	next := func() {
+		t.Helper()
+		r, err := reader.Next(c.ctx)
+		must(t, err)
+		seen[string(r.Value)]++
+	}
+	for range records / 2 {
+		next()
+	}
+	_, err = c.goClient.DeleteTopic(c.ctx, "t")
+	must(t, err)
+	testkit.Eventually(t, "the group has revoked the partitions", func() bool {
+		must(t, reader.Commit(c.ctx))
+		group, err := c.goClient.DescribeConsumerGroup(c.ctx, "readers")
+		must(t, err)
+		return len(group.GetMembers()[0].GetPartitions()) == 0
+	})
+	_, err = c.goClient.UndeleteTopic(c.ctx, client.Undelete{Name: "t"})
+	must(t, err)
+	for len(seen) < records {
+		next()
+	}
+	for v, n := range seen {
+		if n != 1 {
+			t.Errorf("%s was read %d times", v, n)
+		}
+	}
+}
