@@ -79,7 +79,7 @@ func (n *testNode) SendSnapshot(to raftcore.NodeID, s *actors.SnapshotSource) {
 }
 
 func (n *testNode) NowMillis() int64 {
-	if n.panics.Load() && bytes.Contains(debug.Stack(), []byte("(*appends).propose(")) {
+	if n.panics.Load() && bytes.Contains(debug.Stack(), []byte("(*proposer).propose(")) {
 		panic("planted")
 	}
 	return time.Now().UnixMilli()
