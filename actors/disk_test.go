@@ -77,7 +77,7 @@ func TestFollowerSkipsRedundantCommitAck(t *testing.T) {
 	}{
 		{"two entries", &raftv1.Envelope{Term: 5, Index: 1, LogTerm: 1, Commit: 1, Entries: entries}, 1},
 		{"the first is committed", &raftv1.Envelope{Term: 5, Index: 3, LogTerm: 5, Commit: 2}, 0},
-		{"the leader has not heard, and asks again", &raftv1.Envelope{Term: 5, Index: 3, LogTerm: 5, Commit: 2}, 1},
+		{"the leader retries after a lost response", &raftv1.Envelope{Term: 5, Index: 3, LogTerm: 5, Commit: 2}, 1},
 		{"the leader of another term has news", &raftv1.Envelope{Term: 6, Index: 3, LogTerm: 5, Commit: 3}, 1},
 	} {
 		step.sent.Type = raftv1.MessageType_MESSAGE_TYPE_APPEND

@@ -33,7 +33,7 @@ func TestCoordinatorCommitWaitsForQuorum(t *testing.T) {
 	r.post(got.commit())
 	out := r.run()
 	if len(got.errs) > 0 {
-		t.Fatalf("answered %v before anybody else has it", got.errs)
+		t.Fatalf("got response %v before the entry was replicated", got.errs)
 	}
 	r.post(ack(onlyMessage(t, out, raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.run()
@@ -49,7 +49,7 @@ func TestCoordinatorNonLeaderRejectsRequests(t *testing.T) {
 	r.run()
 	var not *NotLeaderError
 	if len(got.errs) != 1 || !errors.As(got.errs[0], &not) {
-		t.Errorf("a follower says %v", got.errs)
+		t.Errorf("follower returned %v, want NotLeaderError", got.errs)
 	}
 }
 
@@ -99,12 +99,12 @@ func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
 	surveyed := false
 	r.post(&Coordinate{Request: &coordinator.Survey{Reply: func(coordinator.Surveyed, error) { surveyed = true }}})
 	if r.run(); !surveyed {
-		t.Error("who looks time and again has it ask, and so wakes a quiet group")
+		t.Error("Survey waits for a leadership check, which would wake a quiesced group")
 	}
 	r.post(beat)
 	ask := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
 	if len(got.errs) != 1 {
-		t.Fatalf("nobody has confirmed that it leads, and it answers %v", got.errs)
+		t.Fatalf("got responses %v before leadership was confirmed", got.errs)
 	}
 	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: ask.Term, Context: ask.Context}))
 	if r.run(); len(got.errs) != 2 || !errors.Is(got.errs[1], coordinator.ErrUnknownMember) {

@@ -77,7 +77,7 @@ func TestQuiesceRecoversFromLostCommitUpdate(t *testing.T) {
 	term := g.nodes[1].status().Term
 	g.tick(1)
 	if !g.nodes[1].status().Quiet || g.nodes[3].status().Quiet {
-		t.Fatalf("quiet: leader %v, who has not heard of the commit %v", g.nodes[1].status().Quiet, g.nodes[3].status().Quiet)
+		t.Fatalf("quiesced: leader %v, follower that missed the commit %v; want true, false", g.nodes[1].status().Quiet, g.nodes[3].status().Quiet)
 	}
 	g.tick(ElectionTicksDefault - 2)
 	if st := g.nodes[3].status(); !g.allQuiesced() || st.Term != term || st.Commit != g.nodes[1].status().Commit {
@@ -217,7 +217,7 @@ func TestQuiescedLeaderWakesOnSuspect(t *testing.T) {
 	g.nodes[1].post(&Suspect{Node: 9}) // node 9 is not a member
 	g.run()
 	if !g.nodes[1].status().Quiet {
-		t.Error("a stranger wakes it")
+		t.Error("a message from an unknown peer woke the group")
 	}
 	g.nodes[1].post(&Suspect{Node: 3})
 	g.tick(3 * ElectionTicksDefault)
@@ -277,7 +277,7 @@ func TestQuiescedLeaderIgnoresLateResponses(t *testing.T) {
 		answer(&raftv1.GroupHeartbeat{Term: term})
 	}
 	if !g.allQuiesced() || leader.core.Stepped.Load() != stepped+3 {
-		t.Fatal("an answer to what was said before wakes the group, or is not taken")
+		t.Fatal("a response to an earlier message woke the group or was not stepped")
 	}
 	// A late response for a read that other members have confirmed.
 	answer(&raftv1.GroupHeartbeat{Term: term, Context: make([]byte, 8)})

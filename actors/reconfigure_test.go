@@ -98,7 +98,7 @@ func TestTransferWaitsForPendingAppends(t *testing.T) {
 		t.Fatalf("the append before it: %+v", early[0])
 	}
 	if late[0].ended || end.ended {
-		t.Fatal("ended before anybody has taken over")
+		t.Fatal("request ended before a new leader took over")
 	}
 	r.takeOver()
 	if !end.ended || end.err != nil || end.to != 2 || r.status().Transfer != 0 {
@@ -161,12 +161,12 @@ func TestTransferRejectsInvalidRequests(t *testing.T) {
 	silent, unknown, old := r.transfer(Transfer{To: 3}), r.transfer(Transfer{To: 9}), r.transfer(Transfer{To: 2, Term: term - 1})
 	r.run()
 	if !errors.Is(silent.err, ErrNoSuccessor) || !errors.Is(unknown.err, ErrNoSuccessor) || !errors.As(old.err, &not) {
-		t.Fatalf("to a silent one: %v; to a stranger: %v; in an old term: %v", silent.err, unknown.err, old.err)
+		t.Fatalf("transfer to an unresponsive node: %v; to an unknown node: %v; in an old term: %v", silent.err, unknown.err, old.err)
 	}
 	first, same, other, best := r.transfer(Transfer{To: 2}), r.transfer(Transfer{Replica: 2, Term: term}), r.transfer(Transfer{To: 3}), r.transfer(Transfer{})
 	r.run()
 	if !errors.Is(other.err, ErrTransferUnderWay) || first.ended || same.ended || best.ended {
-		t.Fatalf("while one is under way: %v, %+v, %+v", other.err, first, same)
+		t.Fatalf("during another transfer: %v, %+v, %+v", other.err, first, same)
 	}
 	r.system.Root.Stop(r.replica)
 	late := r.transfer(Transfer{To: 2})
@@ -241,7 +241,7 @@ func TestTransferPicksReturnedNodeLast(t *testing.T) {
 	}
 	r.actor.cfg.Returned = func(raftcore.NodeID) bool { return true }
 	if to := r.actor.leaderTransfer.successor([]raftcore.NodeID{2}); to != 3 {
-		t.Errorf("nobody else is left: to replica %d, want 3", to)
+		t.Errorf("with no other candidate: got successor %d, want 3", to)
 	}
 }
 
@@ -281,7 +281,7 @@ func TestReconfigureMakesOneChangeAtATime(t *testing.T) {
 		t.Fatalf("%d changes: %+v", r.counters.Changes.Load(), r.status())
 	}
 	if r.tickAndCollect(20); r.counters.Changes.Load() != 3 {
-		t.Fatalf("%d changes: it goes on at its target", r.counters.Changes.Load())
+		t.Fatalf("got %d membership changes, want 3: the target is already reached", r.counters.Changes.Load())
 	}
 }
 

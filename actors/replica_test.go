@@ -219,12 +219,12 @@ func TestWaitReadableWakesAfterCommit(t *testing.T) {
 	r.post(ms...)
 	app := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	if len(done) != 0 {
-		t.Fatal("told before the record is committed")
+		t.Fatal("waiter notified before the record was committed")
 	}
 	r.post(ack(app))
 	r.run()
 	if len(done) != 1 || <-done != nil || len(gone) != 0 {
-		t.Fatalf("told: %d, canceled one told: %d", len(done), len(gone))
+		t.Fatalf("got %d notifications and %d for the canceled waiter, want 1 and 0", len(done), len(gone))
 	}
 }
 

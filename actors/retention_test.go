@@ -174,7 +174,7 @@ func TestRetentionFollowsRetainMessage(t *testing.T) {
 	r.now = 1 << 40
 	r.tick(2 * testRetentionTicks)
 	if r.status().LogStart != 0 {
-		t.Fatal("records went that are kept for good")
+		t.Fatal("records were deleted despite unlimited retention")
 	}
 	r.post(&Retain{partition.Retention{Bytes: int64(2 * len(batchOf(1)))}})
 	r.tick(2 * testRetentionTicks)

@@ -57,7 +57,7 @@ func TestSettingsStaleResponseIsIgnored(t *testing.T) {
 	end := &readErrorReply{err: errPending}
 	r.post(&RenewSettings{Reply: end}, &Settings{Question: 1})
 	r.tick(5 * testRetentionTicks)
-	r.wantLogStart("it was told to ask again", 0)
+	r.wantLogStart("after RenewSettings", 0)
 	if end.err != nil || !slices.Equal(*questions, []uint64{1, 2}) {
 		t.Errorf("%v, it asked %v", end.err, *questions)
 	}
@@ -76,7 +76,7 @@ func TestSettingsRenewalWaitsForTruncation(t *testing.T) {
 	end := &readErrorReply{err: errPending}
 	r.post(&RenewSettings{Reply: end})
 	out = append(out, r.run()...)
-	r.wantLogStart("the truncation is under way", 0)
+	r.wantLogStart("truncation in progress", 0)
 	if !r.actor.retention.truncating || !errors.Is(end.err, errPending) {
 		t.Fatalf("truncating %v, and the answer is %v", r.actor.retention.truncating, end.err)
 	}

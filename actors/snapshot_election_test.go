@@ -34,6 +34,6 @@ func TestSnapshotAnnouncedAtElectionSurvives(t *testing.T) {
 	r.post(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term + 1}))
 	r.run()
 	if !sent[0].cancelled.Load() || len(r.actor.snapshotsOut.sending) != 0 {
-		t.Error("it goes on though its term is over")
+		t.Error("snapshot transfer continues after its term ended")
 	}
 }

@@ -113,7 +113,7 @@ func TestSnapshotInitializesEmptyReplica(t *testing.T) {
 	joiner := g.add(4, b)
 	g.tick(100)
 	if st := joiner.status(); st.Role != raftcore.Follower || st.Term != 0 {
-		t.Fatalf("before it was told anything: %+v", st)
+		t.Fatalf("status before any message: got %+v, want a follower in term 0", st)
 	}
 	g.nodes[1].post(&SetTarget{Target: raftcore.Target{ID: 1, Voters: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}, Learners: map[raftcore.ReplicaID]raftcore.NodeID{4: 4}}})
 	resp := g.awaitSnapshot().finish()
@@ -144,7 +144,7 @@ func TestSnapshotResumesAtNextOffset(t *testing.T) {
 	}
 	for name, offset := range map[string]uint64{"a chunk that came before": where - uint64(len(data)), "one too far": where + 1} {
 		if a := c.send(offset, data, false); a.Err != nil || a.Snapshot == nil || a.Snapshot.GetSuccess() || a.Snapshot.GetNextOffset() != where {
-			t.Fatalf("%s: %+v, want to go on at %d", name, a, where)
+			t.Fatalf("%s: got %+v, want next offset %d", name, a, where)
 		}
 	}
 	if a := c.send(where, nil, false); a.Err != nil || a.Snapshot != nil {
@@ -223,7 +223,7 @@ func TestSnapshotInvalidRequestStagesNothing(t *testing.T) {
 		want  raftcore.Reason
 	}{
 		"for another replica":        {func(r *raftv1.InstallSnapshotRequest) { r.Header.ToReplica = 2 }, raftcore.ReasonTo},
-		"from a stranger":            {func(r *raftv1.InstallSnapshotRequest) { r.Header.FromReplica, r.LeaderId = 9, 9 }, raftcore.ReasonNode},
+		"from an unknown peer":       {func(r *raftv1.InstallSnapshotRequest) { r.Header.FromReplica, r.LeaderId = 9, 9 }, raftcore.ReasonNode},
 		"from another node's":        {func(r *raftv1.InstallSnapshotRequest) { r.Header.FromReplica, r.LeaderId = 2, 2 }, raftcore.ReasonNode},
 		"a leader by another name":   {func(r *raftv1.InstallSnapshotRequest) { r.LeaderId = 2 }, raftcore.ReasonLeaderID},
 		"term 0":                     {func(r *raftv1.InstallSnapshotRequest) { r.Term = 0 }, raftcore.ReasonTerm},
@@ -294,7 +294,7 @@ func TestSnapshotIgnoredByRaftIsDropped(t *testing.T) {
 	m.wantOneGeneration(1)
 	c.end(a)
 	if s := g.nodes[1].status(); s.Role == raftcore.Leader {
-		t.Fatalf("a leader that was told of term %d leads on: %+v", term, s)
+		t.Fatalf("leader did not step down after seeing term %d: %+v", term, s)
 	}
 }
 
@@ -307,7 +307,7 @@ func TestSnapshotStagingDeletedOnRestart(t *testing.T) {
 	g.nodes[3].wantOneGeneration(1)
 	a := c.next()
 	if a.Err != nil || a.Snapshot.GetNextOffset() != 0 || a.Snapshot.GetSuccess() {
-		t.Fatalf("%+v, want to begin anew", a)
+		t.Fatalf("got %+v, want a restart at offset 0", a)
 	}
 	c.chunk, c.offset = 0, 0
 	if resp := c.finish(); !resp.GetSuccess() {

@@ -40,9 +40,9 @@ func TestAppendWaitsForVoterClocks(t *testing.T) {
 		waits       bool
 		err         error
 	}{
-		{"nobody was heard, and then somebody is", Time{}, Time{Millis: 5, Known: true, Agreed: true}, 3, true, nil},
-		{"nobody is heard", Time{}, Time{}, 10, true, ErrNoTime},
-		{"two are apart, and a third tells which is right", Time{Millis: 9, Known: true}, Time{Millis: 5, Known: true, Agreed: true}, 3, true, nil},
+		{"peer clock arrives late", Time{}, Time{Millis: 5, Known: true, Agreed: true}, 3, true, nil},
+		{"no peer clock arrives", Time{}, Time{}, 10, true, ErrNoTime},
+		{"a third clock resolves a disagreement", Time{Millis: 9, Known: true}, Time{Millis: 5, Known: true, Agreed: true}, 3, true, nil},
 		{"two are apart, and there is no third", Time{Millis: 9, Known: true}, Time{Millis: 9, Known: true}, 10, true, nil},
 		{"all are apart", Time{Millis: 9, Known: true, Final: true}, Time{}, 0, false, nil},
 	} {

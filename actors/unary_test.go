@@ -155,6 +155,6 @@ func TestPanicFailsQueuedRequestsAsStopped(t *testing.T) {
 		t.Fatalf("never in the log: %+v", queued[0])
 	}
 	if later[0].ended { // the actor is gone; the router's dead-letter handler fails such requests
-		t.Fatalf("answered by nobody: %+v", later[0])
+		t.Fatalf("request ended although the actor is gone: %+v", later[0])
 	}
 }

@@ -39,7 +39,7 @@ func wantWrongCluster(t *testing.T, err error) {
 	}
 	for _, words := range []string{`belongs to cluster "another"`, `for cluster "6f1b0a52-`, "addresses now belong to a different cluster"} {
 		if !strings.Contains(err.Error(), words) {
-			t.Errorf("%q does not say %q", err, words)
+			t.Errorf("error %q does not contain %q", err, words)
 		}
 	}
 }
@@ -109,7 +109,7 @@ func TestReaderFailsOnWrongCluster(t *testing.T) {
 	appendNumbers(t, newTestProducer(t, other, "users", ProducerConfig{}), 0, 20)
 	rec, err := r.Next(testContext(t))
 	if err == nil {
-		t.Fatalf("it goes on with %q at %d", rec.Value, rec.Offset)
+		t.Fatalf("got record %q at offset %d, want an error", rec.Value, rec.Offset)
 	}
 	wantWrongCluster(t, err)
 	_, err = c.ListTopics(testContext(t))
@@ -244,7 +244,7 @@ func TestClientAcceptsMissingClusterID(t *testing.T) {
 	}
 	cluster.SetID("another")
 	if _, err := c.ListTopics(testContext(t)); !errors.Is(err, WrongCluster) {
-		t.Errorf("%v after a name had been heard", err)
+		t.Errorf("got %v after the cluster ID was learned, want WrongCluster", err)
 	}
 }
 

@@ -189,7 +189,7 @@ func TestCompressedBatchKeepsTraceparent(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(sent.items) != 1 || sent.items[0].GetTraceparent() != sampled {
-		t.Errorf("the node is told of %v", sent.items)
+		t.Errorf("sent items %v, want one with the sampled traceparent", sent.items)
 	}
 }
 

@@ -23,10 +23,10 @@ func TestConsumerGroupCommitAndDelete(t *testing.T) {
 	d.Members = append(d.Members, &multiraftv1.ConsumerGroupMember{MemberId: "m"})
 	cluster.SetConsumerGroup(d)
 	if err := c.CommitOffsets(ctx, "g", &multiraftv1.OffsetToCommit{TopicId: 1}); !errors.Is(err, ConsumerGroupInUse) {
-		t.Errorf("committed while somebody reads: %v", err)
+		t.Errorf("commit for an active group: got %v, want ConsumerGroupInUse", err)
 	}
 	if err := c.DeleteConsumerGroup(ctx, "g"); !errors.Is(err, ConsumerGroupInUse) {
-		t.Errorf("deleted while somebody reads: %v", err)
+		t.Errorf("deleting an active group: got %v, want ConsumerGroupInUse", err)
 	}
 	d.Members = nil
 	cluster.SetConsumerGroup(d)

@@ -179,7 +179,7 @@ func TestConsumerRejoinsAfterRemoval(t *testing.T) {
 		t.Errorf("Commit: %v", err)
 	}
 	if r, err := k.Next(testContext(t)); err != nil || r.Offset != 10 {
-		t.Errorf("after %d records it goes on at %d: %v", all.total(), r.Offset, err)
+		t.Errorf("after %d records: got offset %d, %v; want offset 10", all.total(), r.Offset, err)
 	}
 	for all.total() < 100 {
 		all.consumeOne(t, k)

@@ -85,7 +85,7 @@ func TestErrorResponseEndsOutage(t *testing.T) {
 		t.Fatal(err)
 	}
 	if since, due, _ := c.addrs.checkOutage(testEpoch.Add(time.Hour)); !since.IsZero() || due {
-		t.Errorf("silent since %v though a node has said that there is no such topic", since)
+		t.Errorf("outage reported since %v although a node responded that the topic does not exist", since)
 	}
 }
 
@@ -159,7 +159,7 @@ func TestReaderSkipTruncated(t *testing.T) {
 			t.Errorf("behind offset %d: %v, %v", first.Offset, second, err)
 		}
 		if skips && (err != nil || from != first.Offset+1 || next != from+1 || second.Offset != next) {
-			t.Errorf("behind offset %d: offset %d, %v, told of %d to %d", first.Offset, second.Offset, err, from, next)
+			t.Errorf("after offset %d: got offset %d, %v, reported gap %d to %d", first.Offset, second.Offset, err, from, next)
 		}
 		if err := r.Close(); err != nil {
 			t.Error(err)

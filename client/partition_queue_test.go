@@ -247,14 +247,14 @@ func TestQueueReportsAgeOfMaybeStored(t *testing.T) {
 	qt.now = qt.now.Add(time.Minute)
 	qt.want("sent again", len(qt.sendAll()), 1)
 	if ago := b.firstSentAgo(qt.now); ago != nil {
-		t.Fatalf("nothing was stored, and it says %d ms", *ago)
+		t.Fatalf("firstSentAgo = %d ms, want nil because nothing was stored", *ago)
 	}
 	for minutes := range uint64(3) {
 		qt.q.handleError(b, appendError(OutcomeUnknown, 0), qt.now)
 		qt.now = qt.now.Add(time.Minute)
 		qt.want("sent again", len(qt.sendAll()), 1)
 		if ago := b.firstSentAgo(qt.now); ago == nil || *ago != (minutes+2)*60_000 {
-			t.Fatalf("after %d minutes it says %v", minutes+2, ago)
+			t.Fatalf("after %d minutes: firstSentAgo = %v", minutes+2, ago)
 		}
 	}
 	qt.q.handleError(b, appendError(UnknownProducer, 0), qt.now)
@@ -318,7 +318,7 @@ func TestQueueRetriesGapFromPredecessor(t *testing.T) {
 	q.handleError(batches[1], gap, now)
 	q.endStall()
 	if batches[1].completed {
-		t.Fatalf("failed for good: %v", batches[1].ack.Err)
+		t.Fatalf("batch failed permanently: %v", batches[1].ack.Err)
 	}
 	b := q.next(now, 5)
 	if b != batches[1] {

@@ -106,7 +106,7 @@ func TestRollingEnableTLSAndAuthorization(t *testing.T) {
 	must(t, err)
 	defer stranger.Close()
 	if _, err := stranger.Describe(l.ctx, "t", false); !errors.Is(err, client.NotAllowed) {
-		t.Errorf("a stranger is told %v", err)
+		t.Errorf("unauthorized client: got %v, want NotAllowed", err)
 	}
 	l.wantAllRecords()
 }
@@ -127,7 +127,7 @@ func TestAuthorizationEnforcedFromBootstrap(t *testing.T) {
 	n := startNode(t, withAuthorization)
 	c := openClient(t, client.Config{Addrs: []string{n.ClientAddr()}})
 	if _, _, err := c.CreateTopic(ctx, "t", 1, 1); !errors.Is(err, client.NotAllowed) || !strings.Contains(err.Error(), "User:ANONYMOUS is not authorized to create topic:t") {
-		t.Errorf("nobody is told %v", err)
+		t.Errorf("anonymous client: got %v, want NotAllowed", err)
 	}
 	awaitFirstUser(t, n)
 	if _, err := n.passwords.Check("root", "secret"); err != nil {

@@ -43,7 +43,7 @@ func TestCloseStopsAllStoreUse(t *testing.T) {
 				proposeMetadata(n)
 				<-n.Done()
 				if !errors.Is(n.Err(), errBroken) {
-					t.Errorf("the node says %v", n.Err())
+					t.Errorf("Err() = %v, want errBroken", n.Err())
 				}
 			}
 			if err := n.Close(); err != nil {

@@ -21,7 +21,7 @@ func TestConnectionLimitFromMemoryAndFiles(t *testing.T) {
 	}
 	own := Config{ClientConnectionsMax: 7}
 	if got := own.connectionsMax(); got != 7 {
-		t.Errorf("%d, want what the setting says", got)
+		t.Errorf("connectionsMax() = %d, want the configured 7", got)
 	}
 }
 

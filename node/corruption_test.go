@@ -105,7 +105,7 @@ func (r *corruptionCluster) wantAllRecords(topic string) {
 func (r *corruptionCluster) corruptAndAwaitReplacement(id raftcore.NodeID, g raftcore.GroupID, detect func()) {
 	r.t.Helper()
 	high := r.status(id, g).HighWatermark
-	testkit.Eventually(r.t, "appends go on", func() bool { return r.status(id, g).HighWatermark >= high+50 })
+	testkit.Eventually(r.t, "appends continue", func() bool { return r.status(id, g).HighWatermark >= high+50 })
 	old := r.status(id, g).Replica
 	if n, err := r.disks[id].Rot(g, rot.Entry); n == 0 || err != nil {
 		r.t.Fatalf("%d entries are lost: %v", n, err)
@@ -243,13 +243,13 @@ func TestCorruptMetadataStopsNode(t *testing.T) {
 	select {
 	case <-r.Nodes[2].Done():
 	case <-r.ctx.Done():
-		t.Fatal("it goes on")
+		t.Fatal("the node did not stop")
 	}
 	wantOut := func(err error) {
 		t.Helper()
 		var storage *StorageError
 		if !errors.As(err, &storage) || !strings.Contains(err.Error(), rot.File) || !strings.Contains(err.Error(), "mrctl node remove 2 --force, then multiraftd start") {
-			t.Errorf("it says %v", err)
+			t.Errorf("got %v, want a StorageError with the file name and the remedy", err)
 		}
 	}
 	wantOut(r.Nodes[2].Err())
@@ -281,6 +281,6 @@ func TestCorruptSoleReplicaKeepsServing(t *testing.T) {
 	must(t, err)
 	want := fmt.Sprintf("the replica of Raft group %d (topic t, partition 0) on node %d is corrupt: %s", g, id, rot.File)
 	if !slices.ContainsFunc(health.GetReasons(), func(h *multiraftv1.HealthReason) bool { return h.GetWhat() == want }) {
-		t.Errorf("health says %v, not %q", health.GetReasons(), want)
+		t.Errorf("got health reasons %v, want %q", health.GetReasons(), want)
 	}
 }

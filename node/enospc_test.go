@@ -113,7 +113,7 @@ func appendUntilFailure(ctx context.Context, t *testing.T, n *Node, c *client.Cl
 			select {
 			case <-n.Done():
 			case <-ctx.Done():
-				t.Fatalf("an append failed, the node goes on: %v", err)
+				t.Fatalf("the node kept running after a failed append: %v", err)
 			}
 		}
 	}

@@ -56,7 +56,7 @@ func TestFrameLimiterIsolatesPeers(t *testing.T) {
 		<-time.After(time.Second) // wait for the unknown peers' rate limit, on synctest's clock
 		synctest.Wait()
 		if through.Load() != 13 {
-			t.Fatal("the other stranger's frame did not go through")
+			t.Fatal("the frame of the other unknown peer did not go through")
 		}
 		for _, all := range [][]func(){done[1][1:], done[2], done[12]} {
 			for _, f := range all {
@@ -147,7 +147,7 @@ func TestFrameLimiterThrottlesUnknownPeers(t *testing.T) {
 			i.Frame(11+n%2, frameOf(unknownPeersBytesPerSecond/10))
 		}
 		if d := time.Since(began); d < 2*time.Second || d > 2*time.Second+time.Millisecond*10 {
-			t.Errorf("two seconds' worth of strangers' frames took %v", d)
+			t.Errorf("frames from unknown peers took %v, want 2s", d)
 		}
 		ctx, stop := context.WithCancel(t.Context())
 		i.ctx = ctx

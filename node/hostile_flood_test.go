@@ -44,7 +44,7 @@ type flood struct {
 
 func floods() []flood {
 	return []flood{
-		{"connections that never say what they want", 64, floodSilentConnections},
+		{"connections that never send a request", 64, floodSilentConnections},
 		{"a million unknown groups in frames", 64, floodUnknownGroups},
 		{"frames of which everything is refused", 64, floodRefusedFrames},
 		{"10000 streams on one connection", 64, floodOneConnection},
@@ -55,7 +55,7 @@ func floods() []flood {
 		{"requests of empty elements", 256, floodEmptyItems},
 		{"small requests that inflate", 256, floodCompressionBombs},
 		{"readers that take nothing", 128, floodSlowReaders},
-		{"append streams whose results nobody takes", fullOr[int64](320, 128), floodUnreadAppendResults},
+		{"append streams whose results are never read", fullOr[int64](320, 128), floodUnreadAppendResults},
 		{"headers", 64, floodHeaders},
 		{"pings", 64, floodPings},
 	}

@@ -242,5 +242,5 @@ func TestHostileInputMatchesTable(t *testing.T) {
 			t.Errorf("node %d: %d replicas have failed", id, n)
 		}
 	}
-	t.Logf("%d rows, %d answered as they say, the hash chains unchanged after %d", total, refused+more, unchanged+moreUnchanged)
+	t.Logf("%d rows, %d with the documented response, hash chains unchanged after %d", total, refused+more, unchanged+moreUnchanged)
 }

@@ -75,8 +75,8 @@ func TestHTTPEndpointsEnforceACLs(t *testing.T) {
 		{"root by password", nobody, "root:secret", map[string]int{"/metrics": 200, "/debug/groups": 200, "/debug/pprof/cmdline": 200}},
 		{"a wrong password", nobody, "root:wrong", map[string]int{"/metrics": 401}},
 		{"root by certificate", root, "", map[string]int{"/metrics": 200, "/debug/pprof/cmdline": 200}},
-		{"who may see all", ada, "", map[string]int{"/metrics": 200, "/debug/groups/1": 200, "/debug/pprof/cmdline": 403}},
-		{"who may nothing", eve, "", map[string]int{"/readyz": 200, "/metrics": 403, "/debug/groups": 403}},
+		{"user with full read access", ada, "", map[string]int{"/metrics": 200, "/debug/groups/1": 200, "/debug/pprof/cmdline": 403}},
+		{"user without permissions", eve, "", map[string]int{"/readyz": 200, "/metrics": 403, "/debug/groups": 403}},
 	} {
 		for path, want := range tc.want { // in any order
 			if got := getStatus(t, tc.with, "https://"+n.HTTPAddr()+path, tc.login); got != want {

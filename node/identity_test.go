@@ -62,7 +62,7 @@ func TestStartRejectsUnrelatedDirectory(t *testing.T) {
 				t.Errorf("%v, want a refusal that names what is there", err)
 			}
 			if mine, err := os.ReadFile(filepath.Join(dir, reserveFile)); err != nil || string(mine) != "mine" {
-				t.Errorf("a file of somebody else's has %d bytes now, %v", len(mine), err)
+				t.Errorf("an unrelated file was changed: %d bytes, %v", len(mine), err)
 			}
 		})
 	}
@@ -116,7 +116,7 @@ func TestAdvertiseKeepsHostAndUsesBoundPort(t *testing.T) {
 	defer n.Close()
 	for told, lis := range map[string]net.Listener{n.cfg.AdvertiseClient: n.clientLis, n.cfg.AdvertisePeer: n.peerLis} {
 		if want := fmt.Sprintf("localhost:%d", lis.Addr().(*net.TCPAddr).Port); told != want {
-			t.Errorf("others are told %s, want %s", told, want)
+			t.Errorf("advertised address = %s, want %s", told, want)
 		}
 	}
 }
@@ -212,7 +212,7 @@ func TestProbesLiveButNotReadyInBootstrap(t *testing.T) {
 		}
 		if conn, err := net.Dial("tcp", cfg.ClientAddr); err == nil {
 			conn.Close()
-			t.Error("clients are let in and nobody answers them")
+			t.Error("the client port accepts connections that are never served")
 		}
 		cancel()
 	}}, nil))

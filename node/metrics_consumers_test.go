@@ -17,6 +17,6 @@ func TestCountGroupsWithoutLagMetrics(t *testing.T) {
 		t.Errorf("%d are missing where there is room for all", n)
 	}
 	if n := countGroupsWithoutLag(all, 7); n != 3+7 {
-		t.Errorf("%d are missing, want 3 without room and 7 that nobody has looked at", n)
+		t.Errorf("got %d groups without lag, want 3 over the limit and 7 not yet surveyed", n)
 	}
 }

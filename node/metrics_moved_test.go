@@ -68,7 +68,7 @@ type faultKV struct {
 	failCommits atomic.Bool
 }
 
-var errInjected = errors.New("the test says so")
+var errInjected = errors.New("injected error")
 
 func (k *faultKV) Commit(b *store.Batch, sync bool) error {
 	if held := k.held.Load(); held != nil {

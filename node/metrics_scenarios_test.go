@@ -170,7 +170,7 @@ func (m *metricsFixture) fullDisks() {
 		m.t.Error("an append to a full disk went through")
 	}
 	m.stop(3) // so that node 1's disk-full control messages to node 3 are dropped
-	testkit.Eventually(m.t, "nobody hears that", m.hasChanged("transport_controls_dropped_total"))
+	testkit.Eventually(m.t, "control messages to the stopped node are dropped", m.hasChanged("transport_controls_dropped_total"))
 	m.start(3)
 	m.free[1].Store(fakeDiskBytes)
 	testkit.Eventually(m.t, "node 1 takes appends", func() bool { m.scrape(); return m.Nodes[1].space.Level() == actors.SpaceEnough })
@@ -281,7 +281,7 @@ func (m *metricsFixture) lostController() {
 	m.proxy.cut()
 	m.moveMetadataLeader(3)
 	m.stop(3)
-	testkit.Eventually(m.t, "reports find nobody", m.hasChanged("transport_reports_dropped_total", "replica_leaders_gone_total"))
+	testkit.Eventually(m.t, "reports to the stopped leader are dropped", m.hasChanged("transport_reports_dropped_total", "replica_leaders_gone_total"))
 	m.start(3)
 	must(m.t, m.Nodes[3].Ready(m.ctx))
 }

@@ -49,7 +49,7 @@ func TestRetryDeduplicatedAfterManyProducers(t *testing.T) {
 		return r.GetReceipt()
 	}
 	if r := once(); r.GetDuplicate() {
-		t.Fatalf("nobody has written, and it says %v", r)
+		t.Fatalf("first append reported as a duplicate: %v", r)
 	}
 	appendAsOthers(ctx, t, log, topic, 40_000)
 	if r := once(); !r.GetDuplicate() || r.GetFirstOffset() != 0 {
@@ -80,7 +80,7 @@ func appendAsOthers(ctx context.Context, t *testing.T, log multiraftv1.LogServic
 			}
 			for _, r := range resp.GetResults() {
 				if r.GetReceipt() == nil || r.GetReceipt().GetDuplicate() {
-					t.Fatalf("a producer that nobody has seen: %v", r)
+					t.Fatalf("new producer: got %v, want a receipt that is not a duplicate", r)
 				}
 			}
 			answered += len(resp.GetResults())

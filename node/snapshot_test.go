@@ -227,7 +227,7 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 			}
 			t.Logf("%d streams resumed, %d chunks, %d refused, %d begun, %d installed", resumed, c.SnapshotChunks.Load(), c.ChunksRefused.Load(), c.SnapshotsBegun.Load(), c.SnapshotsInstalled.Load())
 			a.append("t", records, records+10, 10)
-			testkit.Eventually(a.t, "node 3 goes on", func() bool { return a.caughtUp(g) && a.status(3, g).HighWatermark == raftcore.Offset(records+10) })
+			testkit.Eventually(a.t, "node 3 catches up", func() bool { return a.caughtUp(g) && a.status(3, g).HighWatermark == raftcore.Offset(records+10) })
 		})
 	}
 }
@@ -258,7 +258,7 @@ func TestSnapshotDoesNotBlockOtherGroups(t *testing.T) {
 		t.Errorf("%d appends, %d followed by node 3", appended, followed)
 	}
 	if now := [2]uint64{a.status(1, g).Term, a.status(1, other).Term}; now != terms {
-		t.Errorf("terms %v, before %v: somebody has missed heartbeats", now, terms)
+		t.Errorf("got terms %v, want %v: a follower missed heartbeats", now, terms)
 	}
 	testkit.Eventually(a.t, "node 3 is like node 1", func() bool { return a.caughtUp(g) && a.caughtUp(other) })
 }

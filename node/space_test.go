@@ -87,7 +87,7 @@ func TestReserveIsDeletedAndRecreated(t *testing.T) {
 		w.poll()
 	}
 	if w.space.Level() != actors.SpaceEnough || strings.Count(said.String(), "planted") != 1 {
-		t.Fatalf("level %v, said %q", w.space.Level(), said.String())
+		t.Fatalf("got level %v and log %q, want SpaceEnough and the error logged once", w.space.Level(), said.String())
 	}
 }
 

@@ -231,7 +231,7 @@ func TestSuccessorIsMostUpToDateVoter(t *testing.T) {
 		t.Errorf("successor %d", got)
 	}
 	if got := c.Successor(func(n NodeID) bool { return n == 3 }); got != 2 {
-		t.Errorf("successor %d when node 3 is about to stop: node 2 is behind by one entry, and heard of", got)
+		t.Errorf("successor = %d while node 3 is stopping, want 2, which is active and one entry behind", got)
 	}
 	if got := c.Successor(func(n NodeID) bool { return n != 1 }); got != 0 {
 		t.Errorf("successor %d when both are about to stop", got)
@@ -268,7 +268,7 @@ func TestMemberStaysActiveAcrossCheckQuorum(t *testing.T) {
 		n.run()
 	}
 	if p := c.Progress(); !p[1].Active || p[2].Active {
-		t.Errorf("a member that says nothing counts as heard of, or one that does, as not: %+v", p)
+		t.Errorf("want only the responding member to be active, got %+v", p)
 	}
 	if err := c.TransferLeader(2); err != nil {
 		t.Error(err)

@@ -94,7 +94,7 @@ func (m *reconfigSim) steer() {
 			m.t.Fatalf("leader %d: %v\n%s", id, err, m.trace.String())
 		}
 		if step.Handover != 0 && c.TransferLeader(step.Handover) != nil {
-			m.t.Fatalf("leader %d may not hand over to %d, as it was told\n%s", id, step.Handover, m.trace.String())
+			m.t.Fatalf("leader %d cannot transfer leadership to %d as the step requires\n%s", id, step.Handover, m.trace.String())
 		}
 		if step.Change != nil && err == nil {
 			m.tracef("%d: proposes to %s", id, describeChange(m.t, step.Change))
@@ -187,7 +187,7 @@ func (m *reconfigSim) check() {
 			e := node.log.entries[i-node.log.compacted.Index-1]
 			content := fmt.Sprintf("%d %v %x", e.GetTerm(), e.GetType(), e.GetData())
 			if other, ok := m.appliedEntries[i]; ok && other != content {
-				m.t.Fatalf("replica %d applied another entry at %d than somebody before\n%s", id, i, m.trace.String())
+				m.t.Fatalf("replica %d applied an entry at %d that differs from the one applied earlier\n%s", id, i, m.trace.String())
 			}
 			m.appliedEntries[i] = content
 		}

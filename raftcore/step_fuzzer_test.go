@@ -210,7 +210,7 @@ func (h *stepFuzzer) handleEffects() bool {
 		h.checkpoints = append(h.checkpoints, checkpoint{node.applied, h.core().ConfState()})
 	}
 	if last, err := node.log.LastIndex(); err != nil || Index(last) != h.core().Status().Last || h.core().lastIndexFloor != Index(last) {
-		h.t.Fatalf("the log ends at %d, the core says %d and %d", last, h.core().Status().Last, h.core().lastIndexFloor)
+		h.t.Fatalf("the log ends at %d, but the core has last index %d and floor %d", last, h.core().Status().Last, h.core().lastIndexFloor)
 	}
 	for _, m := range h.net.queue {
 		h.recordSent(m)

@@ -74,10 +74,10 @@ func invalidMessageCases() []invalidMessageCase {
 // casesHarmingRaft returns messages that etcd/raft would not reject safely on its own.
 func casesHarmingRaft() []invalidMessageCase {
 	return []invalidMessageCase{
-		{name: "a stranger's heartbeat with a high commit", from: 99, want: ReasonNode, panics: true,
+		{name: "a heartbeat with a high commit from an unknown peer", from: 99, want: ReasonNode, panics: true,
 			m: msg(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.From, m.Term, m.Commit = new(uint64(99)), new(uint64(5)), new(uint64(1000)) })},
 		{name: "a heartbeat for another replica", want: ReasonTo, m: msg(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.To = new(uint64(7)) })},
-		{name: "a stranger's vote in the last term, by transfer", from: 99, want: ReasonNode, m: msg(raftpb.MsgVote, func(m *raftpb.Message) {
+		{name: "a transfer vote in the last term from an unknown peer", from: 99, want: ReasonNode, m: msg(raftpb.MsgVote, func(m *raftpb.Message) {
 			m.From, m.Term, m.LogTerm, m.Index, m.Context = new(uint64(99)), new(uint64(maxUint64)), new(uint64(maxUint64)), new(uint64(maxUint64)), []byte(campaignTransferContext)
 		})},
 		{name: "a member's vote in the last term", want: ReasonTerm, m: msg(raftpb.MsgVote, func(m *raftpb.Message) { m.Term = new(uint64(maxUint64)) })},
@@ -110,7 +110,7 @@ func casesCrashingRaft() []invalidMessageCase {
 		})},
 		{name: "an append with a nil entry", want: ReasonNil, m: msg(raftpb.MsgApp, withEntries(2, 2, nil))},
 		{name: "an append from this replica itself", from: 1, want: ReasonFrom, m: msg(raftpb.MsgApp, func(m *raftpb.Message) { m.From = new(uint64(1)) })},
-		{name: "an append from nobody", want: ReasonFrom, m: msg(raftpb.MsgApp, func(m *raftpb.Message) { m.From = nil })},
+		{name: "an append without a sender", want: ReasonFrom, m: msg(raftpb.MsgApp, func(m *raftpb.Message) { m.From = nil })},
 		{name: "a response from the disk", want: ReasonFrom, m: msg(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(raft.LocalAppendThread)) })},
 		{name: "an append from a replica that is no member", from: 9, want: ReasonNode, m: msg(raftpb.MsgApp, func(m *raftpb.Message) { m.From = new(uint64(9)) })},
 	}
@@ -121,7 +121,7 @@ func casesWithBadFields() []invalidMessageCase {
 	return []invalidMessageCase{
 		{name: "nothing", want: ReasonNil, m: nil},
 		{name: "a member's message from another node", from: 3, want: ReasonNode, m: msg(raftpb.MsgHeartbeat, nil)},
-		{name: "a response from a stranger", from: 9, want: ReasonNotMember, m: msg(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(9)) })},
+		{name: "a response from a non-member", from: 9, want: ReasonNotMember, m: msg(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(9)) })},
 		{name: "a read from the wire", want: ReasonType, m: msg(raftpb.MsgReadIndex, nil)},
 		{name: "an answer to a read from the wire", want: ReasonType, m: msg(raftpb.MsgReadIndexResp, nil)},
 		{name: "a transfer from the wire", role: Leader, want: ReasonType, m: msg(raftpb.MsgTransferLeader, nil)},
@@ -179,7 +179,7 @@ func casesConflictingWithState() []invalidMessageCase {
 		{name: "a snapshot with voter 0", want: ReasonConfState, panics: true, m: msg(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{0, 1}}))},
 		{name: "a snapshot with too many voters", want: ReasonConfState, m: msg(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: idsUpTo(votersMax + 1)}))},
 		{name: "a snapshot with too many members", want: ReasonConfState, m: msg(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1}, Learners: idsUpTo(replicasMax + 1)[1:]}))},
-		{name: "a snapshot that nobody has sent", want: ReasonSnapshotUnstaged, m: msg(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1, 2, 3}}))},
+		{name: "a snapshot that was not staged", want: ReasonSnapshotUnstaged, m: msg(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1, 2, 3}}))},
 	}
 }
 
@@ -417,13 +417,13 @@ func TestStepAcceptsPeerListedInMetadata(t *testing.T) {
 		kind  raftpb.MessageType
 		want  Reason
 	}{
-		"an append of a later leader":     {true, raftpb.MsgApp, reasonNone},
-		"a heartbeat of a later leader":   {true, raftpb.MsgHeartbeat, reasonNone},
-		"a vote":                          {true, raftpb.MsgVote, reasonNone},
-		"a response, vouched or not":      {true, raftpb.MsgVoteResp, ReasonNotMember},
-		"an append nobody vouches for":    {false, raftpb.MsgApp, ReasonNode},
-		"a response nobody vouches for":   {false, raftpb.MsgVoteResp, ReasonNotMember},
-		"an order to campaign, no leader": {true, raftpb.MsgTimeoutNow, ReasonNotLeader},
+		"an append of a later leader":          {true, raftpb.MsgApp, reasonNone},
+		"a heartbeat of a later leader":        {true, raftpb.MsgHeartbeat, reasonNone},
+		"a vote":                               {true, raftpb.MsgVote, reasonNone},
+		"a response, vouched or not":           {true, raftpb.MsgVoteResp, ReasonNotMember},
+		"an append from an unverified sender":  {false, raftpb.MsgApp, ReasonNode},
+		"a response from an unverified sender": {false, raftpb.MsgVoteResp, ReasonNotMember},
+		"an order to campaign, no leader":      {true, raftpb.MsgTimeoutNow, ReasonNotLeader},
 	} {
 		c := networkWithRole(t, Follower).core(1)
 		c.cfg.Vouch = func(r ReplicaID, n NodeID) bool { return row.vouch && r == 8 && n == 80 }

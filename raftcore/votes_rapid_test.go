@@ -58,7 +58,7 @@ func (b *failoverSim) crashLeader() {
 	clear(b.isolated)
 	for ticks := 0; b.leader() == noReplica; ticks++ {
 		if ticks > ticksMax {
-			b.t.Fatalf("nobody is elected after %d\n%s", id, b.trace.String())
+			b.t.Fatalf("no leader elected after %d\n%s", id, b.trace.String())
 		}
 		b.step(func() int { return -1 })
 	}

@@ -82,7 +82,7 @@ func TestVoteCommitRequiresMatchingEntry(t *testing.T) {
 		{"in an election that has not begun", PreCandidate, voteWithCommit(raftpb.MsgVoteResp, 2, 3, 4, 3), 2, reasonNone},
 		{"to one who has not asked", Follower, voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 3), 2, reasonNone},
 		{"to the leader", Leader, voteWithCommit(raftpb.MsgVoteResp, 2, 4, 4, 3), 2, reasonNone},
-		{"by a stranger", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 9, 3, 4, 3), 2, ReasonNotMember},
+		{"by a non-member", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 9, 3, 4, 3), 2, ReasonNotMember},
 		{"against what is committed", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, 2, 1), 2, ReasonCommitted},
 		{"behind it in an earlier term", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 1), 2, ReasonCommitted},
 		{"in a term that the sender has not reached", PreCandidate, voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, 4, 4), 2, ReasonLogTerm},

@@ -117,7 +117,7 @@ func TestHandshakePrefersRegisteredStart(t *testing.T) {
 		t.Errorf("when it is registered: %v", err)
 	}
 	if err := s.admit(handshakeFrom(identity(2, 9, "x"), nil)); !errors.Is(err, ErrCopiedStore) {
-		t.Errorf("a start that says nothing of the one registered: %v", err)
+		t.Errorf("a start whose history lacks the registered start: got %v, want ErrCopiedStore", err)
 	}
 }
 

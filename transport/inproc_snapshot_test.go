@@ -36,11 +36,11 @@ func TestInprocSnapshotIsDeterministic(t *testing.T) {
 
 func TestInprocSnapshotAlwaysEnds(t *testing.T) {
 	for name, does := range map[string]func(w *simNetwork, a *assembler){
-		"nobody serves":             func(w *simNetwork, _ *assembler) { w.b.ServeSnapshots(nil) },
-		"the receiver goes":         func(w *simNetwork, _ *assembler) { w.schedule(20*time.Millisecond, w.b.Detach) },
-		"the sender goes":           func(w *simNetwork, _ *assembler) { w.schedule(20*time.Millisecond, w.a.Detach) },
-		"the way is cut":            func(w *simNetwork, _ *assembler) { w.schedule(20*time.Millisecond, func() { w.net.Cut(1, 2) }) },
-		"the receiver says nothing": func(w *simNetwork, _ *assembler) { w.b.ServeSnapshots(silentReceiver{}) },
+		"nobody serves":                 func(w *simNetwork, _ *assembler) { w.b.ServeSnapshots(nil) },
+		"the receiver goes":             func(w *simNetwork, _ *assembler) { w.schedule(20*time.Millisecond, w.b.Detach) },
+		"the sender goes":               func(w *simNetwork, _ *assembler) { w.schedule(20*time.Millisecond, w.a.Detach) },
+		"the way is cut":                func(w *simNetwork, _ *assembler) { w.schedule(20*time.Millisecond, func() { w.net.Cut(1, 2) }) },
+		"the receiver does not respond": func(w *simNetwork, _ *assembler) { w.b.ServeSnapshots(silentReceiver{}) },
 	} {
 		w := newSimNetwork(5, Faults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
 		a, c := &assembler{}, newFakeSource(1, 100, 10)

@@ -69,14 +69,14 @@ func TestDeferredSendIsReportedAsLost(t *testing.T) {
 	}
 	lost, f := q.take()
 	if wantGroups(t, lost, 7); f != nil {
-		t.Errorf("a frame for nobody: %v", f)
+		t.Errorf("got frame %v, want none", f)
 	}
 	q.take() // finds nothing and marks the sender as asleep
 	wantFate(t, q.addDeferred(commitUpdate(8, 2)), NotConnected)
 	select {
 	case <-q.wake:
 	default:
-		t.Fatal("nobody was woken to tell of the loss")
+		t.Fatal("the sender was not woken to report the loss")
 	}
 	lost, _ = q.take()
 	wantGroups(t, lost, 8)

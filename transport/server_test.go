@@ -313,7 +313,7 @@ func TestExchangeLimitsUnknownPeers(t *testing.T) {
 	for node := range uint64(unknownPeersMax) {
 		end, err := shake(100 + node)
 		if err != nil {
-			t.Fatalf("stranger %d: %v", node, err)
+			t.Fatalf("unknown peer %d: %v", node, err)
 		}
 		last = end
 		if node+1 == streamsPerConnMax/2 {

@@ -185,13 +185,13 @@ func TestTLSRejectsInvalidCredentials(t *testing.T) {
 			defer conn.Close()
 			_, err = raftv1.NewRaftServiceClient(conn).Probe(ctx, &raftv1.ProbeRequest{})
 			if err == nil || !strings.Contains(err.Error(), tc.want) {
-				t.Errorf("it hears %v, want %q", err, tc.want)
+				t.Errorf("got %v, want %q", err, tc.want)
 			}
 			testkit.Eventually(t, "the failed handshake is counted", func() bool { return n.Counters().Shed.Handshakes.Load() > before || ctx.Err() != nil })
 		})
 	}
 	plain := newStartedNode(t, identity(2, 1, "b"), Config{})
 	if _, err := Probe(t.Context(), plain.Addr().String(), ca.nodeFiles(1)); err == nil || !strings.Contains(err.Error(), "does not use TLS") {
-		t.Errorf("who dials plaintext by TLS hears %v", err)
+		t.Errorf("TLS probe of a plaintext node: got %v, want an error that it does not use TLS", err)
 	}
 }

@@ -164,7 +164,7 @@ func wantError(t *testing.T, err, want error, wantText ...string) {
 	}
 	for _, s := range wantText {
 		if !strings.Contains(err.Error(), s) {
-			t.Errorf("the error does not say %q: %v", s, err)
+			t.Errorf("error does not contain %q: %v", s, err)
 		}
 	}
 }

@@ -160,9 +160,9 @@ func TestIncrementalRejectsMismatch(t *testing.T) {
 				r.cluster.Truncate("b", 0)
 			}
 		}, ErrRetired, "b/0"},
-		"a topic made anew": {func(r *fixture, _ string) { r.cluster.DeleteTopic("b"); r.cluster.CreateTopic("b", 1) }, nil, "topic b was deleted and re-created"},
-		"no backup":         {func(r *fixture, dir string) { r.must(os.Remove(filepath.Join(dir, manifestName))) }, ErrNoManifest, ""},
-		"a damaged one":     {func(r *fixture, dir string) { r.must(os.Truncate(filepath.Join(dir, manifestName), 100)) }, ErrDamaged, manifestName},
+		"re-created topic": {func(r *fixture, _ string) { r.cluster.DeleteTopic("b"); r.cluster.CreateTopic("b", 1) }, nil, "topic b was deleted and re-created"},
+		"no backup":        {func(r *fixture, dir string) { r.must(os.Remove(filepath.Join(dir, manifestName))) }, ErrNoManifest, ""},
+		"a damaged one":    {func(r *fixture, dir string) { r.must(os.Truncate(filepath.Join(dir, manifestName), 100)) }, ErrDamaged, manifestName},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newFilledFixture(t)
@@ -176,7 +176,7 @@ func TestIncrementalRejectsMismatch(t *testing.T) {
 			}
 			wantError(t, err, tt.want, tt.wantText)
 			if err == nil || !reflect.DeepEqual(before, readTree(t, dir)) {
-				t.Errorf("%v, and the folder was changed", err)
+				t.Errorf("got error %v, want an error and an unchanged directory", err)
 			}
 		})
 	}

@@ -85,7 +85,7 @@ func TestPointsDeleteUnusedAfterADay(t *testing.T) {
 	}
 	for _, name := range first {
 		if p.snapshot()[name] == nil {
-			t.Errorf("%s is gone, and somebody may be reading it", name)
+			t.Errorf("%s was deleted while a reader may still need it", name)
 		}
 	}
 	stay, gone := splitExpired(m.Unused, m.Ended.Add(unusedGracePeriod-time.Second))
@@ -346,7 +346,7 @@ func TestPointsKeepTheirOwnOffsets(t *testing.T) {
 	g, err := to.client.DescribeConsumerGroup(to.ctx(), "g")
 	to.must(err)
 	if at := g.GetPositions()[0].GetCommitted(); at != 8 {
-		t.Errorf("it goes on at %d", at)
+		t.Errorf("committed offset = %d, want 8", at)
 	}
 }
 

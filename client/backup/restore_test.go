@@ -145,7 +145,7 @@ func TestRestoreListsMaybeCreatedTopic(t *testing.T) {
 	topics, err := to.client.ListTopics(to.ctx())
 	to.must(err)
 	if len(topics) != 1 || len(restored) != 1 || restored[0].As != topics[0].GetName() || restored[0].ID != 0 {
-		t.Errorf("in the cluster: %v, said: %+v", topics, restored)
+		t.Errorf("cluster has topics %v, restore reported %+v", topics, restored)
 	}
 }
 

@@ -126,7 +126,7 @@ func TestUntilClampsCommittedOffsets(t *testing.T) {
 		g, err := to.client.DescribeConsumerGroup(to.ctx(), group)
 		to.must(err)
 		if at := g.GetPositions()[0].GetCommitted(); at != want {
-			t.Errorf("%s goes on at %d, not %d", group, at, want)
+			t.Errorf("%s: committed offset = %d, want %d", group, at, want)
 		}
 	}
 }

@@ -252,7 +252,7 @@ func TestBackupToFullDiskLeavesNoPartialData(t *testing.T) {
 		}
 	}
 	if _, err := os.Stat(dir + "2"); err == nil {
-		t.Error("the folder is still there")
+		t.Error("the directory still exists")
 	}
 	if out := mrctl(ctx, t, c, "backup", "verify", dir); !strings.Contains(out, "small") || strings.Contains(out, "large") {
 		t.Errorf("the older backup is now\n%s", out)

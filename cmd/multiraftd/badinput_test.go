@@ -157,7 +157,7 @@ func TestBadInputIsRejectedWithoutEffect(t *testing.T) {
 				t.Fatalf("%v (%s), want %v %s", err, reasonOf(err), tc.code, tc.reason)
 			}
 			if status.Convert(err).Message() == "" {
-				t.Fatal("the error says nothing")
+				t.Fatal("the error message is empty")
 			}
 		})
 	}

@@ -34,7 +34,7 @@ func TestPaperElectionTimeoutStartsCampaign(t *testing.T) {
 		}
 	}
 	if s := n.state(); s.term != 3 || s.leader != 0 {
-		t.Fatalf("nobody has answered, but it is %+v", s)
+		t.Fatalf("state before any response: got %+v, want term 3 and no leader", s)
 	}
 	n.two.grantVote(asked)
 	for _, p := range []*fakePeer{n.two, n.three} {
@@ -210,7 +210,7 @@ func TestPaperLeaderSendsCommitIndex(t *testing.T) {
 	answer := n.proposeCommand()
 	for _, p := range []*fakePeer{n.two, n.three} {
 		if a := p.awaitAppend(term, s.last); a.GetCommit() != s.commit {
-			t.Fatalf("commit index %d with an entry that nobody has acknowledged, want %d", a.GetCommit(), s.commit)
+			t.Fatalf("commit index %d with an unacknowledged entry, want %d", a.GetCommit(), s.commit)
 		}
 	}
 	n.three.ack(term, s.last+1)
@@ -232,7 +232,7 @@ func TestPaperLeaderDecrementsNextIndex(t *testing.T) {
 	for prev := uint64(5); prev > match; prev-- {
 		a := n.three.awaitAppend(term, prev)
 		if a.GetLogTerm() != terms[prev] {
-			t.Fatalf("the entry before is said to be %d of term %d", prev, a.GetLogTerm())
+			t.Fatalf("previous entry %d has the wrong term %d", prev, a.GetLogTerm())
 		}
 		n.three.rejectAppend(a, prev-1)
 	}

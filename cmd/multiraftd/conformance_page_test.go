@@ -74,7 +74,7 @@ func TestConformancePageListsEveryTest(t *testing.T) {
 		}
 		cases[cells[0]] = true
 		if got := (citation{cells[2], cells[1]}); got != c {
-			t.Errorf("%s: the page says\n%+v, the test\n%+v", test, got, c)
+			t.Errorf("%s: the page cites\n%+v, the test cites\n%+v", test, got, c)
 		}
 	}
 	for test, c := range want {

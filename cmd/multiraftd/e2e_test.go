@@ -260,7 +260,7 @@ func TestCreateTopicSurvivesLeaderKill(t *testing.T) {
 	}
 	for _, topic := range topics {
 		if created[topic.GetName()] != topic.GetTopicId() {
-			t.Errorf("%s has id %d, but the answer said %d", topic.GetName(), topic.GetTopicId(), created[topic.GetName()])
+			t.Errorf("%s has ID %d, but the create response had %d", topic.GetName(), topic.GetTopicId(), created[topic.GetName()])
 		}
 	}
 }
@@ -279,7 +279,7 @@ func TestWipedNodesDoNotBootstrapAgain(t *testing.T) {
 
 	wipe(t, c, 3)
 	if out := wantDataExit(ctx, t, c, 3); !strings.Contains(out, before.GetClusterId()) || !strings.Contains(out, "wiped") && !strings.Contains(out, "cannot rejoin without its data") {
-		t.Fatalf("node 3 says:\n%s", out)
+		t.Fatalf("unexpected output from node 3:\n%s", out)
 	}
 	wantRecords(ctx, t, cl, "t", n)
 
@@ -287,7 +287,7 @@ func TestWipedNodesDoNotBootstrapAgain(t *testing.T) {
 	// requests nor bootstrap a new cluster.
 	wipe(t, c, 2)
 	if out := wantDataExit(ctx, t, c, 2); !strings.Contains(out, before.GetClusterId()) {
-		t.Fatalf("node 2 says:\n%s", out)
+		t.Fatalf("unexpected output from node 2:\n%s", out)
 	}
 }
 

@@ -165,7 +165,7 @@ func TestHandoverSkipsStoppingNodes(t *testing.T) {
 			output, n := c.Tail(id), 0
 			last := output[max(0, strings.LastIndex(output, "leadership handed over")):]
 			if _, err := fmt.Sscanf(last, fmt.Sprintf("leadership handed over\" node=%d groups=%%d took=", id), &n); err != nil {
-				t.Errorf("node %d does not say what it has handed over: %v\n%s", id, err, output)
+				t.Errorf("node %d did not log its leadership transfers: %v\n%s", id, err, output)
 			}
 			moved += n
 		}

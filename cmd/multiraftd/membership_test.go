@@ -117,7 +117,7 @@ func TestNodeJoinMoveDrainAndRemove(t *testing.T) {
 	}
 	output = ctl(ctx, t, c, "partition", "move", "t", "0", "--to", "3,4,2")
 	if leader := leaderOf(ctx, t, c, "t"); leader != 3 || !strings.Contains(output, "[3 4 2]") || !strings.Contains(output, "t/0: the leader is node 3") {
-		t.Fatalf("node %d leads, and mrctl says\n%s", leader, output)
+		t.Fatalf("leader is node %d, want 3; mrctl output:\n%s", leader, output)
 	}
 	for _, stage := range []string{"msg=learner ", "learner -> caught up", "learner -> caught up -> voter"} {
 		waitLog(t, c, 4, stage)
@@ -146,7 +146,7 @@ func TestNodeJoinMoveDrainAndRemove(t *testing.T) {
 	// The data directory still belongs to the removed node 1, so the start fails with instructions.
 	must(t, c.Start(1))
 	if logTail := wantDataExit(ctx, t, c, 1); !strings.Contains(logTail, "was removed") || !strings.Contains(logTail, "--join") {
-		t.Fatalf("node 1 says\n%s", logTail)
+		t.Fatalf("unexpected output from node 1:\n%s", logTail)
 	}
 }
 
@@ -221,7 +221,7 @@ func TestMoveWaitsForDownNode(t *testing.T) {
 		}
 	}
 	if must(t, lines.Err()); !why {
-		t.Error("mrctl did not say what the move waits for")
+		t.Error("mrctl did not print what the move is waiting for")
 	}
 	if err := cmd.Wait(); err != nil {
 		t.Fatalf("mrctl: %v", err)
@@ -295,12 +295,12 @@ func TestWipedNodeRejoinsAsInstructed(t *testing.T) {
 	wipe(t, c, 3)
 	logTail := wantDataExit(ctx, t, c, 3)
 	if !strings.Contains(logTail, "mrctl node remove 3 --force") || !strings.Contains(logTail, "--join "+c.PeerAddr(1)) {
-		t.Fatalf("node 3 says\n%s", logTail)
+		t.Fatalf("unexpected output from node 3:\n%s", logTail)
 	}
 	var health string
 	// The other nodes received traffic from node 3 during its failed start, so wait for that to
 	// expire.
-	testkit.Eventually(t, "health says no more that node 3 was just heard of", func() bool {
+	testkit.Eventually(t, "health stops reporting peer traffic from node 3", func() bool {
 		health = ctlWantExit(ctx, t, c, 10, "cluster", "health")
 		return !strings.Contains(health, "still sends peer traffic to node")
 	})
@@ -352,7 +352,7 @@ func TestStaleDataDirIsAlwaysRejected(t *testing.T) {
 		}
 		must(t, c.Start(3))
 		if logTail := wantDataExit(ctx, t, c, 3); !strings.Contains(logTail, "node was started from a copy of its data directory") || !strings.Contains(logTail, "mrctl node remove 3 --force") {
-			t.Fatalf("start %d: node 3 says\n%s", try+1, logTail)
+			t.Fatalf("start %d: unexpected output from node 3:\n%s", try+1, logTail)
 		}
 	}
 	ctl(ctx, t, c, "node", "remove", "3", "--force")

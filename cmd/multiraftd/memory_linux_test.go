@@ -63,7 +63,7 @@ func TestMemoryLimitIsReadFromCgroup(t *testing.T) {
 				t.Errorf("%v, want exit %d", err, exitData)
 			}
 			if want := fmt.Sprintf(`msg="memory limit applied" bytes=%d `, 512<<20); !strings.Contains(string(out), want) {
-				t.Errorf("it does not say %q:\n%s", want, out)
+				t.Errorf("output does not contain %q:\n%s", want, out)
 			}
 		})
 	}

@@ -37,7 +37,7 @@ func TestMemoryLimitPrecedence(t *testing.T) {
 	}{
 		"no limit":                             {err: memlimit.ErrNoLimit, given: math.MaxInt64, heap: math.MaxInt64},
 		"no cgroups":                           {err: memlimit.ErrCgroupsNotSupported, given: math.MaxInt64, heap: math.MaxInt64},
-		"files that nobody understands":        {err: errors.New("planted"), given: math.MaxInt64, heap: math.MaxInt64},
+		"unparsable files":                     {err: errors.New("planted"), given: math.MaxInt64, heap: math.MaxInt64},
 		"a container":                          {found: 500 * mib, given: math.MaxInt64, memory: 500 * mib, heap: 350 * mib},
 		"--memory":                             {set: 1000 * mib, found: 500 * mib, given: math.MaxInt64, memory: 1000 * mib, heap: 700 * mib},
 		"GOMEMLIMIT in a container":            {found: 500 * mib, given: 280 * mib, memory: 400 * mib, heap: 280 * mib},

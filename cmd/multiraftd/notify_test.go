@@ -50,7 +50,7 @@ func awaitNotification(ctx context.Context, t *testing.T, notifications <-chan s
 				return all
 			}
 		case <-ctx.Done():
-			t.Fatalf("%q was not said, but %q", prefix, all)
+			t.Fatalf("no notification starts with %q, got %q", prefix, all)
 		}
 	}
 }
@@ -111,6 +111,6 @@ func TestSystemdStatusIsOneLine(t *testing.T) {
 	s := &systemdNotifier{slog.New(slog.DiscardHandler), func(state string) (bool, error) { got = state; return true, nil }}
 	s.waiting(errors.Join(context.DeadlineExceeded, errors.New("READY=1")))
 	if want := "STATUS=not ready yet: context deadline exceeded READY=1"; got != want {
-		t.Errorf("said %q, want %q", got, want)
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

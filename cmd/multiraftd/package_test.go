@@ -51,7 +51,7 @@ func TestThePageOnPackagedConfigIsCurrent(t *testing.T) {
 	have, err := os.ReadFile(packagedConfigPath)
 	must(t, err)
 	if !bytes.Equal(have, want) {
-		t.Errorf("%s is not what the code says: make gen, and commit it", packagedConfigPath)
+		t.Errorf("%s is out of date: run make gen and commit the result", packagedConfigPath)
 	}
 	must(t, checkConfigFile(packagedConfigPath))
 }

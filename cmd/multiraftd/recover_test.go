@@ -128,7 +128,7 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 
 	for _, args := range [][]string{{"cluster", "status"}, {"group", "describe", "2"}} {
 		if output := ctl(ctx, t, c, args...); !strings.Contains(output, number) {
-			t.Errorf("mrctl %v does not say that there was recovery %s:\n%s", args, number, output)
+			t.Errorf("output of mrctl %v does not mention recovery %s:\n%s", args, number, output)
 		}
 	}
 
@@ -189,7 +189,7 @@ func TestRecoverRejectsUnsafeOrNeedlessRuns(t *testing.T) {
 	refused := func(code int, words string, args ...string) {
 		t.Helper()
 		if output := runRecover(ctx, t, c, code, args...); !strings.Contains(output, words) {
-			t.Errorf("multiraftd recover %v does not say %q:\n%s", args, words, output)
+			t.Errorf("output of multiraftd recover %v does not contain %q:\n%s", args, words, output)
 		}
 	}
 	one, all := c.DataDir(1), []string{"--data-dir", c.DataDir(1), "--lost", "2,3", "--apply"}

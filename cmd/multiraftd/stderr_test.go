@@ -60,7 +60,7 @@ func TestStderrQueueReportsDroppedLines(t *testing.T) {
 		t.Fatalf("%d lines were written, want %d, the notice and the last", len(all), lines-3)
 	}
 	if notice := all[len(all)-2]; !strings.HasPrefix(notice, "{") || !strings.Contains(notice, `"lines":3`) {
-		t.Errorf("of three lost lines it says %s", notice)
+		t.Errorf("got notice %s, want a count of 3 dropped lines", notice)
 	}
 	if last := all[len(all)-1]; !strings.Contains(last, fmt.Sprintf(`"n":%d`, lines)) {
 		t.Errorf("the last line is %s", last)
@@ -108,7 +108,7 @@ func TestGRPCLoggerHonorsEnvironment(t *testing.T) {
 		l.Warning("a warning")
 		l.Errorf("an error: %s", "x")
 		if got := regexp.MustCompile(`(?m)^[0-9/]+ [0-9:]+ `).ReplaceAllString(output.String(), ""); got != test.want {
-			t.Errorf("level %q, formatter %q: it says %q, want %q", test.level, test.formatter, got, test.want)
+			t.Errorf("level %q, formatter %q: got %q, want %q", test.level, test.formatter, got, test.want)
 		}
 	}
 }

@@ -263,7 +263,7 @@ func TestTLSRotationWithoutRestart(t *testing.T) {
 	}
 	// Expect at most one line per listener.
 	if n := strings.Count(c.Tail(1), "node-1.crt: the file contains no certificate"); n < 1 || n > 2 {
-		t.Errorf("said %d times:\n%s", n, c.Tail(1))
+		t.Errorf("logged %d times, want 1 or 2:\n%s", n, c.Tail(1))
 	}
 	l.end(t)
 }

@@ -47,7 +47,7 @@ func (r *ctlProcess) readLine(t *testing.T) string {
 func (r *ctlProcess) wantFailure(t *testing.T, words ...string) {
 	t.Helper()
 	for r.lines.Scan() {
-		t.Errorf("%v goes on: %s", r.cmd.Args, r.lines.Text())
+		t.Errorf("%v printed an unexpected line: %s", r.cmd.Args, r.lines.Text())
 	}
 	var exit *exec.ExitError
 	if err := r.cmd.Wait(); !errors.As(err, &exit) || exit.ExitCode() != 1 {
@@ -55,7 +55,7 @@ func (r *ctlProcess) wantFailure(t *testing.T, words ...string) {
 	}
 	for _, w := range words {
 		if !strings.Contains(r.stderr.String(), w) {
-			t.Errorf("%v does not say %q:\n%s", r.cmd.Args, w, r.stderr.String())
+			t.Errorf("stderr of %v does not contain %q:\n%s", r.cmd.Args, w, r.stderr.String())
 		}
 	}
 }

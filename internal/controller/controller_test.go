@@ -38,7 +38,7 @@ func TestControllerActsOnlyAsWarmedUpLeader(t *testing.T) {
 	r.drain(2)
 	r.tick(200)
 	if len(r.log) != 0 {
-		t.Fatalf("it goes on after it has lost the lead: %v", r.log)
+		t.Fatalf("controller acted after losing leadership: %v", r.log)
 	}
 }
 
@@ -222,7 +222,7 @@ func TestTargetSettlesOnlyOnExactMembership(t *testing.T) {
 	}
 	wantOpen("where it was")
 	g.members = target.Voters
-	wantOpen("by a leader that was not told")
+	wantOpen("by a leader that has not received the target")
 	g.target = target.ID
 	r.editReport[g.leader] = func(rep *raftv1.NodeReport) { rep.Led[0].ConfState.VotersOutgoing = []uint64{1, 2, 3} }
 	wantOpen("in a joint configuration")
@@ -271,7 +271,7 @@ func TestBalanceEvensLeadersWithCooldown(t *testing.T) {
 	moves := len(r.log)
 	r.tick(300)
 	if len(r.log) != moves {
-		t.Fatalf("it goes on when all is even: %v", r.log[moves:])
+		t.Fatalf("controller acted on a balanced cluster: %v", r.log[moves:])
 	}
 	// Node 2 gives up its leaderships and is about to stop, so none may move back.
 	r.leaving = []raftcore.NodeID{2}
@@ -468,6 +468,6 @@ func TestBalancePrefersKafkaNodes(t *testing.T) {
 	moves := len(r.log)
 	r.tick(300)
 	if len(r.log) != moves {
-		t.Errorf("it goes on when nothing is left to move: %v", r.log[moves:])
+		t.Errorf("controller acted with nothing left to move: %v", r.log[moves:])
 	}
 }

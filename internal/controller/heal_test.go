@@ -88,7 +88,7 @@ func TestFailureSurvivesPartialReports(t *testing.T) {
 		t.Fatalf("%+v, while its turn may still come", c.failed)
 	}
 	if report(2, 9); c.failed[replicaKey{2, 3}] != (failure{}) {
-		t.Errorf("%+v, after everybody's turn", c.failed)
+		t.Errorf("got %+v after a full round of reports, want the failure expired", c.failed)
 	}
 	report(2, 3)
 	if report(1, 9); c.failed[replicaKey{2, 3}] != (failure{}) {

@@ -38,7 +38,7 @@ func TestResizeFollowsReplicationFactor(t *testing.T) {
 	done := len(r.log)
 	r.tick(200)
 	if len(r.log) != done {
-		t.Errorf("it goes on when all is as it should be: %v", r.log[done:])
+		t.Errorf("controller acted although all replica counts are correct: %v", r.log[done:])
 	}
 }
 

@@ -146,7 +146,7 @@ func TestPagesEnforceACLs(t *testing.T) {
 	_, err := r.client.ChangeRules(r.ctx, []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "orders"}}, nil)
 	must(t, err)
 	if code, page := r.request("/", nil); code != 401 || strings.Contains(page, "orders") {
-		t.Errorf("nobody gets %d: %s", code, page)
+		t.Errorf("unauthenticated request: got status %d, want 401 without topic names: %s", code, page)
 	}
 	if r.user = "ada:wrong"; statusOnly(r.request("/", nil)) != 401 {
 		t.Error("a wrong password does")
@@ -194,7 +194,7 @@ func TestResetOffsetsPreviewAndCommit(t *testing.T) {
 	g, err := r.client.DescribeConsumerGroup(r.ctx, "billing")
 	must(t, err)
 	if at := g.GetPositions()[0].GetCommitted(); at != 1 {
-		t.Errorf("the group goes on at %d, want 1", at)
+		t.Errorf("committed offset = %d, want 1", at)
 	}
 }
 

@@ -272,7 +272,7 @@ func TestEnvVariablesFollowSpecification(t *testing.T) {
 			}
 			got, log := exportWithEnv(t, startCollectors(t), env)
 			if log != "" {
-				t.Errorf("the log says %s", log)
+				t.Errorf("got log %s, want none", log)
 			}
 			if c.ok == nil && len(got) > 0 || c.ok != nil && (len(got) == 0 || !c.ok(got[0])) {
 				t.Errorf("got %+v", got)
@@ -296,7 +296,7 @@ func TestEnvInvalidValueIgnoredWithWarning(t *testing.T) {
 				t.Errorf("got %+v", got)
 			}
 			if !strings.Contains(log, "level=WARN") && !strings.Contains(log, "level=ERROR") {
-				t.Errorf("the log says %q", log)
+				t.Errorf("got log %q, want a warning or an error", log)
 			}
 		})
 	}
@@ -306,7 +306,7 @@ func TestLogOmitsInvalidHeaderValue(t *testing.T) {
 	for _, headers := range []string{"secret", "authorization=secret%zz"} {
 		_, log := exportWithEnv(t, startCollectors(t), map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{grpc}", "OTEL_EXPORTER_OTLP_HEADERS": headers})
 		if !strings.Contains(log, "header") || strings.Contains(log, "secret") {
-			t.Errorf("the log says %q", log)
+			t.Errorf("got log %q, want a message about the header without its value", log)
 		}
 	}
 }
@@ -329,7 +329,7 @@ func TestPort4318DefaultsToHTTP(t *testing.T) {
 	}
 	t.Setenv("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")
 	if new(environment).usesHTTP(collector{endpoint: "http://h:4318"}) {
-		t.Error("the environment says gRPC")
+		t.Error("HTTP is used although the environment selects gRPC")
 	}
 }
 
@@ -338,7 +338,7 @@ func TestExportTimesOutOnSlowCollector(t *testing.T) {
 		c := startCollectors(t)
 		c.hang = true
 		if _, log := exportWithEnv(t, c, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{grpc}", name: "50"}); !strings.Contains(log, "level=WARN") {
-			t.Errorf("%s: the log says %q", name, log)
+			t.Errorf("%s: unexpected log %q", name, log)
 		}
 	}
 }

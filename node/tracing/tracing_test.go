@@ -197,7 +197,7 @@ func TestHungCollectorDoesNotBlockTracer(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if err := tr.Close(ctx); err == nil {
-		t.Error("all was exported to nobody")
+		t.Error("Close succeeded without a collector")
 	}
 }
 

@@ -79,7 +79,7 @@ func TestDecideMatchesLinearScan(t *testing.T) {
 func checkList(t *rapid.T, rules *Rules, model map[Rule]bool) {
 	all := rules.List()
 	if again := New(all); !equal(again.List(), all) || again.Len() != len(all) {
-		t.Fatalf("made anew %v are %v", all, again.List())
+		t.Fatalf("ACLs rebuilt from %v are %v", all, again.List())
 	}
 	if len(all) != len(model) || rules.Len() != len(model) {
 		t.Fatalf("%d rules, and %d are listed: want %d", rules.Len(), len(all), len(model))
@@ -105,7 +105,7 @@ func checkDecisions(t *rapid.T, rules *Rules, model map[Rule]bool, who Caller, o
 		}
 	}
 	if s := rules.Somewhere(who, op, kind); somewhere && !s.Allowed {
-		t.Fatalf("%v may %v some, and is told that he may none, by %v", who, op, rules.List())
+		t.Fatalf("%v may %v some resource, but Somewhere denies it; ACLs: %v", who, op, rules.List())
 	}
 }
 

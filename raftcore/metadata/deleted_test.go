@@ -139,12 +139,12 @@ func TestDropDeletedMatchesDeletionTime(t *testing.T) {
 	}
 	w.mustAccept(undeleteCmd(1, ""))
 	if o := w.applyOne(dropDeletedCmd(1, 5)); o.Verdict != raftcore.Duplicate || len(w.m.State().Topics()) != 1 {
-		t.Fatalf("a topic that was taken back is dropped: %v", o.Verdict)
+		t.Fatalf("dropping an undeleted topic: got %v, want Duplicate and the topic kept", o.Verdict)
 	}
 	w.mustAccept(softDeleteCmd(1, 8))
 	w.applyOne(dropDeletedCmd(1, 5))
 	if _, ok := w.m.State().DeletedTopic(1); !ok {
-		t.Fatal("it was to wait anew")
+		t.Fatal("the topic was dropped, want its waiting period restarted")
 	}
 	w.mustAccept(dropDeletedCmd(1, 8))
 	w.reopen()
@@ -164,7 +164,7 @@ func TestDeleteIsPermanentIfUndeleteDisabled(t *testing.T) {
 		t.Fatalf("by an entry of version 5 %d replicas are ordered deleted, and %v waits", w.countRemovals(), w.m.State().Deleted())
 	}
 	if o := w.applyOne(undeleteCmd(1, "")); o.Verdict != raftcore.Invalid {
-		t.Fatalf("taken back by version 5: %v", o.Verdict)
+		t.Fatalf("undelete at version 5: got %v, want Invalid", o.Verdict)
 	}
 	w = withGroupLatestVersion(t)
 	if err := mustRefuse(t, w.applyOne(keepDeletedCmd(-1))); !errors.Is(err, ErrInvalid) {

@@ -286,7 +286,7 @@ func FuzzValidateTopic(f *testing.F) {
 			t.Errorf("%q, %d, %d: %v", name, partitions, replicas, err)
 		}
 		if err != nil && len(err.Error()) > 6*TopicNameBytesMax {
-			t.Errorf("it says %d bytes about %d", len(err.Error()), len(name))
+			t.Errorf("got a %d-byte error for a %d-byte name", len(err.Error()), len(name))
 		}
 	})
 }

@@ -217,7 +217,7 @@ func recordCorruptions() corruptions {
 		"allocators gone": func(w *fixture) func(*store.Batch) {
 			return func(b *store.Batch) { b.Delete(w.m.key(allocatorSpace, nil)) }
 		},
-		"a removal for nobody": func(w *fixture) func(*store.Batch) {
+		"a removal for an unknown node": func(w *fixture) func(*store.Batch) {
 			return func(b *store.Batch) {
 				storeMessage(b, w.m.idKey(removalSpace, 9, 2, 1), &metav1.Removal{NodeId: 9, GroupId: 2, ReplicaId: 1})
 			}
@@ -278,7 +278,7 @@ func topicCorruptions() corruptions {
 		"a request used twice": func(w *fixture) func(*store.Batch) {
 			return topic(w, func(t *metav1.Topic) { t.RequestId = w.m.State().Topics()[0].RequestId })
 		},
-		"a partition of nobody": func(w *fixture) func(*store.Batch) {
+		"a partition without replicas": func(w *fixture) func(*store.Batch) {
 			return topic(w, func(t *metav1.Topic) { t.Partitions[0].Replicas = nil })
 		},
 		"two replicas on a node": func(w *fixture) func(*store.Batch) {

@@ -26,7 +26,7 @@ func TestReplicaCountFollowsLatestRequest(t *testing.T) {
 	w.mustAccept(orderedTargetCmd(2, 1))
 	w.mustAccept(settledCmd(2, 1))
 	w.entryVersion = raftcore.Version3
-	w.checkReplicaCount("somebody has moved it to one node", 2, 1)
+	w.checkReplicaCount("after a manual move to one node", 2, 1)
 	w.mustAccept(setReplicasCmd(1, 3))
 	w.checkReplicaCount("the topic's number is asked for again", 2, 3)
 	w.checkReplicaCount("and is that of this one already", 3, 3)
@@ -43,10 +43,10 @@ func TestReplicaCountFollowsLatestRequest(t *testing.T) {
 	w.checkReplicaCount("it has got them", 2, 3)
 	w.mustAccept(orderedTargetCmd(2, 2, 3))
 	w.mustAccept(settledCmd(2, 4))
-	w.checkReplicaCount("somebody has moved it after that", 2, 2)
+	w.checkReplicaCount("after a later manual move", 2, 2)
 	topic := w.mustAccept(setReplicasCmd(1, 4)).(*metav1.Topic)
 	if topic.GetReplicas() != 4 {
-		t.Errorf("the topic says %d", topic.GetReplicas())
+		t.Errorf("replication factor = %d, want 4", topic.GetReplicas())
 	}
 	w.checkReplicaCount("another number", 2, 4)
 	w.checkReplicaCount("for all", 3, 4)

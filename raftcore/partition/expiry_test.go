@@ -71,12 +71,12 @@ func TestExpiryEvictsOnlyIdleSessions(t *testing.T) {
 	w := newFixtureWith(t, smallLimits, raftcore.Version3)
 	w.addProducers(1, 4)
 	if w.expire(4) {
-		t.Fatal("there is room, and somebody is forgotten")
+		t.Fatal("a producer expired within the limit")
 	}
 	w.addProducers(5, 2)
 	w.apply(1, producerBatch(1, 1, 1)) // producer 1 is now recent, so 2, 3 and 4 expire first
 	if !w.expire(3) {
-		t.Fatal("there is no room, and nobody is forgotten")
+		t.Fatal("no producer expired above the limit")
 	}
 	w.apply(1)
 	w.reopen()
@@ -198,7 +198,7 @@ func TestUpgradeToVersion3KeepsSessions(t *testing.T) {
 }
 
 func TestUpgradeToVersion3AssumesPriorExpiry(t *testing.T) {
-	for name, after := range map[string][][]byte{"nobody is left": nil, "somebody is left": {producerBatch(2, 0, 1)}} {
+	for name, after := range map[string][][]byte{"no producers remain": nil, "one producer remains": {producerBatch(2, 0, 1)}} {
 		w := newFixture(t)
 		w.apply(1, producerBatch(1, 0, 1))
 		w.apply(2+sessionMillisMax, after...)

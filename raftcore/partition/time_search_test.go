@@ -217,7 +217,7 @@ func TestTimeSearchNeedsSummaryForOldRows(t *testing.T) {
 	w.version = raftcore.Version4
 	w.apply(1, timedBatch(100))
 	if _, _, err := w.since(2); !errors.Is(err, ErrNotSummedUp) {
-		t.Fatalf("nobody has looked at them: %v", err)
+		t.Fatalf("before the batches are summarized: got %v, want ErrNotSummedUp", err)
 	}
 	left := 3
 	w.applyNextSummary(func() bool { left--; return left <= 0 })

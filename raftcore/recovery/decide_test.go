@@ -69,7 +69,7 @@ func TestDecidePicksMostUpToDateReplica(t *testing.T) {
 		c.one.Voters, c.two.Voters = lone, lone
 		d := decisionFor(t, mustDecide(t, []raftcore.NodeID{3}, newReport(1, meta, c.one), newReport(2, meta, c.two)), 3)
 		if d.Node != c.want || d.Sure != 7 {
-			t.Errorf("%s: it goes on from node %d, and all is there below %d; want node %d, and 7 as the other one knows", name, d.Node, d.Sure, c.want)
+			t.Errorf("%s: recovers from node %d, complete below offset %d; want node %d and the other replica's offset 7", name, d.Node, d.Sure, c.want)
 		}
 	}
 }
@@ -135,7 +135,7 @@ func TestDecideIsDeterministic(t *testing.T) {
 		t.Errorf("got\n%+v and\n%+v", p, q)
 	}
 	if alone := mustDecide(t, []raftcore.NodeID{2, 3}, one); alone.Number == p.Number {
-		t.Error("who has decided by less has the same number")
+		t.Error("a plan decided from fewer reports has the same number")
 	}
 }
 

@@ -144,7 +144,7 @@ func TestPutRecoversGroupsAndResetsOffsets(t *testing.T) {
 
 	r := d.survey()
 	if r.Recovery != plan.Number || r.Start != 7 || len(r.Replicas) != 4 {
-		t.Errorf("the disk says %+v", r)
+		t.Errorf("unexpected disk report %+v", r)
 	}
 	for _, one := range r.Replicas {
 		if len(one.Voters) != 1 || len(one.Voters[0]) != 1 || one.Term != plan.Term {
@@ -158,7 +158,7 @@ func TestPutRecoversGroupsAndResetsOffsets(t *testing.T) {
 		t.Errorf("consumers are still ahead: %+v", r.Positions)
 	}
 	if m := r.Metadata; len(m.Nodes) != 1 || len(m.Partitions) != 3 || len(m.Partitions[1].Placed) != 1 {
-		t.Errorf("the metadata say %+v", m)
+		t.Errorf("unexpected metadata %+v", m)
 	}
 	if again, err := Decide([]*Report{r}, nil); err != nil || len(again.Groups) != 0 || again.Sound != 4 {
 		t.Errorf("after a recovery another one would do something: %+v, %v", again, err)

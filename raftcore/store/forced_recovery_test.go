@@ -24,7 +24,7 @@ func TestPutAloneKeepsLogAndDropsMembers(t *testing.T) {
 		commitState(t, kv, l, func(s *State) { s.Applied, s.AppliedTerm, s.FollowedTarget = 2, 3, 9 })
 
 		if err := l.PutAlone(new(Batch), 12, 5, nil); err == nil {
-			t.Fatal("it goes on in a term that was given out")
+			t.Fatal("PutAlone accepted a term that was already used")
 		}
 		b := new(Batch)
 		must(t, l.PutAlone(b, 12, 1000, []byte("one more")))
@@ -60,7 +60,7 @@ func TestPutAloneRejectsEmptyReplica(t *testing.T) {
 	PutJoin(b, testGroup, 2)
 	must(t, kv.Commit(b, true))
 	if err := openLog(t, kv, 0).PutAlone(new(Batch), 12, 1000, nil); err == nil {
-		t.Error("it has nothing, and goes on")
+		t.Error("PutAlone succeeded on an empty log")
 	}
 }
 

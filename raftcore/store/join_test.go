@@ -26,7 +26,7 @@ func TestJoiningReplicaDoesNotCampaign(t *testing.T) {
 			t.Fatalf("entries [%d, %d], replica %d, hard state %v, membership %v", first, last, l.Replica(), hard, conf)
 		}
 		if _, err := l.Snapshot(); !errors.Is(err, raft.ErrSnapshotTemporarilyUnavailable) {
-			t.Fatalf("it has nothing to give, and says %v", err)
+			t.Fatalf("Snapshot of an empty log: got %v, want ErrSnapshotTemporarilyUnavailable", err)
 		}
 		core := newCore(t, l)
 		for range 50 {

@@ -134,7 +134,7 @@ func TestCollectKeepsOpenViewsReadable(t *testing.T) {
 		must(t, r.kv.Collect(func(int) bool { return true }))
 	}
 	if got := dump(t, v, "k", "l", false); len(got) != 100 || !v.(SpaceKeeper).KeepsSpace() {
-		t.Fatalf("the view has %d of 100 values, or does not say that it keeps their space", len(got))
+		t.Fatalf("the view has %d values, want 100 and KeepsSpace true", len(got))
 	}
 	must(t, v.Close())
 	must(t, r.kv.Clean())
@@ -243,7 +243,7 @@ func TestScrubChargesMinimumCostPerKey(t *testing.T) {
 	}
 	must(t, r.kv.Scrub(10*scrubKeyCostMin))
 	if at := string(r.kv.scrubCursor); at < "k08" || at > "k10" {
-		t.Errorf("after ten steps it goes on at %q", at)
+		t.Errorf("scrub cursor after ten steps = %q, want k08 to k10", at)
 	}
 	must(t, r.kv.Close())
 }

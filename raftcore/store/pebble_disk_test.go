@@ -63,7 +63,7 @@ func TestMigrateWhenFormatAllowsJournal(t *testing.T) {
 		}
 		enableJournal(t, kv)
 		if hasJournal(kv) == read {
-			t.Fatalf("while somebody reads: %v; it has moved over: %v", read, hasJournal(kv))
+			t.Fatalf("reader open: %v, journal in use: %v; want them to differ", read, hasJournal(kv))
 		}
 		if read {
 			wantDump(t, dump(t, v, "a", "z", false), "a="+large, "b=small")
@@ -71,7 +71,7 @@ func TestMigrateWhenFormatAllowsJournal(t *testing.T) {
 		}
 		put(t, kv, true, "c", strings.Repeat("after", 1000))
 		if !hasJournal(kv) {
-			t.Fatal("nobody reads any more, and it has not moved over")
+			t.Fatal("the journal is not in use after the last reader closed")
 		}
 		want := []string{"a=" + large, "b=small", "c=" + strings.Repeat("after", 1000)}
 		wantDump(t, dumpAll(t, kv), want...)

@@ -66,7 +66,7 @@ func TestOpenImageLeavesDiskUnchanged(t *testing.T) {
 					t.Fatal(err)
 				}
 				if _, err := OpenImage(o); !errors.Is(err, ErrLocked) {
-					t.Errorf("somebody else opens it too: %v", err)
+					t.Errorf("second open: got %v, want ErrLocked", err)
 				}
 				checkImage(t, image, value)
 				if err := image.Close(); err != nil {

@@ -68,7 +68,7 @@ func (f *fatalRecorder) wantFailed(t *testing.T, kv KV) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.errs) != 1 {
-		t.Fatalf("OnFatal was told %d times: %v", len(f.errs), f.errs)
+		t.Fatalf("OnFatal was called %d times, want 1: %v", len(f.errs), f.errs)
 	}
 }
 

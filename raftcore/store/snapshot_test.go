@@ -236,7 +236,7 @@ func TestStagingRejectsInvalidSnapshot(t *testing.T) {
 		"the state twice":             {data: slices.Concat(full, state)},
 		"a gap in the log":            {data: slices.Concat(state, entry(14, 3))},
 		"a log that ends too soon":    {data: full[:len(full)-len(entry(30, 3))]},
-		"a log that goes on":          {data: slices.Concat(full, entry(31, 3))},
+		"a log with an extra entry":   {data: slices.Concat(full, entry(31, 3))},
 		"a log of falling terms":      {data: slices.Concat(state, entry(13, 2))},
 		"a log of a later term":       {data: slices.Concat(state, entry(13, 4))},
 		"an entry that is none":       {data: slices.Concat(state, record("L"+string(binary.BigEndian.AppendUint64(nil, 13)), []byte{9}))},

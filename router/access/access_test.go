@@ -104,10 +104,10 @@ func TestGateDenialNamesMissingACL(t *testing.T) {
 	informed = false
 	var denied *Denied
 	if err := g.May(as("billing"), acl.Read, orders); !errors.As(err, &denied) || !denied.Unsure {
-		t.Errorf("the node has heard nothing, and says %v", err)
+		t.Errorf("before metadata is confirmed: got %v, want Denied with Unsure", err)
 	}
 	if err := errors.Join(g.May(as("root"), acl.Read, orders), g.May(as("root"), acl.Delete, orders)); err != nil {
-		t.Errorf("an admin, on a node that has heard nothing: %v", err)
+		t.Errorf("admin denied before metadata is confirmed: %v", err)
 	}
 	if want := "billing write topic:orders refused, a 'b; c write topic:orders refused, billing read topic:orders refused, root delete topic:orders allowed"; strings.Join(noted, ", ") != want {
 		t.Errorf("noted %q, want %q", noted, want)
@@ -118,7 +118,7 @@ func TestGateForcedOnBeforeAnyACLExists(t *testing.T) {
 	c := newCluster(t)
 	g := NewGate(Config{Meta: c.m.State, Insists: true})
 	if err := g.May(With(t.Context(), Caller{}), acl.Read, orders); err == nil {
-		t.Error("anybody may read")
+		t.Error("an anonymous caller is allowed to read")
 	}
 	for name, ctx := range map[string]context.Context{"the node itself": t.Context(), "another node": With(t.Context(), Caller{Node: 2})} {
 		if err := g.May(ctx, acl.Read, orders); err != nil {
@@ -134,7 +134,7 @@ func TestGateDeniesUntilMetadataIsCurrent(t *testing.T) {
 	read := func() error { return g.May(With(t.Context(), Caller{User: "ada"}), acl.Read, orders) }
 	var denied *Denied
 	if err := read(); !errors.As(err, &denied) || !denied.Unsure {
-		t.Errorf("it knows nothing yet, and says %v", err)
+		t.Errorf("before metadata is known: got %v, want Denied with Unsure", err)
 	}
 	c.command(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
@@ -143,7 +143,7 @@ func TestGateDeniesUntilMetadataIsCurrent(t *testing.T) {
 	}
 	c.change(&metav1.ChangeAccess{Users: []*metav1.User{withPassword(t, "ada", "one")}})
 	if err := read(); !errors.As(err, &denied) || !denied.Unsure {
-		t.Errorf("rules may be asked since, and it says %v", err)
+		t.Errorf("when authorization may have been enabled: got %v, want Denied with Unsure", err)
 	}
 	caughtUp = true
 	if err := read(); err != nil {

@@ -97,10 +97,10 @@ func TestQuotaRejectsAndStaggersRetries(t *testing.T) {
 	}
 	over := new(OverQuota)
 	if _, err := m.Take(ctx, Reads, 1000, 0); err != nil {
-		t.Errorf("who owes nothing is refused: %v", err)
+		t.Errorf("a user without quota debt is refused: %v", err)
 	}
 	if _, err := m.Take(ctx, Reads, 1000, 0); !errors.As(err, &over) || over.Retry != 800*time.Millisecond {
-		t.Errorf("who may not wait at all: %v, and comes back after %v", err, over.Retry)
+		t.Errorf("with no wait allowed: got %v and retry after %v, want OverQuota and 800ms", err, over.Retry)
 	}
 	m.at = m.at.Add(back[0])
 	m.wantTake(ctx, 1000, 2*time.Second) // the rejected bytes were not counted
@@ -189,7 +189,7 @@ func TestNoQuotaSkipsLockAndAllocation(t *testing.T) {
 
 func BenchmarkTake(b *testing.B) {
 	t := new(testing.T)
-	for name, users := range map[string][]*metav1.User{"nobody has one": {{Name: "a"}}, "others have one": {{Name: "a"}, userWithQuota("b", 1, 1)}, "it has one": {userWithQuota("a", 1<<50, 0)}} {
+	for name, users := range map[string][]*metav1.User{"no user has a quota": {{Name: "a"}}, "another user has a quota": {{Name: "a"}, userWithQuota("b", 1, 1)}, "the caller has a quota": {userWithQuota("a", 1<<50, 0)}} {
 		b.Run(name, func(b *testing.B) {
 			m := newQuotaFixture(t, users...)
 			ctx := With(b.Context(), Caller{User: "a"})

@@ -245,7 +245,7 @@ func TestHealthReportsDeadNode(t *testing.T) {
 		t.Fatalf("%v", st)
 	}
 	var h *multiraftv1.ClusterHealthResponse
-	testkit.Eventually(t, "nobody has just heard of node 3", func() bool {
+	testkit.Eventually(t, "no node has recent traffic from node 3", func() bool {
 		h, err = c.nodes[2].admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 		return err == nil && len(h.GetReasons()) == 4 && h.GetReasons()[0].GetWhat() == "node 3 is not alive"
 	})

@@ -52,7 +52,7 @@ func TestReadCompressedRequiresOptIn(t *testing.T) {
 		n.core.Raise(raftcore.Version4)
 	}
 	for _, n := range c.nodes {
-		testkit.Eventually(t, "the node says that it takes compressed batches", func() bool {
+		testkit.Eventually(t, "the node advertises support for compressed batches", func() bool {
 			desc, err := n.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})
 			return err == nil && desc.GetTakesCompressed()
 		})
@@ -79,7 +79,7 @@ func TestReadCompressedRequiresOptIn(t *testing.T) {
 				t.Errorf("node %d: batch %d is not as it was sent", n.id, i)
 			}
 			if rs, err := recordbatch.Decode(inflated[i]); err != nil || len(rs) != 2 || rs[0].Offset != int64(2*i) {
-				t.Errorf("node %d: batch %d for who can't decompress: %v, %d records", n.id, i, err, len(rs))
+				t.Errorf("node %d: batch %d for a client without decompression: %v, %d records", n.id, i, err, len(rs))
 			}
 		}
 	}

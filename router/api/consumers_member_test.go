@@ -62,7 +62,7 @@ func TestHeartbeatRebalancesViaAnyNode(t *testing.T) {
 		t.Fatalf("when a has let go, b reads %d partitions", n)
 	}
 	if at := assigned["b"].GetCommitted(); len(at) != 1 || at[0].GetCommitted() != 5 || at[0].GetPartition() != assigned["b"].GetReads()[0].GetPartitions()[0] {
-		t.Errorf("b is to go on at %v", at)
+		t.Errorf("committed offsets of b = %v, want 5 for its assigned partition", at)
 	}
 	ask(func(s multiraftv1.ConsumerServiceClient) error {
 		d, err := s.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: "g"})

@@ -67,7 +67,7 @@ func TestErrorDocsMatchCodesAndRetries(t *testing.T) {
 			continue
 		}
 		if !codeHasName(statusByReason[r].code, row[0]) || (strings.TrimSpace(row[1]) == "yes") != (statusByReason[r].retry > 0) {
-			t.Errorf("%s: %v, retry after %v, but docs/errors.md says%s,%s", r.Name(), statusByReason[r].code, statusByReason[r].retry, row[0], row[1])
+			t.Errorf("%s: %v, retry after %v, but docs/errors.md has%s,%s", r.Name(), statusByReason[r].code, statusByReason[r].retry, row[0], row[1])
 		}
 	}
 	for name := range rows {
@@ -452,7 +452,7 @@ func compareRow(t *testing.T, rpc string, row, seen []string) {
 	slices.Sort(documented)
 	slices.Sort(seen)
 	if seen = slices.Compact(seen); !slices.Equal(documented, seen) {
-		t.Errorf("%s: docs/errors.md says %v, the tests have seen %v", rpc, documented, seen)
+		t.Errorf("%s: docs/errors.md lists %v, the tests saw %v", rpc, documented, seen)
 	}
 }
 

@@ -51,7 +51,7 @@ func TestForwardHonorsHopLimitAndOptOut(t *testing.T) {
 		"after one hop":            {hopsKey, "1", true},
 		"after two":                {hopsKey, "2", false},
 		"after more than that":     {hopsKey, "200", false},
-		"after nobody knows what":  {hopsKey, "many", false},
+		"unparsable hop count":     {hopsKey, "many", false},
 		"not wanted":               {noForwardKey, "1", false},
 		"not unwanted":             {noForwardKey, "0", true},
 	} {
@@ -114,7 +114,7 @@ func TestForwardFailureIsOutcomeUnknown(t *testing.T) {
 	wantReason(t, <-once, reason.OutcomeUnknown)
 	k.complete(actors.ProposeResult{Err: actors.ErrStopped})
 	// The leader is now unreachable. New items are never sent, so they fail with a definite error.
-	testkit.Eventually(t, "an item that was not sent says so", func() bool {
+	testkit.Eventually(t, "an unsent item is reported as not sent", func() bool {
 		send(t, rpc, batchItem(9, topic, 0, batch(t, recordbatch.None, "v")))
 		r := recv(t, rpc)
 		return r[len(r)-1].GetError().GetReason() == "NO_LEADER"

@@ -55,7 +55,7 @@ func TestHealthAgreesOnCutLink(t *testing.T) {
 	testkit.Eventually(t, "all is well", func() bool { what, _ := c.nodes[1].health(ctx); return len(what) == 0 })
 	c.cutLink(1, 2)
 	const link = "the network link between nodes 1 and 2 is down"
-	testkit.Eventually(t, "all say the same, and that it is the link", func() bool {
+	testkit.Eventually(t, "all nodes report the same broken link", func() bool {
 		first, try := c.nodes[1].health(ctx)
 		for id := raftcore.NodeID(2); id <= 3; id++ {
 			if other, _ := c.nodes[id].health(ctx); !slices.Equal(first, other) {
@@ -84,11 +84,11 @@ func TestHealthOnIsolatedNode(t *testing.T) {
 	c.nodes[1].createTopic(ctx, "t", 1, 3)
 	c.cutLink(1, 2)
 	c.cutLink(1, 3)
-	testkit.Eventually(t, "node 1 says that it is alone", func() bool {
+	testkit.Eventually(t, "node 1 reports that it cannot reach a majority", func() bool {
 		what, try := c.nodes[1].health(ctx)
 		return slices.Contains(what, "node 1 cannot reach a majority of the nodes") && slices.Contains(what, "node 2 is not alive") && !strings.Contains(try, "node remove")
 	})
-	testkit.Eventually(t, "the others say that it is not alive", func() bool {
+	testkit.Eventually(t, "the other nodes report node 1 as not alive", func() bool {
 		what, try := c.nodes[2].health(ctx)
 		return slices.Contains(what, "node 1 is not alive") && !strings.Contains(fmt.Sprint(what), "majority of the nodes") && strings.Contains(try, "mrctl node remove 1 --force")
 	})

@@ -52,7 +52,7 @@ func TestHealthReportsLostPartition(t *testing.T) {
 		t.Errorf("when node %d is removed: %s", gone, try)
 	}
 	if try := reported["Raft group 3 (topic everywhere, partition 0) is under-replicated"].GetTry(); !strings.Contains(try, fmt.Sprintf("the removed nodes [%d] are rebuilt", gone)) {
-		t.Errorf("of a group that goes on without node %d: %s", gone, try)
+		t.Errorf("wrong advice for a group that is available without node %d: %s", gone, try)
 	}
 }
 
@@ -79,7 +79,7 @@ func TestHealthReportsTooFewReplicas(t *testing.T) {
 	var health *multiraftv1.ClusterHealthResponse
 	reports := func(healthy bool, list func() []*multiraftv1.HealthReason, try string) {
 		t.Helper()
-		testkit.Eventually(t, "health says "+what, func() (reported bool) {
+		testkit.Eventually(t, "health reports "+what, func() (reported bool) {
 			var err error
 			health, err = n.admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 			for _, r := range list() {
@@ -92,7 +92,7 @@ func TestHealthReportsTooFewReplicas(t *testing.T) {
 	err := n.alterReplicas(ctx, "t", 3)
 	wantReason(t, err, reason.UpgradeIncomplete)
 	if !strings.Contains(err.Error(), "run mrctl cluster finalize") {
-		t.Errorf("the refusal does not say what to type: %v", err)
+		t.Errorf("the error does not name the command to run: %v", err)
 	}
 	retry(t, func() error {
 		_, err := n.admin.FinalizeUpgrade(ctx, &multiraftv1.FinalizeUpgradeRequest{})

@@ -41,7 +41,7 @@ func TestInProcessCallsAreAuthorized(t *testing.T) {
 		}
 	}
 	if _, err := admin.ListTopics(ctx, &multiraftv1.ListTopicsRequest{}); status.Code(err) != codes.Internal {
-		t.Errorf("a call for nobody ends with %v", err)
+		t.Errorf("call without a caller: got %v, want Internal", err)
 	}
 }
 

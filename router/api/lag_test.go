@@ -121,7 +121,7 @@ func TestLagOmittedIfLeaderUnreachable(t *testing.T) {
 		})
 		return p
 	}
-	testkit.Eventually(t, "the leader says how far it goes", func() bool { return describe().End != nil })
+	testkit.Eventually(t, "the leader reports the end offset", func() bool { return describe().End != nil })
 	c.nodes[leader].server.Close()
 	if p := describe(); p.End != nil || p.Lag != nil || p.LagMs != nil || p.GetMemberId() == "" {
 		t.Errorf("it stands at %v", p)

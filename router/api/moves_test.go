@@ -48,7 +48,7 @@ func (c *testCluster) cancelMoveAndVerify(ctx context.Context, topic uint64) {
 		c.t.Fatalf("%v, %v", got, err)
 	}
 	if again := n.move(ctx, &multiraftv1.MovePartitionRequest{Cancel: true}); !again.GetDone() || again.GetTargetId() != id {
-		c.t.Errorf("taken back again: %v", again)
+		c.t.Errorf("second cancel: got %v, want done with the same target", again)
 	}
 }
 
@@ -74,7 +74,7 @@ func TestMoveCancelWithTargetNodeDown(t *testing.T) {
 	_, err := n.admin.MovePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{1, 2, 5}})
 	wantReason(t, err, reason.MoveUnderWay)
 	if !strings.Contains(err.Error(), "mrctl partition move t 0 --cancel") {
-		t.Errorf("it does not say how to take it back: %v", err)
+		t.Errorf("the error does not explain how to cancel the move: %v", err)
 	}
 	c.cancelMoveAndVerify(ctx, topic)
 }

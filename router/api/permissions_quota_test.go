@@ -19,7 +19,7 @@ func TestAlterConfigsAllowsOnlyQuotas(t *testing.T) {
 	_, err = g.access.AlterUser(g.as("ada"), &multiraftv1.AlterUserRequest{Name: "root", Quota: quota})
 	must(t, err)
 	for name, req := range map[string]*multiraftv1.AlterUserRequest{
-		"somebody else's password":  {Name: "root", Keys: dummyKeys(string(scram.SHA256))},
+		"another user's password":   {Name: "root", Keys: dummyKeys(string(scram.SHA256))},
 		"a password beside a quota": {Name: "root", Keys: dummyKeys(string(scram.SHA256)), Quota: quota},
 		"one password of several":   {Name: "ada", Keys: dummyKeys(string(scram.SHA512)), Partly: true},
 	} { // order does not matter

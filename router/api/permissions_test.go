@@ -230,12 +230,12 @@ func TestPermissionsOfEveryRPC(t *testing.T) {
 		service := strings.TrimPrefix(d.ServiceName, "multiraft.v1.")
 		for _, m := range d.Methods {
 			if !seen[service+"."+m.MethodName] {
-				t.Errorf("nobody has asked who may call %s.%s", service, m.MethodName)
+				t.Errorf("no test checks the authorization of %s.%s", service, m.MethodName)
 			}
 		}
 		for _, m := range d.Streams {
 			if !seen[service+"."+m.StreamName] {
-				t.Errorf("nobody has asked who may call %s.%s", service, m.StreamName)
+				t.Errorf("no test checks the authorization of %s.%s", service, m.StreamName)
 			}
 		}
 	}
@@ -292,7 +292,7 @@ func TestHiddenTopicIsNeverRevealed(t *testing.T) {
 	}
 	hidden, missing := by(secret.GetTopicId()), by(secret.GetTopicId()+1000)
 	if text := strings.ReplaceAll(missing.message, fmt.Sprint(secret.GetTopicId()+1000), fmt.Sprint(secret.GetTopicId())); hidden.reason != missing.reason || hidden.message != text {
-		t.Errorf("of one that is there he hears %q, of one that is not %q", hidden.message, missing.message)
+		t.Errorf("a hidden topic returns %q and a missing topic %q, want the same error", hidden.message, missing.message)
 	}
 }
 

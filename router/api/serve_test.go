@@ -126,7 +126,7 @@ func TestInvalidRegistrationIsNotProposed(t *testing.T) {
 	t.Parallel()
 	n := newSingleNode(t)
 	h, _ := n.core.Table().Hosted(1)
-	testkit.Eventually(t, "the controller has recorded who votes, and that the group has heard so", func() bool {
+	testkit.Eventually(t, "the controller records the voters and that the group knows of the change", func() bool {
 		b := h.Board.Load()
 		return b.FollowedTarget != 0 && b.Told && b.Applied == b.Last
 	})

@@ -110,7 +110,7 @@ func TestAlterTopicWaitsForLeaders(t *testing.T) {
 	retry(t, func() error { return alter(n) })
 	mu.Lock()
 	if len(told) != 3 {
-		t.Errorf("told: %v, want three groups", told)
+		t.Errorf("got notifications %v, want three groups", told)
 	}
 	mu.Unlock()
 
@@ -118,7 +118,7 @@ func TestAlterTopicWaitsForLeaders(t *testing.T) {
 	placed, _ := meta.Topic(topic)
 	lost := slices.IndexFunc(placed.GetPartitions(), func(p *metav1.Partition) bool { return p.GetReplicas()[0].GetNodeId() == 3 })
 	c.kill(3)
-	testkit.Eventually(t, "the others name the partition that nobody leads", func() bool {
+	testkit.Eventually(t, "the other nodes report the leaderless partition", func() bool {
 		err := alter(n)
 		return err != nil && fromStatus(err).reason == reason.NoLeader && strings.Contains(err.Error(), fmt.Sprintf("partitions [%d]", lost))
 	})
@@ -198,7 +198,7 @@ func TestDiskFullOnMajorityRejectsAppends(t *testing.T) {
 		}
 	}
 	full(1)
-	testkit.Eventually(t, "the leader hears of one", func() bool { return len(leader.core.Table().Full) == 1 })
+	testkit.Eventually(t, "the leader learns of one full disk", func() bool { return len(leader.core.Table().Full) == 1 })
 	health, err := leader.admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 	must(t, err)
 	if health.GetHealthy() || len(health.GetReasons()) != 1 || !strings.Contains(health.GetReasons()[0].GetWhat(), "is nearly full") {
@@ -206,7 +206,7 @@ func TestDiskFullOnMajorityRejectsAppends(t *testing.T) {
 	}
 	leader.append(ctx, topic, 0, "v")
 	full(2)
-	testkit.Eventually(t, "the leader hears of two", func() bool { return len(leader.core.Table().Full) == 2 })
+	testkit.Eventually(t, "the leader learns of two full disks", func() bool { return len(leader.core.Table().Full) == 2 })
 	_, err = leader.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, topic, 0, batch(t, recordbatch.None, "w"))})
 	wantReason(t, err, reason.DiskFull)
 	full(0)
@@ -225,7 +225,7 @@ func TestDiskFullLeaderTransfersOnAppend(t *testing.T) {
 			n.space.Set(actors.SpaceLow)
 		}
 	}
-	testkit.Eventually(t, "the leader hears of the other full disk", func() bool { return len(first.core.Table().Full) == 1 })
+	testkit.Eventually(t, "the leader learns of the other full disk", func() bool { return len(first.core.Table().Full) == 1 })
 	appended := func() bool {
 		_, err := first.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, topic, 0, batch(t, recordbatch.None, "w"))})
 		return err == nil

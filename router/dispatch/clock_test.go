@@ -31,7 +31,7 @@ func TestMajorityTime(t *testing.T) {
 		{"one of three is behind", []int64{now, now + 9, now - yearMillis}, 3, agreed},
 		{"two of five are off", []int64{now + yearMillis, now, now, now, now - yearMillis}, 5, agreed},
 		{"of two that are apart the later one", []int64{now, now - 10_001}, 3, actors.Time{Millis: now, Known: true}},
-		{"and nobody else is there to tell", []int64{now - yearMillis, now}, 2, actors.Time{Millis: now, Known: true, Final: true}},
+		{"two clocks disagree and there is no third", []int64{now - yearMillis, now}, 2, actors.Time{Millis: now, Known: true, Final: true}},
 		{"three of five, one of which is off", []int64{now, now, now + yearMillis}, 5, actors.Time{Millis: now, Known: true}},
 	} {
 		if got := majorityTime(c.shown, c.voters); got != c.want {
@@ -88,7 +88,7 @@ func TestClockJumpIgnoredWhilePeersSilent(t *testing.T) {
 	for range 3 {
 		r.advance(4 * electionTicksDefault) // long enough for the peers to count as dead
 		if got, want := r.time(1, 2, 3), todayMillis+70+r.steady; !got.Agreed || skewed(got.Millis, want) {
-			t.Errorf("after %d ms in which nobody was heard: %+v, want about %d", r.steady, got, want)
+			t.Errorf("after %d ms without peer clocks: got %+v, want about %d", r.steady, got, want)
 		}
 	}
 }
@@ -98,15 +98,15 @@ func TestClockOffsetsRelearnedAfterRestart(t *testing.T) {
 	r.receiveClock(2, todayMillis)
 	r.startCore()
 	if got := r.time(1, 2, 3); got.Known {
-		t.Errorf("nobody was heard: %+v", got)
+		t.Errorf("without peer heartbeats: got %+v, want unknown time", got)
 	}
 	r.receiveClock(2, 0) // a heartbeat without a time
 	if got := r.time(1, 2, 3); got.Known {
-		t.Errorf("nobody has told: %+v", got)
+		t.Errorf("after a heartbeat without a time: got %+v, want unknown time", got)
 	}
 	r.receiveClock(2, todayMillis+3) // takes effect before the next tick
 	if got := r.time(1, 2, 3); !got.Agreed || got.Final || got.Millis != r.NowMillis() {
-		t.Errorf("one of the others was heard: %+v", got)
+		t.Errorf("with one peer clock: got %+v, want the local time, agreed but not final", got)
 	}
 }
 
@@ -121,7 +121,7 @@ func TestClockOffsetsDiscardedAfterSuspend(t *testing.T) {
 	r.wall += weekend
 	r.tick(1)
 	if got := r.time(1, 2, 3); got.Known {
-		t.Errorf("before anybody is heard it is %+v", got)
+		t.Errorf("before any peer clock arrives: got %+v, want unknown time", got)
 	}
 	r.receiveClock(3, todayMillis+weekend)
 	r.tick(1)

@@ -82,10 +82,10 @@ func TestStopDuringTopicCreation(t *testing.T) {
 		select {
 		case <-r.core.ended:
 		default:
-			t.Errorf("told to stop after %d turns, the Router never does", turns)
+			t.Errorf("stop after %d turns: the Router did not end", turns)
 		}
 		if len(answer) == 0 {
-			t.Errorf("told to stop after %d turns, the Core never answers", turns)
+			t.Errorf("stop after %d turns: the Core did not respond", turns)
 		}
 	}
 }

@@ -31,18 +31,18 @@ func TestLeadershipAnnouncedAndRepeated(t *testing.T) {
 	r.core.Frame(2, frameOf(2, 1).Frame)
 	const turn = electionTicksDefault / reportsPerElectionTimeout
 	if told := r.countAnnouncements(turn); len(told) != groups || told[1] != 0 {
-		t.Errorf("a node that has come is told of %d groups, of %d", len(told), groups)
+		t.Errorf("announced %d groups to a new node, want %d", len(told), groups)
 	}
 	// The metadata group may have used up one place in the rotation.
 	if told := r.countAnnouncements(turn); len(told) > announceRepeatMax || len(told) < announceRepeatMax-1 {
-		t.Errorf("then it is told of %d groups in a turn, want %d", len(told), announceRepeatMax)
+		t.Errorf("announced %d groups in the next round, want %d", len(told), announceRepeatMax)
 	}
 	if told := r.countAnnouncements(4 * turn); groups != 3*announceRepeatMax || len(told) != groups {
-		t.Errorf("in 4 turns it is told of %d groups again", len(told))
+		t.Errorf("announced %d groups again in 4 rounds, want all", len(told))
 	}
 	r.core.Frame(2, frameOf(2, 2).Frame)
 	if told := r.countAnnouncements(turn); len(told) != groups {
-		t.Errorf("after it has started again it is told of %d groups", len(told))
+		t.Errorf("announced %d groups to a restarted node, want all", len(told))
 	}
 }
 
@@ -55,14 +55,14 @@ func TestRemoteLeaderKnownWhileAlive(t *testing.T) {
 	}
 	says(70, 5)
 	if l := r.core.Leader(70); l != (Leader{2, 5}) {
-		t.Errorf("node 2 has said that it leads: %+v", l)
+		t.Errorf("after node 2 announced its leadership: got leader %+v", l)
 	}
 	says(70, 4)
 	if l := r.core.Leader(70); l != (Leader{2, 5}) {
 		t.Errorf("an earlier leadership counts: %+v", l)
 	}
 	if l := r.core.Leader(71); l != (Leader{}) {
-		t.Errorf("of a group nobody has spoken, and there is %+v", l)
+		t.Errorf("got leader %+v for a group that was never announced", l)
 	}
 	r.tick(2 * electionTicksDefault)
 	if l := r.core.Leader(70); l != (Leader{0, 5}) {

@@ -43,7 +43,7 @@ func TestLivenessDetectsSilentNode(t *testing.T) {
 	r.core.Frame(2, &raftv1.Frame{Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_ALIVE}}})
 	r.tick(electionTicksDefault)
 	if !live().Alive(2) {
-		t.Fatal("dead though it said that it is alive within an election timeout")
+		t.Fatal("node considered dead within an election timeout of its heartbeat")
 	}
 	r.tick(electionTicksDefault - 1)
 	if silent, known := live().Silence(2); live().Alive(2) || !known || silent >= 2*electionTicksDefault {
@@ -68,7 +68,7 @@ func TestLivenessHeartbeatEveryTick(t *testing.T) {
 		}
 	}
 	if alive != 3 {
-		t.Fatalf("said %d times in 3 ticks to one other node", alive)
+		t.Fatalf("sent %d heartbeats to one peer in 3 ticks, want 3", alive)
 	}
 }
 
@@ -88,7 +88,7 @@ func TestLivenessTracksLeavingNode(t *testing.T) {
 		t.Fatal("forgotten within an election timeout")
 	}
 	if r.tick(1); live().Leaving(2) {
-		t.Fatal("remembered though it has not been said for an election timeout")
+		t.Fatal("node still marked as leaving an election timeout after its last notice")
 	}
 	r.core.Frame(2, stopping)
 	r.core.Frame(2, &raftv1.Frame{Header: &raftv1.Header{StartNumber: 2}})
@@ -106,11 +106,11 @@ func TestLivenessTracksLeavingNode(t *testing.T) {
 		case raftv1.Control_KIND_STOPPING:
 			said++
 		case raftv1.Control_KIND_ALIVE:
-			t.Fatal("it says that it stays")
+			t.Fatal("a leaving node sent KIND_ALIVE")
 		}
 	}
 	if said != 4 || !live().Leaving(1) {
-		t.Fatalf("said %d times at once and in 3 ticks to one other node; known here: %v", said, live().Leaving(1))
+		t.Fatalf("sent %d leaving notices to one peer, want 4 (one immediately, one per tick); marked as leaving locally: %v", said, live().Leaving(1))
 	}
 }
 
@@ -129,7 +129,7 @@ func TestLivenessTracksSilentAndReturned(t *testing.T) {
 		frame(1)
 		r.tick(1)
 	}
-	state("heard at every tick", false, false)
+	state("a frame on every tick", false, false)
 	r.tick(1)
 	state("one frame is missing", false, false)
 	r.tick(1)
@@ -144,7 +144,7 @@ func TestLivenessTracksSilentAndReturned(t *testing.T) {
 	state("for an election timeout", false, false)
 	frame(2)
 	r.tick(1)
-	state("it has started anew", false, true)
+	state("after a restart", false, true)
 	for range electionTicksDefault {
 		frame(2)
 		r.tick(1)

@@ -85,13 +85,13 @@ func (r *queryFixture) respond(question, commit uint64) {
 func (r *queryFixture) want(what string, asked, told []uint64) {
 	r.t.Helper()
 	if got := r.tickQueries(); !slices.Equal(got, asked) || !slices.Equal(r.confirmed, told) {
-		r.t.Errorf("%s: asks %v, want %v; has told %v, want %v", what, got, asked, r.confirmed, told)
+		r.t.Errorf("%s: queried %v, want %v; confirmed %v, want %v", what, got, asked, r.confirmed, told)
 	}
 }
 
 func TestSettingsConfirmedOnceApplied(t *testing.T) {
 	r := newQueryFixture(t)
-	r.want("nobody wants to know", nil, nil)
+	r.want("no pending request", nil, nil)
 	r.deliver(&askSettings{7, 11})
 	r.want("a question", []uint64{1}, nil)
 	r.deliver(&askSettings{7, 12})
@@ -107,7 +107,7 @@ func TestSettingsConfirmedOnceApplied(t *testing.T) {
 	r.want("an answer to the one before", []uint64{2}, []uint64{11})
 	r.respond(2, r.last)
 	r.want("and to this one", nil, []uint64{11, 12})
-	r.want("all is said", nil, []uint64{11, 12})
+	r.want("all requests confirmed", nil, []uint64{11, 12})
 }
 
 func TestMetadataConfirmationExpires(t *testing.T) {
@@ -145,7 +145,7 @@ func TestMetadataQuerySkipsOldLeader(t *testing.T) {
 	r := newQueryFixture(t)
 	r.deliver(frameOf(2, 1, &raftv1.Control{Kind: raftv1.Control_KIND_ALIVE, TimeMs: 1}))
 	r.deliver(&askSettings{7, 11})
-	r.want("it does not say that it answers", nil, []uint64{11})
+	r.want("the leader does not advertise query support", nil, []uint64{11})
 	r.deliver(frameOf(2, 2, &raftv1.Control{Kind: raftv1.Control_KIND_ALIVE, TimeMs: 1, Answers: true}))
 	r.deliver(&askSettings{7, 12})
 	r.want("it has been upgraded", []uint64{2}, []uint64{11})
@@ -164,6 +164,6 @@ func TestMetadataQueryOnlyLeaderResponds(t *testing.T) {
 	follower.controls = nil
 	follower.core.Frame(2, ask)
 	if follower.run(); len(follower.controls) > 0 {
-		t.Errorf("a follower says %v", follower.controls)
+		t.Errorf("follower sent %v, want no response", follower.controls)
 	}
 }

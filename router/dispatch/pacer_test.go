@@ -138,11 +138,11 @@ func TestNoticesLimitedPerTick(t *testing.T) {
 	w.deliver(frameOf(2, 1))
 	// Group 7 has published no status, so node 2 may be its leader.
 	if n := len(w.deliver(frameOf(2, 2))); n != 1+wakesPerTick {
-		t.Fatalf("at once %d are told", n)
+		t.Fatalf("%d replicas notified immediately", n)
 	}
 	for i, want := range []int{wakesPerTick, 50, 0} {
 		if n := len(w.deliver(&actors.ClockTick{})); n != want {
-			t.Errorf("tick %d: %d are told, not %d", i, n, want)
+			t.Errorf("tick %d: %d replicas notified, want %d", i, n, want)
 		}
 	}
 }
@@ -164,10 +164,10 @@ func TestNoticesCoalesceOnCrashLoop(t *testing.T) {
 		w.deliver(frameOf(2, 1+start))
 		w.deliver(&actors.ClockTick{})
 		if n := len(w.rt.pacer.notices); n > 1 {
-			t.Fatalf("%d lists of replicas wait to hear of one node", n)
+			t.Fatalf("%d notices queued for one node, want at most 1", n)
 		}
 	}
 	if len(told) != many {
-		t.Errorf("%d of %d replicas have heard of the node", len(told), many)
+		t.Errorf("%d of %d replicas were notified about the node", len(told), many)
 	}
 }

@@ -142,7 +142,7 @@ func TestOffsetsKeptWhileUndeletePossible(t *testing.T) {
 		t.Helper()
 		shared := &routerState{cfg: r.core.cfg}
 		if got := shared.topicDeleted(1); got != deleted || !missedTo(shared.topicMissedTo(1)) {
-			t.Errorf("deleted for good: %v; missed to %d", got, shared.topicMissedTo(1))
+			t.Errorf("permanently deleted: %v; missed up to %d", got, shared.topicMissedTo(1))
 		}
 	}
 	says(false, func(ms int64) bool { return ms == 0 })

@@ -89,7 +89,7 @@ func wantMessages(t *testing.T, what string, got []any, want ...any) {
 		return false
 	})
 	if !same {
-		t.Errorf("%s: the replica was told %v, want %v", what, got, want)
+		t.Errorf("%s: the replica received %v, want %v", what, got, want)
 	}
 }
 
@@ -102,10 +102,10 @@ func TestSilentNodeSuspectedOnce(t *testing.T) {
 	}
 	wantMessages(t, "silence", all, &actors.Suspect{Node: 2})
 	if !w.rt.isGone(2) || w.rt.isGone(1) || w.rt.isGone(9) {
-		t.Error("node 2, and nobody else, should be gone")
+		t.Error("want only node 2 to be gone")
 	}
 	wantMessages(t, "heard again", w.deliver(frameOf(2, 1)), &actors.NodeBack{Node: 2})
-	wantMessages(t, "heard once more", w.deliver(frameOf(2, 1)))
+	wantMessages(t, "another frame", w.deliver(frameOf(2, 1)))
 	all = nil
 	for i := range 3 * electionTicksDefault {
 		if i < electionTicksDefault-1 { // still less than an election timeout of silence
@@ -125,7 +125,7 @@ func TestRestartedNodeSuspected(t *testing.T) {
 	w.deliver(frameOf(99, 1))
 	wantMessages(t, "a stranger", w.deliver(frameOf(99, 2)))
 	if len(w.rt.liveness.lastSeen) > 1 || len(w.rt.liveness.startNumbers) > 1 {
-		t.Errorf("strangers are remembered: %v, %v", w.rt.liveness.lastSeen, w.rt.liveness.startNumbers)
+		t.Errorf("unknown peers are tracked: %v, %v", w.rt.liveness.lastSeen, w.rt.liveness.startNumbers)
 	}
 }
 
@@ -146,7 +146,7 @@ func TestQuiesceAndWakeReachReplica(t *testing.T) {
 	wantMessages(t, "quiesce", w.deliver(frameOf(2, 1, quiesce)), &actors.Quiesce{From: 2, Term: 3, Commit: 9})
 	for _, kind := range []raftv1.Control_Kind{raftv1.Control_KIND_WAKE, raftv1.Control_KIND_REPLICA_FAILED} {
 		wantMessages(t, kind.String(), w.deliver(frameOf(2, 1, &raftv1.Control{Kind: kind, GroupId: 7})), &actors.Wake{})
-		wantMessages(t, kind.String()+" of a stranger", w.deliver(frameOf(99, 1, &raftv1.Control{Kind: kind, GroupId: 7})))
+		wantMessages(t, kind.String()+" from an unknown peer", w.deliver(frameOf(99, 1, &raftv1.Control{Kind: kind, GroupId: 7})))
 		wantMessages(t, kind.String()+" of another group", w.deliver(frameOf(2, 1, &raftv1.Control{Kind: kind, GroupId: 8})))
 	}
 }
@@ -176,10 +176,10 @@ func TestFailedReplicaAnnouncedRepeatedly(t *testing.T) {
 		return n
 	}
 	if n := said(); n != 0 {
-		t.Fatalf("said %d times of a replica that is well", n)
+		t.Fatalf("sent %d failure notices for a healthy replica", n)
 	}
 	h.Board.Fail(7, 1, 1, "broken")
 	if n := said(); n != 3 {
-		t.Errorf("said %d times in three election timeouts", n)
+		t.Errorf("sent %d failure notices in three election timeouts, want 3", n)
 	}
 }

@@ -182,7 +182,7 @@ func TestUnknownGroupOnlyNotifiesSender(t *testing.T) {
 	r.run()
 	if len(r.controls) != 2 || r.controls[0].GetGroupId() != 78 || r.controls[1].GetGroupId() != 77 ||
 		r.controls[0].GetKind() != raftv1.Control_KIND_GROUP_UNKNOWN {
-		t.Fatalf("the sender was told %v", r.controls)
+		t.Fatalf("the sender received %v, want KIND_GROUP_UNKNOWN for groups 78 and 77", r.controls)
 	}
 	if r.core.Table() != table || r.kv.commits != commits || r.counters.UnknownGroup.Load() != 2 {
 		t.Fatalf("table %v, %d commits, counted %d", r.core.Table() == table, r.kv.commits-commits, r.counters.UnknownGroup.Load())
@@ -290,7 +290,7 @@ func TestReplicaPanicIsIsolated(t *testing.T) {
 	lost := r.propose(2, []byte("x"))
 	r.panics = false
 	if st := r.status(2); st.Failure != "planted" || st.Leader != 0 || r.counters.ReplicasFailed.Load() != 1 {
-		t.Fatalf("the board says %+v", st)
+		t.Fatalf("unexpected published status %+v", st)
 	}
 	if lost != nil && lost.Err == nil {
 		t.Fatal("what it held was acknowledged")
@@ -439,6 +439,6 @@ func TestPeerReplicaFailureLoggedOnce(t *testing.T) {
 		r.run()
 	}
 	if len(log.messages) != 1 || r.counters.PeerReplicaFailed.Load() != 300 {
-		t.Errorf("it said %q, and counted %d", log.messages, r.counters.PeerReplicaFailed.Load())
+		t.Errorf("logged %q and counted %d, want one message and 300", log.messages, r.counters.PeerReplicaFailed.Load())
 	}
 }

@@ -123,6 +123,6 @@ func TestOAuthExpiryClosesConnection(t *testing.T) {
 		t.Error("an expired token is still good")
 	}
 	if got := stays.roundTrip(3, &kmsg.ApiVersionsRequest{}); len(got) == 0 {
-		t.Error("who has shown the next token is not answered")
+		t.Error("no response after reauthenticating with a new token")
 	}
 }

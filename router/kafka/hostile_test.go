@@ -146,7 +146,7 @@ func TestHostileInputHandledAsDocumented(t *testing.T) {
 		w := c.dial(addr)
 		w.send(b)
 		if !w.isClosedByNode() {
-			t.Errorf("%s: the connection goes on", what)
+			t.Errorf("%s: the connection stayed open", what)
 		}
 		check(what, disconnects.next(c.ctx))
 	}

@@ -130,7 +130,7 @@ func TestPasswordChangeClosesConnections(t *testing.T) {
 				t.Errorf("%s: the answer comes", name)
 			}
 		case <-ctx.Done():
-			t.Errorf("%s: the connection goes on", name)
+			t.Errorf("%s: the connection stayed open", name)
 		}
 		cancel()
 		testkit.Eventually(t, "the fetch has ended on the server", func() bool { return !fetchIsWaiting() })

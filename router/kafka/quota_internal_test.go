@@ -13,7 +13,7 @@ func TestQuotaMuteExpires(t *testing.T) {
 		c, began := new(conn), time.Now()
 		c.queueChanged.L = &c.mu
 		if c.mute(0) != (time.Time{}) {
-			t.Error("who owes nothing is muted")
+			t.Error("a client without quota debt is muted")
 		}
 		c.mute(2 * time.Second)
 		c.mute(time.Second)

@@ -36,7 +36,7 @@ func (s *Servers) Format(ctx context.Context) error {
 		}
 		format := exec.CommandContext(ctx, "java", s.javaArgs("kafka.tools.StorageTool", "format", "-t", clusterID, "-c", s.propertiesFile(i))...)
 		if output, err := format.CombinedOutput(); err != nil {
-			return fmt.Errorf("formatting the folder of server %d: %w: %s", i+1, err, output)
+			return fmt.Errorf("formatting the directory of server %d: %w: %s", i+1, err, output)
 		}
 	}
 	return nil

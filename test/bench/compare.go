@@ -36,7 +36,7 @@ func (a *arms) Set(s string) error {
 		variables++
 	}
 	if !ok || name == "" || variables == len(words) {
-		return errors.New("want name=folder, variables of the environment before the folder, and flags of multiraftd start after it")
+		return errors.New("want name=[VARIABLE=value ...] directory [flag ...], with flags for multiraftd start")
 	}
 	*a = append(*a, arm{name, words[variables], words[:variables], words[variables+1:]})
 	return nil

@@ -33,13 +33,13 @@ type options struct {
 func main() {
 	o := options{partitions: armCounts{48}}
 	sizes := flag.String("sizes", "16,1024", "record sizes in bytes")
-	flag.StringVar(&o.bin, "bin", "bin", "folder with multiraftd, mrctl and mrbench")
+	flag.StringVar(&o.bin, "bin", "bin", "directory with multiraftd, mrctl and mrbench")
 	flag.Var(&o.partitions, "partitions", "partitions of each topic; in a comparison also a number for each arm, separated by commas")
 	flag.IntVar(&o.topics, "topics", 1, "compare with so many topics at once, each with an mrbench of its own; latencies are the worst of them")
-	flag.BoolVar(&o.keep, "keep", false, "with -warm: go on in the topics of the first load, where making and deleting them should not count")
+	flag.BoolVar(&o.keep, "keep", false, "with -warm: reuse the topics of the first load, so that creating and deleting them is not measured")
 	flag.DurationVar(&o.duration, "duration", 20*time.Second, "how long to append, for each size")
 	flag.IntVar(&o.rounds, "rounds", 0, "compare the -arm flags in so many rounds")
-	flag.Var(&o.arms, "arm", "name=[VARIABLE=value ...] folder [flag ...]: environment, binaries and flags of multiraftd start to compare; the first is the base; may be repeated")
+	flag.Var(&o.arms, "arm", "name=[VARIABLE=value ...] directory [flag ...]: environment, binaries and flags of multiraftd start to compare; the first is the baseline; may be repeated")
 	flag.BoolVar(&o.warm, "warm", false, "compare clusters that all run from the first round to the last, after a load that does not count")
 	flag.BoolVar(&o.read, "read", false, "compare how fast that first load is read; -warm is implied")
 	flag.DurationVar(&o.settle, "settle", 2*time.Second, "how long after each load what the nodes do is still counted for it")
@@ -65,7 +65,7 @@ func runOrCompare(ctx context.Context, o options) error {
 func run(ctx context.Context, o options) (err error) {
 	dir, err := os.MkdirTemp("", "multiraftd-bench-")
 	if err != nil {
-		return fmt.Errorf("making a scratch folder: %w", err)
+		return fmt.Errorf("creating a temporary directory: %w", err)
 	}
 	defer func() {
 		if err != nil {

@@ -65,7 +65,7 @@ func runBitFlips(ctx context.Context, st *scenarioEnv) (result string, err error
 			if err != nil {
 				return "", fmt.Errorf("%s: %w", kind.name, err)
 			}
-			outcome += fmt.Sprintf(", and another one had taken its place, by the two lines that it says, after %s", formatSeconds(took))
+			outcome += fmt.Sprintf(", and was replaced after %s using the two commands that it printed", formatSeconds(took))
 			victim, next = next, next+1
 		}
 		progress("%s: %s", kind.name, outcome)
@@ -164,7 +164,7 @@ func (c *cluster) expectCorruptionExit(ctx context.Context, id int) error {
 		return err
 	}
 	if log := c.Tail(id); code != exitCorrupt || !strings.Contains(log, "mrctl node remove ") {
-		return fmt.Errorf("node %d ended with %d, and does not say what to type:\n%s", id, code, log)
+		return fmt.Errorf("node %d exited with code %d, want the corruption exit code and recovery commands:\n%s", id, code, log)
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func (st *scenarioEnv) withControllerKiller(ctx context.Context, subdir string, 
 	own := *st
 	own.dir = filepath.Join(st.dir, subdir)
 	if err := os.Mkdir(own.dir, 0o755); err != nil {
-		return "", fmt.Errorf("making a scratch folder: %w", err)
+		return "", fmt.Errorf("creating a temporary directory: %w", err)
 	}
 	c, err := own.newCluster(nodes, joiners, "--replace-after", replaceAfter.String(), "--snapshot-rate", "4MiB", "--election-timeout", "500ms")
 	if err != nil {
@@ -195,7 +195,7 @@ func (r *controllerKiller) movePartitions(ctx context.Context) error {
 
 // waitLearners waits until partition p has learners, which shows that a move is in progress.
 func (r *controllerKiller) waitLearners(ctx context.Context, p int) error {
-	return waitUntil(ctx, "the move is under way", func() (bool, error) {
+	return waitUntil(ctx, "the move is in progress", func() (bool, error) {
 		parts, err := r.describe(ctx, r.topic)
 		return err == nil && len(parts[p].Learners) > 0, err
 	})
@@ -218,7 +218,7 @@ func (r *controllerKiller) drainNode(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := waitUntil(ctx, "the drain is under way", func() (bool, error) {
+	if err := waitUntil(ctx, "the drain is in progress", func() (bool, error) {
 		parts, err := r.describe(ctx, r.topic)
 		return err == nil && slices.ContainsFunc(parts, func(p partitionInfo) bool { return len(p.Learners) > 0 }), err
 	}); err != nil {
@@ -262,7 +262,7 @@ func (r *controllerKiller) replaceDeadNode(ctx context.Context) error {
 		}
 		return left == 0 && learners == 0 && len(parts) > 0, err
 	}
-	if err := waitUntil(ctx, "the replacement is under way", func() (bool, error) {
+	if err := waitUntil(ctx, "the replacement is in progress", func() (bool, error) {
 		parts, err := r.describe(ctx, r.topic)
 		return err == nil && slices.ContainsFunc(parts, func(p partitionInfo) bool { return len(p.Learners) > 0 }), err
 	}); err != nil {

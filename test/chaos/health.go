@@ -46,7 +46,7 @@ func (c *cluster) waitProblem(ctx context.Context, what string) (found healthRea
 	defer cancel()
 	re := regexp.MustCompile(what)
 	var last healthReport
-	err = waitUntil(ctx, fmt.Sprintf("health says %q", what), func() (bool, error) {
+	err = waitUntil(ctx, fmt.Sprintf("health reports %q", what), func() (bool, error) {
 		h, err := c.queryHealth(ctx)
 		if err != nil { // The queried node may be the faulty one.
 			return false, nil
@@ -61,7 +61,7 @@ func (c *cluster) waitProblem(ctx context.Context, what string) (found healthRea
 		return false, nil
 	})
 	if err != nil {
-		return found, fmt.Errorf("%w; it says %+v", err, last)
+		return found, fmt.Errorf("%w; last health report: %+v", err, last)
 	}
 	progress("health: %s; because %s; try: %s", found.What, found.Why, found.Try)
 	return found, nil

@@ -188,7 +188,7 @@ func (c *resizer) killAndReplace(ctx context.Context, partitions int) (string, e
 	if err != nil {
 		return "", err
 	}
-	progress("node 3 is killed for good")
+	progress("killing node 3 permanently")
 	for _, topic := range []string{"life", "after"} {
 		if err := c.waitPlacement(ctx, topic, 3, 4, 5, 6); err != nil {
 			return "", err
@@ -203,6 +203,6 @@ func (c *resizer) killAndReplace(ctx context.Context, partitions int) (string, e
 	if _, err := c.ctl(ctx, "node", "remove", "3", "--force"); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("a node killed for good was replaced without an operator %s after the kill (--replace-after %s), %d more records verified, longest stop of a partition %.0f ms",
+	return fmt.Sprintf("a permanently killed node was replaced automatically %s after the kill (--replace-after %s), %d more records verified, longest partition outage %.0f ms",
 		formatSeconds(took), replaceAfter, r.Verify.Acknowledged, r.Stops.Partitions[0].Millis), c.waitHealthy(ctx)
 }

@@ -73,7 +73,7 @@ var errLoadEnded = errors.New("the load ended by itself")
 
 // waitStarted waits until every partition has records.
 func (l *load) waitStarted(ctx context.Context, c *cluster, topic string) error {
-	return waitUntil(ctx, "the load is under way", func() (bool, error) {
+	return waitUntil(ctx, "the load is running", func() (bool, error) {
 		select {
 		case <-l.ended:
 			return false, fmt.Errorf("%w: %w: %s", errLoadEnded, l.err, l.stderr.String())

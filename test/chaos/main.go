@@ -25,9 +25,9 @@ type scenario struct {
 
 var scenarios = []scenario{
 	{"life", "3 -> 5 -> 3 nodes and a replacement, under half of the peak", runLifecycle},
-	{"snapshot", "a follower that was away for too long is filled anew, also with its stream cut and with flipped bits", runSnapshot},
+	{"snapshot", "a follower that was down too long catches up by snapshot, also with a cut stream and flipped bits", runSnapshot},
 	{"controller", "joins, moves, a drain, a replacement and a snapshot, the controller's node killed in the middle of each", runController},
-	{"remedies", "each illness that cluster health knows, caused, named and cured as it says", runRemedies},
+	{"remedies", "each problem that cluster health detects is caused, reported and fixed with the suggested remedy", runRemedies},
 	{"bits", "one bit flipped in each kind of file of a node", runBitFlips},
 	{"recover", "2 of 3 disks lost under load, and the way out that multiraftd recover prints", recoverScenario(3, 2)},
 	{"recover5", "3 of 5 disks lost, likewise", recoverScenario(5, 3)},
@@ -69,7 +69,7 @@ func main() {
 		return
 	}
 	var o options
-	flag.StringVar(&o.bin, "bin", "bin", "folder with multiraftd, mrctl and mrbench")
+	flag.StringVar(&o.bin, "bin", "bin", "directory with multiraftd, mrctl and mrbench")
 	flag.BoolVar(&o.keep, "keep", false, "keep data and logs")
 	flag.IntVar(&o.partitions, "partitions", 24, "partitions of the topics under load")
 	flag.IntVar(&o.restartPairs, "pairs", 3, "rolling restarts with each signal")
@@ -138,7 +138,7 @@ func selectScenarios(names []string) (chosen []scenario, err error) {
 func run(ctx context.Context, o options, chosen []scenario) error {
 	dir, err := os.MkdirTemp("", "multiraftd-chaos-")
 	if err != nil {
-		return fmt.Errorf("making a scratch folder: %w", err)
+		return fmt.Errorf("creating a temporary directory: %w", err)
 	}
 	var failed []string
 	for _, s := range chosen {
@@ -162,7 +162,7 @@ func run(ctx context.Context, o options, chosen []scenario) error {
 
 func runScenario(ctx context.Context, o options, s scenario, dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
-		return fmt.Errorf("making a scratch folder: %w", err)
+		return fmt.Errorf("creating a temporary directory: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, scenarioTimeMax)
 	defer cancel()

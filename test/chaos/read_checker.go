@@ -46,7 +46,7 @@ func (r *readChecker) handleLine(member int, line string) {
 	var p int
 	var a, b int64
 	if n, _ := fmt.Sscan(line, &what, &p, &a, &b); n < 2 || p < 0 || p >= len(r.partitions) {
-		r.fail("member %d says %q", member, line)
+		r.fail("member %d printed the malformed line %q", member, line)
 		return
 	}
 	part := &r.partitions[p]

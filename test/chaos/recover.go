@@ -112,7 +112,7 @@ func (d *disaster) loseDisks(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	progress("nodes %v have stopped; the others go on", d.survivors)
+	progress("nodes %v have stopped; the others keep running", d.survivors)
 	if err := pause(ctx, recoverLag); err != nil {
 		return err
 	}
@@ -296,7 +296,7 @@ func (d *disaster) checkLosses(ctx context.Context) (string, error) {
 		reported, cut := d.reportedRanges[p]
 		switch {
 		case cut && kept < min(reported.guaranteed, acked):
-			return "", fmt.Errorf("partition %d: the report said that all below offset %d is there, and it is only up to %d", p, reported.guaranteed, kept)
+			return "", fmt.Errorf("partition %d: the report guaranteed all records below offset %d, but the log ends at %d", p, reported.guaranteed, kept)
 		case !cut && kept < acked:
 			return "", fmt.Errorf("partition %d was left alone, and has lost records from offset %d to %d", p, kept, acked)
 		case kept < acked:

@@ -61,7 +61,7 @@ func (l *recoveryLoad) consume(ctx context.Context) {
 
 // waitConsumerResumed waits until the consumer has read the recovery marker in every partition.
 func (l *recoveryLoad) waitConsumerResumed(ctx context.Context) error {
-	return waitUntil(ctx, "the consumer that was there before goes on in every partition", func() (bool, error) {
+	return waitUntil(ctx, "the existing consumer resumes in every partition", func() (bool, error) {
 		return len(l.notResumed()) == 0, nil
 	})
 }

@@ -31,13 +31,13 @@ func TestWatchFiresOnFirstHigherTerm(t *testing.T) {
 	l.add(receipt{partition: 0, count: 1, term: 9, fsynced: 2}, at)
 	select {
 	case <-seen:
-		t.Fatal("heard of another partition or of the old term")
+		t.Fatal("notified of a receipt from another partition or the old term")
 	default:
 	}
 	l.add(receipt{partition: 1, count: 1, term: 6, fsynced: 2}, at.Add(time.Second))
 	l.add(receipt{partition: 1, count: 1, term: 6, fsynced: 2}, at.Add(2*time.Second))
 	if got := <-seen; !got.Equal(at.Add(time.Second)) {
-		t.Errorf("heard of the receipt of %v", got)
+		t.Errorf("notified of the receipt at %v, want the first one of the new term", got)
 	}
 }
 

@@ -24,9 +24,9 @@ type options struct {
 
 func main() {
 	var o options
-	flag.StringVar(&o.bin, "bin", "bin", "folder with multiraftd and mrctl")
-	flag.StringVar(&o.dir, "dir", "", "folder for input, output, data and logs (default: a scratch folder)")
-	flag.BoolVar(&o.keep, "keep", false, "keep that folder")
+	flag.StringVar(&o.bin, "bin", "bin", "directory with multiraftd and mrctl")
+	flag.StringVar(&o.dir, "dir", "", "directory for input, output, data and logs (default: a temporary directory)")
+	flag.BoolVar(&o.keep, "keep", false, "keep that directory")
 	flag.IntVar(&o.lines, "lines", 0, "lines of input (0: all of the toolchain's source)")
 	flag.IntVar(&o.kills, "kills", 12, "kills of the leader while appending to one partition")
 	flag.DurationVar(&o.killInterval, "every", 5*time.Second, "time from kill to kill")
@@ -49,7 +49,7 @@ func main() {
 func run(ctx context.Context, o options) (err error) {
 	if o.dir == "" {
 		if o.dir, err = os.MkdirTemp("", "multiraftd-demo-"); err != nil {
-			return fmt.Errorf("making a scratch folder: %w", err)
+			return fmt.Errorf("creating a temporary directory: %w", err)
 		}
 	} else {
 		o.keep = true

@@ -94,7 +94,7 @@ func (p *phase) appendUnderKills(ctx context.Context) ([]time.Duration, error) {
 	<-a.ended
 	switch {
 	case killErr != nil:
-		return nil, fmt.Errorf("%w (mrctl append said last: %s)", killErr, lastLine(a.stderr.String()))
+		return nil, fmt.Errorf("%w (last output of mrctl append: %s)", killErr, lastLine(a.stderr.String()))
 	case a.err != nil:
 		return nil, fmt.Errorf("mrctl append: %w: %s", a.err, lastLine(a.stderr.String()))
 	}

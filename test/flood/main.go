@@ -37,7 +37,7 @@ type floodKind struct {
 }
 
 var kinds = map[string]floodKind{
-	"silence":        {"connections that say nothing, or half of a preface", 200, floodSilence},
+	"silence":        {"connections that send nothing, or half of a preface", 200, floodSilence},
 	"connections":    {"connections, as many as a host gets and as fast as they are closed", 8, floodConnections},
 	"streams":        {"10000 calls on one connection that stay open", 4, floodStreams},
 	"resets":         {"calls that are reset as soon as they have begun", 4, floodResets},
@@ -46,8 +46,8 @@ var kinds = map[string]floodKind{
 	"garbage":        {"small requests that are no message", 16, floodGarbage},
 	"headers":        {"calls with 1 MiB of headers", 4, floodHeaders},
 	"pings":          {"pings", 4, floodPings},
-	"slow-readers":   {"reads whose answers nobody takes", 40, floodSlowReaders},
-	"deaf-appends":   {"append streams whose results nobody takes", 40, floodUnreadAppends},
+	"slow-readers":   {"reads whose responses are never consumed", 40, floodSlowReaders},
+	"deaf-appends":   {"append streams whose results are never read", 40, floodUnreadAppends},
 	"unknown-groups": {"frames full of heartbeats of groups that are not there", 4, floodUnknownGroups},
 	"refused-frames": {"frames full of heartbeats that a group refuses", 4, floodRefusedFrames},
 	"empty-frames":   {"frames with nothing in them", 4, floodEmptyFrames},

@@ -20,10 +20,10 @@ const (
 
 func main() {
 	var n node
-	kafka := flag.String("kafka", "", "the node's addresses for Kafka's clients, taken in turns")
+	kafka := flag.String("kafka", "", "the node's Kafka addresses, used round-robin")
 	flag.StringVar(&n.httpAddr, "http", "", "its HTTP address")
 	flag.IntVar(&n.pid, "pid", 0, "its process")
-	connections := flag.Int("connections", 10_000, "how many say nothing")
+	connections := flag.Int("connections", 10_000, "number of idle connections")
 	groups := flag.Int("groups", 2_000, "how many have a member that sends heartbeats")
 	over := flag.Duration("over", 30*time.Second, "how long each state is watched")
 	flag.Parse()

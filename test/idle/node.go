@@ -102,5 +102,5 @@ func (n *node) residentBytes() (int, error) {
 			return kib << 10, nil
 		}
 	}
-	return 0, errors.Join(lines.Err(), errors.New("the system does not say how much of the memory is the process's own"))
+	return 0, errors.Join(lines.Err(), errors.New("the system does not report the private memory of the process"))
 }

@@ -37,7 +37,7 @@ func newFixtureWithNodeFlags(t *testing.T, joiners int, own map[int][]string, fl
 	t.Helper()
 	bin := os.Getenv("JAEGER_TEST_BIN")
 	if bin == "" {
-		t.Skip("make test-jaeger builds a Jaeger, and says where it is")
+		t.Skip("run make test-jaeger, which builds Jaeger and passes its path")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
@@ -334,7 +334,7 @@ func TestAppendTraceIsCompleteUnderLoad(t *testing.T) {
 				return fmt.Sprintf("%d appended", now-before)
 			}
 			return ""
-		}, func() string { return "the load does not go on:\n" + output.String() })
+		}, func() string { return "the load makes no progress:\n" + output.String() })
 		before = r.highWatermark()
 		spans := r.waitTrace(r.append("orders", fmt.Sprint("among others ", i)), appendSpanCounts)
 		r.checkAppendTrace(spans)

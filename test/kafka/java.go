@@ -53,7 +53,7 @@ func compatibilityCheck(ctx context.Context, r *fixture) error {
 		"--create-topics-supported", "true", "--describe-acls-supported", "true", "--describe-configs-supported", "true",
 		"--idempotent-producer-supported", "true")
 	if err == nil && !strings.Contains(out, "SUCCESS") {
-		return fmt.Errorf("it ends well, and says: %s", out)
+		return fmt.Errorf("exited with code 0 but did not print SUCCESS: %s", out)
 	}
 	return err
 }

@@ -50,7 +50,7 @@ func main() {
 
 func parseFlags(args []string) (o options, err error) {
 	flags := flag.NewFlagSet("kafka", flag.ContinueOnError)
-	flags.StringVar(&o.bin, "bin", "bin", "the folder with the binaries of make test-kafka")
+	flags.StringVar(&o.bin, "bin", "bin", "directory with the binaries built by make test-kafka")
 	flags.BoolVar(&o.short, "short", false, "only what is quick")
 	flags.StringVar(&o.run, "run", "", "only the tests that match this pattern of go test")
 	names := flags.String("suites", "", "some of "+strings.Join(suiteNames(), ",")+"; empty = all")
@@ -109,7 +109,7 @@ func runAll(ctx context.Context, o options, out io.Writer) error {
 		}
 		if len(v.findings) > 0 {
 			found = true
-			fmt.Fprintf(out, "   what it said, and the nodes' logs: %s\n", filepath.Join(o.bin, "kafka", "run", s.name))
+			fmt.Fprintf(out, "   suite output and node logs: %s\n", filepath.Join(o.bin, "kafka", "run", s.name))
 		}
 		fmt.Fprintf(&table, "%-20s %4d passed, %3d failed as listed, %3d skipped, %3d findings\n", s.name, v.passed, v.failedAsListed, v.skipped, len(v.findings))
 	}

@@ -71,7 +71,7 @@ func unexplainedMapRanges(fset *token.FileSet, pkg string, files []sourceFile, l
 				return true
 			}
 			if _, is := info.TypeOf(r.X).Underlying().(*types.Map); is && !hasOrderComment(fset, f, r.Pos()) {
-				found = append(found, position(fset.Position(r.Pos()))+": ranges over a map: sort the keys, or say in a comment why the order does not matter")
+				found = append(found, position(fset.Position(r.Pos()))+": ranges over a map: sort the keys, or explain in a comment why the order does not matter")
 			}
 			return true
 		})

@@ -82,7 +82,7 @@ func TestCheckReportsEachViolation(t *testing.T) {
 		{"Pebble outside its files", "raftcore/store/log.go", `import _ "github.com/cockroachdb/pebble/v2"`, "which belongs in"},
 		{"a name that says nothing", "raftcore/util/a.go", "", "raftcore/util: the name says nothing"},
 		{"a package without a room", "storage/a.go", "", "package without a room"},
-		{"a folder without a place", "storage/a.go", "", "storage: has no place at the top level"},
+		{"an unknown top-level directory", "storage/a.go", "", "storage: has no place at the top level"},
 		{"a sleep in a test", "client/a_test.go", "import \"time\"\nfunc f() { time.Sleep(1) }", "uses time.Sleep: wait for"},
 		{"an undocumented function", "client/a.go", "func F() {}", "client/a.go:2: F has no doc comment"},
 		{"an undocumented type", "client/a.go", "type T int", "T has no doc comment"},

@@ -224,7 +224,7 @@ func (c *Cluster) Healthy(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("not healthy: %w; mrctl cluster health says:\n%s", ctx.Err(), output)
+			return fmt.Errorf("not healthy: %w; output of mrctl cluster health:\n%s", ctx.Err(), output)
 		case <-tick.C:
 		}
 	}

@@ -69,7 +69,7 @@ func TestAdvertisePeerSetsFlags(t *testing.T) {
 	for id := 1; id <= 3; id++ {
 		output := waitForLog(t, c, id, "--bootstrap")
 		if !strings.Contains(strings.ReplaceAll(output, "\n", " "), ",3="+addr+" ") {
-			t.Errorf("node %d is told %q", id, output)
+			t.Errorf("node %d got arguments %q, want the address of node 3 in --bootstrap", id, output)
 		}
 		if got := strings.HasSuffix(strings.TrimSpace(output), "--advertise-peer "+addr); got != (id == 3) {
 			t.Errorf("node %d is started with %q", id, output)

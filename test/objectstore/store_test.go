@@ -36,7 +36,7 @@ func newStore(t *testing.T) *store {
 	t.Helper()
 	bin := os.Getenv("S3_TEST_BIN")
 	if bin == "" {
-		t.Skip("make test-s3 fetches an object store, and says where it is")
+		t.Skip("run make test-s3, which fetches an object store and passes its path")
 	}
 	base, err := localcluster.FreePorts(8)
 	if err != nil {

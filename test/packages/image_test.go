@@ -65,6 +65,6 @@ func TestImagePlatformsAndEntryPoint(t *testing.T) {
 	must(t, json.Unmarshal(text, &run))
 	line := append([]string{"--userspec=" + run.Config.User, root}, run.Config.Entrypoint...)
 	if said := output(t, "chroot", append(line, "version")...); !strings.HasPrefix(said, "multiraftd ") {
-		t.Errorf("it says %q", said)
+		t.Errorf("got version output %q, want the program name first", said)
 	}
 }

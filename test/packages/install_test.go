@@ -45,7 +45,7 @@ func TestGoInstallFromGit(t *testing.T) {
 	o := newExternalModule(t)
 	o.runGo("install", module+"/cmd/mrctl@"+o.commit, module+"/cmd/multiraftd@"+o.commit)
 	if said := output(t, filepath.Join(o.dir, "multiraftd"), "version"); !strings.Contains(said, o.commit[:12]) {
-		t.Errorf("it says %q, and is of %s", said, o.commit)
+		t.Errorf("got version output %q, want commit %s", said, o.commit)
 	}
 }
 

@@ -17,7 +17,7 @@ func TestRPMInstallAndErase(t *testing.T) {
 	// Skip the install scripts, which need an RPM-based distribution.
 	output(t, "rpm", "--root", root, "--nodeps", "--noscripts", "--ignorearch", "-i", file)
 	if said := output(t, filepath.Join(root, "usr/bin/multiraftd"), "version"); !strings.HasPrefix(said, "multiraftd ") {
-		t.Errorf("it says %q", said)
+		t.Errorf("got version output %q, want the program name first", said)
 	}
 	output(t, "rpm", "--root", root, "--noscripts", "-e", "multiraftd")
 	if exists(filepath.Join(root, "usr/bin/multiraftd")) {

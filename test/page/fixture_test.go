@@ -44,7 +44,7 @@ type fixture struct {
 func newFixture(t *testing.T) *fixture {
 	bin := os.Getenv("PAGE_TEST_BIN")
 	if bin == "" {
-		t.Skip("make test-page builds the programs, and says where they are")
+		t.Skip("run make test-page, which builds the programs and passes their path")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	t.Cleanup(cancel)
@@ -117,7 +117,7 @@ func (r *fixture) waitForText(words string) {
 	if err := r.browser.Until(fmt.Sprintf("document.body.innerText.includes(%s)", quoted), 30*time.Second); err != nil {
 		var text string
 		must(r, r.browser.Eval("document.body.innerText", &text))
-		r.Fatalf("%v; the page says:\n%s", err, text)
+		r.Fatalf("%v; page text:\n%s", err, text)
 	}
 }
 

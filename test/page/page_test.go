@@ -143,7 +143,7 @@ func (r *fixture) manyTopics() {
 	r.open(r.url(1, "/?q=tenant&sort=size&page=7"))
 	r.waitForText("151–175 of " + strings.TrimPrefix(fmt.Sprintf("%d,%03d", topics/1000, topics%1000), "0,"))
 	took := r.medianLatency(r.url(1, "/"))
-	r.Logf("%d topics: %v; node 1 has %d MiB, %d before anybody looked, %d before there were topics", topics, took, r.residentBytes(1)>>20, unseen>>20, before>>20)
+	r.Logf("%d topics: %v; node 1 uses %d MiB, %d before the console was opened, %d before the topics were created", topics, took, r.residentBytes(1)>>20, unseen>>20, before>>20)
 	if took > overviewLatencyMax {
 		r.Errorf("the first page takes %v with %d topics", took, topics)
 	}

@@ -51,7 +51,7 @@ func main() {
 func parseFlags(args []string) (options, error) {
 	var o options
 	f := flag.NewFlagSet("compare", flag.ContinueOnError)
-	f.StringVar(&o.bin, "bin", "bin", "folder with multiraftd, mrctl and mrbench, and with the other systems in peers/")
+	f.StringVar(&o.bin, "bin", "bin", "directory with multiraftd, mrctl and mrbench, and with the other systems in peers/")
 	f.IntVar(&o.rounds, "rounds", 4, "how often each system runs under each workload")
 	f.DurationVar(&o.duration, "duration", 3*time.Second, "how long to append, each time")
 	f.DurationVar(&o.warmup, "warmup", 20*time.Second, "how long the same load runs before, uncounted, on systems that are reached by Kafka's protocol: Java compiles as it runs")
@@ -94,7 +94,7 @@ func selectByName[T named](all []T, list string) (chosen []T, err error) {
 }
 
 // errRunsFailed has no details, because each failure was printed when it happened.
-var errRunsFailed = errors.New("some runs failed; the tables say how many")
+var errRunsFailed = errors.New("some runs failed; see the tables for counts")
 
 // compare runs all workloads and prints a table for each, followed by notes on the systems. A
 // failed run is reported and counted, and the other runs continue.

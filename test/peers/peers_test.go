@@ -37,7 +37,7 @@ func TestSystemsGetSameLoadUnlessNoted(t *testing.T) {
 				t.Errorf("%s gets %v for %v", s.name, l, w)
 			}
 			if s.adapt != nil && l.workload != w && !strings.Contains(s.notes, "4,096") {
-				t.Errorf("%s gets %v for %v, and its notes do not say so", s.name, l, w)
+				t.Errorf("%s runs %v instead of %v, but its notes do not mention this", s.name, l, w)
 			}
 			if l.partitions != w.partitions || l.size != w.size || l.window > w.window || l.window < l.clients {
 				t.Errorf("%s gets %v for %v", s.name, l, w)
@@ -155,7 +155,7 @@ func TestCompareReportsMissingBinaries(t *testing.T) {
 func TestCompareRunsRealSystems(t *testing.T) {
 	bin := os.Getenv("COMPARE_TEST_BIN")
 	if bin == "" {
-		t.Skip("make test-compare builds the systems, and says where they are")
+		t.Skip("run make test-compare, which builds the systems and passes their path")
 	}
 	chosen, err := selectByName(systems, "multiraftd,multiraftd-single,multiraftd-unary,nats-always,nats-default")
 	chosen = append(chosen, kafkaSystems...)

@@ -180,7 +180,7 @@ func (a *accessChecker) checkNode(n *node) {
 	case before != nil && revision < before.Revision():
 		a.sim.failf("rules go back", "node %d shows revision %d after %d", n.id, revision, before.Revision())
 	case revision > a.latest().revision:
-		a.sim.failf("rules that nobody has made", "node %d shows revision %d, the log has %d", n.id, revision, a.latest().revision)
+		a.sim.failf("unknown ACL revision", "node %d shows revision %d, the log has %d", n.id, revision, a.latest().revision)
 	default:
 		a.compare(n, actual, a.byRevision[revision])
 		a.highestRevision[n.id] = max(a.highestRevision[n.id], revision)
@@ -206,7 +206,7 @@ func (a *accessChecker) awaitPropagation() {
 		return
 	}
 	if !a.sim.loop.await(a.stalenessMax, func() bool { return a.staleNode() == "" }) && a.sim.violation == nil {
-		a.sim.failf("liveness", "a change of rules is not everywhere %v after everybody has healed: %s", a.stalenessMax, a.staleNode())
+		a.sim.failf("liveness", "an ACL change has not reached every node %v after all faults healed: %s", a.stalenessMax, a.staleNode())
 	}
 }
 
@@ -323,7 +323,7 @@ func (ac *authClient) connect(n *node) bool {
 // checkLoginEnded checks that a node ended a login only because the user was changed or deleted.
 func (ac *authClient) checkLoginEnded(n *node) {
 	if ac.a.appliedState(n).accounts[ac.name] == ac.logins[n.id].account {
-		ac.a.sim.failf("a login ends", "node %d says that %s has another password, or is gone", n.id, ac.name)
+		ac.a.sim.failf("a login ends", "node %d wrongly reports that user %s was deleted or has a new password", n.id, ac.name)
 	}
 	delete(ac.logins, n.id)
 }

@@ -114,7 +114,7 @@ func (c *consumerGroup) fetchOffsetsLoop() {
 // assignment. The next leader must know that assignment too.
 func (c *consumerGroup) maybeCrashCoordinator() {
 	if l := c.sim.leaderOf(c.group); c.sim.faults.enabled && l != nil && c.rnd.IntN(6) == 0 {
-		c.sim.recordFault(crash, "node %d loses power, which has just told what a consumer reads", l.id)
+		c.sim.recordFault(crash, "node %d loses power just after sending a consumer its assignment", l.id)
 		l.crash()
 		l.restartLater(2 * electionTimeout)
 	}
@@ -123,7 +123,7 @@ func (c *consumerGroup) maybeCrashCoordinator() {
 // checkJoin checks that all members of a generation receive the same group leader.
 func (c *consumerGroup) checkJoin(m *member, generation int32, leader string) {
 	if before, known := c.leaders[generation]; known && before != leader && leader != "" {
-		c.sim.failf("a generation has two leaders", "generation %d: %q, and consumer %d is told %q", generation, before, m.id, leader)
+		c.sim.failf("a generation has two leaders", "generation %d: the leader was %q, but consumer %d received %q", generation, before, m.id, leader)
 	}
 	c.leaders[generation] = leader
 }
@@ -131,7 +131,7 @@ func (c *consumerGroup) checkJoin(m *member, generation int32, leader string) {
 // checkSync checks that a member receives exactly what the generation's leader assigned to it.
 func (c *consumerGroup) checkSync(m *member, assignment string) {
 	if want := c.assigned[m.generation][m.memberID]; want != assignment {
-		c.sim.failf("a consumer reads what it was not assigned", "generation %d: consumer %d reads %q, its leader has said %q", m.generation, m.id, assignment, want)
+		c.sim.failf("a consumer reads what it was not assigned", "generation %d: consumer %d reads %q, but its leader assigned %q", m.generation, m.id, assignment, want)
 	}
 	if m.generation > c.latestGeneration {
 		c.latestGeneration, c.latestGenerationAt = m.generation, c.sim.loop.now
@@ -148,7 +148,7 @@ func (c *consumerGroup) awaitStableThenLeave() {
 	}
 	sim := c.sim
 	if !sim.loop.await(convergeTimeout, func() bool { return c.assignmentProblem() == "" }) && sim.violation == nil {
-		sim.failf("liveness", "consumers do not agree %v after everybody has healed: %s", convergeTimeout, c.assignmentProblem())
+		sim.failf("liveness", "consumers have not converged %v after all faults healed: %s", convergeTimeout, c.assignmentProblem())
 	}
 	c.stopped = true
 	for _, m := range c.members {
@@ -212,7 +212,7 @@ func (r *offsetRegister) checkFetched(tag string, sentAt time.Duration) (problem
 	i := slices.IndexFunc(r.commits, func(c *offsetCommit) bool { return c.tag == tag })
 	switch {
 	case i < 0 && tag != "":
-		return fmt.Sprintf("%q, which nobody has committed", tag)
+		return fmt.Sprintf("%q, which was never committed", tag)
 	case i >= 0 && r.commits[i].rejected:
 		return fmt.Sprintf("%q, which was refused", tag)
 	}

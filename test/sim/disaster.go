@@ -99,7 +99,7 @@ func (ds *disasterScenario) loseDisksAndRecover() {
 	if plan == nil {
 		return
 	}
-	sim.recordFault(disksLost, "the disks of nodes %v are gone; %d groups go on from others, %d need nothing", lost, len(plan.Groups), plan.Sound)
+	sim.recordFault(disksLost, "the disks of nodes %v are lost; %d groups are recovered from other replicas, %d need no recovery", lost, len(plan.Groups), plan.Sound)
 	rc := &recoveredCluster{sim: sim, plan: plan, highestTerms: map[raftcore.GroupID]uint64{}}
 	for r := range sim.raft.leaders { // takes the maximum: the order does not matter
 		rc.highestTerms[r.group] = max(rc.highestTerms[r.group], r.term)
@@ -208,7 +208,7 @@ func (rc *recoveredCluster) leaderlessGroup() string {
 	for _, d := range rc.plan.Groups {
 		l := rc.leader(d.Group)
 		if l == nil {
-			return fmt.Sprintf("nobody leads group %d, %v", d.Group, &d.Partition)
+			return fmt.Sprintf("group %d, %v, has no leader", d.Group, &d.Partition)
 		}
 		if s := l.status(d.Group); s.Term <= rc.highestTerms[d.Group] {
 			rc.sim.failf("a term comes twice", "group %d: node %d leads it in term %d after a recovery, and there was a leader in term %d", d.Group, l.id, s.Term, rc.highestTerms[d.Group])
@@ -216,7 +216,7 @@ func (rc *recoveredCluster) leaderlessGroup() string {
 	}
 	for g, l := range rc.sim.records.logs { // all need a leader: the order does not matter
 		if !l.deleting && rc.inMetadata(g) && rc.leader(g) == nil {
-			return fmt.Sprintf("nobody leads group %d, which was left alone", g)
+			return fmt.Sprintf("group %d, which needed no recovery, has no leader", g)
 		}
 	}
 	return ""
@@ -269,7 +269,7 @@ func (rc *recoveredCluster) checkRecords() {
 				continue
 			}
 			if i >= len(values) || values[i] != v {
-				rc.sim.failf("less is there than was said", "group %d: all is to be there below offset %d, and %d is not; the log is from %d, %d records", g, below, at, start, len(values))
+				rc.sim.failf("recovery lost guaranteed records", "group %d: records below offset %d were guaranteed, but %d is missing; the log starts at %d and has %d records", g, below, at, start, len(values))
 				return
 			}
 		}

@@ -137,7 +137,7 @@ func (dc *durabilityChecker) checkReplicasKept(groups []store.StoredGroup) {
 	for _, g := range slices.Sorted(maps.Keys(dc.hosted)) {
 		hosted := metadata.Removal{Group: g, Replica: dc.hosted[g]}
 		if !slices.ContainsFunc(groups, func(s store.StoredGroup) bool { return s.Group == g && dc.accountsFor(s, hosted) }) {
-			dc.n.sim.failf("a replica is gone from the disk", "node %d: group %d, replica %d, which nobody has ordered deleted, or without a tombstone", dc.n.id, g, hosted.Replica)
+			dc.n.sim.failf("a replica is gone from the disk", "node %d: group %d, replica %d was deleted without a removal or without a tombstone", dc.n.id, g, hosted.Replica)
 		}
 	}
 }
@@ -192,7 +192,7 @@ func (dc *durabilityChecker) checkVoteWasCast(s store.Stored) {
 	vote, before := raftcore.ReplicaID(s.Vote), dc.atStart[s.Group]
 	sent := dc.n.sim.raft.votes[termKey{s.Group, s.Term, s.Replica}]
 	if vote != 0 && vote != s.Replica && vote != sent && (before.Term != s.Term || before.Vote != s.Vote) {
-		dc.n.sim.failf("a vote that was not cast", "node %d, group %d, term %d: its disk says %d, it has told %d", dc.n.id, s.Group, s.Term, vote, sent)
+		dc.n.sim.failf("a vote that was not cast", "node %d, group %d, term %d: stored vote %d, sent vote %d", dc.n.id, s.Group, s.Term, vote, sent)
 	}
 }
 
@@ -200,7 +200,7 @@ func (dc *durabilityChecker) checkVoteWasCast(s store.Stored) {
 func (dc *durabilityChecker) checkVoteUnchanged(s store.Stored) {
 	sent, ok := dc.n.sim.raft.votes[termKey{s.Group, s.Term, s.Replica}]
 	if ok && s.Vote != uint64(sent) {
-		dc.n.sim.failf("a vote changes on the disk", "node %d, group %d, term %d: it has voted for replica %d, its disk says %d", dc.n.id, s.Group, s.Term, sent, s.Vote)
+		dc.n.sim.failf("a vote changes on the disk", "node %d, group %d, term %d: voted for replica %d, but the stored vote is %d", dc.n.id, s.Group, s.Term, sent, s.Vote)
 	}
 }
 

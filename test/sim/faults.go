@@ -85,22 +85,22 @@ const (
 )
 
 var faultNames = [numFaultKinds]string{
-	"frames lost", "frames doubled", "frames delayed", "frames very late", "frames overtaken", "one-way cuts", "nodes cut off", "nodes that are not heard", "splits",
+	"frames lost", "frames doubled", "frames delayed", "frames very late", "frames overtaken", "one-way cuts", "nodes cut off", "nodes with outbound traffic dropped", "splits",
 	"crashes", "crashes of all", "crashes in a commit", "crashes that lost unsynced writes", "write errors", "read errors",
 	"slow disks", "stalled disks", "clock jumps", "drifting clocks", "pauses", "news of a process's end", "false news of it",
 	"requests lost", "answers lost", "batches sent again", "producers reborn",
 	"partitions moved", "leaders handed over", "replicas deleted",
 	"snapshot streams broken", "snapshot chunks spoilt", "logs replaced by snapshots",
 	"nodes joined", "nodes drained",
-	"full disks", "appends refused by full disks", "topics deleted", "topics created again", "leaders moved for balance", "old leaders that met others than the new one", "leaders that handed over and do not hear of it", "changes of members that those who stay do not hear of", "leaders that are answered when they have been succeeded",
-	"nodes told to stop", "nodes whose replicas were replaced", "clocks years off", "settings altered", "clusters upgraded",
+	"full disks", "appends refused by full disks", "topics deleted", "topics created again", "leaders moved for balance", "old leaders that met others than the new one", "leader transfers hidden from the old leader", "membership changes hidden from the remaining members", "leaders that are answered when they have been succeeded",
+	"graceful stops", "nodes whose replicas were replaced", "clocks years off", "settings altered", "clusters upgraded",
 	"programs that slept before they tried again", "producers that were forgotten",
-	"topics given another number of replicas", "moves taken back", "records deleted by clients",
+	"topics given another number of replicas", "moves canceled", "records deleted by clients",
 	"consumers that died", "generations that consumers agreed on", "partitions that begin at another offset than 0",
 	"replicas that lost entries",
 	"changes of users and rules", "refused ones", "calls to nodes that may lack the latest rules",
 	"clusters that lost most disks of a group", "old disks that came back",
-	"topics deleted by mistake", "topics taken back",
+	"topics deleted by mistake", "topics undeleted",
 	"joint memberships that lasted",
 	"entries repaired in place", "producers that restarted their sequence", "offsets beyond a leader's stored log",
 }
@@ -212,7 +212,7 @@ func (fi *faultInjector) inject(k faultKind) {
 		fi.pauseProcess(n)
 	case peerExitMisreported:
 		if m := sim.randomOtherNode(n); n.up && m.up {
-			sim.recordFault(k, "node %d hears, wrongly, that node %d has ended", n.id, m.id)
+			sim.recordFault(k, "node %d is wrongly notified that node %d has exited", n.id, m.id)
 			n.core.Gone(m.id)
 		}
 	case producerEpochBumped:

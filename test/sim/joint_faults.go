@@ -69,7 +69,7 @@ func (p *jointExitFault) onStatus(n *node, last, s *actors.Status) {
 	if p.index == 0 || n != p.leader || s.Group != p.group || last == nil || !last.Joint || s.Joint || !sim.faults.enabled {
 		return
 	}
-	sim.recordFault(jointExitHidden, "group %d: the membership %v is in force, and node %d has told nobody who stays", s.Group, s.Voters, n.id)
+	sim.recordFault(jointExitHidden, "group %d: membership %v is in effect, but node %d has not sent it to any remaining member", s.Group, s.Voters, n.id)
 	more := 50 * time.Millisecond
 	if p.rnd.IntN(2) == 0 {
 		more = electionTimeout
@@ -105,7 +105,7 @@ func (l *jointDelayFault) shouldDrop(n *node, env *raftv1.Envelope) bool {
 	end := indexKey{g, jointExitIndex(n.status(g), env)}
 	if end.index != 0 && l.dropUntil[end] == 0 {
 		l.dropUntil[end] = sim.loop.now + jointExitDelay
-		sim.recordFault(jointExitDelayed, "group %d: entry %d, which ends its joint membership, reaches nobody for %v", g, end.index, jointExitDelay)
+		sim.recordFault(jointExitDelayed, "group %d: entry %d, which ends its joint membership, is not delivered for %v", g, end.index, jointExitDelay)
 	}
 	return sim.loop.now < l.dropUntil[end]
 }

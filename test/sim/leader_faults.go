@@ -56,7 +56,7 @@ func (lf *leaderFaults) stopGracefully(n *node) {
 			led++
 		}
 	}
-	sim.recordFault(gracefulStop, "node %d is told to stop, and leads %d groups", n.id, led)
+	sim.recordFault(gracefulStop, "node %d stops gracefully while leading %d groups", n.id, led)
 	incarnation := n.incarnation
 	n.stopping = true
 	sim.loop.after(sim.randomDuration(10*time.Millisecond, 2*electionTimeout), func() {
@@ -137,7 +137,7 @@ func (lf *leaderFaults) maybeReconnectStaleLeader(n *node, g raftcore.GroupID) {
 func (lf *leaderFaults) hideSuccessor(old *node, successor uint64, g raftcore.GroupID) {
 	sim := lf.sim
 	d := sim.randomDuration(electionTimeout/2, 2*electionTimeout)
-	sim.recordFault(transferHidden, "node %d, which hands group %d over to node %d, hears nothing of it for %v", old.id, g, successor, d)
+	sim.recordFault(transferHidden, "node %d transfers leadership of group %d to node %d and does not learn the outcome for %v", old.id, g, successor, d)
 	for _, m := range sim.nodes {
 		switch m.id {
 		case old.id:

@@ -57,7 +57,7 @@ func (lc *livenessChecker) pendingWork() string {
 			return fmt.Sprintf("topic %s is not created", r.create.GetName())
 		}
 		if r.softDeleted {
-			return fmt.Sprintf("topic %d, %s, is not taken back", r.topic, r.create.GetName())
+			return fmt.Sprintf("topic %d, %s, is not undeleted yet", r.topic, r.create.GetName())
 		}
 		if r.deleting && !r.deleted {
 			return fmt.Sprintf("topic %d, %s, is not deleted", r.topic, r.create.GetName())
@@ -94,7 +94,7 @@ func (lc *livenessChecker) divergence() string {
 		want := l.status(g)
 		for _, id := range slices.Concat(want.Voters, want.Learners) {
 			if sim.node(id) == nil {
-				return fmt.Sprintf("node %d was admitted and has not heard of it", id)
+				return fmt.Sprintf("node %d was admitted but has not learned of it", id)
 			}
 			s := sim.node(id).status(g)
 			if s == nil || s.Applied != want.Last || want.Applied != want.Last {
@@ -205,7 +205,7 @@ func (lc *livenessChecker) missingReplicas(meta *metadata.State, g raftcore.Grou
 	}
 	slices.Sort(nodes)
 	if voters := l.status(g).Voters; !ok || !slices.Equal(nodes, voters) || len(voters) < requested {
-		return fmt.Sprintf("group %d has copies on %v, its metadata say %v, asked for were %d", g, voters, nodes, requested)
+		return fmt.Sprintf("group %d has replicas on %v, its metadata lists %v, and %d were requested", g, voters, nodes, requested)
 	}
 	return ""
 }

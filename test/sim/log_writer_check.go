@@ -177,7 +177,7 @@ func (d *disk) checkStalledLeader(env *raftv1.Envelope) {
 	case !known:
 		d.blockedSince[g] = n.sim.loop.now
 	case n.sim.loop.now-since > stalledLeaderMax:
-		n.sim.failf("a leader whose disk has stalled goes on", "node %d, group %d, term %d: %v after its disk took its last entry, it sends %v",
+		n.sim.failf("a leader with a stalled disk keeps leading", "node %d, group %d, term %d: %v after its disk took its last entry, it sends %v",
 			n.id, g, s.Term, n.sim.loop.now-since, env.GetType())
 	}
 }

@@ -69,7 +69,7 @@ func parseFlags(args []string, errOut io.Writer) (options, error) {
 	fs.Uint64Var(&o.sweep.Seeds, "seeds", 100, "how many seeds to run")
 	fs.Uint64Var(&o.sweep.From, "from", 1, "the first of them")
 	fs.Uint64Var(&o.seed, "seed", 0, "run this seed alone")
-	fs.BoolVar(&o.verbose, "v", false, "with -seed: say what happens")
+	fs.BoolVar(&o.verbose, "v", false, "with -seed: log each event")
 	fs.IntVar(&o.sweep.Jobs, "jobs", runtime.NumCPU(), "processes that run at once")
 	fs.DurationVar(&o.sweep.SeedTimeout, "seed-timeout", sweep.SeedTimeoutDefault, "in a sweep: fail a seed that runs for longer than this")
 	fs.BoolVar(&o.selftest, "selftest", false, "plant each bug of test/sim/planted in turn and look for it")

@@ -237,7 +237,7 @@ func (m *member) fetchOffsets(partitions []int, then func(error)) {
 				tag = got[i].GetMetadata()
 			}
 			if problem := m.c.offsets[p].checkFetched(tag, sentAt); err == nil && problem != "" {
-				m.c.sim.failf("a commit is lost", "partition %d: consumer %d is told %s", p, m.id, problem)
+				m.c.sim.failf("a commit is lost", "partition %d: consumer %d fetched %s", p, m.id, problem)
 			}
 		}
 		then(err)
@@ -268,7 +268,7 @@ func (m *member) handleResponse(generation int32, err error) {
 	case err == nil:
 		m.lastSuccess = sim.loop.now
 	case (errors.Is(err, coordinator.ErrUnknownMember) || errors.Is(err, coordinator.ErrOldGeneration)) && sim.loop.now-m.lastSuccess < sessionTimeout/2:
-		sim.failf("a consumer is dropped that was heard of", "consumer %d of generation %d, %v after it was told that all is well: %v", m.id, generation, sim.loop.now-m.lastSuccess, err)
+		sim.failf("a live consumer is evicted", "consumer %d of generation %d, %v after its last successful response: %v", m.id, generation, sim.loop.now-m.lastSuccess, err)
 	case errors.Is(err, coordinator.ErrRebalancing), errors.Is(err, coordinator.ErrOldGeneration), errors.Is(err, coordinator.ErrUnknownMember):
 		m.rejoinAfterError(err)
 	default:
@@ -320,7 +320,7 @@ func (m *member) recordCommitResult(all []*offsetCommit, generation int32, late 
 		c.endedAt, c.acked, c.rejected = m.c.sim.loop.now, err == nil, rejected
 	}
 	if late && err == nil {
-		m.c.sim.failf("an earlier generation commits", "consumer %d of generation %d, after others have heard what they read in generation %d", m.id, generation, m.c.latestGeneration)
+		m.c.sim.failf("an earlier generation commits", "consumer %d of generation %d, after others received their assignments for generation %d", m.id, generation, m.c.latestGeneration)
 	}
 }
 

@@ -147,7 +147,7 @@ func (m *member) handleHeartbeat(a coordinator.Assigned, sent time.Duration, err
 	evicted := errors.Is(err, coordinator.ErrUnknownMember) || errors.Is(err, coordinator.ErrFencedEpoch)
 	// Once the group is stopped, the member may have left on its own.
 	if sinceAck := m.c.sim.loop.now - m.lastAckedSend; evicted && m.reconciled && sinceAck < sessionTimeout/2 && !m.c.stopped {
-		m.c.sim.failf("a consumer is dropped that was heard of", "consumer %d of epoch %d, %v after it was told that all is well: %v", m.id, m.generation, sinceAck, err)
+		m.c.sim.failf("a live consumer is evicted", "consumer %d of epoch %d, %v after its last acknowledged heartbeat: %v", m.id, m.generation, sinceAck, err)
 	}
 	switch {
 	case err == nil:

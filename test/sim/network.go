@@ -43,7 +43,7 @@ func (nw *network) partition(k faultKind, n *node) {
 			}
 		}
 	case outboundCut:
-		sim.recordFault(k, "nobody hears node %d for %v", n.id, length)
+		sim.recordFault(k, "messages from node %d are dropped for %v", n.id, length)
 		for _, m := range sim.nodes {
 			if m == n {
 				continue

@@ -207,7 +207,7 @@ func (lc *nodeLifecycle) awaitDrained() {
 	if !sim.loop.await(convergeTimeout, func() bool {
 		return lc.replicaLeftOn(lc.drainTarget) == "" && sim.liveness.idle() && sim.liveness.divergence() == ""
 	}) && sim.violation == nil {
-		sim.failf("liveness", "node %d is not drained %v after everybody has healed: %s", lc.drainTarget, convergeTimeout, lc.replicaLeftOn(lc.drainTarget)+sim.liveness.pendingWork()+sim.liveness.divergence())
+		sim.failf("liveness", "node %d is not drained %v after all faults healed: %s", lc.drainTarget, convergeTimeout, lc.replicaLeftOn(lc.drainTarget)+sim.liveness.pendingWork()+sim.liveness.divergence())
 	}
 }
 

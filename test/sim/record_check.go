@@ -66,7 +66,7 @@ func (rc *recordChecker) checkAck(n *node, l *partitionLog, res actors.ProposeRe
 	}
 	have, need := rc.countDurable(l.group, res.At, h.Board.Load().Voters)
 	if have < need || res.Fsynced < need {
-		rc.sim.failf("acknowledged before it is durable on a majority", "node %d, group %d, index %d: on the disks of %d nodes, said %d, need %d",
+		rc.sim.failf("acknowledged before it is durable on a majority", "node %d, group %d, index %d: durable on %d nodes, reported %d, need %d",
 			n.id, l.group, res.At.Index, have, res.Fsynced, need)
 	}
 	rc.checkValues(l, "an acknowledgement", res.Outcome.Offset, values)

@@ -210,7 +210,7 @@ func (r refreshAttempt) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) {
 
 // retentionAcked records that p was acknowledged, so earlier settings no longer apply.
 func (r *topicRequest) retentionAcked(p *retentionSetting) {
-	r.sim.recordFault(settingsAltered, "topic %d is kept for %d ms, %d bytes, as its client was told", r.topic, p.Millis, p.Bytes)
+	r.sim.recordFault(settingsAltered, "retention of topic %d is acknowledged as %d ms, %d bytes", r.topic, p.Millis, p.Bytes)
 	r.retentions = slices.DeleteFunc(r.retentions, func(q *retentionSetting) bool { return q.index > 0 && q.index < p.index })
 }
 

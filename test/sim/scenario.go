@@ -215,16 +215,16 @@ func (sc *scenario) makeNodeAbsent() *node {
 	case sim.chance(250):
 		n.crash()
 		n.keepDown = true
-		sim.logf("node %d goes down for good", n.id)
+		sim.logf("node %d goes down permanently", n.id)
 	case sim.chance(333):
 		sim.network.isolate(n)
-		sim.logf("node %d is cut off for good", n.id)
+		sim.logf("node %d is isolated permanently", n.id)
 	case sim.chance(500):
 		n.disk.stall(forever)
-		sim.logf("node %d's disk stalls for good", n.id)
+		sim.logf("node %d's disk stalls permanently", n.id)
 	default:
 		n.pause()
-		sim.logf("node %d is paused for good", n.id)
+		sim.logf("node %d is paused permanently", n.id)
 	}
 	return n
 }
@@ -245,12 +245,12 @@ func (sc *scenario) healAll() {
 		n.start()
 	}
 	if !sim.loop.await(convergeTimeout, func() bool { return sim.liveness.idle() && sim.liveness.divergence() == "" }) && sim.violation == nil {
-		sim.failf("liveness", "not alike %v after everybody has healed: %s%s", convergeTimeout, sim.liveness.pendingWork(), sim.liveness.divergence())
+		sim.failf("liveness", "replicas have not converged %v after all faults healed: %s%s", convergeTimeout, sim.liveness.pendingWork(), sim.liveness.divergence())
 	}
 	if !sim.loop.await(reassignTimeout, func() bool {
 		return sim.liveness.pendingReassignment() == "" && sim.liveness.idle() && sim.liveness.divergence() == ""
 	}) && sim.violation == nil {
-		sim.failf("liveness", "not settled %v after everybody has healed: %s %s%s", reassignTimeout, sim.liveness.pendingReassignment(), sim.liveness.pendingWork(), sim.liveness.divergence())
+		sim.failf("liveness", "reassignments have not settled %v after all faults healed: %s %s%s", reassignTimeout, sim.liveness.pendingReassignment(), sim.liveness.pendingWork(), sim.liveness.divergence())
 	}
 	for _, g := range sim.groups() {
 		sim.machines.checkVoters(g)
@@ -363,7 +363,7 @@ func (sc *scenario) disturbQuiescedCluster() {
 		n.restartLater(electionTimeout / 4)
 	case 4:
 		m := sim.randomOtherNode(n)
-		sim.recordFault(peerExitMisreported, "node %d hears, wrongly, that node %d has ended", m.id, n.id)
+		sim.recordFault(peerExitMisreported, "node %d is wrongly notified that node %d has exited", m.id, n.id)
 		m.core.Gone(n.id)
 	default: // lose messages that would wake the groups
 		sim.network.makeLossy()

@@ -102,7 +102,7 @@ func (r *topicRequest) checkVisibility(n *node, visible bool) {
 	case known && !before && visible:
 		r.sim.failf("a deleted topic is back", "node %d: topic %d, %s", n.id, r.topic, r.create.GetName())
 	case known && before && !visible && !r.deleting:
-		r.sim.failf("a topic is gone", "node %d: topic %d, %s, which nobody has deleted", n.id, r.topic, r.create.GetName())
+		r.sim.failf("a topic is gone", "node %d: topic %d, %s, which was never deleted", n.id, r.topic, r.create.GetName())
 	}
 	if known || visible {
 		r.visible[by] = visible
@@ -176,7 +176,7 @@ func (r *topicRequest) undelete() {
 	}
 	r.proposeWithRetry(&metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: c}}, func(bool) {
 		r.softDeleted, r.undeletedAt = false, sim.loop.now
-		sim.recordFault(topicUndeleted, "topic %d is taken back", r.topic)
+		sim.recordFault(topicUndeleted, "topic %d is undeleted", r.topic)
 	})
 }
 
@@ -199,7 +199,7 @@ func (r *topicRequest) proposeWithRetry(c *metav1.Command, then func(once bool))
 				return
 			}
 			if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
-				sim.failf("a deleted topic can't be taken back", "topic %d: %v %v", r.topic, v, res.Outcome.Value)
+				sim.failf("a deleted topic cannot be undeleted", "topic %d: %v %v", r.topic, v, res.Outcome.Value)
 				return
 			}
 			done = true

@@ -113,7 +113,7 @@ func (ta *topicAdmin) checkTopics(n *node) {
 	for _, r := range ta.requests {
 		r.checkVisibility(n, seen[string(r.create.GetRequestId())] != 0)
 		if id, ok := seen[string(r.create.GetRequestId())]; ok && r.topic != 0 && id != r.topic {
-			ta.sim.failf("a topic changes", "node %d: request %d has topic %d, its client was told %d", n.id, r.number, id, r.topic)
+			ta.sim.failf("a topic changes", "node %d: request %d has topic %d, but its client received %d", n.id, r.number, id, r.topic)
 		}
 	}
 }

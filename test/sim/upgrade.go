@@ -112,7 +112,7 @@ func (u *rollingUpgrade) finalize() {
 		u.restartOldNodes()
 	}
 	if !sim.loop.await(convergeTimeout, func() bool { return u.versionRaised() && sim.liveness.idle() && sim.liveness.divergence() == "" }) && sim.violation == nil {
-		sim.failf("liveness", "the version has not risen %v after everybody has healed: %s%s", convergeTimeout, sim.liveness.pendingWork(), sim.liveness.divergence())
+		sim.failf("liveness", "the cluster version is not raised %v after all faults healed: %s%s", convergeTimeout, sim.liveness.pendingWork(), sim.liveness.divergence())
 	}
 }
 

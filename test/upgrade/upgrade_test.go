@@ -49,7 +49,7 @@ func newFixture(t *testing.T, from release) *fixture {
 	t.Helper()
 	bin := os.Getenv("UPGRADE_TEST_BIN")
 	if bin == "" {
-		t.Skip("make test-upgrade builds the earlier daemon, and says where it is")
+		t.Skip("run make test-upgrade, which builds the earlier daemon and passes its path")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
@@ -208,7 +208,7 @@ func testUpgradeRollbackFinalize(t *testing.T, r *fixture) {
 	r.rollingRestart("", 2, 4)
 	r.verifyAll()
 	if v := r.version(); v != r.from.version || r.servesKafka(1) != (v >= kafkaVersion) {
-		t.Errorf("version %d before it was finalized, and Kafka's clients are served: %v", v, r.servesKafka(1))
+		t.Errorf("before finalizing: version %d, Kafka clients served: %v", v, r.servesKafka(1))
 	}
 	r.ctl("", "cluster", "finalize")
 	r.writeNewTopic()

@@ -109,7 +109,7 @@ func TestLookupContinuesAfterCallerCancels(t *testing.T) {
 		t.Errorf("got %v, %v", got, err)
 	}
 	if first := asked.Load(); first == 0 {
-		t.Error("nobody was asked")
+		t.Error("no DNS lookup was made")
 	}
 }
 
@@ -157,7 +157,7 @@ func TestDNSCacheSizeIsLimited(t *testing.T) {
 
 func TestFindSkipsLookupForIPAddress(t *testing.T) {
 	n := newDNSCache(func(context.Context, string, string) ([]netip.Addr, error) {
-		return nil, errors.New("somebody was asked")
+		return nil, errors.New("unexpected DNS lookup")
 	})
 	for _, addr := range []string{"127.0.0.1", "::1", "fe80::1%eth0"} {
 		if got, err := n.find(t.Context(), addr); err != nil || !slices.Equal(got, []string{addr}) {

@@ -123,7 +123,7 @@ func TestMessageTrackerCountsPartialBytes(t *testing.T) {
 			b = b[n:]
 		}
 		if held != int64(len(open)) || m.held != held {
-			t.Fatalf("holds %d, says %d, want %d", m.held, held, len(open))
+			t.Fatalf("holds %d bytes, reported %d, want %d", m.held, held, len(open))
 		}
 	})
 }
@@ -147,7 +147,7 @@ func FuzzFrames(f *testing.F) {
 		}
 		c.releaseStreams()
 		if l.partialBytes.Load() != 0 || l.streams.Load() != 0 {
-			t.Fatalf("%d held and %d streams of nobody", l.partialBytes.Load(), l.streams.Load())
+			t.Fatalf("%d bytes and %d streams still held after release", l.partialBytes.Load(), l.streams.Load())
 		}
 	})
 }

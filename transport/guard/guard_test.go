@@ -426,7 +426,7 @@ func TestWriteTimeoutClosesConnection(t *testing.T) {
 	select {
 	case <-s.calls()[0].Done():
 	case <-s.ctx.Done():
-		t.Fatal("the call goes on")
+		t.Fatal("the call was not canceled")
 	}
 }
 

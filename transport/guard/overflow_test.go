@@ -133,7 +133,7 @@ func TestRefusalWarningsAreRateLimited(t *testing.T) {
 	s.Listener.mu.Lock()
 	defer s.Listener.mu.Unlock()
 	if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "refusing new connections") || !strings.Contains(got, "host=127.0.0.3") {
-		t.Errorf("the log says:\n%s", got)
+		t.Errorf("unexpected log:\n%s", got)
 	}
 }
 

@@ -235,7 +235,7 @@ func TestHandshakeExplainsPlaintextRejection(t *testing.T) {
 	s.certs = nil // makes only the client use plaintext
 	err := s.callEcho(10)
 	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), tlsRequiredMessage) {
-		t.Errorf("the client hears %v", err)
+		t.Errorf("got %v, want Unavailable with the TLS-required message", err)
 	}
 	testkit.Eventually(s.t, "plaintext is reported", func() bool { return errors.Is(s.failure(), errPlaintext) })
 }
@@ -247,7 +247,7 @@ func TestHandshakeAlertReachesClient(t *testing.T) {
 	s.certs = &testCerts{client: bare}
 	for range 20 { // repeat, because a TCP reset would only sometimes beat the alert
 		if err := s.callEcho(10); err == nil || !strings.Contains(err.Error(), "certificate required") {
-			t.Fatalf("the client hears %v", err)
+			t.Fatalf("got %v, want a certificate-required error", err)
 		}
 	}
 }

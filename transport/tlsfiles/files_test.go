@@ -158,7 +158,7 @@ func TestReloadAcceptsOnlyValidFiles(t *testing.T) {
 	}
 	first := f.Server()
 	if f.Server() != first {
-		t.Error("what has not changed is made anew")
+		t.Error("the TLS config was rebuilt although the files did not change")
 	}
 	wants(1, 0, 0)
 	move("next.crt", "n.crt") // the certificate and key do not match until both are moved

@@ -160,7 +160,7 @@ func TestBitFlipIsDetectedOrHarmless(t *testing.T) {
 		}
 		// Open may succeed only if the flipped bit was in the marker that Vouch wrote.
 		if !slices.EqualFunc(replayed, there, func(a, b commit) bool { return a.equal(&b) }) {
-			t.Fatalf("seed %d: %d of %d commits came back, and nobody was told", seed, len(replayed), len(there))
+			t.Fatalf("seed %d: replayed %d of %d commits without an error", seed, len(replayed), len(there))
 		}
 		must(t, j.Close())
 	}

@@ -189,7 +189,7 @@ func TestCheckDetectsConflictBelowLogStart(t *testing.T) {
 	h.Records(h.Read(3, 2, 0), 4, []uint64{2})
 	checkBoth(t, withLog(h, 1), RuleChanged)
 	if err := Check(h); err == nil || !strings.Contains(err.Error(), "told to {client 1") {
-		t.Errorf("%v does not say who was told otherwise", err)
+		t.Errorf("%v does not name the client that read a different value", err)
 	}
 }
 
@@ -211,13 +211,13 @@ func TestViolationDescribesOperations(t *testing.T) {
 	for _, err := range []error{Check(h), searched} {
 		for _, want := range []string{"client 6 asks for the end at 300ns #3", "told [0, 0) at 350ns #4"} {
 			if err == nil || !strings.Contains(err.Error(), want) {
-				t.Errorf("%v does not say %q", err, want)
+				t.Errorf("%v does not contain %q", err, want)
 			}
 		}
 	}
 	want := "{client 1 appends [71 72] as producer 4 epoch 2 sequence 0 at 100ns #1, acknowledged as [0, 2) at 250ns #2}"
 	if err := Check(h); !strings.Contains(err.Error(), want) {
-		t.Errorf("%v does not say %q", err, want)
+		t.Errorf("%v does not contain %q", err, want)
 	}
 }
 

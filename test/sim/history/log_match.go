@@ -163,7 +163,7 @@ func (lm *logMatch) splitIntoBatches() {
 		}
 		p, appended := lm.positionOf[lm.values[o]]
 		if !appended {
-			lm.setParseError(newViolation(RuleInvented, "offset %d holds %d, which nobody appended%s", o, lm.values[o], lm.describeObserver(o)))
+			lm.setParseError(newViolation(RuleInvented, "offset %d holds %d, which was never appended%s", o, lm.values[o], lm.describeObserver(o)))
 			o++
 			free = o
 			continue

@@ -108,9 +108,9 @@ func (op *Op) responseText(values []uint64) string {
 	case op.Outcome == Unknown:
 		return "never answered"
 	case op.Outcome == Failed:
-		return "told that it is not stored"
+		return "rejected as not stored"
 	case op.Outcome == Duplicate:
-		return "told that it was stored before"
+		return "acknowledged as a duplicate"
 	case op.Kind == Append:
 		return fmt.Sprintf("acknowledged as [%d, %d)", op.Offset, op.end())
 	case op.Kind == End:

@@ -261,7 +261,7 @@ func (ws *windowSearch) stepText(s *step) string {
 	case s.op != none:
 		return ws.lm.h.Describe(s.op)
 	case s.kind == stepAppend:
-		return fmt.Sprintf("{a record at %d that nobody saw}", s.offset)
+		return fmt.Sprintf("{an unobserved record at %d}", s.offset)
 	default:
 		return fmt.Sprintf("{the final log, which holds %s in [%d, %d)}", valuesText(s.values), s.offset, s.end)
 	}

@@ -44,7 +44,7 @@ func TestComposeTakesTheFileAndWhatItNamesExists(t *testing.T) {
 		}
 		for _, p := range s.Ports {
 			if p.HostIP != "127.0.0.1" {
-				t.Errorf("%s: port %s is open to everybody", name, p.Published)
+				t.Errorf("%s: port %s is not restricted to 127.0.0.1", name, p.Published)
 			}
 		}
 	}

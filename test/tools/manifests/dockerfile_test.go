@@ -104,7 +104,7 @@ func (o *outside) do(cmd instructions.Command) {
 			o.t.Fatalf("%s: %v\n%s", line, err, out)
 		}
 	default:
-		o.t.Fatalf("nobody has said how to do %s", cmd.Name())
+		o.t.Fatalf("unsupported Dockerfile instruction %s", cmd.Name())
 	}
 }
 

@@ -50,9 +50,9 @@ func run(ctx context.Context, args []string) error {
 
 func parse(args []string) (o options, err error) {
 	f := flag.NewFlagSet("powercut", flag.ContinueOnError)
-	f.StringVar(&o.bin, "bin", "bin", "folder with multiraftd and mrctl, and with Apache Kafka in peers/kafka")
+	f.StringVar(&o.bin, "bin", "bin", "directory with multiraftd and mrctl, and with Apache Kafka in peers/kafka")
 	f.IntVar(&o.rounds, "rounds", 20, "how often the power of each system is cut, earlier runs included")
-	f.StringVar(&o.results, "results", "bin/powercut.jsonl", "file with all power cuts: a run goes on where the one before has ended; remove it to begin anew")
+	f.StringVar(&o.results, "results", "bin/powercut.jsonl", "results file for all power cuts: a run resumes where the previous one ended; remove the file to start over")
 	f.DurationVar(&o.load, "load", 10*time.Second, "the longest load before a cut; the shortest is half of it")
 	list := f.String("systems", "multiraftd,kafka-flush,kafka-default", "which systems")
 	if err := f.Parse(args); err != nil {

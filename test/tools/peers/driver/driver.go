@@ -66,7 +66,7 @@ func Main(open func(context.Context, Options) (System, error)) {
 	debug.SetGCPercent(gcPercent)
 	var o Options
 	addrs := flag.String("addr", "", "addresses, separated by commas")
-	flag.StringVar(&o.Dir, "dir", "", "folder for data")
+	flag.StringVar(&o.Dir, "dir", "", "data directory")
 	flag.IntVar(&o.Partitions, "partitions", 1, "partitions")
 	flag.IntVar(&o.Clients, "clients", 1, "clients")
 	flag.IntVar(&o.Window, "window", 1, "records in flight, all clients together")

@@ -71,7 +71,7 @@ func TestADiskIsAsBadAsItIsToldToBe(t *testing.T) {
 		return errors.Join(d.tell(fault), write(path, strings.Repeat(value, 64<<10), ""))
 	}
 	if err := again(doFail, "b"); !errors.Is(err, syscall.EIO) {
-		t.Errorf("a failing disk says %v", err)
+		t.Errorf("failing disk: got %v, want EIO", err)
 	}
 	if err := errors.Join(again(doLie, "c"), d.tell(doCut)); err != nil {
 		t.Fatal(err)

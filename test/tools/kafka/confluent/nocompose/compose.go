@@ -19,7 +19,7 @@ func (c *LocalDockerCompose) WithCommand([]string) *LocalDockerCompose { return 
 
 // Invoke always fails.
 func (c *LocalDockerCompose) Invoke() ExecError {
-	return ExecError{errors.New("there is no Docker here: testconf.json says where the server is")}
+	return ExecError{errors.New("no Docker is available: set the server address in testconf.json")}
 }
 
 // Down does nothing.
