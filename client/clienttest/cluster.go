@@ -86,8 +86,9 @@ type topic struct {
 type node struct {
 	id        uint64
 	addr      string
-	server    *grpc.Server // nil while stopped
-	unreserve func()       // releases the port reservation; nil if there is none
+	server    *grpc.Server  // nil while stopped
+	served    chan struct{} // closed when server has closed its listener
+	unreserve func()        // releases the port reservation; nil if there is none
 }
 
 // Start starts a cluster of n nodes with IDs 1 to n.
@@ -135,18 +136,22 @@ func (c *Cluster) StartNode(id uint64) error {
 	multiraftv1.RegisterAdminServiceServer(n.server, &adminService{c: c, node: n.id})
 	multiraftv1.RegisterConsumerServiceServer(n.server, &consumerService{c: c, node: n.id})
 	healthv1.RegisterHealthServer(n.server, health.NewServer())
-	go serve(n.server, lis)
+	n.served = make(chan struct{})
+	go serve(n.server, lis, n.served)
 	return nil
 }
 
 // serve runs s until it is stopped. It ignores errors, which clients see as an unreachable node.
-func serve(s *grpc.Server, lis net.Listener) { _ = s.Serve(lis) }
+func serve(s *grpc.Server, lis net.Listener, served chan<- struct{}) {
+	defer close(served)
+	_ = s.Serve(lis)
+}
 
 // StopNode simulates a crash by stopping a node and breaking its connections. The next running node
 // becomes the leader of its partitions.
 func (c *Cluster) StopNode(id uint64) {
 	c.mu.Lock()
-	server := c.nodes[id-1].server
+	server, served := c.nodes[id-1].server, c.nodes[id-1].served
 	c.nodes[id-1].server = nil
 	for _, t := range c.topics {
 		for _, p := range t.partitions {
@@ -160,6 +165,7 @@ func (c *Cluster) StopNode(id uint64) {
 		return
 	}
 	server.Stop()
+	<-served // Stop does not close the listener if Serve has not started yet
 }
 
 func (n *node) release() {
