@@ -93,8 +93,8 @@ func (o *devOptions) run(ctx context.Context, stderr io.Writer) (err error) {
 	}
 	o.tempData = o.dataDir == ""
 	if o.tempData {
-		dir, err := os.MkdirTemp("", "multiraftd-dev-")
-		if err != nil {
+		var dir string
+		if dir, err = os.MkdirTemp("", "multiraftd-dev-"); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
