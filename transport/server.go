@@ -89,7 +89,7 @@ func (t *Transport) checkCall(ctx context.Context, se *session, h *raftv1.Header
 	x := t.inbound[h.GetFromNode()]
 	t.mu.Unlock()
 	if x != nil && !x.incarnation.matches(h) {
-		return fmt.Errorf("%w: a different process is already connected as node %d; that process reports that the node has been started %d times", ErrOtherExchange, h.GetFromNode(), x.incarnation.start)
+		return fmt.Errorf("%w: a different process is already connected as node %d; that process reports that the node has been started %d times", ErrOtherExchange, h.GetFromNode(), x.incarnation.start.Number)
 	}
 	return se.incarnations.checkHeader(h)
 }
