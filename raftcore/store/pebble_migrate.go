@@ -31,7 +31,11 @@ func Open(o PebbleOptions) (KV, error) {
 		return nil, fmt.Errorf("open store %s: %w", o.Dir, err)
 	}
 	if hasJournal {
-		return openJournaledPebble(o)
+		k, err := openJournaledPebble(o)
+		if err != nil {
+			return nil, err
+		}
+		return k, nil
 	}
 	k, err := openPebble(o)
 	if err != nil {
