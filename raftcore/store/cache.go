@@ -8,13 +8,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// recentBytesDefault is the default limit on the total size of a node's entry caches.
-const recentBytesDefault = 128 << 20
+// cacheBudgetBytesDefault is the default limit on the total size of a node's entry caches.
+const cacheBudgetBytesDefault = 128 << 20
 
 // Recent is the memory budget shared by the entry caches of all logs on a node. A log never waits
 // for another log or touches its cache: the log whose append exceeds the budget immediately evicts
 // the excess from its own cache, oldest entries first. Idle logs hold little, because on each tick
-// every log releases the entries that are no longer needed (see Log.LetGo).
+// every log releases the entries that are no longer needed (see Log.EvictCacheUpTo).
 //
 // Recent is safe for concurrent use. A nil Recent sets no limit.
 type Recent struct {
@@ -22,10 +22,10 @@ type Recent struct {
 	bytes    atomic.Int64
 }
 
-// NewRecent returns a cache budget of bytesMax bytes; 0 means 128 MiB.
+// NewCacheBudget returns a cache budget of bytesMax bytes; 0 means 128 MiB.
 func NewRecent(bytesMax int) *Recent {
 	if bytesMax == 0 {
-		bytesMax = recentBytesDefault
+		bytesMax = cacheBudgetBytesDefault
 	}
 	return &Recent{bytesMax: int64(bytesMax)}
 }
@@ -33,8 +33,8 @@ func NewRecent(bytesMax int) *Recent {
 // Bytes returns the total size of the cached entries.
 func (r *Recent) Bytes() int64 { return r.bytes.Load() }
 
-// add adjusts the total by bytes, which may be negative, and returns by how much the total exceeds
-// the budget.
+// add adjusts the total size of the cached entries by bytes, which may be negative. It returns the
+// number of bytes by which the total exceeds the budget.
 func (r *Recent) add(bytes int) (over int) {
 	if r == nil || bytes == 0 {
 		return 0
@@ -46,20 +46,21 @@ func (r *Recent) add(bytes int) (over int) {
 // other method.
 func (l *Log) ShareCache(all *Recent) { l.cache.budget = all }
 
-// LetGo evicts the cached entries up to index i. Call it once all members have them and this
-// replica has applied them. The term of entry i is remembered, because the next MsgApp needs it.
+// EvictCacheUpTo evicts the cached entries up to index i. Call it once all replicas have those
+// entries and this replica has applied them. The term of entry i is remembered, because the next
+// MsgApp needs it.
 func (l *Log) LetGo(i raftcore.Index) {
-	next := l.last + 1
-	if first := l.cache.first(next); i < first || i >= next {
+	next := l.lastIndex + 1
+	if first := l.cache.firstIndex(next); i < first || i >= next {
 		return
 	}
-	l.termMemo = raftcore.Position{Index: i, Term: l.cache.slice(i, i+1, next)[0].GetTerm()}
-	l.cache.dropTo(i, next)
+	l.rememberedTerm = raftcore.Position{Index: i, Term: l.cache.slice(i, i+1, next)[0].GetTerm()}
+	l.cache.dropUpTo(i, next)
 }
 
-// cachedEntryBytes is the memory overhead of a cached entry: the struct and the fields it points
+// cachedEntryOverhead is the memory overhead of a cached entry: the struct and the fields it points
 // to.
-const cachedEntryBytes = 128
+const cachedEntryOverhead = 128
 
 // entryCache holds the newest entries of one log, exactly as etcd/raft passed them, so that
 // applying them and replicating them to up-to-date followers never reads the store.
@@ -76,20 +77,20 @@ type entryCache struct {
 	bytesMax     int
 
 	budget       *Recent // shared by all logs of the node; nil means only bytesMax applies
-	chargedBytes int     // bytes charged to budget; equals bytes + evictedBytes between calls
+	chargedBytes int     // bytes charged to the shared budget; normally bytes + evictedBytes
 }
 
-func cachedBytes(e *raftpb.Entry) int { return cachedEntryBytes + len(e.GetData()) }
+func cachedEntrySize(e *raftpb.Entry) int { return cachedEntryOverhead + len(e.GetData()) }
 
-// first returns the index of the first cached entry. next is the log's last index + 1.
-func (c *entryCache) first(next raftcore.Index) raftcore.Index {
+// firstIndex returns the index of the first cached entry. next is the log's last index + 1.
+func (c *entryCache) firstIndex(next raftcore.Index) raftcore.Index {
 	return next - raftcore.Index(len(c.ents))
 }
 
 // slice returns the entries [lo, hi), which must all be cached. The caller may append to the
 // result.
 func (c *entryCache) slice(lo, hi, next raftcore.Index) []*raftpb.Entry {
-	first := c.first(next)
+	first := c.firstIndex(next)
 	return c.ents[lo-first : hi-first : hi-first]
 }
 
@@ -100,7 +101,7 @@ func (c *entryCache) push(ents []*raftpb.Entry, next raftcore.Index) {
 		c.truncateFrom(at, next)
 	}
 	for _, e := range ents {
-		c.bytes += cachedBytes(e)
+		c.bytes += cachedEntrySize(e)
 	}
 	c.ents = append(c.ents, ents...)
 	c.evict(c.bytesMax)
@@ -120,13 +121,13 @@ func (c *entryCache) updateBudget() (over int) {
 
 // truncateFrom drops the entries at index at and later.
 func (c *entryCache) truncateFrom(at, next raftcore.Index) {
-	if at <= c.first(next) {
-		c.drop()
+	if at <= c.firstIndex(next) {
+		c.dropAll()
 		return
 	}
-	keep := at - c.first(next)
+	keep := at - c.firstIndex(next)
 	for _, e := range c.ents[keep:] {
-		c.bytes -= cachedBytes(e)
+		c.bytes -= cachedEntrySize(e)
 	}
 	c.ents = c.ents[:keep:keep]
 	c.updateBudget()
@@ -136,7 +137,7 @@ func (c *entryCache) truncateFrom(at, next raftcore.Index) {
 func (c *entryCache) evict(bytesMax int) {
 	n := 0
 	for ; c.bytes > bytesMax; n++ {
-		size := cachedBytes(c.ents[n])
+		size := cachedEntrySize(c.ents[n])
 		c.bytes -= size
 		c.evictedBytes += size
 	}
@@ -144,15 +145,15 @@ func (c *entryCache) evict(bytesMax int) {
 	c.maybeRealloc()
 }
 
-// dropTo drops the entries up to and including index i.
-func (c *entryCache) dropTo(i, next raftcore.Index) {
-	first := c.first(next)
+// dropUpTo drops the entries up to and including index i.
+func (c *entryCache) dropUpTo(i, next raftcore.Index) {
+	first := c.firstIndex(next)
 	if i < first {
 		return
 	}
 	for _, e := range c.ents[:i+1-first] {
-		c.bytes -= cachedBytes(e)
-		c.evictedBytes += cachedBytes(e)
+		c.bytes -= cachedEntrySize(e)
+		c.evictedBytes += cachedEntrySize(e)
 	}
 	c.ents = c.ents[i+1-first:]
 	c.maybeRealloc()
@@ -160,7 +161,7 @@ func (c *entryCache) dropTo(i, next raftcore.Index) {
 
 func (c *entryCache) maybeRealloc() {
 	if len(c.ents) == 0 {
-		c.drop()
+		c.dropAll()
 	} else if c.evictedBytes > c.bytes {
 		c.realloc()
 	}
@@ -172,7 +173,7 @@ func (c *entryCache) realloc() {
 	c.updateBudget()
 }
 
-func (c *entryCache) drop() {
+func (c *entryCache) dropAll() {
 	c.ents, c.bytes, c.evictedBytes = nil, 0, 0
 	c.updateBudget()
 }

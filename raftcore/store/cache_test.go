@@ -7,8 +7,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// openShared opens the logs of several groups with a shared cache budget.
-func openShared(t *testing.T, groups int, each, all int) (*MemKV, *Recent, []*Log) {
+// openLogsSharingCache opens the logs of several groups with a shared cache budget.
+func openLogsSharingCache(t *testing.T, groups int, each, all int) (*MemKV, *Recent, []*Log) {
 	t.Helper()
 	kv, recent := NewMem(), NewRecent(all)
 	logs := make([]*Log, groups)
@@ -33,7 +33,7 @@ func openShared(t *testing.T, groups int, each, all int) (*MemKV, *Recent, []*Lo
 // would hold 5 GB.
 func TestCacheBudgetIsSharedByAllLogs(t *testing.T) {
 	const groups, entries, data, all = 5000, 16, 128 << 10, 128 << 20
-	_, recent, logs := openShared(t, groups, 1<<20, 0)
+	_, recent, logs := openLogsSharingCache(t, groups, 1<<20, 0)
 	payload := make([]byte, data)
 	var wg sync.WaitGroup
 	for w := range 2 {
@@ -45,7 +45,7 @@ func TestCacheBudgetIsSharedByAllLogs(t *testing.T) {
 					logs[g].Append(b, appendMsg(newEntry(i+2, 1, payload)))
 					// Each of the two goroutines may exceed the budget by one entry before it
 					// evicts.
-					if n := recent.Bytes(); n > all+2*(data+cachedEntryBytes) {
+					if n := recent.Bytes(); n > all+2*(data+cachedEntryOverhead) {
 						t.Errorf("%d bytes are kept", n)
 						return
 					}
@@ -71,7 +71,7 @@ func TestCacheBudgetIsSharedByAllLogs(t *testing.T) {
 
 func TestCacheEvictionFreesSharedBudget(t *testing.T) {
 	const data = 1000
-	kv, recent, logs := openShared(t, 2, 1<<20, 10*(data+cachedEntryBytes))
+	kv, recent, logs := openLogsSharingCache(t, 2, 1<<20, 10*(data+cachedEntryOverhead))
 	idle, busy := logs[0], logs[1]
 	commitAppend(t, kv, idle, appendMsg(entriesFrom(2, 1, 10, data)...), true)
 	commitAppend(t, kv, busy, appendMsg(entriesFrom(2, 1, 1, data)...), true)
@@ -80,7 +80,7 @@ func TestCacheEvictionFreesSharedBudget(t *testing.T) {
 	}
 	idle.LetGo(9)
 	commitAppend(t, kv, busy, appendMsg(entriesFrom(3, 1, 7, data)...), true)
-	if len(idle.cache.ents) != 2 || len(busy.cache.ents) != 7 || recent.Bytes() != 9*(data+cachedEntryBytes) {
+	if len(idle.cache.ents) != 2 || len(busy.cache.ents) != 7 || recent.Bytes() != 9*(data+cachedEntryOverhead) {
 		t.Errorf("%d and %d entries are kept, %d bytes", len(idle.cache.ents), len(busy.cache.ents), recent.Bytes())
 	}
 	reads := kv.Counters().Views.Load()

@@ -9,7 +9,7 @@ import (
 // valueVersion is the encoding version, stored as the first byte of every value.
 const valueVersion = 1
 
-func newValue(size int) []byte { return append(make([]byte, 0, size), valueVersion) }
+func newVersionedValue(size int) []byte { return append(make([]byte, 0, size), valueVersion) }
 
 func appendBytes[T ~string | ~[]byte](dst []byte, s T) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(s))), s...)
@@ -19,7 +19,7 @@ func appendBytes[T ~string | ~[]byte](dst []byte, s T) []byte {
 // zero and err returns ErrDamaged. Non-canonical encodings are errors too, so that corruption is
 // not mistaken for valid data.
 type decoder struct {
-	rest       []byte
+	remaining  []byte
 	recordName string
 	invalid    bool
 }
@@ -30,7 +30,7 @@ func newDecoder(what string, value []byte) *decoder {
 		d.invalid = true
 		return d
 	}
-	d.rest = value[1:]
+	d.remaining = value[1:]
 	return d
 }
 
@@ -38,12 +38,12 @@ func (d *decoder) uvarint() uint64 {
 	if d.invalid {
 		return 0
 	}
-	v, n := binary.Uvarint(d.rest)
-	if n <= 0 || n > 1 && d.rest[n-1] == 0 {
+	v, n := binary.Uvarint(d.remaining)
+	if n <= 0 || n > 1 && d.remaining[n-1] == 0 {
 		d.invalid = true
 		return 0
 	}
-	d.rest = d.rest[n:]
+	d.remaining = d.remaining[n:]
 	return v
 }
 
@@ -57,26 +57,26 @@ func (d *decoder) uvarintUpTo(top uint64) uint64 {
 	return v
 }
 
-func (d *decoder) flag() bool { return d.uvarintUpTo(1) == 1 }
+func (d *decoder) readBool() bool { return d.uvarintUpTo(1) == 1 }
 
-// enum reads a protobuf enum value.
-func (d *decoder) enum() int32 { return int32(d.uvarintUpTo(math.MaxInt32)) }
+// readEnum reads a protobuf enum value.
+func (d *decoder) readEnum() int32 { return int32(d.uvarintUpTo(math.MaxInt32)) }
 
 func (d *decoder) uint64() uint64 {
-	if d.invalid || len(d.rest) < 8 {
+	if d.invalid || len(d.remaining) < 8 {
 		d.invalid = true
 		return 0
 	}
-	v := binary.BigEndian.Uint64(d.rest)
-	d.rest = d.rest[8:]
+	v := binary.BigEndian.Uint64(d.remaining)
+	d.remaining = d.remaining[8:]
 	return v
 }
 
-// count reads an element count. Each element takes at least one byte, so the count must not exceed
-// the remaining length.
-func (d *decoder) count() int {
+// readCount reads an element count. Each element takes at least one byte, so the count must not
+// exceed the remaining length.
+func (d *decoder) readCount() int {
 	n := d.uvarint()
-	if n > uint64(len(d.rest)) {
+	if n > uint64(len(d.remaining)) {
 		d.invalid = true
 		return 0
 	}
@@ -84,15 +84,15 @@ func (d *decoder) count() int {
 }
 
 func (d *decoder) bytes() []byte {
-	n := d.count()
-	b := d.rest[:n:n]
-	d.rest = d.rest[n:]
+	n := d.readCount()
+	b := d.remaining[:n:n]
+	d.remaining = d.remaining[n:]
 	return b
 }
 
 // err returns nil if every field was valid and the whole value was consumed.
 func (d *decoder) err() error {
-	if d.invalid || len(d.rest) != 0 {
+	if d.invalid || len(d.remaining) != 0 {
 		return fmt.Errorf("%w: cannot decode the stored %s record", ErrDamaged, d.recordName)
 	}
 	return nil

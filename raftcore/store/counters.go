@@ -13,7 +13,7 @@ type Counters struct {
 	Ops            atomic.Uint64 // operations in committed batches
 	CommittedBytes atomic.Uint64 // bytes of keys and values in committed batches
 	CommitFailures atomic.Uint64 // commits that returned an error
-	Views          atomic.Uint64 // views taken
+	Views          atomic.Uint64 // read views opened
 	WriteStalls    atomic.Uint64 // times that Pebble stalled writes
 	Reclaims       atomic.Uint64 // deleted ranges that were compacted
 	Written        atomic.Uint64 // bytes written to all files
@@ -26,7 +26,8 @@ func (c *Counters) EachHistogram(f func(name, label, value, help string, r measu
 	f("store_fsync_duration_seconds", "", "", "Duration of each fsync of the files that hold this node's Raft logs.", c.Fsync.Read())
 }
 
-// Each calls f for each counter. Names have no prefix; label and value are empty.
+// Each calls f for each counter. The metric names lack the exporter's prefix. The counters have no
+// labels, so label and value are empty.
 func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	for _, m := range []struct {
 		name, help string

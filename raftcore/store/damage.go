@@ -22,8 +22,8 @@ func (e *DamageError) Error() string { return fmt.Sprintf("%s is corrupt: %v", e
 // Unwrap returns ErrDamaged and the cause.
 func (e *DamageError) Unwrap() []error { return []error{ErrDamaged, e.Err} }
 
-// Damage converts an error from reading the data of group g to a DamageError. It returns nil if err
-// does not indicate corruption.
+// AsDamageError converts an error from reading the data of group g to a DamageError. It returns nil
+// if err does not indicate corruption.
 func Damage(g raftcore.GroupID, err error) *DamageError {
 	var d *DamageError
 	switch {
@@ -41,8 +41,9 @@ func Damage(g raftcore.GroupID, err error) *DamageError {
 	return nil
 }
 
-// Scrubbing is a KV that detects corruption in the background. It calls f, from any goroutine, when
-// a scrub or a read finds a corrupt value. Each call of OnDamage replaces the previous f.
+// CorruptionNotifier is a KV that detects corruption in the background. It calls f, from any
+// goroutine, when a scrub or a read finds a corrupt value. Each call of OnDamage replaces the
+// previous f.
 type Scrubbing interface {
 	OnDamage(f func(*DamageError))
 }
@@ -64,29 +65,30 @@ type Mark struct {
 // kindCorruptMark is the key kind of a Mark. The group ID follows it.
 const kindCorruptMark byte = 'D'
 
-// markTextMax limits the stored length of Mark.File and Mark.Reason, in bytes.
-const markTextMax = 512
+// markTextBytesMax limits the stored length of Mark.File and Mark.Reason, in bytes.
+const markTextBytesMax = 512
 
 func corruptMarkKey(g raftcore.GroupID) []byte {
 	return binary.BigEndian.AppendUint64(nodeKey(kindCorruptMark), uint64(g))
 }
 
-// PutMark permanently marks a replica as corrupt. Commit b with sync, after the replica's last
-// write.
+// PutCorruptMark permanently marks a replica as corrupt. Commit b with sync, after the replica's
+// last write.
 func PutMark(b *Batch, m Mark) {
-	v := binary.AppendUvarint(newValue(64), uint64(m.Replica))
-	v = appendBytes(v, m.File[:min(len(m.File), markTextMax)])
-	v = appendBytes(v, m.Reason[:min(len(m.Reason), markTextMax)])
+	v := binary.AppendUvarint(newVersionedValue(64), uint64(m.Replica))
+	v = appendBytes(v, m.File[:min(len(m.File), markTextBytesMax)])
+	v = appendBytes(v, m.Reason[:min(len(m.Reason), markTextBytesMax)])
 	gone := StoredGroup{Group: m.Group, Replica: m.Replica, Tombstone: true}
 	b.Set(groupKey(m.Group, kindIdentity), gone.encode())
 	b.Set(corruptMarkKey(m.Group), v)
 }
 
-// DropMark deletes the corruption mark of g. Use it together with PutTombstone, which deletes the
-// replica's data.
+// DeleteCorruptMark deletes the corruption mark of g. Use it together with PutTombstone, which
+// deletes the replica's data.
 func DropMark(b *Batch, g raftcore.GroupID) { b.Delete(corruptMarkKey(g)) }
 
-// Marks returns the marks of all corrupt replicas in the store, in ascending group order.
+// LoadCorruptMarks returns the marks of all corrupt replicas in the store, in ascending group
+// order.
 func Marks(v View) (marks []Mark, err error) {
 	var fault error
 	err = v.Scan(nodeKey(kindCorruptMark), nodeKey(kindCorruptMark+1), false, func(key, value []byte) bool {

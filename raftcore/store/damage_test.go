@@ -8,7 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestMarkTombstonesReplicaButKeepsData(t *testing.T) {
+func TestCorruptMarkBlocksOpenButKeepsData(t *testing.T) {
 	kv := NewMem()
 	b := new(Batch)
 	for g := raftcore.GroupID(5); g < 8; g++ {
@@ -20,7 +20,7 @@ func TestMarkTombstonesReplicaButKeepsData(t *testing.T) {
 	if err := kv.Commit(b, true); err != nil {
 		t.Fatal(err)
 	}
-	if got := marks(t, kv); !slices.Equal(got, want) {
+	if got := mustLoadMarks(t, kv); !slices.Equal(got, want) {
 		t.Errorf("marks are %+v, want %+v", got, want)
 	}
 	if _, err := OpenLog(kv, 5, 0); !errors.Is(err, ErrTombstone) {
@@ -46,7 +46,7 @@ func TestMarkTombstonesReplicaButKeepsData(t *testing.T) {
 	if err := kv.Commit(b, true); err != nil {
 		t.Fatal(err)
 	}
-	if got := marks(t, kv); !slices.Equal(got, want[1:]) {
+	if got := mustLoadMarks(t, kv); !slices.Equal(got, want[1:]) {
 		t.Errorf("after its deletion marks are %+v", got)
 	}
 }
@@ -59,7 +59,7 @@ func TestDamageErrorWrapsSentinelAndCause(t *testing.T) {
 	}
 }
 
-func marks(t *testing.T, kv KV) []Mark {
+func mustLoadMarks(t *testing.T, kv KV) []Mark {
 	t.Helper()
 	v, err := kv.View()
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// storedEntry holds an Entry together with the targets of its pointer fields, so that decoding
-// takes one allocation instead of four.
+// storedEntry holds an Entry together with the values that its Term, Index and Type fields point
+// to, so that decoding takes one allocation instead of four.
 type storedEntry struct {
 	raftpb.Entry
 	term, index uint64
@@ -32,7 +32,7 @@ func appendEntryHeader(dst []byte, e *raftpb.Entry) []byte {
 // splitEntryValue returns the type, term and data of a stored entry. data aliases value.
 func splitEntryValue(value []byte) (kind raftpb.EntryType, term uint64, data []byte, err error) {
 	d := newDecoder("entry", value)
-	kind, term, data = raftpb.EntryType(d.enum()), d.uvarint(), d.rest
+	kind, term, data = raftpb.EntryType(d.readEnum()), d.uvarint(), d.remaining
 	if d.invalid {
 		return 0, 0, nil, fmt.Errorf("%w: cannot decode the header of a stored Raft log entry", ErrDamaged)
 	}
@@ -106,7 +106,7 @@ func EntryData(v View, g raftcore.GroupID, gen uint64, i raftcore.Index) (raftco
 }
 
 func encodeHardState(term, vote, commit uint64) []byte {
-	v := binary.AppendUvarint(newValue(1+3*binary.MaxVarintLen64), term)
+	v := binary.AppendUvarint(newVersionedValue(1+3*binary.MaxVarintLen64), term)
 	v = binary.AppendUvarint(v, vote)
 	return binary.AppendUvarint(v, commit)
 }

@@ -9,7 +9,8 @@ import (
 var (
 	// ErrLocked means that this process or another one already has the directory open.
 	ErrLocked = errors.New("store: data directory is already in use")
-	// ErrForeign means that the directory holds another program's data. It was not modified.
+	// ErrForeignDirectory means that the directory holds another program's data. It was not
+	// modified.
 	ErrForeign = errors.New("store: the directory contains data that is not a multiraftd store")
 	// ErrNewerFormat means that a newer multiraftd build wrote the store. The wrapping error names
 	// both formats.

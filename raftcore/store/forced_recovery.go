@@ -11,14 +11,16 @@ import (
 // This file deliberately violates Raft's safety guarantees. It is for offline disaster recovery, on
 // the store of a stopped node, after a group has permanently lost a majority of its disks.
 
-// recoveryReadBytesMax limits how many bytes of entries Committable reads at a time.
+// recoveryReadBytesMax limits how many bytes of entries EachUnappliedEntry reads at a time.
 const recoveryReadBytesMax = 16 << 20
 
-// PutAlone adds operations to b that make this replica, on the given node, the only member of its
-// group. term must be higher than any term that the group has used. All entries in the log become
-// committed. Unapplied membership changes become empty entries, because they would bring back lost
-// members. If last is not nil, it is appended as the data of one more entry. The Log must not be
+// ForceSoleVoter adds operations to b that make this replica, on the given node, the only member of
+// its Raft group. term must be higher than any term that the group has used. The Log must not be
 // used afterwards.
+//
+// All entries in the log become committed. Unapplied membership changes become empty entries,
+// because they would bring back lost members. If last is not nil, it is appended as the data of one
+// more entry.
 func (l *Log) PutAlone(b *Batch, on raftcore.NodeID, term uint64, last []byte) error {
 	if l.state.Applied == 0 {
 		return fmt.Errorf("the replica of Raft group %d on this node never received its initial snapshot", l.group)
@@ -28,22 +30,23 @@ func (l *Log) PutAlone(b *Batch, on raftcore.NodeID, term uint64, last []byte) e
 	}
 	err := l.Committable(func(e *raftpb.Entry) error {
 		if e.GetType() != raftpb.EntryNormal {
-			b.Set(l.key(raftcore.Index(e.GetIndex())), appendEntryHeader(nil, &raftpb.Entry{Term: e.Term}))
+			b.Set(l.entryKeyAt(raftcore.Index(e.GetIndex())), appendEntryHeader(nil, &raftpb.Entry{Term: e.Term}))
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	end := l.last
+	end := l.lastIndex
 	if last != nil {
 		end++
 		e := &raftpb.Entry{Term: &term, Index: new(uint64(end)), Data: last}
 		b.Require(raftcore.EntryVersion(last))
-		b.SetParts(l.key(end), appendEntryHeader(nil, e), last)
+		b.SetParts(l.entryKeyAt(end), appendEntryHeader(nil, e), last)
 	}
 	s := l.state.Clone()
-	// The surviving metadata may be older, and may assign lower target IDs again.
+	// Reset the ID of the last applied target replica set. The recovered cluster metadata may be
+	// older than this replica, and may then assign lower IDs again.
 	s.FollowedTarget = 0
 	s.ConfState = &raftpb.ConfState{Voters: []uint64{uint64(l.replica)}, AutoLeave: new(false)}
 	s.Members = map[raftcore.ReplicaID]raftcore.NodeID{l.replica: on}
@@ -53,11 +56,11 @@ func (l *Log) PutAlone(b *Batch, on raftcore.NodeID, term uint64, last []byte) e
 	return nil
 }
 
-// Committable calls f for each entry that is stored but not yet applied, whether or not it is
-// committed.
+// EachUnappliedEntry calls f for each entry that is stored but not yet applied, whether or not it
+// is committed.
 func (l *Log) Committable(f func(*raftpb.Entry) error) error {
-	for next := l.state.Applied + 1; next <= l.last; {
-		ents, err := l.Entries(uint64(next), uint64(l.last)+1, recoveryReadBytesMax)
+	for next := l.state.Applied + 1; next <= l.lastIndex; {
+		ents, err := l.Entries(uint64(next), uint64(l.lastIndex)+1, recoveryReadBytesMax)
 		if err != nil {
 			return err
 		}
@@ -71,8 +74,8 @@ func (l *Log) Committable(f func(*raftpb.Entry) error) error {
 	return nil
 }
 
-// PutRejoin adds operations to b that reset a replica to the empty state of a joining one, keeping
-// its ID. Use it when the group was recovered from another replica.
+// ResetToJoining adds operations to b that reset a replica to the empty state of a joining one,
+// keeping its ID. Use it when the group was recovered from another replica.
 func PutRejoin(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
 	b.DeleteRange(groupDataRange(g))
 	PutJoin(b, g, r)

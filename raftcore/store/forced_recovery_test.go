@@ -11,8 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestPutAloneKeepsLogAndDropsMembers(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+func TestForceSoleVoterKeepsLog(t *testing.T) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		bootstrapGroup(t, kv)
 		l := openLog(t, kv, 0)
@@ -54,7 +54,7 @@ func TestPutAloneKeepsLogAndDropsMembers(t *testing.T) {
 	})
 }
 
-func TestPutAloneRejectsEmptyReplica(t *testing.T) {
+func TestForceSoleVoterRejectsEmptyReplica(t *testing.T) {
 	kv := NewMem()
 	b := new(Batch)
 	PutJoin(b, testGroup, 2)
@@ -64,7 +64,7 @@ func TestPutAloneRejectsEmptyReplica(t *testing.T) {
 	}
 }
 
-func TestPutRejoinClearsDataAndKeepsID(t *testing.T) {
+func TestResetToJoiningKeepsOnlyReplicaID(t *testing.T) {
 	kv := NewMem()
 	bootstrapGroup(t, kv)
 	l := openLog(t, kv, 0)

@@ -45,7 +45,7 @@ var roundTrippers = map[string]func(value []byte) (again []byte, err error){
 	"node": func(value []byte) ([]byte, error) { return roundTripNode(kindNode, value) },
 	"starts": func(value []byte) ([]byte, error) {
 		again, err := roundTripNode(kindBootIDs, value)
-		// The boot IDs were ignored: they are not of the latest start.
+		// LoadNode ignored the boot IDs, because they do not belong to the latest start.
 		if errors.Is(err, errNotStored) {
 			return value, nil
 		}
@@ -169,7 +169,7 @@ func FuzzOpenLog(f *testing.F) {
 			var newer *raftcore.NewerError
 			switch {
 			case err == nil:
-				checkOpened(t, kv, l)
+				checkOpenedLog(t, kv, l)
 			case !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrTombstone) && !errors.As(err, &newer):
 				t.Errorf("got %v", err)
 			}
@@ -177,8 +177,8 @@ func FuzzOpenLog(f *testing.F) {
 	})
 }
 
-// checkOpened verifies the invariants of Log on a newly opened log.
-func checkOpened(t *testing.T, kv KV, l *Log) {
+// checkOpenedLog verifies the invariants of Log on a newly opened log.
+func checkOpenedLog(t *testing.T, kv KV, l *Log) {
 	first, errFirst := l.FirstIndex()
 	last, errLast := l.LastIndex()
 	hs, cs, err := l.InitialState()
@@ -188,10 +188,10 @@ func checkOpened(t *testing.T, kv KV, l *Log) {
 		t.Fatalf("first %d, applied %d, commit %d, last %d", first, applied, hs.GetCommit(), last)
 	}
 	for _, i := range []uint64{0, first - 1, first, last, last + 1, math.MaxUint64} {
-		if _, err := l.Term(i); err != nil && !isExpected(err) {
+		if _, err := l.Term(i); err != nil && !isExpectedReadError(err) {
 			t.Fatalf("term of %d: %v", i, err)
 		}
-		if _, err := l.Entries(i, i+1, math.MaxUint64); err != nil && !isExpected(err) {
+		if _, err := l.Entries(i, i+1, math.MaxUint64); err != nil && !isExpectedReadError(err) {
 			t.Fatalf("entry %d: %v", i, err)
 		}
 	}
@@ -207,7 +207,7 @@ func checkOpened(t *testing.T, kv KV, l *Log) {
 	}
 }
 
-func isExpected(err error) bool {
+func isExpectedReadError(err error) bool {
 	return errors.Is(err, raft.ErrCompacted) || errors.Is(err, raft.ErrUnavailable) || errors.Is(err, ErrDamaged)
 }
 
@@ -227,7 +227,7 @@ func FuzzGroups(f *testing.F) {
 	identity := StoredGroup{Group: testGroup, Replica: 2, Generation: 1}
 	f.Add(groupKey(testGroup, kindIdentity), identity.encode(), groupKey(testGroup, kindHardState), encodeHardState(1, 0, 1))
 	f.Add(groupKey(1, kindIdentity), identity.encode(), groupKey(math.MaxUint64, kindIdentity), identity.encode())
-	f.Add([]byte{spaceGroups, 1}, []byte{}, []byte{spaceGroups}, []byte{})
+	f.Add([]byte{keySpaceGroups, 1}, []byte{}, []byte{keySpaceGroups}, []byte{})
 	f.Fuzz(func(t *testing.T, key1, value1, key2, value2 []byte) {
 		kv, b := NewMem(), new(Batch)
 		b.Set(key1, value1)
@@ -293,7 +293,7 @@ func FuzzScanLog(f *testing.F) {
 		return b
 	}
 	noted := append(make([]byte, batchHeaderBytes), batchKindLogData, byte(syncNoteBytes))
-	noted = syncNote{Log: 3, Synced: 30}.encode(noted)
+	noted = walSyncNote{Log: 3, Synced: 30}.encode(noted)
 	whole := append(chunk(3, walTypeSyncFull, []byte("batch of some twelve bytes")), chunk(3, walTypeSyncFull, noted)...)
 	f.Add(uint32(3), whole)
 	f.Add(uint32(3), append([]byte{9}, whole...))
@@ -304,11 +304,11 @@ func FuzzScanLog(f *testing.F) {
 		decodetest.Bounded(t, len(data), decodetest.PerByte, func() {
 			s := &walScan{map[uint32]string{}, map[uint32]uint64{}, map[uint32]uint64{}}
 			must(t, s.scan(log, "000003.log", bytes.NewReader(data)))
-			if s.valid[log] > uint64(len(data)) {
-				t.Errorf("%d bytes are valid to byte %d", len(data), s.valid[log])
+			if s.validBytes[log] > uint64(len(data)) {
+				t.Errorf("%d bytes are valid to byte %d", len(data), s.validBytes[log])
 			}
-			if err := s.checkSyncedIsValid(); (err != nil) != (s.synced[log] > s.valid[log]) || err != nil && !errors.Is(err, ErrDamaged) {
-				t.Errorf("synced %v, valid %v: %v", s.synced, s.valid, err)
+			if err := s.checkSyncedIsValid(); (err != nil) != (s.syncedBytes[log] > s.validBytes[log]) || err != nil && !errors.Is(err, ErrDamaged) {
+				t.Errorf("synced %v, valid %v: %v", s.syncedBytes, s.validBytes, err)
 			}
 		})
 	})

@@ -17,11 +17,11 @@ type StoredGroup struct {
 	Group      raftcore.GroupID
 	Replica    raftcore.ReplicaID
 	Generation uint64
-	Tombstone  bool // the replica was deleted; Generation is 0
+	Tombstone  bool // true if the replica was deleted; Generation is then 0
 }
 
 func (s *StoredGroup) encode() []byte {
-	v := binary.AppendUvarint(newValue(24), uint64(s.Replica))
+	v := binary.AppendUvarint(newVersionedValue(24), uint64(s.Replica))
 	v = binary.AppendUvarint(v, s.Generation)
 	if s.Tombstone {
 		return append(v, 1)
@@ -31,7 +31,7 @@ func (s *StoredGroup) encode() []byte {
 
 func decodeIdentity(g raftcore.GroupID, value []byte) (StoredGroup, error) {
 	d := newDecoder("replica identity", value)
-	s := StoredGroup{Group: g, Replica: raftcore.ReplicaID(d.uvarint()), Generation: d.uvarint(), Tombstone: d.flag()}
+	s := StoredGroup{Group: g, Replica: raftcore.ReplicaID(d.uvarint()), Generation: d.uvarint(), Tombstone: d.readBool()}
 	return s, d.err()
 }
 
@@ -39,7 +39,7 @@ func decodeIdentity(g raftcore.GroupID, value []byte) (StoredGroup, error) {
 func Groups(v View) ([]StoredGroup, error) {
 	var groups []StoredGroup
 	var fault error
-	err := v.Scan([]byte{spaceGroups}, []byte{spaceGroups + 1}, false, func(key, value []byte) bool {
+	err := v.Scan([]byte{keySpaceGroups}, []byte{keySpaceGroups + 1}, false, func(key, value []byte) bool {
 		if len(key) != groupKeyBytes {
 			fault = fmt.Errorf("%w: the key of a Raft group record has an invalid length of %d bytes", ErrDamaged, len(key))
 			return false
@@ -75,19 +75,19 @@ func loadIdentity(v View, g raftcore.GroupID) (StoredGroup, error) {
 	return s, err
 }
 
-// CurrentGeneration returns the generation that holds the current data of g. It returns ErrNoGroup
-// or ErrTombstone if there is no replica.
+// CurrentGeneration returns the generation (the numbered copy of a Raft group's data) that g
+// currently uses. It returns ErrNoGroup or ErrTombstone if there is no replica.
 func CurrentGeneration(v View, g raftcore.GroupID) (uint64, error) {
 	s, err := loadIdentity(v, g)
 	return s.Generation, err
 }
 
-// Birth holds the initial state of one replica of a newly bootstrapped group.
+// BootstrapState holds the initial state of one replica of a newly bootstrapped group.
 type Birth struct {
 	Group   raftcore.GroupID
 	Replica raftcore.ReplicaID
 	Members map[raftcore.ReplicaID]raftcore.NodeID // the initial voters
-	// Machine, if not nil, adds the state machine's initial keys under prefix.
+	// PutMachineKeys, if not nil, adds the state machine's initial keys under prefix.
 	Machine func(b *Batch, prefix []byte)
 }
 
@@ -96,13 +96,13 @@ type Birth struct {
 // ConfState would make etcd/raft panic.
 var bootstrapPosition = raftcore.Position{Index: 1, Term: 1}
 
-// PutBirth adds the records that bootstrap a group. They are the same on every initial replica
+// PutBootstrap adds the records that bootstrap a group. They are the same on every initial replica
 // except for the replica ID. Commit them in one synced batch, and only if the store has no record
 // of the group, not even a tombstone.
 func PutBirth(b *Batch, birth Birth) { PutBirthIn(b, birth, bootstrapPosition.Term) }
 
-// PutBirthIn is like PutBirth, but recreates a group that existed before. term must be higher than
-// any term that the group has used.
+// PutBootstrapInTerm is like PutBootstrap, but recreates a group that existed before. term must be
+// higher than any term that the group has used.
 func PutBirthIn(b *Batch, birth Birth, term uint64) {
 	voters := slices.Sorted(maps.Keys(birth.Members))
 	cs := &raftpb.ConfState{}
@@ -122,22 +122,26 @@ func PutBirthIn(b *Batch, birth Birth, term uint64) {
 	}
 }
 
-// PutJoin adds the first records of a replica that joins an existing group: an empty log and no
-// membership. Every group starts with a truncated log, so only a snapshot can initialize the
+// PutJoiningReplica adds the first records of a replica that joins an existing group: an empty log
+// and no membership. Every group starts with a truncated log, so only a snapshot can initialize the
 // replica, and it does not campaign until then. Commit b with sync, and only if the store has no
 // record of the group, not even a tombstone.
-func PutJoin(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) { putJoin(b, g, r, firstGeneration) }
-
-// PutReplacement is like PutJoin for a replica that replaces a corrupt one in this store, which
-// must have stopped. The old data stays in its generations, as a source for repairs, until the new
-// replica is a voter. Replica IDs only grow, so a generation derived from the ID is higher than all
-// earlier ones.
-func PutReplacement(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
-	DropMark(b, g)
-	putJoin(b, g, r, uint64(r)<<32)
+func PutJoin(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
+	putJoinRecords(b, g, r, firstGeneration)
 }
 
-func putJoin(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID, generation uint64) {
+// PutReplacement is like PutJoiningReplica, for a replica that replaces a corrupt replica in this
+// store. The corrupt replica must have stopped. Its data is kept as a source for repairs until the
+// new replica is a voter.
+//
+// The new replica's generation is derived from its ID. Replica IDs only grow, so that generation is
+// higher than all earlier ones.
+func PutReplacement(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
+	DropMark(b, g)
+	putJoinRecords(b, g, r, uint64(r)<<32)
+}
+
+func putJoinRecords(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID, generation uint64) {
 	identity := StoredGroup{Group: g, Replica: r, Generation: generation}
 	state := State{ConfState: &raftpb.ConfState{}}
 	b.Set(groupKey(g, kindIdentity), identity.encode())
@@ -155,15 +159,16 @@ func PutTombstone(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
 	b.DeleteRange(groupDataRange(g))
 }
 
-// Stored summarizes the persisted state of one replica.
+// ReplicaSummary summarizes the persisted state of one replica.
 type Stored struct {
 	StoredGroup
 	Term, Vote                       uint64
 	Commit, Applied, Truncated, Last raftcore.Index
-	Strays                           bool // keys of other generations exist
+	Strays                           bool // true if old or staged copies of the data exist
 }
 
-// Inspect returns the state from which the replica of g would start if a node opened the data in v.
+// InspectReplica returns the state from which the replica of g would start if a node opened the
+// data in v.
 func Inspect(v View, g raftcore.GroupID) (Stored, error) {
 	l := &Log{group: g}
 	if err := l.load(v); err != nil {
@@ -172,6 +177,6 @@ func Inspect(v View, g raftcore.GroupID) (Stored, error) {
 	return Stored{
 		StoredGroup: StoredGroup{Group: g, Replica: l.replica, Generation: l.generation},
 		Term:        l.hardState.GetTerm(), Vote: l.hardState.GetVote(), Commit: raftcore.Index(l.hardState.GetCommit()),
-		Applied: l.state.Applied, Truncated: l.state.Truncated.Index, Last: l.last, Strays: l.hasStagedData || l.hasReplacedData,
+		Applied: l.state.Applied, Truncated: l.state.Truncated.Index, Last: l.lastIndex, Strays: l.hasStagedData || l.hasReplacedData,
 	}, nil
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func TestGroupsAreSortedWithTombstones(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		b := new(Batch)
 		for _, g := range []raftcore.GroupID{300, 2, 1 << 60, 7} {
@@ -51,7 +51,7 @@ func TestTombstoneDeletesOnlyItsGroup(t *testing.T) {
 	}
 	v := viewOf(t, kv)
 	keys := 0
-	must(t, v.Scan([]byte{spaceGroups}, []byte{spaceData + 1}, false, func(_, _ []byte) bool { keys++; return true }))
+	must(t, v.Scan([]byte{keySpaceGroups}, []byte{keySpaceData + 1}, false, func(_, _ []byte) bool { keys++; return true }))
 	if keys != 1+2*4 {
 		t.Fatalf("%d keys are left, want the tombstone and four for each neighbour", keys)
 	}
@@ -73,7 +73,7 @@ func TestUnknownGroupReturnsErrNoGroup(t *testing.T) {
 }
 
 func TestEntryDataReadsFromView(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		bootstrapGroup(t, kv)
 		commitAppend(t, kv, openLog(t, kv, 0), appendMsg(newEntry(2, 3, []byte("data")), newEntry(3, 3, nil)), true)
@@ -138,8 +138,8 @@ func TestCountersCountCommitsAndSyncs(t *testing.T) {
 	kv, err := OpenPebble(PebbleOptions{Dir: t.TempDir(), Counters: c})
 	must(t, err)
 	base := c.Syncs.Load()
-	put(t, kv, false, "a", "1", "b", "2")
-	put(t, kv, true, "c", "345")
+	commitPairs(t, kv, false, "a", "1", "b", "2")
+	commitPairs(t, kv, true, "c", "345")
 	if c.Syncs.Load()-base != 1 || c.Commits.Load()-base != 2 {
 		t.Fatalf("%d syncs, %d commits", c.Syncs.Load()-base, c.Commits.Load()-base)
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 func TestJoiningReplicaDoesNotCampaign(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		b := new(Batch)
 		PutJoin(b, testGroup, 9)

@@ -30,8 +30,8 @@ type Index interface {
 // in-memory part of the index may be ahead of the synced journal, so, as with any KV, a view can
 // show data that is not yet durable.
 //
-// JournaledKV starts no goroutine. Its owner must call Vouch when it is idle, and Flush, Collect,
-// Clean and Scrub periodically.
+// JournaledKV starts no goroutine. Its owner must call WriteSyncMarker when it is idle, and Flush,
+// Collect, Clean and Scrub periodically.
 type JournaledKV struct {
 	index    indexBuffer
 	journal  *journal.Journal
@@ -42,16 +42,17 @@ type JournaledKV struct {
 	mu     sync.RWMutex // Close takes the write lock; other calls take the read lock
 	closed bool
 
-	// Serializes commits and relocation by Collect; guards the next three fields.
+	// writeMu serializes commits and the writes of garbage collection. It guards the next three
+	// fields.
 	writeMu        sync.Mutex
 	encoder        frameEncoder
 	indexBatch     pointerBatch
 	unflushedBytes uint64
 
-	deletions   atomic.Uint64
-	lastScan    segmentScan // owned by the goroutine that calls Collect
-	scrubCursor []byte      // key at which the next Scrub resumes; owned by its goroutine
-	onDamage    atomic.Pointer[func(*DamageError)]
+	deleteCommitCount atomic.Uint64
+	lastScan          segmentScan // owned by the goroutine that calls Collect
+	scrubCursor       []byte      // key at which the next Scrub resumes; owned by its goroutine
+	onDamage          atomic.Pointer[func(*DamageError)]
 }
 
 // JournalOptions configure OpenJournaled.
@@ -63,10 +64,12 @@ type JournalOptions struct {
 	// ValueBytesMin is the size from which a value is kept in the journal instead of the index; 0
 	// means 512. A lower value makes the index smaller and reads slower.
 	ValueBytesMin int
-	// OnFatal and Counters have the same meaning as in PebbleOptions.
+	// OnFatal is called once, with the first write or fsync failure. Counters receives the store's
+	// metrics. Both may be nil.
 	OnFatal  func(error)
 	Counters *Counters
-	// OnCut has the same meaning as in journal.Options.
+	// OnTornTail, if not nil, is called on opening if the journal was not closed cleanly. end is
+	// the position at which its valid frames end.
 	OnCut func(end journal.Position)
 }
 
@@ -76,7 +79,7 @@ func OpenJournaled(index Index, o JournalOptions) (*JournaledKV, error) {
 	if k.counters == nil {
 		k.counters = new(Counters)
 	}
-	k.encoder.largeValueBytes = cmp.Or(o.ValueBytesMin, journaledValueBytes)
+	k.encoder.largeValueBytes = cmp.Or(o.ValueBytesMin, journalValueBytesMin)
 	k.indexBatch.largeValueBytes = k.encoder.largeValueBytes
 	from, err := IndexedPosition(index)
 	if err == nil {
@@ -161,14 +164,14 @@ func (k *JournaledKV) append(b *Batch) error {
 	if err != nil {
 		return k.fail("append to the journal: %w", err)
 	}
-	k.encoder.free()
-	k.indexBatch.fill(b, spans, k.journal.End())
+	k.encoder.releaseBuffers()
+	k.indexBatch.buildFromCommit(b, spans, k.journal.End())
 	k.unflushedBytes += uint64(min(b.Bytes(), k.indexBatch.batch.Bytes()+journal.WindowBytes))
 	if err := k.index.add(&k.indexBatch.batch); err != nil {
 		return k.fail("update the journal index: %w", err)
 	}
 	if hasDeletes(b) {
-		k.deletions.Add(1)
+		k.deleteCommitCount.Add(1)
 	}
 	return nil
 }

@@ -11,10 +11,12 @@ import (
 // applies in a few milliseconds.
 const indexBufferBytesMax = 256 << 10
 
-// indexBuffer buffers commits to an Index until it is read or the buffer is full. Durability comes
-// from the journal, so only readers need the index to be current. Five of the seven keys that an
-// entry sets are overwritten by a later entry, and each write costs Pebble a skiplist search with
-// CPU cache misses. The buffer passes on only the last value of each key, in key order.
+// indexBuffer buffers commits to an Index until the index is read or the buffer is full. This is
+// safe because durability comes from the journal, so only readers need the index to be current.
+//
+// The buffer passes on only the last value of each key, in key order. That saves CPU time: five of
+// the seven keys that a log entry sets are overwritten by a later entry, and each write costs
+// Pebble a skiplist search.
 //
 // Invariant: the index receives whole commits, in commit order.
 type indexBuffer struct {
@@ -27,10 +29,10 @@ type indexBuffer struct {
 	failure error // set when the index has missed a commit and must not be read again
 }
 
-// bufferedOp is a buffered Set or Delete. key, value and end are offsets in indexBuffer.data.
+// bufferedOp is a buffered Set or Delete. Its offsets refer to indexBuffer.data.
 type bufferedOp struct {
-	kind            Kind
-	key, value, end int
+	kind                              Kind
+	keyOffset, valueOffset, endOffset int
 }
 
 // add accepts one commit. The caller may reuse the slices in b as soon as it returns.
@@ -55,7 +57,7 @@ func deletesRange(op Op) bool { return op.Kind == DeleteRange }
 // drainAndApply applies the buffered operations to the index, followed by those of the given batch
 // in their original order.
 func (g *indexBuffer) drainAndApply(then *Batch) error {
-	g.fill()
+	g.buildSortedBatch()
 	g.batch.Merge(then)
 	if g.failure == nil && len(g.batch.Ops()) > 0 {
 		g.failure = g.index.Apply(&g.batch)
@@ -65,17 +67,17 @@ func (g *indexBuffer) drainAndApply(then *Batch) error {
 	return g.failure
 }
 
-// fill adds the last buffered operation on each key to g.batch, in key order.
-func (g *indexBuffer) fill() {
-	slices.SortFunc(g.ops, func(a, b bufferedOp) int { return cmp.Or(bytes.Compare(g.key(a), g.key(b)), b.key-a.key) })
+// buildSortedBatch adds the last buffered operation on each key to g.batch, in key order.
+func (g *indexBuffer) buildSortedBatch() {
+	slices.SortFunc(g.ops, func(a, b bufferedOp) int { return cmp.Or(bytes.Compare(g.key(a), g.key(b)), b.keyOffset-a.keyOffset) })
 	for i, op := range g.ops {
 		if i == 0 || !bytes.Equal(g.key(op), g.key(g.ops[i-1])) {
-			g.batch.add(Op{Kind: op.kind, Key: g.key(op), Value: g.data[op.value:op.end]})
+			g.batch.add(Op{Kind: op.kind, Key: g.key(op), Value: g.data[op.valueOffset:op.endOffset]})
 		}
 	}
 }
 
-func (g *indexBuffer) key(op bufferedOp) []byte { return g.data[op.key:op.value] }
+func (g *indexBuffer) key(op bufferedOp) []byte { return g.data[op.keyOffset:op.valueOffset] }
 
 // drain applies all buffered operations to the index.
 func (g *indexBuffer) drain() error {

@@ -43,7 +43,7 @@ func TestIndexBufferSortsAndDeduplicates(t *testing.T) {
 	}
 	v, err := g.View()
 	must(t, err)
-	wantDump(t, dump(t, v, "a", "z", false), "a=4", "b=3", "c=2")
+	wantDump(t, dumpRange(t, v, "a", "z", false), "a=4", "b=3", "c=2")
 	must(t, v.Close())
 	if got := fmt.Sprint(index.commits); got != "[[a b c]]" {
 		t.Fatalf("the index has got %s", got)

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// journaledValueBytes is the default size from which a value is kept in the journal.
-	journaledValueBytes = 512
+	// journalValueBytesMin is the default size from which a value is kept in the journal.
+	journalValueBytesMin = 512
 	// pointerTag is the first byte of an index value that points into the journal. To avoid
 	// ambiguity, any real value that starts with this byte is kept in the journal, however small it
 	// is.
@@ -18,13 +18,15 @@ const (
 	pointerBytes = 1 + 8 + 4 + 4
 )
 
-// positionKey is the index key that holds the journal position from which replay starts. Scans of
-// the KV skip it.
+// replayPositionKey is the index key that holds the journal position from which replay starts.
+// Scans of the KV skip this key.
 var replayPositionKey = nodeKey('J')
 
-// These operation kinds appear only in journal frames, for a Set whose value is in the frame body.
-// opSetLarge takes the first remaining value and opSetCold the last, so cold values are contiguous
-// at the end of the frame while the operations keep their order.
+// These operation kinds appear only in journal frames. Each encodes a Set whose value is stored in
+// the frame body.
+//
+// opSetLarge takes its value from the front of the body, and opSetCold from the back. The values
+// that may bypass the page cache are thus contiguous, while the operations keep their order.
 const (
 	opSetLarge Kind = 3
 	opSetCold  Kind = 4
@@ -49,45 +51,46 @@ type frameEncoder struct {
 	largeValueBytes int // size from which a value is kept in the journal
 	ops             []byte
 	values          []journal.Value
-	cold            []journal.Value
+	coldValues      []journal.Value
 }
 
 func (e *frameEncoder) encode(b *Batch) ([]byte, []journal.Value) {
-	e.ops, e.values, e.cold = e.ops[:0], e.values[:0], e.cold[:0]
+	e.ops, e.values, e.coldValues = e.ops[:0], e.values[:0], e.coldValues[:0]
 	for i := range b.Ops() {
 		op := &b.Ops()[i]
 		if op.Kind == Set && staysInJournal(op, e.largeValueBytes) {
-			e.setLarge(op)
+			e.addLargeValue(op)
 			continue
 		}
 		e.ops = appendBytes(append(e.ops, byte(op.Kind)), op.Key)
 		e.ops = binary.AppendUvarint(e.ops, uint64(len(op.Head)+len(op.Value)))
 		e.ops = append(append(e.ops, op.Head...), op.Value...)
 	}
-	slices.Reverse(e.cold)
-	e.values = append(e.values, e.cold...)
+	slices.Reverse(e.coldValues)
+	e.values = append(e.values, e.coldValues...)
 	return e.ops, e.values
 }
 
-func (e *frameEncoder) setLarge(op *Op) {
+func (e *frameEncoder) addLargeValue(op *Op) {
 	kind, list := opSetLarge, &e.values
 	if op.Cold {
-		kind, list = opSetCold, &e.cold
+		kind, list = opSetCold, &e.coldValues
 	}
 	e.ops = appendBytes(append(e.ops, byte(kind)), op.Key)
 	*list = append(*list, journal.Value{Head: op.Head, Data: op.Value, Cold: op.Cold})
 }
 
-// free drops the references to the values, and releases the ops buffer if it is unusually large.
-func (e *frameEncoder) free() {
+// releaseBuffers drops the references to the values, and releases the ops buffer if it is unusually
+// large.
+func (e *frameEncoder) releaseBuffers() {
 	clear(e.values)
-	clear(e.cold)
-	if cap(e.ops) > retainedBytesMax {
+	clear(e.coldValues)
+	if cap(e.ops) > retainedOpsBytesMax {
 		e.ops = nil
 	}
 }
 
-const retainedBytesMax = 1 << 20
+const retainedOpsBytesMax = 1 << 20
 
 // pointerBatch builds the batch for the index: the operations of a commit with pointers in place of
 // large values, followed by the new replay position.
@@ -105,7 +108,7 @@ func (p *pointerBatch) reset(values int) {
 	p.pointers = p.pointers[:0] // must not be reallocated later: the batch holds slices of it
 }
 
-func (p *pointerBatch) fill(b *Batch, spans []journal.Span, end journal.Position) {
+func (p *pointerBatch) buildFromCommit(b *Batch, spans []journal.Span, end journal.Position) {
 	p.reset(len(spans))
 	for i := range b.Ops() {
 		op := &b.Ops()[i]
@@ -118,13 +121,14 @@ func (p *pointerBatch) fill(b *Batch, spans []journal.Span, end journal.Position
 	p.setReplayPosition(end)
 }
 
-// decode fills p from a replayed frame, with the same result as fill had for the original batch.
+// decode builds the index batch from a replayed journal frame. The result equals the batch that was
+// built when the frame was written.
 func (p *pointerBatch) decode(f *journal.Frame) error {
 	p.reset(len(f.Values))
-	d, values := decoder{rest: f.Ops, recordName: "journal"}, f.Values
-	for !d.invalid && len(d.rest) > 0 {
-		kind := Kind(d.rest[0])
-		d.rest = d.rest[1:]
+	d, values := decoder{remaining: f.Ops, recordName: "journal"}, f.Values
+	for !d.invalid && len(d.remaining) > 0 {
+		kind := Kind(d.remaining[0])
+		d.remaining = d.remaining[1:]
 		key := d.bytes()
 		switch {
 		case (kind == opSetLarge || kind == opSetCold) && len(values) > 0:

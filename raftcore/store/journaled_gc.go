@@ -18,14 +18,15 @@ const (
 
 // segmentScan is the result of one garbage collection scan of the index.
 type segmentScan struct {
-	deletions     uint64
-	activeSegment uint32           // the segment that was being appended to
-	liveBytes     map[uint32]int64 // live bytes, by segment number
-	// A sparse segment exists; a second scan relocates its values and a third drops it.
-	hasSparse bool
+	deleteCommitCount uint64
+	activeSegment     uint32           // the segment that was being appended to
+	liveBytes         map[uint32]int64 // live bytes, by segment number
+	// hasSparseSegment is true if a segment holds little live data. Two more scans are then needed:
+	// one to relocate its values, and one to drop it.
+	hasSparseSegment bool
 }
 
-// Unflushed estimates how many bytes a replay would read for the commits since the last index
+// UnflushedBytes estimates how many bytes a replay would read for the commits since the last index
 // flush. Large values count for little, because replay skips them.
 func (k *JournaledKV) Unflushed() uint64 {
 	k.writeMu.Lock()
@@ -47,8 +48,8 @@ func (k *JournaledKV) Flush() error {
 	return nil
 }
 
-// Vouch syncs the journal and writes a sync marker, so that the next start can detect the loss of
-// the last commits. Call it when nothing has been committed for a while.
+// WriteSyncMarker syncs the journal and writes a sync marker, so that the next start can detect the
+// loss of the last commits. Call it when nothing has been committed for a while.
 func (k *JournaledKV) Vouch() error {
 	k.writeMu.Lock()
 	defer k.writeMu.Unlock()
@@ -66,9 +67,9 @@ func (k *JournaledKV) Clean() error {
 	return nil
 }
 
-// Collectable reports whether anything has changed that might let Collect reclaim space.
+// MayHaveGarbage reports whether anything has changed that might let Collect reclaim space.
 func (k *JournaledKV) Collectable() bool {
-	return k.lastScan.hasSparse || k.deletions.Load() != k.lastScan.deletions || k.journal.End().Segment() != k.lastScan.activeSegment
+	return k.lastScan.hasSparseSegment || k.deleteCommitCount.Load() != k.lastScan.deleteCommitCount || k.journal.End().Segment() != k.lastScan.activeSegment
 }
 
 // Collect garbage collects the journal. It scans the whole index and drops the segments that hold
@@ -88,7 +89,7 @@ func (k *JournaledKV) Collect(pause func(bytes int) bool) error {
 // scanSegments scans the index, drops the segments without live values, and returns the segments
 // whose values should be relocated.
 func (k *JournaledKV) scanSegments() (sparse []uint32, err error) {
-	seen := segmentScan{deletions: k.deletions.Load()}
+	seen := segmentScan{deleteCommitCount: k.deleteCommitCount.Load()}
 	end, err := k.advanceReplayPosition()
 	if err != nil {
 		return nil, err
@@ -100,7 +101,8 @@ func (k *JournaledKV) scanSegments() (sparse []uint32, err error) {
 	if seen.liveBytes, err = k.liveBytes(); err != nil {
 		return nil, k.fail("read the journal index: %w", err)
 	}
-	// Or a crash could undo the deletions that the scan saw.
+	// Sync before dropping segments. Otherwise a crash could undo the deletions that made those
+	// segments unused.
 	if err := k.journal.Sync(); err != nil {
 		return nil, k.fail("sync the journal: %w", err)
 	}
@@ -111,12 +113,13 @@ func (k *JournaledKV) scanSegments() (sparse []uint32, err error) {
 }
 
 // advanceReplayPosition moves the index's replay position to the end of the journal and returns it.
-// Otherwise only a commit moves it, so after a Vouch or a restart it can be in an earlier segment.
+// Normally only commits move that position, so after a sync marker or a restart it may still be in
+// an earlier segment.
 func (k *JournaledKV) advanceReplayPosition() (journal.Position, error) {
 	k.writeMu.Lock()
 	defer k.writeMu.Unlock()
 	end := k.journal.End()
-	k.indexBatch.fill(new(Batch), nil, end)
+	k.indexBatch.buildFromCommit(new(Batch), nil, end)
 	if err := k.index.add(&k.indexBatch.batch); err != nil {
 		return 0, k.fail("update the journal index: %w", err)
 	}
@@ -140,7 +143,7 @@ func (k *JournaledKV) classifySegments(seen *segmentScan) (dead, sparse []uint32
 		case live == 0:
 			dead = append(dead, s.ID)
 		case live <= s.Bytes/sparseSegmentDivisor:
-			seen.hasSparse = true
+			seen.hasSparseSegment = true
 			if live == k.lastScan.liveBytes[s.ID] {
 				sparse = append(sparse, s.ID)
 			}
@@ -218,7 +221,7 @@ func (k *JournaledKV) relocate(from []uint32, pause func(int) bool) error {
 
 // relocateBatch copies as many leading values of live as fit in one commit, and returns the number
 // of values processed and of bytes copied. It skips values that were deleted or overwritten since
-// the scan. A corrupt value stays in place for its group to detect.
+// the index scan. A corrupt value is left in place, so that its replica detects the corruption.
 func (k *JournaledKV) relocateBatch(live []liveValue) (n, copied int, err error) {
 	k.writeMu.Lock()
 	defer k.writeMu.Unlock()
@@ -228,7 +231,7 @@ func (k *JournaledKV) relocateBatch(live []liveValue) (n, copied int, err error)
 	}
 	b := new(Batch)
 	for ; n < len(live) && b.Bytes() < relocateBatchBytesMax && err == nil; n++ {
-		err = v.copyTo(b, live[n])
+		err = v.copyLiveValue(b, live[n])
 	}
 	if err := closeView(v, err); err != nil {
 		return n, 0, k.fail("cannot copy the remaining data out of an old Raft log segment file to free disk space: %w", err)

@@ -18,7 +18,7 @@ const (
 // keySpaceEnd sorts after all keys.
 var keySpaceEnd = bytes.Repeat([]byte{0xff}, dataKeyBytes)
 
-// OnDamage implements Scrubbing.
+// OnDamage implements CorruptionNotifier.
 func (k *JournaledKV) OnDamage(f func(*DamageError)) { k.onDamage.Store(&f) }
 
 // reportIfCorrupt classifies the error from reading a value. If the value is corrupt or its sector
@@ -76,7 +76,7 @@ func (k *JournaledKV) Scrub(bytesMax int) error {
 	var fault error
 	err = v.View.Scan(k.scrubCursor, keySpaceEnd, false, func(key, value []byte) bool {
 		if s, ok := decodePointer(value); ok {
-			if buf, fault = v.inspect(buf[:0], key, s); errors.Is(fault, ErrDamaged) {
+			if buf, fault = v.readInBackground(buf[:0], key, s); errors.Is(fault, ErrDamaged) {
 				fault = nil // already reported to the OnDamage callback
 			}
 			read += max(len(buf), scrubValueCostMin)

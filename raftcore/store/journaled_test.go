@@ -118,7 +118,7 @@ func TestJournaledRecoversAfterCollect(t *testing.T) {
 func TestCollectKeepsOpenViewsReadable(t *testing.T) {
 	r := newJournaledFixture(t, 1)
 	for i := range 100 {
-		put(t, r.kv, true, fmt.Sprintf("k%03d", i), strings.Repeat("x", 2000))
+		commitPairs(t, r.kv, true, fmt.Sprintf("k%03d", i), strings.Repeat("x", 2000))
 	}
 	before, v := r.kv.journal.Bytes(), viewOf(t, r.kv)
 	if v.(SpaceKeeper).KeepsSpace() {
@@ -128,12 +128,12 @@ func TestCollectKeepsOpenViewsReadable(t *testing.T) {
 	b.DeleteRange([]byte("k"), []byte("k090"))
 	b.DeleteRange([]byte("k092"), []byte("k100"))
 	must(t, r.kv.Commit(b, true))
-	// The rounds drop the dead segments, find that two values remain live, relocate them, and drop
-	// their segments.
+	// Four collections are needed: to drop the unused segments, to find the two values that are
+	// still live, to relocate those values, and to drop their old segments.
 	for range 4 {
 		must(t, r.kv.Collect(func(int) bool { return true }))
 	}
-	if got := dump(t, v, "k", "l", false); len(got) != 100 || !v.(SpaceKeeper).KeepsSpace() {
+	if got := dumpRange(t, v, "k", "l", false); len(got) != 100 || !v.(SpaceKeeper).KeepsSpace() {
 		t.Fatalf("the view has %d values, want 100 and KeepsSpace true", len(got))
 	}
 	must(t, v.Close())
@@ -150,7 +150,7 @@ func TestCollectKeepsOpenViewsReadable(t *testing.T) {
 func TestCollectReclaimsSparseSegments(t *testing.T) {
 	r := newJournaledFixture(t, 1)
 	for i := range 50 {
-		put(t, r.kv, true, fmt.Sprint("large", i), strings.Repeat("x", 6000), fmt.Sprint("small", i), strings.Repeat("y", 600))
+		commitPairs(t, r.kv, true, fmt.Sprint("large", i), strings.Repeat("x", 6000), fmt.Sprint("small", i), strings.Repeat("y", 600))
 	}
 	before, b := r.kv.journal.Bytes(), new(Batch)
 	b.DeleteRange([]byte("l"), []byte("m"))
@@ -167,11 +167,11 @@ func TestCollectReclaimsSparseSegments(t *testing.T) {
 	must(t, r.kv.Close())
 }
 
-func TestUnflushedDiscountsLargeValues(t *testing.T) {
+func TestUnflushedBytesCapsLargeValues(t *testing.T) {
 	r := newJournaledFixture(t, 1)
-	put(t, r.kv, true, "a", strings.Repeat("x", 1000))
+	commitPairs(t, r.kv, true, "a", strings.Repeat("x", 1000))
 	small := r.kv.Unflushed()
-	put(t, r.kv, true, "b", strings.Repeat("x", 1<<20))
+	commitPairs(t, r.kv, true, "b", strings.Repeat("x", 1<<20))
 	if large := r.kv.Unflushed() - small; small != 1001 || large < journal.WindowBytes || large > journal.WindowBytes+100 {
 		t.Fatalf("a small commit counts %d bytes, a large one %d", small, large)
 	}
@@ -239,7 +239,7 @@ func TestScrubFindsCorruptValues(t *testing.T) {
 func TestScrubChargesMinimumCostPerKey(t *testing.T) {
 	r := newJournaledFixture(t, 1)
 	for i := range 100 {
-		put(t, r.kv, false, fmt.Sprintf("k%02d", i), "v")
+		commitPairs(t, r.kv, false, fmt.Sprintf("k%02d", i), "v")
 	}
 	must(t, r.kv.Scrub(10*scrubKeyCostMin))
 	if at := string(r.kv.scrubCursor); at < "k08" || at > "k10" {
@@ -252,7 +252,7 @@ func TestJournalFailureCallsOnFatalOnce(t *testing.T) {
 	fs, f := journal.NewMemory(), newFatalRecorder()
 	kv, err := OpenJournaled(MemIndex{NewMem()}, JournalOptions{Segments: fs, OnFatal: f.onFatal})
 	must(t, err)
-	put(t, kv, true, "a", "1")
+	commitPairs(t, kv, true, "a", "1")
 	fs.Fail(errors.New("broken"))
 	b := new(Batch)
 	b.Set([]byte("b"), []byte("2"))
@@ -266,10 +266,10 @@ func TestJournalFailureCallsOnFatalOnce(t *testing.T) {
 // Values that are overwritten or deleted between the index scan and relocation must not be copied.
 func TestRelocateSkipsChangedValues(t *testing.T) {
 	r := newJournaledFixture(t, 1)
-	put(t, r.kv, true, "a", strings.Repeat("old", 300), "b", strings.Repeat("old", 300), "c", strings.Repeat("kept", 300))
+	commitPairs(t, r.kv, true, "a", strings.Repeat("old", 300), "b", strings.Repeat("old", 300), "c", strings.Repeat("kept", 300))
 	var live []liveValue
 	must(t, r.kv.eachPointer(func(key []byte, s journal.Span) { live = append(live, liveValue{slices.Clone(key), s}) }))
-	put(t, r.kv, false, "a", strings.Repeat("new", 300))
+	commitPairs(t, r.kv, false, "a", strings.Repeat("new", 300))
 	b := new(Batch)
 	b.Delete([]byte("b"))
 	must(t, r.kv.Commit(b, false))
@@ -280,9 +280,9 @@ func TestRelocateSkipsChangedValues(t *testing.T) {
 	must(t, r.kv.Close())
 }
 
-// The journal can move to a new segment without a commit, as it does at each start. Collect must not
-// drop the segment at which a replay would begin.
-func TestCollectKeepsReplayStart(t *testing.T) {
+// The journal can move to a new segment without a commit, as it does at each start. Collect must
+// not drop the segment at which a replay would begin.
+func TestGCKeepsSegmentNeededForReplay(t *testing.T) {
 	r := newJournaledFixture(t, 1)
 	b := new(Batch)
 	b.Set([]byte("small"), []byte("value"))

@@ -27,7 +27,7 @@ func (v *journaledView) Get(key []byte) ([]byte, error) {
 	return value, nil
 }
 
-// AppendValue implements Appender.
+// AppendValue implements ValueAppender.
 func (v *journaledView) AppendValue(dst, key []byte) ([]byte, error) {
 	value, err := v.View.Get(key)
 	if err != nil {
@@ -62,13 +62,14 @@ func (v *journaledView) read(dst, key []byte, s journal.Span) ([]byte, error) {
 	return dst, v.kv.reportIfCorrupt(key, s, err)
 }
 
-// inspect is like read, but for scrubbing and relocation; see journal.Journal.Inspect.
-func (v *journaledView) inspect(dst, key []byte, s journal.Span) ([]byte, error) {
+// readInBackground reads a journal value for scrubbing or relocation. Unlike read, it does not
+// affect whether later writes bypass the page cache.
+func (v *journaledView) readInBackground(dst, key []byte, s journal.Span) ([]byte, error) {
 	dst, err := v.kv.journal.Inspect(dst, s)
 	return dst, v.kv.reportIfCorrupt(key, s, err)
 }
 
-// KeepsSpace implements SpaceKeeper.
+// KeepsSpace implements SpaceRetainingView.
 func (v *journaledView) KeepsSpace() bool { return v.kv.journal.Keeps(v.pin) }
 
 // boundaryKey implements boundaryKeyFinder.
@@ -83,8 +84,8 @@ func (v *journaledView) Close() error {
 	return v.View.Close()
 }
 
-// copyTo adds the value m to b, unless it is corrupt or its key no longer points to it.
-func (v *journaledView) copyTo(b *Batch, m liveValue) error {
+// copyLiveValue adds the value m to b, unless it is corrupt or its key no longer points to it.
+func (v *journaledView) copyLiveValue(b *Batch, m liveValue) error {
 	value, err := v.View.Get(m.key)
 	if errors.Is(err, ErrNotFound) {
 		return nil
@@ -95,7 +96,7 @@ func (v *journaledView) copyTo(b *Batch, m liveValue) error {
 	if s, ok := decodePointer(value); !ok || s != m.span {
 		return nil
 	}
-	if value, err = v.inspect(nil, m.key, m.span); errors.Is(err, ErrDamaged) {
+	if value, err = v.readInBackground(nil, m.key, m.span); errors.Is(err, ErrDamaged) {
 		return nil
 	}
 	b.Set(m.key, value)

@@ -8,28 +8,29 @@ import (
 
 // Key spaces. The first byte of every key is its key space.
 const (
-	spaceNode   byte = 0
-	spaceGroups byte = 1
-	spaceData   byte = 2
+	keySpaceNode   byte = 0
+	keySpaceGroups byte = 1
+	keySpaceData   byte = 2
 )
 
 // Key kinds, which identify the type of record within a key space.
 const (
-	kindFormat       byte = 'F' // kinds in spaceNode
-	kindNode         byte = 'N'
-	kindBootIDs      byte = 'S'
-	kindKnownVersion byte = 'K'
-	kindRecovery     byte = 'R'
-	kindHardState    byte = 'H' // kinds in spaceGroups; they follow the group ID
-	kindIdentity     byte = 'I'
-	kindAppliedState byte = 'A' // kinds in spaceData; they follow the group ID and generation
+	kindFormat           byte = 'F' // kinds in keySpaceNode
+	kindNode             byte = 'N'
+	kindBootIDs          byte = 'S'
+	kindSupportedVersion byte = 'K'
+	kindRecovery         byte = 'R'
+	kindHardState        byte = 'H' // kinds in keySpaceGroups; they follow the group ID
+	kindIdentity         byte = 'I'
+	// Kinds in keySpaceData; they follow the group ID and generation.
+	kindAppliedState byte = 'A'
 	kindEntry        byte = 'L'
 	kindStateMachine byte = 'M'
 )
 
 const (
-	groupKeyBytes    = 1 + 8 + 1         // space, group, kind
-	dataKeyBytes     = 1 + 8 + 8 + 1     // space, group, generation, kind
+	groupKeyBytes    = 1 + 8 + 1         // key space, Raft group ID, kind
+	dataKeyBytes     = 1 + 8 + 8 + 1     // key space, Raft group ID, generation, kind
 	entryKeyBytes    = dataKeyBytes + 8  // data key followed by the entry index
 	generationOffset = groupKeyBytes - 1 // offset of the generation in a data key
 )
@@ -42,18 +43,18 @@ const entryIndexMax = 1 << 62
 // the next generation.
 const firstGeneration = 1
 
-func nodeKey(kind byte) []byte { return []byte{spaceNode, kind} }
+func nodeKey(kind byte) []byte { return []byte{keySpaceNode, kind} }
 
 func groupKey(g raftcore.GroupID, kind byte) []byte {
 	k := make([]byte, 0, groupKeyBytes)
-	k = append(k, spaceGroups)
+	k = append(k, keySpaceGroups)
 	k = binary.BigEndian.AppendUint64(k, uint64(g))
 	return append(k, kind)
 }
 
 func dataKey(g raftcore.GroupID, gen uint64, kind byte) []byte {
 	k := make([]byte, 0, dataKeyBytes)
-	k = append(k, spaceData)
+	k = append(k, keySpaceData)
 	k = binary.BigEndian.AppendUint64(k, uint64(g))
 	k = binary.BigEndian.AppendUint64(k, gen)
 	return append(k, kind)
@@ -67,10 +68,10 @@ func entryKey(dst, prefix []byte, i raftcore.Index) []byte {
 // KeyGroup returns the group that key belongs to and whether key is that group's hard state. ok is
 // false for keys that belong to the node.
 func KeyGroup(key []byte) (g raftcore.GroupID, hard, ok bool) {
-	if len(key) < groupKeyBytes || key[0] != spaceGroups && key[0] != spaceData {
+	if len(key) < groupKeyBytes || key[0] != keySpaceGroups && key[0] != keySpaceData {
 		return 0, false, false
 	}
-	return raftcore.GroupID(binary.BigEndian.Uint64(key[1:])), key[0] == spaceGroups && key[groupKeyBytes-1] == kindHardState, true
+	return raftcore.GroupID(binary.BigEndian.Uint64(key[1:])), key[0] == keySpaceGroups && key[groupKeyBytes-1] == kindHardState, true
 }
 
 // entriesEnd returns the first key after all entries under prefix.

@@ -23,7 +23,7 @@ type KV interface {
 	Close() error
 }
 
-// Progressive is a KV whose commits may have to wait for background disk work. The value of
+// ProgressReporter is a KV whose commits may have to wait for background disk work. The value of
 // Progress changes as long as that work advances. Progress never blocks.
 type Progressive interface {
 	Progress() uint64
@@ -40,8 +40,8 @@ type View interface {
 	Close() error
 }
 
-// SpaceKeeper is a View that can report whether it prevents disk space from being reclaimed. An
-// open view retains the data that any group has deleted since the view was taken.
+// SpaceRetainingView is a View that can report whether it prevents disk space from being reclaimed.
+// An open view retains the data that any group has deleted since the view was taken.
 type SpaceKeeper interface {
 	KeepsSpace() bool
 }
@@ -59,7 +59,7 @@ const (
 // Op is one operation of a Batch. The value of a Set is Head followed by Value.
 type Op struct {
 	Kind       Kind
-	Cold       bool // see Batch.MarkCold
+	Cold       bool // hint that the value will not be read soon
 	Key, Value []byte
 	Head       []byte
 }
@@ -92,7 +92,7 @@ func (b *Batch) SetParts(key, head, value []byte) {
 }
 
 // MarkCold hints that the values now in b will not be read soon, so a KV may keep them out of its
-// caches. It makes b require raftcore.FeatureColdValues.
+// caches. Only builds that support raftcore.FeatureColdValues can then read b.
 func (b *Batch) MarkCold() {
 	b.Require(raftcore.FeatureColdValues.Version())
 	for i := range b.ops {
@@ -130,15 +130,15 @@ func (b *Batch) add(op Op) {
 	b.bytes += len(op.Key) + len(op.Head) + len(op.Value)
 }
 
-// Appender is a View that can read a value directly into the caller's buffer, without an
+// ValueAppender is a View that can read a value directly into the caller's buffer, without an
 // intermediate copy.
 type Appender interface {
 	// AppendValue appends the value of key to dst, or returns ErrNotFound.
 	AppendValue(dst, key []byte) ([]byte, error)
 }
 
-// AppendValue appends the value of key in v to dst, copying it only once if v is an Appender. On
-// any error, including ErrNotFound, the spare capacity of dst may have been overwritten.
+// AppendValue appends the value of key in v to dst, copying it only once if v is an ValueAppender.
+// On any error, including ErrNotFound, the spare capacity of dst may have been overwritten.
 func AppendValue(v View, dst, key []byte) ([]byte, error) {
 	if a, ok := v.(Appender); ok {
 		return a.AppendValue(dst, key)

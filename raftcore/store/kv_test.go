@@ -50,8 +50,8 @@ func crashableJournal(t rapid.TB, index *MemKV, fs *journal.Memory) *crashableKV
 	}}
 }
 
-// eachKV runs f as a subtest for each KV implementation.
-func eachKV(t *testing.T, f func(t *testing.T, open func(rapid.TB) *crashableKV)) {
+// forEachKV runs f as a subtest for each KV implementation.
+func forEachKV(t *testing.T, f func(t *testing.T, open func(rapid.TB) *crashableKV)) {
 	t.Run("mem", func(t *testing.T) {
 		f(t, func(rapid.TB) *crashableKV { return crashableMem(NewMem()) })
 	})
@@ -80,9 +80,9 @@ func viewOf(t rapid.TB, kv KV) View {
 	return v
 }
 
-// dump returns the pairs in [lo, hi) as "key=value". Choose lo above the format record, which only
-// Pebble stores have.
-func dump(t rapid.TB, v View, lo, hi string, reverse bool) (kvs []string) {
+// dumpRange returns the pairs in [lo, hi) as "key=value". Choose lo above the format record, which
+// only Pebble stores have.
+func dumpRange(t rapid.TB, v View, lo, hi string, reverse bool) (kvs []string) {
 	t.Helper()
 	must(t, v.Scan([]byte(lo), []byte(hi), reverse, func(key, value []byte) bool {
 		kvs = append(kvs, fmt.Sprintf("%s=%s", key, value))
@@ -95,10 +95,10 @@ func dumpAll(t rapid.TB, kv KV) []string {
 	t.Helper()
 	v := viewOf(t, kv)
 	defer func() { must(t, v.Close()) }()
-	return dump(t, v, "a", "z", false)
+	return dumpRange(t, v, "a", "z", false)
 }
 
-func put(t rapid.TB, kv KV, sync bool, kvs ...string) {
+func commitPairs(t rapid.TB, kv KV, sync bool, kvs ...string) {
 	t.Helper()
 	b := new(Batch)
 	for i := 0; i < len(kvs); i += 2 {
@@ -115,9 +115,9 @@ func wantDump(t rapid.TB, got []string, want ...string) {
 }
 
 func TestBatchAppliesOpsInOrder(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
-		put(t, kv, false, "a", "1", "b", "1", "c", "1", "d", "1")
+		commitPairs(t, kv, false, "a", "1", "b", "1", "c", "1", "d", "1")
 		b := new(Batch)
 		b.Set([]byte("bb"), []byte("2"))
 		b.DeleteRange([]byte("b"), []byte("d"))
@@ -131,13 +131,13 @@ func TestBatchAppliesOpsInOrder(t *testing.T) {
 }
 
 func TestScanBoundsReverseAndEarlyStop(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
-		put(t, kv, false, "a", "", "b", "1", "c", "2", "d", "3")
+		commitPairs(t, kv, false, "a", "", "b", "1", "c", "2", "d", "3")
 		v := viewOf(t, kv)
-		wantDump(t, dump(t, v, "b", "d", false), "b=1", "c=2")
-		wantDump(t, dump(t, v, "a", "d", true), "c=2", "b=1", "a=")
-		wantDump(t, dump(t, v, "d", "a", false))
+		wantDump(t, dumpRange(t, v, "b", "d", false), "b=1", "c=2")
+		wantDump(t, dumpRange(t, v, "a", "d", true), "c=2", "b=1", "a=")
+		wantDump(t, dumpRange(t, v, "d", "a", false))
 		n := 0
 		must(t, v.Scan([]byte("a"), []byte("z"), true, func(_, _ []byte) bool { n++; return n < 2 }))
 		if n != 2 {
@@ -149,16 +149,16 @@ func TestScanBoundsReverseAndEarlyStop(t *testing.T) {
 }
 
 func TestViewIgnoresLaterCommits(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
-		put(t, kv, false, "a", "1", "b", "1")
+		commitPairs(t, kv, false, "a", "1", "b", "1")
 		v, same := viewOf(t, kv), viewOf(t, kv)
 		b := new(Batch)
 		b.DeleteRange([]byte("a"), []byte("b"))
 		b.Set([]byte("b"), []byte("2"))
 		must(t, kv.Commit(b, true))
 		must(t, same.Close())
-		wantDump(t, dump(t, v, "a", "z", false), "a=1", "b=1")
+		wantDump(t, dumpRange(t, v, "a", "z", false), "a=1", "b=1")
 		wantDump(t, dumpAll(t, kv), "b=2")
 		must(t, v.Close())
 		must(t, kv.Close())
@@ -166,14 +166,14 @@ func TestViewIgnoresLaterCommits(t *testing.T) {
 }
 
 func TestGetReturnsCopyOrNotFound(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
-		put(t, kv, false, "a", "1", "e", "")
+		commitPairs(t, kv, false, "a", "1", "e", "")
 		v := viewOf(t, kv)
 		value, err := v.Get([]byte("a"))
 		must(t, err)
 		value[0] = 'x'
-		wantDump(t, dump(t, v, "a", "b", false), "a=1")
+		wantDump(t, dumpRange(t, v, "a", "b", false), "a=1")
 		if value, err := v.Get([]byte("e")); err != nil || value == nil || len(value) != 0 {
 			t.Fatalf("empty value: %v, %v", value, err)
 		}
@@ -186,7 +186,7 @@ func TestGetReturnsCopyOrNotFound(t *testing.T) {
 }
 
 func TestCommitDoesNotRetainSlices(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		key, value := []byte("a"), []byte("1")
 		b := new(Batch)
@@ -199,7 +199,7 @@ func TestCommitDoesNotRetainSlices(t *testing.T) {
 }
 
 func TestClosedStoreReturnsErrClosed(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		must(t, kv.Close())
 		must(t, kv.Close())
@@ -213,15 +213,15 @@ func TestClosedStoreReturnsErrClosed(t *testing.T) {
 }
 
 func TestSyncMakesEarlierCommitsDurable(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
-		put(t, kv, false, "a", "1")
-		put(t, kv, false, "b", "1")
-		put(t, kv, true, "c", "1")
-		put(t, kv, false, "d", "1")
+		commitPairs(t, kv, false, "a", "1")
+		commitPairs(t, kv, false, "b", "1")
+		commitPairs(t, kv, true, "c", "1")
+		commitPairs(t, kv, false, "d", "1")
 		kv = kv.crash(t)
 		wantDump(t, dumpAll(t, kv), "a=1", "b=1", "c=1")
-		put(t, kv, false, "e", "1")
+		commitPairs(t, kv, false, "e", "1")
 		kv = kv.crash(t)
 		wantDump(t, dumpAll(t, kv), "a=1", "b=1", "c=1")
 		must(t, kv.Close())
@@ -229,10 +229,10 @@ func TestSyncMakesEarlierCommitsDurable(t *testing.T) {
 }
 
 func TestViewIsAtomicDuringCommits(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		const commits, readers = 200, 4
 		kv := open(t)
-		put(t, kv, false, "a", "000", "b", "000")
+		commitPairs(t, kv, false, "a", "000", "b", "000")
 		var wg sync.WaitGroup
 		done := make(chan struct{})
 		for range readers {
@@ -252,7 +252,7 @@ func TestViewIsAtomicDuringCommits(t *testing.T) {
 			})
 		}
 		for i := range commits {
-			put(t, kv, i%50 == 0, "a", fmt.Sprintf("%03d", i), "b", fmt.Sprintf("%03d", i))
+			commitPairs(t, kv, i%50 == 0, "a", fmt.Sprintf("%03d", i), "b", fmt.Sprintf("%03d", i))
 		}
 		close(done)
 		wg.Wait()
@@ -290,7 +290,7 @@ func (m *kvModel) dump() []string {
 }
 
 func TestKVMatchesMapModel(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		rapid.Check(t, func(t *rapid.T) {
 			kv, m := open(t), &kvModel{map[string]string{}, map[string]string{}}
 			t.Repeat(map[string]func(*rapid.T){
@@ -320,7 +320,7 @@ func drawValue(t *rapid.T) string {
 	value := rapid.StringMatching(`[0-9]{0,3}`).Draw(t, "value")
 	switch rapid.IntRange(0, 3).Draw(t, "size") {
 	case 0:
-		return strings.Repeat(value, journaledValueBytes/2)
+		return strings.Repeat(value, journalValueBytesMin/2)
 	case 1:
 		return string([]byte{pointerTag}) + value
 	}
@@ -345,7 +345,7 @@ func drawBatch(t *rapid.T) *Batch {
 }
 
 func TestAppendValueExtendsBuffer(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		b := new(Batch)
 		b.SetParts([]byte("k"), []byte("va"), []byte("lue"))

@@ -23,10 +23,10 @@ import (
 //
 // A violated invariant causes a panic, which stops this replica but not the other groups.
 //
-// Invariant: state.Truncated.Index <= state.Applied <= last.
+// Invariant: state.Truncated.Index <= state.Applied <= lastIndex.
 //
-// Invariant: the entries (state.Truncated.Index, last] are contiguous, and each is either stored or
-// being written.
+// Invariant: the entries (state.Truncated.Index, lastIndex] are contiguous, and each is either
+// stored or being written.
 type Log struct {
 	kv         KV
 	group      raftcore.GroupID
@@ -34,14 +34,15 @@ type Log struct {
 	generation uint64
 	hardState  *raftpb.HardState
 	state      State
-	last       raftcore.Index
+	lastIndex  raftcore.Index
 	cache      entryCache
-	// Index and term of one uncached entry, whose term is requested repeatedly.
-	termMemo raftcore.Position
-	staging  *Staging // the snapshot being received, or nil
-	// A partly received snapshot (a later generation) was found at open.
+	// rememberedTerm remembers the index and term of one entry that is not in the cache, so that
+	// repeated Term calls for it do not read the store.
+	rememberedTerm raftcore.Position
+	staging        *Staging // the snapshot being received, or nil
+	// hasStagedData is true if the store held a partly received snapshot when the log was opened.
 	hasStagedData   bool
-	hasReplacedData bool // earlier generations hold the data of a replica that this one replaces
+	hasReplacedData bool // the store still holds data of the replica that this one replaces
 
 	hardStateKey, stateKey, entryPrefix []byte
 }
@@ -78,11 +79,11 @@ func (l *Log) load(v View) error {
 	if err := l.loadBounds(v); err != nil {
 		return err
 	}
-	if l.hasReplacedData, l.hasStagedData, err = otherGenerations(v, l.group, l.generation); err != nil {
+	if l.hasReplacedData, l.hasStagedData, err = findOtherGenerations(v, l.group, l.generation); err != nil {
 		return err
 	}
-	if commit := raftcore.Index(l.hardState.GetCommit()); commit > l.last {
-		return fmt.Errorf("%w: the commit index is %d, but the Raft log ends at index %d", ErrDamaged, commit, l.last)
+	if commit := raftcore.Index(l.hardState.GetCommit()); commit > l.lastIndex {
+		return fmt.Errorf("%w: the commit index is %d, but the Raft log ends at index %d", ErrDamaged, commit, l.lastIndex)
 	}
 	return nil
 }
@@ -112,13 +113,13 @@ func (l *Log) loadHardState(v View) error {
 // loadBounds finds and validates the first and last index of the log, without reading the entries
 // between them.
 func (l *Log) loadBounds(v View) error {
-	lo, hi := l.key(0), entriesEnd(l.entryPrefix)
+	lo, hi := l.entryKeyAt(0), entriesEnd(l.entryPrefix)
 	firstKey, errFirst := boundaryKey(v, lo, hi, false)
 	lastKey, errLast := boundaryKey(v, lo, hi, true)
 	if err := errors.Join(errFirst, errLast); err != nil {
 		return err
 	}
-	l.last = l.state.Truncated.Index
+	l.lastIndex = l.state.Truncated.Index
 	if firstKey == nil {
 		return nil
 	}
@@ -127,10 +128,10 @@ func (l *Log) loadBounds(v View) error {
 	if err := errors.Join(errFirst, errLast); err != nil {
 		return err
 	}
-	if first != l.last+1 {
-		return fmt.Errorf("%w: the Raft log was truncated through index %d, but its first stored entry has index %d", ErrDamaged, l.last, first)
+	if first != l.lastIndex+1 {
+		return fmt.Errorf("%w: the Raft log was truncated through index %d, but its first stored entry has index %d", ErrDamaged, l.lastIndex, first)
 	}
-	l.last = last
+	l.lastIndex = last
 	return nil
 }
 
@@ -157,14 +158,15 @@ func boundaryKey(v View, lo, hi []byte, reverse bool) ([]byte, error) {
 	return found, err
 }
 
-func (l *Log) key(i raftcore.Index) []byte {
+func (l *Log) entryKeyAt(i raftcore.Index) []byte {
 	return entryKey(make([]byte, 0, entryKeyBytes), l.entryPrefix, i)
 }
 
 // Replica returns the ID of this replica.
 func (l *Log) Replica() raftcore.ReplicaID { return l.replica }
 
-// Generation returns the generation of the group's keys.
+// Generation returns the number of the current copy of the group's data. Installing a snapshot
+// increments it.
 func (l *Log) Generation() uint64 { return l.generation }
 
 // State returns the most recently loaded or stored state. It belongs to the Log, so Clone it before
@@ -175,9 +177,9 @@ func (l *Log) State() *State { return &l.state }
 // entry is remembered, because every election needs it.
 func (l *Log) DropCache() {
 	if n := len(l.cache.ents); n > 0 {
-		l.termMemo = raftcore.Position{Index: l.last, Term: l.cache.ents[n-1].GetTerm()}
+		l.rememberedTerm = raftcore.Position{Index: l.lastIndex, Term: l.cache.ents[n-1].GetTerm()}
 	}
-	l.cache.drop()
+	l.cache.dropAll()
 }
 
 // InitialState implements raft.Storage. The commit index is at least the applied index.
@@ -189,7 +191,7 @@ func (l *Log) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 func (l *Log) FirstIndex() (uint64, error) { return uint64(l.state.Truncated.Index) + 1, nil }
 
 // LastIndex implements raft.Storage.
-func (l *Log) LastIndex() (uint64, error) { return uint64(l.last), nil }
+func (l *Log) LastIndex() (uint64, error) { return uint64(l.lastIndex), nil }
 
 // Term implements raft.Storage.
 func (l *Log) Term(i uint64) (uint64, error) {
@@ -197,14 +199,14 @@ func (l *Log) Term(i uint64) (uint64, error) {
 	switch {
 	case at < l.state.Truncated.Index:
 		return 0, raft.ErrCompacted
-	case at > l.last:
+	case at > l.lastIndex:
 		return 0, raft.ErrUnavailable
 	case at == l.state.Truncated.Index:
 		return l.state.Truncated.Term, nil
-	case at >= l.cache.first(l.last+1):
-		return l.cache.slice(at, at+1, l.last+1)[0].GetTerm(), nil
-	case at == l.termMemo.Index:
-		return l.termMemo.Term, nil
+	case at >= l.cache.firstIndex(l.lastIndex+1):
+		return l.cache.slice(at, at+1, l.lastIndex+1)[0].GetTerm(), nil
+	case at == l.rememberedTerm.Index:
+		return l.rememberedTerm.Term, nil
 	}
 	term := uint64(0)
 	err := l.scan(at, at+1, func(value []byte) (bool, error) {
@@ -213,11 +215,12 @@ func (l *Log) Term(i uint64) (uint64, error) {
 		return false, err
 	})
 	if at == l.state.Applied && errors.Is(err, ErrDamaged) && !errors.Is(err, ErrNoEntry) {
-		// This lets an idle replica open even if its last entry is corrupt.
+		// Use the term from the applied state, so that an idle replica can open even if its last
+		// entry is corrupt.
 		term, err = l.state.AppliedTerm, nil
 	}
 	if err == nil {
-		l.termMemo = raftcore.Position{Index: at, Term: term}
+		l.rememberedTerm = raftcore.Position{Index: at, Term: term}
 	}
 	return term, err
 }
@@ -226,7 +229,7 @@ func (l *Log) Term(i uint64) (uint64, error) {
 // are read from a single view and are not cached, so that a lagging follower does not evict the
 // entries that the others need.
 func (l *Log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
-	from, to, next := raftcore.Index(lo), raftcore.Index(hi), l.last+1
+	from, to, next := raftcore.Index(lo), raftcore.Index(hi), l.lastIndex+1
 	switch {
 	case from <= l.state.Truncated.Index:
 		return nil, raft.ErrCompacted
@@ -235,7 +238,7 @@ func (l *Log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	case from >= to:
 		return nil, nil
 	}
-	cached := l.cache.first(next)
+	cached := l.cache.firstIndex(next)
 	if from >= cached {
 		ents, _ := limitSize(l.cache.slice(from, to, next), maxSize)
 		return ents, nil
@@ -270,7 +273,7 @@ func (l *Log) readStored(lo, hi raftcore.Index, maxBytes uint64) (ents []*raftpb
 	})
 	if len(ents) > 0 {
 		tail := ents[len(ents)-1]
-		l.termMemo = raftcore.Position{Index: raftcore.Index(tail.GetIndex()), Term: tail.GetTerm()}
+		l.rememberedTerm = raftcore.Position{Index: raftcore.Index(tail.GetIndex()), Term: tail.GetTerm()}
 	}
 	return ents, size, err
 }
@@ -284,7 +287,7 @@ func (l *Log) scan(lo, hi raftcore.Index, f func(value []byte) (bool, error)) er
 	}
 	next, more := lo, true
 	var fault error
-	err = v.Scan(l.key(lo), l.key(hi), false, func(key, value []byte) bool {
+	err = v.Scan(l.entryKeyAt(lo), l.entryKeyAt(hi), false, func(key, value []byte) bool {
 		i, err := l.entryIndex(key)
 		if err != nil || i != next {
 			fault = err
@@ -296,7 +299,7 @@ func (l *Log) scan(lo, hi raftcore.Index, f func(value []byte) (bool, error)) er
 	})
 	err = errors.Join(err, fault, v.Close())
 	if err == nil && more && next < hi {
-		err = fmt.Errorf("%w: the log of Raft group %d ends at index %d, but entry %d is not stored", ErrNoEntry, l.group, l.last, next)
+		err = fmt.Errorf("%w: the log of Raft group %d ends at index %d, but entry %d is not stored", ErrNoEntry, l.group, l.lastIndex, next)
 	}
 	return err
 }

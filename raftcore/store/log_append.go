@@ -26,7 +26,7 @@ func (l *Log) entryIndex(key []byte) (raftcore.Index, error) {
 func (l *Log) Append(b *Batch, m *raftpb.Message) {
 	if m.GetSnapshot() != nil {
 		meta := m.GetSnapshot().GetMetadata()
-		l.activate(b, raftcore.Position{Index: raftcore.Index(meta.GetIndex()), Term: meta.GetTerm()})
+		l.activateSnapshot(b, raftcore.Position{Index: raftcore.Index(meta.GetIndex()), Term: meta.GetTerm()})
 	}
 	if m.GetTerm() != 0 || m.GetVote() != 0 || m.GetCommit() != 0 { // all zero means no hard state
 		l.hardState = &raftpb.HardState{Term: new(m.GetTerm()), Vote: new(m.GetVote()), Commit: new(m.GetCommit())}
@@ -41,18 +41,18 @@ func (l *Log) Append(b *Batch, m *raftpb.Message) {
 // the same batch, even if the new tail is shorter.
 func (l *Log) appendEntries(b *Batch, ents []*raftpb.Entry) {
 	first := raftcore.Index(ents[0].GetIndex())
-	if first > l.last+1 || first <= l.state.Applied {
-		panic(fmt.Sprintf("Raft group %d: cannot append at index %d, which would overwrite applied entries or leave a gap (applied index %d, last index %d)", l.group, first, l.state.Applied, l.last))
+	if first > l.lastIndex+1 || first <= l.state.Applied {
+		panic(fmt.Sprintf("Raft group %d: cannot append at index %d, which would overwrite applied entries or leave a gap (applied index %d, last index %d)", l.group, first, l.state.Applied, l.lastIndex))
 	}
-	if first <= l.last {
-		b.DeleteRange(l.key(first), entriesEnd(l.entryPrefix))
-		if l.termMemo.Index >= first {
-			l.termMemo = raftcore.Position{}
+	if first <= l.lastIndex {
+		b.DeleteRange(l.entryKeyAt(first), entriesEnd(l.entryPrefix))
+		if l.rememberedTerm.Index >= first {
+			l.rememberedTerm = raftcore.Position{}
 		}
 	}
 	l.setEntries(b, ents)
-	l.cache.push(ents, l.last+1)
-	l.last = first + raftcore.Index(len(ents)) - 1
+	l.cache.push(ents, l.lastIndex+1)
+	l.lastIndex = first + raftcore.Index(len(ents)) - 1
 }
 
 // setEntries adds a Set operation for each entry. All keys and headers share one allocation, and
@@ -79,16 +79,16 @@ func (l *Log) setEntries(b *Batch, ents []*raftpb.Entry) {
 // s.ConfState and s.Members, so replace them instead of modifying them.
 func (l *Log) PutState(b *Batch, s State) {
 	old := l.state
-	if s.Applied < old.Applied || s.Applied > l.last || s.Truncated.Index < old.Truncated.Index || s.Truncated.Index > s.Applied {
+	if s.Applied < old.Applied || s.Applied > l.lastIndex || s.Truncated.Index < old.Truncated.Index || s.Truncated.Index > s.Applied {
 		panic(fmt.Sprintf("Raft group %d: cannot store applied index %d and truncated index %d: out of range (currently applied %d, truncated %d, last log index %d)",
-			l.group, s.Applied, s.Truncated.Index, old.Applied, old.Truncated.Index, l.last))
+			l.group, s.Applied, s.Truncated.Index, old.Applied, old.Truncated.Index, l.lastIndex))
 	}
 	if s.Truncated.Index > old.Truncated.Index {
-		b.DeleteRange(l.key(old.Truncated.Index+1), l.key(s.Truncated.Index+1))
-		l.cache.dropTo(s.Truncated.Index, l.last+1)
+		b.DeleteRange(l.entryKeyAt(old.Truncated.Index+1), l.entryKeyAt(s.Truncated.Index+1))
+		l.cache.dropUpTo(s.Truncated.Index, l.lastIndex+1)
 	}
 	b.Require(s.Version)
 	b.Set(l.stateKey, s.encode())
 	l.state = s
-	l.dropReplaced(b)
+	l.dropReplacedData(b)
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-var discard = log.New(io.Discard, "", 0)
+var discardLogger = log.New(io.Discard, "", 0)
 
-// logPair applies the same operations to a Log and, as a reference, to raft.MemoryStorage.
-type logPair struct {
+// logWithReference applies the same operations to a Log and, as a reference, to raft.MemoryStorage.
+type logWithReference struct {
 	kv        *crashableKV
 	log       *Log
 	reference *raft.MemoryStorage
@@ -25,16 +25,16 @@ type logPair struct {
 	applied   uint64
 }
 
-func newLogPair(t *rapid.T, kv *crashableKV, cacheBytes int) *logPair {
+func newLogWithReference(t *rapid.T, kv *crashableKV, cacheBytes int) *logWithReference {
 	bootstrapGroup(t, kv)
-	p := &logPair{kv: kv, log: openLog(t, kv, cacheBytes), reference: raft.NewMemoryStorage(), term: 1, applied: 1}
+	p := &logWithReference{kv: kv, log: openLog(t, kv, cacheBytes), reference: raft.NewMemoryStorage(), term: 1, applied: 1}
 	must(t, p.reference.ApplySnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
 		Index: new(uint64(1)), Term: new(uint64(1)), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}},
 	}}))
 	return p
 }
 
-func (p *logPair) bounds() (first, last uint64) {
+func (p *logWithReference) bounds() (first, last uint64) {
 	first, _ = p.reference.FirstIndex()
 	last, _ = p.reference.LastIndex()
 	return first, last
@@ -42,7 +42,7 @@ func (p *logPair) bounds() (first, last uint64) {
 
 // append adds entries at a random unapplied index, either extending the log or overwriting its
 // tail.
-func (p *logPair) append(t *rapid.T) {
+func (p *logWithReference) append(t *rapid.T) {
 	_, last := p.bounds()
 	at := rapid.Uint64Range(p.applied+1, last+1).Draw(t, "at")
 	p.term += rapid.Uint64Range(0, 2).Draw(t, "newer")
@@ -58,13 +58,13 @@ func (p *logPair) append(t *rapid.T) {
 	must(t, p.reference.Append(ents))
 }
 
-func (p *logPair) apply(t *rapid.T) {
+func (p *logWithReference) apply(t *rapid.T) {
 	_, last := p.bounds()
 	p.applied = rapid.Uint64Range(p.applied, last).Draw(t, "applied")
 	commitState(t, p.kv, p.log, func(s *State) { s.Applied = raftcore.Index(p.applied) })
 }
 
-func (p *logPair) truncate(t *rapid.T) {
+func (p *logWithReference) truncate(t *rapid.T) {
 	first, _ := p.bounds()
 	if first > p.applied {
 		t.Skip("nothing is applied that could be truncated: another step instead")
@@ -78,7 +78,7 @@ func (p *logPair) truncate(t *rapid.T) {
 
 // reopen reopens the log, sometimes after a crash. It syncs first, because losing a truncation
 // would make the log differ from the reference.
-func (p *logPair) reopen(t *rapid.T, cacheBytes int) {
+func (p *logWithReference) reopen(t *rapid.T, cacheBytes int) {
 	must(t, p.kv.Commit(new(Batch), true))
 	if rapid.IntRange(0, 4).Draw(t, "luck") == 0 {
 		p.kv = p.kv.crash(t)
@@ -87,11 +87,11 @@ func (p *logPair) reopen(t *rapid.T, cacheBytes int) {
 	p.log.ShareCache(NewRecent(rapid.SampledFrom([]int{300, 2000, 1 << 20}).Draw(t, "recentBytes")))
 }
 
-func (p *logPair) evictCache(t *rapid.T) {
+func (p *logWithReference) evictCache(t *rapid.T) {
 	p.log.LetGo(raftcore.Index(rapid.Uint64Range(0, p.applied).Draw(t, "held")))
 }
 
-func (p *logPair) compare(t *rapid.T) {
+func (p *logWithReference) compare(t *rapid.T) {
 	first, last := p.bounds()
 	if f, _ := p.log.FirstIndex(); f != first {
 		t.Fatalf("first %d, want %d", f, first)
@@ -109,7 +109,7 @@ func (p *logPair) compare(t *rapid.T) {
 	p.compareEntries(t, first, last)
 }
 
-func (p *logPair) compareEntries(t *rapid.T, first, last uint64) {
+func (p *logWithReference) compareEntries(t *rapid.T, first, last uint64) {
 	if last < first {
 		return
 	}
@@ -129,10 +129,10 @@ func (p *logPair) compareEntries(t *rapid.T, first, last uint64) {
 }
 
 func TestLogMatchesMemoryStorage(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		rapid.Check(t, func(t *rapid.T) {
 			cacheBytes := rapid.SampledFrom([]int{0, 700, 5000, 1 << 20}).Draw(t, "cacheBytes")
-			p := newLogPair(t, open(t), cacheBytes)
+			p := newLogWithReference(t, open(t), cacheBytes)
 			t.Repeat(map[string]func(*rapid.T){
 				"append":   p.append,
 				"again":    p.append,

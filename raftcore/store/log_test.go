@@ -77,7 +77,7 @@ func wantPanic(t *testing.T, f func()) {
 }
 
 func TestBootstrapWritesInitialState(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		bootstrapGroup(t, kv)
 		kv = kv.crash(t)
@@ -113,7 +113,7 @@ func TestRawNodeStartsOnBootstrappedLog(t *testing.T) {
 	_, err := raft.NewRawNode(&raft.Config{
 		ID: 2, ElectionTick: 10, HeartbeatTick: 1, Storage: openLog(t, kv, 0), Applied: 1,
 		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 16, AsyncStorageWrites: true,
-		Logger: &raft.DefaultLogger{Logger: discard},
+		Logger: &raft.DefaultLogger{Logger: discardLogger},
 	})
 	must(t, err)
 }
@@ -147,7 +147,7 @@ func TestAppendKeepsHardStateIfAbsent(t *testing.T) {
 }
 
 func TestAppendDeletesOverwrittenTail(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		bootstrapGroup(t, kv)
 		l := openLog(t, kv, 0)
@@ -166,7 +166,7 @@ func TestAppendDeletesOverwrittenTail(t *testing.T) {
 }
 
 func TestPutStateDeletesTruncatedEntries(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		bootstrapGroup(t, kv)
 		l := openLog(t, kv, 1<<20)
@@ -240,7 +240,7 @@ func TestTermOfLastEntryIsMemoized(t *testing.T) {
 	term(again, 3, 0)
 	// Overwriting the last entry must invalidate the remembered term.
 	commitAppend(t, kv, again, appendMsg(entriesFrom(5, 4, 1, 10)...), true)
-	again.cache.drop()
+	again.cache.dropAll()
 	term(again, 4, 1)
 }
 
@@ -252,11 +252,11 @@ func TestCacheSizeIsBounded(t *testing.T) {
 	for i := uint64(2); i < 1000; i++ {
 		commitAppend(t, kv, l, appendMsg(entriesFrom(i, 1, 1, data)...), false)
 		c := &l.cache
-		if c.bytes > limit || c.evictedBytes > limit || c.bytes != len(c.ents)*(data+cachedEntryBytes) {
+		if c.bytes > limit || c.evictedBytes > limit || c.bytes != len(c.ents)*(data+cachedEntryOverhead) {
 			t.Fatalf("at %d: %d bytes cached in %d entries, %d stale", i, c.bytes, len(c.ents), c.evictedBytes)
 		}
 	}
-	if n := len(l.cache.ents); n < limit/(data+cachedEntryBytes) {
+	if n := len(l.cache.ents); n < limit/(data+cachedEntryOverhead) {
 		t.Fatalf("only %d entries are cached", n)
 	}
 	commitAppend(t, kv, l, appendMsg(entriesFrom(1000, 1, 1, limit)...), false)

@@ -7,9 +7,9 @@ import (
 	"github.com/RaduBerinde/btreemap"
 )
 
-// memDegree is the degree of the B-tree. After a view is taken, a commit copies each node that it
+// btreeDegree is the degree of the B-tree. After a view is taken, a commit copies each node that it
 // modifies once, so larger nodes make views more expensive.
-const memDegree = 16
+const btreeDegree = 16
 
 type memTree = btreemap.BTreeMap[[]byte, []byte]
 
@@ -34,7 +34,7 @@ var _ KV = (*MemKV)(nil)
 
 // NewMem returns an empty store.
 func NewMem() *MemKV {
-	tree := btreemap.New[[]byte, []byte](memDegree, bytes.Compare)
+	tree := btreemap.New[[]byte, []byte](btreeDegree, bytes.Compare)
 	return &MemKV{tree: tree, synced: tree.Clone(), counters: new(Counters)}
 }
 

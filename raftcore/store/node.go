@@ -30,9 +30,9 @@ type Node struct {
 	Start     uint64 // number of times the node has started
 	State     raftv1.StoreState
 	Bootstrap string // bootstrap node list as the operator typed it; may be empty
-	// Contacts lists the nodes that were members when this node joined, with their peer addresses,
-	// in the syntax of Bootstrap. The node connects to them until it has the cluster metadata. It
-	// is empty on a node that bootstrapped the cluster.
+	// Contacts lists the IDs and peer addresses of the nodes that were members when this node
+	// joined, in the same syntax as the Bootstrap field. The node connects to them until it has the
+	// cluster metadata. Contacts is empty on a node that bootstrapped the cluster.
 	Contacts string
 	// BootID is the random ID of the latest start, and EarlierBootIDs are the IDs of the starts
 	// before it. See package lineage.
@@ -44,7 +44,8 @@ type Node struct {
 	Recovery uint64
 }
 
-// Known records since when a node has run only builds that support a given cluster version.
+// Known records the cluster version that the node's build supports, and since when every build that
+// the node has run has supported it.
 type Known struct {
 	Version raftcore.Version
 	Since   int64 // Unix time in seconds; 0 means unknown
@@ -66,7 +67,7 @@ func PutNode(b *Batch, n Node) {
 		n.Format = FormatVersion
 	}
 	putFormat(b, n.Format)
-	v := appendBytes(newValue(128), n.Cluster)
+	v := appendBytes(newVersionedValue(128), n.Cluster)
 	v = appendBytes(v, n.StoreID)
 	v = binary.AppendUvarint(v, uint64(n.NodeID))
 	v = binary.AppendUvarint(v, n.Start)
@@ -76,19 +77,19 @@ func PutNode(b *Batch, n Node) {
 		v = appendBytes(v, n.Contacts)
 	}
 	b.Set(nodeKey(kindNode), v)
-	if len(n.BootID) > 0 { // a separate record, which builds without boot IDs ignore
+	if len(n.BootID) > 0 { // boot IDs get their own record, which older builds ignore
 		ids := slices.Concat(append([][]byte{n.BootID}, n.EarlierBootIDs...)...)
-		b.Set(nodeKey(kindBootIDs), appendBytes(binary.AppendUvarint(newValue(len(ids)+2*binary.MaxVarintLen64), n.Start), string(ids)))
+		b.Set(nodeKey(kindBootIDs), appendBytes(binary.AppendUvarint(newVersionedValue(len(ids)+2*binary.MaxVarintLen64), n.Start), string(ids)))
 	}
-	// This is a separate record too. It includes the start count, so that a start by an older
-	// build, which does not update it, invalidates it.
+	// The supported version gets its own record, which includes the start count. An older build
+	// does not update that record, so starting such a build invalidates it.
 	if n.Known.Since > 0 {
-		v := binary.AppendUvarint(newValue(4*binary.MaxVarintLen64), n.Start)
+		v := binary.AppendUvarint(newVersionedValue(4*binary.MaxVarintLen64), n.Start)
 		v = binary.AppendUvarint(v, uint64(n.Known.Version))
-		b.Set(nodeKey(kindKnownVersion), binary.AppendUvarint(v, uint64(n.Known.Since)))
+		b.Set(nodeKey(kindSupportedVersion), binary.AppendUvarint(v, uint64(n.Known.Since)))
 	}
 	if n.Recovery > 0 {
-		b.Set(nodeKey(kindRecovery), binary.AppendUvarint(newValue(1+binary.MaxVarintLen64), n.Recovery))
+		b.Set(nodeKey(kindRecovery), binary.AppendUvarint(newVersionedValue(1+binary.MaxVarintLen64), n.Recovery))
 	}
 }
 
@@ -109,9 +110,9 @@ func LoadNode(v View) (Node, bool, error) {
 	d := newDecoder("node", value)
 	n := Node{
 		Format: format, Cluster: string(d.bytes()), StoreID: string(d.bytes()), NodeID: raftcore.NodeID(d.uvarint()),
-		Start: d.uvarint(), State: raftv1.StoreState(d.enum()), Bootstrap: string(d.bytes()),
+		Start: d.uvarint(), State: raftv1.StoreState(d.readEnum()), Bootstrap: string(d.bytes()),
 	}
-	if len(d.rest) > 0 {
+	if len(d.remaining) > 0 {
 		n.Contacts = string(d.bytes())
 		d.invalid = d.invalid || n.Contacts == "" // PutNode never writes an empty list
 	}
@@ -136,7 +137,7 @@ func (n *Node) loadRecovery(v View) error {
 }
 
 func (n *Node) loadKnownVersion(v View) error {
-	value, err := v.Get(nodeKey(kindKnownVersion))
+	value, err := v.Get(nodeKey(kindSupportedVersion))
 	if errors.Is(err, ErrNotFound) {
 		return nil
 	}

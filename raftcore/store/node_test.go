@@ -18,7 +18,7 @@ import (
 )
 
 func TestNodeRecordRoundTrip(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		if _, ok, err := loadNode(t, kv); ok || err != nil {
 			t.Fatalf("an empty store has a node: %v, %v", ok, err)
@@ -52,7 +52,7 @@ func TestLoadNodeIgnoresStaleBootIDs(t *testing.T) {
 		t.Fatalf("got %+v, %v, %v", got, ok, err)
 	}
 	for what, value := range map[string][]byte{
-		"no id": appendBytes(binary.AppendUvarint(newValue(9), 2), ""), "a short id": appendBytes(binary.AppendUvarint(newValue(9), 2), "short"),
+		"no id": appendBytes(binary.AppendUvarint(newVersionedValue(9), 2), ""), "a short id": appendBytes(binary.AppendUvarint(newVersionedValue(9), 2), "short"),
 	} {
 		b := new(Batch)
 		b.Set(nodeKey(kindBootIDs), value)

@@ -20,17 +20,18 @@ import (
 // of its mutexes may be held forever. The directory stays locked until the process exits, because
 // Pebble's goroutines may still write to it.
 type pebbleKV struct {
-	counters     *Counters
-	onFatal      func(error)
-	logf         func(format string, args ...any)
-	work         chan func()
-	opened       atomic.Bool // until it is set, OpenPebble returns failures instead of calling onFatal
+	counters    *Counters
+	onFatal     func(error)
+	logf        func(format string, args ...any)
+	writerCalls chan func()
+	// False while opening, when failures are returned and onFatal is not called.
+	opened       atomic.Bool
 	failure      atomic.Pointer[error]
 	failedCh     chan struct{} // closed when failure is set
-	lastSyncNote atomic.Pointer[syncNote]
+	lastSyncNote atomic.Pointer[walSyncNote]
 	progress     atomic.Uint64 // number of syncs by flushes and compactions
 
-	reclaimer     *reclaimer
+	reclaimer     *rangeReclaimer
 	stopReclaimer context.CancelFunc
 	reclaimerDone chan struct{} // closed when the reclaimer goroutine has exited
 
@@ -40,17 +41,18 @@ type pebbleKV struct {
 	lock   *pebble.Lock  // nil if Pebble has locked the directory itself
 	batch  *pebble.Batch // reused by every commit
 
-	syncJournal func() error // set only when used as an Index; see PebbleOptions.syncJournal
+	syncJournal func() error // fsyncs the journal; nil unless this store is a journal's Index
 }
 
 var _ Index = (*pebbleKV)(nil)
 
-// Progress implements Progressive. Commits stall when memtables fill faster than they are flushed.
+// Progress implements ProgressReporter. Commits stall when memtables fill faster than they are
+// flushed.
 func (k *pebbleKV) Progress() uint64 { return k.progress.Load() }
 
 // OpenPebble opens or creates a store in o.Dir that uses only Pebble, without a journal. ErrLocked,
-// ErrForeign and ErrNewerFormat mean that the directory was rejected; any other error means that it
-// is corrupt or unreadable. OpenPebble never repairs or erases a store.
+// ErrForeignDirectory and ErrNewerFormat mean that the directory was rejected; any other error
+// means that it is corrupt or unreadable. OpenPebble never repairs or erases a store.
 func OpenPebble(o PebbleOptions) (KV, error) {
 	k, err := openPebble(o)
 	if err != nil {
@@ -63,12 +65,12 @@ func openPebble(o PebbleOptions) (*pebbleKV, error) {
 	o.setDefaults()
 	k := &pebbleKV{
 		counters: o.Counters, onFatal: o.OnFatal, logf: o.Logf,
-		work: make(chan func()), failedCh: make(chan struct{}), reclaimer: newReclaimer(o.reclaimDelay), reclaimerDone: make(chan struct{}),
+		writerCalls: make(chan func()), failedCh: make(chan struct{}), reclaimer: newReclaimer(o.reclaimDelay), reclaimerDone: make(chan struct{}),
 		syncJournal: o.syncJournal,
 	}
 	var ctx context.Context
 	ctx, k.stopReclaimer = context.WithCancel(context.Background())
-	go k.run()
+	go k.runWriter()
 	err := k.open(o)
 	k.opened.Store(true)
 	if err := errors.Join(err, k.failed()); err != nil {
@@ -94,7 +96,7 @@ func (k *pebbleKV) compact(ctx context.Context, r keyRange) error {
 }
 
 func (k *pebbleKV) open(o PebbleOptions) error {
-	err := k.call(func() (err error) {
+	err := k.callOnWriter(func() (err error) {
 		opts := k.pebbleOptions(o)
 		if opts.Lock, err = lockExisting(o); err != nil {
 			return err
@@ -112,7 +114,7 @@ func (k *pebbleKV) open(o PebbleOptions) error {
 		return err
 	})
 	if err != nil {
-		close(k.work)
+		close(k.writerCalls)
 		return openError(err)
 	}
 	k.batch = k.db.NewBatch(pebble.WithMaxRetainedSizeBytes(o.MemtableBytes / batchRetainedDivisor))
@@ -165,7 +167,7 @@ func (k *pebbleKV) checkFormat() error {
 // Flush implements Index. It does not block commits.
 func (k *pebbleKV) Flush() error {
 	var flushed <-chan struct{}
-	err := k.call(func() (err error) {
+	err := k.callOnWriter(func() (err error) {
 		flushed, err = k.db.AsyncFlush()
 		return err
 	})
@@ -213,7 +215,7 @@ func (k *pebbleKV) commit(b *Batch, sync bool) error {
 		return k.fail("build a Pebble write batch: %w", err)
 	}
 	k.reclaimer.trackDeletes(b)
-	if err := k.call(func() error { return k.db.Apply(k.batch, &pebble.WriteOptions{Sync: sync}) }); err != nil {
+	if err := k.callOnWriter(func() error { return k.db.Apply(k.batch, &pebble.WriteOptions{Sync: sync}) }); err != nil {
 		return k.fail("commit a Pebble write batch: %w", err)
 	}
 	return nil
@@ -235,11 +237,12 @@ func (k *pebbleKV) buildBatch(b *Batch) error {
 	return nil
 }
 
-// addSyncNote starts the batch with the syncNote that checkWAL looks for. This also keeps the batch
-// from being empty, in which case Pebble would not sync the earlier commits.
+// addSyncNote starts the batch with a record of how far the WAL is synced, which checkWAL uses to
+// detect corruption. The record also keeps the batch from being empty: Pebble does not sync earlier
+// commits for an empty batch.
 func (k *pebbleKV) addSyncNote() error {
 	var buf [syncNoteBytes]byte
-	var note syncNote
+	var note walSyncNote
 	if last := k.lastSyncNote.Load(); last != nil {
 		note = *last
 	}
@@ -293,14 +296,14 @@ func (k *pebbleKV) Close() error {
 		return err
 	}
 	k.closed = true
-	err := k.call(func() error {
+	err := k.callOnWriter(func() error {
 		err := errors.Join(k.batch.Close(), k.db.Close())
 		if k.lock != nil {
 			err = errors.Join(err, k.lock.Close())
 		}
 		return err
 	})
-	close(k.work)
+	close(k.writerCalls)
 	return err
 }
 
@@ -383,7 +386,7 @@ func (v *pebbleView) scanSmallValues(bytesMax int, f func(key, value []byte) boo
 
 func (v *pebbleView) Close() error { return v.snapshot.Close() }
 
-// AppendValue implements Appender.
+// AppendValue implements ValueAppender.
 func (v *pebbleView) AppendValue(dst, key []byte) ([]byte, error) {
 	value, closer, err := v.snapshot.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {

@@ -13,11 +13,13 @@ import (
 const (
 	maintenanceInterval = time.Second
 	collectInterval     = 20 * time.Second
-	// Index scans for Collect may take at most 1/scanTimeDivisor of the time.
+	// Garbage collection may spend at most 1/scanTimeDivisor of the time on scanning the index.
 	scanTimeDivisor        = 20
-	relocateBytesPerSecond = 16 << 20         // rate limit for relocating live values
-	relocateTimeMax        = 15 * time.Second // per Collect; relocation delays all other maintenance
-	// The index is flushed once a replay would read more than this.
+	relocateBytesPerSecond = 16 << 20 // rate limit for relocating live values
+	// Longest time that one garbage collection spends relocating values, which delays other
+	// maintenance.
+	relocateTimeMax = 15 * time.Second
+	// The index is flushed once crash recovery would have to replay more than this many bytes.
 	unflushedBytesMax     = 256 << 20
 	scrubBytesPerInterval = 4 << 20 // about one terabyte in three days
 )
@@ -44,9 +46,9 @@ func openJournaled(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 	var opened atomic.Pointer[JournaledKV]
 	onFatal := o.OnFatal
 	o.OnFatal = func(err error) {
-		// While opening, the index returns its failure from each call.
+		// k is nil while the store is opening. Failures are then returned to the caller instead.
 		if k := opened.Load(); k != nil {
-			// Fail records the error and passes it to onFatal.
+			// The result can be ignored: fail has recorded the error and passed it to onFatal.
 			_ = k.fail("the Pebble database that indexes the Raft log files failed: %w", err)
 		}
 	}
@@ -119,9 +121,11 @@ func (p *journaledPebble) run(ctx context.Context) {
 	}
 }
 
-// collect is like Collect, but limits the rate and duration of relocation and returns the earliest
-// time for the next run. Only the time spent scanning the index delays that run, because deleting
-// and relocating are slow precisely when there is much space to reclaim.
+// collect garbage collects the journal, and limits the rate and duration of value relocation. It
+// returns the earliest time for the next collection.
+//
+// A slow index scan postpones the next collection. Slow deleting and relocating do not, because
+// they are slow precisely when there is much space to reclaim.
 func (p *journaledPebble) collect(ctx context.Context) (next time.Time, err error) {
 	// Flush before timing the scan. Otherwise the scan would include the flush, and a slow disk
 	// would delay the next run by scanTimeDivisor times as long.
@@ -164,5 +168,5 @@ func (p *journaledPebble) Close() error {
 // DiskBytes returns the disk usage of the index and the journal.
 func (p *journaledPebble) DiskBytes() uint64 { return p.index.DiskBytes() + uint64(p.journal.Bytes()) }
 
-// Progress implements Progressive.
+// Progress implements ProgressReporter.
 func (p *journaledPebble) Progress() uint64 { return p.index.Progress() }

@@ -53,7 +53,7 @@ func TestMigrateWhenFormatAllowsJournal(t *testing.T) {
 		fs := vfs.NewCrashableMem()
 		kv := openDisk(t, fs)
 		large := strings.Repeat("before", 1000)
-		put(t, kv, true, "a", large, "b", "small")
+		commitPairs(t, kv, true, "a", large, "b", "small")
 		if hasJournal(kv) {
 			t.Fatal("a store has a journal before its version allows that: no earlier build would open it")
 		}
@@ -66,10 +66,10 @@ func TestMigrateWhenFormatAllowsJournal(t *testing.T) {
 			t.Fatalf("reader open: %v, journal in use: %v; want them to differ", read, hasJournal(kv))
 		}
 		if read {
-			wantDump(t, dump(t, v, "a", "z", false), "a="+large, "b=small")
+			wantDump(t, dumpRange(t, v, "a", "z", false), "a="+large, "b=small")
 			must(t, v.Close())
 		}
-		put(t, kv, true, "c", strings.Repeat("after", 1000))
+		commitPairs(t, kv, true, "c", strings.Repeat("after", 1000))
 		if !hasJournal(kv) {
 			t.Fatal("the journal is not in use after the last reader closed")
 		}
@@ -91,7 +91,7 @@ func TestMigrateWhenFormatAllowsJournal(t *testing.T) {
 func TestMigrateLargeStoreOnOpen(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	kv := openDisk(t, fs)
-	put(t, kv, true, "a", strings.Repeat("x", onlineMigrationBytesMax))
+	commitPairs(t, kv, true, "a", strings.Repeat("x", onlineMigrationBytesMax))
 	enableJournal(t, kv)
 	if hasJournal(kv) {
 		t.Fatal("it has moved over while it is in use")
@@ -119,7 +119,7 @@ func TestMigrateSurvivesCrash(t *testing.T) {
 		var want []string
 		for i := range 20 {
 			key, value := fmt.Sprintf("k%02d", i), strings.Repeat(string(rune('a'+i)), 1000)
-			put(t, kv, true, key, value)
+			commitPairs(t, kv, true, key, value)
 			want = append(want, key+"="+value)
 		}
 		crashes := make(chan *vfs.MemFS, 1000)
@@ -127,7 +127,7 @@ func TestMigrateSurvivesCrash(t *testing.T) {
 		unsynced := 100 * rng.IntN(2)
 		var left atomic.Int64
 		left.Store(rng.Int64N(60))
-		slow := vfsHook{fs, func() {
+		slow := hookedFS{fs, func() {
 			if left.Add(-1) == 0 {
 				crashes <- fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: unsynced, RNG: rng})
 			}
@@ -144,33 +144,33 @@ func TestMigrateSurvivesCrash(t *testing.T) {
 	}
 }
 
-// vfsHook calls a hook before each operation that may change or sync a directory.
-type vfsHook struct {
+// hookedFS calls a hook before each operation that may change or sync a directory.
+type hookedFS struct {
 	vfs.FS
 	before func()
 }
 
-func (h vfsHook) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (h hookedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	h.before()
 	return h.FS.Create(name, c)
 }
 
-func (h vfsHook) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File, error) {
+func (h hookedFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File, error) {
 	h.before()
 	return h.FS.OpenReadWrite(name, c, o...)
 }
 
-func (h vfsHook) OpenDir(name string) (vfs.File, error) {
+func (h hookedFS) OpenDir(name string) (vfs.File, error) {
 	h.before()
 	return h.FS.OpenDir(name)
 }
 
-func (h vfsHook) Remove(name string) error {
+func (h hookedFS) Remove(name string) error {
 	h.before()
 	return h.FS.Remove(name)
 }
 
-func (h vfsHook) MkdirAll(dir string, perm os.FileMode) error {
+func (h hookedFS) MkdirAll(dir string, perm os.FileMode) error {
 	h.before()
 	return h.FS.MkdirAll(dir, perm)
 }
@@ -180,8 +180,8 @@ func (h vfsHook) MkdirAll(dir string, perm os.FileMode) error {
 func TestIndexFlushSyncsJournalFirst(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	c := crashableDisk(t, fs)
-	put(t, c, true, "a", "1")
-	put(t, c, false, "b", strings.Repeat("x", 5000))
+	commitPairs(t, c, true, "a", "1")
+	commitPairs(t, c, false, "b", strings.Repeat("x", 5000))
 	must(t, c.KV.(*migratingKV).current.(*journaledPebble).index.Flush())
 	c = c.crash(t)
 	wantDump(t, dumpAll(t, c), "a=1", "b="+strings.Repeat("x", 5000))
@@ -192,7 +192,7 @@ func TestOpenRejectsCorruptFrameHeader(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	c := crashableDisk(t, fs)
 	for i := range 10 {
-		put(t, c, true, fmt.Sprintf("damage-me-%d", i), "1")
+		commitPairs(t, c, true, fmt.Sprintf("damage-me-%d", i), "1")
 	}
 	after := fs.CrashClone(vfs.CrashCloneCfg{})
 	must(t, c.Close())

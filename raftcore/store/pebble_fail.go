@@ -44,22 +44,22 @@ func (k *pebbleKV) failed() error {
 
 // failAndBlock records a failure and never returns.
 func (k *pebbleKV) failAndBlock(format string, args ...any) {
-	_ = k.fail(format, args...) // fail records the error
+	_ = k.fail(format, args...) // the result can be ignored, because fail records the error
 	select {}
 }
 
-// backgroundError records a failed flush or compaction and exits its goroutine, which Pebble would
-// otherwise retry immediately and forever. Exiting releases its locks, so readers can still close
-// their views.
+// backgroundError records a failed flush or compaction and exits the calling goroutine. Otherwise
+// Pebble would retry the job immediately and forever. Exiting releases the goroutine's locks, so
+// readers can still close their views.
 func (k *pebbleKV) backgroundError(err error) {
-	// Fail records the error.
+	// The result can be ignored, because fail records the error.
 	_ = k.fail("a background flush or compaction of the key-value database failed: %w", err)
 	runtime.Goexit()
 }
 
-// call runs f on the store's writer goroutine, so that the caller can return an error if a failure
-// blocks that goroutine forever.
-func (k *pebbleKV) call(f func() error) error {
+// callOnWriter runs f on the store's writer goroutine, so that the caller can return an error if a
+// failure blocks that goroutine forever.
+func (k *pebbleKV) callOnWriter(f func() error) error {
 	done := make(chan error, 1)
 	run := func() {
 		defer func() {
@@ -70,7 +70,7 @@ func (k *pebbleKV) call(f func() error) error {
 		done <- f()
 	}
 	select {
-	case k.work <- run:
+	case k.writerCalls <- run:
 	case <-k.failedCh:
 		return k.failed()
 	}
@@ -82,8 +82,8 @@ func (k *pebbleKV) call(f func() error) error {
 	}
 }
 
-func (k *pebbleKV) run() {
-	for f := range k.work {
+func (k *pebbleKV) runWriter() {
+	for f := range k.writerCalls {
 		f()
 	}
 }
@@ -101,8 +101,9 @@ func (k *pebbleKV) Errorf(format string, args ...any) {
 // Fatalf implements pebble.Logger. Pebble relies on it never returning.
 func (k *pebbleKV) Fatalf(format string, args ...any) { k.failAndBlock(format, args...) }
 
-// openError maps an error from opening Pebble to ErrLocked, ErrForeign or ErrDamaged. Pebble has no
-// sentinel errors for the first two, so it matches message text, which the tests verify.
+// openError maps an error from opening Pebble to ErrLocked, ErrForeignDirectory or ErrDamaged.
+// Pebble has no sentinel errors for the first two, so it matches message text, which the tests
+// verify.
 func openError(err error) error {
 	var path *fs.PathError
 	held := errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.EACCES) || strings.Contains(err.Error(), "lock held by current process")

@@ -10,7 +10,7 @@ import (
 
 // guardedFS wraps the file system that Pebble uses. A write error on a WAL file or a directory
 // blocks the goroutine forever instead of being returned (see pebble_fail.go). WAL files also
-// record how far they are synced, for the syncNote of later commits.
+// record how far they are synced, for the walSyncNote of later commits.
 type guardedFS struct {
 	vfs.FS
 	kv *pebbleKV
@@ -52,8 +52,8 @@ func (f *guardedFS) wrap(name string, file vfs.File, err error) (vfs.File, error
 	return &guardedFile{File: file, kv: f.kv, name: name, walNumber: log, isWAL: true}, nil
 }
 
-// manifestFile wraps the MANIFEST of an Index. A write to it makes new tables take effect, so it
-// syncs the journal first.
+// manifestFile wraps Pebble's MANIFEST file when Pebble indexes a journal. A write to the MANIFEST
+// makes new tables take effect, so Write first syncs the journal that those tables point into.
 type manifestFile struct {
 	vfs.File
 	kv *pebbleKV
@@ -67,8 +67,9 @@ func (f *manifestFile) Write(p []byte) (int, error) {
 	return f.File.Write(p)
 }
 
-// tableFile wraps all other files, mainly the output of flushes and compactions. These are synced
-// incrementally, and each sync counts as progress.
+// tableFile wraps any Pebble file that needs no special handling, mainly the output of flushes and
+// compactions. Pebble syncs these files incrementally, and each sync advances the store's progress
+// counter.
 type tableFile struct {
 	vfs.File
 	kv *pebbleKV
@@ -101,11 +102,11 @@ func (f *tableFile) SyncData() error {
 // goroutine at a time.
 type guardedFile struct {
 	vfs.File
-	kv        *pebbleKV
-	name      string
-	walNumber uint32
-	isWAL     bool
-	written   uint64
+	kv           *pebbleKV
+	name         string
+	walNumber    uint32
+	isWAL        bool
+	writtenBytes uint64
 }
 
 func (f *guardedFile) blockOnError(what string, err error) error {
@@ -117,7 +118,7 @@ func (f *guardedFile) blockOnError(what string, err error) error {
 
 func (f *guardedFile) Write(p []byte) (int, error) {
 	n, err := f.File.Write(p)
-	f.written += uint64(n)
+	f.writtenBytes += uint64(n)
 	f.kv.counters.Written.Add(uint64(n))
 	return n, f.blockOnError("write", err)
 }
@@ -137,7 +138,7 @@ func (f *guardedFile) syncAndRecord(began time.Time, sync func() error) error {
 		f.kv.counters.Fsync.Observe(time.Since(began).Nanoseconds())
 	}
 	if err == nil && f.isWAL {
-		f.kv.lastSyncNote.Store(&syncNote{Log: f.walNumber, Synced: f.written})
+		f.kv.lastSyncNote.Store(&walSyncNote{Log: f.walNumber, Synced: f.writtenBytes})
 	}
 	return f.blockOnError("fsync", err)
 }

@@ -104,7 +104,7 @@ func (f *segmentFile) Sync() error {
 	return err
 }
 
-func writeEach(f vfs.File, parts [][]byte, at int64) error {
+func writePartsOneByOne(f vfs.File, parts [][]byte, at int64) error {
 	for _, p := range parts {
 		if _, err := f.WriteAt(p, at); err != nil {
 			return err

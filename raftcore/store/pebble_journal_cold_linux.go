@@ -41,7 +41,7 @@ var pageBytes = int64(os.Getpagesize())
 func (f *segmentFile) writePages(direct *os.File, parts [][]byte, at int64) error {
 	stage, err := f.fs.directBuffer()
 	for end := at + partsBytes(parts); at < end && err == nil; {
-		n, whole := nextPiece(at, end)
+		n, whole := nextWriteSize(at, end)
 		parts = gatherParts(stage[:n], parts)
 		if whole {
 			_, err = direct.WriteAt(stage[:n], at)
@@ -53,9 +53,9 @@ func (f *segmentFile) writePages(direct *os.File, parts [][]byte, at int64) erro
 	return err
 }
 
-// nextPiece returns the length of the next write in [at, end), and whether it consists of whole
+// nextWriteSize returns the length of the next write in [at, end), and whether it consists of whole
 // pages rather than part of one page.
-func nextPiece(at, end int64) (bytes int64, whole bool) {
+func nextWriteSize(at, end int64) (bytes int64, whole bool) {
 	if at%pageBytes != 0 || end-at < pageBytes {
 		return min(pageBytes-at%pageBytes, end-at), false
 	}

@@ -21,7 +21,7 @@ func TestWriteColdMixesWithBufferedWrites(t *testing.T) {
 				// Fill the page cache with zeros first, as the journal does after a small frame.
 				must(t, f.WriteParts([][]byte{make([]byte, 8*page)}, at))
 				must(t, f.WriteCold([][]byte{want[:warm]}, [][]byte{nil, want[warm : warm+3], nil, want[warm+3:]}, at))
-				defer wantAt(t, f, at, want) // checked last: later writes must not change it
+				defer wantBytesAt(t, f, at, want) // checked last: later writes must not change it
 				at += int64(len(want))
 			}
 			must(t, f.Sync())
@@ -38,7 +38,7 @@ func openSegment(t *testing.T, fs vfs.FS) *segmentFile {
 	return f.(*segmentFile)
 }
 
-func wantAt(t *testing.T, f *segmentFile, at int64, want []byte) {
+func wantBytesAt(t *testing.T, f *segmentFile, at int64, want []byte) {
 	got := make([]byte, len(want))
 	if _, err := f.ReadAt(got, at); err != nil || !bytes.Equal(got, want) {
 		t.Errorf("the %d bytes from %d on are not what was written (%v)", len(want), at, err)

@@ -5,16 +5,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// partsMax is the kernel's limit on the number of buffers in one pwritev call (UIO_MAXIOV).
-const partsMax = 1024
+// pwritevBuffersMax is the kernel's limit on the number of buffers in one pwritev call
+// (UIO_MAXIOV).
+const pwritevBuffersMax = 1024
 
 // writeParts writes parts with pwritev, which avoids copying them into one buffer first.
 func writeParts(f vfs.File, parts [][]byte, at int64) error {
 	if f.Fd() == vfs.InvalidFd { // an in-memory file
-		return writeEach(f, parts, at)
+		return writePartsOneByOne(f, parts, at)
 	}
 	for len(parts) > 0 {
-		n, err := unix.Pwritev(int(f.Fd()), parts[:min(len(parts), partsMax)], at)
+		n, err := unix.Pwritev(int(f.Fd()), parts[:min(len(parts), pwritevBuffersMax)], at)
 		if err == unix.EINTR {
 			continue
 		}

@@ -4,4 +4,4 @@ package store
 
 import "github.com/cockroachdb/pebble/v2/vfs"
 
-func writeParts(f vfs.File, parts [][]byte, at int64) error { return writeEach(f, parts, at) }
+func writeParts(f vfs.File, parts [][]byte, at int64) error { return writePartsOneByOne(f, parts, at) }

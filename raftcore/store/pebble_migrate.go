@@ -142,7 +142,7 @@ func (k *pebbleKV) tableBytes() uint64 {
 func (m *migratingKV) migrateIfNoViews() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.openViews.Load() > 0 { // the next commit retries
+	if m.openViews.Load() > 0 { // cannot migrate while views are open; the next commit retries
 		return nil
 	}
 	err := m.migrate()
@@ -168,8 +168,8 @@ func (m *migratingKV) migrate() error {
 	return nil
 }
 
-// OnDamage implements Scrubbing. Before migration f is not called: corruption in Pebble is not
-// attributed to a group, and fails the whole store.
+// OnDamage implements CorruptionNotifier. Before migration f is not called: corruption in Pebble is
+// not attributed to a group, and fails the whole store.
 func (m *migratingKV) OnDamage(f func(*DamageError)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -199,5 +199,5 @@ func (m *migratingKV) Close() error { return m.kv().Close() }
 // DiskBytes returns the store's disk usage.
 func (m *migratingKV) DiskBytes() uint64 { return m.kv().DiskBytes() }
 
-// Progress implements Progressive.
+// Progress implements ProgressReporter.
 func (m *migratingKV) Progress() uint64 { return m.kv().Progress() }

@@ -40,8 +40,8 @@ type PebbleOptions struct {
 	SegmentBytes int64
 
 	reclaimDelay time.Duration // delay before a deleted range is compacted; 0 means 20 s
-	// syncJournal, if set, makes the store an Index with no WAL. It is called before any commit
-	// becomes durable in Pebble.
+	// syncJournal, if set, makes the store the index of a journal, and disables Pebble's WAL. It
+	// must fsync the journal, and is called before any commit becomes durable in Pebble.
 	syncJournal   func() error
 	noCompactions bool // disables automatic compactions, for read-only inspection
 }
@@ -50,14 +50,14 @@ const (
 	memtableBytes   = 64 << 20
 	blockCacheBytes = 64 << 20
 	// Values of this size or more go to blob files, which compaction does not rewrite.
-	separatedValueBytes = 512
+	blobValueBytesMin = 512
 	// A batch buffer of up to 1/batchRetainedDivisor of a memtable is reused, because growing a new
 	// one copies it repeatedly.
 	batchRetainedDivisor = 2
-	memtablesMax         = 4 // writes stall for a flush at this count
-	// Writes stall for compaction at this count. It is high because blob files keep the tables
-	// small.
-	l0SublevelsStop       = 1000
+	memtablesMax         = 4 // with this many memtables, writes stall until one is flushed
+	// With this many L0 sublevels, writes stall until compaction catches up. The limit is high
+	// because blob files keep the tables small.
+	l0SublevelsMax        = 1000
 	blobReferenceDepthMax = 10
 	blobGarbageRatio      = 0.20
 	compactionsMax        = 2
@@ -107,7 +107,7 @@ func (k *pebbleKV) pebbleOptions(o PebbleOptions) *pebble.Options {
 		CacheSize:                   o.CacheBytes,
 		MemTableSize:                uint64(o.MemtableBytes),
 		MemTableStopWritesThreshold: memtablesMax,
-		L0StopWritesThreshold:       l0SublevelsStop,
+		L0StopWritesThreshold:       l0SublevelsMax,
 		FlushDelayDeleteRange:       deleteRangeFlushDelay,
 		CompactionConcurrencyRange:  func() (int, int) { return 1, compactionsMax },
 		Logger:                      k,
@@ -126,7 +126,7 @@ func (k *pebbleKV) pebbleOptions(o PebbleOptions) *pebble.Options {
 	}
 	opts.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 		return pebble.ValueSeparationPolicy{
-			Enabled: true, MinimumSize: separatedValueBytes, MaxBlobReferenceDepth: blobReferenceDepthMax,
+			Enabled: true, MinimumSize: blobValueBytesMin, MaxBlobReferenceDepth: blobReferenceDepthMax,
 			RewriteMinimumAge: blobRewriteAge, TargetGarbageRatio: blobGarbageRatio,
 		}
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// OpenImage opens the store in o.Dir and o.JournalDir as a node would, but without modifying the
+// OpenReadOnly opens the store in o.Dir and o.JournalDir as a node would, but without modifying the
 // disk. All writes, including those of crash recovery, stay in memory and are discarded by Close.
-// The store is locked while it is open. OpenImage returns the errors of OpenPebble, or
+// The store is locked while it is open. OpenReadOnly returns the errors of OpenPebble, or
 // fs.ErrNotExist if there is no store.
 func OpenImage(o PebbleOptions) (KV, error) {
 	o.setDefaults()

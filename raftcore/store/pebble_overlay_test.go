@@ -38,7 +38,7 @@ func fileHashes(t *testing.T, in vfs.FS, dirs ...string) map[string][sha256.Size
 	return all
 }
 
-func TestOpenImageLeavesDiskUnchanged(t *testing.T) {
+func TestOpenReadOnlyLeavesDiskUnchanged(t *testing.T) {
 	for name, version := range map[string]raftcore.Version{"with a journal": raftcore.VersionKnown, "of Pebble alone": raftcore.Version2} {
 		t.Run(name, func(t *testing.T) {
 			disk := vfs.NewCrashableMem()
@@ -53,7 +53,7 @@ func TestOpenImageLeavesDiskUnchanged(t *testing.T) {
 				if i == 0 {
 					PutFormat(b, version)
 				}
-				b.Set([]byte{spaceData, byte(i)}, value)
+				b.Set([]byte{keySpaceData, byte(i)}, value)
 				if err := kv.Commit(b, true); err != nil {
 					t.Fatal(err)
 				}
@@ -68,7 +68,7 @@ func TestOpenImageLeavesDiskUnchanged(t *testing.T) {
 				if _, err := OpenImage(o); !errors.Is(err, ErrLocked) {
 					t.Errorf("second open: got %v, want ErrLocked", err)
 				}
-				checkImage(t, image, value)
+				checkReadOnlyStore(t, image, value)
 				if err := image.Close(); err != nil {
 					t.Fatal(err)
 				}
@@ -80,33 +80,33 @@ func TestOpenImageLeavesDiskUnchanged(t *testing.T) {
 	}
 }
 
-// checkImage checks that image holds the expected values, and then commits a key that must be gone
-// when the store is next opened.
-func checkImage(t *testing.T, image KV, value []byte) {
+// checkReadOnlyStore checks that image holds the expected values, and then commits a key that must
+// be gone when the store is next opened.
+func checkReadOnlyStore(t *testing.T, image KV, value []byte) {
 	t.Helper()
 	v, err := image.View()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range 100 {
-		if got, err := v.Get([]byte{spaceData, byte(i)}); err != nil || !bytes.Equal(got, value) {
+		if got, err := v.Get([]byte{keySpaceData, byte(i)}); err != nil || !bytes.Equal(got, value) {
 			t.Fatalf("value %d: %d bytes, %v", i, len(got), err)
 		}
 	}
-	if _, err := v.Get([]byte{spaceData, 200}); !errors.Is(err, ErrNotFound) {
+	if _, err := v.Get([]byte{keySpaceData, 200}); !errors.Is(err, ErrNotFound) {
 		t.Errorf("what was written to the image before is there: %v", err)
 	}
 	if err := v.Close(); err != nil {
 		t.Fatal(err)
 	}
 	b := new(Batch)
-	b.Set([]byte{spaceData, 200}, value)
+	b.Set([]byte{keySpaceData, 200}, value)
 	if err := image.Commit(b, true); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestOpenImageRejectsMissingStore(t *testing.T) {
+func TestOpenReadOnlyRejectsMissingStore(t *testing.T) {
 	disk := vfs.NewMem()
 	if _, err := OpenImage(PebbleOptions{Dir: "data/store", FS: disk}); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("got %v", err)

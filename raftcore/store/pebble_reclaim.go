@@ -26,9 +26,9 @@ const (
 // keyRange is the half-open key range [lo, hi).
 type keyRange struct{ lo, hi []byte }
 
-// reclaimer tracks deleted ranges and compacts them to free disk space. It never changes the
+// rangeReclaimer tracks deleted ranges and compacts them to free disk space. It never changes the
 // logical contents of the store.
-type reclaimer struct {
+type rangeReclaimer struct {
 	delay time.Duration
 	wake  chan struct{} // capacity 1; signals that ranges are pending
 
@@ -36,12 +36,12 @@ type reclaimer struct {
 	pending []keyRange // oldest first; adjacent and overlapping ranges are merged
 }
 
-func newReclaimer(delay time.Duration) *reclaimer {
-	return &reclaimer{delay: delay, wake: make(chan struct{}, 1)}
+func newReclaimer(delay time.Duration) *rangeReclaimer {
+	return &rangeReclaimer{delay: delay, wake: make(chan struct{}, 1)}
 }
 
 // trackDeletes queues the ranges that b deletes.
-func (r *reclaimer) trackDeletes(b *Batch) {
+func (r *rangeReclaimer) trackDeletes(b *Batch) {
 	noted := false
 	for _, op := range b.Ops() {
 		if op.Kind == DeleteRange && bytes.Compare(op.Key, op.Value) < 0 {
@@ -59,7 +59,7 @@ func (r *reclaimer) trackDeletes(b *Batch) {
 }
 
 // add merges k into a pending range that it overlaps or adjoins, or else queues it separately.
-func (r *reclaimer) add(k keyRange) {
+func (r *rangeReclaimer) add(k keyRange) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i, p := range r.pending {
@@ -79,7 +79,7 @@ func (r *reclaimer) add(k keyRange) {
 }
 
 // take removes and returns the pending ranges for one round of compaction.
-func (r *reclaimer) take() []keyRange {
+func (r *rangeReclaimer) take() []keyRange {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n := min(len(r.pending), reclaimRangesMax)
@@ -90,7 +90,7 @@ func (r *reclaimer) take() []keyRange {
 
 // run compacts deleted ranges until ctx is canceled or compact fails. compact is responsible for
 // reporting its failure.
-func (r *reclaimer) run(ctx context.Context, compact func(context.Context, keyRange) error) {
+func (r *rangeReclaimer) run(ctx context.Context, compact func(context.Context, keyRange) error) {
 	for {
 		select {
 		case <-ctx.Done():

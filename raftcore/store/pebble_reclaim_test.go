@@ -19,7 +19,7 @@ const (
 	fillEntries    = 1024
 	fillEntryBytes = 64 << 10
 	fillGroupBytes = fillEntries * fillEntryBytes
-	// Typically takes 12 s, of which 10 s is FlushDelayDeleteRange.
+	// Reclaiming space typically takes 12 s, of which 10 s is Pebble's FlushDelayDeleteRange.
 	reclaimTimeout = 2 * time.Minute
 )
 
@@ -74,8 +74,8 @@ func fillGroup(t *testing.T, kv KV, g raftcore.GroupID) *Log {
 	return l
 }
 
-// awaitBytes waits until the tables in dir take at most want bytes.
-func awaitBytes(t *testing.T, dir string, before, want int64) {
+// awaitTableBytesAtMost waits until the tables in dir take at most want bytes.
+func awaitTableBytesAtMost(t *testing.T, dir string, before, want int64) {
 	t.Helper()
 	began := time.Now()
 	testkit.Eventually(t, "the space is reclaimed", func() error {
@@ -123,9 +123,10 @@ func TestReclaimSpaceInSharedTables(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// Allow 50% slack: a blob file is deleted only when all its values are dead, and is rewritten
-	// only after five minutes, if a fifth of them are.
-	awaitBytes(t, dir, before, groups*entries*entryBytes/4*15/10)
+	// Allow 50% slack, because blob files shrink slowly. Pebble deletes one only when all its
+	// values are dead. It rewrites one only after five minutes, and only if a fifth of its values
+	// are dead.
+	awaitTableBytesAtMost(t, dir, before, groups*entries*entryBytes/4*15/10)
 	if n := counters.Reclaims.Load(); n == 0 || n > groups {
 		t.Errorf("%d ranges compacted", n)
 	}
@@ -188,7 +189,7 @@ func TestReclaimTruncatedAndDeletedLogs(t *testing.T) {
 	// Allow the live data plus 20%, because a partly deleted table is freed only when it is
 	// rewritten.
 	const want = (fillGroupBytes + fillGroupBytes/10) * 12 / 10
-	awaitBytes(t, dir, before, want)
+	awaitTableBytesAtMost(t, dir, before, want)
 	v, err := kv.View()
 	if err != nil {
 		t.Fatal(err)

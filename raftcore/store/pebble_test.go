@@ -72,12 +72,12 @@ func (f *fatalRecorder) wantFailed(t *testing.T, kv KV) {
 	}
 }
 
-func openFaulty(t *testing.T, fs vfs.FS) (KV, *fatalRecorder) {
+func openWithFatalRecorder(t *testing.T, fs vfs.FS) (KV, *fatalRecorder) {
 	t.Helper()
 	f := newFatalRecorder()
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs, OnFatal: f.onFatal})
 	must(t, err)
-	put(t, kv, true, "a", "1")
+	commitPairs(t, kv, true, "a", "1")
 	return kv, f
 }
 
@@ -85,7 +85,7 @@ func TestWALFsyncErrorFailsStore(t *testing.T) {
 	fs, arm := faultFS(vfs.NewMem(), func(op errorfs.Op) bool {
 		return isWAL(op) && (op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData)
 	})
-	kv, f := openFaulty(t, fs)
+	kv, f := openWithFatalRecorder(t, fs)
 	arm()
 	b := new(Batch)
 	b.Set([]byte("b"), []byte("2"))
@@ -97,7 +97,7 @@ func TestWALFsyncErrorFailsStore(t *testing.T) {
 
 func TestWALWriteErrorFailsStore(t *testing.T) {
 	fs, arm := faultFS(vfs.NewMem(), func(op errorfs.Op) bool { return isWAL(op) && op.Kind == errorfs.OpFileWrite })
-	kv, f := openFaulty(t, fs)
+	kv, f := openWithFatalRecorder(t, fs)
 	arm()
 	b := new(Batch)
 	// Each commit rotates the WAL while the memtable is still small.
@@ -119,7 +119,7 @@ func TestWALWriteErrorFailsStore(t *testing.T) {
 
 func TestFlushErrorFailsStore(t *testing.T) {
 	fs, arm := faultFS(vfs.NewMem(), func(op errorfs.Op) bool { return op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") })
-	kv, f := openFaulty(t, fs)
+	kv, f := openWithFatalRecorder(t, fs)
 	arm()
 	if _, err := kv.(*pebbleKV).db.AsyncFlush(); err != nil {
 		t.Fatal(err)
@@ -146,12 +146,12 @@ func TestOnlyLargeValuesGoToBlobFiles(t *testing.T) {
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 	must(t, err)
 	db := kv.(*pebbleKV).db
-	put(t, kv, true, "small", strings.Repeat("s", separatedValueBytes-1))
+	commitPairs(t, kv, true, "small", strings.Repeat("s", blobValueBytesMin-1))
 	must(t, db.Flush())
 	if n := countBlobs(t, fs); n != 0 {
 		t.Fatalf("%d blob files for small values", n)
 	}
-	put(t, kv, true, "large", strings.Repeat("l", separatedValueBytes))
+	commitPairs(t, kv, true, "large", strings.Repeat("l", blobValueBytesMin))
 	must(t, db.Flush())
 	if n := countBlobs(t, fs); n == 0 {
 		t.Fatal("no blob file: value separation is off")
@@ -159,7 +159,7 @@ func TestOnlyLargeValuesGoToBlobFiles(t *testing.T) {
 	v := viewOf(t, kv)
 	value, err := v.Get([]byte("large"))
 	must(t, err)
-	if !bytes.Equal(value, bytes.Repeat([]byte("l"), separatedValueBytes)) {
+	if !bytes.Equal(value, bytes.Repeat([]byte("l"), blobValueBytesMin)) {
 		t.Fatal("a separated value reads differently")
 	}
 	must(t, v.Close())
@@ -187,7 +187,7 @@ func TestOpenRejectsCorruptSyncedWAL(t *testing.T) {
 			kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 			must(t, err)
 			for i := range 30 {
-				put(t, kv, true, fmt.Sprintf("k%02d", i), fmt.Sprintf("damage-me-%02d%s", i, strings.Repeat(".", size)))
+				commitPairs(t, kv, true, fmt.Sprintf("k%02d", i), fmt.Sprintf("damage-me-%02d%s", i, strings.Repeat(".", size)))
 			}
 			after := fs.CrashClone(vfs.CrashCloneCfg{})
 			must(t, kv.Close())
@@ -211,9 +211,9 @@ func TestOpenDiscardsTornWALTail(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 	must(t, err)
-	put(t, kv, true, "a", "1")
-	put(t, kv, false, "b", "damage-me")
-	put(t, kv, false, "c", "3")
+	commitPairs(t, kv, true, "a", "1")
+	commitPairs(t, kv, false, "b", "damage-me")
+	commitPairs(t, kv, false, "c", "3")
 	// Sync the WAL without a later commit that would record the sync.
 	must(t, kv.(*pebbleKV).db.LogData(nil, pebble.Sync))
 	after := fs.CrashClone(vfs.CrashCloneCfg{})
@@ -236,7 +236,7 @@ func TestPebbleStoresOversizedBatch(t *testing.T) {
 	fs := vfs.NewMem()
 	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 	must(t, err)
-	put(t, kv, true, "large", strings.Repeat("x", memtableBytes/2+1))
+	commitPairs(t, kv, true, "large", strings.Repeat("x", memtableBytes/2+1))
 	must(t, kv.Close())
 	kv, err = OpenPebble(PebbleOptions{Dir: "store", FS: fs})
 	must(t, err)
@@ -284,7 +284,7 @@ func TestPebbleCrashKeepsCommitPrefix(t *testing.T) {
 		synced := int(seed % commits)
 		for i := range commits {
 			key := string(rune('a' + i))
-			put(t, kv, i == synced, key, strings.Repeat(key, 3000))
+			commitPairs(t, kv, i == synced, key, strings.Repeat(key, 3000))
 		}
 		after := fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: int(seed*29) % 101, RNG: rand.New(rand.NewPCG(seed, 1))})
 		must(t, kv.Close())
@@ -314,7 +314,7 @@ func TestOpenRejectsLockedDirectory(t *testing.T) {
 			if _, err := OpenPebble(o); !errors.Is(err, ErrLocked) {
 				t.Fatalf("got %v, want ErrLocked", err)
 			}
-			put(t, kv, true, "a", "1")
+			commitPairs(t, kv, true, "a", "1")
 			must(t, kv.Close())
 			kv, err = OpenPebble(o)
 			must(t, err)
@@ -362,7 +362,7 @@ func TestPebbleLeaksNoGoroutines(t *testing.T) {
 	if _, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs}); !errors.Is(err, ErrLocked) {
 		t.Fatal(err)
 	}
-	put(t, kv, true, "a", "1")
+	commitPairs(t, kv, true, "a", "1")
 	must(t, kv.Close())
 	goleak.VerifyNone(t, ignore)
 }

@@ -20,12 +20,12 @@ import (
 // KiB block on. In tests, corruption in the last 32 KiB, or in the last megabyte with 100 KB
 // entries, was read as the end of the WAL.
 //
-// Each commit therefore includes a syncNote with how far the WAL was synced before it. Before
+// Each commit therefore includes a walSyncNote with how far the WAL was synced before it. Before
 // Pebble is opened, checkWAL looks for such notes after the first invalid chunk. A note is written
 // only after the fsync that it describes, so a torn tail is never mistaken for corruption.
 
-// syncNote records that bytes [0, Synced) of WAL file Log were fsynced.
-type syncNote struct {
+// walSyncNote records that bytes [0, Synced) of WAL file Log were fsynced.
+type walSyncNote struct {
 	Log    uint32 // low 32 bits of the file number, as in chunk headers
 	Synced uint64
 }
@@ -35,7 +35,7 @@ const (
 	syncNoteBytes = len(syncNoteMagic) + 4 + 8
 )
 
-func (n syncNote) encode(dst []byte) []byte {
+func (n walSyncNote) encode(dst []byte) []byte {
 	dst = append(dst, syncNoteMagic...)
 	dst = binary.LittleEndian.AppendUint32(dst, n.Log)
 	return binary.LittleEndian.AppendUint64(dst, n.Synced)
@@ -65,8 +65,8 @@ func walChecksum(b []byte) uint32 {
 }
 
 // parseWALChunk returns the length of the chunk at the start of b, or 0 if it is invalid, and the
-// syncNote in it, if any.
-func parseWALChunk(b []byte, log uint32) (size int, note syncNote, noted bool) {
+// walSyncNote in it, if any.
+func parseWALChunk(b []byte, log uint32) (size int, note walSyncNote, noted bool) {
 	if len(b) < walHeaderBytes || b[6] < walTypeFull || b[6] > walTypeLast || binary.LittleEndian.Uint32(b[7:]) != log {
 		return 0, note, false
 	}
@@ -88,27 +88,27 @@ func parseWALChunk(b []byte, log uint32) (size int, note syncNote, noted bool) {
 		return size, note, false
 	}
 	data = data[2+len(syncNoteMagic):]
-	return size, syncNote{binary.LittleEndian.Uint32(data), binary.LittleEndian.Uint64(data[4:])}, true
+	return size, walSyncNote{binary.LittleEndian.Uint32(data), binary.LittleEndian.Uint64(data[4:])}, true
 }
 
-// walScan records, for each WAL file, how many bytes are valid and how many a syncNote reports as
-// synced.
+// walScan records, for each WAL file, how many bytes are valid and how many a walSyncNote reports
+// as synced.
 type walScan struct {
-	names  map[uint32]string
-	valid  map[uint32]uint64
-	synced map[uint32]uint64
+	fileNames   map[uint32]string
+	validBytes  map[uint32]uint64
+	syncedBytes map[uint32]uint64
 }
 
 // scan reads one WAL file and records the results in s.
 func (s *walScan) scan(log uint32, name string, r io.Reader) error {
-	s.names[log] = name
+	s.fileNames[log] = name
 	buf := make([]byte, walBlockBytes)
 	intact := true
 	for base := uint64(0); ; base += walBlockBytes {
 		n, err := io.ReadFull(r, buf)
 		valid, closed := s.scanBlock(buf[:n], log)
 		if intact {
-			s.valid[log] = base + uint64(valid)
+			s.validBytes[log] = base + uint64(valid)
 		}
 		intact = intact && valid == n
 		if closed || err == io.EOF || err == io.ErrUnexpectedEOF {
@@ -128,7 +128,7 @@ func (s *walScan) scanBlock(b []byte, log uint32) (valid int, closed bool) {
 	for at := 0; at < len(b); {
 		size, note, noted := parseWALChunk(b[at:], log)
 		if noted {
-			s.synced[note.Log] = max(s.synced[note.Log], note.Synced)
+			s.syncedBytes[note.Log] = max(s.syncedBytes[note.Log], note.Synced)
 		}
 		switch {
 		case size > 0:
@@ -194,9 +194,9 @@ func checkWAL(dir string, in vfs.FS) error {
 
 func (s *walScan) checkSyncedIsValid() error {
 	var faults []error
-	for log, name := range s.names {
-		if s.synced[log] > s.valid[log] {
-			faults = append(faults, fmt.Errorf("%w: the key-value database's write-ahead log file %s was fsynced up to byte %d, but is valid only up to byte %d", ErrDamaged, name, s.synced[log], s.valid[log]))
+	for log, name := range s.fileNames {
+		if s.syncedBytes[log] > s.validBytes[log] {
+			faults = append(faults, fmt.Errorf("%w: the key-value database's write-ahead log file %s was fsynced up to byte %d, but is valid only up to byte %d", ErrDamaged, name, s.syncedBytes[log], s.validBytes[log]))
 		}
 	}
 	return errors.Join(faults...)

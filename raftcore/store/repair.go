@@ -40,7 +40,7 @@ func (e *DamageError) Entry() (EntryRef, bool) {
 
 // Generation returns the generation of the corrupt value, or false if that is not known.
 func (e *DamageError) Generation() (uint64, bool) {
-	if len(e.Key) < dataKeyBytes || e.Key[0] != spaceData {
+	if len(e.Key) < dataKeyBytes || e.Key[0] != keySpaceData {
 		return 0, false
 	}
 	return binary.BigEndian.Uint64(e.Key[generationOffset:]), true

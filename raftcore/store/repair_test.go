@@ -14,7 +14,7 @@ import (
 // corruptEntry stores entries 2 to 5 of testGroup, and flips a bit in entry 3.
 func corruptEntry(t *testing.T) (*journaledFixture, EntryRef) {
 	r := newJournaledFixture(t, 1)
-	putSource(t, r.kv, 5, 5, 1, 600)
+	putSnapshotSource(t, r.kv, 5, 5, 1, 600)
 	ref := EntryRef{testGroup, firstGeneration, 3}
 	v := viewOf(t, r.kv)
 	pointer, err := v.(*journaledView).View.Get(ref.key())
@@ -52,7 +52,7 @@ func TestRestoreEntry(t *testing.T) {
 }
 
 // A late repair must not bring back an entry that was truncated.
-func TestRestoreEntrySkipsDeleted(t *testing.T) {
+func TestRestoreSkipsTruncatedEntry(t *testing.T) {
 	r, ref := corruptEntry(t)
 	commitState(t, r.kv, openLog(t, r.kv, 0), func(s *State) { s.Truncated.Index, s.Truncated.Term = 4, 3 })
 	if restored, err := RestoreEntry(r.kv, ref, entriesFrom(2, 3, 4, 600)[1]); restored || err != nil {
@@ -61,10 +61,10 @@ func TestRestoreEntrySkipsDeleted(t *testing.T) {
 }
 
 // The entries of a replaced replica stay readable until its replacement is a voter.
-func TestReplacedDataStaysUntilVoter(t *testing.T) {
+func TestOldDataKeptUntilReplacementIsVoter(t *testing.T) {
 	leader, kv := NewMem(), NewMem()
-	putSource(t, leader, 5, 5, 4, 8)
-	putSource(t, kv, 5, 5, 1, 8)
+	putSnapshotSource(t, leader, 5, 5, 4, 8)
+	putSnapshotSource(t, kv, 5, 5, 1, 8)
 	wantCopies := func(when string, want int) {
 		t.Helper()
 		v := viewOf(t, kv)
@@ -80,31 +80,31 @@ func TestReplacedDataStaysUntilVoter(t *testing.T) {
 	l.DropStrays(b)
 	must(t, kv.Commit(b, true))
 	wantCopies("empty", 1)
-	snapshot, chunks := chunksOf(t, leader, 100)
-	receive(t, kv, l, snapshot, chunks)
+	snapshot, chunks := readSnapshotChunks(t, leader, 100)
+	receiveSnapshot(t, kv, l, snapshot, chunks)
 	commitAppend(t, kv, l, snapshotMsg(snapshot), true)
 	wantCopies("a learner", 1)
 	commitState(t, kv, l, func(s *State) { s.ConfState.Voters, s.ConfState.Learners = []uint64{2, 3, uint64(laggingReplica)}, nil })
 	wantCopies("a voter", 0)
 }
 
-// badSectors is a journal directory in which reads fail once failing is set.
-type badSectors struct {
+// badSectorFS is a journal directory in which reads fail once failing is set.
+type badSectorFS struct {
 	journal.FS
 	failing *bool
 }
 
-type badFile struct {
+type badSectorFile struct {
 	journal.File
 	failing *bool
 }
 
-func (d badSectors) Open(name string) (journal.File, error) {
+func (d badSectorFS) Open(name string) (journal.File, error) {
 	f, err := d.FS.Open(name)
-	return badFile{f, d.failing}, err
+	return badSectorFile{f, d.failing}, err
 }
 
-func (f badFile) ReadAt(p []byte, at int64) (int, error) {
+func (f badSectorFile) ReadAt(p []byte, at int64) (int, error) {
 	if *f.failing {
 		return 0, syscall.EIO
 	}
@@ -113,10 +113,10 @@ func (f badFile) ReadAt(p []byte, at int64) (int, error) {
 
 // An unreadable sector is corruption of one replica, not a failure of the store.
 func TestScrubSurvivesBadSector(t *testing.T) {
-	disk := badSectors{journal.NewMemory(), new(bool)}
+	disk := badSectorFS{journal.NewMemory(), new(bool)}
 	kv, err := OpenJournaled(MemIndex{NewMem()}, JournalOptions{Segments: disk})
 	must(t, err)
-	putSource(t, kv, 2, 2, 1, 600)
+	putSnapshotSource(t, kv, 2, 2, 1, 600)
 	var found []*DamageError
 	kv.OnDamage(func(d *DamageError) { found = append(found, d) })
 	*disk.failing = true

@@ -37,8 +37,8 @@ type Snapshot struct {
 // Cursor marks the start of a chunk in a snapshot. The zero Cursor is the start of the snapshot. A
 // Cursor is valid as long as the view is open, so a chunk can be read again.
 type Cursor struct {
-	suffix []byte // key suffix at which the scan resumes
-	skip   int    // bytes of that record already returned in earlier chunks
+	keySuffix []byte // key suffix at which the scan resumes
+	skipBytes int    // bytes of that record already returned in earlier chunks
 }
 
 // OpenSnapshot returns the snapshot of g as of v. It may return ErrNoGroup, ErrTombstone or
@@ -66,8 +66,8 @@ func (s *Snapshot) Position() raftcore.Position {
 // bytesMax.
 func (s *Snapshot) Chunk(at Cursor, bytesMax int) (data []byte, next Cursor, last bool, err error) {
 	f := chunkBuilder{data: make([]byte, 0, bytesMax), cursor: at, prefixBytes: len(s.prefix)}
-	if at.suffix == nil {
-		f.cursor.suffix = []byte{kindAppliedState}
+	if at.keySuffix == nil {
+		f.cursor.keySuffix = []byte{kindAppliedState}
 	}
 	// Scan two ranges to skip the unapplied entries, which are not part of the snapshot and may be
 	// numerous.
@@ -76,8 +76,8 @@ func (s *Snapshot) Chunk(at Cursor, bytesMax int) (data []byte, next Cursor, las
 		{{kindStateMachine}, {kindStateMachine + 1}},
 	} {
 		lo := part[0]
-		if bytes.Compare(f.cursor.suffix, lo) > 0 {
-			lo = f.cursor.suffix
+		if bytes.Compare(f.cursor.keySuffix, lo) > 0 {
+			lo = f.cursor.keySuffix
 		}
 		if bytes.Compare(lo, part[1]) >= 0 {
 			continue
@@ -107,10 +107,11 @@ type chunkBuilder struct {
 // add copies as much of a record as fits, and reports whether the scan should continue.
 func (f *chunkBuilder) add(key, value []byte) bool {
 	suffix := key[f.prefixBytes:]
-	if !bytes.Equal(suffix, f.cursor.suffix) { // the cursor was between records: move it to this one
-		f.cursor = Cursor{suffix: bytes.Clone(suffix)}
+	// The cursor was between records: move it to this one.
+	if !bytes.Equal(suffix, f.cursor.keySuffix) {
+		f.cursor = Cursor{keySuffix: bytes.Clone(suffix)}
 	}
-	skip := f.cursor.skip
+	skip := f.cursor.skipBytes
 	for _, part := range [...][]byte{snapshotRecordHeader(suffix, len(value)), value} {
 		if skip >= len(part) {
 			skip -= len(part)
@@ -120,13 +121,13 @@ func (f *chunkBuilder) add(key, value []byte) bool {
 		skip = 0
 		n := min(len(rest), cap(f.data)-len(f.data))
 		f.data = append(f.data, rest[:n]...)
-		f.cursor.skip += n
+		f.cursor.skipBytes += n
 		if n < len(rest) {
 			f.hasMore = true
 			return false
 		}
 	}
-	f.cursor = Cursor{suffix: append(bytes.Clone(suffix), 0)}
+	f.cursor = Cursor{keySuffix: append(bytes.Clone(suffix), 0)}
 	return true
 }
 

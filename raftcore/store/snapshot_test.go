@@ -19,9 +19,9 @@ const laggingReplica raftcore.ReplicaID = 9
 
 var snapshotMembers = map[raftcore.ReplicaID]raftcore.NodeID{1: 11, 2: 12, 3: 13, laggingReplica: 19}
 
-// putSource creates testGroup with entries 2 to last in term 3, the given applied and truncated
-// indexes, and one state machine key per applied entry.
-func putSource(t rapid.TB, kv KV, last, applied, truncated uint64, dataBytes int) *Log {
+// putSnapshotSource creates testGroup with entries 2 to last in term 3, the given applied and
+// truncated indexes, and one state machine key per applied entry.
+func putSnapshotSource(t rapid.TB, kv KV, last, applied, truncated uint64, dataBytes int) *Log {
 	t.Helper()
 	bootstrapGroup(t, kv)
 	l := openLog(t, kv, 0)
@@ -49,8 +49,8 @@ func machineKey(gen, i uint64) []byte {
 	return binary.BigEndian.AppendUint64(MachinePrefix(testGroup, gen), i)
 }
 
-// chunksOf reads the snapshot of testGroup in chunks.
-func chunksOf(t rapid.TB, kv KV, bytesMax int) (*Snapshot, [][]byte) {
+// readSnapshotChunks reads the snapshot of testGroup in chunks.
+func readSnapshotChunks(t rapid.TB, kv KV, bytesMax int) (*Snapshot, [][]byte) {
 	t.Helper()
 	v := viewOf(t, kv)
 	s, err := OpenSnapshot(v, testGroup)
@@ -90,8 +90,8 @@ func joinReplica(t rapid.TB, kv KV) *Log {
 	return openLog(t, kv, 1<<20)
 }
 
-// receive stages the chunks of a snapshot in l, with one commit per chunk.
-func receive(t rapid.TB, kv KV, l *Log, s *Snapshot, chunks [][]byte) {
+// receiveSnapshot stages the chunks of a snapshot in l, with one commit per chunk.
+func receiveSnapshot(t rapid.TB, kv KV, l *Log, s *Snapshot, chunks [][]byte) {
 	t.Helper()
 	b := new(Batch)
 	staging := l.Stage(b, s.Position(), s.State.ConfState)
@@ -105,8 +105,8 @@ func receive(t rapid.TB, kv KV, l *Log, s *Snapshot, chunks [][]byte) {
 	}
 }
 
-// keysOf returns the records of one generation of testGroup, by key suffix.
-func keysOf(t rapid.TB, v View, gen uint64) map[string]string {
+// generationRecords returns the records of one generation of testGroup, by key suffix.
+func generationRecords(t rapid.TB, v View, gen uint64) map[string]string {
 	t.Helper()
 	all := map[string]string{}
 	lo := dataKey(testGroup, gen, 0)[:dataKeyBytes-1]
@@ -118,17 +118,17 @@ func keysOf(t rapid.TB, v View, gen uint64) map[string]string {
 }
 
 func TestSnapshotHasOnlyAppliedData(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		for _, bytesMax := range []int{1, 7, 100, 1 << 20} {
 			from, to := open(t), open(t)
-			src := putSource(t, from, 40, 30, 12, 64) // ten entries are not applied
-			s, chunks := chunksOf(t, from, bytesMax)
+			src := putSnapshotSource(t, from, 40, 30, 12, 64) // ten entries are not applied
+			s, chunks := readSnapshotChunks(t, from, bytesMax)
 			l := joinReplica(t, to)
-			receive(t, to, l, s, chunks)
+			receiveSnapshot(t, to, l, s, chunks)
 			commitAppend(t, to, l, snapshotMsg(s), true)
 
 			v, w := viewOf(t, from), viewOf(t, to)
-			want, got := keysOf(t, v, 1), keysOf(t, w, 2)
+			want, got := generationRecords(t, v, 1), generationRecords(t, w, 2)
 			for i := uint64(31); i <= 40; i++ {
 				delete(want, string(binary.BigEndian.AppendUint64([]byte{kindEntry}, i)))
 			}
@@ -151,12 +151,12 @@ func TestSnapshotHasOnlyAppliedData(t *testing.T) {
 }
 
 func TestInstalledSnapshotIsUsableLog(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		from, to := open(t), open(t)
-		putSource(t, from, 30, 30, 12, 64)
-		s, chunks := chunksOf(t, from, 100)
+		putSnapshotSource(t, from, 30, 30, 12, 64)
+		s, chunks := readSnapshotChunks(t, from, 100)
 		l := joinReplica(t, to)
-		receive(t, to, l, s, chunks)
+		receiveSnapshot(t, to, l, s, chunks)
 		commitAppend(t, to, l, snapshotMsg(s, entriesFrom(31, 4, 3, 8)...), true)
 		to = to.crash(t)
 		again := openLog(t, to, 0)
@@ -180,15 +180,15 @@ func TestInstalledSnapshotIsUsableLog(t *testing.T) {
 }
 
 func TestSnapshotReplacesExistingLog(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		from, to := open(t), open(t)
-		putSource(t, from, 30, 30, 12, 64)
-		s, chunks := chunksOf(t, from, 100)
+		putSnapshotSource(t, from, 30, 30, 12, 64)
+		s, chunks := readSnapshotChunks(t, from, 100)
 		bootstrapGroup(t, to)
 		l := openLog(t, to, 1<<20)
 		// The old log is longer than the snapshot, and uncommitted.
 		commitAppend(t, to, l, appendMsg(entriesFrom(2, 2, 50, 8)...), true)
-		receive(t, to, l, s, chunks)
+		receiveSnapshot(t, to, l, s, chunks)
 		commitAppend(t, to, l, snapshotMsg(s), true)
 		if term, err := l.Term(30); err != nil || term != 3 {
 			t.Fatalf("term of entry 30: %d, %v", term, err)
@@ -197,7 +197,7 @@ func TestSnapshotReplacesExistingLog(t *testing.T) {
 			t.Fatal("an entry of the old log is still there")
 		}
 		v := viewOf(t, to)
-		if old := keysOf(t, v, 1); len(old) != 0 {
+		if old := generationRecords(t, v, 1); len(old) != 0 {
 			t.Fatalf("%d keys of the old generation are left", len(old))
 		}
 		must(t, errors.Join(v.Close(), from.Close(), to.Close()))
@@ -206,8 +206,8 @@ func TestSnapshotReplacesExistingLog(t *testing.T) {
 
 func TestStagingRejectsInvalidSnapshot(t *testing.T) {
 	from := NewMem()
-	putSource(t, from, 30, 30, 12, 64)
-	s, chunks := chunksOf(t, from, 1<<20)
+	putSnapshotSource(t, from, 30, 30, 12, 64)
+	s, chunks := readSnapshotChunks(t, from, 1<<20)
 	whole := chunks[0]
 	record := func(suffix string, value []byte) []byte {
 		return append(snapshotRecordHeader([]byte(suffix), len(value)), value...)
@@ -273,8 +273,8 @@ func TestStagingRejectsInvalidSnapshot(t *testing.T) {
 
 func TestAppendPanicsOnUnstagedSnapshot(t *testing.T) {
 	from, to := NewMem(), NewMem()
-	putSource(t, from, 30, 30, 12, 64)
-	s, chunks := chunksOf(t, from, 1<<20)
+	putSnapshotSource(t, from, 30, 30, 12, 64)
+	s, chunks := readSnapshotChunks(t, from, 1<<20)
 	wantPanic(t, func() { joinReplica(t, to).Append(new(Batch), snapshotMsg(s)) })
 
 	l := openLog(t, to, 0)
@@ -283,26 +283,26 @@ func TestAppendPanicsOnUnstagedSnapshot(t *testing.T) {
 	wantPanic(t, func() { l.Append(new(Batch), snapshotMsg(s)) })
 
 	l = openLog(t, to, 0)
-	receive(t, to, l, s, chunks)
+	receiveSnapshot(t, to, l, s, chunks)
 	other := snapshotMsg(s)
 	other.Snapshot.Metadata.Index = new(uint64(29))
 	wantPanic(t, func() { l.Append(new(Batch), other) })
 }
 
-func TestDropStraysDeletesStagedData(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+func TestStagedSnapshotIsDeletedAfterCrash(t *testing.T) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		from, to := open(t), open(t)
-		putSource(t, from, 30, 30, 12, 64)
-		s, chunks := chunksOf(t, from, 100)
-		l := putSource(t, to, 20, 10, 1, 8)
+		putSnapshotSource(t, from, 30, 30, 12, 64)
+		s, chunks := readSnapshotChunks(t, from, 100)
+		l := putSnapshotSource(t, to, 20, 10, 1, 8)
 		before := viewOf(t, to)
-		want := keysOf(t, before, 1)
+		want := generationRecords(t, before, 1)
 		must(t, before.Close())
 		if l.DropStrays(new(Batch)) {
 			t.Fatal("a store without other generations has something to delete")
 		}
-		receive(t, to, l, s, chunks)
-		must(t, to.Commit(new(Batch), true)) // as a sync by another group would
+		receiveSnapshot(t, to, l, s, chunks)
+		must(t, to.Commit(new(Batch), true)) // simulates an fsync caused by another Raft group
 		to = to.crash(t)
 		l = openLog(t, to, 0)
 		b := new(Batch)
@@ -311,10 +311,10 @@ func TestDropStraysDeletesStagedData(t *testing.T) {
 		}
 		must(t, to.Commit(b, true))
 		v := viewOf(t, to)
-		if got := keysOf(t, v, 2); len(got) != 0 {
+		if got := generationRecords(t, v, 2); len(got) != 0 {
 			t.Fatalf("%d staged keys are left", len(got))
 		}
-		if got := keysOf(t, v, 1); len(got) != len(want) {
+		if got := generationRecords(t, v, 1); len(got) != len(want) {
 			t.Fatalf("%d keys in force, want %d", len(got), len(want))
 		}
 		must(t, errors.Join(v.Close(), from.Close(), to.Close()))
@@ -335,12 +335,12 @@ func (c *recordingKV) Commit(b *Batch, sync bool) error {
 // After any prefix of the commits that install a snapshot, the group is entirely in its old or its
 // new state.
 func TestSnapshotInstallIsAtomic(t *testing.T) {
-	eachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		from := NewMem()
-		putSource(t, from, 30, 30, 12, 64)
-		s, chunks := chunksOf(t, from, 150)
+		putSnapshotSource(t, from, 30, 30, 12, 64)
+		s, chunks := readSnapshotChunks(t, from, 150)
 		list := &recordingKV{KV: NewMem()}
-		l := putSource(t, list, 20, 10, 1, 8)
+		l := putSnapshotSource(t, list, 20, 10, 1, 8)
 		b := new(Batch)
 		given := l.Stage(b, s.Position(), s.State.ConfState)
 		for _, data := range chunks[:len(chunks)/2] {
@@ -350,7 +350,7 @@ func TestSnapshotInstallIsAtomic(t *testing.T) {
 		}
 		l.DropStaging(b) // abandon the first attempt
 		must(t, list.Commit(b, false))
-		receive(t, list, l, s, chunks)
+		receiveSnapshot(t, list, l, s, chunks)
 		activation := len(list.commits)
 		commitAppend(t, list, l, snapshotMsg(s), true)
 		commitAppend(t, list, l, appendMsg(entriesFrom(31, 4, 2, 8)...), true)
@@ -370,7 +370,7 @@ func TestSnapshotInstallIsAtomic(t *testing.T) {
 			}
 			newCore(t, log)
 			v := viewOf(t, kv)
-			if got := keysOf(t, v, gen); len(got) != keys {
+			if got := generationRecords(t, v, gen); len(got) != keys {
 				t.Fatalf("after commit %d: %d keys of generation %d, want %d", n, len(got), gen, keys)
 			}
 			must(t, v.Close())
@@ -384,8 +384,8 @@ func TestSnapshotInstallIsAtomic(t *testing.T) {
 
 func FuzzStaging(f *testing.F) {
 	from := NewMem()
-	putSource(f, from, 30, 30, 12, 64)
-	s, chunks := chunksOf(f, from, 1<<20)
+	putSnapshotSource(f, from, 30, 30, 12, 64)
+	s, chunks := readSnapshotChunks(f, from, 1<<20)
 	f.Add(chunks[0], 10)
 	f.Fuzz(func(t *testing.T, data []byte, cut int) {
 		l := joinReplica(t, NewMem())

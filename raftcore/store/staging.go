@@ -14,22 +14,23 @@ import (
 
 // Staging writes an incoming snapshot to the generation after the group's current one. The data has
 // no effect and cannot be read until the Log appends a message with that snapshot. Data that never
-// takes effect is deleted by DropStaging, by the next Stage, or by DropStrays after a restart. A
-// Staging belongs to its Log, and only the most recent one is usable.
+// takes effect is deleted by DropStaging, by the next Stage, or by DropStaleGenerations after a
+// restart. A Staging belongs to its Log, and only the most recent one is usable.
 //
 // Staging checks that the content is one applied state with its log, and that it matches the
 // announced position and membership. It cannot verify that the leader's data is correct.
 type Staging struct {
-	log      *Log
-	position raftcore.Position
-	conf     *raftpb.ConfState
+	log       *Log
+	position  raftcore.Position
+	confState *raftpb.ConfState
 
-	state     State
-	nextIndex raftcore.Index // index of the next expected entry; 0 until the applied state arrives
-	lastKey   []byte         // key suffix of the previous record; keys must ascend
-	lastTerm  uint64         // term of the previous entry
-	partial   []byte         // start of a record that continues in the next chunk
-	complete  bool
+	state State
+	// Index of the next expected entry; 0 until the applied state arrives.
+	nextIndex     raftcore.Index
+	lastKey       []byte // key suffix of the previous record; keys must ascend
+	lastTerm      uint64 // term of the previous entry
+	partialRecord []byte // start of a record that continues in the next chunk
+	complete      bool
 }
 
 // Stage starts receiving the snapshot with the given position and membership, and adds to b the
@@ -37,7 +38,7 @@ type Staging struct {
 // committed in order.
 func (l *Log) Stage(b *Batch, at raftcore.Position, conf *raftpb.ConfState) *Staging {
 	l.DropStaging(b)
-	l.staging = &Staging{log: l, position: at, conf: conf}
+	l.staging = &Staging{log: l, position: at, confState: conf}
 	return l.staging
 }
 
@@ -48,10 +49,10 @@ func (l *Log) DropStaging(b *Batch) {
 	l.staging = nil
 }
 
-// DropStrays adds to b the deletion of obsolete generations that a crash may have left. It reports
-// whether there was anything to delete.
+// DropStaleGenerations adds to b the deletion of obsolete generations that a crash may have left.
+// It reports whether there was anything to delete.
 func (l *Log) DropStrays(b *Batch) bool {
-	dropped := l.dropReplaced(b)
+	dropped := l.dropReplacedData(b)
 	if !l.hasStagedData || l.staging != nil {
 		return dropped
 	}
@@ -60,10 +61,10 @@ func (l *Log) DropStrays(b *Batch) bool {
 	return true
 }
 
-// dropReplaced deletes the data of the replica that this one replaces, once this one is a voter. By
-// then it has stored every entry up to its promotion, including all that the old replica
-// acknowledged.
-func (l *Log) dropReplaced(b *Batch) bool {
+// dropReplacedData deletes the data of the corrupt replica that this replica replaces, but only
+// after this replica has become a voter. A voter has stored every entry up to its promotion,
+// including all entries that the old replica acknowledged.
+func (l *Log) dropReplacedData(b *Batch) bool {
 	if !l.hasReplacedData || !slices.Contains(l.state.ConfState.GetVoters(), uint64(l.replica)) {
 		return false
 	}
@@ -72,9 +73,9 @@ func (l *Log) dropReplaced(b *Batch) bool {
 	return true
 }
 
-// otherGenerations reports whether g has keys in generations before gen, and in generations after
-// it.
-func otherGenerations(v View, g raftcore.GroupID, gen uint64) (before, after bool, err error) {
+// findOtherGenerations reports whether g has keys in generations before gen, and in generations
+// after it.
+func findOtherGenerations(v View, g raftcore.GroupID, gen uint64) (before, after bool, err error) {
 	lo, hi := generationsBefore(g, gen)
 	earlier, errBefore := boundaryKey(v, lo, hi, false)
 	lo, hi = generationsAfter(g, gen)
@@ -104,7 +105,7 @@ func (s *Staging) Add(b *Batch, data []byte, last bool) error {
 	if s.complete {
 		return snapshotContentError("unexpected data after the end of the snapshot")
 	}
-	rest := append(s.partial, data...)
+	rest := append(s.partialRecord, data...)
 	for {
 		suffix, value, n, err := splitRecord(rest)
 		if err != nil {
@@ -118,7 +119,7 @@ func (s *Staging) Add(b *Batch, data []byte, last bool) error {
 		}
 		rest = rest[n:]
 	}
-	s.partial = append([]byte(nil), rest...) // copy, because b references the old buffer
+	s.partialRecord = append([]byte(nil), rest...) // copy, because b references the old buffer
 	if !last {
 		return nil
 	}
@@ -128,18 +129,18 @@ func (s *Staging) Add(b *Batch, data []byte, last bool) error {
 // splitRecord returns the first record in data and its encoded size n, which is 0 if the record is
 // incomplete.
 func splitRecord(data []byte) (suffix, value []byte, n int, err error) {
-	suffix, n, err = splitBytes(data, snapshotKeyBytesMax)
+	suffix, n, err = splitLengthPrefixed(data, snapshotKeyBytesMax)
 	if n == 0 || err != nil {
 		return nil, nil, 0, err
 	}
-	value, m, err := splitBytes(data[n:], snapshotValueBytesMax)
+	value, m, err := splitLengthPrefixed(data[n:], snapshotValueBytesMax)
 	if m == 0 || err != nil {
 		return nil, nil, 0, err
 	}
 	return suffix, value, n + m, nil
 }
 
-func splitBytes(data []byte, bytesMax uint64) (field []byte, n int, err error) {
+func splitLengthPrefixed(data []byte, bytesMax uint64) (field []byte, n int, err error) {
 	size, n := binary.Uvarint(data)
 	if n < 0 || n > 0 && size > bytesMax {
 		return nil, 0, snapshotContentError("a key or value in the snapshot has %d bytes, but the limit is %d", size, bytesMax)
@@ -190,7 +191,7 @@ func (s *Staging) acceptState(suffix, value []byte) error {
 	if at := (raftcore.Position{Index: state.Applied, Term: state.AppliedTerm}); at != s.position {
 		return snapshotContentError("the snapshot's last applied Raft entry is %+v, but the leader announced %+v", at, s.position)
 	}
-	if err := s.conf.Equivalent(state.ConfState); err != nil {
+	if err := s.confState.Equivalent(state.ConfState); err != nil {
 		return snapshotContentError("the Raft group membership in the snapshot differs from the membership that the leader announced: %v", err)
 	}
 	for _, ids := range [...][]uint64{state.ConfState.GetVoters(), state.ConfState.GetLearners(), state.ConfState.GetVotersOutgoing()} {
@@ -226,7 +227,7 @@ func (s *Staging) acceptEntry(suffix, value []byte) error {
 // finish checks that the snapshot is complete.
 func (s *Staging) finish() error {
 	switch {
-	case len(s.partial) > 0:
+	case len(s.partialRecord) > 0:
 		return snapshotContentError("the snapshot ends in the middle of a record")
 	case s.nextIndex == 0:
 		return snapshotContentError("the snapshot is missing its header record (applied index and membership)")
@@ -245,9 +246,9 @@ func (s *Staging) Complete() bool { return s.complete }
 // Position returns the snapshot position that was passed to Stage.
 func (s *Staging) Position() raftcore.Position { return s.position }
 
-// activate replaces the log and state with the staged snapshot. The switch is atomic with b,
-// because the staged data is in earlier batches, which are committed first.
-func (l *Log) activate(b *Batch, at raftcore.Position) {
+// activateSnapshot replaces the log and state with the staged snapshot. The switch is atomic with
+// b, because the staged data is in earlier batches, which are committed first.
+func (l *Log) activateSnapshot(b *Batch, at raftcore.Position) {
 	s := l.staging
 	if s == nil || !s.complete || s.position != at || at.Index <= l.state.Applied {
 		panic(fmt.Sprintf("Raft group %d: cannot install the snapshot at log position %+v: it is already applied or was not fully received (received: %+v)", l.group, at, s))
@@ -257,10 +258,10 @@ func (l *Log) activate(b *Batch, at raftcore.Position) {
 	b.Set(groupKey(l.group, kindIdentity), identity.encode())
 	b.DeleteRange(old, prefixEnd(old))
 	l.setGeneration(l.generation + 1)
-	l.state, l.last = s.state, at.Index
-	l.staging, l.termMemo = nil, raftcore.Position{}
-	l.cache.drop()
-	l.dropReplaced(b)
+	l.state, l.lastIndex = s.state, at.Index
+	l.staging, l.rememberedTerm = nil, raftcore.Position{}
+	l.cache.dropAll()
+	l.dropReplacedData(b)
 }
 
 func snapshotContentError(format string, args ...any) error {

@@ -25,15 +25,15 @@ type State struct {
 	Truncated   raftcore.Position // last entry removed from the log; Truncated.Index <= Applied
 	ConfState   *raftpb.ConfState
 	Members     map[raftcore.ReplicaID]raftcore.NodeID
-	// FollowedTarget is the ID of the latest target membership for which a membership change was
-	// applied; 0 means none.
+	// FollowedTarget is the ID of the latest target replica set (the membership that the cluster
+	// metadata assigns to the Raft group) for which a membership change was applied; 0 means none.
 	FollowedTarget uint64
 	// Version is the cluster version of the last applied entry, which selects the state machine's
 	// behavior from then on. 0 means a version before raftcore.Version3.
 	Version raftcore.Version
 	// MachineHash is a running hash of the state machine's writes since Version last increased (see
-	// ChainOps). Replicas with equal hashes at the same applied index have produced the same state
-	// from the same entries.
+	// ExtendMachineHash). Replicas with equal hashes at the same applied index have produced the
+	// same state from the same entries.
 	MachineHash uint64
 }
 
@@ -56,7 +56,7 @@ func (s *State) encode() []byte {
 		ids = append(ids, id)
 	}
 	slices.Sort(ids)
-	v := newValue(64 + 16*len(ids))
+	v := newVersionedValue(64 + 16*len(ids))
 	v = binary.AppendUvarint(v, uint64(s.Applied))
 	v = binary.AppendUvarint(v, s.AppliedTerm)
 	v = binary.BigEndian.AppendUint64(v, s.Hash)
@@ -96,19 +96,20 @@ func decodeState(value []byte) (State, error) {
 	d := newDecoder("applied state", value)
 	s := State{Applied: raftcore.Index(d.uvarintUpTo(entryIndexMax)), AppliedTerm: d.uvarint(), Hash: d.uint64()}
 	s.Truncated = raftcore.Position{Index: raftcore.Index(d.uvarint()), Term: d.uvarint()}
-	s.ConfState = d.confState()
-	s.Members = d.members()
-	if !d.invalid && len(d.rest) > 0 {
+	s.ConfState = d.readConfState()
+	s.Members = d.readMembers()
+	if !d.invalid && len(d.remaining) > 0 {
 		s.FollowedTarget = d.uvarint()
-		d.invalid = d.invalid || s.FollowedTarget == 0 && len(d.rest) == 0 // encode omits a trailing 0
+		// A record never ends with a FollowedTarget of 0.
+		d.invalid = d.invalid || s.FollowedTarget == 0 && len(d.remaining) == 0
 	}
-	if !d.invalid && len(d.rest) > 0 {
+	if !d.invalid && len(d.remaining) > 0 {
 		s.Version = raftcore.Version(d.uvarintUpTo(math.MaxUint32))
 		if s.Version > raftcore.VersionKnown {
 			return State{}, &raftcore.NewerError{What: "reading this Raft group's stored state", Has: s.Version}
 		}
 		s.MachineHash = d.uint64()
-		// Encode omits older versions.
+		// A version before FeatureVersionedState is never written, so reading one means corruption.
 		d.invalid = d.invalid || !s.Version.Has(raftcore.FeatureVersionedState)
 	}
 	if err := d.err(); err != nil {
@@ -120,9 +121,9 @@ func decodeState(value []byte) (State, error) {
 	return s, nil
 }
 
-// members reads pairs of replica ID and node ID. The replica IDs must be strictly ascending.
-func (d *decoder) members() map[raftcore.ReplicaID]raftcore.NodeID {
-	n := d.count()
+// readMembers reads pairs of replica ID and node ID. The replica IDs must be strictly ascending.
+func (d *decoder) readMembers() map[raftcore.ReplicaID]raftcore.NodeID {
+	n := d.readCount()
 	members, last := make(map[raftcore.ReplicaID]raftcore.NodeID, n), raftcore.ReplicaID(0)
 	for i := range n {
 		id := raftcore.ReplicaID(d.uvarint())
@@ -132,17 +133,17 @@ func (d *decoder) members() map[raftcore.ReplicaID]raftcore.NodeID {
 	return members
 }
 
-func (d *decoder) confState() *raftpb.ConfState {
-	cs := &raftpb.ConfState{AutoLeave: new(d.flag())}
-	cs.Voters = d.ids()
-	cs.Learners = d.ids()
-	cs.VotersOutgoing = d.ids()
-	cs.LearnersNext = d.ids()
+func (d *decoder) readConfState() *raftpb.ConfState {
+	cs := &raftpb.ConfState{AutoLeave: new(d.readBool())}
+	cs.Voters = d.readIDs()
+	cs.Learners = d.readIDs()
+	cs.VotersOutgoing = d.readIDs()
+	cs.LearnersNext = d.readIDs()
 	return cs
 }
 
-func (d *decoder) ids() []uint64 {
-	n := d.count()
+func (d *decoder) readIDs() []uint64 {
+	n := d.readCount()
 	if n == 0 {
 		return nil
 	}
@@ -165,9 +166,9 @@ func LoadState(v View, g raftcore.GroupID, gen uint64) (State, error) {
 	return decodeState(value)
 }
 
-// ChainOps extends a running hash with the operations that a state machine produced for one entry.
-// Keys are hashed without the state machine's prefix, because it contains the generation, which
-// differs on a replica that has received a snapshot.
+// ExtendMachineHash extends a running hash with the operations that a state machine produced for
+// one entry. Keys are hashed without the state machine's prefix, because it contains the
+// generation, which differs on a replica that has received a snapshot.
 func ChainOps(hash uint64, ops []Op, prefix []byte) uint64 {
 	if len(ops) == 0 {
 		return hash

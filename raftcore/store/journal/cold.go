@@ -6,40 +6,43 @@ import (
 )
 
 const (
-	// coldBytesMin is the smallest run of cold values that bypasses the page cache. A smaller run
-	// is not worth a separate write and the extra wait for the disk.
-	coldBytesMin = 512 << 10
-	// trackedColdRuns is the number of recent uncached writes that are watched for reads.
-	trackedColdRuns = 64
-	// Each byte read from a tracked run suspends the bypass for the next coldMissFactor bytes of
-	// cold values, up to bypassPauseBytesMax in a row.
-	coldMissFactor      = 64
+	// cacheBypassBytesMin is the minimum size of consecutive cold values (values not expected to be
+	// read soon) that bypass the page cache. Less data is not worth a separate write and the extra
+	// wait for the disk.
+	cacheBypassBytesMin = 512 << 10
+	// trackedRangesMax is how many of the latest writes that bypassed the page cache are
+	// remembered, to detect reads of their data.
+	trackedRangesMax = 64
+	// Reading data that recently bypassed the page cache pauses the bypass. For each byte read, the
+	// next bypassPauseFactor bytes go through the cache, up to bypassPauseBytesMax in a row.
+	bypassPauseFactor   = 64
 	bypassPauseBytesMax = 1 << 30
 )
 
-// ColdWriter is a File that can write without going through the page cache.
+// UncachedWriter is a File that can write without going through the page cache.
 type ColdWriter interface {
-	// WriteCold is like WriteParts with warm followed by cold, but cold need not stay in the page
-	// cache.
+	// WriteCold writes the warm parts and then the cold parts, starting at offset at. The cold
+	// parts may bypass the page cache.
 	WriteCold(warm, cold [][]byte, at int64) error
 }
 
-// cacheBypass decides whether cold values bypass the page cache. Value.Cold is only the caller's
-// guess: if cold values are read soon after all, nearly all later ones go through the cache.
+// cacheBypass decides whether values marked as cold (unlikely to be read soon) bypass the page
+// cache. The mark is only a hint. If such values are read soon after all, nearly all later ones go
+// through the cache.
 type cacheBypass struct {
-	mu         sync.Mutex
-	recentRuns [trackedColdRuns]coldRun
-	runCount   int
-	pauseBytes int // bytes to write through the page cache before bypassing it again
+	mu           sync.Mutex
+	recentRanges [trackedRangesMax]uncachedRange
+	rangeCount   int
+	pauseBytes   int // bytes to write through the page cache before bypassing it again
 }
 
-// coldRun is the range of the journal that holds the cold values of one frame.
-type coldRun struct{ from, to Position }
+// uncachedRange is the range of the journal that holds the cold values of one frame.
+type uncachedRange struct{ from, to Position }
 
 // shouldBypass reports whether r should bypass the page cache and, if so, starts tracking it.
-func (b *cacheBypass) shouldBypass(r coldRun) bool {
+func (b *cacheBypass) shouldBypass(r uncachedRange) bool {
 	bytes := int(r.to - r.from)
-	if bytes < coldBytesMin {
+	if bytes < cacheBypassBytesMin {
 		return false
 	}
 	b.mu.Lock()
@@ -48,38 +51,40 @@ func (b *cacheBypass) shouldBypass(r coldRun) bool {
 		b.pauseBytes = max(0, b.pauseBytes-bytes)
 		return false
 	}
-	b.recentRuns[b.runCount%trackedColdRuns] = r
-	b.runCount++
+	b.recentRanges[b.rangeCount%trackedRangesMax] = r
+	b.rangeCount++
 	return true
 }
 
-// noteRead records a read of s. Reading a recently uncached value suspends the bypass.
+// noteRead records a read of s. If s recently bypassed the page cache, later writes go through the
+// cache for a while.
 func (b *cacheBypass) noteRead(s Span) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if slices.ContainsFunc(b.recentRuns[:min(b.runCount, trackedColdRuns)], func(r coldRun) bool { return r.from <= s.At && s.At < r.to }) {
-		b.pauseBytes = min(b.pauseBytes+coldMissFactor*int(s.Bytes), bypassPauseBytesMax)
+	if slices.ContainsFunc(b.recentRanges[:min(b.rangeCount, trackedRangesMax)], func(r uncachedRange) bool { return r.from <= s.At && s.At < r.to }) {
+		b.pauseBytes = min(b.pauseBytes+bypassPauseFactor*int(s.Bytes), bypassPauseBytesMax)
 	}
 }
 
-// coldParts returns how many trailing elements of j.parts should bypass the page cache. j.parts
-// must hold the frame that contains values.
-func (j *Journal) coldParts(values []Value, end Position) int {
+// countUncachedParts returns how many trailing elements of j.writeBuffers should bypass the page
+// cache. j.writeBuffers must hold the frame that contains values.
+func (j *Journal) countUncachedParts(values []Value, end Position) int {
 	first := len(values)
 	for first > 0 && values[first-1].Cold {
 		first--
 	}
-	if first == len(values) || !j.bypass.shouldBypass(coldRun{j.spans[first].At, end}) {
+	if first == len(values) || !j.bypass.shouldBypass(uncachedRange{j.spans[first].At, end}) {
 		return 0
 	}
 	return 2 * (len(values) - first)
 }
 
-// writeParts writes j.parts. cold is the number of trailing parts that may bypass the page cache.
+// writeParts writes j.writeBuffers. cold is the number of trailing parts that may bypass the page
+// cache.
 func (j *Journal) writeParts(cold int) error {
 	if w, ok := j.currentFile.(ColdWriter); ok && cold > 0 {
-		warm := len(j.parts) - cold
-		return w.WriteCold(j.parts[:warm], j.parts[warm:], j.offset)
+		warm := len(j.writeBuffers) - cold
+		return w.WriteCold(j.writeBuffers[:warm], j.writeBuffers[warm:], j.offset)
 	}
-	return j.currentFile.WriteParts(j.parts, j.offset)
+	return j.currentFile.WriteParts(j.writeBuffers, j.offset)
 }

@@ -6,31 +6,31 @@ import (
 	"testing"
 )
 
-// coldFS records the bytes of the last write that bypassed the page cache.
-type coldFS struct {
+// bypassRecordingFS records the bytes of the last write that bypassed the page cache.
+type bypassRecordingFS struct {
 	FS
 	cold []byte
 }
 
-type coldFile struct {
+type bypassRecordingFile struct {
 	File
-	fs *coldFS
+	fs *bypassRecordingFS
 }
 
-func (c *coldFS) Open(name string) (File, error) {
+func (c *bypassRecordingFS) Open(name string) (File, error) {
 	f, err := c.FS.Open(name)
-	return coldFile{f, c}, err
+	return bypassRecordingFile{f, c}, err
 }
 
-func (f coldFile) WriteCold(warm, cold [][]byte, at int64) error {
+func (f bypassRecordingFile) WriteCold(warm, cold [][]byte, at int64) error {
 	f.fs.cold = bytes.Join(cold, nil)
 	return f.WriteParts(slices.Concat(warm, cold), at)
 }
 
-// openCold returns a journal and an append function that returns the bytes that bypassed the page
-// cache and the span of the first value.
-func openCold(t *testing.T) (*Journal, func(...Value) (cold []byte, first Span)) {
-	fs := &coldFS{FS: NewMemory()}
+// openRecordingBypass returns a journal and an append function that returns the bytes that bypassed
+// the page cache and the span of the first value.
+func openRecordingBypass(t *testing.T) (*Journal, func(...Value) (cold []byte, first Span)) {
+	fs := &bypassRecordingFS{FS: NewMemory()}
 	j, err := Open(Options{FS: fs}, 0, nil)
 	must(t, err)
 	return j, func(values ...Value) ([]byte, Span) {
@@ -43,14 +43,14 @@ func openCold(t *testing.T) (*Journal, func(...Value) (cold []byte, first Span))
 
 func coldValue(n int) Value { return Value{Data: bytes.Repeat([]byte{'c'}, n), Cold: true} }
 
-func TestOnlyLongColdTailBypassesCache(t *testing.T) {
-	_, write := openCold(t)
-	half, warm := coldValue(coldBytesMin/2), Value{Data: []byte("warm")}
+func TestOnlyLargeTrailingValuesBypassCache(t *testing.T) {
+	_, write := openRecordingBypass(t)
+	half, warm := coldValue(cacheBypassBytesMin/2), Value{Data: []byte("warm")}
 	for name, c := range map[string]struct {
 		values []Value
 		want   int
 	}{
-		"at the end": {[]Value{half, warm, half, half}, coldBytesMin},
+		"at the end": {[]Value{half, warm, half, half}, cacheBypassBytesMin},
 		"too short":  {[]Value{half, warm, half}, 0},
 		"not last":   {[]Value{half, half, warm}, 0},
 	} {
@@ -60,10 +60,10 @@ func TestOnlyLongColdTailBypassesCache(t *testing.T) {
 	}
 }
 
-func TestColdReadSuspendsCacheBypass(t *testing.T) {
-	j, write := openCold(t)
-	run := coldValue(coldBytesMin)
-	_, small := write(coldValue(2*coldBytesMin/coldMissFactor), run)
+func TestReadOfUncachedValuePausesBypass(t *testing.T) {
+	j, write := openRecordingBypass(t)
+	run := coldValue(cacheBypassBytesMin)
+	_, small := write(coldValue(2*cacheBypassBytesMin/bypassPauseFactor), run)
 	_, err := j.Inspect(nil, small)
 	must(t, err)
 	if cold, _ := write(run); cold == nil {

@@ -23,8 +23,8 @@
 //
 // Invariant: the synced position in a frame was durable before the frame was written. Invalid data
 // before such a position is corruption, and Open fails. Invalid data after it is a torn tail, which
-// was never acknowledged and is discarded. While the journal is idle, Vouch writes an empty frame
-// into the next block so that the last frame is covered too.
+// was never acknowledged and is discarded. While the journal is idle, WriteSyncMarker writes an
+// empty frame into the next block so that the last frame is covered too.
 //
 // Only one goroutine at a time may append; any goroutine may sync and read. Nothing is written
 // after the first failure, because the kernel may drop the pages of a failed fsync and report

@@ -20,9 +20,9 @@ type Frame struct {
 	Values []Span // valid only during the replay callback
 	End    Position
 
-	headerBytes int // length of the header, including Ops
-	synced      Position
-	isSeal      bool
+	headerBytes    int // length of the header, including Ops
+	syncedPosition Position
+	isSeal         bool
 }
 
 // appendFrameHeader appends a frame header to dst, except for ops, which the caller writes next.
@@ -69,7 +69,7 @@ func decodeFrame(b []byte, at Position, spans []Span) (Frame, bool) {
 	if crc32.Checksum(b[8:], castagnoli) != binary.LittleEndian.Uint32(b[4:]) {
 		return Frame{}, false
 	}
-	f := Frame{headerBytes: len(b), synced: Position(binary.LittleEndian.Uint64(b[24:]))}
+	f := Frame{headerBytes: len(b), syncedPosition: Position(binary.LittleEndian.Uint64(b[24:]))}
 	count := int(binary.LittleEndian.Uint32(b[12:]))
 	if f.isSeal = count == sealMarker; f.isSeal {
 		count = 0

@@ -26,7 +26,8 @@ type File interface {
 
 // CacheDropper is a File whose reads go through the system's page cache.
 type CacheDropper interface {
-	// DropCache makes later reads come from the disk. After a failed fsync, Linux keeps the unwritten
-	// pages and marks them clean, so a later Sync succeeds although the disk does not have them.
+	// DropCache makes later reads come from the disk. After a failed fsync, Linux keeps the
+	// unwritten pages and marks them clean, so a later Sync succeeds although the disk does not
+	// have them.
 	DropCache() error
 }

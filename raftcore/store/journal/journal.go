@@ -12,11 +12,13 @@ import (
 
 const (
 	segmentBytesDefault = 64 << 20
-	// A small frame is followed by enough zeros for zeroAheadFrames frames of its size. Later
-	// frames then overwrite allocated blocks, so their fsyncs need not write file system metadata.
-	// This writes each byte twice, so it is done only while the average frame fits in one block,
-	// which is the least that an fsync writes anyway.
-	zeroAheadFrames        = 32
+	// preallocatedFrames is how many more frames of the same size are preallocated with zeros after
+	// a small frame. Later frames then overwrite allocated blocks, so their fsyncs need not write
+	// file system metadata.
+	//
+	// Preallocation writes each byte twice. It is therefore done only while the average frame fits
+	// in one block, which is the least that an fsync writes anyway.
+	preallocatedFrames     = 32
 	avgWindowFrames        = 16 // approximate window of the moving average of frame sizes
 	smallFrameBytes        = 16 << 10
 	blockBytes             = 4 << 10
@@ -29,8 +31,8 @@ type Options struct {
 	// SegmentBytes is the size at which a new segment is started; 0 means 64 MiB. Disk space is
 	// reclaimed one segment at a time.
 	SegmentBytes int64
-	// OnCut, if not nil, is called by Open when the last segment was not closed cleanly. end is the
-	// position at which its valid frames end.
+	// OnTornTail, if not nil, is called by Open when the last segment was not closed cleanly. end
+	// is the position at which its valid frames end.
 	OnCut func(end Position)
 }
 
@@ -42,17 +44,17 @@ type Journal struct {
 	bypass       cacheBypass
 
 	// The fields in this block belong to the appending goroutine.
-	current       *segment
-	offset        int64    // offset of the next frame in the current segment
-	zeroedTo      int64    // the file has been filled with zeros up to this offset
-	avgFrameBytes int64    // moving average of the frame size
-	syncMarkedTo  Position // end of the journal at the last Vouch
-	headerBuf     []byte
-	parts         [][]byte
-	spans         []Span
+	currentSegment   *segment
+	offset           int64    // offset of the next frame in the current segment
+	zeroFilledOffset int64    // the file has been filled with zeros up to this offset
+	avgFrameBytes    int64    // moving average of the frame size
+	lastSyncMarker   Position // end of the journal when the last sync marker was written
+	headerBuf        []byte
+	writeBuffers     [][]byte
+	spans            []Span
 
-	end         atomic.Uint64 // the Position that End returns
-	synced      atomic.Uint64 // the Position that Synced returns
+	end         atomic.Uint64 // Position just after the last appended frame
+	synced      atomic.Uint64 // Position up to which the journal is durable
 	syncMu      sync.Mutex    // guards currentFile and failure
 	currentFile File          // file of the current segment
 	failure     error         // the first write or fsync error; never cleared
@@ -68,62 +70,63 @@ func (j *Journal) Append(ops []byte, values []Value) ([]Span, error) {
 		return nil, err
 	}
 	if j.offset >= j.segmentBytes {
-		if err := j.rotate(); err != nil {
+		if err := j.rotateSegment(); err != nil {
 			return nil, err
 		}
 	}
 	at, synced := j.End(), j.Synced()
 	head := appendFrameHeader(j.headerBuf[:0], ops, values, at, synced)
-	j.parts = append(j.parts[:0], head, ops)
+	j.writeBuffers = append(j.writeBuffers[:0], head, ops)
 	j.spans = j.spans[:0]
 	end := at + Position(len(head)+len(ops))
 	for i, v := range values {
 		j.spans = append(j.spans, Span{end, uint32(v.bytes()), binary.LittleEndian.Uint32(head[frameHeaderBytes+i*valueHeaderBytes+4:])})
-		j.parts = append(j.parts, v.Head, v.Data)
+		j.writeBuffers = append(j.writeBuffers, v.Head, v.Data)
 		end += Position(v.bytes())
 	}
 	if j.headerBuf = head; cap(head) > retainedHeaderBytesMax {
 		j.headerBuf = nil
 	}
-	j.zeroAhead(end.Offset())
-	return j.spans, j.write(end.Offset(), j.coldParts(values, end))
+	j.preallocateZeros(end.Offset())
+	return j.spans, j.write(end.Offset(), j.countUncachedParts(values, end))
 }
 
-// zeroAhead adds zeros after the frame that ends at offset end, if it and the recent frames are
-// small and the file does not yet extend past it.
-func (j *Journal) zeroAhead(end int64) {
+// preallocateZeros preallocates file space by adding zeros after the frame that ends at offset end.
+// It does nothing if that frame or the recent frames are large, or if the space is already
+// allocated.
+func (j *Journal) preallocateZeros(end int64) {
 	bytes := end - j.offset
 	j.avgFrameBytes += (bytes - j.avgFrameBytes) / avgWindowFrames
-	if end <= j.zeroedTo || bytes > smallFrameBytes || j.avgFrameBytes > blockBytes || end >= j.segmentBytes {
+	if end <= j.zeroFilledOffset || bytes > smallFrameBytes || j.avgFrameBytes > blockBytes || end >= j.segmentBytes {
 		return
 	}
-	j.zeroedTo = min((end+zeroAheadFrames*bytes)|(blockBytes-1)+1, j.segmentBytes)
-	j.parts = append(j.parts, zeros[:j.zeroedTo-end])
+	j.zeroFilledOffset = min((end+preallocatedFrames*bytes)|(blockBytes-1)+1, j.segmentBytes)
+	j.writeBuffers = append(j.writeBuffers, zeros[:j.zeroFilledOffset-end])
 }
 
-// write writes the frame in j.parts, which ends at offset end.
+// write writes the frame in j.writeBuffers, which ends at offset end.
 func (j *Journal) write(end int64, coldParts int) error {
 	err := j.writeParts(coldParts)
-	clear(j.parts)
+	clear(j.writeBuffers)
 	if err != nil {
-		return j.fail(fmt.Errorf("write journal segment %s: %w", Name(j.current.id), err))
+		return j.fail(fmt.Errorf("write journal segment %s: %w", Name(j.currentSegment.id), err))
 	}
 	j.offset = end
-	j.current.bytes.Store(end)
-	j.end.Store(uint64(At(j.current.id, end)))
+	j.currentSegment.bytes.Store(end)
+	j.end.Store(uint64(At(j.currentSegment.id, end)))
 	return nil
 }
 
-var zeros = make([]byte, zeroAheadFrames*smallFrameBytes+blockBytes)
+var zeros = make([]byte, preallocatedFrames*smallFrameBytes+blockBytes)
 
-// Vouch writes a durable marker of how far the journal is synced, so that a later Open can
-// distinguish the loss of the last frames from a torn tail. Like Append, it must be called by one
-// goroutine at a time.
+// WriteSyncMarker writes a durable marker of how far the journal is synced, so that a later Open
+// can distinguish the loss of the last frames from a torn tail. Like Append, it must be called by
+// one goroutine at a time.
 //
 // The marker is an empty frame at the start of the next block. A disk loses or tears whole blocks,
 // so a marker in the last block would be lost with the frames. Later frames overwrite it.
 func (j *Journal) Vouch() error {
-	if j.syncMarkedTo >= j.End() {
+	if j.lastSyncMarker >= j.End() {
 		return j.failed()
 	}
 	if err := j.Sync(); err != nil {
@@ -131,14 +134,14 @@ func (j *Journal) Vouch() error {
 	}
 	end := j.End()
 	at := (j.offset/blockBytes + 1) * blockBytes
-	err := j.currentFile.WriteParts([][]byte{appendFrameHeader(nil, nil, nil, At(j.current.id, at), end)}, at)
+	err := j.currentFile.WriteParts([][]byte{appendFrameHeader(nil, nil, nil, At(j.currentSegment.id, at), end)}, at)
 	if err == nil {
 		err = j.currentFile.Sync()
 	}
 	if err != nil {
-		return j.fail(fmt.Errorf("write journal segment %s: %w", Name(j.current.id), err))
+		return j.fail(fmt.Errorf("write journal segment %s: %w", Name(j.currentSegment.id), err))
 	}
-	j.syncMarkedTo, j.zeroedTo = end, max(j.zeroedTo, at+frameHeaderBytes)
+	j.lastSyncMarker, j.zeroFilledOffset = end, max(j.zeroFilledOffset, at+frameHeaderBytes)
 	return nil
 }
 
@@ -150,8 +153,8 @@ func (j *Journal) Sync() error {
 	if j.failure != nil || j.synced.Load() >= to {
 		return j.failure
 	}
-	// Include frames appended while waiting for the lock. They are in the same file, because
-	// startSegment takes the lock too.
+	// Also cover the frames appended while this call waited for syncMu. They are in the same file,
+	// because switching to a new segment needs syncMu too.
 	to = j.end.Load()
 	if err := j.currentFile.Sync(); err != nil {
 		j.failure = fmt.Errorf("fsync journal segment %s: %w", Name(Position(to).Segment()), err)
@@ -179,22 +182,22 @@ func (j *Journal) fail(err error) error {
 	return j.failure
 }
 
-// seal appends the frame that ends the current segment, and fsyncs it.
-func (j *Journal) seal() error {
+// sealSegment appends the frame that ends the current segment, and fsyncs it.
+func (j *Journal) sealSegment() error {
 	synced := j.Synced()
-	j.parts = append(j.parts[:0], appendSeal(nil, j.End(), synced))
+	j.writeBuffers = append(j.writeBuffers[:0], appendSeal(nil, j.End(), synced))
 	if err := j.write(j.offset+frameHeaderBytes, 0); err != nil {
 		return err
 	}
 	return j.Sync()
 }
 
-func (j *Journal) rotate() error {
-	if err := j.seal(); err != nil {
+func (j *Journal) rotateSegment() error {
+	if err := j.sealSegment(); err != nil {
 		return err
 	}
-	next := j.current.id + 1
-	j.release(j.current)
+	next := j.currentSegment.id + 1
+	j.release(j.currentSegment)
 	return j.startSegment(next)
 }
 
@@ -207,10 +210,10 @@ func (j *Journal) startSegment(id uint32) error {
 	}
 	j.syncMu.Lock()
 	defer j.syncMu.Unlock()
-	j.current, j.currentFile, j.offset, j.zeroedTo = s, s.file, 0, 0
+	j.currentSegment, j.currentFile, j.offset, j.zeroFilledOffset = s, s.file, 0, 0
 	j.end.Store(uint64(At(id, 0)))
 	j.synced.Store(uint64(At(id, 0)))
-	j.syncMarkedTo = At(id, 0) // the previous segment is sealed, so it needs no sync marker
+	j.lastSyncMarker = At(id, 0) // the previous segment is sealed, so it needs no sync marker
 	return nil
 }
 
@@ -221,8 +224,8 @@ func (j *Journal) AppendValue(dst []byte, s Span) ([]byte, error) {
 	return j.Inspect(dst, s)
 }
 
-// Inspect is like AppendValue, but for background reads: it does not count as a sign that cold
-// values should go through the page cache.
+// AppendValueInBackground is like AppendValue, but for background reads such as scrubbing. Unlike
+// AppendValue, it never makes later writes stop bypassing the page cache.
 func (j *Journal) Inspect(dst []byte, s Span) ([]byte, error) {
 	at, end := len(dst), len(dst)+int(s.Bytes)
 	if cap(dst) < end {
@@ -258,8 +261,8 @@ func (j *Journal) read(b []byte, at Position) error {
 func (j *Journal) Close() error {
 	err := j.failed()
 	if err == nil {
-		err = j.seal()
+		err = j.sealSegment()
 	}
-	j.release(j.current)
+	j.release(j.currentSegment)
 	return errors.Join(err, j.closeAll())
 }

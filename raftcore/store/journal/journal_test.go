@@ -22,7 +22,7 @@ func crash(m FS, rnd *rand.Rand) *Memory {
 	})
 }
 
-func files(m *Memory) []string { return slices.Sorted(maps.Keys(m.files)) }
+func sortedFileNames(m *Memory) []string { return slices.Sorted(maps.Keys(m.files)) }
 
 func must(t testing.TB, err error) {
 	t.Helper()
@@ -31,19 +31,19 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// commit records one frame that a test has appended.
-type commit struct {
+// appendedCommit records one frame that a test has appended.
+type appendedCommit struct {
 	ops    string
 	values []string
 	spans  []Span
 	end    Position
 }
 
-func (c *commit) equal(o *commit) bool {
+func (c *appendedCommit) equal(o *appendedCommit) bool {
 	return c.ops == o.ops && slices.Equal(c.values, o.values) && slices.Equal(c.spans, o.spans) && c.end == o.end
 }
 
-func appendTo(t testing.TB, j *Journal, ops string, values ...string) commit {
+func appendTo(t testing.TB, j *Journal, ops string, values ...string) appendedCommit {
 	t.Helper()
 	var vs []Value
 	for _, v := range values {
@@ -51,14 +51,14 @@ func appendTo(t testing.TB, j *Journal, ops string, values ...string) commit {
 	}
 	spans, err := j.Append([]byte(ops), vs)
 	must(t, err)
-	return commit{ops, values, slices.Clone(spans), j.End()}
+	return appendedCommit{ops, values, slices.Clone(spans), j.End()}
 }
 
 // reopen opens a journal and returns the replayed commits, including their values.
-func reopen(o Options, from Position) (j *Journal, replayed []commit, err error) {
+func reopen(o Options, from Position) (j *Journal, replayed []appendedCommit, err error) {
 	j, err = Open(o, from, func(f *Frame) error {
 		if len(f.Ops) > 0 {
-			replayed = append(replayed, commit{ops: string(f.Ops), spans: slices.Clone(f.Values), end: f.End})
+			replayed = append(replayed, appendedCommit{ops: string(f.Ops), spans: slices.Clone(f.Values), end: f.End})
 		}
 		return nil
 	})
@@ -77,7 +77,7 @@ func reopen(o Options, from Position) (j *Journal, replayed []commit, err error)
 	return j, replayed, nil
 }
 
-func appendRandomCommit(t testing.TB, j *Journal, rnd *rand.Rand, n int) commit {
+func appendRandomCommit(t testing.TB, j *Journal, rnd *rand.Rand, n int) appendedCommit {
 	var values []string
 	for range rnd.IntN(4) {
 		values = append(values, string(bytes.Repeat([]byte{byte('a' + n%26)}, rnd.IntN(700))))
@@ -90,13 +90,13 @@ func TestCrashKeepsSyncedPrefix(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		o := Options{FS: NewMemory(), SegmentBytes: 2 << 10}
 		var from Position
-		var there []commit // commits expected in a replay that starts at from
+		var there []appendedCommit // commits expected in a replay that starts at from
 		for range 4 {
 			j, replayed, err := reopen(o, from)
 			if err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
-			if !slices.EqualFunc(replayed, there, func(a, b commit) bool { return a.equal(&b) }) {
+			if !slices.EqualFunc(replayed, there, func(a, b appendedCommit) bool { return a.equal(&b) }) {
 				t.Fatalf("seed %d: %d commits came back, %d were there", seed, len(replayed), len(there))
 			}
 			synced := len(there)
@@ -141,13 +141,13 @@ func TestBitFlipIsDetectedOrHarmless(t *testing.T) {
 		o := Options{FS: m, SegmentBytes: 2 << 10}
 		j, _, err := reopen(o, 0)
 		must(t, err)
-		var there []commit
+		var there []appendedCommit
 		for n := range 10 {
 			there = append(there, appendRandomCommit(t, j, rnd, n))
 			must(t, j.Sync())
 		}
 		must(t, j.Vouch())
-		all := files(m)
+		all := sortedFileNames(m)
 		f := m.files[all[rnd.IntN(len(all))]]
 		used := len(bytes.TrimRight(f.data, "\x00"))
 		f.data[rnd.IntN(used)] ^= 1 << rnd.IntN(8)
@@ -158,8 +158,8 @@ func TestBitFlipIsDetectedOrHarmless(t *testing.T) {
 		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
-		// Open may succeed only if the flipped bit was in the marker that Vouch wrote.
-		if !slices.EqualFunc(replayed, there, func(a, b commit) bool { return a.equal(&b) }) {
+		// Open may succeed only if the flipped bit was in the marker that WriteSyncMarker wrote.
+		if !slices.EqualFunc(replayed, there, func(a, b appendedCommit) bool { return a.equal(&b) }) {
 			t.Fatalf("seed %d: replayed %d of %d commits without an error", seed, len(replayed), len(there))
 		}
 		must(t, j.Close())
@@ -200,7 +200,7 @@ func TestPinKeepsDroppedSegment(t *testing.T) {
 	m := NewMemory()
 	j, _, err := reopen(Options{FS: m, SegmentBytes: 100}, 0)
 	must(t, err)
-	var old []commit
+	var old []appendedCommit
 	for n := range 10 {
 		old = append(old, appendTo(t, j, "x", fmt.Sprintf("value %d of a segment of its own, which has to be longer than the limit of a hundred bytes", n)))
 	}
@@ -230,7 +230,7 @@ func TestPinKeepsDroppedSegment(t *testing.T) {
 func TestOpenFilesAreLimited(t *testing.T) {
 	j, _, err := reopen(Options{FS: NewMemory(), SegmentBytes: 10}, 0)
 	must(t, err)
-	var all []commit
+	var all []appendedCommit
 	for range 3 * openFilesMax {
 		all = append(all, appendTo(t, j, "x", "value"))
 	}
@@ -271,7 +271,7 @@ func FuzzReplay(f *testing.F) {
 	f.Add(bytes.TrimRight(m.files[Name(1)].data, "\x00"), uint32(0))
 	f.Fuzz(func(t *testing.T, data []byte, from uint32) {
 		m := NewMemory()
-		m.files[Name(1)] = &memoryFile{dir: m, data: data, synced: bytes.Clone(data)}
+		m.files[Name(1)] = &memoryFile{dir: m, data: data, syncedData: bytes.Clone(data)}
 		j, err := Open(Options{FS: m}, At(1, int64(from)), func(f *Frame) error { return nil })
 		if err == nil {
 			must(t, j.Close())

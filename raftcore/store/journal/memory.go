@@ -12,21 +12,21 @@ import (
 type Memory struct {
 	mu          sync.Mutex
 	files       map[string]*memoryFile
-	synced      map[string]*memoryFile // directory entries as of the last SyncDir
+	syncedFiles map[string]*memoryFile // directory entries as of the last SyncDir
 	writes      uint64
 	injectedErr error
 }
 
 // NewMemory returns an empty directory.
 func NewMemory() *Memory {
-	return &Memory{files: map[string]*memoryFile{}, synced: map[string]*memoryFile{}}
+	return &Memory{files: map[string]*memoryFile{}, syncedFiles: map[string]*memoryFile{}}
 }
 
 type memoryFile struct {
-	dir      *Memory
-	data     []byte
-	synced   []byte
-	unsynced []memoryWrite
+	dir            *Memory
+	data           []byte
+	syncedData     []byte
+	unsyncedWrites []memoryWrite
 }
 
 type memoryWrite struct {
@@ -57,22 +57,22 @@ func (m *Memory) Crash(keep func(write uint64, bytes int) int) *Memory {
 	after := NewMemory()
 	after.writes = m.writes
 	// Visit the files in order, because keep may draw random numbers.
-	for id := uint32(1); len(after.files) < len(m.synced); id++ {
-		f := m.synced[Name(id)]
+	for id := uint32(1); len(after.files) < len(m.syncedFiles); id++ {
+		f := m.syncedFiles[Name(id)]
 		if f == nil {
 			continue
 		}
-		kept := &memoryFile{dir: after, synced: bytes.Clone(f.synced)}
-		for _, w := range f.unsynced {
-			kept.synced = overwrite(kept.synced, w.data[:keep(w.number, len(w.data))], w.at)
+		kept := &memoryFile{dir: after, syncedData: bytes.Clone(f.syncedData)}
+		for _, w := range f.unsyncedWrites {
+			kept.syncedData = overwrite(kept.syncedData, w.data[:keep(w.number, len(w.data))], w.at)
 		}
-		kept.data = bytes.Clone(kept.synced)
-		after.files[Name(id)], after.synced[Name(id)] = kept, kept
+		kept.data = bytes.Clone(kept.syncedData)
+		after.files[Name(id)], after.syncedFiles[Name(id)] = kept, kept
 	}
 	return after
 }
 
-// Flip inverts one bit of a file to simulate corruption.
+// FlipBit inverts one bit of a file to simulate corruption.
 func (m *Memory) Flip(name string, at int64, bit uint8) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -81,8 +81,8 @@ func (m *Memory) Flip(name string, at int64, bit uint8) error {
 		return fmt.Errorf("cannot simulate corruption: file %s is missing or has no byte at position %d", name, at)
 	}
 	f.data[at] ^= 1 << bit
-	if at < int64(len(f.synced)) {
-		f.synced[at] ^= 1 << bit
+	if at < int64(len(f.syncedData)) {
+		f.syncedData[at] ^= 1 << bit
 	}
 	return nil
 }
@@ -123,9 +123,9 @@ func (m *Memory) SyncDir() error {
 	if m.injectedErr != nil {
 		return m.injectedErr
 	}
-	clear(m.synced)
+	clear(m.syncedFiles)
 	for name, f := range m.files { // fills a map, so the order does not matter
-		m.synced[name] = f
+		m.syncedFiles[name] = f
 	}
 	return nil
 }
@@ -160,7 +160,7 @@ func (f *memoryFile) WriteParts(parts [][]byte, at int64) error {
 	f.dir.writes++
 	w := memoryWrite{f.dir.writes, at, bytes.Join(parts, nil)}
 	f.data = overwrite(f.data, w.data, at)
-	f.unsynced = append(f.unsynced, w)
+	f.unsyncedWrites = append(f.unsyncedWrites, w)
 	return nil
 }
 
@@ -170,10 +170,10 @@ func (f *memoryFile) Sync() error {
 	if f.dir.injectedErr != nil {
 		return f.dir.injectedErr
 	}
-	for _, w := range f.unsynced {
-		f.synced = overwrite(f.synced, w.data, w.at)
+	for _, w := range f.unsyncedWrites {
+		f.syncedData = overwrite(f.syncedData, w.data, w.at)
 	}
-	f.unsynced = nil
+	f.unsyncedWrites = nil
 	return nil
 }
 

@@ -9,7 +9,7 @@ import (
 // ErrDamaged means that synced data is missing or corrupt. The wrapping error names the file.
 var ErrDamaged = errors.New("the data on disk differs from what was written")
 
-// ErrForeign means that the directory contains a file that is not a segment.
+// ErrForeignDirectory means that the directory contains a file that is not a segment.
 var ErrForeign = errors.New("the journal directory must contain only Raft log segment files")
 
 // Position is a location in the journal: a segment number and an offset in that segment. Later

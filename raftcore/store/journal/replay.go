@@ -8,12 +8,12 @@ import (
 	"io"
 )
 
-// WindowBytes is the number of bytes that replay reads at a time.
+// ReplayReadBytes is the number of bytes that replay reads at a time.
 const WindowBytes = 64 << 10
 
 // Open opens or creates the journal in o.FS. It calls replay for each frame starting at from, in
 // order, and then starts a new segment. from must be 0 or a position returned by End. ErrDamaged
-// and ErrForeign mean that the journal must not be used.
+// and ErrForeignDirectory mean that the journal must not be used.
 func Open(o Options, from Position, replay func(*Frame) error) (*Journal, error) {
 	j := &Journal{segments: newSegments(o.FS), segmentBytes: o.SegmentBytes, onCut: o.OnCut}
 	if j.segmentBytes == 0 {
@@ -31,11 +31,12 @@ func Open(o Options, from Position, replay func(*Frame) error) (*Journal, error)
 
 // replay replays all frames starting at from, and returns the number for the next segment.
 func (j *Journal) replay(from Position, replay func(*Frame) error) (next uint32, err error) {
-	ids, err := j.discover()
+	ids, err := j.discoverSegments()
 	if err != nil {
 		return 0, err
 	}
-	// Earlier segments are kept only for their values, and some of them may have been deleted.
+	// Replay starts in the segment of from. Older segments only hold values, and may have been
+	// deleted.
 	next = max(from.Segment(), 1)
 	for i, id := range ids {
 		if id < next {
@@ -64,13 +65,13 @@ func (j *Journal) replaySegment(from Position, last bool, replay func(*Frame) er
 	}
 	defer j.release(s)
 	r := &segmentReader{file: s.file, segment: s.id, size: s.bytes.Load()}
-	known := from // the caller's position is known to have been synced
+	known := from // the journal was synced at least up to the replay start
 	if last {
-		if known, err = r.findSynced(from); err != nil {
+		if known, err = r.findSyncedPosition(from); err != nil {
 			return err
 		}
 	}
-	end, isSealed, err := r.walk(from, func(f *Frame) (bool, error) {
+	end, isSealed, err := r.walkFrames(from, func(f *Frame) (bool, error) {
 		if last && f.End > known {
 			if whole, err := j.valuesIntact(f); !whole || err != nil {
 				return false, err
@@ -124,9 +125,9 @@ type segmentReader struct {
 	spans     []Span
 }
 
-// bytes returns n bytes starting at offset at, or fewer at the end of the file. The slice is valid
-// until the next call.
-func (r *segmentReader) bytes(at int64, n int) ([]byte, error) {
+// readBytes returns n bytes starting at offset at, or fewer at the end of the file. The slice is
+// valid until the next call.
+func (r *segmentReader) readBytes(at int64, n int) ([]byte, error) {
 	if at < r.bufOffset || at+int64(n) > r.bufOffset+int64(len(r.buf)) {
 		buf := r.buf[:cap(r.buf)]
 		if len(buf) < max(n, WindowBytes) {
@@ -142,9 +143,9 @@ func (r *segmentReader) bytes(at int64, n int) ([]byte, error) {
 	return r.buf[min(from, int64(len(r.buf))):min(from+int64(n), int64(len(r.buf)))], nil
 }
 
-// frame returns the frame at the given position, or nil if there is no valid header there.
-func (r *segmentReader) frame(at Position) (*Frame, error) {
-	b, err := r.bytes(at.Offset(), frameHeaderBytes)
+// readFrame returns the frame at the given position, or nil if there is no valid header there.
+func (r *segmentReader) readFrame(at Position) (*Frame, error) {
+	b, err := r.readBytes(at.Offset(), frameHeaderBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -152,7 +153,7 @@ func (r *segmentReader) frame(at Position) (*Frame, error) {
 	if n == 0 || int64(n) > r.size-at.Offset() {
 		return nil, nil
 	}
-	if b, err = r.bytes(at.Offset(), n); err != nil || len(b) < n {
+	if b, err = r.readBytes(at.Offset(), n); err != nil || len(b) < n {
 		return nil, err
 	}
 	f, ok := decodeFrame(b, at, r.spans)
@@ -163,11 +164,11 @@ func (r *segmentReader) frame(at Position) (*Frame, error) {
 	return &f, nil
 }
 
-// walk calls f for each frame starting at from. It stops at a seal, at an invalid header, or when f
-// returns false.
-func (r *segmentReader) walk(from Position, f func(*Frame) (bool, error)) (end Position, isSealed bool, err error) {
+// walkFrames calls f for each frame starting at from. It stops at a seal, at an invalid header, or
+// when f returns false.
+func (r *segmentReader) walkFrames(from Position, f func(*Frame) (bool, error)) (end Position, isSealed bool, err error) {
 	for at := from; ; {
-		frame, err := r.frame(at)
+		frame, err := r.readFrame(at)
 		if err != nil || frame == nil || frame.isSeal {
 			return at, frame != nil, err
 		}
@@ -178,10 +179,10 @@ func (r *segmentReader) walk(from Position, f func(*Frame) (bool, error)) (end P
 	}
 }
 
-// findSynced returns the highest position known to have been synced: from, or the synced position
-// in any valid header. It first fsyncs the file, because after a process crash readable data may
-// exist only in the page cache.
-func (r *segmentReader) findSynced(from Position) (known Position, err error) {
+// findSyncedPosition returns the highest position known to have been synced: from, or the synced
+// position in any valid header. It first fsyncs the file, because after a process crash readable
+// data may exist only in the page cache.
+func (r *segmentReader) findSyncedPosition(from Position) (known Position, err error) {
 	if err := r.file.Sync(); err != nil {
 		return 0, err
 	}
@@ -191,7 +192,7 @@ func (r *segmentReader) findSynced(from Position) (known Position, err error) {
 		}
 	}
 	known = from
-	end, isSealed, err := r.walk(At(r.segment, 0), func(f *Frame) (bool, error) { known = max(known, f.synced); return true, nil })
+	end, isSealed, err := r.walkFrames(At(r.segment, 0), func(f *Frame) (bool, error) { known = max(known, f.syncedPosition); return true, nil })
 	switch {
 	case err != nil:
 		return 0, err
@@ -200,13 +201,13 @@ func (r *segmentReader) findSynced(from Position) (known Position, err error) {
 	case isSealed:
 		return known, nil
 	}
-	beyond, err := r.scanForSynced(end.Offset() + 1)
+	beyond, err := r.scanForSyncedPosition(end.Offset() + 1)
 	return max(known, beyond), err
 }
 
-// scanForSynced returns the highest synced position in any valid header at or after offset at. It
-// tries every offset, because the start of the frame after a corrupt header is unknown.
-func (r *segmentReader) scanForSynced(at int64) (known Position, err error) {
+// scanForSyncedPosition returns the highest synced position in any valid header at or after offset
+// at. It tries every offset, because the start of the frame after a corrupt header is unknown.
+func (r *segmentReader) scanForSyncedPosition(at int64) (known Position, err error) {
 	magic := binary.LittleEndian.AppendUint32(nil, frameMagic)
 	buf := make([]byte, WindowBytes)
 	for {
@@ -222,12 +223,12 @@ func (r *segmentReader) scanForSynced(at int64) (known Position, err error) {
 			if frameHeaderSize(buf[i:n], At(r.segment, at+int64(i))) == 0 {
 				continue
 			}
-			frame, err := r.frame(At(r.segment, at+int64(i)))
+			frame, err := r.readFrame(At(r.segment, at+int64(i)))
 			if err != nil {
 				return 0, err
 			}
 			if frame != nil {
-				known = max(known, frame.synced)
+				known = max(known, frame.syncedPosition)
 			}
 		}
 		if n < len(buf) {

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// A disk loses whole blocks. After Vouch, the loss of the last one is corruption, not a torn tail.
+// A disk loses whole blocks. After WriteSyncMarker, the loss of the last one is corruption, not a
+// torn tail.
 func TestOpenDetectsLostLastBlock(t *testing.T) {
 	m := NewMemory()
 	j, _, err := reopen(Options{FS: m}, 0)
@@ -25,26 +26,26 @@ func TestOpenDetectsLostLastBlock(t *testing.T) {
 	}
 }
 
-// cleanPages models the page cache after a failed fsync: unsynced writes stay readable, but Sync
+// failedFsyncFS models the page cache after a failed fsync: unsynced writes stay readable, but Sync
 // skips them.
-type cleanPages struct{ *Memory }
+type failedFsyncFS struct{ *Memory }
 
-type cleanPagesFile struct{ *memoryFile }
+type failedFsyncFile struct{ *memoryFile }
 
-func (d cleanPages) Open(name string) (File, error) {
+func (d failedFsyncFS) Open(name string) (File, error) {
 	f, err := d.Memory.Open(name)
 	file := f.(*memoryFile)
-	file.unsynced = nil
-	return cleanPagesFile{file}, err
+	file.unsyncedWrites = nil
+	return failedFsyncFile{file}, err
 }
 
-func (f cleanPagesFile) DropCache() error {
-	f.data = append([]byte(nil), f.synced...)
+func (f failedFsyncFile) DropCache() error {
+	f.data = append([]byte(nil), f.syncedData...)
 	return nil
 }
 
 // Open must not replay a frame that only the page cache has, and reports where it cut the journal.
-func TestOpenReadsPastPageCache(t *testing.T) {
+func TestOpenIgnoresFramesOnlyInPageCache(t *testing.T) {
 	m := NewMemory()
 	j, _, err := reopen(Options{FS: m}, 0)
 	must(t, err)
@@ -52,7 +53,7 @@ func TestOpenReadsPastPageCache(t *testing.T) {
 	must(t, j.Sync())
 	appendTo(t, j, "in the page cache")
 	var cuts []Position
-	_, replayed, err := reopen(Options{FS: cleanPages{m}, OnCut: func(end Position) { cuts = append(cuts, end) }}, 0)
+	_, replayed, err := reopen(Options{FS: failedFsyncFS{m}, OnCut: func(end Position) { cuts = append(cuts, end) }}, 0)
 	if err != nil || len(replayed) != 1 || len(cuts) != 1 || cuts[0] != stored.end {
 		t.Errorf("replayed %v, cut at %v: %v", replayed, cuts, err)
 	}

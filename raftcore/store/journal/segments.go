@@ -34,12 +34,13 @@ type segments struct {
 	newestPin *Pin
 }
 
-// Pin keeps segments readable that are dropped after the pin was taken. Pins form a linked list
-// from oldest to newest, and callers that pin between the same two drops share one Pin.
+// Pin is a reader's hold on the journal: segments dropped after the pin was taken stay readable.
+// Pins form a linked list from oldest to newest. All callers that pin between two consecutive drops
+// share one Pin.
 type Pin struct {
-	holders int
-	dropped []uint32 // segments dropped while this was the newest pin
-	next    *Pin
+	holders         int
+	droppedSegments []uint32 // segments dropped while this was the newest pin
+	next            *Pin
 }
 
 func newSegments(fs FS) segments {
@@ -47,8 +48,9 @@ func newSegments(fs FS) segments {
 	return segments{fs: fs, byID: map[uint32]*segment{}, oldestPin: first, newestPin: first}
 }
 
-// discover registers the segments in the directory and returns their numbers in ascending order.
-func (s *segments) discover() ([]uint32, error) {
+// discoverSegments registers the segments in the directory and returns their numbers in ascending
+// order.
+func (s *segments) discoverSegments() ([]uint32, error) {
 	files, err := s.fs.List()
 	if err != nil {
 		return nil, err
@@ -156,7 +158,7 @@ func (s *segments) Segments() []Segment {
 
 func (s *segments) isDropped(id uint32) bool {
 	for p := s.oldestPin; p != nil; p = p.next {
-		if slices.Contains(p.dropped, id) {
+		if slices.Contains(p.droppedSegments, id) {
 			return true
 		}
 	}
@@ -196,12 +198,12 @@ func (s *segments) Drop(ids ...uint32) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.newestPin.dropped = append(s.newestPin.dropped, ids...)
+	s.newestPin.droppedSegments = append(s.newestPin.droppedSegments, ids...)
 	s.newestPin.next = new(Pin)
 	s.newestPin = s.newestPin.next
 }
 
-// Keeps reports whether p prevents dropped segments from being deleted.
+// BlocksDeletion reports whether p prevents dropped segments from being deleted.
 func (s *segments) Keeps(p *Pin) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -224,7 +226,7 @@ func (s *segments) detachUnpinned() (ids []uint32, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for ; s.oldestPin.holders == 0 && s.oldestPin.next != nil; s.oldestPin = s.oldestPin.next {
-		ids = append(ids, s.oldestPin.dropped...)
+		ids = append(ids, s.oldestPin.droppedSegments...)
 	}
 	for _, id := range ids {
 		err = errors.Join(err, s.closeFile(s.byID[id]))
