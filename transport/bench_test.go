@@ -34,7 +34,7 @@ func connectedPair(b *testing.B, receivers [2]Receiver) (pair [2]*Transport) {
 				b.Error(err)
 			}
 		})
-		if err := t.Start(identity(uint64(i+1), 1, "x"), receivers[i], &fakeRPC{}); err != nil {
+		if err := t.Start(testIdentity(uint64(i+1), 1, "x"), receivers[i], &fakeRPC{}); err != nil {
 			b.Fatal(err)
 		}
 		pair[i] = t
@@ -47,12 +47,12 @@ func connectedPair(b *testing.B, receivers [2]Receiver) (pair [2]*Transport) {
 
 func BenchmarkOutboxAddAndTake(b *testing.B) {
 	o := connectedOutbox(Limits{})
-	e := message(typeAppend, 1, 1, 128)
+	e := newEnvelope(typeAppend, 1, 1, 128)
 	b.ReportAllocs()
 	for i := range b.N {
 		o.Add(e)
 		if i%64 == 63 {
-			o.TakeFrame(frameFillBytesMax)
+			o.TakeFrame(frameTargetBytes)
 		}
 	}
 }
@@ -99,10 +99,10 @@ func (r *echoReceiver) Gone(uint64) {}
 
 // BenchmarkRoundTrip measures the time to send one envelope and receive one in response.
 func BenchmarkRoundTrip(b *testing.B) {
-	sink, mirror := make(envelopeCounter, 1), &echoReceiver{e: message(typeAppendResponse, 1, 1, 0)}
+	sink, mirror := make(envelopeCounter, 1), &echoReceiver{e: newEnvelope(typeAppendResponse, 1, 1, 0)}
 	nodes := connectedPair(b, [2]Receiver{sink, mirror})
 	mirror.to = nodes[1]
-	e := message(typeAppend, 1, 1, 128)
+	e := newEnvelope(typeAppend, 1, 1, 128)
 	b.ReportAllocs()
 	b.ResetTimer()
 	for range b.N {

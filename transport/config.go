@@ -22,7 +22,7 @@ type Identity struct {
 	StoreID string
 	// Node is the node ID.
 	Node uint64
-	// Start holds the start number and the random boot ID of this run.
+	// Start holds the node's start count and the random boot ID of this run.
 	Start lineage.Start
 	// Version is the latest cluster version that this build supports.
 	Version uint32
@@ -39,9 +39,8 @@ type Receiver interface {
 	// Frame delivers a frame sent by node from. The receiver owns the frame afterwards. The frame's
 	// header has been validated, but the contents of its envelopes have not.
 	Frame(from uint64, f *raftv1.Frame)
-	// Lost reports the Raft groups for which an APPEND envelope to node was, or may have been,
-	// lost. A group is reported once per lost connection and once per burst of drops from a full
-	// queue (invariant 21).
+	// Lost reports the Raft groups for which an append message to node may have been lost. A group
+	// is reported once per lost connection, and once per burst of drops from a full queue.
 	Lost(node uint64, groups []uint64)
 	// Gone reports that the process of node has exited: its Exchange stream broke and its address
 	// refuses connections. Gone is called once per lost stream. It can be a false alarm if the node
@@ -60,14 +59,14 @@ type RPC interface {
 	InstallSnapshot(context.Context, *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error)
 }
 
-// Registered is a node's record in the cluster metadata: its latest start, without the earlier boot
-// IDs, and its store ID, which is empty if unknown.
+// RegisteredNode is a node's record in the cluster metadata: its latest start, without the earlier
+// boot IDs, and its store ID, which is empty if unknown.
 type Registered struct {
 	Start   lineage.Start
 	StoreID string
 }
 
-// KnownFunc looks up a node in the cluster metadata. It must not block.
+// NodeLookupFunc looks up a node in the cluster metadata. It must not block.
 type KnownFunc func(node uint64) (r Registered, ok bool)
 
 // Config holds the settings that a Transport needs before the node has an Identity.
@@ -77,12 +76,12 @@ type Config struct {
 	Listener net.Listener
 	// Probe returns the response to the Probe RPC. It is required and may be called before Start.
 	Probe func() *raftv1.ProbeResponse
-	// Known is called to validate each handshake. By default, a handshake is only compared with the
-	// earlier handshakes that this process has seen.
+	// LookupNode looks up a node in the cluster metadata, to validate its handshake. By default, a
+	// handshake is only compared with the earlier handshakes that this process has seen.
 	Known KnownFunc
-	// OldDisk is called when a peer that this node dialed reports that a disaster recovery excluded
-	// this node's data directory. This node must then stop and never start on that directory again.
-	// OldDisk must not block. By default the report is ignored.
+	// OnDiskExcluded is called when a peer that this node dialed reports that a disaster recovery
+	// excluded this node's data directory. This node must then stop and never start on that
+	// directory again. OnDiskExcluded must not block. By default the report is ignored.
 	OldDisk func(node uint64)
 	// TLS holds the certificates for inbound and outbound peer connections; nil means plaintext.
 	TLS *tlsfiles.Files
@@ -94,8 +93,8 @@ type Config struct {
 	Logger *slog.Logger
 	// EnvelopeBytesMax is the maximum size of one envelope (Raft message); the default is 16 MiB. A
 	// larger entry can never be replicated, so the limit must exceed both the largest entry and
-	// Raft's MaxSizePerMsg, plus overhead (invariant 2). It also determines FrameBytesMax, the
-	// largest gRPC message accepted.
+	// Raft's MaxSizePerMsg, plus overhead. It also determines FrameBytesMax, the largest gRPC
+	// message accepted.
 	EnvelopeBytesMax int
 	// QueueBytesMax limits the bytes queued for one peer; the default is 64 MiB. Appends above the
 	// limit are dropped and reported as lost. A larger queue survives longer stalls but uses more
@@ -122,7 +121,7 @@ type Config struct {
 
 // FrameBytesMax returns the size of the largest frame that this configuration sends or accepts.
 func (c *Config) FrameBytesMax() int {
-	return c.EnvelopeBytesMax + frameFillBytesMax + bulkEnvelopeBytesMin + frameOverheadBytes
+	return c.EnvelopeBytesMax + frameTargetBytes + bulkEnvelopeBytesMin + frameOverheadBytes
 }
 
 // Validate returns an error that lists every invalid field, or nil if there is none.

@@ -37,8 +37,8 @@ type Counters struct {
 	// use.
 	Shed guard.Counters
 
-	envelopesDropped, controlsDropped, reportsDropped [fateCount]atomic.Uint64
-	refused                                           [len(refusals)]atomic.Uint64
+	envelopesDropped, controlsDropped, reportsDropped [outcomeCount]atomic.Uint64
+	refused                                           [len(rejectionMappings)]atomic.Uint64
 }
 
 type namedCounter struct {
@@ -46,7 +46,7 @@ type namedCounter struct {
 	value      *atomic.Uint64
 }
 
-func (c *Counters) unlabeled() []namedCounter {
+func (c *Counters) unlabeledCounters() []namedCounter {
 	return []namedCounter{
 		{"transport_frames_sent_total", "Frames (batches of messages) sent to peers.", &c.FramesSent},
 		{"transport_frames_received_total", "Frames (batches of messages) received from peers.", &c.FramesReceived},
@@ -76,8 +76,9 @@ func (c *Counters) unlabeled() []namedCounter {
 	}
 }
 
-// inprocFaults returns the counters of injected faults, which only an Inproc network increments.
-func (c *Counters) inprocFaults() []namedCounter {
+// inprocFaultCounters returns the counters of injected faults, which only an Inproc network
+// increments.
+func (c *Counters) inprocFaultCounters() []namedCounter {
 	return []namedCounter{
 		{"transport_inproc_chunks_spoilt_total", "Snapshot chunks in which the in-process test network flipped a bit.", &c.SnapshotChunksSpoilt},
 		{"transport_inproc_chunks_lost_total", "Snapshot chunks and their responses that were lost when the in-process test network interrupted a transfer.", &c.SnapshotChunksLost},
@@ -91,27 +92,27 @@ func (c *Counters) inprocFaults() []namedCounter {
 
 // EachFault calls f for each counter of the faults that an Inproc network injects.
 func (c *Counters) EachFault(f func(name, label, value, help string, v uint64)) {
-	for _, n := range c.inprocFaults() {
+	for _, n := range c.inprocFaultCounters() {
 		f(n.name, "", "", n.help, n.value.Load())
 	}
 }
 
 // Each calls f for every counter. For a counter without a label, label and value are empty.
 func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
-	for _, n := range c.unlabeled() {
+	for _, n := range c.unlabeledCounters() {
 		f(n.name, "", "", n.help, n.value.Load())
 	}
-	for fate := NotConnected; fate < fateCount; fate++ {
+	for fate := NotConnected; fate < outcomeCount; fate++ {
 		f("transport_envelopes_dropped_total", "reason", fate.String(), "Raft messages and heartbeats dropped before they were sent.", c.envelopesDropped[fate].Load())
 	}
-	for fate := NotConnected; fate < fateCount; fate++ {
+	for fate := NotConnected; fate < outcomeCount; fate++ {
 		f("transport_controls_dropped_total", "reason", fate.String(), "Control messages (non-Raft messages between nodes) that this node dropped instead of sending.", c.controlsDropped[fate].Load())
 	}
-	for fate := NotConnected; fate < fateCount; fate++ {
+	for fate := NotConnected; fate < outcomeCount; fate++ {
 		f("transport_reports_dropped_total", "reason", fate.String(), "Periodic node status reports to the metadata leader that this node dropped instead of sending.", c.reportsDropped[fate].Load())
 	}
-	for i := range refusals {
-		f("transport_refused_total", "reason", refusals[i].reason, "Handshakes, message batches and RPCs from other nodes that this node rejected.", c.refused[i].Load())
+	for i := range rejectionMappings {
+		f("transport_refused_total", "reason", rejectionMappings[i].reason, "Handshakes, message batches and RPCs from other nodes that this node rejected.", c.refused[i].Load())
 	}
 	c.Shed.Each("transport", f)
 }
@@ -126,14 +127,14 @@ func (c *Counters) EnvelopesDropped(f Fate) uint64 { return c.envelopesDropped[f
 
 // Refused returns the number of handshakes, frames and unary calls rejected with err.
 func (c *Counters) Refused(err error) uint64 {
-	if i := refusalIndex(err); i >= 0 {
+	if i := rejectionIndex(err); i >= 0 {
 		return c.refused[i].Load()
 	}
 	return 0
 }
 
 func (c *Counters) countRefusal(err error) {
-	if i := refusalIndex(err); i >= 0 {
+	if i := rejectionIndex(err); i >= 0 {
 		c.refused[i].Add(1)
 	}
 }

@@ -19,7 +19,7 @@
 // of frames, and need not agree on which of them dials.
 //
 //	Send -> queue (Outbox) -> peer.run: connect, handshake, send frames; back off on failure
-//	Exchange -> inbound.serve: handshake -> inbound.read: pass each frame to Receiver.Frame
+//	Exchange -> inboundStream.serve: handshake -> inboundStream.read -> Receiver.Frame
 //
 // The first envelope after a flush wakes the sender goroutine, which yields once so that other
 // runnable goroutines can add their envelopes. Envelopes that arrive while it marshals and writes
@@ -40,7 +40,7 @@
 //	Listen               Transport.serve, and gRPC's own      Close
 //	SetPeers, Start      peer.run, one per peer               SetPeers removes the peer, or Close
 //	outbound Exchange    peer.readResponses                   the stream ends
-//	inbound Exchange     handshake reader, then inbound.read  the stream ends
+//	inbound Exchange     handshake reader, then frame reader  the stream ends
 //	SendSnapshot         outgoingSnapshot.run                 the transfer ends, or Close
 //	inbound snapshot     receiveChunks                        shortly after the call returns
 //

@@ -48,15 +48,16 @@ var (
 // ErrConfig is wrapped by the error for an invalid Config, which lists every invalid field.
 var ErrConfig = errors.New("invalid transport configuration")
 
-// refusal maps an error to its gRPC status code and its metric label.
-type refusal struct {
+// rejectionMapping maps an error to its gRPC status code and its metric label.
+type rejectionMapping struct {
 	err    error
 	code   codes.Code
 	reason string
 }
 
-// refusals is the only mapping from this package's errors to gRPC codes. The first match wins.
-var refusals = [...]refusal{
+// rejectionMappings is the only mapping from this package's errors to gRPC codes. The first match
+// wins.
+var rejectionMappings = [...]rejectionMapping{
 	{ErrMalformed, codes.InvalidArgument, "malformed"},
 	{ErrWrongCluster, codes.FailedPrecondition, "wrong_cluster"},
 	{ErrWrongNode, codes.FailedPrecondition, "wrong_node"},
@@ -78,10 +79,10 @@ var refusals = [...]refusal{
 	{ErrClosed, codes.Unavailable, "closed"},
 }
 
-// refusalIndex returns the index of err in refusals, or -1.
-func refusalIndex(err error) int {
-	for i := range refusals {
-		if errors.Is(err, refusals[i].err) {
+// rejectionIndex returns the index of err in refusals, or -1.
+func rejectionIndex(err error) int {
+	for i := range rejectionMappings {
+		if errors.Is(err, rejectionMappings[i].err) {
 			return i
 		}
 	}
@@ -94,8 +95,8 @@ func toStatus(err error) error {
 	if err == nil {
 		return nil
 	}
-	if i := refusalIndex(err); i >= 0 {
-		return status.Error(refusals[i].code, err.Error())
+	if i := rejectionIndex(err); i >= 0 {
+		return status.Error(rejectionMappings[i].code, err.Error())
 	}
 	return err
 }

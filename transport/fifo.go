@@ -3,9 +3,9 @@ package transport
 // fifo is a first-in, first-out queue. Each item has a fixed sequence number, counted from the
 // first item ever pushed.
 type fifo[T any] struct {
-	items  []T
-	head   int
-	popped uint64
+	items       []T
+	head        int
+	poppedCount uint64
 }
 
 func (q *fifo[T]) len() int { return len(q.items) - q.head }
@@ -13,11 +13,11 @@ func (q *fifo[T]) len() int { return len(q.items) - q.head }
 // push appends v and returns its sequence number.
 func (q *fifo[T]) push(v T) uint64 {
 	q.items = append(q.items, v)
-	return q.popped + uint64(q.len()) - 1
+	return q.poppedCount + uint64(q.len()) - 1
 }
 
 // at returns the item with the given sequence number, which must still be in the queue.
-func (q *fifo[T]) at(number uint64) *T { return &q.items[q.head+int(number-q.popped)] }
+func (q *fifo[T]) at(number uint64) *T { return &q.items[q.head+int(number-q.poppedCount)] }
 
 // front returns the oldest item. The queue must not be empty.
 func (q *fifo[T]) front() *T { return &q.items[q.head] }
@@ -27,7 +27,7 @@ func (q *fifo[T]) pop() T {
 	v := q.items[q.head]
 	q.items[q.head] = zero
 	q.head++
-	q.popped++
+	q.poppedCount++
 	q.compact()
 	return v
 }

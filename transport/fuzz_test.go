@@ -29,12 +29,12 @@ func frameRequest(f *raftv1.Frame) *raftv1.ExchangeRequest {
 
 // sampleFrame returns a frame with a header, heartbeats, envelopes, controls and trace contexts.
 func sampleFrame() *raftv1.Frame {
-	e, from := message(typeAppend, 7, 9, 20), identity(2, 5, "b")
+	e, from := newEnvelope(typeAppend, 7, 9, 20), testIdentity(2, 5, "b")
 	e.Snapshot = &raftv1.SnapshotMetadata{Index: 3, Term: 2, ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 1 << 60}}}
 	return &raftv1.Frame{
 		Header:     from.header(),
 		Heartbeats: []*raftv1.GroupHeartbeat{{GroupId: 7, FromReplica: 1, ToReplica: 2, Term: 3, Commit: 4, Context: []byte("12345678")}},
-		Envelopes:  []*raftv1.Envelope{e, heartbeat(8, 5, ""), heartbeat(8, 6, "12345678"), message(typeVote, 8, 9, 0), message(typeAppend, 7, 10, 3000)},
+		Envelopes:  []*raftv1.Envelope{e, newHeartbeat(8, 5, ""), newHeartbeat(8, 6, "12345678"), newEnvelope(typeVote, 8, 9, 0), newEnvelope(typeAppend, 7, 10, 3000)},
 		Controls:   []*raftv1.Control{{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 9}, {Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: 7, ReplicaId: 2}},
 		Traces:     []*raftv1.TraceContext{{GroupId: 7, Index: 10, Traceparent: "00-1-2-01"}},
 	}
@@ -44,15 +44,15 @@ func sampleFrame() *raftv1.Frame {
 // a short error that maps to a gRPC code. An accepted handshake must be recorded unchanged and
 // accepted a second time.
 func FuzzExchange(f *testing.F) {
-	good := handshakeFrom(identity(2, 5, "b"), nil)
+	good := handshakeFrom(testIdentity(2, 5, "b"), nil)
 	f.Add(mustMarshal(f, handshakeRequest(good)), mustMarshal(f, frameRequest(sampleFrame())))
-	f.Add(mustMarshal(f, handshakeRequest(handshakeFrom(identity(3, 9, "b"), nil))), mustMarshal(f, handshakeRequest(good)))
+	f.Add(mustMarshal(f, handshakeRequest(handshakeFrom(testIdentity(3, 9, "b"), nil))), mustMarshal(f, handshakeRequest(good)))
 	for _, c := range refusedHandshakes {
 		f.Add(mustMarshal(f, handshakeRequest(c.h)), []byte{})
 	}
 	f.Fuzz(func(t *testing.T, first, next []byte) {
-		s := newIncarnationTracker(identity(1, 1, "a"), node3Registered, node2HasAddress)
-		if err := s.admit(good); err != nil {
+		s := newIncarnationTracker(testIdentity(1, 1, "a"), node3Registered, node2HasAddress)
+		if err := s.admitHandshake(good); err != nil {
 			t.Fatal(err)
 		}
 		decodetest.Bounded(t, len(first)+len(next), decodetest.PerByte, func() {
@@ -61,18 +61,18 @@ func FuzzExchange(f *testing.F) {
 				return
 			}
 			h, frame := opened.GetHandshake(), followed.GetFrame()
-			x := &inbound{header: h.GetHeader()}
+			x := &inboundStream{header: h.GetHeader()}
 			wantRefusal(t, x.checkFrame(frame))
 			new(Counters).countReceived(frame)
 			wantRefusal(t, s.checkHeader(frame.GetHeader()))
-			err := s.admit(h)
+			err := s.admitHandshake(h)
 			if wantRefusal(t, err); err != nil {
 				return
 			}
-			if seen := s.seen[h.GetHeader().GetFromNode()]; !seen.matches(h.GetHeader()) || seen.store != h.GetStoreId() {
+			if seen := s.lastIncarnations[h.GetHeader().GetFromNode()]; !seen.matches(h.GetHeader()) || seen.storeID != h.GetStoreId() {
 				t.Errorf("%v is remembered as %+v", h, seen)
 			}
-			if err := s.admit(h); err != nil {
+			if err := s.admitHandshake(h); err != nil {
 				t.Errorf("the same again: %v", err)
 			}
 			wantRefusal(t, s.checkHeader(frame.GetHeader()))
@@ -84,7 +84,7 @@ const refusalBytesMax = 512
 
 func wantRefusal(t *testing.T, err error) {
 	t.Helper()
-	if err != nil && (refusalIndex(err) < 0 || len(err.Error()) > refusalBytesMax) {
+	if err != nil && (rejectionIndex(err) < 0 || len(err.Error()) > refusalBytesMax) {
 		t.Errorf("refused with %d bytes: %.100v", len(err.Error()), err)
 	}
 }
@@ -95,7 +95,7 @@ func wantRefusal(t *testing.T, err error) {
 func FuzzOutbox(f *testing.F) {
 	f.Add(mustMarshal(f, sampleFrame()), uint16(1000))
 	f.Add(mustMarshal(f, sampleFrame()), uint16(0))
-	f.Add(mustMarshal(f, &raftv1.Frame{Envelopes: []*raftv1.Envelope{message(typeAppend, 7, 1, 5000), message(typeAppend, 7, 2, 9000), {}}}), uint16(1))
+	f.Add(mustMarshal(f, &raftv1.Frame{Envelopes: []*raftv1.Envelope{newEnvelope(typeAppend, 7, 1, 5000), newEnvelope(typeAppend, 7, 2, 9000), {}}}), uint16(1))
 	f.Fuzz(func(t *testing.T, data []byte, fill uint16) {
 		var sent raftv1.Frame
 		if (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, &sent) != nil {
@@ -112,15 +112,15 @@ func FuzzOutbox(f *testing.F) {
 			}
 		}
 		for _, c := range sent.GetControls() {
-			if fate := o.AddControl(c); fate.Dropped() && len(sent.GetControls()) <= controlsMax {
+			if fate := o.AddControl(c); fate.Dropped() && len(sent.GetControls()) <= queuedControlsMax {
 				t.Errorf("a control was dropped: %v", fate)
 			}
 		}
 		for o.Waiting() {
-			before := o.bytes
+			before := o.queuedBytes
 			frame := o.TakeFrame(int(fill))
-			if got := proto.Size(frame); got > before-o.bytes {
-				t.Fatalf("a frame of %d bytes, %d were released", got, before-o.bytes)
+			if got := proto.Size(frame); got > before-o.queuedBytes {
+				t.Fatalf("a frame of %d bytes, %d were released", got, before-o.queuedBytes)
 			}
 			for _, e := range frame.GetEnvelopes() {
 				waiting := byGroup[e.GetGroupId()]
@@ -135,8 +135,8 @@ func FuzzOutbox(f *testing.F) {
 				t.Errorf("group %d: %v never left", group, left)
 			}
 		}
-		if o.bytes != 0 || len(o.bulkGroups) != 0 {
-			t.Errorf("empty, and %d bytes of %v wait", o.bytes, o.bulkGroups)
+		if o.queuedBytes != 0 || len(o.bulkCountByGroup) != 0 {
+			t.Errorf("empty, and %d bytes of %v wait", o.queuedBytes, o.bulkCountByGroup)
 		}
 	})
 }

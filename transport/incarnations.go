@@ -21,43 +21,44 @@ import (
 // about to join. A limited number of unknown peers are recorded, and only while they are connected,
 // so they cannot lock out other nodes.
 type incarnationTracker struct {
-	self  Identity
-	known KnownFunc
+	self       Identity
+	lookupNode KnownFunc
 	// hasAddress reports whether the node's address is known. Such a node is a peer even if it is
 	// not in the metadata yet.
 	hasAddress func(node uint64) bool
 
-	mu   sync.Mutex
-	seen map[uint64]incarnation
+	mu               sync.Mutex
+	lastIncarnations map[uint64]incarnation
 }
 
 type incarnation struct {
-	start lineage.Start
-	store string
+	start   lineage.Start
+	storeID string
 }
 
 func newIncarnationTracker(self Identity, known KnownFunc, expected func(uint64) bool) *incarnationTracker {
-	return &incarnationTracker{self: self, known: known, hasAddress: expected, seen: make(map[uint64]incarnation)}
+	return &incarnationTracker{self: self, lookupNode: known, hasAddress: expected, lastIncarnations: make(map[uint64]incarnation)}
 }
 
 func (s *incarnationTracker) isUnknown(node uint64) bool {
-	_, registered := s.known(node)
+	_, registered := s.lookupNode(node)
 	return !registered && !s.hasAddress(node)
 }
 
-// evictIfUnknown discards the recorded incarnation of an unknown peer. The records of other nodes
-// must stay, because they are needed to detect an outdated data directory (invariant 19).
+// evictIfUnknown discards the recorded incarnation (process run) of a peer that has no known
+// address and is not in the cluster metadata. The records of other nodes must stay, because they
+// are needed to detect an outdated data directory.
 func (s *incarnationTracker) evictIfUnknown(node uint64) {
 	if !s.isUnknown(node) {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.seen, node)
+	delete(s.lastIncarnations, node)
 }
 
-// admit validates a handshake and records its incarnation.
-func (s *incarnationTracker) admit(h *raftv1.Handshake) error {
+// admitHandshake validates a handshake and records its incarnation.
+func (s *incarnationTracker) admitHandshake(h *raftv1.Handshake) error {
 	if err := s.checkHandshake(h); err != nil {
 		return err
 	}
@@ -69,19 +70,19 @@ func (s *incarnationTracker) admit(h *raftv1.Handshake) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	seen, ok := s.seen[node]
-	if !ok && len(s.seen) >= trackedNodesMax && s.isUnknown(node) {
+	seen, ok := s.lastIncarnations[node]
+	if !ok && len(s.lastIncarnations) >= trackedNodesMax && s.isUnknown(node) {
 		return fmt.Errorf("%w: the limit is %d nodes", ErrTooManyNodes, trackedNodesMax)
 	}
-	// The metadata takes precedence over earlier handshakes: a registered store or start replaces
-	// one that only connected first.
-	if ok && registered != registeredStart && !(registered == registeredStore && seen.store != claim.store) {
-		if err := checkSeen(node, seen, claim); err != nil {
+	// Compare the claim with the node's earlier handshake, unless the cluster metadata confirms the
+	// claim. A store or start registered in the metadata overrides one that merely connected first.
+	if ok && registered != matchesStoreAndStart && !(registered == matchesStoreID && seen.storeID != claim.storeID) {
+		if err := checkAgainstLastSeen(node, seen, claim); err != nil {
 			return err
 		}
 	}
 	claim.start.Earlier = nil // only needed for validation
-	s.seen[node] = claim
+	s.lastIncarnations[node] = claim
 	return nil
 }
 
@@ -96,12 +97,12 @@ func (s *incarnationTracker) checkHeader(h *raftv1.Header) error {
 		return err
 	}
 	s.mu.Lock()
-	seen, ok := s.seen[node]
+	seen, ok := s.lastIncarnations[node]
 	s.mu.Unlock()
-	if !ok || registered == registeredStart {
+	if !ok || registered == matchesStoreAndStart {
 		return nil
 	}
-	return checkSeen(node, seen, claim)
+	return checkAgainstLastSeen(node, seen, claim)
 }
 
 func (s *incarnationTracker) checkHandshake(h *raftv1.Handshake) error {
@@ -141,8 +142,8 @@ func (s *incarnationTracker) checkSender(h *raftv1.Header) error {
 	return s.self.checkRecovery(h.GetFromNode(), h.GetRecovery())
 }
 
-// checkRecovery rejects a node whose recovery number differs from this node's. One of the two has a
-// data directory that a disaster recovery excluded from the cluster (invariant 36).
+// checkRecovery rejects a node whose number of disaster recoveries differs from this node's. In
+// that case a disaster recovery excluded the data directory of one of the two nodes.
 func (id *Identity) checkRecovery(node, recovery uint64) error {
 	switch {
 	case recovery < id.Recovery:
@@ -153,45 +154,46 @@ func (id *Identity) checkRecovery(node, recovery uint64) error {
 	return nil
 }
 
-// registration describes how much of a claimed incarnation matches the cluster metadata.
-type registration int
+// metadataMatch describes how much of a claimed incarnation matches the cluster metadata.
+type metadataMatch int
 
 const (
-	registeredNothing registration = iota
-	registeredStore                // the store matches; the registered start, if any, is older
-	registeredStart                // both the store and the start match
+	matchesNothing metadataMatch = iota
+	// The store ID matches; the registered start, if any, is older.
+	matchesStoreID
+	matchesStoreAndStart // the store ID, start count and boot ID all match
 )
 
 // checkRegistered validates a claimed incarnation against the cluster metadata, and returns how
 // much of it matches.
-func (s *incarnationTracker) checkRegistered(node uint64, claim incarnation) (registration, error) {
-	r, ok := s.known(node)
+func (s *incarnationTracker) checkRegistered(node uint64, claim incarnation) (metadataMatch, error) {
+	r, ok := s.lookupNode(node)
 	switch {
 	case !ok:
-		return registeredNothing, nil
-	case r.StoreID != "" && claim.store != "" && claim.store != r.StoreID:
-		return registeredNothing, fmt.Errorf("%w: node %d is registered with data directory ID %s, but sent ID %.40q", ErrWrongStore, node, r.StoreID, claim.store)
+		return matchesNothing, nil
+	case r.StoreID != "" && claim.storeID != "" && claim.storeID != r.StoreID:
+		return matchesNothing, fmt.Errorf("%w: node %d is registered with data directory ID %s, but sent ID %.40q", ErrWrongStore, node, r.StoreID, claim.storeID)
 	case claim.start.Number < r.Start.Number:
-		return registeredNothing, fmt.Errorf("%w: according to the cluster metadata, node %d has been started %d times, but its data directory records only %d starts", ErrOldIncarnation, node, r.Start.Number, claim.start.Number)
-	case claim.store != "" && !claim.start.Follows(r.Start), claim.start.ForkedFrom(r.Start):
-		return registeredNothing, copiedStoreError(node, r.Start, claim.start)
+		return matchesNothing, fmt.Errorf("%w: according to the cluster metadata, node %d has been started %d times, but its data directory records only %d starts", ErrOldIncarnation, node, r.Start.Number, claim.start.Number)
+	case claim.storeID != "" && !claim.start.Follows(r.Start), claim.start.ForkedFrom(r.Start):
+		return matchesNothing, copiedStoreError(node, r.Start, claim.start)
 	case r.StoreID == "":
-		return registeredNothing, nil
+		return matchesNothing, nil
 	// The boot IDs are equal here, because a different one was rejected above as a copy.
 	case len(r.Start.ID) > 0 && claim.start.Number == r.Start.Number:
-		return registeredStart, nil
+		return matchesStoreAndStart, nil
 	}
-	return registeredStore, nil
+	return matchesStoreID, nil
 }
 
 func copiedStoreError(node uint64, known, claim lineage.Start) error {
 	return fmt.Errorf("%w: node %d has also run from another copy of this data directory (the other copy was started %d times, this copy %d times)", ErrCopiedStore, node, known.Number, claim.Number)
 }
 
-func checkSeen(node uint64, seen, claim incarnation) error {
+func checkAgainstLastSeen(node uint64, seen, claim incarnation) error {
 	switch {
-	case claim.store != "" && claim.store != seen.store:
-		return fmt.Errorf("%w: the data directory ID of node %d changed from %s to %.40q", ErrWrongStore, node, seen.store, claim.store)
+	case claim.storeID != "" && claim.storeID != seen.storeID:
+		return fmt.Errorf("%w: the data directory ID of node %d changed from %s to %.40q", ErrWrongStore, node, seen.storeID, claim.storeID)
 	case claim.start.Number < seen.start.Number:
 		return fmt.Errorf("%w: node %d previously reported %d starts, but its data directory now records only %d", ErrOldIncarnation, node, seen.start.Number, claim.start.Number)
 	case claim.start.ForkedFrom(seen.start):

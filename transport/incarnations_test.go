@@ -31,41 +31,41 @@ var refusedHandshakes = []struct {
 }{
 	{"no handshake", nil, ErrMalformed},
 	{"no header", &raftv1.Handshake{StoreId: "s", ToNode: 1}, ErrMalformed},
-	{"another cluster", handshakeFrom(identity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.ClusterId = "cluster-b" }), ErrWrongCluster},
-	{"a later recovery", handshakeFrom(identity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.Recovery = 1 }), ErrLaterRecovery},
-	{"no node", handshakeFrom(identity(0, 5, "b"), nil), ErrMalformed},
-	{"this very node", handshakeFrom(identity(1, 5, "b"), nil), ErrWrongNode},
-	{"meant for another node", handshakeFrom(identity(2, 5, "b"), func(h *raftv1.Handshake) { h.ToNode = 4 }), ErrWrongNode},
-	{"no start number", handshakeFrom(identity(2, 0, "b"), nil), ErrMalformed},
-	{"short boot id", handshakeFrom(identity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.BootId = []byte("b") }), ErrMalformed},
-	{"no store", handshakeFrom(identity(2, 5, "b"), func(h *raftv1.Handshake) { h.StoreId = "" }), ErrMalformed},
-	{"a store id of many bytes", handshakeFrom(identity(2, 6, "c"), func(h *raftv1.Handshake) { h.StoreId = strings.Repeat("s", handshakeBytesMax) }), ErrMalformed},
-	{"many bytes of unknown fields", handshakeFrom(identity(2, 6, "c"), func(h *raftv1.Handshake) {
+	{"another cluster", handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.ClusterId = "cluster-b" }), ErrWrongCluster},
+	{"a later recovery", handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.Recovery = 1 }), ErrLaterRecovery},
+	{"no node", handshakeFrom(testIdentity(0, 5, "b"), nil), ErrMalformed},
+	{"this very node", handshakeFrom(testIdentity(1, 5, "b"), nil), ErrWrongNode},
+	{"meant for another node", handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.ToNode = 4 }), ErrWrongNode},
+	{"no start number", handshakeFrom(testIdentity(2, 0, "b"), nil), ErrMalformed},
+	{"short boot id", handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.BootId = []byte("b") }), ErrMalformed},
+	{"no store", handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.StoreId = "" }), ErrMalformed},
+	{"a store id of many bytes", handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) { h.StoreId = strings.Repeat("s", handshakeBytesMax) }), ErrMalformed},
+	{"many bytes of unknown fields", handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) {
 		h.Header.ProtoReflect().SetUnknown(protowire.AppendBytes(protowire.AppendTag(nil, 99, protowire.BytesType), make([]byte, handshakeBytesMax)))
 	}), ErrMalformed},
-	{"another store than seen", handshakeFrom(identity(2, 6, "c"), func(h *raftv1.Handshake) { h.StoreId = "wiped" }), ErrWrongStore},
-	{"lower start than seen", handshakeFrom(identity(2, 4, "a"), nil), ErrOldIncarnation},
-	{"equal start with another boot id", handshakeFrom(identity(2, 5, "c"), nil), ErrCopiedStore},
-	{"a later start that does not come from the one seen", withEarlierBoots(handshakeFrom(identity(2, 6, "c"), nil), "x"), ErrCopiedStore},
-	{"two starts later", withEarlierBoots(handshakeFrom(identity(2, 7, "d"), nil), "c", "x"), ErrCopiedStore},
-	{"an earlier boot id that is short", handshakeFrom(identity(2, 6, "c"), func(h *raftv1.Handshake) { h.EarlierBootIds = [][]byte{[]byte("b")} }), ErrMalformed},
-	{"many earlier boot ids", handshakeFrom(identity(2, 99, "c"), func(h *raftv1.Handshake) {
+	{"another store than seen", handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) { h.StoreId = "wiped" }), ErrWrongStore},
+	{"lower start than seen", handshakeFrom(testIdentity(2, 4, "a"), nil), ErrOldIncarnation},
+	{"equal start with another boot id", handshakeFrom(testIdentity(2, 5, "c"), nil), ErrCopiedStore},
+	{"a later start that does not come from the one seen", withEarlierBoots(handshakeFrom(testIdentity(2, 6, "c"), nil), "x"), ErrCopiedStore},
+	{"two starts later", withEarlierBoots(handshakeFrom(testIdentity(2, 7, "d"), nil), "c", "x"), ErrCopiedStore},
+	{"an earlier boot id that is short", handshakeFrom(testIdentity(2, 6, "c"), func(h *raftv1.Handshake) { h.EarlierBootIds = [][]byte{[]byte("b")} }), ErrMalformed},
+	{"many earlier boot ids", handshakeFrom(testIdentity(2, 99, "c"), func(h *raftv1.Handshake) {
 		h.EarlierBootIds = slices.Repeat([][]byte{h.GetHeader().GetBootId()}, lineage.EarlierMax+1)
 	}), ErrMalformed},
-	{"the start registered with another boot id", handshakeFrom(identity(3, 8, "c"), nil), ErrCopiedStore},
-	{"a later start that does not come from the one registered", withEarlierBoots(handshakeFrom(identity(3, 10, "d"), nil), "c", "x"), ErrCopiedStore},
-	{"another store than registered", handshakeFrom(identity(3, 9, "b"), func(h *raftv1.Handshake) { h.StoreId = "wiped" }), ErrWrongStore},
-	{"lower start than registered", handshakeFrom(identity(3, 7, "b"), nil), ErrOldIncarnation},
+	{"the start registered with another boot id", handshakeFrom(testIdentity(3, 8, "c"), nil), ErrCopiedStore},
+	{"a later start that does not come from the one registered", withEarlierBoots(handshakeFrom(testIdentity(3, 10, "d"), nil), "c", "x"), ErrCopiedStore},
+	{"another store than registered", handshakeFrom(testIdentity(3, 9, "b"), func(h *raftv1.Handshake) { h.StoreId = "wiped" }), ErrWrongStore},
+	{"lower start than registered", handshakeFrom(testIdentity(3, 7, "b"), nil), ErrOldIncarnation},
 }
 
 func node3Registered(node uint64) (Registered, bool) {
-	return Registered{identity(3, 8, "b").Start, "store-3"}, node == 3
+	return Registered{testIdentity(3, 8, "b").Start, "store-3"}, node == 3
 }
 
 // withEarlierBoots adds the boot IDs of earlier starts to h, the latest first.
 func withEarlierBoots(h *raftv1.Handshake, boots ...string) *raftv1.Handshake {
 	for _, boot := range boots {
-		h.EarlierBootIds = append(h.EarlierBootIds, identity(0, 0, boot).Start.ID)
+		h.EarlierBootIds = append(h.EarlierBootIds, testIdentity(0, 0, boot).Start.ID)
 	}
 	return h
 }
@@ -73,86 +73,86 @@ func withEarlierBoots(h *raftv1.Handshake, boots ...string) *raftv1.Handshake {
 func node2HasAddress(node uint64) bool { return node == 2 }
 
 func TestHandshakeValidation(t *testing.T) {
-	s := newIncarnationTracker(identity(1, 1, "a"), node3Registered, node2HasAddress)
-	if err := s.admit(handshakeFrom(identity(2, 5, "b"), nil)); err != nil {
+	s := newIncarnationTracker(testIdentity(1, 1, "a"), node3Registered, node2HasAddress)
+	if err := s.admitHandshake(handshakeFrom(testIdentity(2, 5, "b"), nil)); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range refusedHandshakes {
 		t.Run(c.name, func(t *testing.T) {
-			if err := s.admit(c.h); !errors.Is(err, c.want) {
+			if err := s.admitHandshake(c.h); !errors.Is(err, c.want) {
 				t.Errorf("got %v, want %v", err, c.want)
 			}
 		})
 	}
 	for _, h := range []*raftv1.Handshake{
-		handshakeFrom(identity(2, 5, "b"), nil), withEarlierBoots(handshakeFrom(identity(2, 6, "c"), nil), "b", "a"), handshakeFrom(identity(3, 8, "b"), nil),
-		withEarlierBoots(handshakeFrom(identity(3, 10, "d"), nil), "c", "b"),
-		handshakeFrom(identity(2, 7, "x"), nil), // lists no earlier boot IDs
+		handshakeFrom(testIdentity(2, 5, "b"), nil), withEarlierBoots(handshakeFrom(testIdentity(2, 6, "c"), nil), "b", "a"), handshakeFrom(testIdentity(3, 8, "b"), nil),
+		withEarlierBoots(handshakeFrom(testIdentity(3, 10, "d"), nil), "c", "b"),
+		handshakeFrom(testIdentity(2, 7, "x"), nil), // lists no earlier boot IDs
 	} {
-		if err := s.admit(h); err != nil {
+		if err := s.admitHandshake(h); err != nil {
 			t.Errorf("%v: %v", h, err)
 		}
 	}
-	if err := s.admit(handshakeFrom(identity(2, 5, "b"), nil)); !errors.Is(err, ErrOldIncarnation) {
+	if err := s.admitHandshake(handshakeFrom(testIdentity(2, 5, "b"), nil)); !errors.Is(err, ErrOldIncarnation) {
 		t.Errorf("after start 7, start 5 got %v", err)
 	}
 }
 
-func TestHandshakePrefersRegisteredStart(t *testing.T) {
-	real := withEarlierBoots(handshakeFrom(identity(2, 8, "e"), nil), "d", "c", "b")
-	known := Registered{identity(2, 5, "b").Start, "store-2"}
-	s := newIncarnationTracker(identity(1, 1, "a"), func(uint64) (Registered, bool) { return known, true }, node2HasAddress)
+func TestHandshakePrefersBootIDInMetadata(t *testing.T) {
+	real := withEarlierBoots(handshakeFrom(testIdentity(2, 8, "e"), nil), "d", "c", "b")
+	known := Registered{testIdentity(2, 5, "b").Start, "store-2"}
+	s := newIncarnationTracker(testIdentity(1, 1, "a"), func(uint64) (Registered, bool) { return known, true }, node2HasAddress)
 	// This is an impostor that knows the real node's earlier boot IDs.
-	if err := s.admit(withEarlierBoots(handshakeFrom(identity(2, 7, "x"), nil), "c", "b")); err != nil {
+	if err := s.admitHandshake(withEarlierBoots(handshakeFrom(testIdentity(2, 7, "x"), nil), "c", "b")); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.admit(real); !errors.Is(err, ErrCopiedStore) {
+	if err := s.admitHandshake(real); !errors.Is(err, ErrCopiedStore) {
 		t.Fatalf("before it is registered: %v", err)
 	}
 	if err := s.checkHeader(identityHeader(2, 6, "c")); !errors.Is(err, ErrOldIncarnation) {
 		t.Fatalf("a unary call: %v", err)
 	}
-	known = Registered{identity(2, 8, "e").Start, "store-2"}
-	if err := errors.Join(s.checkHeader(identityHeader(2, 8, "e")), s.admit(real)); err != nil {
+	known = Registered{testIdentity(2, 8, "e").Start, "store-2"}
+	if err := errors.Join(s.checkHeader(identityHeader(2, 8, "e")), s.admitHandshake(real)); err != nil {
 		t.Errorf("when it is registered: %v", err)
 	}
-	if err := s.admit(handshakeFrom(identity(2, 9, "x"), nil)); !errors.Is(err, ErrCopiedStore) {
+	if err := s.admitHandshake(handshakeFrom(testIdentity(2, 9, "x"), nil)); !errors.Is(err, ErrCopiedStore) {
 		t.Errorf("a start whose history lacks the registered start: got %v, want ErrCopiedStore", err)
 	}
 }
 
 func identityHeader(node, start uint64, boot string) *raftv1.Header {
-	id := identity(node, start, boot)
+	id := testIdentity(node, start, boot)
 	return id.header()
 }
 
-func TestHandshakePrefersRegisteredStore(t *testing.T) {
+func TestHandshakePrefersStoreIDInMetadata(t *testing.T) {
 	registered := false
-	s := newIncarnationTracker(identity(1, 1, "a"), func(uint64) (Registered, bool) { return Registered{lineage.Start{Number: 1}, "store-2"}, registered }, node2HasAddress)
-	impostor := handshakeFrom(identity(2, 99, "x"), func(h *raftv1.Handshake) { h.StoreId = "elsewhere" })
-	if err := s.admit(impostor); err != nil {
+	s := newIncarnationTracker(testIdentity(1, 1, "a"), func(uint64) (Registered, bool) { return Registered{lineage.Start{Number: 1}, "store-2"}, registered }, node2HasAddress)
+	impostor := handshakeFrom(testIdentity(2, 99, "x"), func(h *raftv1.Handshake) { h.StoreId = "elsewhere" })
+	if err := s.admitHandshake(impostor); err != nil {
 		t.Fatal(err)
 	}
-	real := handshakeFrom(identity(2, 3, "b"), nil)
-	if err := s.admit(real); !errors.Is(err, ErrWrongStore) {
+	real := handshakeFrom(testIdentity(2, 3, "b"), nil)
+	if err := s.admitHandshake(real); !errors.Is(err, ErrWrongStore) {
 		t.Fatalf("before registration: %v", err)
 	}
 	registered = true
-	if err := s.admit(real); err != nil {
+	if err := s.admitHandshake(real); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.admit(impostor); !errors.Is(err, ErrWrongStore) {
+	if err := s.admitHandshake(impostor); !errors.Is(err, ErrWrongStore) {
 		t.Fatalf("the impostor: %v", err)
 	}
 }
 
 func TestUnaryHeaderIsValidatedNotRecorded(t *testing.T) {
-	s := newIncarnationTracker(identity(1, 1, "a"), node3Registered, node2HasAddress)
+	s := newIncarnationTracker(testIdentity(1, 1, "a"), node3Registered, node2HasAddress)
 	header := identityHeader
 	if err := s.checkHeader(header(2, 50, "x")); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.admit(handshakeFrom(identity(2, 5, "b"), nil)); err != nil {
+	if err := s.admitHandshake(handshakeFrom(testIdentity(2, 5, "b"), nil)); err != nil {
 		t.Fatalf("a unary call locked the node out: %v", err)
 	}
 	for _, c := range []struct {
@@ -173,17 +173,17 @@ func TestUnaryHeaderIsValidatedNotRecorded(t *testing.T) {
 }
 
 func TestHandshakeLimitsTrackedUnknownPeers(t *testing.T) {
-	s := newIncarnationTracker(identity(1, 1, "a"), node3Registered, node2HasAddress)
+	s := newIncarnationTracker(testIdentity(1, 1, "a"), node3Registered, node2HasAddress)
 	for node := uint64(100); node < 100+trackedNodesMax; node++ {
-		if err := s.admit(handshakeFrom(identity(node, 1, "b"), nil)); err != nil {
+		if err := s.admitHandshake(handshakeFrom(testIdentity(node, 1, "b"), nil)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := s.admit(handshakeFrom(identity(99, 1, "b"), nil)); !errors.Is(err, ErrTooManyNodes) {
+	if err := s.admitHandshake(handshakeFrom(testIdentity(99, 1, "b"), nil)); !errors.Is(err, ErrTooManyNodes) {
 		t.Fatalf("got %v", err)
 	}
-	for _, h := range []*raftv1.Handshake{handshakeFrom(identity(100, 2, "c"), nil), handshakeFrom(identity(2, 1, "b"), nil), handshakeFrom(identity(3, 8, "b"), nil)} {
-		if err := s.admit(h); err != nil {
+	for _, h := range []*raftv1.Handshake{handshakeFrom(testIdentity(100, 2, "c"), nil), handshakeFrom(testIdentity(2, 1, "b"), nil), handshakeFrom(testIdentity(3, 8, "b"), nil)} {
+		if err := s.admitHandshake(h); err != nil {
 			t.Errorf("node %d: %v", h.GetHeader().GetFromNode(), err)
 		}
 	}
@@ -193,25 +193,26 @@ func TestHandshakeLimitsTrackedUnknownPeers(t *testing.T) {
 	s.evictIfUnknown(2)
 	s.evictIfUnknown(3)
 	for h, want := range map[*raftv1.Handshake]error{
-		handshakeFrom(identity(99, 1, "b"), nil):  nil,
-		handshakeFrom(identity(100, 1, "b"), nil): nil, // its start number 2 was evicted
-		handshakeFrom(identity(2, 0, "b"), nil):   ErrMalformed,
-		handshakeFrom(identity(2, 1, "x"), nil):   ErrCopiedStore,
-		handshakeFrom(identity(3, 8, "x"), nil):   ErrCopiedStore,
+		handshakeFrom(testIdentity(99, 1, "b"), nil): nil,
+		// Accepted: the record of its later start was evicted.
+		handshakeFrom(testIdentity(100, 1, "b"), nil): nil,
+		handshakeFrom(testIdentity(2, 0, "b"), nil):   ErrMalformed,
+		handshakeFrom(testIdentity(2, 1, "x"), nil):   ErrCopiedStore,
+		handshakeFrom(testIdentity(3, 8, "x"), nil):   ErrCopiedStore,
 	} {
-		if err := s.admit(h); !errors.Is(err, want) {
+		if err := s.admitHandshake(h); !errors.Is(err, want) {
 			t.Errorf("node %d: got %v, want %v", h.GetHeader().GetFromNode(), err, want)
 		}
 	}
 }
 
 func TestHandshakeRejectsRecoveryMismatch(t *testing.T) {
-	after := identity(1, 1, "a")
+	after := testIdentity(1, 1, "a")
 	after.Recovery = 7
 	s := newIncarnationTracker(after, node3Registered, node2HasAddress)
 	for recovery, want := range map[uint64]error{0: ErrOldDisk, 6: ErrOldDisk, 7: nil, 8: ErrLaterRecovery} {
-		h := handshakeFrom(identity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.Recovery = recovery })
-		if err := s.admit(h); !errors.Is(err, want) {
+		h := handshakeFrom(testIdentity(2, 5, "b"), func(h *raftv1.Handshake) { h.Header.Recovery = recovery })
+		if err := s.admitHandshake(h); !errors.Is(err, want) {
 			t.Errorf("a handshake after recovery %d: %v", recovery, err)
 		}
 		if err := s.checkHeader(h.GetHeader()); !errors.Is(err, want) {

@@ -20,16 +20,17 @@ type Faults struct {
 	// The latency of a frame is uniformly distributed between DelayMin and DelayMax.
 	DelayMin, DelayMax time.Duration
 	// ChunkLossPerMille is the chance in 1000 that a snapshot chunk or its response is lost, which
-	// breaks the stream. ChunkSpoilPerMille is the chance in 1000 that a bit in a chunk is flipped.
+	// breaks the stream. ChunkCorruptPerMille is the chance in 1000 that a bit in a chunk is
+	// flipped.
 	ChunkLossPerMille, ChunkSpoilPerMille uint64
-	// LatePerMille is the chance in 1000 that a frame's latency is up to LateMax instead of
+	// LatePerMille is the chance in 1000 that a frame's latency is up to LateDelayMax instead of
 	// DelayMax.
 	LatePerMille uint64
 	// LateCopyPerMille is like LatePerMille, for the second copy of a duplicated frame.
 	LateCopyPerMille uint64
 	LateMax          time.Duration
-	// Pause is the delay between queueing a message and flushing the queue. It simulates a busy
-	// link, on which messages accumulate into larger frames.
+	// FlushDelay is the delay between queueing a message and flushing the queue. It simulates a
+	// busy link, on which messages accumulate into larger frames.
 	Pause time.Duration
 	// Reorder lets a frame with a shorter delay overtake earlier frames. Otherwise the frames from
 	// one node to another arrive in order.
@@ -54,7 +55,7 @@ type Inproc struct {
 	snapshotsMax int
 	links        map[uint64]*InprocLink
 	pipes        map[nodePair]*inprocPipe
-	cuts         map[nodePair]bool
+	cutLinks     map[nodePair]bool
 	extraDelay   map[nodePair]time.Duration
 	// snapshots holds the transfers in progress, oldest first.
 	snapshots []*inprocSnapshot
@@ -77,7 +78,7 @@ type InprocLink struct {
 type inprocPipe struct {
 	nodes    nodePair
 	from     *InprocLink
-	out      *Outbox
+	outbox   *Outbox
 	conn     *inprocConn // nil while disconnected
 	flushing bool
 }
@@ -86,25 +87,26 @@ type inprocPipe struct {
 type inprocConn struct {
 	to     *InprocLink
 	closed bool
-	// ordered holds the frames in flight when reordering is off. Each frame has one delivery
-	// scheduled, and whichever delivery fires next takes the oldest frame.
-	ordered  fifo[[]byte]
-	inFlight int
+	// orderedFrames holds the frames in flight when reordering is off. Each scheduled delivery
+	// takes the oldest frame from this queue, so frames arrive in order despite random delays.
+	orderedFrames  fifo[[]byte]
+	framesInFlight int
 	// sentSeq is the sequence number of the last frame sent, and arrivedSeq the highest sequence
 	// number that has arrived.
 	sentSeq, arrivedSeq uint64
-	// arrived holds the frames waiting to be passed to the Receiver. Only one goroutine at a time
-	// passes them on, and delivering is true while it does.
-	arrived    fifo[[]byte]
-	delivering bool
+	// arrivedFrames holds the frames waiting to be passed to the Receiver. Only one goroutine at a
+	// time passes them on, and delivering is true while it does.
+	arrivedFrames fifo[[]byte]
+	delivering    bool
 }
 
 // NewInproc returns a network with no nodes and no faults.
 func NewInproc(schedule func(delay time.Duration, f func()), rand func(n uint64) uint64) *Inproc {
-	return &Inproc{schedule: schedule, rand: rand, limits: Limits{}.withDefaults(), snapshotsMax: snapshotsMax, links: make(map[uint64]*InprocLink), pipes: make(map[nodePair]*inprocPipe), cuts: make(map[nodePair]bool)}
+	return &Inproc{schedule: schedule, rand: rand, limits: Limits{}.withDefaults(), snapshotsMax: snapshotsMax, links: make(map[uint64]*InprocLink), pipes: make(map[nodePair]*inprocPipe), cutLinks: make(map[nodePair]bool)}
 }
 
-// SetFaults sets the faults for the frames sent from now on, and clears all delays set by Slow.
+// SetFaults sets the faults for the frames sent from now on, and clears all delays set by
+// SetExtraDelay.
 func (n *Inproc) SetFaults(f Faults) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -119,8 +121,8 @@ func (n *Inproc) SetLimits(l Limits, snapshots int) {
 	n.limits, n.snapshotsMax = l.withDefaults(), cmp.Or(snapshots, snapshotsMax)
 }
 
-// Slow adds a random delay of up to most to each later frame from one node to the other. A value of
-// 0 removes the delay.
+// SetExtraDelay adds a random delay of up to most to each later frame from one node to the other. A
+// value of 0 removes the delay.
 func (n *Inproc) Slow(from, to uint64, most time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -151,7 +153,7 @@ func (n *Inproc) Attach(id Identity, r Receiver) *InprocLink {
 // are lost. Until Heal is called, new messages are dropped and appends are reported as lost.
 func (n *Inproc) Cut(from, to uint64) {
 	n.mu.Lock()
-	n.cuts[nodePair{from, to}] = true
+	n.cutLinks[nodePair{from, to}] = true
 	broken := n.breakPipes(func(p *inprocPipe) bool { return p.nodes == nodePair{from, to} })
 	streams := n.breakSnapshots()
 	n.mu.Unlock()
@@ -163,7 +165,7 @@ func (n *Inproc) Cut(from, to uint64) {
 func (n *Inproc) Heal(from, to uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	delete(n.cuts, nodePair{from, to})
+	delete(n.cutLinks, nodePair{from, to})
 }
 
 // Send queues e for node to, like Transport.Send.
@@ -200,7 +202,7 @@ func (l *InprocLink) Detach() {
 	broken := n.breakPipes(func(p *inprocPipe) bool { return p.conn != nil && p.conn.to == l })
 	for _, p := range n.pipes { // this only updates counters, so the order does not matter
 		if p.from == l {
-			n.counters.countDisconnectDrops(p.out.Fail())
+			n.counters.countDisconnectDrops(p.outbox.Fail())
 		}
 	}
 	streams := n.breakSnapshots()
@@ -216,8 +218,8 @@ func (n *Inproc) send(l *InprocLink, to uint64, add func(*Outbox) Fate) Fate {
 		return NotConnected
 	}
 	p := n.pipeTo(l, to)
-	fate := add(p.out)
-	flush, pause := !p.flushing && (p.out.Waiting() || p.out.HasLost()), n.faults.Pause
+	fate := add(p.outbox)
+	flush, pause := !p.flushing && (p.outbox.Waiting() || p.outbox.HasLost()), n.faults.Pause
 	p.flushing = p.flushing || flush
 	n.mu.Unlock()
 	if flush {
@@ -231,13 +233,13 @@ func (n *Inproc) pipeTo(l *InprocLink, to uint64) *inprocPipe {
 	at := nodePair{l.identity.Node, to}
 	p := n.pipes[at]
 	if p == nil || p.from != l {
-		p = &inprocPipe{nodes: at, from: l, out: NewOutbox(n.limits)}
+		p = &inprocPipe{nodes: at, from: l, outbox: NewOutbox(n.limits)}
 		n.pipes[at] = p
 	}
 	if p.conn == nil && n.reachable(l, to) {
 		p.conn = &inprocConn{to: n.links[to]}
-		p.out.Open()
-		p.out.Up()
+		p.outbox.Open()
+		p.outbox.Up()
 		n.counters.Connects.Add(1)
 	}
 	return p
@@ -245,7 +247,7 @@ func (n *Inproc) pipeTo(l *InprocLink, to uint64) *inprocPipe {
 
 func (n *Inproc) reachable(l *InprocLink, to uint64) bool {
 	other := n.links[to]
-	return n.links[l.identity.Node] == l && other != nil && other != l && !n.cuts[nodePair{l.identity.Node, to}] &&
+	return n.links[l.identity.Node] == l && other != nil && other != l && !n.cutLinks[nodePair{l.identity.Node, to}] &&
 		l.identity.checkRecovery(to, other.identity.Recovery) == nil
 }
 
@@ -259,11 +261,11 @@ func (n *Inproc) breakPipes(match func(*inprocPipe) bool) []*inprocPipe {
 			continue
 		}
 		p.conn.closed = true
-		n.counters.FramesCut.Add(uint64(p.conn.inFlight))
+		n.counters.FramesCut.Add(uint64(p.conn.framesInFlight))
 		n.counters.ConnectionsLost.Add(1)
-		n.counters.countDisconnectDrops(p.out.Fail())
+		n.counters.countDisconnectDrops(p.outbox.Fail())
 		p.conn = nil
-		if !p.flushing && p.out.HasLost() {
+		if !p.flushing && p.outbox.HasLost() {
 			p.flushing = true
 			broken = append(broken, p)
 		}
@@ -284,12 +286,12 @@ func (n *Inproc) scheduleFlushes(pipes []*inprocPipe) {
 func (n *Inproc) flush(p *inprocPipe) {
 	n.mu.Lock()
 	p.flushing = false
-	lost := p.out.TakeLost()
+	lost := p.outbox.TakeLost()
 	if n.links[p.nodes.from] != p.from {
 		lost = nil // the sender was detached and must not be notified
 	}
-	var arrivals []delivery
-	for f := p.out.TakeFrame(n.limits.FrameFillBytesMax); f != nil; f = p.out.TakeFrame(n.limits.FrameFillBytesMax) {
+	var arrivals []frameDelivery
+	for f := p.outbox.TakeFrame(n.limits.FrameFillBytesMax); f != nil; f = p.outbox.TakeFrame(n.limits.FrameFillBytesMax) {
 		f.Header = p.from.identity.header()
 		n.counters.countSent(f)
 		arrivals = n.planDeliveries(arrivals, p.conn, f)
@@ -304,9 +306,9 @@ func (n *Inproc) flush(p *inprocPipe) {
 	}
 }
 
-// delivery is the scheduled arrival of one frame. If frame is nil, the oldest frame in conn.ordered
-// is delivered.
-type delivery struct {
+// frameDelivery is the scheduled arrival of one frame. If frame is nil, the oldest frame in
+// conn.orderedFrames is delivered.
+type frameDelivery struct {
 	from  uint64
 	conn  *inprocConn
 	frame []byte
@@ -316,13 +318,13 @@ type delivery struct {
 
 // planDeliveries applies the faults to f, and appends the resulting zero, one or two deliveries to
 // the slice. n.mu must be held.
-func (n *Inproc) planDeliveries(to []delivery, c *inprocConn, f *raftv1.Frame) []delivery {
-	if n.faultFires(n.faults.LossPerMille) {
+func (n *Inproc) planDeliveries(to []frameDelivery, c *inprocConn, f *raftv1.Frame) []frameDelivery {
+	if n.shouldInjectFault(n.faults.LossPerMille) {
 		n.counters.FramesLost.Add(1)
 		return to
 	}
 	copies := 1
-	if n.faultFires(n.faults.DuplicatePerMille) {
+	if n.shouldInjectFault(n.faults.DuplicatePerMille) {
 		n.counters.FramesDoubled.Add(1)
 		copies = 2
 	}
@@ -334,16 +336,16 @@ func (n *Inproc) planDeliveries(to []delivery, c *inprocConn, f *raftv1.Frame) [
 		if i > 0 {
 			late = max(late, n.faults.LateCopyPerMille)
 		}
-		a := delivery{from: f.GetHeader().GetFromNode(), conn: c, seq: c.sentSeq, delay: n.randomDelay(late)}
+		a := frameDelivery{from: f.GetHeader().GetFromNode(), conn: c, seq: c.sentSeq, delay: n.randomDelay(late)}
 		if most := n.extraDelay[nodePair{a.from, c.to.identity.Node}]; most > 0 {
 			a.delay += time.Duration(n.rand(uint64(most)))
 		}
 		if n.faults.Reorder {
 			a.frame = bytes
 		} else {
-			c.ordered.push(bytes)
+			c.orderedFrames.push(bytes)
 		}
-		c.inFlight++
+		c.framesInFlight++
 		to = append(to, a)
 	}
 	return to
@@ -351,7 +353,7 @@ func (n *Inproc) planDeliveries(to []delivery, c *inprocConn, f *raftv1.Frame) [
 
 // arrive delivers the frame of a and any frames that arrive in the meantime. The Receiver gets one
 // frame at a time, even if the scheduler uses many goroutines.
-func (n *Inproc) arrive(a delivery) {
+func (n *Inproc) arrive(a frameDelivery) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	c := a.conn
@@ -359,19 +361,19 @@ func (n *Inproc) arrive(a delivery) {
 		return
 	}
 	if a.frame == nil {
-		a.frame = c.ordered.pop()
+		a.frame = c.orderedFrames.pop()
 	} else if a.seq < c.arrivedSeq {
 		n.counters.FramesOvertaken.Add(1)
 	}
 	c.arrivedSeq = max(c.arrivedSeq, a.seq)
-	c.inFlight--
-	c.arrived.push(a.frame)
+	c.framesInFlight--
+	c.arrivedFrames.push(a.frame)
 	if c.delivering {
 		return
 	}
 	c.delivering = true
-	for c.arrived.len() > 0 && !c.closed {
-		b := c.arrived.pop()
+	for c.arrivedFrames.len() > 0 && !c.closed {
+		b := c.arrivedFrames.pop()
 		n.mu.Unlock()
 		n.deliver(a.from, c.to, b)
 		n.mu.Lock()
@@ -386,11 +388,13 @@ func (n *Inproc) deliver(from uint64, to *InprocLink, b []byte) {
 	to.receiver.Frame(from, f)
 }
 
-func (n *Inproc) faultFires(perMille uint64) bool { return perMille > 0 && n.rand(1000) < perMille }
+func (n *Inproc) shouldInjectFault(perMille uint64) bool {
+	return perMille > 0 && n.rand(1000) < perMille
+}
 
 func (n *Inproc) randomDelay(latePerMille uint64) time.Duration {
 	spread := n.faults.DelayMax - n.faults.DelayMin
-	if n.faultFires(latePerMille) {
+	if n.shouldInjectFault(latePerMille) {
 		n.counters.FramesLate.Add(1)
 		spread = n.faults.LateMax - n.faults.DelayMin
 	}

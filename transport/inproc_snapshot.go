@@ -17,8 +17,8 @@ type ChunkReceiver interface {
 	SnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error))
 }
 
-// inprocSnapshotPause is the delay before a snapshot transfer resumes on a new stream.
-const inprocSnapshotPause = 50 * time.Millisecond
+// inprocSnapshotRetryDelay is the delay before a snapshot transfer resumes on a new stream.
+const inprocSnapshotRetryDelay = 50 * time.Millisecond
 
 // inprocSnapshot is a snapshot transfer in an Inproc network. Each step sends one request and waits
 // for the reply.
@@ -27,14 +27,14 @@ const inprocSnapshotPause = 50 * time.Millisecond
 // or the receiver's handling of a request. attempt numbers the streams, so that late events from a
 // broken stream are ignored.
 type inprocSnapshot struct {
-	net       *Inproc
-	from      *InprocLink
-	to        uint64
-	peer      *InprocLink // destination of the current stream; nil between streams
-	attempt   int
-	delivered int  // number of requests delivered
-	idle      bool // no request has been delivered recently
-	ended     bool
+	net               *Inproc
+	from              *InprocLink
+	to                uint64
+	peer              *InprocLink // destination of the current stream; nil between streams
+	attempt           int
+	deliveredRequests int  // number of requests delivered
+	idle              bool // no request has been delivered recently
+	ended             bool
 
 	mu       sync.Mutex // guards transfer; net.mu guards the other fields
 	transfer *snapshotTransfer
@@ -83,7 +83,7 @@ func (l *InprocLink) SendSnapshot(to uint64, s SnapshotSource) {
 			o.end(nil, err)
 			return
 		}
-		o.step()
+		o.sendNextRequest()
 	})
 }
 
@@ -104,12 +104,12 @@ func (o *inprocSnapshot) scheduleIdleCheck(delivered int) {
 	o.net.schedule(snapshotStallTimeout/snapshotIdleDivisor, func() {
 		o.net.mu.Lock()
 		defer o.net.mu.Unlock()
-		o.idle = o.idle || o.delivered == delivered
+		o.idle = o.idle || o.deliveredRequests == delivered
 	})
 }
 
-// step sends the next request, and opens a new stream first if necessary.
-func (o *inprocSnapshot) step() {
+// sendNextRequest sends the next request, and opens a new stream first if necessary.
+func (o *inprocSnapshot) sendNextRequest() {
 	n := o.net
 	n.mu.Lock()
 	if o.ended {
@@ -140,14 +140,14 @@ func (o *inprocSnapshot) step() {
 	n.counters.SnapshotChunksSent.Add(1)
 	n.mu.Lock()
 	b := n.marshalChunk(req)
-	lost, delay, attempt := n.faultFires(n.faults.ChunkLossPerMille), n.randomDelay(n.faults.LatePerMille), o.attempt
+	lost, delay, attempt := n.shouldInjectFault(n.faults.ChunkLossPerMille), n.randomDelay(n.faults.LatePerMille), o.attempt
 	n.mu.Unlock()
 	n.schedule(delay, func() { o.arrive(b, lost, attempt) })
 }
 
 // marshalChunk marshals req, and flips a bit of its data if that fault fires. n.mu must be held.
 func (n *Inproc) marshalChunk(req *raftv1.InstallSnapshotRequest) []byte {
-	if len(req.GetData()) > 0 && n.faultFires(n.faults.ChunkSpoilPerMille) {
+	if len(req.GetData()) > 0 && n.shouldInjectFault(n.faults.ChunkSpoilPerMille) {
 		n.counters.SnapshotChunksSpoilt.Add(1)
 		req.Data = slices.Clone(req.GetData())
 		req.Data[n.rand(uint64(len(req.GetData())))] ^= 1 << n.rand(8)
@@ -181,7 +181,7 @@ func (o *inprocSnapshot) arrive(b []byte, lost bool, attempt int) {
 	o.watchForStall(attempt)
 	to.chunkReceiver.SnapshotChunk(o.from.identity.Node, req, func(resp *raftv1.InstallSnapshotResponse, err error) {
 		o.net.mu.Lock()
-		lost, delay := o.net.faultFires(o.net.faults.ChunkLossPerMille), o.net.randomDelay(o.net.faults.LatePerMille)
+		lost, delay := o.net.shouldInjectFault(o.net.faults.ChunkLossPerMille), o.net.randomDelay(o.net.faults.LatePerMille)
 		o.net.mu.Unlock()
 		o.net.schedule(delay, func() { o.handleReply(resp, err, lost, attempt) })
 	})
@@ -190,14 +190,14 @@ func (o *inprocSnapshot) arrive(b []byte, lost bool, attempt int) {
 // watchForStall breaks the stream if the receiver does not reply within the stall timeout.
 func (o *inprocSnapshot) watchForStall(attempt int) {
 	o.net.mu.Lock()
-	o.delivered++
+	o.deliveredRequests++
 	o.idle = false
-	delivered := o.delivered
+	delivered := o.deliveredRequests
 	o.net.mu.Unlock()
 	o.scheduleIdleCheck(delivered)
 	o.net.schedule(snapshotStallTimeout, func() {
 		o.net.mu.Lock()
-		stalled := o.peer != nil && o.attempt == attempt && o.delivered == delivered && !o.ended
+		stalled := o.peer != nil && o.attempt == attempt && o.deliveredRequests == delivered && !o.ended
 		o.net.mu.Unlock()
 		if stalled {
 			o.handleStreamError(ErrSnapshotStalled)
@@ -225,7 +225,7 @@ func (o *inprocSnapshot) handleReply(resp *raftv1.InstallSnapshotResponse, err e
 	case err != nil:
 		o.handleStreamError(err)
 	case resp == nil:
-		o.step()
+		o.sendNextRequest()
 	default:
 		o.mu.Lock()
 		over, err := o.transfer.handleResponse(resp)
@@ -252,7 +252,7 @@ func (o *inprocSnapshot) finishOrResume(over bool, resp *raftv1.InstallSnapshotR
 	o.peer = nil
 	o.attempt++
 	o.net.mu.Unlock()
-	o.net.schedule(inprocSnapshotPause, o.step)
+	o.net.schedule(inprocSnapshotRetryDelay, o.sendNextRequest)
 }
 
 func (o *inprocSnapshot) end(resp *raftv1.InstallSnapshotResponse, err error) {

@@ -12,7 +12,7 @@ func TestInprocSnapshotIsDeterministic(t *testing.T) {
 	var before string
 	for range 2 {
 		w := newSimNetwork(11, Faults{DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond, ChunkLossPerMille: 40, ChunkSpoilPerMille: 40})
-		a, c := &assembler{}, newFakeSource(13, 300, 100)
+		a, c := &snapshotAssembler{}, newFakeSource(13, 300, 100)
 		w.b.ServeSnapshots(a)
 		w.a.SendSnapshot(2, c)
 		w.schedule(200*time.Millisecond, func() { w.net.Cut(1, 2) })
@@ -26,7 +26,7 @@ func TestInprocSnapshotIsDeterministic(t *testing.T) {
 		if n.SnapshotChunksLost.Load() < 10 || n.SnapshotChunksSpoilt.Load() < 5 || len(w.net.snapshots) != 0 {
 			t.Fatalf("%d lost, %d spoilt, %d left", n.SnapshotChunksLost.Load(), n.SnapshotChunksSpoilt.Load(), len(w.net.snapshots))
 		}
-		run := fmt.Sprint(w.now, n.SnapshotChunksSent.Load(), n.SnapshotChunksLost.Load(), n.SnapshotChunksSpoilt.Load(), a.starts)
+		run := fmt.Sprint(w.now, n.SnapshotChunksSent.Load(), n.SnapshotChunksLost.Load(), n.SnapshotChunksSpoilt.Load(), a.startCount)
 		if before != "" && run != before {
 			t.Fatalf("first %s, then %s", before, run)
 		}
@@ -35,15 +35,15 @@ func TestInprocSnapshotIsDeterministic(t *testing.T) {
 }
 
 func TestInprocSnapshotAlwaysEnds(t *testing.T) {
-	for name, does := range map[string]func(w *simNetwork, a *assembler){
-		"nobody serves":                 func(w *simNetwork, _ *assembler) { w.b.ServeSnapshots(nil) },
-		"the receiver goes":             func(w *simNetwork, _ *assembler) { w.schedule(20*time.Millisecond, w.b.Detach) },
-		"the sender goes":               func(w *simNetwork, _ *assembler) { w.schedule(20*time.Millisecond, w.a.Detach) },
-		"the way is cut":                func(w *simNetwork, _ *assembler) { w.schedule(20*time.Millisecond, func() { w.net.Cut(1, 2) }) },
-		"the receiver does not respond": func(w *simNetwork, _ *assembler) { w.b.ServeSnapshots(silentReceiver{}) },
+	for name, does := range map[string]func(w *simNetwork, a *snapshotAssembler){
+		"nobody serves":                 func(w *simNetwork, _ *snapshotAssembler) { w.b.ServeSnapshots(nil) },
+		"the receiver goes":             func(w *simNetwork, _ *snapshotAssembler) { w.schedule(20*time.Millisecond, w.b.Detach) },
+		"the sender goes":               func(w *simNetwork, _ *snapshotAssembler) { w.schedule(20*time.Millisecond, w.a.Detach) },
+		"the way is cut":                func(w *simNetwork, _ *snapshotAssembler) { w.schedule(20*time.Millisecond, func() { w.net.Cut(1, 2) }) },
+		"the receiver does not respond": func(w *simNetwork, _ *snapshotAssembler) { w.b.ServeSnapshots(silentReceiver{}) },
 	} {
 		w := newSimNetwork(5, Faults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
-		a, c := &assembler{}, newFakeSource(1, 100, 10)
+		a, c := &snapshotAssembler{}, newFakeSource(1, 100, 10)
 		w.b.ServeSnapshots(a)
 		does(w, a)
 		w.a.SendSnapshot(2, c)

@@ -54,8 +54,8 @@ func newSimNetwork(seed uint64, f Faults) *simNetwork {
 	w := &simNetwork{random: rand.New(rand.NewPCG(seed, 1))}
 	w.net = NewInproc(w.schedule, w.random.Uint64N)
 	w.net.SetFaults(f)
-	w.a = w.net.Attach(identity(1, 1, "a"), &w.recorders[1])
-	w.b = w.net.Attach(identity(2, 1, "b"), &w.recorders[2])
+	w.a = w.net.Attach(testIdentity(1, 1, "a"), &w.recorders[1])
+	w.b = w.net.Attach(testIdentity(2, 1, "b"), &w.recorders[2])
 	return w
 }
 
@@ -69,13 +69,13 @@ func (w *simNetwork) receivedIndexes(node int) []uint64 {
 
 func TestInprocCoalescesAndSharesNoMemory(t *testing.T) {
 	w := newSimNetwork(1, Faults{})
-	e := message(typeAppend, 1, 1, 8)
+	e := newEnvelope(typeAppend, 1, 1, 8)
 	w.a.Send(2, e)
-	w.a.Send(2, message(typeAppend, 2, 2, 8))
+	w.a.Send(2, newEnvelope(typeAppend, 2, 2, 8))
 	w.a.SendControl(2, &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 5})
 	w.run()
 	e.Entries[0].Data[0] = 99
-	if got := w.recorders[2].envelopes(); len(w.recorders[2].frames) != 1 || len(got) != 2 || got[0].Entries[0].Data[0] != 0 || w.recorders[2].controls() != 1 {
+	if got := w.recorders[2].envelopes(); len(w.recorders[2].frames) != 1 || len(got) != 2 || got[0].Entries[0].Data[0] != 0 || w.recorders[2].controlCount() != 1 {
 		t.Fatalf("got %v", w.recorders[2].frames)
 	}
 	if h := w.recorders[2].frames[0].frame.GetHeader(); h.GetFromNode() != 1 || h.GetStartNumber() != 1 || h.GetClusterId() != "cluster-a" {
@@ -90,8 +90,8 @@ func TestInprocReordersOnlyIfEnabled(t *testing.T) {
 	send := func(f Faults) []uint64 {
 		w := newSimNetwork(7, f)
 		for i := range uint64(50) {
-			w.a.Send(2, message(typeVote, 1, i, 0))
-			w.schedule(time.Duration(i)*time.Millisecond, func() { w.a.Send(2, message(typeVote, 1, 50+i, 0)) })
+			w.a.Send(2, newEnvelope(typeVote, 1, i, 0))
+			w.schedule(time.Duration(i)*time.Millisecond, func() { w.a.Send(2, newEnvelope(typeVote, 1, 50+i, 0)) })
 		}
 		w.run()
 		return w.receivedIndexes(2)
@@ -110,7 +110,7 @@ func TestInprocInjectsAndCountsFaults(t *testing.T) {
 	w := newSimNetwork(3, Faults{LossPerMille: 200, DuplicatePerMille: 300})
 	const frames = 1000
 	for i := range uint64(frames) {
-		w.schedule(time.Duration(i)*time.Millisecond, func() { w.a.Send(2, message(typeAppend, 1, i, 0)) })
+		w.schedule(time.Duration(i)*time.Millisecond, func() { w.a.Send(2, newEnvelope(typeAppend, 1, i, 0)) })
 	}
 	w.run()
 	c := w.net.Counters()
@@ -121,7 +121,7 @@ func TestInprocInjectsAndCountsFaults(t *testing.T) {
 	if got := uint64(len(w.receivedIndexes(2))); got != frames-lost+doubled || c.FramesReceived.Load() != got {
 		t.Errorf("%d arrived, %d counted, want %d", got, c.FramesReceived.Load(), frames-lost+doubled)
 	}
-	wantGroups(t, w.recorders[1].lostTo(2)) // injected frame loss is not reported to the sender
+	wantLostGroups(t, w.recorders[1].lostGroupsFor(2)) // injected frame loss is not reported to the sender
 }
 
 func TestInprocSlowDelaysOneDirection(t *testing.T) {
@@ -129,7 +129,7 @@ func TestInprocSlowDelaysOneDirection(t *testing.T) {
 	took := func(from *InprocLink, to uint64) (longest time.Duration) {
 		for range 100 {
 			began := w.now
-			from.Send(to, message(typeAppend, 1, 1, 8))
+			from.Send(to, newEnvelope(typeAppend, 1, 1, 8))
 			w.run()
 			longest = max(longest, w.now-began)
 		}
@@ -147,16 +147,16 @@ func TestInprocSlowDelaysOneDirection(t *testing.T) {
 
 func TestInprocCutDropsOneDirection(t *testing.T) {
 	w := newSimNetwork(1, Faults{DelayMin: time.Second, DelayMax: time.Second})
-	w.a.Send(2, message(typeAppend, 4, 1, 0))
-	w.b.Send(1, message(typeAppendResponse, 4, 2, 0))
+	w.a.Send(2, newEnvelope(typeAppend, 4, 1, 0))
+	w.b.Send(1, newEnvelope(typeAppendResponse, 4, 2, 0))
 	w.schedule(time.Millisecond, func() {
-		w.a.Send(2, message(typeAppend, 3, 3, 0))
+		w.a.Send(2, newEnvelope(typeAppend, 3, 3, 0))
 		w.net.Cut(1, 2)
-		w.a.Send(2, message(typeAppend, 4, 4, 0))
-		w.a.Send(2, message(typeAppend, 6, 5, 0))
+		w.a.Send(2, newEnvelope(typeAppend, 4, 4, 0))
+		w.a.Send(2, newEnvelope(typeAppend, 6, 5, 0))
 	})
 	w.run()
-	wantGroups(t, w.recorders[1].lostTo(2), 3, 4, 6)
+	wantLostGroups(t, w.recorders[1].lostGroupsFor(2), 3, 4, 6)
 	if got := w.receivedIndexes(1); len(w.receivedIndexes(2)) != 0 || !slices.Equal(got, []uint64{2}) || w.a.Connected(2) || !w.b.Connected(1) {
 		t.Errorf("node 1 got %v, node 2 %v", got, w.receivedIndexes(2))
 	}
@@ -165,7 +165,7 @@ func TestInprocCutDropsOneDirection(t *testing.T) {
 		t.Errorf("cut %d, lost %d, not connected %d, reported %d", c.FramesCut.Load(), c.EnvelopesDropped(ConnectionLost), c.EnvelopesDropped(NotConnected), c.LossesReported.Load())
 	}
 	w.net.Heal(1, 2)
-	w.a.Send(2, message(typeAppend, 4, 6, 0))
+	w.a.Send(2, newEnvelope(typeAppend, 4, 6, 0))
 	w.run()
 	if got := w.receivedIndexes(2); !slices.Equal(got, []uint64{6}) {
 		t.Errorf("after healing node 2 got %v", got)
@@ -174,24 +174,24 @@ func TestInprocCutDropsOneDirection(t *testing.T) {
 
 func TestInprocDetachDropsInboundFrames(t *testing.T) {
 	w := newSimNetwork(1, Faults{DelayMin: time.Second, DelayMax: time.Second})
-	w.a.Send(2, message(typeAppend, 4, 1, 0))
-	w.b.Send(1, message(typeAppendResponse, 4, 2, 0))
+	w.a.Send(2, newEnvelope(typeAppend, 4, 1, 0))
+	w.b.Send(1, newEnvelope(typeAppendResponse, 4, 2, 0))
 	var successor recorder
 	w.schedule(time.Millisecond, func() {
-		w.b.Send(1, message(typeAppendResponse, 4, 3, 0)) // still queued when node 2 crashes
+		w.b.Send(1, newEnvelope(typeAppendResponse, 4, 3, 0)) // still queued when node 2 crashes
 		w.b.Detach()
-		w.b.Send(1, message(typeVote, 4, 4, 0))
-		w.a.Send(2, message(typeAppend, 5, 5, 0))
+		w.b.Send(1, newEnvelope(typeVote, 4, 4, 0))
+		w.a.Send(2, newEnvelope(typeAppend, 5, 5, 0))
 	})
 	w.schedule(2*time.Second, func() {
-		w.net.Attach(identity(2, 2, "c"), &successor)
-		w.a.Send(2, message(typeAppend, 4, 6, 0))
+		w.net.Attach(testIdentity(2, 2, "c"), &successor)
+		w.a.Send(2, newEnvelope(typeAppend, 4, 6, 0))
 	})
 	w.run()
 	if got := w.receivedIndexes(1); !slices.Equal(got, []uint64{2}) {
 		t.Errorf("node 1 got %v, want what was on the way", got)
 	}
-	wantGroups(t, w.recorders[1].lostTo(2), 4, 5)
+	wantLostGroups(t, w.recorders[1].lostGroupsFor(2), 4, 5)
 	if got := successor.envelopes(); len(w.receivedIndexes(2)) != 0 || len(got) != 1 || got[0].Index != 6 {
 		t.Errorf("node 2 got %v, its successor %v", w.receivedIndexes(2), got)
 	}
@@ -199,10 +199,10 @@ func TestInprocDetachDropsInboundFrames(t *testing.T) {
 
 func TestInprocDropsFramesOfOldIncarnation(t *testing.T) {
 	w := newSimNetwork(1, Faults{DelayMin: time.Second, DelayMax: time.Second})
-	w.b.Send(1, message(typeVote, 4, 1, 0))
+	w.b.Send(1, newEnvelope(typeVote, 4, 1, 0))
 	w.schedule(time.Millisecond, func() {
 		w.b.Detach()
-		w.net.Attach(identity(2, 2, "c"), &recorder{}).Send(1, message(typeVote, 4, 2, 0))
+		w.net.Attach(testIdentity(2, 2, "c"), &recorder{}).Send(1, newEnvelope(typeVote, 4, 2, 0))
 	})
 	w.run()
 	if got := w.receivedIndexes(1); !slices.Equal(got, []uint64{2}) {
@@ -214,13 +214,13 @@ func TestInprocKeepsOrderWithGoroutines(t *testing.T) {
 	var running sync.WaitGroup
 	net := NewInproc(func(_ time.Duration, f func()) { running.Go(f) }, func(n uint64) uint64 { return n / 2 })
 	var got recorder
-	net.Attach(identity(2, 1, "b"), &got)
-	a := net.Attach(identity(1, 1, "a"), &recorder{})
+	net.Attach(testIdentity(2, 1, "b"), &got)
+	a := net.Attach(testIdentity(1, 1, "a"), &recorder{})
 	const each = 2000
 	for g := range uint64(4) {
 		running.Go(func() {
 			for i := range uint64(each) {
-				a.Send(2, message(typeAppend, g, i, 0))
+				a.Send(2, newEnvelope(typeAppend, g, i, 0))
 			}
 		})
 	}
@@ -240,8 +240,8 @@ func TestInprocIsDeterministic(t *testing.T) {
 		w := newSimNetwork(seed, Faults{LossPerMille: 50, DuplicatePerMille: 50, DelayMax: 10 * time.Millisecond, Reorder: true})
 		for i := range uint64(500) {
 			w.schedule(time.Duration(w.random.Uint64N(100))*time.Millisecond, func() {
-				w.a.Send(2, message(typeAppend, i%9, i, 0))
-				w.b.Send(1, heartbeat(i%9, i, ""))
+				w.a.Send(2, newEnvelope(typeAppend, i%9, i, 0))
+				w.b.Send(1, newHeartbeat(i%9, i, ""))
 			})
 		}
 		w.schedule(50*time.Millisecond, func() { w.net.Cut(1, 2) })

@@ -20,8 +20,8 @@ var (
 func (t *Transport) guardConfig() guard.Config {
 	return guard.Config{
 		Limits: guard.Limits{
-			Connections: connectionsMax, ConnectionsPerHost: connectionsPerHostMax, Streams: streamsMax, StreamsFloor: streamsFloor,
-			ConnectionRate: connectionsPerSecond, Resets: resetsMax, ResetRate: resetsPerSecond, Offences: violationsMax, OffenceRate: violationsPerSecond,
+			Connections: connectionsMax, ConnectionsPerHost: connectionsPerHostMax, Streams: streamsMax, StreamsFloor: guaranteedStreamsPerConn,
+			ConnectionRate: connectionsPerSecond, Resets: streamResetBurst, ResetRate: streamResetsPerSecond, Offences: violationBurst, OffenceRate: violationsPerSecond,
 			PartialBytes: int64(t.cfg.PartialBytesMax), MessageBytes: t.cfg.FrameBytesMax(), InflatedBytes: min(decompressedBytesMax, t.cfg.PartialBytesMax), WriteTimeout: writeTimeout,
 		},
 		Above: guard.Above{

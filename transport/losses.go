@@ -10,56 +10,58 @@ import "slices"
 // window covers all buffers between the two processes. A false report only costs one Raft probe,
 // while a missed one would leave the leader sending past a gap until the next heartbeat response.
 type lossTracker struct {
-	windowBytes int
-	pending     groupSet
-	// reported holds the groups that were added to pending since the connection was lost.
-	reported map[uint64]struct{}
-	// recent holds the groups of recently sent appends in two generations, the current one first.
-	recent      [lossWindowGenerations]groupSet
-	recentBytes int
+	windowBytes   int
+	pendingGroups groupSet
+	// reportedGroups holds the groups that were added to pendingGroups since the connection was
+	// lost.
+	reportedGroups map[uint64]struct{}
+	// recentGroups holds the groups of recently sent appends in two generations, the current one
+	// first.
+	recentGroups [lossWindowGenerations]groupSet
+	recentBytes  int
 }
 
 // recordSent records an append that was put into a frame.
 func (l *lossTracker) recordSent(group uint64, size int) {
-	l.recent[0].add(group)
+	l.recentGroups[0].add(group)
 	if l.recentBytes += size; l.recentBytes >= l.windowBytes {
-		l.recent[0], l.recent[1] = l.recent[1], l.recent[0]
-		l.recent[0].reset()
+		l.recentGroups[0], l.recentGroups[1] = l.recentGroups[1], l.recentGroups[0]
+		l.recentGroups[0].reset()
 		l.recentBytes = 0
 	}
 }
 
 // recordDrop records an append that the queue rejected while the connection was up.
-func (l *lossTracker) recordDrop(group uint64) { l.pending.add(group) }
+func (l *lossTracker) recordDrop(group uint64) { l.pendingGroups.add(group) }
 
 // recordOutage records an append that was lost because the connection broke or was down. Each group
 // is reported only once until the next connection is established.
 func (l *lossTracker) recordOutage(group uint64) {
-	if _, alreadyReported := l.reported[group]; alreadyReported {
+	if _, alreadyReported := l.reportedGroups[group]; alreadyReported {
 		return
 	}
-	if l.reported == nil {
-		l.reported = make(map[uint64]struct{})
+	if l.reportedGroups == nil {
+		l.reportedGroups = make(map[uint64]struct{})
 	}
-	l.reported[group] = struct{}{}
-	l.pending.add(group)
+	l.reportedGroups[group] = struct{}{}
+	l.pendingGroups.add(group)
 }
 
-func (l *lossTracker) connectionLost() {
-	for i := range l.recent {
-		for _, group := range l.recent[i].list {
+func (l *lossTracker) recordConnectionLost() {
+	for i := range l.recentGroups {
+		for _, group := range l.recentGroups[i].list {
 			l.recordOutage(group)
 		}
-		l.recent[i].reset()
+		l.recentGroups[i].reset()
 	}
 	l.recentBytes = 0
 }
 
-func (l *lossTracker) newConnection() { l.reported = nil }
+func (l *lossTracker) resetReported() { l.reportedGroups = nil }
 
-func (l *lossTracker) take() []uint64 {
-	groups := l.pending.list
-	l.pending = groupSet{}
+func (l *lossTracker) takeLostGroups() []uint64 {
+	groups := l.pendingGroups.list
+	l.pendingGroups = groupSet{}
 	slices.Sort(groups)
 	return groups
 }

@@ -19,8 +19,8 @@ const (
 	typeHeartbeatResp  = raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE
 )
 
-// message returns an envelope for the group. Tests identify envelopes by their index.
-func message(t raftv1.MessageType, group, index uint64, dataBytes int) *raftv1.Envelope {
+// newEnvelope returns an envelope for the group. Tests identify envelopes by their index.
+func newEnvelope(t raftv1.MessageType, group, index uint64, dataBytes int) *raftv1.Envelope {
 	e := &raftv1.Envelope{GroupId: group, FromReplica: 1, ToReplica: 2, Type: t, Term: 3, Index: index}
 	if dataBytes > 0 {
 		e.Entries = []*raftv1.LogEntry{{Term: 3, Index: index + 1, Data: make([]byte, dataBytes)}}
@@ -28,13 +28,13 @@ func message(t raftv1.MessageType, group, index uint64, dataBytes int) *raftv1.E
 	return e
 }
 
-func heartbeat(group, commit uint64, context string) *raftv1.Envelope {
-	e := message(typeHeartbeat, group, 0, 0)
+func newHeartbeat(group, commit uint64, context string) *raftv1.Envelope {
+	e := newEnvelope(typeHeartbeat, group, 0, 0)
 	e.Commit, e.Context = commit, []byte(context)
 	return e
 }
 
-func identity(node, start uint64, boot string) Identity {
+func testIdentity(node, start uint64, boot string) Identity {
 	b := make([]byte, bootIDBytes)
 	copy(b, boot)
 	return Identity{Cluster: "cluster-a", StoreID: "store-" + string(rune('0'+node)), Node: node, Start: lineage.Start{Number: start, ID: b}}

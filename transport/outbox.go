@@ -16,12 +16,12 @@ type Limits struct {
 	// QueueBytesMax is the queue size above which appends are dropped. Other messages may use an
 	// additional ReserveBytesMax.
 	QueueBytesMax, ReserveBytesMax int
-	// FrameFillBytesMax is the target size of a frame. It keeps bulk data from delaying heartbeats.
+	// FrameTargetBytes is the target size of a frame. It keeps bulk data from delaying heartbeats.
 	FrameFillBytesMax int
 	// BulkEnvelopeBytesMin is the minimum size of an envelope that goes to the bulk queue.
 	BulkEnvelopeBytesMin int
-	// LostWindowBytes is how many of the most recently sent bytes, at least, count as lost when the
-	// connection breaks.
+	// LostWindowBytes is how far back the Outbox assumes data loss when the connection breaks. The
+	// appends among at least this many of the last bytes sent are reported as lost.
 	LostWindowBytes int
 	// ControlsMax limits the number of distinct control messages in the queue.
 	ControlsMax int
@@ -31,12 +31,13 @@ func (l Limits) withDefaults() Limits {
 	return Limits{
 		EnvelopeBytesMax: cmp.Or(l.EnvelopeBytesMax, envelopeBytesMax),
 		QueueBytesMax:    cmp.Or(l.QueueBytesMax, queueBytesMax), ReserveBytesMax: cmp.Or(l.ReserveBytesMax, queueReserveBytesMax),
-		FrameFillBytesMax: cmp.Or(l.FrameFillBytesMax, frameFillBytesMax), BulkEnvelopeBytesMin: cmp.Or(l.BulkEnvelopeBytesMin, bulkEnvelopeBytesMin),
-		LostWindowBytes: cmp.Or(l.LostWindowBytes, lostWindowBytes), ControlsMax: cmp.Or(l.ControlsMax, controlsMax),
+		FrameFillBytesMax: cmp.Or(l.FrameFillBytesMax, frameTargetBytes), BulkEnvelopeBytesMin: cmp.Or(l.BulkEnvelopeBytesMin, bulkEnvelopeBytesMin),
+		LostWindowBytes: cmp.Or(l.LostWindowBytes, lostWindowBytes), ControlsMax: cmp.Or(l.ControlsMax, queuedControlsMax),
 	}
 }
 
-// Fate is the outcome of adding a message to an Outbox: queued, coalesced, or a reason for a drop.
+// QueueOutcome is the outcome of adding a message to an Outbox: queued, coalesced, or a reason for
+// a drop.
 type Fate uint8
 
 // The possible outcomes. NotConnected and all later values mean that the message was dropped.
@@ -50,12 +51,12 @@ const (
 	EnvelopeTooBig       // the envelope is larger than EnvelopeBytesMax
 	Malformed            // the message is nil
 	ConnectionLost       // the message was still queued when the connection ended
-	fateCount
+	outcomeCount
 )
 
-var fateNames = [fateCount]string{"queued", "folded", "not_connected", "unknown_peer", "append_queue_full", "queue_full", "too_large", "malformed", "connection_lost"}
+var outcomeNames = [outcomeCount]string{"queued", "folded", "not_connected", "unknown_peer", "append_queue_full", "queue_full", "too_large", "malformed", "connection_lost"}
 
-func (f Fate) String() string { return fateNames[f] }
+func (f Fate) String() string { return outcomeNames[f] }
 
 // Dropped reports whether the message was dropped.
 func (f Fate) Dropped() bool { return f >= NotConnected }
@@ -78,23 +79,23 @@ func (f Fate) Dropped() bool { return f >= NotConnected }
 // control messages and the small queue each add at least one item to every frame. So does the bulk
 // queue, once no older small envelope is queued. That first item may exceed the target frame size.
 //
-// A new Outbox is disconnected and drops every message. Call Open before dialing, Up after the
-// handshake, and Fail when the attempt fails or the connection is lost.
+// A new Outbox is disconnected and drops every message. Call Open before dialing, MarkConnected
+// after the handshake, and Fail when the attempt fails or the connection is lost.
 type Outbox struct {
 	limits     Limits
 	state      linkState
 	heartbeats coalescingQueue[heartbeatKey, *raftv1.GroupHeartbeat]
 	controls   coalescingQueue[controlKey, *raftv1.Control]
-	report     *raftv1.NodeReport // nil if no report is queued
-	small      fifo[queuedEnvelope]
-	bulk       fifo[queuedEnvelope]
-	// bulkGroups counts the envelopes of each group in bulk. While a group has any there, all of
-	// its new envelopes go to bulk.
-	bulkGroups map[uint64]int
-	// bytes is the total estimated size of all queued messages.
-	bytes   int
-	lastSeq uint64 // sequence number of the last envelope queued
-	losses  lossTracker
+	nodeReport *raftv1.NodeReport // nil if no report is queued
+	smallQueue fifo[queuedEnvelope]
+	bulkQueue  fifo[queuedEnvelope]
+	// bulkCountByGroup counts the envelopes of each Raft group in the bulk queue. While a group has
+	// any there, its new envelopes go to the bulk queue too, which keeps them in order.
+	bulkCountByGroup map[uint64]int
+	// queuedBytes is the total estimated size of all queued messages.
+	queuedBytes int
+	lastSeq     uint64 // sequence number of the last envelope queued
+	losses      lossTracker
 }
 
 type linkState uint8
@@ -125,7 +126,7 @@ type controlKey struct {
 // NewOutbox returns an empty, disconnected Outbox. Zero limits select the defaults of Config.
 func NewOutbox(l Limits) *Outbox {
 	l = l.withDefaults()
-	return &Outbox{limits: l, losses: lossTracker{windowBytes: l.LostWindowBytes}, bulkGroups: make(map[uint64]int)}
+	return &Outbox{limits: l, losses: lossTracker{windowBytes: l.LostWindowBytes}, bulkCountByGroup: make(map[uint64]int)}
 }
 
 // Open starts queueing messages while a connection attempt is in progress.
@@ -135,10 +136,11 @@ func (o *Outbox) Open() {
 	}
 }
 
-// Up marks the peer as connected. Groups reported as lost before this call can be reported again.
+// MarkConnected marks the peer as connected. Groups reported as lost before this call can be
+// reported again.
 func (o *Outbox) Up() {
 	o.state = linkUp
-	o.losses.newConnection()
+	o.losses.resetReported()
 }
 
 // Fail drops all queued messages and marks the groups with queued or recently sent appends as lost.
@@ -146,9 +148,9 @@ func (o *Outbox) Up() {
 // messages.
 func (o *Outbox) Fail() (envelopes, controls int) {
 	o.state = linkDown
-	envelopes, controls = o.heartbeats.len()+o.small.len()+o.bulk.len(), o.controls.len()
-	o.losses.connectionLost()
-	for _, lane := range [...]*fifo[queuedEnvelope]{&o.small, &o.bulk} {
+	envelopes, controls = o.heartbeats.len()+o.smallQueue.len()+o.bulkQueue.len(), o.controls.len()
+	o.losses.recordConnectionLost()
+	for _, lane := range [...]*fifo[queuedEnvelope]{&o.smallQueue, &o.bulkQueue} {
 		for lane.len() > 0 {
 			w := lane.pop()
 			if isAppend(w.envelope) {
@@ -158,16 +160,18 @@ func (o *Outbox) Fail() (envelopes, controls int) {
 		}
 	}
 	o.heartbeats, o.controls = coalescingQueue[heartbeatKey, *raftv1.GroupHeartbeat]{}, coalescingQueue[controlKey, *raftv1.Control]{}
-	clear(o.bulkGroups)
-	o.bytes, o.report = 0, nil // the next report repeats everything in the dropped one
+	clear(o.bulkCountByGroup)
+	// A dropped status report is harmless: the next one repeats it.
+	o.queuedBytes, o.nodeReport = 0, nil
 	return envelopes, controls
 }
 
 // Add queues e. The Outbox owns e afterwards, unless it is dropped.
 func (o *Outbox) Add(e *raftv1.Envelope) Fate { return o.AddCarrying(e, nil) }
 
-// AddCarrying is like Add, and also sends the trace contexts of the sampled writes in e in the same
-// frame. The contexts do not count toward any limit, so tracing does not change how e is queued.
+// AddWithTraces is like Add, and also sends the trace contexts of the sampled writes in e in the
+// same frame. The contexts do not count toward any limit, so tracing does not change how e is
+// queued.
 func (o *Outbox) AddCarrying(e *raftv1.Envelope, traces []trace.Carried) Fate {
 	fate := o.add(e, traces)
 	if fate != Queued {
@@ -190,12 +194,13 @@ func (o *Outbox) add(e *raftv1.Envelope, traces []trace.Carried) Fate {
 	switch {
 	case size > o.limits.EnvelopeBytesMax:
 		return o.drop(e, EnvelopeTooBig)
-	// Like appends, entries sent to repair a corrupt log must not use the reserve.
-	case e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_RESPONSE && o.bytes+size > o.limits.QueueBytesMax:
+	// Like appends, entries sent to repair a corrupt log are dropped above QueueBytesMax. The extra
+	// ReserveBytesMax is for other messages.
+	case e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_RESPONSE && o.queuedBytes+size > o.limits.QueueBytesMax:
 		return o.drop(e, QueueFull)
-	case isAppend(e) && o.bytes+size > o.limits.QueueBytesMax:
+	case isAppend(e) && o.queuedBytes+size > o.limits.QueueBytesMax:
 		return o.drop(e, AppendQueueFull)
-	case o.bytes+size > o.limits.QueueBytesMax+o.limits.ReserveBytesMax:
+	case o.queuedBytes+size > o.limits.QueueBytesMax+o.limits.ReserveBytesMax:
 		return o.drop(e, QueueFull)
 	}
 	o.enqueue(e, size, traces)
@@ -217,7 +222,7 @@ func (o *Outbox) AddControl(c *raftv1.Control) Fate {
 	if _, replaced := o.controls.put(key, c); replaced {
 		return Folded
 	}
-	o.bytes += controlBytes
+	o.queuedBytes += controlBytes
 	return Queued
 }
 
@@ -231,21 +236,21 @@ func (o *Outbox) SetReport(r *raftv1.NodeReport) Fate {
 		return NotConnected
 	case size > reportBytesMax:
 		return EnvelopeTooBig
-	case o.bytes+size-proto.Size(o.report) > o.limits.QueueBytesMax+o.limits.ReserveBytesMax:
+	case o.queuedBytes+size-proto.Size(o.nodeReport) > o.limits.QueueBytesMax+o.limits.ReserveBytesMax:
 		return QueueFull
 	default:
-		replaced := o.report != nil
-		o.bytes += size - proto.Size(o.report)
-		if o.report = r; replaced {
+		replaced := o.nodeReport != nil
+		o.queuedBytes += size - proto.Size(o.nodeReport)
+		if o.nodeReport = r; replaced {
 			return Folded
 		}
 		return Queued
 	}
 }
 
-// Waiting reports whether TakeFrame would return a frame.
+// HasFrame reports whether TakeFrame would return a frame.
 func (o *Outbox) Waiting() bool {
-	return o.state == linkUp && (o.report != nil || o.heartbeats.len()+o.controls.len()+o.small.len()+o.bulk.len() > 0)
+	return o.state == linkUp && (o.nodeReport != nil || o.heartbeats.len()+o.controls.len()+o.smallQueue.len()+o.bulkQueue.len() > 0)
 }
 
 // TakeFrame removes up to about maxBytes of messages and returns them as a frame without a header.
@@ -265,30 +270,30 @@ func (o *Outbox) TakeFrame(maxBytes int) *raftv1.Frame {
 		f.Controls = append(f.Controls, o.controls.pop())
 		left -= o.releaseBytes(controlBytes)
 	}
-	if o.report != nil {
-		f.Report = o.report
-		left -= o.releaseBytes(proto.Size(o.report))
-		o.report = nil
+	if o.nodeReport != nil {
+		f.Report = o.nodeReport
+		left -= o.releaseBytes(proto.Size(o.nodeReport))
+		o.nodeReport = nil
 	}
-	for first := true; o.small.len() > 0 && (first || o.small.front().size <= left); first = false {
-		left -= o.takeEnvelope(&o.small, f)
+	for first := true; o.smallQueue.len() > 0 && (first || o.smallQueue.front().size <= left); first = false {
+		left -= o.takeEnvelope(&o.smallQueue, f)
 	}
-	for first := true; o.bulkIsNext() && (first || o.bulk.front().size <= left); first = false {
-		left -= o.takeEnvelope(&o.bulk, f)
+	for first := true; o.bulkIsNext() && (first || o.bulkQueue.front().size <= left); first = false {
+		left -= o.takeEnvelope(&o.bulkQueue, f)
 	}
 	return f
 }
 
-// HasLost reports whether TakeLost would return any group.
-func (o *Outbox) HasLost() bool { return o.losses.pending.len() > 0 }
+// HasLostGroups reports whether TakeLostGroups would return any group.
+func (o *Outbox) HasLost() bool { return o.losses.pendingGroups.len() > 0 }
 
-// TakeLost returns the groups that lost an append since the last call, in ascending order.
-func (o *Outbox) TakeLost() []uint64 { return o.losses.take() }
+// TakeLostGroups returns the groups that lost an append since the last call, in ascending order.
+func (o *Outbox) TakeLost() []uint64 { return o.losses.takeLostGroups() }
 
 // bulkIsNext reports whether the oldest bulk envelope may be sent. It must not overtake an older
 // small envelope, which could belong to the same group.
 func (o *Outbox) bulkIsNext() bool {
-	return o.bulk.len() > 0 && (o.small.len() == 0 || o.bulk.front().seq < o.small.front().seq)
+	return o.bulkQueue.len() > 0 && (o.smallQueue.len() == 0 || o.bulkQueue.front().seq < o.smallQueue.front().seq)
 }
 
 func (o *Outbox) takeEnvelope(lane *fifo[queuedEnvelope], f *raftv1.Frame) (size int) {
@@ -301,51 +306,51 @@ func (o *Outbox) takeEnvelope(lane *fifo[queuedEnvelope], f *raftv1.Frame) (size
 	if isAppend(w.envelope) {
 		o.losses.recordSent(group, w.size)
 	}
-	if lane == &o.bulk {
+	if lane == &o.bulkQueue {
 		o.decrementBulkCount(group)
 	}
 	return o.releaseBytes(w.size)
 }
 
 func (o *Outbox) enqueue(e *raftv1.Envelope, size int, traces []trace.Carried) {
-	o.bytes += size
+	o.queuedBytes += size
 	o.lastSeq++
 	w, group := queuedEnvelope{e, size, o.lastSeq, traces}, e.GetGroupId()
-	if w.size < o.limits.BulkEnvelopeBytesMin && (len(o.bulkGroups) == 0 || o.bulkGroups[group] == 0) {
-		o.small.push(w)
+	if w.size < o.limits.BulkEnvelopeBytesMin && (len(o.bulkCountByGroup) == 0 || o.bulkCountByGroup[group] == 0) {
+		o.smallQueue.push(w)
 		return
 	}
-	o.bulkGroups[group]++
-	o.bulk.push(w)
+	o.bulkCountByGroup[group]++
+	o.bulkQueue.push(w)
 }
 
 func (o *Outbox) decrementBulkCount(group uint64) {
-	if o.bulkGroups[group]--; o.bulkGroups[group] == 0 {
-		delete(o.bulkGroups, group)
+	if o.bulkCountByGroup[group]--; o.bulkCountByGroup[group] == 0 {
+		delete(o.bulkCountByGroup, group)
 	}
 }
 
 func (o *Outbox) releaseBytes(size int) int {
-	o.bytes -= size
+	o.queuedBytes -= size
 	return size
 }
 
-// addHeartbeat queues a heartbeat or heartbeat response, replacing an older one. Heartbeats with a
-// ReadIndex context are coalesced separately. That costs one extra heartbeat, but keeps a read from
-// stalling until it is retried.
+// addHeartbeat queues a heartbeat or heartbeat response, replacing an older one. A heartbeat with a
+// ReadIndex context is replaced only by another with a context. Otherwise the read would stall
+// until it is retried.
 func (o *Outbox) addHeartbeat(e *raftv1.Envelope) Fate {
 	h := toGroupHeartbeat(e)
 	key := heartbeatKey{h.GroupId, h.FromReplica, h.ToReplica, h.Response, len(h.Context) > 0}
 	size := heartbeatSize(h)
-	if o.bytes+size > o.limits.QueueBytesMax+o.limits.ReserveBytesMax && !o.heartbeats.has(key) {
+	if o.queuedBytes+size > o.limits.QueueBytesMax+o.limits.ReserveBytesMax && !o.heartbeats.has(key) {
 		return QueueFull
 	}
 	old, replaced := o.heartbeats.put(key, h)
-	o.bytes += size
+	o.queuedBytes += size
 	if !replaced {
 		return Queued
 	}
-	o.bytes -= heartbeatSize(old)
+	o.queuedBytes -= heartbeatSize(old)
 	return Folded
 }
 

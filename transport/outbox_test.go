@@ -17,14 +17,14 @@ func connectedOutbox(l Limits) *Outbox {
 	return o
 }
 
-func wantFate(t *testing.T, got, want Fate) {
+func wantOutcome(t *testing.T, got, want Fate) {
 	t.Helper()
 	if got != want {
 		t.Fatalf("fate is %v, want %v", got, want)
 	}
 }
 
-func wantGroups(t *testing.T, got []uint64, want ...uint64) {
+func wantLostGroups(t *testing.T, got []uint64, want ...uint64) {
 	t.Helper()
 	if !slices.Equal(got, want) {
 		t.Fatalf("lost groups are %v, want %v", got, want)
@@ -33,14 +33,14 @@ func wantGroups(t *testing.T, got []uint64, want ...uint64) {
 
 func TestOutboxCoalescesHeartbeats(t *testing.T) {
 	o := connectedOutbox(Limits{})
-	wantFate(t, o.Add(heartbeat(7, 1, "")), Queued)
-	wantFate(t, o.Add(heartbeat(7, 2, "read0001")), Queued)
-	wantFate(t, o.Add(heartbeat(7, 3, "read0002")), Folded)
-	wantFate(t, o.Add(heartbeat(7, 4, "")), Folded)
-	wantFate(t, o.Add(heartbeat(8, 5, "")), Queued)
-	answer := message(typeHeartbeatResp, 7, 0, 0)
-	wantFate(t, o.Add(answer), Queued)
-	f := o.TakeFrame(frameFillBytesMax)
+	wantOutcome(t, o.Add(newHeartbeat(7, 1, "")), Queued)
+	wantOutcome(t, o.Add(newHeartbeat(7, 2, "read0001")), Queued)
+	wantOutcome(t, o.Add(newHeartbeat(7, 3, "read0002")), Folded)
+	wantOutcome(t, o.Add(newHeartbeat(7, 4, "")), Folded)
+	wantOutcome(t, o.Add(newHeartbeat(8, 5, "")), Queued)
+	answer := newEnvelope(typeHeartbeatResp, 7, 0, 0)
+	wantOutcome(t, o.Add(answer), Queued)
+	f := o.TakeFrame(frameTargetBytes)
 	if len(f.Heartbeats) != 4 || len(f.Envelopes) != 0 {
 		t.Fatalf("frame has %d heartbeats and %d envelopes, want 4 and 0", len(f.Heartbeats), len(f.Envelopes))
 	}
@@ -54,17 +54,17 @@ func TestOutboxCoalescesHeartbeats(t *testing.T) {
 			t.Errorf("heartbeat %d is %v, want %v", i, h, want[i])
 		}
 	}
-	if o.Waiting() || o.bytes != 0 {
-		t.Errorf("after the only frame: waiting %v, %d bytes", o.Waiting(), o.bytes)
+	if o.Waiting() || o.queuedBytes != 0 {
+		t.Errorf("after the only frame: waiting %v, %d bytes", o.Waiting(), o.queuedBytes)
 	}
 }
 
 func TestOutboxQueuesHeartbeatAfterFlush(t *testing.T) {
 	o := connectedOutbox(Limits{})
-	o.Add(heartbeat(7, 1, ""))
-	o.TakeFrame(frameFillBytesMax)
-	wantFate(t, o.Add(heartbeat(7, 2, "")), Queued)
-	if f := o.TakeFrame(frameFillBytesMax); f.Heartbeats[0].Commit != 2 {
+	o.Add(newHeartbeat(7, 1, ""))
+	o.TakeFrame(frameTargetBytes)
+	wantOutcome(t, o.Add(newHeartbeat(7, 2, "")), Queued)
+	if f := o.TakeFrame(frameTargetBytes); f.Heartbeats[0].Commit != 2 {
 		t.Fatalf("commit is %d, want 2", f.Heartbeats[0].Commit)
 	}
 }
@@ -74,12 +74,12 @@ func TestOutboxCoalescesAndLimitsControls(t *testing.T) {
 	unknown := func(group uint64) *raftv1.Control {
 		return &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: group}
 	}
-	for g := range uint64(controlsMax) {
-		wantFate(t, o.AddControl(unknown(g)), Queued)
+	for g := range uint64(queuedControlsMax) {
+		wantOutcome(t, o.AddControl(unknown(g)), Queued)
 	}
-	wantFate(t, o.AddControl(unknown(0)), Folded)
-	wantFate(t, o.AddControl(unknown(controlsMax)), QueueFull)
-	wantFate(t, o.AddControl(nil), Malformed)
+	wantOutcome(t, o.AddControl(unknown(0)), Folded)
+	wantOutcome(t, o.AddControl(unknown(queuedControlsMax)), QueueFull)
+	wantOutcome(t, o.AddControl(nil), Malformed)
 	var c Counters
 	c.countControl(o.AddControl(unknown(1)))
 	c.Each(func(name, _, _, _ string, v uint64) {
@@ -87,12 +87,12 @@ func TestOutboxCoalescesAndLimitsControls(t *testing.T) {
 			t.Errorf("%s is %d", name, v)
 		}
 	})
-	if f := o.TakeFrame(frameFillBytesMax); len(f.Controls) != controlsMax {
-		t.Fatalf("frame has %d controls, want %d", len(f.Controls), controlsMax)
+	if f := o.TakeFrame(frameTargetBytes); len(f.Controls) != queuedControlsMax {
+		t.Fatalf("frame has %d controls, want %d", len(f.Controls), queuedControlsMax)
 	}
 }
 
-func TestOutboxKeepsOnlyNewestReport(t *testing.T) {
+func TestOutboxKeepsOnlyNewestNodeReport(t *testing.T) {
 	o := NewOutbox(Limits{})
 	report := func(n uint32) *raftv1.NodeReport { return &raftv1.NodeReport{LedCount: n} }
 	if f := o.SetReport(report(1)); f != NotConnected || o.Waiting() {
@@ -103,8 +103,8 @@ func TestOutboxKeepsOnlyNewestReport(t *testing.T) {
 	if a, b := o.SetReport(report(2)), o.SetReport(report(3)); a != Queued || b != Folded {
 		t.Fatalf("%v, %v", a, b)
 	}
-	if f := o.TakeFrame(1); f.GetReport().GetLedCount() != 3 || o.Waiting() || o.bytes != 0 {
-		t.Fatalf("%v; %d bytes left", f, o.bytes)
+	if f := o.TakeFrame(1); f.GetReport().GetLedCount() != 3 || o.Waiting() || o.queuedBytes != 0 {
+		t.Fatalf("%v; %d bytes left", f, o.queuedBytes)
 	}
 	huge := &raftv1.NodeReport{Failed: []*raftv1.FailedReplica{{Reason: string(make([]byte, reportBytesMax))}}}
 	if a, b := o.SetReport(nil), o.SetReport(huge); a != Malformed || b != EnvelopeTooBig {
@@ -114,45 +114,45 @@ func TestOutboxKeepsOnlyNewestReport(t *testing.T) {
 	o.Fail()
 	o.Open()
 	o.Up()
-	if o.Waiting() || o.bytes != 0 {
+	if o.Waiting() || o.queuedBytes != 0 {
 		t.Fatal("a report outlived its connection")
 	}
 }
 
-func TestOutboxSmallOvertakesOtherGroupsBulk(t *testing.T) {
+func TestOutboxSmallMessagesOvertakeLarge(t *testing.T) {
 	o := connectedOutbox(Limits{})
-	o.Add(message(typeAppend, 1, 1, 900<<10))
-	o.Add(message(typeAppend, 1, 2, 900<<10))
-	o.Add(message(typeAppendResponse, 1, 3, 0)) // must wait for group 1's bulk envelopes
-	o.Add(message(typeAppendResponse, 2, 4, 0))
-	o.Add(heartbeat(1, 5, ""))
+	o.Add(newEnvelope(typeAppend, 1, 1, 900<<10))
+	o.Add(newEnvelope(typeAppend, 1, 2, 900<<10))
+	o.Add(newEnvelope(typeAppendResponse, 1, 3, 0)) // must wait for group 1's bulk envelopes
+	o.Add(newEnvelope(typeAppendResponse, 2, 4, 0))
+	o.Add(newHeartbeat(1, 5, ""))
 	var order []uint64
-	for f := o.TakeFrame(frameFillBytesMax); f != nil; f = o.TakeFrame(frameFillBytesMax) {
+	for f := o.TakeFrame(frameTargetBytes); f != nil; f = o.TakeFrame(frameTargetBytes) {
 		for _, h := range f.Heartbeats {
 			order = append(order, h.Commit)
 		}
 		for _, e := range f.Envelopes {
 			order = append(order, e.Index)
 		}
-		if size := proto.Size(f); size > frameFillBytesMax {
-			t.Errorf("frame has %d bytes, want at most %d", size, frameFillBytesMax)
+		if size := proto.Size(f); size > frameTargetBytes {
+			t.Errorf("frame has %d bytes, want at most %d", size, frameTargetBytes)
 		}
 	}
 	if want := []uint64{5, 4, 1, 2, 3}; !slices.Equal(order, want) {
 		t.Fatalf("order is %v, want %v", order, want)
 	}
-	wantFate(t, o.Add(message(typeAppendResponse, 1, 6, 0)), Queued)
-	if len(o.bulkGroups) != 0 || o.small.len() != 1 {
-		t.Fatalf("with bulk gone, its group is still in the bulk lane: %v", o.bulkGroups)
+	wantOutcome(t, o.Add(newEnvelope(typeAppendResponse, 1, 6, 0)), Queued)
+	if len(o.bulkCountByGroup) != 0 || o.smallQueue.len() != 1 {
+		t.Fatalf("with bulk gone, its group is still in the bulk lane: %v", o.bulkCountByGroup)
 	}
 }
 
 func TestOutboxSendsLargeEnvelopeInOwnFrame(t *testing.T) {
 	o := connectedOutbox(Limits{})
-	o.Add(message(typeAppend, 1, 1, 4<<20))
-	o.Add(message(typeAppend, 2, 2, 4<<20))
+	o.Add(newEnvelope(typeAppend, 1, 1, 4<<20))
+	o.Add(newEnvelope(typeAppend, 2, 2, 4<<20))
 	for want := uint64(1); want <= 2; want++ {
-		f := o.TakeFrame(frameFillBytesMax)
+		f := o.TakeFrame(frameTargetBytes)
 		if len(f.Envelopes) != 1 || f.Envelopes[0].Index != want {
 			t.Fatalf("frame %d has %d envelopes", want, len(f.Envelopes))
 		}
@@ -161,16 +161,16 @@ func TestOutboxSendsLargeEnvelopeInOwnFrame(t *testing.T) {
 
 func TestOutboxDropsAppendsFirstWhenFull(t *testing.T) {
 	o := connectedOutbox(Limits{EnvelopeBytesMax: 1 << 20, QueueBytesMax: 1 << 20})
-	wantFate(t, o.Add(message(typeAppend, 1, 1, 2<<20)), EnvelopeTooBig)
-	wantFate(t, o.Add(message(typeAppend, 1, 1, 900<<10)), Queued)
-	wantFate(t, o.Add(message(typeAppend, 2, 1, 900<<10)), AppendQueueFull)
-	wantFate(t, o.Add(message(typeAppend, 3, 1, 0)), Queued)
-	wantFate(t, o.Add(message(typeVote, 4, 1, 0)), Queued)
-	wantGroups(t, o.TakeLost(), 1, 2)
+	wantOutcome(t, o.Add(newEnvelope(typeAppend, 1, 1, 2<<20)), EnvelopeTooBig)
+	wantOutcome(t, o.Add(newEnvelope(typeAppend, 1, 1, 900<<10)), Queued)
+	wantOutcome(t, o.Add(newEnvelope(typeAppend, 2, 1, 900<<10)), AppendQueueFull)
+	wantOutcome(t, o.Add(newEnvelope(typeAppend, 3, 1, 0)), Queued)
+	wantOutcome(t, o.Add(newEnvelope(typeVote, 4, 1, 0)), Queued)
+	wantLostGroups(t, o.TakeLost(), 1, 2)
 	// Real votes carry no entries. Here the entries only make the messages large.
-	fates := [fateCount]int{}
+	fates := [outcomeCount]int{}
 	for i := range uint64(20) {
-		fates[o.Add(message(typeVote, 5, i, 1<<20-1024))]++
+		fates[o.Add(newEnvelope(typeVote, 5, i, 1<<20-1024))]++
 	}
 	if fates[Queued] != 16 || fates[QueueFull] != 4 {
 		t.Fatalf("fates are %v, want 16 queued and 4 dropped", fates)
@@ -182,36 +182,36 @@ func TestOutboxDropsAppendsFirstWhenFull(t *testing.T) {
 
 func TestOutboxReportsLossOncePerGroup(t *testing.T) {
 	o := connectedOutbox(Limits{})
-	o.Add(message(typeAppend, 9, 1, 0))
-	o.TakeFrame(frameFillBytesMax) // group 9's append is now in flight
-	o.Add(message(typeAppend, 3, 1, 0))
-	o.Add(message(typeAppend, 3, 2, 0))
-	o.Add(message(typeVote, 4, 1, 0))
-	o.Add(heartbeat(5, 1, ""))
+	o.Add(newEnvelope(typeAppend, 9, 1, 0))
+	o.TakeFrame(frameTargetBytes) // group 9's append is now in flight
+	o.Add(newEnvelope(typeAppend, 3, 1, 0))
+	o.Add(newEnvelope(typeAppend, 3, 2, 0))
+	o.Add(newEnvelope(typeVote, 4, 1, 0))
+	o.Add(newHeartbeat(5, 1, ""))
 	if envelopes, _ := o.Fail(); envelopes != 4 {
 		t.Errorf("%d envelopes dropped, want 4", envelopes)
 	}
-	wantGroups(t, o.TakeLost(), 3, 9)
-	wantFate(t, o.Add(message(typeAppend, 3, 3, 0)), NotConnected)
-	wantFate(t, o.Add(message(typeAppend, 6, 1, 0)), NotConnected)
-	wantGroups(t, o.TakeLost(), 6)
+	wantLostGroups(t, o.TakeLost(), 3, 9)
+	wantOutcome(t, o.Add(newEnvelope(typeAppend, 3, 3, 0)), NotConnected)
+	wantOutcome(t, o.Add(newEnvelope(typeAppend, 6, 1, 0)), NotConnected)
+	wantLostGroups(t, o.TakeLost(), 6)
 	o.Open()
-	o.Add(message(typeAppend, 3, 4, 0)) // a failed reconnect belongs to the same outage
+	o.Add(newEnvelope(typeAppend, 3, 4, 0)) // a failed reconnect belongs to the same outage
 	o.Fail()
-	wantGroups(t, o.TakeLost())
+	wantLostGroups(t, o.TakeLost())
 	o.Open()
 	o.Up()
 	o.Fail()
-	wantGroups(t, o.TakeLost())
-	wantFate(t, o.Add(message(typeAppend, 3, 5, 0)), NotConnected)
-	wantGroups(t, o.TakeLost(), 3)
+	wantLostGroups(t, o.TakeLost())
+	wantOutcome(t, o.Add(newEnvelope(typeAppend, 3, 5, 0)), NotConnected)
+	wantLostGroups(t, o.TakeLost(), 3)
 }
 
 func TestOutboxReportsOnlyRecentAppendsLost(t *testing.T) {
 	o := connectedOutbox(Limits{})
 	send := func(group uint64, bytes int) {
-		o.Add(message(typeAppend, group, 1, bytes))
-		o.TakeFrame(frameFillBytesMax)
+		o.Add(newEnvelope(typeAppend, group, 1, bytes))
+		o.TakeFrame(frameTargetBytes)
 	}
 	send(1, 0)
 	for range 2*lostWindowBytes/(8<<20) + 1 {
@@ -219,26 +219,26 @@ func TestOutboxReportsOnlyRecentAppendsLost(t *testing.T) {
 	}
 	send(3, 0)
 	o.Fail()
-	wantGroups(t, o.TakeLost(), 2, 3)
+	wantLostGroups(t, o.TakeLost(), 2, 3)
 }
 
 func TestOutboxReturnsNoFrameUntilConnected(t *testing.T) {
 	o := NewOutbox(Limits{})
-	wantFate(t, o.Add(message(typeVote, 1, 1, 0)), NotConnected)
-	wantFate(t, o.AddControl(&raftv1.Control{}), NotConnected)
-	wantFate(t, o.Add(nil), Malformed)
+	wantOutcome(t, o.Add(newEnvelope(typeVote, 1, 1, 0)), NotConnected)
+	wantOutcome(t, o.AddControl(&raftv1.Control{}), NotConnected)
+	wantOutcome(t, o.Add(nil), Malformed)
 	o.Open()
-	wantFate(t, o.Add(message(typeVote, 1, 1, 0)), Queued)
-	if o.Waiting() || o.TakeFrame(frameFillBytesMax) != nil {
+	wantOutcome(t, o.Add(newEnvelope(typeVote, 1, 1, 0)), Queued)
+	if o.Waiting() || o.TakeFrame(frameTargetBytes) != nil {
 		t.Fatal("a frame was taken before the handshake")
 	}
 	o.Up()
-	if f := o.TakeFrame(frameFillBytesMax); len(f.GetEnvelopes()) != 1 {
+	if f := o.TakeFrame(frameTargetBytes); len(f.GetEnvelopes()) != 1 {
 		t.Fatal("what waited for the handshake is gone")
 	}
 }
 
-func TestOutboxSendsAllInGroupOrder(t *testing.T) {
+func TestOutboxKeepsOrderPerRaftGroup(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		o := connectedOutbox(Limits{EnvelopeBytesMax: 1 << 20, QueueBytesMax: 2 << 20})
 		var next, sent, queued uint64
@@ -263,15 +263,15 @@ func TestOutboxSendsAllInGroupOrder(t *testing.T) {
 			}
 			next++
 			bytes := rapid.SampledFrom([]int{0, 10, 60 << 10, 70 << 10, 500 << 10}).Draw(t, "bytes")
-			if o.Add(message(typeAppend, rapid.Uint64Range(1, 4).Draw(t, "group"), next, bytes)) == Queued {
+			if o.Add(newEnvelope(typeAppend, rapid.Uint64Range(1, 4).Draw(t, "group"), next, bytes)) == Queued {
 				queued++
 			}
 		}
 		for o.Waiting() {
 			take()
 		}
-		if sent != queued || o.bytes != 0 || len(o.bulkGroups) != 0 {
-			t.Fatalf("sent %d of %d; %d bytes and bulk groups %v are left", sent, queued, o.bytes, o.bulkGroups)
+		if sent != queued || o.queuedBytes != 0 || len(o.bulkCountByGroup) != 0 {
+			t.Fatalf("sent %d of %d; %d bytes and bulk groups %v are left", sent, queued, o.queuedBytes, o.bulkCountByGroup)
 		}
 	})
 }

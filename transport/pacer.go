@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// Pacer is a rate limiter for bytes, shared by all of its callers. It is safe for concurrent use.
+// RateLimiter is a rate limiter for bytes, shared by all of its callers. It is safe for concurrent
+// use.
 type Pacer struct {
 	BytesPerSecond int // must be positive
 
@@ -30,8 +31,8 @@ func (p *Pacer) Wait(ctx context.Context, n int) error {
 	}
 }
 
-// Passed charges n bytes to the rate limit without blocking. It returns the delay still due for the
-// bytes charged before them.
+// Charge charges n bytes to the rate limit without blocking. It returns how long the caller would
+// have to wait for the bytes charged by earlier calls.
 func (p *Pacer) Passed(n int) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -48,8 +48,8 @@ type peer struct {
 	// line instead of one per second.
 	lastWarning string
 	version     uint32 // cluster version in the peer's latest handshake
-	// presumedAlive is true if the node has been connected and Receiver.Gone has not been called
-	// since.
+	// presumedAlive is true if the peer has been connected and has not been reported as exited
+	// (Receiver.Gone) since.
 	presumedAlive bool
 }
 
@@ -61,13 +61,13 @@ func (t *Transport) startPeer(s *session, node uint64, addr string) *peer {
 	// Open the queue before starting the goroutine, so that messages sent right after SetPeers wait
 	// for the first connection attempt.
 	p.queue.open()
-	t.running.Go(func() { p.run(ctx) })
+	t.goroutines.Go(func() { p.run(ctx) })
 	return p
 }
 
 func (p *peer) run(ctx context.Context) {
 	for failures := 0; ; failures++ {
-		wasUp, err := p.exchange(ctx)
+		wasUp, err := p.runExchangeStream(ctx)
 		p.connected.Store(false)
 		p.t.counters.countDisconnectDrops(p.queue.fail())
 		if ctx.Err() != nil {
@@ -86,9 +86,9 @@ func (p *peer) run(ctx context.Context) {
 	}
 }
 
-// exchange opens one Exchange stream and sends frames until it ends. wasUp reports whether the
-// handshake succeeded.
-func (p *peer) exchange(ctx context.Context) (wasUp bool, err error) {
+// runExchangeStream opens one Exchange stream and sends frames until it ends. wasUp reports whether
+// the handshake succeeded.
+func (p *peer) runExchangeStream(ctx context.Context) (wasUp bool, err error) {
 	p.queue.open()
 	conn, err := dial.Node(p.addr, p.t.dialOptions(p.node)...)
 	if err != nil {
@@ -132,7 +132,7 @@ func (p *peer) handshake(ctx context.Context, cancel context.CancelCauseFunc, co
 	}
 	resp, err := stream.Recv()
 	if err != nil {
-		p.checkOldDisk(err)
+		p.reportIfDiskExcluded(err)
 		return nil, causeOr(ctx, err)
 	}
 	if err := p.admit(resp.GetHandshake()); err != nil {
@@ -142,9 +142,10 @@ func (p *peer) handshake(ctx context.Context, cancel context.CancelCauseFunc, co
 	return stream, nil
 }
 
-// checkOldDisk calls Config.OldDisk if the peer rejected the handshake because a disaster recovery
-// excluded this node's data directory. Only a peer that this node dialed is trusted with that.
-func (p *peer) checkOldDisk(refusal error) {
+// reportIfDiskExcluded calls Config.OnDiskExcluded if the peer rejected the handshake because a
+// disaster recovery excluded this node's data directory. Such a claim is trusted only from a peer
+// that this node dialed.
+func (p *peer) reportIfDiskExcluded(refusal error) {
 	if status.Code(refusal) == codes.FailedPrecondition && strings.Contains(refusal.Error(), ErrOldDisk.Error()) {
 		p.t.cfg.OldDisk(p.node)
 	}

@@ -11,13 +11,14 @@ import (
 func TestUnreachedPeersShareDialRate(t *testing.T) {
 	t.Parallel()
 	var longest atomic.Uint64
-	// Record the largest n, which is half of the backoff, and always pick the shortest delay.
+	// This Rand function records its largest argument, which is half of the backoff, and always
+	// picks the shortest delay.
 	shortest := func(n uint64) uint64 {
 		for before := longest.Load(); n > before && !longest.CompareAndSwap(before, n); before = longest.Load() {
 		}
 		return 0
 	}
-	n, other := newStartedNode(t, identity(1, 1, "a"), Config{Rand: shortest}), newStartedNode(t, identity(2, 1, "b"), Config{})
+	n, other := newStartedNode(t, testIdentity(1, 1, "a"), Config{Rand: shortest}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 	peers := map[uint64]string{2: other.Addr().String()}
 	for node := range uint64(100) {
 		peers[node+3] = testkit.Addr(t)

@@ -13,16 +13,16 @@ import (
 type sendQueue struct {
 	wake chan struct{}
 
-	mu  sync.Mutex
-	out *Outbox
-	// asleep is set by the sender when it finds nothing to do, and cleared by the goroutine that
-	// wakes it.
-	asleep bool
-	// deferred holds the envelopes from SendLater, only the newest for each (group, from, to). A
-	// nil value means that a later append superseded the envelope.
-	deferred coalescingQueue[replicaPair, *raftv1.Envelope]
-	// armTimer schedules a call to flushDeferred. It is called when deferred gets its first
-	// envelope.
+	mu     sync.Mutex
+	outbox *Outbox
+	// senderAsleep is set by the sender when it finds nothing to do, and cleared by the goroutine
+	// that wakes it.
+	senderAsleep bool
+	// deferredEnvelopes holds the delayed envelopes from SendLater, only the newest for each pair
+	// of replicas. A nil value means that a later append made the envelope unnecessary.
+	deferredEnvelopes coalescingQueue[replicaPair, *raftv1.Envelope]
+	// armTimer schedules a call to flushDeferred. It is called when deferredEnvelopes gets its
+	// first envelope.
 	armTimer func()
 }
 
@@ -34,15 +34,15 @@ func replicaPairOf(e *raftv1.Envelope) replicaPair {
 }
 
 func newSendQueue(l Limits) *sendQueue {
-	return &sendQueue{out: NewOutbox(l), wake: make(chan struct{}, 1)}
+	return &sendQueue{outbox: NewOutbox(l), wake: make(chan struct{}, 1)}
 }
 
 func (q *sendQueue) add(e *raftv1.Envelope, traces []trace.Carried) Fate {
 	q.mu.Lock()
-	if q.deferred.len() > 0 && isAppend(e) && q.deferred.has(replicaPairOf(e)) {
-		q.deferred.put(replicaPairOf(e), nil)
+	if q.deferredEnvelopes.len() > 0 && isAppend(e) && q.deferredEnvelopes.has(replicaPairOf(e)) {
+		q.deferredEnvelopes.put(replicaPairOf(e), nil)
 	}
-	fate := q.out.AddCarrying(e, traces)
+	fate := q.outbox.AddCarrying(e, traces)
 	wakeup := q.claimWakeup()
 	q.mu.Unlock()
 	q.signal(wakeup)
@@ -53,16 +53,17 @@ func (q *sendQueue) add(e *raftv1.Envelope, traces []trace.Carried) Fate {
 // between the same replicas is added first.
 func (q *sendQueue) addDeferred(e *raftv1.Envelope) Fate {
 	q.mu.Lock()
-	// Queue it normally, so that it waits for the connection or is reported as lost.
-	if q.out.state != linkUp {
+	// While disconnected, queue the envelope without delay, so that it waits for the connection or
+	// is reported as lost.
+	if q.outbox.state != linkUp {
 		q.mu.Unlock()
 		return q.add(e, nil)
 	}
 	defer q.mu.Unlock()
-	if q.deferred.len() == 0 {
+	if q.deferredEnvelopes.len() == 0 {
 		q.armTimer()
 	}
-	if old, _ := q.deferred.put(replicaPairOf(e), e); old != nil {
+	if old, _ := q.deferredEnvelopes.put(replicaPairOf(e), e); old != nil {
 		return Folded
 	}
 	return Queued
@@ -79,16 +80,16 @@ func (q *sendQueue) flushDeferred() {
 
 // releaseDeferred moves the deferred envelopes to the Outbox. q.mu must be held.
 func (q *sendQueue) releaseDeferred() {
-	for q.deferred.len() > 0 {
-		if e := q.deferred.pop(); e != nil {
-			q.out.Add(e)
+	for q.deferredEnvelopes.len() > 0 {
+		if e := q.deferredEnvelopes.pop(); e != nil {
+			q.outbox.Add(e)
 		}
 	}
 }
 
 func (q *sendQueue) addControl(c *raftv1.Control) Fate {
 	q.mu.Lock()
-	fate := q.out.AddControl(c)
+	fate := q.outbox.AddControl(c)
 	wakeup := q.claimWakeup()
 	q.mu.Unlock()
 	q.signal(wakeup)
@@ -97,7 +98,7 @@ func (q *sendQueue) addControl(c *raftv1.Control) Fate {
 
 func (q *sendQueue) setReport(r *raftv1.NodeReport) Fate {
 	q.mu.Lock()
-	fate := q.out.SetReport(r)
+	fate := q.outbox.SetReport(r)
 	wakeup := q.claimWakeup()
 	q.mu.Unlock()
 	q.signal(wakeup)
@@ -109,11 +110,11 @@ func (q *sendQueue) setReport(r *raftv1.NodeReport) Fate {
 func (q *sendQueue) take() (lost []uint64, f *raftv1.Frame) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.out.HasLost() {
-		lost = q.out.TakeLost()
+	if q.outbox.HasLost() {
+		lost = q.outbox.TakeLost()
 	}
-	f = q.out.TakeFrame(frameFillBytesMax)
-	q.asleep = lost == nil && f == nil
+	f = q.outbox.TakeFrame(frameTargetBytes)
+	q.senderAsleep = lost == nil && f == nil
 	return lost, f
 }
 
@@ -121,33 +122,33 @@ func (q *sendQueue) take() (lost []uint64, f *raftv1.Frame) {
 func (q *sendQueue) bytes() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.out.bytes
+	return q.outbox.queuedBytes
 }
 
 func (q *sendQueue) open() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.out.Open()
+	q.outbox.Open()
 }
 
 func (q *sendQueue) markConnected() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.out.Up()
+	q.outbox.Up()
 }
 
 func (q *sendQueue) fail() (envelopes, controls int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.releaseDeferred() // so that deferred envelopes are also dropped and reported
-	return q.out.Fail()
+	return q.outbox.Fail()
 }
 
 func (q *sendQueue) claimWakeup() bool {
-	if !q.asleep || !q.out.Waiting() && !q.out.HasLost() {
+	if !q.senderAsleep || !q.outbox.Waiting() && !q.outbox.HasLost() {
 		return false
 	}
-	q.asleep = false
+	q.senderAsleep = false
 	return true
 }
 

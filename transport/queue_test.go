@@ -35,13 +35,13 @@ func commitUpdate(group, index uint64) *raftv1.Envelope {
 func TestDeferredSendIsDelayedOrSuperseded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := connectedQueue()
-		wantFate(t, q.addDeferred(commitUpdate(7, 1)), Queued)
-		wantFate(t, q.addDeferred(commitUpdate(7, 2)), Folded)
-		wantFate(t, q.addDeferred(commitUpdate(8, 3)), Queued)
-		wantFate(t, q.addDeferred(commitUpdate(9, 4)), Queued)
+		wantOutcome(t, q.addDeferred(commitUpdate(7, 1)), Queued)
+		wantOutcome(t, q.addDeferred(commitUpdate(7, 2)), Folded)
+		wantOutcome(t, q.addDeferred(commitUpdate(8, 3)), Queued)
+		wantOutcome(t, q.addDeferred(commitUpdate(9, 4)), Queued)
 		append := commitUpdate(7, 5)
 		append.Entries = []*raftv1.LogEntry{{Index: 6}}
-		wantFate(t, q.add(append, nil), Queued)
+		wantOutcome(t, q.add(append, nil), Queued)
 		if <-q.wake; !slices.Equal(takeIndexes(q), []uint64{5}) {
 			t.Error("the first frame is not the append alone")
 		}
@@ -53,7 +53,7 @@ func TestDeferredSendIsDelayedOrSuperseded(t *testing.T) {
 		if waited := time.Since(began); waited != deferredSendDelay {
 			t.Errorf("it has waited for %v, want %v", waited, deferredSendDelay)
 		}
-		wantFate(t, q.addDeferred(commitUpdate(7, 7)), Queued)
+		wantOutcome(t, q.addDeferred(commitUpdate(7, 7)), Queued)
 		q.take()
 		if <-q.wake; !slices.Equal(takeIndexes(q), []uint64{7}) {
 			t.Error("what came after a frame did not go")
@@ -68,16 +68,16 @@ func TestDeferredSendIsReportedAsLost(t *testing.T) {
 		t.Errorf("%d envelopes dropped, want 1", envelopes)
 	}
 	lost, f := q.take()
-	if wantGroups(t, lost, 7); f != nil {
+	if wantLostGroups(t, lost, 7); f != nil {
 		t.Errorf("got frame %v, want none", f)
 	}
 	q.take() // finds nothing and marks the sender as asleep
-	wantFate(t, q.addDeferred(commitUpdate(8, 2)), NotConnected)
+	wantOutcome(t, q.addDeferred(commitUpdate(8, 2)), NotConnected)
 	select {
 	case <-q.wake:
 	default:
 		t.Fatal("the sender was not woken to report the loss")
 	}
 	lost, _ = q.take()
-	wantGroups(t, lost, 8)
+	wantLostGroups(t, lost, 8)
 }

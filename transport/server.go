@@ -17,19 +17,19 @@ import (
 
 type exchangeServer = grpc.BidiStreamingServer[raftv1.ExchangeRequest, raftv1.ExchangeResponse]
 
-// service implements the gRPC RaftService.
-type service struct {
+// raftService implements the gRPC RaftService.
+type raftService struct {
 	raftv1.UnimplementedRaftServiceServer
 	t *Transport
 }
 
 // Probe returns the state of the node's store. It also works before Start.
-func (s *service) Probe(context.Context, *raftv1.ProbeRequest) (*raftv1.ProbeResponse, error) {
+func (s *raftService) Probe(context.Context, *raftv1.ProbeRequest) (*raftv1.ProbeResponse, error) {
 	return s.t.cfg.Probe(), nil
 }
 
 // AppendEntries validates the header and forwards the request to the RPC handler.
-func (s *service) AppendEntries(ctx context.Context, req *raftv1.AppendEntriesRequest) (*raftv1.AppendEntriesResponse, error) {
+func (s *raftService) AppendEntries(ctx context.Context, req *raftv1.AppendEntriesRequest) (*raftv1.AppendEntriesResponse, error) {
 	se, err := s.t.admitCall(ctx, req.GetHeader())
 	if err != nil {
 		return nil, toStatus(err)
@@ -40,7 +40,7 @@ func (s *service) AppendEntries(ctx context.Context, req *raftv1.AppendEntriesRe
 }
 
 // RequestVote validates the header and forwards the request to the RPC handler.
-func (s *service) RequestVote(ctx context.Context, req *raftv1.RequestVoteRequest) (*raftv1.RequestVoteResponse, error) {
+func (s *raftService) RequestVote(ctx context.Context, req *raftv1.RequestVoteRequest) (*raftv1.RequestVoteResponse, error) {
 	se, err := s.t.admitCall(ctx, req.GetHeader())
 	if err != nil {
 		return nil, toStatus(err)
@@ -51,19 +51,20 @@ func (s *service) RequestVote(ctx context.Context, req *raftv1.RequestVoteReques
 }
 
 // Exchange receives frames from one peer until the stream ends.
-func (s *service) Exchange(stream exchangeServer) error {
+func (s *raftService) Exchange(stream exchangeServer) error {
 	se := s.t.session.Load()
 	if se == nil {
 		s.t.counters.countRefusal(ErrNotStarted)
 		return toStatus(ErrNotStarted)
 	}
-	x := &inbound{t: s.t, session: se, queue: newSendQueue(s.t.cfg.limits()), superseded: newLatch(), done: newLatch(), readErr: make(chan error, 1)}
+	x := &inboundStream{t: s.t, session: se, queue: newSendQueue(s.t.cfg.limits()), superseded: newLatch(), done: newLatch(), readErr: make(chan error, 1)}
 	err := x.serve(stream)
 	s.t.counters.countRefusal(err)
 	return toStatus(err)
 }
 
-// admitCall validates the header of a unary call (invariants 19 and 20) and counts the result.
+// admitCall validates the sender's identity in the header of a unary call, and counts the call as
+// accepted or rejected.
 func (t *Transport) admitCall(ctx context.Context, h *raftv1.Header) (*session, error) {
 	se := t.session.Load()
 	err := ErrNotStarted
@@ -106,9 +107,9 @@ func (t *Transport) logRejection(node uint64, err error) {
 	log("peer handshake rejected", "peer", node, "err", err)
 }
 
-// inbound is the server side of one Exchange stream. The gRPC handler goroutine performs the
+// inboundStream is the server side of one Exchange stream. The gRPC handler goroutine performs the
 // handshake and then sends control messages. A second goroutine reads frames.
-type inbound struct {
+type inboundStream struct {
 	t           *Transport
 	session     *session
 	node        uint64
@@ -116,13 +117,14 @@ type inbound struct {
 	header      *raftv1.Header
 	version     uint32 // latest cluster version that the peer supports
 	queue       *sendQueue
-	superseded  *latch     // closed by the node's next Exchange stream
+	superseded  *latch     // closed when a newer stream from the node replaces this one
 	readErr     chan error // receives the error that ended read
 	done        *latch     // closed after this stream's last call to the Receiver
 }
 
-func (x *inbound) serve(stream exchangeServer) error {
-	// Once the read goroutine has started, it closes done. On an earlier return, close done here.
+func (x *inboundStream) serve(stream exchangeServer) error {
+	// x.done must always be closed. The read goroutine does that if it was started; otherwise this
+	// deferred function does.
 	reading := false
 	defer func() {
 		if !reading {
@@ -143,7 +145,7 @@ func (x *inbound) serve(stream exchangeServer) error {
 	}
 	x.version = h.GetVersion()
 	x.header, x.node, x.incarnation = h.GetHeader(), h.GetHeader().GetFromNode(), claimedIncarnation(h.GetHeader(), h.GetStoreId())
-	if err := x.install(stream.Context()); err != nil {
+	if err := x.registerStream(stream.Context()); err != nil {
 		return err
 	}
 	defer x.remove()
@@ -152,19 +154,19 @@ func (x *inbound) serve(stream exchangeServer) error {
 		return err
 	}
 	reading = true
-	x.t.running.Go(func() { x.read(stream) })
+	x.t.goroutines.Go(func() { x.read(stream) })
 	return x.sendControls(stream)
 }
 
 // awaitHandshake reads the first message, with a timeout. Only the handler's return can interrupt
 // Recv, so Recv runs in its own goroutine, which exits shortly after the handler at the latest.
-func (x *inbound) awaitHandshake(stream exchangeServer) (*raftv1.Handshake, error) {
+func (x *inboundStream) awaitHandshake(stream exchangeServer) (*raftv1.Handshake, error) {
 	type result struct {
 		m   *raftv1.ExchangeRequest
 		err error
 	}
 	first := make(chan result, 1)
-	x.t.running.Go(func() {
+	x.t.goroutines.Go(func() {
 		m, err := stream.Recv()
 		first <- result{m, err}
 	})
@@ -183,9 +185,9 @@ func (x *inbound) awaitHandshake(stream exchangeServer) (*raftv1.Handshake, erro
 	}
 }
 
-// install registers x as the node's current stream, and waits until the previous stream has
+// registerStream registers x as the node's current stream, and waits until the previous stream has
 // delivered its last frame.
-func (x *inbound) install(ctx context.Context) error {
+func (x *inboundStream) registerStream(ctx context.Context) error {
 	x.queue.open()
 	x.queue.markConnected()
 	x.t.mu.Lock()
@@ -225,7 +227,7 @@ func (t *Transport) countUnknownPeers(s *session) (n int) {
 	return n
 }
 
-func (x *inbound) remove() {
+func (x *inboundStream) remove() {
 	x.t.mu.Lock()
 	if x.t.inbound[x.node] == x {
 		delete(x.t.inbound, x.node)
@@ -236,7 +238,7 @@ func (x *inbound) remove() {
 }
 
 // read passes frames to the Receiver until the stream ends.
-func (x *inbound) read(stream exchangeServer) {
+func (x *inboundStream) read(stream exchangeServer) {
 	defer x.done.close()
 	for {
 		m, err := stream.Recv()
@@ -252,7 +254,7 @@ func (x *inbound) read(stream exchangeServer) {
 	}
 }
 
-func (x *inbound) checkFrame(f *raftv1.Frame) error {
+func (x *inboundStream) checkFrame(f *raftv1.Frame) error {
 	if f == nil {
 		return fmt.Errorf("%w: after the handshake, a peer must send only batches of messages (frames)", ErrMalformed)
 	}
@@ -262,7 +264,7 @@ func (x *inbound) checkFrame(f *raftv1.Frame) error {
 	return nil
 }
 
-func (x *inbound) sendControls(stream exchangeServer) error {
+func (x *inboundStream) sendControls(stream exchangeServer) error {
 	for {
 		if _, f := x.queue.take(); f != nil {
 			if err := x.t.checkVersion(x.node, x.version); err != nil {

@@ -79,7 +79,7 @@ func TestServerServesOnlyProbeBeforeStart(t *testing.T) {
 	wantCode(t, err, codes.Unavailable)
 	_, err = c.RequestVote(t.Context(), &raftv1.RequestVoteRequest{})
 	wantCode(t, err, codes.Unavailable)
-	_, _, err = openExchange(t, c, handshakeMessage(handshakeFrom(identity(2, 1, "b"), nil)))
+	_, _, err = openExchange(t, c, handshakeMessage(handshakeFrom(testIdentity(2, 1, "b"), nil)))
 	wantCode(t, err, codes.Unavailable)
 }
 
@@ -96,17 +96,17 @@ func TestProbeOfClosedPortIsUnavailable(t *testing.T) {
 }
 
 func TestExchangeEndsOnRejectedHandshake(t *testing.T) {
-	n := newStartedNode(t, identity(1, 1, "a"), Config{Known: node3Registered})
+	n := newStartedNode(t, testIdentity(1, 1, "a"), Config{Known: node3Registered})
 	c := rawClient(t, n)
-	if _, answer, err := openExchange(t, c, handshakeMessage(handshakeFrom(identity(2, 5, "b"), nil))); err != nil || answer.GetHandshake().GetStoreId() != "store-1" {
+	if _, answer, err := openExchange(t, c, handshakeMessage(handshakeFrom(testIdentity(2, 5, "b"), nil))); err != nil || answer.GetHandshake().GetStoreId() != "store-1" {
 		t.Fatalf("got %v, %v", answer, err)
 	}
 	for _, r := range refusedHandshakes {
 		t.Run(r.name, func(t *testing.T) {
 			before := n.Counters().Refused(r.want)
-			frame := &raftv1.Frame{Header: r.h.GetHeader(), Envelopes: []*raftv1.Envelope{message(typeVote, 1, 1, 0)}}
+			frame := &raftv1.Frame{Header: r.h.GetHeader(), Envelopes: []*raftv1.Envelope{newEnvelope(typeVote, 1, 1, 0)}}
 			_, _, err := openExchange(t, c, handshakeMessage(r.h), frameMessage(frame))
-			wantCode(t, err, refusals[refusalIndex(r.want)].code)
+			wantCode(t, err, rejectionMappings[rejectionIndex(r.want)].code)
 			if got := n.Counters().Refused(r.want); got != before+1 {
 				t.Errorf("%d refusals counted, want %d", got, before+1)
 			}
@@ -118,7 +118,7 @@ func TestExchangeEndsOnRejectedHandshake(t *testing.T) {
 }
 
 func TestExchangeEndsOnInvalidMessage(t *testing.T) {
-	id := identity(2, 1, "b")
+	id := testIdentity(2, 1, "b")
 	foreign := id.header()
 	foreign.StartNumber++
 	for _, c := range []struct {
@@ -132,7 +132,7 @@ func TestExchangeEndsOnInvalidMessage(t *testing.T) {
 		{"nothing", &raftv1.ExchangeRequest{}, codes.InvalidArgument},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			n := newStartedNode(t, identity(1, 1, "a"), Config{})
+			n := newStartedNode(t, testIdentity(1, 1, "a"), Config{})
 			stream, _, err := openExchange(t, rawClient(t, n), handshakeMessage(handshakeFrom(id, nil)), c.m)
 			for err == nil {
 				_, err = stream.Recv()
@@ -140,15 +140,15 @@ func TestExchangeEndsOnInvalidMessage(t *testing.T) {
 			wantCode(t, err, c.want)
 		})
 	}
-	n := newStartedNode(t, identity(1, 1, "a"), Config{})
+	n := newStartedNode(t, testIdentity(1, 1, "a"), Config{})
 	_, _, err := openExchange(t, rawClient(t, n), frameMessage(&raftv1.Frame{Header: id.header()}))
 	wantCode(t, err, codes.InvalidArgument)
 }
 
 func TestExchangeHandshakeTimeout(t *testing.T) {
-	n := newStartedNode(t, identity(1, 1, "a"), Config{HandshakeTimeout: time.Nanosecond})
+	n := newStartedNode(t, testIdentity(1, 1, "a"), Config{HandshakeTimeout: time.Nanosecond})
 	// HandshakeTimeout also sets gRPC's connection timeout, so bypass gRPC with a fake stream.
-	x := &inbound{t: n.Transport, session: n.session.Load()}
+	x := &inboundStream{t: n.Transport, session: n.session.Load()}
 	stream := &silentStream{ctx: t.Context(), end: make(chan struct{})}
 	_, err := x.awaitHandshake(stream)
 	close(stream.end)
@@ -172,33 +172,33 @@ func (s *silentStream) Recv() (*raftv1.ExchangeRequest, error) {
 }
 
 func TestExchangeSupersedesOlderStream(t *testing.T) {
-	n := newStartedNode(t, identity(1, 1, "a"), Config{})
+	n := newStartedNode(t, testIdentity(1, 1, "a"), Config{})
 	c := rawClient(t, n)
-	first, _, err := openExchange(t, c, handshakeMessage(handshakeFrom(identity(2, 5, "b"), nil)))
+	first, _, err := openExchange(t, c, handshakeMessage(handshakeFrom(testIdentity(2, 5, "b"), nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, _, err := openExchange(t, c, handshakeMessage(handshakeFrom(identity(2, 6, "c"), nil)))
+	again, _, err := openExchange(t, c, handshakeMessage(handshakeFrom(testIdentity(2, 6, "c"), nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, err = first.Recv()
 	wantCode(t, err, codes.Aborted)
-	id := identity(2, 6, "c")
-	if err := again.Send(frameMessage(&raftv1.Frame{Header: id.header(), Envelopes: []*raftv1.Envelope{message(typeVote, 1, 7, 0)}})); err != nil {
+	id := testIdentity(2, 6, "c")
+	if err := again.Send(frameMessage(&raftv1.Frame{Header: id.header(), Envelopes: []*raftv1.Envelope{newEnvelope(typeVote, 1, 7, 0)}})); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, "the envelope arrives", func() bool { return len(n.envelopes()) == 1 })
 }
 
 func TestUnaryCallRejectsOtherIncarnation(t *testing.T) {
-	n := newStartedNode(t, identity(1, 1, "a"), Config{Known: node3Registered})
+	n := newStartedNode(t, testIdentity(1, 1, "a"), Config{Known: node3Registered})
 	c := rawClient(t, n)
-	if _, _, err := openExchange(t, c, handshakeMessage(handshakeFrom(identity(2, 5, "b"), nil))); err != nil {
+	if _, _, err := openExchange(t, c, handshakeMessage(handshakeFrom(testIdentity(2, 5, "b"), nil))); err != nil {
 		t.Fatal(err)
 	}
 	header := func(node, start uint64, boot string) *raftv1.Header {
-		id := identity(node, start, boot)
+		id := testIdentity(node, start, boot)
 		return id.header()
 	}
 	for _, call := range []struct {
@@ -227,9 +227,9 @@ func TestUnaryCallRejectsOtherIncarnation(t *testing.T) {
 }
 
 func TestExchangeRejectsOversizedFrame(t *testing.T) {
-	n := newStartedNode(t, identity(1, 1, "a"), Config{EnvelopeBytesMax: bulkEnvelopeBytesMin})
-	id := identity(2, 1, "b")
-	f := &raftv1.Frame{Header: id.header(), Envelopes: []*raftv1.Envelope{message(typeAppend, 1, 1, 2<<20)}}
+	n := newStartedNode(t, testIdentity(1, 1, "a"), Config{EnvelopeBytesMax: bulkEnvelopeBytesMin})
+	id := testIdentity(2, 1, "b")
+	f := &raftv1.Frame{Header: id.header(), Envelopes: []*raftv1.Envelope{newEnvelope(typeAppend, 1, 1, 2<<20)}}
 	stream, _, err := openExchange(t, rawClient(t, n), handshakeMessage(handshakeFrom(id, nil)), frameMessage(f))
 	for err == nil {
 		_, err = stream.Recv()
@@ -238,7 +238,7 @@ func TestExchangeRejectsOversizedFrame(t *testing.T) {
 }
 
 func TestServerLimitsConnectionsPerHost(t *testing.T) {
-	n := newStartedNode(t, identity(1, 1, "a"), Config{})
+	n := newStartedNode(t, testIdentity(1, 1, "a"), Config{})
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second) // only guards against a hang
 	defer cancel()
 	dial := func(from string) *guardtest.Client {
@@ -295,14 +295,14 @@ func TestRejectionWarningsAreRateLimited(t *testing.T) {
 }
 
 func TestExchangeLimitsUnknownPeers(t *testing.T) {
-	n := newStartedNode(t, identity(1, 1, "a"), Config{Known: node3Registered})
+	n := newStartedNode(t, testIdentity(1, 1, "a"), Config{Known: node3Registered})
 	c := rawClient(t, n)
 	shake := func(node uint64) (end func(), err error) {
 		ctx, cancel := context.WithCancel(t.Context())
 		t.Cleanup(cancel)
 		stream, err := c.Exchange(ctx)
 		if err == nil {
-			err = stream.Send(handshakeMessage(withEarlierBoots(handshakeFrom(identity(node, 9, "c"), nil), "b")))
+			err = stream.Send(handshakeMessage(withEarlierBoots(handshakeFrom(testIdentity(node, 9, "c"), nil), "b")))
 		}
 		if err == nil {
 			_, err = stream.Recv()
@@ -331,8 +331,8 @@ func TestExchangeLimitsUnknownPeers(t *testing.T) {
 	seen := n.session.Load().incarnations
 	seen.mu.Lock()
 	defer seen.mu.Unlock()
-	if len(seen.seen) != unknownPeersMax+1 {
-		t.Errorf("%d nodes are remembered, want those that are connected", len(seen.seen))
+	if len(seen.lastIncarnations) != unknownPeersMax+1 {
+		t.Errorf("%d nodes are remembered, want those that are connected", len(seen.lastIncarnations))
 	}
 }
 
@@ -346,19 +346,19 @@ func TestPeerLimitsMatchDocs(t *testing.T) {
 	for what, want := range map[string]string{
 		"Connections":                        fmt.Sprintf("%d, %d per host", connectionsMax, connectionsPerHostMax),
 		"New connections per host":           fmt.Sprintf("%d per second, burst of %d", connectionsPerSecond, connectionsPerHostMax),
-		"Canceled calls per host":            fmt.Sprintf("%d per second, burst of %d", resetsPerSecond, resetsMax),
-		"Protocol violations per host":       fmt.Sprintf("%d per second, burst of %d", violationsPerSecond, violationsMax),
+		"Canceled calls per host":            fmt.Sprintf("%d per second, burst of %d", streamResetsPerSecond, streamResetBurst),
+		"Protocol violations per host":       fmt.Sprintf("%d per second, burst of %d", violationsPerSecond, violationBurst),
 		"TLS and HTTP/2 handshake time":      seconds(handshakeTimeout),
 		"Concurrent calls per connection":    fmt.Sprint(streamsPerConnMax),
-		"Concurrent calls per node":          fmt.Sprintf("%d, then %d per connection", streamsMax, streamsFloor),
+		"Concurrent calls per node":          fmt.Sprintf("%d, then %d per connection", streamsMax, guaranteedStreamsPerConn),
 		"Header size per call":               fmt.Sprintf("%d KiB", headerListBytesMax>>10),
 		"Message size":                       fmt.Sprintf("%d MiB", frame.FrameBytesMax()>>20),
-		"Minimum ping interval":              seconds(serverPingMin),
+		"Minimum ping interval":              seconds(serverPingIntervalMin),
 		"Unread data per stream":             fmt.Sprintf("%d MiB or one message", receiveWindowBytes>>20),
 		"Time that a write can stay blocked": seconds(writeTimeout),
 		"Idle time without a call":           fmt.Sprintf("%.0f min", connectionIdleMax.Minutes()),
 
-		"Partially received messages, across all connections":    fmt.Sprintf("%d MiB", partialBytesMax>>20),
+		"Partially received messages, across all connections":    fmt.Sprintf("%d MiB", partialMessageBytesMax>>20),
 		"Decompressed size of all compressed messages in flight": fmt.Sprintf("%d MiB, half of that per host", decompressedBytesMax>>20),
 	} {
 		if !regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(what) + ` \|[^|]*\| ` + regexp.QuoteMeta(want) + ` \|`).Match(page) {
@@ -369,7 +369,7 @@ func TestPeerLimitsMatchDocs(t *testing.T) {
 	for what, want := range map[string]int{
 		"Peer": nodeConnectionsMax,
 		"`Exchange` streams from unregistered nodes":            unknownPeersMax,
-		`Distinct "unknown Raft group" notices queued per peer`: controlsMax,
+		`Distinct "unknown Raft group" notices queued per peer`: queuedControlsMax,
 	} {
 		if row := fmt.Sprintf("\n| %s | %d |", what, want); !strings.Contains(string(page), row) {
 			t.Errorf("docs/limits.md does not list %d for %q", want, what)

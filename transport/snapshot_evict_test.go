@@ -14,14 +14,14 @@ func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 	t.Parallel()
 	release := make(chan struct{})
 	defer close(release)
-	from, to := startSnapshotPair(t, &assembler{}, Config{SnapshotsMax: 1, SnapshotStallTimeout: snapshotIdleDivisor * 500 * time.Millisecond}, "")
-	to.rpc.chunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
+	from, to := startSnapshotPair(t, &snapshotAssembler{}, Config{SnapshotsMax: 1, SnapshotStallTimeout: snapshotIdleDivisor * 500 * time.Millisecond}, "")
+	to.rpc.onChunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 		<-release
 		return nil, errors.New("planted")
 	}
 	third := newUnstartedNode(t, Config{})
-	third.rpc = &fakeRPC{chunk: (&assembler{}).handleChunk}
-	third.start(t, identity(3, 1, "c"))
+	third.rpc = &fakeRPC{onChunk: (&snapshotAssembler{}).handleChunk}
+	third.start(t, testIdentity(3, 1, "c"))
 	from.SetPeers(map[uint64]string{2: to.Addr().String(), 3: third.Addr().String()})
 
 	stuck, early, next := newFakeSource(1, 1, 10), newFakeSource(2, 1, 10), newFakeSource(4, 1, 10)
@@ -51,7 +51,7 @@ func TestSnapshotEvictsIdleTransfer(t *testing.T) {
 func (t *Transport) snapshotIsIdle() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.snapshotsOut[0].idle.Load()
+	return t.outgoingSnapshots[0].idle.Load()
 }
 
 func TestInprocSnapshotEvictsIdleTransfer(t *testing.T) {
@@ -59,7 +59,7 @@ func TestInprocSnapshotEvictsIdleTransfer(t *testing.T) {
 	w.net.SetLimits(Limits{}, 1)
 	stuck, early, same, next := newFakeSource(1, 1, 10), newFakeSource(2, 1, 10), newFakeSource(3, 1, 10), newFakeSource(4, 1, 10)
 	w.b.ServeSnapshots(silentReceiver{})
-	w.net.Attach(identity(3, 1, "c"), &w.recorders[0]).ServeSnapshots(&assembler{})
+	w.net.Attach(testIdentity(3, 1, "c"), &w.recorders[0]).ServeSnapshots(&snapshotAssembler{})
 	w.a.SendSnapshot(2, stuck)
 	w.schedule(time.Second, func() { w.a.SendSnapshot(3, early) })
 	w.schedule(snapshotStallTimeout/2, func() {

@@ -15,14 +15,14 @@ import (
 
 func TestSnapshotRateIgnoresRejectedChunks(t *testing.T) {
 	to := newUnstartedNode(t, Config{SnapshotBytesPerSecond: 1 << 10})
-	to.rpc = &fakeRPC{chunk: func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
+	to.rpc = &fakeRPC{onChunk: func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 		return nil, status.Error(codes.InvalidArgument, "planted")
 	}}
-	to.start(t, identity(2, 1, "b"))
+	to.start(t, testIdentity(2, 1, "b"))
 	// If a rejected chunk counted toward this rate, the next one would wait for 17 minutes.
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	unknownPeer := identity(7, 1, "z")
+	unknownPeer := testIdentity(7, 1, "z")
 	for range 3 {
 		stream, err := rawClient(t, to).InstallSnapshot(ctx)
 		if err != nil {
@@ -37,16 +37,16 @@ func TestSnapshotRateIgnoresRejectedChunks(t *testing.T) {
 
 func TestSnapshotSupersededWhileRateLimited(t *testing.T) {
 	to := newUnstartedNode(t, Config{SnapshotBytesPerSecond: 1})
-	to.start(t, identity(2, 1, "b"))
-	to.receivePacer.Passed(1 << 20) // uses up the rate limit for days
-	client, unknownPeer := rawClient(t, to), identity(7, 1, "z")
+	to.start(t, testIdentity(2, 1, "b"))
+	to.receiveLimiter.Passed(1 << 20) // uses up the rate limit for days
+	client, unknownPeer := rawClient(t, to), testIdentity(7, 1, "z")
 	key := snapshotKey{node: 7}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	var earlier grpc.ClientStreamingClient[raftv1.InstallSnapshotRequest, raftv1.InstallSnapshotResponse]
 	for range 3 {
 		to.Transport.mu.Lock()
-		before := to.snapshotsIn[key]
+		before := to.incomingSnapshots[key]
 		to.Transport.mu.Unlock()
 		stream, err := client.InstallSnapshot(ctx)
 		if err != nil {
@@ -58,7 +58,7 @@ func TestSnapshotSupersededWhileRateLimited(t *testing.T) {
 		testkit.Eventually(t, "the incoming snapshot is replaced or removed", func() bool {
 			to.Transport.mu.Lock()
 			defer to.Transport.mu.Unlock()
-			return to.snapshotsIn[key] != before
+			return to.incomingSnapshots[key] != before
 		})
 		if earlier != nil {
 			wantCode(t, earlier.RecvMsg(&raftv1.InstallSnapshotResponse{}), codes.Aborted)

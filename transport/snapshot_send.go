@@ -34,27 +34,29 @@ func (t *Transport) startSnapshotSend(to uint64, s SnapshotSource) error {
 		return ErrClosed
 	case p == nil:
 		return fmt.Errorf("%w: cannot send a snapshot to node %d", ErrUnknownNode, to)
-	case len(t.snapshotsOut) >= t.cfg.SnapshotsMax && !t.evictIdleSnapshot(to):
-		return fmt.Errorf("%w: %d snapshots are already being sent", ErrTooManySnapshots, len(t.snapshotsOut))
+	case len(t.outgoingSnapshots) >= t.cfg.SnapshotsMax && !t.evictIdleSnapshot(to):
+		return fmt.Errorf("%w: %d snapshots are already being sent", ErrTooManySnapshots, len(t.outgoingSnapshots))
 	}
 	o := &outgoingSnapshot{t: t, node: to, addr: p.addr, source: s, transfer: newSnapshotTransfer(s, se.header)}
 	o.ctx, o.cancel = context.WithCancelCause(t.ctx)
-	t.snapshotsOut = append(t.snapshotsOut, o)
-	t.running.Go(o.run)
+	t.outgoingSnapshots = append(t.outgoingSnapshots, o)
+	t.goroutines.Go(o.run)
 	return nil
 }
 
-// evictIdleSnapshot frees a slot for a snapshot to node to by canceling an idle transfer, and
-// reports whether it found one. Otherwise a few nodes with stalled disks could block the snapshots
-// for all others. A transfer to the same node is not canceled, because its replacement would stall
-// too. t.mu must be held.
+// evictIdleSnapshot cancels an idle snapshot transfer to free its slot, and reports whether it
+// found one. Without eviction, a few nodes with stalled disks could block the snapshots for all
+// others.
+//
+// to is the destination of the new snapshot. Transfers to that node are not canceled, because the
+// new one would stall too. t.mu must be held.
 func (t *Transport) evictIdleSnapshot(to uint64) bool {
-	i := slices.IndexFunc(t.snapshotsOut, func(o *outgoingSnapshot) bool { return o.node != to && o.idle.Load() })
+	i := slices.IndexFunc(t.outgoingSnapshots, func(o *outgoingSnapshot) bool { return o.node != to && o.idle.Load() })
 	if i < 0 {
 		return false
 	}
-	t.snapshotsOut[i].cancel(ErrSnapshotStalled)
-	t.snapshotsOut = slices.Delete(t.snapshotsOut, i, i+1)
+	t.outgoingSnapshots[i].cancel(ErrSnapshotStalled)
+	t.outgoingSnapshots = slices.Delete(t.outgoingSnapshots, i, i+1)
 	return true
 }
 
@@ -79,7 +81,7 @@ func (o *outgoingSnapshot) run() {
 	o.idleTimer.Stop()
 	o.cancel(nil)
 	o.t.mu.Lock()
-	o.t.snapshotsOut = slices.DeleteFunc(o.t.snapshotsOut, func(other *outgoingSnapshot) bool { return other == o })
+	o.t.outgoingSnapshots = slices.DeleteFunc(o.t.outgoingSnapshots, func(other *outgoingSnapshot) bool { return other == o })
 	o.t.mu.Unlock()
 	if err != nil {
 		o.t.counters.SnapshotsBroken.Add(1)
@@ -143,7 +145,7 @@ func (o *outgoingSnapshot) runStream(client raftv1.RaftServiceClient) (*raftv1.I
 		if req, last, err = o.transfer.nextRequest(); err != nil {
 			return nil, err
 		}
-		if err := o.t.sendPacer.Wait(ctx, len(req.GetData())); err != nil {
+		if err := o.t.sendLimiter.Wait(ctx, len(req.GetData())); err != nil {
 			return nil, err
 		}
 		if err := stream.Send(req); errors.Is(err, io.EOF) {

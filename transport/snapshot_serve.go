@@ -17,7 +17,7 @@ type snapshotServer = grpc.ClientStreamingServer[raftv1.InstallSnapshotRequest, 
 // InstallSnapshot passes a snapshot to the RPC handler one chunk at a time, so the stream's
 // flow-control window applies backpressure to the sender. At most SnapshotsMax streams are served
 // concurrently.
-func (s *service) InstallSnapshot(stream snapshotServer) error {
+func (s *raftService) InstallSnapshot(stream snapshotServer) error {
 	resp, err := s.t.receiveSnapshot(stream)
 	if err != nil {
 		s.t.counters.countRefusal(err)
@@ -41,7 +41,7 @@ func (t *Transport) receiveSnapshot(stream snapshotServer) (*raftv1.InstallSnaps
 	// Only the handler's return can interrupt Recv, so Recv runs in its own goroutine, which exits
 	// shortly after the handler.
 	chunks := make(chan chunkResult)
-	t.running.Go(func() { receiveChunks(stream, chunks) })
+	t.goroutines.Go(func() { receiveChunks(stream, chunks) })
 	var first *raftv1.Header
 	in := new(incomingSnapshot)
 	in.ctx, in.cancel = context.WithCancelCause(stream.Context())
@@ -65,7 +65,7 @@ func (t *Transport) receiveSnapshot(stream snapshotServer) (*raftv1.InstallSnaps
 				}
 				defer t.unregisterSnapshot(key, in)
 			}
-			if err := t.receivePacer.Wait(in.ctx, 0); err != nil {
+			if err := t.receiveLimiter.Wait(in.ctx, 0); err != nil {
 				return nil, err
 			}
 			resp, err := t.handleChunk(stream.Context(), first, c.req)
@@ -117,7 +117,7 @@ func (t *Transport) handleChunk(ctx context.Context, first *raftv1.Header, req *
 	if err == nil {
 		// Rejected chunks do not count toward the rate limit. Otherwise any client could use up the
 		// rate and block all real snapshots.
-		t.receivePacer.Passed(len(req.GetData()))
+		t.receiveLimiter.Passed(len(req.GetData()))
 	}
 	return resp, err
 }
@@ -134,21 +134,21 @@ func (t *Transport) registerSnapshot(h *raftv1.Header, key snapshotKey, in *inco
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	old := t.snapshotsIn[key]
-	if old == nil && len(t.snapshotsIn) >= t.cfg.SnapshotsMax {
-		return fmt.Errorf("%w: %d snapshots are already being received", ErrTooManySnapshots, len(t.snapshotsIn))
+	old := t.incomingSnapshots[key]
+	if old == nil && len(t.incomingSnapshots) >= t.cfg.SnapshotsMax {
+		return fmt.Errorf("%w: %d snapshots are already being received", ErrTooManySnapshots, len(t.incomingSnapshots))
 	}
 	if old != nil {
 		old.cancel(ErrSuperseded)
 	}
-	t.snapshotsIn[key] = in
+	t.incomingSnapshots[key] = in
 	return nil
 }
 
 func (t *Transport) unregisterSnapshot(key snapshotKey, own *incomingSnapshot) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.snapshotsIn[key] == own {
-		delete(t.snapshotsIn, key)
+	if t.incomingSnapshots[key] == own {
+		delete(t.incomingSnapshots, key)
 	}
 }

@@ -65,27 +65,27 @@ func (c *fakeSource) Ended(resp *raftv1.InstallSnapshotResponse, err error) {
 
 func (c *fakeSource) allBytes() []byte { return bytes.Join(c.chunks, nil) }
 
-// assembler receives a snapshot as a replica does. It verifies checksums, and responds to an
-// out-of-order chunk with the offset that it expects.
-type assembler struct {
-	mu     sync.Mutex
-	data   []byte
-	starts int
-	done   bool
-	chunks int
-	// before is called for each chunk. If it returns an error, the chunk is discarded and the
+// snapshotAssembler receives a snapshot as a replica does. It verifies checksums, and responds to
+// an out-of-order chunk with the offset that it expects.
+type snapshotAssembler struct {
+	mu         sync.Mutex
+	data       []byte
+	startCount int
+	done       bool
+	chunks     int
+	// beforeChunk is called for each chunk. If it returns an error, the chunk is discarded and the
 	// stream ends.
-	before func(n int) error
+	beforeChunk func(n int) error
 }
 
-func (a *assembler) handleChunk(req *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
+func (a *snapshotAssembler) handleChunk(req *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if crc32.Checksum(req.GetData(), castagnoli) != req.GetChecksum() {
 		return nil, status.Error(codes.DataLoss, "checksum")
 	}
-	if a.chunks++; a.before != nil {
-		if err := a.before(a.chunks); err != nil {
+	if a.chunks++; a.beforeChunk != nil {
+		if err := a.beforeChunk(a.chunks); err != nil {
 			return nil, err
 		}
 	}
@@ -94,7 +94,7 @@ func (a *assembler) handleChunk(req *raftv1.InstallSnapshotRequest) (*raftv1.Ins
 	}
 	if req.GetOffset() == 0 {
 		a.data = nil
-		a.starts++
+		a.startCount++
 	}
 	if req.GetOffset() != uint64(len(a.data)) {
 		return &raftv1.InstallSnapshotResponse{Term: 5, NextOffset: uint64(len(a.data))}, nil
@@ -107,11 +107,11 @@ func (a *assembler) handleChunk(req *raftv1.InstallSnapshotRequest) (*raftv1.Ins
 }
 
 // SnapshotChunk implements ChunkReceiver.
-func (a *assembler) SnapshotChunk(_ uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
+func (a *snapshotAssembler) SnapshotChunk(_ uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
 	reply(a.handleChunk(req))
 }
 
-func (a *assembler) wantComplete(t *testing.T, c *fakeSource) {
+func (a *snapshotAssembler) wantComplete(t *testing.T, c *fakeSource) {
 	t.Helper()
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -122,11 +122,11 @@ func (a *assembler) wantComplete(t *testing.T, c *fakeSource) {
 
 // startSnapshotPair starts a sender and a receiver. The sender dials addr, or the receiver's real
 // address if addr is empty.
-func startSnapshotPair(t *testing.T, a *assembler, cfg Config, addr string) (from, to *testNode) {
+func startSnapshotPair(t *testing.T, a *snapshotAssembler, cfg Config, addr string) (from, to *testNode) {
 	t.Helper()
-	from, to = newStartedNode(t, identity(1, 1, "a"), cfg), newUnstartedNode(t, Config{})
-	to.rpc = &fakeRPC{chunk: a.handleChunk}
-	to.start(t, identity(2, 1, "b"))
+	from, to = newStartedNode(t, testIdentity(1, 1, "a"), cfg), newUnstartedNode(t, Config{})
+	to.rpc = &fakeRPC{onChunk: a.handleChunk}
+	to.start(t, testIdentity(2, 1, "b"))
 	if addr == "" {
 		addr = to.Addr().String()
 	}
@@ -136,10 +136,10 @@ func startSnapshotPair(t *testing.T, a *assembler, cfg Config, addr string) (fro
 
 func TestSnapshotToIPv6AddressWithZone(t *testing.T) {
 	const addr = "[fe80::1%eth0]:7081"
-	a, c, to := &assembler{}, newFakeSource(1, 2, 1<<10), newUnstartedNode(t, Config{})
-	to.rpc = &fakeRPC{chunk: a.handleChunk}
-	to.start(t, identity(2, 1, "b"))
-	from := newStartedNode(t, identity(1, 1, "a"), Config{Dial: func(ctx context.Context, dialled string) (net.Conn, error) {
+	a, c, to := &snapshotAssembler{}, newFakeSource(1, 2, 1<<10), newUnstartedNode(t, Config{})
+	to.rpc = &fakeRPC{onChunk: a.handleChunk}
+	to.start(t, testIdentity(2, 1, "b"))
+	from := newStartedNode(t, testIdentity(1, 1, "a"), Config{Dial: func(ctx context.Context, dialled string) (net.Conn, error) {
 		if dialled != addr {
 			return nil, errors.New("no such host")
 		}
@@ -153,7 +153,7 @@ func TestSnapshotToIPv6AddressWithZone(t *testing.T) {
 }
 
 func TestSnapshotArrivesComplete(t *testing.T) {
-	a, c := &assembler{}, newFakeSource(1, 5, 100<<10)
+	a, c := &snapshotAssembler{}, newFakeSource(1, 5, 100<<10)
 	from, to := startSnapshotPair(t, a, Config{}, "")
 	from.SendSnapshot(2, c)
 	if resp := <-c.ended; c.err != nil || !resp.GetSuccess() || resp.GetMatchIndex() != 100 {
@@ -173,8 +173,8 @@ func TestSnapshotResumesAfterDisconnects(t *testing.T) {
 	t.Cleanup(func() { _ = proxy.Close() })
 	var conns cuttableProxy
 	cuts, next := 0, 1+random.IntN(8)
-	a, c := &assembler{}, newFakeSource(2, 200, 64<<10)
-	a.before = func(n int) error {
+	a, c := &snapshotAssembler{}, newFakeSource(2, 200, 64<<10)
+	a.beforeChunk = func(n int) error {
 		if n == next && cuts < 20 {
 			cuts++
 			next += 1 + random.IntN(8)
@@ -189,8 +189,8 @@ func TestSnapshotResumesAfterDisconnects(t *testing.T) {
 		t.Fatalf("%v, %v", resp, c.err)
 	}
 	a.wantComplete(t, c)
-	if a.starts != 1 || cuts != 20 || from.Counters().SnapshotStreamsResumed.Load() < 20 {
-		t.Fatalf("begun %d times, cut %d times, resumed %d times", a.starts, cuts, from.Counters().SnapshotStreamsResumed.Load())
+	if a.startCount != 1 || cuts != 20 || from.Counters().SnapshotStreamsResumed.Load() < 20 {
+		t.Fatalf("begun %d times, cut %d times, resumed %d times", a.startCount, cuts, from.Counters().SnapshotStreamsResumed.Load())
 	}
 	if sent := from.Counters().SnapshotChunksSent.Load(); sent > 200+20*(receiveWindowBytes/(64<<10)+32) {
 		t.Fatalf("%d chunks sent for 200", sent)
@@ -234,8 +234,8 @@ func (p *cuttableProxy) forward(l net.Listener, to string) {
 }
 
 func TestSnapshotRestartsIfReceiverLostData(t *testing.T) {
-	a, c := &assembler{}, newFakeSource(4, 20, 10<<10)
-	a.before = func(n int) error {
+	a, c := &snapshotAssembler{}, newFakeSource(4, 20, 10<<10)
+	a.beforeChunk = func(n int) error {
 		if n == 9 { // simulate a restart that loses the received chunks
 			a.data = nil
 			return status.Error(codes.Unavailable, "restarted")
@@ -248,14 +248,14 @@ func TestSnapshotRestartsIfReceiverLostData(t *testing.T) {
 		t.Fatalf("%v, %v", resp, c.err)
 	}
 	a.wantComplete(t, c)
-	if a.starts != 2 {
-		t.Fatalf("begun %d times", a.starts)
+	if a.startCount != 2 {
+		t.Fatalf("begun %d times", a.startCount)
 	}
 }
 
 func TestSnapshotRecoversLostResponse(t *testing.T) {
-	a, c := &assembler{}, newFakeSource(5, 3, 10<<10)
-	a.before = func(n int) error {
+	a, c := &snapshotAssembler{}, newFakeSource(5, 3, 10<<10)
+	a.beforeChunk = func(n int) error {
 		if n == 3 {
 			a.data = append(a.data, c.chunks[2]...)
 			a.done = true
@@ -276,8 +276,8 @@ func TestSnapshotRecoversLostResponse(t *testing.T) {
 
 func TestSnapshotStopsOnPermanentError(t *testing.T) {
 	for _, code := range []codes.Code{codes.NotFound, codes.InvalidArgument, codes.FailedPrecondition, codes.ResourceExhausted} {
-		a, c := &assembler{}, newFakeSource(6, 3, 1<<10)
-		a.before = func(int) error { return status.Error(code, "planted") }
+		a, c := &snapshotAssembler{}, newFakeSource(6, 3, 1<<10)
+		a.beforeChunk = func(int) error { return status.Error(code, "planted") }
 		from, _ := startSnapshotPair(t, a, Config{}, "")
 		from.SendSnapshot(2, c)
 		if resp := <-c.ended; resp != nil || status.Code(c.err) != code {
@@ -291,8 +291,8 @@ func TestSnapshotStopsOnPermanentError(t *testing.T) {
 
 func TestSnapshotGivesUpWithoutProgress(t *testing.T) {
 	t.Parallel()
-	a, c := &assembler{}, newFakeSource(7, 3, 1<<10)
-	a.before = func(n int) error { return status.Error(codes.DataLoss, "planted") }
+	a, c := &snapshotAssembler{}, newFakeSource(7, 3, 1<<10)
+	a.beforeChunk = func(n int) error { return status.Error(codes.DataLoss, "planted") }
 	from, _ := startSnapshotPair(t, a, Config{}, "")
 	from.SendSnapshot(2, c)
 	if resp := <-c.ended; resp != nil || status.Code(c.err) != codes.DataLoss {
@@ -304,7 +304,7 @@ func TestSnapshotGivesUpWithoutProgress(t *testing.T) {
 }
 
 func TestSnapshotEndsOnSourceError(t *testing.T) {
-	a, c := &assembler{}, newFakeSource(8, 3, 1<<10)
+	a, c := &snapshotAssembler{}, newFakeSource(8, 3, 1<<10)
 	c.chunkErr = errors.New("planted")
 	from, _ := startSnapshotPair(t, a, Config{}, "")
 	from.SendSnapshot(2, c)
@@ -316,14 +316,14 @@ func TestSnapshotEndsOnSourceError(t *testing.T) {
 func TestSnapshotConcurrencyLimits(t *testing.T) {
 	release := make(chan struct{})
 	arrived := make(chan struct{}, 10)
-	a := &assembler{}
+	a := &snapshotAssembler{}
 	block := func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 		arrived <- struct{}{}
 		<-release
 		return &raftv1.InstallSnapshotResponse{Term: 5, Success: true}, nil
 	}
 	from, to := startSnapshotPair(t, a, Config{SnapshotsMax: 6}, "")
-	to.rpc.chunk = block
+	to.rpc.onChunk = block
 	to.Transport.cfg.SnapshotsMax = 4
 	var all []*fakeSource
 	for i := range 4 {
@@ -338,18 +338,18 @@ func TestSnapshotConcurrencyLimits(t *testing.T) {
 	if <-fifth.ended; status.Code(fifth.err) != codes.ResourceExhausted {
 		t.Errorf("the receiver's fifth: %v", fifth.err)
 	}
-	other := newStartedNode(t, identity(3, 1, "c"), Config{SnapshotsMax: 1})
+	other := newStartedNode(t, testIdentity(3, 1, "c"), Config{SnapshotsMax: 1})
 	other.SetPeers(map[uint64]string{2: to.Addr().String()})
 	one, two := newFakeSource(10, 1, 10), newFakeSource(11, 1, 10)
 	other.Transport.mu.Lock()
-	other.Transport.snapshotsOut = []*outgoingSnapshot{{}}
+	other.Transport.outgoingSnapshots = []*outgoingSnapshot{{}}
 	other.Transport.mu.Unlock()
 	other.SendSnapshot(2, two)
 	if <-two.ended; !errors.Is(two.err, ErrTooManySnapshots) {
 		t.Errorf("the sender's second: %v", two.err)
 	}
 	other.Transport.mu.Lock()
-	other.Transport.snapshotsOut = nil
+	other.Transport.outgoingSnapshots = nil
 	other.Transport.mu.Unlock()
 	close(release)
 	for _, c := range all {
@@ -370,10 +370,10 @@ func TestSnapshotConcurrencyLimits(t *testing.T) {
 
 func TestCloseEndsSnapshotTransfers(t *testing.T) {
 	arrived := make(chan struct{}, 10)
-	a, c := &assembler{}, newFakeSource(1, 10, 10)
+	a, c := &snapshotAssembler{}, newFakeSource(1, 10, 10)
 	from, to := startSnapshotPair(t, a, Config{}, "")
 	block := make(chan struct{})
-	to.rpc.chunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
+	to.rpc.onChunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 		arrived <- struct{}{}
 		<-block
 		return nil, nil
@@ -397,7 +397,7 @@ func TestCloseEndsSnapshotTransfers(t *testing.T) {
 func TestSnapshotStallTimeoutOnBothSides(t *testing.T) {
 	t.Parallel()
 	n := newUnstartedNode(t, Config{SnapshotStallTimeout: 20 * time.Millisecond})
-	n.start(t, identity(2, 1, "b"))
+	n.start(t, testIdentity(2, 1, "b"))
 	stream, err := rawClient(t, n).InstallSnapshot(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -406,9 +406,9 @@ func TestSnapshotStallTimeoutOnBothSides(t *testing.T) {
 	wantCode(t, err, codes.DeadlineExceeded)
 
 	release := make(chan struct{})
-	a, c := &assembler{}, newFakeSource(1, 1, 10)
+	a, c := &snapshotAssembler{}, newFakeSource(1, 1, 10)
 	from, to := startSnapshotPair(t, a, Config{SnapshotStallTimeout: 5 * time.Millisecond}, "")
-	to.rpc.chunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
+	to.rpc.onChunk = func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
 		<-release
 		return nil, errors.New("planted")
 	}
@@ -421,14 +421,14 @@ func TestSnapshotStallTimeoutOnBothSides(t *testing.T) {
 }
 
 func TestSnapshotValidatesRequestHeaders(t *testing.T) {
-	a := &assembler{}
+	a := &snapshotAssembler{}
 	_, to := startSnapshotPair(t, a, Config{}, "")
 	for name, row := range map[string]struct {
 		id   Identity
 		code codes.Code
 	}{
-		"another cluster": {Identity{Cluster: "other", Node: 1, Start: identity(1, 1, "a").Start}, codes.FailedPrecondition},
-		"no start number": {Identity{Cluster: "cluster-a", Node: 1, Start: lineage.Start{ID: identity(1, 1, "a").Start.ID}}, codes.InvalidArgument},
+		"another cluster": {Identity{Cluster: "other", Node: 1, Start: testIdentity(1, 1, "a").Start}, codes.FailedPrecondition},
+		"no start number": {Identity{Cluster: "cluster-a", Node: 1, Start: lineage.Start{ID: testIdentity(1, 1, "a").Start.ID}}, codes.InvalidArgument},
 	} {
 		stream, err := rawClient(t, to).InstallSnapshot(t.Context())
 		if err != nil {
@@ -442,7 +442,7 @@ func TestSnapshotValidatesRequestHeaders(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	id := identity(7, 1, "z")
+	id := testIdentity(7, 1, "z")
 	stream, err := rawClient(t, to).InstallSnapshot(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -464,7 +464,7 @@ func TestSnapshotValidatesRequestHeaders(t *testing.T) {
 	}
 }
 
-func TestPacerLimitsRate(t *testing.T) {
+func TestRateLimiterDelaysCallers(t *testing.T) {
 	p := &Pacer{BytesPerSecond: 1 << 20}
 	began := time.Now()
 	var passed atomic.Int64

@@ -37,9 +37,9 @@ type snapshotTransfer struct {
 	header   *raftv1.Header // identifies the sending node
 	template *raftv1.InstallSnapshotRequest
 
-	// offsets holds the start offset of each chunk read so far, and of the next chunk if there is
-	// one.
-	offsets         []uint64
+	// chunkOffsets holds the start offset of each chunk read so far, and of the next chunk if there
+	// is one.
+	chunkOffsets    []uint64
 	size            uint64 // total bytes; known after reading the last chunk
 	sizeKnown       bool
 	nextChunk       int // index of the next chunk to send
@@ -55,7 +55,7 @@ type snapshotTransfer struct {
 const resumeQueryOffset = math.MaxUint64
 
 func newSnapshotTransfer(s SnapshotSource, node *raftv1.Header) *snapshotTransfer {
-	return &snapshotTransfer{source: s, header: node, offsets: []uint64{0}}
+	return &snapshotTransfer{source: s, header: node, chunkOffsets: []uint64{0}}
 }
 
 func (c *snapshotTransfer) open() (err error) {
@@ -70,8 +70,8 @@ func (c *snapshotTransfer) open() (err error) {
 
 // nextOffset returns the byte offset of the next request.
 func (c *snapshotTransfer) nextOffset() uint64 {
-	if c.nextChunk < len(c.offsets) {
-		return c.offsets[c.nextChunk]
+	if c.nextChunk < len(c.chunkOffsets) {
+		return c.chunkOffsets[c.nextChunk]
 	}
 	return c.size
 }
@@ -84,7 +84,7 @@ func (c *snapshotTransfer) nextRequest() (req *raftv1.InstallSnapshotRequest, la
 	}
 	offset := c.nextOffset()
 	// The receiver has all the data, and only its final response is missing.
-	if c.sizeKnown && c.nextChunk == len(c.offsets) {
+	if c.sizeKnown && c.nextChunk == len(c.chunkOffsets) {
 		return c.newRequest(offset, nil, true), true, nil
 	}
 	data, last, err := c.source.Chunk(c.nextChunk)
@@ -96,8 +96,8 @@ func (c *snapshotTransfer) nextRequest() (req *raftv1.InstallSnapshotRequest, la
 	switch end := offset + uint64(len(data)); {
 	case last:
 		c.size, c.sizeKnown = end, true
-	case c.nextChunk == len(c.offsets):
-		c.offsets = append(c.offsets, end)
+	case c.nextChunk == len(c.chunkOffsets):
+		c.chunkOffsets = append(c.chunkOffsets, end)
 	}
 	return c.newRequest(offset, data, last), last, nil
 }
@@ -118,11 +118,11 @@ func (c *snapshotTransfer) handleResponse(resp *raftv1.InstallSnapshotResponse) 
 		return true, nil
 	}
 	to, i := resp.GetNextOffset(), 0
-	switch at, found := slices.BinarySearch(c.offsets, to); {
+	switch at, found := slices.BinarySearch(c.chunkOffsets, to); {
 	case found:
 		i = at
 	case c.sizeKnown && to == c.size:
-		i = len(c.offsets)
+		i = len(c.chunkOffsets)
 	default:
 		return true, fmt.Errorf("%w: the receiver asked to resume at byte %d, which is not the start of a snapshot chunk", ErrSnapshotPosition, to)
 	}

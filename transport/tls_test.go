@@ -25,9 +25,9 @@ import (
 // testCA is a certificate authority whose certificate is stored in a file.
 type testCA struct {
 	*issue.Authority
-	t   *testing.T
-	dir string
-	n   int
+	t           *testing.T
+	dir         string
+	issuedCount int
 }
 
 func newTestCA(t *testing.T) *testCA {
@@ -47,8 +47,8 @@ func newTestCA(t *testing.T) *testCA {
 // nodeFiles issues and loads a node certificate bound to id. An id of 0 leaves it unbound.
 func (a *testCA) nodeFiles(id uint64) *tlsfiles.Files {
 	a.t.Helper()
-	name := filepath.Join(a.dir, string(rune('a'+a.n)))
-	a.n++
+	name := filepath.Join(a.dir, string(rune('a'+a.issuedCount)))
+	a.issuedCount++
 	p, err := a.Node(id, []string{"127.0.0.1"}, a.Until())
 	if err == nil {
 		err = p.Write(name+".crt", name+".key")
@@ -82,12 +82,12 @@ func (a *testCA) rawClientConfig(p issue.Pair, err error) *tls.Config {
 
 func TestTLSNodesExchangeEnvelopes(t *testing.T) {
 	ca := newTestCA(t)
-	a, b := newStartedNode(t, identity(1, 1, "a"), Config{TLS: ca.nodeFiles(1)}), newStartedNode(t, identity(2, 1, "b"), Config{TLS: ca.nodeFiles(0)})
+	a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{TLS: ca.nodeFiles(1)}), newStartedNode(t, testIdentity(2, 1, "b"), Config{TLS: ca.nodeFiles(0)})
 	a.setOnlyPeer(2, b.Addr().String())
 	b.setOnlyPeer(1, a.Addr().String())
 	for i := range uint64(100) {
-		a.Send(2, message(typeAppend, 1, i, 32))
-		b.Send(1, message(typeAppend, 1, i, 32))
+		a.Send(2, newEnvelope(typeAppend, 1, i, 32))
+		b.Send(1, newEnvelope(typeAppend, 1, i, 32))
 	}
 	testkit.Eventually(t, "all envelopes arrive", func() bool { return len(a.envelopes()) == 100 && len(b.envelopes()) == 100 })
 	if answer, err := Probe(t.Context(), a.Addr().String(), ca.nodeFiles(3)); err != nil || answer.GetState() != raftv1.StoreState_STORE_STATE_EMPTY {
@@ -97,8 +97,8 @@ func TestTLSNodesExchangeEnvelopes(t *testing.T) {
 
 func TestTLSServerChecksClientNodeID(t *testing.T) {
 	ca := newTestCA(t)
-	n := newStartedNode(t, identity(1, 1, "a"), Config{TLS: ca.nodeFiles(1)})
-	id := identity(2, 1, "b")
+	n := newStartedNode(t, testIdentity(1, 1, "a"), Config{TLS: ca.nodeFiles(1)})
+	id := testIdentity(2, 1, "b")
 	h := id.header()
 	for name, tc := range map[string]struct {
 		bound uint64
@@ -141,7 +141,7 @@ func TestTLSServerChecksClientNodeID(t *testing.T) {
 
 func TestTLSClientChecksServerNodeID(t *testing.T) {
 	ca := newTestCA(t)
-	a, b := newStartedNode(t, identity(1, 1, "a"), Config{TLS: ca.nodeFiles(0)}), newStartedNode(t, identity(2, 1, "b"), Config{TLS: ca.nodeFiles(3)})
+	a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{TLS: ca.nodeFiles(0)}), newStartedNode(t, testIdentity(2, 1, "b"), Config{TLS: ca.nodeFiles(3)})
 	a.setOnlyPeer(2, b.Addr().String())
 	testkit.Eventually(t, "the certificate is refused twice", func() bool { return a.Counters().Refused(ErrWrongCert) > 1 })
 	if a.Connected(2) {
@@ -155,7 +155,7 @@ func TestTLSClientChecksServerNodeID(t *testing.T) {
 
 func TestTLSRejectsInvalidCredentials(t *testing.T) {
 	ca, foreign := newTestCA(t), newTestCA(t)
-	n := newStartedNode(t, identity(1, 1, "a"), Config{TLS: ca.nodeFiles(1)})
+	n := newStartedNode(t, testIdentity(1, 1, "a"), Config{TLS: ca.nodeFiles(1)})
 	clientOnly, err := ca.Client("somebody", ca.Until())
 	asClient := ca.rawClientConfig(clientOnly, err)
 	old, err := ca.Node(2, []string{"127.0.0.1"}, time.Now().Add(-time.Minute))
@@ -190,7 +190,7 @@ func TestTLSRejectsInvalidCredentials(t *testing.T) {
 			testkit.Eventually(t, "the failed handshake is counted", func() bool { return n.Counters().Shed.Handshakes.Load() > before || ctx.Err() != nil })
 		})
 	}
-	plain := newStartedNode(t, identity(2, 1, "b"), Config{})
+	plain := newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 	if _, err := Probe(t.Context(), plain.Addr().String(), ca.nodeFiles(1)); err == nil || !strings.Contains(err.Error(), "does not use TLS") {
 		t.Errorf("TLS probe of a plaintext node: got %v, want an error that it does not use TLS", err)
 	}

@@ -23,9 +23,10 @@ func attachTraces(f *raftv1.Frame, group uint64, traces []trace.Carried) {
 	}
 }
 
-// errDroppedByFate holds, for each Fate, the error recorded on the send span of a dropped message.
-var errDroppedByFate = func() (errs [fateCount]error) {
-	for f := range fateCount {
+// dropErrorByOutcome holds, for each QueueOutcome, the error recorded on the send span of a dropped
+// message.
+var dropErrorByOutcome = func() (errs [outcomeCount]error) {
+	for f := range outcomeCount {
 		errs[f] = errors.New("Raft message dropped before sending: " + f.String())
 	}
 	return errs
@@ -33,7 +34,7 @@ var errDroppedByFate = func() (errs [fateCount]error) {
 
 func failSendSpans(traces []trace.Carried, why Fate) {
 	for _, c := range traces {
-		c.Sending.Fail(errDroppedByFate[why])
+		c.Sending.Fail(dropErrorByOutcome[why])
 		c.Sending.End()
 	}
 }

@@ -42,7 +42,7 @@ func TestOutboxAddsTracesToFrame(t *testing.T) {
 		if fate := o.AddCarrying(appendOfSize(size), e.newTraces(2)); fate != Queued || e.all != 0 {
 			t.Fatalf("%v, %d spans ended", fate, e.all)
 		}
-		f := o.TakeFrame(frameFillBytesMax)
+		f := o.TakeFrame(frameTargetBytes)
 		if len(f.Traces) != 2 || f.Traces[1].GetGroupId() != 7 || f.Traces[1].GetIndex() != 2 || f.Traces[1].GetTraceparent() == "" || proto.Size(f.Envelopes[0]) != plain {
 			t.Errorf("%d bytes: the frame has contexts %v, and an envelope of %d bytes, want %d", size, f.Traces, proto.Size(f.Envelopes[0]), plain)
 		}
@@ -60,7 +60,7 @@ func TestOutboxLimitsTracesPerFrame(t *testing.T) {
 	for range 3 {
 		o.AddCarrying(appendOfSize(10), e.newTraces(TracesPerFrameMax/2+1))
 	}
-	f := o.TakeFrame(frameFillBytesMax)
+	f := o.TakeFrame(frameTargetBytes)
 	if len(f.Traces) != TracesPerFrameMax || len(f.Envelopes) != 3 || e.all != 3*(TracesPerFrameMax/2+1) {
 		t.Errorf("%d contexts, %d envelopes, %d spans ended", len(f.Traces), len(f.Envelopes), e.all)
 	}

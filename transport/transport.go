@@ -32,11 +32,11 @@ type Transport struct {
 	server   *grpc.Server
 	ctx      context.Context
 	cancel   context.CancelFunc
-	// running tracks the goroutines listed in doc.go, so that Close can wait for them.
-	running sync.WaitGroup
-	session atomic.Pointer[session]
-	// sendPacer and receivePacer limit the rate of snapshot transfers.
-	sendPacer, receivePacer Pacer
+	// goroutines tracks all goroutines of the transport, so that Close can wait for them.
+	goroutines sync.WaitGroup
+	session    atomic.Pointer[session]
+	// sendLimiter and receiveLimiter limit the rate of snapshot transfers.
+	sendLimiter, receiveLimiter Pacer
 	// peers is copied on write, so that Send finds a peer's queue without a lock.
 	peers atomic.Pointer[map[uint64]*peer]
 	// requiredVersion is the cluster version that peers must support; 0 accepts any build.
@@ -44,11 +44,11 @@ type Transport struct {
 
 	mu      sync.Mutex // guards the fields below, and stores to session and peers
 	addrs   map[uint64]string
-	inbound map[uint64]*inbound
+	inbound map[uint64]*inboundStream
 	closed  bool
-	// snapshotsOut and snapshotsIn hold the outgoing and incoming transfers in progress.
-	snapshotsOut []*outgoingSnapshot
-	snapshotsIn  map[snapshotKey]*incomingSnapshot
+	// outgoingSnapshots and incomingSnapshots hold the outgoing and incoming transfers in progress.
+	outgoingSnapshots []*outgoingSnapshot
+	incomingSnapshots map[snapshotKey]*incomingSnapshot
 	// lastWarning and lastWarningAt hold the last rejected handshake that was logged as a warning.
 	// They limit the log to one line for a repeated error, and one line per second for varying
 	// errors.
@@ -56,7 +56,7 @@ type Transport struct {
 	lastWarningAt time.Time
 }
 
-// session holds the state that Start sets.
+// session holds the node's identity and message handlers, which exist only after Transport.Start.
 type session struct {
 	identity     Identity
 	header       *raftv1.Header
@@ -72,13 +72,13 @@ func Listen(cfg Config) (*Transport, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	t := &Transport{cfg: cfg, inbound: make(map[uint64]*inbound), snapshotsIn: make(map[snapshotKey]*incomingSnapshot)}
-	t.sendPacer.BytesPerSecond, t.receivePacer.BytesPerSecond = cfg.SnapshotBytesPerSecond, cfg.SnapshotBytesPerSecond
+	t := &Transport{cfg: cfg, inbound: make(map[uint64]*inboundStream), incomingSnapshots: make(map[snapshotKey]*incomingSnapshot)}
+	t.sendLimiter.BytesPerSecond, t.receiveLimiter.BytesPerSecond = cfg.SnapshotBytesPerSecond, cfg.SnapshotBytesPerSecond
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.peers.Store(&map[uint64]*peer{})
 	guarded := guard.Listen(cfg.Listener, t.guardConfig())
 	t.server = newServer(t, guarded)
-	t.running.Go(func() { t.serve(guarded) })
+	t.goroutines.Go(func() { t.serve(guarded) })
 	return t, nil
 }
 
@@ -129,7 +129,7 @@ func (t *Transport) Carry(to uint64, e *raftv1.Envelope, traces []trace.Carried)
 	fate := p.queue.add(e, traces)
 	t.counters.countEnvelope(fate)
 	if fate == EnvelopeTooBig {
-		// The size limits are inconsistent (invariant 2), so the group cannot replicate this entry
+		// The transport's size limit is below Raft's, so the Raft group cannot replicate this entry
 		// or any later one.
 		t.cfg.Logger.Error("cannot send a Raft message that exceeds the transport's size limit", "peer", to, "group", e.GetGroupId(), "index", e.GetIndex(), "bytes_max", t.cfg.EnvelopeBytesMax)
 	}
@@ -213,7 +213,7 @@ func (t *Transport) Close() error {
 	}
 	t.cancel()
 	t.server.Stop()
-	t.running.Wait()
+	t.goroutines.Wait()
 	return nil
 }
 
@@ -255,7 +255,7 @@ func newServer(t *Transport, l *guard.Listener) *grpc.Server {
 		grpc.StaticConnWindowSize(connWindowBytes),
 		grpc.ReadBufferSize(ioBufferBytes),
 		grpc.WriteBufferSize(ioBufferBytes),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: serverPingMin, PermitWithoutStream: true}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: serverPingIntervalMin, PermitWithoutStream: true}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: serverPingInterval, Timeout: serverPingTimeout, MaxConnectionIdle: connectionIdleMax}),
 		grpc.WaitForHandlers(true),
 	)
@@ -266,7 +266,7 @@ func newServer(t *Transport, l *guard.Listener) *grpc.Server {
 		}
 	}
 	server := grpc.NewServer(opts...)
-	raftv1.RegisterRaftServiceServer(guard.Registrar(server), &service{t: t})
+	raftv1.RegisterRaftServiceServer(guard.Registrar(server), &raftService{t: t})
 	if a, ok := t.cfg.Listener.Addr().(*net.TCPAddr); ok && a.IP.IsLoopback() {
 		reflection.Register(server)
 	}
@@ -295,7 +295,7 @@ func withDefaults(cfg Config) Config {
 	if cfg.QueueBytesMax == 0 {
 		cfg.QueueBytesMax = max(queueBytesMax, cfg.EnvelopeBytesMax)
 	}
-	cfg.PartialBytesMax = cmp.Or(cfg.PartialBytesMax, partialBytesMax)
+	cfg.PartialBytesMax = cmp.Or(cfg.PartialBytesMax, partialMessageBytesMax)
 	cfg.SnapshotsMax = cmp.Or(cfg.SnapshotsMax, snapshotsMax)
 	cfg.SnapshotBytesPerSecond = cmp.Or(cfg.SnapshotBytesPerSecond, snapshotBytesPerSecond)
 	cfg.SnapshotStallTimeout = cmp.Or(cfg.SnapshotStallTimeout, snapshotStallTimeout)

@@ -65,7 +65,7 @@ func (r *recorder) envelopes() []*raftv1.Envelope {
 	return all
 }
 
-func (r *recorder) controls() int {
+func (r *recorder) controlCount() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n := 0
@@ -75,7 +75,7 @@ func (r *recorder) controls() int {
 	return n
 }
 
-func (r *recorder) lostTo(node uint64) []uint64 {
+func (r *recorder) lostGroupsFor(node uint64) []uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return append([]uint64(nil), r.lost[node]...)
@@ -89,13 +89,13 @@ type testNode struct {
 }
 
 type fakeRPC struct {
-	// chunk handles InstallSnapshot requests. If it is nil, a stream succeeds at its last chunk.
-	chunk func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error)
+	// onChunk handles InstallSnapshot requests. If it is nil, a stream succeeds at its last chunk.
+	onChunk func(*raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error)
 }
 
 func (f *fakeRPC) InstallSnapshot(_ context.Context, req *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
-	if f != nil && f.chunk != nil {
-		return f.chunk(req)
+	if f != nil && f.onChunk != nil {
+		return f.onChunk(req)
 	}
 	if !req.GetDone() {
 		return nil, nil
@@ -161,13 +161,13 @@ func (n *testNode) start(t *testing.T, id Identity) {
 func (n *testNode) setOnlyPeer(id uint64, addr string) { n.SetPeers(map[uint64]string{id: addr}) }
 
 func TestSendKeepsOrderInBothDirections(t *testing.T) {
-	a, b := newStartedNode(t, identity(1, 1, "a"), Config{}), newStartedNode(t, identity(2, 1, "b"), Config{})
+	a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 	a.setOnlyPeer(2, b.Addr().String())
 	b.setOnlyPeer(1, a.Addr().String())
 	const each = 5000
 	for i := range uint64(each) {
-		a.Send(2, message(typeAppend, 1+i%7, i, 32))
-		b.Send(1, message(typeAppendResponse, 1+i%5, i, 0))
+		a.Send(2, newEnvelope(typeAppend, 1+i%7, i, 32))
+		b.Send(1, newEnvelope(typeAppendResponse, 1+i%5, i, 0))
 	}
 	for _, side := range []struct {
 		to     *testNode
@@ -200,11 +200,11 @@ func TestSendBatchesMessagesWhileDialing(t *testing.T) {
 			return nil, ctx.Err()
 		}
 	}
-	a, b := newStartedNode(t, identity(1, 1, "a"), Config{Dial: dial}), newStartedNode(t, identity(2, 1, "b"), Config{})
+	a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{Dial: dial}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 	a.setOnlyPeer(2, b.Addr().String())
 	for i := range uint64(1000) {
-		a.Send(2, message(typeAppend, i, i, 16))
-		a.Send(2, heartbeat(i%10, i, ""))
+		a.Send(2, newEnvelope(typeAppend, i, i, 16))
+		a.Send(2, newHeartbeat(i%10, i, ""))
 	}
 	close(release)
 	testkit.Eventually(t, "all envelopes arrive", func() bool { return len(b.envelopes()) == 1000 })
@@ -225,46 +225,46 @@ func TestFailedDialReportsLossOncePerGroup(t *testing.T) {
 		}
 		return nil, errors.New("no route")
 	}
-	a := newStartedNode(t, identity(1, 1, "a"), Config{Dial: dial})
+	a := newStartedNode(t, testIdentity(1, 1, "a"), Config{Dial: dial})
 	a.setOnlyPeer(2, "192.0.2.1:1")
 	for range 3 {
-		a.Send(2, message(typeAppend, 11, 1, 0))
-		a.Send(2, message(typeVote, 12, 1, 0))
+		a.Send(2, newEnvelope(typeAppend, 11, 1, 0))
+		a.Send(2, newEnvelope(typeVote, 12, 1, 0))
 	}
 	close(refuse)
-	testkit.Eventually(t, "a loss is reported", func() bool { return len(a.lostTo(2)) > 0 })
-	a.Send(2, message(typeAppend, 11, 2, 0))
-	a.Send(2, message(typeAppend, 13, 2, 0))
-	testkit.Eventually(t, "another loss is reported", func() bool { return len(a.lostTo(2)) > 1 })
-	wantGroups(t, a.lostTo(2), 11, 13)
+	testkit.Eventually(t, "a loss is reported", func() bool { return len(a.lostGroupsFor(2)) > 0 })
+	a.Send(2, newEnvelope(typeAppend, 11, 2, 0))
+	a.Send(2, newEnvelope(typeAppend, 13, 2, 0))
+	testkit.Eventually(t, "another loss is reported", func() bool { return len(a.lostGroupsFor(2)) > 1 })
+	wantLostGroups(t, a.lostGroupsFor(2), 11, 13)
 	if n := a.Counters().ConnectFailures.Load(); n == 0 || a.Connected(2) {
 		t.Errorf("%d failures, connected %v", n, a.Connected(2))
 	}
 }
 
 func TestPeerReconnectsAfterRestart(t *testing.T) {
-	a, b := newStartedNode(t, identity(1, 1, "a"), Config{}), newStartedNode(t, identity(2, 1, "b"), Config{})
+	a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 	addr := b.Addr().String()
 	a.setOnlyPeer(2, addr)
-	a.Send(2, message(typeAppend, 5, 1, 0))
+	a.Send(2, newEnvelope(typeAppend, 5, 1, 0))
 	testkit.Eventually(t, "the envelope arrives", func() bool { return len(b.envelopes()) == 1 })
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Eventually(t, "a loss is reported", func() bool { return len(a.lostTo(2)) > 0 })
-	wantGroups(t, a.lostTo(2), 5)
-	again := newStartedNode(t, identity(2, 2, "c"), Config{Listener: listen(t, addr)})
+	testkit.Eventually(t, "a loss is reported", func() bool { return len(a.lostGroupsFor(2)) > 0 })
+	wantLostGroups(t, a.lostGroupsFor(2), 5)
+	again := newStartedNode(t, testIdentity(2, 2, "c"), Config{Listener: listen(t, addr)})
 	again.setOnlyPeer(1, a.Addr().String())
 	testkit.Eventually(t, "node 2 is connected", func() bool { return a.Connected(2) })
-	a.Send(2, message(typeAppend, 5, 2, 0))
+	a.Send(2, newEnvelope(typeAppend, 5, 2, 0))
 	testkit.Eventually(t, "the envelope arrives", func() bool { return len(again.envelopes()) == 1 })
 	if a.Counters().ConnectionsLost.Load() != 1 || a.Counters().Connects.Load() != 2 {
 		t.Errorf("lost %d, connects %d", a.Counters().ConnectionsLost.Load(), a.Counters().Connects.Load())
 	}
 }
 
-func TestGoneIsReportedOnlyOnProcessExit(t *testing.T) {
-	a, b := newStartedNode(t, identity(1, 1, "a"), Config{}), newStartedNode(t, identity(2, 1, "b"), Config{})
+func TestPeerExitIsReportedButNotDisconnect(t *testing.T) {
+	a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 	addr := b.Addr().String()
 	a.setOnlyPeer(2, addr)
 	testkit.Eventually(t, "node 2 is connected", func() bool { return a.Connected(2) })
@@ -274,7 +274,7 @@ func TestGoneIsReportedOnlyOnProcessExit(t *testing.T) {
 	testkit.Eventually(t, "node 2 is reported as gone", func() bool { return slices.Equal(a.goneNodes(), []uint64{2}) })
 
 	// A proxy breaks the connection but keeps listening, so node 3 must not be reported as gone.
-	c := newStartedNode(t, identity(3, 1, "c"), Config{})
+	c := newStartedNode(t, testIdentity(3, 1, "c"), Config{})
 	proxy := listen(t, testkit.Addr(t))
 	defer proxy.Close()
 	cut := make(chan struct{})
@@ -311,7 +311,7 @@ func runProxy(l net.Listener, to string, cut <-chan struct{}) {
 }
 
 func TestSendControlFallsBackToInboundStream(t *testing.T) {
-	a, b := newStartedNode(t, identity(1, 1, "a"), Config{}), newStartedNode(t, identity(2, 1, "b"), Config{})
+	a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 	b.SendControl(1, &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 9})
 	if n := b.Counters().controlsDropped[UnknownPeer].Load(); n != 1 {
 		t.Fatalf("%d controls dropped, want 1", n)
@@ -319,26 +319,26 @@ func TestSendControlFallsBackToInboundStream(t *testing.T) {
 	a.setOnlyPeer(2, b.Addr().String())
 	testkit.Eventually(t, "node 2 is connected", func() bool { return a.Connected(2) })
 	b.SendControl(1, &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 9})
-	testkit.Eventually(t, "the first control arrives", func() bool { return a.controls() == 1 })
+	testkit.Eventually(t, "the first control arrives", func() bool { return a.controlCount() == 1 })
 	b.setOnlyPeer(1, a.Addr().String())
 	testkit.Eventually(t, "node 1 is connected", func() bool { return b.Connected(1) })
 	b.SendControl(1, &raftv1.Control{Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: 9})
-	testkit.Eventually(t, "the second control arrives", func() bool { return a.controls() == 2 })
+	testkit.Eventually(t, "the second control arrives", func() bool { return a.controlCount() == 2 })
 }
 
 func TestSetPeersChangesAndRemovesPeers(t *testing.T) {
 	a := newUnstartedNode(t, Config{})
-	b, c := newStartedNode(t, identity(2, 1, "b"), Config{}), newStartedNode(t, identity(2, 2, "c"), Config{})
+	b, c := newStartedNode(t, testIdentity(2, 1, "b"), Config{}), newStartedNode(t, testIdentity(2, 2, "c"), Config{})
 	a.SetPeers(map[uint64]string{1: "self:1", 2: b.Addr().String()})
-	a.Send(2, message(typeVote, 1, 1, 0))
-	a.start(t, identity(1, 1, "a"))
+	a.Send(2, newEnvelope(typeVote, 1, 1, 0))
+	a.start(t, testIdentity(1, 1, "a"))
 	testkit.Eventually(t, "node 2 is connected", func() bool { return a.Connected(2) })
-	a.Send(1, message(typeVote, 1, 1, 0))
+	a.Send(1, newEnvelope(typeVote, 1, 1, 0))
 	if n := a.Counters().EnvelopesDropped(UnknownPeer); n != 2 {
 		t.Errorf("%d dropped before Start and to itself, want 2", n)
 	}
 	a.setOnlyPeer(2, c.Addr().String())
-	a.Send(2, message(typeVote, 1, 2, 0))
+	a.Send(2, newEnvelope(typeVote, 1, 2, 0))
 	testkit.Eventually(t, "the envelope arrives", func() bool { return len(c.envelopes()) == 1 })
 	a.SetPeers(nil)
 	if a.Connected(2) {
@@ -347,7 +347,7 @@ func TestSetPeersChangesAndRemovesPeers(t *testing.T) {
 }
 
 func TestIsNodeTracksPeerHosts(t *testing.T) {
-	a, b := newStartedNode(t, identity(1, 1, "a"), Config{}), newStartedNode(t, identity(2, 1, "b"), Config{})
+	a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 	if a.IsNode("127.0.0.1") {
 		t.Error("there is a node before any is known")
 	}
@@ -363,7 +363,7 @@ func TestIsNodeTracksPeerHosts(t *testing.T) {
 }
 
 func TestPeerWithWrongNodeIDIsRejected(t *testing.T) {
-	a, b := newStartedNode(t, identity(1, 1, "a"), Config{}), newStartedNode(t, identity(2, 1, "b"), Config{})
+	a, b := newStartedNode(t, testIdentity(1, 1, "a"), Config{}), newStartedNode(t, testIdentity(2, 1, "b"), Config{})
 	a.setOnlyPeer(3, b.Addr().String())
 	testkit.Eventually(t, "the wrong node is refused", func() bool { return b.Counters().Refused(ErrWrongNode) > 0 })
 	if a.Connected(3) {
@@ -387,8 +387,8 @@ func TestConfigReportsAllInvalidFields(t *testing.T) {
 }
 
 func TestCloseIsIdempotent(t *testing.T) {
-	a := newStartedNode(t, identity(1, 1, "a"), Config{})
-	if err := a.Start(identity(1, 1, "a"), &a.recorder, a.rpc); !errors.Is(err, ErrConfig) {
+	a := newStartedNode(t, testIdentity(1, 1, "a"), Config{})
+	if err := a.Start(testIdentity(1, 1, "a"), &a.recorder, a.rpc); !errors.Is(err, ErrConfig) {
 		t.Errorf("second Start: %v", err)
 	}
 	for range 2 {
@@ -397,9 +397,9 @@ func TestCloseIsIdempotent(t *testing.T) {
 		}
 	}
 	a.SetPeers(map[uint64]string{2: testkit.Addr(t)})
-	a.Send(2, message(typeVote, 1, 1, 0))
+	a.Send(2, newEnvelope(typeVote, 1, 1, 0))
 	a.SendControl(2, &raftv1.Control{})
-	if err := a.Start(identity(1, 1, "a"), &a.recorder, a.rpc); !errors.Is(err, ErrClosed) {
+	if err := a.Start(testIdentity(1, 1, "a"), &a.recorder, a.rpc); !errors.Is(err, ErrClosed) {
 		t.Errorf("Start after Close: %v", err)
 	}
 }

@@ -37,5 +37,5 @@ func (t *Transport) admit(s *session, h *raftv1.Handshake) error {
 	if err := t.checkVersion(h.GetHeader().GetFromNode(), h.GetVersion()); err != nil {
 		return err
 	}
-	return s.incarnations.admit(h)
+	return s.incarnations.admitHandshake(h)
 }

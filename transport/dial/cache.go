@@ -11,15 +11,17 @@ import (
 
 const (
 	lookupTimeout = 30 * time.Second // for one lookup; the system resolver gives up sooner
-	// familiesDelay is the time before IPv4 and IPv6 are queried separately.
-	familiesDelay = 250 * time.Millisecond
-	// searchDelay is the additional time before the name is queried without search domains.
-	searchDelay = time.Second
-	// otherFamilyWait is how long to wait for more addresses after the first ones arrive.
-	otherFamilyWait = 50 * time.Millisecond
-	// freshWait is how long to wait for DNS before falling back to the cached addresses.
-	freshWait       = time.Second
-	cacheEntriesMax = 1024 // host names in the cache
+	// splitIPQueriesDelay is how long a DNS lookup runs before IPv4 and IPv6 are queried
+	// separately.
+	splitIPQueriesDelay = 250 * time.Millisecond
+	// skipSearchDomainsDelay is how much longer a DNS lookup runs before the name is also queried
+	// without search domains.
+	skipSearchDomainsDelay = time.Second
+	// moreAddressesWait is how long to wait for more addresses after the first ones arrive.
+	moreAddressesWait = 50 * time.Millisecond
+	// cacheFallbackDelay is how long to wait for DNS before falling back to the cached addresses.
+	cacheFallbackDelay = time.Second
+	cacheEntriesMax    = 1024 // host names in the cache
 )
 
 // dnsCache resolves host names and works around slow resolvers. An IPv6 query may hang although the
@@ -27,9 +29,10 @@ const (
 // outlast a connection attempt. Therefore:
 //
 //   - A lookup continues after its caller gives up, and the next attempt uses its result.
-//   - After familiesDelay, each address family is queried separately, and the first addresses win.
-//   - After searchDelay more, the name is queried without search domains, as the system resolver
-//     does last. Doing so sooner could return an unrelated host with the same name.
+//   - After splitIPQueriesDelay, each address family is queried separately, and the first addresses
+//     win.
+//   - After skipSearchDomainsDelay more, the name is queried without search domains, as the system
+//     resolver does last. Doing so sooner could return an unrelated host with the same name.
 //   - If DNS fails or is slow, the last known addresses are used. A not-found response is returned
 //     as an error instead.
 type dnsCache struct {
@@ -69,7 +72,7 @@ func (n *dnsCache) find(ctx context.Context, host string) ([]string, error) {
 	q, cached := n.startLookup(host)
 	var fallback <-chan time.Time
 	if cached != nil {
-		t := time.NewTimer(freshWait)
+		t := time.NewTimer(cacheFallbackDelay)
 		defer t.Stop()
 		fallback = t.C
 	}

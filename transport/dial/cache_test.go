@@ -56,7 +56,7 @@ func TestFindIgnoresHangingQueries(t *testing.T) {
 	}
 }
 
-func TestFindSkipsFallbackIfNotFound(t *testing.T) {
+func TestNXDOMAINSkipsFallbackQueries(t *testing.T) {
 	n := newDNSCache(func(_ context.Context, _, host string) ([]netip.Addr, error) {
 		if host == "node-1." {
 			return resolveTo("127.0.0.66") // an unrelated host with the same name
@@ -79,7 +79,7 @@ func TestLookupNotFoundNeedsAllFamilies(t *testing.T) {
 		{[]queryResult{{0, nil, errNotFound}, {2, nil, slow}}, slow},
 		{[]queryResult{{1, []netip.Addr{netip.MustParseAddr("127.0.0.1")}, nil}, {1, nil, slow}}, nil},
 	} {
-		l := &lookup{pendingFamilies: len(families)}
+		l := &lookup{pendingFamilies: len(addressFamilies)}
 		for _, a := range c.answers {
 			l.addResult(a)
 		}

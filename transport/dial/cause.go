@@ -27,8 +27,8 @@ func Cause(err error) string {
 	return err.Error()
 }
 
-// Plain extracts the cause from the message of a gRPC connection error. If a host name has several
-// addresses, it joins their distinct causes with commas.
+// ExtractCause extracts the cause from the message of a gRPC connection error. If a host name has
+// several addresses, it joins their distinct causes with commas.
 func Plain(message string) string {
 	quoted := grpcWrapperPattern.FindStringSubmatch(message)
 	if quoted == nil {

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-func TestPlainStripsOnlyGRPCWrapping(t *testing.T) {
+func TestExtractCauseStripsGRPCWrapping(t *testing.T) {
 	for message, want := range map[string]string{
 		`connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:1: connect: connection refused"`:                                                    "connection refused",
 		`connection error: desc = "transport: Error while dialing: dial tcp: lookup nowhere.test: no such host"`:                                                          "lookup nowhere.test: no such host",

@@ -41,7 +41,7 @@ func dialFirstReachable(ctx context.Context, addr string, dial dialFunc) (net.Co
 	}
 	var failures []error
 	for i, ip := range found {
-		conn, err := dialWithin(ctx, len(found)-i, net.JoinHostPort(ip, port), dial)
+		conn, err := dialWithTimeShare(ctx, len(found)-i, net.JoinHostPort(ip, port), dial)
 		if err == nil {
 			return conn, nil
 		}
@@ -50,8 +50,8 @@ func dialFirstReachable(ctx context.Context, addr string, dial dialFunc) (net.Co
 	return nil, errors.Join(failures...)
 }
 
-// dialWithin dials addr with a timeout of 1/shares of the time left in ctx.
-func dialWithin(ctx context.Context, shares int, addr string, dial dialFunc) (net.Conn, error) {
+// dialWithTimeShare dials addr with a timeout of 1/shares of the time left in ctx.
+func dialWithTimeShare(ctx context.Context, shares int, addr string, dial dialFunc) (net.Conn, error) {
 	if end, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Until(end)/time.Duration(shares))

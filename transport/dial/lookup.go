@@ -12,50 +12,50 @@ import (
 // resolver has the signature of net.Resolver.LookupNetIP.
 type resolver func(ctx context.Context, network, host string) ([]netip.Addr, error)
 
-// families lists the IP address families by their network names.
-var families = []string{"ip4", "ip6"}
+// addressFamilies lists the IP address families by their network names.
+var addressFamilies = []string{"ip4", "ip6"}
 
 // lookup is the resolution of one host name, which may take several concurrent queries.
 type lookup struct {
 	ctx             context.Context
 	resolve         resolver
 	results         chan queryResult // buffered for all queries, so that none blocks
-	pendingFamilies int              // families without a result for the name as given
-	found           []netip.Addr
+	pendingFamilies int              // address families (IPv4, IPv6) that have no result yet
+	foundAddrs      []netip.Addr
 	failures        []error
 }
 
 // queryResult is the result of one query of a lookup.
 type queryResult struct {
-	families int // number of address families that this result resolves
-	found    []netip.Addr
-	err      error
+	familyCount int // number of address families that this result resolves
+	foundAddrs  []netip.Addr
+	err         error
 }
 
-// lookupHost resolves host. If the first query is slow, it starts the fallback queries that
-// dnsCache describes.
+// lookupHost resolves host. If the first query is slow, it also queries IPv4 and IPv6 separately,
+// and later queries the name without search domains.
 func (r resolver) lookupHost(host string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
-	l := &lookup{ctx: ctx, resolve: r, results: make(chan queryResult, 1+2*len(families)), pendingFamilies: len(families)}
-	l.startQuery("ip", host, len(families))
-	splitFamilies, skipSearchDomains := time.After(familiesDelay), time.After(familiesDelay+searchDelay)
+	l := &lookup{ctx: ctx, resolve: r, results: make(chan queryResult, 1+2*len(addressFamilies)), pendingFamilies: len(addressFamilies)}
+	l.startQuery("ip", host, len(addressFamilies))
+	splitFamilies, skipSearchDomains := time.After(splitIPQueriesDelay), time.After(splitIPQueriesDelay+skipSearchDomainsDelay)
 	var graceOver <-chan time.Time
 	for l.pendingFamilies > 0 {
 		select {
 		case a := <-l.results:
-			if l.addResult(a); graceOver == nil && len(l.found) > 0 {
-				graceOver = time.After(otherFamilyWait)
+			if l.addResult(a); graceOver == nil && len(l.foundAddrs) > 0 {
+				graceOver = time.After(moreAddressesWait)
 			}
 		case <-splitFamilies:
 			l.queryEachFamily(host, 1)
 		case <-skipSearchDomains:
 			l.queryEachFamily(strings.TrimSuffix(host, ".")+".", 0)
 		case <-graceOver:
-			return uniqueStrings(l.found), nil
+			return uniqueAddrStrings(l.foundAddrs), nil
 		}
 	}
-	return uniqueStrings(l.found), l.failure()
+	return uniqueAddrStrings(l.foundAddrs), l.failure()
 }
 
 func (l *lookup) startQuery(network, host string, resolves int) {
@@ -66,15 +66,15 @@ func (l *lookup) startQuery(network, host string, resolves int) {
 }
 
 func (l *lookup) queryEachFamily(host string, resolves int) {
-	for _, family := range families {
+	for _, family := range addressFamilies {
 		l.startQuery(family, host, resolves)
 	}
 }
 
 func (l *lookup) addResult(a queryResult) {
-	l.pendingFamilies -= a.families
-	l.found = append(l.found, a.found...)
-	if a.err != nil && a.families > 0 {
+	l.pendingFamilies -= a.familyCount
+	l.foundAddrs = append(l.foundAddrs, a.foundAddrs...)
+	if a.err != nil && a.familyCount > 0 {
 		l.failures = append(l.failures, a.err)
 	}
 }
@@ -82,7 +82,7 @@ func (l *lookup) addResult(a queryResult) {
 // failure returns the error of a lookup that found no address. It returns a not-found error only if
 // the name was not found for any address family.
 func (l *lookup) failure() error {
-	if len(l.found) > 0 {
+	if len(l.foundAddrs) > 0 {
 		return nil
 	}
 	for _, err := range l.failures {
@@ -98,8 +98,8 @@ func isNotFound(err error) bool {
 	return errors.As(err, &failure) && failure.IsNotFound
 }
 
-// uniqueStrings formats the addresses for dialing and removes duplicates.
-func uniqueStrings(found []netip.Addr) (all []string) {
+// uniqueAddrStrings formats the addresses for dialing and removes duplicates.
+func uniqueAddrStrings(found []netip.Addr) (all []string) {
 	seen := map[netip.Addr]bool{}
 	for _, a := range found {
 		if a = a.Unmap(); !seen[a] {

@@ -20,8 +20,9 @@ func Codec() encoding.CodecV2 { return codec{packing.Codec()} }
 
 type codec struct{ encoding.CodecV2 }
 
-// Unpacking can be passed to RecvMsg in place of a message to control when the message is decoded.
-// Begin is called once the whole message has arrived, and decoding starts when Begin returns.
+// DeferredDecode can be passed to RecvMsg in place of a message to control when the message is
+// decoded. BeforeDecode is called once the whole message has arrived, and decoding starts when
+// BeforeDecode returns.
 type Unpacking struct {
 	Message proto.Message
 	Begin   func()
@@ -31,9 +32,9 @@ type Unpacking struct {
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	a, ok := v.(*recvState)
 	if !ok {
-		a = &recvState{target: v}
+		a = &recvState{destination: v}
 	}
-	v = a.target
+	v = a.destination
 	if u, ok := v.(*Unpacking); ok {
 		u.Begin()
 		v = u.Message
@@ -45,7 +46,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	buf := data.MaterializeToBuffer(packing.Buffers())
 	defer buf.Free()
 	b, err := a.decompress(buf.ReadOnlyData())
-	if err != nil || a.refusal != nil {
+	if err != nil || a.limitErr != nil {
 		return err
 	}
 	if err := checkElements(b, m.ProtoReflect().Descriptor()); err != nil {
@@ -62,18 +63,19 @@ func (e *TooManyElementsError) Error() string {
 }
 
 func checkElements(b []byte, d protoreflect.MessageDescriptor) error {
-	if len(b) <= elementsMin { // every element takes at least two bytes, so the limit holds
+	if len(b) <= elementLimitMin { // every element takes at least two bytes, so the limit holds
 		return nil
 	}
-	limit := min(elementsMin+len(b)/elementBytesMin, elementsMax)
-	if left := shapeOf(d).count(b, limit); left < 0 {
+	limit := min(elementLimitMin+len(b)/bytesPerElementMin, elementLimitMax)
+	if left := messageShapeOf(d).subtractElements(b, limit); left < 0 {
 		return &TooManyElementsError{len(b), limit}
 	}
 	return nil
 }
 
-// messageShape records which fields of a message type count as elements. It is indexed by field
-// number, with nil for the fields that do not count.
+// messageShape records which fields of a protobuf message type count toward the element limit:
+// nested messages and repeated strings or bytes. fields is indexed by field number, with nil for
+// the fields that do not count.
 type messageShape struct{ fields []*elementField }
 
 type elementField struct {
@@ -85,19 +87,19 @@ type elementField struct {
 func (e *elementField) nestedShape() *messageShape {
 	e.once.Do(func() {
 		if e.descriptor != nil {
-			e.shape = shapeOf(e.descriptor)
+			e.shape = messageShapeOf(e.descriptor)
 		}
 	})
 	return e.shape
 }
 
-// fieldNumberMax is the highest field number that can count as an element. No schema in use has an
-// element field with a higher number.
+// fieldNumberMax is the highest protobuf field number that counts toward the element limit. No
+// schema in use has a nested message or repeated string with a higher number.
 const fieldNumberMax = 255
 
-var shapeCache sync.Map // protoreflect.FullName -> *shape
+var shapeCache sync.Map // protoreflect.FullName -> *messageShape
 
-func shapeOf(d protoreflect.MessageDescriptor) *messageShape {
+func messageShapeOf(d protoreflect.MessageDescriptor) *messageShape {
 	if s, ok := shapeCache.Load(d.FullName()); ok {
 		return s.(*messageShape)
 	}
@@ -109,7 +111,7 @@ func shapeOf(d protoreflect.MessageDescriptor) *messageShape {
 			continue
 		}
 		if f.Message() == nil && f.Kind() != protoreflect.StringKind && f.Kind() != protoreflect.BytesKind {
-			continue // a repeated number decodes to at most eight bytes
+			continue // repeated numbers do not count: each decodes to at most eight bytes
 		}
 		for len(s.fields) <= n {
 			s.fields = append(s.fields, nil)
@@ -120,10 +122,10 @@ func shapeOf(d protoreflect.MessageDescriptor) *messageShape {
 	return kept.(*messageShape)
 }
 
-// count subtracts the number of elements in b from left and returns the result, which is negative
-// if there are too many. b may be malformed. count visits every field of every incoming message, so
-// it has fast paths for one-byte tags and lengths.
-func (s *messageShape) count(b []byte, left int) int {
+// subtractElements subtracts the number of elements in b from left and returns the result, which is
+// negative if there are too many. b may be malformed. count visits every field of every incoming
+// message, so it has fast paths for one-byte tags and lengths.
+func (s *messageShape) subtractElements(b []byte, left int) int {
 	for len(b) > 0 && left >= 0 {
 		number, kind, n := protowire.Number(b[0]>>3), protowire.Type(b[0]&7), 1
 		if b[0] >= 0x80 {
@@ -152,7 +154,7 @@ func (s *messageShape) count(b []byte, left int) int {
 		}
 		left--
 		if inner := s.fields[number].nestedShape(); inner != nil {
-			left = inner.count(content, left)
+			left = inner.subtractElements(content, left)
 		}
 	}
 	return left

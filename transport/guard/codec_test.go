@@ -49,7 +49,7 @@ func TestCodecRejectsTooManyElements(t *testing.T) {
 			err := decode(row.b, row.m)
 			runtime.ReadMemStats(&after)
 			var many *TooManyElementsError
-			if !errors.As(err, &many) || many.Bytes != len(row.b) || many.ElementsMax != elementsMax {
+			if !errors.As(err, &many) || many.Bytes != len(row.b) || many.ElementsMax != elementLimitMax {
 				t.Fatalf("got %v", err)
 			}
 			if took := after.TotalAlloc - before.TotalAlloc; took > 1<<20 {
@@ -91,7 +91,7 @@ func TestCodecAcceptsLargeValidMessages(t *testing.T) {
 }
 
 func TestCodecRejectsMalformedMessages(t *testing.T) {
-	long := bytes.Repeat([]byte{0xff}, elementsMin+1)
+	long := bytes.Repeat([]byte{0xff}, elementLimitMin+1)
 	for name, b := range map[string][]byte{"short": {0xff}, "long": long, "cut off": append(repeatedField(1, 5000, nil), 0x0a, 0xff, 0xff, 0xff, 0x7f)} {
 		if err := decode(b, new(multiraftv1.AppendRequest)); err == nil {
 			t.Errorf("%s: it was taken", name)
@@ -109,9 +109,9 @@ func FuzzElements(f *testing.F) {
 	f.Add(singleField(2, repeatedField(3, 10_000, singleField(8, nil))))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, m := range []proto.Message{new(multiraftv1.AppendRequest), new(raftv1.ExchangeRequest), new(raftv1.AppendEntriesRequest), new(multiraftv1.NodeStatusRequest)} {
-			limit := min(elementsMin+len(b)/elementBytesMin, elementsMax)
-			left := shapeOf(m.ProtoReflect().Descriptor()).count(b, len(b)+1)
-			if err := decode(b, m); err == nil && len(b) > elementsMin && len(b)+1-left > limit {
+			limit := min(elementLimitMin+len(b)/bytesPerElementMin, elementLimitMax)
+			left := messageShapeOf(m.ProtoReflect().Descriptor()).subtractElements(b, len(b)+1)
+			if err := decode(b, m); err == nil && len(b) > elementLimitMin && len(b)+1-left > limit {
 				t.Errorf("%T: %d elements in %d bytes were unpacked", m, len(b)+1-left, len(b))
 			}
 		}

@@ -15,35 +15,37 @@ type conn struct {
 	host       string
 	closeOnce  sync.Once
 	slot       slotClass   // guarded by listener.mu
-	inOverflow atomic.Bool // true if slot is an overflow slot
+	inOverflow atomic.Bool // true if the connection was accepted above the regular limits
 	evicted    atomic.Bool // true if another connection has taken the slot
 
 	// mu guards the fields below, because gRPC reads and writes in separate goroutines.
-	mu                 sync.Mutex
-	in, out            frameParser
-	uploads            map[uint32]*upload // open streams by ID
-	maxStreamID        uint32             // highest stream ID seen
-	heldBytes          int64              // bytes of incomplete messages on all streams
-	headerBytes        int                // bytes of the header block being read
-	resets, violations int                // seen but not yet charged to the host
-	plaintext          bool               // true if the connection carries HTTP/2 without TLS
+	mu                            sync.Mutex
+	inboundParser, outboundParser frameParser
+	inboundStreams                map[uint32]*inboundStream // open streams by ID
+	maxStreamID                   uint32                    // highest stream ID seen
+	// Bytes of incomplete messages on all streams.
+	partialMessageBytes int64
+	headerBytes         int // bytes of the header block being read
+	// Canceled calls and protocol violations not yet charged to the host.
+	unchargedResets, unchargedViolations int
+	plaintext                            bool // true if the connection carries HTTP/2 without TLS
 	// handshakeBytes counts the bytes of the TLS handshake read so far. It is -1 afterwards.
 	handshakeBytes int
-	// replay holds the first bytes from a plaintext client, which gRPC must read again.
-	replay  []byte
-	severed bool
+	// replayBytes holds the first bytes from a plaintext client, which gRPC must read again.
+	replayBytes []byte
+	forceClosed bool
 }
 
-// upload tracks the partially received message on one stream.
-type upload struct {
+// inboundStream tracks the partially received message on one stream.
+type inboundStream struct {
 	messageTracker
-	startSeq   uint64 // Listener.messageSeq when the message started; 0 if there is none
+	startSeq   uint64 // arrival order of the partial message among all messages; 0 if there is none
 	halfClosed bool   // the client has half-closed the stream, and the call continues
 }
 
 func newConn(c net.Conn, l *Listener, host string) *conn {
-	g := &conn{Conn: c, listener: l, host: host, uploads: map[uint32]*upload{}, plaintext: !l.usesTLS && !l.opaque}
-	g.in, g.out = frameParser{sink: (*inboundSink)(g), preface: clientPrefaceBytes}, frameParser{sink: (*outboundSink)(g)}
+	g := &conn{Conn: c, listener: l, host: host, inboundStreams: map[uint32]*inboundStream{}, plaintext: !l.usesTLS && !l.opaque}
+	g.inboundParser, g.outboundParser = frameParser{sink: (*inboundSink)(g), prefaceBytesLeft: clientPrefaceBytes}, frameParser{sink: (*outboundSink)(g)}
 	return g
 }
 
@@ -56,7 +58,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	case c.evicted.Load() && c.plaintext:
 		return 0, c.sendGoAwayAndClose(c)
 	case c.evicted.Load():
-		return 0, io.EOF // this goes to the TLS layer; tlsConn.Read sends the GOAWAY
+		return 0, io.EOF // the caller is the TLS layer; tlsConn.Read above it sends the GOAWAY
 	case !c.plaintext:
 		return c.inspectTLSRead(b[:n], err)
 	}
@@ -70,11 +72,11 @@ func (c *conn) inspectRead(b []byte, err error) (int, error) {
 		return 0, err
 	}
 	c.mu.Lock()
-	if !c.severed {
-		c.in.feed(b)
+	if !c.forceClosed {
+		c.inboundParser.feed(b)
 	}
-	resets, headersTooLarge := c.resets, c.headerBytes > headerBlockMax
-	c.resets = 0
+	resets, headersTooLarge := c.unchargedResets, c.headerBytes > headerBlockBytesMax
+	c.unchargedResets = 0
 	c.mu.Unlock()
 	if resets > 0 {
 		c.listener.recordResets(c, resets)
@@ -82,19 +84,19 @@ func (c *conn) inspectRead(b []byte, err error) (int, error) {
 	if headersTooLarge {
 		c.listener.counters.Offences.Add(1)
 		c.listener.recordViolations(c, 1)
-		c.sever()
+		c.forceClose()
 	}
 	c.listener.shedPartialMessages()
-	if c.isSevered() {
+	if c.isForceClosed() {
 		return 0, net.ErrClosed
 	}
 	return len(b), err
 }
 
-func (c *conn) isSevered() bool {
+func (c *conn) isForceClosed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.severed
+	return c.forceClosed
 }
 
 // Write implements net.Conn. A failed write closes the connection, because gRPC waits for Read to
@@ -122,12 +124,12 @@ func (c *conn) writeWithTimeout(f func() error) error {
 	}
 	err := f()
 	if err != nil {
-		c.sever()
+		c.forceClose()
 	}
 	return err
 }
 
-// WriteBuffers writes b to a connection. If the connection comes from an Opaque Listener, it uses
+// WriteBuffers writes b to a connection. If the connection comes from a NonHTTP2 Listener, it uses
 // vectored I/O to minimize system calls.
 func WriteBuffers(to net.Conn, b net.Buffers) error {
 	c, ok := to.(*conn)
@@ -144,11 +146,11 @@ func WriteBuffers(to net.Conn, b net.Buffers) error {
 // inspectWrite parses the HTTP/2 bytes just written, to track the streams that the server ends.
 func (c *conn) inspectWrite(b []byte) {
 	c.mu.Lock()
-	if !c.severed {
-		c.out.feed(b)
+	if !c.forceClosed {
+		c.outboundParser.feed(b)
 	}
-	violations := c.violations
-	c.violations = 0
+	violations := c.unchargedViolations
+	c.unchargedViolations = 0
 	c.mu.Unlock()
 	if violations > 0 {
 		c.listener.recordViolations(c, violations)
@@ -174,8 +176,8 @@ type connAddr struct {
 	conn *conn
 }
 
-// sever closes the underlying connection. gRPC notices the failure and calls Close.
-func (c *conn) sever() {
+// forceClose closes the underlying connection. gRPC notices the failure and calls Close.
+func (c *conn) forceClose() {
 	c.releaseStreams()
 	_ = c.Conn.Close() // the connection is unusable regardless of the error
 }
@@ -185,18 +187,18 @@ func (c *conn) sever() {
 func (c *conn) releaseStreams() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.severed = true
-	c.listener.streams.Add(-int64(len(c.uploads)))
-	c.addHeldBytes(-c.heldBytes)
-	clear(c.uploads)
+	c.forceClosed = true
+	c.listener.streams.Add(-int64(len(c.inboundStreams)))
+	c.addPartialBytes(-c.partialMessageBytes)
+	clear(c.inboundStreams)
 }
 
-// oldestUpload returns the sequence number of the connection's oldest incomplete message, or 0 if
-// it has none.
-func (c *conn) oldestUpload() (since uint64) {
+// oldestPartialMessage returns the sequence number of the connection's oldest incomplete message,
+// or 0 if it has none.
+func (c *conn) oldestPartialMessage() (since uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, u := range c.uploads {
+	for _, u := range c.inboundStreams {
 		if u.startSeq > 0 && (since == 0 || u.startSeq < since) {
 			since = u.startSeq
 		}
@@ -207,18 +209,18 @@ func (c *conn) oldestUpload() (since uint64) {
 func (c *conn) openStreams() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return len(c.uploads)
+	return len(c.inboundStreams)
 }
 
-func (c *conn) addHeldBytes(n int64) {
-	c.heldBytes += n
+func (c *conn) addPartialBytes(n int64) {
+	c.partialMessageBytes += n
 	c.listener.partialBytes.Add(n)
 }
 
 func (c *conn) dropStream(stream uint32) {
-	if u := c.uploads[stream]; u != nil {
-		c.addHeldBytes(-u.held)
-		delete(c.uploads, stream)
+	if u := c.inboundStreams[stream]; u != nil {
+		c.addPartialBytes(-u.partialBytes)
+		delete(c.inboundStreams, stream)
 		c.listener.streams.Add(-1)
 	}
 }
@@ -226,38 +228,38 @@ func (c *conn) dropStream(stream uint32) {
 // inboundSink is the frameSink for frames from the client. Its methods are called with c.mu held.
 type inboundSink conn
 
-func (r *inboundSink) sendPartial(kind byte, stream uint32, payload int) {
+func (r *inboundSink) beginFrame(kind byte, stream uint32, payload int) {
 	c := (*conn)(r)
 	switch kind {
 	case frameContinuation:
 		c.headerBytes += payload
 	case frameHeaders:
 		c.headerBytes = payload
-		if stream > c.maxStreamID && len(c.uploads) < streamsTrackedMax {
+		if stream > c.maxStreamID && len(c.inboundStreams) < streamsTrackedMax {
 			c.maxStreamID = stream
-			c.uploads[stream] = new(upload)
+			c.inboundStreams[stream] = new(inboundStream)
 			c.listener.streams.Add(1)
 		}
 	case frameData:
 		// Charge for the memory overhead of each frame. Otherwise a message sent in one-byte frames
 		// would be charged about 1% of its real cost. An empty frame is free.
-		if u := c.uploads[stream]; u != nil && !u.halfClosed && payload > 0 {
+		if u := c.inboundStreams[stream]; u != nil && !u.halfClosed && payload > 0 {
 			if u.startSeq == 0 {
 				u.startSeq = c.listener.messageSeq.Add(1)
 			}
-			u.held += frameCostBytes
-			c.addHeldBytes(frameCostBytes)
+			u.partialBytes += frameCostBytes
+			c.addPartialBytes(frameCostBytes)
 		}
 	}
 }
 
 func (r *inboundSink) data(stream uint32, piece []byte) {
 	c := (*conn)(r)
-	u := c.uploads[stream]
+	u := c.inboundStreams[stream]
 	if u == nil || u.halfClosed {
 		return
 	}
-	if c.addHeldBytes(u.consume(piece)); u.held == 0 {
+	if c.addPartialBytes(u.consume(piece)); u.partialBytes == 0 {
 		u.startSeq = 0
 	}
 }
@@ -267,15 +269,15 @@ func (r *inboundSink) data(stream uint32, piece []byte) {
 func (r *inboundSink) end(stream uint32, reset bool) {
 	c := (*conn)(r)
 	if reset {
-		if c.uploads[stream] != nil { // count only calls that the server has not ended yet
-			c.resets++
+		if c.inboundStreams[stream] != nil { // count only calls that the server has not ended yet
+			c.unchargedResets++
 		}
 		c.dropStream(stream)
 		return
 	}
-	if u := c.uploads[stream]; u != nil {
-		c.addHeldBytes(-u.held)
-		*u = upload{halfClosed: true}
+	if u := c.inboundStreams[stream]; u != nil {
+		c.addPartialBytes(-u.partialBytes)
+		*u = inboundStream{halfClosed: true}
 	}
 }
 
@@ -285,14 +287,14 @@ func (r *inboundSink) goAway(uint32) {}
 // A stream that the server has ended is no longer tracked, because gRPC discards its further data.
 type outboundSink conn
 
-func (s *outboundSink) sendPartial(byte, uint32, int) {}
-func (s *outboundSink) data(uint32, []byte)           {}
-func (s *outboundSink) end(stream uint32, _ bool)     { (*conn)(s).dropStream(stream) }
+func (s *outboundSink) beginFrame(byte, uint32, int) {}
+func (s *outboundSink) data(uint32, []byte)          {}
+func (s *outboundSink) end(stream uint32, _ bool)    { (*conn)(s).dropStream(stream) }
 
 // goAway counts a violation for ENHANCE_YOUR_CALM, which gRPC sends to a client that pings too
 // often.
 func (s *outboundSink) goAway(code uint32) {
 	if code == codeEnhanceYourCalm {
-		s.violations++
+		s.unchargedViolations++
 	}
 }

@@ -1,7 +1,7 @@
 // Package guard limits the memory that untrusted clients can make a node's gRPC servers use. It
 // understands HTTP/2 and gRPC framing, but none of the multiraftd protocols.
 //
-// A Listener limits the number of connections, in total and per host (see Above for the
+// A Listener limits the number of connections, in total and per host (see OverflowConfig for the
 // exceptions), and closes connections whose writes stay blocked. It also parses the frames on each
 // connection, because gRPC leaves three things unbounded:
 //
@@ -10,19 +10,19 @@
 //     connections together exceed Limits.PartialBytes, the connection with the oldest incomplete
 //     message is closed.
 //   - Concurrent calls. HTTP/2 limits them only per connection. Above Limits.Streams in total, a
-//     connection that has StreamsFloor calls gets no more. A connection with fewer still does, so a
-//     flood cannot lock out other clients. A call counts as soon as its HEADERS frame is read, so a
-//     burst of calls is counted before any of them is admitted.
+//     connection that has GuaranteedStreamsPerConn calls gets no more. A connection with fewer
+//     still does, so a flood cannot lock out other clients. A call counts as soon as its HEADERS
+//     frame is read, so a burst of calls is counted before any of them is admitted.
 //   - The decoded size of a message. An empty list element takes two bytes on the wire and about a
 //     hundred in memory. Codec counts the elements first and rejects a message that has too many
 //     for its size.
 //
-// The package does not end individual calls, only whole connections (see Sever). That is the only
-// way to free the data that gRPC has queued for a client that does not read.
+// The package does not end individual calls, only whole connections (see CloseConnection). That is
+// the only way to free the data that gRPC has queued for a client that does not read.
 //
 //	Accept -> conn.Read -> track partial messages -> over the limit? -> close the oldest
 //	          conn.Write -> track the streams that the server ends
-//	gRPC's reader -> Listener.tap: may this call start?
+//	gRPC's reader -> Listener.admitCall: may this call start?
 //
 // With TLS (see Credentials), a connection is counted and its writes are limited from Accept on,
 // and its frames are parsed after decryption. The TLS handshake has a size limit and is subject to
@@ -30,7 +30,7 @@
 //
 //	Accept -> conn -> ServerHandshake: tls.Conn -> tlsConn.Read, tlsConn.Write -> as above
 //
-// For protocols other than HTTP/2 (Config.Opaque), a Listener parses nothing. It only limits the
+// For protocols other than HTTP/2 (Config.NonHTTP2), a Listener parses nothing. It only limits the
 // connections and closes those whose writes stay blocked.
 //
 // The package starts no goroutine.

@@ -27,20 +27,22 @@ const (
 type frameParser struct {
 	sink frameSink
 
-	preface int // bytes of the client preface not yet read
-	head    [frameHeaderBytes]byte
-	headLen int // bytes in head, which holds a frame header or the start of a GOAWAY payload
+	prefaceBytesLeft int // bytes of the client preface not yet read
+	headerBuf        [frameHeaderBytes]byte
+	// Bytes in headerBuf, which holds a frame header or the start of a GOAWAY payload.
+	headerLen int
 	// The remaining fields describe the current frame.
-	kind, flags byte
-	stream      uint32
-	remaining   int // payload bytes not yet read
-	padding     int // trailing padding bytes; unknownPadding until the length is read
+	kind, flags      byte
+	stream           uint32
+	payloadBytesLeft int // payload bytes not yet read
+	padding          int // trailing padding bytes; unknownPadding until the length is read
 }
 
-// frameSink receives the events of a frameParser: begin for each frame header, data for each piece
-// of a DATA payload, end when the sender closes or resets a stream, and goAway for a GOAWAY frame.
+// frameSink receives the events of a frameParser: beginFrame for each frame header, data for each
+// piece of a DATA payload, end when the sender closes or resets a stream, and goAway for a GOAWAY
+// frame.
 type frameSink interface {
-	sendPartial(kind byte, stream uint32, payload int)
+	beginFrame(kind byte, stream uint32, payload int)
 	data(stream uint32, piece []byte)
 	end(stream uint32, reset bool)
 	goAway(code uint32)
@@ -49,17 +51,17 @@ type frameSink interface {
 func (f *frameParser) feed(b []byte) {
 	for len(b) > 0 {
 		switch {
-		case f.preface > 0:
-			n := min(f.preface, len(b))
-			f.preface, b = f.preface-n, b[n:]
-		case f.remaining > 0:
-			n := min(f.remaining, len(b))
+		case f.prefaceBytesLeft > 0:
+			n := min(f.prefaceBytesLeft, len(b))
+			f.prefaceBytesLeft, b = f.prefaceBytesLeft-n, b[n:]
+		case f.payloadBytesLeft > 0:
+			n := min(f.payloadBytesLeft, len(b))
 			f.parsePayload(b[:n])
 			b = b[n:]
 		default:
-			n := copy(f.head[f.headLen:], b)
-			f.headLen, b = f.headLen+n, b[n:]
-			if f.headLen == frameHeaderBytes {
+			n := copy(f.headerBuf[f.headerLen:], b)
+			f.headerLen, b = f.headerLen+n, b[n:]
+			if f.headerLen == frameHeaderBytes {
 				f.parseHeader()
 			}
 		}
@@ -67,25 +69,25 @@ func (f *frameParser) feed(b []byte) {
 }
 
 func (f *frameParser) parseHeader() {
-	f.headLen = 0
-	f.remaining = int(f.head[0])<<16 | int(f.head[1])<<8 | int(f.head[2])
-	f.kind, f.flags, f.stream, f.padding = f.head[3], f.head[4], binary.BigEndian.Uint32(f.head[5:])&streamIDMask, 0
+	f.headerLen = 0
+	f.payloadBytesLeft = int(f.headerBuf[0])<<16 | int(f.headerBuf[1])<<8 | int(f.headerBuf[2])
+	f.kind, f.flags, f.stream, f.padding = f.headerBuf[3], f.headerBuf[4], binary.BigEndian.Uint32(f.headerBuf[5:])&streamIDMask, 0
 	if f.kind == frameData && f.flags&flagPadded != 0 {
 		f.padding = unknownPadding
 	}
-	f.sink.sendPartial(f.kind, f.stream, f.remaining)
-	if f.remaining == 0 {
+	f.sink.beginFrame(f.kind, f.stream, f.payloadBytesLeft)
+	if f.payloadBytesLeft == 0 {
 		f.finishFrame()
 	}
 }
 
 func (f *frameParser) parsePayload(b []byte) {
-	f.remaining -= len(b)
+	f.payloadBytesLeft -= len(b)
 	if f.kind == frameData {
 		if f.padding == unknownPadding {
 			f.padding, b = int(b[0]), b[1:]
 		}
-		if extra := f.padding - f.remaining; extra > 0 {
+		if extra := f.padding - f.payloadBytesLeft; extra > 0 {
 			b = b[:max(0, len(b)-extra)]
 		}
 		if len(b) > 0 {
@@ -93,18 +95,18 @@ func (f *frameParser) parsePayload(b []byte) {
 		}
 	}
 	if f.kind == frameGoAway {
-		f.headLen += copy(f.head[f.headLen:goAwayBytes], b)
+		f.headerLen += copy(f.headerBuf[f.headerLen:goAwayBytes], b)
 	}
-	if f.remaining == 0 {
+	if f.payloadBytesLeft == 0 {
 		f.finishFrame()
 	}
 }
 
 func (f *frameParser) finishFrame() {
-	if f.kind == frameGoAway && f.headLen == goAwayBytes {
-		f.sink.goAway(binary.BigEndian.Uint32(f.head[4:]))
+	if f.kind == frameGoAway && f.headerLen == goAwayBytes {
+		f.sink.goAway(binary.BigEndian.Uint32(f.headerBuf[4:]))
 	}
-	f.headLen = 0
+	f.headerLen = 0
 	if reset := f.kind == frameRST; reset || (f.kind == frameData || f.kind == frameHeaders) && f.flags&flagEndStream != 0 {
 		f.sink.end(f.stream, reset)
 	}
@@ -112,29 +114,29 @@ func (f *frameParser) finishFrame() {
 
 // messageTracker finds the boundaries of the gRPC messages in one stream's DATA frames.
 type messageTracker struct {
-	prefix    [grpcPrefixBytes]byte
-	prefixLen int   // bytes of prefix received
-	remaining int64 // bytes of the message not yet received
-	held      int64 // bytes received of the incomplete message
+	prefix           [grpcPrefixBytes]byte
+	prefixLen        int   // bytes of prefix received
+	messageBytesLeft int64 // bytes of the message not yet received
+	partialBytes     int64 // bytes received of the incomplete message
 }
 
-// consume processes a piece of a DATA payload and returns the change in m.held.
+// consume processes a piece of a DATA payload and returns the change in m.partialBytes.
 func (m *messageTracker) consume(b []byte) (change int64) {
-	before := m.held
+	before := m.partialBytes
 	for len(b) > 0 {
 		if m.prefixLen < grpcPrefixBytes {
 			n := copy(m.prefix[m.prefixLen:], b)
-			m.prefixLen, m.held, b = m.prefixLen+n, m.held+int64(n), b[n:]
+			m.prefixLen, m.partialBytes, b = m.prefixLen+n, m.partialBytes+int64(n), b[n:]
 			if m.prefixLen < grpcPrefixBytes {
 				break
 			}
-			m.remaining = int64(binary.BigEndian.Uint32(m.prefix[1:]))
+			m.messageBytesLeft = int64(binary.BigEndian.Uint32(m.prefix[1:]))
 		}
-		n := min(m.remaining, int64(len(b)))
-		m.remaining, m.held, b = m.remaining-n, m.held+n, b[n:]
-		if m.remaining == 0 {
-			m.prefixLen, m.held = 0, 0
+		n := min(m.messageBytesLeft, int64(len(b)))
+		m.messageBytesLeft, m.partialBytes, b = m.messageBytesLeft-n, m.partialBytes+n, b[n:]
+		if m.messageBytesLeft == 0 {
+			m.prefixLen, m.partialBytes = 0, 0
 		}
 	}
-	return m.held - before
+	return m.partialBytes - before
 }

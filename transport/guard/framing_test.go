@@ -19,7 +19,7 @@ type recordingSink struct {
 	content map[uint32]string
 }
 
-func (r *recordingSink) sendPartial(kind byte, stream uint32, payload int) {
+func (r *recordingSink) beginFrame(kind byte, stream uint32, payload int) {
 	r.events = append(r.events, fmt.Sprintf("begin %d on %d, %d bytes", kind, stream, payload))
 }
 
@@ -48,32 +48,32 @@ func writeFrame(t *rapid.T, fr *http2.Framer, want *recordingSink) {
 	switch rapid.IntRange(0, 6).Draw(t, "kind") {
 	case 0:
 		content := rapid.SliceOfN(rapid.Byte(), 0, 40).Draw(t, "content")
-		want.sendPartial(frameData, stream, len(content))
+		want.beginFrame(frameData, stream, len(content))
 		want.data(stream, content)
 		err = fr.WriteData(stream, last, content)
 	case 1:
 		content, padding := rapid.SliceOfN(rapid.Byte(), 0, 40).Draw(t, "content"), rapid.IntRange(0, 255).Draw(t, "padding")
-		want.sendPartial(frameData, stream, 1+len(content)+padding)
+		want.beginFrame(frameData, stream, 1+len(content)+padding)
 		want.data(stream, content)
 		err = fr.WriteDataPadded(stream, last, content, make([]byte, padding))
 	case 2:
-		want.sendPartial(frameHeaders, stream, 3)
+		want.beginFrame(frameHeaders, stream, 3)
 		err = fr.WriteHeaders(http2.HeadersFrameParam{StreamID: stream, BlockFragment: []byte("abc"), EndStream: last, EndHeaders: true})
 	case 3:
-		want.sendPartial(frameRST, stream, 4)
+		want.beginFrame(frameRST, stream, 4)
 		want.end(stream, true)
 		err, last = fr.WriteRSTStream(stream, http2.ErrCodeCancel), false
 	case 4:
 		code, why := rapid.Uint32().Draw(t, "code"), rapid.SliceOfN(rapid.Byte(), 0, 20).Draw(t, "why")
-		want.sendPartial(frameGoAway, 0, 8+len(why))
+		want.beginFrame(frameGoAway, 0, 8+len(why))
 		want.goAway(code)
 		err, last = fr.WriteGoAway(7, http2.ErrCode(code), why), false
 	case 5:
-		want.sendPartial(byte(http2.FramePing), 0, 8)
+		want.beginFrame(byte(http2.FramePing), 0, 8)
 		// The ACK flag is the same bit as END_STREAM.
 		err, last = fr.WritePing(true, [8]byte{1}), false
 	default:
-		want.sendPartial(byte(http2.FrameWindowUpdate), stream, 4)
+		want.beginFrame(byte(http2.FrameWindowUpdate), stream, 4)
 		err, last = fr.WriteWindowUpdate(stream, 1), false
 	}
 	if err != nil {
@@ -93,7 +93,7 @@ func TestFrameParserHandlesAnySplit(t *testing.T) {
 			writeFrame(t, fr, want)
 		}
 		got := &recordingSink{content: map[uint32]string{}}
-		f := frameParser{sink: got, preface: clientPrefaceBytes}
+		f := frameParser{sink: got, prefaceBytesLeft: clientPrefaceBytes}
 		for b := wire.Bytes(); len(b) > 0; {
 			n := rapid.IntRange(1, len(b)).Draw(t, "piece")
 			f.feed(b[:n])
@@ -122,8 +122,8 @@ func TestMessageTrackerCountsPartialBytes(t *testing.T) {
 			held += m.consume(b[:n])
 			b = b[n:]
 		}
-		if held != int64(len(open)) || m.held != held {
-			t.Fatalf("holds %d bytes, reported %d, want %d", m.held, held, len(open))
+		if held != int64(len(open)) || m.partialBytes != held {
+			t.Fatalf("holds %d bytes, reported %d, want %d", m.partialBytes, held, len(open))
 		}
 	})
 }
@@ -137,13 +137,13 @@ func FuzzFrames(f *testing.F) {
 		c := newConn(nil, l, "host")
 		for rest := b; len(rest) > 0; {
 			n := min(max(piece, 1), len(rest))
-			c.in.feed(rest[:n])
-			c.out.feed(rest[:n])
+			c.inboundParser.feed(rest[:n])
+			c.outboundParser.feed(rest[:n])
 			rest = rest[n:]
 		}
 		costs := int64(len(b) / frameHeaderBytes * frameCostBytes)
-		if held := l.partialBytes.Load(); held < 0 || held > int64(len(b))+costs || l.streams.Load() != int64(len(c.uploads)) {
-			t.Fatalf("%d bytes make %d held, %d streams counted, %d known", len(b), held, l.streams.Load(), len(c.uploads))
+		if held := l.partialBytes.Load(); held < 0 || held > int64(len(b))+costs || l.streams.Load() != int64(len(c.inboundStreams)) {
+			t.Fatalf("%d bytes make %d held, %d streams counted, %d known", len(b), held, l.streams.Load(), len(c.inboundStreams))
 		}
 		c.releaseStreams()
 		if l.partialBytes.Load() != 0 || l.streams.Load() != 0 {

@@ -34,12 +34,12 @@ func looseLimits() Limits {
 }
 
 var (
-	errTooMany      = status.Error(codes.ResourceExhausted, "too many calls")
-	errTestNoMemory = status.Error(codes.ResourceExhausted, "no room to inflate")
+	errTestTooManyCalls = status.Error(codes.ResourceExhausted, "too many calls")
+	errTestNoMemory     = status.Error(codes.ResourceExhausted, "no room to inflate")
 )
 
 func newTestListener(l net.Listener, limits Limits) *Listener {
-	return Listen(l, Config{Limits: limits, Refusal: errTooMany, NoRoom: errTestNoMemory, Counters: new(Counters)})
+	return Listen(l, Config{Limits: limits, Refusal: errTestTooManyCalls, NoRoom: errTestNoMemory, Counters: new(Counters)})
 }
 
 // testServer is a gRPC server behind a Listener. It accepts any method and echoes each message.
@@ -136,14 +136,14 @@ func (s *testServer) dial(settings ...http2.Setting) *guardtest.Client {
 	return c
 }
 
-const method = "/any.Service/Method"
+const testMethod = "/any.Service/Method"
 
-// sendPartial starts a call, announces a message and sends only the first sent bytes of it. It
+// beginFrame starts a call, announces a message and sends only the first sent bytes of it. It
 // returns after the server has read them.
-func (s *testServer) sendPartial(c *guardtest.Client, announced, sent int) (id uint32) {
+func (s *testServer) beginFrame(c *guardtest.Client, announced, sent int) (id uint32) {
 	s.t.Helper()
 	before := s.partialBytes.Load()
-	id, err := c.Open(method)
+	id, err := c.Open(testMethod)
 	s.must(err)
 	s.must(c.Send(id, guardtest.Prefix(false, announced), false))
 	// The message exceeds the initial window, so wait for the server's window update.
@@ -157,21 +157,21 @@ func (s *testServer) sendPartial(c *guardtest.Client, announced, sent int) (id u
 
 func isClosed(seen *guardtest.Seen) bool { return seen.Closed }
 
-func TestPartialLimitClosesOldestConnection(t *testing.T) {
+func TestPartialMessageLimitClosesOldest(t *testing.T) {
 	limits := looseLimits()
 	limits.PartialBytes = 3 << 20
 	s := serve(t, limits)
 	var cs []*guardtest.Client
 	for range 3 { // just under 1 MiB each, which leaves space for the framing overhead
 		c := s.dial()
-		s.sendPartial(c, 8<<20, 1<<20-30_000)
+		s.beginFrame(c, 8<<20, 1<<20-30_000)
 		cs = append(cs, c)
 	}
 	s.must(s.callEcho(10_000))
 	if n := s.counters.Uploads.Load(); n != 0 {
 		t.Fatalf("%d connections closed below the limit", n)
 	}
-	s.sendPartial(s.dial(), 8<<20, 1<<20-30_000)
+	s.beginFrame(s.dial(), 8<<20, 1<<20-30_000)
 	s.must(cs[0].Await(s.ctx, isClosed))
 	s.must(s.callEcho(1 << 20)) // this message evicts the second connection
 	s.must(cs[1].Await(s.ctx, isClosed))
@@ -182,12 +182,12 @@ func TestPartialLimitClosesOldestConnection(t *testing.T) {
 	}
 }
 
-func TestPartialLimitCountsFrameOverhead(t *testing.T) {
+func TestPartialMessageLimitCountsOverhead(t *testing.T) {
 	limits := looseLimits()
 	limits.PartialBytes = 64 << 10
 	s := serve(t, limits)
 	c := s.dial()
-	id, err := c.Open(method)
+	id, err := c.Open(testMethod)
 	s.must(err)
 	s.must(c.Send(id, guardtest.Prefix(false, 10_000), false))
 	// SendIn fails if the server closes the connection first.
@@ -198,14 +198,14 @@ func TestPartialLimitCountsFrameOverhead(t *testing.T) {
 func TestPartialBytesReleasedOnStreamEnd(t *testing.T) {
 	s := serve(t, looseLimits())
 	c := s.dial()
-	reset, half, whole := s.sendPartial(c, 1000, 600), s.sendPartial(c, 1000, 600), s.sendPartial(c, 1000, 600)
+	reset, half, whole := s.beginFrame(c, 1000, 600), s.beginFrame(c, 1000, 600), s.beginFrame(c, 1000, 600)
 	s.must(c.Reset(reset))
 	s.must(c.Send(half, nil, true)) // half-close the stream in the middle of the message
 	s.must(c.Send(whole, make([]byte, 400), false))
 	testkit.Eventually(s.t, "no partial message is held", func() bool { return s.partialBytes.Load() == 0 })
 	// An oversized message makes the server end the call while the client keeps sending.
-	small := s.sendPartial(c, 1000, 600)
-	over, err := c.Open(method)
+	small := s.beginFrame(c, 1000, 600)
+	over, err := c.Open(testMethod)
 	s.must(err)
 	s.must(c.Send(over, append(guardtest.Prefix(false, 1<<30+1), make([]byte, 5000)...), false))
 	s.must(c.Await(s.ctx, func(seen *guardtest.Seen) bool { return strings.HasPrefix(seen.Ends[over], "8 ") }))
@@ -215,13 +215,13 @@ func TestPartialBytesReleasedOnStreamEnd(t *testing.T) {
 	testkit.Eventually(s.t, "no partial message is held", func() bool { return s.partialBytes.Load() == 0 })
 }
 
-func TestStreamLimitKeepsPerConnectionFloor(t *testing.T) {
+func TestStreamLimitKeepsMinimumPerConn(t *testing.T) {
 	limits := looseLimits()
 	limits.Streams, limits.StreamsFloor = 20, 2
 	s := serve(t, limits)
 	greedy := s.dial()
 	open := func() uint32 {
-		id, err := greedy.Open(method)
+		id, err := greedy.Open(testMethod)
 		s.must(err)
 		return id
 	}
@@ -314,7 +314,7 @@ func TestResetLimitBlocksHost(t *testing.T) {
 	s := serve(t, limits)
 	reset := func(c *guardtest.Client, n int) {
 		for range n {
-			id, err := c.Open(method)
+			id, err := c.Open(testMethod)
 			s.must(err)
 			s.must(c.Reset(id))
 		}
@@ -370,7 +370,7 @@ func TestListenerEvictsIdleHosts(t *testing.T) {
 	if !l.admitConn(stays) {
 		t.Fatal("it does not get in")
 	}
-	for i := range hostsKeptMin + 10 {
+	for i := range idleHostEvictionThreshold + 10 {
 		c := newConn(nil, l, fmt.Sprint(i))
 		if !l.admitConn(c) {
 			t.Fatalf("host %d does not get in", i)
@@ -378,12 +378,12 @@ func TestListenerEvictsIdleHosts(t *testing.T) {
 		l.removeConn(c)
 		l.mu.Lock()
 		// Simulate a refilled token bucket for every host except host 7.
-		if l.hosts[c.host].connects.tokens = 2; i == 7 {
-			l.hosts[c.host].connects.tokens = 1
+		if l.hosts[c.host].connectBucket.tokens = 2; i == 7 {
+			l.hosts[c.host].connectBucket.tokens = 1
 		}
 		l.mu.Unlock()
 	}
-	if n := len(l.hosts); n > hostsKeptMin || l.hosts["connected"] == nil || l.hosts["7"] == nil {
+	if n := len(l.hosts); n > idleHostEvictionThreshold || l.hosts["connected"] == nil || l.hosts["7"] == nil {
 		t.Errorf("%d hosts are known: %v, %v", n, l.hosts["connected"], l.hosts["7"])
 	}
 }
@@ -436,10 +436,10 @@ func (s *testServer) calls() []context.Context {
 	return s.callContexts
 }
 
-func TestSeverClosesConnectionOfCall(t *testing.T) {
+func TestCloseConnectionEndsItsCalls(t *testing.T) {
 	s := serve(t, looseLimits())
 	c := s.dial()
-	s.sendPartial(c, 1000, 500)
+	s.beginFrame(c, 1000, 500)
 	testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.calls()) == 1 })
 	if host := Host(s.calls()[0]); host != "127.0.0.1" {
 		t.Errorf("it comes from %q", host)

@@ -41,19 +41,19 @@ func isGzip(b []byte) bool { return len(b) > 1 && b[0] == 0x1f && b[1] == 0x8b }
 
 // recvState wraps the message that a call is receiving, so that Codec can charge the sending host.
 type recvState struct {
-	target   any
-	conn     *conn // nil if the connection is unknown
-	reserved int   // bytes reserved for the decompressed message
-	// refusal is the limit error for the current message, which is then left empty. Codec cannot
+	destination   any
+	conn          *conn // nil if the connection is unknown
+	reservedBytes int   // bytes reserved for the decompressed message
+	// limitErr is the limit error for the current message, which is then left empty. Codec cannot
 	// return it, because gRPC turns every codec error into INTERNAL.
-	refusal error
+	limitErr error
 }
 
-// prepare releases the previous message's memory, and returns the value to pass to gRPC in place of
-// m.
+// prepare releases the decompression memory of the previous message, and makes m the destination of
+// the next one. Pass the result to gRPC in place of m.
 func (a *recvState) prepare(m any) *recvState {
 	a.release()
-	a.target = m
+	a.destination = m
 	return a
 }
 
@@ -61,7 +61,7 @@ func (a *recvState) prepare(m any) *recvState {
 // sending host.
 func (a *recvState) finish(err error) error {
 	if err == nil {
-		err = a.refusal
+		err = a.limitErr
 	}
 	// gRPC returns INTERNAL for a message that it cannot decompress or decode.
 	if a.conn != nil && status.Code(err) == codes.Internal {
@@ -72,9 +72,9 @@ func (a *recvState) finish(err error) error {
 
 // release frees the memory reserved for the previous message.
 func (a *recvState) release() {
-	if a.reserved > 0 {
-		a.conn.listener.reserveInflated(a.conn, -a.reserved)
-		a.reserved = 0
+	if a.reservedBytes > 0 {
+		a.conn.listener.reserveInflated(a.conn, -a.reservedBytes)
+		a.reservedBytes = 0
 	}
 }
 
@@ -86,12 +86,13 @@ func (a *recvState) reserve(n int) bool {
 	if !a.conn.listener.reserveInflated(a.conn, n) {
 		return false
 	}
-	a.reserved += n
+	a.reservedBytes += n
 	return true
 }
 
 // reserveInflated reserves n bytes of decompression memory for c's host, or frees them if n is
-// negative. It returns false if the host would hold more than is currently free.
+// negative. It returns false if the host's total reservation would exceed the memory that is
+// currently free.
 func (l *Listener) reserveInflated(c *conn, n int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -106,24 +107,24 @@ func (l *Listener) reserveInflated(c *conn, n int) bool {
 
 var errInflateNoMemory, errInflateTooLarge = errors.New("no memory is available to decompress the message"), errors.New("decompressed message is too large")
 
-// decompress returns b, decompressed if it is gzip data. If a limit is exceeded, it sets a.refusal
+// decompress returns b, decompressed if it is gzip data. If a limit is exceeded, it sets a.limitErr
 // and returns no message.
 func (a *recvState) decompress(b []byte) ([]byte, error) {
 	if !isGzip(b) {
 		return b, nil
 	}
 	if a.conn == nil {
-		return inflate(b, inflatedUntrackedMax, a.reserve)
+		return inflate(b, untrackedInflateBytesMax, a.reserve)
 	}
 	l := a.conn.listener
 	out, err := inflate(b, l.limits.MessageBytes, a.reserve)
 	switch {
 	case errors.Is(err, errInflateNoMemory):
-		a.refusal, err = l.errNoMemory, nil
+		a.limitErr, err = l.errNoMemory, nil
 	case errors.Is(err, errInflateTooLarge):
-		a.refusal, err = status.Errorf(codes.ResourceExhausted, "decompressed message exceeds the limit of %d bytes", l.limits.MessageBytes), nil
+		a.limitErr, err = status.Errorf(codes.ResourceExhausted, "decompressed message exceeds the limit of %d bytes", l.limits.MessageBytes), nil
 	}
-	if a.refusal != nil {
+	if a.limitErr != nil {
 		l.counters.Inflated.Add(1)
 	}
 	return out, err
@@ -139,7 +140,7 @@ func inflate(b []byte, limit int, reserve func(int) bool) (out []byte, err error
 	if err := r.Reset(bytes.NewReader(b)); err != nil {
 		return nil, err
 	}
-	for next := max(inflatedSize(b), inflatedMin); ; next = 2 * cap(out) {
+	for next := max(inflatedSize(b), inflateBufferBytesMin); ; next = 2 * cap(out) {
 		next = min(next, limit) + 1 // the extra byte lets the reader detect the end of the data
 		if !reserve(next - cap(out)) {
 			return nil, errInflateNoMemory

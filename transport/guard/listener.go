@@ -20,13 +20,14 @@ import (
 // Config configures a Listener.
 type Config struct {
 	Limits
-	// Opaque selects a protocol other than HTTP/2. The Listener then limits only connections and
+	// NonHTTP2 selects a protocol other than HTTP/2. The Listener then limits only connections and
 	// blocked writes, and the server must limit what it reads.
 	Opaque bool
 	Above  Above
-	// Refusal is the error returned for calls above Limits.Streams.
+	// RejectErr is the error returned for calls above Limits.Streams.
 	Refusal error
-	// NoRoom is the error returned when decompressing a message would exceed Limits.InflatedBytes.
+	// NoMemoryErr is the error returned when decompressing a message would exceed
+	// Limits.InflatedBytes.
 	NoRoom   error
 	Counters *Counters
 	// Logger receives rate-limited warnings about refused connections; nil disables logging.
@@ -37,7 +38,7 @@ type Config struct {
 type Listener struct {
 	net.Listener
 	limits          Limits
-	above           Above
+	overflow        Above
 	errTooManyCalls error // returned for calls above the stream limit
 	errNoMemory     error // returned when decompression memory is exhausted
 	counters        *Counters
@@ -52,14 +53,14 @@ type Listener struct {
 	mu        sync.Mutex // guards the fields below; lock it before any conn.mu
 	conns     map[*conn]struct{}
 	hosts     map[string]*hostState
-	usedSlots [slotClassCount]int // occupied connection slots by class
+	usedSlots [slotClassCount]int // occupied connection slots (regular, overflow) by class
 	// inflatedBytes is the total memory reserved for decompressed messages.
 	inflatedBytes int
-	// evictable holds the connections in overflow slots that have made no allowed call yet, oldest
-	// first.
-	evictable     []*conn
-	refused       int // connections refused since the last warning
-	lastWarningAt time.Time
+	// evictableConns holds the connections that may be closed to make space, oldest first. They
+	// were accepted above the regular limits and have not made an allowed call yet.
+	evictableConns      []*conn
+	refusedSinceWarning int // connections refused since the last warning
+	lastWarningAt       time.Time
 }
 
 // hostState holds the resource use and the rate limits of one client host.
@@ -68,7 +69,7 @@ type hostState struct {
 	usedSlots     [slotClassCount]int
 	inflatedBytes int // bytes reserved for decompressed messages
 	// These rate-limit regular connections, overflow connections, canceled calls and violations.
-	connects, overflowConnects, resets, violations tokenBucket
+	connectBucket, overflowConnectBucket, resetBucket, violationBucket tokenBucket
 }
 
 // tokenBucket is a rate limiter. It had the given number of tokens at the time refilledAt.
@@ -95,7 +96,7 @@ type Counters struct {
 	Calls       atomic.Uint64 // calls rejected because of a limit
 	Resets      atomic.Uint64 // connections closed for canceling too many calls
 	Uploads     atomic.Uint64 // connections closed to free the memory of incomplete messages
-	Severed     atomic.Uint64 // connections closed by Sever
+	Severed     atomic.Uint64 // connections closed by CloseConnection
 	Inflated    atomic.Uint64 // compressed messages rejected for their size or for lack of memory
 	Offences    atomic.Uint64 // connections closed for protocol violations
 	Handshakes  atomic.Uint64 // connections closed because the TLS handshake failed or timed out
@@ -119,7 +120,7 @@ func Listen(l net.Listener, cfg Config) *Listener {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Listener{Listener: l, limits: cfg.Limits, above: cfg.Above, errTooManyCalls: cfg.Refusal, errNoMemory: cfg.NoRoom, opaque: cfg.Opaque, counters: cfg.Counters, log: cfg.Logger,
+	return &Listener{Listener: l, limits: cfg.Limits, overflow: cfg.Above, errTooManyCalls: cfg.Refusal, errNoMemory: cfg.NoRoom, opaque: cfg.Opaque, counters: cfg.Counters, log: cfg.Logger,
 		conns: map[*conn]struct{}{}, hosts: map[string]*hostState{}}
 }
 
@@ -128,7 +129,7 @@ func Listen(l net.Listener, cfg Config) *Listener {
 func (l *Listener) ServerOptions() []grpc.ServerOption {
 	//lint:ignore SA1019 what is registered in its place is for the whole process, which may have other servers
 	passthrough := grpc.RPCDecompressor(passthroughDecompressor{})
-	return []grpc.ServerOption{grpc.InTapHandle(l.tap), grpc.ForceServerCodecV2(Codec()), experimental.BufferPool(packing.Buffers()), grpc.MaxRecvMsgSize(l.limits.MessageBytes), passthrough}
+	return []grpc.ServerOption{grpc.InTapHandle(l.admitCall), grpc.ForceServerCodecV2(Codec()), experimental.BufferPool(packing.Buffers()), grpc.MaxRecvMsgSize(l.limits.MessageBytes), passthrough}
 }
 
 // Accept implements net.Listener. It immediately closes a connection that gets neither a regular
@@ -159,11 +160,11 @@ func (l *Listener) admitConn(c *conn) bool {
 	if h == nil {
 		l.evictIdleHosts(now)
 		full := func(burst int) tokenBucket { return tokenBucket{tokens: float64(burst), refilledAt: now} }
-		h = &hostState{connects: full(l.limits.ConnectionsPerHost), overflowConnects: full(l.above.totalSlots()), resets: full(l.limits.Resets), violations: full(l.limits.Offences)}
+		h = &hostState{connectBucket: full(l.limits.ConnectionsPerHost), overflowConnectBucket: full(l.overflow.totalSlots()), resetBucket: full(l.limits.Resets), violationBucket: full(l.limits.Offences)}
 		l.hosts[c.host] = h
 	}
 	l.refillBuckets(h, now)
-	if h.resets.tokens < 0 || h.violations.tokens < 0 || !l.assignSlot(c, h) {
+	if h.resetBucket.tokens < 0 || h.violationBucket.tokens < 0 || !l.assignSlot(c, h) {
 		return false
 	}
 	l.conns[c] = struct{}{}
@@ -172,10 +173,10 @@ func (l *Listener) admitConn(c *conn) bool {
 }
 
 func (l *Listener) refillBuckets(h *hostState, now time.Time) {
-	h.connects.refill(l.limits.ConnectionRate, l.limits.ConnectionsPerHost, now)
-	h.overflowConnects.refill(l.limits.ConnectionRate, l.above.totalSlots(), now)
-	h.resets.refill(l.limits.ResetRate, l.limits.Resets, now)
-	h.violations.refill(l.limits.OffenceRate, l.limits.Offences, now)
+	h.connectBucket.refill(l.limits.ConnectionRate, l.limits.ConnectionsPerHost, now)
+	h.overflowConnectBucket.refill(l.limits.ConnectionRate, l.overflow.totalSlots(), now)
+	h.resetBucket.refill(l.limits.ResetRate, l.limits.Resets, now)
+	h.violationBucket.refill(l.limits.OffenceRate, l.limits.Offences, now)
 }
 
 func (l *Listener) removeConn(c *conn) {
@@ -190,13 +191,13 @@ func (l *Listener) removeConn(c *conn) {
 // evictIdleHosts removes the hosts that hold no resources and whose token buckets are full. It runs
 // only when many disconnected hosts have accumulated. l.mu must be held.
 func (l *Listener) evictIdleHosts(now time.Time) {
-	if len(l.hosts) < hostsKeptMin+2*len(l.conns) {
+	if len(l.hosts) < idleHostEvictionThreshold+2*len(l.conns) {
 		return
 	}
 	for name, h := range l.hosts {
 		l.refillBuckets(h, now)
-		if h.conns == 0 && h.inflatedBytes == 0 && h.connects.tokens == float64(l.limits.ConnectionsPerHost) && h.overflowConnects.tokens == float64(l.above.totalSlots()) &&
-			h.resets.tokens == float64(l.limits.Resets) && h.violations.tokens == float64(l.limits.Offences) {
+		if h.conns == 0 && h.inflatedBytes == 0 && h.connectBucket.tokens == float64(l.limits.ConnectionsPerHost) && h.overflowConnectBucket.tokens == float64(l.overflow.totalSlots()) &&
+			h.resetBucket.tokens == float64(l.limits.Resets) && h.violationBucket.tokens == float64(l.limits.Offences) {
 			delete(l.hosts, name)
 		}
 	}
@@ -208,11 +209,11 @@ func (l *Listener) recordResets(c *conn, calls int) {
 	l.mu.Lock()
 	h := l.hosts[c.host]
 	l.refillBuckets(h, time.Now())
-	ok := h.resets.spend(calls, l.limits.Resets)
+	ok := h.resetBucket.spend(calls, l.limits.Resets)
 	l.mu.Unlock()
 	if !ok {
 		l.counters.Resets.Add(1)
-		c.sever()
+		c.forceClose()
 	}
 }
 
@@ -225,7 +226,7 @@ func (l *Listener) recordViolations(c *conn, n int) {
 	l.mu.Unlock()
 	if !ok {
 		l.counters.Offences.Add(1)
-		c.sever()
+		c.forceClose()
 	}
 }
 
@@ -237,7 +238,7 @@ func (l *Listener) chargeViolations(c *conn, n int) (ok bool) {
 		return true // the connection closed earlier and its host was evicted
 	}
 	l.refillBuckets(h, time.Now())
-	return h.violations.spend(n, l.limits.Offences)
+	return h.violationBucket.spend(n, l.limits.Offences)
 }
 
 // shedPartialMessages closes the connections with the oldest incomplete messages until the total is
@@ -252,7 +253,7 @@ func (l *Listener) shedPartialMessages() {
 		var victim *conn
 		var first uint64
 		for c := range l.conns {
-			if since := c.oldestUpload(); since > 0 && (victim == nil || since < first) {
+			if since := c.oldestPartialMessage(); since > 0 && (victim == nil || since < first) {
 				victim, first = c, since
 			}
 		}
@@ -261,17 +262,17 @@ func (l *Listener) shedPartialMessages() {
 		}
 		l.counters.Uploads.Add(1)
 		l.chargeViolations(victim, 1)
-		victim.sever()
+		victim.forceClose()
 	}
 }
 
-// tap is a tap.ServerInHandle. It rejects the calls above the stream limit, and the calls that are
-// not allowed on an overflow slot.
-func (l *Listener) tap(ctx context.Context, call *tap.Info) (context.Context, error) {
+// admitCall is gRPC's admission hook for new calls (tap.ServerInHandle). It rejects the calls above
+// the stream limit, and the calls that are not allowed on a connection in an overflow slot.
+func (l *Listener) admitCall(ctx context.Context, call *tap.Info) (context.Context, error) {
 	c := connOf(ctx)
-	if c != nil && c.inOverflow.Load() && !l.allows(c, call) {
+	if c != nil && c.inOverflow.Load() && !l.allowsOverflowCall(c, call) {
 		l.counters.Calls.Add(1)
-		return nil, l.above.Refusal
+		return nil, l.overflow.Refusal
 	}
 	if l.streams.Load() <= int64(l.limits.Streams) || c == nil || c.openStreams() <= l.limits.StreamsFloor {
 		return ctx, nil
@@ -280,23 +281,24 @@ func (l *Listener) tap(ctx context.Context, call *tap.Info) (context.Context, er
 	return nil, l.errTooManyCalls
 }
 
-// Sever closes the connection of the call that ctx belongs to, which ends all calls on it, and
-// counts a violation for the host. It reports whether the connection belongs to a Listener.
+// CloseConnection closes the connection of the call that ctx belongs to, which ends all calls on
+// it, and counts a violation for the host. It reports whether the connection belongs to a Listener.
 func Sever(ctx context.Context) bool {
 	c := connOf(ctx)
 	if c == nil {
 		return false
 	}
 	c.listener.counters.Severed.Add(1)
-	c.sever()
-	if !c.listener.opaque { // clients of other protocols may legitimately be slow
+	c.forceClose()
+	// Non-gRPC clients may legitimately be slow, so count no violation for them.
+	if !c.listener.opaque {
 		c.listener.recordViolations(c, 1)
 	}
 	return true
 }
 
-// Offend counts a violation for the client of ctx. Use it for mistakes that real clients make
-// rarely and attackers often, such as a wrong password. If the host exceeds its limit, the
+// RecordViolation counts a violation for the client of ctx. Use it for mistakes that real clients
+// make rarely and attackers often, such as a wrong password. If the host exceeds its limit, the
 // connection is closed and the host is temporarily blocked.
 func Offend(ctx context.Context) {
 	if c := connOf(ctx); c != nil {
@@ -314,7 +316,7 @@ func Host(ctx context.Context) string {
 }
 
 // Context returns a context that identifies c, a connection from a Listener, as the context of a
-// gRPC call does. It can be passed to Sever, Offend and Host.
+// gRPC call does. It can be passed to CloseConnection, RecordViolation and Host.
 func Context(ctx context.Context, c net.Conn) context.Context {
 	return peer.NewContext(ctx, &peer.Peer{Addr: c.RemoteAddr()})
 }

@@ -11,9 +11,9 @@ import (
 	"google.golang.org/grpc/tap"
 )
 
-// Above configures overflow slots: connections that a Listener accepts above its limits, for other
-// nodes and for operators who investigate why the node is full. Accept cannot identify the client,
-// so any connection may get an overflow slot, and the restriction applies to its calls:
+// OverflowConfig configures overflow slots: connections that a Listener accepts above its limits,
+// for other nodes and for operators who investigate why the node is full. Accept cannot identify
+// the client, so any connection may get an overflow slot, and the restriction applies to its calls:
 //
 //	Accept -> regular slot --------------------------------------------> any call
 //	      \-> overflow slot -> call -> is a regular slot free by now? -> any call
@@ -28,10 +28,10 @@ type Above struct {
 	Connections, NodeConnections int
 	// IsNode reports whether a cluster node runs on host. It must not block or call the Listener.
 	IsNode func(host string) bool
-	// Allows reports whether a call is allowed on an overflow slot. ofNode is true if the slot is
-	// one of NodeConnections.
+	// AllowsCall reports whether a call is allowed on a connection in an overflow slot. ofNode is
+	// true if that slot is reserved for cluster nodes.
 	Allows func(call *tap.Info, ofNode bool) bool
-	// Refusal is the error returned for the calls that Allows rejects.
+	// RejectErr is the error returned for the calls that AllowsCall rejects.
 	Refusal error
 }
 
@@ -48,52 +48,53 @@ const (
 	slotClassCount
 )
 
-// available returns how many more slots of class s the host may take. A host gets at most a
-// multiple of the free slots, so even a greedy host leaves some for others. l.mu must be held.
-func (l *Listener) available(s slotClass, h *hostState) int {
+// availableSlots returns how many more connection slots of class s the host may take. A host's
+// share is capped relative to the free slots, so even a greedy host leaves some for others. l.mu
+// must be held.
+func (l *Listener) availableSlots(s slotClass, h *hostState) int {
 	switch s {
 	case slotRegular:
 		return min(l.limits.ConnectionsPerHost, hostShareFactor*(l.limits.Connections-l.usedSlots[s])) - h.usedSlots[s]
 	case slotNodeOverflow:
-		return l.above.NodeConnections - l.usedSlots[s] - h.usedSlots[s]
+		return l.overflow.NodeConnections - l.usedSlots[s] - h.usedSlots[s]
 	default:
-		return l.above.Connections - l.usedSlots[s] - h.usedSlots[s]
+		return l.overflow.Connections - l.usedSlots[s] - h.usedSlots[s]
 	}
 }
 
 // assignSlot gives a new connection a slot, and reports whether one was available. l.mu must be
 // held.
 func (l *Listener) assignSlot(c *conn, h *hostState) bool {
-	if h.connects.tokens >= 1 && l.available(slotRegular, h) > 0 {
-		h.connects.spend(1, l.limits.ConnectionsPerHost)
+	if h.connectBucket.tokens >= 1 && l.availableSlots(slotRegular, h) > 0 {
+		h.connectBucket.spend(1, l.limits.ConnectionsPerHost)
 		l.occupySlot(c, h, slotRegular)
 		return true
 	}
 	s := slotOverflow
-	if l.above.IsNode != nil && l.above.IsNode(c.host) {
+	if l.overflow.IsNode != nil && l.overflow.IsNode(c.host) {
 		s = slotNodeOverflow
 	}
-	if h.overflowConnects.tokens < 1 || l.available(s, h) <= 0 && !l.evictOldest(s, c.host, h) {
+	if h.overflowConnectBucket.tokens < 1 || l.availableSlots(s, h) <= 0 && !l.evictOldest(s, c.host, h) {
 		return false
 	}
-	h.overflowConnects.spend(1, l.above.totalSlots())
+	h.overflowConnectBucket.spend(1, l.overflow.totalSlots())
 	l.occupySlot(c, h, s)
-	l.evictable = append(l.evictable, c)
+	l.evictableConns = append(l.evictableConns, c)
 	return true
 }
 
-// evictOldest frees an overflow slot for a host by evicting the oldest evictable connection. It
-// picks one from the same host, or from any host if this host has no slot of the class. It reports
-// whether it evicted a connection. l.mu must be held.
+// evictOldest frees an overflow slot of class s by evicting the oldest evictable connection, and
+// reports whether it found one. It prefers a connection from the named host. It evicts another
+// host's connection only if the named host holds no slot of that class. l.mu must be held.
 func (l *Listener) evictOldest(s slotClass, name string, h *hostState) bool {
-	i := slices.IndexFunc(l.evictable, func(c *conn) bool { return c.slot == s && c.host == name })
+	i := slices.IndexFunc(l.evictableConns, func(c *conn) bool { return c.slot == s && c.host == name })
 	if i < 0 && h.usedSlots[s] == 0 {
-		i = slices.IndexFunc(l.evictable, func(c *conn) bool { return c.slot == s })
+		i = slices.IndexFunc(l.evictableConns, func(c *conn) bool { return c.slot == s })
 	}
 	if i < 0 {
 		return false
 	}
-	c := l.evictable[i]
+	c := l.evictableConns[i]
 	l.releaseSlot(c, l.hosts[c.host])
 	c.markEvicted()
 	return true
@@ -120,23 +121,23 @@ func (l *Listener) releaseSlot(c *conn, h *hostState) {
 
 // removeEvictable removes c from the eviction candidates. l.mu must be held.
 func (l *Listener) removeEvictable(c *conn) {
-	l.evictable = slices.DeleteFunc(l.evictable, func(n *conn) bool { return n == c })
+	l.evictableConns = slices.DeleteFunc(l.evictableConns, func(n *conn) bool { return n == c })
 }
 
-// allows reports whether a call may start on a connection in an overflow slot. It moves the
-// connection to a regular slot if one is free.
-func (l *Listener) allows(c *conn, call *tap.Info) bool {
+// allowsOverflowCall reports whether a call may start on a connection in an overflow slot. It moves
+// the connection to a regular slot if one is free.
+func (l *Listener) allowsOverflowCall(c *conn, call *tap.Info) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if c.slot == slotNone {
 		return false // the connection was evicted and is closing
 	}
-	if h := l.hosts[c.host]; l.available(slotRegular, h) > 0 {
+	if h := l.hosts[c.host]; l.availableSlots(slotRegular, h) > 0 {
 		l.releaseSlot(c, h)
 		l.occupySlot(c, h, slotRegular)
 		return true
 	}
-	if !l.above.Allows(call, c.slot == slotNodeOverflow) {
+	if !l.overflow.Allows(call, c.slot == slotNodeOverflow) {
 		return false
 	}
 	l.removeEvictable(c)
@@ -146,17 +147,17 @@ func (l *Listener) allows(c *conn, call *tap.Info) bool {
 // logRefusal logs a connection that got no regular slot, at most once per warnInterval.
 func (l *Listener) logRefusal(c *conn) {
 	l.mu.Lock()
-	l.refused++
-	refused, open, now := l.refused, len(l.conns), time.Now()
-	hostConns, why := 0, status.Convert(l.above.Refusal).Message()
+	l.refusedSinceWarning++
+	refused, open, now := l.refusedSinceWarning, len(l.conns), time.Now()
+	hostConns, why := 0, status.Convert(l.overflow.Refusal).Message()
 	if h := l.hosts[c.host]; h != nil {
-		if hostConns = h.conns; h.resets.tokens < 0 || h.violations.tokens < 0 {
+		if hostConns = h.conns; h.resetBucket.tokens < 0 || h.violationBucket.tokens < 0 {
 			why = "the connecting host recently canceled too many gRPC calls or violated the protocol too often"
 		}
 	}
 	due := now.Sub(l.lastWarningAt) >= warnInterval
 	if due {
-		l.refused, l.lastWarningAt = 0, now
+		l.refusedSinceWarning, l.lastWarningAt = 0, now
 	}
 	l.mu.Unlock()
 	if due {
@@ -190,7 +191,7 @@ func (c *conn) sendGoAwayAndClose(to io.Writer) error {
 	payload := binary.BigEndian.AppendUint32(nil, c.lastStreamID())
 	payload = binary.BigEndian.AppendUint32(payload, codeNoError)
 	// The connection is closed even if the write fails.
-	_, _ = to.Write(encodeFrame(frameGoAway, 0, 0, append(payload, status.Convert(c.listener.above.Refusal).Message()...)))
-	c.sever()
+	_, _ = to.Write(encodeFrame(frameGoAway, 0, 0, append(payload, status.Convert(c.listener.overflow.Refusal).Message()...)))
+	c.forceClose()
 	return net.ErrClosed
 }

@@ -29,7 +29,7 @@ func serveWithOverflow(t *testing.T, log *bytes.Buffer) *testServer {
 	limits := looseLimits()
 	limits.Connections = 2
 	return serveOn(t, Listen(lis, Config{
-		Limits: limits, Refusal: errTooMany, NoRoom: errTestNoMemory, Counters: new(Counters), Logger: slog.New(slog.NewTextHandler(log, nil)),
+		Limits: limits, Refusal: errTestTooManyCalls, NoRoom: errTestNoMemory, Counters: new(Counters), Logger: slog.New(slog.NewTextHandler(log, nil)),
 		Above: Above{
 			Connections: 2, NodeConnections: 2, IsNode: func(host string) bool { return host == "127.0.0.9" },
 			Allows: func(call *tap.Info, ofNode bool) bool {
@@ -48,8 +48,8 @@ func (s *testServer) mustDial(from string) *guardtest.Client {
 	return c
 }
 
-// callOutcome makes a call and returns its outcome as in guardtest.Seen.Ends. An admitted call
-// returns "0 ".
+// callOutcome makes a call and returns its outcome as in guardtest.ReceivedFrames.StreamOutcomes.
+// An admitted call returns "0 ".
 func (s *testServer) callOutcome(c *guardtest.Client, path string) (how string) {
 	s.t.Helper()
 	id, err := c.Open(path)
@@ -71,7 +71,7 @@ func TestOverflowAdmitsOperatorsAndNodes(t *testing.T) {
 	s := serveWithOverflow(t, &log)
 	full := []*guardtest.Client{s.mustDial("127.0.0.1"), s.mustDial("127.0.0.2")}
 	for _, c := range full {
-		if how := s.callOutcome(c, method); how != "0 " {
+		if how := s.callOutcome(c, testMethod); how != "0 " {
 			t.Fatalf("within the limit: %q", how)
 		}
 	}
@@ -80,8 +80,8 @@ func TestOverflowAdmitsOperatorsAndNodes(t *testing.T) {
 		who        *guardtest.Client
 		path, want string
 	}{
-		{operator, operatorMethod, "0 "}, {operator, method, overflowRejection}, {operator, nodeMethod, overflowRejection}, {operator, operatorMethod, "0 "},
-		{node, nodeMethod, "0 "}, {node, operatorMethod, "0 "}, {node, method, overflowRejection},
+		{operator, operatorMethod, "0 "}, {operator, testMethod, overflowRejection}, {operator, nodeMethod, overflowRejection}, {operator, operatorMethod, "0 "},
+		{node, nodeMethod, "0 "}, {node, operatorMethod, "0 "}, {node, testMethod, overflowRejection},
 	} {
 		if how := s.callOutcome(try.who, try.path); how != try.want {
 			t.Errorf("%s ends with %q, want %q", try.path, how, try.want)
@@ -89,7 +89,7 @@ func TestOverflowAdmitsOperatorsAndNodes(t *testing.T) {
 	}
 	s.must(full[0].Close())
 	// The connection moves to the regular slot that was just freed.
-	testkit.Eventually(s.t, "a call is admitted", func() bool { return s.callOutcome(operator, method) == "0 " })
+	testkit.Eventually(s.t, "a call is admitted", func() bool { return s.callOutcome(operator, testMethod) == "0 " })
 	if n := s.counters.Connections.Load(); n != 2 {
 		t.Errorf("%d connections counted, want 2", n)
 	}
@@ -98,10 +98,10 @@ func TestOverflowAdmitsOperatorsAndNodes(t *testing.T) {
 func TestOverflowEvictsIdleConnection(t *testing.T) {
 	s := serveWithOverflow(t, new(bytes.Buffer))
 	for _, host := range []string{"127.0.0.1", "127.0.0.2"} {
-		s.callOutcome(s.mustDial(host), method)
+		s.callOutcome(s.mustDial(host), testMethod)
 	}
 	idle := s.mustDial("127.0.0.3")
-	if how := s.callOutcome(idle, method); how != overflowRejection {
+	if how := s.callOutcome(idle, testMethod); how != overflowRejection {
 		t.Fatalf("above the limit: %q", how)
 	}
 	operator := s.mustDial("127.0.0.3")
@@ -111,7 +111,7 @@ func TestOverflowEvictsIdleConnection(t *testing.T) {
 	if how := s.callOutcome(operator, operatorMethod); how != "0 " {
 		t.Errorf("the operator's call: %q", how)
 	}
-	// A host gets no more slots than it leaves free.
+	// This host is refused, because it may not hold more overflow slots than are still free.
 	s.must(s.mustDial("127.0.0.3").Await(s.ctx, isClosed))
 	if how := s.callOutcome(s.mustDial("127.0.0.4"), operatorMethod); how != "0 " {
 		t.Errorf("another operator's call: %q", how)
@@ -122,14 +122,15 @@ func TestRefusalWarningsAreRateLimited(t *testing.T) {
 	var log bytes.Buffer
 	s := serveWithOverflow(t, &log)
 	for _, host := range []string{"127.0.0.1", "127.0.0.2"} {
-		s.callOutcome(s.mustDial(host), method)
+		s.callOutcome(s.mustDial(host), testMethod)
 	}
 	for range 100 {
 		c := s.mustDial("127.0.0.3")
 		s.must(c.Close())
 	}
 	testkit.Eventually(s.t, "the refused connections are counted", func() bool { return s.counters.Connections.Load() == 100 })
-	// logRefusal writes without this lock, but writes nothing after the last connection.
+	// The log is written without this lock, but nothing is logged after the last connection, so
+	// reading it now is safe.
 	s.Listener.mu.Lock()
 	defer s.Listener.mu.Unlock()
 	if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "refusing new connections") || !strings.Contains(got, "host=127.0.0.3") {
@@ -147,7 +148,7 @@ func TestHostCannotTakeAllSlots(t *testing.T) {
 		}
 		return n
 	}
-	// Each host gets up to three times what it leaves free.
+	// Each host may hold up to three times the number of slots that remain free.
 	for i, want := range []int{12, 3, 1, 0} {
 		if got := enter(string(rune('a' + i))); got != want {
 			t.Errorf("host %d got %d, want %d", i, got, want)

@@ -29,14 +29,14 @@ func (l *Listener) Credentials(config func() *tls.Config, failed func(host strin
 	return &serverCredentials{l, config, failed}
 }
 
-// TakePlaintext makes a TLS server also accept plaintext clients, for use during a migration to
+// AllowPlaintext makes a TLS server also accept plaintext clients, for use during a migration to
 // TLS.
 func (l *Listener) TakePlaintext() { l.allowPlaintext = true }
 
 type serverCredentials struct {
-	listener *Listener
-	config   func() *tls.Config
-	failed   func(host string, err error)
+	listener           *Listener
+	config             func() *tls.Config
+	onHandshakeFailure func(host string, err error)
 }
 
 var (
@@ -66,24 +66,25 @@ func (o *serverCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials
 		return nil, nil, io.EOF
 	}
 	if errors.Is(err, errPlaintext) && o.listener.allowPlaintext {
-		return insecure.NewCredentials().ServerHandshake(&replayConn{raw, a.conn.replay})
+		return insecure.NewCredentials().ServerHandshake(&replayConn{raw, a.conn.replayBytes})
 	}
 	o.listener.counters.Handshakes.Add(1)
-	o.closeFailed(raw, a.conn, err)
+	o.closeAfterFailedHandshake(raw, a.conn, err)
 	return nil, nil, err
 }
 
-// closeFailed closes a connection whose handshake failed. It first drains input until the client
-// disconnects, the handshake deadline passes or a size limit is reached. Closing with unread data
-// would reset the connection, and the client could miss the TLS alert or the plaintext error.
-func (o *serverCredentials) closeFailed(raw net.Conn, c *conn, err error) {
+// closeAfterFailedHandshake closes a connection whose handshake failed. It first drains input until
+// the client disconnects, the handshake deadline passes or a size limit is reached. Closing with
+// unread data would reset the connection, and the client could miss the TLS alert or the plaintext
+// error.
+func (o *serverCredentials) closeAfterFailedHandshake(raw net.Conn, c *conn, err error) {
 	if errors.Is(err, errPlaintext) {
 		rejectPlaintext(raw, c)
 	}
 	_, _ = io.CopyN(io.Discard, raw, handshakeBytesMax) // any error also ends the draining
 	// The connection is unusable regardless of the error.
 	_ = raw.Close()
-	o.failed(c.host, err)
+	o.onHandshakeFailure(c.host, err)
 }
 
 // The response to a client that starts HTTP/2 without TLS. Clients, including released ones, match
@@ -108,7 +109,7 @@ func rejectPlaintext(raw net.Conn, c *conn) {
 		_, err = raw.Read(piece)
 	}
 	if call > 0 {
-		_, _ = raw.Write(encodeFrame(frameHeaders, flagEndHeaders|flagEndStream, call, refusalHeaders()))
+		_, _ = raw.Write(encodeFrame(frameHeaders, flagEndHeaders|flagEndStream, call, tlsRequiredHeaders()))
 	}
 	payload := binary.BigEndian.AppendUint32(nil, call)
 	payload = binary.BigEndian.AppendUint32(payload, codeInadequateSecurity)
@@ -120,9 +121,9 @@ func encodeFrame(kind, flags byte, stream uint32, payload []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(b, stream), payload...)
 }
 
-// refusalHeaders returns a trailers-only gRPC response with status UNAVAILABLE and
+// tlsRequiredHeaders returns a trailers-only gRPC response with status UNAVAILABLE and
 // tlsRequiredMessage. It is HPACK-encoded without the dynamic table.
-func refusalHeaders() []byte {
+func tlsRequiredHeaders() []byte {
 	b := []byte{0x88} // :status 200
 	for _, h := range [][2]string{{"content-type", "application/grpc"}, {"grpc-status", strconv.Itoa(int(codes.Unavailable))}, {"grpc-message", tlsRequiredMessage}} {
 		b = append(append(b, 0, byte(len(h[0]))), h[0]...)
@@ -156,9 +157,9 @@ func (c *conn) inspectTLSRead(b []byte, err error) (int, error) {
 		return len(b), err
 	case c.handshakeBytes == 0 && strings.HasPrefix(string(b), clientPreface):
 		c.plaintext = true
-		c.in.feed(b)
+		c.inboundParser.feed(b)
 		if c.listener.allowPlaintext {
-			c.replay = bytes.Clone(b)
+			c.replayBytes = bytes.Clone(b)
 		}
 		return 0, errPlaintext
 	}
@@ -223,7 +224,7 @@ func (o *serverCredentials) Info() credentials.ProtocolInfo {
 
 // Clone implements credentials.TransportCredentials.
 func (o *serverCredentials) Clone() credentials.TransportCredentials {
-	return &serverCredentials{o.listener, o.config, o.failed}
+	return &serverCredentials{o.listener, o.config, o.onHandshakeFailure}
 }
 
 // OverrideServerName implements credentials.TransportCredentials.

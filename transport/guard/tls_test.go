@@ -68,7 +68,7 @@ func (s *testServer) configureTLS() {
 	var err error
 	s.certs, err = newTestCerts()
 	s.must(err)
-	if strings.HasSuffix(s.t.Name(), stallSuffix) {
+	if strings.HasSuffix(s.t.Name(), stallTestSuffix) {
 		s.handshakeTimeout = 50 * time.Millisecond
 	}
 }
@@ -96,7 +96,7 @@ func (s *testServer) callEcho(n int) error {
 	s.must(err)
 	defer func() { s.must(conn.Close()) }()
 	answer := new(wrapperspb.BytesValue)
-	if err := conn.Invoke(s.ctx, method, wrapperspb.Bytes(make([]byte, n)), answer); err != nil {
+	if err := conn.Invoke(s.ctx, testMethod, wrapperspb.Bytes(make([]byte, n)), answer); err != nil {
 		return err
 	}
 	if len(answer.GetValue()) != n {
@@ -130,18 +130,18 @@ func (s *testServer) failure() error {
 func TestLimitsApplyWithTLS(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]func(*testing.T){
-		"oldest upload":  TestPartialLimitClosesOldestConnection,
-		"tiny pieces":    TestPartialLimitCountsFrameOverhead,
+		"oldest upload":  TestPartialMessageLimitClosesOldest,
+		"tiny pieces":    TestPartialMessageLimitCountsOverhead,
 		"given back":     TestPartialBytesReleasedOnStreamEnd,
-		"calls":          TestStreamLimitKeepsPerConnectionFloor,
+		"calls":          TestStreamLimitKeepsMinimumPerConn,
 		"connections":    TestConnectionLimits,
 		"too often":      TestConnectionRateLimitPerHost,
 		"resets":         TestResetLimitBlocksHost,
 		"takes nothing":  TestWriteTimeoutClosesConnection,
-		"sever":          TestSeverClosesConnectionOfCall,
+		"sever":          TestCloseConnectionEndsItsCalls,
 		"missing limits": TestZeroLimitsRejectEverything,
 		"offences":       TestViolationLimitBlocksHost,
-		"closed uploads": TestEvictedUploadCountsAsViolation,
+		"closed uploads": TestEvictedPartialMessageIsViolation,
 		"above":          TestOverflowAdmitsOperatorsAndNodes,
 		"goodbye":        TestOverflowEvictsIdleConnection,
 		"compressed":     TestCompressedCallsSucceed,
@@ -151,7 +151,7 @@ func TestLimitsApplyWithTLS(t *testing.T) {
 	}
 }
 
-const stallSuffix = "_stalls"
+const stallTestSuffix = "_stalls"
 
 func TestHandshakeFailureIsCounted(t *testing.T) {
 	hello := clientHello(t)
@@ -160,11 +160,11 @@ func TestHandshakeFailureIsCounted(t *testing.T) {
 		why    string
 		counts uint64
 	}{
-		"garbage":                    {[]byte("\x16\x03\x01\x00\x05garbage"), "tls: ", 1},
-		"no_TLS":                     {[]byte("GET / HTTP/1.1\r\n\r\n"), "first record does not look like a TLS handshake", 1},
-		"half_a_hello" + stallSuffix: {hello[:len(hello)/2], "i/o timeout", 1},
-		"nothing" + stallSuffix:      {nil, "i/o timeout", 1},
-		"an_endless_hello":           {endlessHello(), "TLS handshake exceeds", 1},
+		"garbage":                        {[]byte("\x16\x03\x01\x00\x05garbage"), "tls: ", 1},
+		"no_TLS":                         {[]byte("GET / HTTP/1.1\r\n\r\n"), "first record does not look like a TLS handshake", 1},
+		"half_a_hello" + stallTestSuffix: {hello[:len(hello)/2], "i/o timeout", 1},
+		"nothing" + stallTestSuffix:      {nil, "i/o timeout", 1},
+		"an_endless_hello":               {oversizedClientHello(), "TLS handshake exceeds", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := serve(t, looseLimits())
@@ -172,7 +172,7 @@ func TestHandshakeFailureIsCounted(t *testing.T) {
 			s.must(err)
 			defer conn.Close()
 			_, _ = conn.Write(tc.send) // the server may not read all of an oversized handshake
-			if tc.send != nil && !strings.HasSuffix(name, stallSuffix) {
+			if tc.send != nil && !strings.HasSuffix(name, stallTestSuffix) {
 				testkit.Eventually(s.t, "the failed handshake is counted", func() bool { return s.counters.Handshakes.Load() > 0 })
 				s.must(conn.Close())
 			} else {
@@ -187,9 +187,9 @@ func TestHandshakeFailureIsCounted(t *testing.T) {
 	}
 }
 
-// endlessHello returns valid TLS records with a ClientHello of the largest size that crypto/tls
-// accepts.
-func endlessHello() (b []byte) {
+// oversizedClientHello returns valid TLS records with a ClientHello of the largest size that
+// crypto/tls accepts.
+func oversizedClientHello() (b []byte) {
 	for range 8 {
 		b = append(b, "\x16\x03\x01\x20\x00"...)
 		b = append(b, make([]byte, 8<<10)...)

@@ -73,7 +73,7 @@ func TestViolationLimitBlocksHost(t *testing.T) {
 		"no message, in a stream": func(s *testServer, c *guardtest.Client) { s.sendAndCheck(c, "/any.Known/Stream", false) },
 		"headers without an end": func(s *testServer, c *guardtest.Client) {
 			// The server may close the connection during the write.
-			_, _ = c.Open(method, endless...)
+			_, _ = c.Open(testMethod, endless...)
 			s.must(c.Await(s.ctx, isClosed))
 		},
 		"pings": func(s *testServer, c *guardtest.Client) {
@@ -86,7 +86,7 @@ func TestViolationLimitBlocksHost(t *testing.T) {
 		},
 		"what is not taken": func(s *testServer, c *guardtest.Client) {
 			before := len(s.calls())
-			s.sendPartial(c, 1000, 500)
+			s.beginFrame(c, 1000, 500)
 			testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.calls()) == before+1 })
 			Sever(s.calls()[before])
 			s.must(c.Await(s.ctx, isClosed))
@@ -118,17 +118,17 @@ func TestViolationLimitBlocksHost(t *testing.T) {
 	}
 }
 
-func TestEvictedUploadCountsAsViolation(t *testing.T) {
+func TestEvictedPartialMessageIsViolation(t *testing.T) {
 	limits := looseLimits()
 	// Each partial message below is charged 1,061 bytes, so only one fits.
 	limits.PartialBytes, limits.Offences, limits.OffenceRate = 2000, 1, 1e-9
 	s := serve(t, limits)
 	first, second := s.dial(), s.dial()
-	s.sendPartial(first, 4000, 800)
-	s.sendPartial(second, 4000, 800) // evicts the first connection
+	s.beginFrame(first, 4000, 800)
+	s.beginFrame(second, 4000, 800) // evicts the first connection
 	s.must(first.Await(s.ctx, isClosed))
 	third := s.dial()
-	s.sendPartial(third, 4000, 800)
+	s.beginFrame(third, 4000, 800)
 	s.must(second.Await(s.ctx, isClosed))
 	s.must(s.dial().Await(s.ctx, isClosed))
 }

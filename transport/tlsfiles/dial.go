@@ -29,13 +29,13 @@ func (f *Files) Dial(accept func(*x509.Certificate) error, failed func(addr stri
 	if failed == nil {
 		failed = func(string, error) {}
 	}
-	return &clientCredentials{files: f, accept: accept, failed: failed}
+	return &clientCredentials{files: f, verifyServerCert: accept, onHandshakeFailure: failed}
 }
 
 type clientCredentials struct {
-	files  *Files
-	accept func(*x509.Certificate) error
-	failed func(addr string, err error)
+	files              *Files
+	verifyServerCert   func(*x509.Certificate) error
+	onHandshakeFailure func(addr string, err error)
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
@@ -52,14 +52,14 @@ func (d *clientCredentials) ClientHandshake(ctx context.Context, authority strin
 	}
 	if err != nil {
 		err = explainHandshakeError(err)
-		d.failed(authority, err)
+		d.onHandshakeFailure(authority, err)
 		return nil, nil, err
 	}
 	if tlsInfo, ok := info.(credentials.TLSInfo); ok {
-		err = d.accept(tlsInfo.State.PeerCertificates[0])
+		err = d.verifyServerCert(tlsInfo.State.PeerCertificates[0])
 	}
 	if err != nil {
-		d.failed(authority, err)
+		d.onHandshakeFailure(authority, err)
 		return nil, nil, errors.Join(err, conn.Close())
 	}
 	return conn, info, nil
@@ -104,7 +104,7 @@ func (d *clientCredentials) Info() credentials.ProtocolInfo {
 
 // Clone implements credentials.TransportCredentials.
 func (d *clientCredentials) Clone() credentials.TransportCredentials {
-	return &clientCredentials{d.files, d.accept, d.failed}
+	return &clientCredentials{d.files, d.verifyServerCert, d.onHandshakeFailure}
 }
 
 // OverrideServerName implements credentials.TransportCredentials.

@@ -16,7 +16,7 @@ const (
 	fileBytesMax  = 1 << 20
 	warnInterval  = time.Second // minimum time between warnings about failed handshakes
 	retryInterval = time.Second // minimum time between attempts to reload invalid files
-	alpn          = "h2"        // gRPC requires HTTP/2
+	alpnHTTP2     = "h2"        // gRPC requires HTTP/2
 )
 
 // Paths holds the paths of PEM files. The zero value disables TLS.
@@ -43,10 +43,9 @@ type Config struct {
 	// Optional also allows plaintext connections in both directions, for use during a migration to
 	// TLS.
 	Optional bool
-	// Lenient is called for each handshake. It reports whether clients may omit their certificate
-	// although CA is set, because they can authenticate in another way. A certificate that a client
-	// presents is still verified. If Lenient is nil, a certificate is always required when CA is
-	// set.
+	// Lenient reports whether clients may omit their certificate although CA is set, because they
+	// can authenticate in another way. It is called for each handshake. A certificate that a client
+	// presents is still verified. A nil Lenient is treated as returning false.
 	Lenient func() bool
 	// Logger logs reloads and failed handshakes; nil disables logging.
 	Logger *slog.Logger
@@ -68,15 +67,15 @@ func (c *Counters) Each(address string, f func(name, label, value, help string, 
 type Files struct {
 	cfg Config
 
-	mu     sync.Mutex // guards the fields below
-	stamps [3]fileStamp
-	active *loadedCerts
-	node   uint64 // node ID that reloaded certificates must be valid for; 0 means any
+	mu          sync.Mutex // guards the fields below
+	fileStamps  [3]fileStamp
+	activeCerts *loadedCerts
+	node        uint64 // node ID that reloaded certificates must be valid for; 0 means any
 	// loadErr describes why the current files are invalid, and is empty if they are in use. The
 	// load is retried even if the files look unchanged, because permissions may be fixed or a
 	// certificate may become valid.
-	loadErr string
-	triedAt time.Time
+	loadErr         string
+	lastLoadAttempt time.Time
 
 	lastWarning   string // last handshake warning, kept to suppress repeats
 	lastWarningAt time.Time
@@ -107,9 +106,9 @@ func Load(cfg Config) (*Files, []string) {
 	if cfg.Counters == nil {
 		cfg.Counters = new(Counters)
 	}
-	f := &Files{cfg: cfg, stamps: cfg.statFiles()}
+	f := &Files{cfg: cfg, fileStamps: cfg.statFiles()}
 	var errs []string
-	f.active, errs = cfg.read()
+	f.activeCerts, errs = cfg.read()
 	if len(errs) > 0 {
 		return nil, errs
 	}
@@ -140,11 +139,11 @@ func (f *Files) current() *loadedCerts {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	seen := f.cfg.statFiles() // stat before reading, so that a concurrent change is seen next time
-	changed, now := !slices.EqualFunc(seen[:], f.stamps[:], fileStamp.same), time.Now()
-	if !changed && (f.loadErr == "" || now.Sub(f.triedAt) < retryInterval) {
-		return f.active
+	changed, now := !slices.EqualFunc(seen[:], f.fileStamps[:], fileStamp.same), time.Now()
+	if !changed && (f.loadErr == "" || now.Sub(f.lastLoadAttempt) < retryInterval) {
+		return f.activeCerts
 	}
-	f.stamps, f.triedAt = seen, now
+	f.fileStamps, f.lastLoadAttempt = seen, now
 	next, errs := f.cfg.read()
 	if len(errs) == 0 && f.node != 0 {
 		if err := f.cfg.checkNodeID(next, f.node); err != nil {
@@ -157,12 +156,12 @@ func (f *Files) current() *loadedCerts {
 			f.cfg.Counters.ReloadFailures.Add(1)
 			f.cfg.Logger.Warn("cannot reload changed TLS certificate files; the previous certificates stay in use", "why", errs)
 		}
-		return f.active
+		return f.activeCerts
 	}
-	f.active = next
+	f.activeCerts = next
 	f.cfg.Counters.Reloads.Add(1)
 	f.cfg.Logger.Info("reloaded TLS certificate files", "cert", f.cfg.Cert, "serial", next.pair.Leaf.SerialNumber.Text(16), "until", next.pair.Leaf.NotAfter)
-	return f.active
+	return f.activeCerts
 }
 
 func (c *Config) statFiles() (all [3]fileStamp) {
@@ -170,7 +169,7 @@ func (c *Config) statFiles() (all [3]fileStamp) {
 		if name == "" {
 			continue
 		}
-		// On failure, reading the file reports the error.
+		// A stat error is ignored here, because reading the file reports it later.
 		if info, err := os.Stat(name); err == nil {
 			all[i] = fileStamp{info}
 		}
@@ -199,7 +198,7 @@ func ForClient(p Paths, serverName string) (*tls.Config, []string) {
 	if !p.Set() && serverName == "" {
 		return nil, nil
 	}
-	c, f := Config{Paths: p}, &problems{flagPrefix: "tls"}
+	c, f := Config{Paths: p}, &configProblems{flagPrefix: "tls"}
 	cfg := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: serverName}
 	if p.CA != "" {
 		cfg.RootCAs = c.readRoots(f)
@@ -207,9 +206,9 @@ func ForClient(p Paths, serverName string) (*tls.Config, []string) {
 	switch {
 	case p.Cert == "" && p.Key == "":
 	case p.Cert == "":
-		f.missing("cert", "a private key was given without its certificate")
+		f.addMissingFlag("cert", "a private key was given without its certificate")
 	case p.Key == "":
-		f.missing("key", "a certificate was given without its private key")
+		f.addMissingFlag("key", "a certificate was given without its private key")
 	default:
 		m := new(loadedCerts)
 		if chain := c.readPair(m, f); len(f.messages) == 0 {

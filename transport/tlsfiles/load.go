@@ -17,33 +17,33 @@ type loadedCerts struct {
 	server, client *tls.Config
 }
 
-// problems collects error messages, each starting with the flag concerned.
-type problems struct {
+// configProblems collects error messages, each starting with the flag concerned.
+type configProblems struct {
 	flagPrefix string
 	messages   []string
 }
 
-func (f *problems) add(setting, file, format string, args ...any) {
+func (f *configProblems) add(setting, file, format string, args ...any) {
 	f.messages = append(f.messages, fmt.Sprintf("--%s-%s %s: ", f.flagPrefix, setting, file)+fmt.Sprintf(format, args...))
 }
 
-func (f *problems) missing(setting, why string) {
+func (f *configProblems) addMissingFlag(setting, why string) {
 	f.messages = append(f.messages, fmt.Sprintf("--%s-%s is missing: %s", f.flagPrefix, setting, why))
 }
 
 // read loads and validates the files, and returns either the result or the error messages.
 func (c *Config) read() (*loadedCerts, []string) {
-	f := &problems{flagPrefix: c.Name}
+	f := &configProblems{flagPrefix: c.Name}
 	switch {
 	case c.Cert == "" && c.Key == "":
-		f.missing("cert", "TLS requires a certificate and a private key in addition to the CA")
+		f.addMissingFlag("cert", "TLS requires a certificate and a private key in addition to the CA")
 	case c.Cert == "":
-		f.missing("cert", "a private key was given without its certificate")
+		f.addMissingFlag("cert", "a private key was given without its certificate")
 	case c.Key == "":
-		f.missing("key", "a certificate was given without its private key")
+		f.addMissingFlag("key", "a certificate was given without its private key")
 	}
 	if c.CA == "" && c.Mutual {
-		f.missing("ca", "a CA certificate is required so that nodes can verify each other's certificates")
+		f.addMissingFlag("ca", "a CA certificate is required so that nodes can verify each other's certificates")
 	}
 	if len(f.messages) > 0 {
 		return nil, f.messages
@@ -64,7 +64,7 @@ func (c *Config) read() (*loadedCerts, []string) {
 	return m, nil
 }
 
-func (c *Config) readRoots(f *problems) *x509.CertPool {
+func (c *Config) readRoots(f *configProblems) *x509.CertPool {
 	pem, err := readFile(c.CA)
 	if err != nil {
 		f.add("ca", c.CA, "%v", err)
@@ -83,7 +83,7 @@ func (c *Config) readRoots(f *problems) *x509.CertPool {
 }
 
 // readPair loads the certificate and key into m, and returns the certificate chain.
-func (c *Config) readPair(m *loadedCerts, f *problems) []*x509.Certificate {
+func (c *Config) readPair(m *loadedCerts, f *configProblems) []*x509.Certificate {
 	cert, err := readFile(c.Cert)
 	var chain []*x509.Certificate
 	if err == nil {
@@ -109,7 +109,7 @@ func (c *Config) readPair(m *loadedCerts, f *problems) []*x509.Certificate {
 }
 
 // checkChain validates the node's own certificate as its peers and clients will.
-func (c *Config) checkChain(chain []*x509.Certificate, roots *x509.CertPool, f *problems) {
+func (c *Config) checkChain(chain []*x509.Certificate, roots *x509.CertPool, f *configProblems) {
 	leaf := chain[0]
 	bad := func(format string, args ...any) { f.add("cert", c.Cert, format, args...) }
 	if !c.checkValidity(leaf, f) {
@@ -137,7 +137,7 @@ func (c *Config) checkChain(chain []*x509.Certificate, roots *x509.CertPool, f *
 
 // checkValidity reports whether the certificate is within its validity period, and adds a problem
 // to f if it is not.
-func (c *Config) checkValidity(leaf *x509.Certificate, f *problems) bool {
+func (c *Config) checkValidity(leaf *x509.Certificate, f *configProblems) bool {
 	switch now := time.Now(); {
 	case now.After(leaf.NotAfter):
 		f.add("cert", c.Cert, "the certificate expired at %s", leaf.NotAfter.Format(time.RFC3339))
@@ -151,14 +151,14 @@ func (c *Config) checkValidity(leaf *x509.Certificate, f *problems) bool {
 
 func (c *Config) buildTLSConfigs(m *loadedCerts, roots *x509.CertPool) {
 	m.server = &tls.Config{
-		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{m.pair}, NextProtos: []string{alpn},
+		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{m.pair}, NextProtos: []string{alpnHTTP2},
 		SessionTicketsDisabled: true, // verify every connection against the current files
 	}
 	if roots != nil {
 		m.server.ClientAuth, m.server.ClientCAs = tls.RequireAndVerifyClientCert, roots
 	}
 	m.client = &tls.Config{
-		MinVersion: tls.VersionTLS13, RootCAs: roots, NextProtos: []string{alpn},
+		MinVersion: tls.VersionTLS13, RootCAs: roots, NextProtos: []string{alpnHTTP2},
 		// Send the certificate regardless of the CAs that the server lists, so that the server
 		// reports an untrusted certificate instead of a missing one.
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &m.pair, nil },

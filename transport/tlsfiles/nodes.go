@@ -17,23 +17,23 @@ import (
 // ErrOtherNode means that a certificate is not valid for the node ID that its holder claims.
 var ErrOtherNode = errors.New("certificate is bound to another node")
 
-const nodeScheme, nodeHost = "multiraftd", "node"
+const nodeURIScheme, nodeURIHost = "multiraftd", "node"
 
 // NodeURI returns the URI subject alternative name that binds a certificate to a node ID.
 func NodeURI(node uint64) *url.URL {
-	return &url.URL{Scheme: nodeScheme, Host: nodeHost, Path: "/" + strconv.FormatUint(node, 10)}
+	return &url.URL{Scheme: nodeURIScheme, Host: nodeURIHost, Path: "/" + strconv.FormatUint(node, 10)}
 }
 
 // NodeIDs returns the node IDs that a certificate is bound to. A certificate with none is valid for
 // every node.
 func NodeIDs(c *x509.Certificate) (ids []uint64, err error) {
 	for _, u := range c.URIs {
-		if u.Scheme != nodeScheme { // url.Parse lowercases the scheme
+		if u.Scheme != nodeURIScheme { // url.Parse lowercases the scheme
 			continue
 		}
 		id, err := strconv.ParseUint(strings.TrimPrefix(u.Path, "/"), 10, 64)
 		if err != nil || id == 0 || *u != *NodeURI(id) {
-			return nil, fmt.Errorf("%w: the certificate's node URI %q is not of the form %s://%s/ID", ErrOtherNode, u, nodeScheme, nodeHost)
+			return nil, fmt.Errorf("%w: the certificate's node URI %q is not of the form %s://%s/ID", ErrOtherNode, u, nodeURIScheme, nodeURIHost)
 		}
 		ids = append(ids, id)
 	}

@@ -64,8 +64,8 @@ func describeContent(b []byte) string {
 }
 
 var (
-	errEncrypted = errors.New("encrypted private keys are not supported; remove the passphrase with openssl pkey -in FILE -out NEWFILE")
-	errSSHKey    = errors.New("the file contains an SSH key; expected a TLS key that starts with -----BEGIN PRIVATE KEY-----")
+	errEncryptedKey = errors.New("encrypted private keys are not supported; remove the passphrase with openssl pkey -in FILE -out NEWFILE")
+	errSSHKey       = errors.New("the file contains an SSH key; expected a TLS key that starts with -----BEGIN PRIVATE KEY-----")
 )
 
 // checkKey returns an error unless b contains a PEM private key that needs no passphrase.
@@ -75,7 +75,7 @@ func checkKey(b []byte) error {
 		case !strings.HasSuffix(block.Type, "PRIVATE KEY"):
 			continue
 		case block.Type == "ENCRYPTED PRIVATE KEY", strings.Contains(block.Headers["Proc-Type"], "ENCRYPTED"):
-			return errEncrypted
+			return errEncryptedKey
 		case block.Type == "OPENSSH PRIVATE KEY":
 			return errSSHKey
 		}

@@ -20,22 +20,22 @@ const FrameBytesMax = 16 << 10
 type Client struct {
 	net.Conn
 
-	writeMu    sync.Mutex // guards fr, enc, block and nextID
-	fr         *http2.Framer
-	enc        *hpack.Encoder
-	block      bytes.Buffer // output buffer of enc
-	nextID     uint32       // ID of the next stream
-	readerDone chan struct{}
+	writeMu       sync.Mutex // guards framer, headerEncoder, headerBlock and nextStreamID
+	framer        *http2.Framer
+	headerEncoder *hpack.Encoder
+	headerBlock   bytes.Buffer // output buffer of headerEncoder
+	nextStreamID  uint32       // ID of the next stream
+	readerDone    chan struct{}
 
 	mu      sync.Mutex // guards seen and changed
 	seen    Seen
 	changed chan struct{} // closed and replaced whenever seen changes
 }
 
-// Seen summarizes what the client has received from the server.
+// ReceivedFrames summarizes what the client has received from the server.
 type Seen struct {
-	// Ends holds the outcome of each ended stream: "RST" and the error code, or the grpc-status and
-	// its message.
+	// StreamOutcomes holds the outcome of each ended stream: "RST" and the error code, or the
+	// grpc-status and its message.
 	Ends   map[uint32]string
 	GoAway string           // error code and debug data of the GOAWAY frame
 	Data   int64            // total payload bytes of DATA frames
@@ -54,7 +54,7 @@ func DialTCP(ctx context.Context, from, to string) (net.Conn, error) {
 }
 
 // Dial connects and sends the HTTP/2 client preface and settings. If the server closes the
-// connection immediately, Dial still succeeds and Seen.Closed becomes true.
+// connection immediately, Dial still succeeds and ReceivedFrames.Closed becomes true.
 func Dial(ctx context.Context, from, to string, settings ...http2.Setting) (*Client, error) {
 	conn, err := DialTCP(ctx, from, to)
 	if err != nil {
@@ -63,16 +63,16 @@ func Dial(ctx context.Context, from, to string, settings ...http2.Setting) (*Cli
 	return Speak(conn, settings...), nil
 }
 
-// Speak takes ownership of conn and sends the HTTP/2 client preface and settings. If conn is
-// closed, Seen.Closed becomes true.
+// NewClient takes ownership of conn and sends the HTTP/2 client preface and settings. If conn is
+// closed, ReceivedFrames.Closed becomes true.
 func Speak(conn net.Conn, settings ...http2.Setting) *Client {
-	c := &Client{Conn: conn, nextID: 1, readerDone: make(chan struct{}), changed: make(chan struct{}), fr: http2.NewFramer(conn, conn),
+	c := &Client{Conn: conn, nextStreamID: 1, readerDone: make(chan struct{}), changed: make(chan struct{}), framer: http2.NewFramer(conn, conn),
 		seen: Seen{Ends: map[uint32]string{}, Window: map[uint32]int64{}, Settings: map[http2.SettingID]uint32{}}}
-	c.enc = hpack.NewEncoder(&c.block)
-	c.fr.ReadMetaHeaders = hpack.NewDecoder(4096, nil) // default HPACK table size
-	c.fr.SetReuseFrames()
+	c.headerEncoder = hpack.NewEncoder(&c.headerBlock)
+	c.framer.ReadMetaHeaders = hpack.NewDecoder(4096, nil) // default HPACK table size
+	c.framer.SetReuseFrames()
 	if _, err := conn.Write([]byte(http2.ClientPreface)); err == nil {
-		_ = c.fr.WriteSettings(settings...) // a write error shows up as Seen.Closed
+		_ = c.framer.WriteSettings(settings...) // a write error shows up as ReceivedFrames.Closed
 	}
 	go c.read() // runs until the connection closes
 	return c
@@ -88,7 +88,7 @@ func (c *Client) Close() error {
 func (c *Client) read() {
 	defer close(c.readerDone)
 	for {
-		f, err := c.fr.ReadFrame()
+		f, err := c.framer.ReadFrame()
 		if err != nil {
 			c.updateSeen(func(s *Seen) { s.Closed = true })
 			return
@@ -100,14 +100,15 @@ func (c *Client) read() {
 					// The callback never returns an error.
 					_ = f.ForeachSetting(func(one http2.Setting) error { s.Settings[one.ID] = one.Val; return nil })
 				})
-				_ = c.withWriteLock(c.fr.WriteSettingsAck) // ReadFrame detects a closed connection
+				// ReadFrame detects a closed connection.
+				_ = c.withWriteLock(c.framer.WriteSettingsAck)
 			}
 		case *http2.PingFrame:
 			if f.IsAck() {
 				c.updateSeen(func(s *Seen) { s.Acks++ })
 				continue
 			}
-			_ = c.withWriteLock(func() error { return c.fr.WritePing(true, f.Data) })
+			_ = c.withWriteLock(func() error { return c.framer.WritePing(true, f.Data) })
 		case *http2.WindowUpdateFrame:
 			c.updateSeen(func(s *Seen) { s.Window[f.StreamID] += int64(f.Increment) })
 		case *http2.DataFrame:
@@ -182,19 +183,19 @@ func (c *Client) Open(path string, more ...hpack.HeaderField) (id uint32, err er
 		{Name: "content-type", Value: "application/grpc"}, {Name: "te", Value: "trailers"},
 	}, more...)
 	err = c.withWriteLock(func() error {
-		id = c.nextID
-		c.nextID += 2
-		c.block.Reset()
+		id = c.nextStreamID
+		c.nextStreamID += 2
+		c.headerBlock.Reset()
 		for _, f := range fields {
-			if err := c.enc.WriteField(f); err != nil {
+			if err := c.headerEncoder.WriteField(f); err != nil {
 				return err
 			}
 		}
-		part := c.block.Next(FrameBytesMax)
-		err := c.fr.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: part, EndHeaders: c.block.Len() == 0})
-		for err == nil && c.block.Len() > 0 {
-			part = c.block.Next(FrameBytesMax)
-			err = c.fr.WriteContinuation(id, c.block.Len() == 0, part)
+		part := c.headerBlock.Next(FrameBytesMax)
+		err := c.framer.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: part, EndHeaders: c.headerBlock.Len() == 0})
+		for err == nil && c.headerBlock.Len() > 0 {
+			part = c.headerBlock.Next(FrameBytesMax)
+			err = c.framer.WriteContinuation(id, c.headerBlock.Len() == 0, part)
 		}
 		return err
 	})
@@ -206,13 +207,13 @@ func (c *Client) Send(id uint32, b []byte, end bool) error {
 	return c.SendIn(id, b, FrameBytesMax, end)
 }
 
-// SendIn is like Send, but splits b into frames of at most frameBytes.
+// SendInFrames is like Send, but splits b into frames of at most frameBytes.
 func (c *Client) SendIn(id uint32, b []byte, frameBytes int, end bool) error {
 	return c.withWriteLock(func() error {
 		for {
 			part := b[:min(len(b), frameBytes)]
 			b = b[len(part):]
-			if err := c.fr.WriteData(id, end && len(b) == 0, part); err != nil || len(b) == 0 {
+			if err := c.framer.WriteData(id, end && len(b) == 0, part); err != nil || len(b) == 0 {
 				return err
 			}
 		}
@@ -221,21 +222,21 @@ func (c *Client) SendIn(id uint32, b []byte, frameBytes int, end bool) error {
 
 // Ping sends a PING frame.
 func (c *Client) Ping() error {
-	return c.withWriteLock(func() error { return c.fr.WritePing(false, [8]byte{}) })
+	return c.withWriteLock(func() error { return c.framer.WritePing(false, [8]byte{}) })
 }
 
 // Reset cancels a stream with an RST_STREAM frame.
 func (c *Client) Reset(id uint32) error {
-	return c.withWriteLock(func() error { return c.fr.WriteRSTStream(id, http2.ErrCodeCancel) })
+	return c.withWriteLock(func() error { return c.framer.WriteRSTStream(id, http2.ErrCodeCancel) })
 }
 
-// Message marshals m and prepends the gRPC message prefix.
+// EncodeMessage marshals m and prepends the gRPC message prefix.
 func Message(m proto.Message) ([]byte, error) {
 	b, err := proto.Marshal(m)
 	return append(Prefix(false, len(b)), b...), err
 }
 
-// Prefix returns the five-byte gRPC prefix for a message of n bytes.
+// MessagePrefix returns the five-byte gRPC prefix for a message of n bytes.
 func Prefix(compressed bool, n int) []byte {
 	p := make([]byte, 5)
 	if compressed {

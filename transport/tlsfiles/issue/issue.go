@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	organization = "multiraftd"
-	serialBits   = 127
+	organization     = "multiraftd"
+	serialNumberBits = 127
 	// clockSkew backdates new certificates, so that hosts with a slow clock accept them.
 	clockSkew = time.Hour
 )
@@ -117,7 +117,7 @@ func sign(t *x509.Certificate, a *Authority) (p Pair, cert *x509.Certificate, ke
 	if key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); err != nil {
 		return p, nil, nil, err
 	}
-	if t.SerialNumber, err = rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), serialBits)); err != nil {
+	if t.SerialNumber, err = rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), serialNumberBits)); err != nil {
 		return p, nil, nil, err
 	}
 	parent, signer := t, any(key)
@@ -139,17 +139,17 @@ func sign(t *x509.Certificate, a *Authority) (p Pair, cert *x509.Certificate, ke
 }
 
 const (
-	keyMode  = 0o600
-	certMode = 0o644
+	keyFileMode  = 0o600
+	certFileMode = 0o644
 )
 
 // Write creates the certificate and key files, which must not exist. On failure, it leaves neither
 // new file behind.
 func (p Pair) Write(cert, key string) error {
-	if err := createExclusive(key, p.Key, keyMode); err != nil {
+	if err := createExclusive(key, p.Key, keyFileMode); err != nil {
 		return err
 	}
-	if err := createExclusive(cert, p.Cert, certMode); err != nil {
+	if err := createExclusive(cert, p.Cert, certFileMode); err != nil {
 		return errors.Join(err, os.Remove(key))
 	}
 	return nil
