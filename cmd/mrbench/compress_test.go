@@ -7,7 +7,7 @@ import (
 
 func TestAppendCompressedIsVerified(t *testing.T) {
 	cluster := startCluster(t)
-	r := benchJSON(t, cluster, "append --topic t --create --partitions 2 --records 5000 --size 200 --clients 2 --window 4000 --verify --compress zstd", exitDone)
+	r := runBenchJSON(t, cluster, "append --topic t --create --partitions 2 --records 5000 --size 200 --clients 2 --window 4000 --verify --compress zstd", exitOK)
 	if r.Verify.Acknowledged != 5000 || r.Verify.failed() || !r.Load.Text || r.Load.Compression != "zstd" {
 		t.Errorf("%+v, %+v", r.Verify, r.Load)
 	}
@@ -20,7 +20,7 @@ func TestAppendRejectsUnsupportedCompression(t *testing.T) {
 	cluster := startCluster(t)
 	cluster.SetPlainOnly(true)
 	for line, want := range map[string]int{"--compress lz4": exitFailed, "--compress brotli": exitUsage} {
-		if code, _, errs := bench(t, cluster, "append --topic t --create --partitions 1 --records 10 "+line); code != want || !strings.Contains(errs, "--compress") {
+		if code, _, errs := runBench(t, cluster, "append --topic t --create --partitions 1 --records 10 "+line); code != want || !strings.Contains(errs, "--compress") {
 			t.Errorf("%s: exit %d, %s", line, code, errs)
 		}
 	}

@@ -16,10 +16,11 @@ func cpuTime() (time.Duration, error) {
 	if err := syscall.GetProcessTimes(self, &created, &ended, &kernel, &user); err != nil {
 		return 0, fmt.Errorf("GetProcessTimes: %w", err)
 	}
-	return filetime(kernel) + filetime(user), nil
+	return filetimeDuration(kernel) + filetimeDuration(user), nil
 }
 
-// filetime converts a duration in units of 100 ns. Filetime.Nanoseconds would treat it as a date.
-func filetime(f syscall.Filetime) time.Duration {
+// filetimeDuration converts a duration in units of 100 ns. Filetime.Nanoseconds would treat it as a
+// date.
+func filetimeDuration(f syscall.Filetime) time.Duration {
 	return time.Duration(int64(f.HighDateTime)<<32|int64(f.LowDateTime)) * 100
 }

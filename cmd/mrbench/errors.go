@@ -8,23 +8,23 @@ import (
 
 // Exit codes. They are documented, and scripts depend on them.
 const (
-	exitDone        = 0
+	exitOK          = 0
 	exitFailed      = 1
 	exitUsage       = 2
 	exitUnreachable = 4
 )
 
 var (
-	// errVerify means that the records read back differ from the acknowledged records. The report
-	// has the counts.
-	errVerify = errors.New("record verification failed")
-	// errLoad means that some records were not acknowledged.
-	errLoad = errors.New("producing records failed")
+	// errVerifyFailed means that the records read back differ from the acknowledged records. The
+	// report has the counts.
+	errVerifyFailed = errors.New("record verification failed")
+	// errProduceFailed means that some records were not acknowledged.
+	errProduceFailed = errors.New("producing records failed")
 	// errInterrupted means that a signal ended the run early. The partial results have been
 	// reported.
 	errInterrupted = errors.New("the benchmark was interrupted")
-	// errDone stops the readers once they have read enough.
-	errDone = errors.New("the benchmark has read enough records")
+	// errReadEnough stops the readers once they have read enough.
+	errReadEnough = errors.New("the benchmark has read enough records")
 )
 
 // usageError marks an error in the command line.
@@ -43,11 +43,12 @@ func exitCode(err error) int {
 	var u usageError
 	switch {
 	case err == nil:
-		return exitDone
+		return exitOK
 	case errors.As(err, &u):
 		return exitUsage
-	// The cluster was reachable when the run began.
-	case errors.Is(err, errLoad), errors.Is(err, errVerify):
+	// A failed load or verification exits with exitFailed even if its cause is an unreachable
+	// cluster, because the cluster was reachable when the run began.
+	case errors.Is(err, errProduceFailed), errors.Is(err, errVerifyFailed):
 		return exitFailed
 	case errors.Is(err, client.ErrUnreachable):
 		return exitUnreachable

@@ -11,26 +11,26 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrbench/load"
 )
 
-// job holds the state of one run of the append, read or mixed command.
-type job struct {
+// benchJob holds the state of one run of the append, read or mixed command.
+type benchJob struct {
 	*options
-	name           string
+	commandName    string
 	stdin          io.Reader
 	stdout, stderr io.Writer
-	client         *client.Client // for admin requests and reads; producers have their own
+	client         *client.Client // for admin requests and reads; producers use separate clients
 	topic          *topicInfo
 	report         report
 }
 
 // runJob prepares the topic, runs f and prints the report. If f fails, the partial results are
 // still printed.
-func runJob(ctx context.Context, j *job, f func(context.Context, *job) error) (err error) {
-	if j.client, err = j.open(); err != nil {
+func runJob(ctx context.Context, j *benchJob, f func(context.Context, *benchJob) error) (err error) {
+	if j.client, err = j.openClient(); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, j.client.Close()) }()
 	if err := j.withTimeout(ctx, func(ctx context.Context) (err error) {
-		j.topic, err = prepareTopic(ctx, j.client, j.options, j.name != "append" || j.verify, j.stderr)
+		j.topic, err = prepareTopic(ctx, j.client, j.options, j.commandName != "append" || j.verify, j.stderr)
 		return err
 	}); err != nil {
 		return err
@@ -40,18 +40,18 @@ func runJob(ctx context.Context, j *job, f func(context.Context, *job) error) (e
 	if j.report.empty() {
 		return err
 	}
-	return errors.Join(err, j.report.print(j.stdout, j.output))
+	return errors.Join(err, j.report.print(j.stdout, j.outputFormat))
 }
 
 // withTimeout calls f with a context that expires after --timeout.
-func (j *job) withTimeout(ctx context.Context, f func(context.Context) error) error {
+func (j *benchJob) withTimeout(ctx context.Context, f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, j.timeout)
 	defer cancel()
 	return f(ctx)
 }
 
-func runAppend(ctx context.Context, j *job) error {
-	p := j.payload()
+func runAppend(ctx context.Context, j *benchJob) error {
+	p := j.newPayload()
 	l, err := j.runLoad(ctx, p)
 	if l == nil {
 		return err
@@ -59,8 +59,8 @@ func runAppend(ctx context.Context, j *job) error {
 	if !j.verify || ctx.Err() != nil {
 		return err
 	}
-	check := newChecker(p, j.clients, j.topic.partitions)
-	back := &readCounter{next: check.consume}
+	check := newRecordChecker(p, j.clients, j.topic.partitions)
+	back := &readCounter{nextSink: check.consume}
 	begun := time.Now()
 	ranges, rerr := j.appendedRanges(ctx)
 	if rerr == nil {
@@ -76,7 +76,7 @@ func runAppend(ctx context.Context, j *job) error {
 // runLoad runs the producers and adds their results to the report. It returns a nil load if the
 // load could not be run or measured. An interrupted or partly failed load is returned along with
 // its error.
-func (j *job) runLoad(ctx context.Context, p *load.Payload) (*clusterLoad, error) {
+func (j *benchJob) runLoad(ctx context.Context, p *load.Payload) (*clusterLoad, error) {
 	var l *clusterLoad
 	if err := j.withTimeout(ctx, func(ctx context.Context) (err error) {
 		l, err = newLoad(ctx, j.options, j.topic.partitions, p)
@@ -92,15 +92,16 @@ func (j *job) runLoad(ctx context.Context, p *load.Payload) (*clusterLoad, error
 		return nil, err
 	case ctx.Err() != nil:
 		return l, errInterrupted
-	// Format res.Err with %v: this is a failed load even if the cause is an unreachable cluster.
+	// Format res.Err with %v instead of wrapping it, so that an unreachable cluster is reported as
+	// a failed load and not as client.ErrUnreachable.
 	case res.Err != nil || res.Errors > 0:
-		return l, fmt.Errorf("%w: %d records not acknowledged: %v", errLoad, res.Errors, res.Err)
+		return l, fmt.Errorf("%w: %d records not acknowledged: %v", errProduceFailed, res.Errors, res.Err)
 	}
 	return l, nil
 }
 
-// input returns the reader whose EOF ends the load, or nil without --until-eof.
-func (j *job) input() io.Reader {
+// stopInput returns the reader whose EOF ends the load, or nil without --until-eof.
+func (j *benchJob) stopInput() io.Reader {
 	if j.untilEOF {
 		return j.stdin
 	}
@@ -108,7 +109,7 @@ func (j *job) input() io.Reader {
 }
 
 // appendedRanges returns, for each partition, the range of offsets appended since the job began.
-func (j *job) appendedRanges(ctx context.Context) ([]offsetRange, error) {
+func (j *benchJob) appendedRanges(ctx context.Context) ([]offsetRange, error) {
 	var now *topicInfo
 	if err := j.withTimeout(ctx, func(ctx context.Context) (err error) {
 		now, err = describeOffsets(ctx, j.client, j.options.topic)
@@ -126,20 +127,20 @@ func (j *job) appendedRanges(ctx context.Context) ([]offsetRange, error) {
 	return ranges, nil
 }
 
-func (j *job) verifyAppended(check *checker, outcomes []load.Outcome) error {
+func (j *benchJob) verifyAppended(check *recordChecker, outcomes []load.Outcome) error {
 	j.report.Verify = check.finish(outcomes)
 	if v := j.report.Verify; v.failed() {
-		return fmt.Errorf("%w: %s", errVerify, v.Example)
+		return fmt.Errorf("%w: %s", errVerifyFailed, v.Example)
 	}
 	return nil
 }
 
-func runMixed(ctx context.Context, j *job) error {
-	p := j.payload()
-	check := newChecker(p, j.clients, j.topic.partitions)
+func runMixed(ctx context.Context, j *benchJob) error {
+	p := j.newPayload()
+	check := newRecordChecker(p, j.clients, j.topic.partitions)
 	followed := &readCounter{}
 	if j.verify {
-		followed.next = check.consume
+		followed.nextSink = check.consume
 	}
 	begun := time.Now()
 	f := startTailReaders(ctx, j.client, j.options, j.topic.offsets, followed.consume)
@@ -147,10 +148,10 @@ func runMixed(ctx context.Context, j *job) error {
 	loadEnd := time.Now()
 	switch {
 	case l == nil || ctx.Err() != nil:
-		f.abort(errDone)
+		f.abort(errReadEnough)
 		return err
 	case f.ctx.Err() != nil:
-		f.abort(errDone) // the consumer's error remains the cause
+		f.abort(errReadEnough) // keeps the consumer's error as the cancellation cause
 		return fmt.Errorf("consuming failed while the producers were running: %w", context.Cause(f.ctx))
 	}
 	ranges, rerr := j.appendedRanges(ctx)
@@ -163,19 +164,19 @@ func runMixed(ctx context.Context, j *job) error {
 		return errors.Join(err, fmt.Errorf("consuming failed while the producers were running: %w", ferr))
 	}
 	j.report.setReadStats(followed, time.Since(begun))
-	j.report.Read.CaughtUpMillis = millis(late)
+	j.report.Read.CaughtUpMillis = toMillis(late)
 	if !j.verify {
 		return err
 	}
 	return errors.Join(err, j.verifyAppended(check, l.Outcomes()))
 }
 
-func runRead(ctx context.Context, j *job) error {
-	t := &readCounter{limit: j.records}
+func runRead(ctx context.Context, j *benchJob) error {
+	t := &readCounter{recordLimit: j.recordLimit}
 	limited := ctx
 	if j.duration > 0 {
 		var cancel context.CancelFunc
-		limited, cancel = context.WithTimeoutCause(ctx, j.duration, errDone)
+		limited, cancel = context.WithTimeoutCause(ctx, j.duration, errReadEnough)
 		defer cancel()
 	}
 	before, err := cpuTime()
@@ -185,7 +186,7 @@ func runRead(ctx context.Context, j *job) error {
 	begun := time.Now()
 	err = readRanges(limited, j.client, j.options, j.topic.offsets, t.consume)
 	elapsed := time.Since(begun)
-	ended := errors.Is(err, errDone)
+	ended := errors.Is(err, errReadEnough)
 	if ended {
 		err = nil
 	}
@@ -201,10 +202,10 @@ func runRead(ctx context.Context, j *job) error {
 	return j.verifyRead(t, ended)
 }
 
-// verifyRead compares the number of records read with the offset ranges that the leaders reported,
-// unless --records or --duration ended the read early. The client's reader has already checked
-// offset continuity and checksums.
-func (j *job) verifyRead(t *readCounter, ended bool) error {
+// verifyRead checks that the number of records read matches the partitions' offset ranges. The
+// check is skipped if --records or --duration ended the read early. The client's reader has already
+// checked offset continuity and checksums.
+func (j *benchJob) verifyRead(t *readCounter, ended bool) error {
 	v, read := &verifyResult{}, t.records.Load()
 	for _, b := range j.topic.offsets {
 		v.Acknowledged += uint64(b.to - b.from)
@@ -215,7 +216,7 @@ func (j *job) verifyRead(t *readCounter, ended bool) error {
 	v.Missing, v.Doubled = max(v.Acknowledged, read)-read, max(v.Acknowledged, read)-v.Acknowledged
 	j.report.Verify = v
 	if v.failed() {
-		return fmt.Errorf("%w: the topic has %d records, but mrbench read %d", errVerify, v.Acknowledged, read)
+		return fmt.Errorf("%w: the topic has %d records, but mrbench read %d", errVerifyFailed, v.Acknowledged, read)
 	}
 	return nil
 }

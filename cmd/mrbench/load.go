@@ -13,33 +13,33 @@ import (
 const (
 	// producersPerClient is how many producers share one set of connections. Nodes limit the
 	// streams per connection.
-	producersPerClient = 64
-	recordSlackBytes   = 256     // buffer space per record in addition to its value
-	bufferBytesMin     = 1 << 20 // minimum buffer size of a producer
+	producersPerClient  = 64
+	recordOverheadBytes = 256     // buffer space per record in addition to its value
+	bufferBytesMin      = 1 << 20 // minimum buffer size of a producer
 )
 
-// clusterLoad is a load together with its producers and their connections to the cluster.
+// clusterLoad is a benchmark workload together with its producers and their cluster connections.
 type clusterLoad struct {
 	*load.Load
 	producers []load.Producer
-	clients   []*client.Client // used only by the producers
+	clients   []*client.Client // connections used only for producing
 }
 
-// producer adapts client.Producer to load.Producer. Results are reported through OnAck.
-type producer struct{ *client.Producer }
+// producerAdapter adapts client.Producer to load.Producer. Results are reported through OnAck.
+type producerAdapter struct{ *client.Producer }
 
 // Append implements load.Producer. It discards the ticket, because OnAck reports the result.
-func (p producer) Append(ctx context.Context, partition int, _ uint64, value []byte) error {
+func (p producerAdapter) Append(ctx context.Context, partition int, _ uint64, value []byte) error {
 	_, err := p.Producer.Append(ctx, partition, client.Record{Value: value})
 	return err
 }
 
 func newLoad(ctx context.Context, o *options, partitions int, p *load.Payload) (*clusterLoad, error) {
-	l := &clusterLoad{Load: load.New(load.Config{Partitions: partitions, Clients: o.clients, Window: o.window, Records: o.records, Rate: o.rate,
+	l := &clusterLoad{Load: load.New(load.Config{Partitions: partitions, Clients: o.clients, Window: o.windowRecords, Records: o.recordLimit, Rate: o.recordsPerSecond,
 		BatchBytes: o.batchBytes, Linger: o.linger}, p)}
 	for id, g := range l.Clients() {
 		if id%producersPerClient == 0 {
-			c, err := o.open()
+			c, err := o.openClient()
 			if err != nil {
 				return nil, errors.Join(err, l.close())
 			}
@@ -50,12 +50,12 @@ func newLoad(ctx context.Context, o *options, partitions int, p *load.Payload) (
 		if err != nil {
 			return nil, errors.Join(err, l.close())
 		}
-		l.producers = append(l.producers, producer{one})
+		l.producers = append(l.producers, producerAdapter{one})
 		if o.compression != client.NoCompression && !one.Compresses() {
 			return nil, errors.Join(errors.New("cannot use --compress: the cluster rejects compressed batches until its upgrade is finalized; run mrctl cluster finalize"), l.close())
 		}
-		if limit := one.RecordBytesMax(); o.size > limit {
-			return nil, errors.Join(fmt.Errorf("--size %d exceeds the cluster's maximum record size of %d bytes", o.size, limit), l.close())
+		if limit := one.RecordBytesMax(); o.valueBytes > limit {
+			return nil, errors.Join(fmt.Errorf("--size %d exceeds the cluster's maximum record size of %d bytes", o.valueBytes, limit), l.close())
 		}
 	}
 	return l, nil
@@ -77,12 +77,12 @@ func (l *clusterLoad) close() error {
 }
 
 // run runs the load and returns its result and the CPU time that this process used.
-func (l *clusterLoad) run(ctx context.Context, j *job) (res *load.Result, cpu time.Duration, err error) {
+func (l *clusterLoad) run(ctx context.Context, j *benchJob) (res *load.Result, cpu time.Duration, err error) {
 	before, err := cpuTime()
 	if err != nil {
 		return nil, 0, err
 	}
-	res = l.Run(ctx, l.producers, j.duration, j.input(), j.stderr)
+	res = l.Run(ctx, l.producers, j.duration, j.stopInput(), j.stderr)
 	after, err := cpuTime()
 	return res, after - before, err
 }

@@ -16,11 +16,11 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 )
 
-// version is set at link time with -ldflags "-X main.version=v1.2.3". release is the version that
-// the program reports.
+// version is set at link time with -ldflags "-X main.version=v1.2.3". releaseVersion is the version
+// that the program prints.
 var (
-	version string
-	release = buildinfo.Version(version, "devel")
+	version        string
+	releaseVersion = buildinfo.Version(version, "devel")
 )
 
 // gcPercent trades memory for CPU time, because on a small machine the benchmark shares CPUs with
@@ -38,19 +38,20 @@ func main() {
 
 // run executes a command line and returns the exit code. Tests call it instead of main.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	root := newRoot()
+	root := newRootCommand()
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	root.InitDefaultCompletionCmd() // after SetOut, because the command captures stdout
+	// Must follow SetOut, because cobra's completion command keeps the writer.
+	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {
-		if !cmd.Runnable() { // a command group, such as "completion"
+		if !cmd.Runnable() { // a parent command that only has subcommands, such as "completion"
 			cmd.Args, cmd.RunE = root.Args, root.RunE
 		}
 	}
 	err := root.ExecuteContext(ctx)
 	if err == nil {
-		return exitDone
+		return exitOK
 	}
 	fmt.Fprintf(stderr, "mrbench: %v\n", err)
 	code := exitCode(err)
@@ -60,7 +61,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	return code
 }
 
-func newRoot() *cobra.Command {
+func newRootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "mrbench",
 		Short:         "Benchmark a multiraftd cluster and verify the stored records",
@@ -77,43 +78,43 @@ func newRoot() *cobra.Command {
 			return asUsageError(fmt.Errorf("%s needs a command", cmd.CommandPath()))
 		},
 		Args:    cobra.ArbitraryArgs,
-		Version: release,
+		Version: releaseVersion,
 		Example: "  mrbench append --topic bench --create --partitions 12 --verify\n  mrbench read --topic bench",
 	}
 	root.SetVersionTemplate("mrbench {{.Version}} (" + runtime.Version() + ")\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return asUsageError(cliutil.Flag(cmd, err)) })
 	root.AddCommand(
-		newCommand("append", "Produce records from many clients, and measure throughput and latency",
+		newBenchCommand("append", "Produce records from many clients, and measure throughput and latency",
 			"--topic bench --create --partitions 12 --size 1024 --duration 30s --verify", true, runAppend),
-		newCommand("read", "Consume all partitions of a topic as fast as possible, and measure throughput",
+		newBenchCommand("read", "Consume all partitions of a topic as fast as possible, and measure throughput",
 			"--topic bench --clients 4", false, runRead),
-		newCommand("mixed", "Produce and consume records at the same time, and measure the throughput of both",
+		newBenchCommand("mixed", "Produce and consume records at the same time, and measure the throughput of both",
 			"--topic bench --create --partitions 12 --rate 10000 --duration 30s", true, runMixed),
-		&cobra.Command{Use: "version", Short: "Print the version", Example: "  mrbench version", Args: noArgs, RunE: func(cmd *cobra.Command, _ []string) error {
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "mrbench %s (%s)\n", release, runtime.Version())
+		&cobra.Command{Use: "version", Short: "Print the version", Example: "  mrbench version", Args: rejectArgs, RunE: func(cmd *cobra.Command, _ []string) error {
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "mrbench %s (%s)\n", releaseVersion, runtime.Version())
 			return err
 		}})
 	return root
 }
 
-func newCommand(name, short, exampleFlags string, appends bool, f func(context.Context, *job) error) *cobra.Command {
+func newBenchCommand(name, short, exampleFlags string, appends bool, f func(context.Context, *benchJob) error) *cobra.Command {
 	o := &options{}
 	cmd := &cobra.Command{
 		Use:     name + " --topic T",
 		Short:   short,
 		Example: "  mrbench " + name + " " + exampleFlags,
-		Args:    noArgs,
+		Args:    rejectArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.validate(appends); err != nil {
 				return err
 			}
-			return runJob(cmd.Context(), &job{options: o, name: name, stdin: cmd.InOrStdin(), stdout: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr()}, f)
+			return runJob(cmd.Context(), &benchJob{options: o, commandName: name, stdin: cmd.InOrStdin(), stdout: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr()}, f)
 		},
 	}
-	o.bind(cmd.Flags())
+	o.bindFlags(cmd.Flags())
 	return cmd
 }
 
-func noArgs(cmd *cobra.Command, args []string) error {
+func rejectArgs(cmd *cobra.Command, args []string) error {
 	return asUsageError(cliutil.Args(cobra.NoArgs)(cmd, args))
 }

@@ -28,8 +28,8 @@ func startCluster(t *testing.T) *clienttest.Cluster {
 	return cluster
 }
 
-// bench runs mrbench against a cluster.
-func bench(t *testing.T, cluster *clienttest.Cluster, line string) (code int, stdout, stderr string) {
+// runBench runs mrbench against a cluster.
+func runBench(t *testing.T, cluster *clienttest.Cluster, line string) (code int, stdout, stderr string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -39,9 +39,9 @@ func bench(t *testing.T, cluster *clienttest.Cluster, line string) (code int, st
 	return code, out.String(), errs.String()
 }
 
-func benchJSON(t *testing.T, cluster *clienttest.Cluster, line string, want int) *report {
+func runBenchJSON(t *testing.T, cluster *clienttest.Cluster, line string, want int) *report {
 	t.Helper()
-	code, out, errs := bench(t, cluster, line+" -o json")
+	code, out, errs := runBench(t, cluster, line+" -o json")
 	if code != want {
 		t.Fatalf("%s: exit %d, want %d\n%s%s", line, code, want, out, errs)
 	}
@@ -52,7 +52,7 @@ func benchJSON(t *testing.T, cluster *clienttest.Cluster, line string, want int)
 	return r
 }
 
-func countStored(t *testing.T, cluster *clienttest.Cluster, topic string, partitions int) (n, used int) {
+func countStoredRecords(t *testing.T, cluster *clienttest.Cluster, topic string, partitions int) (n, used int) {
 	t.Helper()
 	for p := range partitions {
 		records, err := cluster.Records(topic, p)
@@ -69,12 +69,12 @@ func TestAppendReportMatchesStoredRecords(t *testing.T) {
 	for _, mode := range []string{"stream", "unary"} {
 		t.Run(mode, func(t *testing.T) {
 			cluster := startCluster(t)
-			r := benchJSON(t, cluster, "append --topic t --create --partitions 6 --records 10007 --size 16 --clients 3 --window 300 --verify --mode "+mode, exitDone)
+			r := runBenchJSON(t, cluster, "append --topic t --create --partitions 6 --records 10007 --size 16 --clients 3 --window 300 --verify --mode "+mode, exitOK)
 			a := r.Append
 			if a == nil || a.Records != 10007 || a.Errors != 0 || a.RecordsPerS <= 0 || a.Batches == 0 || a.LatencyMillis.Max <= 0 {
 				t.Fatalf("append %+v", a)
 			}
-			if n, used := countStored(t, cluster, "t", 6); n != 10007 || used != 6 {
+			if n, used := countStoredRecords(t, cluster, "t", 6); n != 10007 || used != 6 {
 				t.Errorf("%d records in %d partitions", n, used)
 			}
 			if r.Verify == nil || r.Verify.Acknowledged != 10007 || r.Verify.failed() || r.Read.Records != 10007 || r.CPU == nil {
@@ -89,7 +89,7 @@ func TestAppendReportMatchesStoredRecords(t *testing.T) {
 
 func TestAppendVerifiesDespiteFaults(t *testing.T) {
 	cluster := startCluster(t)
-	benchJSON(t, cluster, "append --topic t --create --partitions 2 --records 100", exitDone)
+	runBenchJSON(t, cluster, "append --topic t --create --partitions 2 --records 100", exitOK)
 	calls := 0
 	cluster.SetFault(func(clienttest.Call) clienttest.Fault {
 		calls++
@@ -99,7 +99,7 @@ func TestAppendVerifiesDespiteFaults(t *testing.T) {
 		}
 		return kinds[calls/5%len(kinds)]
 	})
-	r := benchJSON(t, cluster, "append --topic t --create --partitions 2 --records 3000 --size 64 --clients 2 --window 128 --verify", exitDone)
+	r := runBenchJSON(t, cluster, "append --topic t --create --partitions 2 --records 3000 --size 64 --clients 2 --window 128 --verify", exitOK)
 	if r.Append.Records != 3000 || r.Verify.Acknowledged != 3000 || r.Verify.Foreign != 0 || r.Read.Records != 3000 || calls < 10 {
 		t.Errorf("append %+v, verify %+v, %d calls", r.Append, r.Verify, calls)
 	}
@@ -115,56 +115,56 @@ func TestAppendFailurePrintsPartialReport(t *testing.T) {
 		}
 		return clienttest.None
 	})
-	r := benchJSON(t, cluster, "append --topic t --records 100000 --clients 1 --window 64 --verify", exitFailed)
+	r := runBenchJSON(t, cluster, "append --topic t --records 100000 --clients 1 --window 64 --verify", exitFailed)
 	if r.Append.Errors == 0 || r.Append.Records == 0 || r.Append.Records >= 100000 || r.Verify.failed() || r.Verify.Acknowledged != r.Append.Records {
 		t.Errorf("append %+v, verify %+v", r.Append, r.Verify)
 	}
 }
 
 func TestVerifyFailsOnLostRecords(t *testing.T) {
-	j := &job{}
-	err := j.verifyAppended(newChecker(load.NewPayload(3, 16), 1, 1), []load.Outcome{{Client: 0, Appended: 10}})
-	if exitCode(err) != exitFailed || !errors.Is(err, errVerify) || j.report.Verify.Missing != 10 {
+	j := &benchJob{}
+	err := j.verifyAppended(newRecordChecker(load.NewPayload(3, 16), 1, 1), []load.Outcome{{Client: 0, Appended: 10}})
+	if exitCode(err) != exitFailed || !errors.Is(err, errVerifyFailed) || j.report.Verify.Missing != 10 {
 		t.Errorf("%v, %+v", err, j.report.Verify)
 	}
 }
 
 func TestReadHonorsRecordLimit(t *testing.T) {
 	cluster := startCluster(t)
-	benchJSON(t, cluster, "append --topic t --create --partitions 5 --records 4000 --size 100", exitDone)
-	r := benchJSON(t, cluster, "read --topic t --clients 2 --verify", exitDone)
+	runBenchJSON(t, cluster, "append --topic t --create --partitions 5 --records 4000 --size 100", exitOK)
+	r := runBenchJSON(t, cluster, "read --topic t --clients 2 --verify", exitOK)
 	if r.Read.Records != 4000 || r.Verify.Acknowledged != 4000 || r.Read.MBPerS <= 0 || r.Append != nil || r.CPU == nil {
 		t.Errorf("read %+v, verify %+v", r.Read, r.Verify)
 	}
 	for _, clients := range []string{"1", "5"} {
-		r := benchJSON(t, cluster, "read --topic t --records 10 --verify --clients "+clients, exitDone)
+		r := runBenchJSON(t, cluster, "read --topic t --records 10 --verify --clients "+clients, exitOK)
 		if r.Read.Records != 10 || r.Verify == nil || r.Verify.Acknowledged != 10 {
 			t.Errorf("%s clients read %+v, verify %+v", clients, r.Read, r.Verify)
 		}
 	}
-	if r := benchJSON(t, cluster, "read --topic t --records 4001 --verify", exitDone); r.Read.Records != 4000 || r.Verify.Acknowledged != 4000 {
+	if r := runBenchJSON(t, cluster, "read --topic t --records 4001 --verify", exitOK); r.Read.Records != 4000 || r.Verify.Acknowledged != 4000 {
 		t.Errorf("read %+v, verify %+v", r.Read, r.Verify)
 	}
-	if r := benchJSON(t, cluster, "read --topic t --duration 1ns", exitDone); r.Read == nil {
+	if r := runBenchJSON(t, cluster, "read --topic t --duration 1ns", exitOK); r.Read == nil {
 		t.Error("no figures")
 	}
 }
 
 func TestMixedConsumesAppendedRecords(t *testing.T) {
 	cluster := startCluster(t)
-	benchJSON(t, cluster, "append --topic t --create --partitions 3 --records 500", exitDone)
-	r := benchJSON(t, cluster, "mixed --topic t --records 5000 --size 20 --clients 2 --window 200 --verify", exitDone)
+	runBenchJSON(t, cluster, "append --topic t --create --partitions 3 --records 500", exitOK)
+	r := runBenchJSON(t, cluster, "mixed --topic t --records 5000 --size 20 --clients 2 --window 200 --verify", exitOK)
 	if r.Append.Records != 5000 || r.Read.Records != 5000 || r.Verify.Acknowledged != 5000 {
 		t.Errorf("append %+v, read %+v, verify %+v", r.Append, r.Read, r.Verify)
 	}
-	if r := benchJSON(t, cluster, "mixed --topic t --records 1 --clients 1", exitDone); r.Read.Records != 1 || r.Verify != nil {
+	if r := runBenchJSON(t, cluster, "mixed --topic t --records 1 --clients 1", exitOK); r.Read.Records != 1 || r.Verify != nil {
 		t.Errorf("read %+v, verify %+v", r.Read, r.Verify)
 	}
 }
 
 func TestAppendEndsAfterDuration(t *testing.T) {
 	cluster := startCluster(t)
-	r := benchJSON(t, cluster, "append --topic t --create --partitions 1 --duration 30ms --rate 2000 --clients 2 --window 16 --verify", exitDone)
+	r := runBenchJSON(t, cluster, "append --topic t --create --partitions 1 --duration 30ms --rate 2000 --clients 2 --window 16 --verify", exitOK)
 	if r.Append.Records == 0 || r.Append.BehindMillis == nil || r.Verify.Acknowledged != r.Append.Records {
 		t.Errorf("append %+v, verify %+v", r.Append, r.Verify)
 	}
@@ -190,10 +190,10 @@ func TestSignalPrintsPartialReport(t *testing.T) {
 	}
 }
 
-func TestTextReportContents(t *testing.T) {
+func TestTextReportHasAllSections(t *testing.T) {
 	cluster := startCluster(t)
-	code, out, errs := bench(t, cluster, "mixed --topic t --create --partitions 2 --records 64 --size 16 --clients 2 --window 8 --rate 100000 --verify")
-	if code != exitDone {
+	code, out, errs := runBench(t, cluster, "mixed --topic t --create --partitions 2 --records 64 --size 16 --clients 2 --window 8 --rate 100000 --verify")
+	if code != exitOK {
 		t.Fatalf("exit %d: %s%s", code, out, errs)
 	}
 	for _, want := range []string{"durable=majority-fsync", "clients=2", "window=8", "record=16B", "batch=262144B", "rate=100000/s", "records/s", "MB/s",
@@ -210,12 +210,12 @@ func TestBadCommandLinesAreUsageErrors(t *testing.T) {
 		"append --topic t --verify --size 15", "append --topic t --window 3 --clients 4", "append --topic t --clients 0", "append --topic t --mode both",
 		"append --topic t -o yaml", "append --topic t --duration -1s", "append --topic t --timeout 0s", "append --topic t --size -1",
 		"append --topic t --batch-bytes 0", "read --topic t --create --partitions 1", "append --topic t --records x"} {
-		if code, out, errs := bench(t, cluster, line); code != exitUsage {
+		if code, out, errs := runBench(t, cluster, line); code != exitUsage {
 			t.Errorf("%q: exit %d\n%s%s", line, code, out, errs)
 		}
 	}
-	// Bench appends a valid --addr, which overrides this one.
-	if code, _, errs := bench(t, cluster, "append --topic t --addr nowhere"); code != exitFailed {
+	// runBench appends a valid --addr that overrides "nowhere", so only the unknown topic fails.
+	if code, _, errs := runBench(t, cluster, "append --topic t --addr nowhere"); code != exitFailed {
 		t.Errorf("unknown topic: exit %d: %s", code, errs)
 	}
 	var out, errs bytes.Buffer
@@ -224,7 +224,7 @@ func TestBadCommandLinesAreUsageErrors(t *testing.T) {
 	}
 }
 
-func TestSetupErrorsPrecedeLoad(t *testing.T) {
+func TestSetupErrorsFailBeforeProducing(t *testing.T) {
 	cluster := startCluster(t)
 	cluster.CreateTopic("t", 3)
 	cluster.SetRecordBytesMax(1000)
@@ -235,7 +235,7 @@ func TestSetupErrorsPrecedeLoad(t *testing.T) {
 		"append --topic v --create --partitions 1 --replicas 4": "NOT_ENOUGH_NODES",
 		"read --topic u":                                        "UNKNOWN_TOPIC",
 	} {
-		if code, out, errs := bench(t, cluster, line); code != exitFailed || out != "" || !strings.Contains(errs, want) {
+		if code, out, errs := runBench(t, cluster, line); code != exitFailed || out != "" || !strings.Contains(errs, want) {
 			t.Errorf("%s: exit %d\n%s%s", line, code, out, errs)
 		}
 	}
@@ -258,9 +258,9 @@ func TestCompletionRequiresKnownShell(t *testing.T) {
 	for _, tt := range []struct {
 		args []string
 		code int
-	}{{[]string{"completion"}, exitUsage}, {[]string{"completion", "tcsh"}, exitUsage}, {[]string{"completion", "bash"}, exitDone}} {
+	}{{[]string{"completion"}, exitUsage}, {[]string{"completion", "tcsh"}, exitUsage}, {[]string{"completion", "bash"}, exitOK}} {
 		var out, errs bytes.Buffer
-		if code := run(t.Context(), tt.args, &out, &errs); code != tt.code || (out.Len() > 0) != (code == exitDone) || (errs.Len() > 0) != (code != exitDone) {
+		if code := run(t.Context(), tt.args, &out, &errs); code != tt.code || (out.Len() > 0) != (code == exitOK) || (errs.Len() > 0) != (code != exitOK) {
 			t.Errorf("%v: exit %d\n%s%s", tt.args, code, out.String(), errs.String())
 		}
 	}
@@ -268,7 +268,7 @@ func TestCompletionRequiresKnownShell(t *testing.T) {
 
 func TestVersionIsPrinted(t *testing.T) {
 	var out, errs bytes.Buffer
-	if code := run(t.Context(), []string{"version"}, &out, &errs); code != exitDone || !strings.HasPrefix(out.String(), fmt.Sprintf("mrbench %s ", release)) {
+	if code := run(t.Context(), []string{"version"}, &out, &errs); code != exitOK || !strings.HasPrefix(out.String(), fmt.Sprintf("mrbench %s ", releaseVersion)) {
 		t.Errorf("exit %d: %s%s", code, out.String(), errs.String())
 	}
 }

@@ -19,12 +19,12 @@ import (
 )
 
 const (
-	addrDefault     = "127.0.0.1:7071,127.0.0.1:7072,127.0.0.1:7073"
-	addrEnv         = "MULTIRAFT_ADDR"
-	tlsEnvPrefix    = "MULTIRAFT_TLS_" // prefix for CA, CERT, KEY and SERVER_NAME
-	durationDefault = 10 * time.Second // when neither --records nor --duration is given
-	sizeMax         = 64 << 20
-	windowMax       = 1 << 24
+	addrDefault      = "127.0.0.1:7071,127.0.0.1:7072,127.0.0.1:7073"
+	addrEnv          = "MULTIRAFT_ADDR"
+	tlsEnvPrefix     = "MULTIRAFT_TLS_" // followed by CA, CERT, KEY or SERVER_NAME
+	durationDefault  = 10 * time.Second // when neither --records nor --duration is given
+	valueBytesMax    = 64 << 20
+	windowRecordsMax = 1 << 24
 	// unreachableTimeout is how long the client keeps trying when no node responds.
 	unreachableTimeout = 2 * time.Second
 )
@@ -32,29 +32,29 @@ const (
 // options holds the flags. Every command accepts every flag, so that a command line can be reused
 // by changing only the command. The read command ignores the flags for producing.
 type options struct {
-	addrs, tlsServerName string
-	tls                  tlsfiles.Paths
-	login                cliutil.Login
-	topic                string
-	create               bool
-	partitions, replicas uint32
-	records              uint64
-	duration             time.Duration
-	untilEOF             bool
-	size                 int
-	clients, window      int
-	mode                 string
-	rate                 float64
-	verify               bool
-	batchBytes           int
-	text                 bool
-	compress             string
-	compression          client.Compression
-	linger, timeout      time.Duration
-	output               string
+	addrs, tlsServerName   string
+	tls                    tlsfiles.Paths
+	login                  cliutil.Login
+	topic                  string
+	createTopic            bool
+	partitions, replicas   uint32
+	recordLimit            uint64
+	duration               time.Duration
+	untilEOF               bool
+	valueBytes             int
+	clients, windowRecords int
+	sendMode               string
+	recordsPerSecond       float64
+	verify                 bool
+	batchBytes             int
+	textValues             bool
+	codecName              string
+	compression            client.Compression
+	linger, timeout        time.Duration
+	outputFormat           string
 }
 
-func (o *options) bind(f *pflag.FlagSet) {
+func (o *options) bindFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.addrs, "addr", cmp.Or(os.Getenv(addrEnv), addrDefault), "comma-separated client (gRPC) addresses of one or more nodes (environment "+addrEnv+")")
 	f.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnvPrefix+"CA"), cliutil.NodesFile("ca.crt")), "PEM `file` with the CA that signed the node certificates; enables TLS (environment "+tlsEnvPrefix+"CA)")
 	f.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnvPrefix+"CERT"), cliutil.NodesFile("node.crt")), "PEM `file` with the client certificate for mutual TLS (environment "+tlsEnvPrefix+"CERT)")
@@ -62,24 +62,24 @@ func (o *options) bind(f *pflag.FlagSet) {
 	f.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnvPrefix+"SERVER_NAME"), "host `name` that the nodes' certificates must match, instead of the host in --addr. Enables TLS; without --tls-ca, the system CAs are used (environment "+tlsEnvPrefix+"SERVER_NAME)")
 	o.login.Bind(f)
 	f.StringVar(&o.topic, "topic", "", "topic name (required)")
-	f.BoolVar(&o.create, "create", false, "create the topic if it does not exist (append and mixed commands only)")
+	f.BoolVar(&o.createTopic, "create", false, "create the topic if it does not exist (append and mixed commands only)")
 	f.Uint32Var(&o.partitions, "partitions", 0, "number of partitions for --create; an existing topic must have exactly this many (0 accepts any count)")
 	f.Uint32Var(&o.replicas, "replicas", 3, "replication factor for --create")
-	f.Uint64Var(&o.records, "records", 0, "stop after this many records, across all clients")
+	f.Uint64Var(&o.recordLimit, "records", 0, "stop after this many records, across all clients")
 	cliutil.DurationVar(f, &o.duration, "duration", 0, "how long to run the benchmark (default for the append and mixed commands: 10s, unless --records or --until-eof is set)")
 	f.BoolVar(&o.untilEOF, "until-eof", false, "stop when standard input is closed (append and mixed commands only)")
-	f.IntVar(&o.size, "size", 128, "size of each record value in bytes")
+	f.IntVar(&o.valueBytes, "size", 128, "size of each record value in bytes")
 	f.IntVar(&o.clients, "clients", 16, "number of producers; for the read command, the number of partitions read concurrently")
-	f.IntVar(&o.window, "window", 16384, "maximum number of unacknowledged records, across all clients")
-	f.StringVar(&o.mode, "mode", "stream", "how producers send batches: stream (a streaming RPC) or unary (one RPC per batch)")
-	f.Float64Var(&o.rate, "rate", 0, "target records per second, across all clients; 0 means unlimited")
+	f.IntVar(&o.windowRecords, "window", 16384, "maximum number of unacknowledged records, across all clients")
+	f.StringVar(&o.sendMode, "mode", "stream", "how producers send batches: stream (a streaming RPC) or unary (one RPC per batch)")
+	f.Float64Var(&o.recordsPerSecond, "rate", 0, "target records per second, across all clients; 0 means unlimited")
 	f.BoolVar(&o.verify, "verify", false, "read the records back, and exit with code 1 if any are missing, duplicated, modified or reordered")
 	f.IntVar(&o.batchBytes, "batch-bytes", 256<<10, "maximum batch size in bytes")
-	f.BoolVar(&o.text, "text", false, "fill record values with text that resembles application logs, instead of incompressible random bytes")
-	f.StringVar(&o.compress, "compress", "none", "batch compression: none, gzip, snappy, lz4 or zstd; any codec other than none also turns on --text")
+	f.BoolVar(&o.textValues, "text", false, "fill record values with text that resembles application logs, instead of incompressible random bytes")
+	f.StringVar(&o.codecName, "compress", "none", "batch compression: none, gzip, snappy, lz4 or zstd; any codec other than none also turns on --text")
 	cliutil.DurationVar(f, &o.linger, "linger", 2*time.Millisecond, "how long a producer waits for more records before it sends a batch")
 	cliutil.DurationVar(f, &o.timeout, "timeout", 30*time.Second, "fail if a request has not succeeded after this time")
-	f.StringVarP(&o.output, "output", "o", "text", "output format: text or json")
+	f.StringVarP(&o.outputFormat, "output", "o", "text", "output format: text or json")
 }
 
 // validate reports all invalid flags in one error. appends is true for commands that produce
@@ -92,40 +92,40 @@ func (o *options) validate(appends bool) error {
 		}
 	}
 	refuse(o.topic == "", "--topic is required")
-	refuse(o.output != "text" && o.output != "json", "-o must be text or json, not %q", o.output)
-	refuse(o.mode != "stream" && o.mode != "unary", "--mode must be stream or unary, not %q", o.mode)
+	refuse(o.outputFormat != "text" && o.outputFormat != "json", "-o must be text or json, not %q", o.outputFormat)
+	refuse(o.sendMode != "stream" && o.sendMode != "unary", "--mode must be stream or unary, not %q", o.sendMode)
 	refuse(o.clients < 1 || o.clients > load.ClientsMax, "--clients must be between 1 and %d, not %d", load.ClientsMax, o.clients)
-	refuse(o.duration < 0 || o.linger < 0 || o.rate < 0, "--duration, --linger and --rate cannot be negative")
+	refuse(o.duration < 0 || o.linger < 0 || o.recordsPerSecond < 0, "--duration, --linger and --rate cannot be negative")
 	refuse(o.timeout <= 0, "--timeout must be positive")
 	var err error
-	o.compression, err = recordbatch.ParseCodec(o.compress)
-	refuse(err != nil, "--compress must be gzip, snappy, lz4, zstd or none, not %q", o.compress)
-	o.text = o.text || o.compression != client.NoCompression
+	o.compression, err = recordbatch.ParseCodec(o.codecName)
+	refuse(err != nil, "--compress must be gzip, snappy, lz4, zstd or none, not %q", o.codecName)
+	o.textValues = o.textValues || o.compression != client.NoCompression
 	if appends {
-		refuse(o.create && (o.partitions == 0 || o.replicas == 0), "--create needs --partitions and --replicas to be at least 1")
-		refuse(o.size < 0 || o.size > sizeMax, "--size must be between 0 and %d bytes, not %d", sizeMax, o.size)
-		refuse(o.window < o.clients || o.window > windowMax, "--window must be between the number of clients (%d) and %d, not %d", o.clients, windowMax, o.window)
+		refuse(o.createTopic && (o.partitions == 0 || o.replicas == 0), "--create needs --partitions and --replicas to be at least 1")
+		refuse(o.valueBytes < 0 || o.valueBytes > valueBytesMax, "--size must be between 0 and %d bytes, not %d", valueBytesMax, o.valueBytes)
+		refuse(o.windowRecords < o.clients || o.windowRecords > windowRecordsMax, "--window must be between the number of clients (%d) and %d, not %d", o.clients, windowRecordsMax, o.windowRecords)
 		refuse(o.batchBytes < 1, "--batch-bytes must be positive")
-		refuse(o.verify && o.size < load.StampBytes, "--verify needs a --size of at least %d bytes", load.StampBytes)
-		if o.records == 0 && o.duration == 0 && !o.untilEOF {
+		refuse(o.verify && o.valueBytes < load.StampBytes, "--verify needs a --size of at least %d bytes", load.StampBytes)
+		if o.recordLimit == 0 && o.duration == 0 && !o.untilEOF {
 			o.duration = durationDefault
 		}
 	} else {
-		refuse(o.create, "--create cannot be used with the read command: a new topic has no records")
+		refuse(o.createTopic, "--create cannot be used with the read command: a new topic has no records")
 	}
 	return asUsageError(errors.Join(errs...))
 }
 
-// payload returns the generator of record values for a new run.
-func (o *options) payload() *load.Payload {
-	if o.text {
-		return load.NewText(rand.Uint32(), o.size)
+// newPayload returns the generator of record values for a new run.
+func (o *options) newPayload() *load.Payload {
+	if o.textValues {
+		return load.NewText(rand.Uint32(), o.valueBytes)
 	}
-	return load.NewPayload(rand.Uint32(), o.size)
+	return load.NewPayload(rand.Uint32(), o.valueBytes)
 }
 
-// open returns a new client with its own connections.
-func (o *options) open() (*client.Client, error) {
+// openClient returns a new client with its own connections.
+func (o *options) openClient() (*client.Client, error) {
 	var addrs []string
 	for a := range strings.SplitSeq(o.addrs, ",") {
 		addrs = append(addrs, strings.TrimSpace(a))
@@ -148,13 +148,13 @@ func (o *options) open() (*client.Client, error) {
 	return c, asUsageError(err)
 }
 
-// producerConfig sizes the producer's buffer so that only the window, never the buffer, blocks a
-// client.
+// producerConfig returns the configuration of one producer. Its buffer holds a full window of
+// records, so that only --window limits the records in flight.
 func (o *options) producerConfig(onAck func(client.Ack)) client.ProducerConfig {
 	linger := o.linger
 	if linger == 0 {
 		linger = -1 // in the client library, a negative value disables lingering
 	}
-	return client.ProducerConfig{BatchBytes: o.batchBytes, Linger: linger, DeliveryTimeout: o.timeout, Unary: o.mode == "unary", OnAck: onAck, Compression: o.compression,
-		BufferBytes: max(bufferBytesMin, o.window/o.clients*(o.size+recordSlackBytes))}
+	return client.ProducerConfig{BatchBytes: o.batchBytes, Linger: linger, DeliveryTimeout: o.timeout, Unary: o.sendMode == "unary", OnAck: onAck, Compression: o.compression,
+		BufferBytes: max(bufferBytesMin, o.windowRecords/o.clients*(o.valueBytes+recordOverheadBytes))}
 }

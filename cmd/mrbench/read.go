@@ -12,25 +12,26 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 )
 
-// responseBytes limits the size of one read response. It is large to maximize read throughput.
-const responseBytes = 4 << 20
+// readResponseBytesMax limits the size of one read response. It is large to maximize read
+// throughput.
+const readResponseBytesMax = 4 << 20
 
 // recordSink receives the records of each partition in order. It is called concurrently for
 // different partitions.
 type recordSink func(partition int, records []client.Record) error
 
 // readCounter is a recordSink that counts records and bytes, up to a limit, and forwards the
-// records to next.
+// records to nextSink.
 type readCounter struct {
 	records, bytes atomic.Uint64
-	limit          uint64     // maximum number of records; 0 means no limit
-	next           recordSink // may be nil
+	recordLimit    uint64     // maximum number of records; 0 means no limit
+	nextSink       recordSink // receives the records after counting; may be nil
 }
 
 func (t *readCounter) consume(partition int, records []client.Record) error {
 	n := t.records.Add(uint64(len(records)))
-	if t.limit > 0 && n > t.limit {
-		past := min(n-t.limit, uint64(len(records)))
+	if t.recordLimit > 0 && n > t.recordLimit {
+		past := min(n-t.recordLimit, uint64(len(records)))
 		records = records[:uint64(len(records))-past]
 		t.records.Add(-past)
 	}
@@ -39,13 +40,13 @@ func (t *readCounter) consume(partition int, records []client.Record) error {
 		bytes += len(records[i].Value)
 	}
 	t.bytes.Add(uint64(bytes))
-	if t.next != nil {
-		if err := t.next(partition, records); err != nil {
+	if t.nextSink != nil {
+		if err := t.nextSink(partition, records); err != nil {
 			return err
 		}
 	}
-	if t.limit > 0 && n >= t.limit {
-		return errDone
+	if t.recordLimit > 0 && n >= t.recordLimit {
+		return errReadEnough
 	}
 	return nil
 }
@@ -74,7 +75,7 @@ func readRange(ctx context.Context, c *client.Client, o *options, partition int,
 		return nil
 	}
 	r, err := c.NewReader(ctx, o.topic, client.ReadConfig{Partition: uint32(partition), From: client.Offset(b.from), To: client.Offset(b.to),
-		ResponseBytes: responseBytes, RetryTimeout: o.timeout})
+		ResponseBytes: readResponseBytesMax, RetryTimeout: o.timeout})
 	if err != nil {
 		return err
 	}
@@ -114,23 +115,23 @@ func nextRecords(ctx context.Context, r *client.Reader, buf []client.Record) ([]
 type tailReaders struct {
 	wg              sync.WaitGroup
 	ctx             context.Context // canceled when the first reader fails
-	fail            context.CancelCauseFunc
+	cancel          context.CancelCauseFunc
 	endsKnown       context.Context // canceled when the end offsets are set
 	signalEndsKnown context.CancelFunc
 	endOffsets      []atomic.Int64
-	lastRecordAt    atomic.Int64 // arrival time of the last record, in nanoseconds after since
-	since           time.Time
+	lastRecordAt    atomic.Int64 // arrival time of the last record, in nanoseconds after startedAt
+	startedAt       time.Time
 }
 
 func startTailReaders(ctx context.Context, c *client.Client, o *options, ranges []offsetRange, to recordSink) *tailReaders {
-	f := &tailReaders{endOffsets: make([]atomic.Int64, len(ranges)), since: time.Now()}
-	f.ctx, f.fail = context.WithCancelCause(ctx)
+	f := &tailReaders{endOffsets: make([]atomic.Int64, len(ranges)), startedAt: time.Now()}
+	f.ctx, f.cancel = context.WithCancelCause(ctx)
 	f.endsKnown, f.signalEndsKnown = context.WithCancel(f.ctx)
 	for p, b := range ranges {
 		f.endOffsets[p].Store(math.MaxInt64)
 		f.wg.Go(func() {
 			if err := f.readPartition(c, o, p, b.to, to); err != nil {
-				f.fail(err)
+				f.cancel(err)
 			}
 		})
 	}
@@ -139,7 +140,7 @@ func startTailReaders(ctx context.Context, c *client.Client, o *options, ranges 
 
 func (f *tailReaders) readPartition(c *client.Client, o *options, partition int, from int64, to recordSink) error {
 	r, err := c.NewReader(f.ctx, o.topic, client.ReadConfig{Partition: uint32(partition), From: client.Offset(from), Follow: true,
-		ResponseBytes: responseBytes, RetryTimeout: o.timeout})
+		ResponseBytes: readResponseBytesMax, RetryTimeout: o.timeout})
 	if err != nil {
 		return err
 	}
@@ -147,11 +148,12 @@ func (f *tailReaders) readPartition(c *client.Client, o *options, partition int,
 	for ctx := f.endsKnown; err == nil && from < f.endOffsets[partition].Load(); {
 		buf, err = nextRecords(ctx, r, buf[:0])
 		if err != nil && ctx == f.endsKnown && f.ctx.Err() == nil && f.endsKnown.Err() != nil {
-			ctx, err = f.ctx, nil // the end offset is now set, so recheck it and keep reading
+			// The read was interrupted because the end offset is now known; keep reading.
+			ctx, err = f.ctx, nil
 		}
 		if err == nil && len(buf) > 0 {
 			from = buf[len(buf)-1].Offset + 1
-			f.lastRecordAt.Store(int64(time.Since(f.since)))
+			f.lastRecordAt.Store(int64(time.Since(f.startedAt)))
 			err = to(partition, buf)
 		}
 	}
@@ -166,12 +168,12 @@ func (f *tailReaders) finish(ranges []offsetRange, loadEnd time.Time) (time.Dura
 	}
 	f.signalEndsKnown()
 	f.wg.Wait()
-	return max(time.Duration(f.lastRecordAt.Load())-loadEnd.Sub(f.since), 0), context.Cause(f.ctx)
+	return max(time.Duration(f.lastRecordAt.Load())-loadEnd.Sub(f.startedAt), 0), context.Cause(f.ctx)
 }
 
 // abort stops the readers immediately and waits for them.
 func (f *tailReaders) abort(cause error) {
-	f.fail(cause)
+	f.cancel(cause)
 	f.signalEndsKnown()
 	f.wg.Wait()
 }

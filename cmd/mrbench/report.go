@@ -54,36 +54,36 @@ type cpuUsage struct {
 	Cores           float64 `json:"cores"`
 }
 
-func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
+func toMillis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// ratio returns a/b, or 0 if b is 0.
-func ratio(a, b float64) float64 {
+// divideOrZero returns a/b, or 0 if b is 0.
+func divideOrZero(a, b float64) float64 {
 	if b == 0 {
 		return 0
 	}
 	return a / b
 }
 
-func newReport(j *job) report {
+func newReport(j *benchJob) report {
 	d := loadParams{Durable: "majority-fsync", Partitions: j.topic.partitions, Replicas: j.topic.replicas, Clients: j.clients}
-	if j.name != "read" {
-		d.RecordBytes, d.BatchBytes, d.LingerMillis = j.size, j.batchBytes, millis(j.linger)
-		d.Text, d.Compression = j.text, j.compression.String()
-		d.Window, d.Mode, d.Rate = j.window/j.clients*j.clients, j.mode, j.rate
+	if j.commandName != "read" {
+		d.RecordBytes, d.BatchBytes, d.LingerMillis = j.valueBytes, j.batchBytes, toMillis(j.linger)
+		d.Text, d.Compression = j.textValues, j.compression.String()
+		d.Window, d.Mode, d.Rate = j.windowRecords/j.clients*j.clients, j.sendMode, j.recordsPerSecond
 	}
-	return report{Command: j.name, Topic: j.options.topic, Load: d}
+	return report{Command: j.commandName, Topic: j.options.topic, Load: d}
 }
 
 // empty reports whether nothing was measured.
 func (r *report) empty() bool { return r.Append == nil && r.Read == nil }
 
-func (r *report) setLoadResult(j *job, res *load.Result, cpu time.Duration) {
+func (r *report) setLoadResult(j *benchJob, res *load.Result, cpu time.Duration) {
 	if res == nil {
 		return
 	}
-	r.Append = res.Figures(j.size)
-	if j.rate > 0 {
-		behind := millis(res.Behind)
+	r.Append = res.Figures(j.valueBytes)
+	if j.recordsPerSecond > 0 {
+		behind := toMillis(res.Behind)
 		r.Append.BehindMillis = &behind
 	}
 	r.Stops = res.Stops
@@ -91,12 +91,12 @@ func (r *report) setLoadResult(j *job, res *load.Result, cpu time.Duration) {
 }
 
 func (r *report) setCPUUsage(used time.Duration, records uint64, elapsed time.Duration) {
-	r.CPU = &cpuUsage{Seconds: used.Seconds(), MicrosPerRecord: ratio(float64(used)/1e3, float64(records)), Cores: ratio(float64(used), float64(elapsed))}
+	r.CPU = &cpuUsage{Seconds: used.Seconds(), MicrosPerRecord: divideOrZero(float64(used)/1e3, float64(records)), Cores: divideOrZero(float64(used), float64(elapsed))}
 }
 
 func (r *report) setReadStats(t *readCounter, elapsed time.Duration) {
 	n, seconds := t.records.Load(), elapsed.Seconds()
-	r.Read = &readStats{Records: n, Seconds: seconds, RecordsPerS: ratio(float64(n), seconds), MBPerS: ratio(float64(t.bytes.Load())/1e6, seconds)}
+	r.Read = &readStats{Records: n, Seconds: seconds, RecordsPerS: divideOrZero(float64(n), seconds), MBPerS: divideOrZero(float64(t.bytes.Load())/1e6, seconds)}
 }
 
 func (r *report) print(w io.Writer, format string) error {

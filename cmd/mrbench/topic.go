@@ -20,10 +20,10 @@ type topicInfo struct {
 	offsets              []offsetRange // stored offsets of each partition, from a linearizable read
 }
 
-// prepareTopic creates the topic if --create is set, and describes it. The offset ranges are
-// guaranteed to be set only if reads is true.
+// prepareTopic creates the topic if --create is set, and describes it. If the argument reads is
+// true, the result includes each partition's offset range.
 func prepareTopic(ctx context.Context, c *client.Client, o *options, reads bool, stderr io.Writer) (*topicInfo, error) {
-	if o.create {
+	if o.createTopic {
 		_, _, err := c.CreateTopic(ctx, o.topic, o.partitions, o.replicas)
 		switch {
 		case errors.Is(err, client.TopicExists):
@@ -43,8 +43,9 @@ func prepareTopic(ctx context.Context, c *client.Client, o *options, reads bool,
 	return t, err
 }
 
-// describeTopic describes the topic from one node's metadata if that node knows every leader. This
-// avoids querying the partitions, because waking thousands of quiesced groups is a load in itself.
+// describeTopic describes the topic from one node's metadata, and falls back to describeOffsets if
+// that node does not know every leader. Using the metadata avoids waking thousands of quiesced Raft
+// groups, which would disturb the benchmark.
 func describeTopic(ctx context.Context, c *client.Client, topic string) (*topicInfo, error) {
 	desc, err := c.Describe(ctx, topic, false)
 	// The node's metadata may not have the topic yet.

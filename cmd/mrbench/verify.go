@@ -13,11 +13,11 @@ type verifyResult struct {
 	Acknowledged uint64 `json:"acknowledged"`
 	Missing      uint64 `json:"missing"` // acknowledged but not stored
 	Doubled      uint64 `json:"doubled"` // stored more than once
-	Changed      uint64 `json:"changed"` // from this run, but modified
-	// Stored after a later record of the same client.
+	Changed      uint64 `json:"changed"` // written by this run, but modified
+	// Reordered counts records that are stored after a later record of the same client.
 	Reordered uint64 `json:"reordered"`
-	// Refused counts records that failed but were stored. That is legitimate if the outcome of the
-	// append was unknown.
+	// FailedButStored counts records whose append returned an error but that were stored. That is
+	// legitimate if the outcome of the append was unknown.
 	Refused uint64 `json:"refused_but_stored"`
 	Foreign uint64 `json:"foreign"` // written by other runs or programs
 	Example string `json:"example,omitempty"`
@@ -25,76 +25,76 @@ type verifyResult struct {
 
 func (v *verifyResult) failed() bool { return v.Missing+v.Doubled+v.Changed+v.Reordered > 0 }
 
-func (v *verifyResult) setExample(format string, args ...any) {
+func (v *verifyResult) setFirstProblem(format string, args ...any) {
 	if v.Example == "" {
 		v.Example = fmt.Sprintf(format, args...)
 	}
 }
 
-// checker verifies the records of a run. It keeps one bit per record to mark it as seen.
-type checker struct {
+// recordChecker verifies the records of a run. It keeps one bit per record to mark it as seen.
+type recordChecker struct {
 	payload *load.Payload
 
-	mu     sync.Mutex
-	result verifyResult
-	seen   [][]uint64 // for each client, a bitmap indexed by sequence number
-	last   [][]uint64 // for each partition and client, the highest sequence number seen, plus 1
+	mu           sync.Mutex
+	result       verifyResult
+	seenByClient [][]uint64 // for each client, a bitmap indexed by sequence number
+	nextSequence [][]uint64 // for each partition and client, the highest sequence number seen, plus 1
 }
 
-func newChecker(p *load.Payload, clients, partitions int) *checker {
-	c := &checker{payload: p, seen: make([][]uint64, clients), last: make([][]uint64, partitions)}
-	for i := range c.last {
-		c.last[i] = make([]uint64, clients)
+func newRecordChecker(p *load.Payload, clients, partitions int) *recordChecker {
+	c := &recordChecker{payload: p, seenByClient: make([][]uint64, clients), nextSequence: make([][]uint64, partitions)}
+	for i := range c.nextSequence {
+		c.nextSequence[i] = make([]uint64, clients)
 	}
 	return c
 }
 
 // consume is a recordSink that checks each record.
-func (c *checker) consume(partition int, records []client.Record) error {
+func (c *recordChecker) consume(partition int, records []client.Record) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range records {
-		c.check(partition, &records[i])
+		c.checkRecord(partition, &records[i])
 	}
 	return nil
 }
 
-func (c *checker) check(partition int, r *client.Record) {
+func (c *recordChecker) checkRecord(partition int, r *client.Record) {
 	id, seq, ours, intact := c.payload.Read(r.Value)
 	switch {
 	case !ours:
 		c.result.Foreign++
 		return
-	case !intact || id >= len(c.seen) || r.Key != nil:
+	case !intact || id >= len(c.seenByClient) || r.Key != nil:
 		c.result.Changed++
-		c.result.setExample("the record at offset %d of partition %d differs from what was sent", r.Offset, partition)
+		c.result.setFirstProblem("the record at offset %d of partition %d differs from what was sent", r.Offset, partition)
 		return
 	}
-	if last := &c.last[partition][id]; seq+1 < *last {
+	if last := &c.nextSequence[partition][id]; seq+1 < *last {
 		c.result.Reordered++
-		c.result.setExample("records of client %d are out of order: record %d is stored after the later record %d (partition %d, offset %d)", id, seq, *last-1, partition, r.Offset)
+		c.result.setFirstProblem("records of client %d are out of order: record %d is stored after the later record %d (partition %d, offset %d)", id, seq, *last-1, partition, r.Offset)
 	} else {
 		*last = seq + 1
 	}
 	word, bit := seq/64, uint64(1)<<(seq%64)
-	if n := uint64(len(c.seen[id])); word >= n {
-		c.seen[id] = append(c.seen[id], make([]uint64, word+1-n)...)
+	if n := uint64(len(c.seenByClient[id])); word >= n {
+		c.seenByClient[id] = append(c.seenByClient[id], make([]uint64, word+1-n)...)
 	}
-	if c.seen[id][word]&bit != 0 {
+	if c.seenByClient[id][word]&bit != 0 {
 		c.result.Doubled++
-		c.result.setExample("record %d of client %d is duplicated at offset %d of partition %d", seq, id, r.Offset, partition)
+		c.result.setFirstProblem("record %d of client %d is duplicated at offset %d of partition %d", seq, id, r.Offset, partition)
 	}
-	c.seen[id][word] |= bit
+	c.seenByClient[id][word] |= bit
 }
 
-// has reports whether record seq of client id has been seen.
-func (c *checker) has(id int, seq uint64) bool {
+// hasSeen reports whether record seq of client id has been seen.
+func (c *recordChecker) hasSeen(id int, seq uint64) bool {
 	word := seq / 64
-	return word < uint64(len(c.seen[id])) && c.seen[id][word]>>(seq%64)&1 != 0
+	return word < uint64(len(c.seenByClient[id])) && c.seenByClient[id][word]>>(seq%64)&1 != 0
 }
 
 // finish compares the records seen with the records that each client appended.
-func (c *checker) finish(outcomes []load.Outcome) *verifyResult {
+func (c *recordChecker) finish(outcomes []load.Outcome) *verifyResult {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, o := range outcomes {
@@ -104,14 +104,14 @@ func (c *checker) finish(outcomes []load.Outcome) *verifyResult {
 				refused[seq] = true
 			}
 		}
-		c.compare(o, refused)
+		c.compareWithOutcome(o, refused)
 	}
 	return &c.result
 }
 
-func (c *checker) compare(o load.Outcome, refused map[uint64]bool) {
+func (c *recordChecker) compareWithOutcome(o load.Outcome, refused map[uint64]bool) {
 	for seq := range o.Appended {
-		switch there := c.has(o.Client, seq); {
+		switch there := c.hasSeen(o.Client, seq); {
 		case refused[seq] && there:
 			c.result.Refused++
 		case refused[seq]:
@@ -120,13 +120,13 @@ func (c *checker) compare(o load.Outcome, refused map[uint64]bool) {
 		default:
 			c.result.Acknowledged++
 			c.result.Missing++
-			c.result.setExample("record %d of client %d is missing from the topic, although it was acknowledged", seq, o.Client)
+			c.result.setFirstProblem("record %d of client %d is missing from the topic, although it was acknowledged", seq, o.Client)
 		}
 	}
-	for seq := o.Appended; seq < 64*uint64(len(c.seen[o.Client])); seq++ {
-		if c.has(o.Client, seq) {
+	for seq := o.Appended; seq < 64*uint64(len(c.seenByClient[o.Client])); seq++ {
+		if c.hasSeen(o.Client, seq) {
 			c.result.Changed++
-			c.result.setExample("the topic contains record %d of client %d, but that client never sent it", seq, o.Client)
+			c.result.setFirstProblem("the topic contains record %d of client %d, but that client never sent it", seq, o.Client)
 		}
 	}
 }

@@ -20,7 +20,7 @@ func storedRecords(p *load.Payload, each uint64) (records []client.Record) {
 }
 
 func verifyRecords(p *load.Payload, records []client.Record, refused load.Spans) *verifyResult {
-	c := newChecker(p, 2, 1)
+	c := newRecordChecker(p, 2, 1)
 	if err := c.consume(0, records); err != nil {
 		panic(err)
 	}
@@ -34,7 +34,7 @@ func TestCheckerAcceptsCompleteRun(t *testing.T) {
 	}
 }
 
-func TestCheckerCountsEachAnomaly(t *testing.T) {
+func TestVerifyCountsEachKindOfError(t *testing.T) {
 	p := load.NewPayload(1, 40)
 	flip := func(at int) func([]client.Record) []client.Record {
 		return func(rs []client.Record) []client.Record {

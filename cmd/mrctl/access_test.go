@@ -51,11 +51,11 @@ func (g *authFixture) runAs(user, file, stdin string, args ...string) runResult 
 	return runResult{code, out.String(), err.String()}
 }
 
-func (g *authFixture) asRoot(args ...string) string {
+func (g *authFixture) runAsRoot(args ...string) string {
 	g.Helper()
 	r := g.runAs("root", g.rootPasswordFile, "", args...)
-	if r.code != cli.ExitOK {
-		g.Fatalf("mrctl %v exits with %d: %s", args, r.code, r.stderr)
+	if r.exitCode != cli.ExitOK {
+		g.Fatalf("mrctl %v exits with %d: %s", args, r.exitCode, r.stderr)
 	}
 	return r.stdout
 }
@@ -63,11 +63,12 @@ func (g *authFixture) asRoot(args ...string) string {
 func TestUserCreateGrantsOnlyGivenAccess(t *testing.T) {
 	t.Parallel()
 	g := startAuthFixture(t)
-	g.asRoot("topic", "create", "orders.eu", "--partitions", "1", "--replicas", "1")
-	billing := g.writeFile("billing", g.asRoot("user", "create", "billing", "--read", "orders.*", "--group", "billing.*", "--generate"))
+	g.runAsRoot("topic", "create", "orders.eu", "--partitions", "1", "--replicas", "1")
+	billing := g.writeFile("billing", g.runAsRoot("user", "create", "billing", "--read", "orders.*", "--group", "billing.*", "--generate"))
 	shipping := g.writeFile("shipping", "second")
-	// This command line has --password-file twice: once for root and once for the new user.
-	g.asRoot("user", "create", "shipping", "--write", "orders.eu", "--password-file", shipping)
+	// This command line has --password-file twice: runAsRoot adds one for root's login, and this
+	// one sets the new user's password.
+	g.runAsRoot("user", "create", "shipping", "--write", "orders.eu", "--password-file", shipping)
 	for _, tt := range []struct {
 		user, file string
 		code       int
@@ -85,19 +86,19 @@ func TestUserCreateGrantsOnlyGivenAccess(t *testing.T) {
 		{"", "", cli.ExitOK, "you are not authenticated; use --user", "topic list"},
 		{"", "", cli.ExitOK, "you are not authenticated; use --user", "consumer list"},
 	} {
-		if r := g.runAs(tt.user, tt.file, "a chair\n", strings.Fields(tt.args)...); r.code != tt.code || !strings.Contains(r.stderr, tt.want) {
+		if r := g.runAs(tt.user, tt.file, "a chair\n", strings.Fields(tt.args)...); r.exitCode != tt.code || !strings.Contains(r.stderr, tt.want) {
 			t.Errorf("%s: mrctl %s: %+v, want %d and %q", tt.user, tt.args, r, tt.code, tt.want)
 		}
 	}
 	second := g.writeFile("again", g.runAs("shipping", shipping, "", "user", "password", "shipping", "--generate").stdout)
-	if r := g.runAs("shipping", shipping, "", "topic", "list"); r.code != cli.ExitNotAllowed {
+	if r := g.runAs("shipping", shipping, "", "topic", "list"); r.exitCode != cli.ExitNotAllowed {
 		t.Errorf("the old password still works: %+v", r)
 	}
-	if r := g.runAs("shipping", second, "", "topic", "list"); r.code != cli.ExitOK || !strings.Contains(r.stdout, "orders.eu") {
+	if r := g.runAs("shipping", second, "", "topic", "list"); r.exitCode != cli.ExitOK || !strings.Contains(r.stdout, "orders.eu") {
 		t.Errorf("the new password: %+v", r)
 	}
-	g.asRoot("user", "delete", "shipping")
-	if list := g.asRoot("user", "list"); strings.Contains(list, "shipping") || !strings.Contains(list, "billing") {
+	g.runAsRoot("user", "delete", "shipping")
+	if list := g.runAsRoot("user", "list"); strings.Contains(list, "shipping") || !strings.Contains(list, "billing") {
 		t.Errorf("after shipping was deleted:\n%s", list)
 	}
 }
@@ -110,27 +111,27 @@ func TestACLListRoundTrip(t *testing.T) {
 		{"allow", "User:billing", "read", "topic:orders.*"}, {"allow", "eve o'hara", "describe", "cluster"}, {"deny", "User:*", "all", "topic:*"},
 		{"deny", "billing", "read", "topic:orders.secret", "--from", "10.0.0.1"}, {"allow", "billing", "read", "topic:orders.secret"},
 	} {
-		g.asRoot(append([]string{"acl"}, rule...)...)
+		g.runAsRoot(append([]string{"acl"}, rule...)...)
 	}
-	list := g.asRoot("acl", "list")
+	list := g.runAsRoot("acl", "list")
 	if !strings.Contains(list, "'User:eve o'\\''hara'") || !strings.Contains(list, "'topic:orders.*'") || strings.Count(list, "\n") != 5 {
 		t.Fatalf("listed:\n%s", list)
 	}
 	for line := range strings.Lines(list) {
-		if out := g.asRoot(shellWords(strings.TrimPrefix(line, "mrctl "))...); !strings.Contains(out, "there already") {
+		if out := g.runAsRoot(shellWords(strings.TrimPrefix(line, "mrctl "))...); !strings.Contains(out, "there already") {
 			t.Errorf("%s%s", line, out)
 		}
 	}
-	if own := g.asRoot("acl", "list", "billing"); strings.Count(own, "\n") != 3 || strings.Contains(own, "eve") {
+	if own := g.runAsRoot("acl", "list", "billing"); strings.Count(own, "\n") != 3 || strings.Contains(own, "eve") {
 		t.Errorf("ACLs of billing:\n%s", own)
 	}
 	for line := range strings.Lines(list) {
-		g.asRoot(append([]string{"acl", "remove"}, shellWords(strings.TrimPrefix(line, "mrctl acl "))...)...)
+		g.runAsRoot(append([]string{"acl", "remove"}, shellWords(strings.TrimPrefix(line, "mrctl acl "))...)...)
 	}
-	if left := g.asRoot("acl", "list"); left != "" {
+	if left := g.runAsRoot("acl", "list"); left != "" {
 		t.Errorf("left:\n%s", left)
 	}
-	if r := g.runAs("root", g.rootPasswordFile, "", "acl", "remove", "billing", "read", "topic:x"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "no matching ACL") {
+	if r := g.runAs("root", g.rootPasswordFile, "", "acl", "remove", "billing", "read", "topic:x"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "no matching ACL") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -157,11 +158,11 @@ func shellWords(line string) (words []string) {
 	return words
 }
 
-func TestACLExplainShowsDecidingACL(t *testing.T) {
+func TestACLExplainShowsMatchingACL(t *testing.T) {
 	t.Parallel()
 	g := startAuthFixture(t)
-	g.asRoot("acl", "allow", "billing", "read", "topic:orders.*")
-	g.asRoot("acl", "deny", "User:*", "read", "topic:orders.secret")
+	g.runAsRoot("acl", "allow", "billing", "read", "topic:orders.*")
+	g.runAsRoot("acl", "deny", "User:*", "read", "topic:orders.secret")
 	for _, tt := range []struct {
 		code       int
 		args, want string
@@ -172,26 +173,26 @@ func TestACLExplainShowsDecidingACL(t *testing.T) {
 		{cli.ExitOK, "root alter cluster", "super user (--admins)"},
 	} {
 		r := g.runAs("root", g.rootPasswordFile, "", append([]string{"acl", "explain"}, strings.Fields(tt.args)...)...)
-		if r.code != tt.code || !strings.Contains(r.stdout, tt.want) {
+		if r.exitCode != tt.code || !strings.Contains(r.stdout, tt.want) {
 			t.Errorf("%s: %+v, want %d and %q", tt.args, r, tt.code, tt.want)
 		}
 	}
 	var e security.Explanation
-	if err := json.Unmarshal([]byte(g.asRoot("acl", "explain", "billing", "read", "topic:orders.eu", "-o", "json")), &e); err != nil || !e.Allowed || e.Rule.Resource != "topic:orders.*" || !e.Authorization {
+	if err := json.Unmarshal([]byte(g.runAsRoot("acl", "explain", "billing", "read", "topic:orders.eu", "-o", "json")), &e); err != nil || !e.Allowed || e.Rule.Resource != "topic:orders.*" || !e.Authorization {
 		t.Errorf("%+v, %v", e, err)
 	}
 }
 
-func TestAuthorizationOnOffMessages(t *testing.T) {
+func TestAuthorizationToggleOutput(t *testing.T) {
 	t.Parallel()
 	g := startAuthFixture(t)
-	if out := g.asRoot("cluster", "authorization", "off"); !strings.Contains(out, "still enforce ACLs") {
+	if out := g.runAsRoot("cluster", "authorization", "off"); !strings.Contains(out, "still enforce ACLs") {
 		t.Errorf("off, on a node started with authorization on: %s", out)
 	}
-	if out := g.asRoot("cluster", "authorization", "on"); !strings.Contains(out, "Authorization is enabled. The cluster verified") {
+	if out := g.runAsRoot("cluster", "authorization", "on"); !strings.Contains(out, "Authorization is enabled. The cluster verified") {
 		t.Errorf("on: %s", out)
 	}
-	if r := g.runAs("root", g.rootPasswordFile, "", "cluster", "authorization", "maybe"); r.code != cli.ExitUsage {
+	if r := g.runAs("root", g.rootPasswordFile, "", "cluster", "authorization", "maybe"); r.exitCode != cli.ExitUsage {
 		t.Errorf("%+v", r)
 	}
 }

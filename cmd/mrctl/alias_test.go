@@ -21,17 +21,19 @@ func TestAliasProduceAndConsume(t *testing.T) {
 
 func TestAliasReplicationFactor(t *testing.T) {
 	c, dir := startWithBackup(t)
-	// Three nodes would accept the default, so a notice on stderr means that the flag was ignored.
-	if r := c.run(nil, "topic", "create", "t", "--partitions", "1", "--replication-factor", "2"); r.code != cli.ExitOK || r.stderr != "" {
+	// mrctl prints a notice on stderr when it uses the default replication factor, so any output
+	// there means that the flag was ignored.
+	if r := c.run(nil, "topic", "create", "t", "--partitions", "1", "--replication-factor", "2"); r.exitCode != cli.ExitOK || r.stderr != "" {
 		t.Errorf("create: %+v", r)
 	}
 	if got := c.mustRun("", "topic", "alter", "t", "--replication-factor=1", "-o", "json"); !strings.Contains(got, `"replicas":1`) {
 		t.Errorf("alter: %s", got)
 	}
-	// One node cannot hold the three replicas that the backup records.
+	// The backup has a replication factor of 3, so a restore into one node works only with the
+	// flag.
 	small := startCluster(t, 1)
 	small.mustRun("", "restore", dir, "--replication-factor", "1")
-	if r := small.run(nil, "topic", "create", "t", "--replication-factor", "2"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "NOT_ENOUGH_NODES") {
+	if r := small.run(nil, "topic", "create", "t", "--replication-factor", "2"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "NOT_ENOUGH_NODES") {
 		t.Errorf("an explicit replication factor must not be lowered: %+v", r)
 	}
 }
@@ -53,7 +55,7 @@ func TestAliasEarliestAndLatest(t *testing.T) {
 			t.Errorf("mrctl %s printed %q, want %q", step.args, got, step.want)
 		}
 	}
-	if r := c.run(nil, "read", "t", "--to", "earliest"); r.code != cli.ExitUsage {
+	if r := c.run(nil, "read", "t", "--to", "earliest"); r.exitCode != cli.ExitUsage {
 		t.Errorf("--to earliest must be rejected like --to start: %+v", r)
 	}
 }

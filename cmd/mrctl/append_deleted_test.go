@@ -10,13 +10,13 @@ import (
 
 // endlessReader returns lines forever, and calls f on the 100th Read.
 type endlessReader struct {
-	reads int
-	f     func()
+	readCount       int
+	onHundredthRead func()
 }
 
 func (e *endlessReader) Read(p []byte) (int, error) {
-	if e.reads++; e.reads == 100 {
-		e.f()
+	if e.readCount++; e.readCount == 100 {
+		e.onHundredthRead()
 	}
 	return copy(p, "line\n"), nil
 }
@@ -31,8 +31,8 @@ func TestAppendReportsDeletedTopic(t *testing.T) {
 		}
 		return clienttest.None
 	})
-	stdin := &endlessReader{f: func() { c.cluster.DeleteTopic("t") }}
-	if r := c.run(stdin, "append", "t", "--batch-bytes", "20"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") || strings.Contains(r.stderr, "closed") {
+	stdin := &endlessReader{onHundredthRead: func() { c.cluster.DeleteTopic("t") }}
+	if r := c.run(stdin, "append", "t", "--batch-bytes", "20"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") || strings.Contains(r.stderr, "closed") {
 		t.Errorf("%+v", r)
 	}
 }

@@ -24,15 +24,15 @@ func TestAppendCompressedRoundTrip(t *testing.T) {
 	}
 }
 
-func TestAppendUncompressedBeforeFinalize(t *testing.T) {
+func TestAppendSkipsCompressionUntilUpgraded(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	c.cluster.SetPlainOnly(true)
 	r := c.run(strings.NewReader(numberedLines(100)), "append", "t", "--compress", "zstd")
-	if r.code != cli.ExitOK || !strings.Contains(r.stderr, "mrctl cluster finalize") || c.mustRun("", "read", "t") != numberedLines(100) {
+	if r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "mrctl cluster finalize") || c.mustRun("", "read", "t") != numberedLines(100) {
 		t.Errorf("%+v", r)
 	}
-	if r := c.run(strings.NewReader("x"), "append", "t", "--compress", "brotli"); r.code != cli.ExitUsage || !strings.Contains(r.stderr, "gzip, snappy, lz4, zstd") {
+	if r := c.run(strings.NewReader("x"), "append", "t", "--compress", "brotli"); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, "gzip, snappy, lz4, zstd") {
 		t.Errorf("%+v", r)
 	}
 }

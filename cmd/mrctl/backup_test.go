@@ -82,7 +82,7 @@ func TestBackupJSONOutput(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := c.run(nil, "backup", "verify", dir, "-o", "json")
-	if r.code != cli.ExitFailed || !strings.HasPrefix(r.stdout, `{"ok":false,"problems":["the backup is corrupt: topic-`) || !strings.Contains(r.stderr, "problems: 1") {
+	if r.exitCode != cli.ExitFailed || !strings.HasPrefix(r.stdout, `{"ok":false,"problems":["the backup is corrupt: topic-`) || !strings.Contains(r.stderr, "problems: 1") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -109,7 +109,7 @@ func TestBackupErrorsAndExitCodes(t *testing.T) {
 		{cli.ExitUnreachable, "is unchanged", []string{"backup", dir + "2", "--timeout", "1s", "--addr", "127.0.0.1:1"}},
 	} {
 		r := c.run(nil, tt.args...)
-		if r.code != tt.want || !strings.Contains(r.stderr, tt.wantStderr) || r.stdout != "" {
+		if r.exitCode != tt.want || !strings.Contains(r.stderr, tt.wantStderr) || r.stdout != "" {
 			t.Errorf("mrctl %v: %+v, want exit %d and %q", tt.args, r, tt.want, tt.wantStderr)
 		}
 	}
@@ -158,7 +158,7 @@ func TestBackupAndRestoreStopOnInterrupt(t *testing.T) {
 	}
 }
 
-func TestRestoreInterruptListsPendingTopic(t *testing.T) {
+func TestInterruptedRestoreListsCreatedTopics(t *testing.T) {
 	c, dir := startWithBackup(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault {
@@ -192,16 +192,16 @@ func TestBackupRejectsInvalidFlags(t *testing.T) {
 		{"is in the future", []string{"restore", dir, "--until", "2126-01-01"}},
 		{`--users must be add or none, not "all"`, []string{"restore", dir, "--users", "all"}},
 	} {
-		if r := c.run(nil, tt.args...); r.code != cli.ExitUsage || !strings.Contains(r.stderr, tt.wantStderr) || r.stdout != "" {
+		if r := c.run(nil, tt.args...); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, tt.wantStderr) || r.stdout != "" {
 			t.Errorf("mrctl %v: %+v, want %q", tt.args, r, tt.wantStderr)
 		}
 	}
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
-	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", "localhost:8333"); r.code != cli.ExitUsage || !strings.Contains(r.stderr, "use https://HOST or http://HOST:PORT") {
+	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", "localhost:8333"); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, "use https://HOST or http://HOST:PORT") {
 		t.Errorf("%+v", r)
 	}
-	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", "http://127.0.0.1:1"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "the object store at http://127.0.0.1:1 is unreachable") {
+	if r := c.run(nil, "backup", "s3://backups", "--s3-endpoint", "http://127.0.0.1:1"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "the object store at http://127.0.0.1:1 is unreachable") {
 		t.Errorf("%+v", r)
 	}
 	if _, err := os.Stat(dir); err != nil {

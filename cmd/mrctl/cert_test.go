@@ -78,7 +78,7 @@ func TestCertCreatesAndNeverOverwrites(t *testing.T) {
 		if info, err := os.Stat(m.Key); err != nil || info.Mode().Perm() != 0o600 {
 			t.Errorf("%s: the key's file has mode %v: %v", tc.name, info.Mode(), err)
 		}
-		if r := c.run(nil, args...); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "already exists and will not be overwritten") {
+		if r := c.run(nil, args...); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "already exists and will not be overwritten") {
 			t.Errorf("%s once more: %+v", tc.name, r)
 		}
 	}
@@ -87,7 +87,7 @@ func TestCertCreatesAndNeverOverwrites(t *testing.T) {
 func TestCertErrorMessages(t *testing.T) {
 	c := &cliFixture{t, new(clienttest.Cluster)}
 	dir := t.TempDir()
-	if r := c.run(nil, "cert", "node", dir, "1", "host"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "create the CA first with mrctl cert ca "+dir) {
+	if r := c.run(nil, "cert", "node", dir, "1", "host"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "create the CA first with mrctl cert ca "+dir) {
 		t.Errorf("without a CA: %+v", r)
 	}
 	c.mustRun("", "cert", "ca", dir, "--days", "400")
@@ -106,7 +106,7 @@ func TestCertErrorMessages(t *testing.T) {
 		if strings.HasPrefix(want, "the CA") || strings.HasPrefix(want, `"host`) {
 			code = cli.ExitFailed
 		}
-		if r := c.run(nil, append([]string{"cert"}, args...)...); r.code != code || !strings.Contains(r.stderr, want) {
+		if r := c.run(nil, append([]string{"cert"}, args...)...); r.exitCode != code || !strings.Contains(r.stderr, want) {
 			t.Errorf("%v: %+v, want %q", args, r, want)
 		}
 	}
@@ -116,11 +116,11 @@ func TestTLSMisconfigurationErrors(t *testing.T) {
 	c := startCluster(t, 1)
 	dir := t.TempDir()
 	c.mustRun("", "cert", "ca", dir)
-	if r := c.run(nil, "cluster", "status", "--tls-cert", "x"); r.code != cli.ExitUsage || !strings.Contains(r.stderr, "--tls-key is missing") {
+	if r := c.run(nil, "cluster", "status", "--tls-cert", "x"); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, "--tls-key is missing") {
 		t.Errorf("certificate without key: %+v", r)
 	}
 	t.Setenv("MULTIRAFT_TLS_CA", filepath.Join(dir, "ca.crt"))
-	if r := c.run(nil, "cluster", "status", "--timeout", "2s"); r.code != cli.ExitUnreachable || !strings.Contains(r.stderr, "the node does not use TLS") {
+	if r := c.run(nil, "cluster", "status", "--timeout", "2s"); r.exitCode != cli.ExitUnreachable || !strings.Contains(r.stderr, "the node does not use TLS") {
 		t.Errorf("TLS to plaintext: %+v", r)
 	}
 }

@@ -29,7 +29,7 @@ func TestConsumerResetMovesOffsets(t *testing.T) {
 		{"--to 5 --partition 1 -o json", `{"group":"g","dry_run":false,"partitions":[{"topic":"t","partition":1,"prior":3,"committed":5}]}`, ""},
 	} {
 		r := c.run(nil, append([]string{"consumer", "reset", "g", "--topic", "t"}, strings.Fields(step.args)...)...)
-		if r.code != cli.ExitOK || !strings.Contains(collapseSpaces(r.stdout), step.out) || !strings.Contains(r.stderr, step.stderr) || step.stderr == "" && r.stderr != "" {
+		if r.exitCode != cli.ExitOK || !strings.Contains(collapseSpaces(r.stdout), step.out) || !strings.Contains(r.stderr, step.stderr) || step.stderr == "" && r.stderr != "" {
 			t.Errorf("%s: %+v", step.args, r)
 		}
 	}
@@ -41,10 +41,10 @@ func TestConsumerResetMovesOffsets(t *testing.T) {
 func TestConsumerResetAndDeleteNeedEmptyGroup(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("orders", 2)
-	c.cluster.SetConsumerGroup(billingGroup())
+	c.cluster.SetConsumerGroup(billingConsumerGroup())
 	for _, args := range []string{"reset billing --topic orders --to end", "reset billing --topic orders --to end --dry-run", "delete billing"} {
 		r := c.run(nil, append([]string{"consumer"}, strings.Fields(args)...)...)
-		if r.code != cli.ExitFailed || r.stdout != "" || !strings.Contains(r.stderr, `consumer group "billing" while it has members`) {
+		if r.exitCode != cli.ExitFailed || r.stdout != "" || !strings.Contains(r.stderr, `consumer group "billing" while it has members`) {
 			t.Errorf("%s: %+v", args, r)
 		}
 	}
@@ -52,7 +52,7 @@ func TestConsumerResetAndDeleteNeedEmptyGroup(t *testing.T) {
 	if out := collapseSpaces(c.mustRun("", "consumer", "delete", "g")); out != "GROUP STATUS g DELETED" {
 		t.Error(out)
 	}
-	if r := c.run(nil, "consumer", "delete", "g"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_CONSUMER_GROUP") {
+	if r := c.run(nil, "consumer", "delete", "g"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_CONSUMER_GROUP") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -67,7 +67,7 @@ func TestConsumerResetValidatesFlags(t *testing.T) {
 		"g --topic t --to end --partition -1": "--partition -1 is not a valid",
 	} {
 		r := c.run(nil, append([]string{"consumer", "reset"}, strings.Fields(args)...)...)
-		if r.code != cli.ExitUsage || !strings.Contains(r.stderr, want) {
+		if r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, want) {
 			t.Errorf("%s: %+v", args, r)
 		}
 	}

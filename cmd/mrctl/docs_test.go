@@ -40,7 +40,7 @@ func TestThePageOnMrctlListsAllCommands(t *testing.T) {
 			walk(sub)
 		}
 	}
-	walk(newRoot(cli.NewOptions(version, io.Discard, io.Discard)))
+	walk(newRootCommand(cli.NewOptions(version, io.Discard, io.Discard)))
 	for name := range rows { // the order does not matter: every leftover row is an error
 		t.Errorf("docs/mrctl.md has a row for %s, which is not a command", name)
 	}

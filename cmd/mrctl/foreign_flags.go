@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// foreignFlags maps flags of the Kafka and Redpanda tools to a hint about the mrctl equivalent. If
-// flag is set, the hint applies only to commands that have that mrctl flag.
-var foreignFlags = map[string]struct{ flag, hint string }{
+// kafkaToolFlags maps flags of the Kafka and Redpanda tools to a hint about the mrctl equivalent.
+// If an entry's flag field is set, the hint applies only to commands that have that mrctl flag.
+var kafkaToolFlags = map[string]struct{ flag, hint string }{
 	"bootstrap-server":   {"addr", "use --addr"},
 	"broker-list":        {"addr", "use --addr"},
 	"brokers":            {"addr", "use --addr"},
@@ -24,13 +24,13 @@ var foreignFlags = map[string]struct{ flag, hint string }{
 	"topic-config":       {"retention", "use --retention or --retention-bytes to set retention; to change other topic settings, use Kafka's admin tools"},
 }
 
-// addForeignFlagHint adds a hint to an unknown-flag error if the flag is in foreignFlags.
-func addForeignFlagHint(cmd *cobra.Command, err error) error {
+// addKafkaToolFlagHint adds a hint to an unknown-flag error if the flag is in kafkaToolFlags.
+func addKafkaToolFlagHint(cmd *cobra.Command, err error) error {
 	unknown, ok := errors.AsType[*pflag.NotExistError](err)
 	if !ok {
 		return err
 	}
-	equivalent, known := foreignFlags[unknown.GetSpecifiedName()]
+	equivalent, known := kafkaToolFlags[unknown.GetSpecifiedName()]
 	if !known || equivalent.flag != "" && cmd.Flags().Lookup(equivalent.flag) == nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func addForeignFlagHint(cmd *cobra.Command, err error) error {
 }
 
 // hintedError is an error that already includes a hint. It has no Unwrap method, so that
-// cliutil.Flag does not add a second hint.
+// cliutil.ExplainFlagError does not add a second hint.
 type hintedError struct{ err error }
 
 func (t hintedError) Error() string { return t.err.Error() }

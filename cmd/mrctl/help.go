@@ -16,8 +16,8 @@ var builtinExamples = map[string]string{
 	"mrctl completion powershell": "mrctl completion powershell | Out-String | Invoke-Expression",
 }
 
-// addBuiltins adds cobra's help and completion commands to root and gives each an example.
-func addBuiltins(root *cobra.Command) {
+// addBuiltinCommands adds cobra's help and completion commands to root and gives each an example.
+func addBuiltinCommands(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	eachCommand(root, func(cmd *cobra.Command) {

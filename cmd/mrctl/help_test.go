@@ -12,10 +12,11 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-// commandTree returns the root command, set up as in run.
+// commandTree returns the root command, with the built-in commands and argument checks that mrctl
+// adds at startup.
 func commandTree() *cobra.Command {
-	root := newRoot(cli.NewOptions(version, io.Discard, io.Discard))
-	addBuiltins(root)
+	root := newRootCommand(cli.NewOptions(version, io.Discard, io.Discard))
+	addBuiltinCommands(root)
 	setUpUsageErrors(root)
 	return root
 }
@@ -31,7 +32,7 @@ func parseExample(t *testing.T, line string) string {
 	}
 	root := commandTree()
 	find := root.Find
-	if hasTwoPasswords(root, args) {
+	if hasTwoPasswordFlags(root, args) {
 		find = root.Traverse
 	}
 	cmd, rest, err := find(args)

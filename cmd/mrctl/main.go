@@ -36,13 +36,13 @@ func main() {
 // run executes one mrctl command line and returns the exit code. Tests call it in place of main.
 func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Writer) int {
 	o := cli.NewOptions(version, out, stderr)
-	root := newRoot(o)
+	root := newRootCommand(o)
 	root.SetArgs(args)
-	root.TraverseChildren = hasTwoPasswords(root, args)
+	root.TraverseChildren = hasTwoPasswordFlags(root, args)
 	root.SetIn(stdin)
 	root.SetOut(o.Stdout)
 	root.SetErr(o.Stderr)
-	addBuiltins(root) // after SetOut, because the completion command keeps the writer
+	addBuiltinCommands(root) // must follow SetOut, because cobra's completion command keeps the writer
 	setUpUsageErrors(root)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
@@ -64,15 +64,15 @@ func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Wri
 	return code
 }
 
-// hasTwoPasswords reports whether the command in args defines its own --password-file for a new
-// password. For such a command, the flag names the login password before the command name, and the
-// new password after it.
-func hasTwoPasswords(root *cobra.Command, args []string) bool {
+// hasTwoPasswordFlags reports whether the command in args defines its own --password-file, as "user
+// create" does. There, --password-file before the command name gives the login password, and after
+// the command name gives the new password.
+func hasTwoPasswordFlags(root *cobra.Command, args []string) bool {
 	cmd, _, err := root.Find(args)
 	return err == nil && cmd.Flags().Lookup(security.PasswordFlag) != root.PersistentFlags().Lookup(security.PasswordFlag) && cmd.Flags().Lookup(security.PasswordFlag) != nil
 }
 
-func newRoot(o *cli.Options) *cobra.Command {
+func newRootCommand(o *cli.Options) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "mrctl",
 		Short: "Produce and consume records, and administer a multiraftd cluster",
@@ -95,7 +95,7 @@ stderr.`,
 	}
 	root.SetVersionTemplate(versionLine("{{.Version}}"))
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return cli.UsageError(cliutil.Flag(cmd, addForeignFlagHint(cmd, err)))
+		return cli.UsageError(cliutil.Flag(cmd, addKafkaToolFlagHint(cmd, err)))
 	})
 	o.Bind(root.PersistentFlags())
 	root.AddCommand(
@@ -118,9 +118,9 @@ stderr.`,
 	return root
 }
 
-// setUpUsageErrors makes argument errors of cmd and all its subcommands exit with the usage code,
-// and sets the "did you mean" suggestions. This includes cobra's built-in command groups, which
-// would otherwise print their help and succeed when the subcommand is missing.
+// setUpUsageErrors makes argument errors of cmd and all its subcommands exit with ExitUsage, and
+// sets the "did you mean" suggestions. It also covers cobra's built-in parent commands such as
+// "completion", which would otherwise succeed when the subcommand is missing.
 func setUpUsageErrors(cmd *cobra.Command) {
 	if !cmd.Runnable() {
 		cmd.RunE = cli.RequireSubcommand

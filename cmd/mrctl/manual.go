@@ -8,7 +8,7 @@ import (
 )
 
 func init() {
-	root := newRoot(&cli.Options{})
-	addBuiltins(root)
+	root := newRootCommand(&cli.Options{})
+	addBuiltinCommands(root)
 	mangen.Main(root)
 }

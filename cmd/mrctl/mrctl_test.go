@@ -30,7 +30,7 @@ type cliFixture struct {
 }
 
 type runResult struct {
-	code           int
+	exitCode       int
 	stdout, stderr string
 }
 
@@ -54,8 +54,8 @@ func (c *cliFixture) run(stdin io.Reader, args ...string) runResult {
 func (c *cliFixture) mustRun(stdin string, args ...string) string {
 	c.Helper()
 	r := c.run(strings.NewReader(stdin), args...)
-	if r.code != cli.ExitOK {
-		c.Fatalf("mrctl %v exits with %d: %s", args, r.code, r.stderr)
+	if r.exitCode != cli.ExitOK {
+		c.Fatalf("mrctl %v exits with %d: %s", args, r.exitCode, r.stderr)
 	}
 	return r.stdout
 }
@@ -66,7 +66,7 @@ func TestAppendAndReadPreserveBytes(t *testing.T) {
 	long := strings.Repeat("x", 1_400_000)
 	for _, in := range []string{"a\n\nb\r\n\x00\xff\n" + long + "\n\n", "last line without an end"} {
 		r := c.run(strings.NewReader(in), "append", "t")
-		if want := fmt.Sprintf("appended %d records\n", strings.Count(in, "\n")+btoi(!strings.HasSuffix(in, "\n"))); r.code != 0 || !strings.HasSuffix(r.stderr, want) || r.stdout != "" {
+		if want := fmt.Sprintf("appended %d records\n", strings.Count(in, "\n")+boolToInt(!strings.HasSuffix(in, "\n"))); r.exitCode != 0 || !strings.HasSuffix(r.stderr, want) || r.stdout != "" {
 			t.Fatalf("append: %+v, want %q", r, want)
 		}
 	}
@@ -76,7 +76,7 @@ func TestAppendAndReadPreserveBytes(t *testing.T) {
 	}
 }
 
-func btoi(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}
@@ -196,7 +196,7 @@ func TestReadFromOffsetSkipsShortPartitions(t *testing.T) {
 		}
 	}
 	for _, args := range [][]string{{"--from", "11"}, {"--from", "8", "--partition", "0"}} {
-		if r := c.run(nil, append([]string{"read", "t"}, args...)...); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "OFFSET_OUT_OF_RANGE") {
+		if r := c.run(nil, append([]string{"read", "t"}, args...)...); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "OFFSET_OUT_OF_RANGE") {
 			t.Errorf("read %v: %+v", args, r)
 		}
 	}
@@ -263,29 +263,29 @@ func TestExitCodes(t *testing.T) {
 		{cli.ExitOK, []string{"completion", "bash"}},
 		{cli.ExitOK, []string{"version"}},
 	} {
-		if r := c.run(strings.NewReader("x\n"), tt.args...); r.code != tt.want || r.code > 0 && (r.stderr == "" || r.stdout != "") {
-			t.Errorf("mrctl %v: exit %d, want %d: %s", tt.args, r.code, tt.want, r.stderr)
+		if r := c.run(strings.NewReader("x\n"), tt.args...); r.exitCode != tt.want || r.exitCode > 0 && (r.stderr == "" || r.stdout != "") {
+			t.Errorf("mrctl %v: exit %d, want %d: %s", tt.args, r.exitCode, tt.want, r.stderr)
 		}
 	}
 	c.cluster.StopNode(2)
-	if r := c.run(nil, "cluster", "health", "-o", "json"); r.code != cli.ExitCheckFailed || !strings.HasPrefix(r.stdout, `{"healthy":false,"reasons":[{"what":`) {
+	if r := c.run(nil, "cluster", "health", "-o", "json"); r.exitCode != cli.ExitCheckFailed || !strings.HasPrefix(r.stdout, `{"healthy":false,"reasons":[{"what":`) {
 		t.Errorf("unhealthy: %+v", r)
 	}
 }
 
-// The test is not parallel, because a retry that is still in flight at the timeout makes the
-// outcome unknown.
+// The test is not parallel: under CPU contention, a retry could still be in flight at the timeout,
+// which would turn the expected failure into an unknown outcome.
 func TestAppendUnknownOutcomeExitsWith3(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.UnknownLost })
-	if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.code != cli.ExitOutcomeUnknown || !strings.Contains(r.stderr, "appended 0 records") {
+	if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.exitCode != cli.ExitOutcomeUnknown || !strings.Contains(r.stderr, "appended 0 records") {
 		t.Errorf("%+v", r)
 	}
 	c.cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.NoLeader })
 	// Delay retries past the timeout, so that none is in flight and the outcome is known.
 	c.cluster.SetRetryAfter(5 * time.Second)
-	if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.code != cli.ExitFailed {
+	if r := c.run(strings.NewReader("x\n"), "append", "t", "--timeout", "1s"); r.exitCode != cli.ExitFailed {
 		t.Errorf("%+v", r)
 	}
 }
@@ -297,7 +297,7 @@ func TestAppendStopsAtOversizedLine(t *testing.T) {
 	c.cluster.CreateTopic("t", 1)
 	for _, size := range []int{1001, records.LineBufferBytes + 1, 3 * records.LineBufferBytes} {
 		r := c.run(strings.NewReader("ok\n"+strings.Repeat("x", size)+"\nnever\n"), "append", "t")
-		if r.code != cli.ExitFailed || !strings.Contains(r.stderr, "line 2") || !strings.Contains(r.stderr, "appended 1 records") {
+		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "line 2") || !strings.Contains(r.stderr, "appended 1 records") {
 			t.Errorf("%d bytes: %+v", size, r)
 		}
 	}
@@ -320,7 +320,7 @@ func TestReadSucceedsWithClosedStdout(t *testing.T) {
 	c.cluster.CreateTopic("t", 2)
 	c.mustRun(numberedLines(10), "append", "t", "--partition", "0")
 	for _, args := range [][]string{{"read", "t"}, {"read", "t", "--follow"}, {"read", "t", "--follow", "--partition", "0"}} {
-		if r := c.runWithClosedStdout(nil, args...); r.code != cli.ExitOK || r.stderr != "" {
+		if r := c.runWithClosedStdout(nil, args...); r.exitCode != cli.ExitOK || r.stderr != "" {
 			t.Errorf("mrctl %v: %+v", args, r)
 		}
 	}
@@ -328,11 +328,11 @@ func TestReadSucceedsWithClosedStdout(t *testing.T) {
 
 func TestHealthExitCodeIgnoresClosedStdout(t *testing.T) {
 	c := startCluster(t, 2)
-	if r := c.runWithClosedStdout(nil, "cluster", "health"); r.code != cli.ExitOK {
+	if r := c.runWithClosedStdout(nil, "cluster", "health"); r.exitCode != cli.ExitOK {
 		t.Errorf("healthy: %+v", r)
 	}
 	c.cluster.StopNode(2)
-	if r := c.runWithClosedStdout(nil, "cluster", "health"); r.code != cli.ExitCheckFailed {
+	if r := c.runWithClosedStdout(nil, "cluster", "health"); r.exitCode != cli.ExitCheckFailed {
 		t.Errorf("unhealthy: %+v", r)
 	}
 }
@@ -349,13 +349,13 @@ func TestAppendReceiptsToClosedStdout(t *testing.T) {
 		testkit.Eventually(t, "stdin is read to its end", all.AtEOF.Load)
 		return clienttest.None
 	})
-	if r := c.runWithClosedStdout(all, "append", "t", "--receipt", "--batch-bytes", "5000"); r.code != cli.ExitOK || !strings.Contains(r.stderr, "appended 3000 records") {
+	if r := c.runWithClosedStdout(all, "append", "t", "--receipt", "--batch-bytes", "5000"); r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "appended 3000 records") {
 		t.Errorf("all of it: %+v", r)
 	}
 	in, feed := io.Pipe()
 	defer feed.Close()
 	go fmt.Fprintln(feed, "one") // stdin stays open after this line
-	if r := c.runWithClosedStdout(in, "append", "t", "--receipt"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "appended 1 records") || !strings.Contains(r.stderr, "before the end of stdin") {
+	if r := c.runWithClosedStdout(in, "append", "t", "--receipt"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "appended 1 records") || !strings.Contains(r.stderr, "before the end of stdin") {
 		t.Errorf("a part of it: %+v", r)
 	}
 }

@@ -48,9 +48,9 @@ func TestReadGroupResumesAtCommittedOffset(t *testing.T) {
 	}
 }
 
-// readLines runs mrctl with a pipe as its stdout, and closes the pipe after reading at least n
+// runPipedToHead runs mrctl with a pipe as its stdout, and closes the pipe after reading at least n
 // lines, as head does. It returns the data that it read.
-func (c *cliFixture) readLines(n int, args ...string) string {
+func (c *cliFixture) runPipedToHead(n int, args ...string) string {
 	c.Helper()
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -77,7 +77,7 @@ func (c *cliFixture) readLines(n int, args ...string) string {
 	return <-got
 }
 
-func TestReadGroupCommitsOnlyConsumedOutput(t *testing.T) {
+func TestReadGroupCommitsOnlyLinesPipeRead(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	c.mustRun(numberedLines(1000), "append", "t", "--partition", "0")
@@ -90,7 +90,7 @@ func TestReadGroupCommitsOnlyConsumedOutput(t *testing.T) {
 		if step.follow {
 			args = append(args, "--follow")
 		}
-		got := c.readLines(step.lines, args...)
+		got := c.runPipedToHead(step.lines, args...)
 		if !strings.HasPrefix(got, step.first) || !strings.HasSuffix(got, step.last) || c.committedOffset() != step.after {
 			t.Errorf("%d lines: %q; committed %s", step.lines, got, c.committedOffset())
 		}
@@ -107,7 +107,7 @@ func TestReadGroupRejectsConflictingFlags(t *testing.T) {
 		"--group g --from 0":      "mrctl consumer reset",
 		"--group=":                "needs a consumer group name",
 	} {
-		if r := c.run(nil, append([]string{"read", "t"}, strings.Fields(args)...)...); r.code != cli.ExitUsage || !strings.Contains(r.stderr, want) {
+		if r := c.run(nil, append([]string{"read", "t"}, strings.Fields(args)...)...); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, want) {
 			t.Errorf("%s: %+v", args, r)
 		}
 	}

@@ -39,15 +39,15 @@ func TestReadFollowWaitsForFutureOffset(t *testing.T) {
 	}
 }
 
-// firstWriteHook is a buffer that calls f before the first write.
-type firstWriteHook struct {
+// firstWriteHookBuffer is a buffer that calls f before the first write.
+type firstWriteHookBuffer struct {
 	bytes.Buffer
-	f func()
+	beforeFirstWrite func()
 }
 
-func (w *firstWriteHook) Write(p []byte) (int, error) {
+func (w *firstWriteHookBuffer) Write(p []byte) (int, error) {
 	if w.Len() == 0 {
-		w.f()
+		w.beforeFirstWrite()
 	}
 	return w.Buffer.Write(p)
 }
@@ -68,7 +68,7 @@ func TestReadSkipsRecordsDeletedByRetention(t *testing.T) {
 		return clienttest.None
 	})
 	var stderr bytes.Buffer
-	stdout := firstWriteHook{f: func() {
+	stdout := firstWriteHookBuffer{beforeFirstWrite: func() {
 		for range 4 {
 			c.cluster.Truncate("t", 0)
 		}

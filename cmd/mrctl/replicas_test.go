@@ -21,7 +21,7 @@ func TestMoveToFewerReplicasRequiresFlag(t *testing.T) {
 		}
 	}
 	r := c.run(nil, "partition", "move", "t", "0", "--to", "1")
-	if r.code != cli.ExitUsage || r.stdout != "" || !strings.Contains(r.stderr, "t/0 has 3 replicas (on nodes [1 2 3]), and this move would reduce the replica count to 1") || !strings.Contains(r.stderr, "--fewer-copies") {
+	if r.exitCode != cli.ExitUsage || r.stdout != "" || !strings.Contains(r.stderr, "t/0 has 3 replicas (on nodes [1 2 3]), and this move would reduce the replica count to 1") || !strings.Contains(r.stderr, "--fewer-copies") {
 		t.Fatalf("%+v", r)
 	}
 	c.mustRun("", "partition", "move", "t", "0", "--to", "3,2,1")
@@ -38,10 +38,10 @@ func TestTopicAlterReplicationFactor(t *testing.T) {
 	c := startCluster(t, 3)
 	c.mustRun("", "topic", "create", "t", "--partitions", "2", "--replicas", "3")
 	r := c.run(nil, "topic", "alter", "t", "--replicas", "2", "--retention", "1h", "-o", "json")
-	if want := `{"name":"t","id":1,"retention_ms":3600000,"retention_bytes":0,"replicas":2}` + "\n"; r.code != cli.ExitOK || r.stdout != want || !strings.Contains(r.stderr, "2 of 2 partitions have 2 replicas") {
+	if want := `{"name":"t","id":1,"retention_ms":3600000,"retention_bytes":0,"replicas":2}` + "\n"; r.exitCode != cli.ExitOK || r.stdout != want || !strings.Contains(r.stderr, "2 of 2 partitions have 2 replicas") {
 		t.Fatalf("%+v, want %s", r, want)
 	}
-	if r := c.run(nil, "topic", "alter", "t", "--replicas", "0"); r.code != cli.ExitUsage {
+	if r := c.run(nil, "topic", "alter", "t", "--replicas", "0"); r.exitCode != cli.ExitUsage {
 		t.Fatalf("%+v", r)
 	}
 	c.mustRun("", "partition", "move", "t", "1", "--to", "3,2,1") // above the replication factor
@@ -56,7 +56,7 @@ func TestTopicAlterOnlyAddsPartitions(t *testing.T) {
 	}
 	c.mustRun("x\n", "append", "t", "--partition", "4")
 	for n, want := range map[string]int{"5": cli.ExitOK, "4": cli.ExitFailed, "0": cli.ExitUsage} {
-		if r := c.run(nil, "topic", "alter", "t", "--partitions", n); r.code != want {
+		if r := c.run(nil, "topic", "alter", "t", "--partitions", n); r.exitCode != want {
 			t.Errorf("%s partitions: %+v", n, r)
 		}
 	}
@@ -66,11 +66,11 @@ func TestMoveCancelExcludesOtherFlags(t *testing.T) {
 	c := startCluster(t, 3)
 	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 	for _, more := range [][]string{{"--to", "1"}, {"--fewer-copies"}} {
-		if r := c.run(nil, append([]string{"partition", "move", "t", "0", "--cancel"}, more...)...); r.code != cli.ExitUsage || !strings.Contains(r.stderr, "--cancel") {
+		if r := c.run(nil, append([]string{"partition", "move", "t", "0", "--cancel"}, more...)...); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, "--cancel") {
 			t.Errorf("with %v: %+v", more, r)
 		}
 	}
-	if r := c.run(nil, "partition", "move", "t", "0"); r.code != cli.ExitUsage || !strings.Contains(r.stderr, "needs --to or --cancel") {
+	if r := c.run(nil, "partition", "move", "t", "0"); r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, "needs --to or --cancel") {
 		t.Errorf("%+v", r)
 	}
 	if out := c.mustRun("", "partition", "move", "t", "0", "--cancel"); !strings.Contains(out, "NOT MOVING") || !strings.Contains(out, "[1 2 3]") {

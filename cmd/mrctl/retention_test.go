@@ -23,7 +23,7 @@ func TestTopicRetentionCreateAlterDelete(t *testing.T) {
 		t.Fatalf("delete: %q", out)
 	}
 	for _, args := range [][]string{{"topic", "delete", "t"}, {"topic", "alter", "t", "--retention", "1h"}} {
-		if r := c.run(nil, args...); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") || r.stdout != "" {
+		if r := c.run(nil, args...); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") || r.stdout != "" {
 			t.Fatalf("%v: %+v", args, r)
 		}
 	}
@@ -31,7 +31,7 @@ func TestTopicRetentionCreateAlterDelete(t *testing.T) {
 		{"topic", "alter", "t"}, {"topic", "alter", "--retention", "1h"}, {"topic", "delete"}, {"topic", "alter", "t", "--retention", "0"},
 		{"topic", "create", "u", "--partitions", "1", "--replicas", "1", "--retention-bytes", "10G"},
 	} {
-		if r := c.run(nil, args...); r.code != cli.ExitUsage {
+		if r := c.run(nil, args...); r.exitCode != cli.ExitUsage {
 			t.Fatalf("%v: %+v", args, r)
 		}
 	}

@@ -28,7 +28,7 @@ func TestAppendTextConvertsToUTF8(t *testing.T) {
 	} {
 		c := startCluster(t, 1)
 		c.cluster.CreateTopic("t", 1)
-		if r := c.run(strings.NewReader(stdin), "append", "t", "--input", "text", "--key-separator", ";"); r.code != cli.ExitOK || r.stderr != "appended 3 records\n" {
+		if r := c.run(strings.NewReader(stdin), "append", "t", "--input", "text", "--key-separator", ";"); r.exitCode != cli.ExitOK || r.stderr != "appended 3 records\n" {
 			t.Errorf("%s: %+v", name, r)
 		}
 		if got := c.mustRun("", "read", "t", "--print", "offset,key,value"); got != want {
@@ -44,13 +44,13 @@ func TestAppendTextRejectsInvalidEncoding(t *testing.T) {
 		"Windows-1252": "ok\ngr\xfcn\n", "UTF-16 without a mark": encodeUTF16("ok\nnext\n", ""), "half a character": "\xff\xfeo\x00\n\x00\x00\xd8\n\x00", "UTF-32": "\xff\xfe\x00\x00a\x00\x00\x00",
 	} {
 		r := c.run(strings.NewReader(stdin), "append", "t", "--input", "text")
-		if r.code != cli.ExitFailed || !strings.Contains(r.stderr, "line ") || !strings.Contains(r.stderr, "input must be UTF-8 text") {
+		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "line ") || !strings.Contains(r.stderr, "input must be UTF-8 text") {
 			t.Errorf("%s: %+v", name, r)
 		}
 	}
 }
 
-func TestAppendWarnsAboutEncodingKeepsBytes(t *testing.T) {
+func TestAppendEncodingWarningKeepsBytes(t *testing.T) {
 	for _, tt := range []struct{ stdin, warning string }{
 		{"a\nb\n", ""},
 		{"a\r\nb\r\n", "line 1 ends in CR LF"},
@@ -67,7 +67,7 @@ func TestAppendWarnsAboutEncodingKeepsBytes(t *testing.T) {
 		for _, args := range [][]string{{}, {"--input", "bytes"}} {
 			r := c.run(strings.NewReader(tt.stdin), append([]string{"append", "t"}, args...)...)
 			warnings, _, _ := strings.Cut(r.stderr, "appended ")
-			if wants := tt.warning != "" && len(args) == 0; r.code != cli.ExitOK || !strings.Contains(warnings, tt.warning) && wants || !wants && warnings != "" || strings.Count(warnings, "\n") > 1 {
+			if wants := tt.warning != "" && len(args) == 0; r.exitCode != cli.ExitOK || !strings.Contains(warnings, tt.warning) && wants || !wants && warnings != "" || strings.Count(warnings, "\n") > 1 {
 				t.Errorf("%q %v: %+v, want %q", tt.stdin, args, r, tt.warning)
 			}
 		}
@@ -85,10 +85,10 @@ func TestAppendKeySeparatorRejectsUTF16(t *testing.T) {
 	c := startCluster(t, 1)
 	c.cluster.CreateTopic("t", 1)
 	stdin := encodeUTF16("k:v\nk:w\n", "\xff\xfe")
-	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "line 1: --key-separator cannot split UTF-16") || !strings.Contains(r.stderr, "appended 0 records") {
+	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "line 1: --key-separator cannot split UTF-16") || !strings.Contains(r.stderr, "appended 0 records") {
 		t.Errorf("%+v", r)
 	}
-	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":", "--input", "bytes"); r.code != cli.ExitOK {
+	if r := c.run(strings.NewReader(stdin), "append", "t", "--key-separator", ":", "--input", "bytes"); r.exitCode != cli.ExitOK {
 		t.Errorf("with --input bytes: %+v", r)
 	}
 }
@@ -102,7 +102,7 @@ func TestAppendKeySeparatorAcceptsTab(t *testing.T) {
 	if got := c.mustRun("", "read", "t", "--print", "key,value"); got != strings.Repeat("k\tv\n", 3) {
 		t.Errorf("got %q", got)
 	}
-	if r := c.run(strings.NewReader("k,v\n"), "append", "t", "--key-separator", ";"); r.code != cli.ExitOK || !strings.Contains(r.stderr, `no input line contains the key separator ";"`) {
+	if r := c.run(strings.NewReader("k,v\n"), "append", "t", "--key-separator", ";"); r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, `no input line contains the key separator ";"`) {
 		t.Errorf("another separator: %+v", r)
 	}
 }

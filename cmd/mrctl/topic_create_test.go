@@ -14,8 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
-// topicShapes parses the JSON of "topic list" into "PARTITIONSxREPLICAS" by topic name.
-func topicShapes(t *testing.T, list string) map[string]string {
+// parseTopicDimensions parses the JSON of "topic list" into "PARTITIONSxREPLICAS" by topic name.
+func parseTopicDimensions(t *testing.T, list string) map[string]string {
 	t.Helper()
 	var topics []topic.Summary
 	if err := json.Unmarshal([]byte(list), &topics); err != nil {
@@ -40,7 +40,7 @@ func TestTopicCreateDefaults(t *testing.T) {
 		c := startCluster(t, tt.nodes)
 		r := c.run(nil, strings.Fields("topic create t "+tt.flags)...)
 		notice := fmt.Sprintf("partition count %d and replication factor %d\n", tt.partitions, tt.replicas)
-		if r.code != cli.ExitOK || collapseSpaces(r.stdout) != "TOPIC STATUS t OK" || !strings.HasSuffix(r.stderr, notice) {
+		if r.exitCode != cli.ExitOK || collapseSpaces(r.stdout) != "TOPIC STATUS t OK" || !strings.HasSuffix(r.stderr, notice) {
 			t.Errorf("%+v: %+v", tt, r)
 		}
 		if got := c.mustRun("", "topic", "describe", "t", "-o", "json"); strings.Count(got, `"partition":`) != tt.partitions {
@@ -70,27 +70,27 @@ func TestTopicCreateMatchesAutoCreation(t *testing.T) {
 				t.Fatal(err)
 			}
 			g := &authFixture{T: t, addr: cluster.Nodes[1].ClientAddr()}
-			if r := g.runAs("", "", "", "topic", "create", "manual"); r.code != cli.ExitOK {
+			if r := g.runAs("", "", "", "topic", "create", "manual"); r.exitCode != cli.ExitOK {
 				t.Fatalf("%+v", r)
 			}
-			if got := topicShapes(t, g.runAs("", "", "", "topic", "list", "-o", "json").stdout); got["auto"] == "" || got["manual"] != got["auto"] {
+			if got := parseTopicDimensions(t, g.runAs("", "", "", "topic", "list", "-o", "json").stdout); got["auto"] == "" || got["manual"] != got["auto"] {
 				t.Errorf("partitions x replicas: %v", got)
 			}
 		})
 	}
 }
 
-// TestTopicCreateCannotCountNodes covers a user who may create topics but not see the cluster
-// status, in a cluster that is too small for the default replication factor.
-func TestTopicCreateCannotCountNodes(t *testing.T) {
+// TestTopicCreateWithoutStatusPermission covers a user who may create topics but not see the
+// cluster status, in a cluster that is too small for the default replication factor.
+func TestTopicCreateWithoutStatusPermission(t *testing.T) {
 	t.Parallel()
 	g := startAuthFixture(t)
-	password := g.writeFile("app", g.asRoot("user", "create", "app", "--generate"))
-	g.asRoot("acl", "allow", "User:app", "create", "topic:t")
-	if r := g.runAs("app", password, "", "topic", "create", "t"); r.code != cli.ExitNotAllowed || !strings.Contains(r.stderr, "set a lower one with --replicas") {
+	password := g.writeFile("app", g.runAsRoot("user", "create", "app", "--generate"))
+	g.runAsRoot("acl", "allow", "User:app", "create", "topic:t")
+	if r := g.runAs("app", password, "", "topic", "create", "t"); r.exitCode != cli.ExitNotAllowed || !strings.Contains(r.stderr, "set a lower one with --replicas") {
 		t.Errorf("without --replicas: %+v", r)
 	}
-	if r := g.runAs("app", password, "", "topic", "create", "t", "--replicas", "1"); r.code != cli.ExitOK {
+	if r := g.runAs("app", password, "", "topic", "create", "t", "--replicas", "1"); r.exitCode != cli.ExitOK {
 		t.Errorf("with --replicas: %+v", r)
 	}
 }

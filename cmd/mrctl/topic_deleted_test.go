@@ -14,7 +14,7 @@ func TestTopicUndeleteRestoresRecords(t *testing.T) {
 	c.mustRun("", "cluster", "keep-deleted", "24h")
 	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
 	c.mustRun("a\nb\n", "append", "t")
-	if r := c.run(nil, "topic", "delete", "t"); r.code != cli.ExitOK || !strings.Contains(r.stderr, "within 24h, run: mrctl topic undelete t") || !strings.Contains(r.stdout, "DELETED") {
+	if r := c.run(nil, "topic", "delete", "t"); r.exitCode != cli.ExitOK || !strings.Contains(r.stderr, "within 24h, run: mrctl topic undelete t") || !strings.Contains(r.stdout, "DELETED") {
 		t.Fatalf("%+v", r)
 	}
 	var list []topic.DeletedSummary
@@ -25,7 +25,7 @@ func TestTopicUndeleteRestoresRecords(t *testing.T) {
 	if got := c.mustRun("", "read", "t"); got != "a\nb\n" {
 		t.Errorf("read %q", got)
 	}
-	if r := c.run(nil, "topic", "undelete", "t"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "no deleted topic named t") {
+	if r := c.run(nil, "topic", "undelete", "t"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "no deleted topic named t") {
 		t.Errorf("again: %+v", r)
 	}
 }
@@ -37,7 +37,7 @@ func TestTopicUndeleteUnderNewName(t *testing.T) {
 		c.mustRun("", "topic", "delete", "t")
 	}
 	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "3")
-	if r := c.run(nil, "topic", "undelete", "t"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "TOPIC_EXISTS") {
+	if r := c.run(nil, "topic", "undelete", "t"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "TOPIC_EXISTS") {
 		t.Fatalf("%+v", r)
 	}
 	if out := c.mustRun("", "topic", "undelete", "t", "--as", "u"); !strings.Contains(out, "u") {
@@ -65,11 +65,11 @@ func TestTopicDeleteNowIsPermanent(t *testing.T) {
 	if out := c.mustRun("", "topic", "list", "--deleted"); strings.Contains(out, "\nt ") {
 		t.Errorf("left:\n%s", out)
 	}
-	if r := c.run(nil, "topic", "delete", "t", "--now"); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") {
+	if r := c.run(nil, "topic", "delete", "t", "--now"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_TOPIC") {
 		t.Errorf("%+v", r)
 	}
 	for _, args := range [][]string{{"topic", "delete"}, {"topic", "delete", "--id", "1"}, {"topic", "delete", "t", "--id", "1", "--now"}, {"topic", "undelete"}, {"cluster", "keep-deleted", "-1h"}, {"cluster", "keep-deleted", "never"}} {
-		if r := c.run(nil, args...); r.code != cli.ExitUsage {
+		if r := c.run(nil, args...); r.exitCode != cli.ExitUsage {
 			t.Errorf("%v: %+v", args, r)
 		}
 	}

@@ -35,7 +35,7 @@ func TestTraceFetchesAppendSpansFromNodes(t *testing.T) {
 		code := run(t.Context(), append([]string{"--addr", n.ClientAddr()}, args...), strings.NewReader(stdin), &out, &errs)
 		return runResult{code, out.String(), errs.String()}
 	}
-	if r := ctl("", "topic", "create", "t", "--partitions", "1", "--replicas", "1"); r.code != cli.ExitOK {
+	if r := ctl("", "topic", "create", "t", "--partitions", "1", "--replicas", "1"); r.exitCode != cli.ExitOK {
 		t.Fatal(r)
 	}
 	if r := ctl("v\n", "append", "t"); strings.Contains(r.stderr, "trace") {
@@ -43,7 +43,7 @@ func TestTraceFetchesAppendSpansFromNodes(t *testing.T) {
 	}
 	r := ctl("v\n", "append", "t", "--trace")
 	id := regexp.MustCompile(`(?m)^trace ([0-9a-f]{32})$`).FindStringSubmatch(r.stderr)
-	if r.code != cli.ExitOK || id == nil || r.stdout != "" {
+	if r.exitCode != cli.ExitOK || id == nil || r.stdout != "" {
 		t.Fatalf("%+v", r)
 	}
 	r = ctl("", "trace", strings.ToUpper(id[1]))
@@ -60,7 +60,7 @@ func TestTraceFetchesAppendSpansFromNodes(t *testing.T) {
 		id   string
 		code int
 	}{{strings.Repeat("1", 32), cli.ExitFailed}, {"abc", cli.ExitUsage}, {strings.Repeat("0", 32), cli.ExitUsage}} {
-		if r := ctl("", "trace", c.id); r.code != c.code || r.stdout != "" || r.stderr == "" {
+		if r := ctl("", "trace", c.id); r.exitCode != c.code || r.stdout != "" || r.stderr == "" {
 			t.Errorf("trace %s: %+v, want exit %d", c.id, r, c.code)
 		}
 	}
@@ -70,13 +70,13 @@ func TestAppendTracesOnlyFirstBatches(t *testing.T) {
 	c := startCluster(t, 1)
 	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "1")
 	r := c.run(strings.NewReader(strings.Repeat("x\n", 200)), "append", "t", "--trace", "--batch-bytes", "70")
-	if n := strings.Count(r.stderr, "trace "); r.code != cli.ExitOK || n != records.TracesMax {
+	if n := strings.Count(r.stderr, "trace "); r.exitCode != cli.ExitOK || n != records.TracesMax {
 		t.Errorf("%d traces, want %d: %+v", n, records.TracesMax, r)
 	}
-	if r := c.run(strings.NewReader(""), "append", "t", "--otlp-endpoint", "h:1"); r.code != cli.ExitUsage {
+	if r := c.run(strings.NewReader(""), "append", "t", "--otlp-endpoint", "h:1"); r.exitCode != cli.ExitUsage {
 		t.Errorf("--otlp-endpoint without --trace: %+v", r)
 	}
-	if r := c.run(strings.NewReader(""), "append", "t", "--trace", "--otlp-endpoint", "nowhere"); r.code != cli.ExitUsage {
+	if r := c.run(strings.NewReader(""), "append", "t", "--trace", "--otlp-endpoint", "nowhere"); r.exitCode != cli.ExitUsage {
 		t.Errorf("an endpoint without a port: %+v", r)
 	}
 }
@@ -112,7 +112,7 @@ func TestTraceFromJaegerHasClientSpans(t *testing.T) {
 		}
 	}
 	for _, id := range []string{strings.Repeat("1", 32), strings.Repeat("2", 32)} {
-		if r := ask(id); r.code != cli.ExitFailed || r.stdout != "" {
+		if r := ask(id); r.exitCode != cli.ExitFailed || r.stdout != "" {
 			t.Errorf("%+v", r)
 		}
 	}

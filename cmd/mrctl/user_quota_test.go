@@ -7,10 +7,10 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-func TestUserQuotaChangesLimitsSeparately(t *testing.T) {
+func TestUserQuotaSetsAppendAndReadSeparately(t *testing.T) {
 	t.Parallel()
 	g := startAuthFixture(t)
-	g.asRoot("user", "create", "billing", "--generate")
+	g.runAsRoot("user", "create", "billing", "--generate")
 	for _, c := range []struct{ args, want string }{
 		{"billing", "unlimited unlimited"},
 		{"--all --read 5MB", "unlimited 5MB/s"},
@@ -21,18 +21,18 @@ func TestUserQuotaChangesLimitsSeparately(t *testing.T) {
 		{"billing --read unlimited", "10MB/s unlimited"},
 		{"billing --read default", "10MB/s 1MB/s (default)"},
 	} {
-		out := g.asRoot(append([]string{"user", "quota"}, strings.Fields(c.args)...)...)
+		out := g.runAsRoot(append([]string{"user", "quota"}, strings.Fields(c.args)...)...)
 		if got := strings.Join(strings.Fields(out)[2:], " "); got != c.want {
 			t.Errorf("mrctl user quota %s: %s, want %s", c.args, got, c.want)
 		}
 	}
-	list := strings.Join(strings.Fields(g.asRoot("user", "list")), " ")
+	list := strings.Join(strings.Fields(g.runAsRoot("user", "list")), " ")
 	if want := "billing password 0 10MB/s 1MB/s (default) root password 0 unlimited 1MB/s (default)"; !strings.HasSuffix(list, want) {
 		t.Errorf("listed: %s, want %s", list, want)
 	}
 	// The cases are independent, so their order does not matter.
 	for args, want := range map[string]int{"": cli.ExitUsage, "billing --all": cli.ExitUsage, "--all --read default": cli.ExitUsage, "billing --append 0 --read x": cli.ExitUsage, "nobody --append 1MB": cli.ExitFailed} {
-		if r := g.runAs("root", g.rootPasswordFile, "", append([]string{"user", "quota"}, strings.Fields(args)...)...); r.code != want {
+		if r := g.runAs("root", g.rootPasswordFile, "", append([]string{"user", "quota"}, strings.Fields(args)...)...); r.exitCode != want {
 			t.Errorf("mrctl user quota %s: %+v, want %d", args, r, want)
 		}
 	}

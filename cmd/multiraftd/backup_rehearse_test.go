@@ -18,20 +18,20 @@ func TestBackupRehearseVerifiesAndCleansUp(t *testing.T) {
 	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
-	mustCreate(t, ctx, cl, "kinds", 2)
-	mustCreate(t, ctx, cl, "bulk", 2)
+	mustCreateTopic(t, ctx, cl, "kinds", 2)
+	mustCreateTopic(t, ctx, cl, "bulk", 2)
 	appendVariedRecords(ctx, t, cl, "kinds", 2, 300)
 	appendBulk(ctx, t, c, "bulk", 20_000)
-	mrctl(ctx, t, c, "read", "kinds", "--group", "readers", "--max", "500")
+	mrctlStdout(ctx, t, c, "read", "kinds", "--group", "readers", "--max", "500")
 	dir, work := filepath.Join(t.TempDir(), "backup"), t.TempDir()
-	mrctl(ctx, t, c, "backup", dir, "--keep", "3")
+	mrctlStdout(ctx, t, c, "backup", dir, "--keep", "3")
 	var res struct {
 		Same           bool
 		Topics         []struct{ Records int64 }
 		ConsumerGroups int     `json:"consumer_groups"`
 		RestoreSeconds float64 `json:"restore_seconds"`
 	}
-	out := mrctl(ctx, t, c, "backup", "rehearse", dir, "--work-dir", work, "-o", "json")
+	out := mrctlStdout(ctx, t, c, "backup", "rehearse", dir, "--work-dir", work, "-o", "json")
 	if err := json.Unmarshal([]byte(out), &res); err != nil || !res.Same || len(res.Topics) != 2 || res.Topics[0].Records+res.Topics[1].Records != 20_900 || res.ConsumerGroups != 1 || res.RestoreSeconds <= 0 {
 		t.Errorf("%s: %v", out, err)
 	}
@@ -41,7 +41,7 @@ func TestBackupRehearseVerifiesAndCleansUp(t *testing.T) {
 	segments, err := filepath.Glob(filepath.Join(dir, "topic-*", "*"))
 	must(t, err)
 	must(t, os.Truncate(segments[0], 100))
-	if _, errOut, err := tryCtl(ctx, c, "backup", "rehearse", dir, "--work-dir", work); err == nil || !strings.Contains(errOut, "the backup is corrupt") {
+	if _, errOut, err := tryMrctl(ctx, c, "backup", "rehearse", dir, "--work-dir", work); err == nil || !strings.Contains(errOut, "the backup is corrupt") {
 		t.Errorf("a damaged one: %v\n%s", err, errOut)
 	}
 }
@@ -51,7 +51,7 @@ func TestRestoreUntilUsesLeaderAppendTime(t *testing.T) {
 	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
-	mustCreate(t, ctx, cl, "kinds", 2)
+	mustCreateTopic(t, ctx, cl, "kinds", 2)
 	// The records' own timestamps are unrelated to the append time.
 	appendVariedRecords(ctx, t, cl, "kinds", 2, 300)
 	next := func() time.Time {
@@ -63,8 +63,8 @@ func TestRestoreUntilUsesLeaderAppendTime(t *testing.T) {
 	next()
 	appendVariedRecords(ctx, t, cl, "kinds", 2, 300)
 	dir := filepath.Join(t.TempDir(), "backup")
-	mrctl(ctx, t, c, "backup", dir)
-	mrctl(ctx, t, c, "restore", dir, "--topic", "kinds", "--as", "before", "--until", moment.Format(time.RFC3339))
+	mrctlStdout(ctx, t, c, "backup", dir)
+	mrctlStdout(ctx, t, c, "restore", dir, "--topic", "kinds", "--as", "before", "--until", moment.Format(time.RFC3339))
 	for p := range 2 {
 		got := digestRecords(ctx, t, c, "before", p, "end")
 		if got != digestRecords(ctx, t, c, "kinds", p, "450") || got.lines != 450 {

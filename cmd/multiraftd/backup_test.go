@@ -22,17 +22,17 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// mrctl runs mrctl against the cluster and returns its stdout. It fails the test on error.
-func mrctl(ctx context.Context, t *testing.T, c *localcluster.Cluster, args ...string) string {
+// mrctlStdout runs mrctl against the cluster and returns its stdout. It fails the test on error.
+func mrctlStdout(ctx context.Context, t *testing.T, c *localcluster.Cluster, args ...string) string {
 	t.Helper()
-	out, errOut, err := tryCtl(ctx, c, args...)
+	out, errOut, err := tryMrctl(ctx, c, args...)
 	if err != nil {
 		t.Fatalf("mrctl %v: %v\n%s", args, err, errOut)
 	}
 	return out
 }
 
-func tryCtl(ctx context.Context, c *localcluster.Cluster, args ...string) (stdout, stderr string, err error) {
+func tryMrctl(ctx context.Context, c *localcluster.Cluster, args ...string) (stdout, stderr string, err error) {
 	var out, errOut strings.Builder
 	cmd := c.Ctl(ctx, args...)
 	cmd.Stdout, cmd.Stderr = &out, &errOut
@@ -133,7 +133,7 @@ func runWhileKillingLeaders(ctx context.Context, t *testing.T, c *localcluster.C
 	var err error
 	go func() {
 		defer close(done)
-		_, errOut, err = tryCtl(ctx, c, args...)
+		_, errOut, err = tryMrctl(ctx, c, args...)
 	}()
 	kills := killLeaders(ctx, t, c, topic, done)
 	if err != nil {
@@ -150,22 +150,22 @@ func TestBackupRestoreSurvivesLeaderKills(t *testing.T) {
 	from, ctx := startCluster(t)
 	to, _ := startCluster(t)
 	cl := connect(t, from)
-	mustCreate(t, ctx, cl, "kinds", partitions)
-	mustCreate(t, ctx, cl, "load", 1)
-	mustCreate(t, ctx, cl, "bulk", 2)
+	mustCreateTopic(t, ctx, cl, "kinds", partitions)
+	mustCreateTopic(t, ctx, cl, "load", 1)
+	mustCreateTopic(t, ctx, cl, "bulk", 2)
 	appendVariedRecords(ctx, t, cl, "kinds", partitions, 600)
 	appendBulk(ctx, t, from, "bulk", 100_000)
 	l := startLoad(ctx, t, cl, "load")
-	l.waitFor(t, 500)
+	l.waitForMoreAcks(t, 500)
 
 	dir := filepath.Join(t.TempDir(), "backup")
 	if runWhileKillingLeaders(ctx, t, from, "load", "backup", dir) == 0 {
 		t.Error("no leader was killed before the backup had come to its end")
 	}
-	l.waitFor(t, 500)
+	l.waitForMoreAcks(t, 500)
 	runWhileKillingLeaders(ctx, t, from, "load", "backup", dir, "--incremental")
-	mrctl(ctx, t, from, "backup", "verify", dir)
-	l.end(t)
+	mrctlStdout(ctx, t, from, "backup", "verify", dir)
+	l.stopAndCount(t)
 
 	runWhileKillingLeaders(ctx, t, to, "kinds2", "restore", dir, "--topic", "kinds", "--as", "kinds2")
 	if runWhileKillingLeaders(ctx, t, to, "kinds2", "restore", dir) == 0 {
@@ -183,7 +183,7 @@ func TestBackupRestoreSurvivesLeaderKills(t *testing.T) {
 			}
 		}
 	}
-	if out := mrctl(ctx, t, to, "restore", dir, "-o", "json"); strings.Count(out, `"records":0,`) != 3 {
+	if out := mrctlStdout(ctx, t, to, "restore", dir, "-o", "json"); strings.Count(out, `"records":0,`) != 3 {
 		t.Errorf("restored again: %s", out)
 	}
 }
@@ -193,11 +193,11 @@ func TestRestoreResumesAfterKill(t *testing.T) {
 	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
-	mustCreate(t, ctx, cl, "t", 2)
+	mustCreateTopic(t, ctx, cl, "t", 2)
 	appendVariedRecords(ctx, t, cl, "t", 2, 1000)
 	appendBulk(ctx, t, c, "t", 80_000)
 	dir := filepath.Join(t.TempDir(), "backup")
-	mrctl(ctx, t, c, "backup", dir)
+	mrctlStdout(ctx, t, c, "backup", dir)
 	args := []string{"restore", dir, "--topic", "t", "--as", "again"}
 	for _, signal := range []os.Signal{syscall.SIGKILL, syscall.SIGINT} {
 		cmd := c.Ctl(ctx, args...)
@@ -211,7 +211,7 @@ func TestRestoreResumesAfterKill(t *testing.T) {
 			t.Error("it was not interrupted: it had come to its end")
 		}
 	}
-	mrctl(ctx, t, c, args...)
+	mrctlStdout(ctx, t, c, args...)
 	for p := range 2 {
 		if want, got := digestRecords(ctx, t, c, "t", p, "end"), digestRecords(ctx, t, c, "again", p, "end"); got != want || got.lines == 0 {
 			t.Errorf("partition %d: %d bytes of records came back as %d", p, want.bytes, got.bytes)
@@ -239,14 +239,14 @@ func TestBackupToFullDiskLeavesNoPartialData(t *testing.T) {
 	disk := mountSmallDisk(t, 20)
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
-	mustCreate(t, ctx, cl, "small", 1)
+	mustCreateTopic(t, ctx, cl, "small", 1)
 	appendVariedRecords(ctx, t, cl, "small", 1, 100)
 	dir := filepath.Join(disk, "backup")
-	mrctl(ctx, t, c, "backup", dir)
-	mustCreate(t, ctx, cl, "large", 1)
+	mrctlStdout(ctx, t, c, "backup", dir)
+	mustCreateTopic(t, ctx, cl, "large", 1)
 	fillDisk(ctx, t, cl, "large", 30)
 	for _, args := range [][]string{{"backup", dir + "2"}, {"backup", dir, "--incremental"}} {
-		_, errOut, err := tryCtl(ctx, c, args...)
+		_, errOut, err := tryMrctl(ctx, c, args...)
 		if err == nil || !strings.Contains(errOut, "no space left on device") || !strings.Contains(errOut, args[1]+" is unchanged") {
 			t.Errorf("mrctl %v: %v: %s", args, err, errOut)
 		}
@@ -254,7 +254,7 @@ func TestBackupToFullDiskLeavesNoPartialData(t *testing.T) {
 	if _, err := os.Stat(dir + "2"); err == nil {
 		t.Error("the directory still exists")
 	}
-	if out := mrctl(ctx, t, c, "backup", "verify", dir); !strings.Contains(out, "small") || strings.Contains(out, "large") {
+	if out := mrctlStdout(ctx, t, c, "backup", "verify", dir); !strings.Contains(out, "small") || strings.Contains(out, "large") {
 		t.Errorf("the older backup is now\n%s", out)
 	}
 }

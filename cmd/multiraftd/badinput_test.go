@@ -44,8 +44,8 @@ func encodeBatch(t *testing.T, p recordbatch.Producer, values ...string) []byte 
 	return b
 }
 
-// groupHashes returns the applied-state hash of each replica on the node, by group ID.
-func groupHashes(ctx context.Context, t *testing.T, r rpcClients) map[uint64]uint64 {
+// raftGroupHashes returns the applied-state hash of each replica on the node, by Raft group ID.
+func raftGroupHashes(ctx context.Context, t *testing.T, r rpcClients) map[uint64]uint64 {
 	t.Helper()
 	st, err := r.admin.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{})
 	must(t, err)
@@ -56,7 +56,7 @@ func groupHashes(ctx context.Context, t *testing.T, r rpcClients) map[uint64]uin
 	return all
 }
 
-func reasonOf(err error) string {
+func errorReason(err error) string {
 	for _, d := range status.Convert(err).Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {
 			return info.GetReason()
@@ -65,31 +65,31 @@ func reasonOf(err error) string {
 	return ""
 }
 
-// badCalls builds RPC calls that each have one invalid argument.
-type badCalls struct {
-	ctx context.Context
-	t   *testing.T
-	r   rpcClients
+// badCallBuilder builds RPC calls that each have one invalid argument.
+type badCallBuilder struct {
+	ctx     context.Context
+	t       *testing.T
+	clients rpcClients
 }
 
-func (in badCalls) append(topic uint64, partition uint32, b []byte) func() error {
+func (in badCallBuilder) append(topic uint64, partition uint32, b []byte) func() error {
 	return func() error {
-		_, err := in.r.log.AppendOnce(in.ctx, &multiraftv1.AppendOnceRequest{Item: &multiraftv1.AppendItem{
+		_, err := in.clients.log.AppendOnce(in.ctx, &multiraftv1.AppendOnceRequest{Item: &multiraftv1.AppendItem{
 			TopicId: topic, Partition: partition, Content: &multiraftv1.AppendItem_Batch{Batch: b}}})
 		return err
 	}
 }
 
-func (in badCalls) create(name string, partitions, replicas uint32, request []byte) func() error {
+func (in badCallBuilder) create(name string, partitions, replicas uint32, request []byte) func() error {
 	return func() error {
-		_, err := in.r.admin.CreateTopic(in.ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: request})
+		_, err := in.clients.admin.CreateTopic(in.ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: request})
 		return err
 	}
 }
 
-func (in badCalls) read(req *multiraftv1.ReadRequest) func() error {
+func (in badCallBuilder) read(req *multiraftv1.ReadRequest) func() error {
 	return func() error {
-		stream, err := in.r.log.Read(in.ctx, req)
+		stream, err := in.clients.log.Read(in.ctx, req)
 		must(in.t, err)
 		for err == nil {
 			_, err = stream.Recv()
@@ -103,7 +103,7 @@ func TestBadInputIsRejectedWithoutEffect(t *testing.T) {
 	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
-	mustCreate(t, ctx, cl, "t", 1)
+	mustCreateTopic(t, ctx, cl, "t", 1)
 	desc, err := cl.Describe(ctx, "t", true)
 	must(t, err)
 	id := desc.GetTopicId()
@@ -114,7 +114,7 @@ func TestBadInputIsRejectedWithoutEffect(t *testing.T) {
 	if rec := stored.GetReceipt(); rec.GetFirstOffset() != 0 || rec.GetFsyncedReplicas() < 2 {
 		t.Fatalf("receipt %v", rec)
 	}
-	in := badCalls{ctx, t, r}
+	in := badCallBuilder{ctx, t, r}
 	flipped := encodeBatch(t, recordbatch.None, "flipped")
 	flipped[len(flipped)-1] ^= 1
 	request := bytes.Repeat([]byte{9}, 16)
@@ -153,8 +153,8 @@ func TestBadInputIsRejectedWithoutEffect(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			err := tc.call()
-			if status.Code(err) != tc.code || tc.reason != "" && reasonOf(err) != tc.reason {
-				t.Fatalf("%v (%s), want %v %s", err, reasonOf(err), tc.code, tc.reason)
+			if status.Code(err) != tc.code || tc.reason != "" && errorReason(err) != tc.reason {
+				t.Fatalf("%v (%s), want %v %s", err, errorReason(err), tc.code, tc.reason)
 			}
 			if status.Convert(err).Message() == "" {
 				t.Fatal("the error message is empty")
@@ -164,12 +164,12 @@ func TestBadInputIsRejectedWithoutEffect(t *testing.T) {
 	wantNothingStored(ctx, t, r, before, id)
 }
 
-// settledHashes returns the group hashes once two consecutive reads agree, that is, once node 1 has
-// applied everything that was acknowledged.
+// settledHashes polls the node's applied-state hashes until two consecutive reads agree, and
+// returns them. By then the node has applied everything that was acknowledged.
 func settledHashes(ctx context.Context, t *testing.T, r rpcClients) map[uint64]uint64 {
 	t.Helper()
-	for last := groupHashes(ctx, t, r); ; {
-		now := groupHashes(ctx, t, r)
+	for last := raftGroupHashes(ctx, t, r); ; {
+		now := raftGroupHashes(ctx, t, r)
 		if maps.Equal(now, last) {
 			return now
 		}
@@ -177,10 +177,10 @@ func settledHashes(ctx context.Context, t *testing.T, r rpcClients) map[uint64]u
 	}
 }
 
-// wantNothingStored checks that the rejected requests had no effect. Requests rejected at the API
-// never enter a log, so the hashes of all other groups must be unchanged. Producer sequence errors
-// are detected only by the state machine and do change the partition's hash, so its record count is
-// checked instead.
+// wantNothingStored checks that the rejected requests had no effect. Most never enter a Raft log,
+// so the applied-state hashes must be unchanged. The exception is the topic's partition: producer
+// sequence errors are detected when the entry is applied and change its hash, so its record count
+// is checked instead.
 func wantNothingStored(ctx context.Context, t *testing.T, r rpcClients, before map[uint64]uint64, topic uint64) {
 	t.Helper()
 	desc, err := r.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}, Linearizable: true})
@@ -189,7 +189,7 @@ func wantNothingStored(ctx context.Context, t *testing.T, r rpcClients, before m
 	if p.GetHighWatermark() != 1 {
 		t.Fatalf("%d records, 1 was accepted", p.GetHighWatermark())
 	}
-	for g, h := range groupHashes(ctx, t, r) {
+	for g, h := range raftGroupHashes(ctx, t, r) {
 		if g != p.GetGroupId() && before[g] != h {
 			t.Errorf("group %d has changed", g)
 		}

@@ -21,15 +21,16 @@ import (
 
 const envPrefix = "MULTIRAFT_"
 
-// clientEnvVars are the variables of mrctl and mrbench. They are not settings, but the server does
-// not report them as unknown.
+// clientEnvVars are the environment variables of mrctl and mrbench. They are not server settings,
+// but the server does not report them as unknown.
 var clientEnvVars = []string{"MULTIRAFT_ADDR", "MULTIRAFT_TLS_CA", "MULTIRAFT_TLS_CERT", "MULTIRAFT_TLS_KEY", "MULTIRAFT_TLS_SERVER_NAME", passwordEnv}
 
 // loadConfig merges the defaults, the file, the environment and the flags, in increasing order of
 // precedence. It reports all problems in one error.
 func loadConfig(flags *pflag.FlagSet, stderr io.Writer) (node.Config, *slog.Logger, error) {
 	e, faults, fileErr := collectSettings(flags)
-	// Report only this, because the file may contain the settings that seem to be missing.
+	// If the file is unreadable, report only that error: settings that seem to be missing may be in
+	// the file.
 	if fileErr != "" {
 		return node.Config{}, nil, &node.UsageError{Faults: []string{fileErr}}
 	}
@@ -41,7 +42,7 @@ func loadConfig(flags *pflag.FlagSet, stderr io.Writer) (node.Config, *slog.Logg
 }
 
 // collectSettings determines the text and source of every setting without parsing the values. If
-// the configuration file cannot be read, fileErr explains why.
+// the configuration file cannot be read, the result fileErr holds the error message.
 func collectSettings(flags *pflag.FlagSet) (e mergedSettings, faults []string, fileErr string) {
 	e = defaultSettings()
 	file := os.Getenv(envPrefix + "CONFIG")
@@ -57,7 +58,7 @@ func collectSettings(flags *pflag.FlagSet) (e mergedSettings, faults []string, f
 	faults = append(faults, e.overlayEnv()...)
 	flags.Visit(func(f *pflag.Flag) {
 		if isSetting(f.Name) {
-			e[f.Name] = settingValue{f.Value.String(), fromFlag(f.Name)}
+			e[f.Name] = settingValue{f.Value.String(), flagSource(f.Name)}
 		}
 	})
 	return e, append(faults, e.expandPaths()...), fileErr
@@ -66,7 +67,7 @@ func collectSettings(flags *pflag.FlagSet) (e mergedSettings, faults []string, f
 func defaultSettings() mergedSettings {
 	e := mergedSettings{}
 	for _, s := range allSettings {
-		e[s.name] = settingValue{s.value, fromDefault}
+		e[s.name] = settingValue{s.defaultValue, sourceDefault}
 	}
 	return e
 }
@@ -87,8 +88,8 @@ func (e mergedSettings) overlayEnv() (faults []string) {
 	return faults
 }
 
-// list splits the value of a comma-separated setting.
-func (e mergedSettings) list(key string) (list []string) {
+// listValue splits the value of a comma-separated setting.
+func (e mergedSettings) listValue(key string) (list []string) {
 	if e.String(key) == "" {
 		return nil
 	}
@@ -108,39 +109,39 @@ func buildConfig(k mergedSettings, stderr io.Writer) (cfg node.Config, logger *s
 	bad := func(format string, args ...any) { faults = append(faults, fmt.Sprintf(format, args...)) }
 	cfg = node.Config{
 		DataDir: k.String("data-dir"), ClientAddr: k.String("client-addr"), PeerAddr: k.String("peer-addr"), HTTPAddr: k.String("http-addr"),
-		AdvertiseClient: k.String("advertise-client"), AdvertisePeer: k.String("advertise-peer"), Rack: k.String("rack"), Version: release,
+		AdvertiseClient: k.String("advertise-client"), AdvertisePeer: k.String("advertise-peer"), Rack: k.String("rack"), Version: releaseVersion,
 		ClientTLS: k.tlsPaths("client-tls"), PeerTLS: k.tlsPaths("peer-tls"),
 	}
 	if id, err := strconv.ParseUint(k.String("node-id"), 10, 32); err != nil {
-		bad("%s %q: want a number", k.label("node-id"), k.String("node-id"))
+		bad("%s %q: want a number", k.flagLabel("node-id"), k.String("node-id"))
 	} else {
 		cfg.ID = raftcore.NodeID(id)
 	}
 	var err error
 	if s := k.String("bootstrap"); s != "" {
 		if cfg.Bootstrap, err = node.ParseBootstrap(s); err != nil {
-			bad("%s: %v", k.label("bootstrap"), err)
+			bad("%s: %v", k.flagLabel("bootstrap"), err)
 		}
 	}
-	cfg.Join, cfg.KafkaAddrs, cfg.AdvertiseKafka = k.list("join"), k.list("kafka-addr"), k.list("advertise-kafka")
+	cfg.Join, cfg.KafkaAddrs, cfg.AdvertiseKafka = k.listValue("join"), k.listValue("kafka-addr"), k.listValue("advertise-kafka")
 	if cfg.ReplaceAfter, err = cliutil.Duration(k.String("replace-after")); err != nil || cfg.ReplaceAfter < 0 {
-		bad("%s %q: want a duration such as 5m, or 0 for never", k.label("replace-after"), k.String("replace-after"))
+		bad("%s %q: want a duration such as 5m, or 0 for never", k.flagLabel("replace-after"), k.String("replace-after"))
 	} else if cfg.ReplaceAfter == 0 {
 		cfg.ReplaceAfter = -1
 	}
 	if cfg.ElectionTimeout, err = cliutil.Duration(k.String("election-timeout")); err != nil {
-		bad("%s %q: want a duration such as 1s", k.label("election-timeout"), k.String("election-timeout"))
+		bad("%s %q: want a duration such as 1s", k.flagLabel("election-timeout"), k.String("election-timeout"))
 	}
 	if cfg.RecordBytesMax, err = parseBytes(k.String("record-bytes-max")); err != nil {
-		bad("%s %q: %v", k.label("record-bytes-max"), k.String("record-bytes-max"), err)
+		bad("%s %q: %v", k.flagLabel("record-bytes-max"), k.String("record-bytes-max"), err)
 	}
 	if cfg.SnapshotBytesPerSecond, err = parseBytes(k.String("snapshot-rate")); err != nil {
-		bad("%s %q: %v", k.label("snapshot-rate"), k.String("snapshot-rate"), err)
+		bad("%s %q: %v", k.flagLabel("snapshot-rate"), k.String("snapshot-rate"), err)
 	}
 	if cfg.ClientConnectionsMax, err = strconv.Atoi(k.String("client-connections-max")); err != nil {
-		bad("%s %q: want a number", k.label("client-connections-max"), k.String("client-connections-max"))
+		bad("%s %q: want a number", k.flagLabel("client-connections-max"), k.String("client-connections-max"))
 	}
-	if cfg.MemoryBytes, err = k.memory(); err != nil {
+	if cfg.MemoryBytes, err = k.memoryBytes(); err != nil {
 		bad("%v", err)
 	}
 	if _, err = k.stayOnStorageFailure(); err != nil {
@@ -152,7 +153,7 @@ func buildConfig(k mergedSettings, stderr io.Writer) (cfg node.Config, logger *s
 		to  *bool
 	}{{"insecure", &cfg.Insecure}, {"tls-optional", &cfg.TLSOptional}, {"metrics-open", &cfg.MetricsOpen}, {"http-open", &cfg.HTTPOpen}, {"kafka-auto-create", &create}} {
 		if *b.to, err = strconv.ParseBool(k.String(b.key)); err != nil {
-			bad("%s %q: want true or false", k.label(b.key), k.String(b.key))
+			bad("%s %q: want true or false", k.flagLabel(b.key), k.String(b.key))
 		}
 	}
 	cfg.KafkaNoAutoCreate = !create
@@ -175,13 +176,13 @@ func buildConfig(k mergedSettings, stderr io.Writer) (cfg node.Config, logger *s
 	return cfg, logger, faults
 }
 
-// sizeMax limits every size setting, so that sums and products of sizes cannot overflow.
-const sizeMax = 1 << 40
+// sizeSettingMax limits every size setting, so that sums and products of sizes cannot overflow.
+const sizeSettingMax = 1 << 40
 
-// parseBytes parses a size such as "4MiB", up to sizeMax.
+// parseBytes parses a size such as "4MiB", up to sizeSettingMax.
 func parseBytes(s string) (int, error) {
 	n, err := cliutil.Size(s)
-	if err == nil && (n > sizeMax || int64(int(n)) != n) {
+	if err == nil && (n > sizeSettingMax || int64(int(n)) != n) {
 		err = errors.New("the size is out of range: the maximum is 1TiB")
 	}
 	return int(n), err

@@ -18,12 +18,12 @@ func (e mergedSettings) applyAuthSettings(cfg *node.Config) (faults []string) {
 		cfg.Authorization = true
 	case "off":
 	default:
-		faults = append(faults, fmt.Sprintf("%s %q: want on or off", e.label("authorization"), e.String("authorization")))
+		faults = append(faults, fmt.Sprintf("%s %q: want on or off", e.flagLabel("authorization"), e.String("authorization")))
 	}
 	cfg.AuditLog = e.String("audit-log")
 	cfg.OAuth.Keys, cfg.OAuth.Issuer = e.String("oauth-keys"), e.String("oauth-issuer")
 	cfg.OAuth.Audience, cfg.OAuth.UserClaim = e.String("oauth-audience"), e.String("oauth-user-claim")
-	cfg.Admins, cfg.User = e.list("admins"), e.String("user")
+	cfg.Admins, cfg.User = e.listValue("admins"), e.String("user")
 	file := e.String("password-file")
 	if file == "" {
 		cfg.Password = os.Getenv(passwordEnv)
@@ -34,7 +34,7 @@ func (e mergedSettings) applyAuthSettings(cfg *node.Config) (faults []string) {
 	}
 	password, err := cliutil.Password(file)
 	if err != nil {
-		faults = append(faults, fmt.Sprintf("%s: %v", e.label("password-file"), err))
+		faults = append(faults, fmt.Sprintf("%s: %v", e.flagLabel("password-file"), err))
 	}
 	cfg.Password = password
 	return faults

@@ -14,7 +14,7 @@ import (
 func configCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "config", Short: "Validate a configuration or show the effective settings", Args: cobra.NoArgs,
-		RunE: needCommand("multiraftd config needs a command: check or show"),
+		RunE: requireSubcommand("multiraftd config needs a command: check or show"),
 		Example: `  multiraftd config check --config /etc/multiraftd/multiraftd.yaml
   multiraftd config show --config /etc/multiraftd/multiraftd.yaml`,
 	}
@@ -73,17 +73,17 @@ func configShowCommand() *cobra.Command {
 	return cmd
 }
 
-// shownSetting is one row in the output of "config show".
-type shownSetting struct {
+// settingRow is one row in the output of "config show".
+type settingRow struct {
 	Key   string `json:"key"`
 	Value string `json:"value"`
 	From  string `json:"from"`
 }
 
 func (e mergedSettings) print(w io.Writer, asJSON bool) error {
-	var all []shownSetting
+	var all []settingRow
 	for _, s := range allSettings {
-		all = append(all, shownSetting{s.name, e[s.name].text, e[s.name].from})
+		all = append(all, settingRow{s.name, e[s.name].text, e[s.name].source})
 	}
 	if asJSON {
 		enc := json.NewEncoder(w)

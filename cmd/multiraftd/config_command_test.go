@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "rewrite the pages in docs that are made from code")
+var updateDocs = flag.Bool("update", false, "rewrite the pages in docs that are made from code")
 
 // runCommand runs a multiraftd command line in this process.
 func runCommand(t *testing.T, args ...string) (code int, stdout, stderr string) {
@@ -110,7 +110,7 @@ func TestConfigShowPrintsSources(t *testing.T) {
 		}
 	}
 	_, stdout, _ = runCommand(t, append(args, "-o", "json")...)
-	var all []shownSetting
+	var all []settingRow
 	if err := json.Unmarshal([]byte(stdout), &all); err != nil || len(all) != len(allSettings) {
 		t.Errorf("%d settings, %v: %s", len(all), err, stdout)
 	}
@@ -145,8 +145,8 @@ func TestConfigRequiresSubcommand(t *testing.T) {
 
 func TestSettingsAreDocumented(t *testing.T) {
 	for _, s := range allSettings {
-		if s.usage == "" || s.about == "" || !strings.HasSuffix(s.about, ".") {
-			t.Errorf("%s: usage %q, about %q", s.name, s.usage, s.about)
+		if s.usage == "" || s.description == "" || !strings.HasSuffix(s.description, ".") {
+			t.Errorf("%s: usage %q, about %q", s.name, s.usage, s.description)
 		}
 	}
 }

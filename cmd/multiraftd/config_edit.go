@@ -23,8 +23,8 @@ func readConfigLines(name string) (configLines, error) {
 
 const commentPrefix = "# "
 
-// lineOf returns the index of the line that sets key, or else of a commented-out line for key. It
-// returns -1 if there is neither.
+// lineOf returns the index of the line that sets key. If there is none, it returns the index of a
+// commented-out line for key, or -1.
 func (f configLines) lineOf(key string) int {
 	for _, begin := range []string{key + ":", commentPrefix + key + ":"} {
 		if i := slices.IndexFunc(f, func(l string) bool { return strings.HasPrefix(l, begin) }); i >= 0 {

@@ -13,7 +13,7 @@ import (
 )
 
 // overlayFile applies the settings in the named configuration file. If the file cannot be read or
-// parsed, fileErr explains why.
+// parsed, the result fileErr holds the error message.
 func (e mergedSettings) overlayFile(name string) (faults []string, fileErr string) {
 	root, second, err := readYAML(name)
 	if err != nil {
@@ -44,7 +44,7 @@ func (e mergedSettings) overlayFile(name string) (faults []string, fileErr strin
 			continue
 		}
 		lines[key.Value] = key.Line
-		text, fault := yamlText(n, settingNamed(key.Value).isList)
+		text, fault := yamlText(n, findSetting(key.Value).isList)
 		if fault != "" {
 			bad(key.Line, "%s: %s", key.Value, fault)
 			continue

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// configIntro is the fixed text of docs/configuration.md, with ' in place of backticks.
-const configIntro = `# Configuration
+// configPageIntro is the fixed text of docs/configuration.md, with ' in place of backticks.
+const configPageIntro = `# Configuration
 
 This page lists every setting of 'multiraftd start'. 'make gen' generates the page from the code.
 
@@ -43,8 +43,8 @@ multiraftd config show --config /etc/multiraftd/multiraftd.yaml
 '''
 `
 
-// configSections groups the settings by topic, in the order of the page.
-var configSections = []struct{ title, settings string }{
+// configPageSections groups the settings by topic, in the order of the page.
+var configPageSections = []struct{ title, settings string }{
 	{"Node and cluster membership", "config data-dir node-id bootstrap join rack"},
 	{"Listeners", "client-addr advertise-client peer-addr advertise-peer http-addr"},
 	{"Kafka protocol", "kafka-addr advertise-kafka kafka-auto-create"},
@@ -65,17 +65,17 @@ func usageSentence(usage string) string {
 	return strings.ToUpper(usage[:1]) + usage[1:]
 }
 
-func configurationDoc() []byte {
-	b := bytes.NewBufferString(strings.ReplaceAll(configIntro, "'", "`"))
-	for _, section := range configSections {
+func generateConfigPage() []byte {
+	b := bytes.NewBufferString(strings.ReplaceAll(configPageIntro, "'", "`"))
+	for _, section := range configPageSections {
 		fmt.Fprintf(b, "\n## %s\n", section.title)
 		for name := range strings.FieldsSeq(section.settings) {
-			s := settingNamed(name)
+			s := findSetting(name)
 			fmt.Fprintf(b, "\n### `%s`\n\n%s", name, usageSentence(s.usage))
-			if s.value != "" {
-				fmt.Fprintf(b, " Default: `%s`.", s.value)
+			if s.defaultValue != "" {
+				fmt.Fprintf(b, " Default: `%s`.", s.defaultValue)
 			}
-			fmt.Fprintf(b, "\n\n%s\n", s.about)
+			fmt.Fprintf(b, "\n\n%s\n", s.description)
 		}
 	}
 	return b.Bytes()
@@ -83,7 +83,7 @@ func configurationDoc() []byte {
 
 func TestConfigSectionsListEverySettingOnce(t *testing.T) {
 	var got, want []string
-	for _, section := range configSections {
+	for _, section := range configPageSections {
 		got = append(got, strings.Fields(section.settings)...)
 	}
 	for _, s := range allSettings {
@@ -98,8 +98,8 @@ func TestConfigSectionsListEverySettingOnce(t *testing.T) {
 
 func TestThePageOnConfigurationIsCurrent(t *testing.T) {
 	const page = "../../docs/configuration.md"
-	want := configurationDoc()
-	if *update {
+	want := generateConfigPage()
+	if *updateDocs {
 		must(t, os.WriteFile(page, want, 0o644))
 	}
 	have, err := os.ReadFile(page)

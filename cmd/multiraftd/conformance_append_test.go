@@ -11,10 +11,10 @@ func TestPaperStaleTermIsRejected(t *testing.T) {
 	n := startRealNode(t)
 	n.seedLog(2, 5)
 	before := n.state()
-	n.two.wantAppend(appendEntries{term: 4, prev: logPos{2, 2}, entries: []uint64{4}, commit: 3}, appendReply{term: 5})
-	n.two.wantAppend(appendEntries{term: 4, prev: logPos{3, 4}, commit: 3}, appendReply{term: 5})
-	n.two.wantVote(requestVote{term: 4, last: logPos{9, 4}}, voteReply{term: 5})
-	n.two.wantVote(requestVote{term: 4, last: logPos{9, 4}, preVote: true}, voteReply{term: 5})
+	n.peer2.wantAppend(appendEntries{term: 4, prevLog: logPos{2, 2}, entryTerms: []uint64{4}, leaderCommit: 3}, appendReply{term: 5})
+	n.peer2.wantAppend(appendEntries{term: 4, prevLog: logPos{3, 4}, leaderCommit: 3}, appendReply{term: 5})
+	n.peer2.wantVote(requestVote{term: 4, lastLog: logPos{9, 4}}, voteReply{term: 5})
+	n.peer2.wantVote(requestVote{term: 4, lastLog: logPos{9, 4}, preVote: true}, voteReply{term: 5})
 	n.wantState(before)
 	n.wantLog(2, 5)
 }
@@ -26,14 +26,14 @@ func TestPaperStaleTermIsRejected(t *testing.T) {
 func TestPaperHeartbeatOnlySetsLeader(t *testing.T) {
 	n := startRealNode(t)
 	n.seedLog(2, 2, 3)
-	n.two.wantVote(requestVote{term: 4, last: logPos{4, 3}}, voteReply{4, true})
-	n.wantState(raftState{role: follower, term: 4, last: 4, commit: 1})
+	n.peer2.wantVote(requestVote{term: 4, lastLog: logPos{4, 3}}, voteReply{4, true})
+	n.wantState(raftState{role: follower, term: 4, lastIndex: 4, commitIndex: 1})
 	for range 3 {
-		n.two.wantAppend(appendEntries{term: 4, prev: logPos{4, 3}, commit: 1}, accepted(4))
-		n.wantState(raftState{role: follower, term: 4, leader: 2, last: 4, commit: 1})
+		n.peer2.wantAppend(appendEntries{term: 4, prevLog: logPos{4, 3}, leaderCommit: 1}, successReply(4))
+		n.wantState(raftState{role: follower, term: 4, leader: 2, lastIndex: 4, commitIndex: 1})
 	}
-	n.three.wantVote(requestVote{term: 4, last: logPos{4, 3}}, voteReply{term: 4})
-	n.two.wantVote(requestVote{term: 4, last: logPos{4, 3}}, voteReply{4, true})
+	n.peer3.wantVote(requestVote{term: 4, lastLog: logPos{4, 3}}, voteReply{term: 4})
+	n.peer2.wantVote(requestVote{term: 4, lastLog: logPos{4, 3}}, voteReply{4, true})
 	n.wantLog(2, 2, 3)
 }
 
@@ -43,11 +43,11 @@ func TestPaperAppendRequiresMatchingPrev(t *testing.T) {
 	n := startRealNode(t)
 	n.seedLog(2, 2, 3)
 	for _, prev := range []logPos{{5, 3}, {5, 4}, {9, 4}, {4, 2}, {4, 4}, {3, 1}, {3, 3}, {2, 1}} {
-		reply, err := n.two.callAppendEntries(appendEntries{term: 4, prev: prev, entries: []uint64{4}, commit: 9})
+		reply, err := n.peer2.callAppendEntries(appendEntries{term: 4, prevLog: prev, entryTerms: []uint64{4}, leaderCommit: 9})
 		if err != nil || reply.success || reply.term != 4 {
 			t.Fatalf("after %+v: %+v, %v", prev, reply, err)
 		}
-		n.wantState(raftState{role: follower, term: 4, leader: 2, last: 4, commit: 1})
+		n.wantState(raftState{role: follower, term: 4, leader: 2, lastIndex: 4, commitIndex: 1})
 	}
 	n.wantLog(2, 2, 3)
 }
@@ -73,7 +73,7 @@ func TestPaperRejectionHasConflictHint(t *testing.T) {
 		{"an entry of a later term than the leader's", logPos{5, 2}, logPos{5, 3}},
 	} {
 		n.subtest(row.name, func() {
-			n.two.wantAppend(appendEntries{term: 4, prev: row.prev, commit: 1}, appendReply{term: 4, conflict: row.conflict})
+			n.peer2.wantAppend(appendEntries{term: 4, prevLog: row.prev, leaderCommit: 1}, appendReply{term: 4, conflict: row.conflict})
 		})
 	}
 }
@@ -85,7 +85,7 @@ func TestPaperRejectionHasConflictHint(t *testing.T) {
 // follower in turn.
 func TestPaperFigure7LogRepair(t *testing.T) {
 	t.Parallel()
-	// The leader's log, plus the first entry of term 8.
+	// The term of each entry in the leader's log of figure 7, plus the first entry of term 8.
 	top := []uint64{1, 1, 1, 4, 4, 5, 5, 6, 6, 6, 8}
 	for _, row := range []struct {
 		name       string
@@ -102,10 +102,10 @@ func TestPaperFigure7LogRepair(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			n := startRealNode(t)
 			n.seedLog(row.log[1:]...)
-			if got := n.two.repairLog(top, 8); got != row.rejections {
+			if got := n.peer2.repairLog(top, 8); got != row.rejections {
 				t.Fatalf("%d rejections, want %d", got, row.rejections)
 			}
-			n.wantState(raftState{role: follower, term: 8, leader: 2, last: 11, commit: 1})
+			n.wantState(raftState{role: follower, term: 8, leader: 2, lastIndex: 11, commitIndex: 1})
 			n.wantLog(top[1:]...)
 		})
 	}
@@ -118,7 +118,7 @@ func (p *fakePeer) repairLog(log []uint64, term uint64) (rejections int) {
 	p.t.Helper()
 	for next := uint64(len(log)); ; rejections++ { // start by sending only the last entry
 		prev := logPos{next - 1, log[next-2]}
-		reply, err := p.callAppendEntries(appendEntries{term: term, prev: prev, entries: log[next-1:], commit: 1})
+		reply, err := p.callAppendEntries(appendEntries{term: term, prevLog: prev, entryTerms: log[next-1:], leaderCommit: 1})
 		must(p.t, err)
 		if reply.success {
 			return rejections
@@ -142,20 +142,20 @@ func (p *fakePeer) repairLog(log []uint64, term uint64) (rejections int) {
 func TestPaperConflictTruncatesLog(t *testing.T) {
 	n := startRealNode(t)
 	n.seedLog(2, 2, 3, 3)
-	n.two.wantAppend(appendEntries{term: 5, prev: logPos{3, 2}, entries: []uint64{5}, commit: 1}, accepted(5))
-	n.wantState(raftState{role: follower, term: 5, leader: 2, last: 4, commit: 1})
-	n.two.wantAppend(appendEntries{term: 5, prev: logPos{5, 3}, commit: 1}, appendReply{term: 5, conflict: logPos{5, 0}})
-	n.two.wantAppend(appendEntries{term: 5, prev: logPos{4, 3}, commit: 1}, appendReply{term: 5, conflict: logPos{4, 5}})
+	n.peer2.wantAppend(appendEntries{term: 5, prevLog: logPos{3, 2}, entryTerms: []uint64{5}, leaderCommit: 1}, successReply(5))
+	n.wantState(raftState{role: follower, term: 5, leader: 2, lastIndex: 4, commitIndex: 1})
+	n.peer2.wantAppend(appendEntries{term: 5, prevLog: logPos{5, 3}, leaderCommit: 1}, appendReply{term: 5, conflict: logPos{5, 0}})
+	n.peer2.wantAppend(appendEntries{term: 5, prevLog: logPos{4, 3}, leaderCommit: 1}, appendReply{term: 5, conflict: logPos{4, 5}})
 	n.wantLog(2, 2, 5)
 }
 
 // Figure 2, AppendEntries 4: "Append any new entries not already in the log."
 func TestPaperNewEntriesAreAppended(t *testing.T) {
 	n := startRealNode(t)
-	n.two.wantAppend(appendEntries{term: 2, prev: firstEntry, entries: []uint64{2, 2}, commit: 1}, accepted(2))
-	n.wantState(raftState{role: follower, term: 2, leader: 2, last: 3, commit: 1})
-	n.two.wantAppend(appendEntries{term: 2, prev: logPos{2, 2}, entries: []uint64{2, 2, 2}, commit: 1}, accepted(2))
-	n.wantState(raftState{role: follower, term: 2, leader: 2, last: 5, commit: 1})
+	n.peer2.wantAppend(appendEntries{term: 2, prevLog: firstEntry, entryTerms: []uint64{2, 2}, leaderCommit: 1}, successReply(2))
+	n.wantState(raftState{role: follower, term: 2, leader: 2, lastIndex: 3, commitIndex: 1})
+	n.peer2.wantAppend(appendEntries{term: 2, prevLog: logPos{2, 2}, entryTerms: []uint64{2, 2, 2}, leaderCommit: 1}, successReply(2))
+	n.wantState(raftState{role: follower, term: 2, leader: 2, lastIndex: 5, commitIndex: 1})
 	n.wantLog(2, 2, 2, 2)
 }
 
@@ -164,16 +164,16 @@ func TestPaperNewEntriesAreAppended(t *testing.T) {
 // ignores those entries in the new request."
 func TestPaperAppendEntriesIsIdempotent(t *testing.T) {
 	n := startRealNode(t)
-	first := appendEntries{term: 2, prev: firstEntry, entries: []uint64{2, 2}, commit: 1}
-	second := appendEntries{term: 2, prev: logPos{3, 2}, entries: []uint64{2, 2}, commit: 3}
-	third := appendEntries{term: 2, prev: logPos{5, 2}, commit: 4}
+	first := appendEntries{term: 2, prevLog: firstEntry, entryTerms: []uint64{2, 2}, leaderCommit: 1}
+	second := appendEntries{term: 2, prevLog: logPos{3, 2}, entryTerms: []uint64{2, 2}, leaderCommit: 3}
+	third := appendEntries{term: 2, prevLog: logPos{5, 2}, leaderCommit: 4}
 	for i, a := range []appendEntries{first, second, third} {
-		n.two.wantAppend(a, accepted(2))
-		n.wantState(raftState{role: follower, term: 2, leader: 2, last: []uint64{3, 5, 5}[i], commit: []uint64{1, 3, 4}[i]})
+		n.peer2.wantAppend(a, successReply(2))
+		n.wantState(raftState{role: follower, term: 2, leader: 2, lastIndex: []uint64{3, 5, 5}[i], commitIndex: []uint64{1, 3, 4}[i]})
 	}
 	for _, a := range []appendEntries{third, first, second, first, third, second} {
-		n.two.wantAppend(a, accepted(2))
-		n.wantState(raftState{role: follower, term: 2, leader: 2, last: 5, commit: 4})
+		n.peer2.wantAppend(a, successReply(2))
+		n.wantState(raftState{role: follower, term: 2, leader: 2, lastIndex: 5, commitIndex: 4})
 	}
 	n.wantLog(2, 2, 2, 2)
 }
@@ -188,18 +188,18 @@ func TestPaperFollowerCommitIndex(t *testing.T) {
 		a            appendEntries
 		last, commit uint64
 	}{
-		{"a heartbeat commits up to the entry before", appendEntries{prev: logPos{2, 2}, commit: 9}, 4, 2},
-		{"entries that are there count as new", appendEntries{prev: logPos{2, 2}, entries: []uint64{2}, commit: 9}, 4, 3},
-		{"leader commit is the lesser", appendEntries{prev: logPos{4, 2}, entries: []uint64{3, 3}, commit: 4}, 6, 4},
-		{"it does not go back", appendEntries{prev: logPos{6, 3}, commit: 3}, 6, 4},
-		{"it does not go back with a rejection", appendEntries{prev: logPos{9, 3}, commit: 9}, 6, 4},
-		{"all is committed", appendEntries{prev: logPos{6, 3}, commit: 6}, 6, 6},
+		{"a heartbeat commits up to the entry before", appendEntries{prevLog: logPos{2, 2}, leaderCommit: 9}, 4, 2},
+		{"entries that are there count as new", appendEntries{prevLog: logPos{2, 2}, entryTerms: []uint64{2}, leaderCommit: 9}, 4, 3},
+		{"leader commit is the lesser", appendEntries{prevLog: logPos{4, 2}, entryTerms: []uint64{3, 3}, leaderCommit: 4}, 6, 4},
+		{"it does not go back", appendEntries{prevLog: logPos{6, 3}, leaderCommit: 3}, 6, 4},
+		{"it does not go back with a rejection", appendEntries{prevLog: logPos{9, 3}, leaderCommit: 9}, 6, 4},
+		{"all is committed", appendEntries{prevLog: logPos{6, 3}, leaderCommit: 6}, 6, 6},
 	} {
 		n.subtest(row.name, func() {
 			row.a.term = 3
-			_, err := n.two.callAppendEntries(row.a)
+			_, err := n.peer2.callAppendEntries(row.a)
 			must(n.t, err)
-			n.wantState(raftState{role: follower, term: 3, leader: 2, last: row.last, commit: row.commit})
+			n.wantState(raftState{role: follower, term: 3, leader: 2, lastIndex: row.last, commitIndex: row.commit})
 		})
 	}
 }
@@ -208,13 +208,13 @@ func TestPaperFollowerCommitIndex(t *testing.T) {
 // local state machine (in log order)."
 func TestPaperCommittedEntryIsApplied(t *testing.T) {
 	n := startRealNode(t)
-	n.two.wantAppend(appendEntries{term: 2, prev: firstEntry, entries: []uint64{2, 2}, commit: 1}, accepted(2))
-	n.settle()
+	n.peer2.wantAppend(appendEntries{term: 2, prevLog: firstEntry, entryTerms: []uint64{2, 2}, leaderCommit: 1}, successReply(2))
+	n.awaitMessagesProcessed()
 	before := n.status()
 	if before.GetApplied() != 1 {
 		t.Fatalf("applied before it was committed: %v", before)
 	}
-	n.two.wantAppend(appendEntries{term: 2, prev: logPos{3, 2}, commit: 2}, accepted(2))
+	n.peer2.wantAppend(appendEntries{term: 2, prevLog: logPos{3, 2}, leaderCommit: 2}, successReply(2))
 	testkit.Eventually(n.t, "the committed entry is applied", func() bool { return n.status().GetApplied() == 2 })
 	if n.status().GetHash() == before.GetHash() {
 		t.Fatal("applied, but the hash over all applied entries is what it was")
@@ -229,20 +229,20 @@ func TestPaperCommittedEntryIsApplied(t *testing.T) {
 func TestPaperCommittedEntryIsNotOverwritten(t *testing.T) {
 	n := startRealNode(t)
 	n.seedLog(2, 2, 2)
-	n.two.wantAppend(appendEntries{term: 3, prev: logPos{4, 2}, commit: 4}, accepted(3))
+	n.peer2.wantAppend(appendEntries{term: 3, prevLog: logPos{4, 2}, leaderCommit: 4}, successReply(3))
 	for _, a := range []appendEntries{
-		{prev: logPos{3, 2}, entries: []uint64{4}},
-		{prev: logPos{2, 2}, entries: []uint64{4, 4, 4, 4}},
-		{prev: firstEntry, entries: []uint64{2, 4}},
-		{prev: logPos{4, 3}, entries: []uint64{4}},
-		{prev: logPos{4, 1}, entries: []uint64{4}},
+		{prevLog: logPos{3, 2}, entryTerms: []uint64{4}},
+		{prevLog: logPos{2, 2}, entryTerms: []uint64{4, 4, 4, 4}},
+		{prevLog: firstEntry, entryTerms: []uint64{2, 4}},
+		{prevLog: logPos{4, 3}, entryTerms: []uint64{4}},
+		{prevLog: logPos{4, 1}, entryTerms: []uint64{4}},
 	} {
-		a.term, a.commit = 4, 4
-		reply, err := n.three.callAppendEntries(a)
+		a.term, a.leaderCommit = 4, 4
+		reply, err := n.peer3.callAppendEntries(a)
 		if err != nil || reply.success || reply.term != 4 {
 			t.Fatalf("%+v: %+v, %v", a, reply, err)
 		}
-		n.wantState(raftState{role: follower, term: 4, leader: 3, last: 4, commit: 4})
+		n.wantState(raftState{role: follower, term: 4, leader: 3, lastIndex: 4, commitIndex: 4})
 	}
 	n.wantLog(2, 2, 2)
 }

@@ -25,9 +25,9 @@ func TestPaperElectionTimeoutStartsCampaign(t *testing.T) {
 	last := logPos{3, 3}
 	preVote := func(e *raftv1.Envelope) bool { return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE }
 	var asked *raftv1.Envelope
-	for _, p := range []*fakePeer{n.three, n.two} {
+	for _, p := range []*fakePeer{n.peer3, n.peer2} {
 		for range 2 { // the pre-vote is repeated while there is no response
-			asked = p.await("a pre-vote", preVote)
+			asked = p.awaitMessage("a pre-vote", preVote)
 			if got := (logPos{asked.GetIndex(), asked.GetLogTerm()}); asked.GetTerm() != 4 || got != last {
 				t.Fatalf("asked for a pre-vote with %v", asked)
 			}
@@ -36,15 +36,15 @@ func TestPaperElectionTimeoutStartsCampaign(t *testing.T) {
 	if s := n.state(); s.term != 3 || s.leader != 0 {
 		t.Fatalf("state before any response: got %+v, want term 3 and no leader", s)
 	}
-	n.two.grantVote(asked)
-	for _, p := range []*fakePeer{n.two, n.three} {
+	n.peer2.grantVote(asked)
+	for _, p := range []*fakePeer{n.peer2, n.peer3} {
 		v := p.awaitVote(4)
 		if got := (logPos{v.GetIndex(), v.GetLogTerm()}); got != last {
 			t.Fatalf("asked for a vote with %v, its log ends at %+v", v, last)
 		}
 	}
 	// The real node has voted for itself, so it denies node 3.
-	n.three.wantVote(requestVote{term: 4, last: logPos{9, 3}}, voteReply{term: 4})
+	n.peer3.wantVote(requestVote{term: 4, lastLog: logPos{9, 3}}, voteReply{term: 4})
 }
 
 // Section 5.2: "A candidate wins an election if it receives votes from a majority of the servers in
@@ -53,21 +53,21 @@ func TestPaperCandidateWinsWithMajority(t *testing.T) {
 	n := startRealNode(t)
 	n.seedLog(2, 2)
 	term := n.campaign()
-	two, three := n.two.awaitVote(term), n.three.awaitVote(term)
+	two, three := n.peer2.awaitVote(term), n.peer3.awaitVote(term)
 	for _, v := range []*raftv1.Envelope{two, three} {
 		if got := (logPos{v.GetIndex(), v.GetLogTerm()}); got != (logPos{3, 2}) {
 			t.Fatalf("asked for a vote with %v", v)
 		}
 	}
-	campaigning := raftState{role: candidate, term: term, last: 3, commit: 1}
+	campaigning := raftState{role: candidate, term: term, lastIndex: 3, commitIndex: 1}
 	n.wantState(campaigning)
 	// A vote from an earlier term does not count.
-	n.two.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE, Term: term - 1})
+	n.peer2.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE, Term: term - 1})
 	n.wantState(campaigning)
-	n.three.rejectVote(three)
+	n.peer3.rejectVote(three)
 	n.wantState(campaigning)
-	n.two.grantVote(two)
-	if s := n.state(); s.role != leader || s.term != term || s.commit != 1 {
+	n.peer2.grantVote(two)
+	if s := n.state(); s.role != leader || s.term != term || s.commitIndex != 1 {
 		t.Fatalf("with two votes of three it is %+v", s)
 	}
 }
@@ -80,7 +80,7 @@ func TestPaperNewLeaderSendsAppendEntries(t *testing.T) {
 	n := startRealNode(t)
 	n.seedLog(2, 2)
 	term := n.becomeLeader()
-	for _, p := range []*fakePeer{n.two, n.three} {
+	for _, p := range []*fakePeer{n.peer2, n.peer3} {
 		a := p.awaitAppend(term, 3)
 		e := a.GetEntries()[0]
 		if a.GetLogTerm() != 2 || a.GetCommit() != 1 || e.GetIndex() != 4 || e.GetTerm() != term || len(e.GetData()) != 0 {
@@ -96,13 +96,13 @@ func TestPaperNewLeaderSendsAppendEntries(t *testing.T) {
 func TestPaperCandidateYieldsToCurrentLeader(t *testing.T) {
 	n := startRealNode(t)
 	term := n.campaign()
-	n.three.awaitVote(term)
-	campaigning := raftState{role: candidate, term: term, last: 1, commit: 1}
+	n.peer3.awaitVote(term)
+	campaigning := raftState{role: candidate, term: term, lastIndex: 1, commitIndex: 1}
 	n.wantState(campaigning)
-	n.three.wantAppend(appendEntries{term: term - 1, prev: firstEntry, entries: []uint64{term - 1}, commit: 1}, appendReply{term: term})
+	n.peer3.wantAppend(appendEntries{term: term - 1, prevLog: firstEntry, entryTerms: []uint64{term - 1}, leaderCommit: 1}, appendReply{term: term})
 	n.wantState(campaigning)
-	n.three.wantAppend(appendEntries{term: term, prev: firstEntry, entries: []uint64{term}, commit: 1}, accepted(term))
-	n.wantState(raftState{role: follower, term: term, leader: 3, last: 2, commit: 1})
+	n.peer3.wantAppend(appendEntries{term: term, prevLog: firstEntry, entryTerms: []uint64{term}, leaderCommit: 1}, successReply(term))
+	n.wantState(raftState{role: follower, term: term, leader: 3, lastIndex: 2, commitIndex: 1})
 }
 
 // Section 5.1: "If a candidate or leader discovers that its term is out of date, it immediately
@@ -111,20 +111,20 @@ func TestPaperHigherTermForcesStepDown(t *testing.T) {
 	n := startRealNode(t)
 	n.seedLog(2)
 	term := n.campaign()
-	n.three.awaitVote(term)
-	n.three.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE, Term: term + 3, Reject: true})
-	n.wantState(raftState{role: follower, term: term + 3, last: 2, commit: 1})
+	n.peer3.awaitVote(term)
+	n.peer3.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE, Term: term + 3, Reject: true})
+	n.wantState(raftState{role: follower, term: term + 3, lastIndex: 2, commitIndex: 1})
 
 	term = n.becomeLeader()
-	a := n.three.awaitAppend(term, 2)
-	n.three.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: term + 5, Index: a.GetIndex(), Reject: true})
-	if s := n.state(); s.role != follower || s.term != term+5 || s.leader != 0 || s.commit != 1 {
+	a := n.peer3.awaitAppend(term, 2)
+	n.peer3.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: term + 5, Index: a.GetIndex(), Reject: true})
+	if s := n.state(); s.role != follower || s.term != term+5 || s.leader != 0 || s.commitIndex != 1 {
 		t.Fatalf("after an answer of term %d it is %+v", term+5, s)
 	}
 
 	term = n.becomeLeader()
-	n.three.wantAppend(appendEntries{term: term + 1, prev: logPos{2, 2}, entries: []uint64{term + 1}, commit: 1}, accepted(term+1))
-	n.wantState(raftState{role: follower, term: term + 1, leader: 3, last: 3, commit: 1})
+	n.peer3.wantAppend(appendEntries{term: term + 1, prevLog: logPos{2, 2}, entryTerms: []uint64{term + 1}, leaderCommit: 1}, successReply(term+1))
+	n.wantState(raftState{role: follower, term: term + 1, leader: 3, lastIndex: 3, commitIndex: 1})
 }
 
 // Figure 3, Leader Append-Only: "a leader never overwrites or deletes entries in its log; it only
@@ -135,11 +135,11 @@ func TestPaperLeaderAppendOnly(t *testing.T) {
 	n := startRealNode(t)
 	n.seedLog(2, 2)
 	term := n.becomeLeader()
-	_, err := n.three.callAppendEntries(appendEntries{term: term, prev: logPos{2, 2}, entries: []uint64{term, term}, commit: 4})
+	_, err := n.peer3.callAppendEntries(appendEntries{term: term, prevLog: logPos{2, 2}, entryTerms: []uint64{term, term}, leaderCommit: 4})
 	if status.Code(err) != codes.InvalidArgument {
 		t.Fatalf("a second leader of term %d was answered %v", term, err)
 	}
-	if s := n.state(); s.role != leader || s.term != term || s.commit != 1 {
+	if s := n.state(); s.role != leader || s.term != term || s.commitIndex != 1 {
 		t.Fatalf("now it is %+v", s)
 	}
 	n.wantLog(2, 2)
@@ -154,42 +154,43 @@ func TestPaperClientResponseNeedsMajority(t *testing.T) {
 	n := startRealNode(t)
 	term, before := n.becomeIdleLeader()
 	answer := n.proposeCommand()
-	for _, p := range []*fakePeer{n.two, n.three} {
-		if a := p.awaitAppend(term, before.last); len(a.GetEntries()) != 1 || a.GetCommit() != before.commit {
+	for _, p := range []*fakePeer{n.peer2, n.peer3} {
+		if a := p.awaitAppend(term, before.lastIndex); len(a.GetEntries()) != 1 || a.GetCommit() != before.commitIndex {
 			t.Fatalf("node %d was sent %v", p.id, a)
 		}
 	}
 	after := before
-	after.last++
+	after.lastIndex++
 	n.wantState(after)
 	select {
 	case err := <-answer:
 		t.Fatalf("answered with %v when the leader alone had the entry", err)
 	default:
 	}
-	n.three.ack(term, after.last)
+	n.peer3.ack(term, after.lastIndex)
 	must(t, <-answer)
-	after.commit++
+	after.commitIndex++
 	n.wantState(after)
 }
 
-// becomeIdleLeader makes the real node the leader and has both peers acknowledge entries until
-// everything that the node proposes by itself, such as its registration, is committed.
+// becomeIdleLeader makes the real node the leader and waits until it has nothing left to commit.
+// Both fake peers acknowledge the entries that a new leader proposes by itself, such as its node
+// registration.
 func (n *realNode) becomeIdleLeader() (term uint64, s raftState) {
 	n.t.Helper()
 	term = n.becomeLeader()
 	testkit.Eventually(n.t, "the leader is registered, and everything committed and acknowledged", func() bool {
-		two, three := n.two.ackAll(), n.three.ackAll()
+		two, three := n.peer2.ackAll(), n.peer3.ackAll()
 		st, err := n.client.admin.ClusterStatus(n.ctx, &multiraftv1.ClusterStatusRequest{})
 		must(n.t, err)
 		s = n.state()
-		return len(st.GetNodes()) == 1 && s.commit == s.last && two == s.last && three == s.last
+		return len(st.GetNodes()) == 1 && s.commitIndex == s.lastIndex && two == s.lastIndex && three == s.lastIndex
 	})
 	return term, s
 }
 
-// proposeCommand starts a client request that appends one entry to the metadata group. The channel
-// receives its result.
+// proposeCommand starts a client request that appends one entry to the metadata Raft group. The
+// returned channel receives the request's result.
 func (n *realNode) proposeCommand() (answer chan error) {
 	answer = make(chan error, 1)
 	go func() {
@@ -208,14 +209,14 @@ func TestPaperLeaderSendsCommitIndex(t *testing.T) {
 	n := startRealNode(t)
 	term, s := n.becomeIdleLeader()
 	answer := n.proposeCommand()
-	for _, p := range []*fakePeer{n.two, n.three} {
-		if a := p.awaitAppend(term, s.last); a.GetCommit() != s.commit {
-			t.Fatalf("commit index %d with an unacknowledged entry, want %d", a.GetCommit(), s.commit)
+	for _, p := range []*fakePeer{n.peer2, n.peer3} {
+		if a := p.awaitAppend(term, s.lastIndex); a.GetCommit() != s.commitIndex {
+			t.Fatalf("commit index %d with an unacknowledged entry, want %d", a.GetCommit(), s.commitIndex)
 		}
 	}
-	n.three.ack(term, s.last+1)
-	n.two.awaitCommit(term, s.last+1)
-	n.three.awaitCommit(term, s.last+1)
+	n.peer3.ack(term, s.lastIndex+1)
+	n.peer2.awaitCommit(term, s.lastIndex+1)
+	n.peer3.awaitCommit(term, s.lastIndex+1)
 	must(t, <-answer)
 }
 
@@ -230,21 +231,21 @@ func TestPaperLeaderDecrementsNextIndex(t *testing.T) {
 	// entry.
 	const match = 2
 	for prev := uint64(5); prev > match; prev-- {
-		a := n.three.awaitAppend(term, prev)
+		a := n.peer3.awaitAppend(term, prev)
 		if a.GetLogTerm() != terms[prev] {
 			t.Fatalf("previous entry %d has the wrong term %d", prev, a.GetLogTerm())
 		}
-		n.three.rejectAppend(a, prev-1)
+		n.peer3.rejectAppend(a, prev-1)
 	}
-	a := n.three.awaitAppend(term, match)
+	a := n.peer3.awaitAppend(term, match)
 	for i, e := range a.GetEntries()[:4] {
 		index := match + 1 + uint64(i)
 		if e.GetIndex() != index || e.GetTerm() != terms[index] || index <= 5 && string(e.GetData()) != string(entryData(index, terms[index])) {
 			t.Fatalf("node 3 was sent %v at index %d", e, index)
 		}
 	}
-	n.three.ack(term, 6)
-	n.three.awaitCommit(term, 6)
+	n.peer3.ack(term, 6)
+	n.peer3.awaitCommit(term, 6)
 }
 
 // Section 5.4.2: "Only log entries from the leader's current term are committed by counting
@@ -254,15 +255,15 @@ func TestPaperCommitNeedsCurrentTermEntry(t *testing.T) {
 	n := startRealNode(t)
 	n.seedLog(2, 2)
 	term := n.becomeLeader()
-	n.three.awaitAppend(term, 3)
+	n.peer3.awaitAppend(term, 3)
 	for _, index := range []uint64{2, 3} { // entries of term 2 reach a majority
-		n.three.ack(term, index)
-		if s := n.state(); s.role != leader || s.commit != 1 {
+		n.peer3.ack(term, index)
+		if s := n.state(); s.role != leader || s.commitIndex != 1 {
 			t.Fatalf("with entry %d of term 2 on a majority it is %+v", index, s)
 		}
 	}
-	n.three.ack(term, 4) // the leader's first entry of its own term
-	if s := n.state(); s.role != leader || s.commit != 4 {
+	n.peer3.ack(term, 4) // the leader's first entry of its own term
+	if s := n.state(); s.role != leader || s.commitIndex != 4 {
 		t.Fatalf("with an entry of its own term on a majority it is %+v", s)
 	}
 }

@@ -18,8 +18,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// Election timeouts for the real node. With the long one, the node campaigns only on request and a
-// leader's lease never expires during a test. With the short one, both happen quickly.
+// Election timeouts for the multiraftd process under test. With the long timeout, the node
+// campaigns only when a test sends TimeoutNow, and it keeps following a silent leader. With the
+// short timeout, it soon gives up on the leader and campaigns by itself.
 const (
 	longElectionTimeout  = "1m"
 	shortElectionTimeout = "250ms"
@@ -32,23 +33,23 @@ const (
 	leader    = multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER
 )
 
-// raftState is the externally visible part of State in figure 2. votedFor can only be observed by
-// requesting another vote.
+// raftState is the externally visible part of the server state in figure 2 of the Raft paper. It
+// omits votedFor, which a test can observe only by requesting another vote.
 type raftState struct {
-	role         multiraftv1.ReplicaRole
-	term, leader uint64
-	last, commit uint64
+	role                   multiraftv1.ReplicaRole
+	term, leader           uint64
+	lastIndex, commitIndex uint64
 }
 
 // realNode is a multiraftd process that runs as node 1, together with the fake peers that play
 // nodes 2 and 3.
 type realNode struct {
-	t          *testing.T
-	ctx        context.Context
-	cluster    *localcluster.Cluster
-	config     string // path of the --config file, read at each start
-	client     rpcClients
-	two, three *fakePeer
+	t            *testing.T
+	ctx          context.Context
+	cluster      *localcluster.Cluster
+	configPath   string // path of the --config file, read at each start
+	client       rpcClients
+	peer2, peer3 *fakePeer
 }
 
 // startRealNode bootstraps a cluster. The real node starts as a follower without a leader, in term
@@ -62,22 +63,23 @@ func startRealNode(t *testing.T) *realNode {
 	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: t.TempDir(), Flags: []string{"--config", config}})
 	must(t, err)
 	set := fmt.Sprintf("1=%s,2=%s,3=%s", c.PeerAddr(1), c.PeerAddr(2), c.PeerAddr(3))
-	n := &realNode{t: t, ctx: ctx, cluster: c, config: config}
+	n := &realNode{t: t, ctx: ctx, cluster: c, configPath: config}
 	n.setElectionTimeout(longElectionTimeout)
-	n.two = startFakePeer(ctx, t, 2, c.PeerAddr(2), set)
-	n.three = startFakePeer(ctx, t, 3, c.PeerAddr(3), set)
+	n.peer2 = startFakePeer(ctx, t, 2, c.PeerAddr(2), set)
+	n.peer3 = startFakePeer(ctx, t, 3, c.PeerAddr(3), set)
 	t.Cleanup(func() {
 		must(t, c.Close())
 		n.checkSentMessages()
 	})
 	n.start()
-	n.wantState(raftState{role: follower, term: 1, last: 1, commit: 1})
+	n.wantState(raftState{role: follower, term: 1, lastIndex: 1, commitIndex: 1})
 	return n
 }
 
-// subtest runs f as a subtest, and redirects the failures of the node and its peers to it.
+// subtest runs f as a subtest. While f runs, the helpers of the node and its fake peers report
+// failures to that subtest.
 func (n *realNode) subtest(name string, f func()) {
-	all := []**testing.T{&n.t, &n.two.t, &n.three.t}
+	all := []**testing.T{&n.t, &n.peer2.t, &n.peer3.t}
 	n.t.Run(name, func(t *testing.T) {
 		outer := n.t
 		for _, at := range all {
@@ -96,7 +98,7 @@ func (n *realNode) subtest(name string, f func()) {
 // running.
 func (n *realNode) start() {
 	n.t.Helper()
-	for _, p := range []*fakePeer{n.two, n.three} {
+	for _, p := range []*fakePeer{n.peer2, n.peer3} {
 		p.reconnect(n.dial(n.cluster.PeerAddr(1)))
 	}
 	must(n.t, n.cluster.Start(1))
@@ -132,29 +134,30 @@ func (n *realNode) killAndRestart() {
 // setElectionTimeout sets the election timeout for the next start.
 func (n *realNode) setElectionTimeout(d string) {
 	n.t.Helper()
-	must(n.t, os.WriteFile(n.config, []byte("election-timeout: "+d+"\n"), 0o644))
+	must(n.t, os.WriteFile(n.configPath, []byte("election-timeout: "+d+"\n"), 0o644))
 }
 
-// settle waits until the replica has processed all messages sent so far. It sends a pre-vote, which
-// changes no state and is answered in order, on each open stream and as a unary RPC.
-func (n *realNode) settle() {
+// awaitMessagesProcessed waits until the replica has processed all messages sent so far. As a
+// barrier, it sends a pre-vote on each open stream and as a unary RPC, and waits for the responses.
+// A pre-vote changes no state, and messages are processed in order.
+func (n *realNode) awaitMessagesProcessed() {
 	n.t.Helper()
-	for _, p := range []*fakePeer{n.two, n.three} {
+	for _, p := range []*fakePeer{n.peer2, n.peer3} {
 		if p.stream != nil {
 			p.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, Term: 1, Index: firstEntry.index, LogTerm: firstEntry.term})
-			p.await("the answer to its pre-vote", func(e *raftv1.Envelope) bool {
+			p.awaitMessage("the answer to its pre-vote", func(e *raftv1.Envelope) bool {
 				return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE
 			})
 		}
 	}
-	_, err := n.three.callRequestVote(requestVote{term: 1, last: firstEntry, preVote: true})
+	_, err := n.peer3.callRequestVote(requestVote{term: 1, lastLog: firstEntry, preVote: true})
 	must(n.t, err)
 }
 
 // state returns the replica's state after it has processed all messages sent so far.
 func (n *realNode) state() raftState {
 	n.t.Helper()
-	n.settle()
+	n.awaitMessagesProcessed()
 	r := n.status()
 	return raftState{r.GetRole(), r.GetTerm(), r.GetLeader(), r.GetLastIndex(), r.GetCommit()}
 }
@@ -176,14 +179,14 @@ func (n *realNode) wantState(want raftState) {
 	}
 }
 
-// seedLog gives the real node uncommitted entries of the given terms, starting at index 2 and sent
-// by node 3. It leaves the node as a follower without a leader in the last of those terms.
+// seedLog has fake node 3 send the real node one uncommitted entry for each given term, starting at
+// index 2. Afterward the real node is a follower without a leader, in the last of those terms.
 func (n *realNode) seedLog(terms ...uint64) {
 	n.t.Helper()
 	term := terms[len(terms)-1]
-	n.three.wantAppend(appendEntries{term: term, prev: firstEntry, entries: terms, commit: 1}, accepted(term))
+	n.peer3.wantAppend(appendEntries{term: term, prevLog: firstEntry, entryTerms: terms, leaderCommit: 1}, successReply(term))
 	n.killAndRestart()
-	n.wantState(raftState{role: follower, term: term, last: uint64(len(terms)) + 1, commit: 1})
+	n.wantState(raftState{role: follower, term: term, lastIndex: uint64(len(terms)) + 1, commitIndex: 1})
 }
 
 // campaign makes the real node a candidate immediately: node 2 becomes leader of the current or
@@ -195,11 +198,11 @@ func (n *realNode) campaign() uint64 {
 	if s.leader != 2 {
 		term++
 	}
-	reply, err := n.two.callAppendEntries(appendEntries{term: term, prev: firstEntry, commit: 1})
-	if err != nil || reply != accepted(term) {
+	reply, err := n.peer2.callAppendEntries(appendEntries{term: term, prevLog: firstEntry, leaderCommit: 1})
+	if err != nil || reply != successReply(term) {
 		n.t.Fatalf("node 2 is not taken for the leader of term %d: %+v, %v", term, reply, err)
 	}
-	n.two.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, Term: term})
+	n.peer2.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, Term: term})
 	return term + 1
 }
 
@@ -207,7 +210,7 @@ func (n *realNode) campaign() uint64 {
 func (n *realNode) becomeLeader() uint64 {
 	n.t.Helper()
 	term := n.campaign()
-	n.two.grantVote(n.two.awaitVote(term))
+	n.peer2.grantVote(n.peer2.awaitVote(term))
 	testkit.Eventually(n.t, "the real node leads", func() bool { return n.status().GetRole() == leader })
 	return term
 }
@@ -217,11 +220,11 @@ func (n *realNode) becomeLeader() uint64 {
 // term.
 func (n *realNode) readLog() []*raftv1.LogEntry {
 	n.t.Helper()
-	// Take the end of the log from the first AppendEntries of the new term. Until then, the node
-	// may still be leader and append entries.
+	// Learn where the log ends from the first AppendEntries of the new term. An earlier reading
+	// could be stale, because the node may still be leader and append entries.
 	term := n.becomeLeader()
-	n.three.rejectAppend(n.three.awaitFirstAppend(term), firstEntry.index)
-	return n.three.awaitAppend(term, firstEntry.index).GetEntries()
+	n.peer3.rejectAppend(n.peer3.awaitFirstAppend(term), firstEntry.index)
+	return n.peer3.awaitAppend(term, firstEntry.index).GetEntries()
 }
 
 // wantLog checks that the log, from index 2, has entries of exactly the given terms.
@@ -246,7 +249,7 @@ func (n *realNode) wantLog(terms ...uint64) {
 // failed, it also logs the messages and the node's output.
 func (n *realNode) checkSentMessages() {
 	entries := map[logPos]string{}
-	for _, p := range []*fakePeer{n.two, n.three} {
+	for _, p := range []*fakePeer{n.peer2, n.peer3} {
 		term := uint64(0)
 		for _, e := range p.allReceived() {
 			if n.t.Failed() {

@@ -14,19 +14,19 @@ import (
 // conformancePage is the document that lists the conformance tests.
 const conformancePage = "testdata/conformance.md"
 
-// citation is the sentence from the Raft paper or dissertation that a conformance test checks, and
-// its location.
-type citation struct{ where, sentence string }
+// paperCitation is the sentence from the Raft paper or dissertation that a conformance test checks,
+// and its location.
+type paperCitation struct{ section, sentence string }
 
 // citationPattern matches the start of a conformance test's doc comment.
 var citationPattern = regexp.MustCompile(`^([^":]+): "([^"]+)"(\s|$)`)
 
 // parseCitations returns the citation in the doc comment of each conformance test, by test name.
-func parseCitations(t *testing.T) map[string]citation {
+func parseCitations(t *testing.T) map[string]paperCitation {
 	t.Helper()
 	files, err := filepath.Glob("conformance_*_test.go")
 	must(t, err)
-	all := map[string]citation{}
+	all := map[string]paperCitation{}
 	for _, name := range files {
 		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
 		must(t, err)
@@ -41,7 +41,7 @@ func parseCitations(t *testing.T) map[string]citation {
 				t.Errorf("%s: the comment of %s does not begin with the place and the sentence that it tests", name, f.Name.Name)
 				continue
 			}
-			all[f.Name.Name] = citation{q[1], strings.TrimRight(q[2], ".")}
+			all[f.Name.Name] = paperCitation{q[1], strings.TrimRight(q[2], ".")}
 		}
 	}
 	return all
@@ -73,11 +73,11 @@ func TestConformancePageListsEveryTest(t *testing.T) {
 			t.Errorf("%s: the case %q is empty or another's", test, cells[0])
 		}
 		cases[cells[0]] = true
-		if got := (citation{cells[2], cells[1]}); got != c {
+		if got := (paperCitation{cells[2], cells[1]}); got != c {
 			t.Errorf("%s: the page cites\n%+v, the test cites\n%+v", test, got, c)
 		}
 	}
 	for test, c := range want {
-		t.Errorf("the page has no row such as\n| CASE | %s | %s | `%s` |", c.sentence, c.where, test)
+		t.Errorf("the page has no row such as\n| CASE | %s | %s | `%s` |", c.sentence, c.section, test)
 	}
 }

@@ -24,23 +24,23 @@ type logPos struct{ index, term uint64 }
 // firstEntry is the position of the first entry of every log, which is committed at bootstrap.
 var firstEntry = logPos{1, 1}
 
-// appendEntries and requestVote hold the RPC arguments of figure 2. The leader or candidate ID is
-// that of the sending peer.
+// appendEntries and requestVote hold the RPC arguments from figure 2 of the Raft paper. They omit
+// the leader or candidate ID, which the sending peer fills in.
 type appendEntries struct {
-	term    uint64
-	prev    logPos
-	entries []uint64 // the term of each entry
-	commit  uint64
+	term         uint64
+	prevLog      logPos
+	entryTerms   []uint64 // the term of each entry
+	leaderCommit uint64
 }
 
 type requestVote struct {
-	term              uint64
-	last              logPos
-	preVote, transfer bool
+	term                    uint64
+	lastLog                 logPos
+	preVote, leaderTransfer bool
 }
 
-// appendReply and voteReply hold the RPC results of figure 2, plus the conflict hint of section
-// 5.3.
+// appendReply and voteReply hold the RPC results from figure 2 of the Raft paper, plus the conflict
+// hint of section 5.3.
 type appendReply struct {
 	term     uint64
 	success  bool
@@ -52,13 +52,13 @@ type voteReply struct {
 	granted bool
 }
 
-// accepted returns the expected reply to a successful AppendEntries.
-func accepted(term uint64) appendReply { return appendReply{term: term, success: true} }
+// successReply returns the expected reply to a successful AppendEntries.
+func successReply(term uint64) appendReply { return appendReply{term: term, success: true} }
 
-// fakePeer plays node 2 or 3 for the real node, using only the generated gRPC stubs. It sends
-// requests as unary RPCs. It also serves the Exchange stream, and queues the messages that the real
-// node sends there until a test takes them. Responses to those messages go through an Exchange
-// stream that the peer opens.
+// fakePeer simulates node 2 or 3 for the multiraftd process under test, using only the generated
+// gRPC stubs. The peer sends its own requests as unary RPCs. It receives the real node's messages
+// on the Exchange stream and queues them until a test takes them. It sends responses on a second
+// Exchange stream, which it opens itself.
 type fakePeer struct {
 	raftv1.UnimplementedRaftServiceServer
 	t         *testing.T
@@ -70,12 +70,12 @@ type fakePeer struct {
 	stream     grpc.BidiStreamingClient[raftv1.ExchangeRequest, raftv1.ExchangeResponse]
 	ackedIndex uint64 // highest index that ackAll has acknowledged
 
-	mu       sync.Mutex
-	rpc      raftv1.RaftServiceClient // client for the real node's current process
-	cluster  string
-	inbox    []*raftv1.Envelope
-	received []*raftv1.Envelope // every message received, in order
-	arrived  chan struct{}
+	mu             sync.Mutex
+	rpcClient      raftv1.RaftServiceClient // client for the real node's current process
+	knownClusterID string
+	inbox          []*raftv1.Envelope
+	received       []*raftv1.Envelope // every message received, in order
+	messageArrived chan struct{}
 	// snapshots receives the chunks of the next snapshot. If it is nil, snapshots are rejected.
 	snapshots chan []*raftv1.InstallSnapshotRequest
 }
@@ -83,7 +83,7 @@ type fakePeer struct {
 // startFakePeer starts a peer on addr, which must be its address in the bootstrap list.
 func startFakePeer(ctx context.Context, t *testing.T, id uint64, addr, set string) *fakePeer {
 	t.Helper()
-	p := &fakePeer{t: t, ctx: ctx, id: id, bootID: bytes.Repeat([]byte{byte(id)}, 16), bootstrap: set, arrived: make(chan struct{}, 1)}
+	p := &fakePeer{t: t, ctx: ctx, id: id, bootID: bytes.Repeat([]byte{byte(id)}, 16), bootstrap: set, messageArrived: make(chan struct{}, 1)}
 	l, err := net.Listen("tcp", addr)
 	must(t, err)
 	server := grpc.NewServer(grpc.WaitForHandlers(true))
@@ -97,8 +97,8 @@ func startFakePeer(ctx context.Context, t *testing.T, id uint64, addr, set strin
 	return p
 }
 
-// Probe takes part in bootstrapping. Like any node with a higher ID, the peer adopts the cluster ID
-// that node 1 generated.
+// Probe responds to the real node's bootstrap probe. The peer adopts the cluster ID that node 1
+// generated, as a real node with a higher ID would.
 func (p *fakePeer) Probe(ctx context.Context, _ *raftv1.ProbeRequest) (*raftv1.ProbeResponse, error) {
 	founder, err := p.raftClient().Probe(ctx, &raftv1.ProbeRequest{})
 	if err != nil {
@@ -106,10 +106,10 @@ func (p *fakePeer) Probe(ctx context.Context, _ *raftv1.ProbeRequest) (*raftv1.P
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.cluster = founder.GetClusterId()
+	p.knownClusterID = founder.GetClusterId()
 	hash := sha256.Sum256([]byte(p.bootstrap))
 	return &raftv1.ProbeResponse{
-		State: min(founder.GetState(), raftv1.StoreState_STORE_STATE_FOUNDING), ClusterId: p.cluster,
+		State: min(founder.GetState(), raftv1.StoreState_STORE_STATE_FOUNDING), ClusterId: p.knownClusterID,
 		StoreId: p.storeID(), NodeId: p.id, BootstrapHash: hash[:],
 	}, nil
 }
@@ -143,7 +143,7 @@ func (p *fakePeer) enqueue(es []*raftv1.Envelope) {
 	defer p.mu.Unlock()
 	p.inbox, p.received = append(p.inbox, es...), append(p.received, es...)
 	select {
-	case p.arrived <- struct{}{}:
+	case p.messageArrived <- struct{}{}:
 	default: // a wakeup is already pending
 	}
 }
@@ -152,13 +152,13 @@ func (p *fakePeer) enqueue(es []*raftv1.Envelope) {
 func (p *fakePeer) reconnect(conn *grpc.ClientConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.rpc, p.stream = raftv1.NewRaftServiceClient(conn), nil
+	p.rpcClient, p.stream = raftv1.NewRaftServiceClient(conn), nil
 }
 
 func (p *fakePeer) raftClient() raftv1.RaftServiceClient {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.rpc
+	return p.rpcClient
 }
 
 func (p *fakePeer) storeID() string { return fmt.Sprintf("store of node %d", p.id) }
@@ -170,15 +170,16 @@ func (p *fakePeer) header() *raftv1.Header {
 func (p *fakePeer) clusterID() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.cluster
+	return p.knownClusterID
 }
 
 func (p *fakePeer) handshake() *raftv1.Handshake {
 	return &raftv1.Handshake{Header: p.header(), StoreId: p.storeID(), ToNode: 1, Version: uint32(raftcore.VersionKnown)}
 }
 
-// groupHeader returns a header for the metadata group, in which replica IDs equal node IDs.
-func (p *fakePeer) groupHeader() *raftv1.Header {
+// metadataGroupHeader returns a header for the metadata Raft group, in which replica IDs equal node
+// IDs.
+func (p *fakePeer) metadataGroupHeader() *raftv1.Header {
 	h := p.header()
 	h.GroupId, h.FromReplica, h.ToReplica = 1, p.id, 1
 	return h
@@ -193,10 +194,10 @@ func entryData(index, term uint64) []byte {
 // callAppendEntries sends an AppendEntries RPC with this peer as the leader.
 func (p *fakePeer) callAppendEntries(a appendEntries) (appendReply, error) {
 	req := &raftv1.AppendEntriesRequest{
-		Header: p.groupHeader(), Term: a.term, LeaderId: p.id, PrevLogIndex: a.prev.index, PrevLogTerm: a.prev.term, LeaderCommit: a.commit,
+		Header: p.metadataGroupHeader(), Term: a.term, LeaderId: p.id, PrevLogIndex: a.prevLog.index, PrevLogTerm: a.prevLog.term, LeaderCommit: a.leaderCommit,
 	}
-	for i, term := range a.entries {
-		req.Entries = append(req.Entries, &raftv1.LogEntry{Term: term, Data: entryData(a.prev.index+1+uint64(i), term)})
+	for i, term := range a.entryTerms {
+		req.Entries = append(req.Entries, &raftv1.LogEntry{Term: term, Data: entryData(a.prevLog.index+1+uint64(i), term)})
 	}
 	r, err := p.raftClient().AppendEntries(p.ctx, req)
 	return appendReply{r.GetTerm(), r.GetSuccess(), logPos{r.GetConflictIndex(), r.GetConflictTerm()}}, err
@@ -205,8 +206,8 @@ func (p *fakePeer) callAppendEntries(a appendEntries) (appendReply, error) {
 // callRequestVote sends a RequestVote RPC with this peer as the candidate.
 func (p *fakePeer) callRequestVote(v requestVote) (voteReply, error) {
 	r, err := p.raftClient().RequestVote(p.ctx, &raftv1.RequestVoteRequest{
-		Header: p.groupHeader(), Term: v.term, CandidateId: p.id, LastLogIndex: v.last.index, LastLogTerm: v.last.term,
-		PreVote: v.preVote, LeadershipTransfer: v.transfer,
+		Header: p.metadataGroupHeader(), Term: v.term, CandidateId: p.id, LastLogIndex: v.lastLog.index, LastLogTerm: v.lastLog.term,
+		PreVote: v.preVote, LeadershipTransfer: v.leaderTransfer,
 	})
 	return voteReply{r.GetTerm(), r.GetVoteGranted()}, err
 }
@@ -253,8 +254,8 @@ func (p *fakePeer) grantVote(v *raftv1.Envelope) {
 	p.send(&raftv1.Envelope{Type: v.GetType() + 1, Term: v.GetTerm()})
 }
 
-// rejectVote rejects a vote request. It is not valid for a pre-vote, whose rejection carries the
-// voter's own term.
+// rejectVote rejects a vote request. Do not use it for a pre-vote: a pre-vote rejection must carry
+// the voter's term, not the request's.
 func (p *fakePeer) rejectVote(v *raftv1.Envelope) {
 	p.t.Helper()
 	p.send(&raftv1.Envelope{Type: v.GetType() + 1, Term: v.GetTerm(), Reject: true})
@@ -273,22 +274,22 @@ func (p *fakePeer) rejectAppend(a *raftv1.Envelope, hint uint64) {
 	p.send(&raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: a.GetTerm(), Index: a.GetIndex(), Reject: true, RejectHint: hint})
 }
 
-// await waits for a queued message that matches, and removes and returns the first one.
-func (p *fakePeer) await(what string, match func(*raftv1.Envelope) bool) *raftv1.Envelope {
+// awaitMessage waits for a queued message that matches, and removes and returns the first one.
+func (p *fakePeer) awaitMessage(what string, match func(*raftv1.Envelope) bool) *raftv1.Envelope {
 	p.t.Helper()
 	for {
-		if e := p.take(match); e != nil {
+		if e := p.takeMessage(match); e != nil {
 			return e
 		}
 		select {
-		case <-p.arrived:
+		case <-p.messageArrived:
 		case <-p.ctx.Done():
 			p.t.Fatalf("node %d was never sent %s", p.id, what)
 		}
 	}
 }
 
-func (p *fakePeer) take(match func(*raftv1.Envelope) bool) *raftv1.Envelope {
+func (p *fakePeer) takeMessage(match func(*raftv1.Envelope) bool) *raftv1.Envelope {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i, e := range p.inbox {
@@ -308,7 +309,7 @@ func (p *fakePeer) allReceived() []*raftv1.Envelope {
 
 func (p *fakePeer) awaitVote(term uint64) *raftv1.Envelope {
 	p.t.Helper()
-	return p.await(fmt.Sprintf("RequestVote of term %d", term), func(e *raftv1.Envelope) bool {
+	return p.awaitMessage(fmt.Sprintf("RequestVote of term %d", term), func(e *raftv1.Envelope) bool {
 		return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_VOTE && e.GetTerm() == term
 	})
 }
@@ -317,7 +318,7 @@ func (p *fakePeer) awaitVote(term uint64) *raftv1.Envelope {
 // prev.
 func (p *fakePeer) awaitAppend(term, prev uint64) *raftv1.Envelope {
 	p.t.Helper()
-	return p.await(fmt.Sprintf("AppendEntries of term %d with entries after index %d", term, prev), func(e *raftv1.Envelope) bool {
+	return p.awaitMessage(fmt.Sprintf("AppendEntries of term %d with entries after index %d", term, prev), func(e *raftv1.Envelope) bool {
 		return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && e.GetTerm() == term && e.GetIndex() == prev && len(e.GetEntries()) > 0
 	})
 }
@@ -325,7 +326,7 @@ func (p *fakePeer) awaitAppend(term, prev uint64) *raftv1.Envelope {
 // awaitFirstAppend waits for the first non-empty AppendEntries of the given term, at any index.
 func (p *fakePeer) awaitFirstAppend(term uint64) *raftv1.Envelope {
 	p.t.Helper()
-	return p.await(fmt.Sprintf("AppendEntries of term %d", term), func(e *raftv1.Envelope) bool {
+	return p.awaitMessage(fmt.Sprintf("AppendEntries of term %d", term), func(e *raftv1.Envelope) bool {
 		return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && e.GetTerm() == term && len(e.GetEntries()) > 0
 	})
 }
@@ -333,7 +334,7 @@ func (p *fakePeer) awaitFirstAppend(term uint64) *raftv1.Envelope {
 // awaitCommit waits for an AppendEntries with the given term and commit index.
 func (p *fakePeer) awaitCommit(term, commit uint64) {
 	p.t.Helper()
-	p.await(fmt.Sprintf("AppendEntries of term %d with commit index %d", term, commit), func(e *raftv1.Envelope) bool {
+	p.awaitMessage(fmt.Sprintf("AppendEntries of term %d with commit index %d", term, commit), func(e *raftv1.Envelope) bool {
 		return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && e.GetTerm() == term && e.GetCommit() == commit
 	})
 }
@@ -343,7 +344,7 @@ func (p *fakePeer) awaitCommit(term, commit uint64) {
 func (p *fakePeer) ackAll() uint64 {
 	p.t.Helper()
 	for {
-		e := p.take(func(e *raftv1.Envelope) bool { return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND })
+		e := p.takeMessage(func(e *raftv1.Envelope) bool { return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND })
 		if e == nil {
 			return p.ackedIndex
 		}

@@ -20,32 +20,32 @@ import (
 // raft.proto: the applied state and the retained log entries. The state machine is empty.
 type snapshot struct {
 	term          uint64 // the leader's term
-	last          logPos // the last included entry
+	lastIncluded  logPos // the last included entry
 	retainedTerms []uint64
 	voters        []uint64
 	id            uint64
 }
 
-type installReply struct {
-	term    uint64
-	success bool
-	next    uint64
+type installSnapshotReply struct {
+	term       uint64
+	success    bool
+	nextOffset uint64
 }
 
 // newSnapshot returns a snapshot at lastIndex that retains entries of the given terms.
 func newSnapshot(term, lastIndex uint64, kept ...uint64) snapshot {
-	return snapshot{term: term, last: logPos{lastIndex, kept[len(kept)-1]}, retainedTerms: kept, voters: []uint64{1, 2, 3}, id: 1}
+	return snapshot{term: term, lastIncluded: logPos{lastIndex, kept[len(kept)-1]}, retainedTerms: kept, voters: []uint64{1, 2, 3}, id: 1}
 }
 
-func (s snapshot) data() []byte {
-	truncated := s.last.index - uint64(len(s.retainedTerms))
-	state := appendUvarints([]byte{1}, s.last.index, s.last.term)
+func (s snapshot) encode() []byte {
+	truncated := s.lastIncluded.index - uint64(len(s.retainedTerms))
+	state := appendUvarints([]byte{1}, s.lastIncluded.index, s.lastIncluded.term)
 	// The applied-state hash, which these tests do not compare.
 	state = binary.BigEndian.AppendUint64(state, 0)
 	state = appendUvarints(state, truncated, 1)
-	state = append(state, 0) // auto_leave
+	state = append(state, 0) // the auto_leave field of the Raft configuration
 	state = appendUvarints(appendUvarints(state, uint64(len(s.voters))), s.voters...)
-	state = appendUvarints(state, 0, 0, 0) // learners, voters_outgoing, learners_next
+	state = appendUvarints(state, 0, 0, 0) // empty lists: learners, voters_outgoing, learners_next
 	state = appendUvarints(state, uint64(len(s.voters)))
 	for _, id := range s.voters {
 		state = appendUvarints(state, id, id) // in the metadata group, replica IDs equal node IDs
@@ -73,12 +73,13 @@ func appendSnapshotRecord(to []byte, key string, value []byte) []byte {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// chunk returns the InstallSnapshot request that carries bytes offset to end of the snapshot.
-func (p *fakePeer) chunk(s snapshot, offset, end uint64) *raftv1.InstallSnapshotRequest {
-	all := s.data()
+// snapshotChunk returns the InstallSnapshot request that carries the byte range [offset, end) of
+// the snapshot.
+func (p *fakePeer) snapshotChunk(s snapshot, offset, end uint64) *raftv1.InstallSnapshotRequest {
+	all := s.encode()
 	data := all[offset:end]
 	return &raftv1.InstallSnapshotRequest{
-		Header: p.groupHeader(), Term: s.term, LeaderId: p.id, LastIncludedIndex: s.last.index, LastIncludedTerm: s.last.term,
+		Header: p.metadataGroupHeader(), Term: s.term, LeaderId: p.id, LastIncludedIndex: s.lastIncluded.index, LastIncludedTerm: s.lastIncluded.term,
 		ConfState: &raftv1.ConfState{Voters: s.voters}, SnapshotId: s.id,
 		Offset: offset, Data: data, Done: end == uint64(len(all)), Checksum: crc32.Checksum(data, castagnoli),
 	}
@@ -86,17 +87,17 @@ func (p *fakePeer) chunk(s snapshot, offset, end uint64) *raftv1.InstallSnapshot
 
 // installSnapshot sends the snapshot from offset onward in chunks of chunkBytes, with this peer as
 // the leader.
-func (p *fakePeer) installSnapshot(s snapshot, offset, chunkBytes uint64) (installReply, error) {
+func (p *fakePeer) installSnapshot(s snapshot, offset, chunkBytes uint64) (installSnapshotReply, error) {
 	p.t.Helper()
 	var all []*raftv1.InstallSnapshotRequest
-	for size := uint64(len(s.data())); offset < size; offset += chunkBytes {
-		all = append(all, p.chunk(s, offset, min(offset+chunkBytes, size)))
+	for size := uint64(len(s.encode())); offset < size; offset += chunkBytes {
+		all = append(all, p.snapshotChunk(s, offset, min(offset+chunkBytes, size)))
 	}
 	return p.sendChunks(all...)
 }
 
 // sendChunks sends the requests on one InstallSnapshot stream and returns the reply.
-func (p *fakePeer) sendChunks(requests ...*raftv1.InstallSnapshotRequest) (installReply, error) {
+func (p *fakePeer) sendChunks(requests ...*raftv1.InstallSnapshotRequest) (installSnapshotReply, error) {
 	p.t.Helper()
 	stream, err := p.raftClient().InstallSnapshot(p.ctx)
 	must(p.t, err)
@@ -106,12 +107,12 @@ func (p *fakePeer) sendChunks(requests ...*raftv1.InstallSnapshotRequest) (insta
 		}
 	}
 	r, err := stream.CloseAndRecv()
-	return installReply{r.GetTerm(), r.GetSuccess(), r.GetNextOffset()}, err
+	return installSnapshotReply{r.GetTerm(), r.GetSuccess(), r.GetNextOffset()}, err
 }
 
-// sendPartial sends the requests on a stream that ends before the last chunk. The node processes
-// chunks in order, so it has stored all of them when it returns the expected error.
-func (p *fakePeer) sendPartial(requests ...*raftv1.InstallSnapshotRequest) {
+// sendPartialSnapshot sends the requests on a stream that ends before the last chunk. The node
+// processes chunks in order, so it has stored all of them when it returns the expected error.
+func (p *fakePeer) sendPartialSnapshot(requests ...*raftv1.InstallSnapshotRequest) {
 	p.t.Helper()
 	if reply, err := p.sendChunks(requests...); status.Code(err) != codes.InvalidArgument {
 		p.t.Fatalf("a stream that ends before its last chunk: %+v, %v", reply, err)
@@ -121,7 +122,7 @@ func (p *fakePeer) sendPartial(requests ...*raftv1.InstallSnapshotRequest) {
 func (p *fakePeer) wantInstalled(s snapshot, chunkBytes uint64) {
 	p.t.Helper()
 	reply, err := p.installSnapshot(s, 0, chunkBytes)
-	if err != nil || reply != (installReply{term: s.term, success: true}) {
+	if err != nil || reply != (installSnapshotReply{term: s.term, success: true}) {
 		p.t.Fatalf("node %d sent a snapshot: %+v, %v", p.id, reply, err)
 	}
 }
@@ -132,15 +133,15 @@ func TestPaperSnapshotReplacesLogDurably(t *testing.T) {
 	n := startRealNode(t)
 	n.seedLog(2, 2, 3)
 	s := newSnapshot(6, 20, 5, 5, 5)
-	n.two.wantInstalled(s, 25)
-	installed := raftState{role: follower, term: 6, leader: 2, last: 20, commit: 20}
+	n.peer2.wantInstalled(s, 25)
+	installed := raftState{role: follower, term: 6, leader: 2, lastIndex: 20, commitIndex: 20}
 	n.wantState(installed)
 	n.killAndRestart()
 	installed.leader = 0
 	n.wantState(installed)
-	n.two.wantAppend(appendEntries{term: 6, prev: logPos{20, 5}, entries: []uint64{6}, commit: 21}, accepted(6))
-	n.wantState(raftState{role: follower, term: 6, leader: 2, last: 21, commit: 21})
-	n.two.wantAppend(appendEntries{term: 6, prev: logPos{25, 6}, commit: 21}, appendReply{term: 6, conflict: logPos{22, 0}})
+	n.peer2.wantAppend(appendEntries{term: 6, prevLog: logPos{20, 5}, entryTerms: []uint64{6}, leaderCommit: 21}, successReply(6))
+	n.wantState(raftState{role: follower, term: 6, leader: 2, lastIndex: 21, commitIndex: 21})
+	n.peer2.wantAppend(appendEntries{term: 6, prevLog: logPos{25, 6}, leaderCommit: 21}, appendReply{term: 6, conflict: logPos{22, 0}})
 }
 
 // Figure 13, InstallSnapshot 1: "Reply immediately if term < currentTerm."
@@ -150,8 +151,8 @@ func TestPaperSnapshotStaleTermIsRejected(t *testing.T) {
 	before := n.state()
 	s := newSnapshot(6, 20, 5, 5)
 	// The node replies without waiting for more chunks.
-	reply, err := n.two.sendChunks(n.two.chunk(s, 0, 10))
-	if err != nil || reply != (installReply{term: 7}) {
+	reply, err := n.peer2.sendChunks(n.peer2.snapshotChunk(s, 0, 10))
+	if err != nil || reply != (installSnapshotReply{term: 7}) {
 		t.Fatalf("%+v, %v", reply, err)
 	}
 	n.wantState(before)
@@ -166,19 +167,19 @@ func TestPaperSnapshotResumesOnNewStream(t *testing.T) {
 	n := startRealNode(t)
 	n.seedLog(2, 2, 3)
 	s := newSnapshot(6, 20, 5, 5, 5)
-	n.two.sendPartial(n.two.chunk(s, 0, 10), n.two.chunk(s, 10, 20), n.two.chunk(s, 20, 30))
-	if reply, err := n.two.installSnapshot(s, 10, 10); err != nil || reply != (installReply{term: 3, next: 30}) {
+	n.peer2.sendPartialSnapshot(n.peer2.snapshotChunk(s, 0, 10), n.peer2.snapshotChunk(s, 10, 20), n.peer2.snapshotChunk(s, 20, 30))
+	if reply, err := n.peer2.installSnapshot(s, 10, 10); err != nil || reply != (installSnapshotReply{term: 3, nextOffset: 30}) {
 		t.Fatalf("a chunk that had come before: %+v, %v", reply, err)
 	}
-	if reply, err := n.two.installSnapshot(s, 40, 10); err != nil || reply != (installReply{term: 3, next: 30}) {
+	if reply, err := n.peer2.installSnapshot(s, 40, 10); err != nil || reply != (installSnapshotReply{term: 3, nextOffset: 30}) {
 		t.Fatalf("a gap: %+v, %v", reply, err)
 	}
-	n.wantState(raftState{role: follower, term: 3, last: 4, commit: 1})
-	if reply, err := n.two.installSnapshot(s, 30, 10); err != nil || reply != (installReply{term: 6, success: true}) {
+	n.wantState(raftState{role: follower, term: 3, lastIndex: 4, commitIndex: 1})
+	if reply, err := n.peer2.installSnapshot(s, 30, 10); err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
 		t.Fatalf("the rest: %+v, %v", reply, err)
 	}
-	n.wantState(raftState{role: follower, term: 6, leader: 2, last: 20, commit: 20})
-	if reply, err := n.two.installSnapshot(s, 0, 1000); err != nil || reply != (installReply{term: 6, success: true}) {
+	n.wantState(raftState{role: follower, term: 6, leader: 2, lastIndex: 20, commitIndex: 20})
+	if reply, err := n.peer2.installSnapshot(s, 0, 1000); err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
 		t.Fatalf("all of it again: %+v, %v", reply, err)
 	}
 }
@@ -189,19 +190,19 @@ func TestPaperSnapshotDiscardsOlderPartial(t *testing.T) {
 	n.seedLog(2, 2, 3)
 	smaller, larger := newSnapshot(6, 20, 5, 5, 5), newSnapshot(6, 30, 5, 5)
 	larger.id = 2
-	n.two.sendPartial(n.two.chunk(smaller, 0, 30))
-	n.two.sendPartial(n.two.chunk(larger, 0, 20))
-	if reply, err := n.two.installSnapshot(smaller, 30, 1000); err != nil || reply != (installReply{term: 3}) {
+	n.peer2.sendPartialSnapshot(n.peer2.snapshotChunk(smaller, 0, 30))
+	n.peer2.sendPartialSnapshot(n.peer2.snapshotChunk(larger, 0, 20))
+	if reply, err := n.peer2.installSnapshot(smaller, 30, 1000); err != nil || reply != (installSnapshotReply{term: 3}) {
 		t.Fatalf("the rest of the smaller one: %+v, %v", reply, err)
 	}
-	if reply, err := n.two.installSnapshot(larger, 20, 1000); err != nil || reply != (installReply{term: 6, success: true}) {
+	if reply, err := n.peer2.installSnapshot(larger, 20, 1000); err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
 		t.Fatalf("the rest of the larger one: %+v, %v", reply, err)
 	}
-	n.wantState(raftState{role: follower, term: 6, leader: 2, last: 30, commit: 30})
-	if reply, err := n.two.installSnapshot(smaller, 0, 1000); err != nil || reply != (installReply{term: 6, success: true}) {
+	n.wantState(raftState{role: follower, term: 6, leader: 2, lastIndex: 30, commitIndex: 30})
+	if reply, err := n.peer2.installSnapshot(smaller, 0, 1000); err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
 		t.Fatalf("the smaller one again: %+v, %v", reply, err)
 	}
-	n.wantState(raftState{role: follower, term: 6, leader: 2, last: 30, commit: 30})
+	n.wantState(raftState{role: follower, term: 6, leader: 2, lastIndex: 30, commitIndex: 30})
 }
 
 // Figure 13, InstallSnapshot 6: "If existing log entry has same index and term as snapshot's last
@@ -210,8 +211,8 @@ func TestPaperSnapshotRetainsLaterEntries(t *testing.T) {
 	n := startRealNode(t)
 	n.seedLog(2, 2, 3, 3)
 	s := newSnapshot(4, 3, 2, 2)
-	n.two.wantInstalled(s, 10)
-	n.wantState(raftState{role: follower, term: 4, leader: 2, last: 5, commit: 3})
+	n.peer2.wantInstalled(s, 10)
+	n.wantState(raftState{role: follower, term: 4, leader: 2, lastIndex: 5, commitIndex: 3})
 	n.wantLog(2, 2, 3, 3)
 }
 
@@ -221,12 +222,12 @@ func TestPaperSnapshotSetsConfiguration(t *testing.T) {
 	n := startRealNode(t)
 	s := newSnapshot(6, 20, 5, 5, 5)
 	s.voters = []uint64{1, 2}
-	n.two.wantInstalled(s, 1000)
+	n.peer2.wantInstalled(s, 1000)
 	term := n.campaign()
-	n.two.grantVote(n.two.awaitVote(term))
+	n.peer2.grantVote(n.peer2.awaitVote(term))
 	testkit.Eventually(n.t, "the real node leads by one other's vote", func() bool { return n.status().GetRole() == leader })
-	n.two.awaitAppend(term, 20)
-	for _, e := range n.three.allReceived() {
+	n.peer2.awaitAppend(term, 20)
+	for _, e := range n.peer3.allReceived() {
 		if e.GetTerm() >= 6 {
 			t.Fatalf("node 3, which is no member any more, was sent %v", e)
 		}
@@ -240,14 +241,14 @@ func TestPaperSnapshotSentAfterCompaction(t *testing.T) {
 	t.Parallel()
 	n := startRealNode(t)
 	const last = 6001
-	received := n.three.expectSnapshot()
+	received := n.peer3.expectSnapshot()
 	terms := slices.Repeat([]uint64{2}, 1000)
 	for prev := firstEntry; prev.index < last; prev = (logPos{prev.index + 1000, 2}) {
-		n.two.wantAppend(appendEntries{term: 2, prev: prev, entries: terms, commit: prev.index + 1000}, accepted(2))
+		n.peer2.wantAppend(appendEntries{term: 2, prevLog: prev, entryTerms: terms, leaderCommit: prev.index + 1000}, successReply(2))
 	}
 	testkit.Eventually(n.t, "it has applied all", func() bool { return n.status().GetApplied() == last })
 	term := n.becomeLeader()
-	n.three.rejectAppend(n.three.awaitAppend(term, last), firstEntry.index)
+	n.peer3.rejectAppend(n.peer3.awaitAppend(term, last), firstEntry.index)
 	got := <-received
 	first := got[0]
 	if first.GetTerm() != term || first.GetLeaderId() != 1 || first.GetLastIncludedIndex() < last || first.GetConfState() == nil {
@@ -282,8 +283,9 @@ func TestPaperSnapshotSentAfterCompaction(t *testing.T) {
 	if entries < 4096 {
 		t.Fatalf("%d entries", entries)
 	}
-	// The reply counts as an acknowledgment, so replication continues after the snapshot's index.
-	n.three.awaitAppendAfter(term, first.GetLastIncludedIndex())
+	// The InstallSnapshot reply counts as an acknowledgment, so the leader resumes AppendEntries
+	// after the snapshot's last index.
+	n.peer3.awaitAppendAfter(term, first.GetLastIncludedIndex())
 }
 
 // nextSnapshotRecord splits the first key-value record off the snapshot data.
@@ -334,7 +336,7 @@ func (p *fakePeer) InstallSnapshot(stream grpc.ClientStreamingServer[raftv1.Inst
 // prev.
 func (p *fakePeer) awaitAppendAfter(term, prev uint64) *raftv1.Envelope {
 	p.t.Helper()
-	return p.await("AppendEntries after the snapshot", func(e *raftv1.Envelope) bool {
+	return p.awaitMessage("AppendEntries after the snapshot", func(e *raftv1.Envelope) bool {
 		return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && e.GetTerm() == term && e.GetIndex() >= prev
 	})
 }
@@ -343,15 +345,15 @@ func TestSnapshotCorruptChunkCanBeResent(t *testing.T) {
 	n := startRealNode(t)
 	n.seedLog(2, 2, 3)
 	s := newSnapshot(6, 20, 5, 5, 5)
-	n.two.sendPartial(n.two.chunk(s, 0, 20))
-	corrupt := n.two.chunk(s, 20, 60)
+	n.peer2.sendPartialSnapshot(n.peer2.snapshotChunk(s, 0, 20))
+	corrupt := n.peer2.snapshotChunk(s, 20, 60)
 	corrupt.Data = slices.Clone(corrupt.GetData())
 	corrupt.Data[7] ^= 1
-	if _, err := n.two.sendChunks(corrupt); status.Code(err) != codes.DataLoss {
+	if _, err := n.peer2.sendChunks(corrupt); status.Code(err) != codes.DataLoss {
 		t.Fatalf("%v, want DataLoss", err)
 	}
-	n.wantState(raftState{role: follower, term: 3, last: 4, commit: 1})
-	if reply, err := n.two.installSnapshot(s, 20, 40); err != nil || reply != (installReply{term: 6, success: true}) {
+	n.wantState(raftState{role: follower, term: 3, lastIndex: 4, commitIndex: 1})
+	if reply, err := n.peer2.installSnapshot(s, 20, 40); err != nil || reply != (installSnapshotReply{term: 6, success: true}) {
 		t.Fatalf("%+v, %v", reply, err)
 	}
 }
@@ -361,7 +363,7 @@ func TestSnapshotInvalidDataIsRejected(t *testing.T) {
 	n.seedLog(2, 2, 3)
 	before := n.state()
 	whole := newSnapshot(6, 20, 5, 5, 5)
-	size := uint64(len(whole.data()))
+	size := uint64(len(whole.encode()))
 	for name, mutate := range map[string]func(*raftv1.InstallSnapshotRequest){
 		"cut off":            func(r *raftv1.InstallSnapshotRequest) { r.Data = r.Data[:size-1] },
 		"another index":      func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedIndex = 21 },
@@ -377,16 +379,16 @@ func TestSnapshotInvalidDataIsRejected(t *testing.T) {
 		"an entry of no term":  func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedTerm = 0 },
 		"an entry of the next": func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedTerm = 7 },
 	} {
-		req := n.two.chunk(whole, 0, size)
+		req := n.peer2.snapshotChunk(whole, 0, size)
 		mutate(req)
 		req.Checksum = crc32.Checksum(req.GetData(), castagnoli)
-		if _, err := n.two.sendChunks(req); status.Code(err) != codes.InvalidArgument {
+		if _, err := n.peer2.sendChunks(req); status.Code(err) != codes.InvalidArgument {
 			t.Errorf("%s: %v, want InvalidArgument", name, err)
 		}
 	}
-	unknownGroup := n.two.chunk(whole, 0, size)
+	unknownGroup := n.peer2.snapshotChunk(whole, 0, size)
 	unknownGroup.Header.GroupId = 99
-	if _, err := n.two.sendChunks(unknownGroup); status.Code(err) != codes.NotFound {
+	if _, err := n.peer2.sendChunks(unknownGroup); status.Code(err) != codes.NotFound {
 		t.Errorf("of an unknown group: %v, want NotFound", err)
 	}
 	n.wantState(before)

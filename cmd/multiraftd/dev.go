@@ -25,29 +25,29 @@ import (
 // Limits and ports of "multiraftd dev". Node i listens on base+i for clients, base+10+i for peers
 // and base+20+i for HTTP.
 const (
-	devNodesMax   = 5
-	devPeerOffset = 10
-	devHTTPOffset = 20
-	devBasePort   = 7070
+	devNodesMax       = 5
+	devPeerPortOffset = 10
+	devHTTPPortOffset = 20
+	devBasePort       = 7070
 )
 
-// Kafka listeners start at Kafka's usual port. With a custom base port, they start at base+30
+// Kafka listeners start at port 9092. If --base-port is set, they start at that port plus 30
 // instead.
 const (
-	devKafkaPort   = 9092
-	devKafkaOffset = 30
+	devKafkaPort       = 9092
+	devKafkaPortOffset = 30
 )
 
 type devOptions struct {
-	nodes        int
-	dataDir      string
-	tempData     bool // the data directory is deleted on exit
-	basePort     int
-	kafkaPort    int // Kafka port of node 1; 0 disables Kafka
-	logLevel     string
-	tracing      tracing.Config // from the OTEL_* environment variables
-	lostLogLines func() uint64  // returns the number of dropped log lines
-	memory       int64          // memory limit per node, in bytes
+	nodes         int
+	dataDir       string
+	dataDirIsTemp bool // the data directory is deleted on exit
+	basePort      int
+	kafkaPort     int // Kafka port of node 1; 0 disables Kafka
+	logLevel      string
+	tracing       tracing.Config // from the OTEL_* environment variables
+	lostLogLines  func() uint64  // returns the number of dropped log lines
+	memoryPerNode int64          // memory limit per node, in bytes
 }
 
 func devCommand() *cobra.Command {
@@ -91,8 +91,8 @@ func (o *devOptions) run(ctx context.Context, stderr io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	o.tempData = o.dataDir == ""
-	if o.tempData {
+	o.dataDirIsTemp = o.dataDir == ""
+	if o.dataDirIsTemp {
 		var dir string
 		if dir, err = os.MkdirTemp("", "multiraftd-dev-"); err != nil {
 			return err
@@ -101,7 +101,7 @@ func (o *devOptions) run(ctx context.Context, stderr io.Writer) (err error) {
 		o.dataDir = dir
 	}
 	logger = slog.New(&quietShutdownHandler{logger.Handler(), ctx})
-	o.memory = limitMemory(0, memlimit.FromCgroup, logger) / int64(o.nodes)
+	o.memoryPerNode = limitMemory(0, memlimit.FromCgroup, logger) / int64(o.nodes)
 	tracing.LogErrors(logger)
 	o.tracing.Headers = true // in development, honor the trace context in record headers
 	begin := time.Now()
@@ -110,27 +110,27 @@ func (o *devOptions) run(ctx context.Context, stderr io.Writer) (err error) {
 		err = fmt.Errorf("%w; is another cluster running? Use other ports with --base-port %d (or make run BASE_PORT=%[2]d)", err, o.basePort+100)
 	}
 	if err != nil {
-		return ignoreCanceled(ctx, errors.Join(err, closeAll(nodes)))
+		return ignoreCanceled(ctx, errors.Join(err, closeNodes(nodes)))
 	}
 	if err := o.waitReady(ctx, nodes); err != nil {
-		return ignoreCanceled(ctx, errors.Join(err, closeAll(nodes)))
+		return ignoreCanceled(ctx, errors.Join(err, closeNodes(nodes)))
 	}
 	o.printWelcome(stderr, nodes, time.Since(begin))
 	failed := waitForFailure(ctx, nodes)
 	return errors.Join(failed, o.stop(nodes, logger))
 }
 
-// stop shuts the nodes down one at a time, with leadership handover, as long as a majority remains.
-// It then closes the rest concurrently.
+// stop shuts the nodes down. While the remaining nodes would still form a majority, it stops one
+// node at a time and transfers its leaderships first. It then closes the rest concurrently.
 func (o *devOptions) stop(nodes []*node.Node, logger *slog.Logger) error {
 	var errs []error
 	for majority := len(nodes)/2 + 1; len(nodes) > majority; nodes = nodes[1:] {
 		if nodes[0].Err() == nil {
-			handOver(nodes[0], logger)
+			transferLeaderships(nodes[0], logger)
 		}
 		errs = append(errs, nodes[0].Close())
 	}
-	return errors.Join(append(errs, closeAll(nodes))...)
+	return errors.Join(append(errs, closeNodes(nodes))...)
 }
 
 // quietShutdownHandler suppresses log records below error level once ctx is done. During shutdown,
@@ -153,8 +153,8 @@ func (o *devOptions) validate(stderr io.Writer) (*slog.Logger, error) {
 	if o.nodes < 1 || o.nodes > devNodesMax {
 		faults = append(faults, fmt.Sprintf("--nodes %d is out of range: 1 to %d", o.nodes, devNodesMax))
 	}
-	if o.basePort < 1 || o.basePort > 65535-devHTTPOffset-devNodesMax {
-		faults = append(faults, fmt.Sprintf("--base-port %d is out of range: 1 to %d", o.basePort, 65535-devHTTPOffset-devNodesMax))
+	if o.basePort < 1 || o.basePort > 65535-devHTTPPortOffset-devNodesMax {
+		faults = append(faults, fmt.Sprintf("--base-port %d is out of range: 1 to %d", o.basePort, 65535-devHTTPPortOffset-devNodesMax))
 	}
 	if o.kafkaPort < 0 || o.kafkaPort > 65535-devNodesMax {
 		faults = append(faults, fmt.Sprintf("--kafka-port %d is out of range: 1 to %d, or 0 to disable Kafka", o.kafkaPort, 65535-devNodesMax))
@@ -181,7 +181,7 @@ func (o *devOptions) start(ctx context.Context, logger *slog.Logger) ([]*node.No
 	defer cancel()
 	set := map[raftcore.NodeID]string{}
 	for i := 1; i <= o.nodes; i++ {
-		set[raftcore.NodeID(i)] = o.addr(devPeerOffset, i)
+		set[raftcore.NodeID(i)] = o.addr(devPeerPortOffset, i)
 	}
 	nodes, errs := make([]*node.Node, o.nodes), make([]error, o.nodes)
 	var wg sync.WaitGroup
@@ -189,8 +189,8 @@ func (o *devOptions) start(ctx context.Context, logger *slog.Logger) ([]*node.No
 		wg.Go(func() {
 			nodes[i-1], errs[i-1] = node.Start(ctx, node.Config{
 				ID: raftcore.NodeID(i), DataDir: filepath.Join(o.dataDir, fmt.Sprintf("node%d", i)), Bootstrap: set,
-				ClientAddr: o.addr(0, i), PeerAddr: o.addr(devPeerOffset, i), HTTPAddr: o.addr(devHTTPOffset, i), KafkaAddrs: o.kafkaAddrs(i),
-				Version: release, Logger: logger.With("node", i), LogLinesLost: o.lostLogLines, MemoryBytes: o.memory, Tracing: o.tracing,
+				ClientAddr: o.addr(0, i), PeerAddr: o.addr(devPeerPortOffset, i), HTTPAddr: o.addr(devHTTPPortOffset, i), KafkaAddrs: o.kafkaAddrs(i),
+				Version: releaseVersion, Logger: logger.With("node", i), LogLinesLost: o.lostLogLines, MemoryBytes: o.memoryPerNode, Tracing: o.tracing,
 			})
 			if errs[i-1] != nil {
 				cancel() // the other nodes may be waiting for this one
@@ -198,12 +198,12 @@ func (o *devOptions) start(ctx context.Context, logger *slog.Logger) ([]*node.No
 		})
 	}
 	wg.Wait()
-	return nodes, firstCause(errs)
+	return nodes, firstNonCancelError(errs)
 }
 
-// firstCause returns the first error that is not a cancellation, or else a cancellation error, if
-// any.
-func firstCause(errs []error) error {
+// firstNonCancelError returns the first error that is not a cancellation. If all errors are
+// cancellations, it returns one of them.
+func firstNonCancelError(errs []error) error {
 	var canceled error
 	for _, err := range errs {
 		switch {
@@ -227,7 +227,7 @@ func (o *devOptions) waitReady(ctx context.Context, nodes []*node.Node) error {
 }
 
 func (o *devOptions) printWelcome(w io.Writer, nodes []*node.Node, took time.Duration) {
-	fmt.Fprintf(w, "multiraftd %s: %d nodes, cluster %s, data in %s (fsynced before every acknowledgment)\n", release, len(nodes), nodes[0].Cluster(), o.dataDir)
+	fmt.Fprintf(w, "multiraftd %s: %d nodes, cluster %s, data in %s (fsynced before every acknowledgment)\n", releaseVersion, len(nodes), nodes[0].Cluster(), o.dataDir)
 	var addrs []string
 	for _, n := range nodes {
 		fmt.Fprintf(w, "  node %d   clients %s   web console http://%s/\n", n.ID(), n.ClientAddr(), n.HTTPAddr())
@@ -243,7 +243,7 @@ func (o *devOptions) printWelcome(w io.Writer, nodes []*node.Node, took time.Dur
 		fmt.Fprintf(w, "  kcat -b %s -t hello -C -e    # consume with a Kafka client\n", nodes[0].KafkaAddrs()[0])
 	}
 	fmt.Fprintf(w, "  curl -d 'hello' %s/v1/topics/hello/records    # produce over HTTP\n\n", nodes[0].HTTPAddr())
-	if o.tempData {
+	if o.dataDirIsTemp {
 		fmt.Fprintln(w, "Ctrl-C stops the cluster and deletes its data. To keep the data, use --data-dir DIR (or make run ARGS='--data-dir DIR').")
 		return
 	}
@@ -271,7 +271,7 @@ func waitForFailure(ctx context.Context, nodes []*node.Node) error {
 	}
 }
 
-func closeAll(nodes []*node.Node) error {
+func closeNodes(nodes []*node.Node) error {
 	errs := make([]error, len(nodes))
 	var wg sync.WaitGroup
 	for i, n := range nodes {

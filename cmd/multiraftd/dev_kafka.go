@@ -20,7 +20,7 @@ func (o *devOptions) kafkaAddrs(i int) []string {
 func (o *devOptions) defaultKafkaPort(stderr io.Writer) int {
 	port := devKafkaPort
 	if o.basePort != devBasePort {
-		port = o.basePort + devKafkaOffset
+		port = o.basePort + devKafkaPortOffset
 	}
 	for i := range min(max(o.nodes, 0), devNodesMax) {
 		lis, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port+i))

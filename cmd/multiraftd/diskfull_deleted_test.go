@@ -12,8 +12,9 @@ import (
 )
 
 func TestDiskFullPurgesDeletedTopic(t *testing.T) {
-	testkit.Long(t, "fills a file system") // not parallel: fillDisk allows each append 2 s
-	const disk = 1024                      // in MiB; the low-space threshold is 256 MiB free
+	// Not parallel, because fillDisk has a 2 s timeout per append.
+	testkit.Long(t, "fills a file system")
+	const disk = 1024 // in MiB; the low-space threshold is 256 MiB free
 	must(t, buildBinaries())
 	dir := mountSmallDisk(t, disk)
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
@@ -49,7 +50,7 @@ func TestDiskFullPurgesDeletedTopic(t *testing.T) {
 	if !full {
 		t.Fatalf("%d more MiB stored, and the disk was never full", n)
 	}
-	awaitSpace(ctx, t, cl, dir, "b")
+	awaitDiskSpace(ctx, t, cl, dir, "b")
 	if output := ctl("topic", "list", "--deleted"); strings.Contains(output, "\na ") {
 		t.Fatalf("it is to have made room:\n%s", output)
 	}

@@ -66,8 +66,8 @@ func fillDisk(ctx context.Context, t *testing.T, cl *client.Client, topic string
 	return acked, false
 }
 
-// awaitSpace waits until a node whose disk was full accepts appends to topic again.
-func awaitSpace(ctx context.Context, t *testing.T, cl *client.Client, dir, topic string) {
+// awaitDiskSpace waits until a node whose disk was full accepts appends to topic again.
+func awaitDiskSpace(ctx context.Context, t *testing.T, cl *client.Client, dir, topic string) {
 	t.Helper()
 	began := time.Now()
 	testkit.Eventually(t, "disk space is reclaimed", func() bool { n, _ := fillDisk(ctx, t, cl, topic, 1); return n == 1 }, testkit.Within(e2eTimeout))
@@ -103,8 +103,9 @@ func wantReadable(ctx context.Context, t *testing.T, cl *client.Client, topic st
 }
 
 func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
-	testkit.Long(t, "fills a file system") // not parallel: fillDisk allows each append 2 s
-	const disk = 1024                      // in MiB; the low-space threshold is 256 MiB free
+	// Not parallel, because fillDisk has a 2 s timeout per append.
+	testkit.Long(t, "fills a file system")
+	const disk = 1024 // in MiB; the low-space threshold is 256 MiB free
 	must(t, buildBinaries())
 	dir := mountSmallDisk(t, disk)
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
@@ -140,7 +141,7 @@ func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
 	if out, err = c.Ctl(ctx, "topic", "alter", "a", "--retention-bytes", "64MiB").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	awaitSpace(ctx, t, cl, dir, "b")
+	awaitDiskSpace(ctx, t, cl, dir, "b")
 	wantReadable(ctx, t, cl, "a", 64)
 
 	appendMiB(ctx, t, c, "b", disk/8)
@@ -159,13 +160,14 @@ func TestDiskFullRejectsAppendsAndRecovers(t *testing.T) {
 		return err == nil
 	})
 	wantReadable(ctx, t, cl, "b", inB)
-	more, full := fillDisk(ctx, t, cl, "b", disk) // a restart frees the store's log space
+	// A restart frees disk space held by the store's write-ahead log.
+	more, full := fillDisk(ctx, t, cl, "b", disk)
 	if !full {
 		t.Fatalf("%d more MiB stored after the restart, and the disk is not full", more)
 	}
 	if out, err = c.Ctl(ctx, "topic", "delete", "b").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	awaitSpace(ctx, t, cl, dir, "a")
+	awaitDiskSpace(ctx, t, cl, dir, "a")
 	must(t, c.Healthy(ctx))
 }

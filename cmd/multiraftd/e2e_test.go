@@ -18,8 +18,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// binDir holds the binaries for the end-to-end tests. The first test that needs them builds them,
-// rather than TestMain, because fuzzing starts this process many times.
+// binDir holds the binaries for the end-to-end tests. They are built on first use and not in
+// TestMain, because fuzzing starts the test process many times.
 var binDir string
 
 var buildBinaries = sync.OnceValue(func() (err error) {
@@ -82,7 +82,7 @@ func connect(t *testing.T, c *localcluster.Cluster) *client.Client {
 	return cl
 }
 
-func mustCreate(t *testing.T, ctx context.Context, cl *client.Client, name string, partitions uint32) {
+func mustCreateTopic(t *testing.T, ctx context.Context, cl *client.Client, name string, partitions uint32) {
 	t.Helper()
 	_, ready, err := cl.CreateTopic(ctx, name, partitions, 3)
 	if err != nil || !ready {
@@ -133,25 +133,25 @@ func startLoad(ctx context.Context, t *testing.T, cl *client.Client, topic strin
 	return l
 }
 
-func (l *backgroundLoad) count() int {
+func (l *backgroundLoad) ackedCount() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.acked
 }
 
-// waitFor waits until n more records are acknowledged.
-func (l *backgroundLoad) waitFor(t *testing.T, n int) {
+// waitForMoreAcks waits until n more records are acknowledged.
+func (l *backgroundLoad) waitForMoreAcks(t *testing.T, n int) {
 	t.Helper()
-	want := l.count() + n
-	testkit.Eventually(t, fmt.Sprintf("%d records are acknowledged", want), func() bool { return l.count() >= want })
+	want := l.ackedCount() + n
+	testkit.Eventually(t, fmt.Sprintf("%d records are acknowledged", want), func() bool { return l.ackedCount() >= want })
 }
 
-func (l *backgroundLoad) end(t *testing.T) int {
+func (l *backgroundLoad) stopAndCount(t *testing.T) int {
 	t.Helper()
 	close(l.stop)
 	l.wg.Wait()
 	must(t, l.err)
-	return l.count()
+	return l.ackedCount()
 }
 
 // wantRecords checks that partition 0 contains exactly the first n numbered records, in order.
@@ -179,36 +179,36 @@ func TestKillAllNodesKeepsAckedRecords(t *testing.T) {
 	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
-	mustCreate(t, ctx, cl, "t", 1)
+	mustCreateTopic(t, ctx, cl, "t", 1)
 	l := startLoad(ctx, t, cl, "t")
 	const rounds = 10
 	for range rounds {
-		l.waitFor(t, 500)
+		l.waitForMoreAcks(t, 500)
 		for id := 1; id <= 3; id++ {
 			_, err := c.Kill(id)
 			must(t, err)
 		}
 		must(t, c.StartAll())
 	}
-	l.waitFor(t, 500)
-	wantRecords(ctx, t, cl, "t", l.end(t))
+	l.waitForMoreAcks(t, 500)
+	wantRecords(ctx, t, cl, "t", l.stopAndCount(t))
 }
 
 func TestKillLeaderNoLossOrDuplicates(t *testing.T) {
 	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
-	mustCreate(t, ctx, cl, "t", 1)
+	mustCreateTopic(t, ctx, cl, "t", 1)
 	l := startLoad(ctx, t, cl, "t")
 	for range 4 {
-		l.waitFor(t, 500)
+		l.waitForMoreAcks(t, 500)
 		leader := leaderOf(ctx, t, c, "t")
 		_, err := c.Kill(leader)
 		must(t, err)
-		l.waitFor(t, 500)
+		l.waitForMoreAcks(t, 500)
 		must(t, c.Start(leader))
 	}
-	wantRecords(ctx, t, cl, "t", l.end(t))
+	wantRecords(ctx, t, cl, "t", l.stopAndCount(t))
 }
 
 // leaderOf waits until partition 0 has a leader and returns its node ID.
@@ -270,29 +270,29 @@ func TestWipedNodesDoNotBootstrapAgain(t *testing.T) {
 	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
-	mustCreate(t, ctx, cl, "t", 1)
+	mustCreateTopic(t, ctx, cl, "t", 1)
 	l := startLoad(ctx, t, cl, "t")
-	l.waitFor(t, 500)
-	n := l.end(t)
+	l.waitForMoreAcks(t, 500)
+	n := l.stopAndCount(t)
 	before, err := cl.ClusterStatus(ctx)
 	must(t, err)
 
-	wipe(t, c, 3)
-	if out := wantDataExit(ctx, t, c, 3); !strings.Contains(out, before.GetClusterId()) || !strings.Contains(out, "wiped") && !strings.Contains(out, "cannot rejoin without its data") {
+	wipeAndRestart(t, c, 3)
+	if out := wantDataDirExit(ctx, t, c, 3); !strings.Contains(out, before.GetClusterId()) || !strings.Contains(out, "wiped") && !strings.Contains(out, "cannot rejoin without its data") {
 		t.Fatalf("unexpected output from node 3:\n%s", out)
 	}
 	wantRecords(ctx, t, cl, "t", n)
 
 	// Wipe a second node. No majority has the data now, so the wiped nodes must neither serve
 	// requests nor bootstrap a new cluster.
-	wipe(t, c, 2)
-	if out := wantDataExit(ctx, t, c, 2); !strings.Contains(out, before.GetClusterId()) {
+	wipeAndRestart(t, c, 2)
+	if out := wantDataDirExit(ctx, t, c, 2); !strings.Contains(out, before.GetClusterId()) {
 		t.Fatalf("unexpected output from node 2:\n%s", out)
 	}
 }
 
-// wipe kills a node, deletes its data directory and restarts it with the same flags.
-func wipe(t *testing.T, c *localcluster.Cluster, id int) {
+// wipeAndRestart kills a node, deletes its data directory and restarts it with the same flags.
+func wipeAndRestart(t *testing.T, c *localcluster.Cluster, id int) {
 	t.Helper()
 	_, err := c.Kill(id)
 	must(t, err)
@@ -300,13 +300,13 @@ func wipe(t *testing.T, c *localcluster.Cluster, id int) {
 	must(t, c.Start(id))
 }
 
-// wantDataExit waits for a node to exit with exitData, and returns the end of its log.
-func wantDataExit(ctx context.Context, t *testing.T, c *localcluster.Cluster, id int) string {
+// wantDataDirExit waits for a node to exit with exitDataDir, and returns the end of its log.
+func wantDataDirExit(ctx context.Context, t *testing.T, c *localcluster.Cluster, id int) string {
 	t.Helper()
 	code, err := c.Wait(ctx, id)
 	must(t, err)
-	if code != exitData {
-		t.Fatalf("node %d ended with %d, want %d:\n%s", id, code, exitData, c.Tail(id))
+	if code != exitDataDir {
+		t.Fatalf("node %d ended with %d, want %d:\n%s", id, code, exitDataDir, c.Tail(id))
 	}
 	return c.Tail(id)
 }
@@ -336,10 +336,10 @@ func TestStartFailuresReportCause(t *testing.T) {
 		{"an id that bootstrap does not list", append([]string{"start", "--data-dir", dir("c"), "--node-id", "4", "--bootstrap", "1=127.0.0.1:1"}, addrs...), exitUsage, "--node-id 4 is not in --bootstrap"},
 		{"a bootstrap that does not parse", append([]string{"start", "--data-dir", dir("d"), "--node-id", "1", "--bootstrap", "one"}, addrs...), exitUsage, "want ID=host:port"},
 		{"a peer address beyond loopback", []string{"start", "--data-dir", dir("e"), "--client-addr", "127.0.0.1:0", "--peer-addr", "0.0.0.0:0"}, exitUsage, "--insecure"},
-		{"a directory of something else", append([]string{"start", "--data-dir", foreign}, addrs...), exitData, "letter.txt"},
-		{"the directory of another node", append([]string{"start", "--data-dir", c.DataDir(2), "--node-id", "3"}, addrs...), exitData, "belongs to node 2"},
-		{"another bootstrap set", append([]string{"start", "--data-dir", c.DataDir(2), "--node-id", "2", "--bootstrap", "2=127.0.0.1:0"}, addrs...), exitData, "was created with --bootstrap"},
-		{"a directory in use", append([]string{"start", "--data-dir", c.DataDir(1)}, addrs...), exitData, "in use"},
+		{"a directory of something else", append([]string{"start", "--data-dir", foreign}, addrs...), exitDataDir, "letter.txt"},
+		{"the directory of another node", append([]string{"start", "--data-dir", c.DataDir(2), "--node-id", "3"}, addrs...), exitDataDir, "belongs to node 2"},
+		{"another bootstrap set", append([]string{"start", "--data-dir", c.DataDir(2), "--node-id", "2", "--bootstrap", "2=127.0.0.1:0"}, addrs...), exitDataDir, "was created with --bootstrap"},
+		{"a directory in use", append([]string{"start", "--data-dir", c.DataDir(1)}, addrs...), exitDataDir, "in use"},
 		{"a port in use", []string{"start", "--data-dir", c.DataDir(2), "--client-addr", c.ClientAddr(1), "--peer-addr", "127.0.0.1:0"}, exitFailed, "address already in use"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -350,7 +350,7 @@ func TestStartFailuresReportCause(t *testing.T) {
 			}
 		})
 	}
-	must(t, c.Start(2)) // the failed starts left its data directory intact
+	must(t, c.Start(2)) // node 2 still starts: the failed starts left its data directory intact
 	must(t, c.Healthy(ctx))
 }
 

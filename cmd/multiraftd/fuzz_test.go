@@ -51,7 +51,7 @@ func (s configSources) load(t *testing.T) (node.Config, error) {
 	flags.Usage = func() {}
 	defineStartFlags(flags)
 	if err := flags.Parse(append([]string{"--config", name}, s.args...)); err != nil {
-		// As the root command does.
+		// Turn a flag parsing error into a usage error, as the multiraftd command does.
 		return node.Config{}, &node.UsageError{Faults: []string{err.Error()}}
 	}
 	cfg, logger, err := loadConfig(flags, io.Discard)
@@ -108,7 +108,8 @@ var (
 )
 
 // FuzzSettingSources checks that a value means the same in the file (quoted or not), in the
-// environment and as a flag, and that the sources override each other in that order.
+// environment and as a flag. It also checks that flags override the environment, which overrides
+// the file.
 func FuzzSettingSources(f *testing.F) {
 	all := pflag.NewFlagSet("start", pflag.ContinueOnError)
 	defineStartFlags(all)
@@ -141,7 +142,7 @@ func checkSources(t *testing.T, key, value string) {
 	variable := envPrefix + strings.ToUpper(strings.ReplaceAll(key, "-", "_"))
 	want, wantErr := configSources{file: []byte(minimalConfig), env: map[string]string{variable: value}}.load(t)
 	for source, s := range map[string]configSources{
-		// Go's quoting is also valid YAML.
+		// A string quoted by strconv is also a valid YAML string.
 		"quoted in the file": {file: []byte(rest + key + ": " + strconv.QuoteToASCII(value) + "\n")},
 		"plain in the file":  {file: []byte(rest + key + ": " + value + "\n")},
 		"as a flag":          {file: []byte(minimalConfig), env: map[string]string{variable: "overruled"}, args: []string{"--" + key + "=" + value}},

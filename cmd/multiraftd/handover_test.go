@@ -16,34 +16,34 @@ import (
 
 // stallTracker records, for each partition, the longest gap between acknowledgments.
 type stallTracker struct {
-	mu      sync.Mutex
-	last    map[uint32]time.Time
-	longest map[uint32]time.Duration
-	acked   map[uint32]int
+	mu           sync.Mutex
+	lastAckAt    map[uint32]time.Time
+	longestStall map[uint32]time.Duration
+	ackedRecords map[uint32]int
 }
 
-func (s *stallTracker) acknowledged(a client.Ack) {
+func (s *stallTracker) recordAck(a client.Ack) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	if last, ok := s.last[a.Partition]; ok {
-		s.longest[a.Partition] = max(s.longest[a.Partition], now.Sub(last))
+	if last, ok := s.lastAckAt[a.Partition]; ok {
+		s.longestStall[a.Partition] = max(s.longestStall[a.Partition], now.Sub(last))
 	}
-	s.last[a.Partition] = now
-	s.acked[a.Partition] += a.Records
+	s.lastAckAt[a.Partition] = now
+	s.ackedRecords[a.Partition] += a.Records
 }
 
-// total returns the number of records acknowledged so far for a partition.
-func (s *stallTracker) total(partition uint32) int {
+// ackedCount returns the number of records acknowledged so far for a partition.
+func (s *stallTracker) ackedCount(partition uint32) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.acked[partition]
+	return s.ackedRecords[partition]
 }
 
-func (s *stallTracker) worst() (worst time.Duration) {
+func (s *stallTracker) maxStall() (worst time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, d := range s.longest {
+	for _, d := range s.longestStall {
 		worst = max(worst, d)
 	}
 	return worst
@@ -55,11 +55,11 @@ func rollingRestart(t *testing.T, restart func(c *localcluster.Cluster, id int))
 	const partitions = 6
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
-	mustCreate(t, ctx, cl, "t", partitions)
-	s := &stallTracker{last: map[uint32]time.Time{}, longest: map[uint32]time.Duration{}, acked: map[uint32]int{}}
+	mustCreateTopic(t, ctx, cl, "t", partitions)
+	s := &stallTracker{lastAckAt: map[uint32]time.Time{}, longestStall: map[uint32]time.Duration{}, ackedRecords: map[uint32]int{}}
 	ends := make([]func() int, partitions)
 	for p := range uint32(partitions) {
-		ends[p] = steadyLoad(ctx, t, cl, p, s)
+		ends[p] = startSteadyLoad(ctx, t, cl, p, s)
 	}
 	for id := 1; id <= 3; id++ {
 		restart(c, id)
@@ -68,24 +68,24 @@ func rollingRestart(t *testing.T, restart func(c *localcluster.Cluster, id int))
 	for i, end := range ends {
 		p := uint32(i)
 		n := end()
-		if acked := s.total(p); acked != n {
+		if acked := s.ackedCount(p); acked != n {
 			t.Errorf("partition %d: %d of %d records acknowledged", p, acked, n)
 		}
-		wantNumbered(ctx, t, cl, p, n)
+		wantNumberedRecords(ctx, t, cl, p, n)
 	}
 	var output strings.Builder
 	for id := 1; id <= 3; id++ {
 		output.WriteString(c.Tail(id))
 	}
-	return s.worst(), output.String()
+	return s.maxStall(), output.String()
 }
 
-// steadyLoad appends a numbered record every few milliseconds. The returned function stops it and
-// returns the number of records.
-func steadyLoad(ctx context.Context, t *testing.T, cl *client.Client, partition uint32, s *stallTracker) (end func() int) {
+// startSteadyLoad appends a numbered record every few milliseconds. The returned function stops it
+// and returns the number of records.
+func startSteadyLoad(ctx context.Context, t *testing.T, cl *client.Client, partition uint32, s *stallTracker) (end func() int) {
 	t.Helper()
 	const pause = 5 * time.Millisecond
-	p, err := cl.NewProducer(ctx, "t", client.ProducerConfig{OnAck: s.acknowledged})
+	p, err := cl.NewProducer(ctx, "t", client.ProducerConfig{OnAck: s.recordAck})
 	must(t, err)
 	stop, done, n := make(chan struct{}), make(chan error, 1), 0
 	go func() {
@@ -112,7 +112,7 @@ func steadyLoad(ctx context.Context, t *testing.T, cl *client.Client, partition 
 	}
 }
 
-func wantNumbered(ctx context.Context, t *testing.T, cl *client.Client, partition uint32, n int) {
+func wantNumberedRecords(ctx context.Context, t *testing.T, cl *client.Client, partition uint32, n int) {
 	t.Helper()
 	r, err := cl.NewReader(ctx, "t", client.ReadConfig{Partition: partition})
 	must(t, err)
@@ -129,7 +129,7 @@ func wantNumbered(ctx context.Context, t *testing.T, cl *client.Client, partitio
 	}
 }
 
-func TestRollingRestartSIGTERMHandsOver(t *testing.T) {
+func TestSIGTERMRestartTransfersLeadership(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	stop, output := rollingRestart(t, func(c *localcluster.Cluster, id int) {
@@ -147,13 +147,13 @@ func TestRollingRestartSIGTERMHandsOver(t *testing.T) {
 }
 
 // Nodes that stop at the same time must not pass leaderships back and forth until the handover
-// times out. Unchecked, three nodes transfer 13 groups well over a thousand times.
-func TestHandoverSkipsStoppingNodes(t *testing.T) {
+// times out. Without that safeguard, three nodes make over a thousand transfers for 13 Raft groups.
+func TestLeaderTransferSkipsStoppingNodes(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
-	const groups = 12 + 1 // 12 partitions and the metadata group
+	const groups = 12 + 1 // 12 partitions and the metadata Raft group
 	c, ctx := startCluster(t)
-	mustCreate(t, ctx, connect(t, c), "t", groups-1)
+	mustCreateTopic(t, ctx, connect(t, c), "t", groups-1)
 	together := func(ids ...int) (moved int) {
 		for _, id := range ids {
 			must(t, syscall.Kill(c.PID(id), syscall.SIGTERM))
@@ -171,8 +171,8 @@ func TestHandoverSkipsStoppingNodes(t *testing.T) {
 		}
 		return moved
 	}
-	// A group moves twice if it is transferred before the sender learns that the target is stopping
-	// too.
+	// Allow two transfers per Raft group: a node may transfer leadership to another node before it
+	// learns that the other node is stopping too.
 	if moved := together(1, 2); moved > 2*groups {
 		t.Errorf("nodes 1 and 2 stop: %d groups were handed over %d times", groups, moved)
 	}

@@ -12,7 +12,7 @@ import (
 // TestHelpExamples checks that every command has an example of its own, and that each example
 // is a valid command line.
 func TestHelpExamples(t *testing.T) {
-	for todo := []*cobra.Command{newRoot()}; len(todo) > 0; todo = todo[1:] {
+	for todo := []*cobra.Command{newRootCommand()}; len(todo) > 0; todo = todo[1:] {
 		cmd := todo[0]
 		todo = append(todo, cmd.Commands()...)
 		if !strings.Contains(cmd.Example, "  "+cmd.CommandPath()) {
@@ -33,7 +33,7 @@ func TestHelpExamples(t *testing.T) {
 
 // checkExample validates a command line without running it.
 func checkExample(words []string) error {
-	root := newRoot()
+	root := newRootCommand()
 	cmd, args, err := root.Find(words[1:])
 	if err != nil {
 		return err

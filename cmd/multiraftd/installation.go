@@ -23,10 +23,10 @@ const (
 	// systemdRunDir exists only on a machine that was booted with systemd; see sd_booted(3).
 	systemdRunDir = "/run/systemd/system"
 
-	certificateDays = 365
-	caDays          = 3650
-	dirMode         = 0o755
-	secretMode      = 0o600
+	certValidityDays = 365
+	caValidityDays   = 3650
+	dirMode          = 0o755
+	secretFileMode   = 0o600
 )
 
 // installation is a node installed from a package, which the open and join commands reconfigure.
@@ -36,9 +36,9 @@ const (
 //	ca/ca.crt ca/ca.key                   the CA, on the first machine; root only
 //	join/HOST                             the join file for HOST; root only
 type installation struct {
-	file     string
-	settings mergedSettings
-	out      io.Writer
+	configFile string
+	settings   mergedSettings
+	out        io.Writer
 }
 
 // bindConfigFlag adds the --config flag, which names the configuration file that the command edits.
@@ -51,23 +51,24 @@ func loadInstallation(file string, out io.Writer) (*installation, error) {
 	return &installation{file, e, out}, err
 }
 
-// path returns a path relative to the directory of the configuration file.
-func (m *installation) path(path ...string) string {
-	return filepath.Join(append([]string{filepath.Dir(m.file)}, path...)...)
+// configDirPath joins the given elements to the directory of the configuration file.
+func (m *installation) configDirPath(path ...string) string {
+	return filepath.Join(append([]string{filepath.Dir(m.configFile)}, path...)...)
 }
 
-// isOpen reports whether the node is configured for connections from other machines.
-func (m *installation) isOpen() bool { return m.settings.String("advertise-peer") != "" }
+// acceptsRemotePeers reports whether the node is configured for connections from other machines.
+func (m *installation) acceptsRemotePeers() bool { return m.settings.String("advertise-peer") != "" }
 
 // stateDir returns the parent of the data directory. It exists before the node's first start and is
 // owned by the node's user.
 func (m *installation) stateDir() string { return filepath.Dir(m.settings.String("data-dir")) }
 
-// addrWithHost returns the listen address in setting key with its host replaced by host.
+// addrWithHost returns host combined with the port of the address setting named key, such as
+// "peer-addr".
 func (m *installation) addrWithHost(host, key string) (string, error) {
 	_, port, err := net.SplitHostPort(m.settings.String(key))
 	if err != nil {
-		return "", usageErrorf("%s: %s: %v", m.file, key, err)
+		return "", usageErrorf("%s: %s: %v", m.configFile, key, err)
 	}
 	return net.JoinHostPort(host, port), nil
 }
@@ -75,7 +76,7 @@ func (m *installation) addrWithHost(host, key string) (string, error) {
 // enableRemoteAccess rewrites the configuration so that the node listens on all interfaces with TLS
 // and advertises host. change can make further edits before the file is saved.
 func (m *installation) enableRemoteAccess(host string, change func(*configLines) error) error {
-	text, err := readConfigLines(m.file)
+	text, err := readConfigLines(m.configFile)
 	if err != nil {
 		return err
 	}
@@ -89,7 +90,7 @@ func (m *installation) enableRemoteAccess(host string, change func(*configLines)
 			return err
 		}
 		err = errors.Join(text.set(name+"-addr", everywhere), text.set("advertise-"+name, address),
-			text.set(name+"-tls-cert", m.path("tls", "node.crt")), text.set(name+"-tls-key", m.path("tls", "node.key")), text.set(name+"-tls-ca", m.path("tls", "ca.crt")))
+			text.set(name+"-tls-cert", m.configDirPath("tls", "node.crt")), text.set(name+"-tls-key", m.configDirPath("tls", "node.key")), text.set(name+"-tls-ca", m.configDirPath("tls", "ca.crt")))
 		if err != nil {
 			return err
 		}
@@ -98,17 +99,17 @@ func (m *installation) enableRemoteAccess(host string, change func(*configLines)
 	if err := change(&text); err != nil {
 		return err
 	}
-	return text.save(m.file)
+	return text.save(m.configFile)
 }
 
 // checkCertHost returns an error if the installed node certificate is not valid for host.
 func (m *installation) checkCertHost(host string) error {
-	pair, err := tlsfiles.ReadPair(m.path("tls", "node.crt"), m.path("tls", "node.key"))
+	pair, err := tlsfiles.ReadPair(m.configDirPath("tls", "node.crt"), m.configDirPath("tls", "node.key"))
 	if err != nil {
 		return err
 	}
 	if err := pair.Leaf.VerifyHostname(host); err != nil {
-		return fmt.Errorf("cannot use certificate %s: %w; remove node.crt and node.key and run this command again to install a new certificate", m.path("tls", "node.crt"), err)
+		return fmt.Errorf("cannot use certificate %s: %w; remove node.crt and node.key and run this command again to install a new certificate", m.configDirPath("tls", "node.crt"), err)
 	}
 	return nil
 }
@@ -116,10 +117,10 @@ func (m *installation) checkCertHost(host string) error {
 // managedBySystemd reports whether systemd runs this node.
 func (m *installation) managedBySystemd() bool {
 	_, err := os.Stat(systemdRunDir)
-	return err == nil && m.file == packagedConfigFile
+	return err == nil && m.configFile == packagedConfigFile
 }
 
-func (m *installation) systemctl(ctx context.Context, verb string) error {
+func (m *installation) runSystemctl(ctx context.Context, verb string) error {
 	cmd := exec.CommandContext(ctx, "systemctl", verb, serviceUnit)
 	cmd.Stdout, cmd.Stderr = m.out, m.out
 	if err := cmd.Run(); err != nil {
@@ -131,9 +132,9 @@ func (m *installation) systemctl(ctx context.Context, verb string) error {
 // restart restarts the node through systemd, or else prints how to restart it by hand.
 func (m *installation) restart(ctx context.Context) error {
 	if m.managedBySystemd() {
-		return m.systemctl(ctx, "restart")
+		return m.runSystemctl(ctx, "restart")
 	}
-	_, err := fmt.Fprintf(m.out, "This node is not managed by systemd. Stop the node if it is running, then start it with:\n\n    multiraftd start --config %s\n\n", m.file)
+	_, err := fmt.Fprintf(m.out, "This node is not managed by systemd. Stop the node if it is running, then start it with:\n\n    multiraftd start --config %s\n\n", m.configFile)
 	return err
 }
 
@@ -141,7 +142,7 @@ func (m *installation) restart(ctx context.Context) error {
 // be running.
 func (m *installation) stop(ctx context.Context) error {
 	if m.managedBySystemd() {
-		return m.systemctl(ctx, "stop")
+		return m.runSystemctl(ctx, "stop")
 	}
 	listener, err := net.Listen("tcp", m.settings.String("client-addr"))
 	if err != nil {
@@ -152,7 +153,7 @@ func (m *installation) stop(ctx context.Context) error {
 
 func daysFromNow(n int) time.Time { return time.Now().Add(time.Duration(n) * 24 * time.Hour) }
 
-func exists(name string) bool {
+func pathExists(name string) bool {
 	_, err := os.Lstat(name)
 	return err == nil
 }

@@ -44,7 +44,7 @@ func joinCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return m.join(cmd.Context(), to)
+		return m.joinCluster(cmd.Context(), to)
 	}
 	return cmd
 }
@@ -58,8 +58,8 @@ func readJoinFile(r io.Reader) (to joinFile, err error) {
 	return to, nil
 }
 
-func (m *installation) join(ctx context.Context, to joinFile) error {
-	if m.isOpen() {
+func (m *installation) joinCluster(ctx context.Context, to joinFile) error {
+	if m.acceptsRemotePeers() {
 		return usageErrorf("cannot join a cluster: this node already advertises the peer address %s to other machines. multiraftd join works only on a node that is not yet configured for remote connections", m.settings.String("advertise-peer"))
 	}
 	if err := checkReachable(ctx, to.Join); err != nil {
@@ -97,25 +97,25 @@ func checkReachable(ctx context.Context, address string) error {
 // installCert installs the CA, certificate and key from the join file. If the file has no
 // certificate or the node already has one, it checks the existing certificate instead.
 func (m *installation) installCert(to joinFile) error {
-	cert, key := m.path("tls", "node.crt"), m.path("tls", "node.key")
-	if to.Cert == nil || exists(cert) {
+	cert, key := m.configDirPath("tls", "node.crt"), m.configDirPath("tls", "node.key")
+	if to.Cert == nil || pathExists(cert) {
 		return m.checkCertHost(to.Host)
 	}
-	if err := os.MkdirAll(m.path("tls"), dirMode); err != nil {
+	if err := os.MkdirAll(m.configDirPath("tls"), dirMode); err != nil {
 		return err
 	}
-	return errors.Join(os.WriteFile(m.path("tls", "ca.crt"), to.CA, 0o644), issue.Pair{Cert: to.Cert, Key: to.Key}.Write(cert, key), copyOwner(m.stateDir(), key))
+	return errors.Join(os.WriteFile(m.configDirPath("tls", "ca.crt"), to.CA, 0o644), issue.Pair{Cert: to.Cert, Key: to.Key}.Write(cert, key), copyOwner(m.stateDir(), key))
 }
 
 // moveDataAside renames the node's data directory, if any, because a node can join only with an
 // empty one.
 func (m *installation) moveDataAside() error {
 	data := m.settings.String("data-dir")
-	if !exists(data) {
+	if !pathExists(data) {
 		return nil
 	}
 	aside := data + "-before-join"
-	if exists(aside) {
+	if pathExists(aside) {
 		return fmt.Errorf("cannot rename the old data directory: %s already exists; delete or rename it", aside)
 	}
 	if err := os.Rename(data, aside); err != nil {

@@ -19,11 +19,11 @@ import (
 	"github.com/multiraftd/multiraftd/node"
 )
 
-// version is set at link time with -X main.version. release is the version that the program
-// reports.
+// version is set at link time with -X main.version. releaseVersion is the version that the program
+// prints.
 var (
-	version string
-	release = buildinfo.Version(version, "devel")
+	version        string
+	releaseVersion = buildinfo.Version(version, "devel")
 )
 
 // Exit codes; see docs/deploy.md.
@@ -31,7 +31,7 @@ const (
 	exitOK      = 0
 	exitFailed  = 1
 	exitUsage   = 2
-	exitData    = 3
+	exitDataDir = 3
 	exitStorage = 4
 )
 
@@ -46,16 +46,16 @@ func main() {
 }
 
 // setUpDaemon prepares the process for running nodes. It ignores SIGPIPE, so that the process
-// survives the loss of its stderr reader. It also makes a panic end in SIGABRT, like a watchdog
-// kill, because Go's default exit code 2 means a configuration error here.
+// survives the loss of its stderr reader. It also makes a panic end in SIGABRT, because Go's
+// default exit code for a panic, 2, is multiraftd's code for a configuration error.
 func setUpDaemon() {
 	signal.Ignore(syscall.SIGPIPE)
 	debug.SetTraceback("crash")
 }
 
-// duplicateSignalWindow is the time within which a second signal counts as a duplicate of the
-// first. When a process group gets SIGTERM, make forwards it to a daemon that has already received
-// it.
+// duplicateSignalWindow is the time within which a second signal is ignored as a duplicate of the
+// first. Under "make run", a SIGTERM to the process group arrives twice: once directly and once
+// forwarded by make.
 const duplicateSignalWindow = 500 * time.Millisecond
 
 // signalContext returns a context that the first SIGTERM or SIGINT cancels. A second signal exits
@@ -79,15 +79,16 @@ func signalContext(stderr io.Writer) (context.Context, context.CancelFunc) {
 }
 
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	root := newRoot()
+	root := newRootCommand()
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	root.InitDefaultCompletionCmd() // after SetOut, because the command captures stdout
+	// Must follow SetOut, because cobra's completion command keeps the writer.
+	root.InitDefaultCompletionCmd()
 	started := false
 	root.Args = cliutil.Args(root.Args)
 	for _, c := range root.Commands() {
-		markStarted(c, &started)
+		wrapCommands(c, &started)
 	}
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
@@ -104,15 +105,15 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	return code
 }
 
-func newRoot() *cobra.Command {
+func newRootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "multiraftd",
 		Short:         "A Kafka-compatible streaming log that fsyncs every record on a majority of replicas",
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          cobra.NoArgs,
-		RunE:          needCommand("a command is missing"),
-		Version:       release,
+		RunE:          requireSubcommand("a command is missing"),
+		Version:       releaseVersion,
 		Example: `  # Try a three-node cluster on this machine.
   multiraftd dev
 
@@ -127,20 +128,21 @@ func newRoot() *cobra.Command {
 	return root
 }
 
-// needCommand returns the RunE of a command group. It prints the help and returns a usage error.
-func needCommand(fault string) func(*cobra.Command, []string) error {
+// requireSubcommand returns the RunE for a parent command that only has subcommands. The returned
+// function prints the help and returns a usage error.
+func requireSubcommand(fault string) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, _ []string) error {
 		cmd.SetOut(cmd.ErrOrStderr())
 		return errors.Join(cmd.Help(), &node.UsageError{Faults: []string{fault}})
 	}
 }
 
-// markStarted wraps c and its subcommands so that they set *started when they run. It also improves
-// their argument errors, and makes a bare command group, such as cobra's "completion", a usage
-// error.
-func markStarted(c *cobra.Command, started *bool) {
+// wrapCommands wraps c and its subcommands so that they set *started when they run. It also
+// improves their argument errors. A parent command called without a subcommand, such as cobra's
+// "completion", becomes a usage error.
+func wrapCommands(c *cobra.Command, started *bool) {
 	if !c.Runnable() {
-		c.RunE = needCommand(c.Name() + " needs a command")
+		c.RunE = requireSubcommand(c.Name() + " needs a command")
 	}
 	if c.Args != nil {
 		c.Args = cliutil.Args(c.Args)
@@ -152,7 +154,7 @@ func markStarted(c *cobra.Command, started *bool) {
 		}
 	}
 	for _, sub := range c.Commands() {
-		markStarted(sub, started)
+		wrapCommands(sub, started)
 	}
 }
 
@@ -176,7 +178,7 @@ func exitCode(err error) int {
 	case errors.As(err, &usage):
 		return exitUsage
 	case errors.As(err, &data):
-		return exitData
+		return exitDataDir
 	case errors.As(err, &storage):
 		return exitStorage
 	}
@@ -187,7 +189,7 @@ func versionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "version", Short: "Print the version", Example: "  multiraftd version", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "multiraftd %s %s\n", release, runtime.Version())
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "multiraftd %s %s\n", releaseVersion, runtime.Version())
 			return err
 		},
 	}

@@ -4,4 +4,4 @@ package main
 
 import "github.com/multiraftd/multiraftd/cmd/internal/mangen"
 
-func init() { mangen.Main(newRoot()) }
+func init() { mangen.Main(newRootCommand()) }

@@ -35,19 +35,19 @@ func startClusterWithJoiners(t *testing.T, joiners int, flags ...string) (*local
 	must(t, c.Healthy(ctx))
 	for id := 4; id < 4+joiners; id++ {
 		must(t, c.Start(id))
-		waitLog(t, c, id, fmt.Sprintf("as node %d", id))
+		waitForLogText(t, c, id, fmt.Sprintf("as node %d", id))
 	}
 	return c, ctx
 }
 
-// placeOffNode4 moves partition 0 of topic t to nodes 1 to 3. Whether a new topic uses node 4
-// depends on how recently that node has joined.
-func placeOffNode4(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
+// moveOffNode4 moves partition 0 of topic "t" to nodes 1 to 3. Tests need this fixed placement,
+// because a new topic may or may not get a replica on node 4, which has just joined.
+func moveOffNode4(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
-	ctl(ctx, t, c, "partition", "move", "t", "0", "--to", "1,2,3")
+	mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", "1,2,3")
 }
 
-func waitLog(t *testing.T, c *localcluster.Cluster, id int, what string) {
+func waitForLogText(t *testing.T, c *localcluster.Cluster, id int, what string) {
 	t.Helper()
 	testkit.Eventually(t, fmt.Sprintf("node %d logs %q", id, what), func() error {
 		if log := c.Tail(id); !strings.Contains(log, what) {
@@ -57,8 +57,8 @@ func waitLog(t *testing.T, c *localcluster.Cluster, id int, what string) {
 	})
 }
 
-// ctl runs mrctl, which must succeed, and returns its combined stdout and stderr.
-func ctl(ctx context.Context, t *testing.T, c *localcluster.Cluster, args ...string) string {
+// mrctlCombinedOutput runs mrctl, which must succeed, and returns its combined stdout and stderr.
+func mrctlCombinedOutput(ctx context.Context, t *testing.T, c *localcluster.Cluster, args ...string) string {
 	t.Helper()
 	out, err := c.Ctl(ctx, args...).CombinedOutput()
 	if err != nil {
@@ -67,8 +67,8 @@ func ctl(ctx context.Context, t *testing.T, c *localcluster.Cluster, args ...str
 	return string(out)
 }
 
-// ctlWantExit runs mrctl, which must exit with the given nonzero code, and returns its output.
-func ctlWantExit(ctx context.Context, t *testing.T, c *localcluster.Cluster, code int, args ...string) string {
+// mrctlWantExit runs mrctl, which must exit with the given nonzero code, and returns its output.
+func mrctlWantExit(ctx context.Context, t *testing.T, c *localcluster.Cluster, code int, args ...string) string {
 	t.Helper()
 	out, err := c.Ctl(ctx, args...).CombinedOutput()
 	var exit *exec.ExitError
@@ -107,28 +107,28 @@ func TestNodeJoinMoveDrainAndRemove(t *testing.T) {
 	t.Parallel()
 	c, ctx := startClusterWithJoiners(t, 1)
 	cl := connect(t, c)
-	mustCreate(t, ctx, cl, "t", 4)
-	placeOffNode4(ctx, t, c)
+	mustCreateTopic(t, ctx, cl, "t", 4)
+	moveOffNode4(ctx, t, c)
 	l := startLoad(ctx, t, cl, "t")
-	l.waitFor(t, 500)
-	output := ctl(ctx, t, c, "partition", "move", "t", "0", "--to", "2,3,4")
+	l.waitForMoreAcks(t, 500)
+	output := mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", "2,3,4")
 	if !strings.Contains(output, "MOVED") || !strings.Contains(output, "t/0: replicas on nodes [2 3 4]") {
 		t.Fatalf("mrctl says\n%s", output)
 	}
-	output = ctl(ctx, t, c, "partition", "move", "t", "0", "--to", "3,4,2")
+	output = mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", "3,4,2")
 	if leader := leaderOf(ctx, t, c, "t"); leader != 3 || !strings.Contains(output, "[3 4 2]") || !strings.Contains(output, "t/0: the leader is node 3") {
 		t.Fatalf("leader is node %d, want 3; mrctl output:\n%s", leader, output)
 	}
 	for _, stage := range []string{"msg=learner ", "learner -> caught up", "learner -> caught up -> voter"} {
-		waitLog(t, c, 4, stage)
+		waitForLogText(t, c, 4, stage)
 	}
-	ctlWantExit(ctx, t, c, 1, "partition", "move", "t", "0", "--to", "2,3,77")
-	ctlWantExit(ctx, t, c, 1, "node", "remove", "1")
-	ctl(ctx, t, c, "partition", "transfer-leader", "t", "0", "--to", "4")
+	mrctlWantExit(ctx, t, c, 1, "partition", "move", "t", "0", "--to", "2,3,77")
+	mrctlWantExit(ctx, t, c, 1, "node", "remove", "1")
+	mrctlCombinedOutput(ctx, t, c, "partition", "transfer-leader", "t", "0", "--to", "4")
 	if leader := leaderOf(ctx, t, c, "t"); leader != 4 {
 		t.Fatalf("node %d leads", leader)
 	}
-	output = ctl(ctx, t, c, "node", "drain", "1")
+	output = mrctlCombinedOutput(ctx, t, c, "node", "drain", "1")
 	if !strings.Contains(output, "no replicas or leaders remain") || !strings.Contains(output, "DRAINED") {
 		t.Fatalf("mrctl says\n%s", output)
 	}
@@ -137,15 +137,15 @@ func TestNodeJoinMoveDrainAndRemove(t *testing.T) {
 			t.Errorf("partition %d is still on %v", p, nodes)
 		}
 	}
-	ctl(ctx, t, c, "node", "can-stop", "1")
+	mrctlCombinedOutput(ctx, t, c, "node", "can-stop", "1")
 	must(t, killNode(c, 1))
-	l.waitFor(t, 500)
-	wantRecords(ctx, t, cl, "t", l.end(t))
-	ctl(ctx, t, c, "node", "remove", "1")
+	l.waitForMoreAcks(t, 500)
+	wantRecords(ctx, t, cl, "t", l.stopAndCount(t))
+	mrctlCombinedOutput(ctx, t, c, "node", "remove", "1")
 	must(t, c.Healthy(ctx))
 	// The data directory still belongs to the removed node 1, so the start fails with instructions.
 	must(t, c.Start(1))
-	if logTail := wantDataExit(ctx, t, c, 1); !strings.Contains(logTail, "was removed") || !strings.Contains(logTail, "--join") {
+	if logTail := wantDataDirExit(ctx, t, c, 1); !strings.Contains(logTail, "was removed") || !strings.Contains(logTail, "--join") {
 		t.Fatalf("unexpected output from node 1:\n%s", logTail)
 	}
 }
@@ -155,43 +155,43 @@ func TestControllerFailoverDuringMoveAndDrain(t *testing.T) {
 	t.Parallel()
 	c, ctx := startClusterWithJoiners(t, 2)
 	cl := connect(t, c)
-	mustCreate(t, ctx, cl, "t", 12)
+	mustCreateTopic(t, ctx, cl, "t", 12)
 	testkit.Eventually(t, "five voters of the metadata group", func() bool {
 		out, err := c.Ctl(ctx, "group", "describe", "1", "-o", "json").Output()
 		return err == nil && bytes.Contains(out, []byte(`"voters":[1,2,3,4,5]`))
 	})
 	l := startLoad(ctx, t, cl, "t")
-	l.waitFor(t, 2000)
+	l.waitForMoreAcks(t, 2000)
 	for round, what := range []string{"move", "move", "drain"} {
 		controller := metadataLeader(ctx, t, cl)
 		args := []string{"node", "drain", strconv.Itoa(1 + controller%5)}
 		if what == "move" {
-			args = []string{"partition", "move", "t", "0", "--to", moveTarget(replicaNodes(ctx, t, c, "t")[0], controller)}
+			args = []string{"partition", "move", "t", "0", "--to", pickMoveNodes(replicaNodes(ctx, t, c, "t")[0], controller)}
 		}
 		cmd := c.Ctl(ctx, append(args, "--timeout", "60s")...)
 		var output bytes.Buffer
 		cmd.Stdout, cmd.Stderr = &output, &output
 		must(t, cmd.Start())
-		l.waitFor(t, 20) // let the operation get started
+		l.waitForMoreAcks(t, 20) // give the move or drain time to start
 		must(t, killNode(c, controller))
 		if err := cmd.Wait(); err != nil {
 			t.Fatalf("round %d, controller %d killed: mrctl %v: %v\n%s", round, controller, args, err, output.String())
 		}
-		l.waitFor(t, 200)
+		l.waitForMoreAcks(t, 200)
 		must(t, c.Start(controller))
 		must(t, c.Healthy(ctx))
 	}
-	wantRecords(ctx, t, cl, "t", l.end(t))
+	wantRecords(ctx, t, cl, "t", l.stopAndCount(t))
 }
 
-// moveTarget picks three of the five nodes as the target of a move, preferring nodes that are not
-// in now. It never picks the node without, because the move could not finish while that node is
-// down.
-func moveTarget(now []int, without int) string {
+// pickMoveNodes picks three of the five nodes as the new replica set of a partition, preferring
+// nodes that are not in current. It never picks the node excluded, because the move could not
+// finish while that node is down.
+func pickMoveNodes(current []int, excluded int) string {
 	var to []string
 	for _, old := range []bool{false, true} {
 		for id := 1; id <= 5; id++ {
-			if id != without && slices.Contains(now, id) == old {
+			if id != excluded && slices.Contains(current, id) == old {
 				to = append(to, strconv.Itoa(id))
 			}
 		}
@@ -204,10 +204,10 @@ func TestMoveWaitsForDownNode(t *testing.T) {
 	t.Parallel()
 	c, ctx := startClusterWithJoiners(t, 1)
 	cl := connect(t, c)
-	mustCreate(t, ctx, cl, "t", 1)
-	placeOffNode4(ctx, t, c)
+	mustCreateTopic(t, ctx, cl, "t", 1)
+	moveOffNode4(ctx, t, c)
 	must(t, killNode(c, 4))
-	to := moveTarget(replicaNodes(ctx, t, c, "t")[0], 5)
+	to := pickMoveNodes(replicaNodes(ctx, t, c, "t")[0], 5)
 	cmd := c.Ctl(ctx, "partition", "move", "t", "0", "--to", to, "--timeout", "60s")
 	output, err := cmd.StderrPipe()
 	must(t, err)
@@ -232,15 +232,15 @@ func TestMoveToDownNodeCanBeCanceled(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startClusterWithJoiners(t, 1)
-	mustCreate(t, ctx, connect(t, c), "t", 1)
-	placeOffNode4(ctx, t, c)
+	mustCreateTopic(t, ctx, connect(t, c), "t", 1)
+	moveOffNode4(ctx, t, c)
 	must(t, killNode(c, 4))
 	before := replicaNodes(ctx, t, c, "t")[0]
-	output := ctl(ctx, t, c, "partition", "move", "t", "0", "--to", moveTarget(before, 5), "--no-wait")
+	output := mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", pickMoveNodes(before, 5), "--no-wait")
 	if !strings.Contains(output, "MOVING") {
 		t.Fatal(output)
 	}
-	if output := ctl(ctx, t, c, "partition", "move", "t", "0", "--cancel"); !strings.Contains(output, "TAKEN BACK") {
+	if output := mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--cancel"); !strings.Contains(output, "TAKEN BACK") {
 		t.Fatal(output)
 	}
 	after := replicaNodes(ctx, t, c, "t")[0]
@@ -256,9 +256,9 @@ func TestDeadNodeIsReplacedAutomatically(t *testing.T) {
 	t.Parallel()
 	c, ctx := startClusterWithJoiners(t, 1, "--replace-after", "2s")
 	cl := connect(t, c)
-	mustCreate(t, ctx, cl, "t", 6)
+	mustCreateTopic(t, ctx, cl, "t", 6)
 	l := startLoad(ctx, t, cl, "t")
-	l.waitFor(t, 500)
+	l.waitForMoreAcks(t, 500)
 	begin := time.Now()
 	must(t, killNode(c, 3))
 	testkit.Eventually(t, "node 3 is shown as dead", func() bool {
@@ -281,56 +281,57 @@ func TestDeadNodeIsReplacedAutomatically(t *testing.T) {
 		}
 		return err == nil
 	})
-	wantRecords(ctx, t, cl, "t", l.end(t))
+	wantRecords(ctx, t, cl, "t", l.stopAndCount(t))
 }
 
-func TestWipedNodeRejoinsAsInstructed(t *testing.T) {
+func TestWipedNodeRejoinsWithNewID(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
-	mustCreate(t, ctx, cl, "t", 2)
+	mustCreateTopic(t, ctx, cl, "t", 2)
 	l := startLoad(ctx, t, cl, "t")
-	l.waitFor(t, 500)
-	wipe(t, c, 3)
-	logTail := wantDataExit(ctx, t, c, 3)
+	l.waitForMoreAcks(t, 500)
+	wipeAndRestart(t, c, 3)
+	logTail := wantDataDirExit(ctx, t, c, 3)
 	if !strings.Contains(logTail, "mrctl node remove 3 --force") || !strings.Contains(logTail, "--join "+c.PeerAddr(1)) {
 		t.Fatalf("unexpected output from node 3:\n%s", logTail)
 	}
 	var health string
-	// The other nodes received traffic from node 3 during its failed start, so wait for that to
-	// expire.
+	// The other nodes received traffic from node 3 during its failed start. Wait until the health
+	// report no longer counts that traffic as recent.
 	testkit.Eventually(t, "health stops reporting peer traffic from node 3", func() bool {
-		health = ctlWantExit(ctx, t, c, 10, "cluster", "health")
+		health = mrctlWantExit(ctx, t, c, 10, "cluster", "health")
 		return !strings.Contains(health, "still sends peer traffic to node")
 	})
 	if !strings.Contains(health, "node 3 is not alive") || !strings.Contains(health, "mrctl node remove 3 --force") || !strings.Contains(health, "--join") {
 		t.Fatalf("health says\n%s", health)
 	}
-	ctlWantExit(ctx, t, c, 1, "node", "remove", "3") // fails because node 3 still has replicas
-	ctl(ctx, t, c, "node", "remove", "3", "--force")
+	mrctlWantExit(ctx, t, c, 1, "node", "remove", "3") // fails because node 3 still has replicas
+	mrctlCombinedOutput(ctx, t, c, "node", "remove", "3", "--force")
 	must(t, os.RemoveAll(c.DataDir(3)))
 	must(t, c.Join(3, c.ClientAddr(1)))
-	waitLog(t, c, 3, "as node 4")
+	waitForLogText(t, c, 3, "as node 4")
 	must(t, c.Healthy(ctx))
 	for p, nodes := range replicaNodes(ctx, t, c, "t") {
 		if !slices.Equal(nodes, []int{1, 2, 4}) {
 			t.Errorf("partition %d is on %v", p, nodes)
 		}
 	}
-	wantRecords(ctx, t, cl, "t", l.end(t))
+	wantRecords(ctx, t, cl, "t", l.stopAndCount(t))
 }
 
-// A supervisor restarts a node that exits, so the copy must be rejected on every start. Its start
-// number equals the original's after one start and exceeds it after two.
+// A node started from an old copy of its data directory must be rejected on every start, because a
+// supervisor keeps restarting it. Each start increments the copy's start counter, so the counter
+// first equals and then exceeds that of the original directory.
 func TestStaleDataDirIsAlwaysRejected(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
 	cl := connect(t, c)
-	mustCreate(t, ctx, cl, "t", 2)
+	mustCreateTopic(t, ctx, cl, "t", 2)
 	l := startLoad(ctx, t, cl, "t")
-	l.waitFor(t, 200)
+	l.waitForMoreAcks(t, 200)
 	code, err := c.Stop(3)
 	if must(t, err); code != 0 {
 		t.Fatalf("node 3 ended with %d", code)
@@ -339,28 +340,28 @@ func TestStaleDataDirIsAlwaysRejected(t *testing.T) {
 	must(t, os.CopyFS(copied, os.DirFS(c.DataDir(3))))
 	must(t, c.Start(3))
 	must(t, c.Healthy(ctx))
-	l.waitFor(t, 200)
+	l.waitForMoreAcks(t, 200)
 	must(t, killNode(c, 3))
 	must(t, os.RemoveAll(c.DataDir(3)))
 	must(t, os.Rename(copied, c.DataDir(3)))
 	for try := range 4 {
-		if try == 2 { // restart the peers, so that only the start history in the metadata remains
+		if try == 2 { // restart the peers, so that they can detect the copy only from the metadata
 			for id := 1; id <= 2; id++ {
 				must(t, killNode(c, id))
 				must(t, c.Start(id))
 			}
 		}
 		must(t, c.Start(3))
-		if logTail := wantDataExit(ctx, t, c, 3); !strings.Contains(logTail, "node was started from a copy of its data directory") || !strings.Contains(logTail, "mrctl node remove 3 --force") {
+		if logTail := wantDataDirExit(ctx, t, c, 3); !strings.Contains(logTail, "node was started from a copy of its data directory") || !strings.Contains(logTail, "mrctl node remove 3 --force") {
 			t.Fatalf("start %d: unexpected output from node 3:\n%s", try+1, logTail)
 		}
 	}
-	ctl(ctx, t, c, "node", "remove", "3", "--force")
+	mrctlCombinedOutput(ctx, t, c, "node", "remove", "3", "--force")
 	must(t, os.RemoveAll(c.DataDir(3)))
 	must(t, c.Join(3, c.ClientAddr(1)))
-	waitLog(t, c, 3, "as node 4")
+	waitForLogText(t, c, 3, "as node 4")
 	must(t, c.Healthy(ctx))
-	wantRecords(ctx, t, cl, "t", l.end(t))
+	wantRecords(ctx, t, cl, "t", l.stopAndCount(t))
 }
 
 func TestNodeRestartsWithNewAddress(t *testing.T) {
@@ -368,8 +369,8 @@ func TestNodeRestartsWithNewAddress(t *testing.T) {
 	t.Parallel()
 	c, ctx := startClusterWithJoiners(t, 1)
 	cl := connect(t, c)
-	mustCreate(t, ctx, cl, "t", 4)
-	ctl(ctx, t, c, "partition", "move", "t", "0", "--to", "2,3,4")
+	mustCreateTopic(t, ctx, cl, "t", 4)
+	mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", "2,3,4")
 	for _, how := range [][]string{nil, {"--join", c.PeerAddr(2)}} {
 		must(t, killNode(c, 4))
 		args := append([]string{"start", "--data-dir", c.DataDir(4), "--client-addr", "127.0.0.1:0", "--peer-addr", "127.0.0.1:0"}, how...)

@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	memoryMin = 256 << 20 // lowest value of --memory; a container's limit may be lower
+	memoryBytesMin = 256 << 20 // lowest value of --memory; a container's limit may be lower
 	// heapLimitPercent is the share of the memory limit that becomes Go's soft memory limit. The
 	// rest is for memory that Go does not count: socket buffers, dirty file pages and the binary.
 	heapLimitPercent = 70
-	// gcPercent is the default GOGC. With Go's default of 100, garbage collection takes a tenth of
-	// the CPU time (more with thousands of partitions), and a busy node uses a third less memory.
-	// The memory limit applies in either case.
+	// gcPercent is the default GOGC. Go's default of 100 would save a third of a busy node's
+	// memory, but spends at least a tenth of the CPU time on garbage collection. The memory limit
+	// applies in either case.
 	gcPercent = 200
 )
 
@@ -30,22 +30,23 @@ func setGCPercent() {
 	}
 }
 
-// memory returns the --memory setting in bytes, or 0 for "auto".
-func (e mergedSettings) memory() (int64, error) {
+// memoryBytes returns the --memory setting in bytes, or 0 for "auto".
+func (e mergedSettings) memoryBytes() (int64, error) {
 	text := e.String("memory")
 	if text == "auto" {
 		return 0, nil
 	}
 	n, err := parseBytes(text)
-	if err != nil || n < memoryMin {
-		return 0, fmt.Errorf("%s %q: want auto, or a size of at least 256MiB (use a unit such as MiB, GiB or GB)", e.label("memory"), text)
+	if err != nil || n < memoryBytesMin {
+		return 0, fmt.Errorf("%s %q: want auto, or a size of at least 256MiB (use a unit such as MiB, GiB or GB)", e.flagLabel("memory"), text)
 	}
 	return int64(n), nil
 }
 
 // limitMemory sets Go's soft memory limit and returns the node's memory budget in bytes, or 0 if
-// there is no limit. The budget is set, if nonzero, or else the cgroup's limit. An explicit
-// GOMEMLIMIT is left in place, and the budget is reduced to fit it.
+// there is no limit. The budget is the configured value (--memory) if that is nonzero, and
+// otherwise the cgroup's limit. An explicit GOMEMLIMIT is left in place, and the budget is reduced
+// to fit it.
 func limitMemory(set int64, cgroup func() (uint64, error), logger *slog.Logger) int64 {
 	setGCPercent()
 	limit, heap := cmp.Or(set, containerMemory(cgroup, logger)), debug.SetMemoryLimit(-1)

@@ -59,8 +59,8 @@ func TestMemoryLimitIsReadFromCgroup(t *testing.T) {
 			cmd.Dir, cmd.Env, cmd.SysProcAttr = "/", []string{}, &syscall.SysProcAttr{Chroot: root}
 			out, err := cmd.CombinedOutput()
 			var exit *exec.ExitError
-			if !errors.As(err, &exit) || exit.ExitCode() != exitData {
-				t.Errorf("%v, want exit %d", err, exitData)
+			if !errors.As(err, &exit) || exit.ExitCode() != exitDataDir {
+				t.Errorf("%v, want exit %d", err, exitDataDir)
 			}
 			if want := fmt.Sprintf(`msg="memory limit applied" bytes=%d `, 512<<20); !strings.Contains(string(out), want) {
 				t.Errorf("output does not contain %q:\n%s", want, out)

@@ -27,18 +27,20 @@ func (s *systemdNotifier) notify(state string) {
 	}
 }
 
-func (s *systemdNotifier) starting() {
+func (s *systemdNotifier) notifyStarting() {
 	s.notify("STATUS=starting: a new node waits until it can reach the nodes listed in --bootstrap or --join")
 }
 
-func (s *systemdNotifier) ready() { s.notify(daemon.SdNotifyReady + "\nSTATUS=ready") }
+func (s *systemdNotifier) notifyReady() { s.notify(daemon.SdNotifyReady + "\nSTATUS=ready") }
 
-func (s *systemdNotifier) waiting(why error) { s.notify("STATUS=not ready yet: " + oneLine(why)) }
+func (s *systemdNotifier) notifyWaiting(why error) {
+	s.notify("STATUS=not ready yet: " + errorAsOneLine(why))
+}
 
-func (s *systemdNotifier) stopping() { s.notify(daemon.SdNotifyStopping) }
+func (s *systemdNotifier) notifyStopping() { s.notify(daemon.SdNotifyStopping) }
 
-// oneLine formats err without newlines, which separate the fields of a notification.
-func oneLine(err error) string {
+// errorAsOneLine formats err without newlines, which separate the fields of a notification.
+func errorAsOneLine(err error) string {
 	b := []byte(err.Error())
 	for i, c := range b {
 		if c == '\n' {
@@ -66,8 +68,8 @@ func (s *systemdNotifier) runWatchdog(ctx context.Context, n *node.Node) {
 	s.pingWatchdog(ctx, t.C, n.Done(), n.Ticks)
 }
 
-// pingWatchdog sends a keep-alive only if the router has processed a tick since the previous one,
-// because a running goroutine does not prove that the actors are making progress. A stalled disk
+// pingWatchdog sends a keep-alive to systemd only if the node's router has processed a tick since
+// the previous keep-alive, which shows that the node is making progress. A stalled disk
 // deliberately does not trip the watchdog: the node transfers its leaderships, and killing it would
 // not help.
 func (s *systemdNotifier) pingWatchdog(ctx context.Context, tick <-chan time.Time, failed <-chan struct{}, ticks func() uint64) {

@@ -85,7 +85,7 @@ func TestSystemdNotificationSequence(t *testing.T) {
 	awaitNotification(ctx, t, notifications, "STOPPING=1")
 }
 
-func TestWatchdogRequiresRouterTicks(t *testing.T) {
+func TestWatchdogPingsOnlyOnProgress(t *testing.T) {
 	var pings int
 	s := &systemdNotifier{slog.New(slog.DiscardHandler), func(string) (bool, error) { pings++; return true, nil }}
 	tick, failed := make(chan time.Time), make(chan struct{})
@@ -109,7 +109,7 @@ func TestWatchdogRequiresRouterTicks(t *testing.T) {
 func TestSystemdStatusIsOneLine(t *testing.T) {
 	var got string
 	s := &systemdNotifier{slog.New(slog.DiscardHandler), func(state string) (bool, error) { got = state; return true, nil }}
-	s.waiting(errors.Join(context.DeadlineExceeded, errors.New("READY=1")))
+	s.notifyWaiting(errors.Join(context.DeadlineExceeded, errors.New("READY=1")))
 	if want := "STATUS=not ready yet: context deadline exceeded READY=1"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

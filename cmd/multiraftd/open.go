@@ -49,24 +49,24 @@ func openCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return m.open(cmd.Context(), args[0], args[1:])
+		return m.openToRemoteHosts(cmd.Context(), args[0], args[1:])
 	}
 	return cmd
 }
 
-func (m *installation) open(ctx context.Context, host string, others []string) error {
+func (m *installation) openToRemoteHosts(ctx context.Context, host string, others []string) error {
 	address, err := m.addrWithHost(host, "peer-addr")
 	if err != nil {
 		return err
 	}
-	if m.isOpen() && m.settings.String("advertise-peer") != address {
+	if m.acceptsRemotePeers() && m.settings.String("advertise-peer") != address {
 		return usageErrorf("this node already advertises the peer address %s: multiraftd open cannot change that address to %s", m.settings.String("advertise-peer"), address)
 	}
 	ca, err := m.loadOrCreateCA()
 	if err != nil {
 		return err
 	}
-	if !m.isOpen() {
+	if !m.acceptsRemotePeers() {
 		if err := m.ensureNodeCert(ca, host); err != nil {
 			return err
 		}
@@ -88,35 +88,35 @@ func (m *installation) open(ctx context.Context, host string, others []string) e
 // loadOrCreateCA returns this machine's CA, creating it if needed. It returns nil if the node uses
 // certificates from an external CA.
 func (m *installation) loadOrCreateCA() (*issue.Authority, error) {
-	cert, key := m.path("ca", "ca.crt"), m.path("ca", "ca.key")
-	if exists(key) {
+	cert, key := m.configDirPath("ca", "ca.crt"), m.configDirPath("ca", "ca.key")
+	if pathExists(key) {
 		return issue.OpenAuthority(cert, key)
 	}
-	if exists(m.path("tls", "ca.crt")) {
+	if pathExists(m.configDirPath("tls", "ca.crt")) {
 		return nil, nil
 	}
-	ca, pair, err := issue.NewAuthority(daysFromNow(caDays))
+	ca, pair, err := issue.NewAuthority(daysFromNow(caValidityDays))
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(os.MkdirAll(m.path("ca"), 0o700), os.MkdirAll(m.path("tls"), dirMode)); err != nil {
+	if err := errors.Join(os.MkdirAll(m.configDirPath("ca"), 0o700), os.MkdirAll(m.configDirPath("tls"), dirMode)); err != nil {
 		return nil, err
 	}
-	return ca, errors.Join(pair.Write(cert, key), os.WriteFile(m.path("tls", "ca.crt"), pair.Cert, 0o644))
+	return ca, errors.Join(pair.Write(cert, key), os.WriteFile(m.configDirPath("tls", "ca.crt"), pair.Cert, 0o644))
 }
 
 // ensureNodeCert issues a node certificate for host. If the node already has one, or the CA is
 // external, it checks the existing certificate instead.
 func (m *installation) ensureNodeCert(ca *issue.Authority, host string) error {
-	cert, key := m.path("tls", "node.crt"), m.path("tls", "node.key")
-	if ca == nil || exists(cert) {
+	cert, key := m.configDirPath("tls", "node.crt"), m.configDirPath("tls", "node.key")
+	if ca == nil || pathExists(cert) {
 		return m.checkCertHost(host)
 	}
 	id, err := strconv.ParseUint(m.settings.String("node-id"), 10, 32)
 	if err != nil {
-		return usageErrorf("cannot create the node certificate: node-id in %s must be a number", m.file)
+		return usageErrorf("cannot create the node certificate: node-id in %s must be a number", m.configFile)
 	}
-	pair, err := ca.Node(id, certHostNames(host), daysFromNow(certificateDays))
+	pair, err := ca.Node(id, certHostNames(host), daysFromNow(certValidityDays))
 	if err != nil {
 		return err
 	}
@@ -141,13 +141,14 @@ type joinFile struct {
 func (m *installation) writeJoinFile(ca *issue.Authority, other, address string) error {
 	to := joinFile{Host: other, Join: address}
 	if ca != nil {
-		// The cluster assigns the node ID.
-		pair, err := ca.Node(0, certHostNames(other), daysFromNow(certificateDays))
+		// Pass node ID 0 for a certificate without an ID, because the cluster assigns the ID on
+		// joining.
+		pair, err := ca.Node(0, certHostNames(other), daysFromNow(certValidityDays))
 		if err != nil {
 			return err
 		}
 		to.Cert, to.Key = pair.Cert, pair.Key
-		if to.CA, err = os.ReadFile(m.path("ca", "ca.crt")); err != nil {
+		if to.CA, err = os.ReadFile(m.configDirPath("ca", "ca.crt")); err != nil {
 			return err
 		}
 	}
@@ -155,10 +156,10 @@ func (m *installation) writeJoinFile(ca *issue.Authority, other, address string)
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(m.path("join"), 0o700); err != nil {
+	if err := os.MkdirAll(m.configDirPath("join"), 0o700); err != nil {
 		return err
 	}
-	return os.WriteFile(m.path("join", other), append(text, '\n'), secretMode)
+	return os.WriteFile(m.configDirPath("join", other), append(text, '\n'), secretFileMode)
 }
 
 // printNextSteps prints the commands that the operator should run next.
@@ -178,7 +179,7 @@ func (m *installation) printNextSteps(host string, others []string) error {
 // joinCommandLine returns a shell command that joins the machine named other over ssh. The private
 // key travels on stdin, so it never appears on a command line.
 func (m *installation) joinCommandLine(other string) string {
-	file := m.path("join", other)
+	file := m.configDirPath("join", other)
 	if os.Getenv("SUDO_USER") != "" {
 		return fmt.Sprintf("sudo cat %s | ssh %s sudo multiraftd join", file, other)
 	}

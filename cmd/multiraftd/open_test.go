@@ -40,7 +40,7 @@ func fakeInstallation(t *testing.T) (file string) {
 // runWithStdin runs a multiraftd command line in this process with the given standard input.
 func runWithStdin(t *testing.T, stdin string, args ...string) (output string, err error) {
 	t.Helper()
-	root := newRoot()
+	root := newRootCommand()
 	var out strings.Builder
 	root.SetArgs(args)
 	root.SetIn(strings.NewReader(stdin))
@@ -69,7 +69,7 @@ func TestOpenRejectsInvalidOrChangedHost(t *testing.T) {
 	wantErrorContaining(t, err, "already advertises the peer address machine-1.example:7081")
 }
 
-func TestJoinUsesFileFromOpen(t *testing.T) {
+func TestJoinUsesFileFromOpenCommand(t *testing.T) {
 	first, second := fakeInstallation(t), fakeInstallation(t)
 	cluster, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
@@ -99,14 +99,14 @@ func TestJoinUsesFileFromOpen(t *testing.T) {
 			t.Errorf("%s is %q, want %q", key, got, want)
 		}
 	}
-	if data := e.String("data-dir"); exists(data) || !exists(data+"-before-join") {
+	if data := e.String("data-dir"); pathExists(data) || !pathExists(data+"-before-join") {
 		t.Error("what the node had stored by itself is not aside")
 	}
 	_, err = runWithStdin(t, string(invitation), "join", "--config", second)
 	wantErrorContaining(t, err, "already advertises the peer address")
 }
 
-func TestOpenWithExternalCA(t *testing.T) {
+func TestOpenCommandUsesExternalCA(t *testing.T) {
 	file := fakeInstallation(t)
 	tls := filepath.Join(filepath.Dir(file), "tls")
 	must(t, os.Mkdir(tls, 0o755))

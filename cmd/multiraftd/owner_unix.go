@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// copyOwner gives the file name the same owner and group as the file src. Commands run as root use
-// it so that the node's user can read what they write.
+// copyOwner copies the owner and group of the file src to the named file. Commands that run as root
+// use it so that the node's user can read the files that they write.
 func copyOwner(src, name string) error {
 	info, err := os.Stat(src)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 // sets or that users typically set first.
 const packagedConfigPath = "../../deploy/package/multiraftd.yaml"
 
-const packagedIntro = `# Configuration of this machine's node. As installed, the node accepts only local connections.
+const packagedConfigIntro = `# Configuration of this machine's node. As installed, the node accepts only local connections.
 # "multiraftd open HOST" edits this file to make the node reachable from other machines.
 #
 # List all settings:  man multiraftd-start
@@ -30,11 +30,11 @@ var packagedSettings = []string{
 	"# peer-tls-cert: /etc/multiraftd/tls/node.crt", "# peer-tls-key: /etc/multiraftd/tls/node.key", "# peer-tls-ca: /etc/multiraftd/tls/ca.crt",
 }
 
-func packagedDoc(t *testing.T) []byte {
-	b := bytes.NewBufferString(packagedIntro)
+func generatePackagedConfig(t *testing.T) []byte {
+	b := bytes.NewBufferString(packagedConfigIntro)
 	for _, line := range packagedSettings {
 		key, _, _ := strings.Cut(strings.TrimPrefix(line, commentPrefix), ":")
-		usage := strings.ReplaceAll(settingNamed(key).usage, "`", "")
+		usage := strings.ReplaceAll(findSetting(key).usage, "`", "")
 		if usage == "" {
 			t.Fatalf("%s is no setting", key)
 		}
@@ -44,8 +44,8 @@ func packagedDoc(t *testing.T) []byte {
 }
 
 func TestThePageOnPackagedConfigIsCurrent(t *testing.T) {
-	want := packagedDoc(t)
-	if *update {
+	want := generatePackagedConfig(t)
+	if *updateDocs {
 		must(t, os.WriteFile(packagedConfigPath, want, 0o644))
 	}
 	have, err := os.ReadFile(packagedConfigPath)

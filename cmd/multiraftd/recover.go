@@ -25,11 +25,11 @@ import (
 
 // recoverOptions holds the flags of "multiraftd recover".
 type recoverOptions struct {
-	dataDir string
-	report  string
-	reports []string
-	lost    []string
-	apply   bool
+	dataDir         string
+	ownReportPath   string
+	peerReportPaths []string
+	lostNodeIDs     []string
+	apply           bool
 }
 
 func recoverCommand() *cobra.Command {
@@ -52,13 +52,13 @@ func recoverCommand() *cobra.Command {
   multiraftd recover --data-dir /var/lib/multiraftd/data --lost 2,3 --apply`,
 	}
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "the node's data `directory`")
-	cmd.Flags().StringVar(&o.report, "report", "", "write a report of this node's replicas to `file`; pass that file to --reports on the other surviving nodes")
-	cmd.Flags().StringSliceVar(&o.reports, "reports", nil, "report `files` written by the other surviving nodes, separated by commas")
-	cmd.Flags().StringSliceVar(&o.lost, "lost", nil, "IDs of the `nodes` whose disks are permanently lost, such as 2,3; never start these nodes again")
+	cmd.Flags().StringVar(&o.ownReportPath, "report", "", "write a report of this node's replicas to `file`; pass that file to --reports on the other surviving nodes")
+	cmd.Flags().StringSliceVar(&o.peerReportPaths, "reports", nil, "report `files` written by the other surviving nodes, separated by commas")
+	cmd.Flags().StringSliceVar(&o.lostNodeIDs, "lost", nil, "IDs of the `nodes` whose disks are permanently lost, such as 2,3; never start these nodes again")
 	cmd.Flags().BoolVar(&o.apply, "apply", false, "perform the recovery instead of a dry run; a copy of this node's data is saved first")
 	cliutil.Require(cmd, "data-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := cliutil.Paths(&o.dataDir, &o.report); err != nil {
+		if err := cliutil.Paths(&o.dataDir, &o.ownReportPath); err != nil {
 			return err
 		}
 		return o.run(cmd.Context(), cmd.OutOrStdout())
@@ -67,7 +67,7 @@ func recoverCommand() *cobra.Command {
 }
 
 func (o *recoverOptions) run(ctx context.Context, out io.Writer) error {
-	lost, err := parseNodeIDs(o.lost)
+	lost, err := parseNodeIDs(o.lostNodeIDs)
 	if err != nil {
 		return err
 	}
@@ -135,20 +135,20 @@ func parseNodeIDs(words []string) (nodes []raftcore.NodeID, err error) {
 	return nodes, nil
 }
 
-// exchangeReports writes this node's report if --report is set, and returns it together with the
-// reports of the other nodes.
+// exchangeReports writes this node's recovery report, which lists the replicas on its disk, if
+// --report is set. It returns that report together with the other nodes' reports from --reports.
 func (r *recoverer) exchangeReports() (all []*recovery.Report, err error) {
 	ownJSON, err := json.Marshal(r.ownReport)
 	if err != nil {
 		return nil, err
 	}
-	if r.report != "" {
-		if err := os.WriteFile(r.report, append(ownJSON, '\n'), 0o600); err != nil {
+	if r.ownReportPath != "" {
+		if err := os.WriteFile(r.ownReportPath, append(ownJSON, '\n'), 0o600); err != nil {
 			return nil, err
 		}
 	}
 	all = append(all, r.ownReport)
-	for _, file := range r.reports {
+	for _, file := range r.peerReportPaths {
 		other, err := readReport(file)
 		if err != nil {
 			return nil, err

@@ -13,14 +13,15 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// A recovery loses offsets 3 to 7, which a reader and a backup have, and new records reuse them.
-func TestRecoverReusesOffsets(t *testing.T) {
+// A disaster recovery loses offsets 3 to 7 after a reader and a backup have received them. New
+// records then reuse those offsets.
+func TestRecoveryReusesLostOffsets(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
 	t.Parallel()
 	c, ctx := startCluster(t)
 	awaitCoordinators(ctx, t, c)
 	cl, options := connect(t, c), backup.Options{Dir: filepath.Join(t.TempDir(), "backup"), Incremental: true, NoConsumers: true}
-	mustCreate(t, ctx, cl, "t", 1)
+	mustCreateTopic(t, ctx, cl, "t", 1)
 	appendRange := func(value string, from, to int) {
 		p, err := cl.NewProducer(ctx, "t", client.ProducerConfig{})
 		must(t, err)

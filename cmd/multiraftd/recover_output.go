@@ -25,7 +25,7 @@ const probeTimeout = 2 * time.Second
 type recoverer struct {
 	*recoverOptions
 	out io.Writer
-	// Report file of each other node, as given on the command line.
+	// reportFiles holds the path of each other node's recovery report, as given in --reports.
 	reportFiles map[raftcore.NodeID]string
 	ownReport   *recovery.Report
 	plan        *recovery.Plan
@@ -92,7 +92,7 @@ func (r *recoverer) survivingPeers() string {
 // run next.
 func (r *recoverer) printPlan() {
 	fmt.Fprintf(r.out, "Cluster %s, data directory of node %d. This is a dry run: nothing was changed.\n\n", r.plan.Cluster, r.ownReport.Node)
-	r.printGroups()
+	r.printRaftGroups()
 	r.printOffsetResets()
 	switch {
 	case len(r.plan.Missing) > 0:
@@ -104,7 +104,7 @@ func (r *recoverer) printPlan() {
 	}
 }
 
-func (r *recoverer) printGroups() {
+func (r *recoverer) printRaftGroups() {
 	if len(r.plan.Groups) == 0 {
 		return
 	}
@@ -158,17 +158,17 @@ func (r *recoverer) printOffsetResets() {
 	}
 }
 
-// printMissingReports prints the next commands for nodes without a report, both for the case that
-// their disks are readable and for the case that they are lost.
+// printMissingReports prints what to do about the nodes whose recovery report is missing. It gives
+// commands for two cases: their disks are readable, or their disks are lost.
 func (r *recoverer) printMissingReports() {
 	fmt.Fprintf(r.out, "There is no report from %s. A report lists the replicas on a node's disk. For each of those nodes whose disk is still readable, stop the node, write its report and copy the report to this machine. To write the report, run on that node's machine:\n\n", formatNodes(r.plan.Missing))
 	var files []string
 	for _, n := range r.plan.Missing {
-		files = append(files, reportName(n.ID))
-		fmt.Fprintf(r.out, "    multiraftd recover --data-dir DIR --report %s\n", reportName(n.ID))
+		files = append(files, reportFileName(n.ID))
+		fmt.Fprintf(r.out, "    multiraftd recover --data-dir DIR --report %s\n", reportFileName(n.ID))
 	}
 	fmt.Fprintf(r.out, "\nThen run the following command on this machine. In --reports, list only the report files that you copied here:\n\n    multiraftd recover --data-dir %s --report %s --reports %s\n",
-		shellQuote(r.dataDir), reportName(r.ownReport.Node), strings.Join(append(r.reportFilesFor(r.ownReport.Node), files...), ","))
+		shellQuote(r.dataDir), reportFileName(r.ownReport.Node), strings.Join(append(r.reportFilesFor(r.ownReport.Node), files...), ","))
 	fmt.Fprintf(r.out, "\nIf the nodes without a report have permanently lost their disks, never start those nodes again. Run this command on this machine instead:\n\n    %s\n",
 		r.applyCommandLine(shellQuote(r.dataDir), r.ownReport.Node, append(r.plan.Lost[:len(r.plan.Lost):len(r.plan.Lost)], r.plan.Missing...)))
 }
@@ -198,7 +198,7 @@ func (r *recoverer) printApplied() {
 	fmt.Fprintf(r.out, "Never start %s again on the old disks: those disks are no longer part of the cluster.\n", formatNodes(r.plan.Lost))
 }
 
-// applyCommandLine returns the command that applies the recovery on the machine of node at.
+// applyCommandLine returns the "multiraftd recover --apply" command to run on the given node.
 func (r *recoverer) applyCommandLine(dir string, at raftcore.NodeID, lost []recovery.Node) string {
 	words := []string{"multiraftd", "recover", "--data-dir", dir}
 	if files := r.reportFilesFor(at); len(files) > 0 {
@@ -214,8 +214,8 @@ func (r *recoverer) applyCommandLine(dir string, at raftcore.NodeID, lost []reco
 	return strings.Join(append(words, "--apply"), " ")
 }
 
-// reportFilesFor returns the report files that the command on node at needs. For another machine,
-// it assumes the file names that reportName suggests.
+// reportFilesFor returns the files to pass in --reports on the given node. For a node other than
+// this one, it assumes the default file names, such as node-2.json.
 func (r *recoverer) reportFilesFor(at raftcore.NodeID) (files []string) {
 	for _, n := range r.plan.Left {
 		if n.ID == at {
@@ -223,14 +223,14 @@ func (r *recoverer) reportFilesFor(at raftcore.NodeID) (files []string) {
 		}
 		file := r.reportFiles[n.ID]
 		if file == "" || at != r.ownReport.Node {
-			file = reportName(n.ID)
+			file = reportFileName(n.ID)
 		}
 		files = append(files, shellQuote(file))
 	}
 	return files
 }
 
-func reportName(n raftcore.NodeID) string { return fmt.Sprintf("node-%d.json", n) }
+func reportFileName(n raftcore.NodeID) string { return fmt.Sprintf("node-%d.json", n) }
 
 // formatNodes formats a non-empty list of nodes, such as "node 2" or "nodes 2 and 3".
 func formatNodes(all []recovery.Node) string {

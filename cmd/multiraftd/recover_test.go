@@ -35,8 +35,8 @@ func runRecover(ctx context.Context, t *testing.T, c *localcluster.Cluster, code
 
 var suggestedCommandPattern = regexp.MustCompile(`(?m)^    multiraftd (.*)$`)
 
-// lastSuggestedArgs returns the arguments of the last "multiraftd KIND" command line in the printed
-// output.
+// lastSuggestedArgs finds the last suggested command in printed that starts with "multiraftd" and
+// the subcommand kind, and returns its arguments.
 func lastSuggestedArgs(t *testing.T, printed, kind string) []string {
 	t.Helper()
 	var last []string
@@ -66,8 +66,9 @@ func hashFiles(t *testing.T, dir string) map[string][sha256.Size]byte {
 	return all
 }
 
-// awaitCoordinators waits until all three nodes have stored the first entry of each of the 16
-// coordinator groups. A new cluster is healthy before its controller has created them.
+// awaitCoordinators waits until all three nodes have stored the first entry of each of the 16 Raft
+// groups that coordinate consumer groups. A new cluster reports healthy before these Raft groups
+// exist.
 func awaitCoordinators(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	cl := connect(t, c)
@@ -104,7 +105,7 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 	must(t, c.StartAll())
 	must(t, c.Healthy(ctx))
 	cl := connect(t, c)
-	mustCreate(t, ctx, cl, "orders", 2)
+	mustCreateTopic(t, ctx, cl, "orders", 2)
 	appendRoundRobin(ctx, t, cl, "orders", "before", 20)
 	must(t, c.KillAll())
 	loseDisks(t, c, 2, 3)
@@ -120,14 +121,14 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 	number := regexp.MustCompile(`Recovery (\S+)`).FindStringSubmatch(applied)[1]
 	appendRoundRobin(ctx, t, cl, "orders", "after", 20)
 	for p := range 2 {
-		got := ctl(ctx, t, c, "read", "orders", "--partition", fmt.Sprint(p), "--from", "start", "--to", "end")
+		got := mrctlCombinedOutput(ctx, t, c, "read", "orders", "--partition", fmt.Sprint(p), "--from", "start", "--to", "end")
 		if strings.Count(got, "before") != 10 || strings.Count(got, "after") != 10 {
 			t.Errorf("partition %d has\n%s", p, got)
 		}
 	}
 
 	for _, args := range [][]string{{"cluster", "status"}, {"group", "describe", "2"}} {
-		if output := ctl(ctx, t, c, args...); !strings.Contains(output, number) {
+		if output := mrctlCombinedOutput(ctx, t, c, args...); !strings.Contains(output, number) {
 			t.Errorf("output of mrctl %v does not mention recovery %s:\n%s", args, number, output)
 		}
 	}
@@ -137,11 +138,11 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 		must(t, c.Start(id))
 	}
 	for _, id := range []int{2, 3} {
-		if code, err := c.Wait(ctx, id); code != exitData || err != nil || !strings.Contains(c.Tail(id), "must not be started again") {
+		if code, err := c.Wait(ctx, id); code != exitDataDir || err != nil || !strings.Contains(c.Tail(id), "must not be started again") {
 			t.Errorf("node %d came back on its old disk and ended with %d, %v:\n%s", id, code, err, c.Tail(id))
 		}
 	}
-	wantStillExcluded(ctx, t, c)
+	wantLostNodeRefusesStart(ctx, t, c)
 
 	for _, id := range []int{4, 5} {
 		must(t, c.Start(id))
@@ -158,12 +159,13 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 	appendRoundRobin(ctx, t, cl, "orders", "still", 2)
 }
 
-// wantStillExcluded checks that node 2 refuses to start even while the recovered node is down.
-func wantStillExcluded(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
+// wantLostNodeRefusesStart checks that node 2 refuses to start even while the recovered node is
+// down.
+func wantLostNodeRefusesStart(ctx context.Context, t *testing.T, c *localcluster.Cluster) {
 	t.Helper()
 	_, err := c.Stop(1)
 	must(t, errors.Join(err, c.Start(2)))
-	if code, err := c.Wait(ctx, 2); code != exitData || err != nil || !strings.Contains(c.Tail(2), "EXCLUDED-BY-RECOVERY") {
+	if code, err := c.Wait(ctx, 2); code != exitDataDir || err != nil || !strings.Contains(c.Tail(2), "EXCLUDED-BY-RECOVERY") {
 		t.Errorf("node 2 exited with %d, %v:\n%s", code, err, c.Tail(2))
 	}
 	must(t, c.Start(1))
@@ -193,22 +195,22 @@ func TestRecoverRejectsUnsafeOrNeedlessRuns(t *testing.T) {
 		}
 	}
 	one, all := c.DataDir(1), []string{"--data-dir", c.DataDir(1), "--lost", "2,3", "--apply"}
-	refused(exitData, "in use by another process", "--data-dir", one)
+	refused(exitDataDir, "in use by another process", "--data-dir", one)
 	_, err := c.Kill(1)
 	must(t, err)
 	before := hashFiles(t, one)
-	refused(exitData, "node 2 is still running at "+c.PeerAddr(2), all...)
+	refused(exitDataDir, "node 2 is still running at "+c.PeerAddr(2), all...)
 	refused(exitUsage, "without a report from nodes 2 and 3", "--data-dir", one, "--apply")
 	refused(exitUsage, `not "two"`, "--data-dir", one, "--lost", "two")
-	refused(exitData, "is listed as lost but is not a member of the cluster", "--data-dir", one, "--lost", "9")
-	refused(exitData, "is not a node's data directory", "--data-dir", t.TempDir())
+	refused(exitDataDir, "is listed as lost but is not a member of the cluster", "--data-dir", one, "--lost", "9")
+	refused(exitDataDir, "is not a node's data directory", "--data-dir", t.TempDir())
 
 	_, err = c.Kill(2)
 	must(t, err)
 	refused(exitOK, "There is no report from nodes 1 and 3", "--data-dir", c.DataDir(2), "--report", "two.json")
 	refused(exitOK, "no data is lost", "--data-dir", one, "--reports", "two.json", "--lost", "3")
-	refused(exitData, "no data is lost", "--data-dir", one, "--reports", "two.json", "--lost", "3", "--apply")
-	refused(exitData, "is listed as lost but also has a report", "--data-dir", one, "--reports", "two.json", "--lost", "2,3")
+	refused(exitDataDir, "no data is lost", "--data-dir", one, "--reports", "two.json", "--lost", "3", "--apply")
+	refused(exitDataDir, "is listed as lost but also has a report", "--data-dir", one, "--reports", "two.json", "--lost", "2,3")
 	refused(exitUsage, "not a report written by multiraftd recover", "--data-dir", one, "--reports", c.DataDir(1)+".log")
 	if after := hashFiles(t, one); !maps.Equal(before, after) {
 		t.Error("what was refused has changed the disk")

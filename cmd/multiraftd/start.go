@@ -49,12 +49,13 @@ func startCommand() *cobra.Command {
 		}
 		cfg.LogLinesLost, cfg.MemoryBytes = lostLinesCounter(cmd.ErrOrStderr()), limitMemory(cfg.MemoryBytes, memlimit.FromCgroup, logger)
 		tracing.LogErrors(logger)
-		err = serve(cmd.Context(), cfg, logger)
+		err = runNode(cmd.Context(), cfg, logger)
 		var failure *node.StorageError
-		// loadConfig has validated the settings.
+		// Errors from collectSettings can be ignored, because loadConfig has validated the
+		// settings.
 		if settings, _, _ := collectSettings(cmd.Flags()); errors.As(err, &failure) {
 			if stays, _ := settings.stayOnStorageFailure(); stays {
-				stayAfterFailure(cmd.Context(), cfg.HTTPAddr, failure, logger)
+				stayAliveAfterFailure(cmd.Context(), cfg.HTTPAddr, failure, logger)
 			}
 		}
 		return err
@@ -62,10 +63,10 @@ func startCommand() *cobra.Command {
 	return cmd
 }
 
-// serve runs one node until ctx is done or the node fails.
-func serve(ctx context.Context, cfg node.Config, logger *slog.Logger) error {
+// runNode runs one node until ctx is done or the node fails.
+func runNode(ctx context.Context, cfg node.Config, logger *slog.Logger) error {
 	begin, notifier := time.Now(), newSystemdNotifier(logger)
-	notifier.starting()
+	notifier.notifyStarting()
 	n, err := node.Start(ctx, cfg)
 	if err != nil {
 		return ignoreCanceled(ctx, err)
@@ -76,9 +77,9 @@ func serve(ctx context.Context, cfg node.Config, logger *slog.Logger) error {
 	case <-ctx.Done():
 	case <-n.Done():
 	}
-	notifier.stopping()
+	notifier.notifyStopping()
 	if n.Err() == nil {
-		handOver(n, logger)
+		transferLeaderships(n, logger)
 	}
 	logger.Info("stopping", "node", n.ID())
 	return errors.Join(n.Err(), n.Close())
@@ -87,9 +88,9 @@ func serve(ctx context.Context, cfg node.Config, logger *slog.Logger) error {
 // handoverTimeout limits how long a stopping node waits for its leaderships to be transferred.
 const handoverTimeout = 10 * time.Second
 
-// handOver transfers the node's leaderships to other nodes. A failure is only logged, because the
-// affected groups will elect new leaders.
-func handOver(n *node.Node, logger *slog.Logger) {
+// transferLeaderships transfers the node's leaderships to other nodes. A failure is only logged,
+// because the affected Raft groups will elect new leaders.
+func transferLeaderships(n *node.Node, logger *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), handoverTimeout)
 	defer cancel()
 	if err := n.Handover(ctx); err != nil {
@@ -97,8 +98,8 @@ func handOver(n *node.Node, logger *slog.Logger) {
 	}
 }
 
-// reportReadiness reports to the log and to systemd when the node is ready, and until then what it
-// is waiting for.
+// reportReadiness waits until the node is ready and then reports that to the log and to systemd.
+// Until then, it reports every 5 seconds what the node is waiting for.
 func reportReadiness(ctx context.Context, n *node.Node, begin time.Time, logger *slog.Logger, notifier *systemdNotifier) {
 	for {
 		wait, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -107,13 +108,13 @@ func reportReadiness(ctx context.Context, n *node.Node, begin time.Time, logger 
 		switch {
 		case err == nil:
 			logger.Info("ready", "node", n.ID(), "took", time.Since(begin).Round(time.Millisecond))
-			notifier.ready()
+			notifier.notifyReady()
 			return
 		case ctx.Err() != nil || n.Err() != nil:
 			return
 		}
 		logger.Info("not ready yet", "node", n.ID(), "waiting", err)
-		notifier.waiting(err)
+		notifier.notifyWaiting(err)
 	}
 }
 
@@ -126,15 +127,15 @@ func ignoreCanceled(ctx context.Context, err error) error {
 	return err
 }
 
-// newLogger returns a logger for the given level and format, and an error message for each of them
-// that is invalid.
+// newLogger returns a logger for the given level and format. The second result has one error
+// message for an invalid level and one for an invalid format.
 func newLogger(w io.Writer, level, format string) (*slog.Logger, []string) {
 	var faults []string
 	var l slog.Level
 	if err := l.UnmarshalText([]byte(level)); err != nil {
 		faults = append(faults, fmt.Sprintf("--log-level %q: want debug, info, warn or error", level))
 	}
-	handler := newHandler(w, format, &slog.HandlerOptions{Level: l})
+	handler := newLogHandler(w, format, &slog.HandlerOptions{Level: l})
 	if handler == nil {
 		return nil, append(faults, fmt.Sprintf("--log-format %q: want text or json", format))
 	}
@@ -144,8 +145,8 @@ func newLogger(w io.Writer, level, format string) (*slog.Logger, []string) {
 	return slog.New(handler), faults
 }
 
-// newHandler returns a log handler for format, or nil if the format is unknown.
-func newHandler(w io.Writer, format string, opts *slog.HandlerOptions) slog.Handler {
+// newLogHandler returns a log handler for format, or nil if the format is unknown.
+func newLogHandler(w io.Writer, format string, opts *slog.HandlerOptions) slog.Handler {
 	switch format {
 	case "text":
 		return slog.NewTextHandler(w, opts)

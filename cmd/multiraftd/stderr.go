@@ -20,16 +20,16 @@ const (
 // never blocks and never fails. When the queue is full, lines are dropped and counted, and a notice
 // with the count is written in their place.
 type stderrQueue struct {
-	to    io.Writer
-	ended chan struct{}
-	lost  atomic.Uint64
+	dest         io.Writer
+	writerDone   chan struct{}
+	droppedLines atomic.Uint64
 
-	mu       sync.Mutex
-	nonEmpty *sync.Cond
-	queue    []stderrEntry
-	bytes    int
-	closed   bool
-	notice   func(lost uint64) []byte
+	mu               sync.Mutex
+	nonEmpty         *sync.Cond
+	queue            []stderrEntry
+	queuedBytes      int
+	closed           bool
+	formatDropNotice func(lost uint64) []byte
 }
 
 // stderrEntry is either the text of one Write or a count of dropped lines.
@@ -39,7 +39,7 @@ type stderrEntry struct {
 }
 
 func newStderrQueue(to io.Writer) *stderrQueue {
-	q := &stderrQueue{to: to, ended: make(chan struct{}), notice: plainNotice}
+	q := &stderrQueue{dest: to, writerDone: make(chan struct{}), formatDropNotice: plainDropNotice}
 	q.nonEmpty = sync.NewCond(&q.mu)
 	go q.run()
 	return q
@@ -47,7 +47,7 @@ func newStderrQueue(to io.Writer) *stderrQueue {
 
 const lostLinesMessage = "log lines were dropped because stderr was not read"
 
-func plainNotice(lost uint64) []byte {
+func plainDropNotice(lost uint64) []byte {
 	return fmt.Appendf(nil, "multiraftd: %d %s\n", lost, lostLinesMessage)
 }
 
@@ -56,9 +56,9 @@ func plainNotice(lost uint64) []byte {
 func (q *stderrQueue) setNoticeFormat(format string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.notice = func(lost uint64) []byte {
+	q.formatDropNotice = func(lost uint64) []byte {
 		var b bytes.Buffer
-		slog.New(newHandler(&b, format, nil)).Warn(lostLinesMessage, "lines", lost)
+		slog.New(newLogHandler(&b, format, nil)).Warn(lostLinesMessage, "lines", lost)
 		return b.Bytes()
 	}
 }
@@ -67,7 +67,7 @@ func (q *stderrQueue) setNoticeFormat(format string) {
 // not a stderrQueue.
 func lostLinesCounter(stderr io.Writer) func() uint64 {
 	if q, ok := stderr.(*stderrQueue); ok {
-		return q.lost.Load
+		return q.droppedLines.Load
 	}
 	return nil
 }
@@ -78,16 +78,16 @@ func (q *stderrQueue) Write(p []byte) (int, error) {
 	defer q.mu.Unlock()
 	cost := len(p) + stderrEntryOverheadBytes
 	switch n := len(q.queue); {
-	case !q.closed && (q.bytes == 0 || q.bytes+cost <= stderrBytesMax):
+	case !q.closed && (q.queuedBytes == 0 || q.queuedBytes+cost <= stderrBytesMax):
 		q.queue = append(q.queue, stderrEntry{text: bytes.Clone(p)})
-		q.bytes += cost
+		q.queuedBytes += cost
 		q.nonEmpty.Signal()
 	case n > 0 && q.queue[n-1].droppedLines > 0:
 		q.queue[n-1].droppedLines += countLines(p)
-		q.lost.Add(countLines(p))
+		q.droppedLines.Add(countLines(p))
 	default:
 		q.queue = append(q.queue, stderrEntry{droppedLines: countLines(p)})
-		q.lost.Add(countLines(p))
+		q.droppedLines.Add(countLines(p))
 	}
 	return len(p), nil
 }
@@ -98,23 +98,23 @@ func countLines(p []byte) uint64 { return uint64(max(1, bytes.Count(p, []byte("\
 // because the reader is gone, counts as dropped. Later lines are still tried, because a named pipe
 // can get a new reader.
 func (q *stderrQueue) run() {
-	defer close(q.ended)
+	defer close(q.writerDone)
 	for unreported := uint64(0); ; {
 		s, notice, ok := q.next()
 		if !ok {
 			return
 		}
 		if unreported += s.droppedLines; unreported > 0 {
-			if _, err := q.to.Write(notice(unreported)); err == nil {
+			if _, err := q.dest.Write(notice(unreported)); err == nil {
 				unreported = 0
 			}
 		}
 		if s.text == nil {
 			continue
 		}
-		if _, err := q.to.Write(s.text); err != nil {
+		if _, err := q.dest.Write(s.text); err != nil {
 			unreported += countLines(s.text)
-			q.lost.Add(countLines(s.text))
+			q.droppedLines.Add(countLines(s.text))
 		}
 		q.release(s)
 	}
@@ -134,13 +134,13 @@ func (q *stderrQueue) next() (s stderrEntry, notice func(uint64) []byte, ok bool
 	s = q.queue[0]
 	q.queue[0] = stderrEntry{}
 	q.queue = q.queue[1:]
-	return s, q.notice, true
+	return s, q.formatDropNotice, true
 }
 
 func (q *stderrQueue) release(s stderrEntry) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.bytes -= len(s.text) + stderrEntryOverheadBytes
+	q.queuedBytes -= len(s.text) + stderrEntryOverheadBytes
 }
 
 // close stops accepting output and waits up to timeout for the queue to drain. The wait is bounded
@@ -151,7 +151,7 @@ func (q *stderrQueue) close(timeout time.Duration) {
 	q.nonEmpty.Signal()
 	q.mu.Unlock()
 	select {
-	case <-q.ended:
+	case <-q.writerDone:
 	case <-time.After(timeout):
 	}
 }

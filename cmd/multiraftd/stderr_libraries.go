@@ -22,7 +22,7 @@ func logLibrariesTo(w io.Writer) {
 // which can only write to os.Stderr.
 func grpcLogger(w io.Writer) grpclog.LoggerV2 {
 	if strings.EqualFold(os.Getenv("GRPC_GO_LOG_FORMATTER"), "json") {
-		w = jsonLines{w}
+		w = grpcJSONLogWriter{w}
 	}
 	infos, warnings, errs := io.Discard, io.Discard, io.Discard
 	switch strings.ToLower(os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL")) {
@@ -38,18 +38,18 @@ func grpcLogger(w io.Writer) grpclog.LoggerV2 {
 	return grpclog.NewLoggerV2WithVerbosity(infos, warnings, errs, verbosity)
 }
 
-// jsonLines converts gRPC log lines such as "2006/01/02 15:04:05 ERROR: text" to gRPC's JSON log
-// format.
-type jsonLines struct{ to io.Writer }
+// grpcJSONLogWriter converts gRPC log lines such as "2006/01/02 15:04:05 ERROR: text" to gRPC's
+// JSON log format.
+type grpcJSONLogWriter struct{ dest io.Writer }
 
 // Write implements io.Writer.
-func (j jsonLines) Write(p []byte) (int, error) {
+func (j grpcJSONLogWriter) Write(p []byte) (int, error) {
 	severity, message, _ := strings.Cut(strings.TrimSuffix(string(p), "\n"), ": ")
 	line, err := json.Marshal(map[string]string{"severity": severity[strings.LastIndexByte(severity, ' ')+1:], "message": message})
 	if err != nil {
 		return 0, err
 	}
-	if _, err := j.to.Write(append(line, '\n')); err != nil {
+	if _, err := j.dest.Write(append(line, '\n')); err != nil {
 		return 0, err
 	}
 	return len(p), nil

@@ -12,13 +12,14 @@ import (
 const stderrPipeBytes = 1 << 20
 
 // nonblockingStderr reopens stderr in non-blocking mode as descriptor 2 if it is a pipe. The Go
-// runtime writes the stack traces of a crash directly to that descriptor, and with a full pipe it
-// would block forever with all ports still open. A non-blocking descriptor drops the excess
-// instead. Reopening leaves the mode unchanged for other processes that write to the same pipe.
+// runtime writes the stack traces of a crash directly to that descriptor. With a full blocking
+// pipe, a crashed process would hang with its ports still open. A non-blocking descriptor drops the
+// excess instead. Reopening leaves the mode unchanged for other processes that write to the same
+// pipe.
 //
-// Other kinds of stderr are left alone. Files do not fill up like a pipe, terminals are attended,
-// and with systemd's journal socket the watchdog kills a process that hangs. A pipe that only
-// another user may open is also left alone.
+// Other kinds of stderr are left alone: files do not fill up, a terminal has a user who notices a
+// hang, and under systemd the watchdog kills a hung process. A pipe that this user may not reopen
+// is also left alone.
 func nonblockingStderr() *os.File {
 	info, err := os.Stderr.Stat()
 	if err != nil || info.Mode()&fs.ModeNamedPipe == 0 {

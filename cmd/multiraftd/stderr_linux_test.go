@@ -24,7 +24,7 @@ func fullPipe(t *testing.T) (r, w *os.File) {
 	t.Helper()
 	r, w, err := os.Pipe()
 	must(t, err)
-	// The test may have closed them already.
+	// Ignore close errors, because the test may have closed either end of the pipe already.
 	t.Cleanup(func() { _ = errors.Join(r.Close(), w.Close()) })
 	raw, err := w.SyscallConn()
 	must(t, err)
@@ -73,7 +73,7 @@ func TestStderrUnreadDoesNotBlockNode(t *testing.T) {
 			}
 			testkit.Eventually(t, "another topic", func() bool { _, ready, err := cl.CreateTopic(ctx, "after", 1, 1); return err == nil && ready })
 			if gone {
-				testkit.Eventually(t, "lost lines are counted", func() bool { return lostLinesMetric.MatchString(scrape(ctx, t, http)) })
+				testkit.Eventually(t, "lost lines are counted", func() bool { return lostLinesMetric.MatchString(scrapeMetrics(ctx, t, http)) })
 			}
 			must(t, cmd.Process.Signal(syscall.SIGTERM))
 			if err := cmd.Wait(); err != nil {

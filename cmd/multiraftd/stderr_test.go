@@ -10,27 +10,27 @@ import (
 	"time"
 )
 
-// fakeStderr blocks all writes until open is closed. It then fails the first refusals writes, like
-// a pipe without a reader.
+// fakeStderr blocks all writes until its unblock channel is closed. The next failuresLeft writes
+// then fail, as on a pipe without a reader.
 type fakeStderr struct {
-	open, noticed chan struct{} // noticed is closed when the dropped-lines notice is written
-	refusals      int
-	text          bytes.Buffer
+	unblock, noticeWritten chan struct{} // noticeWritten is closed when the dropped-lines notice is written
+	failuresLeft           int
+	text                   bytes.Buffer
 }
 
 func newFakeStderr(refusals int) *fakeStderr {
-	return &fakeStderr{open: make(chan struct{}), noticed: make(chan struct{}), refusals: refusals}
+	return &fakeStderr{unblock: make(chan struct{}), noticeWritten: make(chan struct{}), failuresLeft: refusals}
 }
 
 func (v *fakeStderr) Write(p []byte) (int, error) {
-	<-v.open
-	if v.refusals > 0 {
-		v.refusals--
+	<-v.unblock
+	if v.failuresLeft > 0 {
+		v.failuresLeft--
 		return 0, errors.New("broken pipe")
 	}
 	v.text.Write(p)
 	if bytes.Contains(p, []byte(lostLinesMessage)) {
-		close(v.noticed)
+		close(v.noticeWritten)
 	}
 	return len(p), nil
 }
@@ -51,8 +51,8 @@ func TestStderrQueueReportsDroppedLines(t *testing.T) {
 	if most := stderrBytesMax / len(padding); lines < most/2 || lines > most {
 		t.Errorf("%d lines until three were lost, want somewhat below %d", lines, most)
 	}
-	close(v.open)
-	<-v.noticed
+	close(v.unblock)
+	<-v.noticeWritten
 	logger.Error("line", "n", lines)
 	q.close(e2eTimeout)
 	all := v.lines()
@@ -69,7 +69,7 @@ func TestStderrQueueReportsDroppedLines(t *testing.T) {
 
 func TestStderrQueueResumesAfterWriteError(t *testing.T) {
 	v := newFakeStderr(3) // fails line 0, the first notice and line 1
-	close(v.open)
+	close(v.unblock)
 	q := newStderrQueue(v)
 	for i := range 3 {
 		fmt.Fprintln(q, "line", i)
@@ -89,8 +89,8 @@ func TestStderrQueueCloseTimesOut(t *testing.T) {
 	if lostLinesCounter(q)() != 1 {
 		t.Errorf("%d lines are lost after the end, want 1", lostLinesCounter(q)())
 	}
-	close(v.open)
-	<-q.ended
+	close(v.unblock)
+	<-q.writerDone
 }
 
 func TestGRPCLoggerHonorsEnvironment(t *testing.T) {

@@ -20,14 +20,14 @@ func (e mergedSettings) stayOnStorageFailure() (bool, error) {
 	case "stay":
 		return true, nil
 	default:
-		return false, fmt.Errorf("%s %q: want exit or stay", e.label("on-storage-failure"), text)
+		return false, fmt.Errorf("%s %q: want exit or stay", e.flagLabel("on-storage-failure"), text)
 	}
 }
 
-// stayAfterFailure keeps the process alive after a storage failure until ctx is done. Otherwise a
-// container runtime would restart the node on a disk that has lost a write. Health probes report
-// that the process is live but not ready.
-func stayAfterFailure(ctx context.Context, addr string, failure *node.StorageError, logger *slog.Logger) {
+// stayAliveAfterFailure keeps the process alive after a storage failure until ctx is done.
+// Otherwise a container runtime would restart the node on a disk that has lost a write. Health
+// probes report that the process is live but not ready.
+func stayAliveAfterFailure(ctx context.Context, addr string, failure *node.StorageError, logger *slog.Logger) {
 	logger.Error("the node stopped after a storage failure: check its disk before restarting it. The process stays alive (--on-storage-failure stay) so that its supervisor does not restart the node", "err", failure)
 	if addr != "" {
 		lis, err := net.Listen("tcp", addr)
@@ -49,8 +49,8 @@ func serveFailedProbes(ctx context.Context, lis net.Listener, failure *node.Stor
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, failure.Error(), http.StatusServiceUnavailable)
 	})
-	s := &http.Server{Handler: mux, ReadTimeout: stayTimeout, WriteTimeout: stayTimeout, BaseContext: func(net.Listener) context.Context { return ctx }}
-	// Probes in flight need no graceful shutdown.
+	s := &http.Server{Handler: mux, ReadTimeout: failedProbeTimeout, WriteTimeout: failedProbeTimeout, BaseContext: func(net.Listener) context.Context { return ctx }}
+	// Close the server abruptly when ctx ends: health probes in flight need no graceful shutdown.
 	end := context.AfterFunc(ctx, func() { _ = s.Close() })
 	defer end()
 	if err := s.Serve(lis); !errors.Is(err, http.ErrServerClosed) {
@@ -59,5 +59,5 @@ func serveFailedProbes(ctx context.Context, lis net.Listener, failure *node.Stor
 	return nil
 }
 
-// stayTimeout limits the time to read one probe request and to write its response.
-const stayTimeout = 10 * time.Second
+// failedProbeTimeout limits the time to read one probe request and to write its response.
+const failedProbeTimeout = 10 * time.Second

@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/node"
 )
 
-func TestStorageFailureProbesLiveNotReady(t *testing.T) {
+func TestStorageFailureKeepsLivezFailsReadyz(t *testing.T) {
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	ctx, cancel := context.WithCancel(t.Context())

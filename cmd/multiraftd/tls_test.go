@@ -31,11 +31,11 @@ type testCA struct {
 func newTestCA(ctx context.Context, t *testing.T) *testCA {
 	t.Helper()
 	o := &testCA{t, ctx, t.TempDir()}
-	o.runCert("ca", o.dir)
+	o.runCertCommand("ca", o.dir)
 	return o
 }
 
-func (o *testCA) runCert(args ...string) {
+func (o *testCA) runCertCommand(args ...string) {
 	o.t.Helper()
 	if out, err := exec.CommandContext(o.ctx, filepath.Join(binDir, "mrctl"), append([]string{"cert"}, args...)...).CombinedOutput(); err != nil {
 		o.t.Fatalf("mrctl cert %v: %v\n%s", args, err, out)
@@ -44,34 +44,34 @@ func (o *testCA) runCert(args ...string) {
 
 func (o *testCA) issueNodeCert(id string) {
 	o.t.Helper()
-	o.runCert("node", o.dir, id, "127.0.0.1", "localhost")
+	o.runCertCommand("node", o.dir, id, "127.0.0.1", "localhost")
 }
 
-func (o *testCA) file(name string) string { return filepath.Join(o.dir, name) }
+func (o *testCA) filePath(name string) string { return filepath.Join(o.dir, name) }
 
-// put replaces a file atomically, as a certificate rotation would.
-func (o *testCA) put(name string, content ...[]byte) {
+// replaceFile replaces a file atomically, as a certificate rotation would.
+func (o *testCA) replaceFile(name string, content ...[]byte) {
 	o.t.Helper()
-	must(o.t, os.WriteFile(o.file(name+".new"), bytes.Join(content, nil), 0o600))
-	must(o.t, os.Rename(o.file(name+".new"), o.file(name)))
+	must(o.t, os.WriteFile(o.filePath(name+".new"), bytes.Join(content, nil), 0o600))
+	must(o.t, os.Rename(o.filePath(name+".new"), o.filePath(name)))
 }
 
-func (o *testCA) content(name string) []byte {
+func (o *testCA) readFile(name string) []byte {
 	o.t.Helper()
-	b, err := os.ReadFile(o.file(name))
+	b, err := os.ReadFile(o.filePath(name))
 	must(o.t, err)
 	return b
 }
 
 func (o *testCA) peerFlags(name string) []string {
-	return []string{"--peer-tls-cert", o.file(name + ".crt"), "--peer-tls-key", o.file(name + ".key"), "--peer-tls-ca", o.file("ca.crt")}
+	return []string{"--peer-tls-cert", o.filePath(name + ".crt"), "--peer-tls-key", o.filePath(name + ".key"), "--peer-tls-ca", o.filePath("ca.crt")}
 }
 
 func (o *testCA) clientFlags(name string) []string {
-	return []string{"--client-tls-cert", o.file(name + ".crt"), "--client-tls-key", o.file(name + ".key"), "--client-tls-ca", o.file("ca.crt")}
+	return []string{"--client-tls-cert", o.filePath(name + ".crt"), "--client-tls-key", o.filePath(name + ".key"), "--client-tls-ca", o.filePath("ca.crt")}
 }
 
-func (o *testCA) flags(name string) []string {
+func (o *testCA) allTLSFlags(name string) []string {
 	return append(o.peerFlags(name), o.clientFlags(name)...)
 }
 
@@ -80,13 +80,13 @@ func (o *testCA) flags(name string) []string {
 func (o *testCA) useClientCert(name string) {
 	o.t.Helper()
 	for k, file := range map[string]string{"CA": "ca.crt", "CERT": name + ".crt", "KEY": name + ".key"} {
-		o.t.Setenv("MULTIRAFT_TLS_"+k, o.file(file))
+		o.t.Setenv("MULTIRAFT_TLS_"+k, o.filePath(file))
 	}
 }
 
-// tlsCluster starts three nodes with client and peer TLS, each with its own certificate. A fourth
-// node is configured to join, but not started.
-func tlsCluster(t *testing.T) (*localcluster.Cluster, *testCA, context.Context) {
+// startTLSCluster starts three nodes with client and peer TLS, each with its own certificate. A
+// fourth node is configured to join, but not started.
+func startTLSCluster(t *testing.T) (*localcluster.Cluster, *testCA, context.Context) {
 	t.Helper()
 	must(t, buildBinaries())
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
@@ -95,11 +95,11 @@ func tlsCluster(t *testing.T) (*localcluster.Cluster, *testCA, context.Context) 
 	flags := map[int][]string{}
 	for id := 1; id <= 3; id++ {
 		o.issueNodeCert(fmt.Sprint(id))
-		flags[id] = o.flags(fmt.Sprintf("node-%d", id))
+		flags[id] = o.allTLSFlags(fmt.Sprintf("node-%d", id))
 	}
 	o.issueNodeCert("any")
-	flags[4] = o.flags("node-any")
-	o.runCert("client", o.dir, "test")
+	flags[4] = o.allTLSFlags("node-any")
+	o.runCertCommand("client", o.dir, "test")
 	o.useClientCert("client-test")
 	c, err := localcluster.New(localcluster.Config{Bin: binDir, Dir: t.TempDir(), Joiners: 1, NodeFlags: flags})
 	must(t, err)
@@ -111,7 +111,7 @@ func tlsCluster(t *testing.T) (*localcluster.Cluster, *testCA, context.Context) 
 
 func (o *testCA) connect(c *localcluster.Cluster, addr string) *client.Client {
 	o.t.Helper()
-	cfg, faults := tlsfiles.ForClient(tlsfiles.Paths{Cert: o.file("client-test.crt"), Key: o.file("client-test.key"), CA: o.file("ca.crt")}, "")
+	cfg, faults := tlsfiles.ForClient(tlsfiles.Paths{Cert: o.filePath("client-test.crt"), Key: o.filePath("client-test.key"), CA: o.filePath("ca.crt")}, "")
 	if len(faults) > 0 {
 		o.t.Fatal(faults)
 	}
@@ -133,21 +133,21 @@ func wantCtlFailure(ctx context.Context, t *testing.T, code int, words string, a
 
 func TestTLSBootstrapJoinAndForward(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
-	c, o, ctx := tlsCluster(t)
+	c, o, ctx := startTLSCluster(t)
 	cl := o.connect(c, c.Addr())
-	mustCreate(t, ctx, cl, "t", 1)
+	mustCreateTopic(t, ctx, cl, "t", 1)
 	leader := leaderOf(ctx, t, c, "t")
 	follower := leader%3 + 1
 	l := startLoad(ctx, t, o.connect(c, c.ClientAddr(follower)), "t")
-	l.waitFor(t, 500)
+	l.waitForMoreAcks(t, 500)
 	must(t, c.Start(4))
-	waitLog(t, c, 4, "as node 4")
-	waitLog(t, c, 4, "msg=ready")
-	n := l.end(t)
+	waitForLogText(t, c, 4, "as node 4")
+	waitForLogText(t, c, 4, "msg=ready")
+	n := l.stopAndCount(t)
 	for id := 1; id <= 4; id++ {
 		// Every node forwards Describe to the leader. Node 4 has no replica, so it forwards all
 		// requests.
-		if out := ctl(ctx, t, c, "read", "t", "--from", "start", "--to", "end", "--addr", c.ClientAddr(id)); strings.Count(out, "record ") != n {
+		if out := mrctlCombinedOutput(ctx, t, c, "read", "t", "--from", "start", "--to", "end", "--addr", c.ClientAddr(id)); strings.Count(out, "record ") != n {
 			t.Errorf("node %d gives %d records, want %d", id, strings.Count(out, "record "), n)
 		}
 	}
@@ -159,25 +159,25 @@ func TestTLSBootstrapJoinAndForward(t *testing.T) {
 
 func TestTLSRejectsBadCertificates(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
-	c, o, ctx := tlsCluster(t)
+	c, o, ctx := startTLSCluster(t)
 	cl := o.connect(c, c.Addr())
-	mustCreate(t, ctx, cl, "t", 1)
+	mustCreateTopic(t, ctx, cl, "t", 1)
 	l := startLoad(ctx, t, cl, "t")
 	foreign := newTestCA(ctx, t)
 	foreign.issueNodeCert("3")
-	foreign.runCert("client", foreign.dir, "test")
-	ca, err := issue.OpenAuthority(o.file("ca.crt"), o.file("ca.key"))
+	foreign.runCertCommand("client", foreign.dir, "test")
+	ca, err := issue.OpenAuthority(o.filePath("ca.crt"), o.filePath("ca.key"))
 	must(t, err)
 	old, err := ca.Node(3, []string{"127.0.0.1"}, time.Now().Add(-time.Hour))
 	must(t, err)
-	must(t, old.Write(o.file("old.crt"), o.file("old.key")))
+	must(t, old.Write(o.filePath("old.crt"), o.filePath("old.key")))
 
 	status := []string{"cluster", "status", "--timeout", "1s", "--addr", c.ClientAddr(1)}
 	none := []string{"--tls-cert", "", "--tls-key", ""}
 	wantCtlFailure(ctx, t, 4, "requires TLS", append(append(status, none...), "--tls-ca", "")...)
 	wantCtlFailure(ctx, t, 4, "requires a client certificate", append(status, none...)...)
-	wantCtlFailure(ctx, t, 4, "not trust the CA that signed the client's", append(status, "--tls-cert", foreign.file("client-test.crt"), "--tls-key", foreign.file("client-test.key"))...)
-	wantCtlFailure(ctx, t, 4, "not signed by a CA in --tls-ca", append(status, "--tls-ca", foreign.file("ca.crt"))...)
+	wantCtlFailure(ctx, t, 4, "not trust the CA that signed the client's", append(status, "--tls-cert", foreign.filePath("client-test.crt"), "--tls-key", foreign.filePath("client-test.key"))...)
+	wantCtlFailure(ctx, t, 4, "not signed by a CA in --tls-ca", append(status, "--tls-ca", foreign.filePath("ca.crt"))...)
 	wantCtlFailure(ctx, t, 4, "set that name as --tls-server-name", append(status, "--tls-server-name", "elsewhere")...)
 	wantCtlFailure(ctx, t, 2, "--tls-key is missing", append(status, "--tls-key", "")...)
 	wantCtlFailure(ctx, t, 1, "already exists", "cert", "node", o.dir, "1", "127.0.0.1")
@@ -188,7 +188,7 @@ func TestTLSRejectsBadCertificates(t *testing.T) {
 		code  int // expected exit code; 0 means that the node runs but its peers reject it
 		words string
 	}{
-		{"an expired certificate", o.flags("old"), exitUsage, "--peer-tls-cert " + o.file("old.crt") + ": the certificate expired at"},
+		{"an expired certificate", o.allTLSFlags("old"), exitUsage, "--peer-tls-cert " + o.filePath("old.crt") + ": the certificate expired at"},
 		{"another node's certificate", append(o.clientFlags("node-3"), o.peerFlags("node-2")...), exitUsage, "certificate is bound to another node: issued for node IDs [2], not for node 3"},
 		{"a client's certificate", append(o.clientFlags("node-3"), o.peerFlags("client-test")...), exitUsage, "the certificate is not valid for server authentication"},
 		{"half of the settings", append(o.clientFlags("node-3"), o.peerFlags("node-3")[:2]...), exitUsage, "--peer-tls-key is missing"},
@@ -206,10 +206,10 @@ func TestTLSRejectsBadCertificates(t *testing.T) {
 					t.Errorf("it ended with %d, want %d and %q:\n%s", code, tc.code, tc.words, c.Tail(3))
 				}
 			} else {
-				waitLog(t, c, 3, tc.words)
+				waitForLogText(t, c, 3, tc.words)
 			}
-			l.waitFor(t, 200) // the other two nodes keep accepting writes
-			c.SetNodeFlags(3, o.flags("node-3"))
+			l.waitForMoreAcks(t, 200) // the other two nodes keep accepting writes
+			c.SetNodeFlags(3, o.allTLSFlags("node-3"))
 			if tc.code == 0 {
 				must(t, killNode(c, 3))
 			}
@@ -217,58 +217,58 @@ func TestTLSRejectsBadCertificates(t *testing.T) {
 			must(t, c.Healthy(ctx))
 		})
 	}
-	wantRecords(ctx, t, cl, "t", l.end(t))
+	wantRecords(ctx, t, cl, "t", l.stopAndCount(t))
 }
 
 func TestTLSRotationWithoutRestart(t *testing.T) {
 	testkit.Long(t, "a scenario on real processes")
-	c, o, ctx := tlsCluster(t)
+	c, o, ctx := startTLSCluster(t)
 	cl := o.connect(c, c.Addr())
-	mustCreate(t, ctx, cl, "t", 1)
+	mustCreateTopic(t, ctx, cl, "t", 1)
 	l := startLoad(ctx, t, cl, "t")
-	l.waitFor(t, 200)
+	l.waitForMoreAcks(t, 200)
 	next := newTestCA(ctx, t)
-	next.runCert("client", next.dir, "test")
-	before := o.content("ca.crt")
-	o.put("ca.crt", before, next.content("ca.crt")) // trust both the old and the new CA
+	next.runCertCommand("client", next.dir, "test")
+	before := o.readFile("ca.crt")
+	o.replaceFile("ca.crt", before, next.readFile("ca.crt")) // trust both the old and the new CA
 	for id := 1; id <= 3; id++ {
 		name := fmt.Sprintf("node-%d", id)
 		next.issueNodeCert(fmt.Sprint(id))
-		o.put(name+".crt", next.content(name+".crt")) // the certificate briefly mismatches the key
-		o.put(name+".key", next.content(name+".key"))
+		o.replaceFile(name+".crt", next.readFile(name+".crt")) // the certificate briefly mismatches the key
+		o.replaceFile(name+".key", next.readFile(name+".key"))
 	}
 	old := newTestCA(ctx, t) // for a client that trusts only the old CA
-	old.put("ca.crt", before)
+	old.replaceFile("ca.crt", before)
 	status := []string{"cluster", "status", "--addr", c.ClientAddr(1), "--timeout", "4s"}
-	must(t, exec.CommandContext(ctx, filepath.Join(binDir, "mrctl"), append(status, "--tls-ca", next.file("ca.crt"))...).Run())
-	wantCtlFailure(ctx, t, 4, "not signed by a CA in --tls-ca", append(status, "--tls-ca", old.file("ca.crt"))...)
+	must(t, exec.CommandContext(ctx, filepath.Join(binDir, "mrctl"), append(status, "--tls-ca", next.filePath("ca.crt"))...).Run())
+	wantCtlFailure(ctx, t, 4, "not signed by a CA in --tls-ca", append(status, "--tls-ca", old.filePath("ca.crt"))...)
 
-	o.put("ca.crt", next.content("ca.crt")) // stop trusting the old CA
-	wantCtlFailure(ctx, t, 4, "not trust the CA that signed the client's", append(status, "--tls-ca", next.file("ca.crt"))...)
+	o.replaceFile("ca.crt", next.readFile("ca.crt")) // stop trusting the old CA
+	wantCtlFailure(ctx, t, 4, "not trust the CA that signed the client's", append(status, "--tls-ca", next.filePath("ca.crt"))...)
 	next.t = t
 	next.useClientCert("client-test")
 	must(t, killNode(c, 2)) // the restart forces new handshakes in both directions
 	must(t, c.Start(2))
 	must(t, c.Healthy(ctx))
-	l.waitFor(t, 200) // existing connections keep working
+	l.waitForMoreAcks(t, 200) // existing connections keep working
 	for _, id := range []int{1, 3} {
-		if out := scrape(ctx, t, c.HTTPAddr(id)); !strings.Contains(out, `multiraft_tls_reloads_total{address="peer"}`) || strings.Contains(out, `multiraft_tls_reloads_total{address="peer"} 0`) {
+		if out := scrapeMetrics(ctx, t, c.HTTPAddr(id)); !strings.Contains(out, `multiraft_tls_reloads_total{address="peer"}`) || strings.Contains(out, `multiraft_tls_reloads_total{address="peer"} 0`) {
 			t.Errorf("node %d has noticed nothing:\n%s", id, c.Tail(id))
 		}
 	}
 	// An invalid certificate file is ignored, and the error is logged only once.
-	o.put("node-1.crt", []byte("rubbish"))
+	o.replaceFile("node-1.crt", []byte("rubbish"))
 	for range 3 {
-		ctl(ctx, t, c, "cluster", "status", "--addr", c.ClientAddr(1))
+		mrctlCombinedOutput(ctx, t, c, "cluster", "status", "--addr", c.ClientAddr(1))
 	}
-	// Expect at most one line per listener.
+	// The client and peer listeners share the file, and each may log the error once.
 	if n := strings.Count(c.Tail(1), "node-1.crt: the file contains no certificate"); n < 1 || n > 2 {
 		t.Errorf("logged %d times, want 1 or 2:\n%s", n, c.Tail(1))
 	}
-	l.end(t)
+	l.stopAndCount(t)
 }
 
-func scrape(ctx context.Context, t *testing.T, addr string) string {
+func scrapeMetrics(ctx context.Context, t *testing.T, addr string) string {
 	t.Helper()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/metrics", nil)
 	must(t, err)

@@ -60,9 +60,8 @@ func (r *ctlProcess) wantFailure(t *testing.T, words ...string) {
 	}
 }
 
-// swapCluster kills all nodes and starts a different cluster on the same addresses. It adds the
-// suffix previous to the current data directories and activates those with the suffix next. It
-// returns the ID of the new cluster.
+// swapCluster kills all nodes and starts a different cluster on the same addresses, and returns its
+// cluster ID. It renames each data directory DIR to DIR+previous, and then DIR+next to DIR.
 func swapCluster(ctx context.Context, t *testing.T, c *localcluster.Cluster, previous, next string) string {
 	t.Helper()
 	for id := 1; id <= 3; id++ {
@@ -87,13 +86,13 @@ func TestClientsFailWhenClusterIsReplaced(t *testing.T) {
 	t.Parallel()
 	c, ctx := startCluster(t)
 	standIn := connect(t, c)
-	mustCreate(t, ctx, standIn, "users", 1)
+	mustCreateTopic(t, ctx, standIn, "users", 1)
 	l := startLoad(ctx, t, standIn, "users")
-	l.waitFor(t, 100)
-	users := l.end(t)
+	l.waitForMoreAcks(t, 100)
+	users := l.stopAndCount(t)
 
 	first := swapCluster(ctx, t, c, ".standin", ".first")
-	mustCreate(t, ctx, connect(t, c), "orders", 1)
+	mustCreateTopic(t, ctx, connect(t, c), "orders", 1)
 	stdin, orders, err := os.Pipe()
 	must(t, err)
 	defer stdin.Close()

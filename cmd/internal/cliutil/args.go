@@ -9,12 +9,12 @@ import (
 )
 
 const (
-	requiredAnnotation     = "typed_required" // set on flags by Require
-	extraArgHintAnnotation = "typed_besides"  // set on commands by Besides
+	requiredAnnotation     = "typed_required" // marks the flags passed to RequireFlags
+	extraArgHintAnnotation = "typed_besides"  // holds the hint passed to SetExtraArgHint
 )
 
-// Require marks flags as required. The validator that Args returns reports them if they are
-// missing.
+// RequireFlags marks flags as required. The validator returned by WrapArgsValidator reports an
+// error if one of these flags is missing.
 func Require(cmd *cobra.Command, flags ...string) {
 	for _, name := range flags {
 		f := cmd.Flags().Lookup(name)
@@ -25,8 +25,8 @@ func Require(cmd *cobra.Command, flags ...string) {
 	}
 }
 
-// Besides sets a hint that is appended to the "unexpected argument" error of cmd. The hint explains
-// where such a value belongs.
+// SetExtraArgHint sets a hint that is appended to the "unexpected argument" error of cmd. The hint
+// tells the user how to pass the value instead, for example on stdin.
 func Besides(cmd *cobra.Command, where string) {
 	if cmd.Annotations == nil {
 		cmd.Annotations = map[string]string{}
@@ -34,9 +34,9 @@ func Besides(cmd *cobra.Command, where string) {
 	cmd.Annotations[extraArgHintAnnotation] = where
 }
 
-// Args wraps a cobra argument validator with better errors. It reports all missing arguments, by
-// their names in cmd.Use, together with the missing flags that Require marked. It also expands ~ in
-// arguments named DIR or FILE, as Path does.
+// WrapArgsValidator wraps a cobra argument validator to give better errors. One error lists every
+// missing argument, by its name in cmd.Use, and every missing required flag. The returned validator
+// also expands ~ in arguments named DIR or FILE.
 func Args(rule cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		var err error

@@ -2,5 +2,5 @@
 // and flags, suggests corrections for mistyped commands and flags, parses sizes and durations,
 // reads passwords, and expands ~ in paths.
 //
-// It only suggests. Invalid input is always an error, and no other command is run instead.
+// Corrections are only suggested, never applied: a mistyped command is always an error.
 package cliutil

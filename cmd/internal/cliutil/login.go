@@ -13,8 +13,8 @@ const (
 	passwordFileEnv = "MULTIRAFT_PASSWORD_FILE"
 )
 
-// Login holds the credential flags of a tool. There is no flag for the password itself, because
-// command lines are visible to other users and are saved in shell history.
+// LoginFlags holds the credential flags of a tool. There is no flag for the password itself,
+// because command lines are visible to other users and are saved in shell history.
 type Login struct {
 	User         string // empty for an unauthenticated connection
 	PasswordFile string
@@ -26,7 +26,7 @@ func (l *Login) Bind(f *pflag.FlagSet) {
 	f.StringVar(&l.PasswordFile, "password-file", os.Getenv(passwordFileEnv), "`file` that contains the password for --user (environment "+passwordFileEnv+"); you can instead put the password in the environment variable "+passwordEnv)
 }
 
-// Password returns the user's password, or "" if no user or no password was given.
+// ReadPasswordFile returns the user's password, or "" if no user or no password was given.
 // MULTIRAFT_PASSWORD is ignored if MULTIRAFT_USER names a different user.
 func (l *Login) Password() (string, error) {
 	switch {

@@ -17,8 +17,8 @@ import (
 // by mistake.
 const passwordBytesMax = 4096
 
-// Password reads a password from a one-line file and strips the line ending. The file may be UTF-8,
-// or UTF-16 with a byte order mark.
+// ReadPasswordFile reads a password from a one-line file and strips the line ending. The file may
+// be UTF-8, or UTF-16 with a byte order mark.
 func Password(file string) (string, error) {
 	path, err := Path(file)
 	if err != nil {

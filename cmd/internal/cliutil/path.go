@@ -8,12 +8,12 @@ import (
 	"strings"
 )
 
-// Path expands a leading ~ or ~NAME to a home directory. This is needed because a shell does not
-// expand ~ after "--data-dir=" or in a configuration file.
+// ExpandHome expands a leading ~ or ~NAME to a home directory. This is needed because a shell does
+// not expand ~ after "--data-dir=" or in a configuration file.
 //
-// The path is returned unchanged if NAME is not a user, or if the working directory has an entry
-// with that literal name. Earlier versions created such directories, and nodes may have data in
-// them.
+// The path is returned unchanged if NAME is not a user. It is also unchanged if the working
+// directory has an entry literally named ~ or ~NAME, because earlier releases created such
+// directories and nodes may have data in them.
 func Path(p string) (string, error) {
 	if !strings.HasPrefix(p, "~") {
 		return p, nil
@@ -25,16 +25,16 @@ func Path(p string) (string, error) {
 	if _, err := os.Lstat(first); err == nil {
 		return p, nil
 	}
-	home, err := homeOf(first[1:])
+	home, err := lookUpHomeDir(first[1:])
 	if err != nil || home == "" {
 		return p, err
 	}
 	return filepath.Join(home, rest), nil
 }
 
-// homeOf returns the home directory of the named user, or of the current user if name is empty. It
-// returns "" if the user does not exist.
-func homeOf(name string) (string, error) {
+// lookUpHomeDir returns the home directory of the named user, or of the current user if name is
+// empty. It returns "" if the user does not exist.
+func lookUpHomeDir(name string) (string, error) {
 	if name == "" {
 		home, err := os.UserHomeDir()
 		if err != nil {
@@ -49,7 +49,7 @@ func homeOf(name string) (string, error) {
 	return u.HomeDir, nil
 }
 
-// Paths applies Path to each string in place.
+// ExpandHomeAll applies ExpandHome to each path in place.
 func Paths(all ...*string) error {
 	for _, p := range all {
 		path, err := Path(*p)

@@ -12,31 +12,34 @@ import (
 
 const (
 	suggestionsMax = 3 // most suggestions listed in one error
-	// Words of up to shortWordLen letters match at an edit distance of 1 instead of 2, because at
-	// distance 2 almost all short words are similar.
+	// Words of up to shortWordLen letters count as similar only at an edit distance of 1. The usual
+	// distance of 2 would make almost all short words similar.
 	shortWordLen = 4
 )
 
-// Meant returns a suffix for an error about the unknown word, such as ": did you mean a or b?". It
-// returns "" if no word in among is similar.
-func Meant(word string, among []string) string { return didYouMean(similarWords(word, among)) }
+// SuggestSimilar returns a suffix for an error about an unknown word, such as ": did you mean a or
+// b?". It returns "" if none of the candidates is similar to word.
+func Meant(word string, candidates []string) string {
+	return formatSuggestions(similarWords(word, candidates))
+}
 
-// similarWords returns the candidates in among that cobra would suggest for word, that are anagrams
-// of word, or that contain word as a hyphen-separated part.
-func similarWords(word string, among []string) []string {
+// similarWords returns the candidates that resemble word. A candidate qualifies if cobra would
+// suggest it, if it is an anagram of word, or if word is one of its hyphen-separated parts.
+func similarWords(word string, candidates []string) []string {
 	all := &cobra.Command{SuggestionsMinimumDistance: 2}
 	if len(word) <= shortWordLen {
 		all.SuggestionsMinimumDistance = 1
 	}
-	for _, w := range among {
+	for _, w := range candidates {
 		all.AddCommand(&cobra.Command{Use: w, Run: func(*cobra.Command, []string) {}})
 	}
 	like := all.SuggestionsFor(word)
-	for _, w := range among {
+	for _, w := range candidates {
 		if slices.Contains(like, w) {
 			continue
 		}
-		// Matches "from" for "form", and "client-port" for "port".
+		// For example, suggest "from" for "form" (an anagram) and "client-port" for "port" (a
+		// part).
 		if sortedLetters(w) == sortedLetters(word) || slices.Contains(strings.Split(w, "-"), word) {
 			like = append(like, w)
 		}
@@ -50,8 +53,9 @@ func sortedLetters(word string) string {
 	return string(l)
 }
 
-// didYouMean formats suggestions as a suffix for an error message. It returns "" if there are none.
-func didYouMean(what []string) string {
+// formatSuggestions formats suggestions as a suffix for an error message. It returns "" if there
+// are none.
+func formatSuggestions(what []string) string {
 	if len(what) == 0 {
 		return ""
 	}
@@ -67,8 +71,9 @@ func joinWords(words []string, last string) string {
 	return strings.Join(words[:n], ", ") + " " + last + " " + words[n]
 }
 
-// Flag adds suggestions to an "unknown flag" error. If the subcommand is unknown too, Flag reports
-// that instead, because the flag may belong to the intended subcommand.
+// ExplainFlagError adds suggestions to an "unknown flag" error. If the subcommand is unknown too,
+// it returns an "unknown command" error instead, because the flag may belong to the intended
+// subcommand.
 func Flag(cmd *cobra.Command, err error) error {
 	var unknown *pflag.NotExistError
 	if !errors.As(err, &unknown) {
@@ -77,21 +82,24 @@ func Flag(cmd *cobra.Command, err error) error {
 	if words := cmd.Flags().Args(); len(words) > 0 && cmd.HasSubCommands() && len(requiredArgNames(cmd)) == 0 {
 		return unknownCommandError(cmd, words[0])
 	}
-	// A long flag with one dash, such as -from.
+	// The user typed a long flag with a single dash, such as -from. Suggest two dashes.
 	if long := unknown.GetSpecifiedShortnames(); cmd.Flags().Lookup(long) != nil {
-		return fmt.Errorf("%w%s", err, didYouMean([]string{"--" + long}))
+		return fmt.Errorf("%w%s", err, formatSuggestions([]string{"--" + long}))
 	}
 	var names, like []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
 	for _, name := range similarWords(unknown.GetSpecifiedName(), names) {
 		like = append(like, "--"+name)
 	}
-	return fmt.Errorf("%w%s", err, didYouMean(like))
+	return fmt.Errorf("%w%s", err, formatSuggestions(like))
 }
 
-// unknownCommandError returns the error for an unknown subcommand of group. In order of preference,
-// it suggests a subcommand of group that has name as an alias or in SuggestFor, a command elsewhere
-// in the tree that matches name, or a subcommand with a similar spelling.
+// unknownCommandError returns the error for an unknown subcommand of the parent command group. The
+// error suggests the first of these that exists:
+//
+//   - a subcommand of the parent that has name as an alias or in SuggestFor
+//   - a command elsewhere in the tree that matches name
+//   - a subcommand of the parent with a similar spelling
 func unknownCommandError(group *cobra.Command, name string) error {
 	var here, elsewhere, like []string
 	walkCommands(group.Root(), func(c *cobra.Command) {
@@ -114,7 +122,7 @@ func unknownCommandError(group *cobra.Command, name string) error {
 }
 
 func formatUnknownCommand(group *cobra.Command, name string, instead []string) error {
-	return fmt.Errorf("unknown command %q for %q%s", name, group.CommandPath(), didYouMean(instead))
+	return fmt.Errorf("unknown command %q for %q%s", name, group.CommandPath(), formatSuggestions(instead))
 }
 
 func subcommandNames(group *cobra.Command) (all []string) {

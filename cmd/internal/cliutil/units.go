@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// amountBytesMax limits the length of a size or duration string.
-const amountBytesMax = 40
+// quantityLenMax limits the length of a size or duration string.
+const quantityLenMax = 40
 
-const digits = "0123456789." // the characters of a decimal number
+const decimalChars = "0123456789." // the characters of a decimal number
 
 var sizeUnits = map[string]int64{
 	"": 1, "b": 1,
@@ -22,8 +22,8 @@ var sizeUnits = map[string]int64{
 	"kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40,
 }
 
-// Size parses a size of at least 1 byte, such as 10GiB, 500 MB, 1.5gib or 1000. A one-letter unit
-// such as G is rejected because it could be decimal or binary.
+// ParseSize parses a size of at least 1 byte, such as 10GiB, 500 MB, 1.5gib or 1000. A one-letter
+// unit such as G is rejected because it could be decimal or binary.
 func Size(s string) (int64, error) {
 	number, unit := splitNumber(s)
 	if strings.Contains("kKmMgGtT", unit) && len(unit) == 1 {
@@ -37,22 +37,22 @@ func Size(s string) (int64, error) {
 	return 0, errors.New("the value must be a size of at least 1 byte, such as 10GiB, 500MB or 1000")
 }
 
-var longUnits = map[string]time.Duration{"d": 24 * time.Hour, "w": 7 * 24 * time.Hour}
+var dayAndWeekUnits = map[string]time.Duration{"d": 24 * time.Hour, "w": 7 * 24 * time.Hour}
 
-// Duration parses everything that time.ParseDuration accepts, and also days, weeks, spaces and
+// ParseDuration parses everything that time.ParseDuration accepts, and also days, weeks, spaces and
 // uppercase units, as in 7d, 2w, 1d 12h or 24 H. A day is 24 hours.
 func Duration(s string) (time.Duration, error) {
 	if d, err := time.ParseDuration(s); err == nil {
 		return d, nil
 	}
 	want := errors.New("the value must be a duration such as 7d, 12h, 1h30m or 500ms")
-	if len(s) > amountBytesMax || strings.TrimSpace(s) == "" {
+	if len(s) > quantityLenMax || strings.TrimSpace(s) == "" {
 		return 0, want
 	}
 	sum, rest := time.Duration(0), strings.ReplaceAll(s, " ", "")
 	for rest != "" {
 		number, more := splitNumber(rest)
-		end := strings.IndexAny(more, digits)
+		end := strings.IndexAny(more, decimalChars)
 		if end < 0 {
 			end = len(more)
 		}
@@ -71,7 +71,7 @@ func Duration(s string) (time.Duration, error) {
 
 // parseDurationTerm parses one number and its unit, such as the "12h" in "1d 12h".
 func parseDurationTerm(number, unit string) (time.Duration, error) {
-	long, ok := longUnits[unit]
+	long, ok := dayAndWeekUnits[unit]
 	if !ok {
 		return time.ParseDuration(number + unit)
 	}
@@ -84,14 +84,14 @@ func parseDurationTerm(number, unit string) (time.Duration, error) {
 // splitNumber splits s into its leading decimal number and the rest.
 func splitNumber(s string) (number, rest string) {
 	s = strings.TrimSpace(s)
-	rest = strings.TrimLeft(s, digits)
+	rest = strings.TrimLeft(s, decimalChars)
 	return s[:len(s)-len(rest)], strings.TrimSpace(rest)
 }
 
 // multiplyDecimal multiplies a decimal number by factor. whole is false if the result is not an
 // integer or overflows int64.
 func multiplyDecimal(number string, factor int64) (n int64, whole bool) {
-	r, ok := new(big.Rat), len(number) <= amountBytesMax
+	r, ok := new(big.Rat), len(number) <= quantityLenMax
 	if ok {
 		_, ok = r.SetString(number)
 	}
@@ -101,7 +101,7 @@ func multiplyDecimal(number string, factor int64) (n int64, whole bool) {
 	return r.Num().Int64(), true
 }
 
-// durationFlag is a pflag.Value that is parsed by Duration.
+// durationFlag is a pflag.Value that accepts the formats of ParseDuration, such as 7d.
 type durationFlag time.Duration
 
 func (d *durationFlag) String() string { return time.Duration(*d).String() }
@@ -114,7 +114,7 @@ func (d *durationFlag) Set(s string) (err error) {
 	return err
 }
 
-// DurationVar defines a duration flag that accepts the formats of Duration.
+// DurationVar defines a duration flag that also accepts days and weeks; see ParseDuration.
 func DurationVar(f *pflag.FlagSet, to *time.Duration, name string, value time.Duration, usage string) {
 	*to = value
 	f.Var((*durationFlag)(to), name, usage)

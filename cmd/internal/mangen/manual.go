@@ -10,7 +10,8 @@ import (
 	"github.com/spf13/cobra/doc"
 )
 
-// Main calls Write with the directory given as the only command-line argument, and then exits.
+// Main writes the man pages and shell completions to the directory given as the only command-line
+// argument, and then exits.
 func Main(root *cobra.Command) {
 	if len(os.Args) != 2 {
 		fmt.Fprintln(os.Stderr, "this binary was built with the \"manual\" tag to generate man pages and shell completions; pass the output directory as its only argument")
@@ -23,9 +24,9 @@ func Main(root *cobra.Command) {
 	os.Exit(0)
 }
 
-// Write writes one man page per command to dir/man1, dated by SOURCE_DATE_EPOCH. It also writes
-// completion scripts to dir/bash, dir/zsh and dir/fish, under the file name that each shell
-// expects.
+// WriteManAndCompletions writes one man page per command to dir/man1, dated by SOURCE_DATE_EPOCH.
+// It also writes completion scripts to dir/bash, dir/zsh and dir/fish, under the file name that
+// each shell expects.
 func Write(root *cobra.Command, dir string) error {
 	name := root.Name()
 	root.InitDefaultCompletionCmd()

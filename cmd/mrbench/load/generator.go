@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	batchesPerWindowMin = 4 // a client spreads its window over at least this many batches
+	batchesPerWindowMin = 4 // a batch holds at most a quarter of the client's in-flight window
 	// sleepMin is the shortest sleep of a rate-limited client. On waking, the client appends all
 	// records that are due.
 	sleepMin = time.Millisecond
@@ -32,41 +32,42 @@ type Producer interface {
 // Generator is one client of the load. It appends from one goroutine and receives acknowledgments
 // from others.
 type Generator struct {
-	id         int
-	payload    *Payload
-	partitions int
-	records    uint64        // number of records to append; 0 means until stopped
-	interval   float64       // nanoseconds between records; 0 means no rate limit
-	startDelay time.Duration // delay of the first record, to stagger the clients
-	batchBytes int           // most bytes sent to a partition before moving on
-	linger     time.Duration // longest time on one partition; 0 means no limit
-	clock      func() time.Duration
-	onFailure  func(error) // called for every failure; the first ends the load
-	window     *window
-	stalls     *stallTracker // shared by all generators
+	id            int
+	payload       *Payload
+	partitions    int
+	recordLimit   uint64        // number of records to append; 0 means until stopped
+	intervalNanos float64       // nanoseconds between records; 0 means no rate limit
+	startDelay    time.Duration // delay of the first record, to stagger the clients
+	batchBytes    int           // most bytes sent to one partition before switching to the next
+	linger        time.Duration // longest time before switching partitions; 0 means no limit
+	sinceStart    func() time.Duration
+	onFailure     func(error) // called for every failure; the first call ends the load
+	window        *inFlightWindow
+	stalls        *stallTracker // shared by all generators
 
-	// These fields are written by the appending goroutine and read after it has ended.
-	appended uint64 // records accepted, with sequence numbers 0 to appended-1
-	maxLag   time.Duration
+	// The appending goroutine writes the following fields. Other goroutines read them only after it
+	// has ended.
+	appendedRecords uint64 // records accepted, with sequence numbers 0 to appended-1
+	maxScheduleLag  time.Duration
 
 	partition, batchRecordsLeft, batchBytesLeft int
 	batchDeadline                               time.Duration
 
-	// These fields are written by Acked and AckedOne. Except for the atomic counter, they are read
-	// only after the producer is closed.
-	ackMu        sync.Mutex
-	acknowledged atomic.Uint64
-	batches      uint64
-	latency      *histogram
-	refused      Spans // sequence numbers of the records that failed
-	failure      error // error of the first failed record
-	lastAck      time.Duration
+	// Acked and AckedOne write the following fields. Except for the atomic counter, the fields
+	// are read only after the producer is closed.
+	ackMu           sync.Mutex
+	ackedRecords    atomic.Uint64
+	ackedBatches    uint64
+	latency         *histogram
+	failedSequences Spans // sequence numbers of the records that failed
+	firstErr        error // error of the first failed record
+	lastAckAt       time.Duration
 }
 
 // run appends until ctx is done or all records are submitted, and then waits for the result of
 // every record.
 func (g *Generator) run(ctx context.Context, p Producer) {
-	if err := g.generate(ctx, p); err != nil {
+	if err := g.appendRecords(ctx, p); err != nil {
 		g.onFailure(err)
 	}
 	// Wait for the records in flight even if ctx is done. The producer has its own timeout.
@@ -75,15 +76,15 @@ func (g *Generator) run(ctx context.Context, p Producer) {
 	}
 }
 
-func (g *Generator) generate(ctx context.Context, p Producer) error {
+func (g *Generator) appendRecords(ctx context.Context, p Producer) error {
 	value := g.payload.Value()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	for seq := uint64(0); g.records == 0 || seq < g.records; seq++ {
+	for seq := uint64(0); g.recordLimit == 0 || seq < g.recordLimit; seq++ {
 		if !g.waitToAppend(ctx, timer, seq) {
 			return nil
 		}
-		now := g.clock()
+		now := g.sinceStart()
 		g.choosePartition(now, len(value))
 		g.payload.Stamp(value, g.id, seq)
 		if g.window.add(g.partition, seq, now) {
@@ -95,7 +96,7 @@ func (g *Generator) generate(ctx context.Context, p Producer) error {
 			}
 			return err
 		}
-		g.appended++
+		g.appendedRecords++
 	}
 	return nil
 }
@@ -108,7 +109,7 @@ func (g *Generator) waitToAppend(ctx context.Context, timer *time.Timer, seq uin
 		return false
 	default:
 	}
-	if g.interval > 0 && !g.waitUntilDue(ctx, timer, seq) {
+	if g.intervalNanos > 0 && !g.waitUntilDue(ctx, timer, seq) {
 		return false
 	}
 	for g.window.full() {
@@ -124,8 +125,8 @@ func (g *Generator) waitToAppend(ctx context.Context, timer *time.Timer, seq uin
 // waitUntilDue sleeps until record seq is due and records the lag behind the schedule. It returns
 // false if ctx is done first.
 func (g *Generator) waitUntilDue(ctx context.Context, timer *time.Timer, seq uint64) bool {
-	due := g.startDelay + time.Duration(float64(seq)*g.interval)
-	for early := due - g.clock(); early > 0; early = due - g.clock() {
+	due := g.startDelay + time.Duration(float64(seq)*g.intervalNanos)
+	for early := due - g.sinceStart(); early > 0; early = due - g.sinceStart() {
 		timer.Reset(max(early, sleepMin))
 		select {
 		case <-ctx.Done():
@@ -133,7 +134,7 @@ func (g *Generator) waitUntilDue(ctx context.Context, timer *time.Timer, seq uin
 		case <-timer.C:
 		}
 	}
-	g.maxLag = max(g.maxLag, g.clock()-due)
+	g.maxScheduleLag = max(g.maxScheduleLag, g.sinceStart()-due)
 	return true
 }
 
@@ -149,54 +150,54 @@ func (g *Generator) choosePartition(now time.Duration, bytes int) {
 	g.batchBytesLeft -= bytes
 }
 
-// Acked reports the result of a partition's oldest records in flight. It is for producers that
-// complete the records of each partition in order.
+// Acked records the result of the given number of a partition's oldest records in flight.
+// Producers that complete each partition's records in order call it.
 func (g *Generator) Acked(partition, records int, err error) {
-	g.recordResult(partition, records, err, func(visit func(*slot)) (int, bool) { return g.window.complete(partition, records, visit) })
+	g.recordResult(partition, records, err, func(visit func(*inFlightSlot)) (int, bool) { return g.window.completeOldest(partition, records, visit) })
 }
 
-// AckedOne reports the result of the record with the given sequence number. It is for producers
-// that complete records in any order.
+// AckedOne records the result of the record with the given sequence number. Producers that
+// complete records in any order call it.
 func (g *Generator) AckedOne(partition int, sequence uint64, err error) {
-	g.recordResult(partition, 1, err, func(visit func(*slot)) (int, bool) { return g.window.completeOne(partition, sequence, visit) })
+	g.recordResult(partition, 1, err, func(visit func(*inFlightSlot)) (int, bool) { return g.window.completeOne(partition, sequence, visit) })
 }
 
-func (g *Generator) recordResult(partition, records int, err error, take func(visit func(*slot)) (taken int, empty bool)) {
+func (g *Generator) recordResult(partition, records int, err error, take func(visit func(*inFlightSlot)) (taken int, empty bool)) {
 	g.ackMu.Lock()
 	defer g.ackMu.Unlock()
-	now := g.clock()
-	taken, empty := take(func(s *slot) {
+	now := g.sinceStart()
+	taken, empty := take(func(s *inFlightSlot) {
 		if err != nil {
-			g.refused.add(s.sequence)
+			g.failedSequences.add(s.sequence)
 		} else {
-			g.latency.record(now - s.start)
+			g.latency.record(now - s.appendedAt)
 		}
 	})
-	g.lastAck = now
+	g.lastAckAt = now
 	if taken > 0 {
-		g.stalls.acknowledged(partition, now, empty)
+		g.stalls.recordAck(partition, now, empty)
 	}
 	switch {
 	case taken != records:
 		g.onFailure(fmt.Errorf("the producer reported results for %d records of partition %d, but only %d records were in flight", records, partition, taken))
 	case err != nil:
-		g.failure = cmp.Or(g.failure, err)
+		g.firstErr = cmp.Or(g.firstErr, err)
 		g.onFailure(err)
 	default:
-		g.batches++
-		g.acknowledged.Add(uint64(taken))
+		g.ackedBatches++
+		g.ackedRecords.Add(uint64(taken))
 	}
 }
 
-// Outcome describes the results of one client's records. Sequence numbers 0 to Appended-1 were
-// submitted, and all except those in Refused were acknowledged.
+// ClientOutcome describes the results of one client's records. Sequence numbers 0 to Appended-1
+// were submitted, and all except those in Refused were acknowledged.
 type Outcome struct {
 	Client   int
 	Appended uint64
 	Refused  Spans
 }
 
-// Spans is a set of sequence numbers, stored as ranges.
+// SequenceRanges is a set of sequence numbers, stored as ranges.
 type Spans []struct{ From, To uint64 } // To is exclusive
 
 func (s *Spans) add(sequence uint64) {

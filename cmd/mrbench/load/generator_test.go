@@ -15,26 +15,26 @@ type fakeProducer struct {
 	onAck func(partition, records int, err error)
 	err   error // result reported for every record
 
-	mu          sync.Mutex
-	changed     sync.Cond
-	partitions  []int // partition of each unacknowledged record, in append order
-	inFlight    int
-	maxInFlight int
-	closed      bool
-	done        sync.WaitGroup
+	mu                sync.Mutex
+	changed           sync.Cond
+	unackedPartitions []int // partition of each unacknowledged record, in append order
+	inFlight          int
+	maxInFlight       int
+	closed            bool
+	ackLoopDone       sync.WaitGroup
 }
 
 func newFakeProducer(onAck func(partition, records int, err error), err error) *fakeProducer {
 	f := &fakeProducer{onAck: onAck, err: err}
 	f.changed.L = &f.mu
-	f.done.Go(f.acknowledge)
+	f.ackLoopDone.Go(f.runAckLoop)
 	return f
 }
 
 func (f *fakeProducer) Append(_ context.Context, partition int, _ uint64, _ []byte) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.partitions = append(f.partitions, partition)
+	f.unackedPartitions = append(f.unackedPartitions, partition)
 	f.inFlight++
 	f.maxInFlight = max(f.maxInFlight, f.inFlight)
 	f.changed.Signal()
@@ -46,30 +46,30 @@ func (f *fakeProducer) Close(context.Context) error {
 	f.closed = true
 	f.changed.Signal()
 	f.mu.Unlock()
-	f.done.Wait()
+	f.ackLoopDone.Wait()
 	return f.err
 }
 
-// acknowledge repeatedly acknowledges a random number of the oldest records until the producer is
+// runAckLoop repeatedly acknowledges a random number of the oldest records until the producer is
 // closed.
-func (f *fakeProducer) acknowledge() {
+func (f *fakeProducer) runAckLoop() {
 	rng := rand.New(rand.NewPCG(3, 4))
 	for {
 		f.mu.Lock()
-		for len(f.partitions) == 0 && !f.closed {
+		for len(f.unackedPartitions) == 0 && !f.closed {
 			f.changed.Wait()
 		}
-		if len(f.partitions) == 0 {
+		if len(f.unackedPartitions) == 0 {
 			f.mu.Unlock()
 			return
 		}
 		n, limit := 0, 1+rng.IntN(20)
-		p := f.partitions[0]
-		for n < len(f.partitions) && n < limit && f.partitions[n] == p {
+		p := f.unackedPartitions[0]
+		for n < len(f.unackedPartitions) && n < limit && f.unackedPartitions[n] == p {
 			n++
 		}
-		f.partitions = f.partitions[n:]
-		f.inFlight -= n // before onAck, which lets the generator append more
+		f.unackedPartitions = f.unackedPartitions[n:]
+		f.inFlight -= n // decrement first, because onAck lets the generator append more
 		f.mu.Unlock()
 		f.onAck(p, n, f.err)
 	}
@@ -77,8 +77,8 @@ func (f *fakeProducer) acknowledge() {
 
 func newTestGenerator(window int, records uint64) *Generator {
 	start := time.Now()
-	return &Generator{payload: NewPayload(7, 16), partitions: 5, records: records, batchBytes: 1 << 20,
-		clock: func() time.Duration { return time.Since(start) }, onFailure: func(error) {}, window: newWindow(window, 5), stalls: newStallTracker(5), latency: newHistogram()}
+	return &Generator{payload: NewPayload(7, 16), partitions: 5, recordLimit: records, batchBytes: 1 << 20,
+		sinceStart: func() time.Duration { return time.Since(start) }, onFailure: func(error) {}, window: newInFlightWindow(window, 5), stalls: newStallTracker(5), latency: newHistogram()}
 }
 
 func TestGeneratorRespectsWindow(t *testing.T) {
@@ -90,8 +90,8 @@ func TestGeneratorRespectsWindow(t *testing.T) {
 		if p.maxInFlight > size || p.maxInFlight == 0 {
 			t.Errorf("window %d: %d in flight", size, p.maxInFlight)
 		}
-		if g.appended != 5000 || g.acknowledged.Load() != 5000 || g.latency.total != 5000 || g.batches == 0 {
-			t.Errorf("window %d: appended %d, acknowledged %d, %d latencies", size, g.appended, g.acknowledged.Load(), g.latency.total)
+		if g.appendedRecords != 5000 || g.ackedRecords.Load() != 5000 || g.latency.total != 5000 || g.ackedBatches == 0 {
+			t.Errorf("window %d: appended %d, acknowledged %d, %d latencies", size, g.appendedRecords, g.ackedRecords.Load(), g.latency.total)
 		}
 	}
 }
@@ -101,35 +101,35 @@ func TestGeneratorTracksFailedRecords(t *testing.T) {
 	failures := 0
 	g.onFailure = func(error) { failures++ }
 	g.run(t.Context(), newFakeProducer(g.Acked, errors.New("invalid batch")))
-	if g.refused.count() != 100 || g.acknowledged.Load() != 0 || failures == 0 {
-		t.Errorf("%d refused, %d acknowledged, %d failures", g.refused.count(), g.acknowledged.Load(), failures)
+	if g.failedSequences.count() != 100 || g.ackedRecords.Load() != 0 || failures == 0 {
+		t.Errorf("%d refused, %d acknowledged, %d failures", g.failedSequences.count(), g.ackedRecords.Load(), failures)
 	}
 }
 
 func TestGeneratorCancelWithFullWindow(t *testing.T) {
 	g := newTestGenerator(4, 0)
 	ctx, cancel := context.WithCancel(t.Context())
-	p := &stuckProducer{full: make(chan struct{}), limit: 4}
+	p := &stuckProducer{windowFull: make(chan struct{}), signalAtCount: 4}
 	go func() {
-		<-p.full
+		<-p.windowFull
 		cancel()
 	}()
 	g.run(ctx, p)
-	if g.appended != 4 || !p.closed {
-		t.Errorf("%d appended, closed %v", g.appended, p.closed)
+	if g.appendedRecords != 4 || !p.closed {
+		t.Errorf("%d appended, closed %v", g.appendedRecords, p.closed)
 	}
 }
 
 // stuckProducer never acknowledges anything.
 type stuckProducer struct {
-	full     chan struct{}
-	n, limit int
-	closed   bool
+	windowFull                 chan struct{}
+	appendCount, signalAtCount int
+	closed                     bool
 }
 
 func (s *stuckProducer) Append(context.Context, int, uint64, []byte) error {
-	if s.n++; s.n == s.limit {
-		close(s.full)
+	if s.appendCount++; s.appendCount == s.signalAtCount {
+		close(s.windowFull)
 	}
 	return nil
 }
@@ -145,23 +145,23 @@ func TestGeneratorFailsOnUnexpectedAck(t *testing.T) {
 	g.onFailure = func(err error) { failure = err }
 	g.window.add(2, 0, 0)
 	g.Acked(2, 2, nil)
-	if failure == nil || g.acknowledged.Load() != 0 {
-		t.Errorf("failure %v, %d acknowledged", failure, g.acknowledged.Load())
+	if failure == nil || g.ackedRecords.Load() != 0 {
+		t.Errorf("failure %v, %d acknowledged", failure, g.ackedRecords.Load())
 	}
 }
 
 func TestGeneratorFollowsTargetRate(t *testing.T) {
 	g := newTestGenerator(4, 0)
 	now := 10 * time.Second
-	g.clock = func() time.Duration { return now }
-	g.interval, g.startDelay = float64(time.Second), time.Second
+	g.sinceStart = func() time.Duration { return now }
+	g.intervalNanos, g.startDelay = float64(time.Second), time.Second
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	if !g.waitUntilDue(t.Context(), timer, 9) || g.maxLag != 0 {
-		t.Errorf("record 9 is due at 10 s; behind %v", g.maxLag)
+	if !g.waitUntilDue(t.Context(), timer, 9) || g.maxScheduleLag != 0 {
+		t.Errorf("record 9 is due at 10 s; behind %v", g.maxScheduleLag)
 	}
-	if !g.waitUntilDue(t.Context(), timer, 6) || g.maxLag != 3*time.Second {
-		t.Errorf("record 6 was due at 7 s; behind %v", g.maxLag)
+	if !g.waitUntilDue(t.Context(), timer, 6) || g.maxScheduleLag != 3*time.Second {
+		t.Errorf("record 6 was due at 7 s; behind %v", g.maxScheduleLag)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -190,7 +190,7 @@ func TestGeneratorRotatesPartitionPerBatch(t *testing.T) {
 
 func TestWindowKeepsPartitionOrder(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
-	w := newWindow(16, 3)
+	w := newInFlightWindow(16, 3)
 	var model [3][]uint64
 	inFlight, seq := 0, uint64(0)
 	for range 10000 {
@@ -204,7 +204,7 @@ func TestWindowKeepsPartitionOrder(t *testing.T) {
 		} else {
 			n := rng.IntN(5)
 			var got []uint64
-			taken, empty := w.complete(p, n, func(s *slot) { got = append(got, s.sequence) })
+			taken, empty := w.completeOldest(p, n, func(s *inFlightSlot) { got = append(got, s.sequence) })
 			if taken != min(n, len(model[p])) || taken != len(got) {
 				t.Fatalf("%d taken of %d in flight", taken, len(model[p]))
 			}
@@ -227,7 +227,7 @@ func TestWindowKeepsPartitionOrder(t *testing.T) {
 
 func TestWindowCompletesOutOfOrder(t *testing.T) {
 	rng := rand.New(rand.NewPCG(8, 9))
-	w := newWindow(16, 2)
+	w := newInFlightWindow(16, 2)
 	var model [2][]uint64
 	for seq := range uint64(10000) {
 		p := int(seq % 2)
@@ -241,8 +241,8 @@ func TestWindowCompletesOutOfOrder(t *testing.T) {
 		at := rng.IntN(len(model[p]))
 		want := model[p][at]
 		model[p] = slices.Delete(model[p], at, at+1)
-		taken, empty := w.completeOne(p, want, func(s *slot) {
-			if s.sequence != want || s.start != time.Duration(want) {
+		taken, empty := w.completeOne(p, want, func(s *inFlightSlot) {
+			if s.sequence != want || s.appendedAt != time.Duration(want) {
 				t.Fatalf("settled %+v, want %d", s, want)
 			}
 		})
@@ -251,40 +251,40 @@ func TestWindowCompletesOutOfOrder(t *testing.T) {
 		}
 	}
 	for p := range model { // the remaining records must still be in order
-		w.complete(p, 16, func(s *slot) {
+		w.completeOldest(p, 16, func(s *inFlightSlot) {
 			if s.sequence != model[p][0] {
 				t.Fatalf("%d is first, want %d", s.sequence, model[p][0])
 			}
 			model[p] = model[p][1:]
 		})
-		if len(model[p]) != 0 || w.first[p] != noSlot || w.last[p] != noSlot {
+		if len(model[p]) != 0 || w.queueHeads[p] != noSlot || w.queueTails[p] != noSlot {
 			t.Errorf("partition %d: %v left", p, model[p])
 		}
 	}
-	if taken, _ := w.completeOne(0, 12345, func(*slot) {}); taken != 0 {
+	if taken, _ := w.completeOne(0, 12345, func(*inFlightSlot) {}); taken != 0 {
 		t.Error("a record is settled that is not in flight")
 	}
 }
 
-// nullProducer acknowledges synchronously from Append, once per 500 records of a partition.
-type nullProducer struct {
-	g       *Generator
-	pending [5]int
+// syncAckProducer acknowledges synchronously from Append, once per 500 records of a partition.
+type syncAckProducer struct {
+	generator          *Generator
+	unackedByPartition [5]int
 }
 
-func (n *nullProducer) Append(_ context.Context, partition int, _ uint64, _ []byte) error {
-	if n.pending[partition]++; n.pending[partition] == 500 {
-		n.g.Acked(partition, 500, nil)
-		n.pending[partition] = 0
+func (n *syncAckProducer) Append(_ context.Context, partition int, _ uint64, _ []byte) error {
+	if n.unackedByPartition[partition]++; n.unackedByPartition[partition] == 500 {
+		n.generator.Acked(partition, 500, nil)
+		n.unackedByPartition[partition] = 0
 	}
 	return nil
 }
 
-func (n *nullProducer) Close(context.Context) error { return errors.New("not all is acknowledged") }
+func (n *syncAckProducer) Close(context.Context) error { return errors.New("not all is acknowledged") }
 
-// BenchmarkGenerator measures the generator's own overhead: window, stamp, clock and histogram.
+// BenchmarkGenerator measures the load generator's own cost per record, without a cluster.
 func BenchmarkGenerator(b *testing.B) {
 	g := newTestGenerator(4096, uint64(b.N))
 	b.ReportAllocs()
-	g.run(b.Context(), &nullProducer{g: g})
+	g.run(b.Context(), &syncAckProducer{generator: g})
 }

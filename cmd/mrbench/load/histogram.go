@@ -6,12 +6,13 @@ import (
 )
 
 const (
-	// Each power of two has 128 buckets, so a bucket's width is less than 1/128 of its values.
+	// The histogram splits each power of two into 2^7 = 128 buckets, for a relative error below
+	// 1/128.
 	subBucketBits = 7
 	// Values of 2^40 ns (18 minutes) and more share the last bucket.
-	valueBits = 40
-	// Each of the first 256 values has its own bucket.
-	buckets = (valueBits-subBucketBits)<<subBucketBits + 1<<subBucketBits + 1
+	maxDurationBits = 40
+	// bucketCount is the total number of buckets. Values below 256 ns have one bucket each.
+	bucketCount = (maxDurationBits-subBucketBits)<<subBucketBits + 1<<subBucketBits + 1
 )
 
 // histogram counts durations in log-linear buckets. Recording a value never allocates.
@@ -21,7 +22,7 @@ type histogram struct {
 	max    time.Duration
 }
 
-func newHistogram() *histogram { return &histogram{counts: make([]uint64, buckets)} }
+func newHistogram() *histogram { return &histogram{counts: make([]uint64, bucketCount)} }
 
 func (h *histogram) record(d time.Duration) {
 	d = max(d, 0)
@@ -32,11 +33,11 @@ func (h *histogram) record(d time.Duration) {
 
 func bucketOf(v uint64) int {
 	shift := max(bits.Len64(v)-subBucketBits-1, 0)
-	return min(shift<<subBucketBits+int(v>>shift), buckets-1)
+	return min(shift<<subBucketBits+int(v>>shift), bucketCount-1)
 }
 
-// upperEdge returns the largest value that falls in a bucket.
-func upperEdge(bucket int) uint64 {
+// bucketUpperEdge returns the largest value that falls in a bucket.
+func bucketUpperEdge(bucket int) uint64 {
 	shift := max(bucket>>subBucketBits-1, 0)
 	first := uint64(bucket - shift<<subBucketBits)
 	return (first+1)<<shift - 1
@@ -47,15 +48,15 @@ func upperEdge(bucket int) uint64 {
 func (h *histogram) quantile(q float64) time.Duration {
 	rank := uint64(q*float64(h.total) + 0.999999)
 	seen := uint64(0)
-	for i, n := range h.counts[:buckets-1] {
+	for i, n := range h.counts[:bucketCount-1] {
 		if seen += n; seen >= rank && seen > 0 {
-			return min(time.Duration(upperEdge(i)), h.max)
+			return min(time.Duration(bucketUpperEdge(i)), h.max)
 		}
 	}
 	return h.max
 }
 
-func (h *histogram) add(other *histogram) {
+func (h *histogram) merge(other *histogram) {
 	for i, n := range other.counts {
 		h.counts[i] += n
 	}

@@ -9,20 +9,20 @@ import (
 )
 
 func TestHistogramBucketWidth(t *testing.T) {
-	for shift := range valueBits + 4 {
+	for shift := range maxDurationBits + 4 {
 		for _, v := range []uint64{1 << shift, 1<<shift + 1, 1<<shift - 1, 3 << shift / 2} {
 			b := bucketOf(v)
-			if b == buckets-1 {
-				if v < 1<<valueBits {
+			if b == bucketCount-1 {
+				if v < 1<<maxDurationBits {
 					t.Errorf("%d shares the last bucket", v)
 				}
 				continue
 			}
-			if edge := upperEdge(b); edge < v || float64(edge-v) > float64(v)/128 {
+			if edge := bucketUpperEdge(b); edge < v || float64(edge-v) > float64(v)/128 {
 				t.Errorf("%d is in bucket %d up to %d", v, b, edge)
 			}
-			if b > 0 && upperEdge(b-1) >= v {
-				t.Errorf("%d is in bucket %d, but the one before goes up to %d", v, b, upperEdge(b-1))
+			if b > 0 && bucketUpperEdge(b-1) >= v {
+				t.Errorf("%d is in bucket %d, but the one before goes up to %d", v, b, bucketUpperEdge(b-1))
 			}
 		}
 	}
@@ -37,7 +37,7 @@ func TestHistogramQuantileAccuracy(t *testing.T) {
 		values = append(values, d)
 		[]*histogram{a, b}[i%2].record(d)
 	}
-	a.add(b)
+	a.merge(b)
 	slices.Sort(values)
 	for _, q := range []float64{0, 0.001, 0.5, 0.9, 0.99, 0.999, 1} {
 		want := values[max(int(math.Ceil(q*float64(len(values))))-1, 0)]

@@ -12,25 +12,28 @@ import (
 
 const progressInterval = 5 * time.Second
 
-// errFinished is the cancellation cause when a load reaches its duration or the end of its input.
-var errFinished = errors.New("the benchmark has ended: its duration has elapsed or standard input was closed")
+// errLoadFinished is the cancellation cause when a load reaches its duration or the end of its
+// input.
+var errLoadFinished = errors.New("the benchmark has ended: its duration has elapsed or standard input was closed")
 
 // Config describes a load. Partitions, Clients and Window are required.
 type Config struct {
 	Partitions int
-	Clients    int           // at most ClientsMax
-	Window     int           // maximum records in flight across all clients; at least Clients
-	Records    uint64        // total records to append; 0 means until Run's duration or input ends
-	Rate       float64       // total records per second; 0 means no rate limit
-	BatchBytes int           // most bytes that a client sends to a partition before moving on
-	Linger     time.Duration // longest time on one partition; 0 means no limit
+	Clients    int // at most ClientsMax
+	Window     int // maximum records in flight across all clients; at least Clients
+	// Total records to append; 0 means until Run's duration elapses or its input ends.
+	Records uint64
+	Rate    float64 // total records per second; 0 means no rate limit
+	// Most bytes that a client sends to one partition before switching to the next.
+	BatchBytes int
+	Linger     time.Duration // longest time before a client switches partitions; 0 means no limit
 }
 
 // Load holds all clients of one benchmark run.
 type Load struct {
 	generators []*Generator
 	stalls     *stallTracker
-	started    time.Time
+	startedAt  time.Time
 	stop       context.CancelCauseFunc // ends the run; only the first cause is kept
 }
 
@@ -39,11 +42,13 @@ type Result struct {
 	Acknowledged, Batches, Errors uint64
 	Elapsed, Behind               time.Duration
 	Stops                         *Stops
-	Err                           error // why the load ended early, or else why a record failed
-	latency                       *histogram
+	// The error that ended the load early, or else the first error of a failed record.
+	Err     error
+	latency *histogram
 }
 
-// New creates the clients of a load. Run needs one Producer for each of them.
+// New creates a load with one Generator per client. The caller passes one Producer per client to
+// Run.
 func New(c Config, p *Payload) *Load {
 	l := &Load{stalls: newStallTracker(c.Partitions)}
 	for id := range c.Clients {
@@ -60,43 +65,43 @@ func (l *Load) Clients() []*Generator { return l.generators }
 // not be used before l.started is set.
 func (l *Load) newGenerator(c Config, id int, p *Payload) *Generator {
 	g := &Generator{id: id, payload: p, partitions: c.Partitions, partition: id * c.Partitions / c.Clients, batchBytes: c.BatchBytes, linger: c.Linger,
-		clock: func() time.Duration { return time.Since(l.started) }, onFailure: func(err error) { l.stop(err) },
-		window: newWindow(c.Window/c.Clients, c.Partitions), stalls: l.stalls, latency: newHistogram()}
+		sinceStart: func() time.Duration { return time.Since(l.startedAt) }, onFailure: func(err error) { l.stop(err) },
+		window: newInFlightWindow(c.Window/c.Clients, c.Partitions), stalls: l.stalls, latency: newHistogram()}
 	if c.Rate > 0 {
-		g.interval = float64(time.Second) * float64(c.Clients) / c.Rate
-		g.startDelay = time.Duration(g.interval * float64(id) / float64(c.Clients))
+		g.intervalNanos = float64(time.Second) * float64(c.Clients) / c.Rate
+		g.startDelay = time.Duration(g.intervalNanos * float64(id) / float64(c.Clients))
 	}
 	if c.Records > 0 {
-		g.records = c.Records / uint64(c.Clients)
+		g.recordLimit = c.Records / uint64(c.Clients)
 		if uint64(id) < c.Records%uint64(c.Clients) {
-			g.records++
+			g.recordLimit++
 		}
 	}
 	return g
 }
 
-// Run appends through producers, one per client, until ctx is done, the duration has elapsed, input
-// reaches EOF, all records are appended or an append fails. It then closes the producers, which
-// waits for the results of all records.
+// Run appends records through producers, one per client. It stops when ctx is done, duration has
+// elapsed, input reaches EOF, all records are appended or an append fails. It then closes the
+// producers and so waits for the result of every record.
 func (l *Load) Run(ctx context.Context, producers []Producer, duration time.Duration, input io.Reader, progress io.Writer) *Result {
 	ctx, l.stop = context.WithCancelCause(ctx)
 	defer l.stop(nil)
 	if duration > 0 {
-		timer := time.AfterFunc(duration, func() { l.stop(errFinished) })
+		timer := time.AfterFunc(duration, func() { l.stop(errLoadFinished) })
 		defer timer.Stop()
 	}
 	if input != nil { // this goroutine ends at EOF or process exit
 		go func() {
 			_, _ = io.Copy(io.Discard, input) // a read error ends the load like EOF
-			l.stop(errFinished)
+			l.stop(errLoadFinished)
 		}()
 	}
-	l.started = time.Now()
+	l.startedAt = time.Now()
 	var wg, printing sync.WaitGroup
 	over := make(chan struct{})
 	printing.Go(func() { l.printProgress(over, progress) })
 	for i, g := range l.generators {
-		if g.records > 0 || duration > 0 || input != nil {
+		if g.recordLimit > 0 || duration > 0 || input != nil {
 			wg.Go(func() { g.run(ctx, producers[i]) })
 		}
 	}
@@ -104,22 +109,22 @@ func (l *Load) Run(ctx context.Context, producers []Producer, duration time.Dura
 	close(over)
 	printing.Wait()
 	res := l.result()
-	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, errFinished) {
+	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, errLoadFinished) {
 		res.Err = cause
 	}
 	return res
 }
 
 func (l *Load) result() *Result {
-	r := &Result{latency: newHistogram(), Stops: l.stalls.report(l.started)}
+	r := &Result{latency: newHistogram(), Stops: l.stalls.report(l.startedAt)}
 	for _, g := range l.generators {
-		r.Acknowledged += g.acknowledged.Load()
-		r.Batches += g.batches
-		r.Errors += g.refused.count()
-		r.Err = cmp.Or(r.Err, g.failure)
-		r.latency.add(g.latency)
-		r.Elapsed = max(r.Elapsed, g.lastAck)
-		r.Behind = max(r.Behind, g.maxLag)
+		r.Acknowledged += g.ackedRecords.Load()
+		r.Batches += g.ackedBatches
+		r.Errors += g.failedSequences.count()
+		r.Err = cmp.Or(r.Err, g.firstErr)
+		r.latency.merge(g.latency)
+		r.Elapsed = max(r.Elapsed, g.lastAckAt)
+		r.Behind = max(r.Behind, g.maxScheduleLag)
 	}
 	return r
 }
@@ -128,7 +133,7 @@ func (l *Load) result() *Result {
 func (l *Load) Outcomes() []Outcome {
 	outcomes := make([]Outcome, len(l.generators))
 	for i, g := range l.generators {
-		outcomes[i] = Outcome{Client: g.id, Appended: g.appended, Refused: g.refused}
+		outcomes[i] = Outcome{Client: g.id, Appended: g.appendedRecords, Refused: g.failedSequences}
 	}
 	return outcomes
 }
@@ -146,7 +151,7 @@ func (l *Load) printProgress(over <-chan struct{}, w io.Writer) {
 		}
 		n := uint64(0)
 		for _, g := range l.generators {
-			n += g.acknowledged.Load()
+			n += g.ackedRecords.Load()
 		}
 		fmt.Fprintf(w, "%d records acknowledged, %.0f/s\n", n, float64(n-before)/progressInterval.Seconds())
 		before = n

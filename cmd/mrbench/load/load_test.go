@@ -14,7 +14,7 @@ func TestLoadEndsAtInputEOF(t *testing.T) {
 	g := l.Clients()[0]
 	r, w := io.Pipe()
 	go func() {
-		for g.acknowledged.Load() == 0 {
+		for g.ackedRecords.Load() == 0 {
 			if _, err := w.Write([]byte("go on\n")); err != nil {
 				t.Error(err)
 			}
@@ -23,7 +23,7 @@ func TestLoadEndsAtInputEOF(t *testing.T) {
 	}()
 	var progress strings.Builder
 	res := l.Run(t.Context(), []Producer{newFakeProducer(g.Acked, nil)}, 0, r, &progress)
-	if res.Err != nil || res.Acknowledged == 0 || res.Acknowledged != g.appended {
+	if res.Err != nil || res.Acknowledged == 0 || res.Acknowledged != g.appendedRecords {
 		t.Errorf("%+v", res)
 	}
 }
@@ -51,28 +51,28 @@ func TestLoadSumsResultsOfAllClients(t *testing.T) {
 	}
 }
 
-// lateProducer fails its record in Close, that is, after the load has ended.
-type lateProducer struct {
+// failOnCloseProducer fails its record in Close, that is, after the load has ended.
+type failOnCloseProducer struct {
 	stuckProducer
-	g *Generator
+	generator *Generator
 }
 
-var errLate = errors.New("late")
+var errFailedOnClose = errors.New("late")
 
-func (p *lateProducer) Close(context.Context) error {
-	p.g.Acked(p.g.partition, 1, errLate)
+func (p *failOnCloseProducer) Close(context.Context) error {
+	p.generator.Acked(p.generator.partition, 1, errFailedOnClose)
 	return nil
 }
 
 func TestLoadReportsFailureDuringClose(t *testing.T) {
 	l := New(Config{Partitions: 1, Clients: 1, Window: 1, BatchBytes: 1}, NewPayload(7, 16))
-	p := &lateProducer{stuckProducer{full: make(chan struct{}), limit: 1}, l.Clients()[0]}
+	p := &failOnCloseProducer{stuckProducer{windowFull: make(chan struct{}), signalAtCount: 1}, l.Clients()[0]}
 	r, w := io.Pipe()
 	go func() {
-		<-p.full
+		<-p.windowFull
 		_ = w.Close() // never fails
 	}()
-	if res := l.Run(t.Context(), []Producer{p}, 0, r, io.Discard); res.Errors != 1 || !errors.Is(res.Err, errLate) {
+	if res := l.Run(t.Context(), []Producer{p}, 0, r, io.Discard); res.Errors != 1 || !errors.Is(res.Err, errFailedOnClose) {
 		t.Errorf("%d errors, %v", res.Errors, res.Err)
 	}
 }

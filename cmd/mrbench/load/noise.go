@@ -5,8 +5,8 @@ import (
 	"math/rand/v2"
 )
 
-// newNoise returns size pseudorandom bytes, seeded by the run ID and the size.
-func newNoise(run uint32, size int) []byte {
+// newRandomBytes returns size pseudorandom bytes, seeded by the run ID and the size.
+func newRandomBytes(run uint32, size int) []byte {
 	noise := make([]byte, size)
 	rng := rand.New(rand.NewPCG(uint64(run), uint64(size)))
 	for i := range noise {
@@ -15,8 +15,9 @@ func newNoise(run uint32, size int) []byte {
 	return noise
 }
 
-// xorNoise fills value with noise XOR word. Values made with different words share no aligned
-// 8-byte group, which defeats compressors and is as cheap as a copy.
+// xorNoise fills value with the bytes of noise, each 8-byte block XORed with word. Values made with
+// different words differ in every block, so they do not compress, and filling is as cheap as a
+// copy.
 func xorNoise(value, noise []byte, word uint64) {
 	noise = noise[:len(value)]
 	whole := len(value) &^ 7
@@ -41,33 +42,33 @@ func matchesNoise(value, noise []byte, word uint64) bool {
 	return differ == 0
 }
 
-// mix is an invertible 64-bit hash (the SplitMix64 finalizer). Consecutive inputs give unrelated
+// mix64 is an invertible 64-bit hash (the SplitMix64 finalizer). Consecutive inputs give unrelated
 // outputs.
-func mix(x uint64) uint64 {
+func mix64(x uint64) uint64 {
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb
 	return x ^ x>>31
 }
 
-// unmix is the inverse of mix.
-func unmix(x uint64) uint64 {
+// unmix64 is the inverse of mix64.
+func unmix64(x uint64) uint64 {
 	x = (x ^ x>>31 ^ x>>62) * 0x319642b2d24d8ec3
 	x = (x ^ x>>27 ^ x>>54) * 0x96de1b173f119089
 	return x ^ x>>30 ^ x>>60
 }
 
-// scrambleStamp makes a stamp incompressible. Otherwise the run ID would repeat in every record,
-// and the record IDs would barely differ. A bit flipped later still changes the field that it is
-// in.
+// scrambleStamp makes the stamp (the 16-byte header of a value) incompressible. Otherwise the run
+// ID would repeat in every record, and the record IDs would barely differ. Corruption stays
+// detectable: a flipped bit still changes the field that contains it.
 func scrambleStamp(stamp []byte) {
 	sum := binary.BigEndian.Uint32(stamp[12:])
 	binary.BigEndian.PutUint32(stamp, binary.BigEndian.Uint32(stamp)^sum)
-	binary.BigEndian.PutUint64(stamp[4:], mix(binary.BigEndian.Uint64(stamp[4:])))
+	binary.BigEndian.PutUint64(stamp[4:], mix64(binary.BigEndian.Uint64(stamp[4:])))
 }
 
 // unscrambleStamp is the inverse of scrambleStamp.
 func unscrambleStamp(stamp []byte) {
 	sum := binary.BigEndian.Uint32(stamp[12:])
 	binary.BigEndian.PutUint32(stamp, binary.BigEndian.Uint32(stamp)^sum)
-	binary.BigEndian.PutUint64(stamp[4:], unmix(binary.BigEndian.Uint64(stamp[4:])))
+	binary.BigEndian.PutUint64(stamp[4:], unmix64(binary.BigEndian.Uint64(stamp[4:])))
 }

@@ -11,12 +11,13 @@ import (
 // each partition and the topic as a whole. Time without records in flight does not count, and
 // neither does the wait for the first acknowledgment.
 type stallTracker struct {
-	mu         sync.Mutex
-	all        stallSeries
-	partitions []stallSeries
+	mu            sync.Mutex
+	allPartitions stallSeries
+	partitions    []stallSeries
 }
 
-// A stall is listed if it lasts at least listedStallMin, up to listedStallsMax per partition.
+// The report lists stalls that last at least listedStallMin, and at most listedStallsMax of them
+// per partition.
 const (
 	listedStallMin  = 20 * time.Millisecond
 	listedStallsMax = 1000
@@ -24,12 +25,13 @@ const (
 
 // stallSeries tracks the stalls of one partition, or of all partitions together.
 type stallSeries struct {
-	waiting     int // number of clients with records in flight
-	hasFirstAck bool
-	// Time of the last acknowledgment, or of the first append after idling.
-	since                 time.Duration
-	longest, longestStart time.Duration
-	listed                []stall
+	waitingClients int // number of clients with records in flight
+	hasFirstAck    bool
+	// waitStart is when the current wait began: the last acknowledgment, or the first append after
+	// an idle period.
+	waitStart                  time.Duration
+	longestStall, longestStart time.Duration
+	listedStalls               []stall
 }
 
 // stall is a period in which no record was acknowledged.
@@ -39,60 +41,60 @@ func newStallTracker(partitions int) *stallTracker {
 	return &stallTracker{partitions: make([]stallSeries, partitions)}
 }
 
-// startWaiting records that a client has gone from zero to one record in flight to the partition.
+// startWaiting notes that a client with no records in flight to the partition has just sent one.
 func (s *stallTracker) startWaiting(partition int, now time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.all.startWaiting(now)
+	s.allPartitions.startWaiting(now)
 	s.partitions[partition].startWaiting(now)
 }
 
-// acknowledged records an acknowledgment. empty means that the client has no more records in flight
+// recordAck records an acknowledgment. empty means that the client has no more records in flight
 // to the partition.
-func (s *stallTracker) acknowledged(partition int, now time.Duration, empty bool) {
+func (s *stallTracker) recordAck(partition int, now time.Duration, empty bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.all.acknowledged(now, empty)
-	s.partitions[partition].acknowledged(now, empty)
+	s.allPartitions.recordAck(now, empty)
+	s.partitions[partition].recordAck(now, empty)
 }
 
 func (l *stallSeries) startWaiting(now time.Duration) {
-	if l.waiting == 0 {
-		l.since = now
+	if l.waitingClients == 0 {
+		l.waitStart = now
 	}
-	l.waiting++
+	l.waitingClients++
 }
 
-func (l *stallSeries) acknowledged(now time.Duration, empty bool) {
-	if d := now - l.since; l.hasFirstAck {
-		if d > l.longest {
-			l.longest, l.longestStart = d, l.since
+func (l *stallSeries) recordAck(now time.Duration, empty bool) {
+	if d := now - l.waitStart; l.hasFirstAck {
+		if d > l.longestStall {
+			l.longestStall, l.longestStart = d, l.waitStart
 		}
-		if d >= listedStallMin && len(l.listed) < listedStallsMax {
-			l.listed = append(l.listed, stall{l.since, d})
+		if d >= listedStallMin && len(l.listedStalls) < listedStallsMax {
+			l.listedStalls = append(l.listedStalls, stall{l.waitStart, d})
 		}
 	}
-	l.hasFirstAck, l.since = true, now
+	l.hasFirstAck, l.waitStart = true, now
 	if empty {
-		l.waiting--
+		l.waitingClients--
 	}
 }
 
-// Stops is the report of the stalls in a run.
+// StallReport is the report of the stalls in a run.
 type Stops struct {
 	All Stop `json:"all"`
-	// The longest stall of each partition, longest first.
+	// LongestByPartition holds the longest stall of each partition, longest first.
 	Partitions []PartitionStop `json:"partitions"`
-	Listed     []PartitionStop `json:"listed"` // all stalls of 20 ms or more, by start time
+	Listed     []PartitionStop `json:"listed"` // all stalls of 20 ms or more, sorted by start time
 }
 
-// Stop is a stall: a period in which records were in flight but none was acknowledged.
+// Stall is a stall: a period in which records were in flight but none was acknowledged.
 type Stop struct {
 	Millis float64   `json:"ms"`
 	At     time.Time `json:"at"` // start time
 }
 
-// PartitionStop is a stall of one partition.
+// PartitionStall is a stall of one partition.
 type PartitionStop struct {
 	Partition int `json:"partition"`
 	Stop
@@ -101,12 +103,12 @@ type PartitionStop struct {
 func (s *stallTracker) report(started time.Time) *Stops {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	stops := &Stops{All: Stop{millis(s.all.longest), started.Add(s.all.longestStart)}}
+	stops := &Stops{All: Stop{toMillis(s.allPartitions.longestStall), started.Add(s.allPartitions.longestStart)}}
 	for p := range s.partitions {
 		l := &s.partitions[p]
-		stops.Partitions = append(stops.Partitions, PartitionStop{p, Stop{millis(l.longest), started.Add(l.longestStart)}})
-		for _, one := range l.listed {
-			stops.Listed = append(stops.Listed, PartitionStop{p, Stop{millis(one.length), started.Add(one.start)}})
+		stops.Partitions = append(stops.Partitions, PartitionStop{p, Stop{toMillis(l.longestStall), started.Add(l.longestStart)}})
+		for _, one := range l.listedStalls {
+			stops.Listed = append(stops.Listed, PartitionStop{p, Stop{toMillis(one.length), started.Add(one.start)}})
 		}
 	}
 	slices.SortStableFunc(stops.Partitions, func(a, b PartitionStop) int { return cmp.Compare(b.Millis, a.Millis) })

@@ -10,16 +10,16 @@ import (
 func TestStallsExcludeIdleTime(t *testing.T) {
 	s, at := newStallTracker(2), time.Unix(100, 0)
 	s.startWaiting(0, 0) // the wait for the first acknowledgment is connection setup, not a stall
-	s.acknowledged(0, 50, false)
+	s.recordAck(0, 50, false)
 	s.startWaiting(1, 51)
-	s.acknowledged(1, 52, true)
-	s.startWaiting(0, 53) // another client
-	s.acknowledged(0, 60, true)
-	s.acknowledged(0, 62, true)
-	s.startWaiting(0, 1000) // nothing was in flight until now
+	s.recordAck(1, 52, true)
+	s.startWaiting(0, 53) // a second client starts waiting for partition 0
+	s.recordAck(0, 60, true)
+	s.recordAck(0, 62, true)
+	s.startWaiting(0, 1000) // the idle time before this append is not a stall
 	s.startWaiting(1, 1001)
-	s.acknowledged(1, 1004, true)
-	s.acknowledged(0, 1021, true)
+	s.recordAck(1, 1004, true)
+	s.recordAck(0, 1021, true)
 	got := s.report(at)
 	if len(got.Partitions) != 2 || got.Partitions[0].Partition != 0 || got.Partitions[0].Millis != 21e-6 || !got.Partitions[0].At.Equal(at.Add(1000)) {
 		t.Errorf("the longest stop of a partition is %+v", got.Partitions)
@@ -34,12 +34,12 @@ func TestStallsAreListedByStartTime(t *testing.T) {
 	const ms = time.Millisecond
 	for p := range 2 {
 		s.startWaiting(p, 0)
-		s.acknowledged(p, 0, false)
+		s.recordAck(p, 0, false)
 	}
-	s.acknowledged(0, 19*ms, false) // too short to be listed
-	s.acknowledged(1, 30*ms, false)
-	s.acknowledged(0, 60*ms, false)
-	s.acknowledged(1, 55*ms, false)
+	s.recordAck(0, 19*ms, false) // too short to be listed
+	s.recordAck(1, 30*ms, false)
+	s.recordAck(0, 60*ms, false)
+	s.recordAck(1, 55*ms, false)
 	var got []string
 	for _, l := range s.report(at).Listed {
 		got = append(got, fmt.Sprint(l.Partition, " ", l.Millis, " ", l.At.Sub(at)))

@@ -13,11 +13,12 @@ type Figures struct {
 	RecordsPerBatch float64 `json:"records_per_batch"`
 	LatencyMillis   Latency `json:"latency_ms"`
 	Errors          uint64  `json:"errors"`
-	// BehindMillis is the largest lag behind the schedule. It is set only with a target rate.
+	// ScheduleLagMillis is the longest that a client fell behind the schedule of the target rate.
+	// It is nil without a target rate.
 	BehindMillis *float64 `json:"behind_ms,omitempty"`
 }
 
-// Latency holds quantiles of the time from a record's Append to its acknowledgment, in
+// LatencyQuantiles holds quantiles of the time from a record's Append to its acknowledgment, in
 // milliseconds.
 type Latency struct {
 	P50  float64 `json:"p50"`
@@ -29,15 +30,15 @@ type Latency struct {
 // Figures computes the statistics for records whose values have size bytes.
 func (r *Result) Figures(size int) *Figures {
 	n, seconds := float64(r.Acknowledged), r.Elapsed.Seconds()
-	return &Figures{Records: r.Acknowledged, Seconds: seconds, RecordsPerS: ratio(n, seconds), MBPerS: ratio(n*float64(size)/1e6, seconds),
-		Batches: r.Batches, RecordsPerBatch: ratio(n, float64(r.Batches)), Errors: r.Errors,
-		LatencyMillis: Latency{millis(r.latency.quantile(0.5)), millis(r.latency.quantile(0.99)), millis(r.latency.quantile(0.999)), millis(r.latency.max)}}
+	return &Figures{Records: r.Acknowledged, Seconds: seconds, RecordsPerS: divideOrZero(n, seconds), MBPerS: divideOrZero(n*float64(size)/1e6, seconds),
+		Batches: r.Batches, RecordsPerBatch: divideOrZero(n, float64(r.Batches)), Errors: r.Errors,
+		LatencyMillis: Latency{toMillis(r.latency.quantile(0.5)), toMillis(r.latency.quantile(0.99)), toMillis(r.latency.quantile(0.999)), toMillis(r.latency.max)}}
 }
 
-func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
+func toMillis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// ratio returns a/b, or 0 if b is 0.
-func ratio(a, b float64) float64 {
+// divideOrZero returns a/b, or 0 if b is 0.
+func divideOrZero(a, b float64) float64 {
 	if b == 0 {
 		return 0
 	}

@@ -6,20 +6,20 @@ import (
 )
 
 const (
-	// linesMax is the number of distinct lines in a run. It is more than a 1 MB batch holds, so no
-	// line repeats within a batch.
-	linesMax = 1 << 14
-	// linesBytesMax limits the total size of the lines.
-	linesBytesMax = 64 << 20
+	// logLinesMax is the number of distinct lines in a run. It is more than a 1 MB batch holds, so
+	// no line repeats within a batch.
+	logLinesMax = 1 << 14
+	// logLinesBytesMax limits the total size of the lines.
+	logLinesBytesMax = 64 << 20
 )
 
-// NewText returns a payload whose values resemble the log lines of a service. The lines are
+// NewTextPayload returns a payload whose values resemble the log lines of a service. The lines are
 // compressible: they differ only in the time, host, trace ID, message template and two numbers.
 func NewText(run uint32, size int) *Payload {
 	rng := rand.New(rand.NewPCG(uint64(run), uint64(size)))
-	p := &Payload{run: run, size: size, lines: make([][]byte, max(2, min(linesMax, linesBytesMax/max(size, 1))))}
-	for i := range p.lines {
-		p.lines[i] = newLogLine(rng, i, size)
+	p := &Payload{runID: run, valueBytes: size, logLines: make([][]byte, max(2, min(logLinesMax, logLinesBytesMax/max(size, 1))))}
+	for i := range p.logLines {
+		p.logLines[i] = newLogLine(rng, i, size)
 	}
 	return p
 }

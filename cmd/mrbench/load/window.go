@@ -8,92 +8,93 @@ import (
 // noSlot terminates a linked list of slots.
 const noSlot = -1
 
-// slot tracks one record in flight.
-type slot struct {
-	sequence uint64
-	start    time.Duration // time of the Append call, relative to the start of the load
-	next     int32         // next slot in the partition's queue or in the free list
+// inFlightSlot tracks one record in flight.
+type inFlightSlot struct {
+	sequence   uint64
+	appendedAt time.Duration // time of the Append call, relative to the start of the load
+	next       int32         // next slot in the partition's queue or in the free list
 }
 
-// window tracks one client's records in flight in a fixed number of slots. The client waits when no
-// slot is free. Each partition has its own queue of slots, because its acknowledgments arrive in
-// order or nearly so.
-type window struct {
-	mu          sync.Mutex
-	slots       []slot
-	free        int32
-	first, last []int32       // head and tail of each partition's queue
-	slotFreed   chan struct{} // signals that a slot became free; capacity 1
+// inFlightWindow tracks one client's records in flight in a fixed number of slots. The client waits
+// when no slot is free. Each partition has its own queue of slots, because its acknowledgments
+// arrive in order or nearly so.
+type inFlightWindow struct {
+	mu                     sync.Mutex
+	slots                  []inFlightSlot
+	freeListHead           int32
+	queueHeads, queueTails []int32       // head and tail of each partition's queue
+	slotFreed              chan struct{} // signals that a slot became free; capacity 1
 }
 
-func newWindow(size, partitions int) *window {
-	w := &window{slots: make([]slot, size), first: make([]int32, partitions), last: make([]int32, partitions), slotFreed: make(chan struct{}, 1)}
+func newInFlightWindow(size, partitions int) *inFlightWindow {
+	w := &inFlightWindow{slots: make([]inFlightSlot, size), queueHeads: make([]int32, partitions), queueTails: make([]int32, partitions), slotFreed: make(chan struct{}, 1)}
 	for i := range w.slots {
 		w.slots[i].next = int32(i + 1)
 	}
 	w.slots[size-1].next = noSlot
-	for p := range w.first {
-		w.first[p], w.last[p] = noSlot, noSlot
+	for p := range w.queueHeads {
+		w.queueHeads[p], w.queueTails[p] = noSlot, noSlot
 	}
 	return w
 }
 
-// full reports whether all slots are in use. Only the generator adds records, so a false result
-// stays valid until it adds one.
-func (w *window) full() bool {
+// full reports whether all slots are in use. Only the generator's goroutine adds records, so for
+// that goroutine a free slot stays free until it calls add.
+func (w *inFlightWindow) full() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.free == noSlot
+	return w.freeListHead == noSlot
 }
 
 // add records an append and reports whether it is the partition's only record in flight. The caller
 // must have checked that the window is not full.
-func (w *window) add(partition int, sequence uint64, start time.Duration) (only bool) {
+func (w *inFlightWindow) add(partition int, sequence uint64, start time.Duration) (only bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	i := w.free
+	i := w.freeListHead
 	s := &w.slots[i]
-	w.free = s.next
-	*s = slot{sequence: sequence, start: start, next: noSlot}
-	if last := w.last[partition]; last != noSlot {
+	w.freeListHead = s.next
+	*s = inFlightSlot{sequence: sequence, appendedAt: start, next: noSlot}
+	if last := w.queueTails[partition]; last != noSlot {
 		w.slots[last].next = i
 	} else {
-		w.first[partition] = i
+		w.queueHeads[partition] = i
 		only = true
 	}
-	w.last[partition] = i
+	w.queueTails[partition] = i
 	return only
 }
 
-// complete removes up to n of the partition's oldest records and calls visit for each, with the
-// lock held. It returns the number removed and whether the partition's queue is now empty.
-func (w *window) complete(partition, n int, visit func(*slot)) (taken int, empty bool) {
+// completeOldest removes up to n of the partition's oldest records and calls visit for each, with
+// the lock held. It returns the number removed and whether the partition's queue is now empty.
+func (w *inFlightWindow) completeOldest(partition, n int, visit func(*inFlightSlot)) (taken int, empty bool) {
 	w.mu.Lock()
-	head, tail := w.first[partition], int32(noSlot)
+	head, tail := w.queueHeads[partition], int32(noSlot)
 	for i := head; i != noSlot && taken < n; i = w.slots[i].next {
 		visit(&w.slots[i])
 		tail = i
 		taken++
 	}
 	if taken > 0 {
-		w.first[partition] = w.slots[tail].next
-		if w.first[partition] == noSlot {
-			w.last[partition] = noSlot
+		w.queueHeads[partition] = w.slots[tail].next
+		if w.queueHeads[partition] == noSlot {
+			w.queueTails[partition] = noSlot
 		}
-		w.slots[tail].next, w.free = w.free, head
+		w.slots[tail].next, w.freeListHead = w.freeListHead, head
 	}
-	empty = w.first[partition] == noSlot
+	empty = w.queueHeads[partition] == noSlot
 	w.mu.Unlock()
 	w.signalSlotFreed()
 	return taken, empty
 }
 
-// completeOne is like complete, but removes the record with the given sequence number from any
-// position in the queue.
-func (w *window) completeOne(partition int, sequence uint64, visit func(*slot)) (taken int, empty bool) {
+// completeOne removes the record with the given sequence number from any position in the
+// partition's queue and calls visit for it. It returns the number removed (0 or 1) and whether the
+// queue is now empty.
+func (w *inFlightWindow) completeOne(partition int, sequence uint64, visit func(*inFlightSlot)) (taken int, empty bool) {
 	w.mu.Lock()
 	before := int32(noSlot)
-	i := w.first[partition]
+	i := w.queueHeads[partition]
 	for i != noSlot && w.slots[i].sequence != sequence {
 		before, i = i, w.slots[i].next
 	}
@@ -101,27 +102,27 @@ func (w *window) completeOne(partition int, sequence uint64, visit func(*slot)) 
 		visit(&w.slots[i])
 		taken = 1
 		w.unlink(partition, before, i)
-		w.slots[i].next, w.free = w.free, i
+		w.slots[i].next, w.freeListHead = w.freeListHead, i
 	}
-	empty = w.first[partition] == noSlot
+	empty = w.queueHeads[partition] == noSlot
 	w.mu.Unlock()
 	w.signalSlotFreed()
 	return taken, empty
 }
 
 // unlink removes slot i from the partition's queue. before is the slot that precedes it.
-func (w *window) unlink(partition int, before, i int32) {
+func (w *inFlightWindow) unlink(partition int, before, i int32) {
 	if before == noSlot {
-		w.first[partition] = w.slots[i].next
+		w.queueHeads[partition] = w.slots[i].next
 	} else {
 		w.slots[before].next = w.slots[i].next
 	}
-	if w.last[partition] == i {
-		w.last[partition] = before
+	if w.queueTails[partition] == i {
+		w.queueTails[partition] = before
 	}
 }
 
-func (w *window) signalSlotFreed() {
+func (w *inFlightWindow) signalSlotFreed() {
 	select {
 	case w.slotFreed <- struct{}{}:
 	default:

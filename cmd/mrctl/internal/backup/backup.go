@@ -19,10 +19,10 @@ import (
 // backupOptions holds the flags of "mrctl backup".
 type backupOptions struct {
 	*cli.Options
-	config backup.Options
-	s3     s3Flags
-	every  string
-	keep   string
+	config       backup.Options
+	s3           s3Flags
+	intervalFlag string
+	keepFlag     string
 }
 
 const backupHelp = `Back up topics with their records and settings, the committed offsets of consumer
@@ -57,8 +57,8 @@ func NewCommand(o *cli.Options) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error { return b.run(cmd, args[0]) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&b.every, "every", "", "run a backup at this `interval`, such as 1h, until stopped; without --keep, all restore points are kept")
-	f.StringVar(&b.keep, "keep", "", "keep the last `N` backups as restore points; \"all\" keeps every backup")
+	f.StringVar(&b.intervalFlag, "every", "", "run a backup at this `interval`, such as 1h, until stopped; without --keep, all restore points are kept")
+	f.StringVar(&b.keepFlag, "keep", "", "keep the last `N` backups as restore points; \"all\" keeps every backup")
 	f.StringArrayVar(&b.config.Topics, "topic", nil, "back up only this `topic`; can be repeated (default: all topics)")
 	f.BoolVar(&b.config.Incremental, "incremental", false, "add new records to the existing backup at the destination, if there is one")
 	f.BoolVar(&b.config.NoConsumers, "no-consumers", false, "do not back up the committed offsets of consumer groups")
@@ -70,23 +70,23 @@ func NewCommand(o *cli.Options) *cobra.Command {
 
 func (b *backupOptions) run(cmd *cobra.Command, location string) error {
 	var err error
-	if b.config.Keep, err = parseKeep(b.keep); err != nil {
-		return cli.UsageError(fmt.Errorf("invalid --keep %q: %w", b.keep, err))
+	if b.config.Keep, err = parseKeep(b.keepFlag); err != nil {
+		return cli.UsageError(fmt.Errorf("invalid --keep %q: %w", b.keepFlag, err))
 	}
-	place, err := b.s3.open(location)
+	place, err := b.s3.openLocation(location)
 	if err != nil {
 		return err
 	}
 	if !cmd.Flags().Changed("every") {
-		res, err := b.backUp(cmd.Context(), cmd, place)
+		res, err := b.runBackup(cmd.Context(), cmd, place)
 		if err != nil {
 			return err
 		}
 		return printBackup(b.Options, cmd, location, res)
 	}
-	every, err := flagvalue.ParseInterval(b.every)
+	every, err := flagvalue.ParseInterval(b.intervalFlag)
 	if err != nil {
-		return cli.UsageError(fmt.Errorf("invalid --every %q: %w", b.every, err))
+		return cli.UsageError(fmt.Errorf("invalid --every %q: %w", b.intervalFlag, err))
 	}
 	if b.config.Keep == 0 {
 		b.config.Keep = backup.KeepAll
@@ -94,7 +94,7 @@ func (b *backupOptions) run(cmd *cobra.Command, location string) error {
 	if err := b.Validate(); err != nil {
 		return err
 	}
-	return (&scheduler{backupOptions: b, cmd: cmd, every: every, location: location, place: place, now: time.Now, wait: waitUntil}).run(cmd.Context())
+	return (&backupScheduler{backupOptions: b, cmd: cmd, interval: every, location: location, destination: place, now: time.Now, waitUntil: waitUntil}).run(cmd.Context())
 }
 
 // parseKeep parses --keep, the number of restore points to keep. It returns 0 if the flag is not
@@ -124,7 +124,8 @@ type backupView struct {
 	Topics  []backupTopicView `json:"topics"`
 	// ConsumerGroups is the number of consumer groups whose committed offsets are in the backup.
 	ConsumerGroups int `json:"consumer_groups"`
-	// Points is the number of restore points, and Users the number of users in the latest one.
+	// RestorePoints is the number of restore points, and Users the number of users in the latest
+	// one.
 	Points int `json:"points"`
 	Users  int `json:"users"`
 }
@@ -153,22 +154,22 @@ func newBackupView(dir string, all *backup.Manifest) backupView {
 // backupRunView is the output of one backup run: the summary plus the data that the run added.
 type backupRunView struct {
 	backupView
-	Topics  []topicRunView `json:"topics"`
-	Notes   []string       `json:"notes"`
-	Seconds float64        `json:"seconds,omitempty"`
+	Topics  []topicIncrementView `json:"topics"`
+	Notes   []string             `json:"notes"`
+	Seconds float64              `json:"seconds,omitempty"`
 }
 
-type topicRunView struct {
+type topicIncrementView struct {
 	backupTopicView
 	NewRecords int64 `json:"new_records"`
 	NewBytes   int64 `json:"new_bytes"`
 }
 
 func newBackupRunView(dir string, res *backup.Result) *backupRunView {
-	v := &backupRunView{backupView: newBackupView(dir, res.Manifest), Topics: []topicRunView{}, Notes: output.OrEmpty(res.Notes)}
+	v := &backupRunView{backupView: newBackupView(dir, res.Manifest), Topics: []topicIncrementView{}, Notes: output.OrEmpty(res.Notes)}
 	for _, t := range v.backupView.Topics {
 		added := res.Added[t.ID]
-		v.Topics = append(v.Topics, topicRunView{t, added.Records, added.Bytes})
+		v.Topics = append(v.Topics, topicIncrementView{t, added.Records, added.Bytes})
 	}
 	return v
 }
@@ -207,7 +208,7 @@ command does not contact a cluster.`,
 			if err := o.Validate(); err != nil {
 				return err
 			}
-			place, err := s3.open(args[0])
+			place, err := s3.openLocation(args[0])
 			if err != nil {
 				return err
 			}
@@ -263,7 +264,7 @@ func newShowCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 					return cli.UsageError(fmt.Errorf("invalid --max-age %q: %w", maxAge, err))
 				}
 			}
-			place, err := s3.open(args[0])
+			place, err := s3.openLocation(args[0])
 			if err != nil {
 				return err
 			}
@@ -329,13 +330,13 @@ func showProgress(out io.Writer, p *backup.Progress) (done func()) {
 		}
 		if s.Phase != "" {
 			fmt.Fprintf(out, "%s: %d of %d partitions, %d records, %s, %.1f MB/s\n", s.Phase, s.Partitions, s.PartitionsAll, s.Records,
-				formatBytesDone(s), float64(s.Bytes-last.Bytes)/1e6/now.Sub(at).Seconds())
+				formatByteProgress(s), float64(s.Bytes-last.Bytes)/1e6/now.Sub(at).Seconds())
 		}
 		last, at = s, now
 	})
 }
 
-func formatBytesDone(s backup.State) string {
+func formatByteProgress(s backup.State) string {
 	if s.BytesTotal > 0 {
 		return fmt.Sprintf("%.1f of %.1f MB", float64(s.Bytes)/1e6, float64(s.BytesTotal)/1e6)
 	}

@@ -30,7 +30,8 @@ const (
 	// stderrTailBytes is how much of the temporary cluster's stderr an error message includes.
 	stderrTailBytes = 4 << 10
 
-	// These constants define the values of --base-port that freeBasePort tries.
+	// freeBasePort tries basePortsTried values of --base-port, starting at basePortFirst, in steps
+	// of basePortStep.
 	basePortFirst  = 17070
 	basePortStep   = 100
 	basePortsTried = 50
@@ -40,28 +41,28 @@ const (
 // The first is the client port.
 var portOffsets = []int{1, 11, 21}
 
-// rehearseOptions holds the flags of "mrctl backup rehearse", which restores a backup into a
+// testRestoreOptions holds the flags of "mrctl backup rehearse", which restores a backup into a
 // temporary cluster and compares the result with the backup.
-type rehearseOptions struct {
+type testRestoreOptions struct {
 	*cli.Options
-	s3     *s3Flags
-	binary string
-	dir    string
-	until  string
-	topics []string
+	s3             *s3Flags
+	multiraftdPath string
+	workDir        string
+	untilFlag      string
+	topics         []string
 }
 
-// rehearseResult is the output of "mrctl backup rehearse".
-type rehearseResult struct {
-	Dir            string                `json:"dir"`
-	Same           bool                  `json:"same"`
-	Topics         []rehearseTopicResult `json:"topics"`
-	ConsumerGroups int                   `json:"consumer_groups"`
-	RestoreSeconds float64               `json:"restore_seconds"`
-	CompareSeconds float64               `json:"compare_seconds"`
+// testRestoreResult is the output of "mrctl backup rehearse".
+type testRestoreResult struct {
+	Dir            string                   `json:"dir"`
+	Same           bool                     `json:"same"`
+	Topics         []testRestoreTopicResult `json:"topics"`
+	ConsumerGroups int                      `json:"consumer_groups"`
+	RestoreSeconds float64                  `json:"restore_seconds"`
+	CompareSeconds float64                  `json:"compare_seconds"`
 }
 
-type rehearseTopicResult struct {
+type testRestoreTopicResult struct {
 	Name       string `json:"name"`
 	Partitions int    `json:"partitions"`
 	Records    int64  `json:"records"`
@@ -69,7 +70,7 @@ type rehearseTopicResult struct {
 }
 
 func newRehearseCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
-	r := &rehearseOptions{Options: o, s3: s3}
+	r := &testRestoreOptions{Options: o, s3: s3}
 	cmd := &cobra.Command{
 		Use:   "rehearse " + locationArg + " [--until TIME]",
 		Short: "Test a backup by restoring it into a temporary local cluster",
@@ -88,48 +89,48 @@ to the system's temporary directory unless you set --work-dir.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd, args[0]) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&r.until, "until", "", "test a point-in-time restore of the records stored before this `TIME`")
+	f.StringVar(&r.untilFlag, "until", "", "test a point-in-time restore of the records stored before this `TIME`")
 	f.StringArrayVar(&r.topics, "topic", nil, "restore only this `topic`; can be repeated (default: all topics in the backup)")
-	f.StringVar(&r.binary, "multiraftd", "", "`path` of the multiraftd binary (default: next to mrctl, or on the PATH)")
-	f.StringVar(&r.dir, "work-dir", "", "`directory` for the temporary cluster's data (default: the system's temporary directory)")
+	f.StringVar(&r.multiraftdPath, "multiraftd", "", "`path` of the multiraftd binary (default: next to mrctl, or on the PATH)")
+	f.StringVar(&r.workDir, "work-dir", "", "`directory` for the temporary cluster's data (default: the system's temporary directory)")
 	return cmd
 }
 
-func (r *rehearseOptions) run(cmd *cobra.Command, location string) (err error) {
+func (r *testRestoreOptions) run(cmd *cobra.Command, location string) (err error) {
 	if err := r.Validate(); err != nil {
 		return err
 	}
 	o := backup.RestoreOptions{Topics: r.topics, Replicas: 1, Timeout: r.Timeout, Note: func(n string) { fmt.Fprintln(cmd.ErrOrStderr(), n) }}
-	if o.Until, err = parseUntil(cmd, r.until); err != nil {
+	if o.Until, err = parseUntil(cmd, r.untilFlag); err != nil {
 		return err
 	}
-	if o.Place, err = r.s3.open(location); err != nil {
+	if o.Place, err = r.s3.openLocation(location); err != nil {
 		return err
 	}
 	// Fail on an unreadable backup before starting a cluster.
 	if _, err := backup.LoadFrom(cmd.Context(), o.Place); err != nil {
 		return err
 	}
-	if r.binary == "" {
-		if r.binary, err = findMultiraftd(); err != nil {
+	if r.multiraftdPath == "" {
+		if r.multiraftdPath, err = findMultiraftd(); err != nil {
 			return err
 		}
 	}
-	dir, err := os.MkdirTemp(r.dir, "mrctl-rehearsal-")
+	dir, err := os.MkdirTemp(r.workDir, "mrctl-rehearsal-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	cluster, err := startTempCluster(cmd.Context(), r.binary, dir)
+	cluster, err := startTempCluster(cmd.Context(), r.multiraftdPath, dir)
 	if err != nil {
 		return err
 	}
-	res, err := r.restore(cluster, cmd.ErrOrStderr(), o)
+	res, err := r.restoreAndCompare(cluster, cmd.ErrOrStderr(), o)
 	if err = errors.Join(err, cluster.stop()); err != nil {
 		return err
 	}
 	res.Dir = location
-	return r.report(cmd, res)
+	return r.printResult(cmd, res)
 }
 
 // findMultiraftd returns the path of the multiraftd binary. It prefers the binary next to mrctl,
@@ -140,7 +141,7 @@ func findMultiraftd() (string, error) {
 		name += ".exe"
 	}
 	if self, err := os.Executable(); err == nil {
-		if beside := filepath.Join(filepath.Dir(self), name); exists(beside) {
+		if beside := filepath.Join(filepath.Dir(self), name); pathExists(beside) {
 			return beside, nil
 		}
 	}
@@ -151,14 +152,14 @@ func findMultiraftd() (string, error) {
 	return path, nil
 }
 
-// restore restores the backup twice. The second run does the comparison, because a restore checks
-// each record that already exists against the backup.
-func (r *rehearseOptions) restore(cluster *tempCluster, stderr io.Writer, o backup.RestoreOptions) (*rehearseResult, error) {
+// restoreAndCompare restores the backup twice. The second run does the comparison, because a
+// restore checks each record that already exists against the backup.
+func (r *testRestoreOptions) restoreAndCompare(cluster *tempCluster, stderr io.Writer, o backup.RestoreOptions) (*testRestoreResult, error) {
 	c, err := client.Open(client.Config{Addrs: []string{cluster.addr}, UnreachableTimeout: r.Timeout})
 	if err != nil {
 		return nil, err
 	}
-	res := &rehearseResult{Topics: []rehearseTopicResult{}}
+	res := &testRestoreResult{Topics: []testRestoreTopicResult{}}
 	once := func() (restored []backup.Restored, took float64, err error) {
 		o.Progress = &backup.Progress{}
 		done := showProgress(stderr, o.Progress)
@@ -170,25 +171,26 @@ func (r *rehearseOptions) restore(cluster *tempCluster, stderr io.Writer, o back
 	restored, took, err := once()
 	if err == nil {
 		res.RestoreSeconds = took
-		// The first run printed the notes and created the users.
+		// Run the restore again to compare. The first run already printed the notes and created the
+		// users.
 		o.Note, o.Users = nil, backup.UsersLeft
 		restored, res.CompareSeconds, err = once()
 	}
 	if err == nil {
-		err = res.compare(restored)
+		err = res.checkSecondRestore(restored)
 	}
 	return res, errors.Join(err, c.Close())
 }
 
-// compare checks that the second restore found every record already present and skipped no consumer
-// group, and fills in the result.
-func (r *rehearseResult) compare(restored []backup.Restored) error {
+// checkSecondRestore checks that the second restore found every record already present and skipped
+// no consumer group. It then fills in r.
+func (r *testRestoreResult) checkSecondRestore(restored []backup.Restored) error {
 	groups := map[string]bool{}
 	for _, t := range restored {
 		if t.Records > 0 || t.WereThere != t.Topic.Records() {
 			return fmt.Errorf("test restore of topic %s is incomplete: %d of %d records were restored", t.Topic.Name, t.WereThere, t.Topic.Records())
 		}
-		r.Topics = append(r.Topics, rehearseTopicResult{t.Topic.Name, len(t.Topic.Partitions), t.WereThere, t.Topic.Bytes()})
+		r.Topics = append(r.Topics, testRestoreTopicResult{t.Topic.Name, len(t.Topic.Partitions), t.WereThere, t.Topic.Bytes()})
 		for _, g := range t.Groups {
 			if groups[g.Name] = true; g.Left != "" {
 				return fmt.Errorf("test restore did not restore the offsets of consumer group %s: %s", g.Name, g.Left)
@@ -199,7 +201,7 @@ func (r *rehearseResult) compare(restored []backup.Restored) error {
 	return nil
 }
 
-func (r *rehearseOptions) report(cmd *cobra.Command, res *rehearseResult) error {
+func (r *testRestoreOptions) printResult(cmd *cobra.Command, res *testRestoreResult) error {
 	var records, size int64
 	for _, t := range res.Topics {
 		records, size = records+t.Records, size+t.Bytes
@@ -220,7 +222,7 @@ type tempCluster struct {
 	addr      string
 	terminate context.CancelFunc
 	exited    chan struct{}
-	err       error // the process's exit error; valid once exited is closed
+	exitErr   error // the process's exit error; valid once exited is closed
 	stderr    bytes.Buffer
 }
 
@@ -230,7 +232,8 @@ func startTempCluster(ctx context.Context, binary, dir string) (*tempCluster, er
 		return nil, err
 	}
 	r := &tempCluster{addr: fmt.Sprintf("127.0.0.1:%d", base+portOffsets[0]), exited: make(chan struct{})}
-	// The process must outlive a canceled ctx, so that stop can shut it down cleanly.
+	// The multiraftd process must keep running after ctx is canceled, so that tempCluster.stop can
+	// shut it down cleanly.
 	running, terminate := context.WithCancel(context.WithoutCancel(ctx))
 	r.terminate = terminate
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -246,7 +249,7 @@ func startTempCluster(ctx context.Context, binary, dir string) (*tempCluster, er
 		err := cmd.Start()
 		started <- err
 		if err == nil {
-			r.err = cmd.Wait()
+			r.exitErr = cmd.Wait()
 			cancel(errors.New("the multiraftd process started for the test restore has exited"))
 		}
 		close(r.exited)
@@ -262,7 +265,7 @@ func startTempCluster(ctx context.Context, binary, dir string) (*tempCluster, er
 func (r *tempCluster) stop() error {
 	select {
 	case <-r.exited:
-		return fmt.Errorf("the temporary cluster for the test restore exited unexpectedly (%v): %s", r.err, r.stderrTail())
+		return fmt.Errorf("the temporary cluster for the test restore exited unexpectedly (%v): %s", r.exitErr, r.stderrTail())
 	default:
 	}
 	r.terminate()

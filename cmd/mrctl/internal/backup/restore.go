@@ -62,13 +62,13 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 				return cli.UsageError(errors.New("--replicas must be at least 1"))
 			}
 			var err error
-			if r.Users, err = parseUsers(users); err != nil {
+			if r.Users, err = parseUserPolicy(users); err != nil {
 				return err
 			}
 			if r.Until, err = parseUntil(cmd, until); err != nil {
 				return err
 			}
-			if r.Place, err = s3.open(args[0]); err != nil {
+			if r.Place, err = s3.openLocation(args[0]); err != nil {
 				return err
 			}
 			c, err := o.Open(cmd.Context())
@@ -83,7 +83,7 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 			restored, err := backup.Restore(cmd.Context(), c, r)
 			done()
 			if err = errors.Join(err, c.Close()); err != nil {
-				printIncomplete(cmd.ErrOrStderr(), restored)
+				printIncompleteRestore(cmd.ErrOrStderr(), restored)
 				return err
 			}
 			printThroughput(cmd.ErrOrStderr(), "restored", progress.State(), began)
@@ -119,7 +119,7 @@ func parseUntil(cmd *cobra.Command, until string) (time.Time, error) {
 	return t, nil
 }
 
-func parseUsers(s string) (backup.UserPolicy, error) {
+func parseUserPolicy(s string) (backup.UserPolicy, error) {
 	switch strings.ToLower(s) {
 	case "":
 		return backup.UsersIfNone, nil
@@ -131,9 +131,9 @@ func parseUsers(s string) (backup.UserPolicy, error) {
 	return 0, cli.UsageError(fmt.Errorf("--users must be add or none, not %q", s))
 }
 
-// printIncomplete lists the topics that an incomplete restore created, and explains how to resume
-// or undo it.
-func printIncomplete(out io.Writer, restored []backup.Restored) {
+// printIncompleteRestore lists the topics that an incomplete restore created, and explains how to
+// resume or undo it.
+func printIncompleteRestore(out io.Writer, restored []backup.Restored) {
 	if len(restored) == 0 {
 		return
 	}
@@ -183,7 +183,7 @@ func printRestored(o *cli.Options, cmd *cobra.Command, restored []backup.Restore
 		}
 		views = append(views, v)
 	}
-	printGroups(cmd.ErrOrStderr(), restored)
+	printRestoredConsumerGroups(cmd.ErrOrStderr(), restored)
 	return o.Print(cmd.OutOrStdout(), views, func(w io.Writer) {
 		fmt.Fprintln(w, "TOPIC\tRESTORED-AS\tPARTITIONS\tRECORDS\tWERE-THERE")
 		for _, v := range views {
@@ -192,9 +192,9 @@ func printRestored(o *cli.Options, cmd *cobra.Command, restored []backup.Restore
 	})
 }
 
-// printGroups lists the consumer groups whose offsets were not restored, each once, and counts the
-// others.
-func printGroups(out io.Writer, restored []backup.Restored) {
+// printRestoredConsumerGroups lists the consumer groups whose offsets were not restored, each once,
+// and counts the others.
+func printRestoredConsumerGroups(out io.Writer, restored []backup.Restored) {
 	const listedMax = 10
 	skipped := map[string]string{}
 	for _, r := range restored {

@@ -16,30 +16,30 @@ import (
 // failure, up to the --every interval.
 const retryBackoffMin = time.Minute
 
-// scheduler runs a backup at the interval given with --every.
-type scheduler struct {
+// backupScheduler runs a backup at the interval given with --every.
+type backupScheduler struct {
 	*backupOptions
-	cmd      *cobra.Command
-	every    time.Duration
-	location string
-	place    backup.Place
-	now      func() time.Time
-	wait     func(ctx context.Context, until time.Time) // returns early if ctx ends
+	cmd         *cobra.Command
+	interval    time.Duration
+	location    string
+	destination backup.Place
+	now         func() time.Time
+	waitUntil   func(ctx context.Context, until time.Time) // returns early if ctx ends
 }
 
-// run makes backups until ctx ends. It retries a failed backup unless the destination has no backup
-// yet: a failure of the very first backup usually means a wrong command line or setup.
-func (k *scheduler) run(ctx context.Context) error {
+// run makes backups until ctx ends, and retries failed ones. If the destination has no backup yet,
+// run returns the error instead, because the command line or setup is probably wrong.
+func (k *backupScheduler) run(ctx context.Context) error {
 	last, err := k.lastBackupTime(ctx)
 	if err != nil {
 		return err
 	}
-	next, backoff := last.Add(k.every), min(retryBackoffMin, k.every)
+	next, backoff := last.Add(k.interval), min(retryBackoffMin, k.interval)
 	if now := k.now(); next.After(now) {
 		k.logf("the latest backup started at %s; the next backup is due at %s", formatUTC(last), formatUTC(next))
 	}
 	for {
-		if k.wait(ctx, next); ctx.Err() != nil {
+		if k.waitUntil(ctx, next); ctx.Err() != nil {
 			k.logf("stopped running scheduled backups; the completed backups remain in %s", k.location)
 			return nil
 		}
@@ -52,24 +52,25 @@ func (k *scheduler) run(ctx context.Context) error {
 			return err
 		case err != nil:
 			next = k.now().Add(backoff)
-			backoff = min(2*backoff, k.every)
+			backoff = min(2*backoff, k.interval)
 			k.logf("backup failed: %v; the latest successful backup started at %s; retrying at %s", err, formatUTC(last), formatUTC(next))
 			continue
 		}
-		last, backoff = began, min(retryBackoffMin, k.every)
-		// If the next backup is already overdue, restart the schedule from the start of this one.
-		if next = next.Add(k.every); !next.After(k.now()) {
-			next = began.Add(k.every)
+		last, backoff = began, min(retryBackoffMin, k.interval)
+		// If the next backup is already overdue, schedule it one interval after the start of the
+		// backup that just finished.
+		if next = next.Add(k.interval); !next.After(k.now()) {
+			next = began.Add(k.interval)
 		}
 	}
 }
 
 // lastBackupTime returns when the latest backup at the destination started, or the zero time if
 // there is none.
-func (k *scheduler) lastBackupTime(ctx context.Context) (time.Time, error) {
+func (k *backupScheduler) lastBackupTime(ctx context.Context) (time.Time, error) {
 	loadCtx, cancel := context.WithTimeout(ctx, k.Timeout)
 	defer cancel()
-	m, err := backup.LoadFrom(loadCtx, k.place)
+	m, err := backup.LoadFrom(loadCtx, k.destination)
 	if backup.IsNone(err) {
 		return time.Time{}, nil
 	}
@@ -79,9 +80,9 @@ func (k *scheduler) lastBackupTime(ctx context.Context) (time.Time, error) {
 	return m.Latest().Began, nil
 }
 
-func (k *scheduler) runOnce(ctx context.Context) error {
+func (k *backupScheduler) runOnce(ctx context.Context) error {
 	began := k.now()
-	res, err := k.backUp(ctx, k.cmd, k.place)
+	res, err := k.runBackup(ctx, k.cmd, k.destination)
 	if err != nil {
 		return err
 	}
@@ -102,7 +103,7 @@ func (k *scheduler) runOnce(ctx context.Context) error {
 	return err
 }
 
-func (k *scheduler) logf(format string, args ...any) {
+func (k *backupScheduler) logf(format string, args ...any) {
 	fmt.Fprintf(k.cmd.ErrOrStderr(), "mrctl: "+format+"\n", args...)
 }
 
@@ -127,9 +128,9 @@ func waitUntil(ctx context.Context, t time.Time) {
 	}
 }
 
-// backUp makes one backup. It opens a new client each time, because the cluster's addresses may
+// runBackup makes one backup. It opens a new client each time, because the cluster's addresses may
 // change between scheduled backups.
-func (b *backupOptions) backUp(ctx context.Context, cmd *cobra.Command, place backup.Place) (*backup.Result, error) {
+func (b *backupOptions) runBackup(ctx context.Context, cmd *cobra.Command, place backup.Place) (*backup.Result, error) {
 	c, err := b.Open(ctx)
 	if err != nil {
 		return nil, err
@@ -137,7 +138,7 @@ func (b *backupOptions) backUp(ctx context.Context, cmd *cobra.Command, place ba
 	var progress backup.Progress
 	began := time.Now()
 	shown := io.Discard
-	if b.every == "" {
+	if b.intervalFlag == "" {
 		shown = cmd.ErrOrStderr()
 	}
 	done := showProgress(shown, &progress)

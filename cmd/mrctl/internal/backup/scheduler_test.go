@@ -51,32 +51,32 @@ func appendRecords(t *testing.T, cluster *clienttest.Cluster, topic string, n in
 
 // testScheduler is a scheduler with a fake clock, which jumps forward instead of waiting.
 type testScheduler struct {
-	scheduler
-	out, stderr bytes.Buffer
-	clock       time.Time
-	waits       []time.Duration
+	backupScheduler
+	out, stderr   bytes.Buffer
+	fakeNow       time.Time
+	waitDurations []time.Duration
 }
 
 // newTestScheduler returns a scheduler that backs up into dir every hour and stops after the given
 // number of waits.
 func newTestScheduler(t *testing.T, c *clienttest.Cluster, dir string, waits int) *testScheduler {
-	n := &testScheduler{clock: time.Now()}
+	n := &testScheduler{fakeNow: time.Now()}
 	cmd := &cobra.Command{}
 	cmd.SetOut(&n.out)
 	cmd.SetErr(&n.stderr)
 	ctx, cancel := context.WithCancel(t.Context())
 	cmd.SetContext(ctx)
 	o := &cli.Options{Addrs: strings.Join(c.Addrs(), ","), Timeout: 2 * time.Second, Output: "text"}
-	n.scheduler = scheduler{backupOptions: &backupOptions{Options: o, every: "1h", config: backup.Options{Keep: 4}}, cmd: cmd, every: time.Hour, location: dir, place: backup.Folder(dir),
-		now: func() time.Time { return n.clock },
-		wait: func(_ context.Context, until time.Time) {
-			if len(n.waits) == waits {
+	n.backupScheduler = backupScheduler{backupOptions: &backupOptions{Options: o, intervalFlag: "1h", config: backup.Options{Keep: 4}}, cmd: cmd, interval: time.Hour, location: dir, destination: backup.Folder(dir),
+		now: func() time.Time { return n.fakeNow },
+		waitUntil: func(_ context.Context, until time.Time) {
+			if len(n.waitDurations) == waits {
 				cancel()
 				return
 			}
-			n.waits = append(n.waits, max(0, until.Sub(n.clock)).Round(time.Minute))
-			if until.After(n.clock) {
-				n.clock = until
+			n.waitDurations = append(n.waitDurations, max(0, until.Sub(n.fakeNow)).Round(time.Minute))
+			if until.After(n.fakeNow) {
+				n.fakeNow = until
 			}
 		}}
 	return n
@@ -87,11 +87,11 @@ func TestSchedulerRunsHourlyAndKeepsLastN(t *testing.T) {
 	c.CreateTopic("a", 1)
 	appendRecords(t, c, "a", 10)
 	n := newTestScheduler(t, c, dir, 6)
-	if err := n.scheduler.run(n.cmd.Context()); err != nil {
+	if err := n.backupScheduler.run(n.cmd.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if fmt.Sprint(n.waits) != "[0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s]" || strings.Count(n.out.String(), "\n") != 6 || !strings.Contains(n.out.String(), "backed up 10 new records") {
-		t.Errorf("waits: %v\n%s%s", n.waits, n.out.String(), n.stderr.String())
+	if fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s 1h0m0s]" || strings.Count(n.out.String(), "\n") != 6 || !strings.Contains(n.out.String(), "backed up 10 new records") {
+		t.Errorf("waits: %v\n%s%s", n.waitDurations, n.out.String(), n.stderr.String())
 	}
 	m, err := backup.Load(dir)
 	if err != nil || len(m.Points) != 4 {
@@ -99,12 +99,12 @@ func TestSchedulerRunsHourlyAndKeepsLastN(t *testing.T) {
 	}
 	// A restarted scheduler keeps the schedule instead of making a backup immediately.
 	n = newTestScheduler(t, c, dir, 1)
-	if err := n.scheduler.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waits) != "[1h0m0s]" || !strings.Contains(n.stderr.String(), "the next backup is due at") {
-		t.Errorf("%v, waits: %v\n%s", err, n.waits, n.stderr.String())
+	if err := n.backupScheduler.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waitDurations) != "[1h0m0s]" || !strings.Contains(n.stderr.String(), "the next backup is due at") {
+		t.Errorf("%v, waits: %v\n%s", err, n.waitDurations, n.stderr.String())
 	}
 }
 
-func TestSchedulerRetriesExceptFirstBackup(t *testing.T) {
+func TestSchedulerRetriesOnlyAfterFirstBackup(t *testing.T) {
 	c, dir := startCluster(t), filepath.Join(t.TempDir(), "backup")
 	c.CreateTopic("a", 1)
 	leaderless := true
@@ -116,21 +116,21 @@ func TestSchedulerRetriesExceptFirstBackup(t *testing.T) {
 	})
 	n := newTestScheduler(t, c, dir, 5)
 	n.Timeout = 50 * time.Millisecond
-	if err := n.scheduler.run(n.cmd.Context()); err == nil || len(n.waits) != 1 {
-		t.Fatalf("the first: %v, waits: %v", err, n.waits)
+	if err := n.backupScheduler.run(n.cmd.Context()); err == nil || len(n.waitDurations) != 1 {
+		t.Fatalf("the first: %v, waits: %v", err, n.waitDurations)
 	}
 	leaderless = false
 	n = newTestScheduler(t, c, dir, 5)
-	wait := n.wait
-	n.wait = func(ctx context.Context, until time.Time) {
+	wait := n.waitUntil
+	n.waitUntil = func(ctx context.Context, until time.Time) {
 		wait(ctx, until)
-		leaderless = len(n.waits) == 2 || len(n.waits) == 3
+		leaderless = len(n.waitDurations) == 2 || len(n.waitDurations) == 3
 		if n.Timeout = 10 * time.Second; leaderless {
 			n.Timeout = 50 * time.Millisecond
 		}
 	}
-	if err := n.scheduler.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waits) != "[0s 1h0m0s 1m0s 2m0s 57m0s]" && fmt.Sprint(n.waits) != "[0s 1h0m0s 1m0s 2m0s 1h0m0s]" {
-		t.Errorf("%v, waits: %v\n%s%s", err, n.waits, n.out.String(), n.stderr.String())
+	if err := n.backupScheduler.run(n.cmd.Context()); err != nil || fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1m0s 2m0s 57m0s]" && fmt.Sprint(n.waitDurations) != "[0s 1h0m0s 1m0s 2m0s 1h0m0s]" {
+		t.Errorf("%v, waits: %v\n%s%s", err, n.waitDurations, n.out.String(), n.stderr.String())
 	}
 	if stderr := n.stderr.String(); strings.Count(stderr, "backup failed: ") != 2 || !strings.Contains(stderr, "retrying at") {
 		t.Error(stderr)

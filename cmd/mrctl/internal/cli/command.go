@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Examples formats command lines for the Example field of a command.
+// FormatExamples formats command lines for the Example field of a command.
 func Examples(lines ...string) string { return "  " + strings.Join(lines, "\n  ") }
 
 // RequireSubcommand is the RunE of a command that only groups subcommands. It prints the help and
@@ -21,7 +21,8 @@ func RequireSubcommand(cmd *cobra.Command, _ []string) error {
 	return UsageError(fmt.Errorf("%s needs a subcommand", cmd.CommandPath()))
 }
 
-// BindReplicas defines --replicas and makes Kafka's --replication-factor another spelling of it.
+// BindReplicasFlag defines --replicas and makes Kafka's --replication-factor another spelling of
+// it.
 func BindReplicas(cmd *cobra.Command, replicas *uint32, usage string) {
 	cmd.Flags().Uint32Var(replicas, "replicas", 0, usage+"; alias: --replication-factor")
 	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {

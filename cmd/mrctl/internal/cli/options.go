@@ -42,9 +42,9 @@ type Options struct {
 	Timeout time.Duration
 	Output  string
 
-	// Stdout is the writer that cobra's OutOrStdout returns.
+	// Stdout receives results. Commands also get it from cobra's OutOrStdout.
 	Stdout *output.Stdout
-	// Stderr is the writer that cobra's ErrOrStderr returns.
+	// Stderr receives progress, warnings and errors. Commands also get it from cobra's ErrOrStderr.
 	Stderr io.Writer
 	// Prompt reads a password from the terminal, or returns ErrNoTerminal. Tests replace it.
 	Prompt func(ctx context.Context, question string) (string, error)
@@ -71,7 +71,8 @@ func (o *Options) Bind(flags *pflag.FlagSet) {
 	flags.StringVarP(&o.Output, "output", "o", "text", "output `format`: text or json")
 }
 
-// Validate checks --output and --timeout. Open calls it; a command that opens no client must too.
+// Validate checks --output and --timeout. Open calls Validate, so only commands that open no client
+// need to call it themselves.
 func (o *Options) Validate() error {
 	if o.Output != "text" && o.Output != "json" {
 		return UsageError(fmt.Errorf("-o must be text or json, not %q", o.Output))
@@ -82,7 +83,7 @@ func (o *Options) Validate() error {
 	return nil
 }
 
-// Open returns a client for the cluster that the flags name. The caller closes it.
+// Open returns a client for the cluster selected by the global flags. The caller closes the client.
 func (o *Options) Open(ctx context.Context) (*client.Client, error) { return o.OpenTraced(ctx, nil) }
 
 // OpenTraced is like Open, but traces the client's requests with tracer, which may be nil.
@@ -101,11 +102,11 @@ func (o *Options) OpenTraced(ctx context.Context, tracer client.Tracer) (*client
 	if len(problems) > 0 {
 		return nil, UsageError(errors.New(strings.Join(problems, "; ")))
 	}
-	password, err := o.password(ctx)
+	password, err := o.resolvePassword(ctx)
 	if err != nil {
 		return nil, err
 	}
-	cfg := client.Config{Addrs: addrs, TLS: tlsConfig, User: o.Login.User, Password: password, UnreachableTimeout: min(unreachableTimeout, o.Timeout/2), Logger: o.logger(), Tracer: tracer}
+	cfg := client.Config{Addrs: addrs, TLS: tlsConfig, User: o.Login.User, Password: password, UnreachableTimeout: min(unreachableTimeout, o.Timeout/2), Logger: o.newClientLogger(), Tracer: tracer}
 	c, err := client.Open(cfg)
 	if err != nil {
 		return nil, UsageError(err)
@@ -113,9 +114,9 @@ func (o *Options) OpenTraced(ctx context.Context, tracer client.Tracer) (*client
 	return c, nil
 }
 
-// password returns the password for --user. It prompts for the password if neither --password-file
-// nor the environment provides one.
-func (o *Options) password(ctx context.Context) (string, error) {
+// resolvePassword returns the password for --user. It prompts for the password if neither
+// --password-file nor the environment provides one.
+func (o *Options) resolvePassword(ctx context.Context) (string, error) {
 	password, err := o.Login.Password()
 	if err != nil || password != "" || o.Login.User == "" {
 		return password, UsageError(err)
@@ -151,8 +152,9 @@ func (o *Options) AddrHint(cmd *cobra.Command) string {
 	return "tried the default node addresses; to connect to different addresses, use --addr or set " + addrEnv
 }
 
-// logger returns a logger that prints the client's messages, such as retry warnings, to stderr.
-func (o *Options) logger() *slog.Logger {
+// newClientLogger returns a logger that prints the client's messages, such as retry warnings, to
+// stderr.
+func (o *Options) newClientLogger() *slog.Logger {
 	if o.Stderr == nil {
 		return nil
 	}
@@ -171,7 +173,8 @@ func (o *Options) WithClient(cmd *cobra.Command, f func(ctx context.Context, c *
 	return errors.Join(f(ctx, c), c.Close())
 }
 
-// Print writes v as JSON, or calls text with a writer that aligns columns separated by tabs.
+// Print writes a command's result to out. With -o json it encodes v. Otherwise it calls the
+// function text with a writer that aligns tab-separated columns.
 func (o *Options) Print(out io.Writer, v any, text func(w io.Writer)) error {
 	if o.Output == "json" {
 		enc := json.NewEncoder(out)

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// FuzzAddrs checks that Open either returns a usage error or was given a list in which every
-// address has the form host:port.
+// FuzzAddrs checks that Open accepts --addr only if every address has the form host:port, and
+// returns a usage error otherwise.
 func FuzzAddrs(f *testing.F) {
 	for _, s := range []string{addrDefault, "", ",", "a:1,", " a:1 , b:2 ", "[::1]:1", "a", "a:", "a:1;b:2"} {
 		f.Add(s)
@@ -38,8 +38,8 @@ func FuzzAddrs(f *testing.F) {
 func TestLoggerFormatsClientMessages(t *testing.T) {
 	var stderr strings.Builder
 	o := Options{Stderr: &syncWriter{Writer: &stderr}}
-	o.logger().Warn("multiraftd: no node is reachable; retrying", "call", "read t/0", "for", 3*time.Second)
-	o.logger().Info("multiraftd: the cluster is reachable again")
+	o.newClientLogger().Warn("multiraftd: no node is reachable; retrying", "call", "read t/0", "for", 3*time.Second)
+	o.newClientLogger().Info("multiraftd: the cluster is reachable again")
 	if want := "mrctl: no node is reachable; retrying: call read t/0, for 3s\nmrctl: the cluster is reachable again\n"; stderr.String() != want {
 		t.Errorf("%q, want %q", stderr.String(), want)
 	}
@@ -49,11 +49,11 @@ func TestPasswordPromptsAtTerminal(t *testing.T) {
 	answers := map[string]string{"Password for ada: ": "y"}
 	o := &Options{Output: "text", Prompt: func(_ context.Context, question string) (string, error) { return answers[question], nil }}
 	o.Login.User = "ada"
-	if password, err := o.password(t.Context()); password != "y" || err != nil {
+	if password, err := o.resolvePassword(t.Context()); password != "y" || err != nil {
 		t.Errorf("%q, %v", password, err)
 	}
 	o.Prompt = func(context.Context, string) (string, error) { return "", ErrNoTerminal }
-	if _, err := o.password(t.Context()); ExitCode(err) != ExitUsage {
+	if _, err := o.resolvePassword(t.Context()); ExitCode(err) != ExitUsage {
 		t.Errorf("without a terminal: %v", err)
 	}
 }

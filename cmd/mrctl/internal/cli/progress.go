@@ -14,8 +14,8 @@ import (
 // ProgressInterval is how often a long-running command prints its progress.
 const ProgressInterval = time.Second
 
-// Repeat calls f once per interval on a new goroutine. The returned function stops the goroutine
-// and waits for it to exit.
+// RunPeriodically calls f once per interval on a new goroutine. The returned function stops the
+// goroutine and waits for it to exit.
 func Repeat(interval time.Duration, f func()) (stop func()) {
 	done, ended := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -34,11 +34,11 @@ func Repeat(interval time.Duration, f func()) (stop func()) {
 	return func() { close(done); <-ended }
 }
 
-// pollInterval is how long WaitFor sleeps between two progress queries.
+// pollInterval is how long WaitForOperation sleeps between two progress queries.
 const pollInterval = 250 * time.Millisecond
 
-// WaitFor calls poll until it reports that an operation is done. It prints each new state to
-// stderr, prefixed with label, and fails if the state does not change for --timeout.
+// WaitForOperation calls poll until it reports that an operation is done. It prints each new state
+// to stderr, prefixed with label, and fails if the state does not change for --timeout.
 func (o *Options) WaitFor(cmd *cobra.Command, label string, poll func(context.Context, *client.Client) (state string, done bool, err error)) error {
 	c, err := o.Open(cmd.Context())
 	if err != nil {

@@ -30,7 +30,7 @@ func (o *Options) promptTerminal(ctx context.Context, question string) (string, 
 		return "", errors.Join(ErrNoTerminal, tty.Close())
 	}
 	fmt.Fprint(o.Stderr, question)
-	defer fmt.Fprintln(o.Stderr) // the user's newline is not echoed either
+	defer fmt.Fprintln(o.Stderr) // end the prompt line, because the user's Enter is not echoed
 	type input struct {
 		text []byte
 		err  error
@@ -43,7 +43,7 @@ func (o *Options) promptTerminal(ctx context.Context, question string) (string, 
 	select {
 	case a := <-inputs:
 		return string(a.text), errors.Join(a.err, tty.Close())
-	case <-ctx.Done(): // the read cannot be interrupted, but the process is about to exit
+	case <-ctx.Done(): // the reading goroutine stays blocked, but the process is about to exit
 		return "", errors.Join(ctx.Err(), term.Restore(fd, before))
 	}
 }

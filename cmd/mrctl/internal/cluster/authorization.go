@@ -38,7 +38,7 @@ to disable authorization again.`,
 				}{on}
 				message := "Authorization is enabled. The cluster verified that every node can authenticate to the other nodes, and that you have permission to disable authorization again."
 				if !on {
-					message = disabledMessage(ctx, c)
+					message = authorizationOffMessage(ctx, c)
 				}
 				return o.Print(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintln(w, message) })
 			})
@@ -46,9 +46,9 @@ to disable authorization again.`,
 	}
 }
 
-// disabledMessage returns the message to print after authorization is disabled. A node started with
-// "--authorization on" still enforces ACLs, whatever the cluster setting is.
-func disabledMessage(ctx context.Context, c *client.Client) string {
+// authorizationOffMessage returns the message to print after authorization is disabled. A node
+// started with "--authorization on" still enforces ACLs, whatever the cluster setting is.
+func authorizationOffMessage(ctx context.Context, c *client.Client) string {
 	if users, err := c.ListUsers(ctx); err == nil && users.GetAuthorization() {
 		return "Authorization is disabled for the cluster, but nodes started with --authorization on still enforce ACLs. Restart those nodes without the flag."
 	}

@@ -37,8 +37,8 @@ type clusterStatus struct {
 	Leaderless      []uint64   `json:"leaderless"`
 	UnderReplicated []uint64   `json:"under_replicated"`
 	Version         uint32     `json:"version"`
-	// Recovery is the name of the latest disaster recovery, as "multiraftd recover" printed it. It
-	// is empty if there has been none.
+	// LastRecovery is the name of the latest disaster recovery, as "multiraftd recover" printed it.
+	// It is empty if there has been none.
 	Recovery string `json:"recovery"`
 }
 
@@ -56,7 +56,7 @@ type nodeView struct {
 
 func newStatusView(st *multiraftv1.ClusterStatusResponse) *clusterStatus {
 	s := &clusterStatus{ClusterID: st.GetClusterId(), MetadataLeader: st.GetMetadataLeader(), Nodes: []nodeView{}, Groups: st.GetGroups(),
-		Leaderless: output.OrEmpty(st.GetLeaderless()), UnderReplicated: output.OrEmpty(st.GetUnderReplicated()), Version: st.GetVersion(), Recovery: recoveryName(st.GetRecovery())}
+		Leaderless: output.OrEmpty(st.GetLeaderless()), UnderReplicated: output.OrEmpty(st.GetUnderReplicated()), Version: st.GetVersion(), Recovery: formatRecoveryID(st.GetRecovery())}
 	for _, n := range st.GetNodes() {
 		s.Nodes = append(s.Nodes, nodeView{n.GetNodeId(), n.GetClientAddr(), n.GetPeerAddr(), n.GetRack(), n.GetAlive(), n.GetLeaders(), n.GetReplicas(), n.GetDraining(), n.GetVersion()})
 	}

@@ -15,7 +15,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// NewGroupCommand returns the "mrctl group" command.
+// NewRaftGroupCommand returns the "mrctl group" command.
 func NewGroupCommand(o *cli.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "group",
@@ -43,7 +43,7 @@ GROUP column of "mrctl topic describe".`,
 				if err != nil {
 					return err
 				}
-				g := newGroupDescription(resp)
+				g := newRaftGroupDescription(resp)
 				return o.Print(cmd.OutOrStdout(), g, g.writeText)
 			})
 		},
@@ -51,42 +51,44 @@ GROUP column of "mrctl topic describe".`,
 	return cmd
 }
 
-type groupDescription struct {
-	Group     uint64        `json:"group"`
-	Topic     string        `json:"topic"`
-	Partition uint32        `json:"partition"`
-	Replicas  []replicaView `json:"replicas"`
-	Lost      []lostRange   `json:"lost"`
+type raftGroupDescription struct {
+	Group     uint64            `json:"group"`
+	Topic     string            `json:"topic"`
+	Partition uint32            `json:"partition"`
+	Replicas  []replicaView     `json:"replicas"`
+	Lost      []lostOffsetRange `json:"lost"`
 }
 
-// lostRange describes the records that a partition may have lost in a disaster recovery from a
-// minority of its replicas.
-type lostRange struct {
+// lostOffsetRange describes the records that a partition may have lost in a disaster recovery from
+// a minority of its replicas.
+type lostOffsetRange struct {
 	Recovery    string `json:"recovery"` // the name that "multiraftd recover" printed
 	IntactBelow int64  `json:"sure_offset"`
 	End         int64  `json:"end_offset"`
-	// Records below it were acknowledged; 0 if no loss is known.
+	// AckedBelowOffset is an offset below which records are known to have been acknowledged before
+	// the recovery. It is 0 if no loss is known.
 	AckedBelow int64 `json:"proven_offset"`
 }
 
-func lostRanges(lost []*multiraftv1.LostRange) []lostRange {
-	all := []lostRange{}
+func newLostOffsetRanges(lost []*multiraftv1.LostRange) []lostOffsetRange {
+	all := []lostOffsetRange{}
 	for _, l := range lost {
-		all = append(all, lostRange{recoveryName(l.GetRecovery()), l.GetSureOffset(), l.GetEndOffset(), l.GetProvenOffset()})
+		all = append(all, lostOffsetRange{formatRecoveryID(l.GetRecovery()), l.GetSureOffset(), l.GetEndOffset(), l.GetProvenOffset()})
 	}
 	return all
 }
 
-// recoveryName formats a recovery number as "multiraftd recover" does: the count of recoveries
-// (high 32 bits), then a digest (low 32 bits).
-func recoveryName(number uint64) string {
+// formatRecoveryID formats the 64-bit ID of a disaster recovery as "COUNT-DIGEST", the form that
+// "multiraftd recover" prints. The high 32 bits count the recoveries and the low 32 bits are a
+// digest.
+func formatRecoveryID(number uint64) string {
 	if number == 0 {
 		return ""
 	}
 	return fmt.Sprintf("%d-%08x", number>>32, uint32(number))
 }
 
-func (l *lostRange) writeText(w io.Writer) {
+func (l *lostOffsetRange) writeText(w io.Writer) {
 	fmt.Fprintf(w, "LOST\tin recovery %s: acknowledged records at or above offset %d may have been lost; earlier records are intact. Records appended after the recovery start at offset %d.", l.Recovery, l.IntactBelow, l.End)
 	if l.AckedBelow > l.End {
 		fmt.Fprintf(w, " Before the recovery, the partition had records up to at least offset %d.", l.AckedBelow-1)
@@ -105,10 +107,11 @@ type replicaView struct {
 	Applied       uint64 `json:"applied"`
 	HighWatermark int64  `json:"high_watermark"`
 	LogStart      int64  `json:"log_start"`
-	// Hash is the hash of the applied entries. It is a hexadecimal string because a JSON number
-	// cannot hold 64 bits.
+	// AppliedHash is the hash of the applied entries. It is a hexadecimal string because a JSON
+	// number cannot hold 64 bits.
 	Hash string `json:"hash"`
-	// MachineHash is the hash of the data that the state machine has stored, also in hexadecimal.
+	// StateMachineHash is the hash of the data that the state machine has stored, also in
+	// hexadecimal.
 	MachineHash string   `json:"machine_hash"`
 	Version     uint32   `json:"version"`
 	Voters      []uint64 `json:"voters"`
@@ -123,23 +126,23 @@ type replicaView struct {
 }
 
 type replicaDetail struct {
-	Vote       uint64       `json:"vote"`
-	Generation uint64       `json:"generation"`
-	Proposals  uint32       `json:"proposals_waiting"`
-	Reads      uint32       `json:"reads_waiting"`
-	Readers    uint32       `json:"readers_waiting"`
-	Unsynced   uint32       `json:"writes_unsynced"`
-	Sending    uint32       `json:"snapshots_sending"`
-	Receiving  bool         `json:"snapshot_receiving"`
-	Members    []memberView `json:"members"`
-	Entries    []entryView  `json:"entries"`
+	Vote       uint64               `json:"vote"`
+	Generation uint64               `json:"generation"`
+	Proposals  uint32               `json:"proposals_waiting"`
+	Reads      uint32               `json:"reads_waiting"`
+	Readers    uint32               `json:"readers_waiting"`
+	Unsynced   uint32               `json:"writes_unsynced"`
+	Sending    uint32               `json:"snapshots_sending"`
+	Receiving  bool                 `json:"snapshot_receiving"`
+	Members    []memberProgressView `json:"members"`
+	Entries    []logEntryView       `json:"entries"`
 }
 
-type memberView struct {
+type memberProgressView struct {
 	Replica  uint64 `json:"replica"`
 	Node     uint64 `json:"node"`
 	Voter    bool   `json:"voter"`
-	State    string `json:"state"` // "unspecified" unless the leader reported it
+	State    string `json:"state"` // replication state; "unspecified" unless reported by the leader
 	Match    uint64 `json:"match"`
 	Next     uint64 `json:"next"`
 	Active   bool   `json:"active"`
@@ -148,7 +151,7 @@ type memberView struct {
 	Snapshot uint64 `json:"pending_snapshot"`
 }
 
-type entryView struct {
+type logEntryView struct {
 	Index   uint64 `json:"index"`
 	Term    uint64 `json:"term"`
 	Kind    string `json:"kind"`
@@ -157,8 +160,8 @@ type entryView struct {
 	Time    int64  `json:"time_ms"`
 }
 
-func newGroupDescription(g *multiraftv1.DescribeGroupResponse) *groupDescription {
-	d := &groupDescription{Group: g.GetGroupId(), Topic: g.GetTopic(), Partition: g.GetPartition(), Replicas: []replicaView{}, Lost: lostRanges(g.GetLost())}
+func newRaftGroupDescription(g *multiraftv1.DescribeGroupResponse) *raftGroupDescription {
+	d := &raftGroupDescription{Group: g.GetGroupId(), Topic: g.GetTopic(), Partition: g.GetPartition(), Replicas: []replicaView{}, Lost: newLostOffsetRanges(g.GetLost())}
 	for _, r := range g.GetReplicas() {
 		d.Replicas = append(d.Replicas, replicaView{Node: r.GetNodeId(), Replica: r.GetReplicaId(), Role: output.EnumName(r.GetRole(), "REPLICA_ROLE_"),
 			Term: r.GetTerm(), Leader: r.GetLeader(), LastIndex: r.GetLastIndex(), Commit: r.GetCommit(), Applied: r.GetApplied(),
@@ -176,18 +179,18 @@ func newReplicaDetail(d *multiraftv1.ReplicaDetail) *replicaDetail {
 	}
 	v := &replicaDetail{Vote: d.GetVote(), Generation: d.GetGeneration(), Proposals: d.GetProposalsWaiting(), Reads: d.GetReadsWaiting(),
 		Readers: d.GetReadersWaiting(), Unsynced: d.GetWritesUnsynced(), Sending: d.GetSnapshotsSending(), Receiving: d.GetSnapshotReceiving(),
-		Members: []memberView{}, Entries: []entryView{}}
+		Members: []memberProgressView{}, Entries: []logEntryView{}}
 	for _, m := range d.GetMembers() {
-		v.Members = append(v.Members, memberView{m.GetReplicaId(), m.GetNodeId(), m.GetVoter(), output.EnumName(m.GetState(), "MEMBER_STATE_"),
+		v.Members = append(v.Members, memberProgressView{m.GetReplicaId(), m.GetNodeId(), m.GetVoter(), output.EnumName(m.GetState(), "MEMBER_STATE_"),
 			m.GetMatch(), m.GetNext(), m.GetActive(), m.GetPaused(), m.GetInflight(), m.GetPendingSnapshot()})
 	}
 	for _, e := range d.GetEntries() {
-		v.Entries = append(v.Entries, entryView{e.GetIndex(), e.GetTerm(), e.GetKind(), e.GetAppends(), e.GetBytes(), e.GetTimeMs()})
+		v.Entries = append(v.Entries, logEntryView{e.GetIndex(), e.GetTerm(), e.GetKind(), e.GetAppends(), e.GetBytes(), e.GetTimeMs()})
 	}
 	return v
 }
 
-func (d *groupDescription) writeText(w io.Writer) {
+func (d *raftGroupDescription) writeText(w io.Writer) {
 	fmt.Fprintf(w, "GROUP\t%d\n", d.Group)
 	if d.Topic == "" {
 		fmt.Fprintf(w, "HOLDS\tmetadata\n\n")

@@ -103,7 +103,7 @@ partition is back on its original nodes.`,
 					return err
 				}
 			}
-			return move(o, cmd, args[0], p, nodes, noWait)
+			return movePartition(o, cmd, args[0], p, nodes, noWait)
 		},
 	}
 	cmd.Flags().StringVar(&to, "to", "", "comma-separated IDs of all `nodes` that should have a replica; the first becomes the leader")
@@ -145,9 +145,8 @@ func printMove(o *cli.Options, cmd *cobra.Command, m moveResult, status string) 
 	})
 }
 
-// checkReplicaCount rejects a move that would leave fewer replicas than both the current count and
-// the topic's replication factor. Only mrctl has this safeguard: the nodes accept such a move from
-// API callers.
+// checkReplicaCount rejects a move that reduces a partition's replica count to below the topic's
+// replication factor. Only mrctl has this safeguard: the nodes accept such a move from API callers.
 func checkReplicaCount(o *cli.Options, cmd *cobra.Command, topic string, p uint32, nodes []uint64) error {
 	return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		desc, err := c.Describe(ctx, topic, false, p)
@@ -171,7 +170,7 @@ func checkReplicaCount(o *cli.Options, cmd *cobra.Command, topic string, p uint3
 	})
 }
 
-func move(o *cli.Options, cmd *cobra.Command, topic string, p uint32, nodes []uint64, noWait bool) error {
+func movePartition(o *cli.Options, cmd *cobra.Command, topic string, p uint32, nodes []uint64, noWait bool) error {
 	var resp *multiraftv1.MovePartitionResponse
 	err := o.WaitFor(cmd, fmt.Sprintf("%s/%d", topic, p), func(ctx context.Context, c *client.Client) (string, bool, error) {
 		var err error
@@ -192,7 +191,7 @@ func move(o *cli.Options, cmd *cobra.Command, topic string, p uint32, nodes []ui
 		return fmt.Errorf("the move of partition %s/%d was superseded by another move; the partition is now on nodes %v", topic, p, resp.GetVoters())
 	}
 	if resp.GetDone() {
-		transferAfterMove(o, cmd, topic, p, nodes[0])
+		transferLeaderAfterMove(o, cmd, topic, p, nodes[0])
 	}
 	m := moveResult{topic, p, resp.GetTargetId(), resp.GetDone(), output.OrEmpty(resp.GetVoters()), output.OrEmpty(resp.GetLearners())}
 	status := "MOVED"
@@ -202,9 +201,9 @@ func move(o *cli.Options, cmd *cobra.Command, topic string, p uint32, nodes []ui
 	return printMove(o, cmd, m, status)
 }
 
-// transferAfterMove transfers leadership to node, the first node given in --to. A failure is only a
-// warning, because the move itself has succeeded.
-func transferAfterMove(o *cli.Options, cmd *cobra.Command, topic string, p uint32, node uint64) {
+// transferLeaderAfterMove transfers leadership to node, the first node given in --to. A failure is
+// only a warning, because the move itself has succeeded.
+func transferLeaderAfterMove(o *cli.Options, cmd *cobra.Command, topic string, p uint32, node uint64) {
 	err := o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		_, err := c.TransferLeader(ctx, topic, p, node)
 		return err

@@ -30,7 +30,7 @@ func NewCommand(o *cli.Options) *cobra.Command {
 	return cmd
 }
 
-type groupSummary struct {
+type consumerGroupSummary struct {
 	Group       string `json:"group"`
 	State       string `json:"state"`
 	Members     uint32 `json:"members"`
@@ -55,14 +55,14 @@ func newListCommand(o *cli.Options) *cobra.Command {
 				if len(groups) == 0 {
 					o.WarnIfAnonymous(ctx, c)
 				}
-				lines := make([]groupSummary, 0, len(groups))
+				lines := make([]consumerGroupSummary, 0, len(groups))
 				for _, g := range groups {
-					lines = append(lines, groupSummary{g.GetGroup(), stateName(g.GetState()), g.GetMembers(), g.GetCoordinator(), millisToSeconds(g.LagMs)})
+					lines = append(lines, consumerGroupSummary{g.GetGroup(), stateName(g.GetState()), g.GetMembers(), g.GetCoordinator(), millisToSeconds(g.LagMs)})
 				}
 				return o.Print(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					fmt.Fprintln(w, "GROUP\tSTATE\tMEMBERS\tCOORDINATOR\tLAG-SECONDS")
 					for _, l := range lines {
-						fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\n", l.Group, l.State, l.Members, l.Coordinator, orUnknown(l.LagSeconds))
+						fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\n", l.Group, l.State, l.Members, l.Coordinator, formatOrDash(l.LagSeconds))
 					}
 				})
 			})
@@ -74,13 +74,13 @@ func stateName(s multiraftv1.ConsumerGroupState) string {
 	return output.EnumName(s, "CONSUMER_GROUP_STATE_")
 }
 
-type consumerDescription struct {
+type consumerGroupDescription struct {
 	Group       string              `json:"group"`
 	State       string              `json:"state"`
 	Coordinator uint64              `json:"coordinator"`
 	Members     []consumerMember    `json:"members"`
 	Partitions  []consumerPartition `json:"partitions"`
-	// Why the consumer group lags, with suggested fixes.
+	// Notes explains why the consumer group lags, with suggested fixes.
 	Notes []output.HealthReason `json:"notes"`
 }
 
@@ -101,17 +101,18 @@ type consumerPartition struct {
 	Topic     string `json:"topic"`
 	Partition uint32 `json:"partition"`
 	Committed *int64 `json:"committed"` // null if no offset has been committed
-	End       *int64 `json:"end"`       // log end offset; null if unknown, as is the lag then
-	Lag       *int64 `json:"lag"`       // in records
+	// Log end offset; if it is unknown, both it and the lag are null.
+	End *int64 `json:"end"`
+	Lag *int64 `json:"lag"` // number of records after the committed offset
 	// LagSeconds is the age of the oldest uncommitted record, or 0 if there is no such record.
 	LagSeconds *int64 `json:"lag_seconds"`
-	// Cause is the reason for the lag: no_member, not_fetching, not_committing, slow or unsettled.
-	// It is empty if the consumer group keeps up.
+	// LagCause is the reason for the lag: no_member, not_fetching, not_committing, slow or
+	// unsettled (frequent rebalances). It is empty if the consumer group keeps up.
 	Cause  string `json:"cause"`
 	Member string `json:"member"` // ID of the assigned member; empty if unassigned
 
-	// CatchesUp is the estimated time until a slow member catches up. It is null if the member is
-	// not catching up.
+	// CatchUpSeconds is the estimated time until a slow member catches up. It is null if the member
+	// is not catching up.
 	CatchesUp *int64 `json:"catches_up_seconds"`
 }
 
@@ -139,8 +140,8 @@ output includes the likely cause and a suggested fix.`,
 	}
 }
 
-func newDescription(g *multiraftv1.DescribeConsumerGroupResponse) *consumerDescription {
-	d := &consumerDescription{Group: g.GetGroup(), State: stateName(g.GetState()), Coordinator: g.GetCoordinator(),
+func newDescription(g *multiraftv1.DescribeConsumerGroupResponse) *consumerGroupDescription {
+	d := &consumerGroupDescription{Group: g.GetGroup(), State: stateName(g.GetState()), Coordinator: g.GetCoordinator(),
 		Members: []consumerMember{}, Partitions: []consumerPartition{}, Notes: output.HealthReasons(g.GetNotes())}
 	for _, m := range g.GetMembers() {
 		member := consumerMember{ID: m.GetMemberId(), Instance: m.GetInstance(), ClientID: m.GetClientId(), Host: m.GetHost(), Partitions: []topicPartition{}}
@@ -151,7 +152,7 @@ func newDescription(g *multiraftv1.DescribeConsumerGroupResponse) *consumerDescr
 	}
 	for _, p := range g.GetPositions() {
 		d.Partitions = append(d.Partitions, consumerPartition{Topic: p.GetTopic(), Partition: p.GetPartition(), Committed: p.Committed, End: p.End, Lag: p.Lag,
-			LagSeconds: millisToSeconds(p.LagMs), Cause: causeName(p.GetCause()), Member: p.GetMemberId(), CatchesUp: millisToSeconds(p.CatchesUpMs)})
+			LagSeconds: millisToSeconds(p.LagMs), Cause: lagCauseName(p.GetCause()), Member: p.GetMemberId(), CatchesUp: millisToSeconds(p.CatchesUpMs)})
 	}
 	return d
 }
@@ -164,7 +165,7 @@ func millisToSeconds(millis *int64) *int64 {
 	return &s
 }
 
-func causeName(c multiraftv1.LagCause) string {
+func lagCauseName(c multiraftv1.LagCause) string {
 	if c == multiraftv1.LagCause_LAG_CAUSE_UNSPECIFIED {
 		return ""
 	}
@@ -173,7 +174,7 @@ func causeName(c multiraftv1.LagCause) string {
 
 // writeText prints the description, using the column names of "rpk group describe" where they
 // apply.
-func (d *consumerDescription) writeText(w io.Writer) {
+func (d *consumerGroupDescription) writeText(w io.Writer) {
 	fmt.Fprintf(w, "GROUP\t%s\nSTATE\t%s\nCOORDINATOR\t%d\nMEMBERS\t%d\n", d.Group, d.State, d.Coordinator, len(d.Members))
 	if len(d.Members) > 0 {
 		fmt.Fprintln(w, "\nMEMBER-ID\tINSTANCE\tCLIENT-ID\tHOST\tPARTITIONS")
@@ -185,12 +186,12 @@ func (d *consumerDescription) writeText(w io.Writer) {
 		fmt.Fprintln(w, "\nTOPIC\tPARTITION\tCURRENT-OFFSET\tLOG-END-OFFSET\tLAG\tLAG-SECONDS\tCAUSE\tMEMBER-ID")
 	}
 	for _, p := range d.Partitions {
-		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Topic, p.Partition, orUnknown(p.Committed), orUnknown(p.End), orUnknown(p.Lag), orUnknown(p.LagSeconds), output.OrDash(p.Cause), output.OrDash(p.Member))
+		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Topic, p.Partition, formatOrDash(p.Committed), formatOrDash(p.End), formatOrDash(p.Lag), formatOrDash(p.LagSeconds), output.OrDash(p.Cause), output.OrDash(p.Member))
 	}
 	output.WriteReasons(w, d.Notes)
 }
 
-func orUnknown(n *int64) string {
+func formatOrDash(n *int64) string {
 	if n == nil {
 		return "-"
 	}

@@ -18,10 +18,10 @@ import (
 
 type resetOptions struct {
 	*cli.Options
-	group, topic string
-	partition    int64
-	to           string
-	dryRun       bool
+	consumerGroup, topic string
+	partition            int64
+	toFlag               string
+	dryRun               bool
 }
 
 func newResetCommand(o *cli.Options) *cobra.Command {
@@ -43,41 +43,41 @@ group resumes from 15 minutes ago.`,
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			r.group = args[0]
+			r.consumerGroup = args[0]
 			if cmd.Flags().Changed("partition") && (r.partition < 0 || r.partition > 1<<31-1) {
 				return cli.UsageError(fmt.Errorf("--partition %d is not a valid partition number", r.partition))
 			}
-			to, err := flagvalue.ParsePosition("--to", r.to)
+			to, err := flagvalue.ParsePosition("--to", r.toFlag)
 			if err != nil {
 				return cli.UsageError(err)
 			}
-			return r.WithClient(cmd, func(ctx context.Context, c *client.Client) error { return r.reset(ctx, cmd, c, to) })
+			return r.WithClient(cmd, func(ctx context.Context, c *client.Client) error { return r.resetOffsets(ctx, cmd, c, to) })
 		},
 	}
 	f := cmd.Flags()
 	f.StringVar(&r.topic, "topic", "", "`topic` in which to reset the offsets (required)")
 	f.Int64Var(&r.partition, "partition", -1, "reset only this partition instead of all partitions")
-	f.StringVar(&r.to, "to", "", "`target` to reset the offsets to: start (or earliest), end (or latest), an offset, @TIME, or a duration such as 15m for 15 minutes ago (required)")
+	f.StringVar(&r.toFlag, "to", "", "`target` to reset the offsets to: start (or earliest), end (or latest), an offset, @TIME, or a duration such as 15m for 15 minutes ago (required)")
 	f.BoolVar(&r.dryRun, "dry-run", false, "print the new offsets without committing them")
 	cliutil.Require(cmd, "topic", "to")
 	return cmd
 }
 
-// groupReset is the output of "mrctl consumer reset", with or without --dry-run.
-type groupReset struct {
-	Group      string           `json:"group"`
-	DryRun     bool             `json:"dry_run"`
-	Partitions []partitionReset `json:"partitions"`
+// offsetResetResult is the output of "mrctl consumer reset", with or without --dry-run.
+type offsetResetResult struct {
+	Group      string                 `json:"group"`
+	DryRun     bool                   `json:"dry_run"`
+	Partitions []partitionResetResult `json:"partitions"`
 }
 
-type partitionReset struct {
+type partitionResetResult struct {
 	Topic     string `json:"topic"`
 	Partition uint32 `json:"partition"`
 	Prior     *int64 `json:"prior"` // null if no offset had been committed
 	Committed int64  `json:"committed"`
 }
 
-func (r *resetOptions) reset(ctx context.Context, cmd *cobra.Command, c *client.Client, to client.Position) error {
+func (r *resetOptions) resetOffsets(ctx context.Context, cmd *cobra.Command, c *client.Client, to client.Position) error {
 	prior, err := r.committedOffsets(ctx, c)
 	if err != nil {
 		return err
@@ -90,28 +90,28 @@ func (r *resetOptions) reset(ctx context.Context, cmd *cobra.Command, c *client.
 	if err != nil {
 		return err
 	}
-	done := groupReset{Group: r.group, DryRun: r.dryRun, Partitions: []partitionReset{}}
+	done := offsetResetResult{Group: r.consumerGroup, DryRun: r.dryRun, Partitions: []partitionResetResult{}}
 	var offsets []*multiraftv1.OffsetToCommit
 	for _, p := range topic.GetPartitions() {
 		offset, err := r.resolveOffset(ctx, c, p, to)
 		if err != nil {
 			return err
 		}
-		done.Partitions = append(done.Partitions, partitionReset{r.topic, p.GetPartition(), prior[partitionKey{topic.GetTopicId(), p.GetPartition()}], offset})
+		done.Partitions = append(done.Partitions, partitionResetResult{r.topic, p.GetPartition(), prior[partitionKey{topic.GetTopicId(), p.GetPartition()}], offset})
 		offsets = append(offsets, &multiraftv1.OffsetToCommit{TopicId: topic.GetTopicId(), Partition: p.GetPartition(), Offset: offset})
 	}
 	if !r.dryRun {
-		if err := c.CommitOffsets(ctx, r.group, offsets...); err != nil {
-			return explainInUse(err, r.group)
+		if err := c.CommitOffsets(ctx, r.consumerGroup, offsets...); err != nil {
+			return explainGroupInUse(err, r.consumerGroup)
 		}
 	}
 	return r.Print(cmd.OutOrStdout(), done, done.writeText)
 }
 
-func (g groupReset) writeText(w io.Writer) {
+func (g offsetResetResult) writeText(w io.Writer) {
 	fmt.Fprintln(w, "TOPIC\tPARTITION\tPRIOR-OFFSET\tNEW-OFFSET")
 	for _, p := range g.Partitions {
-		fmt.Fprintf(w, "%s\t%d\t%s\t%d\n", p.Topic, p.Partition, orUnknown(p.Prior), p.Committed)
+		fmt.Fprintf(w, "%s\t%d\t%s\t%d\n", p.Topic, p.Partition, formatOrDash(p.Prior), p.Committed)
 	}
 }
 
@@ -125,15 +125,15 @@ type partitionKey struct {
 // committedOffsets returns the consumer group's committed offsets, and fails if the group has
 // members. An unknown group is not an error, because a reset creates it.
 func (r *resetOptions) committedOffsets(ctx context.Context, c *client.Client) (map[partitionKey]*int64, error) {
-	group, err := c.DescribeConsumerGroup(ctx, r.group)
+	group, err := c.DescribeConsumerGroup(ctx, r.consumerGroup)
 	if errors.Is(err, client.UnknownConsumerGroup) {
 		if !r.dryRun {
-			fmt.Fprintf(r.Stderr, "consumer group %q does not exist; the reset creates it\n", r.group)
+			fmt.Fprintf(r.Stderr, "consumer group %q does not exist; the reset creates it\n", r.consumerGroup)
 		}
 		return nil, nil
 	}
 	if err == nil && len(group.GetMembers()) > 0 {
-		err = errInUse(r.group)
+		err = groupInUseError(r.consumerGroup)
 	}
 	positions := map[partitionKey]*int64{}
 	for _, p := range group.GetPositions() {
@@ -142,8 +142,8 @@ func (r *resetOptions) committedOffsets(ctx context.Context, c *client.Client) (
 	return positions, err
 }
 
-// resolveOffset converts the position to into an offset in partition p. It clamps an offset that is
-// out of range to the log start or log end.
+// resolveOffset converts the requested position (start, end, offset or time) into an offset in
+// partition p. An offset that is out of range is clamped to the log start or log end.
 func (r *resetOptions) resolveOffset(ctx context.Context, c *client.Client, p *multiraftv1.PartitionInfo, to client.Position) (int64, error) {
 	start, end := p.GetLogStart(), p.GetHighWatermark()
 	switch to {
@@ -152,7 +152,7 @@ func (r *resetOptions) resolveOffset(ctx context.Context, c *client.Client, p *m
 	case client.End():
 		return end, nil
 	}
-	if offset, err := strconv.ParseInt(r.to, 10, 64); err == nil {
+	if offset, err := strconv.ParseInt(r.toFlag, 10, 64); err == nil {
 		within := min(max(offset, start), end)
 		if within != offset {
 			fmt.Fprintf(r.Stderr, "%s/%d: offset %d is out of range (log start %d, log end %d); using offset %d\n", r.topic, p.GetPartition(), offset, start, end, within)
@@ -170,14 +170,14 @@ func (r *resetOptions) resolveOffset(ctx context.Context, c *client.Client, p *m
 	return first.Offset, errors.Join(err, reader.Close())
 }
 
-func errInUse(group string) error {
+func groupInUseError(group string) error {
 	return fmt.Errorf("cannot change consumer group %q while it has members: stop its consumers. If they have crashed, wait until mrctl consumer describe %s shows no members", group, group)
 }
 
-// explainInUse replaces a ConsumerGroupInUse error with one that suggests a fix.
-func explainInUse(err error, group string) error {
+// explainGroupInUse replaces a ConsumerGroupInUse error with one that suggests a fix.
+func explainGroupInUse(err error, group string) error {
 	if errors.Is(err, client.ConsumerGroupInUse) {
-		return errInUse(group)
+		return groupInUseError(group)
 	}
 	return err
 }
@@ -191,7 +191,7 @@ func newDeleteCommand(o *cli.Options) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				if err := c.DeleteConsumerGroup(ctx, args[0]); err != nil {
-					return explainInUse(err, args[0])
+					return explainGroupInUse(err, args[0])
 				}
 				v := struct {
 					Group string `json:"group"`

@@ -23,7 +23,7 @@ func CanonicalPosition(s string) string {
 }
 
 // ParsePosition parses a position in a partition: start, end, an offset, a time, or a duration that
-// counts back from now. Errors name the given flag.
+// counts back from now. The argument flag is the flag name to use in error messages.
 func ParsePosition(flag, s string) (client.Position, error) {
 	switch CanonicalPosition(s) {
 	case "start":
@@ -48,7 +48,7 @@ func ParsePosition(flag, s string) (client.Position, error) {
 	return client.Position{}, err
 }
 
-// ParseTo parses the value of --to: an offset, "end" or "latest".
+// ParseEndPosition parses the value of --to: an offset, "end" or "latest".
 func ParseTo(s string) (client.Position, error) {
 	if CanonicalPosition(s) == "end" {
 		return client.End(), nil

@@ -13,8 +13,8 @@ import (
 // Unlimited is the flag value that removes a limit.
 const Unlimited = "unlimited"
 
-// ParseAge parses a retention time in whole milliseconds. It returns 0 for Unlimited. It rejects a
-// literal 0, which a user could mistake for "keep nothing".
+// ParseRetentionTime parses a retention time in whole milliseconds. It returns 0 for Unlimited. It
+// rejects a literal 0, which a user could mistake for "keep nothing".
 func ParseAge(s string) (time.Duration, error) {
 	if strings.EqualFold(s, Unlimited) {
 		return 0, nil
@@ -29,8 +29,7 @@ func ParseAge(s string) (time.Duration, error) {
 	return d, nil
 }
 
-// ParseSize parses a size in bytes. Like ParseAge, it returns 0 for Unlimited and rejects a literal
-// 0.
+// ParseSize parses a size in bytes. It returns 0 for "unlimited" and rejects a literal 0.
 func ParseSize(s string) (int64, error) {
 	if strings.EqualFold(s, Unlimited) {
 		return 0, nil
@@ -42,7 +41,7 @@ func ParseSize(s string) (int64, error) {
 	return n, nil
 }
 
-// FormatAge formats a retention time so that ParseAge accepts it.
+// FormatRetentionTime formats a retention time so that ParseRetentionTime accepts it.
 func FormatAge(millis int64) string {
 	if millis == 0 {
 		return Unlimited

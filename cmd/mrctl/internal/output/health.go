@@ -14,7 +14,8 @@ type HealthReason struct {
 	Try  string `json:"try"`
 }
 
-// HealthReasons converts health findings for printing. The result is never nil, so JSON shows [].
+// ConvertHealthReasons converts health findings for printing. The result is never nil, so JSON
+// shows [].
 func HealthReasons(all []*multiraftv1.HealthReason) []HealthReason {
 	reasons := []HealthReason{}
 	for _, r := range all {
@@ -23,7 +24,7 @@ func HealthReasons(all []*multiraftv1.HealthReason) []HealthReason {
 	return reasons
 }
 
-// WriteReasons writes health findings as text.
+// WriteHealthReasons writes health findings as text.
 func WriteReasons(w io.Writer, reasons []HealthReason) {
 	for _, r := range reasons {
 		fmt.Fprintf(w, "\nWhat:\t%s\nWhy:\t%s\nTry:\t%s\n", r.What, r.Why, r.Try)

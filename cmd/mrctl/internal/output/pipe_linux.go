@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// cancelCheckMillis is how often a wait for the pipe's reader checks whether its context has ended.
+// cancelCheckMillis is how often shrinkPipe and waitDrained check for cancellation while they wait.
 const cancelCheckMillis = 100
 
 // shrinkPipe sets the capacity of a pipe to one page, so that the pipe is writable only when it is

@@ -8,15 +8,15 @@ import (
 	"syscall"
 )
 
-// Stdout wraps standard output, whose reader may exit early, as head does. Later writes are
-// discarded without an error, so the command's exit code does not change. A command that streams
-// output sets OnClosed in order to stop when a write finds the pipe closed.
+// Stdout wraps standard output for the case that its reader, such as head, exits early. Writes to
+// the closed pipe are discarded without an error, so the command's exit code does not change. A
+// command that streams output sets OnClosed, which is called when a write finds the pipe closed.
 type Stdout struct {
 	io.Writer
 	OnClosed func()
 
-	closed bool     // a write failed with EPIPE
-	pipe   *os.File // set by TrackReads if stdout is a pipe
+	readerClosed bool     // a write failed with EPIPE
+	trackedPipe  *os.File // set by TrackPipeReads if stdout is a pipe
 }
 
 func (o *Stdout) Write(p []byte) (int, error) {
@@ -24,25 +24,25 @@ func (o *Stdout) Write(p []byte) (int, error) {
 	if !errors.Is(err, syscall.EPIPE) {
 		return n, err
 	}
-	o.closed = true
+	o.readerClosed = true
 	if o.OnClosed != nil {
 		o.OnClosed()
 	}
 	return len(p), nil
 }
 
-// TrackReads lets WaitConsumed detect when the reader has read all output. It has an effect only on
-// Linux, and only if stdout is a pipe.
+// TrackPipeReads lets WaitConsumed detect when the reader has read all output. It has an effect
+// only on Linux, and only if stdout is a pipe.
 func (o *Stdout) TrackReads(ctx context.Context) {
 	if f, ok := o.Writer.(*os.File); ok && shrinkPipe(ctx, f) {
-		o.pipe = f
+		o.trackedPipe = f
 	}
 }
 
 // WaitConsumed waits until the reader has read all output so far. It returns false if the reader
 // exits or ctx ends first. Output to a file or terminal counts as read as soon as it is written.
 func (o *Stdout) WaitConsumed(ctx context.Context) bool {
-	return !o.closed && (o.pipe == nil || waitDrained(ctx, o.pipe))
+	return !o.readerClosed && (o.trackedPipe == nil || waitDrained(ctx, o.trackedPipe))
 }
 
 // NotifyClosed sets OnClosed and also watches the pipe, so that onClosed is called when the reader

@@ -30,8 +30,9 @@ func watchClosed(f *os.File, onClosed func()) (stop func()) {
 	}
 }
 
-// waitClosed blocks until the read end of f is closed, and returns true. It returns false if the
-// write end of wake is closed first, or if polling fails.
+// waitClosed blocks until the reader of the pipe f has closed it, and returns true. It returns
+// false if polling fails, or if the caller cancels the wait by closing the write end of the pipe
+// wake.
 func waitClosed(f, wake *os.File) bool {
 	fds := []unix.PollFd{{Fd: int32(f.Fd())}, {Fd: int32(wake.Fd())}}
 	for {

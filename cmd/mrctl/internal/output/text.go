@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// OrEmpty returns an empty slice in place of nil, so that JSON shows [] rather than null.
+// EmptyIfNil returns an empty slice in place of nil, so that JSON shows [] rather than null.
 func OrEmpty[T any](s []T) []T {
 	if s == nil {
 		return []T{}
@@ -21,7 +21,7 @@ func FormatList[T any](ids []T) string {
 	return fmt.Sprint(ids)
 }
 
-// OrNone formats an ID, or returns "none" for 0.
+// FormatIDOrNone formats an ID, or returns "none" for 0.
 func OrNone(id uint64) string {
 	if id == 0 {
 		return "none"
@@ -29,7 +29,7 @@ func OrNone(id uint64) string {
 	return fmt.Sprint(id)
 }
 
-// OrDash returns s, or "-" if s is empty.
+// DashIfEmpty returns s, or "-" if s is empty.
 func OrDash(s string) string {
 	if s == "" {
 		return "-"

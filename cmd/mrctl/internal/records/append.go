@@ -30,19 +30,19 @@ const (
 
 type appendOptions struct {
 	*cli.Options
-	topic        string
-	partition    int
-	key          string
-	keySeparator string
-	input        string
-	rate         float64
-	batchBytes   int
-	compress     string
-	compression  client.Compression
-	receipt      bool
-	trace        bool
-	otlpEndpoint string
-	hasKey       bool
+	topic            string
+	partition        int
+	key              string
+	keySeparator     string
+	inputFormat      string
+	recordsPerSecond float64
+	batchBytes       int
+	codecName        string
+	compression      client.Compression
+	printReceipts    bool
+	traceBatches     bool
+	otlpEndpoint     string
+	hasKey           bool
 }
 
 const appendHelp = `Produce each line of stdin as one record. Each record is stored exactly once, and each
@@ -87,12 +87,12 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 	f.IntVar(&a.partition, "partition", client.AnyPartition, "send all records to this partition instead of choosing one by key")
 	f.StringVar(&a.key, "key", "", "use this key for every record")
 	f.StringVar(&a.keySeparator, "key-separator", "", "split each line into key and value at the first `separator`. Escapes such as \\t and \\x1f are allowed. A line without the separator has no key")
-	f.StringVar(&a.input, "input", "", "`format` of stdin: \"bytes\" stores each line unchanged and turns off encoding warnings; \"text\" converts to UTF-8 and strips the byte-order mark and trailing carriage returns")
-	f.Float64Var(&a.rate, "rate", 0, "produce at most this many records per second; 0 means no limit")
+	f.StringVar(&a.inputFormat, "input", "", "`format` of stdin: \"bytes\" stores each line unchanged and turns off encoding warnings; \"text\" converts to UTF-8 and strips the byte-order mark and trailing carriage returns")
+	f.Float64Var(&a.recordsPerSecond, "rate", 0, "produce at most this many records per second; 0 means no limit")
 	f.IntVar(&a.batchBytes, "batch-bytes", 0, "send a batch when it reaches this many bytes (default 256 KiB)")
-	f.StringVar(&a.compress, "compress", "none", "compression `codec`: gzip, snappy, lz4, zstd or none")
-	f.BoolVar(&a.receipt, "receipt", false, "print a receipt for each acknowledged batch: its partition, first offset, record count, Raft term and index, and how many replicas fsynced it")
-	f.BoolVar(&a.trace, "trace", false, fmt.Sprintf("trace the first %d batches and print their trace IDs to stderr", TracesMax))
+	f.StringVar(&a.codecName, "compress", "none", "compression `codec`: gzip, snappy, lz4, zstd or none")
+	f.BoolVar(&a.printReceipts, "receipt", false, "print a receipt for each acknowledged batch: its partition, first offset, record count, Raft term and index, and how many replicas fsynced it")
+	f.BoolVar(&a.traceBatches, "trace", false, fmt.Sprintf("trace the first %d batches and print their trace IDs to stderr", TracesMax))
 	f.StringVar(&a.otlpEndpoint, "otlp-endpoint", "", "with --trace, export mrctl's own spans to this OTLP `endpoint` (default: from the OTEL_* environment variables, if set)")
 	cliutil.Besides(cmd, "to produce records from a file, redirect stdin: mrctl append TOPIC < FILE")
 	return cmd
@@ -107,16 +107,16 @@ func (a *appendOptions) validate(cmd *cobra.Command) error {
 		return cli.UsageError(errors.New("--partition must not be negative"))
 	case a.hasKey && f.Changed("key-separator"):
 		return cli.UsageError(errors.New("--key and --key-separator cannot be used together"))
-	case f.Changed("input") && a.input != inputBytes && a.input != inputText:
-		return cli.UsageError(fmt.Errorf("--input must be bytes or text, not %q", a.input))
-	case f.Changed("otlp-endpoint") && !a.trace:
+	case f.Changed("input") && a.inputFormat != inputFormatBytes && a.inputFormat != inputFormatText:
+		return cli.UsageError(fmt.Errorf("--input must be bytes or text, not %q", a.inputFormat))
+	case f.Changed("otlp-endpoint") && !a.traceBatches:
 		return cli.UsageError(errors.New("--otlp-endpoint requires --trace"))
-	case a.rate < 0 || a.batchBytes < 0:
+	case a.recordsPerSecond < 0 || a.batchBytes < 0:
 		return cli.UsageError(errors.New("--rate and --batch-bytes must not be negative"))
 	}
 	var err error
-	if a.compression, err = recordbatch.ParseCodec(a.compress); err != nil {
-		return cli.UsageError(fmt.Errorf("--compress must be gzip, snappy, lz4, zstd or none, not %q", a.compress))
+	if a.compression, err = recordbatch.ParseCodec(a.codecName); err != nil {
+		return cli.UsageError(fmt.Errorf("--compress must be gzip, snappy, lz4, zstd or none, not %q", a.codecName))
 	}
 	if cmd.Flags().Changed("key-separator") {
 		a.keySeparator, err = parseSeparator(a.keySeparator)
@@ -130,7 +130,8 @@ func (a *appendOptions) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	var sampler client.Tracer // A nil *batchSampler would make a non-nil interface.
+	// Assign only a non-nil tracer: a nil *batchSampler would make a non-nil interface.
+	var sampler client.Tracer
 	if tracer != nil {
 		sampler = tracer
 	}
@@ -140,7 +141,7 @@ func (a *appendOptions) run(cmd *cobra.Command) error {
 	}
 	ctx, fail := context.WithCancelCause(cmd.Context())
 	defer fail(nil)
-	t := &ackTracker{options: a, stderr: cmd.ErrOrStderr(), out: bufio.NewWriter(cmd.OutOrStdout()), fail: fail, started: time.Now(), lastFlush: time.Now()}
+	t := &ackTracker{options: a, stderr: cmd.ErrOrStderr(), receiptWriter: bufio.NewWriter(cmd.OutOrStdout()), cancelAppend: fail, started: time.Now(), lastFlush: time.Now()}
 	err = a.produce(ctx, c, cmd.InOrStdin(), t)
 	fmt.Fprintf(t.stderr, "appended %d records\n", t.ackedRecords())
 	err = errors.Join(err, c.Close())
@@ -154,7 +155,7 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 	open, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	p, err := c.NewProducer(open, a.topic, client.ProducerConfig{BatchBytes: a.batchBytes, Linger: appendLinger,
-		DeliveryTimeout: a.Timeout, OnAck: t.ack, Compression: a.compression})
+		DeliveryTimeout: a.Timeout, OnAck: t.handleAck, Compression: a.compression})
 	if err != nil {
 		return err
 	}
@@ -163,19 +164,19 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 	}
 	feeding, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	if a.receipt {
-		// A closed stdout is detected at the next receipt. By then, all of stdin may have been
-		// read.
+	if a.printReceipts {
+		// Stop appending when stdout is closed. That is detected only when the next receipt is
+		// written, so all of stdin may have been read by then.
 		a.Stdout.OnClosed = func() { stop(errStdoutClosed) }
 	}
-	report := t.report
+	report := t.printProgress
 	if isTerminal(stdin) {
 		fmt.Fprintln(t.stderr, "Type one record per line. Press Ctrl-D to finish.")
-		report = t.flush // progress lines would interleave with the user's typing
+		report = t.flushReceipts // progress lines would interleave with the user's typing
 	}
 	stopProgress := cli.Repeat(cli.ProgressInterval, report)
 	eofReader := NewEOFReader(stdin)
-	err = a.feed(feeding, p, eofReader, newRecordSource(eofReader, p.RecordBytesMax(), a.input, a.keySeparator, t.stderr))
+	err = a.appendStdin(feeding, p, eofReader, newRecordSource(eofReader, p.RecordBytesMax(), a.inputFormat, a.keySeparator, t.stderr))
 	// Close delivers the records that the producer has accepted, even if a later line failed, and
 	// waits at most DeliveryTimeout. It does not wait after an interrupt or a failed batch, because
 	// those cancel ctx.
@@ -190,19 +191,20 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 	return nil
 }
 
-// feed appends the lines of stdin, and returns an error if it stops before the end. It returns nil
-// if a failed batch stopped it, because ackTracker reports that error.
-func (a *appendOptions) feed(ctx context.Context, p *client.Producer, stdin *EOFReader, in *recordSource) error {
-	limiter := newRateLimiter(a.rate)
+// appendStdin appends the lines of stdin, and returns an error if it stops before the end of the
+// input. The exception is a failed batch: appendStdin returns nil, and ackTracker reports the
+// error.
+func (a *appendOptions) appendStdin(ctx context.Context, p *client.Producer, stdin *EOFReader, in *recordSource) error {
+	limiter := newRateLimiter(a.recordsPerSecond)
 	stop := make(chan error, 1)
 	// A read of stdin cannot be interrupted, so this goroutine is abandoned if ctx ends first.
-	go func() { stop <- a.feedLines(ctx, p, in, limiter) }()
+	go func() { stop <- a.appendLines(ctx, p, in, limiter) }()
 	select {
 	case err := <-stop:
 		return err
 	case <-ctx.Done():
-		// After EOF the goroutine cannot block on stdin. Wait for its result, which shows whether
-		// every line was appended.
+		// If stdin has reached EOF, the appendLines goroutine cannot block on it. Wait for the
+		// goroutine's result, which shows whether every line was appended.
 		if stdin.AtEOF.Load() {
 			return <-stop
 		}
@@ -242,7 +244,7 @@ func interruptError(ctx context.Context) error {
 	return nil // a batch failed, and ackTracker reports that error
 }
 
-func (a *appendOptions) feedLines(ctx context.Context, p *client.Producer, in *recordSource, limiter *rateLimiter) error {
+func (a *appendOptions) appendLines(ctx context.Context, p *client.Producer, in *recordSource, limiter *rateLimiter) error {
 	for {
 		line, err := in.next()
 		if errors.Is(err, io.EOF) {
@@ -254,7 +256,7 @@ func (a *appendOptions) feedLines(ctx context.Context, p *client.Producer, in *r
 		if err := limiter.wait(ctx); err != nil {
 			return interruptError(ctx)
 		}
-		if _, err := p.Append(ctx, a.partition, a.record(line)); err != nil {
+		if _, err := p.Append(ctx, a.partition, a.recordFromLine(line)); err != nil {
 			if ctx.Err() != nil {
 				return interruptError(ctx)
 			}
@@ -263,7 +265,7 @@ func (a *appendOptions) feedLines(ctx context.Context, p *client.Producer, in *r
 	}
 }
 
-func (a *appendOptions) record(line []byte) client.Record {
+func (a *appendOptions) recordFromLine(line []byte) client.Record {
 	if a.hasKey {
 		return client.Record{Key: []byte(a.key), Value: line}
 	}
@@ -276,21 +278,21 @@ func (a *appendOptions) record(line []byte) client.Record {
 }
 
 // ackTracker counts acknowledged records, prints receipts and keeps the error to report. The
-// producer calls ack from one goroutine.
+// producer calls handleAck from one goroutine.
 type ackTracker struct {
-	options *appendOptions
-	stderr  io.Writer
-	out     *bufio.Writer
-	fail    context.CancelCauseFunc
-	started time.Time
+	options       *appendOptions
+	stderr        io.Writer
+	receiptWriter *bufio.Writer
+	cancelAppend  context.CancelCauseFunc
+	started       time.Time
 
-	mu        sync.Mutex
-	acked     int
-	err       error
-	lastFlush time.Time
+	mu         sync.Mutex
+	ackedCount int
+	err        error
+	lastFlush  time.Time
 }
 
-func (t *ackTracker) ack(ack client.Ack) {
+func (t *ackTracker) handleAck(ack client.Ack) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if ack.TraceID != "" {
@@ -298,21 +300,21 @@ func (t *ackTracker) ack(ack client.Ack) {
 	}
 	err := ack.Err
 	if err == nil {
-		t.acked += ack.Records
-		if t.options.receipt {
+		t.ackedCount += ack.Records
+		if t.options.printReceipts {
 			err = t.printReceipt(ack.Receipt)
 		}
 	}
-	if err != nil && takesPrecedence(err, t.err) {
+	if err != nil && errorTakesPrecedence(err, t.err) {
 		t.err = err
-		t.fail(err)
+		t.cancelAppend(err)
 	}
 }
 
-// takesPrecedence reports whether err should replace current as the command's error. The first
-// error wins, except that an unknown outcome replaces it, because scripts must detect that case.
-// UnknownTopic is never replaced: records in flight were deleted with the topic.
-func takesPrecedence(err, current error) bool {
+// errorTakesPrecedence reports whether err should replace current as the command's error. Normally
+// the first error is kept. OutcomeUnknown replaces an earlier error, because scripts must detect
+// it. It does not replace UnknownTopic, because the records in flight were deleted with the topic.
+func errorTakesPrecedence(err, current error) bool {
 	return current == nil || errors.Is(err, client.OutcomeUnknown) && !errors.Is(current, client.OutcomeUnknown) && !errors.Is(current, client.UnknownTopic)
 }
 
@@ -322,15 +324,15 @@ func (t *ackTracker) printReceipt(r client.Receipt) error {
 		if err != nil {
 			return err
 		}
-		if _, err := t.out.Write(append(line, '\n')); err != nil {
+		if _, err := t.receiptWriter.Write(append(line, '\n')); err != nil {
 			return err
 		}
-	} else if _, err := fmt.Fprintf(t.out, "%d\t%d\t%d\t%d\t%d\t%d\n", r.Partition, r.Offset, r.Count, r.Term, r.Index, r.Fsynced); err != nil {
+	} else if _, err := fmt.Fprintf(t.receiptWriter, "%d\t%d\t%d\t%d\t%d\t%d\n", r.Partition, r.Offset, r.Count, r.Term, r.Index, r.Fsynced); err != nil {
 		return err
 	}
 	if now := time.Now(); now.Sub(t.lastFlush) >= receiptFlushInterval {
 		t.lastFlush = now
-		return t.out.Flush()
+		return t.receiptWriter.Flush()
 	}
 	return nil
 }
@@ -349,40 +351,40 @@ type Receipt struct {
 func (t *ackTracker) ackedRecords() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.acked
+	return t.ackedCount
 }
 
 // finish flushes the remaining receipts and returns the error to report, if any.
 func (t *ackTracker) finish() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.options.receipt {
-		if err := t.out.Flush(); t.err == nil {
+	if t.options.printReceipts {
+		if err := t.receiptWriter.Flush(); t.err == nil {
 			t.err = err
 		}
 	}
 	return t.err
 }
 
-// flush writes the buffered receipts to stdout.
-func (t *ackTracker) flush() {
+// flushReceipts writes the buffered receipts to stdout.
+func (t *ackTracker) flushReceipts() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.options.receipt {
+	if !t.options.printReceipts {
 		return
 	}
-	if err := t.out.Flush(); err != nil && t.err == nil {
+	if err := t.receiptWriter.Flush(); err != nil && t.err == nil {
 		t.err = err
-		t.fail(err)
+		t.cancelAppend(err)
 	}
 }
 
-// report flushes the buffered receipts and prints a progress line to stderr.
-func (t *ackTracker) report() {
-	t.flush()
+// printProgress flushes the buffered receipts and prints a progress line to stderr.
+func (t *ackTracker) printProgress() {
+	t.flushReceipts()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	fmt.Fprintf(t.stderr, "%d records acknowledged, %.0f/s\n", t.acked, float64(t.acked)/time.Since(t.started).Seconds())
+	fmt.Fprintf(t.stderr, "%d records acknowledged, %.0f/s\n", t.ackedCount, float64(t.ackedCount)/time.Since(t.started).Seconds())
 }
 
 // isTerminal reports whether stdin is a terminal.

@@ -30,7 +30,7 @@ var fieldWriters = map[string]fieldWriter{
 }
 
 func writeInt(out *bufio.Writer, n int64) {
-	// The record's last write reports any error.
+	// The error can be ignored: bufio.Writer returns it again from the write that ends the record.
 	_, _ = out.Write(strconv.AppendInt(out.AvailableBuffer(), n, 10))
 }
 

@@ -52,22 +52,22 @@ func FuzzLines(f *testing.F) {
 
 // chunkedReader returns at most n bytes per Read.
 type chunkedReader struct {
-	rest []byte
-	n    int
+	unread     []byte
+	chunkBytes int
 }
 
 func (c *chunkedReader) Read(p []byte) (int, error) {
-	if len(c.rest) == 0 {
+	if len(c.unread) == 0 {
 		return 0, io.EOF
 	}
-	n := copy(p, c.rest[:min(c.n, len(c.rest))])
-	c.rest = c.rest[n:]
+	n := copy(p, c.unread[:min(c.chunkBytes, len(c.unread))])
+	c.unread = c.unread[n:]
 	return n, nil
 }
 
 func checkKey(t *testing.T, line []byte, separator string) {
 	a := &appendOptions{keySeparator: separator}
-	r := a.record(line)
+	r := a.recordFromLine(line)
 	switch {
 	case separator == "" || !bytes.Contains(line, []byte(separator)):
 		if r.Key != nil || !bytes.Equal(r.Value, line) {
@@ -134,14 +134,14 @@ func checkJSON(t *testing.T, r *client.Record, line []byte) {
 	}
 	header := r.Headers[0]
 	h := got.Headers[0]
-	if got.Offset != r.Offset || got.Timestamp != r.TimestampMillis || !sameBytes(got.Key, got.KeyBase64, r.Key) || !sameBytes(got.Value, got.ValueBase64, r.Value) ||
-		!sameBytes(h.Key, h.KeyBase64, []byte(header.Key)) || !sameBytes(h.Value, h.ValueBase64, header.Value) {
+	if got.Offset != r.Offset || got.Timestamp != r.TimestampMillis || !jsonFieldEquals(got.Key, got.KeyBase64, r.Key) || !jsonFieldEquals(got.Value, got.ValueBase64, r.Value) ||
+		!jsonFieldEquals(h.Key, h.KeyBase64, []byte(header.Key)) || !jsonFieldEquals(h.Value, h.ValueBase64, header.Value) {
 		t.Errorf("%+v is printed as %s", r, line)
 	}
 }
 
-// sameBytes reports whether a JSON field, given as text or as base64, equals want.
-func sameBytes(text, base *string, want []byte) bool {
+// jsonFieldEquals reports whether a JSON field, given as text or as base64, equals want.
+func jsonFieldEquals(text, base *string, want []byte) bool {
 	switch {
 	case base != nil:
 		got, err := base64.StdEncoding.DecodeString(*base)

@@ -7,20 +7,20 @@ import (
 	"io"
 )
 
-// LineBufferBytes is the size of the buffer through which append reads stdin.
+// LineBufferBytes is the size of the stdin buffer of "mrctl append".
 const LineBufferBytes = 256 << 10
 
 // lineReader splits its input at "\n" only: CR, NUL and invalid UTF-8 are ordinary content. A last
-// line without "\n" is also a line. Memory use is bounded by the maximum line length, bytesMax.
+// line without "\n" is also a line. Memory use is bounded by the maximum line length, lineBytesMax.
 type lineReader struct {
-	in         *bufio.Reader
-	bytesMax   int
-	longLine   []byte // holds a line that did not fit the reader's buffer
-	lineNumber int
+	in           *bufio.Reader
+	lineBytesMax int
+	longLine     []byte // holds a line that did not fit the reader's buffer
+	lineNumber   int
 }
 
 func newLineReader(in io.Reader, bytesMax int) *lineReader {
-	return &lineReader{in: bufio.NewReaderSize(in, LineBufferBytes), bytesMax: bytesMax}
+	return &lineReader{in: bufio.NewReaderSize(in, LineBufferBytes), lineBytesMax: bytesMax}
 }
 
 // next returns a line without its "\n", valid until the next call, or io.EOF.
@@ -28,7 +28,7 @@ func (l *lineReader) next() ([]byte, error) {
 	l.lineNumber++
 	line, err := l.in.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) {
-		line, err = l.readLong(line)
+		line, err = l.readLongLine(line)
 	}
 	switch {
 	case err == nil:
@@ -38,21 +38,21 @@ func (l *lineReader) next() ([]byte, error) {
 	case len(line) == 0:
 		return nil, io.EOF
 	}
-	if len(line) > l.bytesMax {
-		return nil, fmt.Errorf("line %d has %d bytes, which exceeds the record size limit of %d bytes", l.lineNumber, len(line), l.bytesMax)
+	if len(line) > l.lineBytesMax {
+		return nil, fmt.Errorf("line %d has %d bytes, which exceeds the record size limit of %d bytes", l.lineNumber, len(line), l.lineBytesMax)
 	}
 	return line, nil
 }
 
-// readLong reads the rest of a line that exceeds the buffer. It returns the whole line, which
+// readLongLine reads the rest of a line that exceeds the buffer. It returns the whole line, which
 // starts with part.
-func (l *lineReader) readLong(part []byte) ([]byte, error) {
+func (l *lineReader) readLongLine(part []byte) ([]byte, error) {
 	l.longLine = append(l.longLine[:0], part...)
 	for {
 		part, err := l.in.ReadSlice('\n')
 		l.longLine = append(l.longLine, part...)
-		if len(l.longLine) > l.bytesMax+1 {
-			return nil, fmt.Errorf("line %d has more than %d bytes, which is the record size limit", l.lineNumber, l.bytesMax)
+		if len(l.longLine) > l.lineBytesMax+1 {
+			return nil, fmt.Errorf("line %d has more than %d bytes, which is the record size limit", l.lineNumber, l.lineBytesMax)
 		}
 		if !errors.Is(err, bufio.ErrBufferFull) {
 			return l.longLine, err

@@ -13,14 +13,14 @@ const burstWindow = 2 * time.Millisecond
 // a leader election, it restarts its schedule instead of catching up.
 type rateLimiter struct {
 	interval time.Duration // time between two records; 0 means no limit
-	next     time.Time     // when the next record is due
+	nextDue  time.Time     // when the next record is due
 }
 
 func newRateLimiter(perSecond float64) *rateLimiter {
 	if perSecond <= 0 {
 		return &rateLimiter{}
 	}
-	return &rateLimiter{interval: time.Duration(float64(time.Second) / perSecond), next: time.Now()}
+	return &rateLimiter{interval: time.Duration(float64(time.Second) / perSecond), nextDue: time.Now()}
 }
 
 func (p *rateLimiter) wait(ctx context.Context) error {
@@ -28,7 +28,7 @@ func (p *rateLimiter) wait(ctx context.Context) error {
 		return nil
 	}
 	now := time.Now()
-	if ahead := p.next.Sub(now); ahead > burstWindow {
+	if ahead := p.nextDue.Sub(now); ahead > burstWindow {
 		t := time.NewTimer(ahead)
 		defer t.Stop()
 		select {
@@ -37,8 +37,8 @@ func (p *rateLimiter) wait(ctx context.Context) error {
 			return ctx.Err()
 		}
 	} else if -ahead > time.Second {
-		p.next = now
+		p.nextDue = now
 	}
-	p.next = p.next.Add(p.interval)
+	p.nextDue = p.nextDue.Add(p.interval)
 	return nil
 }

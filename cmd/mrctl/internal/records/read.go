@@ -17,28 +17,28 @@ import (
 )
 
 const (
-	// ReadBufferBytes is the size of the buffer through which read writes stdout.
+	// ReadBufferBytes is the size of the stdout buffer of "mrctl read".
 	ReadBufferBytes = 256 << 10
 	// batchRecordsMax limits how many records of one partition are printed in a row when several
 	// partitions are followed.
 	batchRecordsMax = 1024
-	// contextCheckRecords is the number of records that printPartition prints between two checks
+	// recordsPerCancelCheck is the number of records that printPartition prints between two checks
 	// for cancellation.
-	contextCheckRecords = 1024
+	recordsPerCancelCheck = 1024
 )
 
 type readOptions struct {
 	*cli.Options
-	topic     string
-	partition int64
-	from, to  string
-	max       int64
-	follow    bool
-	format    string
-	group     string
+	topic         string
+	partition     int64
+	from, to      string
+	maxRecords    int64
+	follow        bool
+	format        string
+	consumerGroup string
 
-	config client.ReadConfig
-	write  recordWriter
+	config      client.ReadConfig
+	writeRecord recordWriter
 }
 
 const readHelp = `Consume records from a topic and print them to stdout. By default, mrctl prints the
@@ -86,9 +86,9 @@ func NewReadCommand(o *cli.Options) *cobra.Command {
 	f.Int64Var(&r.partition, "partition", -1, "read only this partition instead of all partitions")
 	f.StringVar(&r.from, "from", "start", "`where` to start reading: start (or earliest), end (or latest), an offset, @TIME, or a duration such as 15m for 15 minutes ago")
 	f.StringVar(&r.to, "to", "end", "stop reading before this `offset`; \"end\" or \"latest\" means each partition's end offset when the command starts")
-	f.Int64Var(&r.max, "max", 0, "stop after this many records; 0 means no limit")
+	f.Int64Var(&r.maxRecords, "max", 0, "stop after this many records; 0 means no limit")
 	f.BoolVar(&r.follow, "follow", false, "keep waiting for new records instead of exiting at the end")
-	f.StringVar(&r.group, "group", "", "join this consumer `group`, resume from its committed offsets, and commit the offsets of the printed records")
+	f.StringVar(&r.consumerGroup, "group", "", "join this consumer `group`, resume from its committed offsets, and commit the offsets of the printed records")
 	f.StringVar(&r.format, "print", "value", "record `fields` to print: json, or a comma-separated list of partition, offset, timestamp, key and value")
 	return cmd
 }
@@ -104,7 +104,7 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 	if r.follow && f.Changed("to") {
 		return cli.UsageError(errors.New("--follow and --to cannot be used together"))
 	}
-	if r.max < 0 {
+	if r.maxRecords < 0 {
 		return cli.UsageError(errors.New("--max must not be negative"))
 	}
 	r.from, r.to = flagvalue.CanonicalPosition(r.from), flagvalue.CanonicalPosition(r.to)
@@ -120,10 +120,10 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 		r.format = "json"
 	}
 	r.config = client.ReadConfig{From: from, To: to, Follow: r.follow, RetryTimeout: r.Timeout}
-	if r.write, err = parseFormat(r.format); err != nil {
+	if r.writeRecord, err = parseFormat(r.format); err != nil {
 		return cli.UsageError(err)
 	}
-	return r.validateGroup(cmd)
+	return r.validateGroupFlags(cmd)
 }
 
 func (r *readOptions) run(cmd *cobra.Command) error {
@@ -135,8 +135,8 @@ func (r *readOptions) run(cmd *cobra.Command) error {
 	defer cancel()
 	defer r.Stdout.NotifyClosed(cancel)()
 	out := bufio.NewWriterSize(cmd.OutOrStdout(), ReadBufferBytes)
-	if r.group != "" {
-		err = r.readGroup(ctx, c, out)
+	if r.consumerGroup != "" {
+		err = r.consumeInGroup(ctx, c, out)
 	} else {
 		err = r.read(ctx, c, out)
 	}
@@ -148,16 +148,16 @@ func (r *readOptions) run(cmd *cobra.Command) error {
 
 func (r *readOptions) read(ctx context.Context, c *client.Client, out *bufio.Writer) error {
 	readers, err := r.openReaders(ctx, c)
-	defer closeAll(readers)
+	defer closeReaders(readers)
 	if err != nil {
 		return err
 	}
-	left := r.max
+	left := r.maxRecords
 	if left == 0 {
 		left = -1
 	}
 	if r.follow && len(readers) > 1 {
-		return r.merge(ctx, readers, out, left)
+		return r.followPartitions(ctx, readers, out, left)
 	}
 	for _, pr := range readers {
 		if left, err = r.printPartition(ctx, pr, out, left); err != nil || left == 0 {
@@ -167,7 +167,7 @@ func (r *readOptions) read(ctx context.Context, c *client.Client, out *bufio.Wri
 	return nil
 }
 
-func closeAll(readers []partitionReader) {
+func closeReaders(readers []partitionReader) {
 	for _, pr := range readers {
 		_ = pr.Close() // Close only ends a stream and cannot fail
 	}
@@ -176,13 +176,13 @@ func closeAll(readers []partitionReader) {
 type partitionReader struct {
 	*client.Reader
 	partition uint32
-	from      int64 // Next skips records below this offset
+	minOffset int64 // Next skips records below this offset
 }
 
 func (pr partitionReader) Next(ctx context.Context) (client.Record, error) {
 	for {
 		rec, err := pr.Reader.Next(ctx)
-		if err != nil || rec.Offset >= pr.from {
+		if err != nil || rec.Offset >= pr.minOffset {
 			return rec, err
 		}
 	}
@@ -249,8 +249,8 @@ func (r *readOptions) readConfigs(ctx context.Context, c *client.Client) ([]clie
 			cfg.From = r.config.From
 		}
 	}
-	// No partition has reached the offset. Read them anyway, so that the first reader reports the
-	// out-of-range error.
+	// No partition has reached the --from offset. Read the partitions anyway, so that the first
+	// reader reports the out-of-range error.
 	if len(configs) == 0 && !r.follow {
 		return shorter, nil
 	}
@@ -258,7 +258,8 @@ func (r *readOptions) readConfigs(ctx context.Context, c *client.Client) ([]clie
 }
 
 // skipTruncated makes reader print a warning and continue when retention deletes records before
-// they are read. A reader that starts exactly at the offset given in --from fails instead.
+// they are read. It does nothing if the reader starts at an explicit --from offset, so that such a
+// read fails instead.
 func (r *readOptions) skipTruncated(reader *client.Reader, cfg client.ReadConfig) {
 	from := r.fromOffset()
 	if cfg.From == client.Offset(from) {
@@ -271,11 +272,11 @@ func (r *readOptions) skipTruncated(reader *client.Reader, cfg client.ReadConfig
 	})
 }
 
-// printPartition prints at most left records of one partition, and returns how many may still be
-// printed. A negative left means no limit.
+// printPartition prints records of one partition. The argument left is how many more records --max
+// allows, or negative for no limit. printPartition returns the updated value.
 func (r *readOptions) printPartition(ctx context.Context, pr partitionReader, out *bufio.Writer, left int64) (int64, error) {
 	for n := 0; left != 0; n++ {
-		if n%contextCheckRecords == 0 && ctx.Err() != nil {
+		if n%recordsPerCancelCheck == 0 && ctx.Err() != nil {
 			return left, ctx.Err()
 		}
 		if r.follow && pr.Buffered() == 0 {
@@ -290,7 +291,7 @@ func (r *readOptions) printPartition(ctx context.Context, pr partitionReader, ou
 		if err != nil {
 			return left, err
 		}
-		if err := r.write(out, pr.partition, &rec); err != nil {
+		if err := r.writeRecord(out, pr.partition, &rec); err != nil {
 			return left, err
 		}
 		left--
@@ -298,9 +299,9 @@ func (r *readOptions) printPartition(ctx context.Context, pr partitionReader, ou
 	return left, nil
 }
 
-// merge follows several partitions. One goroutine per partition reads batches of records, and the
-// calling goroutine prints them.
-func (r *readOptions) merge(ctx context.Context, readers []partitionReader, out *bufio.Writer, left int64) error {
+// followPartitions prints new records of several partitions as they arrive (--follow). One
+// goroutine per partition reads batches of records, and the calling goroutine prints them.
+func (r *readOptions) followPartitions(ctx context.Context, readers []partitionReader, out *bufio.Writer, left int64) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	batches := make(chan partitionBatch)
 	var wg sync.WaitGroup
@@ -318,7 +319,7 @@ func (r *readOptions) merge(ctx context.Context, readers []partitionReader, out 
 				if left == 0 {
 					return nil
 				}
-				if err := r.write(out, next.partition, &next.records[i]); err != nil {
+				if err := r.writeRecord(out, next.partition, &next.records[i]); err != nil {
 					return err
 				}
 				left--

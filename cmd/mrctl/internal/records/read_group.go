@@ -12,14 +12,14 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-// validateGroup rejects the flags that conflict with --group. The consumer group determines which
-// partitions a member reads, and from which offsets.
-func (r *readOptions) validateGroup(cmd *cobra.Command) error {
+// validateGroupFlags rejects the flags that conflict with --group. The consumer group determines
+// which partitions a member reads, and from which offsets.
+func (r *readOptions) validateGroupFlags(cmd *cobra.Command) error {
 	f := cmd.Flags()
 	switch {
 	case !f.Changed("group"):
 		return nil
-	case r.group == "":
+	case r.consumerGroup == "":
 		return cli.UsageError(errors.New("--group needs a consumer group name"))
 	case f.Changed("partition"):
 		return cli.UsageError(errors.New("--group and --partition cannot be used together: the consumer group assigns partitions to its members"))
@@ -31,18 +31,19 @@ func (r *readOptions) validateGroup(cmd *cobra.Command) error {
 	return nil
 }
 
-// readGroup consumes as a member of a consumer group. A record counts as processed, and can be
-// committed, once it has been written to stdout and, if stdout is a pipe, read from the pipe.
-func (r *readOptions) readGroup(ctx context.Context, c *client.Client, out *bufio.Writer) (err error) {
+// consumeInGroup consumes as a member of a consumer group. A record's offset is committed only
+// after the record is written to stdout. If stdout is a pipe, the pipe's reader must also have read
+// the record.
+func (r *readOptions) consumeInGroup(ctx context.Context, c *client.Client, out *bufio.Writer) (err error) {
 	joining, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
-	k, err := c.NewConsumer(joining, r.group, []string{r.topic}, client.ConsumerConfig{From: r.config.From, ToEnd: !r.follow, RetryTimeout: r.Timeout})
+	k, err := c.NewConsumer(joining, r.consumerGroup, []string{r.topic}, client.ConsumerConfig{From: r.config.From, ToEnd: !r.follow, RetryTimeout: r.Timeout})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, k.Close()) }()
 	r.Stdout.TrackReads(ctx)
-	for n := int64(0); r.max == 0 || n < r.max; n++ {
+	for n := int64(0); r.maxRecords == 0 || n < r.maxRecords; n++ {
 		rec, err := k.Next(ctx)
 		if errors.Is(err, io.EOF) {
 			return nil
@@ -50,7 +51,7 @@ func (r *readOptions) readGroup(ctx context.Context, c *client.Client, out *bufi
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(r.write(out, rec.Partition, &rec.Record), out.Flush()); err != nil {
+		if err := errors.Join(r.writeRecord(out, rec.Partition, &rec.Record), out.Flush()); err != nil {
 			return err
 		}
 		if !r.Stdout.WaitConsumed(ctx) {

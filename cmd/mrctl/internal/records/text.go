@@ -16,8 +16,8 @@ import (
 
 // The values of --input.
 const (
-	inputBytes = "bytes"
-	inputText  = "text"
+	inputFormatBytes = "bytes"
+	inputFormatText  = "text"
 )
 
 // Byte-order marks (BOMs), which some editors and Windows tools write at the start of a text file.
@@ -85,7 +85,7 @@ type recordSource struct {
 func newRecordSource(stdin io.Reader, bytesMax int, input, separator string, stderr io.Writer) *recordSource {
 	s := &recordSource{separator: separator, stderr: stderr}
 	switch input {
-	case inputText:
+	case inputFormatText:
 		s.text = &textReader{in: bufio.NewReader(stdin)}
 		stdin = s.text
 	case "":
@@ -120,9 +120,9 @@ func (s *recordSource) next() ([]byte, error) {
 // encodingChecker warns about input bytes that are probably unintended: UTF-16, a byte-order mark
 // or CR LF line endings. It prints each warning once.
 type encodingChecker struct {
-	stderr   io.Writer
-	utf16    bool
-	warnedCR bool // the CR LF warning has been printed
+	stderr       io.Writer
+	isUTF16Input bool
+	warnedCR     bool // the CR LF warning has been printed
 }
 
 const inputFlagHint = "use --input text to convert the input to UTF-8, or --input bytes to store it unchanged"
@@ -138,7 +138,7 @@ func (d *encodingChecker) check(line []byte, number int, keyed bool) error {
 			return err
 		}
 	}
-	if !d.warnedCR && !d.utf16 && bytes.HasSuffix(line, []byte("\r")) && utf8.Valid(line) {
+	if !d.warnedCR && !d.isUTF16Input && bytes.HasSuffix(line, []byte("\r")) && utf8.Valid(line) {
 		d.warnedCR = true
 		d.warn("line %d ends in CR LF, and the CR is stored in the record; use --input text to strip the CR, or --input bytes to silence this warning", number)
 	}
@@ -147,11 +147,11 @@ func (d *encodingChecker) check(line []byte, number int, keyed bool) error {
 
 func (d *encodingChecker) checkFirstLine(line []byte, keyed bool) error {
 	marked := bytes.HasPrefix(line, bomUTF16LE) || bytes.HasPrefix(line, bomUTF16BE)
-	d.utf16 = marked || isUTF16(line)
+	d.isUTF16Input = marked || isUTF16(line)
 	switch {
 	case marked && keyed && bytes.IndexByte(line, 0) >= 0:
 		return errKeysInUTF16
-	case d.utf16:
+	case d.isUTF16Input:
 		d.warn("stdin looks like UTF-16, so records will be split in the middle of characters; %s", inputFlagHint)
 	case bytes.HasPrefix(line, bomUTF8) && keyed:
 		d.warn("stdin begins with a byte-order mark, which is stored in the first key; use --input text to strip the mark, or --input bytes to silence this warning")

@@ -65,7 +65,7 @@ func FuzzText(f *testing.F) {
 
 func TestTextInputDoesNotDelayShortLine(t *testing.T) {
 	in, typist := io.Pipe()
-	s := newRecordSource(in, 100, inputText, "", io.Discard)
+	s := newRecordSource(in, 100, inputFormatText, "", io.Discard)
 	go fmt.Fprint(typist, "a\n")
 	if line, err := s.next(); err != nil || string(line) != "a" {
 		t.Errorf("%q, %v", line, err)

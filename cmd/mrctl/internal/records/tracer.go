@@ -11,21 +11,22 @@ import (
 )
 
 const (
-	// TracesMax is how many batches "append --trace" samples. A few traces are enough to inspect.
+	// TracedBatchesMax is how many batches "append --trace" samples. A few traces are enough to
+	// inspect.
 	TracesMax = 16
 	// exportTimeout is how long the command waits at exit for its spans to be exported.
 	exportTimeout = 5 * time.Second
 )
 
-// batchSampler is a client.Tracer that samples the first TracesMax batches.
+// batchSampler is a client.Tracer that samples the first TracedBatchesMax batches.
 type batchSampler struct {
-	tracer  *tracing.Tracer
-	started atomic.Int64
+	tracer        *tracing.Tracer
+	tracesStarted atomic.Int64
 }
 
 // newTracer returns the sampler for --trace, or nil if that flag is not set.
 func (a *appendOptions) newTracer(ctx context.Context) (*batchSampler, error) {
-	if !a.trace {
+	if !a.traceBatches {
 		return nil, nil
 	}
 	t, err := tracing.New(ctx, tracing.Config{Service: "mrctl", Instance: "mrctl", Version: a.Version, Ratio: 1, Endpoint: a.otlpEndpoint, RingSpansMax: -1})
@@ -37,7 +38,7 @@ func (a *appendOptions) newTracer(ctx context.Context) (*batchSampler, error) {
 
 // Start implements client.Tracer.
 func (f *batchSampler) Start(name string, parent trace.Context) *trace.Span {
-	if !parent.Valid() && f.started.Add(1) > TracesMax {
+	if !parent.Valid() && f.tracesStarted.Add(1) > TracesMax {
 		return nil
 	}
 	return f.tracer.Start(name, parent)

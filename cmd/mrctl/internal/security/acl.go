@@ -46,9 +46,9 @@ for a principal (a user).
 	return cmd
 }
 
-// operations lists the ACL operations for shell completion. The cluster, not mrctl, checks which
+// aclOperations lists the ACL operations for shell completion. The cluster, not mrctl, checks which
 // operations are valid for a resource.
-var operations = []string{"read", "write", "create", "delete", "alter", "describe", "describe-configs", "alter-configs", "cluster-action", "idempotent-write", "all"}
+var aclOperations = []string{"read", "write", "create", "delete", "alter", "describe", "describe-configs", "alter-configs", "cluster-action", "idempotent-write", "all"}
 
 // completeACL provides shell completion for the arguments PRINCIPAL OPERATION RESOURCE.
 func completeACL(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
@@ -56,7 +56,7 @@ func completeACL(_ *cobra.Command, args []string, _ string) ([]string, cobra.She
 	case 0:
 		return []string{"User:"}, cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
 	case 1:
-		return operations, cobra.ShellCompDirectiveNoFileComp
+		return aclOperations, cobra.ShellCompDirectiveNoFileComp
 	case 2:
 		return []string{"topic:", "group:", "cluster"}, cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
 	}
@@ -205,7 +205,7 @@ remove only one kind, run "mrctl acl remove allow ..." or "mrctl acl remove deny
 			"mrctl acl remove User:billing read 'topic:orders.*'",
 			"mrctl acl remove deny User:billing read topic:orders.secret",
 		),
-		Args:              func(cmd *cobra.Command, args []string) error { return cobra.ExactArgs(3)(cmd, withoutVerb(args)) },
+		Args:              func(cmd *cobra.Command, args []string) error { return cobra.ExactArgs(3)(cmd, stripAllowOrDeny(args)) },
 		ValidArgsFunction: completeACL,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var rules []*multiraftv1.AccessRule
@@ -214,7 +214,7 @@ remove only one kind, run "mrctl acl remove allow ..." or "mrctl acl remove deny
 				if len(args) == 4 && args[0] != verb {
 					continue
 				}
-				rule, err := parseACL(withoutVerb(args), from, newACL)
+				rule, err := parseACL(stripAllowOrDeny(args), from, newACL)
 				if err != nil {
 					return err
 				}
@@ -236,14 +236,14 @@ remove only one kind, run "mrctl acl remove allow ..." or "mrctl acl remove deny
 	return cmd
 }
 
-func withoutVerb(args []string) []string {
+func stripAllowOrDeny(args []string) []string {
 	if len(args) > 0 && (args[0] == "allow" || args[0] == "deny") {
 		return args[1:]
 	}
 	return args
 }
 
-// Explanation is the JSON output of "mrctl acl explain".
+// ACLExplanation is the JSON output of "mrctl acl explain".
 type Explanation struct {
 	Allowed       bool     `json:"allowed"`
 	Rule          *aclView `json:"rule"` // the deciding ACL; null if none matches
@@ -269,7 +269,8 @@ evaluates the ACLs even when authorization is disabled.
 			if err != nil {
 				return err
 			}
-			// A trailing * is literal here, not a prefix match.
+			// Take the resource name as typed: "acl explain" treats a trailing * as part of the
+			// name, not as a prefix match.
 			_, name, _ := strings.Cut(args[2], ":")
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.ExplainAccess(ctx, &multiraftv1.ExplainAccessRequest{Principal: asked.GetPrincipal(), Operation: asked.GetOperation(), Kind: asked.GetKind(), Name: name, Host: from})

@@ -19,9 +19,9 @@ import (
 const (
 	caValidityDays   = 3650
 	leafValidityDays = 365
-	daysMax          = 36500
+	validityDaysMax  = 36500
 	day              = 24 * time.Hour
-	anyNode          = "any" // the ID argument for a certificate that is valid for every node
+	anyNodeArg       = "any" // the ID argument for a certificate that is valid for every node
 )
 
 // clientNamePattern restricts client names, because the name becomes part of a file name.
@@ -68,7 +68,7 @@ func newCertCACommand(o *cli.Options) *cobra.Command {
 			return writeCert(o, cmd, args[0], "ca", pair, until, err)
 		},
 	}
-	bindDays(cmd, &days, caValidityDays)
+	bindDaysFlag(cmd, &days, caValidityDays)
 	return cmd
 }
 
@@ -91,16 +91,16 @@ pass "any" to make the certificate valid for every node ID.`,
 		Args: cobra.MinimumNArgs(3),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var id uint64
-			if args[1] != anyNode {
+			if args[1] != anyNodeArg {
 				var err error
 				if id, err = strconv.ParseUint(args[1], 10, 32); err != nil || id == 0 || strconv.FormatUint(id, 10) != args[1] {
-					return cli.UsageError(fmt.Errorf("invalid node ID %q: want a positive integer or %q", args[1], anyNode))
+					return cli.UsageError(fmt.Errorf("invalid node ID %q: want a positive integer or %q", args[1], anyNodeArg))
 				}
 			}
 			return issueCert(o, cmd, args[0], "node-"+args[1], days, func(ca *issue.Authority, until time.Time) (issue.Pair, error) { return ca.Node(id, args[2:], until) })
 		},
 	}
-	bindDays(cmd, &days, leafValidityDays)
+	bindDaysFlag(cmd, &days, leafValidityDays)
 	return cmd
 }
 
@@ -123,11 +123,11 @@ DIR/client-NAME.crt and DIR/client-NAME.key.`,
 			return issueCert(o, cmd, args[0], "client-"+args[1], days, func(ca *issue.Authority, until time.Time) (issue.Pair, error) { return ca.Client(args[1], until) })
 		},
 	}
-	bindDays(cmd, &days, leafValidityDays)
+	bindDaysFlag(cmd, &days, leafValidityDays)
 	return cmd
 }
 
-func bindDays(cmd *cobra.Command, days *int, fallback int) {
+func bindDaysFlag(cmd *cobra.Command, days *int, fallback int) {
 	cmd.Flags().IntVar(days, "days", fallback, "number of days that the certificate is valid")
 }
 
@@ -137,8 +137,8 @@ func expiryTime(o *cli.Options, days int) (time.Time, error) {
 	if err := o.Validate(); err != nil {
 		return time.Time{}, err
 	}
-	if days < 1 || days > daysMax {
-		return time.Time{}, cli.UsageError(fmt.Errorf("--days must be between 1 and %d, not %d", daysMax, days))
+	if days < 1 || days > validityDaysMax {
+		return time.Time{}, cli.UsageError(fmt.Errorf("--days must be between 1 and %d, not %d", validityDaysMax, days))
 	}
 	return time.Now().Add(time.Duration(days) * day), nil
 }
@@ -161,8 +161,8 @@ func issueCert(o *cli.Options, cmd *cobra.Command, dir, name string, days int, s
 	return writeCert(o, cmd, dir, name, pair, until, err)
 }
 
-// writeCert writes a certificate and its key to dir and prints their paths. If err, the error from
-// creating the pair, is not nil, writeCert only returns it.
+// writeCert writes a certificate and its key to dir and prints their paths. The argument err is the
+// error from creating the certificate; if it is not nil, writeCert returns it and writes nothing.
 func writeCert(o *cli.Options, cmd *cobra.Command, dir, name string, pair issue.Pair, until time.Time, err error) error {
 	cert, key := filepath.Join(dir, name+".crt"), filepath.Join(dir, name+".key")
 	if err == nil {

@@ -34,12 +34,13 @@ func NewUserCommand(o *cli.Options) *cobra.Command {
 
 // passwordSource obtains a user's new password from a file, a random generator or a prompt.
 type passwordSource struct {
-	o        *cli.Options
+	options  *cli.Options
 	file     string
 	generate bool
 }
 
-// PasswordFlag names both the global login flag and the flag for a new password, which shadows it.
+// PasswordFlag is the name of two flags: the global flag for the login password, and the flag for a
+// new password in "user create" and "user password", which shadows the global one.
 const PasswordFlag = "password-file"
 
 func (p *passwordSource) bind(cmd *cobra.Command) {
@@ -48,9 +49,9 @@ func (p *passwordSource) bind(cmd *cobra.Command) {
 	cmd.MarkFlagsMutuallyExclusive(PasswordFlag, "generate")
 }
 
-// get returns the new password. generated is true if the password is random, in which case the
-// caller must print it.
-func (p *passwordSource) get(ctx context.Context, user string) (password string, generated bool, err error) {
+// obtainPassword returns the new password. generated is true if the password is random, in which
+// case the caller must print it.
+func (p *passwordSource) obtainPassword(ctx context.Context, user string) (password string, generated bool, err error) {
 	switch {
 	case p.generate:
 		return rand.Text(), true, nil
@@ -58,7 +59,7 @@ func (p *passwordSource) get(ctx context.Context, user string) (password string,
 		password, err = cliutil.Password(p.file)
 		return password, false, cli.UsageError(err)
 	}
-	password, err = p.o.Prompt(ctx, "New password for "+user+" (leave empty to generate one): ")
+	password, err = p.options.Prompt(ctx, "New password for "+user+" (leave empty to generate one): ")
 	if errors.Is(err, cli.ErrNoTerminal) {
 		return "", false, cli.UsageError(fmt.Errorf("%w: use --%s or --generate", err, PasswordFlag))
 	}
@@ -68,7 +69,7 @@ func (p *passwordSource) get(ctx context.Context, user string) (password string,
 	if password == "" {
 		return rand.Text(), true, nil
 	}
-	again, err := p.o.Prompt(ctx, "Repeat the password: ")
+	again, err := p.options.Prompt(ctx, "Repeat the password: ")
 	if err == nil && again != password {
 		err = errors.New("the passwords do not match")
 	}
@@ -99,7 +100,7 @@ func (u *userResult) print(o *cli.Options, cmd *cobra.Command) error {
 }
 
 func newUserCreateCommand(o *cli.Options) *cobra.Command {
-	password := passwordSource{o: o}
+	password := passwordSource{options: o}
 	var certificate bool
 	patterns := map[string]*[]string{"read": {}, "write": {}, "group": {}}
 	cmd := &cobra.Command{
@@ -124,8 +125,8 @@ user's password.`,
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			rules := append(allowACLs(args[0], "read", "topic", *patterns["read"]), allowACLs(args[0], "write", "topic", *patterns["write"])...)
-			rules = append(rules, allowACLs(args[0], "read", "group", *patterns["group"])...)
+			rules := append(newAllowACLs(args[0], "read", "topic", *patterns["read"]), newAllowACLs(args[0], "write", "topic", *patterns["write"])...)
+			rules = append(rules, newAllowACLs(args[0], "read", "group", *patterns["group"])...)
 			return createUser(o, cmd, args[0], &password, certificate, rules)
 		},
 	}
@@ -139,7 +140,7 @@ user's password.`,
 	return cmd
 }
 
-func allowACLs(user, operation, kind string, patterns []string) (rules []*multiraftv1.AccessRule) {
+func newAllowACLs(user, operation, kind string, patterns []string) (rules []*multiraftv1.AccessRule) {
 	for _, p := range patterns {
 		rules = append(rules, client.Allow(user, operation, kind+":"+p))
 	}
@@ -158,7 +159,7 @@ func createUser(o *cli.Options, cmd *cobra.Command, name string, source *passwor
 	if !certificate {
 		var generated bool
 		var err error
-		if password, generated, err = source.get(cmd.Context(), name); err != nil {
+		if password, generated, err = source.obtainPassword(cmd.Context(), name); err != nil {
 			return err
 		}
 		if generated {
@@ -174,7 +175,7 @@ func createUser(o *cli.Options, cmd *cobra.Command, name string, source *passwor
 }
 
 func newUserPasswordCommand(o *cli.Options) *cobra.Command {
-	source := passwordSource{o: o}
+	source := passwordSource{options: o}
 	cmd := &cobra.Command{
 		Use:   "password NAME [--generate]",
 		Short: "Change a user's password",
@@ -192,7 +193,7 @@ you change the password.`,
 			if err := o.Validate(); err != nil {
 				return err
 			}
-			password, generated, err := source.get(cmd.Context(), args[0])
+			password, generated, err := source.obtainPassword(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}

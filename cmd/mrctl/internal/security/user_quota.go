@@ -16,8 +16,8 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// useDefault is the flag value that makes a user inherit the default quota.
-const useDefault = "default"
+// defaultQuotaKeyword is the flag value that makes a user inherit the default quota.
+const defaultQuotaKeyword = "default"
 
 // rateLimit is the produce or consume limit of a quota.
 type rateLimit struct {
@@ -29,7 +29,7 @@ func (p rateLimit) String() string {
 	if p.Own || p.Bytes == 0 {
 		return formatRate(p.Bytes)
 	}
-	return formatRate(p.Bytes) + " (" + useDefault + ")"
+	return formatRate(p.Bytes) + " (" + defaultQuotaKeyword + ")"
 }
 
 // quota limits the combined throughput of a user's clients on each node.
@@ -88,7 +88,7 @@ func parseRateFlag(flag, value string, bytes *uint64, inherit *bool) (err error)
 	if value == "" {
 		return nil
 	}
-	if *inherit = value == useDefault; *inherit {
+	if *inherit = value == defaultQuotaKeyword; *inherit {
 		*bytes = 0
 		return nil
 	}
@@ -123,8 +123,8 @@ one user.`,
 			switch {
 			case isDefault == (len(args) == 1):
 				return cli.UsageError(errors.New("user quota needs either a user name or --all"))
-			case isDefault && (flags.appends == useDefault || flags.reads == useDefault):
-				return cli.UsageError(errors.New("\"" + useDefault + "\" is not a valid value with --all, which changes the default quota itself; set --append or --read to a rate such as 10MB/s, or to " + flagvalue.Unlimited))
+			case isDefault && (flags.appends == defaultQuotaKeyword || flags.reads == defaultQuotaKeyword):
+				return cli.UsageError(errors.New("\"" + defaultQuotaKeyword + "\" is not a valid value with --all, which changes the default quota itself; set --append or --read to a rate such as 10MB/s, or to " + flagvalue.Unlimited))
 			}
 			if err := flags.applyTo(new(multiraftv1.UserQuota)); err != nil {
 				return err
@@ -132,8 +132,8 @@ one user.`,
 			return applyQuota(o, cmd, strings.Join(args, ""), flags)
 		},
 	}
-	cmd.Flags().StringVar(&flags.appends, "append", "", "produce quota: a `rate` such as 10MB/s; \""+flagvalue.Unlimited+"\" removes the limit, and \""+useDefault+"\" applies the default quota")
-	cmd.Flags().StringVar(&flags.reads, "read", "", "consume quota: a `rate` such as 10MB/s; \""+flagvalue.Unlimited+"\" removes the limit, and \""+useDefault+"\" applies the default quota")
+	cmd.Flags().StringVar(&flags.appends, "append", "", "produce quota: a `rate` such as 10MB/s; \""+flagvalue.Unlimited+"\" removes the limit, and \""+defaultQuotaKeyword+"\" applies the default quota")
+	cmd.Flags().StringVar(&flags.reads, "read", "", "consume quota: a `rate` such as 10MB/s; \""+flagvalue.Unlimited+"\" removes the limit, and \""+defaultQuotaKeyword+"\" applies the default quota")
 	cmd.Flags().BoolVar(&isDefault, "all", false, "show or change the default quota instead of one user's quota")
 	return cmd
 }
@@ -147,7 +147,7 @@ func applyQuota(o *cli.Options, cmd *cobra.Command, name string, flags quotaFlag
 			return err
 		}
 		defaults := users.GetQuota()
-		own, err := ownQuota(users, name)
+		own, err := storedUserQuota(users, name)
 		if err != nil {
 			return err
 		}
@@ -164,9 +164,9 @@ func applyQuota(o *cli.Options, cmd *cobra.Command, name string, flags quotaFlag
 	})
 }
 
-// ownQuota returns the quota stored for a user, which may inherit limits from the default quota. An
-// empty name selects the default quota.
-func ownQuota(users *multiraftv1.ListUsersResponse, name string) (*multiraftv1.UserQuota, error) {
+// storedUserQuota returns the quota stored for a user, which may inherit limits from the default
+// quota. An empty name selects the default quota.
+func storedUserQuota(users *multiraftv1.ListUsersResponse, name string) (*multiraftv1.UserQuota, error) {
 	own := users.GetQuota()
 	if name != "" {
 		i := slices.IndexFunc(users.GetUsers(), func(u *multiraftv1.UserSummary) bool { return u.GetName() == name })

@@ -10,16 +10,16 @@ import (
 func TestPasswordSourcePromptsTwice(t *testing.T) {
 	answers := map[string]string{"New password for ada (leave empty to generate one): ": "x", "Repeat the password: ": "x"}
 	o := &cli.Options{Output: "text", Prompt: func(_ context.Context, question string) (string, error) { return answers[question], nil }}
-	source := &passwordSource{o: o}
-	if password, generated, err := source.get(t.Context(), "ada"); password != "x" || generated || err != nil {
+	source := &passwordSource{options: o}
+	if password, generated, err := source.obtainPassword(t.Context(), "ada"); password != "x" || generated || err != nil {
 		t.Errorf("%q, %v, %v", password, generated, err)
 	}
 	answers["Repeat the password: "] = "other"
-	if _, _, err := source.get(t.Context(), "ada"); err == nil {
+	if _, _, err := source.obtainPassword(t.Context(), "ada"); err == nil {
 		t.Error("mismatched passwords were accepted")
 	}
 	answers["New password for ada (leave empty to generate one): "] = ""
-	if password, generated, err := source.get(t.Context(), "ada"); len(password) < 20 || !generated || err != nil {
+	if password, generated, err := source.obtainPassword(t.Context(), "ada"); len(password) < 20 || !generated || err != nil {
 		t.Errorf("%q, %v, %v", password, generated, err)
 	}
 }

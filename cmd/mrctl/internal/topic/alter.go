@@ -92,7 +92,7 @@ func newAlterCommand(o *cli.Options) *cobra.Command {
 				return cli.UsageError(errors.New("topic alter needs --retention, --retention-bytes, --partitions or --replicas"))
 			}
 			a.topic = args[0]
-			return alter(o, cmd, &a)
+			return alterTopic(o, cmd, &a)
 		},
 	}
 	retention.bind(cmd)
@@ -102,14 +102,14 @@ func newAlterCommand(o *cli.Options) *cobra.Command {
 	return cmd
 }
 
-// alter applies the requested changes. It changes the partition count and the replication factor
-// first, because the cluster may reject them. Each change gets its own request, because an older
-// node would silently ignore an unknown field in a combined request.
-func alter(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
+// alterTopic applies the requested changes. It changes the partition count and the replication
+// factor first, because the cluster may reject them. Each change gets its own request, because an
+// older node would silently ignore an unknown field in a combined request.
+func alterTopic(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
 	v := alterResult{Name: a.topic, Replicas: a.replicas, Partitions: a.partitions}
 	err := o.WithClient(cmd, func(ctx context.Context, c *client.Client) (err error) {
 		if a.partitions > 0 || a.replicas > 0 {
-			if err := a.alterCounts(ctx, c, &v); err != nil {
+			if err := a.alterPartitionsAndReplicas(ctx, c, &v); err != nil {
 				return err
 			}
 		}
@@ -123,7 +123,7 @@ func alter(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
 	})
 	if err == nil && a.replicas > 0 && !a.noWait {
 		err = o.WaitFor(cmd, a.topic, func(ctx context.Context, c *client.Client) (string, bool, error) {
-			return replicaProgress(ctx, c, a.topic, a.replicas)
+			return pollReplicaChange(ctx, c, a.topic, a.replicas)
 		})
 	}
 	if err != nil {
@@ -132,9 +132,9 @@ func alter(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
 	return o.Print(cmd.OutOrStdout(), &v, v.writeText)
 }
 
-// alterCounts changes the partition count and the replication factor. It stores the topic's ID and
-// current retention in v.
-func (a *alterOptions) alterCounts(ctx context.Context, c *client.Client, v *alterResult) (err error) {
+// alterPartitionsAndReplicas changes the partition count and the replication factor. It stores the
+// topic's ID and current retention in v.
+func (a *alterOptions) alterPartitionsAndReplicas(ctx context.Context, c *client.Client, v *alterResult) (err error) {
 	if a.partitions > 0 {
 		if v.ID, _, err = c.AddPartitions(ctx, a.topic, a.partitions); err != nil {
 			return err
@@ -150,8 +150,8 @@ func (a *alterOptions) alterCounts(ctx context.Context, c *client.Client, v *alt
 	return err
 }
 
-// replicaProgress reports how many partitions of a topic have reached the given replica count.
-func replicaProgress(ctx context.Context, c *client.Client, topic string, replicas uint32) (state string, done bool, err error) {
+// pollReplicaChange reports how many partitions of a topic have reached the given replica count.
+func pollReplicaChange(ctx context.Context, c *client.Client, topic string, replicas uint32) (state string, done bool, err error) {
 	desc, err := c.Describe(ctx, topic, false)
 	if err != nil {
 		return "", false, err

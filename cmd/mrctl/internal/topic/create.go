@@ -52,7 +52,7 @@ mrctl creates.`,
 				if !cmd.Flags().Changed("partitions") || !cmd.Flags().Changed("replicas") {
 					fmt.Fprintf(o.Stderr, "mrctl: created topic %s with partition count %d and replication factor %d\n", args[0], partitions, replicas)
 				}
-				return printCreated(o, cmd, args[0], id, ready)
+				return printCreatedTopic(o, cmd, args[0], id, ready)
 			})
 		},
 	}
@@ -62,10 +62,12 @@ mrctl creates.`,
 	return cmd
 }
 
-// createWithDefaultReplicas calls create with the default replication factor and returns that
-// factor. It counts the nodes only after the cluster has rejected topicdefaults.Replicas, because
-// ClusterStatus needs more permissions than creating a topic does. Draining nodes count, as they do
-// in auto-creation, so a drain never lowers the replication factor of a new topic.
+// createWithDefaultReplicas calls create with the default replication factor, or with the number of
+// nodes in a smaller cluster, and returns the factor used.
+//
+// It counts the nodes only after the cluster has rejected the default, because ClusterStatus needs
+// more permissions than creating a topic does. The count includes draining nodes, as in
+// auto-creation, so a drain never lowers the replication factor of a new topic.
 func createWithDefaultReplicas(ctx context.Context, c *client.Client, create func(replicas uint32) error) (uint32, error) {
 	rejected := create(topicdefaults.Replicas)
 	if !errors.Is(rejected, client.NotEnoughNodes) {
@@ -82,7 +84,7 @@ func createWithDefaultReplicas(ctx context.Context, c *client.Client, create fun
 	return nodes, create(nodes)
 }
 
-func printCreated(o *cli.Options, cmd *cobra.Command, name string, id uint64, ready bool) error {
+func printCreatedTopic(o *cli.Options, cmd *cobra.Command, name string, id uint64, ready bool) error {
 	v := struct {
 		Name  string `json:"name"`
 		ID    uint64 `json:"id"`

@@ -58,7 +58,8 @@ With --now, the deletion is permanent and the disk space is freed within a minut
 type deleteResult struct {
 	Name string `json:"name,omitempty"`
 	ID   uint64 `json:"id"`
-	// KeptMs is how long the topic can be undeleted. It is omitted if the deletion is permanent.
+	// UndeletePeriodMs is how long the topic can be undeleted. It is omitted if the deletion is
+	// permanent.
 	KeptMs int64 `json:"kept_ms,omitempty"`
 }
 
@@ -117,7 +118,7 @@ provided that you have permission to create ACLs.`,
 				return cli.UsageError(errors.New("topic undelete needs either the name of the deleted topic or its --id"))
 			}
 			u.Name = strings.Join(args, "")
-			return undelete(o, cmd, u)
+			return undeleteTopic(o, cmd, u)
 		},
 	}
 	cmd.Flags().StringVar(&u.As, "as", "", "restore the topic under this `name` (default: its original name)")
@@ -125,7 +126,7 @@ provided that you have permission to create ACLs.`,
 	return cmd
 }
 
-func undelete(o *cli.Options, cmd *cobra.Command, u client.Undelete) error {
+func undeleteTopic(o *cli.Options, cmd *cobra.Command, u client.Undelete) error {
 	return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		t, err := c.UndeleteTopic(ctx, u)
 		if err != nil {
@@ -159,14 +160,15 @@ type DeletedSummary struct {
 	ID         uint64 `json:"id"`
 	Partitions uint32 `json:"partitions"`
 	Replicas   uint32 `json:"replicas"`
-	// Deleted is the deletion time. It is omitted until the nodes' clocks have agreed on a time.
+	// DeletedAt is the deletion time. It is omitted until the cluster has assigned that time, which
+	// needs the nodes' clocks to agree.
 	Deleted string `json:"deleted,omitempty"`
-	// End of the undelete period; omitted if Deleted is.
+	// ExpiresAt is the end of the undelete period. It is omitted whenever DeletedAt is omitted.
 	Ends        string `json:"ends,omitempty"`
 	RecordBytes uint64 `json:"record_bytes"` // 0 if unknown
 }
 
-func listDeleted(o *cli.Options, cmd *cobra.Command) error {
+func listDeletedTopics(o *cli.Options, cmd *cobra.Command) error {
 	return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		list, err := c.ListDeletedTopics(ctx)
 		if err != nil {

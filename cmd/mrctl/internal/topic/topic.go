@@ -57,7 +57,7 @@ func newListCommand(o *cli.Options) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if deleted {
-				return listDeleted(o, cmd)
+				return listDeletedTopics(o, cmd)
 			}
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				topics, err := c.ListTopics(ctx)
@@ -122,7 +122,7 @@ group, which you can pass to "mrctl group describe".`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
-				desc, err := describe(ctx, c, args[0])
+				desc, err := describeTopic(ctx, c, args[0])
 				if err != nil {
 					return err
 				}
@@ -132,11 +132,11 @@ group, which you can pass to "mrctl group describe".`,
 	}
 }
 
-// describe returns a topic's description with linearizable offsets. If a partition leader is
+// describeTopic returns a topic's description with linearizable offsets. If a partition leader is
 // unavailable, it falls back to one node's local view.
-func describe(ctx context.Context, c *client.Client, topic string) (*Description, error) {
-	// Request the local view first. It detects an unknown topic, and it is the fallback if the
-	// linearizable request fails.
+func describeTopic(ctx context.Context, c *client.Client, topic string) (*Description, error) {
+	// First request one node's possibly stale metadata. That detects an unknown topic, and is the
+	// fallback if the linearizable request fails.
 	local, err := c.Describe(ctx, topic, false)
 	if err != nil {
 		return nil, err
@@ -174,16 +174,16 @@ func (t *Description) writeText(w io.Writer) {
 	fmt.Fprintln(w, "PARTITION\tLEADER\tEPOCH\tREPLICAS\tLOG-START-OFFSET\tHIGH-WATERMARK\tLEARNERS\tGROUP")
 	for _, p := range t.Partitions {
 		fmt.Fprintf(w, "%d\t%s\t%d\t%s\t%s\t%s\t%s\t%d\n", p.Partition, output.OrNone(p.Leader), p.Term, output.FormatList(p.Replicas),
-			orUnknown(p.LogStart), orUnknown(p.HighWatermark), output.FormatList(p.Learners), p.Group)
+			formatOffsetOrDash(p.LogStart), formatOffsetOrDash(p.HighWatermark), output.FormatList(p.Learners), p.Group)
 	}
 }
 
-func orUnknown(offset int64) string {
+func formatOffsetOrDash(offset int64) string {
 	if offset < 0 {
 		return "-"
 	}
 	return fmt.Sprint(offset)
 }
 
-// linearizableTimeout is how long describe tries to reach every partition's leader.
+// linearizableTimeout is how long describeTopic tries to reach every partition's leader.
 const linearizableTimeout = 5 * time.Second

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	barColumnsMin = 20
-	barColumnsMax = 80
-	depthMax      = 32 // deeper spans are not indented any further
+	barColumnsMin  = 20
+	barColumnsMax  = 80
+	indentDepthMax = 32 // deeper spans are not indented any further
 )
 
 // barColumns returns the width of the timeline bars: a third of $COLUMNS, or of 120 if that is
@@ -39,26 +39,26 @@ func (t *Tree) sort() {
 // timeline lays out a trace as one row per span. The spans are untrusted input: a parent may be
 // missing, and parent links may form a cycle.
 type timeline struct {
-	tree       *Tree
-	columns    int
-	begin, end int64
-	children   map[string][]int
-	drawn      []bool
-	rows       [][4]string // columns: indented span name, process, duration, notes
-	bars       []string
+	tree                 *Tree
+	barWidth             int
+	beginNanos, endNanos int64
+	children             map[string][]int
+	spanDrawn            []bool
+	rows                 [][4]string // columns: indented span name, process, duration, notes
+	bars                 []string
 }
 
 func newTimeline(t *Tree, columns int) *timeline {
-	d := &timeline{tree: t, columns: columns, children: map[string][]int{}, drawn: make([]bool, len(t.Spans))}
+	d := &timeline{tree: t, barWidth: columns, children: map[string][]int{}, spanDrawn: make([]bool, len(t.Spans))}
 	known := map[string]bool{}
 	for _, s := range t.Spans {
 		known[s.ID] = true
 	}
 	for i, s := range t.Spans {
-		if i == 0 || s.Start < d.begin {
-			d.begin = s.Start
+		if i == 0 || s.Start < d.beginNanos {
+			d.beginNanos = s.Start
 		}
-		d.end = max(d.end, s.Start+s.Duration)
+		d.endNanos = max(d.endNanos, s.Start+s.Duration)
 		if known[s.Parent] {
 			d.children[s.Parent] = append(d.children[s.Parent], i)
 		}
@@ -68,7 +68,8 @@ func newTimeline(t *Tree, columns int) *timeline {
 			d.addSpan(i, "", "", 0)
 		}
 	}
-	for i := range t.Spans { // add the spans in cycles, which no root reaches
+	// Add the spans whose parent links form a cycle; no root span reaches them.
+	for i := range t.Spans {
 		d.addSpan(i, "", "", 0)
 	}
 	return d
@@ -77,37 +78,37 @@ func newTimeline(t *Tree, columns int) *timeline {
 // addSpan adds the rows for span i and its descendants. prefix indents the span's own row, and
 // childPrefix the rows below it.
 func (d *timeline) addSpan(i int, prefix, childPrefix string, depth int) {
-	if d.drawn[i] {
+	if d.spanDrawn[i] {
 		return
 	}
-	d.drawn[i] = true
+	d.spanDrawn[i] = true
 	s := &d.tree.Spans[i]
-	d.rows = append(d.rows, [4]string{prefix + s.Name, s.Process, formatDuration(s.Duration), d.notes(s)})
-	d.bars = append(d.bars, d.bar(s))
+	d.rows = append(d.rows, [4]string{prefix + s.Name, s.Process, formatDuration(s.Duration), d.formatNotes(s)})
+	d.bars = append(d.bars, d.drawBar(s))
 	for n, c := range d.children[s.ID] {
 		branch, indent := "├ ", "│ "
 		if n == len(d.children[s.ID])-1 {
 			branch, indent = "└ ", "  "
 		}
-		if depth >= depthMax {
+		if depth >= indentDepthMax {
 			branch, indent = "", ""
 		}
 		d.addSpan(c, childPrefix+branch, childPrefix+indent, depth+1)
 	}
 }
 
-// bar draws the time range of a span relative to the whole trace. A span shorter than one column
-// gets a thin stroke.
-func (d *timeline) bar(s *traceSpan) string {
-	whole := max(d.end-d.begin, 1)
-	from := int((s.Start - d.begin) * int64(d.columns) / whole)
-	to := int((s.Start + max(s.Duration, 0) - d.begin) * int64(d.columns) / whole)
-	from = min(from, d.columns-1)
+// drawBar draws the time range of a span relative to the whole trace. A span shorter than one
+// column gets a thin stroke.
+func (d *timeline) drawBar(s *traceSpan) string {
+	whole := max(d.endNanos-d.beginNanos, 1)
+	from := int((s.Start - d.beginNanos) * int64(d.barWidth) / whole)
+	to := int((s.Start + max(s.Duration, 0) - d.beginNanos) * int64(d.barWidth) / whole)
+	from = min(from, d.barWidth-1)
 	stroke := "▏"
 	if to > from {
 		stroke = strings.Repeat("█", to-from)
 	}
-	return strings.Repeat(" ", from) + stroke + strings.Repeat(" ", d.columns-from-max(to-from, 1))
+	return strings.Repeat(" ", from) + stroke + strings.Repeat(" ", d.barWidth-from-max(to-from, 1))
 }
 
 // shownAttributes lists the span attributes that the timeline prints, with a short label for each.
@@ -117,7 +118,7 @@ var shownAttributes = []struct{ key, label string }{
 	{trace.AttrClient, "client"}, {trace.AttrMember, "member"}, {trace.AttrConsumerGroup, "group"},
 }
 
-func (d *timeline) notes(s *traceSpan) string {
+func (d *timeline) formatNotes(s *traceSpan) string {
 	var notes []string
 	for _, a := range shownAttributes {
 		if v, ok := s.Attributes[a.key]; ok {
@@ -139,7 +140,7 @@ func (d *timeline) notes(s *traceSpan) string {
 	return strings.Join(notes, " ")
 }
 
-func (d *timeline) lines() []string {
+func (d *timeline) renderLines() []string {
 	var widths [3]int
 	processes := map[string]bool{}
 	for _, r := range d.rows {
@@ -149,11 +150,11 @@ func (d *timeline) lines() []string {
 		}
 	}
 	lines := []string{
-		fmt.Sprintf("trace %s: %s, %d spans, %s", d.tree.ID, formatDuration(d.end-d.begin), len(d.rows), strings.Join(slices.Sorted(maps.Keys(processes)), ", ")),
-		fmt.Sprintf("began %s", time.Unix(0, d.begin).UTC().Format(time.RFC3339Nano)),
+		fmt.Sprintf("trace %s: %s, %d spans, %s", d.tree.ID, formatDuration(d.endNanos-d.beginNanos), len(d.rows), strings.Join(slices.Sorted(maps.Keys(processes)), ", ")),
+		fmt.Sprintf("began %s", time.Unix(0, d.beginNanos).UTC().Format(time.RFC3339Nano)),
 	}
 	for i, r := range d.rows {
-		line := pad(r[0], widths[0]) + "  " + pad(r[1], widths[1]) + "  " + strings.Repeat(" ", widths[2]-utf8.RuneCountInString(r[2])) + r[2] + " |" + d.bars[i] + "|"
+		line := padRight(r[0], widths[0]) + "  " + padRight(r[1], widths[1]) + "  " + strings.Repeat(" ", widths[2]-utf8.RuneCountInString(r[2])) + r[2] + " |" + d.bars[i] + "|"
 		if r[3] != "" {
 			line += " " + r[3]
 		}
@@ -162,7 +163,7 @@ func (d *timeline) lines() []string {
 	return lines
 }
 
-func pad(s string, width int) string {
+func padRight(s string, width int) string {
 	return s + strings.Repeat(" ", width-utf8.RuneCountInString(s))
 }
 

@@ -74,10 +74,10 @@ func fetchFromJaeger(ctx context.Context, base, id string) (*Tree, error) {
 	if len(response.Data) == 0 || len(response.Data[0].Spans) == 0 {
 		return nil, fmt.Errorf("trace %s not found in Jaeger at %s", id, base)
 	}
-	return response.tree(id), nil
+	return response.toSpanTree(id), nil
 }
 
-func (a *jaegerResponse) tree(id string) *Tree {
+func (a *jaegerResponse) toSpanTree(id string) *Tree {
 	t := &Tree{ID: id}
 	data := a.Data[0]
 	for _, s := range data.Spans {

@@ -80,7 +80,7 @@ func findTrace(o *cli.Options, cmd *cobra.Command, id, jaeger string) (*Tree, er
 	return t, err
 }
 
-// Tree holds the spans of one trace. It is the JSON output of "mrctl trace".
+// SpanTree holds the spans of one trace. It is the JSON output of "mrctl trace".
 type Tree struct {
 	ID    string      `json:"trace_id"`
 	Spans []traceSpan `json:"spans"` // sorted by start time
@@ -133,7 +133,7 @@ func treeFromNodes(id string, responses []*multiraftv1.GetTraceResponse) *Tree {
 // draw prints the trace with one line and one timeline bar per span.
 func (t *Tree) draw(w io.Writer, columns int) error {
 	d := newTimeline(t, columns)
-	for _, line := range d.lines() {
+	for _, line := range d.renderLines() {
 		if _, err := fmt.Fprintln(w, line); err != nil {
 			return err
 		}
