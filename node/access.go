@@ -44,19 +44,21 @@ func (c *Config) validateAccess(bad func(string, ...any)) {
 	}
 }
 
-// NewGate returns the authorizer for a node. It sets the Meta, Informed and CaughtUp fields of cfg
-// so that the authorizer uses the cluster metadata held by core.
+// NewGate returns the ACL authorizer for a node. It overwrites the metadata callbacks in cfg, so
+// that the authorizer reads the cluster metadata from core and can check whether it is up to date.
 func NewGate(core *dispatch.Core, cfg access.Config) *access.Gate {
 	cfg.Meta, cfg.Informed, cfg.CaughtUp = func() *clustermeta.State { return core.Table().Meta }, core.Informed, core.CaughtUp
 	return access.NewGate(cfg)
 }
 
 // authorizationEnabled reports whether authorization is known to be enabled. Clients may then
-// connect without a certificate, because they can authenticate in other ways. It returns false
-// while the gate merely assumes authorization after a start, because such a connection would stay
-// open if authorization turned out to be disabled.
+// connect without a certificate, because they can authenticate in other ways.
+//
+// Just after a start, the authorizer assumes that authorization is enabled until its metadata is
+// current. That assumption is ignored, because a connection accepted without a certificate would
+// stay open if the assumption turned out to be wrong.
 func (h *nodeState) authorizationEnabled() bool {
-	return h.started.Load() && (h.cfg.Authorization || h.core.Table().Meta.Access().Authorization())
+	return h.coreStarted.Load() && (h.cfg.Authorization || h.core.Table().Meta.Access().Authorization())
 }
 
 // hasNodeCert reports whether the node's certificate proves its node ID to other nodes.
@@ -86,9 +88,9 @@ func (h *nodeState) bootstrappingAccess() bool {
 	return h.cfg.Authorization && h.cfg.User != "" && h.core.Version().Has(raftcore.FeatureAccessControl) && h.core.Table().Meta.Access().Revision() == 0
 }
 
-// startAccess starts the goroutines that create the first user of a new cluster and that log
+// startAccessControl starts the goroutines that create the first user of a new cluster and that log
 // whether authorization is enabled.
-func (n *Node) startAccess() {
+func (n *Node) startAccessControl() {
 	if n.cfg.Authorization {
 		n.loops.Go(func() { n.security.bootstrapAccess(n.loopCtx) })
 	}
@@ -99,7 +101,7 @@ func (n *Node) logAuthorization(ctx context.Context) {
 	if n.Ready(ctx) != nil {
 		return // the node is stopping, and the cause is reported elsewhere
 	}
-	if n.gate.On() {
+	if n.authorizer.On() {
 		n.cfg.Logger.Info("authorization is on: client requests are checked against ACLs", "admins", strings.Join(n.cfg.Admins, ","))
 		return
 	}

@@ -48,7 +48,7 @@ func startAuthCluster(t *testing.T) *authCluster {
 	nobody := admin.Clone()
 	nobody.Certificates = nil
 	for id := range raftcore.NodeID(3) {
-		testkit.Eventually(g.t, "rules are asked everywhere", l.Nodes[id+1].gate.On)
+		testkit.Eventually(g.t, "rules are asked everywhere", l.Nodes[id+1].authorizer.On)
 		g.conns[id+1] = g.connect(l.clientAddr(id+1), nobody)
 	}
 	return g
@@ -82,7 +82,7 @@ func (g *authCluster) describeAsAda(id raftcore.NodeID) codes.Code {
 func (g *authCluster) awaitCodeOnAllNodes(what string, in codes.Code) {
 	g.t.Helper()
 	began := time.Now()
-	for id := range g.Nodes { // in any order
+	for id := range g.Nodes { // map order does not matter
 		testkit.Eventually(g.t, fmt.Sprintf("node %d returns %v after %s", id, in, what), func() bool { return g.describeAsAda(id) == in })
 	}
 	g.t.Logf("%s: in effect on all nodes after %v", what, time.Since(began).Round(time.Millisecond))

@@ -87,7 +87,7 @@ func TestRollingEnableTLSAndAuthorization(t *testing.T) {
 		l.restartWith(id, func(c *Config) {
 			c.ClientTLS, c.PeerTLS, c.TLSOptional, c.Admins = own, own, true, []string{"User:root"}
 		})
-		l.append() // the client still uses plaintext, which all nodes accept
+		l.appendRecord() // the client still uses plaintext, which all nodes accept
 	}
 	addrs := clientAddrs(l.cluster)
 	admin := o.clientTLS("root")
@@ -95,13 +95,13 @@ func TestRollingEnableTLSAndAuthorization(t *testing.T) {
 	l.client = openClient(t, client.Config{Addrs: addrs, TLS: admin})
 	for id := raftcore.NodeID(1); id <= 3; id++ {
 		l.restartWith(id, func(c *Config) { c.TLSOptional = false })
-		l.append()
+		l.appendRecord()
 	}
 	l.enableAuthorization(admin, l.Configs[1].ClientAddr)
 	for _, n := range l.Nodes {
-		testkit.Eventually(l.t, "rules are asked everywhere", n.gate.On)
+		testkit.Eventually(l.t, "rules are asked everywhere", n.authorizer.On)
 	}
-	l.append()
+	l.appendRecord()
 	stranger, err := client.Open(client.Config{Addrs: addrs, TLS: o.clientTLS("stranger")})
 	must(t, err)
 	defer stranger.Close()

@@ -32,8 +32,9 @@ type Parts struct {
 	// Dispatcher runs the actors. If set, Partitions runs the partition replicas instead, and Disk
 	// runs the log writer. A slow Disk dispatcher simulates a slow disk.
 	Dispatcher, Partitions, Disk actor.Dispatcher
-	// Raise is called before the node starts to use a new cluster version. It must lock builds that
-	// do not support that version out of the store and the peer connections. Raise may be nil.
+	// Raise is called before the node starts to use a new cluster version. It must prevent older
+	// builds, which do not support that version, from opening the store or connecting as peers.
+	// Raise may be nil.
 	Raise func(raftcore.Version) error
 	// OnFailure is called once, when the store has failed and the node stops acknowledging writes.
 	OnFailure func(error)
@@ -42,16 +43,19 @@ type Parts struct {
 
 	// Controller configures the controller, which places replicas and balances leaders.
 	Controller actors.ControllerConfig
-	// MetadataKeep sets the field of the same name in [dispatch.Config].
+	// MetadataKeep limits how much of the metadata group's Raft log is retained. See
+	// [dispatch.Config].
 	MetadataKeep actors.Keep
-	// ChunkBytes sets the field of the same name in [actors.ReplicaConfig].
+	// ChunkBytes is the size of a snapshot chunk. See [actors.ReplicaConfig].
 	ChunkBytes int
-	// CacheBytes, EntryBytesMax and RetentionTicks set the fields of the same names in
-	// [actors.ReplicaConfig]. Zero selects the default.
+	// CacheBytes is the size of each replica's entry cache, EntryBytesMax is the maximum size of a
+	// Raft entry, and RetentionTicks is the interval between retention checks. Zero selects the
+	// default. See [actors.ReplicaConfig].
 	CacheBytes, EntryBytesMax, RetentionTicks int
 	// Recent is the cache of recent log entries that all replicas share.
 	Recent *store.Recent
-	// CommitBytesMax sets the field of the same name in [actors.LogWriterConfig].
+	// CommitBytesMax limits the bytes that the log writer puts in one store commit. See
+	// [actors.LogWriterConfig].
 	CommitBytesMax int
 	// Adjust, if set, can modify the configuration before any actor starts. The simulator uses
 	// small limits to reach states that a real node reaches only with large entries or many Raft
@@ -97,16 +101,16 @@ func Assemble(self store.Node, p Parts) *dispatch.Core {
 // ElectionTicks is the number of clock ticks in one election timeout.
 const ElectionTicks = electionTicks
 
-func (n *Node) parts() Parts {
+func (n *Node) actorParts() Parts {
 	run, partitions, disk := n.cfg.Dispatcher, n.cfg.Dispatcher, n.cfg.Dispatcher
 	if run == nil {
 		run, partitions, disk = &n.workers, workers.NewPool(&n.workers), workers.Yielding{Cache: &n.workers}
 	}
 	return Parts{
-		KV: n.kv, Sender: transportSender{n.peers}, Snapshots: transportSender{n.peers}, Space: &n.space, MetadataKeep: n.cfg.metadataKeep, Clock: wallClock{}, Dispatcher: run, Partitions: partitions, Disk: disk,
-		OnFailure: n.storeFailed, Raise: n.raiseVersion, Logger: n.cfg.Logger, Tracing: actors.Tracing{Tracer: n.tracer, Carrier: transportSender{n.peers}, Seed: n.self.Cluster},
-		Controller: actors.ControllerConfig{ReplaceAfterTicks: n.ticks(max(0, n.cfg.ReplaceAfter)), MinuteTicks: n.ticks(time.Minute), RaiseAfter: autoRaiseDelay},
-		CacheBytes: n.budget.partitionCache, Recent: n.recent, CommitBytesMax: n.budget.memtable / commitsPerMemtable, RetentionTicks: n.cfg.retentionTicks,
+		KV: n.kv, Sender: transportSender{n.peers}, Snapshots: transportSender{n.peers}, Space: &n.diskSpace, MetadataKeep: n.cfg.metadataLogRetention, Clock: wallClock{}, Dispatcher: run, Partitions: partitions, Disk: disk,
+		OnFailure: n.onStoreFailure, Raise: n.raiseVersion, Logger: n.cfg.Logger, Tracing: actors.Tracing{Tracer: n.tracer, Carrier: transportSender{n.peers}, Seed: n.self.Cluster},
+		Controller: actors.ControllerConfig{ReplaceAfterTicks: n.durationToTicks(max(0, n.cfg.ReplaceAfter)), MinuteTicks: n.durationToTicks(time.Minute), RaiseAfter: autoUpgradeDelay},
+		CacheBytes: n.budget.partitionCacheBytes, Recent: n.entryCache, CommitBytesMax: n.budget.memtableBytes / commitsPerMemtable, RetentionTicks: n.cfg.retentionTicks,
 		Adjust: func(c *dispatch.Config) {
 			c.Replica.Coordinator.SessionMillis = n.cfg.ConsumerSessionTimeout.Milliseconds()
 		},

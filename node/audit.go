@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	auditLinesMax         = 4096                   // lines queued for writing
-	auditInterval         = 100 * time.Millisecond // time between two writes
+	auditQueueLinesMax    = 4096                   // capacity of the queue of unwritten lines
+	auditFlushInterval    = 100 * time.Millisecond // time between two flushes of the queue
 	auditErrorLogInterval = time.Minute            // minimum time between two logged write errors
 )
 
@@ -22,9 +22,9 @@ const (
 type auditLog struct {
 	path          string
 	log           *slog.Logger
-	node          atomic.Uint64 // node ID; 0 until it is known
-	lines         chan auditLine
-	lost          atomic.Uint64
+	nodeID        atomic.Uint64 // node ID; 0 until it is known
+	queuedLines   chan auditLine
+	linesLost     atomic.Uint64
 	stop, stopped chan struct{}
 	file          *os.File
 	errorLoggedAt time.Time
@@ -43,7 +43,7 @@ type auditLine struct {
 
 // openAudit opens the file immediately, so that a node that cannot write it fails at startup.
 func openAudit(path string, log *slog.Logger) (*auditLog, error) {
-	a := &auditLog{path: path, log: log, lines: make(chan auditLine, auditLinesMax), stop: make(chan struct{}), stopped: make(chan struct{})}
+	a := &auditLog{path: path, log: log, queuedLines: make(chan auditLine, auditQueueLinesMax), stop: make(chan struct{}), stopped: make(chan struct{})}
 	if err := a.reopen(); err != nil {
 		return nil, err
 	}
@@ -73,16 +73,17 @@ func (a *auditLog) reopen() error {
 	return err
 }
 
-// record queues an event without blocking. It is the Noted callback of access.Config.
+// record queues an audit event for writing. It never blocks, and drops the event if the queue is
+// full.
 func (a *auditLog) record(e access.Event) {
-	line := auditLine{Time: time.Now().UTC().Format("2006-01-02T15:04:05.000Z"), Node: a.node.Load(), Who: callerName(e.Who), From: e.Who.Host, What: e.Act, Decision: e.Decision}
+	line := auditLine{Time: time.Now().UTC().Format("2006-01-02T15:04:05.000Z"), Node: a.nodeID.Load(), Who: callerName(e.Who), From: e.Who.Host, What: e.Act, Decision: e.Decision}
 	if e.Why != nil {
 		line.Why = e.Why.Error()
 	}
 	select {
-	case a.lines <- line:
+	case a.queuedLines <- line:
 	default:
-		a.lost.Add(1)
+		a.linesLost.Add(1)
 	}
 }
 
@@ -96,7 +97,7 @@ func callerName(who access.Caller) string {
 // run flushes the queue periodically until close is called.
 func (a *auditLog) run() {
 	defer close(a.stopped)
-	t := time.NewTicker(auditInterval)
+	t := time.NewTicker(auditFlushInterval)
 	defer t.Stop()
 	for {
 		select {
@@ -113,9 +114,9 @@ func (a *auditLog) run() {
 // flush writes the queued lines to the file.
 func (a *auditLog) flush() {
 	var text []byte
-	n := len(a.lines)
+	n := len(a.queuedLines)
 	for range n {
-		b, _ := json.Marshal(<-a.lines) // cannot fail for strings and numbers
+		b, _ := json.Marshal(<-a.queuedLines) // cannot fail for strings and numbers
 		text = append(append(text, b...), '\n')
 	}
 	if n == 0 {
@@ -128,18 +129,18 @@ func (a *auditLog) flush() {
 	if err == nil {
 		return
 	}
-	a.lost.Add(uint64(n))
+	a.linesLost.Add(uint64(n))
 	if now := time.Now(); now.Sub(a.errorLoggedAt) >= auditErrorLogInterval {
 		a.errorLoggedAt = now
 		a.log.Error("cannot write to --audit-log: audit events are being lost", "file", a.path, "err", err)
 	}
 }
 
-// Each implements counterSource. The receiver may be nil.
+// Each implements counterSource by reporting the number of dropped lines. The receiver may be nil.
 func (a *auditLog) Each(f func(name, label, value, help string, v uint64)) {
 	lost := uint64(0)
 	if a != nil {
-		lost = a.lost.Load()
+		lost = a.linesLost.Load()
 	}
 	f("audit_lines_lost_total", "", "", "Audit log lines dropped because the disk was too slow or a write failed.", lost)
 }

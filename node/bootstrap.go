@@ -37,27 +37,30 @@ func (e *DataError) Error() string { return e.Reason }
 type bootstrapper struct {
 	self         store.Node
 	kv           store.KV
-	peers        map[raftcore.NodeID]string // the bootstrap set, without this node
+	peerAddrs    map[raftcore.NodeID]string // the bootstrap set, without this node
 	probe        func(ctx context.Context, addr string) (*raftv1.ProbeResponse, error)
 	newClusterID func() string
-	// raise locks older builds out before the store is marked with a newer version. It may be nil.
-	raise func(raftcore.Version) error
-	// onSaved is called with each state once it is durable, so that Probe responses include it.
+	// raiseVersion prevents older builds from opening the store. It is called before the store is
+	// marked with a newer cluster version, and may be nil.
+	raiseVersion func(raftcore.Version) error
+	// onSaved is called after each state transition is fsynced, so that Probe responses report the
+	// new state.
 	onSaved func(store.Node)
 	log     *slog.Logger
 }
 
-// probeInterval is the pause between two rounds of probes, and probeTimeout bounds one Probe call.
+// probeInterval is the pause between two rounds of Probe calls to the other nodes. probeTimeout
+// bounds one call.
 const (
 	probeInterval     = 100 * time.Millisecond
 	probeTimeout      = 2 * time.Second
-	progressLogRounds = 50 // rounds between two log lines about what the node is waiting for
+	progressLogRounds = 50 // probe rounds between two progress log lines
 )
 
-// run repeats rounds of probes until the store is FORMED.
+// run probes the other nodes repeatedly until the bootstrap is complete (store state FORMED).
 func (f *bootstrapper) run(ctx context.Context) error {
 	for round := 0; f.self.State != raftv1.StoreState_STORE_STATE_FORMED; round++ {
-		waiting, err := f.round(ctx)
+		waiting, err := f.probeRound(ctx)
 		if err != nil {
 			return err
 		}
@@ -76,14 +79,14 @@ func (f *bootstrapper) run(ctx context.Context) error {
 	return nil
 }
 
-// round probes every peer and makes at most one state transition. If it cannot make one yet,
+// probeRound probes every peer and makes at most one state transition. If it cannot make one yet,
 // waiting describes the reason.
-func (f *bootstrapper) round(ctx context.Context) (waiting string, err error) {
+func (f *bootstrapper) probeRound(ctx context.Context) (waiting string, err error) {
 	responses := map[raftcore.NodeID]*raftv1.ProbeResponse{}
-	for _, id := range sortedIDs(f.peers) {
+	for _, id := range sortedIDs(f.peerAddrs) {
 		resp, err := f.probeNode(ctx, id)
 		if err != nil {
-			return fmt.Sprintf("node %d at %s is unreachable: %s", id, f.peers[id], dial.Cause(err)), nil
+			return fmt.Sprintf("node %d at %s is unreachable: %s", id, f.peerAddrs[id], dial.Cause(err)), nil
 		}
 		if err := f.checkProbe(id, resp); err != nil {
 			return "", err
@@ -99,34 +102,35 @@ func (f *bootstrapper) round(ctx context.Context) (waiting string, err error) {
 func (f *bootstrapper) probeNode(ctx context.Context, id raftcore.NodeID) (*raftv1.ProbeResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	return f.probe(ctx, f.peers[id])
+	return f.probe(ctx, f.peerAddrs[id])
 }
 
 // checkProbe returns a *DataError if a peer's response shows that this node must not continue.
 func (f *bootstrapper) checkProbe(id raftcore.NodeID, a *raftv1.ProbeResponse) error {
 	if a.GetNodeId() != uint64(id) {
-		return &DataError{fmt.Sprintf("--bootstrap lists node %d at %s, but the node at that address is node %d", id, f.peers[id], a.GetNodeId())}
+		return &DataError{fmt.Sprintf("--bootstrap lists node %d at %s, but the node at that address is node %d", id, f.peerAddrs[id], a.GetNodeId())}
 	}
 	formed := a.GetState() == raftv1.StoreState_STORE_STATE_FORMED
 	if formed && f.self.State == raftv1.StoreState_STORE_STATE_EMPTY {
 		return &DataError{fmt.Sprintf("cluster %s already exists (node %d is a member), but this data directory is empty. "+
 			"This node (node %d) cannot rejoin without its data, because it may have lost writes that it acknowledged. "+
 			"Restore the data directory of node %d, or replace the node. To replace it, run mrctl node remove %d --force, "+
-			"then start it on an empty data directory with --join %s instead of --node-id and --bootstrap", a.GetClusterId(), id, f.self.NodeID, f.self.NodeID, f.self.NodeID, f.peers[id])}
+			"then start it on an empty data directory with --join %s instead of --node-id and --bootstrap", a.GetClusterId(), id, f.self.NodeID, f.self.NodeID, f.self.NodeID, f.peerAddrs[id])}
 	}
 	if !formed && !bytes.Equal(a.GetBootstrapHash(), bootstrapHash(f.self.Bootstrap)) {
-		return &DataError{fmt.Sprintf("node %d at %s was started with a different --bootstrap list than this node (%s): all nodes must use the same list", id, f.peers[id], f.self.Bootstrap)}
+		return &DataError{fmt.Sprintf("node %d at %s was started with a different --bootstrap list than this node (%s): all nodes must use the same list", id, f.peerAddrs[id], f.self.Bootstrap)}
 	}
 	if f.self.Cluster != "" && a.GetClusterId() != "" && a.GetClusterId() != f.self.Cluster {
-		return &DataError{fmt.Sprintf("node %d at %s belongs to cluster %s, but this node belongs to cluster %s", id, f.peers[id], a.GetClusterId(), f.self.Cluster)}
+		return &DataError{fmt.Sprintf("node %d at %s belongs to cluster %s, but this node belongs to cluster %s", id, f.peerAddrs[id], a.GetClusterId(), f.self.Cluster)}
 	}
 	return nil
 }
 
-// chooseClusterID adopts or generates the cluster ID, and moves from EMPTY to FOUNDING.
+// chooseClusterID adopts the cluster ID from a peer or generates one, and moves the store from
+// state EMPTY to FOUNDING (bootstrapping).
 func (f *bootstrapper) chooseClusterID(responses map[raftcore.NodeID]*raftv1.ProbeResponse) (waiting string, err error) {
 	next := f.self
-	for _, id := range sortedIDs(f.peers) {
+	for _, id := range sortedIDs(f.peerAddrs) {
 		if uuid := responses[id].GetClusterId(); uuid != "" {
 			if next.Cluster != "" && next.Cluster != uuid {
 				return "", &DataError{fmt.Sprintf("the nodes in --bootstrap have two different cluster IDs, %s and %s: choose one cluster to keep, and empty the data directories of the nodes that have the other ID", next.Cluster, uuid)}
@@ -135,21 +139,21 @@ func (f *bootstrapper) chooseClusterID(responses map[raftcore.NodeID]*raftv1.Pro
 		}
 	}
 	if next.Cluster == "" {
-		if lowest := sortedIDs(f.peers); len(lowest) > 0 && lowest[0] < f.self.NodeID {
+		if lowest := sortedIDs(f.peerAddrs); len(lowest) > 0 && lowest[0] < f.self.NodeID {
 			return fmt.Sprintf("node %d, which has the lowest ID in --bootstrap, has not generated the cluster ID yet", lowest[0]), nil
 		}
 		next.Cluster = f.newClusterID()
 	}
 	next.State = raftv1.StoreState_STORE_STATE_FOUNDING
 	b := new(store.Batch)
-	return "", f.save(b, next)
+	return "", f.saveState(b, next)
 }
 
-// formCluster moves from FOUNDING to FORMED, and writes the metadata group's initial state in the
-// same batch.
+// formCluster completes the bootstrap by moving the store from state FOUNDING to FORMED. It writes
+// the metadata group's initial state in the same batch.
 func (f *bootstrapper) formCluster(responses map[raftcore.NodeID]*raftv1.ProbeResponse) (waiting string, err error) {
 	members, version := map[raftcore.ReplicaID]raftcore.NodeID{raftcore.ReplicaID(f.self.NodeID): f.self.NodeID}, raftcore.VersionKnown
-	for _, id := range sortedIDs(f.peers) {
+	for _, id := range sortedIDs(f.peerAddrs) {
 		if responses[id].GetState() == raftv1.StoreState_STORE_STATE_EMPTY {
 			return fmt.Sprintf("node %d has not stored the cluster ID yet; the cluster starts when every node in --bootstrap has stored the ID", id), nil
 		}
@@ -160,19 +164,19 @@ func (f *bootstrapper) formCluster(responses map[raftcore.NodeID]*raftv1.ProbeRe
 	next.State = raftv1.StoreState_STORE_STATE_FORMED
 	b := new(store.Batch)
 	store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: raftcore.ReplicaID(f.self.NodeID), Members: members})
-	// All initial nodes support this version, so the cluster starts with it.
+	// The cluster starts with the highest version that all initial nodes support.
 	if version.Has(raftcore.FeatureVersionedState) {
-		if f.raise != nil {
-			if err := f.raise(version); err != nil {
+		if f.raiseVersion != nil {
+			if err := f.raiseVersion(version); err != nil {
 				return "", err
 			}
 		}
 		next.Format = uint32(version)
 	}
-	return "", f.save(b, next)
+	return "", f.saveState(b, next)
 }
 
-func (f *bootstrapper) save(b *store.Batch, next store.Node) error {
+func (f *bootstrapper) saveState(b *store.Batch, next store.Node) error {
 	store.PutNode(b, next)
 	if err := f.kv.Commit(b, true); err != nil {
 		return err

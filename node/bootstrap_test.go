@@ -18,7 +18,7 @@ import (
 // node that is down neither responds nor takes steps.
 type bootstrapFixture struct {
 	t            *testing.T
-	set          map[raftcore.NodeID]string
+	bootstrapSet map[raftcore.NodeID]string
 	kvs          map[raftcore.NodeID]*store.MemKV
 	nodes        map[raftcore.NodeID]*bootstrapper
 	down         map[raftcore.NodeID]bool
@@ -27,10 +27,10 @@ type bootstrapFixture struct {
 
 func newBootstrapFixture(t *testing.T) *bootstrapFixture {
 	f := &bootstrapFixture{
-		t: t, set: map[raftcore.NodeID]string{1: "a:1", 2: "b:1", 3: "c:1"}, kvs: map[raftcore.NodeID]*store.MemKV{},
+		t: t, bootstrapSet: map[raftcore.NodeID]string{1: "a:1", 2: "b:1", 3: "c:1"}, kvs: map[raftcore.NodeID]*store.MemKV{},
 		nodes: map[raftcore.NodeID]*bootstrapper{}, down: map[raftcore.NodeID]bool{},
 	}
-	for id := range f.set {
+	for id := range f.bootstrapSet {
 		f.kvs[id] = store.NewMem()
 		f.start(id)
 	}
@@ -40,25 +40,25 @@ func newBootstrapFixture(t *testing.T) *bootstrapFixture {
 // start simulates a process start: it reloads the node's identity from its store.
 func (f *bootstrapFixture) start(id raftcore.NodeID) {
 	f.t.Helper()
-	self, err := loadIdentity(f.kvs[id], Config{ID: id, Bootstrap: f.set})
+	self, err := loadIdentity(f.kvs[id], Config{ID: id, Bootstrap: f.bootstrapSet})
 	if err != nil {
 		f.t.Fatal(err)
 	}
 	peers := map[raftcore.NodeID]string{}
-	for other, addr := range f.set {
+	for other, addr := range f.bootstrapSet {
 		if other != id {
 			peers[other] = addr
 		}
 	}
 	f.nodes[id] = &bootstrapper{
-		self: self, kv: f.kvs[id], peers: peers, probe: f.probe, onSaved: func(store.Node) {}, log: slog.New(slog.DiscardHandler),
+		self: self, kv: f.kvs[id], peerAddrs: peers, probe: f.probe, onSaved: func(store.Node) {}, log: slog.New(slog.DiscardHandler),
 		newClusterID: func() string { f.idsGenerated++; return fmt.Sprintf("cluster-%d", f.idsGenerated) },
 	}
 	f.down[id] = false
 }
 
 func (f *bootstrapFixture) probe(_ context.Context, addr string) (*raftv1.ProbeResponse, error) {
-	for id, a := range f.set {
+	for id, a := range f.bootstrapSet {
 		if a == addr && !f.down[id] {
 			self := f.nodes[id].self
 			return &raftv1.ProbeResponse{State: self.State, ClusterId: self.Cluster, NodeId: uint64(self.NodeID), BootstrapHash: bootstrapHash(self.Bootstrap)}, nil
@@ -68,18 +68,18 @@ func (f *bootstrapFixture) probe(_ context.Context, addr string) (*raftv1.ProbeR
 }
 
 func (f *bootstrapFixture) step(id raftcore.NodeID) (waiting string, err error) {
-	if f.down[id] || f.formed(id) {
+	if f.down[id] || f.isFormed(id) {
 		return "", nil
 	}
-	return f.nodes[id].round(context.Background())
+	return f.nodes[id].probeRound(context.Background())
 }
 
-func (f *bootstrapFixture) formed(id raftcore.NodeID) bool {
+func (f *bootstrapFixture) isFormed(id raftcore.NodeID) bool {
 	return f.nodes[id].self.State == raftv1.StoreState_STORE_STATE_FORMED
 }
 
-// settle runs enough rounds on all nodes for bootstrap to finish.
-func (f *bootstrapFixture) settle() {
+// runToCompletion runs enough rounds on all nodes for bootstrap to finish.
+func (f *bootstrapFixture) runToCompletion() {
 	f.t.Helper()
 	for range 20 {
 		for _, id := range []raftcore.NodeID{3, 1, 2} {
@@ -97,8 +97,8 @@ func (f *bootstrapFixture) wipe(id raftcore.NodeID) {
 
 func (f *bootstrapFixture) wantOneCluster() {
 	f.t.Helper()
-	for id := range f.set {
-		if !f.formed(id) || f.nodes[id].self.Cluster != f.nodes[1].self.Cluster {
+	for id := range f.bootstrapSet {
+		if !f.isFormed(id) || f.nodes[id].self.Cluster != f.nodes[1].self.Cluster {
 			f.t.Fatalf("node %d: %+v", id, f.nodes[id].self)
 		}
 		v, err := f.kvs[id].View()
@@ -115,7 +115,7 @@ func (f *bootstrapFixture) wantOneCluster() {
 
 func TestBootstrapFormsOneCluster(t *testing.T) {
 	f := newBootstrapFixture(t)
-	f.settle()
+	f.runToCompletion()
 	f.wantOneCluster()
 	if f.idsGenerated != 1 {
 		t.Fatalf("%d cluster ids drawn", f.idsGenerated)
@@ -133,7 +133,7 @@ func TestBootstrapResumesAfterCrash(t *testing.T) {
 			}
 			f.kvs[id+1] = f.kvs[id+1].Crash(func(int) int { return 0 })
 			f.start(id + 1)
-			f.settle()
+			f.runToCompletion()
 			f.wantOneCluster()
 		}
 	}
@@ -142,15 +142,15 @@ func TestBootstrapResumesAfterCrash(t *testing.T) {
 // powerLossKV fails every commit, as if the power were lost during the write.
 type powerLossKV struct{ store.KV }
 
-var errPower = errors.New("power lost")
+var errPowerLost = errors.New("power lost")
 
-func (powerLossKV) Commit(*store.Batch, bool) error { return errPower }
+func (powerLossKV) Commit(*store.Batch, bool) error { return errPowerLost }
 
 func TestBootstrapResumesAfterLostWrite(t *testing.T) {
 	f := newBootstrapFixture(t)
 	for _, id := range []raftcore.NodeID{1, 2, 3, 1, 2, 3} {
 		f.nodes[id].kv = powerLossKV{f.kvs[id]}
-		if _, err := f.step(id); !errors.Is(err, errPower) {
+		if _, err := f.step(id); !errors.Is(err, errPowerLost) {
 			t.Fatalf("node %d: %v: it wrote nothing, so nothing was interrupted", id, err)
 		}
 		f.start(id)
@@ -158,14 +158,14 @@ func TestBootstrapResumesAfterLostWrite(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	f.settle()
+	f.runToCompletion()
 	f.wantOneCluster()
 }
 
 func TestBootstrapRejectsWipedNode(t *testing.T) {
 	for _, wiped := range [][]raftcore.NodeID{{1}, {2}, {3}, {1, 2}, {1, 3}, {2, 3}} {
 		f := newBootstrapFixture(t)
-		f.settle()
+		f.runToCompletion()
 		first := f.nodes[1].self.Cluster
 		for _, id := range wiped {
 			f.wipe(id)
@@ -188,7 +188,7 @@ func TestBootstrapRejectsWipedNode(t *testing.T) {
 
 func TestBootstrapWipedNodesWaitForMember(t *testing.T) {
 	f := newBootstrapFixture(t)
-	f.settle()
+	f.runToCompletion()
 	f.wipe(2)
 	f.wipe(3)
 	f.down[1] = true
@@ -213,7 +213,7 @@ func TestBootstrapWipedNodeIgnoresLaggingPeer(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if f.formed(1) || !f.formed(2) || !f.formed(3) {
+	if f.isFormed(1) || !f.isFormed(2) || !f.isFormed(3) {
 		t.Fatal("not the state that this test is about")
 	}
 	f.wipe(3)
@@ -235,7 +235,7 @@ func TestBootstrapRejectsMismatchedList(t *testing.T) {
 		t.Fatalf("%v", err)
 	}
 	f = newBootstrapFixture(t)
-	f.set[2], f.set[3] = f.set[3], f.set[2]
+	f.bootstrapSet[2], f.bootstrapSet[3] = f.bootstrapSet[3], f.bootstrapSet[2]
 	if _, err := f.step(1); !errors.As(err, &data) {
 		t.Fatalf("swapped addresses: %v", err)
 	}

@@ -11,28 +11,28 @@ const fullBudgetBytes = 4 << 30
 // equal on all nodes, or one node could not accept what another sends. Each budget therefore has a
 // minimum.
 type memoryBudget struct {
-	admitted       int // appends in flight on the whole node
-	partition      int // appends in flight for one partition
-	partial        int // partly received or decompressed messages, per listener
-	responses      int // responses that clients have not read yet
-	peerQueue      int // send queue of one peer; non-append messages may use a quarter more
-	memtable       int // one memtable of the store, which has up to four
-	blockCache     int // the store's block cache
-	partitionCache int // cached recent log entries of one partition
-	entryCache     int // cached recent log entries of all partitions
+	nodeAppendBytes      int // limit on the appends in flight on the whole node
+	partitionAppendBytes int // limit on the appends in flight for one partition
+	partialMessageBytes  int // partly received or decompressed messages, per listener
+	responseBytes        int // responses that clients have not read yet
+	peerQueueBytes       int // send queue of one peer; non-append messages may use a quarter more
+	memtableBytes        int // one memtable of the store, which has up to four
+	blockCacheBytes      int // the store's block cache
+	partitionCacheBytes  int // cached recent log entries of one partition
+	entryCacheBytes      int // cached recent log entries of all partitions
 }
 
-// budgetOf divides the given memory among the components. Zero means that no limit is known.
-func budgetOf(bytes int64) memoryBudget {
+// memoryBudgetFor divides the given memory among the components. Zero means that no limit is known.
+func memoryBudgetFor(bytes int64) memoryBudget {
 	if bytes <= 0 || bytes >= fullBudgetBytes {
 		return memoryBudget{}
 	}
 	part := func(full, floor int) int { return max(int(int64(full)*bytes/fullBudgetBytes), floor) }
 	return memoryBudget{
-		admitted: part(256<<20, 32<<20), partition: part(64<<20, 16<<20), partial: part(128<<20, 40<<20), responses: part(64<<20, 20<<20),
-		peerQueue: part(64<<20, 16<<20), memtable: part(64<<20, 8<<20), blockCache: part(64<<20, 4<<20), partitionCache: part(16<<20, 1<<20), entryCache: part(128<<20, 16<<20),
+		nodeAppendBytes: part(256<<20, 32<<20), partitionAppendBytes: part(64<<20, 16<<20), partialMessageBytes: part(128<<20, 40<<20), responseBytes: part(64<<20, 20<<20),
+		peerQueueBytes: part(64<<20, 16<<20), memtableBytes: part(64<<20, 8<<20), blockCacheBytes: part(64<<20, 4<<20), partitionCacheBytes: part(16<<20, 1<<20), entryCacheBytes: part(128<<20, 16<<20),
 	}
 }
 
-// commitsPerMemtable limits one commit of the log writer to this fraction (1/n) of a memtable.
+// commitsPerMemtable is how many maximum-size commits of the log writer fit in one memtable.
 const commitsPerMemtable = 4

@@ -9,20 +9,20 @@ import (
 // The test adds up all buffers that can be full at the same time on a node with two peers.
 func TestBudgetFitsMemoryAndLargestMessage(t *testing.T) {
 	const mib = 1 << 20
-	if got := budgetOf(0); got != (memoryBudget{}) {
+	if got := memoryBudgetFor(0); got != (memoryBudget{}) {
 		t.Errorf("without a limit: %+v, want what each room has by default", got)
 	}
-	if got := budgetOf(fullBudgetBytes); got != (memoryBudget{}) {
+	if got := memoryBudgetFor(fullBudgetBytes); got != (memoryBudget{}) {
 		t.Errorf("with %d bytes: %+v, want what each room has by default", fullBudgetBytes, got)
 	}
 	frame := new(transport.Config)
 	frame.EnvelopeBytesMax = 16 * mib
 	for _, size := range []int64{256, 512, 1024, 2047} {
-		b := budgetOf(size * mib)
-		if b.partition < appendBytesMax || b.admitted < b.partition || b.responses/2 < appendBytesMax || b.peerQueue < frame.EnvelopeBytesMax || b.partial/2 < frame.FrameBytesMax() {
+		b := memoryBudgetFor(size * mib)
+		if b.partitionAppendBytes < appendBytesMax || b.nodeAppendBytes < b.partitionAppendBytes || b.responseBytes/2 < appendBytesMax || b.peerQueueBytes < frame.EnvelopeBytesMax || b.partialMessageBytes/2 < frame.FrameBytesMax() {
 			t.Errorf("with %d MiB the largest message finds no room: %+v", size, b)
 		}
-		held := b.admitted + 2*b.partial + b.responses + 2*b.peerQueue*5/4 + 4*b.memtable + b.blockCache + b.entryCache
+		held := b.nodeAppendBytes + 2*b.partialMessageBytes + b.responseBytes + 2*b.peerQueueBytes*5/4 + 4*b.memtableBytes + b.blockCacheBytes + b.entryCacheBytes
 		if most := int(max(size, 400)) * mib * 7 / 10; held > most {
 			t.Errorf("with %d MiB up to %d MiB are held, want at most %d", size, held/mib, most/mib)
 		}

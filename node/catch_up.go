@@ -15,17 +15,18 @@ import (
 //
 // It tracks a replica until it is a voter. The metadata replica may remain a learner.
 type catchUpTracker struct {
-	report   func(stage string, g raftcore.GroupID)
-	finished map[raftcore.GroupID]bool // groups whose replica is a voter
-	stages   map[raftcore.GroupID]int
-	// finishedTable is a routing table in which all groups are finished, or nil.
+	reportStage   func(stage string, g raftcore.GroupID)
+	isVoter       map[raftcore.GroupID]bool // groups whose replica is a voter
+	reportedStage map[raftcore.GroupID]int
+	// finishedTable is the last routing table in which every replica was a voter, or nil. update
+	// has nothing to do until the set of Raft groups changes.
 	finishedTable *dispatch.Table
 }
 
 var catchUpStages = [...]string{"", "learner", "learner -> caught up", "learner -> caught up -> voter"}
 
 func newCatchUpTracker(report func(string, raftcore.GroupID)) *catchUpTracker {
-	return &catchUpTracker{report: report, finished: map[raftcore.GroupID]bool{}, stages: map[raftcore.GroupID]int{}}
+	return &catchUpTracker{reportStage: report, isVoter: map[raftcore.GroupID]bool{}, reportedStage: map[raftcore.GroupID]int{}}
 }
 
 func (p *catchUpTracker) update(t *dispatch.Table) {
@@ -34,32 +35,33 @@ func (p *catchUpTracker) update(t *dispatch.Table) {
 	}
 	p.finishedTable = t
 	for _, g := range t.Groups() {
-		if p.finished[g] {
+		if p.isVoter[g] {
 			continue
 		}
 		h, _ := t.Hosted(g)
 		st := h.Board.Load()
-		if st == nil || stageOf(st) < len(catchUpStages)-1 {
+		if st == nil || catchUpStageOf(st) < len(catchUpStages)-1 {
 			p.finishedTable = nil
 		}
 		if st == nil {
 			continue
 		}
-		stage := stageOf(st)
-		// A replica may pass several stages between two calls.
-		for p.stages[g] < stage && (stage < len(catchUpStages)-1 || p.stages[g] > 0 || h.Joined) {
-			p.stages[g]++
-			p.report(catchUpStages[p.stages[g]], g)
+		stage := catchUpStageOf(st)
+		// Report every stage that the replica has passed since the previous call.
+		for p.reportedStage[g] < stage && (stage < len(catchUpStages)-1 || p.reportedStage[g] > 0 || h.Joined) {
+			p.reportedStage[g]++
+			p.reportStage(catchUpStages[p.reportedStage[g]], g)
 		}
 		if stage == len(catchUpStages)-1 {
-			p.finished[g] = true
-			delete(p.stages, g)
+			p.isVoter[g] = true
+			delete(p.reportedStage, g)
 		}
 	}
 }
 
-// stageOf returns a replica's index in catchUpStages, or 0 if it is not a member yet.
-func stageOf(st *actors.Status) int {
+// catchUpStageOf returns the index of a replica's stage in catchUpStages, or 0 if the replica is
+// not a member of its Raft group yet.
+func catchUpStageOf(st *actors.Status) int {
 	switch {
 	case slices.Contains(st.Voters, st.Node):
 		return 3

@@ -19,13 +19,13 @@ var ErrStoreInUse = errors.New("cannot close the node's storage: a disk read or 
 // After a storage failure, Close leaves the node's own store open. It returns [ErrStoreInUse] if a
 // read or write on that store does not return in time.
 func (n *Node) Close() error {
-	n.closing.Do(func() { n.closeErr = n.close() })
+	n.closeOnce.Do(func() { n.closeErr = n.close() })
 	return n.closeErr
 }
 
 func (n *Node) close() error {
 	var errs []error
-	for _, stop := range []context.CancelFunc{n.stopSpace, n.stop} {
+	for _, stop := range []context.CancelFunc{n.stopDiskMonitor, n.stopLoops} {
 		if stop != nil {
 			stop()
 		}
@@ -33,14 +33,15 @@ func (n *Node) close() error {
 	if n.http != nil {
 		errs = append(errs, n.http.Close())
 	}
-	if n.meters != nil {
-		errs = append(errs, n.meters.Shutdown(context.Background()))
+	if n.meterProvider != nil {
+		errs = append(errs, n.meterProvider.Shutdown(context.Background()))
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- errors.Join(n.closeServers(), n.stopCore()) }()
 	var storage *StorageError
 	if errors.As(n.Err(), &storage) {
-		// A handler that reads from the failed store, or the log writer, may never return.
+		// Wait with a timeout, because the log writer or a request handler may be blocked forever
+		// on the failed store.
 		select {
 		case err := <-ended:
 			errs = append(errs, err)
@@ -76,8 +77,8 @@ func (n *Node) closeServers() (err error) {
 	if c := n.console.Load(); c != nil {
 		c.Close()
 	}
-	if n.server != nil {
-		n.server.Close()
+	if n.grpcServer != nil {
+		n.grpcServer.Close()
 	}
 	if n.services != nil {
 		n.services.Close()

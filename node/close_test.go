@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-var errBroken = errors.New("the disk is broken")
+var errDiskBroken = errors.New("the disk is broken")
 
 // brokenKV fails every commit once broken is closed.
 type brokenKV struct {
@@ -23,7 +23,7 @@ type brokenKV struct {
 func (k brokenKV) Commit(b *store.Batch, sync bool) error {
 	select {
 	case <-k.broken:
-		return errBroken
+		return errDiskBroken
 	default:
 		return k.KV.Commit(b, sync)
 	}
@@ -42,14 +42,15 @@ func TestCloseStopsAllStoreUse(t *testing.T) {
 				close(kv.broken)
 				proposeMetadata(n)
 				<-n.Done()
-				if !errors.Is(n.Err(), errBroken) {
+				if !errors.Is(n.Err(), errDiskBroken) {
 					t.Errorf("Err() = %v, want errBroken", n.Err())
 				}
 			}
 			if err := n.Close(); err != nil {
 				t.Fatal(err)
 			}
-			// A running replica would return a not-leader or unknown-outcome error instead.
+			// The proposal must fail with ErrStopped. A replica that was still running would return
+			// a not-leader or unknown-outcome error instead.
 			select {
 			case res := <-proposeMetadata(n):
 				if !errors.Is(res.Err, actors.ErrStopped) {

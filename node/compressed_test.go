@@ -16,7 +16,7 @@ import (
 
 func TestGzipClientAppendsAndReads(t *testing.T) {
 	t.Parallel()
-	const records = 200 // more than the number of violations that one host is allowed
+	const records = 200 // enough to get the host blocked if gzip requests counted as violations
 	n := startNode(t)
 	c, err := client.Open(client.Config{Addrs: []string{n.ClientAddr()}, DialOptions: []grpc.DialOption{grpc.WithDefaultCallOptions(grpc.UseCompressor(gzip.Name))}})
 	must(t, err)

@@ -25,9 +25,9 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
-// Limits of a node. The sizes must nest (invariant 2 in docs/invariants.md): recordBytesMaxDefault
-// < appendBytesMax <= entryBytesMax, an entry with its overhead fits in a frame, and a frame fits
-// in a gRPC message. Validate checks the configurable limits.
+// Limits of a node. The size limits must satisfy recordBytesMaxDefault < appendBytesMax <=
+// entryBytesMax. An entry must also fit in a transport frame, and a frame in a gRPC message
+// (invariant 2 in docs/invariants.md). Validate checks the configurable limits.
 const (
 	recordBytesMaxDefault  = 4 << 20
 	recordBytesMaxLimit    = 7 << 20
@@ -41,7 +41,7 @@ const (
 	replaceAfterDefault    = 5 * time.Minute
 	joinAddrsMax           = 16
 	electionTicks          = 10 // ticks, and thus heartbeats, per election timeout
-	bootstrapNodesMax      = 5  // each becomes a voter of the metadata group
+	bootstrapNodesMax      = 5  // every bootstrap node is a metadata group voter
 )
 
 // Config configures a node. [Start] reads the fields once; later changes have no effect.
@@ -177,10 +177,12 @@ type Config struct {
 	// and every other actor gets its own goroutine.
 	Dispatcher actor.Dispatcher
 
-	clientCertOptional func() bool // the Lenient callback of tlsfiles.Config, for ClientTLS
-	metadataKeep       actors.Keep // metadata log retention, for tests; zero means the default
-	groupSeries        int         // overrides groupSeriesMax in tests
-	retentionTicks     int         // ticks between retention checks, for tests; 0 means the default
+	// clientCertOptional reports whether TLS clients may connect without a certificate.
+	clientCertOptional   func() bool
+	metadataLogRetention actors.Keep // metadata log retention, for tests; zero means the default
+	// If not 0, replaces the limit on Raft groups with their own metrics (for tests).
+	groupSeriesLimit int
+	retentionTicks   int // ticks between retention checks, for tests; 0 means the default
 }
 
 // UsageError reports an invalid [Config]. Faults has one message for each problem.
@@ -404,8 +406,8 @@ func ParseBootstrap(s string) (map[raftcore.NodeID]string, error) {
 	return set, nil
 }
 
-// parseContacts parses a stored list of peer addresses. Unlike ParseBootstrap, it accepts "".
-func parseContacts(s string) (map[raftcore.NodeID]string, error) {
+// parseStoredPeers parses a stored list of peer addresses. Unlike ParseBootstrap, it accepts "".
+func parseStoredPeers(s string) (map[raftcore.NodeID]string, error) {
 	if s == "" {
 		return map[raftcore.NodeID]string{}, nil
 	}

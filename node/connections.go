@@ -9,10 +9,10 @@ import (
 
 // Client connections may use only a fraction of the process's memory and file descriptors; the
 // store needs the remaining descriptors. One gRPC connection, with its buffers and goroutines, uses
-// up to connectionBytes.
+// up to memoryPerConnection.
 const (
-	connectionBytes         = 128 << 10
-	connectionMemoryDivisor = 8 // an eighth of the memory
+	memoryPerConnection     = 128 << 10
+	connectionMemoryDivisor = 8 // connections may use an eighth of the memory
 	connectionFilesDivisor  = 2
 )
 
@@ -24,20 +24,21 @@ func (c *Config) connectionsMax() int {
 	} else if limit < math.MaxInt64 {
 		memory = uint64(limit)
 	}
-	return cmp.Or(c.ClientConnectionsMax, connectionsFor(memory, files))
+	return cmp.Or(c.ClientConnectionsMax, connectionLimitFor(memory, files))
 }
 
-// connectionsFor returns how many connections fit in the given memory and open file limit, or 0 if
-// either is unknown.
-func connectionsFor(memory, files uint64) int {
+// connectionLimitFor returns how many connections fit in the given memory and open file limit, or 0
+// if either is unknown.
+func connectionLimitFor(memory, files uint64) int {
 	if memory == 0 || files == 0 {
 		return 0
 	}
-	return int(max(1, min(memory/connectionMemoryDivisor/connectionBytes, files/connectionFilesDivisor)))
+	return int(max(1, min(memory/connectionMemoryDivisor/memoryPerConnection, files/connectionFilesDivisor)))
 }
 
-// checkConnections rejects a connection limit that would leave the store too few file descriptors.
-func (c *Config) checkConnections() error {
+// checkConnectionLimit rejects a connection limit that would leave the store too few file
+// descriptors.
+func (c *Config) checkConnectionLimit() error {
 	_, files := systemLimits()
 	if most := files / connectionFilesDivisor; files > 0 && uint64(c.ClientConnectionsMax) > most {
 		return &UsageError{[]string{fmt.Sprintf("--client-connections-max %d exceeds half of the open file limit of %d: lower the setting, or raise the limit (ulimit -n, LimitNOFILE=)", c.ClientConnectionsMax, files)}}

@@ -15,7 +15,7 @@ func TestConnectionLimitFromMemoryAndFiles(t *testing.T) {
 		{512 << 20, 1 << 20, 512}, {2 << 30, 1 << 20, 2048}, {8 << 30, 1 << 20, 8192}, {8 << 30, 1024, 512}, {64 << 30, math.MaxUint64, 65536},
 		{1, 1, 1}, {0, 1024, 0}, {8 << 30, 0, 0},
 	} {
-		if got := connectionsFor(c.memory, c.files); got != c.want {
+		if got := connectionLimitFor(c.memory, c.files); got != c.want {
 			t.Errorf("%d MiB and %d files: %d, want %d", c.memory>>20, c.files, got, c.want)
 		}
 	}

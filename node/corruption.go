@@ -10,9 +10,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// A node refuses to run if data that all its Raft groups share is corrupt, or if its replica of the
-// metadata group is. That replica cannot be replaced, because its ID is the node ID. Corruption in
-// any other group stops only that replica, which the router replaces automatically.
+// A node refuses to run if its replica of the metadata group is corrupt, because that replica's ID
+// is the node ID and cannot be replaced. The same applies to corrupt data that all Raft groups
+// share. Corruption in any other group stops only that replica, which is replaced automatically.
 
 // withRecoveryHint adds the commands for replacing the node to a corruption error. Other errors are
 // returned unchanged.
@@ -21,7 +21,7 @@ func withRecoveryHint(err error, id raftcore.NodeID) error {
 		return err
 	}
 	name, hint := fmt.Sprint(id), ""
-	if id == 0 { // the node ID was stored in the corrupt data
+	if id == 0 { // the node ID is unknown, because it was part of the corrupt data
 		name, hint = "ID", " (to find this node's ID, look for the node that mrctl cluster status shows as down)"
 	}
 	return fmt.Errorf("%w. Replace this node: run mrctl node remove %s --force%s, then multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join ADDR", err, name, hint)

@@ -29,9 +29,9 @@ type corruptionCluster struct {
 	mu    sync.Mutex
 	disks map[raftcore.NodeID]*rot.KV
 
-	stop     chan struct{}
-	appender sync.WaitGroup
-	appended int
+	stop            chan struct{}
+	appender        sync.WaitGroup
+	recordsAppended int
 }
 
 func newCorruptionCluster(t *testing.T) *corruptionCluster {
@@ -40,8 +40,8 @@ func newCorruptionCluster(t *testing.T) *corruptionCluster {
 		a.configure = func(cfg *Config) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			// A repair takes several election timeouts; the producer retries through leader
-			// changes.
+			// Use a short election timeout, because a repair takes several. Extra leader changes
+			// are harmless, because the producer retries.
 			cfg.ElectionTimeout = 250 * time.Millisecond
 			r.disks[cfg.ID] = rot.Wrap(cfg.KV)
 			cfg.KV = r.disks[cfg.ID]
@@ -67,15 +67,15 @@ func (r *corruptionCluster) appendInBackground(topic string) {
 				return
 			default:
 			}
-			ticket, err := p.Append(r.ctx, 0, client.Record{Value: recordValue(r.appended, 100)})
+			ticket, err := p.Append(r.ctx, 0, client.Record{Value: recordValue(r.recordsAppended, 100)})
 			if err == nil {
 				_, err = ticket.Wait(r.ctx)
 			}
 			if err != nil {
-				r.t.Errorf("record %d: %v", r.appended, err)
+				r.t.Errorf("record %d: %v", r.recordsAppended, err)
 				return
 			}
-			r.appended++
+			r.recordsAppended++
 		}
 	})
 }
@@ -88,15 +88,15 @@ func (r *corruptionCluster) wantAllRecords(topic string) {
 	reader, err := r.client.NewReader(r.ctx, topic, client.ReadConfig{})
 	must(r.t, err)
 	defer func() { must(r.t, reader.Close()) }()
-	for i := range r.appended {
+	for i := range r.recordsAppended {
 		rec, err := reader.Next(r.ctx)
 		must(r.t, err)
 		if rec.Offset != int64(i) || !slices.Equal(rec.Value, recordValue(i, 100)) {
 			r.t.Fatalf("record %d is another one, at offset %d", i, rec.Offset)
 		}
 	}
-	if _, high := reader.Bounds(); high != int64(r.appended) {
-		r.t.Errorf("%d records where %d were appended", high, r.appended)
+	if _, high := reader.Bounds(); high != int64(r.recordsAppended) {
+		r.t.Errorf("%d records where %d were appended", high, r.recordsAppended)
 	}
 }
 
@@ -122,8 +122,8 @@ func (r *corruptionCluster) corruptAndAwaitReplacement(id raftcore.NodeID, g raf
 	}
 }
 
-// readAt reads a topic from one node, without retrying on other nodes.
-func (r *corruptionCluster) readAt(id raftcore.NodeID, topic string) {
+// readFromNode reads a topic from one node, without retrying on other nodes.
+func (r *corruptionCluster) readFromNode(id raftcore.NodeID, topic string) {
 	r.t.Helper()
 	conn, err := grpc.NewClient(r.Configs[id].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	must(r.t, err)
@@ -135,16 +135,16 @@ func (r *corruptionCluster) readAt(id raftcore.NodeID, topic string) {
 	for err == nil {
 		_, err = stream.Recv()
 	}
-	// The read succeeds if the replica detected the corruption first, because another node then
-	// serves it.
-	// REPLICA_FAILED, which clients retry on another node.
+	// The read succeeds if the replica has already detected the corruption, because another node
+	// then serves the read. Otherwise it fails with Unavailable, which clients retry on another
+	// node.
 	if !errors.Is(err, io.EOF) && status.Code(err) != codes.Unavailable {
 		r.t.Errorf("a read of damaged records ended with %v", err)
 	}
 }
 
-// metric returns the value of a metric's first series.
-func (r *corruptionCluster) metric(id raftcore.NodeID, name string) float64 {
+// metricValue returns the value of a metric's first series.
+func (r *corruptionCluster) metricValue(id raftcore.NodeID, name string) float64 {
 	for _, m := range r.Nodes[id].metrics() {
 		if m.name == name && len(m.points) > 0 {
 			return m.points[0].value
@@ -162,24 +162,24 @@ func TestCorruptReplicaReplacedWithoutLoss(t *testing.T) {
 	}
 	_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 3)
 	must(t, err)
-	g := r.group("t")
+	g := r.raftGroupOf("t")
 	r.appendInBackground("t")
 	for range 2 {
 		testkit.Eventually(r.t, "there is a leader", func() bool { return r.status(1, g).Leader != 0 })
 		leader := r.status(1, g).Leader
 		r.corruptAndAwaitReplacement(leader, g, func() { r.disks[leader].Scrub() })
 		follower := leader%3 + 1
-		r.corruptAndAwaitReplacement(follower, g, func() { r.readAt(follower, "t") })
+		r.corruptAndAwaitReplacement(follower, g, func() { r.readFromNode(follower, "t") })
 	}
 	r.wantAllRecords("t")
 	counted := 0.0
 	for id := range r.Nodes { // the order does not matter for a sum
-		counted += r.metric(id, "router_replicas_damaged_total")
+		counted += r.metricValue(id, "router_replicas_damaged_total")
 	}
 	if counted != 4 {
 		t.Errorf("%v damaged replicas were counted, want 4", counted)
 	}
-	t.Logf("%d records were appended meanwhile", r.appended)
+	t.Logf("%d records were appended meanwhile", r.recordsAppended)
 }
 
 // Two replicas each have a different corrupt entry, and the third lags. Every entry has an intact
@@ -189,7 +189,7 @@ func TestRepairTwoCorruptReplicas(t *testing.T) {
 	r := newCorruptionCluster(t)
 	_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 3)
 	must(t, err)
-	g := r.group("t")
+	g := r.raftGroupOf("t")
 	r.stop3AndAppend(g)
 	last := r.status(1, g).Applied
 	for id, index := range map[raftcore.NodeID]raftcore.Index{1: last - 3, 2: last - 1} { // nodes are independent: the order does not matter
@@ -204,17 +204,17 @@ func TestRepairTwoCorruptReplicas(t *testing.T) {
 	})
 	r.wantAllRecords("t")
 	for id := raftcore.NodeID(1); id <= 2; id++ {
-		if repaired, replaced := r.metric(id, "replica_entries_repaired_total"), r.metric(id, "router_replicas_damaged_total"); repaired != 1 || replaced != 0 {
+		if repaired, replaced := r.metricValue(id, "replica_entries_repaired_total"), r.metricValue(id, "router_replicas_damaged_total"); repaired != 1 || replaced != 0 {
 			t.Errorf("node %d repaired %v entries and replaced %v replicas", id, repaired, replaced)
 		}
 	}
 }
 
-// stop3AndAppend appends five entries that only nodes 1 and 2 have.
+// stop3AndAppend stops node 3 and appends five entries, so that only nodes 1 and 2 have them.
 func (r *corruptionCluster) stop3AndAppend(g raftcore.GroupID) {
 	r.proxiedCluster.stop(3)
-	for ; r.appended < 5; r.appended++ {
-		r.append("t", r.appended, r.appended+1, 100)
+	for ; r.recordsAppended < 5; r.recordsAppended++ {
+		r.append("t", r.recordsAppended, r.recordsAppended+1, 100)
 	}
 	testkit.Eventually(r.t, "nodes 1 and 2 have applied the records", func() bool {
 		return r.status(1, g).HighWatermark == 5 && r.status(2, g).HighWatermark == 5
@@ -266,7 +266,7 @@ func TestCorruptSoleReplicaKeepsServing(t *testing.T) {
 	_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 1)
 	must(t, err)
 	r.append("t", 0, 10, 10)
-	g := r.group("t")
+	g := r.raftGroupOf("t")
 	id := raftcore.NodeID(1)
 	for r.status(id, g).Leader != id {
 		id++
@@ -275,7 +275,7 @@ func TestCorruptSoleReplicaKeepsServing(t *testing.T) {
 		t.Fatalf("%d entries are lost: %v", n, err)
 	}
 	r.disks[id].Scrub()
-	testkit.Eventually(r.t, "the metric has it", func() bool { return r.metric(id, "replicas_damaged") == 1 })
+	testkit.Eventually(r.t, "the metric has it", func() bool { return r.metricValue(id, "replicas_damaged") == 1 })
 	r.append("t", 10, 20, 10)
 	health, err := r.client.ClusterHealth(r.ctx)
 	must(t, err)

@@ -31,14 +31,14 @@ type httpHandlers struct {
 // details. Both return text, or multiraft.v1 messages as JSON if the request has ?format=json or
 // Accept: application/json.
 func (p *httpHandlers) registerDebugGroups(mux *http.ServeMux) {
-	mux.HandleFunc("GET /debug/groups", p.requireStarted(p.requirePermission(p.mayDescribeAll, p.groupsPage)))
-	mux.HandleFunc("GET /debug/groups/{id}", p.requireStarted(p.requirePermission(p.mayDescribeAll, p.groupPage)))
+	mux.HandleFunc("GET /debug/groups", p.requireStarted(p.requirePermission(p.mayDescribeAll, p.serveRaftGroupList)))
+	mux.HandleFunc("GET /debug/groups/{id}", p.requireStarted(p.requirePermission(p.mayDescribeAll, p.serveRaftGroupDetail)))
 }
 
 // requireStarted responds with status 503 until the node has started its replicas.
 func (p *httpHandlers) requireStarted(page http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if !p.started.Load() {
+		if !p.coreStarted.Load() {
 			http.Error(w, "cannot show Raft groups: the node is still starting or has not joined a cluster", http.StatusServiceUnavailable)
 			return
 		}
@@ -46,7 +46,7 @@ func (p *httpHandlers) requireStarted(page http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-func (p *httpHandlers) groupsPage(w http.ResponseWriter, r *http.Request) {
+func (p *httpHandlers) serveRaftGroupList(w http.ResponseWriter, r *http.Request) {
 	all := p.services.Replicas(r.Context())
 	if wantsJSON(r) {
 		writeJSON(w, &multiraftv1.DescribeGroupResponse{Replicas: all})
@@ -55,13 +55,13 @@ func (p *httpHandlers) groupsPage(w http.ResponseWriter, r *http.Request) {
 	writeTable(w, func(t io.Writer) {
 		fmt.Fprintln(t, "GROUP\tHOLDS\tROLE\tLEADER\tTERM\tLAST\tCOMMIT\tAPPLIED\tMAILBOX\tQUIET\tLAGGING\tFAILURE")
 		for _, st := range all {
-			fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%s\t%s\t%s\n", st.GetGroupId(), p.groupName(st.GetGroupId()), roleName(st), orDash(st.GetLeader()),
+			fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%s\t%s\t%s\n", st.GetGroupId(), p.raftGroupName(st.GetGroupId()), roleName(st), idOrDash(st.GetLeader()),
 				st.GetTerm(), st.GetLastIndex(), st.GetCommit(), st.GetApplied(), st.GetMailboxMessages(), yesNo(st.GetQuiet()), formatLagging(st), textOrDash(st.GetFailure()))
 		}
 	})
 }
 
-func (p *httpHandlers) groupPage(w http.ResponseWriter, r *http.Request) {
+func (p *httpHandlers) serveRaftGroupDetail(w http.ResponseWriter, r *http.Request) {
 	id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
 	if err != nil {
 		http.Error(w, fmt.Sprintf("the Raft group ID must be a number, not %q", r.PathValue("id")), http.StatusBadRequest)
@@ -76,16 +76,16 @@ func (p *httpHandlers) groupPage(w http.ResponseWriter, r *http.Request) {
 		writeJSON(w, st)
 		return
 	}
-	writeTable(w, func(t io.Writer) { p.writeGroup(t, st) })
+	writeTable(w, func(t io.Writer) { p.writeReplicaStatus(t, st) })
 }
 
-func (p *httpHandlers) writeGroup(t io.Writer, st *multiraftv1.ReplicaStatus) {
-	fmt.Fprintf(t, "Raft group %d (%s), replica %d on node %d\n\n", st.GetGroupId(), p.groupName(st.GetGroupId()), st.GetReplicaId(), st.GetNodeId())
+func (p *httpHandlers) writeReplicaStatus(t io.Writer, st *multiraftv1.ReplicaStatus) {
+	fmt.Fprintf(t, "Raft group %d (%s), replica %d on node %d\n\n", st.GetGroupId(), p.raftGroupName(st.GetGroupId()), st.GetReplicaId(), st.GetNodeId())
 	if st.GetFailure() != "" {
 		fmt.Fprintf(t, "failed\t%s\n", st.GetFailure())
 	}
 	d := st.GetDetail()
-	fmt.Fprintf(t, "state\t%s in term %d, leader %s\n", roleName(st), st.GetTerm(), orDash(st.GetLeader()))
+	fmt.Fprintf(t, "state\t%s in term %d, leader %s\n", roleName(st), st.GetTerm(), idOrDash(st.GetLeader()))
 	fmt.Fprintf(t, "log\tentry indexes: first %d, last %d, committed %d, applied %d, hash %016x\n", st.GetFirstIndex(), st.GetLastIndex(), st.GetCommit(), st.GetApplied(), st.GetHash())
 	fmt.Fprintf(t, "records\toffsets %d to %d (exclusive), %d bytes\n", st.GetLogStart(), st.GetHighWatermark(), st.GetRecordBytes())
 	fmt.Fprintf(t, "mailbox\t%d messages queued, quiesced (idle): %s, disk stalled: %s\n", st.GetMailboxMessages(), yesNo(st.GetQuiet()), yesNo(st.GetStalled()))
@@ -94,7 +94,7 @@ func (p *httpHandlers) writeGroup(t io.Writer, st *multiraftv1.ReplicaStatus) {
 		fmt.Fprintln(t, "\nthe replica did not respond to the status query, so the values above are the last ones that it reported")
 		return
 	}
-	fmt.Fprintf(t, "vote\t%s, generation %d\n", orDash(d.GetVote()), d.GetGeneration())
+	fmt.Fprintf(t, "vote\t%s, generation %d\n", idOrDash(d.GetVote()), d.GetGeneration())
 	fmt.Fprintf(t, "waiting\t%d proposals, %d end offset queries, %d readers, %d unsynced writes\n",
 		d.GetProposalsWaiting(), d.GetReadsWaiting(), d.GetReadersWaiting(), d.GetWritesUnsynced())
 	fmt.Fprintf(t, "snapshots\t%d being sent, receiving a snapshot: %s\n", d.GetSnapshotsSending(), yesNo(d.GetSnapshotReceiving()))
@@ -105,8 +105,8 @@ func (p *httpHandlers) writeGroup(t io.Writer, st *multiraftv1.ReplicaStatus) {
 			fmt.Fprintf(t, "%d\t%d\t%s\t-\t-\t-\t-\t-\t-\t-\n", m.GetReplicaId(), m.GetNodeId(), yesNo(m.GetVoter()))
 			continue
 		}
-		fmt.Fprintf(t, "%d\t%d\t%s\t%s\t%d\t%d\t%s\t%s\t%d\t%s\n", m.GetReplicaId(), m.GetNodeId(), yesNo(m.GetVoter()), memberState(m), m.GetMatch(), m.GetNext(),
-			yesNo(m.GetActive()), yesNo(m.GetPaused()), m.GetInflight(), orDash(m.GetPendingSnapshot()))
+		fmt.Fprintf(t, "%d\t%d\t%s\t%s\t%d\t%d\t%s\t%s\t%d\t%s\n", m.GetReplicaId(), m.GetNodeId(), yesNo(m.GetVoter()), memberStateName(m), m.GetMatch(), m.GetNext(),
+			yesNo(m.GetActive()), yesNo(m.GetPaused()), m.GetInflight(), idOrDash(m.GetPendingSnapshot()))
 	}
 	fmt.Fprintln(t, "\nINDEX\tTERM\tKIND\tAPPENDS\tBYTES\tTIME")
 	for _, e := range d.GetEntries() {
@@ -118,8 +118,8 @@ func (p *httpHandlers) writeGroup(t io.Writer, st *multiraftv1.ReplicaStatus) {
 	}
 }
 
-// groupName returns "TOPIC/PARTITION", "metadata" or "deleted" for a Raft group.
-func (p *httpHandlers) groupName(g uint64) string {
+// raftGroupName returns "TOPIC/PARTITION", "metadata" or "deleted" for a Raft group.
+func (p *httpHandlers) raftGroupName(g uint64) string {
 	if raftcore.GroupID(g) == raftcore.MetadataGroup {
 		return "metadata"
 	}
@@ -134,7 +134,7 @@ func roleName(st *multiraftv1.ReplicaStatus) string {
 	return strings.ToLower(strings.TrimPrefix(st.GetRole().String(), "REPLICA_ROLE_"))
 }
 
-func memberState(m *multiraftv1.MemberProgress) string {
+func memberStateName(m *multiraftv1.MemberProgress) string {
 	return strings.ToLower(strings.TrimPrefix(m.GetState().String(), "MEMBER_STATE_"))
 }
 
@@ -145,7 +145,7 @@ func formatLagging(st *multiraftv1.ReplicaStatus) string {
 	return fmt.Sprint(st.GetLagging())
 }
 
-func orDash(id uint64) string {
+func idOrDash(id uint64) string {
 	if id == 0 {
 		return "-"
 	}

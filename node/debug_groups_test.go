@@ -43,10 +43,10 @@ func TestDebugGroupsShowsReplicaStatus(t *testing.T) {
 	a := newProxiedCluster(t, nil)
 	_, _, err := a.client.CreateTopic(a.ctx, "orders", 1, 3)
 	must(t, err)
-	g := a.group("orders")
+	g := a.raftGroupOf("orders")
 	a.append("orders", 0, 20, 100)
 	testkit.Eventually(a.t, "all have all", func() bool {
-		return a.caughtUp(g) && a.status(2, g).Hash == a.status(1, g).Hash && a.status(1, g).HighWatermark == 20
+		return a.isNode3CaughtUp(g) && a.status(2, g).Hash == a.status(1, g).Hash && a.status(1, g).HighWatermark == 20
 	})
 	led := 0
 	for id, n := range a.Nodes {

@@ -45,7 +45,7 @@ func TestDiskFullStopsNodeWithoutDataLoss(t *testing.T) {
 	if !errors.As(n.Err(), &failed) || !errors.Is(n.Err(), syscall.ENOSPC) {
 		t.Errorf("the node ended with %v, want a storage failure for lack of space", n.Err())
 	}
-	if err := errors.Join(c.Close(), ignoreInUse(n.Close())); err != nil {
+	if err := errors.Join(c.Close(), ignoreStoreInUse(n.Close())); err != nil {
 		t.Error(err)
 	}
 	if acked < 32 {
@@ -120,8 +120,8 @@ func appendUntilFailure(ctx context.Context, t *testing.T, n *Node, c *client.Cl
 	return acked
 }
 
-// ignoreInUse ignores ErrStoreInUse, which is expected after a storage failure.
-func ignoreInUse(err error) error {
+// ignoreStoreInUse ignores ErrStoreInUse, which is expected after a storage failure.
+func ignoreStoreInUse(err error) error {
 	if errors.Is(err, ErrStoreInUse) {
 		return nil
 	}

@@ -8,10 +8,11 @@ import (
 	"path/filepath"
 )
 
-// excludedFile marks a data directory that a recovery has left out. Without it, such directories
-// could form a majority while the recovered nodes are down, and acknowledge records that are then
-// lost. Earlier builds refuse the directory too, since they do not know the file.
-const excludedFile = "EXCLUDED-BY-RECOVERY"
+// excludedMarkerFile marks the data directory of a node that a disaster recovery has removed from
+// the cluster. Without the marker, such nodes could form a majority while the recovered nodes are
+// down, and acknowledge records that are then lost. Older builds also refuse the directory, because
+// they reject unknown files.
+const excludedMarkerFile = "EXCLUDED-BY-RECOVERY"
 
 // failExcluded marks the data directory as excluded and fails the node. It is called when a peer
 // reports that the cluster was recovered without this node's data.
@@ -19,28 +20,28 @@ func (r *registration) failExcluded(peer uint64) {
 	reason := fmt.Sprintf("node %d reports that the cluster was recovered without this data directory (%s) in a disaster recovery. This node is no longer part of the cluster and "+
 		"must not be started again. Start a replacement with --join on an empty data directory", peer, r.cfg.DataDir)
 	if r.cfg.KV == nil {
-		if err := writeSynced(r.cfg.DataDir, excludedFile, reason+"\n"); err != nil {
+		if err := writeSynced(r.cfg.DataDir, excludedMarkerFile, reason+"\n"); err != nil {
 			reason += fmt.Sprintf(". The node also failed to mark its data directory as excluded from the cluster: %v", err)
 		}
 	}
 	r.fail(&DataError{reason})
 }
 
-// checkExcluded returns a *DataError if dir contains excludedFile.
+// checkExcluded returns a *DataError if dir contains excludedMarkerFile.
 func checkExcluded(dir string) error {
-	if _, err := os.Stat(filepath.Join(dir, excludedFile)); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(dir, excludedMarkerFile)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return &DataError{fmt.Sprintf("cannot read the data directory: %v", err)}
 	}
 	return &DataError{fmt.Sprintf("this node cannot rejoin the cluster, because a disaster recovery (multiraftd recover) excluded it. The exclusion is recorded in data directory %s, in the file %s. "+
-		"Start a replacement with --join on an empty data directory", dir, excludedFile)}
+		"Start a replacement with --join on an empty data directory", dir, excludedMarkerFile)}
 }
 
 // ReadmitOffline allows a node to start again on a data directory that an earlier recovery
 // excluded. Call it after a recovery has been applied to that directory.
 func ReadmitOffline(dir string) error {
-	if err := os.Remove(filepath.Join(dir, excludedFile)); errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(filepath.Join(dir, excludedMarkerFile)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return err

@@ -16,19 +16,19 @@ import (
 var installSnapshotHPACK = []byte("\x62\x9b\x68\x49\xac\x1c\xa9\x5e\xc1\xca\x95\xfb\x85\x7d\xa3\x95\x3b\x8b\x67\x73\x10\xac\x64\xa9\x09\x1d\x14\x6e\xa8\x75\xa2\x73\xa7")
 
 // faultProxy is a TCP proxy that injects faults into snapshot traffic. Every few hundred KiB it
-// either cuts all connections or flips a bit in a large read, until cuts and flips are used up.
+// either cuts all connections or flips a bit in a large read, until both fault counts reach 0.
 type faultProxy struct {
-	t         *testing.T
-	l         net.Listener
-	to        string
-	cuts      atomic.Int32
-	flips     atomic.Int32
-	blackhole atomic.Bool // accept new connections but do not forward them
-	// If set, snapshots wait until the channel is closed.
-	held            atomic.Pointer[chan struct{}]
-	all             sync.WaitGroup
+	t               *testing.T
+	listener        net.Listener
+	targetAddr      string
+	disconnectsLeft atomic.Int32
+	bitFlipsLeft    atomic.Int32
+	blackhole       atomic.Bool // accept new connections but do not forward them
+	// If snapshotGate is set, snapshot traffic is held until the channel is closed.
+	snapshotGate    atomic.Pointer[chan struct{}]
+	goroutines      sync.WaitGroup
 	mu              sync.Mutex
-	open            map[net.Conn]bool
+	openConns       map[net.Conn]bool
 	random          *rand.Rand
 	bytesUntilFault int
 }
@@ -36,40 +36,40 @@ type faultProxy struct {
 func newFaultProxy(t *testing.T, to string) *faultProxy {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	w := &faultProxy{t: t, l: l, to: to, open: map[net.Conn]bool{}, random: rand.New(rand.NewPCG(1, 2)), bytesUntilFault: 600 << 10}
-	w.all.Go(w.accept)
+	w := &faultProxy{t: t, listener: l, targetAddr: to, openConns: map[net.Conn]bool{}, random: rand.New(rand.NewPCG(1, 2)), bytesUntilFault: 600 << 10}
+	w.goroutines.Go(w.accept)
 	t.Cleanup(func() {
 		must(t, l.Close())
-		w.cut()
-		w.all.Wait()
+		w.closeAllConns()
+		w.goroutines.Wait()
 	})
 	return w
 }
 
-func (w *faultProxy) addr() string { return w.l.Addr().String() }
+func (w *faultProxy) addr() string { return w.listener.Addr().String() }
 
 func (w *faultProxy) accept() {
 	for {
-		near, err := w.l.Accept()
+		near, err := w.listener.Accept()
 		if err != nil {
 			return
 		}
 		if w.blackhole.Load() {
 			w.mu.Lock()
-			w.open[near] = true
+			w.openConns[near] = true
 			w.mu.Unlock()
 			continue
 		}
-		far, err := net.Dial("tcp", w.to)
+		far, err := net.Dial("tcp", w.targetAddr)
 		if err != nil {
 			_ = near.Close() // simulates a node that is down
 			continue
 		}
 		w.mu.Lock()
-		w.open[near], w.open[far] = true, true
+		w.openConns[near], w.openConns[far] = true, true
 		w.mu.Unlock()
-		w.all.Go(func() { w.forward(far, near, true) })
-		w.all.Go(func() { w.forward(near, far, false) })
+		w.goroutines.Go(func() { w.forward(far, near, true) })
+		w.goroutines.Go(func() { w.forward(near, far, false) })
 	}
 }
 
@@ -79,7 +79,7 @@ func (w *faultProxy) forward(to, from net.Conn, spoils bool) {
 	for {
 		n, err := from.Read(buf)
 		snapshot = snapshot || spoils && bytes.Contains(buf[:n], installSnapshotHPACK)
-		if held := w.held.Load(); snapshot && held != nil {
+		if held := w.snapshotGate.Load(); snapshot && held != nil {
 			<-*held
 		}
 		if snapshot && !w.injectFault(buf[:n]) {
@@ -103,17 +103,17 @@ func (w *faultProxy) closeConns(conns ...net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, c := range conns {
-		_ = c.Close() // both directions close it, so one call fails
-		delete(w.open, c)
+		_ = c.Close() // both forwarding goroutines close c, so the second Close fails
+		delete(w.openConns, c)
 	}
 }
 
-func (w *faultProxy) cut() {
+func (w *faultProxy) closeAllConns() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for c := range w.open {
+	for c := range w.openConns {
 		_ = c.Close()
-		delete(w.open, c)
+		delete(w.openConns, c)
 	}
 }
 
@@ -125,15 +125,15 @@ func (w *faultProxy) injectFault(b []byte) bool {
 		return true
 	}
 	w.bytesUntilFault = 300<<10 + w.random.IntN(400<<10)
-	flips, cuts := w.flips.Load() > 0, w.cuts.Load() > 0
+	flips, cuts := w.bitFlipsLeft.Load() > 0, w.disconnectsLeft.Load() > 0
 	w.mu.Unlock()
 	switch {
 	case flips:
-		w.flips.Add(-1)
+		w.bitFlipsLeft.Add(-1)
 		b[len(b)/2] ^= 8
 	case cuts:
-		w.cuts.Add(-1)
-		w.cut()
+		w.disconnectsLeft.Add(-1)
+		w.closeAllConns()
 		return false
 	}
 	return true

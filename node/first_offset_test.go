@@ -8,8 +8,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// The first offset applies to the initial replica and to replicas created from a snapshot. It
-// survives restarts, with or without records.
+// A topic created with a nonzero first offset starts there on every replica, including replicas
+// created from a snapshot. The offset survives restarts, with or without records.
 func TestReplicasStartAtTopicFirstOffset(t *testing.T) {
 	t.Parallel()
 	const first = 1 << 40
@@ -18,7 +18,7 @@ func TestReplicasStartAtTopicFirstOffset(t *testing.T) {
 	if err != nil || !ready {
 		t.Fatalf("ready %v, %v", ready, err)
 	}
-	g := a.group("t")
+	g := a.raftGroupOf("t")
 	all := func(high raftcore.Offset) func() bool {
 		return func() bool {
 			for id := range a.Configs {

@@ -10,24 +10,25 @@ import (
 	"github.com/multiraftd/multiraftd/transport"
 )
 
-// Limits on the bytes that peers may have queued in this node's mailboxes, and estimated sizes of
-// decoded messages. Each peer that is registered in the metadata has its own limit. All unknown
-// peers share one. The limits are small, because one peer's queued messages delay those of the
-// others.
+// Limits on the bytes that peers may have queued in this node's actor mailboxes, and the estimated
+// memory sizes of decoded messages.
+//
+// Each peer that is registered in the cluster metadata has its own limit, and all unknown peers
+// share one. The limits are small, because one peer's queued messages delay those of the others.
 //
 // Unknown peers also share a rate limit of about 170,000 messages per second, because rejecting
 // their messages costs CPU. A legitimate node sends little before it is registered.
 const (
-	peerBytesMax               = 1 << 20
+	peerQueuedBytesMax         = 1 << 20
 	unknownPeersBytesMax       = 64 << 10
 	unknownPeersBytesPerSecond = 32 << 20
 	pieceMessagesMax           = 256
-	heartbeatBytes             = 192
-	envelopeBytes              = 384
-	entryBytes                 = 128
-	controlBytes               = 96
-	// The account that all unknown peers share, used in place of a node ID.
-	unknownPeers       = 0
+	heartbeatSizeEstimate      = 192
+	envelopeSizeEstimate       = 384
+	entrySizeEstimate          = 128
+	controlSizeEstimate        = 96
+	// unknownPeersKey replaces the node ID when the bytes of an unknown peer are counted.
+	unknownPeersKey    = 0
 	frameBytesOverhead = 512
 )
 
@@ -42,40 +43,40 @@ type frameLimiter struct {
 	*dispatch.Core
 	deliver func(from uint64, f *raftv1.Frame, done func()) // Core.FrameThen, except in tests
 	ctx     context.Context                                 // canceled when the node stops
-	// Reports whether the node is in the metadata.
+	// isKnown reports whether a node is registered in the cluster metadata.
 	isKnown func(node uint64) bool
 	// Rate limit shared by unknown peers.
-	unknownRate transport.Pacer
+	unknownPeerRate transport.Pacer
 
-	mu    sync.Mutex
-	held  map[uint64]int64
-	freed chan struct{} // closed when capacity is released; nil if there are no waiters
+	mu            sync.Mutex
+	queuedBytes   map[uint64]int64
+	capacityFreed chan struct{} // closed when capacity is released; nil if there are no waiters
 }
 
 func newFrameLimiter(ctx context.Context, c *dispatch.Core, isKnown func(uint64) bool) *frameLimiter {
-	return &frameLimiter{Core: c, deliver: c.FrameThen, ctx: ctx, isKnown: isKnown, unknownRate: transport.Pacer{BytesPerSecond: unknownPeersBytesPerSecond}, held: map[uint64]int64{}}
+	return &frameLimiter{Core: c, deliver: c.FrameThen, ctx: ctx, isKnown: isKnown, unknownPeerRate: transport.Pacer{BytesPerSecond: unknownPeersBytesPerSecond}, queuedBytes: map[uint64]int64{}}
 }
 
-// Frame implements transport.Receiver. It blocks while the peer is over its limit. A peer with
-// nothing queued may always deliver one piece.
+// Frame implements transport.Receiver. It blocks while the peer has too many bytes queued. A peer
+// with nothing queued may always deliver one piece of a frame, whatever its size.
 func (i *frameLimiter) Frame(from uint64, f *raftv1.Frame) {
 	account := from
 	if !i.isKnown(from) {
-		account = unknownPeers
+		account = unknownPeersKey
 	}
 	for _, piece := range splitFrame(f) {
-		size := frameBytes(piece)
-		if account == unknownPeers && i.unknownRate.Wait(i.ctx, int(size)) != nil || !i.acquire(account, size) {
+		size := estimateFrameBytes(piece)
+		if account == unknownPeersKey && i.unknownPeerRate.Wait(i.ctx, int(size)) != nil || !i.acquire(account, size) {
 			return // the node is stopping
 		}
 		i.deliver(from, piece, func() { i.release(account, size) })
 	}
 }
 
-// splitFrame splits a frame into frames of at most pieceMessagesMax messages, so that each is
-// processed quickly. It preserves the order: heartbeats, envelopes, controls. The last piece
-// carries the node report. A group's traces go with the first piece that has an envelope of that
-// group.
+// splitFrame splits a frame into pieces of at most pieceMessagesMax messages, so that each piece is
+// processed quickly. The pieces keep the order: heartbeats, Raft messages, control messages. The
+// last piece carries the sender's node status report. A Raft group's trace contexts go in the first
+// piece that has a message of that group.
 func splitFrame(f *raftv1.Frame) (all []*raftv1.Frame) {
 	if len(f.GetHeartbeats())+len(f.GetEnvelopes())+len(f.GetControls()) <= pieceMessagesMax {
 		return []*raftv1.Frame{f}
@@ -112,7 +113,8 @@ func assignTraces(traces []*raftv1.TraceContext, pieces []*raftv1.Frame) {
 	}
 }
 
-// acquire blocks until the account has capacity for size bytes. It returns false if the node stops.
+// acquire blocks until the peer identified by account may queue size more bytes. It returns false
+// if the node stops.
 func (i *frameLimiter) acquire(account uint64, size int64) bool {
 	for {
 		freed, ok := i.tryAcquire(account, size)
@@ -130,36 +132,36 @@ func (i *frameLimiter) acquire(account uint64, size int64) bool {
 func (i *frameLimiter) tryAcquire(account uint64, size int64) (freed <-chan struct{}, ok bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	limit := int64(peerBytesMax)
-	if account == unknownPeers {
+	limit := int64(peerQueuedBytesMax)
+	if account == unknownPeersKey {
 		limit = unknownPeersBytesMax
 	}
-	if held := i.held[account]; held > 0 && held+size > limit {
-		if i.freed == nil {
-			i.freed = make(chan struct{})
+	if held := i.queuedBytes[account]; held > 0 && held+size > limit {
+		if i.capacityFreed == nil {
+			i.capacityFreed = make(chan struct{})
 		}
-		return i.freed, false
+		return i.capacityFreed, false
 	}
-	i.held[account] += size
+	i.queuedBytes[account] += size
 	return nil, true
 }
 
 func (i *frameLimiter) release(account uint64, size int64) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.held[account] -= size; i.held[account] == 0 {
-		delete(i.held, account)
+	if i.queuedBytes[account] -= size; i.queuedBytes[account] == 0 {
+		delete(i.queuedBytes, account)
 	}
-	if i.freed != nil {
-		close(i.freed)
-		i.freed = nil
+	if i.capacityFreed != nil {
+		close(i.capacityFreed)
+		i.capacityFreed = nil
 	}
 }
 
-func frameBytes(f *raftv1.Frame) int64 {
-	n := frameBytesOverhead + len(f.GetHeartbeats())*heartbeatBytes + len(f.GetControls())*controlBytes
+func estimateFrameBytes(f *raftv1.Frame) int64 {
+	n := frameBytesOverhead + len(f.GetHeartbeats())*heartbeatSizeEstimate + len(f.GetControls())*controlSizeEstimate
 	for _, e := range f.GetEnvelopes() {
-		n += envelopeBytes + len(e.GetEntries())*entryBytes
+		n += envelopeSizeEstimate + len(e.GetEntries())*entrySizeEstimate
 		for _, entry := range e.GetEntries() {
 			n += len(entry.GetData())
 		}

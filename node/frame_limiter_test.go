@@ -12,8 +12,8 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// newStalledLimiter returns a frameLimiter whose frames stay queued until the test calls their
-// functions in done.
+// newStalledLimiter returns a frameLimiter whose frames are never processed on their own. done
+// holds one callback per delivered frame, by peer; calling it marks the frame as processed.
 func newStalledLimiter(ctx context.Context) (i *frameLimiter, done map[uint64][]func()) {
 	var mu sync.Mutex // guards done during delivery; tests read it only when idle
 	done = map[uint64][]func(){}
@@ -26,23 +26,23 @@ func newStalledLimiter(ctx context.Context) (i *frameLimiter, done map[uint64][]
 	return i, done
 }
 
-// frameOf returns a frame with n bytes of entry data.
-func frameOf(n int) *raftv1.Frame {
+// frameWithEntryBytes returns a frame with n bytes of entry data.
+func frameWithEntryBytes(n int) *raftv1.Frame {
 	return &raftv1.Frame{Envelopes: []*raftv1.Envelope{nil, {Entries: []*raftv1.LogEntry{nil, {Data: make([]byte, n)}}}}}
 }
 
 func TestFrameLimiterIsolatesPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		i, done := newStalledLimiter(t.Context())
-		i.Frame(1, frameOf(peerBytesMax)) // the first frame is always admitted
+		i.Frame(1, frameWithEntryBytes(peerQueuedBytesMax)) // the first frame is always admitted
 		var through atomic.Int64
 		for range 3 {
-			go func() { i.Frame(1, frameOf(1)); through.Add(1) }()
+			go func() { i.Frame(1, frameWithEntryBytes(1)); through.Add(1) }()
 		}
-		i.Frame(2, frameOf(1000))
-		i.Frame(2, frameOf(1000))
-		i.Frame(11, frameOf(peerBytesMax)) // all unknown peers share one limit
-		go func() { i.Frame(12, frameOf(1)); through.Add(10) }()
+		i.Frame(2, frameWithEntryBytes(1000))
+		i.Frame(2, frameWithEntryBytes(1000))
+		i.Frame(11, frameWithEntryBytes(peerQueuedBytesMax)) // all unknown peers share one limit
+		go func() { i.Frame(12, frameWithEntryBytes(1)); through.Add(10) }()
 		synctest.Wait()
 		if through.Load() != 0 || len(done[1]) != 1 || len(done[2]) != 2 || len(done[11]) != 1 {
 			t.Fatalf("%d frames too many went through: %v", through.Load(), done)
@@ -63,8 +63,8 @@ func TestFrameLimiterIsolatesPeers(t *testing.T) {
 				f()
 			}
 		}
-		if len(i.held) != 0 {
-			t.Errorf("%v is held in the end", i.held)
+		if len(i.queuedBytes) != 0 {
+			t.Errorf("%v is held in the end", i.queuedBytes)
 		}
 	})
 }
@@ -73,8 +73,8 @@ func TestFrameLimiterUnblocksOnStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		i, done := newStalledLimiter(ctx)
-		i.Frame(1, frameOf(peerBytesMax))
-		go i.Frame(1, frameOf(1))
+		i.Frame(1, frameWithEntryBytes(peerQueuedBytesMax))
+		go i.Frame(1, frameWithEntryBytes(1))
 		synctest.Wait()
 		stop()
 		synctest.Wait() // synctest.Test fails if the goroutine is still blocked
@@ -138,20 +138,20 @@ func TestFrameLimiterThrottlesUnknownPeers(t *testing.T) {
 		i.deliver = func(_ uint64, _ *raftv1.Frame, done func()) { done() }
 		began := time.Now()
 		for range 100 {
-			i.Frame(1, frameOf(unknownPeersBytesPerSecond/10))
+			i.Frame(1, frameWithEntryBytes(unknownPeersBytesPerSecond/10))
 		}
 		if d := time.Since(began); d != 0 {
 			t.Errorf("a node that is known waits for %v", d)
 		}
 		for n := range uint64(21) { // the first frame passes immediately
-			i.Frame(11+n%2, frameOf(unknownPeersBytesPerSecond/10))
+			i.Frame(11+n%2, frameWithEntryBytes(unknownPeersBytesPerSecond/10))
 		}
 		if d := time.Since(began); d < 2*time.Second || d > 2*time.Second+time.Millisecond*10 {
 			t.Errorf("frames from unknown peers took %v, want 2s", d)
 		}
 		ctx, stop := context.WithCancel(t.Context())
 		i.ctx = ctx
-		go i.Frame(11, frameOf(1))
+		go i.Frame(11, frameWithEntryBytes(1))
 		synctest.Wait()
 		stop()
 		synctest.Wait() // synctest.Test fails if the goroutine is still blocked

@@ -12,8 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// transfersMax bounds the number of concurrent leadership transfers.
-const transfersMax = 256
+// concurrentTransfersMax bounds the number of concurrent leadership transfers.
+const concurrentTransfersMax = 256
 
 // HandoverError reports that [Node.Handover] could not transfer every leadership. Groups lists the
 // Raft groups that the node still leads, and Err is the last transfer error.
@@ -39,7 +39,7 @@ func (e *HandoverError) Unwrap() error { return e.Err }
 // stopping a whole cluster does not block. The node keeps serving requests, but other nodes no
 // longer transfer leadership to it.
 func (n *Node) Handover(ctx context.Context) error {
-	if !n.started.Load() {
+	if !n.coreStarted.Load() {
 		return nil
 	}
 	n.core.Leave()
@@ -52,9 +52,9 @@ func (n *Node) Handover(ctx context.Context) error {
 			return nil
 		}
 		for len(led) > 0 && ctx.Err() == nil {
-			part := led[:min(len(led), transfersMax)]
+			part := led[:min(len(led), concurrentTransfersMax)]
 			led = led[len(part):]
-			ok, err := n.transfer(ctx, part)
+			ok, err := n.transferLeaderships(ctx, part)
 			if moved += ok; err != nil {
 				last = err
 			}
@@ -83,9 +83,9 @@ func (n *Node) transferableGroups() (led []raftcore.GroupID) {
 	return led
 }
 
-// transfer starts a leadership transfer for each group and waits for the results. It returns the
-// number of successful transfers and the last error.
-func (n *Node) transfer(ctx context.Context, groups []raftcore.GroupID) (moved int, last error) {
+// transferLeaderships starts a leadership transfer for each group and waits for the results. It
+// returns the number of successful transfers and the last error.
+func (n *Node) transferLeaderships(ctx context.Context, groups []raftcore.GroupID) (moved int, last error) {
 	ends := make(transferResults, len(groups))
 	for _, g := range groups {
 		n.core.Dispatch(dispatch.Routed{Group: g, Msg: &actors.Transfer{Reply: ends}})

@@ -17,8 +17,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// batchOf encodes values as one batch of a producer.
-func batchOf(p recordbatch.Producer, values ...string) []byte {
+// encodeBatch encodes values as one batch of a producer.
+func encodeBatch(p recordbatch.Producer, values ...string) []byte {
 	var rs []recordbatch.Record
 	for _, v := range values {
 		rs = append(rs, recordbatch.Record{Value: []byte(v), TimestampMillis: 1})
@@ -30,7 +30,7 @@ func batchOf(p recordbatch.Producer, values ...string) []byte {
 	return b
 }
 
-func itemOf(topic uint64, partition uint32, b []byte) *multiraftv1.AppendItem {
+func newAppendItem(topic uint64, partition uint32, b []byte) *multiraftv1.AppendItem {
 	return &multiraftv1.AppendItem{TopicId: topic, Partition: partition, Content: &multiraftv1.AppendItem_Batch{Batch: b}}
 }
 
@@ -39,48 +39,48 @@ func itemOf(topic uint64, partition uint32, b []byte) *multiraftv1.AppendItem {
 func (s *hostileClient) appendCases() (all []hostileCase) {
 	add := func(input string, it func() *multiraftv1.AppendItem) {
 		all = append(all,
-			hostileCase{"LogService.AppendOnce", input, s.toFollower, func() error {
-				_, err := s.log().AppendOnce(s.ctx, &multiraftv1.AppendOnceRequest{Item: it()})
+			hostileCase{"LogService.AppendOnce", input, s.followerID, func() error {
+				_, err := s.logClient().AppendOnce(s.ctx, &multiraftv1.AppendOnceRequest{Item: it()})
 				return err
 			}},
-			hostileCase{"LogService.Append", input, s.toFollower, func() error { return s.appendInStream(it()) }})
+			hostileCase{"LogService.Append", input, s.followerID, func() error { return s.appendInStream(it()) }})
 	}
-	good := batchOf(recordbatch.None, "x")
+	good := encodeBatch(recordbatch.None, "x")
 	batch := func(input string, b []byte) {
-		add(input, func() *multiraftv1.AppendItem { return itemOf(s.topic, 0, b) })
+		add(input, func() *multiraftv1.AppendItem { return newAppendItem(s.topicID, 0, b) })
 	}
 	at := func(input string, topic uint64, partition uint32) {
-		add(input, func() *multiraftv1.AppendItem { return itemOf(topic, partition, good) })
+		add(input, func() *multiraftv1.AppendItem { return newAppendItem(topic, partition, good) })
 	}
 	at("a topic that is not there", 99, 0)
 	at("topic 0", 0, 0)
 	at("topic 2^64-1", math.MaxUint64, 0)
-	at("partition 2^32-1", s.topic, math.MaxUint32)
-	add("no content", func() *multiraftv1.AppendItem { return &multiraftv1.AppendItem{TopicId: s.topic} })
+	at("partition 2^32-1", s.topicID, math.MaxUint32)
+	add("no content", func() *multiraftv1.AppendItem { return &multiraftv1.AppendItem{TopicId: s.topicID} })
 	add("no records", func() *multiraftv1.AppendItem {
-		return &multiraftv1.AppendItem{TopicId: s.topic, Content: &multiraftv1.AppendItem_Records{Records: &multiraftv1.RecordList{}}}
+		return &multiraftv1.AppendItem{TopicId: s.topicID, Content: &multiraftv1.AppendItem_Records{Records: &multiraftv1.RecordList{}}}
 	})
 	batch("bytes that are no batch", []byte("hello"))
 	batch("half a batch", good[:len(good)/2])
 	flipped := bytes.Clone(good)
 	flipped[len(flipped)-1] ^= 1
 	batch("a flipped bit", flipped)
-	batch("a record above the limit", batchOf(recordbatch.None, strings.Repeat("x", recordBytesMaxDefault+1)))
-	batch("a batch above the limit", batchOf(recordbatch.None, strings.Repeat("x", 3<<20), strings.Repeat("x", 3<<20), strings.Repeat("x", 3<<20)))
-	batch("a producer that nobody knows, in the middle", batchOf(recordbatch.Producer{ID: 1 << 40, Sequence: 5}, "x"))
-	batch("producer 2^63-1, epoch and sequence at their limits", batchOf(recordbatch.Producer{ID: math.MaxInt64, Epoch: math.MaxInt16, Sequence: math.MaxInt32}, "x"))
-	all = append(all, hostileCase{"LogService.AppendOnce", "no item", s.toFollower, func() error {
-		_, err := s.log().AppendOnce(s.ctx, &multiraftv1.AppendOnceRequest{})
+	batch("a record above the limit", encodeBatch(recordbatch.None, strings.Repeat("x", recordBytesMaxDefault+1)))
+	batch("a batch above the limit", encodeBatch(recordbatch.None, strings.Repeat("x", 3<<20), strings.Repeat("x", 3<<20), strings.Repeat("x", 3<<20)))
+	batch("a producer that nobody knows, in the middle", encodeBatch(recordbatch.Producer{ID: 1 << 40, Sequence: 5}, "x"))
+	batch("producer 2^63-1, epoch and sequence at their limits", encodeBatch(recordbatch.Producer{ID: math.MaxInt64, Epoch: math.MaxInt16, Sequence: math.MaxInt32}, "x"))
+	all = append(all, hostileCase{"LogService.AppendOnce", "no item", s.followerID, func() error {
+		_, err := s.logClient().AppendOnce(s.ctx, &multiraftv1.AppendOnceRequest{})
 		return err
-	}}, hostileCase{"LogService.AppendOnce", "100000 empty records", s.toFollower, func() error {
+	}}, hostileCase{"LogService.AppendOnce", "100000 empty records", s.followerID, func() error {
 		list := &multiraftv1.RecordList{Records: make([]*multiraftv1.Record, 100_000)}
 		for i := range list.Records {
 			list.Records[i] = &multiraftv1.Record{}
 		}
-		_, err := s.log().AppendOnce(s.ctx, &multiraftv1.AppendOnceRequest{Item: &multiraftv1.AppendItem{TopicId: s.topic, Content: &multiraftv1.AppendItem_Records{Records: list}}})
+		_, err := s.logClient().AppendOnce(s.ctx, &multiraftv1.AppendOnceRequest{Item: &multiraftv1.AppendItem{TopicId: s.topicID, Content: &multiraftv1.AppendItem_Records{Records: list}}})
 		return err
-	}}, hostileCase{"LogService.Append", "100000 empty items", s.toFollower, func() error { return s.appendInStream(make([]*multiraftv1.AppendItem, 100_000)...) }},
-		hostileCase{"LogService.Append", "8193 items", s.toFollower, func() error { return s.appendInStream(make([]*multiraftv1.AppendItem, 8193)...) }})
+	}}, hostileCase{"LogService.Append", "100000 empty items", s.followerID, func() error { return s.appendInStream(make([]*multiraftv1.AppendItem, 100_000)...) }},
+		hostileCase{"LogService.Append", "8193 items", s.followerID, func() error { return s.appendInStream(make([]*multiraftv1.AppendItem, 8193)...) }})
 	return all
 }
 
@@ -92,7 +92,7 @@ func (s *hostileClient) appendInStream(items ...*multiraftv1.AppendItem) error {
 			items[i] = &multiraftv1.AppendItem{}
 		}
 	}
-	rpc, err := s.log().Append(s.ctx)
+	rpc, err := s.logClient().Append(s.ctx)
 	if err != nil {
 		return err
 	}
@@ -122,10 +122,10 @@ func (s *hostileClient) appendInStream(items ...*multiraftv1.AppendItem) error {
 
 func (s *hostileClient) readCases() (all []hostileCase) {
 	add := func(input string, mutate func(*multiraftv1.ReadRequest)) {
-		all = append(all, hostileCase{"LogService.Read", input, s.toFollower, func() error {
-			req := &multiraftv1.ReadRequest{TopicId: s.topic, From: &multiraftv1.ReadRequest_Offset{}}
+		all = append(all, hostileCase{"LogService.Read", input, s.followerID, func() error {
+			req := &multiraftv1.ReadRequest{TopicId: s.topicID, From: &multiraftv1.ReadRequest_Offset{}}
 			mutate(req)
-			rpc, err := s.log().Read(s.ctx, req)
+			rpc, err := s.logClient().Read(s.ctx, req)
 			for err == nil {
 				_, err = rpc.Recv()
 			}
@@ -156,8 +156,8 @@ func (s *hostileClient) readCases() (all []hostileCase) {
 	add("a topic that is not there", func(r *multiraftv1.ReadRequest) { r.TopicId = 99 })
 	add("partition 2^32-1", func(r *multiraftv1.ReadRequest) { r.Partition = math.MaxUint32 })
 	describe := func(input string, req *multiraftv1.DescribeRequest) {
-		all = append(all, hostileCase{"LogService.Describe", input, s.toFollower, func() error {
-			_, err := s.log().Describe(s.ctx, req)
+		all = append(all, hostileCase{"LogService.Describe", input, s.followerID, func() error {
+			_, err := s.logClient().Describe(s.ctx, req)
 			return err
 		}})
 	}
@@ -168,18 +168,18 @@ func (s *hostileClient) readCases() (all []hostileCase) {
 	describe("a name that is not there", named("../../etc/passwd"))
 	describe("a name of 1 MiB", named(strings.Repeat("n", 1<<20)))
 	describe("topic 2^64-1", &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: math.MaxUint64}})
-	describe("partition 2^32-1", &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: s.topic}, Partitions: []uint32{math.MaxUint32}})
-	describe("a partition a million times", &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: s.topic}, Partitions: make([]uint32, 1_000_000)})
+	describe("partition 2^32-1", &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: s.topicID}, Partitions: []uint32{math.MaxUint32}})
+	describe("a partition a million times", &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: s.topicID}, Partitions: make([]uint32, 1_000_000)})
 	return all
 }
 
 func (s *hostileClient) adminCases() (all []hostileCase) {
 	add := func(rpc, input string, send func() error) {
-		all = append(all, hostileCase{"AdminService." + rpc, input, s.toFollower, send})
+		all = append(all, hostileCase{"AdminService." + rpc, input, s.followerID, send})
 	}
 	create := func(input, name string, partitions, replicas uint32, id string) {
 		add("CreateTopic", input, func() error {
-			_, err := s.admin().CreateTopic(s.ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: []byte(id)})
+			_, err := s.adminClient().CreateTopic(s.ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: []byte(id)})
 			return err
 		})
 	}
@@ -198,7 +198,7 @@ func (s *hostileClient) adminCases() (all []hostileCase) {
 	create("the name of another's topic", "t", 1, 3, id)
 	begin := func(input string, offsets ...int64) {
 		add("CreateTopic", input, func() error {
-			_, err := s.admin().CreateTopic(s.ctx, &multiraftv1.CreateTopicRequest{Name: "u", Partitions: 1, Replicas: 3, RequestId: []byte(id), FirstOffsets: offsets})
+			_, err := s.adminClient().CreateTopic(s.ctx, &multiraftv1.CreateTopicRequest{Name: "u", Partitions: 1, Replicas: 3, RequestId: []byte(id), FirstOffsets: offsets})
 			return err
 		})
 	}
@@ -207,7 +207,7 @@ func (s *hostileClient) adminCases() (all []hostileCase) {
 	begin("a million first offsets", make([]int64, 1_000_000)...)
 	group := func(input string, id uint64) {
 		add("DescribeGroup", input, func() error {
-			_, err := s.admin().DescribeGroup(s.ctx, &multiraftv1.DescribeGroupRequest{GroupId: id})
+			_, err := s.adminClient().DescribeGroup(s.ctx, &multiraftv1.DescribeGroupRequest{GroupId: id})
 			return err
 		})
 	}
@@ -216,7 +216,7 @@ func (s *hostileClient) adminCases() (all []hostileCase) {
 	group("group 2^64-1", math.MaxUint64)
 	status := func(input string, groups []uint64) {
 		add("NodeStatus", input, func() error {
-			resp, err := s.admin().NodeStatus(s.ctx, &multiraftv1.NodeStatusRequest{GroupIds: groups})
+			resp, err := s.adminClient().NodeStatus(s.ctx, &multiraftv1.NodeStatusRequest{GroupIds: groups})
 			if len(resp.GetReplicas()) > 1 {
 				return errors.New("more answers than replicas")
 			}
@@ -239,11 +239,11 @@ func sliceOfOnes(n int) []uint64 {
 
 func (s *hostileClient) registerCases() (all []hostileCase) {
 	add := func(input string, mutate func(*multiraftv1.RegisterNodeRequest)) {
-		all = append(all, hostileCase{"AdminService.RegisterNode", input, s.toFollower, func() error {
-			req := &multiraftv1.RegisterNodeRequest{NodeId: uint64(s.other), StoreId: s.storeOf(s.other), StartNumber: s.header(s.other).GetStartNumber(), BootId: s.header(s.other).GetBootId(),
-				ClientAddr: s.clientAddr(s.other), PeerAddr: s.peerAddr(s.other)}
+		all = append(all, hostileCase{"AdminService.RegisterNode", input, s.followerID, func() error {
+			req := &multiraftv1.RegisterNodeRequest{NodeId: uint64(s.thirdNode), StoreId: s.storeIDOf(s.thirdNode), StartNumber: s.nodeHeader(s.thirdNode).GetStartNumber(), BootId: s.nodeHeader(s.thirdNode).GetBootId(),
+				ClientAddr: s.clientAddr(s.thirdNode), PeerAddr: s.peerAddr(s.thirdNode)}
 			mutate(req)
-			_, err := s.admin().RegisterNode(s.ctx, req)
+			_, err := s.adminClient().RegisterNode(s.ctx, req)
 			return err
 		}})
 	}

@@ -26,41 +26,41 @@ import (
 )
 
 const (
-	hostileTimeout     = 10 * time.Minute // ends a test that hangs; it does not measure speed
-	hostileConnections = 600              // connection limit of each client address
+	hostileTestTimeout    = 10 * time.Minute // ends a test that hangs; it does not measure speed
+	clientConnectionLimit = 600              // connection limit of each client address
 )
 
 // liveCluster is an in-process cluster of three nodes on real connections. It has a topic "t" with
 // one partition, and a well-behaved client.
 type liveCluster struct {
 	*cluster
-	t        *testing.T // the current subtest
-	rootT    *testing.T
-	ctx      context.Context
-	client   *client.Client
-	topic    uint64
-	bigTopic uint64 // ID of the topic that fillBigTopic creates
+	t          *testing.T // the current subtest
+	rootT      *testing.T
+	ctx        context.Context
+	client     *client.Client
+	topicID    uint64
+	bigTopicID uint64 // ID of the topic that fillBigTopic creates
 
-	floodHost string // source address of the current flood
-	stored    int    // number of records that the client has appended
+	floodHost       string // source IP address of the current flood's connections
+	recordsAppended int    // number of records that the client has appended
 }
 
-const hostileGroup raftcore.GroupID = 2 // the Raft group of the topic's only partition
+const testPartitionGroup raftcore.GroupID = 2 // the Raft group of the topic's only partition
 
 func startLiveCluster(t *testing.T, options ...func(*Config)) *liveCluster {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), hostileTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), hostileTestTimeout)
 	t.Cleanup(cancel)
-	limit := func(cfg *Config) { cfg.ClientConnectionsMax = hostileConnections }
+	limit := func(cfg *Config) { cfg.ClientConnectionsMax = clientConnectionLimit }
 	l := &liveCluster{cluster: startCluster(t, 3, append(options, limit)...), t: t, rootT: t, ctx: ctx}
 	l.client = openClient(t, client.Config{Addrs: clientAddrs(l.cluster)})
 	var err error
 	var ready bool
-	l.topic, ready, err = l.client.CreateTopic(ctx, "t", 1, 3)
+	l.topicID, ready, err = l.client.CreateTopic(ctx, "t", 1, 3)
 	if l.must(err); !ready {
 		t.Fatal("the topic is not ready")
 	}
-	l.append()
+	l.appendRecord()
 	testkit.Eventually(l.t, "the controller has recorded who votes in the metadata group, and made the coordinators, and every node has applied that", func() bool {
 		told := false
 		for _, n := range l.Nodes {
@@ -82,17 +82,17 @@ func (l *liveCluster) must(err error) {
 	}
 }
 
-// append appends one record with the well-behaved client.
-func (l *liveCluster) append() {
+// appendRecord appends one record with the well-behaved client.
+func (l *liveCluster) appendRecord() {
 	l.t.Helper()
-	receipt, err := l.client.AppendOnce(l.ctx, "t", 0, client.Record{Value: fmt.Appendf(nil, "record %d", l.stored)})
-	if l.must(err); receipt.Offset != int64(l.stored) {
-		l.t.Fatalf("record %d is at offset %d", l.stored, receipt.Offset)
+	receipt, err := l.client.AppendOnce(l.ctx, "t", 0, client.Record{Value: fmt.Appendf(nil, "record %d", l.recordsAppended)})
+	if l.must(err); receipt.Offset != int64(l.recordsAppended) {
+		l.t.Fatalf("record %d is at offset %d", l.recordsAppended, receipt.Offset)
 	}
-	l.stored++
+	l.recordsAppended++
 }
 
-// wantAllRecords checks that the partition holds exactly the records that append has stored.
+// wantAllRecords checks that the partition holds exactly the records that appendRecord has stored.
 func (l *liveCluster) wantAllRecords() {
 	l.t.Helper()
 	r, err := l.client.NewReader(l.ctx, "t", client.ReadConfig{})
@@ -101,8 +101,8 @@ func (l *liveCluster) wantAllRecords() {
 	for i := 0; ; i++ {
 		rec, err := r.Next(l.ctx)
 		if errors.Is(err, io.EOF) {
-			if i != l.stored {
-				l.t.Fatalf("%d records, want %d", i, l.stored)
+			if i != l.recordsAppended {
+				l.t.Fatalf("%d records, want %d", i, l.recordsAppended)
 			}
 			return
 		}
@@ -129,15 +129,15 @@ func (l *liveCluster) replicaStatus(id raftcore.NodeID, g raftcore.GroupID) acto
 	return *s
 }
 
-// groupStatuses holds each group's status, including its hash chain, at an applied index that all
-// replicas have reached.
+// groupStatuses holds the status of each Raft group, including the hash of its applied entries, at
+// an index that all replicas have applied.
 type groupStatuses map[raftcore.GroupID]actors.Status
 
 // awaitSettled waits until the replicas of each group agree and have applied their whole logs.
 func (l *liveCluster) awaitSettled() groupStatuses {
 	l.t.Helper()
 	s := groupStatuses{}
-	for _, g := range []raftcore.GroupID{raftcore.MetadataGroup, hostileGroup} {
+	for _, g := range []raftcore.GroupID{raftcore.MetadataGroup, testPartitionGroup} {
 		testkit.Eventually(l.t, "the replicas agree", func() bool {
 			var all []actors.Status
 			for _, id := range slices.Sorted(maps.Keys(l.Nodes)) {
@@ -191,7 +191,7 @@ func (l *liveCluster) entryPosition(g raftcore.GroupID, i raftcore.Index) (at ra
 // leaderAndFollower returns the partition's leader and one running follower.
 func (l *liveCluster) leaderAndFollower() (leader, follower raftcore.NodeID) {
 	l.t.Helper()
-	leader = l.awaitSettled()[hostileGroup].Leader
+	leader = l.awaitSettled()[testPartitionGroup].Leader
 	for id := raftcore.NodeID(1); id <= 3; id++ {
 		if id != leader && l.Nodes[id] != nil {
 			return leader, id
@@ -231,15 +231,15 @@ func (l *liveCluster) dialRaw(addr string, settings ...http2.Setting) *guardtest
 	return c
 }
 
-// header returns the identity of a node's current start. It is not secret, because nodes send it in
-// handshakes.
-func (l *liveCluster) header(id raftcore.NodeID) *raftv1.Header {
+// nodeHeader returns the message header of a running node: its cluster ID, node ID, start number
+// and boot ID. These values are not secret, because nodes send them in handshakes.
+func (l *liveCluster) nodeHeader(id raftcore.NodeID) *raftv1.Header {
 	n := l.Nodes[id]
 	return &raftv1.Header{ClusterId: n.Cluster(), FromNode: uint64(id), StartNumber: n.self.Start, BootId: n.self.BootID}
 }
 
-// counter reads one of a node's counters; label may be empty.
-func (l *liveCluster) counter(id raftcore.NodeID, name, label string) (v uint64) {
+// counterValue reads one of a node's counters; label may be empty.
+func (l *liveCluster) counterValue(id raftcore.NodeID, name, label string) (v uint64) {
 	l.t.Helper()
 	known := false
 	for _, s := range l.Nodes[id].counterSources() {

@@ -21,12 +21,12 @@ func frameRequest(f *raftv1.Frame) *raftv1.ExchangeRequest {
 	return &raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Frame{Frame: f}}
 }
 
-// exchange opens an Exchange stream to a node, sends the messages, and returns the error that ends
-// the stream. For a single message it returns after the first response.
-func (s *hostileClient) exchange(to raftcore.NodeID, ms ...*raftv1.ExchangeRequest) (err error) {
+// sendOnExchangeStream opens an Exchange stream to a node, sends the messages, and returns the
+// error that ends the stream. For a single message it returns after the first response.
+func (s *hostileClient) sendOnExchangeStream(to raftcore.NodeID, ms ...*raftv1.ExchangeRequest) (err error) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
-	stream, err := s.peer(to).Exchange(ctx)
+	stream, err := s.raftClient(to).Exchange(ctx)
 	if err != nil {
 		return err
 	}
@@ -46,21 +46,21 @@ func (s *hostileClient) exchange(to raftcore.NodeID, ms ...*raftv1.ExchangeReque
 }
 
 func (s *hostileClient) sendHandshake(to raftcore.NodeID, h *raftv1.Handshake) error {
-	return s.exchange(to, handshakeRequest(h))
+	return s.sendOnExchangeStream(to, handshakeRequest(h))
 }
 
 // validHandshake returns the handshake that node from would send to node to.
 func (s *hostileClient) validHandshake(from, to raftcore.NodeID) *raftv1.Handshake {
-	return &raftv1.Handshake{Header: s.header(from), StoreId: s.storeOf(from), ToNode: uint64(to), Version: uint32(raftcore.VersionKnown)}
+	return &raftv1.Handshake{Header: s.nodeHeader(from), StoreId: s.storeIDOf(from), ToNode: uint64(to), Version: uint32(raftcore.VersionKnown)}
 }
 
 func (s *hostileClient) handshakeCases() (all []hostileCase) {
 	add := func(input string, send func() error) {
-		all = append(all, hostileCase{"RaftService.Exchange", input, s.toFollower, send})
+		all = append(all, hostileCase{"RaftService.Exchange", input, s.followerID, send})
 	}
 	shake := func(input string, mutate func(*raftv1.Handshake)) {
 		add(input, func() error {
-			h := s.validHandshake(s.other, s.follower)
+			h := s.validHandshake(s.thirdNode, s.follower)
 			mutate(h)
 			return s.sendHandshake(s.follower, h)
 		})
@@ -70,7 +70,7 @@ func (s *hostileClient) handshakeCases() (all []hostileCase) {
 	shake("from node 0", func(h *raftv1.Handshake) { h.Header.FromNode = 0 })
 	shake("from the node itself", func(h *raftv1.Handshake) { h.Header.FromNode = uint64(s.follower) })
 	shake("to another node", func(h *raftv1.Handshake) { h.ToNode = uint64(s.leader) })
-	shake("from another node's store", func(h *raftv1.Handshake) { h.StoreId = s.storeOf(s.leader) })
+	shake("from another node's store", func(h *raftv1.Handshake) { h.StoreId = s.storeIDOf(s.leader) })
 	shake("from another node", func(h *raftv1.Handshake) { h.Header.FromNode = uint64(s.leader) })
 	shake("from no store", func(h *raftv1.Handshake) { h.StoreId = "" })
 	shake("start number 0", func(h *raftv1.Handshake) { h.Header.StartNumber = 0 })
@@ -88,7 +88,7 @@ func (s *hostileClient) handshakeCases() (all []hostileCase) {
 			if err != nil {
 				return err
 			}
-			h := s.validHandshake(s.other, s.follower)
+			h := s.validHandshake(s.thirdNode, s.follower)
 			h.Header.FromNode, h.Header.StartNumber, h.StoreId = 100+id, math.MaxUint64, "another"
 			if err := stream.Send(handshakeRequest(h)); err != nil {
 				return err
@@ -101,17 +101,19 @@ func (s *hostileClient) handshakeCases() (all []hostileCase) {
 	})
 	after := func(input string, ms ...*raftv1.ExchangeRequest) {
 		add(input, func() error {
-			h := s.validHandshake(s.other, s.follower)
+			h := s.validHandshake(s.thirdNode, s.follower)
 			h.Header.FromNode, h.Header.StartNumber, h.StoreId = 99, 5, "another"
-			return s.exchange(s.follower, append([]*raftv1.ExchangeRequest{handshakeRequest(h)}, ms...)...)
+			return s.sendOnExchangeStream(s.follower, append([]*raftv1.ExchangeRequest{handshakeRequest(h)}, ms...)...)
 		})
 	}
-	add("nothing in the first message", func() error { return s.exchange(s.follower, &raftv1.ExchangeRequest{}) })
-	add("a frame before the handshake", func() error { return s.exchange(s.follower, frameRequest(&raftv1.Frame{Header: s.header(s.leader)})) })
+	add("nothing in the first message", func() error { return s.sendOnExchangeStream(s.follower, &raftv1.ExchangeRequest{}) })
+	add("a frame before the handshake", func() error {
+		return s.sendOnExchangeStream(s.follower, frameRequest(&raftv1.Frame{Header: s.nodeHeader(s.leader)}))
+	})
 	after("a second handshake", handshakeRequest(&raftv1.Handshake{}))
 	after("nothing in a later message", &raftv1.ExchangeRequest{})
 	after("a frame without header", frameRequest(&raftv1.Frame{}))
-	after("a frame of another node", frameRequest(&raftv1.Frame{Header: s.header(s.leader)}))
+	after("a frame of another node", frameRequest(&raftv1.Frame{Header: s.nodeHeader(s.leader)}))
 	after("a frame of 100000 empty envelopes", frameRequest(&raftv1.Frame{Envelopes: emptyEnvelopes(100_000)}))
 	return all
 }
@@ -124,19 +126,19 @@ func emptyEnvelopes(n int) []*raftv1.Envelope {
 	return es
 }
 
-// sendFrame sends a frame with the current identity of node from. The handshake is valid, so it
-// displaces that node's real Exchange stream. sendFrame waits until the real node has reconnected.
+// sendFrame sends a frame while impersonating node from. The valid handshake replaces that node's
+// real Exchange stream, so sendFrame then waits until the real node has reconnected.
 func (s *hostileClient) sendFrame(from, to raftcore.NodeID, f *raftv1.Frame) error {
 	header, up := s.stoppedHeader, s.Nodes[from] != nil
 	if up {
-		header = s.header(from)
+		header = s.nodeHeader(from)
 	}
-	stream, err := s.peer(to).Exchange(s.ctx)
+	stream, err := s.raftClient(to).Exchange(s.ctx)
 	if err != nil {
 		return err
 	}
 	f.Header = header
-	for _, m := range []*raftv1.ExchangeRequest{handshakeRequest(&raftv1.Handshake{Header: header, StoreId: s.storeOf(from), ToNode: uint64(to), Version: uint32(raftcore.VersionKnown)}), frameRequest(f)} {
+	for _, m := range []*raftv1.ExchangeRequest{handshakeRequest(&raftv1.Handshake{Header: header, StoreId: s.storeIDOf(from), ToNode: uint64(to), Version: uint32(raftcore.VersionKnown)}), frameRequest(f)} {
 		if err := stream.Send(m); err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
@@ -153,37 +155,38 @@ func (s *hostileClient) sendFrame(from, to raftcore.NodeID, f *raftv1.Frame) err
 	return nil
 }
 
-// frameCaseBuilder adds cases that send a frame with one envelope or heartbeat.
+// frameCaseBuilder builds test cases that each send one invalid Raft message or heartbeat.
 type frameCaseBuilder struct {
 	*hostileClient
 	all *[]hostileCase
 }
 
-// asLeader adds a case that sends the follower an envelope from the leader, modified by mutate.
-func (f frameCaseBuilder) asLeader(input string, mutate func(*raftv1.Envelope)) {
-	f.envelope(input, f.toLeader, f.toFollower, mutate)
+// addFromLeader adds a case that sends the follower an envelope from the leader, modified by
+// mutate.
+func (f frameCaseBuilder) addFromLeader(input string, mutate func(*raftv1.Envelope)) {
+	f.addEnvelopeCase(input, f.leaderID, f.followerID, mutate)
 }
 
-func (f frameCaseBuilder) asFollower(input string, mutate func(*raftv1.Envelope)) {
-	f.envelope(input, f.toFollower, f.toLeader, mutate)
+func (f frameCaseBuilder) addFromFollower(input string, mutate func(*raftv1.Envelope)) {
+	f.addEnvelopeCase(input, f.followerID, f.leaderID, mutate)
 }
 
-func (f frameCaseBuilder) asOther(input string, mutate func(*raftv1.Envelope)) {
-	f.envelope(input, func() raftcore.NodeID { return f.other }, f.toFollower, mutate)
+func (f frameCaseBuilder) addFromThirdNode(input string, mutate func(*raftv1.Envelope)) {
+	f.addEnvelopeCase(input, func() raftcore.NodeID { return f.thirdNode }, f.followerID, mutate)
 }
 
-func (f frameCaseBuilder) envelope(input string, from, to func() raftcore.NodeID, mutate func(*raftv1.Envelope)) {
+func (f frameCaseBuilder) addEnvelopeCase(input string, from, to func() raftcore.NodeID, mutate func(*raftv1.Envelope)) {
 	*f.all = append(*f.all, hostileCase{"RaftService.Exchange", input, to, func() error {
-		h, b := f.replicaHeader(from(), to()), f.replicaStatus(to(), hostileGroup)
+		h, b := f.replicaHeader(from(), to()), f.replicaStatus(to(), testPartitionGroup)
 		e := &raftv1.Envelope{GroupId: h.GetGroupId(), FromReplica: h.GetFromReplica(), ToReplica: h.GetToReplica(), Term: b.Term}
 		mutate(e)
 		return f.sendFrame(from(), to(), &raftv1.Frame{Envelopes: []*raftv1.Envelope{e}})
 	}})
 }
 
-func (f frameCaseBuilder) heartbeat(input string, from, to func() raftcore.NodeID, mutate func(*raftv1.GroupHeartbeat)) {
+func (f frameCaseBuilder) addHeartbeatCase(input string, from, to func() raftcore.NodeID, mutate func(*raftv1.GroupHeartbeat)) {
 	*f.all = append(*f.all, hostileCase{"RaftService.Exchange", input, to, func() error {
-		h, b := f.replicaHeader(from(), to()), f.replicaStatus(to(), hostileGroup)
+		h, b := f.replicaHeader(from(), to()), f.replicaStatus(to(), testPartitionGroup)
 		e := &raftv1.GroupHeartbeat{GroupId: h.GetGroupId(), FromReplica: h.GetFromReplica(), ToReplica: h.GetToReplica(), Term: b.Term}
 		mutate(e)
 		return f.sendFrame(from(), to(), &raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{e}})

@@ -54,8 +54,8 @@ func (l *liveCluster) unknownPeerExchange(ctx context.Context, id uint64) *rawEx
 	return x
 }
 
-// frame encodes an ExchangeRequest with one heartbeat for each of n groups.
-func (x *rawExchange) frame(n int, group func(i int) uint64) []byte {
+// encodeHeartbeatFrame encodes an ExchangeRequest with one heartbeat for each of n groups.
+func (x *rawExchange) encodeHeartbeatFrame(n int, group func(i int) uint64) []byte {
 	f := bytes.Clone(x.header)
 	var h []byte
 	for i := range n {
@@ -81,7 +81,7 @@ func floodSilentConnections(l *liveCluster, hold func()) {
 			conns = append(conns, c)
 		}
 	}
-	late := l.counter(1, "transport_refused_total", "handshake_timeout")
+	late := l.counterValue(1, "transport_refused_total", "handshake_timeout")
 	ended := make(chan error, 10)
 	peer := raftv1.NewRaftServiceClient(l.dial(l.peerAddr(1)))
 	for range cap(ended) {
@@ -101,7 +101,7 @@ func floodSilentConnections(l *liveCluster, hold func()) {
 			l.t.Errorf("an Exchange without handshake ended with %v", err)
 		}
 	}
-	if n := l.counter(1, "transport_refused_total", "handshake_timeout") - late; n != uint64(cap(ended)) {
+	if n := l.counterValue(1, "transport_refused_total", "handshake_timeout") - late; n != uint64(cap(ended)) {
 		l.t.Errorf("%d of %d counted", n, cap(ended))
 	}
 }
@@ -112,19 +112,19 @@ func floodUnknownGroups(l *liveCluster, hold func()) {
 	defer cancel()
 	x := l.unknownPeerExchange(ctx, 90)
 	table := len(l.Nodes[1].core.Table().Groups())
-	counted, dropped := l.counter(1, "router_messages_unknown_group_total", ""), l.counter(1, "transport_controls_dropped_total", "queue_full")
+	counted, dropped := l.counterValue(1, "router_messages_unknown_group_total", ""), l.counterValue(1, "transport_controls_dropped_total", "queue_full")
 	stored, err := storedGroups(l.Nodes[1])
 	l.must(err)
 	for n := 0; n < groups; n += perFrame {
-		l.must(x.SendMsg(x.frame(perFrame, func(i int) uint64 { return uint64(1_000_000 + n + i) })))
+		l.must(x.SendMsg(x.encodeHeartbeatFrame(perFrame, func(i int) uint64 { return uint64(1_000_000 + n + i) })))
 	}
-	testkit.Eventually(l.t, "all of them are counted", func() bool { return l.counter(1, "router_messages_unknown_group_total", "") == counted+groups })
+	testkit.Eventually(l.t, "all of them are counted", func() bool { return l.counterValue(1, "router_messages_unknown_group_total", "") == counted+groups })
 	// The peer never reads the node's control messages, so the queue fills and the rest are
 	// dropped.
-	if d := l.counter(1, "transport_controls_dropped_total", "queue_full") - dropped; d < groups/2 {
+	if d := l.counterValue(1, "transport_controls_dropped_total", "queue_full") - dropped; d < groups/2 {
 		l.t.Errorf("%d controls were dropped", d)
 	}
-	more := x.frame(perFrame, func(i int) uint64 { return uint64(5_000_000 + i) })
+	more := x.encodeHeartbeatFrame(perFrame, func(i int) uint64 { return uint64(5_000_000 + i) })
 	end := repeatInBackground(ctx, func(context.Context) { l.must(x.SendMsg(more)) })
 	defer end()
 	hold()
@@ -136,21 +136,21 @@ func floodUnknownGroups(l *liveCluster, hold func()) {
 	}
 }
 
-// floodRefusedFrames sends the messages that cost most to reject: those for a group that the node
-// hosts.
+// floodRefusedFrames floods node 1 with invalid heartbeats for a Raft group that it hosts. These
+// are the most expensive messages to reject.
 func floodRefusedFrames(l *liveCluster, hold func()) {
 	const connections, perFrame = 4, 4000
-	frames := fullOr(500, 25)
+	frames := floodSize(500, 25)
 	ctx, cancel := context.WithCancel(l.ctx)
 	defer cancel()
 	refused := func() uint64 {
-		return l.counter(1, "raft_messages_refused_total", "node") + l.counter(1, "raft_messages_refused_total", "to")
+		return l.counterValue(1, "raft_messages_refused_total", "node") + l.counterValue(1, "raft_messages_refused_total", "to")
 	}
 	before := refused()
 	var sent sync.WaitGroup
 	for i := range uint64(connections) {
 		x := l.unknownPeerExchange(ctx, 91+i)
-		f := x.frame(perFrame, func(int) uint64 { return uint64(hostileGroup) })
+		f := x.encodeHeartbeatFrame(perFrame, func(int) uint64 { return uint64(testPartitionGroup) })
 		sent.Go(func() {
 			for range frames {
 				l.must(x.SendMsg(f))
@@ -162,7 +162,7 @@ func floodRefusedFrames(l *liveCluster, hold func()) {
 	testkit.Eventually(l.t, "all of them are refused", func() bool { return refused() == before+uint64(connections*frames*perFrame) })
 }
 
-func floodOneConnection(l *liveCluster, hold func()) {
+func floodStreamsOnOneConn(l *liveCluster, hold func()) {
 	cs, end := l.dialRawMany(1, l.clientAddr(1))
 	defer end()
 	for range 10_000 {
@@ -182,10 +182,10 @@ func floodOneConnection(l *liveCluster, hold func()) {
 	}))
 }
 
-func floodManyConnections(l *liveCluster, hold func()) {
-	cs, end := l.dialRawMany(fullOr(100, 10), l.clientAddr(1))
+func floodStreamsOnManyConns(l *liveCluster, hold func()) {
+	cs, end := l.dialRawMany(floodSize(100, 10), l.clientAddr(1))
 	defer end()
-	shed := l.counter(1, "router_shed_total", "call")
+	shed := l.counterValue(1, "router_shed_total", "call")
 	forEachConn(cs, func(c *guardtest.Client) {
 		for range 900 {
 			if _, err := c.Open(appendPath); err != nil {
@@ -195,7 +195,7 @@ func floodManyConnections(l *liveCluster, hold func()) {
 		}
 	})
 	want := uint64(len(cs)*900 - 4096 - 8*len(cs))
-	testkit.Eventually(l.t, "those too many are refused", func() bool { return l.counter(1, "router_shed_total", "call") >= shed+want })
+	testkit.Eventually(l.t, "those too many are refused", func() bool { return l.counterValue(1, "router_shed_total", "call") >= shed+want })
 	hold()
 	l.must(cs[0].Await(l.ctx, func(seen *guardtest.Seen) bool {
 		for id, how := range seen.Ends {
@@ -207,16 +207,16 @@ func floodManyConnections(l *liveCluster, hold func()) {
 	}))
 }
 
-// floodConnections opens as many connections as one host may have, on both addresses. On the client
-// address that is three quarters of the limit, minus the connections of other hosts. Admin calls
-// from that host must still succeed.
+// floodConnections opens more connections than one host may have, on the client and peer addresses.
+// On the client address, a host may use three quarters of the limit, minus the connections of other
+// hosts. Admin calls from the flooding host must still succeed.
 func floodConnections(l *liveCluster, hold func()) {
-	const clientsMin = hostileConnections * 3 / 5
+	const clientsMin = clientConnectionLimit * 3 / 5
 	shed := func() (clients, peers uint64) {
-		return l.counter(1, "router_shed_total", "connection"), l.counter(1, "transport_shed_total", "connection")
+		return l.counterValue(1, "router_shed_total", "connection"), l.counterValue(1, "transport_shed_total", "connection")
 	}
 	clientsBefore, peersBefore := shed()
-	clients, end := l.dialRawMany(hostileConnections, l.clientAddr(1))
+	clients, end := l.dialRawMany(clientConnectionLimit, l.clientAddr(1))
 	defer end()
 	peers, endPeers := l.dialRawMany(200, l.peerAddr(1))
 	defer endPeers()
@@ -227,7 +227,7 @@ func floodConnections(l *liveCluster, hold func()) {
 	}
 	testkit.Eventually(l.t, "those too many are refused", func() bool {
 		clients, peers := shed()
-		return clients >= clientsBefore+hostileConnections/4 && peers == peersBefore+200-128
+		return clients >= clientsBefore+clientConnectionLimit/4 && peers == peersBefore+200-128
 	})
 	hold()
 	for what, all := range map[string][]*guardtest.Client{"client": clients[:clientsMin], "peer": peers[:128]} {
@@ -249,10 +249,10 @@ func floodConnections(l *liveCluster, hold func()) {
 	}
 }
 
-// floodResets resets streams right after opening them. The node closes the connection after a few
-// thousand resets, and later connections get only the rest of the allowance.
+// floodResets resets HTTP/2 streams right after opening them. The node closes the connection after
+// a few thousand resets. The limit is per host, so later connections are closed sooner.
 func floodResets(l *liveCluster, hold func()) {
-	shed := l.counter(1, "router_shed_total", "resets")
+	shed := l.counterValue(1, "router_shed_total", "resets")
 	flood := func(context.Context) {
 		cs, end := l.dialRawMany(1, l.clientAddr(1))
 		defer end()
@@ -267,28 +267,28 @@ func floodResets(l *liveCluster, hold func()) {
 		}
 	}
 	flood(l.ctx)
-	testkit.Eventually(l.t, "it is counted", func() bool { return l.counter(1, "router_shed_total", "resets") > shed })
+	testkit.Eventually(l.t, "it is counted", func() bool { return l.counterValue(1, "router_shed_total", "resets") > shed })
 	stop := repeatInBackground(l.ctx, flood)
 	defer stop()
 	hold()
 	stop()
 }
 
-// floodUnfinished sends 15 MiB requests without their last byte, to both addresses.
-func floodUnfinished(l *liveCluster, hold func()) {
+// floodIncompleteRequests sends 15 MiB requests without their last byte, to both addresses.
+func floodIncompleteRequests(l *liveCluster, hold func()) {
 	for _, at := range []struct{ addr, path, shed string }{
 		{l.clientAddr(1), appendOncePath, "router_shed_total"}, {l.peerAddr(1), "/multiraft.raft.v1.RaftService/AppendEntries", "transport_shed_total"},
 	} {
-		before := l.counter(1, at.shed, "upload")
-		cs, end := l.dialRawMany(fullOr(40, 3), at.addr)
+		before := l.counterValue(1, at.shed, "upload")
+		cs, end := l.dialRawMany(floodSize(40, 3), at.addr)
 		defer end()
-		forEachConn(cs, func(c *guardtest.Client) { l.leaveUnfinished(c, at.path) })
-		testkit.Eventually(l.t, "some are closed", func() bool { return l.counter(1, at.shed, "upload") > before })
+		forEachConn(cs, func(c *guardtest.Client) { l.sendIncompleteRequests(c, at.path) })
+		testkit.Eventually(l.t, "some are closed", func() bool { return l.counterValue(1, at.shed, "upload") > before })
 	}
 	hold()
 }
 
-func (l *liveCluster) leaveUnfinished(c *guardtest.Client, path string) {
+func (l *liveCluster) sendIncompleteRequests(c *guardtest.Client, path string) {
 	const calls, size = 4, 15 << 20
 	content := make([]byte, size-1)
 	for range calls {
@@ -306,9 +306,9 @@ func (l *liveCluster) leaveUnfinished(c *guardtest.Client, path string) {
 }
 
 func floodEmptyItems(l *liveCluster, hold func()) {
-	empty := make([]byte, fullOr(14<<20, 2<<20))
+	empty := make([]byte, floodSize(14<<20, 2<<20))
 	for i := range empty {
-		empty[i] = []byte{0x0a, 0}[i%2] // encodes empty items
+		empty[i] = []byte{0x0a, 0}[i%2] // each byte pair encodes one empty AppendItem
 	}
 	conn := l.dial(l.clientAddr(1))
 	send := func(ctx context.Context) {
@@ -319,13 +319,14 @@ func floodEmptyItems(l *liveCluster, hold func()) {
 		if err == nil || errors.Is(err, io.EOF) {
 			err = stream.RecvMsg(new([]byte))
 		}
-		// Concurrent requests of this size may exceed the limit on partly received bytes.
+		// Unavailable is accepted too, because concurrent requests of this size may exceed the
+		// node's limit on partly received bytes.
 		if code := status.Code(err); code != codes.Internal && code != codes.Unavailable && ctx.Err() == nil {
 			l.t.Errorf("a request of empty elements was answered %v", err)
 		}
 	}
 	var ends []func()
-	for range fullOr(16, 1) {
+	for range floodSize(16, 1) {
 		end := repeatInBackground(l.ctx, send)
 		defer end()
 		ends = append(ends, end)
@@ -339,12 +340,12 @@ func floodEmptyItems(l *liveCluster, hold func()) {
 // floodCompressionBombs starts endless reads whose 15 KiB requests decompress to a 15 MiB unknown
 // field.
 func floodCompressionBombs(l *liveCluster, hold func()) {
-	req, err := proto.Marshal(&multiraftv1.ReadRequest{TopicId: l.topic, From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_END}, Follow: true})
+	req, err := proto.Marshal(&multiraftv1.ReadRequest{TopicId: l.topicID, From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_END}, Follow: true})
 	l.must(err)
 	req = protowire.AppendBytes(protowire.AppendTag(req, 99, protowire.BytesType), make([]byte, 15<<20))
 	small := gzipBytes(req)
-	refused := l.counter(1, "router_shed_total", "inflated")
-	cs, end := l.dialRawMany(fullOr(100, 10), l.clientAddr(1))
+	refused := l.counterValue(1, "router_shed_total", "inflated")
+	cs, end := l.dialRawMany(floodSize(100, 10), l.clientAddr(1))
 	defer end()
 	forEachConn(cs, func(c *guardtest.Client) {
 		for range 10 {
@@ -353,15 +354,15 @@ func floodCompressionBombs(l *liveCluster, hold func()) {
 			l.must(c.Send(id, append(guardtest.Prefix(true, len(small)), small...), true))
 		}
 	})
-	testkit.Eventually(l.t, "those too many are refused", func() bool { return l.counter(1, "router_shed_total", "inflated") >= refused+uint64(len(cs)*10-8) })
+	testkit.Eventually(l.t, "those too many are refused", func() bool { return l.counterValue(1, "router_shed_total", "inflated") >= refused+uint64(len(cs)*10-8) })
 	hold()
 }
 
 func floodSlowReaders(l *liveCluster, hold func()) {
-	req, err := guardtest.Message(&multiraftv1.ReadRequest{TopicId: l.bigTopic, From: &multiraftv1.ReadRequest_Offset{}, Follow: true, MaxBytes: 8 << 20})
+	req, err := guardtest.Message(&multiraftv1.ReadRequest{TopicId: l.bigTopicID, From: &multiraftv1.ReadRequest_Offset{}, Follow: true, MaxBytes: 8 << 20})
 	l.must(err)
 	connect := func() (cs []*guardtest.Client, end func()) {
-		cs, end = l.dialRawMany(fullOr(40, 4), l.clientAddr(1), http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1})
+		cs, end = l.dialRawMany(floodSize(40, 4), l.clientAddr(1), http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1})
 		forEachConn(cs, func(c *guardtest.Client) {
 			for range 100 {
 				id, err := c.Open(readPath)
@@ -372,16 +373,16 @@ func floodSlowReaders(l *liveCluster, hold func()) {
 		})
 		return cs, end
 	}
-	severed := l.counter(1, "router_shed_total", "stalled_reader")
+	severed := l.counterValue(1, "router_shed_total", "stalled_reader")
 	_, end := connect()
 	defer end()
-	testkit.Eventually(l.t, "those who took nothing made room", func() bool { return l.counter(1, "router_shed_total", "stalled_reader") > severed })
+	testkit.Eventually(l.t, "those who took nothing made room", func() bool { return l.counterValue(1, "router_shed_total", "stalled_reader") > severed })
 	_, endMore := connect()
 	defer endMore()
 	testkit.Eventually(l.t, "there is no more room", func() bool { return l.Nodes[1].services.HeldBytes() > 24<<20 })
 	hold()
-	// The same node still serves a client that reads its responses.
-	rpc, err := multiraftv1.NewLogServiceClient(l.dial(l.clientAddr(1))).Read(l.ctx, &multiraftv1.ReadRequest{TopicId: l.bigTopic, From: &multiraftv1.ReadRequest_Offset{}})
+	// During the flood, the node must still serve a client that reads its responses.
+	rpc, err := multiraftv1.NewLogServiceClient(l.dial(l.clientAddr(1))).Read(l.ctx, &multiraftv1.ReadRequest{TopicId: l.bigTopicID, From: &multiraftv1.ReadRequest_Offset{}})
 	l.must(err)
 	for next := int64(0); ; {
 		resp, err := rpc.Recv()
@@ -403,7 +404,7 @@ func floodUnreadAppendResults(l *liveCluster, hold func()) {
 	}
 	b, err := guardtest.Message(req)
 	l.must(err)
-	cs, end := l.dialRawMany(fullOr(50, 4), l.clientAddr(1), http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1})
+	cs, end := l.dialRawMany(floodSize(50, 4), l.clientAddr(1), http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1})
 	defer end()
 	forEachConn(cs, func(c *guardtest.Client) {
 		for range 40 {
@@ -421,7 +422,7 @@ func floodUnreadAppendResults(l *liveCluster, hold func()) {
 func floodHeaders(l *liveCluster, hold func()) {
 	headers := func(n int) (all []hpack.HeaderField) {
 		for range n {
-			// Sensitive prevents HPACK indexing.
+			// The Sensitive flag prevents HPACK from compressing the repeated header to an index.
 			all = append(all, hpack.HeaderField{Name: "x-many", Value: strings.Repeat("x", 100), Sensitive: true})
 		}
 		return all

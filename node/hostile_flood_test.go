@@ -18,13 +18,13 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard/guardtest"
 )
 
-// hostileFull selects full-size floods. The smaller default floods exercise the same limits. These
-// floods share a process with the nodes, so use `make chaos ARGS=strangers` to measure their effect
-// on throughput.
-var hostileFull = os.Getenv("HOSTILE_FULL") != ""
+// fullSizeFloods is true if HOSTILE_FULL is set. By default the floods are smaller, but hit the
+// same limits. The floods share a process with the nodes, so use `make chaos ARGS=strangers` to
+// measure their effect on throughput.
+var fullSizeFloods = os.Getenv("HOSTILE_FULL") != ""
 
-func fullOr[T any](full, plain T) T {
-	if hostileFull {
+func floodSize[T any](full, plain T) T {
+	if fullSizeFloods {
 		return full
 	}
 	return plain
@@ -34,28 +34,28 @@ func fullOr[T any](full, plain T) T {
 // the records of the well-behaved client.
 const residualHeapBytesMax = 24 << 20
 
-// flood is one way to exhaust a node's resources. run starts the flood, calls hold at its peak, and
-// stops it.
-type flood struct {
+// floodCase is one way to exhaust a node's resources. Its run function starts the flood, calls hold
+// when the load is at its peak, and then stops the flood.
+type floodCase struct {
 	name       string
 	heapMiBMax int64 // peak heap growth allowed for the three nodes and the flood itself
 	run        func(l *liveCluster, hold func())
 }
 
-func floods() []flood {
-	return []flood{
+func floodCases() []floodCase {
+	return []floodCase{
 		{"connections that never send a request", 64, floodSilentConnections},
 		{"a million unknown groups in frames", 64, floodUnknownGroups},
 		{"frames of which everything is refused", 64, floodRefusedFrames},
-		{"10000 streams on one connection", 64, floodOneConnection},
-		{"streams on many connections", 128, floodManyConnections},
+		{"10000 streams on one connection", 64, floodStreamsOnOneConn},
+		{"streams on many connections", 128, floodStreamsOnManyConns},
 		{"connections", 128, floodConnections},
 		{"streams that are opened and reset", 64, floodResets},
-		{"requests that never end, on both addresses", 384, floodUnfinished},
+		{"requests that never end, on both addresses", 384, floodIncompleteRequests},
 		{"requests of empty elements", 256, floodEmptyItems},
 		{"small requests that inflate", 256, floodCompressionBombs},
 		{"readers that take nothing", 128, floodSlowReaders},
-		{"append streams whose results are never read", fullOr[int64](320, 128), floodUnreadAppendResults},
+		{"append streams whose results are never read", floodSize[int64](320, 128), floodUnreadAppendResults},
 		{"headers", 64, floodHeaders},
 		{"pings", 64, floodPings},
 	}
@@ -63,13 +63,14 @@ func floods() []flood {
 
 func TestFloodsUseBoundedMemory(t *testing.T) {
 	testkit.Long(t, "floods")
-	// The store is on disk so that records do not count as heap. The floods take most of the CPU.
+	// The store is on disk so that records do not count as heap. The election timeout is long
+	// because the floods take most of the CPU.
 	l := startLiveCluster(t, onDisk(t), func(cfg *Config) { cfg.ElectionTimeout = 2 * time.Second })
 	l.fillBigTopic()
 	l.runNormalClient(func() {})
 	before := liveHeapBytes()
-	for i, f := range floods() {
-		// A new host for each flood, because limits are per host.
+	for i, f := range floodCases() {
+		// Use a new source address for each flood, because the node's limits are per host.
 		l.floodHost = fmt.Sprintf("127.0.1.%d", i+1)
 		t.Run(f.name, func(t *testing.T) {
 			outer := l.t
@@ -98,12 +99,13 @@ func TestFloodsUseBoundedMemory(t *testing.T) {
 	l.wantAllRecords()
 }
 
-// wantNotShed checks that the flooded node does not reject a client that stays within its limits.
-func (l *liveCluster) wantNotShed() {
+// wantNormalClientServed checks that the flooded node does not reject a client that stays within
+// its limits.
+func (l *liveCluster) wantNormalClientServed() {
 	l.t.Helper()
 	log := multiraftv1.NewLogServiceClient(l.dial(l.clientAddr(1)))
 	for range 10 {
-		_, err := log.Describe(l.ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: l.topic}})
+		_, err := log.Describe(l.ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: l.topicID}})
 		if code := status.Code(err); code == codes.ResourceExhausted || code == codes.Internal {
 			l.t.Errorf("a client that means well was refused: %v", err)
 		}
@@ -122,10 +124,10 @@ func (l *liveCluster) runNormalClient(measure func()) {
 	l.client = cl
 	defer func() { l.client = whole }()
 	for range appends {
-		l.append()
+		l.appendRecord()
 	}
 	measure()
-	l.wantNotShed()
+	l.wantNormalClientServed()
 	l.wantAllRecords()
 }
 
@@ -134,7 +136,7 @@ func (l *liveCluster) fillBigTopic() {
 	l.t.Helper()
 	id, _, err := l.client.CreateTopic(l.ctx, "big", 1, 3)
 	l.must(err)
-	l.bigTopic = id
+	l.bigTopicID = id
 	p, err := l.client.NewProducer(l.ctx, "big", client.ProducerConfig{})
 	l.must(err)
 	for range 20 {

@@ -27,40 +27,40 @@ import (
 // cluster: IDs, start numbers and terms.
 type hostileClient struct {
 	*liveCluster
-	leader, follower, other raftcore.NodeID
-	conns                   map[string]*grpc.ClientConn
-	stoppedHeader           *raftv1.Header // the header of node other before it was stopped
-	stoppedReplica          uint64
+	leader, follower, thirdNode raftcore.NodeID
+	conns                       map[string]*grpc.ClientConn
+	stoppedHeader               *raftv1.Header // header of the third node, saved before stopping it
+	stoppedReplica              uint64
 }
 
 func newHostileClient(l *liveCluster) *hostileClient {
 	s := &hostileClient{liveCluster: l, conns: map[string]*grpc.ClientConn{}}
 	s.leader, s.follower = l.leaderAndFollower()
-	s.other = 6 - s.leader - s.follower
-	// Restart the node, so that cases can use an outdated start number.
-	l.Stop(s.other)
-	l.Start(s.other)
+	s.thirdNode = 6 - s.leader - s.follower
+	// Restart the third node, so that test cases can use its outdated start number.
+	l.Stop(s.thirdNode)
+	l.Start(s.thirdNode)
 	return s
 }
 
-func (s *hostileClient) stopOther() {
-	s.stoppedHeader, s.stoppedReplica = s.header(s.other), uint64(s.replicaStatus(s.other, hostileGroup).Replica)
-	s.Stop(s.other)
+func (s *hostileClient) stopThirdNode() {
+	s.stoppedHeader, s.stoppedReplica = s.nodeHeader(s.thirdNode), uint64(s.replicaStatus(s.thirdNode, testPartitionGroup).Replica)
+	s.Stop(s.thirdNode)
 }
 
 // term returns the partition's term according to the follower.
-func (s *hostileClient) term() uint64 { return s.replicaStatus(s.follower, hostileGroup).Term }
+func (s *hostileClient) term() uint64 { return s.replicaStatus(s.follower, testPartitionGroup).Term }
 
 // awaitOriginalLeader waits until all replicas agree and s.leader leads the partition, as the cases
 // assume. It transfers the leadership back if necessary.
 func (s *hostileClient) awaitOriginalLeader() (now groupStatuses) {
 	testkit.Eventually(s.t, "the same node leads again", func() bool {
 		now = s.awaitSettled()
-		if now[hostileGroup].Leader == s.leader {
+		if now[testPartitionGroup].Leader == s.leader {
 			return true
 		}
 		_, err := s.client.TransferLeader(s.ctx, "t", 0, uint64(s.leader))
-		s.t.Logf("node %d led; leadership goes back: %v", now[hostileGroup].Leader, err)
+		s.t.Logf("node %d led; leadership goes back: %v", now[testPartitionGroup].Leader, err)
 		return false
 	})
 	return now
@@ -73,22 +73,22 @@ func (s *hostileClient) conn(addr string) *grpc.ClientConn {
 	return s.conns[addr]
 }
 
-func (s *hostileClient) peer(id raftcore.NodeID) raftv1.RaftServiceClient {
+func (s *hostileClient) raftClient(id raftcore.NodeID) raftv1.RaftServiceClient {
 	return raftv1.NewRaftServiceClient(s.conn(s.peerAddr(id)))
 }
 
-func (s *hostileClient) log() multiraftv1.LogServiceClient {
+func (s *hostileClient) logClient() multiraftv1.LogServiceClient {
 	return multiraftv1.NewLogServiceClient(s.conn(s.clientAddr(s.follower)))
 }
 
-func (s *hostileClient) admin() multiraftv1.AdminServiceClient {
+func (s *hostileClient) adminClient() multiraftv1.AdminServiceClient {
 	return multiraftv1.NewAdminServiceClient(s.conn(s.clientAddr(s.follower)))
 }
 
-func (s *hostileClient) toFollower() raftcore.NodeID { return s.follower }
-func (s *hostileClient) toLeader() raftcore.NodeID   { return s.leader }
+func (s *hostileClient) followerID() raftcore.NodeID { return s.follower }
+func (s *hostileClient) leaderID() raftcore.NodeID   { return s.leader }
 
-func (s *hostileClient) cases() (all []hostileCase) {
+func (s *hostileClient) allCases() (all []hostileCase) {
 	all = append(all, s.genericCases()...)
 	all = append(all, s.appendEntriesCases()...)
 	all = append(all, s.requestVoteCases()...)
@@ -147,12 +147,12 @@ func (s *hostileClient) sendBytes(addr, method string, b []byte) error {
 	return err
 }
 
-// zeros20MiB is cached, because compressing it takes over a second with the race detector.
-var zeros20MiB = sync.OnceValue(func() []byte { return gzipBytes(make([]byte, 20<<20)) })
+// gzippedZeros20MiB is cached, because compressing it takes over a second with the race detector.
+var gzippedZeros20MiB = sync.OnceValue(func() []byte { return gzipBytes(make([]byte, 20<<20)) })
 
-// sendInflated sends a request of a few KiB that decompresses to 20 MiB.
-func (s *hostileClient) sendInflated(addr, method string) error {
-	bomb := zeros20MiB() // compress before dialing, or the handshake could time out
+// sendCompressionBomb sends a request of a few KiB that decompresses to 20 MiB.
+func (s *hostileClient) sendCompressionBomb(addr, method string) error {
+	bomb := gzippedZeros20MiB() // compress before dialing, or the handshake could time out
 	c, err := guardtest.Dial(s.ctx, hostileHost, addr)
 	if err != nil {
 		return err
@@ -188,7 +188,7 @@ func gzipBytes(b []byte) []byte {
 
 // genericCases returns the invalid inputs that apply to any RPC, for every method.
 func (s *hostileClient) genericCases() (all []hostileCase) {
-	for _, svc := range services {
+	for _, svc := range grpcServices {
 		addr, elsewhere := s.clientAddr, s.peerAddr
 		if svc.peer {
 			addr, elsewhere = s.peerAddr, s.clientAddr
@@ -203,11 +203,11 @@ func (s *hostileClient) genericCases() (all []hostileCase) {
 		for i, m := range methods {
 			rpc, path := svc.name+"."+m, "/"+svc.desc.ServiceName+"/"+m
 			add := func(input string, send func() error) {
-				all = append(all, hostileCase{rpc, input, s.toFollower, send})
+				all = append(all, hostileCase{rpc, input, s.followerID, send})
 			}
 			add(inputMalformed, func() error { return s.sendBytes(addr(s.follower), path, []byte{0xff, 0xff}) })
 			add(inputTooLarge, func() error { return s.sendBytes(addr(s.follower), path, make([]byte, 20<<20)) })
-			add(inputCompressionBomb, func() error { return s.sendInflated(addr(s.follower), path) })
+			add(inputCompressionBomb, func() error { return s.sendCompressionBomb(addr(s.follower), path) })
 			if i == 0 {
 				add(inputWrongAddress, func() error { return s.sendBytes(elsewhere(s.follower), path, nil) })
 			}

@@ -43,7 +43,7 @@ func TestListenersAdvertiseHTTP2Limits(t *testing.T) {
 
 // bombCompressor decompresses any input to endless zeros. It stands for a compressor that a program
 // embedding a node might register.
-type bombCompressor struct{ inflated atomic.Int64 }
+type bombCompressor struct{ decompressedBytes atomic.Int64 }
 
 func (*bombCompressor) Name() string { return "bomb" }
 func (*bombCompressor) Compress(w io.Writer) (io.WriteCloser, error) {
@@ -52,7 +52,7 @@ func (*bombCompressor) Compress(w io.Writer) (io.WriteCloser, error) {
 func (b *bombCompressor) Decompress(io.Reader) (io.Reader, error) { return b, nil }
 func (b *bombCompressor) Read(p []byte) (int, error) {
 	clear(p)
-	b.inflated.Add(int64(len(p)))
+	b.decompressedBytes.Add(int64(len(p)))
 	return len(p), nil
 }
 
@@ -65,7 +65,7 @@ func TestDecompressionStopsAtLimit(t *testing.T) {
 	t.Parallel()
 	l := startLiveCluster(t)
 	for addr, path := range map[string]string{l.clientAddr(1): appendPath, l.peerAddr(1): "/multiraft.raft.v1.RaftService/Exchange"} {
-		before := registeredBomb.inflated.Load()
+		before := registeredBomb.decompressedBytes.Load()
 		c := l.dialRaw(addr)
 		id, err := c.Open(path, hpack.HeaderField{Name: "grpc-encoding", Value: "bomb"})
 		l.must(err)
@@ -77,11 +77,11 @@ func TestDecompressionStopsAtLimit(t *testing.T) {
 			}
 			return end != ""
 		}))
-		if n := registeredBomb.inflated.Load() - before; n < 16<<20 || n > 32<<20 {
+		if n := registeredBomb.decompressedBytes.Load() - before; n < 16<<20 || n > 32<<20 {
 			t.Errorf("%s: %d MiB were inflated", path, n>>20)
 		}
 	}
-	l.append()
+	l.appendRecord()
 }
 
 func TestHeartbeatBeyondLogFailsOneReplica(t *testing.T) {
@@ -90,7 +90,7 @@ func TestHeartbeatBeyondLogFailsOneReplica(t *testing.T) {
 	s := &hostileClient{liveCluster: l, conns: map[string]*grpc.ClientConn{}}
 	s.leader, s.follower = l.leaderAndFollower()
 	before := l.awaitSettled()
-	victim, group := l.Nodes[s.follower], hostileGroup
+	victim, group := l.Nodes[s.follower], testPartitionGroup
 	shown := func(g raftcore.GroupID) *actors.Status {
 		if h, ok := victim.core.Table().Hosted(g); ok && h.Board.Load() != nil {
 			return h.Board.Load()
@@ -98,15 +98,16 @@ func TestHeartbeatBeyondLogFailsOneReplica(t *testing.T) {
 		return &actors.Status{} // the old replica is gone and the new one has not started
 	}
 	first := shown(group).Replica
-	// Retry, because the frame is lost if the real leader reconnects too soon.
-	for l.counter(s.follower, "raft_quarantines_total", "") == 0 {
+	// Resend until the replica is quarantined, because the forged frame is lost if the real leader
+	// reconnects too soon.
+	for l.counterValue(s.follower, "raft_quarantines_total", "") == 0 {
 		s.sendCommitBeyondLog(victim)
 	}
 	if shown(raftcore.MetadataGroup).Failure != "" {
 		t.Error("the metadata group's replica has failed too")
 	}
 	for range 20 {
-		l.append()
+		l.appendRecord()
 	}
 	testkit.Eventually(l.t, "another replica votes in its place", func() bool {
 		now := shown(group)
@@ -122,10 +123,10 @@ func TestHeartbeatBeyondLogFailsOneReplica(t *testing.T) {
 // sendCommitBeyondLog sends the victim a leader heartbeat whose commit index is beyond its log.
 func (s *hostileClient) sendCommitBeyondLog(victim *Node) {
 	s.t.Helper()
-	h, _ := victim.core.Table().Hosted(hostileGroup)
+	h, _ := victim.core.Table().Hosted(testPartitionGroup)
 	b := h.Board.Load()
-	lead, _ := s.Nodes[s.leader].core.Table().Hosted(hostileGroup)
-	f := &raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{{GroupId: uint64(hostileGroup), FromReplica: uint64(lead.Board.Load().Replica), ToReplica: uint64(b.Replica),
+	lead, _ := s.Nodes[s.leader].core.Table().Hosted(testPartitionGroup)
+	f := &raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{{GroupId: uint64(testPartitionGroup), FromReplica: uint64(lead.Board.Load().Replica), ToReplica: uint64(b.Replica),
 		Term: b.Term, Commit: 1 << 40}}}
 	s.must(s.sendFrame(s.leader, s.follower, f))
 }

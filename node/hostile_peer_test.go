@@ -10,13 +10,14 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// termJumpTooLarge exceeds the allowed term increase, even if an election happens meanwhile.
+// termJumpTooLarge is a term increase above the maximum that a node accepts in one message. It has
+// a margin, in case an election raises the term during the test.
 const termJumpTooLarge = 1<<32 + 1000
 
 // replicaHeader returns the header of a message between the partition's replicas on two nodes.
 func (s *hostileClient) replicaHeader(from, to raftcore.NodeID) *raftv1.Header {
-	h := s.header(from)
-	h.GroupId, h.FromReplica, h.ToReplica = uint64(hostileGroup), uint64(s.replicaStatus(from, hostileGroup).Replica), uint64(s.replicaStatus(to, hostileGroup).Replica)
+	h := s.nodeHeader(from)
+	h.GroupId, h.FromReplica, h.ToReplica = uint64(testPartitionGroup), uint64(s.replicaStatus(from, testPartitionGroup).Replica), uint64(s.replicaStatus(to, testPartitionGroup).Replica)
 	return h
 }
 
@@ -35,13 +36,13 @@ func (s *hostileClient) invalidHeaders() []struct {
 		{"from the node itself", func(h *raftv1.Header) { h.FromNode = uint64(s.follower) }},
 		{"from a node that nobody knows", func(h *raftv1.Header) { h.FromNode, h.FromReplica = 9, 9 }},
 		{"from another node than its replica's", func(h *raftv1.Header) {
-			o := s.header(s.other)
+			o := s.nodeHeader(s.thirdNode)
 			h.FromNode, h.StartNumber, h.BootId = o.GetFromNode(), o.GetStartNumber(), o.GetBootId()
 		}},
 		{"start number 0", func(h *raftv1.Header) { h.StartNumber = 0 }},
-		{"a lower start number", func(h *raftv1.Header) { h.FromNode, h.StartNumber = uint64(s.other), 1 }},
+		{"a lower start number", func(h *raftv1.Header) { h.FromNode, h.StartNumber = uint64(s.thirdNode), 1 }},
 		{"the same start number with another boot id", func(h *raftv1.Header) {
-			h.FromNode, h.StartNumber, h.BootId = uint64(s.other), s.header(s.other).GetStartNumber(), make([]byte, 16)
+			h.FromNode, h.StartNumber, h.BootId = uint64(s.thirdNode), s.nodeHeader(s.thirdNode).GetStartNumber(), make([]byte, 16)
 		}},
 		{"start number 2^64-1 while the node is connected", func(h *raftv1.Header) { h.StartNumber = math.MaxUint64 }},
 		{"a boot id of 3 bytes", func(h *raftv1.Header) { h.BootId = []byte("abc") }},
@@ -54,45 +55,45 @@ func (s *hostileClient) invalidHeaders() []struct {
 
 // emptyAppend returns an AppendEntries request without entries that matches the follower's log.
 func (s *hostileClient) emptyAppend(from raftcore.NodeID) *raftv1.AppendEntriesRequest {
-	h, b := s.replicaHeader(from, s.follower), s.replicaStatus(s.follower, hostileGroup)
+	h, b := s.replicaHeader(from, s.follower), s.replicaStatus(s.follower, testPartitionGroup)
 	return &raftv1.AppendEntriesRequest{Header: h, Term: b.Term, LeaderId: h.GetFromReplica(), PrevLogIndex: uint64(b.Last), PrevLogTerm: b.Term}
 }
 
 func (s *hostileClient) appendEntriesCases() (all []hostileCase) {
 	add := func(input string, from func() raftcore.NodeID, mutate func(*raftv1.AppendEntriesRequest)) {
-		all = append(all, hostileCase{"RaftService.AppendEntries", input, s.toFollower, func() error {
+		all = append(all, hostileCase{"RaftService.AppendEntries", input, s.followerID, func() error {
 			req := s.emptyAppend(from())
 			mutate(req)
-			resp, err := s.peer(s.follower).AppendEntries(s.ctx, req)
+			resp, err := s.raftClient(s.follower).AppendEntries(s.ctx, req)
 			if err == nil && resp.GetSuccess() {
 				return errors.New("it succeeded")
 			}
 			return err
 		}})
 	}
-	add("no header", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.Header = nil })
+	add("no header", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.Header = nil })
 	for _, row := range s.invalidHeaders() {
-		add(row.input, s.toLeader, func(r *raftv1.AppendEntriesRequest) {
+		add(row.input, s.leaderID, func(r *raftv1.AppendEntriesRequest) {
 			row.mutate(r.GetHeader())
 			r.LeaderId = r.GetHeader().GetFromReplica()
 		})
 	}
-	add("a leader that is not the sender", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.LeaderId++ })
-	add("term 0", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.Term = 0 })
-	add("term 2^64-1", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.Term = math.MaxUint64 })
-	add("a term 2^32+1 ahead", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.Term += termJumpTooLarge })
-	add("an earlier term", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.Term, r.PrevLogTerm = r.GetTerm()-1, 1 })
-	add("index 2^64-1", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.PrevLogIndex = math.MaxUint64 })
-	add("an index without a term", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.PrevLogTerm = 0 })
-	add("a log term above the term", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.PrevLogTerm++ })
-	add("an index beyond the log", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.PrevLogIndex += 10 })
-	add("a log that contradicts what is applied", s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.PrevLogTerm-- })
-	add("commit 2^64-1", s.toLeader, func(r *raftv1.AppendEntriesRequest) {
+	add("a leader that is not the sender", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.LeaderId++ })
+	add("term 0", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.Term = 0 })
+	add("term 2^64-1", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.Term = math.MaxUint64 })
+	add("a term 2^32+1 ahead", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.Term += termJumpTooLarge })
+	add("an earlier term", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.Term, r.PrevLogTerm = r.GetTerm()-1, 1 })
+	add("index 2^64-1", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.PrevLogIndex = math.MaxUint64 })
+	add("an index without a term", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.PrevLogTerm = 0 })
+	add("a log term above the term", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.PrevLogTerm++ })
+	add("an index beyond the log", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.PrevLogIndex += 10 })
+	add("a log that contradicts what is applied", s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.PrevLogTerm-- })
+	add("commit 2^64-1", s.leaderID, func(r *raftv1.AppendEntriesRequest) {
 		r.PrevLogIndex, r.LeaderCommit = r.GetPrevLogIndex()+10, math.MaxUint64
 	})
-	add("another leader of this term", func() raftcore.NodeID { return s.other }, func(*raftv1.AppendEntriesRequest) {})
+	add("another leader of this term", func() raftcore.NodeID { return s.thirdNode }, func(*raftv1.AppendEntriesRequest) {})
 	entries := func(input string, es func(next, term uint64) []*raftv1.LogEntry) {
-		add(input, s.toLeader, func(r *raftv1.AppendEntriesRequest) { r.Entries = es(r.GetPrevLogIndex()+1, r.GetTerm()) })
+		add(input, s.leaderID, func(r *raftv1.AppendEntriesRequest) { r.Entries = es(r.GetPrevLogIndex()+1, r.GetTerm()) })
 	}
 	entries("entries with a gap", func(next, term uint64) []*raftv1.LogEntry {
 		return []*raftv1.LogEntry{{Term: term, Index: next}, {Term: term, Index: next + 2}}
@@ -121,11 +122,11 @@ func emptyEntries(n int) []*raftv1.LogEntry {
 
 func (s *hostileClient) requestVoteCases() (all []hostileCase) {
 	add := func(input string, mutate func(*raftv1.RequestVoteRequest)) {
-		all = append(all, hostileCase{"RaftService.RequestVote", input, s.toFollower, func() error {
+		all = append(all, hostileCase{"RaftService.RequestVote", input, s.followerID, func() error {
 			b := s.emptyAppend(s.leader)
 			req := &raftv1.RequestVoteRequest{Header: b.GetHeader(), Term: b.GetTerm() + 1, CandidateId: b.GetLeaderId(), LastLogIndex: b.GetPrevLogIndex(), LastLogTerm: b.GetPrevLogTerm()}
 			mutate(req)
-			resp, err := s.peer(s.follower).RequestVote(s.ctx, req)
+			resp, err := s.raftClient(s.follower).RequestVote(s.ctx, req)
 			if err == nil && resp.GetVoteGranted() {
 				return errors.New("the vote was granted")
 			}
@@ -163,15 +164,15 @@ func (s *hostileClient) requestVoteCases() (all []hostileCase) {
 	return all
 }
 
-// stoppedNodeCases returns cases that impersonate a stopped node. That node has no Exchange stream,
-// and cannot reconnect while a large frame is in transit.
+// stoppedNodeCases returns test cases that impersonate a stopped node. Unlike a running node, it
+// cannot reconnect and replace the forged stream while a large frame is in transit.
 func (s *hostileClient) stoppedNodeCases() (all []hostileCase) {
 	h := s.replicaHeader(s.leader, s.follower)
-	e := &raftv1.Envelope{GroupId: h.GetGroupId(), FromReplica: s.stoppedReplica, ToReplica: h.GetToReplica(), Term: s.replicaStatus(s.follower, hostileGroup).Term}
+	e := &raftv1.Envelope{GroupId: h.GetGroupId(), FromReplica: s.stoppedReplica, ToReplica: h.GetToReplica(), Term: s.replicaStatus(s.follower, testPartitionGroup).Term}
 	s.setAppendEntries(e, &raftv1.LogEntry{Term: e.GetTerm(), Data: make([]byte, 15<<20)})
 	e.Entries[0].Index = e.GetIndex() + 1
-	all = append(all, hostileCase{"RaftService.Exchange", "entries above the limit", s.toFollower, func() error {
-		return s.sendFrame(s.other, s.follower, &raftv1.Frame{Envelopes: []*raftv1.Envelope{e}})
+	all = append(all, hostileCase{"RaftService.Exchange", "entries above the limit", s.followerID, func() error {
+		return s.sendFrame(s.thirdNode, s.follower, &raftv1.Frame{Envelopes: []*raftv1.Envelope{e}})
 	}})
 	for _, row := range []struct {
 		input  string
@@ -187,19 +188,19 @@ func (s *hostileClient) stoppedNodeCases() (all []hostileCase) {
 			return h
 		}
 		all = append(all,
-			hostileCase{"RaftService.AppendEntries", row.input, s.toFollower, func() error {
-				_, err := s.peer(s.follower).AppendEntries(s.ctx, &raftv1.AppendEntriesRequest{Header: header(), Term: 5})
+			hostileCase{"RaftService.AppendEntries", row.input, s.followerID, func() error {
+				_, err := s.raftClient(s.follower).AppendEntries(s.ctx, &raftv1.AppendEntriesRequest{Header: header(), Term: 5})
 				return err
 			}},
-			hostileCase{"RaftService.RequestVote", row.input, s.toFollower, func() error {
-				_, err := s.peer(s.follower).RequestVote(s.ctx, &raftv1.RequestVoteRequest{Header: header(), Term: 5})
+			hostileCase{"RaftService.RequestVote", row.input, s.followerID, func() error {
+				_, err := s.raftClient(s.follower).RequestVote(s.ctx, &raftv1.RequestVoteRequest{Header: header(), Term: 5})
 				return err
 			}},
-			hostileCase{"RaftService.InstallSnapshot", row.input, s.toFollower, func() error {
+			hostileCase{"RaftService.InstallSnapshot", row.input, s.followerID, func() error {
 				return s.sendSnapshot(&raftv1.InstallSnapshotRequest{Header: header(), Term: 5})
 			}},
-			hostileCase{"RaftService.Exchange", row.input, s.toFollower, func() error {
-				return s.sendHandshake(s.follower, &raftv1.Handshake{Header: frameHeader(header()), StoreId: s.storeOf(s.other), ToNode: uint64(s.follower), Version: uint32(raftcore.VersionKnown)})
+			hostileCase{"RaftService.Exchange", row.input, s.followerID, func() error {
+				return s.sendHandshake(s.follower, &raftv1.Handshake{Header: frameHeader(header()), StoreId: s.storeIDOf(s.thirdNode), ToNode: uint64(s.follower), Version: uint32(raftcore.VersionKnown)})
 			}})
 	}
 	return all
@@ -210,8 +211,8 @@ func frameHeader(h *raftv1.Header) *raftv1.Header {
 	return &raftv1.Header{ClusterId: h.GetClusterId(), FromNode: h.GetFromNode(), StartNumber: h.GetStartNumber(), BootId: h.GetBootId()}
 }
 
-// storeOf returns a node's store ID. It is not secret, because Probe returns it to any caller.
-func (s *hostileClient) storeOf(id raftcore.NodeID) string {
+// storeIDOf returns a node's store ID. It is not secret, because Probe returns it to any caller.
+func (s *hostileClient) storeIDOf(id raftcore.NodeID) string {
 	for _, n := range s.Nodes {
 		if rec, ok := n.core.Table().Meta.Node(id); ok {
 			return rec.GetStoreId()

@@ -14,8 +14,8 @@ import (
 // installSnapshotCases returns snapshots from the partition's leader, each made invalid in one way.
 func (s *hostileClient) installSnapshotCases() (all []hostileCase) {
 	add := func(input string, mutate func(*raftv1.InstallSnapshotRequest) []*raftv1.InstallSnapshotRequest) {
-		all = append(all, hostileCase{"RaftService.InstallSnapshot", input, s.toFollower, func() error {
-			h, b := s.replicaHeader(s.leader, s.follower), s.replicaStatus(s.follower, hostileGroup)
+		all = append(all, hostileCase{"RaftService.InstallSnapshot", input, s.followerID, func() error {
+			h, b := s.replicaHeader(s.leader, s.follower), s.replicaStatus(s.follower, testPartitionGroup)
 			return s.sendSnapshot(mutate(&raftv1.InstallSnapshotRequest{Header: h, Term: b.Term, LeaderId: h.GetFromReplica(), LastIncludedIndex: 1 << 20, LastIncludedTerm: b.Term,
 				SnapshotId: 1, ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 3}}})...)
 		}})
@@ -52,7 +52,7 @@ func (s *hostileClient) installSnapshotCases() (all []hostileCase) {
 	one("a chunk, and then the end", func(r *raftv1.InstallSnapshotRequest) { setChunk(r, nil) })
 	one("offset 2^64-1", func(r *raftv1.InstallSnapshotRequest) { r.Offset = math.MaxUint64 })
 	add("chunks of two nodes on one stream", func(r *raftv1.InstallSnapshotRequest) []*raftv1.InstallSnapshotRequest {
-		return []*raftv1.InstallSnapshotRequest{setChunk(r, nil), {Header: s.header(s.other), Term: r.GetTerm()}}
+		return []*raftv1.InstallSnapshotRequest{setChunk(r, nil), {Header: s.nodeHeader(s.thirdNode), Term: r.GetTerm()}}
 	})
 	return all
 }
@@ -62,10 +62,10 @@ func setChunk(r *raftv1.InstallSnapshotRequest, data []byte) *raftv1.InstallSnap
 	return r
 }
 
-// sendSnapshot sends snapshot chunks to the follower, and returns the call's error. An installed
-// snapshot is an error too.
+// sendSnapshot sends snapshot chunks to the follower, and returns the call's error. It also returns
+// an error if the follower installs the snapshot.
 func (s *hostileClient) sendSnapshot(rs ...*raftv1.InstallSnapshotRequest) error {
-	stream, err := s.peer(s.follower).InstallSnapshot(s.ctx)
+	stream, err := s.raftClient(s.follower).InstallSnapshot(s.ctx)
 	if err != nil {
 		return err
 	}
@@ -84,34 +84,34 @@ func (s *hostileClient) sendSnapshot(rs ...*raftv1.InstallSnapshotRequest) error
 // nodeAdminCases returns admin calls about unknown nodes, and forbidden changes to existing nodes.
 func (s *hostileClient) nodeAdminCases() (all []hostileCase) {
 	add := func(rpc, input string, send func() error) {
-		all = append(all, hostileCase{"AdminService." + rpc, input, s.toFollower, send})
+		all = append(all, hostileCase{"AdminService." + rpc, input, s.followerID, send})
 	}
 	for _, row := range []struct {
 		input string
 		id    uint64
 	}{{"node 0", 0}, {"a node that nobody knows", 99}, {"node 2^64-1", math.MaxUint64}} {
 		add("DrainNode", row.input, func() error {
-			_, err := s.admin().DrainNode(s.ctx, &multiraftv1.DrainNodeRequest{NodeId: row.id})
+			_, err := s.adminClient().DrainNode(s.ctx, &multiraftv1.DrainNodeRequest{NodeId: row.id})
 			return err
 		})
 		add("RemoveNode", row.input, func() error {
-			_, err := s.admin().RemoveNode(s.ctx, &multiraftv1.RemoveNodeRequest{NodeId: row.id, Force: true})
+			_, err := s.adminClient().RemoveNode(s.ctx, &multiraftv1.RemoveNodeRequest{NodeId: row.id, Force: true})
 			return err
 		})
 		add("CanStop", row.input, func() error {
-			_, err := s.admin().CanStop(s.ctx, &multiraftv1.CanStopRequest{NodeId: row.id})
+			_, err := s.adminClient().CanStop(s.ctx, &multiraftv1.CanStopRequest{NodeId: row.id})
 			return err
 		})
 	}
 	add("RemoveNode", "a node that has replicas", func() error {
-		_, err := s.admin().RemoveNode(s.ctx, &multiraftv1.RemoveNodeRequest{NodeId: uint64(s.other)})
+		_, err := s.adminClient().RemoveNode(s.ctx, &multiraftv1.RemoveNodeRequest{NodeId: uint64(s.thirdNode)})
 		return err
 	})
 	join := func(input string, mutate func(*multiraftv1.JoinNodeRequest)) {
 		add("JoinNode", input, func() error {
 			req := &multiraftv1.JoinNodeRequest{StoreId: "a new one", ClientAddr: "127.0.0.1:1", PeerAddr: "127.0.0.1:2"}
 			mutate(req)
-			_, err := s.admin().JoinNode(s.ctx, req)
+			_, err := s.adminClient().JoinNode(s.ctx, req)
 			return err
 		})
 	}
@@ -119,17 +119,17 @@ func (s *hostileClient) nodeAdminCases() (all []hostileCase) {
 	join("no addresses", func(r *multiraftv1.JoinNodeRequest) { r.PeerAddr = "" })
 	join("a store id of 5 MiB", func(r *multiraftv1.JoinNodeRequest) { r.StoreId = strings.Repeat("s", 5<<20) })
 	join("a rack of 5 MiB", func(r *multiraftv1.JoinNodeRequest) { r.Rack = strings.Repeat("r", 5<<20) })
-	join("another node's store", func(r *multiraftv1.JoinNodeRequest) { r.StoreId = s.storeOf(s.other) })
+	join("another node's store", func(r *multiraftv1.JoinNodeRequest) { r.StoreId = s.storeIDOf(s.thirdNode) })
 	return append(all, s.partitionAdminCases()...)
 }
 
 func (s *hostileClient) partitionAdminCases() (all []hostileCase) {
 	add := func(rpc, input string, send func() error) {
-		all = append(all, hostileCase{"AdminService." + rpc, input, s.toFollower, send})
+		all = append(all, hostileCase{"AdminService." + rpc, input, s.followerID, send})
 	}
 	move := func(input, topic string, partition uint32, nodes ...uint64) {
 		add("MovePartition", input, func() error {
-			_, err := s.admin().MovePartition(s.ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, Nodes: nodes})
+			_, err := s.adminClient().MovePartition(s.ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, Nodes: nodes})
 			return err
 		})
 	}
@@ -144,7 +144,7 @@ func (s *hostileClient) partitionAdminCases() (all []hostileCase) {
 	move("to a million nodes", "t", 0, make([]uint64, 1_000_000)...)
 	transfer := func(input, topic string, partition uint32, to uint64) {
 		add("TransferLeader", input, func() error {
-			_, err := s.admin().TransferLeader(s.ctx, &multiraftv1.TransferLeaderRequest{Topic: topic, Partition: partition, NodeId: to})
+			_, err := s.adminClient().TransferLeader(s.ctx, &multiraftv1.TransferLeaderRequest{Topic: topic, Partition: partition, NodeId: to})
 			return err
 		})
 	}
@@ -154,7 +154,7 @@ func (s *hostileClient) partitionAdminCases() (all []hostileCase) {
 	transfer("to a node that nobody knows", "t", 0, 99)
 	transfer("to node 2^64-1", "t", 0, math.MaxUint64)
 	alter := func(input string, req *multiraftv1.AlterTopicRequest) {
-		add("AlterTopic", input, func() error { _, err := s.admin().AlterTopic(s.ctx, req); return err })
+		add("AlterTopic", input, func() error { _, err := s.adminClient().AlterTopic(s.ctx, req); return err })
 	}
 	alter("no topic", &multiraftv1.AlterTopicRequest{RetentionMs: new(int64(1))})
 	alter("nothing to change", &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}})
@@ -169,7 +169,7 @@ func (s *hostileClient) partitionAdminCases() (all []hostileCase) {
 	alter("a setting that would have no effect", set("compression.type", "zstd"))
 	alter("a setting of 1 MiB", set("segment.ms", strings.Repeat("0", 1<<20)+"1"))
 	extend := func(input string, req *multiraftv1.AddPartitionsRequest) {
-		add("AddPartitions", input, func() error { _, err := s.admin().AddPartitions(s.ctx, req); return err })
+		add("AddPartitions", input, func() error { _, err := s.adminClient().AddPartitions(s.ctx, req); return err })
 	}
 	extend("no topic", &multiraftv1.AddPartitionsRequest{Partitions: 5})
 	extend("topic 2^64-1", &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_TopicId{TopicId: math.MaxUint64}, Partitions: 5})
@@ -177,7 +177,7 @@ func (s *hostileClient) partitionAdminCases() (all []hostileCase) {
 	extend("none", &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_Name{Name: "t"}})
 	extend("2^32-1 partitions", &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_Name{Name: "t"}, Partitions: math.MaxUint32})
 	remove := func(input string, req *multiraftv1.DeleteTopicRequest) {
-		add("DeleteTopic", input, func() error { _, err := s.admin().DeleteTopic(s.ctx, req); return err })
+		add("DeleteTopic", input, func() error { _, err := s.adminClient().DeleteTopic(s.ctx, req); return err })
 	}
 	remove("no topic", &multiraftv1.DeleteTopicRequest{})
 	remove("a topic that is not there", &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "nobody's"}})
@@ -189,17 +189,17 @@ func (s *hostileClient) partitionAdminCases() (all []hostileCase) {
 // deletedTopicCases returns invalid calls for undeleting topics and for retaining deleted ones.
 func (s *hostileClient) deletedTopicCases() (all []hostileCase) {
 	add := func(rpc, input string, send func() error) {
-		all = append(all, hostileCase{"AdminService." + rpc, input, s.toFollower, send})
+		all = append(all, hostileCase{"AdminService." + rpc, input, s.followerID, send})
 	}
 	undelete := func(input string, req *multiraftv1.UndeleteTopicRequest) {
-		add("UndeleteTopic", input, func() error { _, err := s.admin().UndeleteTopic(s.ctx, req); return err })
+		add("UndeleteTopic", input, func() error { _, err := s.adminClient().UndeleteTopic(s.ctx, req); return err })
 	}
 	undelete("no topic", &multiraftv1.UndeleteTopicRequest{})
 	undelete("topic 2^64-1", &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: math.MaxUint64}})
 	undelete("a name of 1 MiB", &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_Name{Name: strings.Repeat("n", 1<<20)}})
 	keep := func(input string, ms int64) {
 		add("KeepDeletedTopics", input, func() error {
-			_, err := s.admin().KeepDeletedTopics(s.ctx, &multiraftv1.KeepDeletedTopicsRequest{KeepMs: ms})
+			_, err := s.adminClient().KeepDeletedTopics(s.ctx, &multiraftv1.KeepDeletedTopicsRequest{KeepMs: ms})
 			return err
 		})
 	}

@@ -26,18 +26,18 @@ type hostileRow struct {
 	reachesLog     bool   // the input enters a Raft log and is rejected on apply
 }
 
-// hostileCase sends the input of one hostileRow. at returns the node that receives it.
+// hostileCase sends one invalid input that is listed in testdata/hostile.md.
 type hostileCase struct {
 	rpc, input string
-	at         func() raftcore.NodeID
+	receiver   func() raftcore.NodeID
 	send       func() error
 }
 
 func (c hostileCase) name() string { return c.rpc + ": " + c.input }
 
 var (
-	hostileLine = regexp.MustCompile("^\\| `([A-Za-z]+\\.[A-Za-z]+)` \\| (.+) \\| (.+) \\| (.+) \\|$")
-	backquoted  = regexp.MustCompile("`([^`]+)`")
+	hostileRowPattern = regexp.MustCompile("^\\| `([A-Za-z]+\\.[A-Za-z]+)` \\| (.+) \\| (.+) \\| (.+) \\|$")
+	codeSpanPattern   = regexp.MustCompile("`([^`]+)`")
 )
 
 // hostileRows parses testdata/hostile.md, keyed by RPC and input.
@@ -49,7 +49,7 @@ func hostileRows(t *testing.T) map[string]hostileRow {
 	}
 	rows := map[string]hostileRow{}
 	for line := range strings.Lines(string(page)) {
-		cells := hostileLine.FindStringSubmatch(strings.TrimSpace(line))
+		cells := hostileRowPattern.FindStringSubmatch(strings.TrimSpace(line))
 		if cells == nil {
 			continue
 		}
@@ -67,7 +67,7 @@ func hostileRows(t *testing.T) map[string]hostileRow {
 }
 
 func firstTwoCodeSpans(s string) (first, second string) {
-	found := backquoted.FindAllStringSubmatch(s, 2)
+	found := codeSpanPattern.FindAllStringSubmatch(s, 2)
 	if len(found) > 0 {
 		first = found[0][1]
 	}
@@ -88,13 +88,14 @@ func codeAndReason(err error) (code, reason string) {
 	return st.Code().String(), reason
 }
 
-// run sends a case's input, and returns an error if the reaction differs from row.
-func (s *hostileClient) run(c hostileCase, row hostileRow) error {
-	at, counted, term := c.at(), uint64(0), s.term()
+// runCase sends a test case's input, and returns an error if the node does not react as row
+// specifies.
+func (s *hostileClient) runCase(c hostileCase, row hostileRow) error {
+	at, counted, term := c.receiver(), uint64(0), s.term()
 	if row.counter != "" {
-		counted = s.counter(at, row.counter, row.label)
+		counted = s.counterValue(at, row.counter, row.label)
 	}
-	goesUp := func() bool { return row.counter == "" || s.counter(at, row.counter, row.label) > counted }
+	goesUp := func() bool { return row.counter == "" || s.counterValue(at, row.counter, row.label) > counted }
 	switch {
 	case row.code != "":
 		err := c.send()
@@ -118,16 +119,16 @@ func (s *hostileClient) run(c hostileCase, row hostileRow) error {
 	return nil
 }
 
-// runAll runs each case, compares the hash chains before and after it, and then checks that a
-// normal append still works.
-func (s *hostileClient) runAll(t *testing.T, cases []hostileCase, rows map[string]hostileRow) (refused, unchanged int) {
+// runAllCases runs each test case. It checks that the case has not changed the applied Raft
+// entries, and that a normal append still works afterward.
+func (s *hostileClient) runAllCases(t *testing.T, cases []hostileCase, rows map[string]hostileRow) (refused, unchanged int) {
 	for _, c := range cases {
 		row, ok := rows[c.name()]
 		if !ok {
-			counted := s.refusals(c.at())
+			counted := s.refusedCounters(c.receiver())
 			err := c.send()
 			code, reason := codeAndReason(err)
-			t.Errorf("testdata/hostile.md has no row for %s, which was answered %s %s (%v), and counted as %s", c.name(), code, reason, err, s.refusalsSince(c.at(), counted))
+			t.Errorf("testdata/hostile.md has no row for %s, which was answered %s %s (%v), and counted as %s", c.name(), code, reason, err, s.refusalsSince(c.receiver(), counted))
 			continue
 		}
 		delete(rows, c.name())
@@ -141,32 +142,32 @@ func (s *hostileClient) runAll(t *testing.T, cases []hostileCase, rows map[strin
 				s.wantUnchanged(before, after)
 				unchanged++
 			}
-			s.append()
+			s.appendRecord()
 		})
 	}
 	return refused, unchanged
 }
 
-// runInOneTerm runs a case and returns the group statuses before and after it. If the case fails
-// and the term has changed, as can happen on a busy disk, the case assumed the wrong leader and is
-// run again.
+// runInOneTerm runs a test case and returns the Raft group statuses before and after it. A case
+// that fails while the term changes is run again, because it assumed the wrong leader. A busy disk
+// can cause such an election.
 func (s *hostileClient) runInOneTerm(c hostileCase, row hostileRow) (before, after groupStatuses) {
 	for {
 		before = s.awaitOriginalLeader()
-		err := s.run(c, row)
+		err := s.runCase(c, row)
 		after = s.awaitSettled()
 		if err == nil {
 			return before, after
 		}
-		if after[hostileGroup].Term == before[hostileGroup].Term {
+		if after[testPartitionGroup].Term == before[testPartitionGroup].Term {
 			s.t.Fatal(err)
 		}
 		s.t.Logf("again, since another term has begun: %v", err)
 	}
 }
 
-// refusals returns a node's *_refused_total counters.
-func (l *liveCluster) refusals(id raftcore.NodeID) map[string]uint64 {
+// refusedCounters returns a node's *_refused_total counters.
+func (l *liveCluster) refusedCounters(id raftcore.NodeID) map[string]uint64 {
 	all := map[string]uint64{}
 	for _, s := range l.Nodes[id].counterSources() {
 		s.Each(func(name, _, value, _ string, count uint64) {
@@ -179,7 +180,7 @@ func (l *liveCluster) refusals(id raftcore.NodeID) map[string]uint64 {
 }
 
 func (l *liveCluster) refusalsSince(id raftcore.NodeID, before map[string]uint64) (up []string) {
-	for name, count := range l.refusals(id) {
+	for name, count := range l.refusedCounters(id) {
 		if count > before[name] {
 			up = append(up, name)
 		}
@@ -188,8 +189,8 @@ func (l *liveCluster) refusalsSince(id raftcore.NodeID, before map[string]uint64
 	return up
 }
 
-// services lists the gRPC services of a node.
-var services = []struct {
+// grpcServices lists the gRPC services of a node.
+var grpcServices = []struct {
 	name string
 	desc grpc.ServiceDesc
 	peer bool
@@ -203,7 +204,7 @@ var services = []struct {
 
 func TestHostileTableCoversEveryRPC(t *testing.T) {
 	rows := hostileRows(t)
-	for _, s := range services {
+	for _, s := range grpcServices {
 		var methods []string
 		for _, m := range s.desc.Methods {
 			methods = append(methods, m.MethodName)
@@ -221,24 +222,24 @@ func TestHostileTableCoversEveryRPC(t *testing.T) {
 	}
 }
 
-func TestHostileInputMatchesTable(t *testing.T) {
+func TestInvalidRequestsRejectedAsDocumented(t *testing.T) {
 	testkit.Long(t, "hundreds of invalid requests, each between two appends")
 	rows := hostileRows(t)
 	total := len(rows)
 	l := startLiveCluster(t)
 	s := newHostileClient(l)
-	refused, unchanged := s.runAll(t, s.cases(), rows)
-	// The remaining cases impersonate a stopped node. A running node's own stream would take
-	// precedence.
-	s.stopOther()
-	more, moreUnchanged := s.runAll(t, s.stoppedNodeCases(), rows)
-	l.Start(s.other)
+	refused, unchanged := s.runAllCases(t, s.allCases(), rows)
+	// The remaining cases need a stopped node to impersonate, because a running node would
+	// reconnect and replace the forged stream.
+	s.stopThirdNode()
+	more, moreUnchanged := s.runAllCases(t, s.stoppedNodeCases(), rows)
+	l.Start(s.thirdNode)
 	for name := range rows {
 		t.Errorf("nothing tests the row %q of testdata/hostile.md", name)
 	}
 	l.wantAllRecords()
 	for id := range l.Nodes {
-		if n := l.counter(id, "router_replicas_failed_total", "") + l.counter(id, "raft_quarantines_total", ""); n != 0 {
+		if n := l.counterValue(id, "router_replicas_failed_total", "") + l.counterValue(id, "raft_quarantines_total", ""); n != 0 {
 			t.Errorf("node %d: %d replicas have failed", id, n)
 		}
 	}

@@ -26,8 +26,8 @@ func (p *httpHandlers) httpServer() (*http.Server, error) {
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { writeProbeResult(w, p.Err()) })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { writeProbeResult(w, p.registration.notReadyReason()) })
 	serveMetrics := func(w http.ResponseWriter, r *http.Request) {
-		if !p.opened.Load() {
-			writeProbeResult(w, errOpening)
+		if !p.storeOpened.Load() {
+			writeProbeResult(w, errStoreOpening)
 			return
 		}
 		metrics.ServeHTTP(w, r)
@@ -36,10 +36,11 @@ func (p *httpHandlers) httpServer() (*http.Server, error) {
 		serveMetrics = p.requirePermission(p.mayDescribeAll, serveMetrics)
 	}
 	mux.HandleFunc("GET /metrics", serveMetrics)
-	mux.Handle("/v1/", p.authenticateAPI(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.api().ServeHTTP(w, r) })))
+	mux.Handle("/v1/", p.authenticateAPI(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.httpAPIHandler().ServeHTTP(w, r) })))
 	p.registerDebugGroups(mux)
 	mux.HandleFunc("/", p.serveConsole)
-	for path, page := range map[string]http.HandlerFunc{"": pprof.Index, "cmdline": pprof.Cmdline, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace} { // in any order
+	// Map order does not matter.
+	for path, page := range map[string]http.HandlerFunc{"": pprof.Index, "cmdline": pprof.Cmdline, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace} {
 		mux.HandleFunc("GET /debug/pprof/"+path, p.requirePermission(p.mayAlterCluster, page))
 	}
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { mux.ServeHTTP(deadlineWriter{w}, r) })
@@ -54,7 +55,7 @@ func (p *httpHandlers) serveConsole(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Refresh", "2") // makes the browser retry
-	writeProbeResult(w, cmp.Or(p.registration.notReadyReason(), errOpening))
+	writeProbeResult(w, cmp.Or(p.registration.notReadyReason(), errStoreOpening))
 }
 
 // newConsole creates the web console. It returns nil if HTTP is disabled.
@@ -62,20 +63,21 @@ func (p *httpHandlers) newConsole() *console.Console {
 	if p.httpLis == nil {
 		return nil
 	}
-	return console.New(console.Config{Node: p.self.NodeID, Cluster: p.self.Cluster, Version: p.cfg.Version, Services: p.services, Gate: p.gate, Near: p.checkLocalClient,
+	return console.New(console.Config{Node: p.self.NodeID, Cluster: p.self.Cluster, Version: p.cfg.Version, Services: p.services, Gate: p.authorizer, Near: p.checkLocalClient,
 		Meta:  func() *metadata.State { return p.core.Table().Meta },
 		Alive: func(n raftcore.NodeID) bool { return p.core.Liveness().Alive(n) },
 		Who:   func(r *http.Request) (access.Caller, error) { return p.services.Caller(requestCredentials(r)) },
 	})
 }
 
-// api returns the handler of the HTTP API. Call it only after the services have been created.
-func (h *nodeState) api() http.Handler {
+// httpAPIHandler returns the handler of the HTTP API. Call it only after the services have been
+// created.
+func (h *nodeState) httpAPIHandler() http.Handler {
 	h.apiOnce.Do(func() { h.apiHandler = httpapi.New(h.services.Inside()) })
 	return h.apiHandler
 }
 
-var errOpening = errors.New("the node is still opening its store (the data on disk); after a crash, this includes replaying the write-ahead log")
+var errStoreOpening = errors.New("the node is still opening its store (the data on disk); after a crash, this includes replaying the write-ahead log")
 
 func writeProbeResult(w http.ResponseWriter, err error) {
 	if err != nil {

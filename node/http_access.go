@@ -38,7 +38,8 @@ func (l optionalTLSListener) Accept() (net.Conn, error) {
 	return &optionalTLSConn{Conn: c, files: l.files}, nil
 }
 
-// optionalTLSConn detects TLS on the first Read, by which time the server has set a deadline.
+// optionalTLSConn is a connection that may use TLS or plaintext. It detects which in the first
+// Read, because the HTTP server has set a read deadline by then.
 type optionalTLSConn struct {
 	net.Conn
 	files     *tlsfiles.Files
@@ -78,8 +79,8 @@ func (c *optionalTLSConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// Close implements net.Conn. It sends the TLS close_notify alert, which may mark the end of a
-// response.
+// Close implements net.Conn. On a TLS connection it sends the close_notify alert, which a client
+// may need to detect the end of a response.
 func (c *optionalTLSConn) Close() error {
 	if t := c.tlsConn.Load(); t != nil {
 		return t.Close()
@@ -101,7 +102,7 @@ func (c *optionalTLSConn) detectTLS() error {
 	t := tls.Server(&replayConn{c}, cfg)
 	if err := t.Handshake(); err != nil {
 		if !errors.Is(err, io.EOF) {
-			c.files.Complain(hostOf(c.Conn), err)
+			c.files.Complain(remoteHost(c.Conn), err)
 		}
 		return err
 	}
@@ -130,7 +131,7 @@ func closeImmediately(c net.Conn) {
 	_ = c.Close() // the HTTP server cleans up when its next read fails
 }
 
-func hostOf(c net.Conn) string {
+func remoteHost(c net.Conn) string {
 	host, _, err := net.SplitHostPort(c.RemoteAddr().String())
 	if err != nil {
 		return c.RemoteAddr().String()
@@ -138,21 +139,21 @@ func hostOf(c net.Conn) string {
 	return host
 }
 
-type connKey struct{}
+type connContextKey struct{}
 
 // withConn stores the connection in the request context. It is used as http.Server.ConnContext.
 func withConn(ctx context.Context, c net.Conn) context.Context {
-	return context.WithValue(ctx, connKey{}, c)
+	return context.WithValue(ctx, connContextKey{}, c)
 }
 
 // requestCredentials returns the Authorization header, remote host and TLS state of a request.
 func requestCredentials(r *http.Request) api.Shown {
 	s := api.Shown{Login: r.Header.Get("Authorization")}
-	raw, ok := r.Context().Value(connKey{}).(net.Conn)
+	raw, ok := r.Context().Value(connContextKey{}).(net.Conn)
 	if !ok {
 		return s
 	}
-	s.Host = hostOf(raw)
+	s.Host = remoteHost(raw)
 	conn, ok := raw.(*optionalTLSConn)
 	if !ok {
 		return s
@@ -173,12 +174,12 @@ func requestCredentials(r *http.Request) api.Shown {
 func (p *httpHandlers) authenticateAPI(page http.Handler) http.HandlerFunc {
 	crossOrigin := http.NewCrossOriginProtection()
 	return func(w http.ResponseWriter, r *http.Request) {
-		if !p.started.Load() {
-			httpapi.Reject(w, r, errOpening.Error(), http.StatusServiceUnavailable)
+		if !p.coreStarted.Load() {
+			httpapi.Reject(w, r, errStoreOpening.Error(), http.StatusServiceUnavailable)
 			return
 		}
 		err := crossOrigin.Check(r)
-		caller, authEnabled := access.Caller{Host: requestCredentials(r).Host}, p.gate.On()
+		caller, authEnabled := access.Caller{Host: requestCredentials(r).Host}, p.authorizer.On()
 		if err == nil && !authEnabled {
 			err = p.checkLocalClient(r, caller)
 		}
@@ -202,8 +203,8 @@ func isProxied(r *http.Request) bool {
 	return slices.ContainsFunc([]string{"Forwarded", "X-Forwarded-For", "X-Real-Ip", "Via"}, func(h string) bool { return r.Header.Get(h) != "" })
 }
 
-// checkLocalClient rejects remote clients. It also rejects a local browser that used a foreign host
-// name, as in DNS rebinding.
+// checkLocalClient returns an error unless the client is on the node's own host. It also rejects a
+// request whose Host header names another host, to prevent DNS rebinding attacks.
 func (p *httpHandlers) checkLocalClient(r *http.Request, caller access.Caller) error {
 	if p.cfg.HTTPOpen {
 		return nil
@@ -215,22 +216,22 @@ func (p *httpHandlers) checkLocalClient(r *http.Request, caller access.Caller) e
 	if err != nil {
 		host = r.Host
 	}
-	own, _, _ := net.SplitHostPort(p.cfg.HTTPAddr) // already checked by Validate
+	own, _, _ := net.SplitHostPort(p.cfg.HTTPAddr) // Config.Validate has checked the address
 	if !isLoopback(strings.Trim(host, "[]")) && host != own {
 		return fmt.Errorf("the Host header %.100q is not allowed while authorization is disabled: use localhost in the URL, enable authorization, or start the node with --http-open", host)
 	}
 	return nil
 }
 
-// requirePermission serves page only to callers that pass the check may. It checks nothing while
-// authorization is disabled.
+// requirePermission wraps page so that it is served only if may returns nil for the caller. The
+// check is skipped while authorization is disabled.
 func (p *httpHandlers) requirePermission(may func(context.Context) error, page http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch {
-		case !p.started.Load() && p.cfg.Authorization:
+		case !p.coreStarted.Load() && p.cfg.Authorization:
 			http.Error(w, "the node cannot authorize requests yet: it is still starting or has not joined a cluster", http.StatusServiceUnavailable)
 			return
-		case !p.started.Load() || !p.gate.On():
+		case !p.coreStarted.Load() || !p.authorizer.On():
 			page(w, r)
 			return
 		}
@@ -263,5 +264,5 @@ func (p *httpHandlers) mayDescribeAll(ctx context.Context) error { return p.serv
 
 // mayAlterCluster is the permission check for endpoints that expose the process, such as pprof.
 func (p *httpHandlers) mayAlterCluster(ctx context.Context) error {
-	return p.gate.May(ctx, acl.Alter, acl.TheCluster)
+	return p.authorizer.May(ctx, acl.Alter, acl.TheCluster)
 }

@@ -78,13 +78,14 @@ func TestHTTPEndpointsEnforceACLs(t *testing.T) {
 		{"user with full read access", ada, "", map[string]int{"/metrics": 200, "/debug/groups/1": 200, "/debug/pprof/cmdline": 403}},
 		{"user without permissions", eve, "", map[string]int{"/readyz": 200, "/metrics": 403, "/debug/groups": 403}},
 	} {
-		for path, want := range tc.want { // in any order
+		for path, want := range tc.want { // map order does not matter
 			if got := getStatus(t, tc.with, "https://"+n.HTTPAddr()+path, tc.login); got != want {
 				t.Errorf("%s gets %d for %s, want %d", tc.who, got, path, want)
 			}
 		}
 	}
-	for path, want := range map[string]int{"/livez": 200, "/metrics": 401} { // in any order
+	// Map order does not matter.
+	for path, want := range map[string]int{"/livez": 200, "/metrics": 401} {
 		if got := getStatus(t, nil, "http://"+n.HTTPAddr()+path, ""); got != want {
 			t.Errorf("in plaintext %s is answered with %d, want %d", path, got, want)
 		}
@@ -94,7 +95,8 @@ func TestHTTPEndpointsEnforceACLs(t *testing.T) {
 func TestMetricsOpenSkipsAuthentication(t *testing.T) {
 	t.Parallel()
 	n := startAuthNode(t, newTestCA(t), func(c *Config) { c.MetricsOpen = true })
-	for path, want := range map[string]int{"/metrics": 200, "/debug/groups": 401} { // in any order
+	// Map order does not matter.
+	for path, want := range map[string]int{"/metrics": 200, "/debug/groups": 401} {
 		if got := getStatus(t, nil, "http://"+n.HTTPAddr()+path, ""); got != want {
 			t.Errorf("%s is answered with %d, want %d", path, got, want)
 		}
@@ -132,7 +134,7 @@ func TestAuditLogRecordsDenialsAndChanges(t *testing.T) {
 	getStatus(t, nobody, "https://"+n.HTTPAddr()+"/metrics", "root:wrong")
 	getStatus(t, o.clientTLS("eve"), "https://"+n.HTTPAddr()+"/metrics", "")
 	root := access.With(t.Context(), access.Caller{User: "root", Host: "10.0.0.9"})
-	must(t, n.gate.May(root, acl.Delete, acl.Resource{Kind: acl.Topic, Name: "orders"}))
+	must(t, n.authorizer.May(root, acl.Delete, acl.Resource{Kind: acl.Topic, Name: "orders"}))
 	_, err := n.services.ChangeRules(root, &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{{Principal: "User:ada", Operation: "read", Kind: "topic", Name: "orders"}}})
 	must(t, err)
 	want := []string{

@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-// Limits of the HTTP listener. Its connections use file descriptors that clients, peers and the
-// store also need.
+// Limits of the HTTP listener. They keep HTTP connections from using up the file descriptors that
+// clients, peers and the store need.
 const (
-	httpHeaderTimeout  = 5 * time.Second  // for the client to send the request header
-	httpIdleTimeout    = 30 * time.Second // between two requests on a connection
-	httpWriteTimeout   = 20 * time.Second // for the client to accept one write
+	httpHeaderTimeout  = 5 * time.Second  // time limit for receiving the request header
+	httpIdleTimeout    = 30 * time.Second // maximum idle time between two requests
+	httpWriteTimeout   = 20 * time.Second // time limit for one write to the client
 	httpConnectionsMax = 128
 )
 
@@ -20,7 +20,8 @@ const (
 // connection that has been idle longest, so that idle connections cannot lock out health probes.
 type httpConnLimiter struct {
 	mu sync.Mutex
-	// The value of idleSeq when the connection became idle; 0 while it is active.
+	// open maps each connection to the value of idleSeq when it became idle, or to 0 while it is
+	// active. The lowest nonzero value marks the connection that has been idle longest.
 	open    map[net.Conn]uint64
 	idleSeq uint64
 }
@@ -59,7 +60,7 @@ func (h *httpConnLimiter) onStateChange(c net.Conn, s http.ConnState) {
 type deadlineWriter struct{ http.ResponseWriter }
 
 func (p deadlineWriter) Write(b []byte) (int, error) {
-	// If this fails, the write fails too.
+	// The error is ignored: if the deadline cannot be set, the write below fails too.
 	_ = http.NewResponseController(p.ResponseWriter).SetWriteDeadline(time.Now().Add(httpWriteTimeout))
 	return p.ResponseWriter.Write(b)
 }

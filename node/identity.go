@@ -18,7 +18,7 @@ import (
 )
 
 // Subdirectories of the data directory. storeDir holds the key-value store. journalDir holds the
-// appended entries, once the cluster version supports the journal.
+// journal, the segment files that store Raft log entries once the cluster version supports them.
 const (
 	storeDir   = "store"
 	journalDir = "journal"
@@ -46,7 +46,7 @@ func openStore(cfg Config, b memoryBudget, onFatal func(error), counters *store.
 		return nil, &DataError{fmt.Sprintf("cannot create the data directory: %v", err)}
 	}
 	kv, err := store.Open(store.PebbleOptions{
-		Dir: filepath.Join(cfg.DataDir, storeDir), JournalDir: filepath.Join(cfg.DataDir, journalDir), OnFatal: onFatal, Counters: counters, MemtableBytes: b.memtable, CacheBytes: int64(b.blockCache),
+		Dir: filepath.Join(cfg.DataDir, storeDir), JournalDir: filepath.Join(cfg.DataDir, journalDir), OnFatal: onFatal, Counters: counters, MemtableBytes: b.memtableBytes, CacheBytes: int64(b.blockCacheBytes),
 		Logf: func(format string, args ...any) {
 			cfg.Logger.Warn("the storage engine logged a message", "says", fmt.Sprintf(format, args...))
 		},
@@ -102,7 +102,7 @@ func checkDataDir(dir string) error {
 		return &DataError{fmt.Sprintf("cannot read the data directory: %v", err)}
 	}
 	for _, n := range names {
-		if !slices.Contains([]string{storeDir, journalDir, reserveFile, versionFile, excludedFile}, n.Name()) && !strings.HasPrefix(n.Name(), recoveryCopyPrefix) && !isFileSystemEntry(n.Name()) {
+		if !slices.Contains([]string{storeDir, journalDir, reserveFile, versionFile, excludedMarkerFile}, n.Name()) && !strings.HasPrefix(n.Name(), recoveryCopyPrefix) && !isFileSystemEntry(n.Name()) {
 			return &DataError{fmt.Sprintf("%s is not a data directory of multiraftd: it contains the unexpected file %q; use an empty or new directory", dir, n.Name())}
 		}
 	}
@@ -133,7 +133,7 @@ func loadIdentity(kv store.KV, cfg Config) (store.Node, error) {
 			State: raftv1.StoreState_STORE_STATE_EMPTY, Bootstrap: set,
 		}, nil
 	}
-	// A store ID without a node ID means an interrupted join.
+	// A stored identity without a node ID means that an earlier join was interrupted.
 	if self.NodeID == 0 && len(cfg.Join) == 0 {
 		return store.Node{}, &UsageError{[]string{"this node has not finished joining a cluster: restart it with --join set to the addresses of nodes in the cluster"}}
 	}

@@ -108,7 +108,7 @@ func TestValidateReportsAllProblems(t *testing.T) {
 	}
 }
 
-func TestAdvertiseKeepsHostAndUsesBoundPort(t *testing.T) {
+func TestAdvertisedAddrUsesBoundPort(t *testing.T) {
 	cfg := singleNodeConfig(t, t.TempDir())
 	cfg.ClientAddr, cfg.PeerAddr, cfg.Bootstrap = "localhost:0", "localhost:0", map[raftcore.NodeID]string{1: "localhost:0"}
 	n, err := Start(t.Context(), cfg)
@@ -225,7 +225,7 @@ func TestRaiseOfflineNeverLowersVersion(t *testing.T) {
 	dir := t.TempDir()
 	for _, step := range [][2]raftcore.Version{{raftcore.Version6, raftcore.Version6}, {raftcore.Version7, raftcore.Version7}, {raftcore.Version6, raftcore.Version7}} {
 		must(t, RaiseOffline(dir, step[0]))
-		if has, err := markedVersion(dir); err != nil || has != step[1] {
+		if has, err := readVersionFile(dir); err != nil || has != step[1] {
 			t.Errorf("raised to %d, it has version %d, want %d (%v)", step[0], has, step[1], err)
 		}
 	}

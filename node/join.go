@@ -45,7 +45,8 @@ type joiner struct {
 // joinTimeout bounds one JoinNode call. It leaves time for an election in the metadata group.
 const joinTimeout = 5 * time.Second
 
-// run tries the addresses until the node has joined, the cluster rejects it, or ctx is done.
+// run tries to join through each address in turn, until the node has joined, the cluster rejects
+// it, or ctx is done.
 func (j *joiner) run(ctx context.Context) error {
 	if j.self.Cluster == "" { // persist the store ID first, so that it survives a crash
 		b := new(store.Batch)
@@ -100,8 +101,8 @@ func (j *joiner) tryJoin(ctx context.Context, addr string) (*multiraftv1.JoinNod
 	return nil, status.Errorf(codes.Unavailable, "cannot join through this --join address: the connection failed both as a peer address (%s) and as a client address (%s)", dial.Cause(err), dial.Cause(joinErr))
 }
 
-// fatalJoinError returns the error for Start if err is permanent, or nil if the join can be
-// retried.
+// fatalJoinError converts a permanent JoinNode error to the error that Start returns. It returns
+// nil if the join can be retried.
 func (j *joiner) fatalJoinError(err error) error {
 	if api.IsRetriable(err) || status.Code(err) == codes.Unknown {
 		return nil
@@ -145,8 +146,8 @@ type clusterSetup struct {
 	registration *registration
 }
 
-// joinAt calls JoinNode at a client address.
-func (o *clusterSetup) joinAt(ctx context.Context, addr string, req *multiraftv1.JoinNodeRequest) (resp *multiraftv1.JoinNodeResponse, err error) {
+// callJoinNode calls JoinNode at a client address.
+func (o *clusterSetup) callJoinNode(ctx context.Context, addr string, req *multiraftv1.JoinNodeRequest) (resp *multiraftv1.JoinNodeResponse, err error) {
 	err = o.callAdmin(addr, func(a multiraftv1.AdminServiceClient) error {
 		resp, err = a.JoinNode(o.cfg.withCredentials(ctx), req)
 		return err

@@ -40,8 +40,8 @@ func (c *Config) validateKafka(bad func(string, ...any)) {
 }
 
 // checkKafkaPorts binds and releases each Kafka address, so that Start fails early if a port is in
-// use. The listeners open later. Until then connections are refused, rather than accepted and left
-// without a response.
+// use. The ports stay closed until the node can serve Kafka clients, so that an early client is
+// refused instead of waiting for a response.
 func (n *Node) checkKafkaPorts(ctx context.Context) error {
 	advertised := make([]string, len(n.cfg.KafkaAddrs))
 	n.cfg.KafkaAddrs = slices.Clone(n.cfg.KafkaAddrs)
@@ -79,47 +79,48 @@ func (r *registration) kafkaAddrs() []string {
 	return r.cfg.AdvertiseKafka
 }
 
-// errKafkaClosed keeps the node unready until its Kafka listeners are open, because a Kafka client
-// may start as soon as the node is ready.
-var errKafkaClosed = errors.New("the Kafka listeners are not open yet")
+// errKafkaNotListening keeps the node unready until its Kafka listeners are open, because a Kafka
+// client may start as soon as the node is ready.
+var errKafkaNotListening = errors.New("the Kafka listeners are not open yet")
 
-// kafkaOpen reports whether the Kafka listeners are open, or are not expected to be.
-func (r *registration) kafkaOpen() bool {
-	return len(r.cfg.KafkaAddrs) == 0 || !r.core.Version().Has(raftcore.FeatureKafkaListener) || r.kafkaServed.Load()
+// isKafkaReady reports whether the Kafka listeners are open. It also returns true if none are
+// configured, or if the cluster version does not support them.
+func (r *registration) isKafkaReady() bool {
+	return len(r.cfg.KafkaAddrs) == 0 || !r.core.Version().Has(raftcore.FeatureKafkaListener) || r.kafkaListening.Load()
 }
 
-// serveKafka opens the Kafka listeners once other nodes can advertise this node. They stay open
-// until Close.
+// serveKafka waits until the node's Kafka addresses are registered in the cluster metadata, and
+// then opens the Kafka listeners. They stay open until Close.
 func (n *Node) serveKafka(ctx context.Context) {
-	if len(n.cfg.KafkaAddrs) == 0 || !n.awaitKafka(ctx) {
+	if len(n.cfg.KafkaAddrs) == 0 || !n.awaitKafkaRegistration(ctx) {
 		return
 	}
 	for i, addr := range n.cfg.KafkaAddrs {
 		lis, err := listenWithRetry(ctx, addr)
 		if err != nil {
-			n.kafkaFailed(ctx, err)
+			n.failOnKafkaError(ctx, err)
 			return
 		}
-		n.loops.Go(func() { n.kafkaFailed(ctx, n.kafka.Serve(lis, i)) })
+		n.loops.Go(func() { n.failOnKafkaError(ctx, n.kafka.Serve(lis, i)) })
 	}
-	n.kafkaServed.Store(true)
+	n.kafkaListening.Store(true)
 	n.cfg.Logger.Info("serving Kafka clients", "addr", n.cfg.KafkaAddrs, "told", n.cfg.AdvertiseKafka)
 }
 
-func (n *Node) kafkaFailed(ctx context.Context, err error) {
+func (n *Node) failOnKafkaError(ctx context.Context, err error) {
 	if err != nil && ctx.Err() == nil {
 		n.fail(fmt.Errorf("--kafka-addr: %w", err))
 	}
 }
 
-// awaitKafka waits until the node's Kafka addresses are registered. It returns false if ctx is done
-// first.
-func (n *Node) awaitKafka(ctx context.Context) bool {
+// awaitKafkaRegistration waits until the node's Kafka addresses are registered. It returns false if
+// ctx is done first.
+func (n *Node) awaitKafkaRegistration(ctx context.Context) bool {
 	t := time.NewTicker(registerInterval)
 	defer t.Stop()
 	for warned := false; ; {
 		v, meta := n.core.Version(), n.core.Table().Meta
-		if v.Has(raftcore.FeatureKafkaListener) && n.registered(meta) {
+		if v.Has(raftcore.FeatureKafkaListener) && n.isRegistered(meta) {
 			return true
 		}
 		if known, behind := meta.KnownByAll(); !warned && !v.Has(raftcore.FeatureKafkaListener) && len(meta.Nodes()) > 0 {
@@ -135,11 +136,11 @@ func (n *Node) awaitKafka(ctx context.Context) bool {
 	}
 }
 
-func (n *Node) newKafka() *kafka.Server {
+func (n *Node) newKafkaServer() *kafka.Server {
 	limit := n.cfg.connectionsMax()
 	if limit == 0 {
 		limit = kafkaConnectionsMax
 	}
-	return kafka.NewServer(kafka.Config{Broker: n.services.Direct(n.budget.partial), TLS: n.certs.client, AutoCreate: !n.cfg.KafkaNoAutoCreate, DataDir: n.cfg.DataDir,
-		Gate: n.gate, Passwords: n.passwords, Tokens: n.tokens, ConnectionsMax: limit, Counters: &n.counters.kafka, Shed: &n.counters.router.Shed, Logger: n.cfg.Logger})
+	return kafka.NewServer(kafka.Config{Broker: n.services.Direct(n.budget.partialMessageBytes), TLS: n.certs.client, AutoCreate: !n.cfg.KafkaNoAutoCreate, DataDir: n.cfg.DataDir,
+		Gate: n.authorizer, Passwords: n.passwords, Tokens: n.tokens, ConnectionsMax: limit, Counters: &n.counters.kafka, Shed: &n.counters.router.Shed, Logger: n.cfg.Logger})
 }

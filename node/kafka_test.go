@@ -14,7 +14,7 @@ func TestHealthRequiresOpenKafkaListeners(t *testing.T) {
 	n := startNode(t, func(cfg *Config) { cfg.KafkaAddrs = []string{testkit.Addr(t)} })
 	c := openClient(t, client.Config{Addrs: []string{n.ClientAddr()}})
 	for _, served := range []bool{true, false} {
-		n.kafkaServed.Store(served)
+		n.kafkaListening.Store(served)
 		health, err := c.ClusterHealth(ctx)
 		must(t, err)
 		closed := false

@@ -16,12 +16,12 @@ func TestLimitsDocMatchesCode(t *testing.T) {
 	}
 	for what, want := range map[string]string{
 		"Topic name length":                          fmt.Sprintf("%d characters", metadata.TopicNameBytesMax),
-		"Partitions per topic":                       thousands(metadata.PartitionsMax),
-		"Partitions per cluster":                     thousands(metadata.GroupsMax),
+		"Partitions per topic":                       formatThousands(metadata.PartitionsMax),
+		"Partitions per cluster":                     formatThousands(metadata.GroupsMax),
 		"Replication factor":                         fmt.Sprint(metadata.ReplicasMax),
-		"Nodes per cluster":                          thousands(metadata.NodesMax),
-		"Users per cluster":                          thousands(metadata.UsersMax),
-		"ACLs per cluster":                           thousands(metadata.RulesMax),
+		"Nodes per cluster":                          formatThousands(metadata.NodesMax),
+		"Users per cluster":                          formatThousands(metadata.UsersMax),
+		"ACLs per cluster":                           formatThousands(metadata.RulesMax),
 		"Record size (key, value and headers)":       fmt.Sprintf("%d MiB | `--record-bytes-max` can raise the limit to %d MiB.", recordBytesMaxDefault>>20, recordBytesMaxLimit>>20),
 		"Batch size (one `Append` item)":             fmt.Sprintf("%d MiB", appendBytesMax>>20),
 		"Idempotent producers tracked per partition": "about 1 million, for 7 days",
@@ -32,5 +32,5 @@ func TestLimitsDocMatchesCode(t *testing.T) {
 	}
 }
 
-// thousands formats a number from 1,000 to 999,999 with a comma.
-func thousands(n int) string { return fmt.Sprintf("%d,%03d", n/1000, n%1000) }
+// formatThousands formats a number from 1,000 to 999,999 with a comma.
+func formatThousands(n int) string { return fmt.Sprintf("%d,%03d", n/1000, n%1000) }

@@ -21,7 +21,7 @@ type maxSizeFixture struct {
 	*proxiedCluster
 	producer    *client.Producer
 	recordBytes int                 // maximum record size
-	stored      [][sha256.Size]byte // hashes of the record values, by offset
+	valueHashes [][sha256.Size]byte // hashes of the record values, by offset
 }
 
 func (l *maxSizeFixture) newProducer() *client.Producer {
@@ -31,15 +31,15 @@ func (l *maxSizeFixture) newProducer() *client.Producer {
 	return p
 }
 
-// batchOf returns a batch that is extra bytes larger than the maximum. Each record takes less than
-// half of it.
-func (l *maxSizeFixture) batchOf(extra int) (batch []byte, values [][]byte) {
+// maxSizeBatch returns a batch that is extra bytes larger than the maximum batch size, and the
+// values of its records. Each record is smaller than half of the batch.
+func (l *maxSizeFixture) maxSizeBatch(extra int) (batch []byte, values [][]byte) {
 	l.t.Helper()
 	rest := appendBytesMax + extra
 	for i := 0; rest > 0; i++ {
 		bytes := min(3<<20, rest)
 		rest -= bytes
-		values = append(values, recordValue(len(l.stored)+i, bytes))
+		values = append(values, recordValue(len(l.valueHashes)+i, bytes))
 	}
 	encode := func() []byte {
 		var records []client.Record
@@ -57,19 +57,19 @@ func (l *maxSizeFixture) batchOf(extra int) (batch []byte, values [][]byte) {
 	return batch, values
 }
 
-// recordOf returns a value that is extra bytes larger than the maximum record size.
-func (l *maxSizeFixture) recordOf(extra int) []byte {
-	return recordValue(len(l.stored), l.recordBytes)[:l.recordBytes+extra]
+// maxSizeRecord returns a value that is extra bytes larger than the maximum record size.
+func (l *maxSizeFixture) maxSizeRecord(extra int) []byte {
+	return recordValue(len(l.valueHashes), l.recordBytes)[:l.recordBytes+extra]
 }
 
 // append appends one batch and one record of the maximum size.
 func (l *maxSizeFixture) append() {
 	l.t.Helper()
-	batch, values := l.batchOf(0)
+	batch, values := l.maxSizeBatch(0)
 	ticket, err := l.producer.AppendBatch(l.ctx, 0, batch)
 	must(l.t, err)
 	l.wantStored(ticket, values...)
-	v := l.recordOf(0)
+	v := l.maxSizeRecord(0)
 	ticket, err = l.producer.Append(l.ctx, 0, client.Record{Value: v})
 	must(l.t, err)
 	l.wantStored(ticket, v)
@@ -78,21 +78,21 @@ func (l *maxSizeFixture) append() {
 func (l *maxSizeFixture) wantStored(ticket client.Ticket, values ...[]byte) {
 	l.t.Helper()
 	at, err := ticket.Wait(l.ctx)
-	if err != nil || at != int64(len(l.stored)) {
-		l.t.Fatalf("stored at offset %d, want %d: %v", at, len(l.stored), err)
+	if err != nil || at != int64(len(l.valueHashes)) {
+		l.t.Fatalf("stored at offset %d, want %d: %v", at, len(l.valueHashes), err)
 	}
 	for _, v := range values {
-		l.stored = append(l.stored, sha256.Sum256(v))
+		l.valueHashes = append(l.valueHashes, sha256.Sum256(v))
 	}
 }
 
-func (l *maxSizeFixture) wantRefused() {
+func (l *maxSizeFixture) wantOversizeRejected() {
 	l.t.Helper()
 	p := l.newProducer()
-	if _, err := p.Append(l.ctx, 0, client.Record{Value: l.recordOf(1)}); !errors.Is(err, client.RecordTooLarge) {
+	if _, err := p.Append(l.ctx, 0, client.Record{Value: l.maxSizeRecord(1)}); !errors.Is(err, client.RecordTooLarge) {
 		l.t.Errorf("a record that is one byte too large: %v", err)
 	}
-	batch, _ := l.batchOf(1)
+	batch, _ := l.maxSizeBatch(1)
 	_, err := p.AppendBatch(l.ctx, 0, batch)
 	must(l.t, err)
 	if err := p.Close(l.ctx); !errors.Is(err, client.BatchTooLarge) {
@@ -100,8 +100,8 @@ func (l *maxSizeFixture) wantRefused() {
 	}
 }
 
-// wantRead checks a topic's records, whose offsets are lower than the original ones by shift. It
-// returns the log start offset.
+// wantRead checks that a topic holds the appended records, and returns its log start offset. shift
+// is how much lower the topic's offsets are than the original ones, as after a restore.
 func (l *maxSizeFixture) wantRead(topic string, shift int64) int64 {
 	l.t.Helper()
 	r, err := l.client.NewReader(l.ctx, topic, client.ReadConfig{})
@@ -116,13 +116,13 @@ func (l *maxSizeFixture) wantRead(topic string, shift int64) int64 {
 		if next < 0 {
 			next = rec.Offset
 		}
-		if at := rec.Offset + shift; rec.Offset != next || sha256.Sum256(rec.Value) != l.stored[at] {
+		if at := rec.Offset + shift; rec.Offset != next || sha256.Sum256(rec.Value) != l.valueHashes[at] {
 			l.t.Fatalf("%s: offset %d, which follows %d, is not what was appended at %d", topic, rec.Offset, next-1, at)
 		}
 		next++
 	}
-	if next+shift != int64(len(l.stored)) {
-		l.t.Fatalf("%s ends at offset %d, want %d", topic, next+shift, len(l.stored))
+	if next+shift != int64(len(l.valueHashes)) {
+		l.t.Fatalf("%s ends at offset %d, want %d", topic, next+shift, len(l.valueHashes))
 	}
 	start, _ := r.Bounds()
 	must(l.t, r.Close())
@@ -147,8 +147,8 @@ func (l *maxSizeFixture) forceSnapshotCatchUp(g raftcore.GroupID) {
 	}
 }
 
-// The size limits must be consistent. An entry that passes one limit but not a later one would
-// block its partition permanently.
+// The largest record and batch must pass every size limit from the producer to a restore. An entry
+// that passes one limit but not a later one would block its partition permanently.
 func TestMaxSizeRecordAndBatchEndToEnd(t *testing.T) {
 	testkit.Long(t, "replicates hundreds of MiB")
 	for name, most := range map[string]int{"by default": 0, "as large as can be configured": recordBytesMaxLimit} {
@@ -159,11 +159,11 @@ func TestMaxSizeRecordAndBatchEndToEnd(t *testing.T) {
 			if err != nil || !ready {
 				t.Fatalf("ready %v, %v", ready, err)
 			}
-			g := l.group("t")
+			g := l.raftGroupOf("t")
 			l.producer = l.newProducer()
 			l.append()
-			testkit.Eventually(l.t, "node 3 has both as they were appended", func() bool { return l.caughtUp(g) })
-			l.wantRefused()
+			testkit.Eventually(l.t, "node 3 has both as they were appended", func() bool { return l.isNode3CaughtUp(g) })
+			l.wantOversizeRejected()
 			l.forceSnapshotCatchUp(g)
 			must(t, l.producer.Close(l.ctx))
 			for id := range l.Configs {
@@ -177,8 +177,8 @@ func TestMaxSizeRecordAndBatchEndToEnd(t *testing.T) {
 	}
 }
 
-// backupAndRestore backs up a topic and restores it under another name. It returns by how much the
-// restored offsets are lower.
+// backupAndRestore backs up a topic and restores it under another name, with renumbered offsets. It
+// returns the difference between the original and the restored offsets.
 func (l *maxSizeFixture) backupAndRestore(ctx context.Context, topic, as string) int64 {
 	l.t.Helper()
 	dir := filepath.Join(l.t.TempDir(), "backup")

@@ -44,14 +44,14 @@ type metric struct {
 	kind   metricKind
 	help   string
 	labels []string
-	points []point
+	points []metricPoint
 }
 
-// point is one series of a metric: its label values and its current value.
-type point struct {
-	values  []string
-	value   float64
-	reading measure.Reading // set for histograms only
+// metricPoint is one series of a metric: its label values and its current value.
+type metricPoint struct {
+	labelValues      []string
+	value            float64
+	histogramReading measure.Reading // set for histograms only
 }
 
 // unit returns the metric's unit in OpenTelemetry notation.
@@ -78,8 +78,8 @@ func (m *metric) otelName() string {
 
 // metricSet groups points by metric name.
 type metricSet struct {
-	all    []*metric
-	byName map[string]*metric
+	metrics []*metric
+	byName  map[string]*metric
 }
 
 func newMetricSet() *metricSet { return &metricSet{byName: map[string]*metric{}} }
@@ -90,32 +90,32 @@ func (s *metricSet) declare(k metricKind, name, help string, labels []string) *m
 	if m == nil {
 		m = &metric{name: name, kind: k, help: help, labels: labels}
 		s.byName[name] = m
-		s.all = append(s.all, m)
+		s.metrics = append(s.metrics, m)
 	}
 	return m
 }
 
-func (s *metricSet) add(k metricKind, name, help string, labels []string, p point) {
+func (s *metricSet) add(k metricKind, name, help string, labels []string, p metricPoint) {
 	m := s.declare(k, name, help, labels)
 	m.points = append(m.points, p)
 }
 
 func (s *metricSet) addSource(c counterSource) {
 	c.Each(func(name, label, value, help string, v uint64) {
-		labels, values := oneLabel(label, value)
-		s.add(counter, name, help, labels, point{values: values, value: float64(v)})
+		labels, values := labelSlices(label, value)
+		s.add(counter, name, help, labels, metricPoint{labelValues: values, value: float64(v)})
 	})
 	h, ok := c.(histogramSource)
 	if !ok {
 		return
 	}
 	h.EachHistogram(func(name, label, value, help string, r measure.Reading) {
-		labels, values := oneLabel(label, value)
-		s.add(histogram, name, help, labels, point{values: values, reading: r})
+		labels, values := labelSlices(label, value)
+		s.add(histogram, name, help, labels, metricPoint{labelValues: values, histogramReading: r})
 	})
 }
 
-func oneLabel(label, value string) (labels, values []string) {
+func labelSlices(label, value string) (labels, values []string) {
 	if label == "" {
 		return nil, nil
 	}
@@ -135,8 +135,8 @@ func (f *nodeMetrics) metrics() []*metric {
 		s.addSource(c)
 	}
 	f.addGauges(s)
-	slices.SortFunc(s.all, func(a, b *metric) int { return cmp.Compare(a.name, b.name) })
-	return s.all
+	slices.SortFunc(s.metrics, func(a, b *metric) int { return cmp.Compare(a.name, b.name) })
+	return s.metrics
 }
 
 // metricsHandler returns the /metrics handler, which includes Go runtime and process metrics. The
@@ -149,7 +149,7 @@ func (f *nodeMetrics) metricsHandler() (http.Handler, error) {
 		return nil, err
 	}
 	about := resource.NewSchemaless(attribute.String("service.name", "multiraftd"), attribute.String("service.version", f.cfg.Version))
-	f.meters = sdkmetric.NewMeterProvider(sdkmetric.WithReader(exporter), sdkmetric.WithResource(about))
+	f.meterProvider = sdkmetric.NewMeterProvider(sdkmetric.WithReader(exporter), sdkmetric.WithResource(about))
 	for _, c := range []prometheus.Collector{collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})} {
 		if err := reg.Register(c); err != nil {
 			return nil, err

@@ -9,9 +9,9 @@ const lagSeriesMax = 1000
 var lagLabels = []string{"consumer_group", "topic"}
 
 // lagGauge builds a gauge with one series per consumer group and topic.
-func lagGauge(value func(l *api.TopicLag) float64) func(*scrapeState, emitFunc) {
-	return func(s *scrapeState, f emitFunc) {
-		if s.table == nil {
+func lagGauge(value func(l *api.TopicLag) float64) func(*scrapeState, emitSeriesFunc) {
+	return func(s *scrapeState, f emitSeriesFunc) {
+		if s.routingTable == nil {
 			return
 		}
 		all, _ := s.source.services.ConsumerLag()
@@ -21,8 +21,9 @@ func lagGauge(value func(l *api.TopicLag) float64) func(*scrapeState, emitFunc) 
 	}
 }
 
-// countGroupsWithoutLag counts the consumer groups whose lag metrics are missing or incomplete:
-// the groups that were not measured (missing), plus the groups beyond lagSeriesMax.
+// countGroupsWithoutLag counts the consumer groups whose lag metrics are missing or incomplete.
+// missing is the number of groups whose lag was not measured. The groups whose series exceed
+// lagSeriesMax are added to it.
 func countGroupsWithoutLag(all []api.TopicLag, missing int) int {
 	last := ""
 	for _, l := range all[min(len(all), lagSeriesMax):] {

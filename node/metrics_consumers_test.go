@@ -7,7 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/api"
 )
 
-// This count is the value of the metric consumer_groups_without_lag.
+// The test covers the function that computes the metric consumer_groups_without_lag.
 func TestCountGroupsWithoutLagMetrics(t *testing.T) {
 	var all []api.TopicLag
 	for i := range lagSeriesMax + 5 { // two topics per group

@@ -33,18 +33,18 @@ func (m *metric) aggregation(now time.Time) metricdata.Aggregation {
 		h := metricdata.Histogram[float64]{Temporality: metricdata.CumulativeTemporality}
 		for _, p := range m.points {
 			h.DataPoints = append(h.DataPoints, metricdata.HistogramDataPoint[float64]{
-				Attributes: m.attributes(p), Time: now, Count: p.reading.Count(), Bounds: p.reading.Bounds, BucketCounts: p.reading.Counts, Sum: p.reading.Sum,
+				Attributes: m.attributes(p), Time: now, Count: p.histogramReading.Count(), Bounds: p.histogramReading.Bounds, BucketCounts: p.histogramReading.Counts, Sum: p.histogramReading.Sum,
 			})
 		}
 		return h
 	case counter:
-		return metricdata.Sum[float64]{DataPoints: m.values(now), Temporality: metricdata.CumulativeTemporality, IsMonotonic: true}
+		return metricdata.Sum[float64]{DataPoints: m.dataPoints(now), Temporality: metricdata.CumulativeTemporality, IsMonotonic: true}
 	default:
-		return metricdata.Gauge[float64]{DataPoints: m.values(now)}
+		return metricdata.Gauge[float64]{DataPoints: m.dataPoints(now)}
 	}
 }
 
-func (m *metric) values(now time.Time) []metricdata.DataPoint[float64] {
+func (m *metric) dataPoints(now time.Time) []metricdata.DataPoint[float64] {
 	points := make([]metricdata.DataPoint[float64], len(m.points))
 	for i, p := range m.points {
 		points[i] = metricdata.DataPoint[float64]{Attributes: m.attributes(p), Time: now, Value: p.value}
@@ -52,13 +52,13 @@ func (m *metric) values(now time.Time) []metricdata.DataPoint[float64] {
 	return points
 }
 
-func (m *metric) attributes(p point) attribute.Set {
+func (m *metric) attributes(p metricPoint) attribute.Set {
 	if len(m.labels) == 0 {
 		return *attribute.EmptySet()
 	}
 	kvs := make([]attribute.KeyValue, len(m.labels))
 	for i, l := range m.labels {
-		kvs[i] = attribute.String(l, p.values[i])
+		kvs[i] = attribute.String(l, p.labelValues[i])
 	}
 	return attribute.NewSet(kvs...)
 }

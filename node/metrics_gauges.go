@@ -11,11 +11,13 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// groupSeriesMax limits the Raft groups that have their own series. The lowest group IDs are
+// raftGroupSeriesMax limits how many Raft groups get per-group metrics. The lowest group IDs are
 // exported, so that the set of series is stable. /debug/groups shows all groups.
-const groupSeriesMax = 256
+const raftGroupSeriesMax = 256
 
-func (f *nodeMetrics) groupSeries() int { return cmp.Or(f.cfg.groupSeries, groupSeriesMax) }
+func (f *nodeMetrics) raftGroupSeriesLimit() int {
+	return cmp.Or(f.cfg.groupSeriesLimit, raftGroupSeriesMax)
+}
 
 // gaugeMetric defines a gauge. Its collect function calls f once per series.
 type gaugeMetric struct {
@@ -26,15 +28,15 @@ type gaugeMetric struct {
 
 // scrapeState is the node state that all gauges read during one scrape.
 type scrapeState struct {
-	source *nodeMetrics
-	table  *dispatch.Table // nil until the node has started its replicas
-	live   *dispatch.Liveness
-	groups []replicaState
+	source       *nodeMetrics
+	routingTable *dispatch.Table // nil until the node has started its replicas
+	liveness     *dispatch.Liveness
+	replicas     []replicaState
 
-	leading, leaderless, failed, damaged, quiet, underReplicated int
-	replicationLag, applyLag                                     raftcore.Index
-	mailbox                                                      int
-	consumerGroups, consumers                                    int
+	leaderReplicas, leaderlessReplicas, failedReplicas, corruptReplicas, quiescedReplicas, underReplicated int
+	replicationLag, applyLag                                                                               raftcore.Index
+	mailboxMessages                                                                                        int
+	consumerGroups, consumers                                                                              int
 }
 
 // replicaState is the state of one local replica during a scrape.
@@ -46,43 +48,43 @@ type replicaState struct {
 
 func (f *nodeMetrics) newScrapeState() *scrapeState {
 	s := &scrapeState{source: f}
-	if !f.started.Load() {
+	if !f.coreStarted.Load() {
 		return s
 	}
-	s.table, s.live = f.core.Table(), f.core.Liveness()
-	for _, g := range s.table.Groups() {
-		h, _ := s.table.Hosted(g)
-		s.groups = append(s.groups, replicaState{g, h.Board.Load(), h.Board.Waiting()})
-		s.addReplica(&s.groups[len(s.groups)-1])
+	s.routingTable, s.liveness = f.core.Table(), f.core.Liveness()
+	for _, g := range s.routingTable.Groups() {
+		h, _ := s.routingTable.Hosted(g)
+		s.replicas = append(s.replicas, replicaState{g, h.Board.Load(), h.Board.Waiting()})
+		s.addReplica(&s.replicas[len(s.replicas)-1])
 	}
 	return s
 }
 
 // addReplica adds one replica to the node-wide totals.
 func (s *scrapeState) addReplica(g *replicaState) {
-	s.mailbox += g.mailboxLen
+	s.mailboxMessages += g.mailboxLen
 	st := g.status
 	if st != nil && st.Damage != "" {
-		s.damaged++
+		s.corruptReplicas++
 	}
 	switch {
 	case st == nil:
-		s.leaderless++
+		s.leaderlessReplicas++
 		return
 	case st.Failure != "":
-		s.failed++
+		s.failedReplicas++
 		return
-	case !hasLiveLeader(st, s.live):
-		s.leaderless++
+	case !hasLiveLeader(st, s.liveness):
+		s.leaderlessReplicas++
 	case st.Role == raftcore.Leader:
-		s.leading++
+		s.leaderReplicas++
 		s.replicationLag = max(s.replicationLag, st.Lag())
 		if st.UnderReplicated() {
 			s.underReplicated++
 		}
 	}
 	if st.Quiet {
-		s.quiet++
+		s.quiescedReplicas++
 	}
 	s.consumerGroups, s.consumers = s.consumerGroups+st.ConsumerGroups, s.consumers+st.Consumers
 	s.applyLag = max(s.applyLag, st.Commit-st.Applied)
@@ -94,32 +96,32 @@ func (f *nodeMetrics) addGauges(set *metricSet) {
 	for _, g := range gauges {
 		set.declare(gauge, g.name, g.help, g.labels)
 		g.collect(s, func(v float64, values ...string) {
-			set.add(gauge, g.name, g.help, g.labels, point{values: values, value: v})
+			set.add(gauge, g.name, g.help, g.labels, metricPoint{labelValues: values, value: v})
 		})
 	}
 }
 
-type emitFunc = func(v float64, values ...string)
+type emitSeriesFunc = func(v float64, values ...string)
 
 // nodeGauge builds a gauge with a single series, which exists once the replicas have started.
-func nodeGauge(value func(s *scrapeState) float64) func(*scrapeState, emitFunc) {
-	return func(s *scrapeState, f emitFunc) {
-		if s.table != nil {
+func nodeGauge(value func(s *scrapeState) float64) func(*scrapeState, emitSeriesFunc) {
+	return func(s *scrapeState, f emitSeriesFunc) {
+		if s.routingTable != nil {
 			f(value(s))
 		}
 	}
 }
 
-// groupGauge builds a gauge with one series for each of the first groupSeriesMax replicas.
-func groupGauge(value func(g *replicaState) float64) func(*scrapeState, emitFunc) {
-	return func(s *scrapeState, f emitFunc) {
-		for i := range s.groups[:min(len(s.groups), s.source.groupSeries())] {
-			g := &s.groups[i]
+// raftGroupGauge builds a gauge with one series for each of the first raftGroupSeriesMax replicas.
+func raftGroupGauge(value func(g *replicaState) float64) func(*scrapeState, emitSeriesFunc) {
+	return func(s *scrapeState, f emitSeriesFunc) {
+		for i := range s.replicas[:min(len(s.replicas), s.source.raftGroupSeriesLimit())] {
+			g := &s.replicas[i]
 			if g.status == nil {
 				continue
 			}
 			topic, partition := "", ""
-			if t, p, ok := s.table.Meta.Partition(g.id); ok {
+			if t, p, ok := s.routingTable.Meta.Partition(g.id); ok {
 				topic, partition = t.GetName(), strconv.Itoa(int(p))
 			}
 			f(value(g), strconv.FormatUint(uint64(g.id), 10), topic, partition)
@@ -128,53 +130,53 @@ func groupGauge(value func(g *replicaState) float64) func(*scrapeState, emitFunc
 }
 
 // diskGauge builds a gauge for the data disk. It has no series if the disk is not monitored.
-func diskGauge(value func(free, total uint64, level actors.SpaceLevel) float64) func(*scrapeState, emitFunc) {
-	return func(s *scrapeState, f emitFunc) {
-		if free, total := s.source.space.Bytes(); total > 0 {
-			f(value(free, total, s.source.space.Level()))
+func diskGauge(value func(free, total uint64, level actors.SpaceLevel) float64) func(*scrapeState, emitSeriesFunc) {
+	return func(s *scrapeState, f emitSeriesFunc) {
+		if free, total := s.source.diskSpace.Bytes(); total > 0 {
+			f(value(free, total, s.source.diskSpace.Level()))
 		}
 	}
 }
 
-func oneIf(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-var groupLabels = []string{"group", "topic", "partition"}
+var raftGroupLabels = []string{"group", "topic", "partition"}
 
 // gauges defines all of the node's gauges.
 var gauges = []gaugeMetric{
-	{"build_info", "Always 1. The labels hold the multiraftd version and the Go version of this build.", []string{"version", "go"}, func(s *scrapeState, f emitFunc) { f(1, s.source.cfg.Version, runtime.Version()) }},
-	{"tls_certificate_expires_timestamp_seconds", "Expiry time of this node's client or peer TLS certificate, in Unix seconds; 0 if TLS is disabled.", []string{"address"}, func(s *scrapeState, f emitFunc) {
+	{"build_info", "Always 1. The labels hold the multiraftd version and the Go version of this build.", []string{"version", "go"}, func(s *scrapeState, f emitSeriesFunc) { f(1, s.source.cfg.Version, runtime.Version()) }},
+	{"tls_certificate_expires_timestamp_seconds", "Expiry time of this node's client or peer TLS certificate, in Unix seconds; 0 if TLS is disabled.", []string{"address"}, func(s *scrapeState, f emitSeriesFunc) {
 		f(float64(s.source.certs.client.Expires()), "client")
 		f(float64(s.source.certs.peer.Expires()), "peer")
 	}},
-	{"node_ready", "1 if /readyz reports ready for this node, otherwise 0. A ready node has started its replicas and knows the leader of the metadata Raft group.", nil, func(s *scrapeState, f emitFunc) { f(oneIf(s.source.registration.notReadyReason() == nil)) }},
+	{"node_ready", "1 if /readyz reports ready for this node, otherwise 0. A ready node has started its replicas and knows the leader of the metadata Raft group.", nil, func(s *scrapeState, f emitSeriesFunc) { f(boolToFloat(s.source.registration.notReadyReason() == nil)) }},
 	{"node_start_number", "Number of times this node has started with its current data directory.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.source.self.Start) })},
-	{"nodes", "Nodes in the cluster, according to this node's copy of the metadata.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(len(s.table.Meta.Nodes())) })},
-	{"topics", "Topics in the cluster, according to this node's copy of the metadata.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(len(s.table.Meta.Topics())) })},
+	{"nodes", "Nodes in the cluster, according to this node's copy of the metadata.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(len(s.routingTable.Meta.Nodes())) })},
+	{"topics", "Topics in the cluster, according to this node's copy of the metadata.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(len(s.routingTable.Meta.Topics())) })},
 
-	{"replicas", "Number of replicas on this node.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(len(s.groups)) })},
-	{"replicas_leading", "Raft groups that this node leads.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.leading) })},
-	{"replicas_without_leader", "Replicas on this node that have no known leader or no recent contact with their leader.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.leaderless) })},
-	{"replicas_failed", "Replicas on this node that have failed and stopped.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.failed) })},
-	{"replicas_damaged", "Replicas on this node that have corrupt data and are not yet repaired or replaced.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.damaged) })},
-	{"replicas_quiet", "Quiesced replicas on this node. A Raft group quiesces (stops ticks and heartbeats) when it is idle and no follower lags.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.quiet) })},
+	{"replicas", "Number of replicas on this node.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(len(s.replicas)) })},
+	{"replicas_leading", "Raft groups that this node leads.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.leaderReplicas) })},
+	{"replicas_without_leader", "Replicas on this node that have no known leader or no recent contact with their leader.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.leaderlessReplicas) })},
+	{"replicas_failed", "Replicas on this node that have failed and stopped.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.failedReplicas) })},
+	{"replicas_damaged", "Replicas on this node that have corrupt data and are not yet repaired or replaced.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.corruptReplicas) })},
+	{"replicas_quiet", "Quiesced replicas on this node. A Raft group quiesces (stops ticks and heartbeats) when it is idle and no follower lags.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.quiescedReplicas) })},
 	{"groups_under_replicated", "Raft groups led by this node in which a replica is unreachable or is missing committed entries.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.underReplicated) })},
-	{"groups_without_series", "Raft groups on this node that have no multiraft_group_* metrics. A node exports those metrics for at most 256 Raft groups.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(max(0, len(s.groups)-s.source.groupSeries())) })},
+	{"groups_without_series", "Raft groups on this node that have no multiraft_group_* metrics. A node exports those metrics for at most 256 Raft groups.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(max(0, len(s.replicas)-s.source.raftGroupSeriesLimit())) })},
 	{"replication_lag_entries", "Highest follower lag, in log entries, across all Raft groups that this node leads.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.replicationLag) })},
 	{"apply_lag_entries", "Highest apply lag of any replica on this node, in log entries that are committed but not yet applied.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.applyLag) })},
 
-	{"admitted_appends", "Write requests (record appends and other Raft proposals) that this node has accepted and not yet completed.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(admittedItems(s.source)) })},
-	{"admitted_bytes", "Size of the write requests (record appends and other Raft proposals) that this node has accepted and not yet completed.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(admittedBytes(s.source)) })},
+	{"admitted_appends", "Write requests (record appends and other Raft proposals) that this node has accepted and not yet completed.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(inFlightAppends(s.source)) })},
+	{"admitted_bytes", "Size of the write requests (record appends and other Raft proposals) that this node has accepted and not yet completed.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(inFlightAppendBytes(s.source)) })},
 	{"held_for_clients_bytes", "Bytes of records and responses that this node holds in memory while they wait to be sent to clients.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.source.services.HeldBytes()) })},
-	{"mailbox_messages", "Messages waiting to be processed, summed over the input queues (mailboxes) of all replicas on this node.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.mailbox) })},
+	{"mailbox_messages", "Messages waiting to be processed, summed over the input queues (mailboxes) of all replicas on this node.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.mailboxMessages) })},
 	{"log_queue_writes", "Raft log writes on this node that are queued or being written to disk.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.source.counters.actors.QueueWrites.Load()) })},
 	{"log_queue_bytes", "Size of the Raft log writes on this node that are queued or being written to disk.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.source.counters.actors.QueueBytes.Load()) })},
-	{"log_recent_bytes", "Size of the recent log entries that this node caches in memory for lagging followers.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.source.recent.Bytes()) })},
+	{"log_recent_bytes", "Size of the recent log entries that this node caches in memory for lagging followers.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.source.entryCache.Bytes()) })},
 	{"transport_peer_connected", "1 if this node's replication stream to the peer is open, otherwise 0.", []string{"peer"}, collectPeersConnected},
 	{"transport_queue_bytes", "Size of the messages that this node has queued for sending to the peer node.", []string{"peer"}, collectPeersQueued},
 
@@ -182,7 +184,7 @@ var gauges = []gaugeMetric{
 	{"kafka_groups", "Consumer groups that this node coordinates and that have at least one member.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.consumerGroups) })},
 	{"kafka_group_members", "Members of the consumer groups that this node coordinates.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.consumers) })},
 
-	{"quota_owed_seconds", "Seconds until a user who exceeded a quota is no longer throttled, assuming that the user sends no more requests. Reported for the 100 most throttled users.", throttledLabels, collectThrottledUsers},
+	{"quota_owed_seconds", "Seconds until a user who exceeded a quota is no longer throttled, assuming that the user sends no more requests. Reported for the 100 most throttled users.", throttledUserLabels, collectThrottledUsers},
 	{"consumer_lag_records", "Highest lag of the consumer group on any partition of the topic, in records. Reported by the consumer group's coordinator.", lagLabels, lagGauge(func(l *api.TopicLag) float64 { return float64(l.Records) })},
 	{"consumer_lag_seconds", "Consumer lag in seconds: the age of the oldest record in the topic that the consumer group has not yet committed; 0 if there is no lag. Updated every 10 s.", lagLabels, lagGauge(func(l *api.TopicLag) float64 { return l.Age.Seconds() })},
 	{"consumer_groups_without_lag", "Consumer groups whose multiraft_consumer_lag_* metrics are missing or incomplete because this node, their coordinator, reached a limit. A node computes lag for at most 50,000 committed offsets, active consumer groups first. It exports at most 1,000 series per lag metric, in name order.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(countGroupsWithoutLag(s.source.services.ConsumerLag())) })},
@@ -192,37 +194,37 @@ var gauges = []gaugeMetric{
 	{"disk_space_level", "Free space level of the data disk: 0 = enough, 1 = low (client appends are rejected), 2 = critical (followers on this node also reject large Raft entries from their leaders).", nil, diskGauge(func(_, _ uint64, l actors.SpaceLevel) float64 { return float64(l) })},
 	{"store_disk_bytes", "Disk space used by this node's stored data, including Raft logs and records.", nil, collectStoreBytes},
 
-	{"group_leading", "1 if this node leads the Raft group, otherwise 0.", groupLabels, groupGauge(func(g *replicaState) float64 {
-		return oneIf(g.status.Role == raftcore.Leader && g.status.Failure == "")
+	{"group_leading", "1 if this node leads the Raft group, otherwise 0.", raftGroupLabels, raftGroupGauge(func(g *replicaState) float64 {
+		return boolToFloat(g.status.Role == raftcore.Leader && g.status.Failure == "")
 	})},
-	{"group_term", "Current term of the Raft group, according to this node's replica.", groupLabels, groupGauge(func(g *replicaState) float64 { return float64(g.status.Term) })},
-	{"group_high_watermark", "High watermark of this node's replica: the offset after the last applied record.", groupLabels, groupGauge(func(g *replicaState) float64 { return float64(g.status.HighWatermark) })},
-	{"group_replication_lag_entries", "Highest follower lag in the Raft group, in log entries. Reported by the leader; 0 on other nodes.", groupLabels, groupGauge(func(g *replicaState) float64 { return float64(g.status.Lag()) })},
-	{"group_apply_lag_entries", "Log entries that are committed but not yet applied by this node's replica.", groupLabels, groupGauge(func(g *replicaState) float64 { return float64(g.status.Commit - g.status.Applied) })},
-	{"group_records_bytes", "Size of the records stored in this node's replica of the partition.", groupLabels, groupGauge(func(g *replicaState) float64 { return float64(g.status.Bytes) })},
-	{"group_mailbox_messages", "Messages waiting to be processed in the input queue (mailbox) of this node's replica of the Raft group.", groupLabels, groupGauge(func(g *replicaState) float64 { return float64(g.mailboxLen) })},
+	{"group_term", "Current term of the Raft group, according to this node's replica.", raftGroupLabels, raftGroupGauge(func(g *replicaState) float64 { return float64(g.status.Term) })},
+	{"group_high_watermark", "High watermark of this node's replica: the offset after the last applied record.", raftGroupLabels, raftGroupGauge(func(g *replicaState) float64 { return float64(g.status.HighWatermark) })},
+	{"group_replication_lag_entries", "Highest follower lag in the Raft group, in log entries. Reported by the leader; 0 on other nodes.", raftGroupLabels, raftGroupGauge(func(g *replicaState) float64 { return float64(g.status.Lag()) })},
+	{"group_apply_lag_entries", "Log entries that are committed but not yet applied by this node's replica.", raftGroupLabels, raftGroupGauge(func(g *replicaState) float64 { return float64(g.status.Commit - g.status.Applied) })},
+	{"group_records_bytes", "Size of the records stored in this node's replica of the partition.", raftGroupLabels, raftGroupGauge(func(g *replicaState) float64 { return float64(g.status.Bytes) })},
+	{"group_mailbox_messages", "Messages waiting to be processed in the input queue (mailbox) of this node's replica of the Raft group.", raftGroupLabels, raftGroupGauge(func(g *replicaState) float64 { return float64(g.mailboxLen) })},
 }
 
-func admittedItems(n *nodeMetrics) int64 {
+func inFlightAppends(n *nodeMetrics) int64 {
 	items, _ := n.services.Admitted()
 	return items
 }
 
-func admittedBytes(n *nodeMetrics) int64 {
+func inFlightAppendBytes(n *nodeMetrics) int64 {
 	_, bytes := n.services.Admitted()
 	return bytes
 }
 
-func collectPeersConnected(s *scrapeState, f emitFunc) {
-	s.source.peers.EachPeer(func(node uint64, connected bool, _ int) { f(oneIf(connected), strconv.FormatUint(node, 10)) })
+func collectPeersConnected(s *scrapeState, f emitSeriesFunc) {
+	s.source.peers.EachPeer(func(node uint64, connected bool, _ int) { f(boolToFloat(connected), strconv.FormatUint(node, 10)) })
 }
 
-func collectPeersQueued(s *scrapeState, f emitFunc) {
+func collectPeersQueued(s *scrapeState, f emitSeriesFunc) {
 	s.source.peers.EachPeer(func(node uint64, _ bool, bytes int) { f(float64(bytes), strconv.FormatUint(node, 10)) })
 }
 
 // collectStoreBytes emits the store's disk usage. An in-memory store has none.
-func collectStoreBytes(s *scrapeState, f emitFunc) {
+func collectStoreBytes(s *scrapeState, f emitSeriesFunc) {
 	if kv, ok := s.source.kv.(interface{ DiskBytes() uint64 }); ok {
 		f(float64(kv.DiskBytes()))
 	}

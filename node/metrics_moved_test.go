@@ -21,8 +21,8 @@ import (
 // constantMetrics lists the gauges that are not expected to change.
 var constantMetrics = []string{"build_info", "tls_certificate_expires_timestamp_seconds"}
 
-// testedElsewhere lists the metrics that are too hard or slow to trigger here, each with the file
-// and name of the test that covers it.
+// testedElsewhere lists the metrics that TestEveryMetricChangesInSomeScenario does not trigger,
+// because that is too hard or slow. Each maps to the file and name of the test that covers it.
 var testedElsewhere = map[string]string{
 	"store_write_stalls_total":              "../raftcore/store/pebble_counters_test.go TestWriteStallIsCounted",
 	"store_commit_failures_total":           "../raftcore/store/pebble_counters_test.go TestFailedCommitIsCounted",
@@ -51,19 +51,19 @@ var testedElsewhere = map[string]string{
 // metricsFixture runs scenarios on a cluster and records which metrics change.
 type metricsFixture struct {
 	*proxiedCluster
-	mu         sync.Mutex
-	lastValues map[string]float64 // by node, metric and labels
-	changed    map[string]bool    // by metric name
-	known      map[string]bool
-	stores     store.Counters // shared by the stores that the test opens for the nodes
-	free       [5]atomic.Uint64
-	faults     [5]*faultKV
+	mu             sync.Mutex
+	lastValues     map[string]float64 // by node, metric and labels
+	changedMetrics map[string]bool    // by metric name
+	seenMetrics    map[string]bool
+	storeCounters  store.Counters // shared by the stores that the test opens for the nodes
+	freeDiskBytes  [5]atomic.Uint64
+	faultStores    [5]*faultKV
 }
 
 // faultKV wraps a store to block commits or inject errors.
 type faultKV struct {
 	store.KV
-	held        atomic.Pointer[chan struct{}] // if set, commits wait until the channel is closed
+	commitGate  atomic.Pointer[chan struct{}] // if set, commits wait until the channel is closed
 	failViews   atomic.Bool
 	failCommits atomic.Bool
 }
@@ -71,7 +71,7 @@ type faultKV struct {
 var errInjected = errors.New("injected error")
 
 func (k *faultKV) Commit(b *store.Batch, sync bool) error {
-	if held := k.held.Load(); held != nil {
+	if held := k.commitGate.Load(); held != nil {
 		<-*held
 	}
 	if k.failCommits.Load() {
@@ -89,12 +89,12 @@ func (k *faultKV) View() (store.View, error) {
 
 func (k *faultKV) DiskBytes() uint64 { return k.KV.(interface{ DiskBytes() uint64 }).DiskBytes() }
 
-// hold blocks commits until the returned function is called.
-func (k *faultKV) hold() (release func()) {
+// blockCommits blocks commits until the returned function is called.
+func (k *faultKV) blockCommits() (release func()) {
 	gate := make(chan struct{})
-	k.held.Store(&gate)
+	k.commitGate.Store(&gate)
 	return sync.OnceFunc(func() {
-		k.held.Store(nil)
+		k.commitGate.Store(nil)
 		close(gate)
 	})
 }
@@ -102,31 +102,31 @@ func (k *faultKV) hold() (release func()) {
 const fakeDiskBytes = 64 << 20 // small, to keep the reserve file small
 
 func newMetricsFixture(t *testing.T) *metricsFixture {
-	m := &metricsFixture{lastValues: map[string]float64{}, changed: map[string]bool{}, known: map[string]bool{}}
-	for i := range m.free {
-		m.free[i].Store(fakeDiskBytes)
+	m := &metricsFixture{lastValues: map[string]float64{}, changedMetrics: map[string]bool{}, seenMetrics: map[string]bool{}}
+	for i := range m.freeDiskBytes {
+		m.freeDiskBytes[i].Store(fakeDiskBytes)
 	}
 	dirs := [5]string{}
 	for i := range dirs {
 		dirs[i] = t.TempDir()
 	}
 	m.proxiedCluster = newProxiedCluster(t, func(a *proxiedCluster) {
-		a.options = store.PebbleOptions{Counters: &m.stores}
+		a.options = store.PebbleOptions{Counters: &m.storeCounters}
 		a.configure = func(cfg *Config) {
 			id := cfg.ID
-			cfg.groupSeries, cfg.ClientConnectionsMax, cfg.metadataKeep = 8, 600, actors.Keep{Entries: 10, Bytes: 1 << 20}
+			cfg.groupSeriesLimit, cfg.ClientConnectionsMax, cfg.metadataLogRetention = 8, 600, actors.Keep{Entries: 10, Bytes: 1 << 20}
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			if cfg.DataDir == "" {
 				cfg.DataDir = dirs[id]
 			}
 			cfg.FreeSpace = func(string) (uint64, uint64, error) {
-				free := m.free[id].Load()
+				free := m.freeDiskBytes[id].Load()
 				return free, fakeDiskBytes + free%2, nil
 			}
 			if cfg.KV != nil {
-				m.faults[id] = &faultKV{KV: cfg.KV}
-				cfg.KV = m.faults[id]
+				m.faultStores[id] = &faultKV{KV: cfg.KV}
+				cfg.KV = m.faultStores[id]
 			}
 		}
 	})
@@ -141,23 +141,23 @@ func (m *metricsFixture) scrape() {
 		m.noteChanges(fmt.Sprint(id), n.metrics())
 	}
 	s := newMetricSet()
-	s.addSource(&m.stores)
-	m.noteChanges("store", s.all)
+	s.addSource(&m.storeCounters)
+	m.noteChanges("store", s.metrics)
 }
 
 func (m *metricsFixture) noteChanges(who string, all []*metric) {
 	for _, x := range all {
-		m.known[x.name] = true
+		m.seenMetrics[x.name] = true
 		for _, p := range x.points {
 			now := p.value
 			if x.kind == histogram {
-				now = float64(p.reading.Count())
+				now = float64(p.histogramReading.Count())
 			}
-			key := fmt.Sprint(who, x.name, p.values)
+			key := fmt.Sprint(who, x.name, p.labelValues)
 			before, seen := m.lastValues[key]
 			m.lastValues[key] = now
 			if x.kind != gauge && now > 0 || x.kind == gauge && seen && now != before {
-				m.changed[x.name] = true
+				m.changedMetrics[x.name] = true
 			}
 		}
 	}
@@ -166,7 +166,7 @@ func (m *metricsFixture) noteChanges(who string, all []*metric) {
 func (m *metricsFixture) hasChanged(names ...string) func() bool {
 	return func() bool {
 		m.scrape()
-		return !slices.ContainsFunc(names, func(n string) bool { return !m.changed[n] })
+		return !slices.ContainsFunc(names, func(n string) bool { return !m.changedMetrics[n] })
 	}
 }
 
@@ -181,7 +181,7 @@ func (m *metricsFixture) runScenario(what string, scenario func(), names ...stri
 		if m.hasChanged(names...)() {
 			return nil
 		}
-		return fmt.Errorf("not moved: %v", slices.DeleteFunc(slices.Clone(names), func(n string) bool { return m.changed[n] }))
+		return fmt.Errorf("not moved: %v", slices.DeleteFunc(slices.Clone(names), func(n string) bool { return m.changedMetrics[n] }))
 	}, testkit.Within(metricChangeTimeout))
 }
 
@@ -191,28 +191,28 @@ const metricChangeTimeout = 20 * time.Second
 func TestEveryMetricChangesInSomeScenario(t *testing.T) {
 	testkit.Long(t, "17 failure scenarios in a row")
 	m := newMetricsFixture(t)
-	m.runScenario("traffic", m.traffic, "append_duration_seconds", "append_stage_duration_seconds", "replica_entry_appends", "replica_replication_duration_seconds",
+	m.runScenario("traffic", m.appendAndRead, "append_duration_seconds", "append_stage_duration_seconds", "replica_entry_appends", "replica_replication_duration_seconds",
 		"log_read_duration_seconds", "log_read_end_duration_seconds", "store_fsync_duration_seconds", "router_forwarded_total")
-	m.runScenario("more than a quota", m.overQuota, "quota_slowed_bytes_total", "quota_wait_duration_seconds")
+	m.runScenario("more than a quota", m.exceedQuota, "quota_slowed_bytes_total", "quota_wait_duration_seconds")
 	m.runScenario("rest", func() {}, "replicas_quiet", "replica_quiet_starts_total")
 	m.runScenario("a node that was away", m.snapshotCatchUp, "replica_snapshots_installed_total", "replica_truncations_proposed_total", "replica_log_discards_total",
 		"transport_snapshot_streams_resumed_total", "replica_snapshot_duration_seconds", "transport_losses_reported_total",
 		"transport_connections_lost_total", "transport_peer_connected", "node_start_number", "groups_under_replicated")
-	m.runScenario("a long life of the metadata group", m.manyTopics, "replica_entries_discarded_total", "groups_without_series")
-	m.runScenario("many snapshots at once, and a leader that ends", m.manySnapshots, "transport_snapshots_refused_total", "transport_snapshots_broken_total")
-	m.runScenario("full disks", m.fullDisks, "disk_bytes", "disk_free_bytes", "disk_space_level", "router_appends_failed_total", "replica_appends_short_of_space_total",
+	m.runScenario("a long life of the metadata group", m.createManyTopics, "replica_entries_discarded_total", "groups_without_series")
+	m.runScenario("many snapshots at once, and a leader that ends", m.exceedSnapshotLimit, "transport_snapshots_refused_total", "transport_snapshots_broken_total")
+	m.runScenario("full disks", m.fillDisks, "disk_bytes", "disk_free_bytes", "disk_space_level", "router_appends_failed_total", "replica_appends_short_of_space_total",
 		"transport_controls_dropped_total")
-	m.runScenario("a follower's slow disk", m.slowFollower, "apply_lag_entries", "group_apply_lag_entries", "replica_transfers_failed_total")
-	m.runScenario("a leader's slow disk", m.slowLeader, "replica_leader_messages_held_total", "replica_stall_handovers_total", "group_leading", "group_term")
+	m.runScenario("a follower's slow disk", m.stallFollowerDisk, "apply_lag_entries", "group_apply_lag_entries", "replica_transfers_failed_total")
+	m.runScenario("a leader's slow disk", m.stallLeaderDisk, "replica_leader_messages_held_total", "replica_stall_handovers_total", "group_leading", "group_term")
 	m.runScenario("a node that comes and goes", m.joinAndDrain, "nodes", "controller_commands_total", "controller_transfers_total", "replica_membership_changes_total", "router_replicas_deleted_total")
-	m.runScenario("a lost leader of the metadata group", m.lostController, "transport_reports_dropped_total", "transport_reports_folded_total", "replica_leaders_gone_total")
-	m.runScenario("a replica that does not open", m.brokenReplica, "router_replicas_failed_total", "replicas_failed")
-	m.runScenario("a crowd", m.tooManyConnections, "transport_shed_total", "router_shed_total")
-	m.runScenario("a reader that does not read", m.idleReader, "held_for_clients_bytes")
-	m.runScenario("an impostor", m.impostor, "raft_messages_refused_total", "raft_quarantines_total", "replica_entries_undecodable_total", "router_peer_replica_failed_total",
+	m.runScenario("a lost leader of the metadata group", m.loseMetadataLeader, "transport_reports_dropped_total", "transport_reports_folded_total", "replica_leaders_gone_total")
+	m.runScenario("a replica that does not open", m.failReplicaOpen, "router_replicas_failed_total", "replicas_failed")
+	m.runScenario("a crowd", m.exceedConnectionLimit, "transport_shed_total", "router_shed_total")
+	m.runScenario("a reader that does not read", m.stallReader, "held_for_clients_bytes")
+	m.runScenario("an impostor", m.impersonateNode, "raft_messages_refused_total", "raft_quarantines_total", "replica_entries_undecodable_total", "router_peer_replica_failed_total",
 		"transport_rpcs_total", "replica_snapshots_dropped_total", "replica_snapshot_chunks_refused_total")
-	m.runScenario("a node that is stopped with a stalled disk", m.stoppedWhileStalled, "router_proposals_abandoned_total")
-	m.runScenario("a disk that fails", m.failingDisk, "log_write_failures_total")
+	m.runScenario("a node that is stopped with a stalled disk", m.closeWithStalledDisk, "router_proposals_abandoned_total")
+	m.runScenario("a disk that fails", m.failStoreCommit, "log_write_failures_total")
 	m.wantAllChanged(t)
 }
 
@@ -221,7 +221,7 @@ func (m *metricsFixture) wantAllChanged(t *testing.T) {
 	m.scrape()
 	page, err := os.ReadFile(metricsPage)
 	must(t, err)
-	for name := range m.known {
+	for name := range m.seenMetrics {
 		if !strings.Contains(string(page), "| `"+metricPrefix+name+"` | ") {
 			t.Errorf("%s is not on the page", name)
 		}
@@ -235,16 +235,16 @@ func (m *metricsFixture) wantAllChanged(t *testing.T) {
 		where, elsewhere := testedElsewhere[name]
 		switch {
 		case elsewhere:
-			wantTest(t, name, where)
-		case !m.changed[name] && !slices.Contains(constantMetrics, name):
+			wantMetricTestExists(t, name, where)
+		case !m.changedMetrics[name] && !slices.Contains(constantMetrics, name):
 			t.Errorf("%s has never moved", name)
 		}
 	}
 }
 
-// wantTest checks that the test listed in testedElsewhere exists and that its file names the
-// metric.
-func wantTest(t *testing.T, name, where string) {
+// wantMetricTestExists checks that the test listed in testedElsewhere exists and that its file
+// names the metric.
+func wantMetricTestExists(t *testing.T, name, where string) {
 	file, test, _ := strings.Cut(where, " ")
 	data, err := os.ReadFile(file)
 	if err != nil || !strings.Contains(string(data), "func "+test+"(") || !strings.Contains(string(data), name) {

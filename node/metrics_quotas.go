@@ -2,15 +2,15 @@ package node
 
 import "strings"
 
-var throttledLabels = []string{"user", "use"}
+var throttledUserLabels = []string{"user", "use"}
 
 // collectThrottledUsers emits one series for each user who is currently over a quota.
-func collectThrottledUsers(s *scrapeState, f emitFunc) {
-	if s.table == nil {
+func collectThrottledUsers(s *scrapeState, f emitSeriesFunc) {
+	if s.routingTable == nil {
 		return
 	}
 	for _, u := range s.source.quotas.Slowed() {
-		// A name from a certificate may be invalid UTF-8.
+		// Label values must be valid UTF-8, but a user name from a certificate may not be.
 		f(u.Owed.Seconds(), strings.ToValidUTF8(u.User, "?"), u.Use.String())
 	}
 }

@@ -30,11 +30,11 @@ func (m *metricsFixture) createTopic(name string, partitions uint32, keep client
 	if err != nil || !ready {
 		m.t.Fatalf("topic %s: ready %v, %v", name, ready, err)
 	}
-	return m.group(name)
+	return m.raftGroupOf(name)
 }
 
-// leader waits until a group has a leader, and returns that node.
-func (m *metricsFixture) leader(g raftcore.GroupID) (leader raftcore.NodeID) {
+// awaitLeader waits until a group has a leader, and returns that node.
+func (m *metricsFixture) awaitLeader(g raftcore.GroupID) (leader raftcore.NodeID) {
 	m.t.Helper()
 	testkit.Eventually(m.t, fmt.Sprintf("group %d has a leader", g), func() bool {
 		m.scrape()
@@ -52,20 +52,20 @@ func (m *metricsFixture) leader(g raftcore.GroupID) (leader raftcore.NodeID) {
 // moveLeader makes a node the leader of a topic's only partition.
 func (m *metricsFixture) moveLeader(topic string, id raftcore.NodeID) {
 	m.t.Helper()
-	g := m.group(topic)
+	g := m.raftGroupOf(topic)
 	testkit.Eventually(m.t, fmt.Sprintf("node %d leads %s", id, topic), func() bool {
-		if m.leader(g) == id {
+		if m.awaitLeader(g) == id {
 			return true
 		}
 		ctx, cancel := context.WithTimeout(m.ctx, time.Second)
 		defer cancel()
 		_, _ = m.client.TransferLeader(ctx, topic, 0, uint64(id)) // retried until it succeeds
-		return m.leader(g) == id
+		return m.awaitLeader(g) == id
 	})
 }
 
-// traffic appends records and reads them back.
-func (m *metricsFixture) traffic() {
+// appendAndRead appends records and reads them back.
+func (m *metricsFixture) appendAndRead() {
 	m.createTopic("orders", 6, client.Retention{})
 	p, err := m.client.NewProducer(m.ctx, "orders", client.ProducerConfig{BatchBytes: 512})
 	must(m.t, err)
@@ -89,8 +89,8 @@ func (m *metricsFixture) traffic() {
 	must(m.t, r.Close())
 }
 
-// overQuota appends more than the quota that applies to all clients.
-func (m *metricsFixture) overQuota() {
+// exceedQuota appends more than the quota that applies to all clients.
+func (m *metricsFixture) exceedQuota() {
 	must(m.t, m.client.SetQuota(m.ctx, "", &multiraftv1.UserQuota{AppendBytes: 1000, ReadBytes: 1000}))
 	for i := range 3 {
 		_, err := m.client.AppendOnce(m.ctx, "orders", 0, client.Record{Value: recordValue(i, 600)})
@@ -103,18 +103,18 @@ func (m *metricsFixture) overQuota() {
 // snapshotCatchUp makes node 3 catch up from a snapshot, through a proxy that cuts connections and
 // flips bits.
 func (m *metricsFixture) snapshotCatchUp() {
-	m.proxy.cuts.Store(2)
-	m.proxy.flips.Store(2)
+	m.proxy.disconnectsLeft.Store(2)
+	m.proxy.bitFlipsLeft.Store(2)
 	g, _ := m.createLaggingTopic("kept")
 	m.scrape()
 	m.start(3)
 	m.scrape()
-	testkit.Eventually(m.t, "node 3 is like node 1", func() bool { m.scrape(); return m.caughtUp(g) })
+	testkit.Eventually(m.t, "node 3 is like node 1", func() bool { m.scrape(); return m.isNode3CaughtUp(g) })
 }
 
-// manyTopics lengthens the metadata log, and gives each node more groups than have their own
-// series.
-func (m *metricsFixture) manyTopics() {
+// createManyTopics creates and deletes topics. This lengthens the metadata log, and exceeds the
+// limit on Raft groups with per-group metrics.
+func (m *metricsFixture) createManyTopics() {
 	for i := range 12 {
 		m.createTopic(fmt.Sprint("topic", i), 1, client.Retention{})
 	}
@@ -125,9 +125,9 @@ func (m *metricsFixture) manyTopics() {
 	}
 }
 
-// manySnapshots makes node 3 need more snapshots than can be sent concurrently, blocks them all,
-// and stops the sender.
-func (m *metricsFixture) manySnapshots() {
+// exceedSnapshotLimit makes node 3 need more snapshots than can be sent concurrently, blocks them
+// all, and stops the sender.
+func (m *metricsFixture) exceedSnapshotLimit() {
 	const topics, recordBytes = 6, 64 << 10
 	var groups [topics]raftcore.GroupID
 	name := func(i int) string { return fmt.Sprint("slow", i) }
@@ -145,52 +145,52 @@ func (m *metricsFixture) manySnapshots() {
 		testkit.Eventually(m.t, "node 1 has discarded the beginning", func() bool { return m.status(1, g).LogStart > 0 && m.status(1, g).FirstIndex > 5 })
 	}
 	gate := make(chan struct{})
-	m.proxy.held.Store(&gate)
+	m.proxy.snapshotGate.Store(&gate)
 	m.start(3)
 	testkit.Eventually(m.t, "a snapshot is refused", m.hasChanged("transport_snapshots_refused_total"))
 	one := m.Nodes[1]
 	m.stop(1)
 	m.noteChanges("1", one.metrics())
-	m.proxy.held.Store(nil)
+	m.proxy.snapshotGate.Store(nil)
 	close(gate)
 	m.start(1)
 	for _, g := range groups {
-		testkit.Eventually(m.t, "node 3 is like node 1", func() bool { m.scrape(); return m.caughtUp(g) })
+		testkit.Eventually(m.t, "node 3 is like node 1", func() bool { m.scrape(); return m.isNode3CaughtUp(g) })
 	}
 }
 
-// fullDisks fills the disk of a leader, and then that of a follower.
-func (m *metricsFixture) fullDisks() {
+// fillDisks fills the disk of a leader, and then that of a follower.
+func (m *metricsFixture) fillDisks() {
 	g := m.createTopic("full", 1, client.Retention{})
 	m.moveLeader("full", 1)
-	m.free[1].Store(fakeDiskBytes/8 + 1)
-	testkit.Eventually(m.t, "node 1 refuses appends", func() bool { m.scrape(); return m.Nodes[1].space.Level() != actors.SpaceEnough })
+	m.freeDiskBytes[1].Store(fakeDiskBytes/8 + 1)
+	testkit.Eventually(m.t, "node 1 refuses appends", func() bool { m.scrape(); return m.Nodes[1].diskSpace.Level() != actors.SpaceEnough })
 	m.append("full", 0, 1, 100)
-	if m.leader(g) == 1 {
+	if m.awaitLeader(g) == 1 {
 		m.t.Error("an append to a full disk went through")
 	}
 	m.stop(3) // so that node 1's disk-full control messages to node 3 are dropped
 	testkit.Eventually(m.t, "control messages to the stopped node are dropped", m.hasChanged("transport_controls_dropped_total"))
 	m.start(3)
-	m.free[1].Store(fakeDiskBytes)
-	testkit.Eventually(m.t, "node 1 takes appends", func() bool { m.scrape(); return m.Nodes[1].space.Level() == actors.SpaceEnough })
-	m.free[3].Store(1)
-	testkit.Eventually(m.t, "node 3 takes none", func() bool { return m.Nodes[3].space.Level() == actors.SpaceShort })
+	m.freeDiskBytes[1].Store(fakeDiskBytes)
+	testkit.Eventually(m.t, "node 1 takes appends", func() bool { m.scrape(); return m.Nodes[1].diskSpace.Level() == actors.SpaceEnough })
+	m.freeDiskBytes[3].Store(1)
+	testkit.Eventually(m.t, "node 3 takes none", func() bool { return m.Nodes[3].diskSpace.Level() == actors.SpaceShort })
 	testkit.Eventually(m.t, "it has not taken one", func() bool {
 		m.append("full", 0, 1, 8<<10)
 		return m.hasChanged("replica_appends_short_of_space_total")()
 	})
-	m.free[3].Store(fakeDiskBytes)
-	testkit.Eventually(m.t, "node 3 has all again", func() bool { return m.caughtUp(g) })
+	m.freeDiskBytes[3].Store(fakeDiskBytes)
+	testkit.Eventually(m.t, "node 3 has all again", func() bool { return m.isNode3CaughtUp(g) })
 }
 
-// slowFollower stalls a follower's disk and tries to transfer the leadership to it.
-func (m *metricsFixture) slowFollower() {
+// stallFollowerDisk stalls a follower's disk and tries to transfer the leadership to it.
+func (m *metricsFixture) stallFollowerDisk() {
 	g := m.createTopic("slowly", 1, client.Retention{})
 	m.moveLeader("slowly", 1)
 	m.append("slowly", 0, 5, 100)
-	testkit.Eventually(m.t, "node 3 has it", func() bool { return m.caughtUp(g) })
-	release := m.faults[3].hold()
+	testkit.Eventually(m.t, "node 3 has it", func() bool { return m.isNode3CaughtUp(g) })
+	release := m.faultStores[3].blockCommits()
 	defer release()
 	ctx, cancel := context.WithTimeout(m.ctx, 5*time.Second)
 	if to, err := m.client.TransferLeader(ctx, "slowly", 0, 3); err == nil {
@@ -202,14 +202,14 @@ func (m *metricsFixture) slowFollower() {
 		return m.hasChanged("apply_lag_entries", "group_apply_lag_entries")()
 	})
 	release()
-	testkit.Eventually(m.t, "node 3 has all again", func() bool { return m.caughtUp(g) })
+	testkit.Eventually(m.t, "node 3 has all again", func() bool { return m.isNode3CaughtUp(g) })
 }
 
-// slowLeader stalls a leader's disk during an append.
-func (m *metricsFixture) slowLeader() {
+// stallLeaderDisk stalls a leader's disk during an append.
+func (m *metricsFixture) stallLeaderDisk() {
 	m.createTopic("stuck", 1, client.Retention{})
 	m.moveLeader("stuck", 2)
-	release := m.faults[2].hold()
+	release := m.faultStores[2].blockCommits()
 	defer release()
 	var appending sync.WaitGroup
 	appending.Go(func() {
@@ -270,15 +270,15 @@ func (m *metricsFixture) joinerConfig() Config {
 	return cfg
 }
 
-// lostController makes the metadata leader unreachable, first by blackholing its connections and
-// then by stopping it.
-func (m *metricsFixture) lostController() {
+// loseMetadataLeader makes the metadata leader unreachable, first by blackholing its connections
+// and then by stopping it.
+func (m *metricsFixture) loseMetadataLeader() {
 	m.moveMetadataLeader(3)
 	m.proxy.blackhole.Store(true)
-	m.proxy.cut()
+	m.proxy.closeAllConns()
 	testkit.Eventually(m.t, "reports wait for node 3", m.hasChanged("transport_reports_folded_total"))
 	m.proxy.blackhole.Store(false)
-	m.proxy.cut()
+	m.proxy.closeAllConns()
 	m.moveMetadataLeader(3)
 	m.stop(3)
 	testkit.Eventually(m.t, "reports to the stopped leader are dropped", m.hasChanged("transport_reports_dropped_total", "replica_leaders_gone_total"))
@@ -289,24 +289,24 @@ func (m *metricsFixture) lostController() {
 // moveMetadataLeader makes a node the leader of the metadata group.
 func (m *metricsFixture) moveMetadataLeader(id raftcore.NodeID) {
 	testkit.Eventually(m.t, fmt.Sprintf("node %d leads the metadata group", id), func() bool {
-		if led := m.leader(raftcore.MetadataGroup); led != id {
+		if led := m.awaitLeader(raftcore.MetadataGroup); led != id {
 			m.Nodes[led].core.Dispatch(dispatch.Routed{Group: raftcore.MetadataGroup, Msg: &actors.Transfer{To: id}})
 		}
 		return m.status(id, raftcore.MetadataGroup).Role == raftcore.Leader
 	})
 }
 
-// brokenReplica makes store reads fail on node 2 while it opens a new replica.
-func (m *metricsFixture) brokenReplica() {
-	m.faults[2].failViews.Store(true)
-	defer m.faults[2].failViews.Store(false)
+// failReplicaOpen makes store reads fail on node 2 while it opens a new replica.
+func (m *metricsFixture) failReplicaOpen() {
+	m.faultStores[2].failViews.Store(true)
+	defer m.faultStores[2].failViews.Store(false)
 	_, _, err := m.client.CreateTopic(m.ctx, "broken", 1, 3)
 	must(m.t, err)
 	testkit.Eventually(m.t, "the replica on node 2 has failed", m.hasChanged("router_replicas_failed_total"))
 }
 
-// tooManyConnections opens more connections to a node's addresses than one host may have.
-func (m *metricsFixture) tooManyConnections() {
+// exceedConnectionLimit opens more connections to a node's addresses than one host may have.
+func (m *metricsFixture) exceedConnectionLimit() {
 	var conns []net.Conn
 	defer func() {
 		for _, c := range conns {
@@ -326,8 +326,8 @@ func (m *metricsFixture) tooManyConnections() {
 	}
 }
 
-// idleReader requests more data than the connection can buffer, and reads only one record.
-func (m *metricsFixture) idleReader() {
+// stallReader requests more data than the connection can buffer, and reads only one record.
+func (m *metricsFixture) stallReader() {
 	r, err := m.client.NewReader(m.ctx, "kept", client.ReadConfig{})
 	must(m.t, err)
 	_, err = r.Next(m.ctx)
@@ -336,8 +336,8 @@ func (m *metricsFixture) idleReader() {
 	must(m.t, r.Close())
 }
 
-// impostor poses as a restarted node 3 and sends messages that a real node never would.
-func (m *metricsFixture) impostor() {
+// impersonateNode poses as a restarted node 3 and sends messages that a real node never would.
+func (m *metricsFixture) impersonateNode() {
 	g := m.createTopic("victim", 1, client.Retention{})
 	m.moveLeader("victim", 1)
 	m.append("victim", 0, 3, 100)
@@ -358,15 +358,15 @@ func (m *metricsFixture) impostor() {
 	testkit.Eventually(m.t, "node 1 does not listen", m.hasChanged("raft_messages_refused_total", "router_peer_replica_failed_total"))
 	m.sendInvalidRPCs(identity, g, two)
 	st := m.status(2, g)
-	tr.Send(2, &raftv1.Envelope{GroupId: uint64(g), FromReplica: replicaOn(3, st), ToReplica: uint64(st.Replica), Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
+	tr.Send(2, &raftv1.Envelope{GroupId: uint64(g), FromReplica: voterIDOnNode(3, st), ToReplica: uint64(st.Replica), Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT,
 		Term: st.Term + 5, Commit: uint64(st.Last) + 1000})
 	testkit.Eventually(m.t, "node 2 takes its replica for one that lost its log", m.hasChanged("raft_quarantines_total"))
 	must(m.t, tr.Close())
-	m.start(3) // the impostor has used the next start number
+	m.start(3) // the node must start although its next start number was already used
 }
 
-// replicaOn returns the ID of the voter replica on a node, or 0 if there is none.
-func replicaOn(id raftcore.NodeID, st *actors.Status) uint64 {
+// voterIDOnNode returns the ID of the voter replica on a node, or 0 if there is none.
+func voterIDOnNode(id raftcore.NodeID, st *actors.Status) uint64 {
 	for i, n := range st.Voters {
 		if n == id {
 			return uint64(st.VoterIDs[i])
@@ -381,7 +381,7 @@ func (m *metricsFixture) sendInvalidRPCs(id transport.Identity, g raftcore.Group
 	conn, err := grpc.NewClient(m.Configs[2].AdvertisePeer, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	must(m.t, err)
 	rpc := raftv1.NewRaftServiceClient(conn)
-	h := &raftv1.Header{ClusterId: id.Cluster, FromNode: 3, StartNumber: id.Start.Number, BootId: id.Start.ID, GroupId: uint64(g), FromReplica: replicaOn(3, st), ToReplica: uint64(st.Replica)}
+	h := &raftv1.Header{ClusterId: id.Cluster, FromNode: 3, StartNumber: id.Start.Number, BootId: id.Start.ID, GroupId: uint64(g), FromReplica: voterIDOnNode(3, st), ToReplica: uint64(st.Replica)}
 	var prev uint64
 	testkit.Eventually(m.t, "node 2 has followed", func() bool {
 		now := m.status(2, g)
@@ -404,16 +404,16 @@ func (m *metricsFixture) sendInvalidRPCs(id transport.Identity, g raftcore.Group
 	must(m.t, conn.Close())
 }
 
-// stoppedWhileStalled closes a node while its disk is stalled and an append is in flight.
-func (m *metricsFixture) stoppedWhileStalled() {
+// closeWithStalledDisk closes a node while its disk is stalled and an append is in flight.
+func (m *metricsFixture) closeWithStalledDisk() {
 	g := m.createTopic("last", 1, client.Retention{})
 	m.moveLeader("last", 1)
 	h, _ := m.Nodes[1].core.Table().Hosted(g)
-	releases := []func(){m.faults[1].hold(), m.faults[2].hold(), m.faults[3].hold()}
+	releases := []func(){m.faultStores[1].blockCommits(), m.faultStores[2].blockCommits(), m.faultStores[3].blockCommits()}
 	ctx, cancel := context.WithCancel(m.ctx)
 	var proposing, closing sync.WaitGroup
 	proposing.Go(func() {
-		// The node counts it as abandoned.
+		// The error is ignored: the test checks that the node counts the append as abandoned.
 		_, _ = m.client.AppendOnce(ctx, "last", 0, client.Record{Value: []byte("x")})
 	})
 	testkit.Eventually(m.t, "it is admitted", func() bool { items, _ := m.Nodes[1].services.Admitted(); return items > 0 && h.Board.Load().Last > 2 })
@@ -434,10 +434,10 @@ func (m *metricsFixture) stoppedWhileStalled() {
 	m.start(1)
 }
 
-// failingDisk makes a commit fail, which stops the node.
-func (m *metricsFixture) failingDisk() {
+// failStoreCommit makes a commit fail, which stops the node.
+func (m *metricsFixture) failStoreCommit() {
 	n := m.Nodes[1]
-	m.faults[1].failCommits.Store(true)
+	m.faultStores[1].failCommits.Store(true)
 	testkit.Eventually(m.t, "node 1 has ended", func() bool {
 		ctx, cancel := context.WithTimeout(m.ctx, 100*time.Millisecond)
 		defer cancel()

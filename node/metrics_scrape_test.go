@@ -16,8 +16,9 @@ import (
 // scrapeBytesMax bounds the size of a /metrics response, regardless of the number of groups.
 const scrapeBytesMax = 512 << 10
 
-// thousandGroups counts the partitions, the coordinators and the metadata Raft group.
-const thousandGroups = 1000 + 16 + 1
+// hostedGroupCount is the number of Raft groups on the node: 1,000 partitions, 16 consumer group
+// coordinators and the metadata group.
+const hostedGroupCount = 1000 + 16 + 1
 
 // startThousandPartitions starts a node that hosts 1,000 partitions.
 func startThousandPartitions(t testing.TB) *Node {
@@ -30,7 +31,7 @@ func startThousandPartitions(t testing.TB) *Node {
 		t.Fatalf("ready %v, %v", ready, err)
 	}
 	must(t, c.Close())
-	testkit.Eventually(t, "the node hosts the coordinators too", func() bool { return len(n.core.Table().Groups()) == thousandGroups })
+	testkit.Eventually(t, "the node hosts the coordinators too", func() bool { return len(n.core.Table().Groups()) == hostedGroupCount })
 	return n
 }
 
@@ -43,10 +44,10 @@ func TestScrapeIsBoundedAndPassesLint(t *testing.T) {
 	if len(text) > scrapeBytesMax {
 		t.Errorf("%d bytes, at most %d", len(text), scrapeBytesMax)
 	}
-	if got := strings.Count(text, "\nmultiraft_group_term{"); got != groupSeriesMax {
-		t.Errorf("%d groups have series, want %d", got, groupSeriesMax)
+	if got := strings.Count(text, "\nmultiraft_group_term{"); got != raftGroupSeriesMax {
+		t.Errorf("%d groups have series, want %d", got, raftGroupSeriesMax)
 	}
-	if want := fmt.Sprintf("\nmultiraft_groups_without_series %d\n", thousandGroups-groupSeriesMax); !strings.Contains(text, want) {
+	if want := fmt.Sprintf("\nmultiraft_groups_without_series %d\n", hostedGroupCount-raftGroupSeriesMax); !strings.Contains(text, want) {
 		t.Errorf("%q is not there", want)
 	}
 	problems, err := promlint.New(strings.NewReader(text)).Lint()
@@ -58,7 +59,7 @@ func TestScrapeIsBoundedAndPassesLint(t *testing.T) {
 	}
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
-		return // promlint has run the same checks
+		return // promtool is optional, because promlint has run the same checks
 	}
 	check := exec.CommandContext(t.Context(), promtool, "check", "metrics")
 	check.Stdin = strings.NewReader(text)

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "rewrite the pages in docs that are made from code")
+var updateDocs = flag.Bool("update", false, "rewrite the pages in docs that are made from code")
 
 const metricsPage = "../docs/metrics.md"
 
@@ -39,7 +39,7 @@ const labelsIntro = "\n## Label values\n\n" +
 // metricsDoc generates docs/metrics.md.
 func metricsDoc(all []*metric) []byte {
 	var b bytes.Buffer
-	fmt.Fprintf(&b, metricsIntro, groupSeriesMax)
+	fmt.Fprintf(&b, metricsIntro, raftGroupSeriesMax)
 	for _, m := range all {
 		unit := ""
 		if u := m.unit(); u != "" {
@@ -54,7 +54,7 @@ func metricsDoc(all []*metric) []byte {
 		}
 		var values []string
 		for _, p := range m.points {
-			values = append(values, p.values[0])
+			values = append(values, p.labelValues[0])
 		}
 		fmt.Fprintf(&b, "| `%s%s` | `%s` | %s |\n", metricPrefix, m.name, m.labels[0], formatCodeList(values))
 	}
@@ -79,7 +79,7 @@ func TestThePageOnMetricsIsUpToDate(t *testing.T) {
 // -update.
 func checkGeneratedDoc(t *testing.T, path string, want []byte) {
 	t.Helper()
-	if *update {
+	if *updateDocs {
 		if err := os.WriteFile(path, want, 0o644); err != nil {
 			t.Fatal(err)
 		}

@@ -50,21 +50,21 @@ type Node struct {
 	httpHandlers
 	nodeMetrics
 
-	security  security
-	budget    memoryBudget
-	peerLis   net.Listener
-	tracer    *tracing.Tracer
-	workers   workers.Cache // goroutines that run the actors
-	server    *api.Server
-	kafka     *kafka.Server
-	http      *http.Server
-	stopSpace context.CancelFunc // stops the disk monitor
-	limiter   *frameLimiter
-	loopCtx   context.Context // canceled by Close, to end background loops and blocked frames
-	stop      context.CancelFunc
-	loops     sync.WaitGroup
-	closing   sync.Once
-	closeErr  error
+	security        security
+	budget          memoryBudget
+	peerLis         net.Listener
+	tracer          *tracing.Tracer
+	workers         workers.Cache // goroutines that run the actors
+	grpcServer      *api.Server
+	kafka           *kafka.Server
+	http            *http.Server
+	stopDiskMonitor context.CancelFunc // stops the disk monitor
+	limiter         *frameLimiter
+	loopCtx         context.Context // canceled by Close, to end background loops and blocked frames
+	stopLoops       context.CancelFunc
+	loops           sync.WaitGroup
+	closeOnce       sync.Once
+	closeErr        error
 }
 
 // nodeState holds what all parts of a Node share: the configuration, store and connections.
@@ -72,33 +72,35 @@ type nodeState struct {
 	cfg                Config
 	kv                 store.KV
 	counters           counters
-	space              actors.Space
-	recent             *store.Recent // cache of recent entries of all Raft logs
+	diskSpace          actors.Space
+	entryCache         *store.Recent // cache of recent entries of all Raft logs
 	certs              certs
 	tokens             *tokens.Checker // nil if OAuth is disabled
 	clientLis, httpLis net.Listener
-	idMu               sync.Mutex
-	// Current identity, for Probe responses; equals self once the actors start.
-	id    store.Node
-	self  store.Node
-	peers *transport.Transport
-	core  *dispatch.Core
-	// Set once kv and peers may be used; HTTP handlers can run earlier.
-	opened      atomic.Bool
-	started     atomic.Bool // set once core may be used
-	kafkaServed atomic.Bool
-	gate        *access.Gate
-	passwords   *access.Passwords
-	audit       *auditLog // nil if the audit log is disabled
-	quotas      *access.Quotas
-	services    *api.Services
-	apiOnce     sync.Once
-	apiHandler  *httpapi.Handler
-	meters      *sdkmetric.MeterProvider
-	ready       chan struct{}
-	failOnce    sync.Once
-	done        chan struct{}
-	err         error // valid once done is closed
+	identityMu         sync.Mutex
+	// probeIdentity is the identity that Probe responses report. It changes during bootstrap or
+	// join, and equals self once the actors have started.
+	probeIdentity store.Node
+	self          store.Node
+	peers         *transport.Transport
+	core          *dispatch.Core
+	// storeOpened is set once kv and peers may be used. HTTP handlers must check it, because the
+	// HTTP server starts first.
+	storeOpened    atomic.Bool
+	coreStarted    atomic.Bool // set once core may be used
+	kafkaListening atomic.Bool
+	authorizer     *access.Gate
+	passwords      *access.Passwords
+	audit          *auditLog // nil if the audit log is disabled
+	quotas         *access.Quotas
+	services       *api.Services
+	apiOnce        sync.Once
+	apiHandler     *httpapi.Handler
+	meterProvider  *sdkmetric.MeterProvider
+	ready          chan struct{}
+	failOnce       sync.Once
+	done           chan struct{}
+	err            error // valid once done is closed
 }
 
 // newNode allocates a Node and links its parts to each other.
@@ -131,17 +133,17 @@ func newNode() *Node {
 //   - [*StorageError] if the store cannot be opened or written, or is corrupt.
 //   - Another error, such as an address that is already in use.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
-	if err := cmp.Or(cfg.Validate(), cfg.checkConnections()); err != nil {
+	if err := cmp.Or(cfg.Validate(), cfg.checkConnectionLimit()); err != nil {
 		return nil, err
 	}
 	n := newNode()
-	n.cfg, n.budget = cfg.withDefaults(), budgetOf(cfg.MemoryBytes)
+	n.cfg, n.budget = cfg.withDefaults(), memoryBudgetFor(cfg.MemoryBytes)
 	n.cfg.clientCertOptional = n.authorizationEnabled
-	n.recent = store.NewRecent(n.budget.entryCache)
+	n.entryCache = store.NewRecent(n.budget.entryCacheBytes)
 	n.counters.actors.Nanos, n.counters.router.Nanos = monotonicNanos, monotonicNanos
 	for _, step := range []func(context.Context) error{
-		n.security.loadCerts, n.security.openAudit, n.security.loadTokens, n.listen, n.serveHTTP, n.openStore,
-		n.security.checkOwnCert, n.servePeers, n.bootstrapOrJoin, n.security.checkOwnCert, n.startCore, n.serve,
+		n.security.loadCerts, n.security.openAudit, n.security.loadTokenVerifier, n.listen, n.serveHTTP, n.openStore,
+		n.security.checkOwnCert, n.servePeers, n.bootstrapOrJoin, n.security.checkOwnCert, n.startCore, n.startServing,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, n.Close())
@@ -175,7 +177,7 @@ func (n *Node) listen(ctx context.Context) error {
 // boundAddr returns addr with the port that lis is bound to. It keeps the host name, because
 // certificates are issued for names.
 func boundAddr(addr string, lis net.Listener) string {
-	host, _, _ := net.SplitHostPort(addr) // already checked by Validate
+	host, _, _ := net.SplitHostPort(addr) // Config.Validate has checked addr
 	_, port, _ := net.SplitHostPort(lis.Addr().String())
 	return net.JoinHostPort(host, port)
 }
@@ -183,8 +185,8 @@ func boundAddr(addr string, lis net.Listener) string {
 // listenTimeout is how long Start waits for an address in use to become free. While the node was
 // down, the kernel may have assigned its port briefly to another process's outgoing connection.
 const (
-	listenTimeout  = 3 * time.Second
-	listenInterval = 50 * time.Millisecond
+	listenTimeout       = 3 * time.Second
+	listenRetryInterval = 50 * time.Millisecond
 )
 
 func listenWithRetry(ctx context.Context, addr string) (net.Listener, error) {
@@ -196,7 +198,7 @@ func listenWithRetry(ctx context.Context, addr string) (net.Listener, error) {
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-time.After(listenInterval):
+		case <-time.After(listenRetryInterval):
 		}
 	}
 }
@@ -208,14 +210,14 @@ func (n *Node) openStore(context.Context) (err error) {
 		}
 		defer n.logWhileOpening()()
 	}
-	n.watchSpace()
-	if n.kv, err = openStore(n.cfg, n.budget, n.storeFailed, &n.counters.store); err != nil {
+	n.startDiskMonitor()
+	if n.kv, err = openStore(n.cfg, n.budget, n.onStoreFailure, &n.counters.store); err != nil {
 		return err
 	}
-	if n.id, err = loadIdentity(n.kv, n.cfg); err != nil {
+	if n.probeIdentity, err = loadIdentity(n.kv, n.cfg); err != nil {
 		return err
 	}
-	return checkMetadataIntact(n.kv, n.id.NodeID)
+	return checkMetadataIntact(n.kv, n.probeIdentity.NodeID)
 }
 
 // openingLogInterval is the time between progress messages while the store opens.
@@ -241,21 +243,21 @@ func (n *Node) logWhileOpening() (opened func()) {
 	return cancel
 }
 
-// watchSpace starts the disk monitor. The first poll happens before the store opens, because on a
-// full disk the store needs the space that deleting the reserve file frees.
-func (n *Node) watchSpace() {
+// startDiskMonitor starts the disk monitor. The first poll happens before the store opens, because
+// on a full disk the store needs the space that deleting the reserve file frees.
+func (n *Node) startDiskMonitor() {
 	free := n.cfg.FreeSpace
 	if free == nil {
 		if free = freeSpace; n.cfg.KV != nil || n.cfg.DataDir == "" {
 			return
 		}
 	}
-	w := &diskMonitor{dir: n.cfg.DataDir, free: free, alloc: allocate, space: &n.space, log: n.cfg.Logger}
-	if _, err := os.Stat(w.dir); err == nil { // otherwise openStore creates the directory
+	w := &diskMonitor{dir: n.cfg.DataDir, queryFreeSpace: free, alloc: preallocateFile, space: &n.diskSpace, log: n.cfg.Logger}
+	if _, err := os.Stat(w.dir); err == nil { // openStore creates a missing directory later
 		w.poll()
 	}
 	var ctx context.Context
-	ctx, n.stopSpace = context.WithCancel(context.Background())
+	ctx, n.stopDiskMonitor = context.WithCancel(context.Background())
 	n.loops.Go(func() { w.run(ctx) })
 }
 
@@ -263,31 +265,32 @@ func (n *Node) watchSpace() {
 // wait for each other's responses.
 func (n *Node) servePeers(context.Context) (err error) {
 	n.peers, err = transport.Listen(transport.Config{
-		Listener: n.peerLis, Probe: n.probe, Logger: n.cfg.Logger, Known: n.lookupPeer, OldDisk: n.failExcluded, TLS: n.certs.peer,
-		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, QueueBytesMax: n.budget.peerQueue, PartialBytesMax: n.budget.partial,
+		Listener: n.peerLis, Probe: n.probeResponse, Logger: n.cfg.Logger, Known: n.lookupPeer, OldDisk: n.failExcluded, TLS: n.certs.peer,
+		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, QueueBytesMax: n.budget.peerQueueBytes, PartialBytesMax: n.budget.partialMessageBytes,
 	})
 	if err != nil {
 		return err
 	}
-	n.opened.Store(true)
+	n.storeOpened.Store(true)
 	return n.restoreVersionFence()
 }
 
 // bootstrapOrJoin makes the node a cluster member, unless it already is one.
 func (o *clusterSetup) bootstrapOrJoin(ctx context.Context) error {
-	o.cfg.Logger.Info("starting", "node", o.id.NodeID, "version", o.cfg.Version, "data", o.cfg.DataDir,
-		"client", o.cfg.AdvertiseClient, "peer", o.cfg.AdvertisePeer, "http", addrOf(o.httpLis))
-	if o.id.State == raftv1.StoreState_STORE_STATE_FORMED {
+	o.cfg.Logger.Info("starting", "node", o.probeIdentity.NodeID, "version", o.cfg.Version, "data", o.cfg.DataDir,
+		"client", o.cfg.AdvertiseClient, "peer", o.cfg.AdvertisePeer, "http", listenerAddr(o.httpLis))
+	if o.probeIdentity.State == raftv1.StoreState_STORE_STATE_FORMED {
 		return nil
 	}
 	becomeMember, err := o.bootstrapFunc()
-	if o.id.Bootstrap == "" {
+	if o.probeIdentity.Bootstrap == "" {
 		becomeMember, err = o.joinFunc(), nil
 	}
 	if err != nil {
 		return err
 	}
-	// Close the client listener meanwhile, so that connections are refused instead of hanging.
+	// Close the client listener during the bootstrap or join, so that connections are refused
+	// instead of hanging.
 	addr := o.clientLis.Addr().String()
 	if err := o.clientLis.Close(); err != nil {
 		return err
@@ -302,24 +305,24 @@ func (o *clusterSetup) bootstrapOrJoin(ctx context.Context) error {
 }
 
 func (o *clusterSetup) bootstrapFunc() (func(context.Context) error, error) {
-	// Use the stored bootstrap set, because a restart may omit --bootstrap. A node that is still
-	// FOUNDING must wait for the same nodes as before.
-	peers, err := parseContacts(o.id.Bootstrap)
+	// Use the stored bootstrap set, because a restart may omit --bootstrap. A node that restarts in
+	// the middle of the bootstrap must wait for the same nodes as before.
+	peers, err := parseStoredPeers(o.probeIdentity.Bootstrap)
 	if err != nil {
 		return nil, &DataError{fmt.Sprintf("cannot parse the --bootstrap list stored in the data directory: %v", err)}
 	}
-	delete(peers, o.id.NodeID)
+	delete(peers, o.probeIdentity.NodeID)
 	f := bootstrapper{
-		self: o.id, kv: o.kv, peers: peers, probe: o.probePeer, newClusterID: uuid.NewString,
-		raise: o.registration.raiseVersion, onSaved: o.setIdentity, log: o.cfg.Logger,
+		self: o.probeIdentity, kv: o.kv, peerAddrs: peers, probe: o.probePeer, newClusterID: uuid.NewString,
+		raiseVersion: o.registration.raiseVersion, onSaved: o.setIdentity, log: o.cfg.Logger,
 	}
 	return f.run, nil
 }
 
 func (o *clusterSetup) joinFunc() func(context.Context) error {
 	j := joiner{
-		self: o.id, kv: o.kv, addrs: o.cfg.Join, usesTLS: o.cfg.ClientTLS.Set() || o.cfg.PeerTLS.Set(), probe: o.probePeer, join: o.joinAt, onSaved: o.setIdentity, log: o.cfg.Logger,
-		req: &multiraftv1.JoinNodeRequest{StoreId: o.id.StoreID, ClientAddr: o.cfg.AdvertiseClient, PeerAddr: o.cfg.AdvertisePeer, Rack: o.cfg.Rack, Rules: uint32(raftcore.VersionKnown)},
+		self: o.probeIdentity, kv: o.kv, addrs: o.cfg.Join, usesTLS: o.cfg.ClientTLS.Set() || o.cfg.PeerTLS.Set(), probe: o.probePeer, join: o.callJoinNode, onSaved: o.setIdentity, log: o.cfg.Logger,
+		req: &multiraftv1.JoinNodeRequest{StoreId: o.probeIdentity.StoreID, ClientAddr: o.cfg.AdvertiseClient, PeerAddr: o.cfg.AdvertisePeer, Rack: o.cfg.Rack, Rules: uint32(raftcore.VersionKnown)},
 	}
 	return j.run
 }
@@ -335,34 +338,36 @@ func (n *Node) startCore(ctx context.Context) (err error) {
 	if err := n.startTracing(ctx); err != nil {
 		return err
 	}
-	n.core = Assemble(n.self, n.parts())
+	n.core = Assemble(n.self, n.actorParts())
 	n.security.initAccessControl()
 	n.services = api.NewServices(n.servicesConfig())
-	n.loopCtx, n.stop = context.WithCancel(context.Background())
+	n.loopCtx, n.stopLoops = context.WithCancel(context.Background())
 	n.limiter = newFrameLimiter(n.loopCtx, n.core, func(id uint64) bool { _, named := n.lookupPeer(id); return named })
-	n.started.Store(true)
-	n.setPeers()
+	n.coreStarted.Store(true)
+	n.updateTransportPeers()
 	return n.peers.Start(transport.Identity{
 		Cluster: n.self.Cluster, StoreID: n.self.StoreID, Node: uint64(n.self.NodeID), Start: n.self.LatestStart(), Version: uint32(raftcore.VersionKnown),
 		Recovery: n.self.Recovery,
 	}, n.limiter, n.services.Peers())
 }
 
-// ticks converts a duration to a number of clock ticks.
-func (n *Node) ticks(d time.Duration) int { return int(d * electionTicks / n.cfg.ElectionTimeout) }
+// durationToTicks converts a duration to a number of clock ticks.
+func (n *Node) durationToTicks(d time.Duration) int {
+	return int(d * electionTicks / n.cfg.ElectionTimeout)
+}
 
-func (n *Node) serve(context.Context) error {
+func (n *Node) startServing(context.Context) error {
 	n.loops.Go(func() { n.tickLoop(n.loopCtx) })
 	n.loops.Go(func() { n.registrationLoop(n.loopCtx) })
-	n.startAccess()
-	n.server = api.NewServer(n.clientLis, n.serverConfig(), n.services)
-	n.server.Start()
+	n.startAccessControl()
+	n.grpcServer = api.NewServer(n.clientLis, n.serverConfig(), n.services)
+	n.grpcServer.Start()
 	n.console.Store(n.newConsole())
-	n.kafka = n.newKafka()
+	n.kafka = n.newKafkaServer()
 	n.loops.Go(func() { n.serveKafka(n.loopCtx) })
 	n.loops.Go(func() {
-		<-n.server.Done() // after Close, Err returns nil
-		if err := n.server.Err(); err != nil {
+		<-n.grpcServer.Done() // a server stopped by Close has a nil Err
+		if err := n.grpcServer.Err(); err != nil {
 			n.fail(fmt.Errorf("cannot serve gRPC clients: %w", err))
 		}
 	})
@@ -421,6 +426,6 @@ func (h *nodeState) fail(err error) {
 	})
 }
 
-func (n *Node) storeFailed(err error) {
+func (n *Node) onStoreFailure(err error) {
 	n.fail(&StorageError{withRecoveryHint(err, cmp.Or(n.identity().NodeID, n.cfg.ID))})
 }

@@ -30,7 +30,7 @@ func OpenOffline(dir string, change bool) (store.KV, error) {
 	}
 	if change {
 		cfg := Config{DataDir: dir}
-		return openStore(cfg.withDefaults(), budgetOf(0), nil, nil)
+		return openStore(cfg.withDefaults(), memoryBudgetFor(0), nil, nil)
 	}
 	kv, err := store.OpenImage(store.PebbleOptions{Dir: filepath.Join(dir, storeDir), JournalDir: filepath.Join(dir, journalDir)})
 	if err != nil {
@@ -43,11 +43,11 @@ func OpenOffline(dir string, change bool) (store.KV, error) {
 // to open it. Call RaiseOffline before storing any data of that version. A directory that is
 // already marked with a later version keeps that version.
 func RaiseOffline(dir string, v raftcore.Version) error {
-	has, err := markedVersion(dir)
+	has, err := readVersionFile(dir)
 	if err != nil {
 		return err
 	}
-	return markDataDir(dir, max(has, v))
+	return writeVersionFile(dir, max(has, v))
 }
 
 // CopyOffline copies a node's data to the subdirectory "before-recovery-NAME" of its data

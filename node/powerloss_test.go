@@ -36,32 +36,32 @@ func (k poweredKV) Commit(b *store.Batch, sync bool) error {
 	k.power.mu.RLock()
 	defer k.power.mu.RUnlock()
 	if k.power.off {
-		return errPower
+		return errPowerLost
 	}
 	return err
 }
 
-// powerCluster is an in-process cluster of three nodes. They run Pebble on in-memory file systems
-// that keep only fsynced data in a crash.
-type powerCluster struct {
+// powerLossCluster is an in-process cluster of three nodes. They run Pebble on in-memory file
+// systems that keep only fsynced data in a crash.
+type powerLossCluster struct {
 	*cluster
 	t     *testing.T
 	power *powerSupply
 	disks map[raftcore.NodeID]*vfs.MemFS
 }
 
-func newPowerCluster(t *testing.T) *powerCluster {
-	// Every round ends with an election, so the timeout is short. No fsync waits for a disk here,
-	// and the producer retries through leader changes.
+func newPowerCluster(t *testing.T) *powerLossCluster {
+	// Use a short election timeout, because every power loss causes an election. This is safe: the
+	// disks are in memory, and the producer retries through leader changes.
 	configs := clusterConfigs(t, 3, func(cfg *Config) { cfg.ElectionTimeout = 200 * time.Millisecond })
-	c := &powerCluster{cluster: testkit.NewCluster(t, configs, Start), t: t, disks: map[raftcore.NodeID]*vfs.MemFS{}}
+	c := &powerLossCluster{cluster: testkit.NewCluster(t, configs, Start), t: t, disks: map[raftcore.NodeID]*vfs.MemFS{}}
 	for id := range configs {
 		c.disks[id] = vfs.NewCrashableMem()
 	}
 	return c
 }
 
-func (c *powerCluster) start() {
+func (c *powerLossCluster) start() {
 	c.t.Helper()
 	c.power = &powerSupply{}
 	for id, cfg := range c.Configs {
@@ -76,7 +76,7 @@ func (c *powerCluster) start() {
 }
 
 // losePower cuts the power of all nodes simultaneously, and discards all data that was not fsynced.
-func (c *powerCluster) losePower() {
+func (c *powerLossCluster) losePower() {
 	c.t.Helper()
 	c.power.mu.Lock()
 	c.power.off = true
@@ -87,7 +87,7 @@ func (c *powerCluster) losePower() {
 	c.stop()
 }
 
-func (c *powerCluster) stop() {
+func (c *powerLossCluster) stop() {
 	c.t.Helper()
 	for id, cfg := range c.Configs {
 		c.Stop(id)

@@ -51,14 +51,14 @@ func TestRetryDeduplicatedAfterManyProducers(t *testing.T) {
 	if r := once(); r.GetDuplicate() {
 		t.Fatalf("first append reported as a duplicate: %v", r)
 	}
-	appendAsOthers(ctx, t, log, topic, 40_000)
+	appendFromNewProducers(ctx, t, log, topic, 40_000)
 	if r := once(); !r.GetDuplicate() || r.GetFirstOffset() != 0 {
 		t.Fatalf("it was stored at offset 0, and again: %v", r)
 	}
 }
 
-// appendAsOthers appends one record from each of count new producers.
-func appendAsOthers(ctx context.Context, t *testing.T, log multiraftv1.LogServiceClient, topic uint64, count int) {
+// appendFromNewProducers appends one record from each of count new producers.
+func appendFromNewProducers(ctx context.Context, t *testing.T, log multiraftv1.LogServiceClient, topic uint64, count int) {
 	t.Helper()
 	const together = 1000
 	stream, err := log.Append(ctx)

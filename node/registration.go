@@ -47,7 +47,7 @@ func (n *Node) Ready(ctx context.Context) error {
 // ticks ten times per election timeout. A growing count shows that the router is not stuck, so a
 // watchdog can use it as a liveness signal.
 func (n *Node) Ticks() uint64 {
-	if !n.started.Load() {
+	if !n.coreStarted.Load() {
 		return 0
 	}
 	return uint64(n.core.Liveness().Tick())
@@ -58,9 +58,9 @@ type registration struct {
 	*nodeState
 	setup *clusterSetup
 
-	moved     map[uint64]addrChange // address changes that findMovedPeers discovered, by node ID
-	lastSeek  time.Time
-	readyOnce sync.Once
+	movedPeers     map[uint64]addrChange // address changes that findMovedPeers discovered, by node ID
+	lastPeerSearch time.Time
+	readyOnce      sync.Once
 }
 
 // notReadyReason returns why the node cannot serve requests now, or nil if it is ready.
@@ -68,10 +68,10 @@ func (r *registration) notReadyReason() error {
 	if err := r.Err(); err != nil {
 		return err
 	}
-	if !r.opened.Load() {
-		return errOpening
+	if !r.storeOpened.Load() {
+		return errStoreOpening
 	}
-	if !r.started.Load() {
+	if !r.coreStarted.Load() {
 		return errors.New("the cluster is bootstrapping: not all nodes in --bootstrap have responded yet")
 	}
 	t := r.core.Table()
@@ -82,7 +82,7 @@ func (r *registration) notReadyReason() error {
 	if !hasLiveLeader(h.Board.Load(), r.core.Liveness()) {
 		return errors.New("no leader of the metadata Raft group is in contact with this node")
 	}
-	if !r.registered(t.Meta) {
+	if !r.isRegistered(t.Meta) {
 		return errors.New("this node is not registered in the cluster metadata yet")
 	}
 	for _, g := range t.Groups() {
@@ -90,15 +90,15 @@ func (r *registration) notReadyReason() error {
 			return errors.New("replicas are still starting")
 		}
 	}
-	if !r.kafkaOpen() {
-		return errKafkaClosed
+	if !r.isKafkaReady() {
+		return errKafkaNotListening
 	}
-	// Until it has caught up, a node enforces ACLs as soon as a user exists, even if authorization
-	// is off.
+	// Until its metadata has caught up, a node enforces ACLs as soon as any user exists, even if
+	// authorization is off. It must not report ready while it could wrongly deny clients.
 	if !r.core.CaughtUp() {
 		return errors.New("this node has not yet confirmed that its copy of the cluster metadata is up to date")
 	}
-	if r.gate.On() && !r.core.Informed() {
+	if r.authorizer.On() && !r.core.Informed() {
 		return errors.New("this node has not confirmed with the metadata leader that its ACLs are up to date")
 	}
 	if r.bootstrappingAccess() {
@@ -107,10 +107,12 @@ func (r *registration) notReadyReason() error {
 	return nil
 }
 
-// registrationLoop registers this start of the node and its addresses in the metadata, passes peer
-// address changes to the transport, and logs the progress of new replicas. After a long time
-// without a metadata leader it registers again to check that it is still a member, because a
-// removed node receives no more updates.
+// registrationLoop runs until ctx is done. It registers the node's start number and addresses in
+// the cluster metadata, passes peer address changes to the transport, and logs the progress of new
+// replicas.
+//
+// After a long time without a metadata leader, the loop registers again to check that the node is
+// still a member. A removed node would not find out otherwise, because it receives no updates.
 func (r *registration) registrationLoop(ctx context.Context) {
 	t := time.NewTicker(registerInterval)
 	defer t.Stop()
@@ -121,7 +123,7 @@ func (r *registration) registrationLoop(ctx context.Context) {
 	for {
 		if meta := r.core.Table().Meta; meta != seen {
 			seen = meta
-			r.setPeers()
+			r.updateTransportPeers()
 		}
 		r.expireMovedPeers()
 		catchUp.update(r.core.Table())
@@ -129,7 +131,7 @@ func (r *registration) registrationLoop(ctx context.Context) {
 			leaderSeenAt = time.Now()
 		}
 		leaderless := time.Since(leaderSeenAt) > leaderlessElectionTimeouts*r.cfg.ElectionTimeout
-		if leaderless || !r.registered(seen) {
+		if leaderless || !r.isRegistered(seen) {
 			r.register(ctx)
 		} else if !ready && r.notReadyReason() == nil {
 			ready = true
@@ -166,16 +168,16 @@ func (r *registration) logCatchUp(stage string, g raftcore.GroupID) {
 	r.cfg.Logger.Info(stage, "node", r.self.NodeID, "group", g)
 }
 
-func (r *registration) registered(m *metadata.State) bool {
+func (r *registration) isRegistered(m *metadata.State) bool {
 	rec, ok := m.Node(r.self.NodeID)
 	return ok && rec.GetStoreId() == r.self.StoreID && rec.GetStartNumber() == r.self.Start && bytes.Equal(rec.GetBootId(), r.self.BootID) &&
 		rec.GetClientAddr() == r.cfg.AdvertiseClient && rec.GetPeerAddr() == r.cfg.AdvertisePeer && rec.GetRack() == r.cfg.Rack &&
 		rec.GetRules() == uint32(raftcore.VersionKnown) && r.kafkaAddrsRegistered(rec)
 }
 
-// register records this start of the node in the metadata group. A node that restarts with a new
-// address knows no leader, because its peers cannot reach it. It then probes the peers for their
-// client addresses and registers through one of them.
+// register records the node's start number and addresses in the cluster metadata. A node that
+// restarts with a new address knows no leader, because its peers cannot reach it. Such a node
+// probes the peers for their client addresses and registers through one of them.
 func (r *registration) register(ctx context.Context) {
 	req := &multiraftv1.RegisterNodeRequest{
 		NodeId: uint64(r.self.NodeID), StoreId: r.self.StoreID, StartNumber: r.self.Start,
@@ -187,7 +189,7 @@ func (r *registration) register(ctx context.Context) {
 	cancel()
 	if err != nil && api.IsRetriable(err) && !r.hasMetadataLeader() {
 		r.findMovedPeers(ctx)
-		err = r.registerElsewhere(ctx, req)
+		err = r.registerThroughPeers(ctx, req)
 	}
 	if err == nil || api.IsRetriable(err) || status.Code(err) == codes.Unimplemented {
 		return // Unimplemented means that another service now uses the peer's address
@@ -198,7 +200,7 @@ func (r *registration) register(ctx context.Context) {
 // fatalRegisterError converts a permanent RegisterNode error to the error that fails the node.
 func (r *registration) fatalRegisterError(err error) error {
 	switch status.Code(err) {
-	// The node was removed, or its store is the wrong one or an old copy.
+	// The node was removed, or its data directory is the wrong one or an old copy.
 	case codes.FailedPrecondition, codes.NotFound:
 		return &DataError{fmt.Sprintf("the cluster rejected this node: %v. The node cannot rejoin as node %d. If the cluster still lists the node, run mrctl node remove %d --force. Then start this node with --join on an empty data directory", err, r.self.NodeID, r.self.NodeID)}
 	case codes.InvalidArgument:
@@ -218,33 +220,33 @@ type addrChange struct{ from, to string }
 // address, because one --join address may front several nodes. The transport's handshake verifies
 // the rest.
 func (r *registration) findMovedPeers(ctx context.Context) {
-	recorded, found := r.recordedAddrs(), map[uint64]addrChange{}
+	recorded, found := r.recordedPeerAddrs(), map[uint64]addrChange{}
 	for _, addr := range r.cfg.Join {
-		id := r.nodeAt(ctx, addr)
+		id := r.probeNodeID(ctx, addr)
 		from, known := recorded[id]
 		if r.hasMetadataLeader() {
 			return
 		}
-		if known && from != addr && r.nodeAt(ctx, from) != id {
+		if known && from != addr && r.probeNodeID(ctx, from) != id {
 			found[id] = addrChange{from, addr}
 			r.cfg.Logger.Debug("found another node at a new peer address, which is listed in --join", "node", id, "from", from, "to", addr)
 		}
 	}
-	r.moved, r.lastSeek = found, time.Now()
-	r.setPeers()
+	r.movedPeers, r.lastPeerSearch = found, time.Now()
+	r.updateTransportPeers()
 }
 
-// expireMovedPeers drops the addresses from findMovedPeers once no search has been needed for a
-// while. By then the moved nodes have registered their new addresses.
+// expireMovedPeers drops the peer addresses that findMovedPeers discovered, once it has not run for
+// a while. By then the moved nodes have registered their new addresses.
 func (r *registration) expireMovedPeers() {
-	if len(r.moved) > 0 && time.Since(r.lastSeek) > leaderlessElectionTimeouts*r.cfg.ElectionTimeout {
-		r.moved = nil
-		r.setPeers()
+	if len(r.movedPeers) > 0 && time.Since(r.lastPeerSearch) > leaderlessElectionTimeouts*r.cfg.ElectionTimeout {
+		r.movedPeers = nil
+		r.updateTransportPeers()
 	}
 }
 
-// nodeAt returns the ID of the cluster member at a peer address, or 0 if there is none.
-func (r *registration) nodeAt(ctx context.Context, addr string) uint64 {
+// probeNodeID returns the ID of the cluster member at a peer address, or 0 if there is none.
+func (r *registration) probeNodeID(ctx context.Context, addr string) uint64 {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	resp, err := r.probePeer(ctx, addr)
@@ -254,7 +256,7 @@ func (r *registration) nodeAt(ctx context.Context, addr string) uint64 {
 	return resp.GetNodeId()
 }
 
-func (r *registration) registerElsewhere(ctx context.Context, req *multiraftv1.RegisterNodeRequest) (err error) {
+func (r *registration) registerThroughPeers(ctx context.Context, req *multiraftv1.RegisterNodeRequest) (err error) {
 	peers := r.peerAddrs()
 	for _, id := range slices.Sorted(maps.Keys(peers)) {
 		if err = r.registerAt(ctx, peers[id], req); err == nil || !api.IsRetriable(err) {
@@ -272,8 +274,9 @@ func (r *registration) registerAt(ctx context.Context, addr string, req *multira
 	if err != nil {
 		return err
 	}
-	// The peer would reject this node as removed, which would stop it before the transport has
-	// learned of the recovery and marked the data directory.
+	// The peer went through a disaster recovery that this node was not part of. Mark the data
+	// directory as excluded now. Otherwise the peer would reject the registration, and this node
+	// would stop without the mark.
 	if resp.GetClusterId() == r.self.Cluster && resp.GetRecovery() > r.self.Recovery {
 		r.failExcluded(resp.GetNodeId())
 		return status.Errorf(codes.Unavailable, "node %d reports that the cluster went through a disaster recovery without this node", resp.GetNodeId())
@@ -290,15 +293,16 @@ func (r *registration) registerAt(ctx context.Context, addr string, req *multira
 	})
 }
 
-// setPeers passes the peer addresses to the transport. They come from the metadata or, for nodes
-// that it does not list yet, from the addresses stored at bootstrap or join.
-func (r *registration) setPeers() { r.peers.SetPeers(r.peerAddrs()) }
+// updateTransportPeers passes the peer addresses to the transport. The addresses come from the
+// cluster metadata. For a node that is not listed there yet, the address stored at bootstrap or
+// join is used.
+func (r *registration) updateTransportPeers() { r.peers.SetPeers(r.peerAddrs()) }
 
-// peerAddrs returns the addresses of the other nodes. An address from findMovedPeers applies until
-// the node's recorded address changes.
+// peerAddrs returns the peer addresses of the other nodes. An address that findMovedPeers
+// discovered overrides the one in the metadata, until the metadata entry changes.
 func (r *registration) peerAddrs() map[uint64]string {
-	peers := r.recordedAddrs()
-	for id, m := range r.moved {
+	peers := r.recordedPeerAddrs()
+	for id, m := range r.movedPeers {
 		if from, ok := peers[id]; ok && from == m.from {
 			peers[id] = m.to
 		}
@@ -306,11 +310,11 @@ func (r *registration) peerAddrs() map[uint64]string {
 	return peers
 }
 
-func (r *registration) recordedAddrs() map[uint64]string {
+func (r *registration) recordedPeerAddrs() map[uint64]string {
 	peers := map[uint64]string{}
 	meta := r.core.Table().Meta
 	for _, set := range []string{r.self.Bootstrap, r.self.Contacts} {
-		known, err := parseContacts(set)
+		known, err := parseStoredPeers(set)
 		if err != nil { // unexpected: the list was validated before it was stored
 			r.cfg.Logger.Error("cannot parse the stored addresses of other nodes", "stored", set, "err", err)
 		}
@@ -327,10 +331,11 @@ func (r *registration) recordedAddrs() map[uint64]string {
 	return peers
 }
 
-// lookupPeer returns a peer's registered store ID and start, which the transport uses to detect a
-// wrong or outdated data directory (invariant 19 in docs/invariants.md).
+// lookupPeer returns the store ID, start number and boot ID that a peer has registered. The
+// transport uses them to detect a peer that runs on a wrong or outdated data directory (invariant
+// 19 in docs/invariants.md).
 func (r *registration) lookupPeer(id uint64) (store transport.Registered, ok bool) {
-	if !r.started.Load() {
+	if !r.coreStarted.Load() {
 		return store, false
 	}
 	meta := r.core.Table().Meta
@@ -345,7 +350,7 @@ func (r *registration) lookupPeer(id uint64) (store transport.Registered, ok boo
 // transport rejects that node.
 const removedStoreID = "none: the node was removed from the cluster"
 
-func (r *registration) probe() *raftv1.ProbeResponse {
+func (r *registration) probeResponse() *raftv1.ProbeResponse {
 	id := r.identity()
 	return &raftv1.ProbeResponse{
 		State: id.State, ClusterId: id.Cluster, StoreId: id.StoreID, NodeId: uint64(id.NodeID), BootstrapHash: bootstrapHash(id.Bootstrap),
@@ -363,9 +368,9 @@ func (h *nodeState) Cluster() string { return h.self.Cluster }
 func (h *nodeState) ClientAddr() string { return h.cfg.AdvertiseClient }
 
 // HTTPAddr returns the HTTP listen address, or "" if HTTP is disabled.
-func (n *Node) HTTPAddr() string { return addrOf(n.httpLis) }
+func (n *Node) HTTPAddr() string { return listenerAddr(n.httpLis) }
 
-func addrOf(l net.Listener) string {
+func listenerAddr(l net.Listener) string {
 	if l == nil {
 		return ""
 	}

@@ -32,11 +32,11 @@ func (f *freezableDispatcher) Schedule(run func()) {
 
 func (*freezableDispatcher) Throughput() int { return workers.Throughput }
 
-// A learner never campaigns, so Raft keeps naming the last leader. The node must still report that
-// it is not ready when that leader hangs with its connections open.
+// A learner never starts an election, so its Raft status keeps the last known leader. The node must
+// still report that it is not ready when that leader hangs with its connections open.
 //
-// The test freezes the leader's actors. Stopping only its clock is not a hang: it would keep
-// responding to the coordinator replicas that the controller places on the second node.
+// The test simulates the hang by freezing the leader's actors. Stopping only the leader's clock
+// would not be enough, because the leader would still respond to messages from the second node.
 func TestLearnerNotReadyWhenLeaderHangs(t *testing.T) {
 	t.Parallel()
 	var leader freezableDispatcher
@@ -48,7 +48,7 @@ func TestLearnerNotReadyWhenLeaderHangs(t *testing.T) {
 	n := c.Nodes[2]
 	testkit.Eventually(t, "node 2 has coordinator replicas, and all have a leader", func() bool {
 		s := n.newScrapeState()
-		return len(s.groups) > 1 && s.leaderless == 0
+		return len(s.replicas) > 1 && s.leaderlessReplicas == 0
 	})
 	metadata, _ := n.core.Table().Hosted(raftcore.MetadataGroup)
 	if st := metadata.Board.Load(); slices.Contains(st.VoterIDs, st.Replica) {
@@ -60,8 +60,8 @@ func TestLearnerNotReadyWhenLeaderHangs(t *testing.T) {
 		if err := n.notReadyReason(); err == nil || !strings.Contains(err.Error(), "no leader of the metadata Raft group") {
 			return fmt.Errorf("its readiness error is %v", err)
 		}
-		if s := n.newScrapeState(); s.leaderless != len(s.groups)-s.leading {
-			return fmt.Errorf("%d of %d groups count as leaderless, and it leads %d", s.leaderless, len(s.groups), s.leading)
+		if s := n.newScrapeState(); s.leaderlessReplicas != len(s.replicas)-s.leaderReplicas {
+			return fmt.Errorf("%d of %d groups count as leaderless, and it leads %d", s.leaderlessReplicas, len(s.replicas), s.leaderReplicas)
 		}
 		return nil
 	})
@@ -71,11 +71,12 @@ func TestLearnerNotReadyWhenLeaderHangs(t *testing.T) {
 // authorization off. Ready must not return during that time.
 func TestReadyWaitsUntilMetadataIsCurrent(t *testing.T) {
 	t.Parallel()
-	// The node catches up on a tick, so a long tick makes the window long enough to observe.
+	// The metadata catches up on a clock tick. A long tick gives the test time to observe a node
+	// that reports ready too early.
 	n := startNode(t, func(cfg *Config) { cfg.ElectionTimeout = 3 * time.Second })
 	_, err := n.services.CreateUser(access.AsNode(t.Context()), &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret")})
 	must(t, err)
-	if n.gate.On() {
+	if n.authorizer.On() {
 		t.Error("a ready node enforces ACLs although authorization is off")
 	}
 }
@@ -117,15 +118,15 @@ func TestClusterSurvivesAllAddressesChanging(t *testing.T) {
 	c.Start(c.IDs()...) // fails unless all three elect a leader and register their new addresses
 }
 
-// Registration can reach a recovered node before the transport does. It must treat the data
-// directory as excluded too, or the node would stop without marking it.
-func TestRegisterDetectsRecovery(t *testing.T) {
+// A node can learn of a disaster recovery while it registers, before its transport does. It must
+// mark its data directory as excluded in that case too.
+func TestRegisterDetectsDisasterRecovery(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2)
 	recovered, old := c.Nodes[1], c.Nodes[2]
-	recovered.idMu.Lock()
-	recovered.id.Recovery++ // changes only the identity in Probe responses
-	recovered.idMu.Unlock()
+	recovered.identityMu.Lock()
+	recovered.probeIdentity.Recovery++ // changes only the identity in Probe responses
+	recovered.identityMu.Unlock()
 	if err := old.registerAt(t.Context(), c.Configs[1].PeerAddr, &multiraftv1.RegisterNodeRequest{}); err == nil {
 		t.Error("the node has registered")
 	}

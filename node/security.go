@@ -44,14 +44,14 @@ func (s *security) checkOwnCert(context.Context) error {
 	return nil
 }
 
-// loadTokens creates the verifier for the OAuth tokens of Kafka clients.
-func (s *security) loadTokens(ctx context.Context) (err error) {
+// loadTokenVerifier creates the verifier for the OAuth tokens of Kafka clients.
+func (s *security) loadTokenVerifier(ctx context.Context) (err error) {
 	cfg := s.cfg.OAuth
 	if cfg.Keys == "" {
 		return nil
 	}
 	cfg.Logger = s.cfg.Logger
-	if s.tokens, err = tokens.New(ctx, cfg); err != nil { // the keys have changed since Validate
+	if s.tokens, err = tokens.New(ctx, cfg); err != nil { // the key file changed after Validate
 		return &UsageError{[]string{fmt.Sprintf("--oauth-keys: %v", err)}}
 	}
 	return nil
@@ -72,15 +72,15 @@ func (s *security) openAudit(context.Context) (err error) {
 func (s *security) initAccessControl() {
 	cfg := access.Config{Admins: s.cfg.Admins, Insists: s.cfg.Authorization}
 	if s.audit != nil {
-		s.audit.node.Store(uint64(s.self.NodeID))
+		s.audit.nodeID.Store(uint64(s.self.NodeID))
 		cfg.Noted = s.audit.record
 	}
 	meta := func() *clustermeta.State { return s.core.Table().Meta }
-	s.gate, s.passwords, s.quotas = NewGate(s.core, cfg), access.NewPasswords(meta), access.NewQuotas(meta, time.Now, &s.counters.quotas)
+	s.authorizer, s.passwords, s.quotas = NewGate(s.core, cfg), access.NewPasswords(meta), access.NewQuotas(meta, time.Now, &s.counters.quotas)
 }
 
-// bootstrapAccess enables authorization in a new cluster and creates its first user. All initial
-// nodes try this, and the first attempt to commit wins.
+// bootstrapAccess enables authorization in a new cluster and creates its first user. Every initial
+// node proposes the change, and the first proposal to commit takes effect.
 func (s *security) bootstrapAccess(ctx context.Context) {
 	t := time.NewTicker(registerInterval)
 	defer t.Stop()
@@ -93,7 +93,7 @@ func (s *security) bootstrapAccess(ctx context.Context) {
 			}
 			return
 		}
-		if s.core.Version().Has(raftcore.FeatureAccessControl) && s.registration.registered(s.core.Table().Meta) {
+		if s.core.Version().Has(raftcore.FeatureAccessControl) && s.registration.isRegistered(s.core.Table().Meta) {
 			if err := s.tryBootstrapAccess(ctx); err != nil && !api.IsRetriable(err) {
 				s.cfg.Logger.Warn("cannot create the initial user (--user) of the new cluster", "err", err)
 			}

@@ -27,7 +27,7 @@ type proxiedCluster struct {
 	ctx    context.Context
 	proxy  *faultProxy
 	client *client.Client
-	// The stores are Pebble on an in-memory file system, and are reopened at each start.
+	// disks holds each node's in-memory file system. Its Pebble store is reopened at each start.
 	disks   map[raftcore.NodeID]vfs.FS
 	kvs     map[raftcore.NodeID]store.KV
 	options store.PebbleOptions
@@ -95,8 +95,8 @@ func (a *proxiedCluster) status(id raftcore.NodeID, g raftcore.GroupID) *actors.
 	return &actors.Status{}
 }
 
-// group returns the Raft group of a topic's first partition.
-func (a *proxiedCluster) group(topic string) raftcore.GroupID {
+// raftGroupOf returns the Raft group of a topic's first partition.
+func (a *proxiedCluster) raftGroupOf(topic string) raftcore.GroupID {
 	a.t.Helper()
 	desc, err := a.client.Describe(a.ctx, topic, false)
 	must(a.t, err)
@@ -106,7 +106,7 @@ func (a *proxiedCluster) group(topic string) raftcore.GroupID {
 // recordValue returns the deterministic, incompressible value of record i.
 func recordValue(i, bytes int) []byte {
 	v := make([]byte, bytes)
-	rand.NewChaCha8([32]byte{byte(i), byte(i >> 8), 7}).Read(v) // never fails
+	rand.NewChaCha8([32]byte{byte(i), byte(i >> 8), 7}).Read(v) // ChaCha8.Read never fails
 	return append(fmt.Appendf(nil, "record %d ", i), v...)
 }
 
@@ -132,7 +132,7 @@ func (a *proxiedCluster) createLaggingTopic(topic string) (g raftcore.GroupID, r
 	if err != nil || !ready {
 		a.t.Fatalf("ready %v, %v", ready, err)
 	}
-	g = a.group(topic)
+	g = a.raftGroupOf(topic)
 	a.append(topic, 0, 20, recordBytes)
 	testkit.Eventually(a.t, "node 3 has the first records", func() bool { return a.status(3, g).HighWatermark == 20 })
 	last := a.status(3, g).Last
@@ -148,10 +148,10 @@ func (a *proxiedCluster) createLaggingTopic(topic string) (g raftcore.GroupID, r
 func (a *proxiedCluster) restartAndCatchUp(g raftcore.GroupID) {
 	a.t.Helper()
 	a.start(3)
-	testkit.Eventually(a.t, "node 3 is like node 1", func() bool { return a.caughtUp(g) })
+	testkit.Eventually(a.t, "node 3 is like node 1", func() bool { return a.isNode3CaughtUp(g) })
 }
 
-func (a *proxiedCluster) caughtUp(g raftcore.GroupID) bool {
+func (a *proxiedCluster) isNode3CaughtUp(g raftcore.GroupID) bool {
 	one, three := a.status(1, g), a.status(3, g)
 	return one.Applied > 0 && one.Applied == three.Applied && one.Hash == three.Hash && one.LogStart == three.LogStart && one.HighWatermark == three.HighWatermark
 }
@@ -201,8 +201,8 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 			t.Parallel()
 			a := newProxiedCluster(t, nil)
 			g, records := a.createLaggingTopic("t")
-			a.proxy.cuts.Store(row.cuts)
-			a.proxy.flips.Store(row.flips)
+			a.proxy.disconnectsLeft.Store(row.cuts)
+			a.proxy.bitFlipsLeft.Store(row.flips)
 			a.restartAndCatchUp(g)
 			start, high := a.readStore(3, g)
 			if start == 0 || int(high) != records {
@@ -219,15 +219,17 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 			if c.ChunksRefused.Load() == 0 && row.flips > 0 {
 				t.Fatalf("no chunk was refused, though %d bits were flipped", row.flips)
 			}
-			if left := a.proxy.cuts.Load(); left != 0 {
+			if left := a.proxy.disconnectsLeft.Load(); left != 0 {
 				t.Fatalf("%d of %d cuts were not made", left, row.cuts)
 			}
-			if left := a.proxy.flips.Load(); left != 0 {
+			if left := a.proxy.bitFlipsLeft.Load(); left != 0 {
 				t.Fatalf("%d of %d bits were not flipped", left, row.flips)
 			}
 			t.Logf("%d streams resumed, %d chunks, %d refused, %d begun, %d installed", resumed, c.SnapshotChunks.Load(), c.ChunksRefused.Load(), c.SnapshotsBegun.Load(), c.SnapshotsInstalled.Load())
 			a.append("t", records, records+10, 10)
-			testkit.Eventually(a.t, "node 3 catches up", func() bool { return a.caughtUp(g) && a.status(3, g).HighWatermark == raftcore.Offset(records+10) })
+			testkit.Eventually(a.t, "node 3 catches up", func() bool {
+				return a.isNode3CaughtUp(g) && a.status(3, g).HighWatermark == raftcore.Offset(records+10)
+			})
 		})
 	}
 }
@@ -237,7 +239,7 @@ func TestSnapshotDoesNotBlockOtherGroups(t *testing.T) {
 	a := newProxiedCluster(t, func(a *proxiedCluster) { a.configure = func(cfg *Config) { cfg.SnapshotBytesPerSecond = 3 << 20 } })
 	_, _, err := a.client.CreateTopic(a.ctx, "other", 1, 3)
 	must(t, err)
-	other := a.group("other")
+	other := a.raftGroupOf("other")
 	g, _ := a.createLaggingTopic("t")
 	a.start(3)
 	c := &a.Nodes[3].counters.actors
@@ -260,7 +262,7 @@ func TestSnapshotDoesNotBlockOtherGroups(t *testing.T) {
 	if now := [2]uint64{a.status(1, g).Term, a.status(1, other).Term}; now != terms {
 		t.Errorf("got terms %v, want %v: a follower missed heartbeats", now, terms)
 	}
-	testkit.Eventually(a.t, "node 3 is like node 1", func() bool { return a.caughtUp(g) && a.caughtUp(other) })
+	testkit.Eventually(a.t, "node 3 is like node 1", func() bool { return a.isNode3CaughtUp(g) && a.isNode3CaughtUp(other) })
 }
 
 func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
@@ -291,7 +293,7 @@ func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
 			}
 		}
 	})
-	testkit.Eventually(a.t, "node 3 is like node 1", func() bool { return a.caughtUp(g) })
+	testkit.Eventually(a.t, "node 3 is like node 1", func() bool { return a.isNode3CaughtUp(g) })
 	before := reads.Load()
 	testkit.Eventually(t, "a read has begun and ended on the new image", func() bool { return reads.Load() >= before+2 })
 	close(stop)
@@ -305,7 +307,7 @@ func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
 func TestSnapshotCatchesUpMetadataReplica(t *testing.T) {
 	t.Parallel()
 	a := newProxiedCluster(t, func(a *proxiedCluster) {
-		a.configure = func(cfg *Config) { cfg.metadataKeep = actors.Keep{Entries: 10, Bytes: 1 << 20} }
+		a.configure = func(cfg *Config) { cfg.metadataLogRetention = actors.Keep{Entries: 10, Bytes: 1 << 20} }
 	})
 	a.stop(3)
 	for i := range 24 {
@@ -317,7 +319,7 @@ func TestSnapshotCatchesUpMetadataReplica(t *testing.T) {
 	}
 	a.start(3)
 	testkit.Eventually(a.t, "node 3 knows all topics", func() bool {
-		return len(a.Nodes[3].core.Table().Meta.Topics()) == 24 && a.caughtUp(raftcore.MetadataGroup)
+		return len(a.Nodes[3].core.Table().Meta.Topics()) == 24 && a.isNode3CaughtUp(raftcore.MetadataGroup)
 	})
 	if n := a.Nodes[3].counters.actors.SnapshotsInstalled.Load(); n == 0 {
 		t.Fatal("without a snapshot")

@@ -21,38 +21,38 @@ import (
 // that were already admitted (router.ServicesConfig.AdmittedBytesMax) and the store's own writes:
 // memtable flushes, and compaction output before the input is deleted.
 //
-// Below diskShortBytesMax, entries replicated by leaders are rejected too.
+// Below diskCriticalBytesMax, entries replicated by leaders are rejected too.
 //
 // diskReserveBytesMax is the size of the reserve file. Deleting it frees space for truncations,
 // deletions and, above all, for the memtable flush when a node restarts on a full disk.
 const (
-	diskLowBytesMax     = 512 << 20
-	diskShortBytesMax   = 128 << 20
-	diskReserveBytesMax = 128 << 20
-	diskLowDivisor      = 4 // the low threshold is at most a quarter of the disk
-	spaceInterval       = 100 * time.Millisecond
-	reserveFile         = "reserve"
-	reservePieceBytes   = 4 << 20 // written per poll if the file system has no fallocate
-	reserveRetryPolls   = 600     // polls to skip after a failure to create the reserve
+	diskLowBytesMax      = 512 << 20
+	diskCriticalBytesMax = 128 << 20
+	diskReserveBytesMax  = 128 << 20
+	diskLowDivisor       = 4 // the low threshold is at most a quarter of the disk
+	diskPollInterval     = 100 * time.Millisecond
+	reserveFile          = "reserve"
+	reservePieceBytes    = 4 << 20 // written per poll if the file system has no fallocate
+	reserveRetryPolls    = 600     // polls to skip after a failure to create the reserve
 )
 
 // diskThresholds holds the free space thresholds and the reserve size of one disk, in bytes.
-type diskThresholds struct{ low, short, reserve uint64 }
+type diskThresholds struct{ lowBytes, criticalBytes, reserveBytes uint64 }
 
 func thresholdsFor(total uint64) diskThresholds {
 	return diskThresholds{
-		low: min(diskLowBytesMax, total/diskLowDivisor), short: min(diskShortBytesMax, total/(4*diskLowDivisor)),
-		reserve: min(diskReserveBytesMax, total/(4*diskLowDivisor)),
+		lowBytes: min(diskLowBytesMax, total/diskLowDivisor), criticalBytes: min(diskCriticalBytesMax, total/(4*diskLowDivisor)),
+		reserveBytes: min(diskReserveBytesMax, total/(4*diskLowDivisor)),
 	}
 }
 
-// nextLevel returns the space level for the given free bytes. Leaving a level takes more free space
-// than entering it, so that the level does not flap around a threshold.
+// nextLevel returns the disk's new space level (enough, low or critical). Returning to a better
+// level requires more free space than the threshold, so that the level does not flap.
 func (m diskThresholds) nextLevel(level actors.SpaceLevel, free uint64) actors.SpaceLevel {
 	switch {
-	case free < m.short, level == actors.SpaceShort && free < 2*m.short:
+	case free < m.criticalBytes, level == actors.SpaceShort && free < 2*m.criticalBytes:
 		return actors.SpaceShort
-	case free < m.low, level != actors.SpaceEnough && free < m.recoveredBytes():
+	case free < m.lowBytes, level != actors.SpaceEnough && free < m.recoveredBytes():
 		return actors.SpaceLow
 	default:
 		return actors.SpaceEnough
@@ -60,17 +60,18 @@ func (m diskThresholds) nextLevel(level actors.SpaceLevel, free uint64) actors.S
 }
 
 // recoveredBytes returns the free space at which the level returns to SpaceEnough.
-func (m diskThresholds) recoveredBytes() uint64 { return m.low + m.low/4 }
+func (m diskThresholds) recoveredBytes() uint64 { return m.lowBytes + m.lowBytes/4 }
 
-// diskMonitor keeps an actors.Space up to date and manages the reserve file. It deletes the file
-// when the disk is nearly full, and recreates it when there is enough space again.
+// diskMonitor polls the free disk space and publishes it to the actors. It also manages the reserve
+// file, a placeholder that it deletes when the disk is nearly full and recreates when there is
+// enough space again.
 type diskMonitor struct {
-	dir     string
-	free    func(dir string) (free, total uint64, err error)
-	alloc   func(f *os.File, bytes int64) error // allocate, except in tests
-	space   *actors.Space
-	log     *slog.Logger
-	lastErr string // the last error that was logged
+	dir            string
+	queryFreeSpace func(dir string) (free, total uint64, err error)
+	alloc          func(f *os.File, bytes int64) error // preallocates a file; replaced in tests
+	space          *actors.Space
+	log            *slog.Logger
+	lastErr        string // the last error that was logged
 	// allocUnsupported is true if the file system has no fallocate, so the reserve is written in
 	// pieces. pollsUntilRetry delays the next attempt after a failure to create the reserve.
 	allocUnsupported bool
@@ -86,7 +87,7 @@ func (w *diskMonitor) poll() {
 }
 
 func (w *diskMonitor) update() error {
-	free, total, err := w.free(w.dir)
+	free, total, err := w.queryFreeSpace(w.dir)
 	if err != nil {
 		return err
 	}
@@ -95,7 +96,7 @@ func (w *diskMonitor) update() error {
 	w.space.SetBytes(free, total)
 	w.space.Set(level)
 	if level != was {
-		w.log.Warn("free disk space crossed a threshold", "level", level, "was", was, "free_bytes", free, "bytes", total, "low_mark", thresholds.low, "short_mark", thresholds.short)
+		w.log.Warn("free disk space crossed a threshold", "level", level, "was", was, "free_bytes", free, "bytes", total, "low_mark", thresholds.lowBytes, "short_mark", thresholds.criticalBytes)
 	}
 	switch {
 	case level == actors.SpaceShort:
@@ -103,11 +104,11 @@ func (w *diskMonitor) update() error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		w.log.Warn("disk is nearly full: freeing space by deleting the reserve file, a placeholder kept for this emergency", "bytes", thresholds.reserve)
+		w.log.Warn("disk is nearly full: freeing space by deleting the reserve file, a placeholder kept for this emergency", "bytes", thresholds.reserveBytes)
 	case w.pollsUntilRetry > 0:
 		w.pollsUntilRetry--
-	case level == actors.SpaceEnough && free >= thresholds.recoveredBytes()+thresholds.reserve:
-		if err = w.makeReserve(int64(thresholds.reserve)); err != nil {
+	case level == actors.SpaceEnough && free >= thresholds.recoveredBytes()+thresholds.reserveBytes:
+		if err = w.createReserveFile(int64(thresholds.reserveBytes)); err != nil {
 			w.pollsUntilRetry = reserveRetryPolls
 			if left := os.Remove(w.reservePath()); !errors.Is(left, fs.ErrNotExist) {
 				err = errors.Join(err, left)
@@ -120,8 +121,8 @@ func (w *diskMonitor) update() error {
 
 func (w *diskMonitor) reservePath() string { return filepath.Join(w.dir, reserveFile) }
 
-// makeReserve creates the reserve file, or completes a partial one left by a crash.
-func (w *diskMonitor) makeReserve(bytes int64) error {
+// createReserveFile creates the reserve file, or completes a partial one left by a crash.
+func (w *diskMonitor) createReserveFile(bytes int64) error {
 	if info, err := os.Stat(w.reservePath()); err == nil && info.Size() >= bytes && (w.allocUnsupported || !isSparse(info)) {
 		return nil
 	}
@@ -141,8 +142,9 @@ func (w *diskMonitor) makeReserve(bytes int64) error {
 	return errors.Join(err, f.Close())
 }
 
-// checkAllocated empties a file and returns errors.ErrUnsupported if its allocation reserved
-// nothing. ZFS reports success for fallocate, and makes a sparse file.
+// checkAllocated verifies that fallocate has reserved disk blocks for f, because ZFS reports
+// success but creates a sparse file. If f is sparse, checkAllocated truncates it and returns
+// errors.ErrUnsupported.
 func checkAllocated(f *os.File) error {
 	info, err := f.Stat()
 	if err != nil || !isSparse(info) {
@@ -151,9 +153,9 @@ func checkAllocated(f *os.File) error {
 	return cmp.Or(f.Truncate(0), errors.ErrUnsupported)
 }
 
-// extendReserve appends the next piece to a file whose target size is bytes. It is the fallback for
-// ext2, ZFS and NFS before 4.2, which cannot preallocate. The data is random, so that it takes up
-// space on a compressing file system too.
+// extendReserve appends up to reservePieceBytes to the reserve file, whose final size is bytes. It
+// is the fallback for ext2, ZFS and NFS before 4.2, which cannot preallocate. The data is random,
+// so that it takes up space on a compressing file system too.
 func extendReserve(f *os.File, bytes int64) error {
 	info, err := f.Stat()
 	if err != nil {
@@ -171,7 +173,7 @@ func extendReserve(f *os.File, bytes int64) error {
 
 // run polls the disk until ctx is done.
 func (w *diskMonitor) run(ctx context.Context) {
-	t := time.NewTicker(spaceInterval)
+	t := time.NewTicker(diskPollInterval)
 	defer t.Stop()
 	for {
 		select {

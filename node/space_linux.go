@@ -13,13 +13,13 @@ func freeSpace(dir string) (free, total uint64, err error) {
 	if err := syscall.Statfs(dir, &st); err != nil {
 		return 0, 0, fmt.Errorf("statfs %s: %w", dir, err)
 	}
-	free, total = spaceOf(&st)
+	free, total = statfsBytes(&st)
 	return free, total, nil
 }
 
-// spaceOf converts block counts to bytes. Their unit is the fragment size: Bsize is the preferred
-// size of a transfer, which is 256 times larger on virtiofs.
-func spaceOf(st *syscall.Statfs_t) (free, total uint64) {
+// statfsBytes returns the available and total bytes in st. Block counts are in units of Frsize.
+// Bsize is only the preferred transfer size, which is 256 times larger on virtiofs.
+func statfsBytes(st *syscall.Statfs_t) (free, total uint64) {
 	unit := uint64(cmp.Or(st.Frsize, st.Bsize))
 	return st.Bavail * unit, st.Blocks * unit
 }
@@ -30,5 +30,7 @@ func isSparse(info os.FileInfo) bool {
 	return ok && st.Blocks*512 < info.Size()/2
 }
 
-// allocate extends a file to the given size and reserves its disk blocks.
-func allocate(f *os.File, bytes int64) error { return syscall.Fallocate(int(f.Fd()), 0, 0, bytes) }
+// preallocateFile extends a file to the given size and reserves its disk blocks.
+func preallocateFile(f *os.File, bytes int64) error {
+	return syscall.Fallocate(int(f.Fd()), 0, 0, bytes)
+}

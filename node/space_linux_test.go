@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-func TestSpaceCountsFragments(t *testing.T) {
+func TestFreeSpaceUsesFragmentSize(t *testing.T) {
 	virtiofs := &syscall.Statfs_t{Bsize: 1 << 20, Frsize: 4096, Blocks: 1000, Bavail: 10}
-	if free, total := spaceOf(virtiofs); free != 40960 || total != 4096000 {
+	if free, total := statfsBytes(virtiofs); free != 40960 || total != 4096000 {
 		t.Errorf("%d of %d bytes are free", free, total)
 	}
 }

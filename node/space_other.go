@@ -13,6 +13,6 @@ func freeSpace(string) (free, total uint64, err error) {
 	return 0, 0, fmt.Errorf("cannot measure free disk space on this operating system: %w", errors.ErrUnsupported)
 }
 
-func allocate(*os.File, int64) error { return errors.ErrUnsupported }
+func preallocateFile(*os.File, int64) error { return errors.ErrUnsupported }
 
 func isSparse(os.FileInfo) bool { return false }

@@ -39,12 +39,12 @@ func TestSpaceLevelHasHysteresis(t *testing.T) {
 	}
 }
 
-func TestReserveIsDeletedAndRecreated(t *testing.T) {
+func TestReserveFileIsDeletedAndRecreated(t *testing.T) {
 	var free uint64
 	var fault error
 	var said bytes.Buffer
-	w := &diskMonitor{dir: t.TempDir(), alloc: allocate, space: &actors.Space{}, log: slog.New(slog.NewTextHandler(&said, nil)),
-		free: func(string) (uint64, uint64, error) { return free, 1 << 30, fault }}
+	w := &diskMonitor{dir: t.TempDir(), alloc: preallocateFile, space: &actors.Space{}, log: slog.New(slog.NewTextHandler(&said, nil)),
+		queryFreeSpace: func(string) (uint64, uint64, error) { return free, 1 << 30, fault }}
 	reserve := func() int64 {
 		t.Helper()
 		info, err := os.Stat(filepath.Join(w.dir, reserveFile))
@@ -92,14 +92,14 @@ func TestReserveIsDeletedAndRecreated(t *testing.T) {
 }
 
 // The test covers a file system without fallocate, such as ext2, and then a quota error.
-func TestReserveWithoutFallocate(t *testing.T) {
+func TestReserveFileWithoutFallocate(t *testing.T) {
 	t.Parallel()
 	const total = 256 * mib
 	asked, refusal := 0, error(syscall.EOPNOTSUPP)
 	w := &diskMonitor{dir: t.TempDir(), space: &actors.Space{}, log: slog.New(slog.DiscardHandler),
-		free:  func(string) (uint64, uint64, error) { return total, total, nil },
-		alloc: func(*os.File, int64) error { asked++; return refusal }}
-	want := int64(thresholdsFor(total).reserve)
+		queryFreeSpace: func(string) (uint64, uint64, error) { return total, total, nil },
+		alloc:          func(*os.File, int64) error { asked++; return refusal }}
+	want := int64(thresholdsFor(total).reserveBytes)
 	for range want / reservePieceBytes {
 		w.poll()
 	}
@@ -130,13 +130,13 @@ func TestFreeSpaceQueriesFileSystem(t *testing.T) {
 }
 
 // ZFS reports success for fallocate and makes a sparse file, which reserves nothing.
-func TestReserveIsNotSparse(t *testing.T) {
+func TestReserveFileIsNotSparse(t *testing.T) {
 	t.Parallel()
 	const total = 256 * mib
 	w := &diskMonitor{dir: t.TempDir(), space: &actors.Space{}, log: slog.New(slog.DiscardHandler),
-		free:  func(string) (uint64, uint64, error) { return total, total, nil },
-		alloc: func(f *os.File, bytes int64) error { return f.Truncate(bytes) }}
-	want := int64(thresholdsFor(total).reserve)
+		queryFreeSpace: func(string) (uint64, uint64, error) { return total, total, nil },
+		alloc:          func(f *os.File, bytes int64) error { return f.Truncate(bytes) }}
+	want := int64(thresholdsFor(total).reserveBytes)
 	for range want / reservePieceBytes {
 		w.poll()
 	}

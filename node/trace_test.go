@@ -36,7 +36,7 @@ type retainingExporter struct{ *tracetest.InMemoryExporter }
 
 func (retainingExporter) Shutdown(context.Context) error { return nil }
 
-func startTraced(t *testing.T, ratio float64) *tracedCluster {
+func startTracedCluster(t *testing.T, ratio float64) *tracedCluster {
 	t.Helper()
 	c := &tracedCluster{t: t, ctx: testkit.Context(t), exporter: &retainingExporter{tracetest.NewInMemoryExporter()}}
 	nodes := startCluster(t, 3, func(cfg *Config) { cfg.Tracing = tracing.Config{Ratio: ratio, Exporter: c.exporter} })
@@ -46,13 +46,13 @@ func startTraced(t *testing.T, ratio float64) *tracedCluster {
 	must(t, err)
 	t.Cleanup(func() { must(t, c.tracer.Close(context.Background())) })
 	c.client = openClient(t, client.Config{Addrs: clientAddrs(nodes), Tracer: c.tracer})
-	c.create("traced")
+	c.createTopic("traced")
 	return c
 }
 
-// create creates a topic with one partition, and waits until all nodes know its leader. Otherwise
-// the client might append through another node, which adds forwarding spans.
-func (c *tracedCluster) create(topic string) *multiraftv1.PartitionInfo {
+// createTopic creates a topic with one partition, and waits until all nodes know its leader.
+// Otherwise the client might append through another node, which adds forwarding spans.
+func (c *tracedCluster) createTopic(topic string) *multiraftv1.PartitionInfo {
 	c.t.Helper()
 	_, _, err := c.client.CreateTopic(c.ctx, topic, 1, 3)
 	must(c.t, err)
@@ -79,7 +79,7 @@ func (c *tracedCluster) awaitTrace(id string, want map[string]int) *spanTree {
 	var tree *spanTree
 	testkit.Eventually(c.t, "trace "+id+" is complete", func() error {
 		tree = newSpanTree(id, c.exporter.GetSpans().Snapshots())
-		if missing := tree.missing(want); missing != "" {
+		if missing := tree.describeMismatches(want); missing != "" {
 			return fmt.Errorf("%s; it has\n%s", missing, tree)
 		}
 		return nil
@@ -89,25 +89,25 @@ func (c *tracedCluster) awaitTrace(id string, want map[string]int) *spanTree {
 
 // spanTree holds the spans of one trace.
 type spanTree struct {
-	id   string
-	all  []sdktrace.ReadOnlySpan // sorted by start time
-	byID map[oteltrace.SpanID]sdktrace.ReadOnlySpan
+	id    string
+	spans []sdktrace.ReadOnlySpan // sorted by start time
+	byID  map[oteltrace.SpanID]sdktrace.ReadOnlySpan
 }
 
 func newSpanTree(id string, all []sdktrace.ReadOnlySpan) *spanTree {
 	tree := &spanTree{id: id, byID: map[oteltrace.SpanID]sdktrace.ReadOnlySpan{}}
 	for _, s := range all {
 		if s.SpanContext().TraceID().String() == id {
-			tree.all = append(tree.all, s)
+			tree.spans = append(tree.spans, s)
 			tree.byID[s.SpanContext().SpanID()] = s
 		}
 	}
-	slices.SortStableFunc(tree.all, func(a, b sdktrace.ReadOnlySpan) int { return a.StartTime().Compare(b.StartTime()) })
+	slices.SortStableFunc(tree.spans, func(a, b sdktrace.ReadOnlySpan) int { return a.StartTime().Compare(b.StartTime()) })
 	return tree
 }
 
-func (tree *spanTree) named(name string) (found []sdktrace.ReadOnlySpan) {
-	for _, s := range tree.all {
+func (tree *spanTree) spansNamed(name string) (found []sdktrace.ReadOnlySpan) {
+	for _, s := range tree.spans {
 		if s.Name() == name {
 			found = append(found, s)
 		}
@@ -115,14 +115,14 @@ func (tree *spanTree) named(name string) (found []sdktrace.ReadOnlySpan) {
 	return found
 }
 
-// repeatableSpans may occur more often than expected, because Raft resends messages while it probes
-// a follower's log.
+// repeatableSpans lists the span names that may occur more often than expected, because Raft
+// resends messages while it probes a follower's log.
 var repeatableSpans = map[string]bool{trace.SpanSend: true, trace.SpanReceive: true, trace.SpanMailbox: true}
 
-func (tree *spanTree) missing(want map[string]int) string {
+func (tree *spanTree) describeMismatches(want map[string]int) string {
 	var parts []string
 	for name, n := range want {
-		if got := len(tree.named(name)); got < n || got > n && !repeatableSpans[name] {
+		if got := len(tree.spansNamed(name)); got < n || got > n && !repeatableSpans[name] {
 			parts = append(parts, fmt.Sprintf("%d of %q, want %d", got, name, n))
 		}
 	}
@@ -131,7 +131,7 @@ func (tree *spanTree) missing(want map[string]int) string {
 
 func (tree *spanTree) String() string {
 	var b strings.Builder
-	for _, s := range tree.all {
+	for _, s := range tree.spans {
 		fmt.Fprintf(&b, "%s %q below %s %v %v %v\n", s.SpanContext().SpanID(), s.Name(), s.Parent().SpanID(), spanNode(s), s.EndTime().Sub(s.StartTime()), s.Status())
 	}
 	return b.String()
@@ -142,7 +142,7 @@ func spanNode(s sdktrace.ReadOnlySpan) int64 {
 	return v.AsInt64()
 }
 
-func attr(s sdktrace.ReadOnlySpan, key string) string {
+func spanAttribute(s sdktrace.ReadOnlySpan, key string) string {
 	for _, a := range s.Attributes() {
 		if string(a.Key) == key {
 			return a.Value.String()
@@ -151,7 +151,8 @@ func attr(s sdktrace.ReadOnlySpan, key string) string {
 	return ""
 }
 
-// appendSpanCounts gives the spans of one append that is sent to the leader of three replicas.
+// appendSpanCounts is the expected number of spans, by name, in the trace of one append to the
+// leader of three replicas.
 var appendSpanCounts = map[string]int{
 	trace.SpanClientAppend: 1, trace.SpanAppend: 1, trace.SpanDispatch: 1, trace.SpanPropose: 1, trace.SpanMailbox: 3, trace.SpanReplicate: 2,
 	trace.SpanSend: 2, trace.SpanReceive: 2, trace.SpanWrite: 3, trace.SpanFsync: 3, trace.SpanAnswer: 2, trace.SpanCommit: 1, trace.SpanApply: 1, trace.SpanReply: 1,
@@ -165,11 +166,11 @@ var allowedParents = map[string][]string{
 	trace.SpanReply: {trace.SpanAppend}, trace.SpanFsync: {trace.SpanAppend, trace.SpanReplicate},
 }
 
-// check verifies the structure that every append trace must have.
-func (tree *spanTree) check(t *testing.T) {
+// checkStructure verifies the structure that every append trace must have.
+func (tree *spanTree) checkStructure(t *testing.T) {
 	t.Helper()
 	roots := 0
-	for _, s := range tree.all {
+	for _, s := range tree.spans {
 		parent, ok := tree.byID[s.Parent().SpanID()]
 		switch {
 		case !s.Parent().SpanID().IsValid():
@@ -191,7 +192,7 @@ func (tree *spanTree) check(t *testing.T) {
 	if roots != 1 {
 		t.Errorf("%d roots", roots)
 	}
-	for _, w := range tree.named(trace.SpanWrite) {
+	for _, w := range tree.spansNamed(trace.SpanWrite) {
 		if len(w.Links()) != 1 {
 			t.Errorf("a write has %d links, want the fsync's", len(w.Links()))
 			continue
@@ -217,7 +218,7 @@ func wantStartOrder(t *testing.T, spans ...sdktrace.ReadOnlySpan) {
 
 func TestTraceAppendCoversAllReplicas(t *testing.T) {
 	t.Parallel()
-	c := startTraced(t, 0)
+	c := startTracedCluster(t, 0)
 	p, err := c.client.NewProducer(c.ctx, "traced", client.ProducerConfig{OnAck: func(a client.Ack) {}})
 	must(t, err)
 	ticket, err := p.Append(c.ctx, 0, client.Record{Value: []byte("traced")})
@@ -226,12 +227,12 @@ func TestTraceAppendCoversAllReplicas(t *testing.T) {
 	must(t, err)
 	must(t, p.Close(c.ctx))
 	tree := c.awaitTrace(c.awaitTraceIDs(trace.SpanClientAppend, 1)[0], appendSpanCounts)
-	tree.check(t)
-	one := func(name string) sdktrace.ReadOnlySpan { return tree.named(name)[0] }
+	tree.checkStructure(t)
+	one := func(name string) sdktrace.ReadOnlySpan { return tree.spansNamed(name)[0] }
 	wantStartOrder(t, one(trace.SpanClientAppend), one(trace.SpanAppend), one(trace.SpanDispatch), one(trace.SpanPropose), one(trace.SpanReplicate), one(trace.SpanSend), one(trace.SpanReceive))
 	wantStartOrder(t, one(trace.SpanPropose), one(trace.SpanCommit), one(trace.SpanApply), one(trace.SpanReply))
 	leader, seen := spanNode(one(trace.SpanAppend)), map[int64]bool{}
-	for _, w := range tree.named(trace.SpanWrite) {
+	for _, w := range tree.spansNamed(trace.SpanWrite) {
 		seen[spanNode(w)] = true
 		if on := tree.byID[w.Parent().SpanID()]; spanNode(w) == leader != (on.Name() == trace.SpanAppend) {
 			t.Errorf("the write of node %d stands below %q; node %d leads", spanNode(w), on.Name(), leader)
@@ -240,10 +241,10 @@ func TestTraceAppendCoversAllReplicas(t *testing.T) {
 	if len(seen) != 3 {
 		t.Errorf("writes on %d nodes", len(seen))
 	}
-	if q := strings.Split(attr(one(trace.SpanCommit), trace.AttrQuorum), ","); len(q) != 2 || q[0] == q[1] {
+	if q := strings.Split(spanAttribute(one(trace.SpanCommit), trace.AttrQuorum), ","); len(q) != 2 || q[0] == q[1] {
 		t.Errorf("quorum %v", q)
 	}
-	if merged := attr(one(trace.SpanPropose), trace.AttrMerged); merged != "1" {
+	if merged := spanAttribute(one(trace.SpanPropose), trace.AttrMerged); merged != "1" {
 		t.Errorf("%s appends merged", merged)
 	}
 }
@@ -254,7 +255,7 @@ func linksTo(from, to sdktrace.ReadOnlySpan) bool {
 
 func TestTraceMergedAppendsLinkSharedFsync(t *testing.T) {
 	t.Parallel()
-	c := startTraced(t, 0)
+	c := startTracedCluster(t, 0)
 	const together = 16
 	once := map[string]int{}
 	for name, n := range appendSpanCounts {
@@ -277,11 +278,11 @@ func TestTraceMergedAppendsLinkSharedFsync(t *testing.T) {
 		all.Wait()
 		for _, id := range c.awaitTraceIDs(trace.SpanClientAppend, sent) {
 			tree := c.awaitTrace(id, once)
-			tree.check(t)
-			merged = merged || attr(tree.named(trace.SpanPropose)[0], trace.AttrMerged) != "1"
+			tree.checkStructure(t)
+			merged = merged || spanAttribute(tree.spansNamed(trace.SpanPropose)[0], trace.AttrMerged) != "1"
 		}
 	}
-	// Other nodes may export their spans later.
+	// Poll, because the other nodes may export their spans later.
 	testkit.Eventually(c.t, "a link from every write to an fsync that links to it", func() bool {
 		spans := c.exporter.GetSpans().Snapshots()
 		return !slices.ContainsFunc(spans, func(w sdktrace.ReadOnlySpan) bool {
@@ -309,11 +310,11 @@ func (c *tracedCluster) awaitTraceIDs(name string, n int) []string {
 
 func TestTraceElectionCoversVoters(t *testing.T) {
 	t.Parallel()
-	c := startTraced(t, 0)
-	part := c.create("elects")
+	c := startTracedCluster(t, 0)
+	part := c.createTopic("elects")
 	won := func() string {
 		for _, s := range c.exporter.GetSpans().Snapshots() {
-			if s.Name() == trace.SpanElection && attr(s, trace.AttrGroup) == fmt.Sprint(part.GetGroupId()) && attr(s, trace.AttrResult) == "won" {
+			if s.Name() == trace.SpanElection && spanAttribute(s, trace.AttrGroup) == fmt.Sprint(part.GetGroupId()) && spanAttribute(s, trace.AttrResult) == "won" {
 				return s.SpanContext().TraceID().String()
 			}
 		}
@@ -323,17 +324,17 @@ func TestTraceElectionCoversVoters(t *testing.T) {
 	var tree *spanTree
 	testkit.Eventually(c.t, "a whole trace of the election", func() bool {
 		tree = newSpanTree(won(), c.exporter.GetSpans().Snapshots())
-		return tree.missing(map[string]int{trace.SpanElection: 1, trace.SpanCommit: 1, trace.SpanApply: 1, trace.SpanReplicate: 2}) == "" && !tree.hasOrphan() &&
-			// The followers' responses to pre-votes, votes and the first entry.
-			len(tree.named(trace.SpanAnswer)) > 3
+		return tree.describeMismatches(map[string]int{trace.SpanElection: 1, trace.SpanCommit: 1, trace.SpanApply: 1, trace.SpanReplicate: 2}) == "" && !tree.hasOrphan() &&
+			// Wait for the followers' response spans: pre-votes, votes and the first entry.
+			len(tree.spansNamed(trace.SpanAnswer)) > 3
 	})
-	leader, granted := spanNode(tree.named(trace.SpanElection)[0]), map[string]bool{}
-	for _, v := range tree.named(trace.SpanVote) {
-		if attr(v, trace.AttrResult) == "granted" {
-			granted[attr(v, trace.AttrPreVote)] = true
+	leader, granted := spanNode(tree.spansNamed(trace.SpanElection)[0]), map[string]bool{}
+	for _, v := range tree.spansNamed(trace.SpanVote) {
+		if spanAttribute(v, trace.AttrResult) == "granted" {
+			granted[spanAttribute(v, trace.AttrPreVote)] = true
 		}
 	}
-	for _, s := range tree.named(trace.SpanReceive) {
+	for _, s := range tree.spansNamed(trace.SpanReceive) {
 		if spanNode(s) == leader {
 			t.Error("the leader was asked by itself")
 		}
@@ -348,7 +349,7 @@ func TestTraceElectionCoversVoters(t *testing.T) {
 
 // hasOrphan reports whether any span's parent is missing.
 func (tree *spanTree) hasOrphan() bool {
-	return slices.ContainsFunc(tree.all, func(s sdktrace.ReadOnlySpan) bool {
+	return slices.ContainsFunc(tree.spans, func(s sdktrace.ReadOnlySpan) bool {
 		return s.Parent().SpanID().IsValid() && tree.byID[s.Parent().SpanID()] == nil
 	})
 }
@@ -364,21 +365,21 @@ func TestTraceSnapshotCoversBothNodes(t *testing.T) {
 	var tree *spanTree
 	testkit.Eventually(a.t, "a whole trace of the snapshot", func() bool {
 		for _, s := range exporter.GetSpans().Snapshots() {
-			if s.Name() == trace.SpanSnapshot && s.Status().Description == "" && attr(s, trace.AttrGroup) == fmt.Sprint(g) {
+			if s.Name() == trace.SpanSnapshot && s.Status().Description == "" && spanAttribute(s, trace.AttrGroup) == fmt.Sprint(g) {
 				tree = newSpanTree(s.SpanContext().TraceID().String(), exporter.GetSpans().Snapshots())
-				if tree.missing(map[string]int{trace.SpanSnapshot: 1, trace.SpanSnapshotIn: 1, trace.SpanInstall: 1}) == "" {
+				if tree.describeMismatches(map[string]int{trace.SpanSnapshot: 1, trace.SpanSnapshotIn: 1, trace.SpanInstall: 1}) == "" {
 					return true
-				} // otherwise this was an earlier snapshot that was never installed
+				} // keep looking: this snapshot attempt was never installed
 			}
 		}
 		return false
 	})
-	out, in, install := tree.named(trace.SpanSnapshot)[0], tree.named(trace.SpanSnapshotIn)[0], tree.named(trace.SpanInstall)[0]
+	out, in, install := tree.spansNamed(trace.SpanSnapshot)[0], tree.spansNamed(trace.SpanSnapshotIn)[0], tree.spansNamed(trace.SpanInstall)[0]
 	wantStartOrder(t, out, in, install)
 	if spanNode(in) != 3 || spanNode(install) != 3 || spanNode(out) == 3 || in.Parent().SpanID() != out.SpanContext().SpanID() || install.Parent().SpanID() != out.SpanContext().SpanID() {
 		t.Errorf("the trace is\n%s", tree)
 	}
-	if n := attr(out, trace.AttrChunks); n == "" || n == "0" {
+	if n := spanAttribute(out, trace.AttrChunks); n == "" || n == "0" {
 		t.Errorf("%q chunks", n)
 	}
 }

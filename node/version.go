@@ -11,21 +11,21 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// versionFile records the cluster version in the data directory, starting with Version3. Version2
-// builds reject a directory with an unknown file before they open, and thereby modify, the store.
-// Their error shows only the file name, so the name is the message.
+// versionFile is the file in the data directory that records the cluster version, from version 3
+// on. Version 2 builds reject a directory that contains an unknown file, before they modify the
+// store. Their error shows only the file name, so the name itself explains the problem.
 const versionFile = "A-NEWER-MULTIRAFTD-WROTE-THIS"
 
-// autoRaiseDelay is how long all nodes must have supported a cluster version before the cluster
+// autoUpgradeDelay is how long all nodes must have supported a cluster version before the cluster
 // adopts it automatically.
-const autoRaiseDelay = 24 * time.Hour
+const autoUpgradeDelay = 24 * time.Hour
 
-// raiseVersion locks builds that do not support version v out of the data directory, and then out
-// of the peer connections. The order matters, because the node announces the version to its peers
-// as soon as they are known to support it.
+// raiseVersion prevents builds that do not support cluster version v from opening the data
+// directory, and then from connecting as peers. The directory must be marked first, because the
+// node announces the version to its peers as soon as they are known to support it.
 func (r *registration) raiseVersion(v raftcore.Version) error {
 	if r.cfg.KV == nil {
-		if err := markDataDir(r.cfg.DataDir, v); err != nil {
+		if err := writeVersionFile(r.cfg.DataDir, v); err != nil {
 			return err
 		}
 	}
@@ -34,9 +34,10 @@ func (r *registration) raiseVersion(v raftcore.Version) error {
 	return nil
 }
 
-// restoreVersionFence locks older builds out again after a restart, based on the stored version.
+// restoreVersionFence reapplies the stored cluster version after a restart, so that older builds
+// can neither connect as peers nor open the data directory.
 func (r *registration) restoreVersionFence() error {
-	v := r.id.Version()
+	v := r.probeIdentity.Version()
 	if !v.Has(raftcore.FeatureVersionedState) {
 		return nil
 	}
@@ -44,11 +45,11 @@ func (r *registration) restoreVersionFence() error {
 	if r.cfg.KV != nil {
 		return nil
 	}
-	return markDataDir(r.cfg.DataDir, v)
+	return writeVersionFile(r.cfg.DataDir, v)
 }
 
-// markDataDir writes and fsyncs versionFile.
-func markDataDir(dir string, v raftcore.Version) error {
+// writeVersionFile writes and fsyncs versionFile.
+func writeVersionFile(dir string, v raftcore.Version) error {
 	text := fmt.Sprintf("%d\nThe node has used version %[1]d of its cluster, and earlier builds can't read what it has stored since: start it with the build that it had.\n", v)
 	path := filepath.Join(dir, versionFile)
 	if have, err := os.ReadFile(path); err == nil && string(have) == text {
@@ -78,9 +79,9 @@ func syncDir(dir string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// markedVersion returns the version in versionFile. It returns 0 if the file is missing or was torn
-// by a power loss; the store's format version then applies.
-func markedVersion(dir string) (v raftcore.Version, err error) {
+// readVersionFile returns the version in versionFile. It returns 0 if the file is missing or was
+// torn by a power loss; the store's format version then applies.
+func readVersionFile(dir string) (v raftcore.Version, err error) {
 	text, err := os.ReadFile(filepath.Join(dir, versionFile))
 	if errors.Is(err, os.ErrNotExist) {
 		return 0, nil
@@ -97,15 +98,15 @@ func markedVersion(dir string) (v raftcore.Version, err error) {
 // checkVersionFile rejects a directory that a newer build has used. It reads only versionFile,
 // because opening the store would modify it.
 func checkVersionFile(dir string) error {
-	v, err := markedVersion(dir)
+	v, err := readVersionFile(dir)
 	if v > raftcore.VersionKnown {
 		return &DataError{fmt.Sprintf("cannot use data directory %s: %v", dir, &raftcore.NewerError{What: "the stored data", Has: v})}
 	}
 	return err
 }
 
-// supportedVersion returns the highest cluster version that this build supports, and since when the
-// node has run builds that support it.
+// supportedVersion returns the highest cluster version that this build supports, and the time at
+// which the node first ran a build that supports that version.
 func supportedVersion(self store.Node, now time.Time) store.Known {
 	if self.Known.Version == raftcore.VersionKnown && self.Known.Since <= now.Unix() {
 		return self.Known

@@ -30,14 +30,14 @@ type counters struct {
 }
 
 func (h *nodeState) counterSources() []counterSource {
-	return []counterSource{h.peers.Counters(), &h.counters.store, &h.counters.core, &h.counters.actors, &h.counters.router, &h.counters.kafka, &h.counters.quotas, &h.counters.certs, linesLost(h.cfg.LogLinesLost), h.audit}
+	return []counterSource{h.peers.Counters(), &h.counters.store, &h.counters.core, &h.counters.actors, &h.counters.router, &h.counters.kafka, &h.counters.quotas, &h.counters.certs, lostLogLinesCounter(h.cfg.LogLinesLost), h.audit}
 }
 
-// linesLost exports Config.LogLinesLost as a counter.
-type linesLost func() uint64
+// lostLogLinesCounter exports Config.LogLinesLost as a counter.
+type lostLogLinesCounter func() uint64
 
 // Each implements counterSource.
-func (l linesLost) Each(f func(name, label, value, help string, v uint64)) {
+func (l lostLogLinesCounter) Each(f func(name, label, value, help string, v uint64)) {
 	lost := uint64(0)
 	if l != nil {
 		lost = l()
@@ -45,11 +45,11 @@ func (l linesLost) Each(f func(name, label, value, help string, v uint64)) {
 	f("stderr_lines_lost_total", "", "", "Log lines dropped because stderr was not read fast enough.", lost)
 }
 
-// epoch is the origin for monotonic clock readings.
-var epoch = time.Now()
+// processStart is the origin for monotonic clock readings.
+var processStart = time.Now()
 
 // monotonicNanos returns the nanoseconds since epoch, for measuring durations.
-func monotonicNanos() int64 { return int64(time.Since(epoch)) }
+func monotonicNanos() int64 { return int64(time.Since(processStart)) }
 
 // wallClock implements actors.Clock with the system's wall and monotonic clocks.
 type wallClock struct{}
@@ -58,15 +58,15 @@ type wallClock struct{}
 func (wallClock) NowMillis() int64 { return time.Now().UnixMilli() }
 
 // SteadyMillis implements actors.Clock.
-func (wallClock) SteadyMillis() int64 { return time.Since(epoch).Milliseconds() }
+func (wallClock) SteadyMillis() int64 { return time.Since(processStart).Milliseconds() }
 
 // transportSender adapts the transport, which takes plain uint64 IDs, to the sender interfaces of
 // the actors and the router.
 type transportSender struct{ t *transport.Transport }
 
-// Send implements actors.Sender. An append without entries only advances the follower's commit
-// index, as the next append does too, so it may be delayed. The metadata group's appends are sent
-// immediately, because routers wait for them.
+// Send implements actors.Sender. A Raft append without entries only advances the follower's commit
+// index, which the next append also does, so the transport may delay it. Appends of the metadata
+// group are never delayed, because request routing waits for metadata changes.
 func (s transportSender) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 	if env.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && len(env.GetEntries()) == 0 && env.GetGroupId() != uint64(raftcore.MetadataGroup) {
 		s.t.SendLater(uint64(to), env)
@@ -96,31 +96,31 @@ func (s transportSender) SendReport(to raftcore.NodeID, r *raftv1.NodeReport) {
 }
 
 func (h *nodeState) identity() store.Node {
-	h.idMu.Lock()
-	defer h.idMu.Unlock()
-	return h.id
+	h.identityMu.Lock()
+	defer h.identityMu.Unlock()
+	return h.probeIdentity
 }
 
 func (h *nodeState) setIdentity(id store.Node) {
-	h.idMu.Lock()
-	defer h.idMu.Unlock()
-	h.id = id
+	h.identityMu.Lock()
+	defer h.identityMu.Unlock()
+	h.probeIdentity = id
 }
 
 func (n *Node) servicesConfig() api.ServicesConfig {
 	return api.ServicesConfig{
 		Core: n.core, Cluster: n.self.Cluster, Recovery: n.self.Recovery, Start: n.self.Start, BootID: n.self.BootID, Counters: &n.counters.router, Logger: n.cfg.Logger,
 		RecordBytesMax: n.cfg.RecordBytesMax, BatchBytesMax: appendBytesMax, ElectionTimeout: n.cfg.ElectionTimeout,
-		AdmittedBytesMax: int64(n.budget.admitted), PartitionBytesMax: int64(n.budget.partition), OutflowBytesMax: n.budget.responses,
-		Failed: n.done, Space: &n.space, TLS: n.certs.client, KafkaAddrs: n.cfg.AdvertiseKafka, KafkaOpen: n.kafkaOpen, LagInterval: n.cfg.LagInterval,
-		Gate: n.gate, Passwords: n.passwords, Quotas: n.quotas, Proven: n.hasNodeCert, TakesPlaintext: n.cfg.TLSOptional, Login: n.cfg.basicAuthHeader(),
+		AdmittedBytesMax: int64(n.budget.nodeAppendBytes), PartitionBytesMax: int64(n.budget.partitionAppendBytes), OutflowBytesMax: n.budget.responseBytes,
+		Failed: n.done, Space: &n.diskSpace, TLS: n.certs.client, KafkaAddrs: n.cfg.AdvertiseKafka, KafkaOpen: n.isKafkaReady, LagInterval: n.cfg.LagInterval,
+		Gate: n.authorizer, Passwords: n.passwords, Quotas: n.quotas, Proven: n.hasNodeCert, TakesPlaintext: n.cfg.TLSOptional, Login: n.cfg.basicAuthHeader(),
 		Tracing: api.TracingConfig{Tracer: n.tracer, Headers: n.tracer.Samples(), Traces: n.tracer},
 	}
 }
 
 func (n *Node) serverConfig() api.ServerConfig {
 	return api.ServerConfig{Tracer: n.tracer, TLS: n.certs.client, ConnectionsMax: n.cfg.connectionsMax(), IsNode: n.peers.IsNode,
-		PartialBytesMax: n.budget.partial, Logger: n.cfg.Logger}
+		PartialBytesMax: n.budget.partialMessageBytes, Logger: n.cfg.Logger}
 }
 
 // startTracing creates the tracer. The node's identity must be known.

@@ -11,22 +11,22 @@ import (
 
 // visitor holds the identity and permissions of the user who requests a page.
 type visitor struct {
-	ctx  context.Context // carries the identity to the services
-	who  access.Caller
-	gate *access.Gate
-	// seesAll is true if the visitor may see all topics and consumer groups.
-	seesAll bool
-	// canUseData is true if the visitor may read records and make changes, subject to ACLs if
+	ctx        context.Context // carries the user's identity into service calls
+	caller     access.Caller
+	authorizer *access.Gate
+	// canSeeAll is true if the visitor may see all topics and consumer groups.
+	canSeeAll bool
+	// canReadAndModify is true if the visitor may read records and make changes, subject to ACLs if
 	// authorization is enabled.
-	canUseData bool
+	canReadAndModify bool
 }
 
-func (v *visitor) seesTopic(name string) bool {
-	return v.seesAll || v.gate.Sees(v.ctx, acl.Resource{Kind: acl.Topic, Name: name})
+func (v *visitor) canSeeTopic(name string) bool {
+	return v.canSeeAll || v.authorizer.Sees(v.ctx, acl.Resource{Kind: acl.Topic, Name: name})
 }
 
-func (v *visitor) seesGroup(name string) bool {
-	return v.seesAll || v.gate.Sees(v.ctx, acl.Resource{Kind: acl.Group, Name: name})
+func (v *visitor) canSeeConsumerGroup(name string) bool {
+	return v.canSeeAll || v.authorizer.Sees(v.ctx, acl.Resource{Kind: acl.Group, Name: name})
 }
 
 // errNotLocal is returned to a remote visitor, who may only view the cluster's status.
@@ -38,17 +38,18 @@ var errLoginRequired = errors.New("authentication required: log in with the name
 // unless the visitor has logged in.
 func (c *Console) authenticate(r *http.Request) (*visitor, error) {
 	who, err := c.cfg.Who(r)
-	v := &visitor{who: who, gate: c.cfg.Gate}
+	v := &visitor{caller: who, authorizer: c.cfg.Gate}
 	v.ctx = access.With(r.Context(), who)
-	// Ignore a wrong password, which may be meant for a cluster that is about to get users.
+	// While authorization is disabled, ignore authentication errors: the browser may send a
+	// password for a user that has not been created yet.
 	if !c.cfg.Gate.On() {
-		v.seesAll, v.canUseData = true, c.cfg.Near(r, who) == nil
+		v.canSeeAll, v.canReadAndModify = true, c.cfg.Near(r, who) == nil
 		return v, nil
 	}
 	if err == nil && who.User == "" && who.Node == 0 {
 		err = errLoginRequired
 	}
-	v.seesAll, v.canUseData = err == nil && c.cfg.Services.MayOverview(v.ctx) == nil, true
+	v.canSeeAll, v.canReadAndModify = err == nil && c.cfg.Services.MayOverview(v.ctx) == nil, true
 	return v, err
 }
 

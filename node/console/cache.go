@@ -7,12 +7,12 @@ import (
 )
 
 const (
-	// refreshInterval is the minimum age at which a page view refreshes a cached result.
+	// refreshInterval is how old a cached result must be before a page view refreshes it.
 	refreshInterval = 4 * time.Second
-	// refreshCostFactor limits the cost of refreshing: the pause after a query is this many times
-	// the query's duration.
+	// refreshCostFactor limits the cost of refreshing. The pause between two refreshes is at least
+	// this many times the duration of the last one.
 	refreshCostFactor = 10
-	// refreshIntervalMax caps the pause between refreshes, however slow the query is.
+	// refreshIntervalMax caps the pause between two refreshes of a cached result.
 	refreshIntervalMax = 15 * time.Second
 	// cacheIdleTimeout is how long an unused result stays cached.
 	cacheIdleTimeout = time.Minute
@@ -26,7 +26,7 @@ const (
 type cachedResult[T any] struct {
 	Value T
 	At    time.Time // when Value was fetched; zero if there is no value yet
-	Err   error     // error of the latest query, which left Value unchanged
+	Err   error     // error of the latest refresh; Value keeps the older result
 }
 
 // Known reports whether there is a value, however old.
@@ -79,8 +79,8 @@ func (k *resultCache[T]) runFetch(ctx context.Context) {
 	k.inFlight = nil
 }
 
-// last returns the cached result.
-func (k *resultCache[T]) last() cachedResult[T] {
+// lastResult returns the cached result.
+func (k *resultCache[T]) lastResult() cachedResult[T] {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.result

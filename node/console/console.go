@@ -25,39 +25,39 @@ type Config struct {
 	Alive func(raftcore.NodeID) bool
 	// Who authenticates a request.
 	Who func(*http.Request) (access.Caller, error)
-	// Near is called while authorization is disabled. It returns nil if the caller may read records
-	// and make changes, and otherwise the reason why not.
+	// Near checks that a request comes from the node's own host, and is called only while
+	// authorization is disabled. It returns nil if the caller may read records and make changes.
 	Near func(*http.Request, access.Caller) error
 }
 
 // Console is the HTTP handler of the web console. Its methods are safe for concurrent use.
 type Console struct {
-	cfg       Config
-	log       multiraftv1.LogServiceClient
-	admin     multiraftv1.AdminServiceClient
-	consumers multiraftv1.ConsumerServiceClient
-	handler   http.Handler
-	readSlots chan struct{} // semaphore for requests that read records
+	cfg            Config
+	logClient      multiraftv1.LogServiceClient
+	adminClient    multiraftv1.AdminServiceClient
+	consumerClient multiraftv1.ConsumerServiceClient
+	handler        http.Handler
+	readSlots      chan struct{} // semaphore for requests that read records
 
-	health  resultCache[*multiraftv1.ClusterHealthResponse]
-	stats   resultCache[*clusterStats]
-	groups  resultCache[*consumerLags]
-	history history
+	health       resultCache[*multiraftv1.ClusterHealthResponse]
+	stats        resultCache[*clusterStats]
+	consumerLags resultCache[*consumerLags]
+	history      history
 
-	ctx    context.Context // for background queries; canceled by Close
-	stop   context.CancelFunc
-	mu     sync.Mutex
-	closed bool
-	work   sync.WaitGroup // background goroutines; none starts once closed is set
+	ctx        context.Context // for background queries; canceled by Close
+	stop       context.CancelFunc
+	mu         sync.Mutex
+	closed     bool
+	goroutines sync.WaitGroup // background goroutines; none starts once closed is set
 }
 
 // New returns a console and starts its background sampling. Call Close to stop it.
 func New(cfg Config) *Console {
 	conn := cfg.Services.Inside()
-	c := &Console{cfg: cfg, log: multiraftv1.NewLogServiceClient(conn), admin: multiraftv1.NewAdminServiceClient(conn),
-		consumers: multiraftv1.NewConsumerServiceClient(conn), readSlots: make(chan struct{}, readersMax)}
+	c := &Console{cfg: cfg, logClient: multiraftv1.NewLogServiceClient(conn), adminClient: multiraftv1.NewAdminServiceClient(conn),
+		consumerClient: multiraftv1.NewConsumerServiceClient(conn), readSlots: make(chan struct{}, concurrentReadsMax)}
 	c.ctx, c.stop = context.WithCancel(access.AsNode(context.Background()))
-	c.health.fetch, c.stats.fetch, c.groups.fetch = c.fetchHealth, c.fetchStats, c.fetchGroups
+	c.health.fetch, c.stats.fetch, c.consumerLags.fetch = c.fetchHealth, c.fetchStats, c.fetchConsumerLags
 	c.handler = c.routes()
 	c.goBackground(c.backgroundLoop)
 	return c
@@ -69,7 +69,7 @@ func (c *Console) goBackground(f func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.closed {
-		c.work.Go(f)
+		c.goroutines.Go(f)
 	}
 	return !c.closed
 }
@@ -80,7 +80,7 @@ func (c *Console) Close() {
 	c.closed = true
 	c.mu.Unlock()
 	c.stop()
-	c.work.Wait()
+	c.goroutines.Wait()
 }
 
 // ServeHTTP implements http.Handler.
@@ -99,7 +99,7 @@ func (c *Console) backgroundLoop() {
 		}
 		c.health.expire()
 		c.stats.expire()
-		c.groups.expire()
+		c.consumerLags.expire()
 	}
 }
 

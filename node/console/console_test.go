@@ -156,7 +156,8 @@ func TestPagesEnforceACLs(t *testing.T) {
 	if _, page := r.request("/", nil); strings.Contains(page, "salaries") {
 		t.Error("ada sees a topic that she may not describe")
 	}
-	for path, want := range map[string]int{"/topic?name=orders": 200, "/topic?name=salaries": 403, "/topic?name=none": 403, "/record?topic=salaries&offset=0": 403, "/trace?id=1345c56b720561b9847bb2e39143faa6": 403} { // in any order
+	// Map order does not matter.
+	for path, want := range map[string]int{"/topic?name=orders": 200, "/topic?name=salaries": 403, "/topic?name=none": 403, "/record?topic=salaries&offset=0": 403, "/trace?id=1345c56b720561b9847bb2e39143faa6": 403} {
 		if code, page := r.request(path, nil); code != want {
 			t.Errorf("ada gets %d for %s, want %d: %s", code, path, want, page)
 		}
@@ -183,7 +184,8 @@ func TestResetOffsetsPreviewAndCommit(t *testing.T) {
 	r := newFixture(t, func(*node.Config) {})
 	id := r.createTopic("orders", "a", "b", "c", "d")
 	must(t, r.client.CommitOffsets(r.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: id, Offset: 3}))
-	for to, want := range map[string]string{"start": "0:0", "end": "0:4", "2": "0:2", "99": "0:4", "-2": "0:1", "+5": "0:4", "1h": "0:0"} { // in any order
+	// Map order does not matter.
+	for to, want := range map[string]string{"start": "0:0", "end": "0:4", "2": "0:2", "99": "0:4", "-2": "0:1", "+5": "0:4", "1h": "0:0"} {
 		if code, page := r.request("/reset?group=billing&topic=orders&to="+url.QueryEscape(to), nil); code != 200 || !strings.Contains(page, `name="to" value="`+want+`"`) {
 			t.Errorf("to %s: %d, not %s:\n%s", to, code, want, page)
 		}

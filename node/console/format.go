@@ -14,7 +14,7 @@ import (
 
 // templateFuncs holds the formatting functions of the page templates.
 var templateFuncs = template.FuncMap{
-	"number": formatNumber, "count": pluralize, "bytes": formatBytes, "rate": formatRate, "ago": formatAge, "because": lagCause, "lasts": formatDuration, "clock": formatTimeOfDay, "commands": splitCommands,
+	"number": formatNumber, "count": pluralize, "bytes": formatBytes, "rate": formatRate, "ago": formatAge, "because": describeLagCause, "lasts": formatDuration, "clock": formatTimeOfDay, "commands": splitCommands,
 	"query": encodeQuery, "ms": func(ms int64) string { return formatDuration(time.Duration(ms) * time.Millisecond) }, "percent": func(share float64) string { return fmt.Sprintf("%.0f %%", 100*share) },
 	"moment": formatTimestamp, "upper": capitalize,
 }
@@ -40,14 +40,14 @@ func formatBytes(n any) string {
 	v := reflect.ValueOf(n).Convert(reflect.TypeFor[float64]()).Float()
 	for _, unit := range []string{"B", "KiB", "MiB", "GiB"} {
 		if v < 1000 {
-			return threeDigits(v) + " " + unit
+			return formatThreeDigits(v) + " " + unit
 		}
 		v /= 1024
 	}
-	return threeDigits(v) + " TiB"
+	return formatThreeDigits(v) + " TiB"
 }
 
-func threeDigits(v float64) string {
+func formatThreeDigits(v float64) string {
 	if v >= 10 || v == float64(int(v)) {
 		return fmt.Sprintf("%.0f", v)
 	}
@@ -62,7 +62,7 @@ func formatRate(v float64) string {
 	case v > 0 && v < 0.1:
 		return "< 0.1"
 	case v < 1000:
-		return threeDigits(v)
+		return formatThreeDigits(v)
 	}
 	return formatNumber(int(v))
 }

@@ -8,8 +8,8 @@ import (
 
 func TestParseOffsetSpec(t *testing.T) {
 	now := time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC)
-	for typed, want := range map[string]offsetSpec{ // in any order
-		"": {}, "newest": {}, "Start": {kind: atStart}, " end ": {kind: atEnd}, "17": {atOffset, 17}, "-100": {atShift, -100}, "+5": {atShift, 5},
+	for typed, want := range map[string]offsetSpec{ // map order does not matter
+		"": {}, "newest": {}, "Start": {kind: atStart}, " end ": {kind: atEnd}, "17": {atOffset, 17}, "-100": {atRelativeOffset, -100}, "+5": {atRelativeOffset, 5},
 		"15m": {atTime, now.Add(-15 * time.Minute).UnixMilli()}, "2026-01-31 11:00": {atTime, now.Add(-time.Hour).UnixMilli()}, "@2026-01-31T12:00:00Z": {atTime, now.UnixMilli()},
 	} {
 		if got, err := parseOffsetSpec(typed, now); err != nil || got != want {
@@ -59,7 +59,7 @@ func TestSplitCommandsMarksShellCommands(t *testing.T) {
 }
 
 func TestFormatNumbersCompactly(t *testing.T) {
-	for got, want := range map[string]string{ // in any order
+	for got, want := range map[string]string{ // map order does not matter
 		formatNumber(int64(-1234567)): "-1,234,567", formatNumber(999): "999", formatBytes(uint64(1536)): "1.5 KiB", formatBytes(0): "0 B", formatBytes(int64(1) << 40): "1 TiB",
 		formatRate(-1): "–", formatRate(0): "0", formatRate(0.01): "< 0.1", formatRate(12345): "12,345", formatDuration(90 * time.Second): "90 s", formatDuration(72 * time.Hour): "3 days", pluralize(1, "node"): "1 node",
 	} {

@@ -8,45 +8,46 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// groupPage is the template data of a consumer group's page.
-type groupPage struct {
+// consumerGroupPage is the template data of a consumer group's page.
+type consumerGroupPage struct {
 	*multiraftv1.DescribeConsumerGroupResponse
 	Does      string
 	Topics    []string // topics that the group consumes or has committed offsets for
-	Positions pagedList[position]
+	Positions pagedList[consumerPosition]
 	Inside    bool
-	Done      bool // the offsets have just been reset
+	Done      bool // true right after an offset reset
 }
 
-type position struct{ *multiraftv1.ConsumerPosition }
+type consumerPosition struct{ *multiraftv1.ConsumerPosition }
 
 // Cause describes why the group lags in this partition, or returns "" if there is no known cause.
-func (p position) Cause() string {
+func (p consumerPosition) Cause() string {
 	if p.GetLag() == 0 || p.GetCause() == multiraftv1.LagCause_LAG_CAUSE_UNSPECIFIED {
 		return ""
 	}
-	return lagCauses[p.GetCause()]
+	return lagCauseTexts[p.GetCause()]
 }
 
-func (c *Console) group(_ http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
-	resp, err := c.consumers.DescribeConsumerGroup(v.ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: r.FormValue("name")})
+func (c *Console) serveConsumerGroup(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageView, error) {
+	resp, err := c.consumerClient.DescribeConsumerGroup(v.ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: r.FormValue("name")})
 	if err != nil {
 		return nil, err
 	}
-	g := groupPage{DescribeConsumerGroupResponse: resp, Does: groupStates[resp.GetState()], Inside: v.canUseData, Done: r.FormValue("done") != ""}
-	var all []position
+	g := consumerGroupPage{DescribeConsumerGroupResponse: resp, Does: consumerGroupStateNames[resp.GetState()], Inside: v.canReadAndModify, Done: r.FormValue("done") != ""}
+	var all []consumerPosition
 	for _, p := range resp.GetPositions() {
-		all = append(all, position{p})
+		all = append(all, consumerPosition{p})
 		if !slices.Contains(g.Topics, p.GetTopic()) {
 			g.Topics = append(g.Topics, p.GetTopic())
 		}
 	}
-	slices.SortStableFunc(all, func(a, b position) int { return int(b.GetLagMs() - a.GetLagMs()) })
+	slices.SortStableFunc(all, func(a, b consumerPosition) int { return int(b.GetLagMs() - a.GetLagMs()) })
 	g.Positions = paginate(all, r, len(all))
-	return &view{page: "group", title: resp.GetGroup(), autoRefresh: !g.Done, data: g}, nil
+	return &pageView{templateName: "group", title: resp.GetGroup(), autoRefresh: !g.Done, data: g}, nil
 }
 
-// groupLink returns the URL of a consumer group's page, with each parameter in more set to 1.
+// groupLink returns the URL of a consumer group's page. Each name in more is added as a query
+// parameter with the value 1.
 func groupLink(name string, more ...string) string {
 	v := url.Values{"name": {name}}
 	for _, m := range more {

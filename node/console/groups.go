@@ -9,8 +9,8 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// groupsTimeout bounds the query to all group coordinators.
-const groupsTimeout = 5 * time.Second
+// listConsumerGroupsTimeout bounds the request that lists the consumer groups of all coordinators.
+const listConsumerGroupsTimeout = 5 * time.Second
 
 // consumerLags holds all consumer groups and their lag in each topic.
 type consumerLags struct {
@@ -24,16 +24,16 @@ type groupLag struct {
 	*multiraftv1.TopicLag
 }
 
-// lagCause describes why a consumer group lags in a topic.
-func lagCause(t *multiraftv1.TopicLag) string {
+// describeLagCause describes why a consumer group lags in a topic.
+func describeLagCause(t *multiraftv1.TopicLag) string {
 	if t.GetLagMs() < normalLagMs {
 		return "the consumer is keeping up"
 	}
-	return lagCauses[t.GetCause()]
+	return lagCauseTexts[t.GetCause()]
 }
 
-func (c *Console) fetchGroups(ctx context.Context) (*consumerLags, error) {
-	ctx, cancel := context.WithTimeout(ctx, groupsTimeout)
+func (c *Console) fetchConsumerLags(ctx context.Context) (*consumerLags, error) {
+	ctx, cancel := context.WithTimeout(ctx, listConsumerGroupsTimeout)
 	defer cancel()
 	resp, err := c.cfg.Services.ListConsumerGroups(ctx, &multiraftv1.ListConsumerGroupsRequest{ByTopic: true})
 	if err != nil {
@@ -46,29 +46,29 @@ func (c *Console) fetchGroups(ctx context.Context) (*consumerLags, error) {
 		}
 		slices.SortFunc(g.GetBehind(), func(a, b *multiraftv1.TopicLag) int { return cmp.Compare(b.GetLagMs(), a.GetLagMs()) })
 	}
-	for _, all := range s.byTopic { // in any order
+	for _, all := range s.byTopic { // map order does not matter
 		slices.SortFunc(all, func(a, b groupLag) int { return cmp.Compare(b.GetLagMs(), a.GetLagMs()) })
 	}
 	slices.SortStableFunc(s.Groups, func(a, b *multiraftv1.ConsumerGroupSummary) int { return cmp.Compare(b.GetLagMs(), a.GetLagMs()) })
 	return s, nil
 }
 
-// worstInTopic returns the consumer group with the highest lag in a topic, among those that the
-// visitor may see. It returns nil if none lags.
-func (s *consumerLags) worstInTopic(v *visitor, topic string) *groupLag {
+// mostLaggingInTopic returns the consumer group with the highest lag in a topic, among those that
+// the visitor may see. It returns nil if none lags.
+func (s *consumerLags) mostLaggingInTopic(v *visitor, topic string) *groupLag {
 	if s == nil {
 		return nil
 	}
 	for i, l := range s.byTopic[topic] {
-		if v.seesGroup(l.Group) {
+		if v.canSeeConsumerGroup(l.Group) {
 			return &s.byTopic[topic][i]
 		}
 	}
 	return nil
 }
 
-// lagCauses holds the description of each cause of consumer lag.
-var lagCauses = map[multiraftv1.LagCause]string{
+// lagCauseTexts holds the description of each cause of consumer lag.
+var lagCauseTexts = map[multiraftv1.LagCause]string{
 	multiraftv1.LagCause_LAG_CAUSE_UNSPECIFIED:    "the cause of the lag is not known yet",
 	multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER:      "no active consumer is assigned to the partition",
 	multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING:   "the consumer sends heartbeats but does not fetch records",
@@ -77,8 +77,8 @@ var lagCauses = map[multiraftv1.LagCause]string{
 	multiraftv1.LagCause_LAG_CAUSE_UNSETTLED:      "consumers keep joining and leaving the consumer group",
 }
 
-// groupStates holds the display name of each consumer group state.
-var groupStates = map[multiraftv1.ConsumerGroupState]string{
+// consumerGroupStateNames holds the display name of each consumer group state.
+var consumerGroupStateNames = map[multiraftv1.ConsumerGroupState]string{
 	multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_UNSPECIFIED:          "Unknown",
 	multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY:                "Empty",
 	multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_PREPARING_REBALANCE:  "Preparing rebalance",

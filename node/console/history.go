@@ -15,53 +15,54 @@ import (
 const (
 	sampleInterval = 10 * time.Second
 	eventsMax      = 50
-	ratesMax       = 60              // 10 minutes of samples
-	sampleGapMin   = 3 * time.Second // minimum time between two samples that yield a rate
+	rateSamplesMax = 60              // append rate samples kept: 10 minutes
+	sampleGapMin   = 3 * time.Second // minimum time between samples for computing a rate
 	sampleGapMax   = time.Minute
 )
 
-// event is an entry in the list of recent cluster events.
-type event struct {
+// clusterEvent is an entry in the list of recent cluster events.
+type clusterEvent struct {
 	At   time.Time
 	What string
 	Bad  bool
 }
 
-// sample holds the end offsets and leaders of Raft groups at one time.
-type sample struct {
-	at     time.Time
-	groups []api.Standing // sorted by group ID
+// offsetSample holds the end offsets and leaders of Raft groups at one time.
+type offsetSample struct {
+	at         time.Time
+	raftGroups []api.Standing // sorted by group ID
 }
 
 // history holds the recent events and append rates that this node has observed.
 type history struct {
 	mu             sync.Mutex
-	events         []event   // oldest first
-	localSamples   [2]sample // the last two samples of local replicas, newest first
-	clusterSamples [2]sample // the last two samples of all groups, newest first
-	rates          []float64 // records per second of the local partitions, oldest first
-	alive          map[raftcore.NodeID]bool
-	starts         map[raftcore.NodeID]uint64
-	disks          map[raftcore.NodeID]multiraftv1.DiskSpace
+	events         []clusterEvent  // oldest first
+	localSamples   [2]offsetSample // the last two samples of local replicas, newest first
+	clusterSamples [2]offsetSample // the last two samples of all groups, newest first
+	appendRates    []float64       // records per second of the local partitions, oldest first
+	nodeAlive      map[raftcore.NodeID]bool
+	startNumbers   map[raftcore.NodeID]uint64
+	diskLevels     map[raftcore.NodeID]multiraftv1.DiskSpace
 }
 
 // updateHistory samples the node's local state and records the changes. It queries no other node.
 func (c *Console) updateHistory(now time.Time) {
-	here, l := sample{now, c.cfg.Services.StandingHere()}, &c.history
+	here, l := offsetSample{now, c.cfg.Services.StandingHere()}, &c.history
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.recordNodeChanges(c, now)
-	// Otherwise the node has just started.
-	if before := l.localSamples[0]; 2*len(before.groups) > len(here.groups) {
-		l.recordLeaderChanges(before.groups, here.groups, now)
-		l.rates = append(l.rates, recordRate(before, here))
-		l.rates = l.rates[max(0, len(l.rates)-ratesMax):]
+	// Compare with the previous sample only if that sample covers most Raft groups. It does not if
+	// the node has just started.
+	if before := l.localSamples[0]; 2*len(before.raftGroups) > len(here.raftGroups) {
+		l.recordLeaderChanges(before.raftGroups, here.raftGroups, now)
+		l.appendRates = append(l.appendRates, recordRate(before, here))
+		l.appendRates = l.appendRates[max(0, len(l.appendRates)-rateSamplesMax):]
 	}
-	l.localSamples = [2]sample{here, l.localSamples[0]}
+	l.localSamples = [2]offsetSample{here, l.localSamples[0]}
 }
 
-func (l *history) add(at time.Time, bad bool, format string, args ...any) {
-	l.events = append(l.events, event{at, fmt.Sprintf(format, args...), bad})
+func (l *history) addEvent(at time.Time, bad bool, format string, args ...any) {
+	l.events = append(l.events, clusterEvent{at, fmt.Sprintf(format, args...), bad})
 	l.events = slices.Clone(l.events[max(0, len(l.events)-eventsMax):])
 }
 
@@ -74,25 +75,25 @@ func (l *history) recordNodeChanges(c *Console, now time.Time) {
 	for _, n := range nodes {
 		id := raftcore.NodeID(n.GetNodeId())
 		alive[id], starts[id] = id == c.cfg.Node || c.cfg.Alive(id), n.GetStartNumber()
-		was, known := l.alive[id]
+		was, known := l.nodeAlive[id]
 		switch {
-		case l.alive == nil:
+		case l.nodeAlive == nil:
 		case !known:
-			l.add(now, false, "node %d joined the cluster", id)
-		case starts[id] > l.starts[id]:
-			l.add(now, false, "node %d restarted", id)
+			l.addEvent(now, false, "node %d joined the cluster", id)
+		case starts[id] > l.startNumbers[id]:
+			l.addEvent(now, false, "node %d restarted", id)
 		case was && !alive[id]:
-			l.add(now, true, "node %d became unreachable", id)
+			l.addEvent(now, true, "node %d became unreachable", id)
 		case !was && alive[id]:
-			l.add(now, false, "node %d is reachable again", id)
+			l.addEvent(now, false, "node %d is reachable again", id)
 		}
 	}
-	for id := range l.alive {
+	for id := range l.nodeAlive {
 		if _, ok := alive[id]; !ok {
-			l.add(now, false, "node %d was removed", id)
+			l.addEvent(now, false, "node %d was removed", id)
 		}
 	}
-	l.alive, l.starts = alive, starts
+	l.nodeAlive, l.startNumbers = alive, starts
 }
 
 // recordLeaderChanges records one event for each pair of old and new leader node.
@@ -100,7 +101,7 @@ func (l *history) recordLeaderChanges(before, now []api.Standing, at time.Time) 
 	type move struct{ from, to raftcore.NodeID }
 	moves := map[move]int{}
 	for _, g := range now {
-		if was, ok := findGroup(before, g.Group); ok && was.Leader != g.Leader && g.Group != raftcore.MetadataGroup {
+		if was, ok := findRaftGroup(before, g.Group); ok && was.Leader != g.Leader && g.Group != raftcore.MetadataGroup {
 			moves[move{was.Leader, g.Leader}]++
 		}
 	}
@@ -112,11 +113,11 @@ func (l *history) recordLeaderChanges(before, now []api.Standing, at time.Time) 
 	for _, m := range all {
 		switch n := moves[m]; {
 		case m.to == 0:
-			l.add(at, true, "%s became leaderless (previous leader: node %d)", pluralize(n, "Raft group"), m.from)
+			l.addEvent(at, true, "%s became leaderless (previous leader: node %d)", pluralize(n, "Raft group"), m.from)
 		case m.from == 0:
-			l.add(at, false, "node %d became the leader of %s", m.to, pluralize(n, "leaderless Raft group"))
+			l.addEvent(at, false, "node %d became the leader of %s", m.to, pluralize(n, "leaderless Raft group"))
 		default:
-			l.add(at, false, "leadership of %s moved from node %d to node %d", pluralize(n, "Raft group"), m.from, m.to)
+			l.addEvent(at, false, "leadership of %s moved from node %d to node %d", pluralize(n, "Raft group"), m.from, m.to)
 		}
 	}
 }
@@ -125,26 +126,26 @@ func (l *history) recordLeaderChanges(before, now []api.Standing, at time.Time) 
 func (l *history) recordDiskChanges(nodes []nodeStats, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.disks == nil {
-		l.disks = map[raftcore.NodeID]multiraftv1.DiskSpace{}
+	if l.diskLevels == nil {
+		l.diskLevels = map[raftcore.NodeID]multiraftv1.DiskSpace{}
 	}
 	for _, n := range nodes {
 		id, space := raftcore.NodeID(n.GetNodeId()), n.Answer.GetDiskSpace()
 		if space == multiraftv1.DiskSpace_DISK_SPACE_UNSPECIFIED {
 			continue
 		}
-		if was := max(l.disks[id], multiraftv1.DiskSpace_DISK_SPACE_ENOUGH); space > was {
-			l.add(now, true, "the disk of node %d is nearly full", id)
+		if was := max(l.diskLevels[id], multiraftv1.DiskSpace_DISK_SPACE_ENOUGH); space > was {
+			l.addEvent(now, true, "the disk of node %d is nearly full", id)
 		} else if space < was {
-			l.add(now, false, "the disk of node %d has more free space again", id)
+			l.addEvent(now, false, "the disk of node %d has more free space again", id)
 		}
-		l.disks[id] = space
+		l.diskLevels[id] = space
 	}
 }
 
-// addClusterSample stores a sample of all groups, and returns an earlier sample for computing
-// rates.
-func (l *history) addClusterSample(now sample) (before sample) {
+// addClusterSample stores a sample of all Raft groups, and returns an earlier sample from which the
+// caller can compute append rates.
+func (l *history) addClusterSample(now offsetSample) (before offsetSample) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range slices.Concat(l.clusterSamples[:], l.localSamples[:]) {
@@ -161,9 +162,9 @@ func (l *history) addClusterSample(now sample) (before sample) {
 }
 
 // recordRate returns the records appended per second between two samples.
-func recordRate(before, now sample) (all float64) {
-	for _, g := range now.groups {
-		if was, ok := findGroup(before.groups, g.Group); ok {
+func recordRate(before, now offsetSample) (all float64) {
+	for _, g := range now.raftGroups {
+		if was, ok := findRaftGroup(before.raftGroups, g.Group); ok {
 			all += float64(max(g.End-was.End, 0))
 		}
 	}
@@ -171,10 +172,10 @@ func recordRate(before, now sample) (all float64) {
 }
 
 // snapshot returns copies of the events, newest first, and of the rates.
-func (l *history) snapshot() ([]event, []float64) {
+func (l *history) snapshot() ([]clusterEvent, []float64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	events := slices.Clone(l.events)
 	slices.Reverse(events)
-	return events, slices.Clone(l.rates)
+	return events, slices.Clone(l.appendRates)
 }

@@ -28,8 +28,8 @@ type homePage struct {
 	Groups  cachedResult[*consumerLags]
 	Behind  []laggingGroup
 	Quiet   int // number of consumer groups that are not lagging
-	Topics  pagedList[topic]
-	Events  []event
+	Topics  pagedList[topicStats]
+	Events  []clusterEvent
 	Chart   chart
 	Create  topicForm
 }
@@ -40,17 +40,17 @@ type laggingGroup struct {
 	Worst *multiraftv1.TopicLag
 }
 
-func (c *Console) home(_ http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
-	awaitRefreshes(r.Context(), c.health.refresh(c), c.stats.refresh(c), c.groups.refresh(c))
-	h := homePage{All: v.seesAll, Health: c.health.last(), Figures: c.stats.last(), Groups: c.groups.last(), Create: c.defaultTopicForm()}
-	if v.seesAll {
+func (c *Console) serveHome(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageView, error) {
+	awaitRefreshes(r.Context(), c.health.refresh(c), c.stats.refresh(c), c.consumerLags.refresh(c))
+	h := homePage{All: v.canSeeAll, Health: c.health.lastResult(), Figures: c.stats.lastResult(), Groups: c.consumerLags.lastResult(), Create: c.defaultTopicForm()}
+	if v.canSeeAll {
 		var rates []float64
 		h.Events, rates = c.history.snapshot()
 		h.Events, h.Chart = h.Events[:min(len(h.Events), eventsShown)], newChart(rates)
 	}
 	h.Behind, h.Quiet = h.Groups.Value.mostLagging(v)
-	h.Topics = c.topics(r, v, h.Figures.Value, h.Groups.Value)
-	return &view{page: "home", title: "Overview", autoRefresh: true, data: h}, nil
+	h.Topics = c.listTopics(r, v, h.Figures.Value, h.Groups.Value)
+	return &pageView{templateName: "home", title: "Overview", autoRefresh: true, data: h}, nil
 }
 
 // mostLagging returns the visible consumer groups with the highest lag, and the number of visible
@@ -61,20 +61,20 @@ func (s *consumerLags) mostLagging(v *visitor) (all []laggingGroup, quiet int) {
 	}
 	for _, g := range s.Groups {
 		switch {
-		case !v.seesGroup(g.GetGroup()):
+		case !v.canSeeConsumerGroup(g.GetGroup()):
 		case g.GetLagMs() < normalLagMs:
 			quiet++
 		case len(all) < laggingGroupsMax:
-			all = append(all, laggingGroup{g, worstTopic(g, v)})
+			all = append(all, laggingGroup{g, mostLaggingTopic(g, v)})
 		}
 	}
 	return all, quiet
 }
 
-// worstTopic returns the visible topic in which a group's lag is highest, or nil.
-func worstTopic(g *multiraftv1.ConsumerGroupSummary, v *visitor) *multiraftv1.TopicLag {
+// mostLaggingTopic returns the visible topic in which a group's lag is highest, or nil.
+func mostLaggingTopic(g *multiraftv1.ConsumerGroupSummary, v *visitor) *multiraftv1.TopicLag {
 	for _, t := range g.GetBehind() {
-		if v.seesTopic(t.GetTopic()) {
+		if v.canSeeTopic(t.GetTopic()) {
 			return t
 		}
 	}
@@ -91,12 +91,12 @@ type pagedList[T any] struct {
 }
 
 // Link returns the URL query for another page of the same list.
-func (l pagedList[T]) Link(page int) template.URL { return l.with("page", strconv.Itoa(page)) }
+func (l pagedList[T]) Link(page int) template.URL { return l.queryWith("page", strconv.Itoa(page)) }
 
 // By returns the URL query for the same list in another sort order.
-func (l pagedList[T]) By(order string) template.URL { return l.with("sort", order) }
+func (l pagedList[T]) By(order string) template.URL { return l.queryWith("sort", order) }
 
-func (l pagedList[T]) with(name, value string) template.URL {
+func (l pagedList[T]) queryWith(name, value string) template.URL {
 	v := maps.Clone(l.params)
 	v.Del("page")
 	if v.Set(name, value); value == "" {
@@ -126,16 +126,16 @@ func paginate[T any](rows []T, r *http.Request, all int) pagedList[T] {
 	return l
 }
 
-// topics filters, sorts and paginates the topics. It looks up lag only for the rows shown, unless
-// the sort order needs it.
-func (c *Console) topics(r *http.Request, v *visitor, f *clusterStats, s *consumerLags) pagedList[topic] {
+// listTopics filters, sorts and paginates the topics. It looks up consumer lag only for the rows
+// shown, unless the list is sorted by lag.
+func (c *Console) listTopics(r *http.Request, v *visitor, f *clusterStats, s *consumerLags) pagedList[topicStats] {
 	if f == nil {
-		return paginate[topic](nil, r, 0)
+		return paginate[topicStats](nil, r, 0)
 	}
 	query, all := strings.ToLower(r.FormValue("q")), 0
-	found := make([]topic, 0, len(f.Topics))
+	found := make([]topicStats, 0, len(f.Topics))
 	for _, t := range f.Topics {
-		if !v.seesTopic(t.Name) {
+		if !v.canSeeTopic(t.Name) {
 			continue
 		}
 		if all++; strings.Contains(strings.ToLower(t.Name), query) {
@@ -144,7 +144,7 @@ func (c *Console) topics(r *http.Request, v *visitor, f *clusterStats, s *consum
 	}
 	if r.FormValue("sort") == "lag" {
 		for i := range found {
-			found[i].Lag = s.worstInTopic(v, found[i].Name)
+			found[i].Lag = s.mostLaggingInTopic(v, found[i].Name)
 		}
 	}
 	if order := topicSortOrders[r.FormValue("sort")]; order != nil {
@@ -152,35 +152,35 @@ func (c *Console) topics(r *http.Request, v *visitor, f *clusterStats, s *consum
 	}
 	l := paginate(found, r, all)
 	for i := range l.Rows {
-		l.Rows[i].Lag = s.worstInTopic(v, l.Rows[i].Name)
+		l.Rows[i].Lag = s.mostLaggingInTopic(v, l.Rows[i].Name)
 	}
 	return l
 }
 
 // topicSortOrders maps the sort parameter to a comparison. The default order is by name.
-var topicSortOrders = map[string]func(a, b topic) int{
-	"rate":  func(a, b topic) int { return cmp.Compare(b.Rate, a.Rate) },
-	"size":  func(a, b topic) int { return cmp.Compare(b.Bytes, a.Bytes) },
-	"count": func(a, b topic) int { return cmp.Compare(b.Records, a.Records) },
-	"lag":   func(a, b topic) int { return cmp.Compare(b.lagMs(), a.lagMs()) },
+var topicSortOrders = map[string]func(a, b topicStats) int{
+	"rate":  func(a, b topicStats) int { return cmp.Compare(b.Rate, a.Rate) },
+	"size":  func(a, b topicStats) int { return cmp.Compare(b.Bytes, a.Bytes) },
+	"count": func(a, b topicStats) int { return cmp.Compare(b.Records, a.Records) },
+	"lag":   func(a, b topicStats) int { return cmp.Compare(b.lagMs(), a.lagMs()) },
 }
 
-func (t topic) lagMs() int64 {
+func (t topicStats) lagMs() int64 {
 	if t.Lag == nil {
 		return 0
 	}
 	return t.Lag.GetLagMs()
 }
 
-// allGroups serves the list of consumer groups, highest lag first.
-func (c *Console) allGroups(_ http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
-	awaitRefreshes(r.Context(), c.groups.refresh(c))
-	last := c.groups.last()
+// serveConsumerGroups serves the list of consumer groups, highest lag first.
+func (c *Console) serveConsumerGroups(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageView, error) {
+	awaitRefreshes(r.Context(), c.consumerLags.refresh(c))
+	last := c.consumerLags.lastResult()
 	query, all := strings.ToLower(r.FormValue("q")), 0
 	var found []laggingGroup
 	if last.Value != nil {
 		for _, g := range last.Value.Groups {
-			if !v.seesGroup(g.GetGroup()) {
+			if !v.canSeeConsumerGroup(g.GetGroup()) {
 				continue
 			}
 			if all++; strings.Contains(strings.ToLower(g.GetGroup()), query) {
@@ -190,13 +190,13 @@ func (c *Console) allGroups(_ http.ResponseWriter, r *http.Request, v *visitor) 
 	}
 	l := paginate(found, r, all)
 	for i := range l.Rows {
-		l.Rows[i].Worst = worstTopic(l.Rows[i].ConsumerGroupSummary, v)
+		l.Rows[i].Worst = mostLaggingTopic(l.Rows[i].ConsumerGroupSummary, v)
 	}
-	return &view{page: "groups", title: "Consumer groups", autoRefresh: true, data: struct {
+	return &pageView{templateName: "groups", title: "Consumer groups", autoRefresh: true, data: struct {
 		Groups cachedResult[*consumerLags]
 		List   pagedList[laggingGroup]
 	}{last, l}}, nil
 }
 
 // Does returns the display name of the consumer group's state.
-func (b laggingGroup) Does() string { return groupStates[b.GetState()] }
+func (b laggingGroup) Does() string { return consumerGroupStateNames[b.GetState()] }

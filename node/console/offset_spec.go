@@ -9,8 +9,8 @@ import (
 
 // offsetSpec is a position in a partition, as entered by a user.
 type offsetSpec struct {
-	kind offsetKind
-	n    int64 // an offset, Unix milliseconds or a number of records, depending on kind
+	kind  offsetKind
+	value int64 // an offset, Unix milliseconds or a number of records, depending on kind
 }
 
 type offsetKind int
@@ -21,7 +21,7 @@ const (
 	atEnd
 	atOffset
 	atTime
-	atShift // relative to the committed offset
+	atRelativeOffset // a number of records relative to the committed offset
 )
 
 const offsetSpecHelp = "enter \"start\", \"end\", an offset, a UTC time (2026-01-31 12:00) or a duration (15m means 15 minutes ago)"
@@ -39,7 +39,7 @@ func parseOffsetSpec(s string, now time.Time) (offsetSpec, error) {
 	s = strings.TrimSpace(strings.TrimPrefix(s, "@"))
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
 		if s[0] == '+' || s[0] == '-' {
-			return offsetSpec{atShift, n}, nil
+			return offsetSpec{atRelativeOffset, n}, nil
 		}
 		return offsetSpec{atOffset, n}, nil
 	}
@@ -58,9 +58,9 @@ func parseOffsetSpec(s string, now time.Time) (offsetSpec, error) {
 func (p offsetSpec) String() string {
 	switch p.kind {
 	case atOffset:
-		return " from offset " + formatNumber(p.n)
+		return " from offset " + formatNumber(p.value)
 	case atTime:
-		return " stored since " + formatTimestamp(p.n) + " UTC"
+		return " stored since " + formatTimestamp(p.value) + " UTC"
 	}
 	return ""
 }

@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	readersMax         = 4 // concurrent requests that read records
+	concurrentReadsMax = 4 // concurrent requests that read records
 	readSlotTimeout    = 2 * time.Second
-	recordsMax         = 25              // records per page
+	recordsPerPageMax  = 25              // records per page
 	pageBytesMax       = 4 << 20         // record bytes read for one page
 	responseBytes      = 256 << 10       // size limit of one Read response
 	searchTimeMax      = time.Second     // a longer search pauses and offers a link to continue
-	readTimeout        = 2 * time.Second // for reading one partition
+	readTimeout        = 2 * time.Second // timeout for reading one partition
 	searchTextBytesMax = 200
 )
 
@@ -36,7 +36,7 @@ type recordResults struct {
 	Partition string // empty for all partitions
 	Count     int    // number of partitions
 	Records   []displayRecord
-	What      string // describes which records are shown
+	What      string // caption that describes which records are shown
 	Problems  []string
 	Older     int64  // start offset of the previous page, or -1
 	Newer     int64  // start offset of the next page, or -1
@@ -48,8 +48,8 @@ func (f *recordResults) autoRefreshes() bool { return f == nil || f.Query == "" 
 
 // findRecords browses or searches a topic. If the visitor may not read it, findRecords returns nil
 // and the reason.
-func (c *Console) findRecords(r *http.Request, v *visitor, t *metav1.Topic, partitions []partition) (*recordResults, string) {
-	if !v.canUseData {
+func (c *Console) findRecords(r *http.Request, v *visitor, t *metav1.Topic, partitions []partitionStatus) (*recordResults, string) {
+	if !v.canReadAndModify {
 		return nil, errNotLocal.Error()
 	}
 	if err := c.cfg.Gate.May(v.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: t.GetName()}); err != nil {
@@ -60,7 +60,7 @@ func (c *Console) findRecords(r *http.Request, v *visitor, t *metav1.Topic, part
 	switch {
 	case place.kind == atEnd:
 		place.kind = atNewest
-	case place.kind == atShift:
+	case place.kind == atRelativeOffset:
 		err = usageError("relative offsets such as +100 are not supported when browsing records: " + offsetSpecHelp)
 	}
 	if err == nil {
@@ -81,16 +81,16 @@ func (c *Console) findRecords(r *http.Request, v *visitor, t *metav1.Topic, part
 	defer done()
 	switch {
 	case f.Query != "":
-		c.search(v, t, partitions, place, r.FormValue("on"), f)
+		c.searchRecords(v, t, partitions, place, r.FormValue("on"), f)
 	case f.Partition != "":
-		c.browse(v, t, &partitions[0], place, f)
+		c.browsePartition(v, t, &partitions[0], place, f)
 	default:
 		c.samplePartitions(v, t, partitions, place, f)
 	}
 	return f, ""
 }
 
-func selectPartitions(partitions []partition, number string) ([]partition, error) {
+func selectPartitions(partitions []partitionStatus, number string) ([]partitionStatus, error) {
 	if number == "" {
 		return partitions, nil
 	}
@@ -101,21 +101,22 @@ func selectPartitions(partitions []partition, number string) ([]partition, error
 	return partitions[n : n+1], nil
 }
 
-// recordsPerPage estimates from their average size how many records fit on a page, up to limit.
-func (p *partition) recordsPerPage(limit int) int64 {
+// recordsPerPage estimates how many of the partition's records fit on a page, based on their
+// average size. It returns at most limit.
+func (p *partitionStatus) recordsPerPage(limit int) int64 {
 	each := p.Bytes / max(p.End-p.Start, 1)
 	return max(1, min(int64(limit), pageBytesMax/max(each, 1)))
 }
 
 // readRequest returns a request for the partition's records from the given position. By default it
 // reads the newest records.
-func (p *partition) readRequest(t *metav1.Topic, at offsetSpec, limit int) *multiraftv1.ReadRequest {
+func (p *partitionStatus) readRequest(t *metav1.Topic, at offsetSpec, limit int) *multiraftv1.ReadRequest {
 	req := &multiraftv1.ReadRequest{TopicId: t.GetTopicId(), Partition: p.Number, ToOffset: &p.End, MaxBytes: responseBytes}
 	switch at.kind {
 	case atTime:
-		req.From = &multiraftv1.ReadRequest_TimestampMs{TimestampMs: at.n}
+		req.From = &multiraftv1.ReadRequest_TimestampMs{TimestampMs: at.value}
 	case atOffset:
-		req.From = &multiraftv1.ReadRequest_Offset{Offset: min(max(at.n, p.Start), p.End)}
+		req.From = &multiraftv1.ReadRequest_Offset{Offset: min(max(at.value, p.Start), p.End)}
 	case atStart:
 		req.From = &multiraftv1.ReadRequest_Offset{Offset: p.Start}
 	default:
@@ -124,9 +125,9 @@ func (p *partition) readRequest(t *metav1.Topic, at offsetSpec, limit int) *mult
 	return req
 }
 
-// browse reads one page of a partition, and sets the offsets of the adjacent pages.
-func (c *Console) browse(v *visitor, t *metav1.Topic, p *partition, at offsetSpec, f *recordResults) {
-	f.Records = c.readRecords(v, t, p, at, recordsMax, f)
+// browsePartition reads one page of a partition, and sets the offsets of the adjacent pages.
+func (c *Console) browsePartition(v *visitor, t *metav1.Topic, p *partitionStatus, at offsetSpec, f *recordResults) {
+	f.Records = c.readRecords(v, t, p, at, recordsPerPageMax, f)
 	f.What = fmt.Sprintf("Partition %d: start offset %s, end offset %s", p.Number, formatNumber(p.Start), formatNumber(p.End))
 	if p.End == p.Start {
 		f.What = fmt.Sprintf("Partition %d has no records", p.Number)
@@ -135,7 +136,7 @@ func (c *Console) browse(v *visitor, t *metav1.Topic, p *partition, at offsetSpe
 		return
 	}
 	if first := f.Records[0].Offset; first > p.Start {
-		f.Older = max(p.Start, first-recordsMax)
+		f.Older = max(p.Start, first-recordsPerPageMax)
 	}
 	if last := f.Records[len(f.Records)-1].Offset; last+1 < p.End {
 		f.Newer = last + 1
@@ -146,10 +147,10 @@ func (c *Console) browse(v *visitor, t *metav1.Topic, p *partition, at offsetSpe
 }
 
 // samplePartitions reads a few records from each partition, sorted by timestamp.
-func (c *Console) samplePartitions(v *visitor, t *metav1.Topic, partitions []partition, at offsetSpec, f *recordResults) {
-	some := slices.DeleteFunc(slices.Clone(partitions), func(p partition) bool { return p.End == p.Start })
-	each := max(1, recordsMax/max(len(some), 1))
-	some = some[:min(len(some), recordsMax)]
+func (c *Console) samplePartitions(v *visitor, t *metav1.Topic, partitions []partitionStatus, at offsetSpec, f *recordResults) {
+	some := slices.DeleteFunc(slices.Clone(partitions), func(p partitionStatus) bool { return p.End == p.Start })
+	each := max(1, recordsPerPageMax/max(len(some), 1))
+	some = some[:min(len(some), recordsPerPageMax)]
 	for i := range some {
 		f.Records = append(f.Records, c.readRecords(v, t, &some[i], at, each, f)...)
 	}
@@ -171,14 +172,14 @@ func (c *Console) samplePartitions(v *visitor, t *metav1.Topic, partitions []par
 }
 
 // readRecords returns up to limit records of a partition, in offset order.
-func (c *Console) readRecords(v *visitor, t *metav1.Topic, p *partition, at offsetSpec, limit int, f *recordResults) (all []displayRecord) {
+func (c *Console) readRecords(v *visitor, t *metav1.Topic, p *partitionStatus, at offsetSpec, limit int, f *recordResults) (all []displayRecord) {
 	if p.End == p.Start {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(v.ctx, readTimeout)
 	defer cancel()
 	bytes := 0
-	_, err := c.scan(ctx, p.readRequest(t, at, limit), func(r *recordbatch.Record) bool {
+	_, err := c.scanRecords(ctx, p.readRequest(t, at, limit), func(r *recordbatch.Record) bool {
 		all = append(all, formatRecord(p.Number, r))
 		bytes += r.Bytes()
 		return len(all) < limit && bytes < pageBytesMax
@@ -189,12 +190,12 @@ func (c *Console) readRecords(v *visitor, t *metav1.Topic, p *partition, at offs
 	return all
 }
 
-// scan reads records until f returns false, and returns the offset after the last record passed to
-// f.
-func (c *Console) scan(ctx context.Context, req *multiraftv1.ReadRequest, f func(*recordbatch.Record) bool) (next int64, err error) {
+// scanRecords calls f for each record that req selects, until f returns false. It returns the
+// offset after the last record passed to f.
+func (c *Console) scanRecords(ctx context.Context, req *multiraftv1.ReadRequest, f func(*recordbatch.Record) bool) (next int64, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	rpc, err := c.log.Read(ctx, req)
+	rpc, err := c.logClient.Read(ctx, req)
 	if err != nil {
 		return 0, err
 	}
@@ -227,9 +228,9 @@ func (c *Console) scan(ctx context.Context, req *multiraftv1.ReadRequest, f func
 	}
 }
 
-// search scans the partitions in sequence for a text, for up to searchTimeMax. To resume a search,
-// pass its GoOn value as on.
-func (c *Console) search(v *visitor, t *metav1.Topic, partitions []partition, at offsetSpec, on string, f *recordResults) {
+// searchRecords scans the partitions one by one for the search text, for up to searchTimeMax. If on
+// is not empty, it is the "PARTITION.OFFSET" at which a paused search resumes.
+func (c *Console) searchRecords(v *visitor, t *metav1.Topic, partitions []partitionStatus, at offsetSpec, on string, f *recordResults) {
 	if at.kind == atNewest {
 		at.kind = atStart
 	}
@@ -240,7 +241,7 @@ func (c *Console) search(v *visitor, t *metav1.Topic, partitions []partition, at
 			return
 		}
 	}
-	s := &searchState{c: c, v: v, t: t, f: f, text: []byte(strings.ToLower(f.Query)), deadline: time.Now().Add(searchTimeMax)}
+	s := &searchState{console: c, visitor: v, topic: t, results: f, text: []byte(strings.ToLower(f.Query)), deadline: time.Now().Add(searchTimeMax)}
 	for i := range partitions {
 		p := &partitions[i]
 		if int64(p.Number) < from {
@@ -252,43 +253,43 @@ func (c *Console) search(v *visitor, t *metav1.Topic, partitions []partition, at
 		}
 		if next, whole := s.searchPartition(p, here); !whole {
 			f.GoOn = fmt.Sprintf("%d.%d", p.Number, next)
-			f.What = fmt.Sprintf("%s searched, %d found. The search paused at offset %s in partition %d, whose end offset is %s", pluralize(int(s.scanned), "record"), len(f.Records), formatNumber(max(next, p.Start)), p.Number, formatNumber(p.End))
+			f.What = fmt.Sprintf("%s searched, %d found. The search paused at offset %s in partition %d, whose end offset is %s", pluralize(int(s.recordsScanned), "record"), len(f.Records), formatNumber(max(next, p.Start)), p.Number, formatNumber(p.End))
 			return
 		}
 	}
-	f.What = fmt.Sprintf("%s searched, %d found. The search is complete", pluralize(int(s.scanned), "record"), len(f.Records))
+	f.What = fmt.Sprintf("%s searched, %d found. The search is complete", pluralize(int(s.recordsScanned), "record"), len(f.Records))
 }
 
 // searchState is the state of a running search.
 type searchState struct {
-	c        *Console
-	v        *visitor
-	t        *metav1.Topic
-	f        *recordResults
-	text     []byte
-	deadline time.Time
-	scanned  int64
+	console        *Console
+	visitor        *visitor
+	topic          *metav1.Topic
+	results        *recordResults
+	text           []byte
+	deadline       time.Time
+	recordsScanned int64
 }
 
-// searchPartition searches one partition. If it does not finish, it returns the offset to resume
-// at, or -1 if it has not started.
-func (s *searchState) searchPartition(p *partition, at offsetSpec) (next int64, whole bool) {
-	if p.End == p.Start || at.kind == atOffset && at.n >= p.End {
+// searchPartition searches one partition, and reports whether it reached the end. Otherwise next is
+// the offset to resume at, or -1 if the time ran out before the partition was read.
+func (s *searchState) searchPartition(p *partitionStatus, at offsetSpec) (next int64, whole bool) {
+	if p.End == p.Start || at.kind == atOffset && at.value >= p.End {
 		return p.End, true
 	}
 	if !time.Now().Before(s.deadline) {
 		return -1, false
 	}
-	ctx, cancel := context.WithTimeout(s.v.ctx, readTimeout)
+	ctx, cancel := context.WithTimeout(s.visitor.ctx, readTimeout)
 	defer cancel()
-	next, err := s.c.scan(ctx, p.readRequest(s.t, at, recordsMax), func(r *recordbatch.Record) bool {
-		if s.scanned++; recordContains(r, s.text) {
-			s.f.Records = append(s.f.Records, formatRecord(p.Number, r))
+	next, err := s.console.scanRecords(ctx, p.readRequest(s.topic, at, recordsPerPageMax), func(r *recordbatch.Record) bool {
+		if s.recordsScanned++; recordContains(r, s.text) {
+			s.results.Records = append(s.results.Records, formatRecord(p.Number, r))
 		}
-		return len(s.f.Records) < recordsMax && time.Now().Before(s.deadline)
+		return len(s.results.Records) < recordsPerPageMax && time.Now().Before(s.deadline)
 	})
 	if err != nil {
-		s.f.Problems = append(s.f.Problems, fmt.Sprintf("cannot finish searching partition %d: %s", p.Number, errorMessage(err)))
+		s.results.Problems = append(s.results.Problems, fmt.Sprintf("cannot finish searching partition %d: %s", p.Number, errorMessage(err)))
 		return p.End, true
 	}
 	return next, next >= p.End
@@ -296,7 +297,7 @@ func (s *searchState) searchPartition(p *partition, at offsetSpec) (next int64, 
 
 // downloadRecord serves a record's whole value as an attachment, so that a browser never executes
 // it.
-func (c *Console) downloadRecord(w http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
+func (c *Console) downloadRecord(w http.ResponseWriter, r *http.Request, v *visitor) (*pageView, error) {
 	t, err := c.requestedTopic(r, v)
 	if err != nil {
 		return nil, err
@@ -305,7 +306,7 @@ func (c *Console) downloadRecord(w http.ResponseWriter, r *http.Request, v *visi
 	if err != nil {
 		return nil, err
 	}
-	partitions, err := selectPartitions(c.partitions(t), cmp.Or(r.FormValue("partition"), "0"))
+	partitions, err := selectPartitions(c.partitionStatuses(t), cmp.Or(r.FormValue("partition"), "0"))
 	if err != nil {
 		return nil, err
 	}
@@ -313,7 +314,7 @@ func (c *Console) downloadRecord(w http.ResponseWriter, r *http.Request, v *visi
 	defer cancel()
 	to := offset + 1
 	var found *recordbatch.Record
-	if _, err := c.scan(ctx, &multiraftv1.ReadRequest{TopicId: t.GetTopicId(), Partition: partitions[0].Number, From: &multiraftv1.ReadRequest_Offset{Offset: offset}, ToOffset: &to},
+	if _, err := c.scanRecords(ctx, &multiraftv1.ReadRequest{TopicId: t.GetTopicId(), Partition: partitions[0].Number, From: &multiraftv1.ReadRequest_Offset{Offset: offset}, ToOffset: &to},
 		func(r *recordbatch.Record) bool { found = r; return false }); err != nil {
 		return nil, err
 	}

@@ -13,23 +13,24 @@ import (
 // resetTimeout bounds the lookup of the target offsets in all partitions.
 const resetTimeout = 10 * time.Second
 
-// resetPage previews an offset reset. Confirming it commits exactly the offsets shown.
+// resetPage is the template data of the page that previews an offset reset. Confirming the reset
+// commits exactly the offsets shown.
 type resetPage struct {
 	Group, Topic, To string
 	TopicID          uint64
 	Members          int
 	Moves            []offsetReset
-	Skipped, Again   int64 // records that the group would skip, and read again
+	Skipped, Again   int64 // records that the reset would skip, and would redeliver
 }
 
 type offsetReset struct {
 	Partition  uint32
-	Was        *int64 // nil if the group has no committed offset
+	Was        *int64 // the committed offset; nil if the consumer group has none
 	Now        int64
 	Start, End int64
 }
 
-// Old returns the committed offset. Was must not be nil.
+// Old returns the committed offset before the reset. The caller must check that there is one.
 func (m offsetReset) Old() int64 { return *m.Was }
 
 // Moved returns the difference between the new and the committed offset.
@@ -40,7 +41,7 @@ func (m offsetReset) Moved() int64 {
 	return m.Now - *m.Was
 }
 
-func (c *Console) planReset(_ http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
+func (c *Console) serveResetPreview(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageView, error) {
 	p := resetPage{Group: r.FormValue("group"), Topic: r.FormValue("topic"), To: r.FormValue("to")}
 	to, err := parseOffsetSpec(p.To, time.Now())
 	if err != nil {
@@ -52,12 +53,12 @@ func (c *Console) planReset(_ http.ResponseWriter, r *http.Request, v *visitor) 
 	}
 	ctx, cancel := context.WithTimeout(v.ctx, resetTimeout)
 	defer cancel()
-	group, err := c.consumers.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: p.Group})
+	group, err := c.consumerClient.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: p.Group})
 	if err != nil {
 		return nil, err
 	}
 	p.Members = len(group.GetMembers())
-	topic, err := c.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: p.Topic}, Linearizable: true})
+	topic, err := c.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: p.Topic}, Linearizable: true})
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +77,7 @@ func (c *Console) planReset(_ http.ResponseWriter, r *http.Request, v *visitor) 
 		p.Skipped, p.Again = p.Skipped+max(m.Moved(), 0), p.Again+max(-m.Moved(), 0)
 		p.Moves = append(p.Moves, m)
 	}
-	return &view{page: "reset", title: "Reset offsets of " + p.Group, data: p}, nil
+	return &pageView{templateName: "reset", title: "Reset offsets of " + p.Group, data: p}, nil
 }
 
 // resolveOffset converts a position to an offset. A position without a record resolves to the next
@@ -88,24 +89,24 @@ func (c *Console) resolveOffset(ctx context.Context, topic uint64, m offsetReset
 	case atEnd:
 		return m.End, nil
 	case atOffset:
-		return min(max(to.n, m.Start), m.End), nil
-	case atShift:
+		return min(max(to.value, m.Start), m.End), nil
+	case atRelativeOffset:
 		if m.Was == nil {
 			return m.Start, nil
 		}
-		return min(max(*m.Was+to.n, m.Start), m.End), nil
+		return min(max(*m.Was+to.value, m.Start), m.End), nil
 	}
 	found := m.End
 	if m.Start == m.End {
 		return found, nil
 	}
-	_, err := c.scan(ctx, &multiraftv1.ReadRequest{TopicId: topic, Partition: m.Partition, ToOffset: &m.End, MaxBytes: 1, From: &multiraftv1.ReadRequest_TimestampMs{TimestampMs: to.n}},
+	_, err := c.scanRecords(ctx, &multiraftv1.ReadRequest{TopicId: topic, Partition: m.Partition, ToOffset: &m.End, MaxBytes: 1, From: &multiraftv1.ReadRequest_TimestampMs{TimestampMs: to.value}},
 		func(r *recordbatch.Record) bool { found = r.Offset; return false })
 	return found, err
 }
 
-// reset commits the offsets that planReset has previewed.
-func (c *Console) reset(w http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
+// serveResetCommit commits the offsets that serveResetPreview has previewed.
+func (c *Console) serveResetCommit(w http.ResponseWriter, r *http.Request, v *visitor) (*pageView, error) {
 	id, err := formInt(r, "topic_id", 1, 1<<62)
 	if err != nil {
 		return nil, err
@@ -118,10 +119,10 @@ func (c *Console) reset(w http.ResponseWriter, r *http.Request, v *visitor) (*vi
 		}
 		req.Offsets = append(req.Offsets, o)
 	}
-	if _, err := c.consumers.CommitOffsets(v.ctx, req); err != nil {
+	if _, err := c.consumerClient.CommitOffsets(v.ctx, req); err != nil {
 		return nil, err
 	}
-	c.groups.invalidate()
+	c.consumerLags.invalidate()
 	http.Redirect(w, r, groupLink(req.GetGroup(), "done"), http.StatusSeeOther)
 	return nil, nil
 }

@@ -15,18 +15,18 @@ import (
 )
 
 //go:embed static/page.css static/page.js
-var static embed.FS
+var staticFiles embed.FS
 
 //go:embed pages/*.html
-var pages embed.FS
+var pageFiles embed.FS
 
 var templates = parseTemplates()
 
 func parseTemplates() map[string]*template.Template {
 	all := map[string]*template.Template{}
-	frame := template.Must(template.New("frame.html").Funcs(templateFuncs).ParseFS(pages, "pages/frame.html", "pages/parts.html"))
+	frame := template.Must(template.New("frame.html").Funcs(templateFuncs).ParseFS(pageFiles, "pages/frame.html", "pages/parts.html"))
 	for _, name := range []string{"home", "groups", "group", "topic", "reset", "trace", "error"} {
-		all[name] = template.Must(template.Must(frame.Clone()).ParseFS(pages, "pages/"+name+".html"))
+		all[name] = template.Must(template.Must(frame.Clone()).ParseFS(pageFiles, "pages/"+name+".html"))
 	}
 	return all
 }
@@ -43,31 +43,34 @@ type pageFrame struct {
 	Page    any
 }
 
-// view is a page to render. A handler that has written its own response returns a nil view.
-type view struct {
-	page, title string
-	autoRefresh bool
-	data        any
-	code        int // HTTP status; 0 means 200
+// pageView is a page to render. A handler that has written its own response returns a nil view.
+type pageView struct {
+	templateName, title string
+	autoRefresh         bool
+	data                any
+	httpStatus          int // HTTP status; 0 means 200
 }
 
 func (c *Console) routes() http.Handler {
 	mux := http.NewServeMux()
-	for name, kind := range map[string]string{"page.css": "text/css; charset=utf-8", "page.js": "text/javascript; charset=utf-8"} { // in any order
+	// Map order does not matter.
+	for name, kind := range map[string]string{"page.css": "text/css; charset=utf-8", "page.js": "text/javascript; charset=utf-8"} {
 		mux.HandleFunc("GET /"+name, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", kind)
 			w.Header().Set("Cache-Control", "max-age=300")
-			http.ServeFileFS(w, r, static, "static/"+name)
+			http.ServeFileFS(w, r, staticFiles, "static/"+name)
 		})
 	}
-	for pattern, look := range map[string]func(http.ResponseWriter, *http.Request, *visitor) (*view, error){ // in any order
-		"GET /{$}": c.home, "GET /groups": c.allGroups, "GET /group": c.group, "GET /topic": c.topic,
+	// Map order does not matter.
+	for pattern, look := range map[string]func(http.ResponseWriter, *http.Request, *visitor) (*pageView, error){
+		"GET /{$}": c.serveHome, "GET /groups": c.serveConsumerGroups, "GET /group": c.serveConsumerGroup, "GET /topic": c.serveTopic,
 	} {
 		mux.HandleFunc(pattern, c.pageHandler(look))
 	}
-	for pattern, act := range map[string]func(http.ResponseWriter, *http.Request, *visitor) (*view, error){ // in any order
-		"GET /record": c.downloadRecord, "GET /trace": c.trace, "GET /reset": c.planReset,
-		"POST /reset": c.reset, "POST /create": c.create, "POST /append": c.append, "POST /lead": c.transferLeader,
+	// Map order does not matter.
+	for pattern, act := range map[string]func(http.ResponseWriter, *http.Request, *visitor) (*pageView, error){
+		"GET /record": c.downloadRecord, "GET /trace": c.serveTrace, "GET /reset": c.serveResetPreview,
+		"POST /reset": c.serveResetCommit, "POST /create": c.serveCreateTopic, "POST /append": c.serveAppend, "POST /lead": c.transferLeader,
 	} {
 		mux.HandleFunc(pattern, c.pageHandler(requireDataAccess(act)))
 	}
@@ -75,9 +78,9 @@ func (c *Console) routes() http.Handler {
 }
 
 // requireDataAccess guards the handlers that read records or make changes.
-func requireDataAccess(next func(http.ResponseWriter, *http.Request, *visitor) (*view, error)) func(http.ResponseWriter, *http.Request, *visitor) (*view, error) {
-	return func(w http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
-		if !v.canUseData {
+func requireDataAccess(next func(http.ResponseWriter, *http.Request, *visitor) (*pageView, error)) func(http.ResponseWriter, *http.Request, *visitor) (*pageView, error) {
+	return func(w http.ResponseWriter, r *http.Request, v *visitor) (*pageView, error) {
+		if !v.canReadAndModify {
 			return nil, errNotLocal
 		}
 		return next(w, r, v)
@@ -85,18 +88,18 @@ func requireDataAccess(next func(http.ResponseWriter, *http.Request, *visitor) (
 }
 
 // pageHandler authenticates the visitor, calls page, and renders the resulting view or error.
-func (c *Console) pageHandler(page func(http.ResponseWriter, *http.Request, *visitor) (*view, error)) http.HandlerFunc {
+func (c *Console) pageHandler(page func(http.ResponseWriter, *http.Request, *visitor) (*pageView, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		v, err := c.authenticate(r)
 		if err != nil {
 			w.Header().Set("WWW-Authenticate", `Basic realm="multiraftd", charset="UTF-8"`)
-			c.render(w, v, &view{page: "error", title: "Log in", data: errorPage{Why: errorMessage(err)}, code: http.StatusUnauthorized})
+			c.render(w, v, &pageView{templateName: "error", title: "Log in", data: errorPage{Why: errorMessage(err)}, httpStatus: http.StatusUnauthorized})
 			return
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, formBytesMax)
 		s, err := page(w, r.WithContext(v.ctx), v)
 		if err != nil {
-			s = &view{page: "error", title: "Request failed", data: errorPage{Why: errorMessage(err), Outside: errors.Is(err, errNotLocal), Addr: r.Host}, code: httpStatusOf(err)}
+			s = &pageView{templateName: "error", title: "Request failed", data: errorPage{Why: errorMessage(err), Outside: errors.Is(err, errNotLocal), Addr: r.Host}, httpStatus: httpStatusOf(err)}
 		}
 		if s != nil {
 			c.render(w, v, s)
@@ -107,20 +110,20 @@ func (c *Console) pageHandler(page func(http.ResponseWriter, *http.Request, *vis
 // formBytesMax bounds a submitted form. The largest form is the one that appends a record.
 const formBytesMax = 1 << 20
 
-func (c *Console) render(w http.ResponseWriter, v *visitor, s *view) {
-	f := pageFrame{Title: s.title, Node: uint64(c.cfg.Node), Cluster: c.cfg.Cluster, Version: c.cfg.Version, User: v.who.User, Inside: v.canUseData, Live: s.autoRefresh, Page: s.data}
+func (c *Console) render(w http.ResponseWriter, v *visitor, s *pageView) {
+	f := pageFrame{Title: s.title, Node: uint64(c.cfg.Node), Cluster: c.cfg.Cluster, Version: c.cfg.Version, User: v.caller.User, Inside: v.canReadAndModify, Live: s.autoRefresh, Page: s.data}
 	if !c.cfg.Gate.On() {
 		f.User = ""
 	}
 	var b bytes.Buffer
-	if err := templates[s.page].Execute(&b, f); err != nil {
+	if err := templates[s.templateName].Execute(&b, f); err != nil {
 		http.Error(w, "cannot render the page: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Content-Length", strconv.Itoa(b.Len()))
-	if s.code != 0 {
-		w.WriteHeader(s.code)
+	if s.httpStatus != 0 {
+		w.WriteHeader(s.httpStatus)
 	}
 	_, _ = w.Write(b.Bytes()) // fails only if the client has disconnected
 }

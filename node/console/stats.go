@@ -12,14 +12,15 @@ import (
 	"github.com/multiraftd/multiraftd/router/api"
 )
 
-// clusterStats summarizes all nodes and topics. It is compact, since there may be thousands.
+// clusterStats summarizes all nodes and topics. It keeps only totals for each topic, because there
+// may be thousands of topics.
 type clusterStats struct {
 	Nodes      []nodeStats
-	Topics     []topic // sorted by name
-	Leaderless int     // partitions without a leader
-	Rate       float64 // records per second
+	Topics     []topicStats // sorted by name
+	Leaderless int          // partitions without a leader
+	Rate       float64      // records per second
 	Bytes      int64
-	groups     []api.Standing // sorted by group ID
+	raftGroups []api.Standing // sorted by group ID
 }
 
 type nodeStats struct {
@@ -30,8 +31,8 @@ type nodeStats struct {
 	Answer *multiraftv1.NodeStatusResponse // nil if the node did not respond
 }
 
-// topic holds the totals of a topic's partitions.
-type topic struct {
+// topicStats holds the totals of a topic's partitions.
+type topicStats struct {
 	Name       string
 	Partitions int
 	Leaderless int
@@ -43,11 +44,11 @@ type topic struct {
 
 // fetchStats queries all nodes and summarizes the nodes and topics.
 func (c *Console) fetchStats(ctx context.Context) (*clusterStats, error) {
-	now := sample{at: time.Now()}
+	now := offsetSample{at: time.Now()}
 	found, meta := c.cfg.Services.Survey(ctx), c.cfg.Meta()
-	now.groups = found.Groups
+	now.raftGroups = found.Groups
 	before := c.history.addClusterSample(now)
-	f := &clusterStats{groups: found.Groups, Topics: make([]topic, 0, len(meta.TopicsByName()))}
+	f := &clusterStats{raftGroups: found.Groups, Topics: make([]topicStats, 0, len(meta.TopicsByName()))}
 	leads := map[raftcore.NodeID]int{}
 	for _, g := range found.Groups {
 		leads[g.Leader]++
@@ -68,25 +69,25 @@ func (c *Console) fetchStats(ctx context.Context) (*clusterStats, error) {
 }
 
 // sumTopic totals a topic's partitions, and derives its rate from two samples.
-func (f *clusterStats) sumTopic(t *metav1.Topic, before, now sample) topic {
-	all := topic{Name: t.GetName(), Partitions: len(t.GetPartitions()), Rate: -1}
+func (f *clusterStats) sumTopic(t *metav1.Topic, before, now offsetSample) topicStats {
+	all := topicStats{Name: t.GetName(), Partitions: len(t.GetPartitions()), Rate: -1}
 	seconds := now.at.Sub(before.at).Seconds()
 	for _, p := range t.GetPartitions() {
 		id := raftcore.GroupID(p.GetGroupId())
-		st, ok := findGroup(now.groups, id)
+		st, ok := findRaftGroup(now.raftGroups, id)
 		if !ok || st.Leader == 0 {
 			all.Leaderless++
 		}
 		all.Records += st.End - st.Start
 		all.Bytes += st.Bytes
-		if was, known := findGroup(before.groups, id); known && ok {
+		if was, known := findRaftGroup(before.raftGroups, id); known && ok {
 			all.Rate = max(all.Rate, 0) + float64(max(st.End-was.End, 0))/seconds
 		}
 	}
 	return all
 }
 
-func findGroup(all []api.Standing, g raftcore.GroupID) (api.Standing, bool) {
+func findRaftGroup(all []api.Standing, g raftcore.GroupID) (api.Standing, bool) {
 	i, ok := slices.BinarySearchFunc(all, g, func(st api.Standing, id raftcore.GroupID) int { return cmp.Compare(st.Group, id) })
 	if !ok {
 		return api.Standing{}, false

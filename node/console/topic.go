@@ -24,18 +24,18 @@ import (
 
 // topicPage is the template data of a topic's page.
 type topicPage struct {
-	topic
+	topicStats
 	Replicas   uint32
 	Kept       string
 	Settings   []*metav1.TopicSetting
-	Split      pagedList[partition]
+	Split      pagedList[partitionStatus]
 	Nodes      []uint64       // IDs of the live nodes
 	Readers    []groupLag     // consumer groups that lag in this topic
 	Find       *recordResults // nil if the visitor may not read records
-	RecordsWhy string         // the reason why Find is nil
+	RecordsWhy string         // explains why the visitor may not read records
 }
 
-type partition struct {
+type partitionStatus struct {
 	api.Standing
 	Number uint32
 	Nodes  []uint64
@@ -43,7 +43,7 @@ type partition struct {
 }
 
 // Others returns the live followers, to which the leadership can be transferred.
-func (p partition) Others(liveIDs []uint64) (all []uint64) {
+func (p partitionStatus) Others(liveIDs []uint64) (all []uint64) {
 	for _, n := range p.Nodes {
 		if n != uint64(p.Leader) && slices.Contains(liveIDs, n) {
 			all = append(all, n)
@@ -64,13 +64,13 @@ func (p topicPage) Numbers() []string {
 // Last returns the number of the last partition.
 func (p topicPage) Last() int { return p.Partitions - 1 }
 
-// On returns the URL query that resumes a search at the given position.
+// On returns the URL query that resumes a paused record search at place ("PARTITION.OFFSET").
 func (p topicPage) On(place string) template.URL {
 	return encodeQuery("name", p.Name, "partition", p.Find.Partition, "from", p.Find.From, "find", p.Find.Query, "on", place)
 }
 
-// requestedTopic returns the topic that a request names. A visitor who may not describe it gets the
-// same error whether or not it exists.
+// requestedTopic returns the topic that a request names. A visitor without the Describe permission
+// gets the same error whether or not the topic exists.
 func (c *Console) requestedTopic(r *http.Request, v *visitor) (*metav1.Topic, error) {
 	name := cmp.Or(r.FormValue("name"), r.FormValue("topic"))
 	if err := c.cfg.Gate.May(v.ctx, acl.Describe, acl.Resource{Kind: acl.Topic, Name: name}); err != nil {
@@ -83,32 +83,32 @@ func (c *Console) requestedTopic(r *http.Request, v *visitor) (*metav1.Topic, er
 	return t, nil
 }
 
-func (c *Console) topic(_ http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
+func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageView, error) {
 	t, err := c.requestedTopic(r, v)
 	if err != nil {
 		return nil, err
 	}
-	awaitRefreshes(r.Context(), c.stats.refresh(c), c.groups.refresh(c))
-	p := topicPage{topic: topic{Name: t.GetName(), Partitions: len(t.GetPartitions()), Rate: -1}, Replicas: t.GetReplicas(), Kept: formatRetention(t.GetConfig()),
+	awaitRefreshes(r.Context(), c.stats.refresh(c), c.consumerLags.refresh(c))
+	p := topicPage{topicStats: topicStats{Name: t.GetName(), Partitions: len(t.GetPartitions()), Rate: -1}, Replicas: t.GetReplicas(), Kept: formatRetention(t.GetConfig()),
 		Settings: t.GetConfig().GetSettings(), Nodes: c.liveNodes()}
-	split := c.partitions(t)
+	split := c.partitionStatuses(t)
 	for _, one := range split {
 		p.Records += one.End - one.Start
-		p.topic.Bytes += one.Bytes
+		p.topicStats.Bytes += one.Bytes
 	}
-	if f := c.stats.last().Value; f != nil {
+	if f := c.stats.lastResult().Value; f != nil {
 		p.Rate = f.rateOf(t.GetName())
 	}
-	if s := c.groups.last().Value; s != nil {
+	if s := c.consumerLags.lastResult().Value; s != nil {
 		for _, l := range s.byTopic[t.GetName()] {
-			if v.seesGroup(l.Group) && len(p.Readers) < laggingGroupsMax {
+			if v.canSeeConsumerGroup(l.Group) && len(p.Readers) < laggingGroupsMax {
 				p.Readers = append(p.Readers, l)
 			}
 		}
 	}
 	p.Split = paginate(split, r, len(split))
 	p.Find, p.RecordsWhy = c.findRecords(r, v, t, split)
-	return &view{page: "topic", title: t.GetName(), autoRefresh: p.Find.autoRefreshes(), data: p}, nil
+	return &pageView{templateName: "topic", title: t.GetName(), autoRefresh: p.Find.autoRefreshes(), data: p}, nil
 }
 
 func (f *clusterStats) rateOf(name string) float64 {
@@ -120,17 +120,17 @@ func (f *clusterStats) rateOf(name string) float64 {
 	return -1
 }
 
-// partitions returns the status of a topic's partitions, from local state or else from the cached
-// cluster statistics.
-func (c *Console) partitions(t *metav1.Topic) []partition {
-	all, cached := make([]partition, len(t.GetPartitions())), c.stats.last().Value
+// partitionStatuses returns the status of a topic's partitions, from local state or else from the
+// cached cluster statistics.
+func (c *Console) partitionStatuses(t *metav1.Topic) []partitionStatus {
+	all, cached := make([]partitionStatus, len(t.GetPartitions())), c.stats.lastResult().Value
 	for i, placed := range t.GetPartitions() {
 		id := raftcore.GroupID(placed.GetGroupId())
 		st, ok := c.cfg.Services.Standing(id)
 		if !ok && cached != nil {
-			st, ok = findGroup(cached.groups, id)
+			st, ok = findRaftGroup(cached.raftGroups, id)
 		}
-		all[i] = partition{Standing: st, Number: uint32(i), Known: ok}
+		all[i] = partitionStatus{Standing: st, Number: uint32(i), Known: ok}
 		for _, m := range metadata.GroupOf(placed).Current {
 			all[i].Nodes = append(all[i].Nodes, uint64(m.Node))
 		}
@@ -175,19 +175,19 @@ func (c *Console) defaultTopicForm() topicForm {
 	return topicForm{Request: rand.Text(), Partitions: strconv.Itoa(topicdefaults.Partitions), Replicas: strconv.Itoa(min(max(len(c.liveNodes()), 1), topicdefaults.Replicas))}
 }
 
-func (c *Console) create(w http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
+func (c *Console) serveCreateTopic(w http.ResponseWriter, r *http.Request, v *visitor) (*pageView, error) {
 	err := c.createFromForm(r, v)
 	if err == nil {
 		http.Redirect(w, r, "/topic?"+url.Values{"name": {r.FormValue("name")}}.Encode(), http.StatusSeeOther)
 		return nil, nil
 	}
-	s, failed := c.home(w, r, v)
+	s, failed := c.serveHome(w, r, v)
 	if failed != nil {
 		return nil, failed
 	}
 	again := s.data.(homePage)
 	again.Create = topicForm{rand.Text(), r.FormValue("name"), r.FormValue("partitions"), r.FormValue("replicas"), r.FormValue("days"), errorMessage(err)}
-	return &view{page: s.page, title: "Cannot create the topic", data: again, code: httpStatusOf(err)}, nil
+	return &pageView{templateName: s.templateName, title: "Cannot create the topic", data: again, httpStatus: httpStatusOf(err)}, nil
 }
 
 // createFromForm creates the topic that the submitted form describes.
@@ -205,7 +205,7 @@ func (c *Console) createFromForm(r *http.Request, v *visitor) error {
 		return err
 	}
 	id := [16]byte([]byte(fmt.Sprintf("%-16.16s", r.FormValue("request"))))
-	_, err = c.admin.CreateTopic(v.ctx, &multiraftv1.CreateTopicRequest{Name: r.FormValue("name"), Partitions: uint32(partitions), Replicas: uint32(replicas), RequestId: id[:],
+	_, err = c.adminClient.CreateTopic(v.ctx, &multiraftv1.CreateTopicRequest{Name: r.FormValue("name"), Partitions: uint32(partitions), Replicas: uint32(replicas), RequestId: id[:],
 		Retention: &multiraftv1.Retention{RetentionMs: days * (24 * time.Hour).Milliseconds()}})
 	if err == nil {
 		c.stats.invalidate()
@@ -222,7 +222,7 @@ func formInt(r *http.Request, field string, least, limit int64) (int64, error) {
 	return n, nil
 }
 
-func (c *Console) transferLeader(w http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
+func (c *Console) transferLeader(w http.ResponseWriter, r *http.Request, v *visitor) (*pageView, error) {
 	number, err := formInt(r, "partition", 0, 1<<31-1)
 	if err != nil {
 		return nil, err
@@ -232,7 +232,7 @@ func (c *Console) transferLeader(w http.ResponseWriter, r *http.Request, v *visi
 		return nil, err
 	}
 	name := r.FormValue("topic")
-	if _, err := c.admin.TransferLeader(v.ctx, &multiraftv1.TransferLeaderRequest{Topic: name, Partition: uint32(number), NodeId: uint64(to)}); err != nil {
+	if _, err := c.adminClient.TransferLeader(v.ctx, &multiraftv1.TransferLeaderRequest{Topic: name, Partition: uint32(number), NodeId: uint64(to)}); err != nil {
 		return nil, err
 	}
 	c.stats.invalidate()
@@ -240,8 +240,8 @@ func (c *Console) transferLeader(w http.ResponseWriter, r *http.Request, v *visi
 	return nil, nil
 }
 
-// append appends one traced record and redirects to its trace.
-func (c *Console) append(w http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
+// serveAppend appends one record with tracing enabled, and redirects to the page of that trace.
+func (c *Console) serveAppend(w http.ResponseWriter, r *http.Request, v *visitor) (*pageView, error) {
 	t, err := c.requestedTopic(r, v)
 	if err != nil {
 		return nil, err
@@ -255,7 +255,7 @@ func (c *Console) append(w http.ResponseWriter, r *http.Request, v *visitor) (*v
 		rec.Key = []byte(key)
 	}
 	at := newTrace()
-	resp, err := c.log.AppendOnce(v.ctx, &multiraftv1.AppendOnceRequest{Item: &multiraftv1.AppendItem{TopicId: t.GetTopicId(), Partition: uint32(number), Traceparent: at.Traceparent(),
+	resp, err := c.logClient.AppendOnce(v.ctx, &multiraftv1.AppendOnceRequest{Item: &multiraftv1.AppendItem{TopicId: t.GetTopicId(), Partition: uint32(number), Traceparent: at.Traceparent(),
 		Content: &multiraftv1.AppendItem_Records{Records: &multiraftv1.RecordList{Records: []*multiraftv1.Record{rec}}}}})
 	if err != nil {
 		return nil, err
@@ -267,13 +267,13 @@ func (c *Console) append(w http.ResponseWriter, r *http.Request, v *visitor) (*v
 
 // newTrace returns a random trace context, which forces the request to be sampled.
 func newTrace() (at trace.Context) {
-	_, _ = rand.Read(at.TraceID[:]) // never fails
+	_, _ = rand.Read(at.TraceID[:]) // crypto/rand.Read never fails
 	_, _ = rand.Read(at.SpanID[:])
 	return at
 }
 
-// acquireReadSlot waits for one of the readersMax slots, which bound the memory used for reading
-// records.
+// acquireReadSlot waits for one of the concurrentReadsMax slots, which bound the memory used for
+// reading records.
 func (c *Console) acquireReadSlot(ctx context.Context) (done func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, readSlotTimeout)
 	defer cancel()

@@ -14,8 +14,8 @@ import (
 
 // Layout and limits of a trace diagram. Lengths are in SVG user units.
 const (
-	barsLeft       = 230 // x of the start of the time axis; span names are to its left
-	barsWidth      = 535
+	timeAxisLeft   = 230 // x coordinate where the time axis starts, right of the span names
+	timeAxisWidth  = 535
 	rowHeight      = 20
 	spansMax       = 200
 	indentDepthMax = 8
@@ -25,67 +25,67 @@ const (
 type traceDiagram struct {
 	ID, Topic, Partition, Offset string
 	Took                         string
-	Quorum                       string // the nodes whose fsyncs formed the majority
-	Bars                         []bar
+	Quorum                       string // the nodes whose fsyncs formed the commit quorum
+	Bars                         []spanBar
 	High                         int
 	Marks                        []axisTick
 }
 
-type bar struct {
+type spanBar struct {
 	Name, Node, Took    string
 	Indent, X, Y, Width svgLength
-	Color               uint64 // 0 to 4, chosen by node
+	Color               uint64 // color index from 0 to 4, derived from the node ID
 	// Position of the duration label: "after", "before" or "inside" the bar.
 	Place  string
 	Failed string
 }
 
 // TextY returns the y coordinate of the text in the bar's row.
-func (b bar) TextY() svgLength { return b.Y + 10 }
+func (b spanBar) TextY() svgLength { return b.Y + 10 }
 
 // Before returns the x coordinate where a label to the left of the bar ends.
-func (b bar) Before() svgLength { return b.X - 4 }
+func (b spanBar) Before() svgLength { return b.X - 4 }
 
 // Inside returns the x coordinate where a label inside the bar ends.
-func (b bar) Inside() svgLength { return b.X + b.Width - 5 }
+func (b spanBar) Inside() svgLength { return b.X + b.Width - 5 }
 
 // After returns the x coordinate where a label to the right of the bar starts.
-func (b bar) After() svgLength { return b.X + b.Width + 4 }
+func (b spanBar) After() svgLength { return b.X + b.Width + 4 }
 
 type axisTick struct {
 	X    svgLength
 	Text string
 }
 
-type span struct {
+type nodeSpan struct {
 	*multiraftv1.TraceSpan
 	node uint64
 }
 
-func (c *Console) trace(_ http.ResponseWriter, r *http.Request, v *visitor) (*view, error) {
+func (c *Console) serveTrace(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageView, error) {
 	d := traceDiagram{ID: strings.ToLower(r.FormValue("id")), Topic: r.FormValue("topic"), Partition: r.FormValue("partition"), Offset: r.FormValue("offset")}
-	// This call checks that the visitor may see traces.
-	if _, err := c.admin.GetTrace(v.ctx, &multiraftv1.GetTraceRequest{TraceId: d.ID}); err != nil {
+	// GetTrace is called only to check that the visitor may see traces.
+	if _, err := c.adminClient.GetTrace(v.ctx, &multiraftv1.GetTraceRequest{TraceId: d.ID}); err != nil {
 		return nil, err
 	}
-	var spans []span
+	var spans []nodeSpan
 	for _, answer := range c.cfg.Services.Spans(r.Context(), d.ID) {
 		for _, s := range answer.GetSpans() {
-			spans = append(spans, span{s, answer.GetNodeId()})
+			spans = append(spans, nodeSpan{s, answer.GetNodeId()})
 		}
 	}
 	d.layout(spans[:min(len(spans), spansMax)])
-	return &view{page: "trace", title: "Append trace", autoRefresh: true, data: d}, nil
+	return &pageView{templateName: "trace", title: "Append trace", autoRefresh: true, data: d}, nil
 }
 
 // layout adds one bar per span, with children below their parent.
-func (d *traceDiagram) layout(spans []span) {
+func (d *traceDiagram) layout(spans []nodeSpan) {
 	if len(spans) == 0 {
 		return
 	}
-	slices.SortStableFunc(spans, func(a, b span) int { return cmp.Compare(a.GetStartUnixNano(), b.GetStartUnixNano()) })
+	slices.SortStableFunc(spans, func(a, b nodeSpan) int { return cmp.Compare(a.GetStartUnixNano(), b.GetStartUnixNano()) })
 	begin, end := spans[0].GetStartUnixNano(), int64(0)
-	known, below := map[string]bool{}, map[string][]span{}
+	known, below := map[string]bool{}, map[string][]nodeSpan{}
 	for _, s := range spans {
 		known[string(s.GetSpanId())] = true
 		end = max(end, s.GetEndUnixNano())
@@ -97,7 +97,7 @@ func (d *traceDiagram) layout(spans []span) {
 		}
 		below[parent] = append(below[parent], s)
 	}
-	scale := barsWidth / float64(max(end-begin, 1))
+	scale := timeAxisWidth / float64(max(end-begin, 1))
 	var add func(parent string, depth int)
 	add = func(parent string, depth int) {
 		all := below[parent]
@@ -110,19 +110,19 @@ func (d *traceDiagram) layout(spans []span) {
 	add("", 0)
 	d.Took, d.High = formatNanos(end-begin), len(d.Bars)*rowHeight+24
 	for i := range 5 {
-		d.Marks = append(d.Marks, axisTick{svgLength(barsLeft + barsWidth*float64(i)/4), formatNanos((end - begin) * int64(i) / 4)})
+		d.Marks = append(d.Marks, axisTick{svgLength(timeAxisLeft + timeAxisWidth*float64(i)/4), formatNanos((end - begin) * int64(i) / 4)})
 	}
 }
 
-func (d *traceDiagram) addBar(s span, depth int, begin int64, scale float64) {
-	b := bar{Name: s.GetName(), Node: fmt.Sprintf("node %d", s.node), Took: formatNanos(s.GetEndUnixNano() - s.GetStartUnixNano()), Color: (s.node - 1) % 5,
+func (d *traceDiagram) addBar(s nodeSpan, depth int, begin int64, scale float64) {
+	b := spanBar{Name: s.GetName(), Node: fmt.Sprintf("node %d", s.node), Took: formatNanos(s.GetEndUnixNano() - s.GetStartUnixNano()), Color: (s.node - 1) % 5,
 		Indent: svgLength(min(depth, indentDepthMax) * 10), Y: svgLength(len(d.Bars)*rowHeight + 22), Failed: s.GetFailure()}
-	b.X = svgLength(barsLeft + float64(s.GetStartUnixNano()-begin)*scale)
+	b.X = svgLength(timeAxisLeft + float64(s.GetStartUnixNano()-begin)*scale)
 	b.Width = svgLength(max(float64(s.GetEndUnixNano()-s.GetStartUnixNano())*scale, 1.5))
 	switch b.Place = "after"; {
-	case b.Width > barsWidth/2:
+	case b.Width > timeAxisWidth/2:
 		b.Place = "inside"
-	case b.After() > barsLeft+barsWidth-40:
+	case b.After() > timeAxisLeft+timeAxisWidth-40:
 		b.Place = "before"
 	}
 	for _, a := range s.GetAttributes() {

@@ -13,7 +13,7 @@ import (
 const (
 	previewBytesMax = 160     // bytes of a value in the one-line preview
 	valueBytesMax   = 8 << 10 // bytes of an expanded value; /record serves the whole value
-	dumpBytesMax    = 512     // bytes in the hex dump of a binary value
+	hexDumpBytesMax = 512     // bytes in the hex dump of a binary value
 )
 
 // displayValue is a record key, value or header value, formatted for display.
@@ -21,7 +21,7 @@ type displayValue struct {
 	Kind  string // "null", "empty", "text", "JSON" or "binary"
 	Line  string // one-line preview
 	Whole string // expanded form; empty if Line shows everything
-	Cut   bool   // Whole is truncated
+	Cut   bool   // true if the expanded form is truncated
 	Bytes int
 }
 
@@ -35,7 +35,7 @@ func formatValue(b []byte) displayValue {
 		v.Kind = "empty"
 	case !isPrintable(b):
 		v.Kind, v.Line = "binary", hex.EncodeToString(b[:min(len(b), previewBytesMax/4)])
-		v.Whole, v.Cut = hex.Dump(b[:min(len(b), dumpBytesMax)]), len(b) > dumpBytesMax
+		v.Whole, v.Cut = hex.Dump(b[:min(len(b), hexDumpBytesMax)]), len(b) > hexDumpBytesMax
 	default:
 		v.Kind = "text"
 		v.Line = string(bytes.Join(bytes.Fields(truncateUTF8(b, previewBytesMax)), []byte(" ")))
@@ -87,10 +87,10 @@ type displayRecord struct {
 	TimeMs    int64
 	Key       displayValue
 	Value     displayValue
-	Headers   []header
+	Headers   []displayHeader
 }
 
-type header struct {
+type displayHeader struct {
 	Key   string
 	Value displayValue
 }
@@ -98,7 +98,7 @@ type header struct {
 func formatRecord(partition uint32, r *recordbatch.Record) displayRecord {
 	s := displayRecord{Partition: partition, Offset: r.Offset, TimeMs: r.TimestampMillis, Key: formatValue(r.Key), Value: formatValue(r.Value)}
 	for _, h := range r.Headers {
-		s.Headers = append(s.Headers, header{h.Key, formatValue(h.Value)})
+		s.Headers = append(s.Headers, displayHeader{h.Key, formatValue(h.Value)})
 	}
 	return s
 }

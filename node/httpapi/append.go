@@ -16,20 +16,20 @@ import (
 	"github.com/multiraftd/multiraftd/proto/partitioner"
 )
 
-// receipt is the JSON response to an append.
-type receipt struct {
+// appendResponse is the JSON response to an append.
+type appendResponse struct {
 	Partition uint32 `json:"partition"`
 	Offset    int64  `json:"offset"` // offset of the first record
 	Count     uint32 `json:"count"`
 }
 
-// append stores the request body as one record or, with split=lines, as one record per line.
-func (h *Handler) append(w http.ResponseWriter, r *http.Request) {
+// serveAppend stores the request body as one record or, with split=lines, as one record per line.
+func (h *Handler) serveAppend(w http.ResponseWriter, r *http.Request) {
 	values, ok := readValues(w, r)
 	if !ok {
 		return
 	}
-	t, partition, err := h.describe(r)
+	t, partition, err := h.resolveTopic(r)
 	if err != nil {
 		writeError(w, r, err)
 		return
@@ -42,9 +42,9 @@ func (h *Handler) append(w http.ResponseWriter, r *http.Request) {
 		partition = choosePartition(key, len(t.GetPartitions()))
 	}
 	item := &multiraftv1.AppendItem{TopicId: t.GetTopicId(), Partition: uint32(partition), Traceparent: r.Header.Get("Traceparent"),
-		Content: &multiraftv1.AppendItem_Records{Records: recordsOf(key, values)}}
-	resp, err := h.log.AppendOnce(r.Context(), &multiraftv1.AppendOnceRequest{Item: item})
-	if status.Code(err) == codes.Aborted { // the outcome is unknown, as after a timeout
+		Content: &multiraftv1.AppendItem_Records{Records: newRecordList(key, values)}}
+	resp, err := h.logClient.AppendOnce(r.Context(), &multiraftv1.AppendOnceRequest{Item: item})
+	if status.Code(err) == codes.Aborted { // unknown outcome: report it as a timeout
 		err = status.Error(codes.DeadlineExceeded, status.Convert(err).Message())
 	}
 	if err != nil {
@@ -52,7 +52,7 @@ func (h *Handler) append(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	got := resp.GetReceipt()
-	writeJSON(w, receipt{got.GetPartition(), got.GetFirstOffset(), got.GetCount()})
+	writeJSON(w, appendResponse{got.GetPartition(), got.GetFirstOffset(), got.GetCount()})
 }
 
 // readValues returns the record values in the request body. On failure it writes the error
@@ -91,7 +91,7 @@ func readValues(w http.ResponseWriter, r *http.Request) (values [][]byte, ok boo
 }
 
 // An upload may take uploadTimeout, plus one second per uploadBytesPerSecond bytes received. A
-// stalled upload would otherwise hold one of the appendsMax slots forever.
+// stalled upload would otherwise hold one of the concurrentAppendsMax slots forever.
 const (
 	uploadTimeout        = 30 * time.Second
 	uploadBytesPerSecond = 32 << 10
@@ -106,8 +106,8 @@ func readBody(w http.ResponseWriter, r *http.Request, timeout time.Duration) ([]
 			return nil, err
 		}
 		if _, err := io.CopyN(body, from, uploadBytesPerSecond); err == io.EOF {
-			// Clear the deadline, which would cancel a slow append; this fails only on a closed
-			// connection.
+			// Clear the read deadline, because it would cancel a slow append. The call fails only
+			// on a closed connection.
 			_ = conn.SetReadDeadline(time.Time{})
 			return body.Bytes(), nil
 		} else if err != nil {
@@ -116,7 +116,7 @@ func readBody(w http.ResponseWriter, r *http.Request, timeout time.Duration) ([]
 	}
 }
 
-func recordsOf(key []byte, values [][]byte) *multiraftv1.RecordList {
+func newRecordList(key []byte, values [][]byte) *multiraftv1.RecordList {
 	all := &multiraftv1.RecordList{}
 	for _, v := range values {
 		all.Records = append(all.Records, &multiraftv1.Record{Key: key, Value: v})

@@ -20,31 +20,33 @@ import (
 
 const (
 	followPartitionsMax = 64 // partitions that one request may stream
-	// Between keep-alive comments, which detect a disconnected client.
+	// keepAliveInterval is the time between two keep-alive comments on the event stream. Writing
+	// them detects a disconnected client.
 	keepAliveInterval      = 15 * time.Second
-	partitionCheckInterval = 2 * time.Second // between two checks for new partitions
+	partitionCheckInterval = 2 * time.Second // how often to look for added partitions
 )
 
-// event carries a record, the offset at which a partition's read starts, or the error that ends it.
-type event struct {
-	partition int // index in readParams.partitions
-	record    *recordbatch.Record
-	next      int64 // next offset to read
-	err       error
+// tailEvent is what the goroutine that reads one partition sends to the response writer: the offset
+// at which the read starts, a record, or the error that ends the read.
+type tailEvent struct {
+	partitionIndex int // index in readParams.partitions
+	record         *recordbatch.Record
+	nextOffset     int64 // next offset to read
+	err            error
 }
 
-// stream is one response with server-sent events. An event's ID holds the next offset of every
-// partition, so a client that reconnects with it misses nothing.
-type stream struct {
+// eventStream is the state of one response with server-sent events. Each event's ID holds the next
+// offset of every partition, so a client that reconnects with that ID misses no record.
+type eventStream struct {
 	*Handler
-	params readParams
-	next   []int64 // next offsets, indexed like params.partitions
-	events chan event
-	tails  sync.WaitGroup
+	params           readParams
+	nextOffsets      []int64 // next offsets, indexed like params.partitions
+	events           chan tailEvent
+	partitionReaders sync.WaitGroup
 }
 
-// follow sends records as they arrive.
-func (h *Handler) follow(w http.ResponseWriter, r *http.Request, want readParams) {
+// serveEventStream sends records to the client as server-sent events while they are appended.
+func (h *Handler) serveEventStream(w http.ResponseWriter, r *http.Request, want readParams) {
 	if err := checkFollowLimit(want.topic, len(want.partitions)); err != nil {
 		writeError(w, r, err)
 		return
@@ -54,16 +56,16 @@ func (h *Handler) follow(w http.ResponseWriter, r *http.Request, want readParams
 		badRequest(w, "%v", err)
 		return
 	}
-	s := &stream{Handler: h, params: want, events: make(chan event)}
+	s := &eventStream{Handler: h, params: want, events: make(chan tailEvent)}
 	ctx, cancel := context.WithCancel(r.Context())
-	defer s.tails.Wait()
+	defer s.partitionReaders.Wait()
 	defer cancel()
-	if err := s.open(ctx, want.partitions, from); err != nil {
+	if err := s.openPartitions(ctx, want.partitions, from); err != nil {
 		writeError(w, r, err)
 		return
 	}
 	setEventHeaders(w)
-	s.send(ctx, w, r.URL.Query().Get("partition") == "")
+	s.writeEvents(ctx, w, r.URL.Query().Get("partition") == "")
 }
 
 func checkFollowLimit(t *multiraftv1.DescribeResponse, partitions int) error {
@@ -74,27 +76,28 @@ func checkFollowLimit(t *multiraftv1.DescribeResponse, partitions int) error {
 	return nil
 }
 
-// open starts to read more partitions, and waits until the first offset of each is known.
-func (s *stream) open(ctx context.Context, partitions []int, from []startPosition) error {
-	begun := make(chan event, len(partitions))
+// openPartitions starts to read more partitions, and waits until the first offset of each is known.
+func (s *eventStream) openPartitions(ctx context.Context, partitions []int, from []startPosition) error {
+	begun := make(chan tailEvent, len(partitions))
 	for i, p := range partitions {
-		want, index := s.params, len(s.next)
-		want.from, s.next = from[i], append(s.next, 0)
-		s.tails.Go(func() { s.tail(ctx, want, index, p, begun) })
+		want, index := s.params, len(s.nextOffsets)
+		want.from, s.nextOffsets = from[i], append(s.nextOffsets, 0)
+		s.partitionReaders.Go(func() { s.tailPartition(ctx, want, index, p, begun) })
 	}
 	for range partitions {
 		e := <-begun
 		if e.err != nil {
 			return e.err
 		}
-		s.next[e.partition] = e.next
+		s.nextOffsets[e.partitionIndex] = e.nextOffset
 	}
 	return nil
 }
 
-// tail sends exactly one event to begun, and then the partition's records to s.events.
-func (s *stream) tail(ctx context.Context, want readParams, index, partition int, begun chan<- event) {
-	pass := func(e event) error {
+// tailPartition reads one partition until ctx is done. It first sends the start offset, or an
+// error, to begun. It then sends each record to s.events.
+func (s *eventStream) tailPartition(ctx context.Context, want readParams, index, partition int, begun chan<- tailEvent) {
+	pass := func(e tailEvent) error {
 		select {
 		case s.events <- e:
 			return nil
@@ -105,34 +108,36 @@ func (s *stream) tail(ctx context.Context, want readParams, index, partition int
 	started := false
 	err := s.readPartition(ctx, want, partition, true, func(next int64) error {
 		started = true
-		begun <- event{partition: index, next: next}
+		begun <- tailEvent{partitionIndex: index, nextOffset: next}
 		return nil
-	}, func(r *recordbatch.Record) error { return pass(event{partition: index, record: r, next: r.Offset + 1}) })
+	}, func(r *recordbatch.Record) error {
+		return pass(tailEvent{partitionIndex: index, record: r, nextOffset: r.Offset + 1})
+	})
 	if err == nil {
 		err = status.Errorf(codes.Unavailable, "the stream of partition %d ended unexpectedly; reconnect to resume", partition)
 	}
 	if !started {
-		begun <- event{err: err}
+		begun <- tailEvent{err: err}
 	} else if ctx.Err() == nil {
-		_ = pass(event{err: err}) // fails only if the client has disconnected
+		_ = pass(tailEvent{err: err}) // fails only if the client has disconnected
 	}
 }
 
-// send writes events until the client disconnects, the record limit is reached, or a read fails.
-// The first event has only an ID, so a client that is cut off before the first record can resume
-// too.
-func (s *stream) send(ctx context.Context, w http.ResponseWriter, allPartitions bool) {
+// writeEvents writes events until the client disconnects, the record limit is reached, or a read
+// fails. The first event has only an ID, so a client that is cut off before the first record can
+// resume too.
+func (s *eventStream) writeEvents(ctx context.Context, w http.ResponseWriter, allPartitions bool) {
 	alive, grow := time.NewTicker(keepAliveInterval), time.NewTicker(partitionCheckInterval)
 	defer alive.Stop()
 	defer grow.Stop()
 	if !allPartitions {
 		grow.Stop()
 	}
-	text := append(s.appendID(nil), '\n')
+	text := append(s.appendEventID(nil), '\n')
 	var failure error
 	for sent := 0; ; {
 		if failure != nil {
-			text = appendError(text, status.Convert(failure).Message())
+			text = appendErrorEvent(text, status.Convert(failure).Message())
 		}
 		if _, err := w.Write(text); err != nil || http.NewResponseController(w).Flush() != nil || failure != nil || s.params.limit > 0 && sent == s.params.limit {
 			return
@@ -144,24 +149,24 @@ func (s *stream) send(ctx context.Context, w http.ResponseWriter, allPartitions 
 		case <-alive.C:
 			text = append(text, ":\n\n"...)
 		case <-grow.C:
-			failure = s.openAdded(ctx)
+			failure = s.openAddedPartitions(ctx)
 		case e := <-s.events:
 			if failure = e.err; failure == nil {
-				s.next[e.partition] = e.next
-				text = appendRecord(s.appendID(text), uint32(s.params.partitions[e.partition]), e.record)
+				s.nextOffsets[e.partitionIndex] = e.nextOffset
+				text = appendRecordEvent(s.appendEventID(text), uint32(s.params.partitions[e.partitionIndex]), e.record)
 				sent++
 			}
 		}
 	}
 }
 
-// openAdded starts to read the partitions that were added to the topic, from their start.
-func (s *stream) openAdded(ctx context.Context) error {
-	t, err := s.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: s.params.topic.GetTopicId()}})
+// openAddedPartitions starts to read the partitions that were added to the topic, from their start.
+func (s *eventStream) openAddedPartitions(ctx context.Context) error {
+	t, err := s.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: s.params.topic.GetTopicId()}})
 	if code := status.Code(err); code == codes.Unavailable || code == codes.DeadlineExceeded {
 		return nil // the next check tries again
 	}
-	if err != nil || len(t.GetPartitions()) <= len(s.next) {
+	if err != nil || len(t.GetPartitions()) <= len(s.nextOffsets) {
 		return err
 	}
 	if err := checkFollowLimit(t, len(t.GetPartitions())); err != nil {
@@ -169,16 +174,16 @@ func (s *stream) openAdded(ctx context.Context) error {
 	}
 	var added []int
 	var from []startPosition
-	for p := len(s.next); p < len(t.GetPartitions()); p++ {
+	for p := len(s.nextOffsets); p < len(t.GetPartitions()); p++ {
 		added, from = append(added, p), append(from, fixedPosition(multiraftv1.Position_POSITION_START))
 	}
 	s.params.topic, s.params.partitions = t, append(s.params.partitions, added...)
-	return s.open(ctx, added, from)
+	return s.openPartitions(ctx, added, from)
 }
 
-func (s *stream) appendID(text []byte) []byte {
+func (s *eventStream) appendEventID(text []byte) []byte {
 	text = append(text, "id: "...)
-	for i, n := range s.next {
+	for i, n := range s.nextOffsets {
 		if i > 0 {
 			text = append(text, ',')
 		}
@@ -187,13 +192,13 @@ func (s *stream) appendID(text []byte) []byte {
 	return append(text, '\n')
 }
 
-func appendRecord(text []byte, partition uint32, r *recordbatch.Record) []byte {
+func appendRecordEvent(text []byte, partition uint32, r *recordbatch.Record) []byte {
 	b := bytes.NewBuffer(append(text, "data: "...))
 	_ = recordjson.Write(b, partition, r) // writing to a buffer cannot fail
 	return append(b.Bytes(), '\n')
 }
 
-func appendError(text []byte, message string) []byte {
+func appendErrorEvent(text []byte, message string) []byte {
 	return fmt.Appendf(text, "event: error\ndata: %s\n\n", strings.NewReplacer("\r", " ", "\n", " ").Replace(message))
 }
 

@@ -17,10 +17,10 @@ import (
 
 // Every event ID has the offsets of all partitions, and the first one precedes the first record.
 func TestFollowSendsAllOffsets(t *testing.T) {
-	s := &stream{params: readParams{partitions: []int{0, 1}, limit: 1}, next: []int64{7, 1}, events: make(chan event, 1)}
-	s.events <- event{partition: 1, record: &recordbatch.Record{Offset: 1}, next: 2}
+	s := &eventStream{params: readParams{partitions: []int{0, 1}, limit: 1}, nextOffsets: []int64{7, 1}, events: make(chan tailEvent, 1)}
+	s.events <- tailEvent{partitionIndex: 1, record: &recordbatch.Record{Offset: 1}, nextOffset: 2}
 	w := httptest.NewRecorder()
-	s.send(t.Context(), w, false)
+	s.writeEvents(t.Context(), w, false)
 	if got := w.Body.String(); !strings.HasPrefix(got, "id: 7,1\n\nid: 7,2\ndata: ") {
 		t.Errorf("got %q", got)
 	}

@@ -15,26 +15,26 @@ import (
 
 // Limits on concurrent requests from all clients, and on the size of a request.
 const (
-	appendsMax   = 32
-	readsMax     = 32
-	bodyBytesMax = 8 << 20 // the node's record size limit also applies to each record
+	concurrentAppendsMax = 32
+	concurrentReadsMax   = 32
+	bodyBytesMax         = 8 << 20 // the node's record size limit also applies to each record
 )
 
 // Handler serves the HTTP API.
 type Handler struct {
-	mux            *http.ServeMux
-	log            multiraftv1.LogServiceClient
-	admin          multiraftv1.AdminServiceClient
-	appends, reads chan struct{} // semaphores
+	mux                    *http.ServeMux
+	logClient              multiraftv1.LogServiceClient
+	adminClient            multiraftv1.AdminServiceClient
+	appendSlots, readSlots chan struct{} // semaphores that limit concurrent requests
 }
 
 // New returns a handler that calls the log and admin services through conn.
 func New(conn grpc.ClientConnInterface) *Handler {
-	h := &Handler{mux: http.NewServeMux(), log: multiraftv1.NewLogServiceClient(conn), admin: multiraftv1.NewAdminServiceClient(conn),
-		appends: make(chan struct{}, appendsMax), reads: make(chan struct{}, readsMax)}
-	h.mux.HandleFunc("GET /v1/topics", h.list)
-	h.mux.HandleFunc("POST /v1/topics/{topic}/records", limitConcurrency(h.appends, h.append))
-	h.mux.HandleFunc("GET /v1/topics/{topic}/records", limitConcurrency(h.reads, h.read))
+	h := &Handler{mux: http.NewServeMux(), logClient: multiraftv1.NewLogServiceClient(conn), adminClient: multiraftv1.NewAdminServiceClient(conn),
+		appendSlots: make(chan struct{}, concurrentAppendsMax), readSlots: make(chan struct{}, concurrentReadsMax)}
+	h.mux.HandleFunc("GET /v1/topics", h.serveTopicList)
+	h.mux.HandleFunc("POST /v1/topics/{topic}/records", limitConcurrency(h.appendSlots, h.serveAppend))
+	h.mux.HandleFunc("GET /v1/topics/{topic}/records", limitConcurrency(h.readSlots, h.serveRead))
 	return h
 }
 
@@ -71,8 +71,9 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 	Reject(w, r, status.Convert(err).Message(), code)
 }
 
-// Reject is http.Error for the routes of this package. An EventSource stops permanently at any
-// status but 200, so it gets a transient error as an event, and reconnects after a second.
+// Reject writes an error response, like http.Error. A browser's EventSource never reconnects after
+// a status other than 200. Such a client therefore receives a transient error as an event with
+// status 200, and reconnects after a second.
 func Reject(w http.ResponseWriter, r *http.Request, message string, code int) {
 	transient := code == http.StatusTooManyRequests || code == http.StatusConflict || code >= http.StatusInternalServerError
 	if !transient || r.Method != http.MethodGet || !acceptsEvents(r) {
@@ -80,8 +81,8 @@ func Reject(w http.ResponseWriter, r *http.Request, message string, code int) {
 		return
 	}
 	setEventHeaders(w)
-	// Fails only if the client has disconnected.
-	_, _ = w.Write(appendError([]byte("retry: 1000\n"), message))
+	// The write fails only if the client has disconnected.
+	_, _ = w.Write(appendErrorEvent([]byte("retry: 1000\n"), message))
 }
 
 func badRequest(w http.ResponseWriter, format string, args ...any) {
@@ -100,8 +101,8 @@ type topicSummary struct {
 	Replicas   uint32 `json:"replicas"`
 }
 
-func (h *Handler) list(w http.ResponseWriter, r *http.Request) {
-	all, err := h.admin.ListTopics(r.Context(), &multiraftv1.ListTopicsRequest{})
+func (h *Handler) serveTopicList(w http.ResponseWriter, r *http.Request) {
+	all, err := h.adminClient.ListTopics(r.Context(), &multiraftv1.ListTopicsRequest{})
 	if err != nil {
 		writeError(w, r, err)
 		return
@@ -113,10 +114,10 @@ func (h *Handler) list(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, lines)
 }
 
-// describe returns the topic and partition that a request names. The partition is -1 if none is
+// resolveTopic returns the topic and partition that a request names. The partition is -1 if none is
 // given.
-func (h *Handler) describe(r *http.Request) (t *multiraftv1.DescribeResponse, partition int, err error) {
-	t, err = h.log.Describe(r.Context(), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: r.PathValue("topic")}, Linearizable: r.Method == http.MethodGet})
+func (h *Handler) resolveTopic(r *http.Request) (t *multiraftv1.DescribeResponse, partition int, err error) {
+	t, err = h.logClient.Describe(r.Context(), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: r.PathValue("topic")}, Linearizable: r.Method == http.MethodGet})
 	text := r.URL.Query().Get("partition")
 	if err != nil || text == "" {
 		return t, -1, err

@@ -20,9 +20,9 @@ import (
 
 // fixture is a node with a two-partition topic, and helpers that send HTTP requests to it.
 type fixture struct {
-	t      *testing.T
-	base   string
-	client *client.Client
+	t       *testing.T
+	baseURL string
+	client  *client.Client
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -48,7 +48,7 @@ func must(t testing.TB, err error) {
 // request returns the status and body of a response. header holds name and value pairs.
 func (s *fixture) request(method, path, body string, header ...string) (int, string) {
 	s.t.Helper()
-	req, err := http.NewRequestWithContext(s.t.Context(), method, s.base+path, strings.NewReader(body))
+	req, err := http.NewRequestWithContext(s.t.Context(), method, s.baseURL+path, strings.NewReader(body))
 	must(s.t, err)
 	for i := 0; i < len(header); i += 2 {
 		req.Header.Set(header[i], header[i+1])
@@ -64,7 +64,7 @@ func (s *fixture) request(method, path, body string, header ...string) (int, str
 	return resp.StatusCode, strings.TrimSuffix(string(text), "\n")
 }
 
-func (s *fixture) want(method, path, body string, code int, part string, header ...string) {
+func (s *fixture) wantResponse(method, path, body string, code int, part string, header ...string) {
 	s.t.Helper()
 	if got, text := s.request(method, path, body, header...); got != code || !strings.Contains(text, part) {
 		s.t.Errorf("%s %s: %d %s, want %d with %q", method, path, got, text, code, part)
@@ -74,9 +74,9 @@ func (s *fixture) want(method, path, body string, code int, part string, header 
 func TestCurlAppendsAndReads(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t)
-	s.want("POST", "/v1/topics/t/records?partition=0", "hello", 200, `{"partition":0,"offset":1,"count":1}`)
-	s.want("POST", "/v1/topics/t/records?partition=0&split=lines&key=k", "a\r\nb\n", 200, `{"partition":0,"offset":2,"count":2}`)
-	s.want("GET", "/v1/topics", "", 200, `{"name":"t","partitions":2,"replicas":1}`)
+	s.wantResponse("POST", "/v1/topics/t/records?partition=0", "hello", 200, `{"partition":0,"offset":1,"count":1}`)
+	s.wantResponse("POST", "/v1/topics/t/records?partition=0&split=lines&key=k", "a\r\nb\n", 200, `{"partition":0,"offset":2,"count":2}`)
+	s.wantResponse("GET", "/v1/topics", "", 200, `{"name":"t","partitions":2,"replicas":1}`)
 	for query, want := range map[string]string{
 		"partition=0":                 "first of 0,hello,a,b",
 		"":                            "first of 0,hello,a,b,first of 1",
@@ -106,25 +106,25 @@ func TestCurlAppendsAndReads(t *testing.T) {
 func TestInvalidRequestsExplainError(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t)
-	s.want("GET", "/v1/topics/none/records", "", 404, "none")
-	s.want("POST", "/v1/topics/t/records?partition=2", "x", 400, "partitions 0 to 1")
-	s.want("POST", "/v1/topics/t/records?split=words", "x", 400, "use split=lines")
-	s.want("POST", "/v1/topics/t/records?split=lines", "", 400, "at least one line")
-	s.want("GET", "/v1/topics/t/records?from=yesterday", "", 400, `the starting point must be "start", "end", an offset`)
-	s.want("GET", "/v1/topics/t/records?limit=many", "", 400, "use a non-negative number")
-	s.want("GET", "/v1/topics/t/records?follow=true", "", 400, "Last-Event-ID", "Last-Event-ID", "1,2,3")
-	s.want("POST", "/v1/topics/t/records", strings.Repeat("x", 8<<20+1), 413, "8 MiB")
-	s.want("POST", "/v1/topics/t/records", strings.Repeat("x", 5<<20), 400, "record")
-	s.want("PUT", "/v1/topics/t/records", "", 405, "")
+	s.wantResponse("GET", "/v1/topics/none/records", "", 404, "none")
+	s.wantResponse("POST", "/v1/topics/t/records?partition=2", "x", 400, "partitions 0 to 1")
+	s.wantResponse("POST", "/v1/topics/t/records?split=words", "x", 400, "use split=lines")
+	s.wantResponse("POST", "/v1/topics/t/records?split=lines", "", 400, "at least one line")
+	s.wantResponse("GET", "/v1/topics/t/records?from=yesterday", "", 400, `the starting point must be "start", "end", an offset`)
+	s.wantResponse("GET", "/v1/topics/t/records?limit=many", "", 400, "use a non-negative number")
+	s.wantResponse("GET", "/v1/topics/t/records?follow=true", "", 400, "Last-Event-ID", "Last-Event-ID", "1,2,3")
+	s.wantResponse("POST", "/v1/topics/t/records", strings.Repeat("x", 8<<20+1), 413, "8 MiB")
+	s.wantResponse("POST", "/v1/topics/t/records", strings.Repeat("x", 5<<20), 400, "record")
+	s.wantResponse("PUT", "/v1/topics/t/records", "", 405, "")
 }
 
 // A local browser sends requests on behalf of other sites, so being local is not enough.
 func TestCrossSiteRequestsAreRejected(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t)
-	s.want("POST", "/v1/topics/t/records", "x", 403, "cross-origin", "Origin", "https://elsewhere.example", "Sec-Fetch-Site", "cross-site")
-	s.want("GET", "/v1/topics", "", 403, "use localhost", "Host", "elsewhere.example")
-	s.want("GET", "/v1/topics", "", 200, "t", "Host", "localhost:7090")
+	s.wantResponse("POST", "/v1/topics/t/records", "x", 403, "cross-origin", "Origin", "https://elsewhere.example", "Sec-Fetch-Site", "cross-site")
+	s.wantResponse("GET", "/v1/topics", "", 403, "use localhost", "Host", "elsewhere.example")
+	s.wantResponse("GET", "/v1/topics", "", 200, "t", "Host", "localhost:7090")
 }
 
 // readEvents opens a stream at event ID id, calls between, and returns the IDs and data of count
@@ -133,7 +133,7 @@ func (s *fixture) readEvents(count int, id string, between func()) (ids []string
 	s.t.Helper()
 	ctx, cancel := context.WithCancel(s.t.Context())
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.base+"/v1/topics/t/records", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.baseURL+"/v1/topics/t/records", nil)
 	must(s.t, err)
 	req.Header.Set("Accept", "text/event-stream")
 	req.Header.Set("Last-Event-ID", id)
@@ -157,7 +157,7 @@ func TestFollowResumesFromLastEventID(t *testing.T) {
 	add := func(values ...string) func() {
 		return func() {
 			for _, v := range values {
-				s.want("POST", "/v1/topics/t/records?partition=1", v, 200, "offset")
+				s.wantResponse("POST", "/v1/topics/t/records?partition=1", v, 200, "offset")
 			}
 		}
 	}
@@ -183,14 +183,14 @@ func TestFollowAddedPartitions(t *testing.T) {
 	if !slices.Equal(ids, []string{"1,1,1"}) || !slices.Equal(again, ids) || !strings.Contains(data, "added") || resumed != data {
 		t.Errorf("open: %v %s; resumed: %v %s", ids, data, again, resumed)
 	}
-	s.want("GET", "/v1/topics/t/records?follow=true", "", 400, "offset", "Last-Event-ID", "99,1,1")
+	s.wantResponse("GET", "/v1/topics/t/records?follow=true", "", 400, "offset", "Last-Event-ID", "99,1,1")
 }
 
 func TestAppendRejectsIncompleteBody(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t)
 	for _, rest := range []string{"Content-Length: 10\r\n\r\nhalf", "Transfer-Encoding: chunked\r\n\r\nzz\r\nbad\r\n"} {
-		conn, err := net.Dial("tcp", strings.TrimPrefix(s.base, "http://"))
+		conn, err := net.Dial("tcp", strings.TrimPrefix(s.baseURL, "http://"))
 		must(t, err)
 		_, err = io.WriteString(conn, "POST /v1/topics/t/records HTTP/1.1\r\nHost: localhost\r\n"+rest)
 		must(t, errors.Join(err, conn.(*net.TCPConn).CloseWrite()))

@@ -24,10 +24,11 @@ type readParams struct {
 	limit      int // maximum number of records; 0 means no limit
 }
 
-// read serves records, either as JSON lines up to the current end or as an endless event stream.
-func (h *Handler) read(w http.ResponseWriter, r *http.Request) {
+// serveRead serves records, either as JSON lines up to the current end or as an endless event
+// stream.
+func (h *Handler) serveRead(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
-	t, partition, err := h.describe(r)
+	t, partition, err := h.resolveTopic(r)
 	if err != nil {
 		writeError(w, r, err)
 		return
@@ -53,7 +54,7 @@ func (h *Handler) read(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if follows {
-		h.follow(w, r, params)
+		h.serveEventStream(w, r, params)
 		return
 	}
 	h.writeLines(w, r, params)
@@ -91,7 +92,7 @@ func (h *Handler) writeLines(w http.ResponseWriter, r *http.Request, params read
 			writeError(w, r, err)
 			return
 		case err != nil: // the status was already sent, so abort the connection to signal the error
-			// Cannot fail for strings.
+			// Marshaling a map of strings cannot fail.
 			line, _ := json.Marshal(map[string]string{"error": status.Convert(err).Message()})
 			_, _ = w.Write(append(line, '\n'))
 			_ = http.NewResponseController(w).Flush()
@@ -107,7 +108,7 @@ func (h *Handler) readPartition(ctx context.Context, params readParams, partitio
 	defer cancel()
 	req := &multiraftv1.ReadRequest{TopicId: params.topic.GetTopicId(), Partition: uint32(partition), Follow: follow}
 	params.from(req, params.topic.GetPartitions()[partition])
-	rpc, err := h.log.Read(ctx, req)
+	rpc, err := h.logClient.Read(ctx, req)
 	if err != nil {
 		return err
 	}
@@ -132,8 +133,8 @@ func (h *Handler) readPartition(ctx context.Context, params readParams, partitio
 	}
 }
 
-// forEachRecord calls f for a batch's records at or after offset from. The first batch of a read
-// may start earlier.
+// forEachRecord calls f for each record of the batch at or after offset from, and returns the next
+// offset. Earlier records are skipped, because the first batch of a read may start before from.
 func forEachRecord(batch []byte, from int64, f func(*recordbatch.Record) error) (next int64, err error) {
 	records, err := recordbatch.Decode(bytes.Clone(batch))
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 
 const (
 	exportTimeout = 10 * time.Second // default for OTEL_EXPORTER_OTLP_TIMEOUT
-	httpPort      = "4318"           // standard port of OTLP over HTTP
-	tracesPath    = "/v1/traces"     // appended to a base endpoint that serves all signals
+	otlpHTTPPort  = "4318"           // standard port of OTLP over HTTP
+	tracesPath    = "/v1/traces"     // URL path appended to a base OTLP endpoint
 )
 
 // collector is the OTLP destination of spans.
@@ -25,30 +25,30 @@ type collector struct {
 	hasTracesPath bool   // the URL is complete, so tracesPath is not appended
 }
 
-// collector returns the export destination from setting, or else from the environment. ok is false
-// if export is disabled.
-func (e *environment) collector(setting string) (c collector, ok bool) {
-	if e.boolean("OTEL_SDK_DISABLED") {
+// findCollector returns the OTLP collector to export to. It uses the configured endpoint in
+// setting, or the OTEL_* variables if setting is empty. ok is false if export is disabled.
+func (e *otelEnv) findCollector(setting string) (c collector, ok bool) {
+	if e.readBool("OTEL_SDK_DISABLED") {
 		return c, false
 	}
 	if setting != "" {
 		return collector{endpoint: setting, insecure: true, hasTracesPath: strings.HasSuffix(setting, tracesPath)}, true
 	}
-	if e.choice([]string{"otlp", "none"}, "OTEL_TRACES_EXPORTER") == "none" {
+	if e.readChoice([]string{"otlp", "none"}, "OTEL_TRACES_EXPORTER") == "none" {
 		return c, false
 	}
 	names := otlpVars("ENDPOINT")
 	for i, name := range names {
 		if endpoint, ok := readEnv(e, parseEndpoint, name); ok {
-			return collector{endpoint, e.boolean(otlpVars("INSECURE")...), i == 0}, true
+			return collector{endpoint, e.readBool(otlpVars("INSECURE")...), i == 0}, true
 		}
 	}
 	return c, false
 }
 
-// exports reports whether a collector is configured.
-func (e *environment) exports(setting string) bool {
-	_, ok := e.collector(setting)
+// hasCollector reports whether a collector is configured.
+func (e *otelEnv) hasCollector(setting string) bool {
+	_, ok := e.findCollector(setting)
 	return ok
 }
 
@@ -69,11 +69,11 @@ func isURL(s string) bool {
 	return ok && (strings.EqualFold(scheme, "http") || strings.EqualFold(scheme, "https"))
 }
 
-// exporter creates the OTLP exporter for c. The SDK reads the environment too, but the options set
-// here override it.
-func (e *environment) exporter(ctx context.Context, c collector) (sdktrace.SpanExporter, error) {
-	timeout := e.millis(exportTimeout, otlpVars("TIMEOUT")...)
-	gzip := e.choice([]string{"none", "gzip"}, otlpVars("COMPRESSION")...) == "gzip"
+// newOTLPExporter creates the OTLP exporter for c. The SDK reads the environment too, but the
+// options set here override it.
+func (e *otelEnv) newOTLPExporter(ctx context.Context, c collector) (sdktrace.SpanExporter, error) {
+	timeout := e.readMillis(exportTimeout, otlpVars("TIMEOUT")...)
+	gzip := e.readChoice([]string{"none", "gzip"}, otlpVars("COMPRESSION")...) == "gzip"
 	if e.usesHTTP(c) {
 		compression := otlptracehttp.NoCompression
 		if gzip {
@@ -98,15 +98,15 @@ func (e *environment) exporter(ctx context.Context, c collector) (sdktrace.SpanE
 
 // usesHTTP reports whether to export over HTTP rather than gRPC. OTEL_EXPORTER_OTLP_PROTOCOL
 // decides if it is set. Otherwise only port 4318 uses HTTP.
-func (e *environment) usesHTTP(c collector) bool {
-	switch e.choice([]string{"grpc", "http/protobuf"}, otlpVars("PROTOCOL")...) {
+func (e *otelEnv) usesHTTP(c collector) bool {
+	switch e.readChoice([]string{"grpc", "http/protobuf"}, otlpVars("PROTOCOL")...) {
 	case "grpc":
 		return false
 	case "http/protobuf":
 		return true
 	}
 	u, err := url.Parse(c.url())
-	return err == nil && u.Port() == httpPort
+	return err == nil && u.Port() == otlpHTTPPort
 }
 
 // url returns the full URL for export over HTTP.

@@ -36,7 +36,7 @@ import (
 
 // exportRequest is a request that a fake collector has received.
 type exportRequest struct {
-	via        string // "grpc", or the HTTP path
+	transport  string // "grpc", or the HTTP path
 	headers    map[string][]string
 	compressed bool
 	clientCert bool // the client presented a certificate
@@ -46,13 +46,13 @@ type exportRequest struct {
 // fakeCollectors receives spans over gRPC, HTTP and HTTPS.
 type fakeCollectors struct {
 	coltrace.UnimplementedTraceServiceServer
-	grpc, http  string // host:port
-	https       string // a URL
-	ca, key     string // paths of the server's certificate and key, which clients can use too
-	mu          sync.Mutex
-	got         []exportRequest
-	hang        bool   // the gRPC server never responds
-	compression string // compression of the latest gRPC request
+	grpcAddr, httpAddr string // host:port
+	httpsURL           string // a URL
+	certFile, keyFile  string // paths of the server's certificate and key, which clients can use too
+	mu                 sync.Mutex
+	requests           []exportRequest
+	hang               bool   // the gRPC server never responds
+	compression        string // compression of the latest gRPC request
 }
 
 func startCollectors(t *testing.T) *fakeCollectors {
@@ -69,12 +69,12 @@ func startCollectors(t *testing.T) *fakeCollectors {
 	secure.TLS = &tls.Config{ClientAuth: tls.RequestClientCert}
 	secure.StartTLS()
 	t.Cleanup(func() { web.Close(); secure.Close() })
-	c.grpc, c.http, c.https = lis.Addr().String(), web.Listener.Addr().String(), secure.URL
+	c.grpcAddr, c.httpAddr, c.httpsURL = lis.Addr().String(), web.Listener.Addr().String(), secure.URL
 	key, err := x509.MarshalPKCS8PrivateKey(secure.TLS.Certificates[0].PrivateKey)
 	must(t, err)
-	c.ca, c.key = filepath.Join(t.TempDir(), "ca.pem"), filepath.Join(t.TempDir(), "key.pem")
-	must(t, os.WriteFile(c.ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw}), 0o600))
-	must(t, os.WriteFile(c.key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), 0o600))
+	c.certFile, c.keyFile = filepath.Join(t.TempDir(), "ca.pem"), filepath.Join(t.TempDir(), "key.pem")
+	must(t, os.WriteFile(c.certFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw}), 0o600))
+	must(t, os.WriteFile(c.keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), 0o600))
 	return c
 }
 
@@ -95,7 +95,7 @@ func (c *fakeCollectors) Export(ctx context.Context, req *coltrace.ExportTraceSe
 	c.mu.Lock()
 	compressed := c.compression == "gzip"
 	c.mu.Unlock()
-	c.add(exportRequest{via: "grpc", headers: md, spans: req.GetResourceSpans(), compressed: compressed})
+	c.add(exportRequest{transport: "grpc", headers: md, spans: req.GetResourceSpans(), compressed: compressed})
 	return new(coltrace.ExportTraceServiceResponse), nil
 }
 
@@ -134,19 +134,19 @@ func (c *fakeCollectors) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	c.add(exportRequest{via: r.URL.Path, headers: r.Header, compressed: compressed, spans: req.GetResourceSpans(), clientCert: r.TLS != nil && len(r.TLS.PeerCertificates) > 0})
+	c.add(exportRequest{transport: r.URL.Path, headers: r.Header, compressed: compressed, spans: req.GetResourceSpans(), clientCert: r.TLS != nil && len(r.TLS.PeerCertificates) > 0})
 	w.Header().Set("Content-Type", "application/x-protobuf")
 }
 
 func (c *fakeCollectors) add(e exportRequest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.got = append(c.got, e)
+	c.requests = append(c.requests, e)
 }
 
 // expand replaces placeholders such as {grpc} with the collectors' addresses and file paths.
 func (c *fakeCollectors) expand(s string) string {
-	return strings.NewReplacer("{grpc}", c.grpc, "{http}", c.http, "{https}", c.https, "{ca}", c.ca, "{key}", c.key).Replace(s)
+	return strings.NewReplacer("{grpc}", c.grpcAddr, "{http}", c.httpAddr, "{https}", c.httpsURL, "{ca}", c.certFile, "{key}", c.keyFile).Replace(s)
 }
 
 func (e exportRequest) resource(key string) string {
@@ -179,7 +179,7 @@ func exportWithEnv(t *testing.T, c *fakeCollectors, env map[string]string) (got 
 	tr, err := New(t.Context(), Config{Service: "multiraftd", Version: "v", Instance: "i", Ratio: ratio})
 	must(t, err)
 	for range 3 {
-		s := tr.Start(trace.SpanAppend, parent).Set(trace.Text("one", "12345"), trace.Number("two", 2))
+		s := tr.Start(trace.SpanAppend, parentContext).Set(trace.Text("one", "12345"), trace.Number("two", 2))
 		s.Link(trace.Context{TraceID: [16]byte{8}, SpanID: [8]byte{9}})
 		s.Link(trace.Context{TraceID: [16]byte{8}, SpanID: [8]byte{10}})
 		s.End()
@@ -191,7 +191,7 @@ func exportWithEnv(t *testing.T, c *fakeCollectors, env map[string]string) (got 
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.got, out.String()
+	return c.requests, out.String()
 }
 
 // Base environments for the test cases.
@@ -202,14 +202,15 @@ var (
 )
 
 func receivedVia(want string) func(exportRequest) bool {
-	return func(e exportRequest) bool { return e.via == want }
+	return func(e exportRequest) bool { return e.transport == want }
 }
 
 func hasServiceName(want string) func(exportRequest) bool {
 	return func(e exportRequest) bool { return e.resource("service.name") == want }
 }
 
-// envCases gives the expected effect of each variable, named without OTEL_ and EXPORTER_OTLP_.
+// envCases lists a test case for each OTEL_* environment variable. The case names omit the prefixes
+// OTEL_ and EXPORTER_OTLP_.
 var envCases = map[string]struct {
 	base map[string]string
 	more map[string]string
@@ -238,7 +239,7 @@ var envCases = map[string]struct {
 		return slices.Equal(e.headers["Who"], []string{"me"})
 	}},
 	"COMPRESSION":                {httpEnv, map[string]string{"OTEL_EXPORTER_OTLP_COMPRESSION": "gzip"}, func(e exportRequest) bool { return e.compressed }},
-	"COMPRESSION of gRPC":        {grpcEnv, map[string]string{"OTEL_EXPORTER_OTLP_COMPRESSION": "gzip"}, func(e exportRequest) bool { return e.via == "grpc" && e.compressed }},
+	"COMPRESSION of gRPC":        {grpcEnv, map[string]string{"OTEL_EXPORTER_OTLP_COMPRESSION": "gzip"}, func(e exportRequest) bool { return e.transport == "grpc" && e.compressed }},
 	"TRACES_COMPRESSION":         {httpEnv, map[string]string{"OTEL_EXPORTER_OTLP_COMPRESSION": "gzip", "OTEL_EXPORTER_OTLP_TRACES_COMPRESSION": "none"}, func(e exportRequest) bool { return !e.compressed }},
 	"TIMEOUT":                    {httpEnv, map[string]string{"OTEL_EXPORTER_OTLP_TIMEOUT": "0"}, receivedVia("/v1/traces")},
 	"SERVICE_NAME":               {grpcEnv, map[string]string{"OTEL_SERVICE_NAME": "mine", "OTEL_RESOURCE_ATTRIBUTES": "service.name=other"}, hasServiceName("mine")},
@@ -292,7 +293,7 @@ func TestEnvInvalidValueIgnoredWithWarning(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := startCollectors(t)
 			got, log := exportWithEnv(t, c, map[string]string{"OTEL_EXPORTER_OTLP_ENDPOINT": "http://{grpc}", name: v})
-			if len(got) != 1 || got[0].via != "grpc" || len(got[0].span().GetLinks()) != 2 || len(got[0].span().GetAttributes()) != 2 {
+			if len(got) != 1 || got[0].transport != "grpc" || len(got[0].span().GetLinks()) != 2 || len(got[0].span().GetAttributes()) != 2 {
 				t.Errorf("got %+v", got)
 			}
 			if !strings.Contains(log, "level=WARN") && !strings.Contains(log, "level=ERROR") {
@@ -315,7 +316,7 @@ func TestEndpointGetsTracesPath(t *testing.T) {
 	for setting, want := range map[string]string{
 		"h:4318": "http://h:4318/v1/traces", "https://h:4318/all": "https://h:4318/all/v1/traces", "http://h:4318/v1/traces": "http://h:4318/v1/traces",
 	} {
-		if c, ok := new(environment).collector(setting); !ok || c.url() != want {
+		if c, ok := new(otelEnv).findCollector(setting); !ok || c.url() != want {
 			t.Errorf("%s is %s, want %s", setting, c.url(), want)
 		}
 	}
@@ -323,12 +324,12 @@ func TestEndpointGetsTracesPath(t *testing.T) {
 
 func TestPort4318DefaultsToHTTP(t *testing.T) {
 	for endpoint, want := range map[string]bool{"http://h:4318": true, "h:4318": true, "https://h:4318/x": true, "http://h:4317": false, "h:4317": false, "dns:///h:4317": false} {
-		if got := new(environment).usesHTTP(collector{endpoint: endpoint}); got != want {
+		if got := new(otelEnv).usesHTTP(collector{endpoint: endpoint}); got != want {
 			t.Errorf("%s by HTTP: %v", endpoint, got)
 		}
 	}
 	t.Setenv("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")
-	if new(environment).usesHTTP(collector{endpoint: "http://h:4318"}) {
+	if new(otelEnv).usesHTTP(collector{endpoint: "http://h:4318"}) {
 		t.Error("HTTP is used although the environment selects gRPC")
 	}
 }
@@ -349,7 +350,7 @@ func TestEnvSetsAllSpanLimits(t *testing.T) {
 		t.Setenv(name, strconv.Itoa(i+1))
 	}
 	want := sdktrace.SpanLimits{AttributeValueLengthLimit: 1, AttributeCountLimit: 2, EventCountLimit: 3, LinkCountLimit: 4, AttributePerEventCountLimit: 5, AttributePerLinkCountLimit: 6}
-	if got := new(environment).spanLimits(); got != want {
+	if got := new(otelEnv).spanLimits(); got != want {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -11,14 +11,14 @@ import (
 	"time"
 )
 
-// environment reads the OTEL_* variables as the OpenTelemetry specification requires: an empty or
+// otelEnv reads the OTEL_* variables as the OpenTelemetry specification requires: an empty or
 // invalid value counts as unset, and an invalid one causes a warning. The SDK reads most of the
 // variables too but mishandles some; a negative size, for example, crashes the process. The values
 // read here are therefore passed to the SDK explicitly.
-type environment struct{ ignored []error }
+type otelEnv struct{ invalidVars []error }
 
 // readEnv returns the value of the first named variable that is set and valid.
-func readEnv[T any](e *environment, parse func(string) (T, error), names ...string) (v T, ok bool) {
+func readEnv[T any](e *otelEnv, parse func(string) (T, error), names ...string) (v T, ok bool) {
 	for _, name := range names {
 		text := strings.TrimSpace(os.Getenv(name))
 		if text == "" {
@@ -28,7 +28,7 @@ func readEnv[T any](e *environment, parse func(string) (T, error), names ...stri
 		if err == nil {
 			return got, true
 		}
-		e.ignored = append(e.ignored, fmt.Errorf("ignoring invalid environment variable %s=%q: %w", name, text, err))
+		e.invalidVars = append(e.invalidVars, fmt.Errorf("ignoring invalid environment variable %s=%q: %w", name, text, err))
 	}
 	return v, false
 }
@@ -38,8 +38,8 @@ func otlpVars(option string) []string {
 	return []string{"OTEL_EXPORTER_OTLP_TRACES_" + option, "OTEL_EXPORTER_OTLP_" + option}
 }
 
-// boolean reads a boolean variable. Only "true", in any letter case, is true.
-func (e *environment) boolean(names ...string) bool {
+// readBool reads a boolean variable. Only "true", in any letter case, is true.
+func (e *otelEnv) readBool(names ...string) bool {
 	v, _ := readEnv(e, func(s string) (bool, error) {
 		if strings.EqualFold(s, "true") {
 			return true, nil
@@ -52,8 +52,9 @@ func (e *environment) boolean(names ...string) bool {
 	return v
 }
 
-// choice reads a variable whose value must be one of words. It returns the lowercase value, or "".
-func (e *environment) choice(words []string, names ...string) string {
+// readChoice reads a variable whose value must be one of words. It returns the lowercase value, or
+// "".
+func (e *otelEnv) readChoice(words []string, names ...string) string {
 	v, _ := readEnv(e, func(s string) (string, error) {
 		if s = strings.ToLower(s); !slices.Contains(words, s) {
 			return "", fmt.Errorf("the value must be one of %s", strings.Join(words, ", "))
@@ -63,8 +64,8 @@ func (e *environment) choice(words []string, names ...string) string {
 	return v
 }
 
-// integer reads an integer variable in the range lo to hi. The default is fallback.
-func (e *environment) integer(lo, hi, fallback int, names ...string) int {
+// readInt reads an integer variable in the range lo to hi. The default is fallback.
+func (e *otelEnv) readInt(lo, hi, fallback int, names ...string) int {
 	v, ok := readEnv(e, func(s string) (int, error) {
 		n, err := strconv.Atoi(s)
 		if err != nil || n < lo || n > hi {
@@ -78,9 +79,9 @@ func (e *environment) integer(lo, hi, fallback int, names ...string) int {
 	return v
 }
 
-// millis reads a duration variable given in milliseconds. The default is fallback.
-func (e *environment) millis(fallback time.Duration, names ...string) time.Duration {
-	return time.Duration(e.integer(0, math.MaxInt32, int(fallback.Milliseconds()), names...)) * time.Millisecond
+// readMillis reads a duration variable given in milliseconds. The default is fallback.
+func (e *otelEnv) readMillis(fallback time.Duration, names ...string) time.Duration {
+	return time.Duration(e.readInt(0, math.MaxInt32, int(fallback.Milliseconds()), names...)) * time.Millisecond
 }
 
 func parseFraction(s string) (float64, error) {

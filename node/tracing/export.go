@@ -39,24 +39,25 @@ const (
 )
 
 func newExporter(ctx context.Context, c Config) (*exporter, error) {
-	e := new(environment)
-	// Collect the warnings about sampler variables, which Ratio cannot report.
-	_ = e.ratio(c.Endpoint)
+	e := new(otelEnv)
+	// Parse the sampler variables only to collect warnings about invalid values. The function Ratio
+	// reads them too, but cannot report warnings.
+	_ = e.samplingRatio(c.Endpoint)
 	defer e.reportIgnored()
 	to := c.Exporter
 	if to == nil {
-		at, ok := e.collector(c.Endpoint)
+		at, ok := e.findCollector(c.Endpoint)
 		if !ok {
 			return nil, nil
 		}
 		var err error
-		if to, err = e.exporter(ctx, at); err != nil {
+		if to, err = e.newOTLPExporter(ctx, at); err != nil {
 			return nil, fmt.Errorf("cannot create the OTLP trace exporter: %w", err)
 		}
 	}
 	res, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithAttributes(resourceAttributes(c)...), resource.WithFromEnv())
 	if err != nil { // res still holds the attributes that could be parsed
-		e.ignored = append(e.ignored, fmt.Errorf("OTEL_RESOURCE_ATTRIBUTES: %w", err))
+		e.invalidVars = append(e.invalidVars, fmt.Errorf("OTEL_RESOURCE_ATTRIBUTES: %w", err))
 	}
 	p := sdktrace.NewTracerProvider(sdktrace.WithResource(res), sdktrace.WithSampler(sdktrace.AlwaysSample()),
 		sdktrace.WithIDGenerator(presetIDGenerator{}), sdktrace.WithRawSpanLimits(e.spanLimits()), sdktrace.WithBatcher(to, e.batchOptions()...))
@@ -64,20 +65,20 @@ func newExporter(ctx context.Context, c Config) (*exporter, error) {
 }
 
 // batchOptions returns the batch processor's options from the OTEL_BSP_* variables.
-func (e *environment) batchOptions() []sdktrace.BatchSpanProcessorOption {
-	queue := e.integer(1, queueSpansLimit, sdktrace.DefaultMaxQueueSize, "OTEL_BSP_MAX_QUEUE_SIZE")
+func (e *otelEnv) batchOptions() []sdktrace.BatchSpanProcessorOption {
+	queue := e.readInt(1, queueSpansLimit, sdktrace.DefaultMaxQueueSize, "OTEL_BSP_MAX_QUEUE_SIZE")
 	return []sdktrace.BatchSpanProcessorOption{
 		sdktrace.WithMaxQueueSize(queue),
-		sdktrace.WithMaxExportBatchSize(e.integer(1, queue, min(queue, sdktrace.DefaultMaxExportBatchSize), "OTEL_BSP_MAX_EXPORT_BATCH_SIZE")),
+		sdktrace.WithMaxExportBatchSize(e.readInt(1, queue, min(queue, sdktrace.DefaultMaxExportBatchSize), "OTEL_BSP_MAX_EXPORT_BATCH_SIZE")),
 		// A delay of 0 would make the SDK spin.
-		sdktrace.WithBatchTimeout(max(time.Millisecond, e.millis(exportInterval, "OTEL_BSP_SCHEDULE_DELAY"))),
-		sdktrace.WithExportTimeout(e.millis(sdktrace.DefaultExportTimeout*time.Millisecond, "OTEL_BSP_EXPORT_TIMEOUT")),
+		sdktrace.WithBatchTimeout(max(time.Millisecond, e.readMillis(exportInterval, "OTEL_BSP_SCHEDULE_DELAY"))),
+		sdktrace.WithExportTimeout(e.readMillis(sdktrace.DefaultExportTimeout*time.Millisecond, "OTEL_BSP_EXPORT_TIMEOUT")),
 	}
 }
 
 // spanLimits returns the limits on a span's attributes, events and links.
-func (e *environment) spanLimits() sdktrace.SpanLimits {
-	count := func(fallback int, names ...string) int { return e.integer(0, math.MaxInt32, fallback, names...) }
+func (e *otelEnv) spanLimits() sdktrace.SpanLimits {
+	count := func(fallback int, names ...string) int { return e.readInt(0, math.MaxInt32, fallback, names...) }
 	return sdktrace.SpanLimits{
 		AttributeValueLengthLimit:   count(sdktrace.DefaultAttributeValueLengthLimit, "OTEL_SPAN_ATTRIBUTE_VALUE_LENGTH_LIMIT", "OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT"),
 		AttributeCountLimit:         count(sdktrace.DefaultAttributeCountLimit, "OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT", "OTEL_ATTRIBUTE_COUNT_LIMIT"),
@@ -89,9 +90,9 @@ func (e *environment) spanLimits() sdktrace.SpanLimits {
 }
 
 // reportIgnored passes each distinct invalid variable to OpenTelemetry's error handler.
-func (e *environment) reportIgnored() {
+func (e *otelEnv) reportIgnored() {
 	said := map[string]bool{}
-	for _, err := range e.ignored {
+	for _, err := range e.invalidVars {
 		if !said[err.Error()] {
 			said[err.Error()] = true
 			otel.Handle(err)
@@ -102,7 +103,7 @@ func (e *environment) reportIgnored() {
 // LogErrors sends export errors and problems with OTEL_* variables to l. An error is logged as a
 // warning, and immediate repeats at debug level. The setting applies to the whole process.
 func LogErrors(l *slog.Logger) {
-	otel.SetLogger(logr.FromSlogHandler(sdkLog{l.Handler()}))
+	otel.SetLogger(logr.FromSlogHandler(sdkLogFilter{l.Handler()}))
 	var last atomic.Pointer[string]
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
 		text, level := err.Error(), slog.LevelDebug
@@ -113,13 +114,13 @@ func LogErrors(l *slog.Logger) {
 	}))
 }
 
-// sdkLog forwards the SDK's log messages about variables that only the SDK reads. It drops messages
-// about URLs and durations, which environment already reports. It also removes unparsable values,
-// because a header may contain a secret.
-type sdkLog struct{ slog.Handler }
+// sdkLogFilter is the log handler for the OpenTelemetry SDK's own messages. It drops messages about
+// invalid URLs and durations, which this package already reports. It also removes the invalid value
+// from each message, because an OTLP header may contain a secret.
+type sdkLogFilter struct{ slog.Handler }
 
 // Handle implements slog.Handler.
-func (h sdkLog) Handle(ctx context.Context, r slog.Record) error {
+func (h sdkLogFilter) Handle(ctx context.Context, r slog.Record) error {
 	if r.Message == "parse url" || r.Message == "parse duration" {
 		return nil
 	}
@@ -134,10 +135,14 @@ func (h sdkLog) Handle(ctx context.Context, r slog.Record) error {
 }
 
 // WithAttrs implements slog.Handler.
-func (h sdkLog) WithAttrs(all []slog.Attr) slog.Handler { return sdkLog{h.Handler.WithAttrs(all)} }
+func (h sdkLogFilter) WithAttrs(all []slog.Attr) slog.Handler {
+	return sdkLogFilter{h.Handler.WithAttrs(all)}
+}
 
 // WithGroup implements slog.Handler.
-func (h sdkLog) WithGroup(name string) slog.Handler { return sdkLog{h.Handler.WithGroup(name)} }
+func (h sdkLogFilter) WithGroup(name string) slog.Handler {
+	return sdkLogFilter{h.Handler.WithGroup(name)}
+}
 
 // resourceAttributes returns the attributes that identify the process. OTEL_SERVICE_NAME and
 // OTEL_RESOURCE_ATTRIBUTES override them.
@@ -154,22 +159,22 @@ func resourceAttributes(c Config) []attribute.KeyValue {
 // presetIDGenerator makes the SDK use the IDs that a span already has, passed in the context.
 type presetIDGenerator struct{}
 
-type idKey struct{}
+type spanIDsKey struct{}
 
 // NewIDs implements sdktrace.IDGenerator.
 func (presetIDGenerator) NewIDs(ctx context.Context) (oteltrace.TraceID, oteltrace.SpanID) {
-	c := ctx.Value(idKey{}).(trace.Context)
+	c := ctx.Value(spanIDsKey{}).(trace.Context)
 	return c.TraceID, c.SpanID
 }
 
 // NewSpanID implements sdktrace.IDGenerator.
 func (presetIDGenerator) NewSpanID(ctx context.Context, _ oteltrace.TraceID) oteltrace.SpanID {
-	return ctx.Value(idKey{}).(trace.Context).SpanID
+	return ctx.Value(spanIDsKey{}).(trace.Context).SpanID
 }
 
 // add passes an ended span to the SDK, which drops it if its queue is full.
 func (e *exporter) add(s *trace.Span) {
-	ctx := context.WithValue(context.Background(), idKey{}, s.Context)
+	ctx := context.WithValue(context.Background(), spanIDsKey{}, s.Context)
 	if s.Parent != [8]byte{} {
 		ctx = oteltrace.ContextWithRemoteSpanContext(ctx, spanContext(s.Above()))
 	}

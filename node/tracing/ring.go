@@ -17,11 +17,11 @@ const (
 type Ring struct {
 	spansMax int
 
-	mu     sync.Mutex
-	traces map[[16]byte][]*trace.Span
-	order  [][16]byte // trace IDs in arrival order; those before head are evicted
-	head   int
-	spans  int // total number of spans in traces
+	mu           sync.Mutex
+	traces       map[[16]byte][]*trace.Span
+	arrivalOrder [][16]byte // trace IDs in arrival order; those before head are evicted
+	head         int
+	spanCount    int // total number of spans in traces
 }
 
 // NewRing returns a ring that holds up to spansMax spans.
@@ -38,22 +38,22 @@ func (r *Ring) add(s *trace.Span) {
 		return
 	}
 	if !ok {
-		r.order = append(r.order, id)
+		r.arrivalOrder = append(r.arrivalOrder, id)
 	}
 	r.traces[id] = append(known, s)
-	for r.spans++; r.spans > r.spansMax; {
+	for r.spanCount++; r.spanCount > r.spansMax; {
 		r.evictOldest()
 	}
 }
 
 // evictOldest drops the oldest trace. The caller must hold r.mu.
 func (r *Ring) evictOldest() {
-	oldest := r.order[r.head]
+	oldest := r.arrivalOrder[r.head]
 	r.head++
-	r.spans -= len(r.traces[oldest])
+	r.spanCount -= len(r.traces[oldest])
 	delete(r.traces, oldest)
-	if r.head*2 > len(r.order) {
-		r.order = append(r.order[:0], r.order[r.head:]...)
+	if r.head*2 > len(r.arrivalOrder) {
+		r.arrivalOrder = append(r.arrivalOrder[:0], r.arrivalOrder[r.head:]...)
 		r.head = 0
 	}
 }

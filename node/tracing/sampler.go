@@ -9,15 +9,16 @@ import (
 // set.
 const RatioDefault = 0.01
 
-// Ratio returns the fraction to sample of the appends that have no trace context. It uses setting
-// if that is not empty, and otherwise OTEL_TRACES_SAMPLER. If neither is set, it returns
-// RatioDefault when spans are exported (to endpoint, or as the environment specifies) and 0 when
-// they are not. All samplers are treated as parent-based.
+// Ratio returns the sampling ratio for appends that have no trace context. It parses setting, or
+// OTEL_TRACES_SAMPLER if setting is empty. All samplers are treated as parent-based.
+//
+// If neither is set, the ratio is RatioDefault when a collector is configured, by endpoint or by
+// the environment, and 0 otherwise.
 //
 // Only an invalid setting is an error. An invalid variable counts as unset, and New warns about it.
 func Ratio(setting, endpoint string) (float64, error) {
 	if setting == "" {
-		return new(environment).ratio(endpoint), nil
+		return new(otelEnv).samplingRatio(endpoint), nil
 	}
 	v, err := parseFraction(setting)
 	if err != nil {
@@ -26,10 +27,10 @@ func Ratio(setting, endpoint string) (float64, error) {
 	return v, nil
 }
 
-var samplers = []string{"always_on", "always_off", "traceidratio", "parentbased_always_on", "parentbased_always_off", "parentbased_traceidratio"}
+var samplerNames = []string{"always_on", "always_off", "traceidratio", "parentbased_always_on", "parentbased_always_off", "parentbased_traceidratio"}
 
-func (e *environment) ratio(endpoint string) float64 {
-	switch strings.TrimPrefix(e.choice(samplers, "OTEL_TRACES_SAMPLER"), "parentbased_") {
+func (e *otelEnv) samplingRatio(endpoint string) float64 {
+	switch strings.TrimPrefix(e.readChoice(samplerNames, "OTEL_TRACES_SAMPLER"), "parentbased_") {
 	case "always_on":
 		return 1
 	case "always_off":
@@ -40,7 +41,7 @@ func (e *environment) ratio(endpoint string) float64 {
 		}
 		return 1
 	}
-	if e.exports(endpoint) {
+	if e.hasCollector(endpoint) {
 		return RatioDefault
 	}
 	return 0

@@ -30,7 +30,7 @@ type Config struct {
 	Service, Instance, Version string
 	// Node is the node ID, or 0 if the process is not a node.
 	Node uint64
-	// Ratio is the fraction, from 0 to 1, to sample of the appends that have no trace context.
+	// Ratio is the sampling ratio, from 0 to 1, for appends that have no trace context.
 	Ratio float64
 	// Headers makes the node look for trace contexts in record headers even if Ratio is 0 and
 	// nothing is exported.
@@ -49,11 +49,11 @@ type Config struct {
 
 // Tracer implements the tracer interfaces of the other packages. It is safe for concurrent use.
 type Tracer struct {
-	sampleThreshold uint64 // a random uint64 below this value means sampled
-	always          bool
-	headers         bool
-	ring            *Ring
-	exporter        *exporter // nil if export is disabled
+	sampleThreshold    uint64 // a trace is sampled if a random uint64 is below this value
+	sampleAll          bool
+	readsRecordHeaders bool
+	ring               *Ring
+	exporter           *exporter // nil if export is disabled
 	// rareCount counts the rare operations during the Unix second rareSecond.
 	rareSecond, rareCount atomic.Int64
 }
@@ -66,8 +66,8 @@ func New(ctx context.Context, c Config) (*Tracer, error) {
 	if err := CheckEndpoint(c.Endpoint); err != nil {
 		return nil, fmt.Errorf("invalid OTLP endpoint %q: %w", c.Endpoint, err)
 	}
-	t := &Tracer{always: c.Ratio == 1, headers: c.Headers}
-	if !t.always {
+	t := &Tracer{sampleAll: c.Ratio == 1, readsRecordHeaders: c.Headers}
+	if !t.sampleAll {
 		t.sampleThreshold = uint64(math.Ldexp(c.Ratio, 64))
 	}
 	if c.RingSpansMax >= 0 {
@@ -103,7 +103,7 @@ func (t *Tracer) sample(name string) bool {
 	switch {
 	case rareOperations[name]:
 		return t.sampleRare(time.Now().Unix())
-	case t.always:
+	case t.sampleAll:
 		return true
 	default:
 		return t.sampleThreshold > 0 && rand.Uint64() < t.sampleThreshold
@@ -135,7 +135,7 @@ func (t *Tracer) Ended(s *trace.Span) {
 // Samples reports whether tracing is in use, so that looking for trace contexts in record headers
 // is worthwhile.
 func (t *Tracer) Samples() bool {
-	return t.headers || t.exporter != nil || t.always || t.sampleThreshold > 0
+	return t.readsRecordHeaders || t.exporter != nil || t.sampleAll || t.sampleThreshold > 0
 }
 
 // Trace returns the spans of a trace that are still in the ring, in the order in which they ended.

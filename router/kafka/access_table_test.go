@@ -62,12 +62,12 @@ func sampleRequests(t *testing.T, name string) map[kmsg.Key]kmsg.Request {
 		kmsg.AlterPartitionAssignments:    &kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: 1000, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: name, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{}}}}},
 		kmsg.ListPartitionReassignments:   &kmsg.ListPartitionReassignmentsRequest{TimeoutMillis: 1000, Topics: []kmsg.ListPartitionReassignmentsRequestTopic{{Topic: name, Partitions: one}}},
 		kmsg.DescribeACLs:                 &kmsg.DescribeACLsRequest{ResourceType: 1, ResourcePatternType: 1, Operation: 1, PermissionType: 1},
-		kmsg.CreateACLs:                   &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{aclFor("somebody", name)}},
+		kmsg.CreateACLs:                   &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{readTopicACL("somebody", name)}},
 		kmsg.DeleteACLs:                   &kmsg.DeleteACLsRequest{Filters: []kmsg.DeleteACLsRequestFilter{{ResourceType: 1, ResourceName: text(name), ResourcePatternType: 1, Operation: 1, PermissionType: 1}}},
 		kmsg.DescribeClientQuotas:         &kmsg.DescribeClientQuotasRequest{},
-		kmsg.AlterClientQuotas:            &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{quotaFor(text("somebody"), "producer_byte_rate", 1e6)}},
+		kmsg.AlterClientQuotas:            &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{quotaChange(text("somebody"), "producer_byte_rate", 1e6)}},
 		kmsg.DescribeUserSCRAMCredentials: &kmsg.DescribeUserSCRAMCredentialsRequest{},
-		kmsg.AlterUserSCRAMCredentials:    &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{passwordFor(t, "somebody", "somebody's", 1)}},
+		kmsg.AlterUserSCRAMCredentials:    &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{scramUpsertion(t, "somebody", "somebody's", 1)}},
 		kmsg.ConsumerGroupHeartbeat:       beat,
 		kmsg.ConsumerGroupDescribe:        &kmsg.ConsumerGroupDescribeRequest{Groups: []string{name}},
 	}
@@ -92,8 +92,9 @@ func hasAuthorizationError(v reflect.Value) bool {
 	return false
 }
 
-// Each request is sent anonymously, as a user without ACLs, with the ACLs that supportedAPIs
-// requires, and with a DENY added for each of those ACLs in turn.
+// Each request type is sent four ways: anonymously, as a user without ACLs, with the ACLs that it
+// requires, and with a DENY for one of those ACLs. Only the third may be authorized, unless the
+// request requires no ACL.
 func TestRequestsRequireListedACLs(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)
@@ -101,14 +102,14 @@ func TestRequestsRequireListedACLs(t *testing.T) {
 	anonymous, ada, root := g.kafkaClient(), g.kafkaClient(asUser("ada")), g.kafkaClient(withPassword("root", rootPassword))
 	for key, need := range kafka.RequiredOps() { // order does not matter
 		if key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate {
-			continue // the client library sends these itself
+			continue // the client library sends SASL requests itself
 		}
 		name := strings.ToLower(key.Name())
 		if key != kmsg.CreateTopics {
 			g.createTopicAsAdmin(name)
 		}
 		denied := func(cl *kgo.Client, req kmsg.Request) bool {
-			// These requests need a group with a committed offset.
+			// ListGroups and OffsetDelete need a consumer group that has a committed offset.
 			if key == kmsg.ListGroups || key == kmsg.OffsetDelete {
 				testkit.Eventually(g.t, "an offset is committed", func() bool {
 					resp := requestFromNode[*kmsg.OffsetCommitResponse](g.cluster, root, 1, sampleRequests(t, name)[kmsg.OffsetCommit])
@@ -117,7 +118,7 @@ func TestRequestsRequireListedACLs(t *testing.T) {
 			}
 			return g.isDenied(cl, req)
 		}
-		// The order does not matter.
+		// Map order does not matter.
 		for who, cl := range map[string]*kgo.Client{"nobody": anonymous, "a user without rules": ada} {
 			if got := denied(cl, sampleRequests(t, name)[key]); got != (len(need) > 0) {
 				t.Errorf("%s: %s is refused: %v", key.Name(), who, got)

@@ -84,8 +84,8 @@ var unsupportedResourceTypes = map[kmsg.ACLResourceType]string{
 	kmsg.ACLResourceTypeUser:            "users",
 }
 
-// ruleFromCreation validates one entry of a CreateAcls request and converts it to an ACL.
-func ruleFromCreation(w kmsg.CreateACLsRequestCreation) (acl.Rule, error) {
+// aclFromCreateRequest validates one entry of a CreateAcls request and converts it to an ACL.
+func aclFromCreateRequest(w kmsg.CreateACLsRequestCreation) (acl.Rule, error) {
 	r := acl.Rule{Principal: w.Principal, Host: w.Host, Operation: acl.Operation(w.Operation), Deny: w.PermissionType == kmsg.ACLPermissionTypeDeny,
 		Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Kind(w.ResourceType), Name: w.ResourceName}, Prefixed: w.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed}}
 	switch what := unsupportedResourceTypes[w.ResourceType]; {

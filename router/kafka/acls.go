@@ -28,7 +28,7 @@ func (h *securityHandler) describeACLs(ctx context.Context, req *kmsg.DescribeAC
 		all, err = h.broker.Rules(ctx)
 	}
 	resp.ErrorCode, resp.ErrorMessage = codeAndMessage(securityError(err))
-	resp.Resources = groupByPattern(f.matching(all))
+	resp.Resources = groupByPattern(f.selectMatching(all))
 	return resp
 }
 
@@ -56,7 +56,7 @@ func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRe
 	denied := h.auth.checkCluster(ctx, req)
 	var rules []acl.Rule
 	for i, wanted := range req.Creations {
-		rule, err := ruleFromCreation(wanted)
+		rule, err := aclFromCreateRequest(wanted)
 		if errs[i] = err; err == nil {
 			rules = append(rules, rule)
 		}
@@ -88,7 +88,7 @@ func (h *securityHandler) deleteACLs(ctx context.Context, req *kmsg.DeleteACLsRe
 	for i, r := range req.Filters {
 		f := aclFilter{r.ResourceType, r.ResourceName, r.ResourcePatternType, r.Principal, r.Host, r.Operation, r.PermissionType}
 		if errs[i] = f.validate(); errs[i] == nil {
-			matched[i] = f.matching(all)
+			matched[i] = f.selectMatching(all)
 			gone = append(gone, matched[i]...)
 		}
 	}
@@ -117,7 +117,7 @@ func deletedACLs(rules []acl.Rule) (all []kmsg.DeleteACLsResponseResultMatchingA
 	return all
 }
 
-// matching returns the ACLs that match the filter.
-func (f aclFilter) matching(rules []acl.Rule) []acl.Rule {
+// selectMatching returns the ACLs that match the filter.
+func (f aclFilter) selectMatching(rules []acl.Rule) []acl.Rule {
 	return slices.DeleteFunc(slices.Clone(rules), func(r acl.Rule) bool { return !f.matches(r) })
 }

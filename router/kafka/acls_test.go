@@ -21,19 +21,19 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
-// aclFor returns an ACL that allows a user to read a topic.
-func aclFor(user, topic string) kmsg.CreateACLsRequestCreation {
+// readTopicACL returns an ACL that allows a user to read a topic.
+func readTopicACL(user, topic string) kmsg.CreateACLsRequestCreation {
 	return kmsg.CreateACLsRequestCreation{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: topic, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
 		Principal: "User:" + user, Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow}
 }
 
-func quotaFor(user *string, key string, value float64) kmsg.AlterClientQuotasRequestEntry {
+func quotaChange(user *string, key string, value float64) kmsg.AlterClientQuotasRequestEntry {
 	return kmsg.AlterClientQuotasRequestEntry{Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: user}}, Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: key, Value: value, Remove: value == 0}}}
 }
 
-// passwordFor salts and hashes a password as clients do. mechanism is 1 for SCRAM-SHA-256 or 2 for
-// SCRAM-SHA-512.
-func passwordFor(t *testing.T, user, password string, mechanism int8) kmsg.AlterUserSCRAMCredentialsRequestUpsertion {
+// scramUpsertion salts and hashes a password as clients do. mechanism is 1 for SCRAM-SHA-256 or 2
+// for SCRAM-SHA-512.
+func scramUpsertion(t *testing.T, user, password string, mechanism int8) kmsg.AlterUserSCRAMCredentialsRequestUpsertion {
 	salt := []byte("salt of " + user)
 	salted, err := pbkdf2.Key(sha256.New, password, salt, 4096, sha256.Size)
 	if mechanism == 2 {
@@ -62,7 +62,7 @@ func TestACLFiltersMatch(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
 	cl, text := c.kafkaClient(), kmsg.StringPtr
-	literal, prefixed, all := aclFor("ada", "orders"), aclFor("bob", "ord"), aclFor("eve", "*")
+	literal, prefixed, all := readTopicACL("ada", "orders"), readTopicACL("bob", "ord"), readTopicACL("eve", "*")
 	prefixed.ResourcePatternType = kmsg.ACLResourcePatternTypePrefixed
 	made := requestFromNode[*kmsg.CreateACLsResponse](c, cl, 1, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{literal, prefixed, all}})
 	for _, r := range made.Results {
@@ -100,7 +100,7 @@ func TestACLFiltersMatch(t *testing.T) {
 func TestCreateACLsRejectsOnlyInvalidEntry(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
-	cl, right := c.kafkaClient(), aclFor("ada", "orders")
+	cl, right := c.kafkaClient(), readTopicACL("ada", "orders")
 	wrong := map[string]func(*kmsg.CreateACLsRequestCreation){
 		"on transactional IDs":           func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeTransactionalId },
 		"on delegation tokens":           func(a *kmsg.CreateACLsRequestCreation) { a.ResourceType = kmsg.ACLResourceTypeDelegationToken },
@@ -143,7 +143,7 @@ func TestSCRAMCredentialsPerMechanism(t *testing.T) {
 			t.Errorf("ada logs in by 256 and 512: %v, want %v (%v, %v)", got, want, sha256, sha512)
 		}
 	}
-	both := kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{passwordFor(t, "ada", "ada's", 1), passwordFor(t, "ada", "ada's", 2)}}
+	both := kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{scramUpsertion(t, "ada", "ada's", 1), scramUpsertion(t, "ada", "ada's", 2)}}
 	if codes := alter(both); !slices.Equal(codes, []int16{0}) {
 		t.Fatalf("two passwords for one user: %v", codes)
 	}
@@ -158,11 +158,11 @@ func TestSCRAMCredentialsPerMechanism(t *testing.T) {
 		t.Errorf("described as %s, want %s", got, want)
 	}
 
-	few, many, short, unknown := passwordFor(t, "few", "x", 1), passwordFor(t, "many", "x", 1), passwordFor(t, "short", "x", 1), passwordFor(t, "unknown", "x", 1)
+	few, many, short, unknown := scramUpsertion(t, "few", "x", 1), scramUpsertion(t, "many", "x", 1), scramUpsertion(t, "short", "x", 1), scramUpsertion(t, "unknown", "x", 1)
 	few.Iterations, many.Iterations, short.SaltedPassword, unknown.Mechanism = 4095, 16385, nil, 3
-	twice := passwordFor(t, "twice", "x", 1)
+	twice := scramUpsertion(t, "twice", "x", 1)
 	bad := kerr.UnacceptableCredential.Code
-	if codes, want := alter(kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{few, many, short, unknown, twice, twice, passwordFor(t, "", "x", 1)}}),
+	if codes, want := alter(kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{few, many, short, unknown, twice, twice, scramUpsertion(t, "", "x", 1)}}),
 		[]int16{bad, bad, bad, kerr.UnsupportedSaslMechanism.Code, kerr.DuplicateResource.Code, bad}; !slices.Equal(codes, want) {
 		t.Errorf("wrong ones are refused with %v, want %v", codes, want)
 	}
@@ -171,7 +171,8 @@ func TestSCRAMCredentialsPerMechanism(t *testing.T) {
 	}
 }
 
-// The user starts without any password, like a user that authenticates with a certificate.
+// The test creates a user without a password, as for certificate authentication. Adding and
+// removing a password must not affect the user's ACLs.
 func TestUserWithoutPasswordKeepsACLs(t *testing.T) {
 	t.Parallel()
 	g := startAuthCluster(t)
@@ -186,7 +187,7 @@ func TestUserWithoutPasswordKeepsACLs(t *testing.T) {
 	}
 	gone := kmsg.AlterUserSCRAMCredentialsRequest{Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "ada", Mechanism: 1}}}
 	none := kerr.ResourceNotFound.Code
-	got := []int16{described(), alter(gone), alter(kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{passwordFor(t, "ada", "x", 1)}}), described(), alter(gone), described()}
+	got := []int16{described(), alter(gone), alter(kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{scramUpsertion(t, "ada", "x", 1)}}), described(), alter(gone), described()}
 	if want := []int16{none, none, 0, 0, 0, none}; !slices.Equal(got, want) {
 		t.Errorf("without a password, one taken away, given, with it, taken away, without: %v, want %v", got, want)
 	}
@@ -224,19 +225,19 @@ func TestClientQuotasAlterAndDescribe(t *testing.T) {
 			t.Errorf("got %s, want %s; a list: %v", got, want, resp.Entries != nil)
 		}
 	}
-	must(t, kerr.ErrorForCode(slices.Max(alter(quotaFor(ada, "producer_byte_rate", 1000), quotaFor(nil, "consumer_byte_rate", 2000)))))
+	must(t, kerr.ErrorForCode(slices.Max(alter(quotaChange(ada, "producer_byte_rate", 1000), quotaChange(nil, "consumer_byte_rate", 2000)))))
 	shown("all:c=2000 ada:p=1000")
 	shown("ada:p=1000", kmsg.DescribeClientQuotasRequestComponent{EntityType: "user", Match: ada})
 	shown("all:c=2000", kmsg.DescribeClientQuotasRequestComponent{EntityType: "user", MatchType: kmsg.QuotasMatchTypeDefault})
 	shown("", kmsg.DescribeClientQuotasRequestComponent{EntityType: "client-id", MatchType: kmsg.QuotasMatchTypeAny})
-	must(t, kerr.ErrorForCode(slices.Max(alter(quotaFor(ada, "consumer_byte_rate", 3000)))))
-	must(t, kerr.ErrorForCode(slices.Max(alter(quotaFor(ada, "producer_byte_rate", 0), quotaFor(nil, "consumer_byte_rate", 0), quotaFor(kmsg.StringPtr("eve"), "consumer_byte_rate", 0)))))
+	must(t, kerr.ErrorForCode(slices.Max(alter(quotaChange(ada, "consumer_byte_rate", 3000)))))
+	must(t, kerr.ErrorForCode(slices.Max(alter(quotaChange(ada, "producer_byte_rate", 0), quotaChange(nil, "consumer_byte_rate", 0), quotaChange(kmsg.StringPtr("eve"), "consumer_byte_rate", 0)))))
 	shown("ada:c=3000")
 
-	of := quotaFor(ada, "producer_byte_rate", 1)
+	of := quotaChange(ada, "producer_byte_rate", 1)
 	of.Entity[0].Type = "client-id"
-	refused := []kmsg.AlterClientQuotasRequestEntry{of, quotaFor(ada, "request_percentage", 1), quotaFor(ada, "controller_mutation_rate", 1), quotaFor(ada, "consumer_byte_rate", -1),
-		quotaFor(ada, "consumer_byte_rate", 1.5), quotaFor(ada, "consumer_byte_rate", math.NaN()), quotaFor(ada, "consumer_byte_rate", math.Inf(1)), quotaFor(kmsg.StringPtr("a:b"), "consumer_byte_rate", 1)}
+	refused := []kmsg.AlterClientQuotasRequestEntry{of, quotaChange(ada, "request_percentage", 1), quotaChange(ada, "controller_mutation_rate", 1), quotaChange(ada, "consumer_byte_rate", -1),
+		quotaChange(ada, "consumer_byte_rate", 1.5), quotaChange(ada, "consumer_byte_rate", math.NaN()), quotaChange(ada, "consumer_byte_rate", math.Inf(1)), quotaChange(kmsg.StringPtr("a:b"), "consumer_byte_rate", 1)}
 	if codes := alter(refused...); !reflect.DeepEqual(codes, slices.Repeat([]int16{kerr.InvalidRequest.Code}, len(refused))) {
 		t.Errorf("what there is not gets %v", codes)
 	}
@@ -251,7 +252,7 @@ func TestClientQuotasDefaultIsEnforced(t *testing.T) {
 	g.createUser("ada", allowRule("ada", acl.All, acl.Topic, "t"))
 	root := g.kafkaClient(withPassword("root", rootPassword))
 	set := doRequest[*kmsg.AlterClientQuotasResponse](g.cluster, root, &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{
-		quotaFor(nil, "producer_byte_rate", 1), quotaFor(kmsg.StringPtr("ada"), "consumer_byte_rate", 1e9)}})
+		quotaChange(nil, "producer_byte_rate", 1), quotaChange(kmsg.StringPtr("ada"), "consumer_byte_rate", 1e9)}})
 	for _, e := range set.Entries {
 		must(t, kerr.ErrorForCode(e.ErrorCode))
 	}
@@ -262,16 +263,17 @@ func TestClientQuotasDefaultIsEnforced(t *testing.T) {
 	}
 }
 
-// One node leads the metadata group, and the other must forward the changes to it.
+// The test sends changes to both nodes, so the node that is not the metadata leader must forward
+// them.
 func TestAnyNodeAltersUsersAndACLs(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2)
 	cl := c.kafkaClient()
 	for id := range 2 {
 		name := fmt.Sprint("user", id)
-		made := requestFromNode[*kmsg.CreateACLsResponse](c, cl, id+1, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{aclFor(name, "t")}})
+		made := requestFromNode[*kmsg.CreateACLsResponse](c, cl, id+1, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{readTopicACL(name, "t")}})
 		must(t, kerr.ErrorForCode(made.Results[0].ErrorCode))
-		altered := requestFromNode[*kmsg.AlterUserSCRAMCredentialsResponse](c, cl, id+1, &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{passwordFor(t, name, "x", 1)}})
+		altered := requestFromNode[*kmsg.AlterUserSCRAMCredentialsResponse](c, cl, id+1, &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{scramUpsertion(t, name, "x", 1)}})
 		must(t, kerr.ErrorForCode(altered.Results[0].ErrorCode))
 		at, err := kgo.NewClient(kgo.SeedBrokers(c.Nodes[raftcore.NodeID(id+1)].KafkaAddrs()...), withPassword(name, "x"))
 		must(t, err)

@@ -10,11 +10,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
-// respondFunc builds the response to a started request. It returns nil if no response is sent.
+// respondFunc is the second phase of a request handler: it builds the response. It returns nil if
+// the request gets no response.
 type respondFunc func(context.Context) kmsg.Response
 
-// startFunc is the first phase of a request handler. It starts the request and returns the second
-// phase.
+// startFunc is the first phase of a request handler. It starts the work without blocking, and
+// returns the function that builds the response.
 type startFunc func(context.Context, *conn, kmsg.Request) respondFunc
 
 // apiSpec describes one supported request type and its version range. The start function runs on
@@ -24,7 +25,7 @@ type apiSpec struct {
 	key                    kmsg.Key
 	minVersion, maxVersion int16
 	start                  startFunc
-	required               requiredOps
+	requiredACLs           requiredOps
 }
 
 // supportedAPIs returns the table of supported requests. Low versions matter, because clients that
@@ -76,15 +77,15 @@ func supportedAPIs(l *listener) apiTable {
 	}
 }
 
-// sequential adapts a handler that does all its work in the response phase, after the responses to
-// all earlier requests have been sent.
+// sequential turns a blocking handler into a startFunc. The handler runs only after the responses
+// to all earlier requests on the connection have been sent.
 func sequential[T kmsg.Request](handle func(context.Context, T) kmsg.Response) startFunc {
 	return func(_ context.Context, _ *conn, req kmsg.Request) respondFunc {
 		return func(ctx context.Context) kmsg.Response { return handle(ctx, req.(T)) }
 	}
 }
 
-// sequentialWithConn is sequential for a handler that needs the connection.
+// sequentialWithConn is like sequential, but also passes the connection to the handler.
 func sequentialWithConn[T kmsg.Request](handle func(context.Context, *conn, T) kmsg.Response) startFunc {
 	return func(_ context.Context, c *conn, req kmsg.Request) respondFunc {
 		return func(ctx context.Context) kmsg.Response { return handle(ctx, c, req.(T)) }

@@ -25,8 +25,9 @@ type authorizer struct {
 	apis    apiTable // lists the operations that each request type requires
 }
 
-// requiredOps holds the ACL operations that a request requires on each topic and group that it
-// names, as in Kafka. If a cluster operation is also set, it is an alternative to the other two.
+// requiredOps holds the ACL operations that a request requires on each topic and consumer group
+// that it names, as in Kafka. If cluster is also set, that operation on the cluster is sufficient
+// instead.
 type requiredOps struct{ topic, group, cluster acl.Operation }
 
 // noACLRequired marks the requests that any client may send, such as ApiVersions and the SASL
@@ -39,7 +40,7 @@ func (n requiredOps) forKind(kind acl.Kind) acl.Operation {
 
 func (a *authorizer) requiredOpsFor(req kmsg.Request) requiredOps {
 	o, _ := a.apis.find(req.Key())
-	return o.required
+	return o.requiredACLs
 }
 
 // check returns an error unless the caller has the permission that req requires on the named
@@ -63,8 +64,9 @@ func (a *authorizer) checkCluster(ctx context.Context, req kmsg.Request) error {
 	return a.check(ctx, req, acl.Cluster, acl.ClusterName)
 }
 
-// leaderPartition authorizes req on the topic and returns the partition, if this node leads it.
-func (a *authorizer) leaderPartition(ctx context.Context, req kmsg.Request, topic string, partition int32) (*broker.Led, error) {
+// authorizedLeaderPartition authorizes req on the topic and returns the partition, if this node
+// leads it.
+func (a *authorizer) authorizedLeaderPartition(ctx context.Context, req kmsg.Request, topic string, partition int32) (*broker.Led, error) {
 	if err := a.checkTopic(ctx, req, topic); err != nil {
 		return nil, err
 	}
@@ -72,7 +74,7 @@ func (a *authorizer) leaderPartition(ctx context.Context, req kmsg.Request, topi
 }
 
 // hasClusterPermission reports whether the caller has the cluster permission for req, which covers
-// all topics and groups. A missing permission is not recorded as a denial.
+// all topics and consumer groups. A missing permission is not written to the audit log.
 func (a *authorizer) hasClusterPermission(ctx context.Context, req kmsg.Request) bool {
 	return a.gate.Allows(ctx, a.requiredOpsFor(req).cluster, acl.TheCluster)
 }
@@ -149,18 +151,18 @@ func (a *authorizer) findTopic(ctx context.Context, req kmsg.Request, name *stri
 	return nil, &codedError{kerr.UnknownTopicID.Code, "no topic has this ID"}
 }
 
-// checkWriteAny returns an error unless the caller may write to at least one topic or has
+// checkWriteAnyTopic returns an error unless the caller may write to at least one topic or has
 // IdempotentWrite on the cluster.
-func (a *authorizer) checkWriteAny(ctx context.Context, req *kmsg.InitProducerIDRequest) error {
+func (a *authorizer) checkWriteAnyTopic(ctx context.Context, req *kmsg.InitProducerIDRequest) error {
 	if a.hasClusterPermission(ctx, req) {
 		return nil
 	}
 	return a.gate.MaySome(ctx, a.requiredOpsFor(req).topic, acl.Topic)
 }
 
-// checkCreate returns an error unless the caller may create the topic, either with CreateTopics or
-// by auto-creation.
-func (a *authorizer) checkCreate(ctx context.Context, name string) error {
+// checkCreateTopic returns an error unless the caller may create the topic, either with
+// CreateTopics or by auto-creation.
+func (a *authorizer) checkCreateTopic(ctx context.Context, name string) error {
 	return a.gate.May(ctx, acl.Create, acl.Resource{Kind: acl.Topic, Name: name}, acl.TheCluster)
 }
 
@@ -185,8 +187,8 @@ func (a *authorizer) checkHeartbeat(ctx context.Context, req *kmsg.ConsumerGroup
 	return err
 }
 
-// errHiddenTopics rejects the description of a group that uses topics which the caller cannot see.
-// As in Kafka, a group is described completely or not at all.
+// errHiddenTopics is returned when the caller describes a consumer group that reads a topic which
+// the caller may not describe. As in Kafka, a group is described completely or not at all.
 var errHiddenTopics = errors.New("cannot describe the consumer group: it reads topics that you are not authorized to describe")
 
 // groupUsesHiddenTopic reports whether a member of a consumer-protocol (KIP-848) group subscribes

@@ -38,7 +38,7 @@ func (s *session) authenticateBearer(message []byte) error {
 	s.sasl, s.tokenExpiry = saslState{}, h.Until
 	s.caller.User = h.User
 	s.callerCtx = access.With(s.callerCtx, s.caller)
-	s.server.logins.add(s, login{expiry: h.Until})
+	s.server.logins.add(s, loginValidity{expiry: h.Until})
 	return nil
 }
 

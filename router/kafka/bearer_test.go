@@ -25,14 +25,14 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
-// issuer signs OAuth tokens and publishes its public key in a JWKS file.
-type issuer struct {
+// tokenIssuer signs OAuth tokens and publishes its public key in a JWKS file.
+type tokenIssuer struct {
 	t        *testing.T
 	signer   jose.Signer
 	keysFile string
 }
 
-func newIssuer(t *testing.T) *issuer {
+func newIssuer(t *testing.T) *tokenIssuer {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	must(t, err)
@@ -42,22 +42,22 @@ func newIssuer(t *testing.T) *issuer {
 	must(t, err)
 	file := filepath.Join(t.TempDir(), "keys.json")
 	must(t, os.WriteFile(file, set, 0o600))
-	return &issuer{t, signer, file}
+	return &tokenIssuer{t, signer, file}
 }
 
 // configureNode makes a node accept the issuer's tokens.
-func (i *issuer) configureNode(cfg *node.Config) {
+func (i *tokenIssuer) configureNode(cfg *node.Config) {
 	cfg.OAuth.Keys, cfg.OAuth.Issuer, cfg.OAuth.Audience = i.keysFile, "issuer", "multiraftd"
 }
 
-func (i *issuer) token(user string, until time.Time) string {
+func (i *tokenIssuer) token(user string, until time.Time) string {
 	i.t.Helper()
 	token, err := jwt.Signed(i.signer).Claims(jwt.Claims{Issuer: "issuer", Audience: jwt.Audience{"multiraftd"}, Subject: user, Expiry: jwt.NewNumericDate(until)}).Serialize()
 	must(i.t, err)
 	return token
 }
 
-func (i *issuer) asUser(user string, until time.Time) kgo.Opt {
+func (i *tokenIssuer) asUser(user string, until time.Time) kgo.Opt {
 	return kgo.SASL(oauth.Oauth(func(context.Context) (oauth.Auth, error) { return oauth.Auth{Token: i.token(user, until)}, nil }))
 }
 

@@ -22,15 +22,15 @@ import (
 // catalog looks up topics, partitions and brokers in the cluster metadata, by the names and IDs
 // that Kafka uses.
 type catalog struct {
-	broker    *broker.Direct
-	addrIndex int // index of the listener among each node's Kafka addresses
+	broker        *broker.Direct
+	listenerIndex int // index of the listener among each node's Kafka addresses
 }
 
 func (c *catalog) brokerForNode(n *metav1.Node) (b kmsg.MetadataResponseBroker, ok bool) {
-	if c.addrIndex >= len(n.GetKafkaAddrs()) {
+	if c.listenerIndex >= len(n.GetKafkaAddrs()) {
 		return b, false
 	}
-	host, port, err := net.SplitHostPort(n.GetKafkaAddrs()[c.addrIndex])
+	host, port, err := net.SplitHostPort(n.GetKafkaAddrs()[c.listenerIndex])
 	number, badPort := strconv.ParseUint(port, 10, 16)
 	if err != nil || badPort != nil { // not expected: nodes register only valid addresses
 		return b, false
@@ -97,9 +97,9 @@ func (c *catalog) partitionID(topic string, number int32) (coordinator.Partition
 	return coordinator.Partition{Topic: t.GetTopicId(), Number: uint32(number)}, true
 }
 
-// topicForOffsets returns the topic that owns the committed offsets under a name, or nil. If no
-// live topic has the name, it returns the most recently deleted one, so that consumers can resume
-// after an undelete.
+// topicForOffsets returns the topic to use when a client commits or fetches offsets for name, or
+// nil. If no live topic has the name, it returns the most recently deleted one, so that consumers
+// can resume after an undelete.
 func topicForOffsets(meta *metadata.State, name string) *metav1.Topic {
 	if t, ok := meta.TopicByName(name); ok {
 		return t
@@ -110,7 +110,8 @@ func topicForOffsets(meta *metadata.State, name string) *metav1.Topic {
 	return nil
 }
 
-// partitionIDForOffsets is like partitionID, but resolves the name with topicForOffsets.
+// partitionIDForOffsets converts a topic name and a partition number to the coordinator's partition
+// key. Unlike partitionID, it also finds a deleted topic that can still be undeleted.
 func (c *catalog) partitionIDForOffsets(topic string, number int32) (coordinator.Partition, bool) {
 	t := topicForOffsets(c.broker.Table().Meta, topic)
 	if number < 0 || int(number) >= len(t.GetPartitions()) {

@@ -12,16 +12,17 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
-// joinGracePeriod is how long a member waits beyond its rebalance timeout. Other members may join
-// late, and a new group delays its first rebalance to wait for more members.
+// joinGracePeriod is how long a JoinGroup or SyncGroup request may wait beyond the rebalance
+// timeout. Other members may join late, and a new group delays its first rebalance to wait for more
+// members.
 const joinGracePeriod = time.Minute
 
 // joinGroup serves JoinGroup. It responds when the other members have joined too.
 func (h *groupHandler) joinGroup(_ context.Context, c *conn, r kmsg.Request) respondFunc {
-	client := validUTF8(c.clientID)
+	client := sanitizeUTF8(c.clientID)
 	return func(ctx context.Context) kmsg.Response {
 		req := r.(*kmsg.JoinGroupRequest)
-		join := newJoin(req, client, guard.Host(ctx))
+		join := newJoinRequest(req, client, guard.Host(ctx))
 		ctx, cancel := context.WithTimeout(ctx, joinGracePeriod+time.Duration(min(coordinator.RebalanceMillisMax, max(join.SessionMillis, join.RebalanceMillis)))*time.Millisecond)
 		defer cancel()
 		joined, err := callCoordinator(ctx, h, req, req.Group, func(reply func(coordinator.Joined, error)) coordinator.Request {
@@ -32,11 +33,11 @@ func (h *groupHandler) joinGroup(_ context.Context, c *conn, r kmsg.Request) res
 	}
 }
 
-func newJoin(req *kmsg.JoinGroupRequest, client, host string) *coordinator.Join {
+func newJoinRequest(req *kmsg.JoinGroupRequest, client, host string) *coordinator.Join {
 	j := &coordinator.Join{
-		Group: req.Group, Member: validUTF8(req.MemberID), Instance: orEmpty(req.InstanceID), ClientID: client, Host: "/" + host,
+		Group: req.Group, Member: sanitizeUTF8(req.MemberID), Instance: stringOrEmpty(req.InstanceID), ClientID: client, Host: "/" + host,
 		AsksTwice: req.Version >= 4, SkipsAssignment: req.Version >= 9,
-		SessionMillis: int64(req.SessionTimeoutMillis), RebalanceMillis: int64(max(0, req.RebalanceTimeoutMillis)), ProtocolType: validUTF8(req.ProtocolType),
+		SessionMillis: int64(req.SessionTimeoutMillis), RebalanceMillis: int64(max(0, req.RebalanceTimeoutMillis)), ProtocolType: sanitizeUTF8(req.ProtocolType),
 	}
 	j.NewID = client
 	if j.Instance != "" {
@@ -44,7 +45,7 @@ func newJoin(req *kmsg.JoinGroupRequest, client, host string) *coordinator.Join 
 	}
 	j.NewID += "-" + uuid.NewString()
 	for _, p := range req.Protocols {
-		j.Protocols = append(j.Protocols, &coordinatorv1.Protocol{Name: validUTF8(p.Name), Metadata: p.Metadata})
+		j.Protocols = append(j.Protocols, &coordinatorv1.Protocol{Name: sanitizeUTF8(p.Name), Metadata: p.Metadata})
 	}
 	return j
 }
@@ -61,7 +62,7 @@ func joinResponse(req *kmsg.JoinGroupRequest, j coordinator.Joined, err error) k
 	resp.Generation, resp.ProtocolType, resp.Protocol, resp.LeaderID, resp.SkipAssignment = j.Generation, &j.ProtocolType, &j.Protocol, j.Leader, j.SkipAssignment
 	for _, m := range j.Members {
 		member := kmsg.NewJoinGroupResponseMember()
-		member.MemberID, member.InstanceID, member.ProtocolMetadata = m.GetId(), orNull(m.GetInstance()), m.GetProtocols()[0].GetMetadata()
+		member.MemberID, member.InstanceID, member.ProtocolMetadata = m.GetId(), nilIfEmpty(m.GetInstance()), m.GetProtocols()[0].GetMetadata()
 		resp.Members = append(resp.Members, member)
 	}
 	return resp
@@ -72,8 +73,8 @@ func (h *groupHandler) syncGroup(ctx context.Context, req *kmsg.SyncGroupRequest
 	ctx, cancel := context.WithTimeout(ctx, joinGracePeriod+coordinator.RebalanceMillisMax*time.Millisecond)
 	defer cancel()
 	synced, err := callCoordinator(ctx, h, req, req.Group, func(reply func(coordinator.Synced, error)) coordinator.Request {
-		s := &coordinator.Sync{Group: req.Group, Generation: req.Generation, Member: validUTF8(req.MemberID), Instance: orEmpty(req.InstanceID),
-			ProtocolType: orEmpty(req.ProtocolType), Protocol: orEmpty(req.Protocol), Assignments: map[string][]byte{}, Reply: reply}
+		s := &coordinator.Sync{Group: req.Group, Generation: req.Generation, Member: sanitizeUTF8(req.MemberID), Instance: stringOrEmpty(req.InstanceID),
+			ProtocolType: stringOrEmpty(req.ProtocolType), Protocol: stringOrEmpty(req.Protocol), Assignments: map[string][]byte{}, Reply: reply}
 		for _, a := range req.GroupAssignment {
 			s.Assignments[a.MemberID] = a.MemberAssignment
 		}
@@ -81,14 +82,14 @@ func (h *groupHandler) syncGroup(ctx context.Context, req *kmsg.SyncGroupRequest
 	})
 	resp := kmsg.NewPtrSyncGroupResponse()
 	resp.ErrorCode, resp.MemberAssignment = groupErrorCode(err), synced.Assignment
-	resp.ProtocolType, resp.Protocol = orNull(synced.ProtocolType), orNull(synced.Protocol)
+	resp.ProtocolType, resp.Protocol = nilIfEmpty(synced.ProtocolType), nilIfEmpty(synced.Protocol)
 	return resp
 }
 
 func (h *groupHandler) heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest) kmsg.Response {
 	resp := kmsg.NewPtrHeartbeatResponse()
 	resp.ErrorCode = callCoordinatorForCode(ctx, h, req, req.Group, func(reply func(error)) coordinator.Request {
-		return &coordinator.Heartbeat{Group: req.Group, Generation: req.Generation, Member: validUTF8(req.MemberID), Instance: orEmpty(req.InstanceID), Reply: reply}
+		return &coordinator.Heartbeat{Group: req.Group, Generation: req.Generation, Member: sanitizeUTF8(req.MemberID), Instance: stringOrEmpty(req.InstanceID), Reply: reply}
 	})
 	return resp
 }
@@ -104,7 +105,7 @@ func (h *groupHandler) leaveGroup(ctx context.Context, req *kmsg.LeaveGroupReque
 	errs, err := callCoordinator(ctx, h, req, req.Group, func(reply func([]error, error)) coordinator.Request {
 		l := &coordinator.Leave{Group: req.Group, Reply: reply}
 		for _, m := range req.Members {
-			l.Members = append(l.Members, coordinator.Identity{Member: validUTF8(m.MemberID), Instance: orEmpty(m.InstanceID)})
+			l.Members = append(l.Members, coordinator.Identity{Member: sanitizeUTF8(m.MemberID), Instance: stringOrEmpty(m.InstanceID)})
 		}
 		return l
 	})

@@ -33,7 +33,7 @@ func (h *securityHandler) describeClientQuotas(ctx context.Context, req *kmsg.De
 	if resp.ErrorCode, resp.ErrorMessage = codeAndMessage(securityError(err)); err != nil {
 		return resp
 	}
-	// Never null: the Java client fails on a null array.
+	// Entries must not be nil, because the Java client fails on a null array.
 	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
 	add := func(name *string, q *multiraftv1.UserQuota) {
 		if values := quotaValues(q, name == nil); len(values) > 0 && matchesQuotaFilter(req, name) {

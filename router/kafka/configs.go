@@ -66,7 +66,7 @@ func (h *configHandler) resourceConfigs(kind kmsg.ConfigResourceType, name strin
 		if name == "" {
 			return nil, nil
 		}
-		return h.nodeConfigs(), h.checkLocalBroker(name)
+		return h.brokerConfigs(), h.checkLocalBroker(name)
 	}
 	return nil, unsupportedResourceError(kind)
 }
@@ -84,9 +84,9 @@ func (h *configHandler) checkLocalBroker(name string) error {
 	return nil
 }
 
-// nodeConfigs returns the Kafka broker configs that tools commonly read, with the equivalent values
-// of this node.
-func (h *configHandler) nodeConfigs() (all []kmsg.DescribeConfigsResponseResourceConfig) {
+// brokerConfigs returns the Kafka broker configs that tools commonly read, with the equivalent
+// values of this node.
+func (h *configHandler) brokerConfigs() (all []kmsg.DescribeConfigsResponseResourceConfig) {
 	add := func(name, value string, kind kmsg.ConfigType, source kmsg.ConfigSource, why string) {
 		d := kmsg.NewDescribeConfigsResponseResourceConfig()
 		d.Name, d.Value, d.ReadOnly, d.ConfigType, d.Source, d.IsDefault = name, &value, true, kind, source, source == kmsg.ConfigSourceDefaultConfig

@@ -37,7 +37,7 @@ func newSetting(name, value string) *metav1.TopicSetting {
 
 // alterConfigs sets the configs in the request and resets all others to their defaults.
 func (h *configHandler) alterConfigs(ctx context.Context, req *kmsg.AlterConfigsRequest) kmsg.Response {
-	ctx, cancel := context.WithTimeout(ctx, topicTimeoutMax)
+	ctx, cancel := context.WithTimeout(ctx, adminTimeoutMax)
 	defer cancel()
 	resp := kmsg.NewPtrAlterConfigsResponse()
 	for i, r := range req.Resources {
@@ -46,14 +46,14 @@ func (h *configHandler) alterConfigs(ctx context.Context, req *kmsg.AlterConfigs
 		})
 		got := kmsg.NewAlterConfigsResponseResource()
 		got.ResourceType, got.ResourceName = r.ResourceType, r.ResourceName
-		got.ErrorCode, got.ErrorMessage = codeAndMessage(h.alter(ctx, req, configUpdate{r.ResourceType, r.ResourceName, duplicate, req.ValidateOnly, replacementChanges(r.Configs)}))
+		got.ErrorCode, got.ErrorMessage = codeAndMessage(h.alterResource(ctx, req, configUpdate{r.ResourceType, r.ResourceName, duplicate, req.ValidateOnly, replacementChanges(r.Configs)}))
 		resp.Resources = append(resp.Resources, got)
 	}
 	return resp
 }
 
 func (h *configHandler) incrementalAlterConfigs(ctx context.Context, req *kmsg.IncrementalAlterConfigsRequest) kmsg.Response {
-	ctx, cancel := context.WithTimeout(ctx, topicTimeoutMax)
+	ctx, cancel := context.WithTimeout(ctx, adminTimeoutMax)
 	defer cancel()
 	resp := kmsg.NewPtrIncrementalAlterConfigsResponse()
 	for i, r := range req.Resources {
@@ -62,7 +62,7 @@ func (h *configHandler) incrementalAlterConfigs(ctx context.Context, req *kmsg.I
 		})
 		got := kmsg.NewIncrementalAlterConfigsResponseResource()
 		got.ResourceType, got.ResourceName = r.ResourceType, r.ResourceName
-		got.ErrorCode, got.ErrorMessage = codeAndMessage(h.alter(ctx, req, configUpdate{r.ResourceType, r.ResourceName, duplicate, req.ValidateOnly, incrementalChanges(r.Configs)}))
+		got.ErrorCode, got.ErrorMessage = codeAndMessage(h.alterResource(ctx, req, configUpdate{r.ResourceType, r.ResourceName, duplicate, req.ValidateOnly, incrementalChanges(r.Configs)}))
 		resp.Resources = append(resp.Resources, got)
 	}
 	return resp
@@ -77,7 +77,7 @@ type configUpdate struct {
 	changes      func(settings.Topic) ([]*metav1.TopicSetting, error)
 }
 
-func (h *configHandler) alter(ctx context.Context, req kmsg.Request, a configUpdate) error {
+func (h *configHandler) alterResource(ctx context.Context, req kmsg.Request, a configUpdate) error {
 	if err := h.auth.checkConfig(ctx, req, a.resourceType, a.name); err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (h *configHandler) alter(ctx context.Context, req kmsg.Request, a configUpd
 	case kmsg.ConfigResourceTypeTopic:
 		return h.alterTopic(ctx, a)
 	case kmsg.ConfigResourceTypeBroker:
-		return h.alterNode(a)
+		return h.alterBroker(a)
 	}
 	return unsupportedResourceError(a.resourceType)
 }
@@ -111,9 +111,9 @@ func (h *configHandler) alterTopic(ctx context.Context, a configUpdate) error {
 	return adminError(err)
 }
 
-// alterNode rejects setting a broker config but accepts deleting one, because tools delete the
+// alterBroker rejects setting a broker config but accepts deleting one, because tools delete the
 // throttle configs after a reassignment.
-func (h *configHandler) alterNode(a configUpdate) error {
+func (h *configHandler) alterBroker(a configUpdate) error {
 	if a.name != "" {
 		if err := h.checkLocalBroker(a.name); err != nil {
 			return err

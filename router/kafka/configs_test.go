@@ -181,7 +181,7 @@ func TestBrokerConfigsAreReadOnly(t *testing.T) {
 	}{
 		{kmsg.ConfigResourceTypeBroker, "1", "log.retention.ms=5", kerr.InvalidConfig},
 		{kmsg.ConfigResourceTypeBroker, "", "log.retention.ms=5", kerr.InvalidConfig},
-		// Kafka-reassign-partitions sends this when it finishes.
+		// kafka-reassign-partitions.sh deletes this throttle config when it finishes.
 		{kmsg.ConfigResourceTypeBroker, "1", "leader.replication.throttled.rate!", nil},
 		{kmsg.ConfigResourceTypeBroker, "2", "log.retention.ms!", kerr.InvalidRequest},
 		{kmsg.ConfigResourceTypeBrokerLogger, "1", "root=DEBUG", kerr.InvalidRequest},
@@ -206,8 +206,8 @@ func TestProduceEnforcesMaxMessageBytes(t *testing.T) {
 		t.Errorf("a record of 2000 bytes: %v", err)
 	}
 	must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: make([]byte, 1800)}).FirstErr())
-	// The limit also applies over gRPC. The producer learns it, and a record of the size that the
-	// producer reports is accepted.
+	// max.message.bytes also applies over gRPC. The Go producer must learn the limit, and a record
+	// of exactly the size that it reports must be accepted.
 	p, err := c.goClient.NewProducer(c.ctx, "t", client.ProducerConfig{})
 	must(t, err)
 	for range 3 {

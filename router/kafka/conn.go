@@ -25,15 +25,15 @@ import (
 // Request limits. The maximum request size comes from broker.Direct.RequestBytesMax and is half of
 // the memory that all requests may hold together.
 const (
-	prefixBytes        = 8 // the start of a request: size, API key and version
+	requestPrefixBytes = 8 // the start of a request: size, API key and version
 	correlationIDBytes = 4 // the correlation ID follows the prefix
 	// decodedSizeFactor is the memory reserved for a decoded request, as a multiple of its encoded
 	// size. It does not apply to Produce requests, which consist mostly of records.
 	decodedSizeFactor    = 32
-	pendingMax           = 64               // requests per connection that are queued for a response
-	idleTimeout          = 10 * time.Minute // between two requests; Kafka's default
+	pendingRequestsMax   = 64               // requests per connection that are queued for a response
+	idleTimeout          = 10 * time.Minute // maximum time between two requests; Kafka's default
 	responderIdleTimeout = time.Second      // idle time after which the response goroutine exits
-	// A request must arrive within uploadTimeout, plus 1 s per uploadBytesPerSecond bytes.
+	// A request must be received within uploadTimeout, plus 1 s per uploadBytesPerSecond bytes.
 	uploadTimeout        = 10 * time.Second
 	uploadBytesPerSecond = 1 << 20
 )
@@ -43,16 +43,16 @@ const (
 // is the largest part of their memory cost.
 type conn struct {
 	net.Conn
-	peeked   []byte // bytes consumed while detecting TLS; read returns them first
-	listener *listener
-	in, out  broker.Share
-	session  session
-	clientID string // from the header of the request being started
-	progress connProgress
+	peeked                    []byte // bytes consumed while detecting TLS; read returns them first
+	listener                  *listener
+	receiveBudget, sendBudget broker.Share
+	session                   session
+	clientID                  string // client ID of the most recently decoded request
+	discoveryProgress         connProgress
 	// throttledUntil is when the produce quota allows reading the next request. It is zero if the
 	// connection is not throttled.
 	throttledUntil time.Time
-	// reservedBytes is how much of the send budget (out) the current response holds.
+	// reservedBytes is the part of sendBudget that is reserved for the response being built.
 	reservedBytes int
 	responder     sync.WaitGroup
 
@@ -61,47 +61,47 @@ type conn struct {
 	pending          []pendingRequest
 	responderRunning bool      // the responder goroutine is running
 	idle             bool      // the responder should exit when pending is empty
-	mutedUntil       time.Time // no request is read before this time because of the fetch quota
+	mutedUntil       time.Time // no request is read before this time (fetch quota)
 }
 
 // pendingRequest is a request that has started and is waiting for its response.
 type pendingRequest struct {
-	correlationID int32
-	version       int16
-	flexible      bool // the response header has tagged fields
-	headerless    bool // a SASL message without a Kafka header
-	closeAfter    bool // close the connection after the response
-	callerCtx     context.Context
-	respond       respondFunc
-	heldBytes     int // bytes taken from the receive budget, conn.in
+	correlationID  int32
+	version        int16
+	flexibleHeader bool // the response header has tagged fields
+	headerless     bool // a SASL message without a Kafka header
+	closeAfter     bool // close the connection after the response
+	callerCtx      context.Context
+	respond        respondFunc
+	reservedBytes  int // bytes that the request holds in conn.receiveBudget
 }
 
 func newConn(l *listener, c net.Conn, peeked []byte) *conn {
 	_, encrypted := c.(*tls.Conn)
-	k := &conn{Conn: c, peeked: peeked, listener: l, session: session{server: l.server, encrypted: encrypted, caller: callerFromConn(c)}, progress: connProgress{openedAt: time.Now()}}
+	k := &conn{Conn: c, peeked: peeked, listener: l, session: session{server: l.server, encrypted: encrypted, caller: callerFromConn(c)}, discoveryProgress: connProgress{openedAt: time.Now()}}
 	k.queueChanged.L = &k.mu
 	return k
 }
 
 // run serves the connection until it closes. An error describes what the client did wrong.
 func (c *conn) run(ctx context.Context, cancel context.CancelFunc) error {
-	c.in, c.out = c.listener.broker.Inflow(ctx), c.listener.broker.Outflow(ctx)
-	defer c.in.Close()
-	defer c.out.Close()
+	c.receiveBudget, c.sendBudget = c.listener.broker.Inflow(ctx), c.listener.broker.Outflow(ctx)
+	defer c.receiveBudget.Close()
+	defer c.sendBudget.Close()
 	defer c.listener.server.logins.remove(&c.session)
 	c.session.callerCtx, c.session.closeConn = access.With(ctx, c.session.caller), cancel
 	err := c.readLoop(ctx)
 	cancel() // wakes a Fetch that is waiting for records
 	c.markIdle()
 	c.responder.Wait()
-	if c.progress.active {
-		c.listener.watcher.tracker.removeActive(c.progress.client)
+	if c.discoveryProgress.pastDiscovery {
+		c.listener.stuckWatcher.tracker.removeActive(c.discoveryProgress.client)
 	}
 	return err
 }
 
-// readLoop reads and starts requests. It calls broker.Enter for each one, and respondLoop calls the
-// matching Exit.
+// readLoop reads and starts requests until the connection closes. It registers each request as in
+// flight with the broker, and respondLoop unregisters it after the response.
 func (c *conn) readLoop(ctx context.Context) error {
 	for {
 		r, err := c.readRequest(ctx)
@@ -116,7 +116,7 @@ func (c *conn) readLoop(ctx context.Context) error {
 			c.listener.broker.Exit()
 			return err
 		}
-		if c.push(p) {
+		if c.enqueueRequest(p) {
 			c.responder.Go(c.respondLoop)
 		}
 		if p.closeAfter {
@@ -126,12 +126,12 @@ func (c *conn) readLoop(ctx context.Context) error {
 	}
 }
 
-// push queues a request for the responder, and reports whether the caller must start the responder.
-// It blocks while pendingMax requests are queued.
-func (c *conn) push(p pendingRequest) (startResponder bool) {
+// enqueueRequest queues a request for the responder, and reports whether the caller must start the
+// responder. It blocks while pendingRequestsMax requests are queued.
+func (c *conn) enqueueRequest(p pendingRequest) (startResponder bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for len(c.pending) >= pendingMax {
+	for len(c.pending) >= pendingRequestsMax {
 		c.queueChanged.Wait()
 	}
 	c.pending = append(c.pending, p)
@@ -140,9 +140,9 @@ func (c *conn) push(p pendingRequest) (startResponder bool) {
 	return startResponder
 }
 
-// pop returns the oldest queued request, and waits for one if necessary. It returns false if the
-// queue is empty and the connection is idle.
-func (c *conn) pop() (p pendingRequest, ok bool) {
+// dequeueRequest returns the oldest queued request, and waits for one if necessary. It returns
+// false if the queue is empty and the connection is idle.
+func (c *conn) dequeueRequest() (p pendingRequest, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for len(c.pending) == 0 {
@@ -169,8 +169,8 @@ func (c *conn) markIdle() {
 // respondLoop is the responder goroutine. It sends responses in request order until the connection
 // is idle.
 func (c *conn) respondLoop() {
-	for p, ok := c.pop(); ok; p, ok = c.pop() {
-		if err := c.reply(p.callerCtx, p); err != nil || p.closeAfter {
+	for p, ok := c.dequeueRequest(); ok; p, ok = c.dequeueRequest() {
+		if err := c.writeReply(p.callerCtx, p); err != nil || p.closeAfter {
 			c.session.closeConn()
 		}
 		c.listener.broker.Exit()
@@ -189,26 +189,26 @@ func ignoreDisconnect(ctx context.Context, err error) error {
 // rawRequest is a request that has been read but not decoded.
 type rawRequest struct {
 	apiSpec
-	version    int16
-	headerless bool   // a SASL message without a Kafka header
-	body       []byte // starts at the correlation ID
-	heldBytes  int    // bytes taken from the receive budget, conn.in
+	version       int16
+	headerless    bool   // a SASL message without a Kafka header
+	body          []byte // starts at the correlation ID
+	reservedBytes int    // bytes that the request holds in conn.receiveBudget
 }
 
-// readRequest reads the next request, after waiting for the quota and for space in the receive
-// budget.
+// readRequest reads the next request. It first waits until the client is within its quota and the
+// connection's memory budget has space for the request.
 func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
 	if c.session.sasl.headerless {
 		return c.readSASLMessage(ctx)
 	}
-	var prefix [prefixBytes]byte
+	var prefix [requestPrefixBytes]byte
 	if err := c.readPrefix(ctx, prefix[:]); err != nil {
 		return r, err
 	}
 	if err := c.awaitQuota(ctx); err != nil {
 		return r, err
 	}
-	size, key := int(int32(binary.BigEndian.Uint32(prefix[:])))-(prefixBytes-4), int16(binary.BigEndian.Uint16(prefix[4:]))
+	size, key := int(int32(binary.BigEndian.Uint32(prefix[:])))-(requestPrefixBytes-4), int16(binary.BigEndian.Uint16(prefix[4:]))
 	r.version = int16(binary.BigEndian.Uint16(prefix[6:]))
 	if err := detectOtherProtocol(prefix); err != nil {
 		return r, err
@@ -224,8 +224,8 @@ func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
 	if limit := c.listener.broker.RequestBytesMax() / factor; size < correlationIDBytes || size > limit {
 		return r, fmt.Errorf("invalid %s request of %d bytes: the size must be between %d and %d bytes", r.key.Name(), size, correlationIDBytes, limit)
 	}
-	r.heldBytes = size * factor
-	if err := c.in.Take(ctx, r.heldBytes); err != nil {
+	r.reservedBytes = size * factor
+	if err := c.receiveBudget.Take(ctx, r.reservedBytes); err != nil {
 		return r, err
 	}
 	r.body = make([]byte, size)
@@ -236,7 +236,7 @@ func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
 // detectOtherProtocol returns an error if the first bytes look like TLS or a text protocol such as
 // HTTP. Parsed as a Kafka request, these bytes would have a size above every limit and possibly a
 // valid API key, which would yield a misleading error.
-func detectOtherProtocol(prefix [prefixBytes]byte) error {
+func detectOtherProtocol(prefix [requestPrefixBytes]byte) error {
 	switch {
 	case prefix[0] == 0x16 && prefix[1] == 3: // a TLS handshake record of any version
 		return errors.New("the client uses TLS on a plaintext listener: start the node with --client-tls-cert, or set security.protocol=PLAINTEXT in the client")
@@ -246,18 +246,19 @@ func detectOtherProtocol(prefix [prefixBytes]byte) error {
 	return nil
 }
 
-// readPrefix waits for the next request and reads its first bytes into b. It marks the connection
-// idle after responderIdleTimeout, and checks for a stuck client after a further silenceMax.
+// readPrefix waits for the next request and reads its first bytes into b. After
+// responderIdleTimeout without data, it lets the response goroutine exit. After a further
+// stuckSilenceMax, it checks whether the client may be unable to reach the advertised addresses.
 func (c *conn) readPrefix(ctx context.Context, b []byte) error {
 	n, err := c.read(b, responderIdleTimeout)
 	b = b[n:]
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		c.markIdle()
-		n, err = c.read(b, silenceMax)
+		n, err = c.read(b, stuckSilenceMax)
 		b = b[n:]
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		c.listener.watcher.onSilence(ctx, c)
+		c.listener.stuckWatcher.onSilence(ctx, c)
 		_, err = c.read(b, idleTimeout)
 	}
 	return err
@@ -276,7 +277,7 @@ func (c *conn) read(b []byte, timeout time.Duration) (int, error) {
 
 // startRequest decodes a request and runs the first phase of its handler.
 func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
-	p.callerCtx, p.heldBytes, p.headerless, p.version = c.session.callerCtx, r.heldBytes, r.headerless, r.version
+	p.callerCtx, p.reservedBytes, p.headerless, p.version = c.session.callerCtx, r.reservedBytes, r.headerless, r.version
 	defer func() { p.closeAfter = c.session.sasl.err != nil }()
 	if r.headerless {
 		p.respond = c.session.authenticate(c.session.callerCtx, r.body)
@@ -287,7 +288,8 @@ func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
 		if r.key != kmsg.ApiVersions {
 			return p, fmt.Errorf("unsupported %s version %d: the supported versions are %d to %d", r.key.Name(), r.version, r.minVersion, r.maxVersion)
 		}
-		// Respond in version 0, which every client can decode.
+		// The client's ApiVersions version is unsupported. Respond in version 0, which every client
+		// can decode.
 		p.version, p.respond = 0, r.apiSpec.start(c.session.callerCtx, c, &kmsg.ApiVersionsRequest{Version: -1})
 		return p, nil
 	}
@@ -297,28 +299,29 @@ func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
 	if c.clientID, err = decodeRequest(req, r.body[correlationIDBytes:]); err != nil {
 		return p, fmt.Errorf("cannot decode %s request version %d: %w", r.key.Name(), r.version, err)
 	}
-	c.listener.watcher.observe(c.session.callerCtx, c, req, len(r.body))
-	p.flexible = req.IsFlexible() && r.key != kmsg.ApiVersions
+	c.listener.stuckWatcher.observeRequest(c.session.callerCtx, c, req, len(r.body))
+	p.flexibleHeader = req.IsFlexible() && r.key != kmsg.ApiVersions
 	p.respond = r.apiSpec.start(c.session.callerCtx, c, req)
 	return p, nil
 }
 
-// reserve waits for space in the send budget for the current response. reply releases it.
-func (c *conn) reserve(ctx context.Context, bytes int) error {
+// reserveResponseBytes waits until the connection's memory budget has space for a response of the
+// given size. writeReply releases the reservation.
+func (c *conn) reserveResponseBytes(ctx context.Context, bytes int) error {
 	bytes = min(bytes, fetchBytesMax)
-	if err := c.out.Take(ctx, bytes); err != nil {
+	if err := c.sendBudget.Take(ctx, bytes); err != nil {
 		return err
 	}
 	c.reservedBytes += bytes
 	return nil
 }
 
-// reply builds the response to a request, sends it, and releases the request's budgets.
-func (c *conn) reply(ctx context.Context, p pendingRequest) error {
+// writeReply builds the response to a request, sends it, and releases the memory reserved for both.
+func (c *conn) writeReply(ctx context.Context, p pendingRequest) error {
 	resp := p.respond(ctx)
-	c.in.Give(p.heldBytes)
+	c.receiveBudget.Give(p.reservedBytes)
 	defer func() {
-		c.out.Give(c.reservedBytes)
+		c.sendBudget.Give(c.reservedBytes)
 		c.reservedBytes = 0
 	}()
 	if resp == nil || ctx.Err() != nil {
@@ -332,7 +335,7 @@ func (c *conn) reply(ctx context.Context, p pendingRequest) error {
 	if p.headerless {
 		return c.sendSASLMessage(resp.(*kmsg.SASLAuthenticateResponse))
 	}
-	return c.send(p, resp)
+	return c.sendResponse(p, resp)
 }
 
 func sleep(ctx context.Context, d time.Duration) {
@@ -341,24 +344,24 @@ func sleep(ctx context.Context, d time.Duration) {
 	<-ctx.Done()
 }
 
-// send writes a response. The records of a Fetch are written from their read buffers without
-// copying.
-func (c *conn) send(p pendingRequest, resp kmsg.Response) error {
+// sendResponse writes a response. The records of a Fetch are written from their read buffers
+// without copying.
+func (c *conn) sendResponse(p pendingRequest, resp kmsg.Response) error {
 	records, _ := resp.(*fetchResponse)
 	m := outgoing.NewMessage(records.batches())
 	defer m.Release()
 	m.Own = binary.BigEndian.AppendUint32(append(m.Own, 0, 0, 0, 0), uint32(p.correlationID))
-	if p.flexible {
+	if p.flexibleHeader {
 		m.Own = append(m.Own, 0) // no tagged fields
 	}
 	if records != nil {
 		defer records.release()
-		records.addTo(m)
+		records.encodeInto(m)
 	} else {
 		m.Own = resp.AppendTo(m.Own)
 	}
 	binary.BigEndian.PutUint32(m.Own, uint32(m.Len()-4))
-	return c.out.During(func() error { return guard.WriteBuffers(c.Conn, m.Buffers()) })
+	return c.sendBudget.During(func() error { return guard.WriteBuffers(c.Conn, m.Buffers()) })
 }
 
 // readSASLMessage reads a size-prefixed SASL message that has no Kafka header, as clients send
@@ -373,8 +376,8 @@ func (c *conn) readSASLMessage(ctx context.Context) (r rawRequest, err error) {
 	if size > saslMessageBytesMax {
 		return r, fmt.Errorf("SASL message of %d bytes exceeds the limit of %d bytes", size, saslMessageBytesMax)
 	}
-	r.heldBytes = size
-	if err := c.in.Take(ctx, r.heldBytes); err != nil {
+	r.reservedBytes = size
+	if err := c.receiveBudget.Take(ctx, r.reservedBytes); err != nil {
 		return r, err
 	}
 	r.body = make([]byte, size)

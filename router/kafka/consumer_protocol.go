@@ -17,7 +17,7 @@ import (
 // consumerHeartbeat serves ConsumerGroupHeartbeat, the only membership request of the consumer
 // protocol (KIP-848), in which the coordinator assigns the partitions.
 func (h *groupHandler) consumerHeartbeat(_ context.Context, c *conn, r kmsg.Request) respondFunc {
-	client := validUTF8(c.clientID)
+	client := sanitizeUTF8(c.clientID)
 	return func(ctx context.Context) kmsg.Response {
 		return h.handleConsumerHeartbeat(ctx, r.(*kmsg.ConsumerGroupHeartbeatRequest), client)
 	}
@@ -74,15 +74,15 @@ func validateHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) string {
 
 func (h *groupHandler) newConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest, client, host string) *coordinator.ConsumerHeartbeat {
 	b := &coordinator.ConsumerHeartbeat{
-		Group: req.Group, Member: validUTF8(req.MemberID), NewID: uuid.NewString(), Instance: orEmpty(req.InstanceID), Epoch: req.MemberEpoch,
-		ClientID: client, Host: "/" + host, Rack: orEmpty(req.RackID), RebalanceMillis: int64(max(0, req.RebalanceTimeoutMillis)),
-		Assignor: orEmpty(req.ServerAssignor), Pattern: req.SubscribedTopicRegex,
+		Group: req.Group, Member: sanitizeUTF8(req.MemberID), NewID: uuid.NewString(), Instance: stringOrEmpty(req.InstanceID), Epoch: req.MemberEpoch,
+		ClientID: client, Host: "/" + host, Rack: stringOrEmpty(req.RackID), RebalanceMillis: int64(max(0, req.RebalanceTimeoutMillis)),
+		Assignor: stringOrEmpty(req.ServerAssignor), Pattern: req.SubscribedTopicRegex,
 	}
 	if req.SubscribedTopicNames != nil {
 		b.Topics = []string{}
 	}
 	for _, t := range req.SubscribedTopicNames {
-		b.Topics = append(b.Topics, validUTF8(t))
+		b.Topics = append(b.Topics, sanitizeUTF8(t))
 	}
 	if req.Topics != nil {
 		b.Owned = []coordinator.Partition{}
@@ -95,8 +95,8 @@ func (h *groupHandler) newConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequ
 	return b
 }
 
-// heartbeatAssignment groups partitions by topic UUID for a heartbeat response. The partitions of a
-// topic must be adjacent in all.
+// heartbeatAssignment groups partitions by topic UUID for a heartbeat response. The input must list
+// the partitions of each topic consecutively.
 func (h *groupHandler) heartbeatAssignment(all []coordinator.Partition) []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic {
 	topics := []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{}
 	last := uint64(0)
@@ -144,8 +144,8 @@ func (h *groupHandler) describeConsumerGroups(ctx context.Context, req *kmsg.Con
 
 func (h *groupHandler) describeConsumer(m *coordinatorv1.Consumer, version int16) kmsg.ConsumerGroupDescribeResponseGroupMember {
 	d := kmsg.NewConsumerGroupDescribeResponseGroupMember()
-	d.MemberID, d.InstanceID, d.RackID, d.MemberEpoch = m.GetId(), orNull(m.GetInstance()), orNull(m.GetRack()), m.GetEpoch()
-	d.ClientID, d.ClientHost, d.SubscribedTopics, d.SubscribedTopicRegex = m.GetClientId(), m.GetHost(), m.GetTopics(), orNull(m.GetPattern())
+	d.MemberID, d.InstanceID, d.RackID, d.MemberEpoch = m.GetId(), nilIfEmpty(m.GetInstance()), nilIfEmpty(m.GetRack()), m.GetEpoch()
+	d.ClientID, d.ClientHost, d.SubscribedTopics, d.SubscribedTopicRegex = m.GetClientId(), m.GetHost(), m.GetTopics(), nilIfEmpty(m.GetPattern())
 	d.Assignment, d.TargetAssignment = h.describeAssignment(m.GetReads()), h.describeAssignment(m.GetTarget())
 	if d.MemberType = memberTypeConsumer; m.GetClassic() != nil {
 		d.MemberType = memberTypeClassic

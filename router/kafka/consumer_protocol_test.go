@@ -19,7 +19,7 @@ func TestConsumerProtocolAssignsPartitions(t *testing.T) {
 	c.produceN("t", 1000)
 	ctx, cancel := context.WithCancel(c.ctx)
 	first := newReadTally(1000)
-	a, b := c.consume(ctx, first, kgo.ConsumeTopics("t"), kgo.ServerSideBalancer()), c.consume(ctx, first, kgo.ConsumeRegex(), kgo.ConsumeTopics("^t$"), kgo.ServerSideBalancer())
+	a, b := c.startGroupConsumer(ctx, first, kgo.ConsumeTopics("t"), kgo.ServerSideBalancer()), c.startGroupConsumer(ctx, first, kgo.ConsumeRegex(), kgo.ConsumeTopics("^t$"), kgo.ServerSideBalancer())
 	<-first.done
 	cl := c.kafkaClient()
 	describe := kmsg.NewPtrConsumerGroupDescribeRequest()
@@ -46,12 +46,12 @@ func TestConsumerProtocolAssignsPartitions(t *testing.T) {
 	ctx, cancel = context.WithCancel(c.ctx)
 	defer cancel()
 	second := newReadTally(10)
-	c.consume(ctx, second, kgo.ConsumeTopics("t"), kgo.ServerSideBalancer())
+	c.startGroupConsumer(ctx, second, kgo.ConsumeTopics("t"), kgo.ServerSideBalancer())
 	<-second.done
 	second.mu.Lock()
 	defer second.mu.Unlock()
-	if len(second.seen) != 10 {
-		t.Errorf("the next member has read %v", second.seen)
+	if len(second.readCounts) != 10 {
+		t.Errorf("the next member has read %v", second.readCounts)
 	}
 }
 
@@ -104,14 +104,14 @@ func TestGroupMigratesBetweenProtocols(t *testing.T) {
 	select {
 	case <-r.done:
 	case <-c.ctx.Done():
-		t.Errorf("%d of %d records were read", len(r.seen), produced)
+		t.Errorf("%d of %d records were read", len(r.readCounts), produced)
 	}
 	for _, stop := range members {
 		stop()
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for v, n := range r.seen { // order does not matter
+	for v, n := range r.readCounts { // order does not matter
 		if n != 1 {
 			t.Errorf("%s was read %d times", v, n)
 		}

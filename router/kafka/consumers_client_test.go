@@ -40,7 +40,8 @@ func (c *cluster) awaitAssignment(members, partitions int) (coordinator uint64) 
 	return coordinator
 }
 
-// runConsumer records in r what k reads until ctx is canceled, and then closes k.
+// runConsumer reads from consumer k and counts the records in r. When ctx is canceled, it closes k
+// and then the returned channel.
 func (c *cluster) runConsumer(ctx context.Context, k *client.Consumer, r *readTally) (ended chan struct{}) {
 	ended = make(chan struct{})
 	go func() {
@@ -90,14 +91,14 @@ func TestConsumerCrashRedeliversUncommitted(t *testing.T) {
 	rest := newReadTally(2000 - len(committed))
 	ctx, cancel := context.WithCancel(c.ctx)
 	first := c.runConsumer(ctx, stays, rest)
-	// The crashed member never releases its partitions in this rebalance.
+	// A new member triggers a rebalance, in which the crashed member never releases its partitions.
 	again, _ := c.newConsumer(client.ConsumerConfig{})
 	second := c.runConsumer(ctx, again, rest)
 	<-rest.done
 	cancel()
 	<-first
 	<-second
-	for v, n := range rest.seen {
+	for v, n := range rest.readCounts {
 		if committed[v] || n != 1 {
 			t.Errorf("%s came %d times, and was committed before: %v", v, n, committed[v])
 		}
@@ -129,7 +130,7 @@ func testMixedGroup(t *testing.T, balancer kgo.GroupOpt) {
 	c.awaitAssignment(1, 6)
 	cancel()
 	<-ended
-	for v, n := range r.seen {
+	for v, n := range r.readCounts {
 		if n != 1 {
 			t.Errorf("%s came %d times", v, n)
 		}
@@ -158,8 +159,8 @@ func TestConsumerSurvivesCoordinatorFailover(t *testing.T) {
 	}
 	must(t, k.Commit(c.ctx))
 	must(t, k.Close())
-	if len(r.seen) != 1000 {
-		t.Errorf("%d records came, of 1000", len(r.seen))
+	if len(r.readCounts) != 1000 {
+		t.Errorf("%d records came, of 1000", len(r.readCounts))
 	}
 	next, _ := c.newConsumer(client.ConsumerConfig{ToEnd: true})
 	for rec, err := range next.All(c.ctx) {

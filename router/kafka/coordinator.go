@@ -23,15 +23,16 @@ type groupHandler struct {
 const (
 	noTransactionsMessage = "transactions are not supported: remove transactional.id from the producer's configuration (idempotent producers work without it)"
 
-	coordinatorTypeGroup = 0 // FindCoordinator key type; the others are for transactions and share groups
+	// coordinatorTypeGroup is the FindCoordinator key type for consumer groups.
+	coordinatorTypeGroup = 0
 
 	// coordinatorTimeout limits every group request except JoinGroup and SyncGroup, which wait for
 	// other members.
 	coordinatorTimeout = 30 * time.Second
 )
 
-// groupCodes maps group coordinator errors to Kafka errors.
-var groupCodes = map[error]*kerr.Error{
+// coordinatorErrorCodes maps group coordinator errors to Kafka errors.
+var coordinatorErrorCodes = map[error]*kerr.Error{
 	coordinator.ErrInvalidGroup:     kerr.InvalidGroupID,
 	coordinator.ErrUnknownGroup:     kerr.GroupIDNotFound,
 	coordinator.ErrNotEmpty:         kerr.NonEmptyGroup,
@@ -64,7 +65,7 @@ func groupErrorCode(err error) int16 {
 	if code, ok := denialCode(err); ok {
 		return code
 	}
-	if e, ok := groupCodes[err]; ok {
+	if e, ok := coordinatorErrorCodes[err]; ok {
 		return e.Code
 	}
 	return kerr.NotCoordinator.Code
@@ -72,8 +73,8 @@ func groupErrorCode(err error) int16 {
 
 var errNoCoordinatorResponse = errors.New("the group coordinator did not respond")
 
-// callCoordinator authorizes req on the group, sends the result of build to the group's
-// coordinator, and waits for the reply.
+// callCoordinator checks that the caller may send req for the consumer group. It then sends the
+// request that build returns to the group's coordinator, and waits for the reply.
 func callCoordinator[T any](ctx context.Context, h *groupHandler, req kmsg.Request, group string, build func(reply func(T, error)) coordinator.Request) (T, error) {
 	var none T
 	if err := h.auth.checkGroup(ctx, req, group); err != nil {
@@ -94,8 +95,8 @@ func callCoordinator[T any](ctx context.Context, h *groupHandler, req kmsg.Reque
 	return none, errNoCoordinatorResponse
 }
 
-// callCoordinatorForCode is callCoordinator with coordinatorTimeout, for requests whose only result
-// is an error code.
+// callCoordinatorForCode calls the group coordinator for a request whose only result is a Kafka
+// error code. It waits for at most coordinatorTimeout.
 func callCoordinatorForCode(ctx context.Context, h *groupHandler, req kmsg.Request, group string, build func(reply func(error)) coordinator.Request) int16 {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
@@ -105,19 +106,19 @@ func callCoordinatorForCode(ctx context.Context, h *groupHandler, req kmsg.Reque
 	return groupErrorCode(err)
 }
 
-// validUTF8 replaces invalid UTF-8 in a client's string, so that it can be stored in a protobuf
+// sanitizeUTF8 replaces invalid UTF-8 in a client's string, so that it can be stored in a protobuf
 // message.
-func validUTF8(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
+func sanitizeUTF8(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
-func orEmpty(s *string) string {
+func stringOrEmpty(s *string) string {
 	if s == nil {
 		return ""
 	}
-	return validUTF8(*s)
+	return sanitizeUTF8(*s)
 }
 
-// orNull returns nil for an empty string, and otherwise a pointer to it.
-func orNull(s string) *string {
+// nilIfEmpty returns nil for an empty string, and otherwise a pointer to it.
+func nilIfEmpty(s string) *string {
 	if s == "" {
 		return nil
 	}

@@ -20,8 +20,9 @@ func (c *cluster) awaitCoordinators() {
 	})
 }
 
-// awaitVoters waits until all replicas of Raft groups 1 to last report the given number of voters.
-// These are the metadata group and the coordinators; the group of topic "t" is skipped.
+// awaitVoters waits until the Raft groups with IDs 1 to last have the given number of voters. It
+// skips the partition of topic "t", and so checks the metadata group and the consumer group
+// coordinators.
 func (c *cluster) awaitVoters(last uint64, voters int) {
 	c.t.Helper()
 	for g := uint64(1); g <= last; g++ {

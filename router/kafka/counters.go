@@ -28,7 +28,7 @@ var countedCodes = func() (all []*kerr.Error) {
 	for _, e := range reasonCodes {
 		all = append(all, e)
 	}
-	for _, e := range groupCodes {
+	for _, e := range coordinatorErrorCodes {
 		all = append(all, e)
 	}
 	for _, e := range denialCodes {
@@ -39,7 +39,7 @@ var countedCodes = func() (all []*kerr.Error) {
 	return slices.Compact(all)
 }()
 
-// errorCodesMax is greater than every code in countedCodes.
+// errorCodesMax is the size of the per-code counter array. It must exceed every counted error code.
 const errorCodesMax = 192
 
 // Counters holds a node's metrics on Kafka connections, requests and errors.

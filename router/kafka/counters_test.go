@@ -27,7 +27,7 @@ func TestCountersCountNestedErrorCodes(t *testing.T) {
 	c.countResponse(committed)
 	c.countResponse(&kmsg.HeartbeatResponse{ErrorCode: kerr.RebalanceInProgress.Code})
 	c.countResponse(&kmsg.ElectLeadersResponse{ErrorCode: kerr.MismatchedEndpointType.Code})
-	// The order does not matter.
+	// Map order does not matter.
 	for label, want := range map[string]uint64{"message_too_large": 4, "rebalance_in_progress": 1, "other": 1, "not_coordinator": 0} {
 		if got := c.valueOf("kafka_errors_total", label); got != want {
 			t.Errorf("%s: %d, want %d", label, got, want)
@@ -35,7 +35,7 @@ func TestCountersCountNestedErrorCodes(t *testing.T) {
 	}
 }
 
-func TestCountersGroupAdminRequestsAsOther(t *testing.T) {
+func TestAdminRequestsCountedAsOther(t *testing.T) {
 	var c Counters
 	for _, o := range supportedAPIs(new(listener)) {
 		c.countRequest(o.key)

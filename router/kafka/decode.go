@@ -38,14 +38,14 @@ func decodeRequest(req kmsg.Request, b []byte) (client string, err error) {
 func validateProduceLengths(p *kmsg.ProduceRequest, b []byte) error {
 	r := wireReader{rest: b, compact: p.IsFlexible()}
 	if p.Version >= 3 {
-		r.skip(r.length(2)) // transactional ID
+		r.skip(r.readLength(2)) // transactional ID
 	}
 	r.skip(2 + 4) // acks and timeout
 	for range r.arrayLength() {
-		r.skip(r.length(2)) // topic name
+		r.skip(r.readLength(2)) // topic name
 		for range r.arrayLength() {
 			r.skip(4)
-			r.skip(r.length(4)) // records
+			r.skip(r.readLength(4)) // records
 			r.skipTags()
 		}
 		r.skipTags()
@@ -79,7 +79,7 @@ func (r *wireReader) skip(n int) {
 
 // nullableString reads a string and returns "" for null.
 func (r *wireReader) nullableString() string {
-	n := r.length(2)
+	n := r.readLength(2)
 	from := r.rest
 	if r.skip(n); n <= 0 || r.failed {
 		return ""
@@ -109,9 +109,9 @@ func (r *wireReader) uvarint() int {
 	return int(v)
 }
 
-// length reads the length prefix of a string, byte string or array. The prefix has the given number
-// of bytes unless the encoding is compact. A negative result means null.
-func (r *wireReader) length(bytes int) int {
+// readLength reads the length prefix of a string, byte string or array. The prefix has the given
+// number of bytes unless the encoding is compact. A negative result means null.
+func (r *wireReader) readLength(bytes int) int {
 	if r.compact {
 		return r.uvarint() - 1
 	}
@@ -125,7 +125,7 @@ func (r *wireReader) length(bytes int) int {
 // arrayLength reads the length of a topic or partition array. It fails if the remaining bytes
 // cannot hold one batch header per element.
 func (r *wireReader) arrayLength() int {
-	n := r.length(4)
+	n := r.readLength(4)
 	if n > len(r.rest)/recordbatch.HeaderBytes {
 		r.arrayTooLong = true
 		r.fail()

@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-var update = flag.Bool("update", false, "regenerate the tables in docs/kafka.md and docs/permissions.md")
+var updateDocs = flag.Bool("update", false, "regenerate the tables in docs/kafka.md and docs/permissions.md")
 
 // checkDocTable compares rows with the table that starts with head in a docs page. With -update, it
 // rewrites the table instead.
@@ -32,7 +32,7 @@ func checkDocTable(t *testing.T, page, head, rows string) {
 		}
 		end += len(line)
 	}
-	if *update {
+	if *updateDocs {
 		if err := os.WriteFile(page, []byte(before+head+rows+rest[end:]), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -74,8 +74,8 @@ func formatRequiredOps(n requiredOps) string {
 func TestThePageOnPermissionsListsKafkaACLs(t *testing.T) {
 	var want strings.Builder
 	for _, o := range supportedAPIs(new(listener)) {
-		needs := formatRequiredOps(o.required)
-		if o.required == noACLRequired {
+		needs := formatRequiredOps(o.requiredACLs)
+		if o.requiredACLs == noACLRequired {
 			needs = "none"
 		}
 		fmt.Fprintf(&want, "| `%s` | %s |\n", o.key.Name(), needs)

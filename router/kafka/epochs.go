@@ -12,7 +12,7 @@ func (h *recordHandler) offsetForLeaderEpoch(ctx context.Context, req *kmsg.Offs
 	var found partitionLookups
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			found.add(h.auth.leaderPartition(ctx, req, t.Topic, p.Partition))
+			found.add(h.auth.authorizedLeaderPartition(ctx, req, t.Topic, p.Partition))
 		}
 	}
 	h.broker.Confirm(ctx, found.partitions...)
@@ -28,11 +28,10 @@ func (h *recordHandler) offsetForLeaderEpoch(ctx context.Context, req *kmsg.Offs
 	return resp
 }
 
-// epochEnd returns the end offset of a leader epoch. After a leader change, a consumer requests it
-// for the epoch of its last record. If the epoch ends before the consumer's position, the log was
-// truncated and the consumer rewinds. Committed records are never truncated here, so the result is
-// never below the position of a consumer of this log. An end offset of -1 makes consumers apply
-// their reset policy, and is returned only for an epoch that never existed.
+// epochEnd returns the end offset of a leader epoch, which a consumer requests after a leader
+// change to detect log truncation. Raft never truncates committed records, so the result is never
+// below a consumer's position. An end offset of -1 makes consumers apply their reset policy, and is
+// returned only for an epoch that never existed.
 //
 // A request with a stale current leader epoch is served normally. Kafka rejects it, to make the
 // client refresh its metadata.
@@ -52,7 +51,7 @@ func epochEnd(ctx context.Context, found *partitionLookups, want kmsg.OffsetForL
 		return got
 	}
 	term := uint64(want.LeaderEpoch)
-	if want.LeaderEpoch == math.MaxInt32 { // leaderEpoch maps all higher terms to this epoch
+	if want.LeaderEpoch == math.MaxInt32 { // this epoch also stands for all higher Raft terms
 		term = math.MaxUint64
 	}
 	last, end, err := led.EpochEnd(ctx, term)
@@ -60,7 +59,7 @@ func epochEnd(ctx context.Context, found *partitionLookups, want kmsg.OffsetForL
 		got.ErrorCode = errorCode(err)
 		return got
 	}
-	// last is 0 if the epoch's records have been deleted.
+	// If the records of the requested epoch have been deleted (last is 0), echo that epoch.
 	if got.LeaderEpoch, got.EndOffset = leaderEpoch(last), int64(end); last == 0 {
 		got.LeaderEpoch = want.LeaderEpoch
 	}

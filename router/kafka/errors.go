@@ -11,8 +11,9 @@ import (
 
 // reasonCodes maps the broker's error reasons to Kafka errors. Each code is chosen for how clients
 // react to it: after a leadership or storage error, they refresh their metadata and retry.
-// NOT_ENOUGH_REPLICAS_AFTER_APPEND marks an unknown outcome because all clients, including
-// librdkafka, then report that the record may have been stored.
+//
+// An append with an unknown outcome gets NOT_ENOUGH_REPLICAS_AFTER_APPEND. After that code all
+// clients, including librdkafka, report that the record may have been stored.
 var reasonCodes = map[reason.Reason]*kerr.Error{
 	reason.NotLeader: kerr.NotLeaderForPartition,
 	reason.NoLeader:  kerr.NotLeaderForPartition,
@@ -82,7 +83,7 @@ func adminError(err error) error {
 	if r := reason.Of(err); r == reason.Plain || r == reason.OutcomeUnknown {
 		return &codedError{kerr.RequestTimedOut.Code, err.Error()}
 	} else if r == reason.NoLeader || r == reason.NotLeader || r == reason.Stopping {
-		// Clients look up the controller again and retry.
+		// NOT_CONTROLLER makes clients look up the controller again and retry.
 		return &codedError{kerr.NotController.Code, err.Error()}
 	}
 	return err

@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	fetchBytesMax = 8 << 20          // per response, unless a single batch is larger
+	fetchBytesMax = 8 << 20          // limit per response, unless a single batch is larger
 	fetchWaitMax  = 30 * time.Second // caps how long a Fetch waits for records
-	// rereadInterval is the minimum wait before a Fetch that found fewer than its minimum bytes
-	// tries again. Each attempt rereads all the records.
+	// rereadInterval is the minimum wait before a Fetch that found fewer bytes than MinBytes reads
+	// again. The wait limits the cost, because each attempt rereads all the records.
 	rereadInterval = 20 * time.Millisecond
 )
 
@@ -50,7 +50,7 @@ func (h *recordHandler) fetch(_ context.Context, c *conn, r kmsg.Request) respon
 			return resp
 		}
 	}
-	f := &activeFetch{recordHandler: h, conn: c, req: req, clientID: validUTF8(c.clientID), bytesMin: int(req.MinBytes), bytesMax: min(int(req.MaxBytes), fetchBytesMax),
+	f := &activeFetch{recordHandler: h, conn: c, req: req, clientID: sanitizeUTF8(c.clientID), bytesMin: int(req.MinBytes), bytesMax: min(int(req.MaxBytes), fetchBytesMax),
 		maxWait: min(fetchWaitMax, time.Duration(max(0, req.MaxWaitMillis))*time.Millisecond)}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
@@ -65,8 +65,9 @@ func (h *recordHandler) fetch(_ context.Context, c *conn, r kmsg.Request) respon
 func (f *activeFetch) respond(ctx context.Context) kmsg.Response {
 	fetcher := broker.Fetcher{Client: f.clientID, Host: guard.Host(ctx), Conn: f.conn.RemoteAddr().String()}
 	for _, want := range f.partitions {
-		// readPartition reports the error later.
-		if led, err := f.auth.leaderPartition(ctx, f.req, want.topic, want.partition); err == nil {
+		// Record the consumer's position. Lookup errors are ignored, because readPartition reports
+		// them in the response.
+		if led, err := f.auth.authorizedLeaderPartition(ctx, f.req, want.topic, want.partition); err == nil {
 			led.FetchedBy(fetcher, want.offset)
 		}
 	}
@@ -77,12 +78,12 @@ func (f *activeFetch) respond(ctx context.Context) kmsg.Response {
 		if owed := f.broker.Quotas().Owed(ctx, access.Reads); owed > 0 {
 			return f.throttledResponse(ctx, owed)
 		}
-		if f.conn.reserve(ctx, fetchBytesMax) != nil {
+		if f.conn.reserveResponseBytes(ctx, fetchBytesMax) != nil {
 			return nil // the connection has closed
 		}
-		pass := f.read(ctx, false)
+		pass := f.readAllPartitions(ctx, false)
 		f.shrinkReservation(pass.bytes)
-		if pass.failed || pass.full || pass.bytes >= max(1, f.bytesMin) || waitCtx.Err() != nil {
+		if pass.hasPartitionError || pass.responseFull || pass.bytes >= max(1, f.bytesMin) || waitCtx.Err() != nil {
 			return f.chargeQuota(ctx, pass)
 		}
 		pass.resp.release()
@@ -99,12 +100,12 @@ func (f *activeFetch) respond(ctx context.Context) kmsg.Response {
 // shrinkReservation releases the part of the reserved send budget that exceeds bytes.
 func (f *activeFetch) shrinkReservation(bytes int) {
 	excess := max(0, f.conn.reservedBytes-bytes)
-	f.conn.out.Give(excess)
+	f.conn.sendBudget.Give(excess)
 	f.conn.reservedBytes -= excess
 }
 
-// awaitRecords waits for records beyond those that the pass found.
-func (f *activeFetch) awaitRecords(ctx context.Context, p *fetchPass) {
+// awaitRecords waits until a partition has records beyond those that were read in p.
+func (f *activeFetch) awaitRecords(ctx context.Context, p *fetchAttempt) {
 	if p.bytes > 0 {
 		gather, cancel := context.WithTimeout(ctx, rereadInterval)
 		defer cancel()
@@ -113,19 +114,19 @@ func (f *activeFetch) awaitRecords(ctx context.Context, p *fetchPass) {
 	f.broker.Await(ctx, p.nextOffsets)
 }
 
-// fetchPass is the result of reading all partitions of a Fetch once.
-type fetchPass struct {
-	resp        *fetchResponse
-	bytes       int
-	full        bool             // no more records are read in this pass
-	failed      bool             // a partition has an error, so the response is sent immediately
-	nextOffsets []broker.Awaited // the next offset of each partition that was read
+// fetchAttempt is the result of reading all partitions of a Fetch once.
+type fetchAttempt struct {
+	resp              *fetchResponse
+	bytes             int
+	responseFull      bool             // the response is full, so no more records are read
+	hasPartitionError bool             // a partition has an error, so the response is sent immediately
+	nextOffsets       []broker.Awaited // the next offset of each partition that was read
 }
 
-// read makes one pass over the partitions. If full is true, it returns only their log start offsets
-// and high watermarks, without records.
-func (f *activeFetch) read(ctx context.Context, full bool) *fetchPass {
-	p := &fetchPass{resp: &fetchResponse{FetchResponse: kmsg.NewPtrFetchResponse()}, full: full}
+// readAllPartitions makes one pass over the partitions. If full is true, it returns only their log
+// start offsets and high watermarks, without records.
+func (f *activeFetch) readAllPartitions(ctx context.Context, full bool) *fetchAttempt {
+	p := &fetchAttempt{resp: &fetchResponse{FetchResponse: kmsg.NewPtrFetchResponse()}, responseFull: full}
 	for _, want := range f.partitions {
 		got, records := f.readPartition(ctx, want, p)
 		p.resp.records = append(p.resp.records, records)
@@ -136,20 +137,20 @@ func (f *activeFetch) read(ctx context.Context, full bool) *fetchPass {
 		}
 		t := &p.resp.Topics[len(p.resp.Topics)-1]
 		t.Partitions = append(t.Partitions, got)
-		p.failed = p.failed || got.ErrorCode != 0
+		p.hasPartitionError = p.hasPartitionError || got.ErrorCode != 0
 	}
 	return p
 }
 
 // readPartition reads from one partition within the byte limits. The first batch of a response is
 // returned even if it exceeds them.
-func (f *activeFetch) readPartition(ctx context.Context, want fetchPartition, p *fetchPass) (got kmsg.FetchResponseTopicPartition, chunk broker.Records) {
+func (f *activeFetch) readPartition(ctx context.Context, want fetchPartition, p *fetchAttempt) (got kmsg.FetchResponseTopicPartition, chunk broker.Records) {
 	got = kmsg.NewFetchResponseTopicPartition()
 	got.Partition, got.HighWatermark, got.LastStableOffset, got.LogStartOffset = want.partition, -1, -1, -1
-	led, err := f.auth.leaderPartition(ctx, f.req, want.topic, want.partition)
+	led, err := f.auth.authorizedLeaderPartition(ctx, f.req, want.topic, want.partition)
 	switch {
 	case err != nil:
-	case p.full:
+	case p.responseFull:
 		chunk.LogStart, chunk.HighWatermark, err = led.Bounds(ctx)
 	default:
 		chunk, err = led.Read(ctx, want.offset, max(0, min(int(want.bytesMax), f.bytesMax-p.bytes)))
@@ -159,7 +160,7 @@ func (f *activeFetch) readPartition(ctx context.Context, want fetchPartition, p 
 		return got, broker.Records{}
 	}
 	got.HighWatermark, got.LastStableOffset, got.LogStartOffset = int64(chunk.HighWatermark), int64(chunk.HighWatermark), int64(chunk.LogStart)
-	if p.full || !p.tryAdd(chunk.Batches, f.bytesMax) {
+	if p.responseFull || !p.tryAdd(chunk.Batches, f.bytesMax) {
 		chunk.Release()
 		return got, broker.Records{}
 	}
@@ -167,18 +168,18 @@ func (f *activeFetch) readPartition(ctx context.Context, want fetchPartition, p 
 	return got, chunk
 }
 
-// tryAdd counts batches toward the response, or returns false if they would exceed the limit. The
-// client then gets them, and the remaining partitions, in a later Fetch.
-func (p *fetchPass) tryAdd(batches [][]byte, limit int) bool {
+// tryAdd adds the size of batches to the response size. It returns false if that would exceed
+// limit. The client then gets these batches, and the remaining partitions, in a later Fetch.
+func (p *fetchAttempt) tryAdd(batches [][]byte, limit int) bool {
 	size := 0
 	for _, b := range batches {
 		size += len(b)
 	}
 	if p.bytes > 0 && p.bytes+size > limit {
-		p.full = true
+		p.responseFull = true
 		return false
 	}
 	p.bytes += size
-	p.full = p.bytes >= limit
+	p.responseFull = p.bytes >= limit
 	return true
 }

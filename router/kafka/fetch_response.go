@@ -35,9 +35,9 @@ func (f *fetchResponse) release() {
 	}
 }
 
-// addTo encodes the response into m. For the supported versions and the fields in use, it produces
-// the same bytes as kmsg.FetchResponse.AppendTo, but does not copy the records.
-func (f *fetchResponse) addTo(m *outgoing.Message) {
+// encodeInto encodes the response into m. For the supported versions and the fields in use, it
+// produces the same bytes as kmsg.FetchResponse.AppendTo, but does not copy the records.
+func (f *fetchResponse) encodeInto(m *outgoing.Message) {
 	flexible := f.IsFlexible()
 	m.Own = binary.BigEndian.AppendUint32(m.Own, uint32(f.ThrottleMillis))
 	if f.Version >= 7 {
@@ -58,9 +58,9 @@ func (f *fetchResponse) addTo(m *outgoing.Message) {
 			addPartition(m, &t.Partitions[j], records[0].Batches, f.Version, flexible)
 			records = records[1:]
 		}
-		m.Own = appendNoTags(m.Own, flexible)
+		m.Own = appendEmptyTags(m.Own, flexible)
 	}
-	m.Own = appendNoTags(m.Own, flexible)
+	m.Own = appendEmptyTags(m.Own, flexible)
 }
 
 func addPartition(m *outgoing.Message, p *kmsg.FetchResponseTopicPartition, batches [][]byte, version int16, flexible bool) {
@@ -83,7 +83,7 @@ func addPartition(m *outgoing.Message, p *kmsg.FetchResponseTopicPartition, batc
 	for _, b := range batches {
 		m.Add(b)
 	}
-	m.Own = appendNoTags(m.Own, flexible)
+	m.Own = appendEmptyTags(m.Own, flexible)
 }
 
 // appendLength appends the length of an array or a byte string, where -1 means null. In flexible
@@ -95,7 +95,7 @@ func appendLength(dst []byte, n int, flexible bool) []byte {
 	return binary.BigEndian.AppendUint32(dst, uint32(n))
 }
 
-func appendNoTags(dst []byte, flexible bool) []byte {
+func appendEmptyTags(dst []byte, flexible bool) []byte {
 	if flexible {
 		return append(dst, 0)
 	}

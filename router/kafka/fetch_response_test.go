@@ -24,7 +24,7 @@ func TestFetchResponseEncodingMatchesKmsg(t *testing.T) {
 				f := randomFetchResponse(rnd)
 				f.SetVersion(version)
 				m := outgoing.NewMessage(f.batches())
-				f.addTo(m)
+				f.encodeInto(m)
 				if got, want := bytes.Join(m.Buffers(), nil), f.FetchResponse.AppendTo(nil); !bytes.Equal(got, want) {
 					t.Fatalf("version %d: %+v\n%x, want\n%x", version, f.FetchResponse, got, want)
 				}

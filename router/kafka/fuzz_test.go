@@ -19,14 +19,14 @@ func FuzzUnpack(f *testing.F) {
 		req := kmsg.RequestForKey(o.key.Int16())
 		for v := o.minVersion; v <= o.maxVersion; v++ {
 			req.SetVersion(v)
-			f.Add(o.key.Int16(), v, format.AppendRequest(nil, req, 1)[prefixBytes+correlationIDBytes:])
+			f.Add(o.key.Int16(), v, format.AppendRequest(nil, req, 1)[requestPrefixBytes+correlationIDBytes:])
 		}
 	}
 	produce := kmsg.NewPtrProduceRequest()
 	produce.Topics = []kmsg.ProduceRequestTopic{{Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: make([]byte, 70)}}}}
 	for _, v := range []int16{3, 11} {
 		produce.Version = v
-		f.Add(int16(0), v, format.AppendRequest(nil, produce, 1)[prefixBytes+correlationIDBytes:])
+		f.Add(int16(0), v, format.AppendRequest(nil, produce, 1)[requestPrefixBytes+correlationIDBytes:])
 	}
 	f.Fuzz(func(t *testing.T, key, version int16, b []byte) {
 		req := kmsg.RequestForKey(key)
@@ -52,7 +52,7 @@ func TestDecodeAcceptsValidProduce(t *testing.T) {
 			}
 			req.Topics = append(req.Topics, topic)
 		}
-		b := kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, 1)[prefixBytes+correlationIDBytes:]
+		b := kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, 1)[requestPrefixBytes+correlationIDBytes:]
 		got := kmsg.NewPtrProduceRequest()
 		got.Version = v
 		if _, err := decodeRequest(got, b); err != nil || len(got.Topics) != 2 || len(got.Topics[1].Partitions[2].Records) != 661 {

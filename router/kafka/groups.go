@@ -48,7 +48,7 @@ func (h *groupHandler) describeGroups(ctx context.Context, req *kmsg.DescribeGro
 		}
 		for _, m := range append(d.Members, h.asClassicMembers(d)...) {
 			member := kmsg.NewDescribeGroupsResponseGroupMember()
-			member.MemberID, member.InstanceID, member.ClientID, member.ClientHost = m.GetId(), orNull(m.GetInstance()), m.GetClientId(), m.GetHost()
+			member.MemberID, member.InstanceID, member.ClientID, member.ClientHost = m.GetId(), nilIfEmpty(m.GetInstance()), m.GetClientId(), m.GetHost()
 			if !h.auth.memberUsesHiddenTopic(ctx, d.ProtocolType, m) {
 				member.MemberAssignment, member.ProtocolMetadata = m.GetAssignment(), memberMetadata(m)
 			}
@@ -136,7 +136,7 @@ func (h *groupHandler) offsetDelete(ctx context.Context, req *kmsg.OffsetDeleteR
 	if resp.ErrorCode = groupErrorCode(err); err != nil {
 		return resp
 	}
-	subscribed := subscriptions(d)
+	subscribed := subscribedTopicsFunc(d)
 	for _, t := range req.Topics {
 		topic := kmsg.NewOffsetDeleteResponseTopic()
 		topic.Topic = t.Topic
@@ -166,10 +166,10 @@ func (h *groupHandler) deleteOffset(ctx context.Context, req *kmsg.OffsetDeleteR
 	})
 }
 
-// subscriptions returns a function that reports whether a member of the group subscribes to a
-// topic. A member counts as subscribed to every topic if it is not a consumer, its metadata cannot
-// be decoded, or it subscribes by pattern.
-func subscriptions(d coordinator.Description) func(topic string) bool {
+// subscribedTopicsFunc returns a function that reports whether a member of the group subscribes to
+// a topic. A member counts as subscribed to every topic if it is not a consumer, its metadata
+// cannot be decoded, or it subscribes by pattern.
+func subscribedTopicsFunc(d coordinator.Description) func(topic string) bool {
 	topics := map[string]bool{}
 	for _, m := range d.Members {
 		var subscription kmsg.ConsumerMemberMetadata

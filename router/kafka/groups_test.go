@@ -22,27 +22,27 @@ func (c *cluster) produceN(topic string, records int) {
 
 // readTally counts how often the members of a group have read each record value.
 type readTally struct {
-	mu   sync.Mutex
-	seen map[string]int
-	done chan struct{} // closed when want distinct values have been read
-	want int
+	mu           sync.Mutex
+	readCounts   map[string]int
+	done         chan struct{} // closed when wantDistinct values have been read
+	wantDistinct int
 }
 
 func newReadTally(want int) *readTally {
-	return &readTally{seen: map[string]int{}, done: make(chan struct{}), want: want}
+	return &readTally{readCounts: map[string]int{}, done: make(chan struct{}), wantDistinct: want}
 }
 
 func (r *readTally) add(rec *kgo.Record) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.seen[string(rec.Value)]++; r.seen[string(rec.Value)] == 1 && len(r.seen) == r.want {
+	if r.readCounts[string(rec.Value)]++; r.readCounts[string(rec.Value)] == 1 && len(r.readCounts) == r.wantDistinct {
 		close(r.done)
 	}
 }
 
-// consume starts a group member that reads until ctx is canceled. It commits what it has read
-// before another member takes over its partitions.
-func (c *cluster) consume(ctx context.Context, r *readTally, opts ...kgo.Opt) *kgo.Client {
+// startGroupConsumer starts a group member that reads until ctx is canceled. It commits what it has
+// read before another member takes over its partitions.
+func (c *cluster) startGroupConsumer(ctx context.Context, r *readTally, opts ...kgo.Opt) *kgo.Client {
 	cl := c.kafkaClient(append([]kgo.Opt{kgo.ConsumerGroup("readers"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.GreedyAutoCommit()}, opts...)...)
 	go func() {
 		for ctx.Err() == nil {
@@ -59,14 +59,14 @@ func TestGroupReadsOnceAndResumes(t *testing.T) {
 	c.produceN("t", 1000)
 	ctx, cancel := context.WithCancel(c.ctx)
 	first := newReadTally(1000)
-	a, b := c.consume(ctx, first, kgo.ConsumeTopics("t")), c.consume(ctx, first, kgo.ConsumeTopics("t"))
+	a, b := c.startGroupConsumer(ctx, first, kgo.ConsumeTopics("t")), c.startGroupConsumer(ctx, first, kgo.ConsumeTopics("t"))
 	<-first.done
 	must(t, a.CommitUncommittedOffsets(c.ctx))
 	must(t, b.CommitUncommittedOffsets(c.ctx))
 	cancel()
 	a.Close()
 	b.Close()
-	for v, n := range first.seen {
+	for v, n := range first.readCounts {
 		if n != 1 {
 			t.Errorf("%s was read %d times", v, n)
 		}
@@ -75,12 +75,12 @@ func TestGroupReadsOnceAndResumes(t *testing.T) {
 	ctx, cancel = context.WithCancel(c.ctx)
 	defer cancel()
 	second := newReadTally(10)
-	c.consume(ctx, second, kgo.ConsumeTopics("t"))
+	c.startGroupConsumer(ctx, second, kgo.ConsumeTopics("t"))
 	<-second.done
 	second.mu.Lock()
 	defer second.mu.Unlock()
-	if len(second.seen) != 10 {
-		t.Errorf("the next member has read %v", second.seen)
+	if len(second.readCounts) != 10 {
+		t.Errorf("the next member has read %v", second.readCounts)
 	}
 }
 
@@ -98,7 +98,7 @@ func TestGroupsListDescribeDelete(t *testing.T) {
 	c.produceN("t", 10)
 	ctx, cancel := context.WithCancel(c.ctx)
 	r := newReadTally(10)
-	member := c.consume(ctx, r, kgo.ConsumeTopics("t"), kgo.ClientID("me"))
+	member := c.startGroupConsumer(ctx, r, kgo.ConsumeTopics("t"), kgo.ClientID("me"))
 	<-r.done
 	cl := c.kafkaClient()
 	list := doRequest[*kmsg.ListGroupsResponse](c, cl, kmsg.NewPtrListGroupsRequest())

@@ -21,8 +21,9 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// hostilePage documents the responses to malformed input. It has one table for the Kafka protocol.
-const hostilePage = "../../node/testdata/hostile.md"
+// hostileDocPath documents the responses to malformed input. It has one table for the Kafka
+// protocol.
+const hostileDocPath = "../../node/testdata/hostile.md"
 
 // disconnectLog is a slog.Handler that collects the reasons why a node closed connections.
 type disconnectLog struct {
@@ -71,11 +72,11 @@ func (j *disconnectLog) next(ctx context.Context) string {
 	}
 }
 
-// hostileRows parses the table in hostilePage. It maps each input to the expected error or
+// hostileRows parses the table in hostileDocPath. It maps each input to the expected error or
 // disconnect reason.
 func hostileRows(t *testing.T) map[string]string {
 	t.Helper()
-	page, err := os.ReadFile(hostilePage)
+	page, err := os.ReadFile(hostileDocPath)
 	must(t, err)
 	_, section, _ := strings.Cut(string(page), "\n## Kafka's protocol\n")
 	section, _, _ = strings.Cut(section, "\n## ")
@@ -86,25 +87,25 @@ func hostileRows(t *testing.T) map[string]string {
 	return rows
 }
 
-func frame(size uint32, rest ...byte) []byte {
+func sizePrefixed(size uint32, rest ...byte) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, size), rest...)
 }
 
-// fatalInputs holds inputs that make the node close the connection.
-var fatalInputs = map[string][]byte{
+// disconnectingInputs holds inputs that make the node close the connection.
+var disconnectingInputs = map[string][]byte{
 	"HTTP": []byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),
-	// Padded as by OpenSSL, so that the record length looks like the API key of Fetch.
+	// A TLS ClientHello as OpenSSL pads it. Its bytes 4 and 5 look like the API key of Fetch.
 	"TLS on a plaintext address":       {0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3},
 	"TLS with another length":          {0x16, 3, 1, 1, 55, 1, 0, 1, 0x33, 3, 3},
-	"a size below zero":                frame(1<<31, 0, 3, 0, 1, 0, 0, 0, 1),
-	"a request above the limit":        frame(1<<30, 0, 0, 0, 9, 0, 0, 0, 1),
-	"a size that holds nothing":        frame(4, 0, 3, 0, 1),
-	"an unknown kind of request":       frame(10, 0, 200, 0, 0, 0, 0, 0, 1, 255, 255),
-	"a version that is not offered":    frame(10, 0, 3, 0, 99, 0, 0, 0, 1, 255, 255),
-	"an array of a billion topics":     frame(14, 0, 3, 0, 1, 0, 0, 0, 1, 255, 255, 59, 154, 202, 0),
-	"a client's name without an end":   frame(10, 0, 3, 0, 1, 0, 0, 0, 1, 127, 255),
-	"a Produce of many empty topics":   frame(30, slices.Concat([]byte{0, 0, 0, 3, 0, 0, 0, 1, 255, 255, 255, 255, 0, 1, 0, 0, 0, 1, 0, 0, 0, 12}, make([]byte, 12))...),
-	"a Produce that ends in its topic": frame(20, 0, 0, 0, 3, 0, 0, 0, 1, 255, 255, 255, 255, 0, 1, 0, 0, 0, 1, 0, 0),
+	"a size below zero":                sizePrefixed(1<<31, 0, 3, 0, 1, 0, 0, 0, 1),
+	"a request above the limit":        sizePrefixed(1<<30, 0, 0, 0, 9, 0, 0, 0, 1),
+	"a size that holds nothing":        sizePrefixed(4, 0, 3, 0, 1),
+	"an unknown kind of request":       sizePrefixed(10, 0, 200, 0, 0, 0, 0, 0, 1, 255, 255),
+	"a version that is not offered":    sizePrefixed(10, 0, 3, 0, 99, 0, 0, 0, 1, 255, 255),
+	"an array of a billion topics":     sizePrefixed(14, 0, 3, 0, 1, 0, 0, 0, 1, 255, 255, 59, 154, 202, 0),
+	"a client's name without an end":   sizePrefixed(10, 0, 3, 0, 1, 0, 0, 0, 1, 127, 255),
+	"a Produce of many empty topics":   sizePrefixed(30, slices.Concat([]byte{0, 0, 0, 3, 0, 0, 0, 1, 255, 255, 255, 255, 0, 1, 0, 0, 0, 1, 0, 0, 0, 12}, make([]byte, 12))...),
+	"a Produce that ends in its topic": sizePrefixed(20, 0, 0, 0, 3, 0, 0, 0, 1, 255, 255, 255, 255, 0, 1, 0, 0, 0, 1, 0, 0),
 }
 
 // batchCorruptions holds functions that each corrupt a batch of one record.
@@ -113,7 +114,7 @@ var batchCorruptions = map[string]func(b []byte) []byte{
 	"records with a wrong checksum": func(b []byte) []byte { b[17]++; return b },
 	"records that are none":         func([]byte) []byte { return bytes.Repeat([]byte("records "), 20) },
 	"a batch with a wrong count": func(b []byte) []byte {
-		b[60]++ // the record count, and below it the last offset delta
+		b[60]++ // increase the record count, and on the next line the last offset delta
 		b[26]++
 		binary.BigEndian.PutUint32(b[17:], crc32.Checksum(b[21:], crc32.MakeTable(crc32.Castagnoli)))
 		return b
@@ -123,7 +124,7 @@ var batchCorruptions = map[string]func(b []byte) []byte{
 // invalidGroupIDs holds group IDs that the node must reject.
 var invalidGroupIDs = map[string]string{"a group without a name": "", "a group with a name of 10 KiB": strings.Repeat("g", 10<<10)}
 
-// Each malformed input must have the result that hostilePage documents, and must not affect a
+// Each malformed input must have the result that hostileDocPath documents, and must not affect a
 // well-behaved client on another connection.
 func TestHostileInputHandledAsDocumented(t *testing.T) {
 	t.Parallel()
@@ -142,7 +143,7 @@ func TestHostileInputHandledAsDocumented(t *testing.T) {
 		must(t, cl.ProduceSync(c.ctx, kgo.StringRecord("after "+what)).FirstErr())
 	}
 	addr := c.Nodes[1].KafkaAddrs()[0]
-	for what, b := range fatalInputs { // order does not matter, here or in the loops below
+	for what, b := range disconnectingInputs { // order does not matter, here or in the loops below
 		w := c.dial(addr)
 		w.send(b)
 		if !w.isClosedByNode() {

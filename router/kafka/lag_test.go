@@ -15,9 +15,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// lagCauses maps each consumer group to the expected diagnosis. The group's name selects the fault
-// that its consumer simulates.
-var lagCauses = map[string]multiraftv1.LagCause{
+// wantLagCauses maps each consumer group to the expected diagnosis. The group's name selects the
+// fault that its consumer simulates.
+var wantLagCauses = map[string]multiraftv1.LagCause{
 	"nobody": multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER, "idle": multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING,
 	"careless": multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING, "slow": multiraftv1.LagCause_LAG_CAUSE_SLOW,
 	"well": multiraftv1.LagCause_LAG_CAUSE_UNSPECIFIED,
@@ -36,14 +36,14 @@ func TestConsumerLagReportsCauseAndDuration(t *testing.T) {
 	early := fill(5)
 	c.pollAndCommit("nobody")
 	late := fill(1000)
-	// The interval in which each group's oldest uncommitted record was stored. A group that commits
-	// moves from the early records to the late ones.
+	// stored holds, for each consumer group, the time range in which its oldest uncommitted record
+	// was appended. For a group that keeps committing, that record may be in either set of records.
 	either := [2]time.Time{early[0], late[1]}
 	stored := map[string][2]time.Time{"nobody": late, "idle": early, "careless": early, "slow": either, "well": either}
 	var work sync.WaitGroup
 	ctx, stop := context.WithCancel(c.ctx)
 	t.Cleanup(func() { stop(); work.Wait() })
-	for name := range lagCauses { // order does not matter
+	for name := range wantLagCauses { // order does not matter
 		if name != "nobody" {
 			work.Go(func() { consumeWithFault(ctx, c.newManualCommitMember(name), name) })
 		}
@@ -107,7 +107,7 @@ func (c *cluster) hasLagCause(group string, stored [2]time.Time) bool {
 	if p.GetLag() > 0 && (lag < before.Sub(stored[1])-time.Second || lag > time.Since(stored[0])+time.Second) || p.LagMs == nil {
 		c.t.Errorf("group %s lacks %d records for %v: the first was stored %v ago, the others %v", group, p.GetLag(), lag, time.Since(stored[0]), time.Since(stored[1]))
 	}
-	if cause := p.GetCause(); cause != 0 && cause != lagCauses[group] {
+	if cause := p.GetCause(); cause != 0 && cause != wantLagCauses[group] {
 		c.t.Errorf("group %s: %v", group, d)
 	}
 	if p.GetCause() == 0 {

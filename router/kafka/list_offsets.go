@@ -20,8 +20,8 @@ const (
 	timestampLargestVersion = 7 // first request version that supports timestampLargest
 )
 
-// partitionLookups queues the lookup results of a request's partitions, so that all of them can
-// confirm their leadership concurrently before the response is built.
+// partitionLookups is a queue with the lookup result of each partition in a request. Looking up all
+// partitions first lets the node confirm its leadership of them concurrently.
 type partitionLookups struct {
 	partitions []*broker.Led
 	errs       []error
@@ -41,7 +41,7 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 	var found partitionLookups
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			found.add(h.auth.leaderPartition(ctx, req, t.Topic, p.Partition))
+			found.add(h.auth.authorizedLeaderPartition(ctx, req, t.Topic, p.Partition))
 		}
 	}
 	h.broker.Confirm(ctx, found.partitions...)
@@ -74,8 +74,8 @@ func listOffset(ctx context.Context, req *kmsg.ListOffsetsRequest, found *partit
 		err = listByTimestamp(ctx, led, &got, want.Timestamp)
 	}
 	if got.ErrorCode = errorCode(err); errors.Is(err, partition.ErrNotSummedUp) {
-		// All clients retry after this code, whereas librdkafka does not after
-		// OFFSET_NOT_AVAILABLE.
+		// The partition cannot search by timestamp yet. Return LEADER_NOT_AVAILABLE, which all
+		// clients retry; librdkafka does not retry OFFSET_NOT_AVAILABLE.
 		got.ErrorCode = kerr.LeaderNotAvailable.Code
 	}
 	return got

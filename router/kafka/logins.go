@@ -18,15 +18,15 @@ var (
 	errTokenExpired    = errors.New("the client's OAuth token expired")
 )
 
-// login holds what determines how long a connection's authentication stays valid.
-type login struct {
+// loginValidity holds the data needed to check that a connection's login is still valid.
+type loginValidity struct {
 	user   *metav1.User // the user at the time of a password login; nil for a token login
 	expiry time.Time    // expiry time of the token
 }
 
 // validate returns an error if the token has expired, the password has changed or the user was
 // deleted.
-func (l login) validate(users *metadata.Access, at time.Time) error {
+func (l loginValidity) validate(users *metadata.Access, at time.Time) error {
 	switch {
 	case l.user == nil && !at.Before(l.expiry):
 		return errTokenExpired
@@ -39,10 +39,10 @@ func (l login) validate(users *metadata.Access, at time.Time) error {
 // loginRegistry tracks the sessions that authenticated with a password or a token.
 type loginRegistry struct {
 	mu        sync.Mutex
-	bySession map[*session]login
+	bySession map[*session]loginValidity
 }
 
-func (l *loginRegistry) add(c *session, entry login) {
+func (l *loginRegistry) add(c *session, entry loginValidity) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.bySession[c] = entry
@@ -73,7 +73,7 @@ func (s *Server) watchLogins() {
 	ticker := time.NewTicker(loginCheckInterval)
 	defer ticker.Stop()
 	for {
-		// The order does not matter: sessions are independent.
+		// Map order does not matter, because sessions are independent.
 		for c, why := range s.logins.expired(s.Broker.Table().Meta.Access(), time.Now()) {
 			s.logDisconnect(c.caller.Host, why)
 			c.closeConn()

@@ -31,9 +31,9 @@ type metadataHandler struct {
 // leaderEpoch converts a Raft term to a Kafka leader epoch, capped at math.MaxInt32.
 func leaderEpoch(term uint64) int32 { return int32(min(term, math.MaxInt32)) }
 
-// partitionBytes estimates the memory needed to build and encode one partition of a Metadata
-// response, including its replicas.
-const partitionBytes = 256
+// metadataBytesPerPartition estimates the memory needed to build and encode one partition of a
+// Metadata response, including its replicas.
+const metadataBytesPerPartition = 256
 
 // During a leadership transfer, which is common soon after a topic is created, a partition has no
 // leader for a few milliseconds. Most clients retry, but some try to connect to leader -1. A
@@ -68,7 +68,7 @@ func (h *metadataHandler) metadata(ctx context.Context, c *conn, req *kmsg.Metad
 	for _, t := range topics {
 		partitions += len(t.GetPartitions())
 	}
-	if c.reserve(ctx, partitions*partitionBytes) != nil {
+	if c.reserveResponseBytes(ctx, partitions*metadataBytesPerPartition) != nil {
 		return nil // the connection has closed
 	}
 	h.awaitLeaders(ctx, topics)
@@ -146,9 +146,10 @@ func (h *metadataHandler) describeTopic(t *metav1.Topic, known map[uint64]bool) 
 	return got
 }
 
-// describePartition lists the preferred leader as the first replica, as tools expect. As in Kafka,
-// the list includes the replicas that a reassignment is adding. Such a replica is in the ISR once
-// it leads or the reassignment has finished.
+// describePartition builds the Metadata entry of one partition. The preferred leader is the first
+// replica, as tools expect. As in Kafka, the replica list includes the replicas that a reassignment
+// is adding. An added replica is in the ISR only if it is the leader or the reassignment has
+// finished.
 func (h *metadataHandler) describePartition(number int32, v broker.Partition, known map[uint64]bool) kmsg.MetadataResponseTopicPartition {
 	p := kmsg.NewMetadataResponseTopicPartition()
 	p.Partition, p.Leader, p.LeaderEpoch = number, -1, leaderEpoch(v.Term)

@@ -6,8 +6,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// leaders sends a Metadata request and returns the leader of each of the topic's partitions.
-func (w *rawConn) leaders(topic string) (all []int32) {
+// partitionLeaders sends a Metadata request and returns the leader of each of the topic's
+// partitions.
+func (w *rawConn) partitionLeaders(topic string) (all []int32) {
 	w.t.Helper()
 	req, resp := kmsg.NewPtrMetadataRequest(), kmsg.NewPtrMetadataResponse()
 	req.Version, resp.Version, req.Topics = 1, 1, []kmsg.MetadataRequestTopic{{Topic: &topic}}
@@ -18,7 +19,7 @@ func (w *rawConn) leaders(topic string) (all []int32) {
 	return all
 }
 
-func TestMetadataNamesLeaderDuringTransfer(t *testing.T) {
+func TestMetadataHasLeaderDuringTransfer(t *testing.T) {
 	t.Parallel()
 	const handovers = 40
 	c := startCluster(t, 3)
@@ -26,7 +27,7 @@ func TestMetadataNamesLeaderDuringTransfer(t *testing.T) {
 	w, ended := c.dial(c.Nodes[1].KafkaAddrs()[0]), make(chan error, 1)
 	go func() {
 		for done := 0; done < handovers && c.ctx.Err() == nil; {
-			// The transfer fails while the target has not caught up.
+			// Count only successful transfers. A transfer fails until the new leader has caught up.
 			if _, err := c.goClient.TransferLeader(c.ctx, "t", 0, uint64(done%len(c.Configs)+1)); err == nil {
 				done++
 			}
@@ -38,13 +39,13 @@ func TestMetadataNamesLeaderDuringTransfer(t *testing.T) {
 		select {
 		case err := <-ended:
 			must(t, err)
-			if leaderless > handovers { // a slow transfer may outlast the Metadata request's wait
+			if leaderless > handovers { // allow a few: Metadata waits only briefly for a leader
 				t.Errorf("of %d answers during %d handovers, %d name no leader", asked, handovers, leaderless)
 			}
 			return
 		default:
 			asked++
-			if w.leaders("t")[0] < 0 {
+			if w.partitionLeaders("t")[0] < 0 {
 				leaderless++
 			}
 		}

@@ -15,7 +15,7 @@ import (
 
 // offsetCommit stores a group's offsets. Unknown and unauthorized partitions fail individually.
 func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) kmsg.Response {
-	commit := &coordinator.Commit{Group: req.Group, Generation: req.Generation, Member: validUTF8(req.MemberID), Instance: orEmpty(req.InstanceID)}
+	commit := &coordinator.Commit{Group: req.Group, Generation: req.Generation, Member: sanitizeUTF8(req.MemberID), Instance: stringOrEmpty(req.InstanceID)}
 	resp := kmsg.NewPtrOffsetCommitResponse()
 	for _, t := range req.Topics {
 		topic := kmsg.NewOffsetCommitResponseTopic()
@@ -28,7 +28,7 @@ func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitR
 				got.ErrorCode = denied
 			} else if ok {
 				commit.Offsets = append(commit.Offsets, &coordinatorv1.Committed{
-					TopicId: id.Topic, Partition: id.Number, Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: orEmpty(p.Metadata)})
+					TopicId: id.Topic, Partition: id.Number, Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: stringOrEmpty(p.Metadata)})
 			} else {
 				got.ErrorCode = kerr.UnknownTopicOrPartition.Code
 			}
@@ -87,7 +87,7 @@ func (h *groupHandler) fetchOffsets(ctx context.Context, parent *kmsg.OffsetFetc
 	defer cancel()
 	meta := h.broker.Table().Meta
 	all, err := callCoordinator(ctx, h, parent, req.Group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
-		return &coordinator.Fetch{Group: req.Group, Member: orEmpty(req.MemberID), Epoch: req.MemberEpoch, Partitions: requestedPartitions(meta, req), Reply: reply}
+		return &coordinator.Fetch{Group: req.Group, Member: stringOrEmpty(req.MemberID), Epoch: req.MemberEpoch, Partitions: requestedPartitions(meta, req), Reply: reply}
 	})
 	resp := kmsg.NewOffsetFetchResponseGroup()
 	resp.Group, resp.ErrorCode = req.Group, groupErrorCode(err)
@@ -123,8 +123,9 @@ func (h *groupHandler) fetchOffsets(ctx context.Context, parent *kmsg.OffsetFetc
 	return resp
 }
 
-// requestedPartitions returns the partitions that a request names. It does not check their numbers:
-// the coordinator may have an offset for a new partition that meta does not have yet.
+// requestedPartitions returns the partitions that an OffsetFetch request names. It does not check
+// the partition numbers, because the coordinator may have an offset for a new partition that this
+// node's metadata does not list yet.
 func requestedPartitions(meta *metadata.State, req kmsg.OffsetFetchRequestGroup) []coordinator.Partition {
 	if req.Topics == nil {
 		return nil
@@ -140,9 +141,9 @@ func requestedPartitions(meta *metadata.State, req kmsg.OffsetFetchRequestGroup)
 	return wanted
 }
 
-// checkTopicsKnown returns a retriable error code if offsets may be missing from found only because
-// this node's metadata lags. A consumer that receives "no offset" would reset its position. The
-// metadata lags if the group has an offset for a topic that was created after meta.
+// checkTopicsKnown returns a retriable error code if the consumer group has an offset for a topic
+// that is newer than this node's metadata. Offsets could then be missing from found, and a consumer
+// that receives "no offset" would reset its position.
 func (h *groupHandler) checkTopicsKnown(ctx context.Context, parent *kmsg.OffsetFetchRequest, meta *metadata.State, req kmsg.OffsetFetchRequestGroup, found []*coordinatorv1.Committed) int16 {
 	asked := 0
 	for _, t := range req.Topics {
@@ -151,7 +152,7 @@ func (h *groupHandler) checkTopicsKnown(ctx context.Context, parent *kmsg.Offset
 	if len(found) < asked {
 		var err error
 		found, err = callCoordinator(ctx, h, parent, req.Group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
-			return &coordinator.Fetch{Group: req.Group, Member: orEmpty(req.MemberID), Epoch: req.MemberEpoch, Reply: reply}
+			return &coordinator.Fetch{Group: req.Group, Member: stringOrEmpty(req.MemberID), Epoch: req.MemberEpoch, Reply: reply}
 		})
 		if err != nil {
 			return groupErrorCode(err)
@@ -171,7 +172,7 @@ func hasNewerTopic(meta *metadata.State, offsets []*coordinatorv1.Committed) boo
 // cannot see.
 func (h *groupHandler) committedTopics(ctx context.Context, all []*coordinatorv1.Committed) (topics []kmsg.OffsetFetchResponseGroupTopic) {
 	last := uint64(0)
-	for _, o := range all { // all is sorted by topic
+	for _, o := range all { // the offsets are sorted by topic
 		t, ok := h.broker.Table().Meta.Topic(o.GetTopicId())
 		if !ok || !h.auth.canSeeTopic(ctx, t.GetName()) {
 			continue

@@ -33,27 +33,27 @@ func TestProduceAfterSequenceRestart(t *testing.T) {
 	}
 }
 
-// laggingViews is a store whose read views can be frozen at an earlier state.
-type laggingViews struct {
+// staleViewKV is a store whose read views can be frozen at an earlier state.
+type staleViewKV struct {
 	store.KV
 	mu     sync.Mutex
 	frozen store.View
 }
 
-type sharedView struct{ store.View }
+type unclosableView struct{ store.View }
 
-func (sharedView) Close() error { return nil }
+func (unclosableView) Close() error { return nil }
 
-func (k *laggingViews) View() (store.View, error) {
+func (k *staleViewKV) View() (store.View, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.frozen != nil {
-		return sharedView{k.frozen}, nil
+		return unclosableView{k.frozen}, nil
 	}
 	return k.KV.View()
 }
 
-func (k *laggingViews) freeze() (err error) {
+func (k *staleViewKV) freeze() (err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.frozen, err = k.KV.View()
@@ -64,7 +64,7 @@ func (k *laggingViews) freeze() (err error) {
 // must still be valid.
 func TestFetchAfterAcknowledgedRecord(t *testing.T) {
 	t.Parallel()
-	kv := &laggingViews{KV: store.NewMem()}
+	kv := &staleViewKV{KV: store.NewMem()}
 	c := startCluster(t, 1, func(cfg *node.Config) { cfg.KV = kv })
 	c.createTopic("t", 1)
 	cl := c.kafkaClient()

@@ -23,15 +23,15 @@ type placementHandler struct {
 
 const (
 	concurrentPartitionsMax = 16 // elections or reassignments in flight per request
-	successorTimeout        = time.Second
+	transferRetryTimeout    = time.Second
 	// preferredElection is the only supported election type. The other type, unclean election, can
 	// lose records.
 	preferredElection = 0
 )
 
-// withRequestTimeout applies the timeout of an admin request to ctx, capped at topicTimeoutMax.
+// withRequestTimeout applies the timeout of an admin request to ctx, capped at adminTimeoutMax.
 func withRequestTimeout(ctx context.Context, millis int32) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, min(topicTimeoutMax, time.Duration(max(0, millis))*time.Millisecond))
+	return context.WithTimeout(ctx, min(adminTimeoutMax, time.Duration(max(0, millis))*time.Millisecond))
 }
 
 // forEachConcurrently calls f for 0 to n-1, at most concurrentPartitionsMax at a time, and waits
@@ -67,7 +67,7 @@ func (h *placementHandler) electLeaders(ctx context.Context, req *kmsg.ElectLead
 			results[i].Partition = t.Partitions[i]
 			err := denied
 			if err == nil {
-				err = h.elect(ctx, t.Topic, t.Partitions[i], req.ElectionType)
+				err = h.electPreferredLeader(ctx, t.Topic, t.Partitions[i], req.ElectionType)
 			}
 			results[i].ErrorCode, results[i].ErrorMessage = codeAndMessage(err)
 		})
@@ -85,10 +85,10 @@ func (h *placementHandler) electLeaders(ctx context.Context, req *kmsg.ElectLead
 	return resp
 }
 
-// transferLeader makes a node the leader of a partition. It retries for up to successorTimeout,
-// because just after another transfer the leader does not yet know whether that node has caught up.
+// transferLeader makes a node the leader of a partition. It retries for up to transferRetryTimeout,
+// because a newly elected leader does not yet know whether that node has caught up.
 func (h *placementHandler) transferLeader(ctx context.Context, topic string, n int32, to raftcore.NodeID) error {
-	timeout := time.NewTimer(successorTimeout)
+	timeout := time.NewTimer(transferRetryTimeout)
 	defer timeout.Stop()
 	ticker := time.NewTicker(leaderPollInterval)
 	defer ticker.Stop()
@@ -107,7 +107,7 @@ func (h *placementHandler) transferLeader(ctx context.Context, topic string, n i
 	}
 }
 
-func (h *placementHandler) elect(ctx context.Context, topic string, n int32, kind int8) error {
+func (h *placementHandler) electPreferredLeader(ctx context.Context, topic string, n int32, kind int8) error {
 	p, err := h.catalog.findPartition(topic, n)
 	if err != nil {
 		return err

@@ -26,9 +26,10 @@ func (c *cluster) partitionMetadata(cl *kgo.Client, node int, topic string) kmsg
 	return requestFromNode[*kmsg.MetadataResponse](c, cl, node, req).Topics[0].Partitions[0]
 }
 
-// awaitLeader waits until every node reports the leader of partition 0 of topic "t", and every
-// replica has applied the leader's whole log and is quiesced. Leadership can then move to any of
-// them: a leader that still ticks marks its followers inactive once per election timeout.
+// awaitLeader waits until every node reports the given leader for partition 0 of topic "t". It also
+// waits until every replica has applied the whole log and is quiesced. A leadership transfer could
+// fail before that, because an active leader marks its followers inactive once per election
+// timeout.
 func (c *cluster) awaitLeader(cl *kgo.Client, leader int32) {
 	c.t.Helper()
 	topic, err := c.goClient.Describe(c.ctx, "t", false)
@@ -50,7 +51,8 @@ func (c *cluster) awaitLeader(cl *kgo.Client, leader int32) {
 
 func TestElectLeadersPicksPreferredReplica(t *testing.T) {
 	t.Parallel()
-	// A node that misses three ticks is refused leadership, so the ticks are long.
+	// Use a long election timeout, and thus long ticks, because leadership is not transferred to a
+	// node that has been silent for three ticks.
 	c := startCluster(t, 3, func(cfg *node.Config) { cfg.ElectionTimeout = 3 * time.Second })
 	c.createTopic("t", 1)
 	cl := c.kafkaClient()
@@ -125,7 +127,7 @@ func TestReassignmentMovesPartition(t *testing.T) {
 		return requestFromNode[*kmsg.ListPartitionReassignmentsResponse](c, cl, 1, kmsg.NewPtrListPartitionReassignmentsRequest()).Topics
 	}
 	before := c.partitionMetadata(cl, 1, "t").Replicas
-	// The third node replaces the first as the preferred leader.
+	// Replace the preferred leader with the only node that has no replica (the IDs sum to 6).
 	to := []int32{6 - before[0] - before[1], before[1]}
 	if code := move("t", 0, to); code != 0 {
 		t.Fatalf("code %d", code)

@@ -46,9 +46,8 @@ func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) re
 			started[i] = append(started[i], h.startAppend(admitCtx, t.Topic, p))
 		}
 	}
-	throttledUntil := c.throttle(h.broker.Quotas().Owed(ctx, access.Appends))
-	// Copy the names so that the closure does not retain req, whose records now belong to the
-	// replicas.
+	throttledUntil := c.throttleForProduceQuota(h.broker.Quotas().Owed(ctx, access.Appends))
+	// Copy the topic names, so that the closure does not keep req and its record batches in memory.
 	names := make([]string, len(req.Topics))
 	for i, t := range req.Topics {
 		names[i] = t.Topic

@@ -22,7 +22,7 @@ func (h *recordHandler) initProducerID(ctx context.Context, req *kmsg.InitProduc
 		resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
 		return resp
 	}
-	if err := h.auth.checkWriteAny(ctx, req); err != nil {
+	if err := h.auth.checkWriteAnyTopic(ctx, req); err != nil {
 		if resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code; access.Final(err) {
 			resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		}
@@ -34,10 +34,11 @@ func (h *recordHandler) initProducerID(ctx context.Context, req *kmsg.InitProduc
 	switch {
 	case err == nil:
 		resp.ProducerID, resp.ProducerEpoch = id, 0
-	case reason.Of(err) == reason.Plain: // timed out
+	case reason.Of(err) == reason.Plain: // an error without a reason code is a timeout
 		resp.ErrorCode = kerr.CoordinatorNotAvailable.Code
 	default:
-		// Kafka returns this code too, and clients retry after it.
+		// Kafka also returns COORDINATOR_LOAD_IN_PROGRESS while it cannot allocate an ID, and
+		// clients retry.
 		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code
 	}
 	return resp

@@ -10,13 +10,13 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
-// A client that is over its quota receives its response immediately, with a throttle time during
-// which it should send nothing on the connection (KIP-219). The node does not read the connection
-// during that time, so the requests of a client that ignores it wait on the client's side.
+// Quotas follow KIP-219. A client that is over its quota receives its response immediately, with a
+// throttle time during which it should send nothing. The node does not read the connection during
+// that time, so a client that ignores the throttle time is slowed down too.
 
-// mute stops reading requests for the given time, capped at access.QuotaWaitMax, and returns the
-// end of that time. It enforces the fetch quota.
-func (c *conn) mute(wait time.Duration) time.Time {
+// muteForFetchQuota stops reading requests for the given time, capped at access.QuotaWaitMax. It
+// returns the time at which reading resumes.
+func (c *conn) muteForFetchQuota(wait time.Duration) time.Time {
 	if wait <= 0 {
 		return time.Time{}
 	}
@@ -29,9 +29,10 @@ func (c *conn) mute(wait time.Duration) time.Time {
 	return until
 }
 
-// throttle stops reading requests until a produce quota's whole debt is paid, and returns when that
-// is. Only the goroutine that reads requests calls it.
-func (c *conn) throttle(debt time.Duration) time.Time {
+// throttleForProduceQuota stops reading requests for debt, the time until the user is back within
+// the produce quota. It returns the time at which reading resumes. Only the goroutine that reads
+// requests may call it.
+func (c *conn) throttleForProduceQuota(debt time.Duration) time.Time {
 	if debt <= 0 {
 		return time.Time{}
 	}
@@ -39,8 +40,8 @@ func (c *conn) throttle(debt time.Duration) time.Time {
 	return c.throttledUntil
 }
 
-// awaitProduceQuota waits until throttledUntil. A raised quota shortens the wait. The debt that the
-// user's other connections add does not extend it, so no connection starves.
+// awaitProduceQuota waits until throttledUntil, or less if the quota is raised meanwhile. Traffic
+// on the user's other connections never extends the wait, so no connection starves.
 func (c *conn) awaitProduceQuota(ctx context.Context) {
 	for left := time.Until(c.throttledUntil); left > 0 && ctx.Err() == nil; {
 		c.markIdle()
@@ -59,8 +60,8 @@ func millisUntil(t time.Time) int32 {
 	return int32(min(max(0, time.Until(t).Milliseconds()), math.MaxInt32))
 }
 
-// awaitQuota waits until the connection is neither throttled nor muted. The connection holds no
-// budget while it waits, and its responder goroutine may exit.
+// awaitQuota waits until both the produce quota and the fetch quota allow reading the next request.
+// The connection reserves no memory while it waits, and its response goroutine may exit.
 func (c *conn) awaitQuota(ctx context.Context) error {
 	if !c.throttledUntil.IsZero() {
 		c.awaitProduceQuota(ctx)
@@ -83,16 +84,16 @@ func (c *conn) awaitQuota(ctx context.Context) error {
 // throttledResponse builds the Fetch response for a user that is over its quota. It has the
 // partitions' offsets but no records.
 func (f *activeFetch) throttledResponse(ctx context.Context, owed time.Duration) kmsg.Response {
-	p := f.read(ctx, true)
-	p.resp.ThrottleMillis = millisUntil(f.conn.mute(owed))
+	p := f.readAllPartitions(ctx, true)
+	p.resp.ThrottleMillis = millisUntil(f.conn.muteForFetchQuota(owed))
 	return p.resp
 }
 
 // chargeQuota charges the fetched bytes to the user's quota, sets the throttle time, and returns
 // the response.
-func (f *activeFetch) chargeQuota(ctx context.Context, p *fetchPass) kmsg.Response {
+func (f *activeFetch) chargeQuota(ctx context.Context, p *fetchAttempt) kmsg.Response {
 	if p.bytes > 0 {
-		p.resp.ThrottleMillis = millisUntil(f.conn.mute(f.broker.Quotas().Count(ctx, access.Reads, p.bytes)))
+		p.resp.ThrottleMillis = millisUntil(f.conn.muteForFetchQuota(f.broker.Quotas().Count(ctx, access.Reads, p.bytes)))
 	}
 	return p.resp
 }

@@ -21,7 +21,7 @@ func TestQuotaThrottlesProduceAndFetch(t *testing.T) {
 	must(t, err)
 	must(t, g.kafkaClient(asUser("bob")).ProduceSync(g.ctx, &kgo.Record{Topic: "t", Value: []byte("v")}).FirstErr())
 
-	// Each request uses a new connection, which is not muted yet.
+	// Each request uses a new connection, because the node stops reading a throttled one.
 	ask := func(name string, key kmsg.Key) kmsg.Response {
 		resp, err := g.kafkaClient(asUser(name)).Broker(1).Request(g.ctx, sampleRequests(t, "t")[key])
 		must(t, err)

@@ -16,13 +16,13 @@ import (
 )
 
 const (
-	readersPartitions = 4
-	readersRecords    = 24
+	readerTestPartitions = 4
+	readerTestRecords    = 24
 )
 
-// readersValue returns a value that repeats its partition and offset throughout, and whose size
+// expectedValue returns a value that repeats its partition and offset throughout, and whose size
 // depends on the offset.
-func readersValue(partition, offset int) string {
+func expectedValue(partition, offset int) string {
 	return strings.Repeat(fmt.Sprintf("%d-%d ", partition, offset), 100+400*offset)
 }
 
@@ -32,24 +32,24 @@ func TestConcurrentReadersSeeOwnPartition(t *testing.T) {
 	t.Parallel()
 	const readers, rounds = 4, 15
 	c := startCluster(t, 1)
-	c.createTopic("t", readersPartitions)
-	for p := range readersPartitions {
-		for o := range readersRecords {
-			_, err := c.goClient.AppendOnce(c.ctx, "t", p, client.Record{Value: []byte(readersValue(p, o))})
+	c.createTopic("t", readerTestPartitions)
+	for p := range readerTestPartitions {
+		for o := range readerTestRecords {
+			_, err := c.goClient.AppendOnce(c.ctx, "t", p, client.Record{Value: []byte(expectedValue(p, o))})
 			must(t, err)
 		}
 	}
 	var all sync.WaitGroup
 	for reader := range readers {
-		p, rnd, sizes := reader%readersPartitions, rand.New(rand.NewPCG(uint64(reader), 1)), rand.New(rand.NewPCG(uint64(reader), 2))
+		p, rnd, sizes := reader%readerTestPartitions, rand.New(rand.NewPCG(uint64(reader), 1)), rand.New(rand.NewPCG(uint64(reader), 2))
 		all.Go(func() {
 			for range rounds {
-				c.readWithGoClient(p, 1+rnd.IntN(readersRecords), uint32(1+rnd.IntN(200_000)))
+				c.readWithGoClient(p, 1+rnd.IntN(readerTestRecords), uint32(1+rnd.IntN(200_000)))
 			}
 		})
 		all.Go(func() {
 			for range rounds {
-				c.readWithKafkaClient(p, 1+sizes.IntN(readersRecords), int32(1+sizes.IntN(200_000)))
+				c.readWithKafkaClient(p, 1+sizes.IntN(readerTestRecords), int32(1+sizes.IntN(200_000)))
 			}
 		})
 	}
@@ -66,7 +66,7 @@ func (c *cluster) readWithGoClient(partition, records int, bytes uint32) {
 	}
 	for o := range records {
 		got, err := r.Next(c.ctx)
-		if err != nil || got.Offset != int64(o) || string(got.Value) != readersValue(partition, o) {
+		if err != nil || got.Offset != int64(o) || string(got.Value) != expectedValue(partition, o) {
 			c.t.Errorf("partition %d, offset %d: %d bytes at %d, %v", partition, o, len(got.Value), got.Offset, err)
 			break
 		}
@@ -76,7 +76,7 @@ func (c *cluster) readWithGoClient(partition, records int, bytes uint32) {
 	}
 }
 
-// readWithKafkaClient is like readWithGoClient, but uses a Kafka client.
+// readWithKafkaClient reads and verifies some records with a Kafka client, and then closes it.
 func (c *cluster) readWithKafkaClient(partition, records int, bytes int32) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Nodes[1].KafkaAddrs()...), kgo.FetchMaxPartitionBytes(bytes),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"t": {int32(partition): kgo.NewOffset().AtStart()}}))
@@ -92,7 +92,7 @@ func (c *cluster) readWithKafkaClient(partition, records int, bytes int32) {
 			return
 		}
 		for _, got := range fetches.Records() {
-			if got.Offset != int64(o) || string(got.Value) != readersValue(partition, o) {
+			if got.Offset != int64(o) || string(got.Value) != expectedValue(partition, o) {
 				c.t.Errorf("partition %d, offset %d: %d bytes at %d", partition, o, len(got.Value), got.Offset)
 				return
 			}
@@ -101,7 +101,7 @@ func (c *cluster) readWithKafkaClient(partition, records int, bytes int32) {
 	}
 }
 
-func TestFetchBySlowClientKeepsItsBuffers(t *testing.T) {
+func TestSlowFetchBuffersAreNotReused(t *testing.T) {
 	t.Parallel()
 	const batches, batchBytes = 30, 250_000 // more than the kernel buffers for an unread socket
 	c := startCluster(t, 1)

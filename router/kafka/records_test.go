@@ -95,7 +95,7 @@ func TestDeleteRecordsAdvancesLogStart(t *testing.T) {
 	c.createTopic("t", 1)
 	cl := c.kafkaClient(kgo.ProducerLinger(time.Second))
 	c.produce(cl, "t", 1, 2, 3, 4, 5)
-	// Offset 1 is already deleted by the first request.
+	// The second request has no effect, because the first has already deleted offset 1.
 	for version, want := range []int64{2, 1, 3} {
 		if got := c.deleteRecords(int16(version), "t", want); got.ErrorCode != 0 || got.LowWatermark != max(2, want) {
 			t.Fatalf("before %d: %+v", want, got)

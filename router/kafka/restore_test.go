@@ -18,46 +18,47 @@ import (
 )
 
 const (
-	ordersPartitions = 3
-	ordersRecords    = 3000
+	ordersPartitionCount = 3
+	ordersRecordCount    = 3000
 )
 
-// readHistory records the values that a group's members have read, by partition and offset, across
-// clusters.
+// readHistory records the values that a consumer group has read, by partition and offset. It covers
+// both the original and the restored cluster.
 type readHistory struct {
-	mu   sync.Mutex
-	read map[string][]string
-	done chan struct{} // closed when every record has been read
+	mu               sync.Mutex
+	valuesByPosition map[string][]string
+	done             chan struct{} // closed when every record has been read
 }
 
 func positionKey(partition int32, offset int64) string {
 	return fmt.Sprintf("%d/%d", partition, offset)
 }
 
-// End offsets by partition, for runMember. The first half includes all of partition 0.
+// Offsets, by partition, up to which the consumer group reads. halfwayOffsets covers half of the
+// records, including all of partition 0.
 var (
-	firstHalf  = [ordersPartitions]int64{1000, 300, 200}
-	allRecords = [ordersPartitions]int64{1000, 1000, 1000}
+	halfwayOffsets = [ordersPartitionCount]int64{1000, 300, 200}
+	endOffsets     = [ordersPartitionCount]int64{1000, 1000, 1000}
 )
 
 // runMember reads and commits each partition up to its offset in ends, or until ctx is canceled. A
 // member without a committed offset would start at the end of the log and skip records.
-func (j *readHistory) runMember(ctx context.Context, c *cluster, ends [ordersPartitions]int64) (committed map[int32]int64) {
+func (j *readHistory) runMember(ctx context.Context, c *cluster, ends [ordersPartitionCount]int64) (committed map[int32]int64) {
 	cl := c.kafkaClient(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()), kgo.DisableAutoCommit(),
 		kgo.BlockRebalanceOnPoll()) // commit before another member takes over the partition
 	defer cl.CloseAllowingRebalance()
 	committed = map[int32]int64{}
-	for reached := [ordersPartitions]int64{}; reached != ends; {
+	for reached := [ordersPartitionCount]int64{}; reached != ends; {
 		records := slices.DeleteFunc(cl.PollRecords(ctx, 100).Records(), func(r *kgo.Record) bool { return r.Offset >= ends[r.Partition] })
 		if ctx.Err() != nil {
 			return committed
 		}
 		j.mu.Lock()
 		for _, r := range records {
-			j.read[positionKey(r.Partition, r.Offset)] = append(j.read[positionKey(r.Partition, r.Offset)], string(r.Value))
+			j.valuesByPosition[positionKey(r.Partition, r.Offset)] = append(j.valuesByPosition[positionKey(r.Partition, r.Offset)], string(r.Value))
 			committed[r.Partition], reached[r.Partition] = r.Offset+1, r.Offset+1
 		}
-		if len(records) > 0 && len(j.read) == ordersRecords {
+		if len(records) > 0 && len(j.valuesByPosition) == ordersRecordCount {
 			close(j.done)
 		}
 		j.mu.Unlock()
@@ -76,18 +77,18 @@ func (j *readHistory) finishAndVerify(c *cluster, values map[string]string, comm
 	ctx, cancel := context.WithCancel(c.ctx)
 	var members sync.WaitGroup
 	for range 2 {
-		members.Go(func() { j.runMember(ctx, c, allRecords) })
+		members.Go(func() { j.runMember(ctx, c, endOffsets) })
 	}
 	select {
 	case <-j.done:
 	case <-c.ctx.Done():
-		c.t.Errorf("%d records were read in time", len(j.read))
+		c.t.Errorf("%d records were read in time", len(j.valuesByPosition))
 	}
 	cancel()
 	members.Wait()
 	twice, skipped, other := 0, 0, 0
 	for where, value := range values {
-		switch read := j.read[where]; {
+		switch read := j.valuesByPosition[where]; {
 		case len(read) == 0:
 			skipped++
 		case len(read) > 1:
@@ -106,8 +107,8 @@ func produceOrders(c *cluster) map[string]string {
 	cl := c.kafkaClient(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic("orders"))
 	values := map[string]string{}
 	var records []*kgo.Record
-	for i := range ordersRecords {
-		records = append(records, &kgo.Record{Partition: int32(i % ordersPartitions), Value: fmt.Append(nil, i)})
+	for i := range ordersRecordCount {
+		records = append(records, &kgo.Record{Partition: int32(i % ordersPartitionCount), Value: fmt.Append(nil, i)})
 	}
 	for _, r := range cl.ProduceSync(c.ctx, records...) {
 		must(c.t, r.Err)
@@ -144,18 +145,18 @@ func (c *cluster) offsetAt(topic string, partition int32, millis int64) int64 {
 func TestConsumersResumeAfterRestore(t *testing.T) {
 	t.Parallel()
 	from := startCluster(t, 1)
-	from.createTopic("orders", ordersPartitions)
-	j := &readHistory{read: map[string][]string{}, done: make(chan struct{})}
+	from.createTopic("orders", ordersPartitionCount)
+	j := &readHistory{valuesByPosition: map[string][]string{}, done: make(chan struct{})}
 	desc, err := from.goClient.Describe(from.ctx, "orders", false)
 	must(t, err)
-	for p := range uint32(ordersPartitions) {
+	for p := range uint32(ordersPartitionCount) {
 		must(t, from.goClient.CommitOffsets(from.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: desc.GetTopicId(), Partition: p}))
 	}
 	values := produceOrders(from)
-	committed := j.runMember(from.ctx, from, firstHalf)
+	committed := j.runMember(from.ctx, from, halfwayOffsets)
 	starts := map[int32]int64{}
 	for p, next := range committed {
-		// Partition 0 loses all consumed records, and the others keep some.
+		// Delete all consumed records of partition 0, and all but the last p of partition p.
 		starts[p] = next - int64(p)
 		from.trimOrders(p, starts[p])
 	}
@@ -170,7 +171,7 @@ func TestConsumersResumeAfterRestore(t *testing.T) {
 		t.Fatalf("%+v", restored)
 	}
 	j.finishAndVerify(to, values, committed)
-	// The earliest and latest offsets of an empty partition.
+	// Partition 0 is empty, so its earliest (-2) and latest (-1) offsets must be equal.
 	for _, millis := range []int64{-2, -1} {
 		if got := to.offsetAt("orders", 0, millis); got != starts[0] {
 			t.Errorf("ListOffsets returned %d for timestamp %d, want %d", got, millis, starts[0])
@@ -179,7 +180,7 @@ func TestConsumersResumeAfterRestore(t *testing.T) {
 	desc, err = to.goClient.Describe(to.ctx, "orders", true)
 	must(t, err)
 	for _, p := range desc.GetPartitions() {
-		if want := starts[int32(p.GetPartition())]; p.GetLogStart() != want || p.GetHighWatermark() != ordersRecords/ordersPartitions {
+		if want := starts[int32(p.GetPartition())]; p.GetLogStart() != want || p.GetHighWatermark() != ordersRecordCount/ordersPartitionCount {
 			t.Errorf("partition %d is [%d, %d), want it from %d", p.GetPartition(), p.GetLogStart(), p.GetHighWatermark(), want)
 		}
 	}

@@ -37,15 +37,16 @@ type Config struct {
 	Passwords *access.Passwords
 	// Tokens validates OAuth tokens. If it is nil, OAUTHBEARER is disabled.
 	Tokens *tokens.Checker
-	// AutoCreate creates a missing topic when a Metadata request names it and allows auto-creation.
+	// AutoCreateTopics creates a missing topic when a Metadata request names it and allows
+	// auto-creation.
 	AutoCreate bool
 	// DataDir is the node's data directory, which DescribeLogDirs reports.
 	DataDir string
-	// ConnectionsMax limits the connections per address. One host can use at most three quarters of
-	// them.
+	// ConnectionsMax limits the connections per listen address. One client host can use at most
+	// three quarters of them.
 	ConnectionsMax int
 	Counters       *Counters
-	Shed           *guard.Counters // counts the load that was rejected to limit memory use
+	Shed           *guard.Counters // counts connections and requests rejected to limit memory use
 	Logger         *slog.Logger
 }
 
@@ -58,13 +59,13 @@ type Server struct {
 	cancel       context.CancelFunc
 	goroutines   sync.WaitGroup
 
-	mu       sync.Mutex // guards warnedAt and prevents new goroutines after Close
-	warnedAt time.Time
+	mu            sync.Mutex // guards lastWarningAt and prevents new goroutines after Close
+	lastWarningAt time.Time
 }
 
 // NewServer returns a server that has no listeners yet.
 func NewServer(cfg Config) *Server {
-	s := &Server{Config: cfg, stuckClients: newStuckClientTracker(), logins: loginRegistry{bySession: map[*session]login{}}}
+	s := &Server{Config: cfg, stuckClients: newStuckClientTracker(), logins: loginRegistry{bySession: map[*session]loginValidity{}}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.spawn(s.watchLogins)
 	if s.Tokens != nil {
@@ -139,8 +140,8 @@ func (s *Server) serveConn(raw net.Conn, l *listener) {
 func (s *Server) logDisconnect(host string, err error) {
 	log, now := s.Logger.Debug, time.Now()
 	s.mu.Lock()
-	if now.Sub(s.warnedAt) >= disconnectWarningInterval {
-		s.warnedAt, log = now, s.Logger.Warn
+	if now.Sub(s.lastWarningAt) >= disconnectWarningInterval {
+		s.lastWarningAt, log = now, s.Logger.Warn
 	}
 	s.mu.Unlock()
 	log("closed Kafka client connection", "host", host, "why", err)

@@ -44,12 +44,12 @@ const (
 
 // saslState is the progress of a connection's SASL exchange.
 type saslState struct {
-	mechanism   string // chosen in the handshake; empty before it
-	headerless  bool   // messages have no Kafka header, as after SaslHandshake version 0
-	exchange    *scram.Exchange
-	user        *metav1.User // the user when the SCRAM exchange began; nil if unknown
-	claimedUser string       // user name sent by the client, not yet verified
-	err         error        // set when authentication fails; no more requests are read
+	mechanism     string // chosen in the handshake; empty before it
+	headerless    bool   // messages have no Kafka header, as after SaslHandshake version 0
+	scramExchange *scram.Exchange
+	user          *metav1.User // user record at the start of SCRAM; nil for an unknown user
+	claimedUser   string       // user name sent by the client, not yet verified
+	err           error        // set when authentication fails; no more requests are read
 }
 
 // callerFromConn returns the client's identity before SASL: its host, and the common name of its
@@ -129,18 +129,18 @@ func (s *session) advanceSASL(token []byte) (reply []byte, err error) {
 		return nil, s.authenticatePlain(token)
 	case p.mechanism == mechanismOAuthBearer:
 		return nil, s.authenticateBearer(token)
-	case p.exchange == nil:
-		if p.exchange, err = scram.Begin(m, token); err != nil {
+	case p.scramExchange == nil:
+		if p.scramExchange, err = scram.Begin(m, token); err != nil {
 			return nil, err
 		}
-		p.claimedUser = p.exchange.User()
-		// Read the user before its keys, so that a concurrent password change invalidates this
-		// login.
+		p.claimedUser = p.scramExchange.User()
+		// Read the user record before the SCRAM keys. If the password changes in between, the
+		// record is outdated and the connection is closed later.
 		p.user, _ = s.server.Broker.Table().Meta.Access().User(p.claimedUser)
 		_, keys := s.server.Passwords.Keys(p.claimedUser, m)
-		return p.exchange.Challenge(keys, rand.Text()), nil
+		return p.scramExchange.Challenge(keys, rand.Text()), nil
 	}
-	reply, err = p.exchange.Finish(token)
+	reply, err = p.scramExchange.Finish(token)
 	if errors.Is(err, scram.ErrRefused) || err == nil && p.user == nil {
 		err = access.ErrLogin
 	}
@@ -170,5 +170,5 @@ func (s *session) completeLogin(user *metav1.User) {
 	s.sasl = saslState{}
 	s.caller.User, s.caller.Login = user.GetName(), user
 	s.callerCtx = access.With(s.callerCtx, s.caller)
-	s.server.logins.add(s, login{user: user})
+	s.server.logins.add(s, loginValidity{user: user})
 }

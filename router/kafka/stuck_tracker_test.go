@@ -71,7 +71,7 @@ func TestStuckTrackerLimitsTrackedClients(t *testing.T) {
 	for i := range 3 * trackedClientsMax {
 		a.recordDiscovery(clientKey{"h", fmt.Sprint(i)}, baseTime.Add(time.Duration(i)*time.Second))
 	}
-	if len(a.discovering) > trackedClientsMax {
-		t.Errorf("%d clients are remembered", len(a.discovering))
+	if len(a.discoveryStreaks) > trackedClientsMax {
+		t.Errorf("%d clients are remembered", len(a.discoveryStreaks))
 	}
 }

@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	// probeTimeMax is the connection age up to which Metadata requests are not tracked. Tools such
-	// as kcat -L send one immediately and then disconnect.
-	probeTimeMax = 500 * time.Millisecond
-	// silenceMax is how long a Java client may stay silent after a discovery request before it
-	// counts as stuck.
-	silenceMax       = 30 * time.Second
+	// newConnGracePeriod is how long after a connection opens its Metadata requests are ignored by
+	// the stuck client detection. Tools such as kcat -L send one immediately and then disconnect.
+	newConnGracePeriod = 500 * time.Millisecond
+	// stuckSilenceMax is how long a Java client may stay silent after a Metadata or FindCoordinator
+	// request before it is assumed to be unable to reach its broker.
+	stuckSilenceMax  = 30 * time.Second
 	javaSoftwareName = "apache-kafka-java"
-	// discoveryBytesMax is the size of the largest discovery request that a connection retains. It
-	// is small because the memory of an idle connection is not charged to any budget.
+	// discoveryBytesMax is the size of the largest Metadata or FindCoordinator request that a
+	// connection keeps in memory. It is small because no memory limit covers idle connections.
 	discoveryBytesMax = 256
 )
 
@@ -30,23 +30,23 @@ const (
 // requests. Java clients before 4.0 instead send one, discard the bootstrap address, and retry the
 // advertised addresses forever.
 type connProgress struct {
-	openedAt time.Time // when the connection was opened
-	active   bool      // the client has sent a request beyond discovery
-	client   clientKey // set when active is true
-	// For a Java client: its last Metadata and FindCoordinator requests, and whether it has
-	// requested a producer ID.
-	isJava              bool
-	topics, coordinator routesHereFunc
-	requestedProducerID bool
+	openedAt      time.Time // when the connection was opened
+	pastDiscovery bool      // the client got past metadata discovery
+	client        clientKey // set when active is true
+	// These fields are used only for Java clients. They hold the last Metadata and FindCoordinator
+	// requests, and whether the client has requested a producer ID.
+	isJava                            bool
+	lastMetadata, lastFindCoordinator routesHereFunc
+	requestedProducerID               bool
 }
 
-// routesHereFunc reports whether this node serves some, or all, of the partitions or groups in a
-// discovery request. It is evaluated lazily, because an auto-created topic exists only after the
-// request.
+// routesHereFunc reports whether this node serves some, or all, of the partitions or consumer
+// groups that a Metadata or FindCoordinator request names. It is evaluated lazily, because an
+// auto-created topic exists only after the request.
 type routesHereFunc func() (some, all bool)
 
-// expectsRequest reports whether the client's next request should come to this node. Java producers
-// and consumers send discovery requests only just before they use the result.
+// expectsRequest reports whether a Java client was directed to this node and should send its next
+// request here. Java clients look up a leader or coordinator only just before they use it.
 func (s *connProgress) expectsRequest() bool {
 	allHere := func(f routesHereFunc) bool {
 		if f == nil {
@@ -55,12 +55,12 @@ func (s *connProgress) expectsRequest() bool {
 		_, all := f()
 		return all
 	}
-	return s.isJava && !s.active && (allHere(s.coordinator) || s.requestedProducerID && allHere(s.topics))
+	return s.isJava && !s.pastDiscovery && (allHere(s.lastFindCoordinator) || s.requestedProducerID && allHere(s.lastMetadata))
 }
 
-// remember stores a discovery request for expectsRequest, if the client is Java and the request is
-// small enough. Otherwise it clears the stored request.
-func (s *connProgress) remember(slot *routesHereFunc, here routesHereFunc, bytes int) {
+// rememberDiscovery stores a Metadata or FindCoordinator request in slot, for expectsRequest. It
+// clears slot instead if the client is not Java or the request is too large.
+func (s *connProgress) rememberDiscovery(slot *routesHereFunc, here routesHereFunc, bytes int) {
 	if *slot = nil; s.isJava && bytes <= discoveryBytesMax {
 		*slot = here
 	}
@@ -75,37 +75,39 @@ type stuckClientWatcher struct {
 	logger  *slog.Logger
 }
 
-// observe updates the connection's progress for a request whose encoded size is bytes.
-func (w *stuckClientWatcher) observe(ctx context.Context, c *conn, req kmsg.Request, bytes int) {
-	if c.progress.active {
+// observeRequest updates the connection's stuck client detection with one request. bytes is the
+// request's encoded size.
+func (w *stuckClientWatcher) observeRequest(ctx context.Context, c *conn, req kmsg.Request, bytes int) {
+	if c.discoveryProgress.pastDiscovery {
 		return
 	}
 	switch r := req.(type) {
 	case *kmsg.SASLHandshakeRequest, *kmsg.SASLAuthenticateRequest:
 	case *kmsg.ApiVersionsRequest:
-		c.progress.isJava = r.ClientSoftwareName == javaSoftwareName
+		c.discoveryProgress.isJava = r.ClientSoftwareName == javaSoftwareName
 	case *kmsg.InitProducerIDRequest:
-		c.progress.requestedProducerID = true
+		c.discoveryProgress.requestedProducerID = true
 	case *kmsg.MetadataRequest:
 		if len(r.Topics) > 0 {
-			here := func() (bool, bool) { return w.leads(r.Topics) }
-			c.progress.remember(&c.progress.topics, here, bytes)
-			if time.Since(c.progress.openedAt) > probeTimeMax {
+			here := func() (bool, bool) { return w.leadsTopics(r.Topics) }
+			c.discoveryProgress.rememberDiscovery(&c.discoveryProgress.lastMetadata, here, bytes)
+			if time.Since(c.discoveryProgress.openedAt) > newConnGracePeriod {
 				w.onDiscovery(ctx, c, here)
 			}
 		}
 	case *kmsg.FindCoordinatorRequest:
-		here := func() (bool, bool) { return w.coordinates(r) }
-		c.progress.remember(&c.progress.coordinator, here, bytes)
+		here := func() (bool, bool) { return w.coordinatesGroups(r) }
+		c.discoveryProgress.rememberDiscovery(&c.discoveryProgress.lastFindCoordinator, here, bytes)
 		w.onDiscovery(ctx, c, here)
 	default:
-		c.progress = connProgress{active: true, client: newClientKey(guard.Host(ctx), c.clientID)}
-		w.tracker.addActive(c.progress.client)
+		c.discoveryProgress = connProgress{pastDiscovery: true, client: newClientKey(guard.Host(ctx), c.clientID)}
+		w.tracker.addActive(c.discoveryProgress.client)
 	}
 }
 
-// onDiscovery records a discovery request and warns if the client is stuck. A client that is routed
-// only to other nodes may be active there, so it causes no warning.
+// onDiscovery records a Metadata or FindCoordinator request, and logs a warning if the client seems
+// unable to reach this node. A client that is directed only to other nodes causes no warning,
+// because it may be active there.
 func (w *stuckClientWatcher) onDiscovery(ctx context.Context, c *conn, here routesHereFunc) {
 	if !w.tracker.recordDiscovery(newClientKey(guard.Host(ctx), c.clientID), time.Now()) {
 		return
@@ -115,10 +117,10 @@ func (w *stuckClientWatcher) onDiscovery(ctx context.Context, c *conn, here rout
 	}
 }
 
-// leads reports whether this node leads some, or all, of the topics' partitions. Both results are
-// false while a partition has no leader, because clients then have a valid reason to repeat
+// leadsTopics reports whether this node leads some, or all, of the topics' partitions. Both results
+// are false while a partition has no leader, because clients then have a valid reason to repeat
 // Metadata requests.
-func (w *stuckClientWatcher) leads(topics []kmsg.MetadataRequestTopic) (some, all bool) {
+func (w *stuckClientWatcher) leadsTopics(topics []kmsg.MetadataRequestTopic) (some, all bool) {
 	all = true
 	for _, want := range topics {
 		t, ok := w.broker.Table().Meta.Topic(w.catalog.topicIDFromUUID(want.TopicID))
@@ -142,7 +144,7 @@ func (w *stuckClientWatcher) leads(topics []kmsg.MetadataRequestTopic) (some, al
 	return some, some && all
 }
 
-func (w *stuckClientWatcher) coordinates(req *kmsg.FindCoordinatorRequest) (some, all bool) {
+func (w *stuckClientWatcher) coordinatesGroups(req *kmsg.FindCoordinatorRequest) (some, all bool) {
 	all = true
 	groups := req.CoordinatorKeys
 	if req.Version < 4 {
@@ -155,10 +157,10 @@ func (w *stuckClientWatcher) coordinates(req *kmsg.FindCoordinatorRequest) (some
 	return some, some && all
 }
 
-// onSilence handles a connection that has been silent for silenceMax. It warns if a request was
-// expected and the client has no active connection.
+// onSilence handles a connection that has sent nothing for stuckSilenceMax. It logs a warning if
+// the client was directed to this node but has not produced or consumed on any connection.
 func (w *stuckClientWatcher) onSilence(ctx context.Context, c *conn) {
-	if c.progress.expectsRequest() && !w.tracker.isActive(newClientKey(guard.Host(ctx), c.clientID)) {
+	if c.discoveryProgress.expectsRequest() && !w.tracker.isActive(newClientKey(guard.Host(ctx), c.clientID)) {
 		w.warnStuck(ctx, c)
 	}
 }
@@ -171,8 +173,8 @@ func (w *stuckClientWatcher) warnStuck(ctx context.Context, c *conn) {
 	}
 	var advertised []string
 	for _, n := range w.broker.Table().Meta.Nodes() {
-		if w.catalog.addrIndex < len(n.GetKafkaAddrs()) {
-			advertised = append(advertised, n.GetKafkaAddrs()[w.catalog.addrIndex])
+		if w.catalog.listenerIndex < len(n.GetKafkaAddrs()) {
+			advertised = append(advertised, n.GetKafkaAddrs()[w.catalog.listenerIndex])
 		}
 	}
 	w.logger.Warn("Kafka client fetched metadata but never connected to an advertised address; if the client hangs, set --advertise-kafka on each node to an address that the client can reach",

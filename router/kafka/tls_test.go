@@ -42,7 +42,7 @@ func TestTLSRequiresClientCertificate(t *testing.T) {
 	must(t, c.kafkaClient(kgo.DialTLSConfig(clientTLS)).Ping(c.ctx))
 	none := clientTLS.Clone()
 	none.GetClientCertificate = nil
-	// The order does not matter.
+	// Map order does not matter.
 	for what, opts := range map[string][]kgo.Opt{"without a certificate": {kgo.DialTLSConfig(none)}, "in plaintext": nil} {
 		ctx, cancel := context.WithTimeout(c.ctx, time.Second)
 		if c.kafkaClient(opts...).Ping(ctx) == nil {
@@ -59,9 +59,9 @@ func TestTLSOptionalAcceptsPlaintext(t *testing.T) {
 	paths, clientTLS := newCertificates(t)
 	c := startCluster(t, 1, func(cfg *node.Config) { cfg.ClientTLS, cfg.TLSOptional = paths, true })
 	c.createTopic("t", 1)
-	// Spans several packets.
+	// The value is large enough to span several TCP packets.
 	value := make([]byte, 100_000)
-	// The order does not matter.
+	// Map order does not matter.
 	for name, opts := range map[string][]kgo.Opt{"TLS": {kgo.DialTLSConfig(clientTLS)}, "plaintext": nil} {
 		cl := c.kafkaClient(append(opts, kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
 		if err := cl.ProduceSync(c.ctx, &kgo.Record{Topic: "t", Value: value}).FirstErr(); err != nil {

@@ -28,7 +28,7 @@ type topicHandler struct {
 }
 
 const (
-	topicTimeoutMax   = 30 * time.Second
+	adminTimeoutMax   = 30 * time.Second
 	autoCreateTimeout = 5 * time.Second
 )
 
@@ -43,7 +43,7 @@ type topicSpec struct {
 var defaultTopicConfig = &metav1.TopicConfig{RetentionMs: settings.RetentionDefault.Milliseconds()}
 
 func (h *topicHandler) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) kmsg.Response {
-	ctx, cancel := context.WithTimeout(ctx, min(topicTimeoutMax, time.Duration(max(0, req.TimeoutMillis))*time.Millisecond))
+	ctx, cancel := context.WithTimeout(ctx, min(adminTimeoutMax, time.Duration(max(0, req.TimeoutMillis))*time.Millisecond))
 	defer cancel()
 	resp := kmsg.NewPtrCreateTopicsResponse()
 	for _, t := range rejectDuplicateTopics(req.Topics, resp) {
@@ -51,7 +51,7 @@ func (h *topicHandler) createTopics(ctx context.Context, req *kmsg.CreateTopicsR
 		got.Topic = t.Topic
 		var effective settings.Topic
 		n, err := h.parseTopic(t)
-		if denied := h.auth.checkCreate(ctx, t.Topic); denied != nil {
+		if denied := h.auth.checkCreateTopic(ctx, t.Topic); denied != nil {
 			err = denied
 		}
 		if err == nil {
@@ -146,7 +146,7 @@ func (h *topicHandler) autoCreate(ctx context.Context, name string) (*metav1.Top
 	ctx, cancel := context.WithTimeout(ctx, autoCreateTimeout)
 	defer cancel()
 	n := h.defaultSpec(name)
-	if err := h.auth.checkCreate(ctx, name); err != nil {
+	if err := h.auth.checkCreateTopic(ctx, name); err != nil {
 		return nil, err
 	}
 	if err := h.validateSpec(n); err != nil {
@@ -160,7 +160,7 @@ func (h *topicHandler) autoCreate(ctx context.Context, name string) (*metav1.Top
 }
 
 func (h *topicHandler) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsRequest) kmsg.Response {
-	ctx, cancel := context.WithTimeout(ctx, min(topicTimeoutMax, time.Duration(max(0, req.TimeoutMillis))*time.Millisecond))
+	ctx, cancel := context.WithTimeout(ctx, min(adminTimeoutMax, time.Duration(max(0, req.TimeoutMillis))*time.Millisecond))
 	defer cancel()
 	resp := kmsg.NewPtrDeleteTopicsResponse()
 	for _, name := range req.TopicNames { // versions below 6 use TopicNames
@@ -217,7 +217,7 @@ func (h *topicHandler) addPartitions(ctx context.Context, req *kmsg.CreatePartit
 	}
 	err = h.broker.AddPartitions(ctx, t, uint32(want.Count))
 	switch reason.Of(err) {
-	case reason.InvalidArgument: // a concurrent increase, or the cluster's partition limit
+	case reason.InvalidArgument: // concurrent increase, or cluster partition limit reached
 		return &codedError{kerr.InvalidPartitions.Code, err.Error()}
 	case reason.NotEnoughNodes:
 		return &codedError{kerr.InvalidReplicationFactor.Code, err.Error()}

@@ -201,7 +201,7 @@ func TestMetadataDeduplicatesTopics(t *testing.T) {
 	}
 }
 
-func TestMetadataNamesRemoteLeaders(t *testing.T) {
+func TestMetadataReportsRemoteLeaders(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	_, _, err := c.goClient.CreateTopic(c.ctx, "t", 6, 1)

@@ -18,24 +18,26 @@ import (
 func TestConsumersResumeAfterUndelete(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	c.createTopic("orders", ordersPartitions)
+	c.createTopic("orders", ordersPartitionCount)
 	_, err := c.goClient.FinalizeUpgrade(c.ctx)
 	must(t, err)
-	j := &readHistory{read: map[string][]string{}, done: make(chan struct{})}
+	j := &readHistory{valuesByPosition: map[string][]string{}, done: make(chan struct{})}
 	values := produceOrders(c)
 	before, err := c.goClient.Describe(c.ctx, "orders", true)
 	must(t, err)
-	// A group without committed offsets would start at the end and read nothing.
+	// Commit offset 0 first, because a group without committed offsets would start at the end and
+	// read nothing.
 	for _, p := range before.GetPartitions() {
 		must(t, c.goClient.CommitOffsets(c.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: before.GetTopicId(), Partition: p.GetPartition()}))
 	}
-	committed := j.runMember(c.ctx, c, firstHalf)
+	committed := j.runMember(c.ctx, c, halfwayOffsets)
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	name := "orders"
 	req.TopicNames, req.Topics, req.TimeoutMillis = []string{name}, []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}, 20_000
 	must(t, kerr.ErrorForCode(doRequest[*kmsg.DeleteTopicsResponse](c, c.kafkaClient(), req).Topics[0].ErrorCode))
 	for _, p := range before.GetPartitions() {
-		// Otherwise a replica may see the delete and the undelete together and keep running.
+		// Wait until the replicas have stopped. Otherwise a node could apply the delete and the
+		// undelete together, and its replica would never restart.
 		c.awaitStopped(p.GetGroupId())
 	}
 	back, err := c.goClient.UndeleteTopic(c.ctx, client.Undelete{Name: "orders"})

@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// Cache is a dispatcher that reuses idle goroutines, with no limit on concurrency. It runs all
-// actors except partition replicas.
+// GoroutineCache is an actor dispatcher that reuses idle goroutines, with no limit on concurrency.
+// It runs all actors except partition replicas.
 //
 // protoactor's default dispatcher starts a new goroutine whenever an actor has work. Growing that
 // goroutine's small stack costs a third of the time that a replica needs for one record.
@@ -18,8 +18,8 @@ type Cache struct {
 
 const (
 	idleGoroutinesMax = 64 // further goroutines exit when they become idle
-	// Throughput is the number of messages after which an actor yields, as in protoactor's default
-	// dispatcher.
+	// MessagesPerYield is the number of messages after which an actor yields, as in protoactor's
+	// default dispatcher.
 	Throughput = 300
 )
 
@@ -29,7 +29,7 @@ func (h *Cache) Schedule(f func()) {
 	n := len(h.idle)
 	if n == 0 {
 		h.mu.Unlock()
-		go h.work(f)
+		go h.runGoroutine(f)
 		return
 	}
 	next := h.idle[n-1] // the most recently used stack is likely still in the CPU cache
@@ -41,7 +41,7 @@ func (h *Cache) Schedule(f func()) {
 // Throughput implements actor.Dispatcher.
 func (h *Cache) Throughput() int { return Throughput }
 
-func (h *Cache) work(f func()) {
+func (h *Cache) runGoroutine(f func()) {
 	next := make(chan func(), 1)
 	for f != nil {
 		f()
@@ -75,9 +75,11 @@ func (h *Cache) Close() {
 	h.idle = nil
 }
 
-// Yielding is the LogWriter's dispatcher. It yields first, so that the goroutines that send to
-// peers run before the fsync starts. Go takes a while to reclaim a CPU from a blocking fsync, and
-// the path to a follower's disk is longer than the path to the local one.
+// YieldingDispatcher is the dispatcher for the log writer. It yields the CPU before each run, so
+// that the goroutines that send entries to followers run before the local fsync blocks a thread.
+//
+// Go takes a while to reclaim a CPU from a blocking fsync. Sending should come first, because an
+// entry takes longer to reach a follower's disk than the local one.
 type Yielding struct{ *Cache }
 
 // Schedule implements actor.Dispatcher.

@@ -30,7 +30,7 @@ func TestCacheReusesGoroutines(t *testing.T) {
 			}
 		}
 		waiting := h.idle[0]
-		h.Schedule(func() { h.Schedule(func() {}) }) // uses the last two idle goroutines
+		h.Schedule(func() { h.Schedule(func() {}) }) // reuses the two most recently idle goroutines
 		synctest.Wait()
 		if len(h.idle) != idleGoroutinesMax || h.idle[0] != waiting {
 			t.Errorf("%d wait for more to do, the first of them another one: %v", len(h.idle), h.idle[0] != waiting)

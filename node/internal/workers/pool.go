@@ -15,21 +15,21 @@ import (
 // leaders faster than they elect them. With a Pool, other actors compete with only a few replicas.
 type Pool struct {
 	cache        *Cache
-	limit        int           // maximum number of workers, unless they stall
+	workerLimit  int           // maximum number of workers, unless they stall
 	stallTimeout time.Duration // time without progress after which a worker is added
 
-	mu       sync.Mutex
-	working  int
-	dequeued uint64   // total functions dequeued, to detect stalls
-	incoming []func() // functions queued behind those in draining
-	draining []func() // draining[next:] is the front of the queue
-	next     int
-	watching bool
+	mu               sync.Mutex
+	activeWorkers    int
+	dequeued         uint64   // total functions dequeued, to detect stalls
+	incoming         []func() // functions queued behind those in draining
+	draining         []func() // draining[drainIndex:] is the front of the queue
+	drainIndex       int
+	watchingForStall bool
 }
 
 const (
 	workersPerCPU       = 4
-	stallTimeoutDefault = 20 * time.Millisecond // a fifth of a tick
+	stallTimeoutDefault = 20 * time.Millisecond // a fifth of a Raft tick
 	workersMax          = 1000                  // well below Go's limit of 10,000 threads
 	// timeSliceNanos is how long a worker runs before it yields the CPU; Go would preempt it only
 	// after 10 ms. A much shorter slice makes the LogWriter commit so often that its batches are
@@ -37,27 +37,27 @@ const (
 	timeSliceNanos = 1e6
 )
 
-// epoch is the origin of time slices. time.Since reads only the monotonic clock, so it is cheaper
-// than time.Now.
-var epoch = time.Now()
+// processStart is the origin for measuring time slices. time.Since reads only the monotonic clock,
+// so it is cheaper than time.Now.
+var processStart = time.Now()
 
 // NewPool returns a pool that takes its goroutines from h.
 func NewPool(h *Cache) *Pool {
-	return &Pool{cache: h, limit: workersPerCPU * runtime.GOMAXPROCS(0), stallTimeout: stallTimeoutDefault}
+	return &Pool{cache: h, workerLimit: workersPerCPU * runtime.GOMAXPROCS(0), stallTimeout: stallTimeoutDefault}
 }
 
 // Schedule implements actor.Dispatcher.
 func (c *Pool) Schedule(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.working < c.limit {
-		c.working++
-		c.cache.Schedule(func() { c.work(f) })
+	if c.activeWorkers < c.workerLimit {
+		c.activeWorkers++
+		c.cache.Schedule(func() { c.runWorker(f) })
 		return
 	}
 	c.incoming = append(c.incoming, f)
-	if !c.watching {
-		c.watching = true
+	if !c.watchingForStall {
+		c.watchingForStall = true
 		go c.watchForStall()
 	}
 }
@@ -65,12 +65,12 @@ func (c *Pool) Schedule(f func()) {
 // Throughput implements actor.Dispatcher. A replica yields after this many messages.
 func (c *Pool) Throughput() int { return Throughput }
 
-func (c *Pool) work(f func()) {
-	for began := time.Since(epoch); f != nil; f = c.nextOrExit() {
+func (c *Pool) runWorker(f func()) {
+	for began := time.Since(processStart); f != nil; f = c.nextOrExit() {
 		f()
-		if now := time.Since(epoch); now-began > timeSliceNanos {
+		if now := time.Since(processStart); now-began > timeSliceNanos {
 			runtime.Gosched()
-			began = time.Since(epoch)
+			began = time.Since(processStart)
 		}
 	}
 }
@@ -82,22 +82,22 @@ func (c *Pool) nextOrExit() func() {
 	defer c.mu.Unlock()
 	f := c.dequeue()
 	if f == nil {
-		c.working--
+		c.activeWorkers--
 	}
 	return f
 }
 
 // dequeue removes and returns the next queued function, or nil. The caller must hold c.mu.
 func (c *Pool) dequeue() func() {
-	if c.next == len(c.draining) {
-		c.draining, c.incoming, c.next = c.incoming, c.draining[:0], 0
+	if c.drainIndex == len(c.draining) {
+		c.draining, c.incoming, c.drainIndex = c.incoming, c.draining[:0], 0
 	}
 	if len(c.draining) == 0 {
 		return nil
 	}
-	f := c.draining[c.next]
-	c.draining[c.next] = nil
-	c.next++
+	f := c.draining[c.drainIndex]
+	c.draining[c.drainIndex] = nil
+	c.drainIndex++
 	c.dequeued++
 	return f
 }
@@ -111,14 +111,14 @@ func (c *Pool) watchForStall() {
 	for last := uint64(0); ; {
 		<-t.C
 		c.mu.Lock()
-		if c.dequeued == last && c.working < workersMax {
+		if c.dequeued == last && c.activeWorkers < workersMax {
 			if f := c.dequeue(); f != nil {
-				c.working++
-				c.cache.Schedule(func() { c.work(f) })
+				c.activeWorkers++
+				c.cache.Schedule(func() { c.runWorker(f) })
 			}
 		}
 		last = c.dequeued
-		if c.watching = c.next < len(c.draining) || len(c.incoming) > 0; !c.watching {
+		if c.watchingForStall = c.drainIndex < len(c.draining) || len(c.incoming) > 0; !c.watchingForStall {
 			c.mu.Unlock()
 			return
 		}

@@ -28,8 +28,8 @@ func TestPoolLimitsConcurrency(t *testing.T) {
 		})
 	}
 	done.Wait()
-	if n := int(most.Load()); n > c.limit || n < 2 {
-		t.Errorf("%d ran at a time, of a crew of %d", n, c.limit)
+	if n := int(most.Load()); n > c.workerLimit || n < 2 {
+		t.Errorf("%d ran at a time, of a crew of %d", n, c.workerLimit)
 	}
 	if ran.Load() != jobs {
 		t.Errorf("%d of %d ran", ran.Load(), jobs)
@@ -37,7 +37,7 @@ func TestPoolLimitsConcurrency(t *testing.T) {
 }
 
 func TestPoolRunsQueueInOrder(t *testing.T) {
-	c := &Pool{cache: newTestCache(t), limit: 1, stallTimeout: time.Hour}
+	c := &Pool{cache: newTestCache(t), workerLimit: 1, stallTimeout: time.Hour}
 	for round := range 100 { // the previous round's worker may or may not have exited yet
 		var order []int
 		ended := make(chan struct{})
@@ -63,12 +63,12 @@ func TestPoolGrowsWhenAllWorkersBlock(t *testing.T) {
 	c := NewPool(newTestCache(t))
 	disk, ran := make(chan struct{}), make(chan struct{})
 	var back sync.WaitGroup
-	back.Add(2 * c.limit)
-	for range 2 * c.limit {
+	back.Add(2 * c.workerLimit)
+	for range 2 * c.workerLimit {
 		c.Schedule(func() { <-disk; back.Done() })
 	}
 	c.Schedule(func() { close(ran) })
-	<-ran // although all workers are blocked and nothing else is scheduled
+	<-ran // the job runs although all initial workers are blocked
 	close(disk)
 	back.Wait()
 }
