@@ -15,21 +15,21 @@ import (
 
 const portsPerArm = 10
 
-// arm is one configuration in a comparison: a directory of binaries, with an environment and flags
-// for the nodes.
-type arm struct {
-	name, bin  string
-	env, flags []string
+// benchConfig is one configuration in a comparison, given by an -arm flag: a directory of binaries,
+// with an environment and flags for the nodes.
+type benchConfig struct {
+	name, binDir string
+	env, flags   []string
 }
 
-// arms holds the -arm flags in order. The first is the baseline.
-type arms []arm
+// benchConfigs holds the configurations from the -arm flags in order. The first is the baseline.
+type benchConfigs []benchConfig
 
 // String implements flag.Value.
-func (a *arms) String() string { return fmt.Sprint(*a) }
+func (a *benchConfigs) String() string { return fmt.Sprint(*a) }
 
 // Set implements flag.Value. It parses "name=[VARIABLE=value ...] directory [flag ...]".
-func (a *arms) Set(s string) error {
+func (a *benchConfigs) Set(s string) error {
 	name, rest, ok := strings.Cut(s, "=")
 	words, variables := strings.Fields(rest), 0
 	for variables < len(words) && strings.Contains(words[variables], "=") {
@@ -38,11 +38,11 @@ func (a *arms) Set(s string) error {
 	if !ok || name == "" || variables == len(words) {
 		return errors.New("want name=[VARIABLE=value ...] directory [flag ...], with flags for multiraftd start")
 	}
-	*a = append(*a, arm{name, words[variables], words[:variables], words[variables+1:]})
+	*a = append(*a, benchConfig{name, words[variables], words[:variables], words[variables+1:]})
 	return nil
 }
 
-// armCounts holds either one number for all arms or one number per arm.
+// armCounts holds either one number for all compared configurations (arms) or one number for each.
 type armCounts []int
 
 func (c armCounts) forArm(at int) int { return c[at%len(c)] }
@@ -65,11 +65,11 @@ func (c *armCounts) Set(s string) error {
 	return nil
 }
 
-// measureFunc runs one measurement of the arm with the given index.
+// measureFunc runs one measurement of the configuration with the given index.
 type measureFunc func(at int) (trial.Figures, error)
 
-// compare runs every arm once per round. The order rotates, so that drift on the machine affects
-// all arms equally. All arms use the mrbench in the -bin directory.
+// compare runs every configuration (-arm flag) once per round. The order rotates, so that changes
+// in the machine's speed affect all equally. All use the mrbench in the -bin directory.
 func compare(ctx context.Context, o options, out io.Writer) error {
 	if len(o.arms) < 2 {
 		return errors.New("-rounds needs two -arm at least")
@@ -77,7 +77,7 @@ func compare(ctx context.Context, o options, out io.Writer) error {
 	if n := len(o.partitions); n != 1 && n != len(o.arms) || o.topics < 1 {
 		return errors.New("-partitions needs one number, or one for each -arm, and -topics 1 at least")
 	}
-	for _, size := range o.sizes {
+	for _, size := range o.recordSizes {
 		fmt.Fprintf(out, "== %s B, %d x %v partitions, %v each, %d rounds\n", size, o.topics, &o.partitions, o.duration, o.rounds)
 		each := compareFresh
 		if o.warm || o.read {
@@ -94,18 +94,18 @@ func compare(ctx context.Context, o options, out io.Writer) error {
 func compareFresh(ctx context.Context, o options, size string, out io.Writer) error {
 	return runRounds(o, out, func(at int) (f trial.Figures, err error) {
 		err = o.withArm(ctx, at, func(c *localcluster.Cluster) error {
-			f, err = o.append(ctx, c, at, "bench", size)
+			f, err = o.runAppendLoad(ctx, c, at, "bench", size)
 			return err
 		})
 		return f, err
 	})
 }
 
-// compareWarm keeps the clusters of all arms running, and loads one at a time.
+// compareWarm keeps the clusters of all compared configurations running, and loads one at a time.
 func compareWarm(ctx context.Context, o options, size string, out io.Writer) error {
 	return o.withArms(ctx, nil, func(clusters []*localcluster.Cluster) error {
 		for at, c := range clusters {
-			_, err := o.append(ctx, c, at, "warmup", size)
+			_, err := o.runAppendLoad(ctx, c, at, "warmup", size)
 			if err := waitIdle(ctx, c, err); err != nil {
 				return fmt.Errorf("%s, before the first round: %w", o.arms[at].name, err)
 			}
@@ -134,7 +134,8 @@ func runRounds(o options, out io.Writer, take measureFunc) error {
 	return t.print(out)
 }
 
-// withArm starts a new cluster for one arm, calls f, and removes the cluster.
+// withArm starts a new cluster for the configuration with index at, calls f, and removes the
+// cluster.
 func (o options) withArm(ctx context.Context, at int, f func(*localcluster.Cluster) error) (err error) {
 	dir, err := os.MkdirTemp("", "multiraftd-bench-")
 	if err != nil {
@@ -142,15 +143,15 @@ func (o options) withArm(ctx context.Context, at int, f func(*localcluster.Clust
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	a := o.arms[at]
-	config := localcluster.Config{Bin: a.bin, Dir: dir, Flags: a.flags, Env: a.env}
-	if o.ports > 0 {
-		config.Ports = o.ports + portsPerArm*at
+	config := localcluster.Config{Bin: a.binDir, Dir: dir, Flags: a.flags, Env: a.env}
+	if o.basePort > 0 {
+		config.Ports = o.basePort + portsPerArm*at
 	}
 	return trial.WithCluster(ctx, config, f)
 }
 
-// withArms recursively starts a cluster for each arm and calls f. running holds the clusters that
-// have been started so far.
+// withArms recursively starts a cluster for each compared configuration and calls f. running holds
+// the clusters that have been started so far.
 func (o options) withArms(ctx context.Context, running []*localcluster.Cluster, f func([]*localcluster.Cluster) error) error {
 	if len(running) == len(o.arms) {
 		return f(running)

@@ -7,11 +7,11 @@ import (
 )
 
 func TestArmFlagParsing(t *testing.T) {
-	var a arms
-	if err := a.Set("one=bin --trace-ratio 0.01"); err != nil || a[0].name != "one" || a[0].bin != "bin" || len(a[0].flags) != 2 {
+	var a benchConfigs
+	if err := a.Set("one=bin --trace-ratio 0.01"); err != nil || a[0].name != "one" || a[0].binDir != "bin" || len(a[0].flags) != 2 {
 		t.Errorf("%+v, %v", a, err)
 	}
-	if err := a.Set("two=A=1 B=x=y bin"); err != nil || a[1].bin != "bin" || len(a[1].env) != 2 || a[1].env[1] != "B=x=y" || len(a[1].flags) != 0 {
+	if err := a.Set("two=A=1 B=x=y bin"); err != nil || a[1].binDir != "bin" || len(a[1].env) != 2 || a[1].env[1] != "B=x=y" || len(a[1].flags) != 0 {
 		t.Errorf("%+v, %v", a, err)
 	}
 	for _, bad := range []string{"", "one", "=bin", "one=", "one=A=1"} {
@@ -31,7 +31,7 @@ func TestArmCountsSharedOrPerArm(t *testing.T) {
 func TestCombineSumsRatesKeepsWorstLatency(t *testing.T) {
 	each := []trial.Figures{{Records: 10, RecordsPerS: 5}, {Records: 20, RecordsPerS: 7}}
 	each[0].Latency.P99, each[1].Latency.P99 = 9, 4
-	if all := combine(each); all.Records != 30 || all.RecordsPerS != 12 || all.Latency.P99 != 9 {
+	if all := combineResults(each); all.Records != 30 || all.RecordsPerS != 12 || all.Latency.P99 != 9 {
 		t.Fatalf("got %+v", all)
 	}
 }

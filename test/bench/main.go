@@ -16,36 +16,36 @@ import (
 const healthWaitMax = 60 * time.Second
 
 type options struct {
-	bin         string
-	sizes       []string
+	binDir      string
+	recordSizes []string
 	partitions  armCounts
 	topics      int
-	keep        bool
+	reuseTopics bool
 	duration    time.Duration
 	mrbenchArgs []string
 	rounds      int
-	arms        arms
+	arms        benchConfigs
 	warm, read  bool
-	settle      time.Duration
-	ports       int
+	settleTime  time.Duration
+	basePort    int
 }
 
 func main() {
 	o := options{partitions: armCounts{48}}
 	sizes := flag.String("sizes", "16,1024", "record sizes in bytes")
-	flag.StringVar(&o.bin, "bin", "bin", "directory with multiraftd, mrctl and mrbench")
+	flag.StringVar(&o.binDir, "bin", "bin", "directory with multiraftd, mrctl and mrbench")
 	flag.Var(&o.partitions, "partitions", "partitions of each topic; in a comparison also a number for each arm, separated by commas")
 	flag.IntVar(&o.topics, "topics", 1, "compare with so many topics at once, each with an mrbench of its own; latencies are the worst of them")
-	flag.BoolVar(&o.keep, "keep", false, "with -warm: reuse the topics of the first load, so that creating and deleting them is not measured")
+	flag.BoolVar(&o.reuseTopics, "keep", false, "with -warm: reuse the topics of the first load, so that creating and deleting them is not measured")
 	flag.DurationVar(&o.duration, "duration", 20*time.Second, "how long to append, for each size")
 	flag.IntVar(&o.rounds, "rounds", 0, "compare the -arm flags in so many rounds")
 	flag.Var(&o.arms, "arm", "name=[VARIABLE=value ...] directory [flag ...]: environment, binaries and flags of multiraftd start to compare; the first is the baseline; may be repeated")
 	flag.BoolVar(&o.warm, "warm", false, "compare clusters that all run from the first round to the last, after a load that does not count")
 	flag.BoolVar(&o.read, "read", false, "compare how fast that first load is read; -warm is implied")
-	flag.DurationVar(&o.settle, "settle", 2*time.Second, "how long after each load what the nodes do is still counted for it")
-	flag.IntVar(&o.ports, "ports", 0, "first of the loopback ports for the clusters that are compared, ten for each arm; 0 = free ones")
+	flag.DurationVar(&o.settleTime, "settle", 2*time.Second, "how long after each load what the nodes do is still counted for it")
+	flag.IntVar(&o.basePort, "ports", 0, "first of the loopback ports for the clusters that are compared, ten for each arm; 0 = free ones")
 	flag.Parse()
-	o.sizes, o.mrbenchArgs = strings.Split(*sizes, ","), flag.Args()
+	o.recordSizes, o.mrbenchArgs = strings.Split(*sizes, ","), flag.Args()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	err := runOrCompare(ctx, o)
 	stop()
@@ -74,7 +74,7 @@ func run(ctx context.Context, o options) (err error) {
 			err = os.RemoveAll(dir)
 		}
 	}()
-	c, err := localcluster.New(localcluster.Config{Bin: o.bin, Dir: dir})
+	c, err := localcluster.New(localcluster.Config{Bin: o.binDir, Dir: dir})
 	if err != nil {
 		return err
 	}
@@ -86,7 +86,7 @@ func run(ctx context.Context, o options) (err error) {
 	if err := c.StartAll(); err != nil {
 		return err
 	}
-	for _, size := range o.sizes {
+	for _, size := range o.recordSizes {
 		if err := runSize(ctx, c, o, size); err != nil {
 			return fmt.Errorf("%s B: %w", size, err)
 		}
@@ -122,7 +122,7 @@ func runSize(ctx context.Context, c *localcluster.Cluster, o options, size strin
 	return c.Err()
 }
 
-// loadArgs returns the arguments of `mrbench append` for the arm with index at.
+// loadArgs returns the arguments of `mrbench append` for the configuration with index at.
 func (o options) loadArgs(at int, topic, size string) []string {
 	return append([]string{"--topic", topic, "--create", "--partitions", fmt.Sprint(o.partitions.forArm(at)),
 		"--replicas", "3", "--duration", o.duration.String(), "--size", size}, o.mrbenchArgs...)

@@ -22,14 +22,14 @@ func (o options) measureWarm(ctx context.Context, c *localcluster.Cluster, at in
 	switch {
 	case o.read:
 		return o.readBack(ctx, c, "warmup")
-	case o.keep:
-		return o.append(ctx, c, at, "warmup", size)
+	case o.reuseTopics:
+		return o.runAppendLoad(ctx, c, at, "warmup", size)
 	}
 	return o.appendAndDelete(ctx, c, at, size)
 }
 
-// waitIdle waits until the cluster is idle, so that it does not slow down the next arm. If failure
-// is not nil, it returns that immediately.
+// waitIdle waits until the cluster is idle, so that it does not slow down the next measurement. If
+// failure is not nil, waitIdle returns it immediately.
 func waitIdle(ctx context.Context, c *localcluster.Cluster, failure error) error {
 	if failure != nil {
 		return failure
@@ -37,15 +37,15 @@ func waitIdle(ctx context.Context, c *localcluster.Cluster, failure error) error
 	return trial.AtRest(ctx, c, nodeIDs)
 }
 
-// append runs an arm's append load on its cluster.
-func (o options) append(ctx context.Context, c *localcluster.Cluster, at int, name, size string) (trial.Figures, error) {
+// runAppendLoad runs the append load of the configuration with index at on cluster c.
+func (o options) runAppendLoad(ctx context.Context, c *localcluster.Cluster, at int, name, size string) (trial.Figures, error) {
 	return o.measure(ctx, c, name, func(topic string) []string { return append([]string{"append"}, o.loadArgs(at, topic, size)...) })
 }
 
 // appendAndDelete runs the append load on new topics and deletes them, so that disk use does not
 // grow with each round.
 func (o options) appendAndDelete(ctx context.Context, c *localcluster.Cluster, at int, size string) (trial.Figures, error) {
-	f, err := o.append(ctx, c, at, "bench", size)
+	f, err := o.runAppendLoad(ctx, c, at, "bench", size)
 	for i := 0; i < o.topics && err == nil; i++ {
 		err = deleteTopic(ctx, c, fmt.Sprint("bench", i))
 	}
@@ -76,23 +76,23 @@ func (o options) readBack(ctx context.Context, c *localcluster.Cluster, name str
 // measure runs one mrbench per topic concurrently, and adds the nodes' resource use to the combined
 // results. The topics are named name0, name1 and so on.
 func (o options) measure(ctx context.Context, c *localcluster.Cluster, name string, args func(topic string) []string) (trial.Figures, error) {
-	return trial.WithCosts(ctx, c, nodeIDs, o.settle, func() (trial.Figures, error) {
+	return trial.WithCosts(ctx, c, nodeIDs, o.settleTime, func() (trial.Figures, error) {
 		each, errs := make([]trial.Figures, o.topics), make([]error, o.topics)
 		var wg sync.WaitGroup
 		for i := range each {
 			args := append(args(fmt.Sprint(name, i)), "--addr", c.Addr(), "-o", "json")
 			wg.Go(func() {
-				each[i], errs[i] = trial.Load(exec.CommandContext(ctx, filepath.Join(o.bin, "mrbench"), args...))
+				each[i], errs[i] = trial.Load(exec.CommandContext(ctx, filepath.Join(o.binDir, "mrbench"), args...))
 			})
 		}
 		wg.Wait()
-		return combine(each), errors.Join(errs...)
+		return combineResults(each), errors.Join(errs...)
 	})
 }
 
-// combine merges the results of concurrent loads. It adds up the throughput and takes the worst
-// latencies.
-func combine(each []trial.Figures) (all trial.Figures) {
+// combineResults merges the results of concurrent loads. It adds up the throughput and takes the
+// worst latencies.
+func combineResults(each []trial.Figures) (all trial.Figures) {
 	for _, f := range each {
 		all.Records += f.Records
 		all.RecordsPerS += f.RecordsPerS

@@ -9,7 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
-// statistic is one measured value by which arms are compared.
+// statistic is one measured value, such as throughput, by which configurations are compared.
 type statistic struct {
 	name  string
 	value func(*trial.Figures) float64
@@ -24,17 +24,17 @@ var statistics = []statistic{
 	{"bytes written per byte and replica", func(f *trial.Figures) float64 { return f.WrittenPerByte }},
 }
 
-// table holds the results of a comparison, by arm and round.
+// table holds the results of a comparison, by configuration and round.
 type table struct {
-	arms    arms
+	arms    benchConfigs
 	results [][]trial.Figures
 }
 
-func newTable(a arms) *table { return &table{a, make([][]trial.Figures, len(a))} }
+func newTable(a benchConfigs) *table { return &table{a, make([][]trial.Figures, len(a))} }
 
 func (t *table) add(at int, f trial.Figures) { t.results[at] = append(t.results[at], f) }
 
-// values returns one statistic of an arm for every round.
+// values returns one statistic of the configuration with index at, for every round.
 func (t *table) values(at int, of func(*trial.Figures) float64) []float64 {
 	values := make([]float64, len(t.results[at]))
 	for i := range values {
@@ -43,8 +43,8 @@ func (t *table) values(at int, of func(*trial.Figures) float64) []float64 {
 	return values
 }
 
-// print writes one line for each statistic that all arms have: the medians, and the paired ratios
-// to the first arm with their 95% confidence intervals.
+// print writes one line for each statistic that all configurations have: the medians, and the
+// paired ratios to the first configuration with their 95% confidence intervals.
 func (t *table) print(out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprint(w, "medians")

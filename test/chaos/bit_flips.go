@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	bitsRate         = 2000 // records per second
-	bitsRecordBytes  = 1024 // record size
-	bitsWarmup       = 5 * time.Second
-	detectionWaitMax = 45 * time.Second // for a scrub or a read to find the corruption
-	exitCorrupt      = 4                // multiraftd's exit code for corrupt storage
+	bitFlipLoadRate    = 2000 // records per second
+	bitFlipRecordBytes = 1024 // record size
+	bitFlipWarmup      = 5 * time.Second
+	detectionWaitMax   = 45 * time.Second // time for a scrub or a read to find the corruption
+	exitCorrupt        = 4                // multiraftd's exit code for corrupt storage
 )
 
 // fileKind is a kind of file in a data directory. Unless flipWhileRunning is set, the file is
@@ -45,7 +45,7 @@ func runBitFlips(ctx context.Context, st *scenarioEnv) (result string, err error
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	l, err := c.startLoad(ctx, "bits", st.partitions, "--size", fmt.Sprint(bitsRecordBytes), "--rate", fmt.Sprint(bitsRate), "--window", "65536")
+	l, err := c.startLoad(ctx, "bits", st.partitions, "--size", fmt.Sprint(bitFlipRecordBytes), "--rate", fmt.Sprint(bitFlipLoadRate), "--window", "65536")
 	if err != nil {
 		return "", err
 	}
@@ -53,7 +53,7 @@ func runBitFlips(ctx context.Context, st *scenarioEnv) (result string, err error
 	victim, next := 3, 4
 	var outcomes []string
 	for _, kind := range fileKinds {
-		if err := pause(ctx, bitsWarmup); err != nil {
+		if err := pause(ctx, bitFlipWarmup); err != nil {
 			return "", err
 		}
 		outcome, exited, err := c.flipBit(ctx, victim, kind, r)
@@ -68,7 +68,7 @@ func runBitFlips(ctx context.Context, st *scenarioEnv) (result string, err error
 			outcome += fmt.Sprintf(", and was replaced after %s using the two commands that it printed", formatSeconds(took))
 			victim, next = next, next+1
 		}
-		progress("%s: %s", kind.name, outcome)
+		logProgress("%s: %s", kind.name, outcome)
 		outcomes = append(outcomes, kind.name+": "+outcome)
 	}
 	rep, err := l.finish()
@@ -76,7 +76,7 @@ func runBitFlips(ctx context.Context, st *scenarioEnv) (result string, err error
 		return "", err
 	}
 	return fmt.Sprintf("one bit flipped in each kind of file of one node of three, under %d records/s of %d B; %d verified, 0 missing, doubled, changed or reordered; %s",
-		bitsRate, bitsRecordBytes, rep.Verify.Acknowledged, strings.Join(outcomes, "; ")), nil
+		bitFlipLoadRate, bitFlipRecordBytes, rep.Verify.Acknowledged, strings.Join(outcomes, "; ")), nil
 }
 
 // flipBit flips one bit in a file of node id and describes the outcome. exited reports whether the
@@ -91,7 +91,7 @@ func (c *cluster) flipBit(ctx context.Context, id int, kind fileKind, r *rand.Ra
 	if err != nil {
 		return "", false, err
 	}
-	progress("%s of node %d", where, id)
+	logProgress("%s of node %d", where, id)
 	before, began := strings.Count(c.Tail(id), "replica is corrupt"), time.Now()
 	if !kind.flipWhileRunning {
 		if err := c.Start(id); err != nil {

@@ -35,7 +35,7 @@ func TestSmallScenariosLoseNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := run(ctx, options{bin: bin, small: true, partitions: 3, floodTime: 100 * time.Millisecond, floods: []string{"headers", "garbage", "refused-frames"}}, chosen); err != nil {
+	if err := run(ctx, options{binDir: bin, small: true, partitions: 3, floodDuration: 100 * time.Millisecond, floods: []string{"headers", "garbage", "refused-frames"}}, chosen); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -50,21 +50,21 @@ func TestSelectScenariosRejectsUnknown(t *testing.T) {
 }
 
 func TestOptionsRejectInvalidValues(t *testing.T) {
-	good := options{partitions: 1, restartPairs: 1, rounds: 1, groups: 1, idleTime: 1, floodTime: 1, floods: floodKinds}
-	if err := good.check(); err != nil {
+	good := options{partitions: 1, restartPairs: 1, rounds: 1, groups: 1, idleDuration: 1, floodDuration: 1, floods: floodKinds}
+	if err := good.validate(); err != nil {
 		t.Fatal(err)
 	}
 	other, none := good, good
 	other.floods, none.groups = []string{"pings", "frogs"}, 0
-	if err := other.check(); err == nil || !strings.Contains(err.Error(), `"frogs"`) {
+	if err := other.validate(); err == nil || !strings.Contains(err.Error(), `"frogs"`) {
 		t.Errorf("got %v", err)
 	}
-	if err := none.check(); err == nil {
+	if err := none.validate(); err == nil {
 		t.Error("no groups at all were taken")
 	}
 }
 
-func TestCommandsOfExtractsCommands(t *testing.T) {
+func TestRemedyTextYieldsCommands(t *testing.T) {
 	for try, want := range map[string][]string{
 		"restart node 2. If it fails again, replace it: mrctl partition move t 0 --to 1,2 --fewer-copies && mrctl partition move t 0 --to 1,2,3": {
 			"mrctl partition move t 0 --to 1,2 --fewer-copies && mrctl partition move t 0 --to 1,2,3"},
@@ -74,7 +74,7 @@ func TestCommandsOfExtractsCommands(t *testing.T) {
 		"keep less: mrctl topic alter NAME, mrctl topic delete NAME":  {"mrctl topic alter NAME", "mrctl topic delete NAME"},
 		"wait": nil,
 	} {
-		if got := commandsOf(try); !reflect.DeepEqual(got, want) {
+		if got := commandsInRemedy(try); !reflect.DeepEqual(got, want) {
 			t.Errorf("%q: got %q", try, got)
 		}
 	}
@@ -84,7 +84,7 @@ func TestCompareLinesDetectsBadRecords(t *testing.T) {
 	read := func(numbers ...int) *bytes.Buffer {
 		b := new(bytes.Buffer)
 		for _, n := range numbers {
-			b.WriteString(strings.TrimLeft(string(line(n)[:10]), "0") + "\t\t" + string(line(n)) + "\n")
+			b.WriteString(strings.TrimLeft(string(numberedLine(n)[:10]), "0") + "\t\t" + string(numberedLine(n)) + "\n")
 		}
 		return b
 	}
@@ -125,7 +125,7 @@ func TestAttributeStallsByOverlap(t *testing.T) {
 }
 
 func TestMedianOfEvenCount(t *testing.T) {
-	if m := median([]time.Duration{4 * time.Millisecond, 100 * time.Millisecond, 2 * time.Millisecond, time.Millisecond}); m != 3 {
+	if m := medianMillis([]time.Duration{4 * time.Millisecond, 100 * time.Millisecond, 2 * time.Millisecond, time.Millisecond}); m != 3 {
 		t.Errorf("got %v", m)
 	}
 }

@@ -13,16 +13,17 @@ import (
 )
 
 const (
-	clientsTopic      = "ordered"
-	clientsPartitions = 6
-	clientsProducers  = 3
-	clientsConsumers  = 2
-	clientsPadding    = 200 // filler bytes per record
-	// Per second and node; the producers try to send several times as much.
+	clientsTopic       = "ordered"
+	clientsPartitions  = 6
+	clientsProducers   = 3
+	clientsConsumers   = 2
+	recordPaddingBytes = 200 // filler bytes per record
+	// clientsQuota is the produce quota per second and node. The producers try to send several
+	// times as much.
 	clientsQuota = "100kB"
-	// The first producer restarts its sequence numbers after this many records per partition. It
-	// flushes each record, so by then the partition no longer remembers its first batch, and cannot
-	// mistake the new first batch for a duplicate.
+	// sequenceRestartRecords is the number of records per partition after which the first producer
+	// restarts its sequence numbers. By then its first batch has left the deduplication window, so
+	// the new first batch cannot be mistaken for a duplicate.
 	sequenceRestartRecords = 50
 )
 
@@ -41,7 +42,7 @@ func runClients(ctx context.Context, st *scenarioEnv) (result string, err error)
 		return "", err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	t := &traffic{addrs: addrs}
+	t := &trafficCounts{addrs: addrs}
 	var producing, consuming sync.WaitGroup
 	defer consuming.Wait()
 	defer cancel(nil)
@@ -52,7 +53,7 @@ func runClients(ctx context.Context, st *scenarioEnv) (result string, err error)
 		consuming.Go(func() { cancelOnError(cancel, t.consume(ctx, id)) })
 	}
 	for round := 0; round < st.rounds && ctx.Err() == nil; round++ {
-		cancelOnError(cancel, c.disturb(ctx, round))
+		cancelOnError(cancel, c.runFaultRound(ctx, round))
 	}
 	t.stop.Store(true)
 	producing.Wait()
@@ -61,7 +62,7 @@ func runClients(ctx context.Context, st *scenarioEnv) (result string, err error)
 	}
 	return fmt.Sprintf("%d records of %d idempotent producers, each read by %d consumers that may not reset: 0 lost, duplicated, reordered or skipped; "+
 		"%d leader transfers, %d kills, %d rounds under a quota, %d sequence restarts",
-		t.acknowledged.Load(), clientsProducers, clientsConsumers, st.rounds*clientsPartitions, st.rounds, (st.rounds+1)/2, t.restarts.Load()), nil
+		t.acknowledged.Load(), clientsProducers, clientsConsumers, st.rounds*clientsPartitions, st.rounds, (st.rounds+1)/2, t.sequenceRestarts.Load()), nil
 }
 
 func cancelOnError(cancel context.CancelCauseFunc, err error) {
@@ -70,9 +71,9 @@ func cancelOnError(cancel context.CancelCauseFunc, err error) {
 	}
 }
 
-// disturb transfers every partition's leadership and then kills and restarts a node. Every other
-// round has a quota.
-func (c *cluster) disturb(ctx context.Context, round int) error {
+// runFaultRound transfers every partition's leadership and then kills and restarts a node. In every
+// other round it also limits the producers with a quota.
+func (c *cluster) runFaultRound(ctx context.Context, round int) error {
 	if _, err := c.ctl(ctx, "user", "quota", "--all", "--append", []string{clientsQuota, "1GB"}[round%2]); err != nil {
 		return err
 	}
@@ -86,7 +87,7 @@ func (c *cluster) disturb(ctx context.Context, round int) error {
 		}
 	}
 	victim := round%3 + 1
-	progress("round %d: node %d is killed", round+1, victim)
+	logProgress("round %d: node %d is killed", round+1, victim)
 	if _, err := c.Kill(victim); err != nil {
 		return err
 	}
@@ -96,16 +97,17 @@ func (c *cluster) disturb(ctx context.Context, round int) error {
 	return errors.Join(c.waitHealthy(ctx), pause(ctx, time.Second))
 }
 
-// traffic counts the records that the clients have written and read. Each producer numbers its
-// records in each partition from 0, so a consumer can detect a lost, duplicated or reordered one.
-type traffic struct {
-	addrs                  []string
-	stop                   atomic.Bool
-	acknowledged, restarts atomic.Int64
-	consumed               [clientsConsumers]atomic.Int64
+// trafficCounts counts the records that the clients have written and read. Each producer numbers
+// its records in each partition from 0, so a consumer can detect a lost, duplicated or reordered
+// one.
+type trafficCounts struct {
+	addrs                          []string
+	stop                           atomic.Bool
+	acknowledged, sequenceRestarts atomic.Int64
+	consumed                       [clientsConsumers]atomic.Int64
 }
 
-func (t *traffic) allConsumed() (bool, error) {
+func (t *trafficCounts) allConsumed() (bool, error) {
 	for i := range t.consumed {
 		if t.consumed[i].Load() != t.acknowledged.Load() {
 			return false, nil
@@ -114,7 +116,7 @@ func (t *traffic) allConsumed() (bool, error) {
 	return true, nil
 }
 
-func (t *traffic) produce(ctx context.Context, id int) error {
+func (t *trafficCounts) produce(ctx context.Context, id int) error {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(t.addrs...), kgo.DefaultProduceTopic(clientsTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(1000))
 	if err != nil {
@@ -125,7 +127,7 @@ func (t *traffic) produce(ctx context.Context, id int) error {
 	for n := 0; !t.stop.Load() && pause(ctx, 5*time.Millisecond) == nil; n++ {
 		for p := range int32(clientsPartitions) {
 			done := first.Promise()
-			cl.Produce(ctx, &kgo.Record{Partition: p, Value: fmt.Appendf(nil, "%d %d %s", id, n, strings.Repeat("x", clientsPadding))}, func(r *kgo.Record, err error) {
+			cl.Produce(ctx, &kgo.Record{Partition: p, Value: fmt.Appendf(nil, "%d %d %s", id, n, strings.Repeat("x", recordPaddingBytes))}, func(r *kgo.Record, err error) {
 				if err == nil {
 					t.acknowledged.Add(1)
 				}
@@ -134,7 +136,7 @@ func (t *traffic) produce(ctx context.Context, id int) error {
 		}
 		if id == 0 && cl.Flush(ctx) == nil && n%sequenceRestartRecords == sequenceRestartRecords-1 {
 			cl.PurgeTopicsFromClient(clientsTopic)
-			t.restarts.Add(1)
+			t.sequenceRestarts.Add(1)
 		}
 	}
 	if err := first.Err(); err != nil {
@@ -143,7 +145,7 @@ func (t *traffic) produce(ctx context.Context, id int) error {
 	return nil
 }
 
-func (t *traffic) consume(ctx context.Context, id int) error {
+func (t *trafficCounts) consume(ctx context.Context, id int) error {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(t.addrs...), kgo.ConsumeTopics(clientsTopic), kgo.ConsumeResetOffset(kgo.NoResetOffset().AtStart()))
 	if err != nil {
 		return err

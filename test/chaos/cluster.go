@@ -27,7 +27,7 @@ type cluster struct {
 
 // newCluster returns an unstarted cluster, with ports for joiners additional nodes.
 func (st *scenarioEnv) newCluster(nodes, joiners int, flags ...string) (*cluster, error) {
-	c, err := localcluster.New(localcluster.Config{Bin: st.bin, Dir: st.dir, Nodes: nodes, Joiners: joiners, Flags: flags})
+	c, err := localcluster.New(localcluster.Config{Bin: st.binDir, Dir: st.dir, Nodes: nodes, Joiners: joiners, Flags: flags})
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +45,7 @@ func (st *scenarioEnv) newKafkaCluster() (c *cluster, addrs []string, err error)
 		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", port+id-1))
 		flags[id] = []string{"--kafka-addr", addrs[id-1]}
 	}
-	l, err := localcluster.New(localcluster.Config{Bin: st.bin, Dir: st.dir, Nodes: 3, NodeFlags: flags})
+	l, err := localcluster.New(localcluster.Config{Bin: st.binDir, Dir: st.dir, Nodes: 3, NodeFlags: flags})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -66,7 +66,7 @@ func (c *cluster) waitHealthy(ctx context.Context) error {
 	return c.Healthy(ctx)
 }
 
-// close kills the nodes, and stores the result in *err unless that already holds an error.
+// close kills the nodes. If *err is nil, it stores any error from that in *err.
 func (c *cluster) close(err *error) {
 	if closed := c.Close(); *err == nil {
 		*err = closed

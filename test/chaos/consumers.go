@@ -22,11 +22,12 @@ const (
 	consumersCount   = 6
 	consumersRate    = 2000            // records per second, over all partitions
 	nodeDowntime     = 2 * time.Second // how long a killed node stays down
-	memberKillRounds = 3               // a member is also killed every this many rounds
+	memberKillRounds = 3               // a group member is killed once in this many rounds
 )
 
-// runConsumers has a consumer group read a topic that is being written, while its coordinator is
-// killed repeatedly. That node also leads a third of the partitions. Some members are killed too.
+// runConsumers has a consumer group read a topic that is being written, while the group's
+// coordinator node is killed repeatedly. That node also leads a third of the partitions. Some group
+// members are killed too.
 func runConsumers(ctx context.Context, st *scenarioEnv) (result string, err error) {
 	return withConsumerGroup(ctx, st, func(c *cluster, g *consumerGroup) (string, error) { return g.runKillRounds(ctx, c, st) })
 }
@@ -57,17 +58,17 @@ func withConsumerGroup(ctx context.Context, st *scenarioEnv, body func(*cluster,
 
 // consumerGroup manages the running member processes of a consumer group.
 type consumerGroup struct {
-	addrs         string
-	checker       *readChecker
-	members       map[int]*exec.Cmd
-	started       int
-	protocol      string // group protocol for new members
-	outputReaders sync.WaitGroup
+	addrs          string
+	checker        *readChecker
+	members        map[int]*exec.Cmd
+	membersStarted int
+	protocol       string // group protocol for new members
+	outputReaders  sync.WaitGroup
 }
 
 func (g *consumerGroup) addMember() error {
 	cmd := exec.Command(os.Args[0])
-	cmd.Env, cmd.Stderr = append(os.Environ(), memberEnv+"="+g.addrs+" "+consumersTopic+" "+g.protocol), os.Stderr
+	cmd.Env, cmd.Stderr = append(os.Environ(), groupMemberEnv+"="+g.addrs+" "+consumersTopic+" "+g.protocol), os.Stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return err
@@ -75,8 +76,8 @@ func (g *consumerGroup) addMember() error {
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("starting a member: %w", err)
 	}
-	g.started++
-	id := g.started
+	g.membersStarted++
+	id := g.membersStarted
 	g.members[id] = cmd
 	g.outputReaders.Go(func() {
 		for lines := bufio.NewScanner(out); lines.Scan(); {
@@ -86,10 +87,10 @@ func (g *consumerGroup) addMember() error {
 	return nil
 }
 
-// kill kills the oldest member, so it does not leave the group cleanly.
-func (g *consumerGroup) kill() error {
+// killOldest kills the oldest member, so it does not leave the group cleanly.
+func (g *consumerGroup) killOldest() error {
 	id, cmd := g.popOldest()
-	progress("member %d is killed", id)
+	logProgress("member %d is killed", id)
 	if err := cmd.Process.Kill(); err != nil {
 		return err
 	}
@@ -100,13 +101,13 @@ func (g *consumerGroup) kill() error {
 // stopOldest makes the oldest member leave the group cleanly.
 func (g *consumerGroup) stopOldest() error {
 	id, cmd := g.popOldest()
-	progress("member %d leaves", id)
+	logProgress("member %d leaves", id)
 	return errors.Join(cmd.Process.Signal(syscall.SIGTERM), cmd.Wait())
 }
 
 // popOldest removes the oldest member from g.members and returns it.
 func (g *consumerGroup) popOldest() (id int, cmd *exec.Cmd) {
-	id = g.started
+	id = g.membersStarted
 	for other := range g.members { // The order does not affect the minimum.
 		id = min(id, other)
 	}
@@ -117,8 +118,8 @@ func (g *consumerGroup) popOldest() (id int, cmd *exec.Cmd) {
 
 func (g *consumerGroup) killAll() {
 	for len(g.members) > 0 {
-		if err := g.kill(); err != nil {
-			progress("%v", err)
+		if err := g.killOldest(); err != nil {
+			logProgress("%v", err)
 			return
 		}
 	}
@@ -137,7 +138,7 @@ func (g *consumerGroup) runKillRounds(ctx context.Context, c *cluster, st *scena
 	})
 	r := g.checker
 	return fmt.Sprintf("%d members of a group read %d partitions while the node that coordinates it was killed %d times, and %d members: of %d records 0 lost, 0 out of order, 0 read again that were committed, %d read again that were not; longest stop of all %v, of one partition %v",
-		consumersCount, len(r.partitions), st.rounds, g.started-consumersCount, total, r.records-total, r.longestStall.Round(time.Millisecond), r.partitionStall.Round(time.Millisecond)), err
+		consumersCount, len(r.partitions), st.rounds, g.membersStarted-consumersCount, total, r.records-total, r.longestStall.Round(time.Millisecond), r.longestPartitionStall.Round(time.Millisecond)), err
 }
 
 // produceDuring produces records while body runs, and then waits until the group has read them all.
@@ -161,7 +162,7 @@ func (g *consumerGroup) produceDuring(ctx context.Context, st *scenarioEnv, body
 		return 0, err
 	}
 	err = waitUntil(ctx, "everything is read", func() (bool, error) {
-		read, err := g.checker.state()
+		read, err := g.checker.readProgress()
 		for p, n := range read {
 			if n < w.written[p] {
 				return false, err
@@ -169,7 +170,7 @@ func (g *consumerGroup) produceDuring(ctx context.Context, st *scenarioEnv, body
 		}
 		return true, err
 	})
-	_, wrong := g.checker.state()
+	_, wrong := g.checker.readProgress()
 	return w.acked.Load(), errors.Join(err, wrong)
 }
 
@@ -183,12 +184,12 @@ func (g *consumerGroup) killCoordinator(ctx context.Context, c *cluster, cl *kgo
 	if err != nil {
 		return err
 	}
-	progress("round %d: node %d, which coordinates the group, is killed", round, id)
+	logProgress("round %d: node %d, which coordinates the group, is killed", round, id)
 	if _, err := c.Kill(id); err != nil {
 		return err
 	}
 	if round%memberKillRounds == 0 {
-		if err := errors.Join(g.kill(), g.addMember()); err != nil {
+		if err := errors.Join(g.killOldest(), g.addMember()); err != nil {
 			return err
 		}
 	}
@@ -226,11 +227,11 @@ func coordinatorNode(ctx context.Context, cl *kgo.Client) (id int, err error) {
 // offsetProducer produces records whose value is their expected offset. The two match as long as it
 // is the only producer and no record is duplicated.
 type offsetProducer struct {
-	cl      *kgo.Client
-	written []int64 // records produced, by partition
-	acked   atomic.Int64
-	mu      sync.Mutex
-	failed  error
+	cl         *kgo.Client
+	written    []int64 // records produced, by partition
+	acked      atomic.Int64
+	mu         sync.Mutex
+	produceErr error
 }
 
 func (w *offsetProducer) run(ctx context.Context) {
@@ -256,7 +257,7 @@ func (w *offsetProducer) onProduced(r *kgo.Record, err error) {
 	}
 	if err != nil {
 		w.mu.Lock()
-		w.failed = errors.Join(w.failed, err)
+		w.produceErr = errors.Join(w.produceErr, err)
 		w.mu.Unlock()
 		return
 	}
@@ -266,5 +267,5 @@ func (w *offsetProducer) onProduced(r *kgo.Record, err error) {
 func (w *offsetProducer) err() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.failed
+	return w.produceErr
 }

@@ -17,7 +17,8 @@ const (
 	controllerPartitions   = 6
 	controllerRate         = 3000 // records of 1 KiB per second
 	controllerReplaceAfter = 6 * time.Second
-	controllerWarmup       = 3 * time.Second // load before the moves, so that they take a while
+	// Load time before the moves, so that there is data to copy.
+	controllerWarmup = 3 * time.Second
 )
 
 // controllerKiller runs operations on a cluster and kills the controller's node during each.
@@ -34,8 +35,8 @@ func runController(ctx context.Context, st *scenarioEnv) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	// The snapshot needs its own cluster, because the first one would replace a follower that stays
-	// down this long.
+	// The snapshot test needs a cluster with replica replacement disabled, because it keeps a
+	// follower down for longer than controllerReplaceAfter.
 	filled, err := st.withControllerKiller(ctx, "snapshot", 5, 0, 0, (*controllerKiller).installSnapshot)
 	return "the controller's node killed with -9 in the middle: " + members + "; " + filled, err
 }
@@ -106,20 +107,20 @@ func (r *controllerKiller) failOver(ctx context.Context, what string, controller
 	if err != nil {
 		return err
 	}
-	progress("%s: node %d, which ran the controller, killed; another one after %s", what, controller, formatSeconds(time.Since(began)))
+	logProgress("%s: node %d, which ran the controller, killed; another one after %s", what, controller, formatSeconds(time.Since(began)))
 	return r.Start(controller)
 }
 
 func (r *controllerKiller) recordResult(what string, began time.Time) {
 	r.results = append(r.results, fmt.Sprintf("%s %s", what, formatSeconds(time.Since(began))))
-	progress("%s: done", what)
+	logProgress("%s: done", what)
 }
 
 func (r *controllerKiller) joinNodes(ctx context.Context) error {
 	for id := 4; id <= 5; id++ {
 		began := time.Now()
 		joined := fmt.Sprintf("as node %d", id)
-		s, err := r.status(ctx) // Query first, because a join finishes quickly.
+		s, err := r.status(ctx) // Find the controller first: a join finishes quickly.
 		if err != nil {
 			return err
 		}

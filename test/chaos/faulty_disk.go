@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	disksRate         = 2000 // records per second
+	diskFaultLoadRate = 2000 // records per second
 	diskFaultInterval = 3 * time.Second
 	tornWriteRounds   = 5
-	// disksPartitions is small because each partition needs a repair command after lost fsyncs.
-	disksPartitions = 6
-	exitStorage     = 4 // multiraftd's exit code after a failed fsync
+	// diskFaultPartitions is small because each partition needs a repair command after lost fsyncs.
+	diskFaultPartitions = 6
+	exitStorage         = 4 // multiraftd's exit code after a failed fsync
 )
 
 // faultyDisk controls a FUSE disk, served by bin/powercut, that injects faults on command.
@@ -69,7 +69,9 @@ func (d *faultyDisk) readReply() (string, error) {
 	return strings.TrimSpace(line), nil
 }
 
-// send sends the disk a command (cut, tear, lie, fail or mend) and waits for its reply.
+// send sends the disk a command and waits for its reply. The commands are "cut" (power loss),
+// "tear" (power loss with torn writes), "lie" (ignore fsyncs), "fail" (fail fsyncs) and "mend" (end
+// the fault).
 func (d *faultyDisk) send(what string) error {
 	if _, err := fmt.Fprintln(d.in, what); err != nil {
 		return fmt.Errorf("telling the disk to %s: %w", what, err)
@@ -93,7 +95,7 @@ func runDiskFaults(ctx context.Context, st *scenarioEnv) (result string, err err
 	if err != nil {
 		return "", err
 	}
-	d, err := newFaultyDisk(context.WithoutCancel(ctx), st.bin, c.DataDir(3))
+	d, err := newFaultyDisk(context.WithoutCancel(ctx), st.binDir, c.DataDir(3))
 	if err != nil {
 		return "", err
 	}
@@ -102,18 +104,18 @@ func runDiskFaults(ctx context.Context, st *scenarioEnv) (result string, err err
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	l, err := c.startLoad(ctx, "disks", disksPartitions, "--size", "1024", "--rate", fmt.Sprint(disksRate), "--window", "65536")
+	l, err := c.startLoad(ctx, "disks", diskFaultPartitions, "--size", "1024", "--rate", fmt.Sprint(diskFaultLoadRate), "--window", "65536")
 	if err != nil {
 		return "", err
 	}
-	p := &faultyDiskCluster{&remedyCluster{cluster: c, bin: st.bin, victim: 3}, d}
+	p := &faultyDiskCluster{&remedyCluster{cluster: c, bin: st.binDir, nodeToReplace: 3}, d}
 	var outcomes []string
-	for _, f := range []func(context.Context) (string, error){p.tornWrites, p.failingFsync, p.lostFsyncs} {
+	for _, f := range []func(context.Context) (string, error){p.injectTornWrites, p.injectFailingFsync, p.injectLostFsyncs} {
 		outcome, err := f(ctx)
 		if err != nil {
 			return "", err
 		}
-		progress("%s", outcome)
+		logProgress("%s", outcome)
 		outcomes = append(outcomes, outcome)
 	}
 	rep, err := l.finish()
@@ -121,12 +123,12 @@ func runDiskFaults(ctx context.Context, st *scenarioEnv) (result string, err err
 		return "", err
 	}
 	return fmt.Sprintf("the disk of one node of three at fault, under %d records/s of 1 KiB; %d verified, 0 missing, doubled, changed or reordered; %s",
-		disksRate, rep.Verify.Acknowledged, strings.Join(outcomes, "; ")), nil
+		diskFaultLoadRate, rep.Verify.Acknowledged, strings.Join(outcomes, "; ")), nil
 }
 
-// tornWrites cuts the node's power repeatedly. Each time a random half of the unsynced sectors
-// survives.
-func (p *faultyDiskCluster) tornWrites(ctx context.Context) (string, error) {
+// injectTornWrites cuts the node's power repeatedly. Each time a random half of the unsynced
+// sectors survives.
+func (p *faultyDiskCluster) injectTornWrites(ctx context.Context) (string, error) {
 	var took []time.Duration
 	for range tornWriteRounds {
 		back, err := p.powerCut(ctx, "tear")
@@ -135,7 +137,7 @@ func (p *faultyDiskCluster) tornWrites(ctx context.Context) (string, error) {
 		}
 		took = append(took, back)
 	}
-	return fmt.Sprintf("%d power cuts that tear what was being written: healthy again after %.1f s", tornWriteRounds, median(took)/1000), nil
+	return fmt.Sprintf("%d power cuts that tear what was being written: healthy again after %.1f s", tornWriteRounds, medianMillis(took)/1000), nil
 }
 
 // powerCut kills the node, sends its disk the command what, and restarts the node. It returns the
@@ -158,9 +160,9 @@ func (p *faultyDiskCluster) powerCut(ctx context.Context, what string) (took tim
 	return time.Since(began), err
 }
 
-// failingFsync makes every fsync fail. The node must exit with exitStorage, and must recover once
-// the disk works again.
-func (p *faultyDiskCluster) failingFsync(ctx context.Context) (string, error) {
+// injectFailingFsync makes every fsync fail. The node must exit with exitStorage, and must recover
+// once the disk works again.
+func (p *faultyDiskCluster) injectFailingFsync(ctx context.Context) (string, error) {
 	if err := errors.Join(pause(ctx, diskFaultInterval), p.disk.send("fail")); err != nil {
 		return "", fmt.Errorf("failing: %w", err)
 	}
@@ -176,10 +178,10 @@ func (p *faultyDiskCluster) failingFsync(ctx context.Context) (string, error) {
 	return fmt.Sprintf("an fsync that fails: the node ended after %s, and was back when the disk was", formatSeconds(ended)), nil
 }
 
-// lostFsyncs makes the disk acknowledge writes without storing them, and then cuts the power. The
-// node loses entries that it has acknowledged, and its peers must not count it as having them. The
-// fixes that the health check suggests are run until the cluster is healthy.
-func (p *faultyDiskCluster) lostFsyncs(ctx context.Context) (string, error) {
+// injectLostFsyncs makes the disk acknowledge writes without storing them, and then cuts the power.
+// The node loses entries that it has acknowledged, and its peers must not count it as having them.
+// The fixes that the health check suggests are run until the cluster is healthy.
+func (p *faultyDiskCluster) injectLostFsyncs(ctx context.Context) (string, error) {
 	if err := errors.Join(p.disk.send("lie"), pause(ctx, diskFaultInterval)); err != nil {
 		return "", fmt.Errorf("lying: %w", err)
 	}
@@ -198,8 +200,8 @@ func (p *faultyDiskCluster) lostFsyncs(ctx context.Context) (string, error) {
 }
 
 var (
-	replicaFailed  = regexp.MustCompile(`^the replica of Raft group \d+ .*on node 3 has failed`)
-	metadataFailed = regexp.MustCompile(`^the replica of the metadata Raft group on node 3 has failed`)
+	replicaFailedPattern  = regexp.MustCompile(`^the replica of Raft group \d+ .*on node 3 has failed`)
+	metadataFailedPattern = regexp.MustCompile(`^the replica of the metadata Raft group on node 3 has failed`)
 )
 
 // applyRemedies runs the suggested fixes for failed replicas until the cluster is healthy. It
@@ -214,12 +216,12 @@ func (p *faultyDiskCluster) applyRemedies(ctx context.Context) (typed int, err e
 			return false, nil // The queried node may be the faulty one.
 		}
 		for _, r := range h.Reasons {
-			if metadataFailed.MatchString(r.What) && p.victim == 3 {
+			if metadataFailedPattern.MatchString(r.What) && p.nodeToReplace == 3 {
 				_, err := p.Kill(3)
 				return false, errors.Join(err, p.rejoin(ctx, r))
 			}
 			_, replace, ok := strings.Cut(r.Try, "replace it: ")
-			if !ok || !replicaFailed.MatchString(r.What) || done[replace] {
+			if !ok || !replicaFailedPattern.MatchString(r.What) || done[replace] {
 				continue
 			}
 			done[replace] = true
@@ -229,7 +231,7 @@ func (p *faultyDiskCluster) applyRemedies(ctx context.Context) (typed int, err e
 		}
 		return h.Healthy, nil
 	})
-	if p.victim != 3 {
+	if p.nodeToReplace != 3 {
 		typed = 2
 	}
 	return typed + len(done), err

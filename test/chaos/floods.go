@@ -26,16 +26,16 @@ var floodKinds = []string{
 
 // floodResult is the effect of one kind of flood on the flooded node and on the regular load.
 type floodResult struct {
-	kind             string
-	operations       uint64      // operations that the flood performed
-	baseline, during benchReport // the regular load without and with the flood
-	cores            float64     // additional CPU use of the flooded node
-	resident         int64       // peak resident bytes of the flooded node
+	kind                  string
+	operations            uint64      // operations that the flood performed
+	baseline, duringFlood benchReport // the regular load without and with the flood
+	extraCores            float64     // additional CPU use of the flooded node
+	peakResidentBytes     int64       // peak resident bytes of the flooded node
 }
 
 // goodput returns the regular load's rate during the flood, as a fraction of its rate without it.
 func (f floodResult) goodput() float64 {
-	return f.during.Append.PerSecond / f.baseline.Append.PerSecond
+	return f.duringFlood.Append.PerSecond / f.baseline.Append.PerSecond
 }
 
 // runFloods floods one node with each kind of flood, while regular clients append to all nodes. The
@@ -49,7 +49,7 @@ func runFloods(ctx context.Context, st *scenarioEnv) (result string, err error) 
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	peak, err := c.measurePeak(ctx, st.partitions, 3*st.floodTime)
+	peak, err := c.measurePeak(ctx, st.partitions, 3*st.floodDuration)
 	if err != nil {
 		return "", err
 	}
@@ -63,8 +63,8 @@ func runFloods(ctx context.Context, st *scenarioEnv) (result string, err error) 
 		if err != nil {
 			return "", fmt.Errorf("%s: %w", kind, err)
 		}
-		progress("%-14s %9d times: others got %5.1f %%, p99 %6.1f ms (%.1f alone); the node took %+.2f cores, %d MiB at most",
-			f.kind, f.operations, 100*f.goodput(), f.during.Append.Latency.P99, f.baseline.Append.Latency.P99, f.cores, f.resident>>20)
+		logProgress("%-14s %9d times: others got %5.1f %%, p99 %6.1f ms (%.1f alone); the node took %+.2f cores, %d MiB at most",
+			f.kind, f.operations, 100*f.goodput(), f.duringFlood.Append.Latency.P99, f.baseline.Append.Latency.P99, f.extraCores, f.peakResidentBytes>>20)
 		if worst.kind == "" || f.goodput() < worst.goodput() {
 			worst = f
 		}
@@ -109,7 +109,7 @@ func (c *cluster) measureFlood(ctx context.Context, st *scenarioEnv, kind string
 	if err != nil {
 		return f, err
 	}
-	cmd := exec.CommandContext(ctx, "nice", append([]string{"-n", fmt.Sprint(st.floodNice), filepath.Join(st.bin, "flood"), "-kind", kind}, args...)...)
+	cmd := exec.CommandContext(ctx, "nice", append([]string{"-n", fmt.Sprint(st.floodNice), filepath.Join(st.binDir, "flood"), "-kind", kind}, args...)...)
 	var out, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &stderr
 	in, err := cmd.StdinPipe()
@@ -119,12 +119,12 @@ func (c *cluster) measureFlood(ctx context.Context, st *scenarioEnv, kind string
 	if err := cmd.Start(); err != nil {
 		return f, fmt.Errorf("starting the flood: %w", err)
 	}
-	during, err := c.runSteadyLoad(ctx, st, rate, &f.during, &f.resident)
+	during, err := c.runSteadyLoad(ctx, st, rate, &f.duringFlood, &f.peakResidentBytes)
 	err = errors.Join(err, stopFlood(cmd, in))
 	if err != nil {
 		return f, fmt.Errorf("%w: %s", err, stderr.Bytes())
 	}
-	f.cores = during - cores
+	f.extraCores = during - cores
 	var did struct{ Did uint64 }
 	if err := json.Unmarshal(out.Bytes(), &did); err != nil {
 		return f, fmt.Errorf("reading what the flood did, %q: %w", out.Bytes(), err)
@@ -150,7 +150,7 @@ func (c *cluster) runSteadyLoad(ctx context.Context, st *scenarioEnv, rate float
 	peakBytes := make(chan int64, 1)
 	go func() { peakBytes <- c.peakResident(ctx, 1) }()
 	out, err := c.Command(ctx, "mrbench", "append", "--addr", c.Addr(), "--topic", regularTopic, "--create", "--partitions", fmt.Sprint(st.partitions),
-		"--replicas", "3", "--size", "16", "--rate", fmt.Sprint(rate), "--duration", st.floodTime.String(), "--verify", "-o", "json").Output()
+		"--replicas", "3", "--size", "16", "--rate", fmt.Sprint(rate), "--duration", st.floodDuration.String(), "--verify", "-o", "json").Output()
 	if err != nil {
 		return 0, fmt.Errorf("mrbench: %w", err)
 	}

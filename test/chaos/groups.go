@@ -18,7 +18,7 @@ func runManyGroups(ctx context.Context, st *scenarioEnv) (result string, err err
 	if err != nil {
 		return "", err
 	}
-	c := &groupsMeter{nodes}
+	c := &manyGroupsCluster{nodes}
 	defer c.close(&err)
 	if err := c.start(ctx); err != nil {
 		return "", err
@@ -34,13 +34,13 @@ func runManyGroups(ctx context.Context, st *scenarioEnv) (result string, err err
 		}
 	}
 	created := time.Since(began)
-	progress("created in %s", formatSeconds(created))
+	logProgress("created in %s", formatSeconds(created))
 	if err := c.waitQuiesced(ctx, st.groups); err != nil {
 		return "", err
 	}
 	quiet := time.Since(began) - created
-	progress("quiet after %s", formatSeconds(quiet))
-	cores, err := c.idleCores(ctx, st.idleTime)
+	logProgress("quiet after %s", formatSeconds(quiet))
+	cores, err := c.idleCores(ctx, st.idleDuration)
 	if err != nil {
 		return "", err
 	}
@@ -60,14 +60,14 @@ func runManyGroups(ctx context.Context, st *scenarioEnv) (result string, err err
 		return "", err
 	}
 	return fmt.Sprintf("%d groups x 3 replicas: created in %s, quiet %s later; %.1f KiB of memory per group and node; idle over %s: %.3f cores per node; all 3 nodes restarted and healthy after %s; "+
-		"kill -9 of a node that led %d: all led by others after %s", st.groups, formatSeconds(created), formatSeconds(quiet), float64(after-before)/float64(3*st.groups)/1024, formatSeconds(st.idleTime), cores/3, formatSeconds(restarted), most, formatSeconds(led)), nil
+		"kill -9 of a node that led %d: all led by others after %s", st.groups, formatSeconds(created), formatSeconds(quiet), float64(after-before)/float64(3*st.groups)/1024, formatSeconds(st.idleDuration), cores/3, formatSeconds(restarted), most, formatSeconds(led)), nil
 }
 
-// groupsMeter takes the measurements of the groups scenario on a three-node cluster.
-type groupsMeter struct{ *cluster }
+// manyGroupsCluster takes the measurements of the groups scenario on a three-node cluster.
+type manyGroupsCluster struct{ *cluster }
 
 // waitQuiesced waits until all replicas of the given number of groups are quiesced.
-func (c *groupsMeter) waitQuiesced(ctx context.Context, groups int) error {
+func (c *manyGroupsCluster) waitQuiesced(ctx context.Context, groups int) error {
 	return waitUntil(ctx, "all groups are quiet", func() (bool, error) {
 		n, err := c.sumMetric(ctx, "multiraft_replicas_quiet", 1, 2, 3)
 		return int(n) >= 3*groups, err
@@ -75,7 +75,7 @@ func (c *groupsMeter) waitQuiesced(ctx context.Context, groups int) error {
 }
 
 // totalResident returns the total resident memory of nodes 1 to n, in bytes.
-func (c *groupsMeter) totalResident(n int) (sum int64, err error) {
+func (c *manyGroupsCluster) totalResident(n int) (sum int64, err error) {
 	for id := 1; id <= n; id++ {
 		bytes, err := residentBytes(c.PID(id))
 		if err != nil {
@@ -87,7 +87,7 @@ func (c *groupsMeter) totalResident(n int) (sum int64, err error) {
 }
 
 // idleCores returns the total number of cores that the three idle nodes use, averaged over d.
-func (c *groupsMeter) idleCores(ctx context.Context, d time.Duration) (cores float64, err error) {
+func (c *manyGroupsCluster) idleCores(ctx context.Context, d time.Duration) (cores float64, err error) {
 	if err := c.waitHealthy(ctx); err != nil {
 		return 0, err
 	}
@@ -99,11 +99,11 @@ func (c *groupsMeter) idleCores(ctx context.Context, d time.Duration) (cores flo
 		return 0, err
 	}
 	after, err := c.totalCPU(3)
-	progress("idle: %.3f cores", float64(after-before)/float64(d))
+	logProgress("idle: %.3f cores", float64(after-before)/float64(d))
 	return float64(after-before) / float64(d), err
 }
 
-func (c *groupsMeter) totalCPU(n int) (sum time.Duration, err error) {
+func (c *manyGroupsCluster) totalCPU(n int) (sum time.Duration, err error) {
 	for id := 1; id <= n; id++ {
 		t, err := cpuTime(c.PID(id))
 		if err != nil {
@@ -116,7 +116,7 @@ func (c *groupsMeter) totalCPU(n int) (sum time.Duration, err error) {
 
 // restartAll kills and restarts all nodes, and returns the time from their start until the cluster
 // is healthy.
-func (c *groupsMeter) restartAll(ctx context.Context) (time.Duration, error) {
+func (c *manyGroupsCluster) restartAll(ctx context.Context) (time.Duration, error) {
 	for id := 1; id <= 3; id++ {
 		if _, err := c.Kill(id); err != nil {
 			return 0, err
@@ -124,13 +124,14 @@ func (c *groupsMeter) restartAll(ctx context.Context) (time.Duration, error) {
 	}
 	began := time.Now()
 	err := c.start(ctx)
-	progress("restarted in %s", formatSeconds(time.Since(began)))
+	logProgress("restarted in %s", formatSeconds(time.Since(began)))
 	return time.Since(began), err
 }
 
-// measureFailover kills the node that leads the most groups. It returns the time until the other
-// two lead all n groups and the metadata group, and the number of groups that the killed node led.
-func (c *groupsMeter) measureFailover(ctx context.Context, n int) (time.Duration, int, error) {
+// measureFailover kills the node that leads the most Raft groups. It returns the time until the
+// other two nodes lead all n groups and the metadata group. It also returns how many groups the
+// killed node led.
+func (c *manyGroupsCluster) measureFailover(ctx context.Context, n int) (time.Duration, int, error) {
 	s, err := c.status(ctx)
 	if err != nil {
 		return 0, 0, err
@@ -161,6 +162,6 @@ func (c *groupsMeter) measureFailover(ctx context.Context, n int) (time.Duration
 		led = time.Since(killed)
 		return int(leading) >= n+1, nil
 	})
-	progress("node %d, which led %d groups, killed: all led after %s", victim, most, formatSeconds(led))
+	logProgress("node %d, which led %d groups, killed: all led after %s", victim, most, formatSeconds(led))
 	return led, most, err
 }

@@ -63,13 +63,13 @@ func (c *cluster) waitProblem(ctx context.Context, what string) (found healthRea
 	if err != nil {
 		return found, fmt.Errorf("%w; last health report: %+v", err, last)
 	}
-	progress("health: %s; because %s; try: %s", found.What, found.Why, found.Try)
+	logProgress("health: %s; because %s; try: %s", found.What, found.Why, found.Try)
 	return found, nil
 }
 
-// commandsOf extracts the commands from a suggested fix. Each one runs from the name of a binary to
-// the end of the phrase.
-func commandsOf(try string) (all []string) {
+// commandsInRemedy extracts the commands from a suggested fix. Each one runs from the name of a
+// binary to the end of the phrase.
+func commandsInRemedy(try string) (all []string) {
 	for {
 		i := strings.Index(try, "mrctl ")
 		if j := strings.Index(try, "multiraftd "); i < 0 || j >= 0 && j < i {
@@ -97,7 +97,7 @@ func (c *cluster) runRemedy(ctx context.Context, bin, line string, fill ...strin
 		return err
 	}
 	line = strings.NewReplacer(fill...).Replace(line)
-	progress("typed: %s", line)
+	logProgress("typed: %s", line)
 	cmd := exec.CommandContext(ctx, "sh", "-ec", line)
 	cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "MULTIRAFT_ADDR="+c.Addr())
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	peakTime         = 5 * time.Second
+	peakMeasureTime  = 5 * time.Second
 	replaceAfter     = 10 * time.Second
 	concurrentMoves  = 4
 	operationTimeout = "120s" // mrctl --timeout: the longest time without progress
@@ -26,16 +26,16 @@ func runLifecycle(ctx context.Context, st *scenarioEnv) (result string, err erro
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}
-	peak, err := c.measurePeak(ctx, st.partitions, peakTime)
+	peak, err := c.measurePeak(ctx, st.partitions, peakMeasureTime)
 	if err != nil {
 		return "", err
 	}
-	progress("peak: %.0f records/s", peak)
+	logProgress("peak: %.0f records/s", peak)
 	l, err := c.startLoad(ctx, "life", st.partitions, "--size", "16", "--rate", fmt.Sprint(int(peak/2)), "--window", "65536")
 	if err != nil {
 		return "", err
 	}
-	resize := &resizer{c}
+	resize := &clusterResizer{c}
 	steps, err := resize.growAndShrink(ctx, st.partitions)
 	if err != nil {
 		return "", err
@@ -54,17 +54,17 @@ func runLifecycle(ctx context.Context, st *scenarioEnv) (result string, err erro
 		r.Verify.Acknowledged, r.Stops.All.Millis, worst.Millis, replaced), nil
 }
 
-// resizer grows and shrinks a cluster, and replaces a lost node, for the life scenario.
-type resizer struct{ *cluster }
+// clusterResizer grows and shrinks a cluster, and replaces a lost node, for the life scenario.
+type clusterResizer struct{ *cluster }
 
-// step records when one operation ran, so that stalls can be attributed to it.
-type step struct {
+// timedStep records when one operation ran, so that stalls can be attributed to it.
+type timedStep struct {
 	what     string
 	from, to time.Time
 }
 
 // growAndShrink joins two nodes, moves every partition, and removes two of the original nodes.
-func (c *resizer) growAndShrink(ctx context.Context, partitions int) (steps []step, err error) {
+func (c *clusterResizer) growAndShrink(ctx context.Context, partitions int) (steps []timedStep, err error) {
 	for _, s := range []struct {
 		what string
 		do   func() error
@@ -77,14 +77,14 @@ func (c *resizer) growAndShrink(ctx context.Context, partitions int) (steps []st
 		if err := s.do(); err != nil {
 			return nil, err
 		}
-		steps = append(steps, step{s.what, from, time.Now()})
-		progress("%s", s.what)
+		steps = append(steps, timedStep{s.what, from, time.Now()})
+		logProgress("%s", s.what)
 	}
 	return steps, nil
 }
 
 // formatSteps lists each step's duration and the longest partition stall that began during it.
-func formatSteps(steps []step, stops []stall) string {
+func formatSteps(steps []timedStep, stops []stall) string {
 	var all []string
 	for _, s := range steps {
 		longest := 0.0
@@ -99,7 +99,7 @@ func formatSteps(steps []step, stops []stall) string {
 }
 
 // moveAll moves replicas of every partition to nodes 4 and 5, a few partitions at a time.
-func (c *resizer) moveAll(ctx context.Context, topic string, partitions int) error {
+func (c *clusterResizer) moveAll(ctx context.Context, topic string, partitions int) error {
 	moves := make(chan int, partitions)
 	for p := range partitions {
 		moves <- p
@@ -128,12 +128,12 @@ func (c *cluster) join(ctx context.Context, id, at int) error {
 		return err
 	}
 	err := c.waitLog(ctx, id, fmt.Sprintf("as node %d", id))
-	progress("node %d has joined", id)
+	logProgress("node %d has joined", id)
 	return err
 }
 
 // movePartition moves one or two of a partition's three replicas to nodes 4 and 5.
-func (c *resizer) movePartition(ctx context.Context, topic string, p int) error {
+func (c *clusterResizer) movePartition(ctx context.Context, topic string, p int) error {
 	old, new := []int{1, 2, 3}, []int{4, 5}
 	to := []int{new[p%2], old[p%3], old[(p+1)%3]}
 	if p%3 == 0 {
@@ -144,7 +144,7 @@ func (c *resizer) movePartition(ctx context.Context, topic string, p int) error 
 }
 
 // shrink drains and removes nodes 1 and 2.
-func (c *resizer) shrink(ctx context.Context) error {
+func (c *clusterResizer) shrink(ctx context.Context) error {
 	for id := 1; id <= 2; id++ {
 		if err := c.decommission(ctx, id); err != nil {
 			return err
@@ -157,12 +157,12 @@ func (c *resizer) shrink(ctx context.Context) error {
 }
 
 // decommission drains, stops and removes a node, following the documented procedure.
-func (c *resizer) decommission(ctx context.Context, id int) error {
+func (c *clusterResizer) decommission(ctx context.Context, id int) error {
 	n := fmt.Sprint(id)
 	if _, err := c.ctl(ctx, "node", "drain", n, "--timeout", operationTimeout); err != nil {
 		return err
 	}
-	progress("node %d is drained", id)
+	logProgress("node %d is drained", id)
 	if _, err := c.ctl(ctx, "node", "can-stop", n); err != nil {
 		return err
 	}
@@ -170,13 +170,13 @@ func (c *resizer) decommission(ctx context.Context, id int) error {
 		return fmt.Errorf("node %d ended with %d: %w:\n%s", id, code, err, c.Tail(id))
 	}
 	_, err := c.ctl(ctx, "node", "remove", n)
-	progress("node %d is removed", id)
+	logProgress("node %d is removed", id)
 	return err
 }
 
 // killAndReplace joins node 6, kills node 3 permanently, and waits until the controller has
 // replaced its replicas.
-func (c *resizer) killAndReplace(ctx context.Context, partitions int) (string, error) {
+func (c *clusterResizer) killAndReplace(ctx context.Context, partitions int) (string, error) {
 	if err := c.join(ctx, 6, 4); err != nil {
 		return "", err
 	}
@@ -188,14 +188,14 @@ func (c *resizer) killAndReplace(ctx context.Context, partitions int) (string, e
 	if err != nil {
 		return "", err
 	}
-	progress("killing node 3 permanently")
+	logProgress("killing node 3 permanently")
 	for _, topic := range []string{"life", "after"} {
 		if err := c.waitPlacement(ctx, topic, 3, 4, 5, 6); err != nil {
 			return "", err
 		}
 	}
 	took := time.Since(killed)
-	progress("its replicas are replaced")
+	logProgress("its replicas are replaced")
 	r, err := l.finish()
 	if err != nil {
 		return "", err

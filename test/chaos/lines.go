@@ -13,19 +13,19 @@ import (
 	"strings"
 )
 
-// lineMark appears in every line, so that the proxy can find record payloads in a stream.
-var lineMark = []byte("all work and no play makes jack a dull boy")
+// lineMarker appears in every line, so that the proxy can find record payloads in a stream.
+var lineMarker = []byte("all work and no play makes jack a dull boy")
 
 const lineBytes = 1000
 
-// line returns record n of a single-partition topic. It is mostly random, so that compression
-// barely reduces its size on disk.
-func line(n int) []byte {
+// numberedLine returns record n of a single-partition topic. It is mostly random, so that
+// compression barely reduces its size on disk.
+func numberedLine(n int) []byte {
 	// 64 characters, 6 bits each.
 	const printable = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ+/"
-	l := append(fmt.Appendf(make([]byte, 0, lineBytes+1), "%010d %s ", n, lineMark), make([]byte, lineBytes)...)[:lineBytes]
+	l := append(fmt.Appendf(make([]byte, 0, lineBytes+1), "%010d %s ", n, lineMarker), make([]byte, lineBytes)...)[:lineBytes]
 	random := rand.NewPCG(uint64(n), 0)
-	for i := 12 + len(lineMark); i < lineBytes; {
+	for i := 12 + len(lineMarker); i < lineBytes; {
 		for bits, k := random.Uint64(), 0; k < 10 && i < lineBytes; i, k, bits = i+1, k+1, bits>>6 {
 			l[i] = printable[bits&63]
 		}
@@ -47,7 +47,7 @@ func (c *cluster) appendLines(ctx context.Context, topic string, from, to int) e
 	}
 	w := bufio.NewWriterSize(in, copyBufferBytes)
 	for n := from; n < to && err == nil; n++ {
-		_, err = w.Write(append(line(n), '\n'))
+		_, err = w.Write(append(numberedLine(n), '\n'))
 	}
 	err = errors.Join(err, w.Flush(), in.Close())
 	if ended := cmd.Wait(); ended != nil {
@@ -103,7 +103,7 @@ func compareLines(r io.Reader) (first, got int, err error) {
 		case n != first+got:
 			return first, got, fmt.Errorf("offset %d where %d should be", n, first+got)
 		}
-		if value != string(line(n)) {
+		if value != string(numberedLine(n)) {
 			return first, got, fmt.Errorf("line %d is not as it was appended: %.100q", n, value)
 		}
 		got++

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// load is a running `mrbench append --verify`, which reads all records back before it exits.
-type load struct {
+// runningLoad is a running `mrbench append --verify`, which reads all records back before it exits.
+type runningLoad struct {
 	stdin          io.Closer
 	stdout, stderr bytes.Buffer  // read these only after ended is closed
 	ended          chan struct{} // closed when mrbench has exited and err is set
@@ -46,10 +46,10 @@ func (s stall) length() time.Duration { return time.Duration(s.Millis * float64(
 
 // startLoad creates a topic and appends to it until finish is called. It returns once every
 // partition has records.
-func (c *cluster) startLoad(ctx context.Context, topic string, partitions int, args ...string) (*load, error) {
+func (c *cluster) startLoad(ctx context.Context, topic string, partitions int, args ...string) (*runningLoad, error) {
 	all := append([]string{"append", "--addr", c.Addr(), "--topic", topic, "--create", "--partitions", fmt.Sprint(partitions), "--replicas", "3",
 		"--until-eof", "--verify", "-o", "json"}, args...)
-	l := &load{ended: make(chan struct{})}
+	l := &runningLoad{ended: make(chan struct{})}
 	cmd := c.Command(ctx, "mrbench", all...)
 	cmd.Stdout, cmd.Stderr = &l.stdout, &l.stderr
 	in, err := cmd.StdinPipe()
@@ -64,7 +64,7 @@ func (c *cluster) startLoad(ctx context.Context, topic string, partitions int, a
 	return l, l.waitStarted(ctx, c, topic)
 }
 
-func (l *load) wait(cmd *exec.Cmd) {
+func (l *runningLoad) wait(cmd *exec.Cmd) {
 	l.err = cmd.Wait()
 	close(l.ended)
 }
@@ -72,7 +72,7 @@ func (l *load) wait(cmd *exec.Cmd) {
 var errLoadEnded = errors.New("the load ended by itself")
 
 // waitStarted waits until every partition has records.
-func (l *load) waitStarted(ctx context.Context, c *cluster, topic string) error {
+func (l *runningLoad) waitStarted(ctx context.Context, c *cluster, topic string) error {
 	return waitUntil(ctx, "the load is running", func() (bool, error) {
 		select {
 		case <-l.ended:
@@ -94,7 +94,7 @@ func (l *load) waitStarted(ctx context.Context, c *cluster, topic string) error 
 
 // finish stops the load and returns its report. It fails unless every acknowledged record was read
 // back exactly once and in order.
-func (l *load) finish() (*benchReport, error) {
+func (l *runningLoad) finish() (*benchReport, error) {
 	select {
 	case <-l.ended:
 		return nil, fmt.Errorf("%w: %w: %s", errLoadEnded, l.err, l.stderr.String())

@@ -9,8 +9,8 @@ import (
 	"syscall"
 )
 
-// diskBytes is the size of a loopDisk. A node refuses appends when less than a quarter is free.
-const diskBytes = 2 << 30
+// loopDiskBytes is the size of a loopDisk. A node refuses appends when less than a quarter is free.
+const loopDiskBytes = 2 << 30
 
 var errNotRoot = errors.New("this scenario makes file systems of its own, fills and freezes them: run it as root")
 
@@ -30,7 +30,7 @@ func newLoopDisk(ctx context.Context, dir string) (*loopDisk, error) {
 	if err != nil {
 		return nil, fmt.Errorf("making a disk: %w", err)
 	}
-	if err := errors.Join(f.Truncate(diskBytes), f.Close(), os.Mkdir(dir, 0o700)); err != nil {
+	if err := errors.Join(f.Truncate(loopDiskBytes), f.Close(), os.Mkdir(dir, 0o700)); err != nil {
 		return nil, fmt.Errorf("making a disk: %w", err)
 	}
 	for _, args := range [][]string{{"mkfs.ext4", "-q", "-F", d.image}, {"mount", "-o", "loop", d.image, dir}} {

@@ -47,21 +47,21 @@ type scenarioEnv struct {
 }
 
 type options struct {
-	bin          string
-	keep         bool
-	small        bool // use small sizes, for tests
-	partitions   int
-	restartPairs int           // number of SIGTERM and SIGKILL rolling restart pairs
-	rounds       int           // number of kill rounds in the Kafka client scenarios
-	groups       int           // number of Raft groups in the groups and recover scenarios
-	idleTime     time.Duration // how long idle CPU use is measured
-	floodTime    time.Duration // how long each kind of flood lasts
-	floodNice    int           // nice value of the flood process
-	floods       []string      // kinds of flood to run
+	binDir        string
+	keepData      bool
+	small         bool // use small sizes, for tests
+	partitions    int
+	restartPairs  int           // number of SIGTERM and SIGKILL rolling restart pairs
+	rounds        int           // number of kill rounds in the Kafka client scenarios
+	groups        int           // number of Raft groups in the groups and recover scenarios
+	idleDuration  time.Duration // how long idle CPU use is measured
+	floodDuration time.Duration // how long each kind of flood lasts
+	floodNice     int           // nice value of the flood process
+	floods        []string      // kinds of flood to run
 }
 
 func main() {
-	if what := os.Getenv(memberEnv); what != "" {
+	if what := os.Getenv(groupMemberEnv); what != "" {
 		if err := runMember(what); err != nil {
 			fmt.Fprintln(os.Stderr, "chaos: a member of the group:", err)
 			os.Exit(1)
@@ -69,14 +69,14 @@ func main() {
 		return
 	}
 	var o options
-	flag.StringVar(&o.bin, "bin", "bin", "directory with multiraftd, mrctl and mrbench")
-	flag.BoolVar(&o.keep, "keep", false, "keep data and logs")
+	flag.StringVar(&o.binDir, "bin", "bin", "directory with multiraftd, mrctl and mrbench")
+	flag.BoolVar(&o.keepData, "keep", false, "keep data and logs")
 	flag.IntVar(&o.partitions, "partitions", 24, "partitions of the topics under load")
 	flag.IntVar(&o.restartPairs, "pairs", 3, "rolling restarts with each signal")
 	flag.IntVar(&o.rounds, "rounds", 10, "how often the node is killed that coordinates a consumer group")
 	flag.IntVar(&o.groups, "groups", 1000, "how many groups, where many are made")
-	flag.DurationVar(&o.idleTime, "idle", time.Minute, "how long to measure what many groups cost while nothing happens")
-	flag.DurationVar(&o.floodTime, "flooding", 5*time.Second, "how long each kind of flood lasts")
+	flag.DurationVar(&o.idleDuration, "idle", time.Minute, "how long to measure what many groups cost while nothing happens")
+	flag.DurationVar(&o.floodDuration, "flooding", 5*time.Second, "how long each kind of flood lasts")
 	flag.IntVar(&o.floodNice, "flood-nice", 19, "priority of floods: at 19 they get the processors that others leave, at 0 they take them from others")
 	floods := flag.String("floods", strings.Join(floodKinds, ","), "kinds of flood, with commas between them")
 	flag.Usage = usage
@@ -84,7 +84,7 @@ func main() {
 	o.floods = strings.Split(*floods, ",")
 	chosen, err := selectScenarios(flag.Args())
 	if err == nil {
-		err = o.check()
+		err = o.validate()
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "chaos:", err)
@@ -100,8 +100,8 @@ func main() {
 	}
 }
 
-func (o *options) check() error {
-	if o.partitions < 1 || o.restartPairs < 1 || o.rounds < 1 || o.groups < 1 || o.idleTime <= 0 || o.floodTime <= 0 {
+func (o *options) validate() error {
+	if o.partitions < 1 || o.restartPairs < 1 || o.rounds < 1 || o.groups < 1 || o.idleDuration <= 0 || o.floodDuration <= 0 {
 		return errors.New("numbers and times must be above 0")
 	}
 	for _, kind := range o.floods {
@@ -153,8 +153,8 @@ func run(ctx context.Context, o options, chosen []scenario) error {
 	if len(failed) > 0 {
 		return fmt.Errorf("failed: %s; data and logs are in %s", strings.Join(failed, ", "), dir)
 	}
-	if o.keep {
-		progress("data and logs are in %s", dir)
+	if o.keepData {
+		logProgress("data and logs are in %s", dir)
 		return nil
 	}
 	return os.RemoveAll(dir)
@@ -167,18 +167,18 @@ func runScenario(ctx context.Context, o options, s scenario, dir string) error {
 	ctx, cancel := context.WithTimeout(ctx, scenarioTimeMax)
 	defer cancel()
 	began := time.Now()
-	progress("== %s: %s", s.name, s.description)
+	logProgress("== %s: %s", s.name, s.description)
 	result, err := s.run(ctx, &scenarioEnv{options: o, dir: dir})
 	if err != nil {
 		return err
 	}
 	fmt.Printf("%s: %s (%.0f s)\n", s.name, result, time.Since(began).Seconds())
-	if o.keep {
+	if o.keepData {
 		return nil
 	}
 	return os.RemoveAll(dir)
 }
 
-func progress(format string, args ...any) {
+func logProgress(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, time.Now().Format("15:04:05.000 ")+format+"\n", args...)
 }

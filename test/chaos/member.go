@@ -15,7 +15,7 @@ import (
 )
 
 // Each consumer group member is a separate process, so that it can be killed: this program, run
-// with memberEnv set. It prints one line per event on stdout:
+// with groupMemberEnv set. It prints one line per event on stdout:
 //
 //	assigned PARTITION          the member now owns the partition
 //	read PARTITION FIRST LAST   it read these offsets, each with its offset as the value
@@ -23,16 +23,16 @@ import (
 //
 // It uses the classic protocol or the consumer protocol (KIP-848). On SIGTERM it leaves the group.
 const (
-	memberEnv            = "MULTIRAFT_CHAOS_READER" // its value is "ADDRESSES TOPIC PROTOCOL"
-	memberGroup          = "readers"
-	memberSessionTimeout = 6 * time.Second
-	memberHeartbeat      = 500 * time.Millisecond
-	pollRecordsMax       = 500 // records between two commits
+	groupMemberEnv          = "MULTIRAFT_CHAOS_READER" // its value is "ADDRESSES TOPIC PROTOCOL"
+	memberGroup             = "readers"
+	memberSessionTimeout    = 6 * time.Second
+	memberHeartbeatInterval = 500 * time.Millisecond
+	pollRecordsMax          = 500 // records between two commits
 
 	classicProtocol, consumerProtocol = "classic", "consumer" // values of Kafka's group.protocol
 )
 
-// runMember is the main function of a member process. what is the value of memberEnv.
+// runMember is the main function of a member process. what is the value of groupMemberEnv.
 func runMember(what string) error {
 	var addrs, topic, protocol string
 	if _, err := fmt.Sscan(what, &addrs, &topic, &protocol); err != nil {
@@ -47,7 +47,7 @@ func runMember(what string) error {
 	}
 	printErr := make(chan error, 1)
 	opts := []kgo.Opt{kgo.SeedBrokers(strings.Split(addrs, ",")...), kgo.ConsumeTopics(topic), kgo.ConsumerGroup(memberGroup),
-		kgo.SessionTimeout(memberSessionTimeout), kgo.HeartbeatInterval(memberHeartbeat), kgo.RebalanceTimeout(2 * memberSessionTimeout), kgo.FetchMaxWait(memberHeartbeat),
+		kgo.SessionTimeout(memberSessionTimeout), kgo.HeartbeatInterval(memberHeartbeatInterval), kgo.RebalanceTimeout(2 * memberSessionTimeout), kgo.FetchMaxWait(memberHeartbeatInterval),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, to map[string][]int32) {
 			for _, p := range to[topic] {

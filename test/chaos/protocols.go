@@ -28,7 +28,7 @@ func runProtocols(ctx context.Context, st *scenarioEnv) (result string, err erro
 		})
 		r := g.checker
 		return fmt.Sprintf("%d members of a group that read %d partitions were replaced by members of the consumer protocol, one by one, and these by members of the classic one: of %d records 0 lost, 0 out of order, 0 read again that were committed, %d read again that were not; longest stop of all %v, of one partition %v",
-			consumersCount, len(r.partitions), total, r.records-total, r.longestStall.Round(time.Millisecond), r.partitionStall.Round(time.Millisecond)), err
+			consumersCount, len(r.partitions), total, r.records-total, r.longestStall.Round(time.Millisecond), r.longestPartitionStall.Round(time.Millisecond)), err
 	})
 }
 

@@ -12,20 +12,20 @@ import (
 )
 
 const (
-	cutBytesMin     = 64 << 10 // a snapshot chunk is 256 KiB
+	cutBytesMin     = 64 << 10 // earliest cut of a connection; a snapshot chunk is 256 KiB
 	copyBufferBytes = 32 << 10 // size of the copy buffer
-	// flipGapBytes is the distance between two flips. It exceeds the data that can be in flight
-	// before the node detects the first one.
+	// flipGapBytes is the distance between two bit flips in a stream. It exceeds the data that can
+	// be in flight before the node detects the first one.
 	flipGapBytes = 8 << 20
 )
 
 // proxy forwards the connections from a node's peers to the node. It cuts those that carry a
 // snapshot, or flips bits in them, as often as setFaults requests.
 type proxy struct {
-	listener net.Listener
-	to       string
-	mark     []byte // bits are flipped only inside this byte sequence
-	running  sync.WaitGroup
+	listener      net.Listener
+	nodeAddr      string
+	payloadMarker []byte // bits are flipped only inside this byte sequence
+	running       sync.WaitGroup
 
 	mu             sync.Mutex
 	closed         bool
@@ -38,9 +38,9 @@ type proxy struct {
 	bytesUntilFlip int
 }
 
-// installPath is the InstallSnapshot method as it is encoded in the first headers of an HTTP/2
-// connection.
-var installPath = hpack.AppendHuffmanString(nil, "/multiraft.raft.v1.RaftService/InstallSnapshot")
+// encodedInstallSnapshotPath is the InstallSnapshot method as it is encoded in the first headers of
+// an HTTP/2 connection.
+var encodedInstallSnapshotPath = hpack.AppendHuffmanString(nil, "/multiraft.raft.v1.RaftService/InstallSnapshot")
 
 // newProxy starts a proxy for the address to. mark is a byte sequence that occurs in record
 // payloads.
@@ -49,15 +49,15 @@ func newProxy(to string, mark []byte) (*proxy, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listening: %w", err)
 	}
-	p := &proxy{listener: l, to: to, mark: mark, conns: make(map[net.Conn]bool)}
+	p := &proxy{listener: l, nodeAddr: to, payloadMarker: mark, conns: make(map[net.Conn]bool)}
 	p.running.Go(p.accept)
 	return p, nil
 }
 
 func (p *proxy) addr() string { return p.listener.Addr().String() }
 
-// setFaults schedules cuts, followed by flips, for a snapshot of the given size, and resets the
-// counters. All cuts fall within the first half of the snapshot.
+// setFaults schedules connection cuts, followed by bit flips, for a snapshot of the given size, and
+// resets the counters. All cuts fall within the first half of the snapshot.
 func (p *proxy) setFaults(bytes, cuts, flips int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -65,7 +65,7 @@ func (p *proxy) setFaults(bytes, cuts, flips int) {
 	p.cutsLeft, p.flipsLeft, p.cuts, p.flips, p.bytesUntilFlip = cuts, flips, 0, 0, 0
 }
 
-// faultCounts returns the number of cuts and flips since setFaults.
+// faultCounts returns the number of connection cuts and bit flips since setFaults.
 func (p *proxy) faultCounts() (cuts, flips int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -78,7 +78,7 @@ func (p *proxy) close() error {
 	p.mu.Lock()
 	p.closed = true
 	for c := range p.conns {
-		_ = c.Close() // Its goroutine may have closed it already.
+		_ = c.Close() // The forwarding goroutine may have closed the connection.
 	}
 	p.mu.Unlock()
 	p.running.Wait()
@@ -91,7 +91,7 @@ func (p *proxy) accept() {
 		if err != nil {
 			return // The listener is closed.
 		}
-		out, err := net.Dial("tcp", p.to)
+		out, err := net.Dial("tcp", p.nodeAddr)
 		if err != nil {
 			_ = in.Close() // The node is down, so the proxy drops the connection too.
 			continue
@@ -102,13 +102,13 @@ func (p *proxy) accept() {
 	}
 }
 
-// track registers connections for close. If the proxy is already closed, it closes them and returns
-// false.
+// track records both connections, so that proxy.close can close them. If the proxy is already
+// closed, track closes them and returns false.
 func (p *proxy) track(in, out net.Conn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
-		_, _ = in.Close(), out.Close() // They were never used.
+		_, _ = in.Close(), out.Close() // Both are unused, so errors do not matter.
 		return false
 	}
 	p.conns[in], p.conns[out] = true, true
@@ -123,7 +123,7 @@ func (p *proxy) forward(in, out net.Conn) {
 		_ = in.Close()          // Unblock copyToNode. The connection may be closed already.
 	})
 	p.copyToNode(in, out)
-	_, _ = in.Close(), out.Close() // They may be closed already.
+	_, _ = in.Close(), out.Close() // Either connection may be closed already.
 	back.Wait()
 	p.mu.Lock()
 	delete(p.conns, in)
@@ -138,7 +138,7 @@ func (p *proxy) copyToNode(in io.Reader, out io.Writer) {
 	for {
 		n, err := in.Read(buf)
 		if n > 0 {
-			if snapshot = snapshot || bytes.Contains(buf[:n], installPath); snapshot {
+			if snapshot = snapshot || bytes.Contains(buf[:n], encodedInstallSnapshotPath); snapshot {
 				if budget -= n; p.injectFault(buf[:n], budget) {
 					return
 				}
@@ -175,8 +175,8 @@ func (p *proxy) injectFault(data []byte, budget int) (cut bool) {
 		return true
 	}
 	p.bytesUntilFlip -= len(data)
-	if at := bytes.Index(data, p.mark); p.flipsLeft > 0 && p.bytesUntilFlip <= 0 && at >= 0 {
-		data[at+rand.IntN(len(p.mark))] ^= 1 << rand.IntN(8)
+	if at := bytes.Index(data, p.payloadMarker); p.flipsLeft > 0 && p.bytesUntilFlip <= 0 && at >= 0 {
+		data[at+rand.IntN(len(p.payloadMarker))] ^= 1 << rand.IntN(8)
 		p.flipsLeft--
 		p.flips++
 		p.bytesUntilFlip = flipGapBytes

@@ -10,18 +10,18 @@ import (
 // readChecker validates the events that group members print. A member that is assigned a partition
 // must start at or after the committed offset, and must read without gaps.
 type readChecker struct {
-	mu             sync.Mutex
-	partitions     []partitionReads
-	lastRead       time.Time     // time of the latest read by any member
-	longestStall   time.Duration // longest time without any read
-	partitionStall time.Duration // longest time without a read of one partition
-	records        int64
-	violations     []error
+	mu                    sync.Mutex
+	partitions            []partitionReads
+	lastRead              time.Time     // time of the latest read by any member
+	longestStall          time.Duration // longest time without any read
+	longestPartitionStall time.Duration // longest time without a read of one partition
+	records               int64
+	violations            []error
 }
 
 type partitionReads struct {
 	committed int64 // highest acknowledged commit
-	read      int64 // all earlier offsets have been read
+	readUpTo  int64 // all earlier offsets have been read
 	lastRead  time.Time
 	sessions  map[int]*readSession
 }
@@ -69,18 +69,18 @@ func (r *readChecker) handleRead(member, p int, first, last int64) {
 		return
 	case s.next < 0 && first < s.from:
 		r.fail("partition %d: member %d begins at %d, and %d was committed before: records are doubled", p, member, first, s.from)
-	case s.next < 0 && first > part.read, s.next >= 0 && first != s.next:
-		r.fail("partition %d: member %d reads %d after %d: records are lost, or out of order", p, member, first, max(s.next, part.read))
+	case s.next < 0 && first > part.readUpTo, s.next >= 0 && first != s.next:
+		r.fail("partition %d: member %d reads %d after %d: records are lost, or out of order", p, member, first, max(s.next, part.readUpTo))
 	}
-	s.next, part.read = last+1, max(part.read, last+1)
+	s.next, part.readUpTo = last+1, max(part.readUpTo, last+1)
 	r.records += last - first + 1
 	recordGap(&r.lastRead, &r.longestStall)
-	recordGap(&part.lastRead, &r.partitionStall)
+	recordGap(&part.lastRead, &r.longestPartitionStall)
 }
 
 // allReadSince reports whether every partition has been read from since t.
 func (r *readChecker) allReadSince(t time.Time) (bool, error) {
-	_, err := r.state()
+	_, err := r.readProgress()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return !slices.ContainsFunc(r.partitions, func(p partitionReads) bool { return p.lastRead.Before(t) }), err
@@ -100,12 +100,12 @@ func (r *readChecker) fail(format string, args ...any) {
 	r.violations = append(r.violations, fmt.Errorf(format, args...))
 }
 
-// state returns how far each partition has been read, and the first violation.
-func (r *readChecker) state() (read []int64, err error) {
+// readProgress returns how far each partition has been read, and the first violation.
+func (r *readChecker) readProgress() (read []int64, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := range r.partitions {
-		read = append(read, r.partitions[i].read)
+		read = append(read, r.partitions[i].readUpTo)
 	}
 	if len(r.violations) > 0 {
 		err = fmt.Errorf("%d faults, the first: %w", len(r.violations), r.violations[0])

@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	recoverTopic    = "worst"
-	recoverWarmup   = 8 * time.Second // load with all nodes up
-	recoverLag      = 3 * time.Second // how long the nodes that will lose their disks run alone
-	rereplicatedMin = 100             // partitions that must become fully replicated again
-	exitRefused     = 3               // multiraftd's exit code when it refuses a data directory
+	recoverTopic              = "worst"
+	recoverWarmup             = 8 * time.Second // duration of the load with all nodes up
+	survivorLagTime           = 3 * time.Second // how long the nodes that will lose their disks run alone
+	rereplicatedPartitionsMin = 100             // partitions that must become fully replicated again
+	exitRefused               = 3               // multiraftd's exit code when it refuses a data directory
 )
 
 // recoverScenario returns a scenario that removes most disks of a cluster under load, and recovers
@@ -56,8 +56,8 @@ func recoverScenario(nodes, lost int) func(context.Context, *scenarioEnv) (strin
 	}
 }
 
-// disaster is a cluster whose first nodes lose their disks.
-type disaster struct {
+// disasterCluster is a cluster whose first nodes lose their disks.
+type disasterCluster struct {
 	*cluster
 	brokers         []string // Kafka addresses, in node order
 	lost, survivors []int
@@ -65,17 +65,17 @@ type disaster struct {
 	load            *recoveryLoad
 	reportTime      time.Duration         // time until the recovery report was written
 	appendTime      time.Duration         // time until all partitions accepted appends again
-	consumeTime     time.Duration         // time until the existing consumer had resumed on all of them
+	consumeTime     time.Duration         // time until the consumer had resumed on all partitions
 	reportedRanges  map[int]reportedRange // from the recovery report, by partition
 }
 
 // newDisaster returns an unstarted cluster with one spare node for each node that will be lost.
-func newDisaster(st *scenarioEnv, nodes, lost int) (*disaster, error) {
+func newDisaster(st *scenarioEnv, nodes, lost int) (*disasterCluster, error) {
 	port, err := localcluster.FreePorts(nodes + lost)
 	if err != nil {
 		return nil, err
 	}
-	d := &disaster{partitions: st.groups}
+	d := &disasterCluster{partitions: st.groups}
 	flags := map[int][]string{}
 	for id := 1; id <= nodes+lost; id++ {
 		d.brokers = append(d.brokers, fmt.Sprintf("127.0.0.1:%d", port+id-1))
@@ -86,14 +86,14 @@ func newDisaster(st *scenarioEnv, nodes, lost int) (*disaster, error) {
 			d.survivors = append(d.survivors, id)
 		}
 	}
-	l, err := localcluster.New(localcluster.Config{Bin: st.bin, Dir: st.dir, Nodes: nodes, Joiners: lost, NodeFlags: flags})
+	l, err := localcluster.New(localcluster.Config{Bin: st.binDir, Dir: st.dir, Nodes: nodes, Joiners: lost, NodeFlags: flags})
 	d.cluster = &cluster{l, st.dir}
 	return d, err
 }
 
 // loseDisks starts the cluster and the load, and removes the disks. The surviving nodes stop first
 // and so miss the latest writes, which is the worst case.
-func (d *disaster) loseDisks(ctx context.Context) (err error) {
+func (d *disasterCluster) loseDisks(ctx context.Context) (err error) {
 	if err := d.start(ctx); err != nil {
 		return err
 	}
@@ -112,8 +112,8 @@ func (d *disaster) loseDisks(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	progress("nodes %v have stopped; the others keep running", d.survivors)
-	if err := pause(ctx, recoverLag); err != nil {
+	logProgress("nodes %v have stopped; the others keep running", d.survivors)
+	if err := pause(ctx, survivorLagTime); err != nil {
 		return err
 	}
 	for _, id := range d.lost {
@@ -125,13 +125,13 @@ func (d *disaster) loseDisks(ctx context.Context) (err error) {
 		}
 	}
 	d.load.stop()
-	progress("the disks of nodes %v are gone; %d records had been acknowledged", d.lost, d.load.acked.Load())
+	logProgress("the disks of nodes %v are gone; %d records had been acknowledged", d.lost, d.load.acked.Load())
 	return d.load.err()
 }
 
 // recover runs `multiraftd recover` and the commands that it prints, and waits until producers and
 // consumers work again.
-func (d *disaster) recover(ctx context.Context) error {
+func (d *disasterCluster) recover(ctx context.Context) error {
 	began := time.Now()
 	first := d.survivors[0]
 	out, err := d.runOnNode(ctx, first, "multiraftd recover --data-dir DIR --report "+reportFile(first))
@@ -139,16 +139,16 @@ func (d *disaster) recover(ctx context.Context) error {
 		return err
 	}
 	d.reportTime = time.Since(began)
-	progress("the report is there after %s", formatSeconds(d.reportTime))
+	logProgress("the report is there after %s", formatSeconds(d.reportTime))
 	if len(d.survivors) > 1 {
-		if out, err = d.reportOthers(ctx, out); err != nil {
+		if out, err = d.collectOtherReports(ctx, out); err != nil {
 			return err
 		}
 	}
 	if d.reportedRanges, err = parseReport(out); err != nil {
 		return err
 	}
-	if err := d.apply(ctx, out); err != nil {
+	if err := d.applyRecovery(ctx, out); err != nil {
 		return err
 	}
 	for _, id := range d.survivors {
@@ -160,20 +160,20 @@ func (d *disaster) recover(ctx context.Context) error {
 		return fmt.Errorf("%w\n%s", err, d.Tail(first))
 	}
 	d.appendTime = time.Since(began)
-	progress("all partitions take appends again after %s", formatSeconds(d.appendTime))
+	logProgress("all partitions take appends again after %s", formatSeconds(d.appendTime))
 	waiting, cancel := context.WithTimeout(ctx, healthWaitMax)
 	defer cancel()
 	if err := d.load.waitConsumerResumed(waiting); err != nil {
 		return fmt.Errorf("%w: not in %v", err, d.load.notResumed())
 	}
 	d.consumeTime = time.Since(began)
-	progress("the consumer that was there before has gone on everywhere after %s", formatSeconds(d.consumeTime))
+	logProgress("the consumer that was there before has gone on everywhere after %s", formatSeconds(d.consumeTime))
 	return nil
 }
 
-// reportOthers writes the reports of the other survivors, and returns the output of combining all
-// reports on the first one.
-func (d *disaster) reportOthers(ctx context.Context, out string) (string, error) {
+// collectOtherReports runs `multiraftd recover` on every survivor but the first, to write its
+// report. It then combines all reports on the first survivor and returns that output.
+func (d *disasterCluster) collectOtherReports(ctx context.Context, out string) (string, error) {
 	for _, id := range d.survivors[1:] {
 		line, err := findCommand(out, "--report "+reportFile(id))
 		if err != nil {
@@ -191,7 +191,7 @@ func (d *disaster) reportOthers(ctx context.Context, out string) (string, error)
 }
 
 // dropMissingReports removes the files that do not exist from the --reports list of a command.
-func (d *disaster) dropMissingReports(line string) string {
+func (d *disasterCluster) dropMissingReports(line string) string {
 	words := strings.Fields(line)
 	i := slices.Index(words, "--reports") + 1
 	words[i] = strings.Join(slices.DeleteFunc(strings.Split(words[i], ","), func(file string) bool {
@@ -201,7 +201,7 @@ func (d *disaster) dropMissingReports(line string) string {
 	return strings.Join(words, " ")
 }
 
-func (d *disaster) apply(ctx context.Context, out string) error {
+func (d *disasterCluster) applyRecovery(ctx context.Context, out string) error {
 	line, err := findCommand(out, "--apply")
 	if err != nil {
 		return err
@@ -236,8 +236,8 @@ func findCommand(out, words string) (line string, err error) {
 
 // runOnNode runs a printed command, with the placeholder DIR replaced by the data directory of node
 // id.
-func (d *disaster) runOnNode(ctx context.Context, id int, line string) (string, error) {
-	progress("on the machine of node %d: %s", id, line)
+func (d *disasterCluster) runOnNode(ctx context.Context, id int, line string) (string, error) {
+	logProgress("on the machine of node %d: %s", id, line)
 	words := strings.Fields(line)
 	for i, w := range words {
 		if w == "DIR" {
@@ -261,12 +261,12 @@ func (d *disaster) runOnNode(ctx context.Context, id int, line string) (string, 
 // survive.
 type reportedRange struct{ guaranteed, end int64 }
 
-var reportRow = regexp.MustCompile(`topic ` + recoverTopic + ` partition (\d+) .*? (\d+) +(\d+) +(?:-|all|\d+ to \d+)\s*$`)
+var reportRowPattern = regexp.MustCompile(`topic ` + recoverTopic + ` partition (\d+) .*? (\d+) +(\d+) +(?:-|all|\d+ to \d+)\s*$`)
 
 func parseReport(out string) (map[int]reportedRange, error) {
 	reported := map[int]reportedRange{}
 	for l := range strings.Lines(out) {
-		m := reportRow.FindStringSubmatch(l)
+		m := reportRowPattern.FindStringSubmatch(l)
 		if m == nil {
 			continue
 		}
@@ -285,7 +285,7 @@ func parseReport(out string) (map[int]reportedRange, error) {
 
 // checkLosses compares the surviving records with the acknowledged ones and with the recovery
 // report.
-func (d *disaster) checkLosses(ctx context.Context) (string, error) {
+func (d *disasterCluster) checkLosses(ctx context.Context) (string, error) {
 	keptEnds, err := d.load.readKept(ctx, d.brokers[d.survivors[0]-1])
 	if err != nil {
 		return "", err
@@ -308,7 +308,7 @@ func (d *disaster) checkLosses(ctx context.Context) (string, error) {
 
 // restartOldDisks restarts all lost nodes together on their old disks, and checks that they are
 // refused.
-func (d *disaster) restartOldDisks(ctx context.Context) (string, error) {
+func (d *disasterCluster) restartOldDisks(ctx context.Context) (string, error) {
 	began := time.Now()
 	for _, id := range d.lost {
 		if err := errors.Join(os.Rename(d.DataDir(id)+".lost", d.DataDir(id)), d.Start(id)); err != nil {
@@ -325,7 +325,7 @@ func (d *disaster) restartOldDisks(ctx context.Context) (string, error) {
 		}
 	}
 	took := time.Since(began)
-	progress("the old disks are refused after %s", formatSeconds(took))
+	logProgress("the old disks are refused after %s", formatSeconds(took))
 	keptEnds, err := d.load.readKept(ctx, d.brokers[d.survivors[0]-1])
 	if err != nil {
 		return "", err
@@ -334,15 +334,15 @@ func (d *disaster) restartOldDisks(ctx context.Context) (string, error) {
 }
 
 // replaceLostNodes joins new nodes, and waits until some of the recovered partitions have three
-// replicas again. Waiting for all 1,000 would take minutes.
-func (d *disaster) replaceLostNodes(ctx context.Context) (string, error) {
+// replicas again. Waiting for all partitions would take minutes.
+func (d *disasterCluster) replaceLostNodes(ctx context.Context) (string, error) {
 	began := time.Now()
 	for i := range d.lost {
 		if err := d.join(ctx, len(d.lost)+len(d.survivors)+i+1, d.survivors[0]); err != nil {
 			return "", err
 		}
 	}
-	some := min(rereplicatedMin, len(d.reportedRanges))
+	some := min(rereplicatedPartitionsMin, len(d.reportedRanges))
 	err := waitUntil(ctx, fmt.Sprintf("%d partitions have three copies again", some), func() (bool, error) {
 		parts, err := d.describe(ctx, recoverTopic)
 		whole := 0

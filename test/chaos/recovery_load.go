@@ -13,7 +13,7 @@ import (
 
 const (
 	recoverRate           = 5000                   // records per second, over all partitions
-	recoverGroup          = "ledger"               // name of the consumer group
+	recoverConsumerGroup  = "ledger"               // name of the consumer group
 	recoverCommitInterval = 500 * time.Millisecond // auto-commit interval
 	recoveryMarker        = "after"                // value of the records written after the recovery
 )
@@ -29,14 +29,14 @@ type recoveryLoad struct {
 	cancel             context.CancelFunc
 	running            sync.WaitGroup
 	mu                 sync.Mutex
-	failed             error
+	loadErr            error
 }
 
 func newRecoveryLoad(brokers []string, partitions int) (*recoveryLoad, error) {
 	l := &recoveryLoad{endOffsets: make([]atomic.Int64, partitions), resumed: make([]atomic.Bool, partitions)}
 	var err, errConsumer error
 	l.producer, err = kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.DefaultProduceTopic(recoverTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	l.consumer, errConsumer = kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumeTopics(recoverTopic), kgo.ConsumerGroup(recoverGroup),
+	l.consumer, errConsumer = kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumeTopics(recoverTopic), kgo.ConsumerGroup(recoverConsumerGroup),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.AutoCommitInterval(recoverCommitInterval))
 	return l, errors.Join(err, errConsumer)
 }
@@ -99,7 +99,7 @@ func (l *recoveryLoad) onProduced(r *kgo.Record, err error) {
 	}
 	if string(r.Value) != fmt.Sprint(r.Offset) {
 		l.mu.Lock()
-		l.failed = errors.Join(l.failed, fmt.Errorf("record %s of partition %d is at offset %d", r.Value, r.Partition, r.Offset))
+		l.loadErr = errors.Join(l.loadErr, fmt.Errorf("record %s of partition %d is at offset %d", r.Value, r.Partition, r.Offset))
 		l.mu.Unlock()
 	}
 	l.endOffsets[r.Partition].Store(r.Offset + 1)
@@ -117,7 +117,7 @@ func (l *recoveryLoad) stop() {
 func (l *recoveryLoad) err() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.failed
+	return l.loadErr
 }
 
 // appendMarkers appends the recovery marker to every partition.
@@ -164,7 +164,8 @@ func (l *recoveryLoad) readKept(ctx context.Context, broker string) (kept []int6
 			switch {
 			case string(r.Value) == recoveryMarker:
 				kept[p] = r.Offset
-				if first[p] == r.Offset { // No earlier record survived.
+				// The marker is the partition's first record: no earlier one survived.
+				if first[p] == r.Offset {
 					kept[p] = 0
 				}
 				ended++

@@ -14,20 +14,20 @@ import (
 const (
 	remedyElectionTimeout = time.Second
 	rollbackTriesMax      = 5
-	// bulkLines exceeds the size of the write-ahead log files that a node keeps for reuse, so that
-	// deleting these records frees disk space.
+	// bulkLines is the number of records in the topic "bulk". Together they are larger than the
+	// write-ahead log files that a node keeps for reuse, so deleting them frees disk space.
 	bulkLines = 400 << 20 / lineBytes
 )
 
-// remedyCluster is the cluster on which faults are caused and fixed. Node 2 has its own disk, which
-// can be filled and stalled. Topic "t" has four partitions. Topic "log" has one, with numbered
-// lines.
+// remedyCluster is the cluster on which faults are caused and then fixed as `mrctl cluster health`
+// suggests. Node 2 has its own disk, which can be filled and stalled. Topic "t" has four
+// partitions. Topic "log" has one, with numbered lines.
 type remedyCluster struct {
 	*cluster
-	bin    string
-	disk   *loopDisk
-	lines  int
-	victim int // the node to replace next: 3, then its latest replacement
+	bin           string
+	disk          *loopDisk
+	linesAppended int
+	nodeToReplace int // ID of the node to replace next: 3, then its latest replacement
 }
 
 // remedyCase causes a problem that the health check reports, and applies the suggested fix.
@@ -37,15 +37,15 @@ type remedyCase struct {
 }
 
 var remedyCases = []remedyCase{
-	{"dead node", (*remedyCluster).deadNode},
-	{"group without quorum", (*remedyCluster).noQuorum},
-	{"stalled disk", (*remedyCluster).stalledDisk},
-	{"nearly full disk", (*remedyCluster).fullDisk},
-	{"lagging follower", (*remedyCluster).laggingFollower},
-	{"stuck drain", (*remedyCluster).stuckDrain},
-	{"replica back in time", (*remedyCluster).replicaRolledBack},
-	{"wiped node", (*remedyCluster).wipedNode},
-	{"disk back in time", (*remedyCluster).nodeRolledBack},
+	{"dead node", (*remedyCluster).testDeadNode},
+	{"group without quorum", (*remedyCluster).testNoQuorum},
+	{"stalled disk", (*remedyCluster).testStalledDisk},
+	{"nearly full disk", (*remedyCluster).testFullDisk},
+	{"lagging follower", (*remedyCluster).testLaggingFollower},
+	{"stuck drain", (*remedyCluster).testStuckDrain},
+	{"replica back in time", (*remedyCluster).testReplicaRolledBack},
+	{"wiped node", (*remedyCluster).testWipedNode},
+	{"disk back in time", (*remedyCluster).testNodeRolledBack},
 }
 
 // runRemedies causes each problem that `mrctl cluster health` can report, and applies the suggested
@@ -62,7 +62,7 @@ func runRemedies(ctx context.Context, st *scenarioEnv) (result string, err error
 	defer func() { err = errors.Join(err, d.remove(context.WithoutCancel(ctx))) }()
 	defer c.close(&err)
 	defer func() { err = errors.Join(err, d.thaw(context.WithoutCancel(ctx))) }()
-	w := &remedyCluster{cluster: c, bin: st.bin, disk: d, victim: 3}
+	w := &remedyCluster{cluster: c, bin: st.binDir, disk: d, nodeToReplace: 3}
 	if err := w.setUp(ctx); err != nil {
 		return "", err
 	}
@@ -75,13 +75,13 @@ func runRemedies(ctx context.Context, st *scenarioEnv) (result string, err error
 		if err := c.waitHealthy(ctx); err != nil {
 			return "", fmt.Errorf("%s, after the remedy: %w", i.name, err)
 		}
-		progress("%s: healthy again", i.name)
+		logProgress("%s: healthy again", i.name)
 		all = append(all, fmt.Sprintf("%s %s", i.name, formatSeconds(time.Since(began))))
 		if err := w.verifyLog(ctx); err != nil {
 			return "", fmt.Errorf("%s, after the remedy: %w", i.name, err)
 		}
 	}
-	return fmt.Sprintf("each fault was reported with exit 10 and cleared by its suggested fix, and all %d appended lines are intact: %s", w.lines, strings.Join(all, ", ")), nil
+	return fmt.Sprintf("each fault was reported with exit 10 and cleared by its suggested fix, and all %d appended lines are intact: %s", w.linesAppended, strings.Join(all, ", ")), nil
 }
 
 func (w *remedyCluster) setUp(ctx context.Context) error {
@@ -93,33 +93,33 @@ func (w *remedyCluster) setUp(ctx context.Context) error {
 			return err
 		}
 	}
-	return w.appendMore(ctx, 1000)
+	return w.appendToLogTopic(ctx, 1000)
 }
 
-// appendMore appends n more lines to the topic "log".
-func (w *remedyCluster) appendMore(ctx context.Context, n int) error {
-	w.lines += n
-	return w.appendLines(ctx, "log", w.lines-n, w.lines)
+// appendToLogTopic appends n more lines to the topic "log".
+func (w *remedyCluster) appendToLogTopic(ctx context.Context, n int) error {
+	w.linesAppended += n
+	return w.appendLines(ctx, "log", w.linesAppended-n, w.linesAppended)
 }
 
 // verifyLog appends a few lines to the topic "log" and checks that all of its lines are intact.
 func (w *remedyCluster) verifyLog(ctx context.Context) error {
-	if err := w.appendMore(ctx, 100); err != nil {
+	if err := w.appendToLogTopic(ctx, 100); err != nil {
 		return err
 	}
 	parts, err := w.describe(ctx, "log")
 	if err != nil {
 		return err
 	}
-	n, err := w.checkLines(ctx, "log", parts[0].Leader, w.lines)
-	if err == nil && n != w.lines {
-		return fmt.Errorf("%d lines of %d are there", n, w.lines)
+	n, err := w.checkLines(ctx, "log", parts[0].Leader, w.linesAppended)
+	if err == nil && n != w.linesAppended {
+		return fmt.Errorf("%d lines of %d are there", n, w.linesAppended)
 	}
 	return err
 }
 
-// deadNode kills a node, which also leaves its Raft groups under-replicated.
-func (w *remedyCluster) deadNode(ctx context.Context) error {
+// testDeadNode kills a node, which also leaves its Raft groups under-replicated.
+func (w *remedyCluster) testDeadNode(ctx context.Context) error {
 	if _, err := w.Kill(3); err != nil {
 		return err
 	}
@@ -135,7 +135,7 @@ func (w *remedyCluster) deadNode(ctx context.Context) error {
 	return w.Start(3)
 }
 
-func (w *remedyCluster) noQuorum(ctx context.Context) error {
+func (w *remedyCluster) testNoQuorum(ctx context.Context) error {
 	for _, id := range []int{1, 3} {
 		if _, err := w.Kill(id); err != nil {
 			return err
@@ -151,14 +151,15 @@ func (w *remedyCluster) noQuorum(ctx context.Context) error {
 	return errors.Join(w.Start(1), w.Start(3))
 }
 
-// stalledDisk freezes the disk of node 2, checks that appends still succeed, and thaws the disk.
-func (w *remedyCluster) stalledDisk(ctx context.Context) error {
+// testStalledDisk freezes the disk of node 2, checks that appends still succeed, and thaws the
+// disk.
+func (w *remedyCluster) testStalledDisk(ctx context.Context) error {
 	if err := w.disk.freeze(ctx); err != nil {
 		return err
 	}
 	ends := make(chan error, 1)
 	// A disk only stalls when there is something to write.
-	go func() { ends <- w.appendMore(ctx, 1000) }()
+	go func() { ends <- w.appendToLogTopic(ctx, 1000) }()
 	_, err := w.waitProblem(ctx, "^the disk of node 2 has stalled")
 	if err := errors.Join(err, <-ends); err != nil {
 		return err
@@ -166,10 +167,10 @@ func (w *remedyCluster) stalledDisk(ctx context.Context) error {
 	return w.disk.thaw(ctx)
 }
 
-// fullDisk fills the disk of node 2 twice. The first fix deletes an unrelated file, and the second
-// reduces the data that a topic retains.
-func (w *remedyCluster) fullDisk(ctx context.Context) error {
-	const left = diskBytes / 5
+// testFullDisk fills the disk of node 2 twice. The first fix deletes an unrelated file, and the
+// second reduces the data that a topic retains.
+func (w *remedyCluster) testFullDisk(ctx context.Context) error {
+	const left = loopDiskBytes / 5
 	file, err := w.disk.fill(left)
 	if err != nil {
 		return err
@@ -190,7 +191,8 @@ func (w *remedyCluster) fullDisk(ctx context.Context) error {
 	if _, err := w.ctl(ctx, "topic", "create", "bulk", "--partitions", "1", "--replicas", "3"); err != nil {
 		return err
 	}
-	if err := w.appendLines(ctx, "bulk", 0, bulkLines); err != nil { // The fix frees this space.
+	// The suggested fix will free this space.
+	if err := w.appendLines(ctx, "bulk", 0, bulkLines); err != nil {
 		return err
 	}
 	if file, err = w.disk.fill(left); err != nil {
@@ -199,7 +201,7 @@ func (w *remedyCluster) fullDisk(ctx context.Context) error {
 	if r, err = w.waitProblem(ctx, "^the disk of node 2 is nearly full"); err != nil {
 		return err
 	}
-	for _, line := range commandsOf(r.Try) {
+	for _, line := range commandsInRemedy(r.Try) {
 		if err := w.runRemedy(ctx, w.bin, line, "NAME", "bulk", "SIZE", "16MiB"); err != nil {
 			return err
 		}
@@ -208,8 +210,9 @@ func (w *remedyCluster) fullDisk(ctx context.Context) error {
 	return errors.Join(err, os.Remove(file))
 }
 
-// laggingFollower makes a follower catch up slowly, through a snapshot that is limited to 2 MiB/s.
-func (w *remedyCluster) laggingFollower(ctx context.Context) error {
+// testLaggingFollower makes a follower catch up slowly, through a snapshot that is limited to 2
+// MiB/s.
+func (w *remedyCluster) testLaggingFollower(ctx context.Context) error {
 	if _, err := w.ctl(ctx, "topic", "create", "short", "--partitions", "1", "--replicas", "3", "--retention-bytes", "12MiB"); err != nil {
 		return err
 	}
@@ -232,7 +235,7 @@ func (w *remedyCluster) laggingFollower(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, line := range commandsOf(r.Try) {
+	for _, line := range commandsInRemedy(r.Try) {
 		if err := w.runRemedy(ctx, w.bin, line); err != nil {
 			return err
 		}
@@ -244,9 +247,9 @@ func (w *remedyCluster) laggingFollower(ctx context.Context) error {
 	return err
 }
 
-// stuckDrain drains one of three nodes. That cannot finish, because every partition has three
+// testStuckDrain drains one of three nodes. That cannot finish, because every partition has three
 // replicas.
-func (w *remedyCluster) stuckDrain(ctx context.Context) error {
+func (w *remedyCluster) testStuckDrain(ctx context.Context) error {
 	if _, err := w.ctlExpectExit(ctx, 1, "node", "drain", "3", "--timeout", "3s"); err != nil {
 		return err
 	}
@@ -254,11 +257,12 @@ func (w *remedyCluster) stuckDrain(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	lines := commandsOf(r.Try)
+	lines := commandsInRemedy(r.Try)
 	if len(lines) != 2 {
 		return fmt.Errorf("the remedy %q has %d commands, not 2", r.Try, len(lines))
 	}
-	// Cancel the drain. The other command, a join, is covered by wipedNode.
+	// Run the suggested command that cancels the drain. testWipedNode covers the other suggestion,
+	// joining a node.
 	if err := w.runRemedy(ctx, w.bin, lines[1]); err != nil {
 		return err
 	}
@@ -276,8 +280,9 @@ func emptyDir(dir string) error {
 
 var joinCommand = regexp.MustCompile(`^multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join (\S+)$`)
 
-// wipedNode deletes the data directory of node 3, which must then refuse to start under its old ID.
-func (w *remedyCluster) wipedNode(ctx context.Context) error {
+// testWipedNode deletes the data directory of node 3, which must then refuse to start under its old
+// ID.
+func (w *remedyCluster) testWipedNode(ctx context.Context) error {
 	if _, err := w.Kill(3); err != nil {
 		return err
 	}
@@ -299,7 +304,7 @@ func (w *remedyCluster) wipedNode(ctx context.Context) error {
 
 // rejoin runs the suggested fix for a node whose data is lost: remove it, and join a new node.
 func (w *remedyCluster) rejoin(ctx context.Context, r healthReason) error {
-	lines := commandsOf(r.Try)
+	lines := commandsInRemedy(r.Try)
 	if len(lines) != 2 {
 		return fmt.Errorf("the remedy %q has %d commands, not 2", r.Try, len(lines))
 	}
@@ -310,9 +315,9 @@ func (w *remedyCluster) rejoin(ctx context.Context, r healthReason) error {
 	if at == nil {
 		return fmt.Errorf("the remedy's second command is %q", lines[1])
 	}
-	progress("typed: %s", lines[1])
-	id := w.victim + 1
-	w.victim = id
+	logProgress("typed: %s", lines[1])
+	id := w.nodeToReplace + 1
+	w.nodeToReplace = id
 	if err := w.Join(id, at[1]); err != nil {
 		return err
 	}

@@ -9,10 +9,10 @@ import (
 	"syscall"
 )
 
-// replicaRolledBack restores the disk of node 2 from an older copy, so that its replica of "log"
-// lacks entries that it has acknowledged. That replica must never run again, and is replaced
+// testReplicaRolledBack restores the disk of node 2 from an older copy, so that its replica of
+// "log" lacks entries that it has acknowledged. That replica must never run again, and is replaced
 // automatically.
-func (w *remedyCluster) replicaRolledBack(ctx context.Context) error {
+func (w *remedyCluster) testReplicaRolledBack(ctx context.Context) error {
 	for tries := 1; ; tries++ {
 		done, err := w.rollBack(ctx, 2)
 		if err != nil {
@@ -40,17 +40,17 @@ func (w *remedyCluster) replicaRolledBack(ctx context.Context) error {
 // lostEntriesMessage is what a node logs about a replica that has lost acknowledged entries.
 const lostEntriesMessage = "its log is missing entries that it had acknowledged"
 
-// rollBack kills node n, which must be the node with the freezable disk, and restores an older copy
-// of its data in which only the topic "log" is out of date.
+// rollBack kills node n and restores an older copy of its data, in which only the topic "log" is
+// out of date. n must be the node with the freezable disk.
 //
-// It returns false, and restores nothing, if the term of "log" or the metadata changed in between.
-// A new leader would not know what the replica had acknowledged and would simply resend it, and
-// rolled-back metadata is a different fault.
+// It returns false, and restores nothing, if either of these happened after the copy was taken:
+//   - The term of "log" changed. A new leader would not know what the replica had acknowledged.
+//   - The metadata changed. Rolled-back metadata is a different fault.
 func (w *remedyCluster) rollBack(ctx context.Context, n int) (done bool, err error) {
 	if _, err := w.ctl(ctx, "partition", "transfer-leader", "log", "0", "--to", "1"); err != nil {
 		return false, err
 	}
-	before, err := w.position(ctx)
+	before, err := w.readRaftPosition(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -59,13 +59,13 @@ func (w *remedyCluster) rollBack(ctx context.Context, n int) (done bool, err err
 		return false, err
 	}
 	copied := os.CopyFS(back, os.DirFS(w.DataDir(n)))
-	if err := errors.Join(copied, w.disk.thaw(ctx), w.appendMore(ctx, 500), w.waitHealthy(ctx), w.waitCaughtUp(ctx, "log")); err != nil {
+	if err := errors.Join(copied, w.disk.thaw(ctx), w.appendToLogTopic(ctx, 500), w.waitHealthy(ctx), w.waitCaughtUp(ctx, "log")); err != nil {
 		return false, err
 	}
 	if _, err := w.Kill(n); err != nil {
 		return false, err
 	}
-	after, err := w.position(ctx)
+	after, err := w.readRaftPosition(ctx)
 	if err != nil || after != before {
 		return false, errors.Join(err, os.RemoveAll(back))
 	}
@@ -125,7 +125,7 @@ const metadataGroup = 1
 // raftPosition holds the term of the topic "log" and the commit index of the metadata group.
 type raftPosition struct{ term, commit uint64 }
 
-func (w *remedyCluster) position(ctx context.Context) (r raftPosition, err error) {
+func (w *remedyCluster) readRaftPosition(ctx context.Context) (r raftPosition, err error) {
 	parts, err := w.describe(ctx, "log")
 	if err != nil {
 		return r, err
@@ -161,12 +161,13 @@ func (w *remedyCluster) expectRepeatedFailure(ctx context.Context, id int, what 
 	return r, w.Start(id)
 }
 
-// nodeRolledBack restores an older copy of a node's data directory, like a virtual machine
-// snapshot. The copy is taken while the node runs, and the node is not restarted before the
-// restore, because the copy would then be detected as stale immediately. The node's metadata
-// replica is quarantined too, so a new node must replace it.
-func (w *remedyCluster) nodeRolledBack(ctx context.Context) error {
-	n := w.victim
+// testNodeRolledBack restores an older copy of a node's data directory, like a virtual machine
+// snapshot. The node's metadata replica is then quarantined, so a new node must replace it.
+//
+// The node is not restarted between the copy and the restore, because the copy would then be
+// detected as stale immediately.
+func (w *remedyCluster) testNodeRolledBack(ctx context.Context) error {
+	n := w.nodeToReplace
 	back := w.DataDir(n) + ".back"
 	if err := syscall.Kill(w.PID(n), syscall.SIGSTOP); err != nil {
 		return fmt.Errorf("pausing node %d: %w", n, err)
@@ -175,10 +176,10 @@ func (w *remedyCluster) nodeRolledBack(ctx context.Context) error {
 	if err = errors.Join(err, syscall.Kill(w.PID(n), syscall.SIGCONT)); err != nil {
 		return fmt.Errorf("copying a data directory: %w", err)
 	}
-	if err := errors.Join(w.waitHealthy(ctx), w.appendMore(ctx, 500)); err != nil {
+	if err := errors.Join(w.waitHealthy(ctx), w.appendToLogTopic(ctx, 500)); err != nil {
 		return err
 	}
-	// This adds entries to the metadata log.
+	// Create a topic, so that the metadata log has entries that the copy lacks.
 	if _, err := w.ctl(ctx, "topic", "create", "since", "--partitions", "1", "--replicas", "3"); err != nil {
 		return err
 	}

@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// rollingRate is so low that the window never fills while a partition stalls. One partition's stall
-// therefore does not delay the others.
+// The rate of the rolling-restart load is so low that its in-flight window never fills while a
+// partition stalls. One partition's stall therefore does not delay the others.
 const (
 	rollingRate   = 20000
 	rollingWindow = 1 << 20
-	// restartGap separates a node's shutdown from its startup, and its recovery from the next
-	// shutdown, so that each stall can be attributed to one event.
+	// restartGap is the pause between a node's shutdown and its startup, and before the next
+	// shutdown. It lets each stall be attributed to one event.
 	restartGap = time.Second
 )
 
@@ -38,11 +38,11 @@ func runRolling(ctx context.Context, st *scenarioEnv) (result string, err error)
 	}
 	var term, kill []longestStalls
 	for i := range st.restartPairs {
-		t, err := c.rollOnce(ctx, fmt.Sprintf("term-%d", i), st.partitions, c.stopGracefully)
+		t, err := c.runRollingRestart(ctx, fmt.Sprintf("term-%d", i), st.partitions, c.stopGracefully)
 		if err != nil {
 			return "", err
 		}
-		k, err := c.rollOnce(ctx, fmt.Sprintf("kill-%d", i), st.partitions, c.killNode)
+		k, err := c.runRollingRestart(ctx, fmt.Sprintf("kill-%d", i), st.partitions, c.killNode)
 		if err != nil {
 			return "", err
 		}
@@ -52,8 +52,8 @@ func runRolling(ctx context.Context, st *scenarioEnv) (result string, err error)
 		st.partitions, rollingRate, formatStalls(term), formatStalls(kill)), nil
 }
 
-// rollOnce restarts every node once under load, using end to stop it.
-func (c *cluster) rollOnce(ctx context.Context, topic string, partitions int, end func(context.Context, int) error) (w longestStalls, err error) {
+// runRollingRestart restarts every node once under load, using end to stop it.
+func (c *cluster) runRollingRestart(ctx context.Context, topic string, partitions int, end func(context.Context, int) error) (w longestStalls, err error) {
 	l, err := c.startLoad(ctx, topic, partitions, "--size", "16", "--rate", fmt.Sprint(rollingRate), "--window", fmt.Sprint(rollingWindow))
 	if err != nil {
 		return w, err
@@ -74,7 +74,7 @@ func (c *cluster) rollOnce(ctx context.Context, topic string, partitions int, en
 		return w, err
 	}
 	w = attributeStalls(r.Stops.Listed, all)
-	progress("%s: longest stop at a node's end %v, at its start %v, else %v", topic, w.shutdown, w.startup, w.steady)
+	logProgress("%s: longest stop at a node's end %v, at its start %v, else %v", topic, w.shutdown, w.startup, w.steady)
 	_, err = c.ctl(ctx, "topic", "delete", topic)
 	return w, err
 }
@@ -138,7 +138,7 @@ func formatStalls(all []longestStalls) string {
 	for _, w := range all {
 		ends, starts, calms = append(ends, w.shutdown), append(starts, w.startup), append(calms, w.steady)
 	}
-	return fmt.Sprintf("at a node's end %s, median %.0f ms (at its start %s, while nothing happens %s)", formatMillis(ends), median(ends), formatMillis(starts), formatMillis(calms))
+	return fmt.Sprintf("at a node's end %s, median %.0f ms (at its start %s, while nothing happens %s)", formatMillis(ends), medianMillis(ends), formatMillis(starts), formatMillis(calms))
 }
 
 // formatMillis formats stall durations. Zero is shown as "<20", because mrbench does not list
@@ -155,8 +155,8 @@ func formatMillis(ds []time.Duration) string {
 	return strings.Join(all, "/") + " ms"
 }
 
-// median returns the median of ds in milliseconds.
-func median(ds []time.Duration) float64 {
+// medianMillis returns the median of ds in milliseconds.
+func medianMillis(ds []time.Duration) float64 {
 	ds = slices.Sorted(slices.Values(ds))
 	return float64(ds[(len(ds)-1)/2]+ds[len(ds)/2]) / 2 / float64(time.Millisecond)
 }

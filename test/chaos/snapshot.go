@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	snapshotRate        = "32MiB" // per second
-	fastElectionTimeout = "500ms" // retention is checked every ten election timeouts
+	snapshotRate        = "32MiB" // snapshot transfer limit per second
+	fastElectionTimeout = "500ms" // short, because retention runs every ten election timeouts
 	laggingNode         = 3       // the follower that stays down
 )
 
@@ -43,7 +43,7 @@ func runSnapshot(ctx context.Context, st *scenarioEnv) (result string, err error
 		return "", err
 	}
 	defer c.close(&err)
-	p, err := newProxy(c.PeerAddr(laggingNode), lineMark)
+	p, err := newProxy(c.PeerAddr(laggingNode), lineMarker)
 	if err != nil {
 		return "", err
 	}
@@ -77,14 +77,14 @@ func runSnapshot(ctx context.Context, st *scenarioEnv) (result string, err error
 	return fmt.Sprintf("a follower whose log was gone came back: %s; cut: %s; flipped: %s", plain, cut, flipped), nil
 }
 
-// runOutage kills node 3, appends more than is retained, and restarts the node with faults in its
-// snapshot stream. It checks that the node ends up with every retained record.
+// runOutage kills node 3, appends more than the topic retains, and restarts the node with faults in
+// its snapshot stream. It checks that the node ends up with every retained record.
 func (b *laggingFollower) runOutage(ctx context.Context, cuts, flips int) (string, error) {
 	c := b.cluster
 	if err := b.fallBehind(ctx); err != nil {
 		return "", err
 	}
-	before, err := b.counts(ctx)
+	before, err := b.readSenderCounts(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -98,7 +98,7 @@ func (b *laggingFollower) runOutage(ctx context.Context, cuts, flips int) (strin
 	}
 	took := time.Since(began)
 	cutsDone, flipsDone := b.proxy.faultCounts()
-	after, err := b.counts(ctx)
+	after, err := b.readSenderCounts(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -119,7 +119,7 @@ func (b *laggingFollower) runOutage(ctx context.Context, cuts, flips int) (strin
 		return "", fmt.Errorf("%d of %d cuts, %d of %d flips, %v snapshots installed, %v chunks refused, %v streams resumed",
 			cutsDone, cuts, flipsDone, flips, installed, refused, resumed)
 	}
-	progress("%d cuts, %d flips: caught up after %s", cuts, flips, formatSeconds(took))
+	logProgress("%d cuts, %d flips: caught up after %s", cuts, flips, formatSeconds(took))
 	return fmt.Sprintf("%d cuts, %d flips, %.0f streams resumed, %.0f chunks refused, %.0f sent, %.0f snapshots installed, %s, %d lines read there as appended",
 		cutsDone, flipsDone, resumed, refused, after.chunks-before.chunks, installed, formatSeconds(took), read), nil
 }
@@ -141,10 +141,10 @@ func (b *laggingFollower) fallBehind(ctx context.Context) error {
 	})
 }
 
-// senderCounts holds the snapshot metrics of the sending nodes.
-type senderCounts struct{ resumed, chunks float64 }
+// snapshotSenderCounts holds the snapshot metrics of the sending nodes.
+type snapshotSenderCounts struct{ resumed, chunks float64 }
 
-func (b *laggingFollower) counts(ctx context.Context) (s senderCounts, err error) {
+func (b *laggingFollower) readSenderCounts(ctx context.Context) (s snapshotSenderCounts, err error) {
 	if s.resumed, err = b.cluster.sumMetric(ctx, "multiraft_transport_snapshot_streams_resumed_total", 1, 2); err != nil {
 		return s, err
 	}

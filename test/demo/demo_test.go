@@ -12,7 +12,7 @@ import (
 
 func TestParseReceiptNeedsSixNumbers(t *testing.T) {
 	r, err := parseReceipt("2\t1000\t50\t7\t1234\t3")
-	if want := (receipt{partition: 2, offset: 1000, count: 50, term: 7, index: 1234, fsynced: 3}); err != nil || r != want {
+	if want := (receipt{partition: 2, offset: 1000, count: 50, term: 7, index: 1234, fsyncedReplicas: 3}); err != nil || r != want {
 		t.Errorf("got %+v, %v", r, err)
 	}
 	for _, bad := range []string{"", "1\t2\t3\t4\t5", "1\t2\t3\t4\t5\tx", "1 2 3 4 5 6"} {
@@ -26,16 +26,16 @@ func TestWatchFiresOnFirstHigherTerm(t *testing.T) {
 	l := newReceiptTracker()
 	seen := l.watch(1, 5)
 	at := time.Unix(100, 0)
-	// Sent by the old leader before it died.
-	l.add(receipt{partition: 1, count: 1, term: 5, fsynced: 2}, at)
-	l.add(receipt{partition: 0, count: 1, term: 9, fsynced: 2}, at)
+	// This receipt has the old term: the old leader sent it before it died.
+	l.add(receipt{partition: 1, count: 1, term: 5, fsyncedReplicas: 2}, at)
+	l.add(receipt{partition: 0, count: 1, term: 9, fsyncedReplicas: 2}, at)
 	select {
 	case <-seen:
 		t.Fatal("notified of a receipt from another partition or the old term")
 	default:
 	}
-	l.add(receipt{partition: 1, count: 1, term: 6, fsynced: 2}, at.Add(time.Second))
-	l.add(receipt{partition: 1, count: 1, term: 6, fsynced: 2}, at.Add(2*time.Second))
+	l.add(receipt{partition: 1, count: 1, term: 6, fsyncedReplicas: 2}, at.Add(time.Second))
+	l.add(receipt{partition: 1, count: 1, term: 6, fsyncedReplicas: 2}, at.Add(2*time.Second))
 	if got := <-seen; !got.Equal(at.Add(time.Second)) {
 		t.Errorf("notified of the receipt at %v, want the first one of the new term", got)
 	}

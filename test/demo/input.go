@@ -15,9 +15,9 @@ import (
 
 const bufferBytes = 1 << 20
 
-// input describes a file of lines. The last line ends in "\n" too, so that the file can be compared
-// with the output of mrctl.
-type input struct {
+// inputFile describes a file of lines. The last line ends in "\n" too, so that the file can be
+// compared with the output of mrctl.
+type inputFile struct {
 	path        string
 	lines       int
 	bytes       int64
@@ -28,29 +28,29 @@ var errLineLimit = errors.New("enough lines")
 
 // writeInput concatenates the toolchain's Go files into path. It stops after linesMax lines, unless
 // that is 0.
-func writeInput(ctx context.Context, path string, linesMax int) (input, error) {
+func writeInput(ctx context.Context, path string, linesMax int) (inputFile, error) {
 	root, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
 	if err != nil {
-		return input{}, fmt.Errorf("asking go for GOROOT: %w", err)
+		return inputFile{}, fmt.Errorf("asking go for GOROOT: %w", err)
 	}
 	f, err := os.Create(path)
 	if err != nil {
-		return input{}, fmt.Errorf("creating the input: %w", err)
+		return inputFile{}, fmt.Errorf("creating the input: %w", err)
 	}
-	w := &lineWriter{input: input{path: path}, to: bufio.NewWriterSize(f, bufferBytes), linesMax: linesMax}
+	w := &lineWriter{inputFile: inputFile{path: path}, out: bufio.NewWriterSize(f, bufferBytes), linesMax: linesMax}
 	err = filepath.WalkDir(filepath.Join(strings.TrimSpace(string(root)), "src"), w.visit)
 	if errors.Is(err, errLineLimit) {
 		err = nil
 	}
-	if err = errors.Join(err, w.to.Flush(), f.Close()); err != nil {
-		return input{}, fmt.Errorf("writing the input: %w", err)
+	if err = errors.Join(err, w.out.Flush(), f.Close()); err != nil {
+		return inputFile{}, fmt.Errorf("writing the input: %w", err)
 	}
-	return w.input, nil
+	return w.inputFile, nil
 }
 
 type lineWriter struct {
-	input
-	to       *bufio.Writer
+	inputFile
+	out      *bufio.Writer
 	linesMax int // 0 means no limit
 }
 
@@ -79,8 +79,8 @@ func (w *lineWriter) visit(path string, d fs.DirEntry, err error) error {
 
 func (w *lineWriter) write(line string) error {
 	w.lines, w.bytes, w.longestLine = w.lines+1, w.bytes+int64(len(line))+1, max(w.longestLine, len(line))
-	w.to.WriteString(line)
-	if err := w.to.WriteByte('\n'); err != nil {
+	w.out.WriteString(line)
+	if err := w.out.WriteByte('\n'); err != nil {
 		return err
 	}
 	if w.lines == w.linesMax {

@@ -14,17 +14,17 @@ import (
 )
 
 type options struct {
-	bin          string
+	binDir       string
 	dir          string
 	keep         bool
 	lines        int           // input size; 0 means all lines
-	kills        int           // kills with one partition; the run with three has a quarter as many
+	kills        int           // leader kills in the one-partition phase; the other has a quarter
 	killInterval time.Duration // time between kills
 }
 
 func main() {
 	var o options
-	flag.StringVar(&o.bin, "bin", "bin", "directory with multiraftd and mrctl")
+	flag.StringVar(&o.binDir, "bin", "bin", "directory with multiraftd and mrctl")
 	flag.StringVar(&o.dir, "dir", "", "directory for input, output, data and logs (default: a temporary directory)")
 	flag.BoolVar(&o.keep, "keep", false, "keep that directory")
 	flag.IntVar(&o.lines, "lines", 0, "lines of input (0: all of the toolchain's source)")
@@ -56,7 +56,7 @@ func run(ctx context.Context, o options) (err error) {
 	}
 	defer func() {
 		if o.keep || err != nil {
-			progress("data, logs, input and output are in %s", o.dir)
+			logProgress("data, logs, input and output are in %s", o.dir)
 		} else {
 			err = os.RemoveAll(o.dir)
 		}
@@ -70,8 +70,8 @@ func run(ctx context.Context, o options) (err error) {
 }
 
 // runPhases runs the one-partition phase and the three-partition phase on one cluster.
-func runPhases(ctx context.Context, o options, in input) (err error) {
-	c, err := localcluster.New(localcluster.Config{Bin: o.bin, Dir: o.dir})
+func runPhases(ctx context.Context, o options, in inputFile) (err error) {
+	c, err := localcluster.New(localcluster.Config{Bin: o.binDir, Dir: o.dir})
 	if err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func runPhases(ctx context.Context, o options, in input) (err error) {
 	if err := c.StartAll(); err != nil {
 		return err
 	}
-	for _, p := range []phase{
+	for _, p := range []demoPhase{
 		{topic: "one", partitions: 1, kills: o.kills, verify: verifyOnePartition},
 		{topic: "three", partitions: 3, kills: (o.kills + 3) / 4, verify: verifyThreePartitions},
 	} {
@@ -96,4 +96,4 @@ func runPhases(ctx context.Context, o options, in input) (err error) {
 }
 
 func printResult(format string, args ...any) { fmt.Printf(format+"\n", args...) }
-func progress(format string, args ...any)    { fmt.Fprintf(os.Stderr, format+"\n", args...) }
+func logProgress(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }

@@ -16,31 +16,31 @@ import (
 )
 
 const (
-	healthWaitMax      = 60 * time.Second // for a cluster to become healthy
-	ackWaitMax         = 30 * time.Second // for the first acknowledgement after a kill
+	healthWaitMax      = 60 * time.Second // wait limit for a cluster to become healthy
+	ackWaitMax         = 30 * time.Second // wait limit for the first acknowledgement after a kill
 	leaderPollInterval = 50 * time.Millisecond
 )
 
-// phase appends the input to one topic while leaders are killed, and then reads it back.
-type phase struct {
+// demoPhase appends the input to one topic while leaders are killed, and then reads it back.
+type demoPhase struct {
 	cluster      *localcluster.Cluster
-	in           input
+	in           inputFile
 	dir          string
 	topic        string
 	partitions   int
 	kills        int
 	killInterval time.Duration
-	verify       func(context.Context, *phase) error
+	verify       func(context.Context, *demoPhase) error
 }
 
-func (p *phase) String() string {
+func (p *demoPhase) String() string {
 	if p.partitions == 1 {
 		return "1 partition"
 	}
 	return fmt.Sprintf("%d partitions", p.partitions)
 }
 
-func (p *phase) run(ctx context.Context) error {
+func (p *demoPhase) run(ctx context.Context) error {
 	if err := p.waitHealthy(ctx); err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func (p *phase) run(ctx context.Context) error {
 	return nil
 }
 
-func (p *phase) createTopic(ctx context.Context) error {
+func (p *demoPhase) createTopic(ctx context.Context) error {
 	out, err := p.cluster.Ctl(ctx, "topic", "create", p.topic, "--partitions", fmt.Sprint(p.partitions), "--replicas", "3").CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("creating topic %s: %w: %s", p.topic, err, out)
@@ -72,15 +72,16 @@ func (p *phase) createTopic(ctx context.Context) error {
 	return nil
 }
 
-func (p *phase) waitHealthy(ctx context.Context) error {
+func (p *demoPhase) waitHealthy(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, healthWaitMax)
 	defer cancel()
 	return p.cluster.Healthy(ctx)
 }
 
-// appendUnderKills appends the input at a rate that makes it last for all kills plus two intervals.
-// It returns how long appends stalled after each kill.
-func (p *phase) appendUnderKills(ctx context.Context) ([]time.Duration, error) {
+// appendUnderKills appends the input while leaders are killed. It limits the rate so that the
+// append outlasts the last kill by two kill intervals. It returns how long appends stalled after
+// each kill.
+func (p *demoPhase) appendUnderKills(ctx context.Context) ([]time.Duration, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	a, err := p.startAppend(ctx)
@@ -112,7 +113,7 @@ type appendProcess struct {
 	err      error
 }
 
-func (p *phase) startAppend(ctx context.Context) (*appendProcess, error) {
+func (p *demoPhase) startAppend(ctx context.Context) (*appendProcess, error) {
 	rate := float64(p.in.lines) / (float64(p.kills+2) * p.killInterval.Seconds())
 	args := []string{"append", p.topic, "--receipt", "--rate", fmt.Sprint(int(rate) + 1), "--timeout", ackWaitMax.String()}
 	if p.partitions == 1 {
@@ -122,7 +123,7 @@ func (p *phase) startAppend(ctx context.Context) (*appendProcess, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening the input: %w", err)
 	}
-	defer in.Close() // mrctl has its own descriptor.
+	defer in.Close() // The mrctl process has its own file descriptor.
 	a := &appendProcess{receipts: newReceiptTracker(), ended: make(chan struct{})}
 	cmd := p.cluster.Ctl(ctx, args...)
 	cmd.Stdin, cmd.Stderr = in, &a.stderr
@@ -147,7 +148,7 @@ func (a *appendProcess) readReceipts(cmd *exec.Cmd, out io.Reader) {
 }
 
 // killLoop kills and restarts a leader at fixed intervals, cycling through the partitions.
-func (p *phase) killLoop(ctx context.Context, a *appendProcess) ([]time.Duration, error) {
+func (p *demoPhase) killLoop(ctx context.Context, a *appendProcess) ([]time.Duration, error) {
 	var gaps []time.Duration
 	next := time.Now()
 	for k := range p.kills {
@@ -180,7 +181,7 @@ func pause(ctx context.Context, a *appendProcess, d time.Duration) error {
 	}
 }
 
-func (p *phase) killOnce(ctx context.Context, a *appendProcess, partition int) (time.Duration, error) {
+func (p *demoPhase) killOnce(ctx context.Context, a *appendProcess, partition int) (time.Duration, error) {
 	node, term, err := p.waitStableLeader(ctx, a, partition)
 	if err != nil {
 		return 0, err
@@ -194,7 +195,7 @@ func (p *phase) killOnce(ctx context.Context, a *appendProcess, partition int) (
 	if err != nil {
 		return 0, fmt.Errorf("node %d, which led partition %d in term %d: %w", node, partition, term, err)
 	}
-	progress("killed node %d, leader of partition %d in term %d: appends went on after %s in term %d (%d records acknowledged)",
+	logProgress("killed node %d, leader of partition %d in term %d: appends went on after %s in term %d (%d records acknowledged)",
 		node, partition, term, formatSeconds(gap), a.receipts.term(partition), a.receipts.acknowledged())
 	if err := pause(ctx, a, time.Until(killed.Add(p.killInterval*2/5))); err != nil {
 		return 0, err
@@ -204,7 +205,7 @@ func (p *phase) killOnce(ctx context.Context, a *appendProcess, partition int) (
 
 // waitStableLeader waits until the cluster is healthy and reports a leader whose term matches the
 // latest receipt.
-func (p *phase) waitStableLeader(ctx context.Context, a *appendProcess, partition int) (node int, term uint64, err error) {
+func (p *demoPhase) waitStableLeader(ctx context.Context, a *appendProcess, partition int) (node int, term uint64, err error) {
 	if err := p.waitHealthy(ctx); err != nil {
 		return 0, 0, err
 	}

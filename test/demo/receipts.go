@@ -10,16 +10,16 @@ import (
 	"time"
 )
 
-const majority = 2 // of three replicas
+const replicaMajority = 2 // of three replicas
 
 // receipt is one line of `mrctl append --receipt`.
 type receipt struct {
-	partition int
-	offset    int64
-	count     int
-	term      uint64
-	index     uint64
-	fsynced   int
+	partition       int
+	offset          int64
+	count           int
+	term            uint64
+	index           uint64
+	fsyncedReplicas int
 }
 
 func parseReceipt(line string) (receipt, error) {
@@ -44,14 +44,14 @@ type receiptTracker struct {
 	records       int            // acknowledged records
 	terms         map[int]uint64 // latest term, by partition
 	belowMajority int            // receipts with fewer fsynced replicas than a majority
-	watching      termWatch
+	activeWatch   termWatch
 }
 
 // termWatch waits for a partition's first receipt with a higher term.
 type termWatch struct {
 	partition int
-	above     uint64
-	seen      chan time.Time // has capacity 1; nil if no watch is active
+	aboveTerm uint64
+	seenAt    chan time.Time // has capacity 1; nil if no watch is active
 }
 
 func newReceiptTracker() *receiptTracker { return &receiptTracker{terms: make(map[int]uint64)} }
@@ -75,12 +75,12 @@ func (l *receiptTracker) add(r receipt, at time.Time) {
 	defer l.mu.Unlock()
 	l.records += r.count
 	l.terms[r.partition] = max(l.terms[r.partition], r.term)
-	if r.fsynced < majority {
+	if r.fsyncedReplicas < replicaMajority {
 		l.belowMajority++
 	}
-	if w := l.watching; w.seen != nil && w.partition == r.partition && r.term > w.above {
-		w.seen <- at
-		l.watching = termWatch{}
+	if w := l.activeWatch; w.seenAt != nil && w.partition == r.partition && r.term > w.aboveTerm {
+		w.seenAt <- at
+		l.activeWatch = termWatch{}
 	}
 }
 
@@ -89,8 +89,8 @@ func (l *receiptTracker) add(r receipt, at time.Time) {
 func (l *receiptTracker) watch(partition int, above uint64) <-chan time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.watching = termWatch{partition: partition, above: above, seen: make(chan time.Time, 1)}
-	return l.watching.seen
+	l.activeWatch = termWatch{partition: partition, aboveTerm: above, seenAt: make(chan time.Time, 1)}
+	return l.activeWatch.seenAt
 }
 
 // term returns the highest term in the partition's receipts, or 0 if there are none.
@@ -115,7 +115,7 @@ func (l *receiptTracker) check(appended int) error {
 		return fmt.Errorf("the receipts count %d records of %d", l.records, appended)
 	}
 	if l.belowMajority > 0 {
-		return fmt.Errorf("%d receipts name fewer than %d fsynced replicas", l.belowMajority, majority)
+		return fmt.Errorf("%d receipts name fewer than %d fsynced replicas", l.belowMajority, replicaMajority)
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ func TestSmallDemoLosesNothing(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
-	if err := run(ctx, options{bin: bin, lines: 60_000, kills: 2, killInterval: 2 * time.Second}); err != nil {
+	if err := run(ctx, options{binDir: bin, lines: 60_000, kills: 2, killInterval: 2 * time.Second}); err != nil {
 		t.Fatal(err)
 	}
 }

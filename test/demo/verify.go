@@ -16,7 +16,7 @@ import (
 
 // verifyOnePartition checks that the partition's records equal the input byte for byte. It leaves
 // them in the file "output".
-func verifyOnePartition(ctx context.Context, p *phase) error {
+func verifyOnePartition(ctx context.Context, p *demoPhase) error {
 	path := filepath.Join(p.dir, "output")
 	out, err := os.Create(path)
 	if err != nil {
@@ -39,7 +39,7 @@ func verifyOnePartition(ctx context.Context, p *phase) error {
 
 // verifyThreePartitions checks that every partition has the offsets 0..n-1, and that all records
 // together equal the input lines in some order.
-func verifyThreePartitions(ctx context.Context, p *phase) error {
+func verifyThreePartitions(ctx context.Context, p *demoPhase) error {
 	var got [][]byte
 	for partition := range p.partitions {
 		before := len(got)
@@ -68,7 +68,7 @@ func verifyThreePartitions(ctx context.Context, p *phase) error {
 }
 
 // read runs `mrctl read` on a whole partition and passes its stdout to consume.
-func (p *phase) read(ctx context.Context, partition int, format string, consume func(io.Reader) error) error {
+func (p *demoPhase) read(ctx context.Context, partition int, format string, consume func(io.Reader) error) error {
 	cmd := p.cluster.Ctl(ctx, "read", p.topic, "--partition", fmt.Sprint(partition), "--from", "start", "--to", "end", "--print", format)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr

@@ -42,18 +42,20 @@ func (rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
 }
 
 // dialGRPC returns a gRPC connection to addr from the source address t.from.
-func (t *target) dialGRPC(addr string) (*grpc.ClientConn, error) {
-	dial := func(ctx context.Context, to string) (net.Conn, error) { return guardtest.DialTCP(ctx, t.from, to) }
+func (t *floodTarget) dialGRPC(addr string) (*grpc.ClientConn, error) {
+	dial := func(ctx context.Context, to string) (net.Conn, error) {
+		return guardtest.DialTCP(ctx, t.sourceAddr, to)
+	}
 	return grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(dial),
 		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(rawCodec{}), grpc.MaxCallSendMsgSize(64<<20)))
 }
 
-func floodEmptyItems(ctx context.Context, t *target) error {
+func floodEmptyItems(ctx context.Context, t *floodTarget) error {
 	empty := bytes.Repeat([]byte{0x0a, 0}, 7<<20) // empty append items
 	return t.repeatRejectedCall(ctx, func(conn *grpc.ClientConn) error { return conn.Invoke(ctx, appendOncePath, empty, new([]byte)) })
 }
 
-func floodGarbage(ctx context.Context, t *target) error {
+func floodGarbage(ctx context.Context, t *floodTarget) error {
 	bytes := []byte{0xff, 0xff, 0xff}
 	return t.repeatRejectedCall(ctx, func(conn *grpc.ClientConn) error {
 		return conn.Invoke(ctx, appendOncePath, bytes, new([]byte))
@@ -61,8 +63,8 @@ func floodGarbage(ctx context.Context, t *target) error {
 }
 
 // repeatRejectedCall repeats a call on one connection. The node must reject it every time.
-func (t *target) repeatRejectedCall(ctx context.Context, call func(*grpc.ClientConn) error) error {
-	conn, err := t.dialGRPC(t.client)
+func (t *floodTarget) repeatRejectedCall(ctx context.Context, call func(*grpc.ClientConn) error) error {
+	conn, err := t.dialGRPC(t.clientAddr)
 	if err != nil {
 		return err
 	}
@@ -78,7 +80,7 @@ func (t *target) repeatRejectedCall(ctx context.Context, call func(*grpc.ClientC
 
 var errNotRejected = errors.New("what should have been refused was taken")
 
-func floodUnknownGroups(ctx context.Context, t *target) error {
+func floodUnknownGroups(ctx context.Context, t *floodTarget) error {
 	var mu sync.Mutex
 	next := uint64(1 << 32)
 	return t.sendFrames(ctx, heartbeatsPerFrame, func() uint64 {
@@ -89,15 +91,15 @@ func floodUnknownGroups(ctx context.Context, t *target) error {
 	})
 }
 
-func floodRefusedFrames(ctx context.Context, t *target) error {
-	return t.sendFrames(ctx, heartbeatsPerFrame, func() uint64 { return t.group })
+func floodRefusedFrames(ctx context.Context, t *floodTarget) error {
+	return t.sendFrames(ctx, heartbeatsPerFrame, func() uint64 { return t.raftGroupID })
 }
 
-func floodEmptyFrames(ctx context.Context, t *target) error { return t.sendFrames(ctx, 0, nil) }
+func floodEmptyFrames(ctx context.Context, t *floodTarget) error { return t.sendFrames(ctx, 0, nil) }
 
 // sendFrames opens an Exchange stream as an unknown peer, and sends the same frame repeatedly.
-func (t *target) sendFrames(ctx context.Context, heartbeats int, group func() uint64) (err error) {
-	conn, err := t.dialGRPC(t.peer)
+func (t *floodTarget) sendFrames(ctx context.Context, heartbeats int, group func() uint64) (err error) {
+	conn, err := t.dialGRPC(t.peerAddr)
 	if err != nil {
 		return err
 	}
@@ -107,8 +109,8 @@ func (t *target) sendFrames(ctx context.Context, heartbeats int, group func() ui
 		return nil // The node refused the stream.
 	}
 	unknownID := 1_000_000 + t.operations.Add(1)
-	h := &raftv1.Header{ClusterId: t.cluster, FromNode: unknownID, StartNumber: 1, BootId: make([]byte, 16)}
-	handshake, err := proto.Marshal(&raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Handshake{Handshake: &raftv1.Handshake{Header: h, StoreId: "another", ToNode: t.node, Version: math.MaxUint32}}})
+	h := &raftv1.Header{ClusterId: t.clusterID, FromNode: unknownID, StartNumber: 1, BootId: make([]byte, 16)}
+	handshake, err := proto.Marshal(&raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Handshake{Handshake: &raftv1.Handshake{Header: h, StoreId: "another", ToNode: t.nodeID, Version: math.MaxUint32}}})
 	if err != nil {
 		return err
 	}

@@ -21,24 +21,24 @@ const (
 
 // dial connects to the client address. A node that has reached its total or per-host connection
 // limit closes the connection. Writes then fail, which ends the current attempt.
-func (t *target) dial(ctx context.Context, settings ...http2.Setting) (*guardtest.Client, error) {
-	return guardtest.Dial(ctx, t.from, t.client, settings...)
+func (t *floodTarget) dial(ctx context.Context, settings ...http2.Setting) (*guardtest.Client, error) {
+	return guardtest.Dial(ctx, t.sourceAddr, t.clientAddr, settings...)
 }
 
 // waitClosed waits until the node closes the connection or ctx is done.
 func waitClosed(ctx context.Context, c *guardtest.Client) {
-	// It can only fail with ctx.Err.
+	// Await can only fail with ctx.Err.
 	_ = c.Await(ctx, func(seen *guardtest.Seen) bool { return seen.Closed })
 }
 
 // repeatUntilClosed calls f on one connection until f fails, and closes the connection. That
 // failure is expected, because the node should cut off a flood.
-func (t *target) repeatUntilClosed(ctx context.Context, f func(c *guardtest.Client) error, settings ...http2.Setting) error {
+func (t *floodTarget) repeatUntilClosed(ctx context.Context, f func(c *guardtest.Client) error, settings ...http2.Setting) error {
 	c, err := t.dial(ctx, settings...)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = c.Close() }() // The node may have closed it.
+	defer func() { _ = c.Close() }() // The node may have closed the connection.
 	for ctx.Err() == nil {
 		if f(c) != nil {
 			return nil
@@ -48,8 +48,8 @@ func (t *target) repeatUntilClosed(ctx context.Context, f func(c *guardtest.Clie
 	return nil
 }
 
-func floodSilence(ctx context.Context, t *target) error {
-	c, err := guardtest.DialTCP(ctx, t.from, t.client)
+func floodSilentConnections(ctx context.Context, t *floodTarget) error {
+	c, err := guardtest.DialTCP(ctx, t.sourceAddr, t.clientAddr)
 	if err != nil {
 		return err
 	}
@@ -60,27 +60,27 @@ func floodSilence(ctx context.Context, t *target) error {
 	for err == nil {
 		_, err = c.Read(make([]byte, 100))
 	}
-	_ = c.Close() // It may be closed already.
+	_ = c.Close() // The connection may be closed already.
 	return nil
 }
 
 // floodConnections keeps opening connections, and holds the latest 1,000 open.
-func floodConnections(ctx context.Context, t *target) error {
+func floodConnections(ctx context.Context, t *floodTarget) error {
 	var kept []net.Conn
 	defer func() {
 		for _, c := range kept {
-			_ = c.Close() // The node may have closed it.
+			_ = c.Close() // The node may have closed the connection.
 		}
 	}()
 	for ctx.Err() == nil {
-		for _, addr := range []string{t.client, t.peer} {
-			c, err := guardtest.DialTCP(ctx, t.from, addr)
+		for _, addr := range []string{t.clientAddr, t.peerAddr} {
+			c, err := guardtest.DialTCP(ctx, t.sourceAddr, addr)
 			if err != nil {
 				return err
 			}
 			t.operations.Add(1)
 			if kept = append(kept, c); len(kept) > 1000 {
-				_ = kept[0].Close() // The node may have closed it.
+				_ = kept[0].Close() // The node may have closed the connection.
 				kept = kept[1:]
 			}
 		}
@@ -88,7 +88,7 @@ func floodConnections(ctx context.Context, t *target) error {
 	return nil
 }
 
-func floodStreams(ctx context.Context, t *target) error {
+func floodStreams(ctx context.Context, t *floodTarget) error {
 	n := 0
 	return t.repeatUntilClosed(ctx, func(c *guardtest.Client) error {
 		if n++; n > 10_000 {
@@ -99,7 +99,7 @@ func floodStreams(ctx context.Context, t *target) error {
 	})
 }
 
-func floodResets(ctx context.Context, t *target) error {
+func floodResets(ctx context.Context, t *floodTarget) error {
 	return t.repeatUntilClosed(ctx, func(c *guardtest.Client) error {
 		id, err := c.Open(appendPath)
 		if err != nil {
@@ -109,7 +109,7 @@ func floodResets(ctx context.Context, t *target) error {
 	})
 }
 
-func floodUnfinished(ctx context.Context, t *target) error {
+func floodUnfinishedMessages(ctx context.Context, t *floodTarget) error {
 	const size = 15 << 20
 	content := make([]byte, size-1)
 	n := 0
@@ -131,7 +131,7 @@ func floodUnfinished(ctx context.Context, t *target) error {
 	})
 }
 
-func floodHeaders(ctx context.Context, t *target) error {
+func floodHeaders(ctx context.Context, t *floodTarget) error {
 	long := make([]hpack.HeaderField, 10_000) // about 60 CONTINUATION frames
 	for i := range long {
 		// Sensitive prevents HPACK indexing.
@@ -144,14 +144,14 @@ func floodHeaders(ctx context.Context, t *target) error {
 	})
 }
 
-func floodPings(ctx context.Context, t *target) error {
+func floodPings(ctx context.Context, t *floodTarget) error {
 	return t.repeatUntilClosed(ctx, func(c *guardtest.Client) error { return c.Ping() })
 }
 
 // floodSlowReaders reads a whole topic on 100 streams, and grants no flow-control window for the
 // responses.
-func floodSlowReaders(ctx context.Context, t *target) error {
-	req, err := guardtest.Message(&multiraftv1.ReadRequest{TopicId: t.topic, From: &multiraftv1.ReadRequest_Offset{}, Follow: true, MaxBytes: 8 << 20})
+func floodSlowReaders(ctx context.Context, t *floodTarget) error {
+	req, err := guardtest.Message(&multiraftv1.ReadRequest{TopicId: t.topicID, From: &multiraftv1.ReadRequest_Offset{}, Follow: true, MaxBytes: 8 << 20})
 	if err != nil {
 		return err
 	}
@@ -159,7 +159,7 @@ func floodSlowReaders(ctx context.Context, t *target) error {
 }
 
 // floodUnreadAppends sends appends that fail immediately, and never reads the responses.
-func floodUnreadAppends(ctx context.Context, t *target) error {
+func floodUnreadAppends(ctx context.Context, t *floodTarget) error {
 	req := &multiraftv1.AppendRequest{}
 	for i := range uint64(1000) {
 		req.Items = append(req.Items, &multiraftv1.AppendItem{RequestId: i, TopicId: 1 << 40})
@@ -174,7 +174,7 @@ func floodUnreadAppends(ctx context.Context, t *target) error {
 
 // openUnreadCalls opens calls on one connection, never reads their responses, and keeps the
 // connection open.
-func (t *target) openUnreadCalls(ctx context.Context, calls int, path string, send func(*guardtest.Client, uint32) error) error {
+func (t *floodTarget) openUnreadCalls(ctx context.Context, calls int, path string, send func(*guardtest.Client, uint32) error) error {
 	n := 0
 	return t.repeatUntilClosed(ctx, func(c *guardtest.Client) error {
 		if n++; n > calls {

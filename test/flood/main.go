@@ -17,13 +17,13 @@ import (
 	"syscall"
 )
 
-// target describes the flooded node and the flood's source address.
-type target struct {
-	client, peer string // the node's addresses
-	from         string // loopback source address
-	cluster      string // cluster ID, for handshakes
-	topic, group uint64 // IDs of a topic of a few MiB, and of one of its Raft groups
-	node         uint64 // node ID
+// floodTarget describes the flooded node and the flood's source address.
+type floodTarget struct {
+	clientAddr, peerAddr string // the node's addresses
+	sourceAddr           string // loopback source address
+	clusterID            string // cluster ID, for handshakes
+	topicID, raftGroupID uint64 // IDs of a topic of a few MiB, and of one of its Raft groups
+	nodeID               uint64 // node ID
 
 	operations atomic.Uint64 // number of flood operations so far
 }
@@ -33,15 +33,15 @@ type target struct {
 type floodKind struct {
 	description string
 	workers     int
-	attempt     func(ctx context.Context, t *target) error
+	attempt     func(ctx context.Context, t *floodTarget) error
 }
 
-var kinds = map[string]floodKind{
-	"silence":        {"connections that send nothing, or half of a preface", 200, floodSilence},
+var floodKinds = map[string]floodKind{
+	"silence":        {"connections that send nothing, or half of a preface", 200, floodSilentConnections},
 	"connections":    {"connections, as many as a host gets and as fast as they are closed", 8, floodConnections},
 	"streams":        {"10000 calls on one connection that stay open", 4, floodStreams},
 	"resets":         {"calls that are reset as soon as they have begun", 4, floodResets},
-	"unfinished":     {"requests of 15 MiB of which the last byte is missing", 40, floodUnfinished},
+	"unfinished":     {"requests of 15 MiB of which the last byte is missing", 40, floodUnfinishedMessages},
 	"elements":       {"requests of 14 MiB in empty elements", 16, floodEmptyItems},
 	"garbage":        {"small requests that are no message", 16, floodGarbage},
 	"headers":        {"calls with 1 MiB of headers", 4, floodHeaders},
@@ -54,18 +54,18 @@ var kinds = map[string]floodKind{
 }
 
 func main() {
-	t := new(target)
+	t := new(floodTarget)
 	name := flag.String("kind", "", "what to do, one of: "+strings.Join(kindNames(), ", "))
-	flag.StringVar(&t.client, "client", "", "client address of the node")
-	flag.StringVar(&t.peer, "peer", "", "peer address of the node")
-	flag.StringVar(&t.from, "from", "127.0.1.1", "loopback address to come from")
-	flag.StringVar(&t.cluster, "cluster", "", "id of the cluster")
-	flag.Uint64Var(&t.node, "node", 1, "id of the node")
-	flag.Uint64Var(&t.topic, "topic", 0, "id of a topic with some MiB to read")
-	flag.Uint64Var(&t.group, "group", 0, "id of a group that is there")
+	flag.StringVar(&t.clientAddr, "client", "", "client address of the node")
+	flag.StringVar(&t.peerAddr, "peer", "", "peer address of the node")
+	flag.StringVar(&t.sourceAddr, "from", "127.0.1.1", "loopback address to come from")
+	flag.StringVar(&t.clusterID, "cluster", "", "id of the cluster")
+	flag.Uint64Var(&t.nodeID, "node", 1, "id of the node")
+	flag.Uint64Var(&t.topicID, "topic", 0, "id of a topic with some MiB to read")
+	flag.Uint64Var(&t.raftGroupID, "group", 0, "id of a group that is there")
 	flag.Parse()
-	k, ok := kinds[*name]
-	if !ok || t.client == "" || t.peer == "" || t.cluster == "" || t.topic == 0 || t.group == 0 || flag.NArg() > 0 {
+	k, ok := floodKinds[*name]
+	if !ok || t.clientAddr == "" || t.peerAddr == "" || t.clusterID == "" || t.topicID == 0 || t.raftGroupID == 0 || flag.NArg() > 0 {
 		fmt.Fprintln(os.Stderr, "flood: -kind, -client, -peer, -cluster, -topic and -group are needed, and nothing else")
 		flag.Usage()
 		os.Exit(2)
@@ -82,11 +82,11 @@ func main() {
 	}
 }
 
-func kindNames() []string { return slices.Sorted(maps.Keys(kinds)) }
+func kindNames() []string { return slices.Sorted(maps.Keys(floodKinds)) }
 
 // run runs the workers of k until in reaches EOF. A connection or call that the node closes or
 // refuses is not an error: it only ends one attempt.
-func run(ctx context.Context, t *target, k floodKind, in io.Reader) error {
+func run(ctx context.Context, t *floodTarget, k floodKind, in io.Reader) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
 		_, err := io.Copy(io.Discard, in)

@@ -14,21 +14,21 @@ import (
 
 const heartbeatInterval = 3 * time.Second // Kafka's default
 
-// conn is a minimal Kafka client connection.
-type conn struct {
+// kafkaConn is a minimal Kafka client connection.
+type kafkaConn struct {
 	net.Conn
 	format        *kmsg.RequestFormatter
 	correlationID int32
 }
 
 // dial connects from a loopback address and sends ApiVersions and Metadata, as a new client does.
-func dial(ctx context.Context, from, to string) (*conn, error) {
+func dial(ctx context.Context, from, to string) (*kafkaConn, error) {
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 	c, err := d.DialContext(ctx, "tcp", to)
 	if err != nil {
 		return nil, err
 	}
-	k := &conn{Conn: c, format: kmsg.NewRequestFormatter(kmsg.FormatterClientID("idle"))}
+	k := &kafkaConn{Conn: c, format: kmsg.NewRequestFormatter(kmsg.FormatterClientID("idle"))}
 	for _, req := range []kmsg.Request{&kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "idle", ClientSoftwareVersion: "1"}, &kmsg.MetadataRequest{Version: 9}} {
 		if _, err := k.roundTrip(req); err != nil {
 			return nil, err
@@ -38,7 +38,7 @@ func dial(ctx context.Context, from, to string) (*conn, error) {
 }
 
 // roundTrip sends a request and returns the response.
-func (c *conn) roundTrip(req kmsg.Request) (kmsg.Response, error) {
+func (c *kafkaConn) roundTrip(req kmsg.Request) (kmsg.Response, error) {
 	c.correlationID++
 	if _, err := c.Write(c.format.AppendRequest(nil, req, c.correlationID)); err != nil {
 		return nil, err
@@ -59,14 +59,14 @@ func (c *conn) roundTrip(req kmsg.Request) (kmsg.Response, error) {
 	return resp, resp.ReadFrom(b)
 }
 
-// member is the only member of a consumer group.
-type member struct {
-	*conn
+// groupMember is the only member of a consumer group.
+type groupMember struct {
+	*kafkaConn
 	group, id  string
 	generation int32
 }
 
-func (c *conn) join(group string) (*member, error) {
+func (c *kafkaConn) joinGroup(group string) (*groupMember, error) {
 	req := &kmsg.JoinGroupRequest{Version: 3, Group: group, SessionTimeoutMillis: 45_000, RebalanceTimeoutMillis: 60_000, ProtocolType: "consumer",
 		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: make([]byte, 20)}}}
 	resp, err := c.roundTrip(req)
@@ -77,7 +77,7 @@ func (c *conn) join(group string) (*member, error) {
 	if err := kerr.ErrorForCode(joined.ErrorCode); err != nil {
 		return nil, fmt.Errorf("joining %s: %w", group, err)
 	}
-	m := &member{c, group, joined.MemberID, joined.Generation}
+	m := &groupMember{c, group, joined.MemberID, joined.Generation}
 	resp, err = c.roundTrip(&kmsg.SyncGroupRequest{Version: 2, Group: group, Generation: m.generation, MemberID: m.id,
 		GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberID: m.id, MemberAssignment: make([]byte, 20)}}})
 	if err == nil {
@@ -87,7 +87,7 @@ func (c *conn) join(group string) (*member, error) {
 }
 
 // sendHeartbeats sends heartbeats until ctx is done.
-func (m *member) sendHeartbeats(ctx context.Context) error {
+func (m *groupMember) sendHeartbeats(ctx context.Context) error {
 	next := time.NewTicker(heartbeatInterval)
 	defer next.Stop()
 	for {

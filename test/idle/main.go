@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	sourceHosts        = 20
+	sourceHostCount    = 20
 	concurrentDialsMax = 100 // connections being set up at the same time
 )
 
@@ -35,7 +35,8 @@ func main() {
 	}
 }
 
-// run measures the node without clients, then with the connections, and then also with the groups.
+// run measures the node three times: without clients, with idle connections, and with idle consumer
+// groups too.
 func run(ctx context.Context, n *node, kafka []string, connections, groups int, over time.Duration) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -43,8 +44,8 @@ func run(ctx context.Context, n *node, kafka []string, connections, groups int, 
 	if err != nil {
 		return err
 	}
-	fmt.Printf("alone: %.1f MiB, %.3f cores\n", mib(alone.memory), alone.cores)
-	open, began := make([]*conn, connections), time.Now()
+	fmt.Printf("alone: %.1f MiB, %.3f cores\n", mib(alone.memoryBytes), alone.cores)
+	open, began := make([]*kafkaConn, connections), time.Now()
 	defer runtime.KeepAlive(open) // The garbage collector would close unreferenced connections.
 	if err := forEachConcurrently(connections, func(i int) (err error) {
 		open[i], err = dial(ctx, sourceAddr(i), kafka[i%len(kafka)])
@@ -52,7 +53,7 @@ func run(ctx context.Context, n *node, kafka []string, connections, groups int, 
 	}); err != nil {
 		return err
 	}
-	if err := n.report(ctx, over, &alone, fmt.Sprintf("%d connections, made in %v", connections, time.Since(began).Round(time.Millisecond)), connections); err != nil {
+	if err := n.reportUsage(ctx, over, &alone, fmt.Sprintf("%d connections, made in %v", connections, time.Since(began).Round(time.Millisecond)), connections); err != nil {
 		return err
 	}
 	began = time.Now()
@@ -61,7 +62,7 @@ func run(ctx context.Context, n *node, kafka []string, connections, groups int, 
 		if err != nil {
 			return err
 		}
-		m, err := c.join(fmt.Sprint("group-", i))
+		m, err := c.joinGroup(fmt.Sprint("group-", i))
 		if err == nil {
 			go func() { cancel(m.sendHeartbeats(ctx)) }() // The goroutine exits when ctx is done.
 		}
@@ -69,17 +70,17 @@ func run(ctx context.Context, n *node, kafka []string, connections, groups int, 
 	}); err != nil {
 		return err
 	}
-	return n.report(ctx, over, &alone, fmt.Sprintf("%d groups, joined in %v", groups, time.Since(began).Round(time.Millisecond)), groups)
+	return n.reportUsage(ctx, over, &alone, fmt.Sprintf("%d groups, joined in %v", groups, time.Since(began).Round(time.Millisecond)), groups)
 }
 
-// report measures the node, prints its usage and the memory increase per item since *before, and
-// updates *before.
-func (n *node) report(ctx context.Context, over time.Duration, before *usage, what string, count int) error {
+// reportUsage measures the node's resource use and prints it, with the memory growth since *before
+// divided by count. It then updates *before.
+func (n *node) reportUsage(ctx context.Context, over time.Duration, before *resourceUsage, what string, count int) error {
 	now, err := n.measure(ctx, over)
 	if err != nil {
 		return fmt.Errorf("%w: %w", err, context.Cause(ctx))
 	}
-	fmt.Printf("with %s: %.1f MiB, %.3f cores; %.1f KiB each\n", what, mib(now.memory), now.cores, float64(now.memory-before.memory)/1024/float64(max(count, 1)))
+	fmt.Printf("with %s: %.1f MiB, %.3f cores; %.1f KiB each\n", what, mib(now.memoryBytes), now.cores, float64(now.memoryBytes-before.memoryBytes)/1024/float64(max(count, 1)))
 	*before = now
 	return nil
 }
@@ -102,6 +103,6 @@ func forEachConcurrently(n int, f func(i int) error) (err error) {
 	return err
 }
 
-func sourceAddr(i int) string { return fmt.Sprintf("127.0.0.%d", 2+i%sourceHosts) }
+func sourceAddr(i int) string { return fmt.Sprintf("127.0.0.%d", 2+i%sourceHostCount) }
 
 func mib(bytes int) float64 { return float64(bytes) / (1 << 20) }

@@ -21,15 +21,15 @@ type node struct {
 	httpAddr string
 }
 
-// usage is the resource use of a node.
-type usage struct {
-	memory int     // resident bytes, excluding file-backed pages
-	cores  float64 // average number of cores in use
+// resourceUsage is the resource use of a node.
+type resourceUsage struct {
+	memoryBytes int     // resident bytes, excluding file-backed pages
+	cores       float64 // average number of cores in use
 }
 
-// measure forces a garbage collection on the node, and then measures its usage for the duration
-// over.
-func (n *node) measure(ctx context.Context, over time.Duration) (u usage, err error) {
+// measure forces a garbage collection on the node, and then measures its resource use for the given
+// duration.
+func (n *node) measure(ctx context.Context, over time.Duration) (u resourceUsage, err error) {
 	if err := n.forceGC(ctx); err != nil {
 		return u, err
 	}
@@ -48,7 +48,7 @@ func (n *node) measure(ctx context.Context, over time.Duration) (u usage, err er
 		return u, err
 	}
 	u.cores = float64(after-before) / ticksPerSecond / time.Since(began).Seconds()
-	u.memory, err = n.residentBytes()
+	u.memoryBytes, err = n.residentBytes()
 	return u, err
 }
 

@@ -73,10 +73,10 @@ func (r *fixture) ctl(args ...string) string {
 	return string(out)
 }
 
-var traceLine = regexp.MustCompile(`(?m)^trace ([0-9a-f]{32})$`)
+var traceIDPattern = regexp.MustCompile(`(?m)^trace ([0-9a-f]{32})$`)
 
-// append appends one traced record with mrctl, and returns the trace ID.
-func (r *fixture) append(topic, value string) string {
+// appendTraced appends one traced record with mrctl, and returns the trace ID.
+func (r *fixture) appendTraced(topic, value string) string {
 	r.t.Helper()
 	cmd := r.cluster.Ctl(r.ctx, "append", topic, "--partition", "0", "--trace", "--otlp-endpoint", r.jaeger.OTLP)
 	var stderr bytes.Buffer
@@ -84,7 +84,7 @@ func (r *fixture) append(topic, value string) string {
 	if err := cmd.Run(); err != nil {
 		r.t.Fatalf("mrctl append: %v\n%s", err, &stderr)
 	}
-	id := traceLine.FindStringSubmatch(stderr.String())
+	id := traceIDPattern.FindStringSubmatch(stderr.String())
 	if id == nil {
 		r.t.Fatalf("mrctl append --trace prints no trace id:\n%s", &stderr)
 	}
@@ -248,8 +248,8 @@ func (r *fixture) checkFsync(write Span) {
 	}, func() string { return "the fsync of a write is not there" })
 }
 
-// orphans returns the names of the spans whose parent is missing.
-func orphans(spans []Span) (names []string) {
+// orphanSpanNames returns the names of the spans whose parent is missing.
+func orphanSpanNames(spans []Span) (names []string) {
 	for _, s := range spans {
 		if s.Parent != "" && !slices.ContainsFunc(spans, func(p Span) bool { return p.ID == s.Parent }) {
 			names = append(names, s.Name)
@@ -297,8 +297,8 @@ func formatTree(spans []Span) string {
 func TestAppendTraceSpansThreeNodes(t *testing.T) {
 	r := newFixture(t)
 	r.ctl("topic", "create", "orders", "--partitions", "1", "--replicas", "3")
-	r.append("orders", "the first finds followers that have not caught up with the leader's first entry")
-	spans := r.waitTrace(r.append("orders", "hello"), appendSpanCounts)
+	r.appendTraced("orders", "the first finds followers that have not caught up with the leader's first entry")
+	spans := r.waitTrace(r.appendTraced("orders", "hello"), appendSpanCounts)
 	r.checkAppendTrace(spans)
 	if n := countSpans(spans, "fsync"); n != 3 {
 		t.Errorf("%d fsyncs, want each node's: nothing else is written", n)
@@ -336,7 +336,7 @@ func TestAppendTraceIsCompleteUnderLoad(t *testing.T) {
 			return ""
 		}, func() string { return "the load makes no progress:\n" + output.String() })
 		before = r.highWatermark()
-		spans := r.waitTrace(r.append("orders", fmt.Sprint("among others ", i)), appendSpanCounts)
+		spans := r.waitTrace(r.appendTraced("orders", fmt.Sprint("among others ", i)), appendSpanCounts)
 		r.checkAppendTrace(spans)
 		t.Logf("\n%s", formatTree(spans))
 	}
@@ -363,7 +363,7 @@ func (r *fixture) highWatermark() (n int) {
 func TestElectionTraceHasVotesAndCommit(t *testing.T) {
 	r := newFixture(t, "--election-timeout", "500ms")
 	r.ctl("topic", "create", "orders", "--partitions", "1", "--replicas", "3")
-	r.append("orders", "before")
+	r.appendTraced("orders", "before")
 	old, term, err := r.cluster.Leader(r.ctx, "orders", 0)
 	if err != nil {
 		t.Fatal(err)
@@ -383,11 +383,12 @@ func TestElectionTraceHasVotesAndCommit(t *testing.T) {
 				continue
 			}
 			found = spans
-			// The trace completes only after the leader has waited a while for the killed node.
-			if countSpans(spans, "commit") == 1 && countSpans(spans, "apply") == 1 && len(nodesIn(spans)) == 2 && orphans(spans) == nil {
+			// The election trace is complete only after the new leader has stopped waiting for the
+			// killed node.
+			if countSpans(spans, "commit") == 1 && countSpans(spans, "apply") == 1 && len(nodesIn(spans)) == 2 && orphanSpanNames(spans) == nil {
 				return ""
 			}
-			return fmt.Sprintf("not whole: of nodes %v, orphans %v", nodesIn(spans), orphans(spans))
+			return fmt.Sprintf("not whole: of nodes %v, orphans %v", nodesIn(spans), orphanSpanNames(spans))
 		}
 		return "no election of a later term"
 	}, func() string { return "the leader was killed; there is\n" + formatTree(found) })
@@ -439,11 +440,11 @@ func TestMoveTraceHasMembershipChanges(t *testing.T) {
 		}
 		for _, spans := range traces {
 			found = spans
-			if spans[0].Tags["multiraft.group"] == "2" && countSpans(spans, "membership change") >= 3 && nodesIn(spans)["4"] && orphans(spans) == nil {
+			if spans[0].Tags["multiraft.group"] == "2" && countSpans(spans, "membership change") >= 3 && nodesIn(spans)["4"] && orphanSpanNames(spans) == nil {
 				return ""
 			}
 		}
-		return fmt.Sprintf("no whole trace of a move; of the latest: nodes %v, orphans %v", nodesIn(found), orphans(found))
+		return fmt.Sprintf("no whole trace of a move; of the latest: nodes %v, orphans %v", nodesIn(found), orphanSpanNames(found))
 	}, func() string { return "the partition has been moved; there is\n" + formatTree(found) })
 	t.Logf("the move:\n%s", formatTree(found))
 }

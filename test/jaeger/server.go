@@ -83,6 +83,6 @@ func (s *Server) waitReady(ctx context.Context, admin, otlp string) error {
 
 // Close kills the process and waits for its exit.
 func (s *Server) Close() {
-	_ = s.cmd.Process.Kill() // It may have exited already.
+	_ = s.cmd.Process.Kill() // The process may have exited already.
 	<-s.done
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/multiraftd/multiraftd/test/localcluster"
 )
 
-// These users exist when authorization is enabled: the admin, and the user that runs a client's own
-// tests. Each password equals the user name.
+// These users exist when authorization is enabled: the admin, and the user that runs a Kafka client
+// library's own test suite. Each password equals the user name.
 const (
-	admin     = "root"
+	adminUser = "root"
 	suiteUser = "suite"
 )
 
@@ -22,34 +22,34 @@ func (r *fixture) certPath(name string) string { return filepath.Join(r.dir, "ce
 // enableAuth creates certificates and configures the cluster to bootstrap with TLS and
 // authorization. Kafka clients may still connect in plaintext.
 func (r *fixture) enableAuth(ctx context.Context, cfg *localcluster.Config) error {
-	steps := [][]string{{"ca", r.certPath("")}, {"client", r.certPath(""), admin}, {"client", r.certPath(""), suiteUser}}
+	steps := [][]string{{"ca", r.certPath("")}, {"client", r.certPath(""), adminUser}, {"client", r.certPath(""), suiteUser}}
 	for id := 1; id <= nodeCount; id++ {
 		steps = append(steps, []string{"node", r.certPath(""), fmt.Sprint(id), "localhost", "127.0.0.1"})
 		pair := []string{r.certPath(fmt.Sprintf("node-%d.crt", id)), r.certPath(fmt.Sprintf("node-%d.key", id)), r.certPath("ca.crt")}
 		cfg.NodeFlags[id] = append(cfg.NodeFlags[id], "--client-tls-cert", pair[0], "--client-tls-key", pair[1], "--client-tls-ca", pair[2],
 			"--peer-tls-cert", pair[0], "--peer-tls-key", pair[1], "--peer-tls-ca", pair[2], "--tls-optional",
 			"--oauth-keys", r.certPath("keys.json"), "--oauth-issuer", tokenIssuer, "--oauth-audience", tokenAudience,
-			"--authorization", "on", "--admins", "User:"+admin, "--user", admin, "--password-file", r.passwordFile(admin))
+			"--authorization", "on", "--admins", "User:"+adminUser, "--user", adminUser, "--password-file", r.passwordFile(adminUser))
 	}
-	cfg.CtlFlags = []string{"--tls-ca", r.certPath("ca.crt"), "--tls-cert", r.certPath("client-" + admin + ".crt"), "--tls-key", r.certPath("client-" + admin + ".key")}
+	cfg.CtlFlags = []string{"--tls-ca", r.certPath("ca.crt"), "--tls-cert", r.certPath("client-" + adminUser + ".crt"), "--tls-key", r.certPath("client-" + adminUser + ".key")}
 	for _, args := range steps {
 		if _, err := r.runProgram(ctx, "", filepath.Join(r.bin, "mrctl"), append([]string{"cert"}, args...)...); err != nil {
 			return err
 		}
 	}
-	return errors.Join(r.writeKeys(), os.WriteFile(r.passwordFile(admin), []byte(admin+"\n"), 0o600))
+	return errors.Join(r.writeSigningKeys(), os.WriteFile(r.passwordFile(adminUser), []byte(adminUser+"\n"), 0o600))
 }
 
 func (r *fixture) passwordFile(user string) string { return filepath.Join(r.dir, user+".password") }
 
-// createSuiteUser creates the user that runs a client's own tests. It may use and manage topics and
-// groups, but not cluster settings or users.
+// createSuiteUser creates the user that runs a Kafka client library's own test suite. The user may
+// use and manage topics and consumer groups, but not cluster settings or users.
 func (r *fixture) createSuiteUser(ctx context.Context) error {
 	if err := r.createUser(ctx, suiteUser, "--read", "*", "--write", "*", "--group", "*"); err != nil {
 		return err
 	}
 	for _, rule := range []string{"create topic:*", "delete topic:*", "delete group:*", "alter topic:*", "alter-configs topic:*"} {
-		if err := r.allow(ctx, suiteUser, rule); err != nil {
+		if err := r.addAllowACL(ctx, suiteUser, rule); err != nil {
 			return err
 		}
 	}
@@ -64,8 +64,8 @@ func (r *fixture) createUser(ctx context.Context, name string, grants ...string)
 	return r.ctl(ctx, append([]string{"user", "create", name, "--password-file", r.passwordFile(name)}, grants...)...)
 }
 
-// allow adds an ACL such as "create topic:*".
-func (r *fixture) allow(ctx context.Context, user, rule string) error {
+// addAllowACL adds an ACL such as "create topic:*".
+func (r *fixture) addAllowACL(ctx context.Context, user, rule string) error {
 	var operation, resource string
 	if _, err := fmt.Sscan(rule, &operation, &resource); err != nil {
 		return err

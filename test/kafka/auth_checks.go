@@ -12,22 +12,22 @@ import (
 
 // authChecks returns checks in which each client logs in as a user with minimal ACLs, and checks in
 // which a client is denied.
-func authChecks() (all checks) {
+func authChecks() (all checkSuite) {
 	for _, protocol := range []string{"SASL_SSL", "SASL_PLAINTEXT"} {
 		for _, mechanism := range []string{"SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"} {
-			all = append(all, check{name: fmt.Sprintf("KcatWritesAndReads/%s/%s", protocol, mechanism), run: kcatWithSASL(protocol, mechanism)},
-				check{name: fmt.Sprintf("PythonWritesAndReads/%s/%s", protocol, mechanism), run: pythonWithSASL(protocol, mechanism)})
+			all = append(all, clientCheck{name: fmt.Sprintf("KcatWritesAndReads/%s/%s", protocol, mechanism), run: kcatWithSASL(protocol, mechanism)},
+				clientCheck{name: fmt.Sprintf("PythonWritesAndReads/%s/%s", protocol, mechanism), run: pythonWithSASL(protocol, mechanism)})
 		}
 	}
-	all = append(all, check{name: "PythonWritesAndReads/SASL_SSL/OAUTHBEARER", run: pythonWithSASL("SASL_SSL", "OAUTHBEARER")}, check{name: "JavaLogsInByAToken", long: true, run: javaBearer})
-	return append(all, check{name: "KcatIsRefused", run: kcatRefused}, check{name: "JavaWritesAndReadsInAGroup", run: javaWithSASL},
-		check{name: "JavaIsRefused", long: true, run: javaRefused}, check{name: "KafkaAclsChangesRules", run: kafkaACLs},
-		check{name: "KafkaConfigsChangesPasswords", run: kafkaPasswords}, check{name: "KafkaConfigsChangesQuotas", long: true, run: kafkaQuotas})
+	all = append(all, clientCheck{name: "PythonWritesAndReads/SASL_SSL/OAUTHBEARER", run: pythonWithSASL("SASL_SSL", "OAUTHBEARER")}, clientCheck{name: "JavaLogsInByAToken", long: true, run: checkJavaBearerToken})
+	return append(all, clientCheck{name: "KcatIsRefused", run: checkKcatRefused}, clientCheck{name: "JavaWritesAndReadsInAGroup", run: checkJavaWithSASL},
+		clientCheck{name: "JavaIsRefused", long: true, run: checkJavaRefused}, clientCheck{name: "KafkaAclsChangesRules", run: checkKafkaACLsTool},
+		clientCheck{name: "KafkaConfigsChangesPasswords", run: checkKafkaPasswords}, clientCheck{name: "KafkaConfigsChangesQuotas", long: true, run: checkKafkaQuotas})
 }
 
 // kcatFlags returns the flags that make kcat log in.
 func (r *fixture) kcatFlags(protocol, mechanism, user, password string) []string {
-	return []string{"-b", seeds(), "-X", "security.protocol=" + protocol, "-X", "ssl.ca.location=" + r.certPath("ca.crt"),
+	return []string{"-b", seedBrokers(), "-X", "security.protocol=" + protocol, "-X", "ssl.ca.location=" + r.certPath("ca.crt"),
 		"-X", "sasl.mechanism=" + mechanism, "-X", "sasl.username=" + user, "-X", "sasl.password=" + password}
 }
 
@@ -39,23 +39,23 @@ func kcatWithSASL(protocol, mechanism string) func(context.Context, *fixture) er
 			return err
 		}
 		flags := r.kcatFlags(protocol, mechanism, name, name)
-		if _, err := r.runProgram(ctx, lines(records), "kcat", append(flags, "-t", name, "-P")...); err != nil {
+		if _, err := r.runProgram(ctx, distinctLines(records), "kcat", append(flags, "-t", name, "-P")...); err != nil {
 			return err
 		}
 		got, err := r.runProgram(ctx, "", "kcat", append(flags, "-t", name, "-C", "-e", "-q")...)
 		if err != nil {
 			return err
 		}
-		return sameLines(got, lines(records))
+		return sameLines(got, distinctLines(records))
 	}
 }
 
-// kcatRefused checks that kcat is refused with a wrong password, and then without an ACL.
-func kcatRefused(ctx context.Context, r *fixture) error {
+// checkKcatRefused checks that kcat is refused with a wrong password, and then without an ACL.
+func checkKcatRefused(ctx context.Context, r *fixture) error {
 	if err := errors.Join(r.createTopic(ctx, "secret"), r.createUser(ctx, "eve")); err != nil {
 		return err
 	}
-	// The order does not matter.
+	// The cases are independent, so the order does not matter.
 	for password, want := range map[string]string{"wrong": "user or password is wrong", "eve": "Topic authorization failed"} {
 		_, err := r.runProgram(ctx, "x\n", "kcat", append(r.kcatFlags("SASL_SSL", "SCRAM-SHA-512", "eve", password), "-t", "secret", "-P", "-X", "message.timeout.ms=5000")...)
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -77,7 +77,7 @@ func pythonWithSASL(protocol, mechanism string) func(context.Context, *fixture) 
 		}
 		token, err := r.token(name)
 		if err == nil {
-			_, err = r.runProgram(ctx, "", "/usr/bin/python3", file, seeds(), protocol, mechanism, name, r.certPath("ca.crt"), token)
+			_, err = r.runProgram(ctx, "", "/usr/bin/python3", file, seedBrokers(), protocol, mechanism, name, r.certPath("ca.crt"), token)
 		}
 		return err
 	}
@@ -94,7 +94,7 @@ sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule require
 `, r.certPath("ca.crt"), user), 0o600)
 }
 
-func javaWithSASL(ctx context.Context, r *fixture) error {
+func checkJavaWithSASL(ctx context.Context, r *fixture) error {
 	const records = 500
 	if err := errors.Join(r.createTopic(ctx, "java"), r.createUser(ctx, "java", "--read", "java", "--write", "java", "--group", "java-*")); err != nil {
 		return err
@@ -103,21 +103,21 @@ func javaWithSASL(ctx context.Context, r *fixture) error {
 	if err != nil {
 		return err
 	}
-	if _, err := r.java(ctx, lines(records), "ConsoleProducer", "--topic", "java", "--producer.config", file); err != nil {
+	if _, err := r.runJavaTool(ctx, distinctLines(records), "ConsoleProducer", "--topic", "java", "--producer.config", file); err != nil {
 		return err
 	}
-	got, err := r.java(ctx, "", "consumer.ConsoleConsumer", "--topic", "java", "--group", "java-readers", "--from-beginning", "--max-messages", fmt.Sprint(records), "--consumer.config", file)
+	got, err := r.runJavaTool(ctx, "", "consumer.ConsoleConsumer", "--topic", "java", "--group", "java-readers", "--from-beginning", "--max-messages", fmt.Sprint(records), "--consumer.config", file)
 	if err != nil {
 		return err
 	}
-	out, err := r.java(ctx, "", "consumer.group.ConsumerGroupCommand", "--describe", "--group", "java-readers", "--command-config", file)
+	out, err := r.runJavaTool(ctx, "", "consumer.group.ConsumerGroupCommand", "--describe", "--group", "java-readers", "--command-config", file)
 	if err == nil && !strings.Contains(out, fmt.Sprint(records)) {
 		err = fmt.Errorf("the group's offset is not %d: %s", records, out)
 	}
-	return errors.Join(err, sameLines(got, lines(records)))
+	return errors.Join(err, sameLines(got, distinctLines(records)))
 }
 
-func javaRefused(ctx context.Context, r *fixture) error {
+func checkJavaRefused(ctx context.Context, r *fixture) error {
 	if err := errors.Join(r.createTopic(ctx, "secret-of-java"), r.createUser(ctx, "mallory")); err != nil {
 		return err
 	}
@@ -139,14 +139,14 @@ func javaRefused(ctx context.Context, r *fixture) error {
 	return nil
 }
 
-// kafkaACLs adds, lists and removes ACLs with kafka-acls.
-func kafkaACLs(ctx context.Context, r *fixture) error {
-	file, err := r.javaConfig(admin)
+// checkKafkaACLsTool adds, lists and removes ACLs with kafka-acls.
+func checkKafkaACLsTool(ctx context.Context, r *fixture) error {
+	file, err := r.javaConfig(adminUser)
 	if err != nil {
 		return err
 	}
 	acls := func(args ...string) (string, error) {
-		return r.java(ctx, "", "AclCommand", append(args, "--command-config", file)...)
+		return r.runJavaTool(ctx, "", "AclCommand", append(args, "--command-config", file)...)
 	}
 	if _, err := acls("--add", "--allow-principal", "User:acl", "--consumer", "--topic", "acl-", "--resource-pattern-type", "prefixed", "--group", "acl-"); err != nil {
 		return err
@@ -167,28 +167,28 @@ func kafkaACLs(ctx context.Context, r *fixture) error {
 	return nil
 }
 
-// kafkaConfigs runs kafka-configs as the admin, on the configuration of user.
-func (r *fixture) kafkaConfigs(ctx context.Context, user string, args ...string) (string, error) {
-	file, err := r.javaConfig(admin)
+// runKafkaConfigs runs kafka-configs as the admin, on the configuration of user.
+func (r *fixture) runKafkaConfigs(ctx context.Context, user string, args ...string) (string, error) {
+	file, err := r.javaConfig(adminUser)
 	if err != nil {
 		return "", err
 	}
 	return r.runProgram(ctx, "", "java", classArgs(r, "kafka.admin.ConfigCommand", append(args, "--command-config", file, "--entity-type", "users", "--entity-name", user)...)...)
 }
 
-// kafkaPasswords sets a user's password, logs in with it, and deletes it.
-func kafkaPasswords(ctx context.Context, r *fixture) error {
-	if _, err := r.kafkaConfigs(ctx, "carol", "--alter", "--add-config", "SCRAM-SHA-512=[iterations=8192,password=carol]"); err != nil {
+// checkKafkaPasswords sets a user's password, logs in with it, and deletes it.
+func checkKafkaPasswords(ctx context.Context, r *fixture) error {
+	if _, err := r.runKafkaConfigs(ctx, "carol", "--alter", "--add-config", "SCRAM-SHA-512=[iterations=8192,password=carol]"); err != nil {
 		return err
 	}
-	if out, err := r.kafkaConfigs(ctx, "carol", "--describe"); err != nil || !strings.Contains(out, "SCRAM-SHA-512=iterations=8192") {
+	if out, err := r.runKafkaConfigs(ctx, "carol", "--describe"); err != nil || !strings.Contains(out, "SCRAM-SHA-512=iterations=8192") {
 		return fmt.Errorf("described is %s, %w", out, err)
 	}
 	login := append(r.kcatFlags("SASL_SSL", "SCRAM-SHA-512", "carol", "carol"), "-L", "-m", "5")
 	if _, err := r.runProgram(ctx, "", "kcat", login...); err != nil {
 		return err
 	}
-	if _, err := r.kafkaConfigs(ctx, "carol", "--alter", "--delete-config", "SCRAM-SHA-512"); err != nil {
+	if _, err := r.runKafkaConfigs(ctx, "carol", "--alter", "--delete-config", "SCRAM-SHA-512"); err != nil {
 		return err
 	}
 	if out, err := r.runProgram(ctx, "", "kcat", login...); err == nil {
@@ -197,21 +197,21 @@ func kafkaPasswords(ctx context.Context, r *fixture) error {
 	return nil
 }
 
-// kafkaQuotas sets a user's quota and deletes it.
-func kafkaQuotas(ctx context.Context, r *fixture) error {
-	if _, err := r.kafkaConfigs(ctx, "dave", "--alter", "--add-config", "producer_byte_rate=1000000"); err != nil {
+// checkKafkaQuotas sets a user's quota and deletes it.
+func checkKafkaQuotas(ctx context.Context, r *fixture) error {
+	if _, err := r.runKafkaConfigs(ctx, "dave", "--alter", "--add-config", "producer_byte_rate=1000000"); err != nil {
 		return err
 	}
-	if out, err := r.kafkaConfigs(ctx, "dave", "--describe"); err != nil || !strings.Contains(out, "producer_byte_rate=1000000") {
+	if out, err := r.runKafkaConfigs(ctx, "dave", "--describe"); err != nil || !strings.Contains(out, "producer_byte_rate=1000000") {
 		return fmt.Errorf("described is %s, %w", out, err)
 	}
-	if _, err := r.kafkaConfigs(ctx, "dave", "--alter", "--delete-config", "producer_byte_rate"); err != nil {
+	if _, err := r.runKafkaConfigs(ctx, "dave", "--alter", "--delete-config", "producer_byte_rate"); err != nil {
 		return err
 	}
-	if out, err := r.kafkaConfigs(ctx, "dave", "--describe"); err != nil || strings.Contains(out, "=") {
+	if out, err := r.runKafkaConfigs(ctx, "dave", "--describe"); err != nil || strings.Contains(out, "=") {
 		return fmt.Errorf("after it was deleted there is %s, %w", out, err)
 	}
-	if _, err := r.kafkaConfigs(ctx, "dave", "--alter", "--add-config", "request_percentage=50"); err == nil || !strings.Contains(err.Error(), "is not supported: use producer_byte_rate") {
+	if _, err := r.runKafkaConfigs(ctx, "dave", "--alter", "--add-config", "request_percentage=50"); err == nil || !strings.Contains(err.Error(), "is not supported: use producer_byte_rate") {
 		return fmt.Errorf("a quota of processor time: %w", err)
 	}
 	return nil

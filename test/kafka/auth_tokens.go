@@ -22,9 +22,9 @@ const (
 	tokenLifetime = 10 * time.Minute
 )
 
-// writeKeys generates a token signing key, like an identity provider, and writes its public key to
-// the JWKS file that the nodes read.
-func (r *fixture) writeKeys() error {
+// writeSigningKeys generates a token signing key, like an identity provider, and writes its public
+// key to the JWKS file that the nodes read.
+func (r *fixture) writeSigningKeys() error {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return err
@@ -43,10 +43,11 @@ func (r *fixture) token(user string) (string, error) {
 		IssuedAt: jwt.NewNumericDate(now), Expiry: jwt.NewNumericDate(now.Add(tokenLifetime))}).Serialize()
 }
 
-// javaBearer checks that the Java client can log in with a token that it reads from a file.
-func javaBearer(ctx context.Context, r *fixture) error {
+// checkJavaBearerToken checks that the Java client can log in with a token that it reads from a
+// file.
+func checkJavaBearerToken(ctx context.Context, r *fixture) error {
 	const records = 100
-	if err := errors.Join(r.createTopic(ctx, "bearer"), r.allow(ctx, "bearer", "write topic:bearer"), r.allow(ctx, "bearer", "read topic:bearer")); err != nil {
+	if err := errors.Join(r.createTopic(ctx, "bearer"), r.addAllowACL(ctx, "bearer", "write topic:bearer"), r.addAllowACL(ctx, "bearer", "read topic:bearer")); err != nil {
 		return err
 	}
 	token, err := r.token("bearer")
@@ -68,9 +69,9 @@ sasl.oauthbearer.token.endpoint.url=file://%s
 	java := func(input, class string, args ...string) (string, error) {
 		return r.runProgram(ctx, input, "java", append([]string{"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file://" + tokenFile}, toolArgs(r, class, args...)...)...)
 	}
-	if _, err := java(lines(records), "ConsoleProducer", "--topic", "bearer", "--producer.config", file); err != nil {
+	if _, err := java(distinctLines(records), "ConsoleProducer", "--topic", "bearer", "--producer.config", file); err != nil {
 		return err
 	}
 	got, err := java("", "consumer.ConsoleConsumer", "--topic", "bearer", "--partition", "0", "--offset", "earliest", "--max-messages", fmt.Sprint(records), "--consumer.config", file)
-	return errors.Join(err, sameLines(got, lines(records)))
+	return errors.Join(err, sameLines(got, distinctLines(records)))
 }

@@ -13,21 +13,21 @@ import (
 	"time"
 )
 
-// check is one test of a client program that has no test suite of its own.
-type check struct {
+// clientCheck is one test of a client program that has no test suite of its own.
+type clientCheck struct {
 	name string
 	long bool // skipped with -short
 	run  func(ctx context.Context, r *fixture) error
 }
 
-// checks is a suite whose checks run sequentially.
-type checks []check
+// checkSuite is a suite whose checks run sequentially.
+type checkSuite []clientCheck
 
 // checkTimeout limits one check. Some start Java five times, and each start takes seconds, or
 // longer on a busy machine.
 const checkTimeout = 2 * time.Minute
 
-func (all checks) outcomes(ctx context.Context, r *fixture, _ string) (outcomes, error) {
+func (all checkSuite) outcomes(ctx context.Context, r *fixture, _ string) (testOutcomes, error) {
 	only, err := regexp.Compile(r.run)
 	if err != nil {
 		return nil, err
@@ -36,7 +36,7 @@ func (all checks) outcomes(ctx context.Context, r *fixture, _ string) (outcomes,
 	if err != nil {
 		return nil, err
 	}
-	got := outcomes{}
+	got := testOutcomes{}
 	for _, c := range all {
 		if !only.MatchString(c.name) || c.long && r.short {
 			continue
@@ -46,7 +46,7 @@ func (all checks) outcomes(ctx context.Context, r *fixture, _ string) (outcomes,
 	return got, output.Close()
 }
 
-func (c check) outcome(ctx context.Context, r *fixture, output io.Writer) outcome {
+func (c clientCheck) outcome(ctx context.Context, r *fixture, output io.Writer) testOutcome {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	begun, o := time.Now(), passed
@@ -70,8 +70,8 @@ func (r *fixture) runProgram(ctx context.Context, input, program string, args ..
 	return stdout.String(), nil
 }
 
-// lines returns n distinct, compressible lines.
-func lines(n int) string {
+// distinctLines returns n distinct, compressible lines.
+func distinctLines(n int) string {
 	var all strings.Builder
 	for i := range n {
 		fmt.Fprintf(&all, "a line like all the others, and this is number %d\n", i)

@@ -29,8 +29,8 @@ const (
 // and expect no listener at localhost:9093.
 func kafkaAddr(id int) string { return fmt.Sprintf("localhost:%d", 9092+100*(id-1)) }
 
-// seeds returns the comma-separated Kafka addresses of all three nodes.
-func seeds() string {
+// seedBrokers returns the comma-separated Kafka addresses of all three nodes.
+func seedBrokers() string {
 	return strings.Join([]string{kafkaAddr(1), kafkaAddr(2), kafkaAddr(3)}, ",")
 }
 

@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// goTests runs a client's own tests from the compiled binary bin/kafka/SUITE.test.
-type goTests struct {
-	binary     string   // the suite whose binary to use; empty means this suite's
-	run, short string   // -test.run patterns; short, if set, replaces run with -short
-	env        []string // added to the inherited environment
+// goTestSuite runs a client's own tests from the compiled binary bin/kafka/SUITE.test.
+type goTestSuite struct {
+	binary                   string   // name of the suite whose test binary to run; empty means this suite
+	runPattern, shortPattern string   // -test.run patterns: for a full run, and optionally for a -short run
+	env                      []string // added to the inherited environment
 	// config is written to the file configName in the tests' working directory.
 	configName, config string
 }
@@ -23,7 +23,7 @@ type goTests struct {
 // goroutine stacks.
 const timeoutMargin = 10 * time.Second
 
-func (g goTests) outcomes(ctx context.Context, r *fixture, suite string) (outcomes, error) {
+func (g goTestSuite) outcomes(ctx context.Context, r *fixture, suite string) (testOutcomes, error) {
 	if g.config != "" {
 		if err := os.WriteFile(filepath.Join(r.dir, g.configName), []byte(g.config), 0o644); err != nil {
 			return nil, err
@@ -39,25 +39,25 @@ func (g goTests) outcomes(ctx context.Context, r *fixture, suite string) (outcom
 	return r.runTestBinary(cmd)
 }
 
-func (g goTests) pattern(o options) string {
+func (g goTestSuite) pattern(o options) string {
 	switch {
 	case o.run != "":
 		return o.run
-	case o.short && g.short != "":
-		return g.short
+	case o.short && g.shortPattern != "":
+		return g.shortPattern
 	}
-	return g.run
+	return g.runPattern
 }
 
 // runTestBinary runs a program whose output has the format of `go test -v`, and parses that output.
-func (r *fixture) runTestBinary(cmd *exec.Cmd) (outcomes, error) {
+func (r *fixture) runTestBinary(cmd *exec.Cmd) (testOutcomes, error) {
 	output, err := os.Create(filepath.Join(r.dir, outputFile))
 	if err != nil {
 		return nil, err
 	}
 	defer output.Close() // This process only reads the file.
 	cmd.Stdout, cmd.Stderr = output, output
-	_ = cmd.Run() // A failed test is an error here, but the outcomes come from the output.
+	_ = cmd.Run() // A failed test makes Run fail; the outcomes come from the output.
 	if _, err := output.Seek(0, 0); err != nil {
 		return nil, err
 	}

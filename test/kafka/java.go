@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// java runs one of Apache Kafka's own tools. Each uses about 100 MB of memory.
-func (r *fixture) java(ctx context.Context, input, class string, args ...string) (string, error) {
+// runJavaTool runs one of Apache Kafka's own tools. Each uses about 100 MB of memory.
+func (r *fixture) runJavaTool(ctx context.Context, input, class string, args ...string) (string, error) {
 	return r.runProgram(ctx, input, "java", toolArgs(r, class, args...)...)
 }
 
@@ -22,11 +22,11 @@ func toolArgs(r *fixture, class string, args ...string) []string {
 // org.apache.kafka.tools.
 func classArgs(r *fixture, class string, args ...string) []string {
 	jars := filepath.Join(r.bin, "kafka", "java", "*")
-	return append([]string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", jars, class, "--bootstrap-server", seeds()}, args...)
+	return append([]string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", jars, class, "--bootstrap-server", seedBrokers()}, args...)
 }
 
-func javaChecks() checks {
-	return checks{
+func javaChecks() checkSuite {
+	return checkSuite{
 		{name: "ClientCompatibilityTest", run: compatibilityCheck},
 		{name: "ConsoleConsumerReadsWhatConsoleProducerHasWritten", long: true, run: consoleCheck},
 		{name: "VerifiableConsumerReadsEachRecordOfWhichVerifiableProducerWasTold", run: verifiableCheck("classic")},
@@ -48,7 +48,7 @@ func compatibilityCheck(ctx context.Context, r *fixture) error {
 	if err := r.createTopic(ctx, "compatibility"); err != nil {
 		return err
 	}
-	out, err := r.java(ctx, "", "ClientCompatibilityTest", "--topic", "compatibility", "--num-cluster-nodes", fmt.Sprint(nodeCount),
+	out, err := r.runJavaTool(ctx, "", "ClientCompatibilityTest", "--topic", "compatibility", "--num-cluster-nodes", fmt.Sprint(nodeCount),
 		"--offsets-for-times-supported", "true", "--cluster-id-supported", "true", "--expect-record-too-large-exception", "false",
 		"--create-topics-supported", "true", "--describe-acls-supported", "true", "--describe-configs-supported", "true",
 		"--idempotent-producer-supported", "true")
@@ -63,14 +63,14 @@ func consoleCheck(ctx context.Context, r *fixture) error {
 	if err := r.createTopic(ctx, "console"); err != nil {
 		return err
 	}
-	if _, err := r.java(ctx, lines(records), "ConsoleProducer", "--topic", "console"); err != nil {
+	if _, err := r.runJavaTool(ctx, distinctLines(records), "ConsoleProducer", "--topic", "console"); err != nil {
 		return err
 	}
-	got, err := r.java(ctx, "", "consumer.ConsoleConsumer", "--topic", "console", "--partition", "0", "--offset", "earliest", "--max-messages", fmt.Sprint(records))
+	got, err := r.runJavaTool(ctx, "", "consumer.ConsoleConsumer", "--topic", "console", "--partition", "0", "--offset", "earliest", "--max-messages", fmt.Sprint(records))
 	if err != nil {
 		return err
 	}
-	return sameLines(got, lines(records))
+	return sameLines(got, distinctLines(records))
 }
 
 // verifiableCheck returns a check that runs VerifiableProducer, and then VerifiableConsumer with
@@ -79,14 +79,14 @@ func verifiableCheck(protocol string, args ...string) func(ctx context.Context, 
 	return func(ctx context.Context, r *fixture) error {
 		const records = 5000
 		topic := "verifiable-" + protocol
-		out, err := r.java(ctx, "", "VerifiableProducer", "--topic", topic, "--max-messages", fmt.Sprint(records))
+		out, err := r.runJavaTool(ctx, "", "VerifiableProducer", "--topic", topic, "--max-messages", fmt.Sprint(records))
 		if err != nil {
 			return err
 		}
 		if n := strings.Count(out, `"name":"producer_send_success"`); n != records {
 			return fmt.Errorf("%d of %d records were acknowledged", n, records)
 		}
-		out, err = r.java(ctx, "", "VerifiableConsumer", append([]string{"--topic", topic, "--group-id", topic, "--group-protocol", protocol, "--reset-policy", "earliest",
+		out, err = r.runJavaTool(ctx, "", "VerifiableConsumer", append([]string{"--topic", topic, "--group-id", topic, "--group-protocol", protocol, "--reset-policy", "earliest",
 			"--max-messages", fmt.Sprint(records), "--verbose"}, args...)...)
 		if err != nil {
 			return err
@@ -107,7 +107,7 @@ func sharedTopicCheck(protocols ...string) func(ctx context.Context, r *fixture)
 		if out, err := r.cluster.Ctl(ctx, "topic", "create", topic, "--partitions", fmt.Sprint(len(protocols)), "--replicas", fmt.Sprint(nodeCount)).CombinedOutput(); err != nil {
 			return fmt.Errorf("creating a topic: %w: %s", err, out)
 		}
-		var members []*member
+		var members []*consumerProcess
 		for i, protocol := range protocols {
 			m, err := r.startMember(ctx, fmt.Sprintf("%s%d", topic, i), "java", toolArgs(r, "consumer.ConsoleConsumer",
 				"--topic", topic, "--group", topic, "--from-beginning", "--consumer-property", "group.protocol="+protocol)...)
@@ -119,7 +119,7 @@ func sharedTopicCheck(protocols ...string) func(ctx context.Context, r *fixture)
 		if err := r.waitAssigned(ctx, topic, len(protocols)); err != nil {
 			return err
 		}
-		if _, err := r.java(ctx, lines(records), "ConsoleProducer", "--topic", topic, "--producer-property", "batch.size=1000"); err != nil {
+		if _, err := r.runJavaTool(ctx, distinctLines(records), "ConsoleProducer", "--topic", topic, "--producer-property", "batch.size=1000"); err != nil {
 			return err
 		}
 		read := func() (all string) {
@@ -129,12 +129,12 @@ func sharedTopicCheck(protocols ...string) func(ctx context.Context, r *fixture)
 			return all
 		}
 		if err := waitUntil(ctx, func() bool { return strings.Count(read(), "\n") >= records }); err != nil {
-			return fmt.Errorf("%w; %w", err, sameLines(read(), lines(records)))
+			return fmt.Errorf("%w; %w", err, sameLines(read(), distinctLines(records)))
 		}
-		if slices.ContainsFunc(members, func(m *member) bool { return m.read() == "" }) {
+		if slices.ContainsFunc(members, func(m *consumerProcess) bool { return m.read() == "" }) {
 			return errors.New("one of them has read nothing")
 		}
-		return sameLines(read(), lines(records))
+		return sameLines(read(), distinctLines(records))
 	}
 }
 
@@ -142,7 +142,7 @@ func sharedTopicCheck(protocols ...string) func(ctx context.Context, r *fixture)
 // partition each.
 func (r *fixture) waitAssigned(ctx context.Context, group string, members int) error {
 	for {
-		out, err := r.java(ctx, "", "consumer.group.ConsumerGroupCommand", "--describe", "--group", group, "--members")
+		out, err := r.runJavaTool(ctx, "", "consumer.group.ConsumerGroupCommand", "--describe", "--group", group, "--members")
 		if ctx.Err() != nil {
 			return fmt.Errorf("the group is not shared: %w: %s", err, out)
 		}

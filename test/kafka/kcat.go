@@ -11,37 +11,37 @@ import (
 )
 
 // kcatChecks returns the checks for Debian's kcat, which uses an old librdkafka.
-func kcatChecks() (all checks) {
+func kcatChecks() (all checkSuite) {
 	for _, codec := range []string{"none", "gzip", "snappy", "lz4", "zstd"} {
-		all = append(all, check{name: "ConsumesWhatItHasProducedWith/" + codec, run: func(ctx context.Context, r *fixture) error {
+		all = append(all, clientCheck{name: "ConsumesWhatItHasProducedWith/" + codec, run: func(ctx context.Context, r *fixture) error {
 			const some = 2000
 			topic := "kcat-" + codec
-			if _, err := r.runProgram(ctx, lines(some), "kcat", "-b", seeds(), "-t", topic, "-P", "-z", codec); err != nil {
+			if _, err := r.runProgram(ctx, distinctLines(some), "kcat", "-b", seedBrokers(), "-t", topic, "-P", "-z", codec); err != nil {
 				return err
 			}
-			got, err := r.runProgram(ctx, "", "kcat", "-b", seeds(), "-t", topic, "-C", "-e", "-q")
+			got, err := r.runProgram(ctx, "", "kcat", "-b", seedBrokers(), "-t", topic, "-C", "-e", "-q")
 			if err != nil {
 				return err
 			}
-			return sameLines(got, lines(some))
+			return sameLines(got, distinctLines(some))
 		}})
 	}
-	return append(all, check{name: "TwoMembersOfAGroupShareATopic", run: kcatGroup})
+	return append(all, clientCheck{name: "TwoMembersOfAGroupShareATopic", run: checkKcatGroup})
 }
 
-// kcatGroup starts two members, produces once each has half of the partitions, and waits until
-// together they have read every record.
-func kcatGroup(ctx context.Context, r *fixture) error {
+// checkKcatGroup starts a consumer group of two kcat processes. It produces records once each has
+// half of the partitions, and waits until together they have read every record.
+func checkKcatGroup(ctx context.Context, r *fixture) error {
 	const some = 2000
-	// This creates the topic.
-	if _, err := r.runProgram(ctx, "", "kcat", "-b", seeds(), "-t", "kcat-shared", "-L"); err != nil {
+	// The metadata request (-L) creates the topic.
+	if _, err := r.runProgram(ctx, "", "kcat", "-b", seedBrokers(), "-t", "kcat-shared", "-L"); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // The members would otherwise read forever.
-	var members [2]*member
+	var members [2]*consumerProcess
 	for i := range members {
-		m, err := r.startMember(ctx, fmt.Sprintf("member%d", i), "kcat", "-b", seeds(), "-u", "-X", "auto.offset.reset=earliest", "-G", "kcat-readers", "kcat-shared")
+		m, err := r.startMember(ctx, fmt.Sprintf("member%d", i), "kcat", "-b", seedBrokers(), "-u", "-X", "auto.offset.reset=earliest", "-G", "kcat-readers", "kcat-shared")
 		if err != nil {
 			return err
 		}
@@ -50,21 +50,21 @@ func kcatGroup(ctx context.Context, r *fixture) error {
 	if err := waitUntil(ctx, func() bool { return members[0].hasPartitions(2) && members[1].hasPartitions(2) }); err != nil {
 		return fmt.Errorf("the partitions are not shared: %w", err)
 	}
-	if _, err := r.runProgram(ctx, lines(some), "kcat", "-b", seeds(), "-t", "kcat-shared", "-P"); err != nil {
+	if _, err := r.runProgram(ctx, distinctLines(some), "kcat", "-b", seedBrokers(), "-t", "kcat-shared", "-P"); err != nil {
 		return err
 	}
 	read := func() string { return members[0].read() + members[1].read() }
 	if err := waitUntil(ctx, func() bool { return strings.Count(read(), "\n") >= some }); err != nil {
-		return fmt.Errorf("%w; %w", err, sameLines(read(), lines(some)))
+		return fmt.Errorf("%w; %w", err, sameLines(read(), distinctLines(some)))
 	}
-	return sameLines(read(), lines(some))
+	return sameLines(read(), distinctLines(some))
 }
 
-// member is a consumer process in a group. It runs until its context is done.
-type member struct{ stdoutFile, stderrFile string } // paths of its stdout and stderr
+// consumerProcess is a consumer process in a group. It runs until its context is done.
+type consumerProcess struct{ stdoutFile, stderrFile string } // paths of its stdout and stderr
 
-func (r *fixture) startMember(ctx context.Context, name, program string, args ...string) (*member, error) {
-	m := &member{filepath.Join(r.dir, name+".records"), filepath.Join(r.dir, name+".notes")}
+func (r *fixture) startMember(ctx context.Context, name, program string, args ...string) (*consumerProcess, error) {
+	m := &consumerProcess{filepath.Join(r.dir, name+".records"), filepath.Join(r.dir, name+".notes")}
 	records, err := os.Create(m.stdoutFile)
 	if err != nil {
 		return nil, err
@@ -85,14 +85,14 @@ func (r *fixture) startMember(ctx context.Context, name, program string, args ..
 }
 
 // hasPartitions reports whether the member's latest assignment has this many partitions.
-func (m *member) hasPartitions(partitions int) bool {
+func (m *consumerProcess) hasPartitions(partitions int) bool {
 	notes, _ := os.ReadFile(m.stderrFile) // startMember created the file.
 	_, last, _ := strings.Cut(string(notes[max(0, bytes.LastIndex(notes, []byte("assigned:"))):]), ":")
 	return strings.Count(last, "kcat-shared [") == partitions
 }
 
-func (m *member) read() string {
-	// An error looks like missing records, which fails the check.
+func (m *consumerProcess) read() string {
+	// Ignore a read error: it shows up as missing records, which fails the check.
 	records, _ := os.ReadFile(m.stdoutFile)
 	return string(records)
 }

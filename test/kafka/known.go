@@ -10,9 +10,9 @@ import (
 )
 
 // knownFailures holds the expected failures by test name.
-type knownFailures map[string]failure
+type knownFailures map[string]expectedFailure
 
-type failure struct {
+type expectedFailure struct {
 	reason string
 	kind   failureKind
 }
@@ -47,7 +47,7 @@ func readKnownFailures(files fs.FS, suite string) (knownFailures, error) {
 		if _, twice := list[name]; !ok || twice || strings.TrimSpace(reason) == "" {
 			return nil, fmt.Errorf("%s:%d: a line is a test, a colon and its reason, and each test stands there once", file, i+1)
 		}
-		list[name] = failure{reason, k}
+		list[name] = expectedFailure{reason, k}
 	}
 	return list, nil
 }
@@ -75,9 +75,9 @@ type suiteResult struct {
 	findings []string
 }
 
-// compareOutcomes compares outcomes with the expected failures. If whole is set, all tests were
-// selected, so a listed test that did not run is a finding.
-func compareOutcomes(all outcomes, list knownFailures, whole bool) suiteResult {
+// compareOutcomes compares test outcomes with the expected failures. whole means that the complete
+// suite was run, in which case an expected failure that did not run is reported too.
+func compareOutcomes(all testOutcomes, list knownFailures, whole bool) suiteResult {
 	var v suiteResult
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		f, listed := list[name]

@@ -27,7 +27,7 @@ panic: test timed out after 1s
 
 func TestReadOutcomesDropsParents(t *testing.T) {
 	got, err := readOutcomes(strings.NewReader(sampleOutput))
-	want := outcomes{"TestAlone": passed, "TestWhole/good": passed, "TestWhole/bad": failed,
+	want := testOutcomes{"TestAlone": passed, "TestWhole/good": passed, "TestWhole/bad": failed,
 		"TestGuarded": failed, "TestGuarded/good": passed, "TestElsewhere": skipped, "TestHangs": unfinished}
 	if err != nil || !maps.Equal(got, want) {
 		t.Errorf("%v, %v", got, err)
@@ -43,7 +43,7 @@ func TestCompareOutcomesWithKnownList(t *testing.T) {
 	if left := list.skipPattern(); left != `^TestHangs$/^a\+b$` {
 		t.Errorf("left out: %s", left)
 	}
-	all := outcomes{"TestBad": failed, "TestMended": passed, "TestFast": passed, "TestSlow": unfinished, "TestNew": failed, "TestElsewhere": skipped}
+	all := testOutcomes{"TestBad": failed, "TestMended": passed, "TestFast": passed, "TestSlow": unfinished, "TestNew": failed, "TestElsewhere": skipped}
 	for whole, want := range map[bool][]string{false: {"TestMended", "TestNew"}, true: {"TestMended", "TestNew", "TestGone"}} {
 		v := compareOutcomes(all, list, whole)
 		var found []string
@@ -57,13 +57,13 @@ func TestCompareOutcomesWithKnownList(t *testing.T) {
 	}
 }
 
-func TestCompareOutcomesNeedsOnePass(t *testing.T) {
-	if v := compareOutcomes(outcomes{"TestAll": skipped}, knownFailures{}, false); len(v.findings) != 1 {
+func TestSuiteWithoutPassingTestFails(t *testing.T) {
+	if v := compareOutcomes(testOutcomes{"TestAll": skipped}, knownFailures{}, false); len(v.findings) != 1 {
 		t.Errorf("%+v", v)
 	}
 }
 
-func TestKnownListRejectsBadLines(t *testing.T) {
+func TestKnownFailuresRejectBadLines(t *testing.T) {
 	for _, text := range []string{"TestBad", "TestBad: ", "TestBad: one.\n~TestBad: two."} {
 		if list, err := readKnownFailures(fstest.MapFS{"known/x.txt": {Data: []byte(text)}}, "x"); err == nil {
 			t.Errorf("%q is read as %v", text, list)
@@ -71,7 +71,7 @@ func TestKnownListRejectsBadLines(t *testing.T) {
 	}
 }
 
-func TestEverySuiteHasKnownList(t *testing.T) {
+func TestEverySuiteListsKnownFailures(t *testing.T) {
 	for _, s := range suites {
 		if _, err := readKnownFailures(knownFiles, s.name); err != nil {
 			t.Error(err)

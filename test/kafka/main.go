@@ -19,7 +19,7 @@ import (
 //go:embed known
 var knownFiles embed.FS
 
-const outputFile = "output.log" // one per suite
+const outputFile = "output.log" // name of the file with a suite's output
 
 // options holds the command-line flags.
 type options struct {

@@ -7,37 +7,38 @@ import (
 	"strings"
 )
 
-// outcome is the result of one test.
-type outcome string
+// testOutcome is the result of one test.
+type testOutcome string
 
 const (
-	passed       outcome = "PASS"
-	failed       outcome = "FAIL"
-	skipped      outcome = "SKIP"
-	unfinished   outcome = "did not end"
-	lineBytesMax         = 16 << 20 // some tests log whole messages
+	passed       testOutcome = "PASS"
+	failed       testOutcome = "FAIL"
+	skipped      testOutcome = "SKIP"
+	unfinished   testOutcome = "did not end"
+	lineBytesMax             = 16 << 20 // longest output line; some tests log whole messages
 )
 
-// outcomes maps test names to their results. Subtests are named "Parent/Child".
-type outcomes map[string]outcome
+// testOutcomes maps test names to their results. Subtests are named "Parent/Child".
+type testOutcomes map[string]testOutcome
 
-// testEnds is not anchored, because a result can follow the test's own output on the same line.
+// These match the lines of `go test -v`. testEndLine is not anchored, because a result can follow
+// the test's own output on the same line.
 var (
-	testBegins = regexp.MustCompile(`=== RUN +(\S+)$`)
-	testEnds   = regexp.MustCompile(`--- (PASS|FAIL|SKIP): (\S+) \(\d`)
+	testStartLine = regexp.MustCompile(`=== RUN +(\S+)$`)
+	testEndLine   = regexp.MustCompile(`--- (PASS|FAIL|SKIP): (\S+) \(\d`)
 )
 
 // readOutcomes parses the output of `go test -v`. A test with subtests is omitted, unless it failed
 // although none of its subtests did.
-func readOutcomes(output io.Reader) (outcomes, error) {
-	all := outcomes{}
+func readOutcomes(output io.Reader) (testOutcomes, error) {
+	all := testOutcomes{}
 	lines := bufio.NewScanner(output)
 	lines.Buffer(nil, lineBytesMax)
 	for lines.Scan() {
-		if m := testBegins.FindStringSubmatch(lines.Text()); m != nil {
+		if m := testStartLine.FindStringSubmatch(lines.Text()); m != nil {
 			all[m[1]] = unfinished
-		} else if m := testEnds.FindStringSubmatch(lines.Text()); m != nil {
-			all[m[2]] = outcome(m[1])
+		} else if m := testEndLine.FindStringSubmatch(lines.Text()); m != nil {
+			all[m[2]] = testOutcome(m[1])
 		}
 	}
 	all.dropParents()
@@ -45,7 +46,7 @@ func readOutcomes(output io.Reader) (outcomes, error) {
 }
 
 // dropParents removes the tests whose outcome follows from their subtests.
-func (all outcomes) dropParents() {
+func (all testOutcomes) dropParents() {
 	explained := map[string]bool{} // by parent: whether a subtest failed
 	for name, o := range all {
 		for at := strings.LastIndexByte(name, '/'); at > 0; at = strings.LastIndexByte(name[:at], '/') {
@@ -59,4 +60,4 @@ func (all outcomes) dropParents() {
 	}
 }
 
-func (o outcome) isFailure() bool { return o == failed || o == unfinished }
+func (o testOutcome) isFailure() bool { return o == failed || o == unfinished }

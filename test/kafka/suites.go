@@ -13,7 +13,7 @@ type suite struct {
 	// requireAuth enables authorization, and TLS in addition to plaintext.
 	requireAuth bool
 	tests       interface {
-		outcomes(ctx context.Context, r *fixture, suite string) (outcomes, error)
+		outcomes(ctx context.Context, r *fixture, suite string) (testOutcomes, error)
 	}
 }
 
@@ -24,31 +24,31 @@ const franzGoTests = "^(TestPing|TestIssue(1034|325|337|434|523|648|769|810|831|
 
 // suites lists the suites in the order in which they run.
 var suites = []suite{
-	{name: "franz-go", description: "pkg/kgo 1.22.4, its own tests", timeout: 6 * time.Minute, tests: goTests{
-		run:   franzGoTests,
-		short: "^(TestPing|TestIssue(337|434|810)|TestAddRemovePartitions|TestPauseIssue489|TestGroup(Simple|ETL)|TestClient_Produce(LargeMessages)?)$",
-		env:   []string{"KGO_SEEDS=" + seeds(), "KGO_TEST_RF=3", "KGO_TEST_RECORDS=10000"},
+	{name: "franz-go", description: "pkg/kgo 1.22.4, its own tests", timeout: 6 * time.Minute, tests: goTestSuite{
+		runPattern:   franzGoTests,
+		shortPattern: "^(TestPing|TestIssue(337|434|810)|TestAddRemovePartitions|TestPauseIssue489|TestGroup(Simple|ETL)|TestClient_Produce(LargeMessages)?)$",
+		env:          []string{"KGO_SEEDS=" + seedBrokers(), "KGO_TEST_RF=3", "KGO_TEST_RECORDS=10000"},
 	}},
-	{name: "confluent-kafka-go", description: "2.14.1, its integration tests: librdkafka", timeout: 6 * time.Minute, tests: goTests{
-		run: "^TestIntegration$", short: "^TestIntegration$/^Test(Consumer(Poll|Committed|Offsets)|ProducerConsumer|AdminClient_(Describe|Delete))",
+	{name: "confluent-kafka-go", description: "2.14.1, its integration tests: librdkafka", timeout: 6 * time.Minute, tests: goTestSuite{
+		runPattern: "^TestIntegration$", shortPattern: "^TestIntegration$/^Test(Consumer(Poll|Committed|Offsets)|ProducerConsumer|AdminClient_(Describe|Delete))",
 		configName: "testconf.json",
-		config:     `{"Brokers": "` + seeds() + `", "TopicName": "test", "GroupID": "testgroup", "PerfMsgCount": 10000, "PerfMsgSize": 100}`,
+		config:     `{"Brokers": "` + seedBrokers() + `", "TopicName": "test", "GroupID": "testgroup", "PerfMsgCount": 10000, "PerfMsgSize": 100}`,
 	}},
-	{name: "librdkafka-consumer", description: "2.14.1, its integration tests of consumers, with group.protocol=consumer", timeout: 5 * time.Minute, tests: goTests{
-		binary: "confluent-kafka-go", run: "^TestIntegration$/^Test(Consumer|ProducerConsumer)", short: "^TestIntegration$/^TestConsumer(Poll|Committed)",
+	{name: "librdkafka-consumer", description: "2.14.1, its integration tests of consumers, with group.protocol=consumer", timeout: 5 * time.Minute, tests: goTestSuite{
+		binary: "confluent-kafka-go", runPattern: "^TestIntegration$/^Test(Consumer|ProducerConsumer)", shortPattern: "^TestIntegration$/^TestConsumer(Poll|Committed)",
 		env: []string{"TEST_CONSUMER_GROUP_PROTOCOL=consumer"}, configName: "testconf.json",
-		config: `{"Brokers": "` + seeds() + `", "TopicName": "test", "GroupID": "testgroup", "PerfMsgCount": 10000, "PerfMsgSize": 100}`,
+		config: `{"Brokers": "` + seedBrokers() + `", "TopicName": "test", "GroupID": "testgroup", "PerfMsgCount": 10000, "PerfMsgSize": 100}`,
 	}},
-	{name: "kafka-go", description: "0.4.51, its own tests", timeout: 6 * time.Minute, tests: goTests{
-		run: "Reader|ConsumerGroup|Writer|Conn", short: "^TestReader$|^TestWriter$|^TestConsumerGroup$|^TestReaderConsumerGroup$/^basic_handshake$",
+	{name: "kafka-go", description: "0.4.51, its own tests", timeout: 6 * time.Minute, tests: goTestSuite{
+		runPattern: "Reader|ConsumerGroup|Writer|Conn", shortPattern: "^TestReader$|^TestWriter$|^TestConsumerGroup$|^TestReaderConsumerGroup$/^basic_handshake$",
 		env: []string{"KAFKA_VERSION=3.7.0", "KAFKA_SKIP_NETTEST=1"},
 	}},
 	{name: "kcat", description: "Debian's: librdkafka 2.0", timeout: 5 * time.Minute, tests: kcatChecks()},
 	{name: "python3-kafka", description: "Debian's: kafka-python 2.0", timeout: 5 * time.Minute, tests: pythonSuite{}},
 	{name: "guarded", description: "kcat, python3-kafka and Apache Kafka's tools as users, over TLS and in plaintext", timeout: 8 * time.Minute, requireAuth: true, tests: authChecks()},
-	{name: "guarded-franz-go", description: "pkg/kgo 1.22.4, its own tests, as users", timeout: 6 * time.Minute, requireAuth: true, tests: goTests{
-		binary: "franz-go", run: "^(TestSCRAMAuth|TestSCRAMAuthBadCredentials)$|" + franzGoTests, short: "^(TestSCRAMAuth|TestSCRAMAuthBadCredentials|TestPing|TestGroupSimple)$",
-		env: []string{"KGO_SEEDS=" + seeds(), "KGO_TEST_RF=3", "KGO_TEST_RECORDS=10000", "KGO_TEST_SCRAM_SEEDS=" + seeds(), "KGO_TEST_SCRAM=" + suiteUser + ":" + suiteUser + ":512",
+	{name: "guarded-franz-go", description: "pkg/kgo 1.22.4, its own tests, as users", timeout: 6 * time.Minute, requireAuth: true, tests: goTestSuite{
+		binary: "franz-go", runPattern: "^(TestSCRAMAuth|TestSCRAMAuthBadCredentials)$|" + franzGoTests, shortPattern: "^(TestSCRAMAuth|TestSCRAMAuthBadCredentials|TestPing|TestGroupSimple)$",
+		env: []string{"KGO_SEEDS=" + seedBrokers(), "KGO_TEST_RF=3", "KGO_TEST_RECORDS=10000", "KGO_TEST_SCRAM_SEEDS=" + seedBrokers(), "KGO_TEST_SCRAM=" + suiteUser + ":" + suiteUser + ":512",
 			"KGO_TEST_TLS=ca:certs/ca.crt,cert:certs/client-" + suiteUser + ".crt,key:certs/client-" + suiteUser + ".key"},
 	}},
 	{name: "java", description: "Apache Kafka's own tools, 4.1.0", timeout: 6 * time.Minute, tests: javaChecks()},

@@ -10,11 +10,11 @@ import (
 	"strings"
 )
 
-// check applies all rules to a source tree and returns one message per violation.
-func check(t *sourceTree) []string {
+// checkStructure applies all rules to a source tree and returns one message per violation.
+func checkStructure(t *sourceTree) []string {
 	var found violations
 	for _, name := range t.topLevelNames {
-		if !slices.Contains(topLevel, name) {
+		if !slices.Contains(allowedRootEntries, name) {
 			found.add(name, "has no place at the top level: move it into a room, or add it to topLevel with a reason")
 		}
 	}
@@ -39,7 +39,7 @@ func (fs *violations) add(where, format string, args ...any) {
 // checkPackage checks a package's name and its doc.go.
 func (fs *violations) checkPackage(files []sourceFile) {
 	dir := files[0].dir
-	if slices.Contains(vagueNames, path.Base(dir)) {
+	if slices.Contains(bannedPackageNames, path.Base(dir)) {
 		fs.add(dir, "the name says nothing: name the package after what it does")
 	}
 	if !slices.ContainsFunc(files, func(f sourceFile) bool { return !f.generated }) {
@@ -71,14 +71,14 @@ func (fs *violations) checkSize(fset *token.FileSet, f sourceFile) {
 }
 
 func (fs *violations) checkImports(f sourceFile) {
-	at := slices.IndexFunc(importRules, func(r importRule) bool { return matchesAny(f.dir, words(r.pattern)) })
+	at := slices.IndexFunc(importRules, func(r importRule) bool { return matchesAny(f.dir, splitWords(r.pattern)) })
 	if at < 0 {
 		fs.add(f.path, "package without a room: add it to importRules")
 		return
 	}
-	allowed := append(words(importRules[at].imports), f.dir)
+	allowed := append(splitWords(importRules[at].imports), f.dir)
 	if f.isTest {
-		allowed = slices.Concat(allowed, words(importRules[at].testImports), allowedInAllTests)
+		allowed = slices.Concat(allowed, splitWords(importRules[at].testImports), allowedInAllTests)
 	}
 	for _, imported := range imports(f) {
 		ours, is := strings.CutPrefix(imported, module+"/")
@@ -92,7 +92,7 @@ func (fs *violations) checkImports(f sourceFile) {
 func (fs *violations) checkDependencies(f sourceFile, imported string) {
 	for _, rule := range dependencyRules {
 		exempt := f.isTest && !rule.includeTests
-		if !exempt && matchesAny(imported, words(rule.imports)) && !f.matches(words(rule.onlyIn)) {
+		if !exempt && matchesAny(imported, splitWords(rule.imports)) && !f.matches(splitWords(rule.onlyIn)) {
 			fs.add(f.path, "imports %s, which belongs in %s: %s", imported, rule.onlyIn, rule.reason)
 		}
 	}
@@ -100,19 +100,19 @@ func (fs *violations) checkDependencies(f sourceFile, imported string) {
 
 func (fs *violations) checkDeterminism(fset *token.FileSet, f sourceFile) {
 	if f.isTest {
-		fs.checkUses(fset, f, bannedInTests, "wait for the event instead, or use testkit.Eventually")
+		fs.checkBannedUses(fset, f, bannedInTests, "wait for the event instead, or use testkit.Eventually")
 		return
 	}
 	for _, p := range determinismRules {
-		if !f.matches(words(p.paths)) || f.matches(words(p.except)) {
+		if !f.matches(splitWords(p.paths)) || f.matches(splitWords(p.exemptFiles)) {
 			continue
 		}
 		for _, imported := range imports(f) {
-			if matchesAny(imported, words(p.imports)) {
+			if matchesAny(imported, splitWords(p.bannedImports)) {
 				fs.add(f.path, "imports %s: %s", imported, p.reason)
 			}
 		}
-		fs.checkUses(fset, f, words(p.calls), p.reason)
+		fs.checkBannedUses(fset, f, splitWords(p.bannedCalls), p.reason)
 		ast.Inspect(f.syntax, func(n ast.Node) bool {
 			if g, ok := n.(*ast.GoStmt); ok {
 				fs.add(position(fset.Position(g.Pos())), "go statement: %s", p.reason)
@@ -122,9 +122,9 @@ func (fs *violations) checkDeterminism(fset *token.FileSet, f sourceFile) {
 	}
 }
 
-// checkUses reports references to banned standard library names such as time.Now, whether they are
-// called or passed as values.
-func (fs *violations) checkUses(fset *token.FileSet, f sourceFile, banned []string, because string) {
+// checkBannedUses reports references to banned standard library names such as time.Now, whether
+// they are called or passed as values.
+func (fs *violations) checkBannedUses(fset *token.FileSet, f sourceFile, banned []string, because string) {
 	ast.Inspect(f.syntax, func(n ast.Node) bool {
 		sel, ok := n.(*ast.SelectorExpr)
 		if !ok {
@@ -152,13 +152,13 @@ func (fs *violations) checkDocs(fset *token.FileSet, f sourceFile) {
 			}
 		case *ast.GenDecl:
 			for _, spec := range d.Specs {
-				fs.checkSpec(fset, d, spec)
+				fs.checkSpecDoc(fset, d, spec)
 			}
 		}
 	}
 }
 
-func (fs *violations) checkSpec(fset *token.FileSet, d *ast.GenDecl, spec ast.Spec) {
+func (fs *violations) checkSpecDoc(fset *token.FileSet, d *ast.GenDecl, spec ast.Spec) {
 	var names []*ast.Ident
 	var comment bool
 	switch s := spec.(type) {

@@ -18,9 +18,9 @@ import (
 
 var constantInBackquotes = regexp.MustCompile("`([A-Z_]+)`")
 
-// errorRows parses the tables in docs/errors.md. It maps each row's first cell, without backquotes,
-// to the rest of the row.
-func errorRows(t *testing.T) map[string]string {
+// errorDocRows parses the tables in docs/errors.md. It maps each row's first cell, without
+// backquotes, to the rest of the row.
+func errorDocRows(t *testing.T) map[string]string {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/errors.md")
 	if err != nil {
@@ -41,7 +41,7 @@ func errorRows(t *testing.T) map[string]string {
 }
 
 func TestErrorDocsListEveryRPC(t *testing.T) {
-	rows := errorRows(t)
+	rows := errorDocRows(t)
 	protocol, err := os.ReadFile("../../docs/grpc.md")
 	if err != nil {
 		t.Fatal(err)
@@ -72,18 +72,18 @@ func TestErrorDocsListEveryRPC(t *testing.T) {
 }
 
 func TestErrorDocsUseKnownReasonsAndCodes(t *testing.T) {
-	rows := errorRows(t)
+	rows := errorDocRows(t)
 	used := make(map[string]bool)
 	for name, rest := range rows {
 		if !strings.Contains(name, ".") {
-			if first := constantInBackquotes.FindStringSubmatch(rest); first == nil || !isCode(first[1]) {
+			if first := constantInBackquotes.FindStringSubmatch(rest); first == nil || !isGRPCCode(first[1]) {
 				t.Errorf("%s: the second cell is not a gRPC code: %s", name, rest)
 			}
 			continue
 		}
 		for _, m := range constantInBackquotes.FindAllStringSubmatch(rest, -1) {
 			used[m[1]] = true
-			if peers := strings.HasPrefix(name, "RaftService."); peers && !isCode(m[1]) || !peers && rows[m[1]] == "" {
+			if peers := strings.HasPrefix(name, "RaftService."); peers && !isGRPCCode(m[1]) || !peers && rows[m[1]] == "" {
 				t.Errorf("%s names %s, which has no meaning there", name, m[1])
 			}
 		}
@@ -96,8 +96,8 @@ func TestErrorDocsUseKnownReasonsAndCodes(t *testing.T) {
 	}
 }
 
-// isCode reports whether name is a gRPC status code, spelled as in google.rpc.Code.
-func isCode(name string) bool {
+// isGRPCCode reports whether name is a gRPC status code, spelled as in google.rpc.Code.
+func isGRPCCode(name string) bool {
 	var c codes.Code
 	return c.UnmarshalJSON([]byte(strconv.Quote(name))) == nil
 }
@@ -111,7 +111,7 @@ func TestErrorDocsListEveryClientReason(t *testing.T) {
 	if len(reasons) == 0 {
 		t.Fatal("client/errors.go declares no constants of type Reason: has it moved?")
 	}
-	rows := errorRows(t)
+	rows := errorDocRows(t)
 	for _, r := range reasons {
 		if rows[r] == "" {
 			t.Errorf("docs/errors.md has no row for the reason %s", r)

@@ -13,12 +13,13 @@ const (
 	fileLinesMax     = 500
 )
 
-// topLevel lists the names allowed in the project's root directory. docs/design.md describes them.
-var topLevel = words(`go.mod go.sum Makefile README.md LICENSE CONTRIBUTING.md .ci .git .gitignore bin dist
+// allowedRootEntries lists the names allowed in the project's root directory. docs/design.md
+// describes them.
+var allowedRootEntries = splitWords(`go.mod go.sum Makefile README.md LICENSE CONTRIBUTING.md .ci .git .gitignore bin dist
 	proto actors router raftcore transport node client cmd internal deploy docs test`)
 
-// vagueNames lists forbidden package names, which do not describe a purpose.
-var vagueNames = words("util utils common base types helper helpers misc shared lib")
+// bannedPackageNames lists forbidden package names, which do not describe a purpose.
+var bannedPackageNames = splitWords("util utils common base types helper helpers misc shared lib")
 
 // importRule lists the project packages that the packages matching pattern may import. "x/..."
 // matches x and all packages below it. The first matching rule applies, and a package without a
@@ -30,7 +31,7 @@ type importRule struct {
 }
 
 // allowedInAllTests lists the packages that all test files may import.
-var allowedInAllTests = words("test/testkit test/ports")
+var allowedInAllTests = splitWords("test/testkit test/ports")
 
 var importRules = []importRule{
 	{pattern: "proto/...", imports: "proto/..."},
@@ -51,7 +52,8 @@ var importRules = []importRule{
 	{pattern: "transport", imports: "proto/... raftcore/measure transport/dial transport/guard transport/tlsfiles", testImports: "transport/guard/guardtest transport/tlsfiles/issue"},
 	{pattern: "transport/packing", imports: "", testImports: "proto/..."},
 	{pattern: "transport/dial", imports: "transport/packing"}, // shared by all code that dials nodes
-	// The guard protects both the peer server and the client server, so it is below both.
+	// Package guard limits clients of both the peer server and the client server, so it imports
+	// neither.
 	{pattern: "transport/guard", imports: "transport/packing", testImports: "proto/... transport/guard/guardtest transport/tlsfiles/issue"},
 	{pattern: "transport/guard/guardtest", imports: ""}, // a client for tests only
 	// The peer server, the client server and the command-line tools share the certificate code.
@@ -93,7 +95,7 @@ var importRules = []importRule{
 	{pattern: "cmd/mrctl/internal/output", imports: "proto/..."},
 	{pattern: "cmd/mrctl/internal/flagvalue", imports: "cmd/internal/cliutil client"},
 	{pattern: "cmd/mrctl/internal/cli", imports: "cmd/mrctl/internal/output cmd/internal/cliutil client transport/tlsfiles"},
-	// The command families share the three packages above, and never import each other.
+	// The mrctl subcommand packages share cli, flagvalue and output, and never import each other.
 	{pattern: "cmd/mrctl/internal/...", imports: "cmd/mrctl/internal/cli cmd/mrctl/internal/flagvalue cmd/mrctl/internal/output internal/topicdefaults cmd/internal/cliutil proto/... client client/backup client/backup/bucket node/tracing transport/tlsfiles transport/tlsfiles/issue", testImports: "client/clienttest"},
 	{pattern: "cmd/mrbench", imports: "cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen proto/... client cmd/mrbench/load transport/tlsfiles", testImports: "node client/clienttest"},
 	// The load generator also benchmarks other systems, so it depends on none of them.
@@ -106,7 +108,7 @@ var importRules = []importRule{
 	{pattern: "test/testkit/nodes", imports: "client node raftcore raftcore/store test/testkit"},
 	{pattern: "test/rot", imports: "raftcore raftcore/store"}, // a store that simulates corruption
 	{pattern: "test/sim/planted", imports: ""},
-	// The history checker imports no product code, so that it cannot share a bug with it.
+	// The history checker imports no product code, so that the two cannot share a bug.
 	{pattern: "test/sim/history", imports: ""},
 	// Test/v2 holds the state machines of an older build, which the simulator runs.
 	{pattern: "test/v2/partition", imports: "raftcore raftcore/store proto/..."},
@@ -167,47 +169,47 @@ var dependencyRules = []dependencyRule{
 // determinismRule forbids go statements, the listed imports and the listed calls in the matching
 // files. Test files are exempt.
 type determinismRule struct {
-	paths   string // directories and file patterns, as in dependencyRule.onlyIn
-	except  string // file patterns that are exempt; a comment must give the reason
-	imports string
-	calls   string
-	reason  string
+	paths         string // directories and file patterns, as in dependencyRule.onlyIn
+	exemptFiles   string // file patterns that are exempt; a comment must give the reason
+	bannedImports string
+	bannedCalls   string
+	reason        string
 }
 
 const clockCalls = "time.Now time.Since time.Until time.Sleep time.After time.AfterFunc time.Tick time.NewTimer time.NewTicker"
 
 var determinismRules = []determinismRule{
 	{paths: "raftcore raftcore/measure raftcore/partition raftcore/metadata raftcore/acl raftcore/coordinator raftcore/recovery",
-		imports: "time os net/... sync log/... context math/rand/... crypto/rand io/fs",
-		reason:  "the core and the machines take messages and ticks and return effects, nothing else"},
+		bannedImports: "time os net/... sync log/... context math/rand/... crypto/rand io/fs",
+		reason:        "the core and the machines take messages and ticks and return effects, nothing else"},
 	// The Pebble files do the real disk I/O.
-	{paths: "raftcore/store raftcore/store/journal", except: "raftcore/store/pebble*.go",
-		imports: "time os net/... log/... context math/rand/... crypto/rand",
-		calls:   clockCalls,
-		reason:  "key layout, log and in-memory store run in the simulator"},
+	{paths: "raftcore/store raftcore/store/journal", exemptFiles: "raftcore/store/pebble*.go",
+		bannedImports: "time os net/... log/... context math/rand/... crypto/rand",
+		bannedCalls:   clockCalls,
+		reason:        "key layout, log and in-memory store run in the simulator"},
 	// steady.go adds the process's monotonic time to clocks that have only wall time. The
 	// simulator's clock provides its own.
-	{paths: "actors internal/controller internal/repairer", except: "actors/steady.go",
-		imports: "os net/... math/rand/... crypto/rand",
-		calls:   clockCalls,
-		reason:  "actors run in the simulator; the node injects clock, randomness and disk"},
+	{paths: "actors internal/controller internal/repairer", exemptFiles: "actors/steady.go",
+		bannedImports: "os net/... math/rand/... crypto/rand",
+		bannedCalls:   clockCalls,
+		reason:        "actors run in the simulator; the node injects clock, randomness and disk"},
 	{paths: "router/dispatch router/reason",
-		imports: "os net/... math/rand/... crypto/rand",
-		calls:   clockCalls,
-		reason:  "the Router actor runs in the simulator"},
+		bannedImports: "os net/... math/rand/... crypto/rand",
+		bannedCalls:   clockCalls,
+		reason:        "the Router actor runs in the simulator"},
 	{paths: "transport/outbox*.go transport/inproc*.go transport/fifo*.go transport/queue*.go transport/size*.go transport/losses*.go transport/incarnations*.go transport/snapshot_transfer*.go transport/traces*.go",
-		imports: "os net/... math/rand/... crypto/rand",
-		calls:   clockCalls,
-		reason:  "the envelope logic and the in-process network run in the simulator"},
+		bannedImports: "os net/... math/rand/... crypto/rand",
+		bannedCalls:   clockCalls,
+		reason:        "the envelope logic and the in-process network run in the simulator"},
 	// main.go runs outside the simulated cluster, and uses processes, files and wall time.
-	{paths: "test/sim", except: "test/sim/main.go",
-		imports: "os net/...",
-		calls:   clockCalls,
-		reason:  "time, randomness and order in a simulation must come from its seed"},
+	{paths: "test/sim", exemptFiles: "test/sim/main.go",
+		bannedImports: "os net/...",
+		bannedCalls:   clockCalls,
+		reason:        "time, randomness and order in a simulation must come from its seed"},
 }
 
 // bannedInTests lists calls that make a test slow or flaky.
-var bannedInTests = words("time.Sleep")
+var bannedInTests = splitWords("time.Sleep")
 
 func TestSourceFollowsStructureRules(t *testing.T) {
 	tree, err := loadTree(os.DirFS("../.."))
@@ -217,7 +219,7 @@ func TestSourceFollowsStructureRules(t *testing.T) {
 	if len(tree.files) < 10 {
 		t.Fatalf("only %d files found: is this the project's tree?", len(tree.files))
 	}
-	for _, finding := range check(tree) {
+	for _, finding := range checkStructure(tree) {
 		t.Error(finding)
 	}
 }

@@ -13,20 +13,20 @@ import (
 )
 
 var (
-	fencedCode   = regexp.MustCompile("(?ms)^ *```.*?^ *```")
-	inlineCode   = regexp.MustCompile("`[^`\n]*`")
-	markdownLink = regexp.MustCompile(`\]\(([^)\s]+)\)`)
-	heading      = regexp.MustCompile(`(?m)^#+ (.+)$`)
-	notInAnchor  = regexp.MustCompile(`[^\pL\pN_ -]`)
-	manualPath   = regexp.MustCompile(`\bdocs/[\w-]+\.md(#[\w-]+)?`)
+	fencedCode     = regexp.MustCompile("(?ms)^ *```.*?^ *```")
+	inlineCode     = regexp.MustCompile("`[^`\n]*`")
+	markdownLink   = regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	headingPattern = regexp.MustCompile(`(?m)^#+ (.+)$`)
+	nonAnchorChars = regexp.MustCompile(`[^\pL\pN_ -]`)
+	docPathPattern = regexp.MustCompile(`\bdocs/[\w-]+\.md(#[\w-]+)?`)
 )
 
-// anchors returns the anchors that GitHub generates for the headings of a page.
-func anchors(page []byte) []string {
+// headingAnchors returns the anchors that GitHub generates for the headings of a page.
+func headingAnchors(page []byte) []string {
 	var all []string
 	seen := map[string]int{}
-	for _, match := range heading.FindAllSubmatch(fencedCode.ReplaceAll(page, nil), -1) {
-		base := strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(string(match[1])), ""), " ", "-")
+	for _, match := range headingPattern.FindAllSubmatch(fencedCode.ReplaceAll(page, nil), -1) {
+		base := strings.ReplaceAll(nonAnchorChars.ReplaceAllString(strings.ToLower(string(match[1])), ""), " ", "-")
 		anchor := base
 		if n := seen[base]; n > 0 {
 			anchor = fmt.Sprint(base, "-", n)
@@ -41,7 +41,7 @@ func anchors(page []byte) []string {
 // every mention of a manual page counts as a link.
 func linkTargets(name string, text []byte) []string {
 	if path.Ext(name) != ".md" {
-		return manualPath.FindAllString(string(text), -1)
+		return docPathPattern.FindAllString(string(text), -1)
 	}
 	var targets []string
 	prose := inlineCode.ReplaceAll(fencedCode.ReplaceAll(text, nil), nil)
@@ -57,14 +57,14 @@ func linkTargets(name string, text []byte) []string {
 	return targets
 }
 
-func resolves(root fs.FS, target string) bool {
+func linkResolves(root fs.FS, target string) bool {
 	name, anchor, hasAnchor := strings.Cut(target, "#")
 	if !hasAnchor {
 		_, err := fs.Stat(root, name)
 		return err == nil
 	}
 	page, err := fs.ReadFile(root, name)
-	return err == nil && slices.Contains(anchors(page), anchor)
+	return err == nil && slices.Contains(headingAnchors(page), anchor)
 }
 
 // brokenLinks returns "file: target" for every link to a missing file or anchor.
@@ -75,14 +75,14 @@ func brokenLinks(t *testing.T, root fs.FS) []string {
 		switch {
 		case err != nil:
 			return err
-		case entry.IsDir() && slices.Contains(words(".git bin dist"), name):
+		case entry.IsDir() && slices.Contains(splitWords(".git bin dist"), name):
 			return fs.SkipDir
-		case !slices.Contains(words(".md .go .proto .yaml .json .service .html"), path.Ext(name)) || entry.IsDir():
+		case !slices.Contains(splitWords(".md .go .proto .yaml .json .service .html"), path.Ext(name)) || entry.IsDir():
 			return nil
 		}
 		text, err := fs.ReadFile(root, name)
 		for _, target := range linkTargets(name, text) {
-			if !resolves(root, target) {
+			if !linkResolves(root, target) {
 				broken = append(broken, name+": "+target)
 			}
 		}

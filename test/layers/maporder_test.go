@@ -87,8 +87,8 @@ func hasOrderComment(fset *token.FileSet, f sourceFile, at token.Pos) bool {
 	})
 }
 
-// deterministicFiles returns the files of dir that a determinismRule covers, and all of its
-// non-test files.
+// deterministicFiles returns two lists: the files of dir that a determinismRule covers, and all of
+// the directory's non-test files.
 func deterministicFiles(t *sourceTree, dir string) (pure, all []sourceFile) {
 	for _, f := range t.files {
 		if built, err := build.Default.MatchFile("../../"+f.dir, path.Base(f.path)); f.dir != dir || f.isTest || err == nil && !built {
@@ -96,7 +96,7 @@ func deterministicFiles(t *sourceTree, dir string) (pure, all []sourceFile) {
 		}
 		all = append(all, f)
 		for _, p := range determinismRules {
-			if f.matches(words(p.paths)) && !f.matches(words(p.except)) && !f.generated {
+			if f.matches(splitWords(p.paths)) && !f.matches(splitWords(p.exemptFiles)) && !f.generated {
 				pure = append(pure, f)
 				break
 			}
@@ -113,7 +113,7 @@ func TestSimulatedCodeIgnoresMapOrder(t *testing.T) {
 	}
 	var dirs []string
 	for _, p := range determinismRules {
-		for _, at := range words(p.paths) {
+		for _, at := range splitWords(p.paths) {
 			dir := strings.TrimSuffix(at, "/...")
 			if strings.HasSuffix(dir, ".go") {
 				dir = path.Dir(dir)

@@ -22,7 +22,7 @@ func checkSource(t *testing.T, at, source string) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return check(tree)
+	return checkStructure(tree)
 }
 
 func TestCheckAcceptsValidPackage(t *testing.T) {
@@ -111,7 +111,7 @@ func TestCheckRequiresDocUnlessGenerated(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []string{"client: has no doc.go with a package comment"}
-	if found := check(tree); !slices.Equal(found, want) {
+	if found := checkStructure(tree); !slices.Equal(found, want) {
 		t.Errorf("found %q, want %q", found, want)
 	}
 }
@@ -128,7 +128,7 @@ func TestCheckSkipsExemptFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if found := check(tree); len(found) != 0 {
+	if found := checkStructure(tree); len(found) != 0 {
 		t.Errorf("found %q", found)
 	}
 }

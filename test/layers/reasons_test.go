@@ -17,7 +17,7 @@ func healthReasons(t *testing.T, tree *sourceTree) []string {
 	t.Helper()
 	var all []string
 	take := func(f sourceFile, e ast.Expr) {
-		pattern, ok := patternOf(e)
+		pattern, ok := formatToRegexp(e)
 		if !ok {
 			return // a variable, whose text is collected where it is defined
 		}
@@ -50,9 +50,9 @@ func healthReasons(t *testing.T, tree *sourceTree) []string {
 
 var formatVerb = regexp.MustCompile(`%[a-z]`)
 
-// patternOf converts a format string to a regular expression with a wildcard for each verb. ok is
-// false if e is a variable.
-func patternOf(e ast.Expr) (pattern string, ok bool) {
+// formatToRegexp converts a format string to a regular expression with a wildcard for each verb. ok
+// is false if e is a variable.
+func formatToRegexp(e ast.Expr) (pattern string, ok bool) {
 	switch e := e.(type) {
 	case *ast.Ident, *ast.SelectorExpr:
 		return "", false
@@ -63,12 +63,12 @@ func patternOf(e ast.Expr) (pattern string, ok bool) {
 		}
 		return formatVerb.ReplaceAllString(regexp.QuoteMeta(text), `\S+`), true
 	case *ast.BinaryExpr: // a concatenation such as subject + " is down"
-		if rest, ok := patternOf(e.Y); ok && e.Op == token.ADD {
+		if rest, ok := formatToRegexp(e.Y); ok && e.Op == token.ADD {
 			return `\S+` + rest, true
 		}
 	case *ast.CallExpr:
 		if s, ok := e.Fun.(*ast.SelectorExpr); ok && s.Sel.Name == "Sprintf" {
-			return patternOf(e.Args[0])
+			return formatToRegexp(e.Args[0])
 		}
 	}
 	return "", true

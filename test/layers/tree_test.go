@@ -100,8 +100,8 @@ func (t *sourceTree) packages() [][]sourceFile {
 	return all
 }
 
-// words splits a space-separated list in the rule tables.
-func words(s string) []string { return strings.Fields(s) }
+// splitWords splits a space-separated list in the rule tables.
+func splitWords(s string) []string { return strings.Fields(s) }
 
 // matchesAny reports whether p equals one of the patterns, or is below a pattern of the form
 // "x/...".

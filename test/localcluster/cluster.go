@@ -50,10 +50,10 @@ type Cluster struct {
 	// With n nodes, the ports are base+id (client), base+n+id (peer) and base+2n+id (HTTP).
 	basePort int
 	running  map[int]*Process
-	// advertised holds the addresses set by AdvertisePeer, by node ID.
-	advertised map[int]string
-	// builds holds the multiraftd binaries set by SetBuild, by node ID.
-	builds map[int]string
+	// advertisedAddrs holds the addresses set by AdvertisePeer, by node ID.
+	advertisedAddrs map[int]string
+	// binaryByNode holds the multiraftd binaries set by SetBuild, by node ID.
+	binaryByNode map[int]string
 }
 
 // New chooses the ports of a cluster. It does not start any node.
@@ -71,7 +71,7 @@ func New(c Config) (*Cluster, error) {
 			return nil, err
 		}
 	}
-	return &Cluster{config: c, basePort: base, running: make(map[int]*Process), advertised: make(map[int]string), builds: make(map[int]string)}, nil
+	return &Cluster{config: c, basePort: base, running: make(map[int]*Process), advertisedAddrs: make(map[int]string), binaryByNode: make(map[int]string)}, nil
 }
 
 // StartAll starts every bootstrap node that is not running.
@@ -105,10 +105,10 @@ func (c *Cluster) start(id int, how ...string) error {
 		"--peer-addr", c.PeerAddr(id),
 		"--http-addr", c.HTTPAddr(id),
 	}, slices.Concat(how, c.config.Flags, c.config.NodeFlags[id])...)
-	if addr := c.advertised[id]; addr != "" {
+	if addr := c.advertisedAddrs[id]; addr != "" {
 		args = append(args, "--advertise-peer", addr)
 	}
-	cmd := exec.Command(cmp.Or(c.builds[id], c.binaryPath("multiraftd")), args...)
+	cmd := exec.Command(cmp.Or(c.binaryByNode[id], c.binaryPath("multiraftd")), args...)
 	cmd.Env = append(cmd.Environ(), c.config.Env...)
 	p, err := Launch(cmd, c.logFile(id))
 	if err != nil {
@@ -120,11 +120,11 @@ func (c *Cluster) start(id int, how ...string) error {
 
 // SetBuild sets the multiraftd binary for later starts of node id. "" selects the one in
 // Config.Bin.
-func (c *Cluster) SetBuild(id int, multiraftd string) { c.builds[id] = multiraftd }
+func (c *Cluster) SetBuild(id int, multiraftd string) { c.binaryByNode[id] = multiraftd }
 
 // AdvertisePeer makes peers dial node id at addr, for example through a proxy. Call it before the
 // node's first start.
-func (c *Cluster) AdvertisePeer(id int, addr string) { c.advertised[id] = addr }
+func (c *Cluster) AdvertisePeer(id int, addr string) { c.advertisedAddrs[id] = addr }
 
 // PID returns the process ID of node id, or 0 if it is not running.
 func (c *Cluster) PID(id int) int {
@@ -312,7 +312,7 @@ func (c *Cluster) nodeCount() int { return c.config.Nodes + c.config.Joiners }
 func (c *Cluster) bootstrapPeers() string {
 	peers := make([]string, c.config.Nodes)
 	for i := range peers {
-		peers[i] = fmt.Sprintf("%d=%s", i+1, cmp.Or(c.advertised[i+1], c.PeerAddr(i+1)))
+		peers[i] = fmt.Sprintf("%d=%s", i+1, cmp.Or(c.advertisedAddrs[i+1], c.PeerAddr(i+1)))
 	}
 	return strings.Join(peers, ",")
 }

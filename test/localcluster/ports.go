@@ -8,11 +8,12 @@ import (
 	"github.com/multiraftd/multiraftd/test/ports"
 )
 
-// Ports are chosen below Linux's ephemeral range (32768 and up), so that consecutive ones are free.
+// Ports are chosen below Linux's ephemeral range (32768 and up), where outgoing connections do not
+// occupy them, so that consecutive ones are likely to be free.
 const (
-	portMin   = 10000
-	portMax   = 32000
-	portTries = 200
+	portMin      = 10000
+	portMax      = 32000
+	portTriesMax = 200
 )
 
 // ErrNoPorts reports that no range of free loopback ports was found.
@@ -21,7 +22,7 @@ var ErrNoPorts = errors.New("no free loopback ports found")
 // FreePorts reserves n consecutive loopback ports until the process exits, and returns the first.
 func FreePorts(n int) (int, error) {
 	var err error
-	for range portTries {
+	for range portTriesMax {
 		base := portMin + rand.IntN(portMax-portMin-n)
 		if err = reserveRange(base, n); err == nil {
 			return base, nil

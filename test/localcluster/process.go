@@ -13,7 +13,7 @@ import (
 // Process is one run of a server, which may be multiraftd or another program.
 type Process struct {
 	cmd    *exec.Cmd
-	killed atomic.Bool   // this package sent it a signal
+	killed atomic.Bool   // set once this package has signaled the process
 	exited chan struct{} // closed when the process has exited and err is set
 	err    error
 }

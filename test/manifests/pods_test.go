@@ -32,8 +32,8 @@ type container struct {
 	config string // contents of the --config file, if any
 }
 
-// pods runs containers as local processes.
-type pods struct {
+// localPods runs containers as local processes.
+type localPods struct {
 	t        *testing.T
 	bin      string
 	dir      string
@@ -44,17 +44,17 @@ type pods struct {
 	running      map[string]*exec.Cmd
 }
 
-// ports lists the container ports. Each pod gets consecutive loopback ports in this order.
-var ports = []string{"7070", "7080", "7090"}
+// containerPorts lists the container ports. Each pod gets consecutive loopback ports in this order.
+var containerPorts = []string{"7070", "7080", "7090"}
 
-// bin is the directory with the built binaries, or empty until they are built.
-var bin string
+// binDir is the directory with the built binaries, or empty until they are built.
+var binDir string
 
 var buildBinaries = sync.OnceValue(func() (err error) {
-	if bin, err = os.MkdirTemp("", "multiraftd-manifests-"); err != nil {
+	if binDir, err = os.MkdirTemp("", "multiraftd-manifests-"); err != nil {
 		return err
 	}
-	if out, err := exec.Command("go", "build", "-o", bin+"/", "../../cmd/multiraftd", "../../cmd/mrctl").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-o", binDir+"/", "../../cmd/multiraftd", "../../cmd/mrctl").CombinedOutput(); err != nil {
 		return fmt.Errorf("building: %w\n%s", err, out)
 	}
 	return nil
@@ -62,7 +62,7 @@ var buildBinaries = sync.OnceValue(func() (err error) {
 
 func TestMain(m *testing.M) {
 	code := m.Run()
-	if err := os.RemoveAll(bin); err != nil {
+	if err := os.RemoveAll(binDir); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		code = 1
 	}
@@ -71,19 +71,19 @@ func TestMain(m *testing.M) {
 
 // newPods allocates loopback ports for the named pods. hosts returns a pod's host names. Each
 // service address is mapped to the first pod's client port.
-func newPods(t *testing.T, names []string, hosts func(name string) []string, service ...string) *pods {
+func newPods(t *testing.T, names []string, hosts func(name string) []string, service ...string) *localPods {
 	t.Helper()
 	if os.Getenv("TEST_DEPLOY") == "" {
 		t.Skip("make test-deploy runs this")
 	}
 	must(t, buildBinaries())
-	base, err := localcluster.FreePorts(len(names) * len(ports))
+	base, err := localcluster.FreePorts(len(names) * len(containerPorts))
 	must(t, err)
-	p := &pods{t: t, bin: bin, dir: t.TempDir(), names: names, basePort: base, running: map[string]*exec.Cmd{}}
+	p := &localPods{t: t, bin: binDir, dir: t.TempDir(), names: names, basePort: base, running: map[string]*exec.Cmd{}}
 	var pairs []string
 	for _, name := range names {
 		for _, host := range hosts(name) {
-			for _, port := range ports {
+			for _, port := range containerPorts {
 				pairs = append(pairs, host+":"+port, p.addr(name, port))
 			}
 		}
@@ -101,11 +101,11 @@ func newPods(t *testing.T, names []string, hosts func(name string) []string, ser
 	return p
 }
 
-func (p *pods) addr(name, port string) string {
+func (p *localPods) addr(name, port string) string {
 	for i, n := range p.names {
-		for j, q := range ports {
+		for j, q := range containerPorts {
 			if n == name && q == port {
-				return fmt.Sprintf("127.0.0.1:%d", p.basePort+i*len(ports)+j)
+				return fmt.Sprintf("127.0.0.1:%d", p.basePort+i*len(containerPorts)+j)
 			}
 		}
 	}
@@ -116,8 +116,8 @@ func (p *pods) addr(name, port string) string {
 // wildcardAddr matches a listen address without a host, such as ":7070".
 var wildcardAddr = regexp.MustCompile(`(^|")(:\d+)("|$)`)
 
-// localize replaces the container's addresses and data directory in s with local ones.
-func (p *pods) localize(name, s string) string {
+// toLocalAddrs replaces the container's addresses and data directory in s with local ones.
+func (p *localPods) toLocalAddrs(name, s string) string {
 	s = p.addrReplacer.Replace(s)
 	s = wildcardAddr.ReplaceAllStringFunc(s, func(m string) string {
 		parts := wildcardAddr.FindStringSubmatch(m)
@@ -126,24 +126,24 @@ func (p *pods) localize(name, s string) string {
 	return regexp.MustCompile(`(^|data-dir: )/data\b`).ReplaceAllString(s, "${1}"+p.dataDir(name))
 }
 
-func (p *pods) dataDir(name string) string { return filepath.Join(p.dir, name) }
+func (p *localPods) dataDir(name string) string { return filepath.Join(p.dir, name) }
 
-func (p *pods) logPath(name string) string { return filepath.Join(p.dir, name+".log") }
+func (p *localPods) logPath(name string) string { return filepath.Join(p.dir, name+".log") }
 
-func (p *pods) start(name string, c container) {
+func (p *localPods) start(name string, c container) {
 	p.t.Helper()
 	args := make([]string, len(c.args))
 	for i, arg := range c.args {
 		if strings.HasPrefix(arg, "--config=") {
 			file := filepath.Join(p.dir, name+".yaml")
-			must(p.t, os.WriteFile(file, []byte(p.localize(name, c.config)), 0o644))
+			must(p.t, os.WriteFile(file, []byte(p.toLocalAddrs(name, c.config)), 0o644))
 			arg = "--config=" + file
 		}
-		args[i] = p.localize(name, arg)
+		args[i] = p.toLocalAddrs(name, arg)
 	}
 	cmd := exec.Command(filepath.Join(p.bin, "multiraftd"), args...)
 	for k, v := range c.env {
-		cmd.Env = append(cmd.Env, k+"="+p.localize(name, v))
+		cmd.Env = append(cmd.Env, k+"="+p.toLocalAddrs(name, v))
 	}
 	out, err := os.OpenFile(p.logPath(name), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	must(p.t, err)
@@ -154,7 +154,7 @@ func (p *pods) start(name string, c container) {
 }
 
 // stop sends a pod SIGTERM, as a container runtime does, and requires a clean exit.
-func (p *pods) stop(name string) {
+func (p *localPods) stop(name string) {
 	p.t.Helper()
 	cmd := p.running[name]
 	delete(p.running, name)
@@ -164,14 +164,14 @@ func (p *pods) stop(name string) {
 	}
 }
 
-func (p *pods) readLog(name string) string {
+func (p *localPods) readLog(name string) string {
 	text, err := os.ReadFile(p.logPath(name))
 	must(p.t, err)
 	return string(text)
 }
 
 // ctl runs mrctl against the running pods.
-func (p *pods) ctl(ctx context.Context, args ...string) (string, error) {
+func (p *localPods) ctl(ctx context.Context, args ...string) (string, error) {
 	var addrs []string
 	for _, name := range p.names {
 		if p.running[name] != nil {
@@ -188,7 +188,7 @@ func (p *pods) ctl(ctx context.Context, args ...string) (string, error) {
 	return string(out), err
 }
 
-func (p *pods) mustCtl(ctx context.Context, args ...string) string {
+func (p *localPods) mustCtl(ctx context.Context, args ...string) string {
 	p.t.Helper()
 	out, err := p.ctl(ctx, args...)
 	if err != nil {
@@ -200,8 +200,8 @@ func (p *pods) mustCtl(ctx context.Context, args ...string) string {
 	return out
 }
 
-// until waits until check succeeds. A failure shows the logs of all pods.
-func (p *pods) until(what string, check func() error) {
+// waitUntil waits until check succeeds. A failure shows the logs of all pods.
+func (p *localPods) waitUntil(what string, check func() error) {
 	p.t.Helper()
 	testkit.Eventually(p.t, what, func() error {
 		err := check()
@@ -214,16 +214,16 @@ func (p *pods) until(what string, check func() error) {
 	}, testkit.Within(runTimeout))
 }
 
-func (p *pods) waitHealthy(ctx context.Context) {
+func (p *localPods) waitHealthy(ctx context.Context) {
 	p.t.Helper()
-	p.until("the cluster is healthy", func() error {
+	p.waitUntil("the cluster is healthy", func() error {
 		_, err := p.ctl(ctx, "cluster", "health", "--timeout", "3s")
 		return err
 	})
 }
 
 // nodeID returns the ID of the pod's node, or 0 if it is not a cluster member.
-func (p *pods) nodeID(ctx context.Context, name string) uint64 {
+func (p *localPods) nodeID(ctx context.Context, name string) uint64 {
 	p.t.Helper()
 	var nodes []struct {
 		ID   uint64

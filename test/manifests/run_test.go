@@ -133,7 +133,7 @@ func TestKubernetesScalingAndVolumeLoss(t *testing.T) {
 
 	// Scale up and down by one node, as docs/kubernetes.md describes.
 	p.start(joiners.pod(t, config, 0))
-	p.until("the node has joined", func() error {
+	p.waitUntil("the node has joined", func() error {
 		if p.nodeID(ctx, "multiraftd-more-0") == 0 {
 			return errors.New("it is not in the list")
 		}
@@ -145,8 +145,9 @@ func TestKubernetesScalingAndVolumeLoss(t *testing.T) {
 	p.mustCtl(ctx, "node", "remove", id)
 	p.waitHealthy(ctx)
 
-	// A bootstrap node loses its volume. With its own command line it must refuse to bootstrap a
-	// second cluster. With a joining node's command line it joins under a new ID.
+	// One of the initial nodes loses its volume. Restarted with its usual command line, it must
+	// refuse to bootstrap a second cluster. With a joining node's command line, it must join under
+	// a new ID.
 	p.stop("multiraftd-2")
 	must(t, os.RemoveAll(p.dataDir("multiraftd-2")))
 	name, asFounder := founders.pod(t, config, 2)
@@ -161,7 +162,7 @@ func TestKubernetesScalingAndVolumeLoss(t *testing.T) {
 		asJoiner.args[i] = strings.ReplaceAll(asJoiner.args[i], "multiraftd-more-0", name)
 	}
 	p.start(name, asJoiner)
-	p.until("the founder is back under another id", func() error {
+	p.waitUntil("the founder is back under another id", func() error {
 		if id := p.nodeID(ctx, name); id <= 3 {
 			return fmt.Errorf("it is node %d", id)
 		}

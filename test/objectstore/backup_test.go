@@ -17,7 +17,7 @@ import (
 
 // fixture is a cluster and an object store for its backups.
 type fixture struct {
-	*store
+	*objectStore
 	ctx       context.Context
 	cluster   *localcluster.Cluster
 	bin       string
@@ -26,7 +26,7 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	r := &fixture{store: newStore(t), bin: os.Getenv("S3_TEST_BIN"), backupURL: "s3://" + bucket + "/nightly"}
+	r := &fixture{objectStore: newStore(t), bin: os.Getenv("S3_TEST_BIN"), backupURL: "s3://" + bucket + "/nightly"}
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	t.Cleanup(cancel)
 	r.ctx = ctx
@@ -98,7 +98,7 @@ func (r *fixture) startBackups(log string) *localcluster.Process {
 // waitForLog waits until text occurs in the log file at least the given number of times.
 func (r *fixture) waitForLog(log, text string, lines int) {
 	r.Helper()
-	r.until(fmt.Sprintf("%d times %q", lines, text), func() error {
+	r.waitUntil(fmt.Sprintf("%d times %q", lines, text), func() error {
 		b, err := os.ReadFile(log)
 		if n := strings.Count(string(b), text); err == nil && n < lines {
 			err = fmt.Errorf("%d so far:\n%s", n, b)
@@ -122,7 +122,7 @@ func (r *fixture) startLoad() *localcluster.Process {
 			}
 		}
 	})
-	r.until("the topic is there", func() error {
+	r.waitUntil("the topic is there", func() error {
 		_, _, err := r.ctl(r.cluster, "topic", "describe", "orders")
 		return err
 	})

@@ -23,16 +23,16 @@ const (
 	bucket    = "backups"
 )
 
-// store is a SeaweedFS server on loopback with its own data directory.
-type store struct {
+// objectStore is a SeaweedFS server on loopback with its own data directory.
+type objectStore struct {
 	*testing.T
-	weed     string
-	dir      string
-	basePort int // first of its ports
-	process  *localcluster.Process
+	weedBinary string
+	dir        string
+	basePort   int // first of its ports
+	process    *localcluster.Process
 }
 
-func newStore(t *testing.T) *store {
+func newStore(t *testing.T) *objectStore {
 	t.Helper()
 	bin := os.Getenv("S3_TEST_BIN")
 	if bin == "" {
@@ -42,7 +42,7 @@ func newStore(t *testing.T) *store {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &store{T: t, weed: filepath.Join(bin, "seaweedfs", "bin", "weed"), dir: t.TempDir(), basePort: base}
+	s := &objectStore{T: t, weedBinary: filepath.Join(bin, "seaweedfs", "bin", "weed"), dir: t.TempDir(), basePort: base}
 	t.Cleanup(s.stop)
 	identities, err := json.Marshal(map[string]any{"identities": []any{map[string]any{"name": "test", "actions": []string{"Admin", "Read", "Write", "List", "Tagging"},
 		"credentials": []any{map[string]any{"accessKey": accessKey, "secretKey": secretKey}}}}})
@@ -57,17 +57,17 @@ func newStore(t *testing.T) *store {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.until("the store takes a bucket", func() error { return client.MakeBucket(t.Context(), bucket, minio.MakeBucketOptions{}) })
+	s.waitUntil("the store takes a bucket", func() error { return client.MakeBucket(t.Context(), bucket, minio.MakeBucketOptions{}) })
 	return s
 }
 
-func (s *store) url() string { return fmt.Sprintf("http://127.0.0.1:%d", s.basePort) }
+func (s *objectStore) url() string { return fmt.Sprintf("http://127.0.0.1:%d", s.basePort) }
 
 // start starts the server on its existing data, and waits until it responds.
-func (s *store) start() {
+func (s *objectStore) start() {
 	s.Helper()
 	port := func(name string, i int) string { return fmt.Sprintf("-%s=%d", name, s.basePort+i) }
-	cmd := exec.Command(s.weed, "server", "-dir="+s.dir, "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-volume.max=100", "-master.volumeSizeLimitMB=64", "-filer", "-s3",
+	cmd := exec.Command(s.weedBinary, "server", "-dir="+s.dir, "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-volume.max=100", "-master.volumeSizeLimitMB=64", "-filer", "-s3",
 		port("s3.port", 0), port("master.port", 1), port("master.port.grpc", 2), port("volume.port", 3), port("volume.port.grpc", 4), port("filer.port", 5), port("filer.port.grpc", 6),
 		port("s3.port.grpc", 7), "-s3.config="+filepath.Join(s.dir, "s3.json"))
 	cmd.Dir = s.dir
@@ -75,7 +75,7 @@ func (s *store) start() {
 	if s.process, err = localcluster.Launch(cmd, filepath.Join(s.dir, "log")); err != nil {
 		s.Fatal(err)
 	}
-	s.until("the store answers", func() error {
+	s.waitUntil("the store answers", func() error {
 		resp, err := http.Get(s.url())
 		if err == nil {
 			err = resp.Body.Close()
@@ -84,7 +84,7 @@ func (s *store) start() {
 	})
 }
 
-func (s *store) stop() {
+func (s *objectStore) stop() {
 	if s.process != nil && s.process.Running() {
 		if _, err := s.process.Kill(); err != nil {
 			s.Error(err)
@@ -92,8 +92,8 @@ func (s *store) stop() {
 	}
 }
 
-// until waits until f succeeds. A failure shows the object store's log.
-func (s *store) until(what string, f func() error) {
+// waitUntil waits until f succeeds. A failure shows the object store's log.
+func (s *objectStore) waitUntil(what string, f func() error) {
 	s.Helper()
 	testkit.Eventually(s, what, func() error {
 		if err := f(); err != nil {

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// firstRecordMax is the time limit from installing the package to reading the first record.
-const firstRecordMax = 2 * time.Minute
+// firstRecordTimeout is the time limit from installing the package to reading the first record.
+const firstRecordTimeout = 2 * time.Minute
 
 // fakeSSH replaces ssh on the first machine. The other machines are chroot directories inside it.
 const fakeSSH = "#!/bin/sh\nhost=$1; shift\nexec chroot /machines/$host \"$@\"\n"
@@ -22,10 +22,10 @@ func TestDebianInstallUpgradeAndPurge(t *testing.T) {
 	begin := time.Now()
 	first.install(deb)
 	first.start()
-	first.sh("mrctl topic create hello --partitions 2 --replicas 1 && echo first | mrctl append hello")
+	first.runShell("mrctl topic create hello --partitions 2 --replicas 1 && echo first | mrctl append hello")
 	want := "first\n"
-	wantRecords(t, first, want)
-	if took := time.Since(begin); took > firstRecordMax {
+	checkRecords(t, first, want)
+	if took := time.Since(begin); took > firstRecordTimeout {
 		t.Errorf("%v from the package to the first record", took)
 	} else {
 		t.Logf("%.1f s from the package to the first record", took.Seconds())
@@ -33,26 +33,26 @@ func TestDebianInstallUpgradeAndPurge(t *testing.T) {
 	first.verifyUnit()
 
 	others := growCluster(t, first, deb)
-	first.sh("echo second | mrctl append hello")
+	first.runShell("echo second | mrctl append hello")
 	want += "second\n"
-	wantRecords(t, first, want)
+	checkRecords(t, first, want)
 
-	later := laterPackage(t, deb)
+	later := buildNewerPackage(t, deb)
 	for _, m := range append(others, first) {
 		m.stop()
-		settings := m.sh("cat /etc/multiraftd/multiraftd.yaml")
+		settings := m.runShell("cat /etc/multiraftd/multiraftd.yaml")
 		m.install(later)
-		if m.sh("cat /etc/multiraftd/multiraftd.yaml") != settings {
+		if m.runShell("cat /etc/multiraftd/multiraftd.yaml") != settings {
 			t.Error("the upgrade has changed the settings")
 		}
 		m.start()
 	}
-	wantRecords(t, first, want)
+	checkRecords(t, first, want)
 
 	for _, m := range append(others, first) {
 		m.stop()
 	}
-	first.sh("dpkg -r multiraftd")
+	first.runShell("dpkg -r multiraftd")
 	if exists(first.path("usr/bin/multiraftd")) || !exists(first.path("var/lib/multiraftd/data")) || !exists(first.path("etc/multiraftd/tls/node.key")) {
 		t.Error("removing takes the programs, and nothing else")
 	}
@@ -60,10 +60,10 @@ func TestDebianInstallUpgradeAndPurge(t *testing.T) {
 	other := others[0].startAsync() // start two nodes together to get a quorum
 	first.start()
 	other()
-	wantRecords(t, first, want)
+	checkRecords(t, first, want)
 	others[0].stop()
 	first.stop()
-	first.sh("dpkg -P multiraftd")
+	first.runShell("dpkg -P multiraftd")
 	for _, name := range []string{"var/lib/multiraftd", "etc/multiraftd"} {
 		if exists(first.path(name)) {
 			t.Errorf("%s is there after a purge", name)
@@ -71,16 +71,16 @@ func TestDebianInstallUpgradeAndPurge(t *testing.T) {
 	}
 }
 
-// wantRecords checks all records of the topic. It sorts them, because they come from two
+// checkRecords checks all records of the topic. It sorts them, because they come from two
 // partitions.
-func wantRecords(t *testing.T, m *machine, want string) {
+func checkRecords(t *testing.T, m *machine, want string) {
 	t.Helper()
-	if got := m.sh("mrctl read hello --from start --to end | sort"); got != want {
+	if got := m.runShell("mrctl read hello --from start --to end | sort"); got != want {
 		t.Errorf("it reads %q, want %q", got, want)
 	}
 }
 
-var joinLine = regexp.MustCompile(`(?m)^    (ssh .+)$`)
+var joinCommandPattern = regexp.MustCompile(`(?m)^    (ssh .+)$`)
 
 // growCluster adds two machines by running the commands that `multiraftd open` prints.
 func growCluster(t *testing.T, first *machine, deb string) (others []*machine) {
@@ -92,34 +92,35 @@ func growCluster(t *testing.T, first *machine, deb string) (others []*machine) {
 		m.setPorts(i)
 		others = append(others, m)
 	}
-	// Systemd starts a fresh install, and the cluster that it bootstraps must not prevent joining.
+	// Systemd starts the node right after installation, which bootstraps a one-node cluster. That
+	// must not prevent the machine from joining another cluster.
 	others[0].start()
 	others[0].stop()
 	first.stop()
-	said := first.sh("multiraftd open 127.0.0.1 127.0.0.2 127.0.0.3")
+	said := first.runShell("multiraftd open 127.0.0.1 127.0.0.2 127.0.0.3")
 	first.start()
-	lines := joinLine.FindAllStringSubmatch(said, -1)
+	lines := joinCommandPattern.FindAllStringSubmatch(said, -1)
 	if len(lines) != len(others) {
 		t.Fatalf("open prints %d lines to type:\n%s", len(lines), said)
 	}
 	for i, m := range others {
-		first.sh(lines[i][1])
+		first.runShell(lines[i][1])
 		m.start()
 	}
-	first.sh("mrctl topic alter hello --replicas 3")
-	if nodes := first.sh("mrctl node list"); strings.Count(nodes, " true ") != 3 {
+	first.runShell("mrctl topic alter hello --replicas 3")
+	if nodes := first.runShell("mrctl node list"); strings.Count(nodes, " true ") != 3 {
 		t.Errorf("want three nodes that are alive:\n%s", nodes)
 	}
 	return others
 }
 
-// laterPackage rebuilds the package with a higher version number.
-func laterPackage(t *testing.T, deb string) string {
+// buildNewerPackage rebuilds the package with a higher version number.
+func buildNewerPackage(t *testing.T, deb string) string {
 	t.Helper()
 	dir := t.TempDir()
 	content, later := filepath.Join(dir, "content"), filepath.Join(dir, "later.deb")
-	output(t, "dpkg-deb", "-R", deb, content)
-	output(t, "sed", "-i", "s/^Version: .*/&.later/", filepath.Join(content, "DEBIAN/control"))
-	output(t, "dpkg-deb", "-Zgzip", "-z1", "-b", content, later)
+	mustOutput(t, "dpkg-deb", "-R", deb, content)
+	mustOutput(t, "sed", "-i", "s/^Version: .*/&.later/", filepath.Join(content, "DEBIAN/control"))
+	mustOutput(t, "dpkg-deb", "-Zgzip", "-z1", "-b", content, later)
 	return later
 }

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// descriptor refers to a blob in an OCI layout.
-type descriptor struct {
+// ociDescriptor refers to a blob in an OCI layout.
+type ociDescriptor struct {
 	Digest   string `json:"digest"`
 	Platform struct {
 		Architecture string `json:"architecture"`
@@ -18,8 +18,8 @@ type descriptor struct {
 }
 
 type ociDocument struct {
-	Manifests []descriptor `json:"manifests"`
-	Layers    []descriptor `json:"layers"`
+	Manifests []ociDescriptor `json:"manifests"`
+	Layers    []ociDescriptor `json:"layers"`
 	Config    json.RawMessage
 }
 
@@ -33,15 +33,15 @@ func readOCIDocument(t *testing.T, file string) (c ociDocument) {
 
 func TestImagePlatformsAndEntryPoint(t *testing.T) {
 	dir, root := t.TempDir(), t.TempDir()
-	output(t, "tar", "-C", dir, "-xf", distFile(t, "*_oci.tar"))
-	blob := func(d descriptor) string {
+	mustOutput(t, "tar", "-C", dir, "-xf", distFile(t, "*_oci.tar"))
+	blob := func(d ociDescriptor) string {
 		return filepath.Join(dir, "blobs", strings.Replace(d.Digest, ":", "/", 1))
 	}
 	top := readOCIDocument(t, filepath.Join(dir, "index.json"))
 	if len(top.Manifests) != 1 {
 		t.Fatalf("%d images, want one for all platforms", len(top.Manifests))
 	}
-	platforms := map[string]descriptor{}
+	platforms := map[string]ociDescriptor{}
 	for _, d := range readOCIDocument(t, blob(top.Manifests[0])).Manifests {
 		platforms[d.Platform.Architecture] = d
 	}
@@ -50,9 +50,9 @@ func TestImagePlatformsAndEntryPoint(t *testing.T) {
 	}
 	manifest := readOCIDocument(t, blob(platforms[runtime.GOARCH]))
 	for _, layer := range manifest.Layers {
-		output(t, "tar", "-C", root, "-xzf", blob(layer))
+		mustOutput(t, "tar", "-C", root, "-xzf", blob(layer))
 	}
-	var config descriptor
+	var config ociDescriptor
 	must(t, json.Unmarshal(manifest.Config, &config))
 	text, err := os.ReadFile(blob(config))
 	must(t, err)
@@ -64,7 +64,7 @@ func TestImagePlatformsAndEntryPoint(t *testing.T) {
 	}
 	must(t, json.Unmarshal(text, &run))
 	line := append([]string{"--userspec=" + run.Config.User, root}, run.Config.Entrypoint...)
-	if said := output(t, "chroot", append(line, "version")...); !strings.HasPrefix(said, "multiraftd ") {
+	if said := mustOutput(t, "chroot", append(line, "version")...); !strings.HasPrefix(said, "multiraftd ") {
 		t.Errorf("got version output %q, want the program name first", said)
 	}
 }

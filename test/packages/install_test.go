@@ -21,8 +21,8 @@ func newExternalModule(t *testing.T) *externalModule {
 	t.Helper()
 	distDir(t)
 	dir := t.TempDir()
-	output(t, "git", "clone", "--quiet", "--bare", "../..", filepath.Join(dir, "multiraftd.git"))
-	commit := strings.TrimSpace(output(t, "git", "--git-dir", filepath.Join(dir, "multiraftd.git"), "rev-parse", "HEAD"))
+	mustOutput(t, "git", "clone", "--quiet", "--bare", "../..", filepath.Join(dir, "multiraftd.git"))
+	commit := strings.TrimSpace(mustOutput(t, "git", "--git-dir", filepath.Join(dir, "multiraftd.git"), "rev-parse", "HEAD"))
 	return &externalModule{t, dir, commit}
 }
 
@@ -44,7 +44,7 @@ func (o *externalModule) runGo(args ...string) string {
 func TestGoInstallFromGit(t *testing.T) {
 	o := newExternalModule(t)
 	o.runGo("install", module+"/cmd/mrctl@"+o.commit, module+"/cmd/multiraftd@"+o.commit)
-	if said := output(t, filepath.Join(o.dir, "multiraftd"), "version"); !strings.Contains(said, o.commit[:12]) {
+	if said := mustOutput(t, filepath.Join(o.dir, "multiraftd"), "version"); !strings.Contains(said, o.commit[:12]) {
 		t.Errorf("got version output %q, want commit %s", said, o.commit)
 	}
 }

@@ -24,7 +24,7 @@ type machine struct {
 func newMachine(t *testing.T, root string) *machine {
 	t.Helper()
 	must(t, os.MkdirAll(root, 0o755))
-	output(t, "tar", "-C", root, "--exclude=./usr/share/locale", "--exclude=./usr/share/zoneinfo", "--exclude=./var/cache/apt/*", "-xf", os.Getenv("TEST_DIST_DEBIAN"))
+	mustOutput(t, "tar", "-C", root, "--exclude=./usr/share/locale", "--exclude=./usr/share/zoneinfo", "--exclude=./var/cache/apt/*", "-xf", os.Getenv("TEST_DIST_DEBIAN"))
 	must(t, syscall.Mount("proc", filepath.Join(root, "proc"), "proc", 0, ""))
 	t.Cleanup(func() { must(t, syscall.Unmount(filepath.Join(root, "proc"), 0)) })
 	return &machine{t: t, root: root}
@@ -32,10 +32,10 @@ func newMachine(t *testing.T, root string) *machine {
 
 func (m *machine) path(name string) string { return filepath.Join(m.root, name) }
 
-// sh runs a shell command as root on the machine.
-func (m *machine) sh(line string) string {
+// runShell runs a shell command as root on the machine.
+func (m *machine) runShell(line string) string {
 	m.t.Helper()
-	return output(m.t, "chroot", m.root, "sh", "-ec", line)
+	return mustOutput(m.t, "chroot", m.root, "sh", "-ec", line)
 }
 
 // install copies a .deb into the machine and installs it.
@@ -43,13 +43,13 @@ func (m *machine) install(deb string) {
 	m.t.Helper()
 	inside := m.path("package.deb")
 	must(m.t, os.RemoveAll(inside))
-	output(m.t, "cp", deb, inside)
-	m.sh("dpkg -i /package.deb")
+	mustOutput(m.t, "cp", deb, inside)
+	m.runShell("dpkg -i /package.deb")
 }
 
 const unitFile = "usr/lib/systemd/system/multiraftd.service"
 
-var execStart = regexp.MustCompile(`(?m)^ExecStart=(.+)$`)
+var execStartPattern = regexp.MustCompile(`(?m)^ExecStart=(.+)$`)
 
 // start starts the node and waits until it is ready.
 func (m *machine) start() {
@@ -63,7 +63,7 @@ func (m *machine) startAsync() (wait func()) {
 	m.t.Helper()
 	unit, err := os.ReadFile(m.path(unitFile))
 	must(m.t, err)
-	line := strings.Fields(string(execStart.FindSubmatch(unit)[1]))
+	line := strings.Fields(string(execStartPattern.FindSubmatch(unit)[1]))
 	m.node = exec.CommandContext(m.t.Context(), "chroot", append([]string{"--userspec=multiraftd:multiraftd", m.root}, line...)...)
 	stderr, err := m.node.StderrPipe()
 	must(m.t, err)
@@ -103,7 +103,7 @@ func (m *machine) verifyUnit() {
 	must(m.t, err)
 	shown := filepath.Join(m.t.TempDir(), "multiraftd.service")
 	must(m.t, os.WriteFile(shown, []byte(strings.ReplaceAll(string(unit), "=/usr/bin/", "="+m.path("usr/bin")+"/")), 0o644))
-	if logged := output(m.t, "systemd-analyze", "verify", shown); strings.Contains(logged, "multiraftd.service") {
+	if logged := mustOutput(m.t, "systemd-analyze", "verify", shown); strings.Contains(logged, "multiraftd.service") {
 		m.t.Error(logged)
 	}
 }
@@ -119,5 +119,5 @@ func (m *machine) stop() {
 // setPorts gives the node its own ports, because all machines share the host's network.
 func (m *machine) setPorts(i int) {
 	m.t.Helper()
-	m.sh(fmt.Sprintf(`sed -i 's/127.0.0.1:70\([789]\)1/127.0.0.1:70\1%d/' /etc/multiraftd/multiraftd.yaml`, i))
+	m.runShell(fmt.Sprintf(`sed -i 's/127.0.0.1:70\([789]\)1/127.0.0.1:70\1%d/' /etc/multiraftd/multiraftd.yaml`, i))
 }

@@ -34,8 +34,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// output runs a command that must succeed, and returns its output.
-func output(t *testing.T, name string, args ...string) string {
+// mustOutput runs a command that must succeed, and returns its output.
+func mustOutput(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), name, args...).CombinedOutput()
 	if err != nil {

@@ -37,7 +37,7 @@ type fixture struct {
 
 	mu            sync.Mutex
 	browserErrors []string       // errors that the browser has reported
-	requests      map[string]int // bytes transferred per URL; -1 if unknown
+	bytesByURL    map[string]int // bytes transferred per URL; -1 if unknown
 	urls          map[string]string
 }
 
@@ -48,7 +48,7 @@ func newFixture(t *testing.T) *fixture {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	t.Cleanup(cancel)
-	r := &fixture{T: t, ctx: ctx, requests: map[string]int{}, urls: map[string]string{}}
+	r := &fixture{T: t, ctx: ctx, bytesByURL: map[string]int{}, urls: map[string]string{}}
 	var err error
 	r.cluster, err = localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir(), Flags: []string{"--election-timeout", "5s"}})
 	must(t, err)
@@ -80,11 +80,11 @@ func (r *fixture) onEvent(method string, params json.RawMessage) {
 	case "Network.requestWillBeSent":
 		if json.Unmarshal(params, &p) == nil {
 			r.urls[p.RequestID] = p.Request.URL
-			r.requests[p.Request.URL] = -1
+			r.bytesByURL[p.Request.URL] = -1
 		}
 	case "Network.loadingFinished":
 		if json.Unmarshal(params, &p) == nil {
-			r.requests[r.urls[p.RequestID]] = p.Length
+			r.bytesByURL[r.urls[p.RequestID]] = p.Length
 		}
 	}
 }
@@ -184,11 +184,11 @@ func (r *fixture) createTopic(name string, partitions, replicas uint32) uint64 {
 	return id
 }
 
-func (r *fixture) commit(group string, topic uint64, offset int64) error {
+func (r *fixture) commitOffset(group string, topic uint64, offset int64) error {
 	return r.client.CommitOffsets(r.ctx, group, &multiraftv1.OffsetToCommit{TopicId: topic, Offset: offset})
 }
 
-func escaped(s string) string { return url.QueryEscape(s) }
+func queryEscape(s string) string { return url.QueryEscape(s) }
 
 // withoutStatusErrors removes the errors that the browser logs for HTTP 400 responses.
 func withoutStatusErrors(faults []string) []string {

@@ -28,7 +28,7 @@ func readAll(resp *http.Response) (string, error) {
 	return string(page), err
 }
 
-const markup = `"><img src=x onerror=alert(1)><script>alert(2)</script>`
+const injectedHTML = `"><img src=x onerror=alert(1)><script>alert(2)</script>`
 
 func TestThePage(t *testing.T) {
 	r := newFixture(t)
@@ -37,11 +37,11 @@ func TestThePage(t *testing.T) {
 	r.checkRecords()
 	r.checkEscaping()
 	r.submitForms()
-	r.overview()
-	r.manyTopics()
-	r.nodeKilled()
-	r.noMajority()
-	r.ownNodeKilled()
+	r.screenshotOverview()
+	r.checkManyTopics()
+	r.checkNodeKilled()
+	r.checkNoQuorum()
+	r.checkServingNodeKilled()
 }
 
 func (r *fixture) checkHealthy() {
@@ -52,12 +52,12 @@ func (r *fixture) checkHealthy() {
 	r.waitForText("orders")
 	r.mu.Lock()
 	bytes := 0
-	for url, n := range r.requests { // in any order
+	for url, n := range r.bytesByURL { // the order does not matter
 		if bytes += max(n, 0); !strings.HasPrefix(url, r.url(1, "/")) && !strings.HasPrefix(url, "data:") && url != "about:blank" {
 			r.Errorf("the page asks for %s", url)
 		}
 	}
-	r.Logf("the first page: %d bytes, %v", bytes, r.requests)
+	r.Logf("the first page: %d bytes, %v", bytes, r.bytesByURL)
 	r.mu.Unlock()
 	r.wantNoBrowserErrors()
 	r.screenshot("healthy", desktop)
@@ -65,8 +65,8 @@ func (r *fixture) checkHealthy() {
 	must(r, r.browser.Until(`document.activeElement.name === "q"`, time.Second))
 }
 
-// overview takes a screenshot of a healthy cluster's overview page.
-func (r *fixture) overview() {
+// screenshotOverview takes a screenshot of a healthy cluster's overview page.
+func (r *fixture) screenshotOverview() {
 	r.open(r.url(2, "/"))
 	r.waitForText("Healthy.")
 	r.screenshot("overview", desktop)
@@ -91,15 +91,15 @@ func (r *fixture) checkRecords() {
 
 func (r *fixture) checkEscaping() {
 	id := r.createTopic("marked", 1, 3)
-	append := r.cluster.Ctl(r.ctx, "append", "marked", "--key", markup)
-	append.Stdin = strings.NewReader(markup + "\n{\"" + "</pre><script>alert(3)</script>" + "\":1}\n")
+	append := r.cluster.Ctl(r.ctx, "append", "marked", "--key", injectedHTML)
+	append.Stdin = strings.NewReader(injectedHTML + "\n{\"" + "</pre><script>alert(3)</script>" + "\":1}\n")
 	out, err := append.CombinedOutput()
 	if err != nil {
 		r.Fatalf("%v: %s", err, out)
 	}
-	must(r, r.commit(markup, id, 0))
-	for _, path := range []string{"/topic?name=marked", "/topic?name=marked&find=%3Cscript%3E", "/groups", "/group?name=" + escaped(markup), "/reset?to=end&topic=marked&group=" + escaped(markup),
-		"/?q=" + escaped(markup), "/topic?name=" + escaped(markup)} {
+	must(r, r.commitOffset(injectedHTML, id, 0))
+	for _, path := range []string{"/topic?name=marked", "/topic?name=marked&find=%3Cscript%3E", "/groups", "/group?name=" + queryEscape(injectedHTML), "/reset?to=end&topic=marked&group=" + queryEscape(injectedHTML),
+		"/?q=" + queryEscape(injectedHTML), "/topic?name=" + queryEscape(injectedHTML)} {
 		r.open(r.url(1, path))
 		r.waitForText("<script>alert(2)</script>"[:len("<script>")])
 		var images int
@@ -116,7 +116,7 @@ func (r *fixture) checkEscaping() {
 
 // submitForms resets a consumer group's offsets and appends a record through the console's forms.
 func (r *fixture) submitForms() {
-	r.open(r.url(1, "/reset?to=end&topic=marked&group="+escaped(markup)))
+	r.open(r.url(1, "/reset?to=end&topic=marked&group="+queryEscape(injectedHTML)))
 	r.waitForText("The consumer group will skip 2 records.")
 	must(r, r.browser.Eval(`document.querySelector("button.do").click()`, nil))
 	r.waitForText("The consumer group will resume from the new offsets.")
@@ -128,7 +128,7 @@ func (r *fixture) submitForms() {
 	r.wantNoBrowserErrors()
 }
 
-func (r *fixture) manyTopics() {
+func (r *fixture) checkManyTopics() {
 	before, topics := r.residentBytes(1), 10_000
 	if testing.Short() {
 		topics = 300
@@ -138,7 +138,7 @@ func (r *fixture) manyTopics() {
 		ids[i], _, err = r.client.CreateTopic(r.ctx, fmt.Sprintf("tenant-%05d", i), 1, 3)
 		return err
 	})
-	r.inParallel(topics/5, func(i int) error { return r.commit(fmt.Sprintf("consumer-%04d", i), ids[i], 0) })
+	r.inParallel(topics/5, func(i int) error { return r.commitOffset(fmt.Sprintf("consumer-%04d", i), ids[i], 0) })
 	unseen := r.residentBytes(1)
 	r.open(r.url(1, "/?q=tenant&sort=size&page=7"))
 	r.waitForText("151–175 of " + strings.TrimPrefix(fmt.Sprintf("%d,%03d", topics/1000, topics%1000), "0,"))
@@ -151,7 +151,7 @@ func (r *fixture) manyTopics() {
 	r.wantNoBrowserErrors()
 }
 
-func (r *fixture) nodeKilled() {
+func (r *fixture) checkNodeKilled() {
 	_, err := r.cluster.Kill(3)
 	must(r, err)
 	r.open(r.url(1, "/"))
@@ -169,7 +169,7 @@ func (r *fixture) nodeKilled() {
 	r.wantNoBrowserErrors()
 }
 
-func (r *fixture) noMajority() {
+func (r *fixture) checkNoQuorum() {
 	_, err := r.cluster.Kill(2)
 	must(r, err)
 	r.open(r.url(1, "/"))
@@ -179,9 +179,9 @@ func (r *fixture) noMajority() {
 	r.wantNoBrowserErrors()
 }
 
-// ownNodeKilled checks that an open page stops showing a healthy cluster when the node that serves
-// it dies.
-func (r *fixture) ownNodeKilled() {
+// checkServingNodeKilled checks that an open page stops showing a healthy cluster when the node
+// that serves it dies.
+func (r *fixture) checkServingNodeKilled() {
 	_, err := r.cluster.Kill(1)
 	must(r, err)
 	r.waitForText("This node is not responding.")

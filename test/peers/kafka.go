@@ -18,13 +18,14 @@ const (
 	readyTimeout     = "3m"        // Java can take a minute to start on a busy machine
 )
 
-// serveFunc starts Kafka-protocol servers on the addresses of s, and calls then with their PIDs.
-type serveFunc func(ctx context.Context, bin string, s *servers, then func(pids []int) error) error
+// serveFunc starts Kafka-protocol servers on the addresses of s, and passes their PIDs to the
+// callback.
+type serveFunc func(ctx context.Context, bin string, s *serverSet, then func(pids []int) error) error
 
 // kafkaRunner returns a system's run function, which starts servers with serve and measures them.
-func kafkaRunner(serve serveFunc) func(context.Context, load) (trial.Figures, error) {
-	return func(ctx context.Context, l load) (trial.Figures, error) {
-		return withServers(func(s *servers) (f trial.Figures, err error) {
+func kafkaRunner(serve serveFunc) func(context.Context, loadRun) (trial.Figures, error) {
+	return func(ctx context.Context, l loadRun) (trial.Figures, error) {
+		return withServers(func(s *serverSet) (f trial.Figures, err error) {
 			err = serve(ctx, l.bin, s, func(pids []int) error {
 				f, err = s.loadOverKafka(ctx, l, pids)
 				return err
@@ -35,9 +36,9 @@ func kafkaRunner(serve serveFunc) func(context.Context, load) (trial.Figures, er
 }
 
 // serveMultiraftd is the serveFunc for multiraftd with Kafka listeners.
-func serveMultiraftd(ctx context.Context, bin string, s *servers, then func(pids []int) error) error {
+func serveMultiraftd(ctx context.Context, bin string, s *serverSet, then func(pids []int) error) error {
 	config := localcluster.Config{Bin: bin, Dir: s.dir, NodeFlags: make(map[int][]string)}
-	for i, addr := range s.clients {
+	for i, addr := range s.clientAddrs {
 		config.NodeFlags[i+1] = []string{"--kafka-addr", addr}
 	}
 	return trial.WithCluster(ctx, config, func(c *localcluster.Cluster) error {
@@ -48,8 +49,8 @@ func serveMultiraftd(ctx context.Context, bin string, s *servers, then func(pids
 // serveKafka returns the serveFunc for Apache Kafka. settings are added to those that a three-node
 // cluster needs.
 func serveKafka(settings ...string) serveFunc {
-	return func(ctx context.Context, bin string, s *servers, then func(pids []int) error) error {
-		k := apachekafka.Servers{Lib: load{bin: bin}.programPath(kafkaJarDir), Dir: s.dir, Data: s.dir, Brokers: s.clients, Controllers: s.peers, Settings: settings}
+	return func(ctx context.Context, bin string, s *serverSet, then func(pids []int) error) error {
+		k := apachekafka.Servers{Lib: loadRun{bin: bin}.programPath(kafkaJarDir), Dir: s.dir, Data: s.dir, Brokers: s.clientAddrs, Controllers: s.peerAddrs, Settings: settings}
 		if err := k.Format(ctx); err != nil {
 			return err
 		}
@@ -67,13 +68,13 @@ func serveKafka(settings ...string) serveFunc {
 }
 
 // loadOverKafka warms up the servers, runs the load, and reads everything back.
-func (s *servers) loadOverKafka(ctx context.Context, l load, pids []int) (trial.Figures, error) {
-	addrs := strings.Join(s.clients, ",")
+func (s *serverSet) loadOverKafka(ctx context.Context, l loadRun, pids []int) (trial.Figures, error) {
+	addrs := strings.Join(s.clientAddrs, ",")
 	flags := []string{"-addr", addrs, "-timeout", readyTimeout}
 	if l.warmup > 0 {
 		warmup := l
 		warmup.duration = l.warmup
-		if _, err := s.load(ctx, warmup, kafkaLoadProgram, flags...); err != nil {
+		if _, err := s.runLoad(ctx, warmup, kafkaLoadProgram, flags...); err != nil {
 			return trial.Figures{}, err
 		}
 	}
@@ -81,7 +82,7 @@ func (s *servers) loadOverKafka(ctx context.Context, l load, pids []int) (trial.
 	if err != nil {
 		return trial.Figures{}, err
 	}
-	f, err := s.load(ctx, l, kafkaLoadProgram, flags...)
+	f, err := s.runLoad(ctx, l, kafkaLoadProgram, flags...)
 	if err != nil {
 		return trial.Figures{}, err
 	}

@@ -70,10 +70,10 @@ func parseFlags(args []string) (options, error) {
 	return o, errors.Join(errs[:]...)
 }
 
-// named is a workload or a system.
-type named interface{ displayName() string }
+// displayNamer is a workload or a system.
+type displayNamer interface{ displayName() string }
 
-func joinNames[T named](all []T) string {
+func joinNames[T displayNamer](all []T) string {
 	list := make([]string, len(all))
 	for i, one := range all {
 		list[i] = one.displayName()
@@ -82,7 +82,7 @@ func joinNames[T named](all []T) string {
 }
 
 // selectByName returns the elements named in a comma-separated list, in the list's order.
-func selectByName[T named](all []T, list string) (chosen []T, err error) {
+func selectByName[T displayNamer](all []T, list string) (chosen []T, err error) {
 	for name := range strings.SplitSeq(list, ",") {
 		i := slices.IndexFunc(all, func(one T) bool { return one.displayName() == name })
 		if i < 0 {

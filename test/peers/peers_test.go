@@ -33,13 +33,13 @@ func TestSystemsGetSameLoadUnlessNoted(t *testing.T) {
 	for _, w := range workloads {
 		for _, s := range systems {
 			l := s.load(o, w)
-			if s.adapt == nil && l.workload != w {
+			if s.adaptWorkload == nil && l.workload != w {
 				t.Errorf("%s gets %v for %v", s.name, l, w)
 			}
-			if s.adapt != nil && l.workload != w && !strings.Contains(s.notes, "4,096") {
+			if s.adaptWorkload != nil && l.workload != w && !strings.Contains(s.notes, "4,096") {
 				t.Errorf("%s runs %v instead of %v, but its notes do not mention this", s.name, l, w)
 			}
-			if l.partitions != w.partitions || l.size != w.size || l.window > w.window || l.window < l.clients {
+			if l.partitions != w.partitions || l.recordBytes != w.recordBytes || l.recordsInFlight > w.recordsInFlight || l.recordsInFlight < l.clients {
 				t.Errorf("%s gets %v for %v", s.name, l, w)
 			}
 		}
@@ -47,23 +47,23 @@ func TestSystemsGetSameLoadUnlessNoted(t *testing.T) {
 }
 
 func TestSendModeSetsBatchingFlags(t *testing.T) {
-	many, one := load{workload: workloads[0]}, load{workload: workloads[2]}
+	many, one := loadRun{workload: workloads[0]}, loadRun{workload: workloads[2]}
 	for _, c := range []struct {
 		mode sendMode
-		load load
+		load loadRun
 		want string // the flags that follow the topic flags
 	}{
-		{modeStream, many, ""}, {modeSingle, many, "--batch-bytes 1 --linger 0"}, {modeUnary, many, "--batch-bytes 1 --linger 0 --mode unary"}, {modeStream, one, "--linger 0"},
+		{modeStream, many, ""}, {modeSingleRecord, many, "--batch-bytes 1 --linger 0"}, {modeUnary, many, "--batch-bytes 1 --linger 0 --mode unary"}, {modeStream, one, "--linger 0"},
 	} {
 		got := c.mode.flags(c.load)
 		if own := strings.Join(got[slices.Index(got, "3")+1:], " "); own != c.want {
-			t.Errorf("mode %d with %d in flight: %q, want %q", c.mode, c.load.window, own, c.want)
+			t.Errorf("mode %d with %d in flight: %q, want %q", c.mode, c.load.recordsInFlight, own, c.want)
 		}
 	}
 }
 
 func TestNATSConfigSyncInterval(t *testing.T) {
-	s := &servers{dir: "/d", clients: []string{"c1", "c2", "c3"}, peers: []string{"p1", "p2", "p3"}}
+	s := &serverSet{dir: "/d", clientAddrs: []string{"c1", "c2", "c3"}, peerAddrs: []string{"p1", "p2", "p3"}}
 	always, left := natsConfig(s, 1, "always"), natsConfig(s, 1, "")
 	for _, line := range []string{"server_name: server2\n", `listen: "c2"`, `listen: "p2"`, `routes: ["nats-route://p1", "nats-route://p2", "nats-route://p3"]`, `store_dir: "/d/data2"`} {
 		if !strings.Contains(always, line) || !strings.Contains(left, line) {
@@ -76,7 +76,7 @@ func TestNATSConfigSyncInterval(t *testing.T) {
 }
 
 func TestTableOmitsEmptyColumns(t *testing.T) {
-	x := newTable(workloads[0], []system{{name: "ours", fsync: fsyncMajority}})
+	x := newTable(workloads[0], []system{{name: "ours", fsyncGuarantee: fsyncMajority}})
 	f := newResult(100, 1)
 	f.MemoryMB = 64
 	x.rows[0].add(f, nil)
@@ -94,7 +94,7 @@ func newResult(rate, p50 float64) trial.Figures {
 }
 
 func TestTableIgnoresFailedRounds(t *testing.T) {
-	x := newTable(workloads[0], []system{{name: "ours", fsync: fsyncMajority}, {name: "theirs", fsync: fsyncNone}, {name: "broken", fsync: fsyncMajority}})
+	x := newTable(workloads[0], []system{{name: "ours", fsyncGuarantee: fsyncMajority}, {name: "theirs", fsyncGuarantee: fsyncNone}, {name: "broken", fsyncGuarantee: fsyncMajority}})
 	failed := errors.New("failed")
 	for round, f := range []trial.Figures{newResult(100, 1), newResult(200, 2), newResult(900, 30)} {
 		x.rows[0].add(f, nil)
@@ -123,7 +123,7 @@ func TestTableIgnoresFailedRounds(t *testing.T) {
 func TestTableSkipsUnbatchedAtWindowOne(t *testing.T) {
 	for _, w := range workloads {
 		there := slices.ContainsFunc(newTable(w, systems).rows, func(r *row) bool { return r.system.name == "multiraftd-single" })
-		if there != (w.window > 1) {
+		if there != (w.recordsInFlight > 1) {
 			t.Errorf("%v: %v", w, there)
 		}
 	}
@@ -131,8 +131,8 @@ func TestTableSkipsUnbatchedAtWindowOne(t *testing.T) {
 
 func TestCompareContinuesAfterFailedRun(t *testing.T) {
 	turn := 0
-	broken := system{name: "broken", fsync: fsyncMajority, run: func(context.Context, load) (trial.Figures, error) { return trial.Figures{}, errors.New("no disk") }}
-	works := system{name: "works", fsync: fsyncMajority, run: func(context.Context, load) (trial.Figures, error) {
+	broken := system{name: "broken", fsyncGuarantee: fsyncMajority, run: func(context.Context, loadRun) (trial.Figures, error) { return trial.Figures{}, errors.New("no disk") }}
+	works := system{name: "works", fsyncGuarantee: fsyncMajority, run: func(context.Context, loadRun) (trial.Figures, error) {
 		turn++
 		return newResult(100, 1), nil
 	}}
@@ -164,7 +164,7 @@ func TestCompareRunsRealSystems(t *testing.T) {
 	}
 	var out, progress strings.Builder
 	o := options{bin: bin, rounds: 1, duration: 200 * time.Millisecond, systems: chosen,
-		workloads: []workload{{name: "tiny", partitions: 3, clients: 2, window: 16, size: 100}}}
+		workloads: []workload{{name: "tiny", partitions: 3, clients: 2, recordsInFlight: 16, recordBytes: 100}}}
 	if err := compare(t.Context(), o, &out, &progress); err != nil {
 		t.Fatalf("%v\n%s", err, &progress)
 	}

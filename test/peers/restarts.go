@@ -98,11 +98,11 @@ func (r *restartRow) add(f restartResult, err error) {
 }
 
 func measureRestart(ctx context.Context, o options, r restartRow) (restartResult, error) {
-	return withServers(func(s *servers) (f restartResult, err error) {
+	return withServers(func(s *serverSet) (f restartResult, err error) {
 		err = restartServers[r.server].serve(ctx, o.bin, s, func([]int) error {
-			flags := append([]string{"-addr", strings.Join(s.clients, ","), "-members", fmt.Sprint(o.restarts), "-partitions", fmt.Sprint(partitionsPerMember * o.restarts)},
+			flags := append([]string{"-addr", strings.Join(s.clientAddrs, ","), "-members", fmt.Sprint(o.restarts), "-partitions", fmt.Sprint(partitionsPerMember * o.restarts)},
 				restartProtocols[r.protocol].flags...)
-			output, err := exec.CommandContext(ctx, load{bin: o.bin}.programPath(restartsProgram), flags...).Output()
+			output, err := exec.CommandContext(ctx, loadRun{bin: o.bin}.programPath(restartsProgram), flags...).Output()
 			if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 				return fmt.Errorf("%w: %s", err, exit.Stderr)
 			}

@@ -15,18 +15,18 @@ import (
 
 const serverCount = 3
 
-// servers holds the processes of a compared system, their data directory, and two loopback
+// serverSet holds the processes of a compared system, their data directory, and two loopback
 // addresses for each.
-type servers struct {
-	dir       string
-	clients   []string // client listener addresses
-	peers     []string // peer listener addresses
-	processes []*localcluster.Process
+type serverSet struct {
+	dir         string
+	clientAddrs []string // client listener addresses
+	peerAddrs   []string // peer listener addresses
+	processes   []*localcluster.Process
 }
 
 // withServers calls f with a new directory and free addresses, and then kills the servers that f
 // started.
-func withServers[T any](f func(*servers) (T, error)) (result T, err error) {
+func withServers[T any](f func(*serverSet) (T, error)) (result T, err error) {
 	dir, err := os.MkdirTemp("", "multiraftd-peers-")
 	if err != nil {
 		return result, err
@@ -36,17 +36,17 @@ func withServers[T any](f func(*servers) (T, error)) (result T, err error) {
 	if err != nil {
 		return result, err
 	}
-	s := &servers{dir: dir}
+	s := &serverSet{dir: dir}
 	for i := range serverCount {
-		s.clients = append(s.clients, fmt.Sprintf("127.0.0.1:%d", base+i))
-		s.peers = append(s.peers, fmt.Sprintf("127.0.0.1:%d", base+serverCount+i))
+		s.clientAddrs = append(s.clientAddrs, fmt.Sprintf("127.0.0.1:%d", base+i))
+		s.peerAddrs = append(s.peerAddrs, fmt.Sprintf("127.0.0.1:%d", base+serverCount+i))
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
 	return f(s)
 }
 
 // start starts the next server.
-func (s *servers) start(program string, args ...string) error {
+func (s *serverSet) start(program string, args ...string) error {
 	p, err := localcluster.Launch(exec.Command(program, args...), s.logFile(len(s.processes)))
 	if err != nil {
 		return err
@@ -55,15 +55,15 @@ func (s *servers) start(program string, args ...string) error {
 	return nil
 }
 
-func (s *servers) logFile(i int) string {
+func (s *serverSet) logFile(i int) string {
 	return filepath.Join(s.dir, fmt.Sprintf("server%d.log", i+1))
 }
 
-func (s *servers) dataDir(i int) string { return filepath.Join(s.dir, fmt.Sprintf("data%d", i+1)) }
+func (s *serverSet) dataDir(i int) string { return filepath.Join(s.dir, fmt.Sprintf("data%d", i+1)) }
 
-// load runs a load generator against the servers. If a server has exited, the error includes the
+// runLoad runs a load generator against the servers. If a server has exited, the error includes the
 // end of its log.
-func (s *servers) load(ctx context.Context, l load, program string, args ...string) (trial.Figures, error) {
+func (s *serverSet) runLoad(ctx context.Context, l loadRun, program string, args ...string) (trial.Figures, error) {
 	f, err := trial.Load(exec.CommandContext(ctx, l.programPath(program), append(l.flags("-"), args...)...))
 	for i, p := range s.processes {
 		if !p.Running() {
@@ -73,7 +73,7 @@ func (s *servers) load(ctx context.Context, l load, program string, args ...stri
 	return f, err
 }
 
-func (s *servers) close() error {
+func (s *serverSet) close() error {
 	var errs []error
 	for _, p := range s.processes {
 		if p.Running() {
@@ -86,9 +86,9 @@ func (s *servers) close() error {
 
 // natsRunner returns the run function for NATS JetStream. sync is its sync_interval, or empty for
 // the default.
-func natsRunner(sync string) func(context.Context, load) (trial.Figures, error) {
-	return func(ctx context.Context, l load) (trial.Figures, error) {
-		return withServers(func(s *servers) (trial.Figures, error) {
+func natsRunner(sync string) func(context.Context, loadRun) (trial.Figures, error) {
+	return func(ctx context.Context, l loadRun) (trial.Figures, error) {
+		return withServers(func(s *serverSet) (trial.Figures, error) {
 			for i := range serverCount {
 				file := filepath.Join(s.dir, fmt.Sprintf("server%d.conf", i+1))
 				if err := os.WriteFile(file, []byte(natsConfig(s, i, sync)), 0o644); err != nil {
@@ -98,12 +98,12 @@ func natsRunner(sync string) func(context.Context, load) (trial.Figures, error) 
 					return trial.Figures{}, err
 				}
 			}
-			return s.load(ctx, l, "natsload", "-addr", "nats://"+strings.Join(s.clients, ",nats://"))
+			return s.runLoad(ctx, l, "natsload", "-addr", "nats://"+strings.Join(s.clientAddrs, ",nats://"))
 		})
 	}
 }
 
-func natsConfig(s *servers, i int, sync string) string {
+func natsConfig(s *serverSet, i int, sync string) string {
 	if sync != "" {
 		sync = "\n  sync_interval: " + sync
 	}
@@ -117,26 +117,26 @@ cluster {
 jetstream {
   store_dir: %q%s
 }
-`, i+1, s.clients[i], s.peers[i], strings.Join(s.peers, `", "nats-route://`), s.dataDir(i), sync)
+`, i+1, s.clientAddrs[i], s.peerAddrs[i], strings.Join(s.peerAddrs, `", "nats-route://`), s.dataDir(i), sync)
 }
 
-func runEtcd(ctx context.Context, l load) (trial.Figures, error) {
-	return withServers(func(s *servers) (trial.Figures, error) {
+func runEtcd(ctx context.Context, l loadRun) (trial.Figures, error) {
+	return withServers(func(s *serverSet) (trial.Figures, error) {
 		for i := range serverCount {
 			if err := s.start(l.programPath("etcd"), etcdFlags(s, i)...); err != nil {
 				return trial.Figures{}, err
 			}
 		}
-		return s.load(ctx, l, "etcdload", "-addr", strings.Join(s.clients, ","))
+		return s.runLoad(ctx, l, "etcdload", "-addr", strings.Join(s.clientAddrs, ","))
 	})
 }
 
-func etcdFlags(s *servers, i int) []string {
+func etcdFlags(s *serverSet, i int) []string {
 	members := make([]string, serverCount)
-	for j, addr := range s.peers {
+	for j, addr := range s.peerAddrs {
 		members[j] = fmt.Sprintf("server%d=http://%s", j+1, addr)
 	}
-	client, peer := "http://"+s.clients[i], "http://"+s.peers[i]
+	client, peer := "http://"+s.clientAddrs[i], "http://"+s.peerAddrs[i]
 	return []string{"--name", fmt.Sprintf("server%d", i+1), "--data-dir", s.dataDir(i),
 		"--listen-client-urls", client, "--advertise-client-urls", client,
 		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
@@ -146,8 +146,8 @@ func etcdFlags(s *servers, i int) []string {
 
 // runDragonboat starts no servers, because dragonboat is a library that runs inside its load
 // generator.
-func runDragonboat(ctx context.Context, l load) (trial.Figures, error) {
-	return withServers(func(s *servers) (trial.Figures, error) {
-		return s.load(ctx, l, "dragonboatload", "-addr", strings.Join(s.peers, ","), "-dir", s.dir)
+func runDragonboat(ctx context.Context, l loadRun) (trial.Figures, error) {
+	return withServers(func(s *serverSet) (trial.Figures, error) {
+		return s.runLoad(ctx, l, "dragonboatload", "-addr", strings.Join(s.peerAddrs, ","), "-dir", s.dir)
 	})
 }

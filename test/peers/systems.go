@@ -9,21 +9,21 @@ import (
 	"github.com/multiraftd/multiraftd/test/trial"
 )
 
-// callersMax limits the calls in flight for systems that take one record per call. etcd rejects
-// requests when more than 5,000 entries are committed but not applied.
-const callersMax = 4096
+// concurrentCallsMax limits the calls in flight for systems that take one record per call. etcd
+// rejects requests when more than 5,000 entries are committed but not applied.
+const concurrentCallsMax = 4096
 
 // system is one product and configuration in the comparison.
 type system struct {
 	name string
-	// fsync describes which replicas have fsynced a record when it is acknowledged.
-	fsync string
+	// fsyncGuarantee describes which replicas have fsynced a record when it is acknowledged.
+	fsyncGuarantee string
 	// notes describes the settings, the client's batching, and any caveats.
 	notes string
 	// adapt, if set, adjusts a workload to the system's limits, or skips the system for that
 	// workload.
-	adapt func(workload) (adapted workload, skip bool)
-	run   func(context.Context, load) (trial.Figures, error)
+	adaptWorkload func(workload) (adapted workload, skip bool)
+	run           func(context.Context, loadRun) (trial.Figures, error)
 	// programs lists the binaries that the system needs from peersDir. Their module versions are
 	// printed with the results. It is empty for multiraftd's own binaries.
 	programs []string
@@ -31,8 +31,8 @@ type system struct {
 
 func (s system) displayName() string { return s.name }
 
-// load is one run of a workload.
-type load struct {
+// loadRun is one run of a workload.
+type loadRun struct {
 	workload
 	bin      string
 	duration time.Duration
@@ -40,11 +40,11 @@ type load struct {
 }
 
 // load returns the run parameters for a workload, adapted to the system.
-func (s system) load(o options, w workload) load {
-	if s.adapt != nil {
-		w, _ = s.adapt(w)
+func (s system) load(o options, w workload) loadRun {
+	if s.adaptWorkload != nil {
+		w, _ = s.adaptWorkload(w)
 	}
-	return load{workload: w, bin: o.bin, duration: o.duration, warmup: o.warmup}
+	return loadRun{workload: w, bin: o.bin, duration: o.duration, warmup: o.warmup}
 }
 
 const (
@@ -54,29 +54,29 @@ const (
 )
 
 var systems = []system{
-	{name: "multiraftd", fsync: fsyncMajority, run: multiraftdRunner(modeStream),
+	{name: "multiraftd", fsyncGuarantee: fsyncMajority, run: multiraftdRunner(modeStream),
 		notes: "Default settings; mrbench, batches of the client up to 256 KiB with a linger of 2 ms; none with one record in flight."},
-	{name: "multiraftd-single", fsync: fsyncMajority, run: multiraftdRunner(modeSingle), adapt: skipIfSingleRecord,
+	{name: "multiraftd-single", fsyncGuarantee: fsyncMajority, run: multiraftdRunner(modeSingleRecord), adaptWorkload: skipIfSingleRecord,
 		notes: "The same without batches of the client: every record is a batch of its own on the stream, as NATS's are. A client has 5 of them in flight per partition at most."},
-	{name: "multiraftd-unary", fsync: fsyncMajority, run: multiraftdRunner(modeUnary), adapt: oneCallPerClient,
+	{name: "multiraftd-unary", fsyncGuarantee: fsyncMajority, run: multiraftdRunner(modeUnary), adaptWorkload: oneCallPerClient,
 		notes: "The same, every record in a unary call of its own, as etcd's are: at most 4,096 callers, one call at a time each."},
-	{name: "nats-always", fsync: fsyncMajority, run: natsRunner("always"), programs: natsPrograms,
+	{name: "nats-always", fsyncGuarantee: fsyncMajority, run: natsRunner("always"), programs: natsPrograms,
 		notes: "JetStream, a file stream with 3 replicas per partition, sync_interval: always, otherwise default; asynchronous publish, a connection per client. Its client has no batches."},
-	{name: "nats-default", fsync: fsyncNone, run: natsRunner(""), programs: natsPrograms,
+	{name: "nats-default", fsyncGuarantee: fsyncNone, run: natsRunner(""), programs: natsPrograms,
 		notes: "The same with the default sync_interval of 2 minutes: a majority has written the record and not fsynced it; power loss can take what was acknowledged."},
-	{name: "etcd", fsync: fsyncMajority, run: runEtcd, adapt: limitCallers, programs: []string{"etcd", "etcdload"},
+	{name: "etcd", fsyncGuarantee: fsyncMajority, run: runEtcd, adaptWorkload: limitConcurrentCalls, programs: []string{"etcd", "etcdload"},
 		notes: "Default settings but for a quota of 8 GiB. One Raft group: partitions are prefixes of keys, a record is a Put of a new key. At most 4,096 concurrent calls; its client has no batches."},
-	{name: "dragonboat", fsync: fsyncMajority, run: runDragonboat, programs: []string{"dragonboatload"},
+	{name: "dragonboat", fsyncGuarantee: fsyncMajority, run: runDragonboat, programs: []string{"dragonboatload"},
 		notes: "Default log store. A library: three NodeHosts and the clients in one process, who propose at the leader without a connection; the state machine does nothing. Both are in its favour."},
 }
 
 // kafkaSystems lists the systems that `make compare-kafka` compares, all through the same client.
 var kafkaSystems = []system{
-	{name: "multiraftd-kafka", fsync: fsyncMajority, run: kafkaRunner(serveMultiraftd), programs: []string{kafkaLoadProgram},
+	{name: "multiraftd-kafka", fsyncGuarantee: fsyncMajority, run: kafkaRunner(serveMultiraftd), programs: []string{kafkaLoadProgram},
 		notes: "Default settings and --kafka-addr. All three through franz-go with its default limits: idempotent, acks=all, no compression, a linger of 10 ms; none with one record in flight."},
-	{name: "kafka-flush", fsync: fsyncInSync, run: kafkaRunner(serveKafka("min.insync.replicas=2", "log.flush.interval.messages=1")), programs: []string{kafkaLoadProgram, kafkaJarDir},
+	{name: "kafka-flush", fsyncGuarantee: fsyncInSync, run: kafkaRunner(serveKafka("min.insync.replicas=2", "log.flush.interval.messages=1")), programs: []string{kafkaLoadProgram, kafkaJarDir},
 		notes: "KRaft, three servers that are brokers and controllers, the heap and options of its scripts; an fsync per batch, of the log and its three indexes."},
-	{name: "kafka-default", fsync: fsyncNone, run: kafkaRunner(serveKafka("min.insync.replicas=2")), programs: []string{kafkaLoadProgram, kafkaJarDir},
+	{name: "kafka-default", fsyncGuarantee: fsyncNone, run: kafkaRunner(serveKafka("min.insync.replicas=2")), programs: []string{kafkaLoadProgram, kafkaJarDir},
 		notes: "The same as it is installed: it leaves fsyncs to the operating system; power loss can take what was acknowledged."},
 }
 
@@ -84,16 +84,16 @@ var natsPrograms = []string{"nats-server", "natsload"}
 
 // skipIfSingleRecord skips a system if only one record is in flight, because batching then makes no
 // difference.
-func skipIfSingleRecord(w workload) (workload, bool) { return w, w.window == 1 }
+func skipIfSingleRecord(w workload) (workload, bool) { return w, w.recordsInFlight == 1 }
 
-func limitCallers(w workload) (workload, bool) {
-	w.window = min(w.window, callersMax)
+func limitConcurrentCalls(w workload) (workload, bool) {
+	w.recordsInFlight = min(w.recordsInFlight, concurrentCallsMax)
 	return w, false
 }
 
 func oneCallPerClient(w workload) (workload, bool) {
-	w, _ = limitCallers(w)
-	w.clients = w.window
+	w, _ = limitConcurrentCalls(w)
+	w.clients = w.recordsInFlight
 	return w, false
 }
 
@@ -101,23 +101,23 @@ func oneCallPerClient(w workload) (workload, bool) {
 type sendMode int
 
 const (
-	modeStream sendMode = iota
-	modeSingle          // one record per batch
-	modeUnary           // one record per unary call
+	modeStream       sendMode = iota
+	modeSingleRecord          // one record per batch
+	modeUnary                 // one record per unary call
 )
 
-func multiraftdRunner(m sendMode) func(context.Context, load) (trial.Figures, error) {
-	return func(ctx context.Context, l load) (trial.Figures, error) {
+func multiraftdRunner(m sendMode) func(context.Context, loadRun) (trial.Figures, error) {
+	return func(ctx context.Context, l loadRun) (trial.Figures, error) {
 		return trial.Multiraftd(ctx, trial.Config{Bin: l.bin, LoadBin: l.bin, Load: append(l.flags("--"), m.flags(l)...)})
 	}
 }
 
-func (m sendMode) flags(l load) []string {
-	f := []string{"--topic", "compare", "--create", "--replicas", fmt.Sprint(replicas)}
+func (m sendMode) flags(l loadRun) []string {
+	f := []string{"--topic", "compare", "--create", "--replicas", fmt.Sprint(replicationFactor)}
 	if m != modeStream {
 		f = append(f, "--batch-bytes", "1")
 	}
-	if m != modeStream || l.window == 1 {
+	if m != modeStream || l.recordsInFlight == 1 {
 		f = append(f, "--linger", "0")
 	}
 	if m == modeUnary {
@@ -127,12 +127,12 @@ func (m sendMode) flags(l load) []string {
 }
 
 // flags returns the flags that mrbench and the other load generators share.
-func (l load) flags(dashes string) []string {
+func (l loadRun) flags(dashes string) []string {
 	var f []string
 	for _, one := range []struct {
 		name  string
 		value any
-	}{{"partitions", l.partitions}, {"clients", l.clients}, {"window", l.window}, {"size", l.size}, {"duration", l.duration}} {
+	}{{"partitions", l.partitions}, {"clients", l.clients}, {"window", l.recordsInFlight}, {"size", l.recordBytes}, {"duration", l.duration}} {
 		f = append(f, dashes+one.name, fmt.Sprint(one.value))
 	}
 	return f
@@ -141,4 +141,4 @@ func (l load) flags(dashes string) []string {
 // peersDir is the subdirectory of bin/ with the other systems and their load generators.
 const peersDir = "peers"
 
-func (l load) programPath(program string) string { return filepath.Join(l.bin, peersDir, program) }
+func (l loadRun) programPath(program string) string { return filepath.Join(l.bin, peersDir, program) }

@@ -34,8 +34,8 @@ func (r *row) add(f trial.Figures, err error) {
 func newTable(w workload, systems []system) *table {
 	t := &table{workload: w}
 	for _, s := range systems {
-		if s.adapt != nil {
-			if _, skip := s.adapt(w); skip {
+		if s.adaptWorkload != nil {
+			if _, skip := s.adaptWorkload(w); skip {
 				continue
 			}
 		}
@@ -89,8 +89,8 @@ type column struct {
 	value func(*trial.Figures) float64
 }
 
-// columns is in display order. The first requiredColumns are always shown, and the others only if a
-// system has a value.
+// columns lists the table's columns in display order. The first requiredColumns are always shown,
+// and the others only if a system has a value.
 var columns = []column{
 	{"records/s", recordsPerS},
 	{"MB/s", func(f *trial.Figures) float64 { return f.MBPerS }},
@@ -123,7 +123,7 @@ func (t *table) print(w io.Writer) {
 	}
 	fmt.Fprintf(w, " %s / it (95 %% interval) |\n%s|\n", base.system.name, strings.Repeat("|---", len(shown)+3))
 	for _, r := range t.rows {
-		fmt.Fprintf(w, "| %s | %s |", r.name(), r.system.fsync)
+		fmt.Fprintf(w, "| %s | %s |", r.name(), r.system.fsyncGuarantee)
 		for _, c := range shown {
 			fmt.Fprintf(w, " %s |", trial.Digits(trial.Median(r.column(c.value))))
 		}
@@ -140,7 +140,7 @@ func (t *table) print(w io.Writer) {
 func printNotes(w io.Writer, systems []system, versions map[string]string) {
 	fmt.Fprintf(w, "Figures are medians over the rounds; MB are 10^6 bytes of values. Ratios are of records/s, over the pairs of the rounds.\n\n")
 	for _, s := range systems {
-		fmt.Fprintf(w, "- %s: fsync before the acknowledgement: %s. %s", s.name, s.fsync, s.notes)
+		fmt.Fprintf(w, "- %s: fsync before the acknowledgement: %s. %s", s.name, s.fsyncGuarantee, s.notes)
 		if v := versions[s.name]; v != "" {
 			fmt.Fprintf(w, " Built from %s.", v)
 		}

@@ -47,9 +47,9 @@ func TestClientPageProgram(t *testing.T) {
 	}
 }
 
-// workspace builds programs against this checkout. In the long tests they are a separate module,
-// as a user's would be. That compiles all our packages a second time, so the quick tests overlay
-// the same sources onto this directory instead.
+// workspace builds example programs against this checkout. The long tests put them in a separate
+// module, as a user would. That recompiles all our packages, so the quick tests instead build them
+// in this directory with go build -overlay.
 type workspace struct {
 	t        *testing.T
 	src, bin string

@@ -84,8 +84,8 @@ func alertNames(t *testing.T) (names []string) {
 	return names
 }
 
-// unitTests lists the files with promtool unit tests.
-var unitTests = []string{"alerts_test.yaml", "alerts_hours_test.yaml"}
+// unitTestFiles lists the files with promtool unit tests.
+var unitTestFiles = []string{"alerts_test.yaml", "alerts_hours_test.yaml"}
 
 type unitTestFile struct {
 	RuleFiles []string `yaml:"rule_files"`
@@ -103,7 +103,7 @@ type unitTestFile struct {
 
 func TestAlertsHaveFiringAndSilentTests(t *testing.T) {
 	fires, quiet := map[string]bool{}, map[string]bool{}
-	for _, file := range unitTests {
+	for _, file := range unitTestFiles {
 		var u unitTestFile
 		decodeStrict(t, file, &u)
 		for _, test := range u.Tests {
@@ -180,7 +180,7 @@ func promtool(args ...string) (string, error) {
 func TestPromtoolChecksPass(t *testing.T) {
 	requireTools(t, "promtool")
 	for _, args := range [][]string{
-		{"check", "rules", "--lint=all", "--lint-fatal", "alerts.yaml"}, append([]string{"test", "rules"}, unitTests...), {"check", "config", "prometheus.yaml"},
+		{"check", "rules", "--lint=all", "--lint-fatal", "alerts.yaml"}, append([]string{"test", "rules"}, unitTestFiles...), {"check", "config", "prometheus.yaml"},
 	} {
 		if out, err := promtool(args...); err != nil {
 			t.Errorf("promtool %v: %v\n%s", args, err, out)
@@ -196,7 +196,7 @@ func TestAlertUnitTestsCatchDeadAlerts(t *testing.T) {
 	must(t, yaml.Unmarshal(text, &r))
 	dir := t.TempDir()
 	args := []string{"test", "rules"}
-	for _, file := range unitTests {
+	for _, file := range unitTestFiles {
 		at := filepath.Join(dir, file)
 		must(t, os.WriteFile(at, read(t, file), 0o644))
 		args = append(args, at)

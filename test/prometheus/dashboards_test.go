@@ -26,7 +26,7 @@ type panel struct {
 	Targets     []struct{ Expr, RefID string }
 }
 
-func dashboards(t *testing.T) map[string]dashboard {
+func loadDashboards(t *testing.T) map[string]dashboard {
 	t.Helper()
 	files, err := filepath.Glob("../grafana/dashboards/*.json")
 	must(t, err)
@@ -44,17 +44,17 @@ func dashboards(t *testing.T) map[string]dashboard {
 	return all
 }
 
-var variable = regexp.MustCompile(`\$\{?([a-z_]+)`)
+var variablePattern = regexp.MustCompile(`\$\{?([a-z_]+)`)
 
-// builtIn lists the variables that Grafana or the data source provides.
-var builtIn = map[string]bool{"__rate_interval": true}
+// builtInVariables lists the variables that Grafana or the data source provides.
+var builtInVariables = map[string]bool{"__rate_interval": true}
 
 func TestDashboardPanelsAreWellFormed(t *testing.T) {
 	uids := map[string]bool{}
-	for _, d := range dashboards(t) {
+	for _, d := range loadDashboards(t) {
 		uids[d.UID] = true
 	}
-	for name, d := range dashboards(t) {
+	for name, d := range loadDashboards(t) {
 		vars, ids := map[string]bool{}, map[int]bool{}
 		for _, v := range d.Templating.List {
 			vars[v.Name] = true
@@ -68,13 +68,13 @@ func TestDashboardPanelsAreWellFormed(t *testing.T) {
 				t.Errorf("%s: %q asks nothing", name, p.Title)
 			}
 			for _, other := range d.Panels[:i] {
-				if overlap(p, other) {
+				if panelsOverlap(p, other) {
 					t.Errorf("%s: %q lies over %q", name, p.Title, other.Title)
 				}
 			}
 			for _, q := range p.Targets {
-				for _, v := range variable.FindAllStringSubmatch(q.Expr+p.Datasource.UID, -1) {
-					if !vars[v[1]] && !builtIn[v[1]] {
+				for _, v := range variablePattern.FindAllStringSubmatch(q.Expr+p.Datasource.UID, -1) {
+					if !vars[v[1]] && !builtInVariables[v[1]] {
 						t.Errorf("%s: %q uses $%s, which the dashboard does not have", name, p.Title, v[1])
 					}
 				}
@@ -88,7 +88,7 @@ func TestDashboardPanelsAreWellFormed(t *testing.T) {
 	}
 }
 
-func overlap(a, b panel) bool {
+func panelsOverlap(a, b panel) bool {
 	p, q := a.GridPos, b.GridPos
 	return p.X < q.X+q.W && q.X < p.X+p.W && p.Y < q.Y+q.H && q.Y < p.Y+p.H || p.X+p.W > 24
 }
@@ -109,7 +109,7 @@ func TestQueriesUseDocumentedMetrics(t *testing.T) {
 			}
 		}
 	}
-	for name, d := range dashboards(t) {
+	for name, d := range loadDashboards(t) {
 		for _, p := range d.Panels {
 			for _, q := range p.Targets {
 				check(name+": "+p.Title, q.Expr)

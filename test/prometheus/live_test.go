@@ -17,27 +17,27 @@ import (
 // The live test runs in accelerated time: the scrape interval and the durations in the rules and
 // dashboards are divided by speedup.
 const (
-	speedup        = 30
-	scrapeInterval = 15 * time.Second / speedup
-	rateWindow     = 5 * time.Minute / speedup
+	timeSpeedup    = 30
+	scrapeInterval = 15 * time.Second / timeSpeedup
+	rateWindow     = 5 * time.Minute / timeSpeedup
 	liveTimeout    = 4 * time.Minute // only catches hangs
 )
 
 var durationPattern = regexp.MustCompile(`(for: |\[)(\d+[smh])\b`)
 
-// accelerate divides the durations in rules or in a query by speedup.
-func accelerate(t *testing.T, text string) string {
+// shortenDurations divides the durations in rules or in a query by speedup.
+func shortenDurations(t *testing.T, text string) string {
 	t.Helper()
 	return durationPattern.ReplaceAllStringFunc(text, func(m string) string {
 		parts := durationPattern.FindStringSubmatch(m)
 		d, err := time.ParseDuration(parts[2])
 		must(t, err)
-		return fmt.Sprintf("%s%dms", parts[1], (d / speedup).Milliseconds())
+		return fmt.Sprintf("%s%dms", parts[1], (d / timeSpeedup).Milliseconds())
 	})
 }
 
 // startMonitoredCluster starts a cluster and a Prometheus that scrapes it.
-func startMonitoredCluster(ctx context.Context, t *testing.T) (*localcluster.Cluster, *server) {
+func startMonitoredCluster(ctx context.Context, t *testing.T) (*localcluster.Cluster, *promServer) {
 	t.Helper()
 	bin, dir := t.TempDir(), t.TempDir()
 	if out, err := exec.Command("go", "build", "-o", bin+"/", "../../cmd/multiraftd", "../../cmd/mrctl", "../../cmd/mrbench").CombinedOutput(); err != nil {
@@ -52,7 +52,7 @@ func startMonitoredCluster(ctx context.Context, t *testing.T) (*localcluster.Clu
 	for id := 1; id <= 3; id++ {
 		targets = append(targets, c.HTTPAddr(id))
 	}
-	must(t, os.WriteFile(filepath.Join(dir, "alerts.yaml"), []byte(accelerate(t, string(read(t, "alerts.yaml")))), 0o644))
+	must(t, os.WriteFile(filepath.Join(dir, "alerts.yaml"), []byte(shortenDurations(t, string(read(t, "alerts.yaml")))), 0o644))
 	config := filepath.Join(dir, "prometheus.yaml")
 	must(t, os.WriteFile(config, fmt.Appendf(nil, "global: {scrape_interval: %dms, evaluation_interval: %[1]dms}\nrule_files: [alerts.yaml]\n"+
 		"scrape_configs: [{job_name: multiraftd, static_configs: [{targets: [%s]}]}]\n", scrapeInterval.Milliseconds(), strings.Join(targets, ", ")), 0o644))
@@ -83,7 +83,7 @@ func TestLiveAlertsAndDashboards(t *testing.T) {
 	begin := time.Now()
 	startLoad(ctx, t, c)
 	prom.wait(t, "all nodes are scraped and appends are counted", func() bool {
-		n, err := prom.samples(t, "(sum(up) == 3) and (sum(rate(multiraft_router_appends_admitted_total[5s])) > 1)", time.Now().Add(-time.Second))
+		n, err := prom.countSamples(t, "(sum(up) == 3) and (sum(rate(multiraft_router_appends_admitted_total[5s])) > 1)", time.Now().Add(-time.Second))
 		must(t, err)
 		return n > 0
 	})
@@ -106,7 +106,7 @@ func TestLiveAlertsAndDashboards(t *testing.T) {
 		t.Logf("%s had resolved after another %v", a.name, took.Round(time.Millisecond))
 	}
 	prom.wait(t, "a consumer group is behind", func() bool {
-		n, err := prom.samples(t, "multiraft_consumer_lag_records > 0", begin)
+		n, err := prom.countSamples(t, "multiraft_consumer_lag_records > 0", begin)
 		must(t, err)
 		return n > 0
 	})
@@ -142,15 +142,15 @@ func createLaggingGroup(ctx context.Context, t *testing.T, c *localcluster.Clust
 	}
 }
 
-func wantDataForAllQueries(t *testing.T, prom *server, instance string, since time.Time) {
+func wantDataForAllQueries(t *testing.T, prom *promServer, instance string, since time.Time) {
 	t.Helper()
 	values := strings.NewReplacer("$__rate_interval", fmt.Sprintf("%dms", rateWindow.Milliseconds()), "$job", "multiraftd", "$instance", instance)
 	asked, answered := 0, 0
-	for name, d := range dashboards(t) {
+	for name, d := range loadDashboards(t) {
 		for _, p := range d.Panels {
 			for _, q := range p.Targets {
 				asked++
-				n, err := prom.samples(t, values.Replace(accelerate(t, q.Expr)), since)
+				n, err := prom.countSamples(t, values.Replace(shortenDurations(t, q.Expr)), since)
 				if err != nil || n == 0 {
 					t.Errorf("%s: %q has no data: %v: %s", name, p.Title, err, q.Expr)
 					continue

@@ -19,19 +19,19 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// server is a Prometheus process started by the test.
-type server struct {
-	base string
-	log  string
+// promServer is a Prometheus process started by the test.
+type promServer struct {
+	baseURL string
+	logPath string
 }
 
-func startServer(ctx context.Context, t *testing.T, config string) *server {
+func startServer(ctx context.Context, t *testing.T, config string) *promServer {
 	t.Helper()
 	port, err := localcluster.FreePorts(1)
 	must(t, err)
 	dir, addr := t.TempDir(), fmt.Sprintf("127.0.0.1:%d", port)
-	s := &server{base: "http://" + addr, log: filepath.Join(dir, "log")}
-	out, err := os.Create(s.log)
+	s := &promServer{baseURL: "http://" + addr, logPath: filepath.Join(dir, "log")}
+	out, err := os.Create(s.logPath)
 	must(t, err)
 	cmd := exec.Command("prometheus", "--config.file="+config, "--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+addr)
 	cmd.Stdout, cmd.Stderr = out, out
@@ -44,7 +44,7 @@ func startServer(ctx context.Context, t *testing.T, config string) *server {
 		must(t, out.Close())
 	})
 	s.wait(t, "Prometheus is ready", func() bool {
-		resp, err := http.Get(s.base + "/-/ready")
+		resp, err := http.Get(s.baseURL + "/-/ready")
 		if err != nil {
 			return false
 		}
@@ -54,8 +54,8 @@ func startServer(ctx context.Context, t *testing.T, config string) *server {
 	return s
 }
 
-func (s *server) logTail() string {
-	text, err := os.ReadFile(s.log)
+func (s *promServer) logTail() string {
+	text, err := os.ReadFile(s.logPath)
 	if err != nil {
 		return err.Error()
 	}
@@ -64,7 +64,7 @@ func (s *server) logTail() string {
 
 // wait waits until a condition holds and returns how long that took. A failure shows Prometheus's
 // log.
-func (s *server) wait(t *testing.T, what string, holds func() bool) (took time.Duration) {
+func (s *promServer) wait(t *testing.T, what string, holds func() bool) (took time.Duration) {
 	t.Helper()
 	begin := time.Now()
 	testkit.Eventually(t, what, func() error {
@@ -77,9 +77,9 @@ func (s *server) wait(t *testing.T, what string, holds func() bool) (took time.D
 }
 
 // get calls the Prometheus HTTP API and decodes the result into data.
-func (s *server) get(t *testing.T, path string, params url.Values, data any) error {
+func (s *promServer) get(t *testing.T, path string, params url.Values, data any) error {
 	t.Helper()
-	resp, err := http.Get(s.base + path + "?" + params.Encode())
+	resp, err := http.Get(s.baseURL + path + "?" + params.Encode())
 	must(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
@@ -99,7 +99,7 @@ func (s *server) get(t *testing.T, path string, params url.Values, data any) err
 
 // alertState returns "pending", "firing" or "" for the alert with the given name and instance
 // label.
-func (s *server) alertState(t *testing.T, name, instance string) string {
+func (s *promServer) alertState(t *testing.T, name, instance string) string {
 	t.Helper()
 	var data struct {
 		Alerts []struct {
@@ -116,8 +116,8 @@ func (s *server) alertState(t *testing.T, name, instance string) string {
 	return ""
 }
 
-// samples counts the samples of an expression since the given time, ignoring NaN.
-func (s *server) samples(t *testing.T, expr string, since time.Time) (n int, err error) {
+// countSamples counts the samples of an expression since the given time, ignoring NaN.
+func (s *promServer) countSamples(t *testing.T, expr string, since time.Time) (n int, err error) {
 	t.Helper()
 	var data struct {
 		Result []struct{ Values [][2]any }

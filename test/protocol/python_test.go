@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	python  = "/usr/bin/python3" // Debian's Python, which finds Debian's grpc package
-	records = 3000
-	timeout = 3 * time.Minute // only catches hangs
+	pythonPath  = "/usr/bin/python3" // Debian's Python, which finds Debian's grpc package
+	recordCount = 3000
+	timeout     = 3 * time.Minute // only catches hangs
 )
 
 func must(t *testing.T, err error) {
@@ -77,7 +77,7 @@ func TestPythonClientExactlyOnceOnFailover(t *testing.T) {
 	must(t, c.Healthy(ctx))
 
 	var stderr bytes.Buffer
-	client := exec.CommandContext(ctx, python, "client.py", c.Addr(), "numbers", fmt.Sprint(records))
+	client := exec.CommandContext(ctx, pythonPath, "client.py", c.Addr(), "numbers", fmt.Sprint(recordCount))
 	client.Dir, client.Stderr = dir, &stderr
 	stdout, err := client.StdoutPipe()
 	must(t, err)
@@ -96,7 +96,7 @@ func TestPythonClientExactlyOnceOnFailover(t *testing.T) {
 		t.Fatalf("%v after %q\n%s", err, last, stderr.String())
 	}
 	var read, retries int
-	if _, err := fmt.Sscanf(last, "read %d after %d retries", &read, &retries); err != nil || read != records || retries == 0 || killed == 0 {
+	if _, err := fmt.Sscanf(last, "read %d after %d retries", &read, &retries); err != nil || read != recordCount || retries == 0 || killed == 0 {
 		t.Errorf("the client ends with %q; node %d was killed", last, killed)
 	}
 	t.Logf("node %d killed; the client: %s", killed, last)
@@ -107,7 +107,7 @@ func TestPythonClientExactlyOnceOnFailover(t *testing.T) {
 			t.Fatalf("record %d is %q", i, value)
 		}
 	}
-	if n := len(strings.Fields(string(out))); n != records {
+	if n := len(strings.Fields(string(out))); n != recordCount {
 		t.Errorf("mrctl reads %d records", n)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// File is the file name in every corruption error.
+// CorruptFileName is the file name in every corruption error.
 const File = "000007.seg"
 
 // errChecksum is the cause of every corruption error.
@@ -38,7 +38,8 @@ func (k *KV) OnDamage(f func(*store.DamageError)) {
 	k.onDamage = f
 }
 
-// Rot corrupts the currently stored values of group g whose keys match, and returns their number.
+// Corrupt corrupts the currently stored values of group g whose keys match, and returns their
+// number.
 func (k *KV) Rot(g raftcore.GroupID, match func(key []byte) bool) (lost int, err error) {
 	v, err := k.KV.View()
 	if err != nil {
@@ -67,13 +68,13 @@ func (k *KV) Scrub() int {
 	return len(keys)
 }
 
-// Entry matches the keys of Raft log entries.
+// IsEntryKey matches the keys of Raft log entries.
 func Entry(key []byte) bool { return len(key) == 1+8+8+1+8 && key[0] == 2 && key[17] == 'L' }
 
-// State matches the key of the applied state, which a replica needs in order to open.
+// IsStateKey matches the key of the applied state, which a replica needs in order to open.
 func State(key []byte) bool { return len(key) == 1+8+8+1 && key[0] == 2 && key[17] == 'A' }
 
-// EntryAt returns a matcher for the log entry with index i.
+// MatchEntryAt returns a matcher for the log entry with index i.
 func EntryAt(i raftcore.Index) func(key []byte) bool {
 	return func(key []byte) bool { return Entry(key) && binary.BigEndian.Uint64(key[len(key)-8:]) == uint64(i) }
 }

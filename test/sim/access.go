@@ -33,7 +33,7 @@ type accessChecker struct {
 	stalenessMax    time.Duration
 	requireAuth     bool              // nodes enforce ACLs even if the metadata disables them
 	topics          []string          // topics that the ACLs refer to
-	highestRevision map[uint64]uint64 // per node, across incarnations
+	highestRevision map[uint64]uint64 // highest ACL revision seen, by node ID, across restarts
 }
 
 // newAccessChecker enables users and ACLs for a third of the seeds, if the cluster starts at the
@@ -56,13 +56,13 @@ func (a *accessChecker) bootstrap(topics []*topicRequest) {
 		return
 	}
 	topic := topics[0]
-	a.topics = []string{topic.create.GetName()}
+	a.topics = []string{topic.createCommand.GetName()}
 	first := &metav1.ChangeAccess{Revision: new(uint64), Authorization: proto.Bool(true), Users: []*metav1.User{newUser("ada", 1), newUser("bob", 1)}, Rules: []*metav1.Rule{a.randomRule(), a.randomRule()}}
-	for !a.latest().enabled && a.sim.loop.now < bootstrapTimeout && a.sim.violation == nil {
+	for !a.latest().authEnabled && a.sim.loop.now < bootstrapTimeout && a.sim.violation == nil {
 		a.propose(first)
 		a.sim.loop.runUntil(a.sim.loop.now + electionTimeout/2)
 	}
-	if !a.sim.loop.await(bootstrapTimeout, func() bool { return a.latest().enabled && a.staleNode() == "" }) {
+	if !a.sim.loop.await(bootstrapTimeout, func() bool { return a.latest().authEnabled && a.staleNode() == "" }) {
 		a.sim.failf("liveness", "rules are not asked everywhere: %s", a.staleNode())
 		return
 	}
@@ -182,12 +182,12 @@ func (a *accessChecker) checkNode(n *node) {
 	case revision > a.latest().revision:
 		a.sim.failf("unknown ACL revision", "node %d shows revision %d, the log has %d", n.id, revision, a.latest().revision)
 	default:
-		a.compare(n, actual, a.byRevision[revision])
+		a.compareWithModel(n, actual, a.byRevision[revision])
 		a.highestRevision[n.id] = max(a.highestRevision[n.id], revision)
 	}
 }
 
-func (a *accessChecker) compare(n *node, actual *metadata.Access, want *aclState) {
+func (a *accessChecker) compareWithModel(n *node, actual *metadata.Access, want *aclState) {
 	if diff := want.diff(actual); diff != "" {
 		a.sim.failf("rules differ from the log", "node %d, revision %d: %s", n.id, want.revision, diff)
 		return
@@ -213,25 +213,25 @@ func (a *accessChecker) awaitPropagation() {
 // authClient is an authenticated client. It appends, reads and commits offsets whenever the node
 // authorizes it, and logs in with a password or a certificate.
 type authClient struct {
-	a            *accessChecker
+	checker      *accessChecker
 	name         string
 	usesPassword bool
 	producer     *producer
 	reader       *reader
-	commits      int64
-	logins       map[uint64]*login // by node ID
+	commitCount  int64
+	logins       map[uint64]*loginSession // by node ID
 }
 
-// login is an authenticated connection to one incarnation of a node. It lasts until the node
+// loginSession is an authenticated connection to one incarnation of a node. It lasts until the node
 // reports that the login has ended.
-type login struct {
+type loginSession struct {
 	incarnation int
 	user        *metav1.User // nil for certificate authentication
-	account     account
+	account     userAccount
 }
 
 func (a *accessChecker) startClient(i int, name string, topic *topicRequest) {
-	ac := &authClient{a: a, name: name, usesPassword: a.rnd.IntN(4) > 0, logins: map[uint64]*login{}}
+	ac := &authClient{checker: a, name: name, usesPassword: a.rnd.IntN(4) > 0, logins: map[uint64]*loginSession{}}
 	ac.producer = &producer{sim: a.sim, id: firstAuthClientID + i, log: topic.partitions[i%len(topic.partitions)], authClient: ac}
 	ac.reader = &reader{sim: a.sim, id: firstAuthClientID + i, logs: topic.partitions}
 	a.sim.clients.producers = append(a.sim.clients.producers, ac.producer)
@@ -246,53 +246,53 @@ var errDenied = errors.New("no rule allows it")
 
 // requestLoop reads or commits an offset at random intervals until the fault phase ends.
 func (ac *authClient) requestLoop() {
-	sim := ac.a.sim
+	sim := ac.checker.sim
 	if sim.faultPhaseOver {
 		return
 	}
-	if n := sim.randomNodeIfUp(); n != nil && ac.a.rnd.IntN(3) > 0 {
-		ac.read(n, ac.reader.logs[ac.a.rnd.IntN(len(ac.reader.logs))])
+	if n := sim.randomNodeIfUp(); n != nil && ac.checker.rnd.IntN(3) > 0 {
+		ac.read(n, ac.reader.logs[ac.checker.rnd.IntN(len(ac.reader.logs))])
 	} else {
 		ac.commit()
 	}
-	sim.clients.afterThinkTime(time.Duration(ac.a.rnd.Int64N(int64(60*time.Millisecond))), ac.requestLoop)
+	sim.clients.afterThinkTime(time.Duration(ac.checker.rnd.Int64N(int64(60*time.Millisecond))), ac.requestLoop)
 }
 
 func (ac *authClient) read(n *node, l *partitionLog) {
-	if ac.authorize(n, acl.Read, acl.Resource{Kind: acl.Topic, Name: ac.a.topics[0]}) {
+	if ac.authorize(n, acl.Read, acl.Resource{Kind: acl.Topic, Name: ac.checker.topics[0]}) {
 		ac.reader.readAt(n, l, l.firstOffset, false)
 	}
 }
 
 // commit commits an offset for a consumer group that has no members.
 func (ac *authClient) commit() {
-	c := ac.a.sim.consumers
-	if c == nil || c.group == 0 {
+	c := ac.checker.sim.consumers
+	if c == nil || c.raftGroup == 0 {
 		return
 	}
-	n := ac.a.sim.leaderOf(c.group)
-	if n == nil || !ac.authorize(n, acl.Read, acl.Resource{Kind: acl.Topic, Name: ac.a.topics[0]}) {
+	n := ac.checker.sim.leaderOf(c.raftGroup)
+	if n == nil || !ac.authorize(n, acl.Read, acl.Resource{Kind: acl.Topic, Name: ac.checker.topics[0]}) {
 		return
 	}
-	ac.commits++
-	(&member{c: c, coordinatorNode: n}).call(electionTimeout, func(reply func(error)) coordinator.Request {
-		return &coordinator.Commit{Group: "guest-" + ac.name, Generation: -1, Reply: reply, Offsets: []*coordinatorv1.Committed{{TopicId: consumedTopicID, Offset: ac.commits}}}
+	ac.commitCount++
+	(&consumerMember{group: c, coordinatorNode: n}).callCoordinator(electionTimeout, func(reply func(error)) coordinator.Request {
+		return &coordinator.Commit{Group: "guest-" + ac.name, Generation: -1, Reply: reply, Offsets: []*coordinatorv1.Committed{{TopicId: consumedTopicID, Offset: ac.commitCount}}}
 	}, func(error) {})
 }
 
-// authorize asks a node's gate, as the services do for each request, and checks the decision
-// against the model. It returns false if the node is down or paused.
+// authorize runs the node's authorization check, as the gRPC services do for each request, and
+// compares the decision with the ACL model. It returns false if the node is down or paused.
 func (ac *authClient) authorize(n *node, op acl.Operation, resource acl.Resource) bool {
 	if !n.up || n.paused || !ac.connect(n) {
 		return false
 	}
 	caller := gates.Caller{User: ac.name, Host: "10.0.0.1", Login: ac.logins[n.id].user}
-	err := n.gate.May(gates.With(context.Background(), caller), op, resource)
-	ac.a.sim.hashIntoTrace(n.id, uint64(op), uint64(len(fmt.Sprint(err))))
+	err := n.authorizer.May(gates.With(context.Background(), caller), op, resource)
+	ac.checker.sim.hashIntoTrace(n.id, uint64(op), uint64(len(fmt.Sprint(err))))
 	var denied *gates.Denied
 	switch {
 	case errors.As(err, &denied) && denied.Unsure:
-		ac.a.sim.recordFault(deniedStaleACLs, "")
+		ac.checker.sim.recordFault(deniedStaleACLs, "")
 	case errors.As(err, &denied) && denied.Ended:
 		ac.checkLoginEnded(n)
 	default:
@@ -301,20 +301,20 @@ func (ac *authClient) authorize(n *node, op acl.Operation, resource acl.Resource
 	return err == nil
 }
 
-// connect logs in with the user's current password, unless the client is already connected to this
-// incarnation. It reports whether the client is connected.
+// connect logs in with the user's current password, unless the client has already logged in since
+// the node last started. It reports whether the client is connected.
 func (ac *authClient) connect(n *node) bool {
 	if l := ac.logins[n.id]; l != nil && l.incarnation == n.incarnation {
 		return true
 	}
-	l := &login{incarnation: n.incarnation}
+	l := &loginSession{incarnation: n.incarnation}
 	if ac.usesPassword {
 		user, known := n.core.Table().Meta.Access().User(ac.name)
-		current, exists := ac.a.latest().accounts[ac.name]
-		if !known || !exists || passwordKey(user) != current.key {
+		current, exists := ac.checker.latest().accounts[ac.name]
+		if !known || !exists || passwordKey(user) != current.passwordByte {
 			return false
 		}
-		l.user, l.account = user, ac.a.appliedState(n).accounts[ac.name]
+		l.user, l.account = user, ac.checker.appliedState(n).accounts[ac.name]
 	}
 	ac.logins[n.id] = l
 	return true
@@ -322,37 +322,39 @@ func (ac *authClient) connect(n *node) bool {
 
 // checkLoginEnded checks that a node ended a login only because the user was changed or deleted.
 func (ac *authClient) checkLoginEnded(n *node) {
-	if ac.a.appliedState(n).accounts[ac.name] == ac.logins[n.id].account {
-		ac.a.sim.failf("a login ends", "node %d wrongly reports that user %s was deleted or has a new password", n.id, ac.name)
+	if ac.checker.appliedState(n).accounts[ac.name] == ac.logins[n.id].account {
+		ac.checker.sim.failf("a login ends", "node %d wrongly reports that user %s was deleted or has a new password", n.id, ac.name)
 	}
 	delete(ac.logins, n.id)
 }
 
-// checkDecision checks that a decision follows the node's applied ACLs, and that those are not too
-// stale.
+// checkDecision checks that an authorization decision follows the ACLs that the node has applied,
+// and that these ACLs were not superseded too long ago.
 func (ac *authClient) checkDecision(n *node, op acl.Operation, resource acl.Resource, err error) {
-	sim, l, session := ac.a.sim, ac.a.appliedState(n), ac.logins[n.id]
+	sim, l, session := ac.checker.sim, ac.checker.appliedState(n), ac.logins[n.id]
 	if l == nil { // the node has not loaded its store yet
 		sim.failf("a node decides without rules", "node %d: %s, %s %v: %v", n.id, ac.name, op, resource, err)
 		return
 	}
-	enforced := l.enabled || ac.a.requireAuth
+	enforced := l.authEnabled || ac.checker.requireAuth
 	switch want := !enforced || l.allows(ac.name, op, resource); {
 	case want != (err == nil):
 		sim.failf("a node decides otherwise than by the rules that it has applied", "node %d, revision %d: %s, %s %v: %v", n.id, l.revision, ac.name, op, resource, err)
 	case enforced && session.user != nil && l.accounts[ac.name] != session.account:
 		sim.failf("a login outlives its password", "node %d, revision %d: %s logged in as %+v, and is %+v", n.id, l.revision, ac.name, session.account, l.accounts[ac.name])
-	// A node with no users cannot know that ACLs exist. requireAuth covers that case.
-	case l.revision == 0 && !ac.a.requireAuth:
+	// A node that has applied no user or ACL yet cannot know that authorization is enabled, so it
+	// is exempt unless requireAuth is set.
+	case l.revision == 0 && !ac.checker.requireAuth:
 	case l.supersededAt > 0 && l.supersededAt < sim.loop.now-n.metadataStalenessMax():
 		sim.failf("a node goes by rules that were changed long ago", "node %d decides by revision %d, which ended at %v", n.id, l.revision, l.supersededAt)
-	case l.revision < ac.a.highestRevision[n.id]:
-		sim.failf("a node goes by older rules than before", "node %d decides by revision %d, and has shown %d", n.id, l.revision, ac.a.highestRevision[n.id])
+	case l.revision < ac.checker.highestRevision[n.id]:
+		sim.failf("a node goes by older rules than before", "node %d decides by revision %d, and has shown %d", n.id, l.revision, ac.checker.highestRevision[n.id])
 	}
 }
 
-// appliedState returns the model's state at the node's applied index. Unless the node is paused, it
-// has processed all its messages at this point.
+// appliedState returns the expected users and ACLs at the node's applied metadata index, or nil if
+// the node has no status yet. Unless the node is paused, it has no unprocessed messages when this
+// is called.
 func (a *accessChecker) appliedState(n *node) *aclState {
 	s := n.status(raftcore.MetadataGroup)
 	if s == nil {

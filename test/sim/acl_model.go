@@ -19,16 +19,16 @@ import (
 // independently of the product. It is immutable except for supersededAt.
 type aclState struct {
 	revision     uint64
-	enabled      bool
-	accounts     map[string]account // by user name
+	authEnabled  bool
+	accounts     map[string]userAccount // by user name
 	rules        map[acl.Rule]bool
-	supersededAt time.Duration // 0 for the latest revision
+	supersededAt time.Duration // when the next revision replaced this one; 0 if latest
 }
 
-// account is a user. Deleting and recreating a user gives a different account.
-type account struct {
-	born uint64 // revision at which the user was created
-	key  byte   // stands for the password
+// userAccount is a user. Deleting and recreating a user gives a different account.
+type userAccount struct {
+	createdRevision uint64 // revision at which the user was created
+	passwordByte    byte   // a single byte that stands in for the password
 }
 
 // apply returns the state after a change, or l itself if the change must be rejected.
@@ -36,7 +36,7 @@ func (l *aclState) apply(c *metav1.ChangeAccess) *aclState {
 	if c.Revision != nil && c.GetRevision() != l.revision || !l.isValid(c) {
 		return l
 	}
-	next := &aclState{revision: l.revision + 1, enabled: l.enabled, accounts: map[string]account{}, rules: map[acl.Rule]bool{}}
+	next := &aclState{revision: l.revision + 1, authEnabled: l.authEnabled, accounts: map[string]userAccount{}, rules: map[acl.Rule]bool{}}
 	for name, a := range l.accounts { // accounts are independent: the order does not matter
 		if !slices.Contains(c.GetGone(), name) {
 			next.accounts[name] = a
@@ -47,24 +47,24 @@ func (l *aclState) apply(c *metav1.ChangeAccess) *aclState {
 			next.rules[r] = true
 		}
 	}
-	next.add(c)
+	next.addUsersAndRules(c)
 	return next
 }
 
-func (l *aclState) add(c *metav1.ChangeAccess) {
+func (l *aclState) addUsersAndRules(c *metav1.ChangeAccess) {
 	for _, u := range c.GetUsers() {
 		a, known := l.accounts[u.GetName()]
 		if !known {
-			a.born = l.revision
+			a.createdRevision = l.revision
 		}
-		a.key = passwordKey(u)
+		a.passwordByte = passwordKey(u)
 		l.accounts[u.GetName()] = a
 	}
 	for _, r := range c.GetRules() {
 		l.rules[metadata.RuleOf(r)] = true
 	}
 	if c.Authorization != nil {
-		l.enabled = c.GetAuthorization()
+		l.authEnabled = c.GetAuthorization()
 	}
 }
 
@@ -78,7 +78,7 @@ const invalidUserName = "a:b"
 
 // allows evaluates the ACLs one by one. A matching deny overrides every allow.
 func (l *aclState) allows(user string, op acl.Operation, resource acl.Resource) (allowed bool) {
-	for r := range l.rules { // the order does not matter
+	for r := range l.rules { // a deny always wins: the order does not matter
 		matches := (r.Principal == metadata.PrincipalOf(user) || r.Principal == acl.Everybody) && r.Operation == op && r.Kind == resource.Kind &&
 			(r.Name == resource.Name || r.Prefixed && strings.HasPrefix(resource.Name, r.Name))
 		if matches && r.Deny {
@@ -91,11 +91,11 @@ func (l *aclState) allows(user string, op acl.Operation, resource acl.Resource) 
 
 // diff describes how a node's users and ACLs differ from l, or returns "".
 func (l *aclState) diff(actual *metadata.Access) string {
-	if actual.Authorization() != l.enabled {
+	if actual.Authorization() != l.authEnabled {
 		return fmt.Sprintf("rules are asked: %v", actual.Authorization())
 	}
 	for _, u := range actual.Users() {
-		if a, known := l.accounts[u.GetName()]; !known || a.key != passwordKey(u) {
+		if a, known := l.accounts[u.GetName()]; !known || a.passwordByte != passwordKey(u) {
 			return fmt.Sprintf("user %s, with key %d", u.GetName(), passwordKey(u))
 		}
 	}
@@ -154,13 +154,13 @@ func (l *aclModel) applyCommand(payload []byte, now time.Duration) {
 
 // userIdentity distinguishes a user from earlier users of the same name.
 type userIdentity struct {
-	name string
-	born uint64
+	name            string
+	createdRevision uint64
 }
 
 // claimUserID records the owner of a user ID and reports whether no other user has had it.
-func (l *aclModel) claimUserID(u *metav1.User, a account) bool {
-	identity := userIdentity{u.GetName(), a.born}
+func (l *aclModel) claimUserID(u *metav1.User, a userAccount) bool {
+	identity := userIdentity{u.GetName(), a.createdRevision}
 	if _, taken := l.userByID[u.GetUserId()]; !taken {
 		l.userByID[u.GetUserId()] = identity
 	}

@@ -15,24 +15,24 @@ import (
 // skewMax is the largest error of a correct clock.
 const skewMax = time.Second
 
-// year is the smallest error of a wrong clock.
+// year is the smallest offset by which the wrongClock fault sets a clock ahead or behind.
 const year = 365 * 24 * time.Hour
 
 // wrongClock sets one node's clock years ahead or behind.
 type wrongClock struct {
 	sim    *simulation
 	rnd    *rand.Rand
-	node   uint64 // 0 if all clocks are correct
+	nodeID uint64 // ID of the node with the wrong clock; 0 if there is none
 	offset time.Duration
 }
 
-// newWrongClock enables the fault for half of the seeds.
+// newWrongClock gives one node a wrong clock in half of the seeds.
 func newWrongClock(sim *simulation, seed uint64, nodes int) wrongClock {
 	c := wrongClock{sim: sim, rnd: rand.New(rand.NewPCG(seed, 8))}
 	if c.rnd.IntN(2) == 0 {
 		return c
 	}
-	c.node, c.offset = 1+c.rnd.Uint64N(uint64(nodes)), time.Duration(1+c.rnd.IntN(20))*year
+	c.nodeID, c.offset = 1+c.rnd.Uint64N(uint64(nodes)), time.Duration(1+c.rnd.IntN(20))*year
 	if c.rnd.IntN(2) == 0 {
 		c.offset = -c.offset
 	}
@@ -43,10 +43,10 @@ func newWrongClock(sim *simulation, seed uint64, nodes int) wrongClock {
 // time it starts out wrong.
 func (c *wrongClock) toggleLoop() {
 	sim := c.sim
-	if c.node == 0 {
+	if c.nodeID == 0 {
 		return
 	}
-	if n := sim.nodes[c.node-1]; sim.loop.now > 0 || c.rnd.IntN(2) == 0 {
+	if n := sim.nodes[c.nodeID-1]; sim.loop.now > 0 || c.rnd.IntN(2) == 0 {
 		if n.clock.faultOffset != 0 {
 			n.clock.faultOffset = 0
 			sim.logf("node %d's clock is right again", n.id)
@@ -64,12 +64,12 @@ func (c *wrongClock) isPlausible(millis int64) bool {
 	return max(off, -off) < (year / 2).Milliseconds()
 }
 
-// checkEntryTimes checks the timestamps that a leader writes into entries. One may be years off
-// only if the leader could not identify the wrong clock: the group has fewer than three voters, or
-// the leader has not received all their clocks since it started.
+// checkEntryTimes checks the timestamps that a leader writes into entries. A timestamp may be years
+// off only if the leader could not identify the wrong clock. That is the case if the group has
+// fewer than three voters, or if the leader has not yet received every voter's time.
 func (c *wrongClock) checkEntryTimes(n *node, env *raftv1.Envelope) {
-	l := c.sim.records.logs[raftcore.GroupID(env.GetGroupId())]
-	if l == nil || c.node == 0 || l.retention.logClockAhead {
+	l := c.sim.recordChecker.logs[raftcore.GroupID(env.GetGroupId())]
+	if l == nil || c.nodeID == 0 || l.retention.logClockAhead {
 		return
 	}
 	for _, e := range env.GetEntries() {
@@ -79,23 +79,23 @@ func (c *wrongClock) checkEntryTimes(n *node, env *raftv1.Envelope) {
 		}
 		l.retention.logClockAhead = c.offset > 0
 		proposed := time.Duration(entry.Time-epochMillis)*time.Millisecond - c.offset
-		if s := n.status(l.group); s != nil && entry.Origin == (raftcore.Origin{Replica: s.Replica, Start: n.self.Start}) && n.clock.knewCorrectClocks(s.Voters, proposed-2*electionTimeout) {
+		if s := n.status(l.group); s != nil && entry.Origin == (raftcore.Origin{Replica: s.Replica, Start: n.identity.Start}) && n.clock.knewCorrectClocks(s.Voters, proposed-2*electionTimeout) {
 			c.sim.failf("an entry is of another year", "node %d, group %d: entry %d, proposed at %v, though it knew the clocks of %v", n.id, l.group, e.GetIndex(), proposed, s.Voters)
 		}
 		return
 	}
 }
 
-// hideCorrectClocks makes the wrong clock hard to identify. Either all other nodes restart while
-// the node with the wrong clock keeps running, or all nodes restart while one correct node's
-// outbound links are cut.
+// hideCorrectClocks keeps the nodes from outvoting the wrong clock, in one of two ways:
+//   - All other nodes restart while the node with the wrong clock keeps running.
+//   - All nodes restart while the outbound links of a node with a correct clock are cut.
 func (c *wrongClock) hideCorrectClocks() {
 	sim := c.sim
-	if c.node == 0 || !sim.faults.enabled {
+	if c.nodeID == 0 || !sim.faults.enabled {
 		return
 	}
 	sim.loop.after(2*electionTimeout+time.Duration(c.rnd.Int64N(int64(4*electionTimeout))), c.hideCorrectClocks)
-	wrongNode := sim.nodes[c.node-1]
+	wrongNode := sim.nodes[c.nodeID-1]
 	if wrongNode.clock.faultOffset == 0 || !wrongNode.up {
 		return
 	}
@@ -111,14 +111,14 @@ func (c *wrongClock) hideCorrectClocks() {
 	for _, n := range sim.nodes {
 		if n.up && (n != wrongNode || silent != wrongNode) {
 			n.crash()
-			sim.recordFault(crash, "node %d loses power, while the clock of node %d is wrong", n.id, wrongNode.id)
+			sim.recordFault(nodeCrashed, "node %d loses power, while the clock of node %d is wrong", n.id, wrongNode.id)
 			n.restartLater(electionTimeout)
 		}
 	}
 }
 
-// clockIsolationTime is long enough for a leader to be elected, wait for a third clock, and run a
-// retention check.
+// clockIsolationTime is how long hideCorrectClocks cuts a node's links. It is long enough for a
+// leader to be elected, stop waiting for the isolated node's time, and run a retention check.
 const clockIsolationTime = 4 * electionTimeout
 
 // nodeClock is a node's clock, with its drift and skew.
@@ -155,12 +155,12 @@ func (nc *nodeClock) observePeerClock(from uint64, f *raftv1.Frame) {
 	}
 }
 
-// knewCorrectClocks reports whether there are at least three voters and, at the given time, the
-// node knew the clocks of all except the wrong one.
+// knewCorrectClocks reports whether, at the given time, the node had received the time of every
+// voter with a correct clock. It returns false for fewer than three voters.
 func (nc *nodeClock) knewCorrectClocks(voters []raftcore.NodeID, at time.Duration) bool {
 	for _, v := range voters {
 		since, known := nc.correctPeerSince[uint64(v)]
-		if uint64(v) != nc.n.sim.wrongClock.node && uint64(v) != nc.n.id && (!known || since > at) {
+		if uint64(v) != nc.n.sim.wrongClock.nodeID && uint64(v) != nc.n.id && (!known || since > at) {
 			return false
 		}
 	}

@@ -10,26 +10,26 @@ import (
 
 // simConfig holds the cluster size, workload and fault rates of a simulation, chosen at its start.
 type simConfig struct {
-	nodes, partitions, replicas        int
-	producers, plainProducers, readers int
-	faultPhaseLength                   time.Duration
-	faultIntervalMax                   time.Duration
-	lossPerMille, dupPerMille          uint64
-	delayMax                           time.Duration
-	latePerMille                       uint64
-	lateCopyPerMille                   uint64 // chance that a frame's duplicate is very late
-	reorder                            bool
-	drift                              []float64
-	skew                               []time.Duration
-	commitLatencyMax                   []time.Duration // per node, on a healthy disk
-	cacheBytes, entryBytesMax          int             // 0 means the production default
-	snapshots                          snapshotConfig
+	nodes, partitions, replicas                int
+	producers, nonIdempotentProducers, readers int
+	faultPhaseDuration                         time.Duration
+	faultIntervalMax                           time.Duration
+	lossPerMille, dupPerMille                  uint64
+	frameDelayMax                              time.Duration
+	lateFramePerMille                          uint64
+	lateDuplicatePerMille                      uint64 // chance that a frame's duplicate is very late
+	reorderFrames                              bool
+	clockDrifts                                []float64
+	clockSkews                                 []time.Duration
+	commitLatencyMax                           []time.Duration // per node, on a healthy disk
+	cacheBytes, entryBytesMax                  int             // 0 means the production default
+	snapshots                                  snapshotConfig
 	// faultWeights is the relative frequency of each fault; 0 means never.
 	faultWeights [numFaultKinds]int
 }
 
 func (s simConfig) String() string {
-	return fmt.Sprintf("%d nodes, %d partitions of %d replicas, %d+%d producers, %d readers, faults for %v", s.nodes, s.partitions, s.replicas, s.producers, s.plainProducers, s.readers, s.faultPhaseLength)
+	return fmt.Sprintf("%d nodes, %d partitions of %d replicas, %d+%d producers, %d readers, faults for %v", s.nodes, s.partitions, s.replicas, s.producers, s.nonIdempotentProducers, s.readers, s.faultPhaseDuration)
 }
 
 // lateFrameDelayMax is long enough for a new leader to be elected before a frame from the old one
@@ -42,9 +42,9 @@ const driftPercentMax = 10
 func randomConfig(rnd *rand.Rand) simConfig {
 	s := simConfig{
 		nodes: []int{3, 3, 4, 4, 5}[rnd.IntN(5)], partitions: 1 + rnd.IntN(3), replicas: 3,
-		producers: 1 + rnd.IntN(3), plainProducers: rnd.IntN(2), readers: 1 + rnd.IntN(3),
-		faultPhaseLength: time.Duration(4+rnd.IntN(7)) * time.Second, faultIntervalMax: time.Duration(200+rnd.IntN(1800)) * time.Millisecond,
-		reorder: rnd.IntN(2) == 0, delayMax: time.Duration(2+rnd.IntN(60)) * time.Millisecond,
+		producers: 1 + rnd.IntN(3), nonIdempotentProducers: rnd.IntN(2), readers: 1 + rnd.IntN(3),
+		faultPhaseDuration: time.Duration(4+rnd.IntN(7)) * time.Second, faultIntervalMax: time.Duration(200+rnd.IntN(1800)) * time.Millisecond,
+		reorderFrames: rnd.IntN(2) == 0, frameDelayMax: time.Duration(2+rnd.IntN(60)) * time.Millisecond,
 	}
 	if rnd.IntN(3) > 0 {
 		s.lossPerMille = rnd.Uint64N(150)
@@ -56,16 +56,16 @@ func randomConfig(rnd *rand.Rand) simConfig {
 		s.replicas = 5
 	}
 	if rnd.IntN(3) == 0 {
-		s.latePerMille = 1 + rnd.Uint64N(10)
+		s.lateFramePerMille = 1 + rnd.Uint64N(10)
 	}
-	if s.reorder && rnd.IntN(2) == 0 {
-		s.lateCopyPerMille = 500 + rnd.Uint64N(500)
+	if s.reorderFrames && rnd.IntN(2) == 0 {
+		s.lateDuplicatePerMille = 500 + rnd.Uint64N(500)
 		s.dupPerMille = max(s.dupPerMille, 50+rnd.Uint64N(100))
 	}
 	for range s.nodes {
 		s.commitLatencyMax = append(s.commitLatencyMax, []time.Duration{2 * time.Millisecond, 2 * time.Millisecond, 20 * time.Millisecond, 60 * time.Millisecond}[rnd.IntN(4)])
-		s.drift = append(s.drift, 1+float64(rnd.IntN(2*driftPercentMax+1)-driftPercentMax)/100)
-		s.skew = append(s.skew, time.Duration(rnd.Int64N(int64(2*skewMax)))-skewMax)
+		s.clockDrifts = append(s.clockDrifts, 1+float64(rnd.IntN(2*driftPercentMax+1)-driftPercentMax)/100)
+		s.clockSkews = append(s.clockSkews, time.Duration(rnd.Int64N(int64(2*skewMax)))-skewMax)
 	}
 	if rnd.IntN(2) == 0 {
 		s.cacheBytes = 1 + rnd.IntN(2000)
@@ -74,13 +74,13 @@ func randomConfig(rnd *rand.Rand) simConfig {
 		s.entryBytesMax = registrationBytesMax + rnd.IntN(1000)
 	}
 	// Swarm testing: leaving out some kinds of fault reaches states that those faults would hide.
-	for _, k := range []faultKind{cutOneWay, nodeIsolated, outboundCut, networkSplit, crash, crash, crashAll, crashInCommit, writeError, readError, slowDisk, stalledDisk, clockJump, pause, peerExitMisreported, producerEpochBumped, partitionMoved, leadershipTransferred, fullDisk, gracefulStop} {
+	for _, k := range []faultKind{linkCutOneWay, nodeIsolated, outboundLinksCut, networkSplit, nodeCrashed, nodeCrashed, allNodesCrashed, crashInCommit, writeError, readError, slowDisk, stalledDisk, clockJump, nodePaused, peerExitMisreported, producerEpochBumped, partitionMoved, leadershipTransferred, fullDisk, gracefulStop} {
 		if rnd.IntN(3) > 0 {
 			s.faultWeights[k] += 1 + rnd.IntN(4)
 		}
 	}
-	if s.lateCopyPerMille > 0 {
-		// Very late responses matter only after a leader change.
+	if s.lateDuplicatePerMille > 0 {
+		// Very late frames matter only after a leader change, so add more leader changes.
 		s.faultWeights[leadershipTransferred] += 3
 	}
 	if s.nodes > s.replicas && rnd.IntN(3) > 0 {
@@ -92,8 +92,9 @@ func randomConfig(rnd *rand.Rand) simConfig {
 // snapshotConfig makes nodes need and send snapshots. The zero value keeps the production defaults,
 // with which a simulation is too short to need any.
 type snapshotConfig struct {
-	// Retention of the metadata log, so short that a lagging replica needs a snapshot.
-	keep                          actors.Keep
+	// logRetention is the retention of the metadata log. It is so short that a lagging replica
+	// needs a snapshot.
+	logRetention                  actors.Keep
 	chunkBytes                    int    // small, so that a snapshot has many chunks
 	lossPerMille, corruptPerMille uint64 // chance per chunk of a broken stream, or a bit flip
 	commandIntervalMax            time.Duration
@@ -106,8 +107,8 @@ func randomSnapshotConfig(seed uint64) snapshotConfig {
 		return snapshotConfig{}
 	}
 	s := snapshotConfig{
-		keep:       actors.Keep{Entries: 2 + rnd.IntN(12), Bytes: 1 << 20},
-		chunkBytes: 100 + rnd.IntN(900), commandIntervalMax: time.Duration(20+rnd.IntN(200)) * time.Millisecond,
+		logRetention: actors.Keep{Entries: 2 + rnd.IntN(12), Bytes: 1 << 20},
+		chunkBytes:   100 + rnd.IntN(900), commandIntervalMax: time.Duration(20+rnd.IntN(200)) * time.Millisecond,
 	}
 	if rnd.IntN(3) > 0 {
 		s.lossPerMille = rnd.Uint64N(300)

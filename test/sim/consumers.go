@@ -16,23 +16,23 @@ import (
 type consumerGroup struct {
 	sim            *simulation
 	rnd            *rand.Rand
-	group          raftcore.GroupID // the coordinator's Raft group; 0 until it is created
-	members        []*member
+	raftGroup      raftcore.GroupID // the coordinator's Raft group; 0 until it is created
+	members        []*consumerMember
 	membersCreated int
 	stopped        bool
-	// serverAssigns is set if the coordinator assigns partitions (member_kip848.go), and not a
-	// member. topicGrowsAt is when the topic gets its remaining partitions.
-	serverAssigns bool
-	topicGrowsAt  time.Duration
-	readers       [consumedPartitions]partitionOwner
+	// serverAssigns is set if the coordinator assigns the partitions (KIP-848) rather than the
+	// consumer group's leader. topicGrowsAt is when partitions are added to the topic.
+	serverAssigns   bool
+	topicGrowsAt    time.Duration
+	partitionOwners [consumedPartitions]partitionOwner
 
-	leaders map[int32]string // group leader by generation
-	// assigned holds the group leader's assignment, by generation and member ID.
-	assigned map[int32]map[string]string
+	leaderByGeneration map[int32]string // group leader by generation
+	// assignments holds the group leader's assignment, by generation and member ID.
+	assignments map[int32]map[string]string
 	// latestGeneration is the highest generation in which a member got its assignment.
 	latestGeneration   int32
 	latestGenerationAt time.Duration
-	offsets            [consumedPartitions]offsetRegister
+	offsets            [consumedPartitions]offsetCommitHistory
 }
 
 const (
@@ -49,7 +49,7 @@ func newConsumerGroup(sim *simulation, seed uint64) *consumerGroup {
 	if kind > 1 || sim.upgrade.initialVersion != raftcore.VersionKnown {
 		return nil
 	}
-	c := &consumerGroup{sim: sim, rnd: rnd, leaders: map[int32]string{}, assigned: map[int32]map[string]string{}}
+	c := &consumerGroup{sim: sim, rnd: rnd, leaderByGeneration: map[int32]string{}, assignments: map[int32]map[string]string{}}
 	if c.serverAssigns = kind == 1; c.serverAssigns {
 		c.topicGrowsAt = time.Duration(rnd.Int64N(int64(40 * electionTimeout)))
 	}
@@ -58,14 +58,14 @@ func newConsumerGroup(sim *simulation, seed uint64) *consumerGroup {
 
 // start creates the coordinator and then the members.
 func (c *consumerGroup) start() {
-	if c == nil || c.group != 0 || c.sim.violation != nil {
+	if c == nil || c.raftGroup != 0 || c.sim.violation != nil {
 		return
 	}
 	sim := c.sim
 	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_CreateCoordinators{CreateCoordinators: &metav1.CreateCoordinators{Groups: 1}}}, func(res actors.ProposeResult) {
-		if t, ok := res.Outcome.Value.(*metav1.Topic); ok && res.Err == nil && c.group == 0 {
-			c.group = raftcore.GroupID(t.GetPartitions()[0].GetGroupId())
-			sim.logf("group %d coordinates consumers", c.group)
+		if t, ok := res.Outcome.Value.(*metav1.Topic); ok && res.Err == nil && c.raftGroup == 0 {
+			c.raftGroup = raftcore.GroupID(t.GetPartitions()[0].GetGroupId())
+			sim.logf("group %d coordinates consumers", c.raftGroup)
 			for range 2 + c.rnd.IntN(consumersMax-1) {
 				c.addMember()
 			}
@@ -81,14 +81,14 @@ func (c *consumerGroup) addMember() {
 		return
 	}
 	c.membersCreated++
-	m := &member{c: c, id: c.membersCreated}
+	m := &consumerMember{group: c, id: c.membersCreated}
 	c.members = append(c.members, m)
 	m.start()
 	c.sim.loop.after(time.Duration(c.rnd.Int64N(int64(20*electionTimeout))), func() {
 		if c.sim.faults.enabled {
 			c.sim.recordFault(consumerDied, "consumer %d dies", m.id)
 			m.dead = true
-			c.members = slices.DeleteFunc(c.members, func(o *member) bool { return o == m })
+			c.members = slices.DeleteFunc(c.members, func(o *consumerMember) bool { return o == m })
 			c.sim.loop.after(time.Duration(c.rnd.Int64N(int64(electionTimeout))), c.addMember)
 		}
 	})
@@ -103,34 +103,34 @@ func (c *consumerGroup) fetchOffsetsLoop() {
 	}
 	sim.loop.after(time.Duration(c.rnd.Int64N(int64(electionTimeout/4))), c.fetchOffsetsLoop)
 	n := sim.nodes[c.rnd.IntN(len(sim.nodes))]
-	if s := n.status(c.group); s == nil || s.Role != raftcore.Leader {
+	if s := n.status(c.raftGroup); s == nil || s.Role != raftcore.Leader {
 		return
 	}
-	m := &member{c: c, coordinatorNode: n}
+	m := &consumerMember{group: c, coordinatorNode: n}
 	m.fetchOffsets([]int{0, 1, 2, 3}, func(error) {})
 }
 
 // maybeCrashCoordinator sometimes cuts the coordinator's power right after it has sent an
 // assignment. The next leader must know that assignment too.
 func (c *consumerGroup) maybeCrashCoordinator() {
-	if l := c.sim.leaderOf(c.group); c.sim.faults.enabled && l != nil && c.rnd.IntN(6) == 0 {
-		c.sim.recordFault(crash, "node %d loses power just after sending a consumer its assignment", l.id)
+	if l := c.sim.leaderOf(c.raftGroup); c.sim.faults.enabled && l != nil && c.rnd.IntN(6) == 0 {
+		c.sim.recordFault(nodeCrashed, "node %d loses power just after sending a consumer its assignment", l.id)
 		l.crash()
 		l.restartLater(2 * electionTimeout)
 	}
 }
 
 // checkJoin checks that all members of a generation receive the same group leader.
-func (c *consumerGroup) checkJoin(m *member, generation int32, leader string) {
-	if before, known := c.leaders[generation]; known && before != leader && leader != "" {
+func (c *consumerGroup) checkJoin(m *consumerMember, generation int32, leader string) {
+	if before, known := c.leaderByGeneration[generation]; known && before != leader && leader != "" {
 		c.sim.failf("a generation has two leaders", "generation %d: the leader was %q, but consumer %d received %q", generation, before, m.id, leader)
 	}
-	c.leaders[generation] = leader
+	c.leaderByGeneration[generation] = leader
 }
 
 // checkSync checks that a member receives exactly what the generation's leader assigned to it.
-func (c *consumerGroup) checkSync(m *member, assignment string) {
-	if want := c.assigned[m.generation][m.memberID]; want != assignment {
+func (c *consumerGroup) checkSync(m *consumerMember, assignment string) {
+	if want := c.assignments[m.generation][m.memberID]; want != assignment {
 		c.sim.failf("a consumer reads what it was not assigned", "generation %d: consumer %d reads %q, but its leader assigned %q", m.generation, m.id, assignment, want)
 	}
 	if m.generation > c.latestGeneration {
@@ -152,21 +152,21 @@ func (c *consumerGroup) awaitStableThenLeave() {
 	}
 	c.stopped = true
 	for _, m := range c.members {
-		m.leave()
+		m.leaveGroup()
 	}
-	if !sim.loop.await(convergeTimeout, func() bool { return c.allLeft() && sim.liveness.idle() && sim.liveness.divergence() == "" }) && sim.violation == nil {
-		sim.failf("liveness", "not over %v after the consumers have left: %s%s", convergeTimeout, sim.liveness.pendingWork(), sim.liveness.divergence())
+	if !sim.loop.await(convergeTimeout, func() bool { return c.allLeft() && sim.liveness.idle() && sim.liveness.describeDivergence() == "" }) && sim.violation == nil {
+		sim.failf("liveness", "not over %v after the consumers have left: %s%s", convergeTimeout, sim.liveness.pendingWork(), sim.liveness.describeDivergence())
 	}
 }
 
 func (c *consumerGroup) allLeft() bool {
-	return !slices.ContainsFunc(c.members, func(m *member) bool { return !m.dead })
+	return !slices.ContainsFunc(c.members, func(m *consumerMember) bool { return !m.dead })
 }
 
 // assignmentProblem describes an unstable member or a partition without exactly one consumer, or
 // returns "".
 func (c *consumerGroup) assignmentProblem() string {
-	if c.group == 0 {
+	if c.raftGroup == 0 {
 		return "there is no coordinator"
 	}
 	readers := [consumedPartitions]int{}
@@ -194,9 +194,9 @@ func (c *consumerGroup) assignmentProblem() string {
 	return ""
 }
 
-// offsetRegister records the offset commits of one partition. Each commit has a unique tag, sent as
-// its metadata.
-type offsetRegister struct{ commits []*offsetCommit }
+// offsetCommitHistory records the offset commits of one partition. Each commit has a unique tag,
+// sent as its metadata.
+type offsetCommitHistory struct{ commits []*offsetCommit }
 
 type offsetCommit struct {
 	tag             string
@@ -208,7 +208,7 @@ type offsetCommit struct {
 
 // checkFetched checks that a fetch returned the latest acknowledged commit or a concurrent one. It
 // describes the violation, or returns "".
-func (r *offsetRegister) checkFetched(tag string, sentAt time.Duration) (problem string) {
+func (r *offsetCommitHistory) checkFetched(tag string, sentAt time.Duration) (problem string) {
 	i := slices.IndexFunc(r.commits, func(c *offsetCommit) bool { return c.tag == tag })
 	switch {
 	case i < 0 && tag != "":
@@ -229,10 +229,10 @@ func (c *offsetCommit) ackedBefore(later *offsetCommit) bool {
 	return c.acked && c.endedAt < later.sentAt
 }
 
-// coordinators returns the Raft groups of the simulation's coordinators.
-func (c *consumerGroup) coordinators() []raftcore.GroupID {
-	if c == nil || c.group == 0 {
+// coordinatorGroups returns the IDs of the Raft groups that coordinate the consumer group.
+func (c *consumerGroup) coordinatorGroups() []raftcore.GroupID {
+	if c == nil || c.raftGroup == 0 {
 		return nil
 	}
-	return []raftcore.GroupID{c.group}
+	return []raftcore.GroupID{c.raftGroup}
 }

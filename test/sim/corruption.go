@@ -21,15 +21,16 @@ type corruptor struct {
 	sim         *simulation
 	rnd         *rand.Rand          // nil if disabled
 	everCorrupt map[replicaKey]bool // replicas that have had corrupt entries
-	// Replicas that must be replaced but may still be needed; see noteReplacement.
+	// awaitingReplacement holds the corrupt replicas that must be replaced, but that their group
+	// may still need for a quorum. noteReplacement removes them.
 	awaitingReplacement map[replicaKey]bool
-	retired             map[replicaKey]bool // replicas that have reported that they never run again
+	retiredReplicas     map[replicaKey]bool // corrupt replicas that have stopped permanently
 }
 
 // newCorruptor enables corruption for a quarter of the seeds.
 func newCorruptor(sim *simulation, seed uint64) corruptor {
 	if rnd := rand.New(rand.NewPCG(seed, 23)); rnd.IntN(4) == 0 {
-		return corruptor{sim: sim, rnd: rnd, everCorrupt: map[replicaKey]bool{}, awaitingReplacement: map[replicaKey]bool{}, retired: map[replicaKey]bool{}}
+		return corruptor{sim: sim, rnd: rnd, everCorrupt: map[replicaKey]bool{}, awaitingReplacement: map[replicaKey]bool{}, retiredReplicas: map[replicaKey]bool{}}
 	}
 	return corruptor{sim: sim}
 }
@@ -43,20 +44,20 @@ func (cr *corruptor) corruptLoop() {
 	}
 	sim.loop.after(time.Duration(rnd.Int64N(int64(electionTimeout))), cr.corruptLoop)
 	r := sim.topics.requests[rnd.IntN(len(sim.topics.requests))]
-	if r.topic == 0 || r.deleting || r.softDeleted {
+	if r.topicID == 0 || r.deleting || r.softDeleted {
 		return
 	}
 	g := r.partitions[rnd.IntN(len(r.partitions))].group
 	l := sim.leaderOf(g)
 	// Skip a group whose leader jointExitFault is about to remove.
-	if g == sim.jointExit.group && sim.jointExit.index > 0 {
+	if g == sim.jointExit.group && sim.jointExit.exitIndex > 0 {
 		return
 	}
 	if l == nil || !l.core.Table().Meta.Version().Has(raftcore.FeatureReplaceCorrupt) || len(l.status(g).Voters) < 3 {
 		return
 	}
 	s := l.status(g)
-	stopping := raftcore.NodeID(0) // the one voter whose corruption may take it out of the group
+	stopping := raftcore.NodeID(0) // the only voter that the corruption may stop; 0 if none
 	if !cr.groupCorrupt(g) && rnd.IntN(2) == 0 && !cr.needsEveryOutgoingVoter(g) {
 		stopping = s.Voters[rnd.IntN(len(s.Voters))]
 	}
@@ -67,20 +68,20 @@ func (cr *corruptor) corruptLoop() {
 	}
 	for _, id := range s.Voters {
 		if n := sim.node(id); n != nil && (id == stopping || rnd.IntN(3) > 0) {
-			cr.corrupt(n, s, shared, id == stopping)
+			cr.corruptRandomRange(n, s, shared, id == stopping)
 		}
 	}
 }
 
-// needsEveryOutgoingVoter reports whether a replica is still in a joint configuration whose old
-// half has fewer than three voters. Losing one of them permanently would lose the quorum.
+// needsEveryOutgoingVoter reports whether any replica of g is still in a joint configuration with
+// fewer than three outgoing voters. Losing one of these voters would lose the quorum.
 func (cr *corruptor) needsEveryOutgoingVoter(g raftcore.GroupID) bool {
 	return slices.ContainsFunc(cr.sim.nodes, func(n *node) bool {
-		s, err := store.Inspect(n.mem.Synced(), g)
+		s, err := store.Inspect(n.memStore.Synced(), g)
 		if err != nil {
 			return false
 		}
-		state, err := store.LoadState(n.mem.Synced(), g, s.Generation)
+		state, err := store.LoadState(n.memStore.Synced(), g, s.Generation)
 		outgoing := len(state.ConfState.GetVotersOutgoing())
 		return err == nil && outgoing > 0 && outgoing < 3
 	})
@@ -88,20 +89,21 @@ func (cr *corruptor) needsEveryOutgoingVoter(g raftcore.GroupID) bool {
 
 // corruptionSpec describes a run of entries to corrupt on one node.
 type corruptionSpec struct {
-	first, last  raftcore.Index
-	mayStop      bool // includes unapplied entries, without which the replica cannot run
-	unrepairable bool
-	scrubAfter   time.Duration
+	first, last    raftcore.Index
+	mayStopReplica bool // includes unapplied entries, without which the replica cannot run
+	unrepairable   bool
+	scrubAfter     time.Duration
 }
 
-// corruptAllButOne leaves the only intact copy of entry shared on a replica that must be replaced
-// because of another entry. The other replicas find their corruption late, so the replacement
-// usually starts first and depends on the data of the replaced replica.
+// corruptAllButOne corrupts the entry at index shared on every voter except the node replaced. That
+// node gets unrepairable corruption in the next entry, so its replica must be replaced. The other
+// voters find their corruption late, so the replacement usually starts while the replaced replica
+// has the only intact copy.
 func (cr *corruptor) corruptAllButOne(leader *actors.Status, shared raftcore.Index, replaced raftcore.NodeID) {
 	for _, id := range leader.Voters {
 		c := corruptionSpec{first: shared, last: shared, scrubAfter: 10 * electionTimeout}
 		if id == replaced {
-			c = corruptionSpec{first: shared + 1, last: shared + 1, mayStop: true, unrepairable: true}
+			c = corruptionSpec{first: shared + 1, last: shared + 1, mayStopReplica: true, unrepairable: true}
 		}
 		if n := cr.sim.node(id); n != nil {
 			cr.applyCorruption(n, leader, c)
@@ -109,11 +111,12 @@ func (cr *corruptor) corruptAllButOne(leader *actors.Status, shared raftcore.Ind
 	}
 }
 
-// corrupt corrupts a run of entries on one node. It starts at shared for about half of the
-// replicas, so that the same entries are hit more than once. leader is the leader's status.
-func (cr *corruptor) corrupt(n *node, leader *actors.Status, shared raftcore.Index, mayStop bool) {
+// corruptRandomRange corrupts a few consecutive entries on node n. On about half of the replicas
+// the range starts at index shared, so that the same entries are corrupt on several nodes. leader
+// is the status of the group's leader.
+func (cr *corruptor) corruptRandomRange(n *node, leader *actors.Status, shared raftcore.Index, mayStop bool) {
 	rnd := cr.rnd
-	s, err := store.Inspect(n.mem.Synced(), leader.Group)
+	s, err := store.Inspect(n.memStore.Synced(), leader.Group)
 	if err != nil || s.Last == s.Truncated {
 		return
 	}
@@ -124,7 +127,7 @@ func (cr *corruptor) corrupt(n *node, leader *actors.Status, shared raftcore.Ind
 		first = s.Truncated + 1 + raftcore.Index(rnd.Uint64N(uint64(s.Last-s.Truncated)))
 	}
 	cr.applyCorruption(n, leader, corruptionSpec{
-		first: first, last: first + raftcore.Index(rnd.IntN(8)), mayStop: mayStop, unrepairable: mayStop && rnd.IntN(2) == 0,
+		first: first, last: first + raftcore.Index(rnd.IntN(8)), mayStopReplica: mayStop, unrepairable: mayStop && rnd.IntN(2) == 0,
 		scrubAfter: time.Duration(rnd.Int64N(int64(6 * electionTimeout))),
 	})
 }
@@ -132,17 +135,17 @@ func (cr *corruptor) corrupt(n *node, leader *actors.Status, shared raftcore.Ind
 // applyCorruption corrupts those entries of c that keep an intact copy on another voter.
 func (cr *corruptor) applyCorruption(n *node, leader *actors.Status, c corruptionSpec) {
 	g := leader.Group
-	s, err := store.Inspect(n.mem.Synced(), g)
+	s, err := store.Inspect(n.memStore.Synced(), g)
 	if err != nil || !slices.Contains(leader.VoterIDs, s.Replica) {
 		return
 	}
-	live := n.corrupt.liveView() // an unsynced commit may have deleted the entries
+	live := n.corruptValues.liveView() // an unsynced commit may have deleted the entries
 	defer live.Close()
 	hit := 0
 	for i := c.first; i <= c.last; i++ {
 		key := entryKey(g, s.Generation, i)
-		if (c.mayStop || i <= s.Applied) && n.corrupt.hasIntact(n.mem.Synced(), key) && n.corrupt.hasIntact(live, key) && cr.keepsCopy(n, leader, i) {
-			n.corrupt.byKey[key] = corruptValue{c.unrepairable}
+		if (c.mayStopReplica || i <= s.Applied) && n.corruptValues.hasIntact(n.memStore.Synced(), key) && n.corruptValues.hasIntact(live, key) && cr.keepsCopy(n, leader, i) {
+			n.corruptValues.byKey[key] = corruptValue{c.unrepairable}
 			hit++
 		}
 	}
@@ -154,48 +157,50 @@ func (cr *corruptor) applyCorruption(n *node, leader *actors.Status, c corruptio
 		cr.awaitingReplacement[key] = true
 	}
 	cr.sim.recordFault(entriesCorrupted, "node %d loses %d entries from %d of group %d, replica %d; unrepairable: %v", n.id, hit, c.first, g, s.Replica, c.unrepairable)
-	cr.sim.loop.after(c.scrubAfter, func() { n.corrupt.scrub(g) })
+	cr.sim.loop.after(c.scrubAfter, func() { n.corruptValues.scrub(g) })
 }
 
-// keepsCopy reports whether entry i has an intact copy on a voter other than n that the group will
-// keep. A membership change may drop any replica before the corruption is found, so an entry is
-// corrupted twice only while no such change is possible without a new replica.
+// keepsCopy reports whether entry i has an intact copy on a voter other than n.
+//
+// A membership change can remove any replica before the corruption is found. If such a change is
+// possible, keepsCopy therefore returns false for an entry that is already corrupt on another node.
 func (cr *corruptor) keepsCopy(n *node, leader *actors.Status, i raftcore.Index) (kept bool) {
 	stable := cr.sim.reassigner.rnd == nil && !leader.Joint && len(leader.Learners) == 0
 	for _, other := range cr.sim.nodes {
 		if other == n {
 			continue
 		}
-		if !stable && slices.ContainsFunc(other.corrupt.keysOfGroup(leader.Group), func(key string) bool { return indexOf(key) == i }) {
+		if !stable && slices.ContainsFunc(other.corruptValues.keysOfGroup(leader.Group), func(key string) bool { return indexOfKey(key) == i }) {
 			return false
 		}
-		s, err := store.Inspect(other.mem.Synced(), leader.Group)
-		kept = kept || err == nil && slices.Contains(leader.VoterIDs, s.Replica) && other.corrupt.hasIntact(other.mem.Synced(), entryKey(leader.Group, s.Generation, i))
+		s, err := store.Inspect(other.memStore.Synced(), leader.Group)
+		kept = kept || err == nil && slices.Contains(leader.VoterIDs, s.Replica) && other.corruptValues.hasIntact(other.memStore.Synced(), entryKey(leader.Group, s.Generation, i))
 	}
 	return kept
 }
 
 func (cr *corruptor) isCorruptSomewhere(key string) bool {
 	return slices.ContainsFunc(cr.sim.nodes, func(n *node) bool {
-		return len(n.corrupt.byKey) > 0 && slices.ContainsFunc(n.corrupt.keysOfGroup(groupOf(key)), func(lost string) bool { return indexOf(lost) == indexOf(key) })
+		return len(n.corruptValues.byKey) > 0 && slices.ContainsFunc(n.corruptValues.keysOfGroup(groupOfKey(key)), func(lost string) bool { return indexOfKey(lost) == indexOfKey(key) })
 	})
 }
 
-// retains reports whether an entry's topic exists and retention has not reached the entry.
-func (cr *corruptor) retains(key string) bool {
-	l := cr.sim.records.logs[groupOf(key)]
-	records, ok := cr.sim.machines.models[groupOf(key)].machine.(actors.Records)
-	return ok && l != nil && !l.deleting && indexOf(key) > records.Discarded()
+// isRetained reports whether the log entry under key must still be kept: its topic exists and
+// retention has not removed its records.
+func (cr *corruptor) isRetained(key string) bool {
+	l := cr.sim.recordChecker.logs[groupOfKey(key)]
+	records, ok := cr.sim.modelChecker.models[groupOfKey(key)].machine.(actors.Records)
+	return ok && l != nil && !l.deleting && indexOfKey(key) > records.Discarded()
 }
 
 // hasOtherCopy reports whether any disk has an intact copy of an entry, apart from key on n.
 func (cr *corruptor) hasOtherCopy(n *node, key string) (found bool) {
-	g := groupOf(key)
+	g := groupOfKey(key)
 	for _, other := range cr.sim.nodes {
-		v := other.corrupt.liveView()
+		v := other.corruptValues.liveView()
 		err := v.Scan([]byte(entryKey(g, 0, 0)), []byte(entryKey(g+1, 0, 0)), false, func(k, _ []byte) bool {
 			at := string(k)
-			found = found || isEntryKey(at) && indexOf(at) == indexOf(key) && (other != n || at != key) && other.corrupt.hasIntact(v, at)
+			found = found || isEntryKey(at) && indexOfKey(at) == indexOfKey(key) && (other != n || at != key) && other.corruptValues.hasIntact(v, at)
 			return !found
 		})
 		if err := errors.Join(err, v.Close()); err != nil {
@@ -205,8 +210,8 @@ func (cr *corruptor) hasOtherCopy(n *node, key string) (found bool) {
 	return found
 }
 
-// groupCorrupt reports whether a group has a replica that is corrupt, or is gone and may still be
-// needed.
+// groupCorrupt reports whether Raft group g has a corrupt replica, including one that has stopped
+// and is still awaiting replacement.
 func (cr *corruptor) groupCorrupt(g raftcore.GroupID) bool {
 	if cr.rnd == nil {
 		return false
@@ -218,15 +223,15 @@ func (cr *corruptor) groupCorrupt(g raftcore.GroupID) bool {
 	}
 	return slices.ContainsFunc(cr.sim.nodes, func(n *node) bool {
 		s := n.status(g)
-		return len(n.corrupt.keysOfGroup(g)) > 0 || s != nil && s.Damage != ""
+		return len(n.corruptValues.keysOfGroup(g)) > 0 || s != nil && s.Damage != ""
 	})
 }
 
-// noteReplacement stops tracking a corrupt replica once a majority durably knows that it is no
-// longer a member. Until then the group may need it: a commit index is not synced on its own, so
-// after a total power loss the old membership applies again.
+// noteReplacement stops tracking a corrupt replica once a majority has durably stored a membership
+// without it. Until then the group may still need the replica: the commit index is not fsynced by
+// itself, so the old membership can apply again after all nodes lose power.
 func (cr *corruptor) noteReplacement(s *actors.Status) {
-	if !s.Told || cr.sim.membership.latest[s.Group] != s {
+	if !s.Told || cr.sim.membership.latestStatus[s.Group] != s {
 		return
 	}
 	// Keys are independent, so the order does not matter.
@@ -252,11 +257,11 @@ func (cr *corruptor) checkRetired(n *node, s *actors.Status) {
 		cr.awaitingReplacement[key] = true
 	}
 	switch {
-	case s.Retired() && !cr.retired[key]:
-		cr.retired[key] = true
+	case s.Retired() && !cr.retiredReplicas[key]:
+		cr.retiredReplicas[key] = true
 		cr.checkTombstones(n)
 		cr.maybeCrashAfterRetire(n)
-	case s.Failure == "" && cr.retired[key]:
+	case s.Failure == "" && cr.retiredReplicas[key]:
 		cr.sim.failf("a damaged replica runs again", "node %d, group %d, replica %d, %v in term %d", n.id, s.Group, s.Replica, s.Role, s.Term)
 	}
 }
@@ -264,7 +269,7 @@ func (cr *corruptor) checkRetired(n *node, s *actors.Status) {
 // checkTombstones checks that every corruption mark comes with a tombstone, because older builds
 // ignore marks.
 func (cr *corruptor) checkTombstones(n *node) {
-	v := n.mem.Synced()
+	v := n.memStore.Synced()
 	defer v.Close()
 	marks, err := store.Marks(v)
 	if err != nil {
@@ -286,7 +291,7 @@ func (cr *corruptor) maybeCrashAfterRetire(n *node) {
 	cr.sim.loop.after(time.Duration(cr.rnd.Int64N(int64(100*time.Millisecond))), func() {
 		if n.alive(incarnation) {
 			kept, unsynced := n.crash()
-			cr.sim.recordFault(crash, "node %d loses power with a damaged replica, %d of %d unsynced commits stay", n.id, kept, unsynced)
+			cr.sim.recordFault(nodeCrashed, "node %d loses power with a damaged replica, %d of %d unsynced commits stay", n.id, kept, unsynced)
 			n.restartLater(electionTimeout)
 		}
 	})
@@ -302,12 +307,13 @@ func (cr *corruptor) handleReadError(n *node, g raftcore.GroupID, err error) boo
 	return errors.Is(err, store.ErrTombstone) && cr.everCorruptOn(n, g)
 }
 
-// corruptionLeft describes a replica that has not been repaired or replaced; "" if there is none.
-func (cr *corruptor) corruptionLeft() string {
+// remainingCorruption describes a replica that has not been repaired or replaced; "" if there is
+// none.
+func (cr *corruptor) remainingCorruption() string {
 	for _, g := range cr.sim.groups() {
 		for _, n := range cr.sim.nodes {
-			if s := n.status(g); len(n.corrupt.keysOfGroup(g)) > 0 || s != nil && s.Damage != "" {
-				return fmt.Sprintf("node %d has %d corrupt entries of group %d: %+v", n.id, len(n.corrupt.keysOfGroup(g)), g, s)
+			if s := n.status(g); len(n.corruptValues.keysOfGroup(g)) > 0 || s != nil && s.Damage != "" {
+				return fmt.Sprintf("node %d has %d corrupt entries of group %d: %+v", n.id, len(n.corruptValues.keysOfGroup(g)), g, s)
 			}
 		}
 	}

@@ -30,9 +30,9 @@ import (
 //   - No survivor ever follows a lost node that has returned.
 
 const (
-	splitLengthMax       = 3 * electionTimeout // of the network split before the disks are lost
-	recoveryTimeout      = 30 * electionTimeout
-	lostNodesCheckLength = 6 * electionTimeout
+	networkSplitDurationMax = 3 * electionTimeout // longest network split before the disks are lost
+	recoveryTimeout         = 30 * electionTimeout
+	lostNodesCheckDuration  = 6 * electionTimeout
 )
 
 // randomHasDisaster selects a quarter of the seeds for the disaster scenario.
@@ -43,7 +43,7 @@ func runDisaster(seed uint64, logLine func(string)) sweep.Result {
 	sim := newSimulation(seed, logLine)
 	r := sweep.Result{Seed: seed}
 	if sim.upgrade.rnd == nil { // the previous build does not support recovery
-		sim.config.faultPhaseLength /= 2
+		sim.config.faultPhaseDuration /= 2
 		sc := &scenario{sim: sim}
 		sc.bootstrap()
 		sc.createLowReplicaTopic()
@@ -52,7 +52,7 @@ func runDisaster(seed uint64, logLine func(string)) sweep.Result {
 		ds := &disasterScenario{sim}
 		ds.loseDisksAndRecover()
 	}
-	r.Trace, r.Simulated, r.Fired, r.Acked = sim.trace, sim.loop.now, sim.faultCounts[:], sim.clients.acked
+	r.Trace, r.Simulated, r.Fired, r.Acked = sim.traceHash, sim.loop.now, sim.faultCounts[:], sim.clients.ackedRecords
 	if sim.violation != nil {
 		r.Violation = "on the worst day: " + sim.violation.String()
 	}
@@ -84,7 +84,7 @@ func (ds *disasterScenario) loseDisksAndRecover() {
 			lost = append(lost, raftcore.NodeID(n.id))
 			continue
 		}
-		r, err := recovery.Survey(n.mem, sim.oneShot.limits)
+		r, err := recovery.Survey(n.memStore, sim.oneShotProducers.limits)
 		if err != nil {
 			sim.failf("a disk can't be surveyed", "node %d: %v", n.id, err)
 			return
@@ -124,12 +124,13 @@ func (ds *disasterScenario) isolateSurvivors() (survivors []*node) {
 			}
 		}
 	}
-	sim.loop.runUntil(sim.loop.now + sim.randomDuration(0, splitLengthMax))
+	sim.loop.runUntil(sim.loop.now + sim.randomDuration(0, networkSplitDurationMax))
 	return survivors
 }
 
 // planRecovery returns the recovery plan, or nil if there is nothing to recover. The survivors'
-// metadata may be stale, so the lost nodes are taken from a first plan and not from the simulation.
+// metadata may not list every node of the simulation, so it plans twice: the first plan only
+// determines which nodes are missing.
 func planRecovery(reports []*recovery.Report) (*recovery.Plan, error) {
 	plan, err := recovery.Decide(reports, nil)
 	if errors.Is(err, recovery.ErrNoMetadata) { // the survivors had only just joined
@@ -151,10 +152,11 @@ func planRecovery(reports []*recovery.Report) (*recovery.Plan, error) {
 
 // recoveredCluster is the cluster after a disaster recovery.
 type recoveredCluster struct {
-	sim          *simulation
-	plan         *recovery.Plan
-	nodes        []*recoveredNode
-	highestTerms map[raftcore.GroupID]uint64 // per group, the last term that had a leader before
+	sim   *simulation
+	plan  *recovery.Plan
+	nodes []*recoveredNode
+	// Per group, the last term with a leader before the disaster.
+	highestTerms map[raftcore.GroupID]uint64
 }
 
 // start applies the plan to the surviving disks, starts their nodes, and checks that all groups
@@ -187,7 +189,7 @@ func (rc *recoveredCluster) start(survivors []*node) {
 }
 
 func (rc *recoveredCluster) applyPlan(n *node) error {
-	v, err := n.mem.View()
+	v, err := n.memStore.View()
 	if err != nil {
 		return err
 	}
@@ -196,10 +198,10 @@ func (rc *recoveredCluster) applyPlan(n *node) error {
 		return err
 	}
 	b := new(store.Batch)
-	if err := rc.plan.Put(n.mem, self, "", n.clock.NowMillis(), b); err != nil {
+	if err := rc.plan.Put(n.memStore, self, "", n.clock.NowMillis(), b); err != nil {
 		return err
 	}
-	return n.mem.Commit(b, true)
+	return n.memStore.Commit(b, true)
 }
 
 // leaderlessGroup describes a group without a leader, or returns "". It also checks that no
@@ -214,7 +216,7 @@ func (rc *recoveredCluster) leaderlessGroup() string {
 			rc.sim.failf("a term comes twice", "group %d: node %d leads it in term %d after a recovery, and there was a leader in term %d", d.Group, l.id, s.Term, rc.highestTerms[d.Group])
 		}
 	}
-	for g, l := range rc.sim.records.logs { // all need a leader: the order does not matter
+	for g, l := range rc.sim.recordChecker.logs { // all need a leader: the order does not matter
 		if !l.deleting && rc.inMetadata(g) && rc.leader(g) == nil {
 			return fmt.Sprintf("group %d, which needed no recovery, has no leader", g)
 		}
@@ -249,7 +251,7 @@ func (rc *recoveredCluster) checkRecords() {
 			safeBelow[d.Group] = 1 << 60
 		}
 	}
-	for g, l := range rc.sim.records.logs { // groups are independent: the order does not matter
+	for g, l := range rc.sim.recordChecker.logs { // groups are independent: the order does not matter
 		n := rc.leader(g)
 		if n == nil || l.deleting || rc.sim.violation != nil {
 			continue
@@ -258,7 +260,7 @@ func (rc *recoveredCluster) checkRecords() {
 		if !limited {
 			below = 1 << 60
 		}
-		start, values, err := (&node{sim: rc.sim, mem: n.kv}).readAll(g)
+		start, values, err := (&node{sim: rc.sim, memStore: n.kv}).readAll(g)
 		if err != nil {
 			rc.sim.failf("the log can't be read", "group %d after a recovery: %v", g, err)
 			return
@@ -315,7 +317,7 @@ func (rc *recoveredCluster) restartLostNodes(lost []raftcore.NodeID) {
 	for _, id := range lost {
 		rc.startNode(sim.node(id))
 	}
-	for end := sim.loop.now + lostNodesCheckLength; sim.loop.now < end && sim.violation == nil; sim.loop.runUntil(sim.loop.now + awaitStep) {
+	for end := sim.loop.now + lostNodesCheckDuration; sim.loop.now < end && sim.violation == nil; sim.loop.runUntil(sim.loop.now + awaitPollInterval) {
 		for _, n := range rc.nodes {
 			for _, g := range n.core.Table().Groups() {
 				if s := n.status(g); s != nil && slices.Contains(lost, s.Leader) && s.Leader != 0 {
@@ -328,8 +330,8 @@ func (rc *recoveredCluster) restartLostNodes(lost []raftcore.NodeID) {
 	rc.checkAppends()
 }
 
-// recoveredNode is a node after the disaster. It bypasses the simulation's checkers, whose records
-// no longer apply.
+// recoveredNode is a node that runs after the disaster recovery. It bypasses the simulation's
+// invariant checkers, because their state describes the cluster before the disaster.
 type recoveredNode struct {
 	sim   *simulation
 	id    uint64
@@ -341,7 +343,7 @@ type recoveredNode struct {
 
 // startNode starts a recoveredNode on the disk of a crashed node.
 func (rc *recoveredCluster) startNode(old *node) *recoveredNode {
-	n := &recoveredNode{sim: rc.sim, id: old.id, kv: old.mem}
+	n := &recoveredNode{sim: rc.sim, id: old.id, kv: old.memStore}
 	self, err := n.nextStart()
 	if err != nil {
 		rc.sim.failf("a node does not start again", "node %d: %v", n.id, err)
@@ -350,11 +352,11 @@ func (rc *recoveredCluster) startNode(old *node) *recoveredNode {
 	n.core = nodes.Assemble(self, nodes.Parts{
 		KV: n.kv, Sender: n, Snapshots: n, Clock: n, Space: &n.space, Logger: discardLogger, Dispatcher: n,
 		OnFailure:     func(err error) { rc.sim.failf("a node fails after a recovery", "node %d: %v", n.id, err) },
-		Controller:    actors.ControllerConfig{MinuteTicks: rc.sim.lifecycle.minuteTicks, Coordinators: -1},
-		Adjust:        func(c *dispatch.Config) { c.Partitions = rc.sim.oneShot.limits },
+		Controller:    actors.ControllerConfig{MinuteTicks: rc.sim.lifecycle.ticksPerMinute, Coordinators: -1},
+		Adjust:        func(c *dispatch.Config) { c.Partitions = rc.sim.oneShotProducers.limits },
 		ActorCounters: &rc.sim.counters, CoreCounters: &raftcore.Counters{}, RouterCounters: &dispatch.Counters{},
 	})
-	n.link = rc.sim.network.net.Attach(transport.Identity{Cluster: self.Cluster, StoreID: self.StoreID, Node: n.id, Start: self.LatestStart(), Recovery: self.Recovery}, n)
+	n.link = rc.sim.network.inproc.Attach(transport.Identity{Cluster: self.Cluster, StoreID: self.StoreID, Node: n.id, Start: self.LatestStart(), Recovery: self.Recovery}, n)
 	n.link.ServeSnapshots(n)
 	n.tickLoop()
 	return n

@@ -15,26 +15,26 @@ import (
 )
 
 var (
-	errIO   = errors.New("injected: input/output error")
-	errDown = errors.New("the node is down")
+	errIO       = errors.New("injected: input/output error")
+	errNodeDown = errors.New("the node is down")
 )
 
-// disk wraps a node's store for one incarnation and injects faults. The fault injector arms the
-// countdowns; 0 means not armed.
+// disk wraps a node's store from one node start to the next crash, and injects I/O faults. Each
+// "until" field counts down the operations before a fault; 0 means that none is scheduled.
 type disk struct {
 	n           *node
 	incarnation int
 
-	commitsUntilError int // -1 after the error
+	commitsUntilError int // -1 once the write error has been injected
 	readsUntilError   int
-	commitsUntilCrash int // power is lost during that commit
+	commitsUntilCrash int // the commit that brings this to 0 loses power
 	slowLatencyMax    time.Duration
 	stalledUntil      time.Duration
 	healthySince      time.Duration
-	parked            []func() // log writer runs held back by a stall
+	stalledWrites     []func() // log writer runs that wait for a disk stall to end
 	writer            writerState
 	dispatcher        actor.Dispatcher // runs the log writer once the disk is ready
-	onDamage          func(*store.DamageError)
+	onCorruption      func(*store.DamageError)
 	// blockedSince records, per group, since when a local leader has had entries that the stalled
 	// disk has not written.
 	blockedSince map[raftcore.GroupID]time.Duration
@@ -52,13 +52,13 @@ func countDown(left *int) bool {
 // View is part of store.KV.
 func (d *disk) View() (store.View, error) {
 	if !d.n.alive(d.incarnation) {
-		return nil, errDown
+		return nil, errNodeDown
 	}
 	if err := d.countRead(); err != nil {
 		return nil, err
 	}
-	v, err := d.n.view()
-	if err == nil && len(d.n.corrupt.byKey) > 0 {
+	v, err := d.n.diskView()
+	if err == nil && len(d.n.corruptValues.byKey) > 0 {
 		v = &corruptView{v, d.n}
 	}
 	if err != nil || d.readsUntilError == 0 {
@@ -101,11 +101,11 @@ func (v *failingView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte
 // Commit is part of store.KV.
 func (d *disk) Commit(b *store.Batch, sync bool) error {
 	if !d.n.alive(d.incarnation) {
-		return errDown
+		return errNodeDown
 	}
 	d.checkCommit(b, sync)
-	d.n.corrupt.checkLastCopyKept(b)
-	d.n.corrupt.clearOverwritten(b)
+	d.n.corruptValues.checkLastCopyKept(b)
+	d.n.corruptValues.clearOverwritten(b)
 	switch {
 	case d.n.hadIOError && d.commitsUntilError < 0:
 		d.n.sim.failf("fail-stop", "node %d writes again after a write that failed", d.n.id)
@@ -127,7 +127,7 @@ func (d *disk) Commit(b *store.Batch, sync bool) error {
 		kept, unsynced := d.n.crash()
 		d.n.sim.recordFault(crashInCommit, "node %d loses power in a commit, %d of %d unsynced commits stay", d.n.id, kept, unsynced)
 		d.n.restartLater(2 * time.Second)
-		return errDown
+		return errNodeDown
 	}
 	return d.n.commitToDisk(b, sync)
 }
@@ -139,7 +139,7 @@ func (d *disk) Close() error { return nil }
 func (d *disk) scheduleAfterLatency(f func()) {
 	sim := d.n.sim
 	if d.stalledUntil > sim.loop.now {
-		d.parked = append(d.parked, f)
+		d.stalledWrites = append(d.stalledWrites, f)
 		return
 	}
 	sim.loop.after(d.latency(), func() { d.dispatcher.Schedule(f) })
@@ -150,7 +150,7 @@ func (d *disk) scheduleAfterLatency(f func()) {
 func (d *disk) latency() time.Duration {
 	sim := d.n.sim
 	if sim.costs != nil {
-		return sim.costs.commit * time.Duration(max(1, d.writer.commits))
+		return sim.costs.commit * time.Duration(max(1, d.writer.commitCount))
 	}
 	return sim.randomDuration(0, max(d.slowLatencyMax, sim.config.commitLatencyMax[int(d.n.id-1)%len(sim.config.commitLatencyMax)]))
 }
@@ -166,16 +166,16 @@ func (d *disk) unstall() {
 	if d.stalledUntil > d.n.sim.loop.now {
 		return
 	}
-	parked := d.parked
-	d.parked, d.blockedSince, d.healthySince = nil, nil, d.n.sim.loop.now
+	parked := d.stalledWrites
+	d.stalledWrites, d.blockedSince, d.healthySince = nil, nil, d.n.sim.loop.now
 	for _, f := range parked {
 		d.scheduleAfterLatency(f)
 	}
 }
 
-// healthy reports whether the disk has been neither slow nor stalled for healthyAfter.
+// healthy reports whether the disk has been neither slow nor stalled for healthyAfterDuration.
 func (d *disk) healthy() bool {
-	return d.slowLatencyMax == 0 && d.stalledUntil <= d.n.sim.loop.now && d.n.sim.loop.now-d.healthySince >= healthyAfter
+	return d.slowLatencyMax == 0 && d.stalledUntil <= d.n.sim.loop.now && d.n.sim.loop.now-d.healthySince >= healthyAfterDuration
 }
 
 // In half of the simulations the nodes' disks use the journal, as in production. Each node also
@@ -189,8 +189,8 @@ func randomUseJournal(seed uint64, u *rollingUpgrade) bool {
 
 // Journal sizes, kept small so that there are many segments and many journaled values.
 const (
-	simSegmentBytes = 16 << 10
-	simValueBytes   = 32
+	journalSegmentBytes    = 16 << 10
+	journaledValueBytesMin = 32
 )
 
 // journaledDisk is an in-memory disk with a journal and an index.
@@ -200,9 +200,10 @@ type journaledDisk struct {
 	files *journal.Memory
 	index *store.MemKV
 	kv    *store.JournaledKV
-	// For each unsynced commit: the total number of file writes after it, and its end position.
-	writes       []uint64
-	ends         []journal.Position
+	// writeCounts and endPositions have one element per unsynced commit: the total number of file
+	// writes after the commit, and the journal position at which it ends.
+	writeCounts  []uint64
+	endPositions []journal.Position
 	syncedWrites uint64 // file writes before the first unsynced commit
 	crashed      bool   // power was lost since the last node start
 }
@@ -217,7 +218,7 @@ func (n *node) openJournal() {
 		j = &journaledDisk{sim: n.sim, rnd: rand.New(rand.NewPCG(n.sim.seed, 1000+n.id)), files: journal.NewMemory(), index: store.NewMem()}
 		j.open()
 		b := new(store.Batch)
-		forEachKV(n.sim, n.mem.Synced(), func(key, value []byte) { b.Set(bytes.Clone(key), bytes.Clone(value)) })
+		forEachKV(n.sim, n.memStore.Synced(), func(key, value []byte) { b.Set(bytes.Clone(key), bytes.Clone(value)) })
 		j.commit(b, true)
 		n.journaled = j
 		return
@@ -227,14 +228,14 @@ func (n *node) openJournal() {
 		j.open()
 	}
 	j.crashed = false
-	if !slices.EqualFunc(dumpKV(n.sim, j.kv), dumpKV(n.sim, n.mem), bytes.Equal) {
+	if !slices.EqualFunc(dumpKV(n.sim, j.kv), dumpKV(n.sim, n.memStore), bytes.Equal) {
 		n.sim.failf("journal", "node %d starts with something else than what was committed", n.id)
 	}
 }
 
 func (j *journaledDisk) open() {
 	kv, err := store.OpenJournaled(store.MemIndex{MemKV: j.index}, store.JournalOptions{
-		Segments: j.files, SegmentBytes: simSegmentBytes, ValueBytesMin: simValueBytes,
+		Segments: j.files, SegmentBytes: journalSegmentBytes, ValueBytesMin: journaledValueBytesMin,
 	})
 	if err != nil {
 		j.sim.failf("journal", "a journal does not open: %v", err)
@@ -245,9 +246,9 @@ func (j *journaledDisk) open() {
 
 func (j *journaledDisk) commit(b *store.Batch, sync bool) {
 	err := j.kv.Commit(b, sync)
-	j.writes, j.ends = append(j.writes, j.files.Writes()), append(j.ends, j.kv.End())
+	j.writeCounts, j.endPositions = append(j.writeCounts, j.files.Writes()), append(j.endPositions, j.kv.End())
 	if sync {
-		j.writes, j.ends, j.syncedWrites = nil, nil, j.files.Writes()
+		j.writeCounts, j.endPositions, j.syncedWrites = nil, nil, j.files.Writes()
 	}
 	if err == nil && j.rnd.IntN(8) == 0 {
 		err = j.runMaintenance()
@@ -268,12 +269,13 @@ func (j *journaledDisk) runMaintenance() error {
 	return j.kv.Collect(func(int) bool { return j.rnd.IntN(4) > 0 })
 }
 
-// crash keeps the first keep unsynced commits and a random part of the next write. It returns the
-// number of surviving commits, which can exceed keep because full segments are synced.
+// crash simulates a power loss in which the oldest keep unsynced commits survive, along with a
+// random part of the next write. It returns the number of surviving commits, which can exceed keep
+// because the journal fsyncs a segment when it is full.
 func (j *journaledDisk) crash(keep int) (kept int) {
 	last := j.syncedWrites
 	if keep > 0 {
-		last = j.writes[keep-1]
+		last = j.writeCounts[keep-1]
 	}
 	torn := false
 	j.files = j.files.Crash(func(write uint64, bytes int) int {
@@ -292,22 +294,22 @@ func (j *journaledDisk) crash(keep int) (kept int) {
 	if err != nil {
 		j.sim.failf("journal", "%v", err)
 	}
-	for kept < len(j.ends) && j.ends[kept] <= at {
+	for kept < len(j.endPositions) && j.endPositions[kept] <= at {
 		kept++
 	}
 	if kept < keep {
-		j.sim.failf("journal", "of %d commits %d are left, and %d were written", len(j.ends), kept, keep)
+		j.sim.failf("journal", "of %d commits %d are left, and %d were written", len(j.endPositions), kept, keep)
 	}
-	j.writes, j.ends, j.syncedWrites, j.crashed = nil, nil, j.files.Writes(), true
+	j.writeCounts, j.endPositions, j.syncedWrites, j.crashed = nil, nil, j.files.Writes(), true
 	return kept
 }
 
-// view returns a read view of the node's disk.
-func (n *node) view() (store.View, error) {
+// diskView returns a read view of the node's disk.
+func (n *node) diskView() (store.View, error) {
 	if n.journaled != nil {
 		return n.journaled.kv.View()
 	}
-	return n.mem.View()
+	return n.memStore.View()
 }
 
 // commitToDisk writes b to the MemKV and, if there is one, to the journal.
@@ -315,7 +317,7 @@ func (n *node) commitToDisk(b *store.Batch, sync bool) error {
 	if n.journaled != nil {
 		n.journaled.commit(b, sync)
 	}
-	return n.mem.Commit(b, sync)
+	return n.memStore.Commit(b, sync)
 }
 
 // dumpKV returns the contents of kv as alternating keys and values.

@@ -21,17 +21,17 @@ type corruptValue struct {
 var errChecksum = errors.New("injected: a checksum does not match")
 
 // OnDamage is part of store.Scrubbing.
-func (d *disk) OnDamage(f func(*store.DamageError)) { d.onDamage = f }
+func (d *disk) OnDamage(f func(*store.DamageError)) { d.onCorruption = f }
 
 // Restore is part of store.Restorer.
 func (d *disk) Restore(key, value []byte) (bool, error) {
 	if !d.n.alive(d.incarnation) {
-		return false, errDown
+		return false, errNodeDown
 	}
-	if l, lost := d.n.corrupt.byKey[string(key)]; !lost || l.unrepairable {
+	if l, lost := d.n.corruptValues.byKey[string(key)]; !lost || l.unrepairable {
 		return false, nil
 	}
-	v, err := d.n.mem.View()
+	v, err := d.n.memStore.View()
 	if err != nil {
 		return false, err
 	}
@@ -39,8 +39,8 @@ func (d *disk) Restore(key, value []byte) (bool, error) {
 	if stored, err := v.Get(key); err != nil || !bytes.Equal(stored, value) {
 		return false, nil
 	}
-	delete(d.n.corrupt.byKey, string(key))
-	d.n.sim.recordFault(entryRepaired, "node %d repairs entry %d of group %d", d.n.id, indexOf(string(key)), groupOf(string(key)))
+	delete(d.n.corruptValues.byKey, string(key))
+	d.n.sim.recordFault(entryRepaired, "node %d repairs entry %d of group %d", d.n.id, indexOfKey(string(key)), groupOfKey(string(key)))
 	return true, nil
 }
 
@@ -60,7 +60,7 @@ type corruptView struct {
 func (v *corruptView) Get(key []byte) ([]byte, error) {
 	value, err := v.View.Get(key)
 	if err == nil {
-		err = v.n.corrupt.read(string(key))
+		err = v.n.corruptValues.read(string(key))
 	}
 	return value, err
 }
@@ -69,7 +69,7 @@ func (v *corruptView) Get(key []byte) ([]byte, error) {
 func (v *corruptView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) bool) error {
 	var damage error
 	err := v.View.Scan(lo, hi, reverse, func(key, value []byte) bool {
-		damage = v.n.corrupt.read(string(key))
+		damage = v.n.corruptValues.read(string(key))
 		return damage == nil && f(key, value)
 	})
 	return errors.Join(damage, err)
@@ -84,44 +84,46 @@ func entryKey(g raftcore.GroupID, generation uint64, i raftcore.Index) string {
 
 func isEntryKey(key string) bool { return len(key) == 26 && key[17] == 'L' }
 
-func groupOf(key string) raftcore.GroupID {
+func groupOfKey(key string) raftcore.GroupID {
 	g, _, _ := store.KeyGroup([]byte(key))
 	return g
 }
 
-func generationOf(key string) uint64 { return binary.BigEndian.Uint64([]byte(key[9:])) }
+func generationOfKey(key string) uint64 { return binary.BigEndian.Uint64([]byte(key[9:])) }
 
-func indexOf(key string) raftcore.Index {
+func indexOfKey(key string) raftcore.Index {
 	return raftcore.Index(binary.BigEndian.Uint64([]byte(key[len(key)-8:])))
 }
 
-// read returns the error for a corrupt value, and reports it as a real store does.
+// read returns nil if the value under key is intact. Otherwise it returns a corruption error and
+// passes it to the node's corruption callback, as a real store does.
 func (cv *corruptValues) read(key string) error {
 	l, lost := cv.byKey[key]
 	if !lost {
 		return nil
 	}
-	damage := &store.DamageError{Group: groupOf(key), File: "disk", Err: errChecksum}
+	damage := &store.DamageError{Group: groupOfKey(key), File: "disk", Err: errChecksum}
 	if !l.unrepairable {
 		damage.Key = []byte(key)
 	} else if !cv.inCurrentGeneration(key) {
-		// Do not report it: without a key, the node would blame the replacement replica.
+		// The value belongs to an earlier replica. Skip the corruption callback: the error has no
+		// key, so the node would blame the current replica.
 		return damage
 	}
-	if cv.n.up && cv.n.disk.onDamage != nil {
-		cv.n.disk.onDamage(damage)
+	if cv.n.up && cv.n.disk.onCorruption != nil {
+		cv.n.disk.onCorruption(damage)
 	}
 	return damage
 }
 
 func (cv *corruptValues) inCurrentGeneration(key string) bool {
-	v, err := cv.n.mem.View()
+	v, err := cv.n.memStore.View()
 	if err != nil {
 		return false
 	}
 	defer v.Close()
-	generation, err := store.CurrentGeneration(v, groupOf(key))
-	return err == nil && key == entryKey(groupOf(key), generation, indexOf(key))
+	generation, err := store.CurrentGeneration(v, groupOfKey(key))
+	return err == nil && key == entryKey(groupOfKey(key), generation, indexOfKey(key))
 }
 
 // scrub reads a group's corrupt values once per election timeout, until there are none.
@@ -138,7 +140,7 @@ func (cv *corruptValues) scrub(g raftcore.GroupID) {
 
 // keysOfGroup returns the sorted keys of a group's corrupt values.
 func (cv *corruptValues) keysOfGroup(g raftcore.GroupID) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(cv.byKey)), func(key string) bool { return groupOf(key) != g })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(cv.byKey)), func(key string) bool { return groupOfKey(key) != g })
 }
 
 // clearOverwritten clears the corruption of the values that a commit writes or deletes.
@@ -158,16 +160,16 @@ func (cv *corruptValues) clearOverwritten(b *store.Batch) {
 
 // liveView returns a view of the node's disk with its unsynced commits, if it still has them.
 func (cv *corruptValues) liveView() store.View {
-	if v, err := cv.n.mem.View(); err == nil {
+	if v, err := cv.n.memStore.View(); err == nil {
 		return v
 	}
-	return cv.n.mem.Synced()
+	return cv.n.memStore.Synced()
 }
 
 // hasIntact reports whether a key on the node's disk holds the committed entry, and is readable.
 func (cv *corruptValues) hasIntact(v store.View, key string) bool {
-	m := cv.n.sim.machines.models[groupOf(key)]
-	at, data, err := store.EntryData(v, groupOf(key), generationOf(key), indexOf(key))
+	m := cv.n.sim.modelChecker.models[groupOfKey(key)]
+	at, data, err := store.EntryData(v, groupOfKey(key), generationOfKey(key), indexOfKey(key))
 	_, lost := cv.byKey[key]
 	return err == nil && !lost && m != nil && at.Index <= m.applied && entryHash(at, data) == m.entryHashes[at.Index]
 }
@@ -179,14 +181,14 @@ func (cv *corruptValues) checkLastCopyKept(b *store.Batch) {
 	if len(n.sim.corruptor.everCorrupt) == 0 {
 		return
 	}
-	v := n.mem.Synced()
+	v := n.memStore.Synced()
 	for _, op := range b.Ops() {
 		if op.Kind != store.DeleteRange {
 			continue
 		}
 		err := v.Scan(op.Key, op.Value, false, func(k, _ []byte) bool {
-			if key := string(k); isEntryKey(key) && n.sim.corruptor.isCorruptSomewhere(key) && n.sim.corruptor.retains(key) && cv.hasIntact(v, key) && !n.sim.corruptor.hasOtherCopy(n, key) {
-				n.sim.failf("the last intact copy is deleted", "node %d, group %d, entry %d", n.id, groupOf(key), indexOf(key))
+			if key := string(k); isEntryKey(key) && n.sim.corruptor.isCorruptSomewhere(key) && n.sim.corruptor.isRetained(key) && cv.hasIntact(v, key) && !n.sim.corruptor.hasOtherCopy(n, key) {
+				n.sim.failf("the last intact copy is deleted", "node %d, group %d, entry %d", n.id, groupOfKey(key), indexOfKey(key))
 			}
 			return true
 		})

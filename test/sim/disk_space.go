@@ -12,37 +12,37 @@ import (
 // full.
 type diskSpaceFaults struct{ sim *simulation }
 
-// errFull stands for the service's rejection of an append before it is proposed.
-var errFull = errors.New("the disk is nearly full")
+// errDiskFull is the simulated response to an append that is rejected for lack of disk space.
+var errDiskFull = errors.New("the disk is nearly full")
 
-// fillManyPerMille is the chance that most disks fill up together, as they do under evenly spread
-// load.
-const fillManyPerMille = 500
+// fillMostDisksPerMille is the chance that most disks fill up together, as they do under evenly
+// spread load.
+const fillMostDisksPerMille = 500
 
-// fill makes n's disk, or all other disks, nearly full for a while: too full for client appends,
-// and sometimes for replication too.
-func (ds *diskSpaceFaults) fill(n *node) {
+// fillDisks makes n's disk, or all other disks, nearly full for a while: too full for client
+// appends, and sometimes for replication too.
+func (ds *diskSpaceFaults) fillDisks(n *node) {
 	sim := ds.sim
 	level, length := actors.SpaceLow, sim.randomDuration(100*time.Millisecond, 5*time.Second)
 	if sim.chance(400) {
 		level = actors.SpaceShort
 	}
-	if !sim.chance(fillManyPerMille) {
-		ds.fillOne(n, level, length)
+	if !sim.chance(fillMostDisksPerMille) {
+		ds.fillOneDisk(n, level, length)
 		return
 	}
 	length += spaceGossipDelayMax // long enough for n to learn of all the full disks
 	for _, m := range sim.nodes { // all but n, which may be a leader
 		if m != n {
-			ds.fillOne(m, level, length)
+			ds.fillOneDisk(m, level, length)
 		}
 	}
 }
 
-func (ds *diskSpaceFaults) fillOne(n *node, level actors.SpaceLevel, length time.Duration) {
+func (ds *diskSpaceFaults) fillOneDisk(n *node, level actors.SpaceLevel, length time.Duration) {
 	sim := ds.sim
 	if n.space.Level() == actors.SpaceEnough {
-		n.fullSince = sim.loop.now
+		n.diskFullSince = sim.loop.now
 	}
 	n.space.Set(level)
 	sim.recordFault(fullDisk, "node %d's disk has little room, %v, for %v", n.id, level, length)
@@ -57,9 +57,9 @@ func (ds *diskSpaceFaults) fillOne(n *node, level actors.SpaceLevel, length time
 // freeDiskSpace ends a full-disk fault.
 func (n *node) freeDiskSpace() { n.space.Set(actors.SpaceEnough) }
 
-// rejectsAppend mimics the service's check before a proposal: a leader rejects an append if its own
-// disk or a majority of disks is full. Other nodes skip the check, because simulated clients find
-// the leader themselves.
+// rejectsAppend mimics the gRPC service's disk space check: a leader rejects an append if its own
+// disk or a majority of the voters' disks is full. It returns false on a follower, which does not
+// forward appends in the simulation.
 func (ds *diskSpaceFaults) rejectsAppend(n *node, g raftcore.GroupID) bool {
 	s := n.status(g)
 	if s == nil || s.Role != raftcore.Leader {
@@ -73,8 +73,8 @@ func (ds *diskSpaceFaults) rejectsAppend(n *node, g raftcore.GroupID) bool {
 	return false
 }
 
-// spaceGossipDelayMax bounds how long connected peers take to learn of a full disk. The level is
-// sent with every tick, and the network never loses that many frames in a row.
+// spaceGossipDelayMax bounds how long connected peers take to learn of a full disk. A node sends
+// its free space level on every tick, and the network never loses all of these frames for so long.
 const spaceGossipDelayMax = 2 * electionTimeout
 
 // upLongEnoughToGossip reports whether the node has run long enough to exchange disk space levels
@@ -83,8 +83,8 @@ func (n *node) upLongEnoughToGossip() bool {
 	return n.up && !n.paused && n.sim.loop.now-n.healthySince >= spaceGossipDelayMax
 }
 
-// hasInMetadata reports whether n's metadata includes m. A node that has just joined knows no peers
-// to report to.
+// hasInMetadata reports whether n's metadata includes node m. A node that has just joined has no
+// peers in its metadata, so it sends its free space level to none.
 func (n *node) hasInMetadata(m *node) bool {
 	_, ok := n.core.Table().Meta.Node(raftcore.NodeID(m.id))
 	return ok
@@ -99,7 +99,7 @@ func (ds *diskSpaceFaults) checkAdmission(n *node, s *actors.Status) {
 	}
 	full := 0
 	for _, id := range s.Voters {
-		if m := sim.node(id); m != nil && m.upLongEnoughToGossip() && m.hasInMetadata(n) && m.space.Level() != actors.SpaceEnough && sim.loop.now-m.fullSince >= spaceGossipDelayMax {
+		if m := sim.node(id); m != nil && m.upLongEnoughToGossip() && m.hasInMetadata(n) && m.space.Level() != actors.SpaceEnough && sim.loop.now-m.diskFullSince >= spaceGossipDelayMax {
 			full++
 		}
 	}

@@ -14,17 +14,17 @@ import (
 // durabilityChecker compares a node's votes and acknowledgements with what is fsynced on its disk,
 // and checks that disk at every start.
 type durabilityChecker struct {
-	n       *node
-	atStart map[raftcore.GroupID]store.Stored // the disk's state at node start
-	// hosted holds, per group, the latest replica that this node has ever hosted.
-	hosted map[raftcore.GroupID]raftcore.ReplicaID
+	n             *node
+	storedAtStart map[raftcore.GroupID]store.Stored // the disk's state at node start
+	// latestHosted holds, per group, the latest replica that this node has ever hosted.
+	latestHosted map[raftcore.GroupID]raftcore.ReplicaID
 }
 
 // checkDiskAtStart checks the logs that a node starts from. Terms must not decrease along a log or
 // exceed the replica's current term.
 func (dc *durabilityChecker) checkDiskAtStart() {
 	n := dc.n
-	v, err := n.mem.View()
+	v, err := n.memStore.View()
 	if err != nil {
 		return
 	}
@@ -44,9 +44,9 @@ func (dc *durabilityChecker) checkDiskAtStart() {
 			n.sim.failf("disk", "node %d: %v", n.id, err)
 			return
 		}
-		dc.atStart[g.Group] = s
+		dc.storedAtStart[g.Group] = s
 		dc.checkVoteUnchanged(s)
-		n.sim.machines.checkStored(n, g.Group)
+		n.sim.modelChecker.checkStored(n, g.Group)
 		term := uint64(0)
 		for i := s.Truncated + 1; i <= s.Last; i++ {
 			at, _, err := store.EntryData(v, g.Group, g.Generation, i)
@@ -60,8 +60,8 @@ func (dc *durabilityChecker) checkDiskAtStart() {
 }
 
 // checkResponse checks that a granted vote or an append acknowledgement is fsynced when it leaves
-// the node. A later term on disk is accepted: one commit can contain both, and the replica can then
-// make no conflicting promise in the earlier term.
+// the node. The disk may instead hold a later term, written by the same commit. That is safe,
+// because the replica can then no longer vote or acknowledge in the earlier term.
 func (dc *durabilityChecker) checkResponse(env *raftv1.Envelope) {
 	n := dc.n
 	if env.GetReject() {
@@ -70,7 +70,7 @@ func (dc *durabilityChecker) checkResponse(env *raftv1.Envelope) {
 	g, sim := raftcore.GroupID(env.GetGroupId()), n.sim
 	switch env.GetType() {
 	case raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE:
-		s, err := store.Inspect(n.mem.Synced(), g)
+		s, err := store.Inspect(n.memStore.Synced(), g)
 		if dc.senderDeleted(env) {
 			return
 		}
@@ -81,7 +81,7 @@ func (dc *durabilityChecker) checkResponse(env *raftv1.Envelope) {
 		}
 		dc.checkSingleVote(env)
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
-		s, err := store.Inspect(n.mem.Synced(), g)
+		s, err := store.Inspect(n.memStore.Synced(), g)
 		if dc.senderDeleted(env) {
 			return
 		}
@@ -92,14 +92,14 @@ func (dc *durabilityChecker) checkResponse(env *raftv1.Envelope) {
 	}
 }
 
-// senderDeleted reports whether the commit that released a message also deleted the sending
-// replica.
+// senderDeleted reports whether the replica that sent env is already deleted on disk. This happens
+// when one commit holds both the write that env waited for and the deletion.
 func (dc *durabilityChecker) senderDeleted(env *raftv1.Envelope) bool {
 	return dc.replicaDeleted(raftcore.GroupID(env.GetGroupId()), raftcore.ReplicaID(env.GetFromReplica()))
 }
 
 func (dc *durabilityChecker) replicaDeleted(group raftcore.GroupID, replica raftcore.ReplicaID) bool {
-	groups, err := store.Groups(dc.n.mem.Synced())
+	groups, err := store.Groups(dc.n.memStore.Synced())
 	return err == nil && slices.ContainsFunc(groups, func(g store.StoredGroup) bool {
 		return g.Group == group && (g.Tombstone || g.Replica > replica)
 	})
@@ -119,7 +119,7 @@ func (dc *durabilityChecker) checkSingleVote(env *raftv1.Envelope) {
 // boot ID. Peers use these to detect a disk that was rolled back.
 func (dc *durabilityChecker) checkStartNumber(self store.Node) {
 	n := dc.n
-	last := n.self
+	last := n.identity
 	if last.Start == 0 {
 		return
 	}
@@ -131,18 +131,19 @@ func (dc *durabilityChecker) checkStartNumber(self store.Node) {
 	}
 }
 
-// checkReplicasKept checks that the disk has, for every replica ever hosted here, that replica, a
-// later one, or a legitimate tombstone.
+// checkReplicasKept checks that no replica has vanished from the node's disk. For each replica that
+// the node ever hosted, the disk must hold the replica, a successor, or a tombstone for a requested
+// removal or for corruption.
 func (dc *durabilityChecker) checkReplicasKept(groups []store.StoredGroup) {
-	for _, g := range slices.Sorted(maps.Keys(dc.hosted)) {
-		hosted := metadata.Removal{Group: g, Replica: dc.hosted[g]}
-		if !slices.ContainsFunc(groups, func(s store.StoredGroup) bool { return s.Group == g && dc.accountsFor(s, hosted) }) {
+	for _, g := range slices.Sorted(maps.Keys(dc.latestHosted)) {
+		hosted := metadata.Removal{Group: g, Replica: dc.latestHosted[g]}
+		if !slices.ContainsFunc(groups, func(s store.StoredGroup) bool { return s.Group == g && dc.accountsForReplica(s, hosted) }) {
 			dc.n.sim.failf("a replica is gone from the disk", "node %d: group %d, replica %d was deleted without a removal or without a tombstone", dc.n.id, g, hosted.Replica)
 		}
 	}
 }
 
-func (dc *durabilityChecker) accountsFor(s store.StoredGroup, hosted metadata.Removal) bool {
+func (dc *durabilityChecker) accountsForReplica(s store.StoredGroup, hosted metadata.Removal) bool {
 	n := dc.n
 	if s.Replica != hosted.Replica {
 		return s.Replica > hosted.Replica
@@ -152,7 +153,7 @@ func (dc *durabilityChecker) accountsFor(s store.StoredGroup, hosted metadata.Re
 	if !s.Tombstone {
 		return !deleted
 	}
-	meta, ok := n.sim.machines.models[raftcore.MetadataGroup].machine.(*metadata.Machine)
+	meta, ok := n.sim.modelChecker.models[raftcore.MetadataGroup].machine.(*metadata.Machine)
 	return deleted || ok && meta.State().Removes(raftcore.NodeID(n.id), hosted)
 }
 
@@ -163,7 +164,7 @@ func (dc *durabilityChecker) checkSnapshotResponse(req *raftv1.InstallSnapshotRe
 		return
 	}
 	g := raftcore.GroupID(req.GetHeader().GetGroupId())
-	disk := n.mem.Synced()
+	disk := n.memStore.Synced()
 	s, err := store.Inspect(disk, g)
 	if dc.replicaDeleted(g, raftcore.ReplicaID(req.GetHeader().GetToReplica())) {
 		return
@@ -179,8 +180,8 @@ func (dc *durabilityChecker) checkSnapshotResponse(req *raftv1.InstallSnapshotRe
 			n.id, req.GetHeader().GetGroupId(), req.GetLastIncludedIndex(), resp.GetMatchIndex(), resp.GetTerm(), s, err)
 		return
 	}
-	n.sim.machines.checkStored(n, g)
-	// Otherwise the same commit holds a vote in a later term, not yet sent.
+	n.sim.modelChecker.checkStored(n, g)
+	// If the disk has a later term, it may hold a vote that has not been sent yet.
 	if s.Term == resp.GetTerm() {
 		dc.checkVoteWasCast(s)
 	}
@@ -189,7 +190,7 @@ func (dc *durabilityChecker) checkSnapshotResponse(req *raftv1.InstallSnapshotRe
 // checkVoteWasCast checks the vote on disk after a snapshot. It must be a vote that the replica has
 // sent, a vote for itself, or the vote that it had at node start.
 func (dc *durabilityChecker) checkVoteWasCast(s store.Stored) {
-	vote, before := raftcore.ReplicaID(s.Vote), dc.atStart[s.Group]
+	vote, before := raftcore.ReplicaID(s.Vote), dc.storedAtStart[s.Group]
 	sent := dc.n.sim.raft.votes[termKey{s.Group, s.Term, s.Replica}]
 	if vote != 0 && vote != s.Replica && vote != sent && (before.Term != s.Term || before.Vote != s.Vote) {
 		dc.n.sim.failf("a vote that was not cast", "node %d, group %d, term %d: stored vote %d, sent vote %d", dc.n.id, s.Group, s.Term, vote, sent)
@@ -205,11 +206,11 @@ func (dc *durabilityChecker) checkVoteUnchanged(s store.Stored) {
 }
 
 func (dc *durabilityChecker) hasSynced(g raftcore.GroupID, at raftcore.Position) bool {
-	// The entry may have been on this disk before the corruption.
+	// Corruption may have destroyed an entry that was fsynced, so assume that it was.
 	if dc.n.sim.corruptor.everCorruptOn(dc.n, g) {
 		return true
 	}
-	v := dc.n.mem.Synced()
+	v := dc.n.memStore.Synced()
 	generation, err := store.CurrentGeneration(v, g)
 	if err != nil {
 		return false

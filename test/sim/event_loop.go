@@ -7,80 +7,80 @@ import (
 
 // eventLoop holds the simulated time, and runs scheduled events and ready mailboxes one at a time.
 type eventLoop struct {
-	sim       *simulation
-	now       time.Duration
-	events    eventHeap
-	scheduled uint64 // event count; orders events that have the same time
-	ready     []runnable
+	sim             *simulation
+	now             time.Duration
+	events          eventHeap
+	eventsScheduled uint64 // event count; orders events that have the same time
+	readyMailboxes  []readyMailbox
 }
 
-type event struct {
+type scheduledEvent struct {
 	at  time.Duration
 	seq uint64
-	f   func()
+	run func()
 }
 
-type eventHeap []event
+type eventHeap []scheduledEvent
 
 func (h eventHeap) Len() int { return len(h) }
 func (h eventHeap) Less(i, j int) bool {
 	return h[i].at < h[j].at || h[i].at == h[j].at && h[i].seq < h[j].seq
 }
 func (h eventHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h *eventHeap) Push(x any)   { *h = append(*h, x.(event)) }
+func (h *eventHeap) Push(x any)   { *h = append(*h, x.(scheduledEvent)) }
 func (h *eventHeap) Pop() any {
 	old := *h
 	e := old[len(old)-1]
-	old[len(old)-1] = event{}
+	old[len(old)-1] = scheduledEvent{}
 	*h = old[:len(old)-1]
 	return e
 }
 
-// runnable is a non-empty mailbox. It is dropped if its node's incarnation has ended.
-type runnable struct {
+// readyMailbox is a non-empty mailbox. It is dropped if its node's incarnation has ended.
+type readyMailbox struct {
 	n           *node
 	incarnation int
-	f           func()
+	run         func()
 }
 
 // after schedules f to run after d. It never calls f directly.
 func (l *eventLoop) after(d time.Duration, f func()) {
-	l.scheduled++
-	heap.Push(&l.events, event{l.now + d, l.scheduled, f})
+	l.eventsScheduled++
+	heap.Push(&l.events, scheduledEvent{l.now + d, l.eventsScheduled, f})
 }
 
 // runUntil runs the simulation until time end or a violation. Ready mailboxes run before the next
 // event.
 func (l *eventLoop) runUntil(end time.Duration) {
 	for l.sim.violation == nil {
-		if len(l.ready) > 0 {
-			l.runOne()
+		if len(l.readyMailboxes) > 0 {
+			l.runRandomMailbox()
 			continue
 		}
 		if len(l.events) == 0 || l.events[0].at > end {
 			break
 		}
-		e := heap.Pop(&l.events).(event)
+		e := heap.Pop(&l.events).(scheduledEvent)
 		l.now = e.at
-		e.f()
+		e.run()
 	}
 	l.now = max(l.now, end)
 }
 
-func (l *eventLoop) runOne() {
-	last := len(l.ready) - 1
+func (l *eventLoop) runRandomMailbox() {
+	last := len(l.readyMailboxes) - 1
 	i := l.sim.rnd.IntN(last + 1)
-	r := l.ready[i]
-	l.ready[i], l.ready[last] = l.ready[last], runnable{}
-	l.ready = l.ready[:last]
+	r := l.readyMailboxes[i]
+	l.readyMailboxes[i], l.readyMailboxes[last] = l.readyMailboxes[last], readyMailbox{}
+	l.readyMailboxes = l.readyMailboxes[:last]
 	if !r.n.alive(r.incarnation) {
 		return
 	}
 	if r.n.paused {
-		r.n.parked = append(r.n.parked, r)
+		r.n.parkedMailboxes = append(r.n.parkedMailboxes, r)
 		return
 	}
-	r.f()
+	r.run()
 	if l.sim.costs == nil {
 		l.sim.raft.checkNode(r.n)
 	}
@@ -95,9 +95,9 @@ func (l *eventLoop) await(limit time.Duration, cond func() bool) bool {
 		if l.now >= end {
 			return false
 		}
-		l.runUntil(l.now + awaitStep)
+		l.runUntil(l.now + awaitPollInterval)
 	}
 	return false
 }
 
-const awaitStep = 20 * time.Millisecond
+const awaitPollInterval = 20 * time.Millisecond

@@ -18,21 +18,21 @@ const (
 	frameDelayed
 	frameVeryLate
 	frameReordered
-	cutOneWay
+	linkCutOneWay
 	nodeIsolated
-	outboundCut
+	outboundLinksCut
 	networkSplit
-	crash
-	crashAll
+	nodeCrashed
+	allNodesCrashed
 	crashInCommit
-	unsyncedLost
+	unsyncedWritesLost
 	writeError
 	readError
 	slowDisk
 	stalledDisk
 	clockJump
 	clockDrift
-	pause
+	nodePaused
 	peerExitReported
 	peerExitMisreported
 	requestLost
@@ -42,8 +42,8 @@ const (
 	partitionMoved
 	leadershipTransferred
 	replicaDeleted
-	chunkLost
-	chunkCorrupted
+	snapshotChunkLost
+	snapshotChunkCorrupted
 	snapshotInstalled
 	nodeJoined
 	nodeDrained
@@ -53,14 +53,14 @@ const (
 	topicRecreated
 	leaderRebalanced
 	staleLeaderReconnected
-	transferHidden
+	leaderTransferHidden
 	jointExitHidden
-	leaderSuperseded
+	leaderDeposed
 	gracefulStop
 	deadNodeReplaced
 	clockWrong
-	settingsAltered
-	upgraded
+	topicSettingsAltered
+	clusterUpgraded
 	retryDelayed
 	producerExpired
 	replicationFactorChanged
@@ -80,7 +80,7 @@ const (
 	jointExitDelayed
 	entryRepaired
 	sequenceRestarted
-	offsetConfirmed
+	offsetCheckedWithQuorum
 	numFaultKinds
 )
 
@@ -117,10 +117,10 @@ type faultInjector struct {
 func (fi *faultInjector) start() {
 	sim := fi.sim
 	fi.enabled = true
-	sim.network.net.SetFaults(sim.network.configuredFaults())
-	sim.network.lossy = sim.config.lossPerMille+sim.config.latePerMille > 0
+	sim.network.inproc.SetFaults(sim.network.configuredFaults())
+	sim.network.lossy = sim.config.lossPerMille+sim.config.lateFramePerMille > 0
 	sim.clients.generateMetadataLoad()
-	sim.leaderFaults.scheduleSupersede()
+	sim.leaderFaults.scheduleDeposeLeader()
 	for _, n := range sim.nodes {
 		if n.clock.drift != 1 {
 			sim.recordFault(clockDrift, "node %d's clock runs at %.2f", n.id, n.clock.drift)
@@ -135,13 +135,13 @@ func (fi *faultInjector) stop() {
 	sim := fi.sim
 	fi.enabled, sim.network.lossy = false, false
 	sim.network.healEpoch++
-	sim.network.net.SetFaults(transport.Faults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
-	for at, n := range sim.network.cuts { // Heal sends nothing, so the order does not matter.
+	sim.network.inproc.SetFaults(transport.Faults{DelayMin: time.Millisecond, DelayMax: 2 * time.Millisecond})
+	for at, n := range sim.network.activeCuts { // Heal sends nothing, so the order does not matter.
 		if n > 0 {
-			sim.network.net.Heal(at[0], at[1])
+			sim.network.inproc.Heal(at[0], at[1])
 		}
 	}
-	sim.network.cuts, sim.network.connectedSince = map[[2]uint64]int{}, sim.loop.now
+	sim.network.activeCuts, sim.network.connectedSince = map[[2]uint64]int{}, sim.loop.now
 	for _, n := range sim.nodes {
 		if n.up && n.stopping {
 			n.crash()
@@ -195,20 +195,20 @@ func (fi *faultInjector) inject(k faultKind) {
 		}
 	}
 	switch k {
-	case cutOneWay, nodeIsolated, outboundCut, networkSplit:
-		sim.network.partition(k, n)
-	case crash, crashAll, crashInCommit:
-		fi.powerLoss(k, n)
+	case linkCutOneWay, nodeIsolated, outboundLinksCut, networkSplit:
+		sim.network.injectPartition(k, n)
+	case nodeCrashed, allNodesCrashed, crashInCommit:
+		fi.injectPowerLoss(k, n)
 	case writeError, readError, slowDisk, stalledDisk:
-		fi.diskFault(k, n)
+		fi.injectDiskFault(k, n)
 	case fullDisk:
 		if !sim.undeleter.undeletesTopics() {
-			sim.space.fill(n)
+			sim.spaceFaults.fillDisks(n)
 		}
 	case clockJump:
 		n.clock.skew = sim.randomDuration(-skewMax, skewMax)
 		sim.recordFault(k, "node %d's clock jumps to %d", n.id, n.clock.NowMillis())
-	case pause:
+	case nodePaused:
 		fi.pauseProcess(n)
 	case peerExitMisreported:
 		if m := sim.randomOtherNode(n); n.up && m.up {
@@ -229,12 +229,12 @@ func (fi *faultInjector) inject(k faultKind) {
 	}
 }
 
-// Chances of faults aimed at elections: a candidate's disk stalls, or a new leader loses power. The
-// crash is more likely if the leader has not yet synced its term.
+// Probabilities of the faults injected during elections: a candidate's disk stalls, or a new leader
+// loses power. A leader that has not yet fsynced its term is more likely to lose power.
 const (
-	stallCandidatePerMille = 100
-	crashElectedPerMille   = 100
-	crashUnsyncedPerMille  = 700
+	stallCandidatePerMille      = 100
+	crashNewLeaderPerMille      = 100
+	crashUnsyncedLeaderPerMille = 700
 )
 
 func (fi *faultInjector) maybeStallCandidate(n *node) {
@@ -249,12 +249,12 @@ func (fi *faultInjector) maybeStallCandidate(n *node) {
 
 func (fi *faultInjector) maybeCrashNewLeader(n *node, s *actors.Status) {
 	sim := fi.sim
-	if !fi.enabled || sim.config.faultWeights[crash] == 0 {
+	if !fi.enabled || sim.config.faultWeights[nodeCrashed] == 0 {
 		return
 	}
-	perMille := crashElectedPerMille
-	if synced, err := store.Inspect(n.mem.Synced(), s.Group); err == nil && synced.Term < s.Term {
-		perMille = crashUnsyncedPerMille
+	perMille := crashNewLeaderPerMille
+	if synced, err := store.Inspect(n.memStore.Synced(), s.Group); err == nil && synced.Term < s.Term {
+		perMille = crashUnsyncedLeaderPerMille
 	}
 	if !sim.chance(perMille) {
 		return
@@ -263,16 +263,16 @@ func (fi *faultInjector) maybeCrashNewLeader(n *node, s *actors.Status) {
 	sim.loop.after(sim.randomDuration(0, 20*time.Millisecond), func() {
 		if n.alive(incarnation) {
 			kept, unsynced := n.crash()
-			sim.recordFault(crash, "node %d loses power after its election, %d of %d unsynced commits stay", n.id, kept, unsynced)
+			sim.recordFault(nodeCrashed, "node %d loses power after its election, %d of %d unsynced commits stay", n.id, kept, unsynced)
 			n.restartLater(sim.randomDuration(10*time.Millisecond, electionTimeout))
 		}
 	})
 }
 
-func (fi *faultInjector) powerLoss(k faultKind, n *node) {
+func (fi *faultInjector) injectPowerLoss(k faultKind, n *node) {
 	sim := fi.sim
 	switch k {
-	case crash:
+	case nodeCrashed:
 		if !n.up {
 			return
 		}
@@ -280,7 +280,7 @@ func (fi *faultInjector) powerLoss(k faultKind, n *node) {
 		sim.recordFault(k, "node %d loses power, %d of %d unsynced commits stay", n.id, kept, unsynced)
 		n.restartLater(3 * time.Second)
 		fi.reportPeerExit(n)
-	case crashAll:
+	case allNodesCrashed:
 		sim.recordFault(k, "all nodes lose power")
 		for _, n := range sim.nodes {
 			if n.up {
@@ -313,7 +313,7 @@ func (fi *faultInjector) reportPeerExit(n *node) {
 	}
 }
 
-func (fi *faultInjector) diskFault(k faultKind, n *node) {
+func (fi *faultInjector) injectDiskFault(k faultKind, n *node) {
 	sim := fi.sim
 	if !n.up || n.hadIOError {
 		return
@@ -324,7 +324,7 @@ func (fi *faultInjector) diskFault(k faultKind, n *node) {
 		d.commitsUntilError = 1 + sim.rnd.IntN(40)
 	case readError:
 		d.readsUntilError = 1 + sim.rnd.IntN(60)
-		// An operator sees the failed replica and restarts the node.
+		// Simulate an operator who notices the failed replica and restarts the node.
 		sim.loop.after(2*time.Second, func() {
 			if n.alive(d.incarnation) && n.hadIOError {
 				n.exit(errIO)
@@ -347,7 +347,7 @@ func (fi *faultInjector) pauseProcess(n *node) {
 	}
 	incarnation, d := n.incarnation, fi.sim.randomDuration(50*time.Millisecond, 3*time.Second)
 	pauseNumber := n.pause()
-	fi.sim.recordFault(pause, "node %d is paused for %v", n.id, d)
+	fi.sim.recordFault(nodePaused, "node %d is paused for %v", n.id, d)
 	fi.sim.loop.after(d, func() {
 		if n.alive(incarnation) && n.pauseCount == pauseNumber {
 			n.resume()

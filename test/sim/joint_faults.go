@@ -14,18 +14,18 @@ import (
 // committed. The fault phase then ends with the leader absent, so the remaining members must finish
 // the change on their own.
 type jointExitFault struct {
-	sim    *simulation
-	rnd    *rand.Rand // nil if disabled
-	group  raftcore.GroupID
-	leader *node
-	index  uint64 // of the entry that leaves the joint configuration; 0 if none
-	done   bool   // the leader has applied the entry
+	sim         *simulation
+	rnd         *rand.Rand // nil if disabled
+	group       raftcore.GroupID
+	leader      *node
+	exitIndex   uint64 // log index of the entry that leaves the joint configuration; 0 if none
+	exitApplied bool   // the leader has applied that entry, so the fault phase can end
 }
 
 // jointExitTimeout is how long the leader has to commit the exit from the joint configuration.
 const jointExitTimeout = 2 * electionTimeout
 
-// newJointExitFault enables the fault for a third of the seeds.
+// newJointExitFault enables jointExitFault for a third of the seeds.
 func newJointExitFault(sim *simulation, seed uint64) jointExitFault {
 	rnd := rand.New(rand.NewPCG(seed, 4))
 	if rnd.IntN(3) > 0 {
@@ -34,8 +34,9 @@ func newJointExitFault(sim *simulation, seed uint64) jointExitFault {
 	return jointExitFault{sim: sim, rnd: rnd}
 }
 
-// onSend inspects an outgoing message. Once a remaining member has acknowledged the exit entry, the
-// leader's link to it is cut. Outgoing members continue to receive everything.
+// onSend inspects an outgoing Raft message. Once a voter of the new configuration acknowledges the
+// entry that leaves the joint configuration, onSend cuts the leader's link to that voter. Only the
+// outgoing voters then learn that the entry has committed.
 func (p *jointExitFault) onSend(n *node, to uint64, env *raftv1.Envelope) {
 	sim := p.sim
 	if p.rnd == nil || !sim.faults.enabled {
@@ -45,28 +46,28 @@ func (p *jointExitFault) onSend(n *node, to uint64, env *raftv1.Envelope) {
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND:
 		index := uint64(jointExitIndex(n.status(g), env))
 		// A group with a corrupt replica would have no majority without its leader.
-		if index == 0 || p.index > 0 || p.rnd.IntN(2) == 0 || sim.corruptor.groupCorrupt(g) {
+		if index == 0 || p.exitIndex > 0 || p.rnd.IntN(2) == 0 || sim.corruptor.groupCorrupt(g) {
 			return
 		}
-		p.group, p.leader, p.index = g, n, index
+		p.group, p.leader, p.exitIndex = g, n, index
 		sim.loop.after(jointExitTimeout, func() {
-			if p.index == index {
-				p.index = 0
+			if p.exitIndex == index {
+				p.exitIndex = 0
 			}
 		})
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
 		s := n.status(g)
-		if p.index > 0 && g == p.group && to == p.leader.id && !env.GetReject() && env.GetIndex() >= p.index && s != nil && slices.Contains(s.VoterIDs, s.Replica) {
+		if p.exitIndex > 0 && g == p.group && to == p.leader.id && !env.GetReject() && env.GetIndex() >= p.exitIndex && s != nil && slices.Contains(s.VoterIDs, s.Replica) {
 			sim.network.cut(to, n.id, jointExitTimeout)
 		}
 	}
 }
 
-// onStatus ends the fault phase after the leader has applied the exit entry and its messages have
-// arrived. In half of the cases the leader runs long enough for outgoing replicas to be deleted.
+// onStatus ends the fault phase once the leader has left the joint configuration and its messages
+// have arrived. In half of the cases it waits long enough for outgoing replicas to be deleted.
 func (p *jointExitFault) onStatus(n *node, last, s *actors.Status) {
 	sim := p.sim
-	if p.index == 0 || n != p.leader || s.Group != p.group || last == nil || !last.Joint || s.Joint || !sim.faults.enabled {
+	if p.exitIndex == 0 || n != p.leader || s.Group != p.group || last == nil || !last.Joint || s.Joint || !sim.faults.enabled {
 		return
 	}
 	sim.recordFault(jointExitHidden, "group %d: membership %v is in effect, but node %d has not sent it to any remaining member", s.Group, s.Voters, n.id)
@@ -74,20 +75,22 @@ func (p *jointExitFault) onStatus(n *node, last, s *actors.Status) {
 	if p.rnd.IntN(2) == 0 {
 		more = electionTimeout
 	}
-	sim.loop.after(sim.config.delayMax+time.Duration(p.rnd.Int64N(int64(more))), func() { p.done = true })
+	sim.loop.after(sim.config.frameDelayMax+time.Duration(p.rnd.Int64N(int64(more))), func() { p.exitApplied = true })
 }
 
 // jointDelayFault prolongs joint configurations by dropping the entry that leaves them. Otherwise
 // they end after one tick, before the controller sees them.
 type jointDelayFault struct {
-	sim       *simulation
-	dropUntil map[indexKey]time.Duration // per exit entry; nil if disabled
+	sim *simulation
+	// By entry that leaves a joint configuration; nil if disabled.
+	dropUntil map[indexKey]time.Duration
 }
 
-// jointExitDelay is long enough for a node report, a controller plan and the resulting command.
+// jointExitDelay is how long a joint configuration is prolonged. It is long enough for the
+// controller to receive a node's report, plan a change and commit it.
 const jointExitDelay = 2 * electionTimeout
 
-// newJointDelayFault enables the fault for a third of the seeds.
+// newJointDelayFault enables jointDelayFault for a third of the seeds.
 func newJointDelayFault(sim *simulation, seed uint64) jointDelayFault {
 	if rand.New(rand.NewPCG(seed, 61)).IntN(3) > 0 {
 		return jointDelayFault{sim: sim}
@@ -95,7 +98,8 @@ func newJointDelayFault(sim *simulation, seed uint64) jointDelayFault {
 	return jointDelayFault{sim: sim, dropUntil: map[indexKey]time.Duration{}}
 }
 
-// shouldDrop reports whether an outgoing message carries an exit entry that is being delayed.
+// shouldDrop reports whether to drop an outgoing message because it carries the entry that leaves a
+// joint configuration.
 func (l *jointDelayFault) shouldDrop(n *node, env *raftv1.Envelope) bool {
 	sim := l.sim
 	if l.dropUntil == nil || !sim.faults.enabled {

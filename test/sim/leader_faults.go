@@ -11,8 +11,8 @@ import (
 
 // leaderFaults forces leadership changes, and keeps old leaders from learning about them.
 type leaderFaults struct {
-	sim           *simulation
-	supersedeRand *rand.Rand // nil disables supersedeDuringRead
+	sim        *simulation
+	deposeRand *rand.Rand // nil disables deposeLeaderDuringRead
 }
 
 // transferRandomGroup asks the leader of a random group to transfer leadership.
@@ -33,12 +33,12 @@ func (lf *leaderFaults) transferRandomGroup() {
 		sim.loop.after(transferDelay, func() {
 			if n.alive(call.incarnation) {
 				lf.hideSuccessor(n, uint64(call.to), g)
-				lf.transfer(call, g)
+				lf.transferLeadership(call, g)
 			}
 		})
 		return
 	}
-	lf.transfer(call, g)
+	lf.transferLeadership(call, g)
 }
 
 // stopGracefully mimics a graceful shutdown: the node starts transferring its leaderships and exits
@@ -52,7 +52,7 @@ func (lf *leaderFaults) stopGracefully(n *node) {
 	led := 0
 	for _, g := range sim.groups() {
 		if sim.leaderOf(g) == n {
-			lf.transfer(&transferCall{n: n, incarnation: n.incarnation}, g)
+			lf.transferLeadership(&transferCall{n: n, incarnation: n.incarnation}, g)
 			led++
 		}
 	}
@@ -68,10 +68,10 @@ func (lf *leaderFaults) stopGracefully(n *node) {
 	})
 }
 
-// transferDelay is long enough for some reads to complete before the transfer starts.
+// transferDelay is the wait before a leadership transfer, long enough for some reads to complete.
 const transferDelay = 200 * time.Millisecond
 
-func (lf *leaderFaults) transfer(call *transferCall, g raftcore.GroupID) {
+func (lf *leaderFaults) transferLeadership(call *transferCall, g raftcore.GroupID) {
 	call.n.pendingRequests[call] = true
 	call.n.core.Dispatch(dispatch.Routed{Group: g, Msg: &actors.Transfer{To: call.to, Reply: call}})
 }
@@ -102,9 +102,9 @@ func (c *transferCall) Transferred(to raftcore.NodeID, err error) {
 // leader.
 const staleLeaderPerMille = 500
 
-// maybeReconnectStaleLeader runs when n has been elected while the old leader still considers
-// itself leader. It reconnects the old leader to every node except n, and has readers ask it for
-// the end offset around that time.
+// maybeReconnectStaleLeader tries to provoke a stale read after n has been elected, if the old
+// leader still considers itself leader. It reconnects the old leader to every node except n, and
+// makes readers ask the old leader for the end offset.
 func (lf *leaderFaults) maybeReconnectStaleLeader(n *node, g raftcore.GroupID) {
 	sim := lf.sim
 	old := lf.staleLeader(n, g)
@@ -117,7 +117,8 @@ func (lf *leaderFaults) maybeReconnectStaleLeader(n *node, g raftcore.GroupID) {
 	sim.network.cut(n.id, old.id, reconnectAfter+electionTimeout)
 	epoch := sim.network.healEpoch
 	sim.loop.after(reconnectAfter, func() {
-		// After the fault phase, reconnecting could end the absent node's isolation.
+		// Skip this if the faults have been healed since: it could reconnect a node that must stay
+		// isolated.
 		if epoch != sim.network.healEpoch {
 			return
 		}
@@ -137,7 +138,7 @@ func (lf *leaderFaults) maybeReconnectStaleLeader(n *node, g raftcore.GroupID) {
 func (lf *leaderFaults) hideSuccessor(old *node, successor uint64, g raftcore.GroupID) {
 	sim := lf.sim
 	d := sim.randomDuration(electionTimeout/2, 2*electionTimeout)
-	sim.recordFault(transferHidden, "node %d transfers leadership of group %d to node %d and does not learn the outcome for %v", old.id, g, successor, d)
+	sim.recordFault(leaderTransferHidden, "node %d transfers leadership of group %d to node %d and does not learn the outcome for %v", old.id, g, successor, d)
 	for _, m := range sim.nodes {
 		switch m.id {
 		case old.id:
@@ -160,46 +161,46 @@ func (lf *leaderFaults) staleLeader(n *node, g raftcore.GroupID) *node {
 	return nil
 }
 
-// newSupersedeRand returns the random stream for supersedeDuringRead, or nil for two thirds of the
+// newDeposeRand returns the random stream for deposeLeaderDuringRead, or nil for two thirds of the
 // seeds.
-func newSupersedeRand(seed uint64) *rand.Rand {
+func newDeposeRand(seed uint64) *rand.Rand {
 	if rnd := rand.New(rand.NewPCG(seed, 5)); rnd.IntN(3) == 0 {
 		return rnd
 	}
 	return nil
 }
 
-func (lf *leaderFaults) scheduleSupersede() {
-	if lf.supersedeRand != nil {
-		lf.sim.loop.after(electionTimeout/2+time.Duration(lf.supersedeRand.Int64N(int64(2*electionTimeout))), lf.supersedeDuringRead)
+func (lf *leaderFaults) scheduleDeposeLeader() {
+	if lf.deposeRand != nil {
+		lf.sim.loop.after(electionTimeout/2+time.Duration(lf.deposeRand.Int64N(int64(2*electionTimeout))), lf.deposeLeaderDuringRead)
 	}
 }
 
-// supersedeDuringRead delays the responses to a leader's ReadIndex round and meanwhile makes the
+// deposeLeaderDuringRead delays the responses to a leader's ReadIndex round and meanwhile makes the
 // followers elect a new leader. The old leader must not use the late responses to confirm reads
 // that it started afterwards.
-func (lf *leaderFaults) supersedeDuringRead() {
+func (lf *leaderFaults) deposeLeaderDuringRead() {
 	sim := lf.sim
 	if !sim.faults.enabled {
 		return
 	}
-	defer lf.scheduleSupersede()
-	logs := sim.clients.readers[lf.supersedeRand.IntN(len(sim.clients.readers))].logs
+	defer lf.scheduleDeposeLeader()
+	logs := sim.clients.readers[lf.deposeRand.IntN(len(sim.clients.readers))].logs
 	if len(logs) == 0 {
 		return
 	}
-	g := logs[lf.supersedeRand.IntN(len(logs))].group
+	g := logs[lf.deposeRand.IntN(len(logs))].group
 	old := sim.leaderOf(g)
 	if old == nil {
 		return
 	}
-	d := electionTimeout/2 + time.Duration(lf.supersedeRand.Int64N(int64(electionTimeout)))
-	sim.recordFault(leaderSuperseded, "node %d, which leads group %d, is answered up to %v later, and succeeded", old.id, g, d)
+	d := electionTimeout/2 + time.Duration(lf.deposeRand.Int64N(int64(electionTimeout)))
+	sim.recordFault(leaderDeposed, "node %d, which leads group %d, is answered up to %v later, and succeeded", old.id, g, d)
 	for _, m := range sim.nodes {
-		sim.network.net.Slow(m.id, old.id, d)
+		sim.network.inproc.Slow(m.id, old.id, d)
 	}
 	sim.clients.scheduleEndReads(old, g, time.Millisecond, 1)
-	sim.loop.after(clientDelayMax+sim.config.delayMax+5*time.Millisecond, func() { lf.forceElection(old, g, d) })
+	sim.loop.after(clientDelayMax+sim.config.frameDelayMax+5*time.Millisecond, func() { lf.forceElection(old, g, d) })
 }
 
 func (lf *leaderFaults) forceElection(old *node, g raftcore.GroupID, d time.Duration) {
@@ -219,7 +220,7 @@ func (lf *leaderFaults) forceElection(old *node, g raftcore.GroupID, d time.Dura
 	sim.clients.scheduleEndReads(old, g, d, 5)
 	sim.loop.after(d, func() {
 		for _, m := range sim.nodes {
-			sim.network.net.Slow(m.id, old.id, 0)
+			sim.network.inproc.Slow(m.id, old.id, 0)
 		}
 	})
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/transport"
 )
 
-// limits holds lowered limits for queues, commits, entries, actor loop iterations, frames and
-// reads. A simulation's load is small, so it would never exercise the production limits. All nodes
-// use the same values, as in a real cluster. Zero means the production default.
+// loweredLimits holds lowered limits for queues, commits, entries, actor loop iterations, frames
+// and reads. A simulation's load is small, so it would never exercise the production limits. All
+// nodes use the same values, as in a real cluster. Zero means the production default.
 //
 // simConfig and snapshotConfig set the sizes of entries, caches, chunks and the metadata log. The
 // following limits are not lowered:
@@ -24,22 +24,22 @@ import (
 //   - Metadata validation limits (metadata/limits.go), which reject a request and never queue it.
 //   - Limits that must fit the largest entry (envelopes, BatchBytesMax). A test of package node
 //     sends such an entry through all of them.
-type limits struct {
+type loweredLimits struct {
 	commitBytesMax       int
-	turnMessagesMax      int // per loop iteration of a replica or log writer
+	iterationMessagesMax int // messages per loop iteration of a replica or log writer
 	shortEntriesBytesMax int
-	rows                 int // per read
-	snapshots            int // concurrent outgoing snapshots per node
-	pauseMillis          int // send delay, during which messages queue up for a peer
+	readRowsMax          int // stored rows that one read may scan
+	snapshotSendsMax     int // concurrent outgoing snapshots per node
+	sendDelayMillis      int // send delay, during which messages queue up for a peer
 	raft                 raftcore.Limits
-	plan                 actors.PlanLimits
+	controllerPlan       actors.PlanLimits
 	node                 dispatch.Limits
 	peer                 transport.Limits
 }
 
 // randomLimits lowers each limit for a third of the seeds. Lowering all together would hide some,
 // because the load that one limit holds back never reaches the next.
-func randomLimits(seed uint64) (l limits) {
+func randomLimits(seed uint64) (l loweredLimits) {
 	rnd := rand.New(rand.NewPCG(seed, 7))
 	lower := func(to *int, lo, hi int) {
 		if n := lo + rnd.IntN(hi-lo+1); rnd.IntN(3) == 0 {
@@ -52,17 +52,18 @@ func randomLimits(seed uint64) (l limits) {
 		*to = uint64(n)
 	}
 	lower(&l.commitBytesMax, 1, 2000)
-	lower(&l.turnMessagesMax, 1, 8)
+	lower(&l.iterationMessagesMax, 1, 8)
 	lower(&l.shortEntriesBytesMax, 100, 1000)
-	lower(&l.rows, 2, 6)
+	lower(&l.readRowsMax, 2, 6)
 	bytes(&l.raft.AppendBytesMax, 1, 1000)
 	lower(&l.raft.AppendsInFlightMax, 1, 4)
 	if l.raft.AppendBytesMax > 0 {
-		// With one entry in flight, a backlog of hundreds would not commit within progressTimeout.
+		// With fewer appends in flight, a backlog of hundreds of entries would not commit within
+		// progressTimeout.
 		if l.raft.AppendsInFlightMax > 0 {
 			l.raft.AppendsInFlightMax = 4
 		}
-		// The limit must fit one append.
+		// InFlightBytesMax must be at least AppendBytesMax.
 		bytes(&l.raft.InFlightBytesMax, 1000, 3000)
 	}
 	// The peer queue must fit one group's in-flight appends, as it does by default. Otherwise every
@@ -72,11 +73,11 @@ func randomLimits(seed uint64) (l limits) {
 	}
 	bytes(&l.raft.UncommittedBytesMax, 500, 3000)
 	bytes(&l.raft.ApplyingBytesMax, 200, 1500)
-	lower(&l.plan.TargetsOpen, 1, 2)
-	lower(&l.plan.Commands, 1, 2)
-	lower(&l.plan.Confirmations, 1, 2)
-	lower(&l.plan.Transfers, 1, 1)
-	lower(&l.plan.Balance, 1, 1)
+	lower(&l.controllerPlan.TargetsOpen, 1, 2)
+	lower(&l.controllerPlan.Commands, 1, 2)
+	lower(&l.controllerPlan.Confirmations, 1, 2)
+	lower(&l.controllerPlan.Transfers, 1, 1)
+	lower(&l.controllerPlan.Balance, 1, 1)
 	lower(&l.node.StartingMax, 1, 2)
 	lower(&l.node.WakesPerTick, 1, 2)
 	lower(&l.node.ElectionsPerTick, 1, 2)
@@ -88,8 +89,8 @@ func randomLimits(seed uint64) (l limits) {
 	lower(&l.peer.BulkEnvelopeBytesMin, 50, 500)
 	lower(&l.peer.LostWindowBytes, 2000, 10_000)
 	lower(&l.peer.ControlsMax, 5, 6) // about the number of groups that quiesce together
-	lower(&l.snapshots, 1, 1)
-	lower(&l.pauseMillis, 1, 30)
+	lower(&l.snapshotSendsMax, 1, 1)
+	lower(&l.sendDelayMillis, 1, 30)
 	lower(&l.node.LeadsToldMax, 1, 2)
 	return l
 }

@@ -17,7 +17,7 @@ import (
 // livenessChecker reports what keeps the cluster from being idle, converged or quiesced.
 type livenessChecker struct{ sim *simulation }
 
-func (lc *livenessChecker) allRegistered() bool {
+func (lc *livenessChecker) allNodesRegistered() bool {
 	for _, n := range lc.sim.nodes {
 		for id := range lc.sim.nodes {
 			if _, ok := n.core.Table().Meta.Node(raftcore.NodeID(id + 1)); !ok {
@@ -42,7 +42,7 @@ func (lc *livenessChecker) idle() bool { return lc.pendingWork() == "" }
 // pendingWork describes an unfinished request or a leaderless group, or returns "".
 func (lc *livenessChecker) pendingWork() string {
 	sim := lc.sim
-	for _, p := range slices.Concat(sim.clients.producers, sim.oneShot.producers) {
+	for _, p := range slices.Concat(sim.clients.producers, sim.oneShotProducers.producers) {
 		if len(p.queue) > 0 {
 			return fmt.Sprintf("producer %d waits for %d batches in group %d, leader %d", p.id, len(p.queue), p.log.group, p.leader)
 		}
@@ -53,14 +53,14 @@ func (lc *livenessChecker) pendingWork() string {
 		}
 	}
 	for _, r := range sim.topics.requests {
-		if r.topic == 0 {
-			return fmt.Sprintf("topic %s is not created", r.create.GetName())
+		if r.topicID == 0 {
+			return fmt.Sprintf("topic %s is not created", r.createCommand.GetName())
 		}
 		if r.softDeleted {
-			return fmt.Sprintf("topic %d, %s, is not undeleted yet", r.topic, r.create.GetName())
+			return fmt.Sprintf("topic %d, %s, is not undeleted yet", r.topicID, r.createCommand.GetName())
 		}
 		if r.deleting && !r.deleted {
-			return fmt.Sprintf("topic %d, %s, is not deleted", r.topic, r.create.GetName())
+			return fmt.Sprintf("topic %d, %s, is not deleted", r.topicID, r.createCommand.GetName())
 		}
 	}
 	for _, g := range sim.groups() {
@@ -82,9 +82,9 @@ func (lc *livenessChecker) describeLeaderless(g raftcore.GroupID) string {
 	return fmt.Sprintf("group %d has no leader: %s", g, strings.Join(all, "; "))
 }
 
-// divergence describes a replica that lags its leader or a node with a stale leader hint, or
-// returns "".
-func (lc *livenessChecker) divergence() string {
+// describeDivergence describes a replica that lags its leader or a node with a stale leader hint,
+// or returns "".
+func (lc *livenessChecker) describeDivergence() string {
 	sim := lc.sim
 	for _, g := range sim.groups() {
 		l := sim.leaderOf(g)
@@ -128,7 +128,7 @@ func (lc *livenessChecker) staleLeaderHint(g raftcore.GroupID, l *node, term uin
 
 // storedAppliedIndex returns the applied index of g in the node's store.
 func (n *node) storedAppliedIndex(g raftcore.GroupID) raftcore.Index {
-	v, err := n.mem.View()
+	v, err := n.memStore.View()
 	if err != nil {
 		return 0
 	}
@@ -150,7 +150,7 @@ func (lc *livenessChecker) pendingReassignment() string {
 	if l == nil {
 		return "no leader of the metadata group"
 	}
-	if left := sim.corruptor.corruptionLeft(); left != "" {
+	if left := sim.corruptor.remainingCorruption(); left != "" {
 		return left
 	}
 	meta := l.core.Table().Meta
@@ -195,7 +195,7 @@ func (lc *livenessChecker) missingReplicas(meta *metadata.State, g raftcore.Grou
 	if l == nil {
 		return lc.describeLeaderless(g)
 	}
-	if p := lc.sim.records.logs[g]; p != nil {
+	if p := lc.sim.recordChecker.logs[g]; p != nil {
 		requested = p.replicasMin
 	}
 	placed, ok := meta.Group(g)
@@ -218,7 +218,7 @@ func hasWrongReplicaCount(meta *metadata.State, g raftcore.GroupID) bool {
 
 // leftoverReplicaData describes a deleted replica that still has data on the disk, or returns "".
 func (n *node) leftoverReplicaData() (left string) {
-	v, err := n.mem.View()
+	v, err := n.memStore.View()
 	if err != nil {
 		return err.Error()
 	}
@@ -244,7 +244,8 @@ func (n *node) leftoverReplicaData() (left string) {
 	return left
 }
 
-// reassignTimeout is how long the slowest group may take to reach its target once all nodes are up.
+// reassignTimeout is how long the slowest Raft group may take to move to its target replica set
+// once all nodes are up.
 const reassignTimeout = 120 * time.Second
 
 // leadersQuiesced reports whether all partition leaders are quiesced. It ignores followers, since
@@ -271,7 +272,7 @@ func (lc *livenessChecker) unquiescedReplica() string {
 				return fmt.Sprintf("group %d, led by node %d: node %d shows %+v", g, l.id, id, s)
 			}
 		}
-		if s := l.status(g); s.UnderReplicated() { // a quiesced leader would keep reporting this
+		if s := l.status(g); s.UnderReplicated() { // a quiesced leader never refreshes this status
 			return fmt.Sprintf("group %d is quiet, and node %d, which leads it, shows a member as away: %+v", g, l.id, s.Progress)
 		}
 	}
@@ -279,16 +280,16 @@ func (lc *livenessChecker) unquiescedReplica() string {
 }
 
 // awaitIdle waits up to progressTimeout for all pending work to finish. Time does not count while a
-// group cannot commit until a snapshot, sent in small chunks, has arrived.
+// group needs a snapshot transfer to commit, because the simulation's small chunks make that slow.
 func (lc *livenessChecker) awaitIdle() bool {
 	sim := lc.sim
 	end := sim.loop.now + convergeTimeout
 	for left := progressTimeout; left > 0 && sim.loop.now < end && sim.violation == nil; {
-		if sim.loop.await(awaitStep, lc.idle) {
+		if sim.loop.await(awaitPollInterval, lc.idle) {
 			return true
 		}
 		if !slices.ContainsFunc(sim.groups(), lc.blockedOnSnapshot) {
-			left -= awaitStep
+			left -= awaitPollInterval
 		}
 	}
 	return false

@@ -9,29 +9,33 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// This file checks that a busy node does not delay elections, since repeated elections would keep
-// it busy. The log writer commits everything that is queued, votes first. A response that stores
-// nothing does not wait for the log writer. A replica does not campaign while the log writer lags.
+// This file checks that a busy log writer does not delay elections, since repeated elections would
+// keep it busy:
+//   - The log writer commits everything that is queued, and commits votes first.
+//   - A response that needs no write does not wait for the log writer.
+//   - A replica does not start an election while the log writer lags.
 
-// writerLagMax is an election timeout on the slowest clock, plus a tick at each end.
+// writerLagMax is the log writer delay beyond which a replica must not start an election: an
+// election timeout on the slowest clock, plus a margin for tick rounding.
 const writerLagMax = 3 * electionTimeout / 2
 
-// writerState records the activity of a node's log writer. A run is one execution of its mailbox.
+// writerState records the activity of a node's log writer. A run is one pass in which the log
+// writer processes its queued messages.
 type writerState struct {
-	waitingSince       time.Duration // valid only while waiting is set
+	waitingSince       time.Duration // when the next run was scheduled; valid while waiting is set
 	waiting            bool
 	running            bool
-	writes             []groupWrite       // in the current run
+	writes             []groupWrite       // writes of the current run
 	preVoteGroups      []raftcore.GroupID // groups that sent a pre-vote response in this run
 	unsyncedHardStates []raftcore.GroupID // groups with a written but unsynced hard state
-	commits            int                // in the current run
+	commitCount        int                // number of commits in the current run
 	lastCommitBytes    int
 }
 
-// groupWrite records that a group has data in a commit.
+// groupWrite records that a Raft group has data in one of the log writer's commits.
 type groupWrite struct {
 	group         raftcore.GroupID
-	commit        int
+	commitNumber  int
 	hardStateOnly bool
 }
 
@@ -40,7 +44,7 @@ func (d *disk) scheduleWriter(f func()) {
 	d.writer.waitingSince, d.writer.waiting = d.n.sim.loop.now, true
 	d.scheduleAfterLatency(func() {
 		wr := &d.writer
-		wr.waiting, wr.running, wr.writes, wr.preVoteGroups, wr.commits = false, true, wr.writes[:0], wr.preVoteGroups[:0], 0
+		wr.waiting, wr.running, wr.writes, wr.preVoteGroups, wr.commitCount = false, true, wr.writes[:0], wr.preVoteGroups[:0], 0
 		f()
 		wr.running = false
 		d.checkPreVotes()
@@ -64,7 +68,7 @@ func (d *disk) checkCommit(b *store.Batch, sync bool) {
 	if !wr.running {
 		return
 	}
-	if wr.commits++; wr.commits > 1 && l.turnMessagesMax == 0 && wr.lastCommitBytes+b.Bytes() <= d.commitBytesMax() && !onlyHardStates(b) {
+	if wr.commitCount++; wr.commitCount > 1 && l.iterationMessagesMax == 0 && wr.lastCommitBytes+b.Bytes() <= d.commitBytesMax() && !onlyHardStates(b) {
 		d.n.sim.failf("the log leaves what waits", "node %d: %d bytes after a commit of %d, for which there was room", d.n.id, b.Bytes(), wr.lastCommitBytes)
 	}
 	wr.lastCommitBytes = b.Bytes()
@@ -73,8 +77,8 @@ func (d *disk) checkCommit(b *store.Batch, sync bool) {
 		if !ok {
 			continue
 		}
-		if n := len(wr.writes); n == 0 || wr.writes[n-1] != (groupWrite{g, wr.commits, hard}) {
-			wr.writes = append(wr.writes, groupWrite{g, wr.commits, hard})
+		if n := len(wr.writes); n == 0 || wr.writes[n-1] != (groupWrite{g, wr.commitCount, hard}) {
+			wr.writes = append(wr.writes, groupWrite{g, wr.commitCount, hard})
 		}
 		if hard && !sync {
 			wr.unsyncedHardStates = append(wr.unsyncedHardStates, g)
@@ -82,14 +86,14 @@ func (d *disk) checkCommit(b *store.Batch, sync bool) {
 	}
 	if sync {
 		for _, g := range wr.unsyncedHardStates {
-			wr.writes = append(wr.writes, groupWrite{g, wr.commits, true})
+			wr.writes = append(wr.writes, groupWrite{g, wr.commitCount, true})
 		}
 		wr.unsyncedHardStates = wr.unsyncedHardStates[:0]
 	}
 }
 
-// onlyHardStates reports whether a commit contains only hard states. They are written as soon as
-// their groups' earlier writes are, so they may form a commit of their own before a large write.
+// onlyHardStates reports whether a commit contains only Raft hard states. The log writer gives hard
+// states priority, so it may commit them separately, ahead of a large write.
 func onlyHardStates(b *store.Batch) bool {
 	return !slices.ContainsFunc(b.Ops(), func(op store.Op) bool {
 		_, hard, ok := store.KeyGroup(op.Key)
@@ -124,8 +128,8 @@ func (d *disk) checkElectionMessage(env *raftv1.Envelope) {
 		case !wr.running:
 		case pre:
 			wr.preVoteGroups = append(wr.preVoteGroups, g)
-		case !pre && sim.limits.turnMessagesMax == 0 && wr.voteWaitedForOthers(g):
-			sim.failf("a vote waits for other groups' records", "node %d, group %d votes for replica %d after %d commits", n.id, g, env.GetToReplica(), wr.commits)
+		case !pre && sim.limits.iterationMessagesMax == 0 && wr.voteWaitedForOthers(g):
+			sim.failf("a vote waits for other groups' records", "node %d, group %d votes for replica %d after %d commits", n.id, g, env.GetToReplica(), wr.commitCount)
 		}
 		if !pre {
 			wr.recordResponse(g)
@@ -133,20 +137,21 @@ func (d *disk) checkElectionMessage(env *raftv1.Envelope) {
 	}
 }
 
-// recordResponse counts a response as a write of its group. The first response of a process waits
-// for a commit that syncs the previous process's writes, even if the group has no data in it.
-// Pre-vote responses may queue behind it.
+// recordResponse counts a Raft response as a write of group g, because the response can wait for a
+// commit without having data in it. After a restart, the first response waits for an fsync of the
+// previous process's writes, and pre-vote responses may queue behind it.
 func (wr *writerState) recordResponse(g raftcore.GroupID) {
 	if wr.running {
-		wr.writes = append(wr.writes, groupWrite{g, wr.commits, true})
+		wr.writes = append(wr.writes, groupWrite{g, wr.commitCount, true})
 	}
 }
 
-// voteWaitedForOthers reports whether earlier commits in this run held more than hard states,
-// although g wrote nothing that its vote had to wait for.
+// voteWaitedForOthers reports whether the vote of group g was delayed by other groups' log entries.
+// That is the case if an earlier commit of this run held such data, and g itself had no write to
+// wait for.
 func (wr *writerState) voteWaitedForOthers(g raftcore.GroupID) bool {
-	return slices.ContainsFunc(wr.writes, func(t groupWrite) bool { return t.commit < wr.commits && !t.hardStateOnly }) &&
-		!slices.ContainsFunc(wr.writes, func(t groupWrite) bool { return t.group == g && (t.commit < wr.commits || !t.hardStateOnly) })
+	return slices.ContainsFunc(wr.writes, func(t groupWrite) bool { return t.commitNumber < wr.commitCount && !t.hardStateOnly }) &&
+		!slices.ContainsFunc(wr.writes, func(t groupWrite) bool { return t.group == g && (t.commitNumber < wr.commitCount || !t.hardStateOnly) })
 }
 
 // stalledLeaderMax is how long a leader with a stalled disk may keep acting as leader: an election
@@ -166,7 +171,7 @@ func (d *disk) checkStalledLeader(env *raftv1.Envelope) {
 	}
 	g := raftcore.GroupID(env.GetGroupId())
 	s := n.status(g)
-	if synced, err := store.Inspect(n.mem.Synced(), g); s == nil || s.Role != raftcore.Leader || err != nil || synced.Last >= s.Last {
+	if synced, err := store.Inspect(n.memStore.Synced(), g); s == nil || s.Role != raftcore.Leader || err != nil || synced.Last >= s.Last {
 		delete(d.blockedSince, g) // no entry is waiting for the disk
 		return
 	}

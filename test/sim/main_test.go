@@ -34,17 +34,17 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// sweepSeeds is the number of seeds in the sweep, and determinismSeeds the number that run three
-// times. Both are lower under the race detector, which makes a seed five times slower and has
-// little to find in one goroutine.
+// sweepSeeds is the number of seeds that the sweep test runs, and determinismSeeds the number that
+// the determinism test runs three times each. Both are lower under the race detector, which makes a
+// seed five times slower and has little to find in one goroutine.
 var sweepSeeds, determinismSeeds = testkit.Size[uint64](12, 200), testkit.Size[uint64](2, 5)
 
-// mutatedBuildDir holds the output of buildMutated. It is empty until that has run.
+// mutatedBuildDir holds the output of buildWithMutations. It is empty until that has run.
 var mutatedBuildDir string
 
-// buildMutated builds the simulator once with all mutations compiled in but inactive, and without
-// the race detector.
-var buildMutated = sync.OnceValues(func() (binary string, err error) {
+// buildWithMutations builds the simulator once with all mutations compiled in but inactive, and
+// without the race detector.
+var buildWithMutations = sync.OnceValues(func() (binary string, err error) {
 	bugs, err := planted.Bugs()
 	if err != nil {
 		return "", err
@@ -67,8 +67,8 @@ func TestSweepFindsNoViolation(t *testing.T) {
 
 func TestOverloadRecoversAllLeaders(t *testing.T) {
 	r := runOverload(1, 200, func(string) {})
-	if r.Violation != "" || r.Fired[crash] != 1 || r.Acked == 0 {
-		t.Errorf("%s; %d crashes, %d records acknowledged", r.Violation, r.Fired[crash], r.Acked)
+	if r.Violation != "" || r.Fired[nodeCrashed] != 1 || r.Acked == 0 {
+		t.Errorf("%s; %d crashes, %d records acknowledged", r.Violation, r.Fired[nodeCrashed], r.Acked)
 	}
 }
 
@@ -151,7 +151,7 @@ var regressionSeeds = map[uint64]string{
 
 func TestRegressionSeedsPass(t *testing.T) {
 	testkit.Long(t, "builds the simulator again and runs about 50 seeds")
-	binary, err := buildMutated()
+	binary, err := buildWithMutations()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -203,7 +203,7 @@ func TestVerboseLoggingKeepsTrace(t *testing.T) {
 // TestMutationsAreDetected runs a few mutations that need few seeds. make sim-selftest runs all.
 func TestMutationsAreDetected(t *testing.T) {
 	testkit.Long(t, "builds the simulator with all mutations")
-	binary, err := buildMutated()
+	binary, err := buildWithMutations()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -235,7 +235,7 @@ func TestMutationsMatchSource(t *testing.T) {
 	}
 }
 
-func TestOverlayRejectsStaleMutation(t *testing.T) {
+func TestMutationFailsIfSourceChanged(t *testing.T) {
 	root, err := sweep.ProjectRoot()
 	if err != nil {
 		t.Fatal(err)
@@ -244,14 +244,15 @@ func TestOverlayRejectsStaleMutation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The first copy removes the text that the next must match.
+	// Apply one mutation repeatedly: the first application replaces the text that the next one
+	// looks for.
 	twice := append(bugs[:1:1], bugs[0], bugs[0])
 	if _, err := planted.Overlay(root, t.TempDir(), twice); err == nil || !strings.Contains(err.Error(), bugs[0].Name) {
 		t.Fatalf("%v", err)
 	}
 }
 
-func TestActivateFailsWithoutOverlay(t *testing.T) {
+func TestActivateMutationFailsInCleanBuild(t *testing.T) {
 	if err := planted.Activate("ack-before-fsync"); err == nil {
 		t.Fatal("a bug is on")
 	}
@@ -266,7 +267,7 @@ func TestParseFlagsRejectsInvalidArguments(t *testing.T) {
 	}
 }
 
-func TestTotalErrNamesFailedSeed(t *testing.T) {
+func TestSweepErrorNamesFailedSeed(t *testing.T) {
 	tot := sweep.NewTotal(sweep.Options{})
 	tot.Add(sweep.Result{Seed: 17, Violation: "at 1s: rule: text"})
 	tot.Add(sweep.Result{Seed: 18, Acked: 5})

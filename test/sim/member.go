@@ -13,10 +13,10 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// member is a consumer. This file implements Kafka's classic protocol: the member joins, syncs,
-// fetches its offsets, then commits and heartbeats, and rejoins on a rebalance.
-type member struct {
-	c                *consumerGroup
+// consumerMember is a consumer. This file implements Kafka's classic protocol: the member joins,
+// syncs, fetches its offsets, then commits and heartbeats, and rejoins on a rebalance.
+type consumerMember struct {
+	group            *consumerGroup
 	id               int
 	memberID         string
 	generation       int32
@@ -24,21 +24,21 @@ type member struct {
 	stable           bool
 	dead             bool
 	lastSuccess      time.Duration // time of the last successful response
-	commits          int
-	coordinatorNode  *node // last known leader of the coordinator group
+	commitCount      int
+	coordinatorNode  *node // last known leader of the coordinator's Raft group
 	delayNextRequest bool
 
 	assignmentState // used when the coordinator assigns partitions
 }
 
-// start joins the group, using the group's protocol.
-func (m *member) start() {
-	if m.c.serverAssigns {
-		m.generation, m.classic = -1, m.c.rnd.IntN(3) == 0
+// start joins the consumer group with the classic or the KIP-848 protocol.
+func (m *consumerMember) start() {
+	if m.group.serverAssigns {
+		m.generation, m.usesClassicProtocol = -1, m.group.rnd.IntN(3) == 0
 		m.heartbeatStep()
 		return
 	}
-	m.join()
+	m.joinGroup()
 }
 
 const (
@@ -51,9 +51,10 @@ const (
 
 var errNoResponse = errors.New("no answer")
 
-// call sends a request to the coordinator and calls then once, with the result or errNoResponse.
-func (m *member) call(timeout time.Duration, request func(reply func(error)) coordinator.Request, then func(error)) {
-	sim, done := m.c.sim, false
+// callCoordinator sends a request to the coordinator. It calls the callback then exactly once, with
+// the result or errNoResponse, unless the member has died.
+func (m *consumerMember) callCoordinator(timeout time.Duration, request func(reply func(error)) coordinator.Request, then func(error)) {
+	sim, done := m.group.sim, false
 	end := func(err error) {
 		if !done && !m.dead {
 			done = true
@@ -76,8 +77,8 @@ func (m *member) call(timeout time.Duration, request func(reply func(error)) coo
 		return
 	}
 	delay := sim.randomDuration(time.Millisecond/10, clientDelayMax)
-	// The group may reach a new generation during this delay.
-	if m.delayNextRequest || sim.faults.enabled && sim.chance(clientSlowPerMille) {
+	// Sometimes delay the request so long that the consumer group may reach a new generation.
+	if m.delayNextRequest || sim.faults.enabled && sim.chance(slowRequestPerMille) {
 		delay, m.delayNextRequest = sim.randomDuration(clientDelayMax, requestDelayMax), false
 	}
 	sim.loop.after(delay, func() {
@@ -94,18 +95,18 @@ func (m *member) call(timeout time.Duration, request func(reply func(error)) coo
 			}
 			sim.loop.after(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() { end(err) })
 		})
-		to.core.Dispatch(dispatch.Routed{Group: m.c.group, Msg: &actors.Coordinate{Request: r}})
+		to.core.Dispatch(dispatch.Routed{Group: m.group.raftGroup, Msg: &actors.Coordinate{Request: r}})
 	})
 }
 
 // coordinator returns the cached coordinator node, or asks a random node for the leader.
-func (m *member) coordinator() *node {
-	sim := m.c.sim
+func (m *consumerMember) coordinator() *node {
+	sim := m.group.sim
 	if m.coordinatorNode != nil && m.coordinatorNode.up {
 		return m.coordinatorNode
 	}
-	n := sim.nodes[m.c.rnd.IntN(len(sim.nodes))]
-	if s := n.status(m.c.group); s != nil && sim.node(s.Leader) != nil {
+	n := sim.nodes[m.group.rnd.IntN(len(sim.nodes))]
+	if s := n.status(m.group.raftGroup); s != nil && sim.node(s.Leader) != nil {
 		n = sim.node(s.Leader)
 	}
 	m.coordinatorNode = n
@@ -113,23 +114,23 @@ func (m *member) coordinator() *node {
 }
 
 // afterBackoff calls f after a short random delay, unless the member has died.
-func (m *member) afterBackoff(f func()) {
-	m.c.sim.loop.after(m.c.sim.randomDuration(10*time.Millisecond, 200*time.Millisecond), func() {
+func (m *consumerMember) afterBackoff(f func()) {
+	m.group.sim.loop.after(m.group.sim.randomDuration(10*time.Millisecond, 200*time.Millisecond), func() {
 		if !m.dead {
 			f()
 		}
 	})
 }
 
-func (m *member) join() {
-	if m.c.stopped {
-		m.leave()
+func (m *consumerMember) joinGroup() {
+	if m.group.stopped {
+		m.leaveGroup()
 		return
 	}
 	m.stable = false
 	var got coordinator.Joined
-	m.call(joinTimeout, func(reply func(error)) coordinator.Request {
-		return &coordinator.Join{Group: "readers", Member: m.memberID, NewID: fmt.Sprintf("c%d-%d", m.id, m.c.sim.loop.now), AsksTwice: m.id%2 == 0,
+	m.callCoordinator(joinTimeout, func(reply func(error)) coordinator.Request {
+		return &coordinator.Join{Group: "readers", Member: m.memberID, NewID: fmt.Sprintf("c%d-%d", m.id, m.group.sim.loop.now), AsksTwice: m.id%2 == 0,
 			SessionMillis: sessionTimeout.Milliseconds(), RebalanceMillis: rebalanceTimeout.Milliseconds(), ProtocolType: "consumer",
 			Protocols: []*coordinatorv1.Protocol{{Name: "range", Metadata: []byte(fmt.Sprint(m.id))}},
 			Reply:     func(j coordinator.Joined, err error) { got = j; reply(err) }}
@@ -137,20 +138,20 @@ func (m *member) join() {
 		switch {
 		case err == nil:
 			m.memberID, m.generation = got.Member, got.Generation
-			m.c.checkJoin(m, got.Generation, got.Leader)
-			m.sync(got)
+			m.group.checkJoin(m, got.Generation, got.Leader)
+			m.syncGroup(got)
 		case errors.Is(err, coordinator.ErrMemberIDRequired):
 			m.memberID = got.Member
-			m.join()
+			m.joinGroup()
 		default:
 			m.rejoinAfterError(err)
 		}
 	})
 }
 
-// rejoinAfterError rejoins the group, sometimes leaving one last commit in flight.
-func (m *member) rejoinAfterError(err error) {
-	if m.stable && m.c.sim.faults.enabled && m.c.rnd.IntN(2) == 0 {
+// rejoinAfterError rejoins the consumer group, sometimes leaving one last offset commit in flight.
+func (m *consumerMember) rejoinAfterError(err error) {
+	if m.stable && m.group.sim.faults.enabled && m.group.rnd.IntN(2) == 0 {
 		m.delayNextRequest = true
 		m.sendCommit(m.generation, func(error) {})
 	}
@@ -161,16 +162,16 @@ func (m *member) rejoinAfterError(err error) {
 	case !errors.Is(err, coordinator.ErrRebalancing) && !errors.Is(err, coordinator.ErrOldGeneration):
 		m.coordinatorNode = nil
 	}
-	m.afterBackoff(m.join)
+	m.afterBackoff(m.joinGroup)
 }
 
-func (m *member) sync(j coordinator.Joined) {
+func (m *consumerMember) syncGroup(j coordinator.Joined) {
 	assignments := map[string][]byte{}
 	if j.Leader == j.Member {
-		assignments = m.assign(j)
+		assignments = m.assignPartitions(j)
 	}
 	var got coordinator.Synced
-	m.call(joinTimeout, func(reply func(error)) coordinator.Request {
+	m.callCoordinator(joinTimeout, func(reply func(error)) coordinator.Request {
 		return &coordinator.Sync{Group: "readers", Generation: m.generation, Member: m.memberID, Assignments: assignments,
 			Reply: func(s coordinator.Synced, err error) { got = s; reply(err) }}
 	}, func(err error) {
@@ -178,8 +179,8 @@ func (m *member) sync(j coordinator.Joined) {
 			m.rejoinAfterError(err)
 			return
 		}
-		m.c.checkSync(m, string(got.Assignment))
-		m.assignment, m.lastSuccess = nil, m.c.sim.loop.now
+		m.group.checkSync(m, string(got.Assignment))
+		m.assignment, m.lastSuccess = nil, m.group.sim.loop.now
 		for p := range consumedPartitions {
 			if strings.Contains(string(got.Assignment), fmt.Sprint(p)) {
 				m.assignment = append(m.assignment, p)
@@ -189,21 +190,21 @@ func (m *member) sync(j coordinator.Joined) {
 	})
 }
 
-// assign spreads the partitions over all members.
-func (m *member) assign(j coordinator.Joined) map[string][]byte {
+// assignPartitions spreads the partitions over all members.
+func (m *consumerMember) assignPartitions(j coordinator.Joined) map[string][]byte {
 	all, assignments := map[string][]byte{}, map[string]string{}
 	for p := range consumedPartitions {
 		id := j.Members[p%len(j.Members)].GetId()
 		all[id] = fmt.Append(all[id], p)
 		assignments[id] = string(all[id])
 	}
-	m.c.assigned[j.Generation] = assignments
+	m.group.assignments[j.Generation] = assignments
 	return all
 }
 
 // startConsuming fetches the committed offsets and starts the heartbeat and commit loops. It does
 // not update lastSuccess, because non-members can fetch offsets too.
-func (m *member) startConsuming() {
+func (m *consumerMember) startConsuming() {
 	m.fetchOffsets(m.assignment, func(err error) {
 		if err != nil {
 			m.coordinatorNode = nil
@@ -217,17 +218,17 @@ func (m *member) startConsuming() {
 }
 
 // fetchOffsets fetches committed offsets and checks them against the recorded commits.
-func (m *member) fetchOffsets(partitions []int, then func(error)) {
-	sentAt := m.c.sim.loop.now
+func (m *consumerMember) fetchOffsets(partitions []int, then func(error)) {
+	sentAt := m.group.sim.loop.now
 	var got []*coordinatorv1.Committed
 	r := &coordinator.Fetch{Group: "readers"}
-	if m.c.serverAssigns {
+	if m.group.serverAssigns {
 		r.Member, r.Epoch = m.memberID, m.generation
 	}
 	for _, p := range partitions {
 		r.Partitions = append(r.Partitions, coordinator.Partition{Topic: consumedTopicID, Number: uint32(p)})
 	}
-	m.call(2*electionTimeout, func(reply func(error)) coordinator.Request {
+	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
 		r.Reply = func(all []*coordinatorv1.Committed, err error) { got = all; reply(err) }
 		return r
 	}, func(err error) {
@@ -236,8 +237,8 @@ func (m *member) fetchOffsets(partitions []int, then func(error)) {
 			if i := slices.IndexFunc(got, func(o *coordinatorv1.Committed) bool { return int(o.GetPartition()) == p }); i >= 0 {
 				tag = got[i].GetMetadata()
 			}
-			if problem := m.c.offsets[p].checkFetched(tag, sentAt); err == nil && problem != "" {
-				m.c.sim.failf("a commit is lost", "partition %d: consumer %d fetched %s", p, m.id, problem)
+			if problem := m.group.offsets[p].checkFetched(tag, sentAt); err == nil && problem != "" {
+				m.group.sim.failf("a commit is lost", "partition %d: consumer %d fetched %s", p, m.id, problem)
 			}
 		}
 		then(err)
@@ -245,12 +246,12 @@ func (m *member) fetchOffsets(partitions []int, then func(error)) {
 }
 
 // heartbeatLoop sends heartbeats while the member is stable in the given generation.
-func (m *member) heartbeatLoop(generation int32) {
-	m.c.sim.loop.after(heartbeatInterval, func() {
+func (m *consumerMember) heartbeatLoop(generation int32) {
+	m.group.sim.loop.after(heartbeatInterval, func() {
 		if m.dead || !m.stable || m.generation != generation {
 			return
 		}
-		m.call(2*electionTimeout, func(reply func(error)) coordinator.Request {
+		m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
 			return &coordinator.Heartbeat{Group: "readers", Generation: generation, Member: m.memberID, Reply: reply}
 		}, func(err error) { m.handleResponse(generation, err) })
 		m.heartbeatLoop(generation)
@@ -259,11 +260,11 @@ func (m *member) heartbeatLoop(generation int32) {
 
 // handleResponse handles a heartbeat or commit response. A member with a recent successful response
 // must not be evicted or left out of a later generation.
-func (m *member) handleResponse(generation int32, err error) {
+func (m *consumerMember) handleResponse(generation int32, err error) {
 	if !m.stable || m.generation != generation {
 		return
 	}
-	sim := m.c.sim
+	sim := m.group.sim
 	switch {
 	case err == nil:
 		m.lastSuccess = sim.loop.now
@@ -280,8 +281,8 @@ func (m *member) handleResponse(generation int32, err error) {
 }
 
 // commitLoop commits offsets at random intervals until the generation or the fault phase ends.
-func (m *member) commitLoop(generation int32) {
-	sim := m.c.sim
+func (m *consumerMember) commitLoop(generation int32) {
+	sim := m.group.sim
 	sim.clients.afterThinkTime(sim.randomDuration(10*time.Millisecond, 300*time.Millisecond), func() {
 		if m.dead || !m.stable || m.generation != generation || sim.faultPhaseOver {
 			return
@@ -294,18 +295,18 @@ func (m *member) commitLoop(generation int32) {
 }
 
 // sendCommit commits an offset for each assigned partition.
-func (m *member) sendCommit(generation int32, then func(error)) {
-	sim := m.c.sim
-	m.commits++
+func (m *consumerMember) sendCommit(generation int32, then func(error)) {
+	sim := m.group.sim
+	m.commitCount++
 	var all []*offsetCommit
 	r := &coordinator.Commit{Group: "readers", Generation: generation, Member: m.memberID}
 	for _, p := range m.assignment {
-		one := &offsetCommit{generation: generation, tag: fmt.Sprintf("%d/%d/%d", generation, m.id, m.commits), sentAt: sim.loop.now}
-		m.c.offsets[p].commits, all = append(m.c.offsets[p].commits, one), append(all, one)
-		r.Offsets = append(r.Offsets, &coordinatorv1.Committed{TopicId: consumedTopicID, Partition: uint32(p), Offset: int64(m.commits), Metadata: one.tag})
+		one := &offsetCommit{generation: generation, tag: fmt.Sprintf("%d/%d/%d", generation, m.id, m.commitCount), sentAt: sim.loop.now}
+		m.group.offsets[p].commits, all = append(m.group.offsets[p].commits, one), append(all, one)
+		r.Offsets = append(r.Offsets, &coordinatorv1.Committed{TopicId: consumedTopicID, Partition: uint32(p), Offset: int64(m.commitCount), Metadata: one.tag})
 	}
-	late := generation < m.c.latestGeneration
-	m.call(2*electionTimeout, func(reply func(error)) coordinator.Request {
+	late := generation < m.group.latestGeneration
+	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
 		r.Reply = reply
 		return r
 	}, func(err error) {
@@ -314,23 +315,23 @@ func (m *member) sendCommit(generation int32, then func(error)) {
 	})
 }
 
-func (m *member) recordCommitResult(all []*offsetCommit, generation int32, late bool, err error) {
+func (m *consumerMember) recordCommitResult(all []*offsetCommit, generation int32, late bool, err error) {
 	rejected := errors.Is(err, coordinator.ErrRebalancing) || errors.Is(err, coordinator.ErrOldGeneration) || errors.Is(err, coordinator.ErrUnknownMember)
 	for _, c := range all {
-		c.endedAt, c.acked, c.rejected = m.c.sim.loop.now, err == nil, rejected
+		c.endedAt, c.acked, c.rejected = m.group.sim.loop.now, err == nil, rejected
 	}
 	if late && err == nil {
-		m.c.sim.failf("an earlier generation commits", "consumer %d of generation %d, after others received their assignments for generation %d", m.id, generation, m.c.latestGeneration)
+		m.group.sim.failf("an earlier generation commits", "consumer %d of generation %d, after others received their assignments for generation %d", m.id, generation, m.group.latestGeneration)
 	}
 }
 
-func (m *member) leave() {
+func (m *consumerMember) leaveGroup() {
 	if m.dead {
 		return
 	}
 	m.stable = false
-	m.call(2*electionTimeout, func(reply func(error)) coordinator.Request {
-		if m.c.serverAssigns && !m.classic {
+	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
+		if m.group.serverAssigns && !m.usesClassicProtocol {
 			return &coordinator.ConsumerHeartbeat{Group: "readers", Member: m.memberID, Epoch: coordinator.EpochLeaves, Reply: func(_ coordinator.Assigned, err error) { reply(err) }}
 		}
 		return &coordinator.Leave{Group: "readers", Members: []coordinator.Identity{{Member: m.memberID}}, Reply: func(_ []error, err error) { reply(err) }}
@@ -340,6 +341,6 @@ func (m *member) leave() {
 			return
 		}
 		m.coordinatorNode = nil
-		m.afterBackoff(m.leave)
+		m.afterBackoff(m.leaveGroup)
 	})
 }

@@ -27,23 +27,24 @@ type membershipChecker struct {
 	nodeOf           map[replicaKey]uint64
 	deleted          map[replicaKey]bool // replicas that their node has reported deleted
 	promotionChecked map[replicaKey]bool
-	latest           map[raftcore.GroupID]*actors.Status // status with the highest applied index
-	lastNonJoint     map[raftcore.GroupID]*actors.Status // outside a joint configuration
+	latestStatus     map[raftcore.GroupID]*actors.Status // status with the highest applied index
+	// Latest status outside a joint configuration.
+	lastNonJointStatus map[raftcore.GroupID]*actors.Status
 }
 
 func newMembershipChecker(sim *simulation) membershipChecker {
 	return membershipChecker{
 		sim: sim, nodeOf: map[replicaKey]uint64{}, deleted: map[replicaKey]bool{}, promotionChecked: map[replicaKey]bool{},
-		latest: map[raftcore.GroupID]*actors.Status{}, lastNonJoint: map[raftcore.GroupID]*actors.Status{},
+		latestStatus: map[raftcore.GroupID]*actors.Status{}, lastNonJointStatus: map[raftcore.GroupID]*actors.Status{},
 	}
 }
 
 // recordMembership updates the group's latest membership and its latest non-joint one.
 func (mc *membershipChecker) recordMembership(s *actors.Status) {
-	if known := mc.latest[s.Group]; known == nil || known.Applied <= s.Applied {
-		mc.latest[s.Group] = s
+	if known := mc.latestStatus[s.Group]; known == nil || known.Applied <= s.Applied {
+		mc.latestStatus[s.Group] = s
 		if !s.Joint {
-			mc.lastNonJoint[s.Group] = s
+			mc.lastNonJointStatus[s.Group] = s
 		}
 	}
 }
@@ -77,9 +78,9 @@ func (mc *membershipChecker) checkPromotions(s *actors.Status) {
 		if m == nil {
 			continue
 		}
-		v := m.mem.Synced()
+		v := m.memStore.Synced()
 		at, err := store.Inspect(v, s.Group)
-		if l := sim.records.logs[s.Group]; l != nil && l.deleting {
+		if l := sim.recordChecker.logs[s.Group]; l != nil && l.deleting {
 			return // the replica may already be deleted with its topic
 		}
 		if err != nil || at.Last == 0 {
@@ -99,7 +100,7 @@ func (mc *membershipChecker) checkDeleted(n *node, deleted []metadata.Removal) {
 		}
 		mc.deleted[key] = true
 		mc.sim.recordFault(replicaDeleted, "node %d has deleted replica %d of group %d", n.id, d.Replica, d.Group)
-		if groups, err := store.Groups(n.mem.Synced()); err != nil || !slices.ContainsFunc(groups, func(g store.StoredGroup) bool {
+		if groups, err := store.Groups(n.memStore.Synced()); err != nil || !slices.ContainsFunc(groups, func(g store.StoredGroup) bool {
 			return g.Group == d.Group && (g.Replica > d.Replica || g.Replica == d.Replica && g.Tombstone)
 		}) {
 			mc.sim.failf("reported deleted before it is", "node %d, group %d, replica %d (%v)", n.id, d.Group, d.Replica, err)
@@ -110,7 +111,7 @@ func (mc *membershipChecker) checkDeleted(n *node, deleted []metadata.Removal) {
 // checkOutgoingKept checks that no replica is marked for deletion while it still votes in a joint
 // configuration, unless it is corrupt.
 func (mc *membershipChecker) checkOutgoingKept(meta *metadata.State, g raftcore.GroupID) {
-	s := mc.latest[g]
+	s := mc.latestStatus[g]
 	if s == nil {
 		return
 	}
@@ -122,9 +123,9 @@ func (mc *membershipChecker) checkOutgoingKept(meta *metadata.State, g raftcore.
 	}
 }
 
-// hasQuorumWithout reports whether every group keeps a majority without n, in every membership that
-// any node knows and in its target membership. A drain can leave a group with only two voters, and
-// some groups have just one.
+// hasQuorumWithout reports whether every Raft group keeps a majority without node n. It considers
+// each membership that any node knows, and the group's target replica set. A drain can leave a
+// group with only two voters, and some groups have just one.
 func (mc *membershipChecker) hasQuorumWithout(n *node) bool {
 	hasQuorum := func(voters []raftcore.NodeID) bool {
 		return !slices.Contains(voters, raftcore.NodeID(n.id)) || len(voters)-1 >= len(voters)/2+1
@@ -133,7 +134,7 @@ func (mc *membershipChecker) hasQuorumWithout(n *node) bool {
 		if mc.sim.corruptor.groupCorrupt(g) { // the group may already be missing a replica
 			return false
 		}
-		if s := mc.latest[g]; s != nil && !hasQuorum(s.Voters) {
+		if s := mc.latestStatus[g]; s != nil && !hasQuorum(s.Voters) {
 			return false
 		}
 		for _, m := range mc.sim.nodes {
@@ -194,31 +195,32 @@ func (ra *reassigner) changeLoop() {
 	sim.loop.after(time.Duration(rnd.Int64N(int64(2*electionTimeout))), ra.changeLoop)
 }
 
-// changeReplicationFactor proposes a new replication factor if the cluster version allows it, as
-// AlterTopic does. The factor is at least 3, so that a majority survives an absent node, and leaves
-// one node free if a drain is planned.
+// changeReplicationFactor proposes a new replication factor, as AlterTopic does, if the cluster
+// version allows it. The factor is at least 3, so that a majority survives the loss of a node. If a
+// drain is planned, the factor is below the number of nodes.
 func (ra *reassigner) changeReplicationFactor(l *node, r *topicRequest) {
 	sim := ra.sim
 	maxReplicas := len(sim.nodes)
 	if sim.lifecycle.drainsNode {
 		maxReplicas--
 	}
-	if r.topic == 0 || r.deleting || r.softDeleted || r.create.GetReplicas() < 3 || maxReplicas < 3 || !l.core.Version().Has(raftcore.FeatureAlterReplicationFactor) {
+	if r.topicID == 0 || r.deleting || r.softDeleted || r.createCommand.GetReplicas() < 3 || maxReplicas < 3 || !l.core.Version().Has(raftcore.FeatureAlterReplicationFactor) {
 		return
 	}
 	replicas := uint32(3 + ra.rnd.IntN(min(maxReplicas, metadata.ReplicasMax)-2))
 	for _, l := range r.partitions {
 		l.replicasMin = min(l.replicasMin, int(replicas))
 	}
-	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: r.topic, Replicas: proto.Uint32(replicas)}}},
+	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: r.topicID, Replicas: proto.Uint32(replicas)}}},
 		func(res actors.ProposeResult) {
 			if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
-				sim.recordFault(replicationFactorChanged, "topic %d is to have %d replicas", r.topic, replicas)
+				sim.recordFault(replicationFactorChanged, "topic %d is to have %d replicas", r.topicID, replicas)
 			}
 		})
 }
 
-// cancelMove returns a random moving group to its current nodes, as MovePartition does with cancel.
+// cancelMove cancels a random partition move by setting the target replica set back to the current
+// one, as the MovePartition RPC does.
 func (ra *reassigner) cancelMove(meta *metadata.State) {
 	var moving []metadata.Group
 	meta.Groups(func(g metadata.Group) bool {
@@ -257,7 +259,7 @@ func (ra *reassigner) movePartition() {
 	}
 	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}}, func(res actors.ProposeResult) {
 		if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
-			if l := sim.records.logs[g]; l != nil {
+			if l := sim.recordChecker.logs[g]; l != nil {
 				l.replicasMin = min(l.replicasMin, len(t.GetVoters()))
 			}
 			sim.recordFault(partitionMoved, "group %d is to go to nodes %v", g, t.GetVoters())

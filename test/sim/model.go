@@ -18,18 +18,18 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// model is the reference state machine of a group. It applies each entry once, as soon as any
-// replica has, and is never restarted or restored from a snapshot. A replica's stored state must
-// match the model at the same index, whether it came from applying entries, crash recovery or a
-// snapshot.
-type model struct {
-	machine     actors.Machine
-	applied     raftcore.Index
-	keyHashes   map[string]uint64 // hash of each key with its value
-	sum         uint64            // sum of keyHashes
-	sums        []uint64          // sum at each applied index
-	entryHashes []uint64          // by log index
-	// nextProposal is, per replica incarnation, the first proposal number not yet in the log.
+// referenceMachine is the reference state machine of a group. It applies each entry once, as soon
+// as any replica has, and is never restarted or restored from a snapshot. A replica's stored state
+// must match the model at the same index, whether it came from applying entries, crash recovery or
+// a snapshot.
+type referenceMachine struct {
+	machine        actors.Machine
+	applied        raftcore.Index
+	keyHashes      map[string]uint64 // hash of each key with its value
+	keyHashSum     uint64            // sum of keyHashes
+	hashSumByIndex []uint64          // the value of keyHashSum at each applied index
+	entryHashes    []uint64          // by log index
+	// nextProposal holds the first proposal number not yet in the log, for each start of a replica.
 	nextProposal      map[raftcore.Origin]uint64
 	duplicateProposal string // describes a proposal that is in the log twice
 	// version is the highest cluster version of any applied entry. It selects the machine's
@@ -39,8 +39,8 @@ type model struct {
 
 // newModel returns the model of a new group. If writeInitial is not nil, it writes the initial
 // state.
-func newModel(g raftcore.GroupID, writeInitial func(*store.Batch, []byte), l partition.Limits) (m *model, err error) {
-	m = &model{applied: initialIndex, nextProposal: map[raftcore.Origin]uint64{}, keyHashes: map[string]uint64{}, sums: make([]uint64, initialIndex+1), entryHashes: make([]uint64, initialIndex+1)}
+func newModel(g raftcore.GroupID, writeInitial func(*store.Batch, []byte), l partition.Limits) (m *referenceMachine, err error) {
+	m = &referenceMachine{applied: initialIndex, nextProposal: map[raftcore.Origin]uint64{}, keyHashes: map[string]uint64{}, hashSumByIndex: make([]uint64, initialIndex+1), entryHashes: make([]uint64, initialIndex+1)}
 	kv, b := store.NewMem(), new(store.Batch)
 	if writeInitial != nil {
 		writeInitial(b, nil)
@@ -48,7 +48,7 @@ func newModel(g raftcore.GroupID, writeInitial func(*store.Batch, []byte), l par
 	for _, op := range b.Ops() {
 		m.applyOp(op)
 	}
-	m.sums[initialIndex] = m.sum
+	m.hashSumByIndex[initialIndex] = m.keyHashSum
 	if err := kv.Commit(b, true); err != nil {
 		return nil, err
 	}
@@ -74,7 +74,7 @@ const initialIndex = 1
 
 // apply advances the model by one entry. Configuration changes and a new leader's empty entry do
 // not reach the state machine.
-func (m *model) apply(at raftcore.Position, data []byte) {
+func (m *referenceMachine) apply(at raftcore.Position, data []byte) {
 	if e, err := raftcore.DecodeEntry(data); err == nil {
 		if e.FirstSeq < m.nextProposal[e.Origin] {
 			m.duplicateProposal = fmt.Sprintf("entry %d has proposal %d of %+v", at.Index, e.FirstSeq, e.Origin)
@@ -88,15 +88,15 @@ func (m *model) apply(at raftcore.Position, data []byte) {
 			m.applyOp(op)
 		}
 	}
-	m.applied, m.sums, m.entryHashes = at.Index, append(m.sums, m.sum), append(m.entryHashes, entryHash(at, data))
+	m.applied, m.hashSumByIndex, m.entryHashes = at.Index, append(m.hashSumByIndex, m.keyHashSum), append(m.entryHashes, entryHash(at, data))
 }
 
-func (m *model) applyOp(op store.Op) {
+func (m *referenceMachine) applyOp(op store.Op) {
 	switch op.Kind {
 	case store.Set:
 		m.deleteKey(string(op.Key))
-		h := pairHash(op.Key, append(bytes.Clone(op.Head), op.Value...))
-		m.keyHashes[string(op.Key)], m.sum = h, m.sum+h
+		h := keyValueHash(op.Key, append(bytes.Clone(op.Head), op.Value...))
+		m.keyHashes[string(op.Key)], m.keyHashSum = h, m.keyHashSum+h
 	case store.Delete:
 		m.deleteKey(string(op.Key))
 	case store.DeleteRange:
@@ -108,17 +108,17 @@ func (m *model) applyOp(op store.Op) {
 	}
 }
 
-func (m *model) deleteKey(key string) {
-	m.sum -= m.keyHashes[key]
+func (m *referenceMachine) deleteKey(key string) {
+	m.keyHashSum -= m.keyHashes[key]
 	delete(m.keyHashes, key)
 }
 
-// compare returns the hash sum of the state under prefix. If the model is at the same applied
-// index, it also describes a difference.
-func (m *model) compare(v store.View, prefix []byte, applied raftcore.Index) (sum uint64, differs string, err error) {
+// compareStored returns the sum of the key hashes stored under prefix. If the model is at the same
+// applied index, it also describes how the stored state differs from the model.
+func (m *referenceMachine) compareStored(v store.View, prefix []byte, applied raftcore.Index) (sum uint64, differs string, err error) {
 	found := 0
 	err = v.Scan(prefix, append(bytes.Clone(prefix), bytes.Repeat([]byte{0xff}, 32)...), false, func(key, value []byte) bool {
-		h := pairHash(key[len(prefix):], value)
+		h := keyValueHash(key[len(prefix):], value)
 		sum += h
 		if m != nil && m.applied == applied && m.keyHashes[string(key[len(prefix):])] != h {
 			differs = fmt.Sprintf(": key %x", key[len(prefix):])
@@ -136,12 +136,12 @@ func entryHash(at raftcore.Position, data []byte) uint64 {
 	return xxhash.Sum64(data) ^ at.Term*fnvPrime
 }
 
-func pairHash(key, value []byte) uint64 { return xxhash.Sum64(key)*fnvPrime ^ xxhash.Sum64(value) }
+func keyValueHash(key, value []byte) uint64 { return xxhash.Sum64(key)*fnvPrime ^ xxhash.Sum64(value) }
 
 // modelChecker compares the state that replicas have stored with a model of each group.
 type modelChecker struct {
 	sim    *simulation
-	models map[raftcore.GroupID]*model
+	models map[raftcore.GroupID]*referenceMachine
 }
 
 // initialState returns the function that writes a group's initial state, according to the client's
@@ -169,8 +169,9 @@ func (mc *modelChecker) initialState(g raftcore.GroupID) (writeInitial func(*sto
 	return nil, false
 }
 
-// advanceModel applies the entries that a replica has applied and the model has not. They are still
-// in the replica's store, because truncation is written after the state that results from them.
+// advanceModel applies to the model the entries that a replica has applied and the model has not.
+// The entries are still in the replica's store, because a replica writes the resulting state before
+// it truncates them.
 func (mc *modelChecker) advanceModel(n *node, s *actors.Status) {
 	sim := mc.sim
 	m := mc.models[s.Group]
@@ -180,7 +181,7 @@ func (mc *modelChecker) advanceModel(n *node, s *actors.Status) {
 			return
 		}
 		var err error
-		if m, err = newModel(s.Group, writeInitial, sim.oneShot.limits); err != nil {
+		if m, err = newModel(s.Group, writeInitial, sim.oneShotProducers.limits); err != nil {
 			sim.failf("an empty state machine does not open", "group %d: %v", s.Group, err)
 			return
 		}
@@ -189,7 +190,7 @@ func (mc *modelChecker) advanceModel(n *node, s *actors.Status) {
 	if s.Applied <= m.applied {
 		return
 	}
-	v, err := n.mem.View()
+	v, err := n.memStore.View()
 	if err != nil {
 		return // the node has lost power; other replicas will apply the same entries
 	}
@@ -213,7 +214,7 @@ func (mc *modelChecker) advanceModel(n *node, s *actors.Status) {
 
 // checkStored compares a node's stored state for g with the model at the stored applied index.
 func (mc *modelChecker) checkStored(n *node, g raftcore.GroupID) {
-	v, err := n.mem.View()
+	v, err := n.memStore.View()
 	if err != nil {
 		return // the node has lost power
 	}
@@ -223,12 +224,12 @@ func (mc *modelChecker) checkStored(n *node, g raftcore.GroupID) {
 		return // deleted or not yet created; other checks cover that
 	}
 	state, err2 := store.LoadState(v, g, generation)
-	sum, differs, err3 := mc.models[g].compare(v, store.MachinePrefix(g, generation), state.Applied)
+	sum, differs, err3 := mc.models[g].compareStored(v, store.MachinePrefix(g, generation), state.Applied)
 	if err = errors.Join(err, err2, err3); err != nil {
 		mc.sim.failf("the store can't be read", "node %d, group %d: %v", n.id, g, err)
 		return
 	}
-	if m := mc.models[g]; m != nil && state.Applied <= m.applied && sum != m.sums[state.Applied] {
+	if m := mc.models[g]; m != nil && state.Applied <= m.applied && sum != m.hashSumByIndex[state.Applied] {
 		mc.sim.failf("state machines differ", "node %d, group %d has stored something else at index %d than what the log makes of it%s", n.id, g, state.Applied, differs)
 	}
 	mc.checkEntries(n, v, g, generation, state)
@@ -267,7 +268,7 @@ func (mc *modelChecker) checkVoters(g raftcore.GroupID) {
 // checkMetadataInMemory compares a node's in-memory metadata with the model, if both are at the
 // same index.
 func (n *node) checkMetadataInMemory() {
-	s, m := n.status(raftcore.MetadataGroup), n.sim.machines.models[raftcore.MetadataGroup]
+	s, m := n.status(raftcore.MetadataGroup), n.sim.modelChecker.models[raftcore.MetadataGroup]
 	if !n.up || n.paused || s == nil || s.Applied != m.applied {
 		return
 	}

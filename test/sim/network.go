@@ -10,8 +10,8 @@ import (
 // network connects the nodes and tracks which directions are cut.
 type network struct {
 	sim        *simulation
-	net        *transport.Inproc
-	cuts       map[[2]uint64]int // number of active faults that cut each direction
+	inproc     *transport.Inproc
+	activeCuts map[[2]uint64]int // number of active faults that cut each direction
 	linkEpochs map[[2]uint64]int // per direction, the number of calls to reconnect
 	healEpoch  int               // number of times that all cuts were healed together
 	lossy      bool              // messages are being lost or delivered very late
@@ -21,16 +21,16 @@ type network struct {
 
 func newNetwork(sim *simulation) network {
 	return network{
-		sim: sim, cuts: map[[2]uint64]int{}, linkEpochs: map[[2]uint64]int{},
-		net: transport.NewInproc(sim.loop.after, func(n uint64) uint64 { return sim.rnd.Uint64N(n) }),
+		sim: sim, activeCuts: map[[2]uint64]int{}, linkEpochs: map[[2]uint64]int{},
+		inproc: transport.NewInproc(sim.loop.after, func(n uint64) uint64 { return sim.rnd.Uint64N(n) }),
 	}
 }
 
-func (nw *network) partition(k faultKind, n *node) {
+func (nw *network) injectPartition(k faultKind, n *node) {
 	sim := nw.sim
 	length := sim.randomDuration(50*time.Millisecond, 4*time.Second)
 	switch k {
-	case cutOneWay:
+	case linkCutOneWay:
 		m := sim.randomOtherNode(n)
 		sim.recordFault(k, "nothing goes from node %d to node %d for %v", n.id, m.id, length)
 		nw.cut(n.id, m.id, length)
@@ -42,7 +42,7 @@ func (nw *network) partition(k faultKind, n *node) {
 				nw.cut(m.id, n.id, length)
 			}
 		}
-	case outboundCut:
+	case outboundLinksCut:
 		sim.recordFault(k, "messages from node %d are dropped for %v", n.id, length)
 		for _, m := range sim.nodes {
 			if m == n {
@@ -69,16 +69,16 @@ func (nw *network) partition(k faultKind, n *node) {
 // cut blocks one direction of a link for d. Cuts of the same direction can overlap.
 func (nw *network) cut(from, to uint64, d time.Duration) {
 	at := [2]uint64{from, to}
-	if nw.cuts[at]++; nw.cuts[at] == 1 {
-		nw.net.Cut(from, to)
+	if nw.activeCuts[at]++; nw.activeCuts[at] == 1 {
+		nw.inproc.Cut(from, to)
 	}
 	epoch, linkEpoch := nw.healEpoch, nw.linkEpochs[at]
 	nw.sim.loop.after(d, func() {
 		if epoch != nw.healEpoch || linkEpoch != nw.linkEpochs[at] { // already healed
 			return
 		}
-		if nw.cuts[at]--; nw.cuts[at] == 0 {
-			nw.net.Heal(from, to)
+		if nw.activeCuts[at]--; nw.activeCuts[at] == 0 {
+			nw.inproc.Heal(from, to)
 		}
 		nw.connectedSince = nw.sim.loop.now
 	})
@@ -87,9 +87,9 @@ func (nw *network) cut(from, to uint64, d time.Duration) {
 func (nw *network) configuredFaults() transport.Faults {
 	sim := nw.sim
 	return transport.Faults{
-		Pause:        time.Duration(sim.limits.pauseMillis) * time.Millisecond,
-		LossPerMille: sim.config.lossPerMille, DuplicatePerMille: sim.config.dupPerMille, Reorder: sim.config.reorder,
-		DelayMin: time.Millisecond, DelayMax: sim.config.delayMax, LatePerMille: sim.config.latePerMille, LateCopyPerMille: sim.config.lateCopyPerMille, LateMax: lateFrameDelayMax,
+		Pause:        time.Duration(sim.limits.sendDelayMillis) * time.Millisecond,
+		LossPerMille: sim.config.lossPerMille, DuplicatePerMille: sim.config.dupPerMille, Reorder: sim.config.reorderFrames,
+		DelayMin: time.Millisecond, DelayMax: sim.config.frameDelayMax, LatePerMille: sim.config.lateFramePerMille, LateCopyPerMille: sim.config.lateDuplicatePerMille, LateMax: lateFrameDelayMax,
 		ChunkLossPerMille: max(sim.config.lossPerMille, sim.config.snapshots.lossPerMille), ChunkSpoilPerMille: sim.config.snapshots.corruptPerMille,
 	}
 }
@@ -107,11 +107,11 @@ func (nw *network) isolate(n *node) {
 // collectFaultCounts copies the transport's counters into the simulation's fault counts.
 func (nw *network) collectFaultCounts() {
 	sim := nw.sim
-	c := nw.net.Counters()
+	c := nw.inproc.Counters()
 	sim.faultCounts[frameLost], sim.faultCounts[frameDuplicated], sim.faultCounts[frameReordered], sim.faultCounts[frameVeryLate] = c.FramesLost.Load(), c.FramesDoubled.Load(), c.FramesOvertaken.Load(), c.FramesLate.Load()
-	sim.faultCounts[chunkLost], sim.faultCounts[chunkCorrupted] = c.SnapshotChunksLost.Load(), c.SnapshotChunksSpoilt.Load()
+	sim.faultCounts[snapshotChunkLost], sim.faultCounts[snapshotChunkCorrupted] = c.SnapshotChunksLost.Load(), c.SnapshotChunksSpoilt.Load()
 	sim.faultCounts[snapshotInstalled] = sim.counters.SnapshotsInstalled.Load()
-	if sim.config.delayMax > 2*time.Millisecond {
+	if sim.config.frameDelayMax > 2*time.Millisecond {
 		sim.faultCounts[frameDelayed] = c.FramesSent.Load()
 	}
 }
@@ -120,18 +120,18 @@ func (nw *network) collectFaultCounts() {
 func (nw *network) makeLossy() {
 	f := nw.configuredFaults()
 	f.LossPerMille = 333
-	nw.net.SetFaults(f)
+	nw.inproc.SetFaults(f)
 	nw.lossy = true
 }
 
 // isIsolated reports whether all of a node's outbound links are cut.
 func (nw *network) isIsolated(n *node) bool {
-	return !slices.ContainsFunc(nw.sim.nodes, func(m *node) bool { return m != n && nw.cuts[[2]uint64{n.id, m.id}] == 0 })
+	return !slices.ContainsFunc(nw.sim.nodes, func(m *node) bool { return m != n && nw.activeCuts[[2]uint64{n.id, m.id}] == 0 })
 }
 
 // hasCuts reports whether any direction of any link is cut.
 func (nw *network) hasCuts() bool {
-	for _, count := range nw.cuts { // any match will do: the order does not matter
+	for _, count := range nw.activeCuts { // any match will do: the order does not matter
 		if count > 0 {
 			return true
 		}
@@ -142,16 +142,16 @@ func (nw *network) hasCuts() bool {
 // reconnect ends all cuts of one direction.
 func (nw *network) reconnect(from, to uint64) {
 	at := [2]uint64{from, to}
-	if nw.cuts[at] > 0 {
-		nw.net.Heal(from, to)
+	if nw.activeCuts[at] > 0 {
+		nw.inproc.Heal(from, to)
 		nw.connectedSince = nw.sim.loop.now
 	}
-	nw.cuts[at] = 0
+	nw.activeCuts[at] = 0
 	nw.linkEpochs[at]++
 }
 
-func (nw *network) reaches(from, to *node) bool {
-	return from == to || nw.cuts[[2]uint64{from.id, to.id}] == 0 && nw.cuts[[2]uint64{to.id, from.id}] == 0
+func (nw *network) canReach(from, to *node) bool {
+	return from == to || nw.activeCuts[[2]uint64{from.id, to.id}] == 0 && nw.activeCuts[[2]uint64{to.id, from.id}] == 0
 }
 
 const forever = 1000 * time.Hour

@@ -31,53 +31,54 @@ const (
 type node struct {
 	sim         *simulation
 	id          uint64
-	mem         *store.MemKV   // the disk; with a journal, the expected contents
+	memStore    *store.MemKV   // the disk; with a journal, the expected contents
 	journaled   *journaledDisk // nil unless the simulation uses journals
 	incarnation int
 	up          bool
-	keepDown    bool // do not restart until all nodes are healed
+	keepDown    bool // keeps the node from restarting until all faults are healed
 
-	core       *dispatch.Core
-	gate       *gates.Gate
-	link       *transport.InprocLink
-	disk       *disk
-	self       store.Node
-	lastStatus map[raftcore.GroupID]*actors.Status // as of the last check
-	lastBoards map[raftcore.GroupID]*actors.Board  // the source of each lastStatus
-	lastMeta   any                                 // metadata state as of the last check
-	lastAccess *metadata.Access                    // users and ACLs as of the last check
+	core              *dispatch.Core
+	authorizer        *gates.Gate
+	link              *transport.InprocLink
+	disk              *disk
+	identity          store.Node
+	lastStatus        map[raftcore.GroupID]*actors.Status // each replica's status at the last check
+	lastStatusSources map[raftcore.GroupID]*actors.Board  // where each replica published its lastStatus
+	lastMeta          any                                 // metadata state as of the last check
+	lastAccess        *metadata.Access                    // users and ACLs as of the last check
 
-	clock      nodeClock
-	corrupt    corruptValues
-	durability durabilityChecker
+	clock         nodeClock
+	corruptValues corruptValues
+	durability    durabilityChecker
 
-	space           actors.Space  // free disk space; survives restarts
-	fullSince       time.Duration // valid only while space is low
+	space actors.Space // free disk space; survives restarts
+	// When the disk became nearly full; valid only until space is freed.
+	diskFullSince   time.Duration
 	paused          bool
 	pauseCount      int
 	stopping        bool // a graceful stop is in progress
 	runsOldBuild    bool // this incarnation runs the previous build
-	parked          []runnable
+	parkedMailboxes []readyMailbox
 	pendingRequests map[any]bool  // requests that await a reply from a local replica
-	healthySince    time.Duration // time of the last start, resume or phase change
-	// hadIOError is set once an injected I/O error has hit this incarnation. The node may then
-	// fail, and must stop acknowledging.
+	healthySince    time.Duration // time of the last start, resume or change of scenario phase
+	// hadIOError is set if an injected I/O error has occurred since the node started. The node is
+	// then allowed to fail, and must stop acknowledging writes.
 	hadIOError bool
 }
 
 // emptyNode returns a stopped node with an empty disk.
 func emptyNode(sim *simulation, id uint64, drift float64, skew time.Duration) *node {
-	n := &node{sim: sim, id: id, mem: store.NewMem()}
+	n := &node{sim: sim, id: id, memStore: store.NewMem()}
 	n.clock = nodeClock{n: n, drift: drift, skew: skew}
-	n.corrupt = corruptValues{n: n, byKey: map[string]corruptValue{}}
-	n.durability = durabilityChecker{n: n, hosted: map[raftcore.GroupID]raftcore.ReplicaID{}}
+	n.corruptValues = corruptValues{n: n, byKey: map[string]corruptValue{}}
+	n.durability = durabilityChecker{n: n, latestHosted: map[raftcore.GroupID]raftcore.ReplicaID{}}
 	return n
 }
 
 func newNode(sim *simulation, id uint64) *node {
-	n := emptyNode(sim, id, sim.config.drift[id-1], sim.config.skew[id-1])
+	n := emptyNode(sim, id, sim.config.clockDrifts[id-1], sim.config.clockSkews[id-1])
 	members := map[raftcore.ReplicaID]raftcore.NodeID{}
-	for i := 1; i <= min(sim.config.nodes, metadataVoters); i++ {
+	for i := 1; i <= min(sim.config.nodes, metadataVotersMax); i++ {
 		members[raftcore.ReplicaID(i)] = raftcore.NodeID(i)
 	}
 	b := new(store.Batch)
@@ -86,7 +87,7 @@ func newNode(sim *simulation, id uint64) *node {
 		Format: sim.upgrade.storeFormat(),
 	})
 	store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: raftcore.ReplicaID(id), Members: members})
-	if err := n.mem.Commit(b, true); err != nil {
+	if err := n.memStore.Commit(b, true); err != nil {
 		panic(fmt.Sprintf("mrsim: founding node %d: %v", id, err))
 	}
 	return n
@@ -122,29 +123,29 @@ func (n *node) adjustConfig(c *dispatch.Config) {
 		c.OpenMachine = n.openOldMachine
 	}
 	r := &c.Replica
-	r.CacheBytes, r.ChunkBytes, r.RetentionTicks = sim.config.cacheBytes, s.chunkBytes, retentionTicks
+	r.CacheBytes, r.ChunkBytes, r.RetentionTicks = sim.config.cacheBytes, s.chunkBytes, retentionCheckTicks
 	if r.CacheBytes > 0 {
 		r.Recent = store.NewRecent(4 * r.CacheBytes) // about enough for one topic's partitions
 	}
 	if sim.config.entryBytesMax > 0 {
 		r.EntryBytesMax = sim.config.entryBytesMax
 	}
-	r.TurnMessagesMax, r.ShortEntriesBytesMax, r.Raft = l.turnMessagesMax, l.shortEntriesBytesMax, l.raft
-	c.Writer.TurnMessagesMax, c.Writer.CommitBytesMax = l.turnMessagesMax, l.commitBytesMax
-	c.Controller.Plan, c.Limits = l.plan, l.node
-	r.Coordinator.SessionMillis, r.Topics = sessionTimeout.Milliseconds(), sim.consumers.topics(n)
+	r.TurnMessagesMax, r.ShortEntriesBytesMax, r.Raft = l.iterationMessagesMax, l.shortEntriesBytesMax, l.raft
+	c.Writer.TurnMessagesMax, c.Writer.CommitBytesMax = l.iterationMessagesMax, l.commitBytesMax
+	c.Controller.Plan, c.Limits = l.controllerPlan, l.node
+	r.Coordinator.SessionMillis, r.Topics = sessionTimeout.Milliseconds(), sim.consumers.topicLookup(n)
 	if sim.access != nil {
 		c.InformedMax = sim.access.stalenessMax
 	}
-	c.Partitions, r.MinuteTicks = sim.oneShot.limits, int(time.Minute/tickInterval)
+	c.Partitions, r.MinuteTicks = sim.oneShotProducers.limits, int(time.Minute/tickInterval)
 }
 
-// metadataVoters is the largest number of initial members of the metadata group.
-const metadataVoters = 5
+// metadataVotersMax is the largest number of initial members of the metadata group.
+const metadataVotersMax = 5
 
 func storeID(id uint64) string { return fmt.Sprintf("store-%d", id) }
 
-// alive reports whether the given incarnation of the node is still running.
+// alive reports whether the node is up and has not restarted since its start number incarnation.
 func (n *node) alive(incarnation int) bool { return n.up && n.incarnation == incarnation }
 
 // start starts a new incarnation from the node's disk.
@@ -153,38 +154,38 @@ func (n *node) start() {
 		return
 	}
 	n.incarnation++
-	n.up, n.hadIOError, n.paused, n.stopping, n.parked = true, false, false, false, nil
+	n.up, n.hadIOError, n.paused, n.stopping, n.parkedMailboxes = true, false, false, false, nil
 	n.lastStatus, n.pendingRequests, n.clock.correctPeerSince = map[raftcore.GroupID]*actors.Status{}, map[any]bool{}, map[uint64]time.Duration{}
-	n.lastBoards = map[raftcore.GroupID]*actors.Board{}
-	n.durability.atStart, n.healthySince = map[raftcore.GroupID]store.Stored{}, n.sim.loop.now
+	n.lastStatusSources = map[raftcore.GroupID]*actors.Board{}
+	n.durability.storedAtStart, n.healthySince = map[raftcore.GroupID]store.Stored{}, n.sim.loop.now
 	n.durability.checkDiskAtStart()
 	n.openJournal()
 	n.disk = &disk{n: n, incarnation: n.incarnation, healthySince: n.sim.loop.now, dispatcher: n.newActorDispatcher()}
 	self, err := n.nextStart()
 	if err != nil {
-		if n.alive(n.disk.incarnation) { // otherwise the commit crashed, and a restart is scheduled
+		if n.alive(n.disk.incarnation) { // otherwise power was lost, and a restart is scheduled
 			n.exit(err)
 		}
 		return
 	}
 	n.durability.checkStartNumber(self)
-	n.self = self
+	n.identity = self
 	n.runsOldBuild = n.sim.upgrade.chooseOldBuild()
 	n.sim.logf("node %d starts, for the %d. time; with old state machines: %v", n.id, self.Start, n.runsOldBuild)
 	n.core = nodes.Assemble(self, nodes.Parts{
-		KV: n.disk, Sender: sender{n, n.incarnation}, Snapshots: sender{n, n.incarnation}, Clock: &n.clock, Space: &n.space, Logger: discardLogger,
-		Dispatcher: dispatcher{n, n.incarnation}, Partitions: n.disk.dispatcher, Disk: diskDispatcher{n, n.incarnation},
+		KV: n.disk, Sender: checkingSender{n, n.incarnation}, Snapshots: checkingSender{n, n.incarnation}, Clock: &n.clock, Space: &n.space, Logger: discardLogger,
+		Dispatcher: mailboxDispatcher{n, n.incarnation}, Partitions: n.disk.dispatcher, Disk: diskDispatcher{n, n.incarnation},
 		OnFailure:      n.onFailure(n.incarnation),
 		Controller:     n.sim.lifecycle.controllerConfig(),
-		MetadataKeep:   n.sim.config.snapshots.keep,
+		MetadataKeep:   n.sim.config.snapshots.logRetention,
 		Adjust:         n.adjustConfig,
 		ActorCounters:  &n.sim.counters,
 		CoreCounters:   &raftcore.Counters{},
 		RouterCounters: &dispatch.Counters{},
 	})
-	n.gate, n.lastAccess = nodes.NewGate(n.core, gates.Config{Insists: n.sim.access.authRequired()}), nil
-	n.link = n.sim.network.net.Attach(transport.Identity{Cluster: "sim", StoreID: storeID(n.id), Node: n.id, Start: self.LatestStart()}, receiver{n, n.incarnation})
-	n.link.ServeSnapshots(receiver{n, n.incarnation})
+	n.authorizer, n.lastAccess = nodes.NewGate(n.core, gates.Config{Insists: n.sim.access.authRequired()}), nil
+	n.link = n.sim.network.inproc.Attach(transport.Identity{Cluster: "sim", StoreID: storeID(n.id), Node: n.id, Start: self.LatestStart()}, tracingReceiver{n, n.incarnation})
+	n.link.ServeSnapshots(tracingReceiver{n, n.incarnation})
 	n.tickLoop(n.incarnation)
 	n.register(n.incarnation)
 }
@@ -202,7 +203,7 @@ func (n *node) nextStart() (store.Node, error) {
 	}
 	if !ok {
 		n.sim.failf("disk", "node %d has lost its identity", n.id)
-		return store.Node{}, errDown
+		return store.Node{}, errNodeDown
 	}
 	return nodes.NextStart(n.disk, self)
 }
@@ -218,17 +219,17 @@ func (n *node) tickLoop(incarnation int) {
 	})
 }
 
-// register mimics the production registrar: it proposes RegisterNode until the metadata has this
-// start.
+// register proposes RegisterNode until the metadata records the node's current start number, as a
+// real node does.
 func (n *node) register(incarnation int) {
 	if !n.alive(incarnation) {
 		return
 	}
 	rec, ok := n.core.Table().Meta.Node(raftcore.NodeID(n.id))
-	if !ok || rec.GetStartNumber() < n.self.Start {
-		n.sim.proposeMetadata(n, &metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{EarlierBootIds: n.self.EarlierBootIDs, Node: &metav1.Node{
-			NodeId: n.id, StoreId: storeID(n.id), StartNumber: n.self.Start, BootId: n.self.BootID, Rack: fmt.Sprintf("rack-%d", n.id%3),
-			ClientAddr: fmt.Sprintf("node-%d:1", n.id), PeerAddr: fmt.Sprintf("node-%d:2", n.id), Rules: n.versionKnown(),
+	if !ok || rec.GetStartNumber() < n.identity.Start {
+		n.sim.proposeMetadata(n, &metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{EarlierBootIds: n.identity.EarlierBootIDs, Node: &metav1.Node{
+			NodeId: n.id, StoreId: storeID(n.id), StartNumber: n.identity.Start, BootId: n.identity.BootID, Rack: fmt.Sprintf("rack-%d", n.id%3),
+			ClientAddr: fmt.Sprintf("node-%d:1", n.id), PeerAddr: fmt.Sprintf("node-%d:2", n.id), Rules: n.maxSupportedVersion(),
 		}}}}, nil)
 	}
 	n.sim.loop.after(registerInterval+n.sim.randomDuration(0, registerInterval), func() { n.register(incarnation) })
@@ -246,7 +247,7 @@ func (n *node) crash() (kept, unsynced int) {
 	if n.link != nil {
 		n.link.Detach()
 	}
-	n.mem = n.mem.Crash(func(count int) int {
+	n.memStore = n.memStore.Crash(func(count int) int {
 		kept, unsynced = n.sim.rnd.IntN(count+1), count
 		if n.journaled != nil {
 			kept = n.journaled.crash(kept)
@@ -255,7 +256,7 @@ func (n *node) crash() (kept, unsynced int) {
 	})
 	n.sim.hashIntoTrace(n.id, uint64(kept), uint64(unsynced))
 	if unsynced > kept {
-		n.sim.recordFault(unsyncedLost, "")
+		n.sim.recordFault(unsyncedWritesLost, "")
 	}
 	return kept, unsynced
 }
@@ -299,23 +300,24 @@ func (n *node) pause() int {
 // resume lets the parked mailboxes of a paused process run.
 func (n *node) resume() {
 	n.paused, n.healthySince = false, n.sim.loop.now
-	n.sim.loop.ready = append(n.sim.loop.ready, n.parked...)
-	n.parked = nil
+	n.sim.loop.readyMailboxes = append(n.sim.loop.readyMailboxes, n.parkedMailboxes...)
+	n.parkedMailboxes = nil
 }
 
-// dispatcher queues the ready mailboxes of one incarnation on the event loop.
-type dispatcher struct {
+// mailboxDispatcher queues a node's non-empty actor mailboxes on the event loop. They are dropped
+// if the node crashes first.
+type mailboxDispatcher struct {
 	n           *node
 	incarnation int
 }
 
 // Schedule is part of actor.Dispatcher.
-func (d dispatcher) Schedule(f func()) {
-	d.n.sim.loop.ready = append(d.n.sim.loop.ready, runnable{d.n, d.incarnation, f})
+func (d mailboxDispatcher) Schedule(f func()) {
+	d.n.sim.loop.readyMailboxes = append(d.n.sim.loop.readyMailboxes, readyMailbox{d.n, d.incarnation, f})
 }
 
 // Throughput is part of actor.Dispatcher.
-func (d dispatcher) Throughput() int { return 1 << 30 }
+func (d mailboxDispatcher) Throughput() int { return 1 << 30 }
 
 // diskDispatcher runs the log writer after the disk's latency.
 type diskDispatcher struct {
@@ -333,14 +335,15 @@ func (d diskDispatcher) Schedule(f func()) {
 // Throughput is part of actor.Dispatcher.
 func (d diskDispatcher) Throughput() int { return 1 << 30 }
 
-// sender checks the outgoing messages of one incarnation and passes them to the network.
-type sender struct {
+// checkingSender checks a node's outgoing messages and passes them to the network, until the node
+// crashes.
+type checkingSender struct {
 	n           *node
 	incarnation int
 }
 
 // Send is part of actors.Sender.
-func (s sender) Send(to raftcore.NodeID, env *raftv1.Envelope) {
+func (s checkingSender) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 	if s.n.alive(s.incarnation) && actors.IsRepairMessage(env) {
 		s.n.link.Send(uint64(to), env)
 	} else if s.n.alive(s.incarnation) {
@@ -357,34 +360,35 @@ func (s sender) Send(to raftcore.NodeID, env *raftv1.Envelope) {
 }
 
 // SendControl is part of dispatch.Sender.
-func (s sender) SendControl(to raftcore.NodeID, c *raftv1.Control) {
+func (s checkingSender) SendControl(to raftcore.NodeID, c *raftv1.Control) {
 	if s.n.alive(s.incarnation) {
 		s.n.link.SendControl(uint64(to), c)
 	}
 }
 
 // SendReport is part of dispatch.Sender.
-func (s sender) SendReport(to raftcore.NodeID, r *raftv1.NodeReport) {
+func (s checkingSender) SendReport(to raftcore.NodeID, r *raftv1.NodeReport) {
 	if s.n.alive(s.incarnation) {
 		s.n.link.SendReport(uint64(to), r)
 	}
 }
 
 // SendSnapshot is part of actors.SnapshotSender.
-func (s sender) SendSnapshot(to raftcore.NodeID, source *actors.SnapshotSource) {
+func (s checkingSender) SendSnapshot(to raftcore.NodeID, source *actors.SnapshotSource) {
 	if s.n.alive(s.incarnation) {
 		s.n.link.SendSnapshot(uint64(to), source)
 	}
 }
 
-// receiver adds incoming messages to the trace and delivers them to one incarnation.
-type receiver struct {
+// tracingReceiver adds a node's incoming messages to the trace hash and delivers them, until the
+// node crashes.
+type tracingReceiver struct {
 	n           *node
 	incarnation int
 }
 
 // Frame is part of transport.Receiver.
-func (r receiver) Frame(from uint64, f *raftv1.Frame) {
+func (r tracingReceiver) Frame(from uint64, f *raftv1.Frame) {
 	if !r.n.alive(r.incarnation) {
 		return
 	}
@@ -401,7 +405,7 @@ func (r receiver) Frame(from uint64, f *raftv1.Frame) {
 }
 
 // SnapshotChunk is part of transport.ChunkReceiver.
-func (r receiver) SnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
+func (r tracingReceiver) SnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
 	if !r.n.alive(r.incarnation) {
 		return
 	}
@@ -415,14 +419,14 @@ func (r receiver) SnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest,
 }
 
 // Lost is part of transport.Receiver.
-func (r receiver) Lost(to uint64, groups []uint64) {
+func (r tracingReceiver) Lost(to uint64, groups []uint64) {
 	if r.n.alive(r.incarnation) {
 		r.n.core.Lost(to, groups)
 	}
 }
 
 // Gone is part of transport.Receiver.
-func (r receiver) Gone(peer uint64) {
+func (r tracingReceiver) Gone(peer uint64) {
 	if r.n.alive(r.incarnation) {
 		r.n.core.Gone(peer)
 	}

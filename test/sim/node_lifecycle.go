@@ -20,19 +20,19 @@ type nodeLifecycle struct {
 	nodesToJoin       int
 	drainsNode        bool
 	cancelsDrain      bool
-	replaceAfterTicks int // 0 means never
-	minuteTicks       int // length of the controller's minute
+	replaceAfterTicks int // downtime before a node's replicas are replaced; 0 means never
+	ticksPerMinute    int // ticks that the controller counts as one minute
 
-	joined      map[string]uint64 // node ID by store ID
-	drainTarget uint64            // ID of the node to drain; 0 means none
-	lastMeta    map[uint64]*metadata.State
-	drainWanted bool // false again once the drain is canceled
-	drainAcked  bool // the drain command was acknowledged
+	nodeIDByStore map[string]uint64 // node ID by store ID
+	drainTarget   uint64            // ID of the node to drain; 0 means none
+	lastMeta      map[uint64]*metadata.State
+	drainWanted   bool // false again once the drain is canceled
+	drainAcked    bool // the drain command was acknowledged
 }
 
 // newNodeLifecycle chooses which joins, drains and replacements the simulation has.
 func newNodeLifecycle(sim *simulation) nodeLifecycle {
-	lc := nodeLifecycle{sim: sim, joined: map[string]uint64{}, lastMeta: map[uint64]*metadata.State{}, minuteTicks: 20 + sim.rnd.IntN(100)}
+	lc := nodeLifecycle{sim: sim, nodeIDByStore: map[string]uint64{}, lastMeta: map[uint64]*metadata.State{}, ticksPerMinute: 20 + sim.rnd.IntN(100)}
 	if sim.config.nodes < 5 {
 		lc.nodesToJoin = sim.rnd.IntN(3)
 	}
@@ -45,29 +45,29 @@ func newNodeLifecycle(sim *simulation) nodeLifecycle {
 
 func (lc *nodeLifecycle) controllerConfig() actors.ControllerConfig {
 	// The controller creates no coordinators: consumerGroup creates one when it is needed.
-	return actors.ControllerConfig{ReplaceAfterTicks: lc.replaceAfterTicks, MinuteTicks: lc.minuteTicks, Coordinators: -1}
+	return actors.ControllerConfig{ReplaceAfterTicks: lc.replaceAfterTicks, MinuteTicks: lc.ticksPerMinute, Coordinators: -1}
 }
 
 // scheduleChanges schedules the joins and the drain at random times in the fault phase.
 func (lc *nodeLifecycle) scheduleChanges() {
 	sim := lc.sim
 	if lc.nodesToJoin > 0 {
-		sim.loop.after(sim.randomDuration(0, sim.config.faultPhaseLength/2), lc.join)
+		sim.loop.after(sim.randomDuration(0, sim.config.faultPhaseDuration/2), lc.joinNewNode)
 	}
 	if lc.drainsNode {
-		sim.loop.after(sim.randomDuration(0, sim.config.faultPhaseLength), lc.drainOne)
+		sim.loop.after(sim.randomDuration(0, sim.config.faultPhaseDuration), lc.drainRandomNode)
 	}
 }
 
-// join proposes JoinNode until the new node is a member. Like a real node, it retries with the same
-// store ID.
-func (lc *nodeLifecycle) join() {
+// joinNewNode proposes JoinNode until the new node is a member. Like a real node, it retries with
+// the same store ID.
+func (lc *nodeLifecycle) joinNewNode() {
 	sim := lc.sim
 	id := uint64(len(sim.nodes) + 1)
 	storeID := storeID(id)
 	var send func()
 	send = func() {
-		// Sometimes retry as if the response was lost.
+		// Once the node has joined, sometimes retry anyway, as if the response had been lost.
 		if len(sim.nodes) >= int(id) && !sim.chance(200) {
 			return
 		}
@@ -87,7 +87,7 @@ func (lc *nodeLifecycle) join() {
 // ID must be unused.
 func (lc *nodeLifecycle) onJoined(storeID string, id uint64) {
 	sim := lc.sim
-	known, seen := lc.joined[storeID]
+	known, seen := lc.nodeIDByStore[storeID]
 	switch {
 	case seen && known != id:
 		sim.failf("a node joins twice", "%s: nodes %d and %d", storeID, known, id)
@@ -95,14 +95,14 @@ func (lc *nodeLifecycle) onJoined(storeID string, id uint64) {
 	case int(id) != len(sim.nodes)+1:
 		sim.failf("a node id is given out twice", "%s gets %d, there are %d nodes", storeID, id, len(sim.nodes))
 	default:
-		lc.joined[storeID] = id
-		sim.config.drift, sim.config.skew = append(sim.config.drift, 1), append(sim.config.skew, 0)
+		lc.nodeIDByStore[storeID] = id
+		sim.config.clockDrifts, sim.config.clockSkews = append(sim.config.clockDrifts, 1), append(sim.config.clockSkews, 0)
 		n := newJoinedNode(sim, id)
 		sim.nodes = append(sim.nodes, n)
 		sim.recordFault(nodeJoined, "node %d joins", id)
 		n.start()
 		if lc.nodesToJoin--; lc.nodesToJoin > 0 {
-			sim.loop.after(sim.randomDuration(0, sim.config.faultPhaseLength/4), lc.join)
+			sim.loop.after(sim.randomDuration(0, sim.config.faultPhaseDuration/4), lc.joinNewNode)
 		}
 	}
 }
@@ -113,15 +113,15 @@ func newJoinedNode(sim *simulation, id uint64) *node {
 	b := new(store.Batch)
 	store.PutNode(b, store.Node{Cluster: "sim", StoreID: storeID(id), NodeID: raftcore.NodeID(id), State: raftv1.StoreState_STORE_STATE_FORMED})
 	store.PutJoin(b, raftcore.MetadataGroup, raftcore.ReplicaID(id))
-	if err := n.mem.Commit(b, true); err != nil {
+	if err := n.memStore.Commit(b, true); err != nil {
 		panic(fmt.Sprintf("mrsim: node %d: %v", id, err))
 	}
 	return n
 }
 
-// drainOne drains a random node if enough nodes remain for the replication factor. Some simulations
-// cancel the drain later.
-func (lc *nodeLifecycle) drainOne() {
+// drainRandomNode drains a random node if enough nodes remain for the replication factor. Some
+// simulations cancel the drain later.
+func (lc *nodeLifecycle) drainRandomNode() {
 	sim := lc.sim
 	if len(sim.nodes) <= max(3, sim.config.replicas) {
 		return
@@ -205,9 +205,9 @@ func (lc *nodeLifecycle) awaitDrained() {
 		return
 	}
 	if !sim.loop.await(convergeTimeout, func() bool {
-		return lc.replicaLeftOn(lc.drainTarget) == "" && sim.liveness.idle() && sim.liveness.divergence() == ""
+		return lc.replicaLeftOn(lc.drainTarget) == "" && sim.liveness.idle() && sim.liveness.describeDivergence() == ""
 	}) && sim.violation == nil {
-		sim.failf("liveness", "node %d is not drained %v after all faults healed: %s", lc.drainTarget, convergeTimeout, lc.replicaLeftOn(lc.drainTarget)+sim.liveness.pendingWork()+sim.liveness.divergence())
+		sim.failf("liveness", "node %d is not drained %v after all faults healed: %s", lc.drainTarget, convergeTimeout, lc.replicaLeftOn(lc.drainTarget)+sim.liveness.pendingWork()+sim.liveness.describeDivergence())
 	}
 }
 
@@ -237,7 +237,8 @@ func (lc *nodeLifecycle) awaitReplacement() {
 		return
 	}
 	if !sim.loop.await(convergeTimeout, func() bool { return lc.groupOnAbsentNode() == "" }) {
-		// Meanwhile another node was drained, or this one restarted after a read error.
+		// While waiting, another node may have been drained, or the absent node restarted after a
+		// read error.
 		if !lc.needsReplacement() {
 			return
 		}

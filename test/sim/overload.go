@@ -19,7 +19,7 @@ import (
 // processingCosts is the simulated time that a node's work takes.
 type processingCosts struct {
 	mailboxRun time.Duration // for a replica to process its mailbox once
-	commit     time.Duration // for one log commit, at most
+	commit     time.Duration // longest time for one log commit
 }
 
 // Costs observed on real nodes with two CPUs, idle and busy.
@@ -30,7 +30,7 @@ var (
 
 const (
 	overloadBootstrapTimeout = 2 * time.Minute
-	overloadLength           = 30 * electionTimeout
+	overloadDuration         = 30 * electionTimeout
 	overloadRecoveryTimeout  = 15 * electionTimeout // for every partition to have a leader again
 	overloadCheckInterval    = electionTimeout / 4
 	overloadProducers        = 3
@@ -41,15 +41,15 @@ func runOverload(seed uint64, partitions int, logLine func(string)) sweep.Result
 	sim := emptySimulation(seed, logLine)
 	sim.costs = &processingCosts{}
 	*sim.costs = idleCosts
-	sim.config = simConfig{nodes: 3, partitions: partitions, replicas: 3, drift: []float64{1, 1.01, 0.99}, skew: make([]time.Duration, 3), commitLatencyMax: make([]time.Duration, 3)}
+	sim.config = simConfig{nodes: 3, partitions: partitions, replicas: 3, clockDrifts: []float64{1, 1.01, 0.99}, clockSkews: make([]time.Duration, 3), commitLatencyMax: make([]time.Duration, 3)}
 	sim.upgrade = rollingUpgrade{sim: sim, initialVersion: raftcore.VersionKnown}
 	sim.lifecycle, sim.wrongClock.rnd = newNodeLifecycle(sim), sim.rnd
 	sim.faults.stop()
 	sim.startNodes()
 	cs := &overloadScenario{sim}
 	cs.bootstrap()
-	recoveryTime := cs.overload()
-	r := sweep.Result{Seed: seed, Trace: sim.trace, Acked: sim.clients.acked, Simulated: sim.loop.now, Fired: sim.faultCounts[:], Calm: recoveryTime, Quiet: sim.counters.QuietStarts.Load()}
+	recoveryTime := cs.crashUnderLoad()
+	r := sweep.Result{Seed: seed, Trace: sim.traceHash, Acked: sim.clients.ackedRecords, Simulated: sim.loop.now, Fired: sim.faultCounts[:], Calm: recoveryTime, Quiet: sim.counters.QuietStarts.Load()}
 	if sim.violation != nil {
 		r.Violation = sim.violation.String()
 	}
@@ -61,14 +61,14 @@ type overloadScenario struct{ sim *simulation }
 
 func (cs *overloadScenario) bootstrap() {
 	sim := cs.sim
-	if !cs.await(bootstrapTimeout, func() bool { return sim.leaderOf(raftcore.MetadataGroup) != nil && sim.liveness.allRegistered() }) {
+	if !cs.await(bootstrapTimeout, func() bool { return sim.leaderOf(raftcore.MetadataGroup) != nil && sim.liveness.allNodesRegistered() }) {
 		sim.failf("liveness", "the cluster does not come up")
 	}
 	for left := sim.config.partitions; left > 0; left -= metadata.PartitionsMax {
-		sim.topics.requestNamed(fmt.Sprintf("crowd-%d", len(sim.topics.requests)), min(left, metadata.PartitionsMax), sim.config.replicas, nil)
+		sim.topics.requestNamedTopic(fmt.Sprintf("crowd-%d", len(sim.topics.requests)), min(left, metadata.PartitionsMax), sim.config.replicas, nil)
 	}
-	if !cs.await(overloadBootstrapTimeout, func() bool { return len(sim.records.logs) == sim.config.partitions && cs.countLeaderless() == 0 }) {
-		sim.failf("liveness", "%d of %d partitions are there, %d without a leader", len(sim.records.logs), sim.config.partitions, cs.countLeaderless())
+	if !cs.await(overloadBootstrapTimeout, func() bool { return len(sim.recordChecker.logs) == sim.config.partitions && cs.countLeaderless() == 0 }) {
+		sim.failf("liveness", "%d of %d partitions are there, %d without a leader", len(sim.recordChecker.logs), sim.config.partitions, cs.countLeaderless())
 		return
 	}
 	for i := range overloadProducers {
@@ -78,20 +78,20 @@ func (cs *overloadScenario) bootstrap() {
 	}
 }
 
-// overload crashes one node while the others are busy. It returns how long the cluster takes to
-// recover after the load ends.
-func (cs *overloadScenario) overload() time.Duration {
+// crashUnderLoad crashes one node while the others are busy. It returns how long the cluster takes
+// to recover after the load ends.
+func (cs *overloadScenario) crashUnderLoad() time.Duration {
 	sim := cs.sim
 	n := sim.nodes[sim.rnd.IntN(len(sim.nodes))]
 	*sim.costs = busyCosts
 	n.crash()
-	sim.recordFault(crash, "node %d loses power, and the others are busy", n.id)
+	sim.recordFault(nodeCrashed, "node %d loses power, and the others are busy", n.id)
 	for _, m := range sim.nodes {
 		if m != n {
 			m.core.Gone(n.id)
 		}
 	}
-	for end := sim.loop.now + overloadLength; sim.loop.now < end && sim.violation == nil; {
+	for end := sim.loop.now + overloadDuration; sim.loop.now < end && sim.violation == nil; {
 		cs.await(5*electionTimeout, func() bool { return false })
 		cs.logProgress()
 	}
@@ -101,7 +101,7 @@ func (cs *overloadScenario) overload() time.Duration {
 	allLed := cs.await(overloadRecoveryTimeout, func() bool { return cs.countLeaderless() == 0 })
 	cs.logProgress()
 	if !allLed {
-		sim.failf("an overload does not pass", "%d of %d partitions have no leader %v after it", cs.countLeaderless(), len(sim.records.logs), overloadRecoveryTimeout)
+		sim.failf("an overload does not pass", "%d of %d partitions have no leader %v after it", cs.countLeaderless(), len(sim.recordChecker.logs), overloadRecoveryTimeout)
 	}
 	for _, p := range sim.clients.producers {
 		p.stopped = true
@@ -119,7 +119,7 @@ func (cs *overloadScenario) logProgress() {
 
 // countLeaderless counts the partitions without a leader.
 func (cs *overloadScenario) countLeaderless() (n int) {
-	for g := range cs.sim.records.logs { // only counts: the order does not matter
+	for g := range cs.sim.recordChecker.logs { // only counts: the order does not matter
 		if cs.sim.leaderOf(g) == nil {
 			n++
 		}
@@ -127,8 +127,9 @@ func (cs *overloadScenario) countLeaderless() (n int) {
 	return n
 }
 
-// await is like eventLoop.await, but checks the replicas only once per overloadCheckInterval. There
-// are too many to check after every mailbox run.
+// await runs the simulation until cond holds, and reports whether that happened within limit. It
+// checks the replicas only once per overloadCheckInterval, because there are too many to check
+// after every actor run.
 func (cs *overloadScenario) await(limit time.Duration, cond func() bool) bool {
 	sim := cs.sim
 	for end := sim.loop.now + limit; sim.violation == nil && sim.loop.now < end; {
@@ -152,11 +153,11 @@ type cpuQueue struct {
 	busy        bool
 }
 
-// newActorDispatcher returns the dispatcher for a new incarnation. Outside the overload scenario,
-// actors take no time and run in random order.
+// newActorDispatcher returns the dispatcher for a node that is starting. Outside the overload
+// scenario, actors take no time and run in random order.
 func (n *node) newActorDispatcher() actor.Dispatcher {
 	if n.sim.costs == nil {
-		return dispatcher{n, n.incarnation}
+		return mailboxDispatcher{n, n.incarnation}
 	}
 	return &cpuQueue{n: n, incarnation: n.incarnation}
 }

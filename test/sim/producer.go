@@ -15,17 +15,17 @@ import (
 
 // Limits of a simulated client.
 const (
-	inFlightMax        = 5 // as in the real client: the partition's deduplication window
-	batchRecordsMax    = 4
-	requestTimeout     = 2 * time.Second
-	clientDelayMax     = 15 * time.Millisecond
-	clientLossPerMille = 20
-	clientSlowPerMille = 20
-	clientSlowMax      = time.Second
+	batchesInFlightMax  = 5 // unacknowledged batches; equals the partition's deduplication window
+	batchRecordsMax     = 4
+	requestTimeout      = 2 * time.Second
+	clientDelayMax      = 15 * time.Millisecond
+	clientLossPerMille  = 20
+	slowRequestPerMille = 20
+	slowRequestDelayMax = time.Second
 )
 
 // producer appends to one partition. An idempotent producer behaves like the real client
-// (package client): a batch keeps its sequence number, and at most inFlightMax batches
+// (package client): a batch keeps its sequence number, and at most batchesInFlightMax batches
 // are in flight. After any failure it sends nothing until all in-flight batches have a response or
 // time out, and then resends them in order.
 type producer struct {
@@ -36,35 +36,36 @@ type producer struct {
 	producerID int64 // 0 for a non-idempotent producer
 	epoch      int16
 	seq        int32
-	// restarted is set while the only queued batch has restarted the sequence; see responses.go.
-	restarted bool
+	// sequenceReset is set while the only queued batch starts again at sequence 0 without a new
+	// epoch; see restartSequence.
+	sequenceReset bool
 
-	queue        []*batch // unacknowledged, oldest first
-	stalled      bool
-	leader       raftcore.NodeID // last known leader; 0 if unknown
-	lastTried    int
-	conn         clientConn
-	stopped      bool // creates no new batches
-	lastValue    uint64
-	batchCount   int           // batches created so far
-	lastStoredAt time.Duration // lower bound on when a batch was last stored
-	authClient   *authClient   // the user that it acts as; nil skips authorization
+	queue         []*batch // unacknowledged, oldest first
+	stalled       bool
+	leader        raftcore.NodeID // last known leader; 0 if unknown
+	lastTriedNode int
+	conn          clientConn
+	stopped       bool // creates no new batches
+	lastValue     uint64
+	batchCount    int           // batches created so far
+	lastStoredAt  time.Duration // lower bound on when a batch was last stored
+	authClient    *authClient   // the user that it acts as; nil skips authorization
 }
 
 // batch is a queued record batch. An idempotent producer keeps it until it is acknowledged, and a
 // non-idempotent one for a single attempt.
 type batch struct {
-	values    []uint64
-	payload   []byte
-	number    int // position among the producer's batches
-	seq       int32
-	epoch     int16
-	attempt   int  // number of the latest attempt; responses to earlier ones are stale
-	inFlight  bool // the latest attempt has no response yet
-	pipelined bool // sent behind an unacknowledged batch, so a sequence gap is legitimate
-	ref       history.Ref
+	values     []uint64
+	payload    []byte
+	number     int // position among the producer's batches
+	seq        int32
+	epoch      int16
+	attempt    int  // number of the latest attempt; responses to earlier ones are stale
+	inFlight   bool // the latest attempt has no response yet
+	pipelined  bool // sent behind an unacknowledged batch, so a sequence gap is legitimate
+	historyRef history.Ref
 
-	firstSent time.Duration
+	firstSentAt time.Duration
 }
 
 // clientConn models a client's connection: requests arrive in order or not at all.
@@ -73,8 +74,8 @@ type clientConn struct{ lastArrival time.Duration }
 // nextArrival returns the arrival time of a request that is sent now.
 func (l *clientConn) nextArrival(sim *simulation) time.Duration {
 	delay := sim.randomDuration(time.Millisecond/10, clientDelayMax)
-	if sim.faults.enabled && sim.chance(clientSlowPerMille) {
-		delay = sim.randomDuration(clientDelayMax, clientSlowMax)
+	if sim.faults.enabled && sim.chance(slowRequestPerMille) {
+		delay = sim.randomDuration(clientDelayMax, slowRequestDelayMax)
 	}
 	l.lastArrival = max(l.lastArrival, sim.loop.now+delay)
 	return l.lastArrival
@@ -87,20 +88,20 @@ func (p *producer) produceLoop() {
 	if p.stopped {
 		return
 	}
-	if p.windowHasSpace() && !p.restarted {
+	if p.windowHasSpace() && !p.sequenceReset {
 		p.restartSequence()
 		p.addBatch()
 	}
 	p.sim.clients.afterThinkTime(p.sim.randomDuration(time.Millisecond, 30*time.Millisecond), p.produceLoop)
 }
 
-// windowHasSpace reports whether another batch fits the window, which starts at the oldest
-// unacknowledged batch.
+// windowHasSpace reports whether the producer may create another batch. It may have
+// batchesInFlightMax batches, counted from the oldest unacknowledged one.
 func (p *producer) windowHasSpace() bool {
 	if !p.idempotent() || len(p.queue) == 0 {
-		return len(p.queue) < inFlightMax
+		return len(p.queue) < batchesInFlightMax
 	}
-	return p.batchCount-p.queue[0].number < inFlightMax
+	return p.batchCount-p.queue[0].number < batchesInFlightMax
 }
 
 func (p *producer) addBatch() {
@@ -145,14 +146,14 @@ func (p *producer) send(b *batch, pipelined bool) {
 	if b.attempt++; b.attempt > 1 {
 		sim.recordFault(batchRetried, "")
 	} else {
-		b.firstSent = sim.loop.now
+		b.firstSentAt = sim.loop.now
 	}
 	ago := b.firstSentAgo(sim.loop.now)
 	b.inFlight, b.pipelined = true, pipelined
-	b.ref = p.log.history.Append(int64(sim.loop.now), p.id, p.session(b), b.values)
-	call := &appendCall{p: p, b: b, attempt: b.attempt, ref: b.ref}
+	b.historyRef = p.log.history.Append(int64(sim.loop.now), p.id, p.historyProducer(b), b.values)
+	call := &appendCall{producer: p, batch: b, attempt: b.attempt, historyRef: b.historyRef}
 	sim.loop.after(requestTimeout, func() { call.finish(nil) })
-	to := p.target()
+	to := p.presumedLeader()
 	incarnation := to.incarnation
 	if sim.chance(p.lossPerMille()) {
 		sim.recordFault(requestLost, "")
@@ -167,8 +168,8 @@ func (p *producer) send(b *batch, pipelined bool) {
 			sim.loop.after(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() { call.finish(&actors.ProposeResult{Err: errDenied}) })
 			return
 		}
-		if sim.space.rejectsAppend(to, p.log.group) {
-			sim.loop.after(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() { call.finish(&actors.ProposeResult{Err: errFull}) })
+		if sim.spaceFaults.rejectsAppend(to, p.log.group) {
+			sim.loop.after(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() { call.finish(&actors.ProposeResult{Err: errDiskFull}) })
 			return
 		}
 		call.node, call.incarnation, call.arrivedAt = to, incarnation, sim.loop.now
@@ -177,8 +178,8 @@ func (p *producer) send(b *batch, pipelined bool) {
 	})
 }
 
-func (p *producer) session(b *batch) history.Producer {
-	if !p.idempotent() || p.restarted {
+func (p *producer) historyProducer(b *batch) history.Producer {
+	if !p.idempotent() || p.sequenceReset {
 		return history.Producer{}
 	}
 	return history.Producer{ID: p.producerID, Sequence: int64(b.seq), Epoch: b.epoch}
@@ -191,42 +192,42 @@ func (p *producer) lossPerMille() int {
 	return clientLossPerMille
 }
 
-// target returns the presumed leader. If none is known, it tries the nodes round-robin and stays
-// with each until a response or timeout indicates otherwise.
-func (p *producer) target() *node {
+// presumedLeader returns the node to send to. If no leader is known, it tries the nodes
+// round-robin, and stays with each until a request fails or times out.
+func (p *producer) presumedLeader() *node {
 	if p.leader == 0 {
-		p.lastTried = p.lastTried%len(p.sim.nodes) + 1
-		p.leader = raftcore.NodeID(p.lastTried)
+		p.lastTriedNode = p.lastTriedNode%len(p.sim.nodes) + 1
+		p.leader = raftcore.NodeID(p.lastTriedNode)
 	}
 	return p.sim.node(p.leader)
 }
 
 // appendCall is one attempt to append a batch.
 type appendCall struct {
-	p           *producer
-	b           *batch
+	producer    *producer
+	batch       *batch
 	attempt     int
-	ref         history.Ref
+	historyRef  history.Ref
 	node        *node
 	incarnation int
-	arrivedAt   time.Duration // at the node
+	arrivedAt   time.Duration // when the request reached the node
 	finished    bool
 }
 
 // Proposed is part of actors.ProposeReply. It runs on the node, inside the replica's actor.
 func (c *appendCall) Proposed(res actors.ProposeResult) {
-	sim := c.p.sim
+	sim := c.producer.sim
 	if !c.node.alive(c.incarnation) {
 		return
 	}
 	delete(c.node.pendingRequests, c)
 	res.Outcome = partition.AppendOutcome(res.Outcome)
-	sim.hashIntoTrace(uint64(c.p.id), uint64(c.b.seq), uint64(res.Outcome.Verdict), uint64(res.Outcome.Offset))
+	sim.hashIntoTrace(uint64(c.producer.id), uint64(c.batch.seq), uint64(res.Outcome.Verdict), uint64(res.Outcome.Offset))
 	if res.Err == nil && res.Outcome.Verdict == raftcore.Accepted {
-		sim.records.checkAck(c.node, c.p.log, res, c.b.values)
-		c.p.log.retention.recordAppend(res.Outcome.Offset+raftcore.Offset(len(c.b.values))-1, c.arrivedAt)
+		sim.recordChecker.checkAck(c.node, c.producer.log, res, c.batch.values)
+		c.producer.log.retention.recordAppend(res.Outcome.Offset+raftcore.Offset(len(c.batch.values))-1, c.arrivedAt)
 	}
-	if sim.chance(c.p.lossPerMille()) {
+	if sim.chance(c.producer.lossPerMille()) {
 		sim.recordFault(responseLost, "")
 		return
 	}
@@ -236,7 +237,7 @@ func (c *appendCall) Proposed(res actors.ProposeResult) {
 // finish handles the response at the client; res is nil after a timeout or connection error. Only
 // the first call has an effect.
 func (c *appendCall) finish(res *actors.ProposeResult) {
-	p, b := c.p, c.b
+	p, b := c.producer, c.batch
 	if c.finished {
 		return
 	}
@@ -245,16 +246,16 @@ func (c *appendCall) finish(res *actors.ProposeResult) {
 	switch {
 	case res == nil || errors.Is(res.Err, actors.ErrOutcomeUnknown):
 	case res.Err != nil:
-		p.log.history.Failed(c.ref, now)
+		p.log.history.Failed(c.historyRef, now)
 	case res.Outcome.Verdict == raftcore.Accepted, res.Outcome.Verdict == raftcore.Duplicate && res.Outcome.Offset >= 0:
-		p.log.history.Acked(c.ref, now, p.log.historyOffset(res.Outcome.Offset))
+		p.log.history.Acked(c.historyRef, now, p.log.historyOffset(res.Outcome.Offset))
 	case res.Outcome.Verdict == raftcore.Duplicate:
-		p.log.history.Duplicate(c.ref, now)
+		p.log.history.Duplicate(c.historyRef, now)
 	default:
-		p.log.history.Failed(c.ref, now)
+		p.log.history.Failed(c.historyRef, now)
 	}
 	if b.attempt != c.attempt || !p.isQueued(b) {
-		return // stale, for example because the producer has bumped its epoch
+		return // the response is stale, for example after an epoch bump
 	}
 	b.inFlight = false
 	if res == nil || res.Err != nil || res.Outcome.Verdict != raftcore.Accepted {
@@ -273,7 +274,7 @@ func (p *producer) isQueued(b *batch) bool {
 }
 
 func (p *producer) handleResponse(b *batch, res *actors.ProposeResult) {
-	if p.restarted {
+	if p.sequenceReset {
 		p.finishRestartedBatch(res)
 		return
 	}
@@ -281,8 +282,8 @@ func (p *producer) handleResponse(b *batch, res *actors.ProposeResult) {
 	switch {
 	case stored:
 		p.dequeue(b)
-		p.lastStoredAt = b.firstSent
-		p.sim.clients.acked += uint64(len(b.values))
+		p.lastStoredAt = b.firstSentAt
+		p.sim.clients.ackedRecords += uint64(len(b.values))
 	case !p.idempotent():
 		p.dequeue(b) // a retry might store it twice
 	default:
@@ -369,5 +370,5 @@ func (p *producer) retryAll() {
 // batches are either stored or fenced, and are never retried.
 func (p *producer) bumpEpoch() {
 	p.epoch++
-	p.seq, p.queue, p.stalled, p.restarted, p.conn = 0, nil, false, false, clientConn{}
+	p.seq, p.queue, p.stalled, p.sequenceReset, p.conn = 0, nil, false, false, clientConn{}
 }

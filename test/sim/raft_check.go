@@ -18,7 +18,7 @@ type termKey struct {
 type leaderInfo struct {
 	node        uint64
 	incarnation int
-	since       time.Duration // election time; checkLeaderBalancing leaves it zero
+	electedAt   time.Duration // election time; checkLeaderBalancing leaves it zero
 }
 
 // indexKey identifies a log index of a group.
@@ -44,7 +44,8 @@ func newRaftChecker(sim *simulation) raftChecker {
 	}
 }
 
-// checkNode checks the statuses of a node's replicas. It is called after every mailbox run.
+// checkNode checks the statuses of a node's replicas. It is called whenever one of the node's
+// actors has run.
 func (rc *raftChecker) checkNode(n *node) {
 	sim := rc.sim
 	if !n.up || n.core == nil {
@@ -55,10 +56,10 @@ func (rc *raftChecker) checkNode(n *node) {
 		h, _ := t.Hosted(g)
 		s := h.Board.Load()
 		if last := n.lastStatus[g]; s != nil && s != last {
-			if n.lastBoards[g] != h.Board { // the replica was restarted by a topic undelete
+			if n.lastStatusSources[g] != h.Board { // the replica was restarted by a topic undelete
 				last = nil
 			}
-			n.lastStatus[g], n.lastBoards[g] = s, h.Board
+			n.lastStatus[g], n.lastStatusSources[g] = s, h.Board
 			rc.checkStatus(n, last, s)
 		}
 	}
@@ -102,11 +103,11 @@ func (rc *raftChecker) checkStatus(n *node, last, s *actors.Status) {
 		rc.checkFirstStatus(n, s)
 	}
 	rc.checkLogMatching(n, s)
-	sim.machines.advanceModel(n, s)
-	sim.records.checkRetention(s)
+	sim.modelChecker.advanceModel(n, s)
+	sim.recordChecker.checkRetention(s)
 	if last != nil && s.FirstIndex != last.FirstIndex {
 		rc.truncations++
-		sim.records.checkTruncation(n, s.Group)
+		sim.recordChecker.checkTruncation(n, s.Group)
 	}
 	rc.checkStepDown(n, last, s)
 	sim.jointExit.onStatus(n, last, s)
@@ -173,29 +174,29 @@ func (rc *raftChecker) onElected(n *node, s *actors.Status) {
 	sim.hashIntoTrace(n.id, uint64(s.Group), s.Term)
 	sim.logf("node %d leads group %d in term %d, from index %d", n.id, s.Group, s.Term, s.Last)
 	sim.leaderFaults.maybeReconnectStaleLeader(n, s.Group)
-	if len(s.Voters) == 1 { // read before the sole voter's first entry is on disk
+	if len(s.Voters) == 1 { // try to read before the sole voter's first entry is on disk
 		sim.clients.scheduleEndReads(n, s.Group, clientDelayMax, 3)
 	}
 	sim.faults.maybeCrashNewLeader(n, s)
 }
 
-// healthyAfter is how long a node, a disk or the network must be free of faults to count as
+// healthyAfterDuration is how long a node, a disk or the network must be free of faults to count as
 // healthy.
-const healthyAfter = 3 * electionTimeout
+const healthyAfterDuration = 3 * electionTimeout
 
 // checkStepDown checks that a leader does not step down within its term (CheckQuorum) while a
 // healthy majority follows it. A pause of the leader itself is no valid reason. The overload
 // scenario is exempt, because its nodes are too busy to process all messages in time.
 func (rc *raftChecker) checkStepDown(n *node, last, s *actors.Status) {
 	sim := rc.sim
-	if last == nil || last.Role != raftcore.Leader || s.Role == raftcore.Leader || s.Term != last.Term || sim.network.lossy || sim.loop.now-sim.network.connectedSince < healthyAfter || !n.disk.healthy() || sim.costs != nil {
+	if last == nil || last.Role != raftcore.Leader || s.Role == raftcore.Leader || s.Term != last.Term || sim.network.lossy || sim.loop.now-sim.network.connectedSince < healthyAfterDuration || !n.disk.healthy() || sim.costs != nil {
 		return
 	}
 	if sim.network.hasCuts() {
 		return
 	}
-	if since := rc.leaders[termKey{group: s.Group, term: s.Term}].since; since >= n.healthySince && sim.loop.now-n.healthySince < electionTimeout {
-		return // It won right after a pause, with old votes, and then processed the missed ticks.
+	if since := rc.leaders[termKey{group: s.Group, term: s.Term}].electedAt; since >= n.healthySince && sim.loop.now-n.healthySince < electionTimeout {
+		return // The leader won with votes from before a pause, then processed its missed ticks.
 	}
 	if !slices.Contains(s.VoterIDs, s.Replica) {
 		return // the leader was removed from the group
@@ -233,16 +234,16 @@ func isMajority(replicas, voters []raftcore.ReplicaID) bool {
 	return count > len(voters)/2
 }
 
-// healthy reports whether the node and its disk have been free of faults for healthyAfter.
+// healthy reports whether the node and its disk have been free of faults for healthyAfterDuration.
 func (n *node) healthy() bool {
-	return n.up && !n.paused && !n.hadIOError && n.disk.healthy() && n.sim.loop.now-n.healthySince >= healthyAfter
+	return n.up && !n.paused && !n.hadIOError && n.disk.healthy() && n.sim.loop.now-n.healthySince >= healthyAfterDuration
 }
 
 // checkFirstStatus checks that a replica's first status is not behind what its disk held at node
 // start.
 func (rc *raftChecker) checkFirstStatus(n *node, s *actors.Status) {
-	n.durability.hosted[s.Group] = max(n.durability.hosted[s.Group], s.Replica)
-	disk, ok := n.durability.atStart[s.Group]
+	n.durability.latestHosted[s.Group] = max(n.durability.latestHosted[s.Group], s.Replica)
+	disk, ok := n.durability.storedAtStart[s.Group]
 	if !ok || disk.Replica != s.Replica {
 		return // the replica was created after the node started
 	}

@@ -62,7 +62,7 @@ func (r *reader) readAt(n *node, l *partitionLog, from raftcore.Offset, mustHave
 	var outside *partition.OutOfRangeError
 	switch {
 	case errors.As(err, &outside) && outside.Offset > outside.HighWatermark && !mustHaveData:
-		r.sim.records.checkRange(n, l.group, outside)
+		r.sim.recordChecker.checkRange(n, l.group, outside)
 		return
 	case errors.As(err, &outside) && outside.Offset < outside.LogStart:
 		return // removed by retention or deletion
@@ -74,11 +74,11 @@ func (r *reader) readAt(n *node, l *partitionLog, from raftcore.Offset, mustHave
 		r.sim.failf("a read fails", "node %d, group %d, from offset %d: %v", n.id, l.group, from, err)
 		return
 	case mustHaveData && len(p.values) == 0:
-		r.sim.failf("readable, and not there", "node %d, group %d: nothing at offset %d, watermark %d", n.id, l.group, from, p.high)
+		r.sim.failf("readable, and not there", "node %d, group %d: nothing at offset %d, watermark %d", n.id, l.group, from, p.highWatermark)
 		return
 	}
 	l.history.Records(ref, int64(r.sim.loop.now), p.values)
-	r.sim.records.checkRead(n, l, from, p)
+	r.sim.recordChecker.checkRead(n, l, from, p)
 }
 
 // readEnd asks a leader for the linearizable log start and high watermark.
@@ -89,7 +89,7 @@ func (r *reader) readEnd(l *partitionLog) {
 }
 
 func (r *reader) readEndAt(n *node, l *partitionLog) {
-	call := &readEndCall{r: r, l: l, ref: l.history.End(int64(r.sim.loop.now), r.id), node: n, incarnation: n.incarnation}
+	call := &readEndCall{reader: r, log: l, historyRef: l.history.End(int64(r.sim.loop.now), r.id), node: n, incarnation: n.incarnation}
 	r.sim.loop.after(r.sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
 		if n.alive(call.incarnation) {
 			n.pendingRequests[call] = true
@@ -99,16 +99,16 @@ func (r *reader) readEndAt(n *node, l *partitionLog) {
 }
 
 type readEndCall struct {
-	r           *reader
-	l           *partitionLog
-	ref         history.Ref
+	reader      *reader
+	log         *partitionLog
+	historyRef  history.Ref
 	node        *node
 	incarnation int
 }
 
 // ReadEnd is part of actors.ReadEndReply.
 func (c *readEndCall) ReadEnd(start, high raftcore.Offset, term uint64, err error) {
-	sim := c.r.sim
+	sim := c.reader.sim
 	if c.node.alive(c.incarnation) {
 		delete(c.node.pendingRequests, c)
 	}
@@ -117,7 +117,7 @@ func (c *readEndCall) ReadEnd(start, high raftcore.Offset, term uint64, err erro
 	}
 	sim.hashIntoTrace(uint64(start), uint64(high), term)
 	sim.loop.after(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
-		c.l.history.Bounds(c.ref, int64(sim.loop.now), c.l.historyOffset(start), c.l.historyOffset(high))
+		c.log.history.Bounds(c.historyRef, int64(sim.loop.now), c.log.historyOffset(start), c.log.historyOffset(high))
 	})
 }
 
@@ -131,10 +131,10 @@ func (r *reader) tail(l *partitionLog) {
 	next, incarnation, reply := l.firstOffset+raftcore.Offset(len(l.values)), n.incarnation, make(chan error, 1)
 	n.core.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.WaitReadable{ID: uint64(r.id)<<32 | r.waitCount, Offset: next, Reply: reply}})
 	h, _ := n.core.Table().Hosted(l.group)
-	r.poll(n, incarnation, h.Replica, l, next, reply)
+	r.pollTailReply(n, incarnation, h.Replica, l, next, reply)
 }
 
-func (r *reader) poll(n *node, incarnation int, replica raftcore.ReplicaID, l *partitionLog, next raftcore.Offset, reply chan error) {
+func (r *reader) pollTailReply(n *node, incarnation int, replica raftcore.ReplicaID, l *partitionLog, next raftcore.Offset, reply chan error) {
 	if r.stopped || !n.alive(incarnation) {
 		return
 	}
@@ -146,6 +146,6 @@ func (r *reader) poll(n *node, incarnation int, replica raftcore.ReplicaID, l *p
 			r.readAt(n, l, next, !ok || h.Replica == replica)
 		}
 	default:
-		r.sim.loop.after(10*time.Millisecond, func() { r.poll(n, incarnation, replica, l, next, reply) })
+		r.sim.loop.after(10*time.Millisecond, func() { r.pollTailReply(n, incarnation, replica, l, next, reply) })
 	}
 }

@@ -15,13 +15,13 @@ import (
 // partitionLog records everything that clients have observed of a partition. The value at an offset
 // must never change.
 type partitionLog struct {
-	group       raftcore.GroupID
-	topic       uint64
-	number      uint32
-	replicasMin int // lowest replication factor ever requested
-	firstOffset raftcore.Offset
-	values      map[raftcore.Offset]uint64
-	history     history.History
+	group          raftcore.GroupID
+	topicID        uint64
+	partitionIndex uint32
+	replicasMin    int // lowest replication factor ever requested
+	firstOffset    raftcore.Offset
+	values         map[raftcore.Offset]uint64
+	history        history.History
 	// deleting is set once a client has requested deletion of the topic.
 	deleting  bool
 	retention retentionState
@@ -83,23 +83,24 @@ func (rc *recordChecker) checkRead(n *node, l *partitionLog, from raftcore.Offse
 	if !ok || h.Board.Load() == nil {
 		return
 	}
-	if have, need := rc.countDurable(l.group, p.last, h.Board.Load().Voters); have < need {
+	if have, need := rc.countDurable(l.group, p.lastPosition, h.Board.Load().Voters); have < need {
 		rc.sim.failf("served before it is committed", "node %d, group %d, offset %d at index %d: on the disks of %d nodes, need %d",
-			n.id, l.group, p.next-1, p.last.Index, have, need)
+			n.id, l.group, p.nextOffset-1, p.lastPosition.Index, have, need)
 	}
 }
 
-// countDurable returns how many voters have fsynced an entry, and the quorum size. It falls back to
-// the group's latest voters, because some of the given ones may have been deleted.
+// countDurable returns how many voters have fsynced an entry, and the quorum size. If the given
+// voters lack a quorum, it counts the group's latest voters instead, because a membership change
+// may have deleted some replicas.
 func (rc *recordChecker) countDurable(g raftcore.GroupID, at raftcore.Position, voters []raftcore.NodeID) (have, need int) {
 	have, need = rc.countDurableOn(g, at, voters)
-	now := rc.sim.membership.latest[g]
+	now := rc.sim.membership.latestStatus[g]
 	if have < need && now != nil {
 		have, need = rc.countDurableOn(g, at, now.Voters)
 	}
 	// The entry may have committed before the joint configuration, and not be on the new voters
 	// yet.
-	if before := rc.sim.membership.lastNonJoint[g]; have < need && now != nil && now.Joint && before != nil {
+	if before := rc.sim.membership.lastNonJointStatus[g]; have < need && now != nil && now.Joint && before != nil {
 		have, need = rc.countDurableOn(g, at, before.Voters)
 	}
 	return have, need
@@ -119,7 +120,7 @@ func (rc *recordChecker) countDurableOn(g raftcore.GroupID, at raftcore.Position
 func (rc *recordChecker) checkFinalLogs() (windows int) {
 	sim := rc.sim
 	for _, g := range sim.groups() {
-		sim.machines.checkVoters(g)
+		sim.modelChecker.checkVoters(g)
 		l := rc.logs[g]
 		if l == nil || sim.violation != nil {
 			continue
@@ -130,7 +131,8 @@ func (rc *recordChecker) checkFinalLogs() (windows int) {
 			return windows
 		}
 		rc.checkValues(l, "the final log", start, values)
-		// Before Version3, a log clock that jumps ahead expires sessions, so duplicates can occur.
+		// Before cluster version 3, entry timestamps that jump ahead expire producer sessions.
+		// Duplicates are then legitimate, so skip the history check.
 		if l.retention.logClockAhead && sim.upgrade.rnd != nil {
 			continue
 		}
@@ -150,11 +152,11 @@ func (rc *recordChecker) checkFinalLogs() (windows int) {
 
 // readResult holds the records of one read, and the Raft log position of the last one.
 type readResult struct {
-	values []uint64
-	next   raftcore.Offset
-	last   raftcore.Position
-	start  raftcore.Offset
-	high   raftcore.Offset
+	values        []uint64
+	nextOffset    raftcore.Offset
+	lastPosition  raftcore.Position
+	logStart      raftcore.Offset
+	highWatermark raftcore.Offset
 }
 
 // readRecords reads from a single store view, like the router's Read call.
@@ -166,14 +168,14 @@ func readRecords(v store.View, g raftcore.GroupID, from raftcore.Offset, limit p
 	var p readResult
 	source := func(i raftcore.Index) (raftcore.Position, []byte, error) {
 		at, data, err := store.EntryData(v, g, generation, i)
-		p.last = at
+		p.lastPosition = at
 		return at, data, err
 	}
 	chunk, err := partition.Read(v, store.MachinePrefix(g, generation), source, from, limit)
 	if err != nil {
 		return readResult{}, err
 	}
-	p.next, p.start, p.high = chunk.Next, chunk.LogStart, chunk.HighWatermark
+	p.nextOffset, p.logStart, p.highWatermark = chunk.Next, chunk.LogStart, chunk.HighWatermark
 	for _, b := range chunk.Batches {
 		records, err := recordbatch.Decode(b)
 		if err != nil {
@@ -197,7 +199,7 @@ func readRecords(v store.View, g raftcore.GroupID, from raftcore.Offset, limit p
 
 // readAll reads a whole partition from a node's disk.
 func (n *node) readAll(g raftcore.GroupID) (start raftcore.Offset, values []uint64, err error) {
-	v, err := n.mem.View()
+	v, err := n.memStore.View()
 	if err != nil {
 		return 0, nil, err
 	}
@@ -218,7 +220,7 @@ func (n *node) readAll(g raftcore.GroupID) (start raftcore.Offset, values []uint
 		if len(p.values) == 0 {
 			return 0, nil, fmt.Errorf("nothing at offset %d, below the watermark %d", next, high)
 		}
-		values, next = append(values, p.values...), p.next
+		values, next = append(values, p.values...), p.nextOffset
 	}
 	return start, values, nil
 }

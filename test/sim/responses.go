@@ -9,22 +9,23 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// This file checks the offset range and duplicate batch decisions of partition/responses.go, called
-// the way the protocol listeners call them.
+// This file checks how package partition decides that an offset is out of range or that a batch is
+// a duplicate. It calls that code the same way as the gRPC and Kafka listeners.
 
-// rangeCheck is a read at a valid offset that lies beyond a replica's stored log.
-type rangeCheck struct {
-	node        *node
-	incarnation int
-	group       raftcore.GroupID
-	stored      partition.OutOfRangeError
+// offsetRangeCheck is a read at a valid offset that lies beyond a replica's stored log.
+type offsetRangeCheck struct {
+	node           *node
+	incarnation    int
+	group          raftcore.GroupID
+	storedRangeErr partition.OutOfRangeError
 }
 
-// checkRange checks that such a read is not rejected as out of range. If the decision needs a
-// confirmed high watermark and n considers itself leader, it requests one.
+// checkRange checks that a read at a valid offset beyond n's stored log is not rejected as out of
+// range. If the decision needs a confirmed high watermark and n considers itself leader, it
+// requests one.
 func (rc *recordChecker) checkRange(n *node, g raftcore.GroupID, stored *partition.OutOfRangeError) {
-	c := &rangeCheck{n, n.incarnation, g, *stored}
-	if s := n.status(g); c.decide(partition.Unconfirmed) || s == nil || s.Role != raftcore.Leader {
+	c := &offsetRangeCheck{n, n.incarnation, g, *stored}
+	if s := n.status(g); c.checkOffset(partition.Unconfirmed) || s == nil || s.Role != raftcore.Leader {
 		return
 	}
 	n.pendingRequests[c] = true
@@ -32,20 +33,20 @@ func (rc *recordChecker) checkRange(n *node, g raftcore.GroupID, stored *partiti
 }
 
 // ReadEnd is part of actors.ReadEndReply.
-func (c *rangeCheck) ReadEnd(_, high raftcore.Offset, _ uint64, err error) {
+func (c *offsetRangeCheck) ReadEnd(_, high raftcore.Offset, _ uint64, err error) {
 	if !c.node.alive(c.incarnation) {
 		return
 	}
 	if delete(c.node.pendingRequests, c); err == nil {
-		c.node.sim.recordFault(offsetConfirmed, "")
-		c.decide(high)
+		c.node.sim.recordFault(offsetCheckedWithQuorum, "")
+		c.checkOffset(high)
 	}
 }
 
-// decide checks the offset against a confirmed high watermark and reports whether the decision is
-// final.
-func (c *rangeCheck) decide(confirmed raftcore.Offset) bool {
-	err := partition.CheckOffset(c.stored.Offset, c.stored.LogStart, c.stored.HighWatermark, confirmed)
+// checkOffset checks the offset against a confirmed high watermark and reports whether the decision
+// is final.
+func (c *offsetRangeCheck) checkOffset(confirmed raftcore.Offset) bool {
+	err := partition.CheckOffset(c.storedRangeErr.Offset, c.storedRangeErr.LogStart, c.storedRangeErr.HighWatermark, confirmed)
 	if errors.Is(err, partition.ErrOutOfRange) {
 		c.node.sim.failf("a valid offset is out of range", "node %d, group %d: %v", c.node.id, c.group, err)
 	}
@@ -57,17 +58,17 @@ func (c *rangeCheck) decide(confirmed raftcore.Offset) bool {
 const restartSequencePerMille = 30
 
 // restartSequence sometimes makes the next batch start at sequence 0 in the same epoch, as franz-go
-// does after PurgeTopicsFromClient. It waits until the partition has forgotten the epoch's first
-// batch: before that, a new batch of the same size is indistinguishable from a retry.
+// does after PurgeTopicsFromClient. It does so only after the epoch's first batch has left the
+// deduplication window. Before that, the new batch could be mistaken for a retry.
 func (p *producer) restartSequence() {
-	if p.idempotent() && p.sim.faults.enabled && len(p.queue) == 0 && p.seq > batchRecordsMax*(inFlightMax+1) && p.sim.chance(restartSequencePerMille) {
+	if p.idempotent() && p.sim.faults.enabled && len(p.queue) == 0 && p.seq > batchRecordsMax*(batchesInFlightMax+1) && p.sim.chance(restartSequencePerMille) {
 		p.sim.recordFault(sequenceRestarted, "producer %d restarts its sequence at %d", p.id, p.seq)
-		p.seq, p.restarted = 0, true
+		p.seq, p.sequenceReset = 0, true
 	}
 }
 
-// finishRestartedBatch checks that the batch was not taken for a duplicate, and continues in a new
-// epoch.
+// finishRestartedBatch checks that a batch that restarted at sequence 0 was not treated as a
+// duplicate. The producer then continues in a new epoch.
 func (p *producer) finishRestartedBatch(res *actors.ProposeResult) {
 	if res != nil && res.Err == nil && res.Outcome.Verdict == raftcore.Duplicate {
 		p.sim.failf("new records are acknowledged as a duplicate", "group %d: producer %d, offset %d", p.log.group, p.producerID, res.Outcome.Offset)

@@ -16,9 +16,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// retentionTicks is the interval of the leaders' retention checks, short enough to matter in a
+// retentionCheckTicks is the interval of the leaders' retention checks, short enough to matter in a
 // simulation.
-const retentionTicks = 5
+const retentionCheckTicks = 5
 
 // randomRetention returns nil (unlimited) a third of the time, and otherwise limits low enough to
 // be reached.
@@ -42,12 +42,12 @@ func (ta *topicAdmin) chooseRetention() *metav1.TopicConfig {
 	if ta.sim.costs != nil {
 		return nil
 	}
-	return ta.maybeLengthen(randomRetention(ta.sim.rnd))
+	return ta.maybeExtendRetention(randomRetention(ta.sim.rnd))
 }
 
-// maybeLengthen adds an hour to half of the retention times, so that no record should expire by
-// age.
-func (ta *topicAdmin) maybeLengthen(c *metav1.TopicConfig) *metav1.TopicConfig {
+// maybeExtendRetention adds an hour to half of the retention times, so that no record should expire
+// by age.
+func (ta *topicAdmin) maybeExtendRetention(c *metav1.TopicConfig) *metav1.TopicConfig {
 	if c.GetRetentionMs() > 0 && ta.sim.wrongClock.rnd.IntN(2) == 0 {
 		c.RetentionMs += time.Hour.Milliseconds()
 	}
@@ -61,7 +61,7 @@ func (ta *topicAdmin) alterRetentionLoop() {
 		return
 	}
 	r := ta.requests[sim.rnd.IntN(len(ta.requests))]
-	if r.topic != 0 && !r.deleting && !r.softDeleted {
+	if r.topicID != 0 && !r.deleting && !r.softDeleted {
 		r.alterRetention(ta.chooseRetention())
 	}
 	sim.loop.after(sim.randomDuration(500*time.Millisecond, 5*time.Second), ta.alterRetentionLoop)
@@ -70,7 +70,7 @@ func (ta *topicAdmin) alterRetentionLoop() {
 // checkTruncation checks a replica's disk after log truncation. The first retained record must be
 // readable, and the log must not be truncated past the applied index.
 func (rc *recordChecker) checkTruncation(n *node, g raftcore.GroupID) {
-	v, err := n.mem.View()
+	v, err := n.memStore.View()
 	if err != nil {
 		return
 	}
@@ -99,14 +99,14 @@ func (rc *recordChecker) checkTruncation(n *node, g raftcore.GroupID) {
 // in true simulated time and not on any node's clock. A changed setting applies once it is
 // acknowledged. Until then, either the old or the new one may apply.
 
-// retentionSlack is how much too early a record may be removed. Clocks that differ by less count as
-// agreeing.
+// retentionSlack is how much too early a record may be removed. Nodes treat clocks that differ by
+// less than this as being in agreement.
 const retentionSlack = 10 * time.Second
 
 // retentionSetting is a retention that may be in effect for a topic.
 type retentionSetting struct {
 	partition.Retention
-	index raftcore.Index // of the metadata entry; 0 while the outcome is unknown
+	index raftcore.Index // index of the metadata entry that set it; 0 while unknown
 }
 
 func retentionOf(c *metav1.TopicConfig) partition.Retention {
@@ -127,9 +127,9 @@ func (r *topicRequest) alterRetention(c *metav1.TopicConfig) {
 	}
 	r.retentions = append(r.retentions, p)
 	r.maybeCutFromMetadataLeader()
-	sim.logf("topic %d is to be kept for %d ms, %d bytes", r.topic, p.Millis, p.Bytes)
+	sim.logf("topic %d is to be kept for %d ms, %d bytes", r.topicID, p.Millis, p.Bytes)
 	sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{
-		TopicId: r.topic, RetentionMs: proto.Int64(p.Millis), RetentionBytes: proto.Int64(p.Bytes)}}}, func(res actors.ProposeResult) {
+		TopicId: r.topicID, RetentionMs: proto.Int64(p.Millis), RetentionBytes: proto.Int64(p.Bytes)}}}, func(res actors.ProposeResult) {
 		switch {
 		case errors.Is(res.Err, actors.ErrOutcomeUnknown):
 		case res.Err != nil || res.Outcome.Verdict != raftcore.Accepted:
@@ -156,7 +156,7 @@ func (r *topicRequest) maybeCutFromMetadataLeader() {
 func (r *topicRequest) refreshLeaders(p *retentionSetting) {
 	left := len(r.partitions)
 	for _, l := range r.partitions {
-		call := &refreshCall{r: r, l: l, onDone: func() {
+		call := &settingsRefreshCall{request: r, log: l, onDone: func() {
 			if left--; left == 0 {
 				r.retentionAcked(p)
 			}
@@ -165,39 +165,39 @@ func (r *topicRequest) refreshLeaders(p *retentionSetting) {
 	}
 }
 
-// refreshCall sends RenewSettings to a partition's leader until an attempt succeeds.
-type refreshCall struct {
-	r           *topicRequest
-	l           *partitionLog
+// settingsRefreshCall sends RenewSettings to a partition's leader until an attempt succeeds.
+type settingsRefreshCall struct {
+	request     *topicRequest
+	log         *partitionLog
 	onDone      func()
 	node        *node
 	incarnation int
 	done        bool
 }
 
-func (c *refreshCall) send() {
-	sim := c.r.sim
-	if c.done || sim.faultPhaseOver || c.l.deleting {
+func (c *settingsRefreshCall) send() {
+	sim := c.request.sim
+	if c.done || sim.faultPhaseOver || c.log.deleting {
 		return
 	}
-	if n := sim.randomLeaderOf(c.l.group); n != nil {
+	if n := sim.randomLeaderOf(c.log.group); n != nil {
 		attempt := *c
 		attempt.node, attempt.incarnation = n, n.incarnation
 		sim.loop.after(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
 			if n.alive(attempt.incarnation) {
 				n.pendingRequests[&attempt] = true
-				n.core.Dispatch(dispatch.Routed{Group: c.l.group, Msg: &actors.RenewSettings{Reply: refreshAttempt{c, &attempt}}})
+				n.core.Dispatch(dispatch.Routed{Group: c.log.group, Msg: &actors.RenewSettings{Reply: settingsRefreshAttempt{c, &attempt}}})
 			}
 		})
 	}
 	sim.loop.after(electionTimeout/2, c.send)
 }
 
-// refreshAttempt receives the reply to one attempt of a refreshCall.
-type refreshAttempt struct{ call, attempt *refreshCall }
+// settingsRefreshAttempt receives the reply to one attempt of a settingsRefreshCall.
+type settingsRefreshAttempt struct{ call, attempt *settingsRefreshCall }
 
 // ReadEnd is part of actors.ReadEndReply.
-func (r refreshAttempt) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) {
+func (r settingsRefreshAttempt) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) {
 	if !r.attempt.node.alive(r.attempt.incarnation) {
 		return
 	}
@@ -210,21 +210,22 @@ func (r refreshAttempt) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) {
 
 // retentionAcked records that p was acknowledged, so earlier settings no longer apply.
 func (r *topicRequest) retentionAcked(p *retentionSetting) {
-	r.sim.recordFault(settingsAltered, "retention of topic %d is acknowledged as %d ms, %d bytes", r.topic, p.Millis, p.Bytes)
+	r.sim.recordFault(topicSettingsAltered, "retention of topic %d is acknowledged as %d ms, %d bytes", r.topicID, p.Millis, p.Bytes)
 	r.retentions = slices.DeleteFunc(r.retentions, func(q *retentionSetting) bool { return q.index > 0 && q.index < p.index })
 }
 
 // retentionState tracks the age of a partition's records.
 type retentionState struct {
-	logStart raftcore.Offset // highest that any replica has reported
+	logStart raftcore.Offset // highest log start that any replica has reported
 	// deleteRequestedBefore is the offset below which clients have asked to delete records.
 	deleteRequestedBefore raftcore.Offset
 	// appendedAt is when each acknowledged batch reached the leader, keyed by its last offset.
 	appendedAt map[raftcore.Offset]time.Duration
 	// soleVoterClockWrong is set if the only voter had the wrong clock, with no peer to correct it.
 	soleVoterClockWrong bool
-	// logClockAhead is set if the log's clock was years ahead, which expires producer sessions. A
-	// leader that knows only two clocks cannot determine which is right, and uses the later one.
+	// logClockAhead is set if the log has entry timestamps that are years ahead, which expires
+	// producer sessions. A leader that knows only two clocks cannot determine which is right, and
+	// uses the later one.
 	logClockAhead bool
 }
 
@@ -235,8 +236,8 @@ func (l *retentionState) recordAppend(last raftcore.Offset, at time.Duration) {
 	l.appendedAt[last] = at
 }
 
-// advanceLogStart moves the log start and returns the append time of the newest batch that this
-// removes, if any.
+// advanceLogStart moves the log start forward and returns the append time of the newest removed
+// batch, if any.
 func (l *retentionState) advanceLogStart(start raftcore.Offset) (newest time.Duration, found bool) {
 	for ; l.logStart < start; l.logStart++ {
 		if at, ok := l.appendedAt[l.logStart]; ok {
@@ -254,14 +255,14 @@ func (rc *recordChecker) checkRetention(s *actors.Status) {
 	if l == nil {
 		return
 	}
-	if len(s.Voters) == 1 && uint64(s.Voters[0]) == sim.wrongClock.node {
+	if len(s.Voters) == 1 && uint64(s.Voters[0]) == sim.wrongClock.nodeID {
 		l.retention.soleVoterClockWrong, l.retention.logClockAhead = true, true
 	}
 	newest, removed := l.retention.advanceLogStart(s.LogStart)
 	if !removed || l.retention.soleVoterClockWrong || s.LogStart <= l.retention.deleteRequestedBefore {
 		return
 	}
-	i := slices.IndexFunc(sim.topics.requests, func(r *topicRequest) bool { return r.topic == l.topic })
+	i := slices.IndexFunc(sim.topics.requests, func(r *topicRequest) bool { return r.topicID == l.topicID })
 	age := sim.loop.now - newest
 	if !slices.ContainsFunc(sim.topics.requests[i].retentions, func(p *retentionSetting) bool { return p.allowsDeletion(age, s.Bytes) }) {
 		sim.failf("a record goes before its time", "node %d, group %d: log start %d, the last record before it was there for %v, %d bytes stay; promised: %v",
@@ -276,9 +277,9 @@ func (r *topicRequest) possibleRetentions() (all []partition.Retention) {
 	return all
 }
 
-// recordDeleter simulates clients that delete records up to a random offset, and timestamp lookups,
-// which make the leader summarize old records. Like the real services, it builds both commands from
-// a view of the leader's store.
+// recordDeleter proposes two partition commands: deletion of the records before a random offset,
+// and the timestamp summary of old records that a lookup by time triggers. Like the gRPC services,
+// it builds both from a read view of the leader's store.
 type recordDeleter struct {
 	sim *simulation
 	rnd *rand.Rand // nil if disabled
@@ -296,7 +297,8 @@ func newRecordDeleter(sim *simulation, seed uint64) recordDeleter {
 	return recordDeleter{sim: sim}
 }
 
-// requestLoop sends a deletion or a summary at random intervals until the fault phase ends.
+// requestLoop proposes a record deletion or a timestamp summary at random intervals until the fault
+// phase ends.
 func (rd *recordDeleter) requestLoop() {
 	sim := rd.sim
 	rnd := rd.rnd
@@ -304,7 +306,7 @@ func (rd *recordDeleter) requestLoop() {
 		return
 	}
 	r := sim.topics.requests[rnd.IntN(len(sim.topics.requests))]
-	if r.topic != 0 && !r.deleting {
+	if r.topicID != 0 && !r.deleting {
 		l := r.partitions[rnd.IntN(len(r.partitions))]
 		if n := sim.leaderOf(l.group); n != nil && !n.paused && n.core.Version().Has(raftcore.FeatureDeleteRecords) {
 			rd.sendCommand(n, l)
@@ -315,7 +317,7 @@ func (rd *recordDeleter) requestLoop() {
 
 func (rd *recordDeleter) sendCommand(n *node, l *partitionLog) {
 	sim := rd.sim
-	call := &partitionCommandCall{sim: sim, l: l, node: n, incarnation: n.incarnation}
+	call := &partitionCommandCall{sim: sim, log: l, node: n, incarnation: n.incarnation}
 	payload, err := call.buildPayload()
 	if err != nil || payload == nil {
 		return // an injected fault, a node that is down, or nothing to do
@@ -333,10 +335,10 @@ func (rd *recordDeleter) sendCommand(n *node, l *partitionLog) {
 // partition.
 type partitionCommandCall struct {
 	sim          *simulation
-	l            *partitionLog
+	log          *partitionLog
 	node         *node
 	incarnation  int
-	deleteBefore raftcore.Offset // 0 for a summary
+	deleteBefore raftcore.Offset // 0 if the command is a timestamp summary
 }
 
 // buildPayload returns the encoded command, or nil if there is nothing to propose.
@@ -346,7 +348,7 @@ func (c *partitionCommandCall) buildPayload() (payload []byte, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, v.Close()) }()
-	g, rnd := c.l.group, c.sim.recordDeleter.rnd
+	g, rnd := c.log.group, c.sim.recordDeleter.rnd
 	generation, err := store.CurrentGeneration(v, g)
 	if err != nil {
 		return nil, err
@@ -380,10 +382,10 @@ func (c *partitionCommandCall) Proposed(res actors.ProposeResult) {
 	switch v := res.Outcome.Verdict; {
 	case res.Err != nil:
 	case v != raftcore.Accepted && v != raftcore.Duplicate:
-		sim.failf("an order of the leader's node is refused", "group %d, records before %d: %v", c.l.group, c.deleteBefore, v)
+		sim.failf("an order of the leader's node is refused", "group %d, records before %d: %v", c.log.group, c.deleteBefore, v)
 	case res.Outcome.Offset < c.deleteBefore:
-		sim.failf("deleted records are there", "group %d: those before %d were to go, the log starts at %d", c.l.group, c.deleteBefore, res.Outcome.Offset)
+		sim.failf("deleted records are there", "group %d: those before %d were to go, the log starts at %d", c.log.group, c.deleteBefore, res.Outcome.Offset)
 	case v == raftcore.Accepted && c.deleteBefore > 0:
-		sim.recordFault(recordsDeleted, "records before offset %d of group %d are deleted", c.deleteBefore, c.l.group)
+		sim.recordFault(recordsDeleted, "records before offset %d of group %d are deleted", c.deleteBefore, c.log.group)
 	}
 }

@@ -59,12 +59,12 @@ func runStandard(seed uint64, logLine func(string)) sweep.Result {
 	sc.checkLeaderBalancing()
 	sc.checkQuiescence()
 	sc.pauseHealthyLeader()
-	if sim.violation == nil && !sim.loop.await(convergeTimeout, func() bool { return sim.liveness.idle() && sim.liveness.divergence() == "" }) {
-		sim.failf("liveness", "not alike in the end: %s%s", sim.liveness.pendingWork(), sim.liveness.divergence())
+	if sim.violation == nil && !sim.loop.await(convergeTimeout, func() bool { return sim.liveness.idle() && sim.liveness.describeDivergence() == "" }) {
+		sim.failf("liveness", "not alike in the end: %s%s", sim.liveness.pendingWork(), sim.liveness.describeDivergence())
 	}
-	windows := sim.records.checkFinalLogs()
+	windows := sim.recordChecker.checkFinalLogs()
 	sim.network.collectFaultCounts()
-	r := sweep.Result{Seed: seed, Trace: sim.trace, Simulated: sim.loop.now, Acked: sim.clients.acked, Fired: sim.faultCounts[:], Calm: healTime, Windows: windows, Truncated: sim.raft.truncations, Quiet: sim.counters.QuietStarts.Load()}
+	r := sweep.Result{Seed: seed, Trace: sim.traceHash, Simulated: sim.loop.now, Acked: sim.clients.ackedRecords, Fired: sim.faultCounts[:], Calm: healTime, Windows: windows, Truncated: sim.raft.truncations, Quiet: sim.counters.QuietStarts.Load()}
 	if sim.violation != nil {
 		r.Violation = sim.violation.String()
 	}
@@ -80,7 +80,7 @@ type scenario struct {
 // bootstrap waits for the cluster, creates the first topic and starts the clients, without faults.
 func (sc *scenario) bootstrap() {
 	sim := sc.sim
-	if !sim.loop.await(bootstrapTimeout, func() bool { return sim.leaderOf(raftcore.MetadataGroup) != nil && sim.liveness.allRegistered() }) {
+	if !sim.loop.await(bootstrapTimeout, func() bool { return sim.leaderOf(raftcore.MetadataGroup) != nil && sim.liveness.allNodesRegistered() }) {
 		sim.failf("liveness", "the cluster does not come up")
 		return
 	}
@@ -89,7 +89,7 @@ func (sc *scenario) bootstrap() {
 		sim.failf("liveness", "the topic does not come up")
 		return
 	}
-	for i := range sim.config.producers + sim.config.plainProducers {
+	for i := range sim.config.producers + sim.config.nonIdempotentProducers {
 		p := &producer{sim: sim, id: i + 1, log: topic.partitions[i%len(topic.partitions)]}
 		sim.clients.producers = append(sim.clients.producers, p)
 		if i >= sim.config.producers {
@@ -102,7 +102,7 @@ func (sc *scenario) bootstrap() {
 		})
 	}
 	for _, l := range topic.partitions {
-		sim.oneShot.spawnLoop(l)
+		sim.oneShotProducers.spawnLoop(l)
 	}
 	sim.consumers.start()
 	for i := range sim.config.readers {
@@ -120,7 +120,7 @@ func (sc *scenario) createLowReplicaTopic() {
 	if sim.violation != nil || rnd.IntN(3) > 0 {
 		return
 	}
-	topic := sim.topics.requestNamed("few", 1, 1+rnd.IntN(2), nil)
+	topic := sim.topics.requestNamedTopic("few", 1, 1+rnd.IntN(2), nil)
 	if !sim.loop.await(bootstrapTimeout, func() bool { return len(topic.partitions) > 0 && sim.liveness.hasLeaders(topic) }) {
 		sim.failf("liveness", "the topic with few replicas does not come up")
 		return
@@ -149,14 +149,14 @@ func (sc *scenario) runFaultPhase() {
 	sim.access.changeLoop()
 	sim.corruptor.corruptLoop()
 	sim.undeleter.deleteUndeleteLoop()
-	sim.loop.after(sim.randomDuration(0, sim.config.faultPhaseLength), func() { sim.topics.requestTopic(1+sim.rnd.IntN(3), 3) })
-	length := sim.config.faultPhaseLength
+	sim.loop.after(sim.randomDuration(0, sim.config.faultPhaseDuration), func() { sim.topics.requestTopic(1+sim.rnd.IntN(3), 3) })
+	length := sim.config.faultPhaseDuration
 	if sim.clients.hasIdlePeriods {
 		sim.loop.after(sim.randomDuration(0, electionTimeout), sim.clients.startIdlePeriod)
 		length += 2 * idlePeriodMax
 	}
 	sc.plannedFaultEnd = sim.loop.now + length
-	sim.loop.await(length, func() bool { return sim.jointExit.done })
+	sim.loop.await(length, func() bool { return sim.jointExit.exitApplied })
 	sim.clients.idleUntil = 0
 }
 
@@ -195,14 +195,14 @@ func (sc *scenario) healQuorum() time.Duration {
 // without it. It returns the node, or nil.
 func (sc *scenario) makeNodeAbsent() *node {
 	sim := sc.sim
-	if sim.chance(500) && !sim.jointExit.done {
+	if sim.chance(500) && !sim.jointExit.exitApplied {
 		return nil
 	}
 	n := sim.nodes[sim.rnd.IntN(len(sim.nodes))]
 	if l := sim.randomLeader(); l != nil && sim.chance(700) {
 		n = l
 	}
-	if sim.jointExit.done {
+	if sim.jointExit.exitApplied {
 		n = sim.jointExit.leader
 	}
 	if !sim.membership.hasQuorumWithout(n) {
@@ -244,16 +244,16 @@ func (sc *scenario) healAll() {
 		}
 		n.start()
 	}
-	if !sim.loop.await(convergeTimeout, func() bool { return sim.liveness.idle() && sim.liveness.divergence() == "" }) && sim.violation == nil {
-		sim.failf("liveness", "replicas have not converged %v after all faults healed: %s%s", convergeTimeout, sim.liveness.pendingWork(), sim.liveness.divergence())
+	if !sim.loop.await(convergeTimeout, func() bool { return sim.liveness.idle() && sim.liveness.describeDivergence() == "" }) && sim.violation == nil {
+		sim.failf("liveness", "replicas have not converged %v after all faults healed: %s%s", convergeTimeout, sim.liveness.pendingWork(), sim.liveness.describeDivergence())
 	}
 	if !sim.loop.await(reassignTimeout, func() bool {
-		return sim.liveness.pendingReassignment() == "" && sim.liveness.idle() && sim.liveness.divergence() == ""
+		return sim.liveness.pendingReassignment() == "" && sim.liveness.idle() && sim.liveness.describeDivergence() == ""
 	}) && sim.violation == nil {
-		sim.failf("liveness", "reassignments have not settled %v after all faults healed: %s %s%s", reassignTimeout, sim.liveness.pendingReassignment(), sim.liveness.pendingWork(), sim.liveness.divergence())
+		sim.failf("liveness", "reassignments have not settled %v after all faults healed: %s %s%s", reassignTimeout, sim.liveness.pendingReassignment(), sim.liveness.pendingWork(), sim.liveness.describeDivergence())
 	}
 	for _, g := range sim.groups() {
-		sim.machines.checkVoters(g)
+		sim.modelChecker.checkVoters(g)
 	}
 }
 
@@ -265,7 +265,7 @@ func (sc *scenario) pauseHealthyLeader() {
 	if sim.violation != nil || !sim.chance(pauseLeaderPerMille) {
 		return
 	}
-	sim.loop.runUntil(sim.loop.now + healthyAfter + 2*electionTimeout)
+	sim.loop.runUntil(sim.loop.now + healthyAfterDuration + 2*electionTimeout)
 	groups := sim.groups()
 	n := sim.leaderOf(groups[sim.rnd.IntN(len(groups))])
 	if n == nil || sim.violation != nil {
@@ -274,8 +274,8 @@ func (sc *scenario) pauseHealthyLeader() {
 	n.pause()
 	sim.loop.runUntil(sim.loop.now + sim.randomDuration(electionTimeout, 3*electionTimeout/2))
 	n.resume()
-	if !sim.loop.await(progressTimeout, sim.liveness.idle) || !sim.loop.await(convergeTimeout, func() bool { return sim.liveness.divergence() == "" }) {
-		sim.failf("liveness", "not over %v after a drill: %s%s", progressTimeout, sim.liveness.pendingWork(), sim.liveness.divergence())
+	if !sim.loop.await(progressTimeout, sim.liveness.idle) || !sim.loop.await(convergeTimeout, func() bool { return sim.liveness.describeDivergence() == "" }) {
+		sim.failf("liveness", "not over %v after a drill: %s%s", progressTimeout, sim.liveness.pendingWork(), sim.liveness.describeDivergence())
 	}
 }
 
@@ -288,8 +288,8 @@ const quiescenceCheckPerMille = 400
 // stop. It allows for the leaders' idle timeout, the slowest clock and pending leader balancing.
 const quiesceTimeout = 12 * electionTimeout
 
-// checkQuiescence lets all partitions quiesce and then injects one fault. Every group must have a
-// leader and store new records within progressTimeout.
+// checkQuiescence lets all partitions quiesce and then injects one fault. Every Raft group must
+// then have a leader and store new records within progressTimeout.
 func (sc *scenario) checkQuiescence() {
 	sim := sc.sim
 	if sim.violation != nil || !sim.chance(quiescenceCheckPerMille) {
@@ -344,7 +344,7 @@ func (sc *scenario) disturbQuiescedCluster() {
 	switch sim.rnd.IntN(6) {
 	case 0:
 		n.crash()
-		sim.recordFault(crash, "node %d loses power while groups are quiet, and stays down", n.id)
+		sim.recordFault(nodeCrashed, "node %d loses power while groups are quiet, and stays down", n.id)
 		n.keepDown, sim.absentNode = true, n
 		if sim.chance(500) {
 			sim.faults.reportPeerExit(n)
@@ -356,10 +356,10 @@ func (sc *scenario) disturbQuiescedCluster() {
 	case 2:
 		n.pause()
 		sim.absentNode = n
-		sim.recordFault(pause, "node %d is paused while groups are quiet", n.id)
+		sim.recordFault(nodePaused, "node %d is paused while groups are quiet", n.id)
 	case 3: // restart before the peers notice
 		n.crash()
-		sim.recordFault(crash, "node %d loses power while groups are quiet", n.id)
+		sim.recordFault(nodeCrashed, "node %d loses power while groups are quiet", n.id)
 		n.restartLater(electionTimeout / 4)
 	case 4:
 		m := sim.randomOtherNode(n)
@@ -374,17 +374,17 @@ func (sc *scenario) disturbQuiescedCluster() {
 // balanceCheckPerMille is the share of simulations that run checkLeaderBalancing.
 const balanceCheckPerMille = 200
 
-// checkLeaderBalancing observes a healthy cluster for three controller minutes. Only the controller
-// moves leaders then, and it must not move a group's leader twice in a minute.
+// checkLeaderBalancing checks that the controller does not move a group's leader twice within a
+// (simulated, shortened) minute. It observes a healthy cluster for three such minutes.
 //
-// The check is skipped if ControlsMax is lowered. The peer queue then drops control messages when
-// several groups quiesce together, and a follower that misses one starts an election.
+// The check is skipped if the peer queue limit ControlsMax is lowered. The queue then drops control
+// messages when several groups quiesce together, and a follower that misses one starts an election.
 func (sc *scenario) checkLeaderBalancing() {
 	sim := sc.sim
 	if sim.violation != nil || !sim.chance(balanceCheckPerMille) || sim.limits.peer.ControlsMax > 0 {
 		return
 	}
-	minute := time.Duration(sim.lifecycle.minuteTicks) * tickInterval
+	minute := time.Duration(sim.lifecycle.ticksPerMinute) * tickInterval
 	// A minute on the fastest clock.
 	shortestMinute := time.Duration(float64(minute) * 100 / (100 + driftPercentMax))
 	leaders, movedAt := map[raftcore.GroupID]leaderInfo{}, map[raftcore.GroupID]time.Duration{}
@@ -405,7 +405,7 @@ func (sc *scenario) checkLeaderBalancing() {
 			movedAt[g] = sim.loop.now
 			sim.recordFault(leaderRebalanced, "")
 		}
-		sim.loop.runUntil(sim.loop.now + awaitStep)
+		sim.loop.runUntil(sim.loop.now + awaitPollInterval)
 	}
 }
 
@@ -440,7 +440,7 @@ const cleanupTimeout = 40 * electionTimeout
 
 func (n *node) hasStaleKeys() bool {
 	for _, g := range n.core.Table().Groups() {
-		v, err := n.mem.View()
+		v, err := n.memStore.View()
 		if err != nil {
 			return false
 		}

@@ -30,47 +30,47 @@ type simulation struct {
 	nodes   []*node
 
 	config     simConfig
-	limits     limits
+	limits     loweredLimits
 	useJournal bool             // the nodes' disks use the journal
 	costs      *processingCosts // nil outside the overload scenario: only disk writes take time
 
 	faultCounts [numFaultKinds]uint64
-	trace       uint64
+	traceHash   uint64
 	logLine     func(string) // nil disables the event log
 	violation   *violation
-	counters    actors.Counters // shared by all nodes
+	counters    actors.Counters // actor metrics, shared by all nodes
 
 	absentNode     *node // the node kept unavailable while the others must make progress
 	faultPhaseOver bool
 
 	// Clients and operators.
-	clients       workload
-	topics        topicAdmin
-	firstOffsets  firstOffsetPicker
-	oneShot       oneShotProducers
-	recordDeleter recordDeleter
-	undeleter     undeleter
-	reassigner    reassigner
-	lifecycle     nodeLifecycle
-	upgrade       rollingUpgrade
-	consumers     *consumerGroup // nil if there is no consumer group
-	access        *accessChecker // nil if there are no users or ACLs
+	clients          workload
+	topics           topicAdmin
+	firstOffsets     firstOffsetPicker
+	oneShotProducers oneShotProducers
+	recordDeleter    recordDeleter
+	undeleter        undeleter
+	reassigner       reassigner
+	lifecycle        nodeLifecycle
+	upgrade          rollingUpgrade
+	consumers        *consumerGroup // nil if there is no consumer group
+	access           *accessChecker // nil if there are no users or ACLs
 
 	// Fault injectors.
 	faults       faultInjector
 	leaderFaults leaderFaults
-	space        diskSpaceFaults
+	spaceFaults  diskSpaceFaults
 	jointExit    jointExitFault
 	jointDelay   jointDelayFault
 	wrongClock   wrongClock
 	corruptor    corruptor
 
 	// Invariant checks.
-	raft       raftChecker
-	membership membershipChecker
-	machines   modelChecker
-	records    recordChecker
-	liveness   livenessChecker
+	raft          raftChecker
+	membership    membershipChecker
+	modelChecker  modelChecker
+	recordChecker recordChecker
+	liveness      livenessChecker
 }
 
 // violation describes a broken invariant.
@@ -105,9 +105,9 @@ func newSimulation(seed uint64, logLine func(string)) *simulation {
 	sim.config = randomConfig(sim.rnd)
 	sim.config.snapshots = randomSnapshotConfig(seed)
 	sim.lifecycle, sim.clients.hasIdlePeriods = newNodeLifecycle(sim), randomHasIdlePeriods(seed)
-	sim.jointExit, sim.leaderFaults.supersedeRand = newJointExitFault(sim, seed), newSupersedeRand(seed)
+	sim.jointExit, sim.leaderFaults.deposeRand = newJointExitFault(sim, seed), newDeposeRand(seed)
 	sim.limits, sim.upgrade = randomLimits(seed), newRollingUpgrade(sim, seed)
-	sim.oneShot, sim.reassigner = newOneShotProducers(sim, seed), newReassigner(sim, seed)
+	sim.oneShotProducers, sim.reassigner = newOneShotProducers(sim, seed), newReassigner(sim, seed)
 	sim.wrongClock = newWrongClock(sim, seed, sim.config.nodes)
 	sim.consumers = newConsumerGroup(sim, seed)
 	sim.access = newAccessChecker(sim, seed)
@@ -124,29 +124,29 @@ func newSimulation(seed uint64, logLine func(string)) *simulation {
 // can run only one simulation at a time.
 func emptySimulation(seed uint64, logLine func(string)) *simulation {
 	crand.Reader = seededReader{rand.New(rand.NewPCG(seed, 2))}
-	sim := &simulation{seed: seed, rnd: rand.New(rand.NewPCG(seed, 1)), logLine: logLine, trace: fnvOffset}
+	sim := &simulation{seed: seed, rnd: rand.New(rand.NewPCG(seed, 1)), logLine: logLine, traceHash: fnvOffset}
 	sim.loop = eventLoop{sim: sim}
 	sim.network = newNetwork(sim)
 
-	sim.clients = workload{sim: sim, allocatedIDs: map[int64]bool{}}
-	sim.topics, sim.oneShot, sim.recordDeleter = topicAdmin{sim: sim}, oneShotProducers{sim: sim}, recordDeleter{sim: sim}
+	sim.clients = workload{sim: sim, allocatedProducerIDs: map[int64]bool{}}
+	sim.topics, sim.oneShotProducers, sim.recordDeleter = topicAdmin{sim: sim}, oneShotProducers{sim: sim}, recordDeleter{sim: sim}
 	sim.undeleter, sim.reassigner = undeleter{sim: sim}, reassigner{sim: sim}
 	sim.lifecycle, sim.upgrade = nodeLifecycle{sim: sim}, rollingUpgrade{sim: sim}
 
-	sim.faults, sim.leaderFaults, sim.space = faultInjector{sim: sim}, leaderFaults{sim: sim}, diskSpaceFaults{sim: sim}
+	sim.faults, sim.leaderFaults, sim.spaceFaults = faultInjector{sim: sim}, leaderFaults{sim: sim}, diskSpaceFaults{sim: sim}
 	sim.jointExit, sim.jointDelay = jointExitFault{sim: sim}, jointDelayFault{sim: sim}
 	sim.wrongClock, sim.corruptor = wrongClock{sim: sim}, corruptor{sim: sim}
 
 	sim.raft, sim.membership = newRaftChecker(sim), newMembershipChecker(sim)
-	sim.machines = modelChecker{sim: sim, models: map[raftcore.GroupID]*model{}}
-	sim.records = recordChecker{sim: sim, logs: map[raftcore.GroupID]*partitionLog{}}
+	sim.modelChecker = modelChecker{sim: sim, models: map[raftcore.GroupID]*referenceMachine{}}
+	sim.recordChecker = recordChecker{sim: sim, logs: map[raftcore.GroupID]*partitionLog{}}
 	sim.liveness = livenessChecker{sim: sim}
 	return sim
 }
 
 // startNodes creates and starts the initial nodes.
 func (sim *simulation) startNodes() {
-	sim.network.net.SetLimits(sim.limits.peer, sim.limits.snapshots)
+	sim.network.inproc.SetLimits(sim.limits.peer, sim.limits.snapshotSendsMax)
 	sim.logf("%v; limits %+v", sim.config, sim.limits)
 	for id := 1; id <= sim.config.nodes; id++ {
 		sim.nodes = append(sim.nodes, newNode(sim, uint64(id)))
@@ -165,8 +165,8 @@ const (
 // hashIntoTrace adds values to the trace hash.
 func (sim *simulation) hashIntoTrace(values ...uint64) {
 	for _, v := range values {
-		sim.trace = (sim.trace ^ v) * fnvPrime
-		sim.trace ^= sim.trace >> 29
+		sim.traceHash = (sim.traceHash ^ v) * fnvPrime
+		sim.traceHash ^= sim.traceHash >> 29
 	}
 }
 
@@ -228,7 +228,7 @@ func (sim *simulation) randomOtherNode(n *node) *node {
 
 // readLimit returns the byte and row limits for one read.
 func (sim *simulation) readLimit(bytes int) partition.Room {
-	return partition.Room{Bytes: bytes, Rows: sim.limits.rows}
+	return partition.Room{Bytes: bytes, Rows: sim.limits.readRowsMax}
 }
 
 func (sim *simulation) randomNodeIfUp() *node {
@@ -264,7 +264,7 @@ func (sim *simulation) randomLeaderOf(g raftcore.GroupID) (found *node) {
 // result unless the leader crashes first.
 func (sim *simulation) proposeMetadata(from *node, c *metav1.Command, onResult func(actors.ProposeResult)) {
 	to := sim.leaderOf(raftcore.MetadataGroup)
-	if to == nil || from != nil && !sim.network.reaches(from, to) {
+	if to == nil || from != nil && !sim.network.canReach(from, to) {
 		return
 	}
 	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(c)
@@ -302,7 +302,7 @@ func (sim *simulation) groups() []raftcore.GroupID {
 			}
 		}
 	}
-	return append(all, sim.consumers.coordinators()...)
+	return append(all, sim.consumers.coordinatorGroups()...)
 }
 
 type commandReply struct {

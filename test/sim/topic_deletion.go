@@ -13,28 +13,29 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Topic deletion. commandLifetimeMax bounds how long a duplicate command stays in flight; a topic
-// exists at least that long before it is deleted.
+// Parameters of topic deletion. commandLifetimeMax bounds how long a retried command stays in
+// flight. A topic exists at least that long before it is deleted, so that a late retry cannot
+// recreate it.
 const (
-	deletionPerMille   = 500
-	commandLifetimeMax = 200 * time.Millisecond
-	recreatePerMille   = 500
+	topicDeletionPerMille = 500
+	commandLifetimeMax    = 200 * time.Millisecond
+	topicRecreatePerMille = 500
 )
 
 // scheduleTopicDeletion creates, fills and deletes an extra topic during the fault phase, in half
 // of the simulations.
 func (ta *topicAdmin) scheduleTopicDeletion() {
 	sim := ta.sim
-	if !sim.chance(deletionPerMille) {
+	if !sim.chance(topicDeletionPerMille) {
 		return
 	}
-	sim.loop.after(sim.randomDuration(0, sim.config.faultPhaseLength/2), func() {
+	sim.loop.after(sim.randomDuration(0, sim.config.faultPhaseDuration/2), func() {
 		var r *topicRequest
-		r = ta.requestNamed("passing", 1+sim.rnd.IntN(2), 3, func() {
+		r = ta.requestNamedTopic("passing", 1+sim.rnd.IntN(2), 3, func() {
 			for i := range r.partitions {
 				sim.clients.startProducer(r.partitions[i])
 			}
-			sim.loop.after(sim.randomDuration(commandLifetimeMax, sim.config.faultPhaseLength/2), r.delete)
+			sim.loop.after(sim.randomDuration(commandLifetimeMax, sim.config.faultPhaseDuration/2), r.delete)
 		})
 	})
 }
@@ -57,7 +58,7 @@ func (r *topicRequest) delete() {
 			p.stopped, p.queue = true, nil
 		}
 	}
-	r.sim.logf("topic %d is to be deleted", r.topic)
+	r.sim.logf("topic %d is to be deleted", r.topicID)
 	r.sendDelete()
 }
 
@@ -73,12 +74,12 @@ func (r *topicRequest) sendDelete() {
 		switch res.Outcome.Verdict {
 		case raftcore.Accepted, raftcore.Duplicate:
 			r.deleted = true
-			sim.recordFault(topicDeleted, "topic %d is deleted", r.topic)
-			if sim.chance(recreatePerMille) {
-				sim.topics.requestNamed(r.create.GetName(), 1, 3, func() { sim.recordFault(topicRecreated, "") })
+			sim.recordFault(topicDeleted, "topic %d is deleted", r.topicID)
+			if sim.chance(topicRecreatePerMille) {
+				sim.topics.requestNamedTopic(r.createCommand.GetName(), 1, 3, func() { sim.recordFault(topicRecreated, "") })
 			}
 		default:
-			sim.failf("a topic can't be deleted", "topic %d: %v", r.topic, res.Outcome.Verdict)
+			sim.failf("a topic can't be deleted", "topic %d: %v", r.topicID, res.Outcome.Verdict)
 		}
 	})
 	sim.loop.after(sim.randomDuration(200*time.Millisecond, electionTimeout), r.sendDelete)
@@ -97,43 +98,43 @@ func (r *topicRequest) checkVisibility(n *node, visible bool) {
 		return
 	}
 	by := incarnationKey{n.id, n.incarnation}
-	before, known := r.visible[by]
+	before, known := r.visibleOnNode[by]
 	switch {
 	case known && !before && visible:
-		r.sim.failf("a deleted topic is back", "node %d: topic %d, %s", n.id, r.topic, r.create.GetName())
+		r.sim.failf("a deleted topic is back", "node %d: topic %d, %s", n.id, r.topicID, r.createCommand.GetName())
 	case known && before && !visible && !r.deleting:
-		r.sim.failf("a topic is gone", "node %d: topic %d, %s, which was never deleted", n.id, r.topic, r.create.GetName())
+		r.sim.failf("a topic is gone", "node %d: topic %d, %s, which was never deleted", n.id, r.topicID, r.createCommand.GetName())
 	}
 	if known || visible {
-		r.visible[by] = visible
+		r.visibleOnNode[by] = visible
 	}
 }
 
-// undeleter tests the grace period of deleted topics, in one of two modes.
-//
-// In the first, it deletes topics that are in use and undeletes them. Their clients keep retrying,
-// as during a long leader outage, and all other checks still apply. In the second (expires is set),
-// the grace period is short and no data of a deleted topic may remain in the end.
+// undeleter tests the grace period of deleted topics, in one of two modes:
+//   - By default, it deletes topics that are in use and then undeletes them. Their clients keep
+//     retrying, as during a long leader outage, and all other checks still apply.
+//   - If expiresTopics is set, the grace period is short, and no data of a deleted topic may remain
+//     at the end.
 type undeleter struct {
 	sim            *simulation
 	rnd            *rand.Rand // nil if disabled
-	expires        bool
+	expiresTopics  bool
 	gracePeriodSet bool // the cluster has accepted the short grace period
 }
 
-// newUndeleter enables each mode for a quarter of the seeds, if the cluster starts at the current
-// version.
+// newUndeleter enables undeletion for a quarter of the seeds and short grace periods for another
+// quarter, if the cluster starts at the current version.
 func newUndeleter(sim *simulation, seed uint64) undeleter {
 	rnd := rand.New(rand.NewPCG(seed, 17))
 	if kind := rnd.IntN(4); kind < 2 && sim.upgrade.initialVersion == raftcore.VersionKnown {
-		return undeleter{sim: sim, rnd: rnd, expires: kind == 1}
+		return undeleter{sim: sim, rnd: rnd, expiresTopics: kind == 1}
 	}
 	return undeleter{sim: sim}
 }
 
-// undeletesTopics reports whether the simulation undeletes topics. Its disks never fill up, because
-// a full disk purges deleted topics.
-func (u *undeleter) undeletesTopics() bool { return u.rnd != nil && !u.expires }
+// undeletesTopics reports whether the simulation undeletes topics. Such a simulation injects no
+// full disks, because a node with a full disk purges deleted topics.
+func (u *undeleter) undeletesTopics() bool { return u.rnd != nil && !u.expiresTopics }
 
 func (u *undeleter) randomDuration(lo, hi time.Duration) time.Duration {
 	return lo + time.Duration(u.rnd.Int64N(int64(hi-lo)))
@@ -143,7 +144,7 @@ func (u *undeleter) randomDuration(lo, hi time.Duration) time.Duration {
 // phase.
 func (u *undeleter) deleteUndeleteLoop() {
 	sim := u.sim
-	if u.expires {
+	if u.expiresTopics {
 		u.setShortGracePeriod()
 		return
 	}
@@ -151,10 +152,10 @@ func (u *undeleter) deleteUndeleteLoop() {
 		return
 	}
 	sim.loop.after(u.randomDuration(0, 6*electionTimeout), u.deleteUndeleteLoop)
-	if r := sim.topics.requests[u.rnd.IntN(len(sim.topics.requests))]; r.topic != 0 && !r.deleting && !r.softDeleted && sim.loop.now-r.undeletedAt > commandLifetimeMax {
+	if r := sim.topics.requests[u.rnd.IntN(len(sim.topics.requests))]; r.topicID != 0 && !r.deleting && !r.softDeleted && sim.loop.now-r.undeletedAt > commandLifetimeMax {
 		r.softDeleted, r.everSoftDeleted = true, true
-		r.proposeWithRetry(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: r.topic, Waits: true}}}, func(once bool) {
-			sim.recordFault(topicSoftDeleted, "topic %d is deleted by mistake", r.topic)
+		r.proposeWithRetry(&metav1.Command{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: r.topicID, Waits: true}}}, func(once bool) {
+			sim.recordFault(topicSoftDeleted, "topic %d is deleted by mistake", r.topicID)
 			if once && u.rnd.IntN(2) == 0 { // undelete before the replicas have stopped
 				sim.loop.after(u.randomDuration(0, clientDelayMax), r.undelete)
 				return
@@ -170,18 +171,19 @@ func (u *undeleter) deleteUndeleteLoop() {
 
 // undelete restores the topic, sometimes under a new name.
 func (r *topicRequest) undelete() {
-	sim, c := r.sim, &metav1.UndeleteTopic{TopicId: r.topic}
+	sim, c := r.sim, &metav1.UndeleteTopic{TopicId: r.topicID}
 	if sim.undeleter.rnd.IntN(3) == 0 {
-		c.Name = fmt.Sprintf("again-%d-%d", r.topic, sim.loop.now)
+		c.Name = fmt.Sprintf("again-%d-%d", r.topicID, sim.loop.now)
 	}
 	r.proposeWithRetry(&metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: c}}, func(bool) {
 		r.softDeleted, r.undeletedAt = false, sim.loop.now
-		sim.recordFault(topicUndeleted, "topic %d is undeleted", r.topic)
+		sim.recordFault(topicUndeleted, "topic %d is undeleted", r.topicID)
 	})
 }
 
-// proposeWithRetry proposes c until it is acknowledged, and then calls then. If once is false, c
-// was retried, and a duplicate may stay in flight for up to commandLifetimeMax.
+// proposeWithRetry proposes c until it is acknowledged, and then runs the callback. The callback's
+// argument is false if c was retried, in which case a duplicate may stay in flight for up to
+// commandLifetimeMax.
 func (r *topicRequest) proposeWithRetry(c *metav1.Command, then func(once bool)) {
 	sim, done, sent := r.sim, false, 0
 	var send func()
@@ -199,7 +201,7 @@ func (r *topicRequest) proposeWithRetry(c *metav1.Command, then func(once bool))
 				return
 			}
 			if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
-				sim.failf("a deleted topic cannot be undeleted", "topic %d: %v %v", r.topic, v, res.Outcome.Value)
+				sim.failf("a deleted topic cannot be undeleted", "topic %d: %v %v", r.topicID, v, res.Outcome.Value)
 				return
 			}
 			done = true
@@ -236,10 +238,10 @@ func (u *undeleter) setShortGracePeriod() {
 	sim.loop.after(electionTimeout, u.setShortGracePeriod)
 }
 
-// deleteCommand returns the command that deletes the topic permanently: immediately or, if grace
-// periods expire in this simulation, after the grace period.
+// deleteCommand returns the command that deletes the topic permanently. The deletion is immediate,
+// unless this simulation tests the expiry of the grace period.
 func (r *topicRequest) deleteCommand() *metav1.Command {
-	d := &metav1.DeleteTopic{TopicId: r.topic, Waits: r.sim.undeleter.expires}
+	d := &metav1.DeleteTopic{TopicId: r.topicID, Waits: r.sim.undeleter.expiresTopics}
 	if l := r.sim.leaderOf(raftcore.MetadataGroup); l != nil && d.GetWaits() {
 		d.TimeMs = l.clusterTimeMillis()
 	}

@@ -21,12 +21,12 @@ type topicAdmin struct {
 // topicRequest is a client's request for a topic, retried until it succeeds. It then tracks the
 // topic.
 type topicRequest struct {
-	sim        *simulation
-	number     int
-	create     *metav1.CreateTopic
-	topic      uint64
-	partitions []*partitionLog
-	onCreated  func() // may be nil
+	sim           *simulation
+	number        int
+	createCommand *metav1.CreateTopic
+	topicID       uint64
+	partitions    []*partitionLog
+	onCreated     func() // called once the topic exists; may be nil
 	// retentions are the settings that may be in effect: the last acknowledged one and any
 	// requested since.
 	retentions []*retentionSetting
@@ -35,30 +35,31 @@ type topicRequest struct {
 	// softDeleted is set while the topic is deleted and waits to be undeleted.
 	softDeleted, everSoftDeleted bool
 	undeletedAt                  time.Duration
-	// visible is true while a node's metadata has the topic, and false once it has disappeared.
-	visible map[incarnationKey]bool
+	// visibleOnNode is true while a node's metadata has the topic, and false once it has
+	// disappeared.
+	visibleOnNode map[incarnationKey]bool
 }
 
 func (ta *topicAdmin) requestTopic(partitions, replicas int) *topicRequest {
-	return ta.requestNamed("topic-"+string(rune('a'+len(ta.requests))), partitions, replicas, nil)
+	return ta.requestNamedTopic("topic-"+string(rune('a'+len(ta.requests))), partitions, replicas, nil)
 }
 
-func (ta *topicAdmin) requestNamed(name string, partitions, replicas int, onCreated func()) *topicRequest {
-	r := &topicRequest{sim: ta.sim, number: len(ta.requests) + 1, onCreated: onCreated, visible: map[incarnationKey]bool{}}
+func (ta *topicAdmin) requestNamedTopic(name string, partitions, replicas int, onCreated func()) *topicRequest {
+	r := &topicRequest{sim: ta.sim, number: len(ta.requests) + 1, onCreated: onCreated, visibleOnNode: map[incarnationKey]bool{}}
 	id := binary.BigEndian.AppendUint64(make([]byte, metadata.RequestIDBytes-8), uint64(r.number))
-	r.create = &metav1.CreateTopic{Name: name, Partitions: uint32(partitions), Replicas: uint32(replicas), RequestId: id,
+	r.createCommand = &metav1.CreateTopic{Name: name, Partitions: uint32(partitions), Replicas: uint32(replicas), RequestId: id,
 		Config: ta.chooseRetention(), FirstOffsets: ta.sim.firstOffsets.offsets(partitions)}
-	r.retentions = []*retentionSetting{{Retention: retentionOf(r.create.GetConfig()), index: 1}}
+	r.retentions = []*retentionSetting{{Retention: retentionOf(r.createCommand.GetConfig()), index: 1}}
 	ta.requests = append(ta.requests, r)
 	r.sendCreate()
 	return r
 }
 
 func (r *topicRequest) sendCreate() {
-	if r.topic != 0 {
+	if r.topicID != 0 {
 		return
 	}
-	r.sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: r.create}}, func(res actors.ProposeResult) {
+	r.sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: r.createCommand}}, func(res actors.ProposeResult) {
 		if t, ok := res.Outcome.Value.(*metav1.Topic); ok && res.Err == nil {
 			r.sim.loop.after(r.sim.randomDuration(0, clientDelayMax), func() { r.handleCreated(t) })
 		}
@@ -69,25 +70,25 @@ func (r *topicRequest) sendCreate() {
 // handleCreated handles a CreateTopic response. Every retry must return the same topic.
 func (r *topicRequest) handleCreated(t *metav1.Topic) {
 	sim := r.sim
-	if r.topic != 0 {
-		if r.topic != t.GetTopicId() {
-			sim.failf("a topic is created twice", "request %d: topics %d and %d", r.number, r.topic, t.GetTopicId())
+	if r.topicID != 0 {
+		if r.topicID != t.GetTopicId() {
+			sim.failf("a topic is created twice", "request %d: topics %d and %d", r.number, r.topicID, t.GetTopicId())
 		}
 		return
 	}
-	r.topic = t.GetTopicId()
-	sim.logf("topic %d is there: %s, %d partitions", r.topic, t.GetName(), len(t.GetPartitions()))
+	r.topicID = t.GetTopicId()
+	sim.logf("topic %d is there: %s, %d partitions", r.topicID, t.GetName(), len(t.GetPartitions()))
 	for i, p := range t.GetPartitions() {
 		g := raftcore.GroupID(p.GetGroupId())
-		if sim.records.logs[g] != nil {
+		if sim.recordChecker.logs[g] != nil {
 			sim.failf("a group id is used twice", "group %d", g)
 			return
 		}
-		l := &partitionLog{group: g, topic: r.topic, number: uint32(i), replicasMin: int(r.create.GetReplicas()), values: map[raftcore.Offset]uint64{}, firstOffset: r.firstOffset(uint32(i))}
+		l := &partitionLog{group: g, topicID: r.topicID, partitionIndex: uint32(i), replicasMin: int(r.createCommand.GetReplicas()), values: map[raftcore.Offset]uint64{}, firstOffset: r.firstOffset(uint32(i))}
 		if l.retention.logStart = l.firstOffset; l.firstOffset > 0 {
 			sim.recordFault(nonzeroFirstOffset, "group %d begins at offset %d", g, l.firstOffset)
 		}
-		sim.records.logs[g] = l
+		sim.recordChecker.logs[g] = l
 		r.partitions = append(r.partitions, l)
 	}
 	if r.onCreated != nil {
@@ -111,9 +112,9 @@ func (ta *topicAdmin) checkTopics(n *node) {
 		seen[string(t.GetRequestId())] = t.GetTopicId()
 	}
 	for _, r := range ta.requests {
-		r.checkVisibility(n, seen[string(r.create.GetRequestId())] != 0)
-		if id, ok := seen[string(r.create.GetRequestId())]; ok && r.topic != 0 && id != r.topic {
-			ta.sim.failf("a topic changes", "node %d: request %d has topic %d, but its client received %d", n.id, r.number, id, r.topic)
+		r.checkVisibility(n, seen[string(r.createCommand.GetRequestId())] != 0)
+		if id, ok := seen[string(r.createCommand.GetRequestId())]; ok && r.topicID != 0 && id != r.topicID {
+			ta.sim.failf("a topic changes", "node %d: request %d has topic %d, but its client received %d", n.id, r.number, id, r.topicID)
 		}
 	}
 }
@@ -144,11 +145,11 @@ func (b *firstOffsetPicker) offsets(partitions int) (all []int64) {
 	return all
 }
 
-// firstOffset returns the first offset that the request with the given ID specified for a
-// partition.
+// firstOffset returns the first offset of a partition, as specified by the CreateTopic request with
+// the given request ID.
 func (ta *topicAdmin) firstOffset(request []byte, partition uint32) raftcore.Offset {
 	for _, r := range ta.requests {
-		if string(r.create.GetRequestId()) == string(request) {
+		if string(r.createCommand.GetRequestId()) == string(request) {
 			return r.firstOffset(partition)
 		}
 	}
@@ -156,7 +157,7 @@ func (ta *topicAdmin) firstOffset(request []byte, partition uint32) raftcore.Off
 }
 
 func (r *topicRequest) firstOffset(partition uint32) raftcore.Offset {
-	if offsets := r.create.GetFirstOffsets(); int(partition) < len(offsets) {
+	if offsets := r.createCommand.GetFirstOffsets(); int(partition) < len(offsets) {
 		return raftcore.Offset(offsets[partition])
 	}
 	return 0

@@ -48,8 +48,8 @@ func (u *rollingUpgrade) chooseOldBuild() bool {
 	return u.rnd != nil && !u.noRollback && u.rnd.IntN(2) == 0
 }
 
-// versionKnown returns the highest cluster version that the node's build supports.
-func (n *node) versionKnown() uint32 {
+// maxSupportedVersion returns the highest cluster version that the node's build supports.
+func (n *node) maxSupportedVersion() uint32 {
 	if n.runsOldBuild {
 		return uint32(raftcore.Version2)
 	}
@@ -60,7 +60,7 @@ func (n *node) versionKnown() uint32 {
 // set.
 func (u *rollingUpgrade) scheduleFinish() {
 	if u.rnd != nil && u.finishDuringFaults {
-		u.sim.loop.after(time.Duration(u.rnd.Int64N(int64(u.sim.config.faultPhaseLength))), u.restartOldNodes)
+		u.sim.loop.after(time.Duration(u.rnd.Int64N(int64(u.sim.config.faultPhaseDuration))), u.restartOldNodes)
 	}
 }
 
@@ -85,7 +85,7 @@ func (u *rollingUpgrade) restartOldNodes() {
 // it succeeds.
 func (u *rollingUpgrade) raiseVersion() {
 	if u.versionRaised() {
-		u.sim.recordFault(upgraded, "the cluster has version %d", raftcore.VersionKnown)
+		u.sim.recordFault(clusterUpgraded, "the cluster has version %d", raftcore.VersionKnown)
 		return
 	}
 	if l := u.sim.leaderOf(raftcore.MetadataGroup); l != nil {
@@ -111,8 +111,10 @@ func (u *rollingUpgrade) finalize() {
 	if u.rnd != nil && !u.noRollback {
 		u.restartOldNodes()
 	}
-	if !sim.loop.await(convergeTimeout, func() bool { return u.versionRaised() && sim.liveness.idle() && sim.liveness.divergence() == "" }) && sim.violation == nil {
-		sim.failf("liveness", "the cluster version is not raised %v after all faults healed: %s%s", convergeTimeout, sim.liveness.pendingWork(), sim.liveness.divergence())
+	if !sim.loop.await(convergeTimeout, func() bool {
+		return u.versionRaised() && sim.liveness.idle() && sim.liveness.describeDivergence() == ""
+	}) && sim.violation == nil {
+		sim.failf("liveness", "the cluster version is not raised %v after all faults healed: %s%s", convergeTimeout, sim.liveness.pendingWork(), sim.liveness.describeDivergence())
 	}
 }
 

@@ -14,13 +14,13 @@ import (
 
 // workload holds the simulated producers and readers, and pauses them during idle periods.
 type workload struct {
-	sim            *simulation
-	producers      []*producer
-	readers        []*reader
-	allocatedIDs   map[int64]bool // producer IDs
-	acked          uint64
-	hasIdlePeriods bool
-	idleUntil      time.Duration // end of the current idle period
+	sim                  *simulation
+	producers            []*producer
+	readers              []*reader
+	allocatedProducerIDs map[int64]bool // producer IDs that the cluster has allocated
+	ackedRecords         uint64
+	hasIdlePeriods       bool
+	idleUntil            time.Duration // end of the current idle period
 }
 
 // allocateProducerID requests a producer ID, retrying until it gets one, and passes it to then.
@@ -38,10 +38,10 @@ func (wl *workload) allocateProducerID(then func(int64)) {
 				return
 			}
 			done = true
-			if wl.allocatedIDs[r.First] {
+			if wl.allocatedProducerIDs[r.First] {
 				sim.failf("a producer id is given out twice", "%d", r.First)
 			}
-			wl.allocatedIDs[r.First] = true
+			wl.allocatedProducerIDs[r.First] = true
 			sim.loop.after(sim.randomDuration(0, clientDelayMax), func() { then(r.First) })
 		})
 		sim.loop.after(electionTimeout, send)
@@ -83,18 +83,18 @@ func (wl *workload) generateMetadataLoad() {
 	if !sim.faults.enabled || !sim.config.snapshots.enabled() {
 		return
 	}
-	if wl.snapshotChunks() < loadChunksMax {
+	if wl.snapshotChunks() < metadataLoadChunksMax {
 		sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}}}, nil)
 	}
 	sim.loop.after(sim.randomDuration(0, sim.config.snapshots.commandIntervalMax), wl.generateMetadataLoad)
 }
 
-// A metadata snapshot includes the log, which is retained during a transfer, so snapshots grow
-// while their streams keep breaking. The load is capped so that a snapshot can be sent within
-// progressTimeout at up to 40 ms per chunk.
+// metadataLoadChunksMax stops the metadata load once a snapshot has this many chunks, so that it
+// can be sent within progressTimeout at 40 ms per chunk. Snapshots include the log, which is
+// retained during a transfer, so they would otherwise keep growing while transfers fail.
 const (
-	loadChunksMax  = 120
-	loadEntryBytes = 32 // snapshot bytes per entry from generateMetadataLoad
+	metadataLoadChunksMax  = 120
+	metadataLoadEntryBytes = 32 // snapshot bytes per entry from generateMetadataLoad
 )
 
 // snapshotChunks estimates the number of chunks in a snapshot of the metadata group.
@@ -104,7 +104,7 @@ func (wl *workload) snapshotChunks() int {
 		return 0
 	}
 	s := n.status(raftcore.MetadataGroup)
-	return (int(s.Last) - int(s.FirstIndex)) * loadEntryBytes / wl.sim.config.snapshots.chunkBytes
+	return (int(s.Last) - int(s.FirstIndex)) * metadataLoadEntryBytes / wl.sim.config.snapshots.chunkBytes
 }
 
 // Clients do nothing during an idle period, so that groups quiesce in the fault phase. The shortest
@@ -200,32 +200,33 @@ func (s *oneShotProducers) randomDuration(lo, hi time.Duration) time.Duration {
 
 // retryBackoff returns how long the producer waits before it resends its batches.
 func (p *producer) retryBackoff() time.Duration {
-	if s := &p.sim.oneShot; p.id >= firstOneShotClientID && !p.sim.faultPhaseOver && s.rnd.IntN(1000) < longBackoffPerMille {
+	if s := &p.sim.oneShotProducers; p.id >= firstOneShotClientID && !p.sim.faultPhaseOver && s.rnd.IntN(1000) < longBackoffPerMille {
 		p.sim.recordFault(retryDelayed, "")
 		return s.randomDuration(producerExpiry, 2*producerExpiry)
 	}
 	return p.sim.randomDuration(time.Millisecond, 50*time.Millisecond)
 }
 
-// firstSentAgo returns the age in milliseconds that a retried batch reports. It overestimates, to
-// allow for clock drift and network delay.
+// firstSentAgo returns the time in milliseconds since a retried batch was first sent, which the
+// producer includes in the request. It overestimates, to allow for clock drift and network delay.
 func (b *batch) firstSentAgo(now time.Duration) int64 {
 	if b.attempt < 2 {
 		return 0
 	}
-	return ((now-b.firstSent)*(100+2*driftPercentMax)/100 + clientSlowMax).Milliseconds()
+	return ((now-b.firstSentAt)*(100+2*driftPercentMax)/100 + slowRequestDelayMax).Milliseconds()
 }
 
-// resetIfExpired reports whether p has been idle long enough for the partition to have dropped its
-// session, or all but its last batch, which makes the retry of an earlier batch a gap. If so, the
-// outcome of p's batches is unknown, and p continues under a new producer ID.
+// resetIfExpired reports whether the rejection v is explained by producer state expiry. After
+// enough idle time a partition drops a producer's session, or remembers only its last batch, so
+// that a retry of an earlier batch looks like a sequence gap. In that case the outcome of p's
+// batches is unknown, and p continues under a new producer ID.
 func (p *producer) resetIfExpired(v raftcore.Verdict) bool {
-	s := &p.sim.oneShot
+	s := &p.sim.oneShotProducers
 	if v != raftcore.UnknownProducer && (v != raftcore.SequenceGap || p.queue[0].attempt < 2) || s.rnd == nil {
 		return false
 	}
 	idle := p.sim.loop.now - p.lastStoredAt
-	if b := p.queue[0]; b.seq == 0 { // a first batch expires by its reported age plus network delay
+	if b := p.queue[0]; b.seq == 0 { // a first batch has no session, so its own age counts
 		idle = time.Duration(b.firstSentAgo(p.sim.loop.now))*time.Millisecond + producerExpiry/5
 	}
 	if idle < producerExpiry*(100-driftPercentMax)/100 {

@@ -19,25 +19,25 @@ import (
 
 const sampleConfig = "multiraftd.yaml"
 
-// machines runs the cluster from "Three machines with systemd" in docs/deploy.md as processes on
-// loopback. Each process uses the sample configuration, edited by the command on that page.
-type machines struct {
+// localMachines runs the cluster from "Three machines with systemd" in docs/deploy.md as processes
+// on loopback. Each process uses the sample configuration, edited by the command on that page.
+type localMachines struct {
 	bin, dir string
-	port     int // client port of the first machine
+	basePort int // client port of the first machine
 }
 
 // newMachines creates the certificates as docs/deploy.md describes.
-func newMachines(t *testing.T) *machines {
+func newMachines(t *testing.T) *localMachines {
 	t.Helper()
 	port, err := localcluster.FreePorts(9)
 	must(t, err)
-	m := &machines{bin: filepath.Dir(build(t)), dir: t.TempDir(), port: port}
+	m := &localMachines{bin: filepath.Dir(buildDaemon(t)), dir: t.TempDir(), basePort: port}
 	certs := filepath.Join(m.dir, "certs")
 	m.ctl(t, "cert", "ca", certs)
 	m.ctl(t, "cert", "client", certs, "me")
 	for i := 1; i <= 3; i++ {
 		m.ctl(t, "cert", "node", certs, fmt.Sprint(i), "127.0.0.1")
-		tls := filepath.Join(m.home(i), "tls")
+		tls := filepath.Join(m.machineDir(i), "tls")
 		must(t, os.MkdirAll(tls, 0o700))
 		for from, to := range map[string]string{"ca.crt": "ca.crt", fmt.Sprintf("node-%d.crt", i): "node.crt", fmt.Sprintf("node-%d.key", i): "node.key"} {
 			text, err := os.ReadFile(filepath.Join(certs, from))
@@ -48,15 +48,17 @@ func newMachines(t *testing.T) *machines {
 	return m
 }
 
-func (m *machines) home(i int) string { return filepath.Join(m.dir, fmt.Sprint("machine-", i)) }
+func (m *localMachines) machineDir(i int) string {
+	return filepath.Join(m.dir, fmt.Sprint("machine-", i))
+}
 
 // addr returns the loopback address that replaces a standard port (7071, 7081 or 7091) of machine
 // i.
-func (m *machines) addr(i int, port string) string {
-	return fmt.Sprintf("127.0.0.1:%d", m.port+3*(i-1)+strings.Index("789", port[2:3]))
+func (m *localMachines) addr(i int, port string) string {
+	return fmt.Sprintf("127.0.0.1:%d", m.basePort+3*(i-1)+strings.Index("789", port[2:3]))
 }
 
-func (m *machines) ctl(t *testing.T, args ...string) string {
+func (m *localMachines) ctl(t *testing.T, args ...string) string {
 	t.Helper()
 	out, err := exec.Command(filepath.Join(m.bin, "mrctl"), args...).CombinedOutput()
 	if err != nil {
@@ -67,7 +69,7 @@ func (m *machines) ctl(t *testing.T, args ...string) string {
 
 // writeConfig writes the configuration of machine i with the sed command from docs/deploy.md, and
 // returns its path.
-func (m *machines) writeConfig(t *testing.T, i int) string {
+func (m *localMachines) writeConfig(t *testing.T, i int) string {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/deploy.md")
 	must(t, err)
@@ -79,21 +81,21 @@ func (m *machines) writeConfig(t *testing.T, i int) string {
 	sed.Dir = "../.."
 	own, err := sed.Output()
 	must(t, err)
-	pairs := []string{"/var/lib/multiraftd", filepath.Join(m.home(i), "data"), "/etc/multiraftd", m.home(i),
+	pairs := []string{"/var/lib/multiraftd", filepath.Join(m.machineDir(i), "data"), "/etc/multiraftd", m.machineDir(i),
 		`":7071"`, m.addr(i, "7071"), `":7081"`, m.addr(i, "7081"), "127.0.0.1:7091", m.addr(i, "7091")}
 	for j := 1; j <= 3; j++ {
 		for _, port := range []string{"7071", "7081"} {
 			pairs = append(pairs, fmt.Sprintf("machine-%d.example:%s", j, port), m.addr(j, port))
 		}
 	}
-	file := filepath.Join(m.home(i), sampleConfig)
+	file := filepath.Join(m.machineDir(i), sampleConfig)
 	must(t, os.WriteFile(file, []byte(strings.NewReplacer(pairs...).Replace(string(own))), 0o600))
 	return file
 }
 
 func TestUneditedSampleConfigIsRejected(t *testing.T) {
 	requireTools(t)
-	out, err := exec.CommandContext(t.Context(), build(t), "start", "--config", sampleConfig, "--data-dir", t.TempDir()).CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), buildDaemon(t), "start", "--config", sampleConfig, "--data-dir", t.TempDir()).CombinedOutput()
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != 2 {
 		t.Errorf("%v, want exit 2", err)
@@ -111,7 +113,7 @@ func TestDeployGuideBootstrapsCluster(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	for i := 1; i <= 3; i++ {
-		log, err := os.Create(filepath.Join(m.home(i), "log"))
+		log, err := os.Create(filepath.Join(m.machineDir(i), "log"))
 		must(t, err)
 		defer log.Close()
 		cmd := exec.CommandContext(ctx, filepath.Join(m.bin, "multiraftd"), "start", "--config", m.writeConfig(t, i))
@@ -125,7 +127,7 @@ func TestDeployGuideBootstrapsCluster(t *testing.T) {
 		}()
 	}
 	for i := 1; i <= 3; i++ {
-		waitReady(ctx, t, "http://"+m.addr(i, "7091")+"/readyz", filepath.Join(m.home(i), "log"))
+		waitReady(ctx, t, "http://"+m.addr(i, "7091")+"/readyz", filepath.Join(m.machineDir(i), "log"))
 	}
 	certs := filepath.Join(m.dir, "certs")
 	for i := 1; i <= 3; i++ { // query each node separately

@@ -16,7 +16,7 @@ import (
 // unitSetting returns the last value of key in the unit file.
 func unitSetting(t *testing.T, key string) (value string) {
 	t.Helper()
-	text, err := os.ReadFile(unit)
+	text, err := os.ReadFile(unitFileName)
 	must(t, err)
 	for line := range strings.Lines(string(text)) {
 		if v, ok := strings.CutPrefix(strings.TrimSpace(line), key+"="); ok {
@@ -26,9 +26,9 @@ func unitSetting(t *testing.T, key string) (value string) {
 	return value
 }
 
-// cleanSignals are the signals that count as a clean exit for Restart=on-failure; see
+// cleanExitSignals are the signals that count as a clean exit for Restart=on-failure; see
 // systemd.service(5).
-var cleanSignals = []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM, syscall.SIGPIPE}
+var cleanExitSignals = []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM, syscall.SIGPIPE}
 
 // wouldRestart reports whether systemd would restart the unit after this exit.
 func wouldRestart(t *testing.T, end syscall.WaitStatus) bool {
@@ -37,7 +37,7 @@ func wouldRestart(t *testing.T, end syscall.WaitStatus) bool {
 		t.Fatalf("Restart=%s: the test knows on-failure", got)
 	}
 	if end.Signaled() {
-		return !slices.Contains(cleanSignals, end.Signal())
+		return !slices.Contains(cleanExitSignals, end.Signal())
 	}
 	prevented := strings.Fields(unitSetting(t, "RestartPreventExitStatus"))
 	return end.ExitStatus() != 0 && !slices.Contains(prevented, fmt.Sprint(end.ExitStatus()))
@@ -73,7 +73,7 @@ func TestUnitRestartsOnlyAfterCrash(t *testing.T) {
 
 // runDaemon starts the daemon from the sample configuration, sends it the signal once it is ready,
 // and returns its exit status.
-func runDaemon(t *testing.T, m *machines, signal syscall.Signal, args ...string) syscall.WaitStatus {
+func runDaemon(t *testing.T, m *localMachines, signal syscall.Signal, args ...string) syscall.WaitStatus {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	unit           = "multiraftd.service"
+	unitFileName   = "multiraftd.service"
 	unitDaemonPath = "/usr/local/bin/multiraftd" // the daemon's path in the unit
 )
 
@@ -45,7 +45,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func build(t *testing.T) (daemon string) {
+func buildDaemon(t *testing.T) (daemon string) {
 	t.Helper()
 	daemon = filepath.Join(t.TempDir(), "multiraftd")
 	if out, err := exec.Command("go", "build", "-o", filepath.Dir(daemon)+"/", "../../cmd/multiraftd", "../../cmd/mrctl").CombinedOutput(); err != nil {
@@ -57,19 +57,19 @@ func build(t *testing.T) (daemon string) {
 // writeUnit writes a copy of the unit that starts the given daemon binary, and returns its path.
 func writeUnit(t *testing.T, daemon string) (file string) {
 	t.Helper()
-	text, err := os.ReadFile(unit)
+	text, err := os.ReadFile(unitFileName)
 	must(t, err)
 	if !bytes.Contains(text, []byte("ExecStart="+unitDaemonPath+" ")) {
-		t.Fatalf("%s does not start %s", unit, unitDaemonPath)
+		t.Fatalf("%s does not start %s", unitFileName, unitDaemonPath)
 	}
-	file = filepath.Join(t.TempDir(), unit)
+	file = filepath.Join(t.TempDir(), unitFileName)
 	must(t, os.WriteFile(file, bytes.Replace(text, []byte(unitDaemonPath), []byte(daemon), 1), 0o644))
 	return file
 }
 
 func TestUnitPassesSystemdVerify(t *testing.T) {
 	requireTools(t, "systemd-analyze")
-	file := writeUnit(t, build(t))
+	file := writeUnit(t, buildDaemon(t))
 	out, err := exec.Command("systemd-analyze", "verify", "--man=no", file).CombinedOutput()
 	if err != nil || len(out) > 0 {
 		t.Errorf("systemd-analyze verify: %v\n%s", err, out)
@@ -83,14 +83,14 @@ func TestUnitPassesSystemdVerify(t *testing.T) {
 	}
 }
 
-// exposureMax is the limit for systemd's exposure score, times ten; 100 is an unconfined root
+// exposureScoreMax is the limit for systemd's exposure score, times ten; 100 is an unconfined root
 // service. The remaining exposure comes from the daemon's network access.
-const exposureMax = 15
+const exposureScoreMax = 15
 
 func TestUnitExposureScore(t *testing.T) {
 	requireTools(t, "systemd-analyze")
-	file := writeUnit(t, build(t))
-	out, err := exec.Command("systemd-analyze", "security", "--offline=true", fmt.Sprintf("--threshold=%d", exposureMax), "--no-pager", file).CombinedOutput()
+	file := writeUnit(t, buildDaemon(t))
+	out, err := exec.Command("systemd-analyze", "security", "--offline=true", fmt.Sprintf("--threshold=%d", exposureScoreMax), "--no-pager", file).CombinedOutput()
 	if err != nil {
 		t.Errorf("systemd-analyze security: %v\n%s", err, out)
 	}
@@ -99,7 +99,7 @@ func TestUnitExposureScore(t *testing.T) {
 // allowedSyscalls returns the system calls that the unit's SystemCallFilter lines allow.
 func allowedSyscalls(t *testing.T) map[string]bool {
 	t.Helper()
-	text, err := os.ReadFile(unit)
+	text, err := os.ReadFile(unitFileName)
 	must(t, err)
 	allowed := syscallsInSet(t, "@default")
 	for line := range strings.Lines(string(text)) {
@@ -175,14 +175,14 @@ func TestDaemonObeysSyscallFilter(t *testing.T) {
 	}
 }
 
-var callName = regexp.MustCompile(`(?m)^\d+ +([a-z_0-9]+)\(`)
+var syscallNamePattern = regexp.MustCompile(`(?m)^\d+ +([a-z_0-9]+)\(`)
 
 func tracedSyscalls(t *testing.T, trace string) []string {
 	t.Helper()
 	text, err := os.ReadFile(trace)
 	must(t, err)
 	var calls []string
-	for _, m := range callName.FindAllStringSubmatch(string(text), -1) {
+	for _, m := range syscallNamePattern.FindAllStringSubmatch(string(text), -1) {
 		calls = append(calls, m[1])
 	}
 	slices.Sort(calls)

@@ -8,15 +8,15 @@ import (
 
 // The pause between two checks is a tenth of the time waited so far, within these bounds.
 const (
-	pauseMin = time.Millisecond
-	pauseMax = 50 * time.Millisecond
+	pollIntervalMin = time.Millisecond
+	pollIntervalMax = 50 * time.Millisecond
 )
 
 // Condition reports success by returning true or nil. An error describes the current state, and the
 // last one is printed if the wait fails.
 type Condition interface{ func() bool | func() error }
 
-// Within is an option of Eventually that replaces Timeout.
+// Within is an option of Eventually that sets its time limit, in place of the default Timeout.
 type Within time.Duration
 
 var errFalse = errors.New("the condition is false")
@@ -34,18 +34,18 @@ func Eventually[C Condition](t testing.TB, what string, cond C, within ...Within
 	}
 	for start := time.Now(); ; {
 		waited := time.Since(start) // read first, so that the last check begins after the deadline
-		err := check(cond)
+		err := evalCondition(cond)
 		if err == nil {
 			return
 		}
 		if waited >= timeout {
 			t.Fatalf("timed out after %v waiting until %s: %v", timeout, what, err)
 		}
-		time.Sleep(min(max(waited/10, pauseMin), pauseMax))
+		time.Sleep(min(max(waited/10, pollIntervalMin), pollIntervalMax))
 	}
 }
 
-func check(cond any) error {
+func evalCondition(cond any) error {
 	holds, ok := cond.(func() bool)
 	if !ok {
 		return cond.(func() error)()

@@ -40,7 +40,7 @@ func Addr(t testing.TB) string {
 
 func isLong() bool { return os.Getenv("TEST_LONG") == "1" }
 
-// Size chooses the size of a test that runs in both modes: long if long tests are enabled.
+// Size returns long if long tests are enabled (TEST_LONG=1), and quick otherwise.
 func Size[T any](quick, long T) T {
 	if isLong() {
 		return long

@@ -9,19 +9,19 @@ import (
 	"time"
 )
 
-// recorder captures the failure of a helper that ends the test.
-type recorder struct {
+// failureRecorder captures the failure of a helper that ends the test.
+type failureRecorder struct {
 	testing.TB
 	failure string
 }
 
-func (r *recorder) Fatalf(format string, args ...any) {
+func (r *failureRecorder) Fatalf(format string, args ...any) {
 	r.failure = fmt.Sprintf(format, args...)
 	runtime.Goexit()
 }
 
 func failureOf(t *testing.T, f func(testing.TB)) string {
-	r, done := &recorder{TB: t}, make(chan struct{})
+	r, done := &failureRecorder{TB: t}, make(chan struct{})
 	go func() {
 		defer close(done)
 		f(r)
@@ -34,7 +34,7 @@ func TestEventuallyReturnsWhenTrue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		Eventually(t, "10 s have passed", func() bool { return time.Since(start) >= 10*time.Second })
-		if took := time.Since(start); took < 10*time.Second || took > 10*time.Second+pauseMax {
+		if took := time.Since(start); took < 10*time.Second || took > 10*time.Second+pollIntervalMax {
 			t.Errorf("returned after %v, want 10s", took)
 		}
 	})

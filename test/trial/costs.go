@@ -8,22 +8,22 @@ import (
 	"github.com/multiraftd/multiraftd/test/localcluster"
 )
 
-// writtenMetric counts the bytes that a node's store has written to disk. Builds without this
+// writtenBytesMetric counts the bytes that a node's store has written to disk. Builds without this
 // metric get no WrittenPerByte.
-const writtenMetric = "multiraft_store_written_bytes_total"
+const writtenBytesMetric = "multiraft_store_written_bytes_total"
 
-// costs is the resource use of a cluster's nodes since they started.
-type costs struct {
+// resourceCosts is the resource use of a cluster's nodes since they started.
+type resourceCosts struct {
 	Usage
-	written float64 // bytes written by all stores
+	writtenBytes float64 // bytes written by all stores
 }
 
-func costsOf(ctx context.Context, c *localcluster.Cluster, nodes []int) (s costs, err error) {
+func costsOf(ctx context.Context, c *localcluster.Cluster, nodes []int) (s resourceCosts, err error) {
 	if s.Usage, err = usageOfNodes(c, nodes); err != nil {
 		return s, err
 	}
 	metrics, err := c.Metrics(ctx, nodes...)
-	s.written = metrics[writtenMetric]
+	s.writtenBytes = metrics[writtenBytesMetric]
 	return s, err
 }
 
@@ -61,11 +61,11 @@ func WithCosts(ctx context.Context, c *localcluster.Cluster, nodes []int, settle
 }
 
 // setCosts fills in the resource use of a load from the samples before and after it.
-func (f *Figures) setCosts(before, after costs, replicas int) {
+func (f *Figures) setCosts(before, after resourceCosts, replicas int) {
 	f.MemoryMB = after.Memory / 1e6
 	f.CPUMicros = float64((after.CPU - before.CPU).Microseconds()) / float64(f.Records)
 	valueBytes := float64(f.Records) * f.MBPerS * 1e6 / f.RecordsPerS
-	f.WrittenPerByte = (after.written - before.written) / (valueBytes * float64(replicas))
+	f.WrittenPerByte = (after.writtenBytes - before.writtenBytes) / (valueBytes * float64(replicas))
 }
 
 const (

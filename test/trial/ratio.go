@@ -39,6 +39,7 @@ func studentT(degrees int) float64 {
 	if degrees <= len(table) {
 		return table[degrees-1]
 	}
-	// This approaches 1.960, and errs toward a wider interval.
+	// Beyond the table, approximate the quantile. The formula approaches 1.960 and errs toward a
+	// wider interval.
 	return 2.093 - 0.133*(1-float64(len(table))/float64(degrees))
 }

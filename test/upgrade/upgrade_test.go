@@ -22,7 +22,7 @@ type fixture struct {
 	*localcluster.Cluster
 	t          *testing.T
 	ctx        context.Context
-	from       release
+	oldRelease release
 	oldBinary  string
 	topicCount int
 	kafkaAddrs map[int]string // Kafka listener addresses, by node ID
@@ -32,8 +32,8 @@ const recordsPerTopic = 300
 
 // release is an earlier build.
 type release struct {
-	version uint32 // its cluster version; its binaries are in bin/v<version>
-	refusal string // its error text for a data directory of a later version
+	version        uint32 // the release's cluster version; its binaries are in bin/v<version>
+	newerDataError string // the error that it prints for a data directory of a later version
 }
 
 // forEachRelease runs a test once per release, on a cluster bootstrapped with that release.
@@ -62,7 +62,7 @@ func newFixture(t *testing.T, from release) *fixture {
 			t.Error(err)
 		}
 	})
-	r := &fixture{Cluster: c, t: t, ctx: ctx, from: from, oldBinary: filepath.Join(bin, from.dir(), "multiraftd"), kafkaAddrs: map[int]string{}}
+	r := &fixture{Cluster: c, t: t, ctx: ctx, oldRelease: from, oldBinary: filepath.Join(bin, from.dir(), "multiraftd"), kafkaAddrs: map[int]string{}}
 	for id := 1; id <= 5; id++ {
 		r.kafkaAddrs[id] = testkit.Addr(t)
 		r.SetBuild(id, r.oldBinary)
@@ -72,14 +72,14 @@ func newFixture(t *testing.T, from release) *fixture {
 	return r
 }
 
-// kafkaVersion is the first cluster version that serves Kafka clients.
-const kafkaVersion = 4
+// firstKafkaClusterVersion is the first cluster version that serves Kafka clients.
+const firstKafkaClusterVersion = 4
 
 // SetBuild selects the binary for a node's next start; "" selects this build. The node gets a Kafka
 // listener if its build supports one.
 func (r *fixture) SetBuild(id int, build string) {
 	r.Cluster.SetBuild(id, build)
-	if r.SetNodeFlags(id, nil); build == "" || r.from.version >= kafkaVersion {
+	if r.SetNodeFlags(id, nil); build == "" || r.oldRelease.version >= firstKafkaClusterVersion {
 		r.SetNodeFlags(id, []string{"--kafka-addr", r.kafkaAddrs[id]})
 	}
 }
@@ -185,8 +185,8 @@ func (r *fixture) verifyAll() {
 	}
 }
 
-// version returns the cluster version, which determines the features that may be used.
-func (r *fixture) version() (v uint32) {
+// clusterVersion returns the cluster version, which determines the features that may be used.
+func (r *fixture) clusterVersion() (v uint32) {
 	r.t.Helper()
 	var status struct{ Version uint32 }
 	r.must(json.Unmarshal([]byte(r.ctl("", "cluster", "status", "-o", "json")), &status))
@@ -207,24 +207,24 @@ func testUpgradeRollbackFinalize(t *testing.T, r *fixture) {
 	}
 	r.rollingRestart("", 2, 4)
 	r.verifyAll()
-	if v := r.version(); v != r.from.version || r.servesKafka(1) != (v >= kafkaVersion) {
+	if v := r.clusterVersion(); v != r.oldRelease.version || r.servesKafka(1) != (v >= firstKafkaClusterVersion) {
 		t.Errorf("before finalizing: version %d, Kafka clients served: %v", v, r.servesKafka(1))
 	}
 	r.ctl("", "cluster", "finalize")
 	r.writeNewTopic()
-	if v := r.version(); v < 8 {
+	if v := r.clusterVersion(); v < 8 {
 		t.Errorf("version %d", v)
 	}
 	for id := range r.kafkaAddrs { // The order does not matter.
 		testkit.Eventually(t, fmt.Sprintf("node %d serves Kafka clients", id), func() bool { return r.servesKafka(id) })
 	}
-	// Stop one node at a time, because two are a majority of some Raft groups.
+	// Stop one node at a time, because two nodes are a majority of a three-replica Raft group.
 	for _, id := range []int{2, 4} {
 		_, err := r.Stop(id)
 		r.must(err)
 		r.SetBuild(id, r.oldBinary)
 		r.must(r.Start(id))
-		if code, err := r.Wait(r.ctx, id); err != nil || code != 3 || !strings.Contains(r.Tail(id), r.from.refusal) {
+		if code, err := r.Wait(r.ctx, id); err != nil || code != 3 || !strings.Contains(r.Tail(id), r.oldRelease.newerDataError) {
 			t.Errorf("the earlier build on node %d ends with %d: %v, %s", id, code, err, r.Tail(id))
 		}
 		r.writeNewTopic()
@@ -234,7 +234,8 @@ func testUpgradeRollbackFinalize(t *testing.T, r *fixture) {
 	}
 }
 
-// A node that was down during the finalize is refused while it runs the earlier build.
+// A node that was down while the upgrade was finalized is refused as long as it runs the earlier
+// build.
 func TestFinalizeRefusesOldNode(t *testing.T) { forEachRelease(t, testFinalizeRefusesOldNode) }
 
 func testFinalizeRefusesOldNode(t *testing.T, r *fixture) {

@@ -13,25 +13,25 @@ import (
 	"time"
 )
 
-// flags run Chromium headless and disable its background network traffic.
-var flags = []string{"--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
+// chromiumFlags run Chromium headless and disable its background network traffic.
+var chromiumFlags = []string{"--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
 	"--disable-sync", "--disable-extensions", "--hide-scrollbars", "--remote-debugging-pipe"}
 
 // Browser is a Chromium process with one tab. It is not safe for concurrent use.
 type Browser struct {
-	cmd      *exec.Cmd
-	profile  string
-	requests *os.File
-	session  string
-	lastID   int
+	cmd         *exec.Cmd
+	profileDir  string
+	requestPipe *os.File
+	sessionID   string
+	lastID      int
 
-	mu      sync.Mutex
-	waiting map[int]chan message
-	onEvent func(method string, params json.RawMessage)
-	ended   chan struct{} // closed when the browser closes its output pipe
+	mu           sync.Mutex
+	pendingCalls map[int]chan devToolsMessage
+	onEvent      func(method string, params json.RawMessage)
+	ended        chan struct{} // closed when the browser closes its output pipe
 }
 
-type message struct {
+type devToolsMessage struct {
 	ID     int             `json:"id"`
 	Method string          `json:"method"`
 	Params json.RawMessage `json:"params"`
@@ -48,18 +48,18 @@ func Start(onEvent func(method string, params json.RawMessage)) (*Browser, error
 	if err != nil {
 		return nil, err
 	}
-	b := &Browser{waiting: map[int]chan message{}, onEvent: onEvent, ended: make(chan struct{})}
-	if b.profile, err = os.MkdirTemp("", "browser-"); err != nil {
+	b := &Browser{pendingCalls: map[int]chan devToolsMessage{}, onEvent: onEvent, ended: make(chan struct{})}
+	if b.profileDir, err = os.MkdirTemp("", "browser-"); err != nil {
 		return nil, err
 	}
-	args := append([]string{"--user-data-dir=" + b.profile}, flags...)
+	args := append([]string{"--user-data-dir=" + b.profileDir}, chromiumFlags...)
 	if os.Geteuid() == 0 {
 		args = append(args, "--no-sandbox") // Chromium does not start as root without this
 	}
 	if err := b.launch(exec.Command(path, append(args, "about:blank")...)); err != nil {
-		return nil, errors.Join(err, os.RemoveAll(b.profile))
+		return nil, errors.Join(err, os.RemoveAll(b.profileDir))
 	}
-	if err := b.attach(); err != nil {
+	if err := b.attachToTab(); err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
 	return b, nil
@@ -77,7 +77,7 @@ func (b *Browser) launch(cmd *exec.Cmd) error {
 		return errors.Join(err, asked.Close(), to.Close())
 	}
 	cmd.ExtraFiles = []*os.File{asked, answers}
-	b.cmd, b.requests = cmd, to
+	b.cmd, b.requestPipe = cmd, to
 	err = errors.Join(cmd.Start(), asked.Close(), answers.Close())
 	go b.readMessages(from)
 	return err
@@ -91,13 +91,13 @@ func (b *Browser) readMessages(from io.ReadCloser) {
 		if err != nil {
 			return
 		}
-		var m message
+		var m devToolsMessage
 		if json.Unmarshal(line[:len(line)-1], &m) != nil {
 			continue // not a protocol message
 		}
 		b.mu.Lock()
-		answer := b.waiting[m.ID]
-		delete(b.waiting, m.ID)
+		answer := b.pendingCalls[m.ID]
+		delete(b.pendingCalls, m.ID)
 		b.mu.Unlock()
 		switch {
 		case answer != nil:
@@ -113,20 +113,20 @@ const callTimeout = 30 * time.Second
 // Call calls a method of the DevTools protocol and decodes its result.
 func (b *Browser) Call(method string, params, result any) error {
 	b.lastID++
-	answer := make(chan message, 1)
+	answer := make(chan devToolsMessage, 1)
 	b.mu.Lock()
-	b.waiting[b.lastID] = answer
+	b.pendingCalls[b.lastID] = answer
 	b.mu.Unlock()
 	data, err := json.Marshal(struct {
 		ID      int    `json:"id"`
 		Session string `json:"sessionId,omitempty"`
 		Method  string `json:"method"`
 		Params  any    `json:"params,omitempty"`
-	}{b.lastID, b.session, method, params})
+	}{b.lastID, b.sessionID, method, params})
 	if err != nil {
 		return err
 	}
-	if _, err := b.requests.Write(append(data, 0)); err != nil {
+	if _, err := b.requestPipe.Write(append(data, 0)); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
@@ -147,7 +147,7 @@ func (b *Browser) Call(method string, params, result any) error {
 	}
 }
 
-func (b *Browser) attach() error {
+func (b *Browser) attachToTab() error {
 	var target struct {
 		TargetID string `json:"targetId"`
 	}
@@ -160,7 +160,7 @@ func (b *Browser) attach() error {
 	if err := b.Call("Target.attachToTarget", map[string]any{"targetId": target.TargetID, "flatten": true}, &attached); err != nil {
 		return err
 	}
-	b.session = attached.SessionID
+	b.sessionID = attached.SessionID
 	for _, domain := range []string{"Page", "Runtime", "Log", "Network"} {
 		if err := b.Call(domain+".enable", nil, nil); err != nil {
 			return err
@@ -174,5 +174,5 @@ func (b *Browser) Close() error {
 	kill := b.cmd.Process.Kill()
 	_ = b.cmd.Wait() // the error only reports the kill
 	<-b.ended
-	return errors.Join(kill, b.requests.Close(), os.RemoveAll(b.profile))
+	return errors.Join(kill, b.requestPipe.Close(), os.RemoveAll(b.profileDir))
 }

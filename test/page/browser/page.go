@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Look describes the emulated display: its size, color scheme and device type.
+// Display describes the emulated display: its size, color scheme and device type.
 type Look struct {
 	Width, Height int
 	Dark, Phone   bool
@@ -66,7 +66,7 @@ func (b *Browser) Eval(expression string, value any) error {
 
 const pollInterval = 50 * time.Millisecond
 
-// Until waits until a JavaScript condition is true in the page.
+// WaitUntil waits until a JavaScript condition is true in the page.
 func (b *Browser) Until(condition string, timeout time.Duration) error {
 	t := time.NewTicker(pollInterval)
 	defer t.Stop()
@@ -82,7 +82,7 @@ func (b *Browser) Until(condition string, timeout time.Duration) error {
 	}
 }
 
-// Press presses a key, such as "/" or "Tab". text is what the key types, if anything.
+// PressKey presses a key, such as "/" or "Tab". text is what the key types, if anything.
 func (b *Browser) Press(key, text string) error {
 	for _, kind := range []string{"keyDown", "keyUp"} {
 		params := map[string]any{"type": kind, "key": key}
@@ -99,7 +99,7 @@ func (b *Browser) Press(key, text string) error {
 	return nil
 }
 
-// Picture saves a screenshot of the whole page as a PNG file.
+// SaveScreenshot saves a screenshot of the whole page as a PNG file.
 func (b *Browser) Picture(file string) error {
 	var shot struct {
 		Data []byte `json:"data"`

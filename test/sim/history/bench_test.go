@@ -7,7 +7,7 @@ import (
 
 func BenchmarkCheck(b *testing.B) {
 	for _, n := range []int{10_000, 100_000, 1_000_000} {
-		h := generate(1, 8, n).h
+		h := generateHistory(1, 8, n).h
 		b.Run(fmt.Sprintf("ops=%d", n), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
@@ -22,7 +22,7 @@ func BenchmarkCheck(b *testing.B) {
 
 func BenchmarkPorcupine(b *testing.B) {
 	for _, clients := range []int{8, 32} {
-		h := generate(1, clients, 20_000).h
+		h := generateHistory(1, clients, 20_000).h
 		b.Run(fmt.Sprintf("clients=%d", clients), func(b *testing.B) {
 			var cover Coverage
 			for b.Loop() {

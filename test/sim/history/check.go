@@ -14,11 +14,11 @@ func Check(h *History) error {
 	}
 	for _, rule := range []func(*logMatch) *Violation{
 		(*logMatch).checkObserved,
-		(*logMatch).checkParsed,
+		(*logMatch).checkLogParsed,
 		(*logMatch).checkStored,
-		(*logMatch).checkEnds,
+		(*logMatch).checkEndOffsets,
 		(*logMatch).checkProducers,
-		(*logMatch).checkOrder,
+		(*logMatch).checkRealTimeOrder,
 	} {
 		if v := rule(lm); v != nil {
 			return v
@@ -73,26 +73,26 @@ func (lm *logMatch) describeOccurrences(r Ref) string {
 	return fmt.Sprintf("at %d", bases)
 }
 
-func (lm *logMatch) checkParsed() *Violation { return lm.parseError }
+func (lm *logMatch) checkLogParsed() *Violation { return lm.parseError }
 
-// checkStored checks that every occurrence has a submission that stored it, and that every batch
-// reported as stored occurs in the log.
+// checkStored checks that every batch in the final log was stored by some append, and that every
+// batch reported as stored is in the log.
 func (lm *logMatch) checkStored() *Violation {
 	for i := range lm.submissions {
 		s := &lm.submissions[i]
-		if s.occurrence != none || !lm.reportedStored(int32(i)) {
+		if s.occurrence != noIndex || !lm.reportedStored(int32(i)) {
 			continue
 		}
-		if offset, acked := lm.ackedAt(int32(i)); acked {
+		if offset, acked := lm.ackedOffset(int32(i)); acked {
 			return newViolation(RuleSharedOffset, "offset %d was given to another append of the same records as well as to %s",
 				offset, lm.describe(s))
 		}
-		if len(lm.holes) == 0 {
+		if len(lm.unobservedOffsets) == 0 {
 			return newViolation(RuleNotADuplicate, "the log has nothing of %s", lm.describe(s))
 		}
 	}
 	for _, o := range lm.occurrences {
-		if o.submission != none {
+		if o.submission != noIndex {
 			continue
 		}
 		c := &lm.contents[o.content]
@@ -106,7 +106,7 @@ func (lm *logMatch) checkStored() *Violation {
 	return nil
 }
 
-func (lm *logMatch) describe(s *submission) string {
+func (lm *logMatch) describe(s *appendSubmission) string {
 	text := lm.h.Describe(s.attempts[0])
 	for _, r := range s.attempts[1:] {
 		text += " and again " + lm.h.Describe(r)
@@ -114,8 +114,9 @@ func (lm *logMatch) describe(s *submission) string {
 	return text
 }
 
-// checkEnds checks each completed End and ReadToEnd against the final log, ignoring time.
-func (lm *logMatch) checkEnds() *Violation {
+// checkEndOffsets checks the end offset that each End or ReadToEnd operation returned against the
+// final log. It ignores the real-time order of operations.
+func (lm *logMatch) checkEndOffsets() *Violation {
 	for i := range lm.h.ops {
 		op := &lm.h.ops[i]
 		if !op.linearizable() {
@@ -139,16 +140,16 @@ func (lm *logMatch) checkEnds() *Violation {
 
 // inBatch reports whether offset is inside a batch, after its first record.
 func (lm *logMatch) inBatch(offset int64) bool {
-	return offset > 0 && offset < int64(len(lm.values)) && lm.occurrenceAt[offset] != none && lm.occurrenceAt[offset] == lm.occurrenceAt[offset-1]
+	return offset > 0 && offset < int64(len(lm.values)) && lm.occurrenceAt[offset] != noIndex && lm.occurrenceAt[offset] == lm.occurrenceAt[offset-1]
 }
 
-// checkProducers checks that each producer epoch is stored in sequence order, from 0 and without
-// gaps, and that an epoch fences earlier ones. A gap is accepted if a hole may have held the
-// missing batch.
+// checkProducers checks that the batches of each producer epoch are stored in sequence order, from
+// 0 and without gaps, and that an epoch fences earlier ones. A gap is accepted if the missing batch
+// may have been truncated before any client observed it.
 func (lm *logMatch) checkProducers() *Violation {
-	latest := make(map[int64]int32) // latest occurrence by producer ID
-	holes := lm.holes
-	hole := int64(none) // highest hole below the current occurrence
+	latest := make(map[int64]int32) // index of the latest stored batch, by producer ID
+	holes := lm.unobservedOffsets
+	hole := int64(noIndex) // highest unobserved offset below the current batch
 	for i, o := range lm.occurrences {
 		for len(holes) > 0 && holes[0] < o.base {
 			hole, holes = holes[0], holes[1:]
@@ -159,7 +160,7 @@ func (lm *logMatch) checkProducers() *Violation {
 		}
 		last, seen := latest[p.ID]
 		latest[p.ID] = int32(i)
-		want, before := Producer{ID: p.ID, Epoch: p.Epoch}, Ref(none)
+		want, before := Producer{ID: p.ID, Epoch: p.Epoch}, Ref(noIndex)
 		end := int64(0) // end of the producer's previous batch
 		if seen {
 			var q Producer
@@ -177,19 +178,19 @@ func (lm *logMatch) checkProducers() *Violation {
 	return nil
 }
 
-// producerOf returns the producer and the earliest attempt that can have stored an occurrence, or
-// none.
+// producerOf returns the producer of the stored batch o and the earliest append attempt that can
+// have stored it. The Ref is none if no append matches the batch.
 func (lm *logMatch) producerOf(o int32) (Producer, Ref) {
 	s := lm.occurrences[o].submission
-	if s == none {
-		return Producer{}, none
+	if s == noIndex {
+		return Producer{}, noIndex
 	}
 	r := lm.storingAttempt(s)
 	return lm.h.ops[r].Producer, r
 }
 
-// checkSequence checks that occurrence o has the expected epoch and sequence. before is the
-// producer's previous batch, or none. If lenient is set, a gap is accepted.
+// checkSequence checks that the stored batch o has the expected epoch and sequence. before is the
+// append of the producer's previous batch, or none. If lenient is set, a gap is accepted.
 func (lm *logMatch) checkSequence(o int32, want Producer, before Ref, lenient bool) *Violation {
 	p, r := lm.producerOf(o)
 	wrongOrder := p.Epoch < want.Epoch || p.Sequence < want.Sequence
@@ -197,7 +198,7 @@ func (lm *logMatch) checkSequence(o int32, want Producer, before Ref, lenient bo
 		return nil
 	}
 	after := "nothing"
-	if before != none {
+	if before != noIndex {
 		after = lm.h.Describe(before)
 	}
 	if wrongOrder {

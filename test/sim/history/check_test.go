@@ -15,7 +15,7 @@ func checkPorcupine(t *testing.T, h *History) error {
 func TestCheckersAcceptCorrectHistories(t *testing.T) {
 	fired := map[string]int{}
 	for seed := range uint64(400) {
-		gen := generate(seed, 2+int(seed%7), 300)
+		gen := generateHistory(seed, 2+int(seed%7), 300)
 		if err := Check(gen.h); err != nil {
 			t.Fatalf("seed %d: Check: %v", seed, err)
 		}

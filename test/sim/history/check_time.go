@@ -1,7 +1,7 @@
 package history
 
-// checkOrder checks linearizability. Each response proves that the log was stored up to some offset
-// at that time. Only two violations are possible:
+// checkRealTimeOrder checks linearizability. Each response proves that the log was stored up to
+// some offset at that time. Only two violations are possible:
 //
 //   - An End or ReadToEnd returns less than was proven before its call.
 //   - A batch lies below an offset that was proven before its append was called.
@@ -14,13 +14,14 @@ package history
 // Read may lag, so it proves an offset but is never too low.
 //
 // One pass over the events tracks the highest proven offset and the response that proved it.
-func (lm *logMatch) checkOrder() *Violation {
+func (lm *logMatch) checkRealTimeOrder() *Violation {
 	provenBy := make([]Ref, len(lm.values)) // by offset: the first response that proved it stored
 	for o := range provenBy {
-		provenBy[o] = none
+		provenBy[o] = noIndex
 	}
-	// The responses with the highest end offset and the highest log start.
-	var latest, started Ref = none, none
+	// latest is the response with the highest end offset so far, and started the response with the
+	// highest log start.
+	var latest, started Ref = noIndex, noIndex
 	known, logStart := int64(0), int64(0)
 	for _, e := range lm.h.events()[1:] {
 		if e >= 0 {
@@ -30,7 +31,7 @@ func (lm *logMatch) checkOrder() *Violation {
 			continue
 		}
 		r := ^e
-		if end := min(lm.provenEnd(r), int64(len(lm.values))); end > known {
+		if end := min(lm.provenEndOffset(r), int64(len(lm.values))); end > known {
 			for o := known; o < end; o++ {
 				provenBy[o] = r
 			}
@@ -60,12 +61,12 @@ func (lm *logMatch) checkNotStale(r Ref, known int64, latest Ref, logStart int64
 	return nil
 }
 
-// checkCalledInTime checks that each batch was appended before the first response that includes any
-// of it.
+// checkCalledInTime checks that each batch's append was called before the first response that
+// showed any record of the batch to be stored.
 func (lm *logMatch) checkCalledInTime(provenBy []Ref) *Violation {
 	for _, o := range lm.occurrences {
 		r := provenBy[o.base]
-		if o.submission == none || r == none || lm.calledAt(o.submission).Before(lm.h.ops[r].Return) {
+		if o.submission == noIndex || r == noIndex || lm.calledAt(o.submission).Before(lm.h.ops[r].Return) {
 			continue
 		}
 		rule := RuleEndTooHigh

@@ -9,24 +9,24 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// perturb changes a history at random. The result may or may not be correct.
-func perturb(h *History, rng *rand.Rand) {
+// perturbHistory changes a history at random. The result may or may not be correct.
+func perturbHistory(h *History, rng *rand.Rand) {
 	for i := range h.ops {
-		h.ops[i].LogStart = 0 // only Check validates log starts
+		h.ops[i].LogStart = 0 // the Porcupine model ignores log starts
 	}
 	for range 1 + rng.IntN(3) {
 		switch rng.IntN(6) {
 		case 0, 1:
-			shiftEnd(h, rng)
+			shiftEndOffset(h, rng)
 		case 2, 3, 4:
-			delayEvent(h, 1+rng.Int64N(h.last.Seq-1), 1+rng.Int64N(12))
+			delayEvent(h, 1+rng.Int64N(h.lastMoment.Seq-1), 1+rng.Int64N(12))
 		case 5:
 			dropResponse(h, rng)
 		}
 	}
 }
 
-func shiftEnd(h *History, rng *rand.Rand) {
+func shiftEndOffset(h *History, rng *rand.Rand) {
 	var ends []*Op
 	for i := range h.ops {
 		if h.ops[i].linearizable() {
@@ -40,15 +40,15 @@ func shiftEnd(h *History, rng *rand.Rand) {
 	if op.Kind == End {
 		op.HighWatermark = max(0, op.HighWatermark+rng.Int64N(7)-3)
 	}
-	if op.Kind == ReadToEnd && op.to > op.from {
-		op.to--
+	if op.Kind == ReadToEnd && op.valuesEnd > op.valuesStart {
+		op.valuesEnd--
 	}
 }
 
 // delayEvent moves an event later by up to the given number of events. A call never passes its own
 // response.
 func delayEvent(h *History, seq, by int64) {
-	for ; by > 0 && seq < h.last.Seq; by-- {
+	for ; by > 0 && seq < h.lastMoment.Seq; by-- {
 		swapEvents(h, seq)
 		seq++
 	}
@@ -84,7 +84,7 @@ func dropResponse(h *History, rng *rand.Rand) {
 			}
 		}
 	}
-	h.last.Seq--
+	h.lastMoment.Seq--
 }
 
 // visibleToPorcupine reports whether err is a violation that Porcupine's model covers too.
@@ -97,8 +97,8 @@ func TestCheckersAgreeOnPerturbedHistories(t *testing.T) {
 	good, bad := 0, 0
 	for seed := range uint64(1500) {
 		rng := rand.New(rand.NewPCG(seed, 9))
-		h := generate(seed, 2+int(seed%6), 60).h
-		perturb(h, rng)
+		h := generateHistory(seed, 2+int(seed%6), 60).h
+		perturbHistory(h, rng)
 		err := Check(h)
 		if errors.Is(err, ErrMisuse) {
 			t.Fatal(err)
@@ -135,8 +135,9 @@ func referenceCheck(h *History, stepsMax int) (ok, decided bool) {
 		}
 		ops = append(ops, porcupine.Operation{Input: Ref(i), Call: 2 * op.Call.Seq, Return: logicalTime(op.Return)})
 	}
-	// The final log is read after all responses. An append that is not in it takes effect later.
-	ops = append(ops, porcupine.Operation{Input: Ref(none), Call: 2*h.last.Seq + 1, Return: never - 1})
+	// Add a read of the final log after all responses. An unanswered append that is missing from
+	// that log can be ordered after this read.
+	ops = append(ops, porcupine.Operation{Input: Ref(noIndex), Call: 2*h.lastMoment.Seq + 1, Return: neverTime - 1})
 	taken := 0
 	ok = porcupine.CheckOperations(porcupine.Model{
 		Init: func() any { return []uint64(nil) },
@@ -159,7 +160,7 @@ func referenceCheck(h *History, stepsMax int) (ok, decided bool) {
 }
 
 func referenceStep(h *History, log []uint64, r Ref) (bool, any) {
-	if r == none {
+	if r == noIndex {
 		return slices.Equal(log, h.log), log
 	}
 	op, values := &h.ops[r], h.Values(r)
@@ -193,7 +194,7 @@ func TestCheckAgreesWithReferenceModel(t *testing.T) {
 	for seed := range uint64(1200) {
 		h := newGenerator(seed, 2+int(seed%3), false).run(24).h
 		if seed%4 > 0 {
-			perturb(h, rand.New(rand.NewPCG(seed, 11)))
+			perturbHistory(h, rand.New(rand.NewPCG(seed, 11)))
 		}
 		err := Check(h)
 		ok, decided := referenceCheck(h, 100_000)

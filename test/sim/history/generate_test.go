@@ -5,10 +5,10 @@ import (
 	"slices"
 )
 
-// generator simulates a correct partition and its clients, so the history that it records is
+// historyGenerator simulates a correct partition and its clients, so the history that it records is
 // correct by construction. It covers everything that real clients can see: lost responses, appends
 // that take effect long after a timeout, retries, sequence gaps, lagging reads and truncation.
-type generator struct {
+type historyGenerator struct {
 	rng         *rand.Rand
 	h           *History
 	now         int64
@@ -16,15 +16,15 @@ type generator struct {
 	logStart    int64
 	truncates   bool
 	lastValue   uint64
-	sessions    map[int64]*session // the partition's state by producer ID
+	sessions    map[int64]*producerSession // the partition's state by producer ID
 	clients     []*genClient
-	abandoned   []*request // timed-out appends that may still take effect
+	abandoned   []*genRequest // timed-out appends that may still take effect
 	eventCounts map[string]int
 }
 
-type session struct {
-	next    int64 // expected sequence
-	batches []storedBatch
+type producerSession struct {
+	nextSequence int64 // expected sequence
+	batches      []storedBatch
 }
 
 type storedBatch struct{ sequence, offset, count int64 }
@@ -32,7 +32,7 @@ type storedBatch struct{ sequence, offset, count int64 }
 type genClient struct {
 	id          int
 	producer    Producer // zero for a non-idempotent client
-	inFlight    []*request
+	inFlight    []*genRequest
 	retries     []genBatch // resent in this order, before any new batch
 	inFlightMax int
 }
@@ -42,17 +42,17 @@ type genBatch struct {
 	values   []uint64
 }
 
-type request struct {
-	ref     Ref
-	kind    Kind
-	batch   genBatch
-	from    int64
-	applied bool
-	outcome Outcome
-	offset  int64
-	start   int64
-	high    int64
-	values  []uint64
+type genRequest struct {
+	ref           Ref
+	kind          Kind
+	batch         genBatch
+	from          int64
+	applied       bool
+	outcome       Outcome
+	offset        int64
+	logStart      int64
+	highWatermark int64
+	values        []uint64
 }
 
 const (
@@ -61,16 +61,16 @@ const (
 	genRememberedBatches = 2 // batches whose offsets a session remembers
 )
 
-// generate makes a history of about n operations by the given number of clients, half of them
-// idempotent.
-func generate(seed uint64, clients, n int) *generator {
+// generateHistory makes a history of about n operations by the given number of clients, half of
+// them idempotent.
+func generateHistory(seed uint64, clients, n int) *historyGenerator {
 	return newGenerator(seed, clients, true).run(n)
 }
 
-func newGenerator(seed uint64, clients int, truncates bool) *generator {
-	g := &generator{
+func newGenerator(seed uint64, clients int, truncates bool) *historyGenerator {
+	g := &historyGenerator{
 		rng: rand.New(rand.NewPCG(seed, 77)), h: new(History), truncates: truncates,
-		sessions: map[int64]*session{}, eventCounts: map[string]int{},
+		sessions: map[int64]*producerSession{}, eventCounts: map[string]int{},
 	}
 	for i := range clients {
 		c := &genClient{id: i, inFlightMax: 1}
@@ -83,7 +83,7 @@ func newGenerator(seed uint64, clients int, truncates bool) *generator {
 	return g
 }
 
-func (g *generator) run(n int) *generator {
+func (g *historyGenerator) run(n int) *historyGenerator {
 	for g.h.Len() < n {
 		g.step()
 	}
@@ -91,9 +91,9 @@ func (g *generator) run(n int) *generator {
 	return g
 }
 
-func (g *generator) chance(percent int) bool { return g.rng.IntN(100) < percent }
+func (g *historyGenerator) chance(percent int) bool { return g.rng.IntN(100) < percent }
 
-func (g *generator) step() {
+func (g *historyGenerator) step() {
 	if g.chance(70) {
 		g.now += g.rng.Int64N(40)
 	}
@@ -115,7 +115,7 @@ func (g *generator) step() {
 }
 
 // changeLeader ends every in-flight append with an unknown outcome or a definite failure.
-func (g *generator) changeLeader() {
+func (g *historyGenerator) changeLeader() {
 	g.eventCounts["leader"]++
 	for _, c := range g.clients {
 		for _, r := range slices.Clone(c.inFlight) {
@@ -132,7 +132,7 @@ func (g *generator) changeLeader() {
 	}
 }
 
-func (g *generator) abandon(c *genClient, r *request) {
+func (g *historyGenerator) abandon(c *genClient, r *genRequest) {
 	g.eventCounts["unknown"]++
 	if !r.applied {
 		g.abandoned = append(g.abandoned, r)
@@ -140,11 +140,11 @@ func (g *generator) abandon(c *genClient, r *request) {
 	g.finish(c, r, true)
 }
 
-// finish removes a request from the client. An idempotent client always retries a batch that may
-// not be stored. A non-idempotent client sometimes does, and occasionally resends a stored batch
-// too.
-func (g *generator) finish(c *genClient, r *request, unstored bool) {
-	c.inFlight = slices.DeleteFunc(c.inFlight, func(o *request) bool { return o == r })
+// finish removes a request from the client and may queue a retry. An idempotent client retries
+// every batch that may not be stored. A non-idempotent client retries half of them, and
+// occasionally resends a stored batch.
+func (g *historyGenerator) finish(c *genClient, r *genRequest, unstored bool) {
+	c.inFlight = slices.DeleteFunc(c.inFlight, func(o *genRequest) bool { return o == r })
 	idempotent := c.producer.ID != 0
 	if r.kind == Append && (unstored && (idempotent || g.chance(50)) || !idempotent && g.chance(5)) {
 		c.retries = append(c.retries, r.batch)
@@ -152,15 +152,15 @@ func (g *generator) finish(c *genClient, r *request, unstored bool) {
 	}
 }
 
-func (g *generator) truncate() {
+func (g *historyGenerator) truncate() {
 	if n := int64(len(g.log)) - g.logStart; n > 0 {
 		g.logStart += g.rng.Int64N(n+1) / 2
 		g.eventCounts["truncate"]++
 	}
 }
 
-func (g *generator) call(c *genClient) {
-	r := &request{kind: Append}
+func (g *historyGenerator) call(c *genClient) {
+	r := &genRequest{kind: Append}
 	switch {
 	case len(c.retries) > 0:
 		g.eventCounts["retry"]++
@@ -184,7 +184,7 @@ func (g *generator) call(c *genClient) {
 	c.inFlight = append(c.inFlight, r)
 }
 
-func (g *generator) newBatch(c *genClient) genBatch {
+func (g *historyGenerator) newBatch(c *genClient) genBatch {
 	b := genBatch{producer: c.producer}
 	for range 1 + g.rng.IntN(genBatchRecordsMax) {
 		g.lastValue++
@@ -197,7 +197,7 @@ func (g *generator) newBatch(c *genClient) genBatch {
 }
 
 // advance applies one of a client's requests, or delivers its response.
-func (g *generator) advance(c *genClient) {
+func (g *historyGenerator) advance(c *genClient) {
 	r := c.inFlight[g.rng.IntN(len(c.inFlight))]
 	switch {
 	case !r.applied:
@@ -209,9 +209,9 @@ func (g *generator) advance(c *genClient) {
 	}
 }
 
-func (g *generator) apply(r *request) {
+func (g *historyGenerator) apply(r *genRequest) {
 	r.applied, r.outcome = true, Done
-	r.start, r.high = g.logStart, int64(len(g.log))
+	r.logStart, r.highWatermark = g.logStart, int64(len(g.log))
 	switch r.kind {
 	case Append:
 		g.applyAppend(r)
@@ -221,12 +221,12 @@ func (g *generator) apply(r *request) {
 			r.kind = End // out of range: the response carries both bounds
 		}
 	case Read: // simulate a lagging replica and a size limit
-		high := max(r.from, r.high-g.rng.Int64N(8))
+		high := max(r.from, r.highWatermark-g.rng.Int64N(8))
 		r.values = g.log[r.from:min(high, r.from+g.rng.Int64N(10))]
 	}
 }
 
-func (g *generator) applyAppend(r *request) {
+func (g *historyGenerator) applyAppend(r *genRequest) {
 	r.offset = int64(len(g.log))
 	p := r.batch.producer
 	if p.ID == 0 {
@@ -235,16 +235,16 @@ func (g *generator) applyAppend(r *request) {
 	}
 	s := g.sessions[p.ID]
 	if s == nil {
-		s = new(session)
+		s = new(producerSession)
 		g.sessions[p.ID] = s
 	}
 	switch {
-	case p.Sequence == s.next:
+	case p.Sequence == s.nextSequence:
 		g.log = append(g.log, r.batch.values...)
 		n := int64(len(r.batch.values))
-		s.next += n
+		s.nextSequence += n
 		s.batches = append(s.batches, storedBatch{p.Sequence, r.offset, n})
-	case p.Sequence > s.next:
+	case p.Sequence > s.nextSequence:
 		r.outcome = Failed
 		g.eventCounts["gap"]++
 	default:
@@ -258,7 +258,7 @@ func (g *generator) applyAppend(r *request) {
 	}
 }
 
-func (g *generator) respond(c *genClient, r *request) {
+func (g *historyGenerator) respond(c *genClient, r *genRequest) {
 	switch {
 	case r.outcome == Failed:
 		g.h.Failed(r.ref, g.now)
@@ -267,7 +267,7 @@ func (g *generator) respond(c *genClient, r *request) {
 	case r.kind == Append:
 		g.h.Acked(r.ref, g.now, r.offset)
 	case r.kind == End:
-		g.h.Bounds(r.ref, g.now, r.start, r.high)
+		g.h.Bounds(r.ref, g.now, r.logStart, r.highWatermark)
 	default:
 		g.h.Records(r.ref, g.now, r.values)
 	}

@@ -11,15 +11,15 @@ import (
 //
 // A recording mistake does not stop the simulator. The checkers return the first one as ErrMisuse.
 type History struct {
-	ops    []Op
-	values []uint64 // the records of all appends and reads, concatenated
-	last   Moment
+	ops        []Op
+	values     []uint64 // the records of all appends and reads, concatenated
+	lastMoment Moment
 
 	log      []uint64 // the final log, starting at logStart
 	logStart int64
 	hasLog   bool
 
-	misuse error
+	misuseErr error
 }
 
 // Ref identifies an operation of a History, and links its response to its call.
@@ -36,8 +36,8 @@ func (h *History) Append(at int64, client int, p Producer, values []uint64) Ref 
 	return r
 }
 
-// End records a request for the linearizable log start and high watermark. Like a read, it is
-// ignored if it gets no response.
+// End records a request for the linearizable log start and high watermark. The checkers ignore the
+// request if it gets no response.
 func (h *History) End(at int64, client int) Ref {
 	return h.recordCall(at, Op{Kind: End, Client: client})
 }
@@ -65,8 +65,8 @@ func (h *History) Failed(r Ref, at int64) { h.recordResponse(r, at, Failed, 1<<A
 // batch.
 func (h *History) Duplicate(r Ref, at int64) { h.recordResponse(r, at, Duplicate, 1<<Append) }
 
-// Bounds records the response to an End. A ReadToEnd that was rejected with both bounds
-// (OUT_OF_RANGE) becomes an End.
+// Bounds records the log start and high watermark returned to an End operation. It also accepts a
+// ReadToEnd that failed with OUT_OF_RANGE, and turns that operation into an End.
 func (h *History) Bounds(r Ref, at, logStart, highWatermark int64) {
 	op := h.recordResponse(r, at, Done, 1<<End|1<<ReadToEnd)
 	op.Kind, op.LogStart, op.HighWatermark = End, logStart, highWatermark
@@ -96,7 +96,9 @@ func (h *History) Op(r Ref) Op { return h.ops[r] }
 
 // Values returns the records that an append sent or a read returned. The caller must not modify
 // them.
-func (h *History) Values(r Ref) []uint64 { return h.values[h.ops[r].from:h.ops[r].to:h.ops[r].to] }
+func (h *History) Values(r Ref) []uint64 {
+	return h.values[h.ops[r].valuesStart:h.ops[r].valuesEnd:h.ops[r].valuesEnd]
+}
 
 // Describe returns a readable description of an operation and its response.
 func (h *History) Describe(r Ref) string { return h.ops[r].text(h.Values(r)) }
@@ -111,9 +113,9 @@ func (h *History) recordCall(at int64, op Op) Ref {
 }
 
 func (h *History) attachValues(r Ref, values []uint64) {
-	h.ops[r].from = len(h.values)
+	h.ops[r].valuesStart = len(h.values)
 	h.values = append(h.values, values...)
-	h.ops[r].to = len(h.values)
+	h.ops[r].valuesEnd = len(h.values)
 }
 
 // recordResponse completes operation r and returns it. kinds is the bit set of operation kinds for
@@ -128,23 +130,23 @@ func (h *History) recordResponse(r Ref, at int64, outcome Outcome, kinds uint) *
 }
 
 func (h *History) nextMoment(at int64) Moment {
-	if at < h.last.Time || at == math.MaxInt64 {
-		h.setMisuse("an event at %dns comes after %v", at, h.last)
+	if at < h.lastMoment.Time || at == math.MaxInt64 {
+		h.setMisuse("an event at %dns comes after %v", at, h.lastMoment)
 	}
-	h.last = Moment{Time: at, Seq: h.last.Seq + 1}
-	return h.last
+	h.lastMoment = Moment{Time: at, Seq: h.lastMoment.Seq + 1}
+	return h.lastMoment
 }
 
 func (h *History) setMisuse(format string, args ...any) {
-	if h.misuse == nil {
-		h.misuse = fmt.Errorf("%w: %s", ErrMisuse, fmt.Sprintf(format, args...))
+	if h.misuseErr == nil {
+		h.misuseErr = fmt.Errorf("%w: %s", ErrMisuse, fmt.Sprintf(format, args...))
 	}
 }
 
 // events returns the events indexed by Moment.Seq, from 1. A call is the operation's Ref, and a
 // response is its bitwise complement.
 func (h *History) events() []Ref {
-	events := make([]Ref, h.last.Seq+1)
+	events := make([]Ref, h.lastMoment.Seq+1)
 	for i := range h.ops {
 		events[h.ops[i].Call.Seq] = Ref(i)
 		if h.ops[i].Return != Forever {

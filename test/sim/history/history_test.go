@@ -12,9 +12,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// checkBoth expects Check to report the given rule and Porcupine to report any violation. An empty
-// rule means that both must pass.
-func checkBoth(t *testing.T, h *History, rule string) {
+// expectViolation expects Check to report the given rule and Porcupine to report any violation. An
+// empty rule means that both must pass.
+func expectViolation(t *testing.T, h *History, rule string) {
 	t.Helper()
 	err := Check(h)
 	var v *Violation
@@ -42,9 +42,9 @@ func TestEqualTimesKeepRecordingOrder(t *testing.T) {
 			h.Bounds(end, 20, 0, 0)
 			h.SetLog(0, []uint64{7})
 			if ackFirst {
-				checkBoth(t, h, RuleStaleEnd)
+				expectViolation(t, h, RuleStaleEnd)
 			} else {
-				checkBoth(t, h, "")
+				expectViolation(t, h, "")
 			}
 		})
 	}
@@ -53,14 +53,14 @@ func TestEqualTimesKeepRecordingOrder(t *testing.T) {
 func TestCheckAcceptsEmptyHistory(t *testing.T) {
 	h := new(History)
 	h.SetLog(0, nil)
-	checkBoth(t, h, "")
+	expectViolation(t, h, "")
 }
 
 func TestCheckDetectsLostAckedAppend(t *testing.T) {
 	h := new(History)
 	h.Acked(h.Append(0, 1, Producer{}, []uint64{1, 2}), 1, 0)
 	h.SetLog(0, nil)
-	checkBoth(t, h, RuleLost)
+	expectViolation(t, h, RuleLost)
 }
 
 func TestCheckRejectsOutOfRangeOffsets(t *testing.T) {
@@ -69,13 +69,13 @@ func TestCheckRejectsOutOfRangeOffsets(t *testing.T) {
 		h.Acked(h.Append(0, 1, Producer{}, []uint64{1, 2}), 1, 0)
 		h.Acked(h.Append(2, 1, Producer{}, []uint64{3, 4}), 3, offset)
 		h.SetLog(0, []uint64{1, 2, 3, 4})
-		checkBoth(t, h, RuleElsewhere)
+		expectViolation(t, h, RuleElsewhere)
 	}
 	for high, rule := range map[int64]string{-1: RuleLogStart, math.MinInt64: RuleLogStart, math.MaxInt64: RuleLost} {
 		h := new(History)
 		h.Bounds(h.End(0, 1), 1, 0, high)
 		h.SetLog(0, nil)
-		checkBoth(t, h, rule)
+		expectViolation(t, h, rule)
 	}
 }
 
@@ -86,7 +86,7 @@ func TestIdempotentRetryStoresOnlyOnce(t *testing.T) {
 		h.Append(0, 1, p, []uint64{1, 2})
 		h.Acked(h.Append(1, 1, p, []uint64{1, 2}), 2, 2)
 		h.SetLog(0, []uint64{1, 2, 1, 2})
-		checkBoth(t, h, rule)
+		expectViolation(t, h, rule)
 	}
 }
 
@@ -100,9 +100,9 @@ func TestFailedRetryAllowsEarlierAttempt(t *testing.T) {
 		h.Failed(h.Append(1, 1, p, []uint64{1}), 2)
 		h.SetLog(0, []uint64{1})
 		if earlier {
-			checkBoth(t, h, "")
+			expectViolation(t, h, "")
 		} else {
-			checkBoth(t, h, RuleStoredFailed)
+			expectViolation(t, h, RuleStoredFailed)
 		}
 	}
 }
@@ -114,11 +114,11 @@ func TestPendingAppendStoredOnlyAfterCall(t *testing.T) {
 		if called {
 			h.Append(5, 2, Producer{}, []uint64{1})
 			h.Bounds(end, 6, 0, 1)
-			checkBoth(t, withLog(h, 0, 1), "")
+			expectViolation(t, withLog(h, 0, 1), "")
 		} else {
 			h.Bounds(end, 6, 0, 1)
 			h.Append(7, 2, Producer{}, []uint64{1})
-			checkBoth(t, withLog(h, 0, 1), RuleEndTooHigh)
+			expectViolation(t, withLog(h, 0, 1), RuleEndTooHigh)
 		}
 	}
 }
@@ -127,14 +127,14 @@ func TestAckedAppendPrecedesLaterAppends(t *testing.T) {
 	h := new(History)
 	h.Acked(h.Append(0, 1, Producer{}, []uint64{1, 2}), 1, 1)
 	h.Acked(h.Append(2, 2, Producer{}, []uint64{3}), 3, 0)
-	checkBoth(t, withLog(h, 0, 3, 1, 2), RuleAppendOrder)
+	expectViolation(t, withLog(h, 0, 3, 1, 2), RuleAppendOrder)
 }
 
 func TestReadCannotReturnFutureAppend(t *testing.T) {
 	h := new(History)
 	h.Records(h.Read(0, 1, 0), 1, []uint64{1})
 	h.Append(2, 2, Producer{}, []uint64{1, 2})
-	checkBoth(t, withLog(h, 0, 1, 2), RuleReadPastCommit)
+	expectViolation(t, withLog(h, 0, 1, 2), RuleReadPastCommit)
 }
 
 func TestReadMayLagButBoundsLaterEnd(t *testing.T) {
@@ -146,7 +146,7 @@ func TestReadMayLagButBoundsLaterEnd(t *testing.T) {
 		h.Records(h.Read(4, 2, 0), 5, []uint64{1}) // a lagging replica
 		h.Records(h.Read(6, 2, 1), 7, nil)
 		h.Bounds(h.End(8, 3), 9, 0, high)
-		checkBoth(t, withLog(h, 0, 1, 2), rule)
+		expectViolation(t, withLog(h, 0, 1, 2), rule)
 	}
 }
 
@@ -160,7 +160,7 @@ func TestNewEpochRestartsSequence(t *testing.T) {
 	h.Acked(h.Append(0, 1, Producer{ID: 9}, []uint64{1, 2}), 1, 0)
 	h.Acked(h.Append(2, 1, Producer{ID: 9, Sequence: 2}, []uint64{3}), 3, 2)
 	h.Acked(h.Append(4, 1, Producer{ID: 9, Epoch: 1}, []uint64{4}), 5, 3)
-	checkBoth(t, withLog(h, 0, 1, 2, 3, 4), "")
+	expectViolation(t, withLog(h, 0, 1, 2, 3, 4), "")
 }
 
 func TestCheckIgnoresHolesBelowLogStart(t *testing.T) {
@@ -171,15 +171,15 @@ func TestCheckIgnoresHolesBelowLogStart(t *testing.T) {
 	h.Acked(h.Append(4, 1, Producer{ID: 3, Sequence: 3}, []uint64{4}), 5, 3)
 	h.Bounds(h.End(6, 1), 7, 2, 4)
 	h.Duplicate(h.Append(8, 1, Producer{ID: 3, Sequence: 1}, []uint64{2, 3}), 9)
-	checkBoth(t, withLog(h, 3, 4), "")
+	expectViolation(t, withLog(h, 3, 4), "")
 }
 
 func TestCheckAcceptsPartlyTruncatedBatch(t *testing.T) {
 	h := new(History)
 	h.Append(0, 1, Producer{}, []uint64{1, 2, 3})
 	h.Acked(h.Append(2, 1, Producer{}, []uint64{4}), 3, 3)
-	checkBoth(t, withLog(h, 2, 3, 4), "")
-	checkBoth(t, withLog(h, 1, 3, 4), RuleElsewhere)
+	expectViolation(t, withLog(h, 2, 3, 4), "")
+	expectViolation(t, withLog(h, 1, 3, 4), RuleElsewhere)
 }
 
 func TestCheckDetectsConflictBelowLogStart(t *testing.T) {
@@ -187,7 +187,7 @@ func TestCheckDetectsConflictBelowLogStart(t *testing.T) {
 	h.Acked(h.Append(0, 1, Producer{}, []uint64{1}), 1, 0)
 	h.Append(2, 1, Producer{}, []uint64{2})
 	h.Records(h.Read(3, 2, 0), 4, []uint64{2})
-	checkBoth(t, withLog(h, 1), RuleChanged)
+	expectViolation(t, withLog(h, 1), RuleChanged)
 	if err := Check(h); err == nil || !strings.Contains(err.Error(), "told to {client 1") {
 		t.Errorf("%v does not name the client that read a different value", err)
 	}
@@ -198,7 +198,7 @@ func TestOutOfRangeReadToEndCountsAsEnd(t *testing.T) {
 		h := new(History)
 		h.Acked(h.Append(0, 1, Producer{}, []uint64{1}), 1, 0)
 		h.Bounds(h.ReadToEnd(2, 1, 8), 3, 0, high)
-		checkBoth(t, withLog(h, 0, 1), rule)
+		expectViolation(t, withLog(h, 0, 1), rule)
 	}
 }
 
@@ -258,7 +258,7 @@ func TestCheckersRejectMisrecordedHistory(t *testing.T) {
 }
 
 func TestPorcupineStepLimitIsNotViolation(t *testing.T) {
-	h := generate(1, 4, 300).h
+	h := generateHistory(1, 4, 300).h
 	cover, err := Porcupine(h, Limits{SearchStepsMax: 40})
 	if err != nil {
 		t.Fatal(err)
@@ -273,7 +273,7 @@ func TestPorcupineStepLimitIsNotViolation(t *testing.T) {
 }
 
 func TestPorcupineCountsSkippedWindows(t *testing.T) {
-	h := generate(3, 4, 600).h
+	h := generateHistory(3, 4, 600).h
 	whole, err := Porcupine(h, Limits{WindowAnswers: 20})
 	if err != nil {
 		t.Fatal(err)

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// none stands for a missing operation, submission or occurrence.
-const none = -1
+// noIndex is the index of an operation, append or stored batch that does not exist.
+const noIndex = -1
 
 // logMatch matches the appends of a history to positions in the final log. It reports only parts of
 // the log that cannot be parsed into batches. Other errors leave entries unmatched, for the
@@ -18,46 +18,46 @@ const none = -1
 //	            with the same Producer
 //	occurrence  a position in the log at which a content is stored
 type logMatch struct {
-	h            *History
-	values       []uint64 // indexed by offset; 0 if truncated and never observed
-	observer     []Ref    // by offset below the log start: the operation that observed it
-	holes        []int64  // truncated offsets whose batch is unknown
-	contents     []content
-	positionOf   map[uint64]valuePosition
-	submissions  []submission
-	submissionOf []int32 // indexed by the Ref of an append
-	occurrences  []occurrence
-	occurrenceAt []int32 // indexed by offset; none outside any batch
+	h                 *History
+	values            []uint64 // indexed by offset; 0 if truncated and never observed
+	observedBy        []Ref    // by offset below the log start: the operation that observed it
+	unobservedOffsets []int64  // truncated offsets whose batch is unknown
+	contents          []batchContent
+	positionOf        map[uint64]valuePosition
+	submissions       []appendSubmission
+	submissionOf      []int32 // indexed by the Ref of an append
+	occurrences       []storedBatchRange
+	occurrenceAt      []int32 // indexed by offset; none outside any batch
 
-	parseError *Violation // the first part of the log that is not a valid batch
+	parseError *Violation // first part of the log that is not a valid batch; may be nil
 }
 
 type valuePosition struct{ content, index int32 }
 
-type content struct {
+type batchContent struct {
 	values      []uint64
 	submissions []int32
 	occurrences []int32
 }
 
-type submission struct {
+type appendSubmission struct {
 	content    int32
-	occurrence int32 // none if not found in the log
+	occurrence int32 // index into logMatch.occurrences; none if the batch is not in the log
 	attempts   []Ref // in call order
 }
 
-type occurrence struct {
+type storedBatchRange struct {
 	base, end  int64
 	content    int32
-	submission int32 // none if unmatched
+	submission int32 // index into logMatch.submissions; none if no append matches
 }
 
 func newLogMatch(h *History) (*logMatch, error) {
 	if !h.hasLog {
 		h.setMisuse("there is no final log")
 	}
-	if h.misuse != nil {
-		return nil, h.misuse
+	if h.misuseErr != nil {
+		return nil, h.misuseErr
 	}
 	lm := &logMatch{h: h, positionOf: make(map[uint64]valuePosition, int64(len(h.log))+h.logStart)}
 	if err := lm.groupAppends(); err != nil {
@@ -69,13 +69,14 @@ func newLogMatch(h *History) (*logMatch, error) {
 	return lm, nil
 }
 
-// groupAppends groups the appends into contents and submissions.
+// groupAppends groups the appends by their record values (lm.contents), and groups the retries of
+// each idempotent batch (lm.submissions).
 func (lm *logMatch) groupAppends() error {
 	lm.submissionOf = make([]int32, len(lm.h.ops))
 	ofProducer := make(map[Producer]int32)
 	for i := range lm.h.ops {
 		op := &lm.h.ops[i]
-		lm.submissionOf[i] = none
+		lm.submissionOf[i] = noIndex
 		if op.Kind != Append {
 			continue
 		}
@@ -87,7 +88,7 @@ func (lm *logMatch) groupAppends() error {
 		if op.Producer.ID == 0 || !attempted {
 			s = int32(len(lm.submissions))
 			ofProducer[op.Producer] = s
-			lm.submissions = append(lm.submissions, submission{content: c, occurrence: none})
+			lm.submissions = append(lm.submissions, appendSubmission{content: c, occurrence: noIndex})
 			lm.contents[c].submissions = append(lm.contents[c].submissions, s)
 		}
 		if lm.submissions[s].content != c {
@@ -100,8 +101,8 @@ func (lm *logMatch) groupAppends() error {
 	return nil
 }
 
-// contentOf returns the content of an append, creating it if needed. Values must be nonzero and
-// unique across contents.
+// contentOf returns the index in lm.contents of the values that append r sent, and adds them if
+// they are new. A value must be nonzero and belong to only one batch.
 func (lm *logMatch) contentOf(r Ref) (int32, error) {
 	values := lm.h.Values(r)
 	if p, known := lm.positionOf[values[0]]; known && slices.Equal(lm.contents[p.content].values, values) {
@@ -114,17 +115,18 @@ func (lm *logMatch) contentOf(r Ref) (int32, error) {
 		}
 		lm.positionOf[v] = valuePosition{content: c, index: int32(i)}
 	}
-	lm.contents = append(lm.contents, content{values: values})
+	lm.contents = append(lm.contents, batchContent{values: values})
 	return c, nil
 }
 
-// fillValues takes the values from the log start on from the final log, and earlier ones from
-// client responses. Acknowledgements take precedence over reads, because they cover whole batches.
+// fillValues sets the record value of every offset. Values at or above the log start come from the
+// final log, and truncated ones from client responses. Acknowledgements take precedence over reads,
+// because they cover whole batches.
 func (lm *logMatch) fillValues() {
 	start := lm.h.logStart
 	lm.values = make([]uint64, start+int64(len(lm.h.log)))
 	copy(lm.values[start:], lm.h.log)
-	lm.observer = make([]Ref, start)
+	lm.observedBy = make([]Ref, start)
 	if start == 0 {
 		return
 	}
@@ -146,17 +148,18 @@ func (lm *logMatch) fillFromResponse(r Ref) {
 			continue
 		}
 		if lm.values[o] == 0 {
-			lm.values[o], lm.observer[o] = v, r
+			lm.values[o], lm.observedBy[o] = v, r
 		}
 	}
 }
 
-// splitIntoBatches parses the log into occurrences and holes.
+// splitIntoBatches parses the log into stored batches (lm.occurrences) and truncated offsets that
+// no client observed (lm.unobservedOffsets).
 func (lm *logMatch) splitIntoBatches() {
 	lm.occurrenceAt = make([]int32, len(lm.values))
 	free := int64(0) // first offset not yet covered by a batch or an invalid record
 	for o := int64(0); o < int64(len(lm.values)); {
-		lm.occurrenceAt[o] = none
+		lm.occurrenceAt[o] = noIndex
 		if lm.values[o] == 0 && o < lm.h.logStart {
 			o++
 			continue
@@ -179,8 +182,8 @@ func (lm *logMatch) splitIntoBatches() {
 		free = o
 	}
 	for o, v := range lm.values[:lm.h.logStart] {
-		if v == 0 && lm.occurrenceAt[o] == none {
-			lm.holes = append(lm.holes, int64(o))
+		if v == 0 && lm.occurrenceAt[o] == noIndex {
+			lm.unobservedOffsets = append(lm.unobservedOffsets, int64(o))
 		}
 	}
 }
@@ -191,8 +194,8 @@ func (lm *logMatch) setParseError(v *Violation) {
 	}
 }
 
-// checkTorn returns a violation if content c is not stored whole at base. o is the first offset
-// known to hold one of its values, and all offsets in [free, o) are holes.
+// checkTorn returns a violation unless the whole batch c is stored at offset base. o is the first
+// offset known to hold one of the batch's values. No client observed the offsets in [free, o).
 func (lm *logMatch) checkTorn(c int32, base, o, free int64) *Violation {
 	values := lm.contents[c].values
 	first := lm.submissions[lm.contents[c].submissions[0]].attempts[0]
@@ -214,15 +217,15 @@ func (lm *logMatch) checkTorn(c int32, base, o, free int64) *Violation {
 	return nil
 }
 
-// addOccurrence records content c at base and returns its end offset. Its unobserved records do not
-// count as holes.
+// addOccurrence records that batch c is stored at offset base, and returns its end offset. This
+// also identifies the records of the batch that no client observed.
 func (lm *logMatch) addOccurrence(c int32, base int64) int64 {
 	n := int32(len(lm.occurrences))
 	end := base + int64(len(lm.contents[c].values))
 	for o := base; o < end; o++ {
 		lm.occurrenceAt[o] = n
 	}
-	lm.occurrences = append(lm.occurrences, occurrence{base: base, end: end, content: c, submission: none})
+	lm.occurrences = append(lm.occurrences, storedBatchRange{base: base, end: end, content: c, submission: noIndex})
 	lm.contents[c].occurrences = append(lm.contents[c].occurrences, n)
 	return end
 }
@@ -233,56 +236,56 @@ func (lm *logMatch) describeObserver(o int64) string {
 	if o >= lm.h.logStart {
 		return ""
 	}
-	return ", as told to " + lm.h.Describe(lm.observer[o])
+	return ", as told to " + lm.h.Describe(lm.observedBy[o])
 }
 
-// matchSubmissions assigns each occurrence to a submission with the same content. Acknowledged
-// submissions get their acknowledged offset. The others have no binding Return, so the earliest
-// occurrences go to the earliest calls: if any assignment is valid, that one is.
+// matchSubmissions determines which append stored each batch in the log. An acknowledged append
+// gets the batch at its acknowledged offset. The remaining batches go to the remaining appends of
+// the same records, in call order: if any assignment is valid, this one is.
 func (lm *logMatch) matchSubmissions() {
 	for i := range lm.contents {
 		c := &lm.contents[i]
 		for _, s := range c.submissions {
-			lm.bindAcked(c, s)
+			lm.linkAckedSubmission(c, s)
 		}
 		var free []int32
 		for _, o := range c.occurrences {
-			if lm.occurrences[o].submission == none {
+			if lm.occurrences[o].submission == noIndex {
 				free = append(free, o)
 			}
 		}
 		if len(free) == 0 {
 			continue
 		}
-		for j, s := range lm.candidates(c, len(free)) {
-			lm.bind(s, free[j])
+		for j, s := range lm.candidateSubmissions(c, len(free)) {
+			lm.linkToOccurrence(s, free[j])
 		}
 	}
 }
 
-func (lm *logMatch) bindAcked(c *content, s int32) {
-	offset, acked := lm.ackedAt(s)
+func (lm *logMatch) linkAckedSubmission(c *batchContent, s int32) {
+	offset, acked := lm.ackedOffset(s)
 	if !acked {
 		return
 	}
 	for _, o := range c.occurrences {
-		if lm.occurrences[o].base == offset && lm.occurrences[o].submission == none {
-			lm.bind(s, o)
+		if lm.occurrences[o].base == offset && lm.occurrences[o].submission == noIndex {
+			lm.linkToOccurrence(s, o)
 			return
 		}
 	}
 }
 
-func (lm *logMatch) bind(s, o int32) {
+func (lm *logMatch) linkToOccurrence(s, o int32) {
 	lm.submissions[s].occurrence, lm.occurrences[o].submission = o, s
 }
 
-// candidates returns at most n unacknowledged submissions that may have stored c, in call order.
-// Those reported as duplicates must be stored, so they are chosen first.
-func (lm *logMatch) candidates(c *content, n int) []int32 {
+// candidateSubmissions returns at most n unacknowledged appends that may have stored batch c, in
+// call order. It prefers appends that were reported as duplicates, because they must be stored.
+func (lm *logMatch) candidateSubmissions(c *batchContent, n int) []int32 {
 	var must, may []int32
 	for _, s := range c.submissions {
-		_, acked := lm.ackedAt(s)
+		_, acked := lm.ackedOffset(s)
 		switch {
 		case acked || !lm.mayStore(s):
 		case lm.reportedStored(s):
@@ -291,14 +294,14 @@ func (lm *logMatch) candidates(c *content, n int) []int32 {
 			may = append(may, s)
 		}
 	}
-	all := slices.Concat(must, may) // both are in the order of first calls
+	all := slices.Concat(must, may) // each list is sorted by the time of the first call
 	all = all[:min(n, len(all))]
 	slices.SortStableFunc(all, func(a, b int32) int { return cmp.Compare(lm.calledAt(a).Seq, lm.calledAt(b).Seq) })
 	return all
 }
 
-// ackedAt returns the offset of a submission's first acknowledged attempt.
-func (lm *logMatch) ackedAt(s int32) (offset int64, acked bool) {
+// ackedOffset returns the offset of a submission's first acknowledged attempt.
+func (lm *logMatch) ackedOffset(s int32) (offset int64, acked bool) {
 	for _, r := range lm.submissions[s].attempts {
 		if op := &lm.h.ops[r]; op.Outcome == Done {
 			return op.Offset, true
@@ -307,7 +310,7 @@ func (lm *logMatch) ackedAt(s int32) (offset int64, acked bool) {
 	return 0, false
 }
 
-func (lm *logMatch) mayStore(s int32) bool { return lm.storingAttempt(s) != none }
+func (lm *logMatch) mayStore(s int32) bool { return lm.storingAttempt(s) != noIndex }
 
 func (lm *logMatch) reportedStored(s int32) bool {
 	return slices.ContainsFunc(lm.submissions[s].attempts, func(r Ref) bool {
@@ -315,34 +318,34 @@ func (lm *logMatch) reportedStored(s int32) bool {
 	})
 }
 
-// storingAttempt returns the first attempt that can have stored a submission, or none.
+// storingAttempt returns the first attempt of append s that did not definitely fail, or none.
 func (lm *logMatch) storingAttempt(s int32) Ref {
 	for _, r := range lm.submissions[s].attempts {
 		if lm.h.ops[r].Outcome != Failed {
 			return r
 		}
 	}
-	return none
+	return noIndex
 }
 
-// calledAt returns the time of the earliest call that can have stored a submission.
+// calledAt returns the call time of the first attempt of append s that did not definitely fail.
 func (lm *logMatch) calledAt(s int32) Moment {
-	if r := lm.storingAttempt(s); r != none {
+	if r := lm.storingAttempt(s); r != noIndex {
 		return lm.h.ops[r].Call
 	}
 	return Forever
 }
 
-// provenEnd returns the offset up to which r's response proves the log to be stored.
-func (lm *logMatch) provenEnd(r Ref) int64 {
+// provenEndOffset returns the offset up to which r's response proves the log to be stored.
+func (lm *logMatch) provenEndOffset(r Ref) int64 {
 	op := &lm.h.ops[r]
 	switch {
 	case op.Outcome == Duplicate:
-		if o := lm.submissions[lm.submissionOf[r]].occurrence; o != none {
+		if o := lm.submissions[lm.submissionOf[r]].occurrence; o != noIndex {
 			return lm.occurrences[o].end
 		}
 		return 0
-	case op.Outcome != Done, op.Kind == Read && op.from == op.to:
+	case op.Outcome != Done, op.Kind == Read && op.valuesStart == op.valuesEnd:
 		return 0
 	}
 	return op.end()

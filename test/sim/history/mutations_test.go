@@ -7,10 +7,10 @@ import "slices"
 var mutations = []struct {
 	name      string
 	rules     []string // acceptable results of Check; one fault can break several rules
-	checkOnly string   // if not empty, the reason why Porcupine need not detect it
-	apply     func(m *mutator) bool
+	checkOnly string   // if set, the reason why only Check, not Porcupine, detects it
+	apply     func(m *historyMutator) bool
 }{
-	{"the log loses its end from an acknowledged batch on", []string{RuleLost, RuleElsewhere}, "", func(m *mutator) bool {
+	{"the log loses its end from an acknowledged batch on", []string{RuleLost, RuleElsewhere}, "", func(m *historyMutator) bool {
 		_, op := m.pick(m.ackedInLog)
 		if op == nil {
 			return false
@@ -18,7 +18,7 @@ var mutations = []struct {
 		m.log = m.log[:op.Offset-m.logStart]
 		return true
 	}},
-	{"the log loses an acknowledged batch from its middle", []string{RuleLost, RuleElsewhere, RuleChanged}, "", func(m *mutator) bool {
+	{"the log loses an acknowledged batch from its middle", []string{RuleLost, RuleElsewhere, RuleChanged}, "", func(m *historyMutator) bool {
 		_, op := m.pick(m.ackedInLog)
 		if op == nil {
 			return false
@@ -26,24 +26,24 @@ var mutations = []struct {
 		m.log = slices.Delete(m.log, int(op.Offset-m.logStart), int(op.end()-m.logStart))
 		return true
 	}},
-	{"a batch is acknowledged that was never stored", []string{RuleLost}, "", func(m *mutator) bool {
+	{"a batch is acknowledged that was never stored", []string{RuleLost}, "", func(m *historyMutator) bool {
 		_, op := m.pick(func(r Ref, op *Op) bool { return m.neverStored(r) && op.Outcome == Unknown })
 		if op == nil {
 			return false
 		}
-		op.Outcome, op.Offset, op.Return = Done, m.end(), m.nextMoment(m.last.Time)
+		op.Outcome, op.Offset, op.Return = Done, m.end(), m.nextMoment(m.lastMoment.Time)
 		return true
 	}},
-	{"a batch is acknowledged at another's offset", []string{RuleChanged, RuleLost}, "", func(m *mutator) bool {
+	{"a batch is acknowledged at another's offset", []string{RuleChanged, RuleLost}, "", func(m *historyMutator) bool {
 		_, op := m.pick(func(r Ref, op *Op) bool { return m.neverStored(r) && op.Outcome == Unknown })
 		_, other := m.pick(m.ackedInLog)
 		if op == nil || other == nil {
 			return false
 		}
-		op.Outcome, op.Offset, op.Return = Done, other.Offset, m.nextMoment(m.last.Time)
+		op.Outcome, op.Offset, op.Return = Done, other.Offset, m.nextMoment(m.lastMoment.Time)
 		return true
 	}},
-	{"a batch is acknowledged beside where it stands", []string{RuleElsewhere}, "", func(m *mutator) bool {
+	{"a batch is acknowledged beside where it stands", []string{RuleElsewhere}, "", func(m *historyMutator) bool {
 		_, op := m.pick(m.ackedInLog)
 		if op == nil {
 			return false
@@ -51,15 +51,15 @@ var mutations = []struct {
 		op.Offset += int64(m.rng.IntN(2)*2 - 1)
 		return true
 	}},
-	{"two appends are acknowledged at one offset", []string{RuleSharedOffset}, "", func(m *mutator) bool {
-		_, op := m.pick(func(r Ref, op *Op) bool { return m.otherAcked(r) != none })
+	{"two appends are acknowledged at one offset", []string{RuleSharedOffset}, "", func(m *historyMutator) bool {
+		_, op := m.pick(func(r Ref, op *Op) bool { return m.otherAckedAppend(r) != noIndex })
 		if op == nil {
 			return false
 		}
-		op.Offset = m.ops[m.otherAcked(Ref(slices.Index(m.ops, *op)))].Offset
+		op.Offset = m.ops[m.otherAckedAppend(Ref(slices.Index(m.ops, *op)))].Offset
 		return true
 	}},
-	{"a record of an acknowledged batch has changed", []string{RuleChanged}, "", func(m *mutator) bool {
+	{"a record of an acknowledged batch has changed", []string{RuleChanged}, "", func(m *historyMutator) bool {
 		_, op := m.pick(m.ackedInLog)
 		if op == nil {
 			return false
@@ -67,8 +67,8 @@ var mutations = []struct {
 		m.log[op.Offset-m.logStart+m.rng.Int64N(op.end()-op.Offset)] = m.unusedValue()
 		return true
 	}},
-	{"two records of a batch are exchanged", []string{RuleChanged}, "", func(m *mutator) bool {
-		_, op := m.pick(func(r Ref, op *Op) bool { return m.ackedInLog(r, op) && op.to-op.from > 1 })
+	{"two records of a batch are exchanged", []string{RuleChanged}, "", func(m *historyMutator) bool {
+		_, op := m.pick(func(r Ref, op *Op) bool { return m.ackedInLog(r, op) && op.valuesEnd-op.valuesStart > 1 })
 		if op == nil {
 			return false
 		}
@@ -76,20 +76,20 @@ var mutations = []struct {
 		at[0], at[1] = at[1], at[0]
 		return true
 	}},
-	{"a record comes out of thin air", []string{RuleInvented}, "", func(m *mutator) bool {
+	{"a record comes out of thin air", []string{RuleInvented}, "", func(m *historyMutator) bool {
 		m.addToLog(m.unusedValue())
 		return true
 	}},
-	{"an idempotent batch is stored twice", []string{RuleStoredTwice}, "", func(m *mutator) bool {
-		o := m.pickStored(func(o *occurrence) bool { return m.firstAttempt(o).Producer.ID != 0 })
+	{"an idempotent batch is stored twice", []string{RuleStoredTwice}, "", func(m *historyMutator) bool {
+		o := m.pickStored(func(o *storedBatchRange) bool { return m.firstAttempt(o).Producer.ID != 0 })
 		if o == nil {
 			return false
 		}
 		m.addToLog(m.valuesOf(o)...)
 		return true
 	}},
-	{"a plain append is stored twice", []string{RuleStoredTwice}, "", func(m *mutator) bool {
-		o := m.pickStored(func(o *occurrence) bool {
+	{"a plain append is stored twice", []string{RuleStoredTwice}, "", func(m *historyMutator) bool {
+		o := m.pickStored(func(o *storedBatchRange) bool {
 			return m.firstAttempt(o).Producer.ID == 0 && m.sentOnce(m.lm.submissions[o.submission].attempts[0])
 		})
 		if o == nil {
@@ -98,7 +98,7 @@ var mutations = []struct {
 		m.addToLog(m.valuesOf(o)...)
 		return true
 	}},
-	{"a definite failure is stored", []string{RuleStoredFailed}, "", func(m *mutator) bool {
+	{"a definite failure is stored", []string{RuleStoredFailed}, "", func(m *historyMutator) bool {
 		r, op := m.pick(func(r Ref, op *Op) bool { return op.Outcome == Failed && m.sentOnce(r) })
 		if op == nil {
 			return false
@@ -106,12 +106,12 @@ var mutations = []struct {
 		m.addToLog(m.Values(r)...)
 		return true
 	}},
-	{"a part of a batch is stored", []string{RuleTorn}, "", func(m *mutator) bool {
-		r, op := m.pick(func(r Ref, op *Op) bool { return m.neverStored(r) && op.to-op.from > 1 })
+	{"a part of a batch is stored", []string{RuleTorn}, "", func(m *historyMutator) bool {
+		r, op := m.pick(func(r Ref, op *Op) bool { return m.neverStored(r) && op.valuesEnd-op.valuesStart > 1 })
 		if op == nil {
 			return false
 		}
-		cut := 1 + m.rng.IntN(op.to-op.from-1)
+		cut := 1 + m.rng.IntN(op.valuesEnd-op.valuesStart-1)
 		if m.rng.IntN(2) == 0 {
 			m.addToLog(m.Values(r)[:cut]...)
 		} else {
@@ -119,16 +119,16 @@ var mutations = []struct {
 		}
 		return true
 	}},
-	{"a batch that is nowhere is called a duplicate", []string{RuleNotADuplicate}, "", func(m *mutator) bool {
+	{"a batch that is nowhere is called a duplicate", []string{RuleNotADuplicate}, "", func(m *historyMutator) bool {
 		_, op := m.pick(func(r Ref, op *Op) bool { return m.neverStored(r) && op.Outcome == Unknown && op.Producer.ID != 0 })
-		if op == nil || len(m.lm.holes) > 0 {
+		if op == nil || len(m.lm.unobservedOffsets) > 0 {
 			return false
 		}
-		op.Outcome, op.Return = Duplicate, m.nextMoment(m.last.Time)
+		op.Outcome, op.Return = Duplicate, m.nextMoment(m.lastMoment.Time)
 		return true
 	}},
-	{"a producer's batches change places", []string{RuleProducerOrder, RuleProducerGap}, "its model has no sequences", func(m *mutator) bool {
-		o := m.pickStored(func(o *occurrence) bool {
+	{"a producer's batches change places", []string{RuleProducerOrder, RuleProducerGap}, "its model has no sequences", func(m *historyMutator) bool {
+		o := m.pickStored(func(o *storedBatchRange) bool {
 			next := m.nextOfProducer(o)
 			return next != nil && next.end-next.base == o.end-o.base
 		})
@@ -140,9 +140,11 @@ var mutations = []struct {
 		m.setProducer(m.nextOfProducer(o), a)
 		return true
 	}},
-	{"a producer's batch is stored without the one before", []string{RuleProducerGap}, "its model has no sequences", func(m *mutator) bool {
-		o := m.pickStored(func(o *occurrence) bool { return m.firstAttempt(o).Producer.ID != 0 && m.nextOfProducer(o) == nil })
-		if o == nil || len(m.lm.holes) > 0 {
+	{"a producer's batch is stored without the one before", []string{RuleProducerGap}, "its model has no sequences", func(m *historyMutator) bool {
+		o := m.pickStored(func(o *storedBatchRange) bool {
+			return m.firstAttempt(o).Producer.ID != 0 && m.nextOfProducer(o) == nil
+		})
+		if o == nil || len(m.lm.unobservedOffsets) > 0 {
 			return false
 		}
 		p := m.firstAttempt(o).Producer
@@ -150,8 +152,8 @@ var mutations = []struct {
 		m.setProducer(o, p)
 		return true
 	}},
-	{"an old epoch's batch is stored after a newer one's", []string{RuleProducerOrder}, "its model has no epochs", func(m *mutator) bool {
-		o := m.pickStored(func(o *occurrence) bool {
+	{"an old epoch's batch is stored after a newer one's", []string{RuleProducerOrder}, "its model has no epochs", func(m *historyMutator) bool {
+		o := m.pickStored(func(o *storedBatchRange) bool {
 			return m.nextOfProducer(o) != nil && m.firstAttempt(o).Producer.Sequence == 0
 		})
 		if o == nil {
@@ -163,7 +165,7 @@ var mutations = []struct {
 		return true
 	}},
 	{"acknowledged appends stand in the wrong order", realTimeRules, "", swapAckedBatches},
-	{"an end is stale", []string{RuleStaleEnd}, "", func(m *mutator) bool {
+	{"an end is stale", []string{RuleStaleEnd}, "", func(m *historyMutator) bool {
 		_, op := m.pick(func(r Ref, op *Op) bool { return op.Kind == End && op.Outcome == Done && m.lastBatchBefore(op) >= 0 })
 		if op == nil {
 			return false
@@ -172,17 +174,17 @@ var mutations = []struct {
 		op.LogStart = min(op.LogStart, op.HighWatermark)
 		return true
 	}},
-	{"a read to the end is stale", []string{RuleStaleEnd}, "", func(m *mutator) bool {
+	{"a read to the end is stale", []string{RuleStaleEnd}, "", func(m *historyMutator) bool {
 		_, op := m.pick(func(r Ref, op *Op) bool {
 			return op.Kind == ReadToEnd && op.Outcome == Done && m.lastBatchBefore(op) >= op.Offset
 		})
 		if op == nil {
 			return false
 		}
-		op.to = op.from + int(m.lastBatchBefore(op)-op.Offset)
+		op.valuesEnd = op.valuesStart + int(m.lastBatchBefore(op)-op.Offset)
 		return true
 	}},
-	{"an end counts what is appended only later", realTimeRules, "", func(m *mutator) bool {
+	{"an end counts what is appended only later", realTimeRules, "", func(m *historyMutator) bool {
 		_, op := m.pick(func(r Ref, op *Op) bool { return op.Kind == End && op.Outcome == Done && m.storedAfter(op) != nil })
 		if op == nil {
 			return false
@@ -190,7 +192,7 @@ var mutations = []struct {
 		op.HighWatermark = m.storedAfter(op).end
 		return true
 	}},
-	{"an end is beyond the log", []string{RuleLost}, "", func(m *mutator) bool {
+	{"an end is beyond the log", []string{RuleLost}, "", func(m *historyMutator) bool {
 		_, op := m.pick(func(r Ref, op *Op) bool { return op.Kind == End && op.Outcome == Done })
 		if op == nil {
 			return false
@@ -198,7 +200,7 @@ var mutations = []struct {
 		op.HighWatermark = m.end() + 1 + m.rng.Int64N(3)
 		return true
 	}},
-	{"an end is within a batch", []string{RuleEndInBatch}, "", func(m *mutator) bool {
+	{"an end is within a batch", []string{RuleEndInBatch}, "", func(m *historyMutator) bool {
 		_, op := m.pick(func(r Ref, op *Op) bool {
 			return op.Kind == End && op.Outcome == Done && op.HighWatermark > 0 && m.lm.inBatch(op.HighWatermark-1)
 		})
@@ -209,7 +211,7 @@ var mutations = []struct {
 		op.LogStart = min(op.LogStart, op.HighWatermark)
 		return true
 	}},
-	{"a read returns what is appended only later", realTimeRules, "", func(m *mutator) bool {
+	{"a read returns what is appended only later", realTimeRules, "", func(m *historyMutator) bool {
 		_, op := m.pick(func(r Ref, op *Op) bool { return op.Kind == Read && op.Outcome == Done && m.storedAfter(op) != nil })
 		if op == nil {
 			return false
@@ -219,7 +221,7 @@ var mutations = []struct {
 		m.setValues(op, m.valuesOf(o)[:1])
 		return true
 	}},
-	{"a read returns what was never committed", []string{RuleLost}, "", func(m *mutator) bool {
+	{"a read returns what was never committed", []string{RuleLost}, "", func(m *historyMutator) bool {
 		r, batch := m.pick(func(r Ref, op *Op) bool { return m.neverStored(r) })
 		_, op := m.pick(func(r Ref, op *Op) bool { return op.Kind == Read && op.Outcome == Done })
 		if batch == nil || op == nil {
@@ -229,25 +231,25 @@ var mutations = []struct {
 		m.setValues(op, m.Values(r))
 		return true
 	}},
-	{"a read returns a changed record", []string{RuleChanged}, "", func(m *mutator) bool {
+	{"a read returns a changed record", []string{RuleChanged}, "", func(m *historyMutator) bool {
 		_, op := m.pick(func(r Ref, op *Op) bool {
-			return (op.Kind == Read || op.Kind == ReadToEnd) && op.to > op.from && op.Offset >= m.logStart
+			return (op.Kind == Read || op.Kind == ReadToEnd) && op.valuesEnd > op.valuesStart && op.Offset >= m.logStart
 		})
 		if op == nil {
 			return false
 		}
-		m.values[op.from+m.rng.IntN(op.to-op.from)] = m.unusedValue()
+		m.values[op.valuesStart+m.rng.IntN(op.valuesEnd-op.valuesStart)] = m.unusedValue()
 		return true
 	}},
-	{"a log start falls", []string{RuleLogStart}, "its model has no log start", func(m *mutator) bool {
-		_, op := m.pick(func(r Ref, op *Op) bool { return op.Kind == End && op.Outcome == Done && m.startBefore(op) > 0 })
+	{"a log start falls", []string{RuleLogStart}, "its model has no log start", func(m *historyMutator) bool {
+		_, op := m.pick(func(r Ref, op *Op) bool { return op.Kind == End && op.Outcome == Done && m.logStartBefore(op) > 0 })
 		if op == nil {
 			return false
 		}
-		op.LogStart = m.rng.Int64N(m.startBefore(op))
+		op.LogStart = m.rng.Int64N(m.logStartBefore(op))
 		return true
 	}},
-	{"a log start is above what was truncated", []string{RuleLogStart}, "its model has no log start", func(m *mutator) bool {
+	{"a log start is above what was truncated", []string{RuleLogStart}, "its model has no log start", func(m *historyMutator) bool {
 		_, op := m.pick(func(r Ref, op *Op) bool { return op.Kind == End && op.Outcome == Done })
 		if op == nil {
 			return false
@@ -258,14 +260,14 @@ var mutations = []struct {
 }
 
 // swapAckedBatches exchanges two acknowledged batches in the log and in all responses.
-func swapAckedBatches(m *mutator) bool {
+func swapAckedBatches(m *historyMutator) bool {
 	plain := func(r Ref, op *Op) bool { return m.ackedInLog(r, op) && op.Producer.ID == 0 }
 	ra, a := m.pick(plain)
 	if a == nil {
 		return false
 	}
 	rb, b := m.pick(func(r Ref, op *Op) bool {
-		return plain(r, op) && op.to-op.from == a.to-a.from && a.Return.Before(op.Call)
+		return plain(r, op) && op.valuesEnd-op.valuesStart == a.valuesEnd-a.valuesStart && a.Return.Before(op.Call)
 	})
 	if b == nil {
 		return false
@@ -292,16 +294,16 @@ func swapAckedBatches(m *mutator) bool {
 }
 
 // neverStored reports whether an append's records were certainly never in the log.
-func (m *mutator) neverStored(r Ref) bool {
-	return m.ops[r].Kind == Append && m.sentOnce(r) && m.ops[r].Outcome != Failed && len(m.lm.holes) == 0 &&
-		m.lm.submissions[m.lm.submissionOf[r]].occurrence == none
+func (m *historyMutator) neverStored(r Ref) bool {
+	return m.ops[r].Kind == Append && m.sentOnce(r) && m.ops[r].Outcome != Failed && len(m.lm.unobservedOffsets) == 0 &&
+		m.lm.submissions[m.lm.submissionOf[r]].occurrence == noIndex
 }
 
-// otherAcked returns another acknowledged non-idempotent append of the same records, if both are in
-// the log, or none.
-func (m *mutator) otherAcked(r Ref) Ref {
+// otherAckedAppend returns another acknowledged non-idempotent append of the same records, if both
+// are in the log, or none.
+func (m *historyMutator) otherAckedAppend(r Ref) Ref {
 	if m.ops[r].Kind != Append || m.ops[r].Producer.ID != 0 || m.ops[r].Outcome != Done || m.ops[r].Offset < m.logStart {
-		return none
+		return noIndex
 	}
 	for _, s := range m.lm.contents[m.lm.submissions[m.lm.submissionOf[r]].content].submissions {
 		other := m.lm.submissions[s].attempts[0]
@@ -309,11 +311,11 @@ func (m *mutator) otherAcked(r Ref) Ref {
 			return other
 		}
 	}
-	return none
+	return noIndex
 }
 
 // nextOfProducer returns the next stored batch of the same idempotent producer, or nil.
-func (m *mutator) nextOfProducer(o *occurrence) *occurrence {
+func (m *historyMutator) nextOfProducer(o *storedBatchRange) *storedBatchRange {
 	id := m.firstAttempt(o).Producer.ID
 	for i := range m.lm.occurrences {
 		if next := &m.lm.occurrences[i]; id != 0 && next.base > o.base && m.firstAttempt(next).Producer.ID == id {
@@ -323,23 +325,23 @@ func (m *mutator) nextOfProducer(o *occurrence) *occurrence {
 	return nil
 }
 
-func (m *mutator) setProducer(o *occurrence, p Producer) {
+func (m *historyMutator) setProducer(o *storedBatchRange, p Producer) {
 	for _, r := range m.lm.submissions[o.submission].attempts {
 		m.ops[r].Producer = p
 	}
 }
 
 // lastBatchBefore returns the base offset of the last batch known before op's call, or -1.
-func (m *mutator) lastBatchBefore(op *Op) int64 {
-	known := m.knownBefore(op.Call)
-	if known == 0 || m.lm.occurrenceAt[known-1] == none {
+func (m *historyMutator) lastBatchBefore(op *Op) int64 {
+	known := m.provenEndBefore(op.Call)
+	if known == 0 || m.lm.occurrenceAt[known-1] == noIndex {
 		return -1
 	}
 	return m.lm.occurrences[m.lm.occurrenceAt[known-1]].base
 }
 
 // storedAfter returns the first stored batch whose append was called after op's response, or nil.
-func (m *mutator) storedAfter(op *Op) *occurrence {
+func (m *historyMutator) storedAfter(op *Op) *storedBatchRange {
 	for i := range m.lm.occurrences {
 		if o := &m.lm.occurrences[i]; op.Return.Before(m.lm.calledAt(o.submission)) {
 			return o
@@ -348,8 +350,8 @@ func (m *mutator) storedAfter(op *Op) *occurrence {
 	return nil
 }
 
-// startBefore returns the highest log start returned before op's call.
-func (m *mutator) startBefore(op *Op) int64 {
+// logStartBefore returns the highest log start returned before op's call.
+func (m *historyMutator) logStartBefore(op *Op) int64 {
 	start := int64(0)
 	for i := range m.ops {
 		if m.ops[i].Return.Before(op.Call) {

@@ -7,25 +7,25 @@ import (
 	"testing"
 )
 
-// mutator holds a correct history, into which a test injects one violation.
-type mutator struct {
+// historyMutator holds a correct history, into which a test injects one violation.
+type historyMutator struct {
 	*History
 	lm  *logMatch
 	rng *rand.Rand
 }
 
-func newMutator(t *testing.T, seed uint64) *mutator {
+func newMutator(t *testing.T, seed uint64) *historyMutator {
 	t.Helper()
-	gen := generate(seed, 2+int(seed%5), 80)
+	gen := generateHistory(seed, 2+int(seed%5), 80)
 	lm, err := newLogMatch(gen.h)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &mutator{History: gen.h, lm: lm, rng: rand.New(rand.NewPCG(seed, 5))}
+	return &historyMutator{History: gen.h, lm: lm, rng: rand.New(rand.NewPCG(seed, 5))}
 }
 
 // pick returns a random operation that satisfies the predicate, or none.
-func (m *mutator) pick(match func(r Ref, op *Op) bool) (Ref, *Op) {
+func (m *historyMutator) pick(match func(r Ref, op *Op) bool) (Ref, *Op) {
 	var found []Ref
 	for i := range m.ops {
 		if match(Ref(i), &m.ops[i]) {
@@ -33,15 +33,15 @@ func (m *mutator) pick(match func(r Ref, op *Op) bool) (Ref, *Op) {
 		}
 	}
 	if found == nil {
-		return none, nil
+		return noIndex, nil
 	}
 	r := found[m.rng.IntN(len(found))]
 	return r, &m.ops[r]
 }
 
 // pickStored returns a random stored batch that satisfies the predicate, or nil.
-func (m *mutator) pickStored(match func(o *occurrence) bool) *occurrence {
-	var found []*occurrence
+func (m *historyMutator) pickStored(match func(o *storedBatchRange) bool) *storedBatchRange {
+	var found []*storedBatchRange
 	for i := range m.lm.occurrences {
 		if o := &m.lm.occurrences[i]; match(o) {
 			found = append(found, o)
@@ -53,44 +53,46 @@ func (m *mutator) pickStored(match func(o *occurrence) bool) *occurrence {
 	return found[m.rng.IntN(len(found))]
 }
 
-func (m *mutator) end() int64 { return int64(len(m.lm.values)) }
+func (m *historyMutator) end() int64 { return int64(len(m.lm.values)) }
 
-func (m *mutator) unusedValue() uint64 { return 1<<40 + m.rng.Uint64N(1<<40) }
+func (m *historyMutator) unusedValue() uint64 { return 1<<40 + m.rng.Uint64N(1<<40) }
 
 // sentOnce reports whether no other append has the same records as r.
-func (m *mutator) sentOnce(r Ref) bool {
+func (m *historyMutator) sentOnce(r Ref) bool {
 	s := &m.lm.submissions[m.lm.submissionOf[r]]
 	return len(s.attempts) == 1 && len(m.lm.contents[s.content].submissions) == 1
 }
 
 // ackedInLog reports whether an append was sent once, was acknowledged, and is still in the log.
-func (m *mutator) ackedInLog(r Ref, op *Op) bool {
+func (m *historyMutator) ackedInLog(r Ref, op *Op) bool {
 	return op.Kind == Append && op.Outcome == Done && op.Offset >= m.logStart && m.sentOnce(r)
 }
 
-// knownBefore returns the highest end offset that responses had proven before at.
-func (m *mutator) knownBefore(at Moment) int64 {
+// provenEndBefore returns the highest end offset that responses had proven before at.
+func (m *historyMutator) provenEndBefore(at Moment) int64 {
 	known := int64(0)
 	for i := range m.ops {
 		if m.ops[i].Return.Before(at) {
-			known = max(known, m.lm.provenEnd(Ref(i)))
+			known = max(known, m.lm.provenEndOffset(Ref(i)))
 		}
 	}
 	return known
 }
 
-func (m *mutator) addToLog(values ...uint64) { m.log = append(m.log, values...) }
+func (m *historyMutator) addToLog(values ...uint64) { m.log = append(m.log, values...) }
 
-func (m *mutator) valuesOf(o *occurrence) []uint64 { return m.lm.contents[o.content].values }
+func (m *historyMutator) valuesOf(o *storedBatchRange) []uint64 {
+	return m.lm.contents[o.content].values
+}
 
-func (m *mutator) firstAttempt(o *occurrence) *Op {
+func (m *historyMutator) firstAttempt(o *storedBatchRange) *Op {
 	return &m.ops[m.lm.submissions[o.submission].attempts[0]]
 }
 
-func (m *mutator) setValues(op *Op, values []uint64) {
-	op.from = len(m.values)
+func (m *historyMutator) setValues(op *Op, values []uint64) {
+	op.valuesStart = len(m.values)
 	m.values = append(m.values, values...)
-	op.to = len(m.values)
+	op.valuesEnd = len(m.values)
 }
 
 var realTimeRules = []string{RuleAppendOrder, RuleEndTooHigh, RuleReadPastCommit, RuleStaleEnd}

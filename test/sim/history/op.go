@@ -44,9 +44,9 @@ func (m Moment) Before(o Moment) bool { return m.Seq < o.Seq }
 
 func (m Moment) String() string { return fmt.Sprintf("%dns #%d", m.Time, m.Seq) }
 
-// Producer is the session and sequence of an idempotent append. Appends with equal Producers are
-// attempts at one batch, which is stored at most once. The zero value means a non-idempotent
-// append, where every call may store the batch again.
+// Producer holds the producer ID, epoch and sequence of an idempotent append. Appends with equal
+// Producers are retries of one batch, which is stored at most once. The zero value means a
+// non-idempotent append, where every call may store the batch again.
 type Producer struct {
 	ID       int64 // starts at 1
 	Sequence int64 // of the batch's first record; starts at 0 in each epoch and never wraps
@@ -56,15 +56,15 @@ type Producer struct {
 // Op is one client operation. It holds no pointers, so the garbage collector need not scan millions
 // of them. History.Values returns its records.
 type Op struct {
-	Kind          Kind
-	Outcome       Outcome
-	Client        int
-	Producer      Producer
-	Call, Return  Moment
-	Offset        int64 // first offset acknowledged (Append) or requested (reads)
-	LogStart      int64 // set for End only
-	HighWatermark int64 // set for End only
-	from, to      int   // range in History.values
+	Kind                   Kind
+	Outcome                Outcome
+	Client                 int
+	Producer               Producer
+	Call, Return           Moment
+	Offset                 int64 // first offset acknowledged (Append) or requested (reads)
+	LogStart               int64 // set for End only
+	HighWatermark          int64 // set for End only
+	valuesStart, valuesEnd int   // the operation's records are History.values[from:to]
 }
 
 // end returns the offset after the last record that a Done operation covers.
@@ -72,7 +72,7 @@ func (op *Op) end() int64 {
 	if op.Kind == End {
 		return op.HighWatermark
 	}
-	return op.Offset + int64(op.to-op.from)
+	return op.Offset + int64(op.valuesEnd-op.valuesStart)
 }
 
 // linearizable reports whether the response describes the whole log at one instant.

@@ -15,15 +15,17 @@ const (
 	defaultWindowResponses = 20
 	defaultSearchStepsMax  = 200_000
 	blockedStepsShownMax   = 6
-	// A window that is never idle is cut at this multiple of WindowAnswers.
+	// If operations are always in flight, a window ends after this multiple of
+	// Limits.WindowAnswers.
 	busyWindowFactor = 2
 )
 
 // Limits bounds Porcupine's search. Zero values mean the defaults.
 type Limits struct {
-	// WindowAnswers is the minimum number of responses in a window (default 20). The window ends at
-	// the next moment with no operation in flight, or after twice as many responses. The position
-	// of the cut does not affect which violations are found.
+	// WindowAnswers is the minimum number of responses in a window, the part of a history that is
+	// searched at a time (default 20). A window ends at the next moment with no operation in
+	// flight, or after twice as many responses. Window size does not affect which violations are
+	// found.
 	WindowAnswers int
 	// SearchStepsMax is the number of tried steps after which a window counts as undecided (default
 	// 200,000). A window has needed up to 3,000 with 8 concurrent operations and up to 20,000 with
@@ -42,7 +44,8 @@ func (l Limits) orDefaults() Limits {
 	return l
 }
 
-// Coverage holds the statistics of a Porcupine run. Undecided windows are not known to be correct.
+// SearchStats holds the statistics of a Porcupine run. A window of the history is undecided, and
+// not known to be correct, if its search reached the step limit.
 type Coverage struct {
 	Windows      int // windows searched, including undecided ones
 	Undecided    int
@@ -73,8 +76,8 @@ func Porcupine(h *History, limits Limits) (Coverage, error) {
 	}
 	limits = limits.orDefaults()
 	ws := &windowSearch{lm}
-	windows := ws.windows(limits.WindowAnswers)
-	cover := Coverage{WildRecords: len(lm.holes)}
+	windows := ws.buildWindows(limits.WindowAnswers)
+	cover := Coverage{WildRecords: len(lm.unobservedOffsets)}
 	for i := range windows {
 		v := ws.search(&windows[i], limits.SearchStepsMax, &cover)
 		if v != nil {
@@ -85,20 +88,21 @@ func Porcupine(h *History, limits Limits) (Coverage, error) {
 	return cover, nil
 }
 
-// cut is the end of a window. Its time is an odd logical time, which falls between two events.
-type cut struct {
-	time  int64
-	floor int64 // highest offset proven before the cut, rounded up to a batch end
+// windowCut is the boundary between two windows of the history. Its logical time is odd, so it
+// falls between two events.
+type windowCut struct {
+	time      int64
+	storedEnd int64 // highest offset known to be stored before the cut, rounded up to a batch end
 }
 
-const never = math.MaxInt64
+const neverTime = math.MaxInt64
 
 // windowSearch cuts a history into windows and runs Porcupine on each.
 type windowSearch struct{ lm *logMatch }
 
-func (ws *windowSearch) cuts(responses int) []cut {
+func (ws *windowSearch) findCuts(responses int) []windowCut {
 	lm := ws.lm
-	var cuts []cut
+	var cuts []windowCut
 	floor, seen, inFlight := int64(0), 0, 0
 	for seq, e := range lm.h.events() {
 		switch {
@@ -108,52 +112,52 @@ func (ws *windowSearch) cuts(responses int) []cut {
 				inFlight++
 			}
 		default:
-			floor = max(floor, lm.roundUpToBatchEnd(lm.provenEnd(^e)))
+			floor = max(floor, lm.roundUpToBatchEnd(lm.provenEndOffset(^e)))
 			seen++
 			inFlight--
 			if seen >= responses && inFlight == 0 || seen >= busyWindowFactor*responses {
-				cuts = append(cuts, cut{time: 2*int64(seq) + 1, floor: floor})
+				cuts = append(cuts, windowCut{time: 2*int64(seq) + 1, storedEnd: floor})
 				seen = 0
 			}
 		}
 	}
-	return append(cuts, cut{time: never, floor: int64(len(lm.values))})
+	return append(cuts, windowCut{time: neverTime, storedEnd: int64(len(lm.values))})
 }
 
 // roundUpToBatchEnd rounds an end offset up to a batch boundary. Batches are atomic, so observing
 // part of one proves that all of it is stored.
 func (lm *logMatch) roundUpToBatchEnd(end int64) int64 {
 	end = min(max(end, 0), int64(len(lm.values)))
-	if end > 0 && lm.occurrenceAt[end-1] != none {
+	if end > 0 && lm.occurrenceAt[end-1] != noIndex {
 		return lm.occurrences[lm.occurrenceAt[end-1]].end
 	}
 	return end
 }
 
-type window struct {
-	from, to int64 // floors of the previous cut and of this window's cut
-	end      int64 // logical time of the cut
-	steps    []step
+type historyWindow struct {
+	from, to int64 // log end offsets known at the start and at the end of the window
+	end      int64 // logical time at which the window ends
+	steps    []modelStep
 }
 
-func (ws *windowSearch) windows(responses int) []window {
+func (ws *windowSearch) buildWindows(responses int) []historyWindow {
 	lm := ws.lm
-	cuts := ws.cuts(responses)
-	windows := make([]window, len(cuts))
+	cuts := ws.findCuts(responses)
+	windows := make([]historyWindow, len(cuts))
 	from := int64(0)
 	for i, c := range cuts {
-		windows[i] = window{from: from, to: c.floor, end: c.time}
-		from = c.floor
+		windows[i] = historyWindow{from: from, to: c.storedEnd, end: c.time}
+		from = c.storedEnd
 	}
 	builder := &stepBuilder{lm: lm}
-	for _, s := range builder.steps() {
+	for _, s := range builder.buildSteps() {
 		i := windowOf(cuts, s)
 		windows[i].steps = append(windows[i].steps, s)
 	}
 	for i := range windows {
 		win := &windows[i]
-		win.steps = append(win.steps, step{
-			kind: stepExactEnd, op: none, offset: win.from, end: win.to, values: lm.values[win.from:win.to], call: min(win.end, never-1), ret: never,
+		win.steps = append(win.steps, modelStep{
+			kind: stepExactEnd, op: noIndex, offset: win.from, end: win.to, values: lm.values[win.from:win.to], callTime: min(win.end, neverTime-1), returnTime: neverTime,
 		})
 		for j := range win.steps {
 			lm.trimBelow(&win.steps[j], win.from)
@@ -162,24 +166,24 @@ func (ws *windowSearch) windows(responses int) []window {
 	return windows
 }
 
-// windowOf returns the first window by whose cut the step has returned, or has been called and lies
-// within the floor.
-func windowOf(cuts []cut, s step) int {
-	first := func(of func(c cut) bool) int {
+// windowOf returns the index of the window that step s belongs to. That is the first window by
+// whose end s has returned, or has been called and its position is known to be stored.
+func windowOf(cuts []windowCut, s modelStep) int {
+	first := func(of func(c windowCut) bool) int {
 		return min(sort.Search(len(cuts), func(i int) bool { return of(cuts[i]) }), len(cuts)-1)
 	}
-	returned := first(func(c cut) bool { return s.ret < c.time })
-	called := first(func(c cut) bool { return s.call < c.time })
-	within := first(func(c cut) bool { return s.position <= c.floor })
+	returned := first(func(c windowCut) bool { return s.returnTime < c.time })
+	called := first(func(c windowCut) bool { return s.callTime < c.time })
+	within := first(func(c windowCut) bool { return s.position <= c.storedEnd })
 	return min(returned, max(called, within))
 }
 
 // search runs Porcupine on one window.
-func (ws *windowSearch) search(win *window, stepsMax int, cover *Coverage) *Violation {
+func (ws *windowSearch) search(win *historyWindow, stepsMax int, cover *Coverage) *Violation {
 	ops := make([]porcupine.Operation, len(win.steps))
 	for i := range win.steps {
 		s := &win.steps[i]
-		ops[i] = porcupine.Operation{Input: s, Call: s.call, Return: s.ret}
+		ops[i] = porcupine.Operation{Input: s, Call: s.callTime, Return: s.returnTime}
 	}
 	taken, m := newModel(win, stepsMax)
 	ok := porcupine.CheckOperations(m, ops)
@@ -196,17 +200,16 @@ func (ws *windowSearch) search(win *window, stepsMax int, cover *Coverage) *Viol
 	}
 	_, retry := newModel(win, stepsMax)
 	_, info := porcupine.CheckOperationsVerbose(retry, ops, 0)
-	return ws.explain(win, info.PartialLinearizations())
+	return ws.describeFailure(win, info.PartialLinearizations())
 }
 
-// maxConcurrency returns the largest number of overlapping steps, ignoring holes and the final-log
-// step.
-func maxConcurrency(steps []step) int {
+// maxConcurrency returns the largest number of client operations that overlap in time.
+func maxConcurrency(steps []modelStep) int {
 	type change struct{ at, by int64 }
 	var changes []change
 	for _, s := range steps {
-		if s.op != none {
-			changes = append(changes, change{s.call, 1}, change{s.ret, -1})
+		if s.op != noIndex {
+			changes = append(changes, change{s.callTime, 1}, change{s.returnTime, -1})
 		}
 	}
 	slices.SortFunc(changes, func(a, b change) int { return cmp.Compare(a.at, b.at) })
@@ -218,8 +221,9 @@ func maxConcurrency(steps []step) int {
 	return int(most)
 }
 
-// explain describes the longest valid order and the operations that could not come next.
-func (ws *windowSearch) explain(win *window, partial [][][]int) *Violation {
+// describeFailure returns a violation that describes the longest valid order of operations that the
+// search found, and the operations that could not come next.
+func (ws *windowSearch) describeFailure(win *historyWindow, partial [][][]int) *Violation {
 	var longest []int
 	for _, order := range partial[0] {
 		if len(order) > len(longest) {
@@ -234,15 +238,15 @@ func (ws *windowSearch) explain(win *window, partial [][][]int) *Violation {
 			end = win.steps[i].end
 		}
 	}
-	first := int64(never) // the next step must be called before this earliest remaining return
+	first := int64(neverTime) // earliest return time among the steps not yet ordered
 	for i, s := range win.steps {
 		if !ordered[i] {
-			first = min(first, s.ret)
+			first = min(first, s.returnTime)
 		}
 	}
 	text, n := "", 0
 	for i, s := range win.steps {
-		if ordered[i] || s.call > first {
+		if ordered[i] || s.callTime > first {
 			continue
 		}
 		if n++; n <= blockedStepsShownMax {
@@ -256,9 +260,9 @@ func (ws *windowSearch) explain(win *window, partial [][][]int) *Violation {
 		len(win.steps)-1, win.from, len(longest), end, text)
 }
 
-func (ws *windowSearch) stepText(s *step) string {
+func (ws *windowSearch) stepText(s *modelStep) string {
 	switch {
-	case s.op != none:
+	case s.op != noIndex:
 		return ws.lm.h.Describe(s.op)
 	case s.kind == stepAppend:
 		return fmt.Sprintf("{an unobserved record at %d}", s.offset)

@@ -12,29 +12,29 @@ import (
 	"strings"
 )
 
-// ErrNone means that this binary was built without the mutations.
+// ErrNoMutations means that this binary was built without the mutations.
 var ErrNone = errors.New("no bug is planted in this binary: make sim-selftest builds one")
 
 //go:embed *.bug
-var files embed.FS
+var bugFiles embed.FS
 
-// Bug is one mutation, parsed from a .bug file.
+// Bug is a mutation: a deliberate bug in the product's source, parsed from a .bug file.
 type Bug struct {
 	Name, Text string
-	changes    []replacement
+	changes    []sourceReplacement
 }
 
-type replacement struct{ file, from, to string }
+type sourceReplacement struct{ file, from, to string }
 
 // Bugs returns all mutations, sorted by name.
 func Bugs() ([]Bug, error) {
-	names, err := files.ReadDir(".")
+	names, err := bugFiles.ReadDir(".")
 	if err != nil {
 		return nil, err
 	}
 	var all []Bug
 	for _, n := range names {
-		data, err := files.ReadFile(n.Name())
+		data, err := bugFiles.ReadFile(n.Name())
 		if err != nil {
 			return nil, err
 		}
@@ -72,7 +72,7 @@ func parseBug(name, text string) (Bug, error) {
 			if !ok1 || !ok2 || !ok3 || from == "" {
 				return b, fmt.Errorf("%s: want %q, the source, %q, the source with the bug, %q", file, fromMark, toMark, endMark)
 			}
-			b.changes = append(b.changes, replacement{file, from, to})
+			b.changes = append(b.changes, sourceReplacement{file, from, to})
 		}
 	}
 	if len(b.changes) == 0 {
@@ -123,7 +123,7 @@ func keysOf(m map[string]string) func(func(string) bool) {
 	}
 }
 
-func applyChange(root string, sources map[string]string, name string, c replacement) error {
+func applyChange(root string, sources map[string]string, name string, c sourceReplacement) error {
 	text, ok := sources[c.file]
 	if !ok {
 		data, err := os.ReadFile(filepath.Join(root, c.file))

@@ -1,4 +1,5 @@
 package planted
 
-// compiled is true if the mutations are in this binary. The overlay replaces this file.
+// compiled is true if the mutations (deliberate bugs) are compiled into this binary. The build
+// overlay that adds them replaces this file.
 const compiled = false

@@ -1,17 +1,17 @@
 package planted
 
-// active is the name of the active mutation, or empty.
-var active string
+// activeMutation is the name of the active mutation, or empty.
+var activeMutation string
 
 // On reports whether the named mutation is active.
-func On(name string) bool { return active == name }
+func On(name string) bool { return activeMutation == name }
 
-// Activate enables one mutation for the rest of the process. It returns ErrNone if the binary was
-// built without mutations.
+// Activate enables one mutation for the rest of the process. It returns ErrNoMutations if the
+// binary was built without mutations.
 func Activate(name string) error {
 	if !compiled {
 		return ErrNone
 	}
-	active = name
+	activeMutation = name
 	return nil
 }

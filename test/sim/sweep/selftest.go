@@ -67,7 +67,7 @@ func verifyBaseline(o Options, out io.Writer, binary string, bugs int, needed []
 	if err := t.Err(); err != nil {
 		return fmt.Errorf("without any bug: %w", err)
 	}
-	if missing := t.neverFired(); len(missing) > 0 && clean.Seeds >= 100 {
+	if missing := t.faultsNeverFired(); len(missing) > 0 && clean.Seeds >= 100 {
 		return fmt.Errorf("faults that never fired in %d seeds: %s", clean.Seeds, strings.Join(missing, ","))
 	}
 	if len(needed) < bugs {
@@ -79,7 +79,8 @@ func verifyBaseline(o Options, out io.Writer, binary string, bugs int, needed []
 	return nil
 }
 
-// Find runs seeds until one fails. It returns that result, or nil, and the number of seeds needed.
+// FindFailingSeed runs seeds until one fails. It returns that result, or nil, and the number of
+// seeds needed.
 func Find(o Options) (found *Result, seeds uint64, err error) {
 	err = runWorkers(o, func(r Result) bool {
 		if r.Violation == "" {
@@ -96,8 +97,8 @@ func Find(o Options) (found *Result, seeds uint64, err error) {
 	return found, found.Seed - o.From + 1, err
 }
 
-// BuildPlanted builds mrsim with the given mutations into dir, from the project that contains the
-// current directory. It returns the binary's path.
+// BuildWithMutations builds mrsim with the given mutations into dir, from the project that contains
+// the current directory. It returns the binary's path.
 func BuildPlanted(dir string, bugs []planted.Bug) (string, error) {
 	root, err := ProjectRoot()
 	if err != nil {

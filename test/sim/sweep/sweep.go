@@ -11,12 +11,12 @@ import (
 
 // Options selects the seeds of a sweep and the worker processes that run them.
 type Options struct {
-	Seeds, From uint64        // number of seeds, and the first one
+	Seeds, From uint64        // number of seeds to run, and the first seed
 	Jobs        int           // number of worker processes
 	Bug         string        // name of the mutation to activate; empty for none
 	Binary      string        // worker executable; empty means the current one
 	SeedTimeout time.Duration // 0 means SeedTimeoutDefault
-	FaultNames  []string      // one for each element of Result.Fired
+	FaultNames  []string      // names of the fault kinds, indexed like Result.Fired
 }
 
 // Run runs a range of seeds in worker processes and reports progress periodically. It stops early
@@ -35,9 +35,9 @@ func Run(ctx context.Context, o Options, out, progress io.Writer) error {
 		}
 		if now := time.Now(); now.Sub(lastProgress) >= progressInterval {
 			lastProgress = now
-			fmt.Fprintf(progress, "%d of %d seeds in %v, %d failed\n", t.seeds, o.Seeds, now.Sub(began).Round(time.Second), len(t.failed))
+			fmt.Fprintf(progress, "%d of %d seeds in %v, %d failed\n", t.seeds, o.Seeds, now.Sub(began).Round(time.Second), len(t.failedResults))
 		}
-		return len(t.failed) < failuresMax && ctx.Err() == nil
+		return len(t.failedResults) < failuresMax && ctx.Err() == nil
 	})
 	if ctx.Err() != nil && t.seeds < o.Seeds {
 		err = errors.Join(err, fmt.Errorf("interrupted after %d of %d seeds", t.seeds, o.Seeds))

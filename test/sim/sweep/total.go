@@ -18,48 +18,48 @@ type Result struct {
 	Acked     uint64
 	Fired     []uint64      // count by fault kind
 	Calm      time.Duration // time for pending requests to finish after a quorum had healed
-	Windows   int           // history windows searched by Porcupine
-	Truncated uint64        // log truncations
+	Windows   int           // number of history segments that Porcupine checked
+	Truncated uint64        // number of log truncations
 	Quiet     uint64        // times that a replica quiesced
 	Violation string        `json:",omitempty"`
 }
 
 // Total accumulates the results of many seeds.
 type Total struct {
-	seeds        uint64
-	from         uint64 // first seed
-	simulated    time.Duration
-	acked        uint64
-	faultNames   []string // names, by fault kind
-	faultCounts  []uint64 // count by fault kind
-	healTimeMax  time.Duration
-	windows      uint64
-	truncations  uint64 // log truncations
-	quiesceCount uint64 // times that a replica quiesced
-	digest       uint64 // digest of all traces, independent of their order
-	failed       []Result
+	seeds          uint64
+	firstSeed      uint64 // first seed
+	simulatedTime  time.Duration
+	ackedRecords   uint64
+	faultNames     []string // indexed by fault kind
+	faultCounts    []uint64 // count by fault kind
+	healTimeMax    time.Duration
+	historyWindows uint64
+	truncations    uint64 // number of log truncations
+	quiesceCount   uint64 // times that a replica quiesced
+	traceDigest    uint64 // digest of all traces, independent of their order
+	failedResults  []Result
 }
 
 // NewTotal returns an empty Total for the seeds and fault kinds of o.
 func NewTotal(o Options) *Total {
-	return &Total{from: o.From, faultNames: o.FaultNames, faultCounts: make([]uint64, len(o.FaultNames))}
+	return &Total{firstSeed: o.From, faultNames: o.FaultNames, faultCounts: make([]uint64, len(o.FaultNames))}
 }
 
 // Add counts the result of one seed.
 func (t *Total) Add(r Result) {
 	t.seeds++
-	t.simulated += r.Simulated
-	t.acked += r.Acked
+	t.simulatedTime += r.Simulated
+	t.ackedRecords += r.Acked
 	for k, n := range r.Fired {
 		t.faultCounts[k] += n
 	}
 	t.healTimeMax = max(t.healTimeMax, r.Calm)
-	t.windows += uint64(r.Windows)
+	t.historyWindows += uint64(r.Windows)
 	t.truncations += r.Truncated
 	t.quiesceCount += r.Quiet
-	t.digest += xxhash.Sum64(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, r.Seed), r.Trace))
+	t.traceDigest += xxhash.Sum64(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, r.Seed), r.Trace))
 	if r.Violation != "" {
-		t.failed = append(t.failed, r)
+		t.failedResults = append(t.failedResults, r)
 	}
 }
 
@@ -69,29 +69,29 @@ func (t *Total) Print(out io.Writer, took time.Duration) {
 	for k, n := range t.faultCounts {
 		fmt.Fprintf(out, "%10d %s\n", n, t.faultNames[k])
 	}
-	fmt.Fprintf(out, "everything pending ended at most %v after a quorum had healed; porcupine searched %d windows; logs were cut %d times; replicas went quiet %d times\n", t.healTimeMax, t.windows, t.truncations, t.quiesceCount)
+	fmt.Fprintf(out, "everything pending ended at most %v after a quorum had healed; porcupine searched %d windows; logs were cut %d times; replicas went quiet %d times\n", t.healTimeMax, t.historyWindows, t.truncations, t.quiesceCount)
 	faults := uint64(0)
 	for _, n := range t.faultCounts {
 		faults += n
 	}
 	fmt.Fprintf(out, "%d seeds from %d in %v (%.1f per s), %.2f simulated hours, %d records acknowledged, %d faults fired; traces %016x\n",
-		t.seeds, t.from, took.Round(time.Millisecond), float64(t.seeds)/took.Seconds(), t.simulated.Hours(), t.acked, faults, t.digest)
+		t.seeds, t.firstSeed, took.Round(time.Millisecond), float64(t.seeds)/took.Seconds(), t.simulatedTime.Hours(), t.ackedRecords, faults, t.traceDigest)
 }
 
 // Err returns an error if a seed failed or if no record was acknowledged.
 func (t *Total) Err() error {
-	if len(t.failed) == 0 {
-		if t.acked == 0 {
+	if len(t.failedResults) == 0 {
+		if t.ackedRecords == 0 {
 			return errors.New("no record was acknowledged: this tested nothing")
 		}
 		return nil
 	}
-	first := t.failed[0]
-	return fmt.Errorf("%d of %d seeds failed; seed %d (make sim SEED=%d V=1) %s", len(t.failed), t.seeds, first.Seed, first.Seed, first.Violation)
+	first := t.failedResults[0]
+	return fmt.Errorf("%d of %d seeds failed; seed %d (make sim SEED=%d V=1) %s", len(t.failedResults), t.seeds, first.Seed, first.Seed, first.Violation)
 }
 
-// neverFired lists the faults that did not take effect.
-func (t *Total) neverFired() (names []string) {
+// faultsNeverFired lists the faults that did not take effect.
+func (t *Total) faultsNeverFired() (names []string) {
 	for k, n := range t.faultCounts {
 		if n == 0 {
 			names = append(names, t.faultNames[k])

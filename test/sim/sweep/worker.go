@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// SeedTimeoutDefault is several hundred times what a seed usually takes.
+// SeedTimeoutDefault is the wall-clock limit for one seed, several hundred times the usual
+// duration.
 const SeedTimeoutDefault = 2 * time.Minute
 
 // RunWorker runs seeds in one worker process. If the worker dies or hangs, the seed that it was
@@ -42,7 +43,7 @@ func RunWorker(o Options, seeds <-chan uint64, results chan<- Result) error {
 		r, err := requestSeed(in, out, s)
 		if !watchdog.Stop() {
 			results <- Result{Seed: s, Violation: fmt.Sprintf("the seed did not end within %v", limit)}
-			_ = cmd.Wait() // killed, and reported as the violation
+			_ = cmd.Wait() // the kill makes Wait fail; the timeout is already reported
 			return nil
 		}
 		if err != nil {
