@@ -81,13 +81,13 @@ func (c *Client) CreateUserOf(ctx context.Context, req *multiraftv1.CreateUserRe
 	return err
 }
 
-// changeUsers makes an AccessService call that is not idempotent. lost reports whether a failed
-// attempt may have taken effect.
+// changeUsers makes a non-idempotent AccessService call, such as CreateUser, with retries. lost
+// reports whether a failed attempt may have taken effect, with its response lost.
 func (c *rpcClient) changeUsers(ctx context.Context, op string, call func(context.Context, multiraftv1.AccessServiceClient, ...grpc.CallOption) error) (lost bool, err error) {
 	err = c.callAccessService(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 		var p peer.Peer
 		err := call(ctx, s, grpc.Peer(&p))
-		if err != nil && p.Addr != nil { // without a peer, the request was never sent
+		if err != nil && p.Addr != nil { // p.Addr is nil if the request was never sent
 			lost = lost || fromStatus(op, err).maybeStored()
 		}
 		return err
@@ -193,7 +193,7 @@ func (c *Client) SetAuthorization(ctx context.Context, on bool) error {
 }
 
 func (c *rpcClient) callAccessService(ctx context.Context, op string, call func(context.Context, multiraftv1.AccessServiceClient) error) error {
-	return c.do(ctx, request{op: op, timeout: attemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+	return c.callWithRetries(ctx, unaryRequest{op: op, timeout: attemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 		return call(ctx, multiraftv1.NewAccessServiceClient(conn))
 	}})
 }

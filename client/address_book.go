@@ -14,11 +14,11 @@ import (
 // The seed addresses from Config.Addrs stay in use alongside the addresses that the cluster
 // advertises, because the advertised ones may be unreachable behind NAT.
 type addressBook struct {
-	mu       sync.Mutex
-	seeds    []string
-	nodes    map[uint64]string
-	down     map[string]addrFailure
-	rotation int // rotates the address order, to spread calls that any node can serve
+	mu          sync.Mutex
+	seeds       []string
+	addrByNode  map[uint64]string
+	failedAddrs map[string]addrFailure
+	rotation    int // rotates the address order, to spread calls that any node can serve
 
 	outage clusterOutage
 }
@@ -28,11 +28,11 @@ type addressBook struct {
 type addrFailure struct {
 	backoffUntil time.Time
 	failures     int
-	message      string
+	lastError    string
 }
 
 func newAddressBook(seeds []string) *addressBook {
-	return &addressBook{seeds: slices.Compact(slices.Clone(seeds)), nodes: make(map[uint64]string), down: make(map[string]addrFailure)}
+	return &addressBook{seeds: slices.Compact(slices.Clone(seeds)), addrByNode: make(map[uint64]string), failedAddrs: make(map[string]addrFailure)}
 }
 
 // setNodes replaces the known node addresses. An empty list changes nothing.
@@ -40,11 +40,11 @@ func (d *addressBook) setNodes(nodes []*multiraftv1.NodeAddress) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(nodes) > 0 {
-		clear(d.nodes)
+		clear(d.addrByNode)
 	}
 	for _, n := range nodes {
 		if n.GetClientAddr() != "" {
-			d.nodes[n.GetNodeId()] = n.GetClientAddr()
+			d.addrByNode[n.GetNodeId()] = n.GetClientAddr()
 		}
 	}
 }
@@ -56,47 +56,47 @@ func (d *addressBook) setAddr(node uint64, addr string) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.nodes[node] = addr
+	d.addrByNode[node] = addr
 }
 
-// addr returns the client address of node, or "" if the address is unknown or in backoff.
-func (d *addressBook) addr(node uint64, now time.Time) string {
+// usableAddr returns the client address of node, or "" if the address is unknown or in backoff.
+func (d *addressBook) usableAddr(node uint64, now time.Time) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	a := d.nodes[node]
-	if now.Before(d.down[a].backoffUntil) {
+	a := d.addrByNode[node]
+	if now.Before(d.failedAddrs[a].backoffUntil) {
 		return ""
 	}
 	return a
 }
 
-// order returns all addresses in the order in which to try them: the given node, the other healthy
-// addresses in rotation, and then the addresses in backoff, earliest expiry first.
-func (d *addressBook) order(node uint64, now time.Time) []string {
+// addrsToTry returns all addresses in the order in which to try them: the given node, the other
+// healthy addresses in rotation, and then the addresses in backoff, earliest expiry first.
+func (d *addressBook) addrsToTry(node uint64, now time.Time) []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.rotation++
-	all := d.all()
+	all := d.allAddrs()
 	n := d.rotation % len(all)
 	all = append(all[n:], all[:n]...)
-	preferred := d.nodes[node]
+	preferred := d.addrByNode[node]
 	slices.SortStableFunc(all, func(a, b string) int {
-		return cmp.Or(d.down[a].backoffEnd(now).Compare(d.down[b].backoffEnd(now)), comparePreferred(a, b, preferred))
+		return cmp.Or(d.failedAddrs[a].backoffEnd(now).Compare(d.failedAddrs[b].backoffEnd(now)), comparePreferred(a, b, preferred))
 	})
 	return all
 }
 
-// all returns a new slice with the nodes' addresses, sorted by node ID, followed by the remaining
-// seed addresses.
-func (d *addressBook) all() []string {
-	ids := make([]uint64, 0, len(d.nodes))
-	for id := range d.nodes {
+// allAddrs returns a new slice with the nodes' addresses, sorted by node ID, followed by the
+// remaining seed addresses.
+func (d *addressBook) allAddrs() []string {
+	ids := make([]uint64, 0, len(d.addrByNode))
+	for id := range d.addrByNode {
 		ids = append(ids, id)
 	}
 	slices.Sort(ids)
 	addrs := make([]string, 0, len(ids)+len(d.seeds))
 	for _, id := range ids {
-		addrs = append(addrs, d.nodes[id])
+		addrs = append(addrs, d.addrByNode[id])
 	}
 	for _, s := range d.seeds {
 		if !slices.Contains(addrs, s) {
@@ -127,22 +127,22 @@ func (o addrFailure) backoffEnd(now time.Time) time.Time {
 func (d *addressBook) markFailed(addr string, now time.Time, cause *Error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	o := d.down[addr]
-	d.down[addr] = addrFailure{backoffUntil: now.Add(backoffDelay(o.failures, 0)), failures: o.failures + 1, message: cause.Message}
-	if d.outage.since.IsZero() && !slices.ContainsFunc(d.all(), d.healthy) {
+	o := d.failedAddrs[addr]
+	d.failedAddrs[addr] = addrFailure{backoffUntil: now.Add(backoffDelay(o.failures, 0)), failures: o.failures + 1, lastError: cause.Message}
+	if d.outage.since.IsZero() && !slices.ContainsFunc(d.allAddrs(), d.isHealthy) {
 		d.outage.since = now
 	}
 }
 
-// healthy reports whether addr has not failed since its last response.
-func (d *addressBook) healthy(addr string) bool {
-	_, down := d.down[addr]
+// isHealthy reports whether addr has not failed since its last response.
+func (d *addressBook) isHealthy(addr string) bool {
+	_, down := d.failedAddrs[addr]
 	return !down
 }
 
 func (d *addressBook) markHealthy(addr string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	delete(d.down, addr)
+	delete(d.failedAddrs, addr)
 	d.outage.since = time.Time{}
 }

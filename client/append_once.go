@@ -16,32 +16,32 @@ import (
 // idempotent: if an attempt may have been stored, AppendOnce returns [OutcomeUnknown] instead of
 // retrying. Use a [Producer] for anything but occasional records.
 func (c *Client) AppendOnce(ctx context.Context, topic string, partition int, records ...Record) (Receipt, error) {
-	receipt, known, err := c.unary.appendByName(ctx, topic, partition, records)
-	if known && (errors.Is(err, UnknownTopic) || errors.Is(err, UnknownPartition)) {
+	receipt, cached, err := c.unaryAppender.appendByName(ctx, topic, partition, records)
+	if cached && (errors.Is(err, UnknownTopic) || errors.Is(err, UnknownPartition)) {
 		// The cached metadata may be stale, for example if the topic was re-created. Nothing was
 		// stored, so a retry is safe.
-		receipt, _, err = c.unary.appendByName(ctx, topic, partition, records)
+		receipt, _, err = c.unaryAppender.appendByName(ctx, topic, partition, records)
 	}
 	return receipt, err
 }
 
 // unaryAppender implements [Client.AppendOnce] and caches the topic metadata that it needs.
 type unaryAppender struct {
-	client *Client
-	topics map[string]*multiraftv1.DescribeResponse // by topic name; guarded by Client.mu
+	client     *Client
+	topicCache map[string]*multiraftv1.DescribeResponse // by topic name; guarded by Client.mu
 }
 
-// appendByName looks up the topic and appends the records. known reports whether it used cached
-// metadata.
-func (a *unaryAppender) appendByName(ctx context.Context, topic string, partition int, records []Record) (r Receipt, known bool, err error) {
-	desc, known, err := a.resolve(ctx, topic)
+// appendByName looks up the topic and appends the records. cached reports whether the topic's
+// metadata came from the cache.
+func (a *unaryAppender) appendByName(ctx context.Context, topic string, partition int, records []Record) (r Receipt, cached bool, err error) {
+	desc, cached, err := a.lookupTopic(ctx, topic)
 	if err != nil {
 		return Receipt{}, false, err
 	}
 	if r, err = a.appendResolved(ctx, desc, partition, records); err != nil {
 		a.invalidate(topic)
 	}
-	return r, known, err
+	return r, cached, err
 }
 
 func (a *unaryAppender) appendResolved(ctx context.Context, desc *multiraftv1.DescribeResponse, partition int, records []Record) (Receipt, error) {
@@ -55,7 +55,7 @@ func (a *unaryAppender) appendResolved(ctx context.Context, desc *multiraftv1.De
 	span := a.client.startAppendSpan(desc.GetName(), uint32(partition), len(records))
 	item.Traceparent = span.At().Traceparent()
 	var receipt *multiraftv1.Receipt
-	err = a.client.rpc.do(ctx, request{op: "append", preferredNode: desc.GetPartitions()[partition].GetLeader(), timeout: appendTimeout, atMostOnce: true,
+	err = a.client.rpc.callWithRetries(ctx, unaryRequest{op: "append", preferredNode: desc.GetPartitions()[partition].GetLeader(), timeout: appendTimeout, atMostOnce: true,
 		call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			r, e := appendOnce(ctx, multiraftv1.NewLogServiceClient(conn), item)
 			if e != nil {
@@ -86,11 +86,11 @@ func newAppendItem(desc *multiraftv1.DescribeResponse, partition int, records []
 	return &multiraftv1.AppendItem{TopicId: desc.GetTopicId(), Partition: uint32(partition), Content: &multiraftv1.AppendItem_Batch{Batch: batch}}, nil
 }
 
-// resolve returns the topic's metadata, which stays cached until an append fails. known reports
-// whether the metadata came from the cache.
-func (a *unaryAppender) resolve(ctx context.Context, topic string) (desc *multiraftv1.DescribeResponse, known bool, err error) {
+// lookupTopic returns the topic's metadata, which stays cached until an append fails. cached
+// reports whether the metadata came from the cache.
+func (a *unaryAppender) lookupTopic(ctx context.Context, topic string) (desc *multiraftv1.DescribeResponse, cached bool, err error) {
 	a.client.mu.Lock()
-	desc = a.topics[topic]
+	desc = a.topicCache[topic]
 	a.client.mu.Unlock()
 	if desc != nil {
 		return desc, true, nil
@@ -99,7 +99,7 @@ func (a *unaryAppender) resolve(ctx context.Context, topic string) (desc *multir
 		return nil, false, err
 	}
 	a.client.mu.Lock()
-	a.topics[topic] = desc
+	a.topicCache[topic] = desc
 	a.client.mu.Unlock()
 	return desc, false, nil
 }
@@ -107,5 +107,5 @@ func (a *unaryAppender) resolve(ctx context.Context, topic string) (desc *multir
 func (a *unaryAppender) invalidate(topic string) {
 	a.client.mu.Lock()
 	defer a.client.mu.Unlock()
-	delete(a.topics, topic)
+	delete(a.topicCache, topic)
 }

@@ -77,103 +77,110 @@ func (t Ticket) Wait(ctx context.Context) (int64, error) {
 }
 
 // batch holds consecutive records for one partition until their result is delivered. Records are
-// encoded as they are added. When the batch is first sent it is sealed: it gets a producer ID and a
-// sequence number, and every retry sends the same bytes.
+// encoded as they are added. Before its first send, a batch is sealed: it gets a producer ID and a
+// sequence number. Every retry then sends the same bytes.
 //
-// Invariant: bytes that may have been stored never change (partitionQueue.unsealBatches checks
-// maybeStored).
+// Invariant: once a node may have stored a batch, its bytes never change.
+// partitionQueue.unsealBatches enforces this.
 type batch struct {
-	queue   *partitionQueue
-	builder recordbatch.Builder // holds the records until raw or encoded is set
-	bytes   int                 // size that counts against the Producer's buffer
+	queue         *partitionQueue
+	builder       recordbatch.Builder // holds the records until the batch is encoded
+	reservedBytes int                 // size that counts against the Producer's buffer
 
-	preEncoded  bool   // came from AppendBatch or the compressor; do not compress
-	raw         []byte // the encoded batch while it is not sealed
-	compressing bool   // waiting for the compressor; cannot be sealed yet
-	sampled     bool   // whether recordTrace is sampled
-	// Traceparent header of the first sampled record, or else of the last valid one.
-	recordTrace    string
-	traceparent    string // recordTrace of a compressed batch, whose headers nodes do not read
-	encoded        []byte
-	sender         appendSender // carries the batch; nil unless the batch is in flight
-	requestID      uint64       // request ID of the current attempt
-	sentAt         time.Time
-	firstSent      time.Time // time of the first attempt with the current producer ID
-	maybeStored    bool      // whether any attempt may have been stored
-	completed      bool      // whether ack is final
-	hadPredecessor bool      // sent while an older batch was pending, which may cause a SequenceGap
+	preEncoded    bool   // already in final form (from AppendBatch or the compressor)
+	unsealedBytes []byte // the encoded batch before it gets a producer ID and sequence number
+	compressing   bool   // whether the batch must wait for compression before it is sent
+	recordSampled bool   // whether recordTraceparent belongs to a sampled trace
+	// recordTraceparent is the traceparent header of the first sampled record. If no record is
+	// sampled, it is the last valid traceparent header.
+	recordTraceparent string
+	// itemTraceparent is sent alongside a compressed batch, because nodes do not read the record
+	// headers inside such a batch.
+	itemTraceparent string
+	sealedBytes     []byte
+	sender          appendSender // the sender that is sending the batch; nil if not in flight
+	requestID       uint64       // request ID of the current attempt
+	sentAt          time.Time
+	firstSentAt     time.Time // time of the first attempt with the current producer ID
+	maybeStored     bool      // whether any attempt may have been stored
+	completed       bool      // whether ack holds the batch's final result
+	// hadPredecessor reports whether the batch was sent while an older batch was unacknowledged. A
+	// SequenceGap error may then be temporary.
+	hadPredecessor bool
 
-	span   *trace.Span // nil if the batch is not sampled
-	traced bool        // whether the sampling decision has been made
+	span            *trace.Span // nil if the batch is not sampled
+	samplingDecided bool        // whether the sampling decision has been made
 
 	ack  Ack
 	done chan struct{} // closed when ack has been delivered
 }
 
 func newBatch(q *partitionQueue, now time.Time) *batch {
-	return &batch{queue: q, bytes: recordbatch.HeaderBytes, ack: Ack{Partition: q.partition, Queued: now}, done: make(chan struct{})}
+	return &batch{queue: q, reservedBytes: recordbatch.HeaderBytes, ack: Ack{Partition: q.partition, Queued: now}, done: make(chan struct{})}
 }
 
-// add encodes r, so that the caller can reuse its buffers, and returns its index in the batch.
+// add encodes r into the batch and returns the record's index in the batch. The caller can then
+// reuse the buffers of r.
 func (b *batch) add(r *Record, bytes int) int {
 	if len(r.Headers) > 0 {
 		b.noteTraceparent(r.Headers)
 	}
 	b.builder.Add(r)
-	b.bytes += bytes
+	b.reservedBytes += bytes
 	b.ack.Records++
 	return b.ack.Records - 1
 }
 
-// noteTraceparent saves the trace context in a record's headers, unless b already has a sampled
-// one.
+// noteTraceparent saves the traceparent header of a record in b. It does nothing if b already has
+// the traceparent of a sampled trace.
 func (b *batch) noteTraceparent(headers []Header) {
 	for _, h := range headers {
-		if h.Key != traceparentKey || b.sampled {
+		if h.Key != traceparentKey || b.recordSampled {
 			continue
 		}
 		if _, d := trace.Parse(string(h.Value)); d == trace.Sampled || d == trace.Dropped {
-			b.recordTrace, b.sampled = string(h.Value), d == trace.Sampled
+			b.recordTraceparent, b.recordSampled = string(h.Value), d == trace.Sampled
 		}
 	}
 }
 
 // seal finishes encoding b with the producer ID, epoch and sequence number in p.
 func (b *batch) seal(p recordbatch.Producer) (err error) {
-	if b.raw != nil {
-		recordbatch.SetProducer(b.raw, p)
-		b.encoded, b.raw = b.raw, nil
+	if b.unsealedBytes != nil {
+		recordbatch.SetProducer(b.unsealedBytes, p)
+		b.sealedBytes, b.unsealedBytes = b.unsealedBytes, nil
 		return nil
 	}
-	b.encoded, err = b.builder.Batch(p)
+	b.sealedBytes, err = b.builder.Batch(p)
 	b.builder = recordbatch.Builder{}
 	return err
 }
 
 // unseal undoes seal, so that a batch that was never stored can get another producer ID and
 // sequence number. It copies the bytes, because a failed stream may still be sending them.
-func (b *batch) unseal() { b.raw, b.encoded = slices.Clone(b.encoded), nil }
+func (b *batch) unseal() { b.unsealedBytes, b.sealedBytes = slices.Clone(b.sealedBytes), nil }
 
-// firstSentAgo returns the milliseconds since b was first sent, or nil if b cannot have been
-// stored. The node needs this age to decide whether it could still detect a duplicate. The result
-// is the larger of the monotonic and the wall-clock age, because the monotonic clock stops while
-// the machine sleeps and the wall clock can be set back.
+// firstSentAgo returns the milliseconds since b was first sent, or nil if no attempt can have
+// stored b. The node uses this age to decide whether it can still detect a duplicate.
+//
+// The monotonic clock stops while the machine sleeps, and the wall clock can be set back. The
+// result is therefore the larger of the ages by the two clocks.
 func (b *batch) firstSentAgo(now time.Time) *uint64 {
 	if !b.maybeStored {
 		return nil
 	}
-	ago := max(now.Sub(b.firstSent), now.Round(0).Sub(b.firstSent.Round(0)))
+	ago := max(now.Sub(b.firstSentAt), now.Round(0).Sub(b.firstSentAt.Round(0)))
 	millis := uint64(max(0, ago).Milliseconds())
 	return &millis
 }
 
 func (b *batch) complete(r Receipt, err error) {
 	b.ack.Receipt, b.ack.Err, b.completed = r, err, true
-	b.builder, b.raw, b.encoded = recordbatch.Builder{}, nil, nil
+	b.builder, b.unsealedBytes, b.sealedBytes = recordbatch.Builder{}, nil, nil
 	if b.span != nil {
 		endAppendSpan(b.span, r, err)
 	}
 }
 
-// waiting reports whether b is neither in flight nor completed.
-func (b *batch) waiting() bool { return b.sender == nil && !b.completed }
+// awaitsSend reports whether b is neither in flight nor completed.
+func (b *batch) awaitsSend() bool { return b.sender == nil && !b.completed }

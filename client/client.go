@@ -16,17 +16,17 @@ import (
 // A Client connects to a node when a call first needs that node. An unresponsive node is tried last
 // until its backoff expires, so one failed node costs a call at most one failed attempt.
 type Client struct {
-	cfg   Config
-	addrs *addressBook
-	mu    sync.Mutex // guards rpc.conns and unary.topics
-	rpc   rpcClient
-	unary unaryAppender
+	cfg           Config
+	addrs         *addressBook
+	mu            sync.Mutex // guards rpc.conns and unaryAppender.topicCache
+	rpc           rpcClient
+	unaryAppender unaryAppender
 }
 
 func newClient(cfg Config, dir *addressBook, cluster *clusterBinding) *Client {
 	c := &Client{cfg: cfg, addrs: dir}
 	c.rpc = rpcClient{cfg: &c.cfg, addrs: dir, binding: cluster, mu: &c.mu, conns: make(map[string]*grpc.ClientConn)}
-	c.unary = unaryAppender{client: c, topics: make(map[string]*multiraftv1.DescribeResponse)}
+	c.unaryAppender = unaryAppender{client: c, topicCache: make(map[string]*multiraftv1.DescribeResponse)}
 	return c
 }
 

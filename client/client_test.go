@@ -18,7 +18,7 @@ import (
 
 var testProducerID = recordbatch.Producer{ID: 1}
 
-func setBase(b []byte, offset int64) { recordbatch.SetBase(b, offset, 1) }
+func setBaseOffset(b []byte, offset int64) { recordbatch.SetBase(b, offset, 1) }
 
 func TestValidateReportsAllErrors(t *testing.T) {
 	cfg := Config{Addrs: []string{"nowhere", "a:1", "b:"}, UnreachableTimeout: -1}
@@ -104,7 +104,7 @@ func TestCallEndsWithContext(t *testing.T) {
 	}
 }
 
-func TestAppendOnceNoRetryIfMaybeStored(t *testing.T) {
+func TestAppendOnceNeverRetriesUnknownOutcome(t *testing.T) {
 	cluster, c := startCluster(t, 2)
 	cluster.CreateTopic("t", 1)
 	for i, fault := range []clienttest.Fault{clienttest.NotLeader, clienttest.NoLeader, clienttest.Overloaded, clienttest.UnknownStored, clienttest.BreakAfter} {
@@ -133,7 +133,7 @@ func TestErrorClassification(t *testing.T) {
 		t.Errorf("a lost connection: %+v", plain)
 	}
 	refused := &Error{Op: "append", Code: codes.Unavailable, Reason: NotLeader, Metadata: map[string]string{"leader_id": "3", "leader_addr": "c:1"}}
-	if node, addr := refused.leader(); node != 3 || addr != "c:1" || errors.Is(refused, ErrUnreachable) || refused.maybeStored() {
+	if node, addr := refused.leaderHint(); node != 3 || addr != "c:1" || errors.Is(refused, ErrUnreachable) || refused.maybeStored() {
 		t.Errorf("not leader: %d, %q", node, addr)
 	}
 	if !errors.Is(fmt.Errorf("x: %w", refused), NotLeader) || errors.Is(refused, NoLeader) {
@@ -147,20 +147,20 @@ func TestErrorClassification(t *testing.T) {
 func TestAddressBookTriesFailedNodesLast(t *testing.T) {
 	d := newAddressBook([]string{"a:1", "b:1", "c:1"})
 	d.setAddr(2, "b:1")
-	d.markFailed("b:1", testEpoch, &Error{})
-	if addr := d.addr(2, testEpoch); addr != "" {
+	d.markFailed("b:1", testStartTime, &Error{})
+	if addr := d.usableAddr(2, testStartTime); addr != "" {
 		t.Errorf("a dead node is offered as %q", addr)
 	}
 	for range 3 {
-		if order := d.order(2, testEpoch); len(order) != 3 || order[2] != "b:1" {
+		if order := d.addrsToTry(2, testStartTime); len(order) != 3 || order[2] != "b:1" {
 			t.Errorf("order %v", order)
 		}
 	}
-	if order := d.order(2, testEpoch.Add(time.Minute)); order[0] != "b:1" {
+	if order := d.addrsToTry(2, testStartTime.Add(time.Minute)); order[0] != "b:1" {
 		t.Errorf("order after the pause %v", order)
 	}
 	d.markHealthy("b:1")
-	if addr := d.addr(2, testEpoch); addr != "b:1" {
+	if addr := d.usableAddr(2, testStartTime); addr != "b:1" {
 		t.Errorf("address %q", addr)
 	}
 }

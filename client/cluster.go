@@ -13,87 +13,88 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// clusterKey is the gRPC metadata key for a cluster ID. A request carries the ID of the cluster it
-// is meant for, and a response the ID of the cluster that sent it.
-const clusterKey = "multiraft-cluster"
+// clusterIDHeader is the gRPC metadata key for a cluster ID. A request carries the ID of the
+// cluster it is meant for, and a response the ID of the cluster that sent it.
+const clusterIDHeader = "multiraft-cluster"
 
-// recoveryKey is the gRPC metadata key for the number of the cluster's latest disaster recovery. It
-// is absent if the cluster has never been recovered.
-const recoveryKey = "multiraft-recovery"
+// recoveryNumberHeader is the gRPC metadata key for the number of the cluster's latest disaster
+// recovery. It is absent if the cluster has never been recovered.
+const recoveryNumberHeader = "multiraft-recovery"
 
-// clusterBinding binds a Client permanently to the cluster that serves its first successful call. A
-// failed call does not bind, because the topic may be in the cluster at the next address. Nodes of
-// older builds report no cluster ID, so the Client stays unbound and sends none.
+// clusterBinding ties a Client permanently to the cluster that serves its first successful call.
+// After a failed call the Client stays unbound, because the requested topic may exist in a
+// different cluster at the next address. The Client also stays unbound if the nodes run an older
+// build that reports no cluster ID.
 //
-// Invariant: a request that changes state is never sent without a cluster ID to a node that reports
-// one (see bind). Only read-only requests can therefore reach two clusters before the Client is
-// bound, and the one whose response arrives second is retried.
+// Invariant: a request that changes state always carries a cluster ID, unless the node reports none
+// (see ensureBound). Only read-only requests can therefore reach two clusters before the Client is
+// bound. The request whose response arrives second is retried.
 //
 // After a disaster recovery, the nodes that were lost may return and form a majority of their own.
 // Each request therefore carries the highest recovery number that the Client has seen. Nodes from
 // before that recovery reject the request. Older builds cannot reject it, so the Client discards
 // their responses.
 type clusterBinding struct {
-	id       atomic.Pointer[string] // cluster ID; nil until the Client is bound
-	recovery atomic.Uint64          // highest recovery number that any node has reported
+	clusterID       atomic.Pointer[string] // cluster ID; nil until the Client is bound
+	highestRecovery atomic.Uint64          // highest disaster recovery number reported by any node
 }
 
 // withClusterID adds the cluster ID and recovery number to ctx. known is false if the Client is not
 // bound yet.
 func (b *clusterBinding) withClusterID(ctx context.Context) (_ context.Context, known bool) {
-	id := b.id.Load()
+	id := b.clusterID.Load()
 	if id == nil {
 		return ctx, false
 	}
-	if recovery := b.recovery.Load(); recovery > 0 {
-		ctx = metadata.AppendToOutgoingContext(ctx, recoveryKey, strconv.FormatUint(recovery, 10))
+	if recovery := b.highestRecovery.Load(); recovery > 0 {
+		ctx = metadata.AppendToOutgoingContext(ctx, recoveryNumberHeader, strconv.FormatUint(recovery, 10))
 	}
-	return metadata.AppendToOutgoingContext(ctx, clusterKey, *id), true
+	return metadata.AppendToOutgoingContext(ctx, clusterIDHeader, *id), true
 }
 
-// isStale reports whether a response comes from a node of this cluster whose data predates a
-// disaster recovery. If the response has a higher recovery number, isStale records it.
-func (b *clusterBinding) isStale(header metadata.MD) bool {
-	id, known := header.Get(clusterKey), b.id.Load()
+// predatesRecovery reports whether a response comes from a node of this cluster whose data predates
+// a disaster recovery. If the response has a higher recovery number, predatesRecovery records it.
+func (b *clusterBinding) predatesRecovery(header metadata.MD) bool {
+	id, known := header.Get(clusterIDHeader), b.clusterID.Load()
 	if len(id) == 0 || known == nil || id[0] != *known {
 		return false
 	}
 	reported := uint64(0)
-	if number := header.Get(recoveryKey); len(number) > 0 {
+	if number := header.Get(recoveryNumberHeader); len(number) > 0 {
 		reported, _ = strconv.ParseUint(number[0], 10, 64) // a malformed number counts as 0
 	}
 	for {
-		highest := b.recovery.Load()
+		highest := b.highestRecovery.Load()
 		if reported <= highest {
 			return reported < highest
 		}
-		if b.recovery.CompareAndSwap(highest, reported) {
+		if b.highestRecovery.CompareAndSwap(highest, reported) {
 			return false
 		}
 	}
 }
 
-// observe binds the Client to the cluster in a response header if the Client is unbound and the
-// call succeeded. It returns false if the response is known to come from another cluster.
-func (b *clusterBinding) observe(header metadata.MD, err error) bool {
-	id := header.Get(clusterKey)
+// observeResponse binds an unbound Client to the cluster that is named in the header of a
+// successful response. It returns false if the header names a cluster other than the bound one.
+func (b *clusterBinding) observeResponse(header metadata.MD, err error) bool {
+	id := header.Get(clusterIDHeader)
 	if len(id) == 0 {
 		return true
 	}
 	if err == nil {
-		b.id.CompareAndSwap(nil, &id[0])
+		b.clusterID.CompareAndSwap(nil, &id[0])
 	}
-	known := b.id.Load()
+	known := b.clusterID.Load()
 	return known == nil || *known == id[0]
 }
 
-func (b *clusterBinding) unary(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+func (b *clusterBinding) interceptUnary(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	for {
 		ctx, known := b.withClusterID(ctx)
 		var header metadata.MD
 		err := call(ctx, method, req, reply, conn, append(opts, grpc.Header(&header))...)
-		sameCluster := b.observe(header, err)
-		if b.isStale(header) && err == nil {
+		sameCluster := b.observeResponse(header, err)
+		if b.predatesRecovery(header) && err == nil {
 			return errStaleNode
 		}
 		if sameCluster || known {
@@ -115,17 +116,17 @@ var errStaleNode = func() error {
 	return detailed.Err()
 }()
 
-// stream is the stream interceptor. It only adds the cluster ID, because the topic lookup that
-// precedes every stream has already bound the Client.
-func (b *clusterBinding) stream(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+// interceptStream adds the cluster ID to a streaming RPC. It need not bind the Client to a cluster,
+// because the topic lookup before every stream has already done so.
+func (b *clusterBinding) interceptStream(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	ctx, _ = b.withClusterID(ctx)
 	return open(ctx, desc, conn, method, opts...)
 }
 
-// bind sends a health check, which has no side effects, so that the unary interceptor binds the
-// Client to the node's cluster. It does nothing if the Client is already bound.
-func (b *clusterBinding) bind(ctx context.Context, conn *grpc.ClientConn) error {
-	if b.id.Load() != nil {
+// ensureBound binds an unbound Client to the cluster of the node at conn. It sends a health check,
+// which has no side effects, and interceptUnary takes the cluster ID from the response.
+func (b *clusterBinding) ensureBound(ctx context.Context, conn *grpc.ClientConn) error {
+	if b.clusterID.Load() != nil {
 		return nil
 	}
 	_, err := healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{})

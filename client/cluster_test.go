@@ -50,16 +50,17 @@ func TestProducerFailsOnWrongCluster(t *testing.T) {
 			cluster, c := startCluster(t, 3)
 			cluster.CreateTopic("t", 1)
 			p := newTestProducer(t, c, "t", cfg)
-			appendNumbers(t, p, 0, 10)
+			appendNumberedRecords(t, p, 0, 10)
 			cluster.Close()
-			// Otherwise the next record may be sent to the old cluster and get OutcomeUnknown.
+			// Wait for the disconnect. Otherwise the next record could be sent on a connection to
+			// the stopped cluster and fail with OutcomeUnknown.
 			awaitDisconnect(t, p)
 			users := startOtherCluster(t, cluster.Addrs()...)
 			for range 2 {
 				_, err := appendOne(t, p)
 				wantWrongCluster(t, err)
 			}
-			wantNumbers(t, users, "users", 0, 0)
+			wantNumberedRecords(t, users, "users", 0, 0)
 		})
 	}
 }
@@ -96,9 +97,9 @@ func appendOne(t *testing.T, p *Producer) (int64, error) {
 
 func TestReaderFailsOnWrongCluster(t *testing.T) {
 	t.Parallel()
-	cluster, c := startFilledCluster(t, 3, 10)
+	cluster, c := startClusterWithRecords(t, 3, 10)
 	r := newTestReader(t, c, ReadConfig{Follow: true})
-	wantRange(t, r, 0, 10)
+	wantReadRange(t, r, 0, 10)
 	cluster.Close()
 	users := startOtherCluster(t, cluster.Addrs()...)
 	other, err := Open(Config{Addrs: users.Addrs()})
@@ -106,7 +107,7 @@ func TestReaderFailsOnWrongCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer other.Close()
-	appendNumbers(t, newTestProducer(t, other, "users", ProducerConfig{}), 0, 20)
+	appendNumberedRecords(t, newTestProducer(t, other, "users", ProducerConfig{}), 0, 20)
 	rec, err := r.Next(testContext(t))
 	if err == nil {
 		t.Fatalf("got record %q at offset %d, want an error", rec.Value, rec.Offset)
@@ -117,7 +118,7 @@ func TestReaderFailsOnWrongCluster(t *testing.T) {
 }
 
 func TestClientSkipsOtherClustersAddress(t *testing.T) {
-	cluster, c := startFilledCluster(t, 3, 10)
+	cluster, c := startClusterWithRecords(t, 3, 10)
 	cluster.StopNode(1)
 	users := startOtherCluster(t, cluster.Addrs()[0])
 	p := newTestProducer(t, c, "t", ProducerConfig{})
@@ -142,7 +143,7 @@ func TestClientSkipsOtherClustersAddress(t *testing.T) {
 	if _, err := c.AppendOnce(testContext(t), "t", 0, Record{}); err != nil || elections != 0 {
 		t.Errorf("%v, with %d refusals to come", err, elections)
 	}
-	wantNumbers(t, users, "users", 0, 0)
+	wantNumberedRecords(t, users, "users", 0, 0)
 }
 
 func TestClientBindsToClusterWithTopic(t *testing.T) {
@@ -162,7 +163,7 @@ func TestClientBindsToClusterWithTopic(t *testing.T) {
 			t.Errorf("%d: %v of a topic in another cluster", i, err)
 		}
 	}
-	wantNumbers(t, users, "users", 0, 0)
+	wantNumberedRecords(t, users, "users", 0, 0)
 }
 
 func TestConcurrentCallsBindOneCluster(t *testing.T) {
@@ -198,9 +199,9 @@ func TestConcurrentCallsBindOneCluster(t *testing.T) {
 	}
 }
 
-// The response to the first call is lost, and the next address belongs to another cluster. The
-// retry must not create the topic there as well.
-func TestFirstWriteAffectsOneCluster(t *testing.T) {
+// The response to the client's first CreateTopic call is lost, and the next address belongs to
+// another cluster. The retry must not create the topic in that other cluster too.
+func TestRetriedWriteStaysInOneCluster(t *testing.T) {
 	cluster, _ := startCluster(t, 1)
 	users := startOtherCluster(t, "127.0.0.1:0")
 	lost := false
@@ -234,7 +235,7 @@ func TestClientAcceptsMissingClusterID(t *testing.T) {
 	cluster.SetID("")
 	cluster.CreateTopic("t", 1)
 	p := newTestProducer(t, c, "t", ProducerConfig{})
-	appendNumbers(t, p, 0, 10)
+	appendNumberedRecords(t, p, 0, 10)
 	if _, _, err := c.CreateTopic(testContext(t), "new", 1, 1); err != nil {
 		t.Error(err)
 	}

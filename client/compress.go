@@ -27,8 +27,8 @@ const compressWorkersMax = 4
 const traceparentKey = "traceparent"
 
 // Compresses reports whether p currently compresses its batches. Compression requires a codec in
-// ProducerConfig.Compression and a cluster that accepts compressed batches. If the cluster first
-// needs an upgrade to be finalized, an active Producer notices the finalization within a minute.
+// ProducerConfig.Compression and a cluster that accepts compressed batches. A cluster starts to
+// accept them when its upgrade is finalized, which an active Producer notices within a minute.
 func (p *Producer) Compresses() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -41,16 +41,16 @@ func (p *Producer) compressesLocked() bool {
 
 // compressor compresses a Producer's batches in a pool of worker goroutines.
 type compressor struct {
-	p       *Producer
-	pending []*batch      // waiting for a worker, oldest first; guarded by Producer.mu
-	wake    chan struct{} // wakes one worker; capacity 1
+	producer *Producer
+	pending  []*batch      // waiting for a worker, oldest first; guarded by Producer.mu
+	wake     chan struct{} // wakes one worker; capacity 1
 }
 
-// enqueue queues each closed batch of q for compression, once. A queued batch is not sent until it
-// has been compressed.
+// enqueue queues the batches of q that are complete and still uncompressed. A queued batch is not
+// sent until it has been compressed.
 func (c *compressor) enqueue(q *partitionQueue) {
 	for _, b := range q.batches {
-		if b.preEncoded || b.compressing || b.encoded != nil || b.completed {
+		if b.preEncoded || b.compressing || b.sealedBytes != nil || b.completed {
 			continue
 		}
 		b.compressing = true
@@ -63,27 +63,27 @@ func (c *compressor) enqueue(q *partitionQueue) {
 // Producer's lock, which would block Append and response handling.
 func (c *compressor) runWorker() {
 	for {
-		if b, plain := c.next(); b != nil {
+		if b, plain := c.nextQueuedBatch(); b != nil {
 			raw, err := plain(recordbatch.None)
 			if err == nil {
-				raw, err = recordbatch.Compress(raw, c.p.cfg.Compression)
+				raw, err = recordbatch.Compress(raw, c.producer.cfg.Compression)
 			}
-			c.finish(b, raw, err)
+			c.finishBatch(b, raw, err)
 			continue
 		}
 		select {
 		case <-c.wake:
-		case <-c.p.ctx.Done():
+		case <-c.producer.ctx.Done():
 			return
 		}
 	}
 }
 
-// next returns the next queued batch and a function that encodes it uncompressed, or nil if there
-// is none. It wakes another worker if more batches are queued.
-func (c *compressor) next() (*batch, func(recordbatch.Producer) ([]byte, error)) {
-	c.p.mu.Lock()
-	defer c.p.mu.Unlock()
+// nextQueuedBatch returns the next queued batch and a function that encodes it uncompressed, or nil
+// if there is none. It wakes another worker if more batches are queued.
+func (c *compressor) nextQueuedBatch() (*batch, func(recordbatch.Producer) ([]byte, error)) {
+	c.producer.mu.Lock()
+	defer c.producer.mu.Unlock()
 	for len(c.pending) > 0 {
 		b := c.pending[0]
 		c.pending[0] = nil
@@ -93,7 +93,7 @@ func (c *compressor) next() (*batch, func(recordbatch.Producer) ([]byte, error))
 		if len(c.pending) > 0 {
 			notify(c.wake)
 		}
-		if raw := b.raw; raw != nil { // the batch was sealed and unsealed, so it is already encoded
+		if raw := b.unsealedBytes; raw != nil { // already encoded for an earlier send attempt
 			return b, func(recordbatch.Producer) ([]byte, error) { return raw, nil }
 		}
 		built := b.builder
@@ -102,10 +102,10 @@ func (c *compressor) next() (*batch, func(recordbatch.Producer) ([]byte, error))
 	return nil, nil
 }
 
-// finish stores the compressed bytes in b, or fails b with err, and then resumes sending.
-func (c *compressor) finish(b *batch, raw []byte, err error) {
-	c.p.mu.Lock()
-	defer c.p.mu.Unlock()
+// finishBatch stores the compressed bytes in b, or fails b with err, and then resumes sending.
+func (c *compressor) finishBatch(b *batch, raw []byte, err error) {
+	c.producer.mu.Lock()
+	defer c.producer.mu.Unlock()
 	b.compressing = false
 	switch {
 	case b.completed:
@@ -113,9 +113,9 @@ func (c *compressor) finish(b *batch, raw []byte, err error) {
 	case err != nil:
 		b.complete(Receipt{}, err)
 	default:
-		b.preEncoded, b.raw, b.builder, b.traceparent = true, raw, recordbatch.Builder{}, b.recordTrace
+		b.preEncoded, b.unsealedBytes, b.builder, b.itemTraceparent = true, raw, recordbatch.Builder{}, b.recordTraceparent
 	}
-	c.p.advance(b.queue, time.Now())
+	c.producer.advanceQueue(b.queue, time.Now())
 }
 
 // decompressSlots is a semaphore that limits concurrent decompression in the whole process. Each

@@ -25,32 +25,32 @@ type appendRecorder struct {
 	items []*multiraftv1.AppendItem
 }
 
-func (w *appendRecorder) intercept(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (w *appendRecorder) interceptStream(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	s, err := open(ctx, desc, conn, method, opts...)
 	return &recordedStream{s, w}, err
 }
 
 type recordedStream struct {
 	grpc.ClientStream
-	w *appendRecorder
+	recorder *appendRecorder
 }
 
 func (t *recordedStream) SendMsg(m any) error {
 	if req, ok := m.(*multiraftv1.AppendRequest); ok {
-		t.w.mu.Lock()
+		t.recorder.mu.Lock()
 		for _, it := range req.GetItems() {
-			t.w.items = append(t.w.items, &multiraftv1.AppendItem{Traceparent: it.GetTraceparent(), Content: &multiraftv1.AppendItem_Batch{Batch: bytes.Clone(it.GetBatch())}})
+			t.recorder.items = append(t.recorder.items, &multiraftv1.AppendItem{Traceparent: it.GetTraceparent(), Content: &multiraftv1.AppendItem_Batch{Batch: bytes.Clone(it.GetBatch())}})
 		}
-		t.w.mu.Unlock()
+		t.recorder.mu.Unlock()
 	}
 	return t.ClientStream.SendMsg(m)
 }
 
-// openRecorded returns a client and a recorder of the items that it sends.
-func openRecorded(t *testing.T, cluster *clienttest.Cluster) (*Client, *appendRecorder) {
+// openRecordingClient returns a client and a recorder of the items that it sends.
+func openRecordingClient(t *testing.T, cluster *clienttest.Cluster) (*Client, *appendRecorder) {
 	t.Helper()
 	w := &appendRecorder{}
-	c := openTestClient(t, Config{Addrs: cluster.Addrs(), DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(w.intercept)}})
+	c := openTestClient(t, Config{Addrs: cluster.Addrs(), DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(w.interceptStream)}})
 	return c, w
 }
 
@@ -84,10 +84,10 @@ func TestCompressedExactlyOnceUnderFaults(t *testing.T) {
 			cluster, _ := startCluster(t, 3)
 			cluster.CreateTopic("t", 1)
 			cluster.SetFault(randomFaults(uint64(compression), clienttest.NotLeader, clienttest.Overloaded, clienttest.UnknownLost, clienttest.UnknownStored, clienttest.BreakBefore, clienttest.BreakAfter))
-			c, sent := openRecorded(t, cluster)
+			c, sent := openRecordingClient(t, cluster)
 			p := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 4 << 10, Compression: compression})
-			appendNumbers(t, p, 0, 5000)
-			wantNumbers(t, cluster, "t", 0, 5000)
+			appendNumberedRecords(t, p, 0, 5000)
+			wantNumberedRecords(t, cluster, "t", 0, 5000)
 			// Small batches are sent uncompressed, because compression would enlarge them.
 			if all, n := cluster.Batches("t", 0), cluster.Compressed("t", 0); !p.Compresses() || n < all/2 {
 				t.Errorf("%d of %d batches are compressed", n, all)
@@ -95,7 +95,7 @@ func TestCompressedExactlyOnceUnderFaults(t *testing.T) {
 			if sent.countRetries(t) == 0 {
 				t.Error("nothing was sent twice: this has shown nothing")
 			}
-			wantRange(t, newTestReader(t, c, ReadConfig{ResponseBytes: 1000}), 0, 5000)
+			wantReadRange(t, newTestReader(t, c, ReadConfig{ResponseBytes: 1000}), 0, 5000)
 		})
 	}
 }
@@ -105,7 +105,7 @@ func TestCompressionStartsAfterUpgrade(t *testing.T) {
 	cluster.CreateTopic("t", 1)
 	cluster.SetPlainOnly(true)
 	p := newTestProducer(t, c, "t", ProducerConfig{Compression: Zstd})
-	appendNumbers(t, p, 0, 1000)
+	appendNumberedRecords(t, p, 0, 1000)
 	if n := cluster.Compressed("t", 0); n > 0 || p.Compresses() {
 		t.Fatalf("%d batches are compressed before the cluster takes them", n)
 	}
@@ -117,11 +117,11 @@ func TestCompressionStartsAfterUpgrade(t *testing.T) {
 		if ctx.Err() != nil {
 			t.Fatal("it never compresses")
 		}
-		appendNumbers(t, p, 0, 1000)
+		appendNumberedRecords(t, p, 0, 1000)
 	}
 }
 
-func TestCompressedRetriedOnLaggingNode(t *testing.T) {
+func TestCompressedBatchRetriedOnStaleNode(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
 	p := newTestProducer(t, c, "t", ProducerConfig{Compression: LZ4})
@@ -137,8 +137,8 @@ func TestCompressedRetriedOnLaggingNode(t *testing.T) {
 		return clienttest.None
 	})
 	go func() { <-enough; cluster.SetPlainOnly(false) }()
-	appendNumbers(t, p, 0, 1000)
-	wantNumbers(t, cluster, "t", 0, 1000)
+	appendNumberedRecords(t, p, 0, 1000)
+	wantNumberedRecords(t, cluster, "t", 0, 1000)
 }
 
 func TestCopyPreservesCompression(t *testing.T) {
@@ -146,7 +146,7 @@ func TestCopyPreservesCompression(t *testing.T) {
 	for _, name := range []string{"from", "as", "plain", "early"} {
 		cluster.CreateTopic(name, 1)
 	}
-	appendNumbers(t, newTestProducer(t, c, "from", ProducerConfig{Compression: Gzip}), 0, 1000)
+	appendNumberedRecords(t, newTestProducer(t, c, "from", ProducerConfig{Compression: Gzip}), 0, 1000)
 	for _, x := range []struct {
 		to              string
 		compressed, old bool
@@ -167,7 +167,7 @@ func TestCopyPreservesCompression(t *testing.T) {
 		if err := p.Flush(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
-		wantNumbers(t, cluster, x.to, 0, 1000)
+		wantNumberedRecords(t, cluster, x.to, 0, 1000)
 		if n := cluster.Compressed(x.to, 0); n != x.want {
 			t.Errorf("%s: %d batches are compressed, want %d", x.to, n, x.want)
 		}
@@ -178,7 +178,7 @@ func TestCompressedBatchKeepsTraceparent(t *testing.T) {
 	const sampled, not = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
 	cluster, _ := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
-	c, sent := openRecorded(t, cluster)
+	c, sent := openRecordingClient(t, cluster)
 	p := newTestProducer(t, c, "t", ProducerConfig{Compression: Zstd, Linger: time.Hour})
 	for _, header := range []string{"no context", not, sampled} {
 		if _, err := p.Append(testContext(t), 0, Record{Value: []byte(strings.Repeat("v", 1000)), Headers: []Header{{Key: traceparentKey, Value: []byte(header)}}}); err != nil {

@@ -17,7 +17,8 @@ import (
 const (
 	// responseBytesMax limits the size of a response. It is far above the size of any batch.
 	responseBytesMax = 64 << 20
-	// appendRequestBytesMax is a soft limit for one Append stream message. One item always fits.
+	// appendRequestBytesMax is a soft size limit for one message on an Append stream. A message
+	// always holds at least one batch, however large.
 	appendRequestBytesMax = 1 << 20
 	// sequenceWindowBatches is how many batches per producer a partition keeps for deduplication.
 	// A Producer must not have more batches than this unacknowledged.
@@ -26,15 +27,15 @@ const (
 	retryDelayMin    = 20 * time.Millisecond  // first backoff after an error
 	retryDelayMax    = 250 * time.Millisecond // longest backoff that the client chooses
 	retryAfterMax    = 5 * time.Second        // longest backoff that a node can request
-	overloadDelayMax = time.Second            // the backoff after Overloaded doubles up to this
+	overloadDelayMax = time.Second            // longest backoff after repeated Overloaded errors
 
-	// A node may learn of a new topic, user or ACL slightly later than the node that created it,
-	// so the client retries these errors a few times.
+	// Retry limits for "unknown topic" and "access denied" errors. These errors can be temporary,
+	// because a node may learn of a new topic, user or ACL slightly later than other nodes.
 	unknownTopicTriesMax = 10
-	deniedTriesMax       = 2
+	accessDeniedTriesMax = 2
 
 	attemptTimeout    = 5 * time.Second  // limits one attempt of a unary RPC
-	createTimeout     = 10 * time.Second // limits an attempt that waits for new partition leaders
+	createTimeout     = 10 * time.Second // limits one attempt to create a topic or partitions
 	appendTimeout     = 10 * time.Second // limits the wait for an append response
 	connectTimeout    = 2 * time.Second  // limits one connection attempt
 	reconnectDelayMax = time.Second      // longest delay between connection attempts

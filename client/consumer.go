@@ -13,11 +13,11 @@ import (
 type ConsumerConfig struct {
 	// From is where to start in a partition that has no committed offset, like Kafka's
 	// auto.offset.reset. It must be [Start] (the default), [End] or a [Time]. With End, the
-	// consumer group never reads the records that were appended before it first read the partition.
+	// consumer group skips all records that exist when it first reads the partition.
 	From Position
-	// ToEnd makes Next return io.EOF once the Consumer has read every partition that is not
-	// assigned to another member, up to the end offset at the time it joined. By default the
-	// Consumer waits for new records.
+	// ToEnd makes the Consumer stop at the end offsets that the partitions had when it joined. Next
+	// returns io.EOF once every partition is either read to that offset or assigned to another
+	// member. By default the Consumer waits for new records.
 	ToEnd bool
 	// RetryTimeout fails the Consumer when one of its partitions cannot be read from any node for
 	// this long. With the default of 0, the Consumer retries indefinitely.
@@ -53,15 +53,15 @@ type Consumed struct {
 // A Consumer is not safe for concurrent use. To process partitions in parallel, use several
 // Consumers.
 type Consumer struct {
-	member   *groupMember
-	current  fetchedBatch
-	buffered []Record // records of current that Next has not returned yet
+	member          *groupMember
+	currentBatch    fetchedBatch
+	bufferedRecords []Record // records of currentBatch that Next has not returned yet
 }
 
 // NewConsumer joins a consumer group and subscribes to topics. The consumer group is created if it
 // does not exist. ctx limits only this call. Close the Consumer before closing the Client.
 func (c *Client) NewConsumer(ctx context.Context, group string, topics []string, cfg ConsumerConfig) (*Consumer, error) {
-	if len(topics) == 0 || cfg.From.kind == atOffset {
+	if len(topics) == 0 || cfg.From.kind == positionOffset {
 		return nil, errors.New("client: NewConsumer requires at least one topic and a start position (ConsumerConfig.From) of Start, End or a Time, not an Offset")
 	}
 	setDefault(&cfg.ReleaseTimeout, time.Minute)
@@ -78,7 +78,7 @@ func (c *Client) NewConsumer(ctx context.Context, group string, topics []string,
 // except for an error from ctx. Next returns io.EOF only if ConsumerConfig.ToEnd is set.
 func (k *Consumer) Next(ctx context.Context) (Consumed, error) {
 	if k.member.assignment.finishRecord() {
-		k.member.wake()
+		k.member.requestHeartbeat()
 	}
 	for {
 		if err := ctx.Err(); err != nil {
@@ -89,11 +89,11 @@ func (k *Consumer) Next(ctx context.Context) (Consumed, error) {
 		}
 		select {
 		case <-ctx.Done():
-		case <-k.member.atEnd:
+		case <-k.member.endOfRecords:
 			return Consumed{}, io.EOF
 		case <-k.member.ctx.Done():
 			return Consumed{}, context.Cause(k.member.ctx)
-		case k.current = <-k.member.fetcher.out:
+		case k.currentBatch = <-k.member.fetcher.batches:
 			k.loadBatch()
 		}
 	}
@@ -102,31 +102,31 @@ func (k *Consumer) Next(ctx context.Context) (Consumed, error) {
 // nextBuffered returns the next record of the current batch. It returns false if none is left or
 // the partition has been revoked.
 func (k *Consumer) nextBuffered() (Consumed, bool) {
-	if len(k.buffered) == 0 {
+	if len(k.bufferedRecords) == 0 {
 		return Consumed{}, false
 	}
-	s, r := k.current.partition, k.buffered[0]
-	if k.buffered = k.buffered[1:]; !k.member.assignment.startRecord(s, r.Offset+1) {
-		k.buffered = nil
+	s, r := k.currentBatch.partition, k.bufferedRecords[0]
+	if k.bufferedRecords = k.bufferedRecords[1:]; !k.member.assignment.startRecord(s, r.Offset+1) {
+		k.bufferedRecords = nil
 		return Consumed{}, false
 	}
 	return Consumed{s.topic, s.partition, r}, true
 }
 
-// loadBatch decodes the records of the current batch, or handles the error that ended its
-// partition.
+// loadBatch decodes the records of the current batch. If the fetcher sent an error instead of a
+// batch, loadBatch marks the partition as fully read (io.EOF) or fails the Consumer.
 func (k *Consumer) loadBatch() {
-	s, err := k.current.partition, k.current.err
+	s, err := k.currentBatch.partition, k.currentBatch.err
 	if err == nil {
-		k.buffered, err = k.current.records()
+		k.bufferedRecords, err = k.currentBatch.decodeRecords()
 	}
 	switch {
 	case err == nil:
 	case errors.Is(err, io.EOF):
-		k.member.assignment.markEnded(s)
-		k.member.wake()
+		k.member.assignment.markReadToEnd(s)
+		k.member.requestHeartbeat()
 	default:
-		k.member.cancel(fmt.Errorf("consumer group %s: %s/%d: %w", k.member.group, s.topic, s.partition, err))
+		k.member.cancel(fmt.Errorf("consumer group %s: %s/%d: %w", k.member.groupName, s.topic, s.partition, err))
 	}
 }
 

@@ -18,13 +18,13 @@ type topicPartition struct {
 // assignedPartition is the state of a partition that is assigned to a Consumer.
 type assignedPartition struct {
 	topicPartition
-	topic string
-	stop  context.CancelFunc // stops the partition's fetch goroutine
+	topic     string
+	stopFetch context.CancelFunc // stops the partition's fetch goroutine
 
-	processed int64 // offset after the last processed record; -1 if unknown
-	committed int64 // committed offset; -1 if none
-	revoked   bool  // moving to another member; return no more of its records
-	ended     bool  // whether the partition has been read to its end
+	processedOffset int64 // offset after the last processed record; -1 if unknown
+	committedOffset int64 // committed offset; -1 if none
+	revoked         bool  // whether the partition is being reassigned; stops its records
+	readToEnd       bool  // whether the partition has been read to its end
 }
 
 // assignment holds the partitions of a Consumer. It is shared by the application's goroutine and
@@ -33,18 +33,19 @@ type assignment struct {
 	mu         sync.Mutex
 	partitions map[topicPartition]*assignedPartition
 
-	current *assignedPartition // partition of the record being processed; nil if none
-	next    int64              // offset after the record being processed
+	processingPartition *assignedPartition // partition of the record being processed; nil if none
+	offsetAfterRecord   int64              // offset after the record being processed
 }
 
-// startRecord marks a record of s as being processed. It returns false if s has been revoked.
+// startRecord marks a record of partition s as being processed; next is the offset after that
+// record. It returns false if the partition has been revoked.
 func (a *assignment) startRecord(s *assignedPartition, next int64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if s.revoked {
 		return false
 	}
-	a.current, a.next = s, next
+	a.processingPartition, a.offsetAfterRecord = s, next
 	return true
 }
 
@@ -53,44 +54,45 @@ func (a *assignment) startRecord(s *assignedPartition, next int64) bool {
 func (a *assignment) finishRecord() (awaited bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	s := a.current
+	s := a.processingPartition
 	if s == nil {
 		return false
 	}
-	s.processed, a.current = a.next, nil
+	s.processedOffset, a.processingPartition = a.offsetAfterRecord, nil
 	return s.revoked
 }
 
-// setStart records the offset at which reading of s starts.
-func (a *assignment) setStart(s *assignedPartition, first int64) {
+// setStartOffset records the offset at which reading of partition s starts.
+func (a *assignment) setStartOffset(s *assignedPartition, first int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	s.processed = max(s.processed, first)
+	s.processedOffset = max(s.processedOffset, first)
 }
 
-// rewind moves the position back after a disaster recovery, so that no commit skips the new
-// records.
+// rewind lowers the processed offset of partition s after a disaster recovery has truncated the
+// partition. Otherwise the next commit would skip the records written since the recovery.
 func (a *assignment) rewind(s *assignedPartition, to int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	s.processed = min(s.processed, to)
+	s.processedOffset = min(s.processedOffset, to)
 }
 
-func (a *assignment) markEnded(s *assignedPartition) {
+func (a *assignment) markReadToEnd(s *assignedPartition) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	s.ended = true
+	s.readToEnd = true
 }
 
-// uncommitted returns the offsets to commit, by topic ID.
-func (a *assignment) uncommitted() map[uint64][]*multiraftv1.OffsetToCommit {
+// uncommittedOffsets returns the offsets to commit, by topic ID.
+func (a *assignment) uncommittedOffsets() map[uint64][]*multiraftv1.OffsetToCommit {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	all := map[uint64][]*multiraftv1.OffsetToCommit{}
-	for _, s := range a.partitions { // they are committed together, so the order does not matter
-		// Processed can be lower after a disaster recovery.
-		if s.processed >= 0 && s.processed != s.committed {
-			all[s.topicID] = append(all[s.topicID], &multiraftv1.OffsetToCommit{TopicId: s.topicID, Partition: s.partition, Offset: s.processed})
+	for _, s := range a.partitions { // all offsets are committed, so order does not matter
+		// Compare with !=, because a disaster recovery can move the processed offset below the
+		// committed offset.
+		if s.processedOffset >= 0 && s.processedOffset != s.committedOffset {
+			all[s.topicID] = append(all[s.topicID], &multiraftv1.OffsetToCommit{TopicId: s.topicID, Partition: s.partition, Offset: s.processedOffset})
 		}
 	}
 	return all
@@ -101,7 +103,7 @@ func (a *assignment) markCommitted(offsets []*multiraftv1.OffsetToCommit) {
 	defer a.mu.Unlock()
 	for _, o := range offsets {
 		if s := a.partitions[topicPartition{o.GetTopicId(), o.GetPartition()}]; s != nil {
-			s.committed = o.GetOffset()
+			s.committedOffset = o.GetOffset()
 		}
 	}
 }
@@ -113,7 +115,7 @@ func (a *assignment) releaseRevoked() (reads []*multiraftv1.PartitionsOfTopic) {
 	defer a.mu.Unlock()
 	topics := map[uint64]*multiraftv1.PartitionsOfTopic{}
 	for key, s := range a.partitions { // the result is a set, so the order does not matter
-		if s.revoked && s != a.current && s.processed <= s.committed {
+		if s.revoked && s != a.processingPartition && s.processedOffset <= s.committedOffset {
 			delete(a.partitions, key)
 			continue
 		}
@@ -127,8 +129,9 @@ func (a *assignment) releaseRevoked() (reads []*multiraftv1.PartitionsOfTopic) {
 	return reads
 }
 
-// assign revokes the partitions that are not in reads, and adds and returns the new ones. free
-// reports whether any revoked partition can be released immediately.
+// assign applies a new assignment, given in reads. It revokes the partitions that are no longer
+// assigned, and adds and returns the newly assigned ones. free reports whether any revoked
+// partition can be released immediately.
 func (a *assignment) assign(reads []*multiraftv1.PartitionsOfTopic) (missing map[topicPartition]*assignedPartition, free bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -138,22 +141,23 @@ func (a *assignment) assign(reads []*multiraftv1.PartitionsOfTopic) (missing map
 		for _, p := range t.GetPartitions() {
 			key := topicPartition{t.GetTopicId(), p}
 			if assigned[key] = true; a.partitions[key] == nil {
-				missing[key] = &assignedPartition{topicPartition: key, topic: t.GetTopic(), processed: -1, committed: -1, stop: func() {}}
+				missing[key] = &assignedPartition{topicPartition: key, topic: t.GetTopic(), processedOffset: -1, committedOffset: -1, stopFetch: func() {}}
 			}
 		}
 	}
 	for key, s := range a.partitions { // the order of partitions does not matter
 		if !assigned[key] {
 			s.revoked = true
-			s.stop()
-			free = free || s != a.current
+			s.stopFetch()
+			free = free || s != a.processingPartition
 		}
 	}
 	maps.Copy(a.partitions, missing)
 	return missing, free
 }
 
-// responseBytes returns the response size limit for one partition.
+// responseBytes returns the size limit for one read response, which is an equal share of
+// prefetchBytesMax for each assigned partition.
 func (a *assignment) responseBytes() uint32 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -166,20 +170,20 @@ func (a *assignment) dropAll() (undone bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, s := range a.partitions { // the order of partitions does not matter
-		undone = undone || s.committed >= 0 && s.processed > s.committed || s == a.current
+		undone = undone || s.committedOffset >= 0 && s.processedOffset > s.committedOffset || s == a.processingPartition
 		s.revoked = true
-		s.stop()
+		s.stopFetch()
 	}
 	clear(a.partitions)
 	return undone
 }
 
-// atEnd reports whether all partitions have been read to their end.
-func (a *assignment) atEnd() bool {
+// allReadToEnd reports whether all partitions have been read to their end.
+func (a *assignment) allReadToEnd() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, s := range a.partitions { // the order of partitions does not matter
-		if !s.ended {
+		if !s.readToEnd {
 			return false
 		}
 	}

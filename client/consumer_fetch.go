@@ -11,7 +11,7 @@ import (
 
 // Limits on the data that a Consumer prefetches.
 const (
-	prefetchBytesMax = 64 << 20 // across all partitions; each still gets one batch
+	prefetchBytesMax = 64 << 20 // total for all partitions, but at least one batch each
 	fetchBytesMin    = 64 << 10 // lower bound on the size limit of one response
 	fetchBytesMax    = 1 << 20  // upper bound on the size limit of one response
 	fetchWindowBytes = 64 << 10 // flow-control window per partition; gRPC's minimum
@@ -22,29 +22,30 @@ const (
 // decompressed at a time.
 type fetcher struct {
 	client     *Client
-	out        chan fetchedBatch
+	batches    chan fetchedBatch
 	assignment *assignment
 }
 
 // fetchedBatch is one batch of a partition, or the error that ended the partition's fetch.
 type fetchedBatch struct {
-	partition *assignedPartition
-	batch     []byte
-	first     int64 // first offset to return
-	end       int64 // offset at which to stop, exclusive; -1 means no limit
-	err       error
+	partition   *assignedPartition
+	batch       []byte
+	firstOffset int64 // first offset to return
+	endOffset   int64 // offset at which to stop, exclusive; -1 means no limit
+	err         error
 }
 
-// run reads a partition until ctx ends or the read fails. It tries leader first.
+// run reads partition s and sends its batches to f.batches until ctx ends or the read fails. leader
+// is the ID of the node to try first.
 func (f *fetcher) run(ctx context.Context, s *assignedPartition, cfg ReadConfig, leader uint64) {
-	r := &Reader{client: f.client, cfg: cfg, topic: s.topic, topicID: s.topicID, leader: leader, start: cfg.From, end: -1, cancel: func() {}}
+	r := &Reader{client: f.client, cfg: cfg, topic: s.topic, topicID: s.topicID, leader: leader, start: cfg.From, endOffset: -1, cancel: func() {}}
 	defer r.disconnect()
 	r.onRewind = func(to int64) { f.assignment.rewind(s, to) }
 	r.SkipTruncated(func(first, next int64) {
 		f.client.cfg.Logger.Warn("multiraftd: retention deleted records before the consumer group read them", "topic", s.topic, "partition", s.partition, "from", first, "before", next)
 	})
 	for {
-		c := f.next(ctx, s, r)
+		c := f.fetchNextBatch(ctx, s, r)
 		if errors.Is(c.err, UnknownTopic) || errors.Is(c.err, UnknownPartition) {
 			// Either the node does not know the partition yet, or the topic was deleted and the
 			// coordinator will revoke the partition. Retry in both cases.
@@ -57,7 +58,7 @@ func (f *fetcher) run(ctx context.Context, s *assignedPartition, cfg ReadConfig,
 			return
 		}
 		select {
-		case f.out <- c:
+		case f.batches <- c:
 		case <-ctx.Done():
 			return
 		}
@@ -67,16 +68,16 @@ func (f *fetcher) run(ctx context.Context, s *assignedPartition, cfg ReadConfig,
 	}
 }
 
-func (f *fetcher) next(ctx context.Context, s *assignedPartition, r *Reader) fetchedBatch {
+func (f *fetcher) fetchNextBatch(ctx context.Context, s *assignedPartition, r *Reader) fetchedBatch {
 	c := fetchedBatch{partition: s}
 	if !r.started {
 		if c.err = r.awaitStart(ctx); c.err != nil {
 			return c
 		}
-		f.assignment.setStart(s, r.next)
+		f.assignment.setStartOffset(s, r.nextOffset)
 	}
-	c.batch, c.first, c.err = r.nextStored(ctx)
-	c.end = r.end
+	c.batch, c.firstOffset, c.err = r.nextRawBatch(ctx)
+	c.endOffset = r.endOffset
 	return c
 }
 
@@ -90,18 +91,18 @@ func (r *Reader) awaitStart(ctx context.Context) error {
 	return r.err
 }
 
-// nextStored returns the next batch without decompressing it, and the first offset in it that has
+// nextRawBatch returns the next batch without decompressing it, and the first offset in it that has
 // not been read yet.
-func (r *Reader) nextStored(ctx context.Context) (batch []byte, first int64, err error) {
-	err = r.advance(ctx, func(b []byte) (taken bool, err error) {
-		batch, first = b, r.next
+func (r *Reader) nextRawBatch(ctx context.Context) (batch []byte, first int64, err error) {
+	err = r.feedBatches(ctx, func(b []byte) (taken bool, err error) {
+		batch, first = b, r.nextOffset
 		return r.consumeBatch(b)
 	})
 	return batch, first, err
 }
 
-// records decodes the batch and returns the records in the range [first, end).
-func (c *fetchedBatch) records() ([]Record, error) {
+// decodeRecords decodes the batch and returns the records in the range [first, end).
+func (c *fetchedBatch) decodeRecords() ([]Record, error) {
 	plain, err := decompress(c.batch)
 	if err != nil {
 		return nil, err
@@ -110,18 +111,18 @@ func (c *fetchedBatch) records() ([]Record, error) {
 	if err != nil {
 		return nil, err
 	}
-	for len(all) > 0 && all[0].Offset < c.first {
+	for len(all) > 0 && all[0].Offset < c.firstOffset {
 		all = all[1:]
 	}
-	for n := len(all); c.end >= 0 && n > 0 && all[n-1].Offset >= c.end; n-- {
+	for n := len(all); c.endOffset >= 0 && n > 0 && all[n-1].Offset >= c.endOffset; n-- {
 		all = all[:n-1]
 	}
 	return all, nil
 }
 
-// newFetchClient returns a Client for a Consumer's many concurrent reads. It has a small
-// flow-control window, so that little data is buffered for a stalled read. It also has its own
-// connections, so that other calls are unaffected if a node closes one to free memory.
+// newFetchClient returns a separate Client for the many concurrent reads of a Consumer. Its
+// flow-control window is small, so that a stalled read buffers little data. It has its own
+// connections, so that other calls are unaffected if a node closes a connection to free memory.
 func (c *Client) newFetchClient() *Client {
 	cfg := c.cfg
 	cfg.DialOptions = append(append([]grpc.DialOption{}, cfg.DialOptions...), grpc.WithStaticStreamWindowSize(fetchWindowBytes))

@@ -31,31 +31,34 @@ const (
 )
 
 // groupMember runs the consumer group protocol for a Consumer: it commits offsets, sends heartbeats
-// and applies the coordinator's assignment. Only one goroutine does this at a time (first
-// NewConsumer, then run, then Close), so epoch is always that of the latest response.
+// and applies the coordinator's assignment. Only one goroutine runs the protocol at a time (first
+// NewConsumer, then run, then Close), so the member epoch always comes from the latest heartbeat
+// response.
 type groupMember struct {
-	client       *Client
-	cfg          ConsumerConfig
-	group        string
-	topics       []string
-	id           string
-	epoch        int32
-	joinSent     bool // whether a join request may have been sent
-	lostProgress bool // was removed with uncommitted records, which Commit has yet to report
+	client    *Client
+	cfg       ConsumerConfig
+	groupName string
+	topics    []string
+	memberID  string
+	epoch     int32
+	joinSent  bool // whether a join request may have been sent
+	// lostProgress is set when the coordinator removes this member while it has uncommitted
+	// records. The next Commit reports the loss and clears the flag.
+	lostProgress bool
 	assignment   *assignment
 	fetcher      *fetcher
 
 	leaders map[topicPartition]uint64 // the node to try first for each partition
 	// endOffsets holds each partition's end offset at the time of joining, or -1 if unknown. It is
 	// nil unless ConsumerConfig.ToEnd is set.
-	endOffsets   map[topicPartition]int64
-	reachedEnd   bool      // whether atEnd is closed
-	waitingSince time.Time // start of the wait for a rebalance at the end; zero before that
-	waitLogged   bool      // whether the wait has been logged
+	endOffsets          map[topicPartition]int64
+	reachedEnd          bool      // whether the endOfRecords channel is closed
+	rebalanceWaitSince  time.Time // when the Consumer, at its end, began waiting for a rebalance
+	rebalanceWaitLogged bool      // whether the wait for a rebalance has been logged
 
 	commitRequests chan chan error // each Commit call sends a channel for its result
 	wakeup         chan struct{}   // requests an early heartbeat; capacity 1
-	atEnd          chan struct{}   // closed when there will be no more records
+	endOfRecords   chan struct{}   // closed when there will be no more records
 
 	ctx    context.Context // ends the run and fetcher goroutines
 	cancel context.CancelCauseFunc
@@ -64,14 +67,14 @@ type groupMember struct {
 
 func newGroupMember(c *Client, group string, topics []string, cfg ConsumerConfig) *groupMember {
 	program := filepath.Base(os.Args[0])
-	m := &groupMember{client: c, cfg: cfg, group: group, topics: topics, id: program + "-" + rand.Text(), assignment: &assignment{partitions: map[topicPartition]*assignedPartition{}}, leaders: map[topicPartition]uint64{},
-		commitRequests: make(chan chan error), wakeup: make(chan struct{}, 1), atEnd: make(chan struct{})}
+	m := &groupMember{client: c, cfg: cfg, groupName: group, topics: topics, memberID: program + "-" + rand.Text(), assignment: &assignment{partitions: map[topicPartition]*assignedPartition{}}, leaders: map[topicPartition]uint64{},
+		commitRequests: make(chan chan error), wakeup: make(chan struct{}, 1), endOfRecords: make(chan struct{})}
 	m.ctx, m.cancel = context.WithCancelCause(context.Background())
-	m.fetcher = &fetcher{client: c.newFetchClient(), out: make(chan fetchedBatch), assignment: m.assignment}
+	m.fetcher = &fetcher{client: c.newFetchClient(), batches: make(chan fetchedBatch), assignment: m.assignment}
 	return m
 }
 
-func (m *groupMember) wake() {
+func (m *groupMember) requestHeartbeat() {
 	select {
 	case m.wakeup <- struct{}{}:
 	default:
@@ -98,7 +101,7 @@ func (m *groupMember) join(ctx context.Context) (interval time.Duration, err err
 		}
 	}
 	m.joinSent = true
-	return m.step(ctx)
+	return m.syncWithCoordinator(ctx)
 }
 
 // run sends heartbeats and serves Commit calls until the Consumer ends.
@@ -112,12 +115,12 @@ func (m *groupMember) run(interval time.Duration) {
 		case <-m.wakeup:
 		case result = <-m.commitRequests:
 		}
-		next, err := m.step(m.ctx)
+		next, err := m.syncWithCoordinator(m.ctx)
 		switch {
 		case err == nil:
 			interval = next
-		// ErrUnreachable, caused by Config.UnreachableTimeout, is not fatal here. The fetcher
-		// applies ConsumerConfig.RetryTimeout instead.
+		// Keep running if no node is reachable. The fetcher decides when to give up, based on
+		// ConsumerConfig.RetryTimeout.
 		case !errors.Is(err, ErrUnreachable):
 			m.cancel(err)
 		}
@@ -127,20 +130,21 @@ func (m *groupMember) run(interval time.Duration) {
 	}
 }
 
-// step synchronizes with the coordinator and, with ConsumerConfig.ToEnd, checks for the end. It
-// returns the delay until the next step.
-func (m *groupMember) step(ctx context.Context) (interval time.Duration, err error) {
+// syncWithCoordinator commits offsets and sends a heartbeat. With ConsumerConfig.ToEnd, it also
+// checks whether the Consumer has finished. It returns the delay until the next heartbeat.
+func (m *groupMember) syncWithCoordinator(ctx context.Context) (interval time.Duration, err error) {
 	if interval, err = m.reconcile(ctx); err == nil && m.endOffsets != nil && !m.reachedEnd {
 		return m.checkEnd(ctx, interval)
 	}
 	return interval, err
 }
 
-// commitResult returns the error for a Commit call, given the error from step.
+// commitResult returns the error for a Commit call. err is the result of committing the offsets. If
+// that succeeded but this member lost uncommitted progress earlier, the error is ConsumerReplaced.
 func (m *groupMember) commitResult(err error) error {
 	if err == nil && m.lostProgress {
 		m.lostProgress = false
-		return &Error{Op: "commit offsets of consumer group " + m.group, Code: codes.FailedPrecondition, Reason: ConsumerReplaced,
+		return &Error{Op: "commit offsets of consumer group " + m.groupName, Code: codes.FailedPrecondition, Reason: ConsumerReplaced,
 			Message: "this member timed out and was removed from the consumer group; records since the last commit will be redelivered"}
 	}
 	return err
@@ -170,21 +174,21 @@ func (m *groupMember) reconcile(ctx context.Context) (interval time.Duration, er
 }
 
 func (m *groupMember) heartbeat(ctx context.Context, epoch int32) (*multiraftv1.ConsumerHeartbeatResponse, error) {
-	return m.client.rpc.consumerHeartbeat(ctx, &multiraftv1.ConsumerHeartbeatRequest{Group: m.group, MemberId: m.id, MemberEpoch: epoch, Topics: m.topics,
+	return m.client.rpc.consumerHeartbeat(ctx, &multiraftv1.ConsumerHeartbeatRequest{Group: m.groupName, MemberId: m.memberID, MemberEpoch: epoch, Topics: m.topics,
 		ClientId: filepath.Base(os.Args[0]), ReleaseTimeoutMs: uint32(m.cfg.ReleaseTimeout.Milliseconds()), Reads: m.assignment.releaseRevoked()})
 }
 
 // handleRemoval drops all partitions after the coordinator has removed this member.
 func (m *groupMember) handleRemoval() {
 	m.lostProgress = m.assignment.dropAll() || m.lostProgress
-	m.client.cfg.Logger.Warn("multiraftd: this member timed out and was removed from the consumer group; rejoining", "group", m.group, "member", m.id)
+	m.client.cfg.Logger.Warn("multiraftd: this member timed out and was removed from the consumer group; rejoining", "group", m.groupName, "member", m.memberID)
 }
 
 // commit commits the offsets of processed records. It sends one request per topic, so that a
 // deleted topic does not fail the commits of the others.
 func (m *groupMember) commit(ctx context.Context) error {
-	for _, offsets := range m.assignment.uncommitted() { // the order of topics does not matter
-		err := m.client.rpc.commitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: m.group, MemberId: m.id, MemberEpoch: m.epoch, Offsets: offsets})
+	for _, offsets := range m.assignment.uncommittedOffsets() { // topic order does not matter
+		err := m.client.rpc.commitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: m.groupName, MemberId: m.memberID, MemberEpoch: m.epoch, Offsets: offsets})
 		if err != nil && !errors.Is(err, UnknownTopic) && !errors.Is(err, UnknownPartition) {
 			return err
 		}
@@ -199,7 +203,7 @@ func (m *groupMember) applyAssignment(resp *multiraftv1.ConsumerHeartbeatRespons
 	missing, free := m.assignment.assign(resp.GetReads())
 	for _, p := range resp.GetCommitted() {
 		if s := missing[topicPartition{p.GetTopicId(), p.GetPartition()}]; s != nil {
-			s.processed, s.committed = p.GetCommitted(), p.GetCommitted()
+			s.processedOffset, s.committedOffset = p.GetCommitted(), p.GetCommitted()
 		}
 	}
 	for _, s := range missing { // the order of partitions does not matter
@@ -212,56 +216,58 @@ func (m *groupMember) applyAssignment(resp *multiraftv1.ConsumerHeartbeatRespons
 // has none.
 func (m *groupMember) startFetch(s *assignedPartition) {
 	cfg := ReadConfig{Partition: s.partition, From: m.cfg.From, Follow: true, RetryTimeout: m.cfg.RetryTimeout,
-		ResponseBytes: m.assignment.responseBytes(), memberID: m.id}
-	if s.processed >= 0 {
-		cfg.From = Offset(s.processed)
+		ResponseBytes: m.assignment.responseBytes(), memberID: m.memberID}
+	if s.processedOffset >= 0 {
+		cfg.From = Offset(s.processedOffset)
 	}
 	if m.endOffsets != nil {
 		cfg.Follow = false
-		if end := m.endOffsets[s.topicPartition]; end >= 0 { // 0 if added after the join
-			cfg.To, s.ended = Offset(end), s.processed >= end
+		// 0 for a partition added since joining.
+		if end := m.endOffsets[s.topicPartition]; end >= 0 {
+			cfg.To, s.readToEnd = Offset(end), s.processedOffset >= end
 		}
 	}
 	ctx, stop := context.WithCancel(m.ctx)
-	s.stop = stop
-	if !s.ended {
+	s.stopFetch = stop
+	if !s.readToEnd {
 		m.wg.Go(func() { m.fetcher.run(ctx, s, cfg, m.leaders[s.topicPartition]) })
 	}
 }
 
-// checkEnd implements ConsumerConfig.ToEnd. It closes atEnd once this member has read all its
-// partitions to the end and the consumer group is stable.
+// checkEnd implements ConsumerConfig.ToEnd. It closes endOfRecords once this member has read all
+// its partitions to the end and no rebalance is in progress.
 func (m *groupMember) checkEnd(ctx context.Context, interval time.Duration) (time.Duration, error) {
-	if !m.assignment.atEnd() {
+	if !m.assignment.allReadToEnd() {
 		return interval, nil
 	}
-	group, err := m.client.DescribeConsumerGroup(ctx, m.group)
+	group, err := m.client.DescribeConsumerGroup(ctx, m.groupName)
 	if err != nil {
 		return 0, err
 	}
 	// The rebalance may assign more partitions to this member.
 	if group.GetState() != multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE {
-		m.logWait(time.Now())
+		m.logRebalanceWait(time.Now())
 		return min(interval, endCheckInterval), nil
 	}
 	m.reachedEnd = true
-	close(m.atEnd)
+	close(m.endOfRecords)
 	return interval, nil
 }
 
-// logWait logs once that the Consumer has reached the end and is waiting for a rebalance.
-func (m *groupMember) logWait(now time.Time) {
+// logRebalanceWait logs once that the Consumer has reached the end and is waiting for a rebalance.
+func (m *groupMember) logRebalanceWait(now time.Time) {
 	switch {
-	case m.waitingSince.IsZero():
-		m.waitingSince = now
-	case !m.waitLogged && now.Sub(m.waitingSince) > outageLogDelay:
-		m.waitLogged = true
-		m.client.cfg.Logger.Info("multiraftd: this consumer reached the end of its partitions and is waiting for the consumer group to finish rebalancing. If another member has crashed, the wait can last up to 45 s", "group", m.group)
+	case m.rebalanceWaitSince.IsZero():
+		m.rebalanceWaitSince = now
+	case !m.rebalanceWaitLogged && now.Sub(m.rebalanceWaitSince) > outageLogDelay:
+		m.rebalanceWaitLogged = true
+		m.client.cfg.Logger.Info("multiraftd: this consumer reached the end of its partitions and is waiting for the consumer group to finish rebalancing. If another member has crashed, the wait can last up to 45 s", "group", m.groupName)
 	}
 }
 
-// abortJoin cleans up after a failed join. The join may have succeeded without a response, so
-// abortJoin leaves the consumer group to keep the other members from waiting.
+// abortJoin cleans up after a failed attempt to join the consumer group. The coordinator may have
+// accepted the join although its response was lost. abortJoin therefore sends a leave request, so
+// that the other members do not wait for this one.
 func (m *groupMember) abortJoin(why error) error {
 	m.cancel(why)
 	m.wg.Wait()

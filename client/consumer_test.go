@@ -35,15 +35,15 @@ func closeConsumer(t *testing.T, k *Consumer) {
 	}
 }
 
-// startFilledPartitions starts a cluster whose topic "t" holds the numbers 0 to n-1 in each
+// startClusterWithPartitions starts a cluster whose topic "t" holds the numbers 0 to n-1 in each
 // partition.
-func startFilledPartitions(t *testing.T, nodes, partitions, n int) (*clienttest.Cluster, *Client) {
+func startClusterWithPartitions(t *testing.T, nodes, partitions, n int) (*clienttest.Cluster, *Client) {
 	t.Helper()
 	cluster, c := startCluster(t, nodes)
 	cluster.CreateTopic("t", partitions)
 	p := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 200})
 	for i := range partitions {
-		appendNumbers(t, p, i, n)
+		appendNumberedRecords(t, p, i, n)
 	}
 	return cluster, c
 }
@@ -76,8 +76,8 @@ func (s recordCounts) total() (n int64) {
 	return n
 }
 
-// awaitGroup polls consumer group "g" until wanted returns true.
-func awaitGroup(t *testing.T, c *Client, wanted func(*multiraftv1.DescribeConsumerGroupResponse) bool) {
+// awaitConsumerGroup polls consumer group "g" until wanted returns true.
+func awaitConsumerGroup(t *testing.T, c *Client, wanted func(*multiraftv1.DescribeConsumerGroupResponse) bool) {
 	t.Helper()
 	testkit.Eventually(t, "the group is in the wanted state", func() error {
 		d, err := c.DescribeConsumerGroup(testContext(t), "g")
@@ -90,11 +90,11 @@ func awaitGroup(t *testing.T, c *Client, wanted func(*multiraftv1.DescribeConsum
 }
 
 func TestConsumerResumesAtCommittedOffset(t *testing.T) {
-	_, c := startFilledCluster(t, 1, 100)
+	_, c := startClusterWithRecords(t, 1, 100)
 	next := int64(0)
 	for _, step := range []struct {
 		records int64
-		commits bool // whether to call Commit, which includes the last record
+		commits bool // whether to call Commit, which also commits the last record read
 	}{{3, true}, {0, false}, {5, false}, {1, true}, {1, false}, {50, true}} {
 		k := newTestConsumer(t, c, ConsumerConfig{})
 		for i := range step.records {
@@ -118,7 +118,7 @@ func TestConsumerResumesAtCommittedOffset(t *testing.T) {
 }
 
 func TestConsumersSharePartitions(t *testing.T) {
-	_, c := startFilledPartitions(t, 3, 4, 100)
+	_, c := startClusterWithPartitions(t, 3, 4, 100)
 	all := recordCounts{}
 	first := newTestConsumer(t, c, ConsumerConfig{})
 	for range 150 {
@@ -129,7 +129,7 @@ func TestConsumersSharePartitions(t *testing.T) {
 	if err := first.Commit(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
-	awaitGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool {
+	awaitConsumerGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool {
 		return len(d.GetMembers()[0].GetPartitions()) == 2 && len(d.GetMembers()[1].GetPartitions()) == 2
 	})
 	counts := make(chan recordCounts)
@@ -146,7 +146,7 @@ func TestConsumersSharePartitions(t *testing.T) {
 			counts <- own
 		}()
 	}
-	awaitGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool {
+	awaitConsumerGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool {
 		return !slices.ContainsFunc(d.GetPositions(), func(p *multiraftv1.ConsumerPosition) bool { return p.GetCommitted() < 100 })
 	})
 	cancel()
@@ -162,7 +162,7 @@ func TestConsumersSharePartitions(t *testing.T) {
 }
 
 func TestConsumerRejoinsAfterRemoval(t *testing.T) {
-	cluster, _ := startFilledCluster(t, 1, 100)
+	cluster, _ := startClusterWithRecords(t, 1, 100)
 	var log bytes.Buffer
 	c := openTestClient(t, Config{Addrs: cluster.Addrs(), Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	k := newTestConsumer(t, c, ConsumerConfig{})
@@ -194,7 +194,7 @@ func TestConsumerRejoinsAfterRemoval(t *testing.T) {
 }
 
 func TestConsumerSurvivesClusterOutage(t *testing.T) {
-	cluster, c := startFilledPartitions(t, 3, 3, 200)
+	cluster, c := startClusterWithPartitions(t, 3, 3, 200)
 	k := newTestConsumer(t, c, ConsumerConfig{})
 	all := recordCounts{}
 	for range 50 {
@@ -217,9 +217,9 @@ func TestConsumerSurvivesClusterOutage(t *testing.T) {
 	closeConsumer(t, k)
 }
 
-func TestConsumerToEndStopsAtOwnEnd(t *testing.T) {
-	_, c := startFilledPartitions(t, 1, 3, 20)
-	// Starts with all three partitions and gives up one.
+func TestConsumerToEndReadsOnlyOwnPartitions(t *testing.T) {
+	_, c := startClusterWithPartitions(t, 1, 3, 20)
+	// This consumer starts with all three partitions and gives up one when a second consumer joins.
 	other := newTestConsumer(t, c, ConsumerConfig{})
 	count := func() (n int) {
 		k := newTestConsumer(t, c, ConsumerConfig{ToEnd: true})
@@ -248,7 +248,7 @@ func TestConsumerToEndStopsAtOwnEnd(t *testing.T) {
 }
 
 func TestConsumerFollowsTopicChanges(t *testing.T) {
-	cluster, c := startFilledCluster(t, 1, 10)
+	cluster, c := startClusterWithRecords(t, 1, 10)
 	cluster.CreateTopic("u", 1)
 	k, err := c.NewConsumer(testContext(t), "g", []string{"t", "u"}, ConsumerConfig{})
 	if err != nil {
@@ -261,7 +261,7 @@ func TestConsumerFollowsTopicChanges(t *testing.T) {
 	if _, _, err := c.AddPartitions(testContext(t), "t", 2); err != nil {
 		t.Fatal(err)
 	}
-	appendNumbers(t, newTestProducer(t, c, "t", ProducerConfig{}), 1, 5)
+	appendNumberedRecords(t, newTestProducer(t, c, "t", ProducerConfig{}), 1, 5)
 	for range 5 {
 		all.consumeOne(t, k)
 	}
@@ -270,7 +270,7 @@ func TestConsumerFollowsTopicChanges(t *testing.T) {
 		t.Errorf("Commit after one of two topics was deleted: %v", err)
 	}
 	cluster.CreateTopic("t", 1)
-	appendNumbers(t, newTestProducer(t, c, "t", ProducerConfig{}), 0, 5)
+	appendNumberedRecords(t, newTestProducer(t, c, "t", ProducerConfig{}), 0, 5)
 	if r, err := k.Next(testContext(t)); err != nil || r.Partition != 0 || r.Offset != 0 {
 		t.Errorf("another topic of that name begins with %+v, %v", r, err)
 	}
@@ -279,7 +279,7 @@ func TestConsumerFollowsTopicChanges(t *testing.T) {
 
 func TestConsumerRetriesUnknownTopic(t *testing.T) {
 	t.Parallel()
-	cluster, c := startFilledCluster(t, 1, 10)
+	cluster, c := startClusterWithRecords(t, 1, 10)
 	left := unknownTopicTriesMax + 2 // more failures than a Reader tolerates
 	cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
 		if left--; call.Read && left >= 0 {
@@ -295,11 +295,11 @@ func TestConsumerRetriesUnknownTopic(t *testing.T) {
 	closeConsumer(t, k)
 }
 
-func TestConsumerFromOnlyWithoutCommit(t *testing.T) {
-	cluster, c := startFilledCluster(t, 1, 100)
+func TestConsumerPrefersCommitOverFrom(t *testing.T) {
+	cluster, c := startClusterWithRecords(t, 1, 100)
 	k := newTestConsumer(t, c, ConsumerConfig{From: End()})
-	awaitGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool { return d.GetPositions()[0].Committed != nil })
-	closeConsumer(t, k) // records appended while the consumer group is empty must not be skipped
+	awaitConsumerGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool { return d.GetPositions()[0].Committed != nil })
+	closeConsumer(t, k) // the next consumer must not skip records appended after this one closes
 	p := newTestProducer(t, c, "t", ProducerConfig{})
 	if _, err := p.Append(testContext(t), 0, Record{Value: []byte("100")}); err != nil {
 		t.Fatal(err)
@@ -321,7 +321,7 @@ func TestConsumerFromOnlyWithoutCommit(t *testing.T) {
 }
 
 func TestConsumerReportsOffsetOutOfRange(t *testing.T) {
-	_, c := startFilledCluster(t, 1, 10)
+	_, c := startClusterWithRecords(t, 1, 10)
 	topic, err := c.Describe(testContext(t), "t", false)
 	if err != nil {
 		t.Fatal(err)
@@ -342,7 +342,7 @@ func TestConsumerReportsOffsetOutOfRange(t *testing.T) {
 }
 
 func TestConsumerLeavesAfterCanceledJoin(t *testing.T) {
-	cluster, c := startFilledCluster(t, 1, 10)
+	cluster, c := startClusterWithRecords(t, 1, 10)
 	ctx, cancel := context.WithCancel(testContext(t))
 	lost := func(call context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		err := invoke(call, method, req, reply, conn, opts...)
@@ -356,5 +356,5 @@ func TestConsumerLeavesAfterCanceledJoin(t *testing.T) {
 	if _, err := impatient.NewConsumer(ctx, "g", []string{"t"}, ConsumerConfig{}); !errors.Is(err, context.Canceled) {
 		t.Fatalf("NewConsumer: %v", err)
 	}
-	awaitGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool { return len(d.GetMembers()) == 0 })
+	awaitConsumerGroup(t, c, func(d *multiraftv1.DescribeConsumerGroupResponse) bool { return len(d.GetMembers()) == 0 })
 }

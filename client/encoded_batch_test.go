@@ -29,7 +29,7 @@ func readAllBatches(t *testing.T, r *Reader) (batches [][]byte) {
 
 func TestNextBatchResumesAfterFaults(t *testing.T) {
 	t.Parallel()
-	cluster, c := startFilledCluster(t, 3, 2000)
+	cluster, c := startClusterWithRecords(t, 3, 2000)
 	want := cluster.Batches("t", 0)
 	calls := 0
 	cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
@@ -63,7 +63,7 @@ func TestNextBatchResumesAfterFaults(t *testing.T) {
 }
 
 func TestNextBatchMayStartBeforeFrom(t *testing.T) {
-	_, c := startFilledCluster(t, 1, 100)
+	_, c := startClusterWithRecords(t, 1, 100)
 	r := newTestReader(t, c, ReadConfig{From: Offset(7)})
 	first, err := r.NextBatch(testContext(t))
 	if err != nil {
@@ -116,7 +116,7 @@ func TestAppendBatchExactlyOnceUnderFaults(t *testing.T) {
 	if err := p.Flush(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
-	wantStored(t, cluster, len(batches), records)
+	wantStoredBatches(t, cluster, len(batches), records)
 }
 
 func TestAppendBatchRecoversFromExpiredID(t *testing.T) {
@@ -138,11 +138,11 @@ func TestAppendBatchRecoversFromExpiredID(t *testing.T) {
 	if err := p.Flush(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
-	wantStored(t, cluster, len(batches), records)
+	wantStoredBatches(t, cluster, len(batches), records)
 }
 
-// wantStored checks that the partition holds exactly the batches from encodeBatches.
-func wantStored(t *testing.T, cluster *clienttest.Cluster, batches, records int) {
+// wantStoredBatches checks that the partition holds exactly the batches from encodeBatches.
+func wantStoredBatches(t *testing.T, cluster *clienttest.Cluster, batches, records int) {
 	t.Helper()
 	got, err := cluster.Records("t", 0)
 	if n := cluster.Batches("t", 0); err != nil || n != batches || len(got) != records {

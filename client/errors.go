@@ -35,8 +35,8 @@ var (
 	// ReadConfig.Follow does not fail; it resumes at the truncation point.
 	ErrLogRewound = errors.New("a disaster recovery of the cluster truncated the partition below the offset being read")
 	// ErrFirstOffsets means that the topic exists, but its start offsets differ from
-	// NewTopic.FirstOffsets. Either a node of the first release created the topic and ignored the
-	// field, or an earlier request with the same request ID specified other offsets.
+	// NewTopic.FirstOffsets. Either an old node that ignores the field created the topic, or an
+	// earlier request with the same request ID specified other offsets.
 	ErrFirstOffsets = errors.New("the topic exists, but its log start offsets differ from those in the create request")
 )
 
@@ -121,8 +121,8 @@ const (
 	NodeRemoved Reason = "NODE_REMOVED"
 	// NodeDraining means that the node is being drained.
 	NodeDraining Reason = "NODE_DRAINING"
-	// NodeInUse means that the node cannot be removed yet, because it hosts replicas (including
-	// those of deleted topics that can be undeleted) or votes in the metadata Raft group.
+	// NodeInUse means that the node cannot be removed yet, because it is a voter in the metadata
+	// Raft group or still hosts replicas. Replicas of deleted topics count until they are purged.
 	NodeInUse Reason = "NODE_IN_USE"
 	// MoveUnderWay means that another move of the partition is in progress.
 	MoveUnderWay Reason = "MOVE_UNDER_WAY"
@@ -188,7 +188,8 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("%s: %s (%s)", e.Op, e.Message, e.Reason)
 }
 
-// Is reports whether target is e's [Reason], or is [ErrUnreachable] and no node responded.
+// Is supports errors.Is. An Error matches its own [Reason]. It also matches [ErrUnreachable] if no
+// node responded.
 func (e *Error) Is(target error) bool {
 	if r, ok := target.(Reason); ok {
 		return e.Reason == r
@@ -207,24 +208,24 @@ func (e *Error) retriable() bool {
 	return e.RetryAfter > 0 || slices.Contains(retryReasons, e.Reason)
 }
 
-// denied reports whether e is an authentication or authorization failure.
-func (e *Error) denied() bool { return e.Reason == LoginFailed || e.Reason == NotAllowed }
+// isAccessDenied reports whether e is an authentication or authorization failure.
+func (e *Error) isAccessDenied() bool { return e.Reason == LoginFailed || e.Reason == NotAllowed }
 
-// maybeStored reports whether an append that failed with e may have been stored anyway. A node
-// always gives a reason when it knows that nothing was stored, so an error without a reason leaves
-// the outcome unknown.
+// maybeStored reports whether an append that failed with e may have been stored anyway. That is the
+// case if the request was sent, and the error is either OutcomeUnknown or a transport failure (no
+// Reason).
 func (e *Error) maybeStored() bool {
 	return !e.unsent && (e.Reason == OutcomeUnknown || e.Reason == "")
 }
 
-// notClientAddress reports whether the address serves gRPC but not the client API. It is most
+// isNonClientAddress reports whether the address serves gRPC but not the client API. It is most
 // likely a node's peer address.
-func (e *Error) notClientAddress() bool {
+func (e *Error) isNonClientAddress() bool {
 	return e.Reason == "" && e.Code == codes.Unimplemented && strings.Contains(e.Message, "unknown service multiraft.")
 }
 
-// leader returns the leader hint of a NotLeader error. node is 0 if there is no hint.
-func (e *Error) leader() (node uint64, addr string) {
+// leaderHint returns the leader hint of a NotLeader error. node is 0 if there is no hint.
+func (e *Error) leaderHint() (node uint64, addr string) {
 	if e.Reason != NotLeader {
 		return 0, ""
 	}
@@ -267,9 +268,9 @@ func fromStatus(op string, err error) *Error {
 	return e
 }
 
-// advice maps parts of error messages from Go, gRPC or a node to a suggested fix. It covers TLS
-// misconfiguration, wrong addresses and missing credentials.
-var advice = []struct{ match, fix string }{
+// errorAdvice maps parts of error messages from Go, gRPC or a node to a suggested fix. It covers
+// TLS misconfiguration, wrong addresses and missing credentials.
+var errorAdvice = []struct{ match, fix string }{
 	{"the client speaks plaintext", "to connect with TLS, set --tls-ca (Config.TLS in Go)"},
 	{"first record does not look like a TLS handshake", "the node does not use TLS; remove the --tls-* options (Config.TLS in Go)"},
 	{"tls: certificate required", "the node requires a client certificate; set --tls-cert and --tls-key (Config.TLS.Certificates in Go)"},
@@ -287,7 +288,7 @@ var advice = []struct{ match, fix string }{
 
 // withAdvice appends the first matching entry of advice to message.
 func withAdvice(message string) string {
-	for _, a := range advice {
+	for _, a := range errorAdvice {
 		if strings.Contains(message, a.match) {
 			return message + ": " + a.fix
 		}
@@ -295,8 +296,8 @@ func withAdvice(message string) string {
 	return message
 }
 
-// fromItem turns the error of one item of an append stream into an *Error.
-func fromItem(a *multiraftv1.AppendError) *Error {
+// fromAppendError turns the error of one item of an append stream into an *Error.
+func fromAppendError(a *multiraftv1.AppendError) *Error {
 	return &Error{Op: "append", Code: codes.Code(a.GetCode()), Reason: Reason(strings.TrimSpace(a.GetReason())),
 		Message: a.GetMessage(), Metadata: a.GetMetadata(), RetryAfter: time.Duration(a.GetRetryAfterMs()) * time.Millisecond}
 }

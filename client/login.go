@@ -17,8 +17,8 @@ import (
 // basicAuth adds the user name and password to every RPC on a connection, as HTTP Basic
 // credentials. Without TLS it sends them only to loopback addresses.
 type basicAuth struct {
-	header map[string]string
-	local  bool // whether the address is a loopback address
+	header   map[string]string
+	loopback bool // whether the address is a loopback address
 }
 
 func (c *Config) validateLogin() (errs []error) {
@@ -37,10 +37,10 @@ func (c *Config) loginOptions(addr string) []grpc.DialOption {
 		return nil
 	}
 	token := base64.StdEncoding.EncodeToString([]byte(c.User + ":" + c.Password))
-	return []grpc.DialOption{grpc.WithPerRPCCredentials(&basicAuth{header: map[string]string{"authorization": "Basic " + token}, local: isLocal(addr)})}
+	return []grpc.DialOption{grpc.WithPerRPCCredentials(&basicAuth{header: map[string]string{"authorization": "Basic " + token}, loopback: isLoopback(addr)})}
 }
 
-func isLocal(addr string) bool {
+func isLoopback(addr string) bool {
 	host, _, _ := net.SplitHostPort(addr) // a malformed address counts as remote
 	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }
@@ -48,7 +48,7 @@ func isLocal(addr string) bool {
 // GetRequestMetadata implements credentials.PerRPCCredentials.
 func (l *basicAuth) GetRequestMetadata(ctx context.Context, _ ...string) (map[string]string, error) {
 	call, _ := credentials.RequestInfoFromContext(ctx)
-	if l.local || credentials.CheckSecurityLevel(call.AuthInfo, credentials.PrivacyAndIntegrity) == nil {
+	if l.loopback || credentials.CheckSecurityLevel(call.AuthInfo, credentials.PrivacyAndIntegrity) == nil {
 		return l.header, nil
 	}
 	refusal, err := status.New(codes.Unauthenticated, "cannot send a password to a remote host in plaintext; enable TLS with --tls-ca (Config.TLS in Go)").
@@ -59,6 +59,6 @@ func (l *basicAuth) GetRequestMetadata(ctx context.Context, _ ...string) (map[st
 	return nil, refusal.Err()
 }
 
-// RequireTransportSecurity implements credentials.PerRPCCredentials. It returns false because
-// GetRequestMetadata does the check.
+// RequireTransportSecurity implements credentials.PerRPCCredentials. It returns false to allow
+// plaintext on loopback addresses. GetRequestMetadata requires TLS for all other addresses.
 func (*basicAuth) RequireTransportSecurity() bool { return false }

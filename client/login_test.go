@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/client/clienttest"
 )
 
-func openAs(t *testing.T, cluster *clienttest.Cluster, user, password string) *Client {
+func openClientAs(t *testing.T, cluster *clienttest.Cluster, user, password string) *Client {
 	t.Helper()
 	c, err := Open(Config{Addrs: cluster.Addrs(), User: user, Password: password})
 	if err != nil {
@@ -27,10 +27,10 @@ func TestAuthSentWithEveryCall(t *testing.T) {
 	cluster, anonymous := startCluster(t, 3)
 	cluster.CreateTopic("t", 1)
 	cluster.SetLogin("ada", "a:b ü")
-	c := openAs(t, cluster, "ada", "a:b ü")
-	appendNumbers(t, newTestProducer(t, c, "t", ProducerConfig{}), 0, 10)
-	wantRange(t, newTestReader(t, c, ReadConfig{}), 0, 10)
-	for name, other := range map[string]*Client{"nobody": anonymous, "a wrong password": openAs(t, cluster, "ada", "b")} {
+	c := openClientAs(t, cluster, "ada", "a:b ü")
+	appendNumberedRecords(t, newTestProducer(t, c, "t", ProducerConfig{}), 0, 10)
+	wantReadRange(t, newTestReader(t, c, ReadConfig{}), 0, 10)
+	for name, other := range map[string]*Client{"nobody": anonymous, "a wrong password": openClientAs(t, cluster, "ada", "b")} {
 		began := time.Now()
 		if _, err := other.ListTopics(testContext(t)); !errors.Is(err, LoginFailed) || time.Since(began) > attemptTimeout {
 			t.Errorf("%s: %v after %v", name, err, time.Since(began))
@@ -44,10 +44,10 @@ func TestAuthFailureEndsProducerAndReader(t *testing.T) {
 		cluster, _ := startCluster(t, 3)
 		cluster.CreateTopic("t", 1)
 		cluster.SetLogin("ada", "one")
-		c := openAs(t, cluster, "ada", "one")
+		c := openClientAs(t, cluster, "ada", "one")
 		p, r := newTestProducer(t, c, "t", ProducerConfig{Unary: unary}), newTestReader(t, c, ReadConfig{Follow: true})
-		appendNumbers(t, p, 0, 10)
-		wantRange(t, r, 0, 10)
+		appendNumberedRecords(t, p, 0, 10)
+		wantReadRange(t, r, 0, 10)
 		cluster.SetLogin("ada", "two")
 		// Restart the nodes, because an open stream is not authenticated again.
 		for id := range uint64(3) {
@@ -71,7 +71,7 @@ func TestAuthDenialFailsEveryRecord(t *testing.T) {
 	cluster, c := startCluster(t, 3)
 	cluster.CreateTopic("t", 1)
 	p, r := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 100}), newTestReader(t, c, ReadConfig{})
-	appendNumbers(t, p, 0, 10)
+	appendNumberedRecords(t, p, 0, 10)
 	cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.Denied })
 	var tickets []Ticket
 	for range 100 { // enough for many batches
@@ -103,7 +103,7 @@ func TestAuthDenialIsRetriedBriefly(t *testing.T) {
 	late := func() func(clienttest.Call) clienttest.Fault {
 		refusals := 0
 		return func(clienttest.Call) clienttest.Fault {
-			if refusals++; refusals <= deniedTriesMax {
+			if refusals++; refusals <= accessDeniedTriesMax {
 				return clienttest.Denied
 			}
 			return clienttest.None
@@ -111,9 +111,9 @@ func TestAuthDenialIsRetriedBriefly(t *testing.T) {
 	}
 	p := newTestProducer(t, c, "t", ProducerConfig{})
 	cluster.SetFault(late())
-	appendNumbers(t, p, 0, 10)
+	appendNumberedRecords(t, p, 0, 10)
 	cluster.SetFault(late())
-	wantRange(t, newTestReader(t, c, ReadConfig{}), 0, 10)
+	wantReadRange(t, newTestReader(t, c, ReadConfig{}), 0, 10)
 }
 
 func TestAuthRefusesRemotePlaintext(t *testing.T) {
@@ -128,7 +128,7 @@ func TestAuthRefusesRemotePlaintext(t *testing.T) {
 		{"127.0.0.1:7071", plain, true}, {"localhost:7071", plain, true}, {"[::1]:7071", plain, true},
 		{"10.0.0.1:7071", plain, false}, {"machine-1.example:7071", plain, false}, {"machine-1.example:7071", secure, true},
 	} {
-		l := &basicAuth{header: map[string]string{"authorization": "x"}, local: isLocal(tt.addr)}
+		l := &basicAuth{header: map[string]string{"authorization": "x"}, loopback: isLoopback(tt.addr)}
 		header, err := l.GetRequestMetadata(tt.ctx)
 		if (err == nil) != tt.passes || (len(header) > 0) != tt.passes {
 			t.Errorf("%s: %v, %v", tt.addr, header, err)

@@ -12,7 +12,7 @@ import (
 // callAdmin makes an idempotent AdminService call, with retries.
 func callAdmin[T any](ctx context.Context, c *Client, op string, call func(context.Context, multiraftv1.AdminServiceClient) (T, error)) (T, error) {
 	var resp T
-	err := c.rpc.do(ctx, request{op: op, timeout: attemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.rpc.callWithRetries(ctx, unaryRequest{op: op, timeout: attemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = call(ctx, multiraftv1.NewAdminServiceClient(conn))
 		return err
 	}})
@@ -57,8 +57,8 @@ func (c *Client) CancelMove(ctx context.Context, topic string, partition uint32)
 	return c.movePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, Cancel: true})
 }
 
-// MoveProgress returns the progress of a partition move. target is the TargetId from the response
-// of MovePartition or CancelMove.
+// MoveProgress returns the progress of a partition move. target identifies the move: pass the
+// TargetId from the response of MovePartition or CancelMove.
 func (c *Client) MoveProgress(ctx context.Context, topic string, partition uint32, target uint64) (*multiraftv1.MovePartitionResponse, error) {
 	return c.movePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, TargetId: target})
 }

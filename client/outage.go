@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// outageLogDelay is long enough that an election or the restart of one node is not logged.
+	// outageLogDelay is how long an outage must last before it is logged. It is long enough to
+	// ignore an election or the restart of one node.
 	outageLogDelay    = 3 * time.Second
 	outageLogInterval = time.Minute
 )
@@ -18,8 +19,8 @@ type clusterOutage struct {
 	since, loggedAt time.Time
 }
 
-// logOutage logs that no node is reachable, or that the cluster is reachable again, if such a
-// message is due. op is the operation that is waiting.
+// logOutage logs a rate-limited warning while no node is reachable, and one message when the
+// cluster is reachable again. op names the operation that is waiting.
 func (c *rpcClient) logOutage(op string, now time.Time) {
 	since, due, over := c.addrs.checkOutage(now)
 	switch {
@@ -30,8 +31,9 @@ func (c *rpcClient) logOutage(op string, now time.Time) {
 	}
 }
 
-// checkOutage returns the start of the current outage, whether a warning is due, and whether a
-// logged outage has ended. It assumes that the caller logs the result.
+// checkOutage returns when the current outage began, whether to log a warning now (due), and
+// whether a logged outage has just ended (over). Each event is returned only once, so the caller
+// must log it.
 func (d *addressBook) checkOutage(now time.Time) (since time.Time, due, over bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -47,9 +49,9 @@ func (d *addressBook) checkOutage(now time.Time) (since time.Time, due, over boo
 	return s.since, due, over
 }
 
-// explain extends a transport error with the addresses that were tried, their errors and advice. It
-// returns e unchanged unless all addresses have failed.
-func (d *addressBook) explain(e *Error) *Error {
+// explainOutage extends a transport error with the addresses that were tried, their errors and
+// advice. It returns e unchanged unless all addresses have failed.
+func (d *addressBook) explainOutage(e *Error) *Error {
 	summary := d.failureSummary()
 	if e.Reason != "" || summary == "" {
 		return e
@@ -66,15 +68,15 @@ func (d *addressBook) failureSummary() string {
 	defer d.mu.Unlock()
 	var messages []string
 	addrsByMessage := map[string][]string{}
-	for _, addr := range d.all() {
-		o, down := d.down[addr]
+	for _, addr := range d.allAddrs() {
+		o, down := d.failedAddrs[addr]
 		if !down {
 			return ""
 		}
-		if !slices.Contains(messages, o.message) {
-			messages = append(messages, o.message)
+		if !slices.Contains(messages, o.lastError) {
+			messages = append(messages, o.lastError)
 		}
-		addrsByMessage[o.message] = append(addrsByMessage[o.message], addr)
+		addrsByMessage[o.lastError] = append(addrsByMessage[o.lastError], addr)
 	}
 	for i, message := range messages {
 		messages[i] = strings.Join(addrsByMessage[message], ", ") + ": " + message

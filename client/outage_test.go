@@ -59,9 +59,9 @@ func TestOutageIsLoggedPeriodically(t *testing.T) {
 			t.Errorf("%d lines, want %d and %q:\n%s", n, want, last, log.String())
 		}
 	}
-	at := testEpoch
+	at := testStartTime
 	c.addrs.markFailed("a:1", at, refused)
-	c.rpc.logOutage("describe t", at.Add(time.Hour)) // b has not failed yet
+	c.rpc.logOutage("describe t", at.Add(time.Hour)) // logs nothing: b:1 has not failed yet
 	lines(0, "")
 	c.addrs.markFailed("b:1", at, refused)
 	c.rpc.logOutage("describe t", at.Add(outageLogDelay-1))
@@ -80,11 +80,11 @@ func TestOutageIsLoggedPeriodically(t *testing.T) {
 
 func TestErrorResponseEndsOutage(t *testing.T) {
 	cluster, c := startCluster(t, 1)
-	c.addrs.markFailed(cluster.Addrs()[0], testEpoch, &Error{})
+	c.addrs.markFailed(cluster.Addrs()[0], testStartTime, &Error{})
 	if _, err := c.Describe(testContext(t), "t", false); !errors.Is(err, UnknownTopic) {
 		t.Fatal(err)
 	}
-	if since, due, _ := c.addrs.checkOutage(testEpoch.Add(time.Hour)); !since.IsZero() || due {
+	if since, due, _ := c.addrs.checkOutage(testStartTime.Add(time.Hour)); !since.IsZero() || due {
 		t.Errorf("outage reported since %v although a node responded that the topic does not exist", since)
 	}
 }

@@ -9,7 +9,7 @@ import (
 // partitionQueue holds a Producer's state for one partition. It has no clock, lock or goroutine.
 // The Producer calls it with its lock held, passes in the time and does the I/O.
 //
-//	        add         close         next, markSent            handleAck
+//	        add    closeOpenBatch       markSent               handleAck
 //	records ----> open ------> waiting --------------> in flight --------> completed
 //	                              ^                        |
 //	                              +--- stall, endStall <---+ handleError, handleSenderFailure
@@ -27,67 +27,68 @@ type partitionQueue struct {
 	leader    uint64 // ID of the leader node; 0 if unknown
 	term      uint64 // latest Raft term with a known leader
 
-	producer recordbatch.Producer // producer.Sequence is the next sequence number
-	needsID  bool                 // the producer ID is unusable; seal no batch until renew
+	producer        recordbatch.Producer // producer.Sequence is the next sequence number
+	needsProducerID bool                 // whether new batches must wait for a new producer ID
 
-	open           *batch
+	openBatch      *batch
 	batches        []*batch // closed batches, oldest first
 	inFlight       int
-	sender         appendSender // carries the batches in flight
+	sender         appendSender // the sender of the batches in flight
 	flushing       bool         // close the open batch without waiting for Linger
-	active         bool         // whether the queue is in Producer.active
+	inActiveList   bool         // whether the queue is listed in Producer.activeQueues
 	lastBatchBytes int          // size of the last batch from Append, to preallocate the next one
 
-	stalled        bool
-	sequenceBroken bool // while stalled: the sealed batches need a new producer ID
-	noneStored     bool // while sequenceBroken: no sealed batch can have been stored
-	tryOtherNode   bool // while stalled: the node is stopping; try another without backoff
-	failures       int  // consecutive failures
-	backoffUntil   time.Time
-	headSince      time.Time // when the first batch reached the front, for DeliveryTimeout
-	lastErr        error
-	// fatalErr fails all batches once nothing is in flight. It is set if the addresses belong to
-	// another cluster or access is denied.
+	pausedAfterError bool
+	sequenceBroken   bool // whether the batches already sent need a new producer ID
+	// noneStored qualifies sequenceBroken: the partition stored none of the sent batches.
+	noneStored       bool
+	tryOtherNode     bool // whether to retry on another node without backoff
+	failures         int  // consecutive failures
+	backoffUntil     time.Time
+	oldestBatchSince time.Time // when the oldest batch became the oldest; for DeliveryTimeout
+	lastErr          error
+	// fatalErr is the error with which all batches fail once none is in flight. It is set if access
+	// is denied or the node addresses now belong to another cluster.
 	fatalErr error
 }
 
-func (q *partitionQueue) idle() bool { return q.open == nil && len(q.batches) == 0 }
+func (q *partitionQueue) idle() bool { return q.openBatch == nil && len(q.batches) == 0 }
 
-// close moves the open batch, if any, to the end of q.batches.
-func (q *partitionQueue) close(now time.Time) {
-	if q.open == nil {
+// closeOpenBatch moves the open batch, if any, to the end of q.batches.
+func (q *partitionQueue) closeOpenBatch(now time.Time) {
+	if q.openBatch == nil {
 		return
 	}
-	b := q.open
-	q.open, q.flushing = nil, false
+	b := q.openBatch
+	q.openBatch, q.flushing = nil, false
 	q.enqueue(b, now)
 }
 
 // enqueue closes the open batch and adds b after it.
 func (q *partitionQueue) enqueue(b *batch, now time.Time) {
-	q.close(now)
+	q.closeOpenBatch(now)
 	if len(q.batches) == 0 {
-		q.headSince = now
+		q.oldestBatchSince = now
 	}
 	q.batches = append(q.batches, b)
 }
 
-// shouldClose reports whether the open batch should be closed and sent now. While the window is
-// full, the batch stays open and keeps growing.
+// shouldClose reports whether the open batch should stop accepting records and be sent now. While
+// window batches are already pending, the open batch keeps growing.
 func (q *partitionQueue) shouldClose(now time.Time, linger time.Duration, window int) bool {
-	return q.open != nil && len(q.batches) < window && (q.flushing || !now.Before(q.open.ack.Queued.Add(linger)))
+	return q.openBatch != nil && len(q.batches) < window && (q.flushing || !now.Before(q.openBatch.ack.Queued.Add(linger)))
 }
 
-// next returns the next batch that can be sent now, or nil.
-func (q *partitionQueue) next(now time.Time, window int) *batch {
-	if q.stalled || now.Before(q.backoffUntil) {
+// nextSendable returns the next batch that can be sent now, or nil.
+func (q *partitionQueue) nextSendable(now time.Time, window int) *batch {
+	if q.pausedAfterError || now.Before(q.backoffUntil) {
 		return nil
 	}
 	for _, b := range q.batches[:min(len(q.batches), window)] {
-		if !b.waiting() {
+		if !b.awaitsSend() {
 			continue
 		}
-		if b.encoded == nil && (q.needsID || b.compressing) {
+		if b.sealedBytes == nil && (q.needsProducerID || b.compressing) {
 			return nil
 		}
 		return b
@@ -97,23 +98,23 @@ func (q *partitionQueue) next(now time.Time, window int) *batch {
 
 // seal assigns the producer ID and the next sequence number to b, unless b already has them.
 func (q *partitionQueue) seal(b *batch) error {
-	if b.encoded != nil {
+	if b.sealedBytes != nil {
 		return nil
 	}
 	if err := b.seal(q.producer); err != nil {
 		return err
 	}
 	if !b.preEncoded {
-		q.lastBatchBytes = len(b.encoded)
+		q.lastBatchBytes = len(b.sealedBytes)
 	}
 	q.producer.Sequence = recordbatch.NextSequence(q.producer.Sequence, b.ack.Records)
 	return nil
 }
 
 func (q *partitionQueue) markSent(b *batch, sender appendSender, request uint64, now time.Time) {
-	b.sender, b.requestID, b.sentAt, b.hadPredecessor = sender, request, now, b != q.oldest()
-	if b.firstSent.IsZero() {
-		b.firstSent = now
+	b.sender, b.requestID, b.sentAt, b.hadPredecessor = sender, request, now, b != q.oldestPending()
+	if b.firstSentAt.IsZero() {
+		b.firstSentAt = now
 	}
 	q.sender = sender
 	q.inFlight++
@@ -135,26 +136,26 @@ func (q *partitionQueue) handleError(b *batch, e *Error, now time.Time) {
 	q.clearInFlight(b)
 	b.maybeStored = b.maybeStored || e.maybeStored()
 	outOfSequence := e.Reason == SequenceGap || e.Reason == UnknownProducer
-	switch head := b == q.oldest() && !q.sequenceBroken; {
+	switch head := b == q.oldestPending() && !q.sequenceBroken; {
 	case outOfSequence && (!head || b.hadPredecessor):
-		q.stalled = true
+		q.pausedAfterError = true
 	case !head || q.canRetry(e):
 		q.stall(e, now)
 	case e.Reason == UnknownProducer && !b.maybeStored:
-		// The partition has expired the state of this idle producer. No sealed batch was stored, so
-		// all can be resent with a new producer ID.
+		// The partition has expired the state of this idle producer. None of the pending batches
+		// was stored, so all can be resent with a new producer ID.
 		q.breakSequence(true)
 	default:
 		b.complete(Receipt{}, finalError(b, e))
 		q.breakSequence(!b.maybeStored)
-		if e.denied() { // also fail the batches after b
+		if e.isAccessDenied() { // also fail the batches after b
 			q.fatalErr = e
 		}
 	}
 }
 
-// oldest returns the first batch that is not completed, or nil.
-func (q *partitionQueue) oldest() *batch {
+// oldestPending returns the first batch that is not completed, or nil.
+func (q *partitionQueue) oldestPending() *batch {
 	for _, b := range q.batches {
 		if !b.completed {
 			return b
@@ -168,15 +169,15 @@ func (q *partitionQueue) canRetry(e *Error) bool {
 	if e.Reason == UnknownTopic || e.Reason == UnknownPartition {
 		return q.failures < unknownTopicTriesMax
 	}
-	if e.denied() {
-		return q.failures < deniedTriesMax
+	if e.isAccessDenied() {
+		return q.failures < accessDeniedTriesMax
 	}
-	// This node does not know yet that the cluster accepts compressed batches.
+	// The cluster accepts compressed batches, but the responding node's metadata is stale.
 	if e.Reason == UpgradeIncomplete {
 		return true
 	}
-	// After WrongCluster, another address may still belong to this cluster. If none does,
-	// refresher.failIfFatal fails the batch.
+	// After WrongCluster, retry because another address may still belong to the Client's cluster.
+	// If no address does, refresher.failIfFatal fails the batch.
 	return e.retriable() || e.Reason == WrongCluster
 }
 
@@ -213,11 +214,11 @@ func (q *partitionQueue) setLeader(leader, term uint64, now time.Time) {
 	}
 }
 
-// stall suspends sending until a backoff has expired and nothing is in flight. Further failures
-// during the backoff are not counted. A first Stopping error causes no backoff, because the
-// requested delay applies only to the stopping node.
+// stall suspends sending after error e, until a backoff has expired and no batch is in flight.
+// Further failures during the backoff are not counted. If the first failure is a Stopping error,
+// the queue tries another node without a backoff.
 func (q *partitionQueue) stall(e *Error, now time.Time) {
-	q.stalled, q.lastErr = true, e
+	q.pausedAfterError, q.lastErr = true, e
 	if e.Reason == Stopping && q.failures == 0 {
 		q.tryOtherNode = true
 		return
@@ -229,12 +230,12 @@ func (q *partitionQueue) stall(e *Error, now time.Time) {
 }
 
 func (q *partitionQueue) breakSequence(noneStored bool) {
-	q.stalled, q.sequenceBroken, q.noneStored, q.needsID = true, true, noneStored, true
+	q.pausedAfterError, q.sequenceBroken, q.noneStored, q.needsProducerID = true, true, noneStored, true
 }
 
-// endStall ends a stall once nothing is in flight.
+// endStall lets q resume sending after an error, once no batch is in flight.
 func (q *partitionQueue) endStall() {
-	if !q.stalled || q.inFlight > 0 {
+	if !q.pausedAfterError || q.inFlight > 0 {
 		return
 	}
 	if q.sequenceBroken {
@@ -244,47 +245,51 @@ func (q *partitionQueue) endStall() {
 		q.tryOtherNode = false
 		q.failures++
 	}
-	q.stalled, q.sequenceBroken, q.noneStored = false, false, false
+	q.pausedAfterError, q.sequenceBroken, q.noneStored = false, false, false
 }
 
-// unsealBatches prepares the sealed batches for a new producer ID. A batch that may have been
-// stored cannot be renumbered and fails with OutcomeUnknown. That is unnecessary if the oldest
-// batch was not stored, because a batch is never stored without its predecessor.
+// unsealBatches prepares the batches that already have sequence numbers for a new producer ID. A
+// batch that may have been stored cannot be renumbered, so it fails with OutcomeUnknown. If
+// q.noneStored is set, the oldest batch was rejected, so no later batch was stored and all can be
+// renumbered.
 func (q *partitionQueue) unsealBatches() {
 	for _, b := range q.batches {
-		if b.completed || b.encoded == nil {
+		if b.completed || b.sealedBytes == nil {
 			continue
 		}
 		if b.maybeStored && !q.noneStored {
 			b.complete(Receipt{}, unknownOutcome(q.lastErr))
 			continue
 		}
-		b.maybeStored, b.firstSent = false, time.Time{}
+		b.maybeStored, b.firstSentAt = false, time.Time{}
 		b.unseal()
 	}
 }
 
-// renewable reports whether q needs a new producer ID and has no batch left with the old one.
-// Batches in flight with two producer IDs could be reordered.
-func (q *partitionQueue) renewable() bool {
-	if !q.needsID || q.stalled {
+// canRenewProducerID reports whether q needs a new producer ID and has no batch left with the old
+// ID. Batches with two different IDs must not be in flight together, because they could be
+// reordered.
+func (q *partitionQueue) canRenewProducerID() bool {
+	if !q.needsProducerID || q.pausedAfterError {
 		return false
 	}
 	for _, b := range q.batches {
-		if b.encoded != nil {
+		if b.sealedBytes != nil {
 			return false
 		}
 	}
 	return true
 }
 
-func (q *partitionQueue) renew(p recordbatch.Producer) { q.producer, q.needsID = p, false }
+func (q *partitionQueue) renewProducerID(p recordbatch.Producer) {
+	q.producer, q.needsProducerID = p, false
+}
 
-// abandon fails all batches: with OutcomeUnknown if a batch may have been stored, and otherwise
-// with cause. This leaves a gap in the sequence, so q needs a new producer ID.
-func (q *partitionQueue) abandon(cause error) {
-	if q.open != nil {
-		q.batches = append(q.batches, q.open)
+// failAllBatches fails all batches: with OutcomeUnknown if a batch may have been stored, and
+// otherwise with cause. This leaves a gap in the sequence, so q needs a new producer ID.
+func (q *partitionQueue) failAllBatches(cause error) {
+	if q.openBatch != nil {
+		q.batches = append(q.batches, q.openBatch)
 	}
 	for _, b := range q.batches {
 		if b.completed {
@@ -294,8 +299,8 @@ func (q *partitionQueue) abandon(cause error) {
 		b.sender = nil
 		b.complete(Receipt{}, finalError(b, cause))
 	}
-	q.open, q.inFlight, q.flushing, q.stalled, q.sequenceBroken, q.tryOtherNode = nil, 0, false, false, false, false
-	q.failures, q.backoffUntil, q.lastErr, q.fatalErr, q.needsID = 0, time.Time{}, nil, nil, true
+	q.openBatch, q.inFlight, q.flushing, q.pausedAfterError, q.sequenceBroken, q.tryOtherNode = nil, 0, false, false, false, false
+	q.failures, q.backoffUntil, q.lastErr, q.fatalErr, q.needsProducerID = 0, time.Time{}, nil, nil, true
 }
 
 // popCompleted removes and returns the completed batches at the front of q, in order.
@@ -310,15 +315,16 @@ func (q *partitionQueue) popCompleted(now time.Time) []*batch {
 	popped := append([]*batch(nil), q.batches[:n]...)
 	clear(q.batches[:n])
 	q.batches = q.batches[n:]
-	q.headSince = now
+	q.oldestBatchSince = now
 	return popped
 }
 
-// nextDeadline returns when q next needs a tick: at the end of its backoff or linger time.
+// nextDeadline returns when the Producer must next process q: at the end of its backoff or of its
+// open batch's linger time.
 func (q *partitionQueue) nextDeadline(now time.Time, linger time.Duration, window int) time.Time {
 	at := now.Add(idleTickInterval)
-	if q.open != nil && len(q.batches) < window && !q.stalled {
-		at = q.open.ack.Queued.Add(linger)
+	if q.openBatch != nil && len(q.batches) < window && !q.pausedAfterError {
+		at = q.openBatch.ack.Queued.Add(linger)
 	}
 	if now.Before(q.backoffUntil) {
 		return q.backoffUntil

@@ -18,52 +18,52 @@ func (p *fakeSender) send(*multiraftv1.AppendItem) {}
 func (p *fakeSender) address() string              { return p.addr }
 func (p *fakeSender) stop()                        {}
 
-const testWindow = 5
+const testInFlightLimit = 5
 
-var testEpoch = time.UnixMilli(1_700_000_000_000)
+var testStartTime = time.UnixMilli(1_700_000_000_000)
 
-// queueTest drives a partitionQueue without a Producer, clock or network.
-type queueTest struct {
+// queueFixture drives a partitionQueue without a Producer, clock or network.
+type queueFixture struct {
 	*testing.T
-	q      *partitionQueue
+	queue  *partitionQueue
 	now    time.Time
 	sender appendSender
 }
 
-func newQueueTest(t *testing.T, batches int) *queueTest {
-	qt := &queueTest{T: t, q: &partitionQueue{producer: recordbatch.Producer{ID: 7}}, now: testEpoch, sender: &fakeSender{"a"}}
+func newQueueFixture(t *testing.T, batches int) *queueFixture {
+	qt := &queueFixture{T: t, queue: &partitionQueue{producer: recordbatch.Producer{ID: 7}}, now: testStartTime, sender: &fakeSender{"a"}}
 	for i := range batches {
-		qt.add(i)
+		qt.addBatch(i)
 	}
 	return qt
 }
 
-func (t *queueTest) add(i int) {
-	t.q.open = newBatch(t.q, t.now)
-	t.q.open.add(&Record{Value: []byte{byte(i)}}, 1)
-	t.q.open.add(&Record{Value: []byte{byte(i)}}, 1)
-	t.q.close(t.now)
+func (t *queueFixture) addBatch(i int) {
+	t.queue.openBatch = newBatch(t.queue, t.now)
+	t.queue.openBatch.add(&Record{Value: []byte{byte(i)}}, 1)
+	t.queue.openBatch.add(&Record{Value: []byte{byte(i)}}, 1)
+	t.queue.closeOpenBatch(t.now)
 }
 
 // sendAll marks all batches that can be sent as in flight, and returns them.
-func (t *queueTest) sendAll() []*batch {
+func (t *queueFixture) sendAll() []*batch {
 	t.Helper()
 	var out []*batch
-	t.q.endStall()
-	for b := t.q.next(t.now, testWindow); b != nil; b = t.q.next(t.now, testWindow) {
-		if err := t.q.seal(b); err != nil {
+	t.queue.endStall()
+	for b := t.queue.nextSendable(t.now, testInFlightLimit); b != nil; b = t.queue.nextSendable(t.now, testInFlightLimit) {
+		if err := t.queue.seal(b); err != nil {
 			t.Fatal(err)
 		}
-		t.q.markSent(b, t.sender, uint64(len(out)), t.now)
+		t.queue.markSent(b, t.sender, uint64(len(out)), t.now)
 		out = append(out, b)
 	}
 	return out
 }
 
-func (t *queueTest) sequences(bs []*batch) (out []int32) {
+func (t *queueFixture) baseSequences(bs []*batch) (out []int32) {
 	t.Helper()
 	for _, b := range bs {
-		info, err := recordbatch.ParseHeader(b.encoded)
+		info, err := recordbatch.ParseHeader(b.sealedBytes)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,7 +72,7 @@ func (t *queueTest) sequences(bs []*batch) (out []int32) {
 	return out
 }
 
-func (t *queueTest) want(what string, got, want int) {
+func (t *queueFixture) wantCount(what string, got, want int) {
 	t.Helper()
 	if got != want {
 		t.Fatalf("%s: %d, want %d", what, got, want)
@@ -84,155 +84,155 @@ func appendError(reason Reason, retry time.Duration) *Error {
 }
 
 func TestQueueLimitsInFlightToWindow(t *testing.T) {
-	qt := newQueueTest(t, 8)
+	qt := newQueueFixture(t, 8)
 	out := qt.sendAll()
-	qt.want("sent", len(out), testWindow)
-	qt.q.handleAck(out[1], Receipt{})
-	qt.want("sent while the oldest is open", len(qt.sendAll()), 0)
-	qt.q.handleAck(out[0], Receipt{})
-	qt.want("settled in order", len(qt.q.popCompleted(qt.now)), 2)
-	qt.want("sent after that", len(qt.sendAll()), 2)
+	qt.wantCount("sent", len(out), testInFlightLimit)
+	qt.queue.handleAck(out[1], Receipt{})
+	qt.wantCount("sent while the oldest is open", len(qt.sendAll()), 0)
+	qt.queue.handleAck(out[0], Receipt{})
+	qt.wantCount("settled in order", len(qt.queue.popCompleted(qt.now)), 2)
+	qt.wantCount("sent after that", len(qt.sendAll()), 2)
 }
 
 func TestQueueResendsSameBytesInOrder(t *testing.T) {
-	qt := newQueueTest(t, 3)
+	qt := newQueueFixture(t, 3)
 	out := qt.sendAll()
-	first := string(out[0].encoded)
-	qt.q.handleError(out[0], appendError(NotLeader, 0), qt.now)
-	qt.q.handleError(out[1], appendError(SequenceGap, 0), qt.now)
+	first := string(out[0].sealedBytes)
+	qt.queue.handleError(out[0], appendError(NotLeader, 0), qt.now)
+	qt.queue.handleError(out[1], appendError(SequenceGap, 0), qt.now)
 	qt.now = qt.now.Add(time.Minute)
-	qt.want("sent before all is answered", len(qt.sendAll()), 0)
-	qt.q.handleError(out[2], appendError(UnknownProducer, 0), qt.now)
+	qt.wantCount("sent before all is answered", len(qt.sendAll()), 0)
+	qt.queue.handleError(out[2], appendError(UnknownProducer, 0), qt.now)
 	again := qt.sendAll()
-	qt.want("sent again", len(again), 3)
-	for i, s := range qt.sequences(again) {
+	qt.wantCount("sent again", len(again), 3)
+	for i, s := range qt.baseSequences(again) {
 		if s != int32(2*i) {
 			t.Fatalf("batch %d has sequence %d", i, s)
 		}
 	}
-	if string(again[0].encoded) != first {
+	if string(again[0].sealedBytes) != first {
 		t.Fatal("the bytes of a retry differ")
 	}
 }
 
 func TestQueueBacksOffWhileOverloaded(t *testing.T) {
-	qt := newQueueTest(t, 3)
+	qt := newQueueFixture(t, 3)
 	const asked = 50 * time.Millisecond
 	for _, least := range []time.Duration{asked, 2 * asked, 4 * asked, 8 * asked, 16 * asked, overloadDelayMax, overloadDelayMax} {
 		out := qt.sendAll()
-		qt.want("sent", len(out), 3)
-		if s := qt.sequences(out); s[0] != 0 || s[1] != 2 || s[2] != 4 {
+		qt.wantCount("sent", len(out), 3)
+		if s := qt.baseSequences(out); s[0] != 0 || s[1] != 2 || s[2] != 4 {
 			t.Fatalf("sequences %v", s)
 		}
-		qt.q.handleError(out[0], appendError(Overloaded, asked), qt.now)
-		qt.q.handleError(out[1], appendError(SequenceGap, 0), qt.now)
-		qt.q.handleError(out[2], appendError(Overloaded, asked), qt.now)
-		if wait := qt.q.backoffUntil.Sub(qt.now); wait < least || wait > least+least/4+1 {
+		qt.queue.handleError(out[0], appendError(Overloaded, asked), qt.now)
+		qt.queue.handleError(out[1], appendError(SequenceGap, 0), qt.now)
+		qt.queue.handleError(out[2], appendError(Overloaded, asked), qt.now)
+		if wait := qt.queue.backoffUntil.Sub(qt.now); wait < least || wait > least+least/4+1 {
 			t.Fatalf("it waits for %v, want %v", wait, least)
 		}
-		qt.want("sent meanwhile", len(qt.sendAll()), 0)
-		qt.now = qt.q.backoffUntil
+		qt.wantCount("sent meanwhile", len(qt.sendAll()), 0)
+		qt.now = qt.queue.backoffUntil
 	}
 	out := qt.sendAll()
-	qt.q.handleAck(out[0], Receipt{})
-	qt.q.handleError(out[1], appendError(Overloaded, asked), qt.now)
-	if wait := qt.q.backoffUntil.Sub(qt.now); wait > 2*asked {
+	qt.queue.handleAck(out[0], Receipt{})
+	qt.queue.handleError(out[1], appendError(Overloaded, asked), qt.now)
+	if wait := qt.queue.backoffUntil.Sub(qt.now); wait > 2*asked {
 		t.Fatalf("it waits for %v though the node has taken something meanwhile", wait)
 	}
 }
 
-// The delay that a stopping node requests must not apply to other nodes. It would account for most
-// of the append downtime during a graceful restart.
+// A stopping node requests a retry delay, but the queue must retry on another node immediately.
+// Otherwise that delay would cause most of the append downtime during a graceful restart.
 func TestQueueSkipsBackoffWhenNodeStops(t *testing.T) {
-	qt := newQueueTest(t, 3)
+	qt := newQueueFixture(t, 3)
 	out := qt.sendAll()
 	for _, b := range out {
-		qt.want("sent before all is answered", len(qt.sendAll()), 0)
-		qt.q.handleError(b, appendError(Stopping, 100*time.Millisecond), qt.now)
+		qt.wantCount("sent before all is answered", len(qt.sendAll()), 0)
+		qt.queue.handleError(b, appendError(Stopping, 100*time.Millisecond), qt.now)
 	}
 	again := qt.sendAll()
-	qt.want("sent again at once", len(again), 3)
+	qt.wantCount("sent again at once", len(again), 3)
 	for _, b := range again { // the second node is stopping too
-		qt.q.handleError(b, appendError(Stopping, 100*time.Millisecond), qt.now)
+		qt.queue.handleError(b, appendError(Stopping, 100*time.Millisecond), qt.now)
 	}
-	qt.want("sent a third time at once", len(qt.sendAll()), 0)
+	qt.wantCount("sent a third time at once", len(qt.sendAll()), 0)
 	qt.now = qt.now.Add(125 * time.Millisecond)
 	again = qt.sendAll()
-	qt.want("sent after the pause", len(again), 3)
-	qt.q.handleAck(again[0], Receipt{})
-	qt.q.handleError(again[1], appendError(Stopping, 100*time.Millisecond), qt.now)
-	qt.q.handleError(again[2], appendError(SequenceGap, 0), qt.now)
-	qt.want("sent again at once, after an acknowledgement", len(qt.sendAll()), 2)
+	qt.wantCount("sent after the pause", len(again), 3)
+	qt.queue.handleAck(again[0], Receipt{})
+	qt.queue.handleError(again[1], appendError(Stopping, 100*time.Millisecond), qt.now)
+	qt.queue.handleError(again[2], appendError(SequenceGap, 0), qt.now)
+	qt.wantCount("sent again at once, after an acknowledgement", len(qt.sendAll()), 2)
 }
 
 func TestQueueHonorsRetryAfter(t *testing.T) {
-	qt := newQueueTest(t, 1)
-	qt.q.handleError(qt.sendAll()[0], appendError(Overloaded, time.Second), qt.now)
+	qt := newQueueFixture(t, 1)
+	qt.queue.handleError(qt.sendAll()[0], appendError(Overloaded, time.Second), qt.now)
 	qt.now = qt.now.Add(time.Second - 1)
-	qt.want("sent early", len(qt.sendAll()), 0)
+	qt.wantCount("sent early", len(qt.sendAll()), 0)
 	qt.now = qt.now.Add(time.Second)
-	qt.want("sent in time", len(qt.sendAll()), 1)
+	qt.wantCount("sent in time", len(qt.sendAll()), 1)
 }
 
 func TestQueueNewTermEndsBackoff(t *testing.T) {
-	qt := newQueueTest(t, 1)
-	qt.q.term = 4
-	qt.q.handleError(qt.sendAll()[0], appendError(NoLeader, time.Second), qt.now)
-	qt.q.setLeader(2, 4, qt.now)
-	qt.want("sent to the old leader", len(qt.sendAll()), 0)
-	qt.q.leader = 0
-	qt.q.setLeader(3, 5, qt.now)
-	qt.want("sent to the new one", len(qt.sendAll()), 1)
+	qt := newQueueFixture(t, 1)
+	qt.queue.term = 4
+	qt.queue.handleError(qt.sendAll()[0], appendError(NoLeader, time.Second), qt.now)
+	qt.queue.setLeader(2, 4, qt.now)
+	qt.wantCount("sent to the old leader", len(qt.sendAll()), 0)
+	qt.queue.leader = 0
+	qt.queue.setLeader(3, 5, qt.now)
+	qt.wantCount("sent to the new one", len(qt.sendAll()), 1)
 }
 
 func TestQueueGapOnOldestBatchIsFinal(t *testing.T) {
-	qt := newQueueTest(t, 2)
+	qt := newQueueFixture(t, 2)
 	out := qt.sendAll()
-	qt.q.handleError(out[0], appendError(SequenceGap, 0), qt.now)
-	qt.q.handleError(out[1], appendError(SequenceGap, 0), qt.now)
-	qt.want("sent under the broken sequence", len(qt.sendAll()), 0)
-	popped := qt.q.popCompleted(qt.now)
-	qt.want("settled", len(popped), 1)
+	qt.queue.handleError(out[0], appendError(SequenceGap, 0), qt.now)
+	qt.queue.handleError(out[1], appendError(SequenceGap, 0), qt.now)
+	qt.wantCount("sent under the broken sequence", len(qt.sendAll()), 0)
+	popped := qt.queue.popCompleted(qt.now)
+	qt.wantCount("settled", len(popped), 1)
 	if !errors.Is(popped[0].ack.Err, SequenceGap) {
 		t.Fatalf("error is %v", popped[0].ack.Err)
 	}
-	if !qt.q.renewable() {
+	if !qt.queue.canRenewProducerID() {
 		t.Fatal("the lane does not ask for a producer id")
 	}
-	qt.q.renew(recordbatch.Producer{ID: 8})
+	qt.queue.renewProducerID(recordbatch.Producer{ID: 8})
 	again := qt.sendAll()
-	qt.want("sent under the new id", len(again), 1)
-	if info, err := recordbatch.ParseHeader(again[0].encoded); err != nil || info.ProducerID != 8 || info.BaseSequence != 0 {
+	qt.wantCount("sent under the new id", len(again), 1)
+	if info, err := recordbatch.ParseHeader(again[0].sealedBytes); err != nil || info.ProducerID != 8 || info.BaseSequence != 0 {
 		t.Fatalf("header %+v, %v", info, err)
 	}
 }
 
 func TestQueueRenewsExpiredProducerID(t *testing.T) {
-	qt := newQueueTest(t, 2)
+	qt := newQueueFixture(t, 2)
 	for _, b := range qt.sendAll() {
-		qt.q.handleError(b, appendError(UnknownProducer, 0), qt.now)
+		qt.queue.handleError(b, appendError(UnknownProducer, 0), qt.now)
 	}
-	qt.want("sent without an id", len(qt.sendAll()), 0)
-	qt.q.renew(recordbatch.Producer{ID: 9})
+	qt.wantCount("sent without an id", len(qt.sendAll()), 0)
+	qt.queue.renewProducerID(recordbatch.Producer{ID: 9})
 	again := qt.sendAll()
-	qt.want("sent anew", len(again), 2)
-	if s := qt.sequences(again); s[0] != 0 || s[1] != 2 {
+	qt.wantCount("sent anew", len(again), 2)
+	if s := qt.baseSequences(again); s[0] != 0 || s[1] != 2 {
 		t.Fatalf("sequences %v", s)
 	}
 }
 
-func TestQueueNeverRenumbersMaybeStored(t *testing.T) {
-	qt := newQueueTest(t, 2)
+func TestQueueFailsUncertainBatchOnExpiredID(t *testing.T) {
+	qt := newQueueFixture(t, 2)
 	out := qt.sendAll()
-	qt.q.handleSenderFailure(qt.sender, &Error{Op: "append", Code: codes.Unavailable}, qt.now)
+	qt.queue.handleSenderFailure(qt.sender, &Error{Op: "append", Code: codes.Unavailable}, qt.now)
 	qt.now = qt.now.Add(time.Minute)
-	qt.want("sent again", len(qt.sendAll()), 2)
+	qt.wantCount("sent again", len(qt.sendAll()), 2)
 	for _, b := range out {
-		qt.q.handleError(b, appendError(UnknownProducer, 0), qt.now)
+		qt.queue.handleError(b, appendError(UnknownProducer, 0), qt.now)
 	}
-	qt.q.endStall()
-	popped := qt.q.popCompleted(qt.now)
-	qt.want("settled", len(popped), 2)
+	qt.queue.endStall()
+	popped := qt.queue.popCompleted(qt.now)
+	qt.wantCount("settled", len(popped), 2)
 	for _, b := range popped {
 		if !errors.Is(b.ack.Err, OutcomeUnknown) {
 			t.Fatalf("error is %v", b.ack.Err)
@@ -240,37 +240,37 @@ func TestQueueNeverRenumbersMaybeStored(t *testing.T) {
 	}
 }
 
-func TestQueueReportsAgeOfMaybeStored(t *testing.T) {
-	qt := newQueueTest(t, 1)
+func TestQueueReportsAgeOfUncertainBatch(t *testing.T) {
+	qt := newQueueFixture(t, 1)
 	b := qt.sendAll()[0]
-	qt.q.handleError(b, appendError(NotLeader, 0), qt.now)
+	qt.queue.handleError(b, appendError(NotLeader, 0), qt.now)
 	qt.now = qt.now.Add(time.Minute)
-	qt.want("sent again", len(qt.sendAll()), 1)
+	qt.wantCount("sent again", len(qt.sendAll()), 1)
 	if ago := b.firstSentAgo(qt.now); ago != nil {
 		t.Fatalf("firstSentAgo = %d ms, want nil because nothing was stored", *ago)
 	}
 	for minutes := range uint64(3) {
-		qt.q.handleError(b, appendError(OutcomeUnknown, 0), qt.now)
+		qt.queue.handleError(b, appendError(OutcomeUnknown, 0), qt.now)
 		qt.now = qt.now.Add(time.Minute)
-		qt.want("sent again", len(qt.sendAll()), 1)
+		qt.wantCount("sent again", len(qt.sendAll()), 1)
 		if ago := b.firstSentAgo(qt.now); ago == nil || *ago != (minutes+2)*60_000 {
 			t.Fatalf("after %d minutes: firstSentAgo = %v", minutes+2, ago)
 		}
 	}
-	qt.q.handleError(b, appendError(UnknownProducer, 0), qt.now)
+	qt.queue.handleError(b, appendError(UnknownProducer, 0), qt.now)
 	if !b.completed || !errors.Is(b.ack.Err, OutcomeUnknown) {
 		t.Fatalf("the partition may have forgotten it, and its fate is %v", b.ack.Err)
 	}
 }
 
-func TestQueueAbandonMarksSentAsUnknown(t *testing.T) {
-	qt := newQueueTest(t, 7)
+func TestQueueTimeoutMakesSentBatchesUnknown(t *testing.T) {
+	qt := newQueueFixture(t, 7)
 	qt.sendAll()
-	qt.q.abandon(ErrTimedOut)
-	popped := qt.q.popCompleted(qt.now)
-	qt.want("settled", len(popped), 7)
+	qt.queue.failAllBatches(ErrTimedOut)
+	popped := qt.queue.popCompleted(qt.now)
+	qt.wantCount("settled", len(popped), 7)
 	for i, b := range popped {
-		sent := i < testWindow
+		sent := i < testInFlightLimit
 		if errors.Is(b.ack.Err, OutcomeUnknown) != sent || errors.Is(b.ack.Err, ErrTimedOut) == sent {
 			t.Fatalf("batch %d: %v", i, b.ack.Err)
 		}
@@ -278,35 +278,35 @@ func TestQueueAbandonMarksSentAsUnknown(t *testing.T) {
 }
 
 func TestQueueUnsentBatchIsNotStored(t *testing.T) {
-	qt := newQueueTest(t, 1)
+	qt := newQueueFixture(t, 1)
 	qt.sendAll()
-	qt.q.handleSenderFailure(qt.sender, &Error{Op: "append", Code: codes.Unavailable, unsent: true}, qt.now)
-	qt.q.abandon(errors.Join(ErrTimedOut, qt.q.lastErr))
-	if err := qt.q.popCompleted(qt.now)[0].ack.Err; !errors.Is(err, ErrUnreachable) || !errors.Is(err, ErrTimedOut) {
+	qt.queue.handleSenderFailure(qt.sender, &Error{Op: "append", Code: codes.Unavailable, unsent: true}, qt.now)
+	qt.queue.failAllBatches(errors.Join(ErrTimedOut, qt.queue.lastErr))
+	if err := qt.queue.popCompleted(qt.now)[0].ack.Err; !errors.Is(err, ErrUnreachable) || !errors.Is(err, ErrTimedOut) {
 		t.Fatalf("error is %v", err)
 	}
 }
 
 func TestQueueSequenceWrapsAround(t *testing.T) {
-	qt := newQueueTest(t, 2)
-	qt.q.producer.Sequence = 1<<31 - 1
-	if s := qt.sequences(qt.sendAll()); s[0] != 1<<31-1 || s[1] != 1 {
+	qt := newQueueFixture(t, 2)
+	qt.queue.producer.Sequence = 1<<31 - 1
+	if s := qt.baseSequences(qt.sendAll()); s[0] != 1<<31-1 || s[1] != 1 {
 		t.Fatalf("sequences %v", s)
 	}
 }
 
-// A node may process the second of two batches first, if the first one was forwarded by another
-// node. The resulting SequenceGap must be retried.
-func TestQueueRetriesGapFromPredecessor(t *testing.T) {
+// If the first of two batches is forwarded through another node, the leader may receive the second
+// batch first. The resulting SequenceGap error must be retried.
+func TestQueueRetriesOutOfOrderBatch(t *testing.T) {
 	now := time.Now()
 	q := &partitionQueue{producer: recordbatch.Producer{ID: 7}}
 	sender := &fakeSender{}
 	var batches []*batch
 	for i := range 2 {
-		q.open = newBatch(q, now)
-		q.open.add(&Record{Value: []byte("v")}, 10)
-		q.close(now)
-		b := q.next(now, 5)
+		q.openBatch = newBatch(q, now)
+		q.openBatch.add(&Record{Value: []byte("v")}, 10)
+		q.closeOpenBatch(now)
+		b := q.nextSendable(now, 5)
 		if err := q.seal(b); err != nil {
 			t.Fatal(err)
 		}
@@ -320,7 +320,7 @@ func TestQueueRetriesGapFromPredecessor(t *testing.T) {
 	if batches[1].completed {
 		t.Fatalf("batch failed permanently: %v", batches[1].ack.Err)
 	}
-	b := q.next(now, 5)
+	b := q.nextSendable(now, 5)
 	if b != batches[1] {
 		t.Fatal("it is not sent again")
 	}

@@ -13,7 +13,7 @@ func TestProducerFindsAddedPartitions(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := newTestProducer(t, c, "t", ProducerConfig{})
-	appendNumbers(t, p, 0, 3)
+	appendNumberedRecords(t, p, 0, 3)
 	if _, ready, err := c.AddPartitions(ctx, "t", 4); err != nil || !ready {
 		t.Fatal(ready, err)
 	}
@@ -31,5 +31,5 @@ func TestProducerFindsAddedPartitions(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	appendNumbers(t, p, 3, 3)
+	appendNumberedRecords(t, p, 3, 3)
 }

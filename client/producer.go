@@ -45,16 +45,16 @@ type Producer struct {
 
 	mu              sync.Mutex
 	queues          []*partitionQueue
-	active          []*partitionQueue // queues that tick visits; includes every non-idle one
+	activeQueues    []*partitionQueue // queues that the timer checks; includes all non-idle ones
 	stickyPartition int               // current partition for records without a key
 	senders         map[string]appendSender
 	inFlight        map[uint64]*batch // by request ID
 	lastRequestID   uint64
 	bufferedBytes   int
 	spaceFreed      chan struct{} // closed and replaced when bufferedBytes shrinks
-	nextTick        time.Time     // time of the next tick
-	// refreshAt is when to refresh the topic's metadata. An idle Producer, whose lastRequestID
-	// still equals requestIDAtRefresh, skips the refresh.
+	nextTick        time.Time     // when the timer goroutine next checks the queues
+	// refreshAt is when to refresh the topic's metadata next. The refresh is skipped if nothing has
+	// been sent since the last one, that is, if lastRequestID equals requestIDAtRefresh.
 	refreshAt          time.Time
 	requestIDAtRefresh uint64
 	firstErr           error // first batch error since the last Flush
@@ -101,11 +101,11 @@ func newProducer(c *Client, cfg ProducerConfig, desc *multiraftv1.DescribeRespon
 	p := &Producer{client: c, cfg: cfg, topic: desc.GetName(), topicID: desc.GetTopicId(), recordBytesMax: int(desc.GetRecordBytesMax()),
 		senders: make(map[string]appendSender), inFlight: make(map[uint64]*batch), spaceFreed: make(chan struct{}), closeDone: make(chan struct{}),
 		wakeTimers: make(chan struct{}, 1)}
-	p.refresher = refresher{p: p, wake: make(chan struct{}, 1)}
-	p.notifier = ackNotifier{p: p, wake: make(chan struct{}, 1)}
-	p.compressor = compressor{p: p, wake: make(chan struct{}, 1)}
+	p.refresher = refresher{producer: p, wake: make(chan struct{}, 1)}
+	p.notifier = ackNotifier{producer: p, wake: make(chan struct{}, 1)}
+	p.compressor = compressor{producer: p, wake: make(chan struct{}, 1)}
 	if p.recordBytesMax == 0 {
-		p.recordBytesMax = math.MaxInt32 // the node reported no limit, so leave the check to it
+		p.recordBytesMax = math.MaxInt32 // no limit reported; the node checks record sizes
 	}
 	// A node's batch size limit is above its record size limit, so a batch of at most
 	// recordBytesMax is always accepted.
@@ -121,7 +121,8 @@ func (p *Producer) applyMetadata(desc *multiraftv1.DescribeResponse, id recordba
 	for _, info := range desc.GetPartitions()[min(len(p.queues), len(desc.GetPartitions())):] {
 		p.queues = append(p.queues, &partitionQueue{partition: info.GetPartition(), leader: info.GetLeader(), term: info.GetTerm(), producer: id})
 	}
-	// Never reset the flag: this node's metadata may be older than that of the previous node.
+	// Never reset compressionAccepted, because this response may come from a node with stale
+	// metadata.
 	p.compressionAccepted = p.compressionAccepted || desc.GetTakesCompressed()
 	p.refreshAt, p.requestIDAtRefresh = time.Now().Add(metadataRefreshInterval), p.lastRequestID
 }
@@ -170,7 +171,7 @@ func (p *Producer) Append(ctx context.Context, partition int, r Record) (Ticket,
 	bytes := r.EncodedBytesMax()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err := p.reserve(ctx, bytes); err != nil {
+	if err := p.reserveBuffer(ctx, bytes); err != nil {
 		return Ticket{}, err
 	}
 	now := time.Now()
@@ -196,25 +197,26 @@ func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byt
 	if err != nil {
 		return Ticket{}, localError(InvalidBatch, codes.InvalidArgument, "%v", err)
 	}
-	if encoded, err = p.inAcceptedFormat(encoded); err != nil {
+	if encoded, err = p.decompressIfUnsupported(encoded); err != nil {
 		return Ticket{}, localError(InvalidBatch, codes.InvalidArgument, "%v", err)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err := p.reserve(ctx, len(encoded)); err != nil {
+	if err := p.reserveBuffer(ctx, len(encoded)); err != nil {
 		return Ticket{}, err
 	}
 	now := time.Now()
 	q := p.queues[partition]
 	b := newBatch(q, now)
-	b.preEncoded, b.raw, b.bytes, b.ack.Records = true, slices.Clone(encoded), len(encoded), info.Count
+	b.preEncoded, b.unsealedBytes, b.reservedBytes, b.ack.Records = true, slices.Clone(encoded), len(encoded), info.Count
 	q.enqueue(b, now)
-	p.advance(q, now)
+	p.advanceQueue(q, now)
 	return Ticket{batch: b}, nil
 }
 
-// inAcceptedFormat returns b, decompressed if the cluster does not accept compressed batches.
-func (p *Producer) inAcceptedFormat(b []byte) ([]byte, error) {
+// decompressIfUnsupported returns b, decompressed if the cluster does not accept compressed
+// batches.
+func (p *Producer) decompressIfUnsupported(b []byte) ([]byte, error) {
 	p.mu.Lock()
 	accepted := p.compressionAccepted
 	p.mu.Unlock()
@@ -235,10 +237,12 @@ func localError(reason Reason, code codes.Code, format string, args ...any) *Err
 	return &Error{Op: "append", Code: code, Reason: reason, Message: fmt.Sprintf(format, args...), unsent: true}
 }
 
-// reserve waits for free space in the buffer and claims it. The caller must hold p.mu, which
-// reserve releases while it waits. A record larger than the buffer is admitted when the buffer is
-// empty. If nothing is in flight, reserve sends the open batches without waiting for Linger.
-func (p *Producer) reserve(ctx context.Context, bytes int) error {
+// reserveBuffer waits for free space in the buffer and claims it. The caller must hold p.mu, which
+// is released during the wait.
+//
+// A record larger than the whole buffer is admitted when the buffer is empty. If the buffer is full
+// and nothing is in flight, the open batches are sent without waiting for Linger.
+func (p *Producer) reserveBuffer(ctx context.Context, bytes int) error {
 	for !p.closed {
 		if p.bufferedBytes == 0 || p.bufferedBytes+bytes <= p.cfg.BufferBytes {
 			p.bufferedBytes += bytes
@@ -272,28 +276,28 @@ func (p *Producer) chooseQueue(partition int, key []byte, bytes int) *partitionQ
 	if key != nil {
 		return p.queues[KeyPartition(key, len(p.queues))]
 	}
-	if b := p.queues[p.stickyPartition].open; b == nil || b.bytes+bytes > p.cfg.BatchBytes {
+	if b := p.queues[p.stickyPartition].openBatch; b == nil || b.reservedBytes+bytes > p.cfg.BatchBytes {
 		p.stickyPartition = (p.stickyPartition + 1) % len(p.queues)
 	}
 	return p.queues[p.stickyPartition]
 }
 
-// addRecord adds r to the open batch of q. The header of a new batch also counts against the
-// buffer, even if that exceeds the limit.
+// addRecord adds r to the open batch of q, starting a new batch if necessary. A new batch's header
+// is added to bufferedBytes, even if that exceeds the buffer limit.
 func (p *Producer) addRecord(q *partitionQueue, r Record, bytes int, now time.Time) Ticket {
-	if q.open != nil && q.open.bytes+bytes > p.cfg.BatchBytes {
-		q.close(now)
-		p.advance(q, now)
+	if q.openBatch != nil && q.openBatch.reservedBytes+bytes > p.cfg.BatchBytes {
+		q.closeOpenBatch(now)
+		p.advanceQueue(q, now)
 	}
-	if q.open == nil {
-		q.open = newBatch(q, now)
-		q.open.builder.Grow(q.lastBatchBytes)
-		p.bufferedBytes += q.open.bytes
+	if q.openBatch == nil {
+		q.openBatch = newBatch(q, now)
+		q.openBatch.builder.Grow(q.lastBatchBytes)
+		p.bufferedBytes += q.openBatch.reservedBytes
 	}
-	b := q.open
+	b := q.openBatch
 	t := Ticket{batch: b, index: b.add(&r, bytes)}
 	if p.cfg.Linger == 0 {
-		p.advance(q, now)
+		p.advanceQueue(q, now)
 	} else if t.index == 0 {
 		p.scheduleTick(q, now)
 	}
@@ -324,12 +328,12 @@ func (p *Producer) startFlush() []chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var last []chan struct{}
-	if p.notifier.lastAck != nil { // results are delivered in order, so the last one suffices
-		last = append(last, p.notifier.lastAck.done)
+	if p.notifier.lastCompleted != nil { // acks are in order, so wait only for the last
+		last = append(last, p.notifier.lastCompleted.done)
 	}
 	for _, q := range p.queues {
-		if q.open != nil {
-			last = append(last, q.open.done)
+		if q.openBatch != nil {
+			last = append(last, q.openBatch.done)
 		} else if n := len(q.batches); n > 0 {
 			last = append(last, q.batches[n-1].done)
 		}
@@ -341,8 +345,8 @@ func (p *Producer) startFlush() []chan struct{} {
 // skipLinger marks every open batch as ready to send.
 func (p *Producer) skipLinger(now time.Time) {
 	for _, q := range p.queues {
-		q.flushing = q.open != nil
-		p.advance(q, now)
+		q.flushing = q.openBatch != nil
+		p.advanceQueue(q, now)
 	}
 }
 
@@ -354,7 +358,7 @@ func (p *Producer) Close(ctx context.Context) error {
 	p.mu.Lock()
 	alreadyClosed := p.closed
 	p.closed = true
-	p.release(0) // wake the Append calls that are waiting for buffer space
+	p.releaseBuffer(0) // wake the Append calls that are waiting for buffer space
 	p.mu.Unlock()
 	if !alreadyClosed {
 		p.closeErr = p.shutdown(ctx)
@@ -374,7 +378,7 @@ func (p *Producer) shutdown(ctx context.Context) error {
 	p.mu.Lock()
 	now := time.Now()
 	for _, q := range p.queues {
-		q.abandon(ErrClosed)
+		q.failAllBatches(ErrClosed)
 		p.collectCompleted(q, now)
 	}
 	clear(p.inFlight)
@@ -386,8 +390,8 @@ func (p *Producer) shutdown(ctx context.Context) error {
 	return errors.Join(err, p.firstErr)
 }
 
-// release frees buffer space and wakes the Append calls that are waiting for it.
-func (p *Producer) release(bytes int) {
+// releaseBuffer frees buffer space and wakes the Append calls that are waiting for it.
+func (p *Producer) releaseBuffer(bytes int) {
 	p.bufferedBytes -= bytes
 	close(p.spaceFreed)
 	p.spaceFreed = make(chan struct{})

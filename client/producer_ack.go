@@ -1,21 +1,21 @@
 package client
 
 // ackNotifier passes the results of batches to ProducerConfig.OnAck and to Tickets. Producer.mu
-// guards acks and lastAck.
+// guards undelivered and lastCompleted.
 type ackNotifier struct {
-	p       *Producer
-	acks    []*batch      // completed batches whose results have not been delivered yet
-	lastAck *batch        // the batch most recently added to acks
-	wake    chan struct{} // signals that acks has grown; capacity 1
+	producer      *Producer
+	undelivered   []*batch      // completed batches whose results have not been delivered yet
+	lastCompleted *batch        // the batch most recently added to undelivered
+	wake          chan struct{} // signals new undelivered batches; capacity 1
 }
 
 // run delivers the results of batches in order, until the Producer stops and none are left.
 func (n *ackNotifier) run() {
 	for {
-		n.p.mu.Lock()
-		acks := n.acks
-		n.acks = nil
-		n.p.mu.Unlock()
+		n.producer.mu.Lock()
+		acks := n.undelivered
+		n.undelivered = nil
+		n.producer.mu.Unlock()
 		for _, b := range acks {
 			n.deliver(b)
 		}
@@ -24,7 +24,7 @@ func (n *ackNotifier) run() {
 		}
 		select {
 		case <-n.wake:
-		case <-n.p.ctx.Done():
+		case <-n.producer.ctx.Done():
 			if n.isEmpty() {
 				return
 			}
@@ -33,18 +33,18 @@ func (n *ackNotifier) run() {
 }
 
 func (n *ackNotifier) deliver(b *batch) {
-	n.p.cfg.OnAck(b.ack)
-	n.p.mu.Lock()
-	if n.p.firstErr == nil {
-		n.p.firstErr = b.ack.Err
+	n.producer.cfg.OnAck(b.ack)
+	n.producer.mu.Lock()
+	if n.producer.firstErr == nil {
+		n.producer.firstErr = b.ack.Err
 	}
-	n.p.release(b.bytes)
-	n.p.mu.Unlock()
+	n.producer.releaseBuffer(b.reservedBytes)
+	n.producer.mu.Unlock()
 	close(b.done)
 }
 
 func (n *ackNotifier) isEmpty() bool {
-	n.p.mu.Lock()
-	defer n.p.mu.Unlock()
-	return len(n.acks) == 0
+	n.producer.mu.Lock()
+	defer n.producer.mu.Unlock()
+	return len(n.undelivered) == 0
 }

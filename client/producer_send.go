@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	idleTickInterval        = time.Second            // tick interval when nothing is due earlier
+	idleTickInterval        = time.Second            // timer interval when no deadline is earlier
 	refreshIntervalMin      = 100 * time.Millisecond // minimum time between runs of the refresher
 	metadataRefreshInterval = time.Minute            // how often to check for added partitions
 )
@@ -19,19 +19,19 @@ const (
 func (p *Producer) sendReady(q *partitionQueue, now time.Time) {
 	q.endStall()
 	if q.inFlight == 0 && p.client.rpc.closed.Load() { // a closed Client never reconnects
-		q.abandon(ErrClosed)
+		q.failAllBatches(ErrClosed)
 	}
 	if q.inFlight == 0 && q.fatalErr != nil {
-		q.abandon(q.fatalErr)
+		q.failAllBatches(q.fatalErr)
 	}
-	p.collectCompleted(q, now) // completed batches would otherwise count against the window
+	p.collectCompleted(q, now) // completed batches must not count against the in-flight limit
 	if q.shouldClose(now, p.cfg.Linger, p.cfg.InFlight) {
-		q.close(now)
+		q.closeOpenBatch(now)
 	}
 	if p.compressesLocked() {
 		p.compressor.enqueue(q)
 	}
-	for b := q.next(now, p.cfg.InFlight); b != nil; b = q.next(now, p.cfg.InFlight) {
+	for b := q.nextSendable(now, p.cfg.InFlight); b != nil; b = q.nextSendable(now, p.cfg.InFlight) {
 		if err := q.seal(b); err != nil {
 			b.complete(Receipt{}, err)
 			p.collectCompleted(q, now)
@@ -45,20 +45,21 @@ func (p *Producer) sendReady(q *partitionQueue, now time.Time) {
 	}
 }
 
-// advance calls sendReady and then wakes the timer and refresher goroutines if q needs them. All
-// callers except tick use it instead of sendReady.
-func (p *Producer) advance(q *partitionQueue, now time.Time) {
+// advanceQueue sends the batches of q that are ready. It then wakes the timer goroutine or the
+// refresher if q needs them. Only the timer goroutine calls sendReady directly.
+func (p *Producer) advanceQueue(q *partitionQueue, now time.Time) {
 	p.sendReady(q, now)
 	p.scheduleTick(q, now)
-	if !q.idle() && (q.needsID || q.leader == 0 && q.failures > 0) {
+	if !q.idle() && (q.needsProducerID || q.leader == 0 && q.failures > 0) {
 		notify(p.refresher.wake)
 	}
 }
 
-// scheduleTick makes sure that tick visits q by its next deadline.
+// scheduleTick makes sure that the timer goroutine processes q when its linger time or backoff
+// ends.
 func (p *Producer) scheduleTick(q *partitionQueue, now time.Time) {
-	if !q.active && !q.idle() {
-		q.active, p.active = true, append(p.active, q)
+	if !q.inActiveList && !q.idle() {
+		q.inActiveList, p.activeQueues = true, append(p.activeQueues, q)
 	}
 	if at := q.nextDeadline(now, p.cfg.Linger, p.cfg.InFlight); at.Before(p.nextTick) {
 		p.nextTick = at
@@ -71,30 +72,30 @@ func (p *Producer) sendBatch(q *partitionQueue, b *batch, sender appendSender, n
 	p.inFlight[p.lastRequestID] = b
 	q.markSent(b, sender, p.lastRequestID, now)
 	item := &multiraftv1.AppendItem{RequestId: p.lastRequestID, TopicId: p.topicID, Partition: q.partition, FirstSentMsAgo: b.firstSentAgo(now),
-		Content: &multiraftv1.AppendItem_Batch{Batch: b.encoded}}
+		Content: &multiraftv1.AppendItem_Batch{Batch: b.sealedBytes}}
 	if p.client.cfg.Tracer != nil {
 		p.traceBatch(b)
 		item.Traceparent = b.span.At().Traceparent()
 	}
 	if item.Traceparent == "" {
-		item.Traceparent = b.traceparent
+		item.Traceparent = b.itemTraceparent
 	}
 	sender.send(item)
 }
 
-// senderFor returns the sender to the leader of q or, if the leader is unknown, to any node, which
-// forwards the batch. It returns nil if q must wait. A queue switches senders only when it has
-// nothing in flight, because two senders could reorder its batches.
+// senderFor returns the sender to the leader of q's partition. If the leader is unknown, it picks
+// any node, which forwards the batch. It returns nil if q must wait: a queue switches senders only
+// when it has nothing in flight, because two senders could reorder its batches.
 func (p *Producer) senderFor(q *partitionQueue, now time.Time) appendSender {
 	addr := ""
 	if q.leader != 0 {
-		addr = p.client.addrs.addr(q.leader, now)
+		addr = p.client.addrs.usableAddr(q.leader, now)
 	}
 	switch {
 	case addr == "" && q.sender != nil && p.senders[q.sender.address()] == q.sender:
 		return q.sender
 	case addr == "":
-		addr = p.client.addrs.order(q.leader, now)[0]
+		addr = p.client.addrs.addrsToTry(q.leader, now)[0]
 	}
 	sender := p.senders[addr]
 	if q.inFlight > 0 && sender != q.sender {
@@ -129,12 +130,13 @@ func (p *Producer) collectCompleted(q *partitionQueue, now time.Time) {
 	if len(popped) == 0 {
 		return
 	}
-	p.notifier.acks = append(p.notifier.acks, popped...)
-	p.notifier.lastAck = popped[len(popped)-1]
+	p.notifier.undelivered = append(p.notifier.undelivered, popped...)
+	p.notifier.lastCompleted = popped[len(popped)-1]
 	notify(p.notifier.wake)
 }
 
-// handleResults implements resultHandler.
+// handleResults processes a node's responses to appended batches. It implements
+// appendResultHandler.
 func (p *Producer) handleResults(sender appendSender, results []appendResult) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -156,7 +158,7 @@ func (p *Producer) handleResults(sender appendSender, results []appendResult) {
 		p.reroute(b.queue, sender, o.err, now)
 	}
 	for q := range touched {
-		p.advance(q, now)
+		p.advanceQueue(q, now)
 	}
 }
 
@@ -164,7 +166,7 @@ func (p *Producer) handleResults(sender appendSender, results []appendResult) {
 func (p *Producer) reroute(q *partitionQueue, sender appendSender, e *Error, now time.Time) {
 	switch e.Reason {
 	case NotLeader:
-		node, addr := e.leader()
+		node, addr := e.leaderHint()
 		p.client.addrs.setAddr(node, addr)
 		q.leader = node
 	case Stopping, WrongCluster, "":
@@ -173,7 +175,7 @@ func (p *Producer) reroute(q *partitionQueue, sender appendSender, e *Error, now
 	case NoLeader, ReplicaFailed, OutcomeUnknown, UnknownTopic, UnknownPartition:
 		q.leader = 0
 	default:
-		return // the error concerns the leader's state or the batch, so the route is correct
+		return // other errors do not mean that the batch went to the wrong node
 	}
 	q.sender = nil
 }
@@ -188,7 +190,8 @@ func (p *Producer) dropInFlight(q *partitionQueue, sender appendSender) {
 	}
 }
 
-// handleSenderFailure implements resultHandler.
+// handleSenderFailure discards a failed sender and schedules a retry of its batches in flight. It
+// implements appendResultHandler.
 func (p *Producer) handleSenderFailure(sender appendSender, e *Error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -206,7 +209,7 @@ func (p *Producer) handleSenderFailure(sender appendSender, e *Error) {
 		if q.sender == sender {
 			q.sender, q.leader = nil, 0
 		}
-		p.advance(q, now)
+		p.advanceQueue(q, now)
 	}
 }
 
@@ -231,11 +234,11 @@ func (p *Producer) tick(now time.Time) time.Duration {
 	defer p.mu.Unlock()
 	p.nextTick = now.Add(idleTickInterval)
 	needsRefresh := p.lastRequestID != p.requestIDAtRefresh && now.After(p.refreshAt)
-	p.dropIdle()
-	for _, q := range p.active {
-		p.expire(q, now)
+	p.dropIdleQueues()
+	for _, q := range p.activeQueues {
+		p.enforceTimeouts(q, now)
 		p.sendReady(q, now)
-		needsRefresh = needsRefresh || q.leader == 0 || q.needsID
+		needsRefresh = needsRefresh || q.leader == 0 || q.needsProducerID
 		if at := q.nextDeadline(now, p.cfg.Linger, p.cfg.InFlight); at.Before(p.nextTick) {
 			p.nextTick = at
 		}
@@ -246,19 +249,19 @@ func (p *Producer) tick(now time.Time) time.Duration {
 	return max(p.nextTick.Sub(now), time.Millisecond)
 }
 
-// dropIdle removes idle queues from p.active. A tick can run every millisecond, so its cost must
-// not grow with the partition count.
-func (p *Producer) dropIdle() {
-	p.active = slices.DeleteFunc(p.active, func(q *partitionQueue) bool {
-		q.active = !q.idle()
-		return !q.active
+// dropIdleQueues removes idle queues from p.activeQueues. The timer scans that list up to once per
+// millisecond, so the list must not grow with the partition count.
+func (p *Producer) dropIdleQueues() {
+	p.activeQueues = slices.DeleteFunc(p.activeQueues, func(q *partitionQueue) bool {
+		q.inActiveList = !q.idle()
+		return !q.inActiveList
 	})
 }
 
-// expire stops the sender of q if its response is overdue, and fails the batches of q if
+// enforceTimeouts stops the sender of q if a response is overdue, and fails the batches of q if
 // DeliveryTimeout has expired.
-func (p *Producer) expire(q *partitionQueue, now time.Time) {
-	b := q.oldest()
+func (p *Producer) enforceTimeouts(q *partitionQueue, now time.Time) {
+	b := q.oldestPending()
 	if b == nil {
 		return
 	}
@@ -268,13 +271,13 @@ func (p *Producer) expire(q *partitionQueue, now time.Time) {
 			delete(p.senders, addr)
 		}
 	}
-	if p.cfg.DeliveryTimeout == 0 || now.Sub(q.headSince) < p.cfg.DeliveryTimeout {
+	if p.cfg.DeliveryTimeout == 0 || now.Sub(q.oldestBatchSince) < p.cfg.DeliveryTimeout {
 		return
 	}
 	p.dropInFlight(q, nil)
 	if q.lastErr != nil {
-		q.abandon(fmt.Errorf("%w: %w", ErrTimedOut, q.lastErr))
+		q.failAllBatches(fmt.Errorf("%w: %w", ErrTimedOut, q.lastErr))
 	} else {
-		q.abandon(ErrTimedOut)
+		q.failAllBatches(ErrTimedOut)
 	}
 }

@@ -50,14 +50,14 @@ func newTestProducer(t *testing.T, c *Client, topic string, cfg ProducerConfig) 
 	}
 	t.Cleanup(func() {
 		ctx, cancel := context.WithCancel(context.Background())
-		cancel() // do not wait: tests flush the records that they check
+		cancel() // make Close return immediately; tests flush the records that they check
 		_ = p.Close(ctx)
 	})
 	return p
 }
 
-// appendNumbers appends "0" to "n-1" and flushes.
-func appendNumbers(t *testing.T, p *Producer, partition, n int) {
+// appendNumberedRecords appends "0" to "n-1" and flushes.
+func appendNumberedRecords(t *testing.T, p *Producer, partition, n int) {
 	t.Helper()
 	for i := range n {
 		if _, err := p.Append(testContext(t), partition, Record{Value: fmt.Append(nil, i)}); err != nil {
@@ -69,7 +69,7 @@ func appendNumbers(t *testing.T, p *Producer, partition, n int) {
 	}
 }
 
-func wantNumbers(t *testing.T, cluster *clienttest.Cluster, topic string, partition, n int) {
+func wantNumberedRecords(t *testing.T, cluster *clienttest.Cluster, topic string, partition, n int) {
 	t.Helper()
 	records, err := cluster.Records(topic, partition)
 	if err != nil {
@@ -89,8 +89,8 @@ func TestProducerBatchesInOrder(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
 	p := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 4 << 10})
-	appendNumbers(t, p, 0, 5000)
-	wantNumbers(t, cluster, "t", 0, 5000)
+	appendNumberedRecords(t, p, 0, 5000)
+	wantNumberedRecords(t, cluster, "t", 0, 5000)
 	if n := cluster.Batches("t", 0); n > 500 {
 		t.Errorf("%d batches for 5000 records", n)
 	}
@@ -100,15 +100,15 @@ func TestProducerTickSkipsIdlePartitions(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 100)
 	p := newTestProducer(t, c, "t", ProducerConfig{Linger: time.Hour})
-	appendNumbers(t, p, 3, 10)
+	appendNumberedRecords(t, p, 3, 10)
 	if _, err := p.Append(t.Context(), 7, Record{}); err != nil {
 		t.Fatal(err)
 	}
 	p.tick(time.Now())
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.active) != 1 || p.active[0].partition != 7 {
-		t.Errorf("it looks at %d partitions", len(p.active))
+	if len(p.activeQueues) != 1 || p.activeQueues[0].partition != 7 {
+		t.Errorf("it looks at %d partitions", len(p.activeQueues))
 	}
 }
 
@@ -166,11 +166,11 @@ func TestProducerExactlyOnceUnderFaults(t *testing.T) {
 				p := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 200, Unary: unary})
 				var wg sync.WaitGroup
 				for partition := range 2 {
-					wg.Go(func() { appendNumbers(t, p, partition, 300) })
+					wg.Go(func() { appendNumberedRecords(t, p, partition, 300) })
 				}
 				wg.Wait()
-				wantNumbers(t, cluster, "t", 0, 300)
-				wantNumbers(t, cluster, "t", 1, 300)
+				wantNumberedRecords(t, cluster, "t", 0, 300)
+				wantNumberedRecords(t, cluster, "t", 1, 300)
 			})
 		}
 	}
@@ -182,7 +182,7 @@ func TestProducerSurvivesFailover(t *testing.T) {
 	acks := make(chan struct{}, 10000)
 	p := newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 100, OnAck: func(Ack) { acks <- struct{}{} }})
 	var wg sync.WaitGroup
-	wg.Go(func() { appendNumbers(t, p, 0, 3000) })
+	wg.Go(func() { appendNumberedRecords(t, p, 0, 3000) })
 	for round := range 6 {
 		for range 3 {
 			<-acks // wait for progress between failures
@@ -196,7 +196,7 @@ func TestProducerSurvivesFailover(t *testing.T) {
 		cluster.MoveLeader("t", 0, id)
 	}
 	wg.Wait()
-	wantNumbers(t, cluster, "t", 0, 3000)
+	wantNumberedRecords(t, cluster, "t", 0, 3000)
 }
 
 func TestProducerWaitsForLeader(t *testing.T) {
@@ -225,7 +225,7 @@ func TestProducerRecoversFromExpiredID(t *testing.T) {
 	cluster, c := startCluster(t, 1)
 	cluster.CreateTopic("t", 1)
 	p := newTestProducer(t, c, "t", ProducerConfig{})
-	appendNumbers(t, p, 0, 10)
+	appendNumberedRecords(t, p, 0, 10)
 	cluster.ForgetProducers("t", 0)
 	for i := 10; i < 20; i++ {
 		if _, err := p.Append(testContext(t), 0, Record{Value: fmt.Append(nil, i)}); err != nil {
@@ -235,7 +235,7 @@ func TestProducerRecoversFromExpiredID(t *testing.T) {
 	if err := p.Flush(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
-	wantNumbers(t, cluster, "t", 0, 20)
+	wantNumberedRecords(t, cluster, "t", 0, 20)
 }
 
 func TestProducerContinuesAfterFailedBatch(t *testing.T) {
@@ -251,8 +251,8 @@ func TestProducerContinuesAfterFailedBatch(t *testing.T) {
 		t.Fatalf("flush: %v", err)
 	}
 	cluster.SetFault(nil)
-	appendNumbers(t, p, 0, 3)
-	wantNumbers(t, cluster, "t", 0, 3)
+	appendNumberedRecords(t, p, 0, 3)
+	wantNumberedRecords(t, cluster, "t", 0, 3)
 	if len(acks) < 2 || !errors.Is(acks[0].Err, BatchTooLarge) || acks[len(acks)-1].Err != nil {
 		t.Fatalf("acks: %+v", acks)
 	}
@@ -269,8 +269,8 @@ func TestProducerRetriesDiskFull(t *testing.T) {
 		return clienttest.DiskFull
 	})
 	p := newTestProducer(t, c, "t", ProducerConfig{})
-	appendNumbers(t, p, 0, 3)
-	wantNumbers(t, cluster, "t", 0, 3)
+	appendNumberedRecords(t, p, 0, 3)
+	wantNumberedRecords(t, cluster, "t", 0, 3)
 	cluster.SetFault(func(clienttest.Call) clienttest.Fault { return clienttest.DiskFull })
 	p = newTestProducer(t, c, "t", ProducerConfig{DeliveryTimeout: 50 * time.Millisecond})
 	if _, err := p.Append(testContext(t), 0, Record{}); err != nil {
@@ -281,7 +281,7 @@ func TestProducerRetriesDiskFull(t *testing.T) {
 	}
 }
 
-func TestProducerCloseReportsUnknown(t *testing.T) {
+func TestProducerCloseReportsUnknownOutcome(t *testing.T) {
 	for fault, want := range map[clienttest.Fault]error{clienttest.SwallowedReply: OutcomeUnknown, clienttest.NoLeader: ErrClosed} {
 		cluster, c := startCluster(t, 1)
 		cluster.CreateTopic("t", 1)
@@ -337,7 +337,7 @@ func TestProducerSecondCloseWaits(t *testing.T) {
 	if err := p.Close(testContext(t)); err != nil {
 		t.Error(err)
 	}
-	wantNumbers(t, cluster, "t", 0, 1)
+	wantNumberedRecords(t, cluster, "t", 0, 1)
 	if err := <-first; err != nil {
 		t.Error(err)
 	}
@@ -348,11 +348,11 @@ func TestProducerFailsAfterClientClose(t *testing.T) {
 		cluster, c := startCluster(t, 1)
 		cluster.CreateTopic("t", 1)
 		p := newTestProducer(t, c, "t", cfg)
-		appendNumbers(t, p, 0, 1) // establish a connection
+		appendNumberedRecords(t, p, 0, 1) // establish a connection
 		if err := c.Close(); err != nil {
 			t.Fatal(err)
 		}
-		for range 2 { // the second append finds a queue that was already abandoned
+		for range 2 { // the second append checks that the Producer keeps failing
 			ticket, err := p.Append(testContext(t), 0, Record{})
 			if err != nil {
 				t.Fatal(err)
@@ -468,7 +468,7 @@ func TestProducerWorksWithForwarding(t *testing.T) {
 	cluster.CreateTopic("t", 3)
 	p := newTestProducer(t, c, "t", ProducerConfig{})
 	for partition := range 3 {
-		appendNumbers(t, p, partition, 100)
-		wantNumbers(t, cluster, "t", partition, 100)
+		appendNumberedRecords(t, p, partition, 100)
+		wantNumberedRecords(t, cluster, "t", partition, 100)
 	}
 }

@@ -24,10 +24,10 @@ type Position struct {
 type positionKind int
 
 const (
-	atStart positionKind = iota
-	atEnd
-	atOffset
-	atTime
+	positionStart positionKind = iota
+	positionEnd
+	positionOffset
+	positionTime
 )
 
 // Start returns the position of the oldest retained record, like Kafka's "earliest".
@@ -35,13 +35,13 @@ func Start() Position { return Position{} }
 
 // End returns the position after the last committed record, like Kafka's "latest". The offset is
 // determined linearizably when the read starts.
-func End() Position { return Position{kind: atEnd} }
+func End() Position { return Position{kind: positionEnd} }
 
 // Offset returns the position of offset o.
-func Offset(o int64) Position { return Position{kind: atOffset, value: o} }
+func Offset(o int64) Position { return Position{kind: positionOffset, value: o} }
 
 // Time returns the position of the first record stored at or after t, by the leader's clock.
-func Time(t time.Time) Position { return Position{kind: atTime, value: t.UnixMilli()} }
+func Time(t time.Time) Position { return Position{kind: positionTime, value: t.UnixMilli()} }
 
 // ReadConfig configures a [Reader].
 type ReadConfig struct {
@@ -67,9 +67,9 @@ type ReadConfig struct {
 	// RetryTimeout limits how long the Reader retries when it cannot read from any node. With the
 	// default of 0, the Reader retries until ctx ends.
 	RetryTimeout time.Duration
-	// Recovery is the value of [Reader.Recovery] that was saved with the offset in From. If it is
-	// set, the Reader detects a disaster recovery since then; see [ErrLogRewound]. If it is nil,
-	// the offset is used without that check.
+	// Recovery protects a saved offset against disaster recoveries. Set it to the value of
+	// [Reader.Recovery] that was saved with the offset in From. The Reader then detects whether the
+	// partition has been truncated since; see [ErrLogRewound]. Nil disables the check.
 	Recovery *uint64
 
 	memberID string // consumer group member ID if the Reader belongs to a Consumer
@@ -79,19 +79,20 @@ type ReadConfig struct {
 // offset on another node. It verifies each batch's checksum and that offsets are contiguous. A
 // Reader is not safe for concurrent use.
 type Reader struct {
-	client   *Client
-	cfg      ReadConfig
-	topic    string
-	topicID  uint64
-	leader   uint64
-	start    Position // where to start reading, until started is set
-	started  bool     // whether the first response has resolved next and end
-	recovery *uint64  // the cluster's recovery number as of offset next; nil if unknown
-	decoded  bool     // whether any record has been returned or decoded
+	client         *Client
+	cfg            ReadConfig
+	topic          string
+	topicID        uint64
+	leader         uint64
+	start          Position // where to start reading; ignored once started is true
+	started        bool     // whether the first response has set nextOffset and endOffset
+	recoveryNumber *uint64  // disaster recovery number as of nextOffset; nil if unknown
+	hasReadRecords bool     // whether any record has been returned or decoded
 
-	next, end, logStart, highWatermark int64 // end is -1 with Follow, or until it is known
+	// endOffset is exclusive. It is -1 with ReadConfig.Follow, and before the first response.
+	nextOffset, endOffset, logStart, highWatermark int64
 
-	rpc          grpc.ServerStreamingClient[multiraftv1.ReadResponse]
+	stream       grpc.ServerStreamingClient[multiraftv1.ReadResponse]
 	cancel       context.CancelFunc
 	addr         string
 	openedAt     time.Time
@@ -99,19 +100,20 @@ type Reader struct {
 	failingSince time.Time // time of the first of the consecutive failures
 	batches      [][]byte
 	onSkip       func(from, next int64) // callback set by SkipTruncated; may be nil
-	onRewind     func(to int64)         // called when a recovery moves next back; may be nil
-	records      []Record
-	recordIndex  int
-	err          error // permanent error, including io.EOF
+	// Called if a disaster recovery lowers nextOffset; may be nil.
+	onRewind    func(to int64)
+	records     []Record
+	recordIndex int
+	err         error // permanent error, including io.EOF
 }
 
-// openTimeout limits the wait for the first response of a stream.
-const openTimeout = attemptTimeout
+// streamOpenTimeout limits the wait for the first response of a stream.
+const streamOpenTimeout = attemptTimeout
 
 // NewReader looks up the topic and returns a Reader. ctx limits only this call. Reading starts with
 // the first call to Next or NextBatch.
 func (c *Client) NewReader(ctx context.Context, topic string, cfg ReadConfig) (*Reader, error) {
-	if cfg.To.kind == atTime {
+	if cfg.To.kind == positionTime {
 		return nil, errors.New("client: the position at which to stop reading (ReadConfig.To) must be an Offset or End, not a Time")
 	}
 	desc, err := c.Describe(ctx, topic, false)
@@ -122,7 +124,7 @@ func (c *Client) NewReader(ctx context.Context, topic string, cfg ReadConfig) (*
 		return nil, &Error{Op: "read", Code: codes.NotFound, Reason: UnknownPartition, Message: fmt.Sprintf("topic %s has only partitions 0 to %d; partition %d does not exist",
 			topic, len(desc.GetPartitions())-1, cfg.Partition)}
 	}
-	return &Reader{client: c, cfg: cfg, topic: topic, topicID: desc.GetTopicId(), start: cfg.From, end: -1, recovery: cfg.Recovery,
+	return &Reader{client: c, cfg: cfg, topic: topic, topicID: desc.GetTopicId(), start: cfg.From, endOffset: -1, recoveryNumber: cfg.Recovery,
 		leader: desc.GetPartitions()[cfg.Partition].GetLeader(), cancel: func() {}}, nil
 }
 
@@ -130,19 +132,19 @@ func (c *Client) NewReader(ctx context.Context, topic string, cfg ReadConfig) (*
 // same name has a different ID.
 func (r *Reader) TopicID() uint64 { return r.topicID }
 
-// Recovery returns the number of the cluster's latest disaster recovery, as of the Reader's latest
-// stream, or 0 if there was none. If you save Offset to resume later, also save this number and
-// pass it in ReadConfig.Recovery.
+// Recovery returns the number of the cluster's latest disaster recovery, or 0 if there was none.
+// The number is updated whenever the Reader connects to a node. If you save Offset to resume later,
+// also save this number and pass it in ReadConfig.Recovery.
 func (r *Reader) Recovery() uint64 {
-	if r.recovery == nil {
+	if r.recoveryNumber == nil {
 		return 0
 	}
-	return *r.recovery
+	return *r.recoveryNumber
 }
 
 // Offset returns the offset after the last record or batch returned. It is 0 before the first call
 // to Next or NextBatch.
-func (r *Reader) Offset() int64 { return r.next - int64(r.Buffered()) }
+func (r *Reader) Offset() int64 { return r.nextOffset - int64(r.Buffered()) }
 
 // NextBatch returns the next encoded record batch, or io.EOF at the end. The batch has its base
 // offset set, and is decompressed unless ReadConfig.Compressed is set. The first batch may start
@@ -150,18 +152,18 @@ func (r *Reader) Offset() int64 { return r.next - int64(r.Buffered()) }
 // errors are the same as for Next. Do not mix Next and NextBatch on one Reader.
 func (r *Reader) NextBatch(ctx context.Context) ([]byte, error) {
 	var whole []byte
-	err := r.advance(ctx, func(batch []byte) (taken bool, err error) {
+	err := r.feedBatches(ctx, func(batch []byte) (taken bool, err error) {
 		if taken, err = r.consumeBatch(batch); taken {
-			whole, err = r.outputBatch(batch)
+			whole, err = r.decompressUnlessRaw(batch)
 		}
 		return taken, err
 	})
 	return whole, err
 }
 
-// outputBatch returns batch as NextBatch must return it: decompressed, unless ReadConfig.Compressed
-// is set.
-func (r *Reader) outputBatch(batch []byte) ([]byte, error) {
+// decompressUnlessRaw returns batch as NextBatch must return it: decompressed, unless
+// ReadConfig.Compressed is set.
+func (r *Reader) decompressUnlessRaw(batch []byte) ([]byte, error) {
 	if r.cfg.Compressed {
 		return batch, nil
 	}
@@ -176,7 +178,7 @@ func (r *Reader) outputBatch(batch []byte) ([]byte, error) {
 // Errors are permanent, except for an error from ctx, after which the Reader is still usable.
 func (r *Reader) Next(ctx context.Context) (Record, error) {
 	for r.recordIndex == len(r.records) {
-		if err := r.fill(ctx); err != nil {
+		if err := r.fillRecordBuffer(ctx); err != nil {
 			return Record{}, err
 		}
 	}
@@ -219,17 +221,17 @@ func (r *Reader) Close() error {
 	return nil
 }
 
-// fill decodes batches until at least one record is buffered, or returns an error.
-func (r *Reader) fill(ctx context.Context) error {
-	return r.advance(ctx, func(batch []byte) (bool, error) {
+// fillRecordBuffer decodes batches until at least one record is buffered, or returns an error.
+func (r *Reader) fillRecordBuffer(ctx context.Context) error {
+	return r.feedBatches(ctx, func(batch []byte) (bool, error) {
 		err := r.decode(batch)
 		return len(r.records) > 0, err
 	})
 }
 
-// advance passes batches to take until take returns true, receiving more as needed. It returns
-// io.EOF at the end of the range.
-func (r *Reader) advance(ctx context.Context, take func(batch []byte) (bool, error)) error {
+// feedBatches calls take with each batch until take returns true, and receives more batches from
+// the node as needed. It returns io.EOF at the end of the requested offset range.
+func (r *Reader) feedBatches(ctx context.Context, take func(batch []byte) (bool, error)) error {
 	for r.err == nil {
 		if len(r.batches) > 0 {
 			batch := r.batches[0]
@@ -244,7 +246,7 @@ func (r *Reader) advance(ctx context.Context, take func(batch []byte) (bool, err
 			}
 			continue
 		}
-		if r.started && r.end >= 0 && r.next >= r.end {
+		if r.started && r.endOffset >= 0 && r.nextOffset >= r.endOffset {
 			r.err = io.EOF
 			break
 		}
@@ -256,7 +258,7 @@ func (r *Reader) advance(ctx context.Context, take func(batch []byte) (bool, err
 	return r.err
 }
 
-// decode buffers the records of batch whose offsets are at least r.next and below r.end.
+// decode buffers the records of batch whose offsets are in [r.nextOffset, r.endOffset).
 func (r *Reader) decode(batch []byte) error {
 	batch, err := decompress(batch)
 	if err != nil {
@@ -266,52 +268,52 @@ func (r *Reader) decode(batch []byte) error {
 	if err != nil {
 		return r.decodeError(err)
 	}
-	if base := records[0].Offset; base > r.next {
+	if base := records[0].Offset; base > r.nextOffset {
 		return r.gapError(base)
 	}
-	skip := min(r.next-records[0].Offset, int64(len(records)))
+	skip := min(r.nextOffset-records[0].Offset, int64(len(records)))
 	records = records[skip:]
-	if past := r.next + int64(len(records)) - r.end; r.end >= 0 && past > 0 {
+	if past := r.nextOffset + int64(len(records)) - r.endOffset; r.endOffset >= 0 && past > 0 {
 		records = records[:int64(len(records))-past]
 	}
-	r.records, r.recordIndex, r.decoded = records, 0, true
-	r.next += int64(len(records))
+	r.records, r.recordIndex, r.hasReadRecords = records, 0, true
+	r.nextOffset += int64(len(records))
 	return nil
 }
 
-// consumeBatch verifies batch and moves r.next past it. taken reports whether the batch contains
-// new records.
+// consumeBatch verifies batch and moves r.nextOffset past it. taken reports whether the batch
+// contains new records.
 func (r *Reader) consumeBatch(batch []byte) (taken bool, err error) {
 	info, err := recordbatch.Check(batch)
 	if err != nil {
 		return false, r.decodeError(err)
 	}
-	if info.BaseOffset > r.next {
+	if info.BaseOffset > r.nextOffset {
 		return false, r.gapError(info.BaseOffset)
 	}
-	if end := info.BaseOffset + int64(info.Count); end > r.next {
-		r.next, r.decoded = end, true
+	if end := info.BaseOffset + int64(info.Count); end > r.nextOffset {
+		r.nextOffset, r.hasReadRecords = end, true
 		return true, nil
 	}
 	return false, nil
 }
 
 func (r *Reader) decodeError(err error) error {
-	return fmt.Errorf("read %s/%d at offset %d: %w", r.topic, r.cfg.Partition, r.next, err)
+	return fmt.Errorf("read %s/%d at offset %d: %w", r.topic, r.cfg.Partition, r.nextOffset, err)
 }
 
 func (r *Reader) gapError(base int64) error {
-	return fmt.Errorf("read %s/%d: %w: received offset %d after offset %d", r.topic, r.cfg.Partition, ErrGap, base, r.next-1)
+	return fmt.Errorf("read %s/%d: %w: received offset %d after offset %d", r.topic, r.cfg.Partition, ErrGap, base, r.nextOffset-1)
 }
 
-// receive reads one response, opening a stream if necessary. After a retriable failure it returns
-// nil, so an error must be passed on to the user.
+// receive reads one response, opening a stream if necessary. It returns nil after a retriable
+// failure too, and the caller then calls it again. Any returned error is for the application.
 func (r *Reader) receive(ctx context.Context) error {
-	if r.rpc == nil {
-		return r.reopen(ctx)
+	if r.stream == nil {
+		return r.openStream(ctx)
 	}
 	stop := context.AfterFunc(ctx, r.cancel)
-	resp, err := r.rpc.Recv()
+	resp, err := r.stream.Recv()
 	stop()
 	if err != nil {
 		return r.handleError(ctx, err)
@@ -324,7 +326,7 @@ func (r *Reader) receive(ctx context.Context) error {
 // handleError closes the stream after err. It returns nil, usually after a backoff, if the read
 // should be retried.
 func (r *Reader) handleError(ctx context.Context, err error) error {
-	if r.rpc != nil && time.Since(r.openedAt) > openTimeout {
+	if r.stream != nil && time.Since(r.openedAt) > streamOpenTimeout {
 		r.failures = 0 // the stream worked for a while, so reset the backoff
 	}
 	r.disconnect()
@@ -332,15 +334,15 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 		return ctx.Err()
 	}
 	e := fromStatus(fmt.Sprintf("read %s/%d", r.topic, r.cfg.Partition), err)
-	if e.Reason == OffsetOutOfRange && r.start.kind == atStart && r.started && !r.decoded {
-		r.started = false // retention deleted the first record, so resolve Start again
+	if e.Reason == OffsetOutOfRange && r.start.kind == positionStart && r.started && !r.hasReadRecords {
+		r.started = false // retention deleted the first record; look up the log start again
 		return nil
 	}
-	if r.onSkip != nil && r.skipTo(e.logStart()) {
+	if r.onSkip != nil && r.skipToLogStart(e.logStart()) {
 		return nil
 	}
-	othersMayKnow := e.Reason == UnknownTopic || e.Reason == WrongCluster || e.notClientAddress()
-	retry := e.retriable() || othersMayKnow && r.failures < unknownTopicTriesMax || e.denied() && r.failures < deniedTriesMax
+	othersMayKnow := e.Reason == UnknownTopic || e.Reason == WrongCluster || e.isNonClientAddress()
+	retry := e.retriable() || othersMayKnow && r.failures < unknownTopicTriesMax || e.isAccessDenied() && r.failures < accessDeniedTriesMax
 	if !errors.Is(err, io.EOF) && !retry {
 		r.err = e
 		return r.err
@@ -350,7 +352,7 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 		r.failingSince = now
 	}
 	if r.cfg.RetryTimeout > 0 && now.Sub(r.failingSince) >= r.cfg.RetryTimeout {
-		r.err = r.client.addrs.explain(e)
+		r.err = r.client.addrs.explainOutage(e)
 		return r.err
 	}
 	if e.Reason == "" || e.Reason == WrongCluster {
@@ -358,7 +360,7 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 		r.client.rpc.logOutage(e.Op, now)
 	}
 	r.leader = 0 // the next stream can use any node
-	if node, addr := e.leader(); node != 0 {
+	if node, addr := e.leaderHint(); node != 0 {
 		r.client.addrs.setAddr(node, addr)
 		r.leader = node
 	}
@@ -366,37 +368,38 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 	return sleep(ctx, backoffDelay(r.failures-1, e.retryDelay(r.failures-1)))
 }
 
-// skipTo moves the Reader forward to the log start offset first, and reports whether the Reader was
-// before it.
-func (r *Reader) skipTo(first int64) bool {
-	next := r.next
+// skipToLogStart moves the Reader forward to first, the partition's log start offset. It returns
+// false if the Reader is not behind that offset.
+func (r *Reader) skipToLogStart(first int64) bool {
+	next := r.nextOffset
 	if !r.started {
 		next = r.start.value
 	}
-	if !r.started && r.start.kind != atOffset || first <= next {
+	if !r.started && r.start.kind != positionOffset || first <= next {
 		return false
 	}
 	r.onSkip(next, first)
-	r.next, r.start = first, Offset(first)
+	r.nextOffset, r.start = first, Offset(first)
 	return true
 }
 
-// reopen opens a stream at the next offset and reads its first response, which has the bounds.
-func (r *Reader) reopen(ctx context.Context) error {
-	r.addr = r.client.addrs.order(r.leader, time.Now())[0]
+// openStream opens a Read stream at the next offset and receives its first response, which holds
+// the partition's offset range.
+func (r *Reader) openStream(ctx context.Context) error {
+	r.addr = r.client.addrs.addrsToTry(r.leader, time.Now())[0]
 	conn, err := r.client.rpc.conn(r.addr)
 	if err != nil {
 		r.err = err
 		return err
 	}
-	// The stream outlives this call, so disconnect cancels it instead of ctx.
+	// The stream outlives this call, so detach it from ctx. Reader.disconnect cancels the stream.
 	sctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	r.cancel = cancel
 	stop := context.AfterFunc(ctx, cancel)
-	timer := time.AfterFunc(openTimeout, cancel)
+	timer := time.AfterFunc(streamOpenTimeout, cancel)
 	defer stop()
 	defer timer.Stop()
-	rpc, err := multiraftv1.NewLogServiceClient(conn).Read(sctx, r.request())
+	rpc, err := multiraftv1.NewLogServiceClient(conn).Read(sctx, r.buildReadRequest())
 	if err != nil {
 		return r.handleError(ctx, err)
 	}
@@ -406,8 +409,8 @@ func (r *Reader) reopen(ctx context.Context) error {
 	}
 	r.client.addrs.markHealthy(r.addr)
 	r.client.rpc.logOutage("", time.Now())
-	r.rpc, r.openedAt = rpc, time.Now()
-	if r.err = r.rewind(first); r.err != nil {
+	r.stream, r.openedAt = rpc, time.Now()
+	if r.err = r.handleRewind(first); r.err != nil {
 		r.disconnect()
 		return r.err
 	}
@@ -415,45 +418,45 @@ func (r *Reader) reopen(ctx context.Context) error {
 	return nil
 }
 
-// rewind handles a stream that starts before the requested offset because a disaster recovery
+// handleRewind handles a stream that starts before the requested offset because a disaster recovery
 // truncated the partition.
-func (r *Reader) rewind(first *multiraftv1.ReadResponse) error {
-	requested, to := r.request().GetOffset(), first.GetNextOffset()
+func (r *Reader) handleRewind(first *multiraftv1.ReadResponse) error {
+	requested, to := r.buildReadRequest().GetOffset(), first.GetNextOffset()
 	if to < requested && !r.cfg.Follow {
 		return fmt.Errorf("read %s/%d at offset %d: %w: records already read from offset %d onward may have been lost or replaced", r.topic, r.cfg.Partition, requested, ErrLogRewound, to)
 	}
 	if to < requested {
 		r.client.cfg.Logger.Warn("multiraftd: a disaster recovery of the cluster truncated the partition; reading continues at an earlier offset",
 			"topic", r.topic, "partition", r.cfg.Partition, "from", requested, "to", to)
-		if r.next = to; r.onRewind != nil {
+		if r.nextOffset = to; r.onRewind != nil {
 			r.onRewind(to)
 		}
 	}
 	if first.Recovery != nil {
-		r.recovery = first.Recovery
+		r.recoveryNumber = first.Recovery
 	}
 	return nil
 }
 
-func (r *Reader) request() *multiraftv1.ReadRequest {
-	req := &multiraftv1.ReadRequest{TopicId: r.topicID, Partition: r.cfg.Partition, Follow: r.cfg.Follow, MaxBytes: r.cfg.ResponseBytes, TakesCompressed: true, LogTimes: r.cfg.LogTimes, MemberId: r.cfg.memberID, Recovery: r.recovery}
+func (r *Reader) buildReadRequest() *multiraftv1.ReadRequest {
+	req := &multiraftv1.ReadRequest{TopicId: r.topicID, Partition: r.cfg.Partition, Follow: r.cfg.Follow, MaxBytes: r.cfg.ResponseBytes, TakesCompressed: true, LogTimes: r.cfg.LogTimes, MemberId: r.cfg.memberID, Recovery: r.recoveryNumber}
 	switch r.start.kind {
-	case atOffset:
+	case positionOffset:
 		req.From = &multiraftv1.ReadRequest_Offset{Offset: r.start.value}
-	case atTime:
+	case positionTime:
 		req.From = &multiraftv1.ReadRequest_TimestampMs{TimestampMs: r.start.value}
-	case atEnd:
+	case positionEnd:
 		req.From = &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_END}
 	default:
 		req.From = &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_START}
 	}
 	if r.started {
-		req.From = &multiraftv1.ReadRequest_Offset{Offset: r.next}
+		req.From = &multiraftv1.ReadRequest_Offset{Offset: r.nextOffset}
 	}
-	if to := r.cfg.To; !r.cfg.Follow && (r.end >= 0 || to.kind == atOffset) {
+	if to := r.cfg.To; !r.cfg.Follow && (r.endOffset >= 0 || to.kind == positionOffset) {
 		end := to.value
-		if r.end >= 0 {
-			end = r.end // keep the end offset from the first stream
+		if r.endOffset >= 0 {
+			end = r.endOffset // keep the end offset from the first stream
 		}
 		req.ToOffset = &end
 	}
@@ -468,13 +471,13 @@ func (r *Reader) applyFirstResponse(first *multiraftv1.ReadResponse) {
 	if r.started {
 		return
 	}
-	r.started, r.next = true, first.GetNextOffset()
+	r.started, r.nextOffset = true, first.GetNextOffset()
 	if !r.cfg.Follow {
-		r.end = first.GetEndOffset()
+		r.endOffset = first.GetEndOffset()
 	}
 }
 
 func (r *Reader) disconnect() {
 	r.cancel()
-	r.rpc, r.batches = nil, nil
+	r.stream, r.batches = nil, nil
 }

@@ -11,13 +11,13 @@ import (
 	"github.com/multiraftd/multiraftd/client/clienttest"
 )
 
-// startFilledCluster starts a cluster whose topic "t" holds the numbers 0 to n-1 in its only
+// startClusterWithRecords starts a cluster whose topic "t" holds the numbers 0 to n-1 in its only
 // partition.
-func startFilledCluster(t *testing.T, nodes, n int) (*clienttest.Cluster, *Client) {
+func startClusterWithRecords(t *testing.T, nodes, n int) (*clienttest.Cluster, *Client) {
 	t.Helper()
 	cluster, c := startCluster(t, nodes)
 	cluster.CreateTopic("t", 1)
-	appendNumbers(t, newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 400}), 0, n)
+	appendNumberedRecords(t, newTestProducer(t, c, "t", ProducerConfig{BatchBytes: 400}), 0, n)
 	return cluster, c
 }
 
@@ -35,8 +35,8 @@ func newTestReader(t *testing.T, c *Client, cfg ReadConfig) *Reader {
 	return r
 }
 
-// wantRange checks that r returns the offsets in [from, to) and then, without Follow, io.EOF.
-func wantRange(t *testing.T, r *Reader, from, to int64) {
+// wantReadRange checks that r returns the offsets in [from, to) and then, without Follow, io.EOF.
+func wantReadRange(t *testing.T, r *Reader, from, to int64) {
 	t.Helper()
 	for want := from; want < to; want++ {
 		rec, err := r.Next(testContext(t))
@@ -56,7 +56,7 @@ func wantRange(t *testing.T, r *Reader, from, to int64) {
 }
 
 func TestReaderHonorsFromAndTo(t *testing.T) {
-	_, c := startFilledCluster(t, 1, 100)
+	_, c := startClusterWithRecords(t, 1, 100)
 	for _, tt := range []struct {
 		from, to   Position
 		first, end int64
@@ -69,23 +69,23 @@ func TestReaderHonorsFromAndTo(t *testing.T) {
 		{End(), End(), 100, 100},
 		{Time(time.UnixMilli(1)), Offset(3), 0, 3},
 	} {
-		wantRange(t, newTestReader(t, c, ReadConfig{From: tt.from, To: tt.to}), tt.first, tt.end)
+		wantReadRange(t, newTestReader(t, c, ReadConfig{From: tt.from, To: tt.to}), tt.first, tt.end)
 	}
 }
 
 func TestReaderResumesAfterFaults(t *testing.T) {
 	t.Parallel()
-	cluster, c := startFilledCluster(t, 3, 500)
+	cluster, c := startClusterWithRecords(t, 3, 500)
 	cluster.SetFault(randomFaults(3, clienttest.NoLeader, clienttest.BreakBefore))
 	r := newTestReader(t, c, ReadConfig{From: Offset(7), ResponseBytes: 1})
-	wantRange(t, r, 7, 500)
+	wantReadRange(t, r, 7, 500)
 	if start, end := r.Bounds(); start != 0 || end != 500 {
 		t.Errorf("bounds %d, %d", start, end)
 	}
 }
 
-func TestReaderEndIsFixedAtStart(t *testing.T) {
-	cluster, c := startFilledCluster(t, 2, 50)
+func TestReaderIgnoresLaterAppends(t *testing.T) {
+	cluster, c := startClusterWithRecords(t, 2, 50)
 	r := newTestReader(t, c, ReadConfig{ResponseBytes: 1})
 	if _, err := r.Next(testContext(t)); err != nil {
 		t.Fatal(err)
@@ -98,13 +98,13 @@ func TestReaderEndIsFixedAtStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	cluster.StopNode(1)
-	wantRange(t, r, 1, 50)
+	wantReadRange(t, r, 1, 50)
 }
 
 func TestReaderFollowsNewRecords(t *testing.T) {
-	cluster, c := startFilledCluster(t, 2, 10)
+	cluster, c := startClusterWithRecords(t, 2, 10)
 	r := newTestReader(t, c, ReadConfig{Follow: true})
-	wantRange(t, r, 0, 10)
+	wantReadRange(t, r, 0, 10)
 	ctx, cancel := context.WithCancel(testContext(t))
 	time.AfterFunc(10*time.Millisecond, cancel)
 	if _, err := r.Next(ctx); !errors.Is(err, context.Canceled) {
@@ -117,11 +117,11 @@ func TestReaderFollowsNewRecords(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	wantRange(t, r, 10, 20)
+	wantReadRange(t, r, 10, 20)
 }
 
 func TestReaderReportsOffsetOutOfRange(t *testing.T) {
-	_, c := startFilledCluster(t, 1, 10)
+	_, c := startClusterWithRecords(t, 1, 10)
 	_, err := newTestReader(t, c, ReadConfig{From: Offset(11)}).Next(testContext(t))
 	var e *Error
 	if !errors.Is(err, OffsetOutOfRange) || !errors.As(err, &e) || e.Metadata["high_watermark"] != "10" {
@@ -133,7 +133,7 @@ func TestReaderReportsOffsetOutOfRange(t *testing.T) {
 }
 
 func TestReaderRetryTimeout(t *testing.T) {
-	cluster, c := startFilledCluster(t, 1, 10)
+	cluster, c := startClusterWithRecords(t, 1, 10)
 	r := newTestReader(t, c, ReadConfig{RetryTimeout: 10 * time.Millisecond})
 	cluster.StopNode(1)
 	if _, err := r.Next(testContext(t)); !errors.Is(err, ErrUnreachable) {
@@ -142,24 +142,24 @@ func TestReaderRetryTimeout(t *testing.T) {
 }
 
 func TestReaderDetectsGapAndCorruption(t *testing.T) {
-	r := &Reader{topic: "t", next: 5, end: -1}
-	records := newBatch(&partitionQueue{}, testEpoch)
+	r := &Reader{topic: "t", nextOffset: 5, endOffset: -1}
+	records := newBatch(&partitionQueue{}, testStartTime)
 	records.add(&Record{Value: []byte("x")}, 1)
 	if err := records.seal(testProducerID); err != nil {
 		t.Fatal(err)
 	}
-	setBase(records.encoded, 6)
-	if err := r.decode(records.encoded); !errors.Is(err, ErrGap) {
+	setBaseOffset(records.sealedBytes, 6)
+	if err := r.decode(records.sealedBytes); !errors.Is(err, ErrGap) {
 		t.Fatalf("error is %v", err)
 	}
-	records.encoded[len(records.encoded)-1] ^= 1
-	if err := r.decode(records.encoded); err == nil || errors.Is(err, ErrGap) {
+	records.sealedBytes[len(records.sealedBytes)-1] ^= 1
+	if err := r.decode(records.sealedBytes); err == nil || errors.Is(err, ErrGap) {
 		t.Fatalf("a flipped bit: %v", err)
 	}
 }
 
 func TestReaderAllIteratesToEnd(t *testing.T) {
-	_, c := startFilledCluster(t, 1, 25)
+	_, c := startClusterWithRecords(t, 1, 25)
 	n := 0
 	for rec, err := range newTestReader(t, c, ReadConfig{}).All(testContext(t)) {
 		if err != nil || rec.Offset != int64(n) {

@@ -57,7 +57,7 @@ func (c *rpcClient) dialOptions() []grpc.DialOption {
 	}
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(creds),
-		grpc.WithChainUnaryInterceptor(c.binding.unary), grpc.WithChainStreamInterceptor(c.binding.stream),
+		grpc.WithChainUnaryInterceptor(c.binding.interceptUnary), grpc.WithChainStreamInterceptor(c.binding.interceptStream),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax), grpc.MaxCallSendMsgSize(responseBytesMax)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveInterval, Timeout: keepaliveTimeout}),
 		// Use static flow-control windows. To size them dynamically, gRPC sends a ping after each
@@ -70,19 +70,20 @@ func (c *rpcClient) dialOptions() []grpc.DialOption {
 	}
 }
 
-// request describes a unary RPC and how to retry it.
-type request struct {
+// unaryRequest describes a unary RPC and how to retry it.
+type unaryRequest struct {
 	op            string
 	preferredNode uint64        // ID of the node to try first; 0 means any node
 	timeout       time.Duration // limit for one attempt
 	atMostOnce    bool          // do not retry after an attempt that may have taken effect
-	changesState  bool          // the Client must bind to a cluster before sending it
+	changesState  bool          // requires the Client to be bound to a cluster ID first
 	call          func(context.Context, *grpc.ClientConn) error
 }
 
-// do tries r on each node in turn and backs off between rounds. It returns when r succeeds or fails
-// permanently, when ctx ends, or when no node has been reachable for Config.UnreachableTimeout.
-func (c *rpcClient) do(ctx context.Context, r request) error {
+// callWithRetries tries request r on each node in turn and backs off between rounds. It returns
+// when r succeeds or fails permanently, when ctx ends, or when no node has been reachable for
+// Config.UnreachableTimeout.
+func (c *rpcClient) callWithRetries(ctx context.Context, r unaryRequest) error {
 	start := time.Now()
 	unreachableSince, logged := start, false
 	for tries := 0; ; tries++ {
@@ -106,7 +107,7 @@ func (c *rpcClient) do(ctx context.Context, r request) error {
 	}
 }
 
-type roundResult struct {
+type retryRoundResult struct {
 	err       error
 	done      bool // err is final; do not retry
 	responded bool // at least one node responded
@@ -120,57 +121,57 @@ type roundResult struct {
 //   - WrongCluster, if no node of this cluster responds. Another cluster may have reused one
 //     address while the other nodes keep running.
 //   - An address that is not a client address, if there is no other address.
-func (c *rpcClient) tryAllNodes(ctx context.Context, r request) roundResult {
-	var res roundResult
+func (c *rpcClient) tryAllNodes(ctx context.Context, r unaryRequest) retryRoundResult {
+	var res retryRoundResult
 	var missingErr, wrongClusterErr, wrongAddrErr error
-	for _, addr := range c.addrs.order(r.preferredNode, time.Now()) {
-		err := c.attempt(ctx, addr, r)
+	for _, addr := range c.addrs.addrsToTry(r.preferredNode, time.Now()) {
+		err := c.attemptOnNode(ctx, addr, r)
 		if err == nil {
-			return roundResult{done: true}
+			return retryRoundResult{done: true}
 		}
 		var e *Error
 		if !errors.As(err, &e) {
-			return roundResult{err: err, done: true}
+			return retryRoundResult{err: err, done: true}
 		}
 		switch {
 		case e.Reason == WrongCluster:
 			wrongClusterErr = err
 			continue
-		case e.notClientAddress():
+		case e.isNonClientAddress():
 			wrongAddrErr = err
 			continue
 		}
 		if ctx.Err() != nil && !(r.atMostOnce && e.maybeStored()) {
-			return roundResult{err: fmt.Errorf("%w: %w", ctx.Err(), c.addrs.explain(e)), done: true}
+			return retryRoundResult{err: fmt.Errorf("%w: %w", ctx.Err(), c.addrs.explainOutage(e)), done: true}
 		}
 		if !e.unreachable() || !res.responded { // prefer a node's error to a transport failure
 			res.err, res.responded = err, !e.unreachable()
 		}
 		switch {
 		case r.atMostOnce && e.maybeStored():
-			return roundResult{err: unknownOutcome(e), done: true}
-		case e.Reason == UnknownTopic || e.Reason == UnknownGroup || e.Reason == UnknownPartition || e.denied():
+			return retryRoundResult{err: unknownOutcome(e), done: true}
+		case e.Reason == UnknownTopic || e.Reason == UnknownGroup || e.Reason == UnknownPartition || e.isAccessDenied():
 			missingErr = err
 		case !e.retriable():
-			return roundResult{err: err, done: true}
+			return retryRoundResult{err: err, done: true}
 		}
 	}
 	if missingErr != nil {
-		return roundResult{err: missingErr, done: true}
+		return retryRoundResult{err: missingErr, done: true}
 	}
 	if wrongClusterErr != nil && !res.responded {
-		return roundResult{err: wrongClusterErr, done: true}
+		return retryRoundResult{err: wrongClusterErr, done: true}
 	}
-	if wrongAddrErr != nil && res.err == nil { // there is no other address
-		return roundResult{err: wrongAddrErr, done: true}
+	if wrongAddrErr != nil && res.err == nil { // every address was a non-client address
+		return retryRoundResult{err: wrongAddrErr, done: true}
 	}
 	if e, ok := res.err.(*Error); ok && !res.responded {
-		res.err = c.addrs.explain(e)
+		res.err = c.addrs.explainOutage(e)
 	}
 	return res
 }
 
-func (c *rpcClient) attempt(ctx context.Context, addr string, r request) error {
+func (c *rpcClient) attemptOnNode(ctx context.Context, addr string, r unaryRequest) error {
 	conn, err := c.conn(addr)
 	if err != nil {
 		return err
@@ -178,7 +179,7 @@ func (c *rpcClient) attempt(ctx context.Context, addr string, r request) error {
 	actx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
 	if r.changesState {
-		err = c.binding.bind(actx, conn)
+		err = c.binding.ensureBound(actx, conn)
 	}
 	if err == nil {
 		err = r.call(actx, conn)
@@ -193,14 +194,14 @@ func (c *rpcClient) attempt(ctx context.Context, addr string, r request) error {
 	}
 	switch {
 	// The node is unreachable or too slow, or the address is not one of this cluster's.
-	case e.Reason == "" && e.retriable(), e.Reason == WrongCluster, e.notClientAddress():
+	case e.Reason == "" && e.retriable(), e.Reason == WrongCluster, e.isNonClientAddress():
 		c.addrs.markFailed(addr, time.Now(), e)
 	case e.Reason != "" && e.Reason != Stopping:
 		c.addrs.markHealthy(addr) // the node is reachable, although it returned an error
 	}
-	if e.notClientAddress() {
+	if e.isNonClientAddress() {
 		node := "a node"
-		// Builds without consumer group support return the same error.
+		// A node too old to support consumer groups also reports an unknown service.
 		if strings.Contains(e.Message, "ConsumerService") {
 			node = "a node that supports consumer groups"
 		}

@@ -13,10 +13,10 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// appendSender sends append items to one node for one Producer. The Producer calls it with its lock
-// held, and the sender reports results without holding that lock.
+// appendSender sends the batches of one Producer to one node. The Producer calls its methods with
+// Producer.mu held. The sender reports results to an appendResultHandler without holding that lock.
 type appendSender interface {
-	// send queues an item and never blocks. The Producer's window limits the number of items.
+	// send queues a batch and never blocks. ProducerConfig.InFlight bounds the queue.
 	send(*multiraftv1.AppendItem)
 	// address returns the node's client address.
 	address() string
@@ -24,26 +24,26 @@ type appendSender interface {
 	stop()
 }
 
-// appendResult is a node's response to one item: either a receipt or an error.
+// appendResult is a node's response to one batch: either a receipt or an error.
 type appendResult struct {
 	requestID uint64
 	receipt   *multiraftv1.Receipt
 	err       *Error
 }
 
-// resultHandler receives the results of an appendSender. Producer implements it.
-type resultHandler interface {
+// appendResultHandler receives the results of an appendSender. Producer implements it.
+type appendResultHandler interface {
 	handleResults(sender appendSender, results []appendResult)
-	// handleSenderFailure is called when sender has stopped. e applies to every item that has no
-	// result yet.
+	// handleSenderFailure is called when sender has stopped. e is the error for every batch that
+	// the sender has not returned a result for.
 	handleSenderFailure(sender appendSender, e *Error)
 }
 
-// streamSender is an appendSender that uses one Append stream and ends with it. It sends all queued
-// items in one message, so a slow stream results in larger messages instead of more.
+// streamSender is an appendSender that uses a single Append stream and stops when that stream ends.
+// It combines the queued batches into one message, so messages grow when the stream is slow.
 type streamSender struct {
 	addr    string
-	handler resultHandler
+	handler appendResultHandler
 	ctx     context.Context
 	cancel  context.CancelFunc
 
@@ -52,7 +52,7 @@ type streamSender struct {
 	wake    chan struct{} // signals that pending is not empty; capacity 1
 }
 
-func newStreamSender(parent context.Context, conn *grpc.ClientConn, addr string, handler resultHandler, wg *sync.WaitGroup) *streamSender {
+func newStreamSender(parent context.Context, conn *grpc.ClientConn, addr string, handler appendResultHandler, wg *sync.WaitGroup) *streamSender {
 	ctx, cancel := context.WithCancel(parent)
 	s := &streamSender{addr: addr, handler: handler, ctx: ctx, cancel: cancel, wake: make(chan struct{}, 1)}
 	wg.Go(func() { s.run(multiraftv1.NewLogServiceClient(conn), wg) })
@@ -125,7 +125,7 @@ func (s *streamSender) receive(rpc grpc.BidiStreamingClient[multiraftv1.AppendRe
 		for _, r := range resp.GetResults() {
 			o := appendResult{requestID: r.GetRequestId(), receipt: r.GetReceipt()}
 			if o.receipt == nil {
-				o.err = fromItem(r.GetError())
+				o.err = fromAppendError(r.GetError())
 			}
 			results = append(results, o)
 		}
@@ -133,9 +133,10 @@ func (s *streamSender) receive(rpc grpc.BidiStreamingClient[multiraftv1.AppendRe
 	}
 }
 
-// streamError converts the error that ended a stream. It clears the reason, so that the items count
-// as possibly stored: their responses may have been lost with the stream. WrongCluster and
-// LoginFailed are kept, because they reject a stream before the node reads any item.
+// streamError converts the error that ended an Append stream to an *Error. It clears the Reason, so
+// that the batches in flight count as possibly stored: their responses may have been lost. The
+// reasons WrongCluster and LoginFailed are kept, because a node returns them before it reads any
+// batch.
 func streamError(err error) *Error {
 	if errors.Is(err, io.EOF) {
 		err = errors.New("the node closed the stream")
@@ -151,13 +152,13 @@ func streamError(err error) *Error {
 type unarySender struct {
 	addr    string
 	client  multiraftv1.LogServiceClient
-	handler resultHandler
+	handler appendResultHandler
 	wg      *sync.WaitGroup
 	ctx     context.Context
 	cancel  context.CancelFunc
 }
 
-func newUnarySender(parent context.Context, conn *grpc.ClientConn, addr string, handler resultHandler, wg *sync.WaitGroup) *unarySender {
+func newUnarySender(parent context.Context, conn *grpc.ClientConn, addr string, handler appendResultHandler, wg *sync.WaitGroup) *unarySender {
 	ctx, cancel := context.WithCancel(parent)
 	return &unarySender{addr: addr, client: multiraftv1.NewLogServiceClient(conn), handler: handler, wg: wg, ctx: ctx, cancel: cancel}
 }
@@ -165,8 +166,8 @@ func newUnarySender(parent context.Context, conn *grpc.ClientConn, addr string, 
 func (c *unarySender) address() string { return c.addr }
 func (c *unarySender) stop()           { c.cancel() }
 
-// send starts a goroutine for the RPC. There is at most one per partition, because a unary Producer
-// has one batch in flight per partition.
+// send starts a goroutine that makes the append RPC. There is at most one such goroutine per
+// partition, because a unary Producer has one batch in flight per partition.
 func (c *unarySender) send(item *multiraftv1.AppendItem) {
 	c.wg.Go(func() {
 		ctx, cancel := context.WithTimeout(c.ctx, appendTimeout)

@@ -27,7 +27,7 @@ func (c *Client) DeleteTopic(ctx context.Context, name string) (id uint64, err e
 // DeleteTopicKept is like [Client.DeleteTopic], but also returns how long the topic can be
 // undeleted. A duration of 0 means that the deletion is permanent.
 func (c *Client) DeleteTopicKept(ctx context.Context, name string) (id uint64, kept time.Duration, err error) {
-	defer c.unary.invalidate(name)
+	defer c.unaryAppender.invalidate(name)
 	id, err = c.withTopicID(ctx, name, func(id uint64) (err error) {
 		kept, err = c.rpc.deleteTopicByID(ctx, name, id, false)
 		return err
@@ -39,7 +39,7 @@ func (c *Client) DeleteTopicKept(ctx context.Context, name string) (id uint64, k
 // has the name, DeleteTopicNow purges all deleted topics with that name and returns the ID of the
 // most recent one.
 func (c *Client) DeleteTopicNow(ctx context.Context, name string) (id uint64, err error) {
-	defer c.unary.invalidate(name)
+	defer c.unaryAppender.invalidate(name)
 	id, err = c.withTopicID(ctx, name, func(id uint64) error {
 		_, err := c.rpc.deleteTopicByID(ctx, name, id, true)
 		return err
@@ -75,7 +75,7 @@ func (c *Client) DropDeletedTopic(ctx context.Context, id uint64) error {
 func (c *rpcClient) deleteTopicByID(ctx context.Context, name string, id uint64, now bool) (kept time.Duration, err error) {
 	lost := false // whether a failed attempt may have deleted the topic
 	op := "delete topic " + name
-	err = c.do(ctx, request{op: op, timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+	err = c.callWithRetries(ctx, unaryRequest{op: op, timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 		resp, err := multiraftv1.NewAdminServiceClient(conn).DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{
 			Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: id}, Now: now})
 		kept = time.Duration(resp.GetKeptMs()) * time.Millisecond
@@ -95,7 +95,7 @@ func (c *rpcClient) deleteTopicByID(ctx context.Context, name string, id uint64,
 // support has been finalized.
 func (c *Client) ListDeletedTopics(ctx context.Context) (*multiraftv1.ListDeletedTopicsResponse, error) {
 	var resp *multiraftv1.ListDeletedTopicsResponse
-	err := c.rpc.do(ctx, request{op: "list deleted topics", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.rpc.callWithRetries(ctx, unaryRequest{op: "list deleted topics", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewAdminServiceClient(conn).ListDeletedTopics(ctx, &multiraftv1.ListDeletedTopicsRequest{})
 		return err
 	}})
@@ -123,7 +123,7 @@ func (c *Client) UndeleteTopic(ctx context.Context, u Undelete) (*multiraftv1.Un
 		if err != nil {
 			return nil, err
 		}
-		// The first match in the list is the newest.
+		// The list has the newest topic first. Iterate backward, so that the newest match wins.
 		for _, t := range slices.Backward(list.GetTopics()) {
 			if t.GetName() == u.Name {
 				u.ID = t.GetTopicId()
@@ -131,11 +131,11 @@ func (c *Client) UndeleteTopic(ctx context.Context, u Undelete) (*multiraftv1.Un
 		}
 	}
 	req := &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: u.ID}, NewName: u.As}
-	if u.ID == 0 { // send the name, so that the node's error explains why nothing matches
+	if u.ID == 0 { // no match; send the name to get a descriptive error from the node
 		req.Topic = &multiraftv1.UndeleteTopicRequest_Name{Name: u.Name}
 	}
 	var resp *multiraftv1.UndeleteTopicResponse
-	err := c.rpc.do(ctx, request{op: op, timeout: createTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := c.rpc.callWithRetries(ctx, unaryRequest{op: op, timeout: createTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewAdminServiceClient(conn).UndeleteTopic(ctx, req)
 		return err
 	}})
@@ -145,7 +145,7 @@ func (c *Client) UndeleteTopic(ctx context.Context, u Undelete) (*multiraftv1.Un
 // KeepDeletedTopics sets how long deleted topics can be undeleted. The setting applies to the whole
 // cluster, including topics that are already deleted. A duration of 0 makes deletions permanent.
 func (c *Client) KeepDeletedTopics(ctx context.Context, keep time.Duration) error {
-	return c.rpc.do(ctx, request{op: "set how long deleted topics are kept", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+	return c.rpc.callWithRetries(ctx, unaryRequest{op: "set how long deleted topics are kept", timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 		_, err := multiraftv1.NewAdminServiceClient(conn).KeepDeletedTopics(ctx, &multiraftv1.KeepDeletedTopicsRequest{KeepMs: keep.Milliseconds()})
 		return err
 	}})

@@ -68,8 +68,8 @@ type NewTopic struct {
 	Retention            Retention
 	// Settings holds Kafka topic configs by name; docs/kafka.md lists the supported ones. The call
 	// fails with [InvalidArgument] for an unsupported config, and with [UpgradeIncomplete] if the
-	// cluster version does not support topic configs. Nodes of the first release ignore this field,
-	// so check the result with [Client.Describe].
+	// cluster version does not support topic configs. Nodes of multiraftd's first release silently
+	// ignore this field, so check the result with [Client.Describe].
 	Settings map[string]string
 	// FirstOffsets holds the offset of the first record of each partition. If it is nil, all
 	// partitions start at 0. The call fails with [UpgradeIncomplete] if the cluster version does
@@ -109,7 +109,7 @@ func offsetOrZero(offsets []int64, i int) int64 {
 func (c *Client) CreateTopicOf(ctx context.Context, requestID [RequestIDBytes]byte, t NewTopic) (id uint64, ready bool, err error) {
 	req := t.proto(requestID[:])
 	var resp *multiraftv1.CreateTopicResponse
-	err = c.rpc.do(ctx, request{op: "create topic " + t.Name, timeout: createTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err = c.rpc.callWithRetries(ctx, unaryRequest{op: "create topic " + t.Name, timeout: createTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		resp, err = multiraftv1.NewAdminServiceClient(conn).CreateTopic(ctx, req)
 		return err
 	}})
@@ -135,7 +135,7 @@ func (c *Client) AlterTopic(ctx context.Context, name string, change RetentionCh
 	}
 	id, err = c.withTopicID(ctx, name, func(id uint64) error {
 		req.Topic = &multiraftv1.AlterTopicRequest_TopicId{TopicId: id}
-		return c.rpc.do(ctx, request{op: "alter topic " + name, timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+		return c.rpc.callWithRetries(ctx, unaryRequest{op: "alter topic " + name, timeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			resp, err := multiraftv1.NewAdminServiceClient(conn).AlterTopic(ctx, req)
 			now = retentionOf(resp.GetRetention())
 			return err
@@ -145,14 +145,16 @@ func (c *Client) AlterTopic(ctx context.Context, name string, change RetentionCh
 }
 
 // AlterReplicas changes a topic's replication factor. The cluster adds or removes replicas in the
-// background; use [Client.Describe] to follow the progress. Setting the current value again
-// restores the replication factor of partitions that were moved to more or fewer nodes. The error
-// is [UpgradeIncomplete] if the cluster version does not support the change.
+// background; use [Client.Describe] to follow the progress. The error is [UpgradeIncomplete] if the
+// cluster version does not support the change.
+//
+// A partition move can leave a partition with more or fewer replicas than its topic specifies. To
+// correct that, call AlterReplicas with the topic's current replication factor.
 func (c *Client) AlterReplicas(ctx context.Context, name string, replicas uint32) (id uint64, err error) {
 	req := &multiraftv1.AlterTopicRequest{Replicas: &replicas}
 	return c.withTopicID(ctx, name, func(id uint64) error {
 		req.Topic = &multiraftv1.AlterTopicRequest_TopicId{TopicId: id}
-		return c.rpc.do(ctx, request{op: "alter topic " + name, timeout: attemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+		return c.rpc.callWithRetries(ctx, unaryRequest{op: "alter topic " + name, timeout: attemptTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			_, err := multiraftv1.NewAdminServiceClient(conn).AlterTopic(ctx, req)
 			return err
 		}})
@@ -168,7 +170,7 @@ func (c *Client) AlterReplicas(ctx context.Context, name string, replicas uint32
 func (c *Client) AddPartitions(ctx context.Context, name string, n uint32) (id uint64, ready bool, err error) {
 	id, err = c.withTopicID(ctx, name, func(id uint64) error {
 		req := &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_TopicId{TopicId: id}, Partitions: n}
-		return c.rpc.do(ctx, request{op: "add partitions to topic " + name, timeout: createTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
+		return c.rpc.callWithRetries(ctx, unaryRequest{op: "add partitions to topic " + name, timeout: createTimeout, changesState: true, call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			resp, err := multiraftv1.NewAdminServiceClient(conn).AddPartitions(ctx, req)
 			ready = resp.GetReady()
 			return err
@@ -178,8 +180,8 @@ func (c *Client) AddPartitions(ctx context.Context, name string, n uint32) (id u
 }
 
 // withTopicID resolves a topic name and calls f with the topic's ID. If f fails with UnknownTopic,
-// withTopicID resolves the name again, because the first node may not have known yet that the topic
-// was deleted and perhaps re-created.
+// withTopicID resolves the name again and retries, because a node with stale metadata may have
+// returned the ID of a deleted topic.
 func (c *Client) withTopicID(ctx context.Context, name string, f func(id uint64) error) (uint64, error) {
 	for tries := 0; ; tries++ {
 		desc, err := c.Describe(ctx, name, false)

@@ -58,7 +58,7 @@ func TestRecreatedTopicRejectsOldID(t *testing.T) {
 	ctx := testContext(t)
 	cluster.CreateTopic("t", 1)
 	p := newTestProducer(t, c, "t", ProducerConfig{})
-	appendNumbers(t, p, 0, 3)
+	appendNumberedRecords(t, p, 0, 3)
 	r, err := c.NewReader(ctx, "t", ReadConfig{Follow: true})
 	if err != nil {
 		t.Fatal(err)
@@ -84,7 +84,7 @@ func TestRecreatedTopicRejectsOldID(t *testing.T) {
 	if records, err := cluster.Records("t", 0); err != nil || len(records) != 0 {
 		t.Errorf("the new topic holds %d records, %v", len(records), err)
 	}
-	// AppendOnce resolves the name again.
+	// Unlike the Producer, AppendOnce looks up the topic name again and finds the new topic.
 	if _, err := c.AppendOnce(ctx, "t", 0, Record{}); err != nil {
 		t.Errorf("an append by name: %v", err)
 	}
@@ -120,7 +120,9 @@ func TestReaderRestartsAfterRetention(t *testing.T) {
 	}
 	reads := 0
 	cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
-		// Calls 1 and 3 open a stream; 4 is the first response.
+		// The fault function runs for each stream open (calls 1 and 3) and before each response.
+		// Truncate before the first stream's first response (call 2) and the second stream's second
+		// response (call 5).
 		if reads++; reads == 2 || reads == 5 {
 			return clienttest.Truncated
 		}
@@ -163,7 +165,7 @@ func TestCreateTopicChecksFirstOffsets(t *testing.T) {
 	if err := create(1); !errors.Is(err, ErrFirstOffsets) {
 		t.Errorf("the same request without them: %v", err)
 	}
-	cluster.SetPlainOnly(true) // behave like nodes of the first release
+	cluster.SetPlainOnly(true) // simulate old nodes that ignore FirstOffsets
 	if err := create(2, 0, 7); !errors.Is(err, ErrFirstOffsets) {
 		t.Errorf("a node that ignores them: %v", err)
 	}

@@ -39,10 +39,10 @@ func endAppendSpan(span *trace.Span, r Receipt, err error) {
 
 // traceBatch starts the span for b when b is first sent. Retries belong to the same span.
 func (p *Producer) traceBatch(b *batch) {
-	if b.traced {
+	if b.samplingDecided {
 		return
 	}
-	b.traced = true
+	b.samplingDecided = true
 	b.span = p.client.startAppendSpan(p.topic, b.queue.partition, b.ack.Records)
 	b.ack.TraceID = b.span.At().ID()
 }

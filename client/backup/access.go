@@ -16,10 +16,10 @@ const usersMinVersion = 5
 
 // Upper bounds on the users, ACLs and SCRAM keys in a manifest.
 const (
-	usersMax         = 100_000
-	mechanismsMax    = 2
-	keyBytesMax      = 64
-	ruleNameBytesMax = 1024
+	usersMax           = 100_000
+	scramMechanismsMax = 2
+	scramKeyBytesMax   = 64
+	userNameBytesMax   = 1024
 )
 
 // Access holds a cluster's users, ACLs and quotas. It contains salted SCRAM keys (RFC 5802), never
@@ -31,8 +31,8 @@ type Access struct {
 	Quota         *Quota `json:"quota,omitempty"` // default for users without their own quota
 }
 
-// User is a backed-up user. Keys is empty if the user has no password, or if the cluster withheld
-// the keys because the backup was not made by a super user with authorization enabled.
+// User is a backed-up user. Keys is empty if the user has no password. It is also empty unless the
+// backup was made by a super user with authorization enabled.
 type User struct {
 	Name  string `json:"name"`
 	Keys  []Keys `json:"keys,omitempty"`
@@ -48,8 +48,9 @@ type Keys struct {
 	ServerKey  []byte `json:"server_key"`
 }
 
-// Quota holds produce and consume limits in bytes per second per node. AppendsAsAll and ReadsAsAll
-// select the cluster's default quota for that direction.
+// Quota holds produce and consume limits in bytes per second per node. If AppendsAsAll is set, the
+// cluster's default produce limit applies instead of AppendBytes. ReadsAsAll does the same for
+// ReadBytes.
 type Quota struct {
 	AppendBytes  uint64 `json:"append_bytes"`
 	ReadBytes    uint64 `json:"read_bytes"`
@@ -90,11 +91,11 @@ func (a *Access) check() error {
 		return corruptError(manifestName, "the manifest lists %d users and %d ACLs, but the limit is %d of each", len(a.Users), len(a.Rules), usersMax)
 	}
 	for i, u := range a.Users {
-		if u.Name == "" || len(u.Name) > ruleNameBytesMax || i > 0 && u.Name <= a.Users[i-1].Name || len(u.Keys) > mechanismsMax {
-			return corruptError(manifestName, "invalid entry for user %.80q: each user needs a name of 1 to %d bytes and at most %d SCRAM credentials, and users must be sorted by name", u.Name, ruleNameBytesMax, mechanismsMax)
+		if u.Name == "" || len(u.Name) > userNameBytesMax || i > 0 && u.Name <= a.Users[i-1].Name || len(u.Keys) > scramMechanismsMax {
+			return corruptError(manifestName, "invalid entry for user %.80q: each user needs a name of 1 to %d bytes and at most %d SCRAM credentials, and users must be sorted by name", u.Name, userNameBytesMax, scramMechanismsMax)
 		}
 		for _, k := range u.Keys {
-			if len(k.Salt) > keyBytesMax || len(k.StoredKey) > keyBytesMax || len(k.ServerKey) > keyBytesMax {
+			if len(k.Salt) > scramKeyBytesMax || len(k.StoredKey) > scramKeyBytesMax || len(k.ServerKey) > scramKeyBytesMax {
 				return corruptError(manifestName, "the SCRAM credentials of user %.80q are too long", u.Name)
 			}
 		}
@@ -102,8 +103,8 @@ func (a *Access) check() error {
 	return nil
 }
 
-// readAccess adds the cluster's users, ACLs and quotas to m, if it has any.
-func (b *backupRun) readAccess(ctx context.Context, m *Manifest) error {
+// readUsersAndACLs adds the cluster's users, ACLs and quotas to m, if it has any.
+func (b *backupRun) readUsersAndACLs(ctx context.Context, m *Manifest) error {
 	if b.options.NoUsers || b.clusterVersion < usersMinVersion {
 		return nil
 	}
@@ -119,7 +120,7 @@ func (b *backupRun) readAccess(ctx context.Context, m *Manifest) error {
 	}
 	switch {
 	case errors.Is(err, client.NotAllowed):
-		b.note("users and ACLs were not backed up: %v", err)
+		b.addNote("users and ACLs were not backed up: %v", err)
 		return nil
 	case err != nil:
 		return fmt.Errorf("backup: %w; use --no-users to back up without users and ACLs", err)
@@ -128,9 +129,9 @@ func (b *backupRun) readAccess(ctx context.Context, m *Manifest) error {
 	}
 	m.Access = accessOf(users, rules)
 	if slices.ContainsFunc(users.GetUsers(), func(u *multiraftv1.UserSummary) bool { return len(u.GetMechanisms()) > len(u.GetKeys()) }) {
-		b.note("users were backed up without their SCRAM credentials and will need new passwords after a restore. To include the credentials, enable authorization and run the backup as a super user (--admins)")
+		b.addNote("users were backed up without their SCRAM credentials and will need new passwords after a restore. To include the credentials, enable authorization and run the backup as a super user (--admins)")
 	}
-	b.progress.steps.Add(1)
+	b.progress.activityCount.Add(1)
 	return nil
 }
 
@@ -181,9 +182,9 @@ const (
 	UsersLeft
 )
 
-// restoreAccess restores users, ACLs and quotas. It runs last, so that no restored user can connect
-// before the records are in place.
-func (r *restoreRun) restoreAccess(ctx context.Context) error {
+// restoreUsersAndACLs restores users, ACLs and quotas. It runs last, so that no restored user can
+// connect before the records are in place.
+func (r *restoreRun) restoreUsersAndACLs(ctx context.Context) error {
 	a := r.manifest.Access
 	if a == nil || r.options.Users == UsersLeft || r.options.Users == UsersIfNone && len(r.options.Topics) > 0 {
 		return nil
@@ -202,7 +203,7 @@ func (r *restoreRun) restoreAccess(ctx context.Context) error {
 	case err != nil:
 		return fmt.Errorf("cannot restore users and ACLs: %w", err)
 	case r.options.Users == UsersIfNone && (len(rules) > 0 || len(existing.GetUsers()) > 1):
-		if !hasAllAccess(a, existing, rules) {
+		if !hasAllUsersAndACLs(a, existing, rules) {
 			r.options.Note("users and ACLs were not restored because the cluster already has users or ACLs; use --users add to add the missing ones from the backup")
 		}
 		return nil
@@ -210,8 +211,8 @@ func (r *restoreRun) restoreAccess(ctx context.Context) error {
 	return r.addMissingAccess(callCtx, a, existing)
 }
 
-// hasAllAccess reports whether the cluster already has every user and ACL in the backup.
-func hasAllAccess(a *Access, users *multiraftv1.ListUsersResponse, rules []*multiraftv1.AccessRule) bool {
+// hasAllUsersAndACLs reports whether the cluster already has every user and ACL in the backup.
+func hasAllUsersAndACLs(a *Access, users *multiraftv1.ListUsersResponse, rules []*multiraftv1.AccessRule) bool {
 	now := accessOf(users, rules)
 	return !slices.ContainsFunc(a.Rules, func(r Rule) bool { return !slices.Contains(now.Rules, r) }) &&
 		!slices.ContainsFunc(a.Users, func(u User) bool {
@@ -235,7 +236,7 @@ func (r *restoreRun) addMissingAccess(ctx context.Context, a *Access, existing *
 		if created++; len(u.Keys) == 0 {
 			withoutKeys = append(withoutKeys, u.Name)
 		}
-		r.progress.steps.Add(1)
+		r.progress.activityCount.Add(1)
 	}
 	if len(a.Rules) > 0 {
 		var rules []*multiraftv1.AccessRule

@@ -16,10 +16,10 @@ import (
 const (
 	// partitionConcurrency is how many partitions are copied or restored concurrently.
 	partitionConcurrency = 4
-	// notCopied is the Start of a partition that has not been copied yet.
-	notCopied = -1
-	// copyTriesMax limits the attempts to copy a partition whose records retention deletes during
-	// the copy.
+	// startNotCopied is the value of Partition.Start for a partition that has not been copied yet.
+	startNotCopied = -1
+	// copyTriesMax limits how often the copy of a partition starts over because retention deleted
+	// records that were still to be copied.
 	copyTriesMax = 5
 )
 
@@ -35,8 +35,10 @@ type Options struct {
 	// Incremental adds new records to the existing backup, or creates the backup if none exists.
 	Incremental bool
 	// Keep is the number of restore points to keep, including the one that this run creates. Data
-	// that no remaining point needs is deleted. [KeepAll] keeps every point. With 0, nothing is
-	// deleted, and a point is added only if the backup already has restore points.
+	// that no remaining point needs is deleted. [KeepAll] keeps every point.
+	//
+	// With 0, nothing is deleted, and the run adds a restore point only if the backup already has
+	// some.
 	Keep int
 	// NoConsumers omits the committed offsets of consumer groups.
 	NoConsumers bool
@@ -73,21 +75,21 @@ func Backup(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 	}
 	ctx, stop := o.Progress.startWatchdog(o.Progress.attachTo(ctx), o.Timeout)
 	defer stop()
-	t, old, err := openTarget(ctx, placeOf(o.Dir, o.Place), o.Incremental || o.Keep != 0, o.Progress)
+	t, old, err := openDestination(ctx, placeOrDir(o.Dir, o.Place), o.Incremental || o.Keep != 0, o.Progress)
 	if err != nil {
-		return nil, causeOf(ctx, err)
+		return nil, cancellationCause(ctx, err)
 	}
-	b := &backupRun{client: c, options: o, target: t, old: old, progress: o.Progress, hasPoints: o.Keep != 0 || old != nil && len(old.Points) > 0}
+	b := &backupRun{client: c, options: o, destination: t, oldManifest: old, progress: o.Progress, hasRestorePoints: o.Keep != 0 || old != nil && len(old.Points) > 0}
 	res, installed, err := b.run(ctx)
 	switch {
 	case err == nil:
 	case installed:
 		err = fmt.Errorf("backup: all data was copied to %s, but the new manifest may not have been stored durably and could be lost in a crash: %w", t.path, err)
 	default:
-		switch discardErr := t.discard(ctx); {
+		switch discardErr := t.removeAllCreated(ctx); {
 		case discardErr == nil:
 			err = fmt.Errorf("%w; the backup location %s is unchanged", err, t.path)
-		case b.hasPoints:
+		case b.hasRestorePoints:
 			err = fmt.Errorf("%w; the existing backup is intact, and a later backup will remove the files that this failed backup wrote", err)
 		default:
 			err = fmt.Errorf("%w; the files that this failed backup wrote to %s could not be removed: %w", err, t.path, discardErr)
@@ -104,65 +106,66 @@ func Backup(ctx context.Context, c *client.Client, o Options) (*Result, error) {
 
 // backupRun holds the state of one call to Backup.
 type backupRun struct {
-	client    *client.Client
-	options   Options
-	target    *target
-	old       *Manifest
-	progress  *Progress
-	result    Result
-	hasPoints bool // whether the backup has restore points
+	client           *client.Client
+	options          Options
+	destination      *destination
+	oldManifest      *Manifest
+	progress         *Progress
+	result           Result
+	hasRestorePoints bool // whether the backup has restore points
 
-	clusterVersion uint32 // cluster version
-	offsets        committedOffsets
-	pointTopics    []Topic // topics of the restore point that this run creates
+	clusterVersion     uint32
+	offsets            committedOffsets
+	restorePointTopics []Topic // topics of the restore point that this run creates
 }
 
 func (b *backupRun) run(ctx context.Context) (*Result, bool, error) {
-	m, err := b.copy(ctx)
+	m, err := b.copyCluster(ctx)
 	if err != nil {
-		return nil, false, causeOf(ctx, err)
+		return nil, false, cancellationCause(ctx, err)
 	}
-	m.Ended = now()
-	if b.hasPoints {
-		m.addPoint(b.pointTopics, b.options.Keep)
+	m.Ended = nowInWholeSeconds()
+	if b.hasRestorePoints {
+		m.addPoint(b.restorePointTopics, b.options.Keep)
 	}
 	var gone []string
 	m.Unused, gone = splitExpired(m.Unused, m.Ended)
 	m.Version = m.requiredVersion()
 	var installed bool
-	err = b.target.write(func() (err error) {
-		installed, err = b.target.commit(ctx, m)
+	err = b.destination.runWrite(func() (err error) {
+		installed, err = b.destination.commitManifest(ctx, m)
 		return err
 	})
 	if err != nil {
-		return nil, installed, fmt.Errorf("backup: %w", causeOf(ctx, err))
+		return nil, installed, fmt.Errorf("backup: %w", cancellationCause(ctx, err))
 	}
 	b.removeUnused(ctx, m, gone)
 	b.result.Manifest = m
 	return &b.result, true, nil
 }
 
-// copy copies the cluster's data to the target and returns the new manifest, without storing it.
-func (b *backupRun) copy(ctx context.Context) (*Manifest, error) {
-	if b.hasPoints || !b.target.exclusive() {
-		if err := b.target.useUniqueNames(); err != nil {
+// copyCluster copies the cluster's data to the backup location and returns the new manifest,
+// without storing the manifest.
+func (b *backupRun) copyCluster(ctx context.Context) (*Manifest, error) {
+	if b.hasRestorePoints || !b.destination.isLocked() {
+		if err := b.destination.useUniqueNames(); err != nil {
 			return nil, err
 		}
 	}
-	m, chosen, err := b.plan(ctx)
+	m, chosen, err := b.planBackup(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if err := b.mergeSegments(ctx, m); err != nil {
 		return nil, err
 	}
-	if err := b.readAccess(ctx, m); err != nil {
+	if err := b.readUsersAndACLs(ctx, m); err != nil {
 		return nil, err
 	}
 	if err := b.readOffsets(ctx); err != nil {
 		return nil, err
 	}
-	return m, b.copyAll(ctx, m, chosen)
+	return m, b.copyAllPartitions(ctx, m, chosen)
 }
 
 // splitExpired splits unused files into those to keep and those whose grace period has expired.
@@ -178,40 +181,40 @@ func splitExpired(unused []Unused, now time.Time) (stay []Unused, gone []string)
 }
 
 // removeUnused deletes the files that the backup no longer needs. A failure only wastes space, so
-// it is reported as a note.
+// it adds a warning to Result.Notes instead of failing the backup.
 func (b *backupRun) removeUnused(ctx context.Context, m *Manifest, gone []string) {
-	if b.old == nil {
+	if b.oldManifest == nil {
 		gone = append(gone, unfinishedName)
 	}
-	if b.hasPoints || !b.target.exclusive() {
-		gone = append(gone, b.target.orphans(m)...)
+	if b.hasRestorePoints || !b.destination.isLocked() {
+		gone = append(gone, b.destination.orphanedFiles(m)...)
 	}
-	err := b.target.write(func() error {
+	err := b.destination.runWrite(func() error {
 		var errs []error
 		for _, name := range gone {
-			errs = append(errs, b.target.Remove(ctx, name))
+			errs = append(errs, b.destination.Remove(ctx, name))
 		}
 		return errors.Join(errs...)
 	})
 	if err != nil {
-		b.note("unused backup files could not be removed: %v", err)
+		b.addNote("unused backup files could not be removed: %v", err)
 	}
 }
 
-func now() time.Time { return time.Now().UTC().Truncate(time.Second) }
+func nowInWholeSeconds() time.Time { return time.Now().UTC().Truncate(time.Second) }
 
-// causeOf returns the cause of the cancellation of ctx if err is context.Canceled, and otherwise
-// err.
-func causeOf(ctx context.Context, err error) error {
+// cancellationCause returns the cause of the cancellation of ctx if err is context.Canceled, and
+// otherwise err.
+func cancellationCause(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil && errors.Is(err, context.Canceled) {
 		return cause
 	}
 	return err
 }
 
-// plan returns the topics to copy and the initial manifest, which is the old manifest updated with
-// the current configuration of those topics.
-func (b *backupRun) plan(ctx context.Context) (*Manifest, []*multiraftv1.TopicSummary, error) {
+// planBackup selects the topics to copy and returns them with the initial manifest. That manifest
+// is a copy of the previous one, updated with the current configuration of the selected topics.
+func (b *backupRun) planBackup(ctx context.Context) (*Manifest, []*multiraftv1.TopicSummary, error) {
 	callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 	defer cancel()
 	st, err := b.client.ClusterStatus(callCtx)
@@ -232,7 +235,7 @@ func (b *backupRun) plan(ctx context.Context) (*Manifest, []*multiraftv1.TopicSu
 		return nil, nil, err
 	}
 	for _, t := range chosen {
-		if err := m.includeTopic(t, b.hasPoints); err != nil {
+		if err := m.includeTopic(t, b.hasRestorePoints); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -241,8 +244,8 @@ func (b *backupRun) plan(ctx context.Context) (*Manifest, []*multiraftv1.TopicSu
 }
 
 func (b *backupRun) newManifest(cluster string) (*Manifest, error) {
-	m := &Manifest{Format: formatName, Cluster: cluster, Began: now(), Topics: []Topic{}}
-	if b.old == nil {
+	m := &Manifest{Format: formatName, Cluster: cluster, Began: nowInWholeSeconds(), Topics: []Topic{}}
+	if b.oldManifest == nil {
 		id := make([]byte, 16)
 		if _, err := rand.Read(id); err != nil {
 			return nil, fmt.Errorf("backup: generate backup ID: %w", err)
@@ -250,15 +253,15 @@ func (b *backupRun) newManifest(cluster string) (*Manifest, error) {
 		m.ID = hex.EncodeToString(id)
 		return m, nil
 	}
-	if b.old.Cluster != cluster {
-		return nil, fmt.Errorf("backup: %s: %w: the backup's cluster ID is %s, but this cluster's ID is %s; choose another location", b.target.path, ErrOtherCluster, b.old.Cluster, cluster)
+	if b.oldManifest.Cluster != cluster {
+		return nil, fmt.Errorf("backup: %s: %w: the backup's cluster ID is %s, but this cluster's ID is %s; choose another location", b.destination.path, ErrOtherCluster, b.oldManifest.Cluster, cluster)
 	}
-	m.ID, m.Topics, m.Points, m.Unused = b.old.ID, slices.Clone(b.old.Topics), b.old.Points, slices.Clone(b.old.Unused)
+	m.ID, m.Topics, m.Points, m.Unused = b.oldManifest.ID, slices.Clone(b.oldManifest.Topics), b.oldManifest.Points, slices.Clone(b.oldManifest.Unused)
 	for i := range m.Topics { // deep copy, so that the old manifest stays unchanged
 		m.Topics[i].Partitions = slices.Clone(m.Topics[i].Partitions)
 	}
-	if b.hasPoints && len(m.Points) == 0 {
-		m.addFirstPoint(b.old)
+	if b.hasRestorePoints && len(m.Points) == 0 {
+		m.addFirstPoint(b.oldManifest)
 	}
 	return m, nil
 }
@@ -293,7 +296,7 @@ func (m *Manifest) includeTopic(t *multiraftv1.TopicSummary, points bool) error 
 		return fmt.Errorf("backup: topic %s has %d partitions in the cluster but %d in the backup; start a new backup in another location", t.GetName(), t.GetPartitions(), had)
 	}
 	for p := had; p < t.GetPartitions(); p++ {
-		entry.Partitions = append(entry.Partitions, Partition{Partition: p, Start: notCopied, Segments: []Segment{}})
+		entry.Partitions = append(entry.Partitions, Partition{Partition: p, Start: startNotCopied, Segments: []Segment{}})
 	}
 	entry.Name, entry.Replicas = t.GetName(), t.GetReplicas()
 	entry.RetentionMillis, entry.RetentionBytes = t.GetRetention().GetRetentionMs(), t.GetRetention().GetRetentionBytes()
@@ -304,28 +307,28 @@ func (m *Manifest) includeTopic(t *multiraftv1.TopicSummary, points bool) error 
 	return nil
 }
 
-// noteDeletedTopics adds a note about topics that are in the previous backup but no longer in the
+// noteDeletedTopics warns about topics that are in the previous backup but no longer in the
 // cluster.
 func (b *backupRun) noteDeletedTopics(topics []*multiraftv1.TopicSummary) {
-	if b.old == nil {
+	if b.oldManifest == nil {
 		return
 	}
 	var gone []string
-	for _, t := range b.old.Latest().Topics {
+	for _, t := range b.oldManifest.Latest().Topics {
 		if !slices.ContainsFunc(topics, func(now *multiraftv1.TopicSummary) bool { return now.GetTopicId() == t.ID }) {
 			gone = append(gone, t.Name)
 		}
 	}
 	if len(gone) > 0 {
 		keptIn := "the backup"
-		if b.hasPoints {
+		if b.hasRestorePoints {
 			keptIn = "earlier restore points"
 		}
-		b.note("these topics were deleted from the cluster but remain in %s: %s", keptIn, formatList(gone))
+		b.addNote("these topics were deleted from the cluster but remain in %s: %s", keptIn, formatList(gone))
 	}
 }
 
-func (b *backupRun) note(format string, args ...any) {
+func (b *backupRun) addNote(format string, args ...any) {
 	b.result.Notes = append(b.result.Notes, fmt.Sprintf(format, args...))
 }
 

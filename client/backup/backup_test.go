@@ -82,8 +82,8 @@ func TestBackupSurvivesReadFaults(t *testing.T) {
 	mustVerify(t, dir)
 	to := newFixture(t)
 	to.restore(dir)
-	to.wantSame("a", 0, r, "a")
-	to.wantSame("b", 0, r, "b")
+	to.wantSameRecords("a", 0, r, "a")
+	to.wantSameRecords("b", 0, r, "b")
 }
 
 func TestBackupRejectsNonEmptyDir(t *testing.T) {
@@ -128,11 +128,11 @@ func TestBackupAcceptsAndKeepsEmptyDir(t *testing.T) {
 func TestBackupLocksDir(t *testing.T) {
 	r := newFilledFixture(t)
 	dir := newBackupDir(t)
-	f, _, err := openTarget(r.ctx(), Folder(dir), false, &Progress{})
+	f, _, err := openDestination(r.ctx(), Folder(dir), false, &Progress{})
 	r.must(err)
 	_, err = r.backupIncremental(dir)
-	wantError(t, err, errBusy)
-	r.must(errors.Join(f.discard(r.ctx()), f.unlock(false)))
+	wantError(t, err, errDirLocked)
+	r.must(errors.Join(f.removeAllCreated(r.ctx()), f.unlock(false)))
 	_, err = r.backupIncremental(dir)
 	r.must(err)
 	mustVerify(t, dir)
@@ -193,10 +193,10 @@ func TestWatchdogIgnoresSlowDisk(t *testing.T) {
 	wantError(t, context.Cause(ctx), ErrStalled)
 
 	slow, stopSlow := p.startWatchdog(t.Context(), time.Millisecond)
-	err := p.onDisk(func() error {
+	err := p.runDiskIO(func() error {
 		again, stop := (&Progress{}).startWatchdog(t.Context(), 20*time.Millisecond)
 		defer stop()
-		<-again.Done() // wait 20 times as long as the first watchdog would
+		<-again.Done() // wait until 20 timeouts of the slow watchdog have passed
 		return slow.Err()
 	})
 	stopSlow()
@@ -205,9 +205,9 @@ func TestWatchdogIgnoresSlowDisk(t *testing.T) {
 	}
 }
 
-// raceRetention makes retention overtake the reader of a partition with 1 MiB batches, the given
-// number of times. Each time, the stream breaks after one batch, and the next batch is deleted
-// before the reader reconnects.
+// raceRetention fills a partition with 1 MiB batches and makes retention overtake its reader the
+// given number of times. Each time, the read stream breaks after one batch, and the next batch is
+// deleted before the reader reconnects.
 func raceRetention(r *fixture, times int) {
 	r.cluster.CreateTopic("a", 1)
 	p, err := r.client.NewProducer(r.ctx(), "a", client.ProducerConfig{BatchBytes: 1})
@@ -226,7 +226,7 @@ func raceRetention(r *fixture, times int) {
 		switch chunks++; {
 		case pending && !truncated.Load():
 			return clienttest.NoLeader
-		case pending: // this stream finds that its next offset was deleted
+		case pending: // the reader reconnects and finds its next offset deleted
 			chunks, pending = 0, false
 		case chunks == 3 && times > 0: // the stream is open and has sent one batch
 			times, chunks = times-1, 0
@@ -257,7 +257,7 @@ func TestBackupRestartsAfterRetention(t *testing.T) {
 	}
 }
 
-func TestBackupFailsIfRetentionOutruns(t *testing.T) {
+func TestBackupFailsIfRetentionIsFaster(t *testing.T) {
 	r := newFixture(t)
 	raceRetention(r, copyTriesMax)
 	dir := newBackupDir(t)
@@ -269,14 +269,14 @@ func TestBackupFailsIfRetentionOutruns(t *testing.T) {
 func TestBackupOmitsDeletedRecords(t *testing.T) {
 	r := newFixture(t)
 	r.cluster.CreateTopic("a", 1)
-	r.append("a", 0, 5, 3)
+	r.appendBatches("a", 0, 5, 3)
 	r.cluster.DeleteRecords("a", 0, 2)
 	dir := newBackupDir(t)
 	r.backup(dir)
 	if p := mustVerify(t, dir).Topics[0].Partitions[0]; p.Start != 2 || p.End != 8 {
 		t.Errorf("%+v", p)
 	}
-	r.append("a", 0, 1)
+	r.appendBatches("a", 0, 1)
 	_, err := r.backupIncremental(dir)
 	r.must(err)
 	if m := mustVerify(t, dir); m.Topics[0].Records() != 7 {

@@ -19,14 +19,14 @@ import (
 type partitionCopy struct {
 	run          *backupRun
 	topic        *Topic
-	partition    *Partition // the manifest entry before this run
-	copied       Partition  // the manifest entry including the new segments
+	oldEntry     *Partition // the manifest entry before this run
+	newEntry     Partition  // the manifest entry including the new segments
 	logStart     int64      // log start offset in the cluster
 	topicDeleted bool       // whether the topic was deleted during the backup
 }
 
-// copyAll copies the partitions of the chosen topics and records the result in m.
-func (b *backupRun) copyAll(ctx context.Context, m *Manifest, chosen []*multiraftv1.TopicSummary) error {
+// copyAllPartitions copies the partitions of the chosen topics and records the result in m.
+func (b *backupRun) copyAllPartitions(ctx context.Context, m *Manifest, chosen []*multiraftv1.TopicSummary) error {
 	b.result.Added = map[uint64]Amount{}
 	var todo []partitionCopy
 	for _, c := range chosen {
@@ -35,14 +35,14 @@ func (b *backupRun) copyAll(ctx context.Context, m *Manifest, chosen []*multiraf
 			return fmt.Errorf("backup: internal error: topic %s is missing from the new manifest", c.GetName())
 		}
 		for i := range t.Partitions {
-			todo = append(todo, partitionCopy{run: b, topic: t, partition: &t.Partitions[i]})
+			todo = append(todo, partitionCopy{run: b, topic: t, oldEntry: &t.Partitions[i]})
 		}
 	}
 	b.progress.startPhase("copying", 0, len(todo))
 	err := forEachParallel(ctx, partitionConcurrency, len(todo), func(ctx context.Context, i int) error {
 		c := &todo[i]
-		err := c.copy(ctx)
-		// Skip a deleted topic, unless the caller selected topics by name.
+		err := c.copyNewRecords(ctx)
+		// Skip a topic that was deleted during the backup, unless the caller requested it by name.
 		if errors.Is(err, client.UnknownTopic) && len(b.options.Topics) == 0 {
 			if c.topicDeleted = b.isTopicDeleted(ctx, c.topic.ID); c.topicDeleted {
 				err = nil
@@ -75,38 +75,38 @@ func (b *backupRun) recordCopies(ctx context.Context, m *Manifest, todo []partit
 	for _, c := range todo {
 		if c.topicDeleted && deleted[c.topic.ID] == "" {
 			deleted[c.topic.ID] = c.topic.Name
-			if err := b.target.discardTopic(ctx, c.topic); err != nil {
+			if err := b.destination.discardTopic(ctx, c.topic); err != nil {
 				return fmt.Errorf("backup: remove the files of topic %s, which was deleted during the backup: %w", c.topic.Name, err)
 			}
 		}
 	}
-	b.carryOver(todo)
+	b.carryOverTopics(todo)
 	for _, c := range todo {
 		if deleted[c.topic.ID] == "" {
-			b.countAdded(c.topic.ID, c.partition, &c.copied)
-			c.copied.Positions = b.offsets.clampedTo(c.topic, &c.copied)
-			b.addToPoint(&c)
-			*c.partition = c.copied
+			b.countAdded(c.topic.ID, c.oldEntry, &c.newEntry)
+			c.newEntry.Positions = b.offsets.clampedTo(c.topic, &c.newEntry)
+			b.addToRestorePoint(&c)
+			*c.oldEntry = c.newEntry
 		}
 	}
 	b.noteClampedOffsets()
 	for i := range m.Topics { // drop the partitions of deleted topics that were never copied
-		m.Topics[i].Partitions = slices.DeleteFunc(m.Topics[i].Partitions, func(p Partition) bool { return p.Start == notCopied })
+		m.Topics[i].Partitions = slices.DeleteFunc(m.Topics[i].Partitions, func(p Partition) bool { return p.Start == startNotCopied })
 	}
 	m.Topics = slices.DeleteFunc(m.Topics, func(t Topic) bool { return len(t.Partitions) == 0 })
 	if len(deleted) > 0 {
-		b.note("these topics were deleted during the backup and were skipped: %s", formatList(slices.Sorted(maps.Values(deleted))))
+		b.addNote("these topics were deleted during the backup and were skipped: %s", formatList(slices.Sorted(maps.Values(deleted))))
 	}
 	return nil
 }
 
-// carryOver adds the topics that this run did not select to the new restore point, as they were in
-// the previous point.
-func (b *backupRun) carryOver(todo []partitionCopy) {
-	if !b.hasPoints || b.old == nil || len(b.options.Topics) == 0 {
+// carryOverTopics copies the topics that this run did not back up from the previous restore point
+// into the new one, unchanged.
+func (b *backupRun) carryOverTopics(todo []partitionCopy) {
+	if !b.hasRestorePoints || b.oldManifest == nil || len(b.options.Topics) == 0 {
 		return
 	}
-	for _, t := range b.old.Latest().Topics {
+	for _, t := range b.oldManifest.Latest().Topics {
 		if slices.ContainsFunc(todo, func(c partitionCopy) bool { return c.topic.ID == t.ID }) {
 			continue
 		}
@@ -114,50 +114,51 @@ func (b *backupRun) carryOver(todo []partitionCopy) {
 		for i := range t.Partitions {
 			t.Partitions[i].Segments = nil
 		}
-		b.pointTopics = append(b.pointTopics, t)
+		b.restorePointTopics = append(b.restorePointTopics, t)
 	}
 }
 
-// addToPoint adds a copied partition to the new restore point, limited to the offsets that the
-// cluster still has.
-func (b *backupRun) addToPoint(c *partitionCopy) {
-	if !b.hasPoints {
+// addToRestorePoint adds a copied partition to the new restore point, limited to the offsets that
+// the cluster still has.
+func (b *backupRun) addToRestorePoint(c *partitionCopy) {
+	if !b.hasRestorePoints {
 		return
 	}
-	at, ok := slices.BinarySearchFunc(b.pointTopics, c.topic.ID, func(t Topic, id uint64) int { return cmp.Compare(t.ID, id) })
+	at, ok := slices.BinarySearchFunc(b.restorePointTopics, c.topic.ID, func(t Topic, id uint64) int { return cmp.Compare(t.ID, id) })
 	if !ok {
 		t := *c.topic
 		t.Partitions = nil
-		b.pointTopics = slices.Insert(b.pointTopics, at, t)
+		b.restorePointTopics = slices.Insert(b.restorePointTopics, at, t)
 	}
-	start := min(max(c.logStart, c.copied.contiguousStart(c.copied.End)), c.copied.End)
-	part := Partition{Partition: c.copied.Partition, Start: start, End: c.copied.End, Compressed: c.copied.Compressed, Positions: c.copied.Positions}
+	start := min(max(c.logStart, c.newEntry.contiguousStart(c.newEntry.End)), c.newEntry.End)
+	part := Partition{Partition: c.newEntry.Partition, Start: start, End: c.newEntry.End, Compressed: c.newEntry.Compressed, Positions: c.newEntry.Positions}
 	for i := range part.Positions {
 		part.Positions[i].Offset = max(part.Positions[i].Offset, start)
 	}
-	b.pointTopics[at].Partitions = append(b.pointTopics[at].Partitions, part)
-	c.copied.Positions = nil
+	b.restorePointTopics[at].Partitions = append(b.restorePointTopics[at].Partitions, part)
+	c.newEntry.Positions = nil
 }
 
-// copy copies the records of the partition that are not in the backup yet. If retention deletes
-// records during a partition's first copy, copy starts again at the new log start offset.
-func (c *partitionCopy) copy(ctx context.Context) (err error) {
+// copyNewRecords copies the records of the partition that are not in the backup yet. If retention
+// deletes records during a partition's first copy, the copy starts again at the new log start
+// offset.
+func (c *partitionCopy) copyNewRecords(ctx context.Context) (err error) {
 	for try := 1; ; try++ {
-		if c.copied, err = c.attempt(ctx); err == nil {
+		if c.newEntry, err = c.attemptCopy(ctx); err == nil {
 			return nil
 		}
-		where := fmt.Sprintf("%s/%d", c.topic.Name, c.partition.Partition)
+		where := fmt.Sprintf("%s/%d", c.topic.Name, c.oldEntry.Partition)
 		if errors.Is(err, client.ErrLogRewound) {
 			return fmt.Errorf("backup of %s: %w: a disaster recovery may have removed records that this backup contains; keep this backup and start a new backup in another location (cause: %w)", where, ErrShorter, err)
 		}
 		if !errors.Is(err, client.OffsetOutOfRange) {
 			return fmt.Errorf("backup of %s: %w", where, err)
 		}
-		if c.run.hasPoints {
-			return fmt.Errorf("backup of %s: %w: the backup ends at offset %d, which is past the end of the partition; keep this backup and start a new backup in another location (cause: %w)", where, ErrShorter, c.partition.End, err)
+		if c.run.hasRestorePoints {
+			return fmt.Errorf("backup of %s: %w: the backup ends at offset %d, which is past the end of the partition; keep this backup and start a new backup in another location (cause: %w)", where, ErrShorter, c.oldEntry.End, err)
 		}
-		if c.partition.Start != notCopied {
-			return fmt.Errorf("backup of %s: %w: cannot continue the backup from offset %d, which is no longer in the partition; start a new backup in another location (cause: %w)", where, ErrRetired, c.partition.End, err)
+		if c.oldEntry.Start != startNotCopied {
+			return fmt.Errorf("backup of %s: %w: cannot continue the backup from offset %d, which is no longer in the partition; start a new backup in another location (cause: %w)", where, ErrRetired, c.oldEntry.End, err)
 		}
 		if try == copyTriesMax {
 			return fmt.Errorf("backup of %s: %w: all %d attempts failed because retention deletes records faster than the backup copies them: %w", where, ErrRetired, try, err)
@@ -165,39 +166,39 @@ func (c *partitionCopy) copy(ctx context.Context) (err error) {
 	}
 }
 
-// attempt makes one attempt to copy the partition and returns its updated manifest entry.
-func (c *partitionCopy) attempt(ctx context.Context) (Partition, error) {
-	part := *c.partition
+// attemptCopy makes one attempt to copy the partition and returns its updated manifest entry.
+func (c *partitionCopy) attemptCopy(ctx context.Context) (Partition, error) {
+	part := *c.oldEntry
 	r, err := c.openReader(ctx)
 	if err != nil {
 		return part, err
 	}
 	defer r.Close()
-	if c.run.hasPoints {
-		r.SkipTruncated(func(int64, int64) {}) // the segments' offset ranges record any gap
+	if c.run.hasRestorePoints {
+		r.SkipTruncated(func(int64, int64) {}) // gaps are allowed; the segment offsets show them
 	}
-	w := newPartitionWriter(c.run.target, c.topic.ID, part.Partition)
-	if err := c.drain(ctx, r, w); err != nil {
-		return part, errors.Join(err, w.erase(ctx))
+	w := newPartitionWriter(c.run.destination, c.topic.ID, part.Partition)
+	if err := c.copyBatches(ctx, r, w); err != nil {
+		return part, errors.Join(err, w.removeWrittenSegments(ctx))
 	}
-	if part.Start == notCopied || len(part.Segments) == 0 {
+	if part.Start == startNotCopied || len(part.Segments) == 0 {
 		part.Start = r.Offset()
-		if len(w.finished) > 0 {
-			part.Start = w.finished[0].Start
+		if len(w.finishedSegments) > 0 {
+			part.Start = w.finishedSegments[0].Start
 		}
 	}
 	c.logStart, _ = r.Bounds()
 	part.End, part.Compressed, part.Recovery = r.Offset(), part.Compressed || w.compressed, r.Recovery()
-	part.Segments = append(part.Segments[:len(part.Segments):len(part.Segments)], w.finished...)
+	part.Segments = append(part.Segments[:len(part.Segments):len(part.Segments)], w.finishedSegments...)
 	return part, nil
 }
 
 // openReader returns a Reader that starts after the records that are already in the backup.
 func (c *partitionCopy) openReader(ctx context.Context) (*client.Reader, error) {
 	timeout := c.run.options.Timeout
-	cfg := client.ReadConfig{Partition: c.partition.Partition, To: client.End(), RetryTimeout: timeout, Compressed: true, LogTimes: true}
-	if c.partition.Start != notCopied {
-		cfg.From, cfg.Recovery = client.Offset(c.partition.End), &c.partition.Recovery
+	cfg := client.ReadConfig{Partition: c.oldEntry.Partition, To: client.End(), RetryTimeout: timeout, Compressed: true, LogTimes: true}
+	if c.oldEntry.Start != startNotCopied {
+		cfg.From, cfg.Recovery = client.Offset(c.oldEntry.End), &c.oldEntry.Recovery
 	}
 	callCtx, cancel := withTimeout(ctx, timeout)
 	defer cancel()
@@ -211,8 +212,8 @@ func (c *partitionCopy) openReader(ctx context.Context) (*client.Reader, error) 
 	return r, nil
 }
 
-// drain writes all remaining batches of r to w.
-func (c *partitionCopy) drain(ctx context.Context, r *client.Reader, w *partitionWriter) error {
+// copyBatches writes all remaining batches of r to w.
+func (c *partitionCopy) copyBatches(ctx context.Context, r *client.Reader, w *partitionWriter) error {
 	for {
 		batch, err := r.NextBatch(ctx)
 		if errors.Is(err, io.EOF) {

@@ -41,9 +41,9 @@ func (v *corruptor) must(err error) {
 // editSegment changes the segment file of partition a/0.
 func (v *corruptor) editSegment(change func(b []byte) []byte) {
 	v.Helper()
-	b, err := os.ReadFile(v.path(segmentA0))
+	b, err := os.ReadFile(v.path(topicASegmentFile))
 	v.must(err)
-	v.must(os.WriteFile(v.path(segmentA0), change(b), 0o600))
+	v.must(os.WriteFile(v.path(topicASegmentFile), change(b), 0o600))
 }
 
 // forgeSegment changes the segment of a/0 and updates its size and checksum in the manifest, so
@@ -51,7 +51,7 @@ func (v *corruptor) editSegment(change func(b []byte) []byte) {
 func (v *corruptor) forgeSegment(change func(b []byte) []byte) {
 	v.Helper()
 	v.editSegment(change)
-	b, err := os.ReadFile(v.path(segmentA0))
+	b, err := os.ReadFile(v.path(topicASegmentFile))
 	v.must(err)
 	v.editManifest(func(m *Manifest) {
 		sum := sha256.Sum256(b)
@@ -71,8 +71,8 @@ func (v *corruptor) editManifest(change func(m *Manifest)) {
 	v.must(os.WriteFile(v.path(manifestName), b, 0o600))
 }
 
-// setPositions sets the committed offsets of partition a/0 in the manifest.
-func (v *corruptor) setPositions(all ...Position) {
+// setCommittedOffsets sets the committed offsets of partition a/0 in the manifest.
+func (v *corruptor) setCommittedOffsets(all ...Position) {
 	v.Helper()
 	v.editManifest(func(m *Manifest) { m.Version, m.Topics[0].Partitions[0].Positions = 3, all })
 }
@@ -86,8 +86,8 @@ func (v *corruptor) editManifestBytes(change func(b []byte) []byte) {
 }
 
 const (
-	segmentA0 = "topic-1/00000-00000000000000000000.batches"
-	segmentB0 = "topic-2/00000-00000000000000000000.batches"
+	topicASegmentFile = "topic-1/00000-00000000000000000000.batches"
+	topicBSegmentFile = "topic-2/00000-00000000000000000000.batches"
 )
 
 func flipBit(at int) func(b []byte) []byte {
@@ -96,8 +96,8 @@ func flipBit(at int) func(b []byte) []byte {
 
 func dropLastBytes(n int) func(b []byte) []byte { return func(b []byte) []byte { return b[:len(b)-n] } }
 
-// reseal recomputes the checksum of the first batch in b.
-func reseal(b []byte) []byte {
+// fixFirstBatchChecksum recomputes the checksum of the first batch in b.
+func fixFirstBatchChecksum(b []byte) []byte {
 	size := 12 + int(binary.BigEndian.Uint32(b[8:]))
 	info, err := recordbatch.ParseHeader(b[:size])
 	if err == nil {
@@ -114,37 +114,43 @@ func segmentCorruptions(t *testing.T) map[string]func(v *corruptor) {
 		t.Fatal(err)
 	}
 	return map[string]func(v *corruptor){
-		segmentA0 + ": the file is missing":   func(v *corruptor) { v.must(os.Remove(v.path(segmentA0))) },
-		segmentA0 + ": the file has ":         func(v *corruptor) { v.editSegment(dropLastBytes(1)) },
-		"but the manifest specifies 203288":   func(v *corruptor) { v.editSegment(func(b []byte) []byte { return append(b, 0) }) },
-		"at byte 0: invalid batch length of ": func(v *corruptor) { v.editSegment(flipBit(8)) },
-		"records from offset 1":               func(v *corruptor) { v.editSegment(flipBit(7)) },
-		"record batch: malformed: magic":      func(v *corruptor) { v.editSegment(flipBit(16)) },
-		"record batch: checksum":              func(v *corruptor) { v.editSegment(flipBit(17)) },
-		"offset 0: record batch: checksum":    func(v *corruptor) { v.editSegment(flipBit(62)) },
-		// The leader epoch, which the CRC omits.
+		topicASegmentFile + ": the file is missing": func(v *corruptor) { v.must(os.Remove(v.path(topicASegmentFile))) },
+		topicASegmentFile + ": the file has ":       func(v *corruptor) { v.editSegment(dropLastBytes(1)) },
+		"but the manifest specifies 203288":         func(v *corruptor) { v.editSegment(func(b []byte) []byte { return append(b, 0) }) },
+		"at byte 0: invalid batch length of ":       func(v *corruptor) { v.editSegment(flipBit(8)) },
+		"records from offset 1":                     func(v *corruptor) { v.editSegment(flipBit(7)) },
+		"record batch: malformed: magic":            func(v *corruptor) { v.editSegment(flipBit(16)) },
+		"record batch: checksum":                    func(v *corruptor) { v.editSegment(flipBit(17)) },
+		"offset 0: record batch: checksum":          func(v *corruptor) { v.editSegment(flipBit(62)) },
+		// Byte 12 is in the leader epoch, which only the file's SHA-256 covers, not the batch CRC.
 		"the file's sha256 is ": func(v *corruptor) { v.editSegment(flipBit(12)) },
-		": not a regular file":  func(v *corruptor) { v.must(os.Remove(v.path(segmentA0))); v.must(os.Mkdir(v.path(segmentA0), 0o700)) },
+		": not a regular file": func(v *corruptor) {
+			v.must(os.Remove(v.path(topicASegmentFile)))
+			v.must(os.Mkdir(v.path(topicASegmentFile), 0o700))
+		},
 		"not a regular file ": func(v *corruptor) {
-			v.must(os.Remove(v.path(segmentA0)))
-			v.must(os.Symlink(outside, v.path(segmentA0)))
+			v.must(os.Remove(v.path(topicASegmentFile)))
+			v.must(os.Symlink(outside, v.path(topicASegmentFile)))
 		},
 		"regular file ": func(v *corruptor) {
-			v.must(os.Remove(v.path(segmentA0)))
-			v.must(syscall.Mkfifo(v.path(segmentA0), 0o600))
+			v.must(os.Remove(v.path(topicASegmentFile)))
+			v.must(syscall.Mkfifo(v.path(topicASegmentFile), 0o600))
 		},
 		"manifest specifies ": func(v *corruptor) {
-			v.editSegment(func([]byte) []byte { return []byte(readTree(v.T, v.dir)["/"+segmentB0]) })
+			v.editSegment(func([]byte) []byte { return []byte(readTree(v.T, v.dir)["/"+topicBSegmentFile]) })
 		},
-		// Deliberate changes, for which the manifest was updated to match.
-		"at byte 0: invalid batch length of 2147483659":                func(v *corruptor) { v.forgeSegment(put32(8, 1<<31-1)) },
-		"at byte 0: invalid batch length of -2147483636":               func(v *corruptor) { v.forgeSegment(put32(8, 1<<31)) },
-		"at byte 0: invalid batch length of 12 bytes":                  func(v *corruptor) { v.forgeSegment(put32(8, 0)) },
-		"at byte 0: the remaining 5 bytes":                             func(v *corruptor) { v.forgeSegment(func(b []byte) []byte { return b[:5] }) },
-		"malformed: record count":                                      func(v *corruptor) { v.forgeSegment(put32(57, 1<<31-1)) },
-		"malformed: attributes":                                        func(v *corruptor) { v.forgeSegment(flipBit(21)) },
-		"malformed: producer id":                                       func(v *corruptor) { v.forgeSegment(put32(43, 1<<31)) },
-		"malformed: records: the size of record 0 does":                func(v *corruptor) { v.forgeSegment(func(b []byte) []byte { b[61] = 0; return reseal(b) }) },
+		// In the following cases, the manifest's size and checksum are updated to match the changed
+		// segment.
+		"at byte 0: invalid batch length of 2147483659":  func(v *corruptor) { v.forgeSegment(overwriteUint32(8, 1<<31-1)) },
+		"at byte 0: invalid batch length of -2147483636": func(v *corruptor) { v.forgeSegment(overwriteUint32(8, 1<<31)) },
+		"at byte 0: invalid batch length of 12 bytes":    func(v *corruptor) { v.forgeSegment(overwriteUint32(8, 0)) },
+		"at byte 0: the remaining 5 bytes":               func(v *corruptor) { v.forgeSegment(func(b []byte) []byte { return b[:5] }) },
+		"malformed: record count":                        func(v *corruptor) { v.forgeSegment(overwriteUint32(57, 1<<31-1)) },
+		"malformed: attributes":                          func(v *corruptor) { v.forgeSegment(flipBit(21)) },
+		"malformed: producer id":                         func(v *corruptor) { v.forgeSegment(overwriteUint32(43, 1<<31)) },
+		"malformed: records: the size of record 0 does": func(v *corruptor) {
+			v.forgeSegment(func(b []byte) []byte { b[61] = 0; return fixFirstBatchChecksum(b) })
+		},
 		"at byte 0 has unexpected offsets (1 records from offset 512)": func(v *corruptor) { v.forgeSegment(func(b []byte) []byte { b[6] = 2; return b }) },
 	}
 }
@@ -152,11 +158,11 @@ func segmentCorruptions(t *testing.T) map[string]func(v *corruptor) {
 // manifestCorruptions maps part of an expected error message to a way of corrupting the manifest.
 func manifestCorruptions() map[string]func(v *corruptor) {
 	return map[string]func(v *corruptor){
-		manifestName + ": the manifest's checksum":      func(v *corruptor) { v.editManifestBytes(replace(`"replicas": 3`, `"replicas": 1`)) },
-		manifestName + ": the manifest's checksum does": func(v *corruptor) { v.editManifestBytes(replace(`"checksum": "`, `"checksum": "0`)) },
-		manifestName + ": the file was edited":          func(v *corruptor) { v.editManifestBytes(replace(`"version": 1`, `"version":  1`)) },
-		manifestName + ": the file was edited or":       func(v *corruptor) { v.editManifestBytes(replace(`"format"`, `"FORMAT"`)) },
-		manifestName + ": the file was edited or r":     func(v *corruptor) { v.editManifestBytes(replace(`"format"`, `"more": 1, "format"`)) },
+		manifestName + ": the manifest's checksum":      func(v *corruptor) { v.editManifestBytes(replaceFirst(`"replicas": 3`, `"replicas": 1`)) },
+		manifestName + ": the manifest's checksum does": func(v *corruptor) { v.editManifestBytes(replaceFirst(`"checksum": "`, `"checksum": "0`)) },
+		manifestName + ": the file was edited":          func(v *corruptor) { v.editManifestBytes(replaceFirst(`"version": 1`, `"version":  1`)) },
+		manifestName + ": the file was edited or":       func(v *corruptor) { v.editManifestBytes(replaceFirst(`"format"`, `"FORMAT"`)) },
+		manifestName + ": the file was edited or r":     func(v *corruptor) { v.editManifestBytes(replaceFirst(`"format"`, `"more": 1, "format"`)) },
 		manifestName + ": unexpected end":               func(v *corruptor) { v.editManifestBytes(dropLastBytes(100)) },
 		manifestName + ": unexpected end of":            func(v *corruptor) { v.editManifestBytes(func([]byte) []byte { return nil }) },
 		manifestName + ": the manifest declares format": func(v *corruptor) { v.editManifest(func(m *Manifest) { m.Format = "tar" }) },
@@ -192,11 +198,11 @@ func manifestCorruptions() map[string]func(v *corruptor) {
 		"end at offset 313, but the manifest": func(v *corruptor) {
 			v.editManifest(func(m *Manifest) { firstSegment(m).End, m.Topics[0].Partitions[0].End = 999, 999 })
 		},
-		`consumer group "" has an invalid name`: func(v *corruptor) { v.setPositions(Position{}) },
-		"is too large (4097 bytes)":             func(v *corruptor) { v.setPositions(Position{Group: "g", Metadata: strings.Repeat("x", 4097)}) },
-		`"g" is listed after "g"`:               func(v *corruptor) { v.setPositions(Position{Group: "g"}, Position{Group: "g"}) },
-		`"g" has committed offset 314`:          func(v *corruptor) { v.setPositions(Position{Group: "g", Offset: 314}) },
-		`"g" has committed offset -1`:           func(v *corruptor) { v.setPositions(Position{Group: "g", Offset: -1}) },
+		`consumer group "" has an invalid name`: func(v *corruptor) { v.setCommittedOffsets(Position{}) },
+		"is too large (4097 bytes)":             func(v *corruptor) { v.setCommittedOffsets(Position{Group: "g", Metadata: strings.Repeat("x", 4097)}) },
+		`"g" is listed after "g"`:               func(v *corruptor) { v.setCommittedOffsets(Position{Group: "g"}, Position{Group: "g"}) },
+		`"g" has committed offset 314`:          func(v *corruptor) { v.setCommittedOffsets(Position{Group: "g", Offset: 314}) },
+		`"g" has committed offset -1`:           func(v *corruptor) { v.setCommittedOffsets(Position{Group: "g", Offset: -1}) },
 		"version 1; expected format": func(v *corruptor) {
 			v.editManifest(func(m *Manifest) { m.Topics[0].Partitions[0].Positions = []Position{{Group: "g"}} })
 		},
@@ -208,11 +214,11 @@ func manifestCorruptions() map[string]func(v *corruptor) {
 
 func firstSegment(m *Manifest) *Segment { return &m.Topics[0].Partitions[0].Segments[0] }
 
-func put32(at int, n uint32) func(b []byte) []byte {
+func overwriteUint32(at int, n uint32) func(b []byte) []byte {
 	return func(b []byte) []byte { binary.BigEndian.PutUint32(b[at:], n); return b }
 }
 
-func replace(old, with string) func(b []byte) []byte {
+func replaceFirst(old, with string) func(b []byte) []byte {
 	return func(b []byte) []byte { return bytes.Replace(b, []byte(old), []byte(with), 1) }
 }
 
@@ -245,7 +251,7 @@ func TestCorruptBackupIsNotRestored(t *testing.T) {
 func TestVerifyListsEveryCorruptFile(t *testing.T) {
 	v := newCorruptor(t, newFilledFixture(t))
 	v.editSegment(flipBit(100))
-	v.must(os.Remove(v.path(segmentB0)))
+	v.must(os.Remove(v.path(topicBSegmentFile)))
 	_, problems, err := Verify(t.Context(), v.dir, nil)
 	if err != nil || len(problems) != 2 {
 		t.Errorf("%v, %v", problems, err)
@@ -257,9 +263,9 @@ func TestVerifyDetectsBitFlips(t *testing.T) {
 	t.Parallel()
 	r := newFixture(t)
 	r.cluster.CreateTopic("a", 1)
-	r.append("a", 0, 3, 2)
+	r.appendBatches("a", 0, 3, 2)
 	v := newCorruptor(t, r)
-	for _, name := range []string{segmentA0, manifestName} {
+	for _, name := range []string{topicASegmentFile, manifestName} {
 		whole, err := os.ReadFile(v.path(name))
 		v.must(err)
 		for i := range whole {
@@ -279,7 +285,7 @@ func TestMissingManifestIsReported(t *testing.T) {
 	r := newFilledFixture(t)
 	dir := newBackupDir(t)
 	r.backup(dir)
-	r.must(os.Rename(filepath.Join(dir, manifestName), filepath.Join(dir, partialName)))
+	r.must(os.Rename(filepath.Join(dir, manifestName), filepath.Join(dir, partialManifestName)))
 	_, _, err := Verify(t.Context(), dir, nil)
 	wantError(t, err, ErrNoManifest)
 	_, err = Restore(r.ctx(), r.client, RestoreOptions{Dir: dir})
@@ -313,7 +319,7 @@ func TestSymlinksOutOfDirAreNotFollowed(t *testing.T) {
 	v.must(os.Remove(v.path(manifestName)))
 	v.must(os.WriteFile(v.path(manifestName), []byte(readTree(t, other.dir)["/"+manifestName]), 0o600))
 	before := readTree(t, other.dir)
-	r.append("a", 0, 3)
+	r.appendBatches("a", 0, 3)
 	if _, err := r.backupIncremental(v.dir); err == nil {
 		t.Error("an increment went through a link")
 	}

@@ -77,8 +77,9 @@ func variedRecords(n, seed int) (rs []client.Record) {
 	return rs
 }
 
-// append stores one batch per size in a partition, with that number of records.
-func (r *fixture) append(topic string, partition int, sizes ...int) {
+// appendBatches appends one batch to a partition for each element of sizes, which is the batch's
+// record count.
+func (r *fixture) appendBatches(topic string, partition int, sizes ...int) {
 	r.Helper()
 	p, err := r.client.NewProducer(r.ctx(), topic, client.ProducerConfig{})
 	r.must(err)
@@ -97,9 +98,9 @@ func newFilledFixture(t *testing.T) *fixture {
 	r := newFixture(t)
 	r.cluster.CreateTopic("a", 3)
 	r.cluster.CreateTopic("b", 1)
-	r.append("a", 0, 1, 1, 1, 7, 1, 300, 2)
-	r.append("a", 2, 40)
-	r.append("b", 0, 5, 5, 5)
+	r.appendBatches("a", 0, 1, 1, 1, 7, 1, 300, 2)
+	r.appendBatches("a", 2, 40)
+	r.appendBatches("b", 0, 5, 5, 5)
 	return r
 }
 
@@ -139,11 +140,11 @@ func (r *fixture) records(topic string, partition int) []recordbatch.Record {
 	return rs
 }
 
-// wantSame checks that a partition has the same records and offsets as the partition of topic name
-// in the fixture as.
-func (r *fixture) wantSame(topic string, partition int, as *fixture, name string) {
+// wantSameRecords checks that a partition of topic has the same records and offsets as the same
+// partition of sourceTopic in the source cluster.
+func (r *fixture) wantSameRecords(topic string, partition int, source *fixture, sourceTopic string) {
 	r.Helper()
-	got, want := r.records(topic, partition), as.records(name, partition)
+	got, want := r.records(topic, partition), source.records(sourceTopic, partition)
 	if len(want) == 0 && len(got) == 0 {
 		return
 	}

@@ -14,19 +14,19 @@ import (
 
 const (
 	// partialSuffix ends the name of a file that is still being written.
-	partialSuffix = ".partial"
-	partialName   = manifestName + partialSuffix
+	partialSuffix       = ".partial"
+	partialManifestName = manifestName + partialSuffix
 
 	// A backup contains the topics' records, so only its owner may access it.
 	dirMode  = 0o700
 	fileMode = 0o600
 )
 
-// fileSystemEntries are names that file systems create in their root directory. A directory with
-// nothing else in it counts as empty. Package node has the same list.
+// fileSystemEntries are names that file systems create in their root directory. A backup directory
+// that contains only these names counts as empty. Package node keeps a copy of this list.
 var fileSystemEntries = []string{"lost+found", ".snapshot", ".snapshots", ".snap", ".zfs"}
 
-var errBusy = errors.New("another process is writing a backup to this directory")
+var errDirLocked = errors.New("another process is writing a backup to this directory")
 
 // Folder returns a [Place] backed by a local directory. It opens only regular files, and never
 // follows a symlink out of the directory.
@@ -118,7 +118,7 @@ func writeFile(root *os.Root, name string, content io.Reader) error {
 	if err != nil {
 		return err
 	}
-	if _, err = io.CopyBuffer(onlyWriter{file}, content, make([]byte, bufferBytes)); err == nil {
+	if _, err = io.CopyBuffer(onlyWriter{file}, content, make([]byte, ioBufferBytes)); err == nil {
 		err = file.Sync()
 	}
 	return errors.Join(err, file.Close())
@@ -188,7 +188,7 @@ func (f dirPlace) List(context.Context) (all []File, err error) {
 				return err
 			}
 			if all = append(all, File{name, st.ModTime()}); e.IsDir() {
-				return fs.SkipDir // the directory is not part of a backup
+				return fs.SkipDir // do not descend into a directory that is not part of a backup
 			}
 			return nil
 		})

@@ -48,10 +48,12 @@ func manifestWithPoints() *Manifest {
 	return m
 }
 
-// FuzzManifest checks that an accepted manifest re-encodes to the same bytes and names only files
-// inside the backup directory, and that decoding neither panics nor allocates excessively. With
-// sealed, the input first gets canonical formatting and a valid checksum, which mutation alone
-// would never produce.
+// FuzzManifest checks that decoding a manifest neither panics nor allocates excessively. An
+// accepted manifest must re-encode to the same bytes and name only files inside the backup
+// directory.
+//
+// If sealed is true, the input first gets canonical formatting and a valid checksum, which random
+// mutation would never produce.
 func FuzzManifest(f *testing.F) {
 	b, err := exampleManifest().encode()
 	if err != nil {
@@ -72,7 +74,7 @@ func FuzzManifest(f *testing.F) {
 	f.Add([]byte(`{"began":"9999-12-31T23:59:59.999999999+23:59"`), true)
 	f.Fuzz(func(t *testing.T, b []byte, sealed bool) {
 		if sealed {
-			b = sealManifest(b)
+			b = fixManifestChecksum(b)
 		}
 		decodetest.Bounded(t, len(b), decodetest.PerByte, func() {
 			m, err := decodeManifest(b)
@@ -86,16 +88,17 @@ func FuzzManifest(f *testing.F) {
 			if err != nil || !bytes.Equal(again, b) {
 				t.Errorf("it is encoded as %s, %v", again, err)
 			}
-			checkNames(t, m)
+			checkManifestNames(t, m)
 			for i := range m.Points {
-				checkNames(t, m.At(&m.Points[i]))
+				checkManifestNames(t, m.At(&m.Points[i]))
 			}
 		})
 	})
 }
 
-// sealManifest re-encodes b with canonical formatting and a valid checksum, if b can be parsed.
-func sealManifest(b []byte) []byte {
+// fixManifestChecksum re-encodes b with canonical formatting and a valid checksum, if b can be
+// parsed.
+func fixManifestChecksum(b []byte) []byte {
 	var m Manifest
 	if json.Unmarshal(b, &m) != nil {
 		return b
@@ -106,7 +109,7 @@ func sealManifest(b []byte) []byte {
 	return b
 }
 
-func checkNames(t *testing.T, m *Manifest) {
+func checkManifestNames(t *testing.T, m *Manifest) {
 	for i := range m.Topics {
 		topic := &m.Topics[i]
 		if !validTopicName(topic.Name) {
@@ -143,13 +146,13 @@ func FuzzSegment(f *testing.F) {
 	f.Add([]byte{}, int64(0), int64(5), int64(5), false)
 	f.Fuzz(func(t *testing.T, file []byte, claimedBytes, start, end int64, seal bool) {
 		if seal {
-			file = sealBatches(file, start)
+			file = fixBatchHeaders(file, start)
 		}
 		decodetest.Bounded(t, len(file), decodetest.PerByte, func() {
-			// openSegment checks the file size first, so the decoder never expects more bytes than
-			// exist.
-			d := segmentDecoder{in: bufio.NewReaderSize(bytes.NewReader(file), 4096), name: "x", remaining: max(0, min(claimedBytes, int64(len(file)))), next: start, end: end}
-			all, next := d.remaining, start
+			// Cap the expected size at the real file size, as openSegment does by checking the size
+			// first.
+			d := segmentDecoder{in: bufio.NewReaderSize(bytes.NewReader(file), 4096), name: "x", bytesRemaining: max(0, min(claimedBytes, int64(len(file)))), nextOffset: start, endOffset: end}
+			all, next := d.bytesRemaining, start
 			var whole []byte
 			for {
 				b, info, err := d.nextBatch()
@@ -181,11 +184,11 @@ func FuzzSegment(f *testing.F) {
 	})
 }
 
-// sealBatches fixes the base offset and checksum of each batch in file that has a valid header.
-func sealBatches(file []byte, next int64) []byte {
+// fixBatchHeaders fixes the base offset and checksum of each batch in file that has a valid header.
+func fixBatchHeaders(file []byte, next int64) []byte {
 	file = bytes.Clone(file)
 	for rest := file; len(rest) >= recordbatch.HeaderBytes; {
-		size := frameBytes + int(int32(uint32(rest[8])<<24|uint32(rest[9])<<16|uint32(rest[10])<<8|uint32(rest[11])))
+		size := batchPrefixBytes + int(int32(uint32(rest[8])<<24|uint32(rest[9])<<16|uint32(rest[10])<<8|uint32(rest[11])))
 		if size < recordbatch.HeaderBytes || size > len(rest) {
 			return file
 		}
@@ -218,7 +221,7 @@ func FuzzFolder(f *testing.F) {
 		m.Topics, m.Version = m.Topics[1:], 1
 		sum := strings.Repeat("00", 32)
 		if rightSum {
-			sum = sumOf(segment)
+			sum = sha256Hex(segment)
 		}
 		name := segmentName(9, 0, start, "")
 		m.Topics[0].Partitions[0] = Partition{Start: start, End: end, Segments: []Segment{{name, start, end, size, sum}}}
@@ -241,7 +244,7 @@ func FuzzFolder(f *testing.F) {
 	})
 }
 
-func sumOf(b []byte) string {
+func sha256Hex(b []byte) string {
 	sum := sha256.Sum256(b)
 	return hex.EncodeToString(sum[:])
 }

@@ -19,10 +19,10 @@ func TestIncrementalAddsOnlyNewRecords(t *testing.T) {
 	r.must(err)
 	first := mustVerify(t, dir)
 	old := readTree(t, dir)
-	r.append("a", 0, 4)
-	r.append("a", 1, 2)
+	r.appendBatches("a", 0, 4)
+	r.appendBatches("a", 1, 2)
 	r.cluster.CreateTopic("c", 1)
-	r.append("c", 0, 9)
+	r.appendBatches("c", 0, 9)
 	r.cluster.Truncate("a", 0) // the backup keeps records that retention has deleted
 	res, err := r.backupIncremental(dir)
 	r.must(err)
@@ -44,8 +44,8 @@ func TestIncrementalAddsOnlyNewRecords(t *testing.T) {
 	}
 	to := newFixture(t)
 	to.restore(dir)
-	to.wantSame("a", 1, r, "a")
-	to.wantSame("c", 0, r, "c")
+	to.wantSameRecords("a", 1, r, "a")
+	to.wantSameRecords("c", 0, r, "c")
 	if n := len(to.records("a", 0)); n != 317 {
 		t.Errorf("%d records", n)
 	}
@@ -57,8 +57,8 @@ func TestIncrementalFailureKeepsOldBackup(t *testing.T) {
 	dir := newBackupDir(t)
 	r.backup(dir)
 	before := readTree(t, dir)
-	r.append("a", 0, 4)
-	r.append("a", 1, 4)
+	r.appendBatches("a", 0, 4)
+	r.appendBatches("a", 1, 4)
 	reads := 0
 	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
 		if c.Read && c.Partition == 2 {
@@ -83,13 +83,14 @@ func TestBackupSkipsTopicsDeletedMidRun(t *testing.T) {
 	dir := newBackupDir(t)
 	r.backup(dir)
 	want := readTree(t, dir)
-	r.append("a", 0, 4)
+	r.appendBatches("a", 0, 4)
 	r.cluster.CreateTopic("c", 4)
-	r.append("c", 0, 1)
-	r.append("c", 1, 1)
+	r.appendBatches("c", 0, 1)
+	r.appendBatches("c", 1, 1)
 	deleting := false
 	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
-		// Other partitions of both topics have been copied.
+		// Delete topics a and c when the backup reaches partition 3, after it has copied other
+		// partitions of both.
 		if c.Read && c.Partition == 3 && !deleting {
 			deleting = true
 			go func() { r.cluster.DeleteTopic("a"); r.cluster.DeleteTopic("c") }()
@@ -134,8 +135,8 @@ func TestIncrementalOverwritesLeftovers(t *testing.T) {
 	r := newFilledFixture(t)
 	dir := newBackupDir(t)
 	r.backup(dir)
-	r.append("b", 0, 4)
-	for _, name := range []string{segmentName(2, 0, 15, ""), partialName} {
+	r.appendBatches("b", 0, 4)
+	for _, name := range []string{segmentName(2, 0, 15, ""), partialManifestName} {
 		r.must(os.WriteFile(filepath.Join(dir, name), []byte(strings.Repeat("x", 10000)), 0o600))
 	}
 	mustVerify(t, dir) // leftover files are not part of the backup
@@ -144,10 +145,10 @@ func TestIncrementalOverwritesLeftovers(t *testing.T) {
 	if m := mustVerify(t, dir); m.Topics[1].Partitions[0].End != 19 {
 		t.Errorf("%+v", m.Topics[1])
 	}
-	wantNotExist(t, filepath.Join(dir, partialName))
+	wantNotExist(t, filepath.Join(dir, partialManifestName))
 }
 
-func TestIncrementalRejectsMismatch(t *testing.T) {
+func TestIncrementalRejectsIncompatibleBackup(t *testing.T) {
 	for name, tt := range map[string]struct {
 		change   func(r *fixture, dir string)
 		want     error
@@ -155,7 +156,7 @@ func TestIncrementalRejectsMismatch(t *testing.T) {
 	}{
 		"another cluster": {func(r *fixture, _ string) { r.cluster.SetID("another"); r.connect() }, ErrOtherCluster, "this cluster's ID is another"},
 		"records that are gone": {func(r *fixture, _ string) {
-			r.append("b", 0, 1, 1)
+			r.appendBatches("b", 0, 1, 1)
 			for range 4 {
 				r.cluster.Truncate("b", 0)
 			}

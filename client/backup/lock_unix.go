@@ -14,7 +14,7 @@ import (
 func lockDir(dir *os.File) error {
 	err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
-		return errBusy
+		return errDirLocked
 	}
 	return nil
 }

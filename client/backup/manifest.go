@@ -16,8 +16,9 @@ import (
 const (
 	manifestName     = "manifest.json"
 	manifestBytesMax = 64 << 20
-	// objectBytesMin is a lower bound on the encoded size of a JSON object in a manifest, counting
-	// a topic and its settings together. It limits how much decoding can allocate.
+	// objectBytesMin is a lower bound on the average size of a JSON object in a valid manifest. A
+	// manifest with more objects than its size allows is rejected, which bounds the memory for
+	// decoding.
 	objectBytesMin = 64
 
 	formatName = "multiraftd-backup"
@@ -30,9 +31,9 @@ const (
 	//   - 5: recovery numbers, and unique segment names in backups without restore points
 	formatVersion = 5
 
-	topicDirPrefix   = "topic-"
-	segmentExtension = ".batches"
-	suffixBytes      = 4 // random bytes in a unique segment name, written in hex
+	topicDirPrefix     = "topic-"
+	segmentExtension   = ".batches"
+	segmentSuffixBytes = 4 // random bytes in a unique segment name, written in hex
 
 	partitionsMax = 1000 // per topic; the same limit as the cluster's
 )
@@ -50,14 +51,18 @@ type Manifest struct {
 	// Began and Ended are the start and end times of the run that wrote this manifest.
 	Began time.Time `json:"began"`
 	Ended time.Time `json:"ended"`
-	// Topics is sorted by topic ID. In a backup with Points, it lists every segment that any point
-	// needs. It can then include deleted topics, and several topics with the same name.
+	// Topics lists the backed-up topics, sorted by ID. In a backup with restore points, it holds
+	// the segments of all points. It can then include deleted topics, and several topics with the
+	// same name.
 	Topics []Topic `json:"topics"`
-	// Access holds the users, ACLs and quotas. In a backup with Points, each point has its own.
+	// Access holds the users, ACLs and quotas. In a backup with restore points, Point.Access holds
+	// them instead.
 	Access *Access `json:"access,omitempty"`
-	// Points lists the restore points, oldest first. A backup without points has a single state.
+	// Points lists the restore points, oldest first. If it is empty, the backup holds only the
+	// state at its latest run.
 	Points []Point `json:"points,omitempty"`
-	// Unused lists the files that no point needs but that a concurrent reader may still use.
+	// Unused lists the files that no restore point needs. They are deleted later, because a
+	// concurrent restore may still be reading them.
 	Unused []Unused `json:"unused,omitempty"`
 	// Checksum is the SHA-256 of the manifest encoded with an empty Checksum.
 	Checksum string `json:"checksum"`
@@ -88,8 +93,8 @@ type Partition struct {
 	// Positions holds the committed offsets at the time of the backup, sorted by consumer group.
 	// Format versions 1 and 2 have none.
 	Positions []Position `json:"positions,omitempty"`
-	// Recovery is the number of the cluster's latest disaster recovery when the partition was last
-	// copied. It is 0 if there was none, and before format version 5.
+	// Recovery is the number of the cluster's latest disaster recovery at the time the partition
+	// was last copied. It is 0 if the cluster was never recovered or the format version is below 5.
 	Recovery uint64 `json:"recovery,omitempty"`
 }
 
@@ -197,7 +202,7 @@ func (s *Segment) hasValidName(topic uint64, partition uint32) bool {
 		return true
 	}
 	suffix, ok := strings.CutPrefix(strings.TrimSuffix(s.File, segmentExtension), strings.TrimSuffix(name, segmentExtension)+"-")
-	return ok && hexSuffix.MatchString(suffix) && s.File == segmentName(topic, partition, s.Start, suffix)
+	return ok && segmentSuffixPattern.MatchString(suffix) && s.File == segmentName(topic, partition, s.Start, suffix)
 }
 
 // encode sets m.Checksum and returns the contents of the manifest file.
@@ -260,11 +265,11 @@ func decodeManifest(b []byte) (*Manifest, error) {
 }
 
 var (
-	hexID            = regexp.MustCompile(`^[0-9a-f]{32}$`)
-	hexSHA256        = regexp.MustCompile(`^[0-9a-f]{64}$`)
-	clusterIDPattern = regexp.MustCompile(`^[0-9A-Za-z-]{1,64}$`)
-	topicNamePattern = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`)
-	hexSuffix        = regexp.MustCompile(`^[0-9a-f]{8}$`)
+	backupIDPattern      = regexp.MustCompile(`^[0-9a-f]{32}$`)
+	sha256Pattern        = regexp.MustCompile(`^[0-9a-f]{64}$`)
+	clusterIDPattern     = regexp.MustCompile(`^[0-9A-Za-z-]{1,64}$`)
+	topicNamePattern     = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`)
+	segmentSuffixPattern = regexp.MustCompile(`^[0-9a-f]{8}$`)
 
 	segmentPattern = regexp.MustCompile(`^topic-[1-9][0-9]{0,19}/[0-9]{5}-[0-9]{20}(-[0-9a-f]{8})?\.batches$`)
 )
@@ -278,7 +283,7 @@ func (m *Manifest) check() error {
 	switch {
 	case m.Format != formatName || m.Version != m.requiredVersion():
 		return corruptError(manifestName, "the manifest declares format %.80q version %d; expected format %q version %d", m.Format, m.Version, formatName, m.requiredVersion())
-	case !hexID.MatchString(m.ID):
+	case !backupIDPattern.MatchString(m.ID):
 		return corruptError(manifestName, "backup_id %.80q is not 32 hexadecimal digits", m.ID)
 	case !clusterIDPattern.MatchString(m.Cluster):
 		return corruptError(manifestName, "cluster_id %.80q is not a valid cluster ID", m.Cluster)
@@ -334,8 +339,8 @@ func (t *Topic) check(check func(*Partition, *Topic) error) error {
 	return nil
 }
 
-// check verifies that the segments of p are valid and contiguous. A backup with restore points may
-// have gaps, where retention deleted records before they were copied.
+// check verifies that the segments of p are valid and contiguous. If the backup has restore points
+// (points is true), gaps are allowed, because retention may have deleted records between two runs.
 func (p *Partition) check(t *Topic, points bool) error {
 	next := p.Start
 	for i := range p.Segments {
@@ -346,7 +351,7 @@ func (p *Partition) check(t *Topic, points bool) error {
 		if !s.hasValidName(t.ID, p.Partition) {
 			return corruptError(manifestName, "partition %s/%d: %.100q is not a valid file name for the segment at offset %d", t.Name, p.Partition, s.File, s.Start)
 		}
-		if s.Bytes < 1 || !hexSHA256.MatchString(s.SHA256) {
+		if s.Bytes < 1 || !sha256Pattern.MatchString(s.SHA256) {
 			return corruptError(manifestName, "partition %s/%d: the segment at offset %d has an invalid size (%d bytes) or sha256 (%.80q)", t.Name, p.Partition, s.Start, s.Bytes, s.SHA256)
 		}
 		next = s.End
@@ -354,7 +359,7 @@ func (p *Partition) check(t *Topic, points bool) error {
 	if p.Start < 0 || p.End < next || p.End > next && !points {
 		return corruptError(manifestName, "the manifest lists partition %s/%d with offsets %d to %d, but its segment files end at offset %d", t.Name, p.Partition, p.Start, p.End, next)
 	}
-	return p.checkPositions(t)
+	return p.checkCommittedOffsets(t)
 }
 
 // topicByName returns the first topic with the given name.

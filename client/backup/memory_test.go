@@ -21,7 +21,7 @@ type memoryPlace struct {
 	files           map[string][]byte
 	failWhen        func(op, name string) bool // selects the operations that fail; nil means none
 	losePutResponse bool                       // Put stores the file but returns an error
-	age             func(name string) time.Duration
+	fileAge         func(name string) time.Duration
 }
 
 func newMemoryPlace() *memoryPlace { return &memoryPlace{files: map[string][]byte{}} }
@@ -80,8 +80,8 @@ func (m *memoryPlace) List(context.Context) (all []File, err error) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(m.files)) {
 		modified := time.Now()
-		if m.age != nil {
-			modified = modified.Add(-m.age(name))
+		if m.fileAge != nil {
+			modified = modified.Add(-m.fileAge(name))
 		}
 		all = append(all, File{name, modified})
 	}

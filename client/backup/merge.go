@@ -13,9 +13,9 @@ import (
 // segments per partition after a year.
 const mergeSegmentsMin = 16
 
-// mergeableCount returns how many of the last segments to merge, or 0. A segment is included only
-// if it is no larger than all later ones together. A record is therefore copied again only when its
-// segment at least doubles in size, until the segment is full.
+// mergeableCount returns how many segments at the end of the list to merge, or 0. A segment is
+// included only if it is no larger than all later segments together. Each merge therefore at least
+// doubles the size of the segment that holds a record, which limits how often the record is copied.
 func mergeableCount(segments []Segment) int {
 	var bytes int64
 	n := 0
@@ -31,10 +31,10 @@ func mergeableCount(segments []Segment) int {
 	return n
 }
 
-// mergeSegments merges the small segments of every partition that has many. Corrupt segments are
-// left unchanged and reported in a note.
+// mergeSegments merges the small segment files of every partition that has at least
+// mergeSegmentsMin of them. Corrupt segments are left unchanged, with a warning in Result.Notes.
 func (b *backupRun) mergeSegments(ctx context.Context, m *Manifest) error {
-	if !b.hasPoints {
+	if !b.hasRestorePoints {
 		return nil
 	}
 	type job struct {
@@ -65,7 +65,7 @@ func (b *backupRun) mergeSegments(ctx context.Context, m *Manifest) error {
 	}
 	for i, job := range todo {
 		if errs[i] != nil {
-			b.note("cannot merge the backup segment files of partition %s/%d: %v", job.topic.Name, job.part.Partition, errs[i])
+			b.addNote("cannot merge the backup segment files of partition %s/%d: %v", job.topic.Name, job.part.Partition, errs[i])
 			continue
 		}
 		kept := len(job.part.Segments) - mergeableCount(job.part.Segments)
@@ -83,19 +83,19 @@ func (b *backupRun) mergePartition(ctx context.Context, t *Topic, p *Partition) 
 	last := *p
 	last.Segments = p.Segments[len(p.Segments)-mergeableCount(p.Segments):]
 	last.Start, last.End = last.Segments[0].Start, last.Segments[len(last.Segments)-1].End
-	src := &partitionReader{place: b.target.Place, topic: t, partition: &last, progress: &Progress{}, next: last.Start}
-	w := newPartitionWriter(b.target, t.ID, p.Partition)
+	src := &partitionReader{place: b.destination.Place, topic: t, partition: &last, progress: &Progress{}, nextOffset: last.Start}
+	w := newPartitionWriter(b.destination, t.ID, p.Partition)
 	for {
 		batch, info, err := src.nextBatch(ctx)
 		if errors.Is(err, io.EOF) {
 			err := w.finish()
-			return w.finished, err
+			return w.finishedSegments, err
 		}
 		if err == nil {
 			err = w.add(ctx, batch, info)
 		}
 		if err != nil {
-			return nil, errors.Join(err, src.close(), w.erase(ctx))
+			return nil, errors.Join(err, src.close(), w.removeWrittenSegments(ctx))
 		}
 	}
 }

@@ -17,14 +17,14 @@ const consumersMinVersion = 4
 
 // Size limits of a consumer group name and of commit metadata, the same as the cluster's.
 const (
-	groupBytesMax          = 1024
-	commitMetadataBytesMax = 4096
+	consumerGroupNameBytesMax = 1024
+	commitMetadataBytesMax    = 4096
 )
 
-func (p *Partition) checkPositions(t *Topic) error {
+func (p *Partition) checkCommittedOffsets(t *Topic) error {
 	for i := range p.Positions {
 		switch at := &p.Positions[i]; {
-		case at.Group == "" || len(at.Group) > groupBytesMax || len(at.Metadata) > commitMetadataBytesMax:
+		case at.Group == "" || len(at.Group) > consumerGroupNameBytesMax || len(at.Metadata) > commitMetadataBytesMax:
 			return corruptError(manifestName, "partition %s/%d: consumer group %.80q has an invalid name, or the metadata of its committed offset is too large (%d bytes)", t.Name, p.Partition, at.Group, len(at.Metadata))
 		case i > 0 && at.Group <= p.Positions[i-1].Group:
 			return corruptError(manifestName, "partition %s/%d: consumer groups are not sorted by name: %.80q is listed after %.80q", t.Name, p.Partition, at.Group, p.Positions[i-1].Group)
@@ -55,12 +55,13 @@ type topicPartition struct {
 	partition uint32
 }
 
-// committedOffsets holds the committed offsets of all consumer groups. They are read before any
-// partition is copied: the records below a committed offset already exist, so the copy includes
-// them. In the opposite order, a consumer group could commit an offset past the end of the backup.
+// committedOffsets holds the committed offsets of all consumer groups. A backup reads the offsets
+// before it copies any partition, so the copy includes every record below them. If the records were
+// copied first, a consumer group could commit an offset past the end of the backup.
 type committedOffsets struct {
 	byPartition map[topicPartition][]Position
-	// Descriptions of the offsets that were outside the copied range, for notes to the user.
+	// pastEnd and beforeStart describe the committed offsets that were outside the backed-up range.
+	// They are shown to the user as warnings.
 	pastEnd, beforeStart []string
 }
 
@@ -70,7 +71,7 @@ func (b *backupRun) readOffsets(ctx context.Context) error {
 		return nil
 	}
 	if b.clusterVersion < consumersMinVersion {
-		b.note("committed offsets were not backed up: consumer groups require cluster version %d or later", consumersMinVersion)
+		b.addNote("committed offsets were not backed up: consumer groups require cluster version %d or later", consumersMinVersion)
 		return nil
 	}
 	b.progress.startPhase("reading consumer groups", 0, 0)
@@ -80,14 +81,14 @@ func (b *backupRun) readOffsets(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("backup: %w; use --no-consumers to back up without committed offsets", err)
 	}
-	b.progress.steps.Add(1)
+	b.progress.activityCount.Add(1)
 	responses := make([]*multiraftv1.DescribeConsumerGroupResponse, len(groups))
 	err = forEachParallel(ctx, partitionConcurrency, len(groups), func(ctx context.Context, i int) (err error) {
 		callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 		defer cancel()
 		responses[i], err = b.client.DescribeConsumerGroup(callCtx, groups[i].GetGroup())
-		b.progress.steps.Add(1)
-		if errors.Is(err, client.UnknownConsumerGroup) { // deleted since it was listed
+		b.progress.activityCount.Add(1)
+		if errors.Is(err, client.UnknownConsumerGroup) { // the consumer group was just deleted
 			return nil
 		}
 		return err
@@ -111,9 +112,10 @@ func (p *committedOffsets) add(group *multiraftv1.DescribeConsumerGroupResponse)
 	}
 }
 
-// clampedTo returns the committed offsets in a partition, clamped to the copied range. An offset
-// past the end never existed. A consumer group before the start resumes at the first remaining
-// record, regardless of its offset reset policy.
+// clampedTo returns the committed offsets of a partition, clamped to the range of backed-up
+// records. An offset past the end refers to records that never existed. An offset before the start
+// is raised, so that the consumer group resumes at the first record regardless of its offset reset
+// policy.
 func (p *committedOffsets) clampedTo(t *Topic, copied *Partition) []Position {
 	all := p.byPartition[topicPartition{t.ID, copied.Partition}]
 	slices.SortFunc(all, func(a, b Position) int { return cmp.Compare(a.Group, b.Group) })
@@ -134,9 +136,9 @@ func (p *committedOffsets) clampedTo(t *Topic, copied *Partition) []Position {
 
 func (b *backupRun) noteClampedOffsets() {
 	if moved := b.offsets.pastEnd; len(moved) > 0 {
-		b.note("these committed offsets were past the end of the backed-up records, so the backup stores the end offset instead: %s", formatList(moved))
+		b.addNote("these committed offsets were past the end of the backed-up records, so the backup stores the end offset instead: %s", formatList(moved))
 	}
 	if moved := b.offsets.beforeStart; len(moved) > 0 {
-		b.note("these committed offsets were before the first backed-up record, so the backup stores the start offset instead: %s", formatList(moved))
+		b.addNote("these committed offsets were before the first backed-up record, so the backup stores the start offset instead: %s", formatList(moved))
 	}
 }

@@ -12,16 +12,17 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// commit commits an offset for a consumer group, with the metadata "by GROUP".
-func (r *fixture) commit(group, topic string, partition uint32, offset int64) {
+// commitOffset commits an offset for a consumer group, with the metadata "by GROUP".
+func (r *fixture) commitOffset(group, topic string, partition uint32, offset int64) {
 	r.Helper()
 	desc, err := r.client.Describe(r.ctx(), topic, false)
 	r.must(err)
 	r.must(r.client.CommitOffsets(r.ctx(), group, &multiraftv1.OffsetToCommit{TopicId: desc.GetTopicId(), Partition: partition, Offset: offset, Metadata: "by " + group}))
 }
 
-// committed lists the committed offsets of a consumer group as "topic/partition=offset metadata".
-func (r *fixture) committed(group string) (all []string) {
+// committedOffsets lists the committed offsets of a consumer group as "topic/partition=offset
+// metadata".
+func (r *fixture) committedOffsets(group string) (all []string) {
 	r.Helper()
 	g, err := r.client.DescribeConsumerGroup(r.ctx(), group)
 	r.must(err)
@@ -36,7 +37,7 @@ func (r *fixture) wantCommitted(group string, want ...string) {
 	for i := range want {
 		want[i] += " by " + group
 	}
-	if got := r.committed(group); !slices.Equal(got, want) {
+	if got := r.committedOffsets(group); !slices.Equal(got, want) {
 		r.Errorf("group %s has committed %q, want %q", group, got, want)
 	}
 }
@@ -47,9 +48,9 @@ func backupWithOffsets(t *testing.T) (from *fixture, dir string) {
 	from.cluster.Truncate("a", 0)
 	from.cluster.Truncate("a", 0)
 	from.cluster.Truncate("a", 2) // leaves the partition empty
-	from.commit("g", "a", 0, 100)
-	from.commit("g", "a", 2, 40)
-	from.commit("g", "b", 0, 3)
+	from.commitOffset("g", "a", 0, 100)
+	from.commitOffset("g", "a", 2, 40)
+	from.commitOffset("g", "b", 0, 3)
 	from.cluster.SetConsumerGroup(&multiraftv1.DescribeConsumerGroupResponse{Group: "h", Positions: []*multiraftv1.ConsumerPosition{
 		{Topic: "b", TopicId: 2, Committed: new(int64(15)), CommittedTimeMs: 5, Metadata: "by h"}}})
 	dir = newBackupDir(t)
@@ -71,7 +72,7 @@ func TestOffsetsAreRestored(t *testing.T) {
 			}
 		}
 		for p := range 3 {
-			to.wantSame("a", p, from, "a")
+			to.wantSameRecords("a", p, from, "a")
 		}
 		to.wantCommitted("g", "a/0=100", "a/2=40", "b/0=3")
 		to.wantCommitted("h", "b/0=15")
@@ -94,11 +95,11 @@ func TestOffsetsRestoredTopicByTopic(t *testing.T) {
 	to.wantCommitted("g", "b/0=3", "old/0=100", "old/2=40")
 }
 
-func TestOffsetsOfGroupsInUseAreKept(t *testing.T) {
+func TestRestoreSkipsConsumerGroupsInUse(t *testing.T) {
 	_, dir := backupWithOffsets(t)
 	to := newFixture(t)
 	to.cluster.CreateTopic("other", 1)
-	to.commit("g", "other", 0, 0)
+	to.commitOffset("g", "other", 0, 0)
 	to.cluster.SetConsumerGroup(&multiraftv1.DescribeConsumerGroupResponse{Group: "h", Members: []*multiraftv1.ConsumerGroupMember{{MemberId: "m"}}})
 	left := map[string]string{}
 	for _, r := range to.restore(dir) {
@@ -113,7 +114,7 @@ func TestOffsetsOfGroupsInUseAreKept(t *testing.T) {
 	to.wantCommitted("h")
 }
 
-func TestOffsetsSkippedIfOffOrUnsupported(t *testing.T) {
+func TestOffsetsSkippedIfDisabledOrUnsupported(t *testing.T) {
 	from, dir := backupWithOffsets(t)
 	to := newFixture(t)
 	_, err := Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, NoConsumers: true})
@@ -158,8 +159,8 @@ func TestOffsetsShiftWithRenumber(t *testing.T) {
 func TestOffsetsClampedToBackupRange(t *testing.T) {
 	r := newFilledFixture(t)
 	r.cluster.Truncate("a", 0)
-	r.commit("ahead", "a", 0, 1000)
-	r.commit("behind", "a", 0, 0)
+	r.commitOffset("ahead", "a", 0, 1000)
+	r.commitOffset("behind", "a", 0, 0)
 	dir := newBackupDir(t)
 	res := r.backup(dir)
 	if len(res.Notes) != 2 || !strings.Contains(res.Notes[0], "ahead in partition a/0 (offset 1000 stored as 313)") || !strings.Contains(res.Notes[1], "behind in partition a/0 (offset 0 stored as 1)") {
@@ -173,21 +174,22 @@ func TestOffsetsClampedToBackupRange(t *testing.T) {
 
 func TestOffsetsUpdatedByIncremental(t *testing.T) {
 	r := newFilledFixture(t)
-	r.commit("g", "a", 0, 5)
-	r.commit("g", "b", 0, 5)
+	r.commitOffset("g", "a", 0, 5)
+	r.commitOffset("g", "b", 0, 5)
 	dir := newBackupDir(t)
 	r.backup(dir)
-	r.append("a", 0, 10)
-	r.append("b", 0, 10)
-	r.commit("g", "a", 0, 320)
-	r.commit("g", "b", 0, 25)
+	r.appendBatches("a", 0, 10)
+	r.appendBatches("b", 0, 10)
+	r.commitOffset("g", "a", 0, 320)
+	r.commitOffset("g", "b", 0, 25)
 	res, err := Backup(r.ctx(), r.client, Options{Dir: dir, Topics: []string{"a"}, Incremental: true})
 	r.must(err)
 	r.cluster.DeleteTopic("a")
 	if len(res.Notes) != 0 {
 		t.Errorf("%q", res.Notes)
 	}
-	// The first incremental backup skipped b. The second updates b and keeps a, which was deleted.
+	// First iteration: the incremental backup above updated only topic a. Second iteration: a
+	// backup of all topics has updated b and kept the offset of the deleted topic a.
 	for _, want := range []struct{ a, b int64 }{{320, 5}, {320, 25}} {
 		m := mustVerify(t, dir)
 		if a, b := m.Topics[0].Partitions[0].Positions, m.Topics[1].Partitions[0].Positions; a[0].Offset != want.a || b[0].Offset != want.b {

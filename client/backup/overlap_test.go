@@ -14,18 +14,18 @@ import (
 // written.
 type overlappingPlace struct {
 	*memoryPlace
-	other func()
+	runOtherBackup func()
 }
 
 func (o *overlappingPlace) Put(ctx context.Context, name string, content io.Reader) error {
 	if name == manifestName {
-		o.other()
+		o.runOtherBackup()
 	}
 	return o.memoryPlace.Put(ctx, name, content)
 }
 
 func (o *overlappingPlace) Swap(ctx context.Context, name string, old, content []byte) error {
-	o.other()
+	o.runOtherBackup()
 	if !bytes.Equal(o.snapshot()[name], old) {
 		return ErrChanged
 	}
@@ -46,19 +46,20 @@ func TestOverlappingBackups(t *testing.T) {
 			}
 			if c.existing {
 				r.must(run(store))
-				r.append("a", 0, 2)
+				r.appendBatches("a", 0, 2)
 			}
 			wantError(t, run(&overlappingPlace{store, sync.OnceFunc(func() { r.must(run(store)) })}), ErrChanged)
 			mustVerifyPlace(t, store)
 			restored := newFixture(t)
 			restored.restoreFrom(store, time.Time{})
-			restored.wantSame("a", 0, r, "a")
+			restored.wantSameRecords("a", 0, r, "a")
 		})
 	}
 }
 
-// A run that starts and fails during a first backup must not remove that backup's files.
-func TestFirstBackupSurvivesAnother(t *testing.T) {
+// A second backup starts and fails while the first backup of a location is running. Its cleanup
+// must not remove the files of the running backup.
+func TestFirstBackupSurvivesConcurrentFailure(t *testing.T) {
 	r, store := newFilledFixture(t), newMemoryPlace()
 	other := func() {
 		_, err := Backup(r.ctx(), r.client, Options{Place: store, Keep: 3, Topics: []string{"missing"}, Timeout: 10 * time.Second})
@@ -66,6 +67,6 @@ func TestFirstBackupSurvivesAnother(t *testing.T) {
 			t.Errorf("the other run: %v", err)
 		}
 	}
-	r.backupKeeping(&overlappingPlace{store, sync.OnceFunc(other)}, 3)
+	r.backupKeepingPoints(&overlappingPlace{store, sync.OnceFunc(other)}, 3)
 	mustVerifyPlace(t, store)
 }

@@ -26,9 +26,9 @@ type Place interface {
 	String() string
 }
 
-// Swapper is implemented by a [Place] that can replace a file conditionally. In a Place with
-// neither Swapper nor a lock, two backups that finish at the same time may both report success
-// although only one of them is kept.
+// Swapper is implemented by a [Place] that supports compare-and-swap on a file. Backup uses it to
+// replace the manifest. Without Swapper or a directory lock, two concurrent backups may both report
+// success although one overwrites the other.
 type Swapper interface {
 	// Swap stores content if the file currently contains old, or if the file does not exist and old
 	// is nil. Otherwise Swap returns [ErrChanged].
@@ -41,8 +41,8 @@ type File struct {
 	Modified time.Time
 }
 
-// lockablePlace is a Place on this machine that can be locked against other backups. Waiting for it
-// never counts as a stall.
+// lockablePlace is a local Place that can be locked against other backups. Time spent on its I/O
+// never causes [ErrStalled].
 type lockablePlace interface {
 	// lock prepares and locks the location. The returned function unlocks it; complete reports
 	// whether the location now holds a backup.
@@ -52,8 +52,8 @@ type lockablePlace interface {
 	checkExists() error
 }
 
-// placeOf returns p, or the directory dir if p is nil.
-func placeOf(dir string, p Place) Place {
+// placeOrDir returns p, or the directory dir if p is nil.
+func placeOrDir(dir string, p Place) Place {
 	if p != nil {
 		return p
 	}

@@ -61,11 +61,11 @@ func (m *Manifest) checkPointPartition(p *Partition, t *Topic) error {
 	if p.Start < 0 || p.End < p.Start || p.Start < p.End && (p.End > all.End || all.contiguousStart(p.End) > p.Start) || len(p.Segments) > 0 {
 		return corruptError(manifestName, "partition %s/%d: a restore point needs offsets %d to %d, but some of those records are not in the backup", t.Name, p.Partition, p.Start, p.End)
 	}
-	return p.checkPositions(t)
+	return p.checkCommittedOffsets(t)
 }
 
-// contiguousStart returns the lowest offset from which the segments cover every record below end.
-// It returns end if the record before end is missing.
+// contiguousStart returns the start of the gap-free range of backed-up records that ends at offset
+// end. If the backup lacks the record at end-1, that range is empty and the result is end.
 func (p *Partition) contiguousStart(end int64) int64 {
 	first := end
 	for _, s := range slices.Backward(p.Segments) {
@@ -80,9 +80,9 @@ func (p *Partition) contiguousStart(end int64) int64 {
 	return first
 }
 
-// slice returns p restricted to the offsets [start, end), with the segments that overlap that
-// range.
-func (p *Partition) slice(start, end int64) Partition {
+// withOffsetRange returns p restricted to the offsets [start, end), with the segments that overlap
+// that range.
+func (p *Partition) withOffsetRange(start, end int64) Partition {
 	part := Partition{Partition: p.Partition, Start: start, End: end, Segments: []Segment{}, Compressed: p.Compressed}
 	for _, s := range p.Segments {
 		if s.End > start && s.Start < end {
@@ -102,7 +102,7 @@ func (m *Manifest) At(p *Point) *Manifest {
 		of, _ := m.topicByID(t.ID) // checkPointPartition has verified that the topic exists
 		for j := range t.Partitions {
 			was := &t.Partitions[j]
-			part := of.Partitions[j].slice(was.Start, was.End)
+			part := of.Partitions[j].withOffsetRange(was.Start, was.End)
 			part.Positions = was.Positions
 			*was = part
 		}
@@ -130,7 +130,8 @@ func (m *Manifest) addPoint(topics []Topic, keep int) {
 	m.pruneSegments()
 }
 
-// addFirstPoint turns the state of old, a backup without restore points, into the first point of m.
+// addFirstPoint converts old, the manifest of a backup without restore points, into the first
+// restore point of m.
 func (m *Manifest) addFirstPoint(old *Manifest) {
 	topics := slices.Clone(old.Topics)
 	for i := range topics {
@@ -145,7 +146,7 @@ func (m *Manifest) addFirstPoint(old *Manifest) {
 
 // pruneSegments moves the segments that no restore point needs to m.Unused.
 func (m *Manifest) pruneSegments() {
-	needed := map[topicPartition]int64{} // lowest start offset in any point
+	needed := map[topicPartition]int64{} // lowest start offset in any restore point
 	for _, p := range m.Points {
 		for i := range p.Topics {
 			for _, part := range p.Topics[i].Partitions {

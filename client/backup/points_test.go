@@ -13,15 +13,15 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// backupKeeping runs a backup that keeps n restore points.
-func (r *fixture) backupKeeping(p Place, n int) *Result {
+// backupKeepingPoints runs a backup that keeps n restore points.
+func (r *fixture) backupKeepingPoints(p Place, n int) *Result {
 	r.Helper()
-	res, err := r.tryBackupKeeping(p, n)
+	res, err := r.tryBackupKeepingPoints(p, n)
 	r.must(err)
 	return res
 }
 
-func (r *fixture) tryBackupKeeping(p Place, n int) (*Result, error) {
+func (r *fixture) tryBackupKeepingPoints(p Place, n int) (*Result, error) {
 	return Backup(r.ctx(), r.client, Options{Place: p, Keep: n, Timeout: 10 * time.Second})
 }
 
@@ -41,12 +41,12 @@ func mustVerifyPlace(t *testing.T, p Place) *Manifest {
 	return m
 }
 
-func TestPointsKeepLatestAndShareSegments(t *testing.T) {
+func TestRestorePointsShareSegments(t *testing.T) {
 	r, p := newFilledFixture(t), newMemoryPlace()
 	for i := range 5 {
-		r.append("a", 0, 10)
+		r.appendBatches("a", 0, 10)
 		before := len(p.snapshot())
-		res := r.backupKeeping(p, 3)
+		res := r.backupKeepingPoints(p, 3)
 		if i > 0 && (res.Added[1].Records != 10 || len(p.snapshot()) != before+1) {
 			t.Fatalf("run %d: %+v, %d files became %d", i, res.Added, before, len(p.snapshot()))
 		}
@@ -66,19 +66,19 @@ func TestPointsKeepLatestAndShareSegments(t *testing.T) {
 	}
 }
 
-func TestPointsDeleteUnusedAfterADay(t *testing.T) {
+func TestUnusedSegmentsDeletedAfterADay(t *testing.T) {
 	r, p := newFixture(t), newMemoryPlace()
 	r.cluster.CreateTopic("a", 1)
 	r.cluster.CreateTopic("b", 1)
-	r.append("a", 0, 5)
-	r.append("b", 0, 5)
-	r.backupKeeping(p, 2)
+	r.appendBatches("a", 0, 5)
+	r.appendBatches("b", 0, 5)
+	r.backupKeepingPoints(p, 2)
 	first := slices.Collect(maps.Keys(p.snapshot()))
-	r.append("a", 0, 5)
+	r.appendBatches("a", 0, 5)
 	r.cluster.Truncate("a", 0)
 	r.cluster.DeleteTopic("b")
-	r.backupKeeping(p, 2)
-	r.backupKeeping(p, 2) // drops the first point and the segments that only it needs
+	r.backupKeepingPoints(p, 2)
+	r.backupKeepingPoints(p, 2) // drops the first restore point and marks its segments unused
 	m := mustVerifyPlace(t, p)
 	if len(m.Topics) != 1 || len(m.Unused) != 2 || m.Topics[0].Partitions[0].Start != 5 {
 		t.Fatalf("%+v, unused: %+v", m.Topics, m.Unused)
@@ -99,7 +99,7 @@ func TestPointsDeleteUnusedAfterADay(t *testing.T) {
 	b, err := m.encode()
 	r.must(err)
 	p.files[manifestName] = b
-	r.backupKeeping(p, 2)
+	r.backupKeepingPoints(p, 2)
 	if m := mustVerifyPlace(t, p); len(m.Unused) != 1 {
 		t.Errorf("unused: %+v", m.Unused)
 	}
@@ -108,20 +108,20 @@ func TestPointsDeleteUnusedAfterADay(t *testing.T) {
 	}
 }
 
-func TestPointsAllowGapsAndRecreation(t *testing.T) {
+func TestRestorePointsAllowGapsAndNewTopicID(t *testing.T) {
 	r, p := newFixture(t), newMemoryPlace()
 	r.cluster.CreateTopic("a", 1)
 	r.cluster.CreateTopic("b", 1)
-	r.append("a", 0, 5)
-	r.append("b", 0, 3)
-	r.backupKeeping(p, KeepAll)
-	r.append("a", 0, 5, 5, 5)
+	r.appendBatches("a", 0, 5)
+	r.appendBatches("b", 0, 3)
+	r.backupKeepingPoints(p, KeepAll)
+	r.appendBatches("a", 0, 5, 5, 5)
 	r.cluster.Truncate("a", 0) // of the two deleted batches, only the first was backed up
 	r.cluster.Truncate("a", 0)
 	r.cluster.DeleteTopic("b")
 	r.cluster.CreateTopic("b", 2)
-	r.append("b", 1, 4)
-	r.backupKeeping(p, KeepAll)
+	r.appendBatches("b", 1, 4)
+	r.backupKeepingPoints(p, KeepAll)
 	m := mustVerifyPlace(t, p)
 	if last := m.Latest(); len(last.Topics) != 2 || last.Topics[0].Partitions[0].Start != 10 || last.Topics[1].Records() != 4 {
 		t.Errorf("the last point: %+v", last.Topics)
@@ -131,34 +131,34 @@ func TestPointsAllowGapsAndRecreation(t *testing.T) {
 	}
 	to := newFixture(t)
 	to.restoreFrom(p, time.Time{})
-	to.wantSame("a", 0, r, "a")
-	to.wantSame("b", 1, r, "b")
+	to.wantSameRecords("a", 0, r, "a")
+	to.wantSameRecords("b", 1, r, "b")
 }
 
-func TestPointsIncludeAddedPartitions(t *testing.T) {
+func TestRestorePointIncludesNewPartitions(t *testing.T) {
 	r, p := newFixture(t), newMemoryPlace()
 	r.cluster.CreateTopic("a", 1)
-	r.append("a", 0, 5)
-	r.backupKeeping(p, 5)
+	r.appendBatches("a", 0, 5)
+	r.backupKeepingPoints(p, 5)
 	_, _, err := r.client.AddPartitions(r.ctx(), "a", 3)
 	r.must(err)
-	r.append("a", 2, 7)
-	r.backupKeeping(p, 5)
+	r.appendBatches("a", 2, 7)
+	r.backupKeepingPoints(p, 5)
 	m := mustVerifyPlace(t, p)
 	if len(m.At(&m.Points[0]).Topics[0].Partitions) != 1 || m.Latest().Topics[0].Records() != 12 || len(m.Latest().Topics[0].Partitions) != 3 {
 		t.Errorf("%+v", m.Points)
 	}
 }
 
-func TestPointsAddedToPlainBackup(t *testing.T) {
+func TestRestorePointsAddedToExistingBackup(t *testing.T) {
 	r := newFilledFixture(t)
 	dir := newBackupDir(t)
 	r.backup(dir)
 	r.must(r.client.CommitOffsets(r.ctx(), "g", &multiraftv1.OffsetToCommit{TopicId: 2, Offset: 4}))
 	_, err := r.backupIncremental(dir)
 	r.must(err)
-	r.append("b", 0, 5)
-	r.backupKeeping(Folder(dir), 4)
+	r.appendBatches("b", 0, 5)
+	r.backupKeepingPoints(Folder(dir), 4)
 	m := mustVerify(t, dir)
 	first := m.At(&m.Points[0])
 	if len(m.Points) != 2 || first.Topics[1].Records() != 15 || m.Latest().Topics[1].Records() != 20 || fmt.Sprint(first.ConsumerGroups()) != "[g]" {
@@ -172,11 +172,11 @@ func TestPointsAddedToPlainBackup(t *testing.T) {
 	}
 	to := newFixture(t)
 	to.restore(dir)
-	to.wantSame("a", 0, r, "a")
-	to.wantSame("b", 0, r, "b")
+	to.wantSameRecords("a", 0, r, "a")
+	to.wantSameRecords("b", 0, r, "b")
 }
 
-func TestBackupFailureLeavesPlaceIntact(t *testing.T) {
+func TestFailedBackupLeavesLocationIntact(t *testing.T) {
 	r := newFilledFixture(t)
 	for name, away := range map[string]func(op, name string) bool{
 		"a segment":    func(op, name string) bool { return op == "put" && strings.HasPrefix(name, "topic-2/") },
@@ -193,33 +193,33 @@ func TestBackupFailureLeavesPlaceIntact(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newMemoryPlace()
-			r.backupKeeping(p, 3)
-			r.append("a", 0, 1)
-			r.append("b", 0, 1)
+			r.backupKeepingPoints(p, 3)
+			r.appendBatches("a", 0, 1)
+			r.appendBatches("b", 0, 1)
 			before := p.snapshot()
 			p.failWhen = away
-			_, err := r.tryBackupKeeping(p, 3)
+			_, err := r.tryBackupKeepingPoints(p, 3)
 			if !errors.Is(err, errStoreDown) || !strings.Contains(err.Error(), "s3://memory is unchanged") {
 				t.Errorf("%v", err)
 			}
 			if p.failWhen = nil; !reflect.DeepEqual(before, p.snapshot()) {
 				t.Errorf("%v became %v", slices.Sorted(maps.Keys(before)), slices.Sorted(maps.Keys(p.snapshot())))
 			}
-			r.backupKeeping(p, 3)
+			r.backupKeepingPoints(p, 3)
 			mustVerifyPlace(t, p)
 		})
 	}
 }
 
-func TestUncertainCommitKeepsSegments(t *testing.T) {
+func TestLostManifestResponseKeepsSegments(t *testing.T) {
 	r, p := newFilledFixture(t), newMemoryPlace()
-	r.backupKeeping(p, 3)
-	r.append("a", 0, 1)
+	r.backupKeepingPoints(p, 3)
+	r.appendBatches("a", 0, 1)
 	p.failWhen = func(op, name string) bool {
 		p.losePutResponse = op == "put" && name == manifestName
 		return false
 	}
-	_, err := r.tryBackupKeeping(p, 3)
+	_, err := r.tryBackupKeepingPoints(p, 3)
 	wantError(t, err, errStoreDown, "the new manifest may not have been stored durably")
 	p.failWhen, p.losePutResponse = nil, false
 	if m := mustVerifyPlace(t, p); len(m.Points) != 2 {
@@ -232,15 +232,15 @@ func TestBackupClearsOldLeftovers(t *testing.T) {
 	r, p := newFilledFixture(t), newMemoryPlace()
 	p.files[unfinishedName] = nil
 	p.files[segmentName(1, 0, 0, "0123abcd")] = []byte("half a segment")
-	p.age = func(string) time.Duration { return unusedGracePeriod + time.Minute }
-	r.backupKeeping(p, 3)
-	// The manifest, and segments of a/0, a/2 and b/0.
+	p.fileAge = func(string) time.Duration { return unusedGracePeriod + time.Minute }
+	r.backupKeepingPoints(p, 3)
+	// Expect four files: the manifest and one segment each for partitions a/0, a/2 and b/0.
 	if m := mustVerifyPlace(t, p); len(m.Points) != 1 || len(p.snapshot()) != 1+3 {
 		t.Errorf("%v", slices.Sorted(maps.Keys(p.snapshot())))
 	}
 	p = newMemoryPlace()
 	p.files[unfinishedName], p.files["letter"] = nil, []byte("dear")
-	_, err := r.tryBackupKeeping(p, 3)
+	_, err := r.tryBackupKeepingPoints(p, 3)
 	wantError(t, err, ErrNotEmpty, `"letter"`)
 	if len(p.snapshot()) != 2 {
 		t.Error("something was removed")
@@ -249,8 +249,8 @@ func TestBackupClearsOldLeftovers(t *testing.T) {
 
 func TestBackupDetectsConcurrentChange(t *testing.T) {
 	r, p := newFilledFixture(t), newMemoryPlace()
-	r.backupKeeping(p, 3)
-	r.append("a", 0, 1)
+	r.backupKeepingPoints(p, 3)
+	r.appendBatches("a", 0, 1)
 	other := false
 	p.failWhen = func(op, name string) bool {
 		if op == "put" && strings.HasPrefix(name, "topic-1/") && !other {
@@ -264,7 +264,7 @@ func TestBackupDetectsConcurrentChange(t *testing.T) {
 		}
 		return false
 	}
-	_, err := r.tryBackupKeeping(p, 3)
+	_, err := r.tryBackupKeepingPoints(p, 3)
 	wantError(t, err, ErrChanged)
 	mustVerifyPlace(t, p)
 }
@@ -274,8 +274,8 @@ func TestMergeCombinesSmallSegments(t *testing.T) {
 	r.cluster.CreateTopic("a", 1)
 	const runs = 3*mergeSegmentsMin + 2
 	for range runs {
-		r.append("a", 0, 3)
-		r.backupKeeping(p, 2)
+		r.appendBatches("a", 0, 3)
+		r.backupKeepingPoints(p, 2)
 	}
 	m := mustVerifyPlace(t, p)
 	if n := len(m.Topics[0].Partitions[0].Segments); n >= 2*mergeSegmentsMin || len(m.Unused) < mergeSegmentsMin {
@@ -283,7 +283,7 @@ func TestMergeCombinesSmallSegments(t *testing.T) {
 	}
 	to := newFixture(t)
 	to.restoreFrom(p, time.Time{})
-	to.wantSame("a", 0, r, "a")
+	to.wantSameRecords("a", 0, r, "a")
 }
 
 func TestMergeableCount(t *testing.T) {
@@ -292,7 +292,7 @@ func TestMergeableCount(t *testing.T) {
 		strings.Repeat("1 ", mergeSegmentsMin):         mergeSegmentsMin,
 		"99 " + strings.Repeat("1 ", mergeSegmentsMin): mergeSegmentsMin,
 		"16 " + strings.Repeat("1 ", mergeSegmentsMin): mergeSegmentsMin + 1,
-		strings.Repeat("2 ", mergeSegmentsMin) + "1 ":  0, // the last one is too small yet
+		strings.Repeat("2 ", mergeSegmentsMin) + "1 ":  0, // each segment exceeds the last one
 		strings.Repeat("67108864 ", mergeSegmentsMin):  0, // four of these fill a segment
 	} {
 		var segments []Segment
@@ -313,8 +313,8 @@ func TestMergeSkipsCorruptSegment(t *testing.T) {
 	r, p := newFixture(t), newMemoryPlace()
 	r.cluster.CreateTopic("a", 1)
 	for range mergeSegmentsMin {
-		r.append("a", 0, 3)
-		r.backupKeeping(p, 2)
+		r.appendBatches("a", 0, 3)
+		r.backupKeepingPoints(p, 2)
 	}
 	for name, b := range p.files { // corrupt any one segment; the order does not matter
 		if strings.HasPrefix(name, "topic-1/") {
@@ -322,18 +322,18 @@ func TestMergeSkipsCorruptSegment(t *testing.T) {
 			break
 		}
 	}
-	if res := r.backupKeeping(p, 2); len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "files of partition a/0: the backup is corrupt") {
+	if res := r.backupKeepingPoints(p, 2); len(res.Notes) != 1 || !strings.Contains(res.Notes[0], "files of partition a/0: the backup is corrupt") {
 		t.Errorf("%q", res.Notes)
 	}
 }
 
-func TestPointsKeepTheirOwnOffsets(t *testing.T) {
+func TestRestorePointsKeepCommittedOffsets(t *testing.T) {
 	r, p := newFixture(t), newMemoryPlace()
 	r.cluster.CreateTopic("a", 1)
-	r.append("a", 0, 10)
+	r.appendBatches("a", 0, 10)
 	for _, at := range []int64{3, 8} {
 		r.must(r.client.CommitOffsets(r.ctx(), "g", &multiraftv1.OffsetToCommit{TopicId: 1, Offset: at}))
-		r.backupKeeping(p, 5)
+		r.backupKeepingPoints(p, 5)
 	}
 	m := mustVerifyPlace(t, p)
 	for i, want := range []int64{3, 8} {
@@ -350,28 +350,28 @@ func TestPointsKeepTheirOwnOffsets(t *testing.T) {
 	}
 }
 
-func TestPointsRejectOtherCluster(t *testing.T) {
+func TestRestorePointsRejectOtherCluster(t *testing.T) {
 	r, p := newFilledFixture(t), newMemoryPlace()
-	r.backupKeeping(p, 3)
+	r.backupKeepingPoints(p, 3)
 	r.cluster.SetID("another")
 	r.connect()
-	_, err := r.tryBackupKeeping(p, 3)
+	_, err := r.tryBackupKeepingPoints(p, 3)
 	wantError(t, err, ErrOtherCluster, "s3://memory")
 }
 
 func TestBackupRemovesOnlyOldOrphans(t *testing.T) {
 	r, p := newFilledFixture(t), newMemoryPlace()
-	r.backupKeeping(p, 3)
+	r.backupKeepingPoints(p, 3)
 	old, young := segmentName(1, 0, 400, "0123abcd"), segmentName(1, 0, 400, "4567abcd")
 	p.files[old], p.files[young], p.files["letter"] = []byte("x"), []byte("x"), []byte("x")
-	p.age = func(name string) time.Duration {
+	p.fileAge = func(name string) time.Duration {
 		if name == young {
 			return time.Hour
 		}
 		return 2 * unusedGracePeriod
 	}
-	r.append("a", 0, 1)
-	r.backupKeeping(p, 3)
+	r.appendBatches("a", 0, 1)
+	r.backupKeepingPoints(p, 3)
 	mustVerifyPlace(t, p)
 	if now := p.snapshot(); now[old] != nil || now[young] == nil || now["letter"] == nil {
 		t.Errorf("%v", slices.Sorted(maps.Keys(now)))
@@ -381,8 +381,8 @@ func TestBackupRemovesOnlyOldOrphans(t *testing.T) {
 func TestBackupRejectsShorterPartition(t *testing.T) {
 	r, p := newFixture(t), newMemoryPlace()
 	r.cluster.CreateTopic("a", 1)
-	r.append("a", 0, 5)
-	r.backupKeeping(p, 3)
+	r.appendBatches("a", 0, 5)
+	r.backupKeepingPoints(p, 3)
 	before := p.snapshot()
 	m, err := decodeManifest(p.files[manifestName])
 	r.must(err)
@@ -390,7 +390,7 @@ func TestBackupRejectsShorterPartition(t *testing.T) {
 	all.End, all.Segments = 9, append(all.Segments, Segment{segmentName(1, 0, 5, "0123abcd"), 5, 9, 80, all.Segments[0].SHA256})
 	p.files[manifestName], err = m.encode()
 	r.must(err)
-	_, err = r.tryBackupKeeping(p, 3)
+	_, err = r.tryBackupKeepingPoints(p, 3)
 	wantError(t, err, ErrShorter, "the backup ends at offset 9", "another location")
 	if len(p.snapshot()) != len(before) {
 		t.Error("it has left something")

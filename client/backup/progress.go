@@ -15,7 +15,7 @@ type Progress struct {
 	totalBytes      atomic.Int64 // 0 if unknown
 	partitionsDone  atomic.Int64
 	partitionsTotal atomic.Int64
-	steps           atomic.Int64 // incremented by any progress, for the watchdog
+	activityCount   atomic.Int64 // incremented on any progress; the watchdog checks that it grows
 	diskWaiters     atomic.Int64 // goroutines that are waiting for the local disk
 	storeWaiters    atomic.Int64 // goroutines that are waiting for an object store
 }
@@ -49,34 +49,34 @@ func (p *Progress) startPhase(phase string, totalBytes int64, partitions int) {
 func (p *Progress) add(records, bytes int64) {
 	p.records.Add(records)
 	p.bytes.Add(bytes)
-	p.steps.Add(1)
+	p.activityCount.Add(1)
 }
 
 func (p *Progress) partitionDone() {
 	p.partitionsDone.Add(1)
-	p.steps.Add(1)
+	p.activityCount.Add(1)
 }
 
-// onDisk runs f, which waits for the local disk. The watchdog never counts that time as a stall.
-func (p *Progress) onDisk(f func() error) error {
+// runDiskIO runs f, which waits for the local disk. The watchdog never counts that time as a stall.
+func (p *Progress) runDiskIO(f func() error) error {
 	p.diskWaiters.Add(1)
 	defer p.diskWaiters.Add(-1)
-	defer p.steps.Add(1)
+	defer p.activityCount.Add(1)
 	return f()
 }
 
-// onObjectStore runs f, which waits for an object store. An object store can hang, so the watchdog
-// keeps running.
-func (p *Progress) onObjectStore(f func() error) error {
+// runObjectStoreIO runs f, which waits for an object store. An object store can hang, so the
+// watchdog keeps running.
+func (p *Progress) runObjectStoreIO(f func() error) error {
 	p.storeWaiters.Add(1)
 	defer p.storeWaiters.Add(-1)
-	defer p.steps.Add(1)
+	defer p.activityCount.Add(1)
 	return f()
 }
 
 type progressKey struct{}
 
-// attachTo returns a context through which Moving reports progress to p.
+// attachTo returns a context that carries p, so that [Moving] can report progress to p.
 func (p *Progress) attachTo(ctx context.Context) context.Context {
 	return context.WithValue(ctx, progressKey{}, p)
 }
@@ -85,16 +85,16 @@ func (p *Progress) attachTo(ctx context.Context) context.Context {
 // context whenever it has sent data. Otherwise a long upload can fail with [ErrStalled].
 func Moving(ctx context.Context) {
 	if p, ok := ctx.Value(progressKey{}).(*Progress); ok {
-		p.steps.Add(1)
+		p.activityCount.Add(1)
 	}
 }
 
-// watchdogChecks is how many times per timeout the watchdog checks for progress.
-const watchdogChecks = 8
+// watchdogChecksPerTimeout is how many times per timeout the watchdog checks for progress.
+const watchdogChecksPerTimeout = 8
 
-// startWatchdog returns a context that is canceled after twice the timeout without progress, and a
-// function that stops the watchdog. Calls to the cluster fail with a specific error after one
-// timeout, so the watchdog catches only operations that hang silently.
+// startWatchdog returns a context that is canceled when there has been no progress for twice the
+// timeout, and a function that stops the watchdog. The watchdog waits twice as long so that a
+// request to the cluster times out first, with a more specific error.
 func (p *Progress) startWatchdog(ctx context.Context, timeout time.Duration) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	if timeout <= 0 {
@@ -103,16 +103,16 @@ func (p *Progress) startWatchdog(ctx context.Context, timeout time.Duration) (co
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		tick := time.NewTicker(max(timeout/watchdogChecks, time.Millisecond))
+		tick := time.NewTicker(max(timeout/watchdogChecksPerTimeout, time.Millisecond))
 		defer tick.Stop()
-		for last, still := p.steps.Load(), 0; still < 2*watchdogChecks; {
+		for last, still := p.activityCount.Load(), 0; still < 2*watchdogChecksPerTimeout; {
 			select {
 			case <-ctx.Done():
 				return
 			case <-tick.C:
 			}
 			still++
-			if now := p.steps.Load(); now != last || p.diskWaiters.Load() > 0 {
+			if now := p.activityCount.Load(); now != last || p.diskWaiters.Load() > 0 {
 				last, still = now, 0
 			}
 		}

@@ -15,9 +15,9 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 )
 
-// minInsync is the Kafka topic config for how many replicas must have a record before it is
-// acknowledged.
-const minInsync = "min.insync.replicas"
+// minInsyncReplicasConfig is the Kafka topic config for how many replicas must have a record before
+// it is acknowledged.
+const minInsyncReplicasConfig = "min.insync.replicas"
 
 // RestoreOptions configures [Restore].
 type RestoreOptions struct {
@@ -87,7 +87,7 @@ type Renumbered struct {
 // The error can match [ErrDamaged], [ErrOffsets], [ErrForeign], [ErrStalled], or a [client.Reason]
 // such as [client.TopicExists].
 func Restore(ctx context.Context, c *client.Client, o RestoreOptions) ([]Restored, error) {
-	a, err := openArchive(ctx, placeOf(o.Dir, o.Place), o.Progress)
+	a, err := openArchive(ctx, placeOrDir(o.Dir, o.Place), o.Progress)
 	if err != nil {
 		return nil, err
 	}
@@ -95,20 +95,20 @@ func Restore(ctx context.Context, c *client.Client, o RestoreOptions) ([]Restore
 	if r.options.Note == nil {
 		r.options.Note = func(string) {}
 	}
-	if err := r.selectState(ctx); err != nil {
+	if err := r.selectManifest(ctx); err != nil {
 		return nil, fmt.Errorf("restore: %w", err)
 	}
 	return r.run(ctx)
 }
 
-// selectState replaces r.manifest with the state to restore: the latest one, or the one at
+// selectManifest replaces r.manifest with the state to restore: the latest one, or the one at
 // RestoreOptions.Until.
-func (r *restoreRun) selectState(ctx context.Context) error {
+func (r *restoreRun) selectManifest(ctx context.Context) error {
 	if r.options.Until.IsZero() {
 		r.manifest = r.manifest.Latest()
 		return nil
 	}
-	view, notes, err := r.until(ctx, r.options.Until)
+	view, notes, err := r.manifestAt(ctx, r.options.Until)
 	for _, n := range notes {
 		r.options.Note(n)
 	}
@@ -147,15 +147,15 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 	defer stop()
 	restored, err := r.createTopics(ctx, topics)
 	if err != nil {
-		return restored, causeOf(ctx, err)
+		return restored, cancellationCause(ctx, err)
 	}
-	if err := r.appendMissing(ctx, restored, found.largest); err != nil {
-		return restored, causeOf(ctx, err)
+	if err := r.appendMissingRecords(ctx, restored, found.largestRecordBytes); err != nil {
+		return restored, cancellationCause(ctx, err)
 	}
 	if err := r.restoreOffsets(ctx, restored); err != nil {
-		return restored, causeOf(ctx, err)
+		return restored, cancellationCause(ctx, err)
 	}
-	return restored, causeOf(ctx, r.restoreAccess(ctx))
+	return restored, cancellationCause(ctx, r.restoreUsersAndACLs(ctx))
 }
 
 // checkRename validates RestoreOptions.As before any data is read.
@@ -171,9 +171,9 @@ func (r *restoreRun) checkRename(topics []*Topic) error {
 	return nil
 }
 
-// checkFirstOffsetsSupported fails if the restore needs start offsets above 0 and the cluster
-// reports no version. Such a cluster runs the first release, which would silently start every
-// partition at 0. Later releases reject unsupported start offsets themselves.
+// checkFirstOffsetsSupported fails if a partition must start above offset 0 but the cluster reports
+// no version. Such a cluster runs multiraftd's first release, which would silently start every
+// partition at 0. Later releases return an error themselves.
 func (r *restoreRun) checkFirstOffsetsSupported(ctx context.Context, topics []*Topic) error {
 	if !slices.ContainsFunc(topics, func(t *Topic) bool { return r.firstOffsets(t) != nil }) {
 		return nil
@@ -237,8 +237,10 @@ func (r *restoreRun) requestID(t *Topic) (id [client.RequestIDBytes]byte) {
 }
 
 // createTopics creates the topics, or finds the ones that an earlier restore of this backup
-// created. It starts with the topics most likely to be rejected, so that a failure leaves nothing
-// new behind: first those whose names exist, then those with start offsets above 0.
+// created.
+//
+// It handles the topics most likely to be rejected first, so that a failure happens before anything
+// is created. Those are topics whose names are taken, followed by topics that start above offset 0.
 func (r *restoreRun) createTopics(ctx context.Context, topics []*Topic) ([]Restored, error) {
 	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
@@ -263,7 +265,8 @@ func (r *restoreRun) createTopics(ctx context.Context, topics []*Topic) ([]Resto
 		id, err := r.createTopic(ctx, t)
 		if err != nil {
 			refused = append(refused, err)
-			// Do not list a topic that was rejected, or whose name another client may own.
+			// Report the topic as possibly created only if the outcome is unknown and its name was
+			// free.
 			if !mayHaveSucceeded(err) || taken[r.targetName(t)] {
 				continue
 			}
@@ -283,7 +286,7 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 	if t.RetentionMillis > math.MaxInt64/int64(time.Millisecond) {
 		return 0, fmt.Errorf("restore: topic %s: a retention of %d ms exceeds the maximum that the client supports", t.Name, t.RetentionMillis)
 	}
-	topic := client.NewTopic{Name: r.targetName(t), Partitions: uint32(len(t.Partitions)), Replicas: replicas, Settings: r.settings(t, replicas),
+	topic := client.NewTopic{Name: r.targetName(t), Partitions: uint32(len(t.Partitions)), Replicas: replicas, Settings: r.topicConfigs(t, replicas),
 		Retention:    client.Retention{Age: time.Duration(t.RetentionMillis) * time.Millisecond, Bytes: t.RetentionBytes},
 		FirstOffsets: r.firstOffsets(t)}
 	// Ignore whether the partitions have leaders yet; the Producer waits for them.
@@ -291,7 +294,7 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 	if err == nil && len(topic.Settings) > 0 {
 		err = r.checkHasSettings(callCtx, topic.Name)
 	}
-	r.progress.steps.Add(1)
+	r.progress.activityCount.Add(1)
 	switch {
 	case errors.Is(err, client.ErrFirstOffsets):
 		return 0, fmt.Errorf("restore: %w: %w; delete the topic and restore again. To resume an earlier restore instead, run it again, with --renumber only if all partitions of the existing topic start at offset 0", ErrOffsets, err)
@@ -309,22 +312,22 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 	return id, nil
 }
 
-// settings returns the topic configs for the restored t. It drops min.insync.replicas if a lower
-// replication factor makes it exceed a majority. Appends wait for a majority even without that
-// config.
-func (r *restoreRun) settings(t *Topic, replicas uint32) map[string]string {
+// topicConfigs returns the topic configs with which to restore t. When restoring with fewer
+// replicas, it drops a min.insync.replicas that exceeds a majority of them. Appends still wait for
+// a majority without that config.
+func (r *restoreRun) topicConfigs(t *Topic, replicas uint32) map[string]string {
 	if r.options.NoSettings {
 		return nil
 	}
 	set := maps.Clone(t.Settings)
-	if n, err := strconv.ParseUint(set[minInsync], 10, 32); err == nil && replicas < t.Replicas && n > uint64(replicas/2+1) {
-		delete(set, minInsync)
+	if n, err := strconv.ParseUint(set[minInsyncReplicasConfig], 10, 32); err == nil && replicas < t.Replicas && n > uint64(replicas/2+1) {
+		delete(set, minInsyncReplicasConfig)
 	}
 	return set
 }
 
-// checkHasSettings returns an error if the created topic has no configs, because nodes of the first
-// release silently ignore them.
+// checkHasSettings returns an error if the created topic has no topic configs. That happens on
+// nodes of multiraftd's first release, which silently ignore them.
 func (r *restoreRun) checkHasSettings(ctx context.Context, name string) error {
 	desc, err := r.client.Describe(ctx, name, false)
 	if err == nil && len(desc.GetSettings()) == 0 {

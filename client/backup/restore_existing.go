@@ -11,32 +11,32 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// existingRecords checks the records that a partition holds before a restore appends to it. They
-// must match the backup record for record, as they do after an interrupted restore.
-type existingRecords struct {
-	restore   *restoreRun
-	to        *Restored
-	partition *Partition
-	src       *partitionReader
-	shift     int64
+// existingRecordChecker checks the records that a partition already holds before a restore appends
+// to it. They must match the backup record for record, as they do after an interrupted restore.
+type existingRecordChecker struct {
+	restore       *restoreRun
+	restoredTopic *Restored
+	partition     *Partition
+	backupReader  *partitionReader
+	offsetShift   int64
 
-	next    int64                // the partition's end offset in the cluster
-	pending []recordbatch.Record // records of the backup that have not been compared yet
+	clusterEndOffset int64                // the partition's end offset in the cluster
+	pending          []recordbatch.Record // records of the backup that have not been compared yet
 }
 
-// compare reads the partition to its linearizable end and compares it with the backup. It advances
-// src past the existing records, and returns the records of the last batch from src that the
-// partition lacks.
-func (e *existingRecords) compare(ctx context.Context) (rest []recordbatch.Record, err error) {
+// compareWithBackup reads the whole partition from the cluster and compares it with the backup. It
+// advances e.backupReader past the existing records. If they end in the middle of a backup batch,
+// rest holds the remainder of that batch.
+func (e *existingRecordChecker) compareWithBackup(ctx context.Context) (rest []recordbatch.Record, err error) {
 	timeout := e.restore.options.Timeout
 	open, cancel := withTimeout(ctx, timeout)
 	defer cancel()
-	r, err := e.restore.client.NewReader(open, e.to.As, client.ReadConfig{Partition: e.partition.Partition, To: client.End(), RetryTimeout: timeout})
+	r, err := e.restore.client.NewReader(open, e.restoredTopic.As, client.ReadConfig{Partition: e.partition.Partition, To: client.End(), RetryTimeout: timeout})
 	if err != nil {
 		return nil, err
 	}
 	defer r.Close()
-	if r.TopicID() != e.to.ID {
+	if r.TopicID() != e.restoredTopic.ID {
 		return nil, errors.New("the topic was deleted and re-created during the restore")
 	}
 	for {
@@ -47,40 +47,40 @@ func (e *existingRecords) compare(ctx context.Context) (rest []recordbatch.Recor
 		if err != nil {
 			return nil, err
 		}
-		if err := e.compareOne(ctx, &rec); err != nil {
+		if err := e.compareRecord(ctx, &rec); err != nil {
 			return nil, err
 		}
 	}
-	e.next = r.Offset()
-	if e.next+e.shift > e.partition.End {
-		return nil, e.foreignError("the record at offset %d is past the end of the backup", e.next-1)
+	e.clusterEndOffset = r.Offset()
+	if e.clusterEndOffset+e.offsetShift > e.partition.End {
+		return nil, e.mismatchError("the record at offset %d is past the end of the backup", e.clusterEndOffset-1)
 	}
 	// Retention may have deleted some or all of the records that an earlier restore appended.
-	err = e.skipTo(ctx, e.next+e.shift, e.next+e.shift)
+	err = e.skipTo(ctx, e.clusterEndOffset+e.offsetShift, e.clusterEndOffset+e.offsetShift)
 	return e.pending, err
 }
 
-func (e *existingRecords) compareOne(ctx context.Context, rec *client.Record) error {
-	at := rec.Offset + e.shift
+func (e *existingRecordChecker) compareRecord(ctx context.Context, rec *client.Record) error {
+	at := rec.Offset + e.offsetShift
 	if err := e.skipTo(ctx, at, at+1); err != nil {
 		return err
 	}
 	if len(e.pending) == 0 {
-		return e.foreignError("the record at offset %d is past the end of the backup", rec.Offset)
+		return e.mismatchError("the record at offset %d is past the end of the backup", rec.Offset)
 	}
 	if want := &e.pending[0]; !sameRecord(want, rec) {
-		return e.foreignError("the record at offset %d differs from the backup", rec.Offset)
+		return e.mismatchError("the record at offset %d differs from the backup", rec.Offset)
 	}
 	e.pending = e.pending[1:]
-	e.restore.progress.steps.Add(1)
+	e.restore.progress.activityCount.Add(1)
 	return nil
 }
 
-// skipTo reads the backup until it has all offsets below reach, and discards the records before
-// offset.
-func (e *existingRecords) skipTo(ctx context.Context, offset, reach int64) error {
-	for e.src.next < reach {
-		b, _, err := e.src.nextBatch(ctx)
+// skipTo reads batches from the backup until all offsets below reach have been read. It then drops
+// the records below offset from e.pending.
+func (e *existingRecordChecker) skipTo(ctx context.Context, offset, reach int64) error {
+	for e.backupReader.nextOffset < reach {
+		b, _, err := e.backupReader.nextBatch(ctx)
 		if errors.Is(err, io.EOF) {
 			break
 		}
@@ -97,7 +97,7 @@ func (e *existingRecords) skipTo(ctx context.Context, offset, reach int64) error
 	return nil
 }
 
-func (e *existingRecords) foreignError(format string, offset int64) error {
+func (e *existingRecordChecker) mismatchError(format string, offset int64) error {
 	return fmt.Errorf("%w: %s; delete the topic, or restore under another name", ErrForeign, fmt.Sprintf(format, offset))
 }
 

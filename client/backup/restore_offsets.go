@@ -37,7 +37,7 @@ func (r *restoreRun) restoreOffsets(ctx context.Context, restored []Restored) er
 	}
 	s := &offsetRestorer{restoreRun: r, restored: restored, offsets: map[string][]*multiraftv1.OffsetToCommit{}}
 	for i := range restored {
-		s.collect(&restored[i])
+		s.collectOffsets(&restored[i])
 	}
 	groups := slices.Sorted(maps.Keys(s.offsets))
 	if len(groups) == 0 {
@@ -53,8 +53,8 @@ func (r *restoreRun) restoreOffsets(ctx context.Context, restored []Restored) er
 			left[i] = fmt.Sprintf("this cluster does not support consumer groups until it is upgraded to cluster version %d or later", consumersMinVersion)
 			return nil
 		}
-		left[i], err = s.commit(ctx, groups[i])
-		r.progress.steps.Add(1)
+		left[i], err = s.commitGroupOffsets(ctx, groups[i])
+		r.progress.activityCount.Add(1)
 		return err
 	})
 	if err != nil {
@@ -77,9 +77,9 @@ func (r *restoreRun) clusterVersion(ctx context.Context) (uint32, error) {
 	return st.GetVersion(), err
 }
 
-// collect gathers the offsets to commit in one restored topic, and lists their consumer groups in
-// to.Groups.
-func (s *offsetRestorer) collect(to *Restored) {
+// collectOffsets gathers the offsets to commit in one restored topic, and lists their consumer
+// groups in to.Groups.
+func (s *offsetRestorer) collectOffsets(to *Restored) {
 	names := map[string]bool{}
 	for i := range to.Topic.Partitions {
 		part := &to.Topic.Partitions[i]
@@ -94,9 +94,9 @@ func (s *offsetRestorer) collect(to *Restored) {
 	}
 }
 
-// commit commits the offsets of one consumer group. If it skips the consumer group, left is the
-// reason.
-func (s *offsetRestorer) commit(ctx context.Context, group string) (left string, err error) {
+// commitGroupOffsets commits the backed-up offsets of one consumer group. If it skips the consumer
+// group, the returned string is the reason.
+func (s *offsetRestorer) commitGroupOffsets(ctx context.Context, group string) (left string, err error) {
 	callCtx, cancel := withTimeout(ctx, s.options.Timeout)
 	defer cancel()
 	existing, err := s.client.DescribeConsumerGroup(callCtx, group)

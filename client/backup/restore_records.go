@@ -14,8 +14,8 @@ import (
 // mergedBatchBytesMax limits the size of a batch that is merged from smaller ones.
 const mergedBatchBytesMax = 256 << 10
 
-// appendMissing appends the records that the restored topics lack, one topic at a time.
-func (r *restoreRun) appendMissing(ctx context.Context, restored []Restored, largest map[uint64]int) error {
+// appendMissingRecords appends the records that the restored topics lack, one topic at a time.
+func (r *restoreRun) appendMissingRecords(ctx context.Context, restored []Restored, largest map[uint64]int) error {
 	var total int64
 	partitions := 0
 	for i := range restored {
@@ -48,7 +48,7 @@ func (r *restoreRun) appendTopic(ctx context.Context, to *Restored, largest int)
 		}
 		ctx, fail := context.WithCancelCause(ctx)
 		defer fail(nil)
-		tracker.fail = fail
+		tracker.cancelRestore = fail
 		return forEachParallel(ctx, partitionConcurrency, len(to.Topic.Partitions), func(ctx context.Context, i int) error {
 			return r.appendPartition(ctx, p, tracker, to, &to.Topic.Partitions[i])
 		})
@@ -77,14 +77,14 @@ func (r *restoreRun) appendTopic(ctx context.Context, to *Restored, largest int)
 func (r *restoreRun) checkEndOffsets(ctx context.Context, tracker *ackTracker) error {
 	callCtx, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
-	desc, err := r.client.Describe(callCtx, tracker.to.As, true)
+	desc, err := r.client.Describe(callCtx, tracker.restoredTopic.As, true)
 	if err != nil {
 		return err
 	}
 	for _, p := range desc.GetPartitions() {
-		// A high watermark of -1 means that the partition has no leader right now. That is
-		// acceptable, because every restored batch was acknowledged at its expected offset.
-		if end := tracker.ends[p.GetPartition()]; p.GetHighWatermark() > end {
+		// Accept a high watermark of -1, which means that the partition currently has no leader.
+		// Every restored batch has already been acknowledged at its expected offset.
+		if end := tracker.endOffsets[p.GetPartition()]; p.GetHighWatermark() > end {
 			return fmt.Errorf("partition %d: %w: the partition ends at offset %d, but the backup ends at %d; stop other producers, delete the topic and restore again",
 				p.GetPartition(), ErrForeign, p.GetHighWatermark(), end)
 		}
@@ -97,12 +97,12 @@ func (r *restoreRun) appendPartition(ctx context.Context, p *client.Producer, tr
 	src := r.newPartitionReader(to.Topic, part)
 	err := func() error {
 		shift := r.offsetShift(part)
-		e := &existingRecords{restore: r, to: to, partition: part, src: src, shift: shift}
-		rest, err := e.compare(ctx)
+		e := &existingRecordChecker{restore: r, restoredTopic: to, partition: part, backupReader: src, offsetShift: shift}
+		rest, err := e.compareWithBackup(ctx)
 		if err != nil {
 			return err
 		}
-		tracker.startPartition(part.Partition, e.next, shift)
+		tracker.startPartition(part.Partition, e.clusterEndOffset, shift)
 		merger := &batchMerger{emit: func(b []byte) error {
 			_, err := p.AppendBatch(ctx, int(part.Partition), b)
 			return err
@@ -127,9 +127,9 @@ func (r *restoreRun) appendPartition(ctx context.Context, p *client.Producer, tr
 // batchMerger merges consecutive small batches into larger ones. A compressed batch, or a batch
 // with no neighbor to merge with, is passed on unchanged.
 type batchMerger struct {
-	emit    func(batch []byte) error
-	waiting [][]byte
-	bytes   int
+	emit           func(batch []byte) error
+	pendingBatches [][]byte
+	pendingBytes   int
 }
 
 func (merger *batchMerger) mergeAll(ctx context.Context, src *partitionReader) error {
@@ -144,12 +144,12 @@ func (merger *batchMerger) mergeAll(ctx context.Context, src *partitionReader) e
 		if err != nil {
 			return err
 		}
-		if info.Compression != 0 || merger.bytes+len(b) > mergedBatchBytesMax {
+		if info.Compression != 0 || merger.pendingBytes+len(b) > mergedBatchBytesMax {
 			if err := merger.flush(); err != nil {
 				return err
 			}
 		}
-		merger.waiting, merger.bytes = append(merger.waiting, b), merger.bytes+len(b)
+		merger.pendingBatches, merger.pendingBytes = append(merger.pendingBatches, b), merger.pendingBytes+len(b)
 		if info.Compression != 0 {
 			if err := merger.flush(); err != nil {
 				return err
@@ -159,8 +159,8 @@ func (merger *batchMerger) mergeAll(ctx context.Context, src *partitionReader) e
 }
 
 func (merger *batchMerger) flush() error {
-	waiting := merger.waiting
-	merger.waiting, merger.bytes = nil, 0
+	waiting := merger.pendingBatches
+	merger.pendingBatches, merger.pendingBytes = nil, 0
 	switch len(waiting) {
 	case 0:
 		return nil
@@ -185,31 +185,31 @@ func (merger *batchMerger) flush() error {
 // ackTracker checks that each restored batch is acknowledged at its expected offset, and counts the
 // records.
 type ackTracker struct {
-	to       *Restored
-	progress *Progress
-	fail     context.CancelCauseFunc
+	restoredTopic *Restored
+	progress      *Progress
+	cancelRestore context.CancelCauseFunc
 
-	mu   sync.Mutex
-	next map[uint32]int64 // expected offset of each partition's next batch
-	ends map[uint32]int64
-	err  error
+	mu          sync.Mutex
+	nextOffsets map[uint32]int64 // expected offset of each partition's next batch
+	endOffsets  map[uint32]int64
+	err         error
 }
 
 func newAckTracker(to *Restored, progress *Progress) *ackTracker {
-	return &ackTracker{to: to, progress: progress, fail: func(error) {}, next: map[uint32]int64{}, ends: map[uint32]int64{}}
+	return &ackTracker{restoredTopic: to, progress: progress, cancelRestore: func(error) {}, nextOffsets: map[uint32]int64{}, endOffsets: map[uint32]int64{}}
 }
 
 // startPartition records the offset at which appending to a partition starts.
 func (tracker *ackTracker) startPartition(partition uint32, next, shift int64) {
 	tracker.mu.Lock()
 	defer tracker.mu.Unlock()
-	part := &tracker.to.Topic.Partitions[partition]
-	tracker.next[partition], tracker.ends[partition] = next, part.End-shift
-	tracker.to.WereThere += next + shift - part.Start
+	part := &tracker.restoredTopic.Topic.Partitions[partition]
+	tracker.nextOffsets[partition], tracker.endOffsets[partition] = next, part.End-shift
+	tracker.restoredTopic.WereThere += next + shift - part.Start
 	if shift > 0 {
-		tracker.to.Renumbered = append(tracker.to.Renumbered, Renumbered{partition, shift})
+		tracker.restoredTopic.Renumbered = append(tracker.restoredTopic.Renumbered, Renumbered{partition, shift})
 	}
-	if next == tracker.ends[partition] {
+	if next == tracker.endOffsets[partition] {
 		tracker.progress.partitionDone()
 	}
 }
@@ -218,7 +218,7 @@ func (tracker *ackTracker) startPartition(partition uint32, next, shift int64) {
 func (tracker *ackTracker) onAck(a client.Ack) {
 	tracker.mu.Lock()
 	defer tracker.mu.Unlock()
-	want := tracker.next[a.Partition]
+	want := tracker.nextOffsets[a.Partition]
 	switch {
 	case tracker.err != nil:
 		return
@@ -231,13 +231,13 @@ func (tracker *ackTracker) onAck(a client.Ack) {
 			a.Partition, ErrForeign, want, a.Receipt.Offset)
 	}
 	if tracker.err != nil {
-		tracker.fail(tracker.err)
+		tracker.cancelRestore(tracker.err)
 		return
 	}
-	tracker.next[a.Partition] += int64(a.Records)
-	tracker.to.Records += int64(a.Records)
+	tracker.nextOffsets[a.Partition] += int64(a.Records)
+	tracker.restoredTopic.Records += int64(a.Records)
 	tracker.progress.add(int64(a.Records), 0)
-	if tracker.next[a.Partition] == tracker.ends[a.Partition] {
+	if tracker.nextOffsets[a.Partition] == tracker.endOffsets[a.Partition] {
 		tracker.progress.partitionDone()
 	}
 }
@@ -252,9 +252,9 @@ func (tracker *ackTracker) firstError() error {
 func (tracker *ackTracker) checkComplete() error {
 	tracker.mu.Lock()
 	defer tracker.mu.Unlock()
-	for p, end := range tracker.ends {
-		if tracker.next[p] != end {
-			return fmt.Errorf("the restored partition %d ends at offset %d, but should end at offset %d", p, tracker.next[p], end)
+	for p, end := range tracker.endOffsets {
+		if tracker.nextOffsets[p] != end {
+			return fmt.Errorf("the restored partition %d ends at offset %d, but should end at offset %d", p, tracker.nextOffsets[p], end)
 		}
 	}
 	return nil

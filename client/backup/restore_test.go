@@ -26,9 +26,9 @@ func TestRestorePreservesRecordsAndOffsets(t *testing.T) {
 		t.Errorf("%+v", restored)
 	}
 	for p := range 3 {
-		to.wantSame("a", p, from, "a")
+		to.wantSameRecords("a", p, from, "a")
 	}
-	to.wantSame("b", 0, from, "b")
+	to.wantSameRecords("b", 0, from, "b")
 	topics, err := to.client.ListTopics(to.ctx())
 	to.must(err)
 	if keep := topics[0].GetRetention(); topics[0].GetPartitions() != 3 || keep.GetRetentionMs() != age.Milliseconds() || keep.GetRetentionBytes() != size {
@@ -46,7 +46,7 @@ func TestRestoreExactlyOnceUnderFaults(t *testing.T) {
 	// The 20 batches are too large to be merged, so there are at least 20 appends. Every second
 	// call fails.
 	for p := range 2 {
-		from.append("a", p, 1000, 1, 1000, 2, 1000, 3, 1000, 4, 1000, 5)
+		from.appendBatches("a", p, 1000, 1, 1000, 2, 1000, 3, 1000, 4, 1000, 5)
 	}
 	dir := newBackupDir(t)
 	from.backup(dir)
@@ -63,20 +63,20 @@ func TestRestoreExactlyOnceUnderFaults(t *testing.T) {
 	if failed < 10 {
 		t.Fatalf("only %d faults", failed)
 	}
-	to.wantSame("a", 0, from, "a")
-	to.wantSame("a", 1, from, "a")
+	to.wantSameRecords("a", 0, from, "a")
+	to.wantSameRecords("a", 1, from, "a")
 }
 
 func TestRestoreResumesAfterFailure(t *testing.T) {
 	t.Parallel()
 	from, to := newFixture(t), newFixture(t)
 	from.cluster.CreateTopic("a", 2)
-	from.append("a", 0, 3000, 1, 3000, 2, 2000, 1, 1, 1)
-	from.append("a", 1, 7, 2500, 2500, 2500)
+	from.appendBatches("a", 0, 3000, 1, 3000, 2, 2000, 1, 1, 1)
+	from.appendBatches("a", 1, 7, 2500, 2500, 2500)
 	from.cluster.Truncate("a", 1) // the partition now starts at offset 7
-	from.commit("g", "a", 1, 4000)
+	from.commitOffset("g", "a", 1, 4000)
 	from.cluster.CreateTopic("b", 1)
-	from.append("b", 0, 10)
+	from.appendBatches("b", 0, 10)
 	dir := newBackupDir(t)
 	from.backup(dir)
 	stored := 0
@@ -106,9 +106,9 @@ func TestRestoreResumesAfterFailure(t *testing.T) {
 		t.Errorf("%+v", again)
 	}
 	for p := range 2 {
-		to.wantSame("a", p, from, "a")
+		to.wantSameRecords("a", p, from, "a")
 	}
-	to.wantSame("b", 0, from, "b")
+	to.wantSameRecords("b", 0, from, "b")
 	if once := to.restore(dir); once[0].Records != 0 || once[0].WereThere != 15506 || once[1].WereThere != 10 {
 		t.Errorf("of what is complete: %+v", once)
 	}
@@ -128,7 +128,7 @@ func TestRestoreReportsCancelCause(t *testing.T) {
 		cancel(why)
 		return clienttest.SwallowedReply
 	})
-	wantError(t, r.appendMissing(ctx, restored, nil), why)
+	wantError(t, r.appendMissingRecords(ctx, restored, nil), why)
 }
 
 func TestRestoreListsMaybeCreatedTopic(t *testing.T) {
@@ -152,7 +152,7 @@ func TestRestoreListsMaybeCreatedTopic(t *testing.T) {
 func TestRestoreResumesMidBatch(t *testing.T) {
 	from := newFixture(t)
 	from.cluster.CreateTopic("a", 1)
-	from.append("a", 0, 5, 5, 5, 5)
+	from.appendBatches("a", 0, 5, 5, 5, 5)
 	dir := newBackupDir(t)
 	from.backup(dir)
 	want := from.records("a", 0)
@@ -176,7 +176,7 @@ func TestRestoreResumesMidBatch(t *testing.T) {
 		for range tt.retired {
 			to.cluster.Truncate(name, 0)
 		}
-		to.must(r.appendMissing(to.ctx(), restored, nil))
+		to.must(r.appendMissingRecords(to.ctx(), restored, nil))
 		if restored[0].Records != int64(20-n) || restored[0].WereThere != int64(n) {
 			t.Errorf("%s: %+v", name, restored[0])
 		}
@@ -221,7 +221,7 @@ func TestRestoreLeavesOtherTopicsAlone(t *testing.T) {
 	if len(restored) != 1 || restored[0].As != "b.old" {
 		t.Errorf("%+v", restored)
 	}
-	to.wantSame("b.old", 0, from, "b")
+	to.wantSameRecords("b.old", 0, from, "b")
 	if len(to.records("b", 0)) != 0 {
 		t.Error("the topic of another was appended to")
 	}
@@ -241,7 +241,7 @@ func TestRestoreRejectsForeignRecords(t *testing.T) {
 		to := newFixture(t)
 		r, restored := to.startRestore(dir, "b")
 		to.appendRecords("b", held)
-		wantError(t, r.appendMissing(to.ctx(), restored, nil), ErrForeign, wantText)
+		wantError(t, r.appendMissingRecords(to.ctx(), restored, nil), ErrForeign, wantText)
 		if n := len(to.records("b", 0)); n != len(held) {
 			t.Errorf("%s: %d records were appended", wantText, n-len(held))
 		}
@@ -265,7 +265,7 @@ func (r *fixture) startRestore(dir, name string) (*restoreRun, []Restored) {
 func TestRestoreDetectsOtherProducer(t *testing.T) {
 	from, to := newFixture(t), newFixture(t)
 	from.cluster.CreateTopic("a", 1)
-	from.append("a", 0, 3000, 3000, 3000, 3000, 3000, 3000)
+	from.appendBatches("a", 0, 3000, 3000, 3000, 3000, 3000, 3000)
 	dir := newBackupDir(t)
 	from.backup(dir)
 	intruder, err := recordbatch.Encode(nil, recordbatch.None, []client.Record{{Value: []byte("intruder")}})
@@ -298,15 +298,15 @@ func TestRestoreDetectsOtherProducer(t *testing.T) {
 func TestRestoreDetectsTrailingRecords(t *testing.T) {
 	from, to := newFixture(t), newFixture(t)
 	from.cluster.CreateTopic("a", 1)
-	from.append("a", 0, 10)
+	from.appendBatches("a", 0, 10)
 	dir := newBackupDir(t)
 	from.backup(dir)
 	r, restored := to.startRestore(dir, "a")
-	to.must(r.appendMissing(to.ctx(), restored, nil))
+	to.must(r.appendMissingRecords(to.ctx(), restored, nil))
 	late := newAckTracker(&restored[0], &Progress{})
 	late.startPartition(0, 10, 0)
 	to.must(r.checkEndOffsets(to.ctx(), late))
-	to.append("a", 0, 1)
+	to.appendBatches("a", 0, 1)
 	wantError(t, r.checkEndOffsets(to.ctx(), late), ErrForeign, "ends at offset 11, but the backup ends at 10")
 }
 
@@ -361,7 +361,7 @@ func TestRestoreChecksClusterLimitsFirst(t *testing.T) {
 	}
 	to.cluster.SetRecordBytesMax(4 << 20)
 	to.restore(dir) // resumes in the same topic
-	to.wantSame("b", 0, from, "b")
+	to.wantSameRecords("b", 0, from, "b")
 	_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, As: "c", Replicas: 9})
 	wantError(t, err, client.NotEnoughNodes, "--replicas")
 }

@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	bufferBytes = 1 << 20
-	// batchBytesMax is the size of the largest batch that is read. No partition accepts a larger
-	// one.
+	ioBufferBytes = 1 << 20
+	// batchBytesMax limits the size of a batch in a segment file. No partition accepts a larger
+	// batch.
 	batchBytesMax = 64 << 20
-	// frameBytes is the size of a batch's base offset and length fields. The length counts the
-	// bytes after them.
-	frameBytes = 12
+	// batchPrefixBytes is the size of the first two fields of a batch: base offset and length. The
+	// length field counts only the bytes after this prefix.
+	batchPrefixBytes = 12
 )
 
 // partitionReader reads the backed-up batches of one partition, segment by segment, and checks them
@@ -34,31 +34,32 @@ type partitionReader struct {
 	partition *Partition
 	progress  *Progress
 
-	segment int // index of the next segment to open
-	open    *segmentReader
-	next    int64 // offset after the last batch returned
+	nextSegmentIndex int // index of the next segment to open
+	currentSegment   *segmentReader
+	nextOffset       int64 // offset after the last batch returned
 }
 
 func (a *archive) newPartitionReader(t *Topic, p *Partition) *partitionReader {
-	return &partitionReader{place: a.place, topic: t, partition: p, progress: a.progress, next: p.Start}
+	return &partitionReader{place: a.place, topic: t, partition: p, progress: a.progress, nextOffset: p.Start}
 }
 
 // nextBatch returns the next batch, which the caller owns, or io.EOF at the end. It omits records
-// outside the partition's offset range, which a segment can hold when reading a restore point.
+// outside the partition's offset range. A segment can hold such records because restore points
+// share segments.
 func (s *partitionReader) nextBatch(ctx context.Context) ([]byte, recordbatch.Info, error) {
 	for {
-		if s.open == nil {
-			if s.segment == len(s.partition.Segments) {
+		if s.currentSegment == nil {
+			if s.nextSegmentIndex == len(s.partition.Segments) {
 				return nil, recordbatch.Info{}, io.EOF
 			}
-			s.segment++ // advance first, so that the next call skips a segment that fails to open
-			open, err := openSegment(ctx, s.place, &s.partition.Segments[s.segment-1])
+			s.nextSegmentIndex++ // advance first, so that a failed segment is not reopened
+			open, err := openSegment(ctx, s.place, &s.partition.Segments[s.nextSegmentIndex-1])
 			if err != nil {
 				return nil, recordbatch.Info{}, err
 			}
-			s.open = open
+			s.currentSegment = open
 		}
-		b, info, err := s.open.nextBatch()
+		b, info, err := s.currentSegment.nextBatch()
 		if errors.Is(err, io.EOF) {
 			if err := s.close(); err != nil {
 				return nil, recordbatch.Info{}, err
@@ -71,7 +72,7 @@ func (s *partitionReader) nextBatch(ctx context.Context) ([]byte, recordbatch.In
 				continue
 			}
 			if b, info, err = trimBatch(b, s.partition.Start, s.partition.End); err == nil {
-				s.next = info.BaseOffset + int64(info.Count)
+				s.nextOffset = info.BaseOffset + int64(info.Count)
 			}
 		}
 		return b, info, err
@@ -98,20 +99,20 @@ func trimBatch(batch []byte, start, end int64) ([]byte, recordbatch.Info, error)
 }
 
 func (s *partitionReader) close() error {
-	if s.open == nil {
+	if s.currentSegment == nil {
 		return nil
 	}
-	err := s.open.file.Close()
-	s.open = nil
+	err := s.currentSegment.file.Close()
+	s.currentSegment = nil
 	return err
 }
 
 // segmentReader reads one segment file and verifies its checksum.
 type segmentReader struct {
 	segmentDecoder
-	file   io.Closer
-	sum    hash.Hash
-	sha256 string
+	file       io.Closer
+	hasher     hash.Hash
+	wantSHA256 string
 }
 
 // openSegment opens a segment file and checks its size against the manifest.
@@ -128,8 +129,8 @@ func openSegment(ctx context.Context, p Place, seg *Segment) (*segmentReader, er
 		return nil, errors.Join(corruptError(seg.File, "the file has %d bytes, but the manifest specifies %d", size, seg.Bytes), f.Close())
 	}
 	sum := sha256.New()
-	r := &segmentReader{file: f, sum: sum, sha256: seg.SHA256}
-	r.segmentDecoder = segmentDecoder{in: bufio.NewReaderSize(io.TeeReader(f, sum), bufferBytes), name: seg.File, remaining: seg.Bytes, next: seg.Start, end: seg.End}
+	r := &segmentReader{file: f, hasher: sum, wantSHA256: seg.SHA256}
+	r.segmentDecoder = segmentDecoder{in: bufio.NewReaderSize(io.TeeReader(f, sum), ioBufferBytes), name: seg.File, bytesRemaining: seg.Bytes, nextOffset: seg.Start, endOffset: seg.End}
 	return r, nil
 }
 
@@ -139,8 +140,8 @@ func (r *segmentReader) nextBatch() ([]byte, recordbatch.Info, error) {
 	if !errors.Is(err, io.EOF) {
 		return b, info, err
 	}
-	if got := hex.EncodeToString(r.sum.Sum(nil)); got != r.sha256 {
-		return nil, info, corruptError(r.name, "the file's sha256 is %s, but the manifest specifies %s", got, r.sha256)
+	if got := hex.EncodeToString(r.hasher.Sum(nil)); got != r.wantSHA256 {
+		return nil, info, corruptError(r.name, "the file's sha256 is %s, but the manifest specifies %s", got, r.wantSHA256)
 	}
 	return nil, info, io.EOF
 }
@@ -160,31 +161,31 @@ func decodeBatch(b []byte) ([]recordbatch.Record, error) {
 
 // segmentDecoder splits the bytes of a segment into batches and checks their offsets.
 type segmentDecoder struct {
-	in        *bufio.Reader
-	name      string // file name for error messages
-	pos       int64  // bytes consumed
-	remaining int64  // bytes remaining, according to the manifest
-	next, end int64  // next expected offset, and the segment's end offset
+	in                    *bufio.Reader
+	name                  string // file name for error messages
+	bytesRead             int64  // bytes consumed
+	bytesRemaining        int64  // bytes remaining, according to the manifest
+	nextOffset, endOffset int64  // next expected offset, and the segment's end offset
 }
 
 // nextBatch returns the next batch. It never allocates more than the remaining size of the file.
 func (d *segmentDecoder) nextBatch() ([]byte, recordbatch.Info, error) {
-	if d.remaining == 0 {
-		if d.next != d.end {
-			return nil, recordbatch.Info{}, corruptError(d.name, "the records in the file end at offset %d, but the manifest specifies end offset %d", d.next, d.end)
+	if d.bytesRemaining == 0 {
+		if d.nextOffset != d.endOffset {
+			return nil, recordbatch.Info{}, corruptError(d.name, "the records in the file end at offset %d, but the manifest specifies end offset %d", d.nextOffset, d.endOffset)
 		}
 		return nil, recordbatch.Info{}, io.EOF
 	}
-	frame, err := d.in.Peek(int(min(frameBytes, d.remaining)))
+	frame, err := d.in.Peek(int(min(batchPrefixBytes, d.bytesRemaining)))
 	if err != nil {
 		return nil, recordbatch.Info{}, d.readError(err)
 	}
-	if len(frame) < frameBytes {
-		return nil, recordbatch.Info{}, corruptError(d.name, "incomplete record batch at byte %d: the remaining %d bytes of the file are fewer than a batch header", d.pos, d.remaining)
+	if len(frame) < batchPrefixBytes {
+		return nil, recordbatch.Info{}, corruptError(d.name, "incomplete record batch at byte %d: the remaining %d bytes of the file are fewer than a batch header", d.bytesRead, d.bytesRemaining)
 	}
-	size := frameBytes + int64(int32(binary.BigEndian.Uint32(frame[8:])))
-	if size < recordbatch.HeaderBytes || size > min(d.remaining, batchBytesMax) {
-		return nil, recordbatch.Info{}, corruptError(d.name, "corrupt record batch at byte %d: invalid batch length of %d bytes (the file has %d bytes left)", d.pos, size, d.remaining)
+	size := batchPrefixBytes + int64(int32(binary.BigEndian.Uint32(frame[8:])))
+	if size < recordbatch.HeaderBytes || size > min(d.bytesRemaining, batchBytesMax) {
+		return nil, recordbatch.Info{}, corruptError(d.name, "corrupt record batch at byte %d: invalid batch length of %d bytes (the file has %d bytes left)", d.bytesRead, size, d.bytesRemaining)
 	}
 	b := make([]byte, size)
 	if _, err := io.ReadFull(d.in, b); err != nil {
@@ -192,18 +193,18 @@ func (d *segmentDecoder) nextBatch() ([]byte, recordbatch.Info, error) {
 	}
 	info, err := recordbatch.Check(b)
 	if err != nil {
-		return nil, recordbatch.Info{}, corruptError(d.name, "invalid batch at byte %d, record offset %d: %v", d.pos, d.next, err)
+		return nil, recordbatch.Info{}, corruptError(d.name, "invalid batch at byte %d, record offset %d: %v", d.bytesRead, d.nextOffset, err)
 	}
-	if info.BaseOffset != d.next || int64(info.Count) > d.end-d.next {
-		return nil, recordbatch.Info{}, corruptError(d.name, "the batch at byte %d has unexpected offsets (%d records from offset %d); according to the manifest, the rest of the file should hold offsets %d to %d", d.pos, info.Count, info.BaseOffset, d.next, d.end-1)
+	if info.BaseOffset != d.nextOffset || int64(info.Count) > d.endOffset-d.nextOffset {
+		return nil, recordbatch.Info{}, corruptError(d.name, "the batch at byte %d has unexpected offsets (%d records from offset %d); according to the manifest, the rest of the file should hold offsets %d to %d", d.bytesRead, info.Count, info.BaseOffset, d.nextOffset, d.endOffset-1)
 	}
-	d.pos, d.remaining, d.next = d.pos+size, d.remaining-size, d.next+int64(info.Count)
+	d.bytesRead, d.bytesRemaining, d.nextOffset = d.bytesRead+size, d.bytesRemaining-size, d.nextOffset+int64(info.Count)
 	return b, info, nil
 }
 
 func (d *segmentDecoder) readError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return corruptError(d.name, "the file is truncated: cannot read all of its last %d bytes", d.remaining)
+		return corruptError(d.name, "the file is truncated: cannot read all of its last %d bytes", d.bytesRemaining)
 	}
 	return fmt.Errorf("backup: %w", err)
 }

@@ -36,7 +36,7 @@ func TestRestoreKeepsTopicConfigs(t *testing.T) {
 	from, to := newFixture(t), newFixture(t)
 	want := map[string]string{"min.insync.replicas": "2", "segment.ms": "1000", "cleanup.policy": "delete"}
 	from.createWithSettings("a", want)
-	from.append("a", 0, 5)
+	from.appendBatches("a", 0, 5)
 	dir := newBackupDir(t)
 	if m := from.backup(dir).Manifest; m.Version != 2 {
 		t.Errorf("version %d", m.Version)
@@ -54,10 +54,10 @@ func TestRestoreKeepsTopicConfigs(t *testing.T) {
 	}
 }
 
-func TestRestoreOldClusterNeedsNoSettings(t *testing.T) {
+func TestRestoreOldClusterRejectsTopicConfigs(t *testing.T) {
 	from, to := newFixture(t), newFixture(t)
 	from.createWithSettings("a", map[string]string{"segment.ms": "1000"})
-	from.append("a", 0, 5)
+	from.appendBatches("a", 0, 5)
 	dir := newBackupDir(t)
 	from.backup(dir)
 	to.cluster.SetPlainOnly(true)
@@ -65,10 +65,11 @@ func TestRestoreOldClusterNeedsNoSettings(t *testing.T) {
 	wantError(t, err, client.UpgradeIncomplete, "topic a", "--no-settings")
 	_, err = Restore(to.ctx(), to.client, RestoreOptions{Dir: dir, NoSettings: true, Timeout: 10 * time.Second})
 	to.must(err)
-	to.wantSame("a", 0, from, "a")
+	to.wantSameRecords("a", 0, from, "a")
 }
 
-// Version 1 is the only format that earlier builds can read.
+// A backup that needs no newer feature must use format version 1, so that earlier builds can read
+// it.
 func TestPlainBackupUsesVersion1(t *testing.T) {
 	from, to := newFilledFixture(t), newFixture(t)
 	dir := newBackupDir(t)
@@ -86,7 +87,7 @@ func TestPlainBackupUsesVersion1(t *testing.T) {
 func TestCompressedBatchesRoundTrip(t *testing.T) {
 	from := newFixture(t)
 	from.cluster.CreateTopic("a", 1)
-	from.append("a", 0, 3)
+	from.appendBatches("a", 0, 3)
 	p, err := from.client.NewProducer(from.ctx(), "a", client.ProducerConfig{Compression: client.Zstd, BatchBytes: 4000})
 	from.must(err)
 	for _, r := range variedRecords(1000, 0) {

@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// unfinishedName is a marker file that exists while a location's first backup is written. It
-	// shows that the other backup files there are incomplete and may be removed.
+	// unfinishedName is the name of a marker file that exists while a location's first backup is
+	// being written. If the marker is present without a manifest, the other backup files are
+	// incomplete and may be removed.
 	unfinishedName = "unfinished"
 	// cleanupTimeout limits the cleanup after a failed or canceled backup.
 	cleanupTimeout = 10 * time.Second
@@ -25,33 +26,35 @@ const (
 	unusedGracePeriod = 24 * time.Hour
 )
 
-// target is the Place that a backup is being written to. It is safe for concurrent use.
-type target struct {
+// destination is the backup location that one run of Backup writes to. It is safe for concurrent
+// use.
+type destination struct {
 	Place
-	path        string // name of the location for messages
-	progress    *Progress
-	oldManifest []byte // the existing manifest file; nil if there is none
-	files       []File // the files that existed before this run
-	suffix      string // makes segment names unique; "" for the names that earlier builds use
-	unlock      func(complete bool) error
+	path          string // name of the location for messages
+	progress      *Progress
+	oldManifest   []byte // the existing manifest file; nil if there is none
+	existingFiles []File // the files that existed before this run
+	segmentSuffix string // random suffix of this run's segment file names; "" for none
+	unlock        func(complete bool) error
 
-	mu      sync.Mutex
-	created []string // files created by this run, in order
+	mu           sync.Mutex
+	createdFiles []string // files created by this run, in order
 }
 
-// openTarget opens an empty location or, if add is true, one that may hold a backup. old is the
-// manifest of that backup, or nil.
-func openTarget(ctx context.Context, p Place, add bool, progress *Progress) (t *target, old *Manifest, err error) {
-	t = &target{Place: p, path: p.String(), progress: progress, unlock: func(bool) error { return nil }}
+// openDestination opens a location for writing a backup. The location must be empty, unless add is
+// true. old is the manifest of the existing backup, or nil if there is none.
+func openDestination(ctx context.Context, p Place, add bool, progress *Progress) (t *destination, old *Manifest, err error) {
+	t = &destination{Place: p, path: p.String(), progress: progress, unlock: func(bool) error { return nil }}
 	if g, ok := p.(lockablePlace); ok {
 		if t.unlock, err = g.lock(); err != nil {
 			return nil, nil, fmt.Errorf("backup: %s: %w", t.path, err)
 		}
 	}
-	err = t.write(func() (err error) {
+	err = t.runWrite(func() (err error) {
 		if old, err = t.loadExisting(ctx, add); err == nil && old == nil {
-			// Otherwise keep the marker on failure, because it covers the files of another run.
-			if t.exclusive() || len(t.files) == 0 {
+			// Remove the marker file on failure only if no other run can be using it, that is, if
+			// the location is locked or was empty.
+			if t.isLocked() || len(t.existingFiles) == 0 {
 				t.trackCreated(unfinishedName)
 			}
 			err = t.Put(ctx, unfinishedName, strings.NewReader("This file marks an unfinished first backup. If no backup is running, you can delete this file and the partial backup.\n"))
@@ -65,12 +68,12 @@ func openTarget(ctx context.Context, p Place, add bool, progress *Progress) (t *
 }
 
 // loadExisting returns the manifest of the existing backup, or nil if the location has none.
-func (t *target) loadExisting(ctx context.Context, add bool) (old *Manifest, err error) {
+func (t *destination) loadExisting(ctx context.Context, add bool) (old *Manifest, err error) {
 	files, err := t.List(ctx)
 	if err != nil || len(files) == 0 {
 		return nil, err
 	}
-	t.files = files
+	t.existingFiles = files
 	if t.oldManifest, err = readManifestBytes(ctx, t.Place); err == nil {
 		old, err = decodeManifest(t.oldManifest)
 	}
@@ -87,23 +90,23 @@ func (t *target) loadExisting(ctx context.Context, add bool) (old *Manifest, err
 	return nil, errors.Join(ErrNotEmpty, err)
 }
 
-// exclusive reports whether the location is locked against other runs.
-func (t *target) exclusive() bool {
+// isLocked reports whether the location is locked against other runs.
+func (t *destination) isLocked() bool {
 	_, ok := t.Place.(lockablePlace)
 	return ok
 }
 
-// clearUnfinished removes the files of an interrupted first backup, and rejects a location with any
-// other files. Without a lock that backup may still be running, so its files stay until they become
-// orphans.
-func (t *target) clearUnfinished(ctx context.Context, files []File) error {
+// clearUnfinished removes the files of an interrupted first backup. It fails if the location
+// contains unrelated files. In a location without a lock it removes nothing, because the other
+// backup may still be running. Those files are removed later, by age (see orphanedFiles).
+func (t *destination) clearUnfinished(ctx context.Context, files []File) error {
 	for _, f := range files {
 		if !isBackupFile(f.Name) {
 			return fmt.Errorf("%w: found an unfinished backup and the unrelated file %.100q; choose another location", ErrNotEmpty, f.Name)
 		}
 	}
 	for _, f := range files {
-		if t.exclusive() && f.Name != unfinishedName { // the marker is removed last
+		if t.isLocked() && f.Name != unfinishedName { // the marker is removed last
 			if err := t.Remove(ctx, f.Name); err != nil {
 				return err
 			}
@@ -118,9 +121,9 @@ func isBackupFile(name string) bool {
 	return name == unfinishedName || name == manifestName || segmentPattern.MatchString(name)
 }
 
-// orphans returns the files that interrupted runs left behind and that are too old to be still in
-// use.
-func (t *target) orphans(m *Manifest) (all []string) {
+// orphanedFiles returns the files that interrupted runs left behind and that are too old to be
+// still in use.
+func (t *destination) orphanedFiles(m *Manifest) (all []string) {
 	known := map[string]bool{manifestName: true}
 	for i := range m.Topics {
 		for _, p := range m.Topics[i].Partitions {
@@ -132,7 +135,7 @@ func (t *target) orphans(m *Manifest) (all []string) {
 	for _, u := range m.Unused {
 		known[u.File] = true
 	}
-	for _, f := range t.files {
+	for _, f := range t.existingFiles {
 		if isBackupFile(f.Name) && !known[f.Name] && (f.Name == unfinishedName || m.Ended.Sub(f.Modified) >= unusedGracePeriod) {
 			all = append(all, f.Name)
 		}
@@ -142,38 +145,39 @@ func (t *target) orphans(m *Manifest) (all []string) {
 
 // useUniqueNames chooses a random suffix for segment names, so that they cannot collide with those
 // of another run.
-func (t *target) useUniqueNames() error {
-	id := make([]byte, suffixBytes)
+func (t *destination) useUniqueNames() error {
+	id := make([]byte, segmentSuffixBytes)
 	if _, err := rand.Read(id); err != nil {
 		return fmt.Errorf("backup: cannot generate a random suffix for segment file names: %w", err)
 	}
-	t.suffix = hex.EncodeToString(id)
+	t.segmentSuffix = hex.EncodeToString(id)
 	return nil
 }
 
-// write runs f, which writes to the location, and lets the watchdog know what f is waiting for.
-func (t *target) write(f func() error) error {
-	if t.exclusive() {
-		return t.progress.onDisk(f)
+// runWrite runs f, which writes to the backup location. It records for the watchdog whether f waits
+// for the local disk or for an object store.
+func (t *destination) runWrite(f func() error) error {
+	if t.isLocked() {
+		return t.progress.runDiskIO(f)
 	}
-	return t.progress.onObjectStore(f)
+	return t.progress.runObjectStoreIO(f)
 }
 
 // trackCreated records that this run created a file.
-func (t *target) trackCreated(name string) {
+func (t *destination) trackCreated(name string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.created = append(t.created, name)
+	t.createdFiles = append(t.createdFiles, name)
 }
 
-// discard removes all files that this run created.
-func (t *target) discard(ctx context.Context) error {
+// removeAllCreated removes all files that this run created.
+func (t *destination) removeAllCreated(ctx context.Context) error {
 	return t.removeCreated(ctx, func(string) bool { return true })
 }
 
 // discardTopic removes the files that this run created for a topic, except those that its manifest
 // entry lists.
-func (t *target) discardTopic(ctx context.Context, topic *Topic) error {
+func (t *destination) discardTopic(ctx context.Context, topic *Topic) error {
 	has := map[string]bool{}
 	for i := range topic.Partitions {
 		for _, s := range topic.Partitions[i].Segments {
@@ -185,24 +189,24 @@ func (t *target) discardTopic(ctx context.Context, topic *Topic) error {
 
 // removeCreated removes the matching files that this run created, newest first, even if ctx has
 // ended.
-func (t *target) removeCreated(ctx context.Context, which func(name string) bool) error {
+func (t *destination) removeCreated(ctx context.Context, which func(name string) bool) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var errs []error
-	for _, name := range slices.Backward(t.created) {
+	for _, name := range slices.Backward(t.createdFiles) {
 		if which(name) && ctx.Err() == nil {
 			errs = append(errs, t.Remove(ctx, name))
 		}
 	}
-	t.created = slices.DeleteFunc(t.created, which)
+	t.createdFiles = slices.DeleteFunc(t.createdFiles, which)
 	return errors.Join(append(errs, ctx.Err())...)
 }
 
-// commit stores m as the manifest. installed reports whether m was or may have been stored, in
-// which case the files that it lists must not be removed.
-func (t *target) commit(ctx context.Context, m *Manifest) (installed bool, err error) {
+// commitManifest stores m as the manifest. installed reports whether m was or may have been stored,
+// in which case the files that it lists must not be removed.
+func (t *destination) commitManifest(ctx context.Context, m *Manifest) (installed bool, err error) {
 	if err := m.check(); err != nil {
 		return false, fmt.Errorf("the new manifest failed validation: %w", err)
 	}
@@ -225,7 +229,7 @@ func (t *target) commit(ctx context.Context, m *Manifest) (installed bool, err e
 }
 
 // checkUnchanged returns ErrChanged if the stored manifest has changed since this run started.
-func (t *target) checkUnchanged(ctx context.Context) error {
+func (t *destination) checkUnchanged(ctx context.Context) error {
 	now, err := readManifestBytes(ctx, t.Place)
 	if errors.Is(err, ErrNoManifest) {
 		now, err = nil, nil
@@ -236,16 +240,17 @@ func (t *target) checkUnchanged(ctx context.Context) error {
 	return err
 }
 
-// mayHaveStored reports whether manifest b may have been stored although the write failed. Another
-// run may already have built on it, so any manifest that lists a segment of this run counts.
-func (t *target) mayHaveStored(ctx context.Context, b []byte) bool {
+// mayHaveStored reports whether manifest b may have been stored although its write returned an
+// error. Another run may have extended that manifest since, so the result is also true if the
+// stored manifest lists any segment of this run.
+func (t *destination) mayHaveStored(ctx context.Context, b []byte) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	now, err := readManifestBytes(ctx, t.Place)
 	if errors.Is(err, ErrNoManifest) {
 		return false
 	}
-	return err != nil || bytes.Equal(now, b) || t.suffix != "" && bytes.Contains(now, []byte("-"+t.suffix+segmentExtension))
+	return err != nil || bytes.Equal(now, b) || t.segmentSuffix != "" && bytes.Contains(now, []byte("-"+t.segmentSuffix+segmentExtension))
 }
 
 // upload is a file that is being streamed to Place.Put.
@@ -254,13 +259,13 @@ type upload struct {
 	result chan error
 }
 
-func (t *target) create(ctx context.Context, name string) *upload {
+func (t *destination) startUpload(ctx context.Context, name string) *upload {
 	from, to := io.Pipe()
 	u := &upload{to, make(chan error, 1)}
 	t.trackCreated(name)
 	go func() {
 		err := t.Put(ctx, name, from)
-		// Make further writes fail with the cause.
+		// If Put failed, make further writes to the pipe return its error.
 		from.CloseWithError(errors.Join(err, io.ErrClosedPipe))
 		u.result <- err
 	}()

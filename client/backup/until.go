@@ -16,16 +16,16 @@ import (
 )
 
 // storedAt returns the time, to the second, at which the leader stored a batch. It returns false if
-// the segment was written by, or read from, an earlier build.
+// the batch has no such time, because an earlier build of the node or of the backup tool was used.
 func storedAt(i recordbatch.Info) (time.Time, bool) { return client.StoredAt(i.LeaderEpoch) }
 
-// until returns a manifest with the records that the cluster stored before t.
+// manifestAt returns a manifest with the records that the cluster stored before t.
 //
 // Topics, topic configs, users and ACLs come from the last restore point before t, which undoes
-// later deletions and changes. Newer topics and records come from the next point. So do the
-// committed offsets, clamped to the restored records: a consumer group resumes at its first unread
-// record or at the end.
-func (a *archive) until(ctx context.Context, t time.Time) (view *Manifest, notes []string, err error) {
+// later deletions and changes. Newer topics and records come from the first restore point after t.
+// The committed offsets also come from that later point, clamped to the end of the restored
+// records.
+func (a *archive) manifestAt(ctx context.Context, t time.Time) (view *Manifest, notes []string, err error) {
 	m := a.manifest
 	before, after := (*Manifest)(nil), m
 	if len(m.Points) > 0 {
@@ -44,28 +44,28 @@ func (a *archive) until(ctx context.Context, t time.Time) (view *Manifest, notes
 	if after == nil { // the whole backup is older than t
 		return before, []string{fmt.Sprintf("the last backup (%s) is older than the requested time (%s), so records written after that backup cannot be restored", before.Ended.Format(time.RFC3339), t.UTC().Format(time.RFC3339))}, nil
 	}
-	u := &timeCutter{archive: a, at: t, untimedTopics: map[string]bool{}}
+	u := &pointInTimeFinder{archive: a, cutoff: t, topicsWithoutAppendTimes: map[string]bool{}}
 	view, err = u.combinePoints(ctx, before, after)
-	if len(u.untimedTopics) > 0 {
-		notes = append(notes, fmt.Sprintf("the backup has no append times for these topics, so the restore compared the requested time with the record timestamps instead: %s", formatList(sortedKeys(u.untimedTopics))))
+	if len(u.topicsWithoutAppendTimes) > 0 {
+		notes = append(notes, fmt.Sprintf("the backup has no append times for these topics, so the restore compared the requested time with the record timestamps instead: %s", formatList(sortedKeys(u.topicsWithoutAppendTimes))))
 	}
 	return view, notes, err
 }
 
-// timeCutter finds the offset at which each partition ended at a given time.
-type timeCutter struct {
+// pointInTimeFinder finds the offset at which each partition ended at a given time.
+type pointInTimeFinder struct {
 	*archive
-	at time.Time
+	cutoff time.Time
 
-	mu            sync.Mutex
-	untimedTopics map[string]bool // topics without log times, for which record timestamps were used
+	mu                       sync.Mutex
+	topicsWithoutAppendTimes map[string]bool // topics whose batches lack the time of storage
 }
 
-// combinePoints combines the restore points before and after u.at and cuts the result at that time.
-// before may be nil.
-func (u *timeCutter) combinePoints(ctx context.Context, before, after *Manifest) (*Manifest, error) {
+// combinePoints combines the two restore points around u.cutoff, and drops the records stored at or
+// after that time. before is nil if there is no earlier point.
+func (u *pointInTimeFinder) combinePoints(ctx context.Context, before, after *Manifest) (*Manifest, error) {
 	base := cmp.Or(before, after)
-	view := &Manifest{Format: base.Format, Version: base.Version, ID: base.ID, Cluster: base.Cluster, Began: base.Began, Ended: u.at, Access: base.Access, Topics: slices.Clone(after.Topics)}
+	view := &Manifest{Format: base.Format, Version: base.Version, ID: base.ID, Cluster: base.Cluster, Began: base.Began, Ended: u.cutoff, Access: base.Access, Topics: slices.Clone(after.Topics)}
 	known := map[uint64]bool{}
 	if before != nil {
 		for _, t := range before.Topics {
@@ -76,36 +76,37 @@ func (u *timeCutter) combinePoints(ctx context.Context, before, after *Manifest)
 				continue
 			}
 			t.Partitions = u.combinePartitions(&t, &view.Topics[i])
-			view.Topics[i] = t // keep the configs of the earlier point
+			view.Topics[i] = t // keep the topic configs of the earlier restore point
 		}
 	}
-	if err := u.cutAll(ctx, view); err != nil {
+	if err := u.trimAllToCutoff(ctx, view); err != nil {
 		return nil, err
 	}
-	// Drop new topics without records before the time, which were presumably created after it.
+	// Drop topics that are only in the later restore point and have no records before the cutoff.
+	// They were presumably created after the cutoff.
 	view.Topics = slices.DeleteFunc(view.Topics, func(t Topic) bool { return before != nil && !known[t.ID] && t.Records() == 0 })
 	view.Topics = dedupeByName(view.Topics)
 	return view, nil
 }
 
-// combinePartitions returns the partitions of after, extended back to their start offsets in before
-// where the backup has no gap in between.
-func (u *timeCutter) combinePartitions(before, after *Topic) []Partition {
+// combinePartitions merges one topic's partitions from two restore points. Each result ends where
+// it does in after. It starts where it does in before, unless the backup has a gap between the two.
+func (u *pointInTimeFinder) combinePartitions(before, after *Topic) []Partition {
 	all := slices.Clone(after.Partitions)
 	of, ok := u.manifest.topicByID(before.ID)
 	for i := range min(len(before.Partitions), len(all)) {
 		was, is := &before.Partitions[i], &all[i]
 		if ok && was.Start < is.Start && of.Partitions[i].contiguousStart(is.End) <= was.Start {
 			positions := is.Positions
-			*is = of.Partitions[i].slice(was.Start, is.End)
+			*is = of.Partitions[i].withOffsetRange(was.Start, is.End)
 			is.Positions = positions
 		}
 	}
 	return all
 }
 
-// dedupeByName keeps one topic per name. Of a topic that was re-created, it keeps the latest one
-// that has records.
+// dedupeByName keeps one topic per name. If a topic was deleted and re-created, it keeps the newest
+// version that has records.
 func dedupeByName(topics []Topic) []Topic {
 	last := map[string]uint64{}
 	for i := range topics {
@@ -116,7 +117,7 @@ func dedupeByName(topics []Topic) []Topic {
 	return slices.DeleteFunc(topics, func(t Topic) bool { return last[t.Name] != t.ID })
 }
 
-func (u *timeCutter) cutAll(ctx context.Context, view *Manifest) error {
+func (u *pointInTimeFinder) trimAllToCutoff(ctx context.Context, view *Manifest) error {
 	type job struct {
 		topic *Topic
 		part  *Partition
@@ -133,12 +134,12 @@ func (u *timeCutter) cutAll(ctx context.Context, view *Manifest) error {
 	return forEachParallel(ctx, partitionConcurrency, len(todo), func(ctx context.Context, i int) error {
 		defer u.progress.partitionDone()
 		p := todo[i].part
-		end, err := u.cutOffset(ctx, todo[i].topic, p)
+		end, err := u.findCutoffOffset(ctx, todo[i].topic, p)
 		if err != nil {
 			return err
 		}
 		positions := slices.Clone(p.Positions)
-		*p = p.slice(p.Start, end)
+		*p = p.withOffsetRange(p.Start, end)
 		for j := range positions {
 			positions[j].Offset = min(positions[j].Offset, end)
 		}
@@ -147,10 +148,10 @@ func (u *timeCutter) cutAll(ctx context.Context, view *Manifest) error {
 	})
 }
 
-// cutOffset returns the offset of the first record that was stored at or after u.at. Leaders store
-// batches in time order, so a binary search over the first batch of each segment finds the segment
-// to scan.
-func (u *timeCutter) cutOffset(ctx context.Context, t *Topic, p *Partition) (int64, error) {
+// findCutoffOffset returns the offset of the first record that was stored at or after u.cutoff.
+// Leaders store batches in time order, so a binary search over the first batch of each segment
+// finds the segment to scan.
+func (u *pointInTimeFinder) findCutoffOffset(ctx context.Context, t *Topic, p *Partition) (int64, error) {
 	var failed error
 	first := func(i int) (time.Time, bool) {
 		s := *p
@@ -162,7 +163,7 @@ func (u *timeCutter) cutOffset(ctx context.Context, t *Topic, p *Partition) (int
 	}
 	n := len(p.Segments)
 	timed := sort.Search(n, func(i int) bool { _, ok := first(i); return ok })
-	late := timed + sort.Search(n-timed, func(i int) bool { at, _ := first(timed + i); return !at.Before(u.at) })
+	late := timed + sort.Search(n-timed, func(i int) bool { at, _ := first(timed + i); return !at.Before(u.cutoff) })
 	if failed != nil {
 		return 0, failed
 	}
@@ -172,7 +173,7 @@ func (u *timeCutter) cutOffset(ctx context.Context, t *Topic, p *Partition) (int
 	} else {
 		look.Segments = p.Segments[:late]
 	}
-	end, found, err := u.scan(ctx, t, &look)
+	end, found, err := u.scanForCutoff(ctx, t, &look)
 	switch {
 	case err != nil || found:
 		return end, err
@@ -182,8 +183,9 @@ func (u *timeCutter) cutOffset(ctx context.Context, t *Topic, p *Partition) (int
 	return p.End, nil
 }
 
-// scan reads a partition until it finds the first record at or after u.at, and returns its offset.
-func (u *timeCutter) scan(ctx context.Context, t *Topic, p *Partition) (end int64, found bool, err error) {
+// scanForCutoff reads a partition up to the first record stored at or after u.cutoff, and returns
+// that record's offset.
+func (u *pointInTimeFinder) scanForCutoff(ctx context.Context, t *Topic, p *Partition) (end int64, found bool, err error) {
 	src := u.newPartitionReader(t, p)
 	for {
 		b, info, err := src.nextBatch(ctx)
@@ -194,7 +196,7 @@ func (u *timeCutter) scan(ctx context.Context, t *Topic, p *Partition) (end int6
 			return 0, false, errors.Join(err, src.close())
 		}
 		if at, ok := storedAt(info); ok {
-			found, end = !at.Before(u.at), info.BaseOffset
+			found, end = !at.Before(u.cutoff), info.BaseOffset
 		} else if end, found, err = u.findByTimestamp(t, b); err != nil {
 			return 0, false, errors.Join(err, src.close())
 		}
@@ -205,16 +207,16 @@ func (u *timeCutter) scan(ctx context.Context, t *Topic, p *Partition) (end int6
 }
 
 // findByTimestamp returns the offset of the first record in batch whose producer timestamp is at or
-// after u.at.
-func (u *timeCutter) findByTimestamp(t *Topic, batch []byte) (end int64, found bool, err error) {
+// after u.cutoff.
+func (u *pointInTimeFinder) findByTimestamp(t *Topic, batch []byte) (end int64, found bool, err error) {
 	u.mu.Lock()
-	u.untimedTopics[t.Name] = true
+	u.topicsWithoutAppendTimes[t.Name] = true
 	u.mu.Unlock()
 	records, err := decodeBatch(batch)
 	if err != nil {
 		return 0, false, corruptError(t.Name, "%v", err)
 	}
-	i := slices.IndexFunc(records, func(r recordbatch.Record) bool { return r.TimestampMillis >= u.at.UnixMilli() })
+	i := slices.IndexFunc(records, func(r recordbatch.Record) bool { return r.TimestampMillis >= u.cutoff.UnixMilli() })
 	if i < 0 {
 		return 0, false, nil
 	}

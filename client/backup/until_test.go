@@ -19,13 +19,13 @@ func (r *fixture) setClock(minutes float64) time.Time {
 	return t
 }
 
-func TestUntilStopsAtRequestedTime(t *testing.T) {
+func TestRestoreUntilStopsAtRequestedTime(t *testing.T) {
 	from := newFixture(t)
 	from.cluster.CreateTopic("a", 2)
 	for minute := range 60 {
 		from.setClock(float64(minute))
-		from.append("a", 0, 3)
-		from.append("a", 1, minute%3+1)
+		from.appendBatches("a", 0, 3)
+		from.appendBatches("a", 1, minute%3+1)
 	}
 	p := newMemoryPlace()
 	_, err := Backup(from.ctx(), from.client, Options{Place: p})
@@ -44,22 +44,22 @@ func TestUntilStopsAtRequestedTime(t *testing.T) {
 	}
 }
 
-func TestUntilRestoresDeletedTopic(t *testing.T) {
+func TestRestoreUntilRecoversDeletedTopic(t *testing.T) {
 	from, p := newFixture(t), newMemoryPlace()
 	from.cluster.CreateTopic("a", 1)
 	from.cluster.CreateTopic("b", 1)
 	from.setClock(0)
-	from.append("a", 0, 5)
-	from.append("b", 0, 5)
-	from.backupKeeping(p, 10)
+	from.appendBatches("a", 0, 5)
+	from.appendBatches("b", 0, 5)
+	from.backupKeepingPoints(p, 10)
 	from.setClock(30)
-	from.append("a", 0, 1)
+	from.appendBatches("a", 0, 1)
 	from.cluster.DeleteTopic("b")
 	from.cluster.CreateTopic("b", 1) // re-create the topic, as an application might
 	from.setClock(40)
-	from.append("b", 0, 2)
+	from.appendBatches("b", 0, 2)
 	from.cluster.CreateTopic("c", 1)
-	from.backupKeeping(p, 10)
+	from.backupKeepingPoints(p, 10)
 	setPointTimes(t, p, 0, 60)
 	to := newFixture(t)
 	to.restoreFrom(p, baseTime.Add(20*time.Minute))
@@ -90,8 +90,8 @@ func setPointTimes(t *testing.T, p *memoryPlace, minutesAfter ...int) {
 	}
 }
 
-func TestUntilFallsBackToTimestamps(t *testing.T) {
-	from, p := newFixture(t), newMemoryPlace() // without SetTime, nodes report no log times
+func TestRestoreUntilFallsBackToTimestamps(t *testing.T) {
+	from, p := newFixture(t), newMemoryPlace() // without SetTime, batches have no storage time
 	from.cluster.CreateTopic("a", 1)
 	producer, err := from.client.NewProducer(from.ctx(), "a", client.ProducerConfig{})
 	from.must(err)
@@ -109,13 +109,13 @@ func TestUntilFallsBackToTimestamps(t *testing.T) {
 	}
 }
 
-func TestUntilClampsCommittedOffsets(t *testing.T) {
+func TestRestoreUntilClampsCommittedOffsets(t *testing.T) {
 	from, p := newFixture(t), newMemoryPlace()
 	from.cluster.CreateTopic("a", 1)
 	from.setClock(0)
-	from.append("a", 0, 5)
+	from.appendBatches("a", 0, 5)
 	from.setClock(10)
-	from.append("a", 0, 5)
+	from.appendBatches("a", 0, 5)
 	from.must(from.client.CommitOffsets(from.ctx(), "far", &multiraftv1.OffsetToCommit{TopicId: 1, Offset: 9}))
 	from.must(from.client.CommitOffsets(from.ctx(), "near", &multiraftv1.OffsetToCommit{TopicId: 1, Offset: 2}))
 	_, err := Backup(from.ctx(), from.client, Options{Place: p})
@@ -131,13 +131,13 @@ func TestUntilClampsCommittedOffsets(t *testing.T) {
 	}
 }
 
-func TestUntilAfterLastBackupWarns(t *testing.T) {
+func TestRestoreUntilAfterLastBackupWarns(t *testing.T) {
 	r, p := newFilledFixture(t), newMemoryPlace()
-	r.backupKeeping(p, 3)
+	r.backupKeepingPoints(p, 3)
 	to := newFixture(t)
 	_, notes := to.restoreFrom(p, time.Now().Add(time.Hour))
 	if len(notes) != 1 || !strings.Contains(notes[0], "records written after that backup cannot be restored") {
 		t.Errorf("%q", notes)
 	}
-	to.wantSame("a", 0, r, "a")
+	to.wantSameRecords("a", 0, r, "a")
 }

@@ -76,14 +76,14 @@ func VerifyIn(ctx context.Context, p Place, progress *Progress) (m *Manifest, pr
 // verifyResult is the result of reading and checking a backup's segments.
 type verifyResult struct {
 	problems []error
-	// largest maps each topic ID to the size of its largest record, counting key, value and
-	// headers.
-	largest map[uint64]int
+	// largestRecordBytes maps each topic ID to the size of its largest record, counting key, value
+	// and headers.
+	largestRecordBytes map[uint64]int
 }
 
 // verifyTopics reads and checks all segments of the given topics.
 func (a *archive) verifyTopics(ctx context.Context, topics []*Topic) (verifyResult, error) {
-	s := verifyResult{largest: map[uint64]int{}}
+	s := verifyResult{largestRecordBytes: map[uint64]int{}}
 	var todo []*partitionReader
 	var total int64
 	for _, t := range topics {
@@ -99,7 +99,7 @@ func (a *archive) verifyTopics(ctx context.Context, topics []*Topic) (verifyResu
 		largest, problems, err := a.verifyPartition(ctx, src)
 		mu.Lock()
 		defer mu.Unlock()
-		s.largest[src.topic.ID] = max(s.largest[src.topic.ID], largest)
+		s.largestRecordBytes[src.topic.ID] = max(s.largestRecordBytes[src.topic.ID], largest)
 		s.problems = append(s.problems, problems[:min(len(problems), problemsMax-len(s.problems))]...)
 		a.progress.partitionDone()
 		return err
@@ -129,7 +129,7 @@ func (a *archive) verifyPartition(ctx context.Context, src *partitionReader) (la
 		}
 		size, err := largestRecord(b)
 		if err != nil {
-			problems = append(problems, corruptError(src.open.name, "invalid batch at offset %d: %v", info.BaseOffset, err))
+			problems = append(problems, corruptError(src.currentSegment.name, "invalid batch at offset %d: %v", info.BaseOffset, err))
 		}
 		largest = max(largest, size)
 		a.progress.add(int64(info.Count), 0)

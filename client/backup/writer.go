@@ -15,37 +15,37 @@ import (
 // segmentBytesMax limits the size of a segment, unless a single batch is larger.
 const segmentBytesMax = 256 << 20
 
-var errAborted = errors.New("the segment upload was canceled")
+var errUploadAborted = errors.New("the segment upload was canceled")
 
 // partitionWriter writes the segments of one partition.
 type partitionWriter struct {
-	target    *target
-	topic     uint64
-	partition uint32
-	finished  []Segment
+	destination      *destination
+	topic            uint64
+	partition        uint32
+	finishedSegments []Segment
 
 	compressed bool // whether any batch is compressed
 
-	segment Segment // the segment being written, if open is not nil
-	open    *upload
+	segment Segment // the segment being written; valid while upload is not nil
+	upload  *upload
 	out     *bufio.Writer
-	sum     hash.Hash
+	hasher  hash.Hash
 }
 
-func newPartitionWriter(t *target, topic uint64, partition uint32) *partitionWriter {
-	return &partitionWriter{target: t, topic: topic, partition: partition, out: bufio.NewWriterSize(nil, bufferBytes), sum: sha256.New()}
+func newPartitionWriter(t *destination, topic uint64, partition uint32) *partitionWriter {
+	return &partitionWriter{destination: t, topic: topic, partition: partition, out: bufio.NewWriterSize(nil, ioBufferBytes), hasher: sha256.New()}
 }
 
 // add appends a batch. It starts a new segment if the current one is full or the offsets have a
 // gap.
 func (w *partitionWriter) add(ctx context.Context, batch []byte, info recordbatch.Info) error {
-	return w.target.write(func() error {
-		if w.open != nil && (w.segment.Bytes+int64(len(batch)) > segmentBytesMax || w.segment.End != info.BaseOffset) {
+	return w.destination.runWrite(func() error {
+		if w.upload != nil && (w.segment.Bytes+int64(len(batch)) > segmentBytesMax || w.segment.End != info.BaseOffset) {
 			if err := w.finishSegment(); err != nil {
 				return err
 			}
 		}
-		if w.open == nil {
+		if w.upload == nil {
 			w.startSegment(ctx, info.BaseOffset)
 		}
 		if _, err := w.out.Write(batch); err != nil {
@@ -59,50 +59,50 @@ func (w *partitionWriter) add(ctx context.Context, batch []byte, info recordbatc
 }
 
 func (w *partitionWriter) startSegment(ctx context.Context, start int64) {
-	name := segmentName(w.topic, w.partition, start, w.target.suffix)
-	w.open, w.segment = w.target.create(ctx, name), Segment{File: name, Start: start}
-	w.sum.Reset()
-	w.out.Reset(io.MultiWriter(w.open, w.sum))
+	name := segmentName(w.topic, w.partition, start, w.destination.segmentSuffix)
+	w.upload, w.segment = w.destination.startUpload(ctx, name), Segment{File: name, Start: start}
+	w.hasher.Reset()
+	w.out.Reset(io.MultiWriter(w.upload, w.hasher))
 }
 
 // finish completes the current segment, so that all added batches are durable.
 func (w *partitionWriter) finish() error {
-	if w.open == nil {
+	if w.upload == nil {
 		return nil
 	}
-	return w.target.write(w.finishSegment)
+	return w.destination.runWrite(w.finishSegment)
 }
 
 func (w *partitionWriter) finishSegment() error {
 	err := w.out.Flush()
-	// The upload's error is the cause of any flush error.
-	if ended := w.open.finish(err); ended != nil {
+	// Prefer the upload's error, because a flush fails only if the upload has failed.
+	if ended := w.upload.finish(err); ended != nil {
 		err = ended
 	}
-	w.open = nil
+	w.upload = nil
 	if err != nil {
 		return err
 	}
-	w.segment.SHA256 = hex.EncodeToString(w.sum.Sum(nil))
-	w.finished = append(w.finished, w.segment)
+	w.segment.SHA256 = hex.EncodeToString(w.hasher.Sum(nil))
+	w.finishedSegments = append(w.finishedSegments, w.segment)
 	return nil
 }
 
 // abort cancels the upload of the current segment.
 func (w *partitionWriter) abort() {
-	if w.open != nil {
-		_ = w.open.finish(errAborted) // the upload is expected to fail with errAborted
-		w.open = nil
+	if w.upload != nil {
+		_ = w.upload.finish(errUploadAborted) // the aborted upload is expected to fail
+		w.upload = nil
 	}
 }
 
-// erase removes all segments that w has written, so that the copy can be retried.
-func (w *partitionWriter) erase(ctx context.Context) error {
+// removeWrittenSegments removes all segments that w has written, so that the copy can be retried.
+func (w *partitionWriter) removeWrittenSegments(ctx context.Context) error {
 	w.abort()
 	var errs []error
-	for _, s := range w.finished {
-		errs = append(errs, w.target.Remove(context.WithoutCancel(ctx), s.File))
+	for _, s := range w.finishedSegments {
+		errs = append(errs, w.destination.Remove(context.WithoutCancel(ctx), s.File))
 	}
-	w.finished, w.segment, w.compressed = nil, Segment{}, false
+	w.finishedSegments, w.segment, w.compressed = nil, Segment{}, false
 	return errors.Join(errs...)
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// clusterID is the initial ID of a cluster created by Start.
-const clusterID = "6f1b0a52-6f0d-4d5e-9d6c-000000000001"
+// defaultClusterID is the initial ID of a cluster created by Start.
+const defaultClusterID = "6f1b0a52-6f0d-4d5e-9d6c-000000000001"
 
 // messageBytesMax is the gRPC message size limit. It is larger than any batch.
 const messageBytesMax = 64 << 20
@@ -52,25 +52,25 @@ type Call struct {
 
 // Cluster is an in-memory cluster of nodes that share a set of topics.
 type Cluster struct {
-	mu             sync.Mutex
-	nodes          []*node
-	topics         map[string]*topic
-	fault          func(Call) Fault
-	forward        bool
-	lastProducerID int64
-	createRequests map[string]uint64 // topic ID by CreateTopic request ID
-	lastTopicID    uint64            // number of topics ever created, including deleted ones
-	deleted        []*topic          // topics that can be undeleted, oldest first
-	keepMs         int64             // period set by KeepDeletedTopics
-	recordBytesMax uint32
-	retryMs        uint32 // set by SetRetryAfter; 0 means retryMillis
-	describes      int
-	id             string
-	clock          int64  // Unix time in seconds, set by SetTime
-	recovery       string // recovery number for every response, set by SetRecovery
-	login          string // required authorization header, set by SetLogin; "" if none
-	plainOnly      bool   // set by SetPlainOnly
-	coordinator    groupCoordinator
+	mu                 sync.Mutex
+	nodes              []*node
+	topics             map[string]*topic
+	chooseFault        func(Call) Fault
+	forwardAppends     bool
+	lastProducerID     int64
+	createRequests     map[string]uint64 // topic ID by CreateTopic request ID
+	lastTopicID        uint64            // number of topics ever created, including deleted ones
+	deletedTopics      []*topic          // topics that can be undeleted, oldest first
+	keepDeletedMillis  int64             // period set by KeepDeletedTopics
+	recordBytesMax     uint32
+	retryAfterMillis   uint32 // retry delay from SetRetryAfter; 0 means retryMillisDefault
+	describeCount      int
+	id                 string
+	clockSeconds       int64  // Unix time in seconds, set by SetTime
+	recoveryNumber     string // disaster recovery number to report; set by SetRecovery
+	requiredAuthHeader string // required authorization header, set by SetLogin; "" if none
+	emulateOldBuild    bool   // whether to behave like earlier builds; see SetPlainOnly
+	coordinator        groupCoordinator
 }
 
 type topic struct {
@@ -87,13 +87,13 @@ type node struct {
 	id        uint64
 	addr      string
 	server    *grpc.Server  // nil while stopped
-	served    chan struct{} // closed when server has closed its listener
-	unreserve func()        // releases the port reservation; nil if there is none
+	serveDone chan struct{} // closed when server has closed its listener
+	freePort  func()        // releases the port reservation; nil if there is none
 }
 
 // Start starts a cluster of n nodes with IDs 1 to n.
 func Start(n int) (*Cluster, error) {
-	return StartAt(clusterID, slices.Repeat([]string{"127.0.0.1:0"}, n)...)
+	return StartAt(defaultClusterID, slices.Repeat([]string{"127.0.0.1:0"}, n)...)
 }
 
 // StartAt starts a cluster with the given cluster ID and one node per address. Use it to start a
@@ -119,10 +119,11 @@ func (c *Cluster) StartNode(id uint64) error {
 	if n.server != nil {
 		return fmt.Errorf("clienttest: node %d is already running", id)
 	}
-	if n.unreserve == nil {
-		// On an error, addr is a host name or Listen will fail too.
-		if addr, free, err := reserve(n.addr); err == nil {
-			n.addr, n.unreserve = addr, free
+	if n.freePort == nil {
+		// Ignore a failure to reserve the port. Either the address is a host name, which cannot be
+		// reserved, or Listen below fails too.
+		if addr, free, err := reservePort(n.addr); err == nil {
+			n.addr, n.freePort = addr, free
 		}
 	}
 	lis, err := net.Listen("tcp", n.addr)
@@ -131,13 +132,13 @@ func (c *Cluster) StartNode(id uint64) error {
 	}
 	n.addr = lis.Addr().String()
 	n.server = grpc.NewServer(grpc.MaxRecvMsgSize(messageBytesMax), grpc.MaxSendMsgSize(messageBytesMax),
-		grpc.UnaryInterceptor(interceptor{c}.unary), grpc.StreamInterceptor(interceptor{c}.stream))
-	multiraftv1.RegisterLogServiceServer(n.server, &logService{c: c, node: n.id})
-	multiraftv1.RegisterAdminServiceServer(n.server, &adminService{c: c, node: n.id})
-	multiraftv1.RegisterConsumerServiceServer(n.server, &consumerService{c: c, node: n.id})
+		grpc.UnaryInterceptor(interceptor{c}.interceptUnary), grpc.StreamInterceptor(interceptor{c}.interceptStream))
+	multiraftv1.RegisterLogServiceServer(n.server, &logService{cluster: c, nodeID: n.id})
+	multiraftv1.RegisterAdminServiceServer(n.server, &adminService{cluster: c, nodeID: n.id})
+	multiraftv1.RegisterConsumerServiceServer(n.server, &consumerService{cluster: c, nodeID: n.id})
 	healthv1.RegisterHealthServer(n.server, health.NewServer())
-	n.served = make(chan struct{})
-	go serve(n.server, lis, n.served)
+	n.serveDone = make(chan struct{})
+	go serve(n.server, lis, n.serveDone)
 	return nil
 }
 
@@ -151,7 +152,7 @@ func serve(s *grpc.Server, lis net.Listener, served chan<- struct{}) {
 // becomes the leader of its partitions.
 func (c *Cluster) StopNode(id uint64) {
 	c.mu.Lock()
-	server, served := c.nodes[id-1].server, c.nodes[id-1].served
+	server, served := c.nodes[id-1].server, c.nodes[id-1].serveDone
 	c.nodes[id-1].server = nil
 	for _, t := range c.topics {
 		for _, p := range t.partitions {
@@ -168,10 +169,10 @@ func (c *Cluster) StopNode(id uint64) {
 	<-served // Stop does not close the listener if Serve has not started yet
 }
 
-func (n *node) release() {
-	if n.unreserve != nil {
-		n.unreserve()
-		n.unreserve = nil
+func (n *node) releasePort() {
+	if n.freePort != nil {
+		n.freePort()
+		n.freePort = nil
 	}
 }
 
@@ -192,7 +193,7 @@ func (c *Cluster) Close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, n := range c.nodes {
-		n.release()
+		n.releasePort()
 	}
 }
 
@@ -212,14 +213,14 @@ func (c *Cluster) Addrs() []string {
 func (c *Cluster) SetFault(f func(Call) Fault) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.fault = f
+	c.chooseFault = f
 }
 
 // SetForward sets whether nodes accept appends for partitions that they do not lead.
 func (c *Cluster) SetForward(on bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.forward = on
+	c.forwardAppends = on
 }
 
 // SetRecordBytesMax sets the record size limit that Describe reports.
@@ -233,7 +234,7 @@ func (c *Cluster) SetRecordBytesMax(n uint32) {
 func (c *Cluster) SetRetryAfter(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.retryMs = uint32(d.Milliseconds())
+	c.retryAfterMillis = uint32(d.Milliseconds())
 }
 
 // SetPlainOnly makes the nodes behave like earlier builds: they neither accept nor send compressed
@@ -242,23 +243,23 @@ func (c *Cluster) SetRetryAfter(d time.Duration) {
 func (c *Cluster) SetPlainOnly(on bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.plainOnly = on
+	c.emulateOldBuild = on
 }
 
-// SetTime sets the leaders' clock, which does not advance by itself. After the first call, nodes
-// report when batches were stored to Readers that set LogTimes. Before the first call they report
-// no times, like earlier builds.
+// SetTime sets the clock that leaders stamp batches with. The clock does not advance by itself.
+// Until SetTime is first called, nodes behave like earlier builds and report no times to Readers
+// that set LogTimes.
 func (c *Cluster) SetTime(t time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.clock = t.Unix()
+	c.clockSeconds = t.Unix()
 }
 
 // Truncate deletes the first batch of a partition, as retention would.
 func (c *Cluster) Truncate(name string, partition int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.topics[name].partitions[partition].truncate()
+	c.topics[name].partitions[partition].dropFirstBatch()
 }
 
 // DeleteRecords advances a partition's log start offset to before, which must be within the first
@@ -283,17 +284,17 @@ func (c *Cluster) Append(name string, partition int, batch []byte) error {
 func (c *Cluster) Describes() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.describes
+	return c.describeCount
 }
 
 // CreateTopic creates a topic without an RPC and spreads its partition leaders over the nodes.
 func (c *Cluster) CreateTopic(name string, partitions int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.create(name, partitions)
+	c.createTopicLocked(name, partitions)
 }
 
-func (c *Cluster) create(name string, partitions int) *topic {
+func (c *Cluster) createTopicLocked(name string, partitions int) *topic {
 	c.lastTopicID++
 	t := &topic{name: name, id: c.lastTopicID}
 	c.addPartitions(t, partitions)
@@ -304,7 +305,7 @@ func (c *Cluster) create(name string, partitions int) *topic {
 // addPartitions grows t to a total of n partitions.
 func (c *Cluster) addPartitions(t *topic, n int) {
 	for i := len(t.partitions); i < n; i++ {
-		t.partitions = append(t.partitions, newPartition(uint64(i%len(c.nodes)+1), &c.clock))
+		t.partitions = append(t.partitions, newPartition(uint64(i%len(c.nodes)+1), &c.clockSeconds))
 	}
 }
 
@@ -312,15 +313,15 @@ func (c *Cluster) addPartitions(t *topic, n int) {
 func (c *Cluster) DeleteTopic(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.delete(name)
+	c.deleteTopicLocked(name)
 }
 
-// delete removes a topic and ends its Read streams.
-func (c *Cluster) delete(name string) {
+// deleteTopicLocked removes a topic and ends its Read streams.
+func (c *Cluster) deleteTopicLocked(name string) {
 	for _, p := range c.topics[name].partitions {
 		p.deleted = true
-		close(p.grown)
-		p.grown = make(chan struct{})
+		close(p.batchAdded)
+		p.batchAdded = make(chan struct{})
 	}
 	for request, id := range c.createRequests {
 		if id == c.topics[name].id {
@@ -390,10 +391,10 @@ func (c *Cluster) Compressed(name string, partition int) (n int) {
 }
 
 func (c *Cluster) faultOf(call Call) Fault {
-	if c.fault == nil {
+	if c.chooseFault == nil {
 		return None
 	}
-	return c.fault(call)
+	return c.chooseFault(call)
 }
 
 func (c *Cluster) topicByID(id uint64) *topic {

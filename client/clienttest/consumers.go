@@ -14,8 +14,8 @@ import (
 
 type consumerService struct {
 	multiraftv1.UnimplementedConsumerServiceServer
-	c    *Cluster
-	node uint64
+	cluster *Cluster
+	nodeID  uint64
 }
 
 // SetConsumerGroup creates or replaces a consumer group with the members and offsets in d.
@@ -26,11 +26,11 @@ func (c *Cluster) SetConsumerGroup(d *multiraftv1.DescribeConsumerGroupResponse)
 }
 
 func (s *consumerService) ListConsumerGroups(context.Context, *multiraftv1.ListConsumerGroupsRequest) (*multiraftv1.ListConsumerGroupsResponse, error) {
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
+	s.cluster.mu.Lock()
+	defer s.cluster.mu.Unlock()
 	resp := &multiraftv1.ListConsumerGroupsResponse{}
-	for _, name := range slices.Sorted(maps.Keys(s.c.coordinator.groups)) {
-		g := s.c.coordinator.groups[name]
+	for _, name := range slices.Sorted(maps.Keys(s.cluster.coordinator.groups)) {
+		g := s.cluster.coordinator.groups[name]
 		summary := &multiraftv1.ConsumerGroupSummary{Group: name, State: g.GetState(), Members: uint32(len(g.GetMembers())), Coordinator: g.GetCoordinator()}
 		for _, p := range g.GetPositions() {
 			if p.LagMs != nil && p.GetLagMs() >= summary.GetLagMs() {
@@ -43,49 +43,49 @@ func (s *consumerService) ListConsumerGroups(context.Context, *multiraftv1.ListC
 }
 
 func (s *consumerService) DescribeConsumerGroup(_ context.Context, req *multiraftv1.DescribeConsumerGroupRequest) (*multiraftv1.DescribeConsumerGroupResponse, error) {
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	g := s.c.coordinator.groups[req.GetGroup()]
+	s.cluster.mu.Lock()
+	defer s.cluster.mu.Unlock()
+	g := s.cluster.coordinator.groups[req.GetGroup()]
 	if g == nil {
-		return nil, unknownConsumerGroup()
+		return nil, unknownConsumerGroupError()
 	}
 	return proto.CloneOf(g), nil
 }
 
-func unknownConsumerGroup() error {
+func unknownConsumerGroupError() error {
 	return statusOf(appendError(codes.NotFound, "UNKNOWN_CONSUMER_GROUP", "no such consumer group", 0))
 }
 
 // CommitOffsets creates the consumer group if it does not exist, as multiraftd does.
 func (s *consumerService) CommitOffsets(_ context.Context, req *multiraftv1.CommitOffsetsRequest) (*multiraftv1.CommitOffsetsResponse, error) {
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	g := s.c.coordinator.groups[req.GetGroup()]
-	if err := s.c.coordinator.checkCommit(g, req); err != nil {
+	s.cluster.mu.Lock()
+	defer s.cluster.mu.Unlock()
+	g := s.cluster.coordinator.groups[req.GetGroup()]
+	if err := s.cluster.coordinator.checkCommit(g, req); err != nil {
 		return nil, err
 	}
 	for _, o := range req.GetOffsets() {
-		if t := s.c.topicByID(o.GetTopicId()); t == nil || int(o.GetPartition()) >= len(t.partitions) {
+		if t := s.cluster.topicByID(o.GetTopicId()); t == nil || int(o.GetPartition()) >= len(t.partitions) {
 			return nil, statusOf(appendError(codes.NotFound, "UNKNOWN_TOPIC", "no such partition", 0))
 		}
 	}
 	if g == nil {
-		g = &multiraftv1.DescribeConsumerGroupResponse{Group: req.GetGroup(), State: multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY, Coordinator: s.node}
-		s.c.coordinator.groups[req.GetGroup()] = g
+		g = &multiraftv1.DescribeConsumerGroupResponse{Group: req.GetGroup(), State: multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY, Coordinator: s.nodeID}
+		s.cluster.coordinator.groups[req.GetGroup()] = g
 	}
 	for _, o := range req.GetOffsets() {
-		position := s.c.coordinator.positionOf(g, o)
+		position := s.cluster.coordinator.positionOf(g, o)
 		position.Committed, position.Metadata = &o.Offset, o.GetMetadata()
 	}
 	return &multiraftv1.CommitOffsetsResponse{}, nil
 }
 
-func consumerGroupInUse() error {
+func consumerGroupInUseError() error {
 	return statusOf(appendError(codes.FailedPrecondition, "CONSUMER_GROUP_IN_USE", "the consumer group has members", 0))
 }
 
-// positionOf returns the position of consumer group g in the partition of o, adding it if
-// necessary.
+// positionOf returns the entry in consumer group g that holds the committed offset for the
+// partition of o. It adds the entry if necessary.
 func (c *groupCoordinator) positionOf(g *multiraftv1.DescribeConsumerGroupResponse, o *multiraftv1.OffsetToCommit) *multiraftv1.ConsumerPosition {
 	for _, p := range g.GetPositions() {
 		if p.GetTopicId() == o.GetTopicId() && p.GetPartition() == o.GetPartition() {
@@ -101,14 +101,14 @@ func (c *groupCoordinator) positionOf(g *multiraftv1.DescribeConsumerGroupRespon
 }
 
 func (s *consumerService) DeleteConsumerGroup(_ context.Context, req *multiraftv1.DeleteConsumerGroupRequest) (*multiraftv1.DeleteConsumerGroupResponse, error) {
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	switch g := s.c.coordinator.groups[req.GetGroup()]; {
+	s.cluster.mu.Lock()
+	defer s.cluster.mu.Unlock()
+	switch g := s.cluster.coordinator.groups[req.GetGroup()]; {
 	case g == nil:
-		return nil, unknownConsumerGroup()
+		return nil, unknownConsumerGroupError()
 	case len(g.GetMembers()) > 0:
-		return nil, consumerGroupInUse()
+		return nil, consumerGroupInUseError()
 	}
-	delete(s.c.coordinator.groups, req.GetGroup())
+	delete(s.cluster.coordinator.groups, req.GetGroup())
 	return &multiraftv1.DeleteConsumerGroupResponse{}, nil
 }

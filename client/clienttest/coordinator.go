@@ -25,7 +25,7 @@ type groupCoordinator struct {
 type groupMember struct {
 	epoch    int32
 	topics   []string
-	assigned []*multiraftv1.TopicPartition // partitions that only this member reads
+	assigned []*multiraftv1.TopicPartition // partitions currently assigned to the member
 	revoking []*multiraftv1.TopicPartition // revoked partitions that the member has not released
 }
 
@@ -43,34 +43,34 @@ func (c *Cluster) ForgetConsumers(group string) {
 // ConsumerHeartbeat assigns partitions to members round robin. A member gets a partition as soon as
 // the previous owner has released it.
 func (s *consumerService) ConsumerHeartbeat(_ context.Context, req *multiraftv1.ConsumerHeartbeatRequest) (*multiraftv1.ConsumerHeartbeatResponse, error) {
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	g := s.c.coordinator.groups[req.GetGroup()]
+	s.cluster.mu.Lock()
+	defer s.cluster.mu.Unlock()
+	g := s.cluster.coordinator.groups[req.GetGroup()]
 	if g == nil {
-		g = &multiraftv1.DescribeConsumerGroupResponse{Group: req.GetGroup(), Coordinator: s.node}
-		s.c.coordinator.groups[req.GetGroup()] = g
+		g = &multiraftv1.DescribeConsumerGroupResponse{Group: req.GetGroup(), Coordinator: s.nodeID}
+		s.cluster.coordinator.groups[req.GetGroup()] = g
 	}
 	id := req.GetMemberId()
-	m := s.c.coordinator.members[id]
+	m := s.cluster.coordinator.members[id]
 	switch {
 	case req.GetMemberEpoch() == 0:
-		s.c.coordinator.removeMember(g, id)
+		s.cluster.coordinator.removeMember(g, id)
 		m = &groupMember{topics: req.GetTopics()}
-		s.c.coordinator.members[id] = m
+		s.cluster.coordinator.members[id] = m
 		g.Members = append(g.Members, &multiraftv1.ConsumerGroupMember{MemberId: id, ClientId: req.GetClientId()})
 	case m == nil || req.GetMemberEpoch() > m.epoch:
-		return nil, consumerReplaced()
+		return nil, consumerReplacedError()
 	case req.GetMemberEpoch() < 0:
-		s.c.coordinator.removeMember(g, id)
+		s.cluster.coordinator.removeMember(g, id)
 		return &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: req.GetMemberEpoch()}, nil
 	}
 	owned := flattenPartitions(req.GetReads())
 	m.revoking = slices.DeleteFunc(m.revoking, func(p *multiraftv1.TopicPartition) bool { return !inPartitions(p, owned) })
-	s.c.coordinator.reconcile(g, id)
+	s.cluster.coordinator.reconcile(g, id)
 	resp := &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: m.epoch, HeartbeatIntervalMs: heartbeatMillis}
 	for _, p := range m.assigned {
 		resp.Reads = append(resp.Reads, &multiraftv1.PartitionsOfTopic{Topic: p.GetTopic(), TopicId: p.GetTopicId(), Partitions: []uint32{p.GetPartition()}})
-		if at := s.c.coordinator.positionOf(g, &multiraftv1.OffsetToCommit{TopicId: p.GetTopicId(), Partition: p.GetPartition()}); at.Committed != nil && !inPartitions(p, owned) {
+		if at := s.cluster.coordinator.positionOf(g, &multiraftv1.OffsetToCommit{TopicId: p.GetTopicId(), Partition: p.GetPartition()}); at.Committed != nil && !inPartitions(p, owned) {
 			resp.Committed = append(resp.Committed, proto.CloneOf(at))
 		}
 	}
@@ -86,7 +86,7 @@ func flattenPartitions(topics []*multiraftv1.PartitionsOfTopic) (all []*multiraf
 	return all
 }
 
-func consumerReplaced() error {
+func consumerReplacedError() error {
 	return statusOf(appendError(codes.FailedPrecondition, "CONSUMER_REPLACED", "this member was removed from the consumer group", 0))
 }
 
@@ -96,8 +96,8 @@ func (c *groupCoordinator) removeMember(g *multiraftv1.DescribeConsumerGroupResp
 	c.updateDescription(g)
 }
 
-// reconcile moves a member toward its target assignment, as far as other members have released the
-// partitions.
+// reconcile moves a member toward its target assignment. The member gets a new partition only after
+// the previous owner has released it.
 func (c *groupCoordinator) reconcile(g *multiraftv1.DescribeConsumerGroupResponse, id string) {
 	m := c.members[id]
 	target := c.targetAssignment(g, id)
@@ -178,15 +178,15 @@ func inPartitions(p *multiraftv1.TopicPartition, all []*multiraftv1.TopicPartiti
 	return slices.ContainsFunc(all, func(other *multiraftv1.TopicPartition) bool { return samePartition(p, other) })
 }
 
-// checkCommit returns an error unless the commit comes from a current member, or from a non-member
-// while the consumer group is empty.
+// checkCommit validates the sender of an offset commit. A member must have the current member
+// epoch. A non-member may commit only while the consumer group is empty.
 func (c *groupCoordinator) checkCommit(g *multiraftv1.DescribeConsumerGroupResponse, req *multiraftv1.CommitOffsetsRequest) error {
 	m := c.members[req.GetMemberId()]
 	switch {
 	case req.GetMemberId() == "" && len(g.GetMembers()) > 0:
-		return consumerGroupInUse()
+		return consumerGroupInUseError()
 	case req.GetMemberId() != "" && (m == nil || m.epoch != req.GetMemberEpoch()):
-		return consumerReplaced()
+		return consumerReplacedError()
 	}
 	return nil
 }

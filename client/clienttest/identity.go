@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	clusterKey  = "multiraft-cluster"
-	recoveryKey = "multiraft-recovery"
+	clusterIDHeader      = "multiraft-cluster"
+	recoveryNumberHeader = "multiraft-recovery"
 )
 
 // SetID changes the cluster ID. With an empty ID, the nodes neither report nor check a cluster ID,
@@ -33,8 +33,8 @@ func (c *Cluster) SetID(id string) {
 func (c *Cluster) SetRecovery(number uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.recovery = ""; number > 0 {
-		c.recovery = strconv.FormatUint(number, 10)
+	if c.recoveryNumber = ""; number > 0 {
+		c.recoveryNumber = strconv.FormatUint(number, 10)
 	}
 }
 
@@ -43,23 +43,23 @@ func (c *Cluster) SetRecovery(number uint64) {
 func (c *Cluster) SetLogin(user, password string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.login = ""
+	c.requiredAuthHeader = ""
 	if user != "" {
-		c.login = "Basic " + base64.StdEncoding.EncodeToString([]byte(user+":"+password))
+		c.requiredAuthHeader = "Basic " + base64.StdEncoding.EncodeToString([]byte(user+":"+password))
 	}
 }
 
 // interceptor checks the credentials and the cluster ID of every request.
-type interceptor struct{ c *Cluster }
+type interceptor struct{ cluster *Cluster }
 
-func (i interceptor) unary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+func (i interceptor) interceptUnary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	if err := i.checkRequest(ctx); err != nil {
 		return nil, err
 	}
 	return handler(ctx, req)
 }
 
-func (i interceptor) stream(srv any, rpc grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+func (i interceptor) interceptStream(srv any, rpc grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	if err := i.checkRequest(rpc.Context()); err != nil {
 		return err
 	}
@@ -69,23 +69,23 @@ func (i interceptor) stream(srv any, rpc grpc.ServerStream, _ *grpc.StreamServer
 // checkRequest rejects a request with wrong credentials or for another cluster. It also adds the
 // cluster ID and recovery number to the response header.
 func (i interceptor) checkRequest(ctx context.Context) error {
-	i.c.mu.Lock()
-	id, login, recovery := i.c.id, i.c.login, i.c.recovery
-	i.c.mu.Unlock()
+	i.cluster.mu.Lock()
+	id, login, recovery := i.cluster.id, i.cluster.requiredAuthHeader, i.cluster.recoveryNumber
+	i.cluster.mu.Unlock()
 	if login != "" && !slices.Contains(metadata.ValueFromIncomingContext(ctx, "authorization"), login) {
 		return statusOf(appendError(codes.Unauthenticated, "LOGIN_FAILED", "user or password is wrong", 0))
 	}
 	if id == "" {
 		return nil
 	}
-	header := metadata.Pairs(clusterKey, id)
+	header := metadata.Pairs(clusterIDHeader, id)
 	if recovery != "" {
-		header.Set(recoveryKey, recovery)
+		header.Set(recoveryNumberHeader, recovery)
 	}
 	if err := grpc.SetHeader(ctx, header); err != nil {
 		return err
 	}
-	for _, wanted := range metadata.ValueFromIncomingContext(ctx, clusterKey) {
+	for _, wanted := range metadata.ValueFromIncomingContext(ctx, clusterIDHeader) {
 		if wanted != id {
 			return statusOf(&multiraftv1.AppendError{Code: int32(codes.FailedPrecondition), Reason: "WRONG_CLUSTER",
 				Message: fmt.Sprintf("this node belongs to cluster %q, and the call is for cluster %q", id, wanted), Metadata: map[string]string{"cluster_id": id}})

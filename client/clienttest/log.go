@@ -19,22 +19,22 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-const retryMillis = 2
+const retryMillisDefault = 2
 
-// errBroken ends an RPC with the status of a lost connection.
-var errBroken = status.Error(codes.Unavailable, "clienttest: connection broken")
+// errConnectionBroken ends an RPC with the status of a lost connection.
+var errConnectionBroken = status.Error(codes.Unavailable, "clienttest: connection broken")
 
 type logService struct {
 	multiraftv1.UnimplementedLogServiceServer
-	c    *Cluster
-	node uint64
+	cluster *Cluster
+	nodeID  uint64
 }
 
 func (s *logService) InitProducer(context.Context, *multiraftv1.InitProducerRequest) (*multiraftv1.InitProducerResponse, error) {
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	s.c.lastProducerID++
-	return &multiraftv1.InitProducerResponse{ProducerId: s.c.lastProducerID}, nil
+	s.cluster.mu.Lock()
+	defer s.cluster.mu.Unlock()
+	s.cluster.lastProducerID++
+	return &multiraftv1.InitProducerResponse{ProducerId: s.cluster.lastProducerID}, nil
 }
 
 func (s *logService) Append(rpc grpc.BidiStreamingServer[multiraftv1.AppendRequest, multiraftv1.AppendResponse]) error {
@@ -87,19 +87,19 @@ func (s *logService) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnce
 // append handles one item. A nil result means that the item gets no response, and an error ends the
 // stream.
 func (s *logService) append(item *multiraftv1.AppendItem) (*multiraftv1.AppendResult, error) {
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
+	s.cluster.mu.Lock()
+	defer s.cluster.mu.Unlock()
 	p, refused := s.findPartition(item)
 	fault := None
 	if refused == nil {
-		fault = s.c.faultOf(Call{Node: s.node, Partition: item.GetPartition()})
+		fault = s.cluster.faultOf(Call{Node: s.nodeID, Partition: item.GetPartition()})
 		refused = s.checkAppend(p, fault)
 	}
-	if refused == nil && s.c.plainOnly && isCompressed(item.GetBatch()) {
+	if refused == nil && s.cluster.emulateOldBuild && isCompressed(item.GetBatch()) {
 		refused = appendError(codes.FailedPrecondition, "UPGRADE_INCOMPLETE", "compressed batches are not accepted until the cluster upgrade is finalized", 0)
 	}
 	if fault == BreakBefore {
-		return nil, errBroken
+		return nil, errConnectionBroken
 	}
 	var receipt *multiraftv1.Receipt
 	if refused == nil {
@@ -107,15 +107,15 @@ func (s *logService) append(item *multiraftv1.AppendItem) (*multiraftv1.AppendRe
 	}
 	switch fault {
 	case BreakAfter:
-		return nil, errBroken
+		return nil, errConnectionBroken
 	case SwallowedReply:
 		return nil, nil
 	case UnknownStored:
-		receipt, refused = nil, appendError(codes.Aborted, "OUTCOME_UNKNOWN", "the node lost partition leadership during the append", retryMillis)
+		receipt, refused = nil, appendError(codes.Aborted, "OUTCOME_UNKNOWN", "the node lost partition leadership during the append", retryMillisDefault)
 	}
 	if refused != nil {
-		if refused.GetRetryAfterMs() > 0 && s.c.retryMs > 0 {
-			refused.RetryAfterMs = s.c.retryMs
+		if refused.GetRetryAfterMs() > 0 && s.cluster.retryAfterMillis > 0 {
+			refused.RetryAfterMs = s.cluster.retryAfterMillis
 		}
 		return &multiraftv1.AppendResult{RequestId: item.GetRequestId(), Outcome: &multiraftv1.AppendResult_Error{Error: refused}}, nil
 	}
@@ -138,7 +138,7 @@ func encodedBatch(item *multiraftv1.AppendItem) []byte {
 }
 
 func (s *logService) findPartition(item *multiraftv1.AppendItem) (*partition, *multiraftv1.AppendError) {
-	t := s.c.topicByID(item.GetTopicId())
+	t := s.cluster.topicByID(item.GetTopicId())
 	if t == nil {
 		return nil, appendError(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0)
 	}
@@ -151,27 +151,27 @@ func (s *logService) findPartition(item *multiraftv1.AppendItem) (*partition, *m
 func (s *logService) checkAppend(p *partition, f Fault) *multiraftv1.AppendError {
 	switch {
 	case f == NoLeader || p.leader == 0:
-		return appendError(codes.Unavailable, "NO_LEADER", "a leader election is in progress", retryMillis)
-	case f == NotLeader || p.leader != s.node && !s.c.forward:
-		e := appendError(codes.Unavailable, "NOT_LEADER", "another node is the leader", retryMillis)
-		e.Metadata = map[string]string{"leader_id": strconv.FormatUint(p.leader, 10), "leader_addr": s.c.nodes[p.leader-1].addr}
+		return appendError(codes.Unavailable, "NO_LEADER", "a leader election is in progress", retryMillisDefault)
+	case f == NotLeader || p.leader != s.nodeID && !s.cluster.forwardAppends:
+		e := appendError(codes.Unavailable, "NOT_LEADER", "another node is the leader", retryMillisDefault)
+		e.Metadata = map[string]string{"leader_id": strconv.FormatUint(p.leader, 10), "leader_addr": s.cluster.nodes[p.leader-1].addr}
 		return e
 	case f == Overloaded:
-		return appendError(codes.ResourceExhausted, "OVERLOADED", "the node is overloaded: too much data in flight", retryMillis)
+		return appendError(codes.ResourceExhausted, "OVERLOADED", "the node is overloaded: too much data in flight", retryMillisDefault)
 	case f == DiskFull:
-		return appendError(codes.ResourceExhausted, "DISK_FULL", "the disk is nearly full", retryMillis)
+		return appendError(codes.ResourceExhausted, "DISK_FULL", "the disk is nearly full", retryMillisDefault)
 	case f == TooLarge:
 		return appendError(codes.InvalidArgument, "BATCH_TOO_LARGE", "the batch is too large", 0)
 	case f == Denied:
-		return denied("write")
+		return accessDeniedError("write")
 	case f == UnknownLost:
-		return appendError(codes.Aborted, "OUTCOME_UNKNOWN", "the node lost partition leadership during the append", retryMillis)
+		return appendError(codes.Aborted, "OUTCOME_UNKNOWN", "the node lost partition leadership during the append", retryMillisDefault)
 	}
 	return nil
 }
 
-// denied returns the error for a topic operation that no ACL allows.
-func denied(operation string) *multiraftv1.AppendError {
+// accessDeniedError returns the error for a topic operation that no ACL allows.
+func accessDeniedError(operation string) *multiraftv1.AppendError {
 	return appendError(codes.PermissionDenied, "NOT_ALLOWED", "User:test may not "+operation+" this topic: no ACL allows it", 0)
 }
 
@@ -189,26 +189,26 @@ func statusOf(e *multiraftv1.AppendError) error {
 }
 
 func (s *logService) Describe(_ context.Context, req *multiraftv1.DescribeRequest) (*multiraftv1.DescribeResponse, error) {
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	s.c.describes++
-	t := s.c.topics[req.GetName()]
+	s.cluster.mu.Lock()
+	defer s.cluster.mu.Unlock()
+	s.cluster.describeCount++
+	t := s.cluster.topics[req.GetName()]
 	if req.GetTopicId() != 0 {
-		t = s.c.topicByID(req.GetTopicId())
+		t = s.cluster.topicByID(req.GetTopicId())
 	}
 	if t == nil {
 		return nil, statusOf(appendError(codes.NotFound, "UNKNOWN_TOPIC", "topic "+req.GetName()+" does not exist", 0))
 	}
-	resp := &multiraftv1.DescribeResponse{Name: t.name, TopicId: t.id, RecordBytesMax: s.c.recordBytesMax,
-		RetentionMs: t.retention.GetRetentionMs(), RetentionBytes: t.retention.GetRetentionBytes(), TakesCompressed: !s.c.plainOnly, Settings: t.settings}
+	resp := &multiraftv1.DescribeResponse{Name: t.name, TopicId: t.id, RecordBytesMax: s.cluster.recordBytesMax,
+		RetentionMs: t.retention.GetRetentionMs(), RetentionBytes: t.retention.GetRetentionBytes(), TakesCompressed: !s.cluster.emulateOldBuild, Settings: t.settings}
 	for i, p := range t.partitions {
 		if named := req.GetPartitions(); len(named) > 0 && !slices.Contains(named, uint32(i)) {
 			continue
 		}
 		resp.Partitions = append(resp.Partitions, &multiraftv1.PartitionInfo{Partition: uint32(i), GroupId: uint64(i + 2),
-			Leader: p.leader, Term: 1, Replicas: s.c.replicasOf(p), HighWatermark: p.nextOffset, LogStart: p.logStart})
+			Leader: p.leader, Term: 1, Replicas: s.cluster.replicasOf(p), HighWatermark: p.nextOffset, LogStart: p.logStart})
 	}
-	for _, n := range s.c.nodes {
+	for _, n := range s.cluster.nodes {
 		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeAddress{NodeId: n.id, ClientAddr: n.addr})
 	}
 	return resp, nil

@@ -13,27 +13,27 @@ import (
 // leaderEpoch is the constant leader epoch of all partitions.
 const leaderEpoch = 1
 
-// windowBatches is how many batches per producer a partition keeps for deduplication.
-const windowBatches = 5
+// dedupWindowBatches is how many batches per producer a partition keeps for deduplication.
+const dedupWindowBatches = 5
 
 // partition is the in-memory log of one partition. Cluster.mu guards it.
 type partition struct {
-	leader     uint64
-	nextOffset int64
-	logStart   int64
-	batches    [][]byte
-	producers  map[int64]*producerState
-	replicas   []uint64      // node IDs; nil means all nodes
-	moves      uint64        // number of times the partition was moved
-	deleted    bool          // whether the topic has been deleted
-	grown      chan struct{} // closed and replaced when a batch is added
-	clock      *int64        // points to Cluster.clock
+	leader       uint64
+	nextOffset   int64
+	logStart     int64
+	batches      [][]byte
+	producers    map[int64]*producerState
+	replicas     []uint64      // node IDs; nil means all nodes
+	moveCount    uint64        // number of times the partition was moved
+	deleted      bool          // whether the topic has been deleted
+	batchAdded   chan struct{} // closed and replaced when a batch is added
+	clockSeconds *int64        // points to Cluster.clockSeconds
 }
 
 type producerState struct {
-	epoch        int16
-	nextSequence int32
-	recent       []storedBatch
+	epoch         int16
+	nextSequence  int32
+	recentBatches []storedBatch
 }
 
 type storedBatch struct {
@@ -43,13 +43,13 @@ type storedBatch struct {
 }
 
 func newPartition(leader uint64, clock *int64) *partition {
-	return &partition{leader: leader, clock: clock, producers: make(map[int64]*producerState), grown: make(chan struct{})}
+	return &partition{leader: leader, clockSeconds: clock, producers: make(map[int64]*producerState), batchAdded: make(chan struct{})}
 }
 
 // append validates and deduplicates a batch like multiraftd's partition state machine, and stores
 // it with its compression unchanged.
 func (p *partition) append(number uint32, b []byte) (*multiraftv1.Receipt, *multiraftv1.AppendError) {
-	info, err := validate(b)
+	info, err := validateBatch(b)
 	if err != nil {
 		return nil, appendError(codes.InvalidArgument, "INVALID_BATCH", err.Error(), 0)
 	}
@@ -69,7 +69,7 @@ func (p *partition) append(number uint32, b []byte) (*multiraftv1.Receipt, *mult
 	return receipt, nil
 }
 
-func validate(b []byte) (recordbatch.Info, error) {
+func validateBatch(b []byte) (recordbatch.Info, error) {
 	plain, err := decompress(b)
 	if err != nil {
 		return recordbatch.Info{}, err
@@ -92,11 +92,11 @@ func isCompressed(b []byte) bool {
 
 func (p *partition) store(b []byte, info recordbatch.Info) {
 	b = slices.Clone(b)
-	recordbatch.SetBase(b, p.nextOffset, max(leaderEpoch, int32(*p.clock)))
+	recordbatch.SetBase(b, p.nextOffset, max(leaderEpoch, int32(*p.clockSeconds)))
 	p.batches = append(p.batches, b)
 	p.nextOffset += int64(info.Count)
-	close(p.grown)
-	p.grown = make(chan struct{})
+	close(p.batchAdded)
+	p.batchAdded = make(chan struct{})
 }
 
 func (p *partition) checkSequence(info recordbatch.Info) (offset int64, duplicate bool, refused *multiraftv1.AppendError) {
@@ -110,7 +110,7 @@ func (p *partition) checkSequence(info recordbatch.Info) (offset int64, duplicat
 	case info.Epoch < s.epoch:
 		return 0, false, appendError(codes.FailedPrecondition, "PRODUCER_FENCED", "the producer was fenced by a newer epoch", 0)
 	}
-	for _, l := range s.recent {
+	for _, l := range s.recentBatches {
 		if l.sequence == info.BaseSequence && l.count == info.Count {
 			return l.offset, true, nil
 		}
@@ -119,8 +119,8 @@ func (p *partition) checkSequence(info recordbatch.Info) (offset int64, duplicat
 		return 0, false, appendError(codes.FailedPrecondition, "SEQUENCE_GAP", fmt.Sprintf("the batch has sequence number %d, expected %d", info.BaseSequence, s.nextSequence), 0)
 	}
 	s.nextSequence = recordbatch.NextSequence(info.BaseSequence, info.Count)
-	s.recent = append(s.recent, storedBatch{info.BaseSequence, info.Count, p.nextOffset})
-	s.recent = s.recent[max(0, len(s.recent)-windowBatches):]
+	s.recentBatches = append(s.recentBatches, storedBatch{info.BaseSequence, info.Count, p.nextOffset})
+	s.recentBatches = s.recentBatches[max(0, len(s.recentBatches)-dedupWindowBatches):]
 	return 0, false, nil
 }
 
@@ -128,8 +128,8 @@ func appendError(code codes.Code, reason, message string, retryMillis uint32) *m
 	return &multiraftv1.AppendError{Code: int32(code), Reason: reason, Message: message, RetryAfterMs: retryMillis}
 }
 
-// truncate drops the first batch.
-func (p *partition) truncate() {
+// dropFirstBatch drops the first batch.
+func (p *partition) dropFirstBatch() {
 	if len(p.batches) == 0 {
 		return
 	}

@@ -15,13 +15,13 @@ const readBytesDefault = 1 << 20
 
 // readStream is the state of one Read stream.
 type readStream struct {
-	s              *logService
-	p              *partition
-	partitionID    uint32
-	next, end      int64 // end is -1 for a following read
-	bytesMax       int
-	sendCompressed bool // whether to send compressed batches as stored
-	logTimes       bool // whether the client requested log times
+	service               *logService
+	partition             *partition
+	partitionID           uint32
+	nextOffset, endOffset int64 // endOffset is -1 if the read waits for new records
+	bytesMax              int
+	sendCompressed        bool // whether to send compressed batches as stored
+	sendAppendTimes       bool // whether the client requested the time each batch was stored
 }
 
 func (s *logService) Read(req *multiraftv1.ReadRequest, rpc grpc.ServerStreamingServer[multiraftv1.ReadResponse]) error {
@@ -32,7 +32,7 @@ func (s *logService) Read(req *multiraftv1.ReadRequest, rpc grpc.ServerStreaming
 	if err := rpc.Send(first); err != nil {
 		return err
 	}
-	for r.end < 0 || r.next < r.end {
+	for r.endOffset < 0 || r.nextOffset < r.endOffset {
 		resp, wait, err := r.nextResponse()
 		if err != nil {
 			return err
@@ -53,59 +53,59 @@ func (s *logService) Read(req *multiraftv1.ReadRequest, rpc grpc.ServerStreaming
 }
 
 func (s *logService) startRead(req *multiraftv1.ReadRequest) (*readStream, *multiraftv1.ReadResponse, error) {
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
+	s.cluster.mu.Lock()
+	defer s.cluster.mu.Unlock()
 	p, refused := s.findPartition(&multiraftv1.AppendItem{TopicId: req.GetTopicId(), Partition: req.GetPartition()})
 	if refused != nil {
 		return nil, nil, statusOf(refused)
 	}
-	switch s.c.faultOf(Call{Node: s.node, Read: true, Partition: req.GetPartition()}) {
+	switch s.cluster.faultOf(Call{Node: s.nodeID, Read: true, Partition: req.GetPartition()}) {
 	case NoLeader:
-		return nil, nil, statusOf(appendError(codes.Unavailable, "NO_LEADER", "a leader election is in progress", retryMillis))
+		return nil, nil, statusOf(appendError(codes.Unavailable, "NO_LEADER", "a leader election is in progress", retryMillisDefault))
 	case Behind:
 		return nil, nil, statusOf(appendError(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0))
 	case Denied:
-		return nil, nil, statusOf(denied("read"))
+		return nil, nil, statusOf(accessDeniedError("read"))
 	}
-	r := &readStream{s: s, p: p, partitionID: req.GetPartition(), end: p.nextOffset, bytesMax: int(req.GetMaxBytes()), sendCompressed: req.GetTakesCompressed() && !s.c.plainOnly, logTimes: req.GetLogTimes()}
+	r := &readStream{service: s, partition: p, partitionID: req.GetPartition(), endOffset: p.nextOffset, bytesMax: int(req.GetMaxBytes()), sendCompressed: req.GetTakesCompressed() && !s.cluster.emulateOldBuild, sendAppendTimes: req.GetLogTimes()}
 	if r.bytesMax == 0 {
 		r.bytesMax = readBytesDefault
 	}
 	if req.ToOffset != nil {
-		r.end = req.GetToOffset()
+		r.endOffset = req.GetToOffset()
 	}
 	if req.GetFollow() {
-		r.end = -1
+		r.endOffset = -1
 	}
 	if refused := r.seek(req); refused != nil {
 		return nil, nil, statusOf(refused)
 	}
-	return r, &multiraftv1.ReadResponse{NextOffset: r.next, HighWatermark: p.nextOffset, LogStart: p.logStart, EndOffset: r.end}, nil
+	return r, &multiraftv1.ReadResponse{NextOffset: r.nextOffset, HighWatermark: p.nextOffset, LogStart: p.logStart, EndOffset: r.endOffset}, nil
 }
 
 func (r *readStream) seek(req *multiraftv1.ReadRequest) *multiraftv1.AppendError {
 	switch from := req.GetFrom().(type) {
 	case *multiraftv1.ReadRequest_Offset:
-		r.next = from.Offset
+		r.nextOffset = from.Offset
 	case *multiraftv1.ReadRequest_TimestampMs:
-		r.next = r.p.offsetAt(from.TimestampMs)
+		r.nextOffset = r.partition.offsetAt(from.TimestampMs)
 	case *multiraftv1.ReadRequest_Position:
-		r.next = r.p.logStart
+		r.nextOffset = r.partition.logStart
 		if from.Position == multiraftv1.Position_POSITION_END {
-			r.next = r.p.nextOffset
+			r.nextOffset = r.partition.nextOffset
 		}
 	default:
 		return appendError(codes.InvalidArgument, "INVALID_ARGUMENT", "the read request must set the from field", 0)
 	}
-	if r.next < r.p.logStart || r.next > r.p.nextOffset {
-		return r.outOfRange()
+	if r.nextOffset < r.partition.logStart || r.nextOffset > r.partition.nextOffset {
+		return r.outOfRangeError()
 	}
 	return nil
 }
 
-func (r *readStream) outOfRange() *multiraftv1.AppendError {
+func (r *readStream) outOfRangeError() *multiraftv1.AppendError {
 	e := appendError(codes.OutOfRange, "OFFSET_OUT_OF_RANGE", "the requested offset is out of range", 0)
-	e.Metadata = map[string]string{"start_offset": strconv.FormatInt(r.p.logStart, 10), "high_watermark": strconv.FormatInt(r.p.nextOffset, 10)}
+	e.Metadata = map[string]string{"start_offset": strconv.FormatInt(r.partition.logStart, 10), "high_watermark": strconv.FormatInt(r.partition.nextOffset, 10)}
 	return e
 }
 
@@ -122,33 +122,33 @@ func (p *partition) offsetAt(millis int64) int64 {
 
 // nextResponse returns the next response or, if there are no new batches, a channel to wait on.
 func (r *readStream) nextResponse() (*multiraftv1.ReadResponse, chan struct{}, error) {
-	r.s.c.mu.Lock()
-	defer r.s.c.mu.Unlock()
-	switch r.s.c.faultOf(Call{Node: r.s.node, Read: true, Partition: r.partitionID}) {
+	r.service.cluster.mu.Lock()
+	defer r.service.cluster.mu.Unlock()
+	switch r.service.cluster.faultOf(Call{Node: r.service.nodeID, Read: true, Partition: r.partitionID}) {
 	case BreakBefore, BreakAfter:
-		return nil, nil, errBroken
+		return nil, nil, errConnectionBroken
 	case Denied:
-		return nil, nil, statusOf(denied("read"))
+		return nil, nil, statusOf(accessDeniedError("read"))
 	case Truncated:
-		r.p.truncate()
+		r.partition.dropFirstBatch()
 	}
-	if r.p.deleted {
-		return nil, nil, errBroken
+	if r.partition.deleted {
+		return nil, nil, errConnectionBroken
 	}
-	if r.next < r.p.logStart {
-		return nil, nil, statusOf(r.outOfRange())
+	if r.nextOffset < r.partition.logStart {
+		return nil, nil, statusOf(r.outOfRangeError())
 	}
-	resp := &multiraftv1.ReadResponse{HighWatermark: r.p.nextOffset, LogStart: r.p.logStart, EndOffset: r.end}
+	resp := &multiraftv1.ReadResponse{HighWatermark: r.partition.nextOffset, LogStart: r.partition.logStart, EndOffset: r.endOffset}
 	bytes := 0
-	for _, b := range r.p.batches {
+	for _, b := range r.partition.batches {
 		info, err := recordbatch.ParseHeader(b)
 		if err != nil {
 			return nil, nil, err
 		}
-		if info.BaseOffset+int64(info.Count) <= r.next {
+		if info.BaseOffset+int64(info.Count) <= r.nextOffset {
 			continue
 		}
-		if len(resp.Batches) > 0 && (bytes+len(b) > r.bytesMax || r.end >= 0 && r.next >= r.end) {
+		if len(resp.Batches) > 0 && (bytes+len(b) > r.bytesMax || r.endOffset >= 0 && r.nextOffset >= r.endOffset) {
 			break
 		}
 		if !r.sendCompressed {
@@ -156,17 +156,17 @@ func (r *readStream) nextResponse() (*multiraftv1.ReadResponse, chan struct{}, e
 				return nil, nil, err
 			}
 		}
-		if !r.logTimes && info.LeaderEpoch != leaderEpoch {
+		if !r.sendAppendTimes && info.LeaderEpoch != leaderEpoch {
 			b = slices.Clone(b)
 			recordbatch.SetBase(b, info.BaseOffset, leaderEpoch)
 		}
 		resp.Batches = append(resp.Batches, b)
 		bytes += len(b)
-		r.next = info.BaseOffset + int64(info.Count)
+		r.nextOffset = info.BaseOffset + int64(info.Count)
 	}
 	if len(resp.Batches) == 0 {
-		return nil, r.p.grown, nil
+		return nil, r.partition.batchAdded, nil
 	}
-	resp.NextOffset = r.next
+	resp.NextOffset = r.nextOffset
 	return resp, nil, nil
 }

@@ -30,25 +30,25 @@ func (c *Cluster) setReplicationFactor(t *topic, replicas int) {
 // MovePartition completes the move immediately. Like multiraftd, it accepts fewer nodes than the
 // partition had.
 func (s *adminService) MovePartition(_ context.Context, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	t := s.c.topics[req.GetTopic()]
+	s.cluster.mu.Lock()
+	defer s.cluster.mu.Unlock()
+	t := s.cluster.topics[req.GetTopic()]
 	if t == nil || int(req.GetPartition()) >= len(t.partitions) {
 		return nil, statusOf(appendError(codes.NotFound, "UNKNOWN_TOPIC", "no such partition", 0))
 	}
 	p := t.partitions[req.GetPartition()]
 	if len(req.GetNodes()) > 0 {
 		p.replicas = req.GetNodes()
-		p.moves++
+		p.moveCount++
 	}
-	return &multiraftv1.MovePartitionResponse{TargetId: p.moves, Done: true, Voters: s.c.replicasOf(p)}, nil
+	return &multiraftv1.MovePartitionResponse{TargetId: p.moveCount, Done: true, Voters: s.cluster.replicasOf(p)}, nil
 }
 
 // TransferLeader completes the transfer immediately.
 func (s *adminService) TransferLeader(_ context.Context, req *multiraftv1.TransferLeaderRequest) (*multiraftv1.TransferLeaderResponse, error) {
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	t := s.c.topics[req.GetTopic()]
+	s.cluster.mu.Lock()
+	defer s.cluster.mu.Unlock()
+	t := s.cluster.topics[req.GetTopic()]
 	if t == nil || int(req.GetPartition()) >= len(t.partitions) {
 		return nil, statusOf(appendError(codes.NotFound, "UNKNOWN_TOPIC", "no such partition", 0))
 	}

@@ -5,10 +5,10 @@ import (
 	"syscall"
 )
 
-// reserve binds a socket to addr without listening, so that the system assigns the port to no other
-// socket while its node is stopped. The node can still listen there, and connections are refused
-// while it does not. Port 0 selects a free port. free ends the reservation.
-func reserve(addr string) (bound string, free func(), err error) {
+// reservePort binds a socket to addr without listening, so that the system gives the port to no
+// other socket while a node is stopped. The node can still listen on addr, and connections are
+// refused until it does. Port 0 selects a free port. Call free to end the reservation.
+func reservePort(addr string) (bound string, free func(), err error) {
 	at, err := netip.ParseAddrPort(addr)
 	if err != nil {
 		return "", nil, err
@@ -28,7 +28,7 @@ func reserve(addr string) (bound string, free func(), err error) {
 		to, err = syscall.Getsockname(fd)
 	}
 	if err != nil {
-		_ = syscall.Close(fd) // the earlier error is more useful
+		_ = syscall.Close(fd) // return the error that caused the failure instead
 		return "", nil, err
 	}
 	var port int

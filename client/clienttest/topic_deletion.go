@@ -10,49 +10,49 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// purge permanently removes a deleted topic, and reports whether it existed.
-func (c *Cluster) purge(id uint64) bool {
-	before := len(c.deleted)
-	c.deleted = slices.DeleteFunc(c.deleted, func(t *topic) bool { return t.id == id })
-	return len(c.deleted) < before
+// purgeDeletedTopic permanently removes a deleted topic, and reports whether it existed.
+func (c *Cluster) purgeDeletedTopic(id uint64) bool {
+	before := len(c.deletedTopics)
+	c.deletedTopics = slices.DeleteFunc(c.deletedTopics, func(t *topic) bool { return t.id == id })
+	return len(c.deletedTopics) < before
 }
 
 func (s *adminService) UndeleteTopic(_ context.Context, req *multiraftv1.UndeleteTopicRequest) (*multiraftv1.UndeleteTopicResponse, error) {
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	i := slices.IndexFunc(s.c.deleted, func(t *topic) bool { return t.id == req.GetTopicId() })
+	s.cluster.mu.Lock()
+	defer s.cluster.mu.Unlock()
+	i := slices.IndexFunc(s.cluster.deletedTopics, func(t *topic) bool { return t.id == req.GetTopicId() })
 	if i < 0 {
 		return nil, statusOf(appendError(codes.NotFound, "UNKNOWN_TOPIC", "no deleted topic named "+req.GetName()+" can be undeleted", 0))
 	}
-	t := s.c.deleted[i]
+	t := s.cluster.deletedTopics[i]
 	name := cmp.Or(req.GetNewName(), t.name)
-	if s.c.topics[name] != nil {
+	if s.cluster.topics[name] != nil {
 		return nil, statusOf(appendError(codes.AlreadyExists, "TOPIC_EXISTS", "a topic named "+name+" already exists", 0))
 	}
-	s.c.purge(t.id)
+	s.cluster.purgeDeletedTopic(t.id)
 	for _, p := range t.partitions {
 		p.deleted = false
 	}
-	t.name, s.c.topics[name] = name, t
+	t.name, s.cluster.topics[name] = name, t
 	return &multiraftv1.UndeleteTopicResponse{TopicId: t.id, Name: name, Ready: true}, nil
 }
 
 func (s *adminService) ListDeletedTopics(context.Context, *multiraftv1.ListDeletedTopicsRequest) (*multiraftv1.ListDeletedTopicsResponse, error) {
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	resp := &multiraftv1.ListDeletedTopicsResponse{KeepMs: s.c.keepMs}
-	for i, t := range slices.Backward(s.c.deleted) {
+	s.cluster.mu.Lock()
+	defer s.cluster.mu.Unlock()
+	resp := &multiraftv1.ListDeletedTopicsResponse{KeepMs: s.cluster.keepDeletedMillis}
+	for i, t := range slices.Backward(s.cluster.deletedTopics) {
 		at := int64(i+1) * 1000
-		resp.Topics = append(resp.Topics, &multiraftv1.DeletedTopicSummary{Name: t.name, TopicId: t.id, Partitions: uint32(len(t.partitions)), Replicas: uint32(s.c.replicationFactor(t)),
-			DeletedMs: at, EndsMs: at + s.c.keepMs, RecordBytes: 5})
+		resp.Topics = append(resp.Topics, &multiraftv1.DeletedTopicSummary{Name: t.name, TopicId: t.id, Partitions: uint32(len(t.partitions)), Replicas: uint32(s.cluster.replicationFactor(t)),
+			DeletedMs: at, EndsMs: at + s.cluster.keepDeletedMillis, RecordBytes: 5})
 	}
 	slices.SortStableFunc(resp.Topics, func(a, b *multiraftv1.DeletedTopicSummary) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	return resp, nil
 }
 
 func (s *adminService) KeepDeletedTopics(_ context.Context, req *multiraftv1.KeepDeletedTopicsRequest) (*multiraftv1.KeepDeletedTopicsResponse, error) {
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	s.c.keepMs = req.GetKeepMs()
+	s.cluster.mu.Lock()
+	defer s.cluster.mu.Unlock()
+	s.cluster.keepDeletedMillis = req.GetKeepMs()
 	return &multiraftv1.KeepDeletedTopicsResponse{}, nil
 }

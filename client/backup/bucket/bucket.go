@@ -21,15 +21,15 @@ import (
 )
 
 const (
-	// partBytes is the part size of a multipart upload, which can have 10,000 parts. An upload
-	// holds two parts in memory.
-	partBytes = 8 << 20
+	// uploadPartBytes is the part size of a multipart upload, which can have 10,000 parts. An
+	// upload holds two parts in memory.
+	uploadPartBytes = 8 << 20
 	// dialTimeout limits connecting to the object store, and responseTimeout the wait for a
 	// response header.
 	dialTimeout     = 10 * time.Second
 	responseTimeout = time.Minute
-	// triesMax limits the attempts for a request that gets no response or a retriable error.
-	triesMax = 5
+	// requestTriesMax limits the attempts for a request that gets no response or a retriable error.
+	requestTriesMax = 5
 
 	regionDefault = "us-east-1"
 )
@@ -55,7 +55,7 @@ func IsURL(s string) bool { return len(s) >= 3 && strings.EqualFold(s[:3], "s3:"
 
 // Bucket is a [backup.Place] and [backup.Swapper] in an S3-compatible object store.
 type Bucket struct {
-	core     minio.Core
+	s3Client minio.Core
 	name     string
 	prefix   string // key prefix; empty or ending in a slash
 	endpoint string
@@ -79,11 +79,11 @@ func Open(c Config) (*Bucket, error) {
 	}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext, TLSHandshakeTimeout: dialTimeout,
 		ResponseHeaderTimeout: responseTimeout, IdleConnTimeout: responseTimeout, MaxIdleConnsPerHost: 16, DisableCompression: true}
-	client, err := minio.New(endpoint.Host, &minio.Options{Creds: credentials.NewStaticV4(keys.id, keys.secret, keys.token), Secure: endpoint.Scheme == "https", Region: region, Transport: transport, MaxRetries: triesMax})
+	client, err := minio.New(endpoint.Host, &minio.Options{Creds: credentials.NewStaticV4(keys.id, keys.secret, keys.token), Secure: endpoint.Scheme == "https", Region: region, Transport: transport, MaxRetries: requestTriesMax})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", c.URL, err)
 	}
-	return &Bucket{core: minio.Core{Client: client}, name: name, prefix: path, endpoint: endpoint.String()}, nil
+	return &Bucket{s3Client: minio.Core{Client: client}, name: name, prefix: path, endpoint: endpoint.String()}, nil
 }
 
 // parseURL splits s3://BUCKET/PATH into the bucket name and the key prefix.
@@ -128,14 +128,14 @@ func (b *Bucket) String() string {
 // Put uploads a file. It implements [backup.Place].
 func (b *Bucket) Put(ctx context.Context, name string, content io.Reader) error {
 	var first bytes.Buffer // most segments are small enough for a single request
-	n, err := io.CopyN(&first, content, partBytes)
+	n, err := io.CopyN(&first, content, uploadPartBytes)
 	switch {
 	case errors.Is(err, io.EOF): // the content fits in one part
-		_, err = b.core.Client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(first.Bytes()), n, minio.PutObjectOptions{DisableMultipart: true, Progress: progressReader{ctx}})
+		_, err = b.s3Client.Client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(first.Bytes()), n, minio.PutObjectOptions{DisableMultipart: true, Progress: progressReader{ctx}})
 	case err == nil:
-		_, err = b.core.Client.PutObject(ctx, b.name, b.prefix+name, io.MultiReader(&first, content), -1, minio.PutObjectOptions{PartSize: partBytes, Progress: progressReader{ctx}})
+		_, err = b.s3Client.Client.PutObject(ctx, b.name, b.prefix+name, io.MultiReader(&first, content), -1, minio.PutObjectOptions{PartSize: uploadPartBytes, Progress: progressReader{ctx}})
 	}
-	return b.explain(err)
+	return b.explainError(err)
 }
 
 // Swap implements [backup.Swapper] with a conditional write. It falls back to an unconditional
@@ -149,21 +149,21 @@ func (b *Bucket) Swap(ctx context.Context, name string, old, content []byte) err
 	} else {
 		options.SetMatchETag(etag)
 	}
-	_, err := b.core.Client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(content), int64(len(content)), options)
+	_, err := b.s3Client.Client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(content), int64(len(content)), options)
 	switch minio.ToErrorResponse(err).StatusCode {
 	case http.StatusPreconditionFailed, http.StatusConflict:
 		return backup.ErrChanged
 	case http.StatusNotImplemented:
 		return b.Put(ctx, name, bytes.NewReader(content))
 	}
-	return b.explain(err)
+	return b.explainError(err)
 }
 
 // etagOf returns the ETag of an object, or backup.ErrChanged if its content is not want.
 func (b *Bucket) etagOf(ctx context.Context, name string, want []byte) (string, error) {
-	body, info, _, err := b.core.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
+	body, info, _, err := b.s3Client.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
 	if err != nil {
-		return "", b.explain(err)
+		return "", b.explainError(err)
 	}
 	got, err := io.ReadAll(io.LimitReader(body, int64(len(want))+1))
 	if err = errors.Join(err, body.Close()); err == nil && !bytes.Equal(got, want) {
@@ -183,16 +183,16 @@ func (m progressReader) Read(p []byte) (int, error) {
 
 // Get opens a file for download and returns its size. It implements [backup.Place].
 func (b *Bucket) Get(ctx context.Context, name string) (io.ReadCloser, int64, error) {
-	body, info, _, err := b.core.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
+	body, info, _, err := b.s3Client.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
 	if err != nil {
-		return nil, 0, b.explain(err)
+		return nil, 0, b.explainError(err)
 	}
-	return &download{ctx: ctx, bucket: b, object: b.prefix + name, etag: info.ETag, size: info.Size, body: body}, info.Size, nil
+	return &resumableDownload{ctx: ctx, bucket: b, objectKey: b.prefix + name, etag: info.ETag, size: info.Size, body: body}, info.Size, nil
 }
 
 // Remove deletes a file. It implements [backup.Place].
 func (b *Bucket) Remove(ctx context.Context, name string) error {
-	err := b.explain(b.core.Client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}))
+	err := b.explainError(b.s3Client.Client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -203,9 +203,9 @@ func (b *Bucket) Remove(ctx context.Context, name string) error {
 func (b *Bucket) List(ctx context.Context) (all []backup.File, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for o := range b.core.Client.ListObjects(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix, Recursive: true}) {
+	for o := range b.s3Client.Client.ListObjects(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix, Recursive: true}) {
 		if o.Err != nil {
-			return nil, b.explain(o.Err)
+			return nil, b.explainError(o.Err)
 		}
 		backup.Moving(ctx)
 		// Some object stores also list directories.
@@ -216,50 +216,50 @@ func (b *Bucket) List(ctx context.Context) (all []backup.File, err error) {
 	return all, ctx.Err()
 }
 
-// download reads an object. If the connection breaks, it resumes at the current position.
-type download struct {
-	ctx    context.Context
-	bucket *Bucket
-	object string
-	etag   string
-	pos    int64
-	size   int64
-	body   io.ReadCloser
-	tries  int // reconnects since data was last received
+// resumableDownload reads an object. If the connection breaks, it resumes at the current position.
+type resumableDownload struct {
+	ctx        context.Context
+	bucket     *Bucket
+	objectKey  string
+	etag       string
+	pos        int64
+	size       int64
+	body       io.ReadCloser
+	reconnects int // reconnects since data was last received
 }
 
-func (d *download) Read(p []byte) (int, error) {
+func (d *resumableDownload) Read(p []byte) (int, error) {
 	for {
 		n, err := d.body.Read(p)
 		if d.pos += int64(n); n > 0 {
-			d.tries = 0
+			d.reconnects = 0
 			if d.pos < d.size {
 				return n, nil
 			}
 		}
-		if err == nil || d.pos >= d.size || d.ctx.Err() != nil || d.tries == triesMax {
+		if err == nil || d.pos >= d.size || d.ctx.Err() != nil || d.reconnects == requestTriesMax {
 			return n, err
 		}
-		d.tries++
+		d.reconnects++
 		if err := d.reopen(); err != nil {
 			return 0, err
 		}
 	}
 }
 
-func (d *download) reopen() error {
+func (d *resumableDownload) reopen() error {
 	var o minio.GetObjectOptions
 	if err := errors.Join(o.SetRange(d.pos, d.size-1), o.SetMatchETag(d.etag), d.body.Close()); err != nil {
 		return err
 	}
-	body, _, _, err := d.bucket.core.GetObject(d.ctx, d.bucket.name, d.object, o)
+	body, _, _, err := d.bucket.s3Client.GetObject(d.ctx, d.bucket.name, d.objectKey, o)
 	if err != nil {
-		// So that Close does not close the old body again.
+		// Replace the closed body, so that download.Close does not close it again.
 		d.body = io.NopCloser(strings.NewReader(""))
-		return d.bucket.explain(err)
+		return d.bucket.explainError(err)
 	}
 	d.body = body
 	return nil
 }
 
-func (d *download) Close() error { return d.body.Close() }
+func (d *resumableDownload) Close() error { return d.body.Close() }

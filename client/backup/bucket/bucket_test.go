@@ -62,16 +62,16 @@ func TestCredentialsFromConfigOrFile(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		config   Config
-		want     keys
+		want     accessKeys
 		wantText string
 	}{
-		{Config{AccessKey: "a", SecretKey: "b", SessionToken: "c", CredentialsFile: file}, keys{"a", "b", "c"}, ""},
-		{Config{CredentialsFile: file}, keys{"AK", "a+b/c=", ""}, ""},
-		{Config{CredentialsFile: file, Profile: "other"}, keys{"other", "s", "t"}, ""},
-		{Config{CredentialsFile: file, Profile: "third"}, keys{}, "under [third]"},
-		{Config{CredentialsFile: file + "x"}, keys{}, "no such file"},
-		{Config{AccessKey: "a"}, keys{}, "is set; set both"},
-		{Config{}, keys{}, "set AWS_ACCESS_KEY_ID"},
+		{Config{AccessKey: "a", SecretKey: "b", SessionToken: "c", CredentialsFile: file}, accessKeys{"a", "b", "c"}, ""},
+		{Config{CredentialsFile: file}, accessKeys{"AK", "a+b/c=", ""}, ""},
+		{Config{CredentialsFile: file, Profile: "other"}, accessKeys{"other", "s", "t"}, ""},
+		{Config{CredentialsFile: file, Profile: "third"}, accessKeys{}, "under [third]"},
+		{Config{CredentialsFile: file + "x"}, accessKeys{}, "no such file"},
+		{Config{AccessKey: "a"}, accessKeys{}, "is set; set both"},
+		{Config{}, accessKeys{}, "set AWS_ACCESS_KEY_ID"},
 	} {
 		got, err := tt.config.loadKeys()
 		if got != tt.want || (err == nil) != (tt.wantText == "") || err != nil && !strings.Contains(err.Error(), tt.wantText) {
@@ -167,7 +167,7 @@ func TestSwapIsConditional(t *testing.T) {
 		"changed before":  {[]byte("older"), http.StatusOK, backup.ErrChanged, ""},
 		"not implemented": {nil, http.StatusNotImplemented, nil, "|*;|;"},
 	} {
-		writes := make(chan string, triesMax+1)
+		writes := make(chan string, requestTriesMax+1)
 		b := openTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("ETag", `"v1"`)
 			w.Header().Set("Last-Modified", "Thu, 24 Dec 2026 07:00:00 GMT")

@@ -11,33 +11,33 @@ import (
 // profileDefault is the section of a credentials file that is used if Config.Profile is empty.
 const profileDefault = "default"
 
-// keys holds an access key ID, a secret key and an optional session token.
-type keys struct{ id, secret, token string }
+// accessKeys holds an access key ID, a secret key and an optional session token.
+type accessKeys struct{ id, secret, token string }
 
-func (c *Config) loadKeys() (keys, error) {
+func (c *Config) loadKeys() (accessKeys, error) {
 	switch {
 	case c.AccessKey != "" && c.SecretKey != "":
-		return keys{c.AccessKey, c.SecretKey, c.SessionToken}, nil
+		return accessKeys{c.AccessKey, c.SecretKey, c.SessionToken}, nil
 	case c.AccessKey != "" || c.SecretKey != "":
-		return keys{}, errors.New("only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set; set both")
+		return accessKeys{}, errors.New("only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set; set both")
 	case c.CredentialsFile == "":
-		return keys{}, errors.New("no credentials for the object store; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass a credentials file with --s3-credentials")
+		return accessKeys{}, errors.New("no credentials for the object store; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass a credentials file with --s3-credentials")
 	}
 	b, err := os.ReadFile(c.CredentialsFile)
 	if err != nil {
-		return keys{}, fmt.Errorf("read the object store credentials: %w; fix the file, or use AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead", err)
+		return accessKeys{}, fmt.Errorf("read the object store credentials: %w; fix the file, or use AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead", err)
 	}
 	profile := cmp.Or(c.Profile, profileDefault)
 	k := parseKeys(string(b), profile)
 	if k.id == "" || k.secret == "" {
-		return keys{}, fmt.Errorf("read the object store credentials: %s must set aws_access_key_id and aws_secret_access_key under [%s]", c.CredentialsFile, profile)
+		return accessKeys{}, fmt.Errorf("read the object store credentials: %s must set aws_access_key_id and aws_secret_access_key under [%s]", c.CredentialsFile, profile)
 	}
 	return k, nil
 }
 
 // parseKeys reads the "name = value" lines under [profile] in a file such as ~/.aws/credentials. It
 // ignores all other settings, such as credential_process.
-func parseKeys(file, profile string) (k keys) {
+func parseKeys(file, profile string) (k accessKeys) {
 	within := false
 	for line := range strings.Lines(strings.TrimPrefix(file, "\ufeff")) {
 		line = strings.TrimSpace(line)

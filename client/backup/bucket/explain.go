@@ -11,8 +11,8 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// explain wraps an error from the object store with its likely cause and a suggested fix.
-func (b *Bucket) explain(err error) error {
+// explainError wraps an error from the object store with its likely cause and a suggested fix.
+func (b *Bucket) explainError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -28,7 +28,7 @@ func (b *Bucket) explain(err error) error {
 	if !errors.As(err, &r) {
 		return err
 	}
-	if what := b.advice(&r); what != "" {
+	if what := b.adviceFor(&r); what != "" {
 		return fmt.Errorf("%s (%s: %w)", what, r.Code, err)
 	}
 	if r.Code == "NoSuchKey" || r.StatusCode == http.StatusNotFound {
@@ -37,8 +37,8 @@ func (b *Bucket) explain(err error) error {
 	return fmt.Errorf("the object store at %s returned an error: %w (%s)", b.endpoint, err, r.Code)
 }
 
-// advice returns a description and a fix for an S3 error that the user can resolve, or "".
-func (b *Bucket) advice(r *minio.ErrorResponse) string {
+// adviceFor returns a description and a fix for an S3 error that the user can resolve, or "".
+func (b *Bucket) adviceFor(r *minio.ErrorResponse) string {
 	switch r.Code {
 	case "NoSuchBucket":
 		return fmt.Sprintf("bucket %s does not exist at %s; create the bucket or choose another one", b.name, b.endpoint)
