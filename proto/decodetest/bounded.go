@@ -9,12 +9,12 @@ import (
 // protobuf message takes two bytes encoded and about a hundred decoded.
 const PerByte = 256
 
-// allocBytesMin is allowed regardless of the input size, because the runtime's allocation counter
-// is coarse.
+// allocBytesMin is the number of bytes that a decoder may allocate regardless of the input size.
+// The allowance is needed because the runtime's allocation counter is coarse.
 const allocBytesMin = 4 << 20
 
-// Bounded fails the test if f, which decodes n bytes, allocates more than perByte bytes for each of
-// them, whatever lengths the input declares. Most callers pass PerByte.
+// Bounded runs f, which decodes n bytes of input, and fails the test if f allocates more than
+// perByte bytes per input byte. Most callers pass PerByte.
 func Bounded(t testing.TB, n, perByte int, f func()) {
 	t.Helper()
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}

@@ -8,7 +8,8 @@ const (
 	EarlierMax = 64 // number of earlier starts that a node remembers
 )
 
-// Start identifies one start of a node on its store, and carries the history of earlier starts.
+// Start identifies one startup of a node on its data directory (store), and carries the IDs of
+// earlier startups.
 type Start struct {
 	Number uint64 // counts from 1; 0 means never started
 	ID     []byte // random; empty if unknown
@@ -19,15 +20,15 @@ type Start struct {
 // Next returns the start that follows s, with the given random ID.
 func (s Start) Next(id []byte) Start {
 	next := Start{Number: s.Number + 1, ID: id}
-	if len(s.ID) > 0 { // a start without an ID cuts off all earlier history
+	if len(s.ID) > 0 { // if s has no ID, the new history starts empty
 		next.Earlier = append([][]byte{s.ID}, s.Earlier[:min(len(s.Earlier), EarlierMax-1)]...)
 	}
 	return next
 }
 
-// ForkedFrom reports whether s comes from a copy of the store that diverged before the start known:
-// s is at least as recent as known, but has a different ID for that start number. It returns false
-// if either ID is unknown.
+// ForkedFrom reports whether s comes from a copy of the store that diverged before the start known.
+// That is the case if the history of s has a different ID for known.Number. It returns false if
+// either of the two IDs is unavailable.
 func (s Start) ForkedFrom(known Start) bool {
 	if len(known.ID) == 0 || s.Number < known.Number {
 		return false
@@ -41,10 +42,11 @@ func (s Start) ForkedFrom(known Start) bool {
 	return len(id) > 0 && !bytes.Equal(id, known.ID)
 }
 
-// Follows reports whether s is the start known or proves that it descends from known. It also
-// returns true if no proof is possible, because known has no ID or is more than EarlierMax starts
-// back. Otherwise a start without history follows nothing, so use Follows only if the node must
-// have a history, for example because it reported the ID of known itself.
+// Follows reports whether s equals known or has known in its history. It also returns true if the
+// check is impossible, because known has no ID or is more than EarlierMax starts older.
+//
+// In all other cases, a Start without a history fails the check. Use Follows only for a node that
+// must have a history, for example because it reported the ID of known itself.
 func (s Start) Follows(known Start) bool {
 	if len(known.ID) == 0 || s.Number > known.Number+EarlierMax {
 		return true

@@ -7,12 +7,12 @@ import (
 	"pgregory.net/rapid"
 )
 
-func id(b byte) []byte { return bytes.Repeat([]byte{b}, IDBytes) }
+func testStartID(b byte) []byte { return bytes.Repeat([]byte{b}, IDBytes) }
 
-// starts returns the latest Start of a store that was started once with each of the IDs.
-func starts(ids ...byte) (s Start) {
+// startWithHistory returns the latest Start of a store that was started once with each of the IDs.
+func startWithHistory(ids ...byte) (s Start) {
 	for _, b := range ids {
-		s = s.Next(id(b))
+		s = s.Next(testStartID(b))
 	}
 	return s
 }
@@ -23,17 +23,17 @@ func TestStartDetectsCopiedStore(t *testing.T) {
 		known, claim    Start
 		forked, follows bool
 	}{
-		{"the same start", starts(1, 2), starts(1, 2), false, true},
-		{"the next one", starts(1, 2), starts(1, 2, 3), false, true},
-		{"some starts later", starts(1, 2), starts(1, 2, 3, 4, 5), false, true},
-		{"a copy started once, like the original", starts(1, 2, 3), starts(1, 2, 9), true, false},
-		{"a copy started more often", starts(1, 2, 3), starts(1, 2, 8, 9), true, false},
-		{"a copy with fewer starts is detected by its start count", starts(1, 2, 3), starts(1, 2), false, false},
-		{"a copy made during the current start is undetectable", starts(1, 2), starts(1, 2, 9), false, true},
-		{"nothing is known", Start{Number: 2}, starts(1, 9), false, true},
-		{"nothing is shown", starts(1, 2), Start{Number: 5, ID: id(9)}, false, false},
-		{"so much later that it could not show it", starts(1, 2), Start{Number: 3 + EarlierMax, ID: id(9)}, false, true},
-		{"no id at all, as the header of a unary call of an old node", starts(1, 2), Start{Number: 2}, false, false},
+		{"the same start", startWithHistory(1, 2), startWithHistory(1, 2), false, true},
+		{"the next one", startWithHistory(1, 2), startWithHistory(1, 2, 3), false, true},
+		{"some starts later", startWithHistory(1, 2), startWithHistory(1, 2, 3, 4, 5), false, true},
+		{"a copy started once, like the original", startWithHistory(1, 2, 3), startWithHistory(1, 2, 9), true, false},
+		{"a copy started more often", startWithHistory(1, 2, 3), startWithHistory(1, 2, 8, 9), true, false},
+		{"a copy with fewer starts is detected by its start count", startWithHistory(1, 2, 3), startWithHistory(1, 2), false, false},
+		{"a copy made during the current start is undetectable", startWithHistory(1, 2), startWithHistory(1, 2, 9), false, true},
+		{"nothing is known", Start{Number: 2}, startWithHistory(1, 9), false, true},
+		{"nothing is shown", startWithHistory(1, 2), Start{Number: 5, ID: testStartID(9)}, false, false},
+		{"so much later that it could not show it", startWithHistory(1, 2), Start{Number: 3 + EarlierMax, ID: testStartID(9)}, false, true},
+		{"no id at all, as the header of a unary call of an old node", startWithHistory(1, 2), Start{Number: 2}, false, false},
 	} {
 		if forked, follows := row.claim.ForkedFrom(row.known), row.claim.Follows(row.known); forked != row.forked || follows != row.follows {
 			t.Errorf("%s: forked %v, follows %v", row.what, forked, follows)
@@ -42,9 +42,9 @@ func TestStartDetectsCopiedStore(t *testing.T) {
 }
 
 func TestStartHistoryIsBounded(t *testing.T) {
-	s := Start{Number: 7} // written by a version without start IDs, so there is no history
+	s := Start{Number: 7} // a store from a build without start IDs has no history
 	for b := range byte(2*EarlierMax + 1) {
-		if s = s.Next(id(b)); len(s.Earlier) != min(int(b), EarlierMax) || !s.Valid() {
+		if s = s.Next(testStartID(b)); len(s.Earlier) != min(int(b), EarlierMax) || !s.Valid() {
 			t.Fatalf("start %d: %d earlier ones", s.Number, len(s.Earlier))
 		}
 	}
@@ -52,7 +52,7 @@ func TestStartHistoryIsBounded(t *testing.T) {
 		t.Errorf("start %d after %v to %v", s.Number, s.Earlier[0], s.Earlier[EarlierMax-1])
 	}
 	for what, bad := range map[string]Start{
-		"a short id": {ID: id(1)[1:]}, "a short earlier id": {Earlier: [][]byte{id(1), nil}}, "too many": {Earlier: append(s.Earlier, id(1))},
+		"a short id": {ID: testStartID(1)[1:]}, "a short earlier id": {Earlier: [][]byte{testStartID(1), nil}}, "too many": {Earlier: append(s.Earlier, testStartID(1))},
 	} {
 		if bad.Valid() {
 			t.Errorf("%s is valid", what)
@@ -63,10 +63,10 @@ func TestStartHistoryIsBounded(t *testing.T) {
 // TestRandomForksAreDetected generates two stores whose start histories share a random prefix.
 func TestRandomForksAreDetected(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		common := starts(rapid.SliceOfN(rapid.ByteRange(0, 99), 1, 80).Draw(t, "common")...)
+		common := startWithHistory(rapid.SliceOfN(rapid.ByteRange(0, 99), 1, 80).Draw(t, "common")...)
 		grow := func(s Start, label string, from, to byte) Start {
 			for _, b := range rapid.SliceOfN(rapid.ByteRange(from, to), 0, 100).Draw(t, label) {
-				s = s.Next(id(b))
+				s = s.Next(testStartID(b))
 			}
 			return s
 		}

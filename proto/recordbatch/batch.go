@@ -30,9 +30,9 @@ const (
 )
 
 const (
-	magic2              = 2
+	magicV2             = 2
 	compressionMask     = 0x7
-	compressionCodecMax = 4 // zstd
+	compressionCodecMax = 4 // the highest codec number (zstd)
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -92,9 +92,12 @@ type Info struct {
 	Compression     int // a Codec; 0 means uncompressed
 }
 
-// ParseHeader decodes and checks the header of b without reading the records. It checks that b is
-// exactly one batch of format 2, that the record count matches the last offset delta and fits the
-// size, and that only attributes allowed for producers are set. It allocates only on error.
+// ParseHeader decodes the header of b without reading the records. It allocates only on error. It
+// checks that:
+//
+//   - b is exactly one batch of format 2.
+//   - The record count matches the last offset delta and fits the batch size.
+//   - The only attributes set are those that a producer may set.
 func ParseHeader(b []byte) (Info, error) {
 	if err := checkFrame(b); err != nil {
 		return Info{}, err
@@ -120,34 +123,34 @@ func ParseHeader(b []byte) (Info, error) {
 // checkFrame checks the length, magic byte and attributes of a batch.
 func checkFrame(b []byte) error {
 	if len(b) < HeaderBytes {
-		return malformed("length", "batch has %d bytes, but the header alone needs %d", len(b), HeaderBytes)
+		return malformedError("length", "batch has %d bytes, but the header alone needs %d", len(b), HeaderBytes)
 	}
-	if b[magicAt] != magic2 {
-		return malformed("magic", "the batch has format version %d, but only version %d is supported", b[magicAt], magic2)
+	if b[magicAt] != magicV2 {
+		return malformedError("magic", "the batch has format version %d, but only version %d is supported", b[magicAt], magicV2)
 	}
 	if n := int64(int32(binary.BigEndian.Uint32(b[lengthAt:]))) + leaderEpochAt; n != int64(len(b)) {
-		return malformed("length", "header declares %d bytes, but the batch has %d", n, len(b))
+		return malformedError("length", "header declares %d bytes, but the batch has %d", n, len(b))
 	}
 	// Reject all other attribute bits: log append time (which a producer may not set),
 	// transactional, control and the reserved bits.
 	if a := binary.BigEndian.Uint16(b[attributesAt:]); a&^compressionMask != 0 || a > compressionCodecMax {
-		return malformed("attributes", "unsupported batch attributes %#x: the compression codec is unknown, or an unsupported flag (such as transactional or control) is set", a)
+		return malformedError("attributes", "unsupported batch attributes %#x: the compression codec is unknown, or an unsupported flag (such as transactional or control) is set", a)
 	}
 	return nil
 }
 
 func (i *Info) check(size int) error {
 	if i.Count < 1 || int32(i.Count-1) != i.LastOffsetDelta {
-		return malformed("record count", "the batch header has an invalid record count %d: the count must be positive and one more than the last offset delta (%d)", i.Count, i.LastOffsetDelta)
+		return malformedError("record count", "the batch header has an invalid record count %d: the count must be positive and one more than the last offset delta (%d)", i.Count, i.LastOffsetDelta)
 	}
 	if i.Compression == 0 && i.Count > (size-HeaderBytes)/recordBytesMin {
-		return malformed("record count", "the batch header declares %d records, which cannot fit in %d bytes", i.Count, size)
+		return malformedError("record count", "the batch header declares %d records, which cannot fit in %d bytes", i.Count, size)
 	}
 	if i.ProducerID < -1 {
-		return malformed("producer id", "the batch has producer ID %d, but the minimum is -1", i.ProducerID)
+		return malformedError("producer id", "the batch has producer ID %d, but the minimum is -1", i.ProducerID)
 	}
 	if i.ProducerID >= 0 && (i.Epoch < 0 || i.BaseSequence < 0) {
-		return malformed("producer", "the batch has producer ID %d with a negative epoch (%d) or base sequence (%d)", i.ProducerID, i.Epoch, i.BaseSequence)
+		return malformedError("producer", "the batch has producer ID %d with a negative epoch (%d) or base sequence (%d)", i.ProducerID, i.Epoch, i.BaseSequence)
 	}
 	return nil
 }

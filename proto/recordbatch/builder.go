@@ -37,7 +37,7 @@ func (b *Builder) Add(r *Record) {
 // Batch returns the added records as a batch from producer p, with the same limits and header as
 // Encode. The Builder must not be used afterwards.
 func (b *Builder) Batch(p Producer) ([]byte, error) {
-	if err := checkEncode(p, b.count); err != nil {
+	if err := checkProducerAndCount(p, b.count); err != nil {
 		return nil, err
 	}
 	if err := checkSize(len(b.encoded)); err != nil {

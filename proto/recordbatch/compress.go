@@ -48,9 +48,11 @@ func ParseCodec(name string) (Codec, error) {
 	return Plain, fmt.Errorf("record batch: unknown compression codec %.40q: use none, gzip, snappy, lz4 or zstd", name)
 }
 
-// Compress compresses the uncompressed batch b with codec c. It is the inverse of Inflate. It
-// returns b itself if compression does not make it smaller, or if b exceeds InflatedBytesMax,
-// because Inflate would reject the result. b must have passed Check.
+// Compress compresses the uncompressed batch b with codec c. It is the inverse of Inflate. b must
+// have passed Check.
+//
+// Compress returns b unchanged if compression does not make it smaller. It also does so if b
+// exceeds InflatedBytesMax, because Inflate would reject the result.
 func Compress(b []byte, c Codec) ([]byte, error) {
 	if c == Plain || len(b) > InflatedBytesMax {
 		return b, nil
@@ -78,7 +80,7 @@ func compressRecords(out *bytes.Buffer, c Codec, records []byte) error {
 	switch c {
 	case Gzip:
 		return compressStream(out, &gzipWriters, records)
-	case Snappy: // a single block, which Java clients accept as well as their xerial framing
+	case Snappy: // write one raw block; Java clients read it without their usual xerial framing
 		out.Write(snappy.Encode(nil, records))
 		return nil
 	case LZ4:
@@ -101,8 +103,8 @@ type reusableWriter interface {
 	Reset(io.Writer)
 }
 
-// lz4BlockBytes is at least the block size that Kafka's Java client uses. Larger blocks would only
-// cost memory.
+// lz4BlockBytes is the LZ4 block size for compression. It is at least as large as the blocks of
+// Kafka's Java client, and a larger size would only cost memory.
 const lz4BlockBytes = lz4.Block256Kb
 
 var (
@@ -126,8 +128,8 @@ func compressStream(out *bytes.Buffer, writers *sync.Pool, records []byte) error
 	return w.Close()
 }
 
-// zstdEncodeWindow is larger than typical client batches. The default window of 8 MiB would be
-// allocated once per CPU.
+// zstdEncodeWindow is the zstd window size for compression, which exceeds the size of a typical
+// batch. The default window of 8 MiB would be allocated once per CPU.
 const zstdEncodeWindow = 1 << 20
 
 var zstdEncoder = sync.OnceValues(func() (*zstd.Encoder, error) {

@@ -12,18 +12,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// logLines returns a batch of n records that look like application log lines.
-func logLines(t testing.TB, n int) []byte {
+// logLineBatch returns a batch of n records that look like application log lines.
+func logLineBatch(t testing.TB, n int) []byte {
 	t.Helper()
 	var rs []Record
 	for i := range n {
 		rs = append(rs, Record{TimestampMillis: int64(i), Value: fmt.Appendf(nil, "2026-12-23T21:55:%02d.%03dZ INFO request served path=/orders/%d status=200 bytes=%d", i%60, i%1000, i*7919%100_000, i*31%9000)})
 	}
-	return encode(t, Producer{7, 1, 5}, rs...)
+	return mustEncode(t, Producer{7, 1, 5}, rs...)
 }
 
 func TestCompressRoundTrip(t *testing.T) {
-	b := logLines(t, 2000)
+	b := logLineBatch(t, 2000)
 	for _, codec := range codecs {
 		var all sync.WaitGroup // compress concurrently, because the encoders are shared
 		for range 4 {
@@ -50,8 +50,8 @@ func TestCompressSkipsRandomOrOversizedBatch(t *testing.T) {
 	noise := make([]byte, 10_000)
 	rand.NewChaCha8([32]byte{1}).Read(noise) // never fails
 	for name, b := range map[string][]byte{
-		"noise":     encode(t, None, Record{Value: noise}),
-		"too large": encode(t, None, Record{Value: make([]byte, InflatedBytesMax)}),
+		"noise":     mustEncode(t, None, Record{Value: noise}),
+		"too large": mustEncode(t, None, Record{Value: make([]byte, InflatedBytesMax)}),
 	} {
 		before := slices.Clone(b)
 		for _, codec := range append(codecs, Plain) {
@@ -64,7 +64,7 @@ func TestCompressSkipsRandomOrOversizedBatch(t *testing.T) {
 
 // Kafka consumers must be able to read the stored batches, so decode them with franz-go.
 func TestCompressIsReadableByFranzGo(t *testing.T) {
-	b := logLines(t, 100)
+	b := logLineBatch(t, 100)
 	want, err := Decode(b)
 	if err != nil {
 		t.Fatal(err)

@@ -23,11 +23,11 @@ func Validate(b []byte, lim Limits) (Info, error) {
 	if err != nil {
 		return Info{}, err
 	}
-	r := reader{rest: b[HeaderBytes:]}
+	r := fieldReader{rest: b[HeaderBytes:]}
 	info.MaxTimestamp = math.MinInt64
 	for i := range info.Count {
 		var rec rawRecord
-		r.record(&rec)
+		r.readRecord(&rec)
 		info.MaxTimestamp = max(info.MaxTimestamp, info.FirstTimestamp+rec.timestampDelta)
 		size := len(rec.key) + len(rec.value) + rec.skipHeaders()
 		if err := rec.check(&r, i); err != nil {
@@ -48,10 +48,10 @@ func Decode(b []byte) ([]Record, error) {
 		return nil, err
 	}
 	records := make([]Record, info.Count)
-	r := reader{rest: b[HeaderBytes:]}
+	r := fieldReader{rest: b[HeaderBytes:]}
 	for i := range records {
 		var rec rawRecord
-		r.record(&rec)
+		r.readRecord(&rec)
 		records[i] = Record{Key: rec.key, Value: rec.value, Headers: rec.readHeaders(),
 			TimestampMillis: info.FirstTimestamp + rec.timestampDelta, Offset: info.BaseOffset + int64(i)}
 		if err := rec.check(&r, i); err != nil {
@@ -68,10 +68,10 @@ func Times(b []byte, f func(offset, millis int64) bool) error {
 	if err != nil {
 		return err
 	}
-	r := reader{rest: b[HeaderBytes:]}
+	r := fieldReader{rest: b[HeaderBytes:]}
 	for i := range info.Count {
 		var rec rawRecord
-		r.record(&rec)
+		r.readRecord(&rec)
 		rec.skipHeaders()
 		if err := rec.check(&r, i); err != nil {
 			return err
@@ -95,18 +95,18 @@ func checkUncompressed(b []byte) (Info, error) {
 	return info, nil
 }
 
-// reader consumes fields from the front of a byte slice. A missing or truncated field sets bad, and
-// all later reads return zero values, so callers need to check only once.
-type reader struct {
-	rest []byte
-	bad  bool
+// fieldReader consumes fields from the front of a byte slice. A missing or truncated field sets
+// failed, and all later reads return zero values, so callers need to check only once.
+type fieldReader struct {
+	rest   []byte
+	failed bool
 }
 
-func (r *reader) fail() {
-	r.rest, r.bad = nil, true
+func (r *fieldReader) fail() {
+	r.rest, r.failed = nil, true
 }
 
-func (r *reader) varint() int64 {
+func (r *fieldReader) readVarint() int64 {
 	if len(r.rest) > 0 && r.rest[0] < 0x80 {
 		u := int64(r.rest[0])
 		r.rest = r.rest[1:]
@@ -121,7 +121,7 @@ func (r *reader) varint() int64 {
 	return v
 }
 
-func (r *reader) take(n int64) []byte {
+func (r *fieldReader) readBytes(n int64) []byte {
 	if n < 0 || n > int64(len(r.rest)) {
 		r.fail()
 		return nil
@@ -131,37 +131,37 @@ func (r *reader) take(n int64) []byte {
 	return b
 }
 
-// field reads a length-prefixed byte string. A length of -1 returns nil.
-func (r *reader) field() []byte {
-	n := r.varint()
+// readNullableBytes reads a length-prefixed byte string. A length of -1 returns nil.
+func (r *fieldReader) readNullableBytes() []byte {
+	n := r.readVarint()
 	if n == -1 {
 		return nil
 	}
-	return r.take(n)
+	return r.readBytes(n)
 }
 
 // rawRecord is a partly decoded record whose headers are still encoded in body.
 type rawRecord struct {
-	body                        reader
+	body                        fieldReader
 	timestampDelta, offsetDelta int64
 	key, value                  []byte
 	headerCount                 int64
 }
 
-// record decodes the next record into rec, which must be zero. Returning the struct by value would
-// cost as much as decoding a small record.
-func (r *reader) record(rec *rawRecord) {
-	rec.body.rest = r.take(r.varint())
-	if len(rec.body.take(1)) == 0 { // skip the attributes byte
+// readRecord decodes the next record into rec, which must be zero. It takes a pointer because
+// returning the struct by value would cost as much as decoding a small record.
+func (r *fieldReader) readRecord(rec *rawRecord) {
+	rec.body.rest = r.readBytes(r.readVarint())
+	if len(rec.body.readBytes(1)) == 0 { // skip the attributes byte
 		return
 	}
-	rec.timestampDelta = rec.body.varint()
-	rec.offsetDelta = rec.body.varint()
-	rec.key = rec.body.field()
-	rec.value = rec.body.field()
-	rec.headerCount = rec.body.varint()
-	// A header takes at least two bytes. Checking the count against that bounds the loops and
-	// allocations for the headers.
+	rec.timestampDelta = rec.body.readVarint()
+	rec.offsetDelta = rec.body.readVarint()
+	rec.key = rec.body.readNullableBytes()
+	rec.value = rec.body.readNullableBytes()
+	rec.headerCount = rec.body.readVarint()
+	// Each record header takes at least two bytes. Reject a count that cannot fit, so that a
+	// corrupt count cannot cause a long loop or a large allocation.
 	if rec.headerCount < 0 || rec.headerCount > int64(len(rec.body.rest)/2) {
 		rec.body.fail()
 		rec.headerCount = 0
@@ -170,7 +170,7 @@ func (r *reader) record(rec *rawRecord) {
 
 func (rec *rawRecord) skipHeaders() (size int) {
 	for range rec.headerCount {
-		size += len(rec.body.take(rec.body.varint())) + len(rec.body.field())
+		size += len(rec.body.readBytes(rec.body.readVarint())) + len(rec.body.readNullableBytes())
 	}
 	return size
 }
@@ -181,27 +181,27 @@ func (rec *rawRecord) readHeaders() []Header {
 	}
 	headers := make([]Header, rec.headerCount)
 	for i := range headers {
-		headers[i].Key = string(rec.body.take(rec.body.varint()))
-		headers[i].Value = rec.body.field()
+		headers[i].Key = string(rec.body.readBytes(rec.body.readVarint()))
+		headers[i].Value = rec.body.readNullableBytes()
 	}
 	return headers
 }
 
-// check verifies that record i was consumed exactly and has the expected offset delta. The caller
-// must have read or skipped the headers.
-func (rec *rawRecord) check(r *reader, i int) error {
-	if r.bad || rec.body.bad || len(rec.body.rest) != 0 {
-		return malformed("records", "the size of record %d does not match its length field", i)
+// check verifies that the fields of record i exactly fill its declared length, and that its offset
+// delta is i. The caller must have read or skipped the record's headers.
+func (rec *rawRecord) check(r *fieldReader, i int) error {
+	if r.failed || rec.body.failed || len(rec.body.rest) != 0 {
+		return malformedError("records", "the size of record %d does not match its length field", i)
 	}
 	if rec.offsetDelta != int64(i) {
-		return malformed("records", "record %d has unexpected offset delta %d", i, rec.offsetDelta)
+		return malformedError("records", "record %d has unexpected offset delta %d", i, rec.offsetDelta)
 	}
 	return nil
 }
 
-func (r *reader) checkEnd() error {
+func (r *fieldReader) checkEnd() error {
 	if len(r.rest) != 0 {
-		return malformed("records", "the batch has %d extra bytes after the last record", len(r.rest))
+		return malformedError("records", "the batch has %d extra bytes after the last record", len(r.rest))
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ func (r *Record) EncodedBytesMax() int {
 // Encode appends one uncompressed batch of rs to dst, growing dst at most once. On error it returns
 // dst unchanged. The base offset is 0 and the leader epoch is -1 until SetBase is called.
 func Encode(dst []byte, p Producer, rs []Record) ([]byte, error) {
-	if err := checkEncode(p, len(rs)); err != nil {
+	if err := checkProducerAndCount(p, len(rs)); err != nil {
 		return dst, err
 	}
 	bytesMax := HeaderBytes
@@ -43,12 +43,12 @@ func Encode(dst []byte, p Producer, rs []Record) ([]byte, error) {
 	return dst, nil
 }
 
-func checkEncode(p Producer, count int) error {
+func checkProducerAndCount(p Producer, count int) error {
 	if count == 0 || count > math.MaxInt32 {
-		return malformed("record count", "cannot encode a batch of %d records", count)
+		return malformedError("record count", "cannot encode a batch of %d records", count)
 	}
 	if p.ID < -1 || p.ID >= 0 && (p.Epoch < 0 || p.Sequence < 0) {
-		return malformed("producer", "cannot encode a batch with producer ID %d, epoch %d and base sequence %d: all three must be 0 or greater, or the producer ID must be -1 (no idempotence)", p.ID, p.Epoch, p.Sequence)
+		return malformedError("producer", "cannot encode a batch with producer ID %d, epoch %d and base sequence %d: all three must be 0 or greater, or the producer ID must be -1 (no idempotence)", p.ID, p.Epoch, p.Sequence)
 	}
 	return nil
 }
@@ -63,7 +63,7 @@ func checkSize(bytesMax int) error {
 func putHeader(b []byte, p Producer, count int, firstMillis, latestMillis int64) {
 	SetBase(b, 0, -1)
 	binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-leaderEpochAt))
-	b[magicAt] = magic2
+	b[magicAt] = magicV2
 	binary.BigEndian.PutUint16(b[attributesAt:], 0)
 	binary.BigEndian.PutUint32(b[lastOffsetDeltaAt:], uint32(count-1))
 	binary.BigEndian.PutUint64(b[firstTimestampAt:], uint64(firstMillis))

@@ -25,6 +25,6 @@ var (
 	ErrBatchTooLarge = fmt.Errorf("record batch: batch %w", ErrTooLarge)
 )
 
-func malformed(field, format string, args ...any) error {
+func malformedError(field, format string, args ...any) error {
 	return fmt.Errorf("%w: %s: %s", ErrMalformed, field, fmt.Sprintf(format, args...))
 }

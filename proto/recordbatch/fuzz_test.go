@@ -18,15 +18,16 @@ import (
 // and forty decoded.
 const fuzzAllocPerByte = 64
 
-// FuzzDecode checks that no input panics, that Validate, Decode and ParseHeader agree, and that a
-// decoded batch re-encodes to the same records and producer within EncodedBytesMax. If sealed is
-// set, the length and checksum are fixed first, because random mutations would never get them
-// right.
+// FuzzDecode checks that no input panics and that Validate, Decode and ParseHeader agree. A decoded
+// batch must re-encode to the same records and producer, within EncodedBytesMax.
+//
+// If sealed is true, the input first gets a correct length and checksum, which random mutation
+// would never produce.
 func FuzzDecode(f *testing.F) {
-	f.Add(encode(f, None, Record{Key: []byte("k"), Headers: []Header{{"h", nil}}}), true)
-	f.Add(encode(f, Producer{1, 2, 3}, Record{}, Record{Value: make([]byte, 100)}), false)
-	f.Add(encode(f, Producer{math.MaxInt64, math.MaxInt16, math.MaxInt32}, Record{TimestampMillis: math.MaxInt64}, Record{TimestampMillis: math.MinInt64}), true)
-	f.Add(encode(f, None, thousandSmallRecords()[:40]...), true)
+	f.Add(mustEncode(f, None, Record{Key: []byte("k"), Headers: []Header{{"h", nil}}}), true)
+	f.Add(mustEncode(f, Producer{1, 2, 3}, Record{}, Record{Value: make([]byte, 100)}), false)
+	f.Add(mustEncode(f, Producer{math.MaxInt64, math.MaxInt16, math.MaxInt32}, Record{TimestampMillis: math.MaxInt64}, Record{TimestampMillis: math.MinInt64}), true)
+	f.Add(mustEncode(f, None, thousandSmallRecords()[:40]...), true)
 	f.Add([]byte{}, true)
 	f.Fuzz(func(t *testing.T, b []byte, sealed bool) {
 		if b = slices.Clone(b); sealed && len(b) >= HeaderBytes {
@@ -34,7 +35,7 @@ func FuzzDecode(f *testing.F) {
 			updateChecksum(b)
 		}
 		decodetest.Bounded(t, len(b), fuzzAllocPerByte, func() {
-			_, invalid := Validate(b, unlimited)
+			_, invalid := Validate(b, noSizeLimits)
 			records, undecodable := Decode(b)
 			info, headerErr := ParseHeader(b)
 			if (invalid == nil) != (undecodable == nil) || invalid == nil && (headerErr != nil || info.Count != len(records)) {

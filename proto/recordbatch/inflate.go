@@ -31,7 +31,7 @@ func Inflate(b []byte) ([]byte, error) {
 	if err := inflate(out, Codec(info.Compression), b[HeaderBytes:]); errors.Is(err, ErrBatchTooLarge) {
 		return nil, err
 	} else if err != nil {
-		return nil, malformed("records", "cannot decompress the batch with codec %d: %v", info.Compression, err)
+		return nil, malformedError("records", "cannot decompress the batch with codec %d: %v", info.Compression, err)
 	}
 	return finishHeader(out.Bytes(), Plain), nil
 }
@@ -71,8 +71,9 @@ func errInflatedTooLarge() error {
 	return fmt.Errorf("%w: the uncompressed size exceeds %d bytes", ErrBatchTooLarge, InflatedBytesMax)
 }
 
-// zstdWindowMax is the window size of the highest compression levels. The decoder never allocates a
-// window, because it decodes into a buffer from zstdBuffers.
+// zstdWindowMax is the largest zstd window that the decoder accepts, which is the window of the
+// highest compression levels. The large limit costs no memory, because the decoder writes directly
+// into a buffer from zstdBuffers.
 const zstdWindowMax = 128 << 20
 
 var zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {

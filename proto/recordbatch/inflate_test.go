@@ -28,7 +28,7 @@ func compressLikeClient(t testing.TB, b []byte, codec Codec) []byte {
 	case LZ4:
 		w = lz4.NewWriter(out)
 	case Zstd:
-		// A large window, as at the highest compression levels.
+		// Use a large zstd window, as clients do at the highest compression levels.
 		w, err = zstd.NewWriter(out, zstd.WithWindowSize(64<<20))
 	case Snappy:
 		out.Write(snappy.Encode(nil, records))
@@ -58,7 +58,7 @@ func withCodec(b []byte, codec Codec) []byte {
 var codecs = []Codec{Gzip, Snappy, LZ4, Zstd}
 
 func TestInflateRestoresOriginalBatch(t *testing.T) {
-	b := encode(t, Producer{7, 1, 5}, Record{Key: []byte("k"), Value: bytes.Repeat([]byte("v"), 100_000)}, Record{Headers: []Header{{"h", nil}}})
+	b := mustEncode(t, Producer{7, 1, 5}, Record{Key: []byte("k"), Value: bytes.Repeat([]byte("v"), 100_000)}, Record{Headers: []Header{{"h", nil}}})
 	SetBase(b, 1234, 5)
 	for _, codec := range codecs {
 		got, err := Inflate(compressLikeClient(t, slices.Clone(b), codec))
@@ -69,7 +69,7 @@ func TestInflateRestoresOriginalBatch(t *testing.T) {
 }
 
 func TestInflateReadsXerialSnappy(t *testing.T) {
-	b := encode(t, None, Record{Value: bytes.Repeat([]byte("v"), 1000)})
+	b := mustEncode(t, None, Record{Value: bytes.Repeat([]byte("v"), 1000)})
 	stream := append(slices.Clone(b[:HeaderBytes]), 0x82, 'S', 'N', 'A', 'P', 'P', 'Y', 0, 0, 0, 0, 1, 0, 0, 0, 1)
 	for piece := range slices.Chunk(b[HeaderBytes:], 300) {
 		block := snappy.Encode(nil, piece)
@@ -91,7 +91,7 @@ func TestInflateEnforcesSizeLimit(t *testing.T) {
 			want  error
 		}{{InflatedBytesMax, nil}, {InflatedBytesMax + 1, ErrBatchTooLarge}, {100 << 20, ErrBatchTooLarge}} {
 			b := make([]byte, x.bytes) // Inflate does not parse the records
-			copy(b, encode(t, None, Record{}))
+			copy(b, mustEncode(t, None, Record{}))
 			packed := compressLikeClient(t, b, codec)
 			if _, err := Inflate(packed); !errors.Is(err, x.want) {
 				t.Errorf("codec %d, %d bytes packed in %d: %v", codec, x.bytes, len(packed), err)
@@ -102,7 +102,7 @@ func TestInflateEnforcesSizeLimit(t *testing.T) {
 
 // FuzzInflate checks that no input panics or allocates an unbounded amount of memory.
 func FuzzInflate(f *testing.F) {
-	b := encode(f, None, Record{Value: make([]byte, 1000)})
+	b := mustEncode(f, None, Record{Value: make([]byte, 1000)})
 	for _, codec := range codecs {
 		f.Add(compressLikeClient(f, slices.Clone(b), codec)[HeaderBytes:], uint8(codec))
 	}

@@ -12,12 +12,12 @@ func thousandSmallRecords() []Record {
 
 func TestEncodeAndValidateDoNotAllocate(t *testing.T) {
 	rs := thousandSmallRecords()
-	b := encode(t, Producer{1, 0, 0}, rs...)
+	b := mustEncode(t, Producer{1, 0, 0}, rs...)
 	buf := make([]byte, 0, 1<<20)
 	for name, f := range map[string]func(){
 		"Encode":      func() { _, _ = Encode(buf, None, rs) }, // cannot fail: rs was encoded above
 		"ParseHeader": func() { _, _ = ParseHeader(b) },        // cannot fail: b is valid
-		"Validate":    func() { _, _ = Validate(b, unlimited) },
+		"Validate":    func() { _, _ = Validate(b, noSizeLimits) },
 	} {
 		if n := testing.AllocsPerRun(20, f); n != 0 {
 			t.Errorf("%s: %v allocations", name, n)
@@ -35,7 +35,7 @@ func BenchmarkEncodeAThousand(b *testing.B) {
 }
 
 func BenchmarkParseHeader(b *testing.B) {
-	batch := encode(b, None, thousandSmallRecords()...)
+	batch := mustEncode(b, None, thousandSmallRecords()...)
 	for b.Loop() {
 		if _, err := ParseHeader(batch); err != nil {
 			b.Fatal(err)
@@ -44,16 +44,16 @@ func BenchmarkParseHeader(b *testing.B) {
 }
 
 func BenchmarkValidateAThousand(b *testing.B) {
-	batch := encode(b, None, thousandSmallRecords()...)
+	batch := mustEncode(b, None, thousandSmallRecords()...)
 	for b.Loop() {
-		if _, err := Validate(batch, unlimited); err != nil {
+		if _, err := Validate(batch, noSizeLimits); err != nil {
 			b.Fatal(err)
 		}
 	}
 }
 
 func BenchmarkDecodeAThousand(b *testing.B) {
-	batch := encode(b, None, thousandSmallRecords()...)
+	batch := mustEncode(b, None, thousandSmallRecords()...)
 	for b.Loop() {
 		if _, err := Decode(batch); err != nil {
 			b.Fatal(err)

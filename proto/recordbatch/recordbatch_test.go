@@ -14,7 +14,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-var unlimited = Limits{RecordBytesMax: math.MaxInt, BatchBytesMax: math.MaxInt}
+var noSizeLimits = Limits{RecordBytesMax: math.MaxInt, BatchBytesMax: math.MaxInt}
 
 func bytesOrNil() *rapid.Generator[[]byte] {
 	return rapid.OneOf(rapid.Just([]byte(nil)), rapid.SliceOfN(rapid.Byte(), 0, 200))
@@ -40,7 +40,7 @@ func anyProducer() *rapid.Generator[Producer] {
 	}))
 }
 
-func encode(t testing.TB, p Producer, rs ...Record) []byte {
+func mustEncode(t testing.TB, p Producer, rs ...Record) []byte {
 	t.Helper()
 	b, err := Encode(nil, p, rs)
 	if err != nil {
@@ -63,7 +63,7 @@ func TestEncodeDecodeRoundTrip(t *testing.T) {
 		b := dst[len(prefix):]
 		base, epoch := rapid.Int64Min(0).Draw(t, "base"), rapid.Int32().Draw(t, "leader epoch")
 		SetBase(b, base, epoch)
-		info, err := Validate(b, unlimited)
+		info, err := Validate(b, noSizeLimits)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -176,7 +176,7 @@ func TestParseHeaderNamesInvalidField(t *testing.T) {
 		{"a producer without a sequence", "producer", put32(baseSequenceAt, math.MaxUint32)},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			b := c.change(encode(t, Producer{1, 0, 0}, Record{Value: []byte("a")}, Record{Value: []byte("b")}))
+			b := c.change(mustEncode(t, Producer{1, 0, 0}, Record{Value: []byte("a")}, Record{Value: []byte("b")}))
 			_, err := ParseHeader(b)
 			if !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), c.field) {
 				t.Fatalf("got %v, want a malformed %s", err, c.field)
@@ -201,10 +201,10 @@ func TestValidateRejectsMalformedRecords(t *testing.T) {
 		"an endless varint":     func(b []byte) { b[2] = 0xff; b[3] = 0xff; b[4] = 0xff; b[5] = 0xff },
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := encode(t, None, Record{Value: []byte("ab")})
+			b := mustEncode(t, None, Record{Value: []byte("ab")})
 			change(b[HeaderBytes:])
 			updateChecksum(b)
-			if _, err := Validate(b, unlimited); !errors.Is(err, ErrMalformed) {
+			if _, err := Validate(b, noSizeLimits); !errors.Is(err, ErrMalformed) {
 				t.Fatalf("Validate: %v", err)
 			}
 			if _, err := Decode(b); !errors.Is(err, ErrMalformed) {
@@ -215,30 +215,30 @@ func TestValidateRejectsMalformedRecords(t *testing.T) {
 }
 
 func TestValidateDetectsEveryBitFlip(t *testing.T) {
-	b := encode(t, Producer{9, 1, 3}, Record{Key: []byte("key"), Value: []byte("value")}, Record{})
+	b := mustEncode(t, Producer{9, 1, 3}, Record{Key: []byte("key"), Value: []byte("value")}, Record{})
 	for i := crcAt; i < len(b); i++ {
 		for bit := range 8 {
 			b[i] ^= 1 << bit
-			if _, err := Validate(b, unlimited); err == nil {
+			if _, err := Validate(b, noSizeLimits); err == nil {
 				t.Fatalf("byte %d bit %d: passed", i, bit)
 			}
 			b[i] ^= 1 << bit
 		}
 	}
 	b[len(b)-1] ^= 1
-	if _, err := Validate(b, unlimited); !errors.Is(err, ErrCorrupt) {
+	if _, err := Validate(b, noSizeLimits); !errors.Is(err, ErrCorrupt) {
 		t.Fatalf("got %v", err)
 	}
 }
 
 func TestValidateRejectsCompressedBatch(t *testing.T) {
-	b := encode(t, None, Record{Value: []byte("a")})
+	b := mustEncode(t, None, Record{Value: []byte("a")})
 	b[attributesAt+1] = 4
 	updateChecksum(b)
 	if info, err := ParseHeader(b); err != nil || info.Compression != 4 {
 		t.Fatalf("%+v, %v", info, err)
 	}
-	if _, err := Validate(b, unlimited); !errors.Is(err, ErrCompressed) {
+	if _, err := Validate(b, noSizeLimits); !errors.Is(err, ErrCompressed) {
 		t.Fatalf("got %v", err)
 	}
 	if _, err := Decode(b); !errors.Is(err, ErrCompressed) {
@@ -247,7 +247,7 @@ func TestValidateRejectsCompressedBatch(t *testing.T) {
 }
 
 func TestValidateEnforcesExactLimits(t *testing.T) {
-	b := encode(t, None, Record{Key: []byte("kk"), Value: []byte("vvv"), Headers: []Header{{"h", []byte("xx")}}})
+	b := mustEncode(t, None, Record{Key: []byte("kk"), Value: []byte("vvv"), Headers: []Header{{"h", []byte("xx")}}})
 	for _, c := range []struct {
 		lim  Limits
 		want error
@@ -294,7 +294,7 @@ func TestNextSequenceWrapsToZero(t *testing.T) {
 
 func TestSetProducerChangesOnlyProducer(t *testing.T) {
 	for _, codec := range []byte{0, 4} {
-		b := encode(t, Producer{5, 1, 70}, Record{Key: []byte("k"), Value: []byte("v"), TimestampMillis: 9}, Record{})
+		b := mustEncode(t, Producer{5, 1, 70}, Record{Key: []byte("k"), Value: []byte("v"), TimestampMillis: 9}, Record{})
 		SetBase(b, 40, 3)
 		b[attributesAt+1] = codec
 		updateChecksum(b)
@@ -316,10 +316,10 @@ func TestSetProducerChangesOnlyProducer(t *testing.T) {
 }
 
 func TestSetMaxTimestampRepairsHeader(t *testing.T) {
-	b := encode(t, None, Record{TimestampMillis: 5}, Record{TimestampMillis: 9}, Record{TimestampMillis: 7})
+	b := mustEncode(t, None, Record{TimestampMillis: 5}, Record{TimestampMillis: 9}, Record{TimestampMillis: 7})
 	right := bytes.Clone(b)
 	SetMaxTimestamp(b, 5) // some clients send a wrong maximum timestamp
-	info, err := Validate(b, unlimited)
+	info, err := Validate(b, noSizeLimits)
 	if err != nil || info.MaxTimestamp != 9 {
 		t.Fatalf("%+v, %v", info, err)
 	}

@@ -29,14 +29,14 @@ type header struct {
 	ValueBase64 string `json:"value_base64,omitempty"`
 }
 
-// null is a typed nil that is encoded as JSON null. With omitempty, a nil interface is omitted.
-var null *string
+// jsonNull is a typed nil that is encoded as JSON null. With omitempty, a nil interface is omitted.
+var jsonNull *string
 
 // encodeField returns the values of the plain field and the base64 field for b. Only one is set.
 func encodeField(b []byte) (any, string) {
 	switch {
 	case b == nil:
-		return null, ""
+		return jsonNull, ""
 	case utf8.Valid(b):
 		return string(b), ""
 	}

@@ -26,7 +26,7 @@ var (
 	ErrRefused = errors.New("scram: user or password is wrong")
 )
 
-func malformed(format string, args ...any) error {
+func malformedError(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrMalformed, fmt.Sprintf(format, args...))
 }
 
@@ -34,7 +34,7 @@ func malformed(format string, args ...any) error {
 func Begin(m Mechanism, first []byte) (*Exchange, error) {
 	parts := strings.SplitN(string(first), ",", 3)
 	if len(parts) < 3 {
-		return nil, malformed("missing GS2 header at the start of the client's first SCRAM message")
+		return nil, malformedError("missing GS2 header at the start of the client's first SCRAM message")
 	}
 	x := &Exchange{mechanism: m, gs2Header: parts[0] + "," + parts[1] + ",", clientFirstBare: parts[2]}
 	if err := x.parseClientFirstBare(); err != nil {
@@ -49,17 +49,17 @@ func Begin(m Mechanism, first []byte) (*Exchange, error) {
 func (x *Exchange) parseClientFirstBare() (err error) {
 	fields := strings.Split(x.clientFirstBare, ",")
 	if len(fields) < 2 || !strings.HasPrefix(fields[0], "n=") || !strings.HasPrefix(fields[1], "r=") {
-		return malformed("missing user name or nonce")
+		return malformedError("missing user name or nonce")
 	}
 	for _, more := range fields[2:] {
 		if strings.HasPrefix(more, "tokenauth=") {
-			return malformed("delegation tokens are not supported")
+			return malformedError("delegation tokens are not supported")
 		}
 	}
 	if x.nonce = fields[1][2:]; x.nonce == "" {
-		return malformed("empty nonce")
+		return malformedError("empty nonce")
 	}
-	x.user, err = unescape(fields[0][2:])
+	x.user, err = unescapeUserName(fields[0][2:])
 	return err
 }
 
@@ -67,23 +67,23 @@ func (x *Exchange) parseClientFirstBare() (err error) {
 // user name.
 func (x *Exchange) checkHeader(binding, authzID string) error {
 	if binding != "n" && binding != "y" {
-		return malformed("invalid GS2 flag %.20q: channel binding is not supported", binding)
+		return malformedError("invalid GS2 flag %.20q: channel binding is not supported", binding)
 	}
 	if authzID == "" {
 		return nil
 	}
 	name, ok := strings.CutPrefix(authzID, "a=")
-	if other, err := unescape(name); !ok || err != nil || other != x.user {
-		return malformed("the authorization identity must match the user name")
+	if other, err := unescapeUserName(name); !ok || err != nil || other != x.user {
+		return malformedError("the authorization identity must match the user name")
 	}
 	return nil
 }
 
-// unescape decodes a user name, in which "," is written as "=2C" and "=" as "=3D".
-func unescape(name string) (string, error) {
+// unescapeUserName decodes a user name, in which "," is written as "=2C" and "=" as "=3D".
+func unescapeUserName(name string) (string, error) {
 	plain := strings.NewReplacer("=2C", ",", "=3D", "").Replace(name)
 	if name == "" || strings.Contains(plain, "=") {
-		return "", malformed("invalid user name %.80q", name)
+		return "", malformedError("invalid user name %.80q", name)
 	}
 	return strings.NewReplacer("=2C", ",", "=3D", "=").Replace(name), nil
 }
@@ -105,20 +105,20 @@ func (x *Exchange) Finish(last []byte) ([]byte, error) {
 	withoutProof, proof, ok := strings.Cut(string(last), ",p=")
 	fields := strings.Split(withoutProof, ",")
 	if !ok || len(fields) < 2 || !strings.HasPrefix(fields[0], "c=") || !strings.HasPrefix(fields[1], "r=") {
-		return nil, malformed("missing proof, nonce or channel binding field in the client's final SCRAM message")
+		return nil, malformedError("missing proof, nonce or channel binding field in the client's final SCRAM message")
 	}
 	header, err := base64.StdEncoding.DecodeString(fields[0][2:])
 	if err != nil || string(header) != x.gs2Header {
-		return nil, malformed("the GS2 header in the client's final message differs from the header in its first message")
+		return nil, malformedError("the GS2 header in the client's final message differs from the header in its first message")
 	}
-	// Compare only the suffix, because librdkafka before 2.6.1 prepends its part of the nonce a
-	// second time.
+	// Compare only the end of the nonce, because librdkafka before 2.6.1 sends the client's part of
+	// the nonce twice.
 	if !strings.HasSuffix(fields[1][2:], x.nonce) {
-		return nil, malformed("the nonce does not match the server's nonce")
+		return nil, malformedError("the nonce does not match the server's nonce")
 	}
 	clientKey, err := base64.StdEncoding.DecodeString(proof)
 	if err != nil || len(clientKey) != len(x.keys.Stored) {
-		return nil, malformed("the client proof has an invalid encoding or length")
+		return nil, malformedError("the client proof has an invalid encoding or length")
 	}
 	text := x.clientFirstBare + "," + x.challenge + "," + withoutProof
 	subtle.XORBytes(clientKey, clientKey, x.mechanism.mac(x.keys.Stored, text))

@@ -65,9 +65,9 @@ func TestExchangeWithThirdPartyClient(t *testing.T) {
 
 // The example exchange from RFC 7677, section 3.
 const (
-	exampleFirst       = "n,,n=user,r=rOprNGfwEbeRWgbNEkqO"
+	exampleClientFirst = "n,,n=user,r=rOprNGfwEbeRWgbNEkqO"
 	exampleChallenge   = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"
-	exampleLast        = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="
+	exampleClientFinal = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="
 	exampleServerFinal = "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="
 )
 
@@ -80,14 +80,14 @@ func TestExchangeMatchesRFCExample(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	x, err := Begin(SHA256, []byte(exampleFirst))
+	x, err := Begin(SHA256, []byte(exampleClientFirst))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if got := x.Challenge(keys, "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0"); string(got) != exampleChallenge {
 		t.Errorf("got %s", got)
 	}
-	if got, err := x.Finish([]byte(exampleLast)); err != nil || string(got) != exampleServerFinal {
+	if got, err := x.Finish([]byte(exampleClientFinal)); err != nil || string(got) != exampleServerFinal {
 		t.Errorf("got %s, %v", got, err)
 	}
 }
@@ -99,8 +99,8 @@ func TestExchangeRejectsMalformedMessages(t *testing.T) {
 			t.Errorf("%q: got %v", first, err)
 		}
 	}
-	for _, last := range []string{"", "c=biws", "c=biws,r=else,p=AAAA", strings.Replace(exampleLast, "biws", "eSws", 1), strings.TrimSuffix(exampleLast, "ndVQ="), "c=biws,p=x"} {
-		x, err := Begin(SHA256, []byte(exampleFirst))
+	for _, last := range []string{"", "c=biws", "c=biws,r=else,p=AAAA", strings.Replace(exampleClientFinal, "biws", "eSws", 1), strings.TrimSuffix(exampleClientFinal, "ndVQ="), "c=biws,p=x"} {
+		x, err := Begin(SHA256, []byte(exampleClientFirst))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -113,7 +113,7 @@ func TestExchangeRejectsMalformedMessages(t *testing.T) {
 
 // FuzzExchange checks that no client input panics or authenticates without a valid proof.
 func FuzzExchange(f *testing.F) {
-	f.Add([]byte(exampleFirst), []byte(exampleLast))
+	f.Add([]byte(exampleClientFirst), []byte(exampleClientFinal))
 	f.Add([]byte("y,a=user,n=user,r=x"), []byte("c=eSxhPXVzZXIs,r=xservers,p=AAAA"))
 	f.Fuzz(func(t *testing.T, first, last []byte) {
 		x, err := Begin(SHA256, first)

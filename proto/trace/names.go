@@ -3,7 +3,7 @@ package trace
 // Name pairs the name of a span or attribute with its description.
 type Name struct{ Name, Means string }
 
-// Span names. Spans describes each of them.
+// Span names. The Spans table below describes each span.
 const (
 	SpanClientAppend = "append"
 	SpanAppend       = "append receive"
@@ -32,8 +32,8 @@ const (
 	SpanConsume      = "consume"
 )
 
-// Attribute names. Attributes describes each of them. Names without the "multiraft." prefix are
-// OpenTelemetry semantic conventions.
+// Attribute names. The Attributes table below describes each attribute. Names without the
+// "multiraft." prefix are OpenTelemetry semantic conventions.
 const (
 	AttrNode               = "multiraft.node"
 	AttrGroup              = "multiraft.group"

@@ -16,7 +16,7 @@ func TestNamesMatchDocumentation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Skip the earlier table, which lists variables.
+	// Start at the table of spans, skipping the table of variables above it.
 	_, tables, found := strings.Cut(string(doc), "\n| Span |")
 	if !found {
 		t.Fatal("docs/traces.md has no table of spans")
@@ -39,15 +39,15 @@ func TestNamesMatchDocumentation(t *testing.T) {
 	for row := range rows {
 		t.Errorf("docs/traces.md has a row for nothing: %s", row)
 	}
-	for _, name := range constants(t) {
+	for _, name := range declaredNames(t) {
 		if !named[name] {
 			t.Errorf("%q is in no table", name)
 		}
 	}
 }
 
-// constants returns the values of the constants in names.go.
-func constants(t *testing.T) (values []string) {
+// declaredNames returns the values of the constants in names.go.
+func declaredNames(t *testing.T) (values []string) {
 	f, err := parser.ParseFile(token.NewFileSet(), "names.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)

@@ -36,11 +36,12 @@ func Number[N ~int | ~int64 | ~uint64 | ~uint32](key string, value N) Attr {
 	return Attr{Key: key, Number: int64(value)}
 }
 
-// Sink receives finished spans. Ended sets the end time if the span has none, and stores the span.
-// It must not block.
+// Sink receives finished spans. Its Ended method must store the span without blocking, and set the
+// span's end time if it has none.
 type Sink interface{ Ended(*Span) }
 
-// Span is one operation of a sampled trace. The package comment describes its ownership.
+// Span is one operation of a sampled trace. It is owned by one goroutine at a time and is immutable
+// after End. The methods of a nil *Span do nothing.
 type Span struct {
 	Name    string
 	Kind    Kind
@@ -135,9 +136,9 @@ func (s *Span) End() {
 	}
 }
 
-// Carried is a trace context that is sent to another node along with a Raft message. It belongs to
-// the entry at Index, or to the message itself if Index is 0. The Sending span ends when the
-// message is written to the connection or dropped.
+// Carried is a trace context that is sent to another node along with a Raft message. Index is the
+// Raft entry being traced, or 0 if the message itself is traced. Sending is the span for the time
+// in the send queue; it ends when the message is written to the connection or dropped.
 type Carried struct {
 	Index   uint64
 	Context Context

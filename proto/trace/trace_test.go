@@ -12,16 +12,17 @@ const exampleTraceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331
 func TestParseTraceparent(t *testing.T) {
 	for in, want := range map[string]Decision{
 		exampleTraceparent: Sampled,
-		strings.TrimSuffix(exampleTraceparent, "01") + "03":       Sampled, // an unknown flag
-		strings.TrimSuffix(exampleTraceparent, "01") + "00":       Dropped,
-		"cc" + exampleTraceparent[2:]:                             Sampled,
-		"cc" + exampleTraceparent[2:] + "-more":                   Sampled,
-		"cc" + exampleTraceparent[2:] + "more":                    Undecided,
-		exampleTraceparent + "-more":                              Undecided, // too long for 00
-		"ff" + exampleTraceparent[2:]:                             Undecided,
-		strings.ToUpper(exampleTraceparent):                       Undecided,
-		"":                                                        Undecided,
-		exampleTraceparent[:54]:                                   Undecided,
+		strings.TrimSuffix(exampleTraceparent, "01") + "03": Sampled, // an unknown flag
+		strings.TrimSuffix(exampleTraceparent, "01") + "00": Dropped,
+		"cc" + exampleTraceparent[2:]:                       Sampled,
+		"cc" + exampleTraceparent[2:] + "-more":             Sampled,
+		"cc" + exampleTraceparent[2:] + "more":              Undecided,
+		// Invalid in version 00.
+		exampleTraceparent + "-more":        Undecided,
+		"ff" + exampleTraceparent[2:]:       Undecided,
+		strings.ToUpper(exampleTraceparent): Undecided,
+		"":                                  Undecided,
+		exampleTraceparent[:54]:             Undecided,
 		"00-00000000000000000000000000000000-b7ad6b7169203331-01": Undecided,
 		"00-0af7651916cd43dd8448eb211c80319c-0000000000000000-01": Undecided,
 		"00-0af7651916cd43dd8448eb211c80319c.b7ad6b7169203331-01": Undecided,
