@@ -7,7 +7,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Reasons for refusing a command. The Value of a Refused outcome wraps exactly one of them.
+// Reasons for rejecting a command. When Apply returns the result raftcore.Refused, the outcome's
+// Value wraps exactly one of these errors.
 var (
 	// ErrInvalid means that a field is invalid regardless of the state. See InvalidError.
 	ErrInvalid = errors.New("metadata: invalid argument")
@@ -18,8 +19,8 @@ var (
 	ErrNotEnoughNodes = errors.New("metadata: not enough nodes")
 	// ErrLimit means that the command would exceed a cluster-wide limit. See LimitError.
 	ErrLimit = errors.New("metadata: limit reached")
-	// ErrStoreChanged means that a node registered with a different store ID than before. A node
-	// whose disk was wiped needs a new node ID.
+	// ErrStoreChanged means that a node registered with a different store ID (data directory) than
+	// before. A node whose disk was wiped needs a new node ID.
 	ErrStoreChanged = errors.New("metadata: node has another store")
 	// ErrUnknownNode means that no cluster member has this node ID.
 	ErrUnknownNode = errors.New("metadata: unknown node")
@@ -37,15 +38,16 @@ var (
 	ErrUnknownGroup = errors.New("metadata: unknown group")
 	// ErrUnknownTopic means that no topic has this ID.
 	ErrUnknownTopic = errors.New("metadata: unknown topic")
-	// ErrTargetOpen means that the group is already moving to another target. See TargetOpenError.
+	// ErrMoveInProgress means that the Raft group is already moving to another replica set. See
+	// MoveInProgressError.
 	ErrTargetOpen = errors.New("metadata: group is on the way to another target")
-	// ErrRemovalPending means that the node must first delete an older replica of the group.
+	// ErrRemovalPending means that the node must first delete an older replica of the Raft group.
 	ErrRemovalPending = errors.New("metadata: node still deletes an older replica of the group")
-	// ErrStaleStart means that a node registered with a lower start number than recorded, so it
-	// runs from an old copy of its disk.
+	// ErrStaleStart means that a node registered with a lower start number (its count of restarts)
+	// than recorded, so it runs from an old copy of its disk.
 	ErrStaleStart = errors.New("metadata: start number went back")
-	// ErrStoreCopied means that a node's start history does not continue the recorded one, so its
-	// disk was restored from a copy or cloned.
+	// ErrStoreCopied means that the boot IDs of a node's earlier starts do not include the recorded
+	// boot ID, so its disk was restored from a copy or cloned.
 	ErrStoreCopied = errors.New("metadata: a copy of the node's store")
 )
 
@@ -90,7 +92,7 @@ func (e *NodeInUseError) Error() string {
 // Unwrap returns ErrNodeInUse.
 func (e *NodeInUseError) Unwrap() error { return ErrNodeInUse }
 
-// TargetOpenError is an ErrTargetOpen with the target of the move in progress.
+// MoveInProgressError is an ErrMoveInProgress with the target replica set of the current move.
 type TargetOpenError struct {
 	Group  raftcore.GroupID
 	Target Target
@@ -100,7 +102,7 @@ func (e *TargetOpenError) Error() string {
 	return fmt.Sprintf("%v: group %d moves to nodes %v", ErrTargetOpen, e.Group, e.Target.Nodes())
 }
 
-// Unwrap returns ErrTargetOpen.
+// Unwrap returns ErrMoveInProgress.
 func (e *TargetOpenError) Unwrap() error { return ErrTargetOpen }
 
 // LimitError is an ErrLimit that names the limit and its value.
@@ -116,10 +118,10 @@ func (e *LimitError) Error() string {
 // Unwrap returns ErrLimit.
 func (e *LimitError) Unwrap() error { return ErrLimit }
 
-func invalid(field, format string, args ...any) error {
+func invalidFieldError(field, format string, args ...any) error {
 	return &InvalidError{field, fmt.Sprintf(format, args...)}
 }
 
-func corrupt(format string, args ...any) error {
+func corruptError(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrCorrupt, fmt.Sprintf(format, args...))
 }

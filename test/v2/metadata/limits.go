@@ -14,7 +14,7 @@ const (
 	RequestIDBytes    = 16
 	ProducersMax      = 1_000_000 // producer IDs allocated by one command
 	NodesMax          = 1000
-	NodesRemovedMax   = 10_000  // remembered store IDs; removed node IDs never expire
+	NodesRemovedMax   = 10_000  // removed nodes whose store IDs are remembered
 	MetadataVotersMax = 5       // voters of the metadata group
 	GroupsMax         = 100_000 // partitions of all live topics
 	NodeFieldBytesMax = 512     // size of an address, rack or store ID
@@ -27,25 +27,25 @@ func ValidateTopic(name string, partitions, replicas uint32) error {
 		return err
 	}
 	if partitions < 1 || partitions > PartitionsMax {
-		return invalid("partitions", "%d, must be 1 to %d", partitions, PartitionsMax)
+		return invalidFieldError("partitions", "%d, must be 1 to %d", partitions, PartitionsMax)
 	}
 	if replicas < 1 || replicas > ReplicasMax {
-		return invalid("replicas", "%d, must be 1 to %d", replicas, ReplicasMax)
+		return invalidFieldError("replicas", "%d, must be 1 to %d", replicas, ReplicasMax)
 	}
 	return nil
 }
 
 func validateName(name string) error {
 	if name == "" || len(name) > TopicNameBytesMax {
-		return invalid("name", "%d characters, must be 1 to %d", len(name), TopicNameBytesMax)
+		return invalidFieldError("name", "%d characters, must be 1 to %d", len(name), TopicNameBytesMax)
 	}
 	if name == "." || name == ".." {
-		return invalid("name", "%q is not allowed", name)
+		return invalidFieldError("name", "%q is not allowed", name)
 	}
 	for _, c := range []byte(name) {
 		letter := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
 		if !letter && c != '.' && c != '_' && c != '-' {
-			return invalid("name", "%q has a character other than a-z A-Z 0-9 . _ -", name)
+			return invalidFieldError("name", "%q has a character other than a-z A-Z 0-9 . _ -", name)
 		}
 	}
 	return nil
@@ -53,10 +53,10 @@ func validateName(name string) error {
 
 func validateConfig(c *metav1.TopicConfig) error {
 	if c.GetRetentionMs() < 0 {
-		return invalid("retention_ms", "%d, must be at least 0", c.GetRetentionMs())
+		return invalidFieldError("retention_ms", "%d, must be at least 0", c.GetRetentionMs())
 	}
 	if c.GetRetentionBytes() < 0 {
-		return invalid("retention_bytes", "%d, must be at least 0", c.GetRetentionBytes())
+		return invalidFieldError("retention_bytes", "%d, must be at least 0", c.GetRetentionBytes())
 	}
 	return nil
 }
@@ -66,20 +66,20 @@ func validateConfig(c *metav1.TopicConfig) error {
 func ValidateNode(n *metav1.Node) error {
 	switch {
 	case n.GetNodeId() == 0:
-		return invalid("node_id", "must not be 0")
+		return invalidFieldError("node_id", "must not be 0")
 	case n.GetStartNumber() == 0:
-		return invalid("start_number", "must not be 0")
+		return invalidFieldError("start_number", "must not be 0")
 	}
 	return ValidateStore(n)
 }
 
-// ValidateStarts checks the boot IDs in a node registration.
+// ValidateBootIDs checks the number and length of the boot IDs in a node registration.
 func ValidateStarts(n *metav1.Node, earlier [][]byte) error {
 	if len(n.GetBootId()) != 0 && len(n.GetBootId()) != lineage.IDBytes {
-		return invalid("boot_id", "%d bytes, must be %d", len(n.GetBootId()), lineage.IDBytes)
+		return invalidFieldError("boot_id", "%d bytes, must be %d", len(n.GetBootId()), lineage.IDBytes)
 	}
 	if !startHistoryOf(n, earlier).Valid() {
-		return invalid("earlier_boot_ids", "must be at most %d, of %d bytes each", lineage.EarlierMax, lineage.IDBytes)
+		return invalidFieldError("earlier_boot_ids", "must be at most %d, of %d bytes each", lineage.EarlierMax, lineage.IDBytes)
 	}
 	return nil
 }
@@ -88,13 +88,13 @@ func ValidateStarts(n *metav1.Node, earlier [][]byte) error {
 // addresses and rack.
 func ValidateStore(n *metav1.Node) error {
 	if n.GetStoreId() == "" {
-		return invalid("store_id", "must not be empty")
+		return invalidFieldError("store_id", "must not be empty")
 	}
 	for _, f := range []struct{ name, value string }{
 		{"store_id", n.GetStoreId()}, {"client_addr", n.GetClientAddr()}, {"peer_addr", n.GetPeerAddr()}, {"rack", n.GetRack()},
 	} {
 		if len(f.value) > NodeFieldBytesMax {
-			return invalid(f.name, "%d bytes, must be at most %d", len(f.value), NodeFieldBytesMax)
+			return invalidFieldError(f.name, "%d bytes, must be at most %d", len(f.value), NodeFieldBytesMax)
 		}
 	}
 	return nil

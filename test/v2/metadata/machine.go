@@ -16,13 +16,13 @@ import (
 // Key spaces under the machine's prefix. Each value is a format version byte followed by a metav1
 // message.
 const (
-	allocatorSpace = 0
-	nodeSpace      = 1
-	topicSpace     = 2
-	partitionSpace = 3 // moved partitions; overrides the copy in the topic record
-	votersSpace    = 4
-	removedSpace   = 5
-	removalSpace   = 6
+	allocatorKeySpace      = 0
+	nodeKeySpace           = 1
+	topicKeySpace          = 2
+	partitionKeySpace      = 3 // records of moved partitions, which override the topic record
+	votersKeySpace         = 4
+	removedNodeKeySpace    = 5
+	replicaRemovalKeySpace = 6
 
 	formatVersion = 1
 )
@@ -35,7 +35,7 @@ const (
 type Machine struct {
 	prefix           []byte
 	state            *State
-	loads            nodeLoads
+	nodeLoads        nodeLoads
 	topicByRequestID map[string]uint64 // CreateTopic request ID to topic ID
 }
 
@@ -56,7 +56,7 @@ func (m *Machine) Apply(_ raftcore.Position, e *raftcore.Entry, b *store.Batch) 
 		outcomes[i] = m.execute(payload, b)
 	}
 	if a := m.state.allocators; a != before {
-		storeMessage(b, m.key(allocatorSpace, nil), &metav1.Allocators{TopicId: a.Topic, GroupId: uint64(a.Group), ProducerId: a.Producer, NodeId: uint64(a.Node)})
+		storeMessage(b, m.key(allocatorKeySpace, nil), &metav1.Allocators{TopicId: a.Topic, GroupId: uint64(a.Group), ProducerId: a.Producer, NodeId: uint64(a.Node)})
 	}
 	return outcomes
 }
@@ -64,7 +64,7 @@ func (m *Machine) Apply(_ raftcore.Position, e *raftcore.Entry, b *store.Batch) 
 func (m *Machine) execute(payload []byte, b *store.Batch) raftcore.Outcome {
 	var c metav1.Command
 	if err := proto.Unmarshal(payload, &c); err != nil {
-		// Err is omitted because its text is not deterministic.
+		// Omit the error from the outcome, because its text may differ between replicas.
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}
 	switch c := c.GetCommand().(type) {
@@ -83,9 +83,9 @@ func (m *Machine) execute(payload []byte, b *store.Batch) raftcore.Outcome {
 	case *metav1.Command_SetTarget:
 		return m.setTarget(c.SetTarget, b)
 	case *metav1.Command_GroupSettled:
-		return m.groupSettled(c.GroupSettled, b)
+		return m.completeMove(c.GroupSettled, b)
 	case *metav1.Command_ReplicaGone:
-		return m.replicaGone(c.ReplicaGone, b)
+		return m.confirmReplicaDeleted(c.ReplicaGone, b)
 	case *metav1.Command_AlterTopic:
 		return m.alterTopic(c.AlterTopic, b)
 	case *metav1.Command_DeleteTopic:
@@ -95,17 +95,17 @@ func (m *Machine) execute(payload []byte, b *store.Batch) raftcore.Outcome {
 	}
 }
 
-func refused(err error) raftcore.Outcome {
+func refusedOutcome(err error) raftcore.Outcome {
 	return raftcore.Outcome{Verdict: raftcore.Refused, Value: err}
 }
 
 func (m *Machine) allocateProducers(count uint32) raftcore.Outcome {
 	if count < 1 || count > ProducersMax {
-		return refused(invalid("count", "%d, must be 1 to %d", count, ProducersMax))
+		return refusedOutcome(invalidFieldError("count", "%d, must be 1 to %d", count, ProducersMax))
 	}
 	a := m.state.allocators
 	if a.Producer > math.MaxInt64-int64(count) {
-		return refused(&LimitError{"producer ids", math.MaxInt64})
+		return refusedOutcome(&LimitError{"producer ids", math.MaxInt64})
 	}
 	granted := &ProducerRange{a.Producer, int64(count)}
 	a.Producer += int64(count)
@@ -125,8 +125,8 @@ func (m *Machine) idKey(space byte, ids ...uint64) []byte {
 	return m.key(space, key)
 }
 
-// storeMessage adds a write of msg to b. Marshalling fails only for strings that are not UTF-8, and
-// every string here comes from a command, which Unmarshal has already checked.
+// storeMessage adds a write of msg to b. Marshaling fails only for strings that are not UTF-8. That
+// cannot happen, because all stored strings come from commands that Unmarshal has validated.
 func storeMessage(b *store.Batch, key []byte, msg proto.Message) {
 	value, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte{formatVersion}, msg)
 	if err != nil {

@@ -14,7 +14,7 @@ type Member struct {
 	Node raftcore.NodeID
 }
 
-// Target is the desired membership of a Raft group. ID changes whenever the membership does.
+// Target is the desired replica set of a Raft group. Its ID changes whenever the replica set does.
 type Target struct {
 	ID               uint64
 	Voters, Learners []Member // a partition's first voter is its preferred leader
@@ -42,23 +42,24 @@ func compareRemoval(a, b Removal) int {
 // Group describes the Raft group of a partition and the placement of its replicas.
 type Group struct {
 	ID        raftcore.GroupID
-	Topic     *metav1.Topic // nil if the Group comes from GroupOf
+	Topic     *metav1.Topic // nil if the Group was built by GroupOf
 	Partition uint32        // index into Topic's partitions
-	// Replicas are the initial voters. Each of them is bootstrapped with this full list, and the
-	// first one campaigns first.
+	// Replicas are the Raft group's initial voters. Each of them is bootstrapped with this full
+	// list, and the first one starts the first election.
 	Replicas []Member
-	// Current are the voters of the last target that was reached, or the initial voters if there
-	// was none.
+	// Current are the voters after the last completed move, or the initial voters if the Raft group
+	// has never moved.
 	Current []Member
-	// Open is the target that the group is moving to. It is valid only if Moving is true.
+	// Open is the target replica set of the move in progress. It is valid only if Moving is true.
 	Open   Target
 	Moving bool
-	// Leaving are replicas of superseded targets, which may still be Raft members.
+	// Leaving are replicas that were added for a move that was later superseded. They may still be
+	// Raft members.
 	Leaving []Member
 }
 
-// Node returns the node that hosts a replica. It does not find replicas that were scheduled for
-// removal, even initial ones.
+// Node returns the node that hosts a replica. It returns false for a replica that has been
+// scheduled for removal.
 func (g *Group) Node(id raftcore.ReplicaID) (raftcore.NodeID, bool) {
 	for _, set := range [...][]Member{g.Current, g.Open.Voters, g.Leaving} {
 		for _, m := range set {
@@ -70,8 +71,8 @@ func (g *Group) Node(id raftcore.ReplicaID) (raftcore.NodeID, bool) {
 	return 0, false
 }
 
-// Placed returns all replicas that may be Raft members, that is, those not scheduled for removal.
-// Each is listed once.
+// PlacedReplicas returns every replica that may be a Raft member: the current voters, the voters of
+// a move in progress, and the leaving replicas. Each is listed once.
 func (g *Group) Placed() []Member {
 	all := slices.Clone(g.Current)
 	for _, m := range append(slices.Clone(g.Open.Voters), g.Leaving...) {
@@ -82,7 +83,7 @@ func (g *Group) Placed() []Member {
 	return all
 }
 
-// Members returns the initial members as a map, the form in which the Raft group stores them.
+// InitialMembers returns the node of each initial replica, by replica ID.
 func (g *Group) Members() map[raftcore.ReplicaID]raftcore.NodeID {
 	members := make(map[raftcore.ReplicaID]raftcore.NodeID, len(g.Replicas))
 	for _, m := range g.Replicas {
@@ -91,7 +92,7 @@ func (g *Group) Members() map[raftcore.ReplicaID]raftcore.NodeID {
 	return members
 }
 
-// GroupOf returns the group of a partition.
+// GroupOf returns the Raft group of a partition.
 func GroupOf(p *metav1.Partition) Group {
 	g := Group{ID: raftcore.GroupID(p.GetGroupId()), Replicas: membersOf(p.GetReplicas())}
 	if g.Current = g.Replicas; len(p.GetMembers()) > 0 {
@@ -104,9 +105,9 @@ func GroupOf(p *metav1.Partition) Group {
 	return g
 }
 
-// Target returns the desired membership of a group. A partition has a target only while it is
-// moving. The metadata group always has one once its voters are recorded: every node is a member,
-// and its replica ID is its node ID.
+// Target returns the desired replica set of a Raft group. A partition has one only while it is
+// being moved. The metadata group has one as soon as its voters are recorded: every node is a
+// member, with its node ID as the replica ID.
 func (s *State) Target(id raftcore.GroupID) (Target, bool) {
 	if id == raftcore.MetadataGroup {
 		return s.metadataTarget()
@@ -118,32 +119,32 @@ func (s *State) Target(id raftcore.GroupID) (Target, bool) {
 	return Target{ID: p.GetTarget().GetTargetId(), Voters: membersOf(p.GetTarget().GetVoters())}, true
 }
 
-// LatestTarget returns the ID of a partition's latest target, or 0 if it never had one.
+// LatestTargetID returns the ID of a partition's latest move, or 0 if it was never moved.
 func (s *State) LatestTarget(g raftcore.GroupID) (uint64, bool) {
 	p := s.partition(g)
 	return p.GetTargetId(), p != nil
 }
 
 func (s *State) metadataTarget() (Target, bool) {
-	if s.voters == nil {
+	if s.metadataVoters == nil {
 		return Target{}, false
 	}
-	t := Target{ID: s.voters.GetTargetId()}
-	for _, n := range s.voters.GetNodeIds() {
+	t := Target{ID: s.metadataVoters.GetTargetId()}
+	for _, n := range s.metadataVoters.GetNodeIds() {
 		t.Voters = append(t.Voters, Member{raftcore.ReplicaID(n), raftcore.NodeID(n)})
 	}
 	for _, n := range s.nodes {
-		if id := n.GetNodeId(); !slices.Contains(s.voters.GetNodeIds(), id) {
+		if id := n.GetNodeId(); !slices.Contains(s.metadataVoters.GetNodeIds(), id) {
 			t.Learners = append(t.Learners, Member{raftcore.ReplicaID(id), raftcore.NodeID(id)})
 		}
 	}
 	return t, true
 }
 
-// Births calls f, in group ID order, for each replica that a target has added on node n. Such a
-// replica is created empty and filled by a snapshot. Initial replicas are not included.
+// ForEachAddedReplica calls f, in Raft group ID order, for each replica that a partition move has
+// added on node n. Such a replica is created empty and filled by a snapshot.
 func (s *State) Births(n raftcore.NodeID, f func(raftcore.GroupID, raftcore.ReplicaID)) {
-	for _, id := range s.movedGroups {
+	for _, id := range s.movedRaftGroups {
 		p := s.partition(id)
 		for _, r := range append(slices.Clone(p.GetTarget().GetVoters()), p.GetMembers()...) {
 			if raftcore.NodeID(r.GetNodeId()) == n && !containsReplica(p.GetReplicas(), r) {
@@ -156,18 +157,18 @@ func (s *State) Births(n raftcore.NodeID, f func(raftcore.GroupID, raftcore.Repl
 
 // Removals returns the replicas that a node must delete and has not yet confirmed as deleted,
 // sorted by group ID.
-func (s *State) Removals(n raftcore.NodeID) []Removal { return s.removals[n] }
+func (s *State) Removals(n raftcore.NodeID) []Removal { return s.pendingRemovals[n] }
 
-// Removes reports whether removal r is pending on node n.
+// IsRemovalPending reports whether node n still has to delete the replica r.
 func (s *State) Removes(n raftcore.NodeID, r Removal) bool {
-	_, ok := slices.BinarySearchFunc(s.removals[n], r, compareRemoval)
+	_, ok := slices.BinarySearchFunc(s.pendingRemovals[n], r, compareRemoval)
 	return ok
 }
 
-// Removed reports whether a node was removed from the cluster, and returns its store ID. The store
-// ID is empty if it has expired (see NodesRemovedMax).
+// RemovedNode reports whether a node was removed from the cluster, and returns its store ID. The
+// store ID is empty if it has expired (see NodesRemovedMax).
 func (s *State) Removed(n raftcore.NodeID) (storeID string, ok bool) {
-	i, ok := slices.BinarySearchFunc(s.removedNodes, uint64(n), compareRemoved)
+	i, ok := slices.BinarySearchFunc(s.removedNodes, uint64(n), compareRemovedNode)
 	if ok {
 		return s.removedNodes[i].GetStoreId(), true
 	}
@@ -175,12 +176,13 @@ func (s *State) Removed(n raftcore.NodeID) (storeID string, ok bool) {
 		return "", false
 	}
 	_, member := s.Node(n)
-	// A voter may not have registered yet.
-	return "", !member && !slices.Contains(s.voters.GetNodeIds(), uint64(n))
+	// An ID below the oldest removal record counts as removed, unless it belongs to a member or to
+	// a voter that has not registered yet.
+	return "", !member && !slices.Contains(s.metadataVoters.GetNodeIds(), uint64(n))
 }
 
-// Vouches reports whether the metadata places replica r of group g on node n. It is used to
-// validate the sender of Raft messages.
+// HasReplicaOnNode reports whether the metadata places replica r of Raft group g on node n. It is
+// used to validate the sender of Raft messages.
 func (s *State) Vouches(g raftcore.GroupID, r raftcore.ReplicaID, n raftcore.NodeID) bool {
 	if _, removed := s.Removed(n); removed {
 		return false
@@ -197,8 +199,8 @@ func (s *State) Vouches(g raftcore.GroupID, r raftcore.ReplicaID, n raftcore.Nod
 	return ok && node == n
 }
 
-// desiredReplicas returns the voters of the partition's open target, or its current voters if it is
-// not moving.
+// desiredReplicas returns the voters that a partition is being moved to, or its current voters if
+// no move is in progress.
 func desiredReplicas(p *metav1.Partition) []*metav1.Replica {
 	if p.GetTarget() != nil {
 		return p.GetTarget().GetVoters()

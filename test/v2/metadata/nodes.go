@@ -13,18 +13,19 @@ import (
 )
 
 // registerNode records that a node has started. Once the voters of the metadata group are recorded,
-// any other node must join through joinNode first, so it cannot become a member by claiming an ID.
+// an unknown node that is not a voter must call joinNode first. A node therefore cannot become a
+// member just by claiming an ID.
 func (m *Machine) registerNode(c *metav1.RegisterNode, b *store.Batch) raftcore.Outcome {
 	n := c.GetNode()
 	if err := ValidateNode(n); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	if err := ValidateStarts(n, c.GetEarlierBootIds()); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	known, ok := m.state.Node(raftcore.NodeID(n.GetNodeId()))
 	if err := m.validateRegistration(known, n, c.GetEarlierBootIds()); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	if n.State = known.GetState(); ok && proto.Equal(known, n) {
 		return raftcore.Outcome{Value: known}
@@ -43,13 +44,13 @@ func (m *Machine) validateRegistration(known, n *metav1.Node, earlier [][]byte) 
 		return fmt.Errorf("%w: node %d", ErrNodeRemoved, id)
 	case known == nil && len(m.state.nodes) == NodesMax:
 		return &LimitError{"nodes", NodesMax}
-	case known == nil && m.state.voters != nil && !m.isVoter(n.GetNodeId()):
+	case known == nil && m.state.metadataVoters != nil && !m.isVoter(n.GetNodeId()):
 		return fmt.Errorf("%w: node %d has not joined", ErrUnknownNode, id)
 	case known == nil:
 		return nil
 	case known.GetStoreId() != n.GetStoreId():
-		// The error omits the recorded store ID, because knowing it is enough to register as this
-		// node.
+		// Keep the recorded store ID out of the error, because a caller who knows it could register
+		// as this node.
 		return fmt.Errorf("%w: node %d came with %s", ErrStoreChanged, id, n.GetStoreId())
 	case known.GetStartNumber() > n.GetStartNumber():
 		return fmt.Errorf("%w: node %d came with %d, it had %d", ErrStaleStart, id, n.GetStartNumber(), known.GetStartNumber())
@@ -68,11 +69,11 @@ func startHistoryOf(n *metav1.Node, earlier [][]byte) lineage.Start {
 func (m *Machine) putNode(n *metav1.Node, b *store.Batch) {
 	_, known := m.state.Node(raftcore.NodeID(n.GetNodeId()))
 	m.state = m.state.withNode(n)
-	m.loads.put(n)
+	m.nodeLoads.putNode(n)
 	m.reserveNodeID(n.GetNodeId())
-	storeMessage(b, m.idKey(nodeSpace, n.GetNodeId()), n)
-	if !known && m.state.voters != nil {
-		m.putVoters(m.state.voters.GetNodeIds(), b)
+	storeMessage(b, m.idKey(nodeKeySpace, n.GetNodeId()), n)
+	if !known && m.state.metadataVoters != nil {
+		m.putVoters(m.state.metadataVoters.GetNodeIds(), b)
 	}
 }
 
@@ -85,25 +86,25 @@ func (m *Machine) reserveNodeID(id uint64) {
 }
 
 func (m *Machine) isVoter(node uint64) bool {
-	return slices.Contains(m.state.voters.GetNodeIds(), node)
+	return slices.Contains(m.state.metadataVoters.GetNodeIds(), node)
 }
 
-// putVoters stores the voters of the metadata group under a new target ID. It is also called when
-// only the learners have changed.
+// putVoters stores the voters of the metadata group and increments its membership version
+// (TargetId). It is also called when only the learners have changed.
 func (m *Machine) putVoters(nodes []uint64, b *store.Batch) {
-	v := &metav1.MetadataVoters{NodeIds: nodes, TargetId: m.state.voters.GetTargetId() + 1}
+	v := &metav1.MetadataVoters{NodeIds: nodes, TargetId: m.state.metadataVoters.GetTargetId() + 1}
 	m.state = m.state.withVoters(v)
 	for _, n := range nodes {
 		m.reserveNodeID(n)
 	}
-	storeMessage(b, m.key(votersSpace, nil), v)
+	storeMessage(b, m.key(votersKeySpace, nil), v)
 }
 
 // joinNode adds a node to the cluster under a new ID. A repeated request with the same store ID
 // returns the same node ID.
 func (m *Machine) joinNode(n *metav1.Node, b *store.Batch) raftcore.Outcome {
 	if err := ValidateStore(n); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	for _, known := range m.state.nodes {
 		if known.GetStoreId() == n.GetStoreId() {
@@ -112,14 +113,14 @@ func (m *Machine) joinNode(n *metav1.Node, b *store.Batch) raftcore.Outcome {
 	}
 	for _, gone := range m.state.removedNodes {
 		if gone.GetStoreId() == n.GetStoreId() {
-			return refused(fmt.Errorf("%w: its store was node %d's", ErrNodeRemoved, gone.GetNodeId()))
+			return refusedOutcome(fmt.Errorf("%w: its store was node %d's", ErrNodeRemoved, gone.GetNodeId()))
 		}
 	}
 	switch {
-	case m.state.voters == nil:
-		return refused(ErrVotersUnknown)
+	case m.state.metadataVoters == nil:
+		return refusedOutcome(ErrVotersUnknown)
 	case len(m.state.nodes) == NodesMax:
-		return refused(&LimitError{"nodes", NodesMax})
+		return refusedOutcome(&LimitError{"nodes", NodesMax})
 	}
 	n.NodeId, n.StartNumber, n.State = uint64(m.state.allocators.Node), 0, metav1.NodeState_NODE_STATE_UNSPECIFIED
 	m.putNode(n, b)
@@ -127,12 +128,12 @@ func (m *Machine) joinNode(n *metav1.Node, b *store.Batch) raftcore.Outcome {
 }
 
 func (m *Machine) setNodeState(c *metav1.SetNodeState, b *store.Batch) raftcore.Outcome {
-	known, err := m.member(c.GetNodeId())
+	known, err := m.lookupMember(c.GetNodeId())
 	if err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	if _, ok := metav1.NodeState_name[int32(c.GetState())]; !ok {
-		return refused(invalid("state", "%d is not known", c.GetState()))
+		return refusedOutcome(invalidFieldError("state", "%d is not known", c.GetState()))
 	}
 	if known.GetState() == c.GetState() {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: known}
@@ -143,8 +144,8 @@ func (m *Machine) setNodeState(c *metav1.SetNodeState, b *store.Batch) raftcore.
 	return raftcore.Outcome{Value: n}
 }
 
-// member returns the node with this ID, or an error if it is unknown or was removed.
-func (m *Machine) member(id uint64) (*metav1.Node, error) {
+// lookupMember returns the node with this ID, or an error if it is unknown or was removed.
+func (m *Machine) lookupMember(id uint64) (*metav1.Node, error) {
 	if n, ok := m.state.Node(raftcore.NodeID(id)); ok {
 		return n, nil
 	}
@@ -160,49 +161,50 @@ func (m *Machine) removeNode(c *metav1.RemoveNode, b *store.Batch) raftcore.Outc
 	if _, removed := m.state.Removed(raftcore.NodeID(id)); removed {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
-	known, err := m.member(id)
+	known, err := m.lookupMember(id)
 	if err == nil {
-		err = m.validateRemove(c)
+		err = m.validateRemoveNode(c)
 	}
 	if err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	for _, r := range m.state.Removals(raftcore.NodeID(id)) {
-		b.Delete(m.idKey(removalSpace, id, uint64(r.Group), uint64(r.Replica)))
+		b.Delete(m.idKey(replicaRemovalKeySpace, id, uint64(r.Group), uint64(r.Replica)))
 	}
 	gone := &metav1.RemovedNode{NodeId: id, StoreId: known.GetStoreId()}
 	m.state = m.state.withoutNode(gone)
-	m.loads.drop(id)
-	b.Delete(m.idKey(nodeSpace, id))
-	storeMessage(b, m.idKey(removedSpace, id), gone)
+	m.nodeLoads.dropNode(id)
+	b.Delete(m.idKey(nodeKeySpace, id))
+	storeMessage(b, m.idKey(removedNodeKeySpace, id), gone)
 	if len(m.state.removedNodes) > NodesRemovedMax {
 		m.expireOldestStoreID(b)
 	}
-	m.putVoters(withoutID(m.state.voters.GetNodeIds(), id), b)
+	m.putVoters(withoutID(m.state.metadataVoters.GetNodeIds(), id), b)
 	return raftcore.Outcome{}
 }
 
 // expireOldestStoreID deletes the record of the removed node with the lowest ID. The node ID stays
-// removed: IDs ascend, so the next record can mark all lower IDs as removed. Losing the store ID is
-// safe, because it is checked only on a join, and a node joins only while its disk is empty. A node
-// that has data uses its node ID and is rejected by that.
+// removed, because the next record is flagged to cover all lower IDs.
+//
+// Losing the store ID is safe. It is checked only when a node with an empty disk joins, and a
+// removed node that still has data is rejected by its node ID.
 func (m *Machine) expireOldestStoreID(b *store.Batch) {
 	oldest, next := m.state.removedNodes[0], proto.CloneOf(m.state.removedNodes[1])
 	next.Lower = true
 	m.state = m.state.withoutOldestRemoved(next)
-	b.Delete(m.idKey(removedSpace, oldest.GetNodeId()))
-	storeMessage(b, m.idKey(removedSpace, next.GetNodeId()), next)
+	b.Delete(m.idKey(removedNodeKeySpace, oldest.GetNodeId()))
+	storeMessage(b, m.idKey(removedNodeKeySpace, next.GetNodeId()), next)
 }
 
-func (m *Machine) validateRemove(c *metav1.RemoveNode) error {
+func (m *Machine) validateRemoveNode(c *metav1.RemoveNode) error {
 	id := raftcore.NodeID(c.GetNodeId())
 	votes := m.isVoter(c.GetNodeId())
 	switch {
-	case m.state.voters == nil:
+	case m.state.metadataVoters == nil:
 		return ErrVotersUnknown
 	case len(m.state.removedNodes) == NodesRemovedMax && !c.GetForget():
 		return &LimitError{"removed nodes", NodesRemovedMax}
-	case votes && len(m.state.voters.GetNodeIds()) == 1:
+	case votes && len(m.state.metadataVoters.GetNodeIds()) == 1:
 		return fmt.Errorf("%w: node %d is the only voter of the metadata group", ErrNodeInUse, id)
 	case c.GetForce():
 		return nil

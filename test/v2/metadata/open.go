@@ -24,26 +24,26 @@ func Open(v store.View, prefix []byte) (*Machine, error) {
 		space byte
 		add   func(ids []uint64, value []byte) error
 	}{
-		{nodeSpace, m.loadNode}, {removedSpace, m.loadRemoved}, {votersSpace, m.loadVoters},
-		{topicSpace, m.loadTopic}, {partitionSpace, m.loadPartition}, {removalSpace, m.loadRemoval},
+		{nodeKeySpace, m.loadNode}, {removedNodeKeySpace, m.loadRemovedNode}, {votersKeySpace, m.loadVoters},
+		{topicKeySpace, m.loadTopic}, {partitionKeySpace, m.loadPartition}, {replicaRemovalKeySpace, m.loadRemoval},
 	} {
-		if err := m.load(v, part.space, part.add); err != nil {
+		if err := m.loadKeySpace(v, part.space, part.add); err != nil {
 			return nil, err
 		}
 	}
-	m.state.byName = slices.SortedFunc(slices.Values(m.state.topics), func(a, b *metav1.Topic) int {
+	m.state.topicsByName = slices.SortedFunc(slices.Values(m.state.topics), func(a, b *metav1.Topic) int {
 		return compareName(a, b.GetName())
 	})
-	for i := 1; i < len(m.state.byName); i++ {
-		if name := m.state.byName[i].GetName(); name == m.state.byName[i-1].GetName() {
-			return nil, corrupt("two topics are called %s", name)
+	for i := 1; i < len(m.state.topicsByName); i++ {
+		if name := m.state.topicsByName[i].GetName(); name == m.state.topicsByName[i-1].GetName() {
+			return nil, corruptError("two topics are called %s", name)
 		}
 	}
 	return m, m.countReplicas()
 }
 
 func (m *Machine) loadAllocators(v store.View) error {
-	value, err := v.Get(m.key(allocatorSpace, nil))
+	value, err := v.Get(m.key(allocatorKeySpace, nil))
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	}
@@ -54,20 +54,21 @@ func (m *Machine) loadAllocators(v store.View) error {
 	if err := decode(value, &a); err != nil {
 		return fmt.Errorf("allocators: %w", err)
 	}
-	// Older builds did not store this field.
+	// Older builds did not store the next node ID, so it may be 0.
 	node := max(raftcore.NodeID(a.GetNodeId()), firstIDs.Node)
 	next := Allocators{a.GetTopicId(), raftcore.GroupID(a.GetGroupId()), a.GetProducerId(), node}
-	// Every topic has at least one group, so there cannot be more topics than groups.
+	// Every topic has at least one Raft group, so there cannot be more topics than Raft groups.
 	groups := next.Group - firstIDs.Group
 	if next.Group < firstIDs.Group || next.Topic < firstIDs.Topic || next.Topic-firstIDs.Topic > uint64(groups) || next.Producer < firstIDs.Producer {
-		return corrupt("allocators %+v", next)
+		return corruptError("allocators %+v", next)
 	}
 	m.state.allocators = next
 	return nil
 }
 
-// load calls add for each record in a key space, in key order, with the IDs encoded in its key.
-func (m *Machine) load(v store.View, space byte, add func(ids []uint64, value []byte) error) error {
+// loadKeySpace calls add for each record in a key space, in key order, with the IDs encoded in its
+// key.
+func (m *Machine) loadKeySpace(v store.View, space byte, add func(ids []uint64, value []byte) error) error {
 	var bad error
 	err := v.Scan(m.key(space, nil), m.key(space+1, nil), false, func(key, value []byte) bool {
 		rest := key[len(m.prefix)+1:]
@@ -76,7 +77,7 @@ func (m *Machine) load(v store.View, space byte, add func(ids []uint64, value []
 			ids = append(ids, binary.BigEndian.Uint64(rest))
 		}
 		if bad = add(ids, value); len(rest) > 0 {
-			bad = corrupt("it has %d bytes", len(key))
+			bad = corruptError("it has %d bytes", len(key))
 		}
 		if bad != nil {
 			bad = fmt.Errorf("key %x: %w", key, bad)
@@ -91,10 +92,10 @@ func (m *Machine) load(v store.View, space byte, add func(ids []uint64, value []
 
 func decode(value []byte, msg proto.Message) error {
 	if len(value) == 0 || value[0] != formatVersion {
-		return corrupt("value of an unknown version")
+		return corruptError("value of an unknown version")
 	}
 	if err := proto.Unmarshal(value[1:], msg); err != nil {
-		return corrupt("%v", err)
+		return corruptError("%v", err)
 	}
 	return nil
 }
@@ -105,24 +106,24 @@ func (m *Machine) loadNode(ids []uint64, value []byte) error {
 		return err
 	}
 	if err := ValidateStore(n); err != nil || n.GetNodeId() == 0 || !slices.Equal(ids, []uint64{n.GetNodeId()}) {
-		return corrupt("node %d under the key of node %d: %v", n.GetNodeId(), ids, err)
+		return corruptError("node %d under the key of node %d: %v", n.GetNodeId(), ids, err)
 	} // Start number 0 is valid: the node has joined but not started since.
 	m.state.nodes = append(m.state.nodes, n)
-	m.loads.put(n)
+	m.nodeLoads.putNode(n)
 	m.reserveNodeID(n.GetNodeId())
 	return nil
 }
 
-func (m *Machine) loadRemoved(ids []uint64, value []byte) error {
+func (m *Machine) loadRemovedNode(ids []uint64, value []byte) error {
 	n := new(metav1.RemovedNode)
 	if err := decode(value, n); err != nil {
 		return err
 	}
 	if !slices.Equal(ids, []uint64{n.GetNodeId()}) {
-		return corrupt("removed node %d under the key of node %d", n.GetNodeId(), ids)
+		return corruptError("removed node %d under the key of node %d", n.GetNodeId(), ids)
 	}
 	if _, member := m.state.Node(raftcore.NodeID(n.GetNodeId())); member {
-		return corrupt("node %d is a member and removed", n.GetNodeId())
+		return corruptError("node %d is a member and removed", n.GetNodeId())
 	}
 	m.state.removedNodes = append(m.state.removedNodes, n)
 	m.reserveNodeID(n.GetNodeId())
@@ -130,43 +131,44 @@ func (m *Machine) loadRemoved(ids []uint64, value []byte) error {
 }
 
 func (m *Machine) loadVoters(ids []uint64, value []byte) error {
-	m.state.voters = new(metav1.MetadataVoters)
-	if err := decode(value, m.state.voters); err != nil {
+	m.state.metadataVoters = new(metav1.MetadataVoters)
+	if err := decode(value, m.state.metadataVoters); err != nil {
 		return err
 	}
 	if len(ids) > 0 {
-		return corrupt("voters under the key %d", ids)
+		return corruptError("voters under the key %d", ids)
 	}
-	if len(m.state.voters.GetNodeIds()) == 0 {
-		return corrupt("nobody votes in the metadata group")
+	if len(m.state.metadataVoters.GetNodeIds()) == 0 {
+		return corruptError("nobody votes in the metadata group")
 	}
-	for _, n := range m.state.voters.GetNodeIds() {
+	for _, n := range m.state.metadataVoters.GetNodeIds() {
 		m.reserveNodeID(n)
 	}
 	return nil
 }
 
-// loadPartition replaces a partition in its topic with the record stored after a move.
+// loadPartition loads the record of a partition that has been moved. That record overrides the
+// partition's entry in the topic record.
 func (m *Machine) loadPartition(ids []uint64, value []byte) error {
 	p := new(metav1.Partition)
 	if err := decode(value, p); err != nil {
 		return err
 	}
 	if !slices.Equal(ids, []uint64{p.GetGroupId()}) {
-		return corrupt("group %d under the key of group %d", p.GetGroupId(), ids)
+		return corruptError("group %d under the key of group %d", p.GetGroupId(), ids)
 	}
 	created := m.state.partition(raftcore.GroupID(p.GetGroupId()))
 	if created == nil || p.GetTargetId() == 0 {
-		return corrupt("group %d has changed but does not exist", p.GetGroupId())
+		return corruptError("group %d has changed but does not exist", p.GetGroupId())
 	}
 	for _, r := range placedReplicas(p) {
 		if r.GetReplicaId() == 0 || r.GetReplicaId() >= p.GetNextReplicaId() {
-			return corrupt("group %d: replica %d was not given out", p.GetGroupId(), r.GetReplicaId())
+			return corruptError("group %d: replica %d was not given out", p.GetGroupId(), r.GetReplicaId())
 		}
 	}
 	t, n, _ := m.state.Partition(raftcore.GroupID(p.GetGroupId()))
 	t.Partitions[n] = p // safe to modify: the topic is not shared yet
-	m.state.movedGroups = append(m.state.movedGroups, raftcore.GroupID(p.GetGroupId()))
+	m.state.movedRaftGroups = append(m.state.movedRaftGroups, raftcore.GroupID(p.GetGroupId()))
 	return nil
 }
 
@@ -176,16 +178,16 @@ func (m *Machine) loadRemoval(ids []uint64, value []byte) error {
 		return err
 	}
 	if !slices.Equal(ids, []uint64{r.GetNodeId(), r.GetGroupId(), r.GetReplicaId()}) {
-		return corrupt("a removal of replica %d of group %d on node %d under the key %d", r.GetReplicaId(), r.GetGroupId(), r.GetNodeId(), ids)
+		return corruptError("a removal of replica %d of group %d on node %d under the key %d", r.GetReplicaId(), r.GetGroupId(), r.GetNodeId(), ids)
 	}
 	node := raftcore.NodeID(r.GetNodeId())
 	if _, ok := m.state.Node(node); !ok {
-		return corrupt("node %d has to delete a replica and is no member", node)
+		return corruptError("node %d has to delete a replica and is no member", node)
 	}
-	if m.state.removals == nil {
-		m.state.removals = map[raftcore.NodeID][]Removal{}
+	if m.state.pendingRemovals == nil {
+		m.state.pendingRemovals = map[raftcore.NodeID][]Removal{}
 	}
-	m.state.removals[node] = append(m.state.removals[node], Removal{raftcore.GroupID(r.GetGroupId()), raftcore.ReplicaID(r.GetReplicaId())})
+	m.state.pendingRemovals[node] = append(m.state.pendingRemovals[node], Removal{raftcore.GroupID(r.GetGroupId()), raftcore.ReplicaID(r.GetReplicaId())})
 	return nil
 }
 
@@ -198,10 +200,10 @@ func (m *Machine) countReplicas() error {
 				id := raftcore.NodeID(r.GetNodeId())
 				_, member := m.state.Node(id)
 				if _, removed := m.state.Removed(id); !member && !removed {
-					return corrupt("group %d has a replica on unknown node %d", p.GetGroupId(), id)
+					return corruptError("group %d has a replica on unknown node %d", p.GetGroupId(), id)
 				}
 			}
-			m.loads.addLoad(p, 1)
+			m.nodeLoads.addLoad(p, 1)
 		}
 	}
 	return nil
@@ -213,16 +215,16 @@ func (m *Machine) loadTopic(ids []uint64, value []byte) error {
 		return err
 	}
 	if err := ValidateTopic(t.GetName(), uint32(len(t.GetPartitions())), t.GetReplicas()); err != nil || !slices.Equal(ids, []uint64{t.GetTopicId()}) {
-		return corrupt("topic %d under the key of topic %d: %v", t.GetTopicId(), ids, err)
+		return corruptError("topic %d under the key of topic %d: %v", t.GetTopicId(), ids, err)
 	}
 	if _, twice := m.topicByRequestID[string(t.GetRequestId())]; twice || len(t.GetRequestId()) != RequestIDBytes {
-		return corrupt("topic %d was created by request %x", t.GetTopicId(), t.GetRequestId())
+		return corruptError("topic %d was created by request %x", t.GetTopicId(), t.GetRequestId())
 	}
 	if err := m.checkTopic(t); err != nil {
 		return err
 	}
 	m.state.topics = append(m.state.topics, t)
-	m.state.groupCount += len(t.GetPartitions())
+	m.state.partitionCount += len(t.GetPartitions())
 	m.topicByRequestID[string(t.GetRequestId())] = t.GetTopicId()
 	return nil
 }
@@ -232,18 +234,18 @@ func (m *Machine) checkTopic(t *metav1.Topic) error {
 	lowest := firstIDs
 	if n := len(m.state.topics); n > 0 {
 		last := m.state.topics[n-1]
-		lowest = Allocators{Topic: last.GetTopicId() + 1, Group: firstGroup(last) + raftcore.GroupID(len(last.GetPartitions()))}
+		lowest = Allocators{Topic: last.GetTopicId() + 1, Group: firstRaftGroupID(last) + raftcore.GroupID(len(last.GetPartitions()))}
 	}
 	if t.GetTopicId() < lowest.Topic || t.GetTopicId() >= m.state.allocators.Topic {
-		return corrupt("topic %d where %d to %d are possible", t.GetTopicId(), lowest.Topic, m.state.allocators.Topic-1)
+		return corruptError("topic %d where %d to %d are possible", t.GetTopicId(), lowest.Topic, m.state.allocators.Topic-1)
 	}
-	if firstGroup(t) < lowest.Group {
-		return corrupt("topic %d does not begin at group %d or after it", t.GetTopicId(), lowest.Group)
+	if firstRaftGroupID(t) < lowest.Group {
+		return corruptError("topic %d does not begin at group %d or after it", t.GetTopicId(), lowest.Group)
 	}
 	for i, p := range t.GetPartitions() {
 		group := raftcore.GroupID(p.GetGroupId())
-		if group != firstGroup(t)+raftcore.GroupID(i) || group >= m.state.allocators.Group {
-			return corrupt("topic %d: partition %d is group %d", t.GetTopicId(), i, group)
+		if group != firstRaftGroupID(t)+raftcore.GroupID(i) || group >= m.state.allocators.Group {
+			return corruptError("topic %d: partition %d is group %d", t.GetTopicId(), i, group)
 		}
 		if err := checkReplicas(p); err != nil {
 			return err
@@ -256,14 +258,14 @@ func (m *Machine) checkTopic(t *metav1.Topic) error {
 // nodes.
 func checkReplicas(p *metav1.Partition) error {
 	if n := len(p.GetReplicas()); n == 0 || n > ReplicasMax {
-		return corrupt("group %d has %d replicas", p.GetGroupId(), n)
+		return corruptError("group %d has %d replicas", p.GetGroupId(), n)
 	}
 	for i, r := range p.GetReplicas() {
 		clashes := func(other *metav1.Replica) bool {
 			return other.GetNodeId() == r.GetNodeId() || other.GetReplicaId() == r.GetReplicaId()
 		}
 		if r.GetReplicaId() == 0 || slices.ContainsFunc(p.GetReplicas()[:i], clashes) {
-			return corrupt("group %d has replica %d on node %d twice", p.GetGroupId(), r.GetReplicaId(), r.GetNodeId())
+			return corruptError("group %d has replica %d on node %d twice", p.GetGroupId(), r.GetReplicaId(), r.GetNodeId())
 		}
 	}
 	return nil

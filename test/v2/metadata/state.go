@@ -9,8 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Rules is the version of the command set that this build supports. Version 1 added
-// CreateTopic.away and SetTarget.ordered, and version 2 added RemoveNode.forget.
+// CommandSetVersion is the version of the metadata commands that this build supports. Version 1
+// added the fields CreateTopic.away and SetTarget.ordered, and version 2 added RemoveNode.forget.
 const Rules = 2
 
 // Allocators holds the next unused ID of each kind.
@@ -26,15 +26,15 @@ var firstIDs = Allocators{Topic: 1, Group: raftcore.MetadataGroup + 1, Producer:
 // State is an immutable snapshot of the metadata at one applied index. The values that its methods
 // return are shared and must not be modified.
 type State struct {
-	nodes        []*metav1.Node  // sorted by ID
-	topics       []*metav1.Topic // sorted by ID; successive states share the backing array
-	byName       []*metav1.Topic
-	allocators   Allocators
-	groupCount   int                           // number of partitions in all topics
-	movedGroups  []raftcore.GroupID            // groups that have had a target, ascending
-	voters       *metav1.MetadataVoters        // of the metadata group; nil until recorded
-	removedNodes []*metav1.RemovedNode         // sorted by ID
-	removals     map[raftcore.NodeID][]Removal // pending replica removals per node, sorted
+	nodes           []*metav1.Node  // sorted by ID
+	topics          []*metav1.Topic // sorted by ID; successive states share the backing array
+	topicsByName    []*metav1.Topic
+	allocators      Allocators
+	partitionCount  int                           // number of partitions in all topics
+	movedRaftGroups []raftcore.GroupID            // sorted IDs of Raft groups that were ever moved
+	metadataVoters  *metav1.MetadataVoters        // nil until recorded
+	removedNodes    []*metav1.RemovedNode         // sorted by ID
+	pendingRemovals map[raftcore.NodeID][]Removal // pending replica removals per node, sorted
 }
 
 // Empty returns the state before the first command.
@@ -52,8 +52,8 @@ func (s *State) Node(id raftcore.NodeID) (*metav1.Node, bool) {
 	return s.nodes[i], true
 }
 
-// Rules returns the highest command set version that all nodes support. A proposer must not use a
-// later one.
+// CommandSetVersion returns the highest command set version that all nodes support. A proposer must
+// not use a later version.
 func (s *State) Rules() uint32 {
 	if len(s.nodes) == 0 {
 		return 0
@@ -65,7 +65,7 @@ func (s *State) Rules() uint32 {
 func (s *State) Topics() []*metav1.Topic { return s.topics }
 
 // TopicsByName returns all topics, sorted by name.
-func (s *State) TopicsByName() []*metav1.Topic { return s.byName }
+func (s *State) TopicsByName() []*metav1.Topic { return s.topicsByName }
 
 // TopicsAfter returns the topics with an ID greater than id, that is, those created later, sorted
 // by ID.
@@ -88,11 +88,11 @@ func (s *State) Topic(id uint64) (*metav1.Topic, bool) {
 
 // TopicByName looks up a topic by name.
 func (s *State) TopicByName(name string) (*metav1.Topic, bool) {
-	i, ok := slices.BinarySearchFunc(s.byName, name, compareName)
+	i, ok := slices.BinarySearchFunc(s.topicsByName, name, compareName)
 	if !ok {
 		return nil, false
 	}
-	return s.byName[i], true
+	return s.topicsByName[i], true
 }
 
 // Allocators returns the next unused ID of each kind.
@@ -113,10 +113,10 @@ func (s *State) Group(id raftcore.GroupID) (Group, bool) {
 // Partition returns the topic and partition index of a Raft group. Unlike Group, it does not
 // allocate.
 func (s *State) Partition(id raftcore.GroupID) (*metav1.Topic, uint32, bool) {
-	// Group IDs ascend with topic IDs, so the group is in the last topic that starts at or before
-	// it.
+	// Raft group IDs ascend with topic IDs, so search for the last topic whose first Raft group ID
+	// is at most id.
 	i, ok := slices.BinarySearchFunc(s.topics, id, func(t *metav1.Topic, id raftcore.GroupID) int {
-		return cmp.Compare(firstGroup(t), id)
+		return cmp.Compare(firstRaftGroupID(t), id)
 	})
 	if !ok {
 		i--
@@ -124,7 +124,7 @@ func (s *State) Partition(id raftcore.GroupID) (*metav1.Topic, uint32, bool) {
 	if i < 0 {
 		return nil, 0, false
 	}
-	n := uint64(id - firstGroup(s.topics[i]))
+	n := uint64(id - firstRaftGroupID(s.topics[i]))
 	if n >= uint64(len(s.topics[i].GetPartitions())) {
 		return nil, 0, false
 	}
@@ -153,11 +153,11 @@ func (s *State) partition(id raftcore.GroupID) *metav1.Partition {
 	return t.GetPartitions()[n]
 }
 
-func firstGroup(t *metav1.Topic) raftcore.GroupID {
+func firstRaftGroupID(t *metav1.Topic) raftcore.GroupID {
 	return raftcore.GroupID(t.GetPartitions()[0].GetGroupId())
 }
 
-func compareNode(n *metav1.Node, id uint64) int           { return cmp.Compare(n.GetNodeId(), id) }
-func compareTopic(t *metav1.Topic, id uint64) int         { return cmp.Compare(t.GetTopicId(), id) }
-func compareRemoved(n *metav1.RemovedNode, id uint64) int { return cmp.Compare(n.GetNodeId(), id) }
-func compareName(t *metav1.Topic, name string) int        { return strings.Compare(t.GetName(), name) }
+func compareNode(n *metav1.Node, id uint64) int               { return cmp.Compare(n.GetNodeId(), id) }
+func compareTopic(t *metav1.Topic, id uint64) int             { return cmp.Compare(t.GetTopicId(), id) }
+func compareRemovedNode(n *metav1.RemovedNode, id uint64) int { return cmp.Compare(n.GetNodeId(), id) }
+func compareName(t *metav1.Topic, name string) int            { return strings.Compare(t.GetName(), name) }

@@ -34,15 +34,15 @@ func (s *State) withNode(n *metav1.Node) *State {
 func (s *State) withoutNode(n *metav1.RemovedNode) *State {
 	next := *s
 	next.nodes = slices.DeleteFunc(slices.Clone(s.nodes), func(m *metav1.Node) bool { return m.GetNodeId() == n.GetNodeId() })
-	i, _ := slices.BinarySearchFunc(s.removedNodes, n.GetNodeId(), compareRemoved)
+	i, _ := slices.BinarySearchFunc(s.removedNodes, n.GetNodeId(), compareRemovedNode)
 	next.removedNodes = slices.Insert(slices.Clone(s.removedNodes), i, n)
-	next.removals = maps.Clone(s.removals)
-	delete(next.removals, raftcore.NodeID(n.GetNodeId()))
+	next.pendingRemovals = maps.Clone(s.pendingRemovals)
+	delete(next.pendingRemovals, raftcore.NodeID(n.GetNodeId()))
 	return &next
 }
 
-// withoutOldestRemoved returns a state without the record of the first removed node. next replaces
-// the second record and covers both nodes.
+// withoutOldestRemoved returns a state without the record of the removed node with the lowest ID.
+// next replaces the following record, and must be flagged to cover all lower node IDs.
 func (s *State) withoutOldestRemoved(next *metav1.RemovedNode) *State {
 	after := *s
 	after.removedNodes = slices.Clone(s.removedNodes[1:])
@@ -52,7 +52,7 @@ func (s *State) withoutOldestRemoved(next *metav1.RemovedNode) *State {
 
 func (s *State) withVoters(v *metav1.MetadataVoters) *State {
 	next := *s
-	next.voters = v
+	next.metadataVoters = v
 	return &next
 }
 
@@ -60,20 +60,20 @@ func (s *State) withVoters(v *metav1.MetadataVoters) *State {
 func (s *State) withTopic(t *metav1.Topic) *State {
 	next := *s
 	next.topics = append(s.topics, t)
-	next.groupCount += len(t.GetPartitions())
-	i, _ := slices.BinarySearchFunc(s.byName, t.GetName(), compareName)
-	next.byName = slices.Insert(slices.Clone(s.byName), i, t)
+	next.partitionCount += len(t.GetPartitions())
+	i, _ := slices.BinarySearchFunc(s.topicsByName, t.GetName(), compareName)
+	next.topicsByName = slices.Insert(slices.Clone(s.topicsByName), i, t)
 	return &next
 }
 
 // withTopicReplaced returns a state in which t replaces the topic with the same ID and name.
 func (s *State) withTopicReplaced(t *metav1.Topic) *State {
 	next := *s
-	next.topics, next.byName = slices.Clone(s.topics), slices.Clone(s.byName)
+	next.topics, next.topicsByName = slices.Clone(s.topics), slices.Clone(s.topicsByName)
 	i, _ := slices.BinarySearchFunc(s.topics, t.GetTopicId(), compareTopic)
 	next.topics[i] = t
-	i, _ = slices.BinarySearchFunc(s.byName, t.GetName(), compareName)
-	next.byName[i] = t
+	i, _ = slices.BinarySearchFunc(s.topicsByName, t.GetName(), compareName)
+	next.topicsByName[i] = t
 	return &next
 }
 
@@ -81,17 +81,17 @@ func (s *State) withoutTopic(t *metav1.Topic) *State {
 	next := *s
 	isIt := func(o *metav1.Topic) bool { return o.GetTopicId() == t.GetTopicId() }
 	next.topics = slices.DeleteFunc(slices.Clone(s.topics), isIt)
-	next.byName = slices.DeleteFunc(slices.Clone(s.byName), isIt)
-	next.groupCount -= len(t.GetPartitions())
-	first := firstGroup(t)
-	next.movedGroups = slices.DeleteFunc(slices.Clone(s.movedGroups), func(g raftcore.GroupID) bool {
+	next.topicsByName = slices.DeleteFunc(slices.Clone(s.topicsByName), isIt)
+	next.partitionCount -= len(t.GetPartitions())
+	first := firstRaftGroupID(t)
+	next.movedRaftGroups = slices.DeleteFunc(slices.Clone(s.movedRaftGroups), func(g raftcore.GroupID) bool {
 		return g >= first && g < first+raftcore.GroupID(len(t.GetPartitions()))
 	})
 	return &next
 }
 
-// withPartition returns a state in which p, which has had a target, replaces the partition with the
-// same group ID.
+// withPartition returns a state in which p replaces the partition with the same Raft group ID. It
+// also records that the partition has been moved.
 func (s *State) withPartition(p *metav1.Partition) *State {
 	t, n, _ := s.Partition(raftcore.GroupID(p.GetGroupId()))
 	changed := &metav1.Topic{
@@ -100,8 +100,8 @@ func (s *State) withPartition(p *metav1.Partition) *State {
 	}
 	changed.Partitions[n] = p
 	next := s.withTopicReplaced(changed)
-	if i, ok := slices.BinarySearch(s.movedGroups, raftcore.GroupID(p.GetGroupId())); !ok {
-		next.movedGroups = slices.Insert(slices.Clone(s.movedGroups), i, raftcore.GroupID(p.GetGroupId()))
+	if i, ok := slices.BinarySearch(s.movedRaftGroups, raftcore.GroupID(p.GetGroupId())); !ok {
+		next.movedRaftGroups = slices.Insert(slices.Clone(s.movedRaftGroups), i, raftcore.GroupID(p.GetGroupId()))
 	}
 	return next
 }
@@ -109,17 +109,17 @@ func (s *State) withPartition(p *metav1.Partition) *State {
 // withRemovals returns a state in which the given replicas are also scheduled for removal.
 func (s *State) withRemovals(replicas []nodeRemoval) *State {
 	next := *s
-	next.removals = maps.Clone(s.removals)
-	if next.removals == nil {
-		next.removals = map[raftcore.NodeID][]Removal{}
+	next.pendingRemovals = maps.Clone(s.pendingRemovals)
+	if next.pendingRemovals == nil {
+		next.pendingRemovals = map[raftcore.NodeID][]Removal{}
 	}
 	cloned := map[raftcore.NodeID]bool{}
 	for _, o := range replicas {
 		if !cloned[o.node] {
-			next.removals[o.node], cloned[o.node] = slices.Clone(next.removals[o.node]), true
+			next.pendingRemovals[o.node], cloned[o.node] = slices.Clone(next.pendingRemovals[o.node]), true
 		}
-		if i, ok := slices.BinarySearchFunc(next.removals[o.node], o.Removal, compareRemoval); !ok {
-			next.removals[o.node] = slices.Insert(next.removals[o.node], i, o.Removal)
+		if i, ok := slices.BinarySearchFunc(next.pendingRemovals[o.node], o.Removal, compareRemoval); !ok {
+			next.pendingRemovals[o.node] = slices.Insert(next.pendingRemovals[o.node], i, o.Removal)
 		}
 	}
 	return &next
@@ -128,16 +128,17 @@ func (s *State) withRemovals(replicas []nodeRemoval) *State {
 // withoutRemoval returns a state in which the removal is no longer pending.
 func (s *State) withoutRemoval(o nodeRemoval) *State {
 	next := *s
-	next.removals = maps.Clone(s.removals)
-	left := s.removals[o.node]
-	// This is the common case. Copying the slice for each of 100,000 removals would take a minute.
+	next.pendingRemovals = maps.Clone(s.pendingRemovals)
+	left := s.pendingRemovals[o.node]
+	// Removals usually finish in order, so avoid copying the slice for the first one. Copying it
+	// for each of 100,000 removals would take a minute.
 	if left[0] == o.Removal {
 		left = left[1:]
 	} else {
 		left = slices.DeleteFunc(slices.Clone(left), func(r Removal) bool { return r == o.Removal })
 	}
-	if next.removals[o.node] = left; len(left) == 0 {
-		delete(next.removals, o.node)
+	if next.pendingRemovals[o.node] = left; len(left) == 0 {
+		delete(next.pendingRemovals, o.node)
 	}
 	return &next
 }

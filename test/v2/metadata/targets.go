@@ -9,22 +9,22 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// setTarget opens a target, which starts a replica move. Unless the command is refused, the
-// outcome's value is the *Target. A target that is already open or reached is a Duplicate, so
-// retries and a second controller are harmless.
+// setTarget starts moving a Raft group to a target replica set. On success, the outcome's value is
+// the *Target. If the Raft group already has or is moving to that replica set, the result is
+// Duplicate, so retries and a second controller are harmless.
 //
-// If the command sets Ordered, the same nodes in a different order are a new target, because the
-// first is the preferred leader. Such a target is accepted even while another one is open.
+// If the command sets Ordered, the order of the nodes matters, because the first is the preferred
+// leader. A change of only the order is accepted even during another move.
 func (m *Machine) setTarget(c *metav1.SetTarget, b *store.Batch) raftcore.Outcome {
 	if raftcore.GroupID(c.GetGroupId()) == raftcore.MetadataGroup {
 		return m.setVoters(c.GetVoters(), b)
 	}
 	p := m.state.partition(raftcore.GroupID(c.GetGroupId()))
 	if p == nil {
-		return refused(fmt.Errorf("%w: %d", ErrUnknownGroup, c.GetGroupId()))
+		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownGroup, c.GetGroupId()))
 	}
 	if err := validateVoters(c.GetVoters(), ReplicasMax); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	same := sameNodes(desiredReplicas(p), c.GetVoters())
 	if same && (!c.GetOrdered() || slices.EqualFunc(desiredReplicas(p), c.GetVoters(), func(r *metav1.Replica, n uint64) bool { return r.GetNodeId() == n })) {
@@ -32,14 +32,14 @@ func (m *Machine) setTarget(c *metav1.SetTarget, b *store.Batch) raftcore.Outcom
 	}
 	if p.GetTarget() != nil && !c.GetSupersede() && !same {
 		open := Target{ID: p.GetTargetId(), Voters: membersOf(desiredReplicas(p))}
-		return refused(&TargetOpenError{raftcore.GroupID(p.GetGroupId()), open})
+		return refusedOutcome(&TargetOpenError{raftcore.GroupID(p.GetGroupId()), open})
 	}
 	for _, n := range c.GetVoters() {
-		if err := m.validateHost(p, n); err != nil {
-			return refused(err)
+		if err := m.validateReplicaHost(p, n); err != nil {
+			return refusedOutcome(err)
 		}
 	}
-	next := retarget(p, c.GetVoters())
+	next := withNewTarget(p, c.GetVoters())
 	m.putPartition(p, next, b)
 	return raftcore.Outcome{Value: &Target{ID: next.GetTargetId(), Voters: membersOf(next.GetTarget().GetVoters())}}
 }
@@ -47,17 +47,17 @@ func (m *Machine) setTarget(c *metav1.SetTarget, b *store.Batch) raftcore.Outcom
 // setVoters records or changes the voters of the metadata group.
 func (m *Machine) setVoters(nodes []uint64, b *store.Batch) raftcore.Outcome {
 	if err := validateVoters(nodes, MetadataVotersMax); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
-	before := m.state.voters
+	before := m.state.metadataVoters
 	if before != nil {
 		for _, n := range nodes {
-			known, err := m.member(n)
+			known, err := m.lookupMember(n)
 			switch stays := m.isVoter(n); {
 			case err != nil && !stays: // a recorded voter may not have registered yet
-				return refused(err)
+				return refusedOutcome(err)
 			case !stays && known.GetState() == metav1.NodeState_NODE_STATE_DRAINING:
-				return refused(fmt.Errorf("%w: node %d", ErrNodeDraining, n))
+				return refusedOutcome(fmt.Errorf("%w: node %d", ErrNodeDraining, n))
 			}
 		}
 	}
@@ -72,26 +72,26 @@ func (m *Machine) setVoters(nodes []uint64, b *store.Batch) raftcore.Outcome {
 
 func validateVoters(nodes []uint64, most int) error {
 	if len(nodes) < 1 || len(nodes) > most {
-		return invalid("voters", "%d nodes, must be 1 to %d", len(nodes), most)
+		return invalidFieldError("voters", "%d nodes, must be 1 to %d", len(nodes), most)
 	}
 	for i, n := range nodes {
 		if n == 0 {
-			return invalid("voters", "node 0 is none")
+			return invalidFieldError("voters", "node 0 is none")
 		}
 		if slices.Contains(nodes[:i], n) {
-			return invalid("voters", "node %d is named twice", n)
+			return invalidFieldError("voters", "node %d is named twice", n)
 		}
 	}
 	return nil
 }
 
-// validateHost checks that a node may keep its replica of p or get a new one.
-func (m *Machine) validateHost(p *metav1.Partition, node uint64) error {
-	n, err := m.member(node)
+// validateReplicaHost checks that a node may keep its replica of p or get a new one.
+func (m *Machine) validateReplicaHost(p *metav1.Partition, node uint64) error {
+	n, err := m.lookupMember(node)
 	if err != nil {
 		return err
 	}
-	if replicaOn(p, node) != nil {
+	if replicaOnNode(p, node) != nil {
 		return nil // even a draining node may keep its replica
 	}
 	if n.GetState() == metav1.NodeState_NODE_STATE_DRAINING {
@@ -105,9 +105,9 @@ func (m *Machine) validateHost(p *metav1.Partition, node uint64) error {
 	return nil
 }
 
-// replicaOn returns the node's replica of p that is not scheduled for removal, or nil. There is at
-// most one.
-func replicaOn(p *metav1.Partition, node uint64) *metav1.Replica {
+// replicaOnNode returns the node's replica of p that is not scheduled for removal, or nil. There is
+// at most one.
+func replicaOnNode(p *metav1.Partition, node uint64) *metav1.Replica {
 	for _, r := range placedReplicas(p) {
 		if r.GetNodeId() == node {
 			return r
@@ -116,9 +116,9 @@ func replicaOn(p *metav1.Partition, node uint64) *metav1.Replica {
 	return nil
 }
 
-// retarget returns a copy of p with a new target. Replicas that only a superseded target needed are
-// listed as leaving.
-func retarget(p *metav1.Partition, nodes []uint64) *metav1.Partition {
+// withNewTarget returns a copy of p that is moving to the given nodes. If this supersedes a move in
+// progress, the replicas that only the old move needed are listed as leaving.
+func withNewTarget(p *metav1.Partition, nodes []uint64) *metav1.Partition {
 	next := &metav1.Partition{
 		GroupId: p.GetGroupId(), Replicas: p.GetReplicas(), Members: p.GetMembers(),
 		TargetId: p.GetTargetId() + 1, NextReplicaId: p.GetNextReplicaId(),
@@ -130,7 +130,7 @@ func retarget(p *metav1.Partition, nodes []uint64) *metav1.Partition {
 	}
 	next.Target = &metav1.Target{TargetId: next.GetTargetId()}
 	for _, n := range nodes {
-		r := replicaOn(p, n)
+		r := replicaOnNode(p, n)
 		if r == nil {
 			r = &metav1.Replica{ReplicaId: next.GetNextReplicaId(), NodeId: n}
 			next.NextReplicaId++
@@ -147,20 +147,21 @@ func retarget(p *metav1.Partition, nodes []uint64) *metav1.Partition {
 
 // putPartition stores a changed partition and updates the node loads.
 func (m *Machine) putPartition(before, after *metav1.Partition, b *store.Batch) {
-	m.loads.addLoad(before, -1)
-	m.loads.addLoad(after, 1)
+	m.nodeLoads.addLoad(before, -1)
+	m.nodeLoads.addLoad(after, 1)
 	m.state = m.state.withPartition(after)
-	storeMessage(b, m.idKey(partitionSpace, after.GetGroupId()), after)
+	storeMessage(b, m.idKey(partitionKeySpace, after.GetGroupId()), after)
 }
 
-// groupSettled completes a move: the group has reached its open target.
-func (m *Machine) groupSettled(c *metav1.GroupSettled, b *store.Batch) raftcore.Outcome {
+// completeMove records that a Raft group has reached its target replica set, and schedules the
+// replicas outside that set for removal.
+func (m *Machine) completeMove(c *metav1.GroupSettled, b *store.Batch) raftcore.Outcome {
 	p := m.state.partition(raftcore.GroupID(c.GetGroupId()))
 	switch {
 	case p == nil:
-		return refused(fmt.Errorf("%w: %d", ErrUnknownGroup, c.GetGroupId()))
+		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownGroup, c.GetGroupId()))
 	case c.GetTargetId() > p.GetTargetId() || c.GetTargetId() == 0:
-		return refused(invalid("target_id", "%d, the latest is %d", c.GetTargetId(), p.GetTargetId()))
+		return refusedOutcome(invalidFieldError("target_id", "%d, the latest is %d", c.GetTargetId(), p.GetTargetId()))
 	case p.GetTarget() == nil || c.GetTargetId() != p.GetTargetId():
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
@@ -182,21 +183,21 @@ func (m *Machine) scheduleRemovals(p *metav1.Partition, stay []*metav1.Replica, 
 			continue
 		}
 		gone = append(gone, nodeRemoval{raftcore.NodeID(r.GetNodeId()), Removal{raftcore.GroupID(p.GetGroupId()), raftcore.ReplicaID(r.GetReplicaId())}})
-		storeMessage(b, m.idKey(removalSpace, r.GetNodeId(), p.GetGroupId(), r.GetReplicaId()),
+		storeMessage(b, m.idKey(replicaRemovalKeySpace, r.GetNodeId(), p.GetGroupId(), r.GetReplicaId()),
 			&metav1.Removal{NodeId: r.GetNodeId(), GroupId: p.GetGroupId(), ReplicaId: r.GetReplicaId()})
 	}
 	m.state = m.state.withRemovals(gone)
 }
 
-// replicaGone records that a node has deleted a replica. If no such removal is pending, the command
-// is a Duplicate.
-func (m *Machine) replicaGone(c *metav1.ReplicaGone, b *store.Batch) raftcore.Outcome {
+// confirmReplicaDeleted records that a node has deleted a replica. If no such removal is pending,
+// the command is a Duplicate.
+func (m *Machine) confirmReplicaDeleted(c *metav1.ReplicaGone, b *store.Batch) raftcore.Outcome {
 	o := nodeRemoval{raftcore.NodeID(c.GetNodeId()), Removal{raftcore.GroupID(c.GetGroupId()), raftcore.ReplicaID(c.GetReplicaId())}}
 	if !m.state.Removes(o.node, o.Removal) {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
 	m.state = m.state.withoutRemoval(o)
-	b.Delete(m.idKey(removalSpace, c.GetNodeId(), c.GetGroupId(), c.GetReplicaId()))
+	b.Delete(m.idKey(replicaRemovalKeySpace, c.GetNodeId(), c.GetGroupId(), c.GetReplicaId()))
 	return raftcore.Outcome{}
 }
 

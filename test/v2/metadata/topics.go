@@ -10,27 +10,27 @@ import (
 
 func (m *Machine) createTopic(c *metav1.CreateTopic, b *store.Batch) raftcore.Outcome {
 	if len(c.GetRequestId()) != RequestIDBytes {
-		return refused(invalid("request_id", "%d bytes, must be %d", len(c.GetRequestId()), RequestIDBytes))
+		return refusedOutcome(invalidFieldError("request_id", "%d bytes, must be %d", len(c.GetRequestId()), RequestIDBytes))
 	}
 	if t, ok := m.topicByRequestID[string(c.GetRequestId())]; ok {
 		t, _ := m.state.Topic(t)
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: t}
 	}
-	if err := m.validateCreate(c); err != nil {
-		return refused(err)
+	if err := m.validateCreateTopic(c); err != nil {
+		return refusedOutcome(err)
 	}
 	a := m.state.allocators
 	t := &metav1.Topic{TopicId: a.Topic, Name: c.GetName(), Replicas: c.GetReplicas(), RequestId: c.GetRequestId(), Config: c.GetConfig(),
-		Partitions: m.loads.place(a.Group, int(c.GetPartitions()), int(c.GetReplicas()), c.GetAway())}
+		Partitions: m.nodeLoads.placePartitions(a.Group, int(c.GetPartitions()), int(c.GetReplicas()), c.GetAway())}
 	a.Topic++
 	a.Group += raftcore.GroupID(c.GetPartitions())
 	m.state = m.state.withTopic(t).withAllocators(a)
 	m.topicByRequestID[string(t.GetRequestId())] = t.GetTopicId()
-	storeMessage(b, m.idKey(topicSpace, t.GetTopicId()), t)
+	storeMessage(b, m.idKey(topicKeySpace, t.GetTopicId()), t)
 	return raftcore.Outcome{Value: t}
 }
 
-func (m *Machine) validateCreate(c *metav1.CreateTopic) error {
+func (m *Machine) validateCreateTopic(c *metav1.CreateTopic) error {
 	if err := ValidateTopic(c.GetName(), c.GetPartitions(), c.GetReplicas()); err != nil {
 		return err
 	}
@@ -40,10 +40,10 @@ func (m *Machine) validateCreate(c *metav1.CreateTopic) error {
 	if _, ok := m.state.TopicByName(c.GetName()); ok {
 		return fmt.Errorf("%w: %s", ErrTopicExists, c.GetName())
 	}
-	if have, want := m.loads.countAvailable(), int(c.GetReplicas()); have < want {
+	if have, want := m.nodeLoads.countAvailable(), int(c.GetReplicas()); have < want {
 		return &NotEnoughNodesError{have, want}
 	}
-	if m.state.groupCount+int(c.GetPartitions()) > GroupsMax {
+	if m.state.partitionCount+int(c.GetPartitions()) > GroupsMax {
 		return &LimitError{"partitions in all topics", GroupsMax}
 	}
 	return nil
@@ -52,7 +52,7 @@ func (m *Machine) validateCreate(c *metav1.CreateTopic) error {
 func (m *Machine) alterTopic(c *metav1.AlterTopic, b *store.Batch) raftcore.Outcome {
 	t, ok := m.state.Topic(c.GetTopicId())
 	if !ok {
-		return refused(fmt.Errorf("%w: %d", ErrUnknownTopic, c.GetTopicId()))
+		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownTopic, c.GetTopicId()))
 	}
 	cfg := &metav1.TopicConfig{RetentionMs: t.GetConfig().GetRetentionMs(), RetentionBytes: t.GetConfig().GetRetentionBytes()}
 	if c.RetentionMs != nil {
@@ -62,12 +62,12 @@ func (m *Machine) alterTopic(c *metav1.AlterTopic, b *store.Batch) raftcore.Outc
 		cfg.RetentionBytes = c.GetRetentionBytes()
 	}
 	if err := validateConfig(cfg); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	next := &metav1.Topic{TopicId: t.GetTopicId(), Name: t.GetName(), Partitions: t.GetPartitions(),
 		Replicas: t.GetReplicas(), RequestId: t.GetRequestId(), Config: cfg}
 	m.state = m.state.withTopicReplaced(next)
-	storeMessage(b, m.idKey(topicSpace, t.GetTopicId()), next)
+	storeMessage(b, m.idKey(topicKeySpace, t.GetTopicId()), next)
 	return raftcore.Outcome{Value: next}
 }
 
@@ -79,17 +79,17 @@ func (m *Machine) deleteTopic(id uint64, b *store.Batch) raftcore.Outcome {
 	case !ok && id > 0 && id < m.state.allocators.Topic:
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	case !ok:
-		return refused(fmt.Errorf("%w: %d", ErrUnknownTopic, id))
+		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownTopic, id))
 	}
 	for _, p := range t.GetPartitions() {
-		m.loads.addLoad(p, -1)
+		m.nodeLoads.addLoad(p, -1)
 		m.scheduleRemovals(p, nil, b)
 		if p.GetTargetId() > 0 {
-			b.Delete(m.idKey(partitionSpace, p.GetGroupId()))
+			b.Delete(m.idKey(partitionKeySpace, p.GetGroupId()))
 		}
 	}
 	m.state = m.state.withoutTopic(t)
 	delete(m.topicByRequestID, string(t.GetRequestId()))
-	b.Delete(m.idKey(topicSpace, id))
+	b.Delete(m.idKey(topicKeySpace, id))
 	return raftcore.Outcome{Value: t}
 }

@@ -16,8 +16,7 @@ var (
 	ErrCorrupt = errors.New("partition: stored state is corrupt")
 )
 
-// OutOfRangeError is an ErrOutOfRange with the valid range, taken from the same view as the failed
-// read.
+// OutOfRangeError is an ErrOutOfRange that includes the valid offset range at the time of the read.
 type OutOfRangeError struct {
 	Offset, LogStart, HighWatermark raftcore.Offset
 }
@@ -29,6 +28,6 @@ func (e *OutOfRangeError) Error() string {
 // Unwrap returns ErrOutOfRange.
 func (e *OutOfRangeError) Unwrap() error { return ErrOutOfRange }
 
-func corrupt(format string, args ...any) error {
+func corruptError(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrCorrupt, fmt.Sprintf(format, args...))
 }

@@ -13,15 +13,15 @@ import (
 // rowsPerScan limits how many index rows a read holds in memory at a time.
 const rowsPerScan = 32
 
-// Source returns the position and data of a stored Raft entry. It must use the same view as the
-// read.
+// EntryReader returns the position and data of a stored Raft entry. It must read from the same
+// store.View that is passed to Read.
 type Source func(i raftcore.Index) (raftcore.Position, []byte, error)
 
 // Chunk is a sequence of consecutive record batches read from a partition.
 type Chunk struct {
-	// Copies owned by the caller, with base offset and leader epoch set.
+	// Batches holds copies that the caller owns, with the base offset and leader epoch set.
 	Batches [][]byte
-	// Offset after the last batch, or the requested offset if there is none.
+	// Next is the offset after the last batch, or the requested offset if there are no batches.
 	Next          raftcore.Offset
 	HighWatermark raftcore.Offset
 	LogStart      raftcore.Offset
@@ -30,7 +30,7 @@ type Chunk struct {
 // ReadBounds returns the log start offset and the high watermark stored in the view.
 func ReadBounds(v store.View, prefix []byte) (logStart, highWatermark raftcore.Offset, err error) {
 	b, err := loadBounds(v, prefix)
-	return b.logStart, b.next, err
+	return b.logStart, b.highWatermark, err
 }
 
 // Read returns up to about maxBytes of batches, starting with the one that contains offset from,
@@ -41,12 +41,12 @@ func Read(v store.View, prefix []byte, src Source, from raftcore.Offset, maxByte
 	if err != nil {
 		return Chunk{}, err
 	}
-	if from < b.logStart || from > b.next {
-		return Chunk{}, &OutOfRangeError{from, b.logStart, b.next}
+	if from < b.logStart || from > b.highWatermark {
+		return Chunk{}, &OutOfRangeError{from, b.logStart, b.highWatermark}
 	}
-	f := chunkBuilder{chunk: Chunk{Next: from, HighWatermark: b.next, LogStart: b.logStart}, src: src, bytesLeft: maxBytes}
-	for f.chunk.Next < b.next && !f.full {
-		rows, err := rowsFrom(v, prefix, f.chunk.Next, b.next)
+	f := chunkBuilder{chunk: Chunk{Next: from, HighWatermark: b.highWatermark, LogStart: b.logStart}, readEntry: src, bytesLeft: maxBytes}
+	for f.chunk.Next < b.highWatermark && !f.full {
+		rows, err := rowsFrom(v, prefix, f.chunk.Next, b.highWatermark)
 		if err != nil {
 			return Chunk{}, err
 		}
@@ -59,15 +59,15 @@ func Read(v store.View, prefix []byte, src Source, from raftcore.Offset, maxByte
 	return f.chunk, nil
 }
 
-// OffsetAt returns the offset of the first record that was appended at or after a time, by the
-// log's clock. It returns the high watermark if there is none.
+// OffsetAt returns the offset of the first record whose Raft entry has a timestamp of at least
+// timestampMillis. It returns the high watermark if there is no such record.
 func OffsetAt(v store.View, prefix []byte, timestampMillis int64) (raftcore.Offset, error) {
 	b, err := loadBounds(v, prefix)
 	if err != nil {
 		return 0, err
 	}
-	o, err := b.search(v, prefix, func(r *indexRow, millis int64) bool { return r.timeMillis >= millis }, timestampMillis)
-	return max(o, b.logStart), err // the log start may be inside a row
+	o, err := b.searchRows(v, prefix, func(r *indexRow, millis int64) bool { return r.entryTimeMillis >= millis }, timestampMillis)
+	return max(o, b.logStart), err // the log start offset may be inside an index row
 }
 
 // rowAt returns the index row that contains offset o, and checks that it does not extend past end.
@@ -83,26 +83,26 @@ func rowAt(v store.View, prefix []byte, o, end raftcore.Offset) (indexRow, error
 		return indexRow{}, fmt.Errorf("partition: index row of offset %d: %w", o, err)
 	case undecodable != nil:
 		return indexRow{}, undecodable
-	case o < found.first || o >= found.end() || found.end() > end:
-		return indexRow{}, corrupt("no index row before offset %d holds offset %d", end, o)
+	case o < found.firstOffset || o >= found.endOffset() || found.endOffset() > end:
+		return indexRow{}, corruptError("no index row before offset %d holds offset %d", end, o)
 	}
 	return found, nil
 }
 
-// rowsFrom returns up to rowsPerScan index rows before end, starting with the one that contains
-// offset o. It finishes the scan before any entry is read, so a view need not support reads during
-// a scan.
+// rowsFrom returns up to rowsPerScan index rows, from the row that contains offset o up to offset
+// end. Collecting the rows first means that no Raft entry is read during a store scan, which a view
+// may not support.
 func rowsFrom(v store.View, prefix []byte, o, end raftcore.Offset) ([]indexRow, error) {
 	r, err := rowAt(v, prefix, o, end)
 	if err != nil {
 		return nil, err
 	}
 	rows := []indexRow{r}
-	if r.end() >= end { // common case: a consumer at the log end needs only one seek
+	if r.endOffset() >= end { // common case: a consumer at the log end needs only one seek
 		return rows, nil
 	}
 	var undecodable error
-	err = v.Scan(rowKey(prefix, r.end()), rowKey(prefix, end), false, func(key, value []byte) bool {
+	err = v.Scan(rowKey(prefix, r.endOffset()), rowKey(prefix, end), false, func(key, value []byte) bool {
 		if r, undecodable = decodeRow(prefix, key, value); undecodable == nil {
 			rows = append(rows, r)
 		}
@@ -117,25 +117,25 @@ func rowsFrom(v store.View, prefix []byte, o, end raftcore.Offset) ([]indexRow, 
 // chunkBuilder collects the batches of a Chunk up to a size limit.
 type chunkBuilder struct {
 	chunk     Chunk
-	src       Source
+	readEntry Source
 	bytesLeft int
 	full      bool
 }
 
 // addRow adds the accepted batches of one Raft entry.
 func (f *chunkBuilder) addRow(r *indexRow) error {
-	if f.chunk.Next < r.first || f.chunk.Next >= r.end() || r.end() > f.chunk.HighWatermark {
-		return corrupt("index row for [%d, %d) where offset %d is next", r.first, r.end(), f.chunk.Next)
+	if f.chunk.Next < r.firstOffset || f.chunk.Next >= r.endOffset() || r.endOffset() > f.chunk.HighWatermark {
+		return corruptError("index row for [%d, %d) where offset %d is next", r.firstOffset, r.endOffset(), f.chunk.Next)
 	}
-	at, data, err := f.src(r.index)
+	at, data, err := f.readEntry(r.entryIndex)
 	if err != nil {
-		return fmt.Errorf("partition: entry %d: %w", r.index, err)
+		return fmt.Errorf("partition: entry %d: %w", r.entryIndex, err)
 	}
 	e, err := raftcore.DecodeEntry(data)
 	if err != nil {
-		return corrupt("entry %d: %v", r.index, err)
+		return corruptError("entry %d: %v", r.entryIndex, err)
 	}
-	offset, refused := r.first, r.refused
+	offset, refused := r.firstOffset, r.skippedPayloads
 	for i, payload := range e.Payloads {
 		if len(refused) > 0 && refused[0] == uint64(i) {
 			refused = refused[1:]
@@ -143,15 +143,15 @@ func (f *chunkBuilder) addRow(r *indexRow) error {
 		}
 		info, err := recordbatch.ParseHeader(payload)
 		if err != nil {
-			return corrupt("entry %d, batch %d: %v", r.index, i, err)
+			return corruptError("entry %d, batch %d: %v", r.entryIndex, i, err)
 		}
 		if f.add(payload, offset, info.Count, at.Term); f.full {
 			return nil
 		}
 		offset += raftcore.Offset(info.Count)
 	}
-	if offset != r.end() {
-		return corrupt("entry %d ends at offset %d, its index row at %d", r.index, offset, r.end())
+	if offset != r.endOffset() {
+		return corruptError("entry %d ends at offset %d, its index row at %d", r.entryIndex, offset, r.endOffset())
 	}
 	return nil
 }

@@ -10,52 +10,55 @@ import (
 // Limits on producer sessions. They are part of the state machine and must be the same on all
 // replicas, so changing one requires a command that switches it at a fixed log position.
 const (
-	// Batches remembered per session; the clients' in-flight limit.
-	windowBatches       = 5
-	sessionMillisMax    = 7 * 24 * 3600 * 1000 // idle time before expiry, by the log's clock
-	sessionsMax         = 32_768               // per partition
-	expiredPerApplyMax  = 64
-	sequenceDistanceMax = 1 << 30 // sequences wrap; one further back counts as ahead
+	// windowBatches is how many batches a session keeps for deduplication. It equals the clients'
+	// limit on batches in flight.
+	windowBatches        = 5
+	sessionIdleMillisMax = 7 * 24 * 3600 * 1000 // idle time before expiry, by entry timestamps
+	sessionsMax          = 32_768               // per partition
+	expiredPerApplyMax   = 64
+	// Sequence numbers wrap around, so one that is more than sequenceDistanceMax behind the
+	// expected number counts as ahead of it.
+	sequenceDistanceMax = 1 << 30
 )
 
 // batchInfo is the sequence range and offset of an accepted batch, kept for deduplication.
 type batchInfo struct {
-	base, count int32
-	offset      raftcore.Offset
+	baseSequence, count int32
+	offset              raftcore.Offset
 }
 
-// session is the deduplication state of one idempotent producer. It is created with the producer's
-// first accepted batch.
-type session struct {
-	id      int64
-	epoch   int16
-	length  int8 // number of batches in window
-	changed bool // whether it is listed in sessionTable.changed
-	// written counts the records accepted in this epoch. It distinguishes old sequence numbers from
-	// unused ones.
-	written    uint64
-	timeMillis int64                    // the log's clock at the latest batch
-	window     [windowBatches]batchInfo // the latest batches, oldest first
-	older      *session
-	newer      *session
+// producerSession is the deduplication state of one idempotent producer. It is created with the
+// producer's first accepted batch.
+type producerSession struct {
+	id        int64
+	epoch     int16
+	windowLen int8 // number of batches in window
+	changed   bool // whether it is listed in sessionTable.changed
+	// recordsInEpoch counts the records accepted in this producer epoch. It distinguishes sequence
+	// numbers that were already used from those that were never used.
+	recordsInEpoch uint64
+	lastUsedMillis int64                    // entry timestamp of the latest batch
+	window         [windowBatches]batchInfo // the latest batches, oldest first
+	older          *producerSession
+	newer          *producerSession
 }
 
-func (s *session) recentBatches() []batchInfo { return s.window[:s.length] }
+func (s *producerSession) recentBatches() []batchInfo { return s.window[:s.windowLen] }
 
-func (s *session) last() batchInfo { return s.window[s.length-1] }
+func (s *producerSession) lastBatch() batchInfo { return s.window[s.windowLen-1] }
 
-func (s *session) push(b batchInfo) {
-	if s.length == windowBatches {
+func (s *producerSession) push(b batchInfo) {
+	if s.windowLen == windowBatches {
 		copy(s.window[:], s.window[1:])
-		s.length--
+		s.windowLen--
 	}
-	s.window[s.length] = b
-	s.length++
+	s.window[s.windowLen] = b
+	s.windowLen++
 }
 
 // checkSequence validates a batch's producer epoch and sequence number. s is nil if the producer
 // has no session. The offset is meaningful only for a Duplicate.
-func (s *session) checkSequence(epoch int16, base int32, count int) (raftcore.Verdict, raftcore.Offset) {
+func (s *producerSession) checkSequence(epoch int16, base int32, count int) (raftcore.Verdict, raftcore.Offset) {
 	switch {
 	case s == nil && base != 0:
 		return raftcore.UnknownProducer, -1
@@ -71,50 +74,50 @@ func (s *session) checkSequence(epoch int16, base int32, count int) (raftcore.Ve
 	return s.checkDuplicate(base, count)
 }
 
-func (s *session) nextSequence() int32 {
-	return recordbatch.NextSequence(s.last().base, int(s.last().count))
+func (s *producerSession) nextSequence() int32 {
+	return recordbatch.NextSequence(s.lastBatch().baseSequence, int(s.lastBatch().count))
 }
 
 // checkDuplicate classifies a batch with an unexpected sequence number as a duplicate or a gap.
-func (s *session) checkDuplicate(base int32, count int) (raftcore.Verdict, raftcore.Offset) {
+func (s *producerSession) checkDuplicate(base int32, count int) (raftcore.Verdict, raftcore.Offset) {
 	for _, w := range s.recentBatches() {
-		if w.base == base && int(w.count) == count {
+		if w.baseSequence == base && int(w.count) == count {
 			return raftcore.Duplicate, w.offset
 		}
 	}
-	behind, window := s.distanceBehind(base), s.distanceBehind(s.window[0].base)
-	if behind <= sequenceDistanceMax && uint64(behind) <= s.written && behind-int64(count) >= window {
-		return raftcore.Duplicate, -1 // stored, but its offset is no longer known
+	behind, window := s.distanceBehind(base), s.distanceBehind(s.window[0].baseSequence)
+	if behind <= sequenceDistanceMax && uint64(behind) <= s.recordsInEpoch && behind-int64(count) >= window {
+		return raftcore.Duplicate, -1 // an old duplicate whose offset is no longer known
 	}
 	return raftcore.SequenceGap, -1
 }
 
 // distanceBehind returns how many records base lies before the next expected sequence number.
-func (s *session) distanceBehind(base int32) int64 {
+func (s *producerSession) distanceBehind(base int32) int64 {
 	return int64((uint32(s.nextSequence()) - uint32(base)) & math.MaxInt32)
 }
 
-func (s *session) accept(epoch int16, b batchInfo, timeMillis int64) {
+func (s *producerSession) accept(epoch int16, b batchInfo, timeMillis int64) {
 	if epoch > s.epoch {
-		s.epoch, s.written, s.length = epoch, 0, 0
+		s.epoch, s.recordsInEpoch, s.windowLen = epoch, 0, 0
 	}
-	s.written += uint64(b.count)
-	s.timeMillis = timeMillis
+	s.recordsInEpoch += uint64(b.count)
+	s.lastUsedMillis = timeMillis
 	s.push(b)
 }
 
 // sessionTable holds all producer sessions in a map and in an LRU list, which is ordered by the
 // offset of each session's latest batch.
 type sessionTable struct {
-	byID           map[int64]*session
-	oldest, newest *session
-	changed        []*session // sessions modified since the last write
+	byID           map[int64]*producerSession
+	oldest, newest *producerSession
+	changed        []*producerSession // sessions modified since the last write
 }
 
-// use marks s as the most recently used session, adding it if it is new.
-func (l *sessionTable) use(s *session) {
+// markUsed marks s as the most recently used session, adding it if it is new.
+func (l *sessionTable) markUsed(s *producerSession) {
 	if l.byID == nil {
-		l.byID = map[int64]*session{}
+		l.byID = map[int64]*producerSession{}
 	}
 	if l.byID[s.id] == nil {
 		l.byID[s.id] = s
@@ -130,7 +133,7 @@ func (l *sessionTable) use(s *session) {
 	l.newest = s
 }
 
-func (l *sessionTable) unlink(s *session) {
+func (l *sessionTable) unlink(s *producerSession) {
 	if s.older != nil {
 		s.older.newer = s.newer
 	} else {
@@ -144,18 +147,18 @@ func (l *sessionTable) unlink(s *session) {
 	s.older, s.newer = nil, nil
 }
 
-func (l *sessionTable) markChanged(s *session) {
+func (l *sessionTable) markChanged(s *producerSession) {
 	if !s.changed {
 		s.changed = true
 		l.changed = append(l.changed, s)
 	}
 }
 
-// dropOldest evicts the least recently used session if there are too many sessions or, when expired
-// is true, if it has been idle for too long.
-func (l *sessionTable) dropOldest(nowMillis int64, expired bool) (id int64, ok bool) {
+// dropOldest evicts the least recently used session if there are more than sessionsMax sessions. If
+// evictIdle is true, it also evicts that session if it has been idle for too long.
+func (l *sessionTable) dropOldest(nowMillis int64, evictIdle bool) (id int64, ok bool) {
 	s := l.oldest
-	if s == nil || len(l.byID) <= sessionsMax && (!expired || nowMillis-s.timeMillis <= sessionMillisMax) {
+	if s == nil || len(l.byID) <= sessionsMax && (!evictIdle || nowMillis-s.lastUsedMillis <= sessionIdleMillisMax) {
 		return 0, false
 	}
 	l.unlink(s)

@@ -6,9 +6,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// truncationMagic is the prefix of an encoded truncation. A client can choose the first bytes of a
-// batch, so what reliably distinguishes the two is size: a truncation is shorter than a batch
-// header, and no admitted batch is.
+// truncationMagic is the prefix of an encoded truncation. A client could start a batch with the
+// same bytes, but cannot forge a truncation: a truncation is shorter than a batch header, and nodes
+// reject such short batches.
 const (
 	truncationMagic    = "mrtrunc\x01" // the last byte is the format version
 	truncationBytesMax = len(truncationMagic) + 3*binary.MaxVarintLen64
@@ -21,20 +21,20 @@ type Truncation struct {
 	// log start offset.
 	To      raftcore.Offset
 	Bytes   uint64         // cumulative size of all batches before To
-	Discard raftcore.Index // the last entry with no record at or after To
+	Discard raftcore.Index // the last Raft entry whose records are all below To
 }
 
-// emptyEntriesMax is how many entries without records may precede the first entry with records.
-// Every election and every truncation adds such an entry, so truncating for each one would never
-// end.
+// emptyEntriesMax is how many Raft entries without records may accumulate at the start of the log
+// before they are discarded. Each truncation itself adds such an entry, so a limit of 0 would cause
+// endless truncations.
 const emptyEntriesMax = 8
 
-// Empty returns a truncation that deletes no records and only discards the entries up to last,
-// which must contain none (for example, only refused batches). It returns false while there are at
-// most emptyEntriesMax such entries.
+// Empty returns a truncation that deletes no records and only lets the Raft log be compacted up to
+// entry last. The entries up to last must contain no records. It returns false if there are at most
+// emptyEntriesMax such entries.
 func (m *Machine) Empty(last raftcore.Index) (Truncation, bool) {
 	b := &m.bounds
-	return Truncation{To: b.logStart, Bytes: b.startBytes, Discard: last}, last > b.discarded+emptyEntriesMax
+	return Truncation{To: b.logStart, Bytes: b.startBytes, Discard: last}, last > b.discardedIndex+emptyEntriesMax
 }
 
 // AppendTo appends the encoding of t to dst.
@@ -53,22 +53,23 @@ func decodeTruncation(payload []byte) (Truncation, bool) {
 	}
 	f := fieldDecoder{rest: payload[len(truncationMagic):]}
 	t := Truncation{To: raftcore.Offset(f.uvarint()), Bytes: f.uvarint(), Discard: raftcore.Index(f.uvarint())}
-	return t, f.done()
+	return t, f.fullyDecoded()
 }
 
-// truncate advances the log start offset. An outdated truncation, such as one from a deposed
-// leader, is a Duplicate. An impossible one is rejected by all replicas and changes nothing. first
-// is the high watermark before this entry, because a truncation cannot delete records of its own
-// entry.
+// truncate applies t by advancing the log start offset. An outdated truncation, such as one from a
+// deposed leader, is a Duplicate. An inconsistent truncation is Invalid and changes nothing.
+//
+// first is the high watermark before the current entry. A truncation cannot delete records from
+// that offset on.
 func (m *Machine) truncate(t Truncation, at raftcore.Index, first raftcore.Offset) raftcore.Outcome {
 	b := &m.bounds
 	switch {
-	case t.To <= b.logStart && t.Discard <= b.discarded:
+	case t.To <= b.logStart && t.Discard <= b.discardedIndex:
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: b.logStart}
-	case t.To < b.logStart || t.To > first || t.Discard < b.discarded || t.Discard >= at || t.Bytes < b.startBytes || t.Bytes > b.endBytes,
+	case t.To < b.logStart || t.To > first || t.Discard < b.discardedIndex || t.Discard >= at || t.Bytes < b.startBytes || t.Bytes > b.endBytes,
 		t.To == b.logStart && t.Bytes != b.startBytes:
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
 	}
-	b.logStart, b.startBytes, b.discarded = t.To, t.Bytes, t.Discard
+	b.logStart, b.startBytes, b.discardedIndex = t.To, t.Bytes, t.Discard
 	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: t.To}
 }
