@@ -11,9 +11,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// opsPerEntry is the number of keys that an entry from one producer sets: its index row, the
+// storeOpsPerEntry is the number of keys that an entry from one producer sets: its index row, the
 // producer session, the partition bounds and the applied state.
-const opsPerEntry = 4
+const storeOpsPerEntry = 4
 
 // applier applies committed entries to the state machine and truncates the Raft log.
 type applier struct {
@@ -40,19 +40,21 @@ func (a *applier) openMachine() error {
 		err = fmt.Errorf("%w: retention has deleted the Raft log through index %d, but the replica has applied it only through index %d", store.ErrDamaged, records.Discarded(), a.state.Applied)
 	}
 	if _, ok := a.machine.(*coordinator.Machine); ok {
-		a.cfg.Keep = coordinatorKeep
+		a.cfg.Keep = coordinatorLogLimits
 	}
 	return errors.Join(err, v.Close())
 }
 
 // apply applies committed entries, replies to their proposals, and sends the state machine's
-// changes to the LogWriter as one batch. The batch needs no fsync, because the Raft log replays it
-// after a crash. MsgStorageApplyResp is stepped only when the batch is visible, so Raft's limit on
-// unapplied bytes also bounds the LogWriter's queue.
+// changes to the LogWriter as one batch. The batch needs no fsync, because the entries are replayed
+// from the Raft log after a crash.
+//
+// Raft is notified (MsgStorageApplyResp) only once readers can see the batch. Raft's limit on
+// unapplied bytes therefore also bounds the LogWriter's queue.
 func (a *applier) apply(m *raftpb.Message) {
 	w := a.newWrite()
-	w.Batch.Grow(opsPerEntry)
-	began := a.cfg.Counters.now()
+	w.Batch.Grow(storeOpsPerEntry)
+	began := a.cfg.Counters.nowNanos()
 	for _, e := range m.GetEntries() {
 		a.applyEntry(e, w.Batch, began)
 	}
@@ -64,7 +66,7 @@ func (a *applier) apply(m *raftpb.Message) {
 	w.Done = &Persisted{Incarnation: a.cfg.Incarnation, Responses: m.GetResponses(), Applied: true, Readable: high}
 	a.disk.pendingWrites++
 	a.submitWrite(w)
-	a.reads.respondApplied()
+	a.reads.completeAppliedRounds()
 	if a.cfg.OnApplied != nil {
 		a.cfg.OnApplied(a.machine)
 	}
@@ -90,7 +92,8 @@ func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, began int64) {
 	}
 	entry, err := raftcore.DecodeEntry(e.GetData())
 	var newer *raftcore.NewerError
-	if errors.As(err, &newer) { // newer builds apply this entry, so skipping it would diverge
+	// The entry needs a newer build. Skipping it would diverge from replicas that apply it.
+	if errors.As(err, &newer) {
 		panic(err)
 	}
 	if err != nil { // the entry is committed, and every replica skips it identically
@@ -98,7 +101,7 @@ func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, began int64) {
 		return
 	}
 	outcomes := a.applyVersioned(&entry, at, b)
-	if entry.Origin == a.origin && a.proposer.waiters.len() > 0 {
+	if entry.Origin == a.proposalOrigin && a.proposer.waiters.len() > 0 {
 		a.proposer.completeProposals(&entry, at, outcomes, began)
 	}
 }
@@ -136,16 +139,16 @@ func (a *applier) reload() {
 	if err := a.openMachine(); err != nil {
 		panic(fmt.Errorf("cannot load the installed snapshot of Raft group %d: %w", a.cfg.Group, err))
 	}
-	a.reloading = false
+	a.reloadingSnapshot = false
 	a.core.SetMembers(a.state.Members)
 	a.core.SetFollowedTarget(a.state.FollowedTarget)
 	a.membersChanged = true
 	clear(a.nonMemberPeers)
 	_, high := a.machine.Bounds()
 	a.readWaiters.setReadable(high)
-	a.cfg.Logger.Debug("reloaded the state machine from the installed snapshot", withTrace(a.traces.install, "group", a.cfg.Group, "applied", a.state.Applied, "end", high)...)
-	a.traces.install.End()
-	a.traces.install = nil
+	a.cfg.Logger.Debug("reloaded the state machine from the installed snapshot", appendTraceID(a.traces.snapshotInstallSpan, "group", a.cfg.Group, "applied", a.state.Applied, "end", high)...)
+	a.traces.snapshotInstallSpan.End()
+	a.traces.snapshotInstallSpan = nil
 	if a.cfg.OnApplied != nil {
 		a.cfg.OnApplied(a.machine)
 	}

@@ -7,27 +7,28 @@ import "sync/atomic"
 type Backlog struct {
 	// Clock is used to measure write throughput. If it is nil, throughput is unknown.
 	Clock SteadyClock
-	// Progress returns a counter that changes while the disk advances background work that commits
-	// may wait for. It is nil if there is no such work.
+	// Progress returns a counter that increases while the store does background disk work, which
+	// commits may have to wait for. It is nil if the store has no background work.
 	Progress func() uint64
 
-	now     atomic.Int64 // current time, in ticks
-	pending atomic.Int64 // unfinished writes; if 0, oldestAt and progressAt are meaningless
-	// oldestAt is the tick at which the oldest write was queued that the LogWriter has not reached
-	// or is committing. progressAt is the tick at which the disk last made progress, or the queue
-	// stopped being empty.
-	oldestAt, progressAt atomic.Int64
-	bytesPerSecond       atomic.Int64
+	nowTicks      atomic.Int64 // current time, in ticks
+	pendingWrites atomic.Int64 // number of writes that are queued or being committed
+	// oldestQueuedTick is when the write measured by Log was queued. lastProgressTick is when the
+	// disk last made progress, or the queue last became non-empty. Both are valid only while
+	// pendingWrites is above 0.
+	oldestQueuedTick, lastProgressTick atomic.Int64
+	bytesPerSecond                     atomic.Int64
 
 	lastProgress uint64 // value of Progress at the latest tick
 
-	// bytes and millis accumulate the next throughput measurement. Only the LogWriter uses them.
-	bytes, millis int64
+	// windowBytes and windowMillis accumulate the next throughput measurement. Only the LogWriter
+	// uses them.
+	windowBytes, windowMillis int64
 }
 
 const (
-	// throughputSampleBytesMin is the smallest commit that is measured. A smaller one takes as long
-	// as an fsync, whatever the disk's throughput.
+	// throughputSampleBytesMin is the smallest commit that counts toward the throughput. The
+	// duration of a smaller commit reflects only fsync latency.
 	throughputSampleBytesMin = 256 << 10
 	// throughputWindowMillisMin is the write time needed for a new throughput measurement.
 	throughputWindowMillisMin = 100
@@ -38,32 +39,32 @@ func (b *Backlog) Tick() {
 	if b == nil {
 		return
 	}
-	now := b.now.Add(1)
+	now := b.nowTicks.Add(1)
 	if b.Progress == nil {
 		return
 	}
 	if p := b.Progress(); p != b.lastProgress {
 		b.lastProgress = p
-		b.progressAt.Store(now)
+		b.lastProgressTick.Store(now)
 	}
 }
 
-// Log returns the age, in ticks, of the oldest write that the LogWriter has not reached or is
-// committing. That is how long a vote must wait. Writes left over from an earlier commit do not
-// count, because votes go ahead of them.
+// Log returns how many ticks the oldest pending log write has waited, which estimates how long a
+// vote would wait for the disk. Writes that did not fit into the previous commit are ignored,
+// because votes are committed ahead of them.
 func (b *Backlog) Log() int {
-	if b == nil || b.pending.Load() == 0 {
+	if b == nil || b.pendingWrites.Load() == 0 {
 		return 0
 	}
-	return int(b.now.Load() - b.oldestAt.Load())
+	return int(b.nowTicks.Load() - b.oldestQueuedTick.Load())
 }
 
 // Stalled returns the number of ticks for which writes have been pending without disk progress.
 func (b *Backlog) Stalled() int {
-	if b == nil || b.pending.Load() == 0 {
+	if b == nil || b.pendingWrites.Load() == 0 {
 		return 0
 	}
-	return int(b.now.Load() - b.progressAt.Load())
+	return int(b.nowTicks.Load() - b.lastProgressTick.Load())
 }
 
 // Pace returns the recent log throughput in bytes per second of write time, or 0 if unknown.
@@ -79,10 +80,10 @@ func (b *Backlog) recordQueued() int64 {
 	if b == nil {
 		return 0
 	}
-	now := b.now.Load()
-	if b.pending.Add(1) == 1 {
-		b.oldestAt.Store(now)
-		b.progressAt.Store(now)
+	now := b.nowTicks.Load()
+	if b.pendingWrites.Add(1) == 1 {
+		b.oldestQueuedTick.Store(now)
+		b.lastProgressTick.Store(now)
 	}
 	return now
 }
@@ -90,21 +91,22 @@ func (b *Backlog) recordQueued() int64 {
 // recordStarted records that the LogWriter has reached a write that was queued at tick since.
 func (b *Backlog) recordStarted(since int64) {
 	if b != nil {
-		b.oldestAt.Store(since)
+		b.oldestQueuedTick.Store(since)
 	}
 }
 
-// recordFinished records a completed commit of the given number of writes. The writes that were
-// queued meanwhile start next.
+// recordFinished records that a commit of the given number of writes has completed. It restarts the
+// wait time for the writes that are still queued.
 func (b *Backlog) recordFinished(writes int) {
 	if b == nil {
 		return
 	}
-	now := b.now.Load()
-	b.oldestAt.Store(now)
-	b.progressAt.Store(now)
-	// Must come last: a write queued to an idle log sets its own timestamps.
-	b.pending.Add(-int64(writes))
+	now := b.nowTicks.Load()
+	b.oldestQueuedTick.Store(now)
+	b.lastProgressTick.Store(now)
+	// Decrement last. Once the count is 0, recordQueued sets the timestamps, and the stores above
+	// must not overwrite them.
+	b.pendingWrites.Add(-int64(writes))
 }
 
 // nowMillis returns the monotonic time to pass to recordThroughput.
@@ -120,9 +122,9 @@ func (b *Backlog) recordThroughput(bytes int, began int64) {
 	if b == nil || b.Clock == nil || bytes < throughputSampleBytesMin {
 		return
 	}
-	b.bytes += int64(bytes)
-	if b.millis += b.nowMillis() - began; b.millis >= throughputWindowMillisMin {
-		b.bytesPerSecond.Store(b.bytes * 1000 / b.millis)
-		b.bytes, b.millis = 0, 0
+	b.windowBytes += int64(bytes)
+	if b.windowMillis += b.nowMillis() - began; b.windowMillis >= throughputWindowMillisMin {
+		b.bytesPerSecond.Store(b.windowBytes * 1000 / b.windowMillis)
+		b.windowBytes, b.windowMillis = 0, 0
 	}
 }

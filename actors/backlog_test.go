@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	preVote     = raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE
-	preVoteResp = raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE
-	voteType    = raftv1.MessageType_MESSAGE_TYPE_VOTE
-	voteResp    = raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE
+	preVoteMsgType     = raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE
+	preVoteRespMsgType = raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE
+	voteMsgType        = raftv1.MessageType_MESSAGE_TYPE_VOTE
+	voteRespMsgType    = raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE
 )
 
 // newFollowerFixture returns a fixture whose replica does not campaign at startup.
@@ -29,7 +29,7 @@ func voteRequest(typ raftv1.MessageType, from, term uint64) *raftv1.Envelope {
 	return &raftv1.Envelope{Type: typ, FromReplica: from, Term: term, Index: 9, LogTerm: term - 1}
 }
 
-func countOfType(out []sentMessage, typ raftv1.MessageType) (n int) {
+func countMessagesOfType(out []sentMessage, typ raftv1.MessageType) (n int) {
 	for _, s := range out {
 		if s.env.Type == typ {
 			n++
@@ -38,41 +38,41 @@ func countOfType(out []sentMessage, typ raftv1.MessageType) (n int) {
 	return n
 }
 
-// unstall ends the disk stall and passes the held writes to the LogWriter.
-func (r *fixture) unstall() []sentMessage {
-	r.stalled = false
-	for _, m := range r.held {
+// endDiskStall ends the disk stall and passes the held writes to the LogWriter.
+func (r *fixture) endDiskStall() []sentMessage {
+	r.diskStalled = false
+	for _, m := range r.heldWrites {
 		r.system.Root.Send(r.writer, m)
 	}
-	r.held = nil
+	r.heldWrites = nil
 	return r.run()
 }
 
-func TestResponseWithoutWriteSkipsLogQueue(t *testing.T) {
+func TestPreVoteResponseSkipsWriteQueue(t *testing.T) {
 	r := newFollowerFixture(t, nil)
-	r.stalled = true
-	r.post(inbound(2, voteRequest(preVote, 2, 7)))
-	if out := r.run(); countOfType(out, preVoteResp) != 1 || len(r.held) != 0 {
-		t.Fatalf("%v, and %d writes", out, len(r.held))
+	r.diskStalled = true
+	r.post(newInbound(2, voteRequest(preVoteMsgType, 2, 7)))
+	if out := r.run(); countMessagesOfType(out, preVoteRespMsgType) != 1 || len(r.heldWrites) != 0 {
+		t.Fatalf("%v, and %d writes", out, len(r.heldWrites))
 	}
 }
 
 func TestResponseWaitsForEarlierSyncedWrite(t *testing.T) {
 	r := newFollowerFixture(t, nil)
-	r.stalled = true
-	r.post(inbound(2, voteRequest(voteType, 2, 7)))
+	r.diskStalled = true
+	r.post(newInbound(2, voteRequest(voteMsgType, 2, 7)))
 	first := r.run()
-	r.post(inbound(2, voteRequest(voteType, 2, 7))) // the vote is in memory but not yet durable
-	r.post(inbound(3, voteRequest(voteType, 3, 7)))
-	if out := slices.Concat(first, r.run()); countOfType(out, voteResp) != 0 || len(r.held) != 1 {
-		t.Fatalf("before the vote is durable: %v, and %d writes", out, len(r.held))
+	r.post(newInbound(2, voteRequest(voteMsgType, 2, 7))) // the vote is in memory but not yet durable
+	r.post(newInbound(3, voteRequest(voteMsgType, 3, 7)))
+	if out := slices.Concat(first, r.run()); countMessagesOfType(out, voteRespMsgType) != 0 || len(r.heldWrites) != 1 {
+		t.Fatalf("before the vote is durable: %v, and %d writes", out, len(r.heldWrites))
 	}
-	if out := r.unstall(); countOfType(out, voteResp) != 3 {
+	if out := r.endDiskStall(); countMessagesOfType(out, voteRespMsgType) != 3 {
 		t.Fatalf("when it is durable: %v", out)
 	}
-	r.stalled = true
-	r.post(inbound(2, voteRequest(voteType, 2, 7)))
-	if out := r.run(); countOfType(out, voteResp) != 1 {
+	r.diskStalled = true
+	r.post(newInbound(2, voteRequest(voteMsgType, 2, 7)))
+	if out := r.run(); countMessagesOfType(out, voteRespMsgType) != 1 {
 		t.Fatalf("once more: %v", out)
 	}
 }
@@ -92,19 +92,19 @@ func TestCampaignSuppressedByLogBacklog(t *testing.T) {
 	r.post(&Campaign{})
 	for range 3 * ElectionTicksDefault {
 		r.ticks.add()
-		r.post(tick{})
-		if out := r.run(); countOfType(out, preVote) != 0 {
+		r.post(ticksPending{})
+		if out := r.run(); countMessagesOfType(out, preVoteMsgType) != 0 {
 			t.Fatalf("%v", out)
 		}
 	}
-	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, Term: 1}))
-	if out := r.run(); countOfType(out, voteType) != 0 {
+	r.post(newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, Term: 1}))
+	if out := r.run(); countMessagesOfType(out, voteMsgType) != 0 {
 		t.Fatalf("asked to take over: %v", out)
 	}
 	b.recordFinished(1)
 	r.ticks.add()
-	r.post(tick{})
-	if out := r.run(); countOfType(out, preVote) != 2 {
+	r.post(ticksPending{})
+	if out := r.run(); countMessagesOfType(out, preVoteMsgType) != 2 {
 		t.Fatalf("when the log has caught up: %v", out)
 	}
 }
@@ -151,7 +151,7 @@ func (k *commitRecordingKV) Commit(b *store.Batch, sync bool) error {
 func TestLogWriterBatchesAllQueuedWrites(t *testing.T) {
 	kv := &commitRecordingKV{}
 	r := newFixture(t, func(k store.KV) store.KV { kv.KV = k; return kv })
-	r.disp.run()
+	r.dispatcher.run()
 	kv.commits = nil
 	const many = 5000
 	for range many {
@@ -166,7 +166,7 @@ func TestLogWriterBatchesAllQueuedWrites(t *testing.T) {
 func TestLogWriterCommitsVotesFirst(t *testing.T) {
 	kv := &commitRecordingKV{}
 	r := newFixture(t, func(k store.KV) store.KV { kv.KV = k; return kv })
-	r.disp.run()
+	r.dispatcher.run()
 	kv.commits = nil
 	one, two := actor.NewPID("here", "one"), actor.NewPID("here", "two")
 	large := func(key string, of *actor.PID) *Write {

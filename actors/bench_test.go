@@ -16,11 +16,11 @@ func BenchmarkAppend(b *testing.B) {
 			b.Run(fmt.Sprintf("%s/%d-per-turn", name, batch), func(b *testing.B) {
 				r := newFixture(b, nil)
 				r.counters.Nanos = clock
-				r.elect()
+				r.electAsLeader()
 				ms := make([]any, batch)
 				b.ReportAllocs()
 				for i := 0; b.Loop(); i++ {
-					since := r.counters.now()
+					since := r.counters.nowNanos()
 					for j := range ms {
 						ms[j] = &Propose{Payload: []byte("a record batch"), Reply: discardReply{}, Since: since}
 					}

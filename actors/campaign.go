@@ -9,24 +9,25 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// campaignsMax is the number of early campaigns after which a replica falls back to its election
-// timeout. Retries are needed because peers may not have started their replicas, or noticed the
-// leader's exit, yet.
-const campaignsMax = 10
+// earlyCampaignsMax is how often a replica campaigns without waiting for its election timeout.
+// Several attempts are needed because peers may not yet have started their replicas or noticed the
+// leader's exit.
+const earlyCampaignsMax = 10
 
-// campaignStaggerTicks is the delay between the early campaigns of two replicas. Like etcd/raft's
-// randomized timeouts, it avoids split votes.
+// campaignStaggerTicks is the delay between the campaigns of two voters that have both lost their
+// leader. Like etcd/raft's randomized timeouts, it avoids split votes.
 const campaignStaggerTicks = 3
 
 // campaigner starts early campaigns, which are elections that do not wait for the election timeout.
 type campaigner struct {
 	*sharedState
-	campaignsLeft   int                // remaining early campaigns
-	ticksToCampaign int                // until the next early campaign
-	lostLeader      raftcore.ReplicaID // the exited leader that triggered them, or 0
+	campaignsLeft   int                // remaining attempts to campaign before the election timeout
+	ticksToCampaign int                // ticks until the next attempt
+	lostLeader      raftcore.ReplicaID // the leader whose exit triggered the campaigns, or 0
 }
 
-// advance ticks Raft, which may start an election, and then starts an early campaign if one is due.
+// advance ticks Raft, which may start an election, and then starts a scheduled campaign if one is
+// due.
 func (c *campaigner) advance(ticks int) {
 	if !c.awaitingCampaign() && !c.diskBacklogged() {
 		for range ticks {
@@ -42,9 +43,9 @@ func (c *campaigner) busy() bool { return c.campaignsLeft > 0 }
 
 func (c *campaigner) shutdown() {}
 
-// awaitingCampaign reports whether the replica is waiting for a scheduled early campaign or for
-// pre-vote responses. Its election timeout is paused meanwhile, so that it cannot disturb the
-// staggered order.
+// awaitingCampaign reports whether the replica is waiting for a scheduled campaign or for pre-vote
+// responses. Its election timeout is paused meanwhile, so that the voters campaign one after
+// another as scheduled.
 func (c *campaigner) awaitingCampaign() bool {
 	if c.campaignsLeft == 0 {
 		return false
@@ -60,7 +61,7 @@ func (c *campaigner) diskBacklogged() bool {
 	return c.leaderTerm == 0 && c.cfg.Backlog.Log() > c.cfg.ElectionTicks
 }
 
-// campaign starts an early campaign, at most once per tick, while the group has no leader. A
+// campaign starts a scheduled campaign, at most once per tick, while the group has no leader. A
 // needless campaign is harmless, because a pre-vote changes no state on peers.
 func (c *campaigner) campaign(ticks int) {
 	c.ticksToCampaign -= ticks
@@ -96,11 +97,12 @@ func (c *campaigner) onVoteRequest(m *raftpb.Message) {
 	}
 	last, err := c.log.LastIndex()
 	if err != nil {
-		return // ignore the request; a scheduled campaign still starts
+		// Without the last index the logs cannot be compared, so leave the schedule unchanged.
+		return
 	}
 	term, err := c.log.Term(last)
 	switch {
-	case err != nil: // ignore the request, as above
+	case err != nil: // the logs cannot be compared; leave the schedule unchanged
 	case term > m.GetLogTerm() || term == m.GetLogTerm() && last > m.GetIndex():
 		c.campaignInstead(m.GetFrom())
 	case m.GetType() == raftpb.MsgVote:
@@ -110,10 +112,10 @@ func (c *campaigner) onVoteRequest(m *raftpb.Message) {
 	}
 }
 
-// campaignInstead schedules a campaign in place of a candidate that cannot win. Several voters may
-// get its request together and would split the vote repeatedly (simulator seed 340013316), so they
-// stagger their campaigns. A repeated request counts as a tick, because a replica on a starting
-// node may not receive ticks yet.
+// campaignInstead schedules a campaign because the given candidate's log is too old to win. Several
+// voters may do this together, so they stagger their campaigns to avoid repeated split votes
+// (simulator seed 340013316). Each repeated vote request shortens the delay by one tick, because a
+// replica on a starting node may not receive ticks yet.
 func (c *campaigner) campaignInstead(candidate uint64) {
 	lost := uint64(c.lostLeader)
 	if c.campaignsLeft == 0 {
@@ -129,11 +131,14 @@ func (c *campaigner) campaignInstead(candidate uint64) {
 	}
 }
 
-// onNodeGone forgets a leader whose process has exited, and schedules early campaigns. The first
-// remaining voter campaigns after the given number of ticks. The others follow in case its log is
-// too short (see onVoteRequest). The order differs per group, so that no single node inherits all
-// leaderships. A false report is safe: the voting rules are unchanged, and a live leader keeps its
-// term unless a majority has forgotten it.
+// onNodeGone handles the exit of node n's process. If the leader was on n, the replica forgets that
+// leader and schedules a campaign without waiting for the election timeout.
+//
+// The first remaining voter campaigns after the given number of ticks, and the others follow in
+// case its log is too short. The order differs per group, so that no single node inherits all
+// leaderships.
+//
+// A false report is safe: a live leader keeps its term unless a majority has forgotten it.
 func (c *campaigner) onNodeGone(n raftcore.NodeID, after int) {
 	leader := c.core.Status().Leader
 	if leader == 0 || c.nodeOf(leader) != n || leader == c.log.Replica() {
@@ -147,7 +152,7 @@ func (c *campaigner) onNodeGone(n raftcore.NodeID, after int) {
 	}
 	c.cfg.Counters.LeadersGone.Add(1)
 	if rank, ok := campaignRank(c.cfg.Group, c.state.ConfState.GetVoters(), uint64(c.log.Replica()), uint64(leader)); ok {
-		c.campaignsLeft, c.ticksToCampaign, c.lostLeader = campaignsMax, after+rank*campaignStaggerTicks, leader
+		c.campaignsLeft, c.ticksToCampaign, c.lostLeader = earlyCampaignsMax, after+rank*campaignStaggerTicks, leader
 	}
 }
 

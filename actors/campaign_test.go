@@ -8,12 +8,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Failover needs no tick even if the first voter to campaign lacks an entry, as in about half of
-// the groups under load. The second voter must campaign without waiting for its stagger.
+// Failover must complete without any tick, even if the first voter to campaign lacks an entry. The
+// second voter must then campaign immediately instead of after campaignStaggerTicks.
 func TestCampaignFailoverNeedsNoTick(t *testing.T) {
 	for name, behind := range map[string]raftcore.NodeID{"the first has all": 3, "the first lacks an entry": 2, "none lacks one": 1} {
 		t.Run(name, func(t *testing.T) {
-			g := newGroup(t, Keep{})
+			g := newTestRaftGroup(t, Keep{})
 			g.propose("before")
 			g.isolated[behind] = behind != 1
 			g.propose("not everywhere")
@@ -59,7 +59,7 @@ func TestCampaignRankRotatesByGroup(t *testing.T) {
 // A voter that keeps granting pre-votes must defer its own campaign, however long the candidate
 // takes.
 func TestCampaignDeferredAfterGrantingPreVote(t *testing.T) {
-	g := newGroup(t, Keep{})
+	g := newTestRaftGroup(t, Keep{})
 	g.propose("one")
 	g.isolated[1] = true
 	g.nodes[3].post(&NodeGone{Node: 1})
@@ -86,9 +86,9 @@ func TestCampaignDeferredAfterGrantingPreVote(t *testing.T) {
 func TestCampaignAfterRestartWithStaleFirstVoter(t *testing.T) {
 	for _, c := range []struct {
 		away raftcore.NodeID // node that stays down, or 0
-		asks int             // campaigns of node 2 after its first
+		asks int             // how many more times node 2 campaigns after its first attempt
 	}{{0, 0}, {1, campaignStaggerTicks}} {
-		g := newGroup(t, Keep{})
+		g := newTestRaftGroup(t, Keep{})
 		g.propose("before")
 		g.isolated[2] = true
 		g.propose("not on node 2")
@@ -100,7 +100,7 @@ func TestCampaignAfterRestartWithStaleFirstVoter(t *testing.T) {
 		g.run()
 		for range c.asks {
 			g.nodes[2].ticks.add()
-			g.nodes[2].post(tick{})
+			g.nodes[2].post(ticksPending{})
 			g.run()
 		}
 		if st := g.nodes[3].status(); st.Leader != 3 && (st.Leader != 1 || c.away == 1) {

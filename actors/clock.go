@@ -10,47 +10,47 @@ import (
 // TickCount counts the ticks that a replica has not processed yet. The clock actor adds ticks and
 // the replica takes them.
 type TickCount struct {
-	n           atomic.Int32
-	notifyAfter atomic.Int32 // ticks to accumulate before notifying; 0 notifies on the first
+	pendingTicks     atomic.Int32
+	notifyAfterTicks atomic.Int32 // ticks to accumulate before notifying; 0 notifies on the first
 }
 
 // add counts one tick and reports whether the replica must be notified, which is when the count
-// reaches notifyAfter.
-func (t *TickCount) add() bool { return t.n.Add(1) == max(1, t.notifyAfter.Load()) }
+// reaches notifyAfterTicks.
+func (t *TickCount) add() bool { return t.pendingTicks.Add(1) == max(1, t.notifyAfterTicks.Load()) }
 
-func (t *TickCount) take() int { return int(t.n.Swap(0)) }
+func (t *TickCount) take() int { return int(t.pendingTicks.Swap(0)) }
 
 // setNotifyAfter delays the next notification until the given number of ticks has accumulated, or
 // restores immediate notification if it is 0. It takes and returns the pending ticks.
 func (t *TickCount) setNotifyAfter(ticks int32) (passed int) {
-	t.notifyAfter.Store(ticks)
-	// Take after storing. A tick counted in between sent no notification, and would suppress later
-	// ones if it stayed in the count.
+	t.notifyAfterTicks.Store(ticks)
+	// Reset the count only after storing notifyAfterTicks. A tick added in between triggers no
+	// notification, and would suppress later ones if it stayed in the count.
 	return t.take()
 }
 
-// clockActor forwards the node's ticks to its replicas. Ticks are counted instead of sent one by
-// one, so a busy replica has at most one tick message in its mailbox.
-type clockActor struct{ tracked []*Track }
+// tickDistributor forwards the node's ticks to its replicas. Ticks are counted instead of sent one
+// by one, so a busy replica has at most one tick message in its mailbox.
+type tickDistributor struct{ trackedReplicas []*Track }
 
 // ClockProps returns the Props for spawning the clock actor. The caller must send it ClockTick.
 func ClockProps(opts ...actor.PropsOption) *actor.Props {
-	return actor.PropsFromProducer(func() actor.Actor { return &clockActor{} }, opts...)
+	return actor.PropsFromProducer(func() actor.Actor { return &tickDistributor{} }, opts...)
 }
 
 // Receive implements actor.Actor.
-func (c *clockActor) Receive(ctx actor.Context) {
+func (c *tickDistributor) Receive(ctx actor.Context) {
 	switch m := ctx.Message().(type) {
 	case *ClockTick:
-		for _, t := range c.tracked {
+		for _, t := range c.trackedReplicas {
 			if t.Ticks.add() {
-				ctx.Send(t.PID, tick{})
+				ctx.Send(t.PID, ticksPending{})
 			}
 		}
 	case *Track:
-		c.tracked = append(c.tracked, m)
+		c.trackedReplicas = append(c.trackedReplicas, m)
 	case *Untrack:
-		c.tracked = slices.DeleteFunc(c.tracked, func(t *Track) bool { return t.PID.Equal(m.PID) })
+		c.trackedReplicas = slices.DeleteFunc(c.trackedReplicas, func(t *Track) bool { return t.PID.Equal(m.PID) })
 	}
 }
 

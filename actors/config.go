@@ -39,8 +39,8 @@ const (
 // Default limits of a replica.
 const (
 	entryBytesMaxDefault = 8 << 20
-	// Per group, and equal to the size of one commit. Followers that need older entries are served
-	// from the store.
+	// cacheBytesDefault is the size of each Raft group's entry cache, and equals the size limit of
+	// one commit. Older entries are read from the store.
 	cacheBytesDefault = 16 << 20
 )
 
@@ -48,7 +48,7 @@ const (
 type ReplicaConfig struct {
 	Group raftcore.GroupID
 	Node  raftcore.NodeID
-	Start uint64 // the node's start number; with the replica ID, it identifies proposals
+	Start uint64 // counts the node's restarts; part of each proposal's unique ID
 	// FirstProposal is the sequence number of the replica's first proposal. Numbers must be unique
 	// within one start of the node, so a respawned replica must begin above all earlier ones.
 	FirstProposal uint64
@@ -89,11 +89,11 @@ type ReplicaConfig struct {
 	// Campaign makes the replica campaign immediately instead of after an election timeout. It is
 	// set on the preferred leader of a new group.
 	Campaign bool
-	// Retention is the partition's retention policy, until a Retain message replaces it.
+	// Retention is the partition's retention policy, until a SetRetention message replaces it.
 	Retention partition.Retention
-	// AskSettings requests confirmation that Retention is current. The response is a Settings
-	// message with the same number, preceded by a Retain if the policy has changed. If AskSettings
-	// is nil, Retention is always considered current.
+	// AskSettings requests confirmation that Retention is up to date. The replica later receives a
+	// SettingsConfirmed message with the same request number, after a SetRetention if the policy
+	// has changed. If AskSettings is nil, Retention is always considered up to date.
 	AskSettings func(question uint64)
 	// Coordinator limits the state of a consumer group coordinator.
 	//
@@ -117,8 +117,8 @@ type ReplicaConfig struct {
 	ElectionTicks int // election timeout; default 10
 	EntryBytesMax int // maximum payload bytes merged into one entry; default 8 MiB
 	CacheBytes    int // size of the cache of recent entries; default 16 MiB
-	// Recent limits the combined size of the entry caches on the node. If it is nil, there is no
-	// limit.
+	// Recent limits the combined size of all replicas' caches of recent entries. If it is nil,
+	// there is no combined limit.
 	Recent     *store.Recent
 	ChunkBytes int // size of outgoing snapshot chunks; default 256 KiB
 	// GoesQuiet enables quiescence: an idle group stops ticking.

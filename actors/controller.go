@@ -15,9 +15,9 @@ import (
 // selects the default.
 type PlanLimits struct {
 	TargetsOpen   int // concurrent replica moves, each of which sends a snapshot; default 8
-	Commands      int // metadata commands; default 32
+	Commands      int // metadata commands per plan; default 32
 	Confirmations int // additional commands that confirm deleted replicas; default 256
-	Transfers     int // leadership transfers; default 32
+	Transfers     int // leadership transfers per plan; default 32
 	Balance       int // leadership transfers that only balance leaders; default 4
 }
 
@@ -27,9 +27,9 @@ type ControllerConfig struct {
 	// replicas are moved to other nodes. A shorter time restores the replication factor sooner, but
 	// copies data for nodes that would have returned. 0 disables replacement.
 	ReplaceAfterTicks int
-	// RaiseAfter is how long all nodes must have run builds that support a cluster version before
-	// the upgrade is finalized automatically. Until then it can be rolled back. 0 disables
-	// automatic finalization.
+	// RaiseAfter is the delay before an upgrade is finalized automatically, counted from when all
+	// nodes run builds that support the new cluster version. Until then the upgrade can be rolled
+	// back. 0 disables automatic finalization.
 	RaiseAfter time.Duration
 	// Cluster is the cluster ID.
 	Cluster string
@@ -41,8 +41,8 @@ type ControllerConfig struct {
 	Coordinators int
 	Plan         PlanLimits
 
-	// LedPerReportMax is the maximum number of groups in a node report. A node that leads more
-	// rotates through them. The default is 1000.
+	// LedPerReportMax limits how many of the Raft groups that a node leads are listed in one status
+	// report. Successive reports rotate through the rest. The default is 1000.
 	LedPerReportMax int
 
 	Node          raftcore.NodeID
@@ -60,15 +60,15 @@ type Finding struct {
 }
 
 // FindingBoard holds the findings that the Controller has published.
-type FindingBoard struct{ p atomic.Pointer[[]Finding] }
+type FindingBoard struct{ latestFindings atomic.Pointer[[]Finding] }
 
 // Load returns the latest findings. There are none unless this node leads the metadata group.
 func (b *FindingBoard) Load() []Finding {
-	if f := b.p.Load(); f != nil {
+	if f := b.latestFindings.Load(); f != nil {
 		return *f
 	}
 	return nil
 }
 
 // Store replaces the findings. Only the Controller calls it.
-func (b *FindingBoard) Store(f []Finding) { b.p.Store(&f) }
+func (b *FindingBoard) Store(f []Finding) { b.latestFindings.Store(&f) }

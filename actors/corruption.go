@@ -23,11 +23,11 @@ import (
 // A replica that needs a corrupt value to continue panics with the *store.DamageError. The Router
 // restarts it after a repair, or marks it so that it never runs again.
 
-// Damaged notifies a replica that a read of its data has found corruption.
+// CorruptionDetected notifies a replica that a read of its data has found corruption.
 type Damaged struct{ Err error }
 
-// recordCorruption records corruption that only a replacement can remove, and ignores other errors.
-// The store reports corrupt entries to the Repairer directly.
+// recordCorruption marks this replica as needing replacement if err reports corrupt data. It
+// ignores corrupt log entries, which the store reports to the Repairer directly.
 func (m *sharedState) recordCorruption(err error) {
 	damage := store.Damage(m.cfg.Group, err)
 	if damage == nil || m.corruption != nil {
@@ -46,9 +46,9 @@ func (m *sharedState) recordCorruption(err error) {
 	m.corruption = damage
 }
 
-// repairStatus returns the state of the repair of this replica's log. It ignores reports about
-// another generation: the Repairer keeps reporting a replaced replica's entries until it next reads
-// them, and those must not get this replica replaced too.
+// repairStatus returns the repair state of this replica's log. It ignores reports about another
+// store generation. Those concern an earlier replica of the group on this node, and must not cause
+// this replica to be replaced too.
 func (m *sharedState) repairStatus() RepairStatus {
 	if m.repair.State == NoRepair || m.repair.Generation != m.log.Generation() {
 		return RepairStatus{}
@@ -56,12 +56,14 @@ func (m *sharedState) repairStatus() RepairStatus {
 	return m.repair
 }
 
-// stopAfterRollback retires a replica whose disk was rolled back to an earlier state. It has lost
-// entries that it acknowledged, and after a restart it could vote before its leader notices.
+// stopAfterRollback permanently stops a replica whose disk was rolled back to an earlier state. The
+// replica has lost entries that it acknowledged, so it must not vote after a restart.
 //
-// Two kinds of replica stop without being marked corrupt. Marking a metadata replica would stop the
-// node. In a group of two voters, the other has every committed entry but could never replace this
-// one alone.
+// The replica is marked as corrupt, with two exceptions:
+//
+//   - Marking a metadata replica would stop the whole node.
+//   - In a group of two voters, the other voter has every committed entry but no quorum to replace
+//     this one.
 func (r *Replica) stopAfterRollback() {
 	if r.cfg.Group == raftcore.MetadataGroup || len(r.state.ConfState.GetVoters()) == 2 {
 		r.fail(ErrQuarantined)
@@ -70,30 +72,33 @@ func (r *Replica) stopAfterRollback() {
 	panic(&store.DamageError{Group: r.cfg.Group, File: "log", Err: ErrQuarantined})
 }
 
-// raftStorage is a replica's raft.Storage. etcd/raft panics on every storage error except
-// ErrCompacted. It reads applied entries only to send them to followers, so a corrupt one is
-// reported as compacted, and the snapshot that would follow is withheld. The follower then waits
-// for the repair while the group continues.
+// raftStorage is a replica's raft.Storage. It keeps a corrupt applied entry from stopping the
+// leader, because etcd/raft panics on every storage error except ErrCompacted.
+//
+// Raft reads applied entries only to send them to followers. A corrupt one is reported as
+// compacted, and the snapshot that Raft then requests is reported as unavailable. The follower
+// waits for the repair while the group continues.
 type raftStorage struct {
 	*store.Log
-	member *sharedState
-	disk   *diskTracker
+	replica *sharedState
+	disk    *diskTracker
 
-	readFailed bool // the latest read hit a corrupt entry
+	lastReadCorrupt bool // the latest read hit a corrupt entry
 }
 
-// translate returns the error for etcd/raft after a read of entry i has failed.
-func (l *raftStorage) translate(i uint64, err error) error {
-	damage := store.Damage(l.member.cfg.Group, err)
-	// A vote can report a commit index whose entry is still being written to disk.
+// toRaftError returns the error for etcd/raft after a read of entry i has failed.
+func (l *raftStorage) toRaftError(i uint64, err error) error {
+	damage := store.Damage(l.replica.cfg.Group, err)
+	// The entry may be missing only because its write is still pending: a vote message can advance
+	// the commit index that far.
 	if damage == nil || errors.Is(err, store.ErrNoEntry) && l.disk.busy() {
 		return err
 	}
-	if l.member.core == nil || raftcore.Index(i) > l.member.core.Status().Applied {
+	if l.replica.core == nil || raftcore.Index(i) > l.replica.core.Status().Applied {
 		panic(damage)
 	}
-	l.member.recordCorruption(damage)
-	l.readFailed = true
+	l.replica.recordCorruption(damage)
+	l.lastReadCorrupt = true
 	return raft.ErrCompacted
 }
 
@@ -103,14 +108,14 @@ func (l *raftStorage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	if err == nil || len(entries) > 0 && errors.Is(err, store.ErrDamaged) && !errors.Is(err, store.ErrNoEntry) {
 		return entries, nil
 	}
-	return nil, l.translate(lo+uint64(len(entries)), err)
+	return nil, l.toRaftError(lo+uint64(len(entries)), err)
 }
 
 // Term implements raft.Storage.
 func (l *raftStorage) Term(i uint64) (uint64, error) {
 	term, err := l.Log.Term(i)
 	if err != nil {
-		return 0, l.translate(i, err)
+		return 0, l.toRaftError(i, err)
 	}
 	return term, nil
 }
@@ -118,8 +123,8 @@ func (l *raftStorage) Term(i uint64) (uint64, error) {
 // Snapshot implements raft.Storage. It is unavailable while an entry is corrupt, because a snapshot
 // contains the whole log and would fail at that entry.
 func (l *raftStorage) Snapshot() (*raftpb.Snapshot, error) {
-	if l.readFailed || l.member.repairStatus().State != NoRepair {
-		l.readFailed = false
+	if l.lastReadCorrupt || l.replica.repairStatus().State != NoRepair {
+		l.lastReadCorrupt = false
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
 	return l.Log.Snapshot()
@@ -128,14 +133,14 @@ func (l *raftStorage) Snapshot() (*raftpb.Snapshot, error) {
 // Mark publishes that the replica is corrupt and will never run again.
 func (b *Board) Mark(m store.Mark, n raftcore.NodeID) {
 	b.Fail(m.Group, m.Replica, n, fmt.Sprintf("%s is corrupt: %s", m.File, m.Reason))
-	s := *b.p.Load()
+	s := *b.latestStatus.Load()
 	s.Damage = m.File
 	b.publish(&s)
 }
 
 // ShowRepair publishes the repair state of a failed replica that is waiting for the repair.
 func (b *Board) ShowRepair(r RepairStatus) {
-	s := *b.p.Load()
+	s := *b.latestStatus.Load()
 	s.Damage, s.Repair = r.File, r.State
 	b.publish(&s)
 }
@@ -150,7 +155,7 @@ type RepairState uint8
 const (
 	NoRepair  RepairState = iota // no entry is known to be corrupt
 	Repairing                    // entries are being fetched from peers
-	// No peer has the entries, so the Controller may replace the replica.
+	// RepairStalled means that no peer has the entries, so the Controller may replace the replica.
 	RepairStalled
 )
 

@@ -17,11 +17,11 @@ func newCorruptLeader(t *testing.T, change func(*ReplicaConfig)) *fixture {
 		c.CacheBytes = 1
 		change(c)
 	})
-	r.elect()
+	r.electAsLeader()
 	for _, p := range []string{"a", "b", "c"} {
-		ms, _ := proposals(t, p)
+		ms, _ := newProposals(t, p)
 		r.post(ms...)
-		r.post(ack(onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+		r.post(newAppendAck(requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 		r.run()
 	}
 	if n, err := kv.Rot(testGroupID, rot.Entry); n < 3 || err != nil {
@@ -30,21 +30,21 @@ func newCorruptLeader(t *testing.T, change func(*ReplicaConfig)) *fixture {
 	return r
 }
 
-// laggingAck returns the response of a follower that has only the first entry of the term.
-func laggingAck(r *fixture) *Inbound {
-	return inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: r.status().Term, Index: 2})
+// laggingFollowerAck returns the response of a follower that has only the first entry of the term.
+func laggingFollowerAck(r *fixture) *Inbound {
+	return newInbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: r.status().Term, Index: 2})
 }
 
 // A leader that cannot read the entries a follower needs keeps leading, and sends no snapshot,
 // which would fail at the same entries.
 func TestCorruptLeaderKeepsLeading(t *testing.T) {
 	r := newCorruptLeader(t, func(*ReplicaConfig) {})
-	r.post(laggingAck(r))
+	r.post(laggingFollowerAck(r))
 	r.run()
 	if n := r.counters.SnapshotsAnnounced.Load(); len(r.panics) != 0 || n != 0 {
 		t.Fatalf("panics %v, %d snapshots", r.panics, n)
 	}
-	wantAppend(t, r)
+	wantAppendSucceeds(t, r)
 }
 
 // A replica never retires itself, even if all its peers respond: they may be corrupt too.
@@ -55,7 +55,7 @@ func TestCorruptReplicaKeepsRunning(t *testing.T) {
 	if st := r.status(); len(r.panics) != 0 || st.Damage != rot.File || st.Failure != "" || !st.Standing().Corrupt {
 		t.Fatalf("panics %v, status %+v", r.panics, st)
 	}
-	wantAppend(t, r)
+	wantAppendSucceeds(t, r)
 }
 
 func TestRepairStatusIsPublished(t *testing.T) {
@@ -69,7 +69,8 @@ func TestRepairStatusIsPublished(t *testing.T) {
 	}
 }
 
-// A stalled repair of the replica that this one has replaced does not make this one corrupt.
+// A stalled repair that concerns an earlier replica on this node must not mark the current replica
+// as corrupt.
 func TestRepairOfReplacedReplicaIsIgnored(t *testing.T) {
 	r := newFixture(t, nil)
 	r.run()
@@ -79,11 +80,11 @@ func TestRepairOfReplacedReplicaIsIgnored(t *testing.T) {
 	}
 }
 
-func wantAppend(t *testing.T, r *fixture) {
+func wantAppendSucceeds(t *testing.T, r *fixture) {
 	t.Helper()
-	ms, results := proposals(t, "d")
+	ms, results := newProposals(t, "d")
 	r.post(ms...)
-	r.post(ack(onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+	r.post(newAppendAck(requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.run()
 	if !results[0].ended || results[0].Err != nil {
 		t.Errorf("an append ended with %+v", results[0])
@@ -91,5 +92,5 @@ func wantAppend(t *testing.T, r *fixture) {
 }
 
 func heartbeatResponse(r *fixture, from raftcore.NodeID) *Inbound {
-	return inbound(from, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: r.status().Term})
+	return newInbound(from, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: r.status().Term})
 }

@@ -69,8 +69,8 @@ type Counters struct {
 	QueueWrites, QueueBytes atomic.Int64
 }
 
-// now returns the time by Nanos, or 0 when durations are not measured.
-func (c *Counters) now() int64 {
+// nowNanos returns the time by Nanos, or 0 when durations are not measured.
+func (c *Counters) nowNanos() int64 {
 	if c.Nanos == nil {
 		return 0
 	}
@@ -84,8 +84,8 @@ func (c *Counters) observeSince(d *measure.Durations, began int64) {
 	}
 }
 
-// addQueued updates the queue gauges when a write is queued (n = 1) or finished (n = -1).
-func (c *Counters) addQueued(w *Write, n int64) {
+// updateQueueGauges updates the queue gauges when a write is queued (n = 1) or finished (n = -1).
+func (c *Counters) updateQueueGauges(w *Write, n int64) {
 	c.QueueWrites.Add(n)
 	c.QueueBytes.Add(n * int64(w.Batch.Bytes()))
 }

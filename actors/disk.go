@@ -21,16 +21,16 @@ type diskTracker struct {
 
 	// pendingWrites counts the writes whose completion the LogWriter has not reported. While there
 	// are any, stallTicks counts the ticks since a write of any replica completed. Leadership is
-	// transferred when stallTicks reaches transferAtTicks.
-	pendingWrites, stallTicks, transferAtTicks int
-	barrier                                    syncBarrier
-	sender                                     heldSender
-	// Index and leader term of the latest acknowledgment.
+	// transferred when stallTicks reaches transferAtStallTicks.
+	pendingWrites, stallTicks, transferAtStallTicks int
+	barrier                                         syncBarrier
+	sender                                          heldResponseSender
+	// lastAck is the index and leader term of this follower's latest append acknowledgment.
 	lastAck raftcore.Position
 }
 
 // write submits one Raft append to the LogWriter, with the responses to send once it is durable. It
-// reports whether those include the response to u.
+// reports whether one of them is the response to the unary RPC u.
 func (d *diskTracker) write(eff *raftcore.Effects, u *Unary) (answered bool) {
 	m := eff.Append
 	w := d.newWrite()
@@ -42,19 +42,19 @@ func (d *diskTracker) write(eff *raftcore.Effects, u *Unary) (answered bool) {
 		w.Batch.MarkCold()
 	}
 	done := &Persisted{Incarnation: d.cfg.Incarnation, Activated: m.GetSnapshot() != nil}
-	w.entries, done.submittedAt = len(m.GetEntries()), d.cfg.Counters.now()
-	if d.traces.entries != nil || d.traces.arrived != nil || d.traces.election != nil {
+	w.entryCount, done.submittedAtNanos = len(m.GetEntries()), d.cfg.Counters.nowNanos()
+	if d.traces.entries != nil || d.traces.incomingWrites != nil || d.traces.election != nil {
 		w.traced = d.traces.startWriteSpans(m)
 	}
 	if done.Activated {
-		d.snapshotsIn.onActivated(m)
+		d.snapshotsIn.onSnapshotInstalled(m)
 	}
 	for _, resp := range m.GetResponses() {
 		switch {
 		case raftcore.ReplicaID(resp.GetTo()) == d.log.Replica():
 			done.Responses = append(done.Responses, resp)
 		case u.isAnsweredBy(resp):
-			w.heldAnswers = append(w.heldAnswers, heldAnswer{u.Reply, d.rpcs.buildAnswer(u, resp)})
+			w.heldRPCResponses = append(w.heldRPCResponses, heldRPCResponse{u.Reply, d.rpcs.buildResponse(u, resp)})
 			u, answered = nil, true
 		case d.isRedundantAck(m, resp):
 		default:
@@ -68,23 +68,25 @@ func (d *diskTracker) write(eff *raftcore.Effects, u *Unary) (answered bool) {
 	if len(done.Responses) > 0 {
 		w.Done = done
 		d.pendingWrites++
-		done.appends, d.metrics.unwrittenAppends = d.metrics.unwrittenAppends, 0
+		done.localAppendCount, d.metrics.unwrittenAppends = d.metrics.unwrittenAppends, 0
 	}
 	d.submit(w, done)
 	return answered
 }
 
-// isRedundantAck records an acknowledgment, and reports whether it responds to a commit index
-// update by repeating the previous one. Such duplicates would be a quarter of all messages per
-// entry. If the previous one was lost, the leader resends after its next heartbeat and gets a
-// response, because the commit index is then unchanged.
+// isRedundantAck records resp as the latest acknowledgment, and reports whether it can be dropped.
+// That is the case if it repeats the previous acknowledgment and the write only advances the commit
+// index. Such duplicates would be a quarter of all messages per entry.
+//
+// Dropping is safe if the previous acknowledgment was lost. The leader resends after its next
+// heartbeat with an unchanged commit index, and that message is acknowledged.
 func (d *diskTracker) isRedundantAck(write, resp *raftpb.Message) bool {
 	if resp.GetType() != raftpb.MsgAppResp || resp.GetReject() {
 		return false
 	}
 	before := d.lastAck
 	d.lastAck = raftcore.Position{Index: raftcore.Index(resp.GetIndex()), Term: resp.GetTerm()}
-	// A write has a hard state only if it changed.
+	// The write's commit index is nonzero only if the hard state has changed.
 	return d.lastAck == before && write.GetCommit() != 0
 }
 
@@ -100,7 +102,8 @@ func (d *diskTracker) submit(w *Write, done *Persisted) {
 	d.submitWrite(w)
 }
 
-// advance must run before Raft's ticks, which can reset the record of recently active followers.
+// advance checks for a disk stall. It must run before Raft's ticks, which can reset the record of
+// recently active followers from which the next leader is chosen.
 func (d *diskTracker) advance(ticks int) {
 	if d.pendingWrites > 0 {
 		d.updateStallTicks(ticks)
@@ -121,33 +124,33 @@ func (d *diskTracker) updateStallTicks(ticks int) {
 		d.stallTicks = min(d.stallTicks, d.cfg.Backlog.Stalled())
 	}
 	if d.stallTicks < before {
-		d.transferAtTicks = d.cfg.ElectionTicks
+		d.transferAtStallTicks = d.cfg.ElectionTicks
 	}
 }
 
-// stalled reports whether a write is pending and the disk has completed nothing for an election
+// isStalled reports whether a write is pending and the disk has completed nothing for an election
 // timeout. Writes of applied state count too: until they are stored, Raft counts their entries as
 // uncommitted, which can block further appends.
-func (d *diskTracker) stalled() bool { return d.stallTicks >= d.cfg.ElectionTicks }
+func (d *diskTracker) isStalled() bool { return d.stallTicks >= d.cfg.ElectionTicks }
 
 // transferIfStalled transfers leadership after each election timeout without disk progress. The
 // transfer succeeds only if a follower has stored everything that this replica sent. Otherwise the
 // followers elect a new leader, because a stalled leader sends no heartbeats.
 func (d *diskTracker) transferIfStalled() {
-	if d.leaderTerm == 0 || d.stallTicks < d.transferAtTicks || d.leaderTransfer.busy() {
+	if d.leaderTerm == 0 || d.stallTicks < d.transferAtStallTicks || d.leaderTransfer.busy() {
 		return
 	}
-	to := d.leaderTransfer.successor(nil)
+	to := d.leaderTransfer.pickSuccessor(nil)
 	if to == 0 { // no eligible follower; retry on the next tick
 		return
 	}
-	d.transferAtTicks = d.stallTicks + d.cfg.ElectionTicks
+	d.transferAtStallTicks = d.stallTicks + d.cfg.ElectionTicks
 	d.cfg.Counters.StallHandovers.Add(1)
 	d.cfg.Logger.Warn("disk stalled; transferring leadership to another node", "group", d.cfg.Group, "ticks", d.stallTicks, "to", d.state.Members[to])
-	d.leaderTransfer.begin(&Transfer{Replica: to})
-	// Skip waiting for pending appends, which need this disk.
+	d.leaderTransfer.beginTransfer(&Transfer{Replica: to})
+	// Do not wait for pending appends before the transfer, because the stalled disk blocks them.
 	d.leaderTransfer.transfer.ticksLeft = 0
-	d.leaderTransfer.drive()
+	d.leaderTransfer.advancePhase()
 }
 
 // lacksSpaceFor reports whether m is an append that is too large for a nearly full disk. Dropping
@@ -164,54 +167,55 @@ func (d *diskTracker) lacksSpaceFor(m *raftpb.Message) bool {
 	return bytes > d.cfg.ShortEntriesBytesMax
 }
 
-// syncBarrier holds back responses that need no write of their own, such as pre-vote responses,
-// rejections and repeated acknowledgments. They depend only on this replica's earlier writes, so
-// they wait only for those. In the LogWriter's queue they would also wait for all other groups,
-// which with thousands of concurrent elections takes longer than a candidate waits.
+// syncBarrier delays responses that need no write of their own until this replica's earlier writes
+// are durable. Examples are pre-vote responses, rejections and repeated acknowledgments. In the
+// LogWriter's queue they would also wait for all other groups' writes, long enough for a candidate
+// to time out.
 //
-// etcd/raft requires the responses of a MsgStorageAppend to be delivered after it and all earlier
-// ones are processed. Only synced writes need to be counted. An unsynced write holds a commit
-// index, which may be lost, or a term that the next append with responses syncs (raftcore's
-// mustSync).
+// etcd/raft requires the responses of a MsgStorageAppend to follow all earlier appends. Only
+// fsynced writes need to be counted. An unsynced write holds either a commit index, which may be
+// lost, or a term, which is fsynced before the next response (see raftcore's mustSync).
 type syncBarrier struct {
-	mu                 sync.Mutex
-	submitted, durable uint64 // counts of this replica's synced writes
-	waiting            []*Write
+	mu                             sync.Mutex
+	submittedWrites, durableWrites uint64 // counts of this replica's synced writes
+	heldWrites                     []*Write
 }
 
-// hold queues w until all earlier synced writes are durable. It returns false if they already are.
-func (a *syncBarrier) hold(w *Write) bool {
+// holdUntilDurable queues w until all earlier synced writes are durable. It returns false if they
+// already are.
+func (a *syncBarrier) holdUntilDurable(w *Write) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.durable == a.submitted {
+	if a.durableWrites == a.submittedWrites {
 		return false
 	}
-	w.barrierSeq = a.submitted
-	a.waiting = append(a.waiting, w)
+	w.barrierSeq = a.submittedWrites
+	a.heldWrites = append(a.heldWrites, w)
 	return true
 }
 
-// register numbers the synced write w, so that later responses wait for it.
+// register assigns a sequence number to w, a write that needs an fsync, so that later responses
+// wait for it.
 func (a *syncBarrier) register(w *Write) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.submitted++
-	w.barrier, w.barrierSeq = a, a.submitted
+	a.submittedWrites++
+	w.barrier, w.barrierSeq = a, a.submittedWrites
 }
 
-// next returns the next held write that the durable write w releases, or nil if there is none. The
-// caller must send each one before it calls next again. New responses keep queuing until next
-// returns nil, which preserves their order.
-func (a *syncBarrier) next(w *Write) *Write {
+// nextReleased returns the next held write whose responses may be sent now that w is durable, or
+// nil if there is none. The caller must send those responses before calling again. New responses
+// keep queuing until nextReleased returns nil, which preserves their order.
+func (a *syncBarrier) nextReleased(w *Write) *Write {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if len(a.waiting) == 0 || a.waiting[0].barrierSeq > w.barrierSeq {
-		a.durable = w.barrierSeq
+	if len(a.heldWrites) == 0 || a.heldWrites[0].barrierSeq > w.barrierSeq {
+		a.durableWrites = w.barrierSeq
 		return nil
 	}
-	first := a.waiting[0]
-	a.waiting[0] = nil
-	a.waiting = a.waiting[1:]
+	first := a.heldWrites[0]
+	a.heldWrites[0] = nil
+	a.heldWrites = a.heldWrites[1:]
 	return first
 }
 
@@ -221,20 +225,20 @@ func (d *diskTracker) releaseAfterSync(w *Write) {
 	if w.traced != nil {
 		w.traced.spans = nil // there is no write or fsync to trace
 	}
-	if !d.barrier.hold(w) {
+	if !d.barrier.holdUntilDurable(w) {
 		d.sender.release(d.root, w)
 	}
 }
 
-// heldSender sends the responses that were held back until their write was fsynced.
-type heldSender struct {
+// heldResponseSender sends the responses that were held back until their write was fsynced.
+type heldResponseSender struct {
 	sender   Sender
 	tracing  Tracing
 	counters *Counters
 }
 
 // release sends the responses and the completion message of w.
-func (o *heldSender) release(ctx actor.SenderContext, w *Write) {
+func (o *heldResponseSender) release(ctx actor.SenderContext, w *Write) {
 	for _, out := range w.Remote {
 		if w.traced != nil {
 			if contexts := append(out.traceContexts, o.tracing.startResponseSpans(w.traced, out.Env)...); contexts != nil {
@@ -244,7 +248,7 @@ func (o *heldSender) release(ctx actor.SenderContext, w *Write) {
 		}
 		o.sender.Send(out.Node, out.Env)
 	}
-	for _, u := range w.heldAnswers {
+	for _, u := range w.heldRPCResponses {
 		u.reply.Answered(u.answer)
 	}
 	if w.Done != nil {

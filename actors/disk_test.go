@@ -9,23 +9,23 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// A pending write of applied state counts as a stall. Raft counts such entries as uncommitted, so
-// the leader may accept no further append whose fsync would reveal the stall (simulator seed
-// 6000000081).
+// A pending write of applied state must count as a disk stall. Raft counts those entries as
+// uncommitted and may reject further appends, so no log write would reveal the stall (simulator
+// seed 6000000081).
 func TestDiskStallCountsApplyWrites(t *testing.T) {
 	r := newFixture(t, nil)
-	r.elect()
+	r.electAsLeader()
 	r.holdApplies = true
-	ms, ends := proposals(t, "a")
+	ms, ends := newProposals(t, "a")
 	r.post(ms...)
-	r.post(ack(onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+	r.post(newAppendAck(requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.run()
 	if ends[0].Err != nil || r.status().Stalled {
 		t.Fatalf("the append ends with %v; %+v", ends[0].Err, r.status())
 	}
 	for range ElectionTicksDefault {
 		r.ticks.add()
-		r.post(tick{})
+		r.post(ticksPending{})
 		r.run()
 	}
 	if !r.status().Stalled {
@@ -36,9 +36,9 @@ func TestDiskStallCountsApplyWrites(t *testing.T) {
 func TestDiskNotStalledWhileMakingProgress(t *testing.T) {
 	log := new(Backlog)
 	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) { cfg.Backlog = log })
-	r.elect()
-	r.stalled = true // only this replica's writes are held
-	ms, _ := proposals(t, "a")
+	r.electAsLeader()
+	r.diskStalled = true // only this replica's writes are held
+	ms, _ := newProposals(t, "a")
 	r.post(ms...)
 	r.run()
 	log.recordQueued()
@@ -47,7 +47,7 @@ func TestDiskNotStalledWhileMakingProgress(t *testing.T) {
 			if log.Tick(); others {
 				log.recordFinished(0)
 			}
-			n += countOfType(r.tickAndCollect(1), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT)
+			n += countMessagesOfType(r.tickAndCollect(1), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT)
 		}
 		return n
 	}
@@ -68,7 +68,7 @@ func TestDiskNotStalledWhileMakingProgress(t *testing.T) {
 
 func TestFollowerSkipsRedundantCommitAck(t *testing.T) {
 	r := newPartitionFixture(t, func(*ReplicaConfig) {})
-	r.disp.run()
+	r.dispatcher.run()
 	entries := []*raftv1.LogEntry{{Term: 5, Index: 2}, {Term: 5, Index: 3}}
 	for _, step := range []struct {
 		what    string
@@ -81,7 +81,7 @@ func TestFollowerSkipsRedundantCommitAck(t *testing.T) {
 		{"the leader of another term has news", &raftv1.Envelope{Term: 6, Index: 3, LogTerm: 5, Commit: 3}, 1},
 	} {
 		step.sent.Type = raftv1.MessageType_MESSAGE_TYPE_APPEND
-		r.post(inbound(2, step.sent))
+		r.post(newInbound(2, step.sent))
 		if out := r.run(); len(out) != step.answers {
 			t.Errorf("%s: answered %v", step.what, out)
 		}
@@ -104,14 +104,14 @@ func (k *coldRecordingKV) Commit(b *store.Batch, sync bool) error {
 	return k.KV.Commit(b, sync)
 }
 
-func TestColdEntriesNeedFollowerAndVersion7(t *testing.T) {
+func TestFollowerMarksEntriesColdAtVersion7(t *testing.T) {
 	const payload = "payload"
 	follow := func(r *fixture) {
 		r.post(appendFromLeader(initialPosition, &raftcore.Entry{Payloads: [][]byte{[]byte(payload)}}))
 	}
 	lead := func(r *fixture) {
-		r.elect()
-		ms, _ := proposals(t, payload)
+		r.electAsLeader()
+		ms, _ := newProposals(t, payload)
 		r.post(ms...)
 	}
 	for name, c := range map[string]struct {

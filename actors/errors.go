@@ -15,7 +15,7 @@ var (
 	// ErrTransferTimeout means that no replica took over within an election timeout. The old leader
 	// continues, or an election is in progress.
 	ErrTransferTimeout = errors.New("leadership transfer did not complete within an election timeout")
-	// ErrTransferUnderWay means that a transfer to a different replica is in progress.
+	// ErrTransferInProgress means that a transfer to a different replica is in progress.
 	ErrTransferUnderWay = errors.New("a leadership transfer to another replica is already in progress")
 )
 
@@ -30,7 +30,7 @@ var (
 	// ErrDiskStalled means that the leader's disk has not synced for an election timeout. Nothing
 	// was stored.
 	ErrDiskStalled = errors.New("the leader's disk has stalled")
-	// ErrNoTime means that a majority of the voters have not reported their clocks since the
+	// ErrNoVoterTime means that a majority of the voters have not reported their clocks since the
 	// leader's node started. Nothing was stored.
 	ErrNoTime = errors.New("the leader cannot accept appends yet: it cannot timestamp records until a majority of the voters have reported their clock time")
 	// ErrTooLarge means that the payload does not fit into an entry. Nothing was stored.

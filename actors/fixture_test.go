@@ -44,27 +44,27 @@ type sentControl struct {
 // fixture runs replica 1 of a group with members 1, 2 and 3, with a LogWriter on an in-memory
 // store. Outgoing messages are only recorded. Actors run only during run.
 type fixture struct {
-	t       testing.TB
-	disp    *queueDispatcher
-	system  *actor.ActorSystem
-	kv      store.KV
-	machine *listMachine
-	writer  *actor.PID
-	stalled bool // divert all writes to held
-	held    []any
-	now     int64 // fake clock, in milliseconds since the start
+	t           testing.TB
+	dispatcher  *queueDispatcher
+	system      *actor.ActorSystem
+	kv          store.KV
+	machine     *listMachine
+	writer      *actor.PID
+	diskStalled bool // divert all writes to held
+	heldWrites  []any
+	nowMillis   int64 // fake clock, in milliseconds since the start
 	// holdApplies diverts writes of applied state to held, and lets log appends through.
-	holdApplies bool
-	replica     *actor.PID
-	actor       *Replica // for direct access to internal state
-	board       *Board
-	ticks       *TickCount
-	counters    Counters
-	core        raftcore.Counters
-	out         []sentMessage
-	controls    []sentControl
-	failed      []error
-	panics      []any
+	holdApplies  bool
+	replica      *actor.PID
+	actor        *Replica // for direct access to internal state
+	board        *Board
+	ticks        *TickCount
+	counters     Counters
+	core         raftcore.Counters
+	sentMessages []sentMessage
+	controls     []sentControl
+	writerErrors []error
+	panics       []any
 }
 
 // testGroupID is even, so that the lower of two remaining voters campaigns first.
@@ -90,13 +90,13 @@ func (m *listMachine) Bounds() (raftcore.Offset, raftcore.Offset) {
 }
 
 func (r *fixture) Send(to raftcore.NodeID, env *raftv1.Envelope) {
-	r.out = append(r.out, sentMessage{to, env})
+	r.sentMessages = append(r.sentMessages, sentMessage{to, env})
 }
 func (r *fixture) SendControl(to raftcore.NodeID, c *raftv1.Control) {
 	r.controls = append(r.controls, sentControl{to, c})
 }
-func (r *fixture) SteadyMillis() int64 { return r.now }
-func (r *fixture) NowMillis() int64    { return 1_700_000_000_000 + r.now }
+func (r *fixture) SteadyMillis() int64 { return r.nowMillis }
+func (r *fixture) NowMillis() int64    { return 1_700_000_000_000 + r.nowMillis }
 
 // failingKV calls fail instead of committing, once commitsLeft commits have succeeded.
 type failingKV struct {
@@ -120,7 +120,7 @@ func newFixture(t testing.TB, wrap func(store.KV) store.KV) *fixture {
 // newFixtureWith is like newFixture, and lets change modify the replica's configuration.
 func newFixtureWith(t testing.TB, wrap func(store.KV) store.KV, change func(*ReplicaConfig)) *fixture {
 	t.Helper()
-	r := &fixture{t: t, disp: &queueDispatcher{}, machine: &listMachine{}, board: &Board{}, ticks: &TickCount{}}
+	r := &fixture{t: t, dispatcher: &queueDispatcher{}, machine: &listMachine{}, board: &Board{}, ticks: &TickCount{}}
 	r.kv = store.NewMem()
 	b := new(store.Batch)
 	store.PutBirth(b, store.Birth{Group: testGroupID, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}})
@@ -132,19 +132,19 @@ func newFixtureWith(t testing.TB, wrap func(store.KV) store.KV, change func(*Rep
 	}
 	silent := slog.New(slog.NewTextHandler(io.Discard, nil))
 	r.system = actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return silent }))
-	opts := []actor.PropsOption{actor.WithDispatcher(r.disp), actor.WithGuardian(StopAndReport(func(_ *actor.PID, reason any) { r.panics = append(r.panics, reason) }))}
+	opts := []actor.PropsOption{actor.WithDispatcher(r.dispatcher), actor.WithGuardian(StopAndReport(func(_ *actor.PID, reason any) { r.panics = append(r.panics, reason) }))}
 	var asked ReplicaConfig
 	change(&asked)
 	r.writer = r.system.Root.Spawn(LogWriterProps(LogWriterConfig{
-		Log: r.kv, Sender: r, Tracing: asked.Tracing, OnFailure: func(err error) { r.failed = append(r.failed, err) }, Counters: &r.counters, Gate: asked.Gate, Backlog: asked.Backlog,
+		Log: r.kv, Sender: r, Tracing: asked.Tracing, OnFailure: func(err error) { r.writerErrors = append(r.writerErrors, err) }, Counters: &r.counters, Gate: asked.Gate, Backlog: asked.Backlog,
 	}, opts...))
 	gate := r.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		w, ok := ctx.Message().(*Write)
 		if !ok {
 			return
 		}
-		if done, ok := w.Done.(*Persisted); r.stalled || ok && done.Applied && r.holdApplies {
-			r.held = append(r.held, w)
+		if done, ok := w.Done.(*Persisted); r.diskStalled || ok && done.Applied && r.holdApplies {
+			r.heldWrites = append(r.heldWrites, w)
 			return
 		}
 		ctx.Send(r.writer, w)
@@ -173,13 +173,14 @@ func (r *fixture) post(ms ...any) {
 
 // run runs the actors until they are idle, and returns the messages that they sent.
 func (r *fixture) run() []sentMessage {
-	r.out = nil
-	r.disp.run()
-	return r.out
+	r.sentMessages = nil
+	r.dispatcher.run()
+	return r.sentMessages
 }
 
-// inbound returns an Inbound with envelopes from the given node, addressed to replica 1 by default.
-func inbound(from raftcore.NodeID, envs ...*raftv1.Envelope) *Inbound {
+// newInbound returns an Inbound with envelopes from the given node, addressed to replica 1 by
+// default.
+func newInbound(from raftcore.NodeID, envs ...*raftv1.Envelope) *Inbound {
 	for _, e := range envs {
 		e.GroupId, e.FromReplica = uint64(testGroupID), uint64(from)
 		if e.ToReplica == 0 {
@@ -198,33 +199,33 @@ func (r *fixture) status() *Status {
 	return s
 }
 
-// elect makes replica 1 the leader with node 2's vote, and commits its first entry.
-func (r *fixture) elect() {
+// electAsLeader makes replica 1 the leader with node 2's vote, and commits its first entry.
+func (r *fixture) electAsLeader() {
 	r.t.Helper()
 	for _, step := range []struct{ ask, answer raftv1.MessageType }{
 		{raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE},
 		{raftv1.MessageType_MESSAGE_TYPE_VOTE, raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE},
 	} {
-		ask := onlyMessage(r.t, r.run(), step.ask, 2)
-		r.post(inbound(2, &raftv1.Envelope{Type: step.answer, Term: ask.Term}))
+		ask := requireOneMessage(r.t, r.run(), step.ask, 2)
+		r.post(newInbound(2, &raftv1.Envelope{Type: step.answer, Term: ask.Term}))
 	}
-	app := onlyMessage(r.t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
-	r.post(ack(app))
+	app := requireOneMessage(r.t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+	r.post(newAppendAck(app))
 	r.run()
 	if s := r.status(); s.Role != raftcore.Leader || s.Commit != s.Last {
 		r.t.Fatalf("not elected: %+v", s)
 	}
 }
 
-// ack returns node 2's acknowledgment of an append.
-func ack(app *raftv1.Envelope) *Inbound {
+// newAppendAck returns node 2's acknowledgment of an append.
+func newAppendAck(app *raftv1.Envelope) *Inbound {
 	last := app.Index + uint64(len(app.Entries))
-	return inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: app.Term, Index: last})
+	return newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: app.Term, Index: last})
 }
 
-// onlyMessage returns the message of the given type to the given node, and fails the test unless
-// there is exactly one.
-func onlyMessage(t testing.TB, out []sentMessage, typ raftv1.MessageType, to raftcore.NodeID) *raftv1.Envelope {
+// requireOneMessage returns the message of the given type to the given node, and fails the test
+// unless there is exactly one.
+func requireOneMessage(t testing.TB, out []sentMessage, typ raftv1.MessageType, to raftcore.NodeID) *raftv1.Envelope {
 	t.Helper()
 	var found *raftv1.Envelope
 	for _, s := range out {
@@ -255,7 +256,7 @@ func (r *proposalResult) Proposed(res ProposeResult) {
 	r.ended, r.ProposeResult = true, res
 }
 
-func proposals(t testing.TB, payloads ...string) ([]any, []*proposalResult) {
+func newProposals(t testing.TB, payloads ...string) ([]any, []*proposalResult) {
 	var ms []any
 	var rs []*proposalResult
 	for _, p := range payloads {

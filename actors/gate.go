@@ -9,9 +9,9 @@ import (
 // Gate holds the cluster version of this node's store. It is the highest version that the node may
 // use, including in proposals.
 //
-// The LogWriter raises it before it stores the first data that an older build could not read. The
-// trigger is either this node's own decision, or an entry or snapshot from a leader whose node
-// learned of the new version first. When a batch requires a higher version:
+// The LogWriter raises the version before it stores the first data that an older build could not
+// read. That data can come from this node, or from a leader whose node learned of the new version
+// first. When a batch requires a higher version:
 //
 //  1. Close locks older builds out of the store and stops them from connecting to this node.
 //  2. The batch is committed together with the store's new format.
@@ -39,8 +39,8 @@ func (g *Gate) Version() raftcore.Version {
 	return max(raftcore.Version2, raftcore.Version(g.version.Load()))
 }
 
-// blockOlderBuilds is called by the LogWriter before it commits a batch that requires v. setVersion
-// follows when the batch is durable.
+// blockOlderBuilds locks out builds that do not support version v. The LogWriter calls it before
+// committing a batch that requires v.
 func (g *Gate) blockOlderBuilds(v raftcore.Version) error {
 	if g == nil || g.Close == nil {
 		return nil

@@ -41,7 +41,7 @@ func newGatedFixture(t *testing.T, closeTo func(raftcore.Version) error) (*fixtu
 // after the given position.
 func appendFromLeader(after raftcore.Position, e *raftcore.Entry) *Inbound {
 	next := uint64(after.Index) + 1
-	return inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: uint64(after.Index), LogTerm: after.Term,
+	return newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: uint64(after.Index), LogTerm: after.Term,
 		Commit: next, Entries: []*raftv1.LogEntry{{Term: 5, Index: next, Data: e.AppendTo(nil)}}})
 }
 
@@ -77,23 +77,23 @@ func TestGateFailureStoresNothing(t *testing.T) {
 	r, gate := newGatedFixture(t, func(raftcore.Version) error { return errors.New("planted") })
 	r.run()
 	r.post(appendFromLeader(initialPosition, &raftcore.Entry{Version: raftcore.Version3, Payloads: [][]byte{[]byte("late")}}))
-	if out := r.run(); len(out) > 0 || len(r.failed) != 1 || gate.Version() != raftcore.Version2 {
-		t.Errorf("sent %v, failed with %v, version %d", out, r.failed, gate.Version())
+	if out := r.run(); len(out) > 0 || len(r.writerErrors) != 1 || gate.Version() != raftcore.Version2 {
+		t.Errorf("sent %v, failed with %v, version %d", out, r.writerErrors, gate.Version())
 	}
 }
 
-func TestGateSetsProposalVersion(t *testing.T) {
+func TestProposalUsesStoreClusterVersion(t *testing.T) {
 	r, _ := newGatedFixture(t, nil)
-	r.elect()
+	r.electAsLeader()
 	propose := func() *raftcore.Entry {
-		ms, _ := proposals(t, "x")
+		ms, _ := newProposals(t, "x")
 		r.post(ms...)
-		app := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+		app := requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 		e, err := raftcore.DecodeEntry(app.Entries[0].Data)
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.post(ack(app))
+		r.post(newAppendAck(app))
 		r.run()
 		return &e
 	}

@@ -5,8 +5,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 )
 
-// Coordinate carries a client's consumer group request to the leader of its coordinator group. The
-// request's Reply runs on the replica's goroutine, or on another one if no replica receives it.
+// ConsumerGroupRequest carries a client's consumer group request to the leader of its coordinator
+// group. The request's Reply runs on the replica's goroutine, or on another one if no replica
+// receives it.
 type Coordinate struct{ Request coordinator.Request }
 
 // isStatusPoll reports whether the request is a periodic internal poll, which must not wake a
@@ -23,21 +24,24 @@ type groupCoordinator struct {
 	proposer *proposer
 	reads    *readIndexQueue
 
-	active            *coordinator.Coordinator // nil unless this replica is serving as leader
-	waiting           []*Coordinate            // requests held until active is set
-	results           []commandResult          // command results waiting for deliverResults
-	ticksToExpiry     int                      // until the next check for expired state
-	rebalancesCounted int                      // rebalances of active that were added to Counters
+	activeCoordinator *coordinator.Coordinator // nil unless this replica is serving as leader
+	heldRequests      []*Coordinate            // requests held until the coordinator is active
+	commandResults    []commandResult          // command results waiting for deliverResults
+	// Ticks until the next check for expired consumer group state.
+	ticksToExpiry int
+	// Rebalances in this term that were already added to Counters.
+	rebalancesCounted int
 
 	clock            SteadyClock
 	lastActiveMillis int64 // when the coordinator last ran
-	pauseEndMillis   int64 // end of a process pause after which leadership is unconfirmed, or 0
+	// When the process resumed from a long pause; 0 once leadership is confirmed again.
+	pauseEndMillis int64
 }
 
-// coordinatorKeep bounds a coordinator's Raft log, which no command truncates.
-var coordinatorKeep = Keep{Entries: 4096, Bytes: 8 << 20}
+// coordinatorLogLimits bounds a coordinator's Raft log, which no command truncates.
+var coordinatorLogLimits = Keep{Entries: 4096, Bytes: 8 << 20}
 
-const expiryIntervalMinutes = 10
+const offsetExpiryCheckMinutes = 10
 
 // commandResult is the result of a proposed command and the callback that receives it.
 type commandResult struct {
@@ -53,8 +57,8 @@ func (c *groupCoordinator) serve(m *Coordinate) {
 		r.Refuse(c.notLeaderError())
 		return
 	}
-	if c.active == nil {
-		c.waiting = append(c.waiting, m)
+	if c.activeCoordinator == nil {
+		c.heldRequests = append(c.heldRequests, m)
 		return
 	}
 	c.detectPause()
@@ -62,10 +66,10 @@ func (c *groupCoordinator) serve(m *Coordinate) {
 	// read records twice.
 	_, fetches := r.(*coordinator.Fetch)
 	if fetches || c.pauseEndMillis != 0 && !m.isStatusPoll() {
-		c.reads.pending = append(c.reads.pending, leaderCheckedRequest{c, r, c.pauseEndMillis})
+		c.reads.pendingReads = append(c.reads.pendingReads, leaderCheckedRequest{c, r, c.pauseEndMillis})
 		return
 	}
-	c.active.Serve(r)
+	c.activeCoordinator.Serve(r)
 }
 
 // detectPause records that the coordinator is running. If the process was paused for an election
@@ -81,47 +85,47 @@ func (c *groupCoordinator) detectPause() {
 
 // leaderCheckedRequest is a request that waits for a ReadIndex round to confirm leadership.
 type leaderCheckedRequest struct {
-	c              *groupCoordinator
-	r              coordinator.Request
-	pauseEndMillis int64 // the coordinator's value when the request arrived
+	coordinator    *groupCoordinator
+	request        coordinator.Request
+	pauseEndMillis int64 // groupCoordinator.pauseEndMillis when the request arrived
 }
 
 // ReadEnd implements ReadEndReply.
 func (w leaderCheckedRequest) ReadEnd(_, _ raftcore.Offset, _ uint64, err error) {
-	if err == nil && w.c.active == nil {
-		err = w.c.notLeaderError()
+	if err == nil && w.coordinator.activeCoordinator == nil {
+		err = w.coordinator.notLeaderError()
 	}
 	if err != nil {
-		w.r.Refuse(err)
+		w.request.Refuse(err)
 		return
 	}
-	if w.c.pauseEndMillis == w.pauseEndMillis {
-		w.c.pauseEndMillis = 0
+	if w.coordinator.pauseEndMillis == w.pauseEndMillis {
+		w.coordinator.pauseEndMillis = 0
 	}
-	w.c.active.Serve(w.r)
+	w.coordinator.activeCoordinator.Serve(w.request)
 }
 
 // activate starts serving consumer groups if this replica is leader and has applied an entry of its
 // term.
 func (c *groupCoordinator) activate() {
 	machine, ok := c.machine.(*coordinator.Machine)
-	if !ok || c.active != nil || c.leaderTerm == 0 || c.state.AppliedTerm != c.leaderTerm {
+	if !ok || c.activeCoordinator != nil || c.leaderTerm == 0 || c.state.AppliedTerm != c.leaderTerm {
 		return
 	}
 	c.rebalancesCounted, c.lastActiveMillis, c.pauseEndMillis = 0, c.clock.SteadyMillis(), 0
-	c.active = coordinator.Lead(machine, c.leaderTerm, c.cfg.Coordinator, c.cfg.Topics, c.propose)
-	waiting := c.waiting
-	c.waiting = nil
+	c.activeCoordinator = coordinator.Lead(machine, c.leaderTerm, c.cfg.Coordinator, c.cfg.Topics, c.propose)
+	waiting := c.heldRequests
+	c.heldRequests = nil
 	for _, m := range waiting {
 		c.serve(m)
 	}
 }
 
-// blocksTransfer reports whether m only balances leaders and must be rejected because a consumer
-// group is rebalancing. The next leader would not know the joining members, and their applications
-// would see an error. The Controller retries later.
+// blocksTransfer reports whether the leadership transfer m must be rejected. Transfers for leader
+// balancing are rejected while a consumer group is rebalancing, because the next leader would not
+// know the joining members and they would see an error. The Controller retries later.
 func (c *groupCoordinator) blocksTransfer(m *Transfer) bool {
-	return m.Term != 0 && m.Replica != 0 && c.active != nil && c.active.Agreeing()
+	return m.Term != 0 && m.Replica != 0 && c.activeCoordinator != nil && c.activeCoordinator.Agreeing()
 }
 
 func (c *groupCoordinator) propose(command []byte, callback func(error)) {
@@ -130,8 +134,8 @@ func (c *groupCoordinator) propose(command []byte, callback func(error)) {
 
 // commandReply queues the result of a command for deliverResults.
 type commandReply struct {
-	c        *groupCoordinator
-	callback func(error)
+	coordinator *groupCoordinator
+	callback    func(error)
 }
 
 // Proposed implements ProposeReply.
@@ -140,16 +144,16 @@ func (r commandReply) Proposed(res ProposeResult) {
 	if err == nil && res.Outcome.Verdict != raftcore.Accepted {
 		err = coordinator.ErrNotStored
 	}
-	r.c.results = append(r.c.results, commandResult{r.callback, err})
+	r.coordinator.commandResults = append(r.coordinator.commandResults, commandResult{r.callback, err})
 }
 
-// deliverResults runs the callbacks of finished commands, at a point where no other component is
-// running. Commands that they propose go out in the next iteration.
+// deliverResults runs the callbacks of finished commands. Call it only while no other component is
+// running. Commands that the callbacks queue are proposed in the next loop iteration.
 func (c *groupCoordinator) deliverResults() {
 	before := len(c.proposer.proposals)
-	for len(c.results) > 0 {
-		ends := c.results
-		c.results = nil
+	for len(c.commandResults) > 0 {
+		ends := c.commandResults
+		c.commandResults = nil
 		for _, e := range ends {
 			e.callback(e.err)
 		}
@@ -162,37 +166,37 @@ func (c *groupCoordinator) deliverResults() {
 // deactivate stops serving at the end of a term, and fails waiting requests with err.
 func (c *groupCoordinator) deactivate(err error) {
 	c.deliverResults()
-	if c.active != nil {
-		c.active.End(err)
-		c.active = nil
+	if c.activeCoordinator != nil {
+		c.activeCoordinator.End(err)
+		c.activeCoordinator = nil
 	}
-	for _, m := range c.waiting {
+	for _, m := range c.heldRequests {
 		m.Request.Refuse(err)
 	}
-	c.waiting = nil
+	c.heldRequests = nil
 }
 
 func (c *groupCoordinator) advance(ticks int) {
-	if c.active == nil {
+	if c.activeCoordinator == nil {
 		return
 	}
 	c.detectPause()
-	c.active.Pass(int64(ticks) * 60_000 / int64(c.cfg.MinuteTicks))
+	c.activeCoordinator.Pass(int64(ticks) * 60_000 / int64(c.cfg.MinuteTicks))
 	if c.ticksToExpiry -= ticks; c.ticksToExpiry > 0 {
 		return
 	}
-	c.ticksToExpiry = expiryIntervalMinutes * c.cfg.MinuteTicks
+	c.ticksToExpiry = offsetExpiryCheckMinutes * c.cfg.MinuteTicks
 	if t := c.voterTime(); t.Agreed && c.cfg.TopicDeleted != nil {
-		c.active.Expire(t.Millis, c.cfg.TopicDeleted, c.cfg.TopicMissedTo)
+		c.activeCoordinator.Expire(t.Millis, c.cfg.TopicDeleted, c.cfg.TopicMissedTo)
 	}
 }
 
 // fillStatus adds the group and member counts to s, and counts the rebalances since the last call.
 func (c *groupCoordinator) fillStatus(s *Status) {
-	if c.active == nil {
+	if c.activeCoordinator == nil {
 		return
 	}
-	groups, members, rebalances := c.active.Counts()
+	groups, members, rebalances := c.activeCoordinator.Counts()
 	s.ConsumerGroups, s.Consumers = groups, members
 	c.cfg.Counters.Rebalances.Add(uint64(rebalances - c.rebalancesCounted))
 	c.rebalancesCounted = rebalances
@@ -200,7 +204,7 @@ func (c *groupCoordinator) fillStatus(s *Status) {
 
 // busy keeps a coordinator with group members from quiescing, because their sessions need ticks.
 func (c *groupCoordinator) busy() bool {
-	return c.active != nil && c.active.Busy() || len(c.waiting) > 0 || len(c.results) > 0
+	return c.activeCoordinator != nil && c.activeCoordinator.Busy() || len(c.heldRequests) > 0 || len(c.commandResults) > 0
 }
 
 func (c *groupCoordinator) shutdown() { c.deactivate(ErrStopped) }

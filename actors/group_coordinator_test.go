@@ -29,13 +29,13 @@ func (a *replyRecorder) commit() *Coordinate {
 
 func TestCoordinatorCommitWaitsForQuorum(t *testing.T) {
 	r, got := newCoordinatorFixture(t), &replyRecorder{}
-	r.elect()
+	r.electAsLeader()
 	r.post(got.commit())
 	out := r.run()
 	if len(got.errs) > 0 {
 		t.Fatalf("got response %v before the entry was replicated", got.errs)
 	}
-	r.post(ack(onlyMessage(t, out, raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+	r.post(newAppendAck(requireOneMessage(t, out, raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.run()
 	if len(got.errs) != 1 || got.errs[0] != nil {
 		t.Errorf("got %v", got.errs)
@@ -44,7 +44,7 @@ func TestCoordinatorCommitWaitsForQuorum(t *testing.T) {
 
 func TestCoordinatorNonLeaderRejectsRequests(t *testing.T) {
 	r, got := newCoordinatorFixture(t), &replyRecorder{}
-	r.disp.run()
+	r.dispatcher.run()
 	r.post(got.commit())
 	r.run()
 	var not *NotLeaderError
@@ -55,7 +55,7 @@ func TestCoordinatorNonLeaderRejectsRequests(t *testing.T) {
 
 func TestCoordinatorRejectsStaleTermProposal(t *testing.T) {
 	r := newCoordinatorFixture(t)
-	r.elect()
+	r.electAsLeader()
 	res := &proposalResult{t: t}
 	r.post(&Propose{Payload: []byte("decided earlier"), Term: r.status().Term - 1, Reply: res})
 	r.run()
@@ -71,12 +71,12 @@ func TestCoordinatorRejectsStaleTermProposal(t *testing.T) {
 
 func TestCoordinatorStepDownFailsWaiters(t *testing.T) {
 	r, got := newCoordinatorFixture(t), &replyRecorder{}
-	r.elect()
+	r.electAsLeader()
 	join := &coordinator.Join{Group: "h", NewID: "a", SessionMillis: 10_000, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
 		Reply: func(_ coordinator.Joined, err error) { got.reply(err) }}
 	r.post(got.commit(), &Coordinate{Request: join})
 	r.run()
-	r.post(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1}))
+	r.post(newInbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1}))
 	r.run()
 	if len(got.errs) != 2 || !errors.Is(got.errs[0], ErrOutcomeUnknown) || got.errs[1] == nil {
 		t.Errorf("got %v", got.errs)
@@ -85,16 +85,16 @@ func TestCoordinatorStepDownFailsWaiters(t *testing.T) {
 
 func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
 	r, got := newCoordinatorFixture(t), &replyRecorder{}
-	r.elect()
+	r.electAsLeader()
 	beat := &Coordinate{Request: &coordinator.Heartbeat{Group: "g", Member: "a", Reply: got.reply}}
-	r.now += 1000
+	r.nowMillis += 1000
 	r.post(beat)
 	if r.run(); len(got.errs) != 1 {
 		t.Fatalf("a leader that is there has answered %v", got.errs)
 	}
-	r.now += 5000
+	r.nowMillis += 5000
 	r.ticks.add()
-	r.post(tick{}) // a tick that precedes the request must not hide the pause
+	r.post(ticksPending{}) // a tick that precedes the request must not hide the pause
 	r.run()
 	surveyed := false
 	r.post(&Coordinate{Request: &coordinator.Survey{Reply: func(coordinator.Surveyed, error) { surveyed = true }}})
@@ -102,11 +102,11 @@ func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
 		t.Error("Survey waits for a leadership check, which would wake a quiesced group")
 	}
 	r.post(beat)
-	ask := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
+	ask := requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
 	if len(got.errs) != 1 {
 		t.Fatalf("got responses %v before leadership was confirmed", got.errs)
 	}
-	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: ask.Term, Context: ask.Context}))
+	r.post(newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: ask.Term, Context: ask.Context}))
 	if r.run(); len(got.errs) != 2 || !errors.Is(got.errs[1], coordinator.ErrUnknownMember) {
 		t.Fatalf("got %v", got.errs)
 	}
@@ -116,13 +116,13 @@ func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
 	}
 }
 
-func TestCoordinatorRebalanceBlocksBalancing(t *testing.T) {
+func TestConsumerRebalanceBlocksLeaderBalancing(t *testing.T) {
 	r, got := newCoordinatorFixture(t), &replyRecorder{}
-	r.elect()
+	r.electAsLeader()
 	r.post(&Coordinate{Request: &coordinator.Join{Group: "g", NewID: "a", SessionMillis: 10_000, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
 		Reply: func(_ coordinator.Joined, err error) { got.reply(err) }}})
 	r.run()
-	balance, stop := r.transfer(Transfer{Replica: 2, Term: r.status().Term}), r.transfer(Transfer{To: 2})
+	balance, stop := r.requestTransfer(Transfer{Replica: 2, Term: r.status().Term}), r.requestTransfer(Transfer{To: 2})
 	if r.run(); !errors.Is(balance.err, coordinator.ErrRebalancing) || stop.ended {
 		t.Errorf("a transfer for balance: %+v, another one: %+v", balance, stop)
 	}

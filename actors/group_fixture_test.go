@@ -18,15 +18,15 @@ import (
 // storedMachine persists its payloads and reloads them on open, so its content after a snapshot
 // must have come from the store. It panics if an entry is applied twice.
 type storedMachine struct {
-	prefix   []byte
-	payloads []string
-	last     raftcore.Index
+	prefix           []byte
+	payloads         []string
+	lastAppliedIndex raftcore.Index
 }
 
 func openStoredMachine(v store.View, prefix []byte) (Machine, error) {
 	m := &storedMachine{prefix: slices.Clone(prefix)}
 	return m, v.Scan(append(slices.Clone(prefix), 0), append(slices.Clone(prefix), 1), false, func(key, value []byte) bool {
-		m.last = raftcore.Index(binary.BigEndian.Uint64(value))
+		m.lastAppliedIndex = raftcore.Index(binary.BigEndian.Uint64(value))
 		m.payloads = append(m.payloads, string(value[8:]))
 		return true
 	})
@@ -35,10 +35,10 @@ func openStoredMachine(v store.View, prefix []byte) (Machine, error) {
 func (m *storedMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.Batch) []raftcore.Outcome {
 	var outcomes []raftcore.Outcome
 	for _, p := range e.Payloads {
-		if at.Index < m.last {
+		if at.Index < m.lastAppliedIndex {
 			panic("applied twice")
 		}
-		m.last = at.Index
+		m.lastAppliedIndex = at.Index
 		n := len(m.payloads)
 		b.Set(binary.BigEndian.AppendUint64(append(slices.Clone(m.prefix), 0), uint64(n)), append(binary.BigEndian.AppendUint64(nil, uint64(at.Index)), p...))
 		outcomes = append(outcomes, raftcore.Outcome{Offset: raftcore.Offset(n), Count: 1})
@@ -51,56 +51,57 @@ func (m *storedMachine) Bounds() (raftcore.Offset, raftcore.Offset) {
 	return 0, raftcore.Offset(len(m.payloads))
 }
 
-// testGroup is a whole Raft group with a fake network. Replica i is on node i. Actors run only
+// testRaftGroup is a whole Raft group with a fake network. Replica i is on node i. Actors run only
 // during run.
-type testGroup struct {
-	t              *testing.T
-	disp           *queueDispatcher
-	system         *actor.ActorSystem
-	nodes          map[raftcore.NodeID]*testNode
-	isolated       map[raftcore.NodeID]bool // nodes that send and receive nothing
-	dropControls   map[raftcore.NodeID]bool // nodes that receive no control messages
-	gone           map[raftcore.NodeID]bool // nodes that ReplicaConfig.Gone reports as down
-	delayCommits   map[raftcore.NodeID]bool // nodes whose commit index updates are held back
-	delayedCommits []func()                 // each delivers one held update
-	sent           int                      // count of Raft and control messages
-	quiesces       bool                     // quiescence is enabled
-	snapshots      []*snapshotStream
-	panics         []any
-	keep           Keep
-	// tamper, if set, modifies each snapshot request in transit.
-	tamper func(*snapshotStream, *raftv1.InstallSnapshotRequest)
+type testRaftGroup struct {
+	t            *testing.T
+	dispatcher   *queueDispatcher
+	system       *actor.ActorSystem
+	nodes        map[raftcore.NodeID]*testNode
+	isolated     map[raftcore.NodeID]bool // nodes that send and receive nothing
+	dropControls map[raftcore.NodeID]bool // nodes that receive no control messages
+	downNodes    map[raftcore.NodeID]bool // nodes that ReplicaConfig.Gone reports as down
+	delayCommits map[raftcore.NodeID]bool // nodes whose commit index updates are held back
+	// Each function delivers one delayed commit index update.
+	delayedCommits    []func()
+	sentMessageCount  int  // count of Raft and control messages
+	quiescenceEnabled bool // quiescence is enabled
+	snapshots         []*snapshotStream
+	panics            []any
+	logLimits         Keep
+	// modifyChunk, if set, modifies each snapshot request in transit.
+	modifyChunk func(*snapshotStream, *raftv1.InstallSnapshotRequest)
 	// onChunkStaged, if set, runs after the receiver has queued a chunk for the disk.
 	onChunkStaged func()
 }
 
 type testNode struct {
-	g        *testGroup
-	id       raftcore.NodeID
-	kv       *store.MemKV
-	writer   *actor.PID
-	replica  *actor.PID
-	board    *Board
-	ticks    *TickCount
-	machine  *storedMachine
-	counters Counters
-	core     raftcore.Counters
-	starts   uint64
+	group      *testRaftGroup
+	id         raftcore.NodeID
+	kv         *store.MemKV
+	writer     *actor.PID
+	replica    *actor.PID
+	board      *Board
+	ticks      *TickCount
+	machine    *storedMachine
+	counters   Counters
+	core       raftcore.Counters
+	startCount uint64
 }
 
 const groupVoters = 3
 
-// newGroup starts voters 1, 2 and 3, and elects node 1.
-func newGroup(t *testing.T, keep Keep) *testGroup {
+// newTestRaftGroup starts voters 1, 2 and 3, and elects node 1.
+func newTestRaftGroup(t *testing.T, keep Keep) *testRaftGroup {
 	t.Helper()
 	return newGroupWithQuiescence(t, keep, false)
 }
 
-// newGroupWithQuiescence is like newGroup, with quiescence enabled if quiet is set.
-func newGroupWithQuiescence(t *testing.T, keep Keep, quiet bool) *testGroup {
+// newGroupWithQuiescence is like newTestRaftGroup, with quiescence enabled if quiet is set.
+func newGroupWithQuiescence(t *testing.T, keep Keep, quiet bool) *testRaftGroup {
 	t.Helper()
 	silent := slog.New(slog.NewTextHandler(io.Discard, nil))
-	g := &testGroup{t: t, disp: &queueDispatcher{}, nodes: map[raftcore.NodeID]*testNode{}, isolated: map[raftcore.NodeID]bool{}, dropControls: map[raftcore.NodeID]bool{}, gone: map[raftcore.NodeID]bool{}, delayCommits: map[raftcore.NodeID]bool{}, keep: keep, quiesces: quiet}
+	g := &testRaftGroup{t: t, dispatcher: &queueDispatcher{}, nodes: map[raftcore.NodeID]*testNode{}, isolated: map[raftcore.NodeID]bool{}, dropControls: map[raftcore.NodeID]bool{}, downNodes: map[raftcore.NodeID]bool{}, delayCommits: map[raftcore.NodeID]bool{}, logLimits: keep, quiescenceEnabled: quiet}
 	g.system = actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return silent }))
 	for id := raftcore.NodeID(1); id <= groupVoters; id++ {
 		b := new(store.Batch)
@@ -118,9 +119,9 @@ func newGroupWithQuiescence(t *testing.T, keep Keep, quiet bool) *testGroup {
 }
 
 // add creates a node whose store contains b, and starts its replica.
-func (g *testGroup) add(id raftcore.NodeID, b *store.Batch) *testNode {
+func (g *testRaftGroup) add(id raftcore.NodeID, b *store.Batch) *testNode {
 	g.t.Helper()
-	m := &testNode{g: g, id: id, kv: store.NewMem()}
+	m := &testNode{group: g, id: id, kv: store.NewMem()}
 	if err := m.kv.Commit(b, true); err != nil {
 		g.t.Fatal(err)
 	}
@@ -130,58 +131,58 @@ func (g *testGroup) add(id raftcore.NodeID, b *store.Batch) *testNode {
 }
 
 func (m *testNode) start() {
-	m.starts++
+	m.startCount++
 	m.board, m.ticks = &Board{}, &TickCount{}
-	opts := []actor.PropsOption{actor.WithDispatcher(m.g.disp), actor.WithGuardian(StopAndReport(func(_ *actor.PID, reason any) { m.g.panics = append(m.g.panics, reason) }))}
-	m.writer = m.g.system.Root.Spawn(LogWriterProps(LogWriterConfig{
-		Log: m.kv, Sender: m, OnFailure: func(err error) { m.g.t.Error(err) }, Counters: &m.counters,
+	opts := []actor.PropsOption{actor.WithDispatcher(m.group.dispatcher), actor.WithGuardian(StopAndReport(func(_ *actor.PID, reason any) { m.group.panics = append(m.group.panics, reason) }))}
+	m.writer = m.group.system.Root.Spawn(LogWriterProps(LogWriterConfig{
+		Log: m.kv, Sender: m, OnFailure: func(err error) { m.group.t.Error(err) }, Counters: &m.counters,
 	}, opts...))
-	m.replica = m.g.system.Root.Spawn(ReplicaProps(ReplicaConfig{
-		Group: testGroupID, Node: m.id, Start: m.starts, Incarnation: m.starts, Log: m.kv, Writer: m.writer, Sender: m, Snapshots: m, Clock: m,
+	m.replica = m.group.system.Root.Spawn(ReplicaProps(ReplicaConfig{
+		Group: testGroupID, Node: m.id, Start: m.startCount, Incarnation: m.startCount, Log: m.kv, Writer: m.writer, Sender: m, Snapshots: m, Clock: m,
 		OpenMachine: func(v store.View, prefix []byte) (Machine, error) {
 			opened, err := openStoredMachine(v, prefix)
 			m.machine = opened.(*storedMachine)
 			return opened, err
 		},
-		Gone:     func(n raftcore.NodeID) bool { return m.g.gone[n] },
+		Gone:     func(n raftcore.NodeID) bool { return m.group.downNodes[n] },
 		Vouch:    func(r raftcore.ReplicaID, n raftcore.NodeID) bool { return uint64(r) == uint64(n) },
-		Campaign: m.id == 1 && m.starts == 1, Keep: m.g.keep, CacheBytes: 1, GoesQuiet: m.g.quiesces,
+		Campaign: m.id == 1 && m.startCount == 1, Keep: m.group.logLimits, CacheBytes: 1, GoesQuiet: m.group.quiescenceEnabled,
 		Board: m.board, Ticks: m.ticks, Counters: &m.counters, Core: &m.core, Logger: slog.New(slog.DiscardHandler),
 	}, opts...))
 }
 
 // crash discards the node's unsynced writes and restarts its replica.
 func (m *testNode) crash() {
-	m.g.t.Helper()
-	m.g.system.Root.Stop(m.replica)
-	m.g.run()
+	m.group.t.Helper()
+	m.group.system.Root.Stop(m.replica)
+	m.group.run()
 	m.kv = m.kv.Crash(nil)
 	m.start()
-	m.g.run()
+	m.group.run()
 }
 
 func (m *testNode) Send(to raftcore.NodeID, env *raftv1.Envelope) {
-	m.g.sent++
-	if target := m.g.nodes[to]; target != nil && !m.g.isolated[m.id] && !m.g.isolated[to] {
+	m.group.sentMessageCount++
+	if target := m.group.nodes[to]; target != nil && !m.group.isolated[m.id] && !m.group.isolated[to] {
 		env = proto.Clone(env).(*raftv1.Envelope)
-		if m.g.delayCommits[to] && env.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && len(env.GetEntries()) == 0 {
-			m.g.delayedCommits = append(m.g.delayedCommits, func() { target.post(&Inbound{From: m.id, Envelopes: []*raftv1.Envelope{env}}) })
+		if m.group.delayCommits[to] && env.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && len(env.GetEntries()) == 0 {
+			m.group.delayedCommits = append(m.group.delayedCommits, func() { target.post(&Inbound{From: m.id, Envelopes: []*raftv1.Envelope{env}}) })
 			return
 		}
-		m.g.system.Root.Send(target.replica, &Inbound{From: m.id, Envelopes: []*raftv1.Envelope{env}})
+		m.group.system.Root.Send(target.replica, &Inbound{From: m.id, Envelopes: []*raftv1.Envelope{env}})
 	}
 }
 
 func (m *testNode) SendControl(to raftcore.NodeID, c *raftv1.Control) {
-	m.g.sent++
-	if target := m.g.nodes[to]; target == nil || m.g.isolated[m.id] || m.g.isolated[to] || m.g.dropControls[to] {
+	m.group.sentMessageCount++
+	if target := m.group.nodes[to]; target == nil || m.group.isolated[m.id] || m.group.isolated[to] || m.group.dropControls[to] {
 		return
 	}
-	switch c.GetKind() { // translate controls as the Router does
+	switch c.GetKind() { // convert control messages to actor messages, as the Router does
 	case raftv1.Control_KIND_QUIESCE:
-		m.g.nodes[to].post(&Quiesce{From: m.id, Term: c.GetTerm(), Commit: raftcore.Index(c.GetCommit())})
+		m.group.nodes[to].post(&Quiesce{From: m.id, Term: c.GetTerm(), Commit: raftcore.Index(c.GetCommit())})
 	case raftv1.Control_KIND_WAKE:
-		m.g.nodes[to].post(&Wake{})
+		m.group.nodes[to].post(&Wake{})
 	}
 }
 
@@ -190,16 +191,16 @@ func (m *testNode) NowMillis() int64    { return 1_700_000_000_000 }
 
 func (m *testNode) status() *Status { return m.board.Load() }
 
-func (m *testNode) post(msg any) { m.g.system.Root.Send(m.replica, msg) }
+func (m *testNode) post(msg any) { m.group.system.Root.Send(m.replica, msg) }
 
-func (g *testGroup) run() { g.disp.run() }
+func (g *testRaftGroup) run() { g.dispatcher.run() }
 
 // tick advances all nodes by n ticks.
-func (g *testGroup) tick(n int) {
+func (g *testRaftGroup) tick(n int) {
 	for range n {
 		for _, id := range []raftcore.NodeID{1, 2, 3, 4} {
 			if m := g.nodes[id]; m != nil && m.ticks.add() {
-				g.system.Root.Send(m.replica, tick{})
+				g.system.Root.Send(m.replica, ticksPending{})
 			}
 		}
 		g.run()
@@ -207,7 +208,7 @@ func (g *testGroup) tick(n int) {
 }
 
 // tickUntil ticks until done returns true, and fails the test after 1000 ticks.
-func (g *testGroup) tickUntil(what string, done func() bool) {
+func (g *testRaftGroup) tickUntil(what string, done func() bool) {
 	g.t.Helper()
 	for range 1000 {
 		if done() {
@@ -219,7 +220,7 @@ func (g *testGroup) tickUntil(what string, done func() bool) {
 }
 
 // propose commits each payload in its own entry. Node 1 must be the leader.
-func (g *testGroup) propose(payloads ...string) {
+func (g *testRaftGroup) propose(payloads ...string) {
 	g.t.Helper()
 	for _, p := range payloads {
 		res := &proposalResult{t: g.t}
@@ -233,19 +234,19 @@ func (g *testGroup) propose(payloads ...string) {
 
 // snapshotStream is an outgoing snapshot whose chunks the test delivers one by one.
 type snapshotStream struct {
-	g        *testGroup
-	from, to raftcore.NodeID
-	source   *SnapshotSource
-	open     *raftv1.InstallSnapshotRequest
-	chunk    int
-	offset   uint64
-	last     bool
-	ended    bool
+	group         *testRaftGroup
+	from, to      raftcore.NodeID
+	source        *SnapshotSource
+	baseRequest   *raftv1.InstallSnapshotRequest
+	nextChunk     int
+	offset        uint64
+	sentLastChunk bool
+	ended         bool
 }
 
 // SendSnapshot implements SnapshotSender.
 func (m *testNode) SendSnapshot(to raftcore.NodeID, s *SnapshotSource) {
-	m.g.snapshots = append(m.g.snapshots, &snapshotStream{g: m.g, from: m.id, to: to, source: s})
+	m.group.snapshots = append(m.group.snapshots, &snapshotStream{group: m.group, from: m.id, to: to, source: s})
 }
 
 // chunkResult records the response to a snapshot chunk.
@@ -261,54 +262,54 @@ func (a *chunkResult) Answered(u UnaryAnswer) {
 	a.ended, a.UnaryAnswer = true, u
 }
 
-// next sends the next chunk and returns the response.
-func (c *snapshotStream) next() UnaryAnswer {
-	c.g.t.Helper()
-	if c.open == nil {
+// sendNextChunk sends the next chunk and returns the response.
+func (c *snapshotStream) sendNextChunk() UnaryAnswer {
+	c.group.t.Helper()
+	if c.baseRequest == nil {
 		var err error
-		if c.open, err = c.source.Open(); err != nil {
+		if c.baseRequest, err = c.source.Open(); err != nil {
 			return UnaryAnswer{Err: err}
 		}
 	}
-	data, last, err := c.source.Chunk(c.chunk)
+	data, last, err := c.source.Chunk(c.nextChunk)
 	if err != nil {
 		return UnaryAnswer{Err: err}
 	}
 	a := c.send(c.offset, data, last)
 	if a.Err == nil && a.Snapshot == nil {
-		c.chunk, c.offset = c.chunk+1, c.offset+uint64(len(data))
+		c.nextChunk, c.offset = c.nextChunk+1, c.offset+uint64(len(data))
 	}
-	c.last = last
+	c.sentLastChunk = last
 	return a
 }
 
 func (c *snapshotStream) send(offset uint64, data []byte, last bool) UnaryAnswer {
-	c.g.t.Helper()
-	from := c.g.nodes[c.from]
-	req := proto.Clone(c.open).(*raftv1.InstallSnapshotRequest)
-	req.Header.FromNode, req.Header.StartNumber = uint64(c.from), from.starts
+	c.group.t.Helper()
+	from := c.group.nodes[c.from]
+	req := proto.Clone(c.baseRequest).(*raftv1.InstallSnapshotRequest)
+	req.Header.FromNode, req.Header.StartNumber = uint64(c.from), from.startCount
 	req.Offset, req.Data, req.Done, req.Checksum = offset, slices.Clone(data), last, SnapshotChecksum(data)
-	if c.g.tamper != nil {
-		c.g.tamper(c, req)
+	if c.group.modifyChunk != nil {
+		c.group.modifyChunk(c, req)
 	}
 	a := &chunkResult{}
-	c.g.nodes[c.to].post(&Unary{From: c.from, Snapshot: req, Reply: a})
-	if c.g.onChunkStaged != nil {
-		c.g.disp.runOne()
-		c.g.onChunkStaged()
+	c.group.nodes[c.to].post(&Unary{From: c.from, Snapshot: req, Reply: a})
+	if c.group.onChunkStaged != nil {
+		c.group.dispatcher.runOne()
+		c.group.onChunkStaged()
 	}
-	c.g.run()
+	c.group.run()
 	if !a.ended {
-		c.g.t.Fatal("a chunk was not answered")
+		c.group.t.Fatal("a chunk was not answered")
 	}
 	return a.UnaryAnswer
 }
 
 // finish sends the remaining chunks and ends the transfer with the final response.
 func (c *snapshotStream) finish() *raftv1.InstallSnapshotResponse {
-	c.g.t.Helper()
+	c.group.t.Helper()
 	for {
-		a := c.next()
+		a := c.sendNextChunk()
 		if a.Err != nil || a.Snapshot != nil {
 			c.end(a)
 			return a.Snapshot
@@ -319,11 +320,11 @@ func (c *snapshotStream) finish() *raftv1.InstallSnapshotResponse {
 func (c *snapshotStream) end(a UnaryAnswer) {
 	c.source.Ended(a.Snapshot, a.Err)
 	c.ended = true
-	c.g.run()
+	c.group.run()
 }
 
 // awaitSnapshot ticks until a snapshot transfer is open, and returns it.
-func (g *testGroup) awaitSnapshot() *snapshotStream {
+func (g *testRaftGroup) awaitSnapshot() *snapshotStream {
 	g.t.Helper()
 	var c *snapshotStream
 	g.tickUntil("a snapshot is announced", func() bool {

@@ -24,16 +24,16 @@ type leaderTransfer struct {
 // hint to the new leader if it succeeds. A graceful transfer therefore leaves no append with an
 // unknown outcome.
 type transfer struct {
-	to        raftcore.ReplicaID // 0 if no transfer is in progress
-	term      uint64             // this leader's term
-	requested bool               // TransferLeader was called
-	ticksLeft int                // until the current phase times out
-	replies   []TransferReply
+	to                  raftcore.ReplicaID // the intended leader; 0 if no transfer is in progress
+	term                uint64             // this leader's term
+	raftTransferStarted bool               // TransferLeader was called
+	ticksLeft           int                // ticks until the current phase times out
+	replies             []TransferReply
 }
 
 func (t *transfer) busy() bool { return t.to != 0 }
 
-func (h *leaderTransfer) begin(m *Transfer) {
+func (h *leaderTransfer) beginTransfer(m *Transfer) {
 	to, err := h.resolveTarget(m)
 	if err != nil {
 		End(m, err)
@@ -69,7 +69,7 @@ func (h *leaderTransfer) resolveTarget(m *Transfer) (raftcore.ReplicaID, error) 
 		}
 	} else if to == 0 {
 		if to = h.transfer.to; to == 0 {
-			to = h.successor(m.Avoid)
+			to = h.pickSuccessor(m.Avoid)
 		}
 	}
 	switch {
@@ -79,27 +79,28 @@ func (h *leaderTransfer) resolveTarget(m *Transfer) (raftcore.ReplicaID, error) 
 		return 0, ErrNoSuccessor
 	case h.busy():
 		return 0, ErrTransferUnderWay
-	// Do not hold proposals for a transfer that cannot succeed.
-	case !h.core.MayLead(to) || matchesNode(h.cfg.Silent, h.nodeOf(to)):
+	// Reject a transfer that cannot succeed, because it would block proposals until it timed out.
+	case !h.core.MayLead(to) || callNodePredicate(h.cfg.Silent, h.nodeOf(to)):
 		return 0, ErrNoSuccessor
 	}
 	return to, nil
 }
 
-// successor returns the best voter to transfer leadership to, excluding the nodes in avoid, or 0 if
-// there is none. A node that has only just come back is busy catching up, so it is the last choice.
-func (h *leaderTransfer) successor(avoid []raftcore.NodeID) raftcore.ReplicaID {
+// pickSuccessor returns the best voter to transfer leadership to, excluding the nodes in avoid, or
+// 0 if there is none. A node that has only just come back is busy catching up, so it is the last
+// choice.
+func (h *leaderTransfer) pickSuccessor(avoid []raftcore.NodeID) raftcore.ReplicaID {
 	out := func(n raftcore.NodeID) bool {
-		return slices.Contains(avoid, n) || matchesNode(h.cfg.Leaving, n) || matchesNode(h.cfg.Silent, n)
+		return slices.Contains(avoid, n) || callNodePredicate(h.cfg.Leaving, n) || callNodePredicate(h.cfg.Silent, n)
 	}
-	if to := h.core.Successor(func(n raftcore.NodeID) bool { return out(n) || matchesNode(h.cfg.Returned, n) }); to != 0 {
+	if to := h.core.Successor(func(n raftcore.NodeID) bool { return out(n) || callNodePredicate(h.cfg.Returned, n) }); to != 0 {
 		return to
 	}
 	return h.core.Successor(out)
 }
 
-// matchesNode reports whether the optional predicate is set and true for n.
-func matchesNode(pred func(raftcore.NodeID) bool, n raftcore.NodeID) bool {
+// callNodePredicate reports whether the optional predicate is set and true for n.
+func callNodePredicate(pred func(raftcore.NodeID) bool, n raftcore.NodeID) bool {
 	return pred != nil && pred(n)
 }
 
@@ -111,42 +112,42 @@ func (h *leaderTransfer) advance(ticks int) {
 
 func (h *leaderTransfer) shutdown() { h.finish(0, ErrStopped) }
 
-// drive moves the transfer to its next phase, or finishes it.
-func (h *leaderTransfer) drive() {
+// advancePhase moves the transfer to its next phase, or finishes it.
+func (h *leaderTransfer) advancePhase() {
 	t := &h.transfer
 	if !t.busy() {
 		return
 	}
 	st := h.core.Status()
 	switch {
-	case st.Role == raftcore.Leader && st.Term == t.term && matchesNode(h.cfg.Silent, h.nodeOf(t.to)):
+	case st.Role == raftcore.Leader && st.Term == t.term && callNodePredicate(h.cfg.Silent, h.nodeOf(t.to)):
 		h.core.KeepLeadership()
 		h.finish(0, ErrNoSuccessor)
 		return
 	case st.Role == raftcore.Leader && st.Term == t.term:
-		if !t.requested && (h.proposer.waiters.len() == 0 || t.ticksLeft <= 0) {
+		if !t.raftTransferStarted && (h.proposer.waiters.len() == 0 || t.ticksLeft <= 0) {
 			if err := h.core.TransferLeader(t.to); err != nil {
 				h.finish(0, ErrNoSuccessor)
 				return
 			}
-			t.requested, t.ticksLeft = true, h.cfg.ElectionTicks
+			t.raftTransferStarted, t.ticksLeft = true, h.cfg.ElectionTicks
 		}
 	case st.Leader == t.to:
 		h.finish(h.nodeOf(t.to), nil)
 		return
-	case st.Leader != 0 || !t.requested:
+	case st.Leader != 0 || !t.raftTransferStarted:
 		h.finish(0, h.notLeaderError())
 		return
 	}
-	if t.requested && t.ticksLeft <= 0 {
+	if t.raftTransferStarted && t.ticksLeft <= 0 {
 		h.finish(0, ErrTransferTimeout)
 	}
 }
 
-// scheduleIfDrained schedules another iteration if the last pending proposal completed in this one,
-// so that the transfer proceeds without waiting for a tick.
+// scheduleIfDrained schedules another loop iteration if the transfer was waiting for pending
+// proposals and none is left. The transfer then proceeds without waiting for a tick.
 func (h *leaderTransfer) scheduleIfDrained() {
-	if h.busy() && !h.transfer.requested && h.proposer.waiters.len() == 0 {
+	if h.busy() && !h.transfer.raftTransferStarted && h.proposer.waiters.len() == 0 {
 		h.scheduleIteration()
 	}
 }

@@ -16,13 +16,13 @@ type Keep struct {
 	Bytes   int
 }
 
-// appliedTail tracks the sizes of the newest applied entries. Entries from before the replica
-// started, or from a snapshot, precede the tail and are limited by count only.
+// appliedTail tracks the sizes of the newest applied entries, to enforce Keep.Bytes. The sizes of
+// entries applied before a restart or a snapshot are unknown, so only Keep.Entries limits those.
 type appliedTail struct {
-	last    raftcore.Index
-	sizes   []int // sizes of consecutive entries, ending at last
-	bytes   int
-	trimmed bool // the tail exceeded Keep, so all entries before it can be truncated
+	lastIndex  raftcore.Index
+	entrySizes []int // sizes of consecutive entries, ending at last
+	totalBytes int
+	trimmed    bool // the tail was trimmed to Keep, so all older entries can be truncated
 }
 
 // add appends applied entries. When the tail exceeds keep by a quarter, it is trimmed back to keep.
@@ -30,22 +30,22 @@ func (t *appliedTail) add(keep Keep, applied []*raftpb.Entry) {
 	if keep.Entries == 0 || len(applied) == 0 {
 		return
 	}
-	if raftcore.Index(applied[0].GetIndex()) != t.last+1 {
+	if raftcore.Index(applied[0].GetIndex()) != t.lastIndex+1 {
 		*t = appliedTail{}
 	}
 	for _, e := range applied {
-		t.sizes = append(t.sizes, len(e.GetData()))
-		t.bytes += len(e.GetData())
+		t.entrySizes = append(t.entrySizes, len(e.GetData()))
+		t.totalBytes += len(e.GetData())
 	}
-	t.last = raftcore.Index(applied[len(applied)-1].GetIndex())
-	if len(t.sizes) <= keep.Entries+keep.Entries/4 && t.bytes <= keep.Bytes+keep.Bytes/4 {
+	t.lastIndex = raftcore.Index(applied[len(applied)-1].GetIndex())
+	if len(t.entrySizes) <= keep.Entries+keep.Entries/4 && t.totalBytes <= keep.Bytes+keep.Bytes/4 {
 		return
 	}
 	n := 0
-	for ; len(t.sizes)-n > keep.Entries || t.bytes > keep.Bytes; n++ {
-		t.bytes -= t.sizes[n]
+	for ; len(t.entrySizes)-n > keep.Entries || t.totalBytes > keep.Bytes; n++ {
+		t.totalBytes -= t.entrySizes[n]
 	}
-	t.sizes, t.trimmed = t.sizes[n:], true
+	t.entrySizes, t.trimmed = t.entrySizes[n:], true
 }
 
 // truncatableIndex returns the last index that keep allows to be truncated, or 0 if there is none.
@@ -55,26 +55,25 @@ func (t *appliedTail) truncatableIndex(keep Keep, old raftcore.Index) raftcore.I
 	case keep.Entries == 0:
 		return 0
 	case t.trimmed:
-		return t.last - raftcore.Index(len(t.sizes))
-	case t.last > old+raftcore.Index(keep.Entries+keep.Entries/4):
-		return t.last - raftcore.Index(keep.Entries)
+		return t.lastIndex - raftcore.Index(len(t.entrySizes))
+	case t.lastIndex > old+raftcore.Index(keep.Entries+keep.Entries/4):
+		return t.lastIndex - raftcore.Index(keep.Entries)
 	default:
 		return 0
 	}
 }
 
 // truncateLog advances the start of the Raft log as far as is safe, and reports whether it moved.
-// The entries are deleted by the batch that stores the state. An entry is retained if any of these
-// is true:
+// The next batch that stores the applied state deletes the entries. Truncation stops at:
 //
-//   - It or an earlier entry holds a live record or, in a log that the replica truncates itself, it
-//     is within Keep.
-//   - Raft does not yet know that it is applied. Raft scans the entries after its applied index
-//     before it campaigns, and panics if they are missing.
-//   - It follows a snapshot in flight, whose receiver will need it next. On a nearly full disk it
-//     is deleted anyway, and the receiver needs another snapshot.
+//   - The first entry that holds a live record or, if the replica truncates its own log, is within
+//     the Keep limits.
+//   - Raft's own applied index. Raft scans the later entries before it campaigns, and panics if
+//     they are missing.
+//   - The index of a snapshot in flight, whose receiver needs the later entries next. This limit is
+//     ignored on a nearly full disk, and the receiver then needs another snapshot.
 func (a *applier) truncateLog() bool {
-	if a.reloading {
+	if a.reloadingSnapshot {
 		return false
 	}
 	to := a.tail.truncatableIndex(a.cfg.Keep, a.state.Truncated.Index)
@@ -92,7 +91,8 @@ func (a *applier) truncateLog() bool {
 		return false
 	}
 	term, err := a.truncatedTerm(to)
-	if err != nil { // either corruption, or a failed or closed store, which stops the node
+	// The entry is corrupt, or the store has failed or closed and the node is stopping.
+	if err != nil {
 		a.recordCorruption(err)
 		return false
 	}
@@ -103,10 +103,12 @@ func (a *applier) truncateLog() bool {
 	return true
 }
 
-// truncatedTerm returns the term to record for the last truncated entry. If that entry is corrupt,
-// the peers have truncated it too and cannot repair it, so the next entry's term is used. That is
-// safe: an entry at index i with that term came from the leader that wrote entry i+1, and is
-// therefore ours. If the term is too high, no follower matches it, and a snapshot is sent.
+// truncatedTerm returns the term to record for i, the last truncated entry.
+//
+// If entry i is corrupt, the term of entry i+1 is used, because peers have truncated entry i too
+// and cannot repair it. That is safe. A follower's entry i with that term came from the leader that
+// wrote entry i+1, so it matches this log. If the term is too high, no follower matches, and the
+// leader sends a snapshot.
 func (a *applier) truncatedTerm(i raftcore.Index) (uint64, error) {
 	term, err := a.log.Term(uint64(i))
 	if errors.Is(err, store.ErrDamaged) && i < a.state.Applied {
@@ -116,8 +118,8 @@ func (a *applier) truncatedTerm(i raftcore.Index) (uint64, error) {
 	return term, err
 }
 
-// truncateDeferred truncates entries that still had to be retained when their truncation was
-// applied.
+// truncateDeferred retries a log truncation that was postponed, for example by a snapshot in
+// flight.
 func (a *applier) truncateDeferred() {
 	if a.failure != nil || !a.truncateLog() {
 		return

@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// commitBytesMax is a quarter of the store's 64 MiB memtable.
+	// commitBytesMax is the default size limit of one commit: a quarter of the store's 64 MiB
+	// memtable.
 	commitBytesMax = 16 << 20
 	// writesPerIterationMax limits the writes collected before a commit. It is reached only if
 	// writes arrive faster than the LogWriter can dequeue them.
@@ -53,13 +54,13 @@ type LogWriterConfig struct {
 // Invariant: after the first failure, nothing is committed or acknowledged. There is no retry,
 // because a failed fsync may have discarded the dirty pages.
 type LogWriter struct {
-	cfg         LogWriterConfig
-	sender      heldSender
-	queue       []*Write
-	carriedOver int // writes in queue that did not fit into the previous commit
-	bytes       int // total size of queue
-	batch       store.Batch
-	failed      bool
+	cfg               LogWriterConfig
+	sender            heldResponseSender
+	queue             []*Write
+	carriedOverWrites int // writes in queue that did not fit into the previous commit
+	queuedBytes       int // total size of the queued writes
+	batch             store.Batch
+	failed            bool
 }
 
 // LogWriterProps returns the Props for spawning a LogWriter.
@@ -69,13 +70,13 @@ func LogWriterProps(cfg LogWriterConfig, opts ...actor.PropsOption) *actor.Props
 		b := newDrainMailbox(cmp.Or(cfg.TurnMessagesMax, writesPerIterationMax))
 		b.onPost = func(m any) {
 			if w, ok := m.(*Write); ok {
-				cfg.Counters.addQueued(w, 1)
-				w.queuedAt = cfg.Backlog.recordQueued()
+				cfg.Counters.updateQueueGauges(w, 1)
+				w.queuedAtTick = cfg.Backlog.recordQueued()
 			}
 		}
 		return b
 	}))
-	out := heldSender{cfg.Sender, cfg.Tracing, cfg.Counters}
+	out := heldResponseSender{cfg.Sender, cfg.Tracing, cfg.Counters}
 	return actor.PropsFromProducer(func() actor.Actor { return &LogWriter{cfg: cfg, sender: out} }, opts...)
 }
 
@@ -83,24 +84,25 @@ func LogWriterProps(cfg LogWriterConfig, opts ...actor.PropsOption) *actor.Props
 func (l *LogWriter) Receive(ctx actor.Context) {
 	switch m := ctx.Message().(type) {
 	case *Write:
-		if len(l.queue) == l.carriedOver {
-			l.cfg.Backlog.recordStarted(m.queuedAt)
+		if len(l.queue) == l.carriedOverWrites {
+			l.cfg.Backlog.recordStarted(m.queuedAtTick)
 		}
 		l.queue = append(l.queue, m)
-		l.bytes += m.Batch.Bytes()
+		l.queuedBytes += m.Batch.Bytes()
 	case mailboxDrained:
 		l.flush(ctx)
 	}
 }
 
-// flush makes one commit. Writes that do not fit are carried over to the next iteration.
+// flush commits one batch of queued writes. Writes that do not fit wait for the next loop
+// iteration.
 func (l *LogWriter) flush(ctx actor.Context) {
 	if l.failed || len(l.queue) == 0 {
 		clear(l.queue)
-		l.queue, l.carriedOver = l.queue[:0], 0
+		l.queue, l.carriedOverWrites = l.queue[:0], 0
 		return
 	}
-	if l.bytes > l.cfg.CommitBytesMax {
+	if l.queuedBytes > l.cfg.CommitBytesMax {
 		moveVotesFirst(l.queue)
 	}
 	n := l.fillBatch(l.queue)
@@ -111,12 +113,12 @@ func (l *LogWriter) flush(ctx actor.Context) {
 		return
 	}
 	l.release(ctx, l.queue[:n])
-	l.carriedOver = copy(l.queue, l.queue[n:])
-	clear(l.queue[l.carriedOver:])
-	l.queue = l.queue[:l.carriedOver]
+	l.carriedOverWrites = copy(l.queue, l.queue[n:])
+	clear(l.queue[l.carriedOverWrites:])
+	l.queue = l.queue[:l.carriedOverWrites]
 	l.cfg.Backlog.recordFinished(n)
-	if l.carriedOver > 0 {
-		ctx.Send(ctx.Self(), flush{})
+	if l.carriedOverWrites > 0 {
+		ctx.Send(ctx.Self(), runIterationRequest{})
 	}
 }
 
@@ -150,8 +152,8 @@ func (l *LogWriter) fillBatch(ws []*Write) int {
 	return len(ws)
 }
 
-// commit writes the batch. It turns a panic in the store into an error, because the log has then
-// failed and the supervisor would stop only this actor.
+// commit writes the batch. It converts a panic in the store into an error, so that the whole node
+// stops and not only this actor.
 func (l *LogWriter) commit(ws []*Write) (err error) {
 	defer func() {
 		if reason := recover(); reason != nil {
@@ -164,13 +166,13 @@ func (l *LogWriter) commit(ws []*Write) (err error) {
 		if w.traced != nil {
 			fsync = l.beginFsync(fsync, w.traced)
 		}
-		if entries += w.entries; w.Sync {
+		if entries += w.entryCount; w.Sync {
 			sync = true
 			appends++
 		}
 	}
 	c := l.cfg.Counters
-	began, beganMillis := c.now(), l.cfg.Backlog.nowMillis()
+	began, beganMillis := c.nowNanos(), l.cfg.Backlog.nowMillis()
 	if err := l.commitBatch(sync); err != nil {
 		return err
 	}
@@ -211,13 +213,13 @@ func (l *LogWriter) commitBatch(sync bool) error {
 // held back.
 func (l *LogWriter) release(ctx actor.Context, ws []*Write) {
 	for _, w := range ws {
-		l.cfg.Counters.addQueued(w, -1)
-		l.bytes -= w.Batch.Bytes()
+		l.cfg.Counters.updateQueueGauges(w, -1)
+		l.queuedBytes -= w.Batch.Bytes()
 		l.sender.release(ctx, w)
 		if w.barrier == nil {
 			continue
 		}
-		for a := w.barrier.next(w); a != nil; a = w.barrier.next(w) {
+		for a := w.barrier.nextReleased(w); a != nil; a = w.barrier.nextReleased(w) {
 			l.sender.release(ctx, a)
 		}
 	}

@@ -18,7 +18,7 @@ func newTestWrite(key string, sync bool, to *actor.PID, done any) *Write {
 
 func TestLogWriterSharesFsyncAcrossGroups(t *testing.T) {
 	r := newFixture(t, nil)
-	r.disp.run()
+	r.dispatcher.run()
 	commits, syncs, appends := r.counters.Commits.Load(), r.counters.Syncs.Load(), r.counters.SyncedAppends.Load()
 	for _, k := range []string{"a", "b", "c", "d"} {
 		r.system.Root.Send(r.writer, newTestWrite("test/"+k, k != "d", nil, nil))
@@ -37,19 +37,19 @@ func TestLogWriterAcksNothingAfterFailure(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var kv *failingKV
 			r := newFixture(t, func(k store.KV) store.KV { kv = &failingKV{KV: k, commitsLeft: 1 << 30, fail: how}; return kv })
-			r.elect()
+			r.electAsLeader()
 			kv.commitsLeft = 0
-			ms, results := proposals(t, "a")
+			ms, results := newProposals(t, "a")
 			r.post(ms...)
-			app := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
-			r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, Term: app.Term + 1, Index: 9, LogTerm: app.Term}))
+			app := requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+			r.post(newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, Term: app.Term + 1, Index: 9, LogTerm: app.Term}))
 			r.run()
 			kv.commitsLeft = 1 << 30 // the LogWriter must not trust a disk that recovers
-			ms, more := proposals(t, "b")
+			ms, more := newProposals(t, "b")
 			r.post(ms...)
 			r.run()
-			if len(r.failed) != 1 || len(r.panics) != 0 {
-				t.Fatalf("reported %d times, %d panics reached the supervisor", len(r.failed), len(r.panics))
+			if len(r.writerErrors) != 1 || len(r.panics) != 0 {
+				t.Fatalf("reported %d times, %d panics reached the supervisor", len(r.writerErrors), len(r.panics))
 			}
 			if results[0].ended || more[0].ended {
 				t.Fatalf("acknowledged after the failure: %+v, %+v", results[0], more[0])

@@ -24,7 +24,7 @@ func (r *Replica) runIteration() {
 		return
 	}
 	r.tick()
-	r.leaderTransfer.drive()
+	r.leaderTransfer.advancePhase()
 	r.groupCoordinator.activate()
 	r.proposer.propose()
 	r.settings.confirmRenewals()
@@ -32,7 +32,7 @@ func (r *Replica) runIteration() {
 	r.flush(nil)
 	r.groupCoordinator.deliverResults()
 	r.installSnapshots()
-	r.stepUnaries()
+	r.stepUnaryRPCs()
 	r.applier.truncateDeferred()
 	r.leaderTransfer.scheduleIfDrained()
 	r.quiescence.tryQuiesceFollower(r.busy)
@@ -48,7 +48,7 @@ func (r *Replica) tick() {
 		r.tickQuiesced(n)
 		return
 	}
-	r.quiescence.requestTicks += n
+	r.quiescence.ticksSinceRequest += n
 	r.advanceExpiry(r.quiescence.takeSkippedTicks())
 	if n > 0 && r.quiescence.tryQuiesceLeader(r.busy) {
 		r.quiescence.skippedTicks = n
@@ -66,8 +66,8 @@ func (r *Replica) tick() {
 	}
 }
 
-// tickQuiesced runs the expiry checks of a quiesced leader, every RetentionTicks, and wakes it if
-// they propose anything.
+// tickQuiesced runs the retention and expiry checks of a quiesced leader, every RetentionTicks. It
+// wakes the group if a check proposes a command.
 func (r *Replica) tickQuiesced(ticks int) {
 	if r.advanceExpiry(ticks); len(r.proposer.proposals) > 0 {
 		r.quiescence.wake()
@@ -94,8 +94,8 @@ func (r *Replica) busy() bool {
 	return false
 }
 
-// flush processes Readys until there are none. Raft's response to u, if u is set, goes to u.Reply
-// instead of the network.
+// flush processes Raft's Ready structs until none is left. If the unary RPC u is not nil, Raft's
+// response to it goes to u.Reply instead of the network.
 func (r *Replica) flush(u *Unary) (answered bool) {
 	for {
 		eff, ok := r.core.Effects()
@@ -106,11 +106,11 @@ func (r *Replica) flush(u *Unary) (answered bool) {
 		if eff.LeaderChanged && r.cfg.Tracing.Tracer != nil {
 			r.traces.updateElection(&eff)
 		}
-		if r.traces.pending != nil || r.traces.change != nil {
+		if r.traces.pendingProposals != nil || r.traces.confChangeSpan != nil {
 			r.traces.assignIndexes(eff.Append)
 		}
-		// Submit to the disk before sending to peers. Go runs the most recently woken goroutine
-		// first, and the round trip to a follower's disk is the longer path.
+		// Submit to the disk first and send to peers last. The Go scheduler runs the most recently
+		// woken goroutine first, so this starts replication, the slower path, sooner.
 		if eff.Append != nil {
 			if r.disk.write(&eff, u) {
 				u, answered = nil, true
@@ -118,7 +118,7 @@ func (r *Replica) flush(u *Unary) (answered bool) {
 		}
 		for _, m := range eff.Messages {
 			if u.isAnsweredBy(m) {
-				u.Reply.Answered(r.rpcs.buildAnswer(u, m))
+				u.Reply.Answered(r.rpcs.buildResponse(u, m))
 				u, answered = nil, true
 				continue
 			}
@@ -128,16 +128,16 @@ func (r *Replica) flush(u *Unary) (answered bool) {
 		if eff.Apply != nil {
 			r.applier.apply(eff.Apply)
 		}
-		r.reads.confirm(eff.ReadStates)
+		r.reads.confirmRounds(eff.ReadStates)
 		r.updateLeadership()
 	}
 }
 
-// send sends a Raft message. A leader with a stalled disk drops its heartbeats and appends, which
-// would reset the followers' election timeouts, so that they elect another leader. If the disk
-// recovers first, Raft resends what was dropped.
+// send sends a Raft message. A leader with a stalled disk drops its heartbeats and appends, so that
+// the followers time out and elect another leader. If the disk recovers first, Raft resends what
+// was dropped.
 func (r *Replica) send(m *raftpb.Message) {
-	if t := m.GetType(); (t == raftpb.MsgHeartbeat || t == raftpb.MsgApp) && r.disk.stalled() {
+	if t := m.GetType(); (t == raftpb.MsgHeartbeat || t == raftpb.MsgApp) && r.disk.isStalled() {
 		r.cfg.Counters.LeaderMessagesHeld.Add(1)
 		return
 	}
@@ -160,8 +160,8 @@ func (r *Replica) send(m *raftpb.Message) {
 	r.cfg.Sender.Send(node, raftcore.ToEnvelope(r.cfg.Group, m))
 }
 
-// onPersisted steps the storage responses of a completed write. It ignores writes of an earlier
-// incarnation of the replica.
+// onPersisted passes the storage responses of a completed write to Raft. It ignores writes that an
+// earlier actor of this replica submitted.
 func (r *Replica) onPersisted(m *Persisted) {
 	if m.Incarnation != r.cfg.Incarnation || r.failure != nil {
 		return
@@ -181,7 +181,7 @@ func (r *Replica) onPersisted(m *Persisted) {
 	if m.nothingStored {
 		return
 	}
-	r.disk.stallTicks, r.disk.transferAtTicks = 0, r.cfg.ElectionTicks
+	r.disk.stallTicks, r.disk.transferAtStallTicks = 0, r.cfg.ElectionTicks
 	if m.Applied {
 		r.readWaiters.setReadable(m.Readable)
 		return
@@ -189,8 +189,8 @@ func (r *Replica) onPersisted(m *Persisted) {
 	r.metrics.recordWritten(m)
 }
 
-// updateLeadership detects a gain or loss of leadership, and fails the work of a term that has
-// ended. Proposals that the same Ready committed have already been completed.
+// updateLeadership detects a gain or loss of leadership, and fails the pending requests of the term
+// that has ended. Call it after applying committed entries, so that their proposals succeed.
 func (r *Replica) updateLeadership() {
 	leading, st := uint64(0), r.core.Status()
 	if st.Role == raftcore.Leader {
@@ -206,9 +206,9 @@ func (r *Replica) updateLeadership() {
 	}
 	r.reads.failRounds(r.notLeaderError())
 	r.snapshotsOut.cancelOtherTerms(leading)
-	r.metrics.timed, r.metrics.unwrittenAppends = r.metrics.timed[:0], 0
-	r.leaderTerm, r.proposer.awaitingTime, r.proposer.awaitingTimeTicks = leading, false, 0
-	r.quiescence.changed = true
+	r.metrics.timedAppends, r.metrics.unwrittenAppends = r.metrics.timedAppends[:0], 0
+	r.leaderTerm, r.proposer.awaitingVoterClocks, r.proposer.clockWaitTicks = leading, false, 0
+	r.quiescence.changedSinceTick = true
 	r.settings.invalidate()
 	r.groupCoordinator.deactivate(ErrOutcomeUnknown)
 	if leading != 0 {

@@ -9,7 +9,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 )
 
-// mailboxDrained is delivered to an actor when its mailbox is empty, or after iterationMax
+// mailboxDrained is delivered to an actor when its mailbox is empty, or after batchMessagesMax
 // messages. The actor then flushes the work that those messages queued.
 type mailboxDrained struct{}
 
@@ -18,49 +18,49 @@ type mailboxDrained struct{}
 const iterationMessagesMax = 1024
 
 // drainMailbox is a protoactor Mailbox that lets an actor batch its work: it delivers
-// mailboxDrained after each run of messages. It is unbounded, because the router limits bytes in
-// front of it and a storage response must never be rejected.
+// mailboxDrained after each run of messages. It is unbounded, because storage responses must never
+// be rejected and the router already limits incoming bytes.
 //
 // The queue is double-buffered. Senders append to userQueue under mu. The single consumer swaps
-// userQueue with cur when cur is exhausted, so it locks once per batch. Order is FIFO per sender,
-// and system messages go first.
+// userQueue with currentBatch when currentBatch is exhausted, so it locks once per batch. Order is
+// FIFO per sender, and system messages go first.
 type drainMailbox struct {
-	mu          sync.Mutex
-	userQueue   []any
-	systemQueue []any
-	waiting     atomic.Int64 // undelivered messages in userQueue and cur
-	systemCount atomic.Int64
-	running     atomic.Bool // set when process is scheduled, so that at most one runs
+	mu               sync.Mutex
+	userQueue        []any
+	systemQueue      []any
+	undeliveredCount atomic.Int64 // undelivered messages in userQueue and currentBatch
+	systemCount      atomic.Int64
+	running          atomic.Bool // set while the process method is scheduled or running
 
-	// Only the consumer uses these fields.
-	cur       []any
-	pos       int
-	handled   int // messages since the last mailboxDrained
-	suspended atomic.Bool
-	stopped   atomic.Bool // the actor has stopped; later requests fail with ErrStopped
+	// Only the goroutine that runs the actor uses these three fields.
+	currentBatch      []any
+	batchPosition     int
+	handledSinceDrain int // messages since the last mailboxDrained
+	suspended         atomic.Bool
+	stopped           atomic.Bool // the actor has stopped; later requests fail with ErrStopped
 
-	iterationMax int       // maximum messages between two mailboxDrained
-	onPost       func(any) // if set, sees each user message before it is queued
-	task         func()    // the process method, bound once to avoid allocations
-	invoker      actor.MessageInvoker
-	dispatcher   actor.Dispatcher
+	batchMessagesMax int       // maximum messages between two mailboxDrained
+	onPost           func(any) // if set, sees each user message before it is queued
+	processFunc      func()    // the process method, bound once to avoid allocations
+	invoker          actor.MessageInvoker
+	dispatcher       actor.Dispatcher
 }
 
 // newDrainMailbox returns an empty mailbox. An iterationMax of 0 selects the default.
 func newDrainMailbox(iterationMax int) *drainMailbox {
-	return &drainMailbox{iterationMax: cmp.Or(iterationMax, iterationMessagesMax)}
+	return &drainMailbox{batchMessagesMax: cmp.Or(iterationMax, iterationMessagesMax)}
 }
 
 // RegisterHandlers implements actor.Mailbox.
 func (b *drainMailbox) RegisterHandlers(i actor.MessageInvoker, d actor.Dispatcher) {
-	b.invoker, b.dispatcher, b.task = i, d, b.process
+	b.invoker, b.dispatcher, b.processFunc = i, d, b.process
 }
 
 // Start implements actor.Mailbox.
 func (b *drainMailbox) Start() {}
 
 // UserMessageCount implements actor.Mailbox.
-func (b *drainMailbox) UserMessageCount() int { return int(b.waiting.Load()) }
+func (b *drainMailbox) UserMessageCount() int { return int(b.undeliveredCount.Load()) }
 
 // PostUserMessage implements actor.Mailbox.
 func (b *drainMailbox) PostUserMessage(m any) {
@@ -74,7 +74,7 @@ func (b *drainMailbox) PostUserMessage(m any) {
 	b.mu.Lock()
 	b.userQueue = append(b.userQueue, m)
 	b.mu.Unlock()
-	b.waiting.Add(1)
+	b.undeliveredCount.Add(1)
 	b.schedule()
 }
 
@@ -89,17 +89,17 @@ func (b *drainMailbox) PostSystemMessage(m any) {
 
 func (b *drainMailbox) schedule() {
 	if b.running.CompareAndSwap(false, true) {
-		b.dispatcher.Schedule(b.task)
+		b.dispatcher.Schedule(b.processFunc)
 	}
 }
 
-// process runs the actor until the mailbox is empty. It checks again after clearing running,
-// because a message posted just before that did not schedule a run.
+// process runs the actor until the mailbox is empty. It checks for messages again after clearing
+// the running flag, because a sender that still saw the flag did not schedule another run.
 func (b *drainMailbox) process() {
 	for {
 		b.run()
 		b.running.Store(false)
-		more := b.systemCount.Load() > 0 || (b.stopped.Load() || !b.suspended.Load()) && b.waiting.Load() > 0
+		more := b.systemCount.Load() > 0 || (b.stopped.Load() || !b.suspended.Load()) && b.undeliveredCount.Load() > 0
 		if !more || !b.running.CompareAndSwap(false, true) {
 			return
 		}
@@ -122,7 +122,7 @@ func (b *drainMailbox) run() {
 			b.handleSystem(msg)
 			continue
 		}
-		if b.stopped.Load() { // covers messages whose sender checked stopped just before it was set
+		if b.stopped.Load() { // A sender may have queued a message just as the actor stopped.
 			b.failQueued()
 			return
 		}
@@ -154,16 +154,16 @@ func (b *drainMailbox) handleSystem(msg any) {
 // next returns the next queued message, or mailboxDrained at the end of a batch, or nil if there is
 // nothing to do.
 func (b *drainMailbox) next() any {
-	if b.handled < b.iterationMax {
+	if b.handledSinceDrain < b.batchMessagesMax {
 		if m := b.popUser(); m != nil {
-			b.handled++
+			b.handledSinceDrain++
 			return m
 		}
 	}
-	if b.handled == 0 {
+	if b.handledSinceDrain == 0 {
 		return nil
 	}
-	b.handled = 0
+	b.handledSinceDrain = 0
 	return mailboxDrained{}
 }
 
@@ -189,25 +189,25 @@ func (b *drainMailbox) popSystem() any {
 }
 
 func (b *drainMailbox) popUser() any {
-	if b.pos == len(b.cur) {
-		if b.waiting.Load() == 0 {
+	if b.batchPosition == len(b.currentBatch) {
+		if b.undeliveredCount.Load() == 0 {
 			return nil
 		}
-		b.swap()
+		b.swapQueues()
 	}
-	if b.pos == len(b.cur) {
+	if b.batchPosition == len(b.currentBatch) {
 		return nil
 	}
-	m := b.cur[b.pos]
-	b.cur[b.pos] = nil
-	b.pos++
-	b.waiting.Add(-1)
+	m := b.currentBatch[b.batchPosition]
+	b.currentBatch[b.batchPosition] = nil
+	b.batchPosition++
+	b.undeliveredCount.Add(-1)
 	return m
 }
 
-func (b *drainMailbox) swap() {
+func (b *drainMailbox) swapQueues() {
 	b.mu.Lock()
-	b.cur, b.userQueue = b.userQueue, b.cur[:0]
+	b.currentBatch, b.userQueue = b.userQueue, b.currentBatch[:0]
 	b.mu.Unlock()
-	b.pos = 0
+	b.batchPosition = 0
 }

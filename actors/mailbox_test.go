@@ -21,7 +21,7 @@ func TestMailboxFailsMessagePostedDuringStop(t *testing.T) {
 	box.mu.Lock()
 	box.userQueue = append(box.userQueue, &Propose{Reply: late})
 	box.mu.Unlock()
-	box.waiting.Add(1)
+	box.undeliveredCount.Add(1)
 	box.schedule()
 	disp.run()
 	if !late.ended || !errors.Is(late.Err, ErrStopped) {

@@ -18,13 +18,13 @@ import (
 type Propose struct {
 	Payload []byte
 	Reply   ProposeReply
-	Since   int64 // admission time, by Counters.Nanos; 0 if not measured
-	// FirstSentAgo is the number of milliseconds since the first attempt of a retried batch, which
-	// may already be stored. It is 0 if unknown.
+	Since   int64 // when the node accepted the append, by Counters.Nanos; 0 if not measured
+	// FirstSentAgoMillis is how long ago the client first sent this batch. It is set for retries,
+	// which may already be stored, and is 0 if unknown.
 	FirstSentAgo int64
 	// Term, if not 0, is the only term in which the payload may be proposed.
 	Term uint64
-	// Wait is the trace span for the time in the mailbox, or nil if the append is not sampled.
+	// WaitSpan is the trace span for the time in the mailbox, or nil if the append is not sampled.
 	Wait *trace.Span
 
 	proposeSpan *trace.Span
@@ -40,7 +40,7 @@ type ProposeResult struct {
 	At      raftcore.Position
 	Fsynced int   // replicas known to have fsynced the entry, at least a majority
 	Settled int64 // completion time, by Counters.Nanos; for metrics only
-	// Err is *NotLeaderError, ErrOutcomeUnknown, ErrOverloaded, ErrDiskStalled, ErrNoTime,
+	// Err is *NotLeaderError, ErrOutcomeUnknown, ErrOverloaded, ErrDiskStalled, ErrNoVoterTime,
 	// ErrStopped or ErrTooLarge.
 	Err error
 }
@@ -52,7 +52,7 @@ type Inbound struct {
 	Heartbeats []*raftv1.GroupHeartbeat
 	Envelopes  []*raftv1.Envelope
 	Done       func()
-	// Arrived lists the sampled writes in the messages.
+	// TracedArrivals lists the writes in these messages that are sampled for tracing.
 	Arrived []Arrived
 }
 
@@ -62,15 +62,16 @@ func (m *Inbound) done() {
 	}
 }
 
-// Arrived is a sampled write in an Inbound: the entry at Index, or the message itself if Index is
-// 0. Wait is the span for its time in the mailbox, a child of the sender's span.
+// TracedArrival identifies a write in an Inbound that is sampled for tracing: the entry at Index,
+// or the message itself if Index is 0. MailboxSpan covers its time in the mailbox, and is a child
+// of the sender's span.
 type Arrived struct {
 	Index raftcore.Index
 	Wait  *trace.Span
 }
 
-// Unary is an AppendEntries or RequestVote RPC, or one chunk of an InstallSnapshot RPC. Exactly one
-// of Append, Vote and Snapshot is set.
+// UnaryRPC is an AppendEntries or RequestVote RPC, or one chunk of an InstallSnapshot RPC. Exactly
+// one of Append, Vote and Snapshot is set.
 type Unary struct {
 	From     raftcore.NodeID
 	Append   *raftv1.AppendEntriesRequest
@@ -83,13 +84,15 @@ type Unary struct {
 	msg *raftpb.Message // the equivalent Raft message, set when the request is stepped
 }
 
-// UnaryReply receives the result of a Unary. It must not block.
+// UnaryReply receives the result of a UnaryRPC. It must not block.
 type UnaryReply interface{ Answered(UnaryAnswer) }
 
-// UnaryAnswer is the result of a Unary. It holds the matching response, without its header, and is
-// delivered once the state behind it is durable. If Err is set, for example to a *raftcore.Refusal,
-// nothing has changed. It is empty for an accepted snapshot chunk other than the last, which means
-// that the next chunk may be sent.
+// UnaryAnswer is the result of a UnaryRPC, delivered once the RPC's changes are durable. It holds
+// one of:
+//
+//   - The response that matches the request, without its header.
+//   - An error such as a *raftcore.Refusal, in which case nothing has changed.
+//   - Nothing, if a snapshot chunk was accepted and the next chunk may be sent.
 type UnaryAnswer struct {
 	Append   *raftv1.AppendEntriesResponse
 	Vote     *raftv1.RequestVoteResponse
@@ -97,9 +100,12 @@ type UnaryAnswer struct {
 	Err      error
 }
 
-// Persisted delivers the storage responses of a completed Write. A log append completes when it is
-// durable. An apply (Applied is set) completes when it is visible, and records below Readable can
-// then be read. Activated means that the append installed a snapshot.
+// Persisted notifies a replica that a Write has completed, and carries its Raft storage responses.
+//
+// A log append completes when it is durable. SnapshotInstalled is set if it installed a snapshot.
+//
+// A write of applied state (Applied is set) completes when it is visible to readers. Records below
+// ReadableOffset can then be read.
 type Persisted struct {
 	Incarnation uint64
 	Responses   []*raftpb.Message
@@ -107,8 +113,8 @@ type Persisted struct {
 	Readable    raftcore.Offset
 	Activated   bool
 
-	submittedAt int64 // when the write went to the LogWriter, by Counters.Nanos
-	appends     int   // number of locally proposed appends in the write
+	submittedAtNanos int64 // when the write went to the LogWriter, by Counters.Nanos
+	localAppendCount int   // number of locally proposed appends in the write
 	// nothingStored means that the write was empty, so its completion does not prove that the disk
 	// works.
 	nothingStored bool
@@ -123,8 +129,8 @@ type ReadEndReply interface {
 	ReadEnd(logStart, highWatermark raftcore.Offset, term uint64, err error)
 }
 
-// AllApplied, as WaitReadable.Offset, stands for the last record applied when the request arrives.
-// That covers every append that the replica has acknowledged.
+// AllApplied is a special value of WaitReadable.Offset. It waits for all records that the replica
+// has applied so far, which includes every append that it has acknowledged.
 const AllApplied raftcore.Offset = -1
 
 // WaitReadable requests a notification once the record at Offset can be read from a View. ID
@@ -138,15 +144,15 @@ type WaitReadable struct {
 // CancelWait cancels the WaitReadable with the same ID.
 type CancelWait struct{ ID uint64 }
 
-// Retain replaces the retention policy of the replica's partition.
+// SetRetention replaces the retention policy of the replica's partition.
 type Retain struct{ Retention partition.Retention }
 
-// Unreachable reports that an append to a node was lost.
+// PeerUnreachable reports that an append to a node was lost.
 type Unreachable struct{ Node raftcore.NodeID }
 
 // NodeGone reports that a node's process has exited: its connections broke and its port refuses new
-// ones. A replica whose leader was on that node forgets it immediately, and campaigns after After
-// ticks.
+// ones. A replica whose leader was on that node forgets it immediately, and campaigns after
+// CampaignAfterTicks ticks.
 type NodeGone struct {
 	Node  raftcore.NodeID
 	After int
@@ -160,9 +166,9 @@ type Quiesce struct {
 	Commit raftcore.Index
 }
 
-// Suspect reports that a node has been silent for an election timeout or has restarted. It matters
-// to quiesced replicas, because others rely on Raft's own timeouts. After is the same as in
-// NodeGone.
+// SuspectNode reports that a node has been silent for an election timeout or has restarted. Only
+// quiesced replicas need it, because their election timeouts do not run. A follower whose leader
+// was on that node campaigns after CampaignAfterTicks.
 type Suspect struct {
 	Node  raftcore.NodeID
 	After int
@@ -178,13 +184,13 @@ type Campaign struct{}
 // Wake makes a quiesced replica resume ticking.
 type Wake struct{}
 
-// SetTarget gives the replica the membership that the cluster metadata wants for its group. The
-// leader moves the group toward it, one change at a time. It replaces the previous target, and a
-// target without voters clears it.
+// SetTargetMembership gives the replica the membership that the cluster metadata wants for its
+// group. The leader moves the group toward it, one change at a time. It replaces the previous
+// target, and a target without voters clears it.
 type SetTarget struct{ Target raftcore.Target }
 
 // Transfer asks the replica to transfer leadership to a caught-up voter: Replica, or the one on
-// node To, or, if neither is set, the best one that is not on a node in Avoid.
+// node To, or, if neither is set, the best one that is not on a node in AvoidNodes.
 //
 // If Term is set, the replica must be leader in that term. Setting both Term and Replica marks the
 // transfer as leader balancing, which a coordinator rejects while a consumer group is rebalancing.
@@ -205,16 +211,16 @@ type TransferReply interface {
 	Transferred(to raftcore.NodeID, err error)
 }
 
-// tick notifies a replica that its TickCount has pending ticks.
-type tick struct{}
+// ticksPending notifies a replica that its TickCount has pending ticks.
+type ticksPending struct{}
 
-// flush makes an actor run another loop iteration.
-type flush struct{}
+// runIterationRequest makes an actor run another loop iteration.
+type runIterationRequest struct{}
 
 // Messages to the LogWriter.
 
 // Write asks the LogWriter to commit one group's batch, in arrival order and with an fsync if Sync
-// is set. After the commit, Remote is sent to the peers and Done is sent to To.
+// is set. After the commit, PeerResponses are sent to the peers and Done is sent to To.
 type Write struct {
 	Batch  *store.Batch
 	Sync   bool
@@ -222,13 +228,13 @@ type Write struct {
 	To     *actor.PID
 	Done   any
 
-	entries       int // number of Raft entries in the batch
-	heldAnswers   []heldAnswer
-	traced        *tracedWrite // nil if nothing in the write is sampled
-	queuedAt      int64        // Backlog tick at which the write was queued
-	hardStateOnly bool         // holds only a term, a vote or a commit index
-	// barrier, if set, may hold later responses of the replica until this write is durable.
-	// barrierSeq is the write's number in it.
+	entryCount       int // number of Raft entries in the batch
+	heldRPCResponses []heldRPCResponse
+	traced           *tracedWrite // nil if no part of the write is traced
+	queuedAtTick     int64        // Backlog tick at which the write was queued
+	hardStateOnly    bool         // holds only a term, a vote or a commit index
+	// barrier, if set, delays the replica's later responses until this write is durable. barrierSeq
+	// is this write's sequence number in the barrier.
 	barrier    *syncBarrier
 	barrierSeq uint64
 }
@@ -241,8 +247,8 @@ type Outbound struct {
 	traceContexts []trace.Carried
 }
 
-// heldAnswer is the response to a Unary, held until its Write is durable.
-type heldAnswer struct {
+// heldRPCResponse is the response to a UnaryRPC, held until its Write is durable.
+type heldRPCResponse struct {
 	reply  UnaryReply
 	answer UnaryAnswer
 }
@@ -252,16 +258,17 @@ type heldAnswer struct {
 // ClockTick is one tick of the node's clock for every tracked replica.
 type ClockTick struct{}
 
-// Track starts ticks for a replica.
+// StartTicks starts ticks for a replica.
 type Track struct {
 	PID   *actor.PID
 	Ticks *TickCount
 }
 
-// Untrack stops ticks for a replica.
+// StopTicks stops ticks for a replica.
 type Untrack struct{ PID *actor.PID }
 
-// End fails a request that cannot be delivered to a running replica. It ignores other messages.
+// FailRequest fails a request that cannot be delivered to a running replica. It ignores other
+// messages.
 func End(msg any, err error) {
 	switch m := msg.(type) {
 	case *Propose:
@@ -280,8 +287,8 @@ func End(msg any, err error) {
 		m.Reply <- err
 	case *Unary:
 		m.Reply.Answered(UnaryAnswer{Err: err})
-	case *chunkStored:
-		m.u.Reply.Answered(UnaryAnswer{Err: err})
+	case *snapshotChunkStored:
+		m.request.Reply.Answered(UnaryAnswer{Err: err})
 	case *Inspect:
 		m.Reply <- nil
 	case *Transfer:

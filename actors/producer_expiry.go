@@ -7,18 +7,18 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
-// Producers is a Machine that keeps state for idempotent producers and can expire it.
+// ProducerStateMachine is a Machine that keeps state for idempotent producers and can expire it.
 type Producers interface {
 	Machine
 	// IdleMillis is how long a producer must be idle before its state may expire.
 	IdleMillis() int64
-	// Forgetting returns the expiry command that the leader should propose, or false if there is
-	// still capacity. idle is a high watermark from at least IdleMillis ago.
+	// Forgetting returns the command that expires idle producers' state, or false if the producer
+	// limit has not been reached. Its argument is a high watermark from at least IdleMillis ago.
 	Forgetting(idle raftcore.Offset) (partition.Forgetting, bool)
 }
 
-// transitTimeDivisor sets the time that a retried batch may spend in transit after its sender
-// computed FirstSentAgo: IdleMillis divided by this value.
+// transitTimeDivisor defines a safety margin: a retried batch is assumed to spend up to
+// IdleMillis/transitTimeDivisor in transit to the leader.
 const transitTimeDivisor = 5
 
 // producerExpiry proposes to expire the state of idle producers when a partition has too many.
@@ -26,16 +26,16 @@ type producerExpiry struct {
 	*sharedState
 	proposer *proposer
 
-	history      watermarkHistory
-	ticksToCheck int  // until the next check of the producer count
-	expiring     bool // an expiry command is in flight
+	watermarks     watermarkHistory
+	ticksToCheck   int  // ticks until the next check of the producer count
+	expiryInFlight bool // an expiry command is in flight
 }
 
-// advance samples the high watermark, and proposes to expire producers if there are too many. As
-// with retention, only the leader decides, and the decision is replicated as an entry. Idle time is
-// measured in ticks, so a clock jump cannot expire a producer that is about to retry a batch.
+// advance samples the high watermark and, on the leader, proposes to expire producers if there are
+// too many. Idle time is measured in ticks, so a clock jump cannot expire a producer that is about
+// to retry a batch.
 func (p *producerExpiry) advance(ticks int) {
-	p.history.now += int64(ticks)
+	p.watermarks.nowTicks += int64(ticks)
 	if p.ticksToCheck -= ticks; p.ticksToCheck > 0 {
 		return
 	}
@@ -45,32 +45,32 @@ func (p *producerExpiry) advance(ticks int) {
 		return
 	}
 	_, high := p.machine.Bounds()
-	p.history.record(high)
-	if p.leaderTerm == 0 || p.expiring {
+	p.watermarks.record(high)
+	if p.leaderTerm == 0 || p.expiryInFlight {
 		return
 	}
-	f, ok := producers.Forgetting(p.history.ago(p.millisToTicks(producers.IdleMillis())))
+	f, ok := producers.Forgetting(p.watermarks.watermarkAgo(p.millisToTicks(producers.IdleMillis())))
 	if !ok {
 		return
 	}
 	p.cfg.Logger.Debug("proposing to expire idle producer state", "group", p.cfg.Group, "before", f.Before, "short", f.Short)
-	p.expiring = true
-	p.proposer.proposals = append(p.proposer.proposals, &Propose{Payload: f.AppendTo(nil), Reply: expiryReply{p}})
+	p.expiryInFlight = true
+	p.proposer.proposals = append(p.proposer.proposals, &Propose{Payload: f.AppendTo(nil), Reply: producerExpiryReply{p}})
 }
 
-func (p *producerExpiry) busy() bool { return p.expiring }
+func (p *producerExpiry) busy() bool { return p.expiryInFlight }
 
 func (p *producerExpiry) shutdown() {}
 
-// expiryReply receives the result of an expiry command. If the command was lost, the current leader
-// proposes it again.
-type expiryReply struct{ p *producerExpiry }
+// producerExpiryReply receives the result of an expiry command. If the command was lost, the
+// current leader proposes it again.
+type producerExpiryReply struct{ expiry *producerExpiry }
 
 // Proposed implements ProposeReply.
-func (e expiryReply) Proposed(res ProposeResult) {
-	e.p.expiring = false
+func (e producerExpiryReply) Proposed(res ProposeResult) {
+	e.expiry.expiryInFlight = false
 	if res.Err == nil && res.Outcome.Verdict == raftcore.Invalid {
-		e.p.cfg.Logger.Error("command to expire producer state was rejected", "group", e.p.cfg.Group, "at", res.At.Index)
+		e.expiry.cfg.Logger.Error("command to expire producer state was rejected", "group", e.expiry.cfg.Group, "at", res.At.Index)
 	}
 }
 
@@ -84,7 +84,7 @@ func (p *producerExpiry) markRetry(m *Propose) {
 	}
 	idle := p.millisToTicks(producers.IdleMillis())
 	if ago := p.millisToTicks(m.FirstSentAgo) + idle/transitTimeDivisor; ago >= idle {
-		m.Payload = partition.Repeated(m.Payload, p.history.ago(ago))
+		m.Payload = partition.Repeated(m.Payload, p.watermarks.watermarkAgo(ago))
 	}
 }
 
@@ -92,27 +92,27 @@ func (p *producerExpiry) markRetry(m *Propose) {
 // ticks, because log timestamps can stand still or jump. Ticks never run ahead of real time, so a
 // sample is always at least as old as it appears.
 type watermarkHistory struct {
-	now     int64             // ticks since the replica started
-	samples []watermarkSample // oldest first
+	nowTicks int64             // ticks since the replica started
+	samples  []watermarkSample // oldest first
 }
 
 type watermarkSample struct {
-	at   int64
-	high raftcore.Offset
+	tick          int64
+	highWatermark raftcore.Offset
 }
 
-// sampleGapDivisor limits the gap between two samples to their age divided by this value. A few
-// dozen samples therefore cover a week.
+// sampleGapDivisor controls how old samples are thinned out. The gap between two samples may grow
+// to their age divided by this value, so a few dozen samples cover a week.
 const sampleGapDivisor = 8
 
 // record samples the high watermark if it has moved, and thins out older samples.
 func (w *watermarkHistory) record(high raftcore.Offset) {
-	if n := len(w.samples); n > 0 && w.samples[n-1].high == high {
+	if n := len(w.samples); n > 0 && w.samples[n-1].highWatermark == high {
 		return
 	}
-	w.samples = append(w.samples, watermarkSample{w.now, high})
+	w.samples = append(w.samples, watermarkSample{w.nowTicks, high})
 	for i := 1; i < len(w.samples)-1; {
-		if before, after := w.samples[i-1].at, w.samples[i+1].at; after-before <= (w.now-after)/sampleGapDivisor {
+		if before, after := w.samples[i-1].tick, w.samples[i+1].tick; after-before <= (w.nowTicks-after)/sampleGapDivisor {
 			w.samples = slices.Delete(w.samples, i, i+1)
 			continue
 		}
@@ -120,12 +120,12 @@ func (w *watermarkHistory) record(high raftcore.Offset) {
 	}
 }
 
-// ago returns a close lower bound on the high watermark of the given number of ticks ago, or 0 if
-// the history does not reach back that far.
-func (w *watermarkHistory) ago(ticks int64) raftcore.Offset {
+// watermarkAgo returns the high watermark as it was the given number of ticks ago. The result may
+// be slightly too low, and is 0 if the history does not reach back that far.
+func (w *watermarkHistory) watermarkAgo(ticks int64) raftcore.Offset {
 	for i := len(w.samples) - 1; i >= 0; i-- {
-		if w.samples[i].at <= w.now-ticks {
-			return w.samples[i].high
+		if w.samples[i].tick <= w.nowTicks-ticks {
+			return w.samples[i].highWatermark
 		}
 	}
 	return 0

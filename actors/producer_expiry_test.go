@@ -21,7 +21,7 @@ func newProducerFixture(t *testing.T) *fixture {
 			return partition.Open(v, prefix, partition.Limits{Sessions: 2, IdleMillis: 60_000})
 		}
 	})
-	r.elect()
+	r.electAsLeader()
 	return r
 }
 
@@ -54,7 +54,7 @@ func TestProducerExpiryIgnoresClockJumps(t *testing.T) {
 	for id := range int64(4) {
 		r.wantVerdict(id, 0, raftcore.Accepted)
 	}
-	r.now += 100 * 24 * 3600 * 1000
+	r.nowMillis += 100 * 24 * 3600 * 1000
 	r.tick(testIdleTicks - 1)
 	r.wantVerdict(0, 0, raftcore.Duplicate)
 	r.tick(2 * testRetentionTicks)
@@ -70,7 +70,7 @@ func TestProducerExpiryAcceptsRecentRetry(t *testing.T) {
 	}
 	r.tick(2 * testIdleTicks)
 	r.wantVerdict(10, 1, raftcore.Accepted)
-	// No producer has written since the first attempt.
+	// Producer 11 is accepted, because no producer that wrote after its first attempt has expired.
 	r.wantVerdict(11, testIdleTicks, raftcore.Accepted)
 	r.wantVerdict(12, 3*testIdleTicks, raftcore.UnknownProducer)
 }

@@ -17,25 +17,27 @@ type proposer struct {
 	traces         *traces
 
 	proposals []*Propose // queued and not yet proposed to Raft
-	waiters   waiterQueue
+	waiters   proposalWaiterQueue
 	nextSeq   uint64
-	// awaitingTime is set while proposals wait for more voters to report their clocks.
-	// awaitingTimeTicks is how long they have waited in this term.
-	awaitingTime      bool
-	awaitingTimeTicks int
+	// awaitingVoterClocks is set while proposals wait for more voters to report their clocks.
+	// clockWaitTicks is how long they have waited in this term.
+	awaitingVoterClocks bool
+	clockWaitTicks      int
 }
 
-// propose merges the queued proposals into as few entries as EntryBytesMax allows and proposes them
-// together. Each stays queued until it is rejected or has a waiter, so a panic loses none.
+// propose merges the queued proposals into as few entries as EntryBytesMax allows, and proposes
+// them together. A proposal stays in the queue until it is rejected or added to waiters, so that it
+// still gets a reply after a panic.
 func (a *proposer) propose() {
-	if len(a.proposals) == 0 || a.leaderTransfer.busy() { // hold them until the transfer ends
+	// Proposals stay queued during a leadership transfer.
+	if len(a.proposals) == 0 || a.leaderTransfer.busy() {
 		return
 	}
 	if a.leaderTerm == 0 {
 		a.rejectAll(a.notLeaderError())
 		return
 	}
-	if a.disk.stalled() {
+	if a.disk.isStalled() {
 		a.rejectAll(ErrDiskStalled)
 		return
 	}
@@ -47,21 +49,21 @@ func (a *proposer) propose() {
 		return
 	}
 	buf := mergeBuffers.Get().(*[]byte)
-	entries := a.merge(a.proposals, now, buf)
+	entries := a.mergeIntoEntries(a.proposals, now, buf)
 	err := a.core.Propose(entries)
-	if cap(*buf) <= mergeRetainedBytes {
+	if cap(*buf) <= pooledBufferBytesMax {
 		mergeBuffers.Put(buf)
 	}
 	if err != nil {
-		a.rejectAll(a.proposeError(err))
+		a.rejectAll(a.translateProposeError(err))
 		return
 	}
-	proposed := a.cfg.Counters.now()
+	proposed := a.cfg.Counters.nowNanos()
 	for _, p := range a.proposals {
 		if p.proposeSpan != nil {
 			a.traces.addPending(a.nextSeq, p.proposeSpan)
 		}
-		a.waiters.push(a.nextSeq, waiter{p.Reply, proposed})
+		a.waiters.push(a.nextSeq, proposalWaiter{p.Reply, proposed})
 		a.nextSeq++
 	}
 	a.metrics.recordProposed(a.proposals, proposed)
@@ -71,17 +73,19 @@ func (a *proposer) propose() {
 	a.proposals = a.proposals[:0]
 }
 
-// entryTime returns the timestamp for this iteration's entries. While too few voters have reported
-// their clocks, or the clocks disagree, proposals wait for more reports, for at most one election
-// timeout per term. After that it returns the best estimate, or rejects the proposals if there is
-// none.
+// entryTime returns the timestamp for new entries, based on the voters' clocks. It returns false if
+// the proposals cannot proceed.
+//
+// If too few voters have sent their time, or their clocks disagree, proposals wait for up to one
+// election timeout per term. After that the best estimate is used. If there is no estimate, the
+// proposals are rejected.
 func (a *proposer) entryTime() (millis int64, ok bool) {
 	t := a.voterTime()
-	if a.awaitingTime = !t.Agreed && !t.Final; !a.awaitingTime {
-		a.awaitingTimeTicks = 0
+	if a.awaitingVoterClocks = !t.Agreed && !t.Final; !a.awaitingVoterClocks {
+		a.clockWaitTicks = 0
 		return t.Millis, true
 	}
-	if a.awaitingTimeTicks < a.cfg.ElectionTicks {
+	if a.clockWaitTicks < a.cfg.ElectionTicks {
 		return 0, false
 	}
 	if !t.Known {
@@ -92,8 +96,8 @@ func (a *proposer) entryTime() (millis int64, ok bool) {
 
 // advance counts how long proposals have waited for the voters' clocks.
 func (a *proposer) advance(ticks int) {
-	if a.awaitingTime {
-		a.awaitingTimeTicks += ticks
+	if a.awaitingVoterClocks {
+		a.clockWaitTicks += ticks
 	}
 }
 
@@ -109,10 +113,10 @@ func (a *proposer) shutdown() {
 // completeProposals replies to the proposals in an applied entry. began is the time, by
 // Counters.Nanos, at which the entry's batch was found committed.
 func (a *proposer) completeProposals(e *raftcore.Entry, at raftcore.Position, outcomes []raftcore.Outcome, began int64) {
-	// If the replica lost leadership in the iteration that committed the entry, it only knows that
-	// a majority has the entry.
+	// A replica that has just lost leadership no longer tracks its followers. The entry is
+	// committed, so at least a majority has fsynced it.
 	fsynced := max(a.core.FsyncedReplicas(at.Index), len(a.state.ConfState.GetVoters())/2+1)
-	now, settled, proposed := a.cfg.Counters.now(), 0, int64(0)
+	now, settled, proposed := a.cfg.Counters.nowNanos(), 0, int64(0)
 	for i := range outcomes {
 		if w, ok := a.waiters.take(e.FirstSeq + uint64(i)); ok {
 			w.Proposed(ProposeResult{Outcome: outcomes[i], At: at, Fsynced: fsynced, Settled: now})
@@ -157,7 +161,7 @@ func (m *Propose) reject(err error) {
 	m.Reply.Proposed(ProposeResult{Err: err})
 }
 
-func (a *proposer) proposeError(err error) error {
+func (a *proposer) translateProposeError(err error) error {
 	if errors.Is(err, raftcore.ErrNotLeader) {
 		return a.notLeaderError()
 	}
@@ -168,14 +172,15 @@ func (a *proposer) proposeError(err error) error {
 // copies proposed data.
 var mergeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// mergeRetainedBytes is the capacity of the largest buffer that is returned to mergeBuffers.
-const mergeRetainedBytes = 4 << 20
+// pooledBufferBytesMax is the capacity of the largest buffer that is returned to mergeBuffers.
+const pooledBufferBytesMax = 4 << 20
 
-// merge encodes the payloads into entries, using buf. An entry holds at most EntryBytesMax bytes
-// and TurnMessagesMax payloads. The second limit bounds the entry's overhead when many proposals
-// have piled up during a leadership transfer or a wait for clocks. Sequence numbers start at
-// nextSeq, which the caller advances once Raft accepts the entries.
-func (a *proposer) merge(waiting []*Propose, nowMillis int64, buf *[]byte) [][]byte {
+// mergeIntoEntries encodes the payloads into as few entries as possible, using buf.
+//
+// An entry holds at most EntryBytesMax bytes and TurnMessagesMax payloads. The payload limit bounds
+// the entry's header size when many proposals have queued up. Sequence numbers start at nextSeq,
+// which the caller advances once Raft accepts the entries.
+func (a *proposer) mergeIntoEntries(waiting []*Propose, nowMillis int64, buf *[]byte) [][]byte {
 	var entries [][]byte
 	total := 0
 	for _, p := range waiting {
@@ -183,7 +188,7 @@ func (a *proposer) merge(waiting []*Propose, nowMillis int64, buf *[]byte) [][]b
 	}
 	rest := slices.Grow((*buf)[:0], total+(total/a.cfg.EntryBytesMax+2)*raftcore.EntryOverheadMax(len(waiting)))
 	*buf = rest
-	e := raftcore.Entry{Origin: a.origin, FirstSeq: a.nextSeq, Time: nowMillis, Version: a.cfg.Gate.Version()}
+	e := raftcore.Entry{Origin: a.proposalOrigin, FirstSeq: a.nextSeq, Time: nowMillis, Version: a.cfg.Gate.Version()}
 	size := 0
 	cut := func() {
 		encoded := e.AppendTo(rest)
@@ -203,21 +208,22 @@ func (a *proposer) merge(waiting []*Propose, nowMillis int64, buf *[]byte) [][]b
 	return entries
 }
 
-// waiterQueue holds the replies of proposals that are in the log but not yet applied, ordered by
-// sequence number. The numbers are contiguous, because one leader assigns them within one term.
-type waiterQueue struct {
+// proposalWaiterQueue holds the replies of proposals that are in the log but not yet applied,
+// ordered by sequence number. The numbers are contiguous, because one leader assigns them within
+// one term.
+type proposalWaiterQueue struct {
 	firstSeq uint64 // sequence number of replies[head]
-	replies  []waiter
+	replies  []proposalWaiter
 	head     int
 }
 
-// waiter is a pending reply and the time of its proposal, by Counters.Nanos.
-type waiter struct {
+// proposalWaiter is a pending reply and the time of its proposal, by Counters.Nanos.
+type proposalWaiter struct {
 	ProposeReply
 	proposedAt int64
 }
 
-func (q *waiterQueue) push(seq uint64, r waiter) {
+func (q *proposalWaiterQueue) push(seq uint64, r proposalWaiter) {
 	if q.head == len(q.replies) {
 		q.replies, q.head, q.firstSeq = q.replies[:0], 0, seq
 	}
@@ -226,7 +232,7 @@ func (q *waiterQueue) push(seq uint64, r waiter) {
 
 // take removes and returns the waiter for seq, if there is one. Earlier waiters fail with
 // ErrOutcomeUnknown, because the log skipped their proposals and they may have been lost.
-func (q *waiterQueue) take(seq uint64) (w waiter, ok bool) {
+func (q *proposalWaiterQueue) take(seq uint64) (w proposalWaiter, ok bool) {
 	if seq < q.firstSeq {
 		return w, false
 	}
@@ -239,9 +245,9 @@ func (q *waiterQueue) take(seq uint64) (w waiter, ok bool) {
 	return q.pop(), true
 }
 
-func (q *waiterQueue) pop() waiter {
+func (q *proposalWaiterQueue) pop() proposalWaiter {
 	r := q.replies[q.head]
-	q.replies[q.head] = waiter{}
+	q.replies[q.head] = proposalWaiter{}
 	q.head++
 	q.firstSeq++
 	if q.head == len(q.replies) {
@@ -254,10 +260,10 @@ func (q *waiterQueue) pop() waiter {
 	return r
 }
 
-func (q *waiterQueue) failAll(err error) {
+func (q *proposalWaiterQueue) failAll(err error) {
 	for q.head < len(q.replies) {
 		q.pop().Proposed(ProposeResult{Err: err})
 	}
 }
 
-func (q *waiterQueue) len() int { return len(q.replies) - q.head }
+func (q *proposalWaiterQueue) len() int { return len(q.replies) - q.head }

@@ -11,7 +11,7 @@ import (
 )
 
 // An idle group is quiesced: its replicas stop ticking, so no heartbeats are sent and no election
-// timeout runs. CockroachDB also leaderAwake this quiescence, and TiKV leaderAwake it hibernation.
+// timeout runs. CockroachDB also calls this quiescence, and TiKV calls it hibernation.
 //
 //   - The leader quiesces on a tick if it has no work in progress and all members have its whole
 //     log. It sends KIND_QUIESCE to all of them.
@@ -29,7 +29,7 @@ import (
 // because one dead node would keep all its groups awake. When the node returns, the Router sends
 // NodeBack to every leader, which then catches its member up.
 //
-// Quiescence is safe because nodes monitor each other, and the Router sends Suspect to every
+// Quiescence is safe because nodes monitor each other, and the Router sends SuspectNode to every
 // replica when a node is silent or has restarted. A lost KIND_QUIESCE or KIND_WAKE is harmless: the
 // election timeout of a replica that is awake expires, and its vote requests wake the others.
 //
@@ -42,21 +42,21 @@ type quiescence struct {
 	reconfigurer *reconfigurer
 
 	// quiesced is set while the replica does not tick. Invariant: no component is busy then.
-	quiesced     bool
-	request      *Quiesce // the leader's request, kept until this follower has caught up
-	requestTicks int      // ticks since request arrived
-	skippedTicks int      // ticks that passed while quiesced, not yet given to the components
-	// changed is set if something has changed since the last tick. The replica may not quiesce
-	// until another tick has run the components and sent heartbeats. changedAtTick is the Raft tick
-	// count at which that last happened.
-	changed       bool
-	changedAtTick int
+	quiesced          bool
+	quiesceRequest    *Quiesce // the leader's request to quiesce, kept until this follower has caught up
+	ticksSinceRequest int      // ticks since request arrived
+	skippedTicks      int      // ticks that passed while quiesced, not yet given to the components
+	// changedSinceTick is set by an event that the components must see before the replica may
+	// quiesce, such as a leader change. The next tick clears it, and lastChangeTick records the
+	// Raft tick count at that moment.
+	changedSinceTick bool
+	lastChangeTick   int
 }
 
 // tryQuiesceLeader quiesces the leader of an idle group and notifies the members. It must run
 // before Raft's tick, because a heartbeat sent after KIND_QUIESCE would wake them.
 func (q *quiescence) tryQuiesceLeader(busy func() bool) bool {
-	if !q.cfg.GoesQuiet || q.leaderTerm == 0 || q.changed || busy() || q.reconfigurer.promotionPending() || !q.core.Settled(q.changedAtTick, q.cfg.Gone) {
+	if !q.cfg.GoesQuiet || q.leaderTerm == 0 || q.changedSinceTick || busy() || q.reconfigurer.promotionPending() || !q.core.Settled(q.lastChangeTick, q.cfg.Gone) {
 		return false
 	}
 	st := q.core.Status()
@@ -66,7 +66,8 @@ func (q *quiescence) tryQuiesceLeader(busy func() bool) bool {
 				Kind: raftv1.Control_KIND_QUIESCE, GroupId: uint64(q.cfg.Group), ReplicaId: id, Term: st.Term, Commit: uint64(st.Commit)})
 		}
 	}
-	// The last tick's progress may predate a member's return, and no later tick would correct it.
+	// Refresh the followers' progress now. A member may have come back since the last tick, and no
+	// more ticks will run.
 	q.reconfigurer.updateProgress()
 	q.quiesce(int32(q.cfg.RetentionTicks))
 	return true
@@ -77,26 +78,26 @@ func (q *quiescence) tryQuiesceLeader(busy func() bool) bool {
 // follower would otherwise start an election.
 const commitWaitTicksMax = 3
 
-// tryQuiesceFollower acts on the leader's pending request at the end of an iteration. The follower
-// quiesces once everything is stored and applied. The final commit index update may arrive after
-// KIND_QUIESCE.
+// tryQuiesceFollower handles the leader's pending request to quiesce. The follower quiesces once it
+// has stored and applied the leader's whole log. It may have to wait for the final commit index
+// update, which can arrive after KIND_QUIESCE.
 func (q *quiescence) tryQuiesceFollower(busy func() bool) {
-	m := q.request
+	m := q.quiesceRequest
 	if m == nil {
 		return
 	}
 	st := q.core.Status()
 	switch {
-	// The request is obsolete.
+	// Drop the request: the replica has failed or quiesced, or its leader or log has changed.
 	case q.failure != nil || q.quiesced || q.nodeOf(st.Leader) != m.From || st.Term == m.Term && st.Last > m.Commit:
 	case !busy() && q.core.Agrees(m.Term, m.Commit):
 		q.quiesce(math.MaxInt32)
-	case st.Term == m.Term && st.Last == m.Commit && q.requestTicks < commitWaitTicksMax:
+	case st.Term == m.Term && st.Last == m.Commit && q.ticksSinceRequest < commitWaitTicksMax:
 		return
 	default:
 		q.sendWake(m.From)
 	}
-	q.request = nil
+	q.quiesceRequest = nil
 }
 
 func (q *quiescence) quiesce(notifyAfter int32) {
@@ -112,16 +113,17 @@ func wakesReplica(msg any) bool {
 	switch m := msg.(type) {
 	case *Coordinate:
 		return !m.isStatusPoll()
-	case mailboxDrained, tick, flush, *Inspect, *WaitReadable, *CancelWait, *Retain, *Quiesce, *Suspect, *NodeBack, actor.AutoReceiveMessage, actor.SystemMessage:
+	case mailboxDrained, ticksPending, runIterationRequest, *Inspect, *WaitReadable, *CancelWait, *Retain, *Quiesce, *Suspect, *NodeBack, actor.AutoReceiveMessage, actor.SystemMessage:
 		return false
 	}
 	return true
 }
 
-// isLateResponse reports whether msg holds only a caught-up member's responses to heartbeats and
-// commit updates that this leader sent before it quiesced. Such responses are common: a read needs
-// only a majority, and several ticks in one iteration send several heartbeats. Each would otherwise
-// wake the group again.
+// isLateResponse reports whether msg holds only responses to messages that this leader sent before
+// it quiesced, from a member that is caught up. Such responses must not wake the group.
+//
+// They are common, because a read waits only for a majority, and one loop iteration can send
+// several heartbeats.
 func (q *quiescence) isLateResponse(msg any) bool {
 	in, ok := msg.(*Inbound)
 	if !ok || q.leaderTerm == 0 {
@@ -138,14 +140,15 @@ func (q *quiescence) isLateResponse(msg any) bool {
 	})
 }
 
-// onSuspect wakes a quiesced replica if the Router suspects that a relevant node is down. A leader
-// checks the member with heartbeats. A follower of that node forgets its leader as if the process
-// had exited, instead of waiting for a second election timeout.
+// onSuspect wakes a quiesced replica if it depends on node n, which may be down. A leader with a
+// member on n resumes its heartbeats. A follower whose leader is on n forgets that leader and
+// campaigns, instead of waiting for a second election timeout.
 func (q *quiescence) onSuspect(n raftcore.NodeID, after int) {
-	if q.request != nil && q.request.From == n { // the request arrived earlier in this iteration
-		q.request = nil
+	// Cancel a pending quiesce request from the suspected leader.
+	if q.quiesceRequest != nil && q.quiesceRequest.From == n {
+		q.quiesceRequest = nil
 	}
-	q.changed = true
+	q.changedSinceTick = true
 	if !q.quiesced {
 		return
 	}
@@ -161,21 +164,21 @@ func (q *quiescence) onSuspect(n raftcore.NodeID, after int) {
 // onNodeBack wakes a quiesced leader so that it catches up a member whose node has returned. It
 // also keeps an awake leader from quiescing on stale information about that node.
 func (q *quiescence) onNodeBack(n raftcore.NodeID) {
-	q.changed = true
+	q.changedSinceTick = true
 	if q.quiesced && q.leaderTerm != 0 && q.hasMember(n) {
 		q.wake()
 	}
 }
 
-// wakeFor wakes the replica to handle msg. Client requests do not set changed, so the group can
-// quiesce again as soon as they are served.
+// wakeFor wakes the replica to handle msg. After a client request, the group can quiesce again as
+// soon as the request is served. After any other message, it stays awake for at least one tick.
 func (q *quiescence) wakeFor(msg any) {
 	leaderAwake := q.leaderAwaitsResponse(msg)
 	q.wake()
 	switch msg.(type) {
 	case *Propose, *ReadEnd, *Coordinate:
 	default:
-		q.changed = true
+		q.changedSinceTick = true
 	}
 	if q.leaderTerm == 0 && !leaderAwake {
 		q.sendWake(q.nodeOf(q.core.Status().Leader))
@@ -207,12 +210,13 @@ func (q *quiescence) wake() {
 
 // clearChanged records that a tick has run since the last change.
 func (q *quiescence) clearChanged() {
-	if q.changed {
-		q.changed, q.changedAtTick = false, q.core.Ticks()
+	if q.changedSinceTick {
+		q.changedSinceTick, q.lastChangeTick = false, q.core.Ticks()
 	}
 }
 
-// takeSkippedTicks returns and resets the ticks that the components have missed.
+// takeSkippedTicks returns the number of ticks that passed while the replica was quiesced, and
+// resets it.
 func (q *quiescence) takeSkippedTicks() int {
 	skipped := q.skippedTicks
 	q.skippedTicks = 0

@@ -10,7 +10,7 @@ import (
 )
 
 // newQuiescedGroup returns a group that has committed one payload and quiesced.
-func newQuiescedGroup(t *testing.T) *testGroup {
+func newQuiescedGroup(t *testing.T) *testRaftGroup {
 	t.Helper()
 	g := newGroupWithQuiescence(t, Keep{}, true)
 	g.propose("one")
@@ -18,7 +18,7 @@ func newQuiescedGroup(t *testing.T) *testGroup {
 	return g
 }
 
-func (g *testGroup) allQuiesced() bool {
+func (g *testRaftGroup) allQuiesced() bool {
 	for _, id := range []raftcore.NodeID{1, 2, 3} {
 		if !g.nodes[id].status().Quiet {
 			return false
@@ -29,9 +29,9 @@ func (g *testGroup) allQuiesced() bool {
 
 func TestQuiesceStopsMessagesUntilAppend(t *testing.T) {
 	g := newQuiescedGroup(t)
-	before, term := g.sent, g.nodes[1].status().Term
+	before, term := g.sentMessageCount, g.nodes[1].status().Term
 	g.tick(50 * ElectionTicksDefault)
-	if n := g.sent - before; n != 0 || !g.allQuiesced() {
+	if n := g.sentMessageCount - before; n != 0 || !g.allQuiesced() {
 		t.Fatalf("%d messages while it was quiet; quiet still: %v", n, g.allQuiesced())
 	}
 	if st := g.nodes[1].status(); st.Role != raftcore.Leader || st.Term != term {
@@ -55,7 +55,7 @@ func TestQuiesceStopsMessagesUntilAppend(t *testing.T) {
 func TestQuiescedAppendSendsNoHeartbeat(t *testing.T) {
 	g := newQuiescedGroup(t)
 	for range 5 {
-		before := g.sent
+		before := g.sentMessageCount
 		g.propose("more")
 		g.tick(1)
 		if !g.allQuiesced() {
@@ -63,7 +63,7 @@ func TestQuiescedAppendSendsNoHeartbeat(t *testing.T) {
 		}
 		// Each follower accounts for four messages: the append, its acknowledgment, the commit
 		// update and KIND_QUIESCE.
-		if n := g.sent - before; n != 8 {
+		if n := g.sentMessageCount - before; n != 8 {
 			t.Errorf("%d messages", n)
 		}
 	}
@@ -92,7 +92,7 @@ func TestQuiesceWaitsForLateCommitUpdate(t *testing.T) {
 	m, st := g.nodes[3], g.nodes[1].status()
 	m.post(&Quiesce{1, st.Term, st.Commit})
 	g.run()
-	before := g.sent
+	before := g.sentMessageCount
 	if m.status().Quiet || m.status().Last != st.Commit || m.status().Commit == st.Commit {
 		t.Fatalf("%+v", m.status())
 	}
@@ -100,8 +100,8 @@ func TestQuiesceWaitsForLateCommitUpdate(t *testing.T) {
 		tell()
 	}
 	g.run()
-	if !m.status().Quiet || g.sent != before {
-		t.Errorf("quiet: %v, and %d messages", m.status().Quiet, g.sent-before)
+	if !m.status().Quiet || g.sentMessageCount != before {
+		t.Errorf("quiet: %v, and %d messages", m.status().Quiet, g.sentMessageCount-before)
 	}
 }
 
@@ -135,17 +135,17 @@ func TestQuiesceRequiresMatchingLeaderAndLog(t *testing.T) {
 }
 
 func TestQuiesceBlockedByPendingWork(t *testing.T) {
-	for name, hinder := range map[string]func(*testGroup){
-		"a member is silent": func(g *testGroup) {
+	for name, hinder := range map[string]func(*testRaftGroup){
+		"a member is silent": func(g *testRaftGroup) {
 			g.isolated[3] = true
 			g.propose("two")
 		},
-		"a target is not reached": func(g *testGroup) { g.setUnreachableTarget() },
-		"a target has come while leadership was to go to who did not take it": func(g *testGroup) {
+		"a target is not reached": func(g *testRaftGroup) { g.setUnreachableTarget() },
+		"a target has come while leadership was to go to who did not take it": func(g *testRaftGroup) {
 			g.startLostTransfer()
 			g.setUnreachableTarget()
 		},
-		"somebody reads": func(g *testGroup) {
+		"somebody reads": func(g *testRaftGroup) {
 			g.nodes[1].post(&ReadEnd{new(readErrorReply)})
 			g.isolated[2], g.isolated[3] = true, true
 		},
@@ -163,7 +163,7 @@ func TestQuiesceBlockedByPendingWork(t *testing.T) {
 }
 
 // startLostTransfer starts a leadership transfer to node 2 whose messages are dropped.
-func (g *testGroup) startLostTransfer() {
+func (g *testRaftGroup) startLostTransfer() {
 	g.isolated[2] = true
 	g.nodes[1].post(&Transfer{To: 2})
 	g.run()
@@ -171,7 +171,7 @@ func (g *testGroup) startLostTransfer() {
 }
 
 // setUnreachableTarget sets a target membership that includes node 4, which does not exist.
-func (g *testGroup) setUnreachableTarget() {
+func (g *testRaftGroup) setUnreachableTarget() {
 	for _, m := range g.nodes {
 		m.post(&SetTarget{raftcore.Target{ID: 1, Voters: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 4: 4}}})
 	}
@@ -226,7 +226,7 @@ func TestQuiescedLeaderWakesOnSuspect(t *testing.T) {
 	}
 	g.isolated[3] = false
 	g.tickUntil("all are quiet again", g.allQuiesced)
-	// The leader quiesced on the member's first response, and must have published that progress.
+	// The leader quiesced as soon as node 3 responded. Its status must show node 3 as caught up.
 	if st := g.nodes[1].status(); st.UnderReplicated() {
 		t.Errorf("a member that is back is shown as away for as long as the group is quiet: %+v", st)
 	}
@@ -234,7 +234,7 @@ func TestQuiescedLeaderWakesOnSuspect(t *testing.T) {
 
 func TestQuiesceSkipsDownMemberUntilItReturns(t *testing.T) {
 	g := newQuiescedGroup(t)
-	g.gone[3], g.isolated[3] = true, true
+	g.downNodes[3], g.isolated[3] = true, true
 	g.propose("two") // node 3 misses this entry
 	for _, id := range []raftcore.NodeID{1, 2} {
 		g.nodes[id].post(&Suspect{Node: 3})
@@ -243,12 +243,12 @@ func TestQuiesceSkipsDownMemberUntilItReturns(t *testing.T) {
 	if st := g.nodes[1].status(); !st.UnderReplicated() || st.Role != raftcore.Leader {
 		t.Fatalf("%+v", st)
 	}
-	before := g.sent
+	before := g.sentMessageCount
 	g.tick(5 * ElectionTicksDefault)
-	if n := g.sent - before; n != 0 {
+	if n := g.sentMessageCount - before; n != 0 {
 		t.Fatalf("%d messages while it was quiet", n)
 	}
-	delete(g.gone, 3)
+	delete(g.downNodes, 3)
 	delete(g.isolated, 3)
 	for _, id := range []raftcore.NodeID{1, 2} {
 		g.nodes[id].post(&NodeBack{3})
@@ -299,7 +299,7 @@ func TestQuiescedLeaderIgnoresLateResponses(t *testing.T) {
 func TestQuiesceRequiresQuorum(t *testing.T) {
 	g := newQuiescedGroup(t)
 	for _, id := range []raftcore.NodeID{2, 3} {
-		g.gone[id], g.isolated[id] = true, true
+		g.downNodes[id], g.isolated[id] = true, true
 		g.nodes[1].post(&Suspect{Node: id})
 	}
 	g.tick(6 * ElectionTicksDefault)
@@ -308,7 +308,7 @@ func TestQuiesceRequiresQuorum(t *testing.T) {
 	}
 }
 
-func TestQuiesceRecoversFromLostControl(t *testing.T) {
+func TestQuiesceRecoversFromLostMessage(t *testing.T) {
 	g := newGroupWithQuiescence(t, Keep{}, true)
 	g.dropControls[3] = true
 	g.propose("one")
@@ -333,7 +333,7 @@ func TestQuiesceCyclesDoNotDelayRetention(t *testing.T) {
 	r := newQuiescedPartition(t)
 	for range 5 {
 		r.tickViaClock(2 * testRetentionTicks) // a fifth of the retention check interval
-		r.append(batchOf(1))
+		r.append(encodeTestBatch(1))
 	}
 	if n := r.counters.Truncations.Load(); n != 1 || r.status().LogStart != 2 {
 		t.Errorf("%d truncations, %+v", n, r.status())
@@ -346,8 +346,8 @@ func newQuiescedPartition(t *testing.T) *fixture {
 	r := newPartitionFixture(t, func(c *ReplicaConfig) {
 		c.Retention, c.RetentionTicks, c.GoesQuiet = partition.Retention{Millis: 1000}, 10*testRetentionTicks, true
 	})
-	r.elect()
-	r.append(batchOf(2))
+	r.electAsLeader()
+	r.append(encodeTestBatch(2))
 	for range 2 {
 		r.tickAndAckAll(1)
 	}
@@ -355,7 +355,7 @@ func newQuiescedPartition(t *testing.T) *fixture {
 		t.Fatalf("not quiet: %+v", r.status())
 	}
 	r.tickViaClock(10 * testRetentionTicks)
-	r.now = 5000
+	r.nowMillis = 5000
 	return r
 }
 
@@ -364,7 +364,7 @@ func newQuiescedPartition(t *testing.T) *fixture {
 func (r *fixture) tickViaClock(ticks int) {
 	for range ticks {
 		if r.ticks.add() {
-			r.post(tick{})
+			r.post(ticksPending{})
 		}
 		r.ackUntilIdle(r.run())
 	}

@@ -12,37 +12,37 @@ const readAttemptsMax = 3
 // readIndexQueue serves linearizable reads. All reads of one loop iteration share one ReadIndex.
 type readIndexQueue struct {
 	*sharedState
-	pending []ReadEndReply // reads that arrived in this iteration
-	rounds  []readRound
-	lastCtx uint64
+	pendingReads    []ReadEndReply // reads that arrived in this iteration
+	rounds          []readIndexRound
+	lastReadContext uint64
 }
 
-// readRound is one ReadIndex and the reads that share it.
-type readRound struct {
-	ctx       uint64
-	index     raftcore.Index // valid when confirmed
-	confirmed bool
-	ticks     int
-	attempts  int
-	replies   []ReadEndReply
+// readIndexRound is one ReadIndex and the reads that share it.
+type readIndexRound struct {
+	readContext       uint64
+	index             raftcore.Index // valid when confirmed
+	confirmed         bool
+	ticksSinceAttempt int
+	attempts          int
+	replies           []ReadEndReply
 }
 
 // startRound starts one ReadIndex round for all pending reads.
 func (r *readIndexQueue) startRound() {
-	if len(r.pending) == 0 {
+	if len(r.pendingReads) == 0 {
 		return
 	}
-	replies := slices.Clone(r.pending)
-	clear(r.pending)
-	r.pending = r.pending[:0]
+	replies := slices.Clone(r.pendingReads)
+	clear(r.pendingReads)
+	r.pendingReads = r.pendingReads[:0]
 	if r.leaderTerm == 0 {
 		failReads(replies, r.notLeaderError())
 		return
 	}
 	last := len(r.rounds)
-	// Register the round first. requestIndex can panic on corrupt data, and shutdown must then find
-	// these replies.
-	r.rounds = append(r.rounds, readRound{replies: replies})
+	// Register the round before requestIndex, which can panic on corrupt data. shutdown can then
+	// still fail these reads.
+	r.rounds = append(r.rounds, readIndexRound{replies: replies})
 	if err := r.requestIndex(&r.rounds[last]); err != nil {
 		failReads(replies, r.notLeaderError())
 		r.rounds = r.rounds[:last]
@@ -51,30 +51,30 @@ func (r *readIndexQueue) startRound() {
 
 // requestIndex sends the round's ReadIndex with a new context. With a reused context, a late
 // response to an earlier attempt would serve a stale read.
-func (r *readIndexQueue) requestIndex(round *readRound) error {
-	r.lastCtx++
-	round.ctx, round.ticks = r.lastCtx, 0
+func (r *readIndexQueue) requestIndex(round *readIndexRound) error {
+	r.lastReadContext++
+	round.readContext, round.ticksSinceAttempt = r.lastReadContext, 0
 	round.attempts++
-	return r.core.ReadIndex(round.ctx)
+	return r.core.ReadIndex(round.readContext)
 }
 
-func (r *readIndexQueue) confirm(states []raftcore.ReadState) {
+func (r *readIndexQueue) confirmRounds(states []raftcore.ReadState) {
 	for _, s := range states {
 		for i := range r.rounds {
-			if r.rounds[i].ctx == s.Context {
+			if r.rounds[i].readContext == s.Context {
 				r.rounds[i].index, r.rounds[i].confirmed = s.Index, true
 			}
 		}
 	}
 	if len(states) > 0 {
-		r.respondApplied()
+		r.completeAppliedRounds()
 	}
 }
 
-// respondApplied completes the confirmed rounds whose index has been applied.
-func (r *readIndexQueue) respondApplied() {
+// completeAppliedRounds completes the confirmed rounds whose index has been applied.
+func (r *readIndexQueue) completeAppliedRounds() {
 	start, high := r.machine.Bounds()
-	r.rounds = slices.DeleteFunc(r.rounds, func(round readRound) bool {
+	r.rounds = slices.DeleteFunc(r.rounds, func(round readIndexRound) bool {
 		if !round.confirmed || round.index > r.state.Applied {
 			return false
 		}
@@ -88,13 +88,13 @@ func (r *readIndexQueue) respondApplied() {
 // advance retries rounds that are unconfirmed after an election timeout, and fails them after
 // readAttemptsMax attempts.
 func (r *readIndexQueue) advance(ticks int) {
-	r.rounds = slices.DeleteFunc(r.rounds, func(round readRound) bool { return round.attempts == 0 })
+	r.rounds = slices.DeleteFunc(r.rounds, func(round readIndexRound) bool { return round.attempts == 0 })
 	for i := range r.rounds {
 		round := &r.rounds[i]
 		if round.confirmed {
 			continue
 		}
-		if round.ticks += ticks; round.ticks < r.cfg.ElectionTicks {
+		if round.ticksSinceAttempt += ticks; round.ticksSinceAttempt < r.cfg.ElectionTicks {
 			continue
 		}
 		if round.attempts == readAttemptsMax {
@@ -110,11 +110,11 @@ func (r *readIndexQueue) advance(ticks int) {
 	}
 }
 
-func (r *readIndexQueue) busy() bool { return len(r.pending) > 0 || len(r.rounds) > 0 }
+func (r *readIndexQueue) busy() bool { return len(r.pendingReads) > 0 || len(r.rounds) > 0 }
 
 func (r *readIndexQueue) shutdown() {
-	failReads(r.pending, ErrStopped)
-	r.pending = nil
+	failReads(r.pendingReads, ErrStopped)
+	r.pendingReads = nil
 	r.failRounds(ErrStopped)
 }
 

@@ -8,26 +8,26 @@ import (
 
 // readWaiters holds the long polls that wait for records which are not readable yet.
 type readWaiters struct {
-	readable raftcore.Offset // a View contains the records below this offset
-	waits    []WaitReadable
+	readableOffset raftcore.Offset // records below this offset can be read from the store
+	waitingReads   []WaitReadable
 }
 
 // wait registers w, or replies immediately if its offset is already readable.
 func (r *readWaiters) wait(w WaitReadable) {
-	if w.Offset < r.readable {
+	if w.Offset < r.readableOffset {
 		w.Reply <- nil
 		return
 	}
-	r.waits = append(r.waits, w)
+	r.waitingReads = append(r.waitingReads, w)
 }
 
 func (r *readWaiters) cancel(id uint64) {
-	r.waits = slices.DeleteFunc(r.waits, func(w WaitReadable) bool { return w.ID == id })
+	r.waitingReads = slices.DeleteFunc(r.waitingReads, func(w WaitReadable) bool { return w.ID == id })
 }
 
 func (r *readWaiters) setReadable(o raftcore.Offset) {
-	r.readable = o
-	r.waits = slices.DeleteFunc(r.waits, func(w WaitReadable) bool {
+	r.readableOffset = o
+	r.waitingReads = slices.DeleteFunc(r.waitingReads, func(w WaitReadable) bool {
 		if w.Offset >= o {
 			return false
 		}
@@ -43,8 +43,8 @@ func (r *readWaiters) advance(int) {}
 func (r *readWaiters) busy() bool { return false }
 
 func (r *readWaiters) shutdown() {
-	for _, w := range r.waits {
+	for _, w := range r.waitingReads {
 		w.Reply <- ErrStopped
 	}
-	r.waits = nil
+	r.waitingReads = nil
 }

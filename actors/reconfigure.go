@@ -14,15 +14,17 @@ type reconfigurer struct {
 	leaderTransfer *leaderTransfer
 	traces         *traces
 
-	lastStep raftcore.Step // the latest result of Core.Steer
-	// A leadership transfer kept the last tick from checking the target.
-	stepSkipped bool
-	progress    []raftcore.Progress // shared with the published Status, so never modified in place
-	scratch     []raftcore.Progress
+	lastStep raftcore.Step // the membership change or wait that Core.Steer last chose
+	// stepSkipped is set if the last tick postponed membership changes because of a leadership
+	// transfer.
+	stepSkipped     bool
+	progress        []raftcore.Progress // shared with the published Status, so never modified in place
+	progressScratch []raftcore.Progress
 }
 
-// advance takes one step toward the target in each iteration that has ticks, if this replica is
-// leader and no transfer is in progress. It leaves a joint configuration even without a target.
+// advance makes at most one membership change toward the target replica set. It acts only on the
+// leader, after a tick, and outside leadership transfers. It also exits a joint configuration if
+// there is no target replica set.
 func (s *reconfigurer) advance(ticks int) {
 	if ticks == 0 {
 		return
@@ -43,16 +45,16 @@ func (s *reconfigurer) advance(ticks int) {
 		s.traces.endMoveIfReached()
 	}
 	switch {
-	// Retry on the next tick.
+	// These errors are temporary, and the next tick retries the change.
 	case errors.Is(err, raftcore.ErrNotLeader), errors.Is(err, raftcore.ErrDropped):
 	case err != nil:
 		s.cfg.Logger.Error("cannot change Raft group membership", "group", s.cfg.Group, "target", s.target.ID, "err", err)
 	case s.lastStep.Change != nil:
 		s.cfg.Counters.Changes.Add(1)
 		s.traces.startConfChange(s.lastStep.Change)
-		s.cfg.Logger.Debug("membership change proposed", withTrace(s.traces.change, "group", s.cfg.Group, "target", s.target.ID, "change", s.lastStep.Change.String())...)
+		s.cfg.Logger.Debug("membership change proposed", appendTraceID(s.traces.confChangeSpan, "group", s.cfg.Group, "target", s.target.ID, "change", s.lastStep.Change.String())...)
 	case s.lastStep.Handover != 0:
-		s.leaderTransfer.begin(&Transfer{Replica: s.lastStep.Handover})
+		s.leaderTransfer.beginTransfer(&Transfer{Replica: s.lastStep.Handover})
 	}
 }
 
@@ -60,8 +62,8 @@ func (s *reconfigurer) busy() bool { return s.stepSkipped || s.lastStep != raftc
 
 func (s *reconfigurer) shutdown() {}
 
-// promotionPending reports whether a learner on a live node should become a voter. It may have
-// caught up since the last tick, in which case nothing else is busy but the next tick promotes it.
+// promotionPending reports whether a learner on a live node still has to be promoted to voter. The
+// group must not quiesce then, because the promotion needs another tick.
 func (s *reconfigurer) promotionPending() bool {
 	return slices.ContainsFunc(s.progress, func(p raftcore.Progress) bool {
 		_, wanted := s.target.Voters[p.Replica]
@@ -75,8 +77,8 @@ func (s *reconfigurer) updateProgress() {
 		s.progress = nil
 		return
 	}
-	now := s.core.AppendProgress(s.scratch[:0])
-	s.scratch = now
+	now := s.core.AppendProgress(s.progressScratch[:0])
+	s.progressScratch = now
 	if !slices.Equal(now, s.progress) {
 		s.progress = slices.Clone(now)
 	}

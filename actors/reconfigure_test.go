@@ -19,7 +19,7 @@ func (r *fixture) tickAndCollect(ticks int) (all []sentMessage) {
 	r.t.Helper()
 	for range ticks {
 		r.ticks.add()
-		r.post(tick{})
+		r.post(ticksPending{})
 		out := r.run()
 		for len(out) > 0 {
 			all = append(all, out...)
@@ -28,9 +28,9 @@ func (r *fixture) tickAndCollect(ticks int) (all []sentMessage) {
 				switch {
 				case s.to != 2:
 				case s.env.Type == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT:
-					answers = append(answers, inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.Term, Context: s.env.Context}))
+					answers = append(answers, newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.Term, Context: s.env.Context}))
 				case s.env.Type == raftv1.MessageType_MESSAGE_TYPE_APPEND:
-					answers = append(answers, ack(s.env))
+					answers = append(answers, newAppendAck(s.env))
 				}
 			}
 			if len(answers) == 0 {
@@ -58,31 +58,31 @@ func (e *transferResult) Transferred(to raftcore.NodeID, err error) {
 	e.ended, e.to, e.err = true, to, err
 }
 
-func (r *fixture) transfer(m Transfer) *transferResult {
+func (r *fixture) requestTransfer(m Transfer) *transferResult {
 	end := &transferResult{t: r.t}
 	m.Reply = end
 	r.post(&m)
 	return end
 }
 
-// takeOver makes replica 2 the leader of the next term, as if it had received TimeoutNow.
-func (r *fixture) takeOver() {
+// makeNode2Leader makes replica 2 the leader of the next term, as if it had received TimeoutNow.
+func (r *fixture) makeNode2Leader() {
 	st := r.status()
-	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_VOTE, Term: st.Term + 1, Index: uint64(st.Last), LogTerm: st.Term, Context: []byte("CampaignTransfer")}))
+	r.post(newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_VOTE, Term: st.Term + 1, Index: uint64(st.Last), LogTerm: st.Term, Context: []byte("CampaignTransfer")}))
 	r.run()
-	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: st.Term + 1, Index: uint64(st.Last), LogTerm: st.Term, Commit: uint64(st.Last),
+	r.post(newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: st.Term + 1, Index: uint64(st.Last), LogTerm: st.Term, Commit: uint64(st.Last),
 		Entries: []*raftv1.LogEntry{{Term: st.Term + 1, Index: uint64(st.Last) + 1}}}))
 	r.run()
 }
 
 func TestTransferWaitsForPendingAppends(t *testing.T) {
 	r := newFixture(t, nil)
-	r.elect()
-	ms, early := proposals(t, "a")
+	r.electAsLeader()
+	ms, early := newProposals(t, "a")
 	r.post(ms...)
-	app := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
-	end := r.transfer(Transfer{To: 2})
-	ms, late := proposals(t, "b", "c")
+	app := requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+	end := r.requestTransfer(Transfer{To: 2})
+	ms, late := newProposals(t, "b", "c")
 	r.post(ms...)
 	for _, s := range r.run() {
 		if s.env.Type == raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW {
@@ -92,15 +92,15 @@ func TestTransferWaitsForPendingAppends(t *testing.T) {
 	if r.status().Transfer != 2 {
 		t.Fatalf("the board shows %+v", r.status())
 	}
-	r.post(ack(app))
-	onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, 2)
+	r.post(newAppendAck(app))
+	requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, 2)
 	if !early[0].ended || early[0].Err != nil {
 		t.Fatalf("the append before it: %+v", early[0])
 	}
 	if late[0].ended || end.ended {
 		t.Fatal("request ended before a new leader took over")
 	}
-	r.takeOver()
+	r.makeNode2Leader()
 	if !end.ended || end.err != nil || end.to != 2 || r.status().Transfer != 0 {
 		t.Fatalf("the transfer: %+v", end)
 	}
@@ -114,9 +114,9 @@ func TestTransferWaitsForPendingAppends(t *testing.T) {
 
 func TestTransferTimeoutKeepsLeader(t *testing.T) {
 	r := newFixture(t, nil)
-	r.elect()
-	end := r.transfer(Transfer{To: 2})
-	ms, held := proposals(t, "a")
+	r.electAsLeader()
+	end := r.requestTransfer(Transfer{To: 2})
+	ms, held := newProposals(t, "a")
 	r.post(ms...)
 	r.tickAndCollect(ElectionTicksDefault - 1)
 	if end.ended || held[0].ended {
@@ -134,9 +134,9 @@ func TestTransferTimeoutKeepsLeader(t *testing.T) {
 func TestTransferTimeoutResumesAllAppends(t *testing.T) {
 	const size = 128
 	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) { cfg.EntryBytesMax = 4 * iterationMessagesMax * size })
-	r.elect()
-	r.transfer(Transfer{To: 2})
-	ms, held := proposals(t, slices.Repeat([]string{strings.Repeat("x", size)}, 5*iterationMessagesMax)...)
+	r.electAsLeader()
+	r.requestTransfer(Transfer{To: 2})
+	ms, held := newProposals(t, slices.Repeat([]string{strings.Repeat("x", size)}, 5*iterationMessagesMax)...)
 	r.post(ms...)
 	r.tickAndCollect(ElectionTicksDefault + 3)
 	for i, res := range held {
@@ -148,28 +148,28 @@ func TestTransferTimeoutResumesAllAppends(t *testing.T) {
 
 func TestTransferRejectsInvalidRequests(t *testing.T) {
 	r := newFixture(t, nil)
-	r.disp.run()
-	early := r.transfer(Transfer{To: 2})
+	r.dispatcher.run()
+	early := r.requestTransfer(Transfer{To: 2})
 	r.run()
 	var not *NotLeaderError
 	if !errors.As(early.err, &not) {
 		t.Fatalf("from a replica that does not lead: %v", early.err)
 	}
 	r = newFixture(t, nil)
-	r.elect()
+	r.electAsLeader()
 	term := r.status().Term
-	silent, unknown, old := r.transfer(Transfer{To: 3}), r.transfer(Transfer{To: 9}), r.transfer(Transfer{To: 2, Term: term - 1})
+	silent, unknown, old := r.requestTransfer(Transfer{To: 3}), r.requestTransfer(Transfer{To: 9}), r.requestTransfer(Transfer{To: 2, Term: term - 1})
 	r.run()
 	if !errors.Is(silent.err, ErrNoSuccessor) || !errors.Is(unknown.err, ErrNoSuccessor) || !errors.As(old.err, &not) {
 		t.Fatalf("transfer to an unresponsive node: %v; to an unknown node: %v; in an old term: %v", silent.err, unknown.err, old.err)
 	}
-	first, same, other, best := r.transfer(Transfer{To: 2}), r.transfer(Transfer{Replica: 2, Term: term}), r.transfer(Transfer{To: 3}), r.transfer(Transfer{})
+	first, same, other, best := r.requestTransfer(Transfer{To: 2}), r.requestTransfer(Transfer{Replica: 2, Term: term}), r.requestTransfer(Transfer{To: 3}), r.requestTransfer(Transfer{})
 	r.run()
 	if !errors.Is(other.err, ErrTransferUnderWay) || first.ended || same.ended || best.ended {
 		t.Fatalf("during another transfer: %v, %+v, %+v", other.err, first, same)
 	}
 	r.system.Root.Stop(r.replica)
-	late := r.transfer(Transfer{To: 2})
+	late := r.requestTransfer(Transfer{To: 2})
 	r.run()
 	for _, end := range []*transferResult{first, same, best, late} {
 		if !errors.Is(end.err, ErrStopped) {
@@ -180,33 +180,33 @@ func TestTransferRejectsInvalidRequests(t *testing.T) {
 
 func TestTransferSkipsStoppingNodeUnlessNamed(t *testing.T) {
 	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) { cfg.Leaving = func(n raftcore.NodeID) bool { return n == 2 } })
-	r.elect() // node 3 never responds
-	best := r.transfer(Transfer{})
+	r.electAsLeader() // node 3 never responds
+	best := r.requestTransfer(Transfer{})
 	r.run()
 	if !errors.Is(best.err, ErrNoSuccessor) {
 		t.Fatalf("to the best: %+v", best)
 	}
-	r.transfer(Transfer{To: 2})
-	onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, 2)
+	r.requestTransfer(Transfer{To: 2})
+	requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, 2)
 }
 
 func TestTransferRejectsUnresponsiveNode(t *testing.T) {
 	silent := false
 	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) { cfg.Silent = func(n raftcore.NodeID) bool { return silent && n == 2 } })
-	r.elect()
+	r.electAsLeader()
 	silent = true
-	ms, early := proposals(t, "a")
+	ms, early := newProposals(t, "a")
 	r.post(ms...)
-	app := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
-	named, best := r.transfer(Transfer{To: 2}), r.transfer(Transfer{})
-	ms, late := proposals(t, "b")
+	app := requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+	named, best := r.requestTransfer(Transfer{To: 2}), r.requestTransfer(Transfer{})
+	ms, late := newProposals(t, "b")
 	r.post(ms...)
-	// Appends are not held.
-	next := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+	// The rejected transfers must not block appends.
+	next := requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	if !errors.Is(named.err, ErrNoSuccessor) || !errors.Is(best.err, ErrNoSuccessor) {
 		t.Fatalf("to the one that is named: %+v, to the best: %+v", named, best)
 	}
-	r.post(ack(app), ack(next))
+	r.post(newAppendAck(app), newAppendAck(next))
 	if r.run(); !early[0].ended || !late[0].ended || late[0].Err != nil {
 		t.Fatalf("%+v, %+v", early[0], late[0])
 	}
@@ -215,37 +215,37 @@ func TestTransferRejectsUnresponsiveNode(t *testing.T) {
 func TestTransferAbortsWhenTargetGoesDown(t *testing.T) {
 	silent := false
 	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) { cfg.Silent = func(raftcore.NodeID) bool { return silent } })
-	r.elect()
-	end := r.transfer(Transfer{To: 2})
-	onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, 2)
+	r.electAsLeader()
+	end := r.requestTransfer(Transfer{To: 2})
+	requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, 2)
 	silent = true
-	ms, held := proposals(t, "a")
+	ms, held := newProposals(t, "a")
 	r.post(ms...)
-	r.post(ack(onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+	r.post(newAppendAck(requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	if r.run(); !errors.Is(end.err, ErrNoSuccessor) || !held[0].ended || held[0].Err != nil {
 		t.Fatalf("the transfer: %+v, an append that waited for it: %+v", end, held[0])
 	}
 }
 
-func TestTransferPicksReturnedNodeLast(t *testing.T) {
+func TestTransferPicksRestartedNodeLast(t *testing.T) {
 	r := newFixture(t, nil)
-	r.elect()
+	r.electAsLeader()
 	st := r.status()
-	r.post(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: st.Term, Index: uint64(st.Last)}))
+	r.post(newInbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: st.Term, Index: uint64(st.Last)}))
 	r.run()
 	for returned, want := range map[raftcore.NodeID]raftcore.ReplicaID{2: 3, 3: 2} {
 		r.actor.cfg.Returned = func(n raftcore.NodeID) bool { return n == returned }
-		if to := r.actor.leaderTransfer.successor(nil); to != want {
+		if to := r.actor.leaderTransfer.pickSuccessor(nil); to != want {
 			t.Errorf("node %d is just back: to replica %d, want %d", returned, to, want)
 		}
 	}
 	r.actor.cfg.Returned = func(raftcore.NodeID) bool { return true }
-	if to := r.actor.leaderTransfer.successor([]raftcore.NodeID{2}); to != 3 {
+	if to := r.actor.leaderTransfer.pickSuccessor([]raftcore.NodeID{2}); to != 3 {
 		t.Errorf("with no other candidate: got successor %d, want 3", to)
 	}
 }
 
-func members(ids ...raftcore.ReplicaID) map[raftcore.ReplicaID]raftcore.NodeID {
+func newMemberMap(ids ...raftcore.ReplicaID) map[raftcore.ReplicaID]raftcore.NodeID {
 	all := map[raftcore.ReplicaID]raftcore.NodeID{}
 	for _, id := range ids {
 		all[id] = raftcore.NodeID(id)
@@ -255,8 +255,8 @@ func members(ids ...raftcore.ReplicaID) map[raftcore.ReplicaID]raftcore.NodeID {
 
 func TestReconfigureMakesOneChangeAtATime(t *testing.T) {
 	r := newFixture(t, nil)
-	r.elect()
-	r.post(&SetTarget{raftcore.Target{ID: 1, Voters: members(1, 2, 4)}})
+	r.electAsLeader()
+	r.post(&SetTarget{raftcore.Target{ID: 1, Voters: newMemberMap(1, 2, 4)}})
 	if out := r.run(); len(out) != 0 {
 		t.Fatalf("it acts without time having passed: %v", out)
 	}
@@ -271,7 +271,7 @@ func TestReconfigureMakesOneChangeAtATime(t *testing.T) {
 	if i := slices.IndexFunc(r.status().Progress, func(p raftcore.Progress) bool { return p.Replica == 4 }); i < 0 || r.status().Progress[i].Node != 4 {
 		t.Fatalf("the board shows %+v", r.status().Progress)
 	}
-	r.post(inbound(4, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: st.Term, Index: uint64(st.Last)}))
+	r.post(newInbound(4, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: st.Term, Index: uint64(st.Last)}))
 	r.tickAndCollect(1)
 	st = r.status()
 	if !st.Joint || !slices.Equal(st.VoterIDs, []raftcore.ReplicaID{1, 2, 4}) || !slices.Equal(st.OutgoingIDs, []raftcore.ReplicaID{1, 2, 3}) {
@@ -292,9 +292,9 @@ func (r *fixture) applyConfChange(changes ...*raftpb.ConfChangeSingle) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	r.disp.run()
+	r.dispatcher.run()
 	conf := raftv1.EntryType_ENTRY_TYPE_CONF_CHANGE_V2
-	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 9, Index: 1, LogTerm: 1, Commit: 3,
+	r.post(newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 9, Index: 1, LogTerm: 1, Commit: 3,
 		Entries: []*raftv1.LogEntry{{Term: 9, Index: 2, Type: conf, Data: data}, {Term: 9, Index: 3, Type: conf}}}))
 	r.run()
 	if st := r.status(); st.Applied != 3 || st.Joint {
@@ -308,9 +308,9 @@ func (r *fixture) wantNoCampaign() {
 	r.t.Helper()
 	r.post(&NodeGone{Node: 2})
 	out := append(r.run(), r.tickAndCollect(100)...)
-	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: 9, Commit: 3}))
+	r.post(newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: 9, Commit: 3}))
 	out = append(out, r.run()...)
-	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, Term: 9}))
+	r.post(newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW, Term: 9}))
 	out = append(out, r.run()...)
 	out = append(out, r.tickAndCollect(100)...)
 	for _, s := range out {
@@ -348,12 +348,12 @@ func TestResponseReachesNonMemberLeader(t *testing.T) {
 	r := newFixtureWith(t, nil, func(c *ReplicaConfig) {
 		c.Vouch = func(id raftcore.ReplicaID, n raftcore.NodeID) bool { return id == 8 && n == 5 }
 	})
-	r.disp.run()
+	r.dispatcher.run()
 	app := &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 9, Index: 1, LogTerm: 1, Commit: 1, Entries: []*raftv1.LogEntry{{Term: 9, Index: 2}}}
-	in := inbound(8, app)
+	in := newInbound(8, app)
 	in.From = 5
 	r.post(in)
-	if resp := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, 5); resp.ToReplica != 8 || resp.Reject {
+	if resp := requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, 5); resp.ToReplica != 8 || resp.Reject {
 		t.Fatalf("%v", resp)
 	}
 	if st := r.status(); st.Leader != 5 {
@@ -364,7 +364,7 @@ func TestResponseReachesNonMemberLeader(t *testing.T) {
 // Each CheckQuorum resets Raft's record of active followers. The status must not show them as
 // inactive.
 func TestUnderReplicatedStableAcrossCheckQuorum(t *testing.T) {
-	g := newGroup(t, Keep{})
+	g := newTestRaftGroup(t, Keep{})
 	g.propose("a")
 	g.tickUntil("all have it", func() bool { return !g.nodes[1].status().UnderReplicated() })
 	for tick := range 40 {

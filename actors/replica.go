@@ -38,7 +38,7 @@ type Replica struct {
 	metrics          replicaMetrics
 	traces           traces
 
-	debug bool // log every RPC
+	logRPCs bool // log every RPC
 }
 
 // ReplicaProps returns the Props for spawning a Replica. The producer function has no side effects,
@@ -73,7 +73,7 @@ func (r *Replica) Receive(ctx actor.Context) {
 	case *Persisted:
 		r.onPersisted(m)
 	case *ReadEnd:
-		r.reads.pending = append(r.reads.pending, m.Reply)
+		r.reads.pendingReads = append(r.reads.pendingReads, m.Reply)
 	case *Coordinate:
 		r.groupCoordinator.serve(m)
 	case *WaitReadable:
@@ -81,10 +81,10 @@ func (r *Replica) Receive(ctx actor.Context) {
 	case *CancelWait:
 		r.readWaiters.cancel(m.ID)
 	case *Unary:
-		r.rpcs.waiting = append(r.rpcs.waiting, m)
-	case *chunkStored:
+		r.rpcs.queuedRPCs = append(r.rpcs.queuedRPCs, m)
+	case *snapshotChunkStored:
 		r.snapshotsIn.onChunkStored(m)
-	case *snapshotEnded:
+	case *snapshotTransferEnded:
 		r.onSnapshotEnded(m)
 	case *Inspect:
 		r.inspect(m)
@@ -99,27 +99,27 @@ func (r *Replica) Receive(ctx actor.Context) {
 	case *RenewSettings:
 		r.settings.renew(m.Reply)
 	case *Confirm:
-		r.reads.pending = append(r.reads.pending, confirmAdapter{&r.sharedState, m.Reply})
+		r.reads.pendingReads = append(r.reads.pendingReads, appliedIndexReplyAdapter{&r.sharedState, m.Reply})
 	case *Unreachable:
 		r.reportUnreachable(m.Node)
 	case *NodeGone:
 		r.campaigner.onNodeGone(m.Node, m.After)
-	case *SetTarget: // sets changed, because lastStep refers to the old target
-		r.reconfigurer.target, r.quiescence.changed = m.Target, true
+	case *SetTarget: // stay awake for a tick to act on the new target replica set
+		r.reconfigurer.target, r.quiescence.changedSinceTick = m.Target, true
 	case *Transfer:
 		r.startTransfer(m)
 	case *Campaign:
-		r.campaigner.campaignsLeft, r.campaigner.ticksToCampaign, r.campaigner.lostLeader = campaignsMax, 0, 0
+		r.campaigner.campaignsLeft, r.campaigner.ticksToCampaign, r.campaigner.lostLeader = earlyCampaignsMax, 0, 0
 	case *Quiesce:
-		r.quiescence.request, r.quiescence.requestTicks = m, 0
+		r.quiescence.quiesceRequest, r.quiescence.ticksSinceRequest = m, 0
 	case *Suspect:
 		r.quiescence.onSuspect(m.Node, m.After)
 	case *NodeBack:
 		r.quiescence.onNodeBack(m.Node)
-	case tick, flush, *Wake: // these only trigger the next iteration
+	case ticksPending, runIterationRequest, *Wake: // these messages only trigger the next loop iteration
 	case *actor.Started:
 		r.start(ctx)
-	case *actor.Stopping, *actor.Restarting: // never restarted, but must not strand requests
+	case *actor.Stopping, *actor.Restarting: // fail all pending requests
 		r.shutdown()
 	}
 }
@@ -129,7 +129,7 @@ func (r *Replica) startTransfer(m *Transfer) {
 		End(m, coordinator.ErrRebalancing)
 		return
 	}
-	r.leaderTransfer.begin(m)
+	r.leaderTransfer.beginTransfer(m)
 }
 
 func (r *Replica) waitReadable(w WaitReadable) {
@@ -145,16 +145,16 @@ func (r *Replica) start(ctx actor.Context) {
 	if err := r.open(); err != nil {
 		panic(fmt.Errorf("cannot open the replica of Raft group %d: %w", r.cfg.Group, err))
 	}
-	r.debug = debugEnabled(r.cfg.Logger)
-	r.disk.sender = heldSender{r.cfg.Sender, r.cfg.Tracing, r.cfg.Counters}
+	r.logRPCs = debugEnabled(r.cfg.Logger)
+	r.disk.sender = heldResponseSender{r.cfg.Sender, r.cfg.Tracing, r.cfg.Counters}
 	if w := r.newWrite(); r.log.DropStrays(w.Batch) {
 		r.submitWrite(w)
 	}
 	if r.cfg.Campaign {
-		r.campaigner.campaignsLeft = campaignsMax
+		r.campaigner.campaignsLeft = earlyCampaignsMax
 	}
-	_, r.readWaiters.readable = r.machine.Bounds()
-	r.disk.transferAtTicks = r.cfg.ElectionTicks
+	_, r.readWaiters.readableOffset = r.machine.Bounds()
+	r.disk.transferAtStallTicks = r.cfg.ElectionTicks
 	r.metrics.role, r.metrics.term = raftcore.Follower, r.core.Status().Term
 	// Spread the groups' retention checks over different ticks.
 	r.retention.ticksToCheck = int(uint64(r.cfg.Group) % uint64(r.cfg.RetentionTicks))
@@ -186,7 +186,7 @@ func newReplica(cfg ReplicaConfig) *Replica {
 	r.rpcs.sharedState = m
 	r.quiescence = quiescence{sharedState: m, campaigner: &r.campaigner, reconfigurer: &r.reconfigurer}
 	r.metrics.sharedState = m
-	r.traces.wire(m, &r.reconfigurer)
+	r.traces.setDependencies(m, &r.reconfigurer)
 	return r
 }
 
@@ -198,10 +198,10 @@ func (r *Replica) open() (err error) {
 	if err := r.applier.openMachine(); err != nil {
 		return err
 	}
-	r.origin = raftcore.Origin{Replica: r.log.Replica(), Start: r.cfg.Start}
+	r.proposalOrigin = raftcore.Origin{Replica: r.log.Replica(), Start: r.cfg.Start}
 	r.proposer.nextSeq = r.cfg.FirstProposal
 	r.core, err = raftcore.New(raftcore.Config{
-		Group: r.cfg.Group, Self: r.log.Replica(), Storage: &raftStorage{Log: r.log, member: &r.sharedState, disk: &r.disk}, Applied: r.state.Applied,
+		Group: r.cfg.Group, Self: r.log.Replica(), Storage: &raftStorage{Log: r.log, replica: &r.sharedState, disk: &r.disk}, Applied: r.state.Applied,
 		ElectionTicks: r.cfg.ElectionTicks,
 		Members:       r.state.Members, FollowedTarget: r.state.FollowedTarget, Vouch: r.cfg.Vouch, Counters: r.cfg.Core, Staged: r.snapshotsIn.isStaged,
 		EntryBytesMax: r.cfg.EntryBytesMax + raftcore.EntryOverheadMax(r.cfg.TurnMessagesMax), Limits: r.cfg.Raft,
@@ -261,21 +261,21 @@ func (r *Replica) components() [14]component {
 	}
 }
 
-// stopAndReport is a supervisor that never restarts a child. A panic means a broken invariant, and
-// the state that broke it must not serve again. It stops the child and calls report on the parent's
-// goroutine.
-type stopAndReport struct {
+// stopAndReportSupervisor is a supervisor that never restarts a child. A panic means a broken
+// invariant, and the state that broke it must not serve again. It stops the child and calls report
+// on the parent's goroutine.
+type stopAndReportSupervisor struct {
 	report func(child *actor.PID, reason any)
 }
 
 // StopAndReport returns the supervisor for a parent of replicas. It replaces protoactor's default,
 // which restarts a failed child.
 func StopAndReport(report func(child *actor.PID, reason any)) actor.SupervisorStrategy {
-	return &stopAndReport{report}
+	return &stopAndReportSupervisor{report}
 }
 
 // HandleFailure implements actor.SupervisorStrategy.
-func (s *stopAndReport) HandleFailure(_ *actor.ActorSystem, sup actor.Supervisor, child *actor.PID, _ *actor.RestartStatistics, reason, _ any) {
+func (s *stopAndReportSupervisor) HandleFailure(_ *actor.ActorSystem, sup actor.Supervisor, child *actor.PID, _ *actor.RestartStatistics, reason, _ any) {
 	sup.StopChildren(child)
 	s.report(child, reason)
 }

@@ -12,19 +12,19 @@ import (
 type replicaMetrics struct {
 	*sharedState
 	unwrittenAppends int // proposed appends not yet submitted to the LogWriter
-	timed            []timedSend
+	timedAppends     []timedAppend
 	role             raftcore.Role // role and term at the last recordRole
 	term             uint64
 	// leaderlessSince is when the replica last lost its leader, by Counters.Nanos.
 	leaderlessSince int64
 }
 
-// timedSend is an append message whose replication latency is being measured. There is at most one
-// per follower.
-type timedSend struct {
-	to   raftcore.ReplicaID
-	last uint64 // index of its last entry
-	sent int64
+// timedAppend is an append message whose replication latency is being measured. There is at most
+// one per follower.
+type timedAppend struct {
+	to          raftcore.ReplicaID
+	lastIndex   uint64 // index of the message's last entry
+	sentAtNanos int64
 }
 
 // recordProposed records the queue time of this iteration's proposals. Consecutive proposals with
@@ -54,22 +54,22 @@ func (t *replicaMetrics) recordSent(m *raftpb.Message) {
 	if n == 0 || c.Nanos == nil || m.GetType() != raftpb.MsgApp || t.findTimedSend(m.GetTo()) >= 0 {
 		return
 	}
-	t.timed = append(t.timed, timedSend{raftcore.ReplicaID(m.GetTo()), m.GetEntries()[n-1].GetIndex(), c.now()})
+	t.timedAppends = append(t.timedAppends, timedAppend{raftcore.ReplicaID(m.GetTo()), m.GetEntries()[n-1].GetIndex(), c.nowNanos()})
 }
 
 // recordAck records the replication latency once the follower has acknowledged the timed append.
 func (t *replicaMetrics) recordAck(m *raftpb.Message) {
-	if m.GetType() != raftpb.MsgAppResp || m.GetReject() || len(t.timed) == 0 {
+	if m.GetType() != raftpb.MsgAppResp || m.GetReject() || len(t.timedAppends) == 0 {
 		return
 	}
-	if i := t.findTimedSend(m.GetFrom()); i >= 0 && m.GetIndex() >= t.timed[i].last {
-		t.cfg.Counters.observeSince(&t.cfg.Counters.Replication, t.timed[i].sent)
-		t.timed = slices.Delete(t.timed, i, i+1)
+	if i := t.findTimedSend(m.GetFrom()); i >= 0 && m.GetIndex() >= t.timedAppends[i].lastIndex {
+		t.cfg.Counters.observeSince(&t.cfg.Counters.Replication, t.timedAppends[i].sentAtNanos)
+		t.timedAppends = slices.Delete(t.timedAppends, i, i+1)
 	}
 }
 
 func (t *replicaMetrics) findTimedSend(id uint64) int {
-	return slices.IndexFunc(t.timed, func(t timedSend) bool { return t.to == raftcore.ReplicaID(id) })
+	return slices.IndexFunc(t.timedAppends, func(t timedAppend) bool { return t.to == raftcore.ReplicaID(id) })
 }
 
 // recordWritten records the latency of a log write that has become durable.
@@ -78,10 +78,10 @@ func (t *replicaMetrics) recordWritten(m *Persisted) {
 	if c.Nanos == nil {
 		return
 	}
-	took := c.now() - m.submittedAt
+	took := c.nowNanos() - m.submittedAtNanos
 	c.LogWrite.Observe(took)
-	if m.appends > 0 {
-		c.StageFsync.ObserveN(took, m.appends)
+	if m.localAppendCount > 0 {
+		c.StageFsync.ObserveN(took, m.localAppendCount)
 	}
 }
 
@@ -102,7 +102,7 @@ func (t *replicaMetrics) recordLeader(last, now *Status) {
 	switch {
 	case c.Nanos == nil:
 	case last == nil || last.Leader != 0 && now.Leader == 0:
-		t.leaderlessSince = c.now()
+		t.leaderlessSince = c.nowNanos()
 	case last.Leader == 0 && now.Leader != 0:
 		c.observeSince(&c.Leaderless, t.leaderlessSince)
 	}

@@ -11,10 +11,10 @@ import (
 
 func TestProposalsAreMergedIntoOneEntry(t *testing.T) {
 	r := newFixture(t, nil)
-	r.elect()
-	ms, results := proposals(t, "a", "b", "c")
+	r.electAsLeader()
+	ms, results := newProposals(t, "a", "b", "c")
 	r.post(ms...)
-	app := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+	app := requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	if len(app.Entries) != 1 {
 		t.Fatalf("%d entries, want 1", len(app.Entries))
 	}
@@ -27,7 +27,7 @@ func TestProposalsAreMergedIntoOneEntry(t *testing.T) {
 			t.Fatal("answered before a majority has it")
 		}
 	}
-	r.post(ack(app))
+	r.post(newAppendAck(app))
 	r.run()
 	for i, res := range results {
 		if !res.ended || res.Err != nil || res.Outcome.Offset != raftcore.Offset(i) || res.Fsynced < 2 {
@@ -38,39 +38,39 @@ func TestProposalsAreMergedIntoOneEntry(t *testing.T) {
 
 func TestFollowerAckWaitsForFsync(t *testing.T) {
 	r := newFixture(t, nil)
-	r.disp.run() // the replica opens and campaigns, and gets no response
+	r.dispatcher.run() // the replica opens and campaigns, and gets no response
 	term := r.status().Term + 5
-	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: term, Index: 1, LogTerm: 1, Commit: 1,
+	r.post(newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: term, Index: 1, LogTerm: 1, Commit: 1,
 		Entries: []*raftv1.LogEntry{{Term: term, Index: 2}}}))
 	// Run only the replica. The response must come from the LogWriter, which has not run yet.
-	r.out = nil
-	f := r.disp.queue[0]
-	r.disp.queue = r.disp.queue[1:]
+	r.sentMessages = nil
+	f := r.dispatcher.queue[0]
+	r.dispatcher.queue = r.dispatcher.queue[1:]
 	f()
-	if len(r.out) != 0 {
-		t.Fatalf("sent %v before the log was synced", r.out)
+	if len(r.sentMessages) != 0 {
+		t.Fatalf("sent %v before the log was synced", r.sentMessages)
 	}
 	syncs := r.counters.Syncs.Load()
-	resp := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, 2)
+	resp := requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, 2)
 	if resp.Index != 2 || resp.Reject || r.counters.Syncs.Load() != syncs+1 {
 		t.Fatalf("answer %v after %d syncs", resp, r.counters.Syncs.Load()-syncs)
 	}
 }
 
-func TestStepDownFailsProposalsAsUnknown(t *testing.T) {
+func TestStepDownReturnsOutcomeUnknown(t *testing.T) {
 	r := newFixture(t, nil)
-	r.elect()
-	ms, results := proposals(t, "a", "b")
+	r.electAsLeader()
+	ms, results := newProposals(t, "a", "b")
 	r.post(ms...)
 	r.run()
-	r.post(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1}))
+	r.post(newInbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1}))
 	r.run()
 	for _, res := range results {
 		if !res.ended || !errors.Is(res.Err, ErrOutcomeUnknown) {
 			t.Fatalf("%+v", res)
 		}
 	}
-	ms, results = proposals(t, "c")
+	ms, results = newProposals(t, "c")
 	r.post(ms...)
 	r.run()
 	var not *NotLeaderError
@@ -81,8 +81,8 @@ func TestStepDownFailsProposalsAsUnknown(t *testing.T) {
 
 func TestProposalWithoutLeaderIsRejected(t *testing.T) {
 	r := newFixture(t, nil)
-	r.disp.run()
-	ms, results := proposals(t, "a")
+	r.dispatcher.run()
+	ms, results := newProposals(t, "a")
 	r.post(ms...)
 	r.run()
 	var not *NotLeaderError
@@ -93,7 +93,7 @@ func TestProposalWithoutLeaderIsRejected(t *testing.T) {
 
 func TestInvalidMessagesChangeNothing(t *testing.T) {
 	r := newFixture(t, nil)
-	r.elect()
+	r.electAsLeader()
 	before := *r.status()
 	for _, env := range []*raftv1.Envelope{
 		{Type: raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED, Term: 9},
@@ -102,9 +102,9 @@ func TestInvalidMessagesChangeNothing(t *testing.T) {
 		{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: before.Term, Index: 1, LogTerm: 1, Entries: []*raftv1.LogEntry{{Term: 1, Index: 7}}},
 		{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: before.Term + 1, ToReplica: 9},
 	} {
-		r.post(inbound(3, env))
+		r.post(newInbound(3, env))
 	}
-	r.post(inbound(99, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: before.Term + 1, Commit: 1000}))
+	r.post(newInbound(99, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: before.Term + 1, Commit: 1000}))
 	if out := r.run(); len(out) != 0 {
 		t.Fatalf("answered %v", out)
 	}
@@ -118,8 +118,8 @@ func TestInvalidMessagesChangeNothing(t *testing.T) {
 
 func TestQuarantineOnCommitBeyondLog(t *testing.T) {
 	r := newFixture(t, nil)
-	r.disp.run()
-	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1, Commit: 1000}))
+	r.dispatcher.run()
+	r.post(newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1, Commit: 1000}))
 	r.run()
 	if len(r.panics) != 1 {
 		t.Fatalf("it ended %d times", len(r.panics))
@@ -132,11 +132,11 @@ func TestQuarantineOnCommitBeyondLog(t *testing.T) {
 	}
 }
 
-func TestQuarantineOfOneOfTwoVotersOnlyStops(t *testing.T) {
+func TestQuarantineInTwoVoterGroupNotCorrupt(t *testing.T) {
 	r := newFixture(t, nil)
-	r.disp.run()
+	r.dispatcher.run()
 	r.actor.state.ConfState.Voters = []uint64{1, 2}
-	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1, Commit: 1000}))
+	r.post(newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1, Commit: 1000}))
 	r.run()
 	if s := r.status(); s.Failure == "" || s.Damage != "" || len(r.panics) > 0 {
 		t.Fatalf("%+v, %v", s, r.panics)
@@ -145,11 +145,11 @@ func TestQuarantineOfOneOfTwoVotersOnlyStops(t *testing.T) {
 
 func TestPanicStopsReplicaAndFailsRequests(t *testing.T) {
 	r := newFixture(t, nil)
-	r.elect()
-	ms, results := proposals(t, "a", "panic", "b")
+	r.electAsLeader()
+	ms, results := newProposals(t, "a", "panic", "b")
 	r.post(ms...)
-	app := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
-	r.post(ack(app))
+	app := requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+	r.post(newAppendAck(app))
 	r.run()
 	if len(r.panics) != 1 {
 		t.Fatalf("panics: %v", r.panics)
@@ -162,32 +162,32 @@ func TestPanicStopsReplicaAndFailsRequests(t *testing.T) {
 }
 
 type readResult struct {
-	ended bool
-	high  raftcore.Offset
-	err   error
+	ended         bool
+	highWatermark raftcore.Offset
+	err           error
 }
 
 func (b *readResult) ReadEnd(_, high raftcore.Offset, _ uint64, err error) {
-	b.ended, b.high, b.err = true, high, err
+	b.ended, b.highWatermark, b.err = true, high, err
 }
 
 func TestReadEndSharesOneReadIndex(t *testing.T) {
 	r := newFixture(t, nil)
-	r.elect()
-	ms, _ := proposals(t, "a")
+	r.electAsLeader()
+	ms, _ := newProposals(t, "a")
 	r.post(ms...)
-	r.post(ack(onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+	r.post(newAppendAck(requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.run()
 	reads := []*readResult{{}, {}}
 	r.post(&ReadEnd{reads[0]}, &ReadEnd{reads[1]})
-	beat := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
+	beat := requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
 	if len(beat.Context) != 8 || reads[0].ended {
 		t.Fatalf("heartbeat %v, answered early: %v", beat, reads[0].ended)
 	}
-	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: beat.Term, Context: beat.Context}))
+	r.post(newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: beat.Term, Context: beat.Context}))
 	r.run()
 	for _, b := range reads {
-		if !b.ended || b.err != nil || b.high != 1 {
+		if !b.ended || b.err != nil || b.highWatermark != 1 {
 			t.Fatalf("%+v", b)
 		}
 	}
@@ -195,13 +195,13 @@ func TestReadEndSharesOneReadIndex(t *testing.T) {
 
 func TestReadEndFailsWithoutQuorum(t *testing.T) {
 	r := newFixture(t, nil)
-	r.elect()
+	r.electAsLeader()
 	read := &readResult{}
 	r.post(&ReadEnd{read})
 	r.run()
 	for range 200 {
 		r.ticks.add()
-		r.post(tick{})
+		r.post(ticksPending{})
 		r.run()
 	}
 	if !read.ended || read.err == nil {
@@ -211,17 +211,17 @@ func TestReadEndFailsWithoutQuorum(t *testing.T) {
 
 func TestWaitReadableWakesAfterCommit(t *testing.T) {
 	r := newFixture(t, nil)
-	r.elect()
+	r.electAsLeader()
 	done := make(chan error, 1)
 	gone := make(chan error, 1)
 	r.post(&WaitReadable{ID: 1, Offset: 0, Reply: done}, &WaitReadable{ID: 2, Offset: 0, Reply: gone}, &CancelWait{ID: 2})
-	ms, _ := proposals(t, "a")
+	ms, _ := newProposals(t, "a")
 	r.post(ms...)
-	app := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+	app := requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	if len(done) != 0 {
 		t.Fatal("waiter notified before the record was committed")
 	}
-	r.post(ack(app))
+	r.post(newAppendAck(app))
 	r.run()
 	if len(done) != 1 || <-done != nil || len(gone) != 0 {
 		t.Fatalf("got %d notifications and %d for the canceled waiter, want 1 and 0", len(done), len(gone))
@@ -230,25 +230,25 @@ func TestWaitReadableWakesAfterCommit(t *testing.T) {
 
 func TestNodeGoneStartsElectionImmediately(t *testing.T) {
 	r := newFixture(t, nil)
-	r.disp.run()
+	r.dispatcher.run()
 	term := r.status().Term + 3
-	r.post(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term}))
+	r.post(newInbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term}))
 	r.run()
 	r.post(&NodeGone{Node: 2})
 	if out := r.run(); len(out) != 0 || r.status().Leader != 3 {
 		t.Fatalf("the end of a node that does not lead changed something: %v, %+v", out, r.status())
 	}
 	r.post(&NodeGone{Node: 3})
-	ask := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, 2)
+	ask := requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, 2)
 	if ask.Term != term+1 {
 		t.Fatalf("asks for term %d, want %d", ask.Term, term+1)
 	}
-	// The report was false and the leader is alive. Its next heartbeat ends the campaign.
-	r.post(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term}))
+	// The NodeGone message was wrong and the leader is alive. Its next heartbeat ends the campaign.
+	r.post(newInbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term}))
 	r.run()
 	for range 5 {
 		r.ticks.add()
-		r.post(tick{})
+		r.post(ticksPending{})
 		for _, s := range r.run() {
 			if s.env.Type == raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE {
 				t.Fatal("campaigns against a leader that it follows")
@@ -262,16 +262,16 @@ func TestNodeGoneStartsElectionImmediately(t *testing.T) {
 
 func TestDiskStallSuppressesLeaderMessages(t *testing.T) {
 	r := newFixture(t, nil)
-	r.elect()
+	r.electAsLeader()
 	// beats ticks and counts the heartbeats to node 2, which responds so that CheckQuorum passes.
 	beats := func(ticks int) (n int) {
 		for range ticks {
 			r.ticks.add()
-			r.post(tick{})
+			r.post(ticksPending{})
 			for _, s := range r.run() {
 				if s.to == 2 && s.env.Type == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT {
 					n++
-					r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.Term}))
+					r.post(newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.Term}))
 				}
 			}
 		}
@@ -280,15 +280,15 @@ func TestDiskStallSuppressesLeaderMessages(t *testing.T) {
 	if n := beats(30); n != 30 {
 		t.Fatalf("%d heartbeats in 30 ticks without anything to sync", n)
 	}
-	r.stalled = true
-	ms, _ := proposals(t, "a")
+	r.diskStalled = true
+	ms, _ := newProposals(t, "a")
 	r.post(ms...)
 	r.run()
 	if n := beats(30); n < 8 || n > 11 {
 		t.Fatalf("%d heartbeats in 30 ticks of a stalled disk, want those of one election timeout", n)
 	}
 	// Appends must be dropped too, because they reset election timeouts as heartbeats do.
-	ms, ends := proposals(t, "b")
+	ms, ends := newProposals(t, "b")
 	r.post(ms...)
 	for _, s := range r.run() {
 		if s.env.Type == raftv1.MessageType_MESSAGE_TYPE_APPEND {
@@ -298,8 +298,8 @@ func TestDiskStallSuppressesLeaderMessages(t *testing.T) {
 	if s := r.status(); s.Role == raftcore.Leader && !errors.Is(ends[0].Err, ErrDiskStalled) {
 		t.Fatalf("a proposal ends with %v", ends[0].Err)
 	}
-	r.stalled = false
-	for _, w := range r.held {
+	r.diskStalled = false
+	for _, w := range r.heldWrites {
 		r.system.Root.Send(r.writer, w)
 	}
 	r.run()
@@ -314,11 +314,11 @@ func TestDiskStallSuppressesLeaderMessages(t *testing.T) {
 // majority. The simulator found this case.
 func TestCommitAtStepDownReportsQuorumFsync(t *testing.T) {
 	r := newFixture(t, nil)
-	r.elect()
-	ms, ends := proposals(t, "a")
+	r.electAsLeader()
+	ms, ends := newProposals(t, "a")
 	r.post(ms...)
-	app := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
-	r.post(ack(app), inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: app.Term + 1}))
+	app := requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+	r.post(newAppendAck(app), newInbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: app.Term + 1}))
 	r.run()
 	if s := r.status(); s.Role == raftcore.Leader || ends[0].Err != nil || ends[0].Fsynced != 2 {
 		t.Fatalf("%+v as %v, want 2 replicas and no leader any more", ends[0].ProposeResult, s.Role)

@@ -8,13 +8,14 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Records is a Machine that stores records which are subject to retention.
+// RecordStateMachine is a Machine that stores records which are subject to retention.
 type Records interface {
 	Machine
 	Bytes() int64              // size of the stored records
 	Discarded() raftcore.Index // last entry whose records a committed truncation has deleted
-	// Empty returns a truncation of the entries up to the given index, none of which holds a
-	// record. It returns false if there are too few to be worth a truncation.
+	// Empty returns a command that truncates the log up to the given index. The caller guarantees
+	// that those entries hold no records. It returns false if they are too few to be worth
+	// truncating.
 	Empty(raftcore.Index) (partition.Truncation, bool)
 }
 
@@ -31,9 +32,9 @@ type retentionEnforcer struct {
 	proposer *proposer
 	settings *settingsCheck
 
-	ticksToCheck int              // until the next retention check
-	oldest       partition.Oldest // the oldest record at the latest check
-	truncating   bool             // a truncation command is in flight
+	ticksToCheck       int              // ticks until the next retention check
+	oldestRecord       partition.Oldest // the oldest record at the latest check
+	truncationInFlight bool             // a truncation command is in flight
 }
 
 // advance proposes a truncation if one is due. Only the leader decides, using the voters' clocks,
@@ -46,7 +47,7 @@ func (r *retentionEnforcer) advance(ticks int) {
 	}
 	r.ticksToCheck = r.cfg.RetentionTicks
 	records, ok := r.machine.(Records)
-	if !ok || r.leaderTerm == 0 || r.truncating || r.cfg.Retention == (partition.Retention{}) {
+	if !ok || r.leaderTerm == 0 || r.truncationInFlight || r.cfg.Retention == (partition.Retention{}) {
 		return
 	}
 	t, ok, err := r.dueTruncation(records)
@@ -66,11 +67,11 @@ func (r *retentionEnforcer) advance(ticks int) {
 	}
 	r.cfg.Logger.Debug("proposing log truncation for retention", "group", r.cfg.Group, "to", t.To, "discard", t.Discard)
 	r.cfg.Counters.Truncations.Add(1)
-	r.truncating = true
+	r.truncationInFlight = true
 	r.proposer.proposals = append(r.proposer.proposals, &Propose{Payload: t.AppendTo(nil), Reply: truncationReply{r}})
 }
 
-func (r *retentionEnforcer) busy() bool { return r.truncating }
+func (r *retentionEnforcer) busy() bool { return r.truncationInFlight }
 
 func (r *retentionEnforcer) shutdown() {}
 
@@ -79,8 +80,8 @@ func (r *retentionEnforcer) shutdown() {}
 func (r *retentionEnforcer) dueTruncation(records Records) (t partition.Truncation, ok bool, err error) {
 	start, _ := records.Bounds()
 	keep, now := r.effectiveRetention()
-	known := r.oldest.Offset == start && r.oldest.TimeMillis != math.MaxInt64
-	if known && !keep.Due(r.oldest, records.Bytes(), now) {
+	known := r.oldestRecord.Offset == start && r.oldestRecord.TimeMillis != math.MaxInt64
+	if known && !keep.Due(r.oldestRecord, records.Bytes(), now) {
 		return t, false, nil
 	}
 	v, err := r.cfg.Log.View()
@@ -93,10 +94,10 @@ func (r *retentionEnforcer) dueTruncation(records Records) (t partition.Truncati
 		}
 	}()
 	prefix := store.MachinePrefix(r.cfg.Group, r.log.Generation())
-	if r.oldest, err = partition.LoadOldest(v, prefix); err != nil {
+	if r.oldestRecord, err = partition.LoadOldest(v, prefix); err != nil {
 		return t, false, err
 	}
-	if r.oldest.Offset != start || !keep.Due(r.oldest, records.Bytes(), now) {
+	if r.oldestRecord.Offset != start || !keep.Due(r.oldestRecord, records.Bytes(), now) {
 		return t, false, nil // the read view may not include the previous truncation yet
 	}
 	return keep.Truncation(v, prefix, now)
@@ -118,8 +119,8 @@ func (r *retentionEnforcer) indexBeforeRecords(records Records) raftcore.Index {
 	switch start, high := records.Bounds(); {
 	case start == high:
 		return r.state.Applied
-	case r.oldest.Offset == start && r.oldest.Index > 0:
-		return r.oldest.Index - 1
+	case r.oldestRecord.Offset == start && r.oldestRecord.Index > 0:
+		return r.oldestRecord.Index - 1
 	default:
 		return 0
 	}
@@ -127,12 +128,12 @@ func (r *retentionEnforcer) indexBeforeRecords(records Records) raftcore.Index {
 
 // truncationReply receives the result of a truncation command. If the command was lost, the current
 // leader proposes it again.
-type truncationReply struct{ r *retentionEnforcer }
+type truncationReply struct{ retention *retentionEnforcer }
 
 // Proposed implements ProposeReply.
 func (e truncationReply) Proposed(res ProposeResult) {
-	e.r.truncating = false
+	e.retention.truncationInFlight = false
 	if res.Err == nil && res.Outcome.Verdict == raftcore.Invalid {
-		e.r.cfg.Logger.Error("log truncation for retention was rejected", "group", e.r.cfg.Group, "at", res.At.Index)
+		e.retention.cfg.Logger.Error("log truncation for retention was rejected", "group", e.retention.cfg.Group, "at", res.At.Index)
 	}
 }

@@ -26,7 +26,7 @@ func newPartitionFixture(t *testing.T, change func(*ReplicaConfig)) *fixture {
 	})
 }
 
-func batchOf(records int) []byte {
+func encodeTestBatch(records int) []byte {
 	b, err := recordbatch.Encode(nil, recordbatch.None, make([]recordbatch.Record, records))
 	if err != nil {
 		panic(err)
@@ -34,8 +34,8 @@ func batchOf(records int) []byte {
 	return b
 }
 
-// entryOf encodes payloads as the content of an entry.
-func entryOf(millis int64, payloads ...[]byte) []byte {
+// encodeTestEntry encodes payloads as the content of an entry.
+func encodeTestEntry(millis int64, payloads ...[]byte) []byte {
 	e := raftcore.Entry{Time: millis, Payloads: payloads}
 	return e.AppendTo(nil)
 }
@@ -59,9 +59,9 @@ func (r *fixture) ackUntilIdle(out []sentMessage) {
 			switch {
 			case s.to != 2:
 			case s.env.Type == raftv1.MessageType_MESSAGE_TYPE_APPEND:
-				r.post(ack(s.env))
+				r.post(newAppendAck(s.env))
 			case s.env.Type == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT:
-				r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.Term, Context: s.env.Context}))
+				r.post(newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.Term, Context: s.env.Context}))
 			}
 		}
 		out = r.run()
@@ -72,7 +72,7 @@ func (r *fixture) ackUntilIdle(out []sentMessage) {
 func (r *fixture) tick(ticks int) {
 	for range ticks {
 		r.ticks.add()
-		r.post(tick{})
+		r.post(ticksPending{})
 		r.ackUntilIdle(r.run())
 	}
 }
@@ -102,28 +102,28 @@ func (r *fixture) storedLog() (entries []raftcore.Index, st store.State) {
 
 func TestRetentionTruncatesExpiredRecords(t *testing.T) {
 	r := newPartitionFixture(t, func(c *ReplicaConfig) { c.Retention = partition.Retention{Millis: 1000} })
-	r.elect()
-	r.append(batchOf(2))
-	second := r.append(batchOf(3))
-	r.now = 500
-	third := r.append(batchOf(4))
+	r.electAsLeader()
+	r.append(encodeTestBatch(2))
+	second := r.append(encodeTestBatch(3))
+	r.nowMillis = 500
+	third := r.append(encodeTestBatch(4))
 	r.tick(3 * testRetentionTicks)
 	if n := r.counters.Truncations.Load(); n != 0 || r.status().LogStart != 0 {
 		t.Fatalf("%d truncations before anything is too old, log start %d", n, r.status().LogStart)
 	}
-	r.now = 1400
+	r.nowMillis = 1400
 	r.tick(3 * testRetentionTicks)
 	if n := r.counters.Truncations.Load(); n != 1 {
 		t.Fatalf("%d truncations, want 1", n)
 	}
-	if s := r.status(); s.LogStart != 5 || s.HighWatermark != 9 || s.FirstIndex != second+1 || s.Bytes != int64(len(batchOf(4))) {
+	if s := r.status(); s.LogStart != 5 || s.HighWatermark != 9 || s.FirstIndex != second+1 || s.Bytes != int64(len(encodeTestBatch(4))) {
 		t.Fatalf("%+v", s)
 	}
 	entries, st := r.storedLog()
 	if entries[0] != third || st.Truncated.Index != second || st.Truncated.Term != r.status().Term {
 		t.Fatalf("entries %v, truncated %+v", entries, st.Truncated)
 	}
-	r.now = 10_000
+	r.nowMillis = 10_000
 	r.tick(3 * testRetentionTicks)
 	if s := r.status(); s.LogStart != 9 || s.Bytes != 0 || r.counters.Truncations.Load() != 2 {
 		t.Fatalf("%+v after %d truncations", s, r.counters.Truncations.Load())
@@ -134,7 +134,7 @@ func TestRetentionTruncatesExpiredRecords(t *testing.T) {
 // keeps retrying would fill the disks.
 func TestRetentionTruncatesRejectedBatches(t *testing.T) {
 	r := newPartitionFixture(t, func(c *ReplicaConfig) { c.Retention = partition.Retention{Millis: 1000} })
-	r.elect()
+	r.electAsLeader()
 	unknown, err := recordbatch.Encode(nil, recordbatch.Producer{ID: 7, Sequence: 5}, make([]recordbatch.Record, 1))
 	if err != nil {
 		t.Fatal(err)
@@ -155,7 +155,7 @@ func TestRetentionTruncatesRejectedBatches(t *testing.T) {
 		t.Errorf("no records: entries %v after %d truncations, want that of one", entries, r.counters.Truncations.Load())
 	}
 	refuse()
-	first := r.append(batchOf(1))
+	first := r.append(encodeTestBatch(1))
 	r.tick(10 * testRetentionTicks)
 	if entries, _ := r.storedLog(); entries[0] != first || r.counters.Truncations.Load() != 2 {
 		t.Errorf("before a record in entry %d: entries %v after %d truncations", first, entries, r.counters.Truncations.Load())
@@ -165,18 +165,18 @@ func TestRetentionTruncatesRejectedBatches(t *testing.T) {
 	}
 }
 
-func TestRetentionFollowsRetainMessage(t *testing.T) {
+func TestRetentionPolicyUpdateTakesEffect(t *testing.T) {
 	r := newPartitionFixture(t, func(*ReplicaConfig) {})
-	r.elect()
+	r.electAsLeader()
 	for range 4 {
-		r.append(batchOf(1))
+		r.append(encodeTestBatch(1))
 	}
-	r.now = 1 << 40
+	r.nowMillis = 1 << 40
 	r.tick(2 * testRetentionTicks)
 	if r.status().LogStart != 0 {
 		t.Fatal("records were deleted despite unlimited retention")
 	}
-	r.post(&Retain{partition.Retention{Bytes: int64(2 * len(batchOf(1)))}})
+	r.post(&Retain{partition.Retention{Bytes: int64(2 * len(encodeTestBatch(1)))}})
 	r.tick(2 * testRetentionTicks)
 	if s := r.status(); s.LogStart != 2 {
 		t.Fatalf("log start %d, want 2", s.LogStart)
@@ -185,12 +185,12 @@ func TestRetentionFollowsRetainMessage(t *testing.T) {
 
 func TestRetentionIsNotProposedByFollower(t *testing.T) {
 	r := newPartitionFixture(t, func(c *ReplicaConfig) { c.Retention = partition.Retention{Millis: 1} })
-	r.disp.run()
-	r.replicateFromNode2(5, entryOf(1, batchOf(1)), entryOf(2, batchOf(1)))
-	r.now = 1 << 40
+	r.dispatcher.run()
+	r.replicateFromNode2(5, encodeTestEntry(1, encodeTestBatch(1)), encodeTestEntry(2, encodeTestBatch(1)))
+	r.nowMillis = 1 << 40
 	for range 4 * testRetentionTicks {
 		r.ticks.add()
-		r.post(tick{}, inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: 3, LogTerm: 5, Commit: 3}))
+		r.post(ticksPending{}, newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: 3, LogTerm: 5, Commit: 3}))
 		r.run()
 	}
 	if s := r.status(); s.Leader != 2 || s.LogStart != 0 || r.counters.Truncations.Load() != 0 {
@@ -205,7 +205,7 @@ func (r *fixture) replicateFromNode2(term uint64, entries ...[]byte) {
 	for i, data := range entries {
 		app.Entries = append(app.Entries, &raftv1.LogEntry{Term: term, Index: uint64(2 + i), Data: data})
 	}
-	r.post(inbound(2, app))
+	r.post(newInbound(2, app))
 	r.run()
 }
 
@@ -213,16 +213,16 @@ func (r *fixture) replicateFromNode2(term uint64, entries ...[]byte) {
 // truncated.
 func TestTruncationWaitsForRaftAppliedIndex(t *testing.T) {
 	r := newPartitionFixture(t, func(*ReplicaConfig) {})
-	r.disp.run()
+	r.dispatcher.run()
 	r.holdApplies = true
-	r.replicateFromNode2(5, entryOf(1, batchOf(1)), entryOf(2, batchOf(1)),
-		entryOf(3, partition.Truncation{To: 1, Bytes: uint64(len(batchOf(1))), Discard: 2}.AppendTo(nil)))
+	r.replicateFromNode2(5, encodeTestEntry(1, encodeTestBatch(1)), encodeTestEntry(2, encodeTestBatch(1)),
+		encodeTestEntry(3, partition.Truncation{To: 1, Bytes: uint64(len(encodeTestBatch(1))), Discard: 2}.AppendTo(nil)))
 	if s := r.status(); s.LogStart != 1 || s.FirstIndex != 2 {
 		t.Fatalf("log start %d, first index %d: the machine has moved, the log must not have", s.LogStart, s.FirstIndex)
 	}
 	for range 30 {
 		r.ticks.add()
-		r.post(tick{})
+		r.post(ticksPending{})
 		r.run()
 	}
 	if len(r.panics) > 0 || r.status().Failure != "" {
@@ -232,7 +232,7 @@ func TestTruncationWaitsForRaftAppliedIndex(t *testing.T) {
 		t.Fatalf("it is a %v: it should have campaigned", role)
 	}
 	r.holdApplies = false
-	for _, w := range r.held {
+	for _, w := range r.heldWrites {
 		r.system.Root.Send(r.writer, w)
 	}
 	r.run()
@@ -241,7 +241,7 @@ func TestTruncationWaitsForRaftAppliedIndex(t *testing.T) {
 	}
 }
 
-func TestTruncationWaitsForSnapshotUnlessFull(t *testing.T) {
+func TestTruncationWaitsForSnapshotTransfer(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		snapshot raftcore.Index
@@ -258,22 +258,22 @@ func TestTruncationWaitsForSnapshotUnlessFull(t *testing.T) {
 			space := &Space{}
 			space.Set(c.level)
 			r := newPartitionFixture(t, func(cfg *ReplicaConfig) { cfg.Space = space })
-			r.disp.run()
+			r.dispatcher.run()
 			if c.snapshot != 0 {
 				s := &outgoingSnapshot{source: &SnapshotSource{}}
-				s.source.floor.Store(uint64(c.snapshot))
+				s.source.truncationLimit.Store(uint64(c.snapshot))
 				r.actor.snapshotsOut.sending = []*outgoingSnapshot{s}
 			}
-			r.replicateFromNode2(5, entryOf(1, batchOf(1)), entryOf(2, batchOf(1)), entryOf(3, batchOf(1)))
+			r.replicateFromNode2(5, encodeTestEntry(1, encodeTestBatch(1)), encodeTestEntry(2, encodeTestBatch(1)), encodeTestEntry(3, encodeTestBatch(1)))
 			app := &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: 4, LogTerm: 5, Commit: 5,
-				Entries: []*raftv1.LogEntry{{Term: 5, Index: 5, Data: entryOf(4, partition.Truncation{To: 2, Bytes: uint64(2 * len(batchOf(1))), Discard: 3}.AppendTo(nil))}}}
-			r.post(inbound(2, app))
+				Entries: []*raftv1.LogEntry{{Term: 5, Index: 5, Data: encodeTestEntry(4, partition.Truncation{To: 2, Bytes: uint64(2 * len(encodeTestBatch(1))), Discard: 3}.AppendTo(nil))}}}
+			r.post(newInbound(2, app))
 			r.run()
 			if s := r.status(); s.LogStart != 2 || s.FirstIndex != c.first {
 				t.Fatalf("log start %d, first index %d, want %d", s.LogStart, s.FirstIndex, c.first)
 			}
 			r.actor.snapshotsOut.sending = nil
-			r.post(flush{})
+			r.post(runIterationRequest{})
 			r.run()
 			if entries, _ := r.storedLog(); r.status().FirstIndex != 4 || entries[0] != 4 {
 				t.Fatalf("after its end: first index %d, entries %v", r.status().FirstIndex, entries)
@@ -285,8 +285,8 @@ func TestTruncationWaitsForSnapshotUnlessFull(t *testing.T) {
 func TestNearlyFullFollowerDropsLargeAppends(t *testing.T) {
 	space := &Space{}
 	r := newPartitionFixture(t, func(c *ReplicaConfig) { c.Space = space })
-	r.disp.run()
-	small, large := entryOf(1, batchOf(1)), entryOf(1, make([]byte, nearlyFullAppendBytesMax))
+	r.dispatcher.run()
+	small, large := encodeTestEntry(1, encodeTestBatch(1)), encodeTestEntry(1, make([]byte, nearlyFullAppendBytesMax))
 	space.Set(SpaceLow)
 	r.replicateFromNode2(5, large)
 	if last := r.status().Last; last != 2 {
@@ -294,7 +294,7 @@ func TestNearlyFullFollowerDropsLargeAppends(t *testing.T) {
 	}
 	space.Set(SpaceShort)
 	third := func(data []byte) *Inbound {
-		return inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: 2, LogTerm: 5, Commit: 2,
+		return newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: 2, LogTerm: 5, Commit: 2,
 			Entries: []*raftv1.LogEntry{{Term: 5, Index: 3, Data: data}}})
 	}
 	r.post(third(large))
@@ -302,7 +302,7 @@ func TestNearlyFullFollowerDropsLargeAppends(t *testing.T) {
 		t.Fatalf("sent %v, last index %d, counted %d", out, r.status().Last, r.counters.AppendsShort.Load())
 	}
 	r.post(third(small))
-	onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, 2)
+	requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, 2)
 	if r.status().Last != 3 {
 		t.Fatalf("last index %d", r.status().Last)
 	}
@@ -315,20 +315,20 @@ func TestNearlyFullFollowerDropsLargeAppends(t *testing.T) {
 }
 
 func TestDiskStallTransfersLeadership(t *testing.T) {
-	for phase := range 11 { // cover every phase of CheckQuorum, which resets follower activity
+	for phase := range 11 { // stall at each tick of the CheckQuorum cycle
 		r := newFixture(t, nil)
-		r.elect()
+		r.electAsLeader()
 		asked := 0
 		pass := func(ticks int) {
 			for range ticks {
 				r.ticks.add()
-				r.post(tick{})
+				r.post(ticksPending{})
 				for _, s := range r.run() {
 					switch s.env.Type {
 					// Heartbeats stop once the disk has stalled.
 					case raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT:
 						if s.to == 2 {
-							r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.Term}))
+							r.post(newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.Term}))
 						}
 					case raftv1.MessageType_MESSAGE_TYPE_TIMEOUT_NOW:
 						if asked++; s.to != 2 {
@@ -339,10 +339,10 @@ func TestDiskStallTransfersLeadership(t *testing.T) {
 			}
 		}
 		pass(phase)
-		r.stalled = true
-		ms, _ := proposals(t, "a")
+		r.diskStalled = true
+		ms, _ := newProposals(t, "a")
 		r.post(ms...)
-		r.post(ack(onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+		r.post(newAppendAck(requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 		r.run()
 		if pass(9); asked > 0 || r.status().Stalled {
 			t.Fatalf("phase %d: asked before an election timeout was over", phase)
@@ -353,23 +353,23 @@ func TestDiskStallTransfersLeadership(t *testing.T) {
 	}
 }
 
-// truncatedMachine is a Records machine that reports a fixed truncation index.
+// truncatedMachine is a RecordStateMachine that reports a fixed truncation index.
 type truncatedMachine struct {
 	listMachine
-	to raftcore.Index
+	truncatedIndex raftcore.Index
 }
 
 func (m *truncatedMachine) Bytes() int64              { return 0 }
-func (m *truncatedMachine) Discarded() raftcore.Index { return m.to }
+func (m *truncatedMachine) Discarded() raftcore.Index { return m.truncatedIndex }
 func (m *truncatedMachine) Empty(raftcore.Index) (partition.Truncation, bool) {
 	return partition.Truncation{}, false
 }
 
-func TestOpenRejectsMachineAheadOfApplied(t *testing.T) {
+func TestOpenRejectsTruncationPastAppliedIndex(t *testing.T) {
 	// A new group starts with entry 1 applied.
 	for to, opens := range map[raftcore.Index]bool{1: true, 2: false} {
 		r := newFixtureWith(t, nil, func(c *ReplicaConfig) {
-			c.OpenMachine = func(store.View, []byte) (Machine, error) { return &truncatedMachine{to: to}, nil }
+			c.OpenMachine = func(store.View, []byte) (Machine, error) { return &truncatedMachine{truncatedIndex: to}, nil }
 		})
 		r.run()
 		if opens != (len(r.panics) == 0) {

@@ -19,19 +19,19 @@ func (r *Replica) step(m *Inbound) {
 		r.traces.recordArrivals(m.Arrived)
 	}
 	for _, h := range m.Heartbeats {
-		r.stepOne(m.From, raftcore.FromHeartbeat(h))
+		r.stepRaftMessage(m.From, raftcore.FromHeartbeat(h))
 	}
 	for _, env := range m.Envelopes {
 		msg, err := raftcore.FromEnvelope(env)
 		if err != nil {
-			r.countRefusal(err)
+			r.countRejectedMessage(err)
 			continue
 		}
-		r.stepOne(m.From, msg)
+		r.stepRaftMessage(m.From, msg)
 	}
 }
 
-func (r *Replica) stepOne(from raftcore.NodeID, m *raftpb.Message) {
+func (r *Replica) stepRaftMessage(from raftcore.NodeID, m *raftpb.Message) {
 	if r.failure != nil {
 		return
 	}
@@ -43,7 +43,7 @@ func (r *Replica) stepOne(from raftcore.NodeID, m *raftpb.Message) {
 		return
 	}
 	err := r.core.Step(from, m)
-	if r.debug {
+	if r.logRPCs {
 		r.logRPC(from, m, err)
 	}
 	switch {
@@ -59,15 +59,15 @@ func (r *Replica) stepOne(from raftcore.NodeID, m *raftpb.Message) {
 	}
 }
 
-// stepUnaries steps the queued unary RPCs, at most one per peer in each iteration. Raft produces at
-// most one response to each, so responses can be matched unambiguously. Earlier messages must have
-// been flushed.
-func (r *Replica) stepUnaries() {
-	if len(r.rpcs.waiting) == 0 {
+// stepUnaryRPCs passes the queued unary RPCs to Raft, at most one per peer in each loop iteration.
+// That lets each Raft response be matched to its request. The caller must flush earlier messages
+// first.
+func (r *Replica) stepUnaryRPCs() {
+	if len(r.rpcs.queuedRPCs) == 0 {
 		return
 	}
-	waiting := r.rpcs.waiting
-	r.rpcs.waiting = nil
+	waiting := r.rpcs.queuedRPCs
+	r.rpcs.queuedRPCs = nil
 	var served []uint64
 	for _, u := range waiting {
 		if peer := u.peer(); !slices.Contains(served, peer) {
@@ -79,23 +79,23 @@ func (r *Replica) stepUnaries() {
 			}
 			continue
 		}
-		r.rpcs.waiting = append(r.rpcs.waiting, u)
+		r.rpcs.queuedRPCs = append(r.rpcs.queuedRPCs, u)
 	}
-	if len(r.rpcs.waiting) > 0 {
+	if len(r.rpcs.queuedRPCs) > 0 {
 		r.scheduleIteration()
 	}
 }
 
 func (r *Replica) stepUnary(u *Unary) {
-	err := r.rpcs.convert(u)
+	err := r.rpcs.convertToRaftMessage(u)
 	if err != nil {
-		r.countRefusal(err)
+		r.countRejectedMessage(err)
 	} else {
 		if u.Trace.Valid() {
 			r.traces.recordUnaryArrival(u)
 		}
 		err = r.core.Step(u.From, u.msg)
-		if r.debug {
+		if r.logRPCs {
 			r.logRPC(u.From, u.msg, err)
 		}
 	}
@@ -104,14 +104,14 @@ func (r *Replica) stepUnary(u *Unary) {
 		return
 	}
 	if !r.flush(u) { // Raft sent no response, so reply with the current term and false
-		u.Reply.Answered(r.rpcs.buildAnswer(u, nil))
+		u.Reply.Answered(r.rpcs.buildResponse(u, nil))
 	}
 }
 
 // installSnapshots steps the fully received snapshots. Earlier messages must have been flushed.
 func (r *Replica) installSnapshots() {
-	waiting := r.snapshotsIn.complete
-	r.snapshotsIn.complete = nil
+	waiting := r.snapshotsIn.readyToInstall
+	r.snapshotsIn.readyToInstall = nil
 	for _, u := range waiting {
 		r.installSnapshot(u)
 	}
@@ -121,7 +121,7 @@ func (r *Replica) installSnapshots() {
 // returns it in an append. If Raft ignores it, the staged data is deleted.
 func (r *Replica) installSnapshot(u *Unary) {
 	err := r.core.Step(u.From, u.msg)
-	if r.debug {
+	if r.logRPCs {
 		r.logRPC(u.From, u.msg, err)
 	}
 	if err != nil {
@@ -129,19 +129,19 @@ func (r *Replica) installSnapshot(u *Unary) {
 	} else {
 		r.recordNonMemberPeer(raftcore.ReplicaID(u.msg.GetFrom()), u.From)
 		if !r.flush(u) { // Raft sends no response to a snapshot from an older term
-			u.Reply.Answered(r.rpcs.buildAnswer(u, nil))
+			u.Reply.Answered(r.rpcs.buildResponse(u, nil))
 		}
 	}
 	in := r.snapshotsIn.incoming
-	if in != nil && (in.key == snapshotKeyOf(u.From, u.Snapshot) || in.key.at.Index <= r.core.Status().Commit) {
-		r.cfg.Logger.Debug("discarding a received snapshot that the replica no longer needs", "group", r.cfg.Group, "snapshot", in.key.id, "index", in.key.at.Index)
-		r.snapshotsIn.drop()
+	if in != nil && (in.key == snapshotKeyOf(u.From, u.Snapshot) || in.key.lastIncluded.Index <= r.core.Status().Commit) {
+		r.cfg.Logger.Debug("discarding a received snapshot that the replica no longer needs", "group", r.cfg.Group, "snapshot", in.key.id, "index", in.key.lastIncluded.Index)
+		r.snapshotsIn.dropIncoming()
 	}
 }
 
 // onSnapshotEnded handles the result of a snapshot transfer. A failure is reported to Raft after a
 // delay, because Raft would retry immediately.
-func (r *Replica) onSnapshotEnded(m *snapshotEnded) {
+func (r *Replica) onSnapshotEnded(m *snapshotTransferEnded) {
 	i := slices.IndexFunc(r.snapshotsOut.sending, func(s *outgoingSnapshot) bool { return s.source == m.source })
 	if i < 0 || r.failure != nil {
 		return // the transfer was already abandoned
@@ -152,13 +152,13 @@ func (r *Replica) onSnapshotEnded(m *snapshotEnded) {
 	s.endSpan(m)
 	r.recordCorruption(m.err)
 	if m.resp != nil {
-		r.stepOne(s.node, raftcore.FromInstalled(s.source.to, r.log.Replica(), m.resp))
+		r.stepRaftMessage(s.node, raftcore.FromInstalled(s.source.to, r.log.Replica(), m.resp))
 	}
 	if !m.resp.GetSuccess() {
 		s.retryTicks = snapshotRetryTicks
 		return
 	}
-	r.snapshotsOut.report(i, true)
+	r.snapshotsOut.reportResultToRaft(i, true)
 }
 
 // rpcNames maps Raft message types to their RPC names in the Raft paper. Other types are not
@@ -203,17 +203,17 @@ func (r *Replica) logRPC(from raftcore.NodeID, m *raftpb.Message, err error) {
 // stepped.
 type rpcQueue struct {
 	*sharedState
-	waiting []*Unary
+	queuedRPCs []*Unary
 }
 
 // advance does nothing, because queued RPCs are served within a few iterations and need no timeout.
 func (c *rpcQueue) advance(int) {}
 
-func (c *rpcQueue) busy() bool { return len(c.waiting) > 0 }
+func (c *rpcQueue) busy() bool { return len(c.queuedRPCs) > 0 }
 
 func (c *rpcQueue) shutdown() {
-	failRPCs(c.waiting, ErrStopped)
-	c.waiting = nil
+	failRPCs(c.queuedRPCs, ErrStopped)
+	c.queuedRPCs = nil
 }
 
 func failRPCs(all []*Unary, err error) {
@@ -222,7 +222,7 @@ func failRPCs(all []*Unary, err error) {
 	}
 }
 
-func (c *rpcQueue) convert(u *Unary) (err error) {
+func (c *rpcQueue) convertToRaftMessage(u *Unary) (err error) {
 	if u.Append != nil {
 		u.msg, err = c.core.FromAppendEntries(u.Append)
 	} else {
@@ -231,7 +231,7 @@ func (c *rpcQueue) convert(u *Unary) (err error) {
 	return err
 }
 
-func (c *rpcQueue) buildAnswer(u *Unary, resp *raftpb.Message) UnaryAnswer {
+func (c *rpcQueue) buildResponse(u *Unary, resp *raftpb.Message) UnaryAnswer {
 	term := c.core.Status().Term
 	switch {
 	case u.Append != nil:

@@ -16,13 +16,13 @@ func newSettingsFixture(t *testing.T) (r *fixture, questions *[]uint64) {
 		c.Retention = partition.Retention{Millis: 1000}
 		c.AskSettings = func(q uint64) { *questions = append(*questions, q) }
 	})
-	r.elect()
-	r.append(batchOf(1))
+	r.electAsLeader()
+	r.append(encodeTestBatch(1))
 	r.tick(3 * testRetentionTicks)
 	if len(*questions) > 0 {
 		t.Fatal("it asks though nothing is due")
 	}
-	r.now = 10_000
+	r.nowMillis = 10_000
 	return r, questions
 }
 
@@ -43,7 +43,7 @@ func TestSettingsCheckedBeforeTruncation(t *testing.T) {
 	r.post(&Retain{partition.Retention{Millis: 20_000}}, &Settings{Question: 1})
 	r.tick(5 * testRetentionTicks)
 	r.wantLogStart("they are kept for longer now", 0)
-	r.now = 30_000
+	r.nowMillis = 30_000
 	r.tick(2 * testRetentionTicks)
 	r.wantLogStart("and that is over", 1)
 	if len(*questions) != 1 {
@@ -77,8 +77,8 @@ func TestSettingsRenewalWaitsForTruncation(t *testing.T) {
 	r.post(&RenewSettings{Reply: end})
 	out = append(out, r.run()...)
 	r.wantLogStart("truncation in progress", 0)
-	if !r.actor.retention.truncating || !errors.Is(end.err, errPending) {
-		t.Fatalf("truncating %v, and the answer is %v", r.actor.retention.truncating, end.err)
+	if !r.actor.retention.truncationInFlight || !errors.Is(end.err, errPending) {
+		t.Fatalf("truncating %v, and the answer is %v", r.actor.retention.truncationInFlight, end.err)
 	}
 	r.ackUntilIdle(out)
 	r.tick(1)
@@ -92,8 +92,8 @@ var errPending = errors.New("there is no answer yet")
 
 func TestSettingsRenewalRequiresLeader(t *testing.T) {
 	r := newPartitionFixture(t, func(*ReplicaConfig) {})
-	r.disp.run()
-	r.replicateFromNode2(5, entryOf(1, batchOf(1)))
+	r.dispatcher.run()
+	r.replicateFromNode2(5, encodeTestEntry(1, encodeTestBatch(1)))
 	end := &readErrorReply{}
 	r.post(&RenewSettings{Reply: end})
 	r.run()

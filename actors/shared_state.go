@@ -13,23 +13,23 @@ import (
 // sharedState is the state that all components of a replica share: its role in the group, its log
 // and its state machine.
 type sharedState struct {
-	cfg     ReplicaConfig
-	self    *actor.PID
-	root    *actor.RootContext
-	core    *raftcore.Core
-	log     *store.Log
-	machine Machine
-	state   store.State // applied state in memory; the stored copy follows through the LogWriter
-	origin  raftcore.Origin
-	// reloading is set while a snapshot has replaced the log, but state and machine still predate
-	// it.
-	reloading bool
+	cfg            ReplicaConfig
+	self           *actor.PID
+	root           *actor.RootContext
+	core           *raftcore.Core
+	log            *store.Log
+	machine        Machine
+	state          store.State // applied state in memory; the stored copy follows through the LogWriter
+	proposalOrigin raftcore.Origin
+	// reloadingSnapshot is set after a snapshot has replaced the log, until the state machine is
+	// reloaded from that snapshot.
+	reloadingSnapshot bool
 
 	// leaderTerm is the term in which this replica is leader, or 0 if it is not. Invariant: when it
 	// is 0, there are no waiters for appends or reads.
 	leaderTerm uint64
 	failure    error
-	corruption *store.DamageError // not repairable in place; see recordCorruption
+	corruption *store.DamageError // corruption that requires replacing the replica, if any
 	repair     RepairStatus       // the Repairer's latest report on corrupt entries
 	// target is the membership that the cluster metadata wants for the group. It has no voters if
 	// no change is wanted.
@@ -75,15 +75,15 @@ func (m *sharedState) hasMember(n raftcore.NodeID) bool {
 func (m *sharedState) notLeaderError() error {
 	st := m.core.Status()
 	leader := m.nodeOf(st.Leader)
-	// Just elected and not serving yet, so there is no leader to hint at.
+	// This replica has just been elected but is not serving yet. Do not redirect the client to it.
 	if st.Leader == m.log.Replica() {
 		leader = 0
 	}
 	return &NotLeaderError{Leader: leader, Term: st.Term}
 }
 
-// countRefusal counts a message that could not be converted to a Raft message.
-func (m *sharedState) countRefusal(err error) {
+// countRejectedMessage counts a message that could not be converted to a Raft message.
+func (m *sharedState) countRejectedMessage(err error) {
 	var refusal *raftcore.Refusal
 	if errors.As(err, &refusal) {
 		m.cfg.Core.Refuse(refusal.Reason)
@@ -97,9 +97,9 @@ func (m *sharedState) newWrite() *Write { return &Write{Batch: new(store.Batch),
 func (m *sharedState) submitWrite(w *Write) { m.root.Send(m.cfg.Writer, w) }
 
 // scheduleIteration requests another loop iteration after the current one.
-func (m *sharedState) scheduleIteration() { m.root.Send(m.self, flush{}) }
+func (m *sharedState) scheduleIteration() { m.root.Send(m.self, runIterationRequest{}) }
 
-func (m *sharedState) groupAttrs(at raftcore.Position) []trace.Attr {
+func (m *sharedState) groupSpanAttrs(at raftcore.Position) []trace.Attr {
 	return []trace.Attr{
 		trace.Number(trace.AttrGroup, uint64(m.cfg.Group)), trace.Number(trace.AttrTerm, at.Term), trace.Number(trace.AttrIndex, uint64(at.Index)),
 	}

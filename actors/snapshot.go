@@ -18,9 +18,9 @@ type SnapshotSender interface {
 	SendSnapshot(to raftcore.NodeID, s *SnapshotSource)
 }
 
-// SnapshotChunkBytesMax is the size of the largest chunk that is accepted, and snapshotChunkBytes
-// is the default size that is sent. The size determines how much is resent after a stream breaks,
-// and how long other groups' writes wait behind a chunk.
+// SnapshotChunkBytesMax is the largest snapshot chunk that a node accepts, and snapshotChunkBytes
+// is the default size that it sends. Larger chunks mean more data to resend after a stream breaks,
+// and longer waits for other groups' writes.
 const (
 	SnapshotChunkBytesMax = 1 << 20
 	snapshotChunkBytes    = 256 << 10
@@ -42,7 +42,7 @@ var (
 var (
 	// ErrSnapshotChecksum means that a chunk was corrupted in transit. It can be sent again.
 	ErrSnapshotChecksum = errors.New("snapshot chunk checksum mismatch")
-	// ErrSnapshotChunk means that a chunk exceeds SnapshotChunkBytesMax.
+	// ErrSnapshotChunkTooLarge means that a chunk exceeds SnapshotChunkBytesMax.
 	ErrSnapshotChunk = errors.New("snapshot chunk is too large")
 	// ErrNoSpace means that the disk is nearly full, and the snapshot would use more space or keep
 	// deleted data from being freed.
@@ -67,20 +67,20 @@ type SnapshotSource struct {
 	id           uint64
 	traceContext trace.Context // the leader's span for this transfer
 	chunkBytes   int
-	notify       func(*snapshotEnded)
+	notifyEnded  func(*snapshotTransferEnded)
 
-	view    store.View
-	content *store.Snapshot
-	cursors []store.Cursor // start of each chunk
+	view         store.View
+	content      *store.Snapshot
+	chunkCursors []store.Cursor // store position at which each chunk starts
 
-	floor     atomic.Uint64 // the log must not be truncated beyond this index
-	chunks    atomic.Int64  // chunks read so far; the leader watches it for progress
-	cancelled atomic.Bool
-	ended     atomic.Bool
+	truncationLimit atomic.Uint64 // the log must not be truncated beyond this index
+	chunksRead      atomic.Int64  // chunks read so far; the leader watches it for progress
+	cancelled       atomic.Bool
+	ended           atomic.Bool
 }
 
-// snapshotEnded reports the result of a snapshot transfer to the sending replica.
-type snapshotEnded struct {
+// snapshotTransferEnded reports the result of a snapshot transfer to the sending replica.
+type snapshotTransferEnded struct {
 	source *SnapshotSource
 	resp   *raftv1.InstallSnapshotResponse // nil if the follower did not respond
 	err    error
@@ -104,8 +104,8 @@ func (s *SnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
 		return nil, ErrSnapshotTooOld
 	}
 	at := s.content.Position()
-	s.floor.Store(uint64(at.Index))
-	s.cursors = []store.Cursor{{}}
+	s.truncationLimit.Store(uint64(at.Index))
+	s.chunkCursors = []store.Cursor{{}}
 	return &raftv1.InstallSnapshotRequest{
 		Header: &raftv1.Header{GroupId: uint64(s.group), FromReplica: uint64(s.from), ToReplica: uint64(s.to)},
 		Term:   s.term, LeaderId: uint64(s.from), LastIncludedIndex: uint64(at.Index), LastIncludedTerm: at.Term,
@@ -125,19 +125,20 @@ func (s *SnapshotSource) Chunk(i int) (data []byte, last bool, err error) {
 	if s.pinsNeededSpace() {
 		return nil, false, ErrNoSpace
 	}
-	data, next, last, err := s.content.Chunk(s.cursors[i], s.chunkBytes)
+	data, next, last, err := s.content.Chunk(s.chunkCursors[i], s.chunkBytes)
 	if err != nil {
 		return nil, false, err
 	}
-	if !last && i+1 == len(s.cursors) {
-		s.cursors = append(s.cursors, next)
+	if !last && i+1 == len(s.chunkCursors) {
+		s.chunkCursors = append(s.chunkCursors, next)
 	}
-	s.chunks.Add(1)
+	s.chunksRead.Add(1)
 	return data, last, nil
 }
 
-// pinsNeededSpace reports whether the disk is nearly full and closing the view would free space.
-// The next snapshot's view pins nothing, so a partition can still be moved off such a disk.
+// pinsNeededSpace reports whether the disk is nearly full and this snapshot's read view keeps
+// deleted data from being freed. The transfer must then restart with a new view, which pins no
+// deleted data.
 func (s *SnapshotSource) pinsNeededSpace() bool {
 	v, ok := s.view.(store.SpaceKeeper)
 	return ok && s.space.Level() == SpaceShort && v.KeepsSpace()
@@ -152,5 +153,5 @@ func (s *SnapshotSource) Ended(resp *raftv1.InstallSnapshotResponse, err error) 
 	if s.view != nil {
 		err = errors.Join(err, s.view.Close())
 	}
-	s.notify(&snapshotEnded{s, resp, err})
+	s.notifyEnded(&snapshotTransferEnded{s, resp, err})
 }

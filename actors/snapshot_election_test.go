@@ -12,18 +12,20 @@ type snapshotRecorder []*SnapshotSource
 
 func (a *snapshotRecorder) SendSnapshot(_ raftcore.NodeID, s *SnapshotSource) { *a = append(*a, s) }
 
-// A snapshot requested in the same Ready as the election must not be canceled (simulator seed
-// 8001558). A voter responds to a late message of the candidate's earlier term with an empty
-// acknowledgment in the new term, which etcd/raft takes for an empty log.
+// A snapshot that Raft requests in the Ready that also reports the election win must not be
+// canceled (simulator seed 8001558).
+//
+// This happens when a voter acknowledges a delayed message from an earlier term. The acknowledgment
+// has index 0, so etcd/raft concludes that the voter's log is empty.
 func TestSnapshotAnnouncedAtElectionSurvives(t *testing.T) {
 	var sent snapshotRecorder
 	r := newFixtureWith(t, nil, func(c *ReplicaConfig) { c.Snapshots = &sent })
-	ask := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, 2)
-	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE, Term: ask.Term}))
-	term := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_VOTE, 2).Term
-	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE, Term: term}),
+	ask := requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE, 2)
+	r.post(newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE, Term: ask.Term}))
+	term := requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_VOTE, 2).Term
+	r.post(newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE, Term: term}),
 		// Both responses arrive in one iteration.
-		inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: term}))
+		newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE, Term: term}))
 	r.run()
 	if st := r.status(); st.Role != raftcore.Leader || len(sent) != 1 {
 		t.Fatalf("%d snapshots announced; %+v", len(sent), st)
@@ -31,7 +33,7 @@ func TestSnapshotAnnouncedAtElectionSurvives(t *testing.T) {
 	if sent[0].cancelled.Load() || len(r.actor.snapshotsOut.sending) != 1 {
 		t.Error("it was cancelled by the election that it came with")
 	}
-	r.post(inbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term + 1}))
+	r.post(newInbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: term + 1}))
 	r.run()
 	if !sent[0].cancelled.Load() || len(r.actor.snapshotsOut.sending) != 0 {
 		t.Error("snapshot transfer continues after its term ended")

@@ -7,18 +7,18 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// spacePinningView is a read view that reports, if keeps is set, that it pins deleted data.
+// spacePinningView is a read view that reports, if pinsSpace is set, that it pins deleted data.
 type spacePinningView struct {
 	store.View
-	keeps bool
+	pinsSpace bool
 }
 
-func (v *spacePinningView) KeepsSpace() bool { return v.keeps }
+func (v *spacePinningView) KeepsSpace() bool { return v.pinsSpace }
 
 func TestSnapshotRestartsToFreePinnedSpace(t *testing.T) {
 	g := newGroupNeedingSnapshot(t, 400<<10)
 	c := g.awaitSnapshot()
-	c.next()
+	c.sendNextChunk()
 	view := &spacePinningView{View: c.source.view}
 	c.source.view, c.source.space = view, &Space{}
 	for _, step := range []struct {
@@ -27,8 +27,8 @@ func TestSnapshotRestartsToFreePinnedSpace(t *testing.T) {
 		want  error
 	}{{SpaceLow, true, nil}, {SpaceShort, false, nil}, {SpaceShort, true, ErrNoSpace}} {
 		c.source.space.Set(step.level)
-		view.keeps = step.keeps
-		if a := c.next(); !errors.Is(a.Err, step.want) {
+		view.pinsSpace = step.keeps
+		if a := c.sendNextChunk(); !errors.Is(a.Err, step.want) {
 			t.Fatalf("%+v: %+v", step, a)
 		}
 	}

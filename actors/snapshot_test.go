@@ -14,8 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// smallKeep retains so few entries that a follower which misses some needs a snapshot.
-var smallKeep = Keep{Entries: 8, Bytes: 1 << 20}
+// smallLogLimits retains so few entries that a follower which misses some needs a snapshot.
+var smallLogLimits = Keep{Entries: 8, Bytes: 1 << 20}
 
 func makePayloads(prefix string, n, bytes int) []string {
 	all := make([]string, n)
@@ -27,9 +27,9 @@ func makePayloads(prefix string, n, bytes int) []string {
 
 // newGroupNeedingSnapshot returns a group whose node 3 was isolated until the entries that it needs
 // were truncated. bytes is the padding of each missed payload.
-func newGroupNeedingSnapshot(t *testing.T, bytes int) *testGroup {
+func newGroupNeedingSnapshot(t *testing.T, bytes int) *testRaftGroup {
 	t.Helper()
-	g := newGroup(t, smallKeep)
+	g := newTestRaftGroup(t, smallLogLimits)
 	g.propose(makePayloads("before", 3, 0)...)
 	g.isolated[3] = true
 	g.propose(makePayloads("after", 30, bytes)...)
@@ -41,7 +41,7 @@ func newGroupNeedingSnapshot(t *testing.T, bytes int) *testGroup {
 	return g
 }
 
-func (g *testGroup) wantCaughtUp(id raftcore.NodeID) {
+func (g *testRaftGroup) wantCaughtUp(id raftcore.NodeID) {
 	g.t.Helper()
 	g.propose("more")
 	g.tickUntil(fmt.Sprintf("node %d is caught up", id), func() bool {
@@ -58,27 +58,27 @@ func (g *testGroup) wantCaughtUp(id raftcore.NodeID) {
 
 // wantOneGeneration checks that the store holds keys of the current generation only.
 func (m *testNode) wantOneGeneration(want uint64) {
-	m.g.t.Helper()
+	m.group.t.Helper()
 	v, err := m.kv.View()
 	if err != nil {
-		m.g.t.Fatal(err)
+		m.group.t.Fatal(err)
 	}
 	gen, err := store.CurrentGeneration(v, testGroupID)
 	if err != nil || gen != want {
-		m.g.t.Fatalf("generation %d, want %d; %v", gen, want, err)
+		m.group.t.Fatalf("generation %d, want %d; %v", gen, want, err)
 	}
 	for _, other := range []uint64{gen - 1, gen + 1} {
 		lo, hi := store.MachinePrefix(testGroupID, other), store.MachinePrefix(testGroupID, other)
 		lo[len(lo)-1], hi[len(hi)-1] = 0, 255
 		if err := v.Scan(lo, hi, false, func(key, _ []byte) bool {
-			m.g.t.Errorf("key %x of generation %d is left", key, other)
+			m.group.t.Errorf("key %x of generation %d is left", key, other)
 			return true
 		}); err != nil {
-			m.g.t.Fatal(err)
+			m.group.t.Fatal(err)
 		}
 	}
 	if err := v.Close(); err != nil {
-		m.g.t.Fatal(err)
+		m.group.t.Fatal(err)
 	}
 }
 
@@ -90,8 +90,8 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 	before := g.nodes[3].status()
 	c := g.awaitSnapshot()
 	resp := c.finish()
-	if !resp.GetSuccess() || resp.GetMatchIndex() != c.open.GetLastIncludedIndex() || c.chunk < 2 {
-		t.Fatalf("answer %v after chunk %d", resp, c.chunk)
+	if !resp.GetSuccess() || resp.GetMatchIndex() != c.baseRequest.GetLastIncludedIndex() || c.nextChunk < 2 {
+		t.Fatalf("answer %v after chunk %d", resp, c.nextChunk)
 	}
 	if after := g.nodes[3].status(); after.Applied <= before.Applied || after.Commit < raftcore.Index(resp.GetMatchIndex()) {
 		t.Fatalf("before %+v\nafter  %+v", before, after)
@@ -106,7 +106,7 @@ func TestSnapshotCatchesUpLaggingFollower(t *testing.T) {
 }
 
 func TestSnapshotInitializesEmptyReplica(t *testing.T) {
-	g := newGroup(t, smallKeep)
+	g := newTestRaftGroup(t, smallLogLimits)
 	g.propose(makePayloads("x", 5, 100<<10)...)
 	b := new(store.Batch)
 	store.PutJoin(b, testGroupID, 4)
@@ -133,7 +133,7 @@ func TestSnapshotResumesAtNextOffset(t *testing.T) {
 	g := newGroupNeedingSnapshot(t, 400<<10)
 	c := g.awaitSnapshot()
 	for range 3 {
-		if a := c.next(); a.Err != nil || a.Snapshot != nil {
+		if a := c.sendNextChunk(); a.Err != nil || a.Snapshot != nil {
 			t.Fatalf("%+v", a)
 		}
 	}
@@ -162,14 +162,14 @@ func TestSnapshotResumesAtNextOffset(t *testing.T) {
 func TestSnapshotFinalResponseCanBeRepeated(t *testing.T) {
 	g := newGroupNeedingSnapshot(t, 10)
 	c := g.awaitSnapshot()
-	a := c.next()
+	a := c.sendNextChunk()
 	for a.Err == nil && a.Snapshot == nil {
-		a = c.next()
+		a = c.sendNextChunk()
 	}
 	if !a.Snapshot.GetSuccess() {
 		t.Fatalf("%+v", a)
 	}
-	end := c.open.GetLastIncludedIndex()
+	end := c.baseRequest.GetLastIncludedIndex()
 	if again := c.send(0, nil, false); !again.Snapshot.GetSuccess() || again.Snapshot.GetMatchIndex() < end {
 		t.Fatalf("asked again: %+v", again)
 	}
@@ -180,12 +180,12 @@ func TestSnapshotFinalResponseCanBeRepeated(t *testing.T) {
 func TestSnapshotChunkResentAfterBadChecksum(t *testing.T) {
 	g := newGroupNeedingSnapshot(t, 400<<10)
 	c := g.awaitSnapshot()
-	c.next()
-	g.tamper = func(_ *snapshotStream, req *raftv1.InstallSnapshotRequest) { req.Data[len(req.Data)/2] ^= 4 }
-	if a := c.next(); !errors.Is(a.Err, ErrSnapshotChecksum) {
+	c.sendNextChunk()
+	g.modifyChunk = func(_ *snapshotStream, req *raftv1.InstallSnapshotRequest) { req.Data[len(req.Data)/2] ^= 4 }
+	if a := c.sendNextChunk(); !errors.Is(a.Err, ErrSnapshotChecksum) {
 		t.Fatalf("%+v", a)
 	}
-	g.tamper = nil
+	g.modifyChunk = nil
 	if resp := c.finish(); !resp.GetSuccess() {
 		t.Fatalf("%v", resp)
 	}
@@ -196,7 +196,7 @@ func TestSnapshotWithInvalidContentIsDropped(t *testing.T) {
 	g := newGroupNeedingSnapshot(t, 10)
 	before := *g.nodes[3].status()
 	c := g.awaitSnapshot()
-	g.tamper = func(_ *snapshotStream, req *raftv1.InstallSnapshotRequest) {
+	g.modifyChunk = func(_ *snapshotStream, req *raftv1.InstallSnapshotRequest) {
 		req.Data = req.Data[:len(req.Data)-1]
 		req.Checksum = SnapshotChecksum(req.Data)
 	}
@@ -207,7 +207,7 @@ func TestSnapshotWithInvalidContentIsDropped(t *testing.T) {
 		t.Fatalf("before %+v\nafter  %+v", before, after)
 	}
 	g.nodes[3].wantOneGeneration(1)
-	g.tamper = nil
+	g.modifyChunk = nil
 	// Raft learns of the failure and retries.
 	if resp := g.awaitSnapshot().finish(); !resp.GetSuccess() {
 		t.Fatalf("%v", resp)
@@ -234,13 +234,13 @@ func TestSnapshotInvalidRequestStagesNothing(t *testing.T) {
 		"an entry of an older term":  {func(r *raftv1.InstallSnapshotRequest) { r.LastIncludedTerm = 1 }, raftcore.ReasonCommitted},
 		"a membership without sense": {func(r *raftv1.InstallSnapshotRequest) { r.ConfState.Learners = []uint64{1} }, raftcore.ReasonConfState},
 	} {
-		c.open = nil
-		g.tamper = func(_ *snapshotStream, req *raftv1.InstallSnapshotRequest) { row.spoil(req) }
+		c.baseRequest = nil
+		g.modifyChunk = func(_ *snapshotStream, req *raftv1.InstallSnapshotRequest) { row.spoil(req) }
 		open, err := c.source.Open()
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.open = open
+		c.baseRequest = open
 		var refusal *raftcore.Refusal
 		if a := c.send(0, []byte("x"), false); !errors.As(a.Err, &refusal) || refusal.Reason != row.want {
 			t.Errorf("%s: %+v", name, a)
@@ -255,7 +255,7 @@ func TestSnapshotInvalidRequestStagesNothing(t *testing.T) {
 }
 
 // advanceTermOfNode3 sends node 3 an append from a later term, and returns that term.
-func (g *testGroup) advanceTermOfNode3() uint64 {
+func (g *testRaftGroup) advanceTermOfNode3() uint64 {
 	term := g.nodes[3].status().Term + 3
 	g.nodes[3].post(&Inbound{From: 2, Envelopes: []*raftv1.Envelope{{GroupId: uint64(testGroupID), FromReplica: 2, ToReplica: 3,
 		Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: term, Index: 1, LogTerm: 1, Commit: 1}}})
@@ -265,10 +265,10 @@ func (g *testGroup) advanceTermOfNode3() uint64 {
 func TestSnapshotFromStaleLeaderIsRejected(t *testing.T) {
 	g := newGroupNeedingSnapshot(t, 400<<10)
 	c := g.awaitSnapshot()
-	c.next()
+	c.sendNextChunk()
 	term := g.advanceTermOfNode3()
 	g.run()
-	if a := c.next(); a.Err != nil || a.Snapshot.GetSuccess() || a.Snapshot.GetTerm() != term {
+	if a := c.sendNextChunk(); a.Err != nil || a.Snapshot.GetSuccess() || a.Snapshot.GetTerm() != term {
 		t.Fatalf("%+v, want term %d", a, term)
 	}
 	if n := g.nodes[3].counters.SnapshotsInstalled.Load(); n != 0 {
@@ -282,9 +282,9 @@ func TestSnapshotIgnoredByRaftIsDropped(t *testing.T) {
 	c := g.awaitSnapshot()
 	term := uint64(0)
 	g.onChunkStaged = func() { term = g.advanceTermOfNode3() }
-	a := c.next()
+	a := c.sendNextChunk()
 	g.onChunkStaged = nil
-	if a.Err != nil || a.Snapshot.GetSuccess() || a.Snapshot.GetTerm() != term || !c.last {
+	if a.Err != nil || a.Snapshot.GetSuccess() || a.Snapshot.GetTerm() != term || !c.sentLastChunk {
 		t.Fatalf("%+v, want term %d", a, term)
 	}
 	m := g.nodes[3]
@@ -301,15 +301,15 @@ func TestSnapshotIgnoredByRaftIsDropped(t *testing.T) {
 func TestSnapshotStagingDeletedOnRestart(t *testing.T) {
 	g := newGroupNeedingSnapshot(t, 400<<10)
 	c := g.awaitSnapshot()
-	c.next()
-	c.next()
+	c.sendNextChunk()
+	c.sendNextChunk()
 	g.nodes[3].crash()
 	g.nodes[3].wantOneGeneration(1)
-	a := c.next()
+	a := c.sendNextChunk()
 	if a.Err != nil || a.Snapshot.GetNextOffset() != 0 || a.Snapshot.GetSuccess() {
 		t.Fatalf("got %+v, want a restart at offset 0", a)
 	}
-	c.chunk, c.offset = 0, 0
+	c.nextChunk, c.offset = 0, 0
 	if resp := c.finish(); !resp.GetSuccess() {
 		t.Fatalf("%v", resp)
 	}
@@ -320,7 +320,7 @@ func TestSnapshotStagingDeletedOnRestart(t *testing.T) {
 func TestSnapshotIdleTimeoutOnBothSides(t *testing.T) {
 	g := newGroupNeedingSnapshot(t, 400<<10)
 	c := g.awaitSnapshot()
-	c.next()
+	c.sendNextChunk()
 	g.tick(snapshotIdleTimeouts*ElectionTicksDefault + 5)
 	if n := g.nodes[1].counters.SnapshotsFailed.Load(); n != 1 {
 		t.Fatalf("%d reported as failed, want 1", n)
@@ -329,7 +329,7 @@ func TestSnapshotIdleTimeoutOnBothSides(t *testing.T) {
 		t.Fatalf("%d dropped, want 1", n)
 	}
 	g.nodes[3].wantOneGeneration(1)
-	a := c.next()
+	a := c.sendNextChunk()
 	if !errors.Is(a.Err, ErrSnapshotCancelled) {
 		t.Fatalf("%+v", a)
 	}
@@ -361,10 +361,10 @@ func TestSnapshotResultIsReportedOnce(t *testing.T) {
 func TestSnapshotCanceledOnStepDown(t *testing.T) {
 	g := newGroupNeedingSnapshot(t, 400<<10)
 	c := g.awaitSnapshot()
-	c.next()
+	c.sendNextChunk()
 	g.isolated[1] = true
 	g.tickUntil("node 1 has lost its leadership", func() bool { return g.nodes[1].status().Role != raftcore.Leader })
-	if a := c.next(); !errors.Is(a.Err, ErrSnapshotCancelled) {
+	if a := c.sendNextChunk(); !errors.Is(a.Err, ErrSnapshotCancelled) {
 		t.Fatalf("%+v", a)
 	}
 }
@@ -372,8 +372,8 @@ func TestSnapshotCanceledOnStepDown(t *testing.T) {
 func TestSnapshotInFlightLimitsTruncation(t *testing.T) {
 	g := newGroupNeedingSnapshot(t, 400<<10)
 	c := g.awaitSnapshot()
-	c.next()
-	at := c.open.GetLastIncludedIndex()
+	c.sendNextChunk()
+	at := c.baseRequest.GetLastIncludedIndex()
 	g.propose(makePayloads("meanwhile", 40, 0)...)
 	v, err := g.nodes[1].kv.View()
 	if err != nil {
@@ -406,7 +406,7 @@ func TestTruncationHonorsKeepLimits(t *testing.T) {
 		// An entry is slightly larger than its payload.
 		{Keep{Entries: 1000, Bytes: 10_000}, 100, 1000, 9},
 	} {
-		g := newGroup(t, row.keep)
+		g := newTestRaftGroup(t, row.keep)
 		g.propose(makePayloads("x", row.n, row.data)...)
 		for id, m := range g.nodes {
 			v, err := m.kv.View()
@@ -469,8 +469,8 @@ func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
 			t.Fatal(err)
 		}
 		read := opened.(*storedMachine)
-		if read.last > state.Applied || len(read.payloads) != before && len(read.payloads) != len(g.nodes[1].machine.payloads) {
-			t.Fatalf("generation %d, applied %d: %d payloads to entry %d", gen, state.Applied, len(read.payloads), read.last)
+		if read.lastAppliedIndex > state.Applied || len(read.payloads) != before && len(read.payloads) != len(g.nodes[1].machine.payloads) {
+			t.Fatalf("generation %d, applied %d: %d payloads to entry %d", gen, state.Applied, len(read.payloads), read.lastAppliedIndex)
 		}
 		if _, _, err := store.EntryData(v, testGroupID, gen, state.Applied); err != nil {
 			t.Fatalf("generation %d: the entry applied last: %v", gen, err)
@@ -482,9 +482,9 @@ func TestSnapshotInstallIsAtomicForReaders(t *testing.T) {
 	}
 	c := g.awaitSnapshot()
 	g.onChunkStaged = func() {
-		for len(g.disp.queue) > 0 {
+		for len(g.dispatcher.queue) > 0 {
 			read()
-			g.disp.runOne()
+			g.dispatcher.runOne()
 		}
 		read()
 	}

@@ -16,14 +16,14 @@ type snapshotsIn struct {
 	*sharedState
 	traces *traces
 
-	incoming *incomingSnapshot // nil if no snapshot is being received
-	complete []*Unary          // snapshots whose last chunk was stored in this iteration
+	incoming       *incomingSnapshot // nil if no snapshot is being received
+	readyToInstall []*Unary          // snapshots whose last chunk was stored in this iteration
 }
 
 // incomingSnapshot is a snapshot that is being received. The steps are:
 //
 //  1. Each chunk is validated and written to the store's next generation, without fsync. On
-//     chunkStored, the sender may send the next one.
+//     snapshotChunkStored, the sender may send the next one.
 //  2. After the last chunk, MsgSnap is stepped, and Raft returns the snapshot in an append.
 //  3. One synced write switches the generation, stores the hard state and deletes the old keys.
 //  4. The state machine is reloaded, the storage response is stepped, and the sender gets its
@@ -34,33 +34,33 @@ type incomingSnapshot struct {
 	staging    *store.Staging
 	key        snapshotKey
 	nextOffset uint64 // offset after the staged data
-	idleTicks  int    // since the last chunk
+	idleTicks  int    // ticks since the last chunk
 	span       *trace.Span
 }
 
 // snapshotKey identifies a snapshot. Equal keys imply identical bytes.
 type snapshotKey struct {
-	node    raftcore.NodeID
-	replica uint64
-	start   uint64
-	boot    string
-	id      uint64
-	at      raftcore.Position
+	node              raftcore.NodeID
+	replica           uint64
+	senderStartNumber uint64
+	senderBootID      string
+	id                uint64
+	lastIncluded      raftcore.Position
 }
 
-// chunkStored notifies the replica that the LogWriter has stored a chunk.
-type chunkStored struct {
+// snapshotChunkStored notifies the replica that the LogWriter has stored a chunk.
+type snapshotChunkStored struct {
 	incarnation uint64
-	u           *Unary
+	request     *Unary
 	snapshot    *incomingSnapshot
-	last        bool
+	isLastChunk bool
 }
 
 func snapshotKeyOf(from raftcore.NodeID, req *raftv1.InstallSnapshotRequest) snapshotKey {
 	h := req.GetHeader()
 	return snapshotKey{
-		node: from, replica: h.GetFromReplica(), start: h.GetStartNumber(), boot: string(h.GetBootId()), id: req.GetSnapshotId(),
-		at: raftcore.Position{Index: raftcore.Index(req.GetLastIncludedIndex()), Term: req.GetLastIncludedTerm()},
+		node: from, replica: h.GetFromReplica(), senderStartNumber: h.GetStartNumber(), senderBootID: string(h.GetBootId()), id: req.GetSnapshotId(),
+		lastIncluded: raftcore.Position{Index: raftcore.Index(req.GetLastIncludedIndex()), Term: req.GetLastIncludedTerm()},
 	}
 }
 
@@ -96,13 +96,13 @@ func (s *snapshotsIn) receiveChunk(u *Unary) (needed bool) {
 	}
 	if err := in.add(w.Batch, req); err != nil {
 		s.cfg.Logger.Warn("rejected a snapshot from the leader", "group", s.cfg.Group, "from", u.From, "snapshot", req.GetSnapshotId(), "err", err)
-		s.drop()
+		s.dropIncoming()
 		s.cfg.Counters.ChunksRefused.Add(1)
 		u.Reply.Answered(UnaryAnswer{Err: err})
 		return true
 	}
 	s.cfg.Counters.SnapshotChunks.Add(1)
-	w.Done = &chunkStored{s.cfg.Incarnation, u, in, req.GetDone()}
+	w.Done = &snapshotChunkStored{s.cfg.Incarnation, u, in, req.GetDone()}
 	s.submitWrite(w)
 	return true
 }
@@ -117,21 +117,21 @@ func checkChunk(req *raftv1.InstallSnapshotRequest) error {
 	return nil
 }
 
-// begin starts to stage a new snapshot and abandons any other. The latest transfer to start wins.
+// begin starts to stage a new snapshot, and abandons any snapshot that was being received.
 func (s *snapshotsIn) begin(b *store.Batch, u *Unary) {
 	key := snapshotKeyOf(u.From, u.Snapshot)
 	s.incoming.failSpan(ErrSnapshotCancelled)
-	s.incoming = &incomingSnapshot{key: key, staging: s.log.Stage(b, key.at, u.msg.GetSnapshot().GetMetadata().GetConfState())}
+	s.incoming = &incomingSnapshot{key: key, staging: s.log.Stage(b, key.lastIncluded, u.msg.GetSnapshot().GetMetadata().GetConfState())}
 	if u.Trace.Valid() {
 		s.traces.startSnapshotReceive(s.incoming, u)
 	}
 	s.cfg.Counters.SnapshotsBegun.Add(1)
 	s.cfg.Logger.Debug("receiving a snapshot from the leader", "group", s.cfg.Group, "from", u.From, "snapshot", key.id,
-		"index", key.at.Index, "term", u.msg.GetTerm())
+		"index", key.lastIncluded.Index, "term", u.msg.GetTerm())
 }
 
-// add stages a chunk. After the last chunk, it accepts only empty ones, with which the sender asks
-// for the result again.
+// add stages a chunk. Once the snapshot is complete, only empty chunks are accepted. The sender
+// uses an empty chunk to request the final response again.
 func (in *incomingSnapshot) add(b *store.Batch, req *raftv1.InstallSnapshotRequest) error {
 	in.idleTicks = 0
 	if in.staging.Complete() && len(req.GetData()) == 0 {
@@ -155,22 +155,22 @@ func (s *snapshotsIn) resumeResponse(u *Unary) *raftv1.InstallSnapshotResponse {
 
 // onChunkStored acknowledges a chunk. After the last one, it queues the snapshot to be installed in
 // this iteration.
-func (s *snapshotsIn) onChunkStored(m *chunkStored) {
+func (s *snapshotsIn) onChunkStored(m *snapshotChunkStored) {
 	switch {
 	case m.incarnation != s.cfg.Incarnation || s.failure != nil:
-		m.u.Reply.Answered(UnaryAnswer{Err: ErrStopped})
-	case !m.last:
-		m.u.Reply.Answered(UnaryAnswer{})
+		m.request.Reply.Answered(UnaryAnswer{Err: ErrStopped})
+	case !m.isLastChunk:
+		m.request.Reply.Answered(UnaryAnswer{})
 	// The snapshot was dropped or superseded meanwhile.
-	case m.snapshot != s.incoming && s.core.NeedsSnapshot(m.u.msg):
-		m.u.Reply.Answered(UnaryAnswer{Snapshot: s.resumeResponse(m.u)})
+	case m.snapshot != s.incoming && s.core.NeedsSnapshot(m.request.msg):
+		m.request.Reply.Answered(UnaryAnswer{Snapshot: s.resumeResponse(m.request)})
 	default:
-		s.complete = append(s.complete, m.u)
+		s.readyToInstall = append(s.readyToInstall, m.request)
 	}
 }
 
-// drop abandons the snapshot and deletes its staged data.
-func (s *snapshotsIn) drop() {
+// dropIncoming abandons the snapshot and deletes its staged data.
+func (s *snapshotsIn) dropIncoming() {
 	w := s.newWrite()
 	s.log.DropStaging(w.Batch)
 	s.incoming.failSpan(ErrSnapshotCancelled)
@@ -182,7 +182,7 @@ func (s *snapshotsIn) drop() {
 // isStaged reports whether the snapshot at the given position is completely staged. The Core checks
 // this before it steps a MsgSnap.
 func (s *snapshotsIn) isStaged(at raftcore.Position) bool {
-	return s.incoming != nil && s.incoming.staging.Complete() && s.incoming.key.at == at
+	return s.incoming != nil && s.incoming.staging.Complete() && s.incoming.key.lastIncluded == at
 }
 
 // advance drops an idle snapshot. Its sender may be gone, and the staged data would keep using
@@ -193,23 +193,25 @@ func (s *snapshotsIn) advance(ticks int) {
 	}
 	if s.incoming.idleTicks += ticks; s.incoming.idleTicks >= snapshotIdleTimeouts*s.cfg.ElectionTicks {
 		s.cfg.Logger.Warn("discarded a partly received snapshot: timed out waiting for the next chunk", "group", s.cfg.Group, "snapshot", s.incoming.key.id)
-		s.drop()
+		s.dropIncoming()
 	}
 }
 
-func (s *snapshotsIn) busy() bool { return s.incoming != nil || len(s.complete) > 0 || s.reloading }
-
-func (s *snapshotsIn) shutdown() {
-	failRPCs(s.complete, ErrStopped)
-	s.complete = nil
+func (s *snapshotsIn) busy() bool {
+	return s.incoming != nil || len(s.readyToInstall) > 0 || s.reloadingSnapshot
 }
 
-// onActivated records that the snapshot in a Raft append has replaced the log. The state machine is
-// reloaded once the write is durable.
-func (s *snapshotsIn) onActivated(m *raftpb.Message) {
+func (s *snapshotsIn) shutdown() {
+	failRPCs(s.readyToInstall, ErrStopped)
+	s.readyToInstall = nil
+}
+
+// onSnapshotInstalled records that the snapshot in a Raft append has replaced the log. The state
+// machine is reloaded once the write is durable.
+func (s *snapshotsIn) onSnapshotInstalled(m *raftpb.Message) {
 	at := m.GetSnapshot().GetMetadata()
 	s.traces.startSnapshotInstall(s.incoming)
-	s.incoming, s.reloading = nil, true
+	s.incoming, s.reloadingSnapshot = nil, true
 	s.cfg.Counters.SnapshotsInstalled.Add(1)
 	s.cfg.Logger.Debug("replacing the Raft log with the received snapshot", "group", s.cfg.Group, "index", at.GetIndex(), "generation", s.log.Generation())
 }

@@ -26,13 +26,13 @@ type snapshotsOut struct {
 
 // outgoingSnapshot is a snapshot transfer to one follower.
 type outgoingSnapshot struct {
-	source     *SnapshotSource
-	node       raftcore.NodeID
-	startedAt  int64 // by Counters.Nanos
-	chunks     int64 // source.chunks at the last progress
-	idleTicks  int   // since the last chunk
-	span       *trace.Span
-	retryTicks int // after a failure, the ticks until it is reported to Raft
+	source            *SnapshotSource
+	node              raftcore.NodeID
+	startedAt         int64 // start time of the transfer, by Counters.Nanos
+	chunksAtLastCheck int64 // chunks that the source had read at the last progress check
+	idleTicks         int   // ticks since the last chunk
+	span              *trace.Span
+	retryTicks        int // ticks until a failed transfer is reported to Raft, which then retries
 }
 
 // send starts the snapshot transfer that Raft's MsgSnap requests. The MsgSnap itself is not sent:
@@ -53,16 +53,16 @@ func (o *snapshotsOut) send(m *raftpb.Message) {
 	o.lastID++
 	source := &SnapshotSource{
 		log: o.cfg.Log, space: o.cfg.Space, group: o.cfg.Group, from: o.log.Replica(), to: to, term: m.GetTerm(),
-		id: o.cfg.Incarnation<<32 | o.lastID, chunkBytes: o.cfg.ChunkBytes, notify: func(m *snapshotEnded) { o.root.Send(o.self, m) },
+		id: o.cfg.Incarnation<<32 | o.lastID, chunkBytes: o.cfg.ChunkBytes, notifyEnded: func(m *snapshotTransferEnded) { o.root.Send(o.self, m) },
 	}
-	source.floor.Store(m.GetSnapshot().GetMetadata().GetIndex())
-	s := &outgoingSnapshot{source: source, node: o.nodeOf(to), startedAt: o.cfg.Counters.now()}
+	source.truncationLimit.Store(m.GetSnapshot().GetMetadata().GetIndex())
+	s := &outgoingSnapshot{source: source, node: o.nodeOf(to), startedAt: o.cfg.Counters.nowNanos()}
 	o.sending = append(o.sending, s)
 	if o.cfg.Tracing.Tracer != nil {
 		o.traces.startSnapshotSend(s, m)
 	}
 	o.cfg.Counters.SnapshotsAnnounced.Add(1)
-	o.cfg.Logger.Debug("sending a snapshot to a follower", withTrace(s.span, "group", o.cfg.Group, "to", to, "node", s.node,
+	o.cfg.Logger.Debug("sending a snapshot to a follower", appendTraceID(s.span, "group", o.cfg.Group, "to", to, "node", s.node,
 		"index", m.GetSnapshot().GetMetadata().GetIndex(), "term", m.GetTerm(), "snapshot", source.id)...)
 	if s.node == 0 || o.cfg.Snapshots == nil {
 		source.Ended(nil, ErrNoSnapshots)
@@ -71,7 +71,7 @@ func (o *snapshotsOut) send(m *raftpb.Message) {
 	o.cfg.Snapshots.SendSnapshot(s.node, source)
 }
 
-func (o *snapshotsOut) report(i int, done bool) {
+func (o *snapshotsOut) reportResultToRaft(i int, done bool) {
 	o.core.ReportSnapshot(o.sending[i].source.to, done)
 	began := o.sending[i].startedAt
 	if !done {
@@ -92,18 +92,18 @@ func (o *snapshotsOut) advance(ticks int) {
 		s := o.sending[i]
 		if s.retryTicks > 0 {
 			if s.retryTicks -= ticks; s.retryTicks <= 0 {
-				o.report(i, false)
+				o.reportResultToRaft(i, false)
 			}
 			continue
 		}
-		if n := s.source.chunks.Load(); n != s.chunks {
-			s.chunks, s.idleTicks = n, 0
+		if n := s.source.chunksRead.Load(); n != s.chunksAtLastCheck {
+			s.chunksAtLastCheck, s.idleTicks = n, 0
 			continue
 		}
 		if s.idleTicks += ticks; s.idleTicks >= snapshotIdleTimeouts*o.cfg.ElectionTicks {
 			o.cfg.Logger.Warn("aborted a snapshot transfer to a follower: timed out without progress", "group", o.cfg.Group, "to", s.source.to, "snapshot", s.source.id)
 			s.source.cancelled.Store(true)
-			o.report(i, false)
+			o.reportResultToRaft(i, false)
 		}
 	}
 }
@@ -112,12 +112,12 @@ func (o *snapshotsOut) busy() bool { return len(o.sending) > 0 }
 
 func (o *snapshotsOut) shutdown() { o.cancelOtherTerms(0) }
 
-// cancelOtherTerms cancels the snapshots of all terms except the given one, because Raft has
-// forgotten them.
+// cancelOtherTerms cancels the snapshot transfers of all terms except the given one, because Raft
+// no longer tracks them.
 //
-// A new leader can already have a snapshot of its own term, from the Ready that reports its
-// election. A follower that has just voted for it responds to a late heartbeat of its earlier term
-// with an empty acknowledgment, which etcd/raft takes for an empty log.
+// A new leader may already have a transfer in its new term, which must be kept. Raft can request it
+// in the Ready that reports the election win, if a voter has acknowledged a delayed heartbeat with
+// index 0.
 func (o *snapshotsOut) cancelOtherTerms(term uint64) {
 	o.sending = slices.DeleteFunc(o.sending, func(s *outgoingSnapshot) bool {
 		if s.source.term == term {
@@ -136,7 +136,7 @@ func (o *snapshotsOut) truncationLimit() (raftcore.Index, bool) {
 		return 0, false
 	}
 	lowest := slices.MinFunc(o.sending, func(a, b *outgoingSnapshot) int {
-		return cmp.Compare(a.source.floor.Load(), b.source.floor.Load())
+		return cmp.Compare(a.source.truncationLimit.Load(), b.source.truncationLimit.Load())
 	})
-	return raftcore.Index(lowest.source.floor.Load()), true
+	return raftcore.Index(lowest.source.truncationLimit.Load()), true
 }

@@ -16,9 +16,9 @@ const (
 	SpaceShort
 )
 
-var spaceNames = [...]string{"enough", "low", "short"}
+var spaceLevelNames = [...]string{"enough", "low", "short"}
 
-func (l SpaceLevel) String() string { return spaceNames[l] }
+func (l SpaceLevel) String() string { return spaceLevelNames[l] }
 
 // Space holds the free space of the node's disk. The disk monitor writes it, and actors and
 // services read it.

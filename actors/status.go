@@ -10,29 +10,30 @@ import (
 
 // Status is the state that a replica publishes. It is immutable once published.
 type Status struct {
-	Group         raftcore.GroupID
-	Node          raftcore.NodeID
-	Replica       raftcore.ReplicaID
-	Role          raftcore.Role
-	Term          uint64
-	Leader        raftcore.NodeID // 0 if unknown
-	Last          raftcore.Index
-	Commit        raftcore.Index
-	Applied       raftcore.Index
-	AppliedTerm   uint64 // term of the entry at Applied
-	Hash          uint64
-	Version       raftcore.Version // cluster version of the state machine; 0 before Version3
-	MachineHash   uint64           // hash of the state machine's writes; see store.State
+	Group       raftcore.GroupID
+	Node        raftcore.NodeID
+	Replica     raftcore.ReplicaID
+	Role        raftcore.Role
+	Term        uint64
+	Leader      raftcore.NodeID // 0 if unknown
+	Last        raftcore.Index
+	Commit      raftcore.Index
+	Applied     raftcore.Index
+	AppliedTerm uint64 // term of the entry at Applied
+	Hash        uint64
+	// Cluster version that the state machine uses; 0 if below Version3.
+	Version       raftcore.Version
+	MachineHash   uint64 // hash of the state machine's writes; see store.State
 	LogStart      raftcore.Offset
 	HighWatermark raftcore.Offset
 	Bytes         int64             // size of the stored records, if the machine has any
 	FirstIndex    raftcore.Index    // first index of the Raft log
 	Stalled       bool              // a pending write has made no progress for an election timeout
 	Quiet         bool              // quiesced: no ticks or heartbeats while the group is idle
-	Voters        []raftcore.NodeID // ascending
-	Learners      []raftcore.NodeID // ascending
+	Voters        []raftcore.NodeID // node IDs, ascending
+	Learners      []raftcore.NodeID // node IDs, ascending
 	Failure       string
-	// Damage names the file in which the replica has corrupt data, or is empty. See Retired.
+	// Damage names the file in which the replica has corrupt data, or is empty.
 	Damage string
 	// Repair is the state of the in-place repair. It is NoRepair if only a replacement can remove
 	// the corruption.
@@ -42,8 +43,9 @@ type Status struct {
 	// OutgoingIDs the outgoing ones. All three lists are in ascending order.
 	Joint                             bool
 	VoterIDs, LearnerIDs, OutgoingIDs []raftcore.ReplicaID
-	// FollowedTarget is the ID of the latest target for which a membership change was applied. A
-	// target is settled when it is followed and the membership matches it.
+	// FollowedTarget is the ID of the latest target replica set for which a membership change was
+	// applied. A move is complete when this ID is the target's and the membership matches the
+	// target.
 	FollowedTarget uint64
 	// Told is set on the leader once a majority of the members durably know that the current
 	// membership is in effect.
@@ -53,7 +55,7 @@ type Status struct {
 	Progress []raftcore.Progress
 	// Transfer is the target node of a leadership transfer in progress, or 0.
 	Transfer raftcore.NodeID
-	// Target is the ID of the latest membership target that the replica received.
+	// Target is the ID of the latest target replica set that the replica received.
 	Target uint64
 	// Waits is the condition that the leader needs before its next membership change, and WaitsFor
 	// is the replica concerned.
@@ -69,8 +71,8 @@ type Board struct {
 	// Changes, if set, records each change of the replica's Standing.
 	Changes *Changes
 
-	p       atomic.Pointer[Status]
-	mailbox atomic.Pointer[drainMailbox]
+	latestStatus atomic.Pointer[Status]
+	mailbox      atomic.Pointer[drainMailbox]
 }
 
 // Waiting returns the number of messages in the replica's mailbox.
@@ -82,18 +84,18 @@ func (b *Board) Waiting() int {
 }
 
 // Load returns the latest Status, or nil before the replica has opened.
-func (b *Board) Load() *Status { return b.p.Load() }
+func (b *Board) Load() *Status { return b.latestStatus.Load() }
 
-func (b *Board) publish(s *Status) { b.Changes.record(b.p.Swap(s), s) }
+func (b *Board) publish(s *Status) { b.Changes.record(b.latestStatus.Swap(s), s) }
 
 // Fail publishes that the replica has stopped, with the reason. The rest of its last status stays
 // readable.
 func (b *Board) Fail(g raftcore.GroupID, id raftcore.ReplicaID, n raftcore.NodeID, reason string) {
 	s := Status{Group: g, Replica: id, Node: n}
-	if last := b.p.Load(); last != nil {
+	if last := b.latestStatus.Load(); last != nil {
 		s = *last
 	}
-	// Mark publishes the corruption again once the mark is durable.
+	// Clear the corruption fields. Board.Mark sets them again once the corruption mark is durable.
 	s.Leader, s.Failure, s.Damage, s.Repair = 0, reason, "", NoRepair
 	b.publish(&s)
 }
@@ -219,7 +221,7 @@ type Standing struct {
 	Leads   uint64 // the term in which the replica is leader, or 0
 	Failed  bool
 	Stalled bool
-	Corrupt bool // the replica has corrupt data and is not retired
+	Corrupt bool // the replica has corrupt data but has not been stopped permanently
 }
 
 // Standing returns the summary of s, or the zero value if the replica has not opened and s is nil.
@@ -290,7 +292,7 @@ type Inspection struct {
 func (r *Replica) inspect(m *Inspect) {
 	in := &Inspection{
 		Status: *r.cfg.Board.Load(), Waiting: r.cfg.Board.Waiting(), Vote: raftcore.ReplicaID(r.core.Status().Vote), Members: r.core.Inspect(), Entries: r.lastEntries(),
-		Proposals: r.proposer.waiters.len() + len(r.proposer.proposals), Reads: len(r.reads.pending), Readers: len(r.readWaiters.waits),
+		Proposals: r.proposer.waiters.len() + len(r.proposer.proposals), Reads: len(r.reads.pendingReads), Readers: len(r.readWaiters.waitingReads),
 		Unsynced: r.disk.pendingWrites, Sending: len(r.snapshotsOut.sending), Receiving: r.snapshotsIn.incoming != nil, Generation: r.log.Generation(),
 	}
 	for _, round := range r.reads.rounds {

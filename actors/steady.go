@@ -15,7 +15,8 @@ type SteadyClock interface {
 	SteadyMillis() int64
 }
 
-// Steady returns c if it is a SteadyClock, and otherwise adds the process's monotonic clock to it.
+// WithSteadyClock returns c if it is a SteadyClock, and otherwise adds the process's monotonic
+// clock to it.
 func Steady(c Clock) SteadyClock {
 	if s, ok := c.(SteadyClock); ok {
 		return s
@@ -25,8 +26,8 @@ func Steady(c Clock) SteadyClock {
 
 type processClock struct {
 	Clock
-	began time.Time
+	startTime time.Time
 }
 
 // SteadyMillis implements SteadyClock.
-func (c processClock) SteadyMillis() int64 { return time.Since(c.began).Milliseconds() }
+func (c processClock) SteadyMillis() int64 { return time.Since(c.startTime).Milliseconds() }

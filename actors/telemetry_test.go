@@ -27,10 +27,10 @@ func newTimedFixture(t *testing.T) *fixture {
 
 func TestMetricsCountMessageToUnknownMember(t *testing.T) {
 	r := newFixture(t, nil)
-	r.elect()
+	r.electAsLeader()
 	delete(r.actor.state.Members, 2)
 	r.ticks.add()
-	r.post(tick{})
+	r.post(ticksPending{})
 	r.run()
 	shown := map[string]uint64{}
 	r.counters.Each(func(name, _, _, _ string, v uint64) { shown[name] = v })
@@ -44,18 +44,18 @@ func TestMetricsCountMessageToUnknownMember(t *testing.T) {
 func (r *fixture) tickAndAckAll(ticks int, ms ...any) {
 	for range ticks {
 		r.ticks.add()
-		r.post(tick{})
+		r.post(ticksPending{})
 	}
 	r.post(ms...)
 	for out := r.run(); len(out) > 0; out = r.run() {
 		for _, s := range out {
 			switch s.env.GetType() {
 			case raftv1.MessageType_MESSAGE_TYPE_APPEND:
-				in := ack(s.env)
+				in := newAppendAck(s.env)
 				in.From, in.Envelopes[0].FromReplica = s.to, uint64(s.to)
 				r.post(in)
 			case raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT:
-				r.post(inbound(s.to, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.GetTerm(), Context: s.env.GetContext()}))
+				r.post(newInbound(s.to, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: s.env.GetTerm(), Context: s.env.GetContext()}))
 			}
 		}
 	}
@@ -63,11 +63,11 @@ func (r *fixture) tickAndAckAll(ticks int, ms ...any) {
 
 func TestMetricsTimeAppendStages(t *testing.T) {
 	r := newTimedFixture(t)
-	r.elect()
+	r.electAsLeader()
 	before := r.counters.EntryAppends.Read()
-	ms, results := proposals(t, "a", "b", "c")
+	ms, results := newProposals(t, "a", "b", "c")
 	for _, m := range ms {
-		m.(*Propose).Since = r.counters.now()
+		m.(*Propose).Since = r.counters.nowNanos()
 	}
 	r.tickAndAckAll(0, ms...)
 	for _, res := range results {
@@ -94,8 +94,8 @@ func TestMetricsTimeAppendStages(t *testing.T) {
 
 func TestMetricsSkipDurationsWithoutClock(t *testing.T) {
 	r := newFixture(t, nil)
-	r.elect()
-	ms, _ := proposals(t, "a")
+	r.electAsLeader()
+	ms, _ := newProposals(t, "a")
 	r.tickAndAckAll(0, ms...)
 	r.counters.EachHistogram(func(name, _, _, _ string, m measure.Reading) {
 		if m.Unit == "s" && m.Count() > 0 {
@@ -106,15 +106,15 @@ func TestMetricsSkipDurationsWithoutClock(t *testing.T) {
 
 func TestMetricsTrackWriteQueue(t *testing.T) {
 	r := newFixture(t, nil)
-	r.elect()
-	r.stalled = true
-	ms, _ := proposals(t, "a")
+	r.electAsLeader()
+	r.diskStalled = true
+	ms, _ := newProposals(t, "a")
 	r.post(ms...)
 	r.run()
 	if n := r.counters.QueueWrites.Load(); n != 0 {
 		t.Errorf("%d writes in the queue of a disk that was given none", n)
 	}
-	w := r.held[0].(*Write)
+	w := r.heldWrites[0].(*Write)
 	r.system.Root.Send(r.writer, w) // the LogWriter does not run yet
 	if n, b := r.counters.QueueWrites.Load(), r.counters.QueueBytes.Load(); n != 1 || b != int64(w.Batch.Bytes()) || b == 0 {
 		t.Errorf("%d writes of %d bytes in the queue, want one of %d", n, b, w.Batch.Bytes())
@@ -127,7 +127,7 @@ func TestMetricsTrackWriteQueue(t *testing.T) {
 
 func TestMetricsCountElectionsAndTerms(t *testing.T) {
 	r := newTimedFixture(t)
-	r.elect()
+	r.electAsLeader()
 	if e, terms := r.counters.Elections.Load(), r.counters.TermChanges.Load(); e != 1 || terms != 1 {
 		t.Errorf("%d elections, %d terms", e, terms)
 	}

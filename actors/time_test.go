@@ -20,14 +20,14 @@ func newVoterTimeFixture(t *testing.T, now *Time) *fixture {
 			return *now
 		}
 	})
-	r.elect()
+	r.electAsLeader()
 	return r
 }
 
 // propose proposes a batch and returns its result, which may still be pending.
 func (r *fixture) propose() *proposalResult {
 	res := &proposalResult{t: r.t}
-	r.post(&Propose{Payload: batchOf(1), Reply: res})
+	r.post(&Propose{Payload: encodeTestBatch(1), Reply: res})
 	r.ackUntilIdle(r.run())
 	return res
 }
@@ -36,7 +36,7 @@ func TestAppendWaitsForVoterClocks(t *testing.T) {
 	for _, c := range []struct {
 		name        string
 		doubt, then Time
-		ticks       int // ticks until the time changes from doubt to then
+		ticks       int // ticks until the voters' time changes from the first value to the second
 		waits       bool
 		err         error
 	}{
@@ -70,7 +70,7 @@ func TestAppendWaitsForVoterClocks(t *testing.T) {
 func TestRetentionByAgeNeedsClockAgreement(t *testing.T) {
 	now := Time{Millis: 1, Known: true, Agreed: true, Final: true}
 	r := newVoterTimeFixture(t, &now)
-	r.append(batchOf(1))
+	r.append(encodeTestBatch(1))
 	for _, now = range []Time{{}, {Millis: 1 << 40, Known: true}, {Millis: 1 << 40, Known: true, Final: true}} {
 		if r.tick(3 * testRetentionTicks); r.status().LogStart != 0 {
 			t.Errorf("log start %d when the time is %+v", r.status().LogStart, now)

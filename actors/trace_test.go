@@ -18,10 +18,10 @@ import (
 // spanRecorder is a Tracer and Carrier that samples everything, and records the spans and the
 // contexts sent to each node.
 type spanRecorder struct {
-	spans   []*trace.Span
-	ended   []*trace.Span
-	carried map[raftcore.NodeID][]trace.Carried
-	fixture *fixture
+	spans        []*trace.Span
+	ended        []*trace.Span
+	sentContexts map[raftcore.NodeID][]trace.Carried
+	fixture      *fixture
 }
 
 func (r *spanRecorder) Start(name string, parent trace.Context) *trace.Span {
@@ -40,12 +40,12 @@ func (r *spanRecorder) Carry(to raftcore.NodeID, env *raftv1.Envelope, beside []
 	for _, c := range beside {
 		c.Sending.End()
 	}
-	r.carried[to] = append(r.carried[to], beside...)
+	r.sentContexts[to] = append(r.sentContexts[to], beside...)
 	r.fixture.Send(to, env)
 }
 
 func newTracedFixture(t *testing.T) (*fixture, *spanRecorder) {
-	rec := &spanRecorder{carried: map[raftcore.NodeID][]trace.Carried{}}
+	rec := &spanRecorder{sentContexts: map[raftcore.NodeID][]trace.Carried{}}
 	r := newFixtureWith(t, nil, func(c *ReplicaConfig) { c.Tracing = Tracing{Tracer: rec, Carrier: rec, Seed: "rig"} })
 	rec.fixture = r
 	return r, rec
@@ -72,7 +72,7 @@ func (r *spanRecorder) openSpans() (names []string) {
 
 // sampledProposal returns a traced proposal and its result.
 func (r *spanRecorder) sampledProposal(t *testing.T, payload string) (*Propose, *proposalResult) {
-	ms, rs := proposals(t, payload)
+	ms, rs := newProposals(t, payload)
 	p := ms[0].(*Propose)
 	p.Wait = r.Start(trace.SpanMailbox, r.Start(trace.SpanAppend, trace.Context{}).At())
 	return p, rs[0]
@@ -80,14 +80,14 @@ func (r *spanRecorder) sampledProposal(t *testing.T, payload string) (*Propose, 
 
 func TestTraceSpansFailOnStepDown(t *testing.T) {
 	r, rec := newTracedFixture(t)
-	r.elect()
+	r.electAsLeader()
 	p, res := rec.sampledProposal(t, "a")
 	r.post(p)
-	app := onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
-	if len(rec.carried[2]) < 2 || rec.carried[2][len(rec.carried[2])-1].Index != app.Entries[0].Index {
-		t.Fatalf("beside the append to node 2 went %v", rec.carried[2])
+	app := requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
+	if len(rec.sentContexts[2]) < 2 || rec.sentContexts[2][len(rec.sentContexts[2])-1].Index != app.Entries[0].Index {
+		t.Fatalf("beside the append to node 2 went %v", rec.sentContexts[2])
 	}
-	r.post(inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: app.Term + 1}))
+	r.post(newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: app.Term + 1}))
 	r.run()
 	if !res.ended || res.Err != ErrOutcomeUnknown {
 		t.Fatalf("%+v", res.ProposeResult)
@@ -106,10 +106,10 @@ func TestTraceSpansFailOnStepDown(t *testing.T) {
 
 func TestTraceAbandonsUnresponsiveFollower(t *testing.T) {
 	r, rec := newTracedFixture(t)
-	r.elect()
+	r.electAsLeader()
 	p, _ := rec.sampledProposal(t, "a")
 	r.post(p)
-	r.post(ack(onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+	r.post(newAppendAck(requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.run()
 	// The term's no-op entry is traced too.
 	if f := rec.failuresOf(trace.SpanCommit); !slices.Equal(f, []string{"", ""}) {
@@ -117,7 +117,7 @@ func TestTraceAbandonsUnresponsiveFollower(t *testing.T) {
 	}
 	for range traceExpiryTimeouts*ElectionTicksDefault + 1 {
 		r.ticks.add()
-		r.post(tick{}, inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: r.status().Term}))
+		r.post(ticksPending{}, newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: r.status().Term}))
 		r.run()
 	}
 	if f := rec.failuresOf(trace.SpanReplicate); !slices.Contains(f, errNotAcknowledged.Error()) || !slices.Contains(f, "") {
@@ -130,7 +130,7 @@ func TestTraceAbandonsUnresponsiveFollower(t *testing.T) {
 
 func TestTraceStateIsBounded(t *testing.T) {
 	r, rec := newTracedFixture(t)
-	r.elect()
+	r.electAsLeader()
 	for range tracedEntriesMax + 10 { // no follower acknowledges
 		p, _ := rec.sampledProposal(t, "a")
 		r.post(p)
@@ -144,7 +144,7 @@ func TestTraceStateIsBounded(t *testing.T) {
 		arrived = append(arrived, Arrived{Index: raftcore.Index(i), Wait: rec.Start(trace.SpanMailbox, trace.Context{})})
 	}
 	r.actor.traces.recordArrivals(arrived)
-	if n := len(r.actor.traces.arrived); n != tracedWritesMax {
+	if n := len(r.actor.traces.incomingWrites); n != tracedWritesMax {
 		t.Errorf("%d arrivals of one turn are traced", n)
 	}
 }
@@ -162,14 +162,14 @@ func TestTraceEndsForRejectedProposal(t *testing.T) {
 	}
 }
 
-func TestTraceGroupsConfChangesUnderMove(t *testing.T) {
+func TestTraceNestsConfChangeInReplicaMove(t *testing.T) {
 	r, rec := newTracedFixture(t)
-	r.elect()
+	r.electAsLeader()
 	members := map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3, 4: 4}
 	r.post(&SetTarget{raftcore.Target{ID: 9, Voters: members}})
 	r.ticks.add()
-	r.post(tick{})
-	r.post(ack(onlyMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
+	r.post(ticksPending{})
+	r.post(newAppendAck(requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 	r.run()
 	at := trace.Derive("rig", uint64(testGroupID), 9)
 	i := slices.IndexFunc(rec.ended, func(s *trace.Span) bool { return s.Name == trace.SpanMembership })
@@ -189,15 +189,15 @@ func TestTraceGroupsConfChangesUnderMove(t *testing.T) {
 
 func TestDebugLogShowsRPCsWithTraceIDs(t *testing.T) {
 	var out bytes.Buffer
-	rec := &spanRecorder{carried: map[raftcore.NodeID][]trace.Carried{}}
+	rec := &spanRecorder{sentContexts: map[raftcore.NodeID][]trace.Carried{}}
 	r := newFixtureWith(t, nil, func(c *ReplicaConfig) {
 		c.Tracing = Tracing{Tracer: rec, Carrier: rec}
 		c.Logger = slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	})
 	rec.fixture = r
-	r.elect()
+	r.electAsLeader()
 	term := r.status().Term
-	in := inbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: term + 1, Index: uint64(r.status().Last), LogTerm: term,
+	in := newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: term + 1, Index: uint64(r.status().Last), LogTerm: term,
 		Entries: []*raftv1.LogEntry{{Term: term + 1, Index: uint64(r.status().Last) + 1}}})
 	at := trace.Context{TraceID: [16]byte{0xab}, SpanID: [8]byte{1}}
 	in.Arrived = []Arrived{{Index: r.status().Last + 1, Wait: rec.Start(trace.SpanMailbox, at)}}
@@ -208,7 +208,7 @@ func TestDebugLogShowsRPCsWithTraceIDs(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, &out)
 		}
 	}
-	if !r.actor.debug {
+	if !r.actor.logRPCs {
 		t.Error("not at debug level")
 	}
 }
@@ -218,7 +218,7 @@ func TestTraceDisabledDoesNotAllocate(t *testing.T) {
 	r.run()
 	app := &raftpb.Message{Type: raftpb.MsgApp.Enum()}
 	if per := testing.AllocsPerRun(100, func() {
-		if r.actor.traces.active() && r.actor.traces.contextsFor(app) != nil || r.actor.traces.pending != nil || r.actor.traces.arrived != nil {
+		if r.actor.traces.active() && r.actor.traces.contextsFor(app) != nil || r.actor.traces.pendingProposals != nil || r.actor.traces.incomingWrites != nil {
 			t.Error("something is traced")
 		}
 		r.actor.traces.advance(1)

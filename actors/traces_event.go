@@ -24,12 +24,12 @@ type eventTraces struct {
 	writes       *writeTraces
 	reconfigurer *reconfigurer
 
-	wonElectionTraceID string // trace of the election that this replica last won
-	election           *electionTrace
-	change             *trace.Span // the proposed membership change
-	move               *moveTrace
-	transfer           *trace.Span
-	install            *trace.Span // the snapshot that is being installed
+	wonElectionTraceID  string // trace of the election that this replica last won
+	election            *electionTrace
+	confChangeSpan      *trace.Span // the proposed membership change
+	move                *moveTrace
+	transfer            *trace.Span
+	snapshotInstallSpan *trace.Span // the snapshot that is being installed
 }
 
 // electionTrace covers a campaign, from the first pre-vote request until the replica becomes leader
@@ -71,8 +71,8 @@ func (t *eventTraces) updateElection(eff *raftcore.Effects) {
 		}
 		t.wonElectionTraceID = ""
 		var parent trace.Context
-		if i := slices.IndexFunc(t.writes.arrived, func(a arrivedTrace) bool { return a.index == 0 }); i >= 0 && st.Role == raftcore.Candidate {
-			parent = t.writes.arrived[i].parent // a leadership transfer triggered this election
+		if i := slices.IndexFunc(t.writes.incomingWrites, func(a incomingWriteTrace) bool { return a.index == 0 }); i >= 0 && st.Role == raftcore.Candidate {
+			parent = t.writes.incomingWrites[i].parent // a leadership transfer triggered this election
 		}
 		if s := t.cfg.Tracing.start(trace.SpanElection, parent); s != nil {
 			t.election = &electionTrace{span: s.Set(trace.Number(trace.AttrGroup, uint64(t.cfg.Group)))}
@@ -81,7 +81,8 @@ func (t *eventTraces) updateElection(eff *raftcore.Effects) {
 	case st.Role == raftcore.Leader:
 		for _, e := range eff.Append.GetEntries() {
 			if e.GetTerm() == st.Term && len(e.GetData()) == 0 {
-				// The new leader can serve once this entry commits.
+				// Trace the term's no-op entry, because the new leader can serve only after it
+				// commits.
 				t.writes.traceEntry(e, t.election.span.At())
 			}
 		}
@@ -117,8 +118,8 @@ func (t *eventTraces) addVoteSpans(m *raftpb.Message, w *tracedWrite) {
 				w.spans = append(w.spans, t.cfg.Tracing.start(trace.SpanWrite, e.span.At()).Set(trace.Number(trace.AttrTerm, m.GetTerm())))
 			}
 		case raftpb.MsgVoteResp, raftpb.MsgPreVoteResp:
-			for _, a := range t.writes.arrived {
-				if a.index == 0 && !slices.ContainsFunc(w.responses, func(other arrivedTrace) bool { return other == a }) {
+			for _, a := range t.writes.incomingWrites {
+				if a.index == 0 && !slices.ContainsFunc(w.responses, func(other incomingWriteTrace) bool { return other == a }) {
 					w.spans = append(w.spans, t.cfg.Tracing.start(trace.SpanWrite, a.parent).Set(trace.Number(trace.AttrTerm, m.GetTerm())))
 					w.responses = slices.Insert(w.responses, 0, a)
 				}
@@ -127,20 +128,22 @@ func (t *eventTraces) addVoteSpans(m *raftpb.Message, w *tracedWrite) {
 	}
 }
 
-// moveTrace covers a group's move to a target membership. Its IDs are derived from the target, so
-// successive leaders contribute to one trace. The leader that completes the move reports the root
-// span.
+// moveTrace traces a Raft group's move to a target replica set. Its trace and span IDs are derived
+// from that target's ID, so successive leaders contribute to one trace. The leader that completes
+// the move reports the root span.
 type moveTrace struct {
-	target uint64
-	span   *trace.Span
+	targetID uint64
+	span     *trace.Span
 }
 
-// moveRootContext returns the context of the root span for a target's move.
+// moveRootContext returns the root span context of the move to the target replica set with the
+// given ID.
 func (t *eventTraces) moveRootContext(target uint64) trace.Context {
 	return trace.Derive(t.cfg.Tracing.Seed, uint64(t.cfg.Group), target)
 }
 
-// startConfChange starts the span of a proposed membership change, as a child of its move.
+// startConfChange starts the span of a proposed membership change, as a child of the replica move's
+// span.
 func (t *eventTraces) startConfChange(change *raftpb.ConfChangeV2) {
 	if t.cfg.Tracing.Tracer == nil {
 		return
@@ -148,35 +151,36 @@ func (t *eventTraces) startConfChange(change *raftpb.ConfChangeV2) {
 	var parent trace.Context
 	if t.reconfigurer.target.ID != 0 && len(t.reconfigurer.target.Voters) > 0 {
 		parent = t.moveRootContext(t.reconfigurer.target.ID)
-		if t.move == nil || t.move.target != t.reconfigurer.target.ID {
+		if t.move == nil || t.move.targetID != t.reconfigurer.target.ID {
 			t.endMove(errLeaderGone)
 			s := t.cfg.Tracing.start(trace.SpanMove, parent)
 			s.Context, s.Parent = parent, [8]byte{}
 			t.move = &moveTrace{t.reconfigurer.target.ID, s.Set(trace.Number(trace.AttrGroup, uint64(t.cfg.Group)), trace.Number(trace.AttrTarget, t.reconfigurer.target.ID))}
 		}
 	}
-	t.change.Fail(ErrOutcomeUnknown) // Raft silently dropped the previous change, if any
-	t.change.End()
-	t.change = t.cfg.Tracing.start(trace.SpanMembership, parent).Set(trace.Number(trace.AttrGroup, uint64(t.cfg.Group)),
+	t.confChangeSpan.Fail(ErrOutcomeUnknown) // Raft silently dropped the previous change, if any
+	t.confChangeSpan.End()
+	t.confChangeSpan = t.cfg.Tracing.start(trace.SpanMembership, parent).Set(trace.Number(trace.AttrGroup, uint64(t.cfg.Group)),
 		trace.Number(trace.AttrTarget, t.reconfigurer.target.ID), trace.Text(trace.AttrChange, raftpb.ConfChangesToString(change.GetChanges())))
 }
 
 // endConfChange ends the span of a membership change that has been applied.
 func (t *eventTraces) endConfChange(cs *raftpb.ConfState) {
-	if t.change == nil {
+	if t.confChangeSpan == nil {
 		return
 	}
-	t.change.Set(trace.Text(trace.AttrResult, fmt.Sprintf("voters %v learners %v outgoing %v", cs.GetVoters(), cs.GetLearners(), cs.GetVotersOutgoing()))).End()
-	t.change = nil
+	t.confChangeSpan.Set(trace.Text(trace.AttrResult, fmt.Sprintf("voters %v learners %v outgoing %v", cs.GetVoters(), cs.GetLearners(), cs.GetVotersOutgoing()))).End()
+	t.confChangeSpan = nil
 }
 
-// endMoveIfReached ends the move's span if its target has been reached or superseded.
+// endMoveIfReached ends the replica move's span if the target replica set has been reached or
+// superseded.
 func (t *eventTraces) endMoveIfReached() {
 	m := t.move
-	if m.target == t.reconfigurer.target.ID && t.core.FollowedTarget() >= m.target && t.reconfigurer.target.Reached(t.state.ConfState) {
+	if m.targetID == t.reconfigurer.target.ID && t.core.FollowedTarget() >= m.targetID && t.reconfigurer.target.Reached(t.state.ConfState) {
 		m.span.End()
 		t.move = nil
-	} else if m.target != t.reconfigurer.target.ID {
+	} else if m.targetID != t.reconfigurer.target.ID {
 		t.endMove(errors.New("superseded by a newer replica move"))
 	}
 }
@@ -217,18 +221,18 @@ func (t *eventTraces) moveContext() trace.Context {
 // startSnapshotSend starts the span of an outgoing snapshot.
 func (t *eventTraces) startSnapshotSend(s *outgoingSnapshot, m *raftpb.Message) {
 	s.span = t.cfg.Tracing.start(trace.SpanSnapshot, t.moveContext()).Set(trace.Number(trace.AttrTo, uint64(s.node)), trace.Number(trace.AttrSnapshot, s.source.id)).
-		Set(t.groupAttrs(raftcore.Position{Index: raftcore.Index(m.GetSnapshot().GetMetadata().GetIndex()), Term: m.GetTerm()})...)
+		Set(t.groupSpanAttrs(raftcore.Position{Index: raftcore.Index(m.GetSnapshot().GetMetadata().GetIndex()), Term: m.GetTerm()})...)
 	s.source.traceContext = s.span.At()
 }
 
 // endSpan ends the snapshot's span with the result of the transfer.
-func (s *outgoingSnapshot) endSpan(m *snapshotEnded) {
+func (s *outgoingSnapshot) endSpan(m *snapshotTransferEnded) {
 	if m.err != nil {
 		s.failSpan(m.err)
 	} else if !m.resp.GetSuccess() {
 		s.failSpan(ErrSnapshotCancelled)
 	}
-	s.span.Set(trace.Number(trace.AttrChunks, s.source.chunks.Load())).End()
+	s.span.Set(trace.Number(trace.AttrChunks, s.source.chunksRead.Load())).End()
 }
 
 func (s *outgoingSnapshot) failSpan(why error) {
@@ -238,7 +242,7 @@ func (s *outgoingSnapshot) failSpan(why error) {
 
 // startSnapshotReceive starts the span of an incoming snapshot that its sender traces.
 func (t *eventTraces) startSnapshotReceive(in *incomingSnapshot, u *Unary) {
-	in.span = t.cfg.Tracing.start(trace.SpanSnapshotIn, u.Trace).Set(trace.Number(trace.AttrFrom, uint64(u.From)), trace.Number(trace.AttrSnapshot, in.key.id)).Set(t.groupAttrs(in.key.at)...)
+	in.span = t.cfg.Tracing.start(trace.SpanSnapshotIn, u.Trace).Set(trace.Number(trace.AttrFrom, uint64(u.From)), trace.Number(trace.AttrSnapshot, in.key.id)).Set(t.groupSpanAttrs(in.key.lastIncluded)...)
 }
 
 // failSpan ends the receive span with an error. It accepts a nil receiver.
@@ -254,7 +258,7 @@ func (t *eventTraces) startSnapshotInstall(in *incomingSnapshot) {
 	if in == nil || in.span == nil {
 		return
 	}
-	t.install = t.cfg.Tracing.start(trace.SpanInstall, in.span.Above()).Set(t.groupAttrs(in.key.at)...)
+	t.snapshotInstallSpan = t.cfg.Tracing.start(trace.SpanInstall, in.span.Above()).Set(t.groupSpanAttrs(in.key.lastIncluded)...)
 	in.span.End()
 }
 

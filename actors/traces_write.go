@@ -14,9 +14,10 @@ import (
 
 // Limits on one replica's tracing state. Writes beyond them proceed untraced.
 const (
-	tracedEntriesMax    = 256 // entries that not all members have acknowledged
-	tracedWritesMax     = 64  // sampled writes per entry, and sampled arrivals per iteration
-	traceExpiryTimeouts = 2   // election timeouts to wait for acknowledgments of a committed entry
+	tracedEntriesMax = 256 // entries that not all members have acknowledged
+	// Traced writes per entry, and traced incoming writes per loop iteration.
+	tracedWritesMax     = 64
+	traceExpiryTimeouts = 2 // election timeouts to wait for acknowledgments of a committed entry
 )
 
 var (
@@ -33,18 +34,18 @@ var (
 // While nothing is sampled, all fields are empty and callers skip the tracing work.
 type writeTraces struct {
 	*sharedState
-	pending  []pendingTrace // proposed in this iteration, index not yet known
-	entries  []*tracedEntry // ascending by index; nil if empty
-	arrived  []arrivedTrace // received from the leader in this iteration
-	flushing []*trace.Span  // propose spans that end with the current flush
+	pendingProposals []pendingProposalTrace // proposed in this iteration, index not yet known
+	entries          []*tracedEntry         // ascending by index; nil if empty
+	incomingWrites   []incomingWriteTrace   // received from the leader in this iteration
+	flushingSpans    []*trace.Span          // propose spans that end with the current flush
 }
 
-type pendingTrace struct {
+type pendingProposalTrace struct {
 	seq         uint64
 	proposeSpan *trace.Span
 }
 
-type arrivedTrace struct {
+type incomingWriteTrace struct {
 	index  raftcore.Index
 	parent trace.Context // the leader's span, parent of all spans on this replica
 }
@@ -53,17 +54,17 @@ type arrivedTrace struct {
 type tracedEntry struct {
 	at     raftcore.Position
 	writes []tracedAppend
-	// acked lists the replicas that have stored the entry, in acknowledgment order.
-	acked            []raftcore.ReplicaID
+	// ackedReplicas lists the replicas that have stored the entry, in acknowledgment order.
+	ackedReplicas    []raftcore.ReplicaID
 	committed        bool
 	ticksSinceCommit int
 }
 
 // tracedAppend is one sampled write in an entry. Each has its own trace.
 type tracedAppend struct {
-	parent  trace.Context
-	commit  *trace.Span
-	members []followerSpan
+	parent        trace.Context
+	commitSpan    *trace.Span
+	followerSpans []followerSpan
 }
 
 type followerSpan struct {
@@ -78,13 +79,13 @@ func (t *writeTraces) startProposeSpan(m *Propose) {
 }
 
 func (t *writeTraces) addPending(seq uint64, proposing *trace.Span) {
-	t.pending = append(t.pending, pendingTrace{seq, proposing})
+	t.pendingProposals = append(t.pendingProposals, pendingProposalTrace{seq, proposing})
 }
 
 // traceEntry traces an entry that belongs to a single operation, such as a membership change.
 func (t *writeTraces) traceEntry(e *raftpb.Entry, parent trace.Context) {
 	placed := &tracedEntry{at: raftcore.Position{Index: raftcore.Index(e.GetIndex()), Term: e.GetTerm()}}
-	if t.entry(placed.at.Index) == nil {
+	if t.findEntry(placed.at.Index) == nil {
 		t.traceAppend(placed, parent)
 		t.add(placed)
 	}
@@ -94,7 +95,7 @@ func (t *writeTraces) traceEntry(e *raftpb.Entry, parent trace.Context) {
 func (t *writeTraces) traceAppend(e *tracedEntry, parent trace.Context) {
 	if len(e.writes) < tracedWritesMax {
 		commit := t.cfg.Tracing.start(trace.SpanCommit, parent)
-		e.writes = append(e.writes, tracedAppend{parent: parent, commit: commit.Set(t.groupAttrs(e.at)...)})
+		e.writes = append(e.writes, tracedAppend{parent: parent, commitSpan: commit.Set(t.groupSpanAttrs(e.at)...)})
 	}
 }
 
@@ -112,16 +113,16 @@ func (t *writeTraces) add(e *tracedEntry) {
 // endProposeSpans ends the propose spans of the entries that the flush has sent to the disk and the
 // peers.
 func (t *writeTraces) endProposeSpans() {
-	if t.flushing == nil {
+	if t.flushingSpans == nil {
 		return
 	}
-	for _, s := range t.flushing {
+	for _, s := range t.flushingSpans {
 		s.End()
 	}
-	t.flushing = nil
+	t.flushingSpans = nil
 }
 
-func (t *writeTraces) entry(i raftcore.Index) *tracedEntry {
+func (t *writeTraces) findEntry(i raftcore.Index) *tracedEntry {
 	for _, e := range t.entries {
 		if e.at.Index == i {
 			return e
@@ -136,7 +137,7 @@ func (t *writeTraces) startReplicateSpans(m *raftpb.Message) []trace.Carried {
 	var contexts []trace.Carried
 	to := raftcore.ReplicaID(m.GetTo())
 	for _, sent := range m.GetEntries() {
-		e := t.entry(raftcore.Index(sent.GetIndex()))
+		e := t.findEntry(raftcore.Index(sent.GetIndex()))
 		if e == nil || e.at.Term != sent.GetTerm() {
 			continue
 		}
@@ -144,8 +145,8 @@ func (t *writeTraces) startReplicateSpans(m *raftpb.Message) []trace.Carried {
 			w := &e.writes[i]
 			s := w.replicateSpan(to)
 			if s == nil {
-				s = t.cfg.Tracing.start(trace.SpanReplicate, w.parent).Set(trace.Number(trace.AttrTo, uint64(t.nodeOf(to)))).Set(t.groupAttrs(e.at)...)
-				w.members = append(w.members, followerSpan{to, s})
+				s = t.cfg.Tracing.start(trace.SpanReplicate, w.parent).Set(trace.Number(trace.AttrTo, uint64(t.nodeOf(to)))).Set(t.groupSpanAttrs(e.at)...)
+				w.followerSpans = append(w.followerSpans, followerSpan{to, s})
 			}
 			contexts = append(contexts, trace.Carried{Index: sent.GetIndex(), Context: s.At(), Sending: t.cfg.Tracing.start(trace.SpanSend, s.At())})
 		}
@@ -154,7 +155,7 @@ func (t *writeTraces) startReplicateSpans(m *raftpb.Message) []trace.Carried {
 }
 
 func (w *tracedAppend) replicateSpan(to raftcore.ReplicaID) *trace.Span {
-	for _, m := range w.members {
+	for _, m := range w.followerSpans {
 		if m.to == to {
 			return m.span
 		}
@@ -167,8 +168,8 @@ func (w *tracedAppend) replicateSpan(to raftcore.ReplicaID) *trace.Span {
 func (t *writeTraces) recordArrivals(all []Arrived) {
 	for _, a := range all {
 		a.Wait.End()
-		if len(t.arrived) < tracedWritesMax {
-			t.arrived = append(t.arrived, arrivedTrace{a.Index, a.Wait.Above()})
+		if len(t.incomingWrites) < tracedWritesMax {
+			t.incomingWrites = append(t.incomingWrites, incomingWriteTrace{a.Index, a.Wait.Above()})
 		}
 	}
 }
@@ -177,19 +178,19 @@ func (t *writeTraces) recordArrivals(all []Arrived) {
 // for a vote request.
 func (t *writeTraces) recordUnaryArrival(u *Unary) {
 	if u.Append == nil {
-		t.arrived = append(t.arrived, arrivedTrace{parent: u.Trace})
+		t.incomingWrites = append(t.incomingWrites, incomingWriteTrace{parent: u.Trace})
 		return
 	}
 	for i := range u.Append.GetEntries() {
-		if len(t.arrived) < tracedWritesMax {
-			t.arrived = append(t.arrived, arrivedTrace{raftcore.Index(u.Append.GetPrevLogIndex()) + 1 + raftcore.Index(i), u.Trace})
+		if len(t.incomingWrites) < tracedWritesMax {
+			t.incomingWrites = append(t.incomingWrites, incomingWriteTrace{raftcore.Index(u.Append.GetPrevLogIndex()) + 1 + raftcore.Index(i), u.Trace})
 		}
 	}
 }
 
 func (t *writeTraces) endIteration() {
-	if t.arrived != nil {
-		t.arrived = nil
+	if t.incomingWrites != nil {
+		t.incomingWrites = nil
 	}
 }
 
@@ -200,10 +201,10 @@ func (t *writeTraces) recordAck(m *raftpb.Message) {
 	}
 	from := raftcore.ReplicaID(m.GetFrom())
 	for _, e := range t.entries {
-		if uint64(e.at.Index) > m.GetIndex() || slices.Contains(e.acked, from) {
+		if uint64(e.at.Index) > m.GetIndex() || slices.Contains(e.ackedReplicas, from) {
 			continue
 		}
-		e.acked = append(e.acked, from)
+		e.ackedReplicas = append(e.ackedReplicas, from)
 		for i := range e.writes {
 			e.writes[i].replicateSpan(from).End()
 		}
@@ -214,7 +215,7 @@ func (t *writeTraces) recordAck(m *raftpb.Message) {
 // isComplete reports whether an entry is committed and all members have acknowledged it.
 func (t *writeTraces) isComplete(e *tracedEntry) bool {
 	for id := range t.state.Members { // checks all members: the order does not matter
-		if !slices.Contains(e.acked, id) {
+		if !slices.Contains(e.ackedReplicas, id) {
 			return false
 		}
 	}
@@ -223,19 +224,19 @@ func (t *writeTraces) isComplete(e *tracedEntry) bool {
 
 // apply ends the commit spans of an entry's sampled writes, and returns their new apply spans.
 func (t *writeTraces) apply(at raftcore.Position) (applying []*trace.Span) {
-	e := t.entry(at.Index)
+	e := t.findEntry(at.Index)
 	if e == nil || e.committed {
 		return nil
 	}
-	if e.at.Term != at.Term { // another leader's entry replaced it
+	if e.at.Term != at.Term { // another leader has overwritten the traced entry
 		t.prune(func(other *tracedEntry) bool { return other == e })
 		return nil
 	}
 	e.committed = true
-	quorum := trace.Text(trace.AttrQuorum, t.quorumNodes(e.acked))
+	quorum := trace.Text(trace.AttrQuorum, t.quorumNodes(e.ackedReplicas))
 	for i := range e.writes {
 		w := &e.writes[i]
-		w.commit.Set(quorum).End()
+		w.commitSpan.Set(quorum).End()
 		applying = append(applying, t.cfg.Tracing.start(trace.SpanApply, w.parent))
 	}
 	t.prune(t.isComplete)
@@ -285,16 +286,17 @@ func (t *writeTraces) prune(match func(*tracedEntry) bool) {
 	}
 }
 
-// end ends the entry's open spans. Those of unfinished steps fail with why.
+// end ends the entry's open spans. The spans of unfinished steps are marked as failed with the
+// error why.
 func (e *tracedEntry) end(why error) {
 	for i := range e.writes {
 		w := &e.writes[i]
 		if !e.committed {
-			w.commit.Fail(why)
-			w.commit.End()
+			w.commitSpan.Fail(why)
+			w.commitSpan.End()
 		}
-		for _, m := range w.members {
-			if !slices.Contains(e.acked, m.to) {
+		for _, m := range w.followerSpans {
+			if !slices.Contains(e.ackedReplicas, m.to) {
 				m.span.Fail(why)
 			}
 			m.span.End()
@@ -305,7 +307,7 @@ func (e *tracedEntry) end(why error) {
 // traceIDArgs returns log arguments with the trace IDs of the sampled writes in m.
 func (t *writeTraces) traceIDArgs(m *raftpb.Message) (args []any) {
 	first, last := m.GetIndex()+1, m.GetIndex()+uint64(len(m.GetEntries()))
-	for _, a := range t.arrived {
+	for _, a := range t.incomingWrites {
 		if i := uint64(a.index); i >= first && i <= last || i == 0 && len(m.GetEntries()) == 0 {
 			args = append(args, "trace_id", a.parent.ID())
 		}

@@ -42,11 +42,12 @@ func (t Tracing) start(name string, parent trace.Context) *trace.Span {
 // the parents for the acknowledgment's spans, ascending by index.
 type tracedWrite struct {
 	spans     []*trace.Span
-	responses []arrivedTrace
+	responses []incomingWriteTrace
 }
 
-// beginFsync starts a commit's single fsync span, as a sibling of its first sampled write. It is
-// not a child, because Jaeger treats a span that links to its own parent as having no parent.
+// beginFsync starts the one fsync span of a commit, as a sibling of the commit's first traced
+// write. The span links to that write, so it cannot be its child: Jaeger shows a span that links to
+// its own parent as having no parent.
 func (l *LogWriter) beginFsync(fsync *trace.Span, w *tracedWrite) *trace.Span {
 	if fsync == nil {
 		fsync = l.cfg.Tracing.start(trace.SpanFsync, w.spans[0].Above())
@@ -75,8 +76,8 @@ func endFsync(fsync *trace.Span, ws []*Write, appends uint64) {
 	}
 }
 
-// startResponseSpans starts a span for each sampled write or vote that env is the first to
-// acknowledge.
+// startResponseSpans starts a response span for each traced write or vote that env acknowledges for
+// the first time.
 func (t Tracing) startResponseSpans(w *tracedWrite, env *raftv1.Envelope) (contexts []trace.Carried) {
 	upTo := uint64(0) // votes are recorded under index 0
 	switch env.GetType() {
@@ -102,8 +103,8 @@ type traces struct {
 	eventTraces
 }
 
-// wire sets the dependencies of the embedded tracers.
-func (t *traces) wire(m *sharedState, s *reconfigurer) {
+// setDependencies sets the dependencies of the embedded tracers.
+func (t *traces) setDependencies(m *sharedState, s *reconfigurer) {
 	t.sharedState, t.writeTraces.sharedState = m, m
 	t.eventTraces = eventTraces{sharedState: m, writes: &t.writeTraces, reconfigurer: s}
 }
@@ -117,33 +118,33 @@ func (t *traces) active() bool {
 // are first known from the Ready.
 func (t *traces) assignIndexes(m *raftpb.Message) {
 	for _, e := range m.GetEntries() {
-		if e.GetType() != raftpb.EntryNormal && t.change != nil {
-			t.traceEntry(e, t.change.At())
+		if e.GetType() != raftpb.EntryNormal && t.confChangeSpan != nil {
+			t.traceEntry(e, t.confChangeSpan.At())
 		}
-		if len(t.pending) == 0 || e.GetType() != raftpb.EntryNormal || len(e.GetData()) == 0 {
+		if len(t.pendingProposals) == 0 || e.GetType() != raftpb.EntryNormal || len(e.GetData()) == 0 {
 			continue
 		}
 		entry, err := raftcore.DecodeEntry(e.GetData())
-		if err != nil || entry.Origin != t.origin {
+		if err != nil || entry.Origin != t.proposalOrigin {
 			continue
 		}
 		placed := &tracedEntry{at: raftcore.Position{Index: raftcore.Index(e.GetIndex()), Term: e.GetTerm()}}
-		t.pending = slices.DeleteFunc(t.pending, func(p pendingTrace) bool {
+		t.pendingProposals = slices.DeleteFunc(t.pendingProposals, func(p pendingProposalTrace) bool {
 			if p.seq < entry.FirstSeq || p.seq-entry.FirstSeq >= uint64(len(entry.Payloads)) {
 				return false
 			}
-			p.proposeSpan.Set(t.groupAttrs(placed.at)...).Set(trace.Number(trace.AttrMerged, len(entry.Payloads)))
-			t.flushing = append(t.flushing, p.proposeSpan)
+			p.proposeSpan.Set(t.groupSpanAttrs(placed.at)...).Set(trace.Number(trace.AttrMerged, len(entry.Payloads)))
+			t.flushingSpans = append(t.flushingSpans, p.proposeSpan)
 			t.traceAppend(placed, p.proposeSpan.Above())
 			return true
 		})
 		t.add(placed)
 	}
-	for _, p := range t.pending { // these did not enter the log
+	for _, p := range t.pendingProposals { // the remaining proposals did not enter the log
 		p.proposeSpan.Fail(ErrOutcomeUnknown)
 		p.proposeSpan.End()
 	}
-	t.pending = nil
+	t.pendingProposals = nil
 }
 
 // contextsFor returns the trace contexts to send with m, or nil.
@@ -168,16 +169,16 @@ func (t *traces) startWriteSpans(m *raftpb.Message) *tracedWrite {
 	write := func(at trace.Context, e *raftpb.Entry) {
 		pos := raftcore.Position{Index: raftcore.Index(e.GetIndex()), Term: e.GetTerm()}
 		if s := t.cfg.Tracing.start(trace.SpanWrite, at); s != nil {
-			w.spans = append(w.spans, s.Set(t.groupAttrs(pos)...))
+			w.spans = append(w.spans, s.Set(t.groupSpanAttrs(pos)...))
 		}
 	}
 	for _, e := range m.GetEntries() {
-		if own := t.entry(raftcore.Index(e.GetIndex())); own != nil && own.at.Term == e.GetTerm() {
+		if own := t.findEntry(raftcore.Index(e.GetIndex())); own != nil && own.at.Term == e.GetTerm() {
 			for i := range own.writes {
 				write(own.writes[i].parent, e)
 			}
 		}
-		for _, a := range t.arrived {
+		for _, a := range t.incomingWrites {
 			if a.index == raftcore.Index(e.GetIndex()) {
 				write(a.parent, e)
 				w.responses = append(w.responses, a)
@@ -217,7 +218,7 @@ func (t *traces) recordResponse(m *raftpb.Message) {
 
 // failAll fails all open spans at the end of the leader's term.
 func (t *traces) failAll(why error) {
-	for _, p := range t.pending {
+	for _, p := range t.pendingProposals {
 		p.proposeSpan.Fail(why)
 		p.proposeSpan.End()
 	}
@@ -225,10 +226,10 @@ func (t *traces) failAll(why error) {
 	for _, e := range t.entries {
 		e.end(why)
 	}
-	t.pending, t.entries = nil, nil
-	t.change.Fail(why)
-	t.change.End()
-	t.change = nil
+	t.pendingProposals, t.entries = nil, nil
+	t.confChangeSpan.Fail(why)
+	t.confChangeSpan.End()
+	t.confChangeSpan = nil
 	t.endMove(errLeaderGone)
 }
 
@@ -238,8 +239,8 @@ func endSpans(spans []*trace.Span) {
 	}
 }
 
-// withTrace appends the span's trace ID to log arguments, if the span is not nil.
-func withTrace(s *trace.Span, args ...any) []any {
+// appendTraceID appends the span's trace ID to log arguments, if the span is not nil.
+func appendTraceID(s *trace.Span, args ...any) []any {
 	if s == nil {
 		return args
 	}

@@ -24,27 +24,27 @@ func (u *unaryResult) Answered(a UnaryAnswer) {
 	u.ended, u.UnaryAnswer = true, a
 }
 
-func header(from uint64) *raftv1.Header {
+func newRPCHeader(from uint64) *raftv1.Header {
 	return &raftv1.Header{GroupId: uint64(testGroupID), FromReplica: from, ToReplica: 1, FromNode: from}
 }
 
-func (r *fixture) vote(from, term uint64) *unaryResult {
+func (r *fixture) requestVote(from, term uint64) *unaryResult {
 	res := &unaryResult{t: r.t}
 	r.post(&Unary{From: raftcore.NodeID(from), Reply: res, Vote: &raftv1.RequestVoteRequest{
-		Header: header(from), Term: term, CandidateId: from, LastLogIndex: 9, LastLogTerm: term - 1,
+		Header: newRPCHeader(from), Term: term, CandidateId: from, LastLogIndex: 9, LastLogTerm: term - 1,
 	}})
 	return res
 }
 
 func TestUnaryVoteResponseWaitsForFsync(t *testing.T) {
 	synced := false
-	r := newFixture(t, func(kv store.KV) store.KV { return spyKV{kv, func() { synced = true }} })
-	r.disp.run()
+	r := newFixture(t, func(kv store.KV) store.KV { return syncObserverKV{kv, func() { synced = true }} })
+	r.dispatcher.run()
 	synced = false
-	res := r.vote(2, 7)
-	for len(r.disp.queue) > 0 && !res.ended {
-		f := r.disp.queue[0]
-		r.disp.queue = r.disp.queue[1:]
+	res := r.requestVote(2, 7)
+	for len(r.dispatcher.queue) > 0 && !res.ended {
+		f := r.dispatcher.queue[0]
+		r.dispatcher.queue = r.dispatcher.queue[1:]
 		f()
 		if res.ended && !synced {
 			t.Fatal("answered before the vote was synced")
@@ -53,30 +53,30 @@ func TestUnaryVoteResponseWaitsForFsync(t *testing.T) {
 	if res.Err != nil || !res.Vote.GetVoteGranted() || res.Vote.GetTerm() != 7 {
 		t.Fatalf("%+v", res.UnaryAnswer)
 	}
-	again, other := r.vote(2, 7), r.vote(3, 7)
+	again, other := r.requestVote(2, 7), r.requestVote(3, 7)
 	r.run()
 	if !again.Vote.GetVoteGranted() || other.Vote.GetVoteGranted() || other.Vote.GetTerm() != 7 {
 		t.Fatalf("the vote changed within a term: %+v, %+v", again.Vote, other.Vote)
 	}
 }
 
-// spyKV calls synced after each successful synced commit.
-type spyKV struct {
+// syncObserverKV calls onSync after each successful synced commit.
+type syncObserverKV struct {
 	store.KV
-	synced func()
+	onSync func()
 }
 
-func (k spyKV) Commit(b *store.Batch, sync bool) error {
+func (k syncObserverKV) Commit(b *store.Batch, sync bool) error {
 	err := k.KV.Commit(b, sync)
 	if sync && err == nil {
-		k.synced()
+		k.onSync()
 	}
 	return err
 }
 
 func TestUnaryAppendsGetSeparateResponses(t *testing.T) {
 	r := newFixture(t, nil)
-	r.disp.run()
+	r.dispatcher.run()
 	var results []*unaryResult
 	for i := range uint64(3) {
 		res := &unaryResult{t: t}
@@ -86,7 +86,7 @@ func TestUnaryAppendsGetSeparateResponses(t *testing.T) {
 			prevTerm = 1
 		}
 		r.post(&Unary{From: 2, Reply: res, Append: &raftv1.AppendEntriesRequest{
-			Header: header(2), Term: 7, LeaderId: 2, PrevLogIndex: 1 + i, PrevLogTerm: prevTerm, Entries: []*raftv1.LogEntry{{Term: 7}},
+			Header: newRPCHeader(2), Term: 7, LeaderId: 2, PrevLogIndex: 1 + i, PrevLogTerm: prevTerm, Entries: []*raftv1.LogEntry{{Term: 7}},
 		}})
 	}
 	r.run()
@@ -102,11 +102,11 @@ func TestUnaryAppendsGetSeparateResponses(t *testing.T) {
 
 func TestUnaryMalformedRequestIsRejected(t *testing.T) {
 	r := newFixture(t, nil)
-	r.disp.run()
+	r.dispatcher.run()
 	before := *r.status()
 	res := &unaryResult{t: t}
 	r.post(&Unary{From: 2, Reply: res, Append: &raftv1.AppendEntriesRequest{
-		Header: header(2), Term: 7, LeaderId: 3, PrevLogIndex: 1, PrevLogTerm: 1,
+		Header: newRPCHeader(2), Term: 7, LeaderId: 3, PrevLogIndex: 1, PrevLogTerm: 1,
 	}})
 	r.run()
 	var refusal *raftcore.Refusal
@@ -120,12 +120,12 @@ func TestUnaryMalformedRequestIsRejected(t *testing.T) {
 
 func TestTickBacklogDoesNotDeposeLeader(t *testing.T) {
 	r := newFixture(t, nil)
-	r.elect()
+	r.electAsLeader()
 	term := r.status().Term
 	for range 1000 {
 		r.ticks.add()
 	}
-	r.post(tick{})
+	r.post(ticksPending{})
 	r.run()
 	if s := r.status(); s.Role != raftcore.Leader || s.Term != term {
 		t.Fatalf("deposed by its own backlog: %+v", s)
@@ -134,15 +134,15 @@ func TestTickBacklogDoesNotDeposeLeader(t *testing.T) {
 
 func TestPanicFailsQueuedRequestsAsStopped(t *testing.T) {
 	r := newFixture(t, nil)
-	r.elect()
-	ms, held := proposals(t, "in the log")
+	r.electAsLeader()
+	ms, held := newProposals(t, "in the log")
 	r.post(ms...)
 	r.run()
-	ms, queued := proposals(t, "queued behind the panic")
+	ms, queued := newProposals(t, "queued behind the panic")
 	foreign := &raftpb.Message{Type: raftpb.MsgApp.Enum(), From: new(uint64(2)), To: new(uint64(1))}
 	r.post(&Persisted{Incarnation: 1, Responses: []*raftpb.Message{foreign}}, ms[0])
 	r.run()
-	ms, later := proposals(t, "sent afterwards")
+	ms, later := newProposals(t, "sent afterwards")
 	r.post(ms...)
 	r.run()
 	if len(r.panics) != 1 {

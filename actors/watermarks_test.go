@@ -6,17 +6,17 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-func TestWatermarkHistoryIsConservativeAndSmall(t *testing.T) {
+func TestWatermarkHistoryBoundsErrorAndSize(t *testing.T) {
 	var w watermarkHistory
 	const minute, year = 600, 365 * 24 * 60
 	for m := range raftcore.Offset(year) { // offset m is written in minute m
-		w.now = int64(m) * minute
+		w.nowTicks = int64(m) * minute
 		w.record(m)
 		if m%9973 != 0 {
 			continue
 		}
 		for _, ago := range []raftcore.Offset{0, 1, 15, 60, 7 * 24 * 60, m} {
-			got, want := w.ago(int64(ago)*minute), max(0, m-ago)
+			got, want := w.watermarkAgo(int64(ago)*minute), max(0, m-ago)
 			if got > want || got < want-ago/sampleGapDivisor-1 {
 				t.Fatalf("minute %d: %d minutes ago it was %d, not %d", m, ago, want, got)
 			}
@@ -30,11 +30,11 @@ func TestWatermarkHistoryIsConservativeAndSmall(t *testing.T) {
 func TestWatermarkHistoryUnknownBeforeStart(t *testing.T) {
 	var w watermarkHistory
 	w.record(100)
-	w.now = 50
-	if got := w.ago(50); got != 100 {
+	w.nowTicks = 50
+	if got := w.watermarkAgo(50); got != 100 {
 		t.Fatalf("at the start it was %d", got)
 	}
-	if got := w.ago(51); got != 0 {
+	if got := w.watermarkAgo(51); got != 0 {
 		t.Fatalf("before the start it was %d", got)
 	}
 }
