@@ -18,31 +18,33 @@ type leaderPlanner struct {
 	findings []actors.Finding
 }
 
-// balance moves leaders from the node with the most to nodes with at least two fewer.
+// balanceLeaders moves leaders from the node with the most leaders to nodes with at least two
+// fewer.
 //
-// It waits until the controller has been active for a minute, all live nodes have reported, and no
-// replicas are moving. No group's leader moves twice in a minute. Transfers requested within that
-// minute count as done, because reports may not show them before the next plan, which would
-// overshoot.
-//
-// Nodes that are draining, stopping, down, only just back or out of disk space receive no leaders.
-// Nodes without a Kafka address give up theirs, unless no node has one.
-func (l *leaderPlanner) balance() {
+//   - It runs only when the controller has been active for a minute, all live nodes have sent a
+//     status report, and no replicas are moving.
+//   - It moves a group's leader at most once a minute.
+//   - It counts transfers requested in the last minute as done, so that stale reports cannot make
+//     it overshoot.
+//   - It gives no leaders to nodes that are draining, stopping, down, only just back or out of disk
+//     space.
+//   - It moves leaders off nodes without a Kafka address, unless no node has one.
+func (l *leaderPlanner) balanceLeaders() {
 	c := l.c
-	if l.openTargets > 0 || len(l.commands) > 0 || len(l.transfers) > 0 || c.now-c.termStart < c.cfg.MinuteTicks {
+	if l.movesInProgress > 0 || len(l.commands) > 0 || len(l.transfers) > 0 || c.nowTicks-c.termStartTick < c.cfg.MinuteTicks {
 		return
 	}
 	leaders := map[raftcore.NodeID]int{}
 	for _, n := range l.meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
-		if !c.alive(id) {
+		if !c.isAlive(id) {
 			continue
 		}
 		rep := c.freshReport(id)
 		if rep == nil {
 			return
 		}
-		if !l.draining(id) && !slices.Contains(c.view.Leaving, id) && !slices.Contains(c.view.Absent, id) && !rep.GetDiskFull() {
+		if !l.isDraining(id) && !slices.Contains(c.clusterView.Leaving, id) && !slices.Contains(c.clusterView.Absent, id) && !rep.GetDiskFull() {
 			leaders[id] = 0
 		}
 	}
@@ -50,7 +52,7 @@ func (l *leaderPlanner) balance() {
 	for _, g := range slices.Sorted(maps.Keys(c.leaderReports)) {
 		if report := c.leaderReport(g); report != nil {
 			node := report.node
-			if report.transferTo != 0 && c.now-c.lastTransfer[g] < c.cfg.MinuteTicks {
+			if report.transferTo != 0 && c.nowTicks-c.lastLeaderChangeTick[g] < c.cfg.MinuteTicks {
 				node = report.transferTo
 			}
 			if _, counts := leaders[node]; counts {
@@ -59,7 +61,7 @@ func (l *leaderPlanner) balance() {
 		}
 	}
 	for range c.cfg.Plan.Balance {
-		if !l.moveOneToKafkaNode(excluded, leaders) && !l.moveOne(leaders) {
+		if !l.moveLeaderToKafkaNode(excluded, leaders) && !l.moveOneLeader(leaders) {
 			return
 		}
 	}
@@ -83,13 +85,13 @@ func (l *leaderPlanner) excludeNonKafkaNodes(leaders map[raftcore.NodeID]int) (e
 	return excluded
 }
 
-// moveOneToKafkaNode requests one transfer from an excluded node to the eligible node with the
-// fewest leaders, and reports whether it did.
-func (l *leaderPlanner) moveOneToKafkaNode(excluded []raftcore.NodeID, leaders map[raftcore.NodeID]int) bool {
+// moveLeaderToKafkaNode requests one leadership transfer from a node without a Kafka address to the
+// eligible node with the fewest leaders. It reports whether it found a leader to move.
+func (l *leaderPlanner) moveLeaderToKafkaNode(excluded []raftcore.NodeID, leaders map[raftcore.NodeID]int) bool {
 	nodes := sortByLeaderCount(leaders)
 	for _, from := range excluded {
 		for _, to := range slices.Backward(nodes) {
-			if l.move(from, to) {
+			if l.requestLeaderMove(from, to) {
 				leaders[to]++
 				return true
 			}
@@ -105,28 +107,28 @@ func sortByLeaderCount(leaders map[raftcore.NodeID]int) []raftcore.NodeID {
 	})
 }
 
-// move requests the transfer of one group's leadership between two nodes. It returns false if no
-// group is eligible.
-func (l *leaderPlanner) move(from, to raftcore.NodeID) bool {
+// requestLeaderMove requests the transfer of one group's leadership between two nodes. It returns
+// false if no group is eligible.
+func (l *leaderPlanner) requestLeaderMove(from, to raftcore.NodeID) bool {
 	report, replica := l.findMovableGroup(from, to)
 	if report == nil {
 		return false
 	}
 	l.requestTransfer(report, replica)
-	l.c.lastTransfer[raftcore.GroupID(report.GetGroupId())] = l.c.now
+	l.c.lastLeaderChangeTick[raftcore.GroupID(report.GetGroupId())] = l.c.nowTicks
 	report.transferTo = to
 	return true
 }
 
-// moveOne requests one transfer that improves the balance, and updates the counts in leaders.
-func (l *leaderPlanner) moveOne(leaders map[raftcore.NodeID]int) bool {
+// moveOneLeader requests one transfer that improves the balance, and updates the counts in leaders.
+func (l *leaderPlanner) moveOneLeader(leaders map[raftcore.NodeID]int) bool {
 	nodes := sortByLeaderCount(leaders)
 	for _, from := range nodes {
 		for _, to := range slices.Backward(nodes) {
 			if leaders[from]-leaders[to] < 2 {
 				break
 			}
-			if l.move(from, to) {
+			if l.requestLeaderMove(from, to) {
 				leaders[from]--
 				leaders[to]++
 				return true
@@ -136,14 +138,15 @@ func (l *leaderPlanner) moveOne(leaders map[raftcore.NodeID]int) bool {
 	return false
 }
 
-// findMovableGroup returns a group whose leader is on node from and that has a caught-up voter on
-// node to. It favors a group whose preferred leader, the first replica, is on to.
+// findMovableGroup returns a Raft group whose leadership can move from node from to node to, where
+// the group needs a caught-up voter. It favors groups whose preferred leader (the first replica) is
+// on the destination node.
 func (l *leaderPlanner) findMovableGroup(from, to raftcore.NodeID) (found *groupReport, replica raftcore.ReplicaID) {
 	c := l.c
 	for _, id := range slices.Sorted(maps.Keys(c.leaderReports)) {
 		report := c.leaderReport(id)
-		last, moved := c.lastTransfer[id]
-		if report == nil || report.node != from || id == raftcore.MetadataGroup || moved && c.now-last < c.cfg.MinuteTicks || len(report.GetConfState().GetVotersOutgoing()) > 0 {
+		last, moved := c.lastLeaderChangeTick[id]
+		if report == nil || report.node != from || id == raftcore.MetadataGroup || moved && c.nowTicks-last < c.cfg.MinuteTicks || len(report.GetConfState().GetVotersOutgoing()) > 0 {
 			continue
 		}
 		g, ok := l.meta.Group(id)
@@ -154,7 +157,7 @@ func (l *leaderPlanner) findMovableGroup(from, to raftcore.NodeID) (found *group
 		if i < 0 || !slices.Contains(report.GetConfState().GetVoters(), uint64(g.Current[i].ID)) || slices.Contains(report.GetLagging(), uint64(g.Current[i].ID)) {
 			continue
 		}
-		if _, corrupt := c.corrupt[replicaKey{id, g.Current[i].ID}]; corrupt {
+		if _, corrupt := c.corruptReplicas[replicaKey{id, g.Current[i].ID}]; corrupt {
 			continue
 		}
 		if found == nil || i == 0 {
@@ -169,15 +172,15 @@ func (l *leaderPlanner) findMovableGroup(from, to raftcore.NodeID) (found *group
 
 // reportFindings adds findings for replicas that cannot be moved and for lagging followers.
 func (l *leaderPlanner) reportFindings() {
-	for _, n := range slices.Sorted(maps.Keys(l.stuck)) {
-		s := l.stuck[n]
+	for _, n := range slices.Sorted(maps.Keys(l.stuckNodes)) {
+		s := l.stuckNodes[n]
 		f := actors.Finding{
 			Node: n,
-			What: fmt.Sprintf("%d replicas cannot be moved off node %d, including a replica of %s", s.replicas, n, s.example),
+			What: fmt.Sprintf("%d replicas cannot be moved off node %d, including a replica of %s", s.replicaCount, n, s.examplePartition),
 			Why:  fmt.Sprintf("replicas must move off node %d (%s), but no other node can take them. Every other node is down, draining, low on disk space, or already in the same Raft group", n, s.reason),
 			Try:  "add a node: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join " + l.liveClientAddr(n),
 		}
-		if l.draining(n) {
+		if l.isDraining(n) {
 			f.Try = fmt.Sprintf("%s. To cancel the drain instead: mrctl node drain %d --cancel", f.Try, n)
 		}
 		l.addFinding(f)
@@ -196,7 +199,7 @@ func (l *leaderPlanner) addFinding(f actors.Finding) {
 // liveClientAddr returns the client address of a live node other than n, or a placeholder.
 func (l *leaderPlanner) liveClientAddr(n raftcore.NodeID) string {
 	for _, node := range l.meta.Nodes() {
-		if id := raftcore.NodeID(node.GetNodeId()); id != n && l.c.alive(id) {
+		if id := raftcore.NodeID(node.GetNodeId()); id != n && l.c.isAlive(id) {
 			return node.GetClientAddr()
 		}
 	}
@@ -215,10 +218,10 @@ func (l *leaderPlanner) reportLag(report *groupReport) {
 		if id == raftcore.MetadataGroup {
 			n = raftcore.NodeID(r)
 		}
-		if _, failed := l.c.failed[replicaKey{id, raftcore.ReplicaID(r)}]; failed {
+		if _, failed := l.c.failedReplicas[replicaKey{id, raftcore.ReplicaID(r)}]; failed {
 			continue
 		}
-		if _, member := l.meta.Node(n); !member || !l.c.alive(n) || l.c.now-report.laggingSince[r] < lagWarningTimeouts*l.c.cfg.ElectionTicks {
+		if _, member := l.meta.Node(n); !member || !l.c.isAlive(n) || l.c.nowTicks-report.laggingSince[r] < lagWarningTimeouts*l.c.cfg.ElectionTicks {
 			continue
 		}
 		why := "the replica has lagged behind its leader (node %d) for more than %d election timeouts"

@@ -15,60 +15,66 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// Limits of the Controller. PlanLimits overrides those that apply to plans.
+// Limits of the Controller. Those that apply per plan are defaults, which actors.PlanLimits can
+// override.
 const (
-	plansPerElectionTimeout = 2
-	targetsOpenMax          = 8
-	commandsPerPlanMax      = 32
-	confirmationsPerPlanMax = 256
-	transfersPerPlanMax     = 32
-	balancePerPlanMax       = 4
-	findingsMax             = 50
-	// Durations, in election timeouts.
-	warmupTimeouts         = 2  // a new Controller collects reports for this long before it acts
-	reportExpiryTimeouts   = 3  // older node reports are ignored
-	proposalExpiryTimeouts = 10 // a proposal without a result is then considered lost
-	drainTransferTimeouts  = 3  // wait for a draining leader's transfer before moving its replica
-	lagWarningTimeouts     = 5  // lag that lasts this long becomes a finding
-	groupsPerReportMax     = 1000
+	plansPerElectionTimeout         = 2
+	concurrentMovesMax              = 8
+	commandsPerPlanMax              = 32
+	deletionConfirmationsPerPlanMax = 256
+	transfersPerPlanMax             = 32
+	leaderBalancesPerPlanMax        = 4
+	findingsMax                     = 50
+	// The following durations are in election timeouts.
+	// A new Controller collects node status reports this long before acting.
+	warmupElectionTimeouts = 2
+	reportExpiryTimeouts   = 3  // node status reports older than this are ignored
+	proposalExpiryTimeouts = 10 // a proposal without a result after this long counts as lost
+	// How long a replica move waits for leadership to leave a draining node.
+	drainTransferTimeouts = 3
+	lagWarningTimeouts    = 5 // a replica that lags this long is reported as a health finding
+	groupsPerReportMax    = 1000
 )
 
 func withDefaults(l actors.PlanLimits) actors.PlanLimits {
 	return actors.PlanLimits{
-		TargetsOpen: cmp.Or(l.TargetsOpen, targetsOpenMax), Commands: cmp.Or(l.Commands, commandsPerPlanMax),
-		Confirmations: cmp.Or(l.Confirmations, confirmationsPerPlanMax), Transfers: cmp.Or(l.Transfers, transfersPerPlanMax),
-		Balance: cmp.Or(l.Balance, balancePerPlanMax),
+		TargetsOpen: cmp.Or(l.TargetsOpen, concurrentMovesMax), Commands: cmp.Or(l.Commands, commandsPerPlanMax),
+		Confirmations: cmp.Or(l.Confirmations, deletionConfirmationsPerPlanMax), Transfers: cmp.Or(l.Transfers, transfersPerPlanMax),
+		Balance: cmp.Or(l.Balance, leaderBalancesPerPlanMax),
 	}
 }
 
 // controller is the Controller actor. It acts only while its node leads the metadata group. Its
-// inputs are a Watch on every tick and a Reported from each node a few times per election timeout.
-// It periodically builds a plan, proposes the plan's commands to the metadata replica, and sends
-// AskTransfer to the Router.
+// inputs are a ClusterTick on every tick and a NodeReportReceived from each node a few times per
+// election timeout. It periodically builds a plan, proposes the plan's commands to the metadata
+// replica, and sends LeaderTransferRequest to the Router.
 //
 // It holds no essential state, so a new controller on another node makes the same plan from the
 // same inputs. Two concurrent controllers are harmless, because the state machine rejects outdated
 // commands.
 type controller struct {
-	cfg  actors.ControllerConfig
-	now  int // current time, in ticks
-	view *Watch
-	// term is the metadata term in which the controller is active, or 0. termStart is the tick at
-	// which it became active.
-	term      uint64
-	termStart int
-	// pending counts the proposals without a result. pendingSince is the tick of the first one.
-	pending, pendingSince int
+	cfg         actors.ControllerConfig
+	nowTicks    int // current time, in ticks
+	clusterView *Watch
+	// term is the metadata term in which the controller is active, or 0. termStartTick is the tick
+	// at which it became active.
+	term          uint64
+	termStartTick int
+	// pendingProposals counts the proposals without a result. pendingSinceTick is the tick of the
+	// first one.
+	pendingProposals, pendingSinceTick int
 
-	reports       map[raftcore.NodeID]*nodeReport
-	leaderReports map[raftcore.GroupID]*groupReport
-	failed        map[replicaKey]failure
-	corrupt       map[replicaKey]corruption
-	lastTransfer  map[raftcore.GroupID]int // tick of the last observed or requested leader change
-	// Tick of the first transfer request to a draining leader.
-	drainAskedAt map[raftcore.GroupID]int
-	// lastSpacePurge is the tick at which deleted topics were last purged to free disk space, or 0.
-	lastSpacePurge int
+	nodeReports          map[raftcore.NodeID]*nodeReport
+	leaderReports        map[raftcore.GroupID]*groupReport
+	failedReplicas       map[replicaKey]replicaFailure
+	corruptReplicas      map[replicaKey]replicaCorruption
+	lastLeaderChangeTick map[raftcore.GroupID]int // tick of the last observed or requested leader change
+	// drainTransferTick holds, for each Raft group, the tick at which its leader on a draining node
+	// was first asked to transfer leadership.
+	drainTransferTick map[raftcore.GroupID]int
+	// lastDiskFullPurgeTick is the tick at which deleted topics were last purged to free disk
+	// space, or 0.
+	lastDiskFullPurgeTick int
 }
 
 type replicaKey struct {
@@ -76,19 +82,19 @@ type replicaKey struct {
 	replica raftcore.ReplicaID
 }
 
-// nodeReport is a node's latest report and the tick at which it arrived.
+// nodeReport is a node's latest status report and the tick at which it arrived.
 type nodeReport struct {
-	at     int
-	report *raftv1.NodeReport
+	receivedTick int
+	report       *raftv1.NodeReport
 }
 
-// groupReport is the latest report from a group's leader.
+// groupReport is the latest status that a Raft group's leader has reported for the group.
 type groupReport struct {
-	at             int
-	node           raftcore.NodeID
-	transferTo     raftcore.NodeID // target of a requested balancing transfer, or 0
-	laggingSince   map[uint64]int  // by replica ID, the tick at which the lag was first reported
-	transfersAsked int             // transfers requested because this leader is corrupt
+	receivedTick           int
+	node                   raftcore.NodeID
+	transferTo             raftcore.NodeID // destination of a requested leader balancing transfer, or 0
+	laggingSince           map[uint64]int  // by replica ID, the tick at which the lag was first reported
+	corruptLeaderTransfers int             // transfers requested because this leader is corrupt
 	*raftv1.LedGroup
 }
 
@@ -138,20 +144,20 @@ func (c *controller) Receive(ctx actor.Context) {
 }
 
 func (c *controller) onTick(ctx actor.Context, w *Watch) {
-	c.now++
-	c.view = w
+	c.nowTicks++
+	c.clusterView = w
 	if term := w.leaderTerm(); term != c.term {
 		c.reset(term)
 	}
-	if c.pending > 0 && c.now-c.pendingSince > proposalExpiryTimeouts*c.cfg.ElectionTicks {
-		c.pending = 0
+	if c.pendingProposals > 0 && c.nowTicks-c.pendingSinceTick > proposalExpiryTimeouts*c.cfg.ElectionTicks {
+		c.pendingProposals = 0
 	}
-	if c.term == 0 || c.pending > 0 || c.now-c.termStart < warmupTimeouts*c.cfg.ElectionTicks || c.now%max(1, c.cfg.ElectionTicks/plansPerElectionTimeout) != 0 {
+	if c.term == 0 || c.pendingProposals > 0 || c.nowTicks-c.termStartTick < warmupElectionTimeouts*c.cfg.ElectionTicks || c.nowTicks%max(1, c.cfg.ElectionTicks/plansPerElectionTimeout) != 0 {
 		return
 	}
 	p := newPlan(c)
 	p.build()
-	c.execute(ctx, p)
+	c.executePlan(ctx, p)
 }
 
 // leaderTerm returns the term in which this node leads the metadata group, or 0 if it does not.
@@ -164,27 +170,29 @@ func (w *Watch) leaderTerm() uint64 {
 
 // reset clears all state and starts the given term. Term 0 deactivates the controller.
 func (c *controller) reset(term uint64) {
-	c.term, c.termStart, c.pending, c.lastSpacePurge = term, c.now, 0, 0
-	c.reports, c.leaderReports = map[raftcore.NodeID]*nodeReport{}, map[raftcore.GroupID]*groupReport{}
-	c.failed, c.lastTransfer, c.drainAskedAt = map[replicaKey]failure{}, map[raftcore.GroupID]int{}, map[raftcore.GroupID]int{}
-	c.corrupt = map[replicaKey]corruption{}
-	c.publish(nil)
+	c.term, c.termStartTick, c.pendingProposals, c.lastDiskFullPurgeTick = term, c.nowTicks, 0, 0
+	c.nodeReports, c.leaderReports = map[raftcore.NodeID]*nodeReport{}, map[raftcore.GroupID]*groupReport{}
+	c.failedReplicas, c.lastLeaderChangeTick, c.drainTransferTick = map[replicaKey]replicaFailure{}, map[raftcore.GroupID]int{}, map[raftcore.GroupID]int{}
+	c.corruptReplicas = map[replicaKey]replicaCorruption{}
+	c.publishFindings(nil)
 }
 
 // pruneDeleted drops the state of groups and replicas that are no longer in the metadata.
 func (c *controller) pruneDeleted() {
 	deleted := func(g raftcore.GroupID) bool {
-		_, _, ok := c.view.Meta.Partition(g)
+		_, _, ok := c.clusterView.Meta.Partition(g)
 		return !ok && g != raftcore.MetadataGroup
 	}
 	maps.DeleteFunc(c.leaderReports, func(g raftcore.GroupID, _ *groupReport) bool { return deleted(g) })
-	maps.DeleteFunc(c.lastTransfer, func(g raftcore.GroupID, _ int) bool { return deleted(g) })
-	maps.DeleteFunc(c.drainAskedAt, func(g raftcore.GroupID, _ int) bool { return deleted(g) })
-	maps.DeleteFunc(c.failed, func(k replicaKey, _ failure) bool { return k.group != raftcore.MetadataGroup && c.nodeOf(k) == 0 })
-	maps.DeleteFunc(c.corrupt, func(k replicaKey, _ corruption) bool { return deleted(k.group) })
+	maps.DeleteFunc(c.lastLeaderChangeTick, func(g raftcore.GroupID, _ int) bool { return deleted(g) })
+	maps.DeleteFunc(c.drainTransferTick, func(g raftcore.GroupID, _ int) bool { return deleted(g) })
+	maps.DeleteFunc(c.failedReplicas, func(k replicaKey, _ replicaFailure) bool {
+		return k.group != raftcore.MetadataGroup && c.nodeOf(k) == 0
+	})
+	maps.DeleteFunc(c.corruptReplicas, func(k replicaKey, _ replicaCorruption) bool { return deleted(k.group) })
 }
 
-func (c *controller) publish(f []actors.Finding) {
+func (c *controller) publishFindings(f []actors.Finding) {
 	if c.cfg.Board != nil {
 		c.cfg.Board.Store(f)
 	}
@@ -195,18 +203,18 @@ func (c *controller) onReport(from raftcore.NodeID, rep *raftv1.NodeReport) {
 	if c.term == 0 {
 		return
 	}
-	c.reports[from] = &nodeReport{c.now, rep}
+	c.nodeReports[from] = &nodeReport{c.nowTicks, rep}
 	for _, g := range rep.GetLed() {
 		id := raftcore.GroupID(g.GetGroupId())
 		before := c.leaderReports[id]
 		if before != nil && before.GetTerm() > g.GetTerm() {
 			continue
 		}
-		report := &groupReport{at: c.now, node: from, LedGroup: g, laggingSince: before.updateLaggingSince(g, c.now)}
+		report := &groupReport{receivedTick: c.nowTicks, node: from, LedGroup: g, laggingSince: before.updateLaggingSince(g, c.nowTicks)}
 		if before != nil && before.node == from {
-			report.transferTo, report.transfersAsked = before.transferTo, before.transfersAsked
+			report.transferTo, report.corruptLeaderTransfers = before.transferTo, before.corruptLeaderTransfers
 		} else if before != nil {
-			c.lastTransfer[id] = c.now
+			c.lastLeaderChangeTick[id] = c.nowTicks
 		}
 		c.leaderReports[id] = report
 	}
@@ -233,35 +241,35 @@ func (n *groupReport) updateLaggingSince(g *raftv1.LedGroup, now int) map[uint64
 }
 
 func (c *controller) nodeOf(k replicaKey) raftcore.NodeID {
-	if c.view == nil {
+	if c.clusterView == nil {
 		return 0
 	}
-	g, _ := c.view.Meta.Group(k.group)
+	g, _ := c.clusterView.Meta.Group(k.group)
 	n, _ := g.Node(k.replica)
 	return n
 }
 
-// execute publishes a plan's findings and sends its commands and requests.
-func (c *controller) execute(ctx actor.Context, p *plan) {
-	c.publish(p.findings)
+// executePlan publishes a plan's findings and sends its commands and requests.
+func (c *controller) executePlan(ctx actor.Context, p *plan) {
+	c.publishFindings(p.findings)
 	for _, command := range p.commands {
 		payload, err := proto.Marshal(command)
 		if err != nil { // Marshal fails only on invalid UTF-8, which these commands never contain
 			panic(fmt.Errorf("encode controller command: %w", err))
 		}
-		if c.pending == 0 {
-			c.pendingSince = c.now
+		if c.pendingProposals == 0 {
+			c.pendingSinceTick = c.nowTicks
 		}
-		c.pending++
+		c.pendingProposals++
 		c.cfg.Counters.ControllerCommands.Add(1)
 		c.cfg.Logger.Info("controller is proposing a metadata command", "command", command.String())
-		ctx.Send(c.view.Replica, &actors.Propose{Payload: payload, Reply: &commandReply{ctx.ActorSystem().Root, ctx.Self(), c.term, command}})
+		ctx.Send(c.clusterView.Replica, &actors.Propose{Payload: payload, Reply: &commandReply{ctx.ActorSystem().Root, ctx.Self(), c.term, command}})
 	}
 	if p.finalizeVersion > 0 {
 		ctx.Send(ctx.Parent(), &AskRaise{Version: p.finalizeVersion})
 	}
 	for _, ask := range p.transfers {
-		c.lastTransfer[ask.Group] = c.now
+		c.lastLeaderChangeTick[ask.Group] = c.nowTicks
 		c.cfg.Counters.ControllerTransfers.Add(1)
 		c.cfg.Logger.Info("controller is requesting a leadership transfer", "group", ask.Group, "node", ask.Node, "to", ask.To)
 		ctx.Send(ctx.Parent(), &ask)
@@ -272,7 +280,7 @@ func (c *controller) onResult(m *commandResult) {
 	if m.term != c.term {
 		return
 	}
-	c.pending = max(0, c.pending-1)
+	c.pendingProposals = max(0, c.pendingProposals-1)
 	switch err, _ := m.result.Outcome.Value.(error); {
 	case m.result.Err != nil:
 		c.cfg.Logger.Info("controller could not confirm that its change to the cluster metadata was applied", "command", m.command.String(), "err", m.result.Err)
@@ -281,29 +289,29 @@ func (c *controller) onResult(m *commandResult) {
 	}
 }
 
-// alive reports whether a node has sent a message recently.
-func (c *controller) alive(n raftcore.NodeID) bool {
-	return n == c.cfg.Node || c.view.Silence[n] < c.view.SilenceMax
+// isAlive reports whether a node has sent a message recently.
+func (c *controller) isAlive(n raftcore.NodeID) bool {
+	return n == c.cfg.Node || c.clusterView.Silence[n] < c.clusterView.SilenceMax
 }
 
-// freshReport returns a node's latest report, or nil if there is none or it has expired.
+// freshReport returns a node's latest status report, or nil if there is none or it has expired.
 func (c *controller) freshReport(n raftcore.NodeID) *raftv1.NodeReport {
-	report := c.reports[n]
-	if report == nil || c.now-report.at > reportExpiryTimeouts*c.cfg.ElectionTicks {
+	report := c.nodeReports[n]
+	if report == nil || c.nowTicks-report.receivedTick > reportExpiryTimeouts*c.cfg.ElectionTicks {
 		return nil
 	}
 	return report.report
 }
 
-// leaderReport returns the latest report of a group's leader, or nil if there is none or it has
-// expired.
+// leaderReport returns the latest status reported by a Raft group's leader, or nil if there is none
+// or it has expired.
 func (c *controller) leaderReport(g raftcore.GroupID) *groupReport {
 	report := c.leaderReports[g]
 	if report == nil {
 		return nil
 	}
 	rep := c.freshReport(report.node)
-	if rep == nil || c.now-report.at > reportExpiryTimeouts*c.cfg.ElectionTicks*(1+int(rep.GetLedCount())/c.cfg.LedPerReportMax) {
+	if rep == nil || c.nowTicks-report.receivedTick > reportExpiryTimeouts*c.cfg.ElectionTicks*(1+int(rep.GetLedCount())/c.cfg.LedPerReportMax) {
 		return nil
 	}
 	return report
@@ -311,17 +319,17 @@ func (c *controller) leaderReport(g raftcore.GroupID) *groupReport {
 
 // evictionReason returns why a replica must move off its node, or "" if it can stay.
 func (c *controller) evictionReason(g raftcore.GroupID, m metadata.Member) string {
-	n, member := c.view.Meta.Node(m.Node)
+	n, member := c.clusterView.Meta.Node(m.Node)
 	replace := c.cfg.ReplaceAfterTicks
-	f, failed := c.failed[replicaKey{g, m.ID}]
+	f, failed := c.failedReplicas[replicaKey{g, m.ID}]
 	switch {
 	case !member:
 		return "the node was removed from the cluster"
 	case n.GetState() == metav1.NodeState_NODE_STATE_DRAINING:
 		return "the node is being drained"
-	case replace > 0 && m.Node != c.cfg.Node && c.view.Silence[m.Node] >= replace:
+	case replace > 0 && m.Node != c.cfg.Node && c.clusterView.Silence[m.Node] >= replace:
 		return "the node has been unreachable for too long"
-	case replace > 0 && failed && c.now-f.since >= replace:
+	case replace > 0 && failed && c.nowTicks-f.firstReportedTick >= replace:
 		return "a replica on the node failed and did not recover in time"
 	}
 	return ""

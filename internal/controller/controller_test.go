@@ -14,15 +14,15 @@ import (
 
 func TestControllerActsOnlyAsWarmedUpLeader(t *testing.T) {
 	r := newTestCluster(t, 50, "", "", "", "")
-	r.leads = false
+	r.isMetadataLeader = false
 	r.createTopic("t", 1, 3)
 	r.drain(1)
 	r.tick(100)
 	if len(r.log) != 0 {
 		t.Fatalf("a follower's controller acts: %v", r.log)
 	}
-	r.leads = true
-	r.tick(warmupTimeouts*testElectionTicks - 1)
+	r.isMetadataLeader = true
+	r.tick(warmupElectionTimeouts*testElectionTicks - 1)
 	if len(r.log) != 0 {
 		t.Fatalf("it acts before it has looked around: %v", r.log)
 	}
@@ -31,8 +31,8 @@ func TestControllerActsOnlyAsWarmedUpLeader(t *testing.T) {
 		t.Fatalf("the voters of the metadata group are not recorded: %v", r.log)
 	}
 	r.tick(200)
-	r.wantOn(2, 2, 3, 4)
-	r.leads, r.term = false, 6
+	r.wantReplicasOn(2, 2, 3, 4)
+	r.isMetadataLeader, r.term = false, 6
 	r.tick(1)
 	r.log = nil
 	r.drain(2)
@@ -69,11 +69,11 @@ func TestDrainMovesLeadersReplicasAndVoters(t *testing.T) {
 	}
 }
 
-func TestPlanLimitsOpenTargets(t *testing.T) {
+func TestPlanLimitsConcurrentMoves(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "", "")
 	r.createTopic("t", 30, 3)
 	r.tick(40)
-	r.frozen = true
+	r.freezeMoves = true
 	r.drain(1)
 	r.tick(400)
 	open := 0
@@ -83,8 +83,8 @@ func TestPlanLimitsOpenTargets(t *testing.T) {
 		}
 		return true
 	})
-	if open != targetsOpenMax {
-		t.Fatalf("%d targets are open, want %d", open, targetsOpenMax)
+	if open != concurrentMovesMax {
+		t.Fatalf("%d targets are open, want %d", open, concurrentMovesMax)
 	}
 }
 
@@ -115,7 +115,7 @@ func TestDrainProceedsIfTransferIsIgnored(t *testing.T) {
 	r.tick(40)
 	r.drain(1)
 	r.tick(200)
-	r.wantOn(2, 2, 3, 4)
+	r.wantReplicasOn(2, 2, 3, 4)
 	if r.countLogged("transfer 2 from 1") < 2 {
 		t.Fatalf("%v", r.log)
 	}
@@ -125,14 +125,14 @@ func TestReplaceDeadNodeAfterTimeout(t *testing.T) {
 	r := newTestCluster(t, 80, "", "", "", "")
 	r.createTopic("t", 2, 3)
 	r.tick(40)
-	r.silence[2] = 1
+	r.silentTicks[2] = 1
 	for _, g := range r.groups {
 		if g.leader == 2 {
 			g.leader, g.term = g.members[1].Node, g.term+1
 		}
 	}
 	r.tick(75)
-	r.wantOn(2, 1, 2, 3)
+	r.wantReplicasOn(2, 1, 2, 3)
 	r.tick(100)
 	for g := range r.groups {
 		if on, atRest := r.nodesOf(g); slices.Contains(on, 2) || !atRest {
@@ -151,23 +151,23 @@ func TestReplaceDeadNodeAfterTimeout(t *testing.T) {
 func TestReplaceDisabledByZeroTimeout(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "", "")
 	r.createTopic("t", 1, 3)
-	r.silence[2] = 1
+	r.silentTicks[2] = 1
 	r.tick(5000)
-	r.wantOn(2, 1, 2, 3)
+	r.wantReplicasOn(2, 1, 2, 3)
 }
 
-func TestTargetSupersededWhenNodeDies(t *testing.T) {
+func TestMoveRedirectedWhenNodeDies(t *testing.T) {
 	r := newTestCluster(t, 80, "", "", "", "", "")
 	r.createTopic("t", 1, 3)
 	r.tick(40)
-	r.frozen = true
+	r.freezeMoves = true
 	r.apply(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{2, 3, 4}}}})
 	r.tick(40)
-	r.silence[4] = 1
+	r.silentTicks[4] = 1
 	r.tick(120)
-	r.frozen = false
+	r.freezeMoves = false
 	r.tick(40)
-	r.wantOn(2, 1, 2, 3) // node 1 has the lowest load and still has its replica
+	r.wantReplicasOn(2, 1, 2, 3) // node 1 has the lowest load and still has its replica
 }
 
 func TestReplaceRemovedNodeImmediately(t *testing.T) {
@@ -176,7 +176,7 @@ func TestReplaceRemovedNodeImmediately(t *testing.T) {
 	r.tick(40)
 	r.apply(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: 3, Force: true}}})
 	r.tick(40)
-	r.wantOn(2, 1, 2, 4)
+	r.wantReplicasOn(2, 1, 2, 4)
 	if !slices.Equal(r.voters, []raftcore.NodeID{1, 2, 4}) {
 		t.Fatalf("voters %v", r.voters)
 	}
@@ -189,9 +189,9 @@ func TestReplaceFailedReplicaAfterTimeout(t *testing.T) {
 		rep.Failed = append(rep.Failed, &raftv1.FailedReplica{GroupId: 2, ReplicaId: 3, Reason: "planted"})
 	}
 	r.tick(70)
-	r.wantOn(2, 1, 2, 3)
+	r.wantReplicasOn(2, 1, 2, 3)
 	r.tick(60)
-	r.wantOn(2, 1, 2, 4)
+	r.wantReplicasOn(2, 1, 2, 4)
 }
 
 func TestReplaceSpreadsRacksAndSkipsFullDisk(t *testing.T) {
@@ -199,16 +199,16 @@ func TestReplaceSpreadsRacksAndSkipsFullDisk(t *testing.T) {
 	r.createTopic("t", 1, 3)
 	r.editReport[5] = func(rep *raftv1.NodeReport) { rep.DiskFull = true }
 	r.tick(40)
-	r.wantOn(2, 1, 2, 3)
+	r.wantReplicasOn(2, 1, 2, 3)
 	r.drain(3)
 	r.tick(100)
-	r.wantOn(2, 1, 2, 6) // node 4 is in rack a, and node 5's disk is full
+	r.wantReplicasOn(2, 1, 2, 6) // node 4 is in rack a, and node 5's disk is full
 }
 
-func TestTargetSettlesOnlyOnExactMembership(t *testing.T) {
+func TestMoveCompletesOnlyOnExactMembership(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "", "")
 	r.createTopic("t", 1, 3)
-	r.frozen = true
+	r.freezeMoves = true
 	r.tick(40)
 	out := r.apply(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{1, 2, 4}}}})
 	target := out.Value.(*metadata.Target)
@@ -223,20 +223,20 @@ func TestTargetSettlesOnlyOnExactMembership(t *testing.T) {
 	wantOpen("where it was")
 	g.members = target.Voters
 	wantOpen("by a leader that has not received the target")
-	g.target = target.ID
+	g.targetID = target.ID
 	r.editReport[g.leader] = func(rep *raftv1.NodeReport) { rep.Led[0].ConfState.VotersOutgoing = []uint64{1, 2, 3} }
 	wantOpen("in a joint configuration")
 	r.editReport[g.leader] = func(rep *raftv1.NodeReport) { rep.Led[0].ConfState.Learners = []uint64{9} }
 	wantOpen("with a learner too many")
 	delete(r.editReport, g.leader)
 	r.tick(10)
-	r.wantOn(2, 1, 2, 4)
+	r.wantReplicasOn(2, 1, 2, 4)
 }
 
-func TestTargetIgnoresStaleLeaderReport(t *testing.T) {
+func TestMoveIgnoresStaleLeaderReport(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "", "")
 	r.createTopic("t", 1, 3)
-	r.frozen = true
+	r.freezeMoves = true
 	r.tick(40)
 	out := r.apply(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 2, Voters: []uint64{1, 2, 4}}}})
 	target := out.Value.(*metadata.Target)
@@ -274,7 +274,7 @@ func TestBalanceEvensLeadersWithCooldown(t *testing.T) {
 		t.Fatalf("controller acted on a balanced cluster: %v", r.log[moves:])
 	}
 	// Node 2 gives up its leaderships and is about to stop, so none may move back.
-	r.leaving = []raftcore.NodeID{2}
+	r.stoppingNodes = []raftcore.NodeID{2}
 	for _, g := range groups {
 		if r.groups[g].leader == 2 {
 			r.groups[g].leader, r.groups[g].term = 1+2*(raftcore.NodeID(g)%2), r.groups[g].term+1
@@ -284,12 +284,12 @@ func TestBalanceEvensLeadersWithCooldown(t *testing.T) {
 	if len(r.log) != moves {
 		t.Fatalf("leadership is given back to a node that is about to stop: %v", r.log[moves:])
 	}
-	r.leaving, r.absent = nil, []raftcore.NodeID{2}
+	r.stoppingNodes, r.unstableNodes = nil, []raftcore.NodeID{2}
 	r.tick(150)
 	if len(r.log) != moves {
 		t.Fatalf("leadership is given to a node that may be down, or is just back: %v", r.log[moves:])
 	}
-	r.absent = nil
+	r.unstableNodes = nil
 	r.editReport[2] = func(rep *raftv1.NodeReport) { rep.DiskFull = true }
 	r.tick(150)
 	if len(r.log) != moves {
@@ -338,13 +338,13 @@ func TestBalanceCountsPendingTransfers(t *testing.T) {
 func TestFindingReportsPersistentLag(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "")
 	r.createTopic("t", 1, 3)
-	r.groups[2].lagging = []uint64{2}
+	r.groups[2].laggingReplicas = []uint64{2}
 	r.tick(30)
 	if f := r.board.Load(); len(f) != 0 {
 		t.Fatalf("too early: %v", f)
 	}
 	r.tick(55)
-	r.groups[2].lagging = []uint64{2, 3} // replica 3 lags only briefly
+	r.groups[2].laggingReplicas = []uint64{2, 3} // replica 3 lags only briefly
 	r.tick(5)
 	if f := r.board.Load(); len(f) != 1 || !strings.Contains(f[0].What, "group 2 on node 2 lags behind") {
 		t.Fatalf("%v", f)
@@ -358,7 +358,7 @@ func TestFindingReportsPersistentLag(t *testing.T) {
 		t.Fatalf("%v", f)
 	}
 	delete(r.editReport, 2)
-	r.silence[2] = 20 // the lag of a dead node is not reported
+	r.silentTicks[2] = 20 // the lag of a dead node is not reported
 	r.tick(10)
 	if f := r.board.Load(); len(f) != 0 {
 		t.Fatalf("%v", f)
@@ -369,7 +369,7 @@ func TestFindingOmitsLagOfRemovedNode(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "")
 	r.createTopic("t", 1, 3)
 	r.tick(40)
-	r.groups[2].lagging = []uint64{2}
+	r.groups[2].laggingReplicas = []uint64{2}
 	r.apply(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: 2, Force: true}}})
 	r.tick(100)
 	if f := r.board.Load(); len(f) != 1 || !strings.Contains(f[0].What, "cannot be moved off node 2") {
@@ -377,7 +377,7 @@ func TestFindingOmitsLagOfRemovedNode(t *testing.T) {
 	}
 }
 
-func TestVotersWaitForRestartingSpare(t *testing.T) {
+func TestVoterRemovalWaitsForRestartingNode(t *testing.T) {
 	for name, c := range map[string]struct {
 		comes bool
 		want  []raftcore.NodeID
@@ -385,13 +385,13 @@ func TestVotersWaitForRestartingSpare(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newTestCluster(t, 0, make([]string, 4)...)
 			r.drain(2)
-			r.silence[4] = 1
+			r.silentTicks[4] = 1
 			r.tick(50)
 			if !slices.Equal(r.voters, []raftcore.NodeID{1, 2, 3}) {
 				t.Fatalf("%v while node 4 may come back; %v", r.voters, r.log)
 			}
 			if c.comes {
-				delete(r.silence, 4)
+				delete(r.silentTicks, 4)
 			}
 			r.tick(100)
 			if got := slices.Sorted(slices.Values(r.voters)); !slices.Equal(got, c.want) {
@@ -401,7 +401,7 @@ func TestVotersWaitForRestartingSpare(t *testing.T) {
 	}
 }
 
-func TestVotersOfMetadataGroup(t *testing.T) {
+func TestMetadataVoterSelection(t *testing.T) {
 	for _, c := range []struct {
 		name           string
 		nodes          int
@@ -428,17 +428,17 @@ func TestVotersOfMetadataGroup(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			r := newTestCluster(t, 80, make([]string, c.nodes)...)
 			r.voters = c.now
-			r.leads = false
+			r.isMetadataLeader = false
 			r.tick(1)
-			r.frozen = true
+			r.freezeMoves = true
 			for _, n := range c.dead {
-				r.silence[n] = 100
+				r.silentTicks[n] = 100
 			}
 			for _, n := range c.draining {
 				r.drain(uint64(n))
 			}
-			r.leads = true
-			r.frozen = false
+			r.isMetadataLeader = true
+			r.freezeMoves = false
 			r.tick(100)
 			if got := slices.Sorted(slices.Values(r.voters)); !slices.Equal(got, c.want) {
 				t.Fatalf("%v, want %v; %v", got, c.want, r.log)

@@ -7,8 +7,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// coordinatorsDefault is the default number of coordinator groups. It is enough to spread consumer
-// groups over the nodes, and few enough that they need not quiesce.
+// coordinatorsDefault is the default number of Raft groups that coordinate consumer groups. It is
+// enough to spread the load over the nodes, and few enough that their heartbeats are cheap.
 const coordinatorsDefault = 16
 
 // planCoordinators creates the coordinator groups. It waits until all bootstrap nodes have

@@ -23,44 +23,45 @@ import (
 // machine, commits commands immediately, and moves groups straight to their targets. Actors run
 // only during tick.
 type testCluster struct {
-	t          *testing.T
-	disp       *queueDispatcher
-	system     *actor.ActorSystem
-	controller *actor.PID
-	meta       *actor.PID
-	parent     *actor.PID
-	machine    *metadata.Machine
-	board      actors.FindingBoard
-	leads      bool
-	term       uint64
-	voters     []raftcore.NodeID // voters of the metadata group
-	silence    map[raftcore.NodeID]int
-	leaving    []raftcore.NodeID
-	absent     []raftcore.NodeID
-	groups     map[raftcore.GroupID]*testGroup
-	// Modifies a node's report before it is sent.
+	t                *testing.T
+	dispatcher       *queueDispatcher
+	system           *actor.ActorSystem
+	controller       *actor.PID
+	metadataReplica  *actor.PID
+	parent           *actor.PID
+	machine          *metadata.Machine
+	board            actors.FindingBoard
+	isMetadataLeader bool
+	term             uint64
+	voters           []raftcore.NodeID // voters of the metadata group
+	silentTicks      map[raftcore.NodeID]int
+	stoppingNodes    []raftcore.NodeID
+	unstableNodes    []raftcore.NodeID
+	groups           map[raftcore.GroupID]*testRaftGroup
+	// editReport modifies a node's status report before it is sent.
 	editReport map[raftcore.NodeID]func(*raftv1.NodeReport)
-	// Groups do not move to their targets.
-	frozen bool
-	// Leaders ignore transfer requests.
+	// freezeMoves keeps Raft groups from moving to their target replica sets.
+	freezeMoves bool
+	// ignoreTransfers makes leaders ignore leadership transfer requests.
 	ignoreTransfers bool
-	// Queue transfer requests for the test to apply.
+	// delayTransfers queues leadership transfer requests in delayedTransfers, for the test to
+	// apply.
 	delayTransfers   bool
 	delayedTransfers []*AskTransfer
-	// History of commands and transfers.
+	// log lists the commands and leadership transfers that the Controller has issued.
 	log []string
-	// Cluster version of applied commands.
+	// entryVersion is the cluster version with which commands are applied.
 	entryVersion raftcore.Version
-	// The time according to a majority of nodes.
+	// time is the wall-clock time according to a majority of nodes.
 	time actors.Time
 }
 
-type testGroup struct {
-	leader  raftcore.NodeID
-	term    uint64
-	members []metadata.Member
-	target  uint64
-	lagging []uint64
+type testRaftGroup struct {
+	leader          raftcore.NodeID
+	term            uint64
+	members         []metadata.Member
+	targetID        uint64
+	laggingReplicas []uint64
 }
 
 const testElectionTicks = 10
@@ -69,8 +70,8 @@ const testElectionTicks = 10
 // metadata voters.
 func newTestCluster(t *testing.T, replaceAfter int, racks ...string) *testCluster {
 	t.Helper()
-	r := &testCluster{t: t, disp: &queueDispatcher{}, leads: true, term: 5, voters: []raftcore.NodeID{1, 2, 3},
-		silence: map[raftcore.NodeID]int{}, groups: map[raftcore.GroupID]*testGroup{}, editReport: map[raftcore.NodeID]func(*raftv1.NodeReport){}}
+	r := &testCluster{t: t, dispatcher: &queueDispatcher{}, isMetadataLeader: true, term: 5, voters: []raftcore.NodeID{1, 2, 3},
+		silentTicks: map[raftcore.NodeID]int{}, groups: map[raftcore.GroupID]*testRaftGroup{}, editReport: map[raftcore.NodeID]func(*raftv1.NodeReport){}}
 	v, err := store.NewMem().View()
 	if err != nil {
 		t.Fatal(err)
@@ -84,8 +85,8 @@ func newTestCluster(t *testing.T, replaceAfter int, racks ...string) *testCluste
 	}
 	silent := slog.New(slog.NewTextHandler(io.Discard, nil))
 	r.system = actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger { return silent }))
-	opts := []actor.PropsOption{actor.WithDispatcher(r.disp)}
-	r.meta = r.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
+	opts := []actor.PropsOption{actor.WithDispatcher(r.dispatcher)}
+	r.metadataReplica = r.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		if m, ok := ctx.Message().(*actors.Propose); ok {
 			r.propose(m)
 		}
@@ -96,13 +97,13 @@ func newTestCluster(t *testing.T, replaceAfter int, racks ...string) *testCluste
 			r.controller = ctx.Spawn(Props(actors.ControllerConfig{ReplaceAfterTicks: replaceAfter, MinuteTicks: 100, Node: 1,
 				ElectionTicks: testElectionTicks, Board: &r.board, Counters: &actors.Counters{}, Logger: silent}, opts...))
 		case *AskTransfer:
-			r.transfer(m)
+			r.handleTransferRequest(m)
 		}
 	}, opts...))
-	r.disp.run()
+	r.dispatcher.run()
 	t.Cleanup(func() {
 		f := r.system.Root.StopFuture(r.parent)
-		r.disp.run()
+		r.dispatcher.run()
 		if err := f.Wait(); err != nil {
 			t.Error(err)
 		}
@@ -134,7 +135,7 @@ func (r *testCluster) propose(m *actors.Propose) {
 	m.Reply.Proposed(actors.ProposeResult{Outcome: out})
 }
 
-func (r *testCluster) transfer(m *AskTransfer) {
+func (r *testCluster) handleTransferRequest(m *AskTransfer) {
 	r.log = append(r.log, fmt.Sprintf("transfer %d from %d", m.Group, m.Node))
 	if r.delayTransfers {
 		r.delayedTransfers = append(r.delayedTransfers, m)
@@ -149,7 +150,7 @@ func (r *testCluster) applyTransfer(m *AskTransfer) {
 		return
 	}
 	for _, member := range g.members {
-		if member.Node != g.leader && r.silence[member.Node] < 15 && (m.To == 0 || m.To == member.ID) {
+		if member.Node != g.leader && r.silentTicks[member.Node] < 15 && (m.To == 0 || m.To == member.ID) {
 			g.leader = member.Node
 			g.term++
 			return
@@ -169,37 +170,37 @@ func (r *testCluster) createTopic(name string, partitions, replicas uint32) []ra
 	var ids []raftcore.GroupID
 	for _, p := range topic.GetPartitions() {
 		g := metadata.GroupOf(p)
-		r.groups[g.ID] = &testGroup{leader: g.Current[0].Node, term: 2, members: g.Current}
+		r.groups[g.ID] = &testRaftGroup{leader: g.Current[0].Node, term: 2, members: g.Current}
 		ids = append(ids, g.ID)
 	}
 	return ids
 }
 
-// tick runs n ticks. In each, groups move to their targets, and the Controller receives a Watch and
-// the node reports.
+// tick runs n ticks. In each, Raft groups move to their target replica sets, and the Controller
+// receives a ClusterTick and the nodes' status reports.
 func (r *testCluster) tick(n int) {
 	r.t.Helper()
 	for range n {
-		for node := range r.silence {
-			r.silence[node]++
+		for node := range r.silentTicks {
+			r.silentTicks[node]++
 		}
-		r.followTargets()
+		r.completeMoves()
 		st := &actors.Status{Group: 1, Node: 1, Role: raftcore.Follower, Term: r.term, Voters: r.voters}
-		if r.leads {
+		if r.isMetadataLeader {
 			st.Role = raftcore.Leader
 		}
-		r.system.Root.Send(r.controller, &Watch{Meta: r.machine.State(), Metadata: st, Replica: r.meta, Silence: r.silence, SilenceMax: 15, Leaving: r.leaving, Absent: r.absent, Time: r.time})
+		r.system.Root.Send(r.controller, &Watch{Meta: r.machine.State(), Metadata: st, Replica: r.metadataReplica, Silence: r.silentTicks, SilenceMax: 15, Leaving: r.stoppingNodes, Absent: r.unstableNodes, Time: r.time})
 		for _, node := range r.machine.State().Nodes() {
-			if id := raftcore.NodeID(node.GetNodeId()); r.silence[id] == 0 {
-				r.system.Root.Send(r.controller, &Reported{From: id, Report: r.report(id)})
+			if id := raftcore.NodeID(node.GetNodeId()); r.silentTicks[id] == 0 {
+				r.system.Root.Send(r.controller, &Reported{From: id, Report: r.buildNodeReport(id)})
 			}
 		}
-		r.disp.run()
+		r.dispatcher.run()
 	}
 }
 
-func (r *testCluster) followTargets() {
-	if r.frozen {
+func (r *testCluster) completeMoves() {
+	if r.freezeMoves {
 		return
 	}
 	if t, ok := r.machine.State().Target(raftcore.MetadataGroup); ok {
@@ -207,7 +208,7 @@ func (r *testCluster) followTargets() {
 	}
 	for id, g := range r.groups {
 		if t, ok := r.machine.State().Target(id); ok {
-			g.members, g.target = t.Voters, t.ID
+			g.members, g.targetID = t.Voters, t.ID
 			if !slices.ContainsFunc(g.members, func(m metadata.Member) bool { return m.Node == g.leader }) {
 				g.leader = g.members[0].Node
 				g.term++
@@ -216,13 +217,13 @@ func (r *testCluster) followTargets() {
 	}
 }
 
-func (r *testCluster) report(n raftcore.NodeID) *raftv1.NodeReport {
+func (r *testCluster) buildNodeReport(n raftcore.NodeID) *raftv1.NodeReport {
 	rep := &raftv1.NodeReport{}
 	for id, g := range r.groups {
 		if g.leader != n {
 			continue
 		}
-		led := &raftv1.LedGroup{GroupId: uint64(id), Term: g.term, TargetId: g.target, ConfState: &raftv1.ConfState{}, Lagging: g.lagging}
+		led := &raftv1.LedGroup{GroupId: uint64(id), Term: g.term, TargetId: g.targetID, ConfState: &raftv1.ConfState{}, Lagging: g.laggingReplicas}
 		for _, m := range g.members {
 			led.ConfState.Voters = append(led.ConfState.Voters, uint64(m.ID))
 			if m.Node == n {
@@ -243,7 +244,7 @@ func (r *testCluster) drain(n uint64) {
 	r.apply(&metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{NodeId: n, State: metav1.NodeState_NODE_STATE_DRAINING}}})
 }
 
-func (r *testCluster) resize(topic uint64, replicas uint32) {
+func (r *testCluster) setReplicationFactor(topic uint64, replicas uint32) {
 	r.t.Helper()
 	r.entryVersion = raftcore.Version3
 	if out := r.apply(&metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: topic, Replicas: &replicas}}}); out.Verdict != raftcore.Accepted {
@@ -251,7 +252,7 @@ func (r *testCluster) resize(topic uint64, replicas uint32) {
 	}
 }
 
-func (r *testCluster) move(g raftcore.GroupID, nodes ...uint64) {
+func (r *testCluster) moveReplicas(g raftcore.GroupID, nodes ...uint64) {
 	r.t.Helper()
 	if out := r.apply(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: nodes, Ordered: true}}}); out.Verdict != raftcore.Accepted {
 		r.t.Fatal(out)
@@ -269,7 +270,8 @@ func (r *testCluster) confirmRemovals() {
 	}
 }
 
-// nodesOf returns a group's nodes in ascending order, and whether it has no open target.
+// nodesOf returns a Raft group's nodes in ascending order, and whether no replica move is in
+// progress.
 func (r *testCluster) nodesOf(g raftcore.GroupID) (nodes []raftcore.NodeID, atRest bool) {
 	group, ok := r.machine.State().Group(g)
 	if !ok {
@@ -282,7 +284,7 @@ func (r *testCluster) nodesOf(g raftcore.GroupID) (nodes []raftcore.NodeID, atRe
 	return nodes, !group.Moving
 }
 
-func (r *testCluster) wantOn(g raftcore.GroupID, want ...raftcore.NodeID) {
+func (r *testCluster) wantReplicasOn(g raftcore.GroupID, want ...raftcore.NodeID) {
 	r.t.Helper()
 	if got, atRest := r.nodesOf(g); !slices.Equal(got, want) || !atRest {
 		r.t.Fatalf("group %d is on %v, at rest: %v, want %v; %s", g, got, atRest, want, strings.Join(r.log, "; "))

@@ -9,40 +9,41 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// corruption is what the Controller knows about a replica with corrupt data.
-type corruption struct {
-	node                raftcore.NodeID
-	since, lastReported int // ticks of the first and the latest report
-	file                string
-	repairing           bool // an in-place repair is running, so no replacement is needed yet
+// replicaCorruption is what the Controller knows about a replica with corrupt data.
+type replicaCorruption struct {
+	node                                raftcore.NodeID
+	firstReportedTick, lastReportedTick int // ticks of the first and the latest report
+	file                                string
+	repairing                           bool // an in-place repair is running, so no replacement is needed yet
 }
 
-// recordCorrupt records the corrupt but unretired replicas in a node's report. It clears earlier
-// ones by the same rule as recordFailed.
+// recordCorrupt records the corrupt replicas in a node's status report that are still running. It
+// forgets a replica once a full rotation of the node's reports has not listed it.
 func (c *controller) recordCorrupt(from raftcore.NodeID, rep *raftv1.NodeReport) {
 	named := map[replicaKey]bool{}
 	for _, r := range rep.GetCorrupt() {
 		k := replicaKey{raftcore.GroupID(r.GetGroupId()), raftcore.ReplicaID(r.GetReplicaId())}
-		known, ok := c.corrupt[k]
+		known, ok := c.corruptReplicas[k]
 		if !ok {
-			known.since = c.now
+			known.firstReportedTick = c.nowTicks
 		}
-		c.corrupt[k], named[k] = corruption{from, known.since, c.now, r.GetDamage(), r.GetRepairing()}, true
+		c.corruptReplicas[k], named[k] = replicaCorruption{from, known.firstReportedTick, c.nowTicks, r.GetDamage(), r.GetRepairing()}, true
 	}
 	round := c.reportCycleTicks(len(rep.GetCorrupt()), int(rep.GetCorruptCount()))
-	for k, r := range c.corrupt { // entries are independent: the order does not matter
-		if r.node == from && !named[k] && c.now-r.lastReported >= round {
-			delete(c.corrupt, k)
+	for k, r := range c.corruptReplicas { // entries are independent: the order does not matter
+		if r.node == from && !named[k] && c.nowTicks-r.lastReportedTick >= round {
+			delete(c.corruptReplicas, k)
 		}
 	}
 }
 
-// corruptionOf returns the known corruption of a replica, whether it is retired or not.
-func (c *controller) corruptionOf(k replicaKey) (corruption, bool) {
-	if f := c.failed[k]; f.damage != "" {
-		return corruption{since: f.since, file: f.damage}, true
+// corruptionOf returns the known corruption of a replica, whether the replica is still running or
+// has stopped.
+func (c *controller) corruptionOf(k replicaKey) (replicaCorruption, bool) {
+	if f := c.failedReplicas[k]; f.corruptFile != "" {
+		return replicaCorruption{firstReportedTick: f.firstReportedTick, file: f.corruptFile}, true
 	}
-	r, ok := c.corrupt[k]
+	r, ok := c.corruptReplicas[k]
 	return r, ok
 }
 
@@ -50,9 +51,10 @@ func (c *controller) corruptionOf(k replicaKey) (corruption, bool) {
 // replica on the same node, so no spare node is needed.
 type healPlanner struct{ *planState }
 
-// heal replaces at most one corrupt replica among members, and reports whether it did. The old
-// replica stops voting immediately, so a majority of healthy, caught-up voters must remain.
-func (h *healPlanner) heal(g metadata.Group, members []metadata.Member) bool {
+// replaceCorruptReplica replaces at most one corrupt replica among members, and reports whether it
+// did. The old replica stops voting immediately, so a majority of healthy, caught-up voters must
+// remain.
+func (h *healPlanner) replaceCorruptReplica(g metadata.Group, members []metadata.Member) bool {
 	report := h.c.leaderReport(g.ID)
 	if !h.meta.Version().Has(raftcore.FeatureReplaceCorrupt) || report == nil {
 		return false
@@ -67,7 +69,8 @@ func (h *healPlanner) heal(g metadata.Group, members []metadata.Member) bool {
 		if !needed || !h.mayReplaceOn(m.Node, g.ID) {
 			continue
 		}
-		// Until a majority knows a new membership, it may still need the vote of the old replica.
+		// Keep the old replica if its vote may still be needed: either no healthy majority remains,
+		// or a majority may not know the latest membership yet.
 		if !hasMajority(report.GetConfState(), h.healthyVoters(g, members, report)) || g.Moving && targetReached(report, g.Open) {
 			continue
 		}
@@ -78,26 +81,26 @@ func (h *healPlanner) heal(g metadata.Group, members []metadata.Member) bool {
 	return false
 }
 
-// needsReplacement reports whether a replica has corruption that is not being repaired, and was
-// known before the leader's latest report.
-func (h *healPlanner) needsReplacement(g raftcore.GroupID, r raftcore.ReplicaID, report *groupReport) (corruption, bool) {
+// needsReplacement reports whether a replica is corrupt and is not being repaired. The leader's
+// status report must be newer than the first report of the corruption.
+func (h *healPlanner) needsReplacement(g raftcore.GroupID, r raftcore.ReplicaID, report *groupReport) (replicaCorruption, bool) {
 	damage, corrupt := h.c.corruptionOf(replicaKey{g, r})
-	return damage, corrupt && !damage.repairing && report.at > damage.since
+	return damage, corrupt && !damage.repairing && report.receivedTick > damage.firstReportedTick
 }
 
 func (h *healPlanner) mayReplaceOn(n raftcore.NodeID, g raftcore.GroupID) bool {
 	_, member := h.meta.Node(n)
-	return member && h.c.alive(n) && !h.draining(n) && !h.hasPendingRemoval(n, g)
+	return member && h.c.isAlive(n) && !h.isDraining(n) && !h.hasPendingRemoval(n, g)
 }
 
-// healthyVoters returns the voters that are caught up, are not being replaced, and whose nodes have
-// a recent report with neither corruption nor a failure for them.
+// healthyVoters returns the voters that are caught up, not corrupt, not failed and not being
+// replaced. A voter counts only if its node has sent a recent status report.
 func (h *healPlanner) healthyVoters(g metadata.Group, members []metadata.Member, report *groupReport) (healthy []uint64) {
 	for _, id := range slices.Concat(report.GetConfState().GetVoters(), report.GetConfState().GetVotersOutgoing()) {
 		k := replicaKey{g.ID, raftcore.ReplicaID(id)}
 		node, _ := g.Node(k.replica)
-		_, corrupt := h.c.corrupt[k]
-		_, failed := h.c.failed[k]
+		_, corrupt := h.c.corruptReplicas[k]
+		_, failed := h.c.failedReplicas[k]
 		replaced := slices.ContainsFunc(members, func(m metadata.Member) bool { return m.Node == node && m.ID != k.replica })
 		if !corrupt && !failed && !replaced && !slices.Contains(report.GetLagging(), id) && h.c.freshReport(node) != nil {
 			healthy = append(healthy, id)
@@ -117,12 +120,12 @@ func hasMajority(conf *raftv1.ConfState, ids []uint64) bool {
 }
 
 // moveLeader asks a group's leader to transfer leadership to a healthy voter, at most once per
-// election timeout. It rotates through them, because a nearly caught-up voter may need a corrupt
-// entry.
+// election timeout. Each request picks the next voter, because a voter cannot take over if it still
+// needs an entry that is corrupt on the leader.
 func (h *healPlanner) moveLeader(report *groupReport, healthy []uint64) {
-	last, moved := h.c.lastTransfer[raftcore.GroupID(report.GetGroupId())]
-	if len(healthy) > 0 && (!moved || h.c.now-last >= h.c.cfg.ElectionTicks) {
-		h.requestTransfer(report, raftcore.ReplicaID(healthy[report.transfersAsked%len(healthy)]))
-		report.transfersAsked++
+	last, moved := h.c.lastLeaderChangeTick[raftcore.GroupID(report.GetGroupId())]
+	if len(healthy) > 0 && (!moved || h.c.nowTicks-last >= h.c.cfg.ElectionTicks) {
+		h.requestTransfer(report, raftcore.ReplicaID(healthy[report.corruptLeaderTransfers%len(healthy)]))
+		report.corruptLeaderTransfers++
 	}
 }

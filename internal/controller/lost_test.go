@@ -9,13 +9,13 @@ import (
 )
 
 // Partitions whose only replica was on a dead node have no leader and can never move. They must not
-// use up the limit on open targets.
+// count toward the limit on concurrent replica moves.
 func TestLostPartitionsDoNotBlockMoves(t *testing.T) {
 	r := newTestCluster(t, 80, "", "", "", "")
-	r.createTopic("one", 4*(targetsOpenMax+1), 1)
+	r.createTopic("one", 4*(concurrentMovesMax+1), 1)
 	groups := r.createTopic("three", 4, 3)
 	r.tick(40)
-	r.silence[4] = 1
+	r.silentTicks[4] = 1
 	for id, g := range r.groups {
 		if g.leader != 4 {
 			continue

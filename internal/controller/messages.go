@@ -11,19 +11,19 @@ import (
 
 // Messages to the Controller.
 
-// Watch is one clock tick for the Controller, with the node's current view of the cluster.
+// ClusterTick is one clock tick for the Controller, with the node's current view of the cluster.
 type Watch struct {
 	Meta     *metadata.State
 	Metadata *actors.Status // status of the local metadata replica; nil if there is none yet
 	Replica  *actor.PID     // the local metadata replica
-	// Silence holds the ticks since the last message from each other node. A node counts as dead
-	// from SilenceMax on.
+	// SilentTicks holds the ticks since the last message from each other node. A node counts as
+	// dead once its value reaches DeadAfterTicks.
 	Silence    map[raftcore.NodeID]int
 	SilenceMax int
-	// Leaving lists the nodes that are about to stop and are transferring their leaderships.
+	// StoppingNodes lists the nodes that are about to stop and are transferring their leaderships.
 	Leaving []raftcore.NodeID
-	// Absent lists the nodes that may be down or have only just come back. It reacts to much
-	// shorter outages than SilenceMax.
+	// UnstableNodes lists the nodes that may be down or have only just come back. A node is listed
+	// after a much shorter outage than DeadAfterTicks.
 	Absent []raftcore.NodeID
 	// Version is the cluster version of the node's store.
 	Version raftcore.Version
@@ -32,7 +32,7 @@ type Watch struct {
 	Time actors.Time
 }
 
-// Reported carries a node's periodic status report.
+// NodeReportReceived carries a node's periodic status report.
 type Reported struct {
 	From   raftcore.NodeID
 	Report *raftv1.NodeReport
@@ -40,8 +40,8 @@ type Reported struct {
 
 // Messages from the Controller to the Router.
 
-// AskTransfer asks Node, the leader of Group in Term, to transfer leadership to replica To. If To
-// is 0, the leader chooses the best voter.
+// LeaderTransferRequest asks Node, the leader of Group in Term, to transfer leadership to replica
+// To. If To is 0, the leader chooses the best voter.
 type AskTransfer struct {
 	Node  raftcore.NodeID
 	Group raftcore.GroupID
@@ -49,5 +49,6 @@ type AskTransfer struct {
 	To    raftcore.ReplicaID
 }
 
-// AskRaise asks the Router to raise the node's store to a cluster version that all nodes support.
+// RaiseVersionRequest asks the Router to raise the node's store to a cluster version that all nodes
+// support.
 type AskRaise struct{ Version raftcore.Version }

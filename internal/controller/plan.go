@@ -25,18 +25,19 @@ type plan struct {
 
 // planState holds the inputs and outputs that all planners share.
 type planState struct {
-	c    *controller
-	meta *metadata.State
-	load map[raftcore.NodeID]int // replicas per node, once open targets are reached
-	// Moves in progress; leaderless groups transfer no data and do not count.
-	openTargets int
-	stuck       map[raftcore.NodeID]*stuckNode
-	commands    []*metav1.Command
-	transfers   []AskTransfer
+	c               *controller
+	meta            *metadata.State
+	replicasPerNode map[raftcore.NodeID]int // replicas per node after all moves in progress complete
+	// movesInProgress counts the Raft groups whose replicas are moving. Leaderless groups transfer
+	// no data and are not counted.
+	movesInProgress int
+	stuckNodes      map[raftcore.NodeID]*stuckNode
+	commands        []*metav1.Command
+	transfers       []AskTransfer
 }
 
-// wire gives each planner the shared planState.
-func (p *plan) wire() {
+// linkPlanners gives each planner the shared planState.
+func (p *plan) linkPlanners() {
 	b := &p.planState
 	p.voterPlanner.planState = b
 	p.replicaCountPlanner.planState = b
@@ -47,24 +48,24 @@ func (p *plan) wire() {
 
 // stuckNode counts the replicas that must leave a node but have nowhere to go.
 type stuckNode struct {
-	reason, example string
-	replicas        int
+	reason, examplePartition string
+	replicaCount             int
 }
 
 func newPlan(c *controller) *plan {
 	p := new(plan)
-	p.wire()
-	p.c, p.meta, p.load, p.stuck = c, c.view.Meta, map[raftcore.NodeID]int{}, map[raftcore.NodeID]*stuckNode{}
+	p.linkPlanners()
+	p.c, p.meta, p.replicasPerNode, p.stuckNodes = c, c.clusterView.Meta, map[raftcore.NodeID]int{}, map[raftcore.NodeID]*stuckNode{}
 	p.meta.Groups(func(g metadata.Group) bool {
 		voters := g.Current
 		if g.Moving {
 			if c.leaderReport(g.ID) != nil {
-				p.openTargets++
+				p.movesInProgress++
 			}
 			voters = g.Open.Voters
 		}
 		for _, m := range voters {
-			p.load[m.Node]++
+			p.replicasPerNode[m.Node]++
 		}
 		return true
 	})
@@ -84,14 +85,14 @@ func (p *plan) build() {
 		}
 		return len(p.commands) < p.c.cfg.Plan.Commands
 	})
-	p.balance()
+	p.balanceLeaders()
 	p.reportFindings()
 	p.planPurges()
 	p.confirmDeleted()
 }
 
-// confirmDeleted clears the removal orders that nodes report as done. It runs last and has its own
-// limit, so that deleting many large topics cannot block replica moves.
+// confirmDeleted removes from the metadata the replica deletions that nodes report as done. It runs
+// last and has its own limit, so that deleting many large topics cannot block replica moves.
 func (p *plan) confirmDeleted() {
 	most := len(p.commands) + p.c.cfg.Plan.Confirmations
 	for _, n := range p.meta.Nodes() {
@@ -106,7 +107,7 @@ func (p *plan) confirmDeleted() {
 	}
 }
 
-func (s *planState) setTarget(g raftcore.GroupID, nodes []raftcore.NodeID, supersede bool) {
+func (s *planState) setTargetReplicas(g raftcore.GroupID, nodes []raftcore.NodeID, supersede bool) {
 	t := &metav1.SetTarget{GroupId: uint64(g), Supersede: supersede}
 	for _, n := range nodes {
 		t.Voters = append(t.Voters, uint64(n))
@@ -114,23 +115,25 @@ func (s *planState) setTarget(g raftcore.GroupID, nodes []raftcore.NodeID, super
 	s.commands = append(s.commands, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}})
 }
 
-// planMovingGroup handles a group with an open target. It settles the target once it is reached, or
-// supersedes it if one of its replicas must be replaced.
+// planMovingGroup handles a Raft group that is moving to a target replica set. It completes the
+// move once the group has that membership. It sets a new target if one of the target's replicas
+// must be replaced.
 func (p *plan) planMovingGroup(g metadata.Group) {
 	if report := p.c.leaderReport(g.ID); report != nil && report.GetTargetId() == g.Open.ID && targetReached(report, g.Open) {
 		p.commands = append(p.commands, &metav1.Command{Command: &metav1.Command_GroupSettled{
 			GroupSettled: &metav1.GroupSettled{GroupId: uint64(g.ID), TargetId: g.Open.ID}}})
 		return
 	}
-	if p.heal(g, g.Open.Voters) {
+	if p.replaceCorruptReplica(g, g.Open.Voters) {
 		return
 	}
 	if next, changed := p.replaceEvicted(g, g.Open.Voters); changed {
-		p.setTarget(g.ID, next, true)
+		p.setTargetReplicas(g.ID, next, true)
 	}
 }
 
-// targetReached reports whether the group's reported membership matches the target exactly.
+// targetReached reports whether the membership that the leader reported is exactly the target
+// replica set t.
 func targetReached(report *groupReport, t metadata.Target) bool {
 	cs := report.GetConfState()
 	if len(cs.GetVotersOutgoing()) > 0 || len(cs.GetLearners()) != len(t.Learners) || len(cs.GetVoters()) != len(t.Voters) {
@@ -139,15 +142,15 @@ func targetReached(report *groupReport, t metadata.Target) bool {
 	return !slices.ContainsFunc(t.Voters, func(m metadata.Member) bool { return !slices.Contains(cs.GetVoters(), uint64(m.ID)) })
 }
 
-// planStableGroup handles a group without an open target. It moves leadership and then replicas off
-// nodes that they must leave, and applies the topic's replication factor. A group without a leader
-// cannot move.
+// planStableGroup handles a Raft group with no replica move in progress. It moves leadership and
+// then replicas off nodes that they must leave, and applies the topic's replication factor. A group
+// without a leader cannot move.
 func (p *plan) planStableGroup(g metadata.Group) {
-	if p.openTargets >= p.c.cfg.Plan.TargetsOpen {
+	if p.movesInProgress >= p.c.cfg.Plan.TargetsOpen {
 		return
 	}
-	if p.heal(g, g.Current) {
-		p.openTargets++
+	if p.replaceCorruptReplica(g, g.Current) {
+		p.movesInProgress++
 		return
 	}
 	unwanted := slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return p.c.evictionReason(g.ID, m) != "" })
@@ -155,40 +158,40 @@ func (p *plan) planStableGroup(g metadata.Group) {
 		return
 	}
 	next, changed := p.replaceEvicted(g, g.Current)
-	next, resized := p.resize(g, next)
+	next, resized := p.resizeReplicaSet(g, next)
 	if p.drainLeaderFirst(g) || !changed && !resized || p.c.leaderReport(g.ID) == nil {
 		return
 	}
-	p.openTargets++
-	p.setTarget(g.ID, next, false)
+	p.movesInProgress++
+	p.setTargetReplicas(g.ID, next, false)
 }
 
 // drainLeaderFirst asks a leader on a draining node to transfer leadership, and reports whether the
 // replica move should wait for that.
 func (p *plan) drainLeaderFirst(g metadata.Group) bool {
 	c, report := p.c, p.c.leaderReport(g.ID)
-	if report == nil || !p.draining(report.node) {
-		delete(c.drainAskedAt, g.ID)
+	if report == nil || !p.isDraining(report.node) {
+		delete(c.drainTransferTick, g.ID)
 		return false
 	}
-	if !slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return m.Node != report.node && c.alive(m.Node) }) {
+	if !slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return m.Node != report.node && c.isAlive(m.Node) }) {
 		return false
 	}
-	first, ok := c.drainAskedAt[g.ID]
+	first, ok := c.drainTransferTick[g.ID]
 	if !ok {
-		first = c.now
-		c.drainAskedAt[g.ID] = first
+		first = c.nowTicks
+		c.drainTransferTick[g.ID] = first
 	}
-	if c.now-first >= drainTransferTimeouts*c.cfg.ElectionTicks {
+	if c.nowTicks-first >= drainTransferTimeouts*c.cfg.ElectionTicks {
 		return false
 	}
-	if last, ok := c.lastTransfer[g.ID]; !ok || c.now-last >= c.cfg.ElectionTicks || first == c.now {
+	if last, ok := c.lastLeaderChangeTick[g.ID]; !ok || c.nowTicks-last >= c.cfg.ElectionTicks || first == c.nowTicks {
 		p.requestTransfer(report, 0)
 	}
 	return true
 }
 
-func (s *planState) draining(n raftcore.NodeID) bool {
+func (s *planState) isDraining(n raftcore.NodeID) bool {
 	node, ok := s.meta.Node(n)
 	return ok && node.GetState() == metav1.NodeState_NODE_STATE_DRAINING
 }
@@ -199,15 +202,17 @@ func (s *planState) requestTransfer(report *groupReport, to raftcore.ReplicaID) 
 	}
 }
 
-// replaceEvicted returns the nodes of members, with a new node for each replica that must move. If
-// no node is eligible, the old one stays and is recorded as stuck. A node that was removed from the
-// cluster cannot stay in a target, so changed is false in that case.
+// replaceEvicted returns the nodes of members, substituting a new node for each replica that must
+// move. A replica for which no node is eligible stays where it is and is recorded as stuck.
+//
+// changed is false if a stuck replica's node has been removed from the cluster, because a target
+// replica set cannot include such a node.
 func (p *plan) replaceEvicted(g metadata.Group, members []metadata.Member) (next []raftcore.NodeID, changed bool) {
 	taken, racks := map[raftcore.NodeID]bool{}, map[string]int{}
 	for _, m := range members {
 		taken[m.Node] = true
 		if p.c.evictionReason(g.ID, m) == "" {
-			racks[p.rack(m.Node)]++
+			racks[p.rackOf(m.Node)]++
 		}
 	}
 	impossible := false
@@ -217,7 +222,7 @@ func (p *plan) replaceEvicted(g metadata.Group, members []metadata.Member) (next
 			next = append(next, m.Node)
 			continue
 		}
-		n := p.bestNode(g, taken, racks)
+		n := p.pickNodeForReplica(g, taken, racks)
 		if n == 0 {
 			_, member := p.meta.Node(m.Node)
 			impossible = impossible || !member
@@ -228,29 +233,29 @@ func (p *plan) replaceEvicted(g metadata.Group, members []metadata.Member) (next
 			continue
 		}
 		taken[n], changed = true, true
-		racks[p.rack(n)]++
-		p.load[n]++
-		p.load[m.Node]--
+		racks[p.rackOf(n)]++
+		p.replicasPerNode[n]++
+		p.replicasPerNode[m.Node]--
 		next = append(next, n)
 	}
 	return next, changed && !impossible
 }
 
-func (s *planState) rack(n raftcore.NodeID) string {
+func (s *planState) rackOf(n raftcore.NodeID) string {
 	node, _ := s.meta.Node(n)
 	return node.GetRack()
 }
 
-// bestNode returns the node for a new replica of g, or 0 if none is eligible. It prefers the rack
-// with the fewest of g's replicas, then the lowest load, then the lowest ID.
-func (s *planState) bestNode(g metadata.Group, taken map[raftcore.NodeID]bool, racks map[string]int) raftcore.NodeID {
+// pickNodeForReplica returns the node for a new replica of g, or 0 if none is eligible. It prefers
+// the rack with the fewest of g's replicas, then the lowest load, then the lowest ID.
+func (s *planState) pickNodeForReplica(g metadata.Group, taken map[raftcore.NodeID]bool, racks map[string]int) raftcore.NodeID {
 	var best raftcore.NodeID
 	for _, n := range s.meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
 		if taken[id] || !s.acceptsReplicas(n) || s.hasPendingRemoval(id, g.ID) {
 			continue
 		}
-		if best == 0 || cmp.Or(cmp.Compare(racks[n.GetRack()], racks[s.rack(best)]), cmp.Compare(s.load[id], s.load[best])) < 0 {
+		if best == 0 || cmp.Or(cmp.Compare(racks[n.GetRack()], racks[s.rackOf(best)]), cmp.Compare(s.replicasPerNode[id], s.replicasPerNode[best])) < 0 {
 			best = id
 		}
 	}
@@ -262,7 +267,7 @@ func (s *planState) bestNode(g metadata.Group, taken map[raftcore.NodeID]bool, r
 func (s *planState) acceptsReplicas(n *metav1.Node) bool {
 	id := raftcore.NodeID(n.GetNodeId())
 	rep := s.c.freshReport(id)
-	return rep != nil && s.c.alive(id) && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && !rep.GetDiskStalled() && !rep.GetDiskFull()
+	return rep != nil && s.c.isAlive(id) && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && !rep.GetDiskStalled() && !rep.GetDiskFull()
 }
 
 // hasPendingRemoval reports whether a node still has to delete an older replica of the group.
@@ -271,10 +276,10 @@ func (s *planState) hasPendingRemoval(n raftcore.NodeID, g raftcore.GroupID) boo
 }
 
 func (p *plan) recordStuck(g metadata.Group, n raftcore.NodeID, reason string) {
-	s := p.stuck[n]
+	s := p.stuckNodes[n]
 	if s == nil {
-		s = &stuckNode{reason: reason, example: fmt.Sprintf("topic %s partition %d (Raft group %d)", g.Topic.GetName(), g.Partition, g.ID)}
-		p.stuck[n] = s
+		s = &stuckNode{reason: reason, examplePartition: fmt.Sprintf("topic %s partition %d (Raft group %d)", g.Topic.GetName(), g.Partition, g.ID)}
+		p.stuckNodes[n] = s
 	}
-	s.replicas++
+	s.replicaCount++
 }

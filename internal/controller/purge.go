@@ -11,9 +11,9 @@ import (
 
 const (
 	purgesPerPlanMax = 8
-	// spacePurgeBytes is how much data one plan purges when a disk is nearly full. Another purge
+	// diskFullPurgeBytes is how much data one plan purges when a disk is nearly full. Another purge
 	// follows only after half a minute, because deleted data takes time to leave the disk.
-	spacePurgeBytes = 1 << 30
+	diskFullPurgeBytes = 1 << 30
 )
 
 // purgePlanner permanently deletes soft-deleted topics. A topic can be undeleted until its undelete
@@ -24,7 +24,7 @@ type purgePlanner struct{ *planState }
 func (p *purgePlanner) planPurges() {
 	oldest := slices.SortedFunc(slices.Values(p.meta.Deleted()), metadata.EarlierDeleted)
 	p.purgeExpired(oldest)
-	if p.c.now-p.c.lastSpacePurge >= p.c.cfg.MinuteTicks/2 || p.c.lastSpacePurge == 0 {
+	if p.c.nowTicks-p.c.lastDiskFullPurgeTick >= p.c.cfg.MinuteTicks/2 || p.c.lastDiskFullPurgeTick == 0 {
 		p.purgeForSpace(oldest)
 	}
 }
@@ -32,7 +32,7 @@ func (p *purgePlanner) planPurges() {
 // purgeExpired purges the topics whose undelete period has expired. For a topic that was deleted
 // while the clocks disagreed, it starts the period now.
 func (p *purgePlanner) purgeExpired(oldest []*metav1.DeletedTopic) {
-	now := p.c.view.Time
+	now := p.c.clusterView.Time
 	if !now.Agreed {
 		return
 	}
@@ -61,7 +61,7 @@ func (p *purgePlanner) purgeForSpace(oldest []*metav1.DeletedTopic) {
 	full := func(r *metav1.Replica) bool { return p.c.freshReport(raftcore.NodeID(r.GetNodeId())).GetDiskFull() }
 	var bytes uint64
 	for _, d := range oldest {
-		if bytes >= spacePurgeBytes {
+		if bytes >= diskFullPurgeBytes {
 			return
 		}
 		there := slices.ContainsFunc(d.GetTopic().GetPartitions(), func(g *metav1.Partition) bool { return slices.ContainsFunc(metadata.Placed(g), full) })
@@ -70,7 +70,7 @@ func (p *purgePlanner) purgeForSpace(oldest []*metav1.DeletedTopic) {
 		}
 		p.purge(d)
 		bytes += d.GetRecordBytes()
-		p.c.lastSpacePurge = p.c.now
+		p.c.lastDiskFullPurgeTick = p.c.nowTicks
 		p.c.cfg.Logger.Warn("disk is nearly full; purging a deleted topic to free space, so the topic can no longer be undeleted",
 			"topic", d.GetTopic().GetName(), "id", d.GetTopic().GetTopicId(), "deleted", formatDeletionTime(d), "bytes", d.GetRecordBytes())
 	}

@@ -49,7 +49,8 @@ func TestPurgeAfterUndeletePeriod(t *testing.T) {
 	if got := r.softDeletedTopics(); !slices.Equal(got, []string{"young", "undated"}) {
 		t.Fatalf("left are %v", got)
 	}
-	r.time.Millis = 2*day + 999 // the undated topic's period began when the clocks first agreed
+	// The undelete period of "undated" began when the clocks first agreed.
+	r.time.Millis = 2*day + 999
 	r.tick(50)
 	if got := r.softDeletedTopics(); !slices.Equal(got, []string{"undated"}) {
 		t.Fatalf("left are %v", got)
@@ -76,7 +77,7 @@ func TestPurgeOldestWhenDiskIsNearlyFull(t *testing.T) {
 		} else {
 			elsewhere = append(elsewhere, name)
 		}
-		r.softDelete(name, int64(i+1), spacePurgeBytes)
+		r.softDelete(name, int64(i+1), diskFullPurgeBytes)
 	}
 	if len(there) < 3 || len(elsewhere) == 0 {
 		t.Fatalf("on node 3 are %v, elsewhere %v: this proves nothing", there, elsewhere)

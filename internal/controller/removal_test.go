@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-func TestRemovalConfirmedOnlyWhenReported(t *testing.T) {
+func TestReplicaDeletionNeedsNodeReport(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "", "")
 	r.createTopic("t", 4, 3)
 	r.tick(40)
@@ -25,7 +25,7 @@ func TestRemovalConfirmedOnlyWhenReported(t *testing.T) {
 	r.editReport[3] = func(rep *raftv1.NodeReport) {
 		rep.Deleted = []*raftv1.DeletedReplica{
 			{GroupId: uint64(orders[0].Group), ReplicaId: uint64(orders[0].Replica)},
-			// Not the replica whose removal was ordered.
+			// This replica ID does not match the requested deletion, so it must be ignored.
 			{GroupId: uint64(orders[1].Group), ReplicaId: uint64(orders[1].Replica) + 7},
 		}
 	}
@@ -73,18 +73,18 @@ func TestRemovalBacklogDoesNotBlockMoves(t *testing.T) {
 func TestControllerPrunesDeletedGroups(t *testing.T) {
 	c := &controller{cfg: actors.ControllerConfig{Node: 1, ElectionTicks: testElectionTicks, LedPerReportMax: groupsPerReportMax, Counters: &actors.Counters{}, Logger: slog.New(slog.DiscardHandler)}}
 	c.onTick(nil, &Watch{Meta: metadata.Empty(), Metadata: &actors.Status{Role: raftcore.Leader, Term: 5, Voters: []raftcore.NodeID{1}}})
-	for n := range raftcore.NodeID(2) { // two nodes report as leader, which counts as a move
+	for n := range raftcore.NodeID(2) { // the second claim to leadership counts as a leader change
 		c.onReport(n+1, &raftv1.NodeReport{
 			Led:    []*raftv1.LedGroup{{GroupId: 1, Term: 5}, {GroupId: 7, Term: 2}},
 			Failed: []*raftv1.FailedReplica{{GroupId: 7, ReplicaId: 3, Reason: "planted"}},
 		})
 	}
-	if len(c.leaderReports) != 2 || len(c.lastTransfer) != 2 || len(c.failed) != 1 {
-		t.Fatalf("%v, %v, %v", c.leaderReports, c.lastTransfer, c.failed)
+	if len(c.leaderReports) != 2 || len(c.lastLeaderChangeTick) != 2 || len(c.failedReplicas) != 1 {
+		t.Fatalf("%v, %v, %v", c.leaderReports, c.lastLeaderChangeTick, c.failedReplicas)
 	}
 	newPlan(c).build()
 	// Only the metadata group remains.
-	if len(c.leaderReports) != 1 || len(c.lastTransfer) != 1 || len(c.failed) != 0 {
-		t.Errorf("remembered are %v, %v, %v", c.leaderReports, c.lastTransfer, c.failed)
+	if len(c.leaderReports) != 1 || len(c.lastLeaderChangeTick) != 1 || len(c.failedReplicas) != 0 {
+		t.Errorf("remembered are %v, %v, %v", c.leaderReports, c.lastLeaderChangeTick, c.failedReplicas)
 	}
 }

@@ -13,13 +13,13 @@ type replicaCountPlanner struct {
 	*planState
 }
 
-// resize grows or shrinks nodes to the group's replication factor, and reports whether it changed
-// the list. It adds only as many replicas as there are eligible nodes. The health check reports any
-// shortfall.
-func (c *replicaCountPlanner) resize(g metadata.Group, nodes []raftcore.NodeID) (next []raftcore.NodeID, changed bool) {
+// resizeReplicaSet grows or shrinks nodes to the group's replication factor, and reports whether it
+// changed the list. It adds only as many replicas as there are eligible nodes. The health check
+// reports any shortfall.
+func (c *replicaCountPlanner) resizeReplicaSet(g metadata.Group, nodes []raftcore.NodeID) (next []raftcore.NodeID, changed bool) {
 	want := g.Copies()
 	if len(nodes) > want {
-		return c.shrink(g, nodes, want)
+		return c.shrinkReplicaSet(g, nodes, want)
 	}
 	taken, racks := map[raftcore.NodeID]bool{}, map[string]int{}
 	for _, m := range g.Current {
@@ -27,26 +27,27 @@ func (c *replicaCountPlanner) resize(g metadata.Group, nodes []raftcore.NodeID) 
 	}
 	for _, n := range nodes {
 		taken[n] = true
-		racks[c.rack(n)]++
+		racks[c.rackOf(n)]++
 	}
 	next = nodes
 	for len(next) < want {
-		n := c.bestNode(g, taken, racks)
+		n := c.pickNodeForReplica(g, taken, racks)
 		if n == 0 {
 			break
 		}
 		taken[n] = true
-		racks[c.rack(n)]++
-		c.load[n]++
+		racks[c.rackOf(n)]++
+		c.replicasPerNode[n]++
 		next = append(next, n)
 	}
 	return next, len(next) > len(nodes)
 }
 
-// shrink returns the nodes that keep their replicas. It first removes replicas on unavailable
-// nodes, then lagging ones, then those in shared racks, then those on the most loaded nodes. It
-// removes none unless all remaining replicas are healthy, because they must hold complete copies.
-func (c *replicaCountPlanner) shrink(g metadata.Group, nodes []raftcore.NodeID, want int) (next []raftcore.NodeID, changed bool) {
+// shrinkReplicaSet returns the nodes that keep their replicas. It first removes replicas on
+// unavailable nodes, then lagging ones, then those in shared racks, then those on the most loaded
+// nodes. It removes none unless all remaining replicas are healthy, because they must hold complete
+// copies.
+func (c *replicaCountPlanner) shrinkReplicaSet(g metadata.Group, nodes []raftcore.NodeID, want int) (next []raftcore.NodeID, changed bool) {
 	report := c.c.leaderReport(g.ID)
 	if report == nil {
 		return nodes, false
@@ -55,7 +56,7 @@ func (c *replicaCountPlanner) shrink(g metadata.Group, nodes []raftcore.NodeID, 
 	for len(next) > want {
 		worst := slices.MaxFunc(next, func(a, b raftcore.NodeID) int {
 			return cmp.Or(cmp.Compare(c.removalPriority(g, report, a), c.removalPriority(g, report, b)), cmp.Compare(c.countInSameRack(next, a), c.countInSameRack(next, b)),
-				cmp.Compare(c.load[a], c.load[b]), cmp.Compare(slices.Index(next, a), slices.Index(next, b)))
+				cmp.Compare(c.replicasPerNode[a], c.replicasPerNode[b]), cmp.Compare(slices.Index(next, a), slices.Index(next, b)))
 		})
 		next = slices.DeleteFunc(next, func(n raftcore.NodeID) bool { return n == worst })
 	}
@@ -64,7 +65,7 @@ func (c *replicaCountPlanner) shrink(g metadata.Group, nodes []raftcore.NodeID, 
 	}
 	for _, n := range nodes {
 		if !slices.Contains(next, n) {
-			c.load[n]--
+			c.replicasPerNode[n]--
 		}
 	}
 	return next, true
@@ -80,10 +81,10 @@ const (
 
 func (c *replicaCountPlanner) removalPriority(g metadata.Group, report *groupReport, n raftcore.NodeID) int {
 	i := slices.IndexFunc(g.Current, func(m metadata.Member) bool { return m.Node == n })
-	if i < 0 || !c.c.alive(n) || c.c.evictionReason(g.ID, g.Current[i]) != "" {
+	if i < 0 || !c.c.isAlive(n) || c.c.evictionReason(g.ID, g.Current[i]) != "" {
 		return priorityUnavailable
 	}
-	_, failed := c.c.failed[replicaKey{g.ID, g.Current[i].ID}]
+	_, failed := c.c.failedReplicas[replicaKey{g.ID, g.Current[i].ID}]
 	switch {
 	case failed || slices.Contains(report.GetLagging(), uint64(g.Current[i].ID)):
 		return priorityLagging
@@ -96,7 +97,7 @@ func (c *replicaCountPlanner) removalPriority(g metadata.Group, report *groupRep
 // countInSameRack counts the nodes that are in n's rack.
 func (c *replicaCountPlanner) countInSameRack(nodes []raftcore.NodeID, n raftcore.NodeID) (shared int) {
 	for _, other := range nodes {
-		if c.rack(other) == c.rack(n) {
+		if c.rackOf(other) == c.rackOf(n) {
 			shared++
 		}
 	}

@@ -11,7 +11,7 @@ func TestResizeFollowsReplicationFactor(t *testing.T) {
 	r := newTestCluster(t, 0, "a", "b", "a", "c")
 	groups := r.createTopic("t", 20, 2)
 	r.tick(40)
-	r.resize(1, 3)
+	r.setReplicationFactor(1, 3)
 	r.tick(400)
 	for _, g := range groups {
 		on, atRest := r.nodesOf(g)
@@ -24,7 +24,7 @@ func TestResizeFollowsReplicationFactor(t *testing.T) {
 			t.Errorf("group %d is on %v, at rest: %v", g, on, atRest)
 		}
 	}
-	r.resize(1, 1)
+	r.setReplicationFactor(1, 1)
 	leaders := map[raftcore.GroupID]raftcore.NodeID{}
 	for _, g := range groups {
 		leaders[g] = r.groups[g].leader
@@ -46,15 +46,15 @@ func TestResizeKeepsManualPlacement(t *testing.T) {
 	r := newTestCluster(t, 0, "", "", "")
 	r.createTopic("t", 1, 3)
 	r.tick(40)
-	r.move(2, 2)
+	r.moveReplicas(2, 2)
 	r.tick(200)
-	r.wantOn(2, 2)
+	r.wantReplicasOn(2, 2)
 	r.confirmRemovals()
 	r.tick(100)
-	r.wantOn(2, 2)
-	r.resize(1, 3)
+	r.wantReplicasOn(2, 2)
+	r.setReplicationFactor(1, 3)
 	r.tick(100)
-	r.wantOn(2, 1, 2, 3)
+	r.wantReplicasOn(2, 1, 2, 3)
 }
 
 func TestResizeShrinksOnlyToHealthyReplicas(t *testing.T) {
@@ -62,13 +62,13 @@ func TestResizeShrinksOnlyToHealthyReplicas(t *testing.T) {
 	r.createTopic("t", 1, 3)
 	r.tick(40)
 	r.groups[2].leader = 1
-	r.groups[2].lagging = []uint64{2, 3}
-	r.resize(1, 2)
+	r.groups[2].laggingReplicas = []uint64{2, 3}
+	r.setReplicationFactor(1, 2)
 	r.tick(100)
-	r.wantOn(2, 1, 2, 3)
-	r.groups[2].lagging = []uint64{2}
+	r.wantReplicasOn(2, 1, 2, 3)
+	r.groups[2].laggingReplicas = []uint64{2}
 	r.tick(100)
-	r.wantOn(2, 1, 3)
+	r.wantReplicasOn(2, 1, 3)
 }
 
 func TestResizeGrowsOnlyOntoAvailableNodes(t *testing.T) {
@@ -76,11 +76,11 @@ func TestResizeGrowsOnlyOntoAvailableNodes(t *testing.T) {
 	r.createTopic("t", 1, 1)
 	r.tick(40)
 	r.groups[2].leader = 1
-	r.resize(1, 3)
-	r.silence[3] = 100
+	r.setReplicationFactor(1, 3)
+	r.silentTicks[3] = 100
 	r.tick(100)
-	r.wantOn(2, 1, 2)
-	delete(r.silence, 3)
+	r.wantReplicasOn(2, 1, 2)
+	delete(r.silentTicks, 3)
 	r.tick(100)
-	r.wantOn(2, 1, 2, 3)
+	r.wantReplicasOn(2, 1, 2, 3)
 }

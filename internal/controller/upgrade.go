@@ -11,7 +11,7 @@ import (
 // This node's store is raised first, which locks out older builds. Only then is the version
 // recorded in the metadata.
 func (p *plan) planUpgrade() {
-	if own := p.c.view.Version; own > p.meta.Version() {
+	if own := p.c.clusterView.Version; own > p.meta.Version() {
 		p.commands = append(p.commands, metadata.Raising(own, p.c.cfg.Cluster))
 		return
 	}

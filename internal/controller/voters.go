@@ -15,13 +15,13 @@ type voterPlanner struct {
 }
 
 // planMetadataVoters records the initial voters of the metadata group, and later sets a new target
-// when they should change.
+// replica set when the voters should change.
 func (v *voterPlanner) planMetadataVoters() {
-	st := v.c.view.Metadata
+	st := v.c.clusterView.Metadata
 	t, ok := v.meta.Target(raftcore.MetadataGroup)
 	if !ok {
 		if !st.Joint {
-			v.setTarget(raftcore.MetadataGroup, st.Voters, false)
+			v.setTargetReplicas(raftcore.MetadataGroup, st.Voters, false)
 		}
 		return
 	}
@@ -30,9 +30,10 @@ func (v *voterPlanner) planMetadataVoters() {
 	if sameSet(current, next) || len(next) < len(current) && len(next) < 3 && v.spareMayReturn(current) {
 		return
 	}
-	// Make one change at a time, unless the open target includes a node that should no longer vote.
+	// Wait for the previous voter change to finish, unless it includes a node that should no longer
+	// vote.
 	if settled := sameSet(current, st.Voters) && !st.Joint; settled || slices.ContainsFunc(current, v.shouldLoseVote) {
-		v.setTarget(raftcore.MetadataGroup, next, false)
+		v.setTargetReplicas(raftcore.MetadataGroup, next, false)
 	}
 }
 
@@ -58,21 +59,21 @@ func (v *voterPlanner) desiredVoters(current []raftcore.NodeID) []raftcore.NodeI
 		keep, spare = append(keep, spare[0]), spare[1:]
 	}
 	least := len(current)
-	if slices.ContainsFunc(current, v.draining) {
+	if slices.ContainsFunc(current, v.isDraining) {
 		least = min(least, 2)
 	}
 	for _, n := range current { // keep dead voters that cannot be replaced
-		if len(keep) < least && !slices.Contains(keep, n) && !v.draining(n) {
+		if len(keep) < least && !slices.Contains(keep, n) && !v.isDraining(n) {
 			keep = append(keep, n)
 		}
 	}
 	for _, n := range current { // keep voters that still host replicas which are not moving away
-		if len(keep) < min(3, len(current)) && !slices.Contains(keep, n) && v.load[n] > 0 {
+		if len(keep) < min(3, len(current)) && !slices.Contains(keep, n) && v.replicasPerNode[n] > 0 {
 			keep = append(keep, n)
 		}
 	}
 	if len(keep) > 3 {
-		keep = v.trim(keep, largestOddUpTo(len(keep), metadata.MetadataVotersMax))
+		keep = v.trimVoters(keep, largestOddUpTo(len(keep), metadata.MetadataVotersMax))
 	}
 	if len(keep) == 0 {
 		return current
@@ -83,11 +84,11 @@ func (v *voterPlanner) desiredVoters(current []raftcore.NodeID) []raftcore.NodeI
 // shouldLoseVote reports whether a voter is draining or has been dead for too long.
 func (v *voterPlanner) shouldLoseVote(n raftcore.NodeID) bool {
 	after := v.c.cfg.ReplaceAfterTicks
-	return v.draining(n) || after > 0 && n != v.c.cfg.Node && v.c.view.Silence[n] >= after
+	return v.isDraining(n) || after > 0 && n != v.c.cfg.Node && v.c.clusterView.Silence[n] >= after
 }
 
-// spareVoterWaitTimeouts is how many election timeouts a drained voter waits for an unreachable
-// node that could replace it.
+// spareVoterWaitTimeouts is how many election timeouts the removal of a draining voter is delayed
+// while its possible replacement is unreachable.
 const spareVoterWaitTimeouts = 10
 
 // spareMayReturn reports whether a non-voter was reachable recently and may only be restarting.
@@ -95,7 +96,7 @@ const spareVoterWaitTimeouts = 10
 func (v *voterPlanner) spareMayReturn(current []raftcore.NodeID) bool {
 	return slices.ContainsFunc(v.meta.Nodes(), func(n *metav1.Node) bool {
 		id := raftcore.NodeID(n.GetNodeId())
-		return !slices.Contains(current, id) && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && v.c.view.Silence[id] < spareVoterWaitTimeouts*v.c.cfg.ElectionTicks
+		return !slices.Contains(current, id) && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && v.c.clusterView.Silence[id] < spareVoterWaitTimeouts*v.c.cfg.ElectionTicks
 	})
 }
 
@@ -105,29 +106,29 @@ func (v *voterPlanner) spareVoters(current []raftcore.NodeID) (spare []raftcore.
 	racks := map[string]int{}
 	for _, n := range current {
 		if !v.shouldLoseVote(n) {
-			racks[v.rack(n)]++
+			racks[v.rackOf(n)]++
 		}
 	}
 	for _, n := range v.meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
-		if !slices.Contains(current, id) && v.c.alive(id) && v.c.freshReport(id) != nil && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
+		if !slices.Contains(current, id) && v.c.isAlive(id) && v.c.freshReport(id) != nil && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
 			spare = append(spare, id)
 		}
 	}
 	slices.SortStableFunc(spare, func(a, b raftcore.NodeID) int {
-		return cmp.Or(cmp.Compare(racks[v.rack(a)], racks[v.rack(b)]), cmp.Compare(a, b))
+		return cmp.Or(cmp.Compare(racks[v.rackOf(a)], racks[v.rackOf(b)]), cmp.Compare(a, b))
 	})
 	return spare
 }
 
-// trim reduces voters to want nodes. It removes unreachable nodes first, then those with the
+// trimVoters reduces voters to want nodes. It removes unreachable nodes first, then those with the
 // highest IDs, and this node last.
-func (v *voterPlanner) trim(voters []raftcore.NodeID, want int) []raftcore.NodeID {
+func (v *voterPlanner) trimVoters(voters []raftcore.NodeID, want int) []raftcore.NodeID {
 	rank := func(n raftcore.NodeID) int {
 		switch {
 		case n == v.c.cfg.Node:
 			return 0
-		case v.c.alive(n):
+		case v.c.isAlive(n):
 			return 1
 		}
 		return 2

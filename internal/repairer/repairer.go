@@ -18,7 +18,7 @@ import (
 // Limits of in-place repair.
 const (
 	repairsInFlightMax = 8  // entries requested and not yet received
-	repairRetriesMax   = 32 // per tick, for entries that no peer has supplied so far
+	repairRetriesMax   = 32 // retries per tick of entries that no peer has supplied yet
 	// corruptEntriesMax limits the entries that a node tracks. A later read or scrub finds the
 	// others again.
 	corruptEntriesMax = 1 << 16
@@ -27,7 +27,8 @@ const (
 	repairStallTimeouts = 5
 )
 
-// Repair asks the Repairer to repair a corrupt entry. It always responds with a RepairStatus.
+// RepairRequest asks the Repairer to repair a corrupt entry. It always responds with a
+// RepairStatus.
 type Repair struct {
 	Entry  store.EntryRef
 	Damage *store.DamageError
@@ -52,40 +53,41 @@ type Config struct {
 // Repair takes no part in Raft. The store accepts only the bytes that it had stored before
 // (store.Restorer), so a late, duplicate or wrong response changes nothing.
 //
-// Invariant: each entry in corrupt is in exactly one of fresh, inFlight and retries.
+// Invariant: each entry in corruptEntries is in exactly one of readyToRequest, inFlight and
+// retries.
 type repairer struct {
-	cfg Config
-	now int // current time, in ticks
+	cfg      Config
+	nowTicks int // current time, in ticks
 
-	corrupt map[store.EntryRef]bool
-	groups  map[raftcore.GroupID]*groupRepair
+	corruptEntries map[store.EntryRef]bool
+	groups         map[raftcore.GroupID]*groupRepair
 
-	fresh    []store.EntryRef
-	inFlight []entryRequest
-	retries  []entryRequest // in the order of their deadlines
+	readyToRequest []store.EntryRef
+	inFlight       []entryRequest
+	retries        []entryRequest // in the order of their deadlines
 }
 
 // groupRepair is the repair progress of one group that has corrupt entries.
 type groupRepair struct {
-	file           string
-	generation     uint64 // store generation of the most recently tracked entry
-	left, repaired int
-	// Stall detection counts from this tick, the latest at which an entry was repaired or a peer
-	// did not respond.
-	progressed int
+	corruptFile                  string
+	generation                   uint64 // store generation of the most recently tracked entry
+	entriesLeft, entriesRepaired int
+	// lastProgressTick is the latest tick at which an entry was repaired or a peer failed to
+	// respond. The repair counts as stalled repairStallTimeouts after it.
+	lastProgressTick int
 }
 
 // entryRequest is a request to peers that is in flight, or is waiting to be retried at deadline.
 type entryRequest struct {
 	store.EntryRef
-	awaited  []raftcore.NodeID
-	deadline int
+	awaitedPeers []raftcore.NodeID
+	deadlineTick int
 }
 
 // Props returns the Props with which the Router spawns the Repairer.
 func Props(cfg Config, opts ...actor.PropsOption) *actor.Props {
 	return actor.PropsFromProducer(func() actor.Actor {
-		return &repairer{cfg: cfg, corrupt: map[store.EntryRef]bool{}, groups: map[raftcore.GroupID]*groupRepair{}}
+		return &repairer{cfg: cfg, corruptEntries: map[store.EntryRef]bool{}, groups: map[raftcore.GroupID]*groupRepair{}}
 	}, opts...)
 }
 
@@ -93,17 +95,17 @@ func Props(cfg Config, opts ...actor.PropsOption) *actor.Props {
 func (r *repairer) Receive(ctx actor.Context) {
 	switch m := ctx.Message().(type) {
 	case *Repair:
-		r.track(m)
-		r.report(ctx, m.Entry.Group)
+		r.trackCorruptEntries(m)
+		r.reportStatus(ctx, m.Entry.Group)
 	case *actors.Inbound:
 		if m.Done != nil {
 			defer m.Done()
 		}
 		for _, e := range m.Envelopes {
 			if e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_REQUEST {
-				r.serve(m.From, e)
+				r.serveEntryRequest(m.From, e)
 			} else {
-				r.restore(ctx, m.From, e)
+				r.handleEntryResponse(ctx, m.From, e)
 			}
 		}
 	case *actors.ClockTick:
@@ -111,20 +113,20 @@ func (r *repairer) Receive(ctx actor.Context) {
 	default:
 		return
 	}
-	for len(r.fresh) > 0 && len(r.inFlight) < repairsInFlightMax {
-		next := r.fresh[0]
-		r.fresh = r.fresh[1:]
-		r.request(ctx, next)
+	for len(r.readyToRequest) > 0 && len(r.inFlight) < repairsInFlightMax {
+		next := r.readyToRequest[0]
+		r.readyToRequest = r.readyToRequest[1:]
+		r.requestEntry(ctx, next)
 	}
 }
 
-// track adds a corrupt entry, and the corrupt entries that directly follow it: a lost block usually
-// holds several. A group's first entry is tracked even above the limit, since its replica may be
-// waiting for the result.
-func (r *repairer) track(m *Repair) {
-	for ref := m.Entry; !r.corrupt[ref]; ref.Index++ {
+// trackCorruptEntries queues a corrupt entry for repair, along with the corrupt entries that
+// directly follow it, because a lost block usually holds several. A group's first corrupt entry is
+// queued even beyond corruptEntriesMax, because its replica may be waiting for the repair.
+func (r *repairer) trackCorruptEntries(m *Repair) {
+	for ref := m.Entry; !r.corruptEntries[ref]; ref.Index++ {
 		g := r.groups[ref.Group]
-		if g != nil && len(r.corrupt) >= corruptEntriesMax {
+		if g != nil && len(r.corruptEntries) >= corruptEntriesMax {
 			return
 		}
 		corrupt, err := r.isCorrupt(ref)
@@ -135,27 +137,27 @@ func (r *repairer) track(m *Repair) {
 			g = &groupRepair{}
 			r.groups[ref.Group] = g
 		}
-		if g.left == 0 || g.generation != ref.Generation {
-			g.file, g.generation, g.progressed = m.Damage.File, ref.Generation, r.now
+		if g.entriesLeft == 0 || g.generation != ref.Generation {
+			g.corruptFile, g.generation, g.lastProgressTick = m.Damage.File, ref.Generation, r.nowTicks
 			r.cfg.Logger.Error("replica is corrupt; repairing its log entries from other nodes",
 				"group", ref.Group, "index", ref.Index, "file", m.Damage.File, "err", m.Damage)
 		}
-		g.left++
-		r.corrupt[ref] = true
-		r.fresh = append(r.fresh, ref)
+		g.entriesLeft++
+		r.corruptEntries[ref] = true
+		r.readyToRequest = append(r.readyToRequest, ref)
 	}
 }
 
 func (r *repairer) isCorrupt(ref store.EntryRef) (corrupt bool, err error) {
-	err = r.view(ref.Group, func(v store.View) (err error) {
+	err = r.withStoreView(ref.Group, func(v store.View) (err error) {
 		corrupt, err = store.EntryIsCorrupt(v, ref)
 		return err
 	})
 	return corrupt, err
 }
 
-// view calls f with a read view of the store, and logs a failure.
-func (r *repairer) view(g raftcore.GroupID, f func(store.View) error) error {
+// withStoreView calls f with a read view of the store, and logs a failure.
+func (r *repairer) withStoreView(g raftcore.GroupID, f func(store.View) error) error {
 	v, err := r.cfg.Log.View()
 	if err == nil {
 		err = errors.Join(f(v), v.Close())
@@ -166,38 +168,39 @@ func (r *repairer) view(g raftcore.GroupID, f func(store.View) error) error {
 	return err
 }
 
-// request asks all sources for an entry, unless it has been truncated or overwritten meanwhile.
-func (r *repairer) request(ctx actor.Context, ref store.EntryRef) {
+// requestEntry asks all sources for an entry, unless it has been truncated or overwritten
+// meanwhile.
+func (r *repairer) requestEntry(ctx actor.Context, ref store.EntryRef) {
 	if corrupt, err := r.isCorrupt(ref); !corrupt && err == nil {
-		r.finish(ctx, ref)
+		r.finishEntry(ctx, ref)
 		return
 	}
 	sources, all := r.cfg.Sources(ref.Group)
 	if !all {
-		r.groups[ref.Group].progressed = r.now
+		r.groups[ref.Group].lastProgressTick = r.nowTicks
 	}
 	if len(sources) == 0 {
 		r.retryLater(ref)
 		return
 	}
-	r.inFlight = append(r.inFlight, entryRequest{ref, sources, r.now + r.cfg.ElectionTicks})
+	r.inFlight = append(r.inFlight, entryRequest{ref, sources, r.nowTicks + r.cfg.ElectionTicks})
 	for _, n := range sources {
 		r.cfg.Sender.Send(n, &raftv1.Envelope{GroupId: uint64(ref.Group), Type: raftv1.MessageType_MESSAGE_TYPE_ENTRY_REQUEST, Index: uint64(ref.Index)})
 	}
 }
 
 func (r *repairer) retryLater(ref store.EntryRef) {
-	r.retries = append(r.retries, entryRequest{EntryRef: ref, deadline: r.now + r.cfg.ElectionTicks})
+	r.retries = append(r.retries, entryRequest{EntryRef: ref, deadlineTick: r.nowTicks + r.cfg.ElectionTicks})
 }
 
-// serve sends each intact copy of an entry in a response of its own, since two may exceed the size
-// of an envelope. An empty response follows and ends the series.
-func (r *repairer) serve(to raftcore.NodeID, req *raftv1.Envelope) {
+// serveEntryRequest responds to a peer's request for an entry. Each intact local copy goes in its
+// own response, because two may not fit into one envelope. An empty response marks the end.
+func (r *repairer) serveEntryRequest(to raftcore.NodeID, req *raftv1.Envelope) {
 	respond := func(entries ...*raftv1.LogEntry) {
 		r.cfg.Sender.Send(to, &raftv1.Envelope{GroupId: req.GetGroupId(), Type: raftv1.MessageType_MESSAGE_TYPE_ENTRY_RESPONSE, Index: req.GetIndex(), Entries: entries})
 	}
 	g := raftcore.GroupID(req.GetGroupId())
-	_ = r.view(g, func(v store.View) error { // view logs the error, and the peer retries
+	_ = r.withStoreView(g, func(v store.View) error { // view logs the error, and the peer retries
 		entries, err := store.IntactEntries(v, g, raftcore.Index(req.GetIndex()))
 		for _, e := range entries {
 			respond(&raftv1.LogEntry{Term: e.GetTerm(), Index: e.GetIndex(), Type: raftv1.EntryType(e.GetType()), Data: e.GetData()})
@@ -207,9 +210,9 @@ func (r *repairer) serve(to raftcore.NodeID, req *raftv1.Envelope) {
 	respond()
 }
 
-// restore handles a peer's response, and replaces the corrupt entry if the response has a valid
-// copy.
-func (r *repairer) restore(ctx actor.Context, from raftcore.NodeID, resp *raftv1.Envelope) {
+// handleEntryResponse handles a peer's response, and replaces the corrupt entry if the response has
+// a valid copy.
+func (r *repairer) handleEntryResponse(ctx actor.Context, from raftcore.NodeID, resp *raftv1.Envelope) {
 	i := slices.IndexFunc(r.inFlight, func(q entryRequest) bool {
 		return uint64(q.Group) == resp.GetGroupId() && uint64(q.Index) == resp.GetIndex()
 	})
@@ -218,8 +221,8 @@ func (r *repairer) restore(ctx actor.Context, from raftcore.NodeID, resp *raftv1
 	}
 	q := r.inFlight[i]
 	if len(resp.GetEntries()) == 0 {
-		r.inFlight[i].awaited = slices.DeleteFunc(q.awaited, func(n raftcore.NodeID) bool { return n == from })
-		if len(r.inFlight[i].awaited) == 0 {
+		r.inFlight[i].awaitedPeers = slices.DeleteFunc(q.awaitedPeers, func(n raftcore.NodeID) bool { return n == from })
+		if len(r.inFlight[i].awaitedPeers) == 0 {
 			r.inFlight = slices.Delete(r.inFlight, i, i+1)
 			r.retryLater(q.EntryRef)
 		}
@@ -234,47 +237,47 @@ func (r *repairer) restore(ctx actor.Context, from raftcore.NodeID, resp *raftv1
 		return
 	}
 	r.cfg.Counters.EntriesRepaired.Add(1)
-	r.groups[q.Group].repaired++
+	r.groups[q.Group].entriesRepaired++
 	r.inFlight = slices.Delete(r.inFlight, i, i+1)
-	r.finish(ctx, q.EntryRef)
+	r.finishEntry(ctx, q.EntryRef)
 }
 
-// finish stops tracking an entry that is no longer corrupt.
-func (r *repairer) finish(ctx actor.Context, ref store.EntryRef) {
-	delete(r.corrupt, ref)
+// finishEntry stops tracking an entry that is no longer corrupt.
+func (r *repairer) finishEntry(ctx actor.Context, ref store.EntryRef) {
+	delete(r.corruptEntries, ref)
 	g := r.groups[ref.Group]
-	g.progressed = r.now
-	if g.left--; g.left > 0 {
+	g.lastProgressTick = r.nowTicks
+	if g.entriesLeft--; g.entriesLeft > 0 {
 		return
 	}
 	delete(r.groups, ref.Group)
-	r.cfg.Logger.Info("finished repairing the replica's corrupt log entries", "group", ref.Group, "repaired_entries", g.repaired)
-	r.report(ctx, ref.Group)
+	r.cfg.Logger.Info("finished repairing the replica's corrupt log entries", "group", ref.Group, "repaired_entries", g.entriesRepaired)
+	r.reportStatus(ctx, ref.Group)
 }
 
 func (r *repairer) tick(ctx actor.Context) {
-	r.now++
-	for len(r.inFlight) > 0 && r.inFlight[0].deadline <= r.now {
-		r.groups[r.inFlight[0].Group].progressed = r.now
+	r.nowTicks++
+	for len(r.inFlight) > 0 && r.inFlight[0].deadlineTick <= r.nowTicks {
+		r.groups[r.inFlight[0].Group].lastProgressTick = r.nowTicks
 		r.retryLater(r.inFlight[0].EntryRef)
 		r.inFlight = r.inFlight[1:]
 	}
-	for n := 0; n < repairRetriesMax && len(r.fresh) < repairRetriesMax && len(r.retries) > 0 && r.retries[0].deadline <= r.now; n++ {
-		r.fresh = append(r.fresh, r.retries[0].EntryRef)
+	for n := 0; n < repairRetriesMax && len(r.readyToRequest) < repairRetriesMax && len(r.retries) > 0 && r.retries[0].deadlineTick <= r.nowTicks; n++ {
+		r.readyToRequest = append(r.readyToRequest, r.retries[0].EntryRef)
 		r.retries = r.retries[1:]
 	}
-	if r.now%r.cfg.ElectionTicks == 0 {
+	if r.nowTicks%r.cfg.ElectionTicks == 0 {
 		for _, g := range slices.Sorted(maps.Keys(r.groups)) {
-			r.report(ctx, g)
+			r.reportStatus(ctx, g)
 		}
 	}
 }
 
-func (r *repairer) report(ctx actor.Context, id raftcore.GroupID) {
+func (r *repairer) reportStatus(ctx actor.Context, id raftcore.GroupID) {
 	status := &actors.RepairStatus{Group: id}
 	if g := r.groups[id]; g != nil {
-		status.State, status.File, status.Generation = actors.Repairing, g.file, g.generation
-		if r.now-g.progressed >= repairStallTimeouts*r.cfg.ElectionTicks {
+		status.State, status.File, status.Generation = actors.Repairing, g.corruptFile, g.generation
+		if r.nowTicks-g.lastProgressTick >= repairStallTimeouts*r.cfg.ElectionTicks {
 			status.State = actors.RepairStalled
 		}
 	}
