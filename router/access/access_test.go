@@ -16,13 +16,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// cluster wraps a metadata state machine that tests change directly.
-type cluster struct {
-	t *testing.T
-	m *metadata.Machine
+// testMetadata wraps a metadata state machine that tests change directly.
+type testMetadata struct {
+	t       *testing.T
+	machine *metadata.Machine
 }
 
-func newCluster(t *testing.T) *cluster {
+func newTestMetadata(t *testing.T) *testMetadata {
 	t.Helper()
 	v, err := store.NewMem().View()
 	if err != nil {
@@ -33,27 +33,27 @@ func newCluster(t *testing.T) *cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &cluster{t, m}
+	return &testMetadata{t, m}
 }
 
-func (c *cluster) change(change *metav1.ChangeAccess) {
+func (c *testMetadata) changeAccess(change *metav1.ChangeAccess) {
 	c.t.Helper()
-	c.command(&metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: change}})
+	c.applyCommand(&metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: change}})
 }
 
-func (c *cluster) command(command *metav1.Command) {
+func (c *testMetadata) applyCommand(command *metav1.Command) {
 	c.t.Helper()
 	b, err := proto.Marshal(command)
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	o := c.m.Apply(raftcore.Position{}, &raftcore.Entry{Version: raftcore.Version5, Payloads: [][]byte{b}}, new(store.Batch))
+	o := c.machine.Apply(raftcore.Position{}, &raftcore.Entry{Version: raftcore.Version5, Payloads: [][]byte{b}}, new(store.Batch))
 	if o[0].Verdict != raftcore.Accepted {
 		c.t.Fatalf("%v: %v", o[0].Verdict, o[0].Value)
 	}
 }
 
-func withPassword(t *testing.T, name, password string) *metav1.User {
+func userWithPassword(t *testing.T, name, password string) *metav1.User {
 	t.Helper()
 	k, err := scram.SHA512.Keys(password, []byte("salt"), scram.Iterations)
 	if err != nil {
@@ -66,47 +66,47 @@ func allowACL(user string, op acl.Operation, on acl.Resource) *metav1.Rule {
 	return metadata.RuleProto(acl.Rule{Principal: "User:" + user, Host: acl.AnyHost, Operation: op, Pattern: acl.Pattern{Resource: on}})
 }
 
-var orders = acl.Resource{Kind: acl.Topic, Name: "orders"}
+var ordersTopic = acl.Resource{Kind: acl.Topic, Name: "orders"}
 
 func TestGateAllowsAllWhenDisabled(t *testing.T) {
-	c := newCluster(t)
+	c := newTestMetadata(t)
 	var none *Gate
-	for _, g := range []*Gate{none, NewGate(Config{}), NewGate(Config{Meta: c.m.State})} {
-		if err := g.May(With(t.Context(), Caller{}), acl.Write, orders); err != nil {
+	for _, g := range []*Gate{none, NewGate(Config{}), NewGate(Config{Meta: c.machine.State})} {
+		if err := g.May(With(t.Context(), Caller{}), acl.Write, ordersTopic); err != nil {
 			t.Error(err)
 		}
 	}
 }
 
 func TestGateDenialNamesMissingACL(t *testing.T) {
-	c := newCluster(t)
-	c.change(&metav1.ChangeAccess{Authorization: proto.Bool(true), Rules: []*metav1.Rule{allowACL("billing", acl.Read, orders)}})
+	c := newTestMetadata(t)
+	c.changeAccess(&metav1.ChangeAccess{Authorization: proto.Bool(true), Rules: []*metav1.Rule{allowACL("billing", acl.Read, ordersTopic)}})
 	var noted []string
 	informed := true
-	g := NewGate(Config{Meta: c.m.State, Admins: []string{"User:root"}, Informed: func() bool { return informed },
+	g := NewGate(Config{Meta: c.machine.State, Admins: []string{"User:root"}, Informed: func() bool { return informed },
 		Noted: func(e Event) { noted = append(noted, e.Who.User+" "+e.Act+" "+string(e.Decision)) }})
 	as := func(user string) context.Context { return With(t.Context(), Caller{User: user, Host: "10.0.0.1"}) }
 	for _, user := range []string{"billing", "root"} {
-		if err := g.May(as(user), acl.Read, orders); err != nil {
+		if err := g.May(as(user), acl.Read, ordersTopic); err != nil {
 			t.Errorf("%s: %v", user, err)
 		}
 	}
-	err := g.May(as("billing"), acl.Write, orders)
+	err := g.May(as("billing"), acl.Write, ordersTopic)
 	if err == nil || !strings.Contains(err.Error(), "mrctl acl allow User:billing write topic:orders") {
 		t.Errorf("got %v", err)
 	}
-	if err := g.May(as("a 'b; c"), acl.Write, orders); err == nil || !strings.Contains(err.Error(), `mrctl acl allow 'User:a '\''b; c' write topic:orders`) {
+	if err := g.May(as("a 'b; c"), acl.Write, ordersTopic); err == nil || !strings.Contains(err.Error(), `mrctl acl allow 'User:a '\''b; c' write topic:orders`) {
 		t.Errorf("a name that a shell would not take for one: %v", err)
 	}
-	if !g.Sees(as("billing"), orders) || g.Sees(as("else"), orders) || !g.Sees(t.Context(), orders) {
+	if !g.Sees(as("billing"), ordersTopic) || g.Sees(as("else"), ordersTopic) || !g.Sees(t.Context(), ordersTopic) {
 		t.Error("a list shows what it should not, or lacks what it should have")
 	}
 	informed = false
 	var denied *Denied
-	if err := g.May(as("billing"), acl.Read, orders); !errors.As(err, &denied) || !denied.Unsure {
+	if err := g.May(as("billing"), acl.Read, ordersTopic); !errors.As(err, &denied) || !denied.Unsure {
 		t.Errorf("before metadata is confirmed: got %v, want Denied with Unsure", err)
 	}
-	if err := errors.Join(g.May(as("root"), acl.Read, orders), g.May(as("root"), acl.Delete, orders)); err != nil {
+	if err := errors.Join(g.May(as("root"), acl.Read, ordersTopic), g.May(as("root"), acl.Delete, ordersTopic)); err != nil {
 		t.Errorf("admin denied before metadata is confirmed: %v", err)
 	}
 	if want := "billing write topic:orders refused, a 'b; c write topic:orders refused, billing read topic:orders refused, root delete topic:orders allowed"; strings.Join(noted, ", ") != want {
@@ -114,34 +114,34 @@ func TestGateDenialNamesMissingACL(t *testing.T) {
 	}
 }
 
-func TestGateForcedOnBeforeAnyACLExists(t *testing.T) {
-	c := newCluster(t)
-	g := NewGate(Config{Meta: c.m.State, Insists: true})
-	if err := g.May(With(t.Context(), Caller{}), acl.Read, orders); err == nil {
+func TestForcedAuthorizationDeniesWithoutACLs(t *testing.T) {
+	c := newTestMetadata(t)
+	g := NewGate(Config{Meta: c.machine.State, Insists: true})
+	if err := g.May(With(t.Context(), Caller{}), acl.Read, ordersTopic); err == nil {
 		t.Error("an anonymous caller is allowed to read")
 	}
 	for name, ctx := range map[string]context.Context{"the node itself": t.Context(), "another node": With(t.Context(), Caller{Node: 2})} {
-		if err := g.May(ctx, acl.Read, orders); err != nil {
+		if err := g.May(ctx, acl.Read, ordersTopic); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
 func TestGateDeniesUntilMetadataIsCurrent(t *testing.T) {
-	c := newCluster(t)
+	c := newTestMetadata(t)
 	caughtUp := false
-	g := NewGate(Config{Meta: c.m.State, Informed: func() bool { return caughtUp }, CaughtUp: func() bool { return caughtUp }})
-	read := func() error { return g.May(With(t.Context(), Caller{User: "ada"}), acl.Read, orders) }
+	g := NewGate(Config{Meta: c.machine.State, Informed: func() bool { return caughtUp }, CaughtUp: func() bool { return caughtUp }})
+	read := func() error { return g.May(With(t.Context(), Caller{User: "ada"}), acl.Read, ordersTopic) }
 	var denied *Denied
 	if err := read(); !errors.As(err, &denied) || !denied.Unsure {
 		t.Errorf("before metadata is known: got %v, want Denied with Unsure", err)
 	}
-	c.command(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
+	c.applyCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
 	if err := read(); err != nil {
 		t.Errorf("there are no users: %v", err)
 	}
-	c.change(&metav1.ChangeAccess{Users: []*metav1.User{withPassword(t, "ada", "one")}})
+	c.changeAccess(&metav1.ChangeAccess{Users: []*metav1.User{userWithPassword(t, "ada", "one")}})
 	if err := read(); !errors.As(err, &denied) || !denied.Unsure {
 		t.Errorf("when authorization may have been enabled: got %v, want Denied with Unsure", err)
 	}
@@ -152,9 +152,9 @@ func TestGateDeniesUntilMetadataIsCurrent(t *testing.T) {
 }
 
 func TestPasswordCachedUntilUserChanges(t *testing.T) {
-	c := newCluster(t)
-	c.change(&metav1.ChangeAccess{Users: []*metav1.User{withPassword(t, "ada", "one")}})
-	p := NewPasswords(c.m.State)
+	c := newTestMetadata(t)
+	c.changeAccess(&metav1.ChangeAccess{Users: []*metav1.User{userWithPassword(t, "ada", "one")}})
+	p := NewPasswords(c.machine.State)
 	try := func(name, password string, right bool) {
 		t.Helper()
 		for range 2 { // the first check hashes the password, the second hits the cache
@@ -167,16 +167,16 @@ func TestPasswordCachedUntilUserChanges(t *testing.T) {
 	try("ada", "two", false)
 	try("eve", "one", false)
 	try("eve", "", false)
-	c.change(&metav1.ChangeAccess{Users: []*metav1.User{withPassword(t, "ada", "two"), withPassword(t, "eve", "one")}})
+	c.changeAccess(&metav1.ChangeAccess{Users: []*metav1.User{userWithPassword(t, "ada", "two"), userWithPassword(t, "eve", "one")}})
 	try("ada", "one", false)
 	try("ada", "two", true)
 	try("eve", "one", true)
-	c.change(&metav1.ChangeAccess{Gone: []string{"ada"}})
+	c.changeAccess(&metav1.ChangeAccess{Gone: []string{"ada"}})
 	try("ada", "two", false)
 }
 
 func TestUnknownUserGetsStableFakeKeys(t *testing.T) {
-	p := NewPasswords(newCluster(t).m.State)
+	p := NewPasswords(newTestMetadata(t).machine.State)
 	_, one := p.Keys("eve", scram.SHA512)
 	_, two := p.Keys("eve", scram.SHA512)
 	if string(one.Salt) != string(two.Salt) || len(one.Salt) != scram.SaltBytes || one.Iterations != scram.Iterations || len(one.Stored) != 64 {
@@ -185,9 +185,9 @@ func TestUnknownUserGetsStableFakeKeys(t *testing.T) {
 }
 
 func TestPasswordChangeInvalidatesLogin(t *testing.T) {
-	c := newCluster(t)
-	c.change(&metav1.ChangeAccess{Authorization: proto.Bool(true), Users: []*metav1.User{withPassword(t, "ada", "one")}, Rules: []*metav1.Rule{allowACL("ada", acl.Read, orders)}})
-	p, g := NewPasswords(c.m.State), NewGate(Config{Meta: c.m.State, Admins: []string{"User:ada"}})
+	c := newTestMetadata(t)
+	c.changeAccess(&metav1.ChangeAccess{Authorization: proto.Bool(true), Users: []*metav1.User{userWithPassword(t, "ada", "one")}, Rules: []*metav1.Rule{allowACL("ada", acl.Read, ordersTopic)}})
+	p, g := NewPasswords(c.machine.State), NewGate(Config{Meta: c.machine.State, Admins: []string{"User:ada"}})
 	login, err := p.Check("ada", "one")
 	if err != nil {
 		t.Fatal(err)
@@ -195,14 +195,14 @@ func TestPasswordChangeInvalidatesLogin(t *testing.T) {
 	ctx := With(t.Context(), Caller{User: "ada", Login: login})
 	quota := proto.CloneOf(login)
 	quota.Quota = &metav1.Quota{ReadBytes: 1}
-	c.change(&metav1.ChangeAccess{Users: []*metav1.User{quota}})
-	if err := g.May(ctx, acl.Read, orders); err != nil {
+	c.changeAccess(&metav1.ChangeAccess{Users: []*metav1.User{quota}})
+	if err := g.May(ctx, acl.Read, ordersTopic); err != nil {
 		t.Errorf("only the quota has changed: %v", err)
 	}
-	for _, change := range []*metav1.ChangeAccess{{Users: []*metav1.User{withPassword(t, "ada", "two")}}, {Gone: []string{"ada"}}} {
-		c.change(change)
+	for _, change := range []*metav1.ChangeAccess{{Users: []*metav1.User{userWithPassword(t, "ada", "two")}}, {Gone: []string{"ada"}}} {
+		c.changeAccess(change)
 		var denied *Denied
-		if err := g.May(ctx, acl.Read, orders); !errors.As(err, &denied) || !denied.Ended {
+		if err := g.May(ctx, acl.Read, ordersTopic); !errors.As(err, &denied) || !denied.Ended {
 			t.Errorf("got %v", err)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// Nobody is the user name of unauthenticated callers in ACLs, as in Kafka.
+// AnonymousUser is the user name of unauthenticated callers in ACLs, as in Kafka.
 const Nobody = "ANONYMOUS"
 
 // Caller identifies the sender of a request.
@@ -38,19 +38,19 @@ func (c Caller) aclCaller() acl.Caller { return acl.Caller{Principal: c.Principa
 
 type callerKey struct{}
 
-// With returns a context that carries c as the caller.
+// WithCaller returns a context that carries c as the caller.
 func With(ctx context.Context, c Caller) context.Context {
 	return context.WithValue(ctx, callerKey{}, c)
 }
 
-// AsNode returns a context without a caller, in which the node acts on its own behalf. To serve a
-// request, the node may need data that the caller is not allowed to see.
+// WithoutCaller returns a context without a caller, in which the node acts on its own behalf. To
+// serve a request, the node may need data that the caller is not allowed to see.
 func AsNode(ctx context.Context) context.Context {
 	return context.WithValue(ctx, callerKey{}, nil)
 }
 
-// Of returns the caller in ctx. ok is false if there is none, which means that the node itself is
-// acting.
+// CallerFromContext returns the caller in ctx. ok is false if there is none, which means that the
+// node itself is acting.
 func Of(ctx context.Context) (c Caller, ok bool) {
 	c, ok = ctx.Value(callerKey{}).(Caller)
 	return c, ok

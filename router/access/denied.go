@@ -10,14 +10,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// Denied is the error for a request that is not authorized.
+// DeniedError is the error for a request that is not authorized.
 type Denied struct {
 	Who       string // the caller's principal
 	Operation acl.Operation
 	On        acl.Resource // an empty name means any resource of the kind
-	By        *acl.Rule    // the ACL that denies it; nil if merely no ACL allows it
+	By        *acl.Rule    // the ACL that denies the request; nil if no ACL matches
 	Unsure    bool         // the node's ACLs may be out of date
-	// The password changed or the user was deleted; the caller must log in again.
+	// LoginInvalidated is set if the password changed or the user was deleted. The caller must log
+	// in again.
 	Ended bool
 }
 
@@ -31,7 +32,7 @@ func (d *Denied) Error() string {
 	case d.By != nil:
 		return fmt.Sprintf("%s: denied by the ACL \"%s\"", what, d.By)
 	case d.Who == metadata.PrincipalOf(Nobody):
-		// Clients, including released ones, match "who has not logged in" to add advice.
+		// Do not reword "who has not logged in": released clients match this text to add advice.
 		return fmt.Sprintf("%s is not authorized to %s %s: no ACL allows this for a user who has not logged in", d.Who, d.Operation, d.On)
 	case d.On.Name == "":
 		return fmt.Sprintf("%s is not authorized to %s any %s: no ACL allows it; to grant access, run: mrctl acl allow %s %s %s:NAME",
@@ -44,19 +45,19 @@ func (d *Denied) Error() string {
 	return what + ": no ACL allows it; to grant access, run: " + line
 }
 
-// bareWord matches words that need no quoting in any shell.
-var bareWord = regexp.MustCompile(`^[\w.:/-]+$`)
+// shellSafeWord matches words that need no quoting in any shell.
+var shellSafeWord = regexp.MustCompile(`^[\w.:/-]+$`)
 
 // shellQuote quotes a word for a suggested command, because names may contain shell metacharacters.
 func shellQuote(word string) string {
-	if bareWord.MatchString(word) {
+	if shellSafeWord.MatchString(word) {
 		return word
 	}
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
-// Final reports whether err is a denial by the ACLs, as opposed to one caused by possibly stale
-// ACLs or an invalidated login.
+// IsDeniedByACL reports whether err is a denial by the ACLs, as opposed to one caused by possibly
+// stale ACLs or an invalidated login.
 func Final(err error) bool {
 	var d *Denied
 	return errors.As(err, &d) && !d.Unsure && !d.Ended

@@ -7,7 +7,7 @@ type Decision string
 
 // The possible outcomes.
 const (
-	Allowed Decision = "allowed" // authorized; only the caller learns whether it succeeded
+	Allowed Decision = "allowed" // authorized; the action itself may still fail
 	Refused Decision = "refused"
 	Done    Decision = "done"
 )
@@ -30,8 +30,8 @@ func isAdministrative(op acl.Operation) bool {
 	}
 }
 
-// Note passes an event that the Gate did not decide itself, such as a failed login, to
-// Config.Noted.
+// Note adds an event from outside the Gate, such as a failed login, to the audit log
+// (Config.Noted).
 func (g *Gate) Note(e Event) {
 	if g != nil && g.cfg.Noted != nil {
 		g.cfg.Noted(e)

@@ -20,9 +20,11 @@ type Config struct {
 	// Informed reports whether the node recently confirmed that its metadata is current. If it is
 	// nil, the metadata always counts as current.
 	Informed func() bool
-	// CaughtUp reports whether the node's metadata has been current at least once since it started;
-	// nil means true. Until then, a node that has users or no metadata at all enforces ACLs,
-	// because authorization may have been enabled while it was down.
+	// CaughtUp reports whether the node's metadata has been current at least once since it started.
+	// If it is nil, that counts as true.
+	//
+	// Authorization may have been enabled while the node was down. Until it has caught up, the node
+	// therefore enforces ACLs if its metadata is empty or has any users.
 	CaughtUp func() bool
 	// Noted, if not nil, receives audit events for denials and administrative operations. It must
 	// not block.
@@ -40,14 +42,14 @@ func (g *Gate) On() bool {
 	if g == nil || g.cfg.Meta == nil {
 		return false
 	}
-	// Call CaughtUp before Meta, so that the metadata is at least as new as the result.
+	// Call CaughtUp before Meta, so that a true result is never paired with older metadata.
 	caughtUp := g.cfg.CaughtUp == nil || g.cfg.CaughtUp()
 	meta := g.cfg.Meta()
 	return g.cfg.Insists || meta.Access().Authorization() || !caughtUp && (len(meta.Access().Users()) > 0 || len(meta.Nodes()) == 0)
 }
 
-// May returns nil if the caller in ctx is authorized for op on the resource on, or on any of the
-// resources in or. Otherwise it returns a *Denied. The node itself is always authorized.
+// May returns nil if the caller in ctx may perform op on at least one of the given resources.
+// Otherwise it returns a *DeniedError for the first resource. The node itself is always authorized.
 func (g *Gate) May(ctx context.Context, op acl.Operation, on acl.Resource, or ...acl.Resource) error {
 	return g.authorize(ctx, op, on, func(r *acl.Rules, who acl.Caller) acl.Decision {
 		for _, other := range or {
@@ -108,7 +110,7 @@ func (g *Gate) decide(who Caller, op acl.Operation, on acl.Resource, decide aclC
 	if who.Node != 0 {
 		return nil
 	}
-	// Before Meta, for the same reason as in On.
+	// Call Informed before Meta, so that a true result is never paired with older metadata.
 	informed := g.cfg.Informed == nil || g.cfg.Informed()
 	access := g.cfg.Meta().Access()
 	if who.Login != nil && !access.StillHolds(who.Login) {
@@ -132,8 +134,8 @@ func (g *Gate) IsAdmin(who Caller) bool {
 	return who.User != "" && slices.Contains(g.cfg.Admins, who.Principal())
 }
 
-// Explain returns the decision that a hypothetical request by who would get, and whether that is
-// because who is an admin.
+// Explain evaluates a request without performing or auditing it. It returns the decision, and
+// whether the caller is allowed because it is an admin.
 func (g *Gate) Explain(who Caller, op acl.Operation, on acl.Resource) (d acl.Decision, admin bool) {
 	if g.IsAdmin(who) {
 		return acl.Decision{Allowed: true}, true

@@ -15,24 +15,24 @@ import (
 // ErrLogin means that the user name or the password is wrong. It does not reveal which.
 var ErrLogin = errors.New("user or password is wrong")
 
-// cachedChecksMax bounds the cached password checks, both successful and failed.
-const cachedChecksMax = 16_384
+// passwordCacheEntriesMax bounds the cached password checks, both successful and failed.
+const passwordCacheEntriesMax = 16_384
 
 // Passwords verifies passwords. Hashing one deliberately takes about a millisecond, and every gRPC
 // call carries one, so results are cached until the user changes. The cache key is an HMAC under a
 // per-process secret. Only one password is hashed at a time, so that a brute-force attempt occupies
 // at most one CPU.
 type Passwords struct {
-	meta func() *metadata.State
-	key  []byte
+	meta    func() *metadata.State
+	hmacKey []byte
 
-	hashing sync.Mutex
-	mu      sync.Mutex // guards cache
-	cache   map[[sha256.Size]byte]checkResult
+	hashMu sync.Mutex
+	mu     sync.Mutex // guards cache
+	cache  map[[sha256.Size]byte]passwordCheckResult
 }
 
-// checkResult is the cached result of a password check.
-type checkResult struct {
+// passwordCheckResult is the cached result of a password check.
+type passwordCheckResult struct {
 	user    *metav1.User // the user record at the time; nil if the user did not exist
 	correct bool
 }
@@ -41,7 +41,7 @@ type checkResult struct {
 func NewPasswords(meta func() *metadata.State) *Passwords {
 	key := make([]byte, sha256.Size)
 	_, _ = rand.Read(key) // never fails
-	return &Passwords{meta: meta, key: key, cache: map[[sha256.Size]byte]checkResult{}}
+	return &Passwords{meta: meta, hmacKey: key, cache: map[[sha256.Size]byte]passwordCheckResult{}}
 }
 
 // Check returns the current user record if the password is correct, and otherwise ErrLogin.
@@ -51,14 +51,14 @@ func (p *Passwords) Check(name, password string) (*metav1.User, error) {
 	if correct, ok := p.lookup(key, user); ok {
 		return loginResult(user, correct)
 	}
-	p.hashing.Lock()
-	defer p.hashing.Unlock()
+	p.hashMu.Lock()
+	defer p.hashMu.Unlock()
 	if correct, ok := p.lookup(key, user); ok { // a concurrent call may have cached it
 		return loginResult(user, correct)
 	}
 	mechanism, keys := p.Keys(name, "")
 	correct := mechanism.Holds(keys, password) && user != nil
-	p.store(key, checkResult{user, correct})
+	p.store(key, passwordCheckResult{user, correct})
 	return loginResult(user, correct)
 }
 
@@ -87,7 +87,7 @@ func (p *Passwords) Keys(name string, m scram.Mechanism) (scram.Mechanism, scram
 }
 
 func (p *Passwords) cacheKey(name, password string) (t [sha256.Size]byte) {
-	h := hmac.New(sha256.New, p.key)
+	h := hmac.New(sha256.New, p.hmacKey)
 	h.Write([]byte(name + ":" + password)) // unambiguous: user names contain no colon
 	h.Sum(t[:0])
 	return t
@@ -101,11 +101,11 @@ func (p *Passwords) lookup(key [sha256.Size]byte, user *metav1.User) (correct, o
 	return c.correct, ok && c.user == user
 }
 
-func (p *Passwords) store(key [sha256.Size]byte, c checkResult) {
+func (p *Passwords) store(key [sha256.Size]byte, c passwordCheckResult) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for other := range p.cache { // evict in any order: an evicted password is just hashed again
-		if len(p.cache) < cachedChecksMax {
+		if len(p.cache) < passwordCacheEntriesMax {
 			break
 		}
 		delete(p.cache, other)

@@ -14,18 +14,17 @@ import (
 
 // Limits of quota enforcement.
 const (
-	// quotaCredit is the burst allowance: an idle user accumulates up to this much of its rate, so
-	// a client that returns slightly late loses no throughput.
-	quotaCredit = 200 * time.Millisecond
-	// QuotaWaitMax is the longest throttle delay. An append that would wait longer is rejected.
-	// Added to the time that an append may wait for the disk, it stays below the clients' request
-	// timeout.
+	// burstAllowance is how much unused quota an idle user can save up, as time at its rate. A
+	// client that returns slightly late therefore loses no throughput.
+	burstAllowance = 200 * time.Millisecond
+	// ThrottleWaitMax is the longest throttle delay. An append that would wait longer is rejected.
+	// This delay plus the longest wait for the disk is below the clients' request timeout.
 	QuotaWaitMax = 4 * time.Second
-	// retrySpread is the window over which the retries of rejected clients are spread. It starts
-	// while admitted appends are still waiting, and wraps around if there are more retries than
-	// fit, so the quota stays fully used.
+	// retrySpread is the window over which the retries of rejected clients are spread. The window
+	// opens before the user's throttle time ends, so that the quota stays fully used. Retries that
+	// do not fit wrap around to its start.
 	retrySpread = 3 * time.Second
-	// metersMin is the number of meters below which idle ones are not evicted.
+	// metersMin is the number of usage meters below which idle meters are not evicted.
 	metersMin = 64
 )
 
@@ -36,10 +35,10 @@ type Use uint8
 const (
 	Appends Use = iota
 	Reads
-	useCount
+	trafficKindCount
 )
 
-func (u Use) String() string { return [useCount]string{"append", "read"}[u] }
+func (u Use) String() string { return [trafficKindCount]string{"append", "read"}[u] }
 
 // rateIn returns the limit that q sets for u, in bytes per second; 0 means no limit.
 func (u Use) rateIn(q *metav1.Quota) uint64 {
@@ -49,8 +48,8 @@ func (u Use) rateIn(q *metav1.Quota) uint64 {
 	return q.GetReadBytes()
 }
 
-// OverQuota is the error for an append that would be throttled for too long. Its bytes are not
-// counted against the quota.
+// QuotaExceededError is the error for an append that would be throttled for too long. Its bytes are
+// not counted against the quota.
 type OverQuota struct {
 	User  string
 	Use   Use
@@ -64,8 +63,8 @@ func (e *OverQuota) Error() string {
 
 // Quotas enforces each user's byte rate on this node, across all of its clients and protocols.
 //
-//	paidUntil    now        new paidUntil
-//	    |---------|--------------|      A request advances paidUntil by bytes / rate.
+//	throttledUntil    now        new throttledUntil
+//	    |---------|--------------|      A request advances throttledUntil by bytes / rate.
 //	    <-credit-> <--- wait --->       The next request waits until then.
 //
 // A request is never cut short. A user within its quota may transfer any amount, and then waits for
@@ -74,18 +73,18 @@ func (e *OverQuota) Error() string {
 //
 // Users without a quota take no lock, and the check is nearly free while no user has a quota.
 type Quotas struct {
-	meta     func() *metadata.State
-	now      func() time.Time
-	counters *QuotaCounters
-	presence atomic.Pointer[quotaPresence]
+	meta          func() *metadata.State
+	now           func() time.Time
+	counters      *QuotaCounters
+	anyQuotaCache atomic.Pointer[anyQuotaCache]
 
-	mu      sync.Mutex // guards the fields below
-	meters  map[meterKey]*meter
-	evictAt int // number of meters at which idle ones are evicted
+	mu                sync.Mutex // guards the fields below
+	meters            map[meterKey]*usageMeter
+	evictionThreshold int // number of meters at which idle ones are evicted
 }
 
-// quotaPresence caches whether any user has a quota, for one revision of the metadata.
-type quotaPresence struct {
+// anyQuotaCache caches whether any user has a quota, for one revision of the metadata.
+type anyQuotaCache struct {
 	access   *metadata.Access
 	anyQuota bool
 }
@@ -96,16 +95,16 @@ type meterKey struct {
 	use  Use
 }
 
-// meter tracks one user's usage. An idle meter is equivalent to a new one.
-type meter struct {
-	rate      uint64
-	paidUntil time.Time // when the bytes counted so far are paid off at rate
-	nextRetry time.Time // retry time for the next rejected request
+// usageMeter tracks one user's usage. An idle meter is equivalent to a new one.
+type usageMeter struct {
+	bytesPerSecond uint64
+	throttledUntil time.Time // when the user is within its quota again
+	nextRetry      time.Time // retry time for the next rejected request
 }
 
 // NewQuotas returns a Quotas for the users in the metadata, with now as its clock.
 func NewQuotas(meta func() *metadata.State, now func() time.Time, counters *QuotaCounters) *Quotas {
-	return &Quotas{meta: meta, now: now, counters: counters, meters: map[meterKey]*meter{}, evictAt: metersMin}
+	return &Quotas{meta: meta, now: now, counters: counters, meters: map[meterKey]*usageMeter{}, evictionThreshold: metersMin}
 }
 
 // Bound reports whether the caller in ctx has a quota for use.
@@ -114,8 +113,9 @@ func (q *Quotas) Bound(ctx context.Context, use Use) bool {
 	return rate > 0
 }
 
-// Take counts bytes against the caller's quota and returns how long the caller must first wait for
-// its earlier usage. If that exceeds maxWait, it counts nothing and returns an *OverQuota.
+// Take charges bytes to the caller's quota, and returns how long the caller must wait before
+// transferring them. If the wait would exceed maxWait, Take charges nothing and returns a
+// *QuotaExceededError.
 func (q *Quotas) Take(ctx context.Context, use Use, bytes int, maxWait time.Duration) (wait time.Duration, err error) {
 	who, rate := q.callerRate(ctx, use)
 	if rate == 0 {
@@ -124,11 +124,11 @@ func (q *Quotas) Take(ctx context.Context, use Use, bytes int, maxWait time.Dura
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := q.now()
-	m := q.meter(meterKey{who, use}, rate, now)
-	if wait = max(0, m.paidUntil.Sub(now)); wait > maxWait {
+	m := q.meterFor(meterKey{who, use}, rate, now)
+	if wait = max(0, m.throttledUntil.Sub(now)); wait > maxWait {
 		return 0, &OverQuota{who, use, rate, m.scheduleRetry(now, bytes, maxWait)}
 	}
-	m.take(bytes)
+	m.charge(bytes)
 	q.counters.record(use, bytes, wait)
 	return wait, nil
 }
@@ -143,15 +143,15 @@ func (q *Quotas) Count(ctx context.Context, use Use, bytes int) (wait time.Durat
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := q.now()
-	m := q.meter(meterKey{who, use}, rate, now)
-	m.take(bytes)
-	wait = max(0, m.paidUntil.Sub(now))
+	m := q.meterFor(meterKey{who, use}, rate, now)
+	m.charge(bytes)
+	wait = max(0, m.throttledUntil.Sub(now))
 	q.counters.record(use, bytes, wait)
 	return wait
 }
 
-// Correct adjusts the amount passed to Take by bytes, which may be negative. The size of a read is
-// not known in advance.
+// Correct charges additional bytes to the caller's quota, or refunds them if bytes is negative. It
+// corrects the estimate passed to Take once the real size of a read is known.
 func (q *Quotas) Correct(ctx context.Context, use Use, bytes int) {
 	who, rate := q.callerRate(ctx, use)
 	if rate == 0 || bytes == 0 {
@@ -159,7 +159,7 @@ func (q *Quotas) Correct(ctx context.Context, use Use, bytes int) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.meter(meterKey{who, use}, rate, q.now()).take(bytes)
+	q.meterFor(meterKey{who, use}, rate, q.now()).charge(bytes)
 }
 
 // Owed returns how long it will take until the caller is within its quota, or 0 if it already is.
@@ -171,14 +171,14 @@ func (q *Quotas) Owed(ctx context.Context, use Use) time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := q.now()
-	return max(0, q.meter(meterKey{who, use}, rate, now).paidUntil.Sub(now))
+	return max(0, q.meterFor(meterKey{who, use}, rate, now).throttledUntil.Sub(now))
 }
 
 // AtOnce caps bytes to the amount that the caller should get in one response, so that the clients
 // of one user share its quota fairly.
 func (q *Quotas) AtOnce(ctx context.Context, use Use, bytes int) int {
 	_, rate := q.callerRate(ctx, use)
-	if share := rate / uint64(time.Second/quotaCredit); rate > 0 && share < uint64(bytes) {
+	if share := rate / uint64(time.Second/burstAllowance); rate > 0 && share < uint64(bytes) {
 		return int(share)
 	}
 	return bytes
@@ -201,72 +201,74 @@ func (q *Quotas) callerRate(ctx context.Context, use Use) (user string, rate uin
 
 // anyQuota reports whether any user has a quota. It scans the users once per metadata change.
 func (q *Quotas) anyQuota(a *metadata.Access) bool {
-	if k := q.presence.Load(); k != nil && k.access == a {
+	if k := q.anyQuotaCache.Load(); k != nil && k.access == a {
 		return k.anyQuota
 	}
-	k := &quotaPresence{access: a, anyQuota: hasLimit(a.QuotaOf(""))}
+	k := &anyQuotaCache{access: a, anyQuota: hasLimit(a.QuotaOf(""))}
 	for _, u := range a.Users() {
 		k.anyQuota = k.anyQuota || hasLimit(u.GetQuota())
 	}
-	q.presence.Store(k)
+	q.anyQuotaCache.Store(k)
 	return k.anyQuota
 }
 
 func hasLimit(q *metav1.Quota) bool { return q.GetAppendBytes() > 0 || q.GetReadBytes() > 0 }
 
-// meter returns the meter for a key, creating it if needed. The caller must hold mu.
-func (q *Quotas) meter(key meterKey, rate uint64, now time.Time) *meter {
+// meterFor returns the meter for a key, creating it if needed. The caller must hold mu.
+func (q *Quotas) meterFor(key meterKey, rate uint64, now time.Time) *usageMeter {
 	m := q.meters[key]
 	if m == nil {
 		q.evictIdle(now)
-		m = &meter{rate: rate}
+		m = &usageMeter{bytesPerSecond: rate}
 		q.meters[key] = m
 	}
 	m.setRate(rate, now)
-	if idle := now.Add(-quotaCredit); m.paidUntil.Before(idle) {
-		m.paidUntil = idle
+	if idle := now.Add(-burstAllowance); m.throttledUntil.Before(idle) {
+		m.throttledUntil = idle
 	}
 	return m
 }
 
 // evictIdle deletes idle meters once the number of meters has doubled since the last eviction.
 func (q *Quotas) evictIdle(now time.Time) {
-	if len(q.meters) < q.evictAt {
+	if len(q.meters) < q.evictionThreshold {
 		return
 	}
 	for key, m := range q.meters { // entries are independent, so order does not matter
-		if !m.paidUntil.After(now.Add(-quotaCredit)) {
+		if !m.throttledUntil.After(now.Add(-burstAllowance)) {
 			delete(q.meters, key)
 		}
 	}
-	q.evictAt = max(metersMin, 2*len(q.meters))
+	q.evictionThreshold = max(metersMin, 2*len(q.meters))
 }
 
 // setRate changes the rate and rescales the outstanding wait to it.
-func (m *meter) setRate(rate uint64, now time.Time) {
-	if owed := m.paidUntil.Sub(now); rate != m.rate && owed > 0 {
-		m.paidUntil = now.Add(time.Duration(float64(owed) * float64(m.rate) / float64(rate)))
+func (m *usageMeter) setRate(rate uint64, now time.Time) {
+	if owed := m.throttledUntil.Sub(now); rate != m.bytesPerSecond && owed > 0 {
+		m.throttledUntil = now.Add(time.Duration(float64(owed) * float64(m.bytesPerSecond) / float64(rate)))
 	}
-	if rate != m.rate {
-		m.rate, m.nextRetry = rate, time.Time{}
+	if rate != m.bytesPerSecond {
+		m.bytesPerSecond, m.nextRetry = rate, time.Time{}
 	}
 }
 
-func (m *meter) take(bytes int) { m.paidUntil = m.paidUntil.Add(m.cost(bytes)) }
+func (m *usageMeter) charge(bytes int) {
+	m.throttledUntil = m.throttledUntil.Add(m.transferTime(bytes))
+}
 
-// cost returns how long bytes take at the meter's rate.
-func (m *meter) cost(bytes int) time.Duration {
-	return time.Duration(float64(bytes) / float64(m.rate) * float64(time.Second))
+// transferTime returns how long bytes take at the meter's rate.
+func (m *usageMeter) transferTime(bytes int) time.Duration {
+	return time.Duration(float64(bytes) / float64(m.bytesPerSecond) * float64(time.Second))
 }
 
 // scheduleRetry returns how long a rejected request should wait before retrying. Retries are
 // staggered, because simultaneous ones would be rejected again.
-func (m *meter) scheduleRetry(now time.Time, bytes int, maxWait time.Duration) time.Duration {
-	first := m.paidUntil.Add(-maxWait / 2)
+func (m *usageMeter) scheduleRetry(now time.Time, bytes int, maxWait time.Duration) time.Duration {
+	first := m.throttledUntil.Add(-maxWait / 2)
 	if m.nextRetry.Before(first) || m.nextRetry.After(first.Add(retrySpread)) {
 		m.nextRetry = first
 	}
 	at := m.nextRetry
-	m.nextRetry = at.Add(m.cost(bytes))
+	m.nextRetry = at.Add(m.transferTime(bytes))
 	return max(time.Millisecond, at.Sub(now))
 }

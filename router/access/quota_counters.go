@@ -13,8 +13,8 @@ import (
 // QuotaCounters holds the throttling metrics. They have no user label, because there may be
 // thousands of users.
 type QuotaCounters struct {
-	throttledBytes [useCount]atomic.Uint64
-	waits          [useCount]measure.Durations
+	throttledBytes [trafficKindCount]atomic.Uint64
+	waits          [trafficKindCount]measure.Durations
 }
 
 // record counts the bytes and the delay of a request, if it was throttled.
@@ -27,20 +27,20 @@ func (c *QuotaCounters) record(use Use, bytes int, wait time.Duration) {
 
 // Each calls f for every counter.
 func (c *QuotaCounters) Each(f func(name, label, value, help string, v uint64)) {
-	for use := range useCount {
+	for use := range trafficKindCount {
 		f("quota_slowed_bytes_total", "use", use.String(), "Bytes of record batches that were delayed because their user exceeded a quota.", c.throttledBytes[use].Load())
 	}
 }
 
 // EachHistogram calls f for every histogram.
 func (c *QuotaCounters) EachHistogram(f func(name, label, value, help string, r measure.Reading)) {
-	for use := range useCount {
+	for use := range trafficKindCount {
 		f("quota_wait_duration_seconds", "use", use.String(), "Throttle time: how long a record batch or a response was delayed because its user exceeded a quota.", c.waits[use].Read())
 	}
 }
 
-// slowedMax is the number of throttled users that Quotas.Slowed returns at most.
-const slowedMax = 100
+// throttledUsersMax is the number of throttled users that Quotas.Slowed returns at most.
+const throttledUsersMax = 100
 
 // Slowed describes a user that is throttled because it exceeded its quota.
 type Slowed struct {
@@ -55,7 +55,7 @@ func (q *Quotas) Slowed() (all []Slowed) {
 	q.mu.Lock()
 	now := q.now()
 	for key, m := range q.meters { // sorted below, so map order does not matter
-		if owed := m.paidUntil.Sub(now); owed > 0 && key.use.rateIn(a.QuotaOf(key.user)) > 0 {
+		if owed := m.throttledUntil.Sub(now); owed > 0 && key.use.rateIn(a.QuotaOf(key.user)) > 0 {
 			all = append(all, Slowed{key.user, key.use, owed})
 		}
 	}
@@ -63,5 +63,5 @@ func (q *Quotas) Slowed() (all []Slowed) {
 	slices.SortFunc(all, func(a, b Slowed) int {
 		return cmp.Or(cmp.Compare(b.Owed, a.Owed), strings.Compare(a.User, b.User), cmp.Compare(a.Use, b.Use))
 	})
-	return all[:min(len(all), slowedMax)]
+	return all[:min(len(all), throttledUsersMax)]
 }

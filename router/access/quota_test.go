@@ -12,16 +12,16 @@ import (
 
 // quotaFixture is a Quotas with a clock that the test advances.
 type quotaFixture struct {
-	*cluster
+	*testMetadata
 	*Quotas
-	at time.Time
+	currentTime time.Time
 }
 
 func newQuotaFixture(t *testing.T, users ...*metav1.User) *quotaFixture {
 	t.Helper()
-	m := &quotaFixture{cluster: newCluster(t), at: time.Unix(1_700_000_000, 0)}
-	m.Quotas = NewQuotas(m.m.State, func() time.Time { return m.at }, new(QuotaCounters))
-	m.change(&metav1.ChangeAccess{Users: users})
+	m := &quotaFixture{testMetadata: newTestMetadata(t), currentTime: time.Unix(1_700_000_000, 0)}
+	m.Quotas = NewQuotas(m.machine.State, func() time.Time { return m.currentTime }, new(QuotaCounters))
+	m.changeAccess(&metav1.ChangeAccess{Users: users})
 	return m
 }
 
@@ -32,7 +32,7 @@ func userWithQuota(name string, appends, reads uint64) *metav1.User {
 
 func asUser(t *testing.T, user string) context.Context { return With(t.Context(), Caller{User: user}) }
 
-func (m *quotaFixture) wantTake(ctx context.Context, bytes int, want time.Duration) {
+func (m *quotaFixture) wantThrottleDelay(ctx context.Context, bytes int, want time.Duration) {
 	m.t.Helper()
 	if wait, err := m.Take(ctx, Appends, bytes, QuotaWaitMax); err != nil || wait != want {
 		m.t.Fatalf("%d bytes wait %v, %v; want %v", bytes, wait, err, want)
@@ -42,11 +42,11 @@ func (m *quotaFixture) wantTake(ctx context.Context, bytes int, want time.Durati
 func TestQuotaDelaysNextRequest(t *testing.T) {
 	m := newQuotaFixture(t, userWithQuota("a", 1000, 0))
 	ctx := asUser(t, "a")
-	m.wantTake(ctx, 200, 0) // covered by the burst allowance
-	m.wantTake(ctx, 2000, 0)
-	m.wantTake(ctx, 1000, 2*time.Second)
-	m.at = m.at.Add(time.Second)
-	m.wantTake(ctx, 1, 2*time.Second)
+	m.wantThrottleDelay(ctx, 200, 0) // covered by the burst allowance
+	m.wantThrottleDelay(ctx, 2000, 0)
+	m.wantThrottleDelay(ctx, 1000, 2*time.Second)
+	m.currentTime = m.currentTime.Add(time.Second)
+	m.wantThrottleDelay(ctx, 1, 2*time.Second)
 	if owed := m.Owed(ctx, Appends); owed != 2*time.Second+time.Millisecond {
 		t.Errorf("it owes %v", owed)
 	}
@@ -56,20 +56,20 @@ func TestQuotaRateSharedAcrossClients(t *testing.T) {
 	for _, clients := range []int{1, 3, 50} {
 		t.Run(fmt.Sprint(clients), func(t *testing.T) {
 			m := newQuotaFixture(t, userWithQuota("a", 1_000_000, 0))
-			ctx, end, taken := asUser(t, "a"), m.at.Add(20*time.Second), 0
+			ctx, end, taken := asUser(t, "a"), m.currentTime.Add(20*time.Second), 0
 			next := make([]time.Time, clients)
-			for ; m.at.Before(end); m.at = m.at.Add(time.Millisecond) {
+			for ; m.currentTime.Before(end); m.currentTime = m.currentTime.Add(time.Millisecond) {
 				for i := range next {
-					if next[i].After(m.at) {
+					if next[i].After(m.currentTime) {
 						continue
 					}
 					wait, err := m.Take(ctx, Appends, 50_000, QuotaWaitMax)
 					if over := new(OverQuota); errors.As(err, &over) {
 						wait = over.Retry
-					} else if m.at.Add(wait).Before(end) {
+					} else if m.currentTime.Add(wait).Before(end) {
 						taken += 50_000
 					}
-					next[i] = m.at.Add(wait + time.Millisecond)
+					next[i] = m.currentTime.Add(wait + time.Millisecond)
 				}
 			}
 			if taken < 19_500_000 || taken > 20_600_000 {
@@ -82,7 +82,7 @@ func TestQuotaRateSharedAcrossClients(t *testing.T) {
 func TestQuotaRejectsAndStaggersRetries(t *testing.T) {
 	m := newQuotaFixture(t, userWithQuota("a", 1000, 1000))
 	ctx := asUser(t, "a")
-	m.wantTake(ctx, 5200, 0)
+	m.wantThrottleDelay(ctx, 5200, 0)
 	var back []time.Duration
 	for range 3 {
 		_, err := m.Take(ctx, Appends, 1000, QuotaWaitMax)
@@ -102,23 +102,23 @@ func TestQuotaRejectsAndStaggersRetries(t *testing.T) {
 	if _, err := m.Take(ctx, Reads, 1000, 0); !errors.As(err, &over) || over.Retry != 800*time.Millisecond {
 		t.Errorf("with no wait allowed: got %v and retry after %v, want OverQuota and 800ms", err, over.Retry)
 	}
-	m.at = m.at.Add(back[0])
-	m.wantTake(ctx, 1000, 2*time.Second) // the rejected bytes were not counted
+	m.currentTime = m.currentTime.Add(back[0])
+	m.wantThrottleDelay(ctx, 1000, 2*time.Second) // the rejected bytes were not counted
 }
 
 func TestQuotaChangeRescalesWait(t *testing.T) {
 	m := newQuotaFixture(t, userWithQuota("a", 1000, 0))
 	ctx := asUser(t, "a")
-	m.wantTake(ctx, 2200, 0)
-	m.change(&metav1.ChangeAccess{Users: []*metav1.User{userWithQuota("a", 4000, 0)}})
-	m.wantTake(ctx, 4000, 500*time.Millisecond)
-	m.change(&metav1.ChangeAccess{Users: []*metav1.User{{Name: "a"}}})
-	m.wantTake(ctx, 1<<30, 0)
+	m.wantThrottleDelay(ctx, 2200, 0)
+	m.changeAccess(&metav1.ChangeAccess{Users: []*metav1.User{userWithQuota("a", 4000, 0)}})
+	m.wantThrottleDelay(ctx, 4000, 500*time.Millisecond)
+	m.changeAccess(&metav1.ChangeAccess{Users: []*metav1.User{{Name: "a"}}})
+	m.wantThrottleDelay(ctx, 1<<30, 0)
 }
 
 func TestQuotaSelectionByCaller(t *testing.T) {
 	m := newQuotaFixture(t, userWithQuota("a", 1000, 0), &metav1.User{Name: "b"}, userWithQuota("free", 0, 0))
-	m.change(&metav1.ChangeAccess{Quota: &metav1.Quota{AppendBytes: 2000}})
+	m.changeAccess(&metav1.ChangeAccess{Quota: &metav1.Quota{AppendBytes: 2000}})
 	for who, c := range map[string]struct {
 		ctx  context.Context
 		want time.Duration
@@ -150,27 +150,27 @@ func TestQuotaCapsReadSize(t *testing.T) {
 
 func TestQuotaListsThrottledUsers(t *testing.T) {
 	m := newQuotaFixture(t)
-	m.change(&metav1.ChangeAccess{Quota: &metav1.Quota{AppendBytes: 1000, ReadBytes: 1000}})
+	m.changeAccess(&metav1.ChangeAccess{Quota: &metav1.Quota{AppendBytes: 1000, ReadBytes: 1000}})
 	m.Count(asUser(t, "idle"), Appends, 200)
 	m.Count(asUser(t, "b"), Reads, 1200)
 	m.Count(asUser(t, "a"), Appends, 2200)
 	if got, want := fmt.Sprint(m.Slowed()), "[{a append 2s} {b read 1s}]"; got != want {
 		t.Errorf("slowed: %s, want %s", got, want)
 	}
-	for i := range 2 * slowedMax {
+	for i := range 2 * throttledUsersMax {
 		m.Count(asUser(t, fmt.Sprint(i)), Appends, 2000)
 	}
-	if all := m.Slowed(); len(all) != slowedMax || all[0].User != "a" {
+	if all := m.Slowed(); len(all) != throttledUsersMax || all[0].User != "a" {
 		t.Errorf("%d are slowed, the first one is %v", len(all), all[0])
 	}
 }
 
 func TestQuotaEvictsIdleMeters(t *testing.T) {
 	m := newQuotaFixture(t)
-	m.change(&metav1.ChangeAccess{Quota: &metav1.Quota{AppendBytes: 1000}})
+	m.changeAccess(&metav1.ChangeAccess{Quota: &metav1.Quota{AppendBytes: 1000}})
 	for i := range 100 * metersMin {
 		m.Count(asUser(t, fmt.Sprint("user ", i)), Appends, 1000)
-		m.at = m.at.Add(100 * time.Millisecond)
+		m.currentTime = m.currentTime.Add(100 * time.Millisecond)
 	}
 	if n := len(m.meters); n > metersMin {
 		t.Errorf("there are %d meters, and 10 users are not idle", n)
@@ -182,7 +182,7 @@ func TestNoQuotaSkipsLockAndAllocation(t *testing.T) {
 	ctx := asUser(t, "a")
 	m.mu.Lock() // any attempt to take the lock would deadlock
 	defer m.mu.Unlock()
-	if spent := testing.AllocsPerRun(100, func() { m.wantTake(ctx, 1<<20, 0) }); spent != 0 {
+	if spent := testing.AllocsPerRun(100, func() { m.wantThrottleDelay(ctx, 1<<20, 0) }); spent != 0 {
 		t.Errorf("it allocates %v times", spent)
 	}
 }
@@ -195,7 +195,7 @@ func BenchmarkTake(b *testing.B) {
 			ctx := With(b.Context(), Caller{User: "a"})
 			b.ReportAllocs()
 			for b.Loop() {
-				// Far below the quota, so it cannot fail.
+				// The request is far below the quota, so Take cannot fail.
 				_, _ = m.Take(ctx, Appends, 1, QuotaWaitMax)
 			}
 		})

@@ -21,50 +21,50 @@ import (
 // error that NTP leaves plus the delay of one tick and one frame.
 const clockSkewMillisMax = 10_000
 
-func skewed(a, b int64) bool { return max(a, b)-min(a, b) > clockSkewMillisMax }
+func exceedsClockSkew(a, b int64) bool { return max(a, b)-min(a, b) > clockSkewMillisMax }
 
 // peerClock is a peer's wall clock as an offset in milliseconds from the local monotonic clock,
 // with the tick at which it was received.
 type peerClock struct {
-	offset     int64
-	receivedAt int
+	offsetMillis int64
+	receivedTick int
 }
 
 // clockOffsets holds the wall clocks of this node and its peers as offsets from the local monotonic
 // clock. It is immutable once published.
 type clockOffsets struct {
-	own    int64
-	others map[raftcore.NodeID]int64
+	localOffset int64
+	peerOffsets map[raftcore.NodeID]int64
 }
 
 // voterClock provides partition replicas with the time that a majority of their voters agree on.
 type voterClock struct {
-	own    actors.SteadyClock
-	self   raftcore.NodeID
-	tables *Tables
+	localClock actors.SteadyClock
+	localNode  raftcore.NodeID
+	tables     *Tables
 }
 
-// time returns the current time according to the clocks of voters.
-func (c voterClock) time(voters []raftcore.NodeID) actors.Time {
-	own := c.own.NowMillis()
-	if len(voters) == 1 && voters[0] == c.self {
+// agreedTime returns the current time according to the clocks of voters.
+func (c voterClock) agreedTime(voters []raftcore.NodeID) actors.Time {
+	own := c.localClock.NowMillis()
+	if len(voters) == 1 && voters[0] == c.localNode {
 		return actors.Time{Millis: own, Known: true, Agreed: true, Final: true}
 	}
-	live, steady := c.tables.live.Load(), c.own.SteadyMillis()
+	live, steady := c.tables.liveness.Load(), c.localClock.SteadyMillis()
 	// The local clock has jumped. The time is unknown until the next tick updates the offsets.
-	if live == nil || skewed(own-steady, live.clocks.own) {
+	if live == nil || exceedsClockSkew(own-steady, live.clocks.localOffset) {
 		return actors.Time{}
 	}
 	readings := make([]int64, 0, len(voters))
 	for _, n := range voters {
-		if offset, ok := live.clocks.others[n]; ok {
+		if offset, ok := live.clocks.peerOffsets[n]; ok {
 			readings = append(readings, steady+offset)
-		} else if n == c.self {
+		} else if n == c.localNode {
 			readings = append(readings, own)
 		}
 	}
 	t := majorityTime(readings, len(voters))
-	if !skewed(own, t.Millis) {
+	if !exceedsClockSkew(own, t.Millis) {
 		t.Millis = own
 	}
 	return t
@@ -81,7 +81,7 @@ func majorityTime(readings []int64, voters int) actors.Time {
 	slices.Sort(readings)
 	t := actors.Time{Millis: readings[len(readings)/2], Known: true, Final: len(readings) == voters}
 	for i, first := range readings[:len(readings)-quorum+1] {
-		t.Agreed = t.Agreed || !skewed(first, readings[i+quorum-1])
+		t.Agreed = t.Agreed || !exceedsClockSkew(first, readings[i+quorum-1])
 	}
 	return t
 }
@@ -92,28 +92,30 @@ func (h *livenessTracker) recordClock(n raftcore.NodeID, millis int64) {
 	if millis <= 0 { // the peer did not send its time
 		return
 	}
-	_, known := h.clocks[n]
-	h.clocks[n] = peerClock{millis - h.cfg.clock.SteadyMillis(), h.now}
-	if before := h.cfg.Tables.live.Load(); before != nil && !known {
+	_, known := h.peerClocks[n]
+	h.peerClocks[n] = peerClock{millis - h.cfg.clock.SteadyMillis(), h.nowTicks}
+	if before := h.cfg.Tables.liveness.Load(); before != nil && !known {
 		live := *before
-		live.clocks = h.offsets()
-		h.cfg.Tables.live.Store(&live)
+		live.clocks = h.currentClockOffsets()
+		h.cfg.Tables.liveness.Store(&live)
 	}
 }
 
-// offsets returns the known clock offsets. A jump of the local wall clock may mean that the machine
-// was suspended and its monotonic clock stood still. So for half an election timeout after a jump,
-// which is less than leaders wait for the time, only readings received since the jump are used.
-func (h *livenessTracker) offsets() clockOffsets {
+// currentClockOffsets returns the known offsets of the peers' clocks.
+//
+// A jump of the local wall clock may mean that the machine was suspended, which invalidates the
+// offsets. For half an election timeout after a jump, only readings received since the jump are
+// used. Leaders wait longer than that for the time, so no append fails.
+func (h *livenessTracker) currentClockOffsets() clockOffsets {
 	own := h.cfg.clock
-	c := clockOffsets{own.NowMillis() - own.SteadyMillis(), make(map[raftcore.NodeID]int64, len(h.clocks))}
-	if skewed(c.own, h.ownOffset) {
-		h.jumpedAt = h.now
+	c := clockOffsets{own.NowMillis() - own.SteadyMillis(), make(map[raftcore.NodeID]int64, len(h.peerClocks))}
+	if exceedsClockSkew(c.localOffset, h.localClockOffset) {
+		h.clockJumpTick = h.nowTicks
 	}
-	h.ownOffset = c.own
-	for n, peer := range h.clocks { // entries are independent, so order does not matter
-		if peer.receivedAt >= h.jumpedAt || h.now-h.jumpedAt >= h.electionTicks()/2 {
-			c.others[n] = peer.offset
+	h.localClockOffset = c.localOffset
+	for n, peer := range h.peerClocks { // entries are independent, so order does not matter
+		if peer.receivedTick >= h.clockJumpTick || h.nowTicks-h.clockJumpTick >= h.electionTicks()/2 {
+			c.peerOffsets[n] = peer.offsetMillis
 		}
 	}
 	return c
@@ -122,7 +124,7 @@ func (h *livenessTracker) offsets() clockOffsets {
 // Time returns the time that a majority of the cluster's nodes agree on, computed as a leader on
 // this node would.
 func (c *Core) Time() actors.Time {
-	return voterClock{c.cfg.clock, c.cfg.Replica.Node, c.cfg.Tables}.time(nodesOf(c.Table().Meta))
+	return voterClock{c.cfg.clock, c.cfg.Replica.Node, c.cfg.Tables}.agreedTime(nodesOf(c.Table().Meta))
 }
 
 func nodesOf(meta *metadata.State) (nodes []raftcore.NodeID) {
@@ -136,8 +138,8 @@ func nodesOf(meta *metadata.State) (nodes []raftcore.NodeID) {
 // election timeout, or no majority has agreed for that long.
 func (h *livenessTracker) warnOnClockSkew() {
 	own := h.cfg.Replica.Clock.NowMillis()
-	t := voterClock{h.cfg.clock, h.cfg.Replica.Node, h.cfg.Tables}.time(nodesOf(h.meta))
-	if !t.Known || t.Agreed && !skewed(own, t.Millis) {
+	t := voterClock{h.cfg.clock, h.cfg.Replica.Node, h.cfg.Tables}.agreedTime(nodesOf(h.meta))
+	if !t.Known || t.Agreed && !exceedsClockSkew(own, t.Millis) {
 		h.skewedTicks = 0
 		return
 	}

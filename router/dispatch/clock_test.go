@@ -45,7 +45,7 @@ type clockFixture struct{ *clusterFixture }
 
 func newClockFixture(t *testing.T) *clockFixture {
 	r := &clockFixture{newClusterFixture(t)}
-	r.wall = todayMillis
+	r.wallMillis = todayMillis
 	r.tick(electionTicksDefault)
 	return r
 }
@@ -53,7 +53,7 @@ func newClockFixture(t *testing.T) *clockFixture {
 // advance advances both the wall clock and the monotonic clock.
 func (r *clockFixture) advance(ticks int) {
 	for range ticks {
-		r.wall, r.steady = r.wall+100, r.steady+100
+		r.wallMillis, r.monotonicMillis = r.wallMillis+100, r.monotonicMillis+100
 		r.tick(1)
 	}
 }
@@ -67,7 +67,7 @@ func (r *clockFixture) receiveClock(n uint64, millis int64) {
 }
 
 func (r *clockFixture) time(voters ...raftcore.NodeID) actors.Time {
-	return voterClock{r, 1, r.core.cfg.Tables}.time(voters)
+	return voterClock{r, 1, r.core.cfg.Tables}.agreedTime(voters)
 }
 
 // If the local clock jumps by a year while the peers restart, retention must not drop recent
@@ -77,7 +77,7 @@ func TestClockJumpIgnoredWhilePeersSilent(t *testing.T) {
 	r.receiveClock(2, todayMillis+70)
 	r.receiveClock(3, todayMillis-70)
 	r.advance(1)
-	r.wall += yearMillis
+	r.wallMillis += yearMillis
 	if got := r.time(1, 2, 3); got.Known {
 		t.Errorf("the clock has jumped, and before the next tick it is %+v", got)
 	}
@@ -87,8 +87,8 @@ func TestClockJumpIgnoredWhilePeersSilent(t *testing.T) {
 	r.advance(electionTicksDefault)
 	for range 3 {
 		r.advance(4 * electionTicksDefault) // long enough for the peers to count as dead
-		if got, want := r.time(1, 2, 3), todayMillis+70+r.steady; !got.Agreed || skewed(got.Millis, want) {
-			t.Errorf("after %d ms without peer clocks: got %+v, want about %d", r.steady, got, want)
+		if got, want := r.time(1, 2, 3), todayMillis+70+r.monotonicMillis; !got.Agreed || exceedsClockSkew(got.Millis, want) {
+			t.Errorf("after %d ms without peer clocks: got %+v, want about %d", r.monotonicMillis, got, want)
 		}
 	}
 }
@@ -118,7 +118,7 @@ func TestClockOffsetsDiscardedAfterSuspend(t *testing.T) {
 	r.receiveClock(3, todayMillis)
 	r.advance(1)
 	const weekend = 60 * 3600 * 1000
-	r.wall += weekend
+	r.wallMillis += weekend
 	r.tick(1)
 	if got := r.time(1, 2, 3); got.Known {
 		t.Errorf("before any peer clock arrives: got %+v, want unknown time", got)

@@ -34,13 +34,14 @@ type Config struct {
 	// Controller configures the cluster controller. The Router fills in the node ID, logger and
 	// other fields that it knows.
 	Controller actors.ControllerConfig
-	// Sets the dispatcher of all actors; empty means protoactor's default.
+	// Props are applied to all actors, to set their dispatcher. If it is empty, protoactor's
+	// default dispatcher is used.
 	Props []actor.PropsOption
 	// WriterProps are applied after Props for the LogWriter, and PartitionProps for the replicas of
 	// all groups except the metadata group.
 	WriterProps, PartitionProps []actor.PropsOption
-	// KnownSince is the Unix time in seconds since which the node has run builds that support this
-	// build's version. If it is 0, the node does not report it.
+	// KnownSince is when this node first ran a build that supports the newest cluster version of
+	// this build, in Unix seconds. If it is 0, the node does not report it.
 	KnownSince int64
 	// MetadataKeep is how much applied log the metadata group retains. Zero means 4096 entries or
 	// 16 MiB.
@@ -51,14 +52,14 @@ type Config struct {
 	InformedMax time.Duration
 	Partitions  partition.Limits // must be the same on all nodes
 	// OpenMachine opens the state machine of a group; nil selects the built-in ones. The machine of
-	// the metadata group must implement Describer.
+	// the metadata group must implement MetadataStateReader.
 	OpenMachine func(g raftcore.GroupID, v store.View, prefix []byte) (actors.Machine, error)
 
-	clock   actors.SteadyClock // monotonic view of Replica.Clock
-	stopped func()             // called once, after the last of the Router's children has stopped
+	clock     actors.SteadyClock // monotonic view of Replica.Clock
+	onStopped func()             // called once, after the last of the Router's children has stopped
 }
 
-// Describer gives read access to the state machine of the metadata group.
+// MetadataStateReader gives read access to the state machine of the metadata group.
 type Describer interface{ State() *metadata.State }
 
 // openMachine opens the built-in state machine of group g.
@@ -77,24 +78,29 @@ func (c *Config) openMachine(g raftcore.GroupID, v store.View, prefix []byte) (a
 // Limits bound how much per-group work a node does at a time; the remainder is done later. A zero
 // field selects its default.
 type Limits struct {
-	// Leaderless replicas that receive ticks concurrently at startup; default 500.
+	// StartingMax limits the leaderless replicas that may campaign concurrently after the node
+	// starts. The default is 500.
 	StartingMax int
-	// Quiesced replicas notified per tick about a peer that is not their leader; default 100.
+	// WakesPerTick limits how many quiesced replicas per tick are notified that a node other than
+	// their leader's has failed or returned. The default is 100.
 	WakesPerTick int
-	// Elections that each surviving node starts per tick after a leader's node fails; default 400.
-	ElectionsPerTick    int
-	LedPerReportMax     int // led groups per report, rotating if there are more; default 1000
-	FailedPerReportMax  int // default 1000
-	DeletedPerReportMax int // default 1000
+	// ElectionsPerTick limits the elections that this node starts per tick after another node
+	// fails. The default is 400.
+	ElectionsPerTick int
+	// LedPerReportMax limits the Raft groups led by this node that one status report lists. The
+	// default is 1000.
+	LedPerReportMax     int
+	FailedPerReportMax  int // failed replicas per status report; default 1000
+	DeletedPerReportMax int // deleted replicas per status report; default 1000
 	LeadsToldMax        int // new leaderships per announcement to other nodes; default 2000
 }
 
 func (l Limits) withDefaults() Limits {
 	return Limits{
-		StartingMax: cmp.Or(l.StartingMax, startingMax), WakesPerTick: cmp.Or(l.WakesPerTick, wakesPerTick),
-		ElectionsPerTick: cmp.Or(l.ElectionsPerTick, electionsPerTick), LedPerReportMax: cmp.Or(l.LedPerReportMax, ledPerReportMax),
-		FailedPerReportMax: cmp.Or(l.FailedPerReportMax, failedPerReportMax), DeletedPerReportMax: cmp.Or(l.DeletedPerReportMax, deletedPerReportMax),
-		LeadsToldMax: cmp.Or(l.LeadsToldMax, announceNewMax),
+		StartingMax: cmp.Or(l.StartingMax, startingReplicasMax), WakesPerTick: cmp.Or(l.WakesPerTick, wakesPerTick),
+		ElectionsPerTick: cmp.Or(l.ElectionsPerTick, electionsPerTick), LedPerReportMax: cmp.Or(l.LedPerReportMax, ledGroupsPerReportMax),
+		FailedPerReportMax: cmp.Or(l.FailedPerReportMax, failedReplicasPerReportMax), DeletedPerReportMax: cmp.Or(l.DeletedPerReportMax, deletedReplicasPerReportMax),
+		LeadsToldMax: cmp.Or(l.LeadsToldMax, newAnnouncementsMax),
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 // leader acts.
 func (r *reporter) startController(ctx actor.Context) {
 	if r.cfg.KnownSince > 0 {
-		r.startedAt = r.cfg.clock.SteadyMillis()
+		r.startedAtMillis = r.cfg.clock.SteadyMillis()
 	}
 	cfg := r.cfg.Controller
 	cfg.Node, cfg.ElectionTicks, cfg.Logger = r.cfg.Replica.Node, r.electionTicks(), r.cfg.Replica.Logger
@@ -28,9 +28,9 @@ func (r *reporter) tickController(ctx actor.Context, live *Liveness) {
 	if r.controller == nil {
 		return
 	}
-	w := &controller.Watch{Meta: r.meta, Silence: live.silence, SilenceMax: live.silenceMax, Leaving: live.leaving, Absent: slices.Concat(live.silent, live.returned), Version: r.cfg.Replica.Gate.Version()}
+	w := &controller.Watch{Meta: r.meta, Silence: live.silentTicks, SilenceMax: live.deadAfterTicks, Leaving: live.stoppingNodes, Absent: slices.Concat(live.silentNodes, live.returnedNodes), Version: r.cfg.Replica.Gate.Version()}
 	if len(r.meta.Deleted()) > 0 {
-		w.Time = voterClock{r.cfg.clock, r.cfg.Replica.Node, r.cfg.Tables}.time(nodesOf(r.meta))
+		w.Time = voterClock{r.cfg.clock, r.cfg.Replica.Node, r.cfg.Tables}.agreedTime(nodesOf(r.meta))
 	}
 	if h := r.groups[raftcore.MetadataGroup]; h != nil {
 		w.Metadata, w.Replica = h.Board.Load(), h.PID
@@ -38,8 +38,8 @@ func (r *reporter) tickController(ctx actor.Context, live *Liveness) {
 	ctx.Send(r.controller, w)
 }
 
-// askTransfer forwards a leadership transfer request to the group's current leader.
-func (r *Router) askTransfer(ctx actor.Context, m *controller.AskTransfer) {
+// forwardTransferRequest forwards a leadership transfer request to the group's current leader.
+func (r *Router) forwardTransferRequest(ctx actor.Context, m *controller.AskTransfer) {
 	if m.Node != r.cfg.Replica.Node {
 		r.cfg.Sender.SendControl(m.Node, &raftv1.Control{
 			Kind: raftv1.Control_KIND_TRANSFER, GroupId: uint64(m.Group), ReplicaId: uint64(m.To), Term: m.Term})
@@ -50,22 +50,23 @@ func (r *Router) askTransfer(ctx actor.Context, m *controller.AskTransfer) {
 	}
 }
 
-// control handles a control message from a peer. An unknown group or a failed replica on the peer
-// needs little action: Raft sees both as silence, unless the group is quiesced.
-func (r *Router) control(ctx actor.Context, from raftcore.NodeID, c *raftv1.Control) {
+// handleControl handles a control message from a peer. Reports of an unknown group or a failed
+// replica need little action, because Raft treats that member as unreachable. Only a quiesced group
+// must be woken to notice.
+func (r *Router) handleControl(ctx actor.Context, from raftcore.NodeID, c *raftv1.Control) {
 	switch c.GetKind() {
 	case raftv1.Control_KIND_GROUP_UNKNOWN:
 		r.cfg.Counters.PeerGroupUnknown.Add(1)
 	case raftv1.Control_KIND_ALIVE:
-		r.liveness.handleAlive(from, c)
+		r.liveness.handleHeartbeat(from, c)
 	case raftv1.Control_KIND_STOPPING:
-		r.liveness.handleAlive(from, c)
+		r.liveness.handleHeartbeat(from, c)
 		r.liveness.markLeaving(from)
 	case raftv1.Control_KIND_DISK_FULL:
-		r.markPeerFull(from)
+		r.markPeerDiskFull(from)
 	case raftv1.Control_KIND_REPLICA_FAILED:
 		r.cfg.Counters.PeerReplicaFailed.Add(1)
-		r.peerFailed(from, raftcore.GroupID(c.GetGroupId()))
+		r.logPeerReplicaFailure(from, raftcore.GroupID(c.GetGroupId()))
 		r.wake(ctx, from, raftcore.GroupID(c.GetGroupId()))
 	case raftv1.Control_KIND_QUIESCE:
 		if h, ok := r.groups[raftcore.GroupID(c.GetGroupId())]; ok {
@@ -74,14 +75,14 @@ func (r *Router) control(ctx actor.Context, from raftcore.NodeID, c *raftv1.Cont
 	case raftv1.Control_KIND_WAKE:
 		r.wake(ctx, from, raftcore.GroupID(c.GetGroupId()))
 	case raftv1.Control_KIND_ASK_METADATA:
-		r.query.confirmMetadata(ctx, from, c.GetQuestion())
+		r.metadataQuery.confirmMetadata(ctx, from, c.GetQuestion())
 	case raftv1.Control_KIND_METADATA:
-		r.query.handleResponse(c)
+		r.metadataQuery.handleResponse(c)
 	case raftv1.Control_KIND_LEADS:
-		r.cfg.Tables.Leaders.learn(raftcore.GroupID(c.GetGroupId()), Leader{from, c.GetTerm()}, r.meta)
+		r.cfg.Tables.Leaders.recordLeader(raftcore.GroupID(c.GetGroupId()), Leader{from, c.GetTerm()}, r.meta)
 	case raftv1.Control_KIND_TRANSFER:
 		if _, member := r.meta.Node(from); member {
-			r.askTransfer(ctx, &controller.AskTransfer{Node: r.cfg.Replica.Node, Group: raftcore.GroupID(c.GetGroupId()),
+			r.forwardTransferRequest(ctx, &controller.AskTransfer{Node: r.cfg.Replica.Node, Group: raftcore.GroupID(c.GetGroupId()),
 				Term: c.GetTerm(), To: raftcore.ReplicaID(c.GetReplicaId())})
 		}
 	}

@@ -16,10 +16,10 @@ import (
 // Config.Props. A node adds services and connections around it; the simulator runs several Cores on
 // one queue.
 type Core struct {
-	system *actor.ActorSystem
-	router *actor.PID
-	cfg    Config
-	ended  chan struct{} // closed when the Router and all its children have stopped
+	system        *actor.ActorSystem
+	router        *actor.PID
+	cfg           Config
+	actorsStopped chan struct{} // closed when the Router and all its children have stopped
 }
 
 // StartCore spawns the actors, including one for each replica in the store.
@@ -40,8 +40,8 @@ func StartCore(cfg Config) *Core {
 	}))
 	handleDeadLetters(system)
 	ended := make(chan struct{})
-	cfg.stopped = func() { close(ended) }
-	c := &Core{system: system, router: system.Root.Spawn(Props(cfg)), cfg: cfg, ended: ended}
+	cfg.onStopped = func() { close(ended) }
+	c := &Core{system: system, router: system.Root.Spawn(Props(cfg)), cfg: cfg, actorsStopped: ended}
 	if s, ok := cfg.Replica.Log.(store.Scrubbing); ok {
 		s.OnDamage(func(d *store.DamageError) { system.Root.Send(c.router, &corruptionFound{d}) })
 	}
@@ -66,12 +66,12 @@ func (c *Core) LogPace() int64 { return c.cfg.Replica.Backlog.Pace() }
 
 // CaughtUp reports whether this node's metadata has been current at least once since it started.
 // The metadata loaded at startup may be older than what the node had before it stopped.
-func (c *Core) CaughtUp() bool { return c.cfg.Tables.informed.Load() != nil }
+func (c *Core) CaughtUp() bool { return c.cfg.Tables.metadataConfirmedAt.Load() != nil }
 
 // Informed reports whether this node's metadata was current less than Config.InformedMax ago. If
 // so, every change committed before then has been applied here.
 func (c *Core) Informed() bool {
-	at := c.cfg.Tables.informed.Load()
+	at := c.cfg.Tables.metadataConfirmedAt.Load()
 	return at != nil && c.cfg.clock.SteadyMillis()-*at < c.cfg.InformedMax.Milliseconds()
 }
 
@@ -117,13 +117,13 @@ func (c *Core) Gone(node uint64) { c.system.Root.Send(c.router, &NodeGone{raftco
 
 // Leave announces to all nodes that this node is about to stop, so that they transfer no leadership
 // to it. It never blocks.
-func (c *Core) Leave() { c.system.Root.Send(c.router, leave{}) }
+func (c *Core) Leave() { c.system.Root.Send(c.router, announceShutdown{}) }
 
 // Stop stops all actors and waits for them, however long a commit in progress takes (protoactor's
 // StopFuture would give up after 10 s). When it returns, every pending request has completed and
 // the caller owns the store again. It always returns nil.
 func (c *Core) Stop() error {
 	c.system.Root.Stop(c.router)
-	<-c.ended
+	<-c.actorsStopped
 	return nil
 }

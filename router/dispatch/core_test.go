@@ -15,12 +15,12 @@ import (
 // slowKV blocks each commit until the test releases it.
 type slowKV struct {
 	store.KV
-	began, end chan struct{}
+	commitStarted, releaseCommit chan struct{}
 }
 
 func (k slowKV) Commit(b *store.Batch, sync bool) error {
-	k.began <- struct{}{}
-	<-k.end
+	k.commitStarted <- struct{}{}
+	<-k.releaseCommit
 	return k.KV.Commit(b, sync)
 }
 
@@ -39,7 +39,7 @@ func TestStopWaitsForSlowCommit(t *testing.T) {
 			core.Tick()
 			synctest.Wait()
 		}
-		<-kv.began
+		<-kv.commitStarted
 		stopped := make(chan struct{})
 		go func() {
 			defer close(stopped)
@@ -50,13 +50,13 @@ func TestStopWaitsForSlowCommit(t *testing.T) {
 			t.Error("Stop has returned while the log was being written")
 		case <-time.After(time.Hour): // synctest's fake clock
 		}
-		close(kv.end)
+		close(kv.releaseCommit)
 		go func() {
-			for range kv.began { // drain any further commits
+			for range kv.commitStarted { // drain any further commits
 			}
 		}()
 		<-stopped
-		close(kv.began)
+		close(kv.commitStarted)
 	})
 }
 
@@ -80,7 +80,7 @@ func TestStopDuringTopicCreation(t *testing.T) {
 		early = r.stopAfter(turns)
 		r.run()
 		select {
-		case <-r.core.ended:
+		case <-r.core.actorsStopped:
 		default:
 			t.Errorf("stop after %d turns: the Router did not end", turns)
 		}

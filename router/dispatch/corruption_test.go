@@ -27,23 +27,23 @@ func newCorruptionFixture(t *testing.T) (*clusterFixture, raftcore.GroupID) {
 	return r, raftcore.GroupID(topic.GetPartitions()[0].GetGroupId())
 }
 
-var errFlipped = errors.New("a bit has flipped")
+var errBitFlip = errors.New("a bit has flipped")
 
 // reportCorruption reports corruption that cannot be repaired in place.
 func (r *clusterFixture) reportCorruption(g raftcore.GroupID) {
-	r.core.system.Root.Send(r.core.router, &corruptionFound{&store.DamageError{Group: g, File: "000007.seg", Err: errFlipped}})
+	r.core.system.Root.Send(r.core.router, &corruptionFound{&store.DamageError{Group: g, File: "000007.seg", Err: errBitFlip}})
 }
 
-// rollBack sends the local replica a commit index beyond its log. The replica concludes that its
-// disk was rolled back, and stops permanently.
-func (r *clusterFixture) rollBack(g raftcore.GroupID) {
+// simulateDiskRollback sends the local replica a commit index beyond its log. The replica concludes
+// that its disk was rolled back, and stops permanently.
+func (r *clusterFixture) simulateDiskRollback(g raftcore.GroupID) {
 	group, _ := r.core.Table().Meta.Group(g)
 	leader := group.Current[slices.IndexFunc(group.Current, func(m metadata.Member) bool { return m.Node == 2 })]
 	r.core.Frame(2, &raftv1.Frame{Header: &raftv1.Header{StartNumber: 1}, Heartbeats: []*raftv1.GroupHeartbeat{
 		{GroupId: uint64(g), FromReplica: uint64(leader.ID), ToReplica: uint64(r.status(g).Replica), Term: 5, Commit: 1000}}})
 }
 
-func (r *clusterFixture) replace(g raftcore.GroupID) {
+func (r *clusterFixture) replaceReplica(g raftcore.GroupID) {
 	r.t.Helper()
 	r.mustApply(&metav1.Command{Command: &metav1.Command_ReplaceReplica{ReplaceReplica: &metav1.ReplaceReplica{
 		GroupId: uint64(g), ReplicaId: uint64(r.status(g).Replica), Damage: "000007.seg"}}})
@@ -54,7 +54,7 @@ func TestCorruptionMarkSurvivesPowerLoss(t *testing.T) {
 	for steps, all := 0, false; !all; steps++ {
 		r, g := newCorruptionFixture(t)
 		old := r.status(g).Replica
-		r.rollBack(g)
+		r.simulateDiskRollback(g)
 		done := 0
 		for ; done < steps && len(r.queue) > 0; done++ {
 			f := r.queue[0]
@@ -63,7 +63,7 @@ func TestCorruptionMarkSurvivesPowerLoss(t *testing.T) {
 		}
 		all = done < steps
 		reported := r.status(g).Damage != "" && r.status(g).Failure != ""
-		r.powerLoss(nil)
+		r.simulatePowerLoss(nil)
 		st := r.status(g)
 		if reported && (st.Failure == "" || st.Damage != "log" || st.Replica != old) {
 			t.Fatalf("power lost after %d steps: it had been reported, and is now %+v", steps, st)
@@ -72,11 +72,11 @@ func TestCorruptionMarkSurvivesPowerLoss(t *testing.T) {
 			continue
 		}
 		marked++
-		if _, data := r.stored(g); !data {
+		if _, data := r.readStoredGroup(g); !data {
 			t.Fatal("its values are gone before another one takes its place")
 		}
-		r.replace(g)
-		r.powerLoss(func(n int) int { return n / 2 })
+		r.replaceReplica(g)
+		r.simulatePowerLoss(func(n int) int { return n / 2 })
 		// The replacement is empty until a leader fills it.
 		if st := r.status(g); st.Replica <= old || st.Failure != "" || len(st.VoterIDs) > 0 {
 			t.Fatalf("in its place is %+v", st)
@@ -94,17 +94,17 @@ func TestReplacedReplicaDeletionConfirmed(t *testing.T) {
 		old := r.status(g).Replica
 		r.reportCorruption(g)
 		r.run()
-		r.replace(g)
+		r.replaceReplica(g)
 		if restart {
-			r.powerLoss(func(n int) int { return n })
+			r.simulatePowerLoss(func(n int) int { return n })
 		}
 		target, _ := r.core.Table().Meta.Target(g)
-		r.settle(g, target)
+		r.completeMove(g, target)
 		order := metadata.Removal{Group: g, Replica: old}
 		if got := r.core.Table().Deleted; len(got) != 1 || got[0] != order || r.status(g).Replica <= old {
 			t.Fatalf("restart %v: deleted are %v, want %v; here is %+v", restart, got, order, r.status(g))
 		}
-		r.confirm(order)
+		r.confirmDeletion(order)
 		if got := r.core.Table().Deleted; len(got) != 0 {
 			t.Errorf("after the confirmation: %v", got)
 		}
@@ -115,8 +115,8 @@ func TestSharedDataCorruptionStopsNode(t *testing.T) {
 	r, g := newCorruptionFixture(t)
 	r.reportCorruption(0)
 	r.run()
-	if len(r.failed) != 1 || !errors.Is(r.failed[0], store.ErrDamaged) || r.status(g).Failure != "" {
-		t.Errorf("failed with %v, the group's replica: %q", r.failed, r.status(g).Failure)
+	if len(r.fatalErrors) != 1 || !errors.Is(r.fatalErrors[0], store.ErrDamaged) || r.status(g).Failure != "" {
+		t.Errorf("failed with %v, the group's replica: %q", r.fatalErrors, r.status(g).Failure)
 	}
 }
 
@@ -129,8 +129,8 @@ func TestReplacementKeepsOldData(t *testing.T) {
 	if st := r.status(g); st.Failure != "" || st.Damage == "" {
 		t.Fatalf("the status is %+v", st)
 	}
-	r.replace(g)
-	r.powerLoss(func(n int) int { return n })
+	r.replaceReplica(g)
+	r.simulatePowerLoss(func(n int) int { return n })
 	v, err := r.kv.View()
 	testkit.Must(t, err)
 	defer v.Close()

@@ -10,7 +10,7 @@ import (
 
 // Counters holds the router metrics of one node.
 type Counters struct {
-	// Nanos is the same clock as in actors.Counters. If it is nil, appends are not timed.
+	// Nanos is a monotonic clock for measuring durations. If it is nil, appends are not timed.
 	Nanos func() int64
 
 	UnknownGroup      atomic.Uint64
@@ -25,7 +25,7 @@ type Counters struct {
 	ReadBatches       atomic.Uint64
 	ReadBytes         atomic.Uint64
 	Abandoned         atomic.Uint64
-	// Shed counts what the client listener rejected to bound memory use.
+	// Shed counts the load that the client listener rejected to bound memory use.
 	Shed guard.Counters
 
 	Append  measure.Durations // from admission to acknowledgment

@@ -28,9 +28,9 @@ func (r *Router) dispatch(ctx actor.Context, items []Routed) {
 	}
 }
 
-// frame splits a peer's frame into one message per group, and sends them in the order in which the
-// groups first appear.
-func (r *Router) frame(ctx actor.Context, m *Frame) {
+// handleFrame splits a peer's frame into one message per group, and sends them in the order in
+// which the groups first appear.
+func (r *Router) handleFrame(ctx actor.Context, m *Frame) {
 	_, member := r.meta.Node(m.From)
 	if member {
 		r.liveness.handleFrame(ctx, m.From, m.Frame.GetHeader().GetStartNumber())
@@ -51,15 +51,15 @@ func (r *Router) frame(ctx actor.Context, m *Frame) {
 	if m.spans != nil {
 		r.endReceiveSpans(m.spans)
 	}
-	whole := &frameParts{done: m.Done}
-	whole.left.Store(1 + int32(len(r.inboundOrder)))
+	whole := &framePartCounter{done: m.Done}
+	whole.remaining.Store(1 + int32(len(r.inboundOrder)))
 	if repairs != nil {
 		in := &actors.Inbound{From: m.From, Envelopes: repairs}
 		if m.Done != nil {
-			whole.left.Add(1)
+			whole.remaining.Add(1)
 			in.Done = whole.finish
 		}
-		r.toRepairer(ctx, in)
+		r.sendToRepairer(ctx, in)
 	}
 	for _, h := range r.inboundOrder {
 		in := r.inbound[h.Group]
@@ -72,7 +72,7 @@ func (r *Router) frame(ctx actor.Context, m *Frame) {
 	clear(r.inboundOrder)
 	r.inboundOrder = r.inboundOrder[:0]
 	for _, c := range m.Frame.GetControls() {
-		r.control(ctx, m.From, c)
+		r.handleControl(ctx, m.From, c)
 	}
 	if rep := m.Frame.GetReport(); rep != nil {
 		r.reporter.forwardToController(ctx, m.From, rep)
@@ -82,9 +82,8 @@ func (r *Router) frame(ctx actor.Context, m *Frame) {
 	}
 }
 
-// inboundOf returns the message that collects the current frame's contents for a group. If the
-// group has no local replica, it counts that, notifies the sender and returns nil without keeping
-// any state.
+// inboundOf returns the Inbound that collects a Raft group's messages from the frame being handled.
+// If the group has no local replica, it notifies the sender and returns nil.
 func (r *Router) inboundOf(ctx actor.Context, from raftcore.NodeID, group uint64) *actors.Inbound {
 	g := raftcore.GroupID(group)
 	if in, ok := r.inbound[g]; ok {
@@ -93,7 +92,7 @@ func (r *Router) inboundOf(ctx actor.Context, from raftcore.NodeID, group uint64
 	h, ok := r.groups[g]
 	if !ok {
 		r.cfg.Counters.UnknownGroup.Add(1)
-		if !r.reconciler.creating[g] { // no need to notify the sender if the replica is being created
+		if !r.reconciler.creatingGroups[g] { // no need to notify the sender if the replica is being created
 			r.cfg.Sender.SendControl(from, &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: group})
 		}
 		return nil
@@ -104,21 +103,21 @@ func (r *Router) inboundOf(ctx actor.Context, from raftcore.NodeID, group uint64
 	return in
 }
 
-// peerFailed logs that the replica on node n has failed. It logs once per node, and only if n is a
-// member of the group.
-func (r *Router) peerFailed(n raftcore.NodeID, g raftcore.GroupID) {
+// logPeerReplicaFailure logs that the replica on node n has failed. It logs once per node, and only
+// if n is a member of the group.
+func (r *Router) logPeerReplicaFailure(n raftcore.NodeID, g raftcore.GroupID) {
 	h, ok := r.groups[g]
-	if !ok || slices.Contains(h.peersFailed, n) {
+	if !ok || slices.Contains(h.failedPeers, n) {
 		return
 	}
 	if s := h.Board.Load(); s == nil || !slices.Contains(s.Voters, n) && !slices.Contains(s.Learners, n) {
 		return
 	}
-	h.peersFailed = append(h.peersFailed, n)
+	h.failedPeers = append(h.failedPeers, n)
 	r.cfg.Replica.Logger.Warn("a peer's replica has failed", "node", n, "group", g)
 }
 
-func (r *Router) lost(ctx actor.Context, m *Lost) {
+func (r *Router) handleDroppedAppends(ctx actor.Context, m *Lost) {
 	for _, g := range m.Groups {
 		if h, ok := r.groups[raftcore.GroupID(g)]; ok {
 			ctx.Send(h.PID, &actors.Unreachable{Node: m.Node})
@@ -126,14 +125,14 @@ func (r *Router) lost(ctx actor.Context, m *Lost) {
 	}
 }
 
-// nodeGone handles the exit of node n's process. It immediately notifies the groups that n led, in
-// ascending order. From the next tick, n also counts as silent for a full election timeout, so the
-// other groups need not detect the failure and leaders do not wait for their followers on n.
-func (h *livenessTracker) nodeGone(ctx actor.Context, n raftcore.NodeID) {
+// handleNodeGone handles the exit of node n's process. It immediately notifies the replicas whose
+// leader was on n, in ascending order of group ID. It also marks n as silent for a full election
+// timeout, so that from the next tick leaders stop waiting for their followers on n.
+func (h *livenessTracker) handleNodeGone(ctx actor.Context, n raftcore.NodeID) {
 	h.markGone(n, h.electionTicks())
 	h.publishUnavailable()
 	led := 0
-	for _, g := range h.ids {
+	for _, g := range h.groupIDs {
 		to := h.groups[g]
 		if s := to.Board.Load(); s != nil && s.Leader == n {
 			ctx.Send(to.PID, &actors.NodeGone{Node: n, After: led / h.cfg.Limits.ElectionsPerTick})

@@ -9,11 +9,11 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// Limits on the groups in one announcement to a peer. They keep it to a fraction of the control
-// messages that can be queued for that peer.
+// Limits on the Raft groups in one leadership announcement. They keep an announcement to a fraction
+// of a peer's queue of control messages.
 const (
-	announceNewMax    = 2000 // new leaderships; default of Limits.LeadsToldMax
-	announceRepeatMax = 50   // repeated announcements, rotating through all local groups
+	newAnnouncementsMax      = 2000 // newly won leaderships; the default of Limits.LeadsToldMax
+	repeatedAnnouncementsMax = 50   // leaderships announced again in case a message was lost
 )
 
 // Leader identifies the leader of a group and its term. Node is 0 if there is no known leader.
@@ -28,10 +28,10 @@ type Leaders struct {
 	byGroup map[raftcore.GroupID]Leader
 }
 
-// learn records an announced leader, unless one with a later term is known: announcements can
-// arrive out of order. The group need not be in the local metadata yet. When the cache is full,
+// recordLeader records an announced leader, unless one with a later term is known: announcements
+// can arrive out of order. The group need not be in the local metadata yet. When the cache is full,
 // groups that are not in the metadata are evicted.
-func (l *Leaders) learn(g raftcore.GroupID, by Leader, meta *metadata.State) {
+func (l *Leaders) recordLeader(g raftcore.GroupID, by Leader, meta *metadata.State) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.byGroup == nil {
@@ -64,7 +64,8 @@ func (t *Tables) Leader(g raftcore.GroupID) Leader {
 	return l
 }
 
-// announcement records the term and round in which a leadership was last announced as new.
+// announcement records when a replica's leadership was last announced: the Raft term, and the value
+// of leaderAnnouncer.round.
 type announcement struct {
 	term  uint64
 	round int
@@ -73,27 +74,29 @@ type announcement struct {
 // leaderAnnouncer announces to all other nodes which groups this node leads.
 type leaderAnnouncer struct {
 	*routerState
-	liveness     *livenessTracker
-	startNumbers map[raftcore.NodeID]uint64 // of each peer, as of the last announcement
-	round        int                        // incremented to announce all groups again
-	lastTick     int                        // tick of the last announcement
-	cursor       int                        // index in ids at which the repeats continue
+	liveness         *livenessTracker
+	startNumbers     map[raftcore.NodeID]uint64 // each peer's restart count at the last announcement
+	round            int                        // incremented to announce all groups again
+	lastAnnounceTick int                        // tick of the last announcement
+	// Index in groupIDs of the last group that was announced again.
+	repeatCursor int
 }
 
-// announce sends the new leaderships and some repeats, at the same interval as status reports.
+// announce sends all peers the leaderships that this node has newly won, and repeats some older
+// ones. It does so at the same interval as status reports.
 func (l *leaderAnnouncer) announce() {
-	if l.liveness.now%max(1, l.electionTicks()/reportsPerElectionTimeout) != 0 || len(l.meta.Nodes()) < 2 {
+	if l.liveness.nowTicks%max(1, l.electionTicks()/reportsPerElectionTimeout) != 0 || len(l.meta.Nodes()) < 2 {
 		return
 	}
 	l.updateRound()
 	var news []*raftv1.Control
-	for _, h := range l.summarize().led {
+	for _, h := range l.summarize().leaders {
 		if len(news) == l.cfg.Limits.LeadsToldMax {
 			break
 		}
-		if now := (announcement{h.term, l.round}); h.announced != now && h.Group != raftcore.MetadataGroup {
-			h.announced = now
-			news = append(news, leadsControl(h.Group, h.term))
+		if now := (announcement{h.term, l.round}); h.lastAnnouncement != now && h.Group != raftcore.MetadataGroup {
+			h.lastAnnouncement = now
+			news = append(news, newLeaderAnnouncement(h.Group, h.term))
 		}
 	}
 	news = l.appendRepeats(news)
@@ -112,30 +115,31 @@ func (l *leaderAnnouncer) updateRound() {
 	missed := false
 	for _, n := range l.meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
-		if start := l.liveness.startNumbers[id]; start != l.startNumbers[id] || l.liveness.returnedAt[id] > l.lastTick {
+		if start := l.liveness.startNumbers[id]; start != l.startNumbers[id] || l.liveness.returnedAtTick[id] > l.lastAnnounceTick {
 			l.startNumbers[id], missed = start, true
 		}
 	}
-	if l.lastTick = l.liveness.now; missed {
+	if l.lastAnnounceTick = l.liveness.nowTicks; missed {
 		l.round++
 	}
 }
 
-// appendRepeats appends the next groups of the rotation to news. If all groups fit, it starts with
-// a different one each time, because a full send queue drops the last ones.
+// appendRepeats appends up to repeatedAnnouncementsMax repeated leadership announcements to news,
+// rotating through the local groups. Even if all groups fit, it starts with a different one each
+// time, because a full send queue drops the last messages.
 func (l *leaderAnnouncer) appendRepeats(news []*raftv1.Control) []*raftv1.Control {
-	if len(l.ids) <= announceRepeatMax {
-		l.cursor++
+	if len(l.groupIDs) <= repeatedAnnouncementsMax {
+		l.repeatCursor++
 	}
-	for range min(announceRepeatMax, len(l.ids)) {
-		l.cursor = (l.cursor + 1) % len(l.ids)
-		if g := l.ids[l.cursor]; leaderTerm(l.groups[g]) != 0 {
-			news = append(news, leadsControl(g, leaderTerm(l.groups[g])))
+	for range min(repeatedAnnouncementsMax, len(l.groupIDs)) {
+		l.repeatCursor = (l.repeatCursor + 1) % len(l.groupIDs)
+		if g := l.groupIDs[l.repeatCursor]; leaderTerm(l.groups[g]) != 0 {
+			news = append(news, newLeaderAnnouncement(g, leaderTerm(l.groups[g])))
 		}
 	}
 	return news
 }
 
-func leadsControl(g raftcore.GroupID, term uint64) *raftv1.Control {
+func newLeaderAnnouncement(g raftcore.GroupID, term uint64) *raftv1.Control {
 	return &raftv1.Control{Kind: raftv1.Control_KIND_LEADS, GroupId: uint64(g), Term: term}
 }

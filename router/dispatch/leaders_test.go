@@ -24,31 +24,32 @@ func (r *coreFixture) countAnnouncements(ticks int) map[uint64]int {
 
 func TestLeadershipAnnouncedAndRepeated(t *testing.T) {
 	r := newCoreFixture(t)
-	r.join(t)
-	r.createTopic("t", 6*announceRepeatMax) // half of them are placed on node 2
+	r.addSecondNode(t)
+	r.createTopic("t", 6*repeatedAnnouncementsMax) // half of them are placed on node 2
 	r.tick(4 * electionTicksDefault)
 	groups := len(r.core.Table().Groups()) - 1
-	r.core.Frame(2, frameOf(2, 1).Frame)
+	r.core.Frame(2, newFrame(2, 1).Frame)
 	const turn = electionTicksDefault / reportsPerElectionTimeout
 	if told := r.countAnnouncements(turn); len(told) != groups || told[1] != 0 {
 		t.Errorf("announced %d groups to a new node, want %d", len(told), groups)
 	}
-	// The metadata group may have used up one place in the rotation.
-	if told := r.countAnnouncements(turn); len(told) > announceRepeatMax || len(told) < announceRepeatMax-1 {
-		t.Errorf("announced %d groups in the next round, want %d", len(told), announceRepeatMax)
+	// One announcement may be missing, because the metadata group takes a slot but is never
+	// announced.
+	if told := r.countAnnouncements(turn); len(told) > repeatedAnnouncementsMax || len(told) < repeatedAnnouncementsMax-1 {
+		t.Errorf("announced %d groups in the next round, want %d", len(told), repeatedAnnouncementsMax)
 	}
-	if told := r.countAnnouncements(4 * turn); groups != 3*announceRepeatMax || len(told) != groups {
+	if told := r.countAnnouncements(4 * turn); groups != 3*repeatedAnnouncementsMax || len(told) != groups {
 		t.Errorf("announced %d groups again in 4 rounds, want all", len(told))
 	}
-	r.core.Frame(2, frameOf(2, 2).Frame)
+	r.core.Frame(2, newFrame(2, 2).Frame)
 	if told := r.countAnnouncements(turn); len(told) != groups {
 		t.Errorf("announced %d groups to a restarted node, want all", len(told))
 	}
 }
 
-func TestRemoteLeaderKnownWhileAlive(t *testing.T) {
+func TestAnnouncedLeaderKnownWhileNodeAlive(t *testing.T) {
 	r := newCoreFixture(t)
-	r.join(t)
+	r.addSecondNode(t)
 	says := func(group, term uint64) {
 		r.core.Frame(2, &raftv1.Frame{Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_LEADS, GroupId: group, Term: term}}})
 		r.tick(1)
@@ -76,7 +77,7 @@ func TestRemoteLeaderKnownWhileAlive(t *testing.T) {
 func TestLeadersEvictsUnknownGroups(t *testing.T) {
 	var l Leaders
 	for g := range metadata.GroupsMax + 10 {
-		l.learn(raftcore.GroupID(g+2), Leader{2, 1}, metadata.Empty())
+		l.recordLeader(raftcore.GroupID(g+2), Leader{2, 1}, metadata.Empty())
 	}
 	if len(l.byGroup) != 10 {
 		t.Errorf("%d leaders are known", len(l.byGroup))

@@ -18,13 +18,13 @@ func (r *coreFixture) tick(n int) {
 	}
 }
 
-// join adds node 2 to the cluster.
-func (r *coreFixture) join(t *testing.T) {
+// addSecondNode adds node 2 to the cluster.
+func (r *coreFixture) addSecondNode(t *testing.T) {
 	t.Helper()
-	r.command(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
+	r.proposeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
 	r.tick(4 * electionTicksDefault) // lets the Controller record the voters
-	res := r.command(&metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{StoreId: "t"}}}})
+	res := r.proposeCommand(&metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{StoreId: "t"}}}})
 	if n, ok := res.Outcome.Value.(*metav1.Node); !ok || n.GetNodeId() != 2 {
 		t.Fatalf("%+v", res)
 	}
@@ -33,7 +33,7 @@ func (r *coreFixture) join(t *testing.T) {
 
 func TestLivenessDetectsSilentNode(t *testing.T) {
 	r := newCoreFixture(t)
-	r.join(t)
+	r.addSecondNode(t)
 	live := func() *Liveness { return r.core.cfg.Tables.Liveness() }
 	r.tick(1)
 	if !live().Alive(2) || !live().Alive(1) || !live().Alive(99) {
@@ -58,7 +58,7 @@ func TestLivenessDetectsSilentNode(t *testing.T) {
 
 func TestLivenessHeartbeatEveryTick(t *testing.T) {
 	r := newCoreFixture(t)
-	r.join(t)
+	r.addSecondNode(t)
 	r.controls = nil
 	r.tick(3)
 	alive := 0
@@ -74,7 +74,7 @@ func TestLivenessHeartbeatEveryTick(t *testing.T) {
 
 func TestLivenessTracksLeavingNode(t *testing.T) {
 	r := newCoreFixture(t)
-	r.join(t)
+	r.addSecondNode(t)
 	live := r.core.Liveness
 	r.core.Frame(2, &raftv1.Frame{Header: &raftv1.Header{StartNumber: 1}})
 	r.tick(1)
@@ -116,7 +116,7 @@ func TestLivenessTracksLeavingNode(t *testing.T) {
 
 func TestLivenessTracksSilentAndReturned(t *testing.T) {
 	r := newCoreFixture(t)
-	r.join(t)
+	r.addSecondNode(t)
 	live := r.core.Liveness
 	frame := func(start uint64) { r.core.Frame(2, &raftv1.Frame{Header: &raftv1.Header{StartNumber: start}}) }
 	state := func(what string, silent, returned bool) {
@@ -157,8 +157,8 @@ func TestLivenessTracksSilentAndReturned(t *testing.T) {
 func TestReportRotatesLedGroups(t *testing.T) {
 	r := newCoreFixture(t, 7)
 	core := newRouter(r.core.cfg)
-	core.groups, core.ids = r.core.Table().groups, r.core.Table().ids
-	rep := core.reporter.nodeReport()
+	core.groups, core.groupIDs = r.core.Table().groups, r.core.Table().ids
+	rep := core.reporter.buildNodeReport()
 	led := map[uint64]*raftv1.LedGroup{}
 	for _, g := range rep.GetLed() {
 		led[g.GetGroupId()] = g
@@ -171,16 +171,16 @@ func TestReportRotatesLedGroups(t *testing.T) {
 		t.Fatalf("this node leads the metadata group, and sent reports away: %v", r.reports)
 	}
 	var many []raftcore.GroupID
-	for g := range raftcore.GroupID(ledPerReportMax + 10) {
+	for g := range raftcore.GroupID(ledGroupsPerReportMax + 10) {
 		many = append(many, g+2)
 	}
 	r = newCoreFixture(t, many...)
 	core = newRouter(r.core.cfg)
-	core.groups, core.ids = r.core.Table().groups, r.core.Table().ids
+	core.groups, core.groupIDs = r.core.Table().groups, r.core.Table().ids
 	seen := map[uint64]bool{}
 	for range 2 {
-		rep := core.reporter.nodeReport()
-		if len(rep.GetLed()) != ledPerReportMax || rep.GetLedCount() != uint32(len(many)+1) {
+		rep := core.reporter.buildNodeReport()
+		if len(rep.GetLed()) != ledGroupsPerReportMax || rep.GetLedCount() != uint32(len(many)+1) {
 			t.Fatalf("%d of %d groups in one report", len(rep.GetLed()), rep.GetLedCount())
 		}
 		for _, g := range rep.GetLed() {
@@ -195,14 +195,14 @@ func TestReportRotatesLedGroups(t *testing.T) {
 func TestReportRotatesFailedReplicas(t *testing.T) {
 	r := newCoreFixture(t, 2, 3, 4)
 	core := newRouter(r.core.cfg)
-	core.groups, core.ids = r.core.Table().groups, r.core.Table().ids
+	core.groups, core.groupIDs = r.core.Table().groups, r.core.Table().ids
 	core.cfg.Limits.FailedPerReportMax = 2
 	for g := range raftcore.GroupID(3) {
 		core.groups[g+2].Board.Fail(g+2, 5, 1, "planted")
 	}
 	seen := map[uint64]int{}
 	for range 3 {
-		rep := core.reporter.nodeReport()
+		rep := core.reporter.buildNodeReport()
 		if len(rep.GetFailed()) != 2 || rep.GetFailedCount() != 3 {
 			t.Fatalf("%v", rep)
 		}
@@ -217,7 +217,7 @@ func TestReportRotatesFailedReplicas(t *testing.T) {
 
 func TestTransferFromNonMemberIgnored(t *testing.T) {
 	r := newCoreFixture(t)
-	r.join(t)
+	r.addSecondNode(t)
 	var got []*actors.Transfer
 	opts := []actor.PropsOption{actor.WithDispatcher(r)}
 	root := r.core.system.Root
@@ -230,7 +230,7 @@ func TestTransferFromNonMemberIgnored(t *testing.T) {
 	rt.meta, rt.groups = r.core.Table().Meta, map[raftcore.GroupID]*Hosted{7: {Group: 7, PID: replica}}
 	router := root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		if m, ok := ctx.Message().(*Frame); ok {
-			rt.frame(ctx, m)
+			rt.handleFrame(ctx, m)
 		}
 	}, opts...))
 	for _, from := range []raftcore.NodeID{3, 2} {

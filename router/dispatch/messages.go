@@ -23,19 +23,19 @@ type Frame struct {
 	spans []receiveSpan
 }
 
-// frameParts counts the unprocessed parts of a frame that was split by group.
-type frameParts struct {
-	left atomic.Int32
-	done func()
+// framePartCounter counts the unprocessed parts of a frame that was split by group.
+type framePartCounter struct {
+	remaining atomic.Int32
+	done      func()
 }
 
-func (p *frameParts) finish() {
-	if p.left.Add(-1) == 0 {
+func (p *framePartCounter) finish() {
+	if p.remaining.Add(-1) == 0 {
 		p.done()
 	}
 }
 
-// Lost notifies the Router that Raft appends of these groups to a node were dropped.
+// AppendsDropped notifies the Router that Raft appends of these groups to a node were dropped.
 type Lost struct {
 	Node   raftcore.NodeID
 	Groups []uint64
@@ -58,17 +58,17 @@ type Routed struct {
 // MetadataApplied notifies the Router that the local metadata replica has applied entries.
 type MetadataApplied struct{ State *metadata.State }
 
-// publish is sent by the Router to itself to publish the table after replicas were added or
-// removed.
-type publish struct{}
+// publishTable is a message from the Router to itself. It publishes the routing table after
+// replicas were added or removed.
+type publishTable struct{}
 
-// leave notifies the Router that this node is about to stop.
-type leave struct{}
+// announceShutdown notifies the Router that this node is about to stop.
+type announceShutdown struct{}
 
 // replicaCreated notifies the Router that the initial state of a new replica is durable.
 type replicaCreated struct {
-	group    raftcore.GroupID
-	replica  raftcore.ReplicaID
-	campaign bool
-	joined   bool // added to an existing Raft group
+	group               raftcore.GroupID
+	replica             raftcore.ReplicaID
+	campaign            bool
+	joinedExistingGroup bool // added to an existing Raft group
 }

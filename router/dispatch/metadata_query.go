@@ -9,35 +9,36 @@ import (
 )
 
 // A partition leader needs to know that this node has the latest settings of its topic
-// (actors.Settings). The Router sends the metadata leader one query for its commit index on behalf
-// of all waiting replicas, and notifies them once this node has applied that index. Queries and
-// responses can be lost, so the query is repeated at every tick.
+// (actors.SettingsConfirmed). The Router sends the metadata leader one query for its commit index
+// on behalf of all waiting replicas, and notifies them once this node has applied that index.
+// Queries and responses can be lost, so the query is repeated at every tick.
 //
 // The node also queries periodically for itself, because it trusts its ACLs only while it knows
 // that they are current (Core.Informed).
 
-// askSettings is a replica's request to confirm that its topic settings are current.
-type askSettings struct {
-	group    raftcore.GroupID
-	question uint64
+// settingsCheckRequest is a replica's request to confirm that its topic settings are current.
+type settingsCheckRequest struct {
+	group     raftcore.GroupID
+	requestID uint64
 }
 
-// metadataCurrent completes a query. The Router sends it to itself, so that it is handled after the
-// MetadataApplied message with the required state.
-type metadataCurrent struct{ question uint64 }
+// metadataCurrent reports that the local metadata has caught up with the leader's response to a
+// metadataQuery. The Router sends it to itself, so that it is handled after the MetadataApplied
+// message with that metadata.
+type metadataCurrent struct{ queryID uint64 }
 
-// metadataQuery asks the metadata leader for its commit index. A replica that asks while a query is
-// in flight waits for the next one, because a response covers only what was committed before its
-// query began.
+// metadataQuery asks the metadata leader for its commit index, to confirm that the local metadata
+// is current. Requests that arrive while a query is in flight wait for the next query, because a
+// response covers only what was committed before its query began.
 type metadataQuery struct {
 	*routerState
 	liveness *livenessTracker
 
-	queued, waiting []askSettings
-	inFlight        bool           // a query is in flight
-	id              uint64         // ID of the current or latest query; unique across restarts
-	startedAt       int64          // in milliseconds of the monotonic clock
-	requiredIndex   raftcore.Index // index that this node must apply; 0 until the response arrives
+	nextRequests, currentRequests []settingsCheckRequest
+	inFlight                      bool           // a query to the metadata leader has not completed yet
+	id                            uint64         // ID of the current or latest query; unique across restarts
+	startedAtMillis               int64          // when the latest query began, by the monotonic clock
+	requiredIndex                 raftcore.Index // index that this node must apply; 0 until the response arrives
 }
 
 // queryIDBits is the number of low bits of a query ID that count queries. The bits above hold the
@@ -48,30 +49,31 @@ func newMetadataQuery(r *routerState, h *livenessTracker) metadataQuery {
 	return metadataQuery{routerState: r, liveness: h, id: r.cfg.Replica.Start << queryIDBits}
 }
 
-// begin starts the next query if one is needed, and reports whether it did.
+// begin starts a new query to the metadata leader if one is needed, and reports whether it did.
 func (q *metadataQuery) begin() bool {
-	if len(q.queued) == 0 && !q.due() {
+	if len(q.nextRequests) == 0 && !q.refreshDue() {
 		return false
 	}
-	q.inFlight, q.waiting, q.queued, q.requiredIndex = true, q.queued, nil, 0
+	q.inFlight, q.currentRequests, q.nextRequests, q.requiredIndex = true, q.nextRequests, nil, 0
 	q.id++
 	if q.cfg.InformedMax > 0 {
-		q.startedAt = q.cfg.clock.SteadyMillis()
+		q.startedAtMillis = q.cfg.clock.SteadyMillis()
 	}
 	return true
 }
 
-// due reports whether the node must query for itself so that Core.Informed stays true, allowing for
-// some slow queries.
-func (q *metadataQuery) due() bool {
-	return q.cfg.InformedMax > 0 && (q.cfg.Tables.informed.Load() == nil || q.cfg.clock.SteadyMillis()-q.startedAt >= q.cfg.InformedMax.Milliseconds()/queriesPerInformedMax)
+// refreshDue reports whether it is time to confirm the local metadata again. Refreshing well before
+// Config.InformedMax expires keeps Core.Informed true even if some queries are slow.
+func (q *metadataQuery) refreshDue() bool {
+	return q.cfg.InformedMax > 0 && (q.cfg.Tables.metadataConfirmedAt.Load() == nil || q.cfg.clock.SteadyMillis()-q.startedAtMillis >= q.cfg.InformedMax.Milliseconds()/queriesPerInformedMax)
 }
 
-// queriesPerInformedMax is how often the node queries within Config.InformedMax.
+// queriesPerInformedMax is how many times per Config.InformedMax the node confirms its metadata
+// with the metadata leader.
 const queriesPerInformedMax = 4
 
-// tick starts or repeats a query, or checks whether this node has applied the index in the
-// response.
+// tick starts or resends the query to the metadata leader. Once the response has arrived, it checks
+// whether this node has applied the leader's commit index.
 func (q *metadataQuery) tick(ctx actor.Context) {
 	if !q.inFlight && !q.begin() {
 		return
@@ -85,9 +87,9 @@ func (q *metadataQuery) tick(ctx actor.Context) {
 		return
 	}
 	switch {
-	case q.requiredIndex > 0 && st.Applied >= q.requiredIndex, q.liveness.cannotConfirm[st.Leader]:
-		// The metadata replica sends MetadataApplied before it publishes its applied index, so this
-		// message arrives after it.
+	case q.requiredIndex > 0 && st.Applied >= q.requiredIndex, q.liveness.lacksMetadataQuery[st.Leader]:
+		// The Router receives this message after the MetadataApplied with the required state,
+		// because the metadata replica sends that before it publishes its applied index.
 		ctx.Send(ctx.Self(), metadataCurrent{q.id})
 	case q.requiredIndex > 0:
 	case st.Leader == q.cfg.Replica.Node:
@@ -97,58 +99,59 @@ func (q *metadataQuery) tick(ctx actor.Context) {
 	}
 }
 
-// confirmMetadata asks the local metadata replica to respond to a query from node n. It responds
-// only if it is the leader.
+// confirmMetadata asks the local metadata replica to send its applied index to node n. The replica
+// responds only if it is the leader.
 func (q *metadataQuery) confirmMetadata(ctx actor.Context, n raftcore.NodeID, question uint64) {
 	if h := q.groups[raftcore.MetadataGroup]; h != nil {
-		ctx.Send(h.PID, &actors.Confirm{Reply: confirmation{q.routerState, ctx.ActorSystem().Root, ctx.Self(), n, question}})
+		ctx.Send(h.PID, &actors.Confirm{Reply: metadataQueryReply{q.routerState, ctx.ActorSystem().Root, ctx.Self(), n, question}})
 	}
 }
 
-// confirmation sends the response to the node that asked. It runs in the replica's actor.
-type confirmation struct {
-	r        *routerState
-	root     *actor.RootContext
-	self     *actor.PID
-	node     raftcore.NodeID
-	question uint64
+// metadataQueryReply sends the metadata leader's applied index to the node that requested it. It
+// runs in the metadata replica's actor.
+type metadataQueryReply struct {
+	router  *routerState
+	root    *actor.RootContext
+	self    *actor.PID
+	node    raftcore.NodeID
+	queryID uint64
 }
 
-// Confirmed implements actors.ConfirmReply. On an error it sends nothing, and the node repeats its
-// query, possibly to another leader.
-func (c confirmation) Confirmed(applied raftcore.Index, err error) {
+// Confirmed implements actors.AppliedIndexReply. On an error it sends nothing, and the node repeats
+// its query, possibly to another leader.
+func (c metadataQueryReply) Confirmed(applied raftcore.Index, err error) {
 	if err != nil {
 		return
 	}
-	response := &raftv1.Control{Kind: raftv1.Control_KIND_METADATA, Question: c.question, Commit: uint64(applied)}
-	if c.node == c.r.cfg.Replica.Node {
+	response := &raftv1.Control{Kind: raftv1.Control_KIND_METADATA, Question: c.queryID, Commit: uint64(applied)}
+	if c.node == c.router.cfg.Replica.Node {
 		c.root.Send(c.self, response)
 		return
 	}
-	c.r.cfg.Sender.SendControl(c.node, response)
+	c.router.cfg.Sender.SendControl(c.node, response)
 }
 
-// handleResponse records the response to the current query. Responses to earlier queries may be
-// stale and are ignored.
+// handleResponse records the commit index that the metadata leader returned. Responses to earlier
+// queries may be stale and are ignored.
 func (q *metadataQuery) handleResponse(c *raftv1.Control) {
 	if c.GetQuestion() == q.id {
 		q.requiredIndex = raftcore.Index(c.GetCommit())
 	}
 }
 
-// finish completes a query and notifies the waiting replicas. The settings that they need have
-// already been sent to them.
+// finish completes a metadata query, and confirms to the waiting replicas that their topic settings
+// are current. Any changed settings have already been sent to them.
 func (q *metadataQuery) finish(ctx actor.Context, question uint64) {
 	if question != q.id || !q.inFlight {
 		return
 	}
 	q.inFlight = false
-	asked := q.startedAt
-	q.cfg.Tables.informed.Store(&asked)
-	for _, ask := range q.waiting {
+	asked := q.startedAtMillis
+	q.cfg.Tables.metadataConfirmedAt.Store(&asked)
+	for _, ask := range q.currentRequests {
 		if h := q.groups[ask.group]; h != nil {
-			ctx.Send(h.PID, &actors.Settings{Question: ask.question})
+			ctx.Send(h.PID, &actors.Settings{Question: ask.requestID})
 		}
 	}
-	q.waiting = nil
+	q.currentRequests = nil
 }

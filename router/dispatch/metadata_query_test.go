@@ -13,59 +13,59 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// queryFixture is a Router whose metadata group is led by node 2, with a fake replica of group 7
-// that asks for its settings.
-type queryFixture struct {
+// metadataQueryFixture is a Router whose metadata group is led by node 2, with a fake replica of
+// group 7 that asks for its settings.
+type metadataQueryFixture struct {
 	*noticeFixture
-	metadata  *coreFixture // hosts the local metadata replica
-	last      uint64       // last index of the metadata log
-	confirmed []uint64     // IDs of group 7's requests that were confirmed
+	metadata          *coreFixture // hosts the local metadata replica
+	lastIndex         uint64       // last index of the metadata log
+	confirmedRequests []uint64     // IDs of group 7's requests that were confirmed
 }
 
-func newQueryFixture(t *testing.T) *queryFixture {
-	r := &queryFixture{noticeFixture: newNoticeFixture(t), metadata: &coreFixture{t: t, kv: &countingKV{KV: store.NewMem()}}, last: 1}
+func newQueryFixture(t *testing.T) *metadataQueryFixture {
+	r := &metadataQueryFixture{noticeFixture: newNoticeFixture(t), metadata: &coreFixture{t: t, kv: &countingKV{KV: store.NewMem()}}, lastIndex: 1}
 	b := new(store.Batch)
 	store.PutBirth(b, store.Birth{Group: raftcore.MetadataGroup, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2}})
 	must(t, r.metadata.kv.Commit(b, true))
 	r.metadata.spawnCore()
 	r.metadata.run()
 	h, _ := r.metadata.core.Table().Hosted(raftcore.MetadataGroup)
-	r.rt.groups[raftcore.MetadataGroup] = h
+	r.routerActor.groups[raftcore.MetadataGroup] = h
 	r.commit()
 	opts := actor.WithDispatcher(r)
 	root := r.core.system.Root
-	r.rt.groups[7].PID = root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
+	r.routerActor.groups[7].PID = root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		if m, ok := ctx.Message().(*actors.Settings); ok {
-			r.confirmed = append(r.confirmed, m.Question)
+			r.confirmedRequests = append(r.confirmedRequests, m.Question)
 		}
 	}, opts))
 	r.router = root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch m := ctx.Message().(type) {
 		case *Frame:
-			r.rt.frame(ctx, m)
+			r.routerActor.handleFrame(ctx, m)
 		case *actors.ClockTick:
-			r.rt.tick(ctx, m)
-		case *askSettings, metadataCurrent:
-			r.rt.Receive(ctx)
+			r.routerActor.tick(ctx, m)
+		case *settingsCheckRequest, metadataCurrent:
+			r.routerActor.Receive(ctx)
 		}
 	}, opts))
 	return r
 }
 
 // commit delivers one more committed entry from node 2, the metadata leader.
-func (r *queryFixture) commit() {
+func (r *metadataQueryFixture) commit() {
 	r.metadata.core.Frame(2, &raftv1.Frame{Envelopes: []*raftv1.Envelope{{GroupId: uint64(raftcore.MetadataGroup), FromReplica: 2, ToReplica: 1,
-		Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: r.last, LogTerm: min(5, 4*r.last-3), Commit: r.last + 1, Entries: []*raftv1.LogEntry{{Term: 5, Index: r.last + 1}}}}})
-	r.last++
+		Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: r.lastIndex, LogTerm: min(5, 4*r.lastIndex-3), Commit: r.lastIndex + 1, Entries: []*raftv1.LogEntry{{Term: 5, Index: r.lastIndex + 1}}}}})
+	r.lastIndex++
 	r.metadata.run()
-	if st := r.metadata.status(raftcore.MetadataGroup); st.Leader != 2 || uint64(st.Applied) != r.last {
-		r.t.Fatalf("%+v, want entry %d applied", st, r.last)
+	if st := r.metadata.status(raftcore.MetadataGroup); st.Leader != 2 || uint64(st.Applied) != r.lastIndex {
+		r.t.Fatalf("%+v, want entry %d applied", st, r.lastIndex)
 	}
 }
 
 // tickQueries runs one tick and returns the IDs of the queries sent to node 2, without the start
 // number.
-func (r *queryFixture) tickQueries() (questions []uint64) {
+func (r *metadataQueryFixture) tickQueries() (questions []uint64) {
 	r.controls = nil
 	r.deliver(&actors.ClockTick{})
 	for _, c := range r.controls {
@@ -76,79 +76,81 @@ func (r *queryFixture) tickQueries() (questions []uint64) {
 	return questions
 }
 
-func (r *queryFixture) firstQueryID() uint64 { return r.rt.cfg.Replica.Start << queryIDBits }
-
-func (r *queryFixture) respond(question, commit uint64) {
-	r.deliver(frameOf(2, 1, &raftv1.Control{Kind: raftv1.Control_KIND_METADATA, Question: r.firstQueryID() + question, Commit: commit}))
+func (r *metadataQueryFixture) firstQueryID() uint64 {
+	return r.routerActor.cfg.Replica.Start << queryIDBits
 }
 
-func (r *queryFixture) want(what string, asked, told []uint64) {
+func (r *metadataQueryFixture) respond(question, commit uint64) {
+	r.deliver(newFrame(2, 1, &raftv1.Control{Kind: raftv1.Control_KIND_METADATA, Question: r.firstQueryID() + question, Commit: commit}))
+}
+
+func (r *metadataQueryFixture) wantQueriesAfterTick(what string, asked, told []uint64) {
 	r.t.Helper()
-	if got := r.tickQueries(); !slices.Equal(got, asked) || !slices.Equal(r.confirmed, told) {
-		r.t.Errorf("%s: queried %v, want %v; confirmed %v, want %v", what, got, asked, r.confirmed, told)
+	if got := r.tickQueries(); !slices.Equal(got, asked) || !slices.Equal(r.confirmedRequests, told) {
+		r.t.Errorf("%s: queried %v, want %v; confirmed %v, want %v", what, got, asked, r.confirmedRequests, told)
 	}
 }
 
-func TestSettingsConfirmedOnceApplied(t *testing.T) {
+func TestSettingsConfirmedAfterMetadataApplied(t *testing.T) {
 	r := newQueryFixture(t)
-	r.want("no pending request", nil, nil)
-	r.deliver(&askSettings{7, 11})
-	r.want("a question", []uint64{1}, nil)
-	r.deliver(&askSettings{7, 12})
-	r.want("not answered yet, and too late for the next one", []uint64{1}, nil)
-	r.respond(9, r.last)
-	r.want("an answer to another question", []uint64{1}, nil)
-	r.respond(1, r.last+1)
-	r.want("this node is behind", nil, nil)
+	r.wantQueriesAfterTick("no pending request", nil, nil)
+	r.deliver(&settingsCheckRequest{7, 11})
+	r.wantQueriesAfterTick("a question", []uint64{1}, nil)
+	r.deliver(&settingsCheckRequest{7, 12})
+	r.wantQueriesAfterTick("not answered yet, and too late for the next one", []uint64{1}, nil)
+	r.respond(9, r.lastIndex)
+	r.wantQueriesAfterTick("an answer to another question", []uint64{1}, nil)
+	r.respond(1, r.lastIndex+1)
+	r.wantQueriesAfterTick("this node is behind", nil, nil)
 	r.commit()
-	r.want("it has caught up", nil, []uint64{11})
-	r.want("the next question", []uint64{2}, []uint64{11})
-	r.respond(1, r.last)
-	r.want("an answer to the one before", []uint64{2}, []uint64{11})
-	r.respond(2, r.last)
-	r.want("and to this one", nil, []uint64{11, 12})
-	r.want("all requests confirmed", nil, []uint64{11, 12})
+	r.wantQueriesAfterTick("it has caught up", nil, []uint64{11})
+	r.wantQueriesAfterTick("the next question", []uint64{2}, []uint64{11})
+	r.respond(1, r.lastIndex)
+	r.wantQueriesAfterTick("an answer to the one before", []uint64{2}, []uint64{11})
+	r.respond(2, r.lastIndex)
+	r.wantQueriesAfterTick("and to this one", nil, []uint64{11, 12})
+	r.wantQueriesAfterTick("all requests confirmed", nil, []uint64{11, 12})
 }
 
 func TestMetadataConfirmationExpires(t *testing.T) {
 	r := newQueryFixture(t)
-	r.rt.cfg.InformedMax = 8 * time.Second
-	node := &Core{cfg: r.rt.cfg}
+	r.routerActor.cfg.InformedMax = 8 * time.Second
+	node := &Core{cfg: r.routerActor.cfg}
 	want := func(what string, asked []uint64, caughtUp, informed bool) {
 		t.Helper()
-		if r.want(what, asked, nil); node.CaughtUp() != caughtUp || node.Informed() != informed {
+		if r.wantQueriesAfterTick(what, asked, nil); node.CaughtUp() != caughtUp || node.Informed() != informed {
 			t.Errorf("%s: caught up: %v, informed: %v", what, node.CaughtUp(), node.Informed())
 		}
 	}
 	want("it has just started", []uint64{1}, false, false)
-	r.respond(1-r.firstQueryID(), r.last)
+	r.respond(1-r.firstQueryID(), r.lastIndex)
 	want("an answer to its earlier start", []uint64{1}, false, false)
-	r.steady += 3000
-	r.respond(1, r.last+1)
+	r.monotonicMillis += 3000
+	r.respond(1, r.lastIndex+1)
 	want("it lacks the latest entry", nil, false, false)
 	r.commit()
 	want("it has all", nil, true, true)
-	r.steady += 4999
+	r.monotonicMillis += 4999
 	want("without an answer since", []uint64{2}, true, true)
-	r.steady++
+	r.monotonicMillis++
 	want("8 seconds after it asked", []uint64{2}, true, false)
-	r.respond(2, r.last)
+	r.respond(2, r.lastIndex)
 	want("an answer to what it asked just now", nil, true, true)
 	want("there is no need to ask", nil, true, true)
-	r.steady += 2000
+	r.monotonicMillis += 2000
 	want("a quarter of the time later", []uint64{3}, true, true)
 }
 
 // Builds that predate KIND_ASK_METADATA do not respond to it. While such a build leads the metadata
 // group, retention must proceed without confirmation.
-func TestMetadataQuerySkipsOldLeader(t *testing.T) {
+func TestMetadataQuerySkipsLeaderOnOldBuild(t *testing.T) {
 	r := newQueryFixture(t)
-	r.deliver(frameOf(2, 1, &raftv1.Control{Kind: raftv1.Control_KIND_ALIVE, TimeMs: 1}))
-	r.deliver(&askSettings{7, 11})
-	r.want("the leader does not advertise query support", nil, []uint64{11})
-	r.deliver(frameOf(2, 2, &raftv1.Control{Kind: raftv1.Control_KIND_ALIVE, TimeMs: 1, Answers: true}))
-	r.deliver(&askSettings{7, 12})
-	r.want("it has been upgraded", []uint64{2}, []uint64{11})
+	r.deliver(newFrame(2, 1, &raftv1.Control{Kind: raftv1.Control_KIND_ALIVE, TimeMs: 1}))
+	r.deliver(&settingsCheckRequest{7, 11})
+	r.wantQueriesAfterTick("the leader does not advertise query support", nil, []uint64{11})
+	r.deliver(newFrame(2, 2, &raftv1.Control{Kind: raftv1.Control_KIND_ALIVE, TimeMs: 1, Answers: true}))
+	r.deliver(&settingsCheckRequest{7, 12})
+	r.wantQueriesAfterTick("it has been upgraded", []uint64{2}, []uint64{11})
 }
 
 func TestMetadataQueryOnlyLeaderResponds(t *testing.T) {

@@ -14,16 +14,19 @@ import (
 // leaders are deposed, and the elections add still more load. So replicas that are not needed
 // immediately are woken in batches.
 
-// Pacing parameters. Limits can override startingMax, wakesPerTick and electionsPerTick.
+// Limits on how fast replicas are started and woken. Limits can override startingReplicasMax,
+// wakesPerTick and electionsPerTick.
 const (
-	// Startup slots: leaderless replicas that receive ticks concurrently.
-	startingMax       = 500
-	startWaitTimeouts = 1 // election timeouts to wait for a leader before taking a slot
-	startSlotTimeouts = 3 // election timeouts for which a replica may hold a slot
-	startBusyTimeouts = 1 // the same for a leader that does not quiesce
-	// Quiesced replicas woken per tick for a peer that is not their leader.
+	// startingReplicasMax is the number of startup slots. After a node starts, a leaderless replica
+	// needs a slot to receive ticks and campaign.
+	startingReplicasMax = 500
+	startWaitTimeouts   = 1 // election timeouts to wait for a leader before taking a startup slot
+	startSlotTimeouts   = 3 // election timeouts for which a replica may hold a startup slot
+	startBusyTimeouts   = 1 // election timeouts for which a busy leader may hold a startup slot
+	// wakesPerTick limits how many quiesced replicas per tick are notified that a node other than
+	// their leader's has failed or returned.
 	wakesPerTick     = 100
-	electionsPerTick = 400 // elections per tick and surviving node after a leader's node fails
+	electionsPerTick = 400 // elections that this node starts per tick after another node fails
 )
 
 // startupQueue holds the stored replicas that, after a node starts, are waiting for a startup slot
@@ -45,7 +48,7 @@ type startupQueue struct {
 // startingReplica is a replica that had no leader when it was last checked.
 type startingReplica struct {
 	*Hosted
-	since int // tick at which it began to wait or took its slot; 0 before its first slot
+	sinceTick int // tick when it last joined the queue or took a slot; initially 0
 }
 
 // pacer limits how many replicas are started, or notified about a peer, at a time.
@@ -53,15 +56,16 @@ type pacer struct {
 	*routerState
 	liveness *livenessTracker
 	startup  startupQueue
-	notices  []pendingNotice
+	notices  []pendingNodeNotice
 }
 
-// startNextReplicas starts the ticks of replicas that have found a leader, and gives free slots to
-// the others. The first voter of a group is preferred and campaigns immediately, so that the
-// members of a group do not all campaign. The preference applies only to its first slot: a group
-// without a quorum never elects a leader and would otherwise starve the rest.
+// startNextReplicas enables ticks for waiting replicas that have found a leader, and gives free
+// startup slots to the others.
+//
+// A group's first voter gets priority and campaigns immediately, so that not all members campaign.
+// It gets priority only once, because groups without a quorum would otherwise keep all slots.
 func (p *pacer) startNextReplicas(ctx actor.Context) {
-	s, now := &p.startup, p.liveness.now
+	s, now := &p.startup, p.liveness.nowTicks
 	if len(s.waiting)+len(s.running) == 0 {
 		return
 	}
@@ -70,9 +74,9 @@ func (p *pacer) startNextReplicas(ctx actor.Context) {
 	for _, h := range running {
 		switch {
 		case h.stopped || p.hasSettled(h.Hosted):
-		// A busy leader gives up its slot.
-		case h.hasStarted() && now-h.since >= startBusyTimeouts*p.electionTicks():
-		case now-h.since < startSlotTimeouts*p.electionTicks():
+		// A leader that stays busy instead of quiescing gives up its startup slot.
+		case h.hasStarted() && now-h.sinceTick >= startBusyTimeouts*p.electionTicks():
+		case now-h.sinceTick < startSlotTimeouts*p.electionTicks():
 			s.running = append(s.running, h)
 		default:
 			ctx.Send(p.clock, &actors.Untrack{PID: h.PID})
@@ -86,7 +90,7 @@ func (p *pacer) startNextReplicas(ctx actor.Context) {
 			case h.stopped:
 			case h.hasStarted():
 				p.startTicks(ctx, h.Hosted)
-			case len(s.running) < p.cfg.Limits.StartingMax && (first && h.since == 0 && h.isFirstVoter() || !first && now-h.since >= startWaitTimeouts*p.electionTicks()):
+			case len(s.running) < p.cfg.Limits.StartingMax && (first && h.sinceTick == 0 && h.isFirstVoter() || !first && now-h.sinceTick >= startWaitTimeouts*p.electionTicks()):
 				p.startTicks(ctx, h.Hosted)
 				if first {
 					ctx.Send(h.PID, &actors.Campaign{})
@@ -123,25 +127,24 @@ func (p *pacer) startTicks(ctx actor.Context, h *Hosted) {
 	ctx.Send(p.clock, &actors.Track{PID: h.PID, Ticks: h.ticks})
 }
 
-// pendingNotice is a message about a node that has yet to be sent to some replicas, none of which
-// needs it urgently.
-type pendingNotice struct {
-	about  raftcore.NodeID
-	groups []raftcore.GroupID // never empty
+// pendingNodeNotice is a message that a node has failed or returned, queued for the replicas that
+// do not need it urgently.
+type pendingNodeNotice struct {
+	node   raftcore.NodeID
+	groups []raftcore.GroupID // Raft groups still to notify; never empty
 	msg    any
 }
 
-// notifyAll sends a message about node n to every replica, in ascending order of group ID. None can
-// be skipped, because its published status may lag behind its mailbox.
+// notifyAll sends a message about node n to every replica, in ascending order of group ID. No
+// replica is skipped, because its published leader may be out of date.
 //
-// Replicas that appear to be led from n, or to have no leader, are notified immediately, each with
-// a delay in ticks before it campaigns. If all campaigned together, none would win before the last
-// votes were stored, and by then some would have timed out. Replicas with a live leader are
-// notified a few per tick.
+// Replicas whose leader is on n or unknown are notified immediately. Each gets a delay before it
+// campaigns, because too many concurrent elections would time out. The other replicas are notified
+// a few per tick.
 func (p *pacer) notifyAll(ctx actor.Context, n raftcore.NodeID, msg func(after int) any) {
 	var later []raftcore.GroupID
 	first := 0
-	for _, g := range p.ids {
+	for _, g := range p.groupIDs {
 		h := p.groups[g]
 		if s := h.Board.Load(); s != nil && s.Leader != 0 && s.Leader != n {
 			later = append(later, g)
@@ -150,15 +153,15 @@ func (p *pacer) notifyAll(ctx actor.Context, n raftcore.NodeID, msg func(after i
 		ctx.Send(h.PID, msg(first/p.cfg.Limits.ElectionsPerTick))
 		first++
 	}
-	p.queueNotice(pendingNotice{n, later, msg(0)})
+	p.queueNotice(pendingNodeNotice{n, later, msg(0)})
 	p.sendQueuedNotices(ctx)
 }
 
-// queueNotice appends m to the queue. It replaces any outdated notice about the same node and
-// resumes at the group that notice had reached, so a node that crashes repeatedly neither grows the
-// queue nor starves the last groups.
-func (p *pacer) queueNotice(m pendingNotice) {
-	if i := slices.IndexFunc(p.notices, func(old pendingNotice) bool { return old.about == m.about }); i >= 0 {
+// queueNotice appends m to the queue, replacing any earlier notice about the same node. Delivery
+// resumes at the group where the earlier notice stopped. A node that crashes repeatedly therefore
+// neither grows the queue nor starves the last groups.
+func (p *pacer) queueNotice(m pendingNodeNotice) {
+	if i := slices.IndexFunc(p.notices, func(old pendingNodeNotice) bool { return old.node == m.node }); i >= 0 {
 		next, _ := slices.BinarySearch(m.groups, p.notices[i].groups[0])
 		m.groups = slices.Concat(m.groups[next:], m.groups[:next])
 		p.notices = slices.Delete(p.notices, i, i+1)

@@ -25,13 +25,13 @@ func (r *coreFixture) countRoles() (lead, campaigned int) {
 
 func TestStartupLimitsConcurrentElections(t *testing.T) {
 	var groups []raftcore.GroupID
-	for g := range raftcore.GroupID(2*startingMax + 100) {
+	for g := range raftcore.GroupID(2*startingReplicasMax + 100) {
 		groups = append(groups, g+2)
 	}
 	r := newCoreFixture(t, groups...)
 	r.spawnCore() // restart with all replicas stored
 	r.run()
-	for i, want := range []int{startingMax, 2 * startingMax, len(groups)} {
+	for i, want := range []int{startingReplicasMax, 2 * startingReplicasMax, len(groups)} {
 		r.core.Tick()
 		r.run()
 		if lead, _ := r.countRoles(); lead > want {
@@ -49,11 +49,11 @@ func TestStartupLimitsConcurrentElections(t *testing.T) {
 
 func TestStartupLimitsActiveReplicas(t *testing.T) {
 	var groups []raftcore.GroupID
-	for g := range raftcore.GroupID(3 * startingMax) {
+	for g := range raftcore.GroupID(3 * startingReplicasMax) {
 		groups = append(groups, g+2)
 	}
 	r := newCoreFixture(t, groups...)
-	r.quiesces = true
+	r.quiescenceEnabled = true
 	r.spawnCore()
 	most, led := 0, 0
 	for range 5 * electionTicksDefault {
@@ -72,15 +72,15 @@ func TestStartupLimitsActiveReplicas(t *testing.T) {
 		most = max(most, awake)
 		r.core.Tick()
 	}
-	if led != len(groups) || most > startingMax || most == 0 {
-		t.Errorf("%d of %d lead; at most %d of them were awake at a time, for %d turns", led, len(groups), most, startingMax)
+	if led != len(groups) || most > startingReplicasMax || most == 0 {
+		t.Errorf("%d of %d lead; at most %d of them were awake at a time, for %d turns", led, len(groups), most, startingReplicasMax)
 	}
 }
 
 func TestStartupRotatesLeaderlessReplicas(t *testing.T) {
 	r := newCoreFixture(t)
 	b := new(store.Batch)
-	for g := range raftcore.GroupID(startingMax + 100) { // groups whose other members do not exist
+	for g := range raftcore.GroupID(startingReplicasMax + 100) { // groups whose other members do not exist
 		store.PutBirth(b, store.Birth{Group: g + 2, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}})
 	}
 	must(t, r.kv.Commit(b, true))
@@ -90,7 +90,7 @@ func TestStartupRotatesLeaderlessReplicas(t *testing.T) {
 		r.core.Tick()
 		r.run()
 	}
-	if _, n := r.countRoles(); n != startingMax {
+	if _, n := r.countRoles(); n != startingReplicasMax {
 		t.Errorf("%d campaign while no peer answers", n)
 	}
 	for range 5 {
@@ -98,7 +98,7 @@ func TestStartupRotatesLeaderlessReplicas(t *testing.T) {
 		r.run()
 	}
 	// Replicas that gave up their slot get no ticks and remain candidates.
-	if _, n := r.countRoles(); n != startingMax+100 {
+	if _, n := r.countRoles(); n != startingReplicasMax+100 {
 		t.Errorf("%d have campaigned after the first had their turn", n)
 	}
 }
@@ -109,10 +109,10 @@ func TestStartupRotatesLeaderlessReplicas(t *testing.T) {
 func TestStartupNotStarvedByLostQuorums(t *testing.T) {
 	r := newCoreFixture(t)
 	b := new(store.Batch)
-	for g := range raftcore.GroupID(startingMax + 1) {
+	for g := range raftcore.GroupID(startingReplicasMax + 1) {
 		store.PutBirth(b, store.Birth{Group: g + 2, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 4, 3: 5}})
 	}
-	const second = startingMax + 100
+	const second = startingReplicasMax + 100
 	store.PutBirth(b, store.Birth{Group: second, Replica: 2, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 4, 2: 1, 3: 2}})
 	must(t, r.kv.Commit(b, true))
 	r.spawnCore()
@@ -127,17 +127,17 @@ func TestStartupNotStarvedByLostQuorums(t *testing.T) {
 	t.Error("it has not asked for votes")
 }
 
-func TestNoticesLimitedPerTick(t *testing.T) {
+func TestNodeFailureNoticesLimitedPerTick(t *testing.T) {
 	w := newNoticeFixture(t)
-	replica := w.rt.groups[7].PID
+	replica := w.routerActor.groups[7].PID
 	led, _ := w.core.Table().Hosted(raftcore.MetadataGroup) // led by node 1
 	const many = 2*wakesPerTick + 50
 	for g := range raftcore.GroupID(many) {
-		w.rt.host(&Hosted{Group: 100 + g, PID: actor.NewPID(replica.Address, replica.Id), Board: led.Board})
+		w.routerActor.addReplica(&Hosted{Group: 100 + g, PID: actor.NewPID(replica.Address, replica.Id), Board: led.Board})
 	}
-	w.deliver(frameOf(2, 1))
+	w.deliver(newFrame(2, 1))
 	// Group 7 has published no status, so node 2 may be its leader.
-	if n := len(w.deliver(frameOf(2, 2))); n != 1+wakesPerTick {
+	if n := len(w.deliver(newFrame(2, 2))); n != 1+wakesPerTick {
 		t.Fatalf("%d replicas notified immediately", n)
 	}
 	for i, want := range []int{wakesPerTick, 50, 0} {
@@ -147,7 +147,7 @@ func TestNoticesLimitedPerTick(t *testing.T) {
 	}
 }
 
-func TestNoticesCoalesceOnCrashLoop(t *testing.T) {
+func TestNodeFailureNoticesCoalesce(t *testing.T) {
 	w := newNoticeFixture(t)
 	led, _ := w.core.Table().Hosted(raftcore.MetadataGroup) // led by node 1
 	const many = 5 * wakesPerTick
@@ -158,12 +158,12 @@ func TestNoticesCoalesceOnCrashLoop(t *testing.T) {
 				told[ctx.Self().Id] = true
 			}
 		}, actor.WithDispatcher(w)))
-		w.rt.host(&Hosted{Group: 100 + g, PID: pid, Board: led.Board})
+		w.routerActor.addReplica(&Hosted{Group: 100 + g, PID: pid, Board: led.Board})
 	}
 	for start := range uint64(10) { // restarts faster than all replicas can be notified
-		w.deliver(frameOf(2, 1+start))
+		w.deliver(newFrame(2, 1+start))
 		w.deliver(&actors.ClockTick{})
-		if n := len(w.rt.pacer.notices); n > 1 {
+		if n := len(w.routerActor.pacer.notices); n > 1 {
 			t.Fatalf("%d notices queued for one node, want at most 1", n)
 		}
 	}

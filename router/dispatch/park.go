@@ -21,23 +21,25 @@ import (
 //
 // A failed replica is not parked. It is already inactive, and is still failed after an undelete.
 
-// proposalsMax exceeds the number of proposals in one run of a replica: at a million a second,
-// reaching it would take twelve days.
-const proposalsMax = 1 << 40
+// proposalsPerRunMax spaces the proposal sequence numbers of successive runs of a replica, so that
+// they never overlap. At a million proposals a second, one run would reach it after twelve days.
+const proposalsPerRunMax = 1 << 40
 
 // parkedReplica is a replica that has local data but no running actor.
 type parkedReplica struct {
-	replica raftcore.ReplicaID
-	flushed bool // all its writes are stored, so it can be restarted
+	replica       raftcore.ReplicaID
+	writesFlushed bool // all its writes are stored, so it can be restarted
 }
 
-// parkFlushed notifies the Router that a parked replica's writes are stored.
+// parkFlushed notifies the Router that a replica which was stopped for a topic deletion has no more
+// pending writes.
 type parkFlushed struct {
 	group   raftcore.GroupID
 	replica raftcore.ReplicaID
 }
 
-// parkDeletedTopics stops the replicas of topics that were deleted since the state before.
+// parkDeletedTopics stops the replicas of newly deleted topics and keeps their data. before is the
+// previous metadata.
 func (b *reconciler) parkDeletedTopics(ctx actor.Context, before *metadata.State) {
 	for _, d := range b.meta.Deleted() {
 		if was, _ := before.DeletedTopic(d.GetTopic().GetTopicId()); was != d {
@@ -53,19 +55,19 @@ func (b *reconciler) parkTopic(ctx actor.Context, t *metav1.Topic) {
 }
 
 func (b *reconciler) park(ctx actor.Context, g raftcore.GroupID) {
-	h, rm := b.groups[g], b.removing[g]
-	if h == nil || h.stopped || h.parking || rm != nil && rm.phase == phaseStopping {
+	h, rm := b.groups[g], b.pendingRemovals[g]
+	if h == nil || h.stopped || h.stoppedForTopicDeletion || rm != nil && rm.phase == phaseStopping {
 		return
 	}
-	h.parking = true
+	h.stoppedForTopicDeletion = true
 	ctx.Stop(h.PID)
 }
 
-// finishParking removes a stopped replica from the table and queues an empty write as a barrier.
-// The replica's own writes may still be in the LogWriter's queue. If it restarted before the
-// barrier, it would load an outdated log that those writes then modify.
+// finishParking removes a stopped replica from the routing table, and queues an empty write as a
+// barrier. The replica may restart only after that write completes. Otherwise it would load its log
+// while its earlier writes are still queued in the LogWriter.
 func (b *reconciler) finishParking(ctx actor.Context, h *Hosted) {
-	b.unhost(h)
+	b.dropReplica(h)
 	b.parked[h.Group] = parkedReplica{replica: h.Replica}
 	b.publishSoon(ctx)
 	ctx.Send(b.writer, &actors.Write{Batch: new(store.Batch), To: ctx.Self(), Done: &parkFlushed{h.Group, h.Replica}})
@@ -83,14 +85,15 @@ func (b *reconciler) handleParkFlushed(ctx actor.Context, m *parkFlushed) {
 	}
 }
 
-// unpark restarts the parked replica of g, if any, after an undelete. As in a new group, the first
-// replica campaigns immediately. It returns false if the replica cannot be restarted yet.
+// unpark restarts g's local replica if it was stopped by a topic deletion that has been undone. As
+// in a new group, the first replica campaigns immediately. unpark returns false if the replica must
+// wait for its earlier writes.
 func (b *reconciler) unpark(ctx actor.Context, g metadata.Group) bool {
 	r, isParked := b.parked[g.ID]
 	if !isParked {
 		return true
 	}
-	if !r.flushed {
+	if !r.writesFlushed {
 		return false
 	}
 	delete(b.parked, g.ID)
@@ -108,8 +111,8 @@ func (b *reconciler) storedReplica(g raftcore.GroupID) raftcore.ReplicaID {
 	return b.parked[g].replica
 }
 
-// parkedGroups returns the groups that are parked according to the stored metadata. Their replicas
-// are not spawned when the node starts.
+// parkedGroups returns the Raft groups of topics that are deleted but can still be undeleted,
+// according to the stored metadata. Their replicas are not spawned when the node starts.
 func parkedGroups(v store.View) (map[raftcore.GroupID]bool, error) {
 	generation, err := store.CurrentGeneration(v, raftcore.MetadataGroup)
 	if errors.Is(err, store.ErrNoGroup) || errors.Is(err, store.ErrTombstone) {

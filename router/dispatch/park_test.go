@@ -14,16 +14,16 @@ import (
 // this node.
 type parkFixture struct {
 	*clusterFixture
-	group raftcore.GroupID
-	next  raftcore.Offset
+	group      raftcore.GroupID
+	nextOffset raftcore.Offset
 }
 
 func newParkFixture(t *testing.T) *parkFixture {
 	t.Helper()
 	r := &parkFixture{clusterFixture: newClusterFixture(t)}
 	r.gate = actors.NewGate(raftcore.Version6, nil)
-	r.powerLoss(func(n int) int { return n })
-	r.group = r.partition("t")
+	r.simulatePowerLoss(func(n int) int { return n })
+	r.group = r.createPartition("t")
 	r.append()
 	return r
 }
@@ -33,10 +33,10 @@ func (r *parkFixture) append() {
 	r.t.Helper()
 	payload, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: []byte("v"), TimestampMillis: 1}})
 	must(r.t, err)
-	if res := r.propose(r.group, payload); res == nil || res.Err != nil || res.Outcome.Offset != r.next {
-		r.t.Fatalf("a record at offset %d: %+v", r.next, res)
+	if res := r.propose(r.group, payload); res == nil || res.Err != nil || res.Outcome.Offset != r.nextOffset {
+		r.t.Fatalf("a record at offset %d: %+v", r.nextOffset, res)
 	}
-	r.next++
+	r.nextOffset++
 }
 
 func (r *parkFixture) deleteTopic() {
@@ -54,7 +54,7 @@ func (r *parkFixture) undeleteTopic() {
 func (r *parkFixture) wantParked() {
 	r.t.Helper()
 	_, runs := r.core.Table().Hosted(r.group)
-	if id, data := r.stored(r.group); runs || id.Tombstone || !data || len(r.core.Table().Deleted) > 0 {
+	if id, data := r.readStoredGroup(r.group); runs || id.Tombstone || !data || len(r.core.Table().Deleted) > 0 {
 		r.t.Fatalf("it runs: %v; stored is %+v, data %v; reported deleted is %v", runs, id, data, r.core.Table().Deleted)
 	}
 }
@@ -70,12 +70,12 @@ func TestParkedReplicaResumesOnUndelete(t *testing.T) {
 	}
 	r.append()
 	r.deleteTopic()
-	r.powerLoss(func(int) int { return 0 })
+	r.simulatePowerLoss(func(int) int { return 0 })
 	r.wantParked()
 	r.undeleteTopic()
 	r.append()
-	if len(r.failed) > 0 {
-		t.Fatal(r.failed)
+	if len(r.fatalErrors) > 0 {
+		t.Fatal(r.fatalErrors)
 	}
 }
 
@@ -83,7 +83,7 @@ func TestParkedReplicaCanBeDeleted(t *testing.T) {
 	r := newParkFixture(t)
 	r.deleteTopic()
 	r.mustApply(&metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: 1}}})
-	if id, data := r.stored(r.group); !id.Tombstone || data || len(r.core.Table().Deleted) != 1 {
+	if id, data := r.readStoredGroup(r.group); !id.Tombstone || data || len(r.core.Table().Deleted) != 1 {
 		t.Fatalf("stored is %+v, data %v; reported deleted is %v", id, data, r.core.Table().Deleted)
 	}
 }
@@ -103,13 +103,13 @@ func (r *parkFixture) lastIndexes() (has, stored raftcore.Index) {
 // commit holds one write, and the other actors run during the commit.
 func TestUnparkWaitsForPendingWrites(t *testing.T) {
 	r := newParkFixture(t)
-	r.commitMax = 1
-	r.powerLoss(func(n int) int { return n })
+	r.commitBytesMax = 1
+	r.simulatePowerLoss(func(n int) int { return n })
 	record, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: []byte("v"), TimestampMillis: 1}})
 	must(t, err)
 	appended := make(replyChan, 3)
-	r.kv.before = func() {
-		r.kv.before = r.run
+	r.kv.beforeCommit = func() {
+		r.kv.beforeCommit = r.run
 		for _, c := range []*metav1.Command{
 			{Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: 1, Waits: true}}},
 			{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: &metav1.UndeleteTopic{TopicId: 1}}},
@@ -129,10 +129,10 @@ func TestUnparkWaitsForPendingWrites(t *testing.T) {
 			t.Fatalf("a record was acknowledged: this proves nothing: %+v", res)
 		}
 	}
-	if has, stored := r.lastIndexes(); has != stored || r.status(r.group).Role != raftcore.Leader || len(r.failed) > 0 {
-		t.Fatalf("its log ends at %d, and that on the disk at %d; %v", has, stored, r.failed)
+	if has, stored := r.lastIndexes(); has != stored || r.status(r.group).Role != raftcore.Leader || len(r.fatalErrors) > 0 {
+		t.Fatalf("its log ends at %d, and that on the disk at %d; %v", has, stored, r.fatalErrors)
 	}
-	r.next = r.status(r.group).HighWatermark
+	r.nextOffset = r.status(r.group).HighWatermark
 	r.append()
 }
 
@@ -141,8 +141,8 @@ func TestOffsetsKeptWhileUndeletePossible(t *testing.T) {
 	says := func(deleted bool, missedTo func(int64) bool) {
 		t.Helper()
 		shared := &routerState{cfg: r.core.cfg}
-		if got := shared.topicDeleted(1); got != deleted || !missedTo(shared.topicMissedTo(1)) {
-			t.Errorf("permanently deleted: %v; missed up to %d", got, shared.topicMissedTo(1))
+		if got := shared.topicDeleted(1); got != deleted || !missedTo(shared.topicUnreadableUntil(1)) {
+			t.Errorf("permanently deleted: %v; missed up to %d", got, shared.topicUnreadableUntil(1))
 		}
 	}
 	says(false, func(ms int64) bool { return ms == 0 })

@@ -10,13 +10,13 @@ import (
 
 // Quiesced groups do not monitor their members, so the Router monitors nodes on their behalf
 // (invariant 31 in docs/invariants.md). It suspects a node that has been silent for an election
-// timeout, has restarted, or has dropped its connections and refuses new ones (nodeGone). Leaders
-// do not wait for followers on silent nodes, and are notified when such a node returns. A node with
-// a failed replica announces the failure repeatedly, because a quiesced group would never notice
-// it.
+// timeout, has restarted, or has dropped its connections and refuses new ones (handleNodeGone).
+// Leaders do not wait for followers on silent nodes, and are notified when such a node returns. A
+// node with a failed replica announces the failure repeatedly, because a quiesced group would never
+// notice it.
 
-// suspect notifies every replica that node n may have failed.
-func (h *livenessTracker) suspect(ctx actor.Context, n raftcore.NodeID) {
+// suspectNode notifies every replica that node n may have failed.
+func (h *livenessTracker) suspectNode(ctx actor.Context, n raftcore.NodeID) {
 	h.pacer.notifyAll(ctx, n, func(after int) any { return &actors.Suspect{Node: n, After: after} })
 }
 
@@ -25,25 +25,25 @@ func (h *livenessTracker) suspect(ctx actor.Context, n raftcore.NodeID) {
 func (h *livenessTracker) handleFrame(ctx actor.Context, from raftcore.NodeID, start uint64) {
 	restarted, silence := h.recordFrame(from, start)
 	if restarted {
-		h.suspect(ctx, from)
+		h.suspectNode(ctx, from)
 	}
 	if silence >= h.electionTicks() {
 		h.pacer.notifyAll(ctx, from, func(int) any { return &actors.NodeBack{Node: from} })
 	}
 }
 
-// isGone reports whether n had been silent for an election timeout at the latest tick. Replicas
-// call it.
+// isGone reports whether node n had been silent for an election timeout at the latest tick. It is
+// safe to call from a replica's goroutine.
 func (r *routerState) isGone(n raftcore.NodeID) bool {
 	silence, known := r.cfg.Tables.Liveness().Silence(n)
 	return known && silence >= r.electionTicks()
 }
 
-// isLeaving reports whether n is about to stop. Replicas call it.
+// isLeaving reports whether node n is about to stop. It is safe to call from a replica's goroutine.
 func (r *routerState) isLeaving(n raftcore.NodeID) bool { return r.cfg.Tables.Liveness().Leaving(n) }
 
-// Replicas call isSilent to find nodes that must not receive leadership, and hasReturned to find
-// nodes that should preferably not.
+// isSilent reports whether node n may be down, and so must not receive leadership. It is safe to
+// call from a replica's goroutine.
 func (r *routerState) isSilent(n raftcore.NodeID) bool { return r.cfg.Tables.Liveness().isSilent(n) }
 
 func (r *routerState) hasReturned(n raftcore.NodeID) bool {
@@ -61,7 +61,7 @@ func (r *routerState) wake(ctx actor.Context, from raftcore.NodeID, g raftcore.G
 // announceFailedReplicas repeats the announcement of each failed local replica once per election
 // timeout.
 func (h *livenessTracker) announceFailedReplicas() {
-	if h.now%h.electionTicks() != 0 {
+	if h.nowTicks%h.electionTicks() != 0 {
 		return
 	}
 	for _, failed := range h.summarize().failed {

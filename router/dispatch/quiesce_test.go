@@ -16,39 +16,39 @@ import (
 // records the messages it receives.
 type noticeFixture struct {
 	*coreFixture
-	rt     *Router
-	router *actor.PID
-	board  *actors.Board
-	got    []any
+	routerActor     *Router
+	router          *actor.PID
+	board           *actors.Board
+	replicaMessages []any
 }
 
 func newNoticeFixture(t *testing.T) *noticeFixture {
 	t.Helper()
 	w := &noticeFixture{coreFixture: newCoreFixture(t), board: &actors.Board{}}
-	w.join(t)
+	w.addSecondNode(t)
 	opts := []actor.PropsOption{actor.WithDispatcher(w)}
 	root := w.core.system.Root
 	replica := root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch m := ctx.Message().(type) {
 		case *actors.Suspect, *actors.NodeBack, *actors.Wake, *actors.Quiesce, *actors.NodeGone:
-			w.got = append(w.got, m)
+			w.replicaMessages = append(w.replicaMessages, m)
 		}
 	}, opts...))
 	sink := root.Spawn(actor.PropsFromFunc(func(actor.Context) {}, opts...))
-	w.rt = newRouter(w.core.cfg)
-	w.rt.meta, w.rt.clock = w.core.Table().Meta, sink
-	w.board.Changes = w.rt.summary.changes
-	w.rt.host(&Hosted{Group: 7, PID: replica, Board: w.board})
-	w.rt.cfg.Tables = NewTables()
-	w.rt.publish()
+	w.routerActor = newRouter(w.core.cfg)
+	w.routerActor.meta, w.routerActor.clock = w.core.Table().Meta, sink
+	w.board.Changes = w.routerActor.summary.changes
+	w.routerActor.addReplica(&Hosted{Group: 7, PID: replica, Board: w.board})
+	w.routerActor.cfg.Tables = NewTables()
+	w.routerActor.publish()
 	w.router = root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch m := ctx.Message().(type) {
 		case *Frame:
-			w.rt.frame(ctx, m)
+			w.routerActor.handleFrame(ctx, m)
 		case *actors.ClockTick:
-			w.rt.tick(ctx, m)
+			w.routerActor.tick(ctx, m)
 		case *NodeGone:
-			w.rt.liveness.nodeGone(ctx, m.Node)
+			w.routerActor.liveness.handleNodeGone(ctx, m.Node)
 		}
 	}, opts...))
 	return w
@@ -56,13 +56,13 @@ func newNoticeFixture(t *testing.T) *noticeFixture {
 
 // deliver sends m to the Router and returns the messages that the replica received.
 func (w *noticeFixture) deliver(m any) []any {
-	w.got = nil
+	w.replicaMessages = nil
 	w.core.system.Root.Send(w.router, m)
 	w.run()
-	return w.got
+	return w.replicaMessages
 }
 
-func frameOf(from raftcore.NodeID, start uint64, controls ...*raftv1.Control) *Frame {
+func newFrame(from raftcore.NodeID, start uint64, controls ...*raftv1.Control) *Frame {
 	return &Frame{From: from, Frame: &raftv1.Frame{Header: &raftv1.Header{StartNumber: start}, Controls: controls}}
 }
 
@@ -95,17 +95,17 @@ func wantMessages(t *testing.T, what string, got []any, want ...any) {
 
 func TestSilentNodeSuspectedOnce(t *testing.T) {
 	w := newNoticeFixture(t)
-	w.deliver(frameOf(2, 1))
+	w.deliver(newFrame(2, 1))
 	var all []any
 	for range 5 * electionTicksDefault {
 		all = append(all, w.deliver(&actors.ClockTick{})...)
 	}
 	wantMessages(t, "silence", all, &actors.Suspect{Node: 2})
-	if !w.rt.isGone(2) || w.rt.isGone(1) || w.rt.isGone(9) {
+	if !w.routerActor.isGone(2) || w.routerActor.isGone(1) || w.routerActor.isGone(9) {
 		t.Error("want only node 2 to be gone")
 	}
-	wantMessages(t, "heard again", w.deliver(frameOf(2, 1)), &actors.NodeBack{Node: 2})
-	wantMessages(t, "another frame", w.deliver(frameOf(2, 1)))
+	wantMessages(t, "heard again", w.deliver(newFrame(2, 1)), &actors.NodeBack{Node: 2})
+	wantMessages(t, "another frame", w.deliver(newFrame(2, 1)))
 	all = nil
 	for i := range 3 * electionTicksDefault {
 		if i < electionTicksDefault-1 { // still less than an election timeout of silence
@@ -118,40 +118,41 @@ func TestSilentNodeSuspectedOnce(t *testing.T) {
 
 func TestRestartedNodeSuspected(t *testing.T) {
 	w := newNoticeFixture(t)
-	wantMessages(t, "the first frame", w.deliver(frameOf(2, 1)))
-	wantMessages(t, "the same start", w.deliver(frameOf(2, 1)))
-	wantMessages(t, "another start", w.deliver(frameOf(2, 2)), &actors.Suspect{Node: 2})
-	wantMessages(t, "again the same", w.deliver(frameOf(2, 2)))
-	w.deliver(frameOf(99, 1))
-	wantMessages(t, "a stranger", w.deliver(frameOf(99, 2)))
-	if len(w.rt.liveness.lastSeen) > 1 || len(w.rt.liveness.startNumbers) > 1 {
-		t.Errorf("unknown peers are tracked: %v, %v", w.rt.liveness.lastSeen, w.rt.liveness.startNumbers)
+	wantMessages(t, "the first frame", w.deliver(newFrame(2, 1)))
+	wantMessages(t, "the same start", w.deliver(newFrame(2, 1)))
+	wantMessages(t, "another start", w.deliver(newFrame(2, 2)), &actors.Suspect{Node: 2})
+	wantMessages(t, "again the same", w.deliver(newFrame(2, 2)))
+	w.deliver(newFrame(99, 1))
+	wantMessages(t, "a stranger", w.deliver(newFrame(99, 2)))
+	if len(w.routerActor.liveness.lastSeenTick) > 1 || len(w.routerActor.liveness.startNumbers) > 1 {
+		t.Errorf("unknown peers are tracked: %v, %v", w.routerActor.liveness.lastSeenTick, w.routerActor.liveness.startNumbers)
 	}
 }
 
 func TestNodeGoneSendsSuspectOnNextTick(t *testing.T) {
 	w := newNoticeFixture(t)
-	w.deliver(frameOf(2, 1))
+	w.deliver(newFrame(2, 1))
 	wantMessages(t, "no board yet", w.deliver(&NodeGone{2}))
 	wantMessages(t, "the next tick", w.deliver(&actors.ClockTick{}), &actors.Suspect{Node: 2})
-	if !w.rt.isGone(2) {
+	if !w.routerActor.isGone(2) {
 		t.Error("leaders wait for their members on node 2")
 	}
-	wantMessages(t, "heard again", w.deliver(frameOf(2, 1)), &actors.NodeBack{Node: 2})
+	wantMessages(t, "heard again", w.deliver(newFrame(2, 1)), &actors.NodeBack{Node: 2})
 }
 
 func TestQuiesceAndWakeReachReplica(t *testing.T) {
 	w := newNoticeFixture(t)
 	quiesce := &raftv1.Control{Kind: raftv1.Control_KIND_QUIESCE, GroupId: 7, Term: 3, Commit: 9}
-	wantMessages(t, "quiesce", w.deliver(frameOf(2, 1, quiesce)), &actors.Quiesce{From: 2, Term: 3, Commit: 9})
+	wantMessages(t, "quiesce", w.deliver(newFrame(2, 1, quiesce)), &actors.Quiesce{From: 2, Term: 3, Commit: 9})
 	for _, kind := range []raftv1.Control_Kind{raftv1.Control_KIND_WAKE, raftv1.Control_KIND_REPLICA_FAILED} {
-		wantMessages(t, kind.String(), w.deliver(frameOf(2, 1, &raftv1.Control{Kind: kind, GroupId: 7})), &actors.Wake{})
-		wantMessages(t, kind.String()+" from an unknown peer", w.deliver(frameOf(99, 1, &raftv1.Control{Kind: kind, GroupId: 7})))
-		wantMessages(t, kind.String()+" of another group", w.deliver(frameOf(2, 1, &raftv1.Control{Kind: kind, GroupId: 8})))
+		wantMessages(t, kind.String(), w.deliver(newFrame(2, 1, &raftv1.Control{Kind: kind, GroupId: 7})), &actors.Wake{})
+		wantMessages(t, kind.String()+" from an unknown peer", w.deliver(newFrame(99, 1, &raftv1.Control{Kind: kind, GroupId: 7})))
+		wantMessages(t, kind.String()+" of another group", w.deliver(newFrame(2, 1, &raftv1.Control{Kind: kind, GroupId: 8})))
 	}
 }
 
-// The announcement must be repeated because the other members of a quiesced group send no messages.
+// A replica's failure must be announced repeatedly, because the other members of a quiesced group
+// send no messages and would not notice it.
 func TestFailedReplicaAnnouncedRepeatedly(t *testing.T) {
 	w := newNoticeFixture(t)
 	other := &coreFixture{t: t, kv: &countingKV{KV: store.NewMem()}}
@@ -160,9 +161,9 @@ func TestFailedReplicaAnnouncedRepeatedly(t *testing.T) {
 	must(t, other.kv.Commit(b, true))
 	other.startCore()
 	h, _ := other.core.Table().Hosted(7)
-	h.Board.Changes = w.rt.summary.changes
-	w.rt.host(h)
-	w.rt.publish()
+	h.Board.Changes = w.routerActor.summary.changes
+	w.routerActor.addReplica(h)
+	w.routerActor.publish()
 	said := func() (n int) {
 		w.controls = nil
 		for range 3 * electionTicksDefault {

@@ -51,39 +51,40 @@ type reconciler struct {
 	*routerState
 	pacer *pacer
 
-	creating map[raftcore.GroupID]bool // groups whose initial state is being written
-	// tombstoned holds the latest deleted replica of each group. It must never be created again, or
-	// it could vote twice in one term.
-	tombstoned  map[raftcore.GroupID]raftcore.ReplicaID
-	removing    map[raftcore.GroupID]*pendingRemoval
-	parked      map[raftcore.GroupID]parkedReplica // stopped replicas of topics that can be undeleted
-	unparkCount map[raftcore.GroupID]uint64        // how often each group's parked replica was restarted
-	spawned     uint64
+	creatingGroups map[raftcore.GroupID]bool // groups whose initial state is being written
+	// lastDeletedReplica holds the latest deleted replica of each group. It must never be created
+	// again, or it could vote twice in one term.
+	lastDeletedReplica map[raftcore.GroupID]raftcore.ReplicaID
+	pendingRemovals    map[raftcore.GroupID]*pendingRemoval
+	// Stopped replicas of deleted topics that can be undeleted.
+	parked      map[raftcore.GroupID]parkedReplica
+	unparkCount map[raftcore.GroupID]uint64 // how often each group's parked replica was restarted
+	spawnCount  uint64
 }
 
-func (b *reconciler) metadataApplied(ctx actor.Context, s *metadata.State) {
+func (b *reconciler) handleMetadataApplied(ctx actor.Context, s *metadata.State) {
 	before := b.meta
 	b.meta = s
 	self := b.cfg.Replica.Node
-	for g, rm := range b.removing { // entries are independent, so order does not matter
-		// The metadata has confirmed it.
+	for g, rm := range b.pendingRemovals { // entries are independent, so order does not matter
+		// The metadata no longer lists this deletion as pending, so stop tracking it.
 		if rm.phase == phaseDeleted && !s.Removes(self, rm.Removal) {
-			delete(b.removing, g)
+			delete(b.pendingRemovals, g)
 		}
 	}
 	b.publish()
 	b.sendRetention(ctx, before)
 	b.parkDeletedTopics(ctx, before)
-	changedPartitions(before, s, func(p *metav1.Partition) { b.reconcilePartition(ctx, p) })
-	b.sendTarget(ctx, raftcore.MetadataGroup)
+	forEachChangedPartition(before, s, func(p *metav1.Partition) { b.reconcilePartition(ctx, p) })
+	b.sendTargetMembership(ctx, raftcore.MetadataGroup)
 	for _, order := range s.Removals(self) {
-		b.remove(ctx, order)
+		b.removeReplica(ctx, order)
 	}
 }
 
-// changedPartitions calls f for each partition of after, including the coordinators, that differs
-// from before. States share their unchanged parts, so comparing pointers is enough.
-func changedPartitions(before, after *metadata.State, f func(*metav1.Partition)) {
+// forEachChangedPartition calls f for each partition of after, including the coordinators, that
+// differs from before. States share their unchanged parts, so comparing pointers is enough.
+func forEachChangedPartition(before, after *metadata.State, f func(*metav1.Partition)) {
 	old := before.Topics()
 	for _, t := range after.Topics() {
 		for len(old) > 0 && old[0].GetTopicId() < t.GetTopicId() {
@@ -93,12 +94,12 @@ func changedPartitions(before, after *metadata.State, f func(*metav1.Partition))
 		if len(old) > 0 && old[0].GetTopicId() == t.GetTopicId() {
 			was = old[0]
 		}
-		changedIn(was, t, f)
+		forEachChangedInTopic(was, t, f)
 	}
-	changedIn(before.Coordinators(), after.Coordinators(), f)
+	forEachChangedInTopic(before.Coordinators(), after.Coordinators(), f)
 }
 
-func changedIn(before, after *metav1.Topic, f func(*metav1.Partition)) {
+func forEachChangedInTopic(before, after *metav1.Topic, f func(*metav1.Partition)) {
 	if before == after {
 		return
 	}
@@ -118,20 +119,20 @@ func (b *reconciler) reconcilePartition(ctx actor.Context, p *metav1.Partition) 
 	if !b.unpark(ctx, g) {
 		return
 	}
-	b.sendTarget(ctx, g.ID)
-	if b.creating[g.ID] || b.removing[g.ID] != nil {
+	b.sendTargetMembership(ctx, g.ID)
+	if b.creatingGroups[g.ID] || b.pendingRemovals[g.ID] != nil {
 		return
 	}
 	here := func(m metadata.Member) bool { return m.Node == b.cfg.Replica.Node }
 	wanted := slices.Concat(g.Open.Voters, g.Current)
 	i := slices.IndexFunc(wanted, here)
-	if i < 0 || wanted[i].ID <= b.tombstoned[g.ID] { // not assigned here, or already deleted
+	if i < 0 || wanted[i].ID <= b.lastDeletedReplica[g.ID] { // not assigned here, or already deleted
 		return
 	}
 	me := wanted[i]
 	if h := b.groups[g.ID]; h != nil {
 		if h.Replica < me.ID {
-			b.replace(ctx, h, me.ID)
+			b.replaceReplica(ctx, h, me.ID)
 		}
 		return
 	}
@@ -141,16 +142,16 @@ func (b *reconciler) reconcilePartition(ctx actor.Context, p *metav1.Partition) 
 		w.Done = &replicaCreated{group: g.ID, replica: me.ID, campaign: initial == 0 && !g.Moving}
 	} else {
 		store.PutJoin(w.Batch, g.ID, me.ID)
-		w.Done = &replicaCreated{group: g.ID, replica: me.ID, joined: true}
+		w.Done = &replicaCreated{group: g.ID, replica: me.ID, joinedExistingGroup: true}
 		b.cfg.Replica.Logger.Info("replica assigned to this node", "group", g.ID, "replica", me.ID)
 	}
-	b.creating[g.ID] = true
+	b.creatingGroups[g.ID] = true
 	ctx.Send(b.writer, w)
 }
 
-// Beginning returns a function that writes the initial state of a group's state machine, which the
-// metadata fixes permanently. It returns nil, for an empty state, unless the group is a coordinator
-// or a partition whose first offset is not 0.
+// InitialStateWriter returns a function that writes the initial state of a Raft group's state
+// machine. Only coordinators and partitions with a nonzero first offset have such state, and it
+// never changes. For other groups the result is nil.
 func Beginning(meta *metadata.State, g raftcore.GroupID) func(*store.Batch, []byte) {
 	t, n, ok := meta.Partition(g)
 	switch first := metadata.FirstOffset(t, n); {
@@ -164,24 +165,24 @@ func Beginning(meta *metadata.State, g raftcore.GroupID) func(*store.Batch, []by
 
 // handleCreated starts a replica whose initial state is durable.
 func (b *reconciler) handleCreated(ctx actor.Context, m *replicaCreated) {
-	delete(b.creating, m.group)
+	delete(b.creatingGroups, m.group)
 	h := b.spawn(ctx, m.group, m.replica, m.campaign)
-	h.Joined = m.joined
+	h.Joined = m.joinedExistingGroup
 	b.pacer.startTicks(ctx, h)
 	b.publishSoon(ctx)
 	if b.meta.Waits(m.group) {
 		b.park(ctx, m.group)
 	}
-	// Deletion may have been ordered during the write.
+	// The metadata may have requested the replica's deletion while it was being created.
 	for _, order := range b.meta.Removals(b.cfg.Replica.Node) {
 		if order.Group == m.group {
-			b.remove(ctx, order)
+			b.removeReplica(ctx, order)
 		}
 	}
 }
 
-// sendTarget sends a replica its group's target membership, if that has changed.
-func (b *reconciler) sendTarget(ctx actor.Context, g raftcore.GroupID) {
+// sendTargetMembership sends a replica its group's target membership, if that has changed.
+func (b *reconciler) sendTargetMembership(ctx actor.Context, g raftcore.GroupID) {
 	h := b.groups[g]
 	if h == nil {
 		return
@@ -190,10 +191,10 @@ func (b *reconciler) sendTarget(ctx actor.Context, g raftcore.GroupID) {
 	if !ok {
 		t.ID = 0
 	}
-	if h.target == t.ID {
+	if h.sentTargetID == t.ID {
 		return
 	}
-	h.target = t.ID
+	h.sentTargetID = t.ID
 	ctx.Send(h.PID, &actors.SetTarget{Target: raftcore.Target{ID: t.ID, Voters: membersMap(t.Voters), Learners: membersMap(t.Learners)}})
 }
 
@@ -205,29 +206,30 @@ func membersMap(members []metadata.Member) map[raftcore.ReplicaID]raftcore.NodeI
 	return all
 }
 
-// remove starts an ordered deletion, unless it is already in progress. A replica that was never
-// created also gets a tombstone, so that it never will be.
-func (b *reconciler) remove(ctx actor.Context, order metadata.Removal) {
-	if b.removing[order.Group] != nil || b.creating[order.Group] {
+// removeReplica starts a replica deletion that the metadata requests, unless it is already in
+// progress. A replica that was never created also gets a tombstone, so that it is not created
+// later.
+func (b *reconciler) removeReplica(ctx actor.Context, order metadata.Removal) {
+	if b.pendingRemovals[order.Group] != nil || b.creatingGroups[order.Group] {
 		return
 	}
 	h, here := b.groups[order.Group], b.storedReplica(order.Group)
-	if h != nil && h.replacement != 0 { // handleCreated checks the orders again
+	if h != nil && h.replacement != 0 { // handleCreated retries the deletion after the replacement
 		return
 	}
-	// Already deleted or replaced.
-	if order.Replica <= b.tombstoned[order.Group] || order.Replica < here {
-		b.removing[order.Group] = &pendingRemoval{order, phaseDeleted}
+	// The replica has already been deleted or replaced, so only report the deletion as done.
+	if order.Replica <= b.lastDeletedReplica[order.Group] || order.Replica < here {
+		b.pendingRemovals[order.Group] = &pendingRemoval{order, phaseDeleted}
 		b.publishSoon(ctx)
 		return
 	}
 	switch {
 	case h == nil && (here == 0 || here == order.Replica):
 		delete(b.parked, order.Group)
-		b.removing[order.Group] = &pendingRemoval{order, phaseTombstoning}
+		b.pendingRemovals[order.Group] = &pendingRemoval{order, phaseTombstoning}
 		b.writeTombstone(ctx, order)
 	case here == order.Replica && order.Group != raftcore.MetadataGroup:
-		b.removing[order.Group] = &pendingRemoval{order, phaseStopping}
+		b.pendingRemovals[order.Group] = &pendingRemoval{order, phaseStopping}
 		b.cfg.Replica.Logger.Info("deleting replica", "group", order.Group, "replica", order.Replica)
 		if h.stopped {
 			b.handleStopped(ctx, h)
@@ -248,21 +250,20 @@ func (b *reconciler) handleStopped(ctx actor.Context, h *Hosted) {
 		b.startReplacement(ctx, h)
 		return
 	}
-	rm := b.removing[h.Group]
-	// Mark a corrupt replica unless it is being deleted. The deletion of an earlier replica of the
-	// group does not count.
-	if h.damage != nil && (rm == nil || rm.Replica != h.Replica) {
-		b.writeMark(ctx, h)
+	rm := b.pendingRemovals[h.Group]
+	// Durably mark a corrupt replica, unless this same replica is being deleted anyway.
+	if h.corruption != nil && (rm == nil || rm.Replica != h.Replica) {
+		b.writeCorruptionMark(ctx, h)
 	}
 	if rm == nil || rm.phase != phaseStopping {
-		if h.parking && h.damage == nil {
+		if h.stoppedForTopicDeletion && h.corruption == nil {
 			b.finishParking(ctx, h)
-		} else if h.suspended != nil {
-			b.repair(ctx, h.suspended)
+		} else if h.awaitedRepair != nil {
+			b.requestRepair(ctx, h.awaitedRepair)
 		}
 		return
 	}
-	b.unhost(h)
+	b.dropReplica(h)
 	rm.phase = phaseTombstoning
 	b.publishSoon(ctx)
 	b.writeTombstone(ctx, rm.Removal)
@@ -276,14 +277,15 @@ func (b *reconciler) writeTombstone(ctx actor.Context, order metadata.Removal) {
 }
 
 func (b *reconciler) handleTombstoneDurable(ctx actor.Context, m *tombstoneDurable) {
-	b.tombstoned[m.Group] = max(b.tombstoned[m.Group], m.Replica)
+	b.lastDeletedReplica[m.Group] = max(b.lastDeletedReplica[m.Group], m.Replica)
 	b.cfg.Counters.ReplicasDeleted.Add(1)
 	b.cfg.Replica.Logger.Info("replica deleted", "group", m.Group, "replica", m.Replica)
-	if rm := b.removing[m.Group]; rm != nil {
+	if rm := b.pendingRemovals[m.Group]; rm != nil {
 		rm.phase = phaseDeleted
 	}
-	if !b.meta.Removes(b.cfg.Replica.Node, m.Removal) { // the order has since been withdrawn
-		delete(b.removing, m.Group)
+	// The metadata no longer requests this deletion.
+	if !b.meta.Removes(b.cfg.Replica.Node, m.Removal) {
+		delete(b.pendingRemovals, m.Group)
 		if t, n, ok := b.meta.Partition(m.Group); ok {
 			b.reconcilePartition(ctx, t.GetPartitions()[n])
 		}
@@ -291,10 +293,10 @@ func (b *reconciler) handleTombstoneDurable(ctx actor.Context, m *tombstoneDurab
 	b.publishSoon(ctx)
 }
 
-// deleted returns the replicas whose deletion is durable but not yet confirmed in the metadata,
-// sorted by group.
-func (b *reconciler) deleted() (all []metadata.Removal) {
-	for _, rm := range b.removing { // sorted below, so map order does not matter
+// unconfirmedDeletions returns the replicas whose deletion is durable but not yet confirmed in the
+// metadata, sorted by group.
+func (b *reconciler) unconfirmedDeletions() (all []metadata.Removal) {
+	for _, rm := range b.pendingRemovals { // sorted below, so map order does not matter
 		if rm.phase == phaseDeleted {
 			all = append(all, rm.Removal)
 		}
@@ -307,22 +309,23 @@ func (b *reconciler) deleted() (all []metadata.Removal) {
 
 // spawn starts the actor of the stored replica of g. The replica receives no ticks yet.
 func (b *reconciler) spawn(ctx actor.Context, g raftcore.GroupID, id raftcore.ReplicaID, campaign bool) *Hosted {
-	b.spawned++
+	b.spawnCount++
 	cfg := b.cfg.Replica
-	cfg.Group, cfg.Incarnation, cfg.Campaign, cfg.FirstProposal = g, b.spawned, campaign, b.unparkCount[g]*proposalsMax
+	cfg.Group, cfg.Incarnation, cfg.Campaign, cfg.FirstProposal = g, b.spawnCount, campaign, b.unparkCount[g]*proposalsPerRunMax
 	cfg.Writer, cfg.Board, cfg.Ticks = b.writer, &actors.Board{Changes: b.summary.changes}, &actors.TickCount{}
 	self, root := ctx.Self(), ctx.ActorSystem().Root
-	cfg.Time = voterClock{b.cfg.clock, cfg.Node, b.cfg.Tables}.time
-	cfg.AskSettings = func(question uint64) { root.Send(self, &askSettings{g, question}) }
-	if cfg.TopicDeleted, cfg.TopicMissedTo = b.topicDeleted, b.topicMissedTo; cfg.Topics == nil {
+	cfg.Time = voterClock{b.cfg.clock, cfg.Node, b.cfg.Tables}.agreedTime
+	cfg.AskSettings = func(question uint64) { root.Send(self, &settingsCheckRequest{g, question}) }
+	if cfg.TopicDeleted, cfg.TopicMissedTo = b.topicDeleted, b.topicUnreadableUntil; cfg.Topics == nil {
 		cfg.Topics = b.coordinatorTopics
 	}
-	cfg.Vouch, cfg.Gone, cfg.Leaving, cfg.Silent, cfg.Returned = b.vouch(g), b.isGone, b.isLeaving, b.isSilent, b.hasReturned
+	cfg.Vouch, cfg.Gone, cfg.Leaving, cfg.Silent, cfg.Returned = b.newPlacementCheck(g), b.isGone, b.isLeaving, b.isSilent, b.hasReturned
 	cfg.OpenMachine = func(v store.View, prefix []byte) (actors.Machine, error) { return b.cfg.OpenMachine(g, v, prefix) }
 	props := slices.Concat(b.cfg.Props, b.cfg.PartitionProps)
 	if g == raftcore.MetadataGroup {
 		props = b.cfg.Props
-		// Nodes exchange clock readings only after this group's first entries have registered them.
+		// The metadata group uses the local clock, because nodes can exchange clock readings only
+		// after this group has registered them.
 		cfg.Time = nil
 		cfg.Keep, cfg.GoesQuiet = cmp.Or(b.cfg.MetadataKeep, metadataKeepDefault), false
 		cfg.OnApplied = func(m actors.Machine) {
@@ -334,7 +337,7 @@ func (b *reconciler) spawn(ctx actor.Context, g raftcore.GroupID, id raftcore.Re
 	}
 	h := &Hosted{Group: g, Replica: id, Board: cfg.Board, ticks: cfg.Ticks}
 	h.PID = ctx.SpawnPrefix(actors.ReplicaProps(cfg, props...), fmt.Sprintf("g%d", g))
-	b.host(h)
-	b.sendTarget(ctx, g)
+	b.addReplica(h)
+	b.sendTargetMembership(ctx, g)
 	return h
 }

@@ -33,14 +33,14 @@ func newClusterFixture(t *testing.T) *clusterFixture {
 
 func (r *clusterFixture) mustApply(c *metav1.Command) {
 	r.t.Helper()
-	if res := r.command(c); res == nil || res.Err != nil || res.Outcome.Verdict != raftcore.Accepted {
+	if res := r.proposeCommand(c); res == nil || res.Err != nil || res.Outcome.Verdict != raftcore.Accepted {
 		r.t.Fatalf("%v: %+v", c, res)
 	}
 }
 
-// partition creates a partition with one replica and returns its group. The least loaded node gets
-// the replica, starting with this one.
-func (r *clusterFixture) partition(name string) raftcore.GroupID {
+// createPartition creates a partition with one replica and returns its group. The least loaded node
+// gets the replica, starting with this one.
+func (r *clusterFixture) createPartition(name string) raftcore.GroupID {
 	r.t.Helper()
 	r.createTopic(name, 1)
 	topic, ok := r.core.Table().Meta.TopicByName(name)
@@ -50,7 +50,7 @@ func (r *clusterFixture) partition(name string) raftcore.GroupID {
 	return raftcore.GroupID(topic.GetPartitions()[0].GetGroupId())
 }
 
-func (r *clusterFixture) move(g raftcore.GroupID, to ...uint64) metadata.Target {
+func (r *clusterFixture) startMove(g raftcore.GroupID, to ...uint64) metadata.Target {
 	r.t.Helper()
 	r.mustApply(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: to}}})
 	t, ok := r.core.Table().Meta.Target(g)
@@ -60,23 +60,23 @@ func (r *clusterFixture) move(g raftcore.GroupID, to ...uint64) metadata.Target 
 	return t
 }
 
-func (r *clusterFixture) settle(g raftcore.GroupID, t metadata.Target) {
+func (r *clusterFixture) completeMove(g raftcore.GroupID, t metadata.Target) {
 	r.t.Helper()
-	r.mustApply(settledCommand(g, t))
+	r.mustApply(moveCompletedCommand(g, t))
 }
 
-func settledCommand(g raftcore.GroupID, t metadata.Target) *metav1.Command {
+func moveCompletedCommand(g raftcore.GroupID, t metadata.Target) *metav1.Command {
 	return &metav1.Command{Command: &metav1.Command_GroupSettled{GroupSettled: &metav1.GroupSettled{GroupId: uint64(g), TargetId: t.ID}}}
 }
 
-func (r *clusterFixture) confirm(order metadata.Removal) {
+func (r *clusterFixture) confirmDeletion(order metadata.Removal) {
 	r.t.Helper()
 	r.mustApply(&metav1.Command{Command: &metav1.Command_ReplicaGone{ReplicaGone: &metav1.ReplicaGone{
 		NodeId: 1, GroupId: uint64(order.Group), ReplicaId: uint64(order.Replica)}}})
 }
 
-// stored returns the identity record of a group, and whether any of its data is left.
-func (r *clusterFixture) stored(g raftcore.GroupID) (id store.StoredGroup, data bool) {
+// readStoredGroup returns the identity record of a group, and whether any of its data is left.
+func (r *clusterFixture) readStoredGroup(g raftcore.GroupID) (id store.StoredGroup, data bool) {
 	r.t.Helper()
 	v, err := r.kv.View()
 	must(r.t, err)
@@ -93,9 +93,9 @@ func (r *clusterFixture) stored(g raftcore.GroupID) (id store.StoredGroup, data 
 	return id, data
 }
 
-// powerLoss crashes the store and restarts the Core. keep returns how many unsynced commits
+// simulatePowerLoss crashes the store and restarts the Core. keep returns how many unsynced commits
 // survive.
-func (r *clusterFixture) powerLoss(keep func(int) int) {
+func (r *clusterFixture) simulatePowerLoss(keep func(int) int) {
 	r.queue = nil
 	r.mem = r.mem.Crash(keep)
 	r.kv = &countingKV{KV: r.mem}
@@ -104,8 +104,8 @@ func (r *clusterFixture) powerLoss(keep func(int) int) {
 
 func TestMovedReplicaDeletedAndReported(t *testing.T) {
 	r := newClusterFixture(t)
-	g := r.partition("t")
-	target := r.move(g, 2)
+	g := r.createPartition("t")
+	target := r.startMove(g, 2)
 	for range 3 {
 		r.core.Tick()
 		r.run()
@@ -116,11 +116,11 @@ func TestMovedReplicaDeletedAndReported(t *testing.T) {
 	if _, ok := r.core.Table().Hosted(g); !ok || len(r.core.Table().Deleted) != 0 {
 		t.Fatal("deleted without an order")
 	}
-	r.settle(g, target) // as if the other nodes had completed the move
+	r.completeMove(g, target) // as if the other nodes had completed the move
 	if _, ok := r.core.Table().Hosted(g); ok {
 		t.Fatal("still here")
 	}
-	if id, data := r.stored(g); !id.Tombstone || id.Replica != 1 || data {
+	if id, data := r.readStoredGroup(g); !id.Tombstone || id.Replica != 1 || data {
 		t.Fatalf("stored is %+v, data %v", id, data)
 	}
 	order := metadata.Removal{Group: g, Replica: 1}
@@ -128,8 +128,8 @@ func TestMovedReplicaDeletedAndReported(t *testing.T) {
 		t.Fatalf("reports %v", got)
 	}
 	commits := r.kv.commits
-	r.confirm(order)
-	if got := r.core.Table().Deleted; len(got) != 0 || r.counters.ReplicasDeleted.Load() != 1 || len(r.failed) != 0 {
+	r.confirmDeletion(order)
+	if got := r.core.Table().Deleted; len(got) != 0 || r.counters.ReplicasDeleted.Load() != 1 || len(r.fatalErrors) != 0 {
 		t.Fatalf("after the confirmation it reports %v, counted %d", got, r.counters.ReplicasDeleted.Load())
 	}
 	if r.kv.commits-commits > 3 { // only the command's commits, no second tombstone
@@ -141,9 +141,9 @@ func TestDeletionResumesAfterPowerLoss(t *testing.T) {
 	points, unfinished := 0, 0
 	for steps := 0; ; steps++ {
 		r := newClusterFixture(t)
-		g := r.partition("t")
-		target := r.move(g, 2)
-		payload := marshal(t, settledCommand(g, target))
+		g := r.createPartition("t")
+		target := r.startMove(g, 2)
+		payload := marshal(t, moveCompletedCommand(g, target))
 		r.core.Dispatch(Routed{raftcore.MetadataGroup, newProposal(payload)})
 		done := 0
 		for ; done < steps && len(r.queue) > 0; done++ {
@@ -152,7 +152,7 @@ func TestDeletionResumesAfterPowerLoss(t *testing.T) {
 			f()
 		}
 		all := done < steps // nothing was left to run, so this is the last crash point
-		if id, _ := r.stored(g); !id.Tombstone {
+		if id, _ := r.readStoredGroup(g); !id.Tombstone {
 			unfinished++
 		}
 		reported := len(r.core.Table().Deleted) > 0
@@ -163,14 +163,14 @@ func TestDeletionResumesAfterPowerLoss(t *testing.T) {
 		r.queue = nil
 		r.mem = r.mem.Crash(keep)
 		r.kv = &countingKV{KV: r.mem}
-		if id, _ := r.stored(g); reported && !id.Tombstone {
+		if id, _ := r.readStoredGroup(g); reported && !id.Tombstone {
 			t.Fatalf("after %d steps it was reported deleted, and is not: %+v", steps, id)
 		}
 		r.startCore()
 		if _, open := r.core.Table().Meta.Target(g); open {
-			r.settle(g, target) // the deletion order itself was lost
+			r.completeMove(g, target) // the deletion order itself was lost
 		}
-		id, data := r.stored(g)
+		id, data := r.readStoredGroup(g)
 		_, hosted := r.core.Table().Hosted(g)
 		if !id.Tombstone || data || hosted || !slices.Equal(r.core.Table().Deleted, []metadata.Removal{{Group: g, Replica: 1}}) {
 			t.Fatalf("power lost after %d steps: stored %+v, data %v, hosted %v, reports %v", steps, id, data, hosted, r.core.Table().Deleted)
@@ -187,19 +187,19 @@ func TestDeletionResumesAfterPowerLoss(t *testing.T) {
 func TestReassignedReplicaStartsEmpty(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		r := newClusterFixture(t)
-		g := r.partition("t")
-		r.settle(g, r.move(g, 2))
+		g := r.createPartition("t")
+		r.completeMove(g, r.startMove(g, 2))
 		again := &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: []uint64{1}}}}
-		if res := r.command(again); res == nil || res.Outcome.Verdict != raftcore.Refused {
+		if res := r.proposeCommand(again); res == nil || res.Outcome.Verdict != raftcore.Refused {
 			t.Fatalf("it may come back before the deletion is confirmed: %+v", res)
 		}
-		r.confirm(metadata.Removal{Group: g, Replica: 1})
+		r.confirmDeletion(metadata.Removal{Group: g, Replica: 1})
 		if restart {
-			r.powerLoss(func(n int) int { return n })
+			r.simulatePowerLoss(func(n int) int { return n })
 		}
-		target := r.move(g, 1)
+		target := r.startMove(g, 1)
 		me := target.Voters[0]
-		if id, _ := r.stored(g); id.Tombstone || id.Replica != me.ID || me.ID < 3 {
+		if id, _ := r.readStoredGroup(g); id.Tombstone || id.Replica != me.ID || me.ID < 3 {
 			t.Fatalf("stored is %+v, placed was %+v", id, me)
 		}
 		if st := r.status(g); st.Replica != me.ID || st.Applied != 0 || len(st.VoterIDs) != 0 || st.Role != raftcore.Follower {
@@ -222,17 +222,17 @@ func TestReassignedReplicaStartsEmpty(t *testing.T) {
 	}
 }
 
-func TestDeletionOrderPreventsCreation(t *testing.T) {
+func TestDeletedReplicaIgnoresStaleAssignment(t *testing.T) {
 	r := newClusterFixture(t)
-	g := r.partition("t")
-	moved := r.move(g, 2)
-	r.settle(g, moved)
-	r.confirm(metadata.Removal{Group: g, Replica: 1})
-	target := r.move(g, 3, 1) // node 1 gets a new replica and loses it before creating it
+	g := r.createPartition("t")
+	moved := r.startMove(g, 2)
+	r.completeMove(g, moved)
+	r.confirmDeletion(metadata.Removal{Group: g, Replica: 1})
+	target := r.startMove(g, 3, 1) // node 1 gets a new replica and loses it before creating it
 	placed := r.core.Table().Meta
 	r.mustApply(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: uint64(g), Voters: []uint64{3}, Supersede: true}}})
 	latest, _ := r.core.Table().Meta.Target(g)
-	r.settle(g, latest)
+	r.completeMove(g, latest)
 	ordered := r.core.Table().Meta
 	r2 := newCoreFixture(t) // node 1 as if it had been down the whole time
 	r2.core.system.Root.Send(r2.core.router, &MetadataApplied{ordered})
@@ -241,7 +241,7 @@ func TestDeletionOrderPreventsCreation(t *testing.T) {
 	if got := r2.core.Table().Deleted; !slices.Equal(got, []metadata.Removal{{Group: g, Replica: id}}) {
 		t.Fatalf("reports %v", got)
 	}
-	// Stale metadata assigns it here.
+	// Deliver older metadata, which still assigns the deleted replica to this node.
 	r2.core.system.Root.Send(r2.core.router, &MetadataApplied{placed})
 	r2.run()
 	if _, ok := r2.core.Table().Hosted(g); ok {
@@ -249,23 +249,23 @@ func TestDeletionOrderPreventsCreation(t *testing.T) {
 	}
 }
 
-func TestDeletionRequiresExplicitOrder(t *testing.T) {
+func TestReplicaKeptWhenAbsentFromMetadata(t *testing.T) {
 	r := newClusterFixture(t)
-	g := r.partition("t")
+	g := r.createPartition("t")
 	r.core.system.Root.Send(r.core.router, &MetadataApplied{metadata.Empty()})
 	r.run()
 	if _, ok := r.core.Table().Hosted(g); !ok {
 		t.Fatal("gone with the metadata")
 	}
-	if id, data := r.stored(g); id.Tombstone || !data {
+	if id, data := r.readStoredGroup(g); id.Tombstone || !data {
 		t.Fatalf("stored is %+v", id)
 	}
 }
 
 func TestDeletedReplicaRejectsMessages(t *testing.T) {
 	r := newClusterFixture(t)
-	g := r.partition("t")
-	r.settle(g, r.move(g, 2))
+	g := r.createPartition("t")
+	r.completeMove(g, r.startMove(g, 2))
 	r.core.Frame(2, &raftv1.Frame{Envelopes: []*raftv1.Envelope{{GroupId: uint64(g), FromReplica: 2, ToReplica: 1, Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 9}}})
 	r.run()
 	if len(r.controls) == 0 || r.controls[len(r.controls)-1].GetKind() != raftv1.Control_KIND_GROUP_UNKNOWN {
@@ -274,23 +274,23 @@ func TestDeletedReplicaRejectsMessages(t *testing.T) {
 	if res := r.propose(g, []byte("x")); res == nil || !errors.Is(res.Err, ErrNotHosted) {
 		t.Fatalf("a proposal: %+v", res)
 	}
-	if id, data := r.stored(g); !id.Tombstone || data {
+	if id, data := r.readStoredGroup(g); !id.Tombstone || data {
 		t.Fatalf("it came back: %+v", id)
 	}
 }
 
 func TestFailedReplicaCanBeDeleted(t *testing.T) {
 	r := newClusterFixture(t)
-	g := r.partition("t")
-	target := r.move(g, 2)
-	r.panics = true
+	g := r.createPartition("t")
+	target := r.startMove(g, 2)
+	r.clockPanics = true
 	r.propose(g, []byte("x"))
-	r.panics = false
+	r.clockPanics = false
 	if r.status(g).Failure == "" {
 		t.Fatal("it has not failed")
 	}
-	r.settle(g, target)
-	if id, data := r.stored(g); !id.Tombstone || data || len(r.core.Table().Deleted) != 1 {
+	r.completeMove(g, target)
+	if id, data := r.readStoredGroup(g); !id.Tombstone || data || len(r.core.Table().Deleted) != 1 {
 		t.Fatalf("stored is %+v, reports %v", id, r.core.Table().Deleted)
 	}
 }

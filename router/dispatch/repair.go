@@ -16,9 +16,9 @@ import (
 //	corrupt entry found --> Repairer --> RepairStatus --> replica's status --> Controller
 //	a replica needs the entry --> suspended --> Repairer --> restarted, as after an undelete
 
-// toRepairer sends a message to the Repairer. Most nodes never need one, so it is spawned on first
-// use.
-func (r *routerState) toRepairer(ctx actor.Context, msg any) {
+// sendToRepairer sends a message to the Repairer. Most nodes never need one, so it is spawned on
+// first use.
+func (r *routerState) sendToRepairer(ctx actor.Context, msg any) {
 	if r.repairer == nil {
 		cfg := repairer.Config{
 			Log: r.cfg.Replica.Log, Sender: r.cfg.Sender, Sources: r.repairSources, ElectionTicks: r.electionTicks(),
@@ -54,24 +54,24 @@ func (r *routerState) repairSources(id raftcore.GroupID) (sources []raftcore.Nod
 	return sources, all
 }
 
-// repair asks the Repairer to repair d, and reports whether d is a corrupt log entry.
-func (r *routerState) repair(ctx actor.Context, d *store.DamageError) bool {
+// requestRepair asks the Repairer to repair d, and reports whether d is a corrupt log entry.
+func (r *routerState) requestRepair(ctx actor.Context, d *store.DamageError) bool {
 	entry, ok := d.Entry()
 	if ok {
-		r.toRepairer(ctx, &repairer.Repair{Entry: entry, Damage: d})
+		r.sendToRepairer(ctx, &repairer.Repair{Entry: entry, Damage: d})
 	}
 	return ok
 }
 
-// suspend holds a replica that failed on a corrupt entry until the entry is repaired, and reports
-// whether it did. The metadata replica is never suspended, because without it a node does not know
-// its peers.
-func (b *reconciler) suspend(h *Hosted, d *store.DamageError) bool {
+// suspendForRepair holds a replica that failed on a corrupt entry until the entry is repaired, and
+// reports whether it did. The metadata replica is never suspended, because without it a node does
+// not know its peers.
+func (b *reconciler) suspendForRepair(h *Hosted, d *store.DamageError) bool {
 	if _, ok := d.Entry(); !ok || h.Group == raftcore.MetadataGroup {
 		return false
 	}
-	h.suspended = d
-	b.cfg.Replica.Logger.Warn("replica paused until a corrupt log entry is repaired", "group", h.Group, "what", b.nameOf(h.Group), "err", d)
+	h.awaitedRepair = d
+	b.cfg.Replica.Logger.Warn("replica paused until a corrupt log entry is repaired", "group", h.Group, "what", b.describeGroup(h.Group), "err", d)
 	return true
 }
 
@@ -80,13 +80,13 @@ func (b *reconciler) handleRepairStatus(ctx actor.Context, m *actors.RepairStatu
 	h := b.groups[m.Group]
 	switch {
 	case h == nil:
-	case h.stopped && h.suspended != nil && m.State == actors.NoRepair:
+	case h.stopped && h.awaitedRepair != nil && m.State == actors.NoRepair:
 		b.finishParking(ctx, h)
-	case h.stopped && h.suspended != nil:
+	case h.stopped && h.awaitedRepair != nil:
 		h.Board.ShowRepair(*m)
 	// Forward only changes, so that a quiesced group is not woken needlessly.
-	case h.repair.State != m.State || h.repair.Generation != m.Generation:
-		h.repair = *m
+	case h.repairStatus.State != m.State || h.repairStatus.Generation != m.Generation:
+		h.repairStatus = *m
 		ctx.Send(h.PID, m)
 	}
 }

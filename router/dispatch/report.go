@@ -13,12 +13,12 @@ import (
 
 // Frequency and size limits of status reports. Limits can override the three per-report counts.
 const (
-	reportsPerElectionTimeout = 5
-	ledPerReportMax           = 1000 // with more led groups, successive reports rotate through them
-	failedPerReportMax        = 1000
-	deletedPerReportMax       = 1000
-	reasonBytesMax            = 256
-	fileNameBytesMax          = 64
+	reportsPerElectionTimeout   = 5
+	ledGroupsPerReportMax       = 1000 // Raft groups led by this node that one status report lists
+	failedReplicasPerReportMax  = 1000
+	deletedReplicasPerReportMax = 1000
+	failureReasonBytesMax       = 256
+	fileNameBytesMax            = 64
 )
 
 // reporter sends this node's status to the active Controller, which may be local or remote.
@@ -28,15 +28,15 @@ type reporter struct {
 	// controller is nil after the local Controller has failed. The node keeps running, and another
 	// node's Controller takes over when metadata leadership moves.
 	controller *actor.PID
-	// Positions at which the next report continues in the lists of led, failed and corrupt
-	// replicas.
-	nextLed, nextFailed, nextCorrupt int
-	startedAt                        int64 // node start time in milliseconds of the monotonic clock
+	// Each status report lists only some of the led, failed and corrupt replicas. These are the
+	// positions at which the next report continues.
+	ledCursor, failedCursor, corruptCursor int
+	startedAtMillis                        int64 // node start time in milliseconds of the monotonic clock
 }
 
-// report sends this node's status to the metadata leader, if a report is due.
-func (r *reporter) report(ctx actor.Context) {
-	if r.liveness.now%max(1, r.electionTicks()/reportsPerElectionTimeout) != 0 {
+// sendReportIfDue sends this node's status to the metadata leader, if a report is due.
+func (r *reporter) sendReportIfDue(ctx actor.Context) {
+	if r.liveness.nowTicks%max(1, r.electionTicks()/reportsPerElectionTimeout) != 0 {
 		return
 	}
 	h := r.groups[raftcore.MetadataGroup]
@@ -47,7 +47,7 @@ func (r *reporter) report(ctx actor.Context) {
 	if st == nil || st.Leader == 0 {
 		return
 	}
-	rep := r.nodeReport()
+	rep := r.buildNodeReport()
 	if st.Leader == r.cfg.Replica.Node {
 		r.forwardToController(ctx, st.Leader, rep)
 		return
@@ -61,25 +61,27 @@ func (r *reporter) forwardToController(ctx actor.Context, from raftcore.NodeID, 
 	}
 }
 
-func (r *reporter) nodeReport() *raftv1.NodeReport {
+func (r *reporter) buildNodeReport() *raftv1.NodeReport {
 	all := r.summarize()
-	rep := &raftv1.NodeReport{DiskStalled: all.stalled, LedCount: uint32(len(all.led)), FailedCount: uint32(len(all.failed))}
-	for _, d := range r.deleted() {
+	rep := &raftv1.NodeReport{DiskStalled: all.diskStalled, LedCount: uint32(len(all.leaders)), FailedCount: uint32(len(all.failed))}
+	for _, d := range r.unconfirmedDeletions() {
 		if len(rep.GetDeleted()) < r.cfg.Limits.DeletedPerReportMax {
 			rep.Deleted = append(rep.Deleted, &raftv1.DeletedReplica{GroupId: uint64(d.Group), ReplicaId: uint64(d.Replica)})
 		}
 	}
-	for _, h := range nextInRotation(all.led, &r.nextLed, r.cfg.Limits.LedPerReportMax) {
-		if st := h.Board.Load(); st.Standing().Leads != 0 { // it may have changed since the summary
-			rep.Led = append(rep.Led, ledGroup(st))
+	for _, h := range nextInRotation(all.leaders, &r.ledCursor, r.cfg.Limits.LedPerReportMax) {
+		// The replica may have lost leadership since the summary.
+		if st := h.Board.Load(); st.Standing().Leads != 0 {
+			rep.Led = append(rep.Led, newLedGroupReport(st))
 		}
 	}
-	for _, h := range nextInRotation(all.failed, &r.nextFailed, r.cfg.Limits.FailedPerReportMax) {
-		rep.Failed = append(rep.Failed, failedReplica(h.Board.Load()))
+	for _, h := range nextInRotation(all.failed, &r.failedCursor, r.cfg.Limits.FailedPerReportMax) {
+		rep.Failed = append(rep.Failed, newFailedReplicaReport(h.Board.Load()))
 	}
 	rep.CorruptCount = uint32(len(all.corrupt))
-	for _, h := range nextInRotation(all.corrupt, &r.nextCorrupt, r.cfg.Limits.FailedPerReportMax) {
-		if st := h.Board.Load(); st.Standing().Corrupt { // it may have changed since the summary
+	for _, h := range nextInRotation(all.corrupt, &r.corruptCursor, r.cfg.Limits.FailedPerReportMax) {
+		// The replica may have been repaired or stopped since the summary.
+		if st := h.Board.Load(); st.Standing().Corrupt {
 			rep.Corrupt = append(rep.Corrupt, &raftv1.CorruptReplica{
 				GroupId: uint64(st.Group), ReplicaId: uint64(st.Replica), Damage: fmt.Sprintf("%.*s", fileNameBytesMax, st.Damage), Repairing: st.Repair == actors.Repairing})
 		}
@@ -88,7 +90,7 @@ func (r *reporter) nodeReport() *raftv1.NodeReport {
 	rep.DiskFreeBytes, rep.DiskBytes = r.cfg.Replica.Space.Bytes()
 	if since := r.cfg.KnownSince; since > 0 {
 		// Downtime must not count towards finalizing an upgrade.
-		uptime := (r.cfg.clock.SteadyMillis() - r.startedAt) / 1000
+		uptime := (r.cfg.clock.SteadyMillis() - r.startedAtMillis) / 1000
 		rep.KnownSeconds = uint64(max(0, min(uptime, r.cfg.Replica.Clock.NowMillis()/1000-since)))
 	}
 	return rep
@@ -105,20 +107,20 @@ func nextInRotation[T any](all []T, from *int, most int) []T {
 	return some
 }
 
-func failedReplica(st *actors.Status) *raftv1.FailedReplica {
-	f := &raftv1.FailedReplica{GroupId: uint64(st.Group), ReplicaId: uint64(st.Replica), Reason: fmt.Sprintf("%.*s", reasonBytesMax, st.Failure)}
+func newFailedReplicaReport(st *actors.Status) *raftv1.FailedReplica {
+	f := &raftv1.FailedReplica{GroupId: uint64(st.Group), ReplicaId: uint64(st.Replica), Reason: fmt.Sprintf("%.*s", failureReasonBytesMax, st.Failure)}
 	if st.Retired() {
-		f.Damage = fmt.Sprintf("%.*s", reasonBytesMax, st.Damage)
+		f.Damage = fmt.Sprintf("%.*s", failureReasonBytesMax, st.Damage)
 	}
 	return f
 }
 
-func ledGroup(st *actors.Status) *raftv1.LedGroup {
+func newLedGroupReport(st *actors.Status) *raftv1.LedGroup {
 	g := &raftv1.LedGroup{
 		GroupId: uint64(st.Group), Term: st.Term, LeaderId: uint64(st.Replica), Waits: st.Waits.String(),
-		ConfState: &raftv1.ConfState{Voters: replicaNumbers(st.VoterIDs), Learners: replicaNumbers(st.LearnerIDs), VotersOutgoing: replicaNumbers(st.OutgoingIDs)},
+		ConfState: &raftv1.ConfState{Voters: replicaIDsToUint64(st.VoterIDs), Learners: replicaIDsToUint64(st.LearnerIDs), VotersOutgoing: replicaIDsToUint64(st.OutgoingIDs)},
 	}
-	if st.Told { // until then the target is not settled; see raftcore.Core.Told
+	if st.Told { // report a move's target ID only once a majority knows the new membership
 		g.TargetId = st.FollowedTarget
 	}
 	for _, p := range st.Progress {
@@ -129,7 +131,7 @@ func ledGroup(st *actors.Status) *raftv1.LedGroup {
 	return g
 }
 
-func replicaNumbers(ids []raftcore.ReplicaID) []uint64 {
+func replicaIDsToUint64(ids []raftcore.ReplicaID) []uint64 {
 	all := make([]uint64, len(ids))
 	for i, id := range ids {
 		all[i] = uint64(id)

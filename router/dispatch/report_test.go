@@ -7,11 +7,11 @@ import (
 )
 
 // A node that was upgraded and then stopped for two days must not finalize the upgrade on startup.
-func TestReportCountsOnlyUptime(t *testing.T) {
-	clock := &coreFixture{wall: 48 * 3600 * 1000, steady: 7000}
+func TestUpgradeDelayCountsOnlyUptime(t *testing.T) {
+	clock := &coreFixture{wallMillis: 48 * 3600 * 1000, monotonicMillis: 7000}
 	r := newRouter(Config{KnownSince: 1, Replica: actors.ReplicaConfig{Clock: clock}, clock: clock})
-	r.reporter.startedAt = 2000
-	if got := r.reporter.nodeReport().GetKnownSeconds(); got != 5 {
+	r.reporter.startedAtMillis = 2000
+	if got := r.reporter.buildNodeReport().GetKnownSeconds(); got != 5 {
 		t.Errorf("reported %d seconds, want 5", got)
 	}
 }

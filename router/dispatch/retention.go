@@ -18,9 +18,9 @@ func retentionOf(t *metav1.Topic) partition.Retention {
 	return r
 }
 
-// sendRetention notifies the replicas of topics whose retention differs from before. At startup
-// this covers all topics with retention, because stored replicas are spawned before the metadata is
-// known.
+// sendRetention notifies the replicas of topics whose retention policy has changed. before is the
+// previous metadata. At startup this covers all topics with a retention limit, because stored
+// replicas are spawned before the metadata is known.
 func (b *reconciler) sendRetention(ctx actor.Context, before *metadata.State) {
 	for _, t := range b.meta.Topics() {
 		was, _ := before.Topic(t.GetTopicId())

@@ -18,16 +18,16 @@ import (
 // Router is the actor that routes messages to replicas. Its components share one routerState.
 type Router struct {
 	routerState
-	liveness   livenessTracker
-	pacer      pacer
-	reconciler reconciler
-	reporter   reporter
-	query      metadataQuery
-	announcer  leaderAnnouncer
+	liveness      livenessTracker
+	pacer         pacer
+	reconciler    reconciler
+	reporter      reporter
+	metadataQuery metadataQuery
+	announcer     leaderAnnouncer
 
 	stopping bool // the children are being stopped
 
-	// Scratch space for splitting one frame.
+	// inbound and inboundOrder are reused to split each frame by Raft group.
 	inbound      map[raftcore.GroupID]*actors.Inbound
 	inboundOrder []*Hosted
 }
@@ -35,17 +35,17 @@ type Router struct {
 func newRouter(cfg Config) *Router {
 	r := &Router{inbound: map[raftcore.GroupID]*actors.Inbound{}}
 	r.routerState = routerState{
-		cfg: cfg, meta: metadata.Empty(), groups: map[raftcore.GroupID]*Hosted{}, byPID: map[string]*Hosted{}, fullPeers: map[raftcore.NodeID]int{}, deleted: r.reconciler.deleted,
+		cfg: cfg, meta: metadata.Empty(), groups: map[raftcore.GroupID]*Hosted{}, byPID: map[string]*Hosted{}, diskFullPeers: map[raftcore.NodeID]int{}, unconfirmedDeletions: r.reconciler.unconfirmedDeletions,
 		summary: replicaSummary{changes: &actors.Changes{}, stale: true},
 	}
 	r.liveness = newLivenessTracker(&r.routerState, &r.pacer)
 	r.pacer = pacer{routerState: &r.routerState, liveness: &r.liveness}
 	r.reconciler = reconciler{
-		routerState: &r.routerState, pacer: &r.pacer, creating: map[raftcore.GroupID]bool{}, tombstoned: map[raftcore.GroupID]raftcore.ReplicaID{}, removing: map[raftcore.GroupID]*pendingRemoval{},
+		routerState: &r.routerState, pacer: &r.pacer, creatingGroups: map[raftcore.GroupID]bool{}, lastDeletedReplica: map[raftcore.GroupID]raftcore.ReplicaID{}, pendingRemovals: map[raftcore.GroupID]*pendingRemoval{},
 		parked: map[raftcore.GroupID]parkedReplica{}, unparkCount: map[raftcore.GroupID]uint64{},
 	}
 	r.reporter = reporter{routerState: &r.routerState, liveness: &r.liveness}
-	r.query = newMetadataQuery(&r.routerState, &r.liveness)
+	r.metadataQuery = newMetadataQuery(&r.routerState, &r.liveness)
 	r.announcer = leaderAnnouncer{routerState: &r.routerState, liveness: &r.liveness, startNumbers: map[raftcore.NodeID]uint64{}}
 	return r
 }
@@ -57,7 +57,7 @@ func newRouter(cfg Config) *Router {
 func Props(cfg Config) *actor.Props {
 	r := newRouter(cfg)
 	opts := append([]actor.PropsOption{
-		actor.WithSupervisor(actors.StopAndReport(r.childFailed)), actor.WithGuardian(actors.StopAndReport(r.handlePanic)),
+		actor.WithSupervisor(actors.StopAndReport(r.handleChildPanic)), actor.WithGuardian(actors.StopAndReport(r.handlePanic)),
 	}, cfg.Props...)
 	return actor.PropsFromProducer(func() actor.Actor { return r }, opts...)
 }
@@ -72,29 +72,29 @@ func (r *Router) Receive(ctx actor.Context) {
 	case *Dispatch:
 		r.dispatch(ctx, m.Items)
 	case *Frame:
-		r.frame(ctx, m)
+		r.handleFrame(ctx, m)
 	case *actors.ClockTick:
 		r.tick(ctx, m)
 	case *controller.AskTransfer:
-		r.askTransfer(ctx, m)
+		r.forwardTransferRequest(ctx, m)
 	case *controller.AskRaise:
-		r.raise(ctx, m)
+		r.raiseVersion(ctx, m)
 	case *Lost:
-		r.lost(ctx, m)
+		r.handleDroppedAppends(ctx, m)
 	case *NodeGone:
-		r.liveness.nodeGone(ctx, m.Node)
+		r.liveness.handleNodeGone(ctx, m.Node)
 	case *MetadataApplied:
-		r.reconciler.metadataApplied(ctx, m.State)
-	case leave:
+		r.reconciler.handleMetadataApplied(ctx, m.State)
+	case announceShutdown:
 		r.liveness.markLeaving(r.cfg.Replica.Node)
-	case publish:
+	case publishTable:
 		r.publish()
-	case *askSettings:
-		r.query.queued = append(r.query.queued, *m)
+	case *settingsCheckRequest:
+		r.metadataQuery.nextRequests = append(r.metadataQuery.nextRequests, *m)
 	case *raftv1.Control: // this node's response to its own metadata query
-		r.query.handleResponse(m)
+		r.metadataQuery.handleResponse(m)
 	case metadataCurrent:
-		r.query.finish(ctx, m.question)
+		r.metadataQuery.finish(ctx, m.queryID)
 	case *replicaCreated:
 		r.reconciler.handleCreated(ctx, m)
 	case *parkFlushed:
@@ -105,7 +105,7 @@ func (r *Router) Receive(ctx actor.Context) {
 		r.reconciler.handleCorruption(ctx, m.DamageError)
 	case *actors.RepairStatus:
 		r.reconciler.handleRepairStatus(ctx, m)
-	case *markDurable:
+	case *corruptionMarkDurable:
 		r.reconciler.handleMarkDurable(m.Mark)
 	case *actor.Terminated:
 		ctx.Send(r.clock, &actors.Untrack{PID: m.Who})
@@ -119,12 +119,12 @@ func (r *Router) Receive(ctx actor.Context) {
 	}
 }
 
-// receiveWhileStopping rejects the messages that arrive while the children stop. protoactor stops
-// only the children that existed at first but waits for all, so spawning a replica now would keep
-// the Router from ever stopping. The next start finds such a replica in the store.
+// receiveWhileStopping rejects the messages that arrive while the Router's children stop. No
+// replica may be spawned now: protoactor would wait for it but never stop it. A replica whose
+// creation was in progress is loaded from the store at the next start.
 func (r *Router) receiveWhileStopping(msg any) {
 	if _, last := msg.(*actor.Stopped); last {
-		r.cfg.stopped()
+		r.cfg.onStopped()
 		return
 	}
 	failRequests(msg)
@@ -142,11 +142,11 @@ func (r *Router) start(ctx actor.Context) {
 	for _, g := range stored {
 		i := slices.IndexFunc(marks, func(m store.Mark) bool { return m.Group == g.Group && m.Replica == g.Replica })
 		if g.Tombstone && i >= 0 {
-			r.reconciler.hostMarked(ctx, marks[i])
+			r.reconciler.addCorruptReplica(ctx, marks[i])
 			continue
 		}
 		if g.Tombstone {
-			r.reconciler.tombstoned[g.Group] = g.Replica
+			r.reconciler.lastDeletedReplica[g.Group] = g.Replica
 			continue
 		}
 		if parked[g.Group] {
@@ -174,9 +174,9 @@ func (r *Router) loadStored() (groups []store.StoredGroup, marks []store.Mark, p
 	return groups, marks, parked, errors.Join(errGroups, errMarks, errParked, v.Close())
 }
 
-// childFailed handles a panic in a child. A replica that violated an invariant is marked as failed,
-// and the other groups keep running.
-func (r *Router) childFailed(child *actor.PID, reason any) {
+// handleChildPanic handles a panic in a child. A replica that violated an invariant is marked as
+// failed, and the other groups keep running.
+func (r *Router) handleChildPanic(child *actor.PID, reason any) {
 	if r.reporter.controller != nil && child.Id == r.reporter.controller.Id {
 		r.reporter.controller = nil
 		r.cfg.Replica.Logger.Error("the controller failed", "reason", reason)
@@ -191,7 +191,7 @@ func (r *Router) childFailed(child *actor.PID, reason any) {
 	switch d := store.Damage(h.Group, err); {
 	case d != nil && d.Group == 0: // corruption of data that all groups share
 		r.cfg.Writer.OnFailure(d)
-	case d != nil && r.reconciler.suspend(h, d):
+	case d != nil && r.reconciler.suspendForRepair(h, d):
 	case d != nil:
 		r.reconciler.recordCorrupt(h, d)
 	default:

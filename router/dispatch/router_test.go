@@ -20,21 +20,21 @@ import (
 
 // coreFixture runs a Core on the test's goroutine. Actors make progress only in run and step.
 type coreFixture struct {
-	t         *testing.T
-	queue     []func()
-	kv        *countingKV
-	core      *Core
-	counters  Counters
-	controls  []*raftv1.Control
-	reports   []*raftv1.NodeReport
-	failed    []error
-	panics    bool
-	logger    *slog.Logger // nil discards the log
-	quiesces  bool         // whether replicas quiesce
-	gate      *actors.Gate // nil means that the node proposes at Version2
-	commitMax int          // bytes per commit; 0 means the default
+	t                 *testing.T
+	queue             []func()
+	kv                *countingKV
+	core              *Core
+	counters          Counters
+	controls          []*raftv1.Control
+	reports           []*raftv1.NodeReport
+	fatalErrors       []error
+	clockPanics       bool
+	logger            *slog.Logger // nil discards the log
+	quiescenceEnabled bool         // whether replicas quiesce
+	gate              *actors.Gate // nil means that the node proposes at Version2
+	commitBytesMax    int          // bytes per commit; 0 means the default
 
-	wall, steady int64 // wall and monotonic clock readings, in milliseconds
+	wallMillis, monotonicMillis int64 // wall and monotonic clock readings, in milliseconds
 }
 
 func (r *coreFixture) Schedule(f func()) { r.queue = append(r.queue, f) }
@@ -64,28 +64,28 @@ func (r *coreFixture) SendControl(_ raftcore.NodeID, c *raftv1.Control) {
 }
 
 func (r *coreFixture) NowMillis() int64 {
-	if r.panics {
+	if r.clockPanics {
 		panic("planted")
 	}
-	return 1 + r.wall
+	return 1 + r.wallMillis
 }
 
-func (r *coreFixture) SteadyMillis() int64 { return r.steady }
+func (r *coreFixture) SteadyMillis() int64 { return r.monotonicMillis }
 
 // countingKV counts commits, and fails them if err is set.
 type countingKV struct {
 	store.KV
-	commits int
-	err     error
-	before  func() // if not nil, runs before each commit to simulate concurrent work
+	commits      int
+	err          error
+	beforeCommit func() // if not nil, runs before each commit to simulate concurrent work
 }
 
 func (k *countingKV) Commit(b *store.Batch, sync bool) error {
 	if k.commits++; k.err != nil {
 		return k.err
 	}
-	if k.before != nil {
-		k.before()
+	if k.beforeCommit != nil {
+		k.beforeCommit()
 	}
 	return k.KV.Commit(b, sync)
 }
@@ -114,10 +114,10 @@ func (r *coreFixture) startCore() {
 
 func (r *coreFixture) spawnCore() {
 	r.core = StartCore(Config{
-		Replica: actors.ReplicaConfig{Node: 1, Start: 1, Log: r.kv, Clock: r, Counters: &actors.Counters{}, Core: &raftcore.Counters{}, GoesQuiet: r.quiesces, Gate: r.gate,
+		Replica: actors.ReplicaConfig{Node: 1, Start: 1, Log: r.kv, Clock: r, Counters: &actors.Counters{}, Core: &raftcore.Counters{}, GoesQuiet: r.quiescenceEnabled, Gate: r.gate,
 			Logger: cmp.Or(r.logger, slog.New(slog.DiscardHandler))},
 		Sender: r, Tables: NewTables(), Counters: &r.counters,
-		Writer: actors.LogWriterConfig{OnFailure: func(err error) { r.failed = append(r.failed, err) }, Counters: &actors.Counters{}, CommitBytesMax: r.commitMax},
+		Writer: actors.LogWriterConfig{OnFailure: func(err error) { r.fatalErrors = append(r.fatalErrors, err) }, Counters: &actors.Counters{}, CommitBytesMax: r.commitBytesMax},
 		Props:  []actor.PropsOption{actor.WithDispatcher(r)},
 	})
 }
@@ -140,7 +140,7 @@ type replyChan chan actors.ProposeResult
 
 func (p replyChan) Proposed(res actors.ProposeResult) { p <- res }
 
-func (r *coreFixture) command(c *metav1.Command) *actors.ProposeResult {
+func (r *coreFixture) proposeCommand(c *metav1.Command) *actors.ProposeResult {
 	return r.propose(raftcore.MetadataGroup, marshal(r.t, c))
 }
 
@@ -158,7 +158,7 @@ func newProposal(payload []byte) *actors.Propose {
 
 func (r *coreFixture) createTopic(name string, partitions uint32) {
 	r.t.Helper()
-	res := r.command(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
+	res := r.proposeCommand(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: name, Partitions: partitions, Replicas: 1, RequestId: []byte(name + "0123456789abcdef")[:16]}}})
 	if res == nil || res.Err != nil || res.Outcome.Verdict != raftcore.Accepted {
 		r.t.Fatalf("%+v", res)
@@ -195,7 +195,7 @@ func TestUnknownGroupOnlyNotifiesSender(t *testing.T) {
 func TestAssignedReplicaCreatedOnce(t *testing.T) {
 	r := newCoreFixture(t)
 	for id := uint64(1); id <= 2; id++ {
-		r.command(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
+		r.proposeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 			Node: &metav1.Node{NodeId: id, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
 	}
 	r.createTopic("t", 4) // two partitions on this node, two on the other
@@ -234,7 +234,7 @@ func TestAssignedReplicaCreatedOnce(t *testing.T) {
 
 func TestTopicCreationBatchesTableCopies(t *testing.T) {
 	r := newCoreFixture(t)
-	r.command(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
+	r.proposeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
 	before := r.core.Table()
 	r.createTopic("t", 200)
@@ -245,7 +245,7 @@ func TestTopicCreationBatchesTableCopies(t *testing.T) {
 	if copies := after.version - before.version; copies > 10 {
 		t.Errorf("the table of groups was copied %d times", copies)
 	}
-	r.command(&metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}}})
+	r.proposeCommand(&metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: &metav1.AllocateProducers{Count: 1}}})
 	if now := r.core.Table(); now == after || !now.SameGroups(after) {
 		t.Error("what does not concern the groups has copied their table, or was not published")
 	}
@@ -253,7 +253,7 @@ func TestTopicCreationBatchesTableCopies(t *testing.T) {
 
 func TestDeletedReplicaNeverRecreated(t *testing.T) {
 	r := newCoreFixture(t)
-	r.command(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
+	r.proposeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
 	r.createTopic("t", 1)
 	g := r.core.Table().Groups()[1]
@@ -274,11 +274,11 @@ func TestDeletedReplicaNeverRecreated(t *testing.T) {
 
 func TestMessagesDroppedDuringCreation(t *testing.T) {
 	r := newCoreFixture(t)
-	r.command(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
+	r.proposeCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 		Node: &metav1.Node{NodeId: 1, StoreId: "s", StartNumber: 1, ClientAddr: "a", PeerAddr: "b"}}}})
 	r.createTopic("t", 1)
 	birth := newRouter(r.core.cfg)
-	birth.reconciler.creating[9] = true
+	birth.reconciler.creatingGroups[9] = true
 	if in := birth.inboundOf(nil, 2, 9); in != nil || len(r.controls) != 0 {
 		t.Fatalf("%v, %v", in, r.controls)
 	}
@@ -286,9 +286,9 @@ func TestMessagesDroppedDuringCreation(t *testing.T) {
 
 func TestReplicaPanicIsIsolated(t *testing.T) {
 	r := newCoreFixture(t, 2, 3)
-	r.panics = true
+	r.clockPanics = true
 	lost := r.propose(2, []byte("x"))
-	r.panics = false
+	r.clockPanics = false
 	if st := r.status(2); st.Failure != "planted" || st.Leader != 0 || r.counters.ReplicasFailed.Load() != 1 {
 		t.Fatalf("unexpected published status %+v", st)
 	}
@@ -301,8 +301,8 @@ func TestReplicaPanicIsIsolated(t *testing.T) {
 	if res := r.propose(3, []byte("x")); res == nil || res.Err != nil || res.Outcome.Verdict != raftcore.Invalid {
 		t.Fatalf("the other group: %+v", res)
 	}
-	if len(r.failed) != 0 {
-		t.Fatalf("it took the node with it: %v", r.failed)
+	if len(r.fatalErrors) != 0 {
+		t.Fatalf("it took the node with it: %v", r.fatalErrors)
 	}
 }
 
@@ -322,8 +322,8 @@ func TestReplicaOpenFailureReported(t *testing.T) {
 		t.Fatalf("%+v", st)
 	}
 	core := newRouter(r.core.cfg)
-	core.groups, core.ids = r.core.Table().groups, r.core.Table().ids
-	if failed := core.reporter.nodeReport().GetFailed(); len(failed) != 1 || failed[0].GetGroupId() != 2 || failed[0].GetReplicaId() != 5 {
+	core.groups, core.groupIDs = r.core.Table().groups, r.core.Table().ids
+	if failed := core.reporter.buildNodeReport().GetFailed(); len(failed) != 1 || failed[0].GetGroupId() != 2 || failed[0].GetReplicaId() != 5 {
 		t.Fatalf("reported, for the Controller to replace it: %v", failed)
 	}
 	if st := r.status(raftcore.MetadataGroup); st.Role != raftcore.Leader {
@@ -337,8 +337,8 @@ func TestLogWriterFailureStopsNode(t *testing.T) {
 	if res := r.propose(2, []byte("x")); res != nil {
 		t.Fatalf("the proposal ended with %+v", res)
 	}
-	if len(r.failed) != 1 || !errors.Is(r.failed[0], r.kv.err) {
-		t.Fatalf("reported %v", r.failed)
+	if len(r.fatalErrors) != 1 || !errors.Is(r.fatalErrors[0], r.kv.err) {
+		t.Fatalf("reported %v", r.fatalErrors)
 	}
 }
 
@@ -346,13 +346,13 @@ func TestRouterPanicStopsNode(t *testing.T) {
 	r := newCoreFixture(t)
 	r.core.Dispatch(Routed{99, &actors.Propose{}}) // a nil Reply makes the Router panic
 	r.run()
-	if len(r.failed) != 1 {
-		t.Fatalf("reported %v", r.failed)
+	if len(r.fatalErrors) != 1 {
+		t.Fatalf("reported %v", r.fatalErrors)
 	}
 	r.core.Tick()
 	r.run()
-	if len(r.failed) != 1 {
-		t.Fatalf("it came back and reported %v", r.failed)
+	if len(r.fatalErrors) != 1 {
+		t.Fatalf("it came back and reported %v", r.fatalErrors)
 	}
 }
 
@@ -366,7 +366,7 @@ func TestProposalAfterStopFails(t *testing.T) {
 	r.core.Stop() // must not wait for the stopped actor
 }
 
-func TestLostAndControlMessagesHandled(t *testing.T) {
+func TestDroppedAppendsAndControlsHandled(t *testing.T) {
 	r := newCoreFixture(t, 2)
 	r.core.Lost(2, []uint64{2, 99})
 	r.core.Frame(2, &raftv1.Frame{Controls: []*raftv1.Control{
@@ -379,9 +379,9 @@ func TestLostAndControlMessagesHandled(t *testing.T) {
 
 func TestFrameDoneCalledOnce(t *testing.T) {
 	r := newCoreFixture(t, 2, 3)
-	r.panics = true
+	r.clockPanics = true
 	r.propose(2, []byte("x")) // makes group 2 fail
-	r.panics = false
+	r.clockPanics = false
 	done := 0
 	of := func(groups ...uint64) *raftv1.Frame {
 		f := &raftv1.Frame{Controls: []*raftv1.Control{{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: 2}}}

@@ -11,8 +11,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// diskFullTicks returns how long a peer's report of a full disk stays valid: one election timeout.
-func (r *routerState) diskFullTicks() int { return cmp.Or(r.cfg.Replica.ElectionTicks, 10) }
+// diskFullReportTicks returns how long a peer's report of a full disk stays valid: one election
+// timeout.
+func (r *routerState) diskFullReportTicks() int { return cmp.Or(r.cfg.Replica.ElectionTicks, 10) }
 
 // tickDiskSpace notifies all peers if the local disk has no space for appends, and expires old
 // reports from peers.
@@ -24,20 +25,20 @@ func (r *routerState) tickDiskSpace() {
 			}
 		}
 	}
-	before := len(r.fullPeers)
-	maps.DeleteFunc(r.fullPeers, func(n raftcore.NodeID, ticks int) bool {
-		r.fullPeers[n] = ticks - 1
+	before := len(r.diskFullPeers)
+	maps.DeleteFunc(r.diskFullPeers, func(n raftcore.NodeID, ticks int) bool {
+		r.diskFullPeers[n] = ticks - 1
 		return ticks <= 1
 	})
-	if len(r.fullPeers) != before {
+	if len(r.diskFullPeers) != before {
 		r.publish()
 	}
 }
 
-// markPeerFull records that a peer's disk is full.
-func (r *routerState) markPeerFull(n raftcore.NodeID) {
-	_, known := r.fullPeers[n]
-	if r.fullPeers[n] = r.diskFullTicks(); !known {
+// markPeerDiskFull records that a peer's disk is full.
+func (r *routerState) markPeerDiskFull(n raftcore.NodeID) {
+	_, known := r.diskFullPeers[n]
+	if r.diskFullPeers[n] = r.diskFullReportTicks(); !known {
 		r.publish()
 	}
 }
@@ -66,9 +67,9 @@ func (c *Core) RoomFor(h *Hosted) error {
 }
 
 // DiskFullError rejects an append and names the nodes whose disks are full.
-type DiskFullError struct{ why string }
+type DiskFullError struct{ message string }
 
-func (e *DiskFullError) Error() string { return e.why }
+func (e *DiskFullError) Error() string { return e.message }
 
 func diskFullError(format string, args ...any) error {
 	return &DiskFullError{fmt.Sprintf(format, args...)}

@@ -21,53 +21,54 @@ type routerState struct {
 	repairer *actor.PID
 	meta     *metadata.State
 
-	groups    map[raftcore.GroupID]*Hosted
-	ids       []raftcore.GroupID // the keys of groups, ascending
-	byPID     map[string]*Hosted
-	fullPeers map[raftcore.NodeID]int // peers with a full disk, and the ticks until that expires
-	deleted   func() []metadata.Removal
-	summary   replicaSummary
+	groups   map[raftcore.GroupID]*Hosted
+	groupIDs []raftcore.GroupID // the keys of groups, ascending
+	byPID    map[string]*Hosted
+	// By node with a full disk, the ticks until its report expires.
+	diskFullPeers        map[raftcore.NodeID]int
+	unconfirmedDeletions func() []metadata.Removal
+	summary              replicaSummary
 
-	published hostedSet // groups and ids as last published
-	// dirty is set if groups has changed since it was published. publishing is set while a publish
-	// message is in the Router's mailbox.
-	dirty, publishing bool
+	publishedReplicas localReplicaSet // the replicas in the latest published Table
+	// groupsChanged is set if groups has changed since the Table was published. publishScheduled is
+	// set while a publishTable message is in the Router's mailbox.
+	groupsChanged, publishScheduled bool
 }
 
-// host adds a replica to the table.
-func (r *routerState) host(h *Hosted) {
-	if i, ok := slices.BinarySearch(r.ids, h.Group); !ok {
-		r.ids = slices.Insert(r.ids, i, h.Group)
+// addReplica adds a replica to the table.
+func (r *routerState) addReplica(h *Hosted) {
+	if i, ok := slices.BinarySearch(r.groupIDs, h.Group); !ok {
+		r.groupIDs = slices.Insert(r.groupIDs, i, h.Group)
 	}
-	r.groups[h.Group], r.byPID[h.PID.Id], r.dirty, r.summary.stale = h, h, true, true
+	r.groups[h.Group], r.byPID[h.PID.Id], r.groupsChanged, r.summary.stale = h, h, true, true
 }
 
-// unhost removes a replica from the table.
-func (r *routerState) unhost(h *Hosted) {
-	if i, ok := slices.BinarySearch(r.ids, h.Group); ok {
-		r.ids = slices.Delete(r.ids, i, i+1)
+// dropReplica removes a replica from the table.
+func (r *routerState) dropReplica(h *Hosted) {
+	if i, ok := slices.BinarySearch(r.groupIDs, h.Group); ok {
+		r.groupIDs = slices.Delete(r.groupIDs, i, i+1)
 	}
 	delete(r.groups, h.Group)
 	delete(r.byPID, h.PID.Id)
-	r.dirty, r.summary.stale = true, true
+	r.groupsChanged, r.summary.stale = true, true
 }
 
 // publishSoon schedules one publish for all the changes that are waiting in the mailbox, because
 // publishing copies the whole table.
 func (r *routerState) publishSoon(ctx actor.Context) {
-	if !r.publishing {
-		r.publishing = true
-		ctx.Send(ctx.Self(), publish{})
+	if !r.publishScheduled {
+		r.publishScheduled = true
+		ctx.Send(ctx.Self(), publishTable{})
 	}
 }
 
 func (r *routerState) publish() {
-	r.publishing = false
-	if r.dirty {
-		r.dirty = false
-		r.published = hostedSet{maps.Clone(r.groups), slices.Clone(r.ids), r.published.version + 1}
+	r.publishScheduled = false
+	if r.groupsChanged {
+		r.groupsChanged = false
+		r.publishedReplicas = localReplicaSet{maps.Clone(r.groups), slices.Clone(r.groupIDs), r.publishedReplicas.version + 1}
 	}
-	r.cfg.Tables.table.Store(&Table{hostedSet: r.published, Full: slices.Sorted(maps.Keys(r.fullPeers)), Meta: r.meta, Deleted: r.deleted()})
+	r.cfg.Tables.table.Store(&Table{localReplicaSet: r.publishedReplicas, Full: slices.Sorted(maps.Keys(r.diskFullPeers)), Meta: r.meta, Deleted: r.unconfirmedDeletions()})
 }
 
 // topicDeleted reports whether, according to the local metadata, the topic existed and is
@@ -79,9 +80,10 @@ func (r *routerState) topicDeleted(id uint64) bool {
 	return !ok && !waits && id < meta.Allocators().Topic
 }
 
-// topicMissedTo returns the time, in Unix milliseconds, until which a topic was unreadable because
-// it was deleted. It returns math.MaxInt64 if the topic is still awaiting a possible undelete.
-func (r *routerState) topicMissedTo(id uint64) int64 {
+// topicUnreadableUntil returns the time, in Unix milliseconds, until which a topic was unreadable
+// because it was deleted. It returns math.MaxInt64 if the topic is still awaiting a possible
+// undelete.
+func (r *routerState) topicUnreadableUntil(id uint64) int64 {
 	meta := r.cfg.Tables.Load().Meta
 	if _, waits := meta.DeletedTopic(id); waits {
 		return math.MaxInt64
@@ -90,8 +92,9 @@ func (r *routerState) topicMissedTo(id uint64) int64 {
 	return t.GetUndeletedMs()
 }
 
-// vouch returns a function that reports whether the metadata assigns a replica of g to a node.
-// Replicas use it to verify the senders of Raft messages (invariant 16 in docs/invariants.md).
-func (r *routerState) vouch(g raftcore.GroupID) func(raftcore.ReplicaID, raftcore.NodeID) bool {
+// newPlacementCheck returns a function that reports whether the metadata assigns a replica of g to
+// a node. Replicas use it to verify the senders of Raft messages (invariant 16 in
+// docs/invariants.md).
+func (r *routerState) newPlacementCheck(g raftcore.GroupID) func(raftcore.ReplicaID, raftcore.NodeID) bool {
 	return func(id raftcore.ReplicaID, n raftcore.NodeID) bool { return r.cfg.Tables.Load().Meta.Vouches(g, id, n) }
 }

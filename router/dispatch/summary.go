@@ -12,14 +12,14 @@ type replicaSummary struct {
 	changes *actors.Changes // status changes of all local replicas
 	stale   bool            // a replica was added or removed, or nothing is cached yet
 
-	led     []ledReplica
-	failed  []*Hosted
-	corrupt []*Hosted
-	stalled bool
+	leaders     []leaderReplica
+	failed      []*Hosted
+	corrupt     []*Hosted
+	diskStalled bool
 }
 
-// ledReplica is a local replica that leads its group, with its term.
-type ledReplica struct {
+// leaderReplica is a local replica that leads its group, with its term.
+type leaderReplica struct {
 	*Hosted
 	term uint64
 }
@@ -31,22 +31,22 @@ func (r *routerState) summarize() *replicaSummary {
 	if changed := c.changes.Take(); len(changed) == 0 && !c.stale {
 		return c
 	}
-	c.led, c.failed, c.stale, c.stalled = c.led[:0], c.failed[:0], false, false
+	c.leaders, c.failed, c.stale, c.diskStalled = c.leaders[:0], c.failed[:0], false, false
 	c.corrupt = nil
-	for _, g := range r.ids {
+	for _, g := range r.groupIDs {
 		h := r.groups[g]
 		s := h.Board.Load().Standing()
-		c.stalled = c.stalled || s.Stalled
+		c.diskStalled = c.diskStalled || s.Stalled
 		if s.Corrupt {
 			c.corrupt = append(c.corrupt, h)
 		}
 		if s.Failed {
 			c.failed = append(c.failed, h)
 		} else if s.Leads != 0 {
-			c.led = append(c.led, ledReplica{h, s.Leads})
+			c.leaders = append(c.leaders, leaderReplica{h, s.Leads})
 		}
 	}
-	clear(c.led[len(c.led):cap(c.led)])
+	clear(c.leaders[len(c.leaders):cap(c.leaders)])
 	clear(c.failed[len(c.failed):cap(c.failed)])
 	return c
 }

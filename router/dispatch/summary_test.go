@@ -26,12 +26,12 @@ func TestSummaryTracksReplicaChanges(t *testing.T) {
 	here := map[raftcore.GroupID]*Hosted{}
 	for _, g := range []raftcore.GroupID{9, 3, 5} {
 		here[g] = &Hosted{Group: g, PID: actor.NewPID("", fmt.Sprint(g)), Board: &actors.Board{Changes: r.summary.changes}}
-		r.host(here[g])
+		r.addReplica(here[g])
 	}
 	failed()
 	here[9].Board.Fail(9, 1, 1, "a reason")
 	here[3].Board.Fail(3, 1, 1, "a reason")
 	failed(3, 9)
-	r.unhost(here[3])
+	r.dropReplica(here[3])
 	failed(9)
 }

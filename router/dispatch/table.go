@@ -22,34 +22,34 @@ type Hosted struct {
 	// Admission holds the replica's admission control state for in-flight requests. Only the client
 	// services use it.
 	Admission atomic.Value
-	// Readers holds the recent fetches and traced appends of the replica, for consumer lag. Only the
-	// services use it.
+	// Readers holds the replica's recent fetches and traced appends, from which consumer lag is
+	// computed. Only the client services use it.
 	Readers atomic.Value
 
 	// The remaining fields are accessed only by the Router.
-	target  uint64 // ID of the last target membership sent to the replica
-	ticks   *actors.TickCount
-	stopped bool               // the actor has stopped
-	parking bool               // it was stopped because its topic is deleted
-	damage  *store.DamageError // the corruption that stopped it, if any
-	// The corrupt entry that stopped it; it restarts after the repair.
-	suspended   *store.DamageError
-	repair      actors.RepairStatus // the last repair status sent to it
-	replacement raftcore.ReplicaID  // the replica to start once this one has stopped; 0 if none
-	peersFailed []raftcore.NodeID   // nodes that have reported their replica of the group as failed
-	announced   announcement
+	sentTargetID            uint64 // ID of the last target membership sent to the replica
+	ticks                   *actors.TickCount
+	stopped                 bool               // the actor has stopped
+	stoppedForTopicDeletion bool               // the actor was stopped because its topic is deleted
+	corruption              *store.DamageError // the corruption that stopped the replica, if any
+	// awaitedRepair is the corrupt entry that stopped the replica, which restarts after the repair.
+	awaitedRepair    *store.DamageError
+	repairStatus     actors.RepairStatus // the last repair status sent to the replica
+	replacement      raftcore.ReplicaID  // the replica to start once this one has stopped; 0 if none
+	failedPeers      []raftcore.NodeID   // nodes that have reported their replica of the group as failed
+	lastAnnouncement announcement
 }
 
-// hostedSet is the set of local replicas. Successive Tables share it until it changes.
-type hostedSet struct {
+// localReplicaSet is the set of local replicas. Successive Tables share it until it changes.
+type localReplicaSet struct {
 	groups  map[raftcore.GroupID]*Hosted
-	ids     []raftcore.GroupID // ascending
+	ids     []raftcore.GroupID // the keys of groups, ascending
 	version uint64
 }
 
 // Table is a snapshot of the Router's replicas and metadata. It is immutable once published.
 type Table struct {
-	hostedSet
+	localReplicaSet
 	Full []raftcore.NodeID // peers that recently reported a full disk
 	// Meta is the cluster's metadata as this node has applied it; never nil.
 	Meta *metadata.State
@@ -73,11 +73,12 @@ func (t *Table) SameGroups(o *Table) bool { return t.version == o.version }
 
 // Tables holds the state that the Router publishes. The zero value is not usable; see NewTables.
 type Tables struct {
-	table atomic.Pointer[Table]
-	live  atomic.Pointer[Liveness]
-	// informed is a monotonic clock time such that all metadata committed before it has been
-	// applied locally. It is nil until the first metadata query completes.
-	informed atomic.Pointer[int64]
+	table    atomic.Pointer[Table]
+	liveness atomic.Pointer[Liveness]
+	// metadataConfirmedAt is when the metadata was last known to be current, in milliseconds of the
+	// monotonic clock. All changes committed before then have been applied locally. It is nil until
+	// the metadata leader first responds.
+	metadataConfirmedAt atomic.Pointer[int64]
 	// Findings holds the problems that the Controller cannot resolve.
 	Findings actors.FindingBoard
 	// Leaders caches the leaderships that other nodes have announced.
@@ -92,7 +93,7 @@ func NewTables() *Tables {
 }
 
 // Liveness returns the liveness of the cluster's nodes as of the last tick.
-func (t *Tables) Liveness() *Liveness { return t.live.Load() }
+func (t *Tables) Liveness() *Liveness { return t.liveness.Load() }
 
 // Load returns the latest table.
 func (t *Tables) Load() *Table { return t.table.Load() }

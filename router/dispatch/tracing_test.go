@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	sampled    = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
-	notSampled = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
+	sampledTraceparent   = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+	unsampledTraceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
 )
 
-// sampler is a tracer that samples a span whenever its parent is valid.
-type sampler struct{ spans int }
+// samplingTracer is a tracer that samples a span whenever its parent is valid.
+type samplingTracer struct{ spans int }
 
-func (s *sampler) Start(name string, parent trace.Context) *trace.Span {
+func (s *samplingTracer) Start(name string, parent trace.Context) *trace.Span {
 	if !parent.Valid() {
 		return nil
 	}
@@ -27,14 +27,14 @@ func (s *sampler) Start(name string, parent trace.Context) *trace.Span {
 }
 
 func TestBadOrExcessTraceContextsIgnored(t *testing.T) {
-	s := &sampler{}
-	junk := []*raftv1.TraceContext{nil, {}, {Traceparent: "00-junk"}, {Traceparent: notSampled}, {GroupId: 7, Index: 9, Traceparent: sampled}}
+	s := &samplingTracer{}
+	junk := []*raftv1.TraceContext{nil, {}, {Traceparent: "00-junk"}, {Traceparent: unsampledTraceparent}, {GroupId: 7, Index: 9, Traceparent: sampledTraceparent}}
 	if got := startReceiveSpans(s, 2, junk); len(got) != 1 || got[0].group != 7 || got[0].index != 9 {
 		t.Errorf("%+v", got)
 	}
 	var many []*raftv1.TraceContext
 	for range 100_000 {
-		many = append(many, &raftv1.TraceContext{Traceparent: sampled})
+		many = append(many, &raftv1.TraceContext{Traceparent: sampledTraceparent})
 	}
 	if got := startReceiveSpans(s, 2, many); len(got) != tracesPerFrameMax {
 		t.Errorf("%d contexts of one frame are traced", len(got))
@@ -42,7 +42,7 @@ func TestBadOrExcessTraceContextsIgnored(t *testing.T) {
 }
 
 func FuzzReceive(f *testing.F) {
-	for _, c := range []*raftv1.Frame{{Traces: []*raftv1.TraceContext{{GroupId: 7, Index: 1, Traceparent: sampled}}}, {}} {
+	for _, c := range []*raftv1.Frame{{Traces: []*raftv1.TraceContext{{GroupId: 7, Index: 1, Traceparent: sampledTraceparent}}}, {}} {
 		b, err := proto.Marshal(c)
 		if err != nil {
 			f.Fatal(err)
@@ -54,7 +54,7 @@ func FuzzReceive(f *testing.F) {
 		if proto.Unmarshal(b, &frame) != nil {
 			return
 		}
-		for _, r := range startReceiveSpans(&sampler{}, 2, frame.GetTraces()) {
+		for _, r := range startReceiveSpans(&samplingTracer{}, 2, frame.GetTraces()) {
 			if !r.span.Above().Valid() {
 				t.Fatalf("a span below nothing, of group %d", r.group)
 			}

@@ -9,17 +9,18 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// Raise requests that this node's store be upgraded to version v, after which the cluster follows;
-// see Router.raise. It never blocks.
+// Raise requests that this node's store be upgraded to cluster version v. The other nodes follow
+// once the metadata records the version. It never blocks.
 func (c *Core) Raise(v raftcore.Version) {
 	c.system.Root.Send(c.router, &controller.AskRaise{Version: v})
 }
 
-// raise upgrades the version of the local store. It runs on the metadata leader, which then records
-// the version in the metadata. The caller has checked that all nodes support the version. A node
-// that has restarted since may run an older build, so raise does nothing until that node has
-// registered again.
-func (r *Router) raise(ctx actor.Context, m *controller.AskRaise) {
+// raiseVersion upgrades the cluster version of the local store. It runs on the metadata leader,
+// which then records the version in the metadata.
+//
+// The caller has checked that all nodes support the version. A node that has restarted since may
+// run an older build, so raiseVersion does nothing until that node has registered again.
+func (r *Router) raiseVersion(ctx actor.Context, m *controller.AskRaise) {
 	if m.Version <= r.cfg.Replica.Gate.Version() {
 		return
 	}

@@ -8,11 +8,11 @@ import (
 )
 
 const (
-	expectedBytesMax = 8 << 20
-	// Stored batches are preceded by headers, so Expect adds 1/headerDivisor of the size plus
-	// headerBytes.
-	headerDivisor = 64
-	headerBytes   = 1 << 10
+	reservedBytesMax = 8 << 20
+	// Expect reserves extra space for the headers of stored batches: the expected size divided by
+	// headerOverheadDivisor, plus headerOverheadBytes.
+	headerOverheadDivisor = 64
+	headerOverheadBytes   = 1 << 10
 )
 
 // Memory holds the values read from the store for one response. The zero value is ready to use. It
@@ -20,12 +20,12 @@ const (
 //
 // No slice of it may be used after Release, because the next response overwrites it.
 type Memory struct {
-	buffers []*[]byte // from pool
-	free    []byte    // the unused part of the last buffer
+	buffers   []*[]byte // taken from bufferPool, and returned by Release
+	freeSpace []byte    // the unused part of the last buffer
 }
 
-// pool holds buffers in power-of-two size classes.
-var pool mem.BufferPool = packing.Buffers()
+// bufferPool holds buffers in power-of-two size classes.
+var bufferPool mem.BufferPool = packing.Buffers()
 
 // Expect reserves space for values of about the given total size. The size is only a hint: it is
 // capped, and values that do not fit are allocated separately, so a bogus size from a corrupt store
@@ -34,17 +34,17 @@ func (m *Memory) Expect(bytes int) {
 	if bytes <= 0 {
 		return
 	}
-	bytes = min(bytes, expectedBytesMax)
-	if bytes += bytes/headerDivisor + headerBytes; bytes <= len(m.free) {
+	bytes = min(bytes, reservedBytesMax)
+	if bytes += bytes/headerOverheadDivisor + headerOverheadBytes; bytes <= len(m.freeSpace) {
 		return
 	}
-	b := pool.Get(bytes)
+	b := bufferPool.Get(bytes)
 	m.buffers = append(m.buffers, b)
-	m.free = (*b)[:cap(*b)]
+	m.freeSpace = (*b)[:cap(*b)]
 }
 
 // View wraps v so that Get reads into m. The caller owns the returned values until Release.
-func (m *Memory) View(v store.View) store.View { return view{v, m} }
+func (m *Memory) View(v store.View) store.View { return pooledView{v, m} }
 
 // Release returns the buffers to the pool. It does nothing if m is nil.
 func (m *Memory) Release() {
@@ -52,25 +52,25 @@ func (m *Memory) Release() {
 		return
 	}
 	for _, b := range m.buffers {
-		pool.Put(b)
+		bufferPool.Put(b)
 	}
-	m.buffers, m.free = nil, nil
+	m.buffers, m.freeSpace = nil, nil
 }
 
-type view struct {
+type pooledView struct {
 	store.View
 	memory *Memory
 }
 
 // Get implements store.View.
-func (v view) Get(key []byte) ([]byte, error) {
-	free := v.memory.free
+func (v pooledView) Get(key []byte) ([]byte, error) {
+	free := v.memory.freeSpace
 	value, err := store.AppendValue(v.View, free[:0:len(free)], key)
 	if err != nil {
 		return nil, err
 	}
-	if len(value) <= len(free) { // otherwise append allocated a new array
-		v.memory.free = free[len(value):]
+	if len(value) <= len(free) { // the value fit into the buffer, so mark that space as used
+		v.memory.freeSpace = free[len(value):]
 	}
 	return value[:len(value):len(value)], nil
 }

@@ -7,10 +7,11 @@ import (
 )
 
 const (
-	// copiedBytesMax is the size up to which a part is copied. Copying that much costs about the
-	// same as writing one more buffer.
-	copiedBytesMax = 4 << 10
-	// refCountedBytesMin exceeds the size below which gRPC does not reference-count a buffer.
+	// copiedPartBytesMax is the size up to which a part is copied. Copying that much costs about
+	// the same as writing one more buffer.
+	copiedPartBytesMax = 4 << 10
+	// refCountedBytesMin is the minimum size of a message's buffer. gRPC does not reference-count
+	// very small buffers, so it would never release them.
 	refCountedBytesMin = 2 << 10
 	// partHeaderBytes estimates the size of the header before each part.
 	partHeaderBytes = 16
@@ -19,14 +20,16 @@ const (
 // Message is an encoded message for a socket. It refers to its large parts instead of copying them,
 // so they must not change until it has been written.
 type Message struct {
-	// Own holds the bytes between the referenced parts. The encoder appends to it directly.
+	// CopiedBytes holds everything in the message except the large parts that it references. The
+	// encoder appends to it directly.
 	Own    []byte
-	parts  []part
-	buffer *[]byte // the pooled buffer that backs Own
+	parts  []referencedPart
+	buffer *[]byte // the pooled buffer that backs CopiedBytes
 }
 
-// part is a referenced slice that is inserted into the message after Own[:offset].
-type part struct {
+// referencedPart is a large slice that is not copied. It belongs in the message after
+// CopiedBytes[:offset].
+type referencedPart struct {
 	offset int
 	bytes  []byte
 }
@@ -36,25 +39,25 @@ type part struct {
 func NewMessage(parts [][]byte) *Message {
 	own := refCountedBytesMin
 	for _, p := range parts {
-		if own += partHeaderBytes; len(p) <= copiedBytesMax {
+		if own += partHeaderBytes; len(p) <= copiedPartBytesMax {
 			own += len(p)
 		}
 	}
-	b := pool.Get(own)
+	b := bufferPool.Get(own)
 	return &Message{Own: (*b)[:0], buffer: b}
 }
 
-// Add appends a part. Even a large part has its last byte copied, so that the message always ends
-// in Own, which Slice relies on.
+// Add appends b to the message. A small b is copied, and a large b is referenced except for its
+// last byte. The message therefore always ends in CopiedBytes, which Slice relies on.
 func (m *Message) Add(b []byte) {
-	if last := len(b) - 1; last >= copiedBytesMax {
-		m.parts = append(m.parts, part{len(m.Own), b[:last]})
+	if last := len(b) - 1; last >= copiedPartBytesMax {
+		m.parts = append(m.parts, referencedPart{len(m.Own), b[:last]})
 		b = b[last:]
 	}
 	m.Own = append(m.Own, b...)
 }
 
-// Refers reports whether the message refers to any part instead of holding a copy.
+// HasReferencedParts reports whether the message refers to any part instead of holding a copy.
 func (m *Message) Refers() bool { return len(m.parts) > 0 }
 
 // Len returns the size of the message in bytes.
@@ -66,9 +69,9 @@ func (m *Message) Len() int {
 	return n
 }
 
-// each calls f for each piece of the message in order, with either a part or the bounds of a range
-// of Own.
-func (m *Message) each(f func(part []byte, from, to int)) {
+// eachSegment calls f for each segment of the message, in order. f receives either a referenced
+// part, or nil and the range CopiedBytes[from:to].
+func (m *Message) eachSegment(f func(part []byte, from, to int)) {
 	done := 0
 	for _, p := range m.parts {
 		if p.offset > done {
@@ -85,7 +88,7 @@ func (m *Message) each(f func(part []byte, from, to int)) {
 // Buffers returns the message for writev. Call Release after it has been written.
 func (m *Message) Buffers() net.Buffers {
 	all := make(net.Buffers, 0, 2*len(m.parts)+1)
-	m.each(func(part []byte, from, to int) {
+	m.eachSegment(func(part []byte, from, to int) {
 		if part == nil {
 			part = m.Own[from:to]
 		}
@@ -94,22 +97,24 @@ func (m *Message) Buffers() net.Buffers {
 	return all
 }
 
-// Release returns the buffer of Own to the pool.
+// Release returns the buffer of CopiedBytes to the pool.
 func (m *Message) Release() {
 	*m.buffer = m.Own
-	pool.Put(m.buffer)
+	bufferPool.Put(m.buffer)
 	m.Own, m.parts, m.buffer = nil, nil, nil
 }
 
-// Slice returns the message for gRPC. When gRPC drops its last reference to Own, the buffer is
-// released and written is called. gRPC reads in order and the message ends in Own, so all parts
-// have been read by then.
+// Slice returns the message as gRPC buffers, and calls written once gRPC has finished with all of
+// them.
+//
+// It tracks only the release of CopiedBytes. That is enough, because gRPC reads in order and the
+// message always ends in CopiedBytes.
 func (m *Message) Slice(written func()) mem.BufferSlice {
 	*m.buffer = m.Own
 	own := mem.NewBuffer(m.buffer, notifyingPool(written))
 	defer own.Free()
 	all := make(mem.BufferSlice, 0, 2*len(m.parts)+1)
-	m.each(func(part []byte, from, to int) {
+	m.eachSegment(func(part []byte, from, to int) {
 		if part == nil {
 			all = append(all, own.Slice(from, to))
 		} else {
@@ -119,15 +124,14 @@ func (m *Message) Slice(written func()) mem.BufferSlice {
 	return all
 }
 
-// notifyingPool is the mem.BufferPool of a message's own buffer. It is called when that buffer is
-// returned.
+// notifyingPool is a mem.BufferPool that calls its function when gRPC returns a message's buffer.
 type notifyingPool func()
 
 // Get implements mem.BufferPool.
-func (notifyingPool) Get(length int) *[]byte { return pool.Get(length) }
+func (notifyingPool) Get(length int) *[]byte { return bufferPool.Get(length) }
 
 // Put implements mem.BufferPool.
 func (written notifyingPool) Put(b *[]byte) {
-	pool.Put(b)
+	bufferPool.Put(b)
 	written()
 }

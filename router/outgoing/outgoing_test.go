@@ -69,7 +69,7 @@ func TestMessageBuffersMatchInput(t *testing.T) {
 	}
 }
 
-func TestMemoryNotReusedWhileRead(t *testing.T) {
+func TestMemoryNotReusedWhileGRPCReads(t *testing.T) {
 	v := newFilledStore(t)
 	var all sync.WaitGroup
 	for seed := range uint64(8) {
@@ -113,8 +113,8 @@ func readLikeGRPC(t *testing.T, s mem.BufferSlice, want []byte, rnd *rand.Rand) 
 func TestExpectCapsBogusSizes(t *testing.T) {
 	for _, bytes := range []int{math.MinInt, 0, math.MaxInt} {
 		var m Memory
-		if m.Expect(bytes); len(m.free) > 2*expectedBytesMax {
-			t.Errorf("%d bytes are expected, and there is room for %d", bytes, len(m.free))
+		if m.Expect(bytes); len(m.freeSpace) > 2*reservedBytesMax {
+			t.Errorf("%d bytes are expected, and there is room for %d", bytes, len(m.freeSpace))
 		}
 		m.Release()
 	}
@@ -123,9 +123,9 @@ func TestExpectCapsBogusSizes(t *testing.T) {
 // Release must return each buffer to the pool once, even if called repeatedly, and must accept a
 // nil or empty Memory.
 func TestReleaseReturnsBuffersOnce(t *testing.T) {
-	counting, shared := &countingPool{BufferPool: pool}, pool
-	pool = counting
-	t.Cleanup(func() { pool = shared })
+	counting, shared := &countingPool{BufferPool: bufferPool}, bufferPool
+	bufferPool = counting
+	t.Cleanup(func() { bufferPool = shared })
 	(*Memory)(nil).Release()
 	var m Memory
 	if m.Release(); counting.puts != 0 {
@@ -134,8 +134,8 @@ func TestReleaseReturnsBuffersOnce(t *testing.T) {
 	m.Expect(1 << 10)
 	m.Expect(1 << 20)
 	m.Release()
-	if m.Release(); counting.puts != 2 || m.free != nil {
-		t.Errorf("returned %d buffers and kept %d bytes, want 2 and 0", counting.puts, len(m.free))
+	if m.Release(); counting.puts != 2 || m.freeSpace != nil {
+		t.Errorf("returned %d buffers and kept %d bytes, want 2 and 0", counting.puts, len(m.freeSpace))
 	}
 }
 

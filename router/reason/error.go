@@ -14,9 +14,9 @@ type Error struct {
 	Field    string            // the request field that an InvalidArgument error is about
 	Metadata map[string]string // details for programs, such as the leader's address
 	Retry    time.Duration     // how long the client should wait before a retry; 0 = the reason's default
-	// Cause is the original error if the core did not create this one: another node's response, a
-	// transport error or a context error. An adapter uses it to keep the original status code.
-	// It is deliberately not unwrapped, so that errors.Is does not classify an error twice.
+	// Cause is the underlying error, if any: another node's response, a transport error or a
+	// context error. Adapters use it to keep the original status code. Error has no Unwrap method,
+	// so that errors.Is does not classify an error twice.
 	Cause error
 }
 
@@ -26,8 +26,8 @@ func (e *Error) Error() string { return e.Message }
 // initialization, so that the broker core does not import gRPC.
 var WithStatus func(*Error) error
 
-// As lets errors.As, and so status.FromError, find the gRPC status of e. Programs may depend on
-// that for the errors of router.Services.Direct, which had a status in earlier releases.
+// As lets errors.As and status.FromError find the gRPC status of e. Callers of
+// router.Services.Direct may depend on its errors having a gRPC status.
 func (e *Error) As(target any) bool { return WithStatus != nil && errors.As(WithStatus(e), target) }
 
 // Errorf returns an error with the given reason and a formatted message.
@@ -42,7 +42,7 @@ func InvalidField(field, format string, args ...any) *Error {
 	return e
 }
 
-// Of returns the reason of the first [Error] in err's tree, or Plain if there is none.
+// FromError returns the reason of the first [Error] in err's tree, or Unspecified if there is none.
 func Of(err error) Reason {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Reason

@@ -23,7 +23,7 @@ const (
 	BatchTooLarge                      // larger than a log entry may be
 	InvalidBatch                       // the batch is malformed
 	CorruptBatch                       // the batch checksum is wrong
-	UnknownTopic                       // deleted, or never created
+	UnknownTopic                       // the topic was deleted or never created
 	UnknownPartition                   // the topic has no such partition
 	UnknownGroup                       // no Raft group has this ID
 	OffsetOutOfRange                   // before the log start offset or after the log end
@@ -31,7 +31,7 @@ const (
 	NotEnoughNodes                     // fewer nodes than the replication factor
 	InvalidArgument                    // a request field is invalid; the error names it
 	StoreChanged                       // the node registered with another data directory
-	StaleStart                         // the node has registered a later start
+	StaleStart                         // a later run of this node has already registered
 	StoreCopied                        // two nodes run on copies of one data directory
 	UnknownNode                        // no node has this ID
 	NodeRemoved                        // the node was removed permanently
@@ -104,7 +104,7 @@ var reasonNames = [Count]string{
 	QuotaExceeded: "QUOTA_EXCEEDED",
 }
 
-// Named returns the reason with the given name, or Plain if there is none.
+// FromName returns the reason with the given name, or Unspecified if there is none.
 func Named(name string) Reason {
 	for r := Plain + 1; r < Count; r++ {
 		if reasonNames[r] == name {

@@ -17,7 +17,7 @@ type RefusedError struct{ Name, Why string }
 
 func (e *RefusedError) Error() string { return e.Name + " " + e.Why }
 
-func refused(name, format string, args ...any) error {
+func newRefusedError(name, format string, args ...any) error {
 	return &RefusedError{name, fmt.Sprintf(format, args...)}
 }
 
@@ -30,7 +30,7 @@ func Find(name string) (*Setting, bool) {
 	return &All[i], true
 }
 
-// Of returns the effective value of s for t, and whether it was set explicitly.
+// EffectiveValue returns the effective value of s for t, and whether it was set explicitly.
 func (s *Setting) Of(t Topic) (value string, set bool) {
 	value, set = metadata.SettingOf(t.Config, s.Name)
 	held := s.defaultValue(t)
@@ -58,17 +58,17 @@ func MessageBytesMax(c *metav1.TopicConfig) int {
 	return 0
 }
 
-// Apply returns the config that results from applying changes to t. A change without a value resets
-// the setting to its default. Any error is a *RefusedError, and then no change applies.
-// min.insync.replicas is validated even if it is unchanged, because t's replication factor may have
-// changed.
+// Apply returns the config of topic t after the given changes. A change without a value resets the
+// setting to its default. If any change is invalid, Apply returns a *RefusedError and applies none.
+//
+// min.insync.replicas is always validated, because the replication factor may have changed.
 func Apply(t Topic, changes []*metav1.TopicSetting) (*metav1.TopicConfig, error) {
 	for i, c := range changes {
 		if _, ok := Find(c.GetName()); !ok {
-			return nil, refused(c.GetName(), "is not a Kafka 4.1 topic setting")
+			return nil, newRefusedError(c.GetName(), "is not a Kafka 4.1 topic setting")
 		}
 		if slices.ContainsFunc(changes[:i], func(o *metav1.TopicSetting) bool { return o.GetName() == c.GetName() }) {
-			return nil, refused(c.GetName(), "is specified more than once")
+			return nil, newRefusedError(c.GetName(), "is specified more than once")
 		}
 	}
 	next := proto.CloneOf(t.Config)
@@ -89,7 +89,7 @@ func Apply(t Topic, changes []*metav1.TopicSetting) (*metav1.TopicConfig, error)
 	}
 	applyRetention(t.Config, next, changes)
 	if policy, _ := metadata.SettingOf(next, metadata.CleanupPolicy); policy == metadata.CompactedPolicy && (next.GetRetentionMs() != 0 || next.GetRetentionBytes() != 0) {
-		return nil, refused(metadata.CleanupPolicy, "cannot be set to compact while the topic has a retention limit; to use cleanup.policy=compact, also set %s=-1 and %s=-1", RetentionMs, RetentionBytes)
+		return nil, newRefusedError(metadata.CleanupPolicy, "cannot be set to compact while the topic has a retention limit; to use cleanup.policy=compact, also set %s=-1 and %s=-1", RetentionMs, RetentionBytes)
 	}
 	return next, nil
 }
@@ -102,13 +102,13 @@ func (t Topic) validate(name, value string) error {
 		return nil
 	}
 	if s.Standing == Refused {
-		return refused(name, "cannot be set to %.40q; the only supported value is %q. %s", value, s.defaultValue(t), s.Means)
+		return newRefusedError(name, "cannot be set to %.40q; the only supported value is %q. %s", value, s.defaultValue(t), s.Means)
 	}
-	return refused(name, "cannot be set to %.40q. %s", value, s.Means)
+	return newRefusedError(name, "cannot be set to %.40q. %s", value, s.Means)
 }
 
-// applyRetention updates the dedicated retention fields of next. Unless retention.ms is set
-// explicitly, it follows the default of the cleanup policy.
+// applyRetention sets next.RetentionMs and next.RetentionBytes according to changes. Unless
+// retention.ms is set explicitly, it takes the default for the topic's cleanup policy.
 func applyRetention(before, next *metav1.TopicConfig, changes []*metav1.TopicSetting) {
 	_, aged := metadata.SettingOf(before, RetentionMs)
 	if !aged && formatLimit(before.GetRetentionMs()) == defaultRetentionMs(before) {
@@ -131,7 +131,7 @@ func parseLimit(v string) int64 { return max(0, parseNumber(v)) }
 
 func formatLimit(n int64) string {
 	if n == 0 {
-		return unlimited
+		return unlimitedValue
 	}
 	return strconv.FormatInt(n, 10)
 }

@@ -22,7 +22,7 @@ const (
 	List    Kind = 7
 )
 
-// Standing is the level of support for a setting.
+// SupportLevel is the level of support for a setting.
 type Standing uint8
 
 // The support levels.
@@ -37,19 +37,19 @@ type Topic struct {
 	Config *metav1.TopicConfig
 	// Replicas is the replication factor.
 	Replicas int
-	// BytesMax is the nodes' record size limit.
+	// RecordBytesMax is the nodes' record size limit.
 	BytesMax int
 }
 
 // Setting describes one Kafka topic setting.
 type Setting struct {
 	Name string
-	// Node is the name of the Kafka broker setting that provides the default, or empty if there is
-	// none.
+	// BrokerSettingName is the name of the Kafka broker setting that provides the default, or empty
+	// if there is none.
 	Node     string
 	Kind     Kind
 	Standing Standing
-	// Means explains to users what the setting does, what is already guaranteed, or why it is
+	// Description explains to users what the setting does, what is already guaranteed, or why it is
 	// unsupported.
 	Means string
 	// defaultValue returns the value that applies when none is set. accepts reports whether another
@@ -70,7 +70,7 @@ const (
 const RetentionDefault = 7 * 24 * time.Hour
 
 const (
-	unlimited           = "-1"
+	unlimitedValue      = "-1"
 	maxInt64Text        = "9223372036854775807"
 	noSegmentsText      = "This setting has no effect, because records are not stored in Kafka's segment files."
 	noTieredStorageText = "Tiered storage is not supported; all records are stored on the nodes."
@@ -80,41 +80,41 @@ const (
 // All lists every topic setting of Kafka 4.1, sorted by name.
 var All = []Setting{
 	{metadata.CleanupPolicy, "log.cleanup.policy", List, Acts, "The delete policy removes old records according to the retention limits. The compact policy keeps every record, because log compaction is not implemented, and cannot be used with retention limits. The two policies cannot be combined.",
-		fixedDefault("delete"), oneOf("delete", metadata.CompactedPolicy)},
+		fixedDefault("delete"), acceptOneOf("delete", metadata.CompactedPolicy)},
 	{"compression.gzip.level", "compression.gzip.level", Int, Refused, compressionText, fixedDefault("-1"), nil},
 	{"compression.lz4.level", "compression.lz4.level", Int, Refused, compressionText, fixedDefault("9"), nil},
 	{"compression.type", "compression.type", String, Refused, compressionText, fixedDefault("producer"), nil},
 	{"compression.zstd.level", "compression.zstd.level", Int, Refused, compressionText, fixedDefault("3"), nil},
-	{"delete.retention.ms", "log.cleaner.delete.retention.ms", Long, Promised, "Tombstones are kept as long as any other record. If cleanup.policy is compact, tombstones are kept forever.", fixedDefault("86400000"), atLeast(0)},
-	{"file.delete.delay.ms", "log.segment.delete.delay.ms", Long, Promised, noSegmentsText, fixedDefault("60000"), atLeast(0)},
-	{"flush.messages", "log.flush.interval.messages", Long, Promised, "Every record is fsynced on a majority of replicas before it is acknowledged.", fixedDefault("1"), atLeast(1)},
-	{"flush.ms", "log.flush.interval.ms", Long, Promised, "Every record is fsynced on a majority of replicas before it is acknowledged.", fixedDefault("0"), atLeast(0)},
+	{"delete.retention.ms", "log.cleaner.delete.retention.ms", Long, Promised, "Tombstones are kept as long as any other record. If cleanup.policy is compact, tombstones are kept forever.", fixedDefault("86400000"), acceptAtLeast(0)},
+	{"file.delete.delay.ms", "log.segment.delete.delay.ms", Long, Promised, noSegmentsText, fixedDefault("60000"), acceptAtLeast(0)},
+	{"flush.messages", "log.flush.interval.messages", Long, Promised, "Every record is fsynced on a majority of replicas before it is acknowledged.", fixedDefault("1"), acceptAtLeast(1)},
+	{"flush.ms", "log.flush.interval.ms", Long, Promised, "Every record is fsynced on a majority of replicas before it is acknowledged.", fixedDefault("0"), acceptAtLeast(0)},
 	{"follower.replication.throttled.replicas", "", List, Refused, "Replication cannot be throttled per topic. To limit how fast data is copied to new replicas, start the nodes with --snapshot-rate.", fixedDefault(""), nil},
-	{"index.interval.bytes", "log.index.interval.bytes", Int, Promised, noSegmentsText, fixedDefault("4096"), atLeast(0)},
-	{"internal.segment.bytes", "", Int, Promised, noSegmentsText, fixedDefault("1073741824"), atLeast(1)},
+	{"index.interval.bytes", "log.index.interval.bytes", Int, Promised, noSegmentsText, fixedDefault("4096"), acceptAtLeast(0)},
+	{"internal.segment.bytes", "", Int, Promised, noSegmentsText, fixedDefault("1073741824"), acceptAtLeast(1)},
 	{"leader.replication.throttled.replicas", "", List, Refused, "Replication cannot be throttled per topic. To limit how fast data is copied to new replicas, start the nodes with --snapshot-rate.", fixedDefault(""), nil},
 	{"local.retention.bytes", "log.local.retention.bytes", Long, Refused, noTieredStorageText, fixedDefault("-2"), nil},
 	{"local.retention.ms", "log.local.retention.ms", Long, Refused, noTieredStorageText, fixedDefault("-2"), nil},
 	{"max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms", Long, Refused, "Log compaction is not implemented, so a newer record never removes an older record with the same key.", fixedDefault(maxInt64Text), nil},
 	{MaxMessageBytes, "message.max.bytes", Int, Acts, "The maximum size in bytes of a record batch, measured after the producer has compressed it. The value cannot exceed the limit set by the node flag --record-bytes-max.",
-		func(t Topic) string { return strconv.Itoa(t.BytesMax) }, func(t Topic, v string) bool { return atLeast(1)(t, v) && parseNumber(v) <= int64(t.BytesMax) }},
+		func(t Topic) string { return strconv.Itoa(t.BytesMax) }, func(t Topic, v string) bool { return acceptAtLeast(1)(t, v) && parseNumber(v) <= int64(t.BytesMax) }},
 	{"message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms", Long, Refused, "Records are accepted regardless of their timestamps.", fixedDefault(maxInt64Text), nil},
 	{"message.timestamp.before.max.ms", "log.message.timestamp.before.max.ms", Long, Refused, "Records are accepted regardless of their timestamps.", fixedDefault(maxInt64Text), nil},
 	{"message.timestamp.type", "log.message.timestamp.type", String, Refused, "Records always keep the timestamp that the producer set.", fixedDefault("CreateTime"), nil},
 	{"min.cleanable.dirty.ratio", "log.cleaner.min.cleanable.ratio", Double, Refused, "Log compaction is not implemented, so a newer record never removes an older record with the same key.", fixedDefault("0.5"), nil},
-	{"min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", Long, Promised, "Log compaction is not implemented, so a newer record never removes an older record with the same key.", fixedDefault("0"), atLeast(0)},
+	{"min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", Long, Promised, "Log compaction is not implemented, so a newer record never removes an older record with the same key.", fixedDefault("0"), acceptAtLeast(0)},
 	{MinInsync, "min.insync.replicas", Int, Promised, "A record is acknowledged once a majority of replicas has it on disk, regardless of the producer's acks setting. min.insync.replicas cannot be set higher than that majority.",
-		func(t Topic) string { return strconv.Itoa(t.majority()) }, func(t Topic, v string) bool { return atLeast(1)(t, v) && parseNumber(v) <= int64(t.majority()) }},
-	{"preallocate", "log.preallocate", Boolean, Promised, noSegmentsText, fixedDefault("false"), oneOf("false", "true")},
-	{"remote.log.copy.disable", "", Boolean, Promised, noTieredStorageText, fixedDefault("false"), oneOf("false", "true")},
-	{"remote.log.delete.on.disable", "", Boolean, Promised, noTieredStorageText, fixedDefault("false"), oneOf("false", "true")},
+		func(t Topic) string { return strconv.Itoa(t.majority()) }, func(t Topic, v string) bool { return acceptAtLeast(1)(t, v) && parseNumber(v) <= int64(t.majority()) }},
+	{"preallocate", "log.preallocate", Boolean, Promised, noSegmentsText, fixedDefault("false"), acceptOneOf("false", "true")},
+	{"remote.log.copy.disable", "", Boolean, Promised, noTieredStorageText, fixedDefault("false"), acceptOneOf("false", "true")},
+	{"remote.log.delete.on.disable", "", Boolean, Promised, noTieredStorageText, fixedDefault("false"), acceptOneOf("false", "true")},
 	{"remote.storage.enable", "", Boolean, Refused, noTieredStorageText, fixedDefault("false"), nil},
-	{RetentionBytes, "log.retention.bytes", Long, Acts, "The oldest records are deleted while a partition is larger than this many bytes; -1 means no size limit.", fixedDefault(unlimited), validRetention},
+	{RetentionBytes, "log.retention.bytes", Long, Acts, "The oldest records are deleted while a partition is larger than this many bytes; -1 means no size limit.", fixedDefault(unlimitedValue), validRetention},
 	{RetentionMs, "log.retention.ms", Long, Acts, "Records are deleted this many milliseconds after they were stored; -1 means no time limit.", func(t Topic) string { return defaultRetentionMs(t.Config) }, validRetention},
-	{"segment.bytes", "log.segment.bytes", Int, Promised, noSegmentsText, fixedDefault("1073741824"), atLeast(1)},
-	{"segment.index.bytes", "log.index.size.max.bytes", Int, Promised, noSegmentsText, fixedDefault("10485760"), atLeast(0)},
-	{"segment.jitter.ms", "log.roll.jitter.ms", Long, Promised, noSegmentsText, fixedDefault("0"), atLeast(0)},
-	{"segment.ms", "log.roll.ms", Long, Promised, noSegmentsText, fixedDefault("604800000"), atLeast(1)},
+	{"segment.bytes", "log.segment.bytes", Int, Promised, noSegmentsText, fixedDefault("1073741824"), acceptAtLeast(1)},
+	{"segment.index.bytes", "log.index.size.max.bytes", Int, Promised, noSegmentsText, fixedDefault("10485760"), acceptAtLeast(0)},
+	{"segment.jitter.ms", "log.roll.jitter.ms", Long, Promised, noSegmentsText, fixedDefault("0"), acceptAtLeast(0)},
+	{"segment.ms", "log.roll.ms", Long, Promised, noSegmentsText, fixedDefault("604800000"), acceptAtLeast(1)},
 	{"unclean.leader.election.enable", "unclean.leader.election.enable", Boolean, Refused, "Only a replica that has all acknowledged records can become the leader.", fixedDefault("false"), nil},
 }
 
@@ -122,7 +122,7 @@ func (t Topic) majority() int { return t.Replicas/2 + 1 }
 
 func fixedDefault(value string) func(Topic) string { return func(Topic) string { return value } }
 
-func oneOf(values ...string) func(Topic, string) bool {
+func acceptOneOf(values ...string) func(Topic, string) bool {
 	return func(_ Topic, v string) bool {
 		for _, held := range values {
 			if v == held {
@@ -133,12 +133,12 @@ func oneOf(values ...string) func(Topic, string) bool {
 	}
 }
 
-func atLeast(least int64) func(Topic, string) bool {
+func acceptAtLeast(least int64) func(Topic, string) bool {
 	return func(_ Topic, v string) bool { return parseNumber(v) >= least }
 }
 
 // validRetention accepts -1 (unlimited) and positive limits. A limit of 0 would retain nothing.
-func validRetention(_ Topic, v string) bool { return v == unlimited || parseNumber(v) >= 1 }
+func validRetention(_ Topic, v string) bool { return v == unlimitedValue || parseNumber(v) >= 1 }
 
 // parseNumber parses v as an integer. It returns math.MinInt64, which fails every range check, if v
 // is not one.
@@ -154,7 +154,7 @@ func parseNumber(v string) int64 {
 // otherwise Kafka's default.
 func defaultRetentionMs(c *metav1.TopicConfig) string {
 	if policy, _ := metadata.SettingOf(c, metadata.CleanupPolicy); policy == metadata.CompactedPolicy {
-		return unlimited
+		return unlimitedValue
 	}
 	return strconv.FormatInt(RetentionDefault.Milliseconds(), 10)
 }

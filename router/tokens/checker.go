@@ -13,13 +13,14 @@ import (
 
 const (
 	reloadInterval = 10 * time.Minute // between reloads of the keys
-	retryInterval  = 10 * time.Second // after a failed reload; also the minimum between reloads
-	clockLeeway    = 30 * time.Second // how far the issuer's clock may be ahead
+	// Delay after a failed reload, and minimum gap between reloads.
+	retryInterval = 10 * time.Second
+	clockLeeway   = 30 * time.Second // how far the issuer's clock may be ahead
 )
 
-// algorithms lists the accepted signature algorithms, all asymmetric. With a symmetric one, anyone
-// who can verify a token could also forge one.
-var algorithms = []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA}
+// allowedAlgorithms lists the accepted signature algorithms, all asymmetric. With a symmetric one,
+// anyone who can verify a token could also forge one.
+var allowedAlgorithms = []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA}
 
 // Checker verifies JSON Web Tokens.
 type Checker struct {
@@ -38,13 +39,13 @@ func New(ctx context.Context, cfg Config) (*Checker, error) {
 	if isURL(cfg.Keys) {
 		return c, nil
 	}
-	return c, c.reload(ctx)
+	return c, c.reloadKeys(ctx)
 }
 
-func (c *Checker) reload(ctx context.Context) error {
+func (c *Checker) reloadKeys(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	keys, err := c.cfg.load(ctx)
+	keys, err := c.cfg.loadKeys(ctx)
 	if err == nil {
 		c.keys.Store(&keys)
 	}
@@ -55,7 +56,7 @@ func (c *Checker) reload(ctx context.Context) error {
 func (c *Checker) Watch(ctx context.Context) {
 	for {
 		next := reloadInterval
-		if err := c.reload(ctx); err != nil && ctx.Err() == nil {
+		if err := c.reloadKeys(ctx); err != nil && ctx.Err() == nil {
 			next = retryInterval
 			c.cfg.Logger.Warn("cannot load the OAuth signing keys; any previously loaded keys remain in use", "from", c.cfg.Keys, "err", err)
 		}
@@ -85,7 +86,7 @@ func (c *Checker) waitForReload(ctx context.Context, next time.Duration) bool {
 	return true
 }
 
-// Holder is the user that a token identifies, with the token's expiry time.
+// TokenIdentity is the user that a token identifies, with the token's expiry time.
 type Holder struct {
 	User  string
 	Until time.Time
@@ -95,40 +96,40 @@ type Holder struct {
 // client.
 var ErrInvalid = errors.New("invalid_token") // the error code of RFC 6750
 
-func invalid(format string, args ...any) error {
+func invalidTokenError(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...))
 }
 
 // Check verifies a token and returns its holder.
 func (c *Checker) Check(token string) (h Holder, err error) {
-	t, err := jwt.ParseSigned(token, algorithms)
+	t, err := jwt.ParseSigned(token, allowedAlgorithms)
 	if err != nil || len(t.Headers) != 1 {
-		return h, invalid("the token is not a JSON Web Token signed with an asymmetric algorithm (RS, PS, ES or EdDSA)")
+		return h, invalidTokenError("the token is not a JSON Web Token signed with an asymmetric algorithm (RS, PS, ES or EdDSA)")
 	}
 	all := map[string]any{}
-	if err := c.verify(t, &all); err != nil {
+	if err := c.verifySignature(t, &all); err != nil {
 		return h, err
 	}
 	var claims jwt.Claims
-	// Verify has already checked the signature.
+	// Skipping verification is safe, because c.verify has already checked the signature.
 	if err := t.UnsafeClaimsWithoutVerification(&claims); err != nil {
-		return h, invalid("cannot parse the token's claims: %v", err)
+		return h, invalidTokenError("cannot parse the token's claims: %v", err)
 	}
 	if err := c.validateClaims(claims, time.Now()); err != nil {
 		return h, err
 	}
 	name, ok := all[c.cfg.UserClaim].(string)
 	if !ok || name == "" {
-		return h, invalid("the token has no user name in claim %s", c.cfg.UserClaim)
+		return h, invalidTokenError("the token has no user name in claim %s", c.cfg.UserClaim)
 	}
 	return Holder{name, claims.Expiry.Time()}, nil
 }
 
-// verify checks the token's signature and, if it is valid, decodes the claims.
-func (c *Checker) verify(t *jwt.JSONWebToken, claims any) error {
+// verifySignature checks the token's signature and, if it is valid, decodes the claims.
+func (c *Checker) verifySignature(t *jwt.JSONWebToken, claims any) error {
 	keys := c.keys.Load()
 	if keys == nil {
-		return invalid("cannot verify the token: the node has not loaded the issuer's signing keys yet")
+		return invalidTokenError("cannot verify the token: the node has not loaded the issuer's signing keys yet")
 	}
 	id := t.Headers[0].KeyID
 	candidates := keysWithID(*keys, id)
@@ -138,31 +139,31 @@ func (c *Checker) verify(t *jwt.JSONWebToken, claims any) error {
 		}
 	}
 	if len(candidates) > 0 {
-		return invalid("the token's signature is invalid")
+		return invalidTokenError("the token's signature is invalid")
 	}
 	select {
 	case c.reloadWanted <- struct{}{}:
 	default: // a reload is already requested
 	}
-	return invalid("the token's signing key ID %.80q is unknown; the node will reload the issuer's signing keys within %v", id, retryInterval)
+	return invalidTokenError("the token's signing key ID %.80q is unknown; the node will reload the issuer's signing keys within %v", id, retryInterval)
 }
 
 // validateClaims checks a token's validity period, issuer and audience.
 func (c *Checker) validateClaims(claims jwt.Claims, now time.Time) error {
 	if claims.Expiry == nil {
-		return invalid("the token has no expiration time (exp claim)")
+		return invalidTokenError("the token has no expiration time (exp claim)")
 	}
 	if !now.Before(claims.Expiry.Time()) {
-		return invalid("the token has expired")
+		return invalidTokenError("the token has expired")
 	}
 	err := claims.ValidateWithLeeway(jwt.Expected{Issuer: c.cfg.Issuer, AnyAudience: jwt.Audience{c.cfg.Audience}, Time: now}, clockLeeway)
 	switch {
 	case errors.Is(err, jwt.ErrInvalidIssuer):
-		return invalid("the token's issuer %.80q does not match --oauth-issuer", claims.Issuer)
+		return invalidTokenError("the token's issuer %.80q does not match --oauth-issuer", claims.Issuer)
 	case errors.Is(err, jwt.ErrInvalidAudience):
-		return invalid("the token's audience %.80q does not include the value of --oauth-audience", []string(claims.Audience))
+		return invalidTokenError("the token's audience %.80q does not include the value of --oauth-audience", []string(claims.Audience))
 	case err != nil:
-		return invalid("the token is not valid yet")
+		return invalidTokenError("the token is not valid yet")
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ func (c Config) Validate(bad func(string, ...any)) {
 		bad("--oauth-audience is missing: when --oauth-keys is set, you must also set the audience (aud claim) that the node expects in tokens")
 	}
 	if !isURL(c.Keys) {
-		if _, err := c.load(context.Background()); err != nil {
+		if _, err := c.loadKeys(context.Background()); err != nil {
 			bad("--oauth-keys: %v", err)
 		}
 		return

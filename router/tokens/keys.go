@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	keysBytesMax = 1 << 20
-	keysMax      = 1024             // keys per key set
-	fetchTimeout = 10 * time.Second // for the whole request, including the body
+	keySetBytesMax = 1 << 20
+	keysMax        = 1024             // keys per key set
+	fetchTimeout   = 10 * time.Second // for the whole request, including the body
 )
 
-// readKeys returns the public signing keys of a JSON Web Key Set. It skips keys of unknown types,
-// as RFC 7517 recommends.
-func readKeys(text []byte) ([]jose.JSONWebKey, error) {
+// parseKeySet returns the public signing keys of a JSON Web Key Set. It skips keys of unknown
+// types, as RFC 7517 recommends.
+func parseKeySet(text []byte) ([]jose.JSONWebKey, error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}
@@ -45,25 +45,25 @@ func readKeys(text []byte) ([]jose.JSONWebKey, error) {
 	return keys, nil
 }
 
-// load reads and parses the configured key set, of at most keysBytesMax bytes.
-func (c Config) load(ctx context.Context) ([]jose.JSONWebKey, error) {
-	from, err := c.open(ctx)
+// loadKeys reads and parses the configured key set, of at most keySetBytesMax bytes.
+func (c Config) loadKeys(ctx context.Context) ([]jose.JSONWebKey, error) {
+	from, err := c.openKeySource(ctx)
 	if err != nil {
 		return nil, err
 	}
-	text, err := io.ReadAll(io.LimitReader(from, keysBytesMax+1))
+	text, err := io.ReadAll(io.LimitReader(from, keySetBytesMax+1))
 	if err := errors.Join(err, from.Close()); err != nil {
 		return nil, err
 	}
-	if len(text) > keysBytesMax {
-		return nil, fmt.Errorf("tokens: the key set is larger than %d bytes", keysBytesMax)
+	if len(text) > keySetBytesMax {
+		return nil, fmt.Errorf("tokens: the key set is larger than %d bytes", keySetBytesMax)
 	}
-	return readKeys(text)
+	return parseKeySet(text)
 }
 
-// open opens the key file or URL. It follows no redirects, so keys come only from the configured
-// address.
-func (c Config) open(ctx context.Context) (io.ReadCloser, error) {
+// openKeySource opens the key file or URL. It follows no redirects, so keys come only from the
+// configured address.
+func (c Config) openKeySource(ctx context.Context) (io.ReadCloser, error) {
 	if !isURL(c.Keys) {
 		return os.Open(c.Keys)
 	}

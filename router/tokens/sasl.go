@@ -8,7 +8,7 @@ import (
 // ErrMalformed means that a client's message is not valid SASL OAUTHBEARER.
 var ErrMalformed = errors.New("tokens: malformed SASL OAUTHBEARER message: expected a bearer token as specified in RFC 7628")
 
-// Carried parses a client's first SASL OAUTHBEARER message. It returns the token and the
+// ParseOAuthBearer parses a client's first SASL OAUTHBEARER message. It returns the token and the
 // authorization identity, which is empty if the client acts as the token's own user. Other fields,
 // such as Kafka's extensions, are ignored.
 func Carried(message []byte) (token, as string, err error) {

@@ -58,10 +58,10 @@ func signToken(t testing.TB, algorithm jose.SignatureAlgorithm, key any, id stri
 	return token
 }
 
-// claims returns valid claims with the given changes applied. A nil value removes a claim.
-func claims(change map[string]any) map[string]any {
+// validClaimsWith returns valid claims with the given changes applied. A nil value removes a claim.
+func validClaimsWith(change map[string]any) map[string]any {
 	all := map[string]any{"iss": "https://issuer", "aud": []string{"else", "multiraftd"}, "sub": "ada", "exp": time.Now().Add(time.Hour).Unix()}
-	for name, value := range change { // in any order
+	for name, value := range change { // claims are independent, so order does not matter
 		if all[name] = value; value == nil {
 			delete(all, name)
 		}
@@ -82,25 +82,25 @@ func TestCheckVerifiesSignatureAndClaims(t *testing.T) {
 	key, other, secret := newKey(t), newKey(t), []byte(strings.Repeat("secret", 6))
 	c := newChecker(t, marshalKeySet(t, publicJWK(key, "one"), jose.JSONWebKey{Key: secret, KeyID: "shared"}))
 	in := func(d time.Duration) int64 { return time.Now().Add(d).Unix() }
-	unsigned := "eyJhbGciOiJub25lIn0." + strings.Split(signToken(t, jose.ES256, key, "one", claims(nil)), ".")[1] + "."
+	unsigned := "eyJhbGciOiJub25lIn0." + strings.Split(signToken(t, jose.ES256, key, "one", validClaimsWith(nil)), ".")[1] + "."
 	for _, tt := range []struct{ token, user, says string }{
-		{signToken(t, jose.ES256, key, "one", claims(nil)), "ada", ""},
-		{signToken(t, jose.ES256, key, "", claims(map[string]any{"aud": "multiraftd"})), "ada", ""},
-		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"nbf": in(10 * time.Second), "iat": in(10 * time.Second)})), "ada", ""},
-		{signToken(t, jose.ES256, other, "one", claims(nil)), "", "signature is invalid"},
-		{signToken(t, jose.ES256, other, "two", claims(nil)), "", `signing key ID "two" is unknown`},
-		{signToken(t, jose.HS256, secret, "shared", claims(nil)), "", "signed with an asymmetric algorithm"},
+		{signToken(t, jose.ES256, key, "one", validClaimsWith(nil)), "ada", ""},
+		{signToken(t, jose.ES256, key, "", validClaimsWith(map[string]any{"aud": "multiraftd"})), "ada", ""},
+		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"nbf": in(10 * time.Second), "iat": in(10 * time.Second)})), "ada", ""},
+		{signToken(t, jose.ES256, other, "one", validClaimsWith(nil)), "", "signature is invalid"},
+		{signToken(t, jose.ES256, other, "two", validClaimsWith(nil)), "", `signing key ID "two" is unknown`},
+		{signToken(t, jose.HS256, secret, "shared", validClaimsWith(nil)), "", "signed with an asymmetric algorithm"},
 		{unsigned, "", "signed with an asymmetric algorithm"},
 		{"x.y.z", "", "not a JSON Web Token"},
-		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"iss": "https://issuer/"})), "", "does not match --oauth-issuer"},
-		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"iss": nil})), "", "does not match --oauth-issuer"},
-		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"aud": "else"})), "", "does not include the value of --oauth-audience"},
-		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"aud": nil})), "", "does not include the value of --oauth-audience"},
-		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"exp": nil})), "", "no expiration time"},
-		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"exp": in(-time.Second)})), "", "has expired"},
-		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"nbf": in(time.Minute)})), "", "not valid yet"},
-		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"sub": nil})), "", "no user name in claim sub"},
-		{signToken(t, jose.ES256, key, "one", claims(map[string]any{"sub": 7})), "", "cannot parse"},
+		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"iss": "https://issuer/"})), "", "does not match --oauth-issuer"},
+		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"iss": nil})), "", "does not match --oauth-issuer"},
+		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"aud": "else"})), "", "does not include the value of --oauth-audience"},
+		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"aud": nil})), "", "does not include the value of --oauth-audience"},
+		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"exp": nil})), "", "no expiration time"},
+		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"exp": in(-time.Second)})), "", "has expired"},
+		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"nbf": in(time.Minute)})), "", "not valid yet"},
+		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"sub": nil})), "", "no user name in claim sub"},
+		{signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"sub": 7})), "", "cannot parse"},
 	} {
 		h, err := c.Check(tt.token)
 		if (err == nil) != (tt.says == "") || h.User != tt.user || err != nil && (!errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), tt.says)) {
@@ -113,7 +113,7 @@ func TestCheckUsesCustomUserClaim(t *testing.T) {
 	key := newKey(t)
 	c := newChecker(t, marshalKeySet(t, publicJWK(key, "one")))
 	c.cfg.UserClaim = "azp"
-	if h, err := c.Check(signToken(t, jose.ES256, key, "one", claims(map[string]any{"azp": "billing"}))); err != nil || h.User != "billing" {
+	if h, err := c.Check(signToken(t, jose.ES256, key, "one", validClaimsWith(map[string]any{"azp": "billing"}))); err != nil || h.User != "billing" {
 		t.Errorf("got %v, %v", h, err)
 	}
 }
@@ -126,16 +126,16 @@ func TestLoadKeysFromURL(t *testing.T) {
 	}{
 		"a set": {func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(right) }, ""},
 		"a set that is too big": {func(w http.ResponseWriter, _ *http.Request) {
-			_, _ = w.Write(append(right, make([]byte, keysBytesMax)...))
+			_, _ = w.Write(append(right, make([]byte, keySetBytesMax)...))
 		}, "larger than"},
 		"another page": {func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/else", http.StatusFound) }, "302"},
 		"an error":     {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) }, "500"},
 		"nothing of use": {func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = w.Write([]byte(`{"keys": [{"kty": "oct", "k": "AAAA"}]}`))
 		}, "is a public signing key"},
-	} { // in any order
+	} { // cases are independent, so order does not matter
 		server := httptest.NewServer(http.HandlerFunc(tt.answer))
-		keys, err := Config{Keys: server.URL}.load(t.Context())
+		keys, err := Config{Keys: server.URL}.loadKeys(t.Context())
 		server.Close()
 		if tt.fails == "" && (err != nil || len(keys) != 1) || tt.fails != "" && (err == nil || !strings.Contains(err.Error(), tt.fails)) {
 			t.Errorf("%s: %d keys, %v", name, len(keys), err)
@@ -159,11 +159,11 @@ func TestKeysKeptWhenReloadFails(t *testing.T) {
 	defer server.Close()
 	c, err := New(t.Context(), Config{Keys: server.URL, Issuer: "https://issuer", Audience: "multiraftd", Logger: slog.New(slog.DiscardHandler)})
 	must(t, err)
-	token := signToken(t, jose.ES256, key, "one", claims(nil))
+	token := signToken(t, jose.ES256, key, "one", validClaimsWith(nil))
 	if _, err := c.Check(token); !errors.Is(err, ErrInvalid) {
 		t.Errorf("without keys: %v", err)
 	}
-	must(t, c.reload(t.Context()))
+	must(t, c.reloadKeys(t.Context()))
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() { defer close(ended); c.Watch(ctx) }()
@@ -182,7 +182,7 @@ func TestValidateRejectsUnsafeConfig(t *testing.T) {
 		"--oauth-audience is missing": {Keys: "https://host/keys", Issuer: "i"},
 		"or an https:// URL":          {Keys: "http://host/keys", Issuer: "i", Audience: "a"},
 		"no such file":                {Keys: filepath.Join(t.TempDir(), "none"), Issuer: "i", Audience: "a"},
-	} { // in any order
+	} { // cases are independent, so order does not matter
 		var faults []string
 		c.Validate(func(format string, args ...any) {
 			faults = append(faults, strings.TrimSpace(format)+" "+strings.TrimSpace(errorText(args)))
@@ -208,7 +208,7 @@ func TestParseOAuthBearerMessage(t *testing.T) {
 		"n,a=ada,\x01host=h\x01port=9092\x01auth=Bearer a.b.c\x01\x01":   "a.b.c for ada",
 		"n,a=a=2Cb=3D,\x01auth=bearer a.b.c\x01logicalCluster=x\x01\x01": "a.b.c for a,b=",
 		"n,,\x01\x01": "", "": "", "n,,": "", "y,,\x01auth=Bearer x\x01\x01": "", "n,b=x,\x01auth=Bearer x\x01\x01": "", "n,,\x01auth=Basic x\x01\x01": "", "n,,\x01auth=Bearer x\x01": "",
-	} { // in any order
+	} { // cases are independent, so order does not matter
 		token, as, err := Carried([]byte(message))
 		if got := token + " for " + as; err == nil && got != want || err != nil && want != "" {
 			t.Errorf("%q: got %q, %v; want %q", message, got, err, want)
@@ -233,7 +233,7 @@ func FuzzReadKeys(f *testing.F) {
 	f.Add(marshalKeySet(f, publicJWK(newKey(f), "one")))
 	f.Add([]byte(`{"keys": [{"kty": "oct", "k": "AAAA"}, {"kty": "RSA", "n": "AQAB", "e": "AQAB"}, {"kty": "OKP", "crv": "Ed25519", "x": "AA"}]}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		keys, err := readKeys(b)
+		keys, err := parseKeySet(b)
 		if err == nil && len(keys) == 0 || len(keys) > keysMax {
 			t.Errorf("%d keys, %v", len(keys), err)
 		}
