@@ -41,7 +41,7 @@ type (
 	ServerConfig = api.ServerConfig
 )
 
-// The actors that handle the services' requests.
+// These types make up the actor system that executes the requests of the gRPC services.
 type (
 	// Core is the deterministic part of a node: the Router actor and its children, which include
 	// the log writer, the clock and one actor per replica.
@@ -60,7 +60,7 @@ type (
 	// Hosted is a handle to a replica on this node.
 	Hosted = dispatch.Hosted
 	// Routed is a message addressed to this node's replica of a Raft group. If the node has no such
-	// replica, the request fails with [ErrNotHosted].
+	// replica, the sender receives [ErrNotHosted].
 	Routed = dispatch.Routed
 	// Liveness is an immutable snapshot of how recently this node received a message from each of
 	// the other nodes.
@@ -85,7 +85,7 @@ func NewServer(lis net.Listener, cfg ServerConfig, services ...Service) *Server 
 }
 
 // TraceCalls returns an interceptor that starts a span for each unary call whose trace context is
-// sampled. The interceptor skips AppendOnce, which records its own spans.
+// sampled. The interceptor skips the AppendOnce RPC, whose handler records its own spans.
 func TraceCalls(tracer actors.Tracer) grpc.UnaryServerInterceptor { return api.TraceCalls(tracer) }
 
 // IsRetriable reports whether a request that failed with err may succeed if it is sent again, to

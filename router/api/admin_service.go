@@ -10,81 +10,81 @@ import (
 type adminService struct{ *serviceDeps }
 
 func (s *adminService) CreateTopic(ctx context.Context, req *multiraftv1.CreateTopicRequest) (*multiraftv1.CreateTopicResponse, error) {
-	return handle(ctx, req, s.broker.Topics.CreateTopic)
+	return callBroker(ctx, req, s.broker.Topics.CreateTopic)
 }
 
 func (s *adminService) AlterTopic(ctx context.Context, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
-	return handle(ctx, req, s.broker.Topics.AlterTopic)
+	return callBroker(ctx, req, s.broker.Topics.AlterTopic)
 }
 
 func (s *adminService) AddPartitions(ctx context.Context, req *multiraftv1.AddPartitionsRequest) (*multiraftv1.AddPartitionsResponse, error) {
-	return handle(ctx, req, s.broker.Topics.AddPartitions)
+	return callBroker(ctx, req, s.broker.Topics.AddPartitions)
 }
 
 func (s *adminService) ListTopics(ctx context.Context, req *multiraftv1.ListTopicsRequest) (*multiraftv1.ListTopicsResponse, error) {
-	return handle(ctx, req, s.broker.Topics.ListTopics)
+	return callBroker(ctx, req, s.broker.Topics.ListTopics)
 }
 
 func (s *adminService) DeleteTopic(ctx context.Context, req *multiraftv1.DeleteTopicRequest) (*multiraftv1.DeleteTopicResponse, error) {
-	return handle(ctx, req, s.broker.Topics.DeleteTopic)
+	return callBroker(ctx, req, s.broker.Topics.DeleteTopic)
 }
 
 func (s *adminService) UndeleteTopic(ctx context.Context, req *multiraftv1.UndeleteTopicRequest) (*multiraftv1.UndeleteTopicResponse, error) {
-	return handle(ctx, req, s.broker.Topics.UndeleteTopic)
+	return callBroker(ctx, req, s.broker.Topics.UndeleteTopic)
 }
 
 func (s *adminService) ListDeletedTopics(ctx context.Context, req *multiraftv1.ListDeletedTopicsRequest) (*multiraftv1.ListDeletedTopicsResponse, error) {
-	return handle(ctx, req, s.broker.Topics.ListDeletedTopics)
+	return callBroker(ctx, req, s.broker.Topics.ListDeletedTopics)
 }
 
 func (s *adminService) KeepDeletedTopics(ctx context.Context, req *multiraftv1.KeepDeletedTopicsRequest) (*multiraftv1.KeepDeletedTopicsResponse, error) {
-	return handle(ctx, req, s.broker.Topics.KeepDeletedTopics)
+	return callBroker(ctx, req, s.broker.Topics.KeepDeletedTopics)
 }
 
 func (s *adminService) MovePartition(ctx context.Context, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
-	return handle(ctx, req, s.broker.Placement.MovePartition)
+	return callBroker(ctx, req, s.broker.Placement.MovePartition)
 }
 
 func (s *adminService) TransferLeader(ctx context.Context, req *multiraftv1.TransferLeaderRequest) (*multiraftv1.TransferLeaderResponse, error) {
-	return handle(ctx, req, s.broker.Placement.TransferLeader)
+	return callBroker(ctx, req, s.broker.Placement.TransferLeader)
 }
 
 func (s *adminService) RegisterNode(ctx context.Context, req *multiraftv1.RegisterNodeRequest) (*multiraftv1.RegisterNodeResponse, error) {
-	return handle(ctx, req, s.broker.Nodes.RegisterNode)
+	return callBroker(ctx, req, s.broker.Nodes.RegisterNode)
 }
 
 func (s *adminService) JoinNode(ctx context.Context, req *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error) {
-	return handle(ctx, req, s.broker.Nodes.JoinNode)
+	return callBroker(ctx, req, s.broker.Nodes.JoinNode)
 }
 
 func (s *adminService) DrainNode(ctx context.Context, req *multiraftv1.DrainNodeRequest) (*multiraftv1.DrainNodeResponse, error) {
-	return handle(ctx, req, s.broker.Nodes.DrainNode)
+	return callBroker(ctx, req, s.broker.Nodes.DrainNode)
 }
 
 func (s *adminService) RemoveNode(ctx context.Context, req *multiraftv1.RemoveNodeRequest) (*multiraftv1.RemoveNodeResponse, error) {
-	return handle(ctx, req, s.broker.Nodes.RemoveNode)
+	return callBroker(ctx, req, s.broker.Nodes.RemoveNode)
 }
 
 func (s *adminService) FinalizeUpgrade(ctx context.Context, req *multiraftv1.FinalizeUpgradeRequest) (*multiraftv1.FinalizeUpgradeResponse, error) {
-	return handle(ctx, req, s.broker.Nodes.FinalizeUpgrade)
+	return callBroker(ctx, req, s.broker.Nodes.FinalizeUpgrade)
 }
 
 func (s *adminService) NodeStatus(ctx context.Context, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
-	return handle(ctx, req, s.broker.Status.NodeStatus)
+	return callBroker(ctx, req, s.broker.Status.NodeStatus)
 }
 
 func (s *adminService) DescribeGroup(ctx context.Context, req *multiraftv1.DescribeGroupRequest) (*multiraftv1.DescribeGroupResponse, error) {
-	return handle(ctx, req, s.broker.Status.DescribeGroup)
+	return callBroker(ctx, req, s.broker.Status.DescribeGroup)
 }
 
 func (s *adminService) ClusterStatus(ctx context.Context, req *multiraftv1.ClusterStatusRequest) (*multiraftv1.ClusterStatusResponse, error) {
-	return handle(ctx, req, s.broker.Status.ClusterStatus)
+	return callBroker(ctx, req, s.broker.Status.ClusterStatus)
 }
 
 func (s *adminService) ClusterHealth(ctx context.Context, req *multiraftv1.ClusterHealthRequest) (*multiraftv1.ClusterHealthResponse, error) {
-	return handle(ctx, req, s.broker.Status.ClusterHealth)
+	return callBroker(ctx, req, s.broker.Status.ClusterHealth)
 }
 
 func (s *adminService) CanStop(ctx context.Context, req *multiraftv1.CanStopRequest) (*multiraftv1.CanStopResponse, error) {
-	return handle(ctx, req, s.broker.Status.CanStop)
+	return callBroker(ctx, req, s.broker.Status.CanStop)
 }

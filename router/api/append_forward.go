@@ -16,24 +16,24 @@ import (
 // forwardBytesMax limits the size of a forwarded message. A single larger item is sent on its own.
 const forwardBytesMax = 1 << 20
 
-// forwardStream forwards the items of one client's Append stream to one other node, which leads
-// their partitions. It opens its own Append stream to that node. Its goroutines exit before the
-// handler of the client's stream returns.
+// forwardStream forwards items from one client's Append stream to the node that leads their
+// partitions, over a separate Append stream. Its goroutines exit before the handler of the client's
+// stream returns.
 //
 // If the stream breaks, items that were sent but have no result fail with OUTCOME_UNKNOWN. Unsent
 // items fail with NO_LEADER, because they were definitely not stored. The next item for that node
 // starts a new forwardStream.
 type forwardStream struct {
-	st   *appendStream
-	node raftcore.NodeID
-	wake chan struct{}
+	clientStream *appendStream
+	node         raftcore.NodeID
+	wakeSender   chan struct{}
 
-	mu         sync.Mutex
-	queue      []*multiraftv1.AppendItem // unsent items, renumbered with this stream's request IDs
-	pending    map[uint64]*pendingItem   // queued and sent items, by this stream's request ID
-	lastSentID uint64                    // the highest request ID that was passed to gRPC
-	lastID     uint64
-	broken     bool
+	mu             sync.Mutex
+	queue          []*multiraftv1.AppendItem // unsent items, with this stream's request IDs
+	pending        map[uint64]*pendingItem   // queued and sent items, by this stream's request ID
+	lastSentID     uint64                    // the highest request ID that was passed to gRPC
+	lastAssignedID uint64
+	broken         bool
 }
 
 // forward counts an item against this node's in-flight limits and queues it for node n.
@@ -41,12 +41,12 @@ func (st *appendStream) forward(n raftcore.NodeID, pi *pendingItem, it *multiraf
 	if err := st.pipeline.Reserve(&pi.Append, it); err != nil {
 		return err
 	}
-	st.s.cfg.Counters.Forwarded.Add(1)
+	st.service.cfg.Counters.Forwarded.Add(1)
 	if pi.Span != nil {
 		pi.traceForward(n, it)
 	}
 	for {
-		f := st.forwardTo(n)
+		f := st.forwardStreamTo(n)
 		if f == nil {
 			pi.Release()
 			return errStopping() // the client has disconnected and will not receive this error
@@ -54,32 +54,32 @@ func (st *appendStream) forward(n raftcore.NodeID, pi *pendingItem, it *multiraf
 		if f.add(pi, it) {
 			return nil
 		}
-		st.removeForward(f)
+		st.removeForwardStream(f)
 	}
 }
 
-// forwardTo returns the stream to node n, and starts it if necessary. It returns nil if the handler
-// is returning.
-func (st *appendStream) forwardTo(n raftcore.NodeID) *forwardStream {
+// forwardStreamTo returns the forwarding stream to node n, and starts it if necessary. It returns
+// nil if the client's stream is closing.
+func (st *appendStream) forwardStreamTo(n raftcore.NodeID) *forwardStream {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if st.closed {
 		return nil
 	}
-	f := st.forwards[n]
+	f := st.forwardStreams[n]
 	if f == nil {
-		f = &forwardStream{st: st, node: n, wake: make(chan struct{}, 1), pending: map[uint64]*pendingItem{}}
-		st.forwards[n] = f
+		f = &forwardStream{clientStream: st, node: n, wakeSender: make(chan struct{}, 1), pending: map[uint64]*pendingItem{}}
+		st.forwardStreams[n] = f
 		st.forwardLoops.Go(f.run)
 	}
 	return f
 }
 
-func (st *appendStream) removeForward(f *forwardStream) {
+func (st *appendStream) removeForwardStream(f *forwardStream) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if st.forwards[f.node] == f {
-		delete(st.forwards, f.node)
+	if st.forwardStreams[f.node] == f {
+		delete(st.forwardStreams, f.node)
 	}
 }
 
@@ -89,30 +89,30 @@ func (f *forwardStream) add(pi *pendingItem, it *multiraftv1.AppendItem) bool {
 	if f.broken {
 		return false
 	}
-	f.lastID++
-	it.RequestId = f.lastID
+	f.lastAssignedID++
+	it.RequestId = f.lastAssignedID
 	f.queue = append(f.queue, it)
-	f.pending[f.lastID] = pi
-	notify(f.wake)
+	f.pending[f.lastAssignedID] = pi
+	notify(f.wakeSender)
 	return true
 }
 
 func (f *forwardStream) run() {
-	ctx, cancel := context.WithCancel(f.st.ctx)
-	err := f.exchange(ctx, cancel)
+	ctx, cancel := context.WithCancel(f.clientStream.ctx)
+	err := f.connectAndSend(ctx, cancel)
 	cancel()
-	f.st.removeForward(f)
+	f.clientStream.removeForwardStream(f)
 	f.failPending(err)
 }
 
-// exchange connects to the other node and sends items until the stream breaks. A second goroutine
-// receives the results.
-func (f *forwardStream) exchange(ctx context.Context, cancel context.CancelFunc) error {
-	conn, err := f.st.s.remote.connect(ctx, f.node)
+// connectAndSend connects to the other node and sends items until the stream breaks. A second
+// goroutine receives the results.
+func (f *forwardStream) connectAndSend(ctx context.Context, cancel context.CancelFunc) error {
+	conn, err := f.clientStream.service.remote.connect(ctx, f.node)
 	if err != nil {
 		return err
 	}
-	rpc, err := multiraftv1.NewLogServiceClient(conn).Append(f.st.s.remote.outgoingContext(ctx, f.st.origin))
+	rpc, err := multiraftv1.NewLogServiceClient(conn).Append(f.clientStream.service.remote.outgoingContext(ctx, f.clientStream.origin))
 	if err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func (f *forwardStream) send(ctx context.Context, rpc grpc.BidiStreamingClient[m
 		items := f.dequeue()
 		if len(items) == 0 {
 			select {
-			case <-f.wake:
+			case <-f.wakeSender:
 				continue
 			case <-ctx.Done():
 				return ctx.Err()
@@ -186,7 +186,7 @@ func (f *forwardStream) handleResult(r *multiraftv1.AppendResult) {
 	pi.Release()
 	switch o := r.GetOutcome().(type) {
 	case *multiraftv1.AppendResult_Receipt:
-		pi.observeLatency(f.st.s.cfg.Counters.Now())
+		pi.observeLatency(f.clientStream.service.cfg.Counters.Now())
 		pi.finish(o.Receipt, nil)
 	case *multiraftv1.AppendResult_Error:
 		pi.finish(nil, translateRemoteError(f.node, fromItemError(o.Error)))
@@ -206,8 +206,8 @@ func (f *forwardStream) failPending(err error) {
 	f.mu.Unlock()
 	slices.Sort(ids)
 	maybeStored := f.lastSentID
-	// A node of another cluster now has that address. It rejected the whole stream, so it stored no
-	// item.
+	// WRONG_CLUSTER means that a node of another cluster now has the address. That node rejected
+	// the whole stream, so no item was stored.
 	if fromStatus(err).reason == reason.WrongCluster {
 		maybeStored = 0
 	}

@@ -19,16 +19,16 @@ import (
 )
 
 const (
-	streamItemsMax   = 8192 // items per Append stream whose results have not been sent yet
-	responseItemsMax = 128  // results per response; with more, gRPC would use a 1 MiB buffer
-	resultBytes      = 512  // response buffer space reserved for each append result
+	streamItemsMax         = 8192 // items per Append stream whose results have not been sent yet
+	responseItemsMax       = 128  // results per response; with more, gRPC would use a 1 MiB buffer
+	reservedBytesPerResult = 512  // response buffer space reserved for each append result
 )
 
 // appendStream holds the state of one Append call. Two goroutines serve it:
 //
-//	read:  receive a message, validate and admit each item, then dispatch the items together.
-//	       Items for partitions that another node leads go to a forwardStream.
-//	write: wait for results, then send all that are ready.
+//	readLoop:  receive a message, validate and admit each item, then dispatch the items together.
+//	           Items for partitions that another node leads go to a forwardStream.
+//	writeLoop: wait for results, then send all that are ready.
 //
 // The handler's goroutine writes. Reading needs its own goroutine, because only the handler's
 // return can interrupt a Recv. Replica actors and forwardStreams deliver results under mu, which is
@@ -38,28 +38,28 @@ const (
 // Within a partition, results are sent in the order of the items (see partitionQueue). Every item
 // gets exactly one result, unless the client disconnects first.
 type appendStream struct {
-	s             *logService
+	service       *logService
 	rpc           appendServer
 	ctx           context.Context // canceled when the handler returns
 	origin        broker.Origin
 	bufferShare   *flow.Share
 	permit        *decodePermit
 	pipeline      *broker.Pipeline
-	wake          chan struct{} // wakes the writer; capacity 1
-	capacityFreed chan struct{} // wakes the reader after results were sent; capacity 1
+	wakeWriter    chan struct{} // signals the writing goroutine; capacity 1
+	capacityFreed chan struct{} // signals the reading goroutine after results were sent
 
-	mu       sync.Mutex
-	queues   map[partitionKey]*partitionQueue
-	results  []*multiraftv1.AppendResult
-	replies  []tracedReply // spans of the sampled items in results
-	pending  int           // items that have no result, or are queued behind one that has none
-	unsent   int           // results that are ready but have not been sent
-	readErr  error
-	readDone bool
-	closed   bool // set when the handler is returning
+	mu            sync.Mutex
+	queues        map[partitionKey]*partitionQueue
+	results       []*multiraftv1.AppendResult
+	tracedReplies []tracedReply // open spans of the traced items in results
+	pendingItems  int           // items whose result is not ready to send yet
+	unsentResults int           // results that are ready but have not been sent
+	readErr       error
+	readDone      bool
+	closed        bool // set when the Append handler is about to return
 
-	forwards     map[raftcore.NodeID]*forwardStream
-	forwardLoops sync.WaitGroup // the goroutines of the forwardStreams
+	forwardStreams map[raftcore.NodeID]*forwardStream
+	forwardLoops   sync.WaitGroup // the goroutines of the forwardStreams
 }
 
 // appendServer is the subset of the gRPC server stream that appendStream uses.
@@ -82,7 +82,7 @@ type partitionQueue struct {
 // pendingItem tracks one item of an Append stream from its arrival until its result is ready.
 type pendingItem struct {
 	broker.Append
-	st        *appendStream
+	stream    *appendStream
 	queue     *partitionQueue
 	next      *pendingItem
 	requestID uint64
@@ -100,19 +100,19 @@ func (s *logService) Append(rpc grpc.BidiStreamingServer[multiraftv1.AppendReque
 	defer s.broker.Calls.Exit()
 	ctx, cancel := context.WithCancel(withOrigin(rpc.Context()))
 	st := &appendStream{
-		s: s, rpc: rpc, ctx: ctx, origin: broker.OriginOf(ctx), bufferShare: s.broker.OpenOutflow(ctx), permit: s.decodeLimiter.open(guard.Host(ctx)),
-		wake: make(chan struct{}, 1), capacityFreed: make(chan struct{}, 1),
-		queues: map[partitionKey]*partitionQueue{}, forwards: map[raftcore.NodeID]*forwardStream{}, pipeline: s.broker.Appender.NewPipeline(ctx),
+		service: s, rpc: rpc, ctx: ctx, origin: broker.OriginOf(ctx), bufferShare: s.broker.OpenOutflow(ctx), permit: s.decodeLimiter.open(guard.Host(ctx)),
+		wakeWriter: make(chan struct{}, 1), capacityFreed: make(chan struct{}, 1),
+		queues: map[partitionKey]*partitionQueue{}, forwardStreams: map[raftcore.NodeID]*forwardStream{}, pipeline: s.broker.Appender.NewPipeline(ctx),
 	}
 	defer context.AfterFunc(s.broker.Calls.Draining, st.pipeline.Hurry)()
 	defer st.bufferShare.Close()
 	defer s.decodeLimiter.close(guard.Host(ctx))
-	go st.read() // exits after this handler returns, because gRPC then fails its Recv
-	err := st.write()
+	go st.readLoop() // exits after this handler returns, because gRPC then fails its Recv
+	err := st.writeLoop()
 	st.markClosed()
 	cancel()
 	st.forwardLoops.Wait()
-	return s.explainOrNil(err)
+	return s.toRPCErrorOrNil(err)
 }
 
 // markClosed prevents new forwardStreams and ends the spans of results that were not sent.
@@ -120,31 +120,31 @@ func (st *appendStream) markClosed() {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	st.closed = true
-	for _, r := range st.replies {
+	for _, r := range st.tracedReplies {
 		r.end(errClientGone)
 	}
-	st.replies = nil
+	st.tracedReplies = nil
 }
 
 var errClientGone = errors.New("the client disconnected")
 
-func (st *appendStream) read() {
-	err := st.readAll()
+func (st *appendStream) readLoop() {
+	err := st.readUntilEOF()
 	st.mu.Lock()
 	st.readDone, st.readErr = true, err
 	st.mu.Unlock()
-	notify(st.wake)
+	notify(st.wakeWriter)
 }
 
-func (st *appendStream) readAll() error {
+func (st *appendStream) readUntilEOF() error {
 	for {
 		if err := st.awaitCapacity(); err != nil {
 			return err
 		}
-		if err := st.bufferShare.Await(st.ctx, streamItemsMax*resultBytes); err != nil {
+		if err := st.bufferShare.Await(st.ctx, streamItemsMax*reservedBytesPerResult); err != nil {
 			return err
 		}
-		if err := st.readOne(); errors.Is(err, io.EOF) {
+		if err := st.readOneRequest(); errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil {
 			return err
@@ -152,7 +152,7 @@ func (st *appendStream) readAll() error {
 	}
 }
 
-func (st *appendStream) readOne() error {
+func (st *appendStream) readOneRequest() error {
 	req := &multiraftv1.AppendRequest{}
 	defer st.permit.release()
 	if err := st.rpc.RecvMsg(&guard.Unpacking{Message: req, Begin: st.permit.acquire}); err != nil {
@@ -161,7 +161,7 @@ func (st *appendStream) readOne() error {
 	if n := len(req.GetItems()); n > streamItemsMax {
 		return reason.InvalidField("items", "the append request has %d items, which exceeds the limit of %d", n, streamItemsMax)
 	}
-	if err := st.bufferShare.MustTake(int64(len(req.GetItems())) * resultBytes); err != nil {
+	if err := st.bufferShare.MustTake(int64(len(req.GetItems())) * reservedBytesPerResult); err != nil {
 		return err
 	}
 	st.startItems(req.GetItems())
@@ -173,7 +173,7 @@ func (st *appendStream) readOne() error {
 func (st *appendStream) awaitCapacity() error {
 	for {
 		st.mu.Lock()
-		full := st.pending+st.unsent >= streamItemsMax
+		full := st.pendingItems+st.unsentResults >= streamItemsMax
 		st.mu.Unlock()
 		if !full {
 			return nil
@@ -193,10 +193,10 @@ func (st *appendStream) startItems(items []*multiraftv1.AppendItem) {
 	local := make([]*flow.Proposal, 0, len(items))
 	for _, it := range items {
 		pi := st.enqueue(it)
-		if st.s.cfg.Tracing.Tracer != nil {
-			pi.Span = st.s.traceAppend(it, "Append")
+		if st.service.cfg.Tracing.Tracer != nil {
+			pi.Span = st.service.traceAppend(it, "Append")
 		}
-		if err := st.start(pi, it); err != nil {
+		if err := st.startItem(pi, it); err != nil {
 			pi.finish(nil, err)
 			continue
 		}
@@ -210,7 +210,7 @@ func (st *appendStream) startItems(items []*multiraftv1.AppendItem) {
 // enqueue adds an item to the end of its partition's queue.
 func (st *appendStream) enqueue(it *multiraftv1.AppendItem) *pendingItem {
 	key := partitionKey{it.GetTopicId(), it.GetPartition()}
-	pi := &pendingItem{st: st, requestID: it.GetRequestId()}
+	pi := &pendingItem{stream: st, requestID: it.GetRequestId()}
 	pi.To = pi
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -225,13 +225,13 @@ func (st *appendStream) enqueue(it *multiraftv1.AppendItem) *pendingItem {
 		l.last.next = pi
 	}
 	l.last = pi
-	st.pending++
+	st.pendingItems++
 	return pi
 }
 
-// start validates and routes one item. It admits an item for a local replica and sets pi.Hosted. It
-// forwards any other item to the partition's leader.
-func (st *appendStream) start(pi *pendingItem, it *multiraftv1.AppendItem) error {
+// startItem validates and routes one item. It admits an item for a local replica and sets
+// pi.Hosted. It forwards any other item to the partition's leader.
+func (st *appendStream) startItem(pi *pendingItem, it *multiraftv1.AppendItem) error {
 	r, err := st.pipeline.Route(it)
 	if err != nil {
 		return err
@@ -242,7 +242,8 @@ func (st *appendStream) start(pi *pendingItem, it *multiraftv1.AppendItem) error
 	return st.pipeline.Admit(&pi.Append, r.Here, it)
 }
 
-// Ended implements flow.Receiver. It receives the item's result from the replica or the sweeper.
+// Ended implements flow.ResultReceiver. It receives the item's result from the replica, or an error
+// if the proposal is abandoned.
 func (pi *pendingItem) Ended(res actors.ProposeResult) {
 	receipt, err := pi.Receipt(pi.queue.key.partition, res)
 	if err == nil {
@@ -254,17 +255,18 @@ func (pi *pendingItem) Ended(res actors.ProposeResult) {
 // observeLatency records the time from the item's arrival to its acknowledgement.
 func (pi *pendingItem) observeLatency(settled int64) {
 	if settled != 0 {
-		pi.st.s.cfg.Counters.Append.Observe(settled - pi.Msg.Since)
+		pi.stream.service.cfg.Counters.Append.Observe(settled - pi.Msg.Since)
 	}
 }
 
-// finish sets the item's result and passes the results that are now in order to the writer.
+// finish sets the item's result. The result is queued for sending once all earlier items of the
+// same partition have results.
 func (pi *pendingItem) finish(receipt *multiraftv1.Receipt, err error) {
-	st := pi.st
+	st := pi.stream
 	r := &multiraftv1.AppendResult{RequestId: pi.requestID}
 	if err != nil {
-		f := st.s.explain(err)
-		st.s.cfg.Counters.AppendsRefused[f.reason].Add(1)
+		f := st.service.toRPCError(err)
+		st.service.cfg.Counters.AppendsRefused[f.reason].Add(1)
 		r.Outcome = &multiraftv1.AppendResult_Error{Error: f.toItemError()}
 	} else {
 		r.Outcome = &multiraftv1.AppendResult_Receipt{Receipt: receipt}
@@ -275,20 +277,20 @@ func (pi *pendingItem) finish(receipt *multiraftv1.Receipt, err error) {
 			pi.traceResult(receipt, err)
 		}
 		pi.result = r
-		st.releaseResults(pi.queue)
+		st.queueFinishedResults(pi.queue)
 	}
 	st.mu.Unlock()
-	notify(st.wake)
+	notify(st.wakeWriter)
 }
 
-func (st *appendStream) releaseResults(l *partitionQueue) {
+func (st *appendStream) queueFinishedResults(l *partitionQueue) {
 	for l.first != nil && l.first.result != nil {
 		st.results = append(st.results, l.first.result)
 		if l.first.Span != nil {
 			st.trackReply(l.first)
 		}
-		st.pending--
-		st.unsent++
+		st.pendingItems--
+		st.unsentResults++
 		l.first = l.first.next
 	}
 	if l.first == nil {
@@ -296,12 +298,12 @@ func (st *appendStream) releaseResults(l *partitionQueue) {
 	}
 }
 
-// write sends results until the client has closed its side and all results are sent, the client
+// writeLoop sends results until the client has closed its side and all results are sent, the client
 // disconnects, or the node stops.
-func (st *appendStream) write() error {
-	draining := st.s.broker.Calls.Draining.Done()
+func (st *appendStream) writeLoop() error {
+	draining := st.service.broker.Calls.Draining.Done()
 	for {
-		results, replies, done, err := st.collect()
+		results, replies, done, err := st.takeReadyResults()
 		if err := st.send(results, replies); err != nil {
 			return err
 		}
@@ -309,10 +311,10 @@ func (st *appendStream) write() error {
 			return err
 		}
 		select {
-		case <-st.wake:
+		case <-st.wakeWriter:
 		case <-draining:
-			draining = nil // from now on, collect reports done as soon as no item is pending
-		case <-st.s.broker.Calls.Closed.Done():
+			draining = nil // from now on, the stream ends as soon as no item is pending
+		case <-st.service.broker.Calls.Closed.Done():
 			return errStopping()
 		case <-st.ctx.Done():
 			return st.ctx.Err()
@@ -344,32 +346,33 @@ func (st *appendStream) trackReply(pi *pendingItem) {
 		r.end(errClientGone)
 		return
 	}
-	st.replies = append(st.replies, r)
+	st.tracedReplies = append(st.tracedReplies, r)
 }
 
 // markSent releases the capacity and buffer space of n results that were sent.
 func (st *appendStream) markSent(n int) {
 	st.mu.Lock()
-	st.unsent -= n
+	st.unsentResults -= n
 	st.mu.Unlock()
-	st.bufferShare.Give(int64(n) * resultBytes)
+	st.bufferShare.Give(int64(n) * reservedBytesPerResult)
 	notify(st.capacityFreed)
 }
 
-// collect removes the results that are ready to send, and reports whether the stream is finished.
-func (st *appendStream) collect() (results []*multiraftv1.AppendResult, replies []tracedReply, done bool, err error) {
+// takeReadyResults removes the results that are ready to send, and reports whether the stream is
+// finished.
+func (st *appendStream) takeReadyResults() (results []*multiraftv1.AppendResult, replies []tracedReply, done bool, err error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	results, st.results = st.results, nil
-	replies, st.replies = st.replies, nil
+	replies, st.tracedReplies = st.tracedReplies, nil
 	switch {
 	case st.readDone && st.readErr != nil:
 		return results, replies, true, st.readErr
-	case st.pending > 0:
+	case st.pendingItems > 0:
 		return results, replies, false, nil
 	case st.readDone:
 		return results, replies, true, nil
-	case st.s.broker.Calls.Draining.Err() != nil:
+	case st.service.broker.Calls.Draining.Err() != nil:
 		return results, replies, true, errStopping()
 	default:
 		return results, replies, false, nil

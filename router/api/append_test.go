@@ -60,7 +60,7 @@ func (k *proposalHolder) complete(res actors.ProposeResult) {
 	}
 }
 
-func send(t *testing.T, rpc grpc.BidiStreamingClient[multiraftv1.AppendRequest, multiraftv1.AppendResponse], items ...*multiraftv1.AppendItem) {
+func sendItems(t *testing.T, rpc grpc.BidiStreamingClient[multiraftv1.AppendRequest, multiraftv1.AppendResponse], items ...*multiraftv1.AppendItem) {
 	t.Helper()
 	must(t, rpc.Send(&multiraftv1.AppendRequest{Items: items}))
 }
@@ -70,27 +70,27 @@ func TestAppendItemErrorKeepsStreamAndOrder(t *testing.T) {
 	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 2, 1)
-	rpc, err := n.log.Append(ctx)
+	rpc, err := n.logClient.Append(ctx)
 	must(t, err)
 	record := func(v string) *multiraftv1.AppendItem {
 		return &multiraftv1.AppendItem{TopicId: topic, Content: &multiraftv1.AppendItem_Records{
 			Records: &multiraftv1.RecordList{Records: []*multiraftv1.Record{{Value: []byte(v)}}}}}
 	}
 	items := []*multiraftv1.AppendItem{
-		batchItem(0, topic, 0, batch(t, recordbatch.None, "a", "b")),
+		batchItem(0, topic, 0, encodeBatch(t, recordbatch.None, "a", "b")),
 		batchItem(0, topic, 0, []byte("no batch")),
 		record("c"),
 		{TopicId: topic},
 		batchItem(0, 99, 0, nil),
-		batchItem(0, topic, 1, batch(t, recordbatch.None, "z")),
+		batchItem(0, topic, 1, encodeBatch(t, recordbatch.None, "z")),
 		batchItem(0, topic, 2, nil),
-		batchItem(0, topic, 0, batch(t, recordbatch.None, "d")),
+		batchItem(0, topic, 0, encodeBatch(t, recordbatch.None, "d")),
 	}
 	for i, it := range items {
 		it.RequestId = uint64(i)
 	}
-	send(t, rpc, items...)
-	send(t, rpc) // an empty request produces no result
+	sendItems(t, rpc, items...)
+	sendItems(t, rpc) // an empty request produces no result
 	must(t, rpc.CloseSend())
 	var order []uint64
 	got := map[uint64]string{}
@@ -121,21 +121,21 @@ func TestAppendStreamBackpressure(t *testing.T) {
 	ctx, cancel := context.WithCancel(ctx)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	var taken sync.Map
-	st := &appendStream{s: &n.services.logService, rpc: &stalledClient{ctx: ctx, taken: &taken}, ctx: ctx, wake: make(chan struct{}, 1), capacityFreed: make(chan struct{}, 1),
-		bufferShare: n.services.broker.OpenOutflow(ctx), permit: n.services.decodeLimiter.open(""), pipeline: n.services.broker.Appender.NewPipeline(ctx), queues: map[partitionKey]*partitionQueue{}, forwards: map[raftcore.NodeID]*forwardStream{}}
+	st := &appendStream{service: &n.services.logService, rpc: &stalledClient{ctx: ctx, taken: &taken}, ctx: ctx, wakeWriter: make(chan struct{}, 1), capacityFreed: make(chan struct{}, 1),
+		bufferShare: n.services.broker.OpenOutflow(ctx), permit: n.services.decodeLimiter.open(""), pipeline: n.services.broker.Appender.NewPipeline(ctx), queues: map[partitionKey]*partitionQueue{}, forwardStreams: map[raftcore.NodeID]*forwardStream{}}
 	bad := &multiraftv1.AppendItem{TopicId: topic} // fails immediately, because it has no content
 	client := st.rpc.(*stalledClient)
 	client.items = slices.Repeat([]*multiraftv1.AppendItem{bad}, 1000)
 	var handler sync.WaitGroup
-	handler.Go(st.read)
-	handler.Go(func() { _ = st.write() }) // fails when the test cancels the context
+	handler.Go(st.readLoop)
+	handler.Go(func() { _ = st.writeLoop() }) // fails when the test cancels the context
 	testkit.Eventually(t, "reading stops", func() bool {
 		st.mu.Lock()
 		defer st.mu.Unlock()
-		return st.pending+st.unsent >= streamItemsMax
+		return st.pendingItems+st.unsentResults >= streamItemsMax
 	})
 	st.mu.Lock()
-	waiting := st.pending + st.unsent
+	waiting := st.pendingItems + st.unsentResults
 	st.mu.Unlock()
 	if waiting >= streamItemsMax+1000 {
 		t.Errorf("%d results wait, more than one message above %d", waiting, streamItemsMax)
@@ -145,7 +145,7 @@ func TestAppendStreamBackpressure(t *testing.T) {
 	st.bufferShare.Close()
 }
 
-// A host gets GOMAXPROCS permits, independently of other hosts.
+// Each client host gets GOMAXPROCS decode permits, independently of other hosts.
 func TestDecodeLimiterIsPerHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := new(decodeLimiter)
@@ -184,7 +184,7 @@ func TestAppendAlwaysReleasesDecodePermit(t *testing.T) {
 	ctx, cancel := context.WithCancel(testkit.Context(t))
 	defer cancel()
 	client := &stalledClient{ctx: ctx}
-	st := &appendStream{s: &n.services.logService, rpc: client, ctx: ctx, wake: make(chan struct{}, 1), bufferShare: n.services.broker.OpenOutflow(ctx),
+	st := &appendStream{service: &n.services.logService, rpc: client, ctx: ctx, wakeWriter: make(chan struct{}, 1), bufferShare: n.services.broker.OpenOutflow(ctx),
 		permit: n.services.decodeLimiter.open(""), pipeline: n.services.broker.Appender.NewPipeline(ctx), queues: map[partitionKey]*partitionQueue{}}
 	defer st.bufferShare.Close()
 	bad := &multiraftv1.AppendItem{TopicId: 1 << 40}
@@ -196,7 +196,7 @@ func TestAppendAlwaysReleasesDecodePermit(t *testing.T) {
 		if row.items == 0 {
 			cancel()
 		}
-		err := st.readOne()
+		err := st.readOneRequest()
 		if err == nil && row.want != "" || err != nil && (row.want == "" || !strings.Contains(err.Error(), row.want)) {
 			t.Errorf("%d items: %v, want %q", row.items, err, row.want)
 		}
@@ -228,22 +228,22 @@ func (d *stalledClient) Send(*multiraftv1.AppendResponse) error {
 
 func (d *stalledClient) Context() context.Context { return d.ctx }
 
-func TestAppendDisconnectLeaksNoAdmission(t *testing.T) {
+func TestAppendDisconnectReleasesCapacity(t *testing.T) {
 	t.Parallel()
 	n := newSingleNode(t)
 	topic := n.createTopic(testkit.Context(t), "t", 1, 1)
 	k := &proposalHolder{}
 	n.interceptor.intercept(k.hold)
 	ctx, cancel := context.WithCancel(testkit.Context(t))
-	rpc, err := n.log.Append(ctx)
+	rpc, err := n.logClient.Append(ctx)
 	must(t, err)
-	b := batch(t, recordbatch.None, "v")
+	b := encodeBatch(t, recordbatch.None, "v")
 	for range 10 {
-		send(t, rpc, batchItem(1, topic, 0, b))
+		sendItems(t, rpc, batchItem(1, topic, 0, b))
 	}
 	once := make(chan error, 1)
 	go func() {
-		_, err := n.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, b)})
+		_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, b)})
 		once <- err
 	}()
 	testkit.Eventually(t, "all are with the replica", func() bool { return k.len() == 11 })
@@ -258,17 +258,17 @@ func TestAppendDisconnectLeaksNoAdmission(t *testing.T) {
 		active, _ := n.services.broker.Calls.Active()
 		return active == 0
 	})
-	if got := n.admitted(); got != 11 {
+	if got := n.admittedCount(); got != 11 {
 		t.Fatalf("%d appends admitted while the replica has them", got)
 	}
 	k.complete(actors.ProposeResult{Err: actors.ErrOutcomeUnknown})
-	if h := firstHosted(n); n.admitted() != 0 || !flow.Idle(h) {
+	if h := firstPartitionReplica(n); n.admittedCount() != 0 || !flow.Idle(h) {
 		t.Fatal("admission leaked")
 	}
 }
 
-// firstHosted returns n's replica of the first partition of the first topic, or nil.
-func firstHosted(n *testNode) *dispatch.Hosted {
+// firstPartitionReplica returns node n's replica of partition 0 of the first topic, or nil.
+func firstPartitionReplica(n *testNode) *dispatch.Hosted {
 	h, _ := n.core.Table().Hosted(2)
 	return h
 }
@@ -279,17 +279,17 @@ func TestAppendReplicaFailureIsIsolated(t *testing.T) {
 	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 2, 1)
 	n.append(ctx, topic, 0, "before")
-	rpc, err := n.log.Append(ctx)
+	rpc, err := n.logClient.Append(ctx)
 	must(t, err)
-	n.panics.Store(true) // the replica panics before its proposals reach the log
-	send(t, rpc, batchItem(1, topic, 0, batch(t, recordbatch.None, "lost")))
+	n.panicOnPropose.Store(true) // the replica panics before its proposals reach the log
+	sendItems(t, rpc, batchItem(1, topic, 0, encodeBatch(t, recordbatch.None, "lost")))
 	resp, err := rpc.Recv()
 	must(t, err)
 	if got := resp.GetResults()[0].GetError(); got.GetReason() != "REPLICA_FAILED" || codes.Code(got.GetCode()) != codes.Unavailable {
 		t.Fatalf("the append ended with %v", resp)
 	}
-	n.panics.Store(false)
-	send(t, rpc, batchItem(2, topic, 0, batch(t, recordbatch.None, "late")), batchItem(3, topic, 1, batch(t, recordbatch.None, "other")))
+	n.panicOnPropose.Store(false)
+	sendItems(t, rpc, batchItem(2, topic, 0, encodeBatch(t, recordbatch.None, "late")), batchItem(3, topic, 1, encodeBatch(t, recordbatch.None, "other")))
 	must(t, rpc.CloseSend())
 	for _, r := range readResults(t, rpc) {
 		if want := map[uint64]string{2: "REPLICA_FAILED", 3: ""}[r.GetRequestId()]; r.GetError().GetReason() != want {
@@ -299,19 +299,19 @@ func TestAppendReplicaFailureIsIsolated(t *testing.T) {
 	if got := n.counters.ReplicasFailed.Load(); got != 1 {
 		t.Errorf("%d replicas failed", got)
 	}
-	testkit.Eventually(t, "nothing is admitted", func() bool { return n.admitted() == 0 })
+	testkit.Eventually(t, "nothing is admitted", func() bool { return n.admittedCount() == 0 })
 }
 
-func TestAppendTimeoutKeepsAdmission(t *testing.T) {
+func TestTimedOutAppendKeepsReservation(t *testing.T) {
 	t.Parallel()
 	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	k := &proposalHolder{}
 	n.interceptor.intercept(k.hold)
-	rpc, err := n.log.Append(ctx)
+	rpc, err := n.logClient.Append(ctx)
 	must(t, err)
-	send(t, rpc, batchItem(1, topic, 0, batch(t, recordbatch.None, "v")))
+	sendItems(t, rpc, batchItem(1, topic, 0, encodeBatch(t, recordbatch.None, "v")))
 	testkit.Eventually(t, "it is with the replica", func() bool { return k.len() == 1 })
 	n.services.broker.Admission.Sweep(time.Now().Add(flow.OutcomeTimeout / 2))
 	if n.counters.Abandoned.Load() != 0 {
@@ -323,10 +323,10 @@ func TestAppendTimeoutKeepsAdmission(t *testing.T) {
 	if got := resp.GetResults()[0].GetError().GetReason(); got != "OUTCOME_UNKNOWN" {
 		t.Fatalf("it ended with %q", got)
 	}
-	if n.admitted() != 1 {
+	if n.admittedCount() != 1 {
 		t.Error("the replica still holds it, but its admission was given back")
 	}
-	// Too late to change the result.
+	// The client already has its error, so this late success must not produce a second result.
 	k.complete(actors.ProposeResult{Outcome: raftcore.Outcome{Count: 1}})
 	must(t, rpc.CloseSend())
 	if more := readResults(t, rpc); len(more) != 0 {
@@ -341,17 +341,17 @@ func TestCloseDrainsCallsInFlight(t *testing.T) {
 	topic := n.createTopic(ctx, "t", 1, 1)
 	k := &proposalHolder{}
 	n.interceptor.intercept(k.hold)
-	rpc, err := n.log.Append(ctx)
+	rpc, err := n.logClient.Append(ctx)
 	must(t, err)
-	idle, err := n.log.Append(ctx)
+	idle, err := n.logClient.Append(ctx)
 	must(t, err)
-	follow := fromStart(topic, 0)
+	follow := readRequestFromStart(topic, 0)
 	follow.Follow = true
-	reading, err := n.log.Read(ctx, follow)
+	reading, err := n.logClient.Read(ctx, follow)
 	must(t, err)
 	_, err = reading.Recv()
 	must(t, err)
-	send(t, rpc, batchItem(1, topic, 0, batch(t, recordbatch.None, "drained")))
+	sendItems(t, rpc, batchItem(1, topic, 0, encodeBatch(t, recordbatch.None, "drained")))
 	testkit.Eventually(t, "it is with the replica", func() bool { return k.len() == 1 })
 	closed := make(chan struct{})
 	go func() { n.server.Close(); close(closed) }()
@@ -385,7 +385,7 @@ func TestCloseStopsWaitingAfterTimeout(t *testing.T) {
 	n.interceptor.intercept(k.hold)
 	once := make(chan error, 1)
 	go func() {
-		_, err := n.services.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, batch(t, recordbatch.None, "v"))})
+		_, err := n.services.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, encodeBatch(t, recordbatch.None, "v"))})
 		once <- err
 	}()
 	testkit.Eventually(t, "it is with the replica", func() bool { return k.len() == 1 })

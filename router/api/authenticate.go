@@ -24,11 +24,11 @@ type Shown struct {
 // Caller authenticates a client as a node, or as a user by password or certificate. If the login
 // fails, it returns an anonymous caller and the error.
 func (s *Services) Caller(shown Shown) (access.Caller, error) {
-	return authInterceptor{s.serviceDeps}.identify(shown)
+	return authInterceptor{s.serviceDeps}.verifyCredentials(shown)
 }
 
-func (ai authInterceptor) identify(shown Shown) (access.Caller, error) {
-	caller := access.Caller{Host: shown.Host, Node: ai.nodeOf(shown.Cert)}
+func (ai authInterceptor) verifyCredentials(shown Shown) (access.Caller, error) {
+	caller := access.Caller{Host: shown.Host, Node: ai.nodeIDOfCert(shown.Cert)}
 	if caller.Node != 0 {
 		return caller, nil
 	}
@@ -40,7 +40,7 @@ func (ai authInterceptor) identify(shown Shown) (access.Caller, error) {
 	}
 	caller, claimed, err := ai.logIn(shown)
 	if err != nil && !IsRetriable(err) {
-		ai.s.cfg.Gate.Note(access.Event{Who: access.Caller{User: claimed, Host: shown.Host}, Act: "log in", Decision: access.Refused, Why: err})
+		ai.deps.cfg.Gate.Note(access.Event{Who: access.Caller{User: claimed, Host: shown.Host}, Act: "log in", Decision: access.Refused, Why: err})
 	}
 	return caller, err
 }
@@ -56,13 +56,13 @@ func (ai authInterceptor) logIn(shown Shown) (caller access.Caller, claimed stri
 	if !shown.Encrypted && !net.ParseIP(caller.Host).IsLoopback() {
 		return caller, claimed, rpcErrorf(reason.LoginFailed, "password rejected: remote clients must connect with TLS to send a password")
 	}
-	user, err := ai.s.cfg.Passwords.Check(claimed, password)
+	user, err := ai.deps.cfg.Passwords.Check(claimed, password)
 	switch {
 	case err == nil:
 		caller.User, caller.Login = claimed, user
 		return caller, claimed, nil
 	// The cluster is still bootstrapping and has not created its first user.
-	case ai.s.cfg.Core.Table().Meta.Access().Revision() == 0:
+	case ai.deps.cfg.Core.Table().Meta.Access().Revision() == 0:
 		return caller, claimed, rpcErrorf(reason.NoLeader, "cannot log in: the cluster has no users yet")
 	default:
 		return caller, claimed, rpcErrorf(reason.LoginFailed, "%v", err)
@@ -80,9 +80,9 @@ func parseBasicAuth(header string) (name, password string, err error) {
 	return name, password, nil
 }
 
-// nodeOf returns the ID of the node that cert is bound to. It returns 0 if there is none, or if
+// nodeIDOfCert returns the node ID that cert contains. It returns 0 if cert has no node ID, or if
 // that node was removed from the cluster.
-func (ai authInterceptor) nodeOf(cert *x509.Certificate) uint64 {
+func (ai authInterceptor) nodeIDOfCert(cert *x509.Certificate) uint64 {
 	if cert == nil {
 		return 0
 	}
@@ -90,7 +90,7 @@ func (ai authInterceptor) nodeOf(cert *x509.Certificate) uint64 {
 	if err != nil || len(ids) == 0 {
 		return 0
 	}
-	meta := ai.s.cfg.Core.Table().Meta
+	meta := ai.deps.cfg.Core.Table().Meta
 	i := slices.IndexFunc(ids, func(id uint64) bool {
 		_, removed := meta.Removed(raftcore.NodeID(id))
 		return !removed

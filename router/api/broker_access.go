@@ -16,7 +16,7 @@ import (
 // KafkaAddrsMax is the maximum number of Kafka listener addresses per node.
 const KafkaAddrsMax = broker.KafkaAddrsMax
 
-// These types are the results of the methods below.
+// These aliases name the broker types that the methods of [Services] return.
 type (
 	Direct   = broker.Direct
 	Standing = broker.Standing
@@ -27,7 +27,7 @@ type (
 // Direct returns the broker's interface for the Kafka adapter. requestBytesMax limits the memory
 // for Kafka requests in progress; 0 means 128 MiB. One client host may use half of it.
 func (s *Services) Direct(requestBytesMax int) *Direct {
-	return s.broker.Direct(cmp.Or(requestBytesMax, partialBytesMax))
+	return s.broker.Direct(cmp.Or(requestBytesMax, partialRequestBytesMax))
 }
 
 // Admitted returns the number and total size of the proposals in flight on this node.
@@ -37,7 +37,8 @@ func (s *Services) Admitted() (items, bytes int64) { return s.broker.Admission.I
 func (s *Services) HeldBytes() int64 { return s.broker.Outflow.Usage().Bytes }
 
 // ConsumerLag returns the latest measured lag of the consumer groups that this node coordinates, by
-// group and topic, and the number of groups that were left out.
+// group and topic. left is the number of groups that were not measured because of the monitoring
+// limit.
 func (s *Services) ConsumerLag() (all []TopicLag, left int) { return s.broker.Groups.ConsumerLag() }
 
 // Replicas returns the status of this node's replicas, ordered by Raft group.

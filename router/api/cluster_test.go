@@ -15,8 +15,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// batch encodes values as one record batch from producer p.
-func batch(t *testing.T, p recordbatch.Producer, values ...string) []byte {
+// encodeBatch encodes values as one record batch from producer p.
+func encodeBatch(t *testing.T, p recordbatch.Producer, values ...string) []byte {
 	t.Helper()
 	var rs []recordbatch.Record
 	for _, v := range values {
@@ -31,19 +31,19 @@ func batchItem(id, topic uint64, partition uint32, b []byte) *multiraftv1.Append
 	return &multiraftv1.AppendItem{RequestId: id, TopicId: topic, Partition: partition, Content: &multiraftv1.AppendItem_Batch{Batch: b}}
 }
 
-// testProducers generates producer IDs far above those that InitProducer assigns.
-var testProducers atomic.Int64
+// lastTestProducerID generates producer IDs far above those that InitProducer assigns.
+var lastTestProducerID atomic.Int64
 
-func init() { testProducers.Store(1 << 40) }
+func init() { lastTestProducerID.Store(1 << 40) }
 
 // append stores values exactly once. It uses an idempotent producer, so that it can retry after a
 // leader election.
 func (n *testNode) append(ctx context.Context, topic uint64, partition uint32, values ...string) *multiraftv1.Receipt {
 	n.t.Helper()
-	b := batch(n.t, recordbatch.Producer{ID: testProducers.Add(1)}, values...)
+	b := encodeBatch(n.t, recordbatch.Producer{ID: lastTestProducerID.Add(1)}, values...)
 	var resp *multiraftv1.AppendOnceResponse
 	retry(n.t, func() (err error) {
-		resp, err = n.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, partition, b)})
+		resp, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, partition, b)})
 		return err
 	})
 	return resp.GetReceipt()
@@ -76,7 +76,7 @@ func readValues(t *testing.T, rpc interface {
 	}
 }
 
-func fromStart(topic uint64, partition uint32) *multiraftv1.ReadRequest {
+func readRequestFromStart(topic uint64, partition uint32) *multiraftv1.ReadRequest {
 	return &multiraftv1.ReadRequest{TopicId: topic, Partition: partition,
 		From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_START}}
 }
@@ -100,7 +100,7 @@ func TestAnyNodeServesAnyRequest(t *testing.T) {
 	}
 	for id := raftcore.NodeID(1); id <= 3; id++ {
 		n := c.nodes[id]
-		d, err := n.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "t"}, Linearizable: true})
+		d, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "t"}, Linearizable: true})
 		must(t, err)
 		if len(d.GetNodes()) != 3 || len(d.GetPartitions()) != 3 || d.GetRecordBytesMax() != testRecordBytesMax {
 			t.Fatalf("described as %v", d)
@@ -109,7 +109,7 @@ func TestAnyNodeServesAnyRequest(t *testing.T) {
 			if info.GetHighWatermark() != 9 || info.GetLogStart() != 0 || info.GetLeader() == 0 || len(info.GetReplicas()) != 3 {
 				t.Fatalf("node %d, partition %d: %v", id, p, info)
 			}
-			rpc, err := n.log.Read(ctx, fromStart(topic, uint32(p)))
+			rpc, err := n.logClient.Read(ctx, readRequestFromStart(topic, uint32(p)))
 			must(t, err)
 			got, first, err := readValues(t, rpc)
 			must(t, err)
@@ -119,7 +119,7 @@ func TestAnyNodeServesAnyRequest(t *testing.T) {
 		}
 	}
 	for id := raftcore.NodeID(1); id <= 3; id++ {
-		list, err := c.nodes[id].admin.ListTopics(ctx, &multiraftv1.ListTopicsRequest{})
+		list, err := c.nodes[id].adminClient.ListTopics(ctx, &multiraftv1.ListTopicsRequest{})
 		must(t, err)
 		if len(list.GetTopics()) != 1 || list.GetTopics()[0].GetReplicas() != 3 {
 			t.Fatalf("node %d lists %v", id, list)
@@ -138,13 +138,13 @@ func TestNodeWithoutReplicaForwards(t *testing.T) {
 		for p := range uint32(3) {
 			n.append(ctx, topic, p, fmt.Sprint(id))
 		}
-		d, err := n.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}, Partitions: []uint32{2, 0, 2}})
+		d, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}, Partitions: []uint32{2, 0, 2}})
 		must(t, err)
 		if len(d.GetPartitions()) != 2 || d.GetPartitions()[0].GetLeader() == 0 || d.GetPartitions()[1].GetPartition() != 2 {
 			t.Fatalf("node %d: %v", id, d)
 		}
 		for p := range uint32(3) {
-			rpc, err := n.log.Read(ctx, fromStart(topic, p))
+			rpc, err := n.logClient.Read(ctx, readRequestFromStart(topic, p))
 			must(t, err)
 			got, _, err := readValues(t, rpc)
 			must(t, err)
@@ -165,13 +165,13 @@ func TestAppendStreamReachesAllLeaders(t *testing.T) {
 	for i := range each {
 		for p := range uint32(partitions) {
 			by := recordbatch.Producer{ID: int64(p) + 1, Sequence: int32(i)}
-			waiting = append(waiting, batchItem(uint64(len(waiting)), topic, p, batch(t, by, "v")))
+			waiting = append(waiting, batchItem(uint64(len(waiting)), topic, p, encodeBatch(t, by, "v")))
 		}
 	}
 	// Leaders can change on a busy machine. Items that fail for that reason are resent in order on
 	// a new stream.
 	for len(waiting) > 0 && !t.Failed() {
-		rpc, err := c.nodes[1].log.Append(ctx)
+		rpc, err := c.nodes[1].logClient.Append(ctx)
 		must(t, err)
 		must(t, rpc.Send(&multiraftv1.AppendRequest{Items: waiting}))
 		must(t, rpc.CloseSend())
@@ -198,7 +198,7 @@ func TestAppendStreamReachesAllLeaders(t *testing.T) {
 }
 
 // leaderChangeReasons lists the errors that an idempotent producer can get when a leader changes.
-// The last two apply to the items that follow a lost item.
+// SEQUENCE_GAP and UNKNOWN_PRODUCER occur for the items that follow a lost item.
 var leaderChangeReasons = map[string]bool{"NO_LEADER": true, "NOT_LEADER": true, "OUTCOME_UNKNOWN": true, "SEQUENCE_GAP": true, "UNKNOWN_PRODUCER": true}
 
 // readResults reads an Append stream to its end and returns all results.
@@ -222,10 +222,10 @@ func TestHealthReportsDeadNode(t *testing.T) {
 	ctx := testkit.Context(t)
 	c.nodes[1].createTopic(ctx, "t", 2, 3)
 	testkit.Eventually(t, "the cluster is healthy", func() bool {
-		h, err := c.nodes[1].admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
+		h, err := c.nodes[1].adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 		return err == nil && h.GetHealthy() && len(h.GetReasons()) == 0
 	})
-	st, err := c.nodes[1].admin.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
+	st, err := c.nodes[1].adminClient.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
 	must(t, err)
 	leaders := uint32(0)
 	for _, n := range st.GetNodes() {
@@ -238,7 +238,7 @@ func TestHealthReportsDeadNode(t *testing.T) {
 	}
 	c.kill(3)
 	testkit.Eventually(t, "the others lead everything", func() bool {
-		st, err = c.nodes[1].admin.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
+		st, err = c.nodes[1].adminClient.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
 		return err == nil && len(st.GetLeaderless()) == 0 && len(st.GetUnderReplicated()) == 3
 	})
 	if st.GetNodes()[2].GetAlive() || st.GetNodes()[2].GetReplicas() != 3 || st.GetMetadataLeader() == 3 {
@@ -246,7 +246,7 @@ func TestHealthReportsDeadNode(t *testing.T) {
 	}
 	var h *multiraftv1.ClusterHealthResponse
 	testkit.Eventually(t, "no node has recent traffic from node 3", func() bool {
-		h, err = c.nodes[2].admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
+		h, err = c.nodes[2].adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 		return err == nil && len(h.GetReasons()) == 4 && h.GetReasons()[0].GetWhat() == "node 3 is not alive"
 	})
 	if h.GetHealthy() {
@@ -257,7 +257,7 @@ func TestHealthReportsDeadNode(t *testing.T) {
 			t.Errorf("incomplete: %v", r)
 		}
 	}
-	g, err := c.nodes[1].admin.DescribeGroup(ctx, &multiraftv1.DescribeGroupRequest{GroupId: 3})
+	g, err := c.nodes[1].adminClient.DescribeGroup(ctx, &multiraftv1.DescribeGroupRequest{GroupId: 3})
 	must(t, err)
 	if len(g.GetReplicas()) != 2 || g.GetTopic() != "t" || g.GetPartition() != 1 {
 		t.Fatalf("%v", g)

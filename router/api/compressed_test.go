@@ -18,7 +18,7 @@ import (
 // compressedBatch returns a batch of two highly compressible records.
 func compressedBatch(t *testing.T, codec recordbatch.Codec) []byte {
 	t.Helper()
-	b, err := recordbatch.Compress(batch(t, recordbatch.Producer{ID: testProducers.Add(1)}, strings.Repeat("a", 900), strings.Repeat("b", 900)), codec)
+	b, err := recordbatch.Compress(encodeBatch(t, recordbatch.Producer{ID: lastTestProducerID.Add(1)}, strings.Repeat("a", 900), strings.Repeat("b", 900)), codec)
 	must(t, err)
 	return b
 }
@@ -26,7 +26,7 @@ func compressedBatch(t *testing.T, codec recordbatch.Codec) []byte {
 // readBatches returns the batches of a partition up to its current end.
 func (n *testNode) readBatches(req *multiraftv1.ReadRequest) (all [][]byte) {
 	n.t.Helper()
-	rpc, err := n.log.Read(testkit.Context(n.t), req)
+	rpc, err := n.logClient.Read(testkit.Context(n.t), req)
 	must(n.t, err)
 	for {
 		resp, err := rpc.Recv()
@@ -45,7 +45,7 @@ func TestReadCompressedRequiresOptIn(t *testing.T) {
 	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 1, 1)
 	for _, n := range c.nodes {
-		desc, err := n.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})
+		desc, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})
 		if must(t, err); desc.GetTakesCompressed() {
 			t.Errorf("node %d takes compressed batches before the upgrade is finalized", n.id)
 		}
@@ -53,7 +53,7 @@ func TestReadCompressedRequiresOptIn(t *testing.T) {
 	}
 	for _, n := range c.nodes {
 		testkit.Eventually(t, "the node advertises support for compressed batches", func() bool {
-			desc, err := n.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})
+			desc, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})
 			return err == nil && desc.GetTakesCompressed()
 		})
 	}
@@ -62,13 +62,13 @@ func TestReadCompressedRequiresOptIn(t *testing.T) {
 		b := compressedBatch(t, codec)
 		sent = append(sent, b)
 		retry(t, func() error {
-			_, err := c.nodes[1].log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, slices.Clone(b))})
+			_, err := c.nodes[1].logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, slices.Clone(b))})
 			return err
 		})
 	}
 	for _, n := range c.nodes {
 		whole := int64(2 * len(sent))
-		as, plain := fromStart(topic, 0), fromStart(topic, 0)
+		as, plain := readRequestFromStart(topic, 0), readRequestFromStart(topic, 0)
 		as.TakesCompressed, as.ToOffset, plain.ToOffset = true, &whole, &whole
 		got, inflated := n.readBatches(as), n.readBatches(plain)
 		if len(got) != len(sent) || len(inflated) != len(sent) {
@@ -92,14 +92,14 @@ func TestAppendValidatesCompressedBatch(t *testing.T) {
 	topic := n.createTopic(ctx, "t", 1, 1)
 	n.core.Raise(raftcore.Version4)
 	testkit.Eventually(t, "the store is raised", func() bool { return n.core.Version() == raftcore.Version4 })
-	big, err := recordbatch.Compress(batch(t, recordbatch.None, strings.Repeat("x", testRecordBytesMax+1)), recordbatch.Zstd)
+	big, err := recordbatch.Compress(encodeBatch(t, recordbatch.None, strings.Repeat("x", testRecordBytesMax+1)), recordbatch.Zstd)
 	must(t, err)
-	large, err := recordbatch.Compress(batch(t, recordbatch.None, slices.Repeat([]string{strings.Repeat("x", testRecordBytesMax)}, 40)...), recordbatch.Zstd)
+	large, err := recordbatch.Compress(encodeBatch(t, recordbatch.None, slices.Repeat([]string{strings.Repeat("x", testRecordBytesMax)}, 40)...), recordbatch.Zstd)
 	must(t, err)
 	cut := compressedBatch(t, recordbatch.Gzip)
 	cut[len(cut)-1] ^= 1
 	for want, b := range map[reason.Reason][]byte{reason.RecordTooLarge: big, reason.CorruptBatch: cut} {
-		_, err := n.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, b)})
+		_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, b)})
 		wantReason(t, err, want)
 	}
 	// The batch size limit applies to the compressed size, so this batch is accepted although its
@@ -107,6 +107,6 @@ func TestAppendValidatesCompressedBatch(t *testing.T) {
 	if len(large) > testBatchBytesMax {
 		t.Fatalf("%d bytes", len(large))
 	}
-	_, err = n.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, large)})
+	_, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, large)})
 	must(t, err)
 }

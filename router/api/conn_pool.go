@@ -29,11 +29,12 @@ const (
 
 // connPool holds one connection to the client address of each other node, created on first use.
 type connPool struct {
-	mu          sync.Mutex
-	byNode      map[raftcore.NodeID]nodeConn
-	closed      bool
-	certs       *tlsfiles.Files // nil means plaintext
-	hasNodeCert func() bool     // reports whether the certificate in certs is bound to this node's ID
+	mu     sync.Mutex
+	byNode map[raftcore.NodeID]nodeConn
+	closed bool
+	certs  *tlsfiles.Files // nil means plaintext
+	// Reports whether the certificate in certs is bound to this node's ID.
+	hasNodeCert func() bool
 }
 
 type nodeConn struct {
@@ -44,13 +45,13 @@ type nodeConn struct {
 
 var errConnsClosed = errors.New("cannot call another node: this node is shutting down and has closed its connections")
 
-func newConns(certs *tlsfiles.Files, proven func() bool) *connPool {
+func newConnPool(certs *tlsfiles.Files, proven func() bool) *connPool {
 	return &connPool{byNode: map[raftcore.NodeID]nodeConn{}, certs: certs, hasNodeCert: proven}
 }
 
-// get returns the connection to node n, which may not be established yet. It replaces the
-// connection if the node's address has changed, or if this node has since received a certificate
-// bound to its ID. On the old connection, the other node would reject forwarded calls.
+// get returns the connection to node n, which may not be established yet. It reconnects if n's
+// address has changed. It also reconnects once this node has obtained a certificate with its node
+// ID, because n rejects forwarded calls on a connection made without one.
 func (c *connPool) get(n raftcore.NodeID, addr string) (*grpc.ClientConn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

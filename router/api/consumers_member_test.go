@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func heartbeat(group, member string, epoch int32, reads ...*multiraftv1.PartitionsOfTopic) *multiraftv1.ConsumerHeartbeatRequest {
+func newHeartbeatRequest(group, member string, epoch int32, reads ...*multiraftv1.PartitionsOfTopic) *multiraftv1.ConsumerHeartbeatRequest {
 	return &multiraftv1.ConsumerHeartbeatRequest{Group: group, MemberId: member, MemberEpoch: epoch, Topics: []string{"t"}, Reads: reads, ReleaseTimeoutMs: 60_000, ClientId: "test"}
 }
 
@@ -22,7 +22,7 @@ func TestHeartbeatRebalancesViaAnyNode(t *testing.T) {
 	topic := c.nodes[1].createTopic(ctx, "t", 2, 3)
 	enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
 	turn := 0
-	// ask retries a call on each node in turn until no election is in progress.
+	// ask retries a call, each time on a different node, until no election is in progress.
 	ask := func(call func(multiraftv1.ConsumerServiceClient) error) {
 		t.Helper()
 		retry(t, func() error {
@@ -36,7 +36,7 @@ func TestHeartbeatRebalancesViaAnyNode(t *testing.T) {
 	beat := func(member string) (partitions int) {
 		t.Helper()
 		ask(func(s multiraftv1.ConsumerServiceClient) error {
-			resp, err := s.ConsumerHeartbeat(ctx, heartbeat("g", member, assigned[member].GetMemberEpoch(), assigned[member].GetReads()...))
+			resp, err := s.ConsumerHeartbeat(ctx, newHeartbeatRequest("g", member, assigned[member].GetMemberEpoch(), assigned[member].GetReads()...))
 			if err == nil {
 				assigned[member] = resp
 			}
@@ -52,7 +52,7 @@ func TestHeartbeatRebalancesViaAnyNode(t *testing.T) {
 	}
 	ask(func(s multiraftv1.ConsumerServiceClient) error {
 		_, err := s.CommitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: "g", MemberId: "a", MemberEpoch: assigned["a"].GetMemberEpoch(),
-			Offsets: []*multiraftv1.OffsetToCommit{offsetAt(topic, 0, 5), offsetAt(topic, 1, 5)}})
+			Offsets: []*multiraftv1.OffsetToCommit{offsetToCommit(topic, 0, 5), offsetToCommit(topic, 1, 5)}})
 		return err
 	})
 	if b, a, stillB, stillA := beat("b"), beat("a"), beat("b"), beat("a"); b != 0 || a != 1 || stillB != 0 || stillA != 1 {
@@ -79,11 +79,11 @@ func TestHeartbeatRebalancesViaAnyNode(t *testing.T) {
 	}
 }
 
-// addMembers adds the error cases for consumer group members.
-func (r *errorFixture) addMembers(client multiraftv1.ConsumerServiceClient, group string) {
+// addGroupMemberCases adds the error cases for consumer group members.
+func (r *errorFixture) addGroupMemberCases(client multiraftv1.ConsumerServiceClient, group string) {
 	member := func(change func(*multiraftv1.ConsumerHeartbeatRequest)) func() error {
 		return func() error {
-			req := heartbeat(group, "m", 0)
+			req := newHeartbeatRequest(group, "m", 0)
 			change(req)
 			_, err := client.ConsumerHeartbeat(r.ctx, req)
 			return err
@@ -92,7 +92,7 @@ func (r *errorFixture) addMembers(client multiraftv1.ConsumerServiceClient, grou
 	unchanged := func(*multiraftv1.ConsumerHeartbeatRequest) {}
 	r.addReplicaErrors("ConsumerService.ConsumerHeartbeat", member(unchanged))
 	r.add("ConsumerService.CommitOffsets", reason.ConsumerReplaced, func() error {
-		_, err := client.CommitOffsets(r.ctx, &multiraftv1.CommitOffsetsRequest{Group: group, MemberId: "gone", MemberEpoch: 3, Offsets: []*multiraftv1.OffsetToCommit{offsetAt(r.topic, 0, 1)}})
+		_, err := client.CommitOffsets(r.ctx, &multiraftv1.CommitOffsetsRequest{Group: group, MemberId: "gone", MemberEpoch: 3, Offsets: []*multiraftv1.OffsetToCommit{offsetToCommit(r.topic, 0, 1)}})
 		return err
 	})
 	r.add("ConsumerService.ConsumerHeartbeat", reason.ConsumerReplaced, member(func(req *multiraftv1.ConsumerHeartbeatRequest) { req.MemberEpoch = 7 }))

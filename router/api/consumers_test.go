@@ -28,7 +28,7 @@ func enableConsumerGroups(t *testing.T, nodes ...*testNode) {
 	}
 }
 
-func offsetAt(topic uint64, partition uint32, offset int64) *multiraftv1.OffsetToCommit {
+func offsetToCommit(topic uint64, partition uint32, offset int64) *multiraftv1.OffsetToCommit {
 	return &multiraftv1.OffsetToCommit{TopicId: topic, Partition: partition, Offset: offset, Metadata: "by hand"}
 }
 
@@ -42,7 +42,7 @@ func TestConsumerGroupAdminViaAnyNode(t *testing.T) {
 	for i, g := range groups {
 		client := multiraftv1.NewConsumerServiceClient(c.nodes[raftcore.NodeID(i%3+1)].client)
 		retry(t, func() error {
-			_, err := client.CommitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: g, Offsets: []*multiraftv1.OffsetToCommit{offsetAt(topic, 1, int64(i))}})
+			_, err := client.CommitOffsets(ctx, &multiraftv1.CommitOffsetsRequest{Group: g, Offsets: []*multiraftv1.OffsetToCommit{offsetToCommit(topic, 1, int64(i))}})
 			return err
 		})
 	}
@@ -58,7 +58,7 @@ func TestConsumerGroupAdminViaAnyNode(t *testing.T) {
 			t.Errorf("node %d lists %q", n.id, names)
 		}
 		for i, g := range groups {
-			wantPosition(ctx, t, client, g, int64(i))
+			wantCommittedOffset(ctx, t, client, g, int64(i))
 		}
 	}
 	client := multiraftv1.NewConsumerServiceClient(c.nodes[1].client)
@@ -68,27 +68,28 @@ func TestConsumerGroupAdminViaAnyNode(t *testing.T) {
 	wantReason(t, err, reason.UnknownConsumerGroup)
 }
 
-// Status and health must cover coordinators, because consumer groups stall without theirs.
+// Status and health must include the coordinators' Raft groups, because consumer groups stall when
+// their coordinator is unavailable.
 func TestHealthAndStatusCoverCoordinators(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ctx := testkit.Context(t)
 	enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
-	st, err := c.nodes[1].admin.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
+	st, err := c.nodes[1].adminClient.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
 	must(t, err)
 	if coordinators := c.nodes[1].core.Table().Meta.Coordinators().GetPartitions(); int(st.GetGroups()) != 1+len(coordinators) || st.GetNodes()[0].GetReplicas() != st.GetGroups() {
 		t.Errorf("%d groups and %d replicas, with %d coordinators", st.GetGroups(), st.GetNodes()[0].GetReplicas(), len(coordinators))
 	}
 	c.kill(3)
 	testkit.Eventually(t, "health misses a coordinator's replica", func() bool {
-		h, err := c.nodes[1].admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
+		h, err := c.nodes[1].adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 		return err == nil && slices.ContainsFunc(h.GetReasons(), func(r *multiraftv1.HealthReason) bool {
 			return strings.HasSuffix(r.GetWhat(), "(consumer group coordinator 0) is under-replicated")
 		})
 	})
 }
 
-func wantPosition(ctx context.Context, t *testing.T, client multiraftv1.ConsumerServiceClient, group string, offset int64) {
+func wantCommittedOffset(ctx context.Context, t *testing.T, client multiraftv1.ConsumerServiceClient, group string, offset int64) {
 	t.Helper()
 	d, err := client.DescribeConsumerGroup(ctx, &multiraftv1.DescribeConsumerGroupRequest{Group: group})
 	must(t, err)
@@ -100,9 +101,9 @@ func wantPosition(ctx context.Context, t *testing.T, client multiraftv1.Consumer
 	}
 }
 
-// addConsumers adds the error cases for consumer groups. Its first case raises the cluster version,
-// so it must follow the cases that need the old version.
-func (r *errorFixture) addConsumers() {
+// addConsumerGroupCases adds the error cases for consumer groups. Its first case raises the cluster
+// version, so add all cases that need the old version before calling it.
+func (r *errorFixture) addConsumerGroupCases() {
 	const group = "g"
 	client := multiraftv1.NewConsumerServiceClient(r.client)
 	list := func(coordinator *uint32) func() error {
@@ -136,7 +137,7 @@ func (r *errorFixture) addConsumers() {
 	})
 	for rpc, call := range map[string]func() error{
 		"ConsumerService.ListConsumerGroups": list(nil), "ConsumerService.DescribeConsumerGroup": describe(group),
-		"ConsumerService.DeleteConsumerGroup": deleteGroup(group), "ConsumerService.CommitOffsets": commit(group, offsetAt(r.topic, 0, 1)),
+		"ConsumerService.DeleteConsumerGroup": deleteGroup(group), "ConsumerService.CommitOffsets": commit(group, offsetToCommit(r.topic, 0, 1)),
 	} {
 		r.addReplicaErrors(rpc, call)
 	}
@@ -147,11 +148,11 @@ func (r *errorFixture) addConsumers() {
 	r.add("ConsumerService.DescribeConsumerGroup", reason.UnknownConsumerGroup, describe("nobody"))
 	r.add("ConsumerService.DeleteConsumerGroup", reason.UnknownConsumerGroup, deleteGroup("nobody"))
 	r.add("ConsumerService.DeleteConsumerGroup", reason.ConsumerGroupInUse, r.withReplicaError(coordinator.ErrNotEmpty, deleteGroup(group)))
-	r.add("ConsumerService.CommitOffsets", reason.ConsumerGroupInUse, r.withReplicaError(coordinator.ErrUnknownMember, commit(group, offsetAt(r.topic, 0, 1))))
-	r.add("ConsumerService.CommitOffsets", reason.UnknownTopic, commit(group, offsetAt(99, 0, 1)))
-	r.add("ConsumerService.CommitOffsets", reason.UnknownPartition, commit(group, offsetAt(r.topic, 7, 1)))
+	r.add("ConsumerService.CommitOffsets", reason.ConsumerGroupInUse, r.withReplicaError(coordinator.ErrUnknownMember, commit(group, offsetToCommit(r.topic, 0, 1))))
+	r.add("ConsumerService.CommitOffsets", reason.UnknownTopic, commit(group, offsetToCommit(99, 0, 1)))
+	r.add("ConsumerService.CommitOffsets", reason.UnknownPartition, commit(group, offsetToCommit(r.topic, 7, 1)))
 	r.add("ConsumerService.CommitOffsets", reason.InvalidArgument, commit(group))
-	r.add("ConsumerService.CommitOffsets", reason.InvalidArgument, commit("", offsetAt(r.topic, 0, 1)))
-	r.add("ConsumerService.CommitOffsets", reason.InvalidArgument, commit(group, offsetAt(r.topic, 0, -1)))
-	r.addMembers(client, group)
+	r.add("ConsumerService.CommitOffsets", reason.InvalidArgument, commit("", offsetToCommit(r.topic, 0, 1)))
+	r.add("ConsumerService.CommitOffsets", reason.InvalidArgument, commit(group, offsetToCommit(r.topic, 0, -1)))
+	r.addGroupMemberCases(client, group)
 }

@@ -12,8 +12,9 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// awaitLed waits until n leads partition 0 of topic t, and returns the broker's handle for it.
-func (n *testNode) awaitLed(ctx context.Context) *broker.Led {
+// awaitLedPartition waits until node n leads partition 0 of the topic named "t", and returns the
+// broker's handle for that partition.
+func (n *testNode) awaitLedPartition(ctx context.Context) *broker.Led {
 	n.t.Helper()
 	var l *broker.Led
 	retry(n.t, func() (err error) {
@@ -39,12 +40,12 @@ func appendWithTimestamps(ctx context.Context, t *testing.T, l *broker.Led, mill
 	must(t, err)
 }
 
-func TestTimestampLookupSpansUpgrade(t *testing.T) {
+func TestTimestampLookupWorksAcrossUpgrade(t *testing.T) {
 	t.Parallel()
 	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	n.createTopic(ctx, "t", 1, 1)
-	l := n.awaitLed(ctx)
+	l := n.awaitLedPartition(ctx)
 	appendWithTimestamps(ctx, t, l, 10, 50)
 	appendWithTimestamps(ctx, t, l, 20)
 	n.core.Raise(raftcore.Version4)
@@ -64,8 +65,8 @@ func TestTimestampLookupSpansUpgrade(t *testing.T) {
 	}
 }
 
-// delayedKV blocks unsynced commits, which store applied entries, until the channel in hold is
-// closed.
+// delayedKV delays the storing of applied entries: it blocks unsynced commits until the channel in
+// hold is closed.
 type delayedKV struct {
 	store.KV
 	hold atomic.Pointer[chan struct{}]
@@ -85,7 +86,7 @@ func TestEndOffsetCoversAckedAppends(t *testing.T) {
 	ctx := testkit.Context(t)
 	n.register(ctx)
 	n.createTopic(ctx, "t", 1, 1)
-	l := n.awaitLed(ctx)
+	l := n.awaitLedPartition(ctx)
 	for offset := range raftcore.Offset(5) {
 		hold := make(chan struct{})
 		late.hold.Store(&hold)

@@ -61,8 +61,8 @@ var statusByReason = [reason.Count]struct {
 	reason.RemovalPending:   {codes.Unavailable, 200 * time.Millisecond},
 	reason.NoSuccessor:      {codes.FailedPrecondition, 0},
 	reason.WrongCluster:     {codes.FailedPrecondition, 0},
-	// OLD_BUILD must be retriable. On a permanent error, builds of cluster version 2 would advise
-	// the operator to remove the node.
+	// OLD_BUILD must be retriable, because a node that supports only cluster version 2 responds to
+	// a permanent error by advising the operator to remove that node.
 	reason.OldBuild:          {codes.Unavailable, time.Second},
 	reason.UpgradeIncomplete: {codes.FailedPrecondition, 0},
 
@@ -81,37 +81,38 @@ var statusByReason = [reason.Count]struct {
 
 // rpcError is an error in the form that a client receives: a gRPC status with its details.
 type rpcError struct {
-	reason   reason.Reason
-	code     codes.Code // the only classification if reason is reason.Plain
-	message  string
-	field    string // the invalid request field, for INVALID_ARGUMENT
-	metadata map[string]string
-	retry    time.Duration // the delay for RetryInfo; 0 means the default for the reason
+	reason       reason.Reason
+	code         codes.Code // classifies the error when it has no specific reason
+	message      string
+	invalidField string // the invalid request field, for INVALID_ARGUMENT
+	metadata     map[string]string
+	retryAfter   time.Duration // the delay for RetryInfo; 0 means the default for the reason
 }
 
 func rpcErrorf(r reason.Reason, format string, args ...any) *rpcError {
-	return fromCore(reason.Errorf(r, format, args...))
+	return fromBrokerError(reason.Errorf(r, format, args...))
 }
 
 func errStopping() error { return statusError(flow.ErrStopping()) }
 
-// fromCore is the only place that maps errors of the broker core to gRPC statuses.
-func fromCore(e *reason.Error) *rpcError {
+// fromBrokerError is the only place that maps errors of the broker core to gRPC statuses.
+func fromBrokerError(e *reason.Error) *rpcError {
 	if e.Cause != nil {
 		return fromStatus(e.Cause)
 	}
-	return &rpcError{reason: e.Reason, code: statusByReason[e.Reason].code, message: e.Message, field: e.Field, metadata: e.Metadata, retry: e.Retry}
+	return &rpcError{reason: e.Reason, code: statusByReason[e.Reason].code, message: e.Message, invalidField: e.Field, metadata: e.Metadata, retryAfter: e.Retry}
 }
 
-func init() { reason.WithStatus = func(e *reason.Error) error { return fromCore(e) } }
+func init() { reason.WithStatus = func(e *reason.Error) error { return fromBrokerError(e) } }
 
-// toCore wraps a gRPC error for the broker core. fromCore restores it unchanged.
-func toCore(err error) error {
+// toBrokerError wraps a gRPC error so that it can pass through the broker. fromBrokerError restores
+// the original status.
+func toBrokerError(err error) error {
 	if err == nil {
 		return nil
 	}
 	f := fromStatus(err)
-	return &reason.Error{Reason: f.reason, Message: f.message, Field: f.field, Metadata: f.metadata, Retry: f.retry, Cause: f}
+	return &reason.Error{Reason: f.reason, Message: f.message, Field: f.invalidField, Metadata: f.metadata, Retry: f.retryAfter, Cause: f}
 }
 
 // statusError converts an error that the broker returned to one with a gRPC status. It returns nil
@@ -123,22 +124,24 @@ func statusError(err error) error {
 	return fromStatus(err)
 }
 
-// explain classifies any error, including those of replicas, and gives it a gRPC status.
-func (s *serviceDeps) explain(err error) *rpcError {
-	return fromCore(broker.Explain(err, s.cfg.Core.Table().Meta))
+// toRPCError classifies any error, including those of replicas, and gives it a gRPC status.
+func (s *serviceDeps) toRPCError(err error) *rpcError {
+	return fromBrokerError(broker.Explain(err, s.cfg.Core.Table().Meta))
 }
 
-// explainOrNil is like explain, but returns nil for a nil error.
-func (s *serviceDeps) explainOrNil(err error) error {
+// toRPCErrorOrNil is like explain, but returns nil for a nil error.
+func (s *serviceDeps) toRPCErrorOrNil(err error) error {
 	if err == nil {
 		return nil
 	}
-	return s.explain(err)
+	return s.toRPCError(err)
 }
 
 func (f *rpcError) Error() string { return f.message }
 
-func (f *rpcError) retryDelay() time.Duration { return cmp.Or(f.retry, statusByReason[f.reason].retry) }
+func (f *rpcError) retryDelay() time.Duration {
+	return cmp.Or(f.retryAfter, statusByReason[f.reason].retry)
+}
 
 // GRPCStatus returns the status that gRPC sends when a handler returns this error.
 func (f *rpcError) GRPCStatus() *status.Status {
@@ -150,8 +153,8 @@ func (f *rpcError) GRPCStatus() *status.Status {
 	if d := f.retryDelay(); d > 0 {
 		details = append(details, &errdetails.RetryInfo{RetryDelay: durationpb.New(d)})
 	}
-	if f.field != "" {
-		details = append(details, &errdetails.BadRequest{FieldViolations: []*errdetails.BadRequest_FieldViolation{{Field: f.field, Description: f.message}}})
+	if f.invalidField != "" {
+		details = append(details, &errdetails.BadRequest{FieldViolations: []*errdetails.BadRequest_FieldViolation{{Field: f.invalidField, Description: f.message}}})
 	}
 	full, err := st.WithDetails(details...)
 	if err != nil { // happens only if a detail cannot be marshaled, as with invalid UTF-8
@@ -171,16 +174,16 @@ func fromItemError(e *multiraftv1.AppendError) *rpcError {
 	return &rpcError{reason: reason.Named(e.GetReason()), code: codes.Code(e.GetCode()), message: e.GetMessage(), metadata: e.GetMetadata()}
 }
 
-// fromStatus converts any error, typically the status from another node, to an rpcError. A result
-// with reason.Plain comes from the connection or the caller's context, not from that node's
-// handlers.
+// fromStatus converts any error, typically the gRPC status from another node, to an rpcError.
+// Errors from a node's handlers have a specific reason. Connection and context errors get
+// reason.Plain.
 func fromStatus(err error) *rpcError {
 	var f *rpcError
 	if errors.As(err, &f) {
 		return f
 	}
 	if e, ok := errors.AsType[*reason.Error](err); ok {
-		return fromCore(e)
+		return fromBrokerError(e)
 	}
 	st := status.Convert(err)
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
@@ -195,7 +198,7 @@ func fromStatus(err error) *rpcError {
 			}
 		case *errdetails.BadRequest:
 			if v := d.GetFieldViolations(); len(v) > 0 {
-				f.field = v[0].GetField()
+				f.invalidField = v[0].GetField()
 			}
 		}
 	}

@@ -33,14 +33,15 @@ func (r *errorFixture) accessCalls() map[string]func() error {
 	}
 }
 
-// addAccessBeforeUpgrade must be called before any case that raises the cluster version is added.
+// addAccessBeforeUpgrade adds the cases in which access RPCs fail because the cluster version is
+// too low. Call it before adding any case that raises the version.
 func (r *errorFixture) addAccessBeforeUpgrade() {
 	for rpc, call := range r.accessCalls() {
 		r.add(rpc, reason.UpgradeIncomplete, call)
 	}
 }
 
-func (r *errorFixture) addAccess() {
+func (r *errorFixture) addAccessCases() {
 	client := multiraftv1.NewAccessServiceClient(r.client)
 	end := func(_ any, err error) error { return err }
 	create := func(name string, keys ...*multiraftv1.PasswordKeys) func() error {
@@ -78,7 +79,7 @@ func (r *errorFixture) addAccess() {
 	r.add("AccessService.ExplainAccess", reason.InvalidArgument, func() error {
 		return end(client.ExplainAccess(r.ctx, &multiraftv1.ExplainAccessRequest{Principal: "User:*", Operation: "read", Kind: "topic", Name: "t"}))
 	})
-	// Only admins may list keys, and only with authorization enabled.
+	// Listing SCRAM credentials is denied, because it requires an admin and enabled authorization.
 	r.add("AccessService.ListUsers", reason.NotAllowed, func() error {
 		return end(client.ListUsers(r.ctx, &multiraftv1.ListUsersRequest{WithKeys: true}))
 	})
@@ -87,7 +88,7 @@ func (r *errorFixture) addAccess() {
 	}
 	r.add("AccessService.SetAuthorization", reason.NotAllowed, authorize)
 	r.add("AccessService.SetAuthorization", reason.NodeUnproven, func() error {
-		_, err := r.admin.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: "mute", ClientAddr: "127.0.0.1:1", PeerAddr: "127.0.0.1:2", Rules: uint32(raftcore.VersionKnown)})
+		_, err := r.adminClient.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: "mute", ClientAddr: "127.0.0.1:1", PeerAddr: "127.0.0.1:2", Rules: uint32(raftcore.VersionKnown)})
 		must(r.t, err)
 		testkit.Eventually(r.t, "the other node is known", func() bool { return len(r.core.Table().Meta.Nodes()) == 2 })
 		return authorize()

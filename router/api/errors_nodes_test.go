@@ -9,10 +9,10 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func (r *errorFixture) addNodes() {
+func (r *errorFixture) addNodeCases() {
 	join := func(storeID string) func() error {
 		return func() error {
-			_, err := r.admin.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: storeID, ClientAddr: "a:1", PeerAddr: "a:2"})
+			_, err := r.adminClient.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: storeID, ClientAddr: "a:1", PeerAddr: "a:2"})
 			return err
 		}
 	}
@@ -21,7 +21,7 @@ func (r *errorFixture) addNodes() {
 	r.addMetadataErrors("AdminService.JoinNode", join("s"), metadata.ErrNodeRemoved, metadata.ErrVotersUnknown, metadata.ErrOldBuild)
 	drain := func(id uint64) func() error {
 		return func() error {
-			_, err := r.admin.DrainNode(r.ctx, &multiraftv1.DrainNodeRequest{NodeId: id})
+			_, err := r.adminClient.DrainNode(r.ctx, &multiraftv1.DrainNodeRequest{NodeId: id})
 			return err
 		}
 	}
@@ -31,7 +31,7 @@ func (r *errorFixture) addNodes() {
 	r.addMetadataErrors("AdminService.DrainNode", drain(5), metadata.ErrNodeRemoved)
 	remove := func(id uint64) func() error {
 		return func() error {
-			_, err := r.admin.RemoveNode(r.ctx, &multiraftv1.RemoveNodeRequest{NodeId: id})
+			_, err := r.adminClient.RemoveNode(r.ctx, &multiraftv1.RemoveNodeRequest{NodeId: id})
 			return err
 		}
 	}
@@ -40,31 +40,31 @@ func (r *errorFixture) addNodes() {
 	r.add("AdminService.RemoveNode", reason.UnknownNode, remove(77))
 	r.add("AdminService.RemoveNode", reason.NodeInUse, remove(1))
 	r.add("AdminService.GetTrace", reason.InvalidArgument, func() error {
-		_, err := r.admin.GetTrace(r.ctx, &multiraftv1.GetTraceRequest{TraceId: "4BF9"})
+		_, err := r.adminClient.GetTrace(r.ctx, &multiraftv1.GetTraceRequest{TraceId: "4BF9"})
 		return err
 	})
 	r.add("AdminService.CanStop", reason.UnknownNode, func() error {
-		_, err := r.admin.CanStop(r.ctx, &multiraftv1.CanStopRequest{NodeId: 77})
+		_, err := r.adminClient.CanStop(r.ctx, &multiraftv1.CanStopRequest{NodeId: 77})
 		return err
 	})
 	// To get a removed node, this case joins a second node and removes it.
 	r.add("AdminService.CanStop", reason.NodeRemoved, func() error {
-		resp, err := r.admin.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: "gone", ClientAddr: "a:1", PeerAddr: "a:2"})
+		resp, err := r.adminClient.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: "gone", ClientAddr: "a:1", PeerAddr: "a:2"})
 		must(r.t, err)
 		must(r.t, remove(resp.GetNodeId())())
 		testkit.Eventually(r.t, "the routing table has the removal", func() bool {
 			_, removed := r.core.Table().Meta.Removed(raftcore.NodeID(resp.GetNodeId()))
 			return removed
 		})
-		_, err = r.admin.CanStop(r.ctx, &multiraftv1.CanStopRequest{NodeId: resp.GetNodeId()})
+		_, err = r.adminClient.CanStop(r.ctx, &multiraftv1.CanStopRequest{NodeId: resp.GetNodeId()})
 		return err
 	})
 }
 
-func (r *errorFixture) addMoves() {
+func (r *errorFixture) addMoveCases() {
 	move := func(topic string, partition uint32, nodes ...uint64) func() error {
 		return func() error {
-			_, err := r.admin.MovePartition(r.ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, Nodes: nodes})
+			_, err := r.adminClient.MovePartition(r.ctx, &multiraftv1.MovePartitionRequest{Topic: topic, Partition: partition, Nodes: nodes})
 			return err
 		}
 	}
@@ -77,7 +77,7 @@ func (r *errorFixture) addMoves() {
 	r.addMetadataErrors("AdminService.MovePartition", move("t", 0, 1), metadata.ErrNodeRemoved, metadata.ErrNodeDraining, metadata.ErrTargetOpen, metadata.ErrRemovalPending, metadata.ErrUnknownGroup)
 	transfer := func(topic string, partition uint32) func() error {
 		return func() error {
-			_, err := r.admin.TransferLeader(r.ctx, &multiraftv1.TransferLeaderRequest{Topic: topic, Partition: partition, NodeId: 2})
+			_, err := r.adminClient.TransferLeader(r.ctx, &multiraftv1.TransferLeaderRequest{Topic: topic, Partition: partition, NodeId: 2})
 			return err
 		}
 	}
@@ -88,43 +88,44 @@ func (r *errorFixture) addMoves() {
 	r.add("AdminService.TransferLeader", reason.NoSuccessor, r.withReplicaError(actors.ErrTransferTimeout, transfer("t", 0)))
 }
 
-// addUpgrade finalizes the upgrade, so it must follow the cases that join nodes with older builds.
-func (r *errorFixture) addUpgrade() {
+// addUpgradeCases adds the error cases for upgrades. They finalize the upgrade, so add all cases
+// that join nodes with older builds before calling it.
+func (r *errorFixture) addUpgradeCases() {
 	finalize := func() error {
-		_, err := r.admin.FinalizeUpgrade(r.ctx, &multiraftv1.FinalizeUpgradeRequest{})
+		_, err := r.adminClient.FinalizeUpgrade(r.ctx, &multiraftv1.FinalizeUpgradeRequest{})
 		return err
 	}
 	r.add("AdminService.FinalizeUpgrade", reason.UpgradeIncomplete, func() error {
-		old, err := r.admin.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: "old", ClientAddr: "a:1", PeerAddr: "a:2", Rules: uint32(raftcore.Version2)})
+		old, err := r.adminClient.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: "old", ClientAddr: "a:1", PeerAddr: "a:2", Rules: uint32(raftcore.Version2)})
 		must(r.t, err)
 		testkit.Eventually(r.t, "the old node is known", func() bool {
 			_, known := r.core.Table().Meta.Node(raftcore.NodeID(old.GetNodeId()))
 			return known
 		})
 		defer func() {
-			_, err := r.admin.RemoveNode(r.ctx, &multiraftv1.RemoveNodeRequest{NodeId: old.GetNodeId()})
+			_, err := r.adminClient.RemoveNode(r.ctx, &multiraftv1.RemoveNodeRequest{NodeId: old.GetNodeId()})
 			must(r.t, err)
 		}()
 		return finalize()
 	})
 	alter := func(replicas uint32) func() error {
 		return func() error {
-			_, err := r.admin.AlterTopic(r.ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}, Replicas: &replicas})
+			_, err := r.adminClient.AlterTopic(r.ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}, Replicas: &replicas})
 			return err
 		}
 	}
 	r.add("AdminService.AlterTopic", reason.UpgradeIncomplete, alter(1))
 	r.add("AdminService.CreateTopic", reason.UpgradeIncomplete, func() error {
-		_, err := r.admin.CreateTopic(r.ctx, &multiraftv1.CreateTopicRequest{Name: "set", Partitions: 1, Replicas: 1, RequestId: make([]byte, 16),
+		_, err := r.adminClient.CreateTopic(r.ctx, &multiraftv1.CreateTopicRequest{Name: "set", Partitions: 1, Replicas: 1, RequestId: make([]byte, 16),
 			Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("compact")}}})
 		return err
 	})
 	r.add("AdminService.CreateTopic", reason.UpgradeIncomplete, func() error {
-		_, err := r.admin.CreateTopic(r.ctx, &multiraftv1.CreateTopicRequest{Name: "later", Partitions: 1, Replicas: 1, RequestId: make([]byte, 16), FirstOffsets: []int64{5}})
+		_, err := r.adminClient.CreateTopic(r.ctx, &multiraftv1.CreateTopicRequest{Name: "later", Partitions: 1, Replicas: 1, RequestId: make([]byte, 16), FirstOffsets: []int64{5}})
 		return err
 	})
 	extend := func() error {
-		_, err := r.admin.AddPartitions(r.ctx, &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_Name{Name: "t"}, Partitions: 2})
+		_, err := r.adminClient.AddPartitions(r.ctx, &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_Name{Name: "t"}, Partitions: 2})
 		return err
 	}
 	r.add("AdminService.AddPartitions", reason.UpgradeIncomplete, extend)

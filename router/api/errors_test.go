@@ -37,9 +37,9 @@ func wantReason(t *testing.T, err error, want reason.Reason) {
 	}
 }
 
-// errorRows parses the tables in docs/errors.md. It maps each row's first cell, without backquotes,
-// to the remaining cells.
-func errorRows(t *testing.T) map[string][]string {
+// parseErrorDocRows parses the tables in docs/errors.md. It maps each row's first cell, without
+// backquotes, to the remaining cells.
+func parseErrorDocRows(t *testing.T) map[string][]string {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/errors.md")
 	must(t, err)
@@ -59,7 +59,7 @@ func codeHasName(c codes.Code, name string) bool {
 }
 
 func TestErrorDocsMatchCodesAndRetries(t *testing.T) {
-	rows := errorRows(t)
+	rows := parseErrorDocRows(t)
 	for r := reason.Plain + 1; r < reason.Count; r++ {
 		row, ok := rows[r.Name()]
 		if !ok {
@@ -87,10 +87,10 @@ type errorCase struct {
 // errorFixture is a single node with a list of cases that make its RPCs fail.
 type errorFixture struct {
 	*testNode
-	ctx     context.Context
-	topic   uint64
-	stopped *Services
-	cases   []errorCase
+	ctx            context.Context
+	topic          uint64
+	closedServices *Services
+	cases          []errorCase
 }
 
 func newErrorFixture(t *testing.T) *errorFixture {
@@ -98,8 +98,8 @@ func newErrorFixture(t *testing.T) *errorFixture {
 	r := &errorFixture{testNode: n, ctx: testkit.Context(t)}
 	r.topic = n.createTopic(r.ctx, "t", 1, 1)
 	n.append(r.ctx, r.topic, 0, "v")
-	r.stopped = NewServices(*n.services.cfg)
-	r.stopped.Close()
+	r.closedServices = NewServices(*n.services.cfg)
+	r.closedServices.Close()
 	return r
 }
 
@@ -143,22 +143,22 @@ func (r *errorFixture) addReplicaErrors(rpc string, call func() error, except ..
 	}
 }
 
-func (r *errorFixture) addAppends() {
+func (r *errorFixture) addAppendCases() {
 	call := func(it *multiraftv1.AppendItem) func() error {
-		return func() error { return r.appendBothWays(it) }
+		return func() error { return r.appendUnaryAndStreamed(it) }
 	}
-	good := batchItem(0, r.topic, 0, batch(r.t, recordbatch.None, "v"))
+	good := batchItem(0, r.topic, 0, encodeBatch(r.t, recordbatch.None, "v"))
 	r.addReplicaErrors("LogService.AppendOnce", call(good))
 	r.add("LogService.AppendOnce", reason.DiskFull, r.withFullDisk(call(good)))
 	from := func(epoch int16, seq int32) *multiraftv1.AppendItem {
-		return batchItem(0, r.topic, 0, batch(r.t, recordbatch.Producer{ID: 7, Epoch: epoch, Sequence: seq}, "v"))
+		return batchItem(0, r.topic, 0, encodeBatch(r.t, recordbatch.Producer{ID: 7, Epoch: epoch, Sequence: seq}, "v"))
 	}
 	corrupt := bytes.Clone(good.GetBatch())
 	corrupt[len(corrupt)-1] ^= 1
-	big := batch(r.t, recordbatch.None, strings.Repeat("x", testRecordBytesMax+1))
-	long := batch(r.t, recordbatch.None, slices.Repeat([]string{strings.Repeat("x", testRecordBytesMax)}, 5)...)
+	big := encodeBatch(r.t, recordbatch.None, strings.Repeat("x", testRecordBytesMax+1))
+	long := encodeBatch(r.t, recordbatch.None, slices.Repeat([]string{strings.Repeat("x", testRecordBytesMax)}, 5)...)
 	r.add("LogService.Append", reason.InvalidArgument, func() error {
-		rpc, err := r.log.Append(r.ctx)
+		rpc, err := r.logClient.Append(r.ctx)
 		if err := errors.Join(err, rpc.Send(&multiraftv1.AppendRequest{Items: make([]*multiraftv1.AppendItem, streamItemsMax+1)})); err != nil {
 			return err
 		}
@@ -176,7 +176,7 @@ func (r *errorFixture) addAppends() {
 			waiting.Go(func() { _ = o.Open(r.ctx, "127.0.0.1", false).Await(r.ctx, 1) })
 		}
 		testkit.Eventually(r.t, "the limit of waiting calls is reached", func() bool { return o.Usage().Waiting == flow.OutflowWaitingMax })
-		rpc, err := r.log.Append(r.ctx)
+		rpc, err := r.logClient.Append(r.ctx)
 		if err == nil {
 			_, err = rpc.Recv()
 		}
@@ -184,7 +184,7 @@ func (r *errorFixture) addAppends() {
 	})
 	r.add("LogService.AppendOnce", reason.UnknownProducer, call(from(1, 3)))
 	r.add("LogService.AppendOnce", reason.SequenceGap, func() error {
-		return errors.Join(r.appendOnce(from(1, 0)), r.appendBothWays(from(1, 5)))
+		return errors.Join(r.appendOnce(from(1, 0)), r.appendUnaryAndStreamed(from(1, 5)))
 	})
 	r.add("LogService.AppendOnce", reason.ProducerFenced, call(from(0, 0)))
 	r.add("LogService.AppendOnce", reason.RecordTooLarge, call(batchItem(0, r.topic, 0, big)))
@@ -201,18 +201,18 @@ func (r *errorFixture) addAppends() {
 }
 
 func (r *errorFixture) appendOnce(it *multiraftv1.AppendItem) error {
-	_, err := r.log.AppendOnce(r.ctx, &multiraftv1.AppendOnceRequest{Item: it})
+	_, err := r.logClient.AppendOnce(r.ctx, &multiraftv1.AppendOnceRequest{Item: it})
 	return err
 }
 
-// appendBothWays sends an item with AppendOnce and with Append, and checks that both fail with the
-// same error.
-func (r *errorFixture) appendBothWays(it *multiraftv1.AppendItem) error {
+// appendUnaryAndStreamed sends an item with AppendOnce and with Append, and checks that both fail
+// with the same error.
+func (r *errorFixture) appendUnaryAndStreamed(it *multiraftv1.AppendItem) error {
 	err := r.appendOnce(it)
-	rpc, streamErr := r.log.Append(r.ctx)
+	rpc, streamErr := r.logClient.Append(r.ctx)
 	must(r.t, streamErr)
-	send(r.t, rpc, proto.CloneOf(it))
-	got := fromItemError(recv(r.t, rpc)[0].GetError())
+	sendItems(r.t, rpc, proto.CloneOf(it))
+	got := fromItemError(recvResults(r.t, rpc)[0].GetError())
 	must(r.t, rpc.CloseSend())
 	readResults(r.t, rpc)
 	if one := fromStatus(err); got.reason != one.reason || got.code != one.code || got.message != one.message {
@@ -221,33 +221,33 @@ func (r *errorFixture) appendBothWays(it *multiraftv1.AppendItem) error {
 	return err
 }
 
-func (r *errorFixture) addReads() {
+func (r *errorFixture) addReadCases() {
 	read := func(req *multiraftv1.ReadRequest) func() error {
 		return func() error {
-			rpc, err := r.log.Read(r.ctx, req)
+			rpc, err := r.logClient.Read(r.ctx, req)
 			if err == nil {
 				_, _, err = readValues(r.t, rpc)
 			}
 			return err
 		}
 	}
-	whole := fromStart(r.topic, 0)
+	whole := readRequestFromStart(r.topic, 0)
 	r.addReplicaErrors("LogService.Read", read(whole), reason.OutcomeUnknown, reason.Overloaded)
 	r.add("LogService.Read", reason.NoLeader, r.withReplicaError(actors.ErrReadTimeout, read(whole)))
 	r.add("LogService.Read", reason.Overloaded, r.withReadLimitReached(read(whole)))
-	r.add("LogService.Read", reason.UnknownTopic, read(fromStart(99, 0)))
-	r.add("LogService.Read", reason.UnknownPartition, read(fromStart(r.topic, 1)))
-	r.add("LogService.Read", reason.OffsetOutOfRange, read(fromOffset(r.topic, 1000)))
-	three, follow := int64(3), fromOffset(r.topic, 0)
+	r.add("LogService.Read", reason.UnknownTopic, read(readRequestFromStart(99, 0)))
+	r.add("LogService.Read", reason.UnknownPartition, read(readRequestFromStart(r.topic, 1)))
+	r.add("LogService.Read", reason.OffsetOutOfRange, read(readRequestFromOffset(r.topic, 1000)))
+	three, follow := int64(3), readRequestFromOffset(r.topic, 0)
 	follow.Follow, follow.ToOffset = true, &three
 	for _, bad := range []*multiraftv1.ReadRequest{
-		{TopicId: r.topic}, fromOffset(r.topic, -1), follow,
+		{TopicId: r.topic}, readRequestFromOffset(r.topic, -1), follow,
 		{TopicId: r.topic, From: &multiraftv1.ReadRequest_Position{}},
 	} {
 		r.add("LogService.Read", reason.InvalidArgument, read(bad))
 	}
 	describe := func(req *multiraftv1.DescribeRequest) func() error {
-		return func() error { _, err := r.log.Describe(r.ctx, req); return err }
+		return func() error { _, err := r.logClient.Describe(r.ctx, req); return err }
 	}
 	byName := func(name string, ps ...uint32) *multiraftv1.DescribeRequest {
 		return &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: name}, Linearizable: true, Partitions: ps}
@@ -279,14 +279,14 @@ func (r *errorFixture) withReadLimitReached(call func() error) func() error {
 	}
 }
 
-func (r *errorFixture) addAdmin() {
+func (r *errorFixture) addAdminCases() {
 	r.addReplicaErrors("LogService.InitProducer", func() error {
-		_, err := r.log.InitProducer(r.ctx, &multiraftv1.InitProducerRequest{})
+		_, err := r.logClient.InitProducer(r.ctx, &multiraftv1.InitProducerRequest{})
 		return err
 	})
 	create := func(name string, partitions, replicas uint32, id string) func() error {
 		return func() error {
-			_, err := r.admin.CreateTopic(r.ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: []byte(id)})
+			_, err := r.adminClient.CreateTopic(r.ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: []byte(id)})
 			return err
 		}
 	}
@@ -298,10 +298,10 @@ func (r *errorFixture) addAdmin() {
 	r.add("AdminService.CreateTopic", reason.InvalidArgument, create("u", 0, 1, id))
 	r.add("AdminService.CreateTopic", reason.InvalidArgument, create("u", 1, 1, "short"))
 	r.add("AdminService.CreateTopic", reason.InvalidArgument, r.withReplicaError(&metadata.LimitError{What: "groups", Max: 1}, create("u", 1, 1, id)))
-	r.addTopicChanges()
+	r.addTopicChangeCases()
 	register := func(storeID string, start uint64) func() error {
 		return func() error {
-			_, err := r.admin.RegisterNode(r.ctx, &multiraftv1.RegisterNodeRequest{NodeId: 5, StoreId: storeID, StartNumber: start, ClientAddr: "a:1", PeerAddr: "a:2"})
+			_, err := r.adminClient.RegisterNode(r.ctx, &multiraftv1.RegisterNodeRequest{NodeId: 5, StoreId: storeID, StartNumber: start, ClientAddr: "a:1", PeerAddr: "a:2"})
 			return err
 		}
 	}
@@ -310,17 +310,17 @@ func (r *errorFixture) addAdmin() {
 	r.add("AdminService.RegisterNode", reason.InvalidArgument, register("", 3))
 	r.add("AdminService.RegisterNode", reason.InvalidArgument, register(strings.Repeat("s", metadata.NodeFieldBytesMax+1), 3))
 	r.add("AdminService.NodeStatus", reason.InvalidArgument, func() error {
-		_, err := r.admin.NodeStatus(r.ctx, &multiraftv1.NodeStatusRequest{GroupIds: make([]uint64, metadata.GroupsMax+1)})
+		_, err := r.adminClient.NodeStatus(r.ctx, &multiraftv1.NodeStatusRequest{GroupIds: make([]uint64, metadata.GroupsMax+1)})
 		return err
 	})
 	group := func(id uint64) func() error {
 		return func() error {
-			_, err := r.admin.DescribeGroup(r.ctx, &multiraftv1.DescribeGroupRequest{GroupId: id})
+			_, err := r.adminClient.DescribeGroup(r.ctx, &multiraftv1.DescribeGroupRequest{GroupId: id})
 			return err
 		}
 	}
-	r.addNodes()
-	r.addMoves()
+	r.addNodeCases()
+	r.addMoveCases()
 	r.add("AdminService.DescribeGroup", reason.UnknownGroup, group(99))
 	r.add("AdminService.DescribeGroup", reason.InvalidArgument, group(0))
 }
@@ -333,8 +333,8 @@ func (r *errorFixture) addMetadataErrors(rpc string, call func() error, errs ...
 	}
 }
 
-func (r *errorFixture) addStopping() {
-	s, ctx := r.stopped, r.ctx
+func (r *errorFixture) addShutdownCases() {
+	s, ctx := r.closedServices, r.ctx
 	end := func(_ any, err error) error { return err }
 	for rpc, call := range map[string]func() error{
 		"LogService.InitProducer": func() error { return end(s.InitProducer(ctx, nil)) },
@@ -392,29 +392,29 @@ func (r *errorFixture) addStopping() {
 func TestErrorDocsMatchEveryRPC(t *testing.T) {
 	t.Parallel()
 	r := newErrorFixture(t)
-	r.addAppends()
-	r.addReads()
-	r.addAdmin()
-	r.addStopping()
-	r.addWrongCluster()
+	r.addAppendCases()
+	r.addReadCases()
+	r.addAdminCases()
+	r.addShutdownCases()
+	r.addWrongClusterCases()
 	r.addAccessBeforeUpgrade()
-	r.addUpgrade()
-	r.addConsumers()
-	r.addAccess()
-	r.addQuotas()
-	r.addUndelete()
+	r.addUpgradeCases()
+	r.addConsumerGroupCases()
+	r.addAccessCases()
+	r.addQuotaCases()
+	r.addUndeleteCases()
 	seen := map[string][]string{}
 	for _, c := range r.cases {
 		t.Run(c.rpc+" "+c.want.Name(), func(t *testing.T) {
 			err := c.call()
 			wantReason(t, err, c.want)
-			if f := fromStatus(err); c.want == reason.InvalidArgument && f.field == "" && c.rpc != "LogService.AppendOnce" {
+			if f := fromStatus(err); c.want == reason.InvalidArgument && f.invalidField == "" && c.rpc != "LogService.AppendOnce" {
 				t.Errorf("%q names no field", f.message)
 			}
 		})
 		seen[c.rpc] = append(seen[c.rpc], c.want.Name())
 	}
-	rows := errorRows(t)
+	rows := parseErrorDocRows(t)
 	for _, d := range []grpc.ServiceDesc{multiraftv1.LogService_ServiceDesc, multiraftv1.AdminService_ServiceDesc, multiraftv1.ConsumerService_ServiceDesc, multiraftv1.AccessService_ServiceDesc} {
 		service := strings.TrimPrefix(d.ServiceName, "multiraft.v1.")
 		var rpcs []string
@@ -425,19 +425,20 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 			rpcs = append(rpcs, service+"."+m.StreamName)
 		}
 		for _, rpc := range rpcs {
-			compareRow(t, rpc, rows[rpc], seen[rpc])
+			checkErrorDocRow(t, rpc, rows[rpc], seen[rpc])
 		}
 	}
-	if got := r.admitted(); got != 0 {
+	if got := r.admittedCount(); got != 0 {
 		t.Errorf("%d appends are still admitted", got)
 	}
-	if h := r.core.Table(); len(h.Meta.Topics()) != 1 || firstHosted(r.testNode).Board.Load().HighWatermark != 2 {
-		t.Errorf("something that failed was stored: %d topics, %d records", len(h.Meta.Topics()), firstHosted(r.testNode).Board.Load().HighWatermark)
+	if h := r.core.Table(); len(h.Meta.Topics()) != 1 || firstPartitionReplica(r.testNode).Board.Load().HighWatermark != 2 {
+		t.Errorf("something that failed was stored: %d topics, %d records", len(h.Meta.Topics()), firstPartitionReplica(r.testNode).Board.Load().HighWatermark)
 	}
 }
 
-// compareRow checks that a row of docs/errors.md lists exactly the reasons that the test has seen.
-func compareRow(t *testing.T, rpc string, row, seen []string) {
+// checkErrorDocRow checks that a row of docs/errors.md lists exactly the reasons that the test has
+// seen.
+func checkErrorDocRow(t *testing.T, rpc string, row, seen []string) {
 	t.Helper()
 	if len(row) == 0 {
 		t.Errorf("docs/errors.md has no row for %s", rpc)
@@ -457,7 +458,7 @@ func compareRow(t *testing.T, rpc string, row, seen []string) {
 }
 
 func TestUnclassifiedErrorKeepsMessage(t *testing.T) {
-	f := fromCore(broker.Explain(errors.New("odd"), metadata.Empty()))
+	f := fromBrokerError(broker.Explain(errors.New("odd"), metadata.Empty()))
 	if f.reason != reason.Plain || f.code != codes.Unknown || f.message != "odd" {
 		t.Errorf("%+v", f)
 	}
@@ -473,8 +474,8 @@ func TestRemoteStatusPassesThroughBroker(t *testing.T) {
 		fromItemError(&multiraftv1.AppendError{Code: int32(codes.FailedPrecondition), Reason: "OF_A_LATER_BUILD", Message: "no"}),
 	} {
 		want := fromStatus(err).GRPCStatus().Proto()
-		for _, passed := range []error{toCore(err), err} {
-			if got := fromCore(broker.Explain(passed, metadata.Empty())).GRPCStatus().Proto(); !proto.Equal(got, want) {
+		for _, passed := range []error{toBrokerError(err), err} {
+			if got := fromBrokerError(broker.Explain(passed, metadata.Empty())).GRPCStatus().Proto(); !proto.Equal(got, want) {
 				t.Errorf("got %v, want %v", got, want)
 			}
 		}

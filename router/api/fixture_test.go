@@ -41,25 +41,25 @@ const (
 // testNode is a complete node: a Core, its services and a server on a free port. It uses an
 // in-memory store and an in-process network to its peers.
 type testNode struct {
-	t           *testing.T
-	id          raftcore.NodeID
-	kv          store.KV
-	core        *dispatch.Core
-	link        *transport.InprocLink
-	interceptor *interceptingCore
-	services    *Services
-	server      *Server
-	addr        string
-	counters    dispatch.Counters
-	actors      actors.Counters
-	space       actors.Space
-	failed      atomic.Pointer[error]
-	// panics makes NowMillis panic, but only when a replica calls it to propose an append.
-	panics atomic.Bool
-	client *grpc.ClientConn
-	log    multiraftv1.LogServiceClient
-	admin  multiraftv1.AdminServiceClient
-	stop   func()
+	t             *testing.T
+	id            raftcore.NodeID
+	kv            store.KV
+	core          *dispatch.Core
+	link          *transport.InprocLink
+	interceptor   *interceptingCore
+	services      *Services
+	server        *Server
+	addr          string
+	counters      dispatch.Counters
+	actorCounters actors.Counters
+	space         actors.Space
+	logWriterErr  atomic.Pointer[error]
+	// panicOnPropose makes the node's clock panic when a replica reads it to propose an append.
+	panicOnPropose atomic.Bool
+	client         *grpc.ClientConn
+	logClient      multiraftv1.LogServiceClient
+	adminClient    multiraftv1.AdminServiceClient
+	stopTicker     func()
 }
 
 // Send, SendReport, SendControl and NowMillis implement the Sender and Clock of the node's Core.
@@ -79,7 +79,7 @@ func (n *testNode) SendSnapshot(to raftcore.NodeID, s *actors.SnapshotSource) {
 }
 
 func (n *testNode) NowMillis() int64 {
-	if n.panics.Load() && bytes.Contains(debug.Stack(), []byte("(*proposer).propose(")) {
+	if n.panicOnPropose.Load() && bytes.Contains(debug.Stack(), []byte("(*proposer).propose(")) {
 		panic("planted")
 	}
 	return time.Now().UnixMilli()
@@ -94,14 +94,15 @@ type interceptingCore struct {
 	*dispatch.Core
 	mu      sync.Mutex
 	consume func(dispatch.Routed) bool // returns true if it has consumed the message
-	frozen  store.View                 // if set, reads use this view instead of the current store
+	// If set, reads use this view instead of the current store.
+	frozenView store.View
 }
 
 func (h *interceptingCore) View() (store.View, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.frozen != nil {
-		return noCloseView{h.frozen}, nil
+	if h.frozenView != nil {
+		return noCloseView{h.frozenView}, nil
 	}
 	return h.Core.View()
 }
@@ -111,15 +112,16 @@ type noCloseView struct{ store.View }
 
 func (noCloseView) Close() error { return nil }
 
-// freeze makes the services read the store's current contents until unfreeze is called.
-func (h *interceptingCore) freeze(t *testing.T) (unfreeze func()) {
+// freezeStore makes the services see the store's current contents, and no later writes, until
+// unfreeze is called.
+func (h *interceptingCore) freezeStore(t *testing.T) (unfreeze func()) {
 	t.Helper()
 	v, err := h.Core.View()
 	must(t, err)
 	set := func(v store.View) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		h.frozen = v
+		h.frozenView = v
 	}
 	set(v)
 	return func() { set(nil); must(t, v.Close()) }
@@ -138,8 +140,8 @@ func (h *interceptingCore) Dispatch(items ...dispatch.Routed) {
 	h.Core.Dispatch(rest...)
 }
 
-// intercept passes all further messages to f, which returns true to consume one. nil stops
-// intercepting.
+// intercept passes every later message to f, which returns true to keep the message from the
+// replica. A nil f stops the interception.
 func (h *interceptingCore) intercept(f func(dispatch.Routed) bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -162,8 +164,8 @@ func newEmptyCluster(t *testing.T) *testCluster {
 		func(n uint64) uint64 { mu.Lock(); defer mu.Unlock(); return random.Uint64N(n) })}
 }
 
-// members returns a metadata group membership of nodes 1 to n.
-func (c *testCluster) members(n int) map[raftcore.ReplicaID]raftcore.NodeID {
+// metadataMembers returns a metadata group membership of nodes 1 to n.
+func (c *testCluster) metadataMembers(n int) map[raftcore.ReplicaID]raftcore.NodeID {
 	members := map[raftcore.ReplicaID]raftcore.NodeID{}
 	for id := 1; id <= n; id++ {
 		members[raftcore.ReplicaID(id)] = raftcore.NodeID(id)
@@ -186,7 +188,7 @@ func newWrappedCluster(t *testing.T, n int, wrap func(raftcore.NodeID, store.KV)
 		if wrap != nil {
 			own = func(kv store.KV) store.KV { return wrap(id+1, kv) }
 		}
-		c.start(id+1, c.members(n), own)
+		c.start(id+1, c.metadataMembers(n), own)
 	}
 	ctx := testkit.Context(t)
 	// Register concurrently, because followers cannot register before the metadata leader has.
@@ -221,7 +223,7 @@ func (c *testCluster) start(id raftcore.NodeID, members map[raftcore.ReplicaID]r
 	n.addr = lis.Addr().String()
 	boot := make([]byte, 16)
 	boot[0] = byte(id)
-	to := new(lateReceiver)
+	to := new(deferredCoreReceiver)
 	n.link = c.net.Attach(transport.Identity{Cluster: "test", StoreID: fmt.Sprint("store-", id), Node: uint64(id), Start: lineage.Start{Number: 1, ID: boot}}, to)
 	n.core = dispatch.StartCore(n.config())
 	to.core.Store(n.core)
@@ -239,22 +241,22 @@ func (c *testCluster) start(id raftcore.NodeID, members map[raftcore.ReplicaID]r
 	return n
 }
 
-// lateReceiver passes peer traffic to a Core, and drops it until the Core has started.
-type lateReceiver struct{ core atomic.Pointer[dispatch.Core] }
+// deferredCoreReceiver passes peer traffic to a Core, and drops it until the Core has started.
+type deferredCoreReceiver struct{ core atomic.Pointer[dispatch.Core] }
 
-func (r *lateReceiver) Frame(from uint64, f *raftv1.Frame) {
+func (r *deferredCoreReceiver) Frame(from uint64, f *raftv1.Frame) {
 	if c := r.core.Load(); c != nil {
 		c.Frame(from, f)
 	}
 }
 
-func (r *lateReceiver) Lost(node uint64, groups []uint64) {
+func (r *deferredCoreReceiver) Lost(node uint64, groups []uint64) {
 	if c := r.core.Load(); c != nil {
 		c.Lost(node, groups)
 	}
 }
 
-func (r *lateReceiver) Gone(node uint64) {
+func (r *deferredCoreReceiver) Gone(node uint64) {
 	if c := r.core.Load(); c != nil {
 		c.Gone(node)
 	}
@@ -262,10 +264,10 @@ func (r *lateReceiver) Gone(node uint64) {
 
 func (n *testNode) config() dispatch.Config {
 	return dispatch.Config{
-		Replica: actors.ReplicaConfig{Node: n.id, Start: 1, Log: n.kv, Clock: n, Snapshots: n, Gate: actors.NewGate(raftcore.Version2, nil), Counters: &n.actors,
+		Replica: actors.ReplicaConfig{Node: n.id, Start: 1, Log: n.kv, Clock: n, Snapshots: n, Gate: actors.NewGate(raftcore.Version2, nil), Counters: &n.actorCounters,
 			Core: &raftcore.Counters{}, Logger: slog.New(slog.DiscardHandler), Space: &n.space, RetentionTicks: 10},
 		Sender: n, Tables: dispatch.NewTables(), Counters: &n.counters,
-		Writer: actors.LogWriterConfig{OnFailure: func(err error) { n.failed.Store(&err) }, Counters: &actors.Counters{}},
+		Writer: actors.LogWriterConfig{OnFailure: func(err error) { n.logWriterErr.Store(&err) }, Counters: &actors.Counters{}},
 	}
 }
 
@@ -273,10 +275,10 @@ func (n *testNode) connect() {
 	var err error
 	n.client, err = grpc.NewClient(n.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	must(n.t, err)
-	n.log, n.admin = multiraftv1.NewLogServiceClient(n.client), multiraftv1.NewAdminServiceClient(n.client)
+	n.logClient, n.adminClient = multiraftv1.NewLogServiceClient(n.client), multiraftv1.NewAdminServiceClient(n.client)
 }
 
-// startTicker ticks the node's Core until n.stop is called.
+// startTicker ticks the node's Core until n.stopTicker is called.
 func (n *testNode) startTicker() {
 	end := make(chan struct{})
 	var loop sync.WaitGroup
@@ -292,31 +294,31 @@ func (n *testNode) startTicker() {
 			}
 		}
 	})
-	n.stop = sync.OnceFunc(func() { close(end); loop.Wait() })
+	n.stopTicker = sync.OnceFunc(func() { close(end); loop.Wait() })
 }
 
 func (n *testNode) close() {
 	must(n.t, n.client.Close())
 	n.server.Close()
 	n.link.Detach()
-	n.stop()
+	n.stopTicker()
 	must(n.t, n.core.Stop())
 	if o := n.services.broker.Outflow.Usage(); o.Bytes != 0 || o.Hosts != 0 || o.Sending != 0 {
 		n.t.Errorf("node %d: %d bytes are still held for clients, %+v", n.id, o.Bytes, o)
 	}
-	if load := n.admitted(); load != 0 {
+	if load := n.admittedCount(); load != 0 {
 		n.t.Errorf("node %d: %d appends are still admitted", n.id, load)
 	}
 }
 
-// admitted returns the number of proposals in flight.
-func (n *testNode) admitted() int64 {
+// admittedCount returns the number of proposals in flight.
+func (n *testNode) admittedCount() int64 {
 	items, _ := n.services.Admitted()
 	return items
 }
 
-// reads returns the number of reads in progress.
-func (n *testNode) reads() int64 {
+// activeReads returns the number of reads in progress.
+func (n *testNode) activeReads() int64 {
 	_, reads := n.services.broker.Calls.Active()
 	return reads
 }
@@ -333,7 +335,7 @@ func (c *testCluster) kill(id raftcore.NodeID) {
 	n := c.nodes[id]
 	n.server.Close()
 	n.link.Detach()
-	n.stop()
+	n.stopTicker()
 	delete(c.nodes, id)
 }
 
@@ -353,7 +355,7 @@ func (n *testNode) createTopic(ctx context.Context, name string, partitions, rep
 	copy(id, name)
 	var resp *multiraftv1.CreateTopicResponse
 	retry(n.t, func() (err error) {
-		resp, err = n.admin.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: id})
+		resp, err = n.adminClient.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: id})
 		return err
 	})
 	if !resp.GetReady() {

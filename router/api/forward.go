@@ -17,13 +17,13 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// These metadata keys carry a call's [broker.Origin].
+// These gRPC metadata keys carry a call's hop count and its no-forward flag.
 const (
 	hopsKey      = "multiraft-hops"
 	noForwardKey = "multiraft-no-forward"
 )
 
-// forwarder calls the client addresses of other nodes. It implements [broker.Remote].
+// forwarder calls the client addresses of other nodes. It implements [broker.RemoteCaller].
 type forwarder struct {
 	cfg   *ServicesConfig
 	conns *connPool
@@ -48,14 +48,14 @@ var methodByRequest = func() map[protoreflect.FullName]string {
 	return all
 }()
 
-// Call implements broker.Remote.
-func (r *forwarder) Call(ctx context.Context, n raftcore.NodeID, o broker.Origin, cut reason.Reason, req proto.Message, resp any) error {
-	return toCore(r.callNode(ctx, o, n, cut, func(ctx context.Context, conn *grpc.ClientConn) error {
+// Call implements broker.RemoteCaller.
+func (r *forwarder) Call(ctx context.Context, n raftcore.NodeID, o broker.Origin, onLoss reason.Reason, req proto.Message, resp any) error {
+	return toBrokerError(r.callNode(ctx, o, n, onLoss, func(ctx context.Context, conn *grpc.ClientConn) error {
 		return conn.Invoke(ctx, methodByRequest[proto.MessageName(req)], req, resp, grpc.StaticMethod())
 	}))
 }
 
-// Failing implements broker.Remote.
+// Failing implements broker.RemoteCaller.
 func (r *forwarder) Failing(n raftcore.NodeID) bool { return r.conns.failing(n) }
 
 // withOrigin returns a context from which the broker can read the origin of a gRPC call.
@@ -82,12 +82,13 @@ func originOf(ctx context.Context) broker.Origin {
 	return o
 }
 
-// outgoingContext returns the context for forwarding a call to another node. It always names this
-// node's cluster, even if the client did not, because a node of another cluster may have taken over
-// the target's address.
+// outgoingContext returns the context for forwarding a call to another node. It always includes
+// this node's cluster ID, because a node of another cluster may have taken over the destination
+// address.
 func (r *forwarder) outgoingContext(ctx context.Context, o broker.Origin) context.Context {
 	md := metadata.Pairs(hopsKey, strconv.Itoa(o.Hops+1), clusterKey, r.cfg.Cluster)
-	// Nodes have every permission, so only clients need to be identified.
+	// Pass on the identity of a client. A call made by a node needs none, because nodes have every
+	// permission.
 	if caller, outside := access.Of(ctx); outside && caller.Node == 0 {
 		md.Set(callerKey, caller.User+"\x00"+caller.Host)
 	} else if r.cfg.Login != "" {
@@ -100,28 +101,28 @@ func (r *forwarder) outgoingContext(ctx context.Context, o broker.Origin) contex
 }
 
 // callNode connects to node n and runs call. Any error that it returns is an *rpcError.
-func (r *forwarder) callNode(ctx context.Context, o broker.Origin, n raftcore.NodeID, cut reason.Reason, call func(context.Context, *grpc.ClientConn) error) error {
+func (r *forwarder) callNode(ctx context.Context, o broker.Origin, n raftcore.NodeID, onLoss reason.Reason, call func(context.Context, *grpc.ClientConn) error) error {
 	conn, err := r.connect(ctx, n)
 	if err != nil {
 		return err
 	}
 	r.cfg.Counters.Forwarded.Add(1)
 	if err := call(r.outgoingContext(ctx, o), conn); err != nil {
-		return classifyCallError(ctx, n, err, cut)
+		return classifyCallError(ctx, n, err, onLoss)
 	}
 	return nil
 }
 
-// classifyCallError classifies the error of a call to node n. The error comes from that node's
-// handlers, from the caller's context, or from a lost connection, which gets the reason cut.
-func classifyCallError(ctx context.Context, n raftcore.NodeID, err error, cut reason.Reason) *rpcError {
+// classifyCallError converts the error of a call to node n into the error for this node's client.
+// If the connection was lost, the result has the reason onLoss.
+func classifyCallError(ctx context.Context, n raftcore.NodeID, err error, onLoss reason.Reason) *rpcError {
 	f := fromStatus(err)
 	if f.reason != reason.Plain || ctx.Err() != nil || f.code == codes.DeadlineExceeded {
 		return translateRemoteError(n, f)
 	}
 	switch f.code {
 	case codes.Unavailable, codes.Canceled, codes.Unknown, codes.Internal, codes.Aborted:
-		return rpcErrorf(cut, "the request was forwarded to node %d, but the call failed: %s", n, f.message)
+		return rpcErrorf(onLoss, "the request was forwarded to node %d, but the call failed: %s", n, f.message)
 	default:
 		return f
 	}

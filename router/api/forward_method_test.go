@@ -6,7 +6,8 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// forwarder.Call chooses the RPC from the type of the request, so no two RPCs may share one.
+// Forwarding selects the RPC by the type of its request message, so no two RPCs may share a request
+// type.
 func TestEachRPCHasItsOwnRequestMessage(t *testing.T) {
 	rpcs := 0
 	for _, d := range serviceDescs {

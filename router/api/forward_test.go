@@ -22,7 +22,7 @@ func (c *testCluster) leaderAndFollower() (leader, other *testNode) {
 	testkit.Eventually(c.t, "all know the leader", func() bool {
 		leader, other = nil, nil
 		for _, n := range c.nodes {
-			h := firstHosted(n)
+			h := firstPartitionReplica(n)
 			if h == nil || h.Board.Load() == nil || h.Board.Load().Leader == 0 {
 				return false
 			}
@@ -32,7 +32,7 @@ func (c *testCluster) leaderAndFollower() (leader, other *testNode) {
 				other = n
 			}
 		}
-		return leader != nil && other != nil && firstHosted(other).Board.Load().Leader == leader.id
+		return leader != nil && other != nil && firstPartitionReplica(other).Board.Load().Leader == leader.id
 	})
 	return leader, other
 }
@@ -56,10 +56,10 @@ func TestForwardHonorsHopLimitAndOptOut(t *testing.T) {
 		"not unwanted":             {noForwardKey, "0", true},
 	} {
 		ctx := metadata.AppendToOutgoingContext(ctx, tc.key, tc.value)
-		_, err := other.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, batch(t, recordbatch.None, "v"))})
-		rpc, streamErr := other.log.Append(ctx)
+		_, err := other.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, encodeBatch(t, recordbatch.None, "v"))})
+		rpc, streamErr := other.logClient.Append(ctx)
 		must(t, streamErr)
-		send(t, rpc, batchItem(1, topic, 0, batch(t, recordbatch.None, "v")))
+		sendItems(t, rpc, batchItem(1, topic, 0, encodeBatch(t, recordbatch.None, "v")))
 		must(t, rpc.CloseSend())
 		rs := readResults(t, rpc)
 		if tc.forwarded {
@@ -86,28 +86,28 @@ func TestForwardFailureIsOutcomeUnknown(t *testing.T) {
 	leader, other := c.leaderAndFollower()
 	k := &proposalHolder{}
 	leader.interceptor.intercept(k.hold)
-	rpc, err := other.log.Append(ctx)
+	rpc, err := other.logClient.Append(ctx)
 	must(t, err)
 	once := make(chan error, 1)
 	go func() {
-		_, err := other.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, batch(t, recordbatch.None, "v"))})
+		_, err := other.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, encodeBatch(t, recordbatch.None, "v"))})
 		once <- err
 	}()
 	for id := range uint64(5) {
-		send(t, rpc, batchItem(id, topic, 0, batch(t, recordbatch.None, "v")))
+		sendItems(t, rpc, batchItem(id, topic, 0, encodeBatch(t, recordbatch.None, "v")))
 	}
 	testkit.Eventually(t, "all are at the leader", func() bool { return k.len() == 6 })
-	if other.admitted() != 5 {
-		t.Errorf("%d items admitted on the way", other.admitted())
+	if other.admittedCount() != 5 {
+		t.Errorf("%d items admitted on the way", other.admittedCount())
 	}
 	leader.server.grpc.Stop()
 	for id := range uint64(5) {
-		for _, r := range recv(t, rpc) {
+		for _, r := range recvResults(t, rpc) {
 			if r.GetRequestId() > 4 || r.GetError().GetReason() != "OUTCOME_UNKNOWN" {
 				t.Fatalf("item %d: %v", id, r)
 			}
 		}
-		if other.admitted() == 0 {
+		if other.admittedCount() == 0 {
 			break
 		}
 	}
@@ -115,15 +115,15 @@ func TestForwardFailureIsOutcomeUnknown(t *testing.T) {
 	k.complete(actors.ProposeResult{Err: actors.ErrStopped})
 	// The leader is now unreachable. New items are never sent, so they fail with a definite error.
 	testkit.Eventually(t, "an unsent item is reported as not sent", func() bool {
-		send(t, rpc, batchItem(9, topic, 0, batch(t, recordbatch.None, "v")))
-		r := recv(t, rpc)
+		sendItems(t, rpc, batchItem(9, topic, 0, encodeBatch(t, recordbatch.None, "v")))
+		r := recvResults(t, rpc)
 		return r[len(r)-1].GetError().GetReason() == "NO_LEADER"
 	})
 	must(t, rpc.CloseSend())
 	readResults(t, rpc)
 }
 
-func recv(t *testing.T, rpc interface {
+func recvResults(t *testing.T, rpc interface {
 	Recv() (*multiraftv1.AppendResponse, error)
 }) []*multiraftv1.AppendResult {
 	t.Helper()
@@ -140,16 +140,16 @@ func TestForwardEndsOnClientDisconnect(t *testing.T) {
 	k := &proposalHolder{}
 	leader.interceptor.intercept(k.hold)
 	ctx, cancel := context.WithCancel(testkit.Context(t))
-	rpc, err := other.log.Append(ctx)
+	rpc, err := other.logClient.Append(ctx)
 	must(t, err)
 	for id := range uint64(5) {
-		send(t, rpc, batchItem(id, topic, 0, batch(t, recordbatch.None, "v")))
+		sendItems(t, rpc, batchItem(id, topic, 0, encodeBatch(t, recordbatch.None, "v")))
 	}
 	testkit.Eventually(t, "all are at the leader", func() bool { return k.len() == 5 })
 	cancel()
-	testkit.Eventually(t, "nothing is admitted on the way", func() bool { return other.admitted() == 0 })
+	testkit.Eventually(t, "nothing is admitted on the way", func() bool { return other.admittedCount() == 0 })
 	k.complete(actors.ProposeResult{Outcome: raftcore.Outcome{Count: 1}})
-	if n := leader.admitted(); n != 0 {
+	if n := leader.admittedCount(); n != 0 {
 		t.Errorf("%d items admitted at the leader", n)
 	}
 }
@@ -180,7 +180,7 @@ func TestProducerIDsAreUniqueAcrossNodes(t *testing.T) {
 	for i := range 30 {
 		var resp *multiraftv1.InitProducerResponse
 		retry(t, func() (err error) {
-			resp, err = c.nodes[raftcore.NodeID(i%3+1)].log.InitProducer(ctx, &multiraftv1.InitProducerRequest{})
+			resp, err = c.nodes[raftcore.NodeID(i%3+1)].logClient.InitProducer(ctx, &multiraftv1.InitProducerRequest{})
 			return err
 		})
 		if id := resp.GetProducerId(); id < 1 || seen[id] {

@@ -35,9 +35,10 @@ func (c *testCluster) cutLink(a, b raftcore.NodeID) {
 	}
 }
 
-// health returns the health findings that n reports, without the notes, and all suggested fixes.
-func (n *testNode) health(ctx context.Context) (what []string, try string) {
-	h, err := n.admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
+// healthFindings returns the problems in node n's health report, without the notes, and all
+// suggested fixes.
+func (n *testNode) healthFindings(ctx context.Context) (what []string, try string) {
+	h, err := n.adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 	if err != nil {
 		return []string{err.Error()}, ""
 	}
@@ -48,24 +49,24 @@ func (n *testNode) health(ctx context.Context) (what []string, try string) {
 	return what, try
 }
 
-func TestHealthAgreesOnCutLink(t *testing.T) {
+func TestAllNodesReportSameBrokenLink(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 3), testkit.Context(t)
 	c.nodes[1].createTopic(ctx, "t", 3, 3)
-	testkit.Eventually(t, "all is well", func() bool { what, _ := c.nodes[1].health(ctx); return len(what) == 0 })
+	testkit.Eventually(t, "all is well", func() bool { what, _ := c.nodes[1].healthFindings(ctx); return len(what) == 0 })
 	c.cutLink(1, 2)
 	const link = "the network link between nodes 1 and 2 is down"
 	testkit.Eventually(t, "all nodes report the same broken link", func() bool {
-		first, try := c.nodes[1].health(ctx)
+		first, try := c.nodes[1].healthFindings(ctx)
 		for id := raftcore.NodeID(2); id <= 3; id++ {
-			if other, _ := c.nodes[id].health(ctx); !slices.Equal(first, other) {
+			if other, _ := c.nodes[id].healthFindings(ctx); !slices.Equal(first, other) {
 				return false
 			}
 		}
 		return slices.Contains(first, link) && !strings.Contains(fmt.Sprint(first), "not alive") && !strings.Contains(try, "node remove")
 	})
 	for id, n := range c.nodes {
-		st, err := n.admin.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
+		st, err := n.adminClient.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
 		must(t, err)
 		for _, other := range st.GetNodes() {
 			if !other.GetAlive() || other.GetReplicas() != 4 {
@@ -85,11 +86,11 @@ func TestHealthOnIsolatedNode(t *testing.T) {
 	c.cutLink(1, 2)
 	c.cutLink(1, 3)
 	testkit.Eventually(t, "node 1 reports that it cannot reach a majority", func() bool {
-		what, try := c.nodes[1].health(ctx)
+		what, try := c.nodes[1].healthFindings(ctx)
 		return slices.Contains(what, "node 1 cannot reach a majority of the nodes") && slices.Contains(what, "node 2 is not alive") && !strings.Contains(try, "node remove")
 	})
 	testkit.Eventually(t, "the other nodes report node 1 as not alive", func() bool {
-		what, try := c.nodes[2].health(ctx)
+		what, try := c.nodes[2].healthFindings(ctx)
 		return slices.Contains(what, "node 1 is not alive") && !strings.Contains(fmt.Sprint(what), "majority of the nodes") && strings.Contains(try, "mrctl node remove 1 --force")
 	})
 }

@@ -22,7 +22,7 @@ func TestHealthReportsLostPartition(t *testing.T) {
 	ctx := testkit.Context(t)
 	c.nodes[1].createTopic(ctx, "t", 1, 1)
 	c.nodes[1].createTopic(ctx, "everywhere", 1, 3)
-	d, err := c.nodes[1].log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "t"}})
+	d, err := c.nodes[1].logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "t"}})
 	must(t, err)
 	gone := d.GetPartitions()[0].GetReplicas()[0]
 	c.kill(raftcore.NodeID(gone))
@@ -31,7 +31,7 @@ func TestHealthReportsLostPartition(t *testing.T) {
 	var reported map[string]*multiraftv1.HealthReason
 	reports := func(what string) func() bool {
 		return func() bool {
-			h, err := asked.admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
+			h, err := asked.adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 			reported = map[string]*multiraftv1.HealthReason{}
 			for _, r := range h.GetReasons() {
 				reported[r.GetWhat()] = r
@@ -44,7 +44,7 @@ func TestHealthReportsLostPartition(t *testing.T) {
 		t.Errorf("while node %d is away: %s", gone, try)
 	}
 	retry(t, func() error {
-		_, err := asked.admin.RemoveNode(ctx, &multiraftv1.RemoveNodeRequest{NodeId: gone, Force: true})
+		_, err := asked.adminClient.RemoveNode(ctx, &multiraftv1.RemoveNodeRequest{NodeId: gone, Force: true})
 		return err
 	})
 	testkit.Eventually(t, "the partition is lost", reports(partition+" has permanently lost its quorum"))
@@ -58,21 +58,21 @@ func TestHealthReportsLostPartition(t *testing.T) {
 
 // alterReplicas changes a topic's replication factor, like mrctl topic alter --replicas.
 func (n *testNode) alterReplicas(ctx context.Context, topic string, replicas uint32) error {
-	_, err := n.admin.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: topic}, Replicas: &replicas})
+	_, err := n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: topic}, Replicas: &replicas})
 	return err
 }
 
-// MovePartition accepts a move to fewer replicas than the replication factor, because older builds
-// of mrctl send such moves. Until the upgrade is finalized, health reports this only as a note: the
-// operator cannot lower the replication factor yet, and a rolling upgrade waits for a healthy
-// cluster.
+// After a move to fewer replicas than the replication factor, health shows only a note until the
+// upgrade is finalized. Before then the operator cannot lower the replication factor, and a rolling
+// upgrade waits for a healthy cluster. The server accepts such a move because older builds of mrctl
+// send it.
 func TestHealthReportsTooFewReplicas(t *testing.T) {
 	t.Parallel()
 	c, ctx := newCluster(t, 3), testkit.Context(t)
 	n := c.nodes[2]
 	n.createTopic(ctx, "t", 1, 3)
 	retry(t, func() error {
-		_, err := n.admin.MovePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{1}})
+		_, err := n.adminClient.MovePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{1}})
 		return err
 	})
 	const what = "Raft group 2 (topic t, partition 0) has only 1 of 3 replicas"
@@ -81,7 +81,7 @@ func TestHealthReportsTooFewReplicas(t *testing.T) {
 		t.Helper()
 		testkit.Eventually(t, "health reports "+what, func() (reported bool) {
 			var err error
-			health, err = n.admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
+			health, err = n.adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 			for _, r := range list() {
 				reported = reported || r.GetWhat() == what && r.GetTry() == try
 			}
@@ -95,15 +95,15 @@ func TestHealthReportsTooFewReplicas(t *testing.T) {
 		t.Errorf("the error does not name the command to run: %v", err)
 	}
 	retry(t, func() error {
-		_, err := n.admin.FinalizeUpgrade(ctx, &multiraftv1.FinalizeUpgradeRequest{})
+		_, err := n.adminClient.FinalizeUpgrade(ctx, &multiraftv1.FinalizeUpgradeRequest{})
 		return err
 	})
 	reports(false, func() []*multiraftv1.HealthReason { return health.GetReasons() }, "restore the missing replicas: mrctl topic alter t --replicas 3. If you want the topic to have fewer replicas, lower its replication factor instead: mrctl topic alter t --replicas 1")
 	for _, replicas := range []uint32{1, 3} {
 		retry(t, func() error { return n.alterReplicas(ctx, "t", replicas) })
 		testkit.Eventually(t, fmt.Sprintf("%d replicas are healthy", replicas), func() bool {
-			h, err := n.admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
-			d, gone := n.log.Describe(ctx, describeByName("t"))
+			h, err := n.adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
+			d, gone := n.logClient.Describe(ctx, describeByName("t"))
 			return err == nil && gone == nil && h.GetHealthy() && len(d.GetPartitions()[0].GetReplicas()) == int(replicas)
 		})
 	}
@@ -113,10 +113,10 @@ func TestAlterReplicasRejectedWithOldBuild(t *testing.T) {
 	t.Parallel()
 	n, ctx := newSingleNode(t), testkit.Context(t)
 	n.createTopic(ctx, "t", 1, 1)
-	_, err := n.admin.JoinNode(ctx, &multiraftv1.JoinNodeRequest{StoreId: "old", ClientAddr: "a:1", PeerAddr: "a:2", Rules: uint32(raftcore.Version2)})
+	_, err := n.adminClient.JoinNode(ctx, &multiraftv1.JoinNodeRequest{StoreId: "old", ClientAddr: "a:1", PeerAddr: "a:2", Rules: uint32(raftcore.Version2)})
 	must(t, err)
 	testkit.Eventually(t, "the old node is known", func() bool { return len(n.core.Table().Meta.Nodes()) == 2 })
-	_, err = n.admin.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}, Replicas: proto.Uint32(1), RetentionMs: proto.Int64(7)})
+	_, err = n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}, Replicas: proto.Uint32(1), RetentionMs: proto.Int64(7)})
 	wantReason(t, err, reason.UpgradeIncomplete)
 	if !strings.Contains(err.Error(), "nodes [2] run an earlier build") {
 		t.Errorf("%v", err)

@@ -22,7 +22,7 @@ import (
 // calls.
 func (s *Services) Inside() grpc.ClientConnInterface { return inProcessConn{s} }
 
-type inProcessConn struct{ s *Services }
+type inProcessConn struct{ services *Services }
 
 var serviceDescs = []*grpc.ServiceDesc{&multiraftv1.LogService_ServiceDesc, &multiraftv1.AdminService_ServiceDesc, &multiraftv1.ConsumerService_ServiceDesc, &multiraftv1.AccessService_ServiceDesc}
 
@@ -49,7 +49,7 @@ func (c inProcessConn) Invoke(ctx context.Context, method string, args, reply an
 			if method != "/"+d.ServiceName+"/"+m.MethodName {
 				continue
 			}
-			resp, err := m.Handler(c.s, ctx, func(req any) error { proto.Merge(req.(proto.Message), args.(proto.Message)); return nil }, authInterceptor{c.s.serviceDeps}.authorizeUnary)
+			resp, err := m.Handler(c.services, ctx, func(req any) error { proto.Merge(req.(proto.Message), args.(proto.Message)); return nil }, authInterceptor{c.services.serviceDeps}.authorizeUnary)
 			if err == nil {
 				proto.Merge(reply.(proto.Message), resp.(proto.Message))
 			}
@@ -70,7 +70,7 @@ func (c inProcessConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, method
 				continue
 			}
 			return &inProcessStream{ctx: ctx, serve: func(s grpc.ServerStream) error {
-				return authInterceptor{c.s.serviceDeps}.authorizeStream(c.s, s, method, desc.Handler)
+				return authInterceptor{c.services.serviceDeps}.authorizeStream(c.services, s, method, desc.Handler)
 			}, responses: make(chan []byte), ended: make(chan struct{})}, nil
 		}
 	}

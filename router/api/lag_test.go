@@ -82,7 +82,7 @@ func TestLagTracksFetchesFromFollowers(t *testing.T) {
 		if id == c.nodes[1].core.Leader(st.Group).Node {
 			continue
 		}
-		r, err := n.log.Read(ctx, &multiraftv1.ReadRequest{TopicId: topic, From: &multiraftv1.ReadRequest_Offset{}, MemberId: member})
+		r, err := n.logClient.Read(ctx, &multiraftv1.ReadRequest{TopicId: topic, From: &multiraftv1.ReadRequest_Offset{}, MemberId: member})
 		must(t, err)
 		for ; err == nil; _, err = r.Recv() {
 		}
@@ -108,7 +108,7 @@ func TestLagOmittedIfLeaderUnreachable(t *testing.T) {
 	var leader raftcore.NodeID
 	testkit.Eventually(t, "the partition has a leader", func() bool { leader = at.core.Leader(id).Node; return leader != 0 })
 	if leader == at.id {
-		at.move(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{uint64(at.id%3 + 1)}})
+		at.movePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{uint64(at.id%3 + 1)}})
 		testkit.Eventually(t, "another node leads it", func() bool { leader = at.core.Leader(id).Node; return leader != 0 && leader != at.id })
 	}
 	describe := func() (p *multiraftv1.ConsumerPosition) {

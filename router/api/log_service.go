@@ -15,11 +15,11 @@ type logService struct {
 }
 
 func (s *logService) InitProducer(ctx context.Context, req *multiraftv1.InitProducerRequest) (*multiraftv1.InitProducerResponse, error) {
-	return handle(ctx, req, s.broker.Producers.InitProducer)
+	return callBroker(ctx, req, s.broker.Producers.InitProducer)
 }
 
 func (s *logService) Describe(ctx context.Context, req *multiraftv1.DescribeRequest) (*multiraftv1.DescribeResponse, error) {
-	return handle(ctx, req, s.broker.Topics.Describe)
+	return callBroker(ctx, req, s.broker.Topics.Describe)
 }
 
 // AppendOnce appends a single item in a unary call.
@@ -31,7 +31,7 @@ func (s *logService) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnce
 	ctx, cancel := broker.Bounded(ctx)
 	defer cancel()
 	ctx, span := s.traceAppendOnce(ctx, req.GetItem())
-	resp, err := handle(ctx, req, s.broker.Appender.AppendOnce)
+	resp, err := callBroker(ctx, req, s.broker.Appender.AppendOnce)
 	if span != nil {
 		span.Set(broker.ReceiptAttrs(resp.GetReceipt())...).Fail(err)
 		span.End()

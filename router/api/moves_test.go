@@ -12,11 +12,11 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func (n *testNode) move(ctx context.Context, req *multiraftv1.MovePartitionRequest) (resp *multiraftv1.MovePartitionResponse) {
+func (n *testNode) movePartition(ctx context.Context, req *multiraftv1.MovePartitionRequest) (resp *multiraftv1.MovePartitionResponse) {
 	n.t.Helper()
 	req.Topic = "t"
 	retry(n.t, func() (err error) {
-		resp, err = n.admin.MovePartition(ctx, req)
+		resp, err = n.adminClient.MovePartition(ctx, req)
 		return err
 	})
 	return resp
@@ -27,7 +27,7 @@ func (n *testNode) move(ctx context.Context, req *multiraftv1.MovePartitionReque
 func (c *testCluster) cancelMoveAndVerify(ctx context.Context, topic uint64) {
 	c.t.Helper()
 	n := c.nodes[2]
-	id := n.move(ctx, &multiraftv1.MovePartitionRequest{Cancel: true}).GetTargetId()
+	id := n.movePartition(ctx, &multiraftv1.MovePartitionRequest{Cancel: true}).GetTargetId()
 	for from := raftcore.NodeID(1); from <= 5; from++ { // restore every network link
 		for to := raftcore.NodeID(1); to <= 5; to++ {
 			c.net.Heal(uint64(from), uint64(to))
@@ -35,19 +35,19 @@ func (c *testCluster) cancelMoveAndVerify(ctx context.Context, topic uint64) {
 	}
 	var last *multiraftv1.MovePartitionResponse
 	testkit.Eventually(c.t, "the partition is back", func() bool {
-		last = n.move(ctx, &multiraftv1.MovePartitionRequest{TargetId: id})
+		last = n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: id})
 		return last.GetDone()
 	})
 	if !slices.Equal(last.GetVoters(), []uint64{1, 2, 3}) {
 		c.t.Fatalf("it is on %v", last.GetVoters())
 	}
 	n.append(ctx, topic, 0, "after")
-	rpc, err := n.log.Read(ctx, fromStart(topic, 0))
+	rpc, err := n.logClient.Read(ctx, readRequestFromStart(topic, 0))
 	must(c.t, err)
 	if got, _, err := readValues(c.t, rpc); err != nil || len(got) != 2 {
 		c.t.Fatalf("%v, %v", got, err)
 	}
-	if again := n.move(ctx, &multiraftv1.MovePartitionRequest{Cancel: true}); !again.GetDone() || again.GetTargetId() != id {
+	if again := n.movePartition(ctx, &multiraftv1.MovePartitionRequest{Cancel: true}); !again.GetDone() || again.GetTargetId() != id {
 		c.t.Errorf("second cancel: got %v, want done with the same target", again)
 	}
 }
@@ -55,7 +55,7 @@ func (c *testCluster) cancelMoveAndVerify(ctx context.Context, topic uint64) {
 func newMoveCluster(t *testing.T) (c *testCluster, ctx context.Context, topic uint64) {
 	c, ctx = newCluster(t, 5), testkit.Context(t)
 	topic = c.nodes[2].createTopic(ctx, "t", 1, 3)
-	if on := c.nodes[2].move(ctx, &multiraftv1.MovePartitionRequest{Cancel: true}); !on.GetDone() || !slices.Equal(on.GetVoters(), []uint64{1, 2, 3}) {
+	if on := c.nodes[2].movePartition(ctx, &multiraftv1.MovePartitionRequest{Cancel: true}); !on.GetDone() || !slices.Equal(on.GetVoters(), []uint64{1, 2, 3}) {
 		t.Fatalf("%v", on)
 	}
 	c.nodes[2].append(ctx, topic, 0, "before")
@@ -67,11 +67,11 @@ func TestMoveCancelWithTargetNodeDown(t *testing.T) {
 	c, ctx, topic := newMoveCluster(t)
 	n := c.nodes[2]
 	c.kill(4)
-	id := n.move(ctx, &multiraftv1.MovePartitionRequest{Nodes: []uint64{1, 2, 4}}).GetTargetId()
+	id := n.movePartition(ctx, &multiraftv1.MovePartitionRequest{Nodes: []uint64{1, 2, 4}}).GetTargetId()
 	testkit.Eventually(t, "the learner is a member", func() bool {
-		return slices.Contains(n.move(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetLearners(), 4)
+		return slices.Contains(n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetLearners(), 4)
 	})
-	_, err := n.admin.MovePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{1, 2, 5}})
+	_, err := n.adminClient.MovePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{1, 2, 5}})
 	wantReason(t, err, reason.MoveUnderWay)
 	if !strings.Contains(err.Error(), "mrctl partition move t 0 --cancel") {
 		t.Errorf("the error does not explain how to cancel the move: %v", err)
@@ -79,24 +79,24 @@ func TestMoveCancelWithTargetNodeDown(t *testing.T) {
 	c.cancelMoveAndVerify(ctx, topic)
 }
 
-// The test isolates two of the three new voters during joint consensus, so the group has no leader
-// and cannot leave the joint configuration. It repeats the move until it catches that state, which
-// can pass unobserved.
+// The test isolates two of the three new voters during joint consensus, so that the Raft group
+// cannot leave the joint configuration. Joint consensus can end before the test sees it, so the
+// test repeats the move until it succeeds.
 func TestMoveCancelDuringJointConsensus(t *testing.T) {
 	t.Parallel()
 	c, ctx, topic := newMoveCluster(t)
 	n := c.nodes[2]
 	joint := func() bool {
-		st := firstHosted(n).Board.Load()
+		st := firstPartitionReplica(n).Board.Load()
 		return st != nil && st.Joint
 	}
 	moving := func(to ...uint64) uint64 {
-		return n.move(ctx, &multiraftv1.MovePartitionRequest{Nodes: to}).GetTargetId()
+		return n.movePartition(ctx, &multiraftv1.MovePartitionRequest{Nodes: to}).GetTargetId()
 	}
 	for caught := false; !caught; {
 		id := moving(2, 4, 5)
 		testkit.Eventually(t, "the memberships overlap, or have done so", func() bool {
-			return joint() || n.move(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetDone()
+			return joint() || n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetDone()
 		})
 		for _, a := range []uint64{4, 5} {
 			for _, b := range []uint64{1, 2, 3} {
@@ -113,9 +113,9 @@ func TestMoveCancelDuringJointConsensus(t *testing.T) {
 					c.net.Heal(b, a)
 				}
 			}
-			testkit.Eventually(t, "it has moved", func() bool { return n.move(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetDone() })
+			testkit.Eventually(t, "it has moved", func() bool { return n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetDone() })
 			back := moving(1, 2, 3)
-			testkit.Eventually(t, "it is back for another try", func() bool { return n.move(ctx, &multiraftv1.MovePartitionRequest{TargetId: back}).GetDone() })
+			testkit.Eventually(t, "it is back for another try", func() bool { return n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: back}).GetDone() })
 		}
 	}
 	c.cancelMoveAndVerify(ctx, topic)
@@ -127,7 +127,7 @@ func TestMoveCancelRejectsNodesOrTarget(t *testing.T) {
 	n.createTopic(ctx, "t", 1, 1)
 	for _, req := range []*multiraftv1.MovePartitionRequest{{Nodes: []uint64{1}}, {TargetId: 3}} {
 		req.Topic, req.Cancel = "t", true
-		_, err := n.admin.MovePartition(ctx, req)
+		_, err := n.adminClient.MovePartition(ctx, req)
 		wantReason(t, err, reason.InvalidArgument)
 	}
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// Peers handles the standard Raft RPCs for a single group. They take the same path as batched
-// frames: Router actor, replica mailbox, Step. The transport authenticates the sending node, and
-// raftcore validates the sending replica.
-type Peers struct{ s *serviceDeps }
+// Peers handles the standard Raft RPCs for a single Raft group. Each request goes through the
+// Router actor to the replica, like the batched Raft messages between nodes. The transport
+// authenticates the sending node, and raftcore validates the sending replica.
+type Peers struct{ deps *serviceDeps }
 
 // Peers returns the Raft RPC handler for the node's transport.
 func (s *Services) Peers() *Peers { return &Peers{s.serviceDeps} }
@@ -36,9 +36,9 @@ func (u replyChan) Answered(a actors.UnaryAnswer) {
 
 // AppendEntries responds once the entries and state that the replica acknowledges are durable.
 func (p *Peers) AppendEntries(ctx context.Context, req *raftv1.AppendEntriesRequest) (*raftv1.AppendEntriesResponse, error) {
-	at, span := p.s.tracePeer(ctx, raftv1.RaftService_AppendEntries_FullMethodName)
+	at, span := p.deps.startRaftRPCSpan(ctx, raftv1.RaftService_AppendEntries_FullMethodName)
 	a, err := p.callReplica(ctx, req.GetHeader(), &actors.Unary{Append: req, Trace: at})
-	endCall(span, err)
+	endCallSpan(span, err)
 	if err != nil {
 		return nil, err
 	}
@@ -48,9 +48,9 @@ func (p *Peers) AppendEntries(ctx context.Context, req *raftv1.AppendEntriesRequ
 
 // RequestVote responds once the vote is durable.
 func (p *Peers) RequestVote(ctx context.Context, req *raftv1.RequestVoteRequest) (*raftv1.RequestVoteResponse, error) {
-	at, span := p.s.tracePeer(ctx, raftv1.RaftService_RequestVote_FullMethodName)
+	at, span := p.deps.startRaftRPCSpan(ctx, raftv1.RaftService_RequestVote_FullMethodName)
 	a, err := p.callReplica(ctx, req.GetHeader(), &actors.Unary{Vote: req, Trace: at})
-	endCall(span, err)
+	endCallSpan(span, err)
 	if err != nil {
 		return nil, err
 	}
@@ -58,10 +58,10 @@ func (p *Peers) RequestVote(ctx context.Context, req *raftv1.RequestVoteRequest)
 	return a.Vote, nil
 }
 
-// InstallSnapshot receives one snapshot chunk. After the last chunk, it responds once the snapshot
-// is durably installed. It responds immediately if there is nothing to wait for.
+// InstallSnapshot receives one snapshot chunk. The response to the last chunk is sent once the
+// snapshot is durably installed, or immediately if there is nothing to install.
 func (p *Peers) InstallSnapshot(ctx context.Context, req *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
-	a, err := p.callReplica(ctx, req.GetHeader(), &actors.Unary{Snapshot: req, Trace: p.s.incomingTraceContext(ctx)})
+	a, err := p.callReplica(ctx, req.GetHeader(), &actors.Unary{Snapshot: req, Trace: p.deps.incomingTraceContext(ctx)})
 	if err != nil || a.Snapshot == nil {
 		return nil, err
 	}
@@ -70,29 +70,29 @@ func (p *Peers) InstallSnapshot(ctx context.Context, req *raftv1.InstallSnapshot
 }
 
 func (p *Peers) callReplica(ctx context.Context, h *raftv1.Header, u *actors.Unary) (actors.UnaryAnswer, error) {
-	if err := p.s.broker.Calls.Enter(); err != nil {
+	if err := p.deps.broker.Calls.Enter(); err != nil {
 		return actors.UnaryAnswer{}, peerError(err)
 	}
-	defer p.s.broker.Calls.Exit()
+	defer p.deps.broker.Calls.Exit()
 	ctx, cancel := broker.Bounded(ctx)
 	defer cancel()
 	answer := make(replyChan, 1)
 	u.From, u.Reply = raftcore.NodeID(h.GetFromNode()), answer
-	p.s.cfg.Core.Dispatch(dispatch.Routed{Group: raftcore.GroupID(h.GetGroupId()), Msg: u})
+	p.deps.cfg.Core.Dispatch(dispatch.Routed{Group: raftcore.GroupID(h.GetGroupId()), Msg: u})
 	select {
 	case a := <-answer:
 		return a, peerError(a.Err)
 	case <-ctx.Done():
 		return actors.UnaryAnswer{}, status.FromContextError(ctx.Err()).Err()
-	case <-p.s.broker.Calls.Closed.Done():
+	case <-p.deps.broker.Calls.Closed.Done():
 		return actors.UnaryAnswer{}, peerError(errStopping())
 	}
 }
 
 func (p *Peers) responseHeader(h *raftv1.Header) *raftv1.Header {
 	return &raftv1.Header{
-		ClusterId: p.s.cfg.Cluster, GroupId: h.GetGroupId(), FromReplica: h.GetToReplica(), ToReplica: h.GetFromReplica(),
-		FromNode: uint64(p.s.cfg.Core.Node()), StartNumber: p.s.cfg.Start, BootId: p.s.cfg.BootID, Recovery: p.s.cfg.Recovery,
+		ClusterId: p.deps.cfg.Cluster, GroupId: h.GetGroupId(), FromReplica: h.GetToReplica(), ToReplica: h.GetFromReplica(),
+		FromNode: uint64(p.deps.cfg.Core.Node()), StartNumber: p.deps.cfg.Start, BootId: p.deps.cfg.BootID, Recovery: p.deps.cfg.Recovery,
 	}
 }
 
@@ -115,11 +115,13 @@ func peerError(err error) error {
 	}
 }
 
-// Chunks passes snapshot chunks from the transport directly to a Core, without [Services].
+// SnapshotChunkReceiver passes snapshot chunks from the transport directly to a Core, without
+// [Services].
 type Chunks struct{ Core *dispatch.Core }
 
 // SnapshotChunk passes one InstallSnapshot request from a peer to the replica, without blocking.
-// reply is called exactly once. Two nil arguments mean that the peer may send the next chunk.
+// reply is called exactly once. A call of reply(nil, nil) means that the peer may send the next
+// chunk.
 func (c Chunks) SnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
 	group := raftcore.GroupID(req.GetHeader().GetGroupId())
 	c.Core.Dispatch(dispatch.Routed{Group: group, Msg: &actors.Unary{From: raftcore.NodeID(from), Snapshot: req, Reply: chunkReply(reply)}})

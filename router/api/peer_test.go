@@ -20,7 +20,7 @@ var _ transport.RPC = (*Peers)(nil)
 func startOneOfThree(t *testing.T) *testNode {
 	t.Helper()
 	c := newEmptyCluster(t)
-	n := c.start(1, c.members(3), nil)
+	n := c.start(1, c.metadataMembers(3), nil)
 	testkit.Eventually(t, "the replica has opened", func() bool {
 		h, ok := n.core.Table().Hosted(1)
 		return ok && h.Board.Load() != nil
@@ -28,7 +28,7 @@ func startOneOfThree(t *testing.T) *testNode {
 	return n
 }
 
-func header(group, from uint64) *raftv1.Header {
+func newRaftHeader(group, from uint64) *raftv1.Header {
 	return &raftv1.Header{ClusterId: "test", GroupId: group, FromReplica: from, ToReplica: 1, FromNode: from, StartNumber: 1}
 }
 
@@ -37,7 +37,7 @@ func TestPeersHandleVoteAndAppendEntries(t *testing.T) {
 	ctx := testkit.Context(t)
 	p := n.services.Peers()
 	const term = 50
-	vote, err := p.RequestVote(ctx, &raftv1.RequestVoteRequest{Header: header(1, 2), Term: term, CandidateId: 2, LastLogIndex: 1, LastLogTerm: 1, LeadershipTransfer: true})
+	vote, err := p.RequestVote(ctx, &raftv1.RequestVoteRequest{Header: newRaftHeader(1, 2), Term: term, CandidateId: 2, LastLogIndex: 1, LastLogTerm: 1, LeadershipTransfer: true})
 	must(t, err)
 	if !vote.GetVoteGranted() || vote.GetTerm() != term {
 		t.Fatalf("%v", vote)
@@ -46,13 +46,13 @@ func TestPeersHandleVoteAndAppendEntries(t *testing.T) {
 		h.GetClusterId() != "test" || h.GetStartNumber() != 1 || len(h.GetBootId()) != 16 {
 		t.Errorf("answered with header %v", h)
 	}
-	app, err := p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{Header: header(1, 2), Term: term, LeaderId: 2, PrevLogIndex: 1, PrevLogTerm: 1,
+	app, err := p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{Header: newRaftHeader(1, 2), Term: term, LeaderId: 2, PrevLogIndex: 1, PrevLogTerm: 1,
 		Entries: []*raftv1.LogEntry{{Term: term}}, LeaderCommit: 2})
 	must(t, err)
 	if !app.GetSuccess() || app.GetTerm() != term {
 		t.Fatalf("%v", app)
 	}
-	app, err = p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{Header: header(1, 3), Term: term - 1, LeaderId: 3, PrevLogIndex: 1, PrevLogTerm: 1})
+	app, err = p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{Header: newRaftHeader(1, 3), Term: term - 1, LeaderId: 3, PrevLogIndex: 1, PrevLogTerm: 1})
 	must(t, err)
 	if app.GetSuccess() || app.GetTerm() != term {
 		t.Fatalf("a stale leader was answered %v", app)
@@ -63,25 +63,25 @@ func TestPeersMapErrorsToCodes(t *testing.T) {
 	n := startOneOfThree(t)
 	ctx := testkit.Context(t)
 	p := n.services.Peers()
-	_, err := p.RequestVote(ctx, &raftv1.RequestVoteRequest{Header: header(99, 2), Term: 5, CandidateId: 2})
+	_, err := p.RequestVote(ctx, &raftv1.RequestVoteRequest{Header: newRaftHeader(99, 2), Term: 5, CandidateId: 2})
 	wantCode(t, err, codes.NotFound)
-	_, err = p.RequestVote(ctx, &raftv1.RequestVoteRequest{Header: header(1, 2), Term: 5, CandidateId: 3})
+	_, err = p.RequestVote(ctx, &raftv1.RequestVoteRequest{Header: newRaftHeader(1, 2), Term: 5, CandidateId: 3})
 	wantCode(t, err, codes.InvalidArgument)
-	_, err = p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{Header: header(1, 2), Term: 0, LeaderId: 2})
+	_, err = p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{Header: newRaftHeader(1, 2), Term: 0, LeaderId: 2})
 	wantCode(t, err, codes.InvalidArgument)
 	n.interceptor.intercept(func(it dispatch.Routed) bool { _, ok := it.Msg.(*actors.Unary); return ok })
 	short, cancel := context.WithCancel(ctx)
 	cancel()
-	_, err = p.AppendEntries(short, &raftv1.AppendEntriesRequest{Header: header(1, 2), Term: 5, LeaderId: 2})
+	_, err = p.AppendEntries(short, &raftv1.AppendEntriesRequest{Header: newRaftHeader(1, 2), Term: 5, LeaderId: 2})
 	wantCode(t, err, codes.Canceled)
 	n.interceptor.intercept(func(it dispatch.Routed) bool {
 		it.Msg.(*actors.Unary).Reply.Answered(actors.UnaryAnswer{Err: actors.ErrStopped})
 		return true
 	})
-	_, err = p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{Header: header(1, 2), Term: 5, LeaderId: 2})
+	_, err = p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{Header: newRaftHeader(1, 2), Term: 5, LeaderId: 2})
 	wantCode(t, err, codes.Unavailable)
 	n.services.Close()
-	_, err = p.RequestVote(ctx, &raftv1.RequestVoteRequest{Header: header(1, 2), Term: 5, CandidateId: 2})
+	_, err = p.RequestVote(ctx, &raftv1.RequestVoteRequest{Header: newRaftHeader(1, 2), Term: 5, CandidateId: 2})
 	wantCode(t, err, codes.Unavailable)
 }
 

@@ -11,16 +11,16 @@ import (
 )
 
 // The table rpcPolicies defines the permissions that each RPC requires. An RPC without an entry is
-// denied to every caller, and fails a test.
+// denied to every caller.
 
 // authorizer checks the permissions of one call and filters its response.
 type authorizer struct {
-	ctx context.Context
-	s   *serviceDeps
+	ctx  context.Context
+	deps *serviceDeps
 }
 
 // rpcPolicy defines the authorization of one RPC. check accepts or denies the request. filter,
-// which may be nil, removes from the response what the caller may not see.
+// which may be nil, removes the resources that the caller may not describe from the response.
 type rpcPolicy struct {
 	check  func(*authorizer, any) error
 	filter func(*authorizer, any)
@@ -41,7 +41,7 @@ func typedFilter[T any](f func(*authorizer, T)) func(*authorizer, any) {
 // checks. Equivalent operations must require the same permissions in both protocols.
 var rpcPolicies = map[string]rpcPolicy{
 	multiraftv1.LogService_InitProducer_FullMethodName: {check: typedCheck(func(a *authorizer, _ *multiraftv1.InitProducerRequest) error {
-		return a.s.cfg.Gate.MaySome(a.ctx, acl.Write, acl.Topic)
+		return a.deps.cfg.Gate.MaySome(a.ctx, acl.Write, acl.Topic)
 	})},
 	// For these two streams, the broker checks the ACLs on each item and each read.
 	multiraftv1.LogService_Append_FullMethodName: {check: allowAll},
@@ -84,13 +84,14 @@ var rpcPolicies = map[string]rpcPolicy{
 		r.Topics = slices.DeleteFunc(r.GetTopics(), func(t *multiraftv1.TopicSummary) bool { return !a.canSeeTopic(t.GetName()) })
 	})},
 
-	// These responses can name any topic or consumer group.
-	multiraftv1.AdminService_ClusterStatus_FullMethodName: {check: checkOverview},
-	multiraftv1.AdminService_ClusterHealth_FullMethodName: {check: checkOverview},
-	multiraftv1.AdminService_DescribeGroup_FullMethodName: {check: checkOverview},
-	multiraftv1.AdminService_NodeStatus_FullMethodName:    {check: checkOverview},
-	multiraftv1.AdminService_CanStop_FullMethodName:       {check: checkOverview},
-	multiraftv1.AdminService_GetTrace_FullMethodName:      {check: checkOverview},
+	// These responses can name any topic or consumer group, so the caller must be allowed to
+	// describe all of them.
+	multiraftv1.AdminService_ClusterStatus_FullMethodName: {check: checkDescribeAll},
+	multiraftv1.AdminService_ClusterHealth_FullMethodName: {check: checkDescribeAll},
+	multiraftv1.AdminService_DescribeGroup_FullMethodName: {check: checkDescribeAll},
+	multiraftv1.AdminService_NodeStatus_FullMethodName:    {check: checkDescribeAll},
+	multiraftv1.AdminService_CanStop_FullMethodName:       {check: checkDescribeAll},
+	multiraftv1.AdminService_GetTrace_FullMethodName:      {check: checkDescribeAll},
 
 	multiraftv1.AdminService_RegisterNode_FullMethodName:    {check: requireOnCluster(acl.ClusterAction)},
 	multiraftv1.AdminService_JoinNode_FullMethodName:        {check: requireOnCluster(acl.ClusterAction)},
@@ -107,10 +108,10 @@ var rpcPolicies = map[string]rpcPolicy{
 		}
 	})},
 	multiraftv1.ConsumerService_DescribeConsumerGroup_FullMethodName: {check: typedCheck(func(a *authorizer, r *multiraftv1.DescribeConsumerGroupRequest) error {
-		return a.checkGroup(acl.Describe, r.GetGroup())
+		return a.checkConsumerGroup(acl.Describe, r.GetGroup())
 	}), filter: typedFilter(filterConsumerGroup)},
 	multiraftv1.ConsumerService_CommitOffsets_FullMethodName: {check: typedCheck(func(a *authorizer, r *multiraftv1.CommitOffsetsRequest) error {
-		err := a.checkGroup(acl.Read, r.GetGroup())
+		err := a.checkConsumerGroup(acl.Read, r.GetGroup())
 		for _, o := range r.GetOffsets() {
 			if err == nil {
 				err = a.checkTopicID(acl.Read, o.GetTopicId())
@@ -119,16 +120,16 @@ var rpcPolicies = map[string]rpcPolicy{
 		return err
 	})},
 	multiraftv1.ConsumerService_ConsumerHeartbeat_FullMethodName: {check: typedCheck(func(a *authorizer, r *multiraftv1.ConsumerHeartbeatRequest) error {
-		err := a.checkGroup(acl.Read, r.GetGroup())
+		err := a.checkConsumerGroup(acl.Read, r.GetGroup())
 		for _, name := range r.GetTopics() {
 			if err == nil {
-				err = a.s.cfg.Gate.May(a.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: name})
+				err = a.deps.cfg.Gate.May(a.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: name})
 			}
 		}
 		return err
 	})},
 	multiraftv1.ConsumerService_DeleteConsumerGroup_FullMethodName: {check: typedCheck(func(a *authorizer, r *multiraftv1.DeleteConsumerGroupRequest) error {
-		return a.checkGroup(acl.Delete, r.GetGroup())
+		return a.checkConsumerGroup(acl.Delete, r.GetGroup())
 	})},
 	multiraftv1.ConsumerService_MeasureLag_FullMethodName: {check: requireOnCluster(acl.ClusterAction)},
 
@@ -150,7 +151,7 @@ func checkAlterUser(a *authorizer, r *multiraftv1.AlterUserRequest) error {
 	switch {
 	case r.Quota == nil && !r.GetPartly() && caller.User != "" && caller.User == r.GetName():
 		return nil
-	case r.Quota != nil && len(r.GetKeys()) == 0 && a.s.cfg.Gate.Allows(a.ctx, acl.AlterConfigs, acl.TheCluster):
+	case r.Quota != nil && len(r.GetKeys()) == 0 && a.deps.cfg.Gate.Allows(a.ctx, acl.AlterConfigs, acl.TheCluster):
 		return nil
 	}
 	return a.checkCluster(acl.Alter)
@@ -168,7 +169,7 @@ func isMultiraftMethod(method string) bool {
 }
 
 func (a *authorizer) checkRequest(method string, req any) error {
-	if !a.s.cfg.Gate.On() || !isMultiraftMethod(method) {
+	if !a.deps.cfg.Gate.On() || !isMultiraftMethod(method) {
 		return nil
 	}
 	n, ok := rpcPolicies[method]
@@ -179,7 +180,7 @@ func (a *authorizer) checkRequest(method string, req any) error {
 }
 
 func (a *authorizer) filterResponse(method string, resp any) {
-	if n := rpcPolicies[method]; n.filter != nil && a.s.cfg.Gate.On() {
+	if n := rpcPolicies[method]; n.filter != nil && a.deps.cfg.Gate.On() {
 		n.filter(a, resp)
 	}
 }
@@ -188,50 +189,50 @@ func requireOnCluster(op acl.Operation) func(*authorizer, any) error {
 	return func(a *authorizer, _ any) error { return a.checkCluster(op) }
 }
 
-// checkOverview requires the describe permission on the cluster, all topics and all consumer
-// groups. It allows the call if the metadata lists no nodes yet: there is nothing to reveal then,
-// and the operator needs to see what the node is waiting for.
-func checkOverview(a *authorizer, _ any) error {
-	if len(a.s.cfg.Core.Table().Meta.Nodes()) == 0 {
+// checkDescribeAll requires the describe permission on the cluster, all topics and all consumer
+// groups. While no node is registered, it allows every caller: there is nothing to reveal yet, and
+// the operator needs the status to debug the bootstrap.
+func checkDescribeAll(a *authorizer, _ any) error {
+	if len(a.deps.cfg.Core.Table().Meta.Nodes()) == 0 {
 		return nil
 	}
 	if err := a.checkCluster(acl.Describe); err != nil {
 		return err
 	}
-	if err := a.s.cfg.Gate.MayAll(a.ctx, acl.Describe, acl.Topic); err != nil {
+	if err := a.deps.cfg.Gate.MayAll(a.ctx, acl.Describe, acl.Topic); err != nil {
 		return err
 	}
-	return a.s.cfg.Gate.MayAll(a.ctx, acl.Describe, acl.Group)
+	return a.deps.cfg.Gate.MayAll(a.ctx, acl.Describe, acl.Group)
 }
 
 // MayOverview returns nil if the caller in ctx may describe the cluster, all topics and all
 // consumer groups.
 func (s *Services) MayOverview(ctx context.Context) error {
-	return checkOverview(&authorizer{ctx: ctx, s: s.serviceDeps}, nil)
+	return checkDescribeAll(&authorizer{ctx: ctx, deps: s.serviceDeps}, nil)
 }
 
 func (a *authorizer) checkCluster(op acl.Operation) error {
-	return a.s.cfg.Gate.May(a.ctx, op, acl.TheCluster)
+	return a.deps.cfg.Gate.May(a.ctx, op, acl.TheCluster)
 }
 
-func (a *authorizer) checkGroup(op acl.Operation, name string) error {
-	return a.s.cfg.Gate.May(a.ctx, op, acl.Resource{Kind: acl.Group, Name: name})
+func (a *authorizer) checkConsumerGroup(op acl.Operation, name string) error {
+	return a.deps.cfg.Gate.May(a.ctx, op, acl.Resource{Kind: acl.Group, Name: name})
 }
 
 func (a *authorizer) canSee(kind acl.Kind, name string) bool {
-	return a.s.cfg.Gate.Sees(a.ctx, acl.Resource{Kind: kind, Name: name})
+	return a.deps.cfg.Gate.Sees(a.ctx, acl.Resource{Kind: kind, Name: name})
 }
 
 func (a *authorizer) canSeeTopic(name string) bool { return a.canSee(acl.Topic, name) }
 
 // checkCreate requires the create permission on either the named topic or the cluster.
 func (a *authorizer) checkCreate(name string) error {
-	return a.s.cfg.Gate.May(a.ctx, acl.Create, acl.Resource{Kind: acl.Topic, Name: name}, acl.TheCluster)
+	return a.deps.cfg.Gate.May(a.ctx, acl.Create, acl.Resource{Kind: acl.Topic, Name: name}, acl.TheCluster)
 }
 
 // checkTopicID requires op on the topic with the given ID.
 func (a *authorizer) checkTopicID(op acl.Operation, id uint64) error {
-	return a.s.broker.Access.MayTopic(a.ctx, op, id)
+	return a.deps.broker.Access.MayTopic(a.ctx, op, id)
 }
 
 // topicRequest is a request that identifies a topic by name or ID.
@@ -245,7 +246,7 @@ func (a *authorizer) checkTopic(op acl.Operation, r topicRequest) error {
 	if id := r.GetTopicId(); id != 0 {
 		return a.checkTopicID(op, id)
 	}
-	return a.s.cfg.Gate.May(a.ctx, op, acl.Resource{Kind: acl.Topic, Name: r.GetName()})
+	return a.deps.cfg.Gate.May(a.ctx, op, acl.Resource{Kind: acl.Topic, Name: r.GetName()})
 }
 
 // filterConsumerGroup removes the topics that the caller may not describe from a consumer group's

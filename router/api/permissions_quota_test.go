@@ -9,21 +9,21 @@ import (
 )
 
 // As in Kafka, the alter-configs permission allows changing quotas, but not passwords.
-func TestAlterConfigsAllowsOnlyQuotas(t *testing.T) {
+func TestAlterConfigsACLCannotSetPasswords(t *testing.T) {
 	t.Parallel()
 	g := newAuthFixture(t)
 	quota := &multiraftv1.UserQuota{AppendBytes: 5}
-	_, err := g.access.AlterUser(g.as("ada"), &multiraftv1.AlterUserRequest{Name: "root", Quota: quota})
+	_, err := g.access.AlterUser(g.contextAs("ada"), &multiraftv1.AlterUserRequest{Name: "root", Quota: quota})
 	wantReason(t, err, reason.NotAllowed)
 	g.changeACLs([]*multiraftv1.AccessRule{parseACL("alter-configs cluster", false)}, nil)
-	_, err = g.access.AlterUser(g.as("ada"), &multiraftv1.AlterUserRequest{Name: "root", Quota: quota})
+	_, err = g.access.AlterUser(g.contextAs("ada"), &multiraftv1.AlterUserRequest{Name: "root", Quota: quota})
 	must(t, err)
 	for name, req := range map[string]*multiraftv1.AlterUserRequest{
 		"another user's password":   {Name: "root", Keys: dummyKeys(string(scram.SHA256))},
 		"a password beside a quota": {Name: "root", Keys: dummyKeys(string(scram.SHA256)), Quota: quota},
 		"one password of several":   {Name: "ada", Keys: dummyKeys(string(scram.SHA512)), Partly: true},
 	} { // order does not matter
-		if _, err := g.access.AlterUser(g.as("ada"), req); err == nil || fromStatus(err).reason != reason.NotAllowed {
+		if _, err := g.access.AlterUser(g.contextAs("ada"), req); err == nil || fromStatus(err).reason != reason.NotAllowed {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

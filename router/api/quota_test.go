@@ -23,8 +23,9 @@ func (n *testNode) setDefaultQuota(ctx context.Context, q *multiraftv1.UserQuota
 	testkit.Eventually(n.t, "the quota is known", func() bool { return n.core.Table().Meta.Access().Revision() > before })
 }
 
-// addQuotas must follow addAccess, which raises the cluster version to one that supports users.
-func (r *errorFixture) addQuotas() {
+// addQuotaCases adds the error cases for quotas. Call it after addAccessCases, which raises the
+// cluster version to one that supports users.
+func (r *errorFixture) addQuotaCases() {
 	nobody := access.With(r.ctx, access.Caller{})
 	over := func(use access.Use, call func() error) func() error {
 		return func() error {
@@ -35,10 +36,10 @@ func (r *errorFixture) addQuotas() {
 		}
 	}
 	r.add("LogService.AppendOnce", reason.QuotaExceeded, over(access.Appends, func() error {
-		return r.appendBothWays(batchItem(0, r.topic, 0, batch(r.t, recordbatch.None, "v")))
+		return r.appendUnaryAndStreamed(batchItem(0, r.topic, 0, encodeBatch(r.t, recordbatch.None, "v")))
 	}))
 	r.add("LogService.Read", reason.QuotaExceeded, over(access.Reads, func() error {
-		rpc, err := r.log.Read(r.ctx, fromStart(r.topic, 0))
+		rpc, err := r.logClient.Read(r.ctx, readRequestFromStart(r.topic, 0))
 		if err == nil {
 			_, _, err = readValues(r.t, rpc)
 		}
@@ -58,16 +59,16 @@ func TestQuotaChargedOnServingNode(t *testing.T) {
 		return n.services.cfg.Quotas.Owed(access.With(ctx, access.Caller{User: "ada"}), use)
 	}
 	at, other := c.nodes[1], c.nodes[2]
-	if firstHosted(at) == nil {
+	if firstPartitionReplica(at) == nil {
 		at, other = other, at
 	}
 	(&authFixture{testNode: at, ctx: ctx, access: multiraftv1.NewAccessServiceClient(at.client)}).createUser(ctx, "ada")
 	at.setDefaultQuota(ctx, &multiraftv1.UserQuota{AppendBytes: 1, ReadBytes: 1})
 	testkit.Eventually(t, "the other node knows the quota", func() bool { return other.core.Table().Meta.Access().QuotaOf("ada") != nil })
-	ada := (&authFixture{ctx: ctx}).as("ada")
-	_, err := other.log.AppendOnce(ada, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, batch(t, recordbatch.None, "v"))})
+	ada := (&authFixture{ctx: ctx}).contextAs("ada")
+	_, err := other.logClient.AppendOnce(ada, &multiraftv1.AppendOnceRequest{Item: batchItem(0, topic, 0, encodeBatch(t, recordbatch.None, "v"))})
 	must(t, err)
-	rpc, err := other.log.Read(ada, fromStart(topic, 0))
+	rpc, err := other.logClient.Read(ada, readRequestFromStart(topic, 0))
 	must(t, err)
 	_, _, err = readValues(t, rpc)
 	must(t, err)

@@ -18,10 +18,12 @@ import (
 )
 
 const (
-	// queuedBytesMin is the size below which a sent response is not tracked. gRPC buffers more than
-	// this per stream, so the next Send would not show whether the client has read it.
-	queuedBytesMin = 32 << 10
-	// relayStallMax is how long the client of a relayed read may block a Send.
+	// trackedResponseBytesMin is the smallest response that stays counted in the response buffer
+	// after it is sent. gRPC buffers smaller responses without blocking, so the next Send would not
+	// show whether the client has read them.
+	trackedResponseBytesMin = 32 << 10
+	// relayStallMax is how long a client may block a Send while its read is relayed to another
+	// node.
 	relayStallMax = 10 * time.Second
 )
 
@@ -42,18 +44,19 @@ func (s *logService) Read(req *multiraftv1.ReadRequest, rpc readServer) error {
 	if err != nil && s.broker.Calls.Draining.Err() != nil && rpc.Context().Err() == nil {
 		return errStopping()
 	}
-	return s.explainOrNil(err)
+	return s.toRPCErrorOrNil(err)
 }
 
 // readSink sends the responses of one Read call, and counts the bytes that the client has not read
 // yet against the node's response buffer. It implements broker.ReadSink.
 type readSink struct {
 	*flow.Share
-	ctx    context.Context // the call's context, which identifies its connection
-	remote *forwarder
-	rpc    readServer
-	last   *multiraftv1.ReadResponse // the last response sent, without its batches
-	// Bytes still reserved for the last response, which gRPC may be buffering.
+	ctx          context.Context // the call's context, which identifies its connection
+	remote       *forwarder
+	rpc          readServer
+	lastResponse *multiraftv1.ReadResponse // the last response sent, without its batches
+	// queuedBytes is the buffer space still reserved for the last response, which gRPC may be
+	// holding.
 	queuedBytes int64
 	// stallTimeout closes the client's connection if a Send blocks for this long, even if no other
 	// call needs the buffer space. 0 means no timeout.
@@ -72,8 +75,8 @@ func (o *readSink) Reserve(ctx context.Context, n int64) error {
 	return o.Take(ctx, n)
 }
 
-// Send sends a response for which the caller has reserved buffer space. The batches may point into
-// lent, which is released once gRPC has written them.
+// Send sends a response for which the caller has reserved buffer space. lent is the pooled memory
+// that holds the batches, and is released once gRPC has written them.
 func (o *readSink) Send(resp *multiraftv1.ReadResponse, lent *outgoing.Memory, reserved int64) error {
 	size := responseBytes(resp)
 	o.Give(reserved - size)
@@ -84,10 +87,10 @@ func (o *readSink) Send(resp *multiraftv1.ReadResponse, lent *outgoing.Memory, r
 	if err := o.sendMsg(packed); err != nil {
 		return err
 	}
-	o.last = &multiraftv1.ReadResponse{NextOffset: resp.GetNextOffset(), HighWatermark: resp.GetHighWatermark(), LogStart: resp.GetLogStart(), EndOffset: resp.GetEndOffset()}
+	o.lastResponse = &multiraftv1.ReadResponse{NextOffset: resp.GetNextOffset(), HighWatermark: resp.GetHighWatermark(), LogStart: resp.GetLogStart(), EndOffset: resp.GetEndOffset()}
 	// SendMsg blocked until the previous response was written, so that response's space is free.
 	o.Give(o.queuedBytes)
-	if o.queuedBytes = size; size < queuedBytesMin {
+	if o.queuedBytes = size; size < trackedResponseBytesMin {
 		o.Give(size)
 		o.queuedBytes = 0
 	}
@@ -109,7 +112,7 @@ func (o *readSink) Flush() error {
 	if o.queuedBytes == 0 {
 		return nil
 	}
-	if err := o.sendMsg(o.last); err != nil {
+	if err := o.sendMsg(o.lastResponse); err != nil {
 		return err
 	}
 	o.Give(o.queuedBytes)
@@ -120,17 +123,18 @@ func (o *readSink) Flush() error {
 // Relay implements broker.ReadSink.
 func (o *readSink) Relay(ctx context.Context, n raftcore.NodeID, origin broker.Origin, req *multiraftv1.ReadRequest) error {
 	o.stallTimeout = relayStallMax
-	return toCore(o.remote.callNode(ctx, origin, n, reason.NoLeader, func(ctx context.Context, conn *grpc.ClientConn) error {
+	return toBrokerError(o.remote.callNode(ctx, origin, n, reason.NoLeader, func(ctx context.Context, conn *grpc.ClientConn) error {
 		from, err := multiraftv1.NewLogServiceClient(conn).Read(ctx, req)
 		if err != nil {
 			return err
 		}
-		return o.relay(ctx, from)
+		return o.copyResponses(ctx, from)
 	}))
 }
 
-// relay copies the responses of another node's Read stream to the client until that stream ends.
-func (o *readSink) relay(ctx context.Context, from grpc.ServerStreamingClient[multiraftv1.ReadResponse]) error {
+// copyResponses copies the responses of another node's Read stream to the client until that stream
+// ends.
+func (o *readSink) copyResponses(ctx context.Context, from grpc.ServerStreamingClient[multiraftv1.ReadResponse]) error {
 	for {
 		if !o.Room(broker.ReadBytesDefault) {
 			if err := o.Flush(); err != nil {

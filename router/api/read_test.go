@@ -17,7 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func fromOffset(topic uint64, o int64) *multiraftv1.ReadRequest {
+func readRequestFromOffset(topic uint64, o int64) *multiraftv1.ReadRequest {
 	return &multiraftv1.ReadRequest{TopicId: topic, From: &multiraftv1.ReadRequest_Offset{Offset: o}}
 }
 
@@ -33,7 +33,7 @@ func TestReadStartAndEndPositions(t *testing.T) {
 	n.append(ctx, topic, 0, "d", "e")
 	// An append is acknowledged before it is readable.
 	testkit.Eventually(t, "the last record can be read", func() bool {
-		rpc, err := n.log.Read(ctx, fromOffset(topic, 0))
+		rpc, err := n.logClient.Read(ctx, readRequestFromOffset(topic, 0))
 		must(t, err)
 		got, _, err := readValues(t, rpc)
 		must(t, err)
@@ -53,16 +53,16 @@ func TestReadStartAndEndPositions(t *testing.T) {
 		"from the start":            {at(multiraftv1.Position_POSITION_START), []string{"0:a", "1:b", "2:c", "3:d", "4:e"}, 0, 5},
 		"batch by batch":            {small, []string{"0:a", "1:b", "2:c", "3:d", "4:e"}, 0, 5},
 		"from the end":              {at(multiraftv1.Position_POSITION_END), nil, 5, 5},
-		"from an offset":            {fromOffset(topic, 2), []string{"2:c", "3:d", "4:e"}, 2, 5},
-		"from inside a batch":       {fromOffset(topic, 4), []string{"3:d", "4:e"}, 4, 5},
-		"to an offset":              {to(fromOffset(topic, 0), 2), []string{"0:a", "1:b"}, 0, 2},
-		"to the inside of a batch":  {to(fromOffset(topic, 2), 4), []string{"2:c", "3:d", "4:e"}, 2, 4},
-		"to beyond the end":         {to(fromOffset(topic, 2), 99), []string{"2:c", "3:d", "4:e"}, 2, 5},
-		"to before the beginning":   {to(fromOffset(topic, 3), 1), nil, 3, 1},
+		"from an offset":            {readRequestFromOffset(topic, 2), []string{"2:c", "3:d", "4:e"}, 2, 5},
+		"from inside a batch":       {readRequestFromOffset(topic, 4), []string{"3:d", "4:e"}, 4, 5},
+		"to an offset":              {to(readRequestFromOffset(topic, 0), 2), []string{"0:a", "1:b"}, 0, 2},
+		"to the inside of a batch":  {to(readRequestFromOffset(topic, 2), 4), []string{"2:c", "3:d", "4:e"}, 2, 4},
+		"to beyond the end":         {to(readRequestFromOffset(topic, 2), 99), []string{"2:c", "3:d", "4:e"}, 2, 5},
+		"to before the beginning":   {to(readRequestFromOffset(topic, 3), 1), nil, 3, 1},
 		"from a time":               {&multiraftv1.ReadRequest{TopicId: topic, From: &multiraftv1.ReadRequest_TimestampMs{TimestampMs: between}}, []string{"2:c", "3:d", "4:e"}, 2, 5},
 		"from a time in the future": {&multiraftv1.ReadRequest{TopicId: topic, From: &multiraftv1.ReadRequest_TimestampMs{TimestampMs: between + 1e9}}, nil, 5, 5},
 	} {
-		rpc, err := n.log.Read(ctx, tc.req)
+		rpc, err := n.logClient.Read(ctx, tc.req)
 		must(t, err)
 		got, first, err := readValues(t, rpc)
 		must(t, err)
@@ -93,9 +93,9 @@ func TestReadFollowWaitsAndCleansUp(t *testing.T) {
 		}
 		return false
 	})
-	req := fromStart(topic, 0)
+	req := readRequestFromStart(topic, 0)
 	req.Follow = true
-	rpc, err := other.log.Read(ctx, req)
+	rpc, err := other.logClient.Read(ctx, req)
 	must(t, err)
 	first, err := rpc.Recv()
 	must(t, err)
@@ -128,13 +128,13 @@ func TestReadFollowOnEmptyReplicaAsksLeader(t *testing.T) {
 	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
-	// The store looks like that of a replica awaiting its first snapshot.
-	unfreeze := n.interceptor.freeze(t)
+	// Freeze the empty store, so that it resembles a replica awaiting its first snapshot.
+	unfreeze := n.interceptor.freezeStore(t)
 	n.append(ctx, topic, 0, "a")
-	req := fromStart(topic, 0)
+	req := readRequestFromStart(topic, 0)
 	req.Follow = true
 	rctx, cancel := context.WithCancel(ctx)
-	rpc, err := n.log.Read(rctx, req)
+	rpc, err := n.logClient.Read(rctx, req)
 	must(t, err)
 	first, err := rpc.Recv()
 	must(t, err)
@@ -143,7 +143,7 @@ func TestReadFollowOnEmptyReplicaAsksLeader(t *testing.T) {
 		t.Errorf("%v, and the log has one record", first)
 	}
 	cancel()
-	testkit.Eventually(t, "the reader has gone", func() bool { return n.reads() == 0 })
+	testkit.Eventually(t, "the reader has gone", func() bool { return n.activeReads() == 0 })
 	unfreeze()
 }
 
@@ -155,16 +155,16 @@ func TestReadOnLaggingReplicaWaits(t *testing.T) {
 	c.nodes[1].append(ctx, topic, 0, "a")
 	_, behind := c.leaderAndFollower()
 	ask := func() *multiraftv1.ReadResponse {
-		rpc, err := behind.log.Read(ctx, fromOffset(topic, 0))
+		rpc, err := behind.logClient.Read(ctx, readRequestFromOffset(topic, 0))
 		must(t, err)
 		_, first, err := readValues(t, rpc)
 		must(t, err)
 		return first
 	}
 	testkit.Eventually(t, "the first record is here", func() bool {
-		return ask().GetHighWatermark() == 1 && firstHosted(behind).Board.Load().HighWatermark == 1
+		return ask().GetHighWatermark() == 1 && firstPartitionReplica(behind).Board.Load().HighWatermark == 1
 	})
-	unfreeze := behind.interceptor.freeze(t)
+	unfreeze := behind.interceptor.freezeStore(t)
 	waits := make(chan *actors.WaitReadable, 100)
 	behind.interceptor.intercept(func(it dispatch.Routed) bool {
 		m, ok := it.Msg.(*actors.WaitReadable)
@@ -177,7 +177,7 @@ func TestReadOnLaggingReplicaWaits(t *testing.T) {
 		c.nodes[1].append(ctx, topic, 0, v)
 	}
 	// The end offset comes from the leader, although this replica cannot read those records yet.
-	rpc, err := behind.log.Read(ctx, fromOffset(topic, 0))
+	rpc, err := behind.logClient.Read(ctx, readRequestFromOffset(topic, 0))
 	must(t, err)
 	first, err := rpc.Recv()
 	must(t, err)
@@ -190,7 +190,7 @@ func TestReadOnLaggingReplicaWaits(t *testing.T) {
 	if wait.Offset != 1 {
 		t.Fatalf("waits for offset %d", wait.Offset)
 	}
-	testkit.Eventually(t, "the records are here", func() bool { return firstHosted(behind).Board.Load().HighWatermark == 3 })
+	testkit.Eventually(t, "the records are here", func() bool { return firstPartitionReplica(behind).Board.Load().HighWatermark == 3 })
 	behind.interceptor.intercept(nil)
 	unfreeze()
 	wait.Reply <- nil
@@ -207,19 +207,19 @@ func TestReadConcurrencyLimit(t *testing.T) {
 	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
 	n.services.broker.Calls.ReadsMax = 1
-	req := fromStart(topic, 0)
+	req := readRequestFromStart(topic, 0)
 	req.Follow = true
 	cctx, cancel := context.WithCancel(ctx)
-	rpc, err := n.log.Read(cctx, req)
+	rpc, err := n.logClient.Read(cctx, req)
 	must(t, err)
 	_, err = rpc.Recv()
 	must(t, err)
-	again, err := n.log.Read(ctx, proto.CloneOf(req))
+	again, err := n.logClient.Read(ctx, proto.CloneOf(req))
 	must(t, err)
 	_, err = again.Recv()
 	wantReason(t, err, reason.Overloaded)
 	cancel()
-	testkit.Eventually(t, "the first has ended", func() bool { return n.reads() == 0 })
-	_, err = n.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})
+	testkit.Eventually(t, "the first has ended", func() bool { return n.activeReads() == 0 })
+	_, err = n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}})
 	must(t, err)
 }

@@ -26,24 +26,24 @@ const hostBufferBytesMax = flow.OutflowBytesMax / flow.OutflowHostShare
 // viewCountingKV counts the open read views of a store.
 type viewCountingKV struct {
 	store.KV
-	open *atomic.Int64
+	openViews *atomic.Int64
 }
 
 func (c viewCountingKV) View() (store.View, error) {
 	v, err := c.KV.View()
 	if err == nil {
-		c.open.Add(1)
+		c.openViews.Add(1)
 	}
-	return countedView{v, c.open}, err
+	return countedView{v, c.openViews}, err
 }
 
 type countedView struct {
 	store.View
-	open *atomic.Int64
+	openViews *atomic.Int64
 }
 
 func (c countedView) Close() error {
-	c.open.Add(-1)
+	c.openViews.Add(-1)
 	return c.View.Close()
 }
 
@@ -51,14 +51,14 @@ func (c countedView) Close() error {
 func newFilledNode(t *testing.T, views *atomic.Int64, records int64) (n *testNode, topic uint64) {
 	t.Helper()
 	c := newEmptyCluster(t)
-	n = c.start(1, c.members(1), func(kv store.KV) store.KV { return viewCountingKV{kv, views} })
+	n = c.start(1, c.metadataMembers(1), func(kv store.KV) store.KV { return viewCountingKV{kv, views} })
 	ctx := testkit.Context(t)
 	n.register(ctx)
 	topic = n.createTopic(ctx, "t", 1, 1)
-	n.fill(ctx, topic, records)
+	n.fillTopic(ctx, topic, records)
 	// Records become readable shortly after they are acknowledged. A read that starts earlier gets
 	// responses of other sizes than the tests expect.
-	g := firstHosted(n).Board.Load().Group
+	g := firstPartitionReplica(n).Board.Load().Group
 	testkit.Eventually(t, "all records are readable", func() bool {
 		v, err := n.kv.View()
 		must(t, err)
@@ -72,14 +72,14 @@ func newFilledNode(t *testing.T, views *atomic.Int64, records int64) (n *testNod
 	return n, topic
 }
 
-const filledRecords = 3000 // 1000 bytes each
+const filledRecordCount = 3000 // 1000 bytes each
 
-func (n *testNode) fill(ctx context.Context, topic uint64, records int64) {
+func (n *testNode) fillTopic(ctx context.Context, topic uint64, records int64) {
 	n.t.Helper()
-	rpc, err := n.log.Append(ctx)
+	rpc, err := n.logClient.Append(ctx)
 	must(n.t, err)
 	record := strings.Repeat("x", testRecordBytesMax)
-	b := batch(n.t, recordbatch.None, record, record, record)
+	b := encodeBatch(n.t, recordbatch.None, record, record, record)
 	for i := range uint64(records / 3) {
 		must(n.t, rpc.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{batchItem(i, topic, 0, b)}}))
 	}
@@ -91,8 +91,8 @@ func (n *testNode) fill(ctx context.Context, topic uint64, records int64) {
 	}
 }
 
-// slowRead starts a read on a new connection with the smallest possible flow control window.
-func (n *testNode) slowRead(ctx context.Context, topic uint64) grpc.ServerStreamingClient[multiraftv1.ReadResponse] {
+// startSlowRead starts a read on a new connection with the smallest possible flow control window.
+func (n *testNode) startSlowRead(ctx context.Context, topic uint64) grpc.ServerStreamingClient[multiraftv1.ReadResponse] {
 	n.t.Helper()
 	conn, err := grpc.NewClient(n.addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(64<<10))
 	must(n.t, err)
@@ -105,9 +105,9 @@ func (n *testNode) slowRead(ctx context.Context, topic uint64) grpc.ServerStream
 func TestSlowReaderHoldsNoViewAndIsEvicted(t *testing.T) {
 	t.Parallel()
 	var views atomic.Int64
-	n, topic := newFilledNode(t, &views, filledRecords)
+	n, topic := newFilledNode(t, &views, filledRecordCount)
 	ctx := testkit.Context(t)
-	rpc := n.slowRead(ctx, topic)
+	rpc := n.startSlowRead(ctx, topic)
 	testkit.Eventually(t, "the reader is stuck", func() bool {
 		bytes, sending := n.responseBuffer()
 		return sending == 1 && bytes > broker.ReadBytesDefault
@@ -134,12 +134,12 @@ func TestSlowReaderHoldsNoViewAndIsEvicted(t *testing.T) {
 func TestCaughtUpReaderHoldsNoBuffer(t *testing.T) {
 	t.Parallel()
 	var views atomic.Int64
-	// These records fit in one response, which is larger than queuedBytesMin however they were
-	// batched.
+	// These records fit in one response, and that response is large enough to stay counted in the
+	// response buffer after it is sent.
 	const records = 600
 	n, topic := newFilledNode(t, &views, records)
 	ctx := testkit.Context(t)
-	rpc := n.slowRead(ctx, topic)
+	rpc := n.startSlowRead(ctx, topic)
 	_, err := rpc.Recv() // the first response only reports the start position
 	must(t, err)
 	resp, err := rpc.Recv()
@@ -147,8 +147,7 @@ func TestCaughtUpReaderHoldsNoBuffer(t *testing.T) {
 	if resp.GetNextOffset() != records {
 		t.Fatalf("the response ends at offset %d, want %d", resp.GetNextOffset(), records)
 	}
-	// The node sends an empty response with the same offsets to learn that the client has the
-	// records.
+	// The node then sends an empty response, to detect when the client has read the records.
 	resp, err = rpc.Recv()
 	must(t, err)
 	if len(resp.GetBatches()) != 0 || resp.GetNextOffset() != records || resp.GetHighWatermark() != records || resp.GetEndOffset() != -1 {
@@ -168,7 +167,7 @@ func TestRelayedReadUsesResponseBuffer(t *testing.T) {
 	c := newCluster(t, 2)
 	ctx := testkit.Context(t)
 	topic := c.nodes[1].createTopic(ctx, "t", 2, 1)
-	c.nodes[1].fill(ctx, topic, filledRecords)
+	c.nodes[1].fillTopic(ctx, topic, filledRecordCount)
 	var at, other *testNode
 	for _, n := range c.nodes {
 		if _, ok := n.core.Table().Hosted(2); ok {
@@ -180,10 +179,10 @@ func TestRelayedReadUsesResponseBuffer(t *testing.T) {
 	if at == nil || other == nil {
 		t.Fatal("the partition is not on one of two nodes")
 	}
-	rpc := other.slowRead(ctx, topic)
+	rpc := other.startSlowRead(ctx, topic)
 	// The relaying node buffers as much data as the gRPC window between the two nodes allows.
 	testkit.Eventually(t, "the node that passes it on holds something", func() bool { bytes, _ := other.responseBuffer(); return bytes > 0 })
-	for next := int64(0); next < filledRecords; {
+	for next := int64(0); next < filledRecordCount; {
 		resp, err := rpc.Recv()
 		must(t, err)
 		next = resp.GetNextOffset()
@@ -198,15 +197,15 @@ func TestAppendResultsUseResponseBuffer(t *testing.T) {
 	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	topic := n.createTopic(ctx, "t", 1, 1)
-	rpc, err := n.log.Append(ctx)
+	rpc, err := n.logClient.Append(ctx)
 	must(t, err)
 	k := &proposalHolder{}
 	n.interceptor.intercept(k.hold)
 	const items = 100
 	for i := range uint64(items) {
-		must(t, rpc.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{batchItem(i, topic, 0, batch(t, recordbatch.None, "v"))}}))
+		must(t, rpc.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{batchItem(i, topic, 0, encodeBatch(t, recordbatch.None, "v"))}}))
 	}
-	testkit.Eventually(t, "all results have their room", func() bool { bytes, _ := n.responseBuffer(); return bytes == items*resultBytes })
+	testkit.Eventually(t, "all results have their room", func() bool { bytes, _ := n.responseBuffer(); return bytes == items*reservedBytesPerResult })
 	testkit.Eventually(t, "all are on their way", func() bool { return k.len() == items })
 	k.complete(actors.ProposeResult{Err: actors.ErrOverloaded})
 	must(t, rpc.CloseSend())

@@ -46,16 +46,15 @@ type ServerConfig struct {
 	// ConnectionsMax limits the number of client connections; 0 means 4096. One host may use at
 	// most three quarters of them.
 	ConnectionsMax int
-	// IsNode reports whether another node runs on host, which has the form that guard.Host returns.
-	// Calls that such a host forwards are served even above the connection limit. IsNode must not
+	// IsNode reports whether another node of the cluster runs on host, as returned by guard.Host.
+	// Calls forwarded from such a host are served even above the connection limit. IsNode must not
 	// block. If it is nil, no host counts as a node.
 	IsNode func(host string) bool
 	// Logger logs rejected connections. nil disables logging.
 	Logger *slog.Logger
 	// PartialBytesMax limits the total size of partially received requests across all connections;
-	// 0 means 128 MiB. The same limit applies separately to the decompressed size of compressed
-	// requests, of which one host may use half. Half of the limit must fit the largest request, 16
-	// MiB.
+	// 0 means 128 MiB. A separate limit of the same size applies to decompressed requests, and one
+	// host may use half of that. The value must be at least 32 MiB, twice the largest request.
 	PartialBytesMax int
 }
 

@@ -17,14 +17,14 @@ const (
 	// loginKey is the metadata key for a user name and password, in HTTP Basic format. Credentials
 	// belong to a call and not to its connection, because users behind a proxy share a connection.
 	loginKey = "authorization"
-	// callerKey is the metadata key for the client on whose behalf a node forwards a call: user
-	// name and host, separated by a zero byte. With authorization enabled, it is accepted only from
-	// nodes.
+	// callerKey is the metadata key with which a forwarding node identifies the original client.
+	// The value is the user name and host, separated by a zero byte. With authorization enabled,
+	// the key is accepted only from nodes.
 	callerKey = "multiraft-caller-bin"
 )
 
 // authInterceptor authenticates each call and checks its permissions.
-type authInterceptor struct{ s *serviceDeps }
+type authInterceptor struct{ deps *serviceDeps }
 
 func (ai authInterceptor) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	ctx, err := ai.authenticate(ctx)
@@ -37,9 +37,9 @@ func (ai authInterceptor) unary(ctx context.Context, req any, info *grpc.UnarySe
 // authorizeUnary checks the permissions of an authenticated call, runs its handler and filters the
 // response.
 func (ai authInterceptor) authorizeUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	a := &authorizer{ctx: ctx, s: ai.s}
+	a := &authorizer{ctx: ctx, deps: ai.deps}
 	if err := a.checkRequest(info.FullMethod, req); err != nil {
-		return nil, ai.s.explainOrNil(err)
+		return nil, ai.deps.toRPCErrorOrNil(err)
 	}
 	resp, err := handler(ctx, req)
 	if err == nil {
@@ -57,8 +57,8 @@ func (ai authInterceptor) stream(srv any, rpc grpc.ServerStream, info *grpc.Stre
 }
 
 func (ai authInterceptor) authorizeStream(srv any, rpc grpc.ServerStream, method string, handler grpc.StreamHandler) error {
-	if err := (&authorizer{ctx: rpc.Context(), s: ai.s}).checkRequest(method, nil); err != nil {
-		return ai.s.explainOrNil(err)
+	if err := (&authorizer{ctx: rpc.Context(), deps: ai.deps}).checkRequest(method, nil); err != nil {
+		return ai.deps.toRPCErrorOrNil(err)
 	}
 	return handler(srv, rpc)
 }
@@ -76,8 +76,8 @@ func (s *authenticatedStream) Context() context.Context { return s.ctx }
 // ignores a failed login, because clients may be configured with passwords before their users
 // exist.
 func (ai authInterceptor) authenticate(ctx context.Context) (context.Context, error) {
-	caller, err := ai.caller(ctx)
-	if on := ai.s.cfg.Gate.On(); on && err != nil {
+	caller, err := ai.identifyCaller(ctx)
+	if on := ai.deps.cfg.Gate.On(); on && err != nil {
 		return nil, err
 	} else if on && caller.Node == 0 {
 		ctx = withoutHops(ctx)
@@ -85,25 +85,26 @@ func (ai authInterceptor) authenticate(ctx context.Context) (context.Context, er
 	return access.With(ctx, caller), nil
 }
 
-// caller identifies the caller: a node, a client on whose behalf a node forwards the call, or a
-// client with a password or certificate.
-func (ai authInterceptor) caller(ctx context.Context) (access.Caller, error) {
+// identifyCaller identifies the caller: a node, a client on whose behalf a node forwards the call,
+// or a client with a password or certificate.
+func (ai authInterceptor) identifyCaller(ctx context.Context) (access.Caller, error) {
 	shown := Shown{Host: remoteIP(ctx), Cert: tlsfiles.CertOf(ctx), Encrypted: usesTLS(ctx)}
 	for _, v := range metadata.ValueFromIncomingContext(ctx, loginKey) {
 		shown.Login = v
 		break
 	}
-	caller, err := ai.identify(shown)
-	// With authorization disabled, any forwarded call is trusted. The identity then matters only
-	// for quotas, and nodes may have no certificates.
-	if caller.Node != 0 || !ai.s.cfg.Gate.On() && originOf(ctx).Hops > 0 {
-		return forwardedFor(ctx, caller), nil
+	caller, err := ai.verifyCredentials(shown)
+	// With authorization disabled, trust the client identity in any forwarded call. The identity is
+	// then used only for quotas, and the forwarding node may have no certificate.
+	if caller.Node != 0 || !ai.deps.cfg.Gate.On() && originOf(ctx).Hops > 0 {
+		return originalCaller(ctx, caller), nil
 	}
 	return caller, err
 }
 
-// forwardedFor returns the client named in the call's metadata, or node itself if there is none.
-func forwardedFor(ctx context.Context, node access.Caller) access.Caller {
+// originalCaller returns the client on whose behalf a call was forwarded. If the call's metadata
+// names no client, it returns the forwarding node.
+func originalCaller(ctx context.Context, node access.Caller) access.Caller {
 	for _, v := range metadata.ValueFromIncomingContext(ctx, callerKey) {
 		if user, host, ok := strings.Cut(v, "\x00"); ok {
 			return access.Caller{User: user, Host: host, PassedOn: true}

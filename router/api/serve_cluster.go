@@ -10,16 +10,15 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// clusterKey is the metadata key for a cluster ID. In a request it names the intended cluster, and
-// in a response the cluster that responds.
+// clusterKey is the metadata key for a cluster ID. A request carries the ID of the intended
+// cluster, and a response carries the server's own. A request without the key is not checked.
 //
-// Topic and node IDs are numbers that another cluster may also use. If that cluster took over this
-// one's addresses, records would be appended to whichever of its topics has the same ID. Clients
-// therefore name the cluster that they got their IDs from, and nodes name their own when they
-// forward. A call that names no cluster is not checked.
+// The check is needed because topic IDs are small numbers that every cluster reuses. If another
+// cluster took over this cluster's addresses, a client's records could be appended to an unrelated
+// topic with the same ID.
 const clusterKey = "multiraft-cluster"
 
-// ForCluster returns a context for calls that only the cluster with the given ID may serve.
+// WithClusterID returns a context for calls that only the cluster with the given ID may serve.
 func ForCluster(ctx context.Context, id string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, clusterKey, id)
 }
@@ -33,15 +32,16 @@ func IsWrongCluster(err error) bool {
 // request carries the highest number that the client has seen, and a response carries the node's
 // own. The key is absent if there was no recovery.
 //
-// A recovery rebuilds the cluster from a minority of its disks. If the other disks come back, they
-// can form a majority of their own, and only a client's request can reveal that they are obsolete.
+// A recovery rebuilds the cluster from a minority of its nodes. If the other nodes come back, they
+// can form a majority of their own. They learn that they are obsolete only from this key in a
+// client's request.
 const recoveryKey = "multiraft-recovery"
 
 // clusterIdentity holds the ID of a server's cluster and the latest recovery that its store took
 // part in. Its interceptors add both to every response, and reject calls for other clusters.
 type clusterIdentity struct {
-	id       string
-	recovery uint64
+	id             string
+	recoveryNumber uint64
 }
 
 func (c clusterIdentity) unary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
@@ -60,21 +60,21 @@ func (c clusterIdentity) stream(srv any, rpc grpc.ServerStream, _ *grpc.StreamSe
 
 func (c clusterIdentity) exchangeIdentity(ctx context.Context) error {
 	header := metadata.Pairs(clusterKey, c.id)
-	if c.recovery > 0 {
-		header.Set(recoveryKey, strconv.FormatUint(c.recovery, 10))
+	if c.recoveryNumber > 0 {
+		header.Set(recoveryKey, strconv.FormatUint(c.recoveryNumber, 10))
 	}
 	if err := grpc.SetHeader(ctx, header); err != nil {
 		return err
 	}
 	md, _ := metadata.FromIncomingContext(ctx)
-	return c.mayServe(md)
+	return c.checkRequestIdentity(md)
 }
 
-// mayServe rejects a call for another cluster, or from a client that has seen a recovery that this
-// node was not part of.
-func (c clusterIdentity) mayServe(md metadata.MD) error {
+// checkRequestIdentity rejects a call for another cluster, or from a client that has seen a
+// recovery that this node was not part of.
+func (c clusterIdentity) checkRequestIdentity(md metadata.MD) error {
 	for _, value := range md.Get(recoveryKey) {
-		if seen, err := strconv.ParseUint(value, 10, 64); err == nil && seen > c.recovery {
+		if seen, err := strconv.ParseUint(value, 10, 64); err == nil && seen > c.recoveryNumber {
 			f := rpcErrorf(reason.WrongCluster, "this node was left out of a disaster recovery (multiraftd recover) of cluster %q; do not use this node's data directory again", c.id)
 			f.metadata = map[string]string{"cluster_id": c.id}
 			return f
@@ -82,7 +82,8 @@ func (c clusterIdentity) mayServe(md metadata.MD) error {
 	}
 	for _, wanted := range md.Get(clusterKey) {
 		if wanted != "" && wanted != c.id {
-			// Clients, including released ones, match "and the call is for cluster" to add advice.
+			// Do not change the words "and the call is for cluster": released clients search for
+			// them.
 			f := rpcErrorf(reason.WrongCluster, "this node belongs to cluster %q, and the call is for cluster %.64q", c.id, wanted)
 			f.metadata = map[string]string{"cluster_id": c.id}
 			return f

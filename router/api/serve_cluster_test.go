@@ -17,8 +17,8 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// addWrongCluster adds a case for every RPC in which the call names another cluster.
-func (r *errorFixture) addWrongCluster() {
+// addWrongClusterCases adds a case for every RPC in which the call names another cluster.
+func (r *errorFixture) addWrongClusterCases() {
 	ctx := metadata.AppendToOutgoingContext(r.ctx, clusterKey, "another")
 	for _, d := range []grpc.ServiceDesc{multiraftv1.LogService_ServiceDesc, multiraftv1.AdminService_ServiceDesc, multiraftv1.ConsumerService_ServiceDesc, multiraftv1.AccessService_ServiceDesc} {
 		service := strings.TrimPrefix(d.ServiceName, "multiraft.v1.")
@@ -41,7 +41,7 @@ func (r *errorFixture) addWrongCluster() {
 
 func TestWrongClusterErrorNamesBothIDs(t *testing.T) {
 	t.Parallel()
-	_, err := newSingleNode(t).admin.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t), clusterKey, "another"), &multiraftv1.ListTopicsRequest{})
+	_, err := newSingleNode(t).adminClient.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t), clusterKey, "another"), &multiraftv1.ListTopicsRequest{})
 	wantReason(t, err, reason.WrongCluster)
 	if f := fromStatus(err); !strings.Contains(f.message, `"test"`) || !strings.Contains(f.message, `"another"`) || f.metadata["cluster_id"] != "test" {
 		t.Errorf("%q with %v", f.message, f.metadata)
@@ -56,7 +56,7 @@ func TestResponseCarriesClusterID(t *testing.T) {
 		"of a client that names this one": func(*testing.T) metadata.MD { return metadata.Pairs(clusterKey, "test") },
 	} {
 		var answered metadata.MD
-		_, err := n.admin.ListTopics(metadata.NewOutgoingContext(testkit.Context(t), ctx(t)), &multiraftv1.ListTopicsRequest{}, grpc.Header(&answered))
+		_, err := n.adminClient.ListTopics(metadata.NewOutgoingContext(testkit.Context(t), ctx(t)), &multiraftv1.ListTopicsRequest{}, grpc.Header(&answered))
 		must(t, err)
 		if got := answered.Get(clusterKey); len(got) != 1 || got[0] != "test" {
 			t.Errorf("%s: %v", name, got)
@@ -81,20 +81,20 @@ func TestForwardRejectedByOtherCluster(t *testing.T) {
 	server.Start()
 	defer server.Close()
 
-	item := func() *multiraftv1.AppendItem { return batchItem(1, topic, 0, batch(t, recordbatch.None, "v")) }
+	item := func() *multiraftv1.AppendItem { return batchItem(1, topic, 0, encodeBatch(t, recordbatch.None, "v")) }
 	testkit.Eventually(t, "a forwarded call meets the other cluster", func() bool {
-		_, err := other.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: item()})
+		_, err := other.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: item()})
 		f := fromStatus(err)
 		return f.reason == reason.NoLeader && strings.Contains(f.message, "now belongs to a different cluster")
 	})
-	rpc, err := other.log.Append(ctx)
+	rpc, err := other.logClient.Append(ctx)
 	must(t, err)
-	send(t, rpc, item())
+	sendItems(t, rpc, item())
 	must(t, rpc.CloseSend())
 	if rs := readResults(t, rpc); len(rs) != 1 || rs[0].GetError().GetReason() != "NO_LEADER" {
 		t.Errorf("%v, though it is known that nothing was stored", rs)
 	}
-	if high := firstHosted(foreign).Board.Load().HighWatermark; high != 0 {
+	if high := firstPartitionReplica(foreign).Board.Load().HighWatermark; high != 0 {
 		t.Errorf("the other cluster has taken %d records", high)
 	}
 }
@@ -102,12 +102,12 @@ func TestForwardRejectedByOtherCluster(t *testing.T) {
 func TestObsoleteNodeRejectsNewerRecovery(t *testing.T) {
 	t.Parallel()
 	n := newSingleNode(t)
-	_, err := n.admin.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t), recoveryKey, "7"), &multiraftv1.ListTopicsRequest{})
+	_, err := n.adminClient.ListTopics(metadata.AppendToOutgoingContext(testkit.Context(t), recoveryKey, "7"), &multiraftv1.ListTopicsRequest{})
 	wantReason(t, err, reason.WrongCluster)
 
-	recovered := clusterIdentity{id: "test", recovery: 7}
+	recovered := clusterIdentity{id: "test", recoveryNumber: 7}
 	for met, refused := range map[string]bool{"": false, "6": false, "7": false, "8": true, "no number": false} {
-		err := recovered.mayServe(metadata.Pairs(recoveryKey, met))
+		err := recovered.checkRequestIdentity(metadata.Pairs(recoveryKey, met))
 		if (err != nil) != refused {
 			t.Errorf("a caller that has met recovery %q: %v", met, err)
 		}

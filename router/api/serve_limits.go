@@ -21,34 +21,35 @@ const (
 	messageBytesMax = 32 << 20
 	// requestBytesMax is far above the batch size limit, so that an oversized batch is still
 	// rejected with a specific error reason.
-	requestBytesMax      = 16 << 20
-	partialBytesMax      = 128 << 20 // partially received requests, across all connections
-	headerListMax        = 8 << 10
-	inflatedBytesMax     = 128 << 20       // decompressed requests in flight; one host may use half
+	requestBytesMax        = 16 << 20
+	partialRequestBytesMax = 128 << 20 // partially received requests, across all connections
+	headerBytesMax         = 8 << 10
+	// Decompressed requests in flight; one host may use half.
+	decompressedBytesMax = 128 << 20
 	connectionsMax       = 4096            // the default for ServerConfig.ConnectionsMax
 	operatorConnsMax     = 64              // extra connections for AdminService and health checks
 	nodeConnsMax         = 64              // extra connections for calls that other nodes forward
 	connectionRetryDelay = 5 * time.Second // retry delay for clients above the connection limit
 	connectionsPerSecond = 100             // sustained rate of new connections per host
-	// resetsMax is the burst limit for canceled calls per host. A forwarding node's count includes
-	// the calls that its clients cancel.
-	resetsMax           = 1000
-	resetsPerSecond     = 500
-	violationsMax       = 128 // burst limit for protocol violations per host
-	violationsPerSecond = 4
-	connStreamsMax      = 1000 // calls per connection; a node forwards all calls over one
-	streamsMax          = 4096 // calls per node; above it, streamsFloor per connection
-	streamsFloor        = 8
-	streamWindowBytes   = 64 << 10 // unread bytes per stream; a larger request gets more
-	connWindowBytes     = 4 << 20
-	handshakeTimeout    = 5 * time.Second
-	pingIntervalMin     = 5 * time.Second // the minimum time between a client's pings
-	idlePingInterval    = 30 * time.Second
-	idlePingTimeout     = 10 * time.Second
-	idleConnectionMax   = 15 * time.Minute
-	writeTimeout        = 20 * time.Second // how long a write to a client may stay blocked
-	connectionAgeMax    = 12 * time.Hour   // older connections close gracefully
-	stopTimeout         = time.Second      // wait for connections after the services are closed
+	// streamResetsMax is the burst limit for canceled calls per host. A forwarding node's count
+	// includes the calls that its clients cancel.
+	streamResetsMax             = 1000
+	streamResetsPerSecond       = 500
+	protocolViolationsMax       = 128 // burst limit for protocol violations per host
+	protocolViolationsPerSecond = 4
+	connStreamsMax              = 1000     // concurrent calls per connection, forwarded or not
+	streamsMax                  = 4096     // concurrent calls per node
+	connStreamsGuaranteed       = 8        // calls per connection once streamsMax is reached
+	streamWindowBytes           = 64 << 10 // unread bytes per stream, unless one request is larger
+	connWindowBytes             = 4 << 20
+	handshakeTimeout            = 5 * time.Second
+	pingIntervalMin             = 5 * time.Second // the minimum time between a client's pings
+	idlePingInterval            = 30 * time.Second
+	idlePingTimeout             = 10 * time.Second
+	idleConnectionMax           = 15 * time.Minute
+	writeTimeout                = 20 * time.Second // how long a write to a client may stay blocked
+	connectionAgeMax            = 12 * time.Hour   // older connections close gracefully
+	stopTimeout                 = time.Second      // how long Close waits for connections to end
 )
 
 // guardConfig returns the limits that protect the server from untrusted clients and from overload.
@@ -56,9 +57,9 @@ func (c ServerConfig) guardConfig(counters *guard.Counters) guard.Config {
 	limit := cmp.Or(c.ConnectionsMax, connectionsMax)
 	return guard.Config{
 		Limits: guard.Limits{
-			Connections: limit, ConnectionsPerHost: limit, Streams: streamsMax, StreamsFloor: streamsFloor,
-			ConnectionRate: connectionsPerSecond, Resets: resetsMax, ResetRate: resetsPerSecond, Offences: violationsMax, OffenceRate: violationsPerSecond,
-			PartialBytes: int64(cmp.Or(c.PartialBytesMax, partialBytesMax)), MessageBytes: requestBytesMax, InflatedBytes: cmp.Or(c.PartialBytesMax, inflatedBytesMax), WriteTimeout: writeTimeout,
+			Connections: limit, ConnectionsPerHost: limit, Streams: streamsMax, StreamsFloor: connStreamsGuaranteed,
+			ConnectionRate: connectionsPerSecond, Resets: streamResetsMax, ResetRate: streamResetsPerSecond, Offences: protocolViolationsMax, OffenceRate: protocolViolationsPerSecond,
+			PartialBytes: int64(cmp.Or(c.PartialBytesMax, partialRequestBytesMax)), MessageBytes: requestBytesMax, InflatedBytes: cmp.Or(c.PartialBytesMax, decompressedBytesMax), WriteTimeout: writeTimeout,
 		},
 		Above: guard.Above{
 			Connections: operatorConnsMax, NodeConnections: nodeConnsMax, IsNode: c.IsNode, Allows: allowedAboveLimit,
@@ -74,12 +75,12 @@ func (c ServerConfig) guardConfig(counters *guard.Counters) guard.Config {
 // reserved for operators.
 func tooManyConnections(limit int) error {
 	f := rpcErrorf(reason.Overloaded, "this node has too many connections: it allows %d (--client-connections-max), and one client host may use at most 75%% of them. Connections over the limit can make only AdminService calls", limit)
-	f.retry = connectionRetryDelay
+	f.retryAfter = connectionRetryDelay
 	return f
 }
 
-// allowedAboveLimit reports whether a call may use a connection above the limit. Admin calls,
-// health checks and calls forwarded by other nodes may.
+// allowedAboveLimit reports whether a call may use a connection above the connection limit. Only
+// admin calls, health checks and calls forwarded by other nodes are allowed.
 func allowedAboveLimit(call *tap.Info, fromNode bool) bool {
 	service, _, _ := strings.Cut(strings.TrimPrefix(call.FullMethodName, "/"), "/")
 	return service == multiraftv1.AdminService_ServiceDesc.ServiceName || service == healthv1.Health_ServiceDesc.ServiceName ||
@@ -88,7 +89,7 @@ func allowedAboveLimit(call *tap.Info, fromNode bool) bool {
 
 func serverOptions(l *guard.Listener) []grpc.ServerOption {
 	return append(l.ServerOptions(),
-		grpc.MaxSendMsgSize(messageBytesMax), grpc.MaxHeaderListSize(headerListMax),
+		grpc.MaxSendMsgSize(messageBytesMax), grpc.MaxHeaderListSize(headerBytesMax),
 		grpc.MaxConcurrentStreams(connStreamsMax), grpc.ConnectionTimeout(handshakeTimeout), grpc.WaitForHandlers(true),
 		grpc.StaticStreamWindowSize(streamWindowBytes), grpc.StaticConnWindowSize(connWindowBytes),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: pingIntervalMin, PermitWithoutStream: true}),

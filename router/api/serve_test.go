@@ -110,9 +110,9 @@ func TestNodeStatusListsLocalReplicas(t *testing.T) {
 	n := newSingleNode(t)
 	ctx := testkit.Context(t)
 	n.createTopic(ctx, "t", 2, 1)
-	all, err := n.admin.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{})
+	all, err := n.adminClient.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{})
 	must(t, err)
-	one, err := n.admin.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{GroupIds: slices.Repeat([]uint64{3, 99}, 1000)})
+	one, err := n.adminClient.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{GroupIds: slices.Repeat([]uint64{3, 99}, 1000)})
 	must(t, err)
 	if len(all.GetReplicas()) != 3 || all.GetNodeId() != 1 || all.GetStartNumber() != 1 || all.GetMetadataApplied() == 0 {
 		t.Errorf("%v", all)
@@ -131,7 +131,7 @@ func TestInvalidRegistrationIsNotProposed(t *testing.T) {
 		return b.FollowedTarget != 0 && b.Told && b.Applied == b.Last
 	})
 	before := h.Board.Load().Last
-	_, err := n.admin.RegisterNode(testkit.Context(t), &multiraftv1.RegisterNodeRequest{NodeId: 5, StoreId: "s", StartNumber: 1, ClientAddr: "a:1", PeerAddr: "a:2",
+	_, err := n.adminClient.RegisterNode(testkit.Context(t), &multiraftv1.RegisterNodeRequest{NodeId: 5, StoreId: "s", StartNumber: 1, ClientAddr: "a:1", PeerAddr: "a:2",
 		Rack: strings.Repeat("r", 5<<20)})
 	wantReason(t, err, reason.InvalidArgument)
 	if after := h.Board.Load().Last; after != before {
@@ -142,7 +142,7 @@ func TestInvalidRegistrationIsNotProposed(t *testing.T) {
 func TestErrorTruncatesLongTopicName(t *testing.T) {
 	t.Parallel()
 	n := newSingleNode(t)
-	_, err := n.log.Describe(testkit.Context(t), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: strings.Repeat("n", 1<<20)}})
+	_, err := n.logClient.Describe(testkit.Context(t), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: strings.Repeat("n", 1<<20)}})
 	wantReason(t, err, reason.UnknownTopic)
 	if got := len(fromStatus(err).message); got > 200 {
 		t.Errorf("an error of %d bytes", got)
@@ -174,8 +174,8 @@ func TestCreateTopicWaitsForLeaders(t *testing.T) {
 	if !ok {
 		t.Fatal("the topic is gone")
 	}
-	// CreateTopic may have learned the leaders from another node, before their first heartbeats
-	// reached this one.
+	// CreateTopic may have learned the partition leaders from another node, so wait until the local
+	// replicas know them too.
 	testkit.Eventually(t, "its own replicas know their leaders", func() bool {
 		for _, p := range topic.GetPartitions() {
 			h, ok := leader.core.Table().Hosted(raftcore.GroupID(p.GetGroupId()))
@@ -254,20 +254,20 @@ func TestLimitDocsMatchConstants(t *testing.T) {
 	for what, want := range map[string]string{
 		"Connections":                        "`--client-connections-max`",
 		"New connections per host":           fmt.Sprintf("%d per second, burst up to the connection limit", connectionsPerSecond),
-		"Canceled calls per host":            fmt.Sprintf("%d per second, burst of %d", resetsPerSecond, resetsMax),
-		"Protocol violations per host":       fmt.Sprintf("%d per second, burst of %d", violationsPerSecond, violationsMax),
-		"TLS and HTTP/2 handshake time":      seconds(handshakeTimeout),
+		"Canceled calls per host":            fmt.Sprintf("%d per second, burst of %d", streamResetsPerSecond, streamResetsMax),
+		"Protocol violations per host":       fmt.Sprintf("%d per second, burst of %d", protocolViolationsPerSecond, protocolViolationsMax),
+		"TLS and HTTP/2 handshake time":      formatSeconds(handshakeTimeout),
 		"Concurrent calls per connection":    fmt.Sprint(connStreamsMax),
-		"Concurrent calls per node":          fmt.Sprintf("%d, then %d per connection", streamsMax, streamsFloor),
-		"Header size per call":               fmt.Sprintf("%d KiB", headerListMax>>10),
+		"Concurrent calls per node":          fmt.Sprintf("%d, then %d per connection", streamsMax, connStreamsGuaranteed),
+		"Header size per call":               fmt.Sprintf("%d KiB", headerBytesMax>>10),
 		"Message size":                       mib(requestBytesMax),
-		"Minimum ping interval":              seconds(pingIntervalMin),
+		"Minimum ping interval":              formatSeconds(pingIntervalMin),
 		"Idle time without a call":           fmt.Sprintf("%.0f min", idleConnectionMax.Minutes()),
 		"Unread data per stream":             fmt.Sprintf("%d KiB or one message", streamWindowBytes>>10),
-		"Time that a write can stay blocked": seconds(writeTimeout),
+		"Time that a write can stay blocked": formatSeconds(writeTimeout),
 
-		"Partially received messages, across all connections":        mib(partialBytesMax),
-		"Decompressed size of all compressed messages in flight":     mib(inflatedBytesMax) + ", half of that per host",
+		"Partially received messages, across all connections":        mib(partialRequestBytesMax),
+		"Decompressed size of all compressed messages in flight":     mib(decompressedBytesMax) + ", half of that per host",
 		"Concurrent `Read` and `Describe` calls":                     fmt.Sprint(flow.ReadStreamsMax),
 		"Response buffer (responses that clients have not read yet)": mib(flow.OutflowBytesMax) + ", " + mib(hostBufferBytesMax) + " per host",
 		"Calls waiting for response buffer space":                    fmt.Sprint(flow.OutflowWaitingMax),
@@ -279,7 +279,7 @@ func TestLimitDocsMatchConstants(t *testing.T) {
 	}
 }
 
-func seconds(d time.Duration) string { return fmt.Sprintf("%.0f s", d.Seconds()) }
+func formatSeconds(d time.Duration) string { return fmt.Sprintf("%.0f s", d.Seconds()) }
 
 func TestThePageOnGRPCListsMessageSizes(t *testing.T) {
 	page, err := os.ReadFile("../../docs/grpc.md")
@@ -288,7 +288,7 @@ func TestThePageOnGRPCListsMessageSizes(t *testing.T) {
 		fmt.Sprintf("A request can be up to %d MiB and a response up to %d MiB", requestBytesMax>>20, messageBytesMax>>20),
 		fmt.Sprintf("A node sends %d MiB of batches at a time", broker.ReadBytesDefault>>20),
 		fmt.Sprintf("MaxCallRecvMsgSize(%d << 20)", messageBytesMax>>20),
-		// The Python example.
+		// This line is in the page's Python example.
 		fmt.Sprintf(`("grpc.max_receive_message_length", %d << 20)`, messageBytesMax>>20),
 		fmt.Sprintf("-max-msg-sz %d`", messageBytesMax),
 	} {

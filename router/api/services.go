@@ -54,8 +54,8 @@ type ServicesConfig struct {
 	// KafkaAddrs lists the addresses on which the node serves Kafka clients once the cluster
 	// version allows it.
 	KafkaAddrs []string
-	// KafkaOpen returns false if the Kafka listener should accept clients by now but does not. nil
-	// means that it always does.
+	// KafkaOpen returns false while the Kafka listener is not accepting clients although the
+	// cluster version allows it to. nil means always true.
 	KafkaOpen func() bool
 	// Gate checks ACLs, and Passwords verifies logins. If nil, they default to using the cluster
 	// metadata.
@@ -85,7 +85,7 @@ type ServicesConfig struct {
 // core and converts its error to a gRPC status.
 type Services struct {
 	*serviceDeps
-	unimplemented
+	unimplementedServers
 	logService
 	adminService
 	consumerService
@@ -101,14 +101,14 @@ type serviceDeps struct {
 	remote *forwarder
 }
 
-// handle runs a broker operation for a unary call.
-func handle[Req, Resp any](ctx context.Context, req Req, op func(context.Context, Req) (Resp, error)) (Resp, error) {
+// callBroker runs a broker operation for a unary call and converts its error to a gRPC status.
+func callBroker[Req, Resp any](ctx context.Context, req Req, op func(context.Context, Req) (Resp, error)) (Resp, error) {
 	resp, err := op(withOrigin(ctx), req)
 	return resp, statusError(err)
 }
 
-// unimplemented returns UNIMPLEMENTED for RPCs that are added to the proto files later.
-type unimplemented struct {
+// unimplementedServers returns UNIMPLEMENTED for RPCs that are added to the proto files later.
+type unimplementedServers struct {
 	multiraftv1.UnimplementedLogServiceServer
 	multiraftv1.UnimplementedAdminServiceServer
 	multiraftv1.UnimplementedConsumerServiceServer
@@ -130,7 +130,7 @@ func NewServices(cfg ServicesConfig) *Services {
 	if cfg.Quotas == nil {
 		cfg.Quotas = access.NewQuotas(meta, time.Now, new(access.QuotaCounters))
 	}
-	s := &serviceDeps{cfg: &cfg, remote: &forwarder{cfg: &cfg, conns: newConns(cfg.TLS, cfg.Proven)}}
+	s := &serviceDeps{cfg: &cfg, remote: &forwarder{cfg: &cfg, conns: newConnPool(cfg.TLS, cfg.Proven)}}
 	s.broker = broker.New(broker.Config{
 		Core: cfg.Core, Remote: s.remote, Counters: cfg.Counters, Gate: cfg.Gate, Quotas: cfg.Quotas, Space: cfg.Space, Failed: cfg.Failed,
 		Tracer: cfg.Tracing.Tracer, TraceHeaders: cfg.Tracing.Headers,

@@ -40,15 +40,15 @@ func TestStalledDiskTransfersLeadership(t *testing.T) {
 	disk.disk.Lock()
 	stuck := make(chan error, 1)
 	go func() { // this append either commits on the other two nodes or ends with OUTCOME_UNKNOWN
-		_, err := leader.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, topic, 0, batch(t, recordbatch.None, "meanwhile"))})
+		_, err := leader.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, topic, 0, encodeBatch(t, recordbatch.None, "meanwhile"))})
 		stuck <- err
 	}()
 	testkit.Eventually(t, "another node leads", func() bool {
-		st := firstHosted(other).Board.Load()
+		st := firstPartitionReplica(other).Board.Load()
 		return st.Leader != 0 && st.Leader != leader.id
 	})
 	testkit.Eventually(t, "health names the disk", func() bool {
-		health, err := other.admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
+		health, err := other.adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 		if err != nil {
 			return false
 		}
@@ -65,10 +65,10 @@ func TestStalledDiskTransfersLeadership(t *testing.T) {
 		t.Errorf("the append to the stalled leader: %v", err)
 	}
 	testkit.Eventually(t, "all replicas are alike again", func() bool {
-		a, b := firstHosted(leader).Board.Load(), firstHosted(other).Board.Load()
+		a, b := firstPartitionReplica(leader).Board.Load(), firstPartitionReplica(other).Board.Load()
 		return !a.Stalled && a.Applied == b.Applied && a.Hash == b.Hash
 	})
-	if n := leader.actors.StallHandovers.Load(); n == 0 {
-		t.Errorf("no handover was attempted: %+v; other: %+v", firstHosted(leader).Board.Load(), firstHosted(other).Board.Load())
+	if n := leader.actorCounters.StallHandovers.Load(); n == 0 {
+		t.Errorf("no handover was attempted: %+v; other: %+v", firstPartitionReplica(leader).Board.Load(), firstPartitionReplica(other).Board.Load())
 	}
 }

@@ -31,9 +31,9 @@ func TestRetentionAppliesToAllReplicas(t *testing.T) {
 	for range 20 {
 		n.append(ctx, topic, 0, "v")
 	}
-	size := int64(len(batch(t, recordbatch.None, "v")))
+	size := int64(len(encodeBatch(t, recordbatch.None, "v")))
 	retry(t, func() error {
-		resp, err := n.admin.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{
+		resp, err := n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{
 			Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}, RetentionBytes: proto.Int64(5 * size)})
 		if err == nil && (resp.GetTopicId() != topic || resp.GetRetention().GetRetentionBytes() != 5*size || resp.GetRetention().GetRetentionMs() != 0) {
 			t.Errorf("%v", resp)
@@ -42,21 +42,21 @@ func TestRetentionAppliesToAllReplicas(t *testing.T) {
 	})
 	for _, node := range c.nodes {
 		testkit.Eventually(t, "the log start is where it should be", func() bool {
-			st := firstHosted(node).Board.Load()
+			st := firstPartitionReplica(node).Board.Load()
 			return st.LogStart == 15 && st.HighWatermark == 20 && st.Bytes == 5*size && st.FirstIndex > 15
 		})
 	}
-	desc, err := n.log.Describe(ctx, describeByName("t"))
+	desc, err := n.logClient.Describe(ctx, describeByName("t"))
 	must(t, err)
 	if desc.GetRetentionBytes() != 5*size || desc.GetPartitions()[0].GetLogStart() != 15 {
 		t.Fatalf("%v", desc)
 	}
-	rpc, err := n.log.Read(ctx, fromStart(topic, 0))
+	rpc, err := n.logClient.Read(ctx, readRequestFromStart(topic, 0))
 	must(t, err)
 	if got, _, _ := readValues(t, rpc); len(got) != 5 {
 		t.Fatalf("%d records from the start, want 5", len(got))
 	}
-	rpc, err = n.log.Read(ctx, fromOffset(topic, 14))
+	rpc, err = n.logClient.Read(ctx, readRequestFromOffset(topic, 14))
 	must(t, err)
 	_, err = rpc.Recv()
 	wantReason(t, err, reason.OffsetOutOfRange)
@@ -69,10 +69,10 @@ func TestCreateTopicWithRetention(t *testing.T) {
 	t.Parallel()
 	n := newSingleNode(t)
 	ctx := testkit.Context(t)
-	_, err := n.admin.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: "t", Partitions: 1, Replicas: 1, RequestId: []byte("sixteen bytes id"),
+	_, err := n.adminClient.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: "t", Partitions: 1, Replicas: 1, RequestId: []byte("sixteen bytes id"),
 		Retention: &multiraftv1.Retention{RetentionMs: 1000, RetentionBytes: 50}})
 	must(t, err)
-	list, err := n.admin.ListTopics(ctx, &multiraftv1.ListTopicsRequest{})
+	list, err := n.adminClient.ListTopics(ctx, &multiraftv1.ListTopicsRequest{})
 	must(t, err)
 	if r := list.GetTopics()[0].GetRetention(); r.GetRetentionMs() != 1000 || r.GetRetentionBytes() != 50 {
 		t.Fatalf("%v", r)
@@ -80,8 +80,8 @@ func TestCreateTopicWithRetention(t *testing.T) {
 	topic := list.GetTopics()[0].GetTopicId()
 	n.append(ctx, topic, 0, "v")
 	n.append(ctx, topic, 0, "v")
-	testkit.Eventually(t, "the first record goes for its bytes", func() bool { return firstHosted(n).Board.Load().LogStart == 1 })
-	testkit.Eventually(t, "the second for its age", func() bool { return firstHosted(n).Board.Load().LogStart == 2 })
+	testkit.Eventually(t, "the first record goes for its bytes", func() bool { return firstPartitionReplica(n).Board.Load().LogStart == 1 })
+	testkit.Eventually(t, "the second for its age", func() bool { return firstPartitionReplica(n).Board.Load().LogStart == 2 })
 }
 
 // AlterTopic must wait for the partition leaders. A leader with the old, shorter retention would
@@ -104,7 +104,7 @@ func TestAlterTopicWaitsForLeaders(t *testing.T) {
 		})
 	}
 	alter := func(n *testNode) error {
-		_, err := n.admin.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: topic}, RetentionMs: proto.Int64(1 << 40)})
+		_, err := n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: topic}, RetentionMs: proto.Int64(1 << 40)})
 		return err
 	}
 	retry(t, func() error { return alter(n) })
@@ -135,32 +135,32 @@ func TestDeleteTopicFreesItsName(t *testing.T) {
 	old := n.createTopic(ctx, "t", 1, 1)
 	n.append(ctx, old, 0, "v")
 	for again := range 2 { // repeating the request succeeds
-		resp, err := n.admin.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: old}})
+		resp, err := n.adminClient.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: old}})
 		must(t, err)
 		if resp.GetTopicId() != old || resp.GetWasDeleted() != (again == 1) {
 			t.Fatalf("%v", resp)
 		}
 	}
-	_, err := n.admin.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "t"}})
+	_, err := n.adminClient.DeleteTopic(ctx, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_Name{Name: "t"}})
 	wantReason(t, err, reason.UnknownTopic)
 	testkit.Eventually(t, "this node knows", func() bool { _, ok := n.core.Table().Meta.Topic(old); return !ok })
 	id := make([]byte, 16)
-	resp, err := n.admin.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: "t", Partitions: 1, Replicas: 1, RequestId: id})
+	resp, err := n.adminClient.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: "t", Partitions: 1, Replicas: 1, RequestId: id})
 	must(t, err)
 	if resp.GetTopicId() == old {
 		t.Fatal("a topic created again under a name has the id of the one before")
 	}
-	_, err = n.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, old, 0, batch(t, recordbatch.None, "v"))})
+	_, err = n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, old, 0, encodeBatch(t, recordbatch.None, "v"))})
 	wantReason(t, err, reason.UnknownTopic)
 	n.append(ctx, resp.GetTopicId(), 0, "w")
-	rpc, err := n.log.Read(ctx, fromStart(resp.GetTopicId(), 0))
+	rpc, err := n.logClient.Read(ctx, readRequestFromStart(resp.GetTopicId(), 0))
 	must(t, err)
 	if got, _, _ := readValues(t, rpc); !slices.Equal(got, []string{"0:w"}) {
 		t.Fatalf("the new topic holds %q", got)
 	}
 }
 
-func TestDiskFullRejectsAppendsOnly(t *testing.T) {
+func TestDiskFullRejectsAppendsButServesReads(t *testing.T) {
 	t.Parallel()
 	n := newSingleNode(t)
 	ctx := testkit.Context(t)
@@ -168,14 +168,14 @@ func TestDiskFullRejectsAppendsOnly(t *testing.T) {
 	n.append(ctx, topic, 0, "v")
 	for _, level := range []actors.SpaceLevel{actors.SpaceLow, actors.SpaceShort} {
 		n.space.Set(level)
-		_, err := n.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, topic, 0, batch(t, recordbatch.None, "w"))})
+		_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, topic, 0, encodeBatch(t, recordbatch.None, "w"))})
 		wantReason(t, err, reason.DiskFull)
-		rpc, err := n.log.Read(ctx, fromStart(topic, 0))
+		rpc, err := n.logClient.Read(ctx, readRequestFromStart(topic, 0))
 		must(t, err)
 		if got, _, _ := readValues(t, rpc); !slices.Equal(got, []string{"0:v"}) {
 			t.Fatalf("%v: %q", level, got)
 		}
-		_, err = n.admin.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: topic}, RetentionMs: proto.Int64(1 << 40)})
+		_, err = n.adminClient.AlterTopic(ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: topic}, RetentionMs: proto.Int64(1 << 40)})
 		must(t, err)
 	}
 	n.space.Set(actors.SpaceEnough)
@@ -199,7 +199,7 @@ func TestDiskFullOnMajorityRejectsAppends(t *testing.T) {
 	}
 	full(1)
 	testkit.Eventually(t, "the leader learns of one full disk", func() bool { return len(leader.core.Table().Full) == 1 })
-	health, err := leader.admin.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
+	health, err := leader.adminClient.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 	must(t, err)
 	if health.GetHealthy() || len(health.GetReasons()) != 1 || !strings.Contains(health.GetReasons()[0].GetWhat(), "is nearly full") {
 		t.Fatalf("%v", health)
@@ -207,7 +207,7 @@ func TestDiskFullOnMajorityRejectsAppends(t *testing.T) {
 	leader.append(ctx, topic, 0, "v")
 	full(2)
 	testkit.Eventually(t, "the leader learns of two full disks", func() bool { return len(leader.core.Table().Full) == 2 })
-	_, err = leader.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, topic, 0, batch(t, recordbatch.None, "w"))})
+	_, err = leader.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, topic, 0, encodeBatch(t, recordbatch.None, "w"))})
 	wantReason(t, err, reason.DiskFull)
 	full(0)
 	testkit.Eventually(t, "the leader forgets", func() bool { return len(leader.core.Table().Full) == 0 })
@@ -227,7 +227,7 @@ func TestDiskFullLeaderTransfersOnAppend(t *testing.T) {
 	}
 	testkit.Eventually(t, "the leader learns of the other full disk", func() bool { return len(first.core.Table().Full) == 1 })
 	appended := func() bool {
-		_, err := first.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, topic, 0, batch(t, recordbatch.None, "w"))})
+		_, err := first.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, topic, 0, encodeBatch(t, recordbatch.None, "w"))})
 		return err == nil
 	}
 	first.space.Set(actors.SpaceLow)
@@ -245,10 +245,10 @@ func TestDiskFullLeaderTransfersOnAppend(t *testing.T) {
 	}
 }
 
-func (r *errorFixture) addTopicChanges() {
+func (r *errorFixture) addTopicChangeCases() {
 	alter := func(req *multiraftv1.AlterTopicRequest) func() error {
 		return func() error {
-			_, err := r.admin.AlterTopic(r.ctx, req)
+			_, err := r.adminClient.AlterTopic(r.ctx, req)
 			return err
 		}
 	}
@@ -263,7 +263,7 @@ func (r *errorFixture) addTopicChanges() {
 		Topic: &multiraftv1.AlterTopicRequest_Name{Name: "nobody"}, RetentionMs: proto.Int64(5)}))
 	remove := func(req *multiraftv1.DeleteTopicRequest) func() error {
 		return func() error {
-			_, err := r.admin.DeleteTopic(r.ctx, req)
+			_, err := r.adminClient.DeleteTopic(r.ctx, req)
 			return err
 		}
 	}

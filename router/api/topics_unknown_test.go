@@ -15,16 +15,16 @@ import (
 func TestUnknownTopicNeedsCurrentMetadata(t *testing.T) {
 	t.Parallel()
 	c, ctx := newEmptyCluster(t), testkit.Context(t)
-	first := c.start(1, c.members(3), nil)
+	first := c.start(1, c.metadataMembers(3), nil)
 	ask := map[string]func() error{
 		"append": func() error {
-			_, err := first.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, 7, 0, batch(t, recordbatch.None, "v"))})
+			_, err := first.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, 7, 0, encodeBatch(t, recordbatch.None, "v"))})
 			return err
 		},
 		"append on a stream": func() error {
-			rpc, err := first.log.Append(ctx)
+			rpc, err := first.logClient.Append(ctx)
 			must(t, err)
-			must(t, rpc.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{batchItem(1, 7, 0, batch(t, recordbatch.None, "v"))}}))
+			must(t, rpc.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{batchItem(1, 7, 0, encodeBatch(t, recordbatch.None, "v"))}}))
 			must(t, rpc.CloseSend())
 			got := readResults(t, rpc)
 			if len(got) != 1 || got[0].GetError() == nil {
@@ -37,24 +37,24 @@ func TestUnknownTopicNeedsCurrentMetadata(t *testing.T) {
 			return nil
 		},
 		"read": func() error {
-			rpc, err := first.log.Read(ctx, &multiraftv1.ReadRequest{TopicId: 7, From: &multiraftv1.ReadRequest_Offset{}})
+			rpc, err := first.logClient.Read(ctx, &multiraftv1.ReadRequest{TopicId: 7, From: &multiraftv1.ReadRequest_Offset{}})
 			must(t, err)
 			_, err = rpc.Recv()
 			return err
 		},
 		"describe": func() error {
-			_, err := first.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "t"}})
+			_, err := first.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "t"}})
 			return err
 		},
 		"transfer": func() error {
-			_, err := first.admin.TransferLeader(ctx, &multiraftv1.TransferLeaderRequest{Topic: "t"})
+			_, err := first.adminClient.TransferLeader(ctx, &multiraftv1.TransferLeaderRequest{Topic: "t"})
 			return err
 		},
 	}
 	for what, f := range ask {
 		t.Run("without a leader "+what, func(t *testing.T) { wantReason(t, f(), reason.NoLeader) })
 	}
-	c.start(2, c.members(3), nil)
+	c.start(2, c.metadataMembers(3), nil)
 	testkit.Eventually(t, "node 1 has applied something of a leader", func() bool {
 		h, ok := first.core.Table().Hosted(raftcore.MetadataGroup)
 		if !ok {

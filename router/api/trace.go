@@ -79,18 +79,18 @@ func TraceCalls(tracer actors.Tracer) grpc.UnaryServerInterceptor {
 }
 
 func traceCall(ctx context.Context, span *trace.Span, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	describeCall(span, info.FullMethod)
+	setRPCSpanAttrs(span, info.FullMethod)
 	resp, err := handler(broker.WithSpan(ctx, span), req)
-	endCall(span, err)
+	endCallSpan(span, err)
 	return resp, err
 }
 
-func describeCall(span *trace.Span, full string) {
+func setRPCSpanAttrs(span *trace.Span, full string) {
 	service, method := splitMethod(full)
 	span.As(trace.Server).Set(trace.Text(trace.AttrRPCSystem, "grpc"), trace.Text(trace.AttrRPCService, service), trace.Text(trace.AttrRPCMethod, method))
 }
 
-func endCall(span *trace.Span, err error) {
+func endCallSpan(span *trace.Span, err error) {
 	span.Fail(err)
 	span.End()
 }
@@ -109,14 +109,14 @@ func (s *serviceDeps) incomingTraceContext(ctx context.Context) trace.Context {
 	return trace.Context{}
 }
 
-// tracePeer starts the span of a Raft RPC, if its trace context is sampled.
-func (s *serviceDeps) tracePeer(ctx context.Context, full string) (trace.Context, *trace.Span) {
+// startRaftRPCSpan starts the span of a Raft RPC, if its trace context is sampled.
+func (s *serviceDeps) startRaftRPCSpan(ctx context.Context, full string) (trace.Context, *trace.Span) {
 	parent := s.incomingTraceContext(ctx)
 	if !parent.Valid() {
 		return parent, nil
 	}
 	span := s.cfg.Tracing.Tracer.Start(spanName(full), parent)
-	describeCall(span, full)
+	setRPCSpanAttrs(span, full)
 	return span.At(), span
 }
 
@@ -137,7 +137,7 @@ func splitMethod(full string) (service, method string) {
 func (s *adminService) GetTrace(_ context.Context, req *multiraftv1.GetTraceRequest) (*multiraftv1.GetTraceResponse, error) {
 	id, ok := trace.ParseID(req.GetTraceId())
 	if !ok {
-		return nil, fromCore(reason.InvalidField("trace_id", "%q is not a valid trace ID, which must be 32 lowercase hexadecimal digits and not all zeros", req.GetTraceId()))
+		return nil, fromBrokerError(reason.InvalidField("trace_id", "%q is not a valid trace ID, which must be 32 lowercase hexadecimal digits and not all zeros", req.GetTraceId()))
 	}
 	resp := &multiraftv1.GetTraceResponse{NodeId: uint64(s.cfg.Core.Node())}
 	if s.cfg.Tracing.Traces == nil {
@@ -169,7 +169,7 @@ func spanToProto(s *trace.Span) *multiraftv1.TraceSpan {
 	return w
 }
 
-// tracedReply holds the spans of a sampled append and its reply until the result is sent.
+// tracedReply holds the two open spans of a sampled append until its result is sent to the client.
 type tracedReply struct{ append, reply *trace.Span }
 
 func (t tracedReply) end(err error) {
@@ -184,22 +184,22 @@ func (pi *pendingItem) traceResult(receipt *multiraftv1.Receipt, err error) {
 	if err == nil {
 		pi.Span.Set(broker.ReceiptAttrs(receipt)...)
 	}
-	pi.st.s.cfg.Logger.Debug("append completed", "topic", pi.queue.key.topic, "partition", pi.queue.key.partition, "offset", receipt.GetFirstOffset(),
+	pi.stream.service.cfg.Logger.Debug("append completed", "topic", pi.queue.key.topic, "partition", pi.queue.key.partition, "offset", receipt.GetFirstOffset(),
 		"term", receipt.GetTerm(), "index", receipt.GetIndex(), "err", err, "trace_id", pi.Span.At().ID())
 	pi.Span.Fail(err)
 	pi.forwardSpan.Fail(err)
 	pi.forwardSpan.End()
-	pi.replySpan = pi.st.s.cfg.Tracing.Tracer.Start(trace.SpanReply, pi.Span.At())
+	pi.replySpan = pi.stream.service.cfg.Tracing.Tracer.Start(trace.SpanReply, pi.Span.At())
 }
 
 // traceForward starts the span for forwarding an item, and makes it the parent of node n's spans.
 func (pi *pendingItem) traceForward(n raftcore.NodeID, it *multiraftv1.AppendItem) {
-	pi.forwardSpan = pi.st.s.cfg.Tracing.Tracer.Start(trace.SpanForward, pi.Span.At()).As(trace.Client).Set(trace.Number(trace.AttrTo, uint64(n)))
+	pi.forwardSpan = pi.stream.service.cfg.Tracing.Tracer.Start(trace.SpanForward, pi.Span.At()).As(trace.Client).Set(trace.Number(trace.AttrTo, uint64(n)))
 	it.Traceparent = pi.forwardSpan.At().Traceparent()
 }
 
-// Spans collects the spans of a trace from all live nodes. Like Survey, it does not check
-// permissions.
+// Spans collects the spans of a trace from all live nodes. It does not check permissions, so the
+// caller must.
 func (s *adminService) Spans(ctx context.Context, id string) (found []*multiraftv1.GetTraceResponse) {
 	ctx, cancel := context.WithTimeout(access.AsNode(ctx), broker.StatusTimeout)
 	defer cancel()
@@ -211,7 +211,7 @@ func (s *adminService) Spans(ctx context.Context, id string) (found []*multiraft
 			continue
 		}
 		wg.Go(func() {
-			resp, err := s.spansAt(ctx, node, &multiraftv1.GetTraceRequest{TraceId: id})
+			resp, err := s.getTraceFromNode(ctx, node, &multiraftv1.GetTraceRequest{TraceId: id})
 			if err != nil {
 				return // the spans from the other nodes are still useful
 			}
@@ -224,7 +224,7 @@ func (s *adminService) Spans(ctx context.Context, id string) (found []*multiraft
 	return found
 }
 
-func (s *adminService) spansAt(ctx context.Context, n raftcore.NodeID, req *multiraftv1.GetTraceRequest) (*multiraftv1.GetTraceResponse, error) {
+func (s *adminService) getTraceFromNode(ctx context.Context, n raftcore.NodeID, req *multiraftv1.GetTraceRequest) (*multiraftv1.GetTraceResponse, error) {
 	if n == s.cfg.Core.Node() {
 		return s.GetTrace(ctx, req)
 	}

@@ -15,11 +15,11 @@ import (
 func (r *errorFixture) undeleteCalls() map[string]func() error {
 	return map[string]func() error{
 		"AdminService.UndeleteTopic": func() error {
-			_, err := r.admin.UndeleteTopic(r.ctx, &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: 99}})
+			_, err := r.adminClient.UndeleteTopic(r.ctx, &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: 99}})
 			return err
 		},
 		"AdminService.KeepDeletedTopics": func() error {
-			_, err := r.admin.KeepDeletedTopics(r.ctx, &multiraftv1.KeepDeletedTopicsRequest{KeepMs: 1000})
+			_, err := r.adminClient.KeepDeletedTopics(r.ctx, &multiraftv1.KeepDeletedTopicsRequest{KeepMs: 1000})
 			return err
 		},
 	}
@@ -31,7 +31,7 @@ func (r *errorFixture) addUndeleteBeforeUpgrade() {
 	}
 }
 
-func (r *errorFixture) addUndelete() {
+func (r *errorFixture) addUndeleteCases() {
 	calls := r.undeleteCalls()
 	undelete := calls["AdminService.UndeleteTopic"]
 	r.add("AdminService.UndeleteTopic", reason.UnknownTopic, func() error {
@@ -45,15 +45,15 @@ func (r *errorFixture) addUndelete() {
 	}
 	r.addMetadataErrors("AdminService.UndeleteTopic", undelete, metadata.ErrTopicExists)
 	r.add("AdminService.UndeleteTopic", reason.InvalidArgument, func() error {
-		_, err := r.admin.UndeleteTopic(r.ctx, &multiraftv1.UndeleteTopicRequest{})
+		_, err := r.adminClient.UndeleteTopic(r.ctx, &multiraftv1.UndeleteTopicRequest{})
 		return err
 	})
 	r.add("AdminService.UndeleteTopic", reason.UnknownTopic, func() error {
-		_, err := r.admin.UndeleteTopic(r.ctx, &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_Name{Name: "nobody"}})
+		_, err := r.adminClient.UndeleteTopic(r.ctx, &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_Name{Name: "nobody"}})
 		return err
 	})
 	r.add("AdminService.KeepDeletedTopics", reason.InvalidArgument, func() error {
-		_, err := r.admin.KeepDeletedTopics(r.ctx, &multiraftv1.KeepDeletedTopicsRequest{KeepMs: -1})
+		_, err := r.adminClient.KeepDeletedTopics(r.ctx, &multiraftv1.KeepDeletedTopicsRequest{KeepMs: -1})
 		return err
 	})
 }
@@ -65,45 +65,45 @@ func TestUndeleteTopicRestoresRecords(t *testing.T) {
 	n.core.Raise(raftcore.Version6)
 	testkit.Eventually(t, "the version has risen", func() bool { return n.core.Version() == raftcore.Version6 })
 	old := n.createTopic(ctx, "t", 1, 1)
-	_, err := n.log.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, old, 0, batch(t, recordbatch.None, "v"))})
+	_, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: batchItem(1, old, 0, encodeBatch(t, recordbatch.None, "v"))})
 	must(t, err)
 	byID := &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: old}}
-	resp, err := n.admin.DeleteTopic(ctx, byID)
+	resp, err := n.adminClient.DeleteTopic(ctx, byID)
 	must(t, err)
 	if resp.GetKeptMs() != metadata.KeepDeletedMillisDefault || resp.GetWasDeleted() {
 		t.Errorf("%v", resp)
 	}
-	again, err := n.admin.DeleteTopic(ctx, byID)
+	again, err := n.adminClient.DeleteTopic(ctx, byID)
 	must(t, err)
 	if !again.GetWasDeleted() {
 		t.Errorf("again: %v", again)
 	}
-	list, err := n.admin.ListDeletedTopics(ctx, &multiraftv1.ListDeletedTopicsRequest{})
+	list, err := n.adminClient.ListDeletedTopics(ctx, &multiraftv1.ListDeletedTopicsRequest{})
 	must(t, err)
 	if d := list.GetTopics(); len(d) != 1 || d[0].GetName() != "t" || d[0].GetTopicId() != old || d[0].GetRecordBytes() == 0 || d[0].GetEndsMs() != d[0].GetDeletedMs()+list.GetKeepMs() {
 		t.Errorf("%v", list)
 	}
 	newer := n.createTopic(ctx, "t", 1, 1)
 	byName := &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_Name{Name: "t"}}
-	_, err = n.admin.UndeleteTopic(ctx, byName)
+	_, err = n.adminClient.UndeleteTopic(ctx, byName)
 	wantReason(t, err, reason.TopicExists)
 	byName.NewName = "back"
-	back, err := n.admin.UndeleteTopic(ctx, byName)
+	back, err := n.adminClient.UndeleteTopic(ctx, byName)
 	must(t, err)
 	if back.GetTopicId() != old || back.GetName() != "back" || !back.GetReady() || newer == old {
 		t.Errorf("%v", back)
 	}
-	desc, err := n.log.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "back"}, Linearizable: true})
+	desc, err := n.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "back"}, Linearizable: true})
 	must(t, err)
 	if desc.GetPartitions()[0].GetHighWatermark() != 1 {
 		t.Errorf("%v", desc)
 	}
 	now := &multiraftv1.DeleteTopicRequest{Topic: byID.GetTopic(), Now: true}
-	_, err = n.admin.DeleteTopic(ctx, byID)
+	_, err = n.adminClient.DeleteTopic(ctx, byID)
 	must(t, err)
-	_, err = n.admin.DeleteTopic(ctx, now)
+	_, err = n.adminClient.DeleteTopic(ctx, now)
 	must(t, err)
-	_, err = n.admin.UndeleteTopic(ctx, &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: old}})
+	_, err = n.adminClient.UndeleteTopic(ctx, &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: old}})
 	wantReason(t, err, reason.UnknownTopic)
 }
 
@@ -112,15 +112,15 @@ func TestUndeleteTopicChecksACLs(t *testing.T) {
 	g := newAuthFixture(t)
 	g.core.Raise(raftcore.Version6)
 	testkit.Eventually(t, "the version has risen", func() bool { return g.core.Version() == raftcore.Version6 })
-	_, err := g.admin.DeleteTopic(g.as("root"), &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: g.topic}})
+	_, err := g.adminClient.DeleteTopic(g.contextAs("root"), &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: g.topic}})
 	must(t, err)
 	testkit.Eventually(t, "this node knows", func() bool { _, waits := g.core.Table().Meta.DeletedTopic(g.topic); return waits })
 	undelete := func(user, as string) (*multiraftv1.UndeleteTopicResponse, error) {
-		return g.admin.UndeleteTopic(g.as(user), &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: g.topic}, NewName: as})
+		return g.adminClient.UndeleteTopic(g.contextAs(user), &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: g.topic}, NewName: as})
 	}
 	_, err = undelete("ada", "")
 	wantReason(t, err, reason.UnknownTopic) // ada may not learn that the topic exists
-	list, err := g.admin.ListDeletedTopics(g.as("ada"), &multiraftv1.ListDeletedTopicsRequest{})
+	list, err := g.adminClient.ListDeletedTopics(g.contextAs("ada"), &multiraftv1.ListDeletedTopicsRequest{})
 	must(t, err)
 	if len(list.GetTopics()) != 0 {
 		t.Errorf("she is shown %v", list)

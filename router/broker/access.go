@@ -20,15 +20,15 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// Access manages users, ACLs and quotas.
-type Access struct{ *deps }
+// AccessAdmin manages users, ACLs and quotas.
+type Access struct{ *sharedDeps }
 
-// applyChange builds an access change from the metadata leader's current state, commits it, and
-// returns the state before the change. If another change is committed in between, it builds the
-// change again and retries.
+// applyChange calls build with the current users and ACLs, and commits the change that build
+// returns. It returns the state before the change. If another change is committed first,
+// applyChange calls build again. h is the local metadata leader.
 func (s *Access) applyChange(ctx context.Context, h *dispatch.Hosted, build func(*metadata.Access) (*metav1.ChangeAccess, error)) (*metadata.Access, error) {
 	if !s.core.Version().Has(raftcore.FeatureAccessControl) {
-		return nil, errNeedsUpgrade(s.core, descAccessControl, raftcore.FeatureAccessControl)
+		return nil, errNeedsUpgrade(s.core, featureNameAccessControl, raftcore.FeatureAccessControl)
 	}
 	for {
 		before := s.core.Table().Meta.Access()
@@ -38,12 +38,12 @@ func (s *Access) applyChange(ctx context.Context, h *dispatch.Hosted, build func
 		}
 		revision := before.Revision()
 		c.Revision = &revision
-		_, err = s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}})
+		_, err = s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}})
 		if err != nil && !errors.Is(err, metadata.ErrAccessChanged) {
 			return nil, err
 		}
-		// Respond only once the change is visible locally, so that at least this node accepts a new
-		// user who logs in immediately.
+		// Respond only after this node has applied the change, so that a new user can log in to
+		// this node immediately.
 		visible := s.calls.Poll(ctx, func() bool { return s.core.Table().Meta.Access() != before })
 		switch {
 		case err == nil:
@@ -55,9 +55,9 @@ func (s *Access) applyChange(ctx context.Context, h *dispatch.Hosted, build func
 	}
 }
 
-// runAccessChange runs a request that modifies users or ACLs on the metadata leader. It calls here
-// if this node is the leader, and forwards req otherwise.
-func runAccessChange[T any](ctx context.Context, s *Access, req proto.Message, here func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
+// runAccessChange runs a request that modifies users or ACLs on the metadata leader. If this node
+// is the leader, it calls serveLocally. Otherwise it forwards req.
+func runAccessChange[T any](ctx context.Context, s *Access, req proto.Message, serveLocally func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
@@ -66,14 +66,15 @@ func runAccessChange[T any](ctx context.Context, s *Access, req proto.Message, h
 	defer cancel()
 	// The leader may run an older build that lacks this RPC.
 	if known, _ := s.core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAccessControl) {
-		return nil, errNeedsUpgrade(s.core, descAccessControl, raftcore.FeatureAccessControl)
+		return nil, errNeedsUpgrade(s.core, featureNameAccessControl, raftcore.FeatureAccessControl)
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req, here)
+	return runAtLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req, serveLocally)
 }
 
-// runAccessQuery runs a read-only request for users or ACLs on the metadata leader. If this node is
-// the leader or cannot reach it, here builds the response from the local metadata.
-func runAccessQuery[T any](ctx context.Context, s *Access, req proto.Message, here func(*metadata.Access) *T) (*T, error) {
+// runAccessQuery forwards a read-only request for users or ACLs to the metadata leader. If this
+// node is the leader or cannot reach the leader, serveLocally builds the response from local
+// metadata.
+func runAccessQuery[T any](ctx context.Context, s *Access, req proto.Message, serveLocally func(*metadata.Access) *T) (*T, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
@@ -83,7 +84,7 @@ func runAccessQuery[T any](ctx context.Context, s *Access, req proto.Message, he
 	if resp, ok := askMetadataLeader[T](ctx, s.routes, req); ok {
 		return resp, nil
 	}
-	return here(s.core.Table().Meta.Access()), nil
+	return serveLocally(s.core.Table().Meta.Access()), nil
 }
 
 // ChangeRules adds and removes ACLs in one atomic change.
@@ -106,12 +107,12 @@ func (s *Access) ChangeRules(ctx context.Context, req *multiraftv1.ChangeRulesRe
 		if err != nil {
 			return nil, err
 		}
-		return &multiraftv1.ChangeRulesResponse{Added: uint32(len(add) - countExisting(before, add)), Removed: uint32(countExisting(before, remove))}, nil
+		return &multiraftv1.ChangeRulesResponse{Added: uint32(len(add) - countExistingACLs(before, add)), Removed: uint32(countExistingACLs(before, remove))}, nil
 	})
 }
 
-// countExisting returns how many of the given ACLs exist in a.
-func countExisting(a *metadata.Access, rules []*metav1.Rule) (n int) {
+// countExistingACLs returns how many of the given ACLs exist in a.
+func countExistingACLs(a *metadata.Access, rules []*metav1.Rule) (n int) {
 	for _, r := range rules {
 		if a.Rules().Has(metadata.RuleOf(r)) {
 			n++
@@ -163,11 +164,11 @@ func (s *Access) ExplainAccess(_ context.Context, req *multiraftv1.ExplainAccess
 func (s *Access) SetAuthorization(ctx context.Context, req *multiraftv1.SetAuthorizationRequest) (*multiraftv1.SetAuthorizationResponse, error) {
 	return runAccessChange(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
 		if req.First != nil {
-			return &multiraftv1.SetAuthorizationResponse{}, s.bootstrap(ctx, h, req.GetFirst())
+			return &multiraftv1.SetAuthorizationResponse{}, s.bootstrapAuthorization(ctx, h, req.GetFirst())
 		}
 		on := req.GetOn()
 		if on {
-			if err := s.checkCanEnable(ctx); err != nil {
+			if err := s.checkCanEnableAuthorization(ctx); err != nil {
 				return nil, err
 			}
 		}
@@ -178,17 +179,18 @@ func (s *Access) SetAuthorization(ctx context.Context, req *multiraftv1.SetAutho
 	})
 }
 
-// bootstrap enables authorization on a new cluster and creates the first user, if one is given.
-// Every bootstrap node may request this; only the first request has an effect.
-func (s *Access) bootstrap(ctx context.Context, h *dispatch.Hosted, first *multiraftv1.CreateUserRequest) error {
+// bootstrapAuthorization enables authorization on a new cluster and creates the first user, if one
+// is given. Each of the cluster's initial nodes may request this; only the first request has an
+// effect.
+func (s *Access) bootstrapAuthorization(ctx context.Context, h *dispatch.Hosted, first *multiraftv1.CreateUserRequest) error {
 	if !s.core.Version().Has(raftcore.FeatureAccessControl) {
-		return errNeedsUpgrade(s.core, descAccessControl, raftcore.FeatureAccessControl)
+		return errNeedsUpgrade(s.core, featureNameAccessControl, raftcore.FeatureAccessControl)
 	}
 	c := &metav1.ChangeAccess{Revision: new(uint64), Authorization: new(bool)}
 	if *c.Authorization = true; first.GetName() != "" {
-		c.Users = []*metav1.User{{Name: first.GetName(), Credentials: credentialsOf(first.GetKeys())}}
+		c.Users = []*metav1.User{{Name: first.GetName(), Credentials: credentialsToMetadata(first.GetKeys())}}
 	}
-	_, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}})
+	_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}})
 	if errors.Is(err, metadata.ErrAccessChanged) {
 		return nil
 	}
@@ -198,9 +200,9 @@ func (s *Access) bootstrap(ctx context.Context, h *dispatch.Hosted, first *multi
 	return err
 }
 
-// checkCanEnable returns an error if enabling authorization would lock out the caller or one of the
-// cluster's own nodes.
-func (s *Access) checkCanEnable(ctx context.Context) error {
+// checkCanEnableAuthorization returns an error if enabling authorization would lock out the caller
+// or one of the cluster's own nodes.
+func (s *Access) checkCanEnableAuthorization(ctx context.Context) error {
 	if unverified := s.unverifiedNodes(ctx); len(unverified) > 0 {
 		return reason.Errorf(reason.NodeUnproven, "cannot enable authorization: nodes %v are unreachable or cannot authenticate to the other nodes. Start every node with --client-tls-ca and a certificate that contains its node ID. To issue a certificate, run: mrctl cert node DIR ID HOST", unverified)
 	}
@@ -225,13 +227,13 @@ func (s *Access) unverifiedNodes(ctx context.Context) []raftcore.NodeID {
 	for i, n := range nodes {
 		ids[i] = raftcore.NodeID(n.GetNodeId())
 	}
-	responses := s.inspector.askAll(ctx, ids, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(raftcore.MetadataGroup)}})
+	responses := s.inspector.queryStatusWithRelay(ctx, ids, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(raftcore.MetadataGroup)}})
 	return slices.DeleteFunc(ids, func(n raftcore.NodeID) bool { return responses[n].GetProven() })
 }
 
 // authorizeTopic checks whether the caller in ctx may perform op on a topic. A topic that the
 // caller may not describe is reported as unknown, which hides its existence.
-func authorizeTopic(ctx context.Context, s *deps, op acl.Operation, id uint64) error {
+func authorizeTopic(ctx context.Context, s *sharedDeps, op acl.Operation, id uint64) error {
 	if !s.cfg.Gate.On() {
 		return nil
 	}
@@ -248,10 +250,10 @@ func authorizeTopic(ctx context.Context, s *deps, op acl.Operation, id uint64) e
 	return err
 }
 
-// MayTopic checks whether the caller in ctx may perform op on a topic. A topic that the caller may
-// not describe is reported as unknown.
+// AuthorizeTopic checks whether the caller in ctx may perform op on a topic. A topic that the
+// caller may not describe is reported as unknown.
 func (s *Access) MayTopic(ctx context.Context, op acl.Operation, id uint64) error {
-	return authorizeTopic(ctx, s.deps, op, id)
+	return authorizeTopic(ctx, s.sharedDeps, op, id)
 }
 
 // auditChange writes an audit event for each part of an access change.
@@ -260,12 +262,12 @@ func (s *Access) auditChange(ctx context.Context, c *metav1.ChangeAccess) {
 	if !external {
 		caller.Node = uint64(s.core.Node())
 	}
-	for _, what := range describeChanges(c) {
+	for _, what := range describeAccessChanges(c) {
 		s.cfg.Gate.Note(access.Event{Who: caller, Act: what, Decision: access.Done})
 	}
 }
 
-func describeChanges(c *metav1.ChangeAccess) (all []string) {
+func describeAccessChanges(c *metav1.ChangeAccess) (all []string) {
 	add := func(format string, args ...any) { all = append(all, fmt.Sprintf(format, args...)) }
 	for _, name := range c.GetGone() {
 		add("delete user %s", name)

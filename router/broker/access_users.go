@@ -28,7 +28,7 @@ func (s *Access) CreateUser(ctx context.Context, req *multiraftv1.CreateUserRequ
 			if _, ok := a.User(req.GetName()); ok {
 				return nil, reason.Errorf(reason.UserExists, "user %.80q already exists", req.GetName())
 			}
-			user := &metav1.User{Name: req.GetName(), Credentials: credentialsOf(req.GetKeys()), Quota: quotaOf(req.GetQuota())}
+			user := &metav1.User{Name: req.GetName(), Credentials: credentialsToMetadata(req.GetKeys()), Quota: quotaToMetadata(req.GetQuota())}
 			return &metav1.ChangeAccess{Users: []*metav1.User{user}, Rules: rules}, nil
 		})
 		return &multiraftv1.CreateUserResponse{}, err
@@ -51,7 +51,7 @@ func alterUser(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*metav1.C
 		return patchUser(a, req)
 	}
 	if req.GetName() == "" && len(req.GetKeys()) == 0 {
-		return &metav1.ChangeAccess{Quota: quotaOf(req.GetQuota())}, nil
+		return &metav1.ChangeAccess{Quota: quotaToMetadata(req.GetQuota())}, nil
 	}
 	known, ok := a.User(req.GetName())
 	if !ok {
@@ -59,10 +59,10 @@ func alterUser(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*metav1.C
 	}
 	next := proto.CloneOf(known)
 	if len(req.GetKeys()) > 0 {
-		next.Credentials = credentialsOf(req.GetKeys())
+		next.Credentials = credentialsToMetadata(req.GetKeys())
 	}
 	if req.Quota != nil {
-		next.Quota = quotaOf(req.GetQuota())
+		next.Quota = quotaToMetadata(req.GetQuota())
 	}
 	return &metav1.ChangeAccess{Users: []*metav1.User{next}}, nil
 }
@@ -115,8 +115,8 @@ func (s *Access) mayReadCredentials(ctx context.Context) bool {
 	return s.cfg.Gate.On() && s.cfg.Gate.IsAdmin(who)
 }
 
-// credentialsOf converts SCRAM credentials to their metadata form, sorted by mechanism.
-func credentialsOf(keys []*multiraftv1.PasswordKeys) (all []*metav1.Credential) {
+// credentialsToMetadata converts SCRAM credentials to their metadata form, sorted by mechanism.
+func credentialsToMetadata(keys []*multiraftv1.PasswordKeys) (all []*metav1.Credential) {
 	for _, k := range keys {
 		all = append(all, &metav1.Credential{Mechanism: k.GetMechanism(), Salt: k.GetSalt(), Iterations: k.GetIterations(), StoredKey: k.GetStoredKey(), ServerKey: k.GetServerKey()})
 	}
@@ -124,7 +124,7 @@ func credentialsOf(keys []*multiraftv1.PasswordKeys) (all []*metav1.Credential) 
 	return all
 }
 
-func quotaOf(q *multiraftv1.UserQuota) *metav1.Quota {
+func quotaToMetadata(q *multiraftv1.UserQuota) *metav1.Quota {
 	if q == nil {
 		return nil
 	}
@@ -191,7 +191,8 @@ func ruleProto(r acl.Rule) *multiraftv1.AccessRule {
 func patchUser(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*metav1.ChangeAccess, error) {
 	if req.GetName() == "" && len(req.GetKeys()) == 0 {
 		all := mergeQuota(a.QuotaOf(""), req.GetQuota())
-		// The default quota has no default to inherit, so these flags mean "no limit".
+		// AppendsAsAll and ReadsAsAll mean "use the default quota". The default quota cannot refer
+		// to itself, so clear both flags, which leaves it unlimited.
 		all.AppendsAsAll, all.ReadsAsAll = false, false
 		return &metav1.ChangeAccess{Quota: all}, nil
 	}
@@ -200,7 +201,7 @@ func patchUser(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*metav1.C
 	if ok {
 		next = proto.CloneOf(known)
 	}
-	for _, c := range credentialsOf(req.GetKeys()) {
+	for _, c := range credentialsToMetadata(req.GetKeys()) {
 		if err := putCredential(next, c); err != nil {
 			return nil, err
 		}
@@ -215,7 +216,7 @@ func patchUser(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*metav1.C
 		}
 	}
 	if !ok && next.GetQuota() == nil && len(next.GetCredentials()) == 0 {
-		// The request only removes values from a user that does not exist.
+		// The user does not exist and the request only removes values, so nothing changes.
 		return &metav1.ChangeAccess{}, nil
 	}
 	return &metav1.ChangeAccess{Users: []*metav1.User{next}}, nil
@@ -239,8 +240,8 @@ func putCredential(u *metav1.User, c *metav1.Credential) error {
 	return nil
 }
 
-// mergeQuota returns q with the limits that change sets. A limit counts as set if it is positive or
-// is reset to the default quota.
+// mergeQuota returns a copy of q in which each limit that change specifies is overwritten. A limit
+// is specified if it is positive, or if its "use the default quota" flag is set.
 func mergeQuota(q *metav1.Quota, change *multiraftv1.UserQuota) *metav1.Quota {
 	next := &metav1.Quota{AppendBytes: q.GetAppendBytes(), ReadBytes: q.GetReadBytes(), AppendsAsAll: q.GetAppendsAsAll(), ReadsAsAll: q.GetReadsAsAll()}
 	if change.GetAppendsAsAll() || change.GetAppendBytes() > 0 {

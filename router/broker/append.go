@@ -20,45 +20,47 @@ import (
 // admissionRetryInterval is how often an append that waits for admission tries again.
 const admissionRetryInterval = 5 * time.Millisecond
 
-// Appender is the write path. Every record batch passes through [Appender.admit], whichever
-// protocol it arrived by.
-type Appender struct{ *deps }
+// Appender is the broker's write path. Record batches from both gRPC and Kafka clients are
+// validated and admitted by [Appender.admit].
+type Appender struct{ *sharedDeps }
 
-// Append is the state of one batch from its admission to its result.
+// InFlightAppend tracks one record batch from its admission until its result is known.
 type Append struct {
 	flow.Proposal
 	Span *trace.Span // nil unless the append is sampled
 
-	admittedAt int64 // admission start time, from Counters.Now; unset in a Pipeline
+	admittedAtNanos int64 // when admission began, in nanoseconds; unset for streamed appends
 }
 
-// backpressure selects what happens to an append when its user is over quota or the node is
+// backpressureMode selects what happens to an append when its user is over quota or the node is
 // overloaded.
-type backpressure uint8
+type backpressureMode uint8
 
 const (
-	// queueOverQuota never blocks: the append waits for the quota in its Pipeline, and is rejected
-	// under overload. gRPC streams use it.
-	queueOverQuota backpressure = iota
-	// queueUnmetered is queueOverQuota for a user who has no quota.
+	// queueOverQuota delays an over-quota append in its stream's queue, without blocking the
+	// caller. An overloaded node rejects the append. gRPC streams use this mode.
+	queueOverQuota backpressureMode = iota
+	// queueUnmetered is like queueOverQuota but skips the quota, because the user has none.
 	queueUnmetered
-	// sleepOverQuota blocks until the quota has capacity, and rejects the append under overload.
-	// Unary gRPC calls use it.
+	// sleepOverQuota blocks the caller until the user's quota allows the append. An overloaded node
+	// rejects the append. Unary gRPC calls use this mode.
 	sleepOverQuota
-	// blockOverloaded only charges the quota, and blocks while the node or the partition is
-	// overloaded, until the context ends. Kafka uses it, because a client's later batches would
-	// overtake the retry of a rejected one.
+	// blockOverloaded blocks the caller while the node or the partition is overloaded. The quota is
+	// charged but not enforced. Kafka requests use this mode, because after a rejection the
+	// client's later batches would overtake its retry.
 	blockOverloaded
 )
 
 // admit checks free disk space, validates the item, charges the user's quota and reserves in-flight
-// capacity. The caller has set a.Hosted and a.To. In the queue modes, arrived is when the item was
-// received and the caller must send the append. In the other modes admit sends it.
-func (s *Appender) admit(ctx context.Context, a *Append, it *multiraftv1.AppendItem, mode backpressure, arrived time.Time) error {
+// capacity. The caller must have set a.Hosted and a.Receiver.
+//
+// With queueOverQuota and queueUnmetered, arrived is when the item was received, and the caller
+// must send the append to the replica. With the other modes, admit sends the append itself.
+func (s *Appender) admit(ctx context.Context, a *Append, it *multiraftv1.AppendItem, mode backpressureMode, arrived time.Time) error {
 	if err := s.core.RoomFor(a.Hosted); err != nil {
 		return err
 	}
-	batch, plain, err := s.validator.batchOf(it)
+	batch, plain, err := s.validator.validateItem(it)
 	if err != nil {
 		return err
 	}
@@ -68,16 +70,17 @@ func (s *Appender) admit(ctx context.Context, a *Append, it *multiraftv1.AppendI
 	s.proposer.prepare(&a.Proposal, batch, firstSentAgo(it))
 	switch mode {
 	case queueOverQuota, queueUnmetered:
-		a.Msg.Wait = s.proposer.startDispatch(a.Span)
+		a.Msg.Wait = s.proposer.startDispatchSpan(a.Span)
 		return a.Admit(arrived)
 	case blockOverloaded:
-		// Kafka carries trace contexts only in record headers, which had to be decompressed first.
+		// Kafka clients put trace contexts in record headers, so the span can start only now that
+		// the batch is decompressed.
 		a.Span = s.traceBatch(it, plain)
 	}
 	s.cfg.Counters.AppendsAdmitted.Add(1)
-	a.admittedAt = s.cfg.Counters.Now()
+	a.admittedAtNanos = s.cfg.Counters.Now()
 	for {
-		err := s.proposer.begin(&a.Proposal, a.Span)
+		err := s.proposer.admitAndSend(&a.Proposal, a.Span)
 		if err == nil || mode != blockOverloaded || reason.Of(err) != reason.Overloaded || s.calls.Sleep(ctx, admissionRetryInterval) != nil {
 			return err
 		}
@@ -85,7 +88,7 @@ func (s *Appender) admit(ctx context.Context, a *Append, it *multiraftv1.AppendI
 }
 
 // chargeQuota counts an append against its user's quota and returns how long it must stay queued.
-func (s *Appender) chargeQuota(ctx context.Context, bytes int, mode backpressure) (wait time.Duration, err error) {
+func (s *Appender) chargeQuota(ctx context.Context, bytes int, mode backpressureMode) (wait time.Duration, err error) {
 	switch mode {
 	case queueOverQuota:
 		wait, err = s.admission.Afford(ctx, s.cfg.Quotas, bytes)
@@ -97,8 +100,8 @@ func (s *Appender) chargeQuota(ctx context.Context, bytes int, mode backpressure
 	return wait, err
 }
 
-// Receipt returns the acknowledgement for an append that its replica has processed, or the error
-// with which the replica or the partition rejected it.
+// BuildReceipt returns the acknowledgement for an append that its replica has processed, or the
+// error with which the replica or the partition rejected it.
 func (a *Append) Receipt(partition uint32, res actors.ProposeResult) (*multiraftv1.Receipt, error) {
 	if res.Err != nil {
 		return nil, res.Err
@@ -111,24 +114,24 @@ func (a *Append) Receipt(partition uint32, res actors.ProposeResult) (*multiraft
 }
 
 // AppendOnce stores one item at its partition's leader and waits for the result. The caller must
-// have entered [Broker.Calls].
+// have registered the request with Broker.Calls.Enter.
 func (s *Appender) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnceRequest) (*multiraftv1.AppendOnceResponse, error) {
 	it := req.GetItem()
 	if it == nil {
 		return nil, reason.InvalidField("item", "missing")
 	}
-	g, err := groupOf(s.core.Table(), it.GetTopicId(), it.GetPartition())
+	g, err := raftGroupOf(s.core.Table(), it.GetTopicId(), it.GetPartition())
 	if err != nil {
 		return nil, err
 	}
-	return atLeader(ctx, s.routes, g, onLossUnknown, req,
+	return runAtLeader(ctx, s.routes, g, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AppendOnceResponse, error) {
 			result := make(flow.Awaited, 1)
 			a := &Append{Proposal: flow.Proposal{To: result, Hosted: h}, Span: SpanOf(ctx)}
 			if err := s.admit(ctx, a, it, sleepOverQuota, time.Time{}); err != nil {
 				return nil, err
 			}
-			res, err := s.proposer.await(ctx, result)
+			res, err := s.proposer.awaitResult(ctx, result)
 			if err != nil {
 				return nil, err
 			}
@@ -137,8 +140,8 @@ func (s *Appender) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnceRe
 		})
 }
 
-// firstSentAgo returns how many milliseconds ago the client first sent a retried item, for
-// actors.Propose.FirstSentAgo. The value is capped at about 50 days, beyond which it has no effect.
+// firstSentAgo returns how many milliseconds ago the client first sent a retried item. The value is
+// capped at about 50 days, because larger values make no difference to the replica.
 func firstSentAgo(it *multiraftv1.AppendItem) int64 {
 	return int64(min(it.GetFirstSentMsAgo(), math.MaxUint32))
 }
@@ -151,8 +154,8 @@ func receiptOf(h *dispatch.Hosted, number uint32, res actors.ProposeResult) (*mu
 		return nil, outcomeError(res.Outcome)
 	}
 	fsynced := res.Fsynced
-	// A leader that was just deposed no longer counts fsyncs, but a committed entry is on at least
-	// a majority.
+	// A leader that was just deposed no longer counts the replicas that have fsynced the entry. The
+	// entry is committed, so report at least a majority.
 	if st := h.Board.Load(); st != nil {
 		fsynced = max(fsynced, len(st.Voters)/2+1)
 	}

@@ -28,20 +28,21 @@ type Backend interface {
 	// LogPace returns the log's recent write rate in bytes per second, or 0 if it is unknown.
 	LogPace() int64
 	// Liveness reports which nodes have sent messages recently. Findings returns the problems that
-	// keep the controller on this node from completing its work.
+	// keep this node's placement controller from moving or rebuilding replicas.
 	Liveness() *dispatch.Liveness
 	Findings() []actors.Finding
 	// Leader returns a Raft group's leader as known locally, without querying other nodes.
 	Leader(raftcore.GroupID) dispatch.Leader
 	// Time returns the cluster time: the time on which a majority of the nodes' clocks agree.
 	Time() actors.Time
-	// Version returns the cluster version that this node may use. Raise requests a higher one.
+	// Version returns the cluster version, which determines the features that this node may use.
+	// Raise requests an upgrade to a higher cluster version.
 	Version() raftcore.Version
 	Raise(raftcore.Version)
 }
 
-// Config holds the dependencies and settings of a [Broker]. Fields without a comment have the same
-// meaning as in router.ServicesConfig.
+// Config holds the dependencies and settings of a [Broker]. Most fields are copied from
+// router.ServicesConfig, which documents them.
 type Config struct {
 	Core     Backend
 	Remote   Remote // sends requests to other nodes
@@ -85,26 +86,26 @@ type Broker struct {
 	Outflow    *flow.Outflow   // responses that clients have not read yet
 	LagMonitor *lag.Monitor
 
-	deps  *deps
-	loops sync.WaitGroup
+	deps            *sharedDeps
+	backgroundLoops sync.WaitGroup
 }
 
-// deps holds the components that the operations share. It has no methods of its own.
-type deps struct {
+// sharedDeps holds the components that all broker operations use.
+type sharedDeps struct {
 	cfg       *Config
 	core      Backend
 	calls     *flow.Calls
 	admission *flow.Admission
-	routes    *routes
+	routes    *routeFinder
 	proposer  *proposer
-	validator *validator
+	validator *batchValidator
 	inspector *inspector
 }
 
-// New returns a broker and starts its two goroutines, the proposal sweeper and the lag monitor.
-// They run until Close.
+// New returns a broker and starts two goroutines that run until Close. One fails proposals that
+// have timed out, and the other measures consumer lag.
 func New(cfg Config) *Broker {
-	d := &deps{
+	d := &sharedDeps{
 		cfg:   &cfg,
 		core:  cfg.Core,
 		calls: flow.NewCalls(),
@@ -112,22 +113,22 @@ func New(cfg Config) *Broker {
 			Core: cfg.Core, Counters: cfg.Counters, ElectionTimeout: cfg.ElectionTimeout,
 			BytesMax: cfg.AdmittedBytesMax, PartitionBytesMax: cfg.PartitionBytesMax,
 		}),
-		routes:    &routes{core: cfg.Core, remote: cfg.Remote},
-		validator: &validator{cfg: &cfg, core: cfg.Core},
+		routes:    &routeFinder{core: cfg.Core, remote: cfg.Remote},
+		validator: &batchValidator{cfg: &cfg, core: cfg.Core},
 	}
 	watch := lag.NewWatch(cfg.LagInterval)
 	monitor := lag.NewMonitor(watch, cfg.Core, lagCluster{d}, cfg.Tracer)
 	d.proposer = &proposer{cfg: &cfg, core: cfg.Core, calls: d.calls, admission: d.admission}
-	d.inspector = &inspector{cfg: &cfg, core: cfg.Core, routes: d.routes, proposer: d.proposer, lag: watch}
+	d.inspector = &inspector{cfg: &cfg, core: cfg.Core, routes: d.routes, proposer: d.proposer, lagTracker: watch}
 	b := &Broker{
 		Appender:   &Appender{d},
-		Reader:     &Reader{deps: d},
-		Producers:  &Producers{deps: d, ids: producerIDs{lock: make(chan struct{}, 1)}},
+		Reader:     &Reader{sharedDeps: d},
+		Producers:  &Producers{sharedDeps: d, ids: producerIDRange{lock: make(chan struct{}, 1)}},
 		Topics:     &Topics{d},
 		Placement:  &Placement{d},
 		Nodes:      &Nodes{d},
 		Status:     &Status{d},
-		Groups:     &Groups{deps: d, watch: watch, monitor: monitor},
+		Groups:     &Groups{sharedDeps: d, lagTracker: watch, lagMonitor: monitor},
 		Access:     &Access{d},
 		Calls:      d.calls,
 		Admission:  d.admission,
@@ -135,8 +136,8 @@ func New(cfg Config) *Broker {
 		LagMonitor: monitor,
 		deps:       d,
 	}
-	b.loops.Go(func() { d.admission.SweepLoop(d.calls.Closed) })
-	b.loops.Go(func() { monitor.Run(d.calls.Draining) })
+	b.backgroundLoops.Go(func() { d.admission.SweepLoop(d.calls.Closed) })
+	b.backgroundLoops.Go(func() { monitor.Run(d.calls.Draining) })
 	return b
 }
 
@@ -145,17 +146,18 @@ func New(cfg Config) *Broker {
 func (b *Broker) Close() {
 	b.Calls.Drain(b.deps.cfg.Failed)
 	b.Admission.AbandonAll()
-	b.loops.Wait()
+	b.backgroundLoops.Wait()
 }
 
-// OpenOutflow returns the share of the response buffer for the call or connection of ctx.
+// OpenResponseShare starts tracking the response buffer space of the call or connection that ctx
+// identifies.
 func (b *Broker) OpenOutflow(ctx context.Context) *flow.Share { return openShare(ctx, b.Outflow) }
 
 func openShare(ctx context.Context, o *flow.Outflow) *flow.Share {
 	return o.Open(ctx, guard.Host(ctx), OriginOf(ctx).Hops > 0)
 }
 
-// Bounded adds the default timeout to ctx if it has no deadline.
+// WithDefaultTimeout adds the default timeout to ctx if it has no deadline.
 func Bounded(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}

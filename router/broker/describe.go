@@ -32,7 +32,7 @@ func (s *Topics) describe(ctx context.Context, req *multiraftv1.DescribeRequest)
 		}
 		return nil, err
 	}
-	partitions, err := partitionsOf(topic, req.GetPartitions())
+	partitions, err := selectPartitions(topic, req.GetPartitions())
 	if err != nil {
 		return nil, err
 	}
@@ -89,9 +89,9 @@ func (s *Topics) describeAtLeader(ctx context.Context, req *multiraftv1.Describe
 	return resp
 }
 
-// partitionsOf validates the requested partition numbers and returns them sorted, without
+// selectPartitions validates the requested partition numbers and returns them sorted, without
 // duplicates. An empty request selects all partitions.
-func partitionsOf(t *metav1.Topic, named []uint32) ([]uint32, error) {
+func selectPartitions(t *metav1.Topic, named []uint32) ([]uint32, error) {
 	if len(named) == 0 {
 		all := make([]uint32, len(t.GetPartitions()))
 		for i := range all {

@@ -17,11 +17,11 @@ import (
 // where the leader is. Use reason.Of to classify its errors.
 type Direct struct {
 	broker        *Broker
-	deps          *deps
-	requestBuffer *flow.Outflow // limits buffered requests, with the same policy as the response buffer
+	deps          *sharedDeps
+	requestBuffer *flow.Outflow // limits the memory held by requests in progress
 }
 
-// Direct returns a new Direct. requestBytesMax limits the total size of buffered requests; one
+// NewDirect returns a new Direct. requestBytesMax limits the total size of buffered requests; one
 // client host may use half of it.
 func (b *Broker) Direct(requestBytesMax int) *Direct {
 	return &Direct{broker: b, deps: b.deps, requestBuffer: flow.NewOutflow(requestBytesMax)}
@@ -52,8 +52,8 @@ func (d *Direct) Alive(n raftcore.NodeID) bool {
 	return n == d.deps.core.Node() || d.deps.core.Liveness().Alive(n)
 }
 
-// Quotas returns the per-user quotas. The caller must charge reads itself. Appends are charged
-// automatically, but the caller must throttle a client that is over its quota.
+// Quotas returns the per-user quotas. The broker charges appends to the quota, but the caller must
+// charge reads, and must throttle any client that exceeds a quota.
 func (d *Direct) Quotas() *access.Quotas { return d.deps.cfg.Quotas }
 
 // Topic looks up a topic by name.
@@ -83,7 +83,7 @@ func (d *Direct) Await(ctx context.Context, offsets []Awaited) {
 	reply := make(chan error, len(offsets))
 	waits, cancels := make([]dispatch.Routed, len(offsets)), make([]dispatch.Routed, len(offsets))
 	for i, o := range offsets {
-		id := d.broker.Reader.waitIDs.Add(1)
+		id := d.broker.Reader.lastWaitID.Add(1)
 		waits[i] = dispatch.Routed{Group: o.hosted.Group, Msg: &actors.WaitReadable{ID: id, Offset: o.Offset, Reply: reply}}
 		cancels[i] = dispatch.Routed{Group: o.hosted.Group, Msg: &actors.CancelWait{ID: id}}
 	}
@@ -108,10 +108,10 @@ func (d *Direct) Inflow(ctx context.Context) Share { return Share{openShare(ctx,
 // others wait for buffer space is disconnected.
 func (d *Direct) Outflow(ctx context.Context) Share { return Share{d.broker.OpenOutflow(ctx)} }
 
-// Take reserves n bytes, and waits for buffer space if necessary.
+// Take reserves n bytes of the buffer, and waits for free space if necessary.
 func (s Share) Take(ctx context.Context, n int) error { return s.share.Take(ctx, int64(n)) }
 
-// Give releases n reserved bytes.
+// Give releases n bytes that Take reserved.
 func (s Share) Give(n int) { s.share.Give(int64(n)) }
 
 // During calls send, which writes a response, and tracks how long it blocks to detect a stalled
@@ -121,8 +121,9 @@ func (s Share) During(send func() error) error { return s.share.During(send) }
 // Close releases all bytes that the share holds.
 func (s Share) Close() { s.share.Close() }
 
-// Confirm has all these partitions confirm their leadership concurrently. Otherwise each does so
-// by itself before its first response that depends on the end of the log. Nil elements are skipped.
+// Confirm runs a ReadIndex on all the given partitions concurrently, to confirm that this node
+// still leads them. It is an optimization: otherwise each partition runs its own ReadIndex when it
+// first needs the log end offset. Nil elements are skipped.
 func (d *Direct) Confirm(ctx context.Context, partitions ...*Led) {
 	d.deps.proposer.confirmLeaders(ctx, partitions...)
 }

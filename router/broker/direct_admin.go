@@ -26,7 +26,7 @@ func (d *Direct) Node() uint64 { return uint64(d.deps.core.Node()) }
 func (d *Direct) RecordBytesMax() int { return d.deps.cfg.RecordBytesMax }
 
 // CreateTopic creates a topic and waits until its partitions have leaders or ctx is about to
-// expire. config holds the retention, and settings are validated together with it.
+// expire. config holds the retention limits, and settings holds the Kafka topic configs.
 func (d *Direct) CreateTopic(ctx context.Context, name string, partitions, replicas uint32, config *metav1.TopicConfig, settings []*metav1.TopicSetting) error {
 	id := uuid.New()
 	_, err := d.broker.Topics.CreateTopic(ctx, &multiraftv1.CreateTopicRequest{Name: name, Partitions: partitions, Replicas: replicas, RequestId: id[:],
@@ -40,8 +40,8 @@ func (d *Direct) AlterTopic(ctx context.Context, t *metav1.Topic, changes []*met
 	if err != nil {
 		return err
 	}
-	want := &metav1.TopicConfig{RetentionMs: resp.GetRetention().GetRetentionMs(), RetentionBytes: resp.GetRetention().GetRetentionBytes(), Settings: settingsOf(resp.GetSettings())}
-	d.deps.calls.Poll(ctx, func() bool { // so that the next request to this node sees the change
+	want := &metav1.TopicConfig{RetentionMs: resp.GetRetention().GetRetentionMs(), RetentionBytes: resp.GetRetention().GetRetentionBytes(), Settings: settingsToMetadata(resp.GetSettings())}
+	d.deps.calls.Poll(ctx, func() bool { // wait so that the client's next request sees the change
 		now, ok := d.Table().Meta.Topic(t.GetTopicId())
 		return !ok || proto.Equal(now.GetConfig(), want) || !proto.Equal(now.GetConfig(), t.GetConfig())
 	})
@@ -61,7 +61,8 @@ func (d *Direct) AddPartitions(ctx context.Context, t *metav1.Topic, partitions 
 	if err != nil {
 		return err
 	}
-	// So that the next request to this node sees the new partitions.
+	// Wait until this node has applied the change, so that the client's next request sees the new
+	// partitions.
 	d.deps.calls.Poll(ctx, func() bool {
 		now, ok := d.Table().Meta.Topic(t.GetTopicId())
 		return !ok || len(now.GetPartitions()) >= int(partitions)
@@ -119,7 +120,7 @@ func (d *Direct) Move(ctx context.Context, topic string, partition int32, nodes 
 	}
 	g, err := d.broker.Placement.lookupPartition(topic, uint32(partition))
 	if err == nil {
-		d.broker.Placement.awaitTarget(ctx, g, resp.GetTargetId())
+		d.broker.Placement.awaitTargetApplied(ctx, g, resp.GetTargetId())
 	}
 	return err
 }
@@ -127,17 +128,16 @@ func (d *Direct) Move(ctx context.Context, topic string, partition int32, nodes 
 // RecordBytes returns the size of a partition's records on this node, or false if the partition has
 // no local replica.
 func (d *Direct) RecordBytes(p *metav1.Partition) (int64, bool) {
-	st := d.deps.inspector.statusOf(d.Table(), raftcore.GroupID(p.GetGroupId()))
+	st := d.deps.inspector.localReplicaStatus(d.Table(), raftcore.GroupID(p.GetGroupId()))
 	return st.GetRecordBytes(), st != nil
 }
 
 // DiskBytes returns the free space and the total size of this node's disk.
 func (d *Direct) DiskBytes() (free, total uint64) { return d.deps.cfg.Space.Bytes() }
 
-// The user and ACL operations below are forwarded to the metadata leader, like those of the gRPC
-// AccessService. Changes run as the client, and the leader checks the client's permission again.
-// Listings run as this node, because the permission to see them depends on the protocol, so the
-// adapter must check it.
+// The user and ACL operations below are forwarded to the metadata leader. A change is sent with the
+// client's identity, and the leader checks the client's permission again. A listing is sent with
+// this node's identity, so the protocol adapter must check that the client may see it.
 
 // Users lists all users, without their credentials.
 func (d *Direct) Users(ctx context.Context) (*multiraftv1.ListUsersResponse, error) {
@@ -159,7 +159,7 @@ func (d *Direct) Rules(ctx context.Context) (all []acl.Rule, err error) {
 
 // ChangeRules adds and removes ACLs in one atomic change.
 func (d *Direct) ChangeRules(ctx context.Context, add, remove []acl.Rule) error {
-	return d.changeAndAwait(ctx, func() error {
+	return d.changeAccessAndWait(ctx, func() error {
 		_, err := d.broker.Access.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Add: ruleProtos(add), Remove: ruleProtos(remove)})
 		return err
 	})
@@ -167,15 +167,15 @@ func (d *Direct) ChangeRules(ctx context.Context, add, remove []acl.Rule) error 
 
 // AlterUser changes a user's credentials and quotas.
 func (d *Direct) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest) error {
-	return d.changeAndAwait(ctx, func() error {
+	return d.changeAccessAndWait(ctx, func() error {
 		_, err := d.broker.Access.AlterUser(ctx, req)
 		return err
 	})
 }
 
-// changeAndAwait makes an access change and waits until it is visible on this node. Otherwise a
-// login that immediately follows the change could be rejected.
-func (d *Direct) changeAndAwait(ctx context.Context, change func() error) error {
+// changeAccessAndWait makes an access change and waits until it is visible on this node. Otherwise
+// a login that immediately follows the change could be rejected.
+func (d *Direct) changeAccessAndWait(ctx context.Context, change func() error) error {
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
 	before := d.Table().Meta.Access().Revision()

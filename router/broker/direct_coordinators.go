@@ -20,7 +20,7 @@ func (d *Direct) Coordinate(group string, r coordinator.Request) {
 		return
 	}
 	g := raftcore.GroupID(t.Meta.Coordinators().GetPartitions()[p].GetGroupId())
-	to, err := d.deps.routes.leaderOf(t, g, Origin{NoForward: true})
+	to, err := d.deps.routes.findLeader(t, g, Origin{NoForward: true})
 	if err != nil {
 		r.Refuse(err)
 		return
@@ -28,16 +28,16 @@ func (d *Direct) Coordinate(group string, r coordinator.Request) {
 	d.deps.core.Dispatch(dispatch.Routed{Group: to.Here.Group, Msg: &actors.Coordinate{Request: r}})
 }
 
-// CoordinateAll sends a new request, built by ask, to each coordinator that this node leads. It
-// returns the number of requests sent.
-func (d *Direct) CoordinateAll(ask func() coordinator.Request) (n int) {
+// CoordinateAll calls newRequest once for each consumer group coordinator that this node leads, and
+// sends the request to that coordinator. It returns the number of requests sent.
+func (d *Direct) CoordinateAll(newRequest func() coordinator.Request) (n int) {
 	t := d.Table()
 	for _, p := range t.Meta.Coordinators().GetPartitions() {
 		h, ok := t.Hosted(raftcore.GroupID(p.GetGroupId()))
 		if !ok || h.Board.Load() == nil || h.Board.Load().Leader != d.deps.core.Node() {
 			continue
 		}
-		d.deps.core.Dispatch(dispatch.Routed{Group: h.Group, Msg: &actors.Coordinate{Request: ask()}})
+		d.deps.core.Dispatch(dispatch.Routed{Group: h.Group, Msg: &actors.Coordinate{Request: newRequest()}})
 		n++
 	}
 	return n

@@ -4,15 +4,15 @@
 //
 // A [Broker] groups its operations by concern:
 //
-//	Appender   the write path: disk space, validation, quota and in-flight limits
-//	Reader     the fetch path: committed batches from the store, and streaming reads
-//	Producers  producer IDs
-//	Topics     create, alter, describe, list, delete and undelete topics
-//	Placement  partition moves and leadership transfers
-//	Nodes      register, join, drain and remove nodes; finalize upgrades
-//	Status     node and cluster status, health
-//	Groups     consumer groups, their offsets and their lag
-//	Access     users, ACLs and quotas
+//	Appender             the write path: disk space, validation, quota and in-flight limits
+//	Reader               the fetch path: committed batches from the store, and streaming reads
+//	ProducerIDAllocator  producer IDs
+//	TopicAdmin           create, alter, describe, list, delete and undelete topics
+//	PlacementAdmin       partition moves and leadership transfers
+//	NodeAdmin            register, join, drain and remove nodes; finalize upgrades
+//	StatusReporter       node and cluster status, health
+//	ConsumerGroups       consumer groups, their offsets and their lag
+//	AccessAdmin          users, ACLs and quotas
 //
 // [Direct] presents the same operations to Kafka, whose clients find partition leaders themselves.
 // Requests and results are the multiraft.v1 protobuf messages, used as plain data, because other
@@ -24,22 +24,22 @@
 // checks the ACLs, because the required permissions depend on the protocol. The exceptions are
 // streams, where the broker checks each item and each read.
 //
-// Appender and Reader expect the adapter to count the request in Broker.Calls. The other operations
-// count themselves.
+// Before it calls Appender or Reader, the adapter must register the request with Broker.Calls. The
+// other operations register their requests themselves.
 //
 // # Errors
 //
-// A failed operation returns a reason.Error. [Explain] is the only place that classifies the errors
-// of replicas, the store and the metadata state machine.
+// A failed operation returns a reason.Error. [ClassifyError] is the only place that classifies the
+// errors of replicas, the store and the metadata state machine.
 //
 // Every request ends with success, a definite error, or OUTCOME_UNKNOWN. A replica completes every
-// request that it receives, but a panic can leave requests in its mailbox. The sweeper therefore
-// ends the proposals of a failed replica, and any proposal that is 30 s old. Reads check the
-// replica's status while they wait. All other calls have the client's deadline, or 30 s.
+// request that it receives, but a panic can leave requests in its mailbox. A periodic sweep
+// therefore fails the proposals of a failed replica, and any proposal that is 30 s old. Reads check
+// the replica's status while they wait. All other calls have the client's deadline, or 30 s.
 //
 // # Forwarding
 //
-// A request that another node must serve goes to that node through [Remote], over at most two hops.
-// The request's [Origin] travels in its context. Appends and fetches through Direct are never
-// forwarded.
+// A request that another node must serve goes to that node through [RemoteCaller], over at most two
+// hops. The request's [RequestOrigin] travels in its context. Appends and fetches through Direct
+// are never forwarded.
 package broker

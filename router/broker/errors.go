@@ -17,8 +17,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// Explain converts an internal error to the error that a client receives. All such classification
-// happens here.
+// ClassifyError converts an internal error to the error that a client receives. No other function
+// maps internal errors to client error reasons.
 func Explain(err error, m *metadata.State) *reason.Error {
 	var f *reason.Error
 	var led *actors.NotLeaderError
@@ -87,7 +87,7 @@ func Explain(err error, m *metadata.State) *reason.Error {
 	}
 }
 
-// clientError calls [Explain] with the node's current metadata. It returns nil if err is nil.
+// clientError calls [ClassifyError] with the node's current metadata. It returns nil if err is nil.
 func clientError(core Backend, err error) error {
 	if err == nil {
 		return nil
@@ -181,9 +181,9 @@ func outcomeError(o raftcore.Outcome) error {
 
 // errUnknownTopic returns the error for a topic that is not in the local metadata.
 //
-// The error is the definite UNKNOWN_TOPIC only if this node has applied an entry from the metadata
-// leader's current term, and therefore everything committed in earlier terms. Otherwise it is the
-// retriable NO_LEADER, because a node that has just started may be missing topics that exist.
+// If the local metadata is current, the error is UNKNOWN_TOPIC, which clients do not retry. It is
+// current once this node has applied an entry from the metadata leader's term. Until then the error
+// is the retriable NO_LEADER, because the topic may exist.
 func errUnknownTopic(t *dispatch.Table, format string, args ...any) *reason.Error {
 	if h, ok := t.Hosted(raftcore.MetadataGroup); ok {
 		if st := h.Board.Load(); st != nil && st.Leader != 0 && st.AppliedTerm == st.Term {

@@ -22,11 +22,11 @@ import (
 // catchUpTimeout limits how long a read waits for existing records to reach the local replica.
 const catchUpTimeout = 5 * time.Second
 
-// Reader is the fetch path. Every record that a client reads comes from [readCursor.readChunk],
-// whichever protocol the client uses.
+// Reader is the broker's fetch path. Both gRPC and Kafka clients get their records from
+// [readCursor.readChunk].
 type Reader struct {
-	*deps
-	waitIDs atomic.Uint64
+	*sharedDeps
+	lastWaitID atomic.Uint64
 }
 
 // leaderlessElectionTimeouts is how many election timeouts a read waits on a replica that has no
@@ -36,21 +36,21 @@ const leaderlessElectionTimeouts = 10
 // readCursor is the state of one read from a local replica. Each chunk is read from a new store
 // view, which is closed before the chunk is sent, so a slow client never pins a store snapshot.
 type readCursor struct {
-	reader            *Reader
-	out               ReadSink
-	ctx               context.Context
-	hosted            *dispatch.Hosted
-	topic             *metav1.Topic
-	partition         uint32
-	next, end         raftcore.Offset // end is -1 when the read follows the log indefinitely
-	bytesMax          int
-	acceptsCompressed bool   // the client can decompress, so batches are sent as stored
-	wantsLogTimes     bool   // the client asked for each batch's log append time
-	memberID          string // consumer group member ID, or "" if there is none
-	chargedBytes      int    // bytes charged to the quota in advance: the size of the previous chunk
-	// knownEnd is the high watermark that was known when the read began. If an offset below it is
-	// missing locally, the replica is lagging. Offsets above it may not have been written yet.
-	knownEnd raftcore.Offset
+	reader                *Reader
+	sink                  ReadSink
+	ctx                   context.Context
+	hosted                *dispatch.Hosted
+	topic                 *metav1.Topic
+	partition             uint32
+	nextOffset, endOffset raftcore.Offset // end is -1 when the read follows the log indefinitely
+	chunkBytesMax         int
+	acceptsCompressed     bool   // the client can decompress, so batches are sent as stored
+	wantsLogTimes         bool   // the client asked for each batch's log append time
+	memberID              string // consumer group member ID, or "" if there is none
+	chargedBytes          int    // prepaid read quota: the size of the previous chunk
+	// knownHighWatermark is the high watermark when the read began. If the local replica lacks an
+	// offset below this value, the replica is lagging. Higher offsets may not exist yet.
+	knownHighWatermark raftcore.Offset
 }
 
 // Records holds record batches in pooled memory. The caller may release the memory when it no
@@ -60,13 +60,13 @@ type Records struct {
 	outgoing.Memory
 }
 
-// readChunk reads batches starting at r.next. It returns no batches if that offset has not reached
-// the local replica yet.
+// readChunk reads batches starting at r.nextOffset. It returns no batches if that offset has not
+// reached the local replica yet.
 func (r *readCursor) readChunk() (c Records, err error) {
 	began := time.Now()
 	err = r.withView(func(v store.View, prefix []byte, generation uint64) (err error) {
 		source := r.entrySource(c.Memory.View(v), generation)
-		c.Chunk, err = partition.Read(v, prefix, source, r.next, partition.Room{Bytes: r.reader.cfg.Quotas.AtOnce(r.ctx, access.Reads, r.bytesMax), Expect: c.Memory.Expect, Times: r.wantsLogTimes})
+		c.Chunk, err = partition.Read(v, prefix, source, r.nextOffset, partition.Room{Bytes: r.reader.cfg.Quotas.AtOnce(r.ctx, access.Reads, r.chunkBytesMax), Expect: c.Memory.Expect, Times: r.wantsLogTimes})
 		return err
 	})
 	var out *partition.OutOfRangeError
@@ -76,7 +76,7 @@ func (r *readCursor) readChunk() (c Records, err error) {
 	if err != nil {
 		return Records{}, err
 	}
-	if err := r.trim(&c.Chunk); err != nil {
+	if err := r.trimToEndOffset(&c.Chunk); err != nil {
 		return Records{}, err
 	}
 	for _, b := range c.Batches {
@@ -89,15 +89,15 @@ func (r *readCursor) readChunk() (c Records, err error) {
 	return c, nil
 }
 
-// trim drops the batches that start at or after r.end.
-func (r *readCursor) trim(c *partition.Chunk) error {
-	for r.end >= 0 && len(c.Batches) > 1 {
+// trimToEndOffset drops the batches that start at or after r.endOffset.
+func (r *readCursor) trimToEndOffset(c *partition.Chunk) error {
+	for r.endOffset >= 0 && len(c.Batches) > 1 {
 		last := c.Batches[len(c.Batches)-1]
 		info, err := recordbatch.ParseHeader(last)
 		if err != nil {
 			return errors.Join(partition.ErrCorrupt, err)
 		}
-		if raftcore.Offset(info.BaseOffset) < r.end {
+		if raftcore.Offset(info.BaseOffset) < r.endOffset {
 			return nil
 		}
 		c.Batches, c.Next = c.Batches[:len(c.Batches)-1], raftcore.Offset(info.BaseOffset)
@@ -105,8 +105,8 @@ func (r *readCursor) trim(c *partition.Chunk) error {
 	return nil
 }
 
-// withView calls f with a read view of the store. It reports any corruption that f finds to the
-// replica.
+// withView calls f with a read view of the store. If f returns a corruption error, withView also
+// notifies the replica.
 func (r *readCursor) withView(f func(v store.View, prefix []byte, generation uint64) error) error {
 	v, err := r.reader.core.View()
 	if err != nil {
@@ -130,11 +130,11 @@ func (r *readCursor) withEntries(f func(v store.View, prefix []byte, src partiti
 	})
 }
 
-// withDecompression is withEntries for an f that may decompress batches. It holds a decompression
+// withDecompression is like withEntries, but limits concurrent decompression by holding a semaphore
 // slot while f runs.
 func (r *readCursor) withDecompression(f func(v store.View, prefix []byte, src partition.Source) error) error {
-	decompressSlots <- struct{}{}
-	defer func() { <-decompressSlots }()
+	decompressSemaphore <- struct{}{}
+	defer func() { <-decompressSemaphore }()
 	return r.withEntries(f)
 }
 
@@ -146,13 +146,13 @@ func (r *readCursor) entrySource(v store.View, generation uint64) partition.Sour
 
 func (r *readCursor) localBounds() (b logBounds, err error) {
 	err = r.withView(func(v store.View, prefix []byte, _ uint64) (err error) {
-		b.start, b.high, err = partition.ReadBounds(v, prefix)
+		b.start, b.highWatermark, err = partition.ReadBounds(v, prefix)
 		return err
 	})
 	return b, err
 }
 
-func (r *readCursor) offsetAt(millis int64) (o raftcore.Offset, err error) {
+func (r *readCursor) offsetForTimestamp(millis int64) (o raftcore.Offset, err error) {
 	err = r.withView(func(v store.View, prefix []byte, _ uint64) (err error) {
 		o, err = partition.OffsetAt(v, prefix, millis)
 		return err
@@ -160,11 +160,11 @@ func (r *readCursor) offsetAt(millis int64) (o raftcore.Offset, err error) {
 	return o, err
 }
 
-// awaitReadable waits until offset o, which may be actors.AllApplied, is visible in a store view.
-// It returns an error if the replica fails, lags or stays leaderless, so that the client can try
-// another replica.
+// awaitReadable waits until offset o can be read from the store. If o is actors.AllApplied, it
+// waits for all applied records. It returns an error if the replica fails, lags or stays
+// leaderless, so that the client can try another replica.
 func (r *readCursor) awaitReadable(o raftcore.Offset) error {
-	id, reply := r.reader.waitIDs.Add(1), make(chan error, 1)
+	id, reply := r.reader.lastWaitID.Add(1), make(chan error, 1)
 	r.reader.core.Dispatch(dispatch.Routed{Group: r.hosted.Group, Msg: &actors.WaitReadable{ID: id, Offset: o, Reply: reply}})
 	began, lastLed := time.Now(), time.Now()
 	ticker := time.NewTicker(flow.SweepInterval)
@@ -181,7 +181,7 @@ func (r *readCursor) awaitReadable(o raftcore.Offset) error {
 			if st.Leader != 0 {
 				lastLed = now
 			}
-			if err := r.checkReplica(o, st, now.Sub(began), now.Sub(lastLed)); err != nil {
+			if err := r.checkReplicaUsable(o, st, now.Sub(began), now.Sub(lastLed)); err != nil {
 				r.reader.core.Dispatch(dispatch.Routed{Group: r.hosted.Group, Msg: &actors.CancelWait{ID: id}})
 				return err
 			}
@@ -189,11 +189,11 @@ func (r *readCursor) awaitReadable(o raftcore.Offset) error {
 	}
 }
 
-func (r *readCursor) checkReplica(o raftcore.Offset, st *actors.Status, waited, leaderless time.Duration) error {
+func (r *readCursor) checkReplicaUsable(o raftcore.Offset, st *actors.Status, waited, leaderless time.Duration) error {
 	switch {
 	case st.Failure != "":
 		return reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", r.hosted.Group, r.reader.core.Node(), st.Failure)
-	case o < r.knownEnd && waited > catchUpTimeout:
+	case o < r.knownHighWatermark && waited > catchUpTimeout:
 		return reason.Errorf(reason.NoLeader, "the replica on node %d is lagging: its high watermark is %d, but the read needs offset %d", r.reader.core.Node(), st.HighWatermark, o)
 	case leaderless > leaderlessElectionTimeouts*r.reader.cfg.ElectionTimeout:
 		return reason.Errorf(reason.NoLeader, "cannot read from the replica on node %d: the partition has no leader", r.reader.core.Node())

@@ -12,11 +12,11 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// Remote sends requests to other nodes. Package api implements it over gRPC.
+// RemoteCaller sends requests to other nodes. Package api implements it over gRPC.
 type Remote interface {
-	// Call sends req to node n on behalf of a request with origin o, and decodes the response into
-	// resp. The type of req selects the operation. The error is a [reason.Error]. If the connection
-	// fails after the request was sent, the error's reason is onLoss.
+	// Call sends req to node n and decodes the response into resp. The type of req selects the RPC,
+	// and o holds the request's hop count so far. Any error is a [reason.Error]. If the connection
+	// fails after req was sent, the error's reason is onLoss.
 	Call(ctx context.Context, n raftcore.NodeID, o Origin, onLoss reason.Reason, req proto.Message, resp any) error
 	// Failing reports whether the last attempt to connect to node n failed.
 	Failing(n raftcore.NodeID) bool
@@ -29,7 +29,7 @@ const (
 )
 
 // forward sends req to node n and returns its response, which has the type T.
-func forward[T any](ctx context.Context, s *routes, o Origin, n raftcore.NodeID, onLoss reason.Reason, req proto.Message) (*T, error) {
+func forward[T any](ctx context.Context, s *routeFinder, o Origin, n raftcore.NodeID, onLoss reason.Reason, req proto.Message) (*T, error) {
 	resp := new(T)
 	if err := s.remote.Call(ctx, n, o, onLoss, req, resp); err != nil {
 		return nil, err
@@ -37,28 +37,28 @@ func forward[T any](ctx context.Context, s *routes, o Origin, n raftcore.NodeID,
 	return resp, nil
 }
 
-// atLeader calls the function here if this node leads group g, and forwards req to the leader
-// otherwise. If leadership moves, it tries up to leaderAttemptsMax times. All other retries are
-// left to the client.
-func atLeader[T any](ctx context.Context, s *routes, g raftcore.GroupID, onLoss reason.Reason, req proto.Message,
-	here func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
-	return routeToLeader(ctx, s, g, here, func(o Origin, n raftcore.NodeID) (*T, error) { return forward[T](ctx, s, o, n, onLoss, req) })
+// runAtLeader calls serveLocally if this node leads Raft group g, and otherwise forwards req to the
+// leader. If leadership moves, it tries up to leaderAttemptsMax times. All other retries are left
+// to the client.
+func runAtLeader[T any](ctx context.Context, s *routeFinder, g raftcore.GroupID, onLoss reason.Reason, req proto.Message,
+	serveLocally func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
+	return routeToLeader(ctx, s, g, serveLocally, func(o Origin, n raftcore.NodeID) (*T, error) { return forward[T](ctx, s, o, n, onLoss, req) })
 }
 
-// routeToLeader is like atLeader, but calls there instead of forwarding a request. It serves
-// operations whose result type differs from the other node's response.
-func routeToLeader[T any](ctx context.Context, s *routes, g raftcore.GroupID,
-	here func(context.Context, *dispatch.Hosted) (T, error), there func(Origin, raftcore.NodeID) (T, error)) (T, error) {
+// routeToLeader calls serveLocally if this node leads Raft group g, and otherwise calls callRemote
+// with the next node on the route to the leader. It retries if leadership moves.
+func routeToLeader[T any](ctx context.Context, s *routeFinder, g raftcore.GroupID,
+	serveLocally func(context.Context, *dispatch.Hosted) (T, error), callRemote func(Origin, raftcore.NodeID) (T, error)) (T, error) {
 	o := OriginOf(ctx)
 	for attempt := 1; ; attempt++ {
 		var v T
-		r, err := s.leaderOf(s.core.Table(), g, o)
+		r, err := s.findLeader(s.core.Table(), g, o)
 		switch {
 		case err != nil:
 		case r.Here != nil:
-			v, err = here(ctx, r.Here)
+			v, err = serveLocally(ctx, r.Here)
 		default:
-			v, err = there(o, r.Node)
+			v, err = callRemote(o, r.Node)
 		}
 		var moved *actors.NotLeaderError
 		if err == nil || attempt == leaderAttemptsMax || !errors.As(err, &moved) || moved.Leader == 0 {
@@ -67,19 +67,19 @@ func routeToLeader[T any](ctx context.Context, s *routes, g raftcore.GroupID,
 	}
 }
 
-// queryLeaderView forwards a cluster-wide query to the metadata leader, through other nodes if the
-// leader is not directly reachable.
+// queryLeaderView forwards a cluster-wide status query to the metadata leader, through other nodes
+// if the leader is not directly reachable.
 //
-// ok is false if this node is the leader or no route works, and the caller then responds with its
-// local view. A request that another node forwarded fails instead, because that node wants the
-// leader's view.
-func queryLeaderView[T any](ctx context.Context, s *routes, req proto.Message) (resp *T, ok bool, err error) {
+// ok is false if this node is the leader or cannot reach the leader. The caller then builds the
+// response itself. If another node forwarded the request, an unreachable leader is an error
+// instead, because that node can build its own response.
+func queryLeaderView[T any](ctx context.Context, s *routeFinder, req proto.Message) (resp *T, ok bool, err error) {
 	o := OriginOf(ctx)
-	r, routeErr := s.leaderOf(s.core.Table(), raftcore.MetadataGroup, o)
+	r, routeErr := s.findLeader(s.core.Table(), raftcore.MetadataGroup, o)
 	if r.Here != nil {
 		return resp, false, nil
 	}
-	viewCtx, cancel := context.WithTimeout(ctx, viewTimeout(ctx))
+	viewCtx, cancel := context.WithTimeout(ctx, leaderViewTimeout(ctx))
 	defer cancel()
 	for _, n := range s.leaderCandidates(o, r.Node, routeErr == nil) {
 		resp, err := forward[T](viewCtx, s, o, n, onLossRetry, req)
@@ -95,9 +95,9 @@ func queryLeaderView[T any](ctx context.Context, s *routes, req proto.Message) (
 
 // askMetadataLeader forwards req to the metadata leader. It returns false if this node is the
 // leader, there is no leader, or the call fails.
-func askMetadataLeader[T any](ctx context.Context, s *routes, req proto.Message) (*T, bool) {
+func askMetadataLeader[T any](ctx context.Context, s *routeFinder, req proto.Message) (*T, bool) {
 	o := OriginOf(ctx)
-	r, err := s.leaderOf(s.core.Table(), raftcore.MetadataGroup, o)
+	r, err := s.findLeader(s.core.Table(), raftcore.MetadataGroup, o)
 	if err != nil || r.Here != nil {
 		return nil, false
 	}

@@ -19,14 +19,15 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// Groups manages consumer groups, whichever protocol their members use.
+// ConsumerGroups manages the consumer groups of both gRPC and Kafka clients.
 type Groups struct {
-	*deps
-	watch   *lag.Watch
-	monitor *lag.Monitor
+	*sharedDeps
+	lagTracker *lag.Watch
+	lagMonitor *lag.Monitor
 }
 
-// ListConsumerGroups lists the groups of all coordinators, or of the one that req selects.
+// ListConsumerGroups lists the consumer groups of all coordinators, or only those of
+// req.Coordinator if it is set.
 func (s *Groups) ListConsumerGroups(ctx context.Context, req *multiraftv1.ListConsumerGroupsRequest) (*multiraftv1.ListConsumerGroupsResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -41,12 +42,12 @@ func (s *Groups) ListConsumerGroups(ctx context.Context, req *multiraftv1.ListCo
 	case req.Coordinator != nil && int(req.GetCoordinator()) >= len(all):
 		return nil, reason.InvalidField("coordinator", "the coordinator index is out of range: the cluster has %d consumer group coordinators, numbered from 0", len(all))
 	case req.Coordinator != nil:
-		return s.listCoordinator(ctx, req.GetCoordinator(), req.GetByTopic())
+		return s.listGroupsOfCoordinator(ctx, req.GetCoordinator(), req.GetByTopic())
 	}
 	responses, errs := make([]*multiraftv1.ListConsumerGroupsResponse, len(all)), make([]error, len(all))
 	var wg sync.WaitGroup
 	for i := range all {
-		wg.Go(func() { responses[i], errs[i] = s.listCoordinator(ctx, uint32(i), req.GetByTopic()) })
+		wg.Go(func() { responses[i], errs[i] = s.listGroupsOfCoordinator(ctx, uint32(i), req.GetByTopic()) })
 	}
 	wg.Wait()
 	resp := &multiraftv1.ListConsumerGroupsResponse{}
@@ -60,20 +61,20 @@ func (s *Groups) ListConsumerGroups(ctx context.Context, req *multiraftv1.ListCo
 	return resp, nil
 }
 
-// listCoordinator lists the consumer groups of one coordinator.
-func (s *Groups) listCoordinator(ctx context.Context, number uint32, byTopic bool) (*multiraftv1.ListConsumerGroupsResponse, error) {
-	return atLeader(ctx, s.routes, raftcore.GroupID(s.core.Table().Meta.Coordinators().GetPartitions()[number].GetGroupId()), onLossRetry, &multiraftv1.ListConsumerGroupsRequest{Coordinator: &number, ByTopic: byTopic},
+// listGroupsOfCoordinator lists the consumer groups of one coordinator.
+func (s *Groups) listGroupsOfCoordinator(ctx context.Context, number uint32, byTopic bool) (*multiraftv1.ListConsumerGroupsResponse, error) {
+	return runAtLeader(ctx, s.routes, raftcore.GroupID(s.core.Table().Meta.Coordinators().GetPartitions()[number].GetGroupId()), onLossRetry, &multiraftv1.ListConsumerGroupsRequest{Coordinator: &number, ByTopic: byTopic},
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ListConsumerGroupsResponse, error) {
-			all, err := callCoordinator(ctx, s.deps, h, func(reply func([]coordinator.Description, error)) coordinator.Request {
+			all, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func([]coordinator.Description, error)) coordinator.Request {
 				return &coordinator.List{Reply: reply}
 			})
-			resp, ages := &multiraftv1.ListConsumerGroupsResponse{}, s.watch.Ages()
+			resp, ages := &multiraftv1.ListConsumerGroupsResponse{}, s.lagTracker.Ages()
 			for _, d := range all {
-				resp.Groups = append(resp.Groups, &multiraftv1.ConsumerGroupSummary{Group: d.Group, State: groupStates[d.State],
+				resp.Groups = append(resp.Groups, &multiraftv1.ConsumerGroupSummary{Group: d.Group, State: consumerGroupStates[d.State],
 					Members: uint32(len(d.Members) + len(d.Consumers)), Coordinator: uint64(s.core.Node()), LagMs: ages[d.Group]})
 			}
 			if byTopic {
-				s.watch.FillTopics(resp.GetGroups())
+				s.lagTracker.FillTopics(resp.GetGroups())
 			}
 			return resp, err
 		})
@@ -88,11 +89,11 @@ func (s *Groups) CommitOffsets(ctx context.Context, req *multiraftv1.CommitOffse
 	defer s.calls.Exit()
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
-	offsets, err := s.parseCommit(req)
+	offsets, err := s.parseOffsetCommit(req)
 	if err != nil {
 		return nil, err
 	}
-	err = s.atCoordinator(ctx, req.GetGroup(), req, new(multiraftv1.CommitOffsetsResponse), func(reply func(error)) coordinator.Request {
+	err = s.runAtCoordinator(ctx, req.GetGroup(), req, new(multiraftv1.CommitOffsetsResponse), func(reply func(error)) coordinator.Request {
 		if req.GetMemberId() == "" {
 			return &coordinator.Commit{Group: req.GetGroup(), Generation: -1, Offsets: offsets, Reply: reply}
 		}
@@ -102,7 +103,7 @@ func (s *Groups) CommitOffsets(ctx context.Context, req *multiraftv1.CommitOffse
 	return &multiraftv1.CommitOffsetsResponse{}, err
 }
 
-func (s *Groups) parseCommit(req *multiraftv1.CommitOffsetsRequest) (all []*coordinatorv1.Committed, err error) {
+func (s *Groups) parseOffsetCommit(req *multiraftv1.CommitOffsetsRequest) (all []*coordinatorv1.Committed, err error) {
 	if len(req.GetOffsets()) == 0 {
 		return nil, reason.InvalidField("offsets", "the commit request must contain at least one offset")
 	}
@@ -129,14 +130,14 @@ func (s *Groups) DeleteConsumerGroup(ctx context.Context, req *multiraftv1.Delet
 	defer s.calls.Exit()
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
-	err := s.atCoordinator(ctx, req.GetGroup(), req, new(multiraftv1.DeleteConsumerGroupResponse), func(reply func(error)) coordinator.Request {
+	err := s.runAtCoordinator(ctx, req.GetGroup(), req, new(multiraftv1.DeleteConsumerGroupResponse), func(reply func(error)) coordinator.Request {
 		return &coordinator.Delete{Group: req.GetGroup(), Reply: reply}
 	})
 	return &multiraftv1.DeleteConsumerGroupResponse{}, err
 }
 
-// coordinatorOf returns the Raft group that coordinates a consumer group.
-func (s *Groups) coordinatorOf(group string) (raftcore.GroupID, error) {
+// coordinatorRaftGroup returns the Raft group that coordinates a consumer group.
+func (s *Groups) coordinatorRaftGroup(group string) (raftcore.GroupID, error) {
 	meta := s.core.Table().Meta
 	p, ok := meta.CoordinatorOf(group)
 	if !ok {
@@ -145,17 +146,17 @@ func (s *Groups) coordinatorOf(group string) (raftcore.GroupID, error) {
 	return raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId()), nil
 }
 
-// atCoordinator runs a request whose only result is an error on a consumer group's coordinator. It
-// forwards req if the coordinator is on another node.
-func (s *Groups) atCoordinator(ctx context.Context, group string, req proto.Message, resp any, ask func(reply func(error)) coordinator.Request) error {
-	g, err := s.coordinatorOf(group)
+// runAtCoordinator runs a request on a consumer group's coordinator and returns only its error. If
+// this node leads the coordinator, newRequest builds the local request. Otherwise req is forwarded.
+func (s *Groups) runAtCoordinator(ctx context.Context, group string, req proto.Message, resp any, newRequest func(reply func(error)) coordinator.Request) error {
+	g, err := s.coordinatorRaftGroup(group)
 	if err != nil {
 		return err
 	}
 	type none = struct{}
 	_, err = routeToLeader(ctx, s.routes, g, func(ctx context.Context, h *dispatch.Hosted) (none, error) {
-		return callCoordinator(ctx, s.deps, h, func(reply func(none, error)) coordinator.Request {
-			return ask(func(err error) { reply(none{}, err) })
+		return callCoordinator(ctx, s.sharedDeps, h, func(reply func(none, error)) coordinator.Request {
+			return newRequest(func(err error) { reply(none{}, err) })
 		})
 	}, func(o Origin, n raftcore.NodeID) (none, error) {
 		return none{}, s.routes.remote.Call(ctx, n, o, onLossUnknown, req, resp)
@@ -164,13 +165,13 @@ func (s *Groups) atCoordinator(ctx context.Context, group string, req proto.Mess
 }
 
 // callCoordinator sends a request to a coordinator that this node leads and waits for the response.
-func callCoordinator[T any](ctx context.Context, s *deps, h *dispatch.Hosted, ask func(reply func(T, error)) coordinator.Request) (T, error) {
+func callCoordinator[T any](ctx context.Context, s *sharedDeps, h *dispatch.Hosted, newRequest func(reply func(T, error)) coordinator.Request) (T, error) {
 	type end struct {
 		value T
 		err   error
 	}
 	ended := make(chan end, 1)
-	s.core.Dispatch(dispatch.Routed{Group: h.Group, Msg: &actors.Coordinate{Request: ask(func(v T, err error) { ended <- end{v, err} })}})
+	s.core.Dispatch(dispatch.Routed{Group: h.Group, Msg: &actors.Coordinate{Request: newRequest(func(v T, err error) { ended <- end{v, err} })}})
 	var none T
 	select {
 	case e := <-ended:

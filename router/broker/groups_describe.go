@@ -14,7 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-var groupStates = map[coordinator.State]multiraftv1.ConsumerGroupState{
+var consumerGroupStates = map[coordinator.State]multiraftv1.ConsumerGroupState{
 	coordinator.Empty:       multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY,
 	coordinator.Preparing:   multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_PREPARING_REBALANCE,
 	coordinator.Completing:  multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_COMPLETING_REBALANCE,
@@ -30,18 +30,18 @@ func (s *Groups) DescribeConsumerGroup(ctx context.Context, req *multiraftv1.Des
 	defer s.calls.Exit()
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
-	g, err := s.coordinatorOf(req.GetGroup())
+	g, err := s.coordinatorRaftGroup(req.GetGroup())
 	if err != nil {
 		return nil, err
 	}
-	return atLeader(ctx, s.routes, g, onLossRetry, req,
+	return runAtLeader(ctx, s.routes, g, onLossRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DescribeConsumerGroupResponse, error) {
 			return s.describeAsLeader(ctx, h, req.GetGroup())
 		})
 }
 
 func (s *Groups) describeAsLeader(ctx context.Context, h *dispatch.Hosted, group string) (*multiraftv1.DescribeConsumerGroupResponse, error) {
-	d, err := callCoordinator(ctx, s.deps, h, func(reply func(coordinator.Description, error)) coordinator.Request {
+	d, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func(coordinator.Description, error)) coordinator.Request {
 		return &coordinator.Describe{Group: group, Reply: reply}
 	})
 	if err != nil {
@@ -50,30 +50,30 @@ func (s *Groups) describeAsLeader(ctx context.Context, h *dispatch.Hosted, group
 	if d.State == coordinator.Dead {
 		return nil, reason.Errorf(reason.UnknownConsumerGroup, "no consumer group named %.80q", group)
 	}
-	committed, err := callCoordinator(ctx, s.deps, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
+	committed, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
 		return &coordinator.Fetch{Group: group, Reply: reply}
 	})
 	if err != nil {
 		return nil, err
 	}
-	resp := groupDescription(s.core, d, committed)
-	s.monitor.Measure(ctx, []*multiraftv1.DescribeConsumerGroupResponse{resp})
+	resp := describeConsumerGroup(s.core, d, committed)
+	s.lagMonitor.Measure(ctx, []*multiraftv1.DescribeConsumerGroupResponse{resp})
 	return resp, nil
 }
 
-// groupDescription builds the description of a consumer group, without its lag.
-func groupDescription(core Backend, d coordinator.Description, committed []*coordinatorv1.Committed) *multiraftv1.DescribeConsumerGroupResponse {
+// describeConsumerGroup builds the description of a consumer group, without its lag.
+func describeConsumerGroup(core Backend, d coordinator.Description, committed []*coordinatorv1.Committed) *multiraftv1.DescribeConsumerGroupResponse {
 	meta := core.Table().Meta
-	resp := &multiraftv1.DescribeConsumerGroupResponse{Group: d.Group, State: groupStates[d.State], Coordinator: uint64(core.Node())}
+	resp := &multiraftv1.DescribeConsumerGroupResponse{Group: d.Group, State: consumerGroupStates[d.State], Coordinator: uint64(core.Node())}
 	for _, m := range d.Members {
 		resp.Members = append(resp.Members, &multiraftv1.ConsumerGroupMember{MemberId: m.GetId(), Instance: m.GetInstance(),
 			ClientId: m.GetClientId(), Host: m.GetHost(), Partitions: classicAssignment(meta, d.ProtocolType, m)})
 	}
 	for _, m := range d.Consumers {
 		resp.Members = append(resp.Members, &multiraftv1.ConsumerGroupMember{MemberId: m.GetId(), Instance: m.GetInstance(),
-			ClientId: m.GetClientId(), Host: m.GetHost(), Partitions: serverAssignment(meta, m)})
+			ClientId: m.GetClientId(), Host: m.GetHost(), Partitions: serverSideAssignment(meta, m)})
 	}
-	resp.Positions = positionsOf(meta, resp.GetMembers(), committed)
+	resp.Positions = consumerPositions(meta, resp.GetMembers(), committed)
 	return resp
 }
 
@@ -96,8 +96,9 @@ func classicAssignment(meta *metadata.State, protocolType string, m *coordinator
 	return all
 }
 
-// serverAssignment returns the partitions of a member whose assignment the coordinator computes.
-func serverAssignment(meta *metadata.State, m *coordinatorv1.Consumer) (all []*multiraftv1.TopicPartition) {
+// serverSideAssignment returns the partitions of a member whose assignment the coordinator
+// computes.
+func serverSideAssignment(meta *metadata.State, m *coordinatorv1.Consumer) (all []*multiraftv1.TopicPartition) {
 	for _, a := range m.GetReads() {
 		topic, _ := meta.Topic(a.GetTopicId())
 		for _, p := range a.GetPartitions() {
@@ -107,9 +108,9 @@ func serverAssignment(meta *metadata.State, m *coordinatorv1.Consumer) (all []*m
 	return all
 }
 
-// positionsOf returns a position for every partition that has a committed offset or an assigned
-// member. It skips topics that no longer exist.
-func positionsOf(meta *metadata.State, members []*multiraftv1.ConsumerGroupMember, committed []*coordinatorv1.Committed) (all []*multiraftv1.ConsumerPosition) {
+// consumerPositions returns a position for every partition that has a committed offset or an
+// assigned member. It skips topics that no longer exist.
+func consumerPositions(meta *metadata.State, members []*multiraftv1.ConsumerGroupMember, committed []*coordinatorv1.Committed) (all []*multiraftv1.ConsumerPosition) {
 	at := map[coordinator.Partition]*multiraftv1.ConsumerPosition{}
 	position := func(p coordinator.Partition) *multiraftv1.ConsumerPosition {
 		topic, ok := meta.Topic(p.Topic)

@@ -22,12 +22,12 @@ func (s *Groups) MeasureLag(_ context.Context, req *multiraftv1.MeasureLagReques
 	if n := len(req.GetQuestions()); n > lag.QuestionsMax {
 		return nil, reason.InvalidField("questions", "the request has %d lag queries, which exceeds the limit of %d", n, lag.QuestionsMax)
 	}
-	resp, err := s.monitor.MeasureHere(req)
+	resp, err := s.lagMonitor.MeasureHere(req)
 	return resp, clientError(s.core, err)
 }
 
 // lagCluster implements [lag.Cluster].
-type lagCluster struct{ *deps }
+type lagCluster struct{ *sharedDeps }
 
 func (s lagCluster) CoordinatedGroups(ctx context.Context, offsetsMax int) (groups []*multiraftv1.DescribeConsumerGroupResponse, left int) {
 	table := s.core.Table()
@@ -41,12 +41,12 @@ func (s lagCluster) CoordinatedGroups(ctx context.Context, offsetsMax int) (grou
 		}
 		surveyed, err := s.describeGroups(ctx, h, offsetsMax)
 		if err != nil {
-			continue // leadership has moved, and the new leader measures these groups
+			continue // another node now leads this coordinator and measures its consumer groups
 		}
 		left += surveyed.Left
 		for _, g := range surveyed.Groups {
 			offsetsMax -= len(g.Committed)
-			groups = append(groups, groupDescription(s.core, g.Description, g.Committed))
+			groups = append(groups, describeConsumerGroup(s.core, g.Description, g.Committed))
 		}
 	}
 	return groups, left
@@ -55,23 +55,23 @@ func (s lagCluster) CoordinatedGroups(ctx context.Context, offsetsMax int) (grou
 func (s lagCluster) describeGroups(ctx context.Context, h *dispatch.Hosted, offsetsMax int) (coordinator.Surveyed, error) {
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
-	return callCoordinator(ctx, s.deps, h, func(reply func(coordinator.Surveyed, error)) coordinator.Request {
+	return callCoordinator(ctx, s.sharedDeps, h, func(reply func(coordinator.Surveyed, error)) coordinator.Request {
 		return &coordinator.Survey{Most: offsetsMax, Reply: reply}
 	})
 }
 
 func (lagCluster) GroupOf(t *dispatch.Table, topic uint64, partition uint32) (raftcore.GroupID, error) {
-	return groupOf(t, topic, partition)
+	return raftGroupOf(t, topic, partition)
 }
 
 func (s lagCluster) ReplicaNodes(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeID {
-	return s.routes.nodesOf(t, g)
+	return s.routes.replicaNodes(t, g)
 }
 
 func (s lagCluster) MeasureAt(ctx context.Context, n raftcore.NodeID, req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
 	return forward[multiraftv1.MeasureLagResponse](access.AsNode(ctx), s.routes, OriginOf(ctx), n, onLossRetry, req)
 }
 
-// ConsumerLag returns the latest measured lag of the groups that this node coordinates, and the
-// number of groups that were left out.
-func (s *Groups) ConsumerLag() (all []lag.TopicLag, left int) { return s.watch.ConsumerLag() }
+// ConsumerLag returns the latest measured lag of the consumer groups that this node coordinates,
+// and the number of groups that were not measured because of the monitoring limit.
+func (s *Groups) ConsumerLag() (all []lag.TopicLag, left int) { return s.lagTracker.ConsumerLag() }

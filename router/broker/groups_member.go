@@ -27,11 +27,11 @@ func (s *Groups) ConsumerHeartbeat(ctx context.Context, req *multiraftv1.Consume
 	if OriginOf(ctx).Hops == 0 {
 		req.Host = guard.Host(ctx)
 	}
-	g, err := s.coordinatorOf(req.GetGroup())
+	g, err := s.coordinatorRaftGroup(req.GetGroup())
 	if err != nil {
 		return nil, err
 	}
-	return atLeader(ctx, s.routes, g, onLossRetry, req,
+	return runAtLeader(ctx, s.routes, g, onLossRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 			return s.heartbeatAsLeader(ctx, h, req)
 		})
@@ -61,9 +61,9 @@ func (s *Groups) heartbeatAsLeader(ctx context.Context, h *dispatch.Hosted, req 
 			reads = append(reads, coordinator.Partition{Topic: t.GetTopicId(), Number: p})
 		}
 	}
-	assigned, err := callCoordinator(ctx, s.deps, h, func(reply func(coordinator.Assigned, error)) coordinator.Request {
+	assigned, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func(coordinator.Assigned, error)) coordinator.Request {
 		return &coordinator.ConsumerHeartbeat{Group: req.GetGroup(), Member: req.GetMemberId(), Epoch: req.GetMemberEpoch(),
-			// Kafka's tools expect the leading slash.
+			// Kafka's tools expect a member's host to start with a slash.
 			ClientID: req.GetClientId(), Host: "/" + req.GetHost(),
 			RebalanceMillis: int64(req.GetReleaseTimeoutMs()), Topics: req.GetTopics(), Owned: reads,
 			Reply: func(a coordinator.Assigned, err error) { reply(a, memberError(err)) }}
@@ -71,7 +71,7 @@ func (s *Groups) heartbeatAsLeader(ctx context.Context, h *dispatch.Hosted, req 
 	if err != nil {
 		return nil, err
 	}
-	resp := &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: assigned.Epoch, HeartbeatIntervalMs: uint32(assigned.IntervalMillis), Reads: groupByTopic(s.core.Table().Meta, assigned.Reads)}
+	resp := &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: assigned.Epoch, HeartbeatIntervalMs: uint32(assigned.IntervalMillis), Reads: partitionsByTopic(s.core.Table().Meta, assigned.Reads)}
 	resp.Committed, err = s.committedOffsets(ctx, h, req.GetGroup(), subtractPartitions(assigned.Reads, reads))
 	return resp, err
 }
@@ -80,7 +80,7 @@ func (s *Groups) heartbeatAsLeader(ctx context.Context, h *dispatch.Hosted, req 
 func memberError(err error) error {
 	switch {
 	case errors.Is(err, coordinator.ErrUnknownMember), errors.Is(err, coordinator.ErrFencedEpoch), errors.Is(err, coordinator.ErrStaleEpoch),
-		// Returned when the group no longer has any member state.
+		// The coordinator returns this error when the consumer group has no member state left.
 		errors.Is(err, coordinator.ErrOldGeneration):
 		return reason.Errorf(reason.ConsumerReplaced, "this member was removed from the consumer group and must rejoin: %v", err)
 	case errors.Is(err, coordinator.ErrOtherProtocol):
@@ -102,9 +102,9 @@ func subtractPartitions(all, some []coordinator.Partition) (rest []coordinator.P
 	return rest
 }
 
-// groupByTopic groups partitions by topic and adds the topic names. Partitions of the same topic
-// must be adjacent in all.
-func groupByTopic(meta *metadata.State, all []coordinator.Partition) (topics []*multiraftv1.PartitionsOfTopic) {
+// partitionsByTopic groups partitions by topic and adds the topic names. The input must list the
+// partitions of each topic consecutively.
+func partitionsByTopic(meta *metadata.State, all []coordinator.Partition) (topics []*multiraftv1.PartitionsOfTopic) {
 	for _, p := range all {
 		if n := len(topics); n == 0 || topics[n-1].GetTopicId() != p.Topic {
 			t, _ := meta.Topic(p.Topic)
@@ -121,8 +121,8 @@ func (s *Groups) committedOffsets(ctx context.Context, h *dispatch.Hosted, group
 	if len(partitions) == 0 {
 		return nil, nil
 	}
-	committed, err := callCoordinator(ctx, s.deps, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
+	committed, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
 		return &coordinator.Fetch{Group: group, Partitions: partitions, Reply: reply}
 	})
-	return positionsOf(s.core.Table().Meta, nil, committed), err
+	return consumerPositions(s.core.Table().Meta, nil, committed), err
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/multiraftd/multiraftd/router/internal/lag"
 )
 
-// inspector collects the state of replicas, from this node and from others.
+// inspector collects the status of replicas on this node and on other nodes.
 type inspector struct {
-	cfg      *Config
-	core     Backend
-	routes   *routes
-	proposer *proposer
-	lag      *lag.Watch
+	cfg        *Config
+	core       Backend
+	routes     *routeFinder
+	proposer   *proposer
+	lagTracker *lag.Watch
 }
 
 func (s *inspector) nodeStatus(ctx context.Context, req *multiraftv1.NodeStatusRequest) *multiraftv1.NodeStatusResponse {
@@ -28,7 +28,7 @@ func (s *inspector) nodeStatus(ctx context.Context, req *multiraftv1.NodeStatusR
 		KafkaClosed: s.cfg.KafkaOpen != nil && !s.cfg.KafkaOpen()}
 	resp.TakesPlaintext = s.cfg.TakesPlaintext
 	resp.Proven = s.cfg.Proven != nil && s.cfg.Proven()
-	if meta := s.statusOf(t, raftcore.MetadataGroup); meta != nil {
+	if meta := s.localReplicaStatus(t, raftcore.MetadataGroup); meta != nil {
 		resp.MetadataApplied = meta.GetApplied()
 	}
 	resp.Hears, resp.Misses = s.peerLiveness()
@@ -36,14 +36,14 @@ func (s *inspector) nodeStatus(ctx context.Context, req *multiraftv1.NodeStatusR
 		resp.Findings = append(resp.Findings, &multiraftv1.HealthReason{What: f.What, Why: f.Why, Try: f.Try})
 	}
 	if len(groups) == 0 {
-		notes, more := s.lag.Notes()
+		notes, more := s.lagTracker.Notes()
 		resp.ConsumerNotes, resp.ConsumerNotesMore = notes, uint32(more)
 		for _, g := range t.Groups() {
 			groups = append(groups, uint64(g))
 		}
 	}
 	for _, g := range groups {
-		st := s.statusOf(t, raftcore.GroupID(g))
+		st := s.localReplicaStatus(t, raftcore.GroupID(g))
 		if st != nil && req.GetDetail() {
 			st = s.withDetail(ctx, st)
 		}
@@ -67,9 +67,9 @@ var diskSpaceLevels = map[actors.SpaceLevel]multiraftv1.DiskSpace{
 	actors.SpaceShort:  multiraftv1.DiskSpace_DISK_SPACE_SHORT,
 }
 
-// statusOf returns the status of the local replica of g, or nil if there is none or it is still
-// opening.
-func (s *inspector) statusOf(t *dispatch.Table, g raftcore.GroupID) *multiraftv1.ReplicaStatus {
+// localReplicaStatus returns the status of the local replica of g, or nil if there is none or it is
+// still opening.
+func (s *inspector) localReplicaStatus(t *dispatch.Table, g raftcore.GroupID) *multiraftv1.ReplicaStatus {
 	h, ok := t.Hosted(g)
 	if !ok {
 		return nil
@@ -87,13 +87,14 @@ func statusProto(st *actors.Status, waiting int) *multiraftv1.ReplicaStatus {
 		Leader: uint64(st.Leader), LastIndex: uint64(st.Last), Commit: uint64(st.Commit), Applied: uint64(st.Applied),
 		HighWatermark: int64(st.HighWatermark), LogStart: int64(st.LogStart), Hash: st.Hash, MachineHash: st.MachineHash, Version: uint32(max(st.Version, raftcore.Version2)),
 		Voters: nodeIDsProto(st.Voters), Learners: nodeIDsProto(st.Learners), Failure: st.Failure, Damage: st.Damage,
-		Joint: st.Joint, Lagging: laggingOf(st), Waits: st.Waits.String(),
+		Joint: st.Joint, Lagging: laggingNodes(st), Waits: st.Waits.String(),
 		RecordBytes: st.Bytes, FirstIndex: uint64(st.FirstIndex), Stalled: st.Stalled, Quiet: st.Quiet, MailboxMessages: uint32(waiting),
 	}
 }
 
-// laggingOf returns the nodes whose replicas have not caught up, according to the leader's status.
-func laggingOf(st *actors.Status) (nodes []uint64) {
+// laggingNodes returns the nodes whose replicas have not caught up, according to the leader's
+// status.
+func laggingNodes(st *actors.Status) (nodes []uint64) {
 	for _, p := range st.Progress {
 		if p.Replica != st.Replica && !p.CaughtUp(st.Commit) {
 			nodes = append(nodes, uint64(p.Node))
@@ -122,8 +123,8 @@ func nodeIDsProto(ids []raftcore.NodeID) []uint64 {
 	return all
 }
 
-// withDetail asks a local replica for its detailed status. It returns st, the published status, if
-// the replica has failed or does not respond before ctx ends.
+// withDetail asks a local replica for its detailed status. It returns st unchanged if the replica
+// has failed or does not respond before ctx ends.
 func (s *inspector) withDetail(ctx context.Context, st *multiraftv1.ReplicaStatus) *multiraftv1.ReplicaStatus {
 	reply := make(chan *actors.Inspection, 1)
 	s.core.Dispatch(dispatch.Routed{Group: raftcore.GroupID(st.GetGroupId()), Msg: &actors.Inspect{Reply: reply}})
@@ -172,8 +173,8 @@ type Standing struct {
 	Bytes      int64
 }
 
-// Standing returns the status summary of the local replica of g, or false if no such replica is
-// running. It does not query other nodes.
+// RaftGroupSummary returns the status summary of the local replica of g, or false if no such
+// replica is running. It does not query other nodes.
 func (s *inspector) Standing(g raftcore.GroupID) (Standing, bool) {
 	h, ok := s.core.Table().Hosted(g)
 	if !ok {
@@ -186,8 +187,8 @@ func (s *inspector) Standing(g raftcore.GroupID) (Standing, bool) {
 	return Standing{g, st.Leader, int64(st.LogStart), int64(st.HighWatermark), st.Bytes}, true
 }
 
-// peerLiveness returns the nodes that have just sent this node a message, and the nodes that it
-// considers dead.
+// peerLiveness returns the nodes from which this node has recently received a message, and the
+// nodes that this node considers dead.
 func (s *inspector) peerLiveness() (reachable, dead []uint64) {
 	live := s.core.Liveness()
 	for _, n := range s.core.Table().Meta.Nodes() {

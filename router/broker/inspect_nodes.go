@@ -20,23 +20,23 @@ const (
 	concurrentQueriesMax = 16
 )
 
-// askNodes queries nodes for the status of the given Raft groups, or of all groups if groups is
-// empty. Nodes that do not respond in time are missing from the result.
-func (s *inspector) askNodes(ctx context.Context, nodes []raftcore.NodeID, groups []uint64) map[raftcore.NodeID]*multiraftv1.NodeStatusResponse {
-	return s.askAll(ctx, nodes, &multiraftv1.NodeStatusRequest{GroupIds: groups})
+// queryRaftGroupStatus queries nodes for the status of the given Raft groups, or of all groups if
+// groups is empty. Nodes that do not respond in time are missing from the result.
+func (s *inspector) queryRaftGroupStatus(ctx context.Context, nodes []raftcore.NodeID, groups []uint64) map[raftcore.NodeID]*multiraftv1.NodeStatusResponse {
+	return s.queryStatusWithRelay(ctx, nodes, &multiraftv1.NodeStatusRequest{GroupIds: groups})
 }
 
-// askAll sends req to each node. It retries unresponsive nodes through other nodes that are in
-// contact with them.
-func (s *inspector) askAll(ctx context.Context, nodes []raftcore.NodeID, req *multiraftv1.NodeStatusRequest) map[raftcore.NodeID]*multiraftv1.NodeStatusResponse {
-	responses := s.askEach(ctx, nodes, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
-		return s.askNode(ctx, n, req)
+// queryStatusWithRelay sends req to each node. If a node does not respond, the request is relayed
+// through another node that can reach it.
+func (s *inspector) queryStatusWithRelay(ctx context.Context, nodes []raftcore.NodeID, req *multiraftv1.NodeStatusRequest) map[raftcore.NodeID]*multiraftv1.NodeStatusResponse {
+	responses := s.queryConcurrently(ctx, nodes, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
+		return s.queryNodeStatus(ctx, n, req)
 	})
-	s.askIndirectly(ctx, responses, nodes, req)
+	s.retryViaRelay(ctx, responses, nodes, req)
 	return responses
 }
 
-func (s *inspector) askEach(ctx context.Context, nodes []raftcore.NodeID, ask func(context.Context, raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error)) map[raftcore.NodeID]*multiraftv1.NodeStatusResponse {
+func (s *inspector) queryConcurrently(ctx context.Context, nodes []raftcore.NodeID, ask func(context.Context, raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error)) map[raftcore.NodeID]*multiraftv1.NodeStatusResponse {
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
 	var mu sync.Mutex
@@ -48,7 +48,7 @@ func (s *inspector) askEach(ctx context.Context, nodes []raftcore.NodeID, ask fu
 			slots <- struct{}{}
 			defer func() { <-slots }()
 			resp, err := ask(ctx, n)
-			// Another node may have taken over the address.
+			// Check the node ID, because another node may have taken over the address.
 			if err != nil || raftcore.NodeID(resp.GetNodeId()) != n {
 				return
 			}
@@ -61,7 +61,7 @@ func (s *inspector) askEach(ctx context.Context, nodes []raftcore.NodeID, ask fu
 	return responses
 }
 
-func (s *inspector) askNode(ctx context.Context, n raftcore.NodeID, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
+func (s *inspector) queryNodeStatus(ctx context.Context, n raftcore.NodeID, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
 	if n == s.core.Node() {
 		return s.nodeStatus(ctx, req), nil
 	}
@@ -73,13 +73,13 @@ func (s *inspector) askNode(ctx context.Context, n raftcore.NodeID, req *multira
 func (s *inspector) relayStatus(ctx context.Context, n raftcore.NodeID, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
 	own := proto.CloneOf(req)
 	own.NodeId = 0
-	resp, err := s.askNode(ctx, n, own)
+	resp, err := s.queryNodeStatus(ctx, n, own)
 	return resp, clientError(s.core, err)
 }
 
-// askIndirectly queries each node that has not responded through a node that has responded and is
-// in contact with it. It adds the results to responses.
-func (s *inspector) askIndirectly(ctx context.Context, responses map[raftcore.NodeID]*multiraftv1.NodeStatusResponse, nodes []raftcore.NodeID, req *multiraftv1.NodeStatusRequest) {
+// retryViaRelay repeats the status query for each node that is missing from responses, and adds the
+// results. It relays the query through a node that did respond and can reach the missing node.
+func (s *inspector) retryViaRelay(ctx context.Context, responses map[raftcore.NodeID]*multiraftv1.NodeStatusResponse, nodes []raftcore.NodeID, req *multiraftv1.NodeStatusRequest) {
 	through := map[raftcore.NodeID]raftcore.NodeID{}
 	var unanswered []raftcore.NodeID
 	for _, n := range nodes {
@@ -97,17 +97,17 @@ func (s *inspector) askIndirectly(ctx context.Context, responses map[raftcore.No
 	if len(unanswered) == 0 {
 		return
 	}
-	for n, resp := range s.askEach(ctx, unanswered, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
+	for n, resp := range s.queryConcurrently(ctx, unanswered, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
 		other := proto.CloneOf(req)
 		other.NodeId = uint64(n)
-		return s.askNode(ctx, through[n], other)
+		return s.queryNodeStatus(ctx, through[n], other)
 	}) {
 		responses[n] = resp
 	}
 }
 
-// clusterView asks every node for its status, directly or through another node.
-func (s *inspector) clusterView(ctx context.Context) *health.ClusterView {
+// collectClusterView asks every node for its status, directly or through another node.
+func (s *inspector) collectClusterView(ctx context.Context) *health.ClusterView {
 	t, self, version := s.core.Table(), s.core.Node(), s.core.Version()
 	all, alive := []raftcore.NodeID{self}, []raftcore.NodeID{self}
 	for _, n := range t.Meta.Nodes() {
@@ -121,12 +121,12 @@ func (s *inspector) clusterView(ctx context.Context) *health.ClusterView {
 		}
 	}
 	everything := new(multiraftv1.NodeStatusRequest)
-	responses := s.askEach(ctx, alive, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
-		return s.askNode(ctx, n, everything)
+	responses := s.queryConcurrently(ctx, alive, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
+		return s.queryNodeStatus(ctx, n, everything)
 	})
-	s.askIndirectly(ctx, responses, all, everything)
+	s.retryViaRelay(ctx, responses, all, everything)
 	return health.NewClusterView(health.Input{
 		Self: self, Meta: t.Meta, Version: version, Nodes: all, Responses: responses,
-		ReplicaNodes: func(g raftcore.GroupID) []raftcore.NodeID { return s.routes.nodesOf(t, g) },
+		ReplicaNodes: func(g raftcore.GroupID) []raftcore.NodeID { return s.routes.replicaNodes(t, g) },
 	})
 }

@@ -18,16 +18,16 @@ import (
 // queries other nodes, unless the request was itself forwarded.
 func (s *inspector) partitionInfos(ctx context.Context, topic *metav1.Topic, partitions []uint32) []*multiraftv1.PartitionInfo {
 	unknown := map[uint64]*multiraftv1.PartitionInfo{}
-	infos := s.localInfos(topic, partitions, unknown)
+	infos := s.localPartitionInfos(topic, partitions, unknown)
 	if OriginOf(ctx).Hops == 0 {
-		s.learnLeaders(ctx, s.core.Table(), unknown)
+		s.fetchRemoteLeaders(ctx, s.core.Table(), unknown)
 	}
 	return infos
 }
 
-// localInfos describes partitions from local state. It adds the partitions that have no running
-// local replica to unknown, keyed by Raft group ID.
-func (s *inspector) localInfos(topic *metav1.Topic, partitions []uint32, unknown map[uint64]*multiraftv1.PartitionInfo) []*multiraftv1.PartitionInfo {
+// localPartitionInfos describes partitions from local state. It adds the partitions that have no
+// running local replica to unknown, keyed by Raft group ID.
+func (s *inspector) localPartitionInfos(topic *metav1.Topic, partitions []uint32, unknown map[uint64]*multiraftv1.PartitionInfo) []*multiraftv1.PartitionInfo {
 	infos := make([]*multiraftv1.PartitionInfo, len(partitions))
 	t := s.core.Table()
 	for i, p := range partitions {
@@ -37,8 +37,8 @@ func (s *inspector) localInfos(topic *metav1.Topic, partitions []uint32, unknown
 		for _, m := range group.Current {
 			infos[i].Replicas = append(infos[i].Replicas, uint64(m.Node))
 		}
-		if st := s.statusOf(t, raftcore.GroupID(placed.GetGroupId())); st != nil && st.GetFailure() == "" {
-			mergeStatus(infos[i], st) // if this replica knows no leader, the others are unlikely to
+		if st := s.localReplicaStatus(t, raftcore.GroupID(placed.GetGroupId())); st != nil && st.GetFailure() == "" {
+			mergeStatus(infos[i], st) // other replicas are unlikely to know more
 		} else {
 			unknown[placed.GetGroupId()] = infos[i]
 		}
@@ -59,9 +59,9 @@ func mergeStatus(info *multiraftv1.PartitionInfo, st *multiraftv1.ReplicaStatus)
 	}
 }
 
-// learnLeaders fills in the entries of unknown by querying the other nodes that have replicas of
-// those groups.
-func (s *inspector) learnLeaders(ctx context.Context, t *dispatch.Table, unknown map[uint64]*multiraftv1.PartitionInfo) {
+// fetchRemoteLeaders fills in the leader and offsets of each partition in unknown, by querying the
+// other nodes that have a replica of the partition.
+func (s *inspector) fetchRemoteLeaders(ctx context.Context, t *dispatch.Table, unknown map[uint64]*multiraftv1.PartitionInfo) {
 	if len(unknown) == 0 {
 		return
 	}
@@ -77,7 +77,7 @@ func (s *inspector) learnLeaders(ctx context.Context, t *dispatch.Table, unknown
 	}
 	slices.Sort(groups)
 	slices.Sort(nodes)
-	for _, status := range s.askNodes(ctx, slices.Compact(nodes), groups) {
+	for _, status := range s.queryRaftGroupStatus(ctx, slices.Compact(nodes), groups) {
 		for _, st := range status.GetReplicas() {
 			if info := unknown[st.GetGroupId()]; info != nil && st.GetLeader() != 0 {
 				mergeStatus(info, st)
@@ -86,9 +86,10 @@ func (s *inspector) learnLeaders(ctx context.Context, t *dispatch.Table, unknown
 	}
 }
 
-// confirmBounds fills in the linearizable log bounds of partitions. It uses ReadIndex for
-// partitions that this node leads, and sends one request to each other leader node. If renew is
-// true, the leaders also reload the topic's settings. The call fails if any partition fails.
+// confirmBounds fills in each partition's linearizable log start offset and high watermark. It runs
+// ReadIndex on the partitions that this node leads, and sends one request to each other leader. If
+// renew is true, the leaders also reload the topic's settings. The call fails if any partition
+// fails.
 func (s *inspector) confirmBounds(ctx context.Context, topic *metav1.Topic, infos []*multiraftv1.PartitionInfo, renew bool) error {
 	var here []*multiraftv1.PartitionInfo
 	elsewhere := map[raftcore.NodeID][]*multiraftv1.PartitionInfo{}
@@ -126,9 +127,9 @@ func (s *inspector) confirmLocalBounds(ctx context.Context, infos []*multiraftv1
 	for i, info := range infos {
 		groups[i] = raftcore.GroupID(info.GetGroupId())
 	}
-	ends, err := s.proposer.readEnds(ctx, renew, groups...)
+	ends, err := s.proposer.readIndexBounds(ctx, renew, groups...)
 	for i, b := range ends {
-		infos[i].HighWatermark, infos[i].LogStart, infos[i].Term = int64(b.high), int64(b.start), b.term
+		infos[i].HighWatermark, infos[i].LogStart, infos[i].Term = int64(b.highWatermark), int64(b.start), b.term
 	}
 	return err
 }

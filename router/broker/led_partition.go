@@ -20,12 +20,12 @@ type Led struct {
 	reader    *Reader
 	appender  *Appender
 	hosted    *dispatch.Hosted
-	topic     uint64
+	topicID   uint64
 	partition uint32
 	// Term is the Raft term of the leader, which Kafka calls the leader epoch.
 	Term uint64
 
-	confirmed *logBounds // result of a ReadIndex made after this lookup; nil until needed
+	confirmedBounds *logBounds // result of the ReadIndex for this handle; nil until first needed
 }
 
 // Led looks up a partition. It returns an error unless this node is the partition's leader.
@@ -35,16 +35,16 @@ func (d *Direct) Led(topic string, number int32) (*Led, error) {
 		return nil, err
 	}
 	table := d.Table()
-	// A negative number wraps around and is rejected as too large.
-	g, err := groupOf(table, t.GetTopicId(), uint32(number))
+	// A negative partition number becomes a huge uint32, which the lookup rejects.
+	g, err := raftGroupOf(table, t.GetTopicId(), uint32(number))
 	if err != nil {
 		return nil, err
 	}
-	r, err := d.deps.routes.leaderOf(table, g, Origin{NoForward: true})
+	r, err := d.deps.routes.findLeader(table, g, Origin{NoForward: true})
 	if err != nil {
 		return nil, err
 	}
-	return &Led{reader: d.broker.Reader, appender: d.broker.Appender, hosted: r.Here, topic: t.GetTopicId(), partition: uint32(number), Term: r.Here.Board.Load().Term}, nil
+	return &Led{reader: d.broker.Reader, appender: d.broker.Appender, hosted: r.Here, topicID: t.GetTopicId(), partition: uint32(number), Term: r.Here.Board.Load().Term}, nil
 }
 
 // Appending is an admitted append whose result is pending.
@@ -54,12 +54,13 @@ type Appending struct {
 	result flow.Awaited
 }
 
-// Append admits a batch, and waits only while the node is overloaded. Appends to one partition are
-// stored in the order of these calls. The batch belongs to the replica from then on.
+// Append submits a batch without waiting for its commit, and blocks only while the node is
+// overloaded. Appends to one partition are stored in the order of these calls. The caller must not
+// use batch afterward.
 func (l *Led) Append(ctx context.Context, batch []byte) (*Appending, error) {
 	a := &Appending{led: l, result: make(flow.Awaited, 1)}
 	a.state.To, a.state.Hosted = a.result, l.hosted
-	if err := l.appender.admit(ctx, &a.state, l.item(batch), blockOverloaded, time.Time{}); err != nil {
+	if err := l.appender.admit(ctx, &a.state, l.newAppendItem(batch), blockOverloaded, time.Time{}); err != nil {
 		a.state.Span.Fail(err)
 		a.state.Span.End()
 		return nil, l.countFailure(err)
@@ -67,8 +68,8 @@ func (l *Led) Append(ctx context.Context, batch []byte) (*Appending, error) {
 	return a, nil
 }
 
-func (l *Led) item(batch []byte) *multiraftv1.AppendItem {
-	return &multiraftv1.AppendItem{TopicId: l.topic, Partition: l.partition, Content: &multiraftv1.AppendItem_Batch{Batch: batch}}
+func (l *Led) newAppendItem(batch []byte) *multiraftv1.AppendItem {
+	return &multiraftv1.AppendItem{TopicId: l.topicID, Partition: l.partition, Content: &multiraftv1.AppendItem_Batch{Batch: batch}}
 }
 
 // countFailure converts a non-nil err to a client error and counts it as a rejected append.
@@ -90,7 +91,7 @@ func (a *Appending) Wait(ctx context.Context) (*multiraftv1.Receipt, error) {
 }
 
 func (a *Appending) wait(ctx context.Context) (*multiraftv1.Receipt, error) {
-	res, err := a.led.reader.proposer.await(ctx, a.result)
+	res, err := a.led.reader.proposer.awaitResult(ctx, a.result)
 	if ctx.Err() != nil && err != nil {
 		err = actors.ErrOutcomeUnknown
 	}
@@ -99,7 +100,7 @@ func (a *Appending) wait(ctx context.Context) (*multiraftv1.Receipt, error) {
 	}
 	receipt, err := a.state.Receipt(a.led.partition, res)
 	if err == nil && res.Settled != 0 {
-		a.led.reader.cfg.Counters.Append.Observe(res.Settled - a.state.admittedAt)
+		a.led.reader.cfg.Counters.Append.Observe(res.Settled - a.state.admittedAtNanos)
 	}
 	return receipt, a.led.countFailure(err)
 }
@@ -111,29 +112,30 @@ func (l *Led) Read(ctx context.Context, from raftcore.Offset, bytes int) (Record
 	if err != nil {
 		return Records{}, err
 	}
-	r.next, r.bytesMax = from, bytes
+	r.nextOffset, r.chunkBytesMax = from, bytes
 	c, err := r.readChunk()
 	if err != nil || len(c.Batches) > 0 {
 		return c, clientError(l.reader.core, err)
 	}
 	b, err := r.localBounds()
 	if err == nil {
-		b.high, err = l.checkOffset(ctx, from, b)
+		b.highWatermark, err = l.checkOffset(ctx, from, b)
 	}
-	return Records{Chunk: partition.Chunk{Next: from, HighWatermark: b.high, LogStart: b.start}}, clientError(l.reader.core, err)
+	return Records{Chunk: partition.Chunk{Next: from, HighWatermark: b.highWatermark, LogStart: b.start}}, clientError(l.reader.core, err)
 }
 
-// checkOffset validates an offset against the stored bounds, and against the confirmed ones if it
-// is beyond them. It returns the best high watermark that it knows.
+// checkOffset validates a fetch offset against the log bounds in the local store. If the offset is
+// above them, it runs ReadIndex and checks again. It returns the larger of the high watermarks that
+// it has seen.
 func (l *Led) checkOffset(ctx context.Context, offset raftcore.Offset, stored logBounds) (raftcore.Offset, error) {
-	if err := partition.CheckOffset(offset, stored.start, stored.high, partition.Unconfirmed); !errors.Is(err, partition.ErrUnconfirmed) {
-		return stored.high, err
+	if err := partition.CheckOffset(offset, stored.start, stored.highWatermark, partition.Unconfirmed); !errors.Is(err, partition.ErrUnconfirmed) {
+		return stored.highWatermark, err
 	}
 	l.reader.proposer.confirmLeaders(ctx, l)
-	if l.confirmed.err != nil {
-		return stored.high, l.confirmed.err
+	if l.confirmedBounds.err != nil {
+		return stored.highWatermark, l.confirmedBounds.err
 	}
-	return max(stored.high, l.confirmed.high), partition.CheckOffset(offset, stored.start, stored.high, l.confirmed.high)
+	return max(stored.highWatermark, l.confirmedBounds.highWatermark), partition.CheckOffset(offset, stored.start, stored.highWatermark, l.confirmedBounds.highWatermark)
 }
 
 // Bounds returns the log start offset and the high watermark from the local store. They may briefly
@@ -144,7 +146,7 @@ func (l *Led) Bounds(ctx context.Context) (start, high raftcore.Offset, err erro
 		return 0, 0, err
 	}
 	b, err := r.localBounds()
-	return b.start, b.high, clientError(l.reader.core, err)
+	return b.start, b.highWatermark, clientError(l.reader.core, err)
 }
 
 // newCursor returns a cursor for the partition. It fails until the leader has applied an entry from
@@ -153,7 +155,7 @@ func (l *Led) newCursor(ctx context.Context) (*readCursor, error) {
 	if st := l.hosted.Board.Load(); st.AppliedTerm != st.Term {
 		return nil, reason.Errorf(reason.NoLeader, "the leader of Raft group %d was just elected and is not ready yet", l.hosted.Group)
 	}
-	return &readCursor{reader: l.reader, ctx: ctx, hosted: l.hosted, partition: l.partition, end: -1}, nil
+	return &readCursor{reader: l.reader, ctx: ctx, hosted: l.hosted, partition: l.partition, endOffset: -1}, nil
 }
 
 // FetchedBy records that a consumer is fetching from the given offset. The lag monitor uses this to

@@ -12,32 +12,31 @@ import (
 )
 
 const (
-	// indexTimeMax limits how long one timestamp lookup spends indexing old records, because other
-	// requests queue behind it. A retry continues with the next records, but librdkafka retries
-	// only twice.
+	// indexTimeMax limits how long one timestamp lookup spends building the time index for old
+	// records, because other requests queue behind the lookup. A retried lookup continues the work,
+	// but librdkafka retries only twice.
 	indexTimeMax = 5 * time.Second
 	// storePollInterval is how often proposeAndAwait checks whether its entry is visible in the
-	// store. That normally takes one write.
+	// store. The entry normally appears after a single store write.
 	storePollInterval = time.Millisecond
 )
 
-// indexSlot is a process-wide semaphore that lets one partition at a time index its old records,
-// because indexing loads the disk.
-var indexSlot = make(chan struct{}, 1)
+// timeIndexSemaphore is a process-wide semaphore that lets one partition at a time index its old
+// records, because indexing loads the disk.
+var timeIndexSemaphore = make(chan struct{}, 1)
 
-// HighWatermark is a placeholder offset that stands for the offset after the last record.
+// OffsetHighWatermark is a special offset value that means the offset after the last record.
 const HighWatermark = -1
 
-// newCurrentCursor is newCursor for responses that depend on the end of the log. It confirms
-// leadership first, so its views contain every record that was acknowledged before the call. A
-// deposed leader could not guarantee that.
-func (l *Led) newCurrentCursor(ctx context.Context) (*readCursor, error) {
+// newLinearizableCursor returns a cursor that sees every record that was acknowledged before the
+// call. It runs ReadIndex first, because a deposed leader could be missing such records.
+func (l *Led) newLinearizableCursor(ctx context.Context) (*readCursor, error) {
 	r, err := l.newCursor(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if l.reader.proposer.confirmLeaders(ctx, l); l.confirmed.err != nil {
-		return nil, l.confirmed.err
+	if l.reader.proposer.confirmLeaders(ctx, l); l.confirmedBounds.err != nil {
+		return nil, l.confirmedBounds.err
 	}
 	return r, r.awaitReadable(actors.AllApplied)
 }
@@ -45,12 +44,12 @@ func (l *Led) newCurrentCursor(ctx context.Context) (*readCursor, error) {
 // CurrentBounds returns the log start offset and the high watermark, including every append that
 // was acknowledged before the call.
 func (l *Led) CurrentBounds(ctx context.Context) (start, high raftcore.Offset, err error) {
-	r, err := l.newCurrentCursor(ctx)
+	r, err := l.newLinearizableCursor(ctx)
 	if err != nil {
 		return 0, 0, clientError(l.reader.core, err)
 	}
 	b, err := r.localBounds()
-	return b.start, b.high, clientError(l.reader.core, err)
+	return b.start, b.highWatermark, clientError(l.reader.core, err)
 }
 
 // FirstSince returns the first record whose timestamp is at least millis, or false if there is
@@ -62,14 +61,14 @@ func (l *Led) FirstSince(ctx context.Context, millis int64) (partition.Timed, bo
 	})
 }
 
-// Latest returns the first record that has the largest timestamp. Its errors are those of
-// FirstSince.
+// Latest returns the first record that has the largest timestamp. It fails with the retriable
+// partition.ErrNotSummedUp while old records are still being indexed.
 func (l *Led) Latest(ctx context.Context) (partition.Timed, bool, error) {
 	return l.findByTime(ctx, partition.Latest)
 }
 
 func (l *Led) findByTime(ctx context.Context, look func(store.View, []byte, partition.Source) (partition.Timed, bool, error)) (t partition.Timed, ok bool, err error) {
-	r, err := l.newCurrentCursor(ctx)
+	r, err := l.newLinearizableCursor(ctx)
 	if err != nil {
 		return t, false, clientError(l.reader.core, err)
 	}
@@ -92,12 +91,12 @@ func (l *Led) findByTime(ctx context.Context, look func(store.View, []byte, part
 	}
 }
 
-// indexNextBlock reads a block of records that have no time index yet and replicates their maximum
-// timestamp. It stops early when the budget context ends.
+// indexNextBlock reads a block of records that have no time index yet, and proposes their maximum
+// timestamp as an index entry. It stops early when the budget context ends.
 func (l *Led) indexNextBlock(ctx, budget context.Context, r *readCursor) error {
 	select {
-	case indexSlot <- struct{}{}:
-		defer func() { <-indexSlot }()
+	case timeIndexSemaphore <- struct{}{}:
+		defer func() { <-timeIndexSemaphore }()
 	case <-budget.Done():
 		return nil
 	}
@@ -143,18 +142,18 @@ func (l *Led) proposeAndAwait(ctx context.Context, r *readCursor, payload []byte
 }
 
 // DeleteRecords deletes the records before an offset on all replicas and returns the new log start
-// offset. Pass HighWatermark to delete all records.
+// offset. Pass OffsetHighWatermark to delete all records.
 func (l *Led) DeleteRecords(ctx context.Context, before raftcore.Offset) (raftcore.Offset, error) {
 	start, err := l.deleteRecords(ctx, before)
 	return start, clientError(l.reader.core, err)
 }
 
 func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftcore.Offset, error) {
-	ends, err := l.reader.proposer.readEnds(ctx, false, l.hosted.Group)
+	ends, err := l.reader.proposer.readIndexBounds(ctx, false, l.hosted.Group)
 	if err != nil {
 		return 0, err
 	}
-	start, high := ends[0].start, ends[0].high
+	start, high := ends[0].start, ends[0].highWatermark
 	if before == HighWatermark {
 		before = high
 	}
@@ -163,7 +162,7 @@ func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 	}
 	r, err := l.newCursor(ctx)
 	if err == nil {
-		r.knownEnd = high
+		r.knownHighWatermark = high
 		err = r.awaitReadable(before - 1)
 	}
 	if err != nil || before <= start {
@@ -182,10 +181,11 @@ func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 	return o.Offset, err
 }
 
-// EpochEnd returns the end offset of the records written in the given term or earlier, and the
-// latest such term that has records. last is 0 if there are no such records.
+// EpochEnd returns the end offset of a leader epoch (Raft term), as in Kafka's
+// OffsetForLeaderEpoch. last is the latest term, up to the given one, that has records. It is 0 if
+// there is no such term.
 func (l *Led) EpochEnd(ctx context.Context, term uint64) (last uint64, end raftcore.Offset, err error) {
-	r, err := l.newCurrentCursor(ctx)
+	r, err := l.newLinearizableCursor(ctx)
 	if err == nil {
 		err = r.withEntries(func(v store.View, prefix []byte, src partition.Source) (err error) {
 			last, end, err = partition.EpochEnd(v, prefix, src, term)

@@ -13,8 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// Nodes registers, adds, drains and removes nodes, and finalizes upgrades.
-type Nodes struct{ *deps }
+// NodeAdmin registers, adds, drains and removes nodes, and finalizes upgrades.
+type Nodes struct{ *sharedDeps }
 
 // KafkaAddrsMax limits the number of Kafka addresses that a node may advertise.
 const KafkaAddrsMax = 16
@@ -32,9 +32,9 @@ func (s *Nodes) RegisterNode(ctx context.Context, req *multiraftv1.RegisterNodeR
 	if err := checkRegistration(node, req.GetEarlierBootIds()); err != nil {
 		return nil, clientError(s.core, err)
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
+	return runAtLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.RegisterNodeResponse, error) {
-			_, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: node, EarlierBootIds: req.GetEarlierBootIds()}}})
+			_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: node, EarlierBootIds: req.GetEarlierBootIds()}}})
 			return &multiraftv1.RegisterNodeResponse{}, err
 		})
 }
@@ -89,7 +89,7 @@ func (s *Nodes) JoinNode(ctx context.Context, req *multiraftv1.JoinNodeRequest) 
 	if err := metadata.ValidateStore(joiningNode(req)); err != nil {
 		return nil, clientError(s.core, err)
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
+	return runAtLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.JoinNodeResponse, error) {
 			return s.joinAsLeader(ctx, h, req)
 		})
@@ -103,10 +103,10 @@ func (s *Nodes) joinAsLeader(ctx context.Context, h *dispatch.Hosted, req *multi
 	if _, ok := s.core.Table().Meta.Node(s.core.Node()); !ok {
 		return nil, reason.Errorf(reason.NoLeader, "cannot add a node yet: the metadata leader is still starting and has not registered its own addresses; retry shortly")
 	}
-	if err := s.recordVoters(ctx, h); err != nil {
+	if err := s.recordMetadataVoters(ctx, h); err != nil {
 		return nil, err
 	}
-	o, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: joiningNode(req)}}})
+	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: joiningNode(req)}}})
 	if err != nil {
 		return nil, err
 	}
@@ -121,9 +121,10 @@ func (s *Nodes) joinAsLeader(ctx context.Context, h *dispatch.Hosted, req *multi
 	return resp, nil
 }
 
-// recordVoters writes the metadata group's current voters to the metadata, unless they are already
-// recorded. The controller also does this, but may not have run yet.
-func (s *Nodes) recordVoters(ctx context.Context, h *dispatch.Hosted) error {
+// recordMetadataVoters stores the metadata Raft group's current voters in the cluster metadata,
+// unless they are already stored. The placement controller also does this, but may not have run
+// yet.
+func (s *Nodes) recordMetadataVoters(ctx context.Context, h *dispatch.Hosted) error {
 	if _, ok := s.core.Table().Meta.Target(raftcore.MetadataGroup); ok {
 		return nil
 	}
@@ -131,7 +132,7 @@ func (s *Nodes) recordVoters(ctx context.Context, h *dispatch.Hosted) error {
 	if st == nil || st.Joint || len(st.Voters) == 0 {
 		return reason.Errorf(reason.NoLeader, "cannot add or remove a node yet: the voters of the metadata Raft group are changing or not known yet; retry shortly")
 	}
-	_, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{
+	_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{
 		GroupId: uint64(raftcore.MetadataGroup), Voters: nodeIDsProto(st.Voters)}}})
 	return err
 }
@@ -147,7 +148,7 @@ func (s *Nodes) DrainNode(ctx context.Context, req *multiraftv1.DrainNodeRequest
 	if req.GetNodeId() == 0 {
 		return nil, reason.InvalidField("node_id", "this field is required")
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
+	return runAtLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DrainNodeResponse, error) {
 			return s.drainAsLeader(ctx, h, req)
 		})
@@ -161,7 +162,7 @@ func (s *Nodes) drainAsLeader(ctx context.Context, h *dispatch.Hosted, req *mult
 	// Clients repeat the request to poll for progress, so propose only if the state changes.
 	n, known := s.core.Table().Meta.Node(raftcore.NodeID(req.GetNodeId()))
 	if !known || n.GetState() != want {
-		if _, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{
+		if _, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{
 			NodeId: req.GetNodeId(), State: want}}}); err != nil {
 			return nil, err
 		}
@@ -181,11 +182,11 @@ func (s *Nodes) drainProgress(ctx context.Context, n raftcore.NodeID) *multiraft
 	t, _ := meta.Target(raftcore.MetadataGroup)
 	h, hosted := s.core.Table().Hosted(raftcore.MetadataGroup)
 	resp.Votes = slices.Contains(t.Nodes(), n)
-	if hosted && h.Board.Load() != nil { // check the actual voters as well as the target
+	if hosted && h.Board.Load() != nil { // check the current voters as well as the desired ones
 		resp.Votes = resp.Votes || slices.Contains(h.Board.Load().Voters, n) || h.Board.Load().Joint
 	}
 	if s.core.Liveness().Alive(n) {
-		for _, st := range s.inspector.askNodes(ctx, []raftcore.NodeID{n}, nil)[n].GetReplicas() {
+		for _, st := range s.inspector.queryRaftGroupStatus(ctx, []raftcore.NodeID{n}, nil)[n].GetReplicas() {
 			if st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER {
 				resp.LeadersLeft++
 			}
@@ -211,12 +212,12 @@ func (s *Nodes) RemoveNode(ctx context.Context, req *multiraftv1.RemoveNodeReque
 	if req.GetNodeId() == 0 {
 		return nil, reason.InvalidField("node_id", "this field is required")
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
+	return runAtLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.RemoveNodeResponse, error) {
-			if err := s.recordVoters(ctx, h); err != nil {
+			if err := s.recordMetadataVoters(ctx, h); err != nil {
 				return nil, err
 			}
-			_, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{
+			_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{
 				NodeId: req.GetNodeId(), Force: req.GetForce(), Forget: true}}})
 			return &multiraftv1.RemoveNodeResponse{}, err
 		})

@@ -16,8 +16,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// Placement moves replicas and leadership between nodes.
-type Placement struct{ *deps }
+// PlacementAdmin moves replicas and leadership between nodes.
+type Placement struct{ *sharedDeps }
 
 // MovePartition starts a partition move, reports its progress, or cancels it.
 func (s *Placement) MovePartition(ctx context.Context, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
@@ -28,7 +28,8 @@ func (s *Placement) MovePartition(ctx context.Context, req *multiraftv1.MovePart
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
 	switch n := len(req.GetNodes()); {
-	// A leader on an older build would ignore cancel and start the move.
+	// Reject this combination, because an older leader would ignore the cancel flag and start a
+	// move.
 	case req.GetCancel() && (n > 0 || req.GetTargetId() != 0):
 		return nil, reason.InvalidField("cancel", "a request to cancel a partition move must not set the \"nodes\" or \"target_id\" field")
 	case !req.GetCancel() && n == 0 && req.GetTargetId() == 0:
@@ -36,7 +37,7 @@ func (s *Placement) MovePartition(ctx context.Context, req *multiraftv1.MovePart
 	case n > metadata.ReplicasMax:
 		return nil, reason.InvalidField("nodes", "the move request lists %d nodes, which exceeds the limit of %d", n, metadata.ReplicasMax)
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
+	return runAtLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.MovePartitionResponse, error) {
 			return s.moveAsLeader(ctx, h, req)
 		})
@@ -59,10 +60,10 @@ func (s *Placement) moveAsLeader(ctx context.Context, h *dispatch.Hosted, req *m
 				return s.moveProgress(ctx, g, latest), nil
 			}
 		}
-		if id, err = s.setTarget(ctx, h, req, target); err != nil {
+		if id, err = s.proposeTargetReplicas(ctx, h, req, target); err != nil {
 			return nil, err
 		}
-		if !s.awaitTarget(ctx, g, id) {
+		if !s.awaitTargetApplied(ctx, g, id) {
 			return &multiraftv1.MovePartitionResponse{TargetId: id}, nil
 		}
 	}
@@ -79,12 +80,12 @@ func (s *Placement) checkMove(g raftcore.GroupID, nodes []uint64) error {
 	return err
 }
 
-// rollbackTarget returns the target that cancels a move: the group's nodes before the move began.
-// It returns nil if the group is not moving.
+// rollbackTarget returns the command that cancels a move, by setting the target replica set back to
+// the original nodes. It returns nil if Raft group g is not moving.
 //
-// The rollback steps depend on the move's progress. A learner is dropped. A joint configuration
-// must first complete its change to the new voters, and the removed nodes then return as learners.
-// Their data is kept until a target is reached.
+// A new replica that is still a learner is simply dropped. If the group is already in joint
+// consensus, it first completes the change, and the original nodes then rejoin as learners. They
+// keep their data until the group reaches a target replica set.
 func (s *Placement) rollbackTarget(g raftcore.GroupID) *metav1.SetTarget {
 	group, _ := s.core.Table().Meta.Group(g)
 	if !group.Moving {
@@ -97,8 +98,8 @@ func (s *Placement) rollbackTarget(g raftcore.GroupID) *metav1.SetTarget {
 	return t
 }
 
-func (s *Placement) setTarget(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest, t *metav1.SetTarget) (id uint64, err error) {
-	o, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}})
+func (s *Placement) proposeTargetReplicas(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest, t *metav1.SetTarget) (id uint64, err error) {
+	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}})
 	var open *metadata.TargetOpenError
 	if errors.As(err, &open) {
 		return 0, reason.Errorf(reason.MoveUnderWay, "partition %d of topic %s is already moving to nodes %v; wait for the move to finish, or cancel it with mrctl partition move %s %d --cancel",
@@ -114,8 +115,9 @@ func (s *Placement) setTarget(ctx context.Context, h *dispatch.Hosted, req *mult
 	return target.ID, nil
 }
 
-// awaitTarget waits until the placement target with the given ID is visible in the local metadata.
-func (s *Placement) awaitTarget(ctx context.Context, g raftcore.GroupID, id uint64) bool {
+// awaitTargetApplied waits until the local metadata contains the move (target replica set) with the
+// given ID.
+func (s *Placement) awaitTargetApplied(ctx context.Context, g raftcore.GroupID, id uint64) bool {
 	return s.calls.Poll(ctx, func() bool {
 		latest, ok := s.core.Table().Meta.LatestTarget(g)
 		return !ok || latest >= id
@@ -151,7 +153,7 @@ func (s *Placement) moveProgress(ctx context.Context, g raftcore.GroupID, id uin
 		}
 	}
 	var leader *multiraftv1.ReplicaStatus
-	for _, status := range s.inspector.askNodes(ctx, nodes, []uint64{uint64(g)}) {
+	for _, status := range s.inspector.queryRaftGroupStatus(ctx, nodes, []uint64{uint64(g)}) {
 		for _, st := range status.GetReplicas() {
 			if st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER && st.GetTerm() >= leader.GetTerm() {
 				leader = st
@@ -184,7 +186,7 @@ func (s *Placement) TransferLeader(ctx context.Context, req *multiraftv1.Transfe
 	if err != nil {
 		return nil, clientError(s.core, err)
 	}
-	return atLeader(ctx, s.routes, g, onLossUnknown, req,
+	return runAtLeader(ctx, s.routes, g, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.TransferLeaderResponse, error) {
 			to, err := s.transferAsLeader(ctx, h, raftcore.NodeID(req.GetNodeId()))
 			return &multiraftv1.TransferLeaderResponse{Leader: uint64(to)}, err
@@ -195,8 +197,8 @@ func (s *Placement) TransferLeader(ctx context.Context, req *multiraftv1.Transfe
 type transferReply chan transferResult
 
 type transferResult struct {
-	to  raftcore.NodeID
-	err error
+	newLeader raftcore.NodeID
+	err       error
 }
 
 // Transferred implements actors.TransferReply.
@@ -210,7 +212,7 @@ func (s *Placement) transferAsLeader(ctx context.Context, h *dispatch.Hosted, to
 	s.core.Dispatch(dispatch.Routed{Group: h.Group, Msg: &actors.Transfer{To: to, Reply: end}})
 	select {
 	case e := <-end:
-		return e.to, e.err
+		return e.newLeader, e.err
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	case <-s.calls.Closed.Done():

@@ -13,15 +13,15 @@ import (
 // ProducerIDsPerRange is how many producer IDs a node reserves with one metadata command.
 const ProducerIDsPerRange = 1000
 
-// Producers assigns IDs to idempotent producers.
+// ProducerIDAllocator assigns IDs to idempotent producers.
 type Producers struct {
-	*deps
-	ids producerIDs
+	*sharedDeps
+	ids producerIDRange
 }
 
-// producerIDs is the range of IDs that this node has reserved from the metadata group. IDs that are
-// unused when the node stops are never assigned.
-type producerIDs struct {
+// producerIDRange is the range of IDs that this node has reserved from the metadata group. IDs that
+// are unused when the node stops are never assigned.
+type producerIDRange struct {
 	lock      chan struct{} // one-slot semaphore that guards next and end
 	next, end int64
 }
@@ -35,7 +35,7 @@ func (s *Producers) InitProducer(ctx context.Context, req *multiraftv1.InitProdu
 	defer s.calls.Exit()
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossRetry, req,
+	return runAtLeader(ctx, s.routes, raftcore.MetadataGroup, onLossRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.InitProducerResponse, error) {
 			id, err := s.nextProducerID(ctx, h)
 			return &multiraftv1.InitProducerResponse{ProducerId: id}, err
@@ -51,7 +51,7 @@ func (s *Producers) nextProducerID(ctx context.Context, h *dispatch.Hosted) (int
 		return 0, ctx.Err()
 	}
 	if p.next == p.end {
-		o, err := s.proposer.command(ctx, h, metadata.AllocatingProducers(ProducerIDsPerRange, s.core.Version(), s.cfg.Cluster))
+		o, err := s.proposer.proposeCommand(ctx, h, metadata.AllocatingProducers(ProducerIDsPerRange, s.core.Version(), s.cfg.Cluster))
 		if err != nil {
 			return 0, err
 		}

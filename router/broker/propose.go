@@ -32,25 +32,28 @@ func (s *proposer) propose(ctx context.Context, h *dispatch.Hosted, payload []by
 	result := make(flow.Awaited, 1)
 	p := &flow.Proposal{To: result, Hosted: h}
 	s.prepare(p, payload, 0)
-	if err := s.begin(p, SpanOf(ctx)); err != nil {
+	if err := s.admitAndSend(p, SpanOf(ctx)); err != nil {
 		return actors.ProposeResult{}, err
 	}
-	return s.await(ctx, result)
+	return s.awaitResult(ctx, result)
 }
 
-// prepare sets the payload of a proposal. See actors.Propose for the meaning of firstSentAgo.
+// prepare sets the payload of a proposal. firstSentAgo is how many milliseconds ago the client
+// first sent a retried payload, or 0.
 func (s *proposer) prepare(p *flow.Proposal, payload []byte, firstSentAgo int64) {
 	p.Node, p.Bytes = s.admission, int64(len(payload))
 	p.Msg.Payload, p.Msg.Reply, p.Msg.FirstSentAgo = payload, p, firstSentAgo
 }
 
-// begin admits a prepared proposal and sends it to its replica, without waiting for the result.
-func (s *proposer) begin(p *flow.Proposal, span *trace.Span) error {
-	p.Msg.Since, p.Msg.Wait = s.cfg.Counters.Now(), s.startDispatch(span)
+// admitAndSend admits a prepared proposal and sends it to its replica, without waiting for the
+// result.
+func (s *proposer) admitAndSend(p *flow.Proposal, span *trace.Span) error {
+	p.Msg.Since, p.Msg.Wait = s.cfg.Counters.Now(), s.startDispatchSpan(span)
 	if err := p.Admit(time.Now()); err != nil {
 		return err
 	}
-	// Metadata commands skip the disk queue, because they are small and other work waits for them.
+	// Metadata commands bypass the queue that throttles appends to the disk's speed, because they
+	// are small and other work waits for them.
 	if p.Hosted.Group == raftcore.MetadataGroup {
 		s.core.Dispatch(dispatch.Routed{Group: p.Hosted.Group, Msg: &p.Msg})
 	} else {
@@ -59,8 +62,8 @@ func (s *proposer) begin(p *flow.Proposal, span *trace.Span) error {
 	return nil
 }
 
-// await waits for the result of a proposal that begin has sent.
-func (s *proposer) await(ctx context.Context, result flow.Awaited) (actors.ProposeResult, error) {
+// awaitResult waits for the result of a proposal that was already sent to its replica.
+func (s *proposer) awaitResult(ctx context.Context, result flow.Awaited) (actors.ProposeResult, error) {
 	select {
 	case res := <-result:
 		return res, res.Err
@@ -71,8 +74,9 @@ func (s *proposer) await(ctx context.Context, result flow.Awaited) (actors.Propo
 	}
 }
 
-// command proposes a command to the local metadata replica and returns the state machine's outcome.
-func (s *proposer) command(ctx context.Context, h *dispatch.Hosted, c *metav1.Command) (raftcore.Outcome, error) {
+// proposeCommand proposes a command to the local metadata replica and returns the state machine's
+// outcome.
+func (s *proposer) proposeCommand(ctx context.Context, h *dispatch.Hosted, c *metav1.Command) (raftcore.Outcome, error) {
 	payload, err := proto.Marshal(c)
 	if err != nil {
 		return raftcore.Outcome{}, reason.InvalidField("request", "%v", err)
@@ -90,9 +94,9 @@ func (s *proposer) command(ctx context.Context, h *dispatch.Hosted, c *metav1.Co
 // logBounds is the result of an actors.ReadEnd request: the log start offset, the high watermark
 // and the leader's term, or an error.
 type logBounds struct {
-	start, high raftcore.Offset
-	term        uint64
-	err         error
+	start, highWatermark raftcore.Offset
+	term                 uint64
+	err                  error
 }
 
 // boundsReply delivers log bounds to the waiting call.
@@ -106,10 +110,10 @@ func (a boundsReply) ReadEnd(start, high raftcore.Offset, term uint64, err error
 	}
 }
 
-// readEnds asks the local leaders of groups for their linearizable log bounds, in one dispatch, and
-// returns the results in the same order. If renew is true, the leaders also reload their topic
+// readIndexBounds asks the local leader of each Raft group for its linearizable log bounds, and
+// returns the results in the order of groups. If renew is true, the leaders also reload their topic
 // settings.
-func (s *proposer) readEnds(ctx context.Context, renew bool, groups ...raftcore.GroupID) ([]logBounds, error) {
+func (s *proposer) readIndexBounds(ctx context.Context, renew bool, groups ...raftcore.GroupID) ([]logBounds, error) {
 	began := time.Now()
 	items := make([]dispatch.Routed, len(groups))
 	replies := make([]boundsReply, len(groups))
@@ -139,9 +143,9 @@ func (s *proposer) readEnds(ctx context.Context, renew bool, groups ...raftcore.
 }
 
 // confirmLeaders runs ReadIndex concurrently on the partitions that have not confirmed their
-// leadership yet, and stores each result in Led.confirmed.
+// leadership yet, and stores each result in Led.confirmedBounds.
 func (s *proposer) confirmLeaders(ctx context.Context, partitions ...*Led) {
-	partitions = slices.DeleteFunc(slices.Clone(partitions), func(l *Led) bool { return l == nil || l.confirmed != nil })
+	partitions = slices.DeleteFunc(slices.Clone(partitions), func(l *Led) bool { return l == nil || l.confirmedBounds != nil })
 	if len(partitions) == 0 {
 		return
 	}
@@ -156,18 +160,18 @@ func (s *proposer) confirmLeaders(ctx context.Context, partitions ...*Led) {
 	for i, l := range partitions {
 		select {
 		case b := <-replies[i]:
-			l.confirmed = &b
+			l.confirmedBounds = &b
 		case <-ctx.Done():
-			l.confirmed = &logBounds{err: reason.Errorf(reason.NoLeader, "the leader of Raft group %d cannot reach a majority of the replicas to confirm that it is still the leader", l.hosted.Group)}
+			l.confirmedBounds = &logBounds{err: reason.Errorf(reason.NoLeader, "the leader of Raft group %d cannot reach a majority of the replicas to confirm that it is still the leader", l.hosted.Group)}
 		case <-s.calls.Closed.Done():
-			l.confirmed = &logBounds{err: flow.ErrStopping()}
+			l.confirmedBounds = &logBounds{err: flow.ErrStopping()}
 		}
 	}
 }
 
-// startDispatch starts the span that measures the time until a proposal reaches its replica. It
+// startDispatchSpan starts the span that measures the time until a proposal reaches its replica. It
 // returns nil if the parent span is nil.
-func (s *proposer) startDispatch(parent *trace.Span) *trace.Span {
+func (s *proposer) startDispatchSpan(parent *trace.Span) *trace.Span {
 	if parent == nil {
 		return nil
 	}

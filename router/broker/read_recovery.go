@@ -9,9 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// rewindAfterRecovery moves the start offset of req back to the truncation point if a disaster
-// recovery has truncated the log since the client's last read. Offsets from that point on now hold
-// different records.
+// rewindAfterRecovery handles a disaster recovery that truncated the log after the client's last
+// read. It moves the start offset of req back to the truncation point, because the offsets from
+// there on now hold different records.
 func (r *readCursor) rewindAfterRecovery(req *multiraftv1.ReadRequest, logStart raftcore.Offset) (*multiraftv1.ReadRequest, error) {
 	from, byOffset := req.GetFrom().(*multiraftv1.ReadRequest_Offset)
 	if !byOffset || req.Recovery == nil || req.GetRecovery() >= r.reader.cfg.Recovery {
@@ -21,19 +21,20 @@ func (r *readCursor) rewindAfterRecovery(req *multiraftv1.ReadRequest, logStart 
 	if core, ok := r.reader.core.(interface{ CaughtUp() bool }); ok && !core.CaughtUp() {
 		return nil, reason.Errorf(reason.NoLeader, "cannot read yet: node %d is still catching up with the cluster metadata after a disaster recovery", r.reader.core.Node())
 	}
-	offset := offsetAfterCuts(from.Offset, int64(logStart), req.GetRecovery(), r.reader.core.Table().Meta.Cuts(r.hosted.Group))
+	offset := offsetAfterTruncations(from.Offset, int64(logStart), req.GetRecovery(), r.reader.core.Table().Meta.Cuts(r.hosted.Group))
 	req = proto.CloneOf(req)
 	req.From = &multiraftv1.ReadRequest_Offset{Offset: offset}
 	return req, nil
 }
 
-// offsetAfterCuts returns the offset at which a reader resumes, given the offset that it reached
-// under an earlier recovery number. cuts lists the truncations that recoveries have made.
-func offsetAfterCuts(offset, logStart int64, recovery uint64, cuts []*metav1.Cut) int64 {
+// offsetAfterTruncations returns the offset at which a reader resumes after disaster recoveries
+// have truncated the log. recovery is the number of the last recovery that the reader has seen, and
+// cuts lists the truncations.
+func offsetAfterTruncations(offset, logStart int64, recovery uint64, cuts []*metav1.Cut) int64 {
 	for _, c := range cuts {
 		if c.GetRecovery() > recovery {
-			// A partition that lost all its replicas restarts at End, so no earlier offset is
-			// readable.
+			// c.Sure is the first offset that may have changed. A partition that lost all its
+			// replicas restarts at c.End instead, and has no earlier offset to read.
 			offset = min(offset, max(c.GetSure(), min(logStart, c.GetEnd())))
 		}
 	}

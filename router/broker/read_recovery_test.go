@@ -6,7 +6,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 )
 
-func TestOffsetAfterCuts(t *testing.T) {
+func TestOffsetAfterTruncations(t *testing.T) {
 	cuts := []*metav1.Cut{{Recovery: 100, Sure: 3, End: 5}, {Recovery: 200, Sure: 20, End: 20}}
 	for name, c := range map[string]struct {
 		offset, logStart int64
@@ -21,7 +21,7 @@ func TestOffsetAfterCuts(t *testing.T) {
 		"the partition began again": {8, 5, 0, 5},
 		"new records have expired":  {8, 7, 0, 5},
 	} {
-		if got := offsetAfterCuts(c.offset, c.logStart, c.recovery, cuts); got != c.want {
+		if got := offsetAfterTruncations(c.offset, c.logStart, c.recovery, cuts); got != c.want {
 			t.Errorf("%s: offset %d, want %d", name, got, c.want)
 		}
 	}

@@ -25,35 +25,34 @@ import (
 const (
 	ReadBytesDefault = 1 << 20 // batch bytes per response, unless the client sets a size
 	readBytesMax     = 8 << 20
-	// readQuotaWaitMax is how long a Read waits for its user's quota. It is longer than the limit
-	// for appends, because no acknowledgement is pending and restarting a read costs more than
-	// waiting.
+	// readQuotaWaitMax is how long a Read waits for its user's quota. Reads may wait longer than
+	// appends, because no acknowledgement is pending and restarting a read is expensive.
 	readQuotaWaitMax = 30 * time.Second
 )
 
 // ReadSink receives the responses of a streaming read and accounts for the memory that they hold.
 type ReadSink interface {
-	// Reserve waits for buffer space for a response of n bytes. Give returns space that was not
-	// used.
+	// Reserve waits for buffer space for a response of n bytes. Give releases reserved space that
+	// was not used.
 	Reserve(ctx context.Context, n int64) error
 	Give(n int64)
-	// Send sends a response and then releases lent. reserved is the number of bytes that the caller
-	// reserved for the response.
+	// Send sends a response, and then releases lent, the pooled memory that holds its batches.
+	// reserved is the buffer space, in bytes, that the caller reserved for the response.
 	Send(resp *multiraftv1.ReadResponse, lent *outgoing.Memory, reserved int64) error
 	// Flush waits until the client has received the responses that hold buffer space.
 	Flush() error
-	// Relay sends req to node n and passes that node's responses on.
+	// Relay forwards the read to node n and copies that node's responses to the client.
 	Relay(ctx context.Context, n raftcore.NodeID, o Origin, req *multiraftv1.ReadRequest) error
 }
 
-// Read streams the committed records of one partition to out. The caller must have entered
-// [Broker.Calls] as a read.
+// Read streams the committed records of one partition to out. The caller must have registered the
+// request with Broker.Calls.EnterRead.
 func (s *Reader) Read(ctx context.Context, req *multiraftv1.ReadRequest, out ReadSink) error {
-	if err := cmp.Or(checkRead(req), authorizeTopic(ctx, s.deps, acl.Read, req.GetTopicId())); err != nil {
+	if err := cmp.Or(checkRead(req), authorizeTopic(ctx, s.sharedDeps, acl.Read, req.GetTopicId())); err != nil {
 		return err
 	}
 	t := s.core.Table()
-	g, err := groupOf(t, req.GetTopicId(), req.GetPartition())
+	g, err := raftGroupOf(t, req.GetTopicId(), req.GetPartition())
 	if err != nil {
 		return err
 	}
@@ -66,16 +65,16 @@ func (s *Reader) Read(ctx context.Context, req *multiraftv1.ReadRequest, out Rea
 	if st == nil || st.Failure != "" {
 		return s.relayRead(ctx, t, g, st, req, out)
 	}
-	r := &readCursor{reader: s, ctx: ctx, hosted: h, topic: topic, partition: req.GetPartition(), out: out,
-		bytesMax: min(cmp.Or(int(req.GetMaxBytes()), ReadBytesDefault), readBytesMax), acceptsCompressed: req.GetTakesCompressed(), wantsLogTimes: req.GetLogTimes(), memberID: req.GetMemberId()}
-	first, err := r.begin(req)
+	r := &readCursor{reader: s, ctx: ctx, hosted: h, topic: topic, partition: req.GetPartition(), sink: out,
+		chunkBytesMax: min(cmp.Or(int(req.GetMaxBytes()), ReadBytesDefault), readBytesMax), acceptsCompressed: req.GetTakesCompressed(), wantsLogTimes: req.GetLogTimes(), memberID: req.GetMemberId()}
+	first, err := r.resolveOffsets(req)
 	if err != nil {
 		return err
 	}
-	if err := r.out.Send(first, nil, 0); err != nil {
+	if err := r.sink.Send(first, nil, 0); err != nil {
 		return err
 	}
-	return r.run()
+	return r.streamChunks()
 }
 
 func checkRead(req *multiraftv1.ReadRequest) error {
@@ -111,19 +110,20 @@ func (s *Reader) relayRead(ctx context.Context, t *dispatch.Table, g raftcore.Gr
 	if st != nil {
 		otherwise = reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", g, s.core.Node(), st.Failure)
 	}
-	r, err := s.routes.otherReplica(t, g, o, otherwise)
+	r, err := s.routes.routeToOtherReplica(t, g, o, otherwise)
 	if err != nil {
 		return err
 	}
 	req = proto.CloneOf(req)
-	// Limit the size, because a relayed response arrives before buffer space is reserved for it.
+	// Limit the response size, because a relayed response arrives before buffer space is reserved
+	// for it.
 	req.MaxBytes = min(cmp.Or(req.GetMaxBytes(), ReadBytesDefault), ReadBytesDefault)
 	return out.Relay(ctx, r.Node, o, req)
 }
 
-// begin determines the start and end offsets of a read and returns the first response. It queries
-// the leader only if the offsets depend on the end of the log.
-func (r *readCursor) begin(req *multiraftv1.ReadRequest) (*multiraftv1.ReadResponse, error) {
+// resolveOffsets determines the start and end offsets of a read and returns the first response. It
+// queries the leader only if the offsets depend on the end of the log.
+func (r *readCursor) resolveOffsets(req *multiraftv1.ReadRequest) (*multiraftv1.ReadResponse, error) {
 	local, err := r.localBounds()
 	if err != nil {
 		return nil, err
@@ -132,37 +132,37 @@ func (r *readCursor) begin(req *multiraftv1.ReadRequest) (*multiraftv1.ReadRespo
 		return nil, err
 	}
 	end := local
-	if needsEnd(req, local.high) {
+	if needsLeaderBounds(req, local.highWatermark) {
 		if end, err = r.leaderBounds(); err != nil {
 			return nil, err
 		}
 	}
-	r.knownEnd = max(local.high, end.high)
-	if r.next, err = r.startOffset(req, local, end); err != nil {
+	r.knownHighWatermark = max(local.highWatermark, end.highWatermark)
+	if r.nextOffset, err = r.startOffset(req, local, end); err != nil {
 		return nil, err
 	}
-	r.end = end.high
+	r.endOffset = end.highWatermark
 	switch {
 	case req.GetFollow():
-		r.end = -1
+		r.endOffset = -1
 	case req.ToOffset != nil:
-		r.end = min(raftcore.Offset(req.GetToOffset()), r.knownEnd)
+		r.endOffset = min(raftcore.Offset(req.GetToOffset()), r.knownHighWatermark)
 	}
-	if r.end >= 0 {
+	if r.endOffset >= 0 {
 		if _, byTime := req.GetFrom().(*multiraftv1.ReadRequest_TimestampMs); byTime {
-			r.next = min(r.next, r.end)
+			r.nextOffset = min(r.nextOffset, r.endOffset)
 		}
 	}
-	return &multiraftv1.ReadResponse{NextOffset: int64(r.next), HighWatermark: int64(r.knownEnd), LogStart: int64(local.start), EndOffset: int64(r.end),
+	return &multiraftv1.ReadResponse{NextOffset: int64(r.nextOffset), HighWatermark: int64(r.knownHighWatermark), LogStart: int64(local.start), EndOffset: int64(r.endOffset),
 		Recovery: &r.reader.cfg.Recovery}, nil
 }
 
-// needsEnd reports whether a read depends on the end of the log, which only the leader knows. high
-// is the local high watermark.
-func needsEnd(req *multiraftv1.ReadRequest, high raftcore.Offset) bool {
+// needsLeaderBounds reports whether a read depends on the end of the log, which only the leader
+// knows. high is the local high watermark.
+func needsLeaderBounds(req *multiraftv1.ReadRequest, high raftcore.Offset) bool {
 	switch from := req.GetFrom().(type) {
 	case *multiraftv1.ReadRequest_TimestampMs:
-		return true // the first matching record may not have been replicated here yet
+		return true // the local replica may not have the first matching record yet
 	case *multiraftv1.ReadRequest_Position:
 		if from.Position == multiraftv1.Position_POSITION_END {
 			return true
@@ -175,9 +175,9 @@ func needsEnd(req *multiraftv1.ReadRequest, high raftcore.Offset) bool {
 	if req.ToOffset != nil {
 		return raftcore.Offset(req.GetToOffset()) > high
 	}
-	// Even a read that follows the log from its start needs the leader. A replica that was offline
-	// may still have records that retention has deleted and lack the later ones. A replica that is
-	// still being built looks empty whatever the partition holds.
+	// Only a follow-mode read from an explicit offset on a non-empty replica can skip the leader. A
+	// replica that was offline may have a stale log start offset, and a replica that is still being
+	// built looks empty.
 	_, offset := req.GetFrom().(*multiraftv1.ReadRequest_Offset)
 	return !req.GetFollow() || !offset || high == 0
 }
@@ -186,35 +186,36 @@ func (r *readCursor) startOffset(req *multiraftv1.ReadRequest, local, end logBou
 	switch from := req.GetFrom().(type) {
 	case *multiraftv1.ReadRequest_Offset:
 		o := raftcore.Offset(from.Offset)
-		// If needsEnd was true, the leader has confirmed end.
-		return o, partition.CheckOffset(o, local.start, local.high, end.high)
+		// If the offset is above the local high watermark, end holds the leader's bounds.
+		return o, partition.CheckOffset(o, local.start, local.highWatermark, end.highWatermark)
 	case *multiraftv1.ReadRequest_TimestampMs:
-		if err := r.awaitReadable(end.high - 1); err != nil {
+		if err := r.awaitReadable(end.highWatermark - 1); err != nil {
 			return 0, err
 		}
-		return r.offsetAt(from.TimestampMs)
+		return r.offsetForTimestamp(from.TimestampMs)
 	case *multiraftv1.ReadRequest_Position:
 		if from.Position == multiraftv1.Position_POSITION_END {
-			return end.high, nil
+			return end.highWatermark, nil
 		}
 	}
-	// After a snapshot, the local log starts where the leader's does.
+	// A lagging replica adopts the leader's log start offset when it receives a snapshot, so start
+	// at the later of the two offsets.
 	return max(local.start, end.start), nil
 }
 
-func (r *readCursor) run() error {
-	// A batch is returned whole even if it exceeds bytesMax.
-	reserved := int64(max(r.bytesMax, r.reader.cfg.BatchBytesMax))
-	for r.end < 0 || r.next < r.end {
+func (r *readCursor) streamChunks() error {
+	// A batch is returned whole even if it exceeds chunkBytesMax.
+	reserved := int64(max(r.chunkBytesMax, r.reader.cfg.BatchBytesMax))
+	for r.endOffset < 0 || r.nextOffset < r.endOffset {
 		if err := r.awaitQuota(); err != nil {
 			return err
 		}
 		// The permission may have been revoked since the last chunk.
-		if err := authorizeTopic(r.ctx, r.reader.deps, acl.Read, r.topic.GetTopicId()); err != nil {
+		if err := authorizeTopic(r.ctx, r.reader.sharedDeps, acl.Read, r.topic.GetTopicId()); err != nil {
 			return err
 		}
 		r.recordFetch()
-		if err := r.out.Reserve(r.ctx, reserved); err != nil {
+		if err := r.sink.Reserve(r.ctx, reserved); err != nil {
 			return err
 		}
 		chunk, err := r.readChunk()
@@ -226,24 +227,25 @@ func (r *readCursor) run() error {
 		}
 		r.correctQuota(BatchBytes(chunk.Batches))
 		if len(chunk.Batches) == 0 {
-			r.out.Give(reserved)
-			if err := r.out.Flush(); err != nil {
+			r.sink.Give(reserved)
+			if err := r.sink.Flush(); err != nil {
 				return err
 			}
-			if err := r.awaitReadable(r.next); err != nil {
+			if err := r.awaitReadable(r.nextOffset); err != nil {
 				return err
 			}
 			continue
 		}
-		r.next = chunk.Next
+		r.nextOffset = chunk.Next
 		resp := &multiraftv1.ReadResponse{Batches: chunk.Batches, NextOffset: int64(chunk.Next), HighWatermark: int64(chunk.HighWatermark),
-			LogStart: int64(chunk.LogStart), EndOffset: int64(r.end)}
-		if err := r.out.Send(resp, &chunk.Memory, reserved); err != nil {
+			LogStart: int64(chunk.LogStart), EndOffset: int64(r.endOffset)}
+		if err := r.sink.Send(resp, &chunk.Memory, reserved); err != nil {
 			return err
 		}
 	}
-	// Wait for delivery, because the call's buffer share is released when it returns.
-	return r.out.Flush()
+	// Wait until the client has read the responses, because their buffer space is released when the
+	// call returns.
+	return r.sink.Flush()
 }
 
 func (r *readCursor) leaderBounds() (logBounds, error) {
@@ -259,7 +261,7 @@ func (r *readCursor) awaitQuota() error {
 	if err != nil || wait == 0 {
 		return err
 	}
-	if err = r.out.Flush(); err == nil {
+	if err = r.sink.Flush(); err == nil {
 		err = r.reader.calls.Sleep(r.ctx, wait)
 	}
 	if err != nil {
@@ -297,10 +299,10 @@ func (r *readCursor) decompress(c *partition.Chunk, reserved int64) error {
 }
 
 // recordFetch records the position of a consumer group member that reads through gRPC. The member
-// has received everything before r.next, except responses still in flight.
+// has received everything before r.nextOffset, except responses still in flight.
 func (r *readCursor) recordFetch() {
 	if r.memberID != "" {
-		lag.RecordFetch(r.hosted, r.reader.cfg.Tracer, lag.Fetcher{Member: r.memberID}, r.next)
+		lag.RecordFetch(r.hosted, r.reader.cfg.Tracer, lag.Fetcher{Member: r.memberID}, r.nextOffset)
 	}
 }
 
@@ -317,7 +319,7 @@ func BatchBytes(batches [][]byte) (n int64) {
 func (s *Reader) leaderBounds(ctx context.Context, g raftcore.GroupID, topic *metav1.Topic, partition uint32) (logBounds, error) {
 	return routeToLeader(ctx, s.routes, g,
 		func(ctx context.Context, _ *dispatch.Hosted) (logBounds, error) {
-			all, err := s.proposer.readEnds(ctx, false, g)
+			all, err := s.proposer.readIndexBounds(ctx, false, g)
 			if err != nil {
 				return logBounds{}, err
 			}

@@ -13,8 +13,8 @@ import (
 
 func TestReadFromStartUsesLeaderLogStart(t *testing.T) {
 	fromStart := &multiraftv1.ReadRequest{TopicId: 1, From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_START}}
-	for name, local := range map[string]logBounds{"empty replica": {}, "lagging replica": {start: 50, high: 120}} {
-		if o, err := new(readCursor).startOffset(fromStart, local, logBounds{start: 100, high: 200}); o != 100 || err != nil {
+	for name, local := range map[string]logBounds{"empty replica": {}, "lagging replica": {start: 50, highWatermark: 120}} {
+		if o, err := new(readCursor).startOffset(fromStart, local, logBounds{start: 100, highWatermark: 200}); o != 100 || err != nil {
 			t.Errorf("a replica is read from %d, %v: %s", o, err, name)
 		}
 	}
@@ -22,7 +22,7 @@ func TestReadFromStartUsesLeaderLogStart(t *testing.T) {
 
 func TestReadFailsOnUnusableReplica(t *testing.T) {
 	t.Parallel()
-	r := &readCursor{reader: newBroker(t, Config{}).Reader, hosted: &dispatch.Hosted{}, knownEnd: 5}
+	r := &readCursor{reader: newBroker(t, Config{}).Reader, hosted: &dispatch.Hosted{}, knownHighWatermark: 5}
 	for name, tc := range map[string]struct {
 		offset             raftcore.Offset
 		st                 actors.Status
@@ -36,7 +36,7 @@ func TestReadFailsOnUnusableReplica(t *testing.T) {
 		"election in progress": {9, actors.Status{}, time.Hour, testElectionTimeout, reason.Plain},
 		"catching up":          {4, actors.Status{Leader: 1}, catchUpTimeout, 0, reason.Plain},
 	} {
-		err := r.checkReplica(tc.offset, &tc.st, tc.waited, tc.leaderless)
+		err := r.checkReplicaUsable(tc.offset, &tc.st, tc.waited, tc.leaderless)
 		if tc.want == reason.Plain {
 			if err != nil {
 				t.Errorf("%s: %v", name, err)
@@ -69,7 +69,7 @@ func TestReadQueriesLeaderOnlyWhenNeeded(t *testing.T) {
 		{"the start, up to the end", start(false, nil), 5, true},
 		{"the start, and what follows: retention may have dropped what is here", start(true, nil), 5, true},
 	} {
-		if got := needsEnd(c.req, c.high); got != c.want {
+		if got := needsLeaderBounds(c.req, c.high); got != c.want {
 			t.Errorf("%s: %v", c.what, got)
 		}
 	}

@@ -17,7 +17,7 @@ const (
 	leaderAttemptsMax = 3 // attempts to reach a leader that keeps moving
 )
 
-// Origin records how a request reached this node and whether it may be forwarded.
+// RequestOrigin records how a request reached this node and whether it may be forwarded.
 type Origin struct {
 	Hops      int  // how many nodes have forwarded the request
 	NoForward bool // the client asked for an error instead of forwarding
@@ -47,25 +47,25 @@ type Route struct {
 	Node raftcore.NodeID
 }
 
-// routes finds the node that can serve a request for a Raft group.
-type routes struct {
+// routeFinder finds the node that can serve a request for a Raft group.
+type routeFinder struct {
 	core   Backend
 	remote Remote
 }
 
-// leaderOf returns the route to the leader of g, using only local state.
-func (s *routes) leaderOf(t *dispatch.Table, g raftcore.GroupID, o Origin) (Route, error) {
+// findLeader returns the route to the leader of g, using only local state.
+func (s *routeFinder) findLeader(t *dispatch.Table, g raftcore.GroupID, o Origin) (Route, error) {
 	self := s.core.Node()
 	h, ok := t.Hosted(g)
 	if !ok {
-		return s.otherReplica(t, g, o, reason.Errorf(reason.NotLeader, "Raft group %d has no replica on node %d", g, self))
+		return s.routeToOtherReplica(t, g, o, reason.Errorf(reason.NotLeader, "Raft group %d has no replica on node %d", g, self))
 	}
 	st := h.Board.Load()
 	switch {
 	case st == nil:
 		return Route{}, reason.Errorf(reason.NoLeader, "the replica of Raft group %d is still starting", g)
 	case st.Failure != "":
-		return s.otherReplica(t, g, o, reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", g, self, st.Failure))
+		return s.routeToOtherReplica(t, g, o, reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", g, self, st.Failure))
 	case st.Leader == self:
 		return Route{Here: h}, nil
 	case st.Leader == 0:
@@ -77,14 +77,14 @@ func (s *routes) leaderOf(t *dispatch.Table, g raftcore.GroupID, o Origin) (Rout
 	}
 }
 
-// otherReplica returns a route to another node that has a replica of g, preferring nodes that
-// accept connections. It returns the error fallback if there is no such node or the request may
-// not be forwarded.
-func (s *routes) otherReplica(t *dispatch.Table, g raftcore.GroupID, o Origin, fallback *reason.Error) (Route, error) {
+// routeToOtherReplica returns a route to another node that has a replica of g, preferring nodes
+// that accept connections. If there is no such node, or the request may not be forwarded, it
+// returns fallback as its error.
+func (s *routeFinder) routeToOtherReplica(t *dispatch.Table, g raftcore.GroupID, o Origin, fallback *reason.Error) (Route, error) {
 	if !o.mayForward() {
 		return Route{}, fallback
 	}
-	nodes := s.nodesOf(t, g)
+	nodes := s.replicaNodes(t, g)
 	for _, n := range nodes {
 		if n != s.core.Node() && !s.remote.Failing(n) {
 			return Route{Node: n}, nil
@@ -98,9 +98,9 @@ func (s *routes) otherReplica(t *dispatch.Table, g raftcore.GroupID, o Origin, f
 	return Route{}, fallback
 }
 
-// nodesOf returns the nodes that have a replica of g. It uses the Raft membership if the local
+// replicaNodes returns the nodes that have a replica of g. It uses the Raft membership if the local
 // replica knows it, and the placement in the metadata otherwise.
-func (s *routes) nodesOf(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeID {
+func (s *routeFinder) replicaNodes(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeID {
 	if h, ok := t.Hosted(g); ok {
 		if st := h.Board.Load(); st != nil && len(st.Voters) > 0 {
 			return append(append([]raftcore.NodeID{}, st.Voters...), st.Learners...)
@@ -123,7 +123,7 @@ func (s *routes) nodesOf(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeI
 // leaderCandidates returns the nodes to try for a request to the metadata leader: the leader if it
 // is alive, then a few live nodes that may be able to reach it. A request that was already
 // forwarded goes only to the leader.
-func (s *routes) leaderCandidates(o Origin, leader raftcore.NodeID, known bool) (candidates []raftcore.NodeID) {
+func (s *routeFinder) leaderCandidates(o Origin, leader raftcore.NodeID, known bool) (candidates []raftcore.NodeID) {
 	live := s.core.Liveness()
 	if !o.mayForward() {
 		return nil
@@ -140,30 +140,31 @@ func (s *routes) leaderCandidates(o Origin, leader raftcore.NodeID, known bool) 
 	return candidates
 }
 
-// viewTimeout returns how long to wait for the metadata leader's view. It leaves at least half of
-// the caller's time for falling back to the local view.
-func viewTimeout(ctx context.Context) time.Duration {
+// leaderViewTimeout returns how long to wait for the metadata leader's response to a status query.
+// It leaves at least half of the caller's time for building the response locally instead.
+func leaderViewTimeout(ctx context.Context) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
 		return min(2*StatusTimeout, time.Until(deadline)/2)
 	}
 	return 2 * StatusTimeout
 }
 
-// groupOf returns the Raft group of a partition.
-func groupOf(table *dispatch.Table, topic uint64, partition uint32) (raftcore.GroupID, error) {
+// raftGroupOf returns the Raft group of a partition.
+func raftGroupOf(table *dispatch.Table, topic uint64, partition uint32) (raftcore.GroupID, error) {
 	t, ok := table.Meta.Topic(topic)
-	return partitionGroup(table, t, ok, topic, partition)
+	return checkedRaftGroup(table, t, ok, topic, partition)
 }
 
 // checkCommitPartition checks that a partition exists for an offset commit. It also accepts a
-// deleted topic that can still be undeleted, so that consumers resume at the right offset if it is.
+// deleted topic that can still be undeleted, so that consumers resume at the right offset after an
+// undelete.
 func checkCommitPartition(table *dispatch.Table, topic uint64, partition uint32) error {
 	t, ok := table.Meta.Known(topic)
-	_, err := partitionGroup(table, t, ok, topic, partition)
+	_, err := checkedRaftGroup(table, t, ok, topic, partition)
 	return err
 }
 
-func partitionGroup(table *dispatch.Table, t *metav1.Topic, ok bool, topic uint64, partition uint32) (raftcore.GroupID, error) {
+func checkedRaftGroup(table *dispatch.Table, t *metav1.Topic, ok bool, topic uint64, partition uint32) (raftcore.GroupID, error) {
 	if !ok {
 		return 0, errUnknownTopicID(table, topic)
 	}

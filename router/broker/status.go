@@ -10,16 +10,16 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// One node's view can be misleading, because the link between two healthy nodes may be down.
-// Cluster-wide queries are therefore forwarded to the metadata leader, which reaches unresponsive
-// nodes through other nodes. A node that cannot reach the leader, even indirectly, returns its own
-// view and reports that it is isolated.
+// One node's view of the cluster can be misleading, because the link between two healthy nodes may
+// be down. Cluster-wide status queries are therefore forwarded to the metadata leader. A node that
+// cannot reach the leader, even through other nodes, returns its own view and reports that it is
+// isolated.
 
-// detailedGroupsMax limits the Raft groups in one request for detailed status.
-const detailedGroupsMax = 16
+// detailedRaftGroupsMax limits the Raft groups in one request for detailed status.
+const detailedRaftGroupsMax = 16
 
-// Status reports the status and health of nodes, Raft groups and the cluster.
-type Status struct{ *deps }
+// StatusReporter reports the status and health of nodes, Raft groups and the cluster.
+type Status struct{ *sharedDeps }
 
 // NodeStatus returns this node's status, or relays the request to the node that req selects.
 func (s *Status) NodeStatus(ctx context.Context, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
@@ -29,8 +29,8 @@ func (s *Status) NodeStatus(ctx context.Context, req *multiraftv1.NodeStatusRequ
 	defer s.calls.Exit()
 	if n := len(req.GetGroupIds()); n > metadata.GroupsMax {
 		return nil, reason.InvalidField("group_ids", "the status request lists %d Raft group IDs, which exceeds the limit of %d", n, metadata.GroupsMax)
-	} else if req.GetDetail() && (n == 0 || n > detailedGroupsMax) {
-		return nil, reason.InvalidField("detail", "a request for detailed status must list 1 to %d Raft groups in its group_ids field, but this request lists %d", detailedGroupsMax, n)
+	} else if req.GetDetail() && (n == 0 || n > detailedRaftGroupsMax) {
+		return nil, reason.InvalidField("detail", "a request for detailed status must list 1 to %d Raft groups in its group_ids field, but this request lists %d", detailedRaftGroupsMax, n)
 	}
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
@@ -65,8 +65,8 @@ func (s *Status) DescribeGroup(ctx context.Context, req *multiraftv1.DescribeGro
 			resp.Lost = append(resp.Lost, &multiraftv1.LostRange{Recovery: c.GetRecovery(), SureOffset: c.GetSure(), EndOffset: c.GetEnd(), ProvenOffset: c.GetProven()})
 		}
 	}
-	nodes := s.routes.nodesOf(t, g)
-	responses := s.inspector.askAll(ctx, nodes, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(g)}, Detail: true})
+	nodes := s.routes.replicaNodes(t, g)
+	responses := s.inspector.queryStatusWithRelay(ctx, nodes, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(g)}, Detail: true})
 	for _, n := range nodes {
 		resp.Replicas = append(resp.Replicas, responses[n].GetReplicas()...)
 	}
@@ -82,7 +82,7 @@ func (s *Status) ClusterStatus(ctx context.Context, req *multiraftv1.ClusterStat
 	if resp, ok, err := queryLeaderView[multiraftv1.ClusterStatusResponse](ctx, s.routes, req); ok || err != nil {
 		return resp, clientError(s.core, err)
 	}
-	resp := s.inspector.clusterView(ctx).Status()
+	resp := s.inspector.collectClusterView(ctx).Status()
 	resp.ClusterId, resp.Recovery = s.cfg.Cluster, s.cfg.Recovery
 	return resp, nil
 }
@@ -96,7 +96,7 @@ func (s *Status) ClusterHealth(ctx context.Context, req *multiraftv1.ClusterHeal
 	if resp, ok, err := queryLeaderView[multiraftv1.ClusterHealthResponse](ctx, s.routes, req); ok || err != nil {
 		return resp, clientError(s.core, err)
 	}
-	return s.inspector.clusterView(ctx).Health(s.cfg.Gate.On()), nil
+	return s.inspector.collectClusterView(ctx).Health(s.cfg.Gate.On()), nil
 }
 
 // CanStop reports whether every Raft group would keep its quorum if a node stopped.
@@ -117,16 +117,17 @@ func (s *Status) CanStop(ctx context.Context, req *multiraftv1.CanStopRequest) (
 		}
 		return nil, reason.Errorf(reason.UnknownNode, "no node with ID %d", n)
 	}
-	reasons := s.inspector.clusterView(ctx).Needs(n)
+	reasons := s.inspector.collectClusterView(ctx).Needs(n)
 	return &multiraftv1.CanStopResponse{CanStop: len(reasons) == 0, Reasons: reasons}, nil
 }
 
-// Replicas returns the published status of every local replica, sorted by Raft group.
+// LocalReplicaStatuses returns the latest status of every local replica, sorted by Raft group.
 func (s *Status) Replicas(ctx context.Context) []*multiraftv1.ReplicaStatus {
 	return s.inspector.nodeStatus(ctx, &multiraftv1.NodeStatusRequest{}).GetReplicas()
 }
 
-// Replica returns the detailed status of the local replica of g, or nil if there is none.
+// LocalReplicaStatus returns the detailed status of the local replica of g, or nil if there is
+// none.
 func (s *Status) Replica(ctx context.Context, g raftcore.GroupID) *multiraftv1.ReplicaStatus {
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()

@@ -11,11 +11,12 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
-// Standing returns the status summary of the local replica of g, or false if no such replica is
-// running. It does not query other nodes.
+// RaftGroupSummary returns the status summary of the local replica of g, or false if no such
+// replica is running. It does not query other nodes.
 func (s *Status) Standing(g raftcore.GroupID) (Standing, bool) { return s.inspector.Standing(g) }
 
-// StandingHere returns the status summaries of all running local replicas, sorted by Raft group.
+// LocalRaftGroupSummaries returns the status summaries of all running local replicas, sorted by
+// Raft group.
 func (s *Status) StandingHere() []Standing {
 	groups := s.core.Table().Groups()
 	all := make([]Standing, 0, len(groups))
@@ -35,9 +36,9 @@ type Survey struct {
 	Groups []Standing
 }
 
-// Survey queries the live nodes for their own status and for the Raft groups that have no local
-// replica. It runs with this node's permissions, so the caller must check ACLs before showing the
-// result to a client.
+// QueryAllNodes asks every live node for its status, and for the status of the Raft groups that
+// have no replica on this node. It runs with this node's permissions, so the caller must check ACLs
+// before showing the result to a client.
 func (s *Status) Survey(ctx context.Context) *Survey {
 	found := &Survey{Groups: s.StandingHere()}
 	ask := s.groupsToQuery(found.Groups)
@@ -45,8 +46,8 @@ func (s *Status) Survey(ctx context.Context) *Survey {
 	for n := range ask {
 		nodes = append(nodes, n)
 	}
-	found.Nodes = s.inspector.askEach(access.AsNode(ctx), nodes, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
-		return s.inspector.askNode(ctx, n, &multiraftv1.NodeStatusRequest{GroupIds: ask[n]})
+	found.Nodes = s.inspector.queryConcurrently(access.AsNode(ctx), nodes, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
+		return s.inspector.queryNodeStatus(ctx, n, &multiraftv1.NodeStatusRequest{GroupIds: ask[n]})
 	})
 	var others []Standing
 	for n, resp := range found.Nodes {
@@ -84,7 +85,7 @@ func (s *Status) groupsToQuery(here []Standing) map[raftcore.NodeID][]uint64 {
 	return ask
 }
 
-// mergeSummaries keeps one summary per Raft group: that of the replica with the largest high
+// mergeSummaries keeps one summary per Raft group, choosing the replica with the largest high
 // watermark.
 func mergeSummaries(here, others []Standing) []Standing {
 	all := append(here, others...)

@@ -13,12 +13,12 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// readyMargin is how long before its deadline CreateTopic stops waiting for leaders, so that the
-// response still arrives.
-const readyMargin = 250 * time.Millisecond
+// deadlineMargin is how long before the client's deadline CreateTopic stops waiting for partition
+// leaders, so that the response still arrives in time.
+const deadlineMargin = 250 * time.Millisecond
 
-// Topics creates, alters, describes, lists and deletes topics.
-type Topics struct{ *deps }
+// TopicAdmin creates, alters, describes, lists and deletes topics.
+type Topics struct{ *sharedDeps }
 
 // CreateTopic creates a topic, and waits until its partitions have leaders.
 func (s *Topics) CreateTopic(ctx context.Context, req *multiraftv1.CreateTopicRequest) (*multiraftv1.CreateTopicResponse, error) {
@@ -37,7 +37,7 @@ func (s *Topics) CreateTopic(ctx context.Context, req *multiraftv1.CreateTopicRe
 	if err := cmp.Or(s.checkSettingsSupported(req.GetSettings()), s.checkFirstOffsets(req)); err != nil {
 		return nil, err
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
+	return runAtLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateTopicResponse, error) {
 			return s.createAsLeader(ctx, h, req)
 		})
@@ -47,14 +47,14 @@ func (s *Topics) createAsLeader(ctx context.Context, h *dispatch.Hosted, req *mu
 	if err := s.raiseClusterVersion(ctx, h); err != nil {
 		return nil, err
 	}
-	config, err := s.configOf(req)
+	config, err := s.newTopicConfig(req)
 	if err != nil {
 		return nil, err
 	}
 	if len(req.GetFirstOffsets()) > 0 && !s.core.Version().Has(raftcore.FeatureFirstOffsets) {
-		return nil, errNeedsUpgrade(s.core, descFirstOffsets, raftcore.FeatureFirstOffsets)
+		return nil, errNeedsUpgrade(s.core, featureNameFirstOffsets, raftcore.FeatureFirstOffsets)
 	}
-	o, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
+	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: req.GetName(), Partitions: req.GetPartitions(), Replicas: req.GetReplicas(), RequestId: req.GetRequestId(),
 		Config: config, Away: s.unavailableNodes(), FirstOffsets: req.GetFirstOffsets()}}})
 	if err != nil {
@@ -67,20 +67,20 @@ func (s *Topics) createAsLeader(ctx context.Context, h *dispatch.Hosted, req *mu
 	return &multiraftv1.CreateTopicResponse{TopicId: topic.GetTopicId(), Ready: s.AwaitLeaders(ctx, topic), FirstOffsets: topic.GetFirstOffsets()}, nil
 }
 
-// configOf validates and returns the config of a new topic.
-func (s *Topics) configOf(req *multiraftv1.CreateTopicRequest) (*metav1.TopicConfig, error) {
-	config := topicConfig(req.GetRetention())
+// newTopicConfig validates and returns the config of a new topic.
+func (s *Topics) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav1.TopicConfig, error) {
+	config := retentionToMetadata(req.GetRetention())
 	switch {
 	case len(req.GetSettings()) == 0:
 		return config, nil
 	case !s.core.Version().Has(raftcore.FeatureTopicSettings):
-		return nil, errNeedsUpgrade(s.core, descTopicSettings, raftcore.FeatureTopicSettings)
+		return nil, errNeedsUpgrade(s.core, featureNameTopicSettings, raftcore.FeatureTopicSettings)
 	}
-	return applySettings(s.cfg.RecordBytesMax, config, req.GetReplicas(), settingsOf(req.GetSettings()))
+	return applySettings(s.cfg.RecordBytesMax, config, req.GetReplicas(), settingsToMetadata(req.GetSettings()))
 }
 
-// unavailableNodes returns the nodes that are down or shutting down. New partitions avoid them,
-// because they would start under-replicated or leaderless.
+// unavailableNodes returns the nodes that are down or shutting down. New partitions are not placed
+// on these nodes, because the partitions would start under-replicated or leaderless.
 func (s *Topics) unavailableNodes() (nodes []uint64) {
 	live, meta := s.core.Liveness(), s.core.Table().Meta
 	for _, n := range meta.Nodes() {
@@ -97,7 +97,7 @@ func (s *Topics) AwaitLeaders(ctx context.Context, topic *metav1.Topic) bool {
 	if deadline, ok := ctx.Deadline(); ok {
 		left := time.Until(deadline)
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, left-min(readyMargin, left/4))
+		ctx, cancel = context.WithTimeout(ctx, left-min(deadlineMargin, left/4))
 		defer cancel()
 	}
 	leaderless := map[uint64]*metav1.Partition{}
@@ -111,12 +111,12 @@ func (s *Topics) AwaitLeaders(ctx context.Context, topic *metav1.Topic) bool {
 	})
 }
 
-// removeElected removes from leaderless every Raft group for which some replica reports a leader.
+// removeElected deletes the Raft groups that now have a leader from the leaderless map.
 func (s *Topics) removeElected(ctx context.Context, leaderless map[uint64]*metav1.Partition) {
 	t := s.core.Table()
 	unknown := map[uint64]*multiraftv1.PartitionInfo{}
 	for g, p := range leaderless {
-		if st := s.inspector.statusOf(t, raftcore.GroupID(g)); st.GetLeader() != 0 {
+		if st := s.inspector.localReplicaStatus(t, raftcore.GroupID(g)); st.GetLeader() != 0 {
 			delete(leaderless, g)
 			continue
 		}
@@ -129,7 +129,7 @@ func (s *Topics) removeElected(ctx context.Context, leaderless map[uint64]*metav
 	if len(unknown) == 0 {
 		return
 	}
-	s.inspector.learnLeaders(ctx, t, unknown)
+	s.inspector.fetchRemoteLeaders(ctx, t, unknown)
 	for g, info := range unknown {
 		if info.GetLeader() != 0 {
 			delete(leaderless, g)
@@ -168,9 +168,9 @@ func (s *Topics) AddPartitions(ctx context.Context, req *multiraftv1.AddPartitio
 	defer cancel()
 	// The leader may run an older build that lacks this RPC.
 	if known, _ := s.core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAddPartitions) {
-		return nil, errNeedsUpgrade(s.core, descAddPartitions, raftcore.FeatureAddPartitions)
+		return nil, errNeedsUpgrade(s.core, featureNameAddPartitions, raftcore.FeatureAddPartitions)
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
+	return runAtLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AddPartitionsResponse, error) {
 			return s.addPartitionsAsLeader(ctx, h, req)
 		})
@@ -182,9 +182,9 @@ func (s *Topics) addPartitionsAsLeader(ctx context.Context, h *dispatch.Hosted, 
 		return nil, err
 	}
 	if !s.core.Version().Has(raftcore.FeatureAddPartitions) {
-		return nil, errNeedsUpgrade(s.core, descAddPartitions, raftcore.FeatureAddPartitions)
+		return nil, errNeedsUpgrade(s.core, featureNameAddPartitions, raftcore.FeatureAddPartitions)
 	}
-	o, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_AddPartitions{AddPartitions: &metav1.AddPartitions{
+	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_AddPartitions{AddPartitions: &metav1.AddPartitions{
 		TopicId: id, Partitions: req.GetPartitions(), Away: s.unavailableNodes()}}})
 	if err != nil {
 		return nil, err

@@ -22,15 +22,15 @@ func retentionProto(c *metav1.TopicConfig) *multiraftv1.Retention {
 	return &multiraftv1.Retention{RetentionMs: c.GetRetentionMs(), RetentionBytes: c.GetRetentionBytes()}
 }
 
-// topicConfig converts retention from its API form. It returns nil if no limit is set.
-func topicConfig(r *multiraftv1.Retention) *metav1.TopicConfig {
+// retentionToMetadata converts retention from its API form. It returns nil if no limit is set.
+func retentionToMetadata(r *multiraftv1.Retention) *metav1.TopicConfig {
 	if r.GetRetentionMs() == 0 && r.GetRetentionBytes() == 0 {
 		return nil
 	}
 	return &metav1.TopicConfig{RetentionMs: r.GetRetentionMs(), RetentionBytes: r.GetRetentionBytes()}
 }
 
-// settingsProto converts topic configs to their API form. settingsOf is its inverse.
+// settingsProto converts topic configs from their metadata form to their API form.
 func settingsProto(list []*metav1.TopicSetting) (all []*multiraftv1.TopicSetting) {
 	for _, s := range list {
 		all = append(all, &multiraftv1.TopicSetting{Name: s.GetName(), Value: s.Value})
@@ -38,7 +38,7 @@ func settingsProto(list []*metav1.TopicSetting) (all []*multiraftv1.TopicSetting
 	return all
 }
 
-func settingsOf(list []*multiraftv1.TopicSetting) (all []*metav1.TopicSetting) {
+func settingsToMetadata(list []*multiraftv1.TopicSetting) (all []*metav1.TopicSetting) {
 	for _, s := range list {
 		all = append(all, &metav1.TopicSetting{Name: s.GetName(), Value: s.Value})
 	}
@@ -69,7 +69,7 @@ func (s *Topics) AlterTopic(ctx context.Context, req *multiraftv1.AlterTopicRequ
 	if err := cmp.Or(s.checkResizeSupported(req), s.checkSettingsSupported(req.GetSettings())); err != nil {
 		return nil, err
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
+	return runAtLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterTopicResponse, error) {
 			return s.alterAsLeader(ctx, h, req)
 		})
@@ -81,13 +81,13 @@ func (s *Topics) alterAsLeader(ctx context.Context, h *dispatch.Hosted, req *mul
 		return nil, err
 	}
 	if req.Replicas != nil && !s.core.Version().Has(raftcore.FeatureAlterReplicationFactor) {
-		return nil, errNeedsUpgrade(s.core, descAlterReplication, raftcore.FeatureAlterReplicationFactor)
+		return nil, errNeedsUpgrade(s.core, featureNameAlterReplication, raftcore.FeatureAlterReplicationFactor)
 	}
-	change, err := s.alterCommand(id, req)
+	change, err := s.buildAlterCommand(id, req)
 	if err != nil {
 		return nil, err
 	}
-	o, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: change}})
+	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: change}})
 	if err != nil {
 		return nil, err
 	}
@@ -102,16 +102,16 @@ func (s *Topics) alterAsLeader(ctx context.Context, h *dispatch.Hosted, req *mul
 		Settings: settingsProto(topic.GetConfig().GetSettings())}, err
 }
 
-// alterCommand builds the metadata command for req. Kafka configs can imply a retention change, and
-// they must be valid for the new replication factor.
-func (s *Topics) alterCommand(id uint64, req *multiraftv1.AlterTopicRequest) (*metav1.AlterTopic, error) {
-	c := &metav1.AlterTopic{TopicId: id, RetentionMs: req.RetentionMs, RetentionBytes: req.RetentionBytes, Replicas: req.Replicas, Settings: settingsOf(req.GetSettings())}
+// buildAlterCommand builds the metadata command for req. It checks the topic's Kafka configs
+// against the new replication factor, and adds any retention change that the configs imply.
+func (s *Topics) buildAlterCommand(id uint64, req *multiraftv1.AlterTopicRequest) (*metav1.AlterTopic, error) {
+	c := &metav1.AlterTopic{TopicId: id, RetentionMs: req.RetentionMs, RetentionBytes: req.RetentionBytes, Replicas: req.Replicas, Settings: settingsToMetadata(req.GetSettings())}
 	topic, ok := s.core.Table().Meta.Topic(id)
 	if !ok || len(req.GetSettings()) == 0 && (req.Replicas == nil || len(topic.GetConfig().GetSettings()) == 0) {
 		return c, nil // the state machine validates everything else
 	}
 	if len(req.GetSettings()) > 0 && !s.core.Version().Has(raftcore.FeatureTopicSettings) {
-		return nil, errNeedsUpgrade(s.core, descTopicSettings, raftcore.FeatureTopicSettings)
+		return nil, errNeedsUpgrade(s.core, featureNameTopicSettings, raftcore.FeatureTopicSettings)
 	}
 	before := topic.GetConfig()
 	next, err := applySettings(s.cfg.RecordBytesMax, before, cmp.Or(req.GetReplicas(), topic.GetReplicas()), c.GetSettings())
@@ -127,37 +127,40 @@ func (s *Topics) alterCommand(id uint64, req *multiraftv1.AlterTopicRequest) (*m
 	return c, nil
 }
 
-// renewSettings makes every partition leader of a topic reload its settings before deleting more
-// records (see actors.RenewSettings). The error lists the partitions that did not confirm in time.
-// Leaders on older builds only confirm their leadership; they use the new settings as soon as their
+// renewSettings makes every partition leader of a topic reload the topic's settings before it
+// deletes more records. The error lists the partitions that did not confirm in time.
+//
+// A leader on an older build only confirms its leadership. It uses the new settings as soon as its
 // node has applied the change.
 func (s *Topics) renewSettings(ctx context.Context, topic *metav1.Topic) error {
-	own := WithOrigin(ctx, Origin{}) // these are this node's own requests, so reset the hop count
+	// These are new requests from this node, so reset the hop count.
+	own := WithOrigin(ctx, Origin{})
 	ctx, cancel := context.WithTimeout(own, min(renewTimeoutMax, renewElectionTimeouts*s.cfg.ElectionTimeout))
 	defer cancel()
-	left, err := partitionsOf(topic, nil)
+	left, err := selectPartitions(topic, nil)
 	if err != nil {
 		return err
 	}
 	if s.calls.Poll(ctx, func() bool {
-		left = s.renewOnce(ctx, topic, left)
+		left = s.renewSettingsOnce(ctx, topic, left)
 		return len(left) == 0
 	}) {
 		return nil
 	}
 	return reason.Errorf(reason.NoLeader, "the retention of topic %s was changed, but the leaders of some partitions have not confirmed the change (%s). Until they do, those partitions may still delete records under the previous retention",
-		topic.GetName(), partitionList(left))
+		topic.GetName(), formatPartitionList(left))
 }
 
-// renewSettings waits long enough for an election, but less than a client's timeout for one
-// attempt, so that the client receives the list of unconfirmed partitions.
+// These constants limit how long renewSettings waits for the partition leaders. The wait covers an
+// election but is shorter than a client's request timeout, so that the client receives the error.
 const (
 	renewElectionTimeouts = 3
 	renewTimeoutMax       = 3 * time.Second
 )
 
-// renewOnce sends one request to each leader node and returns the partitions that did not confirm.
-func (s *Topics) renewOnce(ctx context.Context, topic *metav1.Topic, partitions []uint32) (left []uint32) {
+// renewSettingsOnce asks each partition leader once to reload the topic's settings, and returns the
+// partitions that did not confirm.
+func (s *Topics) renewSettingsOnce(ctx context.Context, topic *metav1.Topic, partitions []uint32) (left []uint32) {
 	led := map[uint64][]*multiraftv1.PartitionInfo{}
 	for _, info := range s.inspector.partitionInfos(ctx, topic, partitions) {
 		led[info.GetLeader()] = append(led[info.GetLeader()], info)
@@ -181,8 +184,8 @@ func (s *Topics) renewOnce(ctx context.Context, topic *metav1.Topic, partitions 
 	return left
 }
 
-// partitionList formats partition numbers for an error message and truncates a long list.
-func partitionList(all []uint32) string {
+// formatPartitionList formats partition numbers for an error message and truncates a long list.
+func formatPartitionList(all []uint32) string {
 	if len(all) <= health.ReasonsPerKindMax {
 		return fmt.Sprintf("partitions %v", all)
 	}

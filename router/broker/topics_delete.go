@@ -16,8 +16,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// DeleteTopic deletes a topic. If the cluster keeps deleted topics for undeletion, the replicas
-// only stop. Otherwise each node removes its replicas when it applies the command.
+// DeleteTopic deletes a topic. If the cluster allows undeleting topics, the replicas stop but keep
+// their data. Otherwise each node removes its replicas when it applies the command.
 func (s *Topics) DeleteTopic(ctx context.Context, req *multiraftv1.DeleteTopicRequest) (*multiraftv1.DeleteTopicResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
@@ -25,7 +25,7 @@ func (s *Topics) DeleteTopic(ctx context.Context, req *multiraftv1.DeleteTopicRe
 	defer s.calls.Exit()
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
+	return runAtLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteTopicResponse, error) {
 			return s.deleteAsLeader(ctx, h, req)
 		})
@@ -43,27 +43,27 @@ func (s *Topics) deleteAsLeader(ctx context.Context, h *dispatch.Hosted, req *mu
 		c = &metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: id}}}
 	} else if topic, ok := meta.Topic(id); ok && !req.GetNow() && s.core.Version().Has(raftcore.FeatureUndelete) && meta.KeepDeletedMillis() > 0 {
 		d := c.GetDeleteTopic()
-		d.Waits, d.TimeMs, d.RecordBytes = true, s.agreedTime(), s.recordBytes(ctx, topic)
+		d.Waits, d.TimeMs, d.RecordBytes = true, s.clusterTimeMillis(), s.topicRecordBytes(ctx, topic)
 		resp.KeptMs = meta.KeepDeletedMillis()
 	}
-	o, err := s.proposer.command(ctx, h, c)
+	o, err := s.proposer.proposeCommand(ctx, h, c)
 	resp.WasDeleted = o.Verdict == raftcore.Duplicate
 	return resp, err
 }
 
-// agreedTime returns the cluster time in Unix milliseconds, or 0 if no majority of the nodes'
-// clocks agrees.
-func (s *Topics) agreedTime() int64 {
+// clusterTimeMillis returns the cluster time in Unix milliseconds, or 0 if no majority of the
+// nodes' clocks agrees.
+func (s *Topics) clusterTimeMillis() int64 {
 	if t := s.core.Time(); t.Agreed {
 		return t.Millis
 	}
 	return 0
 }
 
-// recordBytes returns the size of a topic's records, counting one replica per partition, or 0 if
-// any partition's size is unknown. The value is only for display. Other nodes are queried only for
-// partitions without a local replica.
-func (s *Topics) recordBytes(ctx context.Context, t *metav1.Topic) (bytes uint64) {
+// topicRecordBytes returns the size of a topic's records, counting one replica per partition, or 0
+// if any partition's size is unknown. The value is only for display. Other nodes are queried only
+// for partitions without a local replica.
+func (s *Topics) topicRecordBytes(ctx context.Context, t *metav1.Topic) (bytes uint64) {
 	ask := map[raftcore.NodeID][]uint64{}
 	missing := 0
 	for _, p := range t.GetPartitions() {
@@ -86,8 +86,8 @@ func (s *Topics) recordBytes(ctx context.Context, t *metav1.Topic) (bytes uint64
 	for n := range ask { // the nodes are queried concurrently, so the order does not matter
 		nodes = append(nodes, n)
 	}
-	for _, resp := range s.inspector.askEach(ctx, nodes, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
-		return s.inspector.askNode(ctx, n, &multiraftv1.NodeStatusRequest{GroupIds: ask[n]})
+	for _, resp := range s.inspector.queryConcurrently(ctx, nodes, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
+		return s.inspector.queryNodeStatus(ctx, n, &multiraftv1.NodeStatusRequest{GroupIds: ask[n]})
 	}) {
 		for _, st := range resp.GetReplicas() {
 			bytes += uint64(st.GetRecordBytes())
@@ -104,7 +104,7 @@ func (s *Topics) recordBytes(ctx context.Context, t *metav1.Topic) (bytes uint64
 // the request could reach a metadata leader that lacks the RPC.
 func (s *Topics) checkUndeleteSupported() error {
 	if known, _ := s.core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureUndelete) {
-		return errNeedsUpgrade(s.core, descUndelete, raftcore.FeatureUndelete)
+		return errNeedsUpgrade(s.core, featureNameUndelete, raftcore.FeatureUndelete)
 	}
 	return nil
 }
@@ -120,7 +120,7 @@ func (s *Topics) UndeleteTopic(ctx context.Context, req *multiraftv1.UndeleteTop
 	if err := s.checkUndeleteSupported(); err != nil {
 		return nil, err
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
+	return runAtLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UndeleteTopicResponse, error) {
 			return s.undeleteAsLeader(ctx, h, req)
 		})
@@ -128,18 +128,19 @@ func (s *Topics) UndeleteTopic(ctx context.Context, req *multiraftv1.UndeleteTop
 
 func (s *Topics) undeleteAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.UndeleteTopicRequest) (*multiraftv1.UndeleteTopicResponse, error) {
 	if !s.core.Version().Has(raftcore.FeatureUndelete) {
-		return nil, errNeedsUpgrade(s.core, descUndelete, raftcore.FeatureUndelete)
+		return nil, errNeedsUpgrade(s.core, featureNameUndelete, raftcore.FeatureUndelete)
 	}
 	table := s.core.Table()
-	id, err := deletedIDOf(table, req)
+	id, err := deletedTopicID(table, req)
 	if err != nil {
 		return nil, err
 	}
-	// Fall back to the local clock: without a time, retention could empty the topic immediately.
-	now := cmp.Or(s.agreedTime(), time.Now().UnixMilli())
+	// If there is no cluster time, use the local clock. With an undelete time of 0, retention could
+	// empty the topic immediately.
+	now := cmp.Or(s.clusterTimeMillis(), time.Now().UnixMilli())
 	// The topic's ACLs move to the new name only if the caller may manage ACLs.
 	c := &metav1.UndeleteTopic{TopicId: id, Name: req.GetNewName(), TimeMs: now, Rules: s.cfg.Gate.Allows(ctx, acl.Alter, acl.TheCluster)}
-	o, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: c}})
+	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: c}})
 	was, _ := table.Meta.DeletedTopic(id)
 	old := was.GetTopic().GetName()
 	switch {
@@ -161,9 +162,9 @@ func (s *Topics) undeleteAsLeader(ctx context.Context, h *dispatch.Hosted, req *
 	return resp, nil
 }
 
-// deletedIDOf returns the ID of the deleted topic that req identifies. If several deleted topics
+// deletedTopicID returns the ID of the deleted topic that req identifies. If several deleted topics
 // had the name, it selects the most recently deleted one.
-func deletedIDOf(table *dispatch.Table, req *multiraftv1.UndeleteTopicRequest) (uint64, error) {
+func deletedTopicID(table *dispatch.Table, req *multiraftv1.UndeleteTopicRequest) (uint64, error) {
 	if id := req.GetTopicId(); id != 0 {
 		return id, nil
 	}
@@ -225,12 +226,12 @@ func (s *Topics) KeepDeletedTopics(ctx context.Context, req *multiraftv1.KeepDel
 	if err := s.checkUndeleteSupported(); err != nil {
 		return nil, err
 	}
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
+	return runAtLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.KeepDeletedTopicsResponse, error) {
 			if !s.core.Version().Has(raftcore.FeatureUndelete) {
-				return nil, errNeedsUpgrade(s.core, descUndelete, raftcore.FeatureUndelete)
+				return nil, errNeedsUpgrade(s.core, featureNameUndelete, raftcore.FeatureUndelete)
 			}
-			_, err := s.proposer.command(ctx, h, &metav1.Command{Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{KeepDeletedMs: &req.KeepMs}}})
+			_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{KeepDeletedMs: &req.KeepMs}}})
 			return &multiraftv1.KeepDeletedTopicsResponse{}, err
 		})
 }

@@ -20,13 +20,13 @@ const (
 )
 
 // StartSpan starts the span of an append, or returns nil if the append is not sampled. The sampling
-// decision comes from the item's trace context, else from its record headers, else from this node's
-// tracer.
+// decision comes from the first of these that has one: the item's trace context, its record
+// headers, this node's tracer.
 func (s *Appender) StartSpan(it *multiraftv1.AppendItem) *trace.Span {
 	parent, decision := trace.Parse(it.GetTraceparent())
 	var links []trace.Context
 	if decision == trace.Undecided && s.cfg.TraceHeaders {
-		parent, links, decision = recordContexts(it)
+		parent, links, decision = traceContextsInHeaders(it)
 	}
 	if decision == trace.Dropped {
 		return nil
@@ -39,13 +39,13 @@ func (s *Appender) StartSpan(it *multiraftv1.AppendItem) *trace.Span {
 	return span.As(trace.Server)
 }
 
-// DescribeSpan sets the OpenTelemetry messaging attributes and the Raft group on an append's span.
+// SetSpanAttrs sets the OpenTelemetry messaging attributes and the Raft group on an append's span.
 func (s *Appender) DescribeSpan(span *trace.Span, it *multiraftv1.AppendItem) *trace.Span {
 	meta := s.core.Table().Meta
 	topic := strconv.FormatUint(it.GetTopicId(), 10)
 	if t, ok := meta.Topic(it.GetTopicId()); ok {
 		topic = t.GetName()
-		span.Set(groupAttr(t, it.GetPartition())...)
+		span.Set(raftGroupAttr(t, it.GetPartition())...)
 	}
 	records, size := len(it.GetRecords().GetRecords()), 0
 	if batch := it.GetBatch(); batch != nil {
@@ -73,16 +73,16 @@ func (s *Appender) traceBatch(it *multiraftv1.AppendItem, plain []byte) *trace.S
 	return span
 }
 
-func groupAttr(t *metav1.Topic, partition uint32) []trace.Attr {
+func raftGroupAttr(t *metav1.Topic, partition uint32) []trace.Attr {
 	if int64(partition) >= int64(len(t.GetPartitions())) {
 		return nil
 	}
 	return []trace.Attr{trace.Number(trace.AttrGroup, t.GetPartitions()[partition].GetGroupId())}
 }
 
-// recordContexts extracts the trace contexts from an item's record headers. The first sampled
-// context becomes the parent, and the others become links.
-func recordContexts(it *multiraftv1.AppendItem) (parent trace.Context, links []trace.Context, d trace.Decision) {
+// traceContextsInHeaders extracts the trace contexts from an item's record headers. The first
+// sampled context becomes the parent, and the others become links.
+func traceContextsInHeaders(it *multiraftv1.AppendItem) (parent trace.Context, links []trace.Context, d trace.Decision) {
 	take := func(value []byte) {
 		c, decision := trace.Parse(string(value))
 		switch {

@@ -11,23 +11,23 @@ import (
 
 // fakeTracer samples every span that has a parent. It samples root spans only if roots is true.
 type fakeTracer struct {
-	roots bool
-	spans int
+	sampleRoots bool
+	spanCount   int
 }
 
 func (s *fakeTracer) Start(name string, parent trace.Context) *trace.Span {
-	if !parent.Valid() && !s.roots {
+	if !parent.Valid() && !s.sampleRoots {
 		return nil
 	}
-	s.spans++
-	return trace.New(name, trace.Context{TraceID: [16]byte{1}, SpanID: [8]byte{byte(s.spans)}}, parent.SpanID, time.Time{}, nil)
+	s.spanCount++
+	return trace.New(name, trace.Context{TraceID: [16]byte{1}, SpanID: [8]byte{byte(s.spanCount)}}, parent.SpanID, time.Time{}, nil)
 }
 
 func TestUnsampledAppendDoesNotAllocate(t *testing.T) {
 	s := newBroker(t, Config{Tracer: &fakeTracer{}}).Appender
 	it := &multiraftv1.AppendItem{TopicId: 1, Content: &multiraftv1.AppendItem_Batch{Batch: make([]byte, 1024)}}
 	if per := testing.AllocsPerRun(100, func() {
-		if s.proposer.startDispatch(s.StartSpan(it)) != nil || s.traceBatch(it, it.GetBatch()) != nil {
+		if s.proposer.startDispatchSpan(s.StartSpan(it)) != nil || s.traceBatch(it, it.GetBatch()) != nil {
 			t.Error("sampled")
 		}
 	}); per != 0 {
@@ -36,9 +36,9 @@ func TestUnsampledAppendDoesNotAllocate(t *testing.T) {
 }
 
 const (
-	sampledA  = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
-	sampledB  = "00-1bf7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
-	unsampled = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
+	sampledTraceparentA  = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+	sampledTraceparentB  = "00-1bf7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+	unsampledTraceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
 )
 
 func TestAppendSpanFallsBackToRecordHeaders(t *testing.T) {
@@ -46,7 +46,7 @@ func TestAppendSpanFallsBackToRecordHeaders(t *testing.T) {
 	header := func(values ...string) []recordbatch.Record {
 		var records []recordbatch.Record
 		for _, v := range values {
-			records = append(records, recordbatch.Record{Headers: []recordbatch.Header{{Key: "other", Value: []byte(sampledB)}, {Key: TraceparentKey, Value: []byte(v)}}})
+			records = append(records, recordbatch.Record{Headers: []recordbatch.Header{{Key: "other", Value: []byte(sampledTraceparentB)}, {Key: TraceparentKey, Value: []byte(v)}}})
 		}
 		return records
 	}
@@ -59,18 +59,18 @@ func TestAppendSpanFallsBackToRecordHeaders(t *testing.T) {
 		links     int
 	}{
 		{"none", "", nil, true, false, "", 0},
-		{"its own", sampledA, header(sampledB), true, true, sampledA, 0},
-		{"its own, which is not sampled", unsampled, header(sampledB), true, false, "", 0},
-		{"a record's", "", header(sampledB), true, true, sampledB, 0},
-		{"two records'", "", header(sampledB, sampledA, sampledA), true, true, sampledB, 2},
-		{"a record's that is not sampled", "", header(unsampled), true, false, "", 0},
-		{"one record's of two", "", header(unsampled, sampledA), true, true, sampledA, 0},
-		{"a record's, with header search disabled", "", header(sampledB), false, false, "", 0},
+		{"its own", sampledTraceparentA, header(sampledTraceparentB), true, true, sampledTraceparentA, 0},
+		{"its own, which is not sampled", unsampledTraceparent, header(sampledTraceparentB), true, false, "", 0},
+		{"a record's", "", header(sampledTraceparentB), true, true, sampledTraceparentB, 0},
+		{"two records'", "", header(sampledTraceparentB, sampledTraceparentA, sampledTraceparentA), true, true, sampledTraceparentB, 2},
+		{"a record's that is not sampled", "", header(unsampledTraceparent), true, false, "", 0},
+		{"one record's of two", "", header(unsampledTraceparent, sampledTraceparentA), true, true, sampledTraceparentA, 0},
+		{"a record's, with header search disabled", "", header(sampledTraceparentB), false, false, "", 0},
 		{"what can't be read", "00-0", header("junk"), true, false, "", 0},
 	} {
 		for _, encoded := range []bool{true, false} {
 			it := &multiraftv1.AppendItem{TopicId: 1, Traceparent: c.own}
-			setContent(t, it, c.records, encoded)
+			setItemRecords(t, it, c.records, encoded)
 			s := newBroker(t, Config{Tracer: &fakeTracer{}, TraceHeaders: c.headers}).Appender
 			span := s.StartSpan(it)
 			if (span != nil) != c.sampled {
@@ -85,7 +85,7 @@ func TestAppendSpanFallsBackToRecordHeaders(t *testing.T) {
 	}
 }
 
-func setContent(t *testing.T, it *multiraftv1.AppendItem, records []recordbatch.Record, encoded bool) {
+func setItemRecords(t *testing.T, it *multiraftv1.AppendItem, records []recordbatch.Record, encoded bool) {
 	if !encoded || len(records) == 0 {
 		list := &multiraftv1.RecordList{}
 		for _, r := range records {

@@ -13,42 +13,43 @@ import (
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-// validator checks record batches against the limits of the node and the topic.
-type validator struct {
+// batchValidator checks record batches against the limits of the node and the topic.
+type batchValidator struct {
 	cfg  *Config
 	core Backend
 }
 
-// batchOf validates an item's batch, or encodes its records into a batch. A valid batch is safe to
-// store, and every client can read it. plain is the decompressed batch.
-func (s *validator) batchOf(it *multiraftv1.AppendItem) (batch, plain []byte, err error) {
-	lim := s.limitsOf(it.GetTopicId())
+// validateItem validates an item's batch, or encodes its records into a batch. A valid batch is
+// safe to store, and every client can read it. plain is the decompressed batch.
+func (s *batchValidator) validateItem(it *multiraftv1.AppendItem) (batch, plain []byte, err error) {
+	lim := s.topicSizeLimits(it.GetTopicId())
 	switch c := it.GetContent().(type) {
 	case *multiraftv1.AppendItem_Batch:
 		if plain, err = s.checkBatch(c.Batch, lim); err != nil {
 			return nil, nil, err
 		}
-		// Clear the client's base offset, because partition.Repeated uses that field.
+		// Clear the client's base offset, because the partition reuses that field when it detects a
+		// retried batch (see partition.Repeated).
 		recordbatch.SetBase(c.Batch, 0, 0)
 		return c.Batch, plain, nil
 	case *multiraftv1.AppendItem_Records:
 		if batch, err = encodeRecords(c.Records.GetRecords(), time.Now().UnixMilli()); err == nil {
 			_, err = recordbatch.Validate(batch, lim)
 		}
-		return batch, batch, s.explainSize(err, lim)
+		return batch, batch, s.annotateSizeError(err, lim)
 	default:
 		return nil, nil, reason.InvalidField("content", "the append request has no data: set the batch or records field")
 	}
 }
 
 // checkBatch validates a batch that may be compressed and returns it decompressed.
-func (s *validator) checkBatch(b []byte, lim recordbatch.Limits) ([]byte, error) {
+func (s *batchValidator) checkBatch(b []byte, lim recordbatch.Limits) ([]byte, error) {
 	if info, err := recordbatch.ParseHeader(b); err == nil && info.Compression != 0 {
 		return s.checkCompressed(b, lim)
 	}
 	info, err := recordbatch.Validate(b, lim)
 	if err != nil {
-		return nil, s.explainSize(err, lim)
+		return nil, s.annotateSizeError(err, lim)
 	}
 	recordbatch.SetMaxTimestamp(b, info.MaxTimestamp)
 	return b, nil
@@ -57,12 +58,12 @@ func (s *validator) checkBatch(b []byte, lim recordbatch.Limits) ([]byte, error)
 // checkCompressed validates a compressed batch and returns it decompressed. The batch is stored
 // compressed, but its contents must be checked: offsets are assigned from the record count in its
 // header, and a wrong count would block every reader.
-func (s *validator) checkCompressed(b []byte, lim recordbatch.Limits) ([]byte, error) {
+func (s *batchValidator) checkCompressed(b []byte, lim recordbatch.Limits) ([]byte, error) {
 	if !s.acceptsCompressed() {
 		return nil, reason.Errorf(reason.UpgradeIncomplete, "compressed batches require cluster version %d, but the cluster is at version %d; finish the upgrade with: mrctl cluster finalize", raftcore.FeatureCompression.Version(), s.core.Version())
 	}
 	if len(b) > lim.BatchBytesMax {
-		return nil, s.explainSize(recordbatch.ErrBatchTooLarge, lim)
+		return nil, s.annotateSizeError(recordbatch.ErrBatchTooLarge, lim)
 	}
 	plain, err := decompressBatch(b)
 	var info recordbatch.Info
@@ -70,7 +71,7 @@ func (s *validator) checkCompressed(b []byte, lim recordbatch.Limits) ([]byte, e
 		info, err = recordbatch.Validate(plain, recordbatch.Limits{RecordBytesMax: s.cfg.RecordBytesMax, BatchBytesMax: recordbatch.InflatedBytesMax})
 	}
 	if err != nil {
-		return nil, s.explainSize(err, lim)
+		return nil, s.annotateSizeError(err, lim)
 	}
 	recordbatch.SetMaxTimestamp(b, info.MaxTimestamp)
 	return plain, nil
@@ -78,13 +79,13 @@ func (s *validator) checkCompressed(b []byte, lim recordbatch.Limits) ([]byte, e
 
 // acceptsCompressed reports whether the cluster version allows compressed batches. Older builds
 // would send them unchanged to clients that cannot decompress them.
-func (s *validator) acceptsCompressed() bool {
+func (s *batchValidator) acceptsCompressed() bool {
 	return s.core.Version().Has(raftcore.FeatureCompression)
 }
 
-// limitsOf returns the node's size limits, lowered to the topic's max.message.bytes if that is
-// smaller.
-func (s *validator) limitsOf(topic uint64) recordbatch.Limits {
+// topicSizeLimits returns the node's size limits, lowered to the topic's max.message.bytes if that
+// is smaller.
+func (s *batchValidator) topicSizeLimits(topic uint64) recordbatch.Limits {
 	lim := recordbatch.Limits{RecordBytesMax: s.cfg.RecordBytesMax, BatchBytesMax: s.cfg.BatchBytesMax}
 	if t, ok := s.core.Table().Meta.Topic(topic); ok {
 		lim.BatchBytesMax = min(lim.BatchBytesMax, cmp.Or(settings.MessageBytesMax(t.GetConfig()), lim.BatchBytesMax))
@@ -92,17 +93,17 @@ func (s *validator) limitsOf(topic uint64) recordbatch.Limits {
 	return lim
 }
 
-// recordBytesMax returns the size of the largest record without headers that fits in a batch for
-// the topic.
-func (s *validator) recordBytesMax(topic uint64) uint32 {
-	lim := s.limitsOf(topic)
+// recordBytesMax returns the size of the largest record that the topic accepts, assuming that the
+// record has no headers and is alone in its batch.
+func (s *batchValidator) recordBytesMax(topic uint64) uint32 {
+	lim := s.topicSizeLimits(topic)
 	alone := recordbatch.HeaderBytes + (&recordbatch.Record{}).EncodedBytesMax()
 	return uint32(max(1, min(lim.RecordBytesMax, lim.BatchBytesMax-alone)))
 }
 
-// explainSize converts err to a client error. If a size limit was exceeded, it adds that limit to
-// the message.
-func (s *validator) explainSize(err error, lim recordbatch.Limits) error {
+// annotateSizeError converts err to a client error. If a size limit was exceeded, it adds that
+// limit to the message.
+func (s *batchValidator) annotateSizeError(err error, lim recordbatch.Limits) error {
 	if err == nil {
 		return nil
 	}
@@ -145,12 +146,12 @@ func encodeRecords(list []*multiraftv1.Record, nowMillis int64) ([]byte, error) 
 
 func formatBytes(n int) string { return fmt.Sprintf("%d bytes", n) }
 
-// decompressSlots is a process-wide semaphore that limits concurrent decompression, because each
-// batch can use a CPU and several megabytes.
-var decompressSlots = make(chan struct{}, runtime.GOMAXPROCS(0))
+// decompressSemaphore is a process-wide semaphore that limits concurrent decompression, because
+// each batch can use a CPU and several megabytes.
+var decompressSemaphore = make(chan struct{}, runtime.GOMAXPROCS(0))
 
 func decompressBatch(b []byte) ([]byte, error) {
-	decompressSlots <- struct{}{}
-	defer func() { <-decompressSlots }()
+	decompressSemaphore <- struct{}{}
+	defer func() { <-decompressSemaphore }()
 	return recordbatch.Inflate(b)
 }

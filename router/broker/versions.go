@@ -10,14 +10,14 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// These describe features for errNeedsUpgrade. Each is the subject of "requires cluster version N".
+// These feature descriptions begin the error message "... requires cluster version N".
 const (
-	descAlterReplication = "changing a topic's replication factor"
-	descTopicSettings    = "setting Kafka topic configs"
-	descAddPartitions    = "adding partitions to a topic"
-	descFirstOffsets     = "creating a topic whose offsets do not start at 0"
-	descUndelete         = "keeping and undeleting deleted topics"
-	descAccessControl    = "managing users and ACLs"
+	featureNameAlterReplication = "changing a topic's replication factor"
+	featureNameTopicSettings    = "setting Kafka topic configs"
+	featureNameAddPartitions    = "adding partitions to a topic"
+	featureNameFirstOffsets     = "creating a topic whose offsets do not start at 0"
+	featureNameUndelete         = "keeping and undeleting deleted topics"
+	featureNameAccessControl    = "managing users and ACLs"
 )
 
 // errNeedsUpgrade returns the error for a feature that requires a higher cluster version. The
@@ -32,11 +32,11 @@ func errNeedsUpgrade(core Backend, what string, f raftcore.Feature) error {
 }
 
 // checkResizeSupported rejects a replication factor change unless every node's build supports it,
-// because an older metadata leader would silently ignore the field. The cluster version is left for
-// the leader to check, because this node's copy may be stale.
+// because an older metadata leader would silently ignore the field. Only the leader checks the
+// cluster version, because this node's metadata may be stale.
 func (s *Topics) checkResizeSupported(req *multiraftv1.AlterTopicRequest) error {
 	if known, _ := s.core.Table().Meta.KnownByAll(); req.Replicas != nil && !known.Has(raftcore.FeatureAlterReplicationFactor) {
-		return errNeedsUpgrade(s.core, descAlterReplication, raftcore.FeatureAlterReplicationFactor)
+		return errNeedsUpgrade(s.core, featureNameAlterReplication, raftcore.FeatureAlterReplicationFactor)
 	}
 	return nil
 }
@@ -44,7 +44,7 @@ func (s *Topics) checkResizeSupported(req *multiraftv1.AlterTopicRequest) error 
 // checkSettingsSupported rejects Kafka topic configs unless every node's build supports them.
 func (s *Topics) checkSettingsSupported(settings []*multiraftv1.TopicSetting) error {
 	if known, _ := s.core.Table().Meta.KnownByAll(); len(settings) > 0 && !known.Has(raftcore.FeatureTopicSettings) {
-		return errNeedsUpgrade(s.core, descTopicSettings, raftcore.FeatureTopicSettings)
+		return errNeedsUpgrade(s.core, featureNameTopicSettings, raftcore.FeatureTopicSettings)
 	}
 	return nil
 }
@@ -53,7 +53,7 @@ func (s *Topics) checkSettingsSupported(settings []*multiraftv1.TopicSetting) er
 // build supports them.
 func (s *Topics) checkFirstOffsets(req *multiraftv1.CreateTopicRequest) error {
 	if known, _ := s.core.Table().Meta.KnownByAll(); len(req.GetFirstOffsets()) > 0 && !known.Has(raftcore.FeatureFirstOffsets) {
-		return errNeedsUpgrade(s.core, descFirstOffsets, raftcore.FeatureFirstOffsets)
+		return errNeedsUpgrade(s.core, featureNameFirstOffsets, raftcore.FeatureFirstOffsets)
 	}
 	return clientError(s.core, metadata.ValidateFirstOffsets(req.GetFirstOffsets(), req.GetPartitions()))
 }
@@ -66,7 +66,7 @@ func (s *Nodes) FinalizeUpgrade(ctx context.Context, req *multiraftv1.FinalizeUp
 	defer s.calls.Exit()
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
-	return atLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
+	return runAtLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.FinalizeUpgradeResponse, error) {
 			v, err := s.finalizeAsLeader(ctx, h)
 			return &multiraftv1.FinalizeUpgradeResponse{Version: uint32(v)}, err
@@ -88,18 +88,18 @@ func (s *Nodes) finalizeAsLeader(ctx context.Context, h *dispatch.Hosted) (raftc
 	}
 	// Propose even if the version appears unchanged, so that a majority confirms the result. The
 	// local metadata may be stale.
-	_, err := s.proposer.command(ctx, h, metadata.Raising(known, s.cfg.Cluster))
+	_, err := s.proposer.proposeCommand(ctx, h, metadata.Raising(known, s.cfg.Cluster))
 	return known, err
 }
 
-// raiseClusterVersion records the version of this node's store in the metadata, if it is higher.
-// The controller does the same a little later, but a topic must not be created under the old
-// version in between.
+// raiseClusterVersion commits this node's cluster version to the metadata, if the metadata still
+// has a lower one. The placement controller would do so shortly, but a topic must not be created
+// under the old version before then.
 func (s *Topics) raiseClusterVersion(ctx context.Context, h *dispatch.Hosted) error {
 	v := s.core.Version()
 	if v <= s.core.Table().Meta.Version() {
 		return nil
 	}
-	_, err := s.proposer.command(ctx, h, metadata.Raising(v, s.cfg.Cluster))
+	_, err := s.proposer.proposeCommand(ctx, h, metadata.Raising(v, s.cfg.Cluster))
 	return err
 }

@@ -23,9 +23,9 @@ const (
 
 // Admission tracks and limits the appends in flight on a node.
 type Admission struct {
-	gauge
+	inFlightGauge
 	bytesMax, partitionBytesMax int64
-	disk                        diskQueue
+	diskQueue                   diskQueue
 	throttledBytes              atomic.Int64 // bytes of appends that wait for their user's quota
 	core                        Core
 	counters                    *dispatch.Counters
@@ -53,8 +53,8 @@ func NewAdmission(cfg Config) *Admission {
 	bytesMax := cmp.Or(cfg.BytesMax, nodeBytesMax)
 	return &Admission{
 		bytesMax: bytesMax, partitionBytesMax: cmp.Or(cfg.PartitionBytesMax, partitionBytesMax),
-		disk: diskQueue{core: cfg.Core, windowTime: cfg.ElectionTimeout / 4, windowBytesMax: bytesMax / dispatchedDivisor},
-		core: cfg.Core, counters: cfg.Counters,
+		diskQueue: diskQueue{core: cfg.Core, windowTime: cfg.ElectionTimeout / 4, windowBytesMax: bytesMax / dispatchWindowDivisor},
+		core:      cfg.Core, counters: cfg.Counters,
 	}
 }
 
@@ -62,15 +62,14 @@ func NewAdmission(cfg Config) *Admission {
 func (a *Admission) InFlight() (items, bytes int64) { return a.items.Load(), a.bytes.Load() }
 
 // Send dispatches an admitted proposal to its replica, or queues it until the disk has capacity.
-func (a *Admission) Send(p *Proposal) { a.disk.send(p) }
+func (a *Admission) Send(p *Proposal) { a.diskQueue.send(p) }
 
-// gauge counts admitted proposals and their bytes. The counts are never negative, which release
-// checks, and are zero when nothing is in flight, which the tests check for each way a proposal can
-// end.
-type gauge struct{ bytes, items atomic.Int64 }
+// inFlightGauge counts admitted proposals and their bytes. Both counts are zero when nothing is in
+// flight, and releasing more than was acquired panics.
+type inFlightGauge struct{ bytes, items atomic.Int64 }
 
 // tryAcquire counts one proposal, or returns false if that would exceed a limit.
-func (g *gauge) tryAcquire(bytes, bytesMax, itemsMax int64) bool {
+func (g *inFlightGauge) tryAcquire(bytes, bytesMax, itemsMax int64) bool {
 	if g.bytes.Add(bytes) > bytesMax {
 		g.bytes.Add(-bytes)
 		return false
@@ -83,22 +82,22 @@ func (g *gauge) tryAcquire(bytes, bytesMax, itemsMax int64) bool {
 	return true
 }
 
-func (g *gauge) release(bytes int64) {
+func (g *inFlightGauge) release(bytes int64) {
 	if g.bytes.Add(-bytes) < 0 || g.items.Add(-1) < 0 {
 		panic("internal error: the count of in-flight requests or bytes is negative")
 	}
 }
 
 // replicaLoad tracks the proposals admitted to one replica. It keeps them in a linked list, so that
-// the sweeper can fail them if the replica never responds.
+// Admission.Sweep can fail them if the replica never responds.
 type replicaLoad struct {
-	gauge
-	mu    sync.Mutex
-	first *Proposal
+	inFlightGauge
+	mu       sync.Mutex
+	listHead *Proposal
 }
 
-// loadOf returns the load of a local replica, creating it on first use.
-func loadOf(h *dispatch.Hosted) *replicaLoad {
+// replicaLoadOf returns the load of a local replica, creating it on first use.
+func replicaLoadOf(h *dispatch.Hosted) *replicaLoad {
 	if l, ok := h.Admission.Load().(*replicaLoad); ok {
 		return l
 	}
@@ -106,21 +105,21 @@ func loadOf(h *dispatch.Hosted) *replicaLoad {
 	return h.Admission.Load().(*replicaLoad)
 }
 
-// Idle reports whether no proposal is admitted to a replica.
+// ReplicaIsIdle reports whether no proposal is admitted to a replica.
 func Idle(h *dispatch.Hosted) bool {
-	l := loadOf(h)
+	l := replicaLoadOf(h)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.items.Load() == 0 && l.bytes.Load() == 0 && l.first == nil
+	return l.items.Load() == 0 && l.bytes.Load() == 0 && l.listHead == nil
 }
 
 func (l *replicaLoad) add(p *Proposal) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if p.next = l.first; p.next != nil {
+	if p.next = l.listHead; p.next != nil {
 		p.next.prev = p
 	}
-	l.first = p
+	l.listHead = p
 }
 
 func (l *replicaLoad) remove(p *Proposal) {
@@ -132,7 +131,7 @@ func (l *replicaLoad) remove(p *Proposal) {
 	if p.prev != nil {
 		p.prev.next = p.next
 	} else {
-		l.first = p.next
+		l.listHead = p.next
 	}
 	p.prev, p.next = nil, nil
 }
@@ -142,7 +141,7 @@ func (l *replicaLoad) admittedBefore(t time.Time) []*Proposal {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var old []*Proposal
-	for p := l.first; p != nil; p = p.next {
+	for p := l.listHead; p != nil; p = p.next {
 		if p.admittedAt.Before(t) {
 			old = append(old, p)
 		}
@@ -150,8 +149,8 @@ func (l *replicaLoad) admittedBefore(t time.Time) []*Proposal {
 	return old
 }
 
-// Proposal tracks an actors.Propose message from admission to completion. Its result may be
-// delivered before its capacity is released, because a proposal that has timed out still occupies
+// Proposal tracks an actors.Propose message from admission to completion. A proposal that times out
+// delivers its result early, but keeps its admission capacity while the replica still holds it in
 // memory.
 type Proposal struct {
 	Msg        actors.Propose
@@ -162,10 +161,10 @@ type Proposal struct {
 	admittedAt time.Time
 	Wait       time.Duration // how long after admittedAt the user's quota allows the append
 
-	delivered  atomic.Bool
-	stage      atomic.Int32
-	load       *replicaLoad // the load of Hosted
-	prev, next *Proposal    // links in load's list, guarded by load.mu
+	resultDelivered atomic.Bool
+	stage           atomic.Int32
+	load            *replicaLoad // in-flight proposals of the same replica
+	prev, next      *Proposal    // links in load's list, guarded by load.mu
 }
 
 // These are the stages of a proposal. Metadata commands and forwarded appends bypass the disk
@@ -176,11 +175,11 @@ const (
 	stageReleased
 )
 
-// Receiver receives the result of a proposal exactly once. Ended must not block.
+// ResultReceiver receives the result of a proposal exactly once. Its Ended method must not block.
 type Receiver interface{ Ended(actors.ProposeResult) }
 
-// Admit reserves capacity for p, or returns an error that names the exceeded limit. An admitted
-// proposal must later be completed, either by Proposed or by deliver and Release.
+// Admit reserves in-flight capacity for p, or returns an error that names the exceeded limit. The
+// capacity stays reserved until Proposed or Release is called.
 func (p *Proposal) Admit(now time.Time) error {
 	if !p.Node.tryAcquire(p.Bytes, p.Node.bytesMax, nodeAppendsMax) {
 		return reason.Errorf(reason.Overloaded, "the node is overloaded: %d appends totaling %d bytes are in flight; retry later", p.Node.items.Load(), p.Node.bytes.Load())
@@ -189,7 +188,7 @@ func (p *Proposal) Admit(now time.Time) error {
 	if p.Hosted == nil {
 		return nil
 	}
-	l := loadOf(p.Hosted)
+	l := replicaLoadOf(p.Hosted)
 	if !l.tryAcquire(p.Bytes, p.Node.partitionBytesMax, partitionAppendsMax) {
 		p.Node.release(p.Bytes)
 		return reason.Errorf(reason.Overloaded, "the partition is overloaded: %d appends totaling %d bytes are in flight; retry later", l.items.Load(), l.bytes.Load())
@@ -203,11 +202,11 @@ func (p *Proposal) Admit(now time.Time) error {
 func (p *Proposal) Proposed(res actors.ProposeResult) {
 	p.Msg.Payload = nil // the replica has copied or rejected the payload
 	p.Release()
-	p.deliver(res)
+	p.deliverResult(res)
 }
 
-func (p *Proposal) deliver(res actors.ProposeResult) {
-	if p.delivered.CompareAndSwap(false, true) {
+func (p *Proposal) deliverResult(res actors.ProposeResult) {
+	if p.resultDelivered.CompareAndSwap(false, true) {
 		p.To.Ended(res)
 	}
 }
@@ -224,11 +223,12 @@ func (p *Proposal) Release() {
 	}
 	p.Node.release(p.Bytes)
 	if stage == stageDispatched {
-		p.Node.disk.released(p)
+		p.Node.diskQueue.onReleased(p)
 	}
 }
 
-// Awaited is a [Receiver] that passes the result to a waiting call. It needs a buffer of one.
+// ResultChan is a [ResultReceiver] that passes the result to a waiting call. It needs a buffer of
+// one.
 type Awaited chan actors.ProposeResult
 
 func (a Awaited) Ended(res actors.ProposeResult) { a <- res }

@@ -27,16 +27,16 @@ func TestAdmissionEnforcesLimitsAndReleases(t *testing.T) {
 	wantReason(t, err, reason.Overloaded)
 	other, err := admit(&dispatch.Hosted{}, partitionBytesMax)
 	must(t, err)
-	loadOf(h).items.Store(partitionAppendsMax)
+	replicaLoadOf(h).items.Store(partitionAppendsMax)
 	_, err = admit(h, 0)
 	wantReason(t, err, reason.Overloaded)
-	loadOf(h).items.Store(2)
-	// Exercise removal at different list positions.
+	replicaLoadOf(h).items.Store(2)
+	// Complete the proposals out of order, to test removal from different list positions.
 	for _, p := range []*Proposal{second, other, first} {
 		p.Proposed(actors.ProposeResult{})
 		p.Proposed(actors.ProposeResult{}) // a second result is ignored
 	}
-	if node.bytes.Load() != 0 || node.items.Load() != 0 || loadOf(h).bytes.Load() != 0 || loadOf(h).first != nil {
+	if node.bytes.Load() != 0 || node.items.Load() != 0 || replicaLoadOf(h).bytes.Load() != 0 || replicaLoadOf(h).listHead != nil {
 		t.Fatalf("left: %d bytes, %d items", node.bytes.Load(), node.items.Load())
 	}
 }

@@ -13,12 +13,12 @@ const (
 	ReadStreamsMax = 4096            // limit on concurrent Read and Describe calls
 	drainTimeout   = 3 * time.Second // how long a shutdown waits for calls in flight
 
-	// Poll doubles its pause from pollMin up to pollMax.
-	pollMin = 10 * time.Millisecond
-	pollMax = 200 * time.Millisecond
+	// PollUntil doubles the pause between attempts from pollIntervalMin up to pollIntervalMax.
+	pollIntervalMin = 10 * time.Millisecond
+	pollIntervalMax = 200 * time.Millisecond
 )
 
-// Calls counts the client requests in progress on a node, so that a shutdown can reject new
+// CallTracker counts the client requests in progress on a node, so that a shutdown can reject new
 // requests and wait for the others.
 type Calls struct {
 	Draining context.Context // canceled when Drain begins
@@ -27,19 +27,19 @@ type Calls struct {
 	ReadsMax     int64         // defaults to ReadStreamsMax; tests override it
 	DrainTimeout time.Duration // defaults to drainTimeout; tests override it
 
-	cancelDraining, cancelClosed context.CancelFunc
-	reads                        atomic.Int64
+	cancelDraining, cancelDrainEnded context.CancelFunc
+	activeReads                      atomic.Int64
 
-	mu     sync.Mutex
-	active int           // number of calls in progress
-	idle   chan struct{} // closed when draining and active is 0
+	mu          sync.Mutex
+	activeCalls int           // number of calls in progress
+	idle        chan struct{} // closed when draining and active is 0
 }
 
-// NewCalls returns a counter that accepts requests until [Calls.Drain].
+// NewCallTracker returns a tracker that accepts requests until [CallTracker.Drain] is called.
 func NewCalls() *Calls {
 	c := &Calls{ReadsMax: ReadStreamsMax, DrainTimeout: drainTimeout, idle: make(chan struct{})}
 	c.Draining, c.cancelDraining = context.WithCancel(context.Background())
-	c.Closed, c.cancelClosed = context.WithCancel(context.Background())
+	c.Closed, c.cancelDrainEnded = context.WithCancel(context.Background())
 	return c
 }
 
@@ -51,24 +51,25 @@ func (c *Calls) Enter() error {
 	if c.Draining.Err() != nil {
 		return ErrStopping()
 	}
-	c.active++
+	c.activeCalls++
 	return nil
 }
 
 func (c *Calls) Exit() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.active--; c.active == 0 && c.Draining.Err() != nil {
+	if c.activeCalls--; c.activeCalls == 0 && c.Draining.Err() != nil {
 		close(c.idle)
 	}
 }
 
-// EnterRead is Enter for reads. It also enforces ReadsMax, and must be paired with ExitRead.
+// EnterRead registers a read call. It fails if the node is stopping or ReadsMax reads are already
+// in progress. After a successful EnterRead, the caller must call ExitRead.
 func (c *Calls) EnterRead() error {
 	if err := c.Enter(); err != nil {
 		return err
 	}
-	if c.reads.Add(1) > c.ReadsMax {
+	if c.activeReads.Add(1) > c.ReadsMax {
 		c.ExitRead()
 		return reason.Errorf(reason.Overloaded, "the node is overloaded: %d reads are in progress; retry later", c.ReadsMax)
 	}
@@ -76,7 +77,7 @@ func (c *Calls) EnterRead() error {
 }
 
 func (c *Calls) ExitRead() {
-	c.reads.Add(-1)
+	c.activeReads.Add(-1)
 	c.Exit()
 }
 
@@ -84,7 +85,7 @@ func (c *Calls) ExitRead() {
 func (c *Calls) Active() (calls int, reads int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.active, c.reads.Load()
+	return c.activeCalls, c.activeReads.Load()
 }
 
 // Drain rejects new requests and waits until those in progress have exited, failed is closed or
@@ -92,7 +93,7 @@ func (c *Calls) Active() (calls int, reads int64) {
 func (c *Calls) Drain(failed <-chan struct{}) {
 	c.mu.Lock()
 	c.cancelDraining()
-	if c.active == 0 {
+	if c.activeCalls == 0 {
 		close(c.idle)
 	}
 	c.mu.Unlock()
@@ -103,7 +104,7 @@ func (c *Calls) Drain(failed <-chan struct{}) {
 	case <-failed:
 	case <-timeout.C:
 	}
-	c.cancelClosed()
+	c.cancelDrainEnded()
 }
 
 // ErrStopping returns the error for a request that a shutdown rejects or interrupts.
@@ -123,10 +124,10 @@ func (c *Calls) Sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// Poll calls done with exponential backoff until it returns true. Poll returns false if ctx ends or
-// the node begins to stop first.
+// PollUntil calls done with exponential backoff until done returns true. PollUntil returns false if
+// ctx ends or the node begins to stop first.
 func (c *Calls) Poll(ctx context.Context, done func() bool) bool {
-	for pause := pollMin; ; pause = min(2*pause, pollMax) {
+	for pause := pollIntervalMin; ; pause = min(2*pause, pollIntervalMax) {
 		if done() {
 			return true
 		}

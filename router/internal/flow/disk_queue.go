@@ -10,14 +10,15 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// These limits control the disk queue.
+// These constants size the dispatch window, which is the number of bytes that may be outstanding at
+// the replicas, and limit how long appends wait for it.
 const (
-	// dispatchedBytesMin is the lower bound of the dispatch window. It gives an idle log enough
-	// work to measure its write rate. A larger append is dispatched when no other is outstanding.
+	// dispatchedBytesMin is the smallest dispatch window. It gives an idle log enough work to
+	// measure its write rate. An append that is larger than the window is dispatched alone.
 	dispatchedBytesMin = 8 << 20
-	// dispatchedDivisor caps the dispatch window at a quarter of the node's admission limit,
+	// dispatchWindowDivisor caps the dispatch window at a quarter of the node's admission limit,
 	// however fast the log is.
-	dispatchedDivisor = 4
+	dispatchWindowDivisor = 4
 	// queueTimeout is shorter than the clients' request timeout, so that a queued append is not
 	// written after its client has given up and resent it.
 	queueTimeout = 5 * time.Second
@@ -31,15 +32,15 @@ const (
 // order. Rejecting the excess instead would make clients resend the same bytes for as long as the
 // load exceeds the log's throughput.
 //
-// Invariant: only one goroutine at a time takes from the queue, and waiting is 0 only after every
-// queued append has been dispatched. Appends are therefore never reordered.
+// Invariant: only one goroutine at a time takes from the queue, and queuedCount is 0 only after
+// every queued append has been dispatched. Appends are therefore never reordered.
 type diskQueue struct {
-	core            Core
-	windowTime      time.Duration // a quarter of an election timeout
-	windowBytesMax  int64         // upper bound of the window; followers buffer this much per leader
-	dispatchedBytes atomic.Int64  // bytes dispatched and not yet released
-	waiting         atomic.Int64  // appends that are queued or being dispatched from the queue
-	pumpCalls       atomic.Int32  // calls to pump that the running pump has not handled yet
+	core             Core
+	windowTime       time.Duration // a quarter of an election timeout
+	windowBytesMax   int64         // followers buffer this much per leader
+	dispatchedBytes  atomic.Int64  // bytes dispatched and not yet released
+	queuedCount      atomic.Int64  // appends that are queued or being dispatched from the queue
+	pendingPumpCalls atomic.Int32  // calls to pump that the active call must still handle
 
 	mu    sync.Mutex
 	queue []*Proposal // oldest first
@@ -52,11 +53,11 @@ func (q *diskQueue) send(ps ...*Proposal) {
 	for _, p := range ps {
 		bytes += p.Bytes
 	}
-	if q.waiting.Load() == 0 && bytes <= q.freeBytes() {
+	if q.queuedCount.Load() == 0 && bytes <= q.freeBytes() {
 		q.dispatch(ps)
 		return
 	}
-	q.waiting.Add(int64(len(ps)))
+	q.queuedCount.Add(int64(len(ps)))
 	q.mu.Lock()
 	q.queue = append(q.queue, ps...)
 	q.mu.Unlock()
@@ -74,7 +75,7 @@ func (q *diskQueue) dispatch(ps []*Proposal) {
 	for _, p := range ps {
 		switch {
 		case !q.markDispatched(p):
-		case p.delivered.Load():
+		case p.resultDelivered.Load():
 			actors.End(&p.Msg, actors.ErrOutcomeUnknown)
 		default:
 			items = append(items, dispatch.Routed{Group: p.Hosted.Group, Msg: &p.Msg})
@@ -95,36 +96,36 @@ func (q *diskQueue) markDispatched(p *Proposal) bool {
 	return true
 }
 
-// released removes a completed proposal from the window and dispatches the queued appends that now
-// fit.
-func (q *diskQueue) released(p *Proposal) {
+// onReleased removes a completed proposal from the window and dispatches the queued appends that
+// now fit.
+func (q *diskQueue) onReleased(p *Proposal) {
 	q.dispatchedBytes.Add(-p.Bytes)
-	if q.waiting.Load() > 0 {
+	if q.queuedCount.Load() > 0 {
 		q.pump()
 	}
 }
 
-// pump dispatches queued appends while they fit in the window. If a pump is already running,
-// possibly higher up the same call stack, this call only makes that pump check the queue again.
+// pump dispatches queued appends while they fit in the window. Only one call is active at a time. A
+// concurrent or reentrant call returns immediately and makes the active call check the queue again.
 func (q *diskQueue) pump() {
-	if q.pumpCalls.Add(1) > 1 {
+	if q.pendingPumpCalls.Add(1) > 1 {
 		return
 	}
 	for {
-		calls := q.pumpCalls.Load()
-		for ps := q.take(); len(ps) > 0; ps = q.take() {
+		calls := q.pendingPumpCalls.Load()
+		for ps := q.dequeueFitting(); len(ps) > 0; ps = q.dequeueFitting() {
 			q.dispatch(ps)
-			q.waiting.Add(-int64(len(ps)))
+			q.queuedCount.Add(-int64(len(ps)))
 		}
-		if q.pumpCalls.Add(-calls) == 0 {
+		if q.pendingPumpCalls.Add(-calls) == 0 {
 			return
 		}
 	}
 }
 
-// take removes and returns the leading appends that fit in the window. Abandoned appends among them
-// do not count against it.
-func (q *diskQueue) take() []*Proposal {
+// dequeueFitting removes and returns the oldest appends that fit in the dispatch window. Abandoned
+// appends are returned too, but take up no space in the window.
+func (q *diskQueue) dequeueFitting() []*Proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	free, alone := q.freeBytes(), q.dispatchedBytes.Load() <= 0
@@ -146,9 +147,8 @@ func (q *diskQueue) take() []*Proposal {
 	return ps
 }
 
-// expire rejects the appends that have been queued longer than queueTimeout, and all later appends
-// for the same partitions. The later ones would only be rejected for a sequence gap after being
-// written.
+// expire rejects the appends that have been queued longer than queueTimeout. It also rejects later
+// appends to the same partitions, because they would be written only to fail with a sequence gap.
 func (q *diskQueue) expire(now time.Time) {
 	for _, p := range q.findExpired(now.Add(-queueTimeout)) {
 		if q.markDispatched(p) {

@@ -35,8 +35,8 @@ func (l *slowLog) Dispatch(items ...dispatch.Routed) {
 	}
 }
 
-// write completes the n oldest appends.
-func (l *slowLog) write(n int) {
+// completeOldest completes the n oldest appends.
+func (l *slowLog) completeOldest(n int) {
 	for range n {
 		p := l.pending[0]
 		l.pending = l.pending[1:]
@@ -53,7 +53,7 @@ func (l *slowLog) payloads() string {
 	return strings.Join(all, " ")
 }
 
-func (l *slowLog) want(payloads string) {
+func (l *slowLog) wantPending(payloads string) {
 	l.t.Helper()
 	if got := l.payloads(); got != payloads {
 		l.t.Fatalf("with the log: %q, want %q", got, payloads)
@@ -70,18 +70,18 @@ type queueFixture struct {
 
 // resultRecorder stores the result of a named append in its fixture.
 type resultRecorder struct {
-	q    *queueFixture
-	name string
+	fixture *queueFixture
+	name    string
 }
 
-func (e resultRecorder) Ended(res actors.ProposeResult) { e.q.results[e.name] = res.Err }
+func (e resultRecorder) Ended(res actors.ProposeResult) { e.fixture.results[e.name] = res.Err }
 
 func newQueueFixture(t *testing.T) *queueFixture {
 	log := &slowLog{t: t}
 	return &queueFixture{NewAdmission(Config{Core: log, ElectionTimeout: time.Second}), log, map[string]error{}, time.Unix(1_700_000_000, 0)}
 }
 
-// send admits one append of the given size per name, and sends them together.
+// send admits and sends one append of the given size for each name. The name is the payload.
 func (q *queueFixture) send(h *dispatch.Hosted, bytes int64, names ...string) (ps []*Proposal) {
 	q.log.t.Helper()
 	for _, name := range names {
@@ -90,14 +90,14 @@ func (q *queueFixture) send(h *dispatch.Hosted, bytes int64, names ...string) (p
 		must(q.log.t, p.Admit(q.now))
 		ps = append(ps, p)
 	}
-	q.disk.send(ps...)
+	q.diskQueue.send(ps...)
 	return ps
 }
 
 func (q *queueFixture) wantEmpty() {
 	q.log.t.Helper()
-	if q.items.Load() != 0 || q.bytes.Load() != 0 || q.disk.dispatchedBytes.Load() != 0 || q.disk.waiting.Load() != 0 || q.disk.queue != nil {
-		q.log.t.Fatalf("left: %d appends, %d bytes, %d dispatched, %d waiting", q.items.Load(), q.bytes.Load(), q.disk.dispatchedBytes.Load(), q.disk.waiting.Load())
+	if q.items.Load() != 0 || q.bytes.Load() != 0 || q.diskQueue.dispatchedBytes.Load() != 0 || q.diskQueue.queuedCount.Load() != 0 || q.diskQueue.queue != nil {
+		q.log.t.Fatalf("left: %d appends, %d bytes, %d dispatched, %d waiting", q.items.Load(), q.bytes.Load(), q.diskQueue.dispatchedBytes.Load(), q.diskQueue.queuedCount.Load())
 	}
 }
 
@@ -106,18 +106,18 @@ func TestDiskQueuePreservesOrder(t *testing.T) {
 	const third = dispatchedBytesMin / 3
 	q.send(h, third, "a", "b")
 	q.send(h, third, "c", "d")
-	q.log.want("a b c")
+	q.log.wantPending("a b c")
 	q.send(h, 1, "e") // fits in the window, but must not overtake d
-	q.log.want("a b c")
-	q.log.write(1)
-	q.log.want("b c d e")
-	q.log.write(4)
+	q.log.wantPending("a b c")
+	q.log.completeOldest(1)
+	q.log.wantPending("b c d e")
+	q.log.completeOldest(4)
 	q.send(h, dispatchedBytesMin+1, "large")
 	q.send(h, 1, "small")
-	q.log.want("large")
-	q.log.write(1)
-	q.log.want("small")
-	q.log.write(1)
+	q.log.wantPending("large")
+	q.log.completeOldest(1)
+	q.log.wantPending("small")
+	q.log.completeOldest(1)
 	q.wantEmpty()
 }
 
@@ -127,21 +127,21 @@ func TestDiskQueueWindowFollowsWriteRate(t *testing.T) {
 	q.send(h, dispatchedBytesMin, "a", "b")
 	q.send(h, dispatchedBytesMin, "c")
 	q.send(h, 1, "d")
-	q.log.want("a b c")
-	q.log.write(1)
-	q.log.want("b c d")
+	q.log.wantPending("a b c")
+	q.log.completeOldest(1)
+	q.log.wantPending("b c d")
 }
 
 func TestDiskQueueSkipsAbandonedAppends(t *testing.T) {
 	q, h := newQueueFixture(t), &dispatch.Hosted{}
 	q.send(h, dispatchedBytesMin, "a")
 	given := q.send(h, 1, "b", "c", "d")
-	// Its capacity stays reserved.
-	given[0].deliver(actors.ProposeResult{Err: actors.ErrOutcomeUnknown})
+	// Fail append b without releasing its capacity, as a timeout does.
+	given[0].deliverResult(actors.ProposeResult{Err: actors.ErrOutcomeUnknown})
 	given[1].Release()
-	q.log.write(1)
-	q.log.want("d")
-	q.log.write(1)
+	q.log.completeOldest(1)
+	q.log.wantPending("d")
+	q.log.completeOldest(1)
 	q.wantEmpty()
 }
 
@@ -152,16 +152,16 @@ func TestDiskQueueTimeoutRejectsLaterAppends(t *testing.T) {
 	q.now = q.now.Add(time.Second)
 	q.send(other, 1, "c")
 	q.send(one, 1, "d")
-	q.disk.expire(q.now.Add(queueTimeout - time.Second))
+	q.diskQueue.expire(q.now.Add(queueTimeout - time.Second))
 	if len(q.results) != 0 {
 		t.Fatalf("refused early: %v", q.results)
 	}
-	q.disk.expire(q.now.Add(queueTimeout - time.Second/2))
+	q.diskQueue.expire(q.now.Add(queueTimeout - time.Second/2))
 	wantReason(t, q.results["b"], reason.Overloaded)
 	wantReason(t, q.results["d"], reason.Overloaded)
-	q.log.write(1)
-	q.log.want("c")
-	q.log.write(1)
+	q.log.completeOldest(1)
+	q.log.wantPending("c")
+	q.log.completeOldest(1)
 	q.wantEmpty()
 }
 
@@ -175,7 +175,7 @@ func TestDiskQueueDrainsToStoppedReplica(t *testing.T) {
 	q.send(h, dispatchedBytesMin/2, names[:4]...)
 	q.send(h, 1, names[4:]...)
 	q.log.stopped = true
-	q.log.write(1)
+	q.log.completeOldest(1)
 	if i := slices.IndexFunc(names, func(n string) bool { return !errors.Is(q.results[n], actors.ErrStopped) }); i >= 0 {
 		t.Fatalf("append %d ended with %v", i, q.results[names[i]])
 	}

@@ -10,40 +10,40 @@ import (
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
-// waiter is a call that waits for buffer space.
-type waiter struct {
-	share    *Share
-	bytes    int64
-	reserves bool          // reserve the space (Take) instead of only waiting for it (Await)
-	served   chan struct{} // closed when space is available
-	element  *list.Element // position in its host's queue
+// bufferWaiter is a call that waits for buffer space.
+type bufferWaiter struct {
+	share         *Share
+	bytes         int64
+	reservesSpace bool          // false if the call only waits for the space
+	served        chan struct{} // closed when space is available
+	element       *list.Element // position in its host's queue
 }
 
-// hostQueue holds the waiters of one client host. Await callers go before Take callers, because
-// they need little space and release it soon.
-type hostQueue struct{ awaiting, taking list.List }
+// hostQueue holds the waiting calls of one client host. Calls in AwaitSpace are served before calls
+// in Take, because they need little space and release it soon.
+type hostQueue struct{ awaitCalls, takeCalls list.List }
 
-func (l *hostQueue) listFor(w *waiter) *list.List {
-	if w.reserves {
-		return &l.taking
+func (l *hostQueue) listFor(w *bufferWaiter) *list.List {
+	if w.reservesSpace {
+		return &l.takeCalls
 	}
-	return &l.awaiting
+	return &l.awaitCalls
 }
 
-func (l *hostQueue) first() *waiter {
-	if e := l.awaiting.Front(); e != nil {
-		return e.Value.(*waiter)
+func (l *hostQueue) first() *bufferWaiter {
+	if e := l.awaitCalls.Front(); e != nil {
+		return e.Value.(*bufferWaiter)
 	}
-	return l.taking.Front().Value.(*waiter)
+	return l.takeCalls.Front().Value.(*bufferWaiter)
 }
 
-func (l *hostQueue) empty() bool { return l.awaiting.Len()+l.taking.Len() == 0 }
+func (l *hostQueue) empty() bool { return l.awaitCalls.Len()+l.takeCalls.Len() == 0 }
 
 // wait blocks until n bytes fit, and reserves them if reserves is true. Waiters of one host are
 // served in FIFO order, and hosts are served round-robin. Only the served waiter wakes up, because
 // thousands may be waiting and every message changes the free space.
 func (s *Share) wait(ctx context.Context, n int64, reserves bool) error {
-	w := &waiter{share: s, bytes: n, reserves: reserves, served: make(chan struct{})}
+	w := &bufferWaiter{share: s, bytes: n, reservesSpace: reserves, served: make(chan struct{})}
 	s.buffer.enqueue(w)
 	select {
 	case <-w.served:
@@ -56,7 +56,7 @@ func (s *Share) wait(ctx context.Context, n int64, reserves bool) error {
 	}
 }
 
-func (o *Outflow) enqueue(w *waiter) {
+func (o *Outflow) enqueue(w *bufferWaiter) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	l := o.queues[w.share.host]
@@ -67,12 +67,12 @@ func (o *Outflow) enqueue(w *waiter) {
 	}
 	w.element = l.listFor(w).PushBack(w)
 	if l.first() == w {
-		o.serve(true)
+		o.serveWaiters(true)
 	}
 }
 
 // cancel removes a waiter from its queue. It returns false if the waiter was already served.
-func (o *Outflow) cancel(w *waiter) bool {
+func (o *Outflow) cancel(w *bufferWaiter) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	select {
@@ -83,14 +83,14 @@ func (o *Outflow) cancel(w *waiter) bool {
 	first := o.queues[w.share.host].first() == w
 	o.remove(w)
 	if first { // the next waiter may need less space
-		o.serve(true)
+		o.serveWaiters(true)
 	}
 	return true
 }
 
 // remove deletes a waiter from its host's queue, and drops the host if its queue becomes empty. The
 // caller must hold o.mu.
-func (o *Outflow) remove(w *waiter) {
+func (o *Outflow) remove(w *bufferWaiter) {
 	host := w.share.host
 	l := o.queues[host]
 	l.listFor(w).Remove(w.element)
@@ -102,10 +102,10 @@ func (o *Outflow) remove(w *waiter) {
 	o.hostOrder = slices.Delete(o.hostOrder, i, i+1)
 }
 
-// serve grants space to waiters in round-robin order. If the first waiter of any queue has changed,
-// it also schedules an eviction of stalled clients. The caller must hold o.mu.
-func (o *Outflow) serve(changed bool) {
-	for o.serveOne() {
+// serveWaiters grants space to waiting calls, visiting hosts round-robin. If the head of any queue
+// has changed, it also schedules a check for stalled clients. The caller must hold o.mu.
+func (o *Outflow) serveWaiters(changed bool) {
+	for o.serveNextWaiter() {
 		changed = true
 	}
 	switch {
@@ -116,19 +116,19 @@ func (o *Outflow) serve(changed bool) {
 	}
 }
 
-func (o *Outflow) serveOne() bool {
+func (o *Outflow) serveNextWaiter() bool {
 	for i, host := range o.hostOrder {
 		w := o.queues[host].first()
 		switch {
 		case w.share.fits(w.bytes):
 			o.hostOrder = append(slices.Delete(o.hostOrder, i, i+1), host)
 			o.remove(w)
-			if w.reserves {
-				w.share.add(w.bytes)
+			if w.reservesSpace {
+				w.share.addBytes(w.bytes)
 			}
 			close(w.served)
 			return true
-		case o.bytes+w.bytes > o.bytesMax:
+		case o.usedBytes+w.bytes > o.bytesMax:
 			return false // smaller requests must not overtake, or large ones would starve
 		}
 		// This host is at its own limit, so try the next host.
@@ -138,26 +138,26 @@ func (o *Outflow) serveOne() bool {
 
 // evictStalled closes the connections of stalled clients that hold space which waiters need.
 func (o *Outflow) evictStalled() {
-	for _, victim := range o.victims(time.Now()) {
+	for _, victim := range o.selectEvictions(time.Now()) {
 		guard.Sever(victim.ctx)
 	}
 }
 
-// victims selects the stalled clients to disconnect for the first waiter of each host, and
-// schedules the next check.
-func (o *Outflow) victims(now time.Time) (victims []*Share) {
+// selectEvictions returns the stalled clients to disconnect, so that the first waiting call of each
+// host gets its space. It also schedules the next check.
+func (o *Outflow) selectEvictions(now time.Time) (victims []*Share) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.hostOrder) == 0 {
 		return nil
 	}
-	next := stallMax
+	next := clientStallMax
 	for _, host := range o.hostOrder {
 		w := o.queues[host].first()
 		some, again := o.selectStalled(w.share, w.bytes, now)
 		victims, next = append(victims, some...), min(next, again)
-		if o.bytes+w.bytes > o.bytesMax {
-			break // later hosts cannot be served before this one; see serveOne
+		if o.usedBytes+w.bytes > o.bytesMax {
+			break // later hosts must not overtake this one, so evict nothing for them
 		}
 	}
 	o.evictTimer.Reset(next)
@@ -165,15 +165,16 @@ func (o *Outflow) victims(now time.Time) (victims []*Share) {
 }
 
 // selectStalled selects the clients to disconnect so that a waiting share can reserve n bytes. It
-// takes the longest-stalled clients first, and only as many as are needed in addition to those
-// already evicted. next is the delay until the next check. The caller must hold o.mu.
+// takes the longest-stalled clients first, and stops when enough space would be free. Clients that
+// are already being disconnected count as free space. next is the delay until the next check. The
+// caller must hold o.mu.
 func (o *Outflow) selectStalled(waiting *Share, n int64, now time.Time) (victims []*Share, next time.Duration) {
-	// If positive, only evicting clients of the same host helps.
-	hostExcess := o.byHost[waiting.host] + n - o.hostBytesMax
-	need := max(hostExcess, o.bytes+n-o.bytesMax)
-	next = stallMax
+	// If the waiter's host is over its own limit, only evicting clients of that host helps.
+	hostExcess := o.bytesByHost[waiting.host] + n - o.hostBytesMax
+	need := max(hostExcess, o.usedBytes+n-o.bytesMax)
+	next = clientStallMax
 	var stalled []*Share
-	for s := range o.sending {
+	for s := range o.sendingShares {
 		switch left := s.stallLimit - now.Sub(s.sendingSince); {
 		case s.bytes == 0 || hostExcess > 0 && s.host != waiting.host:
 		case s.evicted:

@@ -11,18 +11,18 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-const outflowHostBytesMax = OutflowBytesMax / OutflowHostShare
+const hostBufferBytesMax = OutflowBytesMax / OutflowHostShare
 
-// shareOf opens a share for a direct client on the given host.
-func shareOf(ctx context.Context, o *Outflow, host string) *Share {
+// openClientShare opens a share for a direct client on the given host.
+func openClientShare(ctx context.Context, o *Outflow, host string) *Share {
 	return o.Open(ctx, host, false)
 }
 
-func TestOutflowEvictsLongestStalledClient(t *testing.T) {
+func TestBufferEvictsLongestStalledClient(t *testing.T) {
 	o, began := NewOutflow(0), time.Now()
 	at := func(d time.Duration) time.Time { return began.Add(d) }
-	first, second, node := shareOf(t.Context(), o, "a"), shareOf(t.Context(), o, "b"), o.Open(t.Context(), "c", true)
-	idle, elsewhere := shareOf(t.Context(), o, "d"), shareOf(t.Context(), o, "e")
+	first, second, node := openClientShare(t.Context(), o, "a"), openClientShare(t.Context(), o, "b"), o.Open(t.Context(), "c", true)
+	idle, elsewhere := openClientShare(t.Context(), o, "d"), openClientShare(t.Context(), o, "e")
 	for s, has := range map[*Share]struct {
 		bytes int64
 		since time.Duration
@@ -32,7 +32,7 @@ func TestOutflowEvictsLongestStalledClient(t *testing.T) {
 		}
 		s.setSendingSince(at(has.since))
 	}
-	if !shareOf(t.Context(), o, "f").TryTake(32<<20) || elsewhere.TryTake(1) {
+	if !openClientShare(t.Context(), o, "f").TryTake(32<<20) || elsewhere.TryTake(1) {
 		t.Fatal("64 MiB, and no more")
 	}
 	for _, step := range []struct {
@@ -42,15 +42,15 @@ func TestOutflowEvictsLongestStalledClient(t *testing.T) {
 		next    time.Duration
 	}{
 		{1, 2 * time.Second, nil, time.Second / 2},
-		{1, 5 * time.Second, []*Share{first}, stallMax},
+		{1, 5 * time.Second, []*Share{first}, clientStallMax},
 		// The bytes of the evicted client already count as free.
-		{8 << 20, 5 * time.Second, nil, stallMax},
-		{9 << 20, 5 * time.Second, []*Share{second}, stallMax},
+		{8 << 20, 5 * time.Second, nil, clientStallMax},
+		{9 << 20, 5 * time.Second, []*Share{second}, clientStallMax},
 		// A client that is a node has a longer stall limit.
-		{17 << 20, 5 * time.Second, nil, stallMax},
-		{17 << 20, time.Hour, []*Share{node}, stallMax},
+		{17 << 20, 5 * time.Second, nil, clientStallMax},
+		{17 << 20, time.Hour, []*Share{node}, clientStallMax},
 		// Evicting a client that holds nothing frees nothing.
-		{outflowHostBytesMax, time.Hour, nil, stallMax},
+		{hostBufferBytesMax, time.Hour, nil, clientStallMax},
 	} {
 		victims, next := o.selectStalled(elsewhere, step.wanted, at(step.now))
 		if !slices.Equal(victims, step.victims) || next != step.next {
@@ -59,23 +59,23 @@ func TestOutflowEvictsLongestStalledClient(t *testing.T) {
 	}
 }
 
-func TestOutflowHostLimitEvictsOnlyThatHost(t *testing.T) {
+func TestBufferHostLimitEvictsOnlyThatHost(t *testing.T) {
 	o, long := NewOutflow(0), time.Now().Add(time.Hour)
-	other, own := shareOf(t.Context(), o, "other"), shareOf(t.Context(), o, "host")
+	other, own := openClientShare(t.Context(), o, "other"), openClientShare(t.Context(), o, "host")
 	for _, s := range []*Share{other, own} {
-		if !s.TryTake(outflowHostBytesMax - 10) {
+		if !s.TryTake(hostBufferBytesMax - 10) {
 			t.Fatal("the initial reservation failed")
 		}
 		s.setSendingSince(time.Now())
 	}
-	waiting := shareOf(t.Context(), o, "host")
-	if waiting.TryTake(11) || !waiting.TryTake(10) || !shareOf(t.Context(), o, "third").TryTake(10) {
+	waiting := openClientShare(t.Context(), o, "host")
+	if waiting.TryTake(11) || !waiting.TryTake(10) || !openClientShare(t.Context(), o, "third").TryTake(10) {
 		t.Error("a host may have half of it")
 	}
 	if victims, _ := o.selectStalled(waiting, 1, long); !slices.Equal(victims, []*Share{own}) {
 		t.Errorf("evicted %+v, want only the client on the same host", victims)
 	}
-	if victims, _ := o.selectStalled(waiting, outflowHostBytesMax, long); len(victims) != 0 {
+	if victims, _ := o.selectStalled(waiting, hostBufferBytesMax, long); len(victims) != 0 {
 		t.Errorf("evicted %+v, want no client of another host", victims)
 	}
 }
@@ -87,7 +87,7 @@ func (s *Share) startWait(t *testing.T, n int64, reserves bool) (served <-chan e
 		s.buffer.mu.Lock()
 		defer s.buffer.mu.Unlock()
 		for _, l := range s.buffer.queues {
-			n += l.awaiting.Len() + l.taking.Len()
+			n += l.awaitCalls.Len() + l.takeCalls.Len()
 		}
 		return n
 	}
@@ -97,24 +97,24 @@ func (s *Share) startWait(t *testing.T, n int64, reserves bool) (served <-chan e
 	return done
 }
 
-func TestOutflowServesHostsRoundRobin(t *testing.T) {
+func TestBufferServesHostsRoundRobin(t *testing.T) {
 	o, ctx := NewOutflow(0), testkit.Context(t)
-	a, b, other := shareOf(ctx, o, "a"), shareOf(ctx, o, "b"), shareOf(ctx, o, "c")
+	a, b, other := openClientShare(ctx, o, "a"), openClientShare(ctx, o, "b"), openClientShare(ctx, o, "c")
 	for _, s := range []*Share{a, b} {
-		must(t, s.Take(ctx, outflowHostBytesMax)) // together they fill the buffer
+		must(t, s.Take(ctx, hostBufferBytesMax)) // together they fill the buffer
 	}
-	much := shareOf(ctx, o, "a").startWait(t, 4<<20, true)
-	little := shareOf(ctx, o, "a").startWait(t, 1, true)
-	asks := shareOf(ctx, o, "a").startWait(t, 1<<20, false)
+	much := openClientShare(ctx, o, "a").startWait(t, 4<<20, true)
+	little := openClientShare(ctx, o, "a").startWait(t, 1, true)
+	asks := openClientShare(ctx, o, "a").startWait(t, 1<<20, false)
 	another := other.startWait(t, 3<<20, true)
 	held := func(want int64, what string) {
 		t.Helper()
-		if bytes, _ := o.snapshot(); bytes != want {
+		if bytes, _ := o.currentUsage(); bytes != want {
 			t.Errorf("%s: %d bytes are held, want %d", what, bytes, want)
 		}
 	}
 	a.Give(1 << 20)
-	must(t, <-asks) // served before its host's Take callers, and reserves nothing
+	must(t, <-asks) // a call that only waits is served first, and reserves nothing
 	held(63<<20, "asked")
 	a.Give(1 << 20) // host c is next, but needs more than is free
 	b.Give(1 << 20)
@@ -122,7 +122,8 @@ func TestOutflowServesHostsRoundRobin(t *testing.T) {
 	held(64<<20, "another host served")
 	b.Give(4 << 20) // host a is still only 2 MiB below its own limit
 	held(60<<20, "a host that may not have more")
-	must(t, shareOf(ctx, o, "d").Take(ctx, 1<<20)) // a host at its limit does not block other hosts
+	// A host at its limit does not block other hosts.
+	must(t, openClientShare(ctx, o, "d").Take(ctx, 1<<20))
 	a.Give(2 << 20)
 	must(t, <-much)
 	select {
@@ -138,16 +139,16 @@ func TestOutflowServesHostsRoundRobin(t *testing.T) {
 	}
 }
 
-func TestOutflowCanceledWaiterUnblocksNext(t *testing.T) {
+func TestBufferCanceledWaiterUnblocksNext(t *testing.T) {
 	o, ctx := NewOutflow(0), testkit.Context(t)
-	full := shareOf(ctx, o, "a")
-	must(t, full.Take(ctx, outflowHostBytesMax-5))
+	full := openClientShare(ctx, o, "a")
+	must(t, full.Take(ctx, hostBufferBytesMax-5))
 	gone, cancel := context.WithCancel(ctx)
-	wanted := shareOf(gone, o, "a")
+	wanted := openClientShare(gone, o, "a")
 	left := make(chan error, 1)
 	go func() { left <- wanted.wait(gone, 6, true) }()
 	testkit.Eventually(t, "one waits", func() bool { o.mu.Lock(); defer o.mu.Unlock(); return len(o.hostOrder) == 1 })
-	behind := shareOf(ctx, o, "a").startWait(t, 5, true)
+	behind := openClientShare(ctx, o, "a").startWait(t, 5, true)
 	cancel()
 	if err := <-left; !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
@@ -155,10 +156,10 @@ func TestOutflowCanceledWaiterUnblocksNext(t *testing.T) {
 	must(t, <-behind)
 }
 
-func TestOutflowTakeWaitsForRelease(t *testing.T) {
+func TestBufferTakeWaitsForRelease(t *testing.T) {
 	o, ctx := NewOutflow(0), testkit.Context(t)
-	full, waiting := shareOf(ctx, o, "host"), shareOf(ctx, o, "host")
-	must(t, full.Take(ctx, outflowHostBytesMax))
+	full, waiting := openClientShare(ctx, o, "host"), openClientShare(ctx, o, "host")
+	must(t, full.Take(ctx, hostBufferBytesMax))
 	short, cancel := context.WithCancel(ctx)
 	cancel()
 	if err := waiting.Take(short, 1); !errors.Is(err, context.Canceled) {
@@ -169,21 +170,21 @@ func TestOutflowTakeWaitsForRelease(t *testing.T) {
 	full.Give(4)
 	full.Give(1)
 	must(t, <-taken)
-	if bytes, _ := o.snapshot(); bytes != outflowHostBytesMax {
+	if bytes, _ := o.currentUsage(); bytes != hostBufferBytesMax {
 		t.Errorf("%d bytes are held", bytes)
 	}
 	waiting.Close()
 	full.Close()
 	full.Give(7) // a release after Close is ignored
-	if !full.TryTake(7) || o.bytes != 0 || len(o.byHost) != 0 {
-		t.Errorf("%d bytes are held, %v", o.bytes, o.byHost)
+	if !full.TryTake(7) || o.usedBytes != 0 || len(o.bytesByHost) != 0 {
+		t.Errorf("%d bytes are held, %v", o.usedBytes, o.bytesByHost)
 	}
 }
 
-func TestOutflowMustTakeAndAwaitLimits(t *testing.T) {
+func TestFullBufferRejectsExcessCalls(t *testing.T) {
 	o, ctx := NewOutflow(0), testkit.Context(t)
-	full, s := shareOf(ctx, o, "host"), shareOf(ctx, o, "host")
-	must(t, full.Take(ctx, outflowHostBytesMax-10))
+	full, s := openClientShare(ctx, o, "host"), openClientShare(ctx, o, "host")
+	must(t, full.Take(ctx, hostBufferBytesMax-10))
 	must(t, s.Await(ctx, 10))
 	if must(t, s.MustTake(10)); s.bytes != 10 {
 		t.Errorf("it holds %d bytes", s.bytes)
@@ -193,8 +194,8 @@ func TestOutflowMustTakeAndAwaitLimits(t *testing.T) {
 	go func() { waited <- s.Await(ctx, 1) }()
 	testkit.Eventually(t, "one waits", func() bool { return o.addWaiting(0) == 1 })
 	o.addWaiting(OutflowWaitingMax - 1)
-	wantReason(t, shareOf(ctx, o, "host").Await(ctx, 1), reason.Overloaded)
-	must(t, shareOf(ctx, o, "another").Await(ctx, 1))
+	wantReason(t, openClientShare(ctx, o, "host").Await(ctx, 1), reason.Overloaded)
+	must(t, openClientShare(ctx, o, "another").Await(ctx, 1))
 	full.Close()
 	must(t, <-waited)
 	if n := o.addWaiting(0); n != OutflowWaitingMax-1 {
@@ -202,8 +203,8 @@ func TestOutflowMustTakeAndAwaitLimits(t *testing.T) {
 	}
 }
 
-func (o *Outflow) snapshot() (bytes int64, sending int) {
+func (o *Outflow) currentUsage() (bytes int64, sending int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.bytes, len(o.sending)
+	return o.usedBytes, len(o.sendingShares)
 }

@@ -9,21 +9,23 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
-// throttledDivisor limits appends that wait for a quota to a quarter of the node's admission limit,
-// which leaves capacity for other users.
-const throttledDivisor = 4
+// throttledLimitDivisor limits appends that wait for a quota to a quarter of the node's admission
+// limit, which leaves capacity for other users.
+const throttledLimitDivisor = 4
 
-// Afford charges an append to its user's quota and returns how long the append must be delayed. It
-// returns an error if the delay would be too long, or if too many bytes are already delayed.
+// ChargeQuota charges an append to its user's quota and returns how long the append must be
+// delayed. It returns an error if the delay would be too long, or if too many bytes are already
+// delayed.
 func (a *Admission) Afford(ctx context.Context, quotas *access.Quotas, bytes int) (time.Duration, error) {
 	waitMax := access.QuotaWaitMax
-	if a.throttledBytes.Load() > a.bytesMax/throttledDivisor {
+	if a.throttledBytes.Load() > a.bytesMax/throttledLimitDivisor {
 		waitMax = 0
 	}
 	return quotas.Take(ctx, access.Appends, bytes, waitMax)
 }
 
-// AffordNow is like Afford, but sleeps for the delay. It is meant for unary calls.
+// ChargeQuotaAndWait charges an append to its user's quota and sleeps until the quota allows the
+// append. It is meant for unary calls.
 func (a *Admission) AffordNow(ctx context.Context, quotas *access.Quotas, calls *Calls, bytes int) error {
 	wait, err := a.Afford(ctx, quotas, bytes)
 	if err != nil || wait == 0 {
@@ -37,37 +39,37 @@ func (a *Admission) AffordNow(ctx context.Context, quotas *access.Quotas, calls 
 // remainingWait returns how much longer the append must wait for its quota.
 func (p *Proposal) remainingWait(now time.Time) time.Duration { return p.Wait - now.Sub(p.admittedAt) }
 
-// LateAppends is the quota queue of one stream. It delays admitted appends until their user's quota
+// QuotaQueue is the quota queue of one stream. It delays admitted appends until their user's quota
 // allows them.
 //
-// Invariant: waiting is 0 only after every queued append has been sent, so appends are never
+// Invariant: queuedCount is 0 only after every queued append has been sent, so appends are never
 // reordered.
 type LateAppends struct {
-	disk           *diskQueue
+	diskQueue      *diskQueue
 	throttledBytes *atomic.Int64 // bytes delayed by quotas, shared by all streams
-	clock          func() int64  // time source for actors.Propose.Since
-	waiting        atomic.Int64  // number of queued appends
+	clock          func() int64  // nanosecond clock for the append latency metric
+	queuedCount    atomic.Int64  // number of queued appends
 
 	mu    sync.Mutex // guards the fields below, and is held while appends are sent
 	queue []*Proposal
 	timer *time.Timer
 }
 
-// LateAppends returns the quota queue for one append stream.
+// NewQuotaQueue returns the quota queue for one append stream.
 func (a *Admission) LateAppends() LateAppends {
-	return LateAppends{disk: &a.disk, throttledBytes: &a.throttledBytes, clock: a.counters.Now}
+	return LateAppends{diskQueue: &a.diskQueue, throttledBytes: &a.throttledBytes, clock: a.counters.Now}
 }
 
-// Send passes appends to the disk queue, or delays them if they or earlier appends must wait for
-// the quota. The last append in ps must have the longest wait.
+// Send passes appends to the disk queue. An append is delayed if it exceeds the quota or if an
+// earlier append is still delayed. The last append in ps must have the longest delay.
 func (l *LateAppends) Send(ps []*Proposal) {
-	if l.waiting.Load() == 0 && ps[len(ps)-1].Wait == 0 {
-		l.disk.send(ps...)
+	if l.queuedCount.Load() == 0 && ps[len(ps)-1].Wait == 0 {
+		l.diskQueue.send(ps...)
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.waiting.Add(int64(len(ps)))
+	l.queuedCount.Add(int64(len(ps)))
 	for _, p := range ps {
 		l.throttledBytes.Add(p.Bytes)
 	}
@@ -84,28 +86,28 @@ func (l *LateAppends) sendDue(now time.Time) {
 		l.queue[n].Msg.Since = l.clock() // exclude the quota delay from the append latency metric
 	}
 	if n > 0 {
-		l.disk.send(l.queue[:n:n]...)
+		l.diskQueue.send(l.queue[:n:n]...)
 		l.queue = l.queue[n:]
-		l.waiting.Add(-int64(n))
+		l.queuedCount.Add(-int64(n))
 	}
 	if len(l.queue) == 0 {
 		l.queue = nil // drop the backing array so that its proposals can be collected
 		return
 	}
 	if wait := l.queue[0].remainingWait(now); l.timer == nil {
-		l.timer = time.AfterFunc(wait, l.wake)
+		l.timer = time.AfterFunc(wait, l.onTimer)
 	} else {
 		l.timer.Reset(wait)
 	}
 }
 
-func (l *LateAppends) wake() {
+func (l *LateAppends) onTimer() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.sendDue(time.Now())
 }
 
-// Hurry sends all queued appends immediately, so that they can complete before the node stops.
+// Flush sends all queued appends immediately, so that they can complete before the node stops.
 func (l *LateAppends) Hurry() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

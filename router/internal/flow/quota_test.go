@@ -24,20 +24,20 @@ func (q *queueFixture) admitDelayed(names string, seconds ...int) (ps []*Proposa
 func TestQuotaQueueDelaysAppendsInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q, held := newQueueFixture(t), new(atomic.Int64)
-		l := &LateAppends{disk: &q.disk, throttledBytes: held, clock: func() int64 { return 7 }}
+		l := &LateAppends{diskQueue: &q.diskQueue, throttledBytes: held, clock: func() int64 { return 7 }}
 		after := func(d time.Duration, want string) {
 			t.Helper()
 			<-time.After(d) // uses synctest's fake clock
 			synctest.Wait()
 			l.mu.Lock() // the timer goroutine sends under this lock
 			defer l.mu.Unlock()
-			q.log.want(want)
+			q.log.wantPending(want)
 		}
 		l.Send(q.admitDelayed("ab", 0, 0))
 		after(0, "a b")
 		l.Send(q.admitDelayed("cde", 0, 1, 3))
 		after(0, "a b c")
-		l.Send(q.admitDelayed("f", 0)) // has no delay, as after a quota increase, but must not overtake
+		l.Send(q.admitDelayed("f", 0)) // f has no quota delay, but must not overtake d and e
 		after(time.Second-1, "a b c")
 		after(1, "a b c d")
 		if held.Load() != 2 {
@@ -50,9 +50,9 @@ func TestQuotaQueueDelaysAppendsInOrder(t *testing.T) {
 		if since := q.log.pending[6].Since; since != 7 {
 			t.Errorf("it has been with the node since %d", since)
 		}
-		q.log.write(7)
-		if q.wantEmpty(); held.Load() != 0 || l.waiting.Load() != 0 {
-			t.Errorf("%d bytes are held of %d appends", held.Load(), l.waiting.Load())
+		q.log.completeOldest(7)
+		if q.wantEmpty(); held.Load() != 0 || l.queuedCount.Load() != 0 {
+			t.Errorf("%d bytes are held of %d appends", held.Load(), l.queuedCount.Load())
 		}
 	})
 }

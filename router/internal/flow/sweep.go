@@ -29,14 +29,14 @@ func (a *Admission) SweepLoop(ctx context.Context) {
 	}
 }
 
-// Sweep fails the proposals that their replica will not complete. The proposals of a failed replica
-// also release their capacity. Proposals older than OutcomeTimeout keep it, because a stalled
-// replica still holds them in memory.
+// Sweep fails the proposals of failed replicas and releases their capacity. It also fails proposals
+// older than OutcomeTimeout, but keeps their capacity reserved, because a stalled replica still
+// holds them in memory.
 func (a *Admission) Sweep(now time.Time) {
-	if a.items.Load() == 0 { // keeps an idle node cheap, however many Raft groups it has
+	if a.items.Load() == 0 { // an idle node skips the scan of all its Raft groups
 		return
 	}
-	a.disk.expire(now)
+	a.diskQueue.expire(now)
 	for h, l := range a.activeLoads() {
 		if st := h.Board.Load(); st != nil && st.Failure != "" {
 			a.abandon(l.admittedBefore(now), true)
@@ -71,9 +71,9 @@ func (a *Admission) abandon(ps []*Proposal, release bool) {
 		if release {
 			p.Release()
 		}
-		if !p.delivered.Load() {
+		if !p.resultDelivered.Load() {
 			a.counters.Abandoned.Add(1)
 		}
-		p.deliver(actors.ProposeResult{Err: actors.ErrOutcomeUnknown})
+		p.deliverResult(actors.ProposeResult{Err: actors.ErrOutcomeUnknown})
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// unverifiedNodeReasons reports the nodes whose TLS certificate lacks their node ID. With
-// authorization enabled, other nodes treat them as clients and reject the requests that they
-// forward.
+// unverifiedNodeReasons returns a finding for each node whose TLS certificate lacks its node ID.
+// With authorization enabled, other nodes treat such a node as a client and reject the requests
+// that it forwards.
 func (c *ClusterView) unverifiedNodeReasons() []*multiraftv1.HealthReason {
 	var nodes List
 	for _, n := range c.nodes {
@@ -21,11 +21,11 @@ func (c *ClusterView) unverifiedNodeReasons() []*multiraftv1.HealthReason {
 			"the node's TLS certificate (--client-tls-cert) does not contain its node ID. Because authorization is enabled, the other nodes reject requests that this node forwards",
 			fmt.Sprintf("issue a new node certificate: mrctl cert node DIR %d HOST (DIR is the directory of your CA). Replace the node's --client-tls-cert and --client-tls-key files with the new certificate and key; no restart is needed", id))
 	}
-	return nodes.all()
+	return nodes.withOmittedSummary()
 }
 
-// plaintextNotes reports the nodes that accept plaintext as well as TLS. These are notes, not
-// failures, so that a rolling migration to TLS can proceed.
+// plaintextNotes returns a note for each node that accepts plaintext as well as TLS. Notes do not
+// make the cluster unhealthy, so a rolling migration to TLS can proceed.
 func (c *ClusterView) plaintextNotes() []*multiraftv1.HealthReason {
 	var nodes List
 	for _, n := range c.nodes {
@@ -35,5 +35,5 @@ func (c *ClusterView) plaintextNotes() []*multiraftv1.HealthReason {
 				"once all nodes have certificates and all clients use TLS, restart the node without --tls-optional")
 		}
 	}
-	return nodes.all()
+	return nodes.withOmittedSummary()
 }

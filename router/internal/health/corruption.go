@@ -7,33 +7,34 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// corruptionReasons reports corrupt replicas, including those that are being rebuilt.
+// corruptionReasons returns a health finding for each corrupt replica, including replicas that are
+// being rebuilt.
 func (c *ClusterView) corruptionReasons() []*multiraftv1.HealthReason {
 	var corrupt List
-	for i := range c.groups {
-		g := &c.groups[i]
+	for i := range c.raftGroups {
+		g := &c.raftGroups[i]
 		n, replaced := g.placement.Replaces()
 		if replaced {
-			corrupt.Add(fmt.Sprintf("the replica of %s on node %d is corrupt: %s", g.label, n, g.placement.Open.Damage),
+			corrupt.Add(fmt.Sprintf("the replica of %s on node %d is corrupt: %s", g.displayName, n, g.placement.Open.Damage),
 				"some of the replica's stored data cannot be read",
 				"wait: the replica is being rebuilt on the same node from the other replicas")
 		}
-		for _, st := range g.corrupt {
+		for _, st := range g.corruptReplicas {
 			if on := raftcore.NodeID(st.GetNodeId()); !replaced || on != n {
 				why := st.GetFailure()
 				if why == "" {
 					why = "some of the replica's stored data is corrupt; the replica keeps running and serves its intact data"
 				}
-				corrupt.Add(fmt.Sprintf("the replica of %s on node %d is corrupt: %s", g.label, on, st.GetDamage()), why, c.corruptionAdvice(g, st))
+				corrupt.Add(fmt.Sprintf("the replica of %s on node %d is corrupt: %s", g.displayName, on, st.GetDamage()), why, c.corruptionAdvice(g, st))
 			}
 		}
 	}
-	return corrupt.all()
+	return corrupt.withOmittedSummary()
 }
 
 // corruptionAdvice returns how to repair a corrupt replica. The rebuild is automatic if the other
 // replicas form a majority and the cluster version supports it.
-func (c *ClusterView) corruptionAdvice(g *groupState, st *multiraftv1.ReplicaStatus) string {
+func (c *ClusterView) corruptionAdvice(g *raftGroupState, st *multiraftv1.ReplicaStatus) string {
 	switch {
 	case g.id == raftcore.MetadataGroup:
 		return fmt.Sprintf("wait while the corrupt entries are repaired from the other nodes. If the corruption persists, stop the node and replace it: %s", c.replaceNodeCommands(raftcore.NodeID(st.GetNodeId())))
@@ -42,9 +43,9 @@ func (c *ClusterView) corruptionAdvice(g *groupState, st *multiraftv1.ReplicaSta
 	case g.leader == 0:
 		return "start the nodes that are not alive: their replicas are needed to repair the corrupt replica"
 	case !max(c.meta.Version(), c.localVersion).Has(raftcore.FeatureReplaceCorrupt):
-		return "upgrade all nodes and run mrctl cluster finalize, which enables automatic rebuilding of corrupt replicas. Alternatively, replace the replica manually: " + moveAwayAndBack(g, raftcore.NodeID(st.GetNodeId()))
+		return "upgrade all nodes and run mrctl cluster finalize, which enables automatic rebuilding of corrupt replicas. Alternatively, replace the replica manually: " + replaceReplicaCommands(g, raftcore.NodeID(st.GetNodeId()))
 	case st.GetFailure() == "" && len(g.voters) < 3:
-		return "wait while the corrupt entries are repaired from the other replica. If the corruption persists, replace the replica: " + moveAwayAndBack(g, raftcore.NodeID(st.GetNodeId()))
+		return "wait while the corrupt entries are repaired from the other replica. If the corruption persists, replace the replica: " + replaceReplicaCommands(g, raftcore.NodeID(st.GetNodeId()))
 	}
 	return "wait while the corrupt entries are repaired from the other replicas. If the repair fails, the corrupt replica is rebuilt automatically. The rebuild starts once a majority of the replicas is intact and caught up"
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// diskReasons reports the nodes whose disks have stalled or are nearly full.
+// diskReasons returns a health finding for each node whose disk has stalled or is nearly full.
 func (c *ClusterView) diskReasons() []*multiraftv1.HealthReason {
 	var full, stalled List
 	for _, n := range c.nodes {
@@ -28,5 +28,5 @@ func (c *ClusterView) diskReasons() []*multiraftv1.HealthReason {
 				fmt.Sprintf("check the disk of node %d (iostat -x, dmesg). If the disk does not recover, stop the node; partitions stay available while a majority of their replicas is up", n.GetNodeId()))
 		}
 	}
-	return slices.Concat(stalled.all(), full.all())
+	return slices.Concat(stalled.withOmittedSummary(), full.withOmittedSummary())
 }

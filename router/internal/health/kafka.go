@@ -8,10 +8,11 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// kafkaReasons reports the nodes that have no Kafka address although another node has one. A node
-// that leads nothing only gets a note: no client is affected, and an operator who adds addresses
-// node by node can wait for a healthy cluster after each step.
-func (c *ClusterView) kafkaReasons() (reasons, notes []*multiraftv1.HealthReason) {
+// kafkaAddressFindings returns a finding for each node that lacks a Kafka address while another
+// node has one. For a node that leads no partition the finding is only a note, which leaves the
+// cluster healthy, because no client is affected. An operator can thus add addresses one node at a
+// time.
+func (c *ClusterView) kafkaAddressFindings() (reasons, notes []*multiraftv1.HealthReason) {
 	var leading, idle List
 	example := ""
 	for _, n := range c.nodes {
@@ -31,11 +32,11 @@ func (c *ClusterView) kafkaReasons() (reasons, notes []*multiraftv1.HealthReason
 		list.Add(fmt.Sprintf("node %d has no address for Kafka clients", n.GetNodeId()), why,
 			fmt.Sprintf("restart the node with --kafka-addr set (for comparison, another node's Kafka address is %s). If you do not use Kafka clients, remove --kafka-addr from all nodes instead", example))
 	}
-	return leading.all(), idle.all()
+	return leading.withOmittedSummary(), idle.withOmittedSummary()
 }
 
-// kafkaClosedReasons reports the nodes whose Kafka listener is not serving yet, so that a healthy
-// report means that Kafka clients can connect.
+// kafkaClosedReasons returns a finding for each node whose Kafka listener is not serving yet. The
+// cluster therefore counts as healthy only once Kafka clients can connect.
 func (c *ClusterView) kafkaClosedReasons() []*multiraftv1.HealthReason {
 	var closed List
 	for _, n := range c.nodes {
@@ -45,7 +46,7 @@ func (c *ClusterView) kafkaClosedReasons() []*multiraftv1.HealthReason {
 				"wait a moment. If the problem persists, check the node's log")
 		}
 	}
-	return closed.all()
+	return closed.withOmittedSummary()
 }
 
 // leaderCount returns how many Raft groups a node leads, excluding the metadata group.
@@ -58,8 +59,8 @@ func (c *ClusterView) leaderCount(n *metav1.Node) (led int) {
 	return led
 }
 
-// kafkaUpgradeNotes reports that the cluster version is too low to serve Kafka clients although
-// nodes have Kafka addresses. Like all upgrade findings, it is only a note.
+// kafkaUpgradeNotes returns a note if nodes have Kafka addresses but the cluster version is too low
+// to serve Kafka clients. A note does not make the cluster unhealthy.
 func (c *ClusterView) kafkaUpgradeNotes() []*multiraftv1.HealthReason {
 	var waiting []raftcore.NodeID
 	for _, n := range c.nodes {

@@ -10,7 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-func statusLeading(groups ...uint64) *multiraftv1.NodeStatusResponse {
+func statusWithLedGroups(groups ...uint64) *multiraftv1.NodeStatusResponse {
 	r := &multiraftv1.NodeStatusResponse{}
 	for _, g := range groups {
 		r.Replicas = append(r.Replicas, &multiraftv1.ReplicaStatus{GroupId: g, Role: multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER})
@@ -19,15 +19,15 @@ func statusLeading(groups ...uint64) *multiraftv1.NodeStatusResponse {
 }
 
 func TestHealthReportsMissingKafkaAddress(t *testing.T) {
-	c := ClusterView{responses: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: statusLeading(4, 5), 2: statusLeading(uint64(raftcore.MetadataGroup), 6, 7), 3: statusLeading()}}
+	c := ClusterView{responses: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: statusWithLedGroups(4, 5), 2: statusWithLedGroups(uint64(raftcore.MetadataGroup), 6, 7), 3: statusWithLedGroups()}}
 	for id := range uint64(3) {
 		c.nodes = append(c.nodes, &metav1.Node{NodeId: id + 1})
 	}
-	if reasons, notes := c.kafkaReasons(); len(reasons)+len(notes) > 0 {
+	if reasons, notes := c.kafkaAddressFindings(); len(reasons)+len(notes) > 0 {
 		t.Errorf("without Kafka listeners, health reports %v %v", reasons, notes)
 	}
 	c.nodes[0].KafkaAddrs = []string{"kafka-1:9092"}
-	reasons, notes := c.kafkaReasons()
+	reasons, notes := c.kafkaAddressFindings()
 	if len(reasons) != 1 || !strings.HasPrefix(reasons[0].GetWhat(), "node 2 ") || !strings.Contains(reasons[0].GetWhy(), "leads 2 Raft groups") || !strings.Contains(reasons[0].GetTry(), "kafka-1:9092") {
 		t.Errorf("of a node that leads something without an address health reports %v", reasons)
 	}

@@ -12,8 +12,8 @@ import (
 // metadataVoters returns the metadata group's voters according to its leader, or according to this
 // node's replica if there is no leader.
 func (c *ClusterView) metadataVoters() []raftcore.NodeID {
-	if len(c.groups[0].voters) > 0 {
-		return c.groups[0].voters
+	if len(c.raftGroups[0].voters) > 0 {
+		return c.raftGroups[0].voters
 	}
 	for _, st := range c.responses[c.self].GetReplicas() {
 		if st.GetGroupId() == uint64(raftcore.MetadataGroup) {
@@ -23,20 +23,20 @@ func (c *ClusterView) metadataVoters() []raftcore.NodeID {
 	return nil
 }
 
-// responding returns the subset of nodes that responded to the status query.
-func (c *ClusterView) responding(nodes []raftcore.NodeID) []raftcore.NodeID {
+// respondingNodes returns the subset of nodes that responded to the status query.
+func (c *ClusterView) respondingNodes(nodes []raftcore.NodeID) []raftcore.NodeID {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n raftcore.NodeID) bool { return c.responses[n] == nil })
 }
 
-// isMinority reports whether this node cannot reach a majority of the metadata voters. The voters
-// may be healthy, and this node partitioned from them.
-func (c *ClusterView) isMinority() bool {
+// isCutOffFromMajority reports whether this node cannot reach a majority of the metadata voters.
+// The voters may be healthy, and this node partitioned from them.
+func (c *ClusterView) isCutOffFromMajority() bool {
 	voters := c.metadataVoters()
-	return len(c.responding(voters)) < len(voters)/2+1 && len(voters) > 0
+	return len(c.respondingNodes(voters)) < len(voters)/2+1 && len(voters) > 0
 }
 
 func (c *ClusterView) minorityReasons() []*multiraftv1.HealthReason {
-	if !c.isMinority() {
+	if !c.isCutOffFromMajority() {
 		return nil
 	}
 	var alone List
@@ -48,15 +48,15 @@ func (c *ClusterView) minorityReasons() []*multiraftv1.HealthReason {
 		}
 	}
 	alone.Add(fmt.Sprintf("node %d cannot reach a majority of the nodes", c.self),
-		fmt.Sprintf("node %d can reach only nodes %v out of the metadata Raft group's voters %v. This node also produced the health report, so the report may be wrong about the other nodes", c.self, c.responding(c.metadataVoters()), c.metadataVoters()),
+		fmt.Sprintf("node %d can reach only nodes %v out of the metadata Raft group's voters %v. This node also produced the health report, so the report may be wrong about the other nodes", c.self, c.respondingNodes(c.metadataVoters()), c.metadataVoters()),
 		fmt.Sprintf("query another node: mrctl %s cluster health. If that node responds, check the network of node %d. If no other node responds, start the nodes that are down", others, c.self))
-	return alone.all()
+	return alone.withOmittedSummary()
 }
 
-// nodeReasons reports the nodes that did not respond. A node that has lost its data looks the same,
-// because it refuses to start. Removal is advised only if no node receives messages from it and
-// this node can reach a majority.
-func (c *ClusterView) nodeReasons() []*multiraftv1.HealthReason {
+// unresponsiveNodeReasons returns a finding for each node that did not respond to the status query.
+// This includes a node that has lost its data, because it refuses to start. The advice mentions
+// removing the node only if this node can reach a majority and no node receives its messages.
+func (c *ClusterView) unresponsiveNodeReasons() []*multiraftv1.HealthReason {
 	var nodes List
 	heard := map[raftcore.NodeID]raftcore.NodeID{}
 	for _, by := range slices.Sorted(maps.Keys(c.responses)) {
@@ -76,18 +76,18 @@ func (c *ClusterView) nodeReasons() []*multiraftv1.HealthReason {
 			continue
 		}
 		try := "restart the node with its usual command line and data directory. If its data directory is lost, replace the node: " + c.replaceNodeCommands(id)
-		if c.isMinority() {
+		if c.isCutOffFromMajority() {
 			try = "start the node if it is not running"
 		}
 		nodes.Add(fmt.Sprintf("node %d is not alive", id),
 			fmt.Sprintf("no reachable node has recently received a message from node %d (client address %s)", id, n.GetClientAddr()), try)
 	}
-	return nodes.all()
+	return nodes.withOmittedSummary()
 }
 
-// linkReasons reports pairs of running nodes of which at least one receives no messages from the
-// other.
-func (c *ClusterView) linkReasons() []*multiraftv1.HealthReason {
+// brokenLinkReasons returns a finding for each pair of running nodes between which messages are
+// lost in at least one direction.
+func (c *ClusterView) brokenLinkReasons() []*multiraftv1.HealthReason {
 	type link struct{ a, b raftcore.NodeID }
 	notReceiving := map[link][]raftcore.NodeID{}
 	var cut []link
@@ -109,7 +109,7 @@ func (c *ClusterView) linkReasons() []*multiraftv1.HealthReason {
 			fmt.Sprintf("both nodes are running, but nodes %v receive no messages over this link", notReceiving[l]),
 			fmt.Sprintf("check the network between the peer addresses %s and %s. Do not remove either node. A Raft group stays available as long as a majority of its replicas can reach each other", c.peerAddr(l.a), c.peerAddr(l.b)))
 	}
-	return links.all()
+	return links.withOmittedSummary()
 }
 
 func (c *ClusterView) peerAddr(n raftcore.NodeID) string {

@@ -12,34 +12,35 @@ import (
 // canAlterReplication reports whether the cluster version supports changing a topic's replication
 // factor.
 //
-// A manual move can leave a partition with fewer replicas than its replication factor. An operator
-// who intends that confirms it by altering the topic. Until the cluster version allows this, the
-// finding is only a note, so that a rolling upgrade that waits for a healthy cluster can finish.
+// Without that support, a partition with too few replicas does not make the cluster unhealthy. The
+// operator may have removed replicas on purpose and cannot lower the replication factor yet, and a
+// rolling upgrade waits for a healthy cluster.
 
 func (c *ClusterView) canAlterReplication() bool {
 	return max(c.meta.Version(), c.localVersion).Has(raftcore.FeatureAlterReplicationFactor)
 }
 
-// tooFewReplicas reports the partitions that have fewer voters than their replication factor.
-func (c *ClusterView) tooFewReplicas() []*multiraftv1.HealthReason {
+// tooFewReplicasFindings returns a finding for each partition that has fewer voters than its
+// replication factor.
+func (c *ClusterView) tooFewReplicasFindings() []*multiraftv1.HealthReason {
 	var few List
 	most := map[*metav1.Topic]int{}
-	for _, g := range c.groups {
+	for _, g := range c.raftGroups {
 		most[g.placement.Topic] = max(most[g.placement.Topic], len(g.voters))
 	}
-	for _, g := range c.groups {
-		if want := wantedReplicas(&g); g.leader != 0 && !g.joint && len(g.voters) < want {
-			few.Add(fmt.Sprintf("%s has only %d of %d replicas", g.label, len(g.voters), want),
+	for _, g := range c.raftGroups {
+		if want := wantedReplicas(&g); g.leader != 0 && !g.inJointConsensus && len(g.voters) < want {
+			few.Add(fmt.Sprintf("%s has only %d of %d replicas", g.displayName, len(g.voters), want),
 				fmt.Sprintf("the replication factor is %d, but the partition has replicas only on nodes %v", want, g.voters), c.tooFewReplicasAdvice(&g, most[g.placement.Topic]))
 		}
 	}
-	return few.all()
+	return few.withOmittedSummary()
 }
 
 // wantedReplicas returns how many replicas a Raft group should have: the topic's replication factor
-// for a partition, and as many as possible for a coordinator. It returns 0 for the metadata group,
-// which tooFewMetadataVoters checks.
-func wantedReplicas(g *groupState) int {
+// for a partition, and as many as possible for a consumer group coordinator. It returns 0 for the
+// metadata group, which is checked separately.
+func wantedReplicas(g *raftGroupState) int {
 	if g.placement.Coordinates() {
 		return g.placement.Copies()
 	}
@@ -47,9 +48,9 @@ func wantedReplicas(g *groupState) int {
 }
 
 // tooFewReplicasAdvice returns how to restore the missing replicas. most is the largest replica
-// count among the topic's partitions. Lowering the replication factor is suggested only to that
-// value, so that no other partition loses a replica.
-func (c *ClusterView) tooFewReplicasAdvice(g *groupState, most int) string {
+// count among the topic's partitions. The advice never lowers the replication factor below most, so
+// that no other partition loses a replica.
+func (c *ClusterView) tooFewReplicasAdvice(g *raftGroupState, most int) string {
 	want := wantedReplicas(g)
 	free := c.spareNodes(g.members)
 	missing := want - len(g.voters)
@@ -68,8 +69,8 @@ func (c *ClusterView) tooFewReplicasAdvice(g *groupState, most int) string {
 	return try
 }
 
-// spareNodes returns the nodes that could take a new replica: those that respond, are not draining
-// and are not in held.
+// spareNodes returns the nodes that could take a new replica: they respond, are not draining, and
+// are not in held, the list of nodes that already have one.
 func (c *ClusterView) spareNodes(held []raftcore.NodeID) (free []raftcore.NodeID) {
 	for _, n := range c.nodes {
 		id := raftcore.NodeID(n.GetNodeId())
@@ -80,21 +81,21 @@ func (c *ClusterView) spareNodes(held []raftcore.NodeID) (free []raftcore.NodeID
 	return free
 }
 
-// tooFewMetadataVoters reports that the metadata group, which every admin operation needs, has only
-// one or two voters. That is unavoidable in a cluster of that size. In a larger cluster it means
-// that drains have removed voters.
-func (c *ClusterView) tooFewMetadataVoters() (reasons, notes []*multiraftv1.HealthReason) {
+// metadataVoterFindings returns a finding if the metadata group, which every admin operation needs,
+// has only one or two voters. In a cluster of three or more nodes, this means that draining nodes
+// has removed voters.
+func (c *ClusterView) metadataVoterFindings() (reasons, notes []*multiraftv1.HealthReason) {
 	var few List
-	voters := c.groups[0].voters
-	if c.groups[0].leader == 0 || len(voters) > 2 || len(c.nodes) < 2 {
+	voters := c.raftGroups[0].voters
+	if c.raftGroups[0].leader == 0 || len(voters) > 2 || len(c.nodes) < 2 {
 		return nil, nil
 	}
 	few.Add(fmt.Sprintf("the metadata Raft group has voters only on nodes %v", voters),
 		"the metadata Raft group has fewer than three voters. If one voter goes down, you cannot change topics, nodes or partitions", c.metadataVotersAdvice())
 	if len(voters) == 1 && len(c.nodes) > 2 {
-		return few.all(), nil
+		return few.withOmittedSummary(), nil
 	}
-	return nil, few.all()
+	return nil, few.withOmittedSummary()
 }
 
 func (c *ClusterView) metadataVotersAdvice() string {

@@ -10,8 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// The replication factor applies to a whole topic, so the advice to lower it must not cost another
-// partition a replica.
+// Lowering the replication factor affects the whole topic, so the advice must never suggest a value
+// that would remove a replica from another partition.
 func TestHealthAdviceForTooFewReplicas(t *testing.T) {
 	const more, add = "restore the missing replicas: mrctl topic alter t --replicas 3", "add a node"
 	for _, c := range []struct {
@@ -33,9 +33,9 @@ func TestHealthAdviceForTooFewReplicas(t *testing.T) {
 		for i, voters := range c.voters {
 			topic.Partitions = append(topic.Partitions, &metav1.Partition{})
 			g := metadata.Group{Topic: topic, Partition: uint32(i), Current: make([]metadata.Member, len(voters))}
-			s.groups = append(s.groups, groupState{leader: 1, topic: "t", partition: i, placement: g, voters: voters, members: voters})
+			s.raftGroups = append(s.raftGroups, raftGroupState{leader: 1, topic: "t", partition: i, placement: g, voters: voters, members: voters})
 		}
-		if got := s.tooFewReplicas()[0].GetTry(); got != c.want && !(c.want == add && strings.HasPrefix(got, add)) {
+		if got := s.tooFewReplicasFindings()[0].GetTry(); got != c.want && !(c.want == add && strings.HasPrefix(got, add)) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}

@@ -12,13 +12,13 @@ import (
 
 func TestHealthHasOneReasonDuringBootstrap(t *testing.T) {
 	members := []raftcore.NodeID{1, 2, 3}
-	c := ClusterView{groups: []groupState{{id: raftcore.MetadataGroup, label: "the metadata Raft group", members: members, missing: members[:2]}}}
-	if r := c.reasons(); len(r) != 1 || !strings.Contains(r[0].GetWhat(), "still bootstrapping") || !strings.Contains(r[0].GetWhy(), "[1 2 3]") {
+	c := ClusterView{raftGroups: []raftGroupState{{id: raftcore.MetadataGroup, displayName: "the metadata Raft group", members: members, missingNodes: members[:2]}}}
+	if r := c.unhealthyReasons(); len(r) != 1 || !strings.Contains(r[0].GetWhat(), "still bootstrapping") || !strings.Contains(r[0].GetWhy(), "[1 2 3]") {
 		t.Errorf("health reports %v", r)
 	}
 	c.nodes = []*metav1.Node{{NodeId: 1, ClientAddr: "a:1"}}
 	var all []string
-	for _, r := range c.reasons() {
+	for _, r := range c.unhealthyReasons() {
 		all = append(all, r.GetWhat())
 	}
 	if text := strings.Join(all, "; "); !strings.Contains(text, "node 2 is not registered; node 3 is not registered; the metadata Raft group has no leader") {
@@ -26,9 +26,8 @@ func TestHealthHasOneReasonDuringBootstrap(t *testing.T) {
 	}
 }
 
-// A failed replica is normally replaced by a move. A node learns of moves through its metadata
-// replica, so if that has failed too, for example after a disk rollback, a move would never finish
-// and the advice is to replace the node.
+// A failed replica is normally replaced by moving the partition. If the node's metadata replica has
+// failed too, the node never learns of the move, so the advice must be to replace the node.
 func TestHealthAdviceForFailedReplica(t *testing.T) {
 	const failure = "the replica is quarantined"
 	c := ClusterView{responses: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}, 2: {}, 3: {}}}
@@ -36,10 +35,10 @@ func TestHealthAdviceForFailedReplica(t *testing.T) {
 		c.nodes = append(c.nodes, &metav1.Node{NodeId: id + 1, ClientAddr: strings.Repeat("abc"[id:id+1], 3) + ":1"})
 	}
 	members := []raftcore.NodeID{1, 2, 3}
-	c.groups = []groupState{
-		{id: raftcore.MetadataGroup, label: "the metadata Raft group", leader: 2, members: members, failed: []*multiraftv1.ReplicaStatus{{NodeId: 1, Failure: failure}}},
-		{id: 7, label: "group 7", topic: "t", partition: 3, leader: 2, members: members,
-			failed: []*multiraftv1.ReplicaStatus{{NodeId: 1, Failure: failure}, {NodeId: 3, Failure: failure}}},
+	c.raftGroups = []raftGroupState{
+		{id: raftcore.MetadataGroup, displayName: "the metadata Raft group", leader: 2, members: members, failedReplicas: []*multiraftv1.ReplicaStatus{{NodeId: 1, Failure: failure}}},
+		{id: 7, displayName: "group 7", topic: "t", partition: 3, leader: 2, members: members,
+			failedReplicas: []*multiraftv1.ReplicaStatus{{NodeId: 1, Failure: failure}, {NodeId: 3, Failure: failure}}},
 	}
 	const replaceNode = "mrctl node remove 1 --force, then multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join bbb:1"
 	want := map[string]string{
@@ -47,7 +46,7 @@ func TestHealthAdviceForFailedReplica(t *testing.T) {
 		"the replica of group 7 on node 1 has failed":                 replaceNode,
 		"the replica of group 7 on node 3 has failed":                 "mrctl partition move t 3 --to 1,2 --fewer-copies && mrctl partition move t 3 --to 1,2,3",
 	}
-	for _, r := range c.reasons() {
+	for _, r := range c.unhealthyReasons() {
 		try, ok := want[r.GetWhat()]
 		if !ok {
 			t.Errorf("health reports %v", r)
@@ -105,7 +104,7 @@ func TestLostQuorumAdviceHasEndOffset(t *testing.T) {
 		{[]*multiraftv1.ReplicaStatus{{NodeId: 1, HighWatermark: 7, LogStart: 7}}, "this partition has no records left to export. "},
 		{nil, "this partition has no records left to export. "},
 	} {
-		g := combineStatuses(groupState{topic: "t", partition: 4}, c.replicas)
+		g := combineStatuses(raftGroupState{topic: "t", partition: 4}, c.replicas)
 		if got := g.lostQuorumAdvice(); !strings.Contains(got, c.want) {
 			t.Errorf("%q, want %q", got, c.want)
 		}

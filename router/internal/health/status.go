@@ -8,29 +8,30 @@ import (
 
 // Status summarizes the nodes and Raft groups. The caller sets the cluster ID and recovery number.
 func (c *ClusterView) Status() *multiraftv1.ClusterStatusResponse {
-	resp := &multiraftv1.ClusterStatusResponse{MetadataLeader: uint64(c.groups[0].leader), Groups: uint32(len(c.groups)), Version: uint32(c.meta.Version())}
-	placed := c.placedReplicas()
+	resp := &multiraftv1.ClusterStatusResponse{MetadataLeader: uint64(c.raftGroups[0].leader), Groups: uint32(len(c.raftGroups)), Version: uint32(c.meta.Version())}
+	placed := c.replicaCountByNode()
 	for _, n := range c.nodes {
 		resp.Nodes = append(resp.Nodes, c.nodeInfo(n, placed))
 	}
-	for _, g := range c.groups {
+	for _, g := range c.raftGroups {
 		if g.leader == 0 {
 			resp.Leaderless = append(resp.Leaderless, uint64(g.id))
 		}
-		if len(g.missing) > 0 {
+		if len(g.missingNodes) > 0 {
 			resp.UnderReplicated = append(resp.UnderReplicated, uint64(g.id))
 		}
 	}
 	return resp
 }
 
-// placedReplicas returns how many replicas each node should have, including its metadata replica.
-func (c *ClusterView) placedReplicas() map[raftcore.NodeID]int {
+// replicaCountByNode returns how many replicas each node should have, including its metadata
+// replica.
+func (c *ClusterView) replicaCountByNode() map[raftcore.NodeID]int {
 	placed := map[raftcore.NodeID]int{}
 	for _, n := range c.nodes {
 		placed[raftcore.NodeID(n.GetNodeId())]++
 	}
-	for _, g := range c.groups {
+	for _, g := range c.raftGroups {
 		for _, m := range g.placement.Current {
 			placed[m.Node]++
 		}
@@ -48,7 +49,7 @@ func (c *ClusterView) nodeInfo(n *metav1.Node, placed map[raftcore.NodeID]int) *
 	if !alive {
 		info.Replicas = uint32(placed[raftcore.NodeID(n.GetNodeId())])
 	}
-	for _, g := range c.groups {
+	for _, g := range c.raftGroups {
 		if uint64(g.leader) == n.GetNodeId() {
 			info.Leaders++
 		}

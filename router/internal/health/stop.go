@@ -9,42 +9,41 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Needs returns the reasons why node n cannot be stopped safely, one for each Raft group that might
-// lose its quorum.
+// StopBlockers returns the reasons why node n cannot be stopped safely, one for each Raft group
+// that might lose its quorum.
 func (c *ClusterView) Needs(n raftcore.NodeID) []*multiraftv1.HealthReason {
 	var needs List
 	canDrain := sync.OnceValue(func() bool { return c.canDrain(n) })
-	for _, g := range c.groups {
+	for _, g := range c.raftGroups {
 		if !slices.Contains(g.members, n) || g.isLearner(n) {
 			continue
 		}
 		switch left, needed := g.quorumWithout(n); {
 		case g.leader == 0:
-			needs.Add(g.label+" has no leader", "the Raft group has no leader, so mrctl cannot check whether stopping the node is safe",
+			needs.Add(g.displayName+" has no leader", "the Raft group has no leader, so mrctl cannot check whether stopping the node is safe",
 				"find out why there is no leader: mrctl cluster health")
-		case g.joint:
-			needs.Add(g.label+" has a membership change in progress",
+		case g.inJointConsensus:
+			needs.Add(g.displayName+" has a membership change in progress",
 				"until the membership change completes, the Raft group needs a majority of both its old and its new voters", "wait a moment and check again")
 		case len(left) < needed:
-			needs.Add(fmt.Sprintf("%s would lose its quorum without node %d", g.label, n),
+			needs.Add(fmt.Sprintf("%s would lose its quorum without node %d", g.displayName, n),
 				fmt.Sprintf("only nodes %v would remain running and caught up, but a quorum requires %d of %d voters", left, needed, len(g.voters)),
 				c.stopAdvice(&g, n, canDrain))
 		}
 	}
-	return needs.all()
+	return needs.withOmittedSummary()
 }
 
-// stopAdvice returns how to make it safe to stop node n. Restoring the other voters comes first,
-// because a drain would move replicas and voters needlessly. A drain is advised only if other nodes
-// can take all of the node's replicas.
-func (c *ClusterView) stopAdvice(g *groupState, n raftcore.NodeID, canDrain func() bool) string {
+// stopAdvice returns how to make it safe to stop node n. It prefers bringing back the other voters,
+// which moves no data. It advises draining n only if other nodes can take all of n's replicas.
+func (c *ClusterView) stopAdvice(g *raftGroupState, n raftcore.NodeID, canDrain func() bool) string {
 	others := func(nodes []raftcore.NodeID) []raftcore.NodeID {
 		return slices.DeleteFunc(slices.Clone(nodes), func(m raftcore.NodeID) bool { return m == n || !slices.Contains(g.voters, m) })
 	}
-	if down := others(g.missing); len(down) > 0 {
+	if down := others(g.missingNodes); len(down) > 0 {
 		return fmt.Sprintf("bring nodes %v back up first. For instructions, run mrctl cluster health", down)
 	}
-	if behind := others(g.lagging); len(behind) > 0 {
+	if behind := others(g.laggingNodes); len(behind) > 0 {
 		return fmt.Sprintf("wait for nodes %v to catch up and for the cluster to be healthy. To check, run mrctl cluster health", behind)
 	}
 	if canDrain() {
@@ -56,9 +55,10 @@ func (c *ClusterView) stopAdvice(g *groupState, n raftcore.NodeID, canDrain func
 // canDrain reports whether a spare node exists for each replica on n, and for its role as a
 // metadata voter.
 func (c *ClusterView) canDrain(n raftcore.NodeID) bool {
-	for _, g := range c.groups {
+	for _, g := range c.raftGroups {
 		held := g.members
-		if g.id == raftcore.MetadataGroup { // every node is a member, so only the voters matter
+		// Every node has a metadata replica; only voters need replacing.
+		if g.id == raftcore.MetadataGroup {
 			held = g.voters
 		}
 		if slices.Contains(held, n) && len(c.spareNodes(held)) == 0 {
@@ -68,15 +68,15 @@ func (c *ClusterView) canDrain(n raftcore.NodeID) bool {
 	return true
 }
 
-func (g *groupState) isLearner(n raftcore.NodeID) bool {
+func (g *raftGroupState) isLearner(n raftcore.NodeID) bool {
 	return len(g.voters) > 0 && !slices.Contains(g.voters, n)
 }
 
 // quorumWithout returns the running, caught-up voters that would remain without node n, and the
 // quorum size.
-func (g *groupState) quorumWithout(n raftcore.NodeID) (left []raftcore.NodeID, needed int) {
+func (g *raftGroupState) quorumWithout(n raftcore.NodeID) (left []raftcore.NodeID, needed int) {
 	for _, v := range g.voters {
-		if v != n && !slices.Contains(g.missing, v) && !slices.Contains(g.lagging, v) {
+		if v != n && !slices.Contains(g.missingNodes, v) && !slices.Contains(g.laggingNodes, v) {
 			left = append(left, v)
 		}
 	}

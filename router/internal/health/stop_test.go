@@ -22,22 +22,22 @@ func newTestView(nodes uint64, votes []raftcore.NodeID, down ...raftcore.NodeID)
 		delete(c.responses, n)
 	}
 	three := []raftcore.NodeID{1, 2, 3}
-	c.groups = []groupState{
-		{id: raftcore.MetadataGroup, label: "the metadata Raft group", leader: 1, voters: votes, members: votes},
-		{id: 2, label: "group 2", leader: 1, voters: three, members: three, missing: down},
+	c.raftGroups = []raftGroupState{
+		{id: raftcore.MetadataGroup, displayName: "the metadata Raft group", leader: 1, voters: votes, members: votes},
+		{id: 2, displayName: "group 2", leader: 1, voters: three, members: three, missingNodes: down},
 	}
 	return c
 }
 
 func TestStopAdvisesDrainOnlyWithSpareNode(t *testing.T) {
 	three, behind := []raftcore.NodeID{1, 2, 3}, newTestView(4, []raftcore.NodeID{1, 2, 3})
-	behind.groups[1].lagging = []raftcore.NodeID{3}
+	behind.raftGroups[1].laggingNodes = []raftcore.NodeID{3}
 	withSpare := newTestView(4, three)
-	withSpare.groups[1].voters = []raftcore.NodeID{1, 2} // one of two voters is not a majority
-	withSpare.groups[1].members = withSpare.groups[1].voters
+	withSpare.raftGroups[1].voters = []raftcore.NodeID{1, 2} // one of two voters is not a majority
+	withSpare.raftGroups[1].members = withSpare.raftGroups[1].voters
 	noSpare := newTestView(2, []raftcore.NodeID{1, 2})
-	noSpare.groups[1].voters = []raftcore.NodeID{1, 2}
-	noSpare.groups[1].members = noSpare.groups[1].voters
+	noSpare.raftGroups[1].voters = []raftcore.NodeID{1, 2}
+	noSpare.raftGroups[1].members = noSpare.raftGroups[1].voters
 	for _, want := range []struct {
 		name string
 		c    *ClusterView
@@ -70,13 +70,13 @@ func TestHealthReportsTooFewMetadataVoters(t *testing.T) {
 		{3, []raftcore.NodeID{1, 2}, 0, 1},
 		{3, []raftcore.NodeID{1, 2, 3}, 0, 0},
 	} {
-		if reasons, notes := newTestView(c.nodes, c.votes).tooFewMetadataVoters(); len(reasons) != c.reasons || len(notes) != c.notes {
+		if reasons, notes := newTestView(c.nodes, c.votes).metadataVoterFindings(); len(reasons) != c.reasons || len(notes) != c.notes {
 			t.Errorf("%d nodes, votes on %v: %v, and notes %v", c.nodes, c.votes, reasons, notes)
 		}
 	}
 	drained := newTestView(3, []raftcore.NodeID{1})
 	drained.nodes[2].State = metav1.NodeState_NODE_STATE_DRAINING
-	if reasons, _ := drained.tooFewMetadataVoters(); !strings.HasPrefix(reasons[0].GetTry(), "cancel the drain: mrctl node drain 3 --cancel") {
+	if reasons, _ := drained.metadataVoterFindings(); !strings.HasPrefix(reasons[0].GetTry(), "cancel the drain: mrctl node drain 3 --cancel") {
 		t.Errorf("%v", reasons)
 	}
 }

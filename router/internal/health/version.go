@@ -7,8 +7,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// versionNotes reports the progress of an upgrade. An upgrade does not make the cluster unhealthy,
-// because a rolling upgrade waits for a healthy cluster after each node.
+// versionNotes returns notes on the progress of an upgrade. An upgrade does not make the cluster
+// unhealthy, because a rolling upgrade waits for a healthy cluster after each node.
 func (c *ClusterView) versionNotes() []*multiraftv1.HealthReason {
 	known, behind := c.meta.KnownByAll()
 	switch {
@@ -44,9 +44,9 @@ func divergedNodes(leader *multiraftv1.ReplicaStatus, replicas []*multiraftv1.Re
 }
 
 // divergedAdvice returns how to replace a diverged replica with a copy of the leader's state.
-func (c *ClusterView) divergedAdvice(g *groupState, n raftcore.NodeID) string {
+func (c *ClusterView) divergedAdvice(g *raftGroupState, n raftcore.NodeID) string {
 	if g.topic == "" {
 		return fmt.Sprintf("copy the data directories of nodes %d and %d for a bug report. Then stop node %d and replace it: %s", n, g.leader, n, c.replaceNodeCommands(n))
 	}
-	return fmt.Sprintf("copy the data directories of nodes %d and %d for a bug report. Then replace the diverged replica: %s", n, g.leader, moveAwayAndBack(g, n))
+	return fmt.Sprintf("copy the data directories of nodes %d and %d for a bug report. Then replace the diverged replica: %s", n, g.leader, replaceReplicaCommands(g, n))
 }

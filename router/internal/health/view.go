@@ -11,40 +11,40 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// ClusterView is the cluster as its nodes describe it at one moment.
+// ClusterView combines the status responses of all nodes into a snapshot of the cluster.
 type ClusterView struct {
 	self         raftcore.NodeID // the node that collected the responses
 	meta         *metadata.State
-	localVersion raftcore.Version // cluster version that self may use; meta can briefly lag behind it
+	localVersion raftcore.Version // this node's cluster version; meta can briefly lag behind it
 	nodes        []*metav1.Node   // all registered nodes
 	responses    map[raftcore.NodeID]*multiraftv1.NodeStatusResponse
-	groups       []groupState // sorted by ID, so the metadata group is first
+	raftGroups   []raftGroupState // sorted by ID, so the metadata group is first
 }
 
-// groupState is the state of one Raft group, combined from the responses of all nodes.
-type groupState struct {
-	id    raftcore.GroupID
-	label string // name of the group in messages
+// raftGroupState is the state of one Raft group, combined from the responses of all nodes.
+type raftGroupState struct {
+	id          raftcore.GroupID
+	displayName string // name of the group in messages
 	// topic and partition are unset for the metadata group.
-	topic      string
-	partition  int
-	leader     raftcore.NodeID
-	members    []raftcore.NodeID // nodes that should have a replica
-	missing    []raftcore.NodeID // members without a running replica
-	removed    []raftcore.NodeID // missing members that were permanently removed from the cluster
-	quorumLost bool              // the group can never elect a leader again
-	placement  metadata.Group    // placement in the metadata; zero for the metadata group
-	voters     []raftcore.NodeID // voters, lagging and joint are as reported by the leader
-	lagging    []raftcore.NodeID
-	joint      bool
-	failed     []*multiraftv1.ReplicaStatus
-	corrupt    []*multiraftv1.ReplicaStatus // corrupt replicas, which are not also listed in failed
+	topic            string
+	partition        int
+	leader           raftcore.NodeID
+	members          []raftcore.NodeID // nodes that should have a replica
+	missingNodes     []raftcore.NodeID // members without a running replica
+	removedNodes     []raftcore.NodeID // missing members that were removed from the cluster
+	quorumLost       bool              // the group can never elect a leader again
+	placement        metadata.Group    // placement in the metadata; zero for the metadata group
+	voters           []raftcore.NodeID // as reported by the leader
+	laggingNodes     []raftcore.NodeID
+	inJointConsensus bool
+	failedReplicas   []*multiraftv1.ReplicaStatus
+	corruptReplicas  []*multiraftv1.ReplicaStatus // not repeated in failedReplicas
 	// Nodes whose state differs from the leader's at the same index.
-	diverged     []raftcore.NodeID
-	mostComplete *multiraftv1.ReplicaStatus // the running replica with the largest high watermark
+	divergedNodes       []raftcore.NodeID
+	mostCompleteReplica *multiraftv1.ReplicaStatus // running replica with the largest end offset
 }
 
-// Input is the data that a [ClusterView] is built from.
+// ClusterViewInput is the data that a [ClusterView] is built from.
 type Input struct {
 	Self    raftcore.NodeID // the node that collected the responses
 	Meta    *metadata.State
@@ -70,48 +70,48 @@ func NewClusterView(in Input) *ClusterView {
 		_, ok := c.meta.Removed(n)
 		return ok
 	}
-	count := func(g groupState) {
+	count := func(g raftGroupState) {
 		g.members = in.ReplicaNodes(g.id)
 		g = combineStatuses(g, byGroup[g.id])
-		g.removed = slices.DeleteFunc(slices.Clone(g.missing), func(n raftcore.NodeID) bool { return !removed(n) })
+		g.removedNodes = slices.DeleteFunc(slices.Clone(g.missingNodes), func(n raftcore.NodeID) bool { return !removed(n) })
 		if placed, ok := c.meta.Group(g.id); ok {
 			g.placement = placed
 			g.quorumLost = g.leader == 0 && hasLostQuorum(&placed, byGroup[g.id], removed)
 		}
-		c.groups = append(c.groups, g)
+		c.raftGroups = append(c.raftGroups, g)
 	}
-	count(groupState{id: raftcore.MetadataGroup, label: "the metadata Raft group"})
+	count(raftGroupState{id: raftcore.MetadataGroup, displayName: "the metadata Raft group"})
 	for _, topic := range c.meta.Topics() {
 		for i, p := range topic.GetPartitions() {
-			count(groupState{id: raftcore.GroupID(p.GetGroupId()), topic: topic.GetName(), partition: i,
-				label: fmt.Sprintf("Raft group %d (topic %s, partition %d)", p.GetGroupId(), topic.GetName(), i)})
+			count(raftGroupState{id: raftcore.GroupID(p.GetGroupId()), topic: topic.GetName(), partition: i,
+				displayName: fmt.Sprintf("Raft group %d (topic %s, partition %d)", p.GetGroupId(), topic.GetName(), i)})
 		}
 	}
 	for i, p := range c.meta.Coordinators().GetPartitions() {
-		count(groupState{id: raftcore.GroupID(p.GetGroupId()), topic: metadata.CoordinatorsName, partition: i,
-			label: fmt.Sprintf("Raft group %d (consumer group coordinator %d)", p.GetGroupId(), i)})
+		count(raftGroupState{id: raftcore.GroupID(p.GetGroupId()), topic: metadata.CoordinatorsName, partition: i,
+			displayName: fmt.Sprintf("Raft group %d (consumer group coordinator %d)", p.GetGroupId(), i)})
 	}
-	slices.SortFunc(c.groups, func(a, b groupState) int { return cmp.Compare(a.id, b.id) })
+	slices.SortFunc(c.raftGroups, func(a, b raftGroupState) int { return cmp.Compare(a.id, b.id) })
 	return c
 }
 
 // combineStatuses fills in g from the statuses of its replicas. If several claim to be the leader,
 // the highest term wins, because a deposed leader may not have noticed yet.
-func combineStatuses(g groupState, replicas []*multiraftv1.ReplicaStatus) groupState {
+func combineStatuses(g raftGroupState, replicas []*multiraftv1.ReplicaStatus) raftGroupState {
 	var leader *multiraftv1.ReplicaStatus
 	runs := map[raftcore.NodeID]bool{}
 	for _, st := range replicas {
 		if st.GetDamage() != "" {
-			g.corrupt = append(g.corrupt, st)
+			g.corruptReplicas = append(g.corruptReplicas, st)
 		} else if st.GetFailure() != "" {
-			g.failed = append(g.failed, st)
+			g.failedReplicas = append(g.failedReplicas, st)
 		}
 		if st.GetFailure() != "" {
 			continue
 		}
 		runs[raftcore.NodeID(st.GetNodeId())] = true
-		if st.GetHighWatermark() >= g.mostComplete.GetHighWatermark() {
-			g.mostComplete = st
+		if st.GetHighWatermark() >= g.mostCompleteReplica.GetHighWatermark() {
+			g.mostCompleteReplica = st
 		}
 		if st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER && st.GetTerm() >= leader.GetTerm() {
 			leader = st
@@ -119,21 +119,21 @@ func combineStatuses(g groupState, replicas []*multiraftv1.ReplicaStatus) groupS
 	}
 	if leader != nil {
 		g.leader = raftcore.NodeID(leader.GetNodeId())
-		g.voters, g.lagging, g.joint = nodeIDs(leader.GetVoters()), nodeIDs(leader.GetLagging()), leader.GetJoint()
+		g.voters, g.laggingNodes, g.inJointConsensus = nodeIDs(leader.GetVoters()), nodeIDs(leader.GetLagging()), leader.GetJoint()
 		g.members = append(slices.Clone(g.voters), nodeIDs(leader.GetLearners())...)
-		g.diverged = divergedNodes(leader, replicas)
+		g.divergedNodes = divergedNodes(leader, replicas)
 	}
 	for _, n := range g.members {
 		if !runs[n] {
-			g.missing = append(g.missing, n)
+			g.missingNodes = append(g.missingNodes, n)
 		}
 	}
 	return g
 }
 
-// hasLostQuorum reports whether a leaderless group can never elect a leader again, because too many
-// of its voters were on removed nodes. A candidate uses its own voter list, which may be newer than
-// the metadata, so every remaining replica must respond and confirm the loss.
+// hasLostQuorum reports whether a leaderless Raft group can never elect a leader again, because too
+// many of its voters were on removed nodes. A replica's own voter list may be newer than the
+// metadata, so the result is true only if every remaining replica responds and confirms the loss.
 func hasLostQuorum(g *metadata.Group, replicas []*multiraftv1.ReplicaStatus, removed func(raftcore.NodeID) bool) bool {
 	mostGone := func(voters []raftcore.NodeID) bool {
 		left := slices.DeleteFunc(slices.Clone(voters), removed)

@@ -1,13 +1,13 @@
-// Package lag measures how far consumer groups are behind, and finds the likely cause.
+// Package lag measures the lag of consumer groups and finds its likely cause.
 //
 // Every 10 s, the [Monitor] on a group's coordinator asks the partition leaders for their end
-// offsets, the age of the next uncommitted record, and the members' latest fetches. A [Watch] keeps
-// the result and a few minutes of history, so that metrics and health checks need not query other
-// nodes. The history distinguishes a slow consumer from one that has stopped fetching or
+// offsets, the age of the next uncommitted record, and the members' latest fetches. A [Tracker]
+// keeps the result and a few minutes of history, so that metrics and health checks need not query
+// other nodes. The history distinguishes a slow consumer from one that has stopped fetching or
 // committing.
 //
-// The data path calls [RecordFetch] and [RecordAppend]. Their records also let the trace of a
-// sampled append continue to the fetch and the offset commit of its consumers.
+// The data path calls [RecordFetch] and [RecordAppend]. With that information, the trace of a
+// sampled append also gets spans for its consumers' fetches and offset commits.
 //
 // The package reaches coordinators and other nodes only through [Cluster].
 package lag

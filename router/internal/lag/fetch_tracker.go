@@ -8,19 +8,20 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// These limit the recent fetchers that are tracked for each replica.
+// These constants limit how many recent consumers are tracked per replica, and for how long.
 const (
 	fetchersMax = 16
 	fetcherTTL  = 10 * time.Minute // a fetcher is dropped after this long without a fetch
 )
 
-// Fetcher identifies a consumer in a way that can be matched to a group member: by member ID or,
-// because a Kafka Fetch request has none, by client ID and host. Kafka consumers with the same
-// client ID on the same host are indistinguishable.
+// Fetcher identifies a consumer so that its fetches can be matched to a consumer group member. A
+// gRPC read carries the member ID. A Kafka Fetch request does not, so it is matched by client ID
+// and host, which several consumers may share.
 type Fetcher struct {
 	Member       string
 	Client, Host string
-	// Remote address of the connection; keeps the positions of such consumers apart.
+	// Conn is the connection's remote address. It separates the positions of consumers that have
+	// the same client ID and host.
 	Conn string
 }
 
@@ -32,22 +33,22 @@ type fetchTracker struct {
 }
 
 type fetchPosition struct {
-	fetcher   Fetcher
-	first     raftcore.Offset // offset at which the consumer started
-	next      raftcore.Offset // offset of its latest fetch; it has received the records before this
-	fetchedAt time.Time
+	fetcher     Fetcher
+	firstOffset raftcore.Offset // offset at which the consumer started
+	nextOffset  raftcore.Offset // offset of the latest fetch; earlier records were received
+	fetchedAt   time.Time
 }
 
-// record records a fetch at offset from and returns the fetcher's updated position.
-func (f *fetchTracker) record(by Fetcher, from raftcore.Offset, now time.Time) fetchPosition {
+// recordFetch records a fetch at offset from and returns the fetcher's updated position.
+func (f *fetchTracker) recordFetch(by Fetcher, from raftcore.Offset, now time.Time) fetchPosition {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if i := slices.IndexFunc(f.positions, func(pos fetchPosition) bool { return pos.fetcher == by }); i >= 0 {
 		pos := &f.positions[i]
-		if from < pos.next { // the consumer has seeked backward
-			pos.first = from
+		if from < pos.nextOffset { // the consumer has seeked backward
+			pos.firstOffset = from
 		}
-		pos.next, pos.fetchedAt = from, now
+		pos.nextOffset, pos.fetchedAt = from, now
 		return *pos
 	}
 	f.expire(now)
@@ -80,9 +81,9 @@ func (f *fetchTracker) lookup(by Fetcher, now time.Time) (found fetchPosition, o
 		if !ok {
 			found, ok = pos, true
 		}
-		found.first = min(found.first, pos.first)
+		found.firstOffset = min(found.firstOffset, pos.firstOffset)
 		if pos.fetchedAt.After(found.fetchedAt) {
-			found.next, found.fetchedAt = pos.next, pos.fetchedAt
+			found.nextOffset, found.fetchedAt = pos.nextOffset, pos.fetchedAt
 		}
 	}
 	return found, ok

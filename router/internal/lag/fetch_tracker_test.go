@@ -16,21 +16,22 @@ func TestFetchTrackerRecordsAndExpires(t *testing.T) {
 	if _, ok := f.lookup(asked, now); ok {
 		t.Error("found a fetcher before any fetch")
 	}
-	f.record(program, 5, now)
-	f.record(program, 9, now)
+	f.recordFetch(program, 5, now)
+	f.recordFetch(program, 9, now)
 	other := program
 	other.Conn = "2"
-	f.record(other, 7, now.Add(time.Second)) // a second connection with the same client ID and host
-	f.record(Fetcher{Member: "another"}, 1, now)
-	if l, ok := f.lookup(asked, now); !ok || l.first != 5 || l.next != 7 || !l.fetchedAt.Equal(now.Add(time.Second)) {
+	// A second connection with the same client ID and host.
+	f.recordFetch(other, 7, now.Add(time.Second))
+	f.recordFetch(Fetcher{Member: "another"}, 1, now)
+	if l, ok := f.lookup(asked, now); !ok || l.firstOffset != 5 || l.nextOffset != 7 || !l.fetchedAt.Equal(now.Add(time.Second)) {
 		t.Errorf("%+v, %v", l, ok)
 	}
-	f.record(program, 2, now.Add(2*time.Second)) // seeks backward
-	if l, _ := f.lookup(asked, now); l.first != 2 {
+	f.recordFetch(program, 2, now.Add(2*time.Second)) // seeks backward
+	if l, _ := f.lookup(asked, now); l.firstOffset != 2 {
 		t.Errorf("%+v", l)
 	}
 	for i := range raftcore.Offset(2 * fetchersMax) {
-		f.record(Fetcher{Member: strings.Repeat("m", int(i)+1)}, i, now.Add(time.Minute))
+		f.recordFetch(Fetcher{Member: strings.Repeat("m", int(i)+1)}, i, now.Add(time.Minute))
 	}
 	if len(f.positions) != fetchersMax {
 		t.Errorf("%d are known", len(f.positions))

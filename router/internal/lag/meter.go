@@ -12,11 +12,11 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// QuestionsMax limits the lag queries in one call. Each query counts as five protobuf elements, and
-// transport/guard allows 8192 in a small message.
+// QueriesPerCallMax limits the lag queries in one MeasureLag call. Each query counts as five
+// protobuf elements, and the server accepts at most 8192 elements in a small message.
 const QuestionsMax = 1500
 
-// MeasureHere answers lag queries from the replicas on this node.
+// MeasureLocalReplicas evaluates lag queries against the replicas on this node.
 func (mon *Monitor) MeasureHere(req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
 	m := &lagMeter{core: mon.core, tracer: mon.tracer, table: mon.core.Table(), now: time.Now()}
 	resp := &multiraftv1.MeasureLagResponse{Answers: make([]*multiraftv1.LagAnswer, len(req.GetQuestions()))}
@@ -35,8 +35,8 @@ func (mon *Monitor) MeasureHere(req *multiraftv1.MeasureLagRequest) (*multiraftv
 	return resp, err
 }
 
-// lagMeter evaluates the lag queries of one call. A query with no lag needs only the replica's
-// published status. The store view is opened for the first query with lag, and shared by the rest.
+// lagMeter evaluates the lag queries of one call. It opens a read view of the store only if some
+// consumer has lag, and then shares that view among all queries.
 type lagMeter struct {
 	core   Core
 	tracer actors.Tracer // nil disables tracing
@@ -52,14 +52,14 @@ func (m *lagMeter) measure(q *multiraftv1.LagQuestion) (*multiraftv1.LagAnswer, 
 		return a, nil
 	}
 	if q.GetConsumerGroup() != "" && m.tracer != nil {
-		readersOf(h).traces.recordCommit(m.tracer, q)
+		consumersOf(h).traces.recordCommit(m.tracer, q)
 	}
 	last, seen := fetchPosition{}, false
 	if q.GetMemberId() != "" {
-		last, seen = readersOf(h).fetches.lookup(Fetcher{Member: q.GetMemberId(), Client: q.GetClientId(), Host: q.GetHost()}, m.now)
+		last, seen = consumersOf(h).fetches.lookup(Fetcher{Member: q.GetMemberId(), Client: q.GetClientId(), Host: q.GetHost()}, m.now)
 	}
 	if seen {
-		fetched := int64(last.next)
+		fetched := int64(last.nextOffset)
 		a.Fetched, a.FetchedMsAgo = &fetched, m.now.Sub(last.fetchedAt).Milliseconds()
 	}
 	st := h.Board.Load()
@@ -71,7 +71,7 @@ func (m *lagMeter) measure(q *multiraftv1.LagQuestion) (*multiraftv1.LagAnswer, 
 	case q.Committed != nil:
 		next = raftcore.Offset(q.GetCommitted())
 	case seen:
-		next = last.first
+		next = last.firstOffset
 	}
 	next = min(max(next, st.LogStart), st.HighWatermark)
 	end := int64(st.HighWatermark)
@@ -80,14 +80,14 @@ func (m *lagMeter) measure(q *multiraftv1.LagQuestion) (*multiraftv1.LagAnswer, 
 		return a, nil
 	}
 	var err error
-	a.TimeMs, err = m.storedAt(h.Group, next)
+	a.TimeMs, err = m.logAppendTime(h.Group, next)
 	return a, err
 }
 
-// storedAt returns a record's log append time in Unix milliseconds, or 0 if its partition has just
-// been deleted. A record that is not visible in the store yet was just written, so it gets the
+// logAppendTime returns a record's log append time in Unix milliseconds, or 0 if its partition has
+// just been deleted. For a record that is too new to be visible in the store, it returns the
 // current time.
-func (m *lagMeter) storedAt(g raftcore.GroupID, o raftcore.Offset) (millis int64, err error) {
+func (m *lagMeter) logAppendTime(g raftcore.GroupID, o raftcore.Offset) (millis int64, err error) {
 	if m.view == nil {
 		if m.view, err = m.core.View(); err != nil {
 			return 0, err

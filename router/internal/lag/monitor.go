@@ -41,7 +41,7 @@ type Cluster interface {
 
 // Monitor measures the lag of consumer groups by querying the nodes that hold their partitions.
 type Monitor struct {
-	watch   *Watch
+	tracker *Watch
 	core    Core
 	cluster Cluster
 	tracer  actors.Tracer
@@ -49,31 +49,31 @@ type Monitor struct {
 
 // NewMonitor returns a monitor that keeps its periodic results in w. tracer may be nil.
 func NewMonitor(w *Watch, core Core, cluster Cluster, tracer actors.Tracer) *Monitor {
-	return &Monitor{watch: w, core: core, cluster: cluster, tracer: tracer}
+	return &Monitor{tracker: w, core: core, cluster: cluster, tracer: tracer}
 }
 
 // Run measures all groups once per interval, until ctx ends.
 func (mon *Monitor) Run(ctx context.Context) {
-	t := time.NewTicker(mon.watch.interval)
+	t := time.NewTicker(mon.tracker.interval)
 	defer t.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-t.C:
-			mon.watch.update(mon.LookAtGroups(ctx))
+			mon.tracker.update(mon.LookAtGroups(ctx))
 		}
 	}
 }
 
-// LookAtGroups measures the consumer groups that this node coordinates. left is the number of
-// groups that were skipped because of trackedOffsetsMax.
+// MeasureCoordinatedGroups measures the lag of the consumer groups that this node coordinates. left
+// is the number of groups that were skipped to stay within trackedOffsetsMax.
 func (mon *Monitor) LookAtGroups(ctx context.Context) (groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Standing, left int) {
 	groups, left = mon.cluster.CoordinatedGroups(ctx, trackedOffsetsMax)
 	return groups, mon.Measure(ctx, groups), left
 }
 
-// Measure fills in the lag of each position in groups, and its likely cause.
+// Measure fills in the lag and its likely cause for every partition of the given consumer groups.
 func (mon *Monitor) Measure(ctx context.Context, groups []*multiraftv1.DescribeConsumerGroupResponse) []*Standing {
 	all := mon.prepareQueries(groups)
 	leaders := map[raftcore.NodeID][]*Standing{}
@@ -86,19 +86,19 @@ func (mon *Monitor) Measure(ctx context.Context, groups []*multiraftv1.DescribeC
 	mon.queryNodes(ctx, mon.followerQueries(all))
 	for _, st := range all {
 		st.computeLag()
-		mon.watch.diagnose(st)
+		mon.tracker.diagnose(st)
 	}
-	mon.watch.propagateSlow(all)
+	mon.tracker.propagateSlowCause(all)
 	for _, g := range groups {
-		// The omitted count is not needed, because the positions list every cause.
+		// Ignore the number of notes that did not fit, because each position shows its own cause.
 		g.Notes, _ = formatFindings(findingsOf(g, func(*multiraftv1.ConsumerPosition) bool { return true }))
 	}
 	return all
 }
 
-// followerQueries selects the lagging partitions whose member has not fetched from the leader, and
-// groups them by the other nodes that have a replica. A gRPC consumer keeps reading from a replica
-// that has lost leadership.
+// followerQueries returns the lag queries to repeat on followers, by node. It selects the lagging
+// partitions whose member has not fetched from the leader, because a gRPC consumer keeps reading
+// from a replica that has lost leadership.
 func (mon *Monitor) followerQueries(all []*Standing) map[raftcore.NodeID][]*Standing {
 	table, others := mon.core.Table(), map[raftcore.NodeID][]*Standing{}
 	for _, st := range all {
@@ -115,7 +115,7 @@ func (mon *Monitor) followerQueries(all []*Standing) map[raftcore.NodeID][]*Stan
 	return others
 }
 
-// prepareQueries returns a Standing with a lag query for each position of each group.
+// prepareQueries returns a Measurement with a lag query for each partition of each consumer group.
 func (mon *Monitor) prepareQueries(groups []*multiraftv1.DescribeConsumerGroupResponse) (all []*Standing) {
 	table := mon.core.Table()
 	for _, g := range groups {
@@ -135,21 +135,21 @@ func (mon *Monitor) prepareQueries(groups []*multiraftv1.DescribeConsumerGroupRe
 			if time.Since(time.UnixMilli(p.GetCommittedTimeMs())) < tracedAppendTTL {
 				q.ConsumerGroup, q.CommittedTimeMs = g.GetGroup(), p.GetCommittedTimeMs()
 			}
-			st := &Standing{key: lagKey{g.GetGroup(), p.GetTopicId(), p.GetPartition()}, Group: id, state: g.GetState(), Position: p, query: q, Fetched: -1}
-			mon.watch.addCachedTime(st)
+			st := &Standing{key: lagKey{g.GetGroup(), p.GetTopicId(), p.GetPartition()}, Group: id, groupState: g.GetState(), Position: p, query: q, Fetched: -1}
+			mon.tracker.addCachedTime(st)
 			all = append(all, st)
 		}
 	}
 	return all
 }
 
-// queryNodes sends the lag queries concurrently, in one call per node and QuestionsMax queries.
+// queryNodes sends the lag queries to all nodes concurrently, at most QueriesPerCallMax per call.
 // Queries to a node that does not respond in time get no result.
 func (mon *Monitor) queryNodes(ctx context.Context, byNode map[raftcore.NodeID][]*Standing) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	var mu sync.Mutex // guards the standings, because several nodes may report on the same one
+	var mu sync.Mutex // guards the measurements, because several nodes may update the same one
 	for n, all := range byNode {
 		for some := range slices.Chunk(all, QuestionsMax) {
 			wg.Go(func() {

@@ -11,9 +11,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/internal/health"
 )
 
-// Consumer lag appears in the health report only as notes, because the cluster itself is working.
-// These thresholds select what matters to an on-call operator, and exclude nightly batch jobs and
-// abandoned test groups.
+// These thresholds select the consumer lag that the health report mentions, and exclude nightly
+// batch jobs and abandoned test groups. Lag appears only as a note and never makes the cluster
+// unhealthy.
 const (
 	reportedLagMin = 10 * time.Minute
 	// A slow consumer that catches up within this time is not reported.
@@ -30,13 +30,13 @@ type lagFinding struct {
 	cause       multiraftv1.LagCause
 	member      *multiraftv1.ConsumerGroupMember // nil if no member is assigned
 	partitions  []uint32
-	records     int64
+	lagRecords  int64
 	age         time.Duration // age of the oldest uncommitted record
 	catchUpTime time.Duration // time until the last partition catches up; 0 means never
 }
 
-// findingsOf combines a group's lagging positions into findings. It skips the positions that
-// include rejects.
+// findingsOf combines a consumer group's lagging partitions into findings. It considers only the
+// positions for which include returns true.
 func findingsOf(g *multiraftv1.DescribeConsumerGroupResponse, include func(*multiraftv1.ConsumerPosition) bool) (all []*lagFinding) {
 	for _, p := range g.GetPositions() {
 		if p.GetCause() == multiraftv1.LagCause_LAG_CAUSE_UNSPECIFIED || !include(p) {
@@ -56,8 +56,8 @@ func findingsOf(g *multiraftv1.DescribeConsumerGroupResponse, include func(*mult
 }
 
 // formatFindings converts findings to health notes and returns how many did not fit. Findings with
-// an assigned member come first, because a partition may be unconsumed on purpose. Within each
-// class, the oldest lag comes first.
+// an assigned member come first, because a partition may have no consumer on purpose. Findings are
+// then sorted by lag time, largest first.
 func formatFindings(all []*lagFinding) (notes []*multiraftv1.HealthReason, more int) {
 	slices.SortStableFunc(all, func(a, b *lagFinding) int {
 		return cmp.Or(boolToInt(a.member == nil)-boolToInt(b.member == nil), cmp.Compare(b.age, a.age))
@@ -86,7 +86,7 @@ func memberOf(g *multiraftv1.DescribeConsumerGroupResponse, id string) *multiraf
 
 func (b *lagFinding) add(p *multiraftv1.ConsumerPosition) {
 	b.partitions = append(b.partitions, p.GetPartition())
-	b.records += p.GetLag()
+	b.lagRecords += p.GetLag()
 	b.age = max(b.age, time.Duration(p.GetLagMs())*time.Millisecond)
 	switch {
 	case p.CatchesUpMs == nil:
@@ -102,7 +102,7 @@ func (b *lagFinding) addNote(to *health.List) {
 	group, age, topic, member := g.GetGroup(), formatDuration(b.age), b.topic, b.member.GetMemberId()
 	consumer := fmt.Sprintf("%s on %s", cmp.Or(b.member.GetClientId(), "no client ID"), cmp.Or(hostOf(b.member), "an unknown host"))
 	withLag := func(cause string) string {
-		return fmt.Sprintf("the lag is %d records on %s, and %s", b.records, b.partitionList(), cause)
+		return fmt.Sprintf("the lag is %d records on %s, and %s", b.lagRecords, b.formatPartitionList(), cause)
 	}
 	switch b.cause {
 	case multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER:
@@ -141,8 +141,8 @@ func (b *lagFinding) slowConsumerAdvice(consumer string) string {
 	return fmt.Sprintf("make the slow consumer (%s) spend less time on each record. Adding consumers would not help, because the slow consumer reads only one partition", consumer)
 }
 
-// partitionList formats the finding's partition numbers and truncates a long list.
-func (b *lagFinding) partitionList() string {
+// formatPartitionList formats the finding's partition numbers and truncates a long list.
+func (b *lagFinding) formatPartitionList() string {
 	const most = 10
 	if len(b.partitions) == 1 {
 		return fmt.Sprintf("partition %d", b.partitions[0])
@@ -171,10 +171,10 @@ func formatDuration(d time.Duration) string {
 	return fmt.Sprintf("%ds", d/time.Second)
 }
 
-// Notes returns the health notes for the consumer groups that this node coordinates, and the number
-// of notes that were omitted.
+// HealthNotes returns the health notes for the consumer groups that this node coordinates, and the
+// number of notes that were omitted.
 func (w *Watch) Notes() (notes []*multiraftv1.HealthReason, more int) {
-	groups, _ := w.latest()
+	groups, _ := w.latestMeasuredGroups()
 	var all []*lagFinding
 	for _, g := range groups {
 		all = append(all, findingsOf(g, isReportable)...)

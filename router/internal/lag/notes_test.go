@@ -13,17 +13,18 @@ import (
 )
 
 const (
-	noMember      = multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER
-	notFetching   = multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING
-	notCommitting = multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING
-	slow          = multiraftv1.LagCause_LAG_CAUSE_SLOW
+	causeNoMember      = multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER
+	causeNotFetching   = multiraftv1.LagCause_LAG_CAUSE_NOT_FETCHING
+	causeNotCommitting = multiraftv1.LagCause_LAG_CAUSE_NOT_COMMITTING
+	causeSlow          = multiraftv1.LagCause_LAG_CAUSE_SLOW
 )
 
-// lagging returns a lagging position. committed is the time since its last offset commit.
-func lagging(partition uint32, cause multiraftv1.LagCause, age, catchesUp, committed time.Duration) *multiraftv1.ConsumerPosition {
+// laggingPosition returns a consumer position with lag. committed is the time since its last offset
+// commit.
+func laggingPosition(partition uint32, cause multiraftv1.LagCause, age, catchesUp, committed time.Duration) *multiraftv1.ConsumerPosition {
 	lag, millis := int64(7), age.Milliseconds()
 	p := &multiraftv1.ConsumerPosition{Topic: "orders", Partition: partition, Cause: cause, Lag: &lag, LagMs: &millis, CommittedTimeMs: time.Now().Add(-committed).UnixMilli()}
-	if cause != noMember {
+	if cause != causeNoMember {
 		p.MemberId = "m1"
 	}
 	if catchesUp > 0 {
@@ -33,32 +34,32 @@ func lagging(partition uint32, cause multiraftv1.LagCause, age, catchesUp, commi
 	return p
 }
 
-func billingGroup(positions ...*multiraftv1.ConsumerPosition) *multiraftv1.DescribeConsumerGroupResponse {
+func newBillingConsumerGroup(positions ...*multiraftv1.ConsumerPosition) *multiraftv1.DescribeConsumerGroupResponse {
 	return &multiraftv1.DescribeConsumerGroupResponse{Group: "billing", Positions: positions,
 		Members: []*multiraftv1.ConsumerGroupMember{{MemberId: "m1", ClientId: "biller", Host: "/10.0.0.7", Partitions: make([]*multiraftv1.TopicPartition, 3)}}}
 }
 
 func TestNotesExplainLagOncePerMember(t *testing.T) {
 	of := func(positions ...*multiraftv1.ConsumerPosition) []*multiraftv1.HealthReason {
-		notes, _ := formatFindings(findingsOf(billingGroup(positions...), func(*multiraftv1.ConsumerPosition) bool { return true }))
+		notes, _ := formatFindings(findingsOf(newBillingConsumerGroup(positions...), func(*multiraftv1.ConsumerPosition) bool { return true }))
 		return notes
 	}
-	notes := of(lagging(0, slow, time.Minute, 20*time.Minute, 0), lagging(1, 0, time.Hour, 0, 0), lagging(2, slow, 2*time.Minute, 3*time.Hour, 0),
-		lagging(3, noMember, 50*time.Hour, 0, 0))
+	notes := of(laggingPosition(0, causeSlow, time.Minute, 20*time.Minute, 0), laggingPosition(1, 0, time.Hour, 0, 0), laggingPosition(2, causeSlow, 2*time.Minute, 3*time.Hour, 0),
+		laggingPosition(3, causeNoMember, 50*time.Hour, 0, 0))
 	if len(notes) != 2 || notes[1].What != "consumer group billing is 2d2h behind on topic orders: no consumer is reading" ||
 		notes[0].What != "consumer group billing is 2m behind on topic orders: member m1 is too slow" ||
 		notes[0].Why != "the lag is 14 records on partitions 0, 2, and at the current rate the consumer will catch up in 3h0m" ||
 		!strings.Contains(notes[0].Try, "biller on 10.0.0.7") {
 		t.Errorf("%q", notes)
 	}
-	for cause, want := range map[multiraftv1.LagCause]string{notFetching: "restart that consumer", notCommitting: "enable.auto.commit"} {
-		if notes := of(lagging(0, cause, time.Minute, 0, 0)); len(notes) != 1 || !strings.Contains(notes[0].Try, want) || !strings.Contains(notes[0].What, "member m1") {
+	for cause, want := range map[multiraftv1.LagCause]string{causeNotFetching: "restart that consumer", causeNotCommitting: "enable.auto.commit"} {
+		if notes := of(laggingPosition(0, cause, time.Minute, 0, 0)); len(notes) != 1 || !strings.Contains(notes[0].Try, want) || !strings.Contains(notes[0].What, "member m1") {
 			t.Errorf("%v: %q", cause, notes)
 		}
 	}
 	var many []*multiraftv1.ConsumerPosition
 	for p := range uint32(12) {
-		many = append(many, lagging(p, slow, time.Minute, 0, 0))
+		many = append(many, laggingPosition(p, causeSlow, time.Minute, 0, 0))
 	}
 	if notes := of(many...); !strings.Contains(notes[0].Why, "partitions 0, 1, 2, 3, 4, 5, 6, 7, 8, 9 and 2 more") || !strings.Contains(notes[0].Why, "will not catch up") {
 		t.Errorf("%q", notes)
@@ -71,16 +72,16 @@ func TestNotesReportOnlyActionableLag(t *testing.T) {
 		p     *multiraftv1.ConsumerPosition
 		worth bool
 	}{
-		"a few minutes":                      {lagging(0, notFetching, 5*time.Minute, 0, 0), false},
-		"a member that hangs":                {lagging(0, notFetching, hour, 0, day), true},
-		"one that has caught up before long": {lagging(0, slow, hour, 20*time.Minute, 0), false},
-		"one that has not":                   {lagging(0, slow, hour, 2*hour, 0), true},
-		"one that never will":                {lagging(0, slow, hour, 0, 0), true},
-		"consumers that have stopped":        {lagging(0, noMember, hour, 0, hour), true},
-		"a group that was given up":          {lagging(0, noMember, 2*day, 0, 2*day), false},
+		"a few minutes":                      {laggingPosition(0, causeNotFetching, 5*time.Minute, 0, 0), false},
+		"a member that hangs":                {laggingPosition(0, causeNotFetching, hour, 0, day), true},
+		"one that has caught up before long": {laggingPosition(0, causeSlow, hour, 20*time.Minute, 0), false},
+		"one that has not":                   {laggingPosition(0, causeSlow, hour, 2*hour, 0), true},
+		"one that never will":                {laggingPosition(0, causeSlow, hour, 0, 0), true},
+		"consumers that have stopped":        {laggingPosition(0, causeNoMember, hour, 0, hour), true},
+		"a group that was given up":          {laggingPosition(0, causeNoMember, 2*day, 0, 2*day), false},
 	} {
 		w := NewWatch(0)
-		w.update([]*multiraftv1.DescribeConsumerGroupResponse{billingGroup(test.p)}, nil, 0)
+		w.update([]*multiraftv1.DescribeConsumerGroupResponse{newBillingConsumerGroup(test.p)}, nil, 0)
 		notes, more := w.Notes()
 		if (len(notes) == 1) != test.worth || more != 0 {
 			t.Errorf("%s: %q", name, notes)
@@ -96,9 +97,9 @@ func TestNotesBeyondLimitAreCounted(t *testing.T) {
 	w := NewWatch(0)
 	var groups []*multiraftv1.DescribeConsumerGroupResponse
 	for range 50 {
-		groups = append(groups, billingGroup(lagging(0, noMember, time.Hour, 0, time.Hour)))
+		groups = append(groups, newBillingConsumerGroup(laggingPosition(0, causeNoMember, time.Hour, 0, time.Hour)))
 	}
-	w.update(append(groups, billingGroup(lagging(0, notFetching, 20*time.Minute, 0, 0))), nil, 0)
+	w.update(append(groups, newBillingConsumerGroup(laggingPosition(0, causeNotFetching, 20*time.Minute, 0, 0))), nil, 0)
 	notes, more := w.Notes()
 	if len(notes) != health.ReasonsPerKindMax || more != 51-health.ReasonsPerKindMax || !strings.Contains(notes[0].What, "is not fetching") {
 		t.Errorf("%d and %d more, the first %v", len(notes), more, notes[0])
@@ -111,16 +112,16 @@ func TestNotesBeyondLimitAreCounted(t *testing.T) {
 }
 
 func TestSlowMemberIsNotReportedAsStalled(t *testing.T) {
-	all := []*Standing{{Position: lagging(0, notFetching, time.Hour, 0, 0)}, {Position: lagging(1, slow, time.Hour, time.Minute, 0)}, {Position: lagging(2, notCommitting, time.Hour, 0, 0)},
-		{Position: lagging(3, notFetching, time.Hour, 0, 0), key: lagKey{group: "another"}}, {Position: lagging(4, noMember, time.Hour, 0, 0)},
-		{Position: lagging(5, 0, time.Hour, 0, 0)}, {Position: lagging(6, 0, 5*time.Second, 0, 0)}}
+	all := []*Standing{{Position: laggingPosition(0, causeNotFetching, time.Hour, 0, 0)}, {Position: laggingPosition(1, causeSlow, time.Hour, time.Minute, 0)}, {Position: laggingPosition(2, causeNotCommitting, time.Hour, 0, 0)},
+		{Position: laggingPosition(3, causeNotFetching, time.Hour, 0, 0), key: lagKey{group: "another"}}, {Position: laggingPosition(4, causeNoMember, time.Hour, 0, 0)},
+		{Position: laggingPosition(5, 0, time.Hour, 0, 0)}, {Position: laggingPosition(6, 0, 5*time.Second, 0, 0)}}
 	all[5].Position.MemberId, all[6].Position.MemberId = "m1", "m1"
-	NewWatch(0).propagateSlow(all)
+	NewWatch(0).propagateSlowCause(all)
 	var causes []multiraftv1.LagCause
 	for _, st := range all {
 		causes = append(causes, st.Position.GetCause())
 	}
-	if !slices.Equal(causes, []multiraftv1.LagCause{slow, slow, slow, notFetching, noMember, slow, 0}) || all[0].Position.GetCatchesUpMs() != time.Minute.Milliseconds() {
+	if !slices.Equal(causes, []multiraftv1.LagCause{causeSlow, causeSlow, causeSlow, causeNotFetching, causeNoMember, causeSlow, 0}) || all[0].Position.GetCatchesUpMs() != time.Minute.Milliseconds() {
 		t.Errorf("%v", causes)
 	}
 }
@@ -137,7 +138,7 @@ func TestNonMemberCommitCountsAsConsumer(t *testing.T) {
 		"a rebalance is in progress":      {multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_PREPARING_REBALANCE, time.Hour, time.Hour, false},
 		"its members read something else": {multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE, time.Hour, time.Hour, true},
 	} {
-		st := &Standing{state: test.state, Position: lagging(0, 0, test.age, 0, test.committed), now: now.UnixMilli()}
+		st := &Standing{groupState: test.state, Position: laggingPosition(0, 0, test.age, 0, test.committed), nowMillis: now.UnixMilli()}
 		if st.isUnconsumed(lagInterval) != test.left {
 			t.Errorf("%s: %v", name, !test.left)
 		}
@@ -145,16 +146,16 @@ func TestNonMemberCommitCountsAsConsumer(t *testing.T) {
 }
 
 func TestTopicLagIsWorstPartitionLag(t *testing.T) {
-	old, other := lagging(0, notFetching, time.Hour, 0, 0), lagging(0, noMember, 48*time.Hour, 0, 48*time.Hour)
+	old, other := laggingPosition(0, causeNotFetching, time.Hour, 0, 0), laggingPosition(0, causeNoMember, 48*time.Hour, 0, 48*time.Hour)
 	more := int64(100)
 	old.Lag, other.Topic = &more, "another" // a topic that the group no longer consumes
-	got := topicsOf(billingGroup(other, old, lagging(1, slow, 2*time.Hour, 0, 0)))
-	if len(got) != 1 || got[0] != (TopicLag{"billing", "orders", 100, 2 * time.Hour, slow}) {
+	got := lagByTopic(newBillingConsumerGroup(other, old, laggingPosition(1, causeSlow, 2*time.Hour, 0, 0)))
+	if len(got) != 1 || got[0] != (TopicLag{"billing", "orders", 100, 2 * time.Hour, causeSlow}) {
 		t.Errorf("%+v", got)
 	}
-	alone := billingGroup(other)
+	alone := newBillingConsumerGroup(other)
 	alone.Members = nil
-	if got := topicsOf(alone); len(got) != 1 || got[0].Age != 48*time.Hour {
+	if got := lagByTopic(alone); len(got) != 1 || got[0].Age != 48*time.Hour {
 		t.Errorf("a group without members: %+v", got)
 	}
 }
@@ -164,7 +165,7 @@ func TestChurnIsReportedUntilMemberStays(t *testing.T) {
 	measure := func(member string, ago time.Duration) *multiraftv1.ConsumerPosition {
 		w.createdAt = time.Now().Add(-time.Hour + ago)
 		end := int64(9)
-		st := &Standing{key: lagKey{group: "g"}, Position: lagging(0, 0, time.Hour, 0, 0), Answer: &multiraftv1.LagAnswer{End: &end}, Fetched: time.Second}
+		st := &Standing{key: lagKey{group: "g"}, Position: laggingPosition(0, 0, time.Hour, 0, 0), Answer: &multiraftv1.LagAnswer{End: &end}, Fetched: time.Second}
 		st.Position.MemberId = member
 		w.diagnose(st)
 		w.update(nil, []*Standing{st}, 0)
@@ -178,7 +179,7 @@ func TestChurnIsReportedUntilMemberStays(t *testing.T) {
 	if p := measure("c", 100*time.Second); p.GetCause() != multiraftv1.LagCause_LAG_CAUSE_UNSETTLED {
 		t.Errorf("the third one in two minutes: %v", p)
 	}
-	if p := measure("c", 50*time.Second); p.GetCause() != notCommitting {
+	if p := measure("c", 50*time.Second); p.GetCause() != causeNotCommitting {
 		t.Errorf("it has stayed for a minute: %v", p)
 	}
 }

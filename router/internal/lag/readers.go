@@ -10,25 +10,25 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// readers holds what a node records about the consumers of one replica.
-type readers struct {
+// replicaConsumers holds the recent fetch positions and traced appends of one replica.
+type replicaConsumers struct {
 	fetches fetchTracker
 	traces  tracedAppends
 }
 
-func readersOf(h *dispatch.Hosted) *readers {
-	if r, ok := h.Readers.Load().(*readers); ok {
+func consumersOf(h *dispatch.Hosted) *replicaConsumers {
+	if r, ok := h.Readers.Load().(*replicaConsumers); ok {
 		return r
 	}
-	h.Readers.CompareAndSwap(nil, new(readers))
-	return h.Readers.Load().(*readers)
+	h.Readers.CompareAndSwap(nil, new(replicaConsumers))
+	return h.Readers.Load().(*replicaConsumers)
 }
 
 // RecordFetch records that a consumer fetches from a replica, starting at an offset. tracer may be
 // nil.
 func RecordFetch(h *dispatch.Hosted, tracer actors.Tracer, who Fetcher, from raftcore.Offset) {
-	r, now := readersOf(h), time.Now()
-	if f := r.fetches.record(who, from, now); tracer != nil {
+	r, now := consumersOf(h), time.Now()
+	if f := r.fetches.recordFetch(who, from, now); tracer != nil {
 		r.traces.recordFetch(tracer, f, now)
 	}
 }
@@ -36,5 +36,5 @@ func RecordFetch(h *dispatch.Hosted, tracer actors.Tracer, who Fetcher, from raf
 // RecordAppend remembers a sampled append, so that its trace can continue when the records are
 // fetched and committed. It does nothing if span is nil.
 func RecordAppend(h *dispatch.Hosted, span *trace.Span, receipt *multiraftv1.Receipt) {
-	readersOf(h).traces.add(span, receipt, time.Now())
+	consumersOf(h).traces.add(span, receipt, time.Now())
 }

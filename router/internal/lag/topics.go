@@ -20,20 +20,20 @@ type TopicLag struct {
 // ConsumerLag returns the latest measured lag of the groups that this node coordinates, sorted by
 // group and topic. left is the number of groups that were skipped because of trackedOffsetsMax.
 func (w *Watch) ConsumerLag() (all []TopicLag, left int) {
-	groups, left := w.latest()
+	groups, left := w.latestMeasuredGroups()
 	for _, g := range groups {
-		all = append(all, topicsOf(g)...)
+		all = append(all, lagByTopic(g)...)
 	}
 	slices.SortFunc(all, func(a, b TopicLag) int { return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Topic, b.Topic)) })
 	return all, left
 }
 
-// Ages returns the age of each group's oldest uncommitted record, in milliseconds.
+// LagMillisByGroup returns the age of each group's oldest uncommitted record, in milliseconds.
 func (w *Watch) Ages() map[string]*int64 {
 	ages := map[string]*int64{}
-	groups, _ := w.latest()
+	groups, _ := w.latestMeasuredGroups()
 	for _, g := range groups {
-		for _, t := range topicsOf(g) {
+		for _, t := range lagByTopic(g) {
 			if age := t.Age.Milliseconds(); ages[t.Group] == nil || *ages[t.Group] < age {
 				ages[t.Group] = &age
 			}
@@ -42,12 +42,12 @@ func (w *Watch) Ages() map[string]*int64 {
 	return ages
 }
 
-// FillTopics adds to each group summary the topics on which the group is lagging.
+// AddLaggingTopics adds to each group summary the topics on which the group is lagging.
 func (w *Watch) FillTopics(groups []*multiraftv1.ConsumerGroupSummary) {
 	behind := map[string][]*multiraftv1.TopicLag{}
-	measured, _ := w.latest()
+	measured, _ := w.latestMeasuredGroups()
 	for _, g := range measured {
-		for _, t := range topicsOf(g) {
+		for _, t := range lagByTopic(g) {
 			if t.Age > 0 {
 				behind[t.Group] = append(behind[t.Group], &multiraftv1.TopicLag{Topic: t.Topic, Lag: t.Records, LagMs: t.Age.Milliseconds(), Cause: t.cause})
 			}
@@ -58,15 +58,16 @@ func (w *Watch) FillTopics(groups []*multiraftv1.ConsumerGroupSummary) {
 	}
 }
 
-// latest returns the groups of the latest measurement, and the number of groups that it skipped.
-func (w *Watch) latest() ([]*multiraftv1.DescribeConsumerGroupResponse, int) {
+// latestMeasuredGroups returns the groups of the latest measurement, and the number of groups that
+// it skipped.
+func (w *Watch) latestMeasuredGroups() ([]*multiraftv1.DescribeConsumerGroupResponse, int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.groups, w.skipped
+	return w.groups, w.skippedGroups
 }
 
-// topicsOf aggregates a group's positions by topic. The positions must be sorted by topic.
-func topicsOf(g *multiraftv1.DescribeConsumerGroupResponse) (all []TopicLag) {
+// lagByTopic aggregates a group's positions by topic. The positions must be sorted by topic.
+func lagByTopic(g *multiraftv1.DescribeConsumerGroupResponse) (all []TopicLag) {
 	for _, p := range g.GetPositions() {
 		if p.LagMs == nil || len(g.GetMembers()) > 0 && isAbandoned(p) {
 			continue

@@ -13,7 +13,7 @@ import (
 const (
 	tracedAppendsMax = 64               // per replica; the oldest is dropped first
 	tracedAppendTTL  = 10 * time.Minute // how long to wait for a fetch and an offset commit
-	// Limit on fetch spans, and on consume spans, per traced append.
+	// consumerSpansMax limits both the fetch spans and the consume spans of one traced append.
 	consumerSpansMax = 16
 )
 
@@ -27,15 +27,15 @@ type tracedAppends struct {
 
 // tracedAppend is a sampled append of the offsets from first up to, but excluding, next.
 type tracedAppend struct {
-	span        trace.Context
-	first, next raftcore.Offset
-	storedAt    time.Time
-	deliveries  []delivery
-	committedBy []string // consumer groups that have committed the records
+	span                    trace.Context
+	firstOffset, nextOffset raftcore.Offset
+	storedAt                time.Time
+	fetches                 []tracedFetch
+	committedBy             []string // consumer groups that have committed the records
 }
 
-// delivery records that a consumer has fetched the records of a traced append.
-type delivery struct {
+// tracedFetch records that a consumer has fetched the records of a traced append.
+type tracedFetch struct {
 	fetcher   Fetcher
 	fetchedAt time.Time
 	span      trace.Context
@@ -52,7 +52,7 @@ func (ts *tracedAppends) add(span *trace.Span, r *multiraftv1.Receipt, now time.
 		ts.appends = ts.appends[1:]
 	}
 	first := raftcore.Offset(r.GetFirstOffset())
-	ts.appends = append(ts.appends, &tracedAppend{span: span.At(), first: first, next: first + raftcore.Offset(r.GetCount()), storedAt: now})
+	ts.appends = append(ts.appends, &tracedAppend{span: span.At(), firstOffset: first, nextOffset: first + raftcore.Offset(r.GetCount()), storedAt: now})
 }
 
 // expire drops the appends that are older than tracedAppendTTL. The list is sorted oldest first.
@@ -67,24 +67,24 @@ func (ts *tracedAppends) recordFetch(t actors.Tracer, f fetchPosition, now time.
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	for _, ta := range ts.appends {
-		if f.first <= ta.first && ta.next <= f.next {
+		if f.firstOffset <= ta.firstOffset && ta.nextOffset <= f.nextOffset {
 			ta.emitFetchSpan(t, f.fetcher, now)
 		}
 	}
 }
 
 func (ta *tracedAppend) emitFetchSpan(t actors.Tracer, by Fetcher, now time.Time) {
-	for _, a := range ta.deliveries {
+	for _, a := range ta.fetches {
 		if a.fetcher.sameConsumer(by) {
 			return
 		}
 	}
-	if len(ta.deliveries) == consumerSpansMax {
+	if len(ta.fetches) == consumerSpansMax {
 		return
 	}
-	span := t.Start(trace.SpanFetch, ta.span).As(trace.Consumer).Set(by.attrs()...)
+	span := t.Start(trace.SpanFetch, ta.span).As(trace.Consumer).Set(by.spanAttrs()...)
 	span.Since(ta.storedAt).EndAt(now)
-	ta.deliveries = append(ta.deliveries, delivery{by, now, span.At()})
+	ta.fetches = append(ta.fetches, tracedFetch{by, now, span.At()})
 }
 
 // sameConsumer reports whether two fetchers are equal apart from their connections.
@@ -92,7 +92,7 @@ func (f Fetcher) sameConsumer(other Fetcher) bool {
 	return f.Member == other.Member && f.Client == other.Client && f.Host == other.Host
 }
 
-func (f Fetcher) attrs() (all []trace.Attr) {
+func (f Fetcher) spanAttrs() (all []trace.Attr) {
 	for _, a := range []struct{ key, value string }{
 		{trace.AttrMember, f.Member}, {trace.AttrClient, f.Client}, {trace.AttrClientAddress, f.Host},
 	} {
@@ -103,20 +103,20 @@ func (f Fetcher) attrs() (all []trace.Attr) {
 	return all
 }
 
-// recordCommit emits a consume span for each traced append that has been fetched and that the group
-// in q has committed.
+// recordCommit emits a consume span for each traced append whose records the consumer group in q
+// has fetched and committed.
 func (ts *tracedAppends) recordCommit(t actors.Tracer, q *multiraftv1.LagQuestion) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	for _, ta := range ts.appends {
-		if q.Committed != nil && int64(ta.next) <= q.GetCommitted() && len(ta.deliveries) > 0 && q.GetCommittedTimeMs() >= ta.storedAt.UnixMilli() {
+		if q.Committed != nil && int64(ta.nextOffset) <= q.GetCommitted() && len(ta.fetches) > 0 && q.GetCommittedTimeMs() >= ta.storedAt.UnixMilli() {
 			ta.emitConsumeSpan(t, q)
 		}
 	}
 }
 
-// emitConsumeSpan emits the consume span once per group. Its parent is the fetch span of the
-// assigned member, or else the first fetch span, which may be that of a former member.
+// emitConsumeSpan emits one consume span per consumer group. The parent is the fetch span of the
+// assigned member. If that member has none, the parent is the first fetch span.
 func (ta *tracedAppend) emitConsumeSpan(t actors.Tracer, q *multiraftv1.LagQuestion) {
 	for _, g := range ta.committedBy {
 		if g == q.GetConsumerGroup() {
@@ -127,8 +127,8 @@ func (ta *tracedAppend) emitConsumeSpan(t actors.Tracer, q *multiraftv1.LagQuest
 		return
 	}
 	ta.committedBy = append(ta.committedBy, q.GetConsumerGroup())
-	from := ta.deliveries[0]
-	for _, a := range ta.deliveries {
+	from := ta.fetches[0]
+	for _, a := range ta.fetches {
 		if a.fetcher.Member == q.GetMemberId() || a.fetcher.Member == "" && a.fetcher.Client == q.GetClientId() && a.fetcher.Host == q.GetHost() {
 			from = a
 		}

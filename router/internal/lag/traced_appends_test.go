@@ -33,19 +33,20 @@ func TestTracedAppendFetchAndConsumeSpans(t *testing.T) {
 	ts.add(appended, &multiraftv1.Receipt{FirstOffset: 10, Count: 2}, stored)
 	ts.add(appended, &multiraftv1.Receipt{FirstOffset: 10, Count: 2, Duplicate: true}, stored)
 	anna, late := Fetcher{Client: "anna", Host: "h"}, Fetcher{Client: "late", Host: "h"}
-	ts.recordFetch(tracer, f.record(anna, 5, stored), stored)
-	ts.recordFetch(tracer, f.record(anna, 11, stored), stored) // has received only half of the append
-	ts.recordFetch(tracer, f.record(late, 12, stored), stored) // starts after the append
-	ts.recordFetch(tracer, f.record(late, 20, stored), stored)
+	ts.recordFetch(tracer, f.recordFetch(anna, 5, stored), stored)
+	// The consumer has received only half of the append.
+	ts.recordFetch(tracer, f.recordFetch(anna, 11, stored), stored)
+	ts.recordFetch(tracer, f.recordFetch(late, 12, stored), stored) // starts after the append
+	ts.recordFetch(tracer, f.recordFetch(late, 20, stored), stored)
 	if len(tracer.spans) > 0 {
 		t.Fatalf("%q emitted before any complete fetch", tracer.names())
 	}
 	got, done := stored.Add(time.Second), stored.Add(3*time.Second).Truncate(time.Millisecond)
 	// Like a manual offset reset: no consumer has fetched the records.
-	ts.recordCommit(tracer, commitQuery("billing", 12, done))
-	ts.recordFetch(tracer, f.record(anna, 12, got), got)
-	ts.recordFetch(tracer, f.record(anna, 13, got), got)
-	for _, q := range []*multiraftv1.LagQuestion{commitQuery("billing", 11, done), commitQuery("billing", 12, done), commitQuery("billing", 30, done), commitQuery("audit", 12, done), commitQuery("old", 12, stored.Add(-time.Hour))} {
+	ts.recordCommit(tracer, lagQueryWithCommit("billing", 12, done))
+	ts.recordFetch(tracer, f.recordFetch(anna, 12, got), got)
+	ts.recordFetch(tracer, f.recordFetch(anna, 13, got), got)
+	for _, q := range []*multiraftv1.LagQuestion{lagQueryWithCommit("billing", 11, done), lagQueryWithCommit("billing", 12, done), lagQueryWithCommit("billing", 30, done), lagQueryWithCommit("audit", 12, done), lagQueryWithCommit("old", 12, stored.Add(-time.Hour))} {
 		ts.recordCommit(tracer, q)
 	}
 	if want := []string{trace.SpanFetch, trace.SpanConsume, trace.SpanConsume}; !slices.Equal(tracer.names(), want) {
@@ -60,7 +61,7 @@ func TestTracedAppendFetchAndConsumeSpans(t *testing.T) {
 	}
 }
 
-func commitQuery(group string, committed int64, at time.Time) *multiraftv1.LagQuestion {
+func lagQueryWithCommit(group string, committed int64, at time.Time) *multiraftv1.LagQuestion {
 	return &multiraftv1.LagQuestion{ConsumerGroup: group, Committed: &committed, CommittedTimeMs: at.UnixMilli(), ClientId: "anna", Host: "h"}
 }
 
@@ -70,8 +71,8 @@ func TestTracedAppendsAreBoundedAndExpire(t *testing.T) {
 	for i := range 3 * tracedAppendsMax {
 		ts.add(&trace.Span{}, &multiraftv1.Receipt{FirstOffset: int64(i), Count: 1}, now)
 	}
-	if len(ts.appends) != tracedAppendsMax || ts.appends[0].first != 2*tracedAppendsMax {
-		t.Errorf("%d are remembered, from offset %d on", len(ts.appends), ts.appends[0].first)
+	if len(ts.appends) != tracedAppendsMax || ts.appends[0].firstOffset != 2*tracedAppendsMax {
+		t.Errorf("%d are remembered, from offset %d on", len(ts.appends), ts.appends[0].firstOffset)
 	}
 	ts.add(&trace.Span{}, &multiraftv1.Receipt{Count: 1}, now.Add(2*tracedAppendTTL))
 	if len(ts.appends) != 1 {

@@ -12,8 +12,8 @@ import (
 // coordinates.
 const trackedOffsetsMax = 50_000
 
-// Watch holds the latest lag of the consumer groups that this node coordinates, so that metrics and
-// health checks need not query other nodes. A [Monitor] updates it once per interval.
+// Tracker holds the latest lag of the consumer groups that this node coordinates, so that metrics
+// and health checks need not query other nodes. A [Monitor] updates it once per interval.
 //
 // For each lagging partition it also keeps a history, and caches the log append time of the next
 // uncommitted record, which never changes. It keeps no history for partitions without lag.
@@ -24,8 +24,8 @@ type Watch struct {
 	mu     sync.Mutex
 	groups []*multiraftv1.DescribeConsumerGroupResponse // immutable once stored here
 	// Number of groups skipped because of trackedOffsetsMax.
-	skipped   int
-	histories map[lagKey]*history
+	skippedGroups int
+	histories     map[lagKey]*lagHistory
 }
 
 // lagKey identifies a consumer group's position on one partition.
@@ -35,19 +35,19 @@ type lagKey struct {
 	partition uint32
 }
 
-// NewWatch returns a Watch with the given measurement interval. Zero selects lagInterval.
+// NewTracker returns a Tracker with the given measurement interval. Zero selects lagInterval.
 func NewWatch(interval time.Duration) *Watch {
 	return &Watch{interval: cmp.Or(interval, lagInterval), createdAt: time.Now()}
 }
 
-// addCachedTime adds the cached log append time to a measurement, so that the leader need not read
-// it from the store again.
+// addCachedTime copies the cached log append time of the next uncommitted record into a
+// measurement, so that the partition leader need not read that time from the store again.
 func (w *Watch) addCachedTime(st *Standing) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if h := w.histories[st.key]; h != nil {
 		timed := h.nextOffset
-		st.query.Timed, st.storedAt = &timed, h.storedAt
+		st.query.Timed, st.storedAtMillis = &timed, h.storedAtMillis
 	}
 }
 
@@ -66,7 +66,7 @@ func (w *Watch) diagnose(st *Standing) {
 	case p.GetMemberId() == "" && st.isUnconsumed(w.interval):
 		p.Cause = multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER
 	case p.GetMemberId() != "" && h != nil && h.member == p.GetMemberId():
-		v := h.diagnose(st.sample(now), st.Fetched, w.interval)
+		v := h.diagnose(st.toSample(now), st.Fetched, w.interval)
 		if p.Cause = v.cause; v.catchUpTime > 0 {
 			millis := v.catchUpTime.Milliseconds()
 			p.CatchesUpMs = &millis
@@ -78,7 +78,7 @@ func (w *Watch) diagnose(st *Standing) {
 func (w *Watch) update(groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Standing, left int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	histories := map[lagKey]*history{}
+	histories := map[lagKey]*lagHistory{}
 	for _, st := range all {
 		h := w.histories[st.key]
 		if st.Answer == nil { // no leader responded, so keep the history unchanged
@@ -91,19 +91,19 @@ func (w *Watch) update(groups []*multiraftv1.DescribeConsumerGroupResponse, all 
 			continue
 		}
 		if member := st.Position.GetMemberId(); h == nil || h.member != member {
-			h = h.reassign(member, time.Since(w.createdAt))
+			h = h.resetForMember(member, time.Since(w.createdAt))
 		}
-		if h.nextOffset, h.storedAt = st.Answer.GetNext(), st.storedAt; h.member != "" && st.Position.LagMs != nil {
-			h.add(st.sample(time.Since(w.createdAt)))
+		if h.nextOffset, h.storedAtMillis = st.Answer.GetNext(), st.storedAtMillis; h.member != "" && st.Position.LagMs != nil {
+			h.add(st.toSample(time.Since(w.createdAt)))
 		}
 		histories[st.key] = h
 	}
-	w.groups, w.skipped, w.histories = groups, left, histories
+	w.groups, w.skippedGroups, w.histories = groups, left, histories
 }
 
-// propagateSlow marks all lagging partitions of a slow member as slow. A partition can look
-// stalled, or have no diagnosis yet, only because its member is busy with other partitions.
-func (w *Watch) propagateSlow(all []*Standing) {
+// propagateSlowCause sets the lag cause to "slow" on all lagging partitions of a slow member.
+// Otherwise a partition could look stalled only because its member is busy with other partitions.
+func (w *Watch) propagateSlowCause(all []*Standing) {
 	type member struct{ group, id string }
 	slow := map[member]*multiraftv1.ConsumerPosition{}
 	for _, st := range all {
