@@ -9,27 +9,28 @@ import (
 	"go.etcd.io/raft/v3"
 )
 
-// Default limits of one group, which Config can override. The router enforces the node-wide limits.
+// Default limits of one Raft group, which Config can override. The router enforces the node-wide
+// limits.
 const (
 	entryBytesMax       = 8 << 20  // size of one proposed entry
-	appendBytesMax      = 1 << 20  // entries per append message; a larger entry is sent alone
+	appendBytesMax      = 1 << 20  // bytes per append message; a larger entry is sent alone
 	appendsInFlightMax  = 256      // unacknowledged append messages per peer
-	inFlightBytesMax    = 32 << 20 // unacknowledged entries per peer
-	uncommittedBytesMax = 32 << 20 // uncommitted entries; further proposals are dropped
-	applyingBytesMax    = 16 << 20 // entries emitted in Effects.Apply but not yet applied
-	electionTicksMin    = 10       // one tick is one heartbeat interval
+	inFlightBytesMax    = 32 << 20 // bytes of unacknowledged entries per peer
+	uncommittedBytesMax = 32 << 20 // bytes of uncommitted entries; further proposals are dropped
+	applyingBytesMax    = 16 << 20 // bytes of entries returned in Effects.Apply but not yet applied
+	electionTicksMin    = 10       // shortest election timeout; one tick is one heartbeat interval
 )
 
 // Limits and special values for validating peer messages (see validate.go).
 const (
 	termJumpMax = 1 << 32 // how far a message's term may exceed the local term
 	indexMax    = 1 << 62 // keeps index + count from overflowing
-	// termMax keeps a peer from reaching the largest uint64 term, where a campaign panics, through
-	// repeated jumps.
-	termMax        = 1 << 62
-	entriesMax     = 1 << 16 // entries per message
-	readRoundBytes = 8       // size of the ReadIndex round number in a heartbeat
-	votersMax      = 64      // voters in a snapshot's membership; also bounds outgoing voters
+	// termMax is the highest term accepted from a peer. Without it, a peer could raise the term
+	// repeatedly until it reached the largest uint64, where a campaign panics.
+	termMax              = 1 << 62
+	entriesPerMessageMax = 1 << 16 // entries per message
+	readIndexRoundBytes  = 8       // size of the ReadIndex round number in a heartbeat
+	votersMax            = 64      // voters in a snapshot's membership; also bounds outgoing voters
 	// replicasMax bounds a snapshot's membership, including learners. Every node is a member of the
 	// metadata group, and metadata.NodesMax is 1000.
 	replicasMax             = 2048
@@ -44,11 +45,10 @@ type Config struct {
 	// Group and Self identify the replica. Both are required.
 	Group GroupID
 	Self  ReplicaID
-	// Storage is the replica's log, and is required. It must reflect each Effects.Append, durable
-	// or not, before the next call on the Core.
+	// Storage is the replica's Raft log, and is required. The caller must add each Effects.Append
+	// to it before the next call on the Core, even if the write is not synced yet.
 	Storage raft.Storage
-	// Applied is the last index applied to the state machine. Entries up to it are not emitted
-	// again.
+	// Applied is the last index applied to the state machine. Effects.Apply starts after it.
 	Applied Index
 	// ElectionTicks is the election timeout in ticks; the actual timeout is randomized to up to
 	// twice this value. It must be at least 10. A leader sends a heartbeat on every tick.
@@ -56,15 +56,17 @@ type Config struct {
 	// Members maps the group's replicas, including learners, to their nodes. It may be empty only
 	// for a new replica that has applied nothing and is waiting for a snapshot.
 	Members map[ReplicaID]NodeID
-	// FollowedTarget is the value of Core.FollowedTarget that was stored with the membership.
+	// AppliedTargetID is the ID of the newest target (desired) membership that the group has acted
+	// on, as stored from Core.AppliedTargetID.
 	FollowedTarget uint64
-	// Vouch reports whether the cluster metadata lists r as a replica of this group on node n. It
-	// is called only for requests from replicas that are not in Members, such as a leader that
-	// joined while this replica was down. If Vouch is nil, those requests are rejected.
+	// IsListedReplica reports whether the cluster metadata lists r as a replica of this group on
+	// node n. It is called only for requests from replicas that are not in Members, such as a
+	// leader that joined while this replica was down. If IsListedReplica is nil, those requests are
+	// rejected.
 	Vouch func(r ReplicaID, n NodeID) bool
-	// Staged reports whether the data of the snapshot at p has been received and is ready to be
-	// installed (invariant 14). A message for an unstaged snapshot is rejected. If Staged is nil,
-	// no snapshot is staged.
+	// IsSnapshotStaged reports whether the data of the snapshot at p has been received and is ready
+	// to be installed (invariant 14). A message for an unstaged snapshot is rejected. If
+	// IsSnapshotStaged is nil, no snapshot is staged.
 	Staged func(p Position) bool
 	// Counters may be shared by any number of Cores. It is optional.
 	Counters *Counters
@@ -116,7 +118,7 @@ func (c *Config) Validate() error {
 		}
 	}
 	fault(c.Group == 0, "the Raft group ID is not set")
-	fault(isReserved(c.Self), "the replica id is not set or is a reserved value")
+	fault(isReservedID(c.Self), "the replica id is not set or is a reserved value")
 	fault(c.Storage == nil, "the Raft log storage is not set")
 	fault(c.ElectionTicks < electionTicksMin, "the election timeout must be at least 10 heartbeat intervals")
 	fault(len(c.Members) == 0 && c.Applied != 0, "the replica has applied entries, but the list of Raft group members is empty")
@@ -159,8 +161,8 @@ func (c *Config) raftConfig() *raft.Config {
 	}
 }
 
-// isReserved reports whether r is zero or the ID of one of etcd/raft's local storage threads.
-func isReserved(r ReplicaID) bool { return r == noReplica || r == localAppendID || r == localApplyID }
+// isReservedID reports whether r is zero or the ID of one of etcd/raft's local storage threads.
+func isReservedID(r ReplicaID) bool { return r == noReplica || r == localAppendID || r == localApplyID }
 
 // discardLogger drops etcd/raft's log output. Fatal and Panic still panic, and the replica's
 // supervisor must recover.

@@ -26,14 +26,14 @@ import (
 // struct.
 type Core struct {
 	replica
-	validator
-	rpcAdapter
-	commitExchange
-	membership
-	observer
+	messageValidator
+	paperRPCAdapter
+	voteCommitExchange
+	membershipChanger
+	statusObserver
 
-	// emittedVote is the latest term and vote in an Effects.Append, and syncedVote the latest that
-	// were emitted with Effects.Sync set. See mustSync.
+	// emittedVote is the latest term and vote returned in an Effects.Append. syncedVote is the
+	// latest term and vote returned with Effects.Sync set.
 	emittedVote, syncedVote termAndVote
 	// termStartIndex is the last log index at the time this replica became leader. Every entry
 	// acknowledged in an earlier term is at or below it.
@@ -42,55 +42,57 @@ type Core struct {
 
 // replica holds the state that all components of a Core share.
 type replica struct {
-	rn      *raft.RawNode
-	cfg     Config
-	members map[ReplicaID]NodeID
-	conf    *raftpb.ConfState
-	// emittedLast and emittedCommit are the last log index and the commit index as of the latest
-	// Effects. Storage reflects the log only up to that point. The Core tracks the last index
-	// itself because etcd/raft does not expose it.
-	emittedLast, emittedCommit Index
-	// lastIndexFloor is a lower bound on etcd/raft's last index. It equals emittedLast, unless an
-	// append or snapshot stepped since then may have truncated the log. Validation relies on this
-	// bound, and FuzzStep checks it.
+	rawNode   *raft.RawNode
+	cfg       Config
+	members   map[ReplicaID]NodeID
+	confState *raftpb.ConfState
+	// emittedLastIndex and emittedCommitIndex are the last log index and the commit index as of the
+	// latest call to Effects. Storage reflects the log only up to that point. etcd/raft does not
+	// expose its last index, so the Core tracks it.
+	emittedLastIndex, emittedCommitIndex Index
+	// lastIndexFloor is a lower bound on etcd/raft's last index. It equals emittedLastIndex, unless
+	// an append or snapshot stepped since then may have truncated the log. Validation relies on
+	// this bound, and FuzzStep checks it.
 	lastIndexFloor Index
-	// applied is the last entry emitted in Effects.Apply. It is committed and stored.
-	applied Position
-	// voteRequestCommits holds the committed position that each candidate has sent since the last
-	// Effects. noConfChangeUpTo caches a log scan: no uncommitted entry up to that index is a
-	// membership change. See votes.go.
+	// lastApplied is the position of the last entry returned in Effects.Apply. That entry is
+	// committed and stored.
+	lastApplied Position
+	// voteRequestCommits holds the committed position in each candidate's vote request since the
+	// last call to Effects. noConfChangeUpTo caches a log scan: no uncommitted entry up to that
+	// index is a membership change. See votes.go.
 	voteRequestCommits map[ReplicaID]Position
 	noConfChangeUpTo   Index
-	// readRound is the highest ReadIndex round number that this leader has sent in a heartbeat in
-	// the term emittedLeadership.term.
-	readRound uint64
+	// lastReadIndexRound is the highest ReadIndex round number that this leader has sent in a
+	// heartbeat in its current term.
+	lastReadIndexRound uint64
 	// emittedLeadership is the term, leader and role as of the latest Effects.
-	emittedLeadership leadership
-	// confChange tracks the progress of membership changes. See Steer.
+	emittedLeadership leadershipState
+	// confChange tracks the progress of membership changes. See StepTowardTarget.
 	confChange confChangeState
 	// ticks is the number of calls to Tick.
 	ticks int
-	// quarantined is never cleared once set. See ErrQuarantine.
+	// quarantined is set, permanently, when the log is found to have lost acknowledged entries. See
+	// ErrQuarantine.
 	quarantined bool
 }
 
 // wireComponents points the embedded components at the shared state and at each other.
 func (c *Core) wireComponents() {
 	b := &c.replica
-	c.validator.replica = b
-	c.validator.commitExchange = &c.commitExchange
-	c.validator.rpcAdapter = &c.rpcAdapter
-	c.rpcAdapter.replica = b
-	c.rpcAdapter.validator = &c.validator
-	c.commitExchange.replica = b
-	c.membership.replica = b
-	c.membership.observer = &c.observer
-	c.observer.replica = b
-	c.observer.commitExchange = &c.commitExchange
-	c.observer.membership = &c.membership
+	c.messageValidator.replica = b
+	c.messageValidator.commitExchange = &c.voteCommitExchange
+	c.messageValidator.rpcAdapter = &c.paperRPCAdapter
+	c.paperRPCAdapter.replica = b
+	c.paperRPCAdapter.validator = &c.messageValidator
+	c.voteCommitExchange.replica = b
+	c.membershipChanger.replica = b
+	c.membershipChanger.observer = &c.statusObserver
+	c.statusObserver.replica = b
+	c.statusObserver.commitExchange = &c.voteCommitExchange
+	c.statusObserver.membership = &c.membershipChanger
 }
 
-type leadership struct {
+type leadershipState struct {
 	term, leader uint64
 	role         raft.StateType
 }
@@ -130,16 +132,16 @@ func New(cfg Config) (*Core, error) {
 	c := new(Core)
 	c.wireComponents()
 	c.cfg = cfg.withDefaults()
-	c.members, c.confChange.target = c.cfg.Members, c.cfg.FollowedTarget
-	if err := c.load(); err != nil {
+	c.members, c.confChange.appliedTargetID = c.cfg.Members, c.cfg.FollowedTarget
+	if err := c.loadFromStorage(); err != nil {
 		return nil, fmt.Errorf("load the state of Raft group %d, replica %d: %w", cfg.Group, cfg.Self, err)
 	}
 	return c, nil
 }
 
-// load initializes the Core from Storage. It turns etcd/raft's panic on an inconsistent state into
-// ErrState.
-func (c *Core) load() (err error) {
+// loadFromStorage initializes the Core from Storage. It turns etcd/raft's panic on an inconsistent
+// state into ErrInconsistentState.
+func (c *Core) loadFromStorage() (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("%w: %v", ErrState, p)
@@ -156,18 +158,18 @@ func (c *Core) load() (err error) {
 	if err != nil {
 		return err
 	}
-	c.applied.Index = c.cfg.Applied
-	if c.applied.Term, err = c.cfg.Storage.Term(uint64(c.cfg.Applied)); err != nil {
+	c.lastApplied.Index = c.cfg.Applied
+	if c.lastApplied.Term, err = c.cfg.Storage.Term(uint64(c.cfg.Applied)); err != nil {
 		return fmt.Errorf("%w: cannot read the term of the last applied entry (index %d): %w", ErrState, c.cfg.Applied, err)
 	}
-	c.conf = raftpb.EnsureConfState(conf)
-	c.emittedLast, c.lastIndexFloor, c.emittedCommit = Index(last), Index(last), Index(hard.GetCommit())
+	c.confState = raftpb.EnsureConfState(conf)
+	c.emittedLastIndex, c.lastIndexFloor, c.emittedCommitIndex = Index(last), Index(last), Index(hard.GetCommit())
 	// syncedVote stays zero, because the previous process may not have synced its writes.
 	c.emittedVote = termAndVote{hard.GetTerm(), hard.GetVote()}
-	if c.rn, err = raft.NewRawNode(c.cfg.raftConfig()); err != nil {
+	if c.rawNode, err = raft.NewRawNode(c.cfg.raftConfig()); err != nil {
 		return err
 	}
-	c.emittedLeadership = c.leadership()
+	c.emittedLeadership = c.currentLeadership()
 	return nil
 }
 
@@ -183,7 +185,7 @@ func (r *replica) Propose(entries [][]byte) error {
 		}
 		m.Entries[i] = &raftpb.Entry{Data: data}
 	}
-	err := r.rn.Step(m)
+	err := r.rawNode.Step(m)
 	if errors.Is(err, raft.ErrProposalDropped) {
 		return ErrDropped
 	}
@@ -196,19 +198,19 @@ func (c *Core) ReadIndex(context uint64) error {
 	if err := c.requireLeader(); err != nil {
 		return err
 	}
-	c.rn.ReadIndex(binary.BigEndian.AppendUint64(nil, context))
+	c.rawNode.ReadIndex(binary.BigEndian.AppendUint64(nil, context))
 	return nil
 }
 
 // Step validates a message received from node from and passes it to etcd/raft. It returns a
-// *Refusal if the message was rejected, in which case no state has changed, or ErrQuarantine if the
-// replica is permanently unusable.
+// *RejectionError if the message was rejected, in which case no state has changed, or ErrQuarantine
+// if the replica is permanently unusable.
 func (c *Core) Step(from NodeID, m *raftpb.Message) error {
 	if c.quarantined {
 		c.cfg.Counters.Refuse(ReasonQuarantine)
 		return ErrQuarantine
 	}
-	st := c.rn.BasicStatus()
+	st := c.rawNode.BasicStatus()
 	reason := c.validate(from, m, st)
 	if reason == ReasonQuarantine {
 		c.quarantined = true
@@ -217,18 +219,18 @@ func (c *Core) Step(from NodeID, m *raftpb.Message) error {
 	}
 	if reason != reasonNone {
 		c.cfg.Counters.Refuse(reason)
-		return refuse(reason)
+		return rejectionFor(reason)
 	}
 	c.lowerLastIndexFloor(m, st)
-	err := c.rn.Step(m)
+	err := c.rawNode.Step(m)
 	// A snapshot removed the sender, but SetMembers has not been called yet.
 	if errors.Is(err, raft.ErrStepPeerNotFound) {
 		c.cfg.Counters.Refuse(ReasonNotMember)
-		return refuse(ReasonNotMember)
+		return rejectionFor(ReasonNotMember)
 	}
 	c.cfg.Counters.Stepped.Add(1)
 	c.recordContact(ReplicaID(m.GetFrom()))
-	c.recordVote(m, st.RaftState)
+	c.handleVoteCommit(m, st.RaftState)
 	return err
 }
 
@@ -242,7 +244,7 @@ func (c *Core) StepLocal(m *raftpb.Message) error {
 	if m.GetTo() != uint64(c.cfg.Self) || from != c.cfg.Self && from != localAppendID && from != localApplyID {
 		return ErrNotLocal
 	}
-	err := c.rn.Step(m)
+	err := c.rawNode.Step(m)
 	if errors.Is(err, raft.ErrStepPeerNotFound) {
 		return nil // a self-acknowledgement from a replica that has since been removed
 	}
@@ -253,7 +255,7 @@ func (c *Core) StepLocal(m *raftpb.Message) error {
 func (c *Core) Tick() {
 	if !c.quarantined {
 		c.ticks++
-		c.rn.Tick()
+		c.rawNode.Tick()
 	}
 }
 
@@ -262,7 +264,7 @@ func (c *Core) Campaign() error {
 	if c.quarantined {
 		return ErrQuarantine
 	}
-	return c.rn.Campaign()
+	return c.rawNode.Campaign()
 }
 
 // TransferLeader starts a leadership transfer to a voter, which must be recently active and caught
@@ -275,24 +277,24 @@ func (c *Core) TransferLeader(to ReplicaID) error {
 	if !c.MayLead(to) {
 		return ErrNoSuccessor
 	}
-	c.rn.TransferLeader(uint64(to))
+	c.rawNode.TransferLeader(uint64(to))
 	return nil
 }
 
-// MayLead reports whether TransferLeader would currently accept r.
+// CanTransferLeaderTo reports whether TransferLeader would currently accept r.
 func (c *Core) MayLead(r ReplicaID) bool {
 	if c.requireLeader() != nil || r == noReplica {
 		return false
 	}
-	now := c.situation()
-	return now.bestSuccessor(onlyVoter(c.conf, r)) == r
+	now := c.leaderView()
+	return now.bestSuccessor(filterIfVoter(c.confState, r)) == r
 }
 
-// KeepLeadership aborts a pending leadership transfer, so that proposals are accepted again. The
-// transfer's target may still campaign.
+// AbortLeaderTransfer aborts a pending leadership transfer, so that proposals are accepted again.
+// The transfer's target may still campaign.
 func (c *Core) KeepLeadership() {
 	if c.requireLeader() == nil {
-		c.rn.TransferLeader(uint64(c.cfg.Self))
+		c.rawNode.TransferLeader(uint64(c.cfg.Self))
 	}
 }
 
@@ -300,7 +302,7 @@ func (c *Core) KeepLeadership() {
 // other message types, because it makes the leader fall back to probing one message at a time.
 func (c *Core) ReportUnreachable(r ReplicaID) {
 	if !c.quarantined {
-		c.rn.ReportUnreachable(uint64(r))
+		c.rawNode.ReportUnreachable(uint64(r))
 	}
 }
 
@@ -314,20 +316,20 @@ func (c *Core) ReportSnapshot(r ReplicaID, done bool) {
 	if done {
 		status = raft.SnapshotFinish
 	}
-	c.rn.ReportSnapshot(uint64(r), status)
+	c.rawNode.ReportSnapshot(uint64(r), status)
 }
 
 // Effects returns the work that has accumulated since the last call, or false if there is none.
 func (c *Core) Effects() (Effects, bool) {
-	if c.quarantined || !c.rn.HasReady() {
+	if c.quarantined || !c.rawNode.HasReady() {
 		clear(c.voteRequestCommits)
 		return Effects{}, false
 	}
-	rd := c.rn.Ready()
+	rd := c.rawNode.Ready()
 	var e Effects
-	now := c.leadership()
+	now := c.currentLeadership()
 	if e.LeaderChanged = now != c.emittedLeadership; now.term != c.emittedLeadership.term {
-		c.readRound = 0
+		c.lastReadIndexRound = 0
 	}
 	c.emittedLeadership = now
 	e.Messages = c.deferVoteRequests(c.splitStorageMessages(rd.Messages, &e), &e)
@@ -335,8 +337,8 @@ func (c *Core) Effects() (Effects, bool) {
 	refused := c.attachCommitted(&e)
 	c.recordEmitted(&e)
 	// With a single voter, etcd/raft confirms a read before the leader has committed an entry of
-	// its term, using a commit index that a crash may have rolled back. termStartIndex corrects
-	// that.
+	// its term. It then uses a commit index that a crash may have rolled back, so raise the read
+	// index to at least termStartIndex.
 	for _, r := range rd.ReadStates {
 		e.ReadStates = append(e.ReadStates, ReadState{binary.BigEndian.Uint64(r.RequestCtx), max(Index(r.Index), c.termStartIndex)})
 	}
@@ -346,10 +348,12 @@ func (c *Core) Effects() (Effects, bool) {
 	return e, true
 }
 
-// mustSync reports whether the append m must be synced before its responses are delivered. The sync
-// is skipped if m carries only a commit index and the current term and vote are already synced. A
-// follower thus syncs once per entry, and not again when it learns of the commit. Pre-vote
-// responses never need a sync, because neither they nor their term have to survive a crash.
+// mustSync reports whether the append m must be synced before its responses are delivered.
+//
+// No sync is needed if m carries only a commit index and the current term and vote are already
+// synced. A follower thus syncs once per entry, and not again when it learns of the commit.
+// Pre-vote responses never need a sync, because neither they nor their term have to survive a
+// crash.
 func (c *Core) mustSync(m *raftpb.Message) bool {
 	if m.GetTerm() != 0 { // term 0 means that m carries no HardState
 		c.emittedVote = termAndVote{m.GetTerm(), m.GetVote()}
@@ -374,8 +378,8 @@ func (c *Core) splitStorageMessages(all []*raftpb.Message, e *Effects) []*raftpb
 		case raft.LocalApplyThread:
 			e.Apply = m
 		default:
-			if m.GetType() == raftpb.MsgHeartbeat && len(m.GetContext()) == readRoundBytes {
-				c.readRound = max(c.readRound, binary.LittleEndian.Uint64(m.GetContext()))
+			if m.GetType() == raftpb.MsgHeartbeat && len(m.GetContext()) == readIndexRoundBytes {
+				c.lastReadIndexRound = max(c.lastReadIndexRound, binary.LittleEndian.Uint64(m.GetContext()))
 			}
 			peers = append(peers, m)
 		}
@@ -402,23 +406,25 @@ func (c *Core) deferVoteRequests(all []*raftpb.Message, e *Effects) []*raftpb.Me
 	if len(requests) == 0 {
 		return peers
 	}
-	if e.Append == nil { // an empty append queues behind the one that holds the term
+	// Create an empty append, so that the requests wait for the earlier write of the term.
+	if e.Append == nil {
 		e.Append = &raftpb.Message{Type: raftpb.MsgStorageAppend.Enum(), To: new(uint64(localAppendID)), From: new(uint64(c.cfg.Self))}
 	}
 	e.Append.Responses = append(requests, e.Append.Responses...)
 	return peers
 }
 
-// recordEmitted updates the tracked log positions to match Storage after the caller has handled e.
-// A Ready holds every entry that no earlier Ready held, so its last entry is the end of the log.
+// recordEmitted updates the Core's cached log positions to what Storage will hold once the caller
+// has handled e. Each etcd/raft Ready includes all new entries, so the last entry in e is the end
+// of the log.
 func (c *Core) recordEmitted(e *Effects) {
 	if s := e.Append.GetSnapshot(); s != nil {
 		at := Position{Index(s.GetMetadata().GetIndex()), s.GetMetadata().GetTerm()}
-		c.emittedLast, c.applied = at.Index, at
-		c.conf = s.GetMetadata().GetConfState()
+		c.emittedLastIndex, c.lastApplied = at.Index, at
+		c.confState = s.GetMetadata().GetConfState()
 	}
 	if n := len(e.Append.GetEntries()); n > 0 {
-		c.emittedLast = Index(e.Append.GetEntries()[n-1].GetIndex())
+		c.emittedLastIndex = Index(e.Append.GetEntries()[n-1].GetIndex())
 		c.noConfChangeUpTo = min(c.noConfChangeUpTo, Index(e.Append.GetEntries()[0].GetIndex())-1)
 	}
 	if e.LeaderChanged {
@@ -426,18 +432,18 @@ func (c *Core) recordEmitted(e *Effects) {
 	}
 	if n := len(e.Apply.GetEntries()); n > 0 {
 		last := e.Apply.GetEntries()[n-1]
-		c.applied = Position{Index(last.GetIndex()), last.GetTerm()}
+		c.lastApplied = Position{Index(last.GetIndex()), last.GetTerm()}
 	}
-	c.lastIndexFloor = c.emittedLast
+	c.lastIndexFloor = c.emittedLastIndex
 	if e.LeaderChanged && c.emittedLeadership.role == raft.StateLeader {
-		c.termStartIndex = c.emittedLast
+		c.termStartIndex = c.emittedLastIndex
 	}
 	c.updateConfChangeState(e.LeaderChanged)
-	c.emittedCommit = Index(c.rn.BasicStatus().GetCommit())
+	c.emittedCommitIndex = Index(c.rawNode.BasicStatus().GetCommit())
 }
 
-// lowerLastIndexFloor must be called before stepping a validated message, because an append or a
-// snapshot may truncate the log.
+// lowerLastIndexFloor lowers the bound on the last log index in case the append or snapshot m
+// truncates the log. It must be called before a validated message is stepped.
 func (c *Core) lowerLastIndexFloor(m *raftpb.Message, st raft.BasicStatus) {
 	if m.GetTerm() < st.GetTerm() {
 		return
@@ -456,13 +462,13 @@ func (r *replica) requireLeader() error {
 	if r.quarantined {
 		return ErrQuarantine
 	}
-	if r.rn.BasicStatus().RaftState != raft.StateLeader {
+	if r.rawNode.BasicStatus().RaftState != raft.StateLeader {
 		return ErrNotLeader
 	}
 	return nil
 }
 
-func (r *replica) leadership() leadership {
-	st := r.rn.BasicStatus()
-	return leadership{st.GetTerm(), st.Lead, st.RaftState}
+func (r *replica) currentLeadership() leadershipState {
+	st := r.rawNode.BasicStatus()
+	return leadershipState{st.GetTerm(), st.Lead, st.RaftState}
 }

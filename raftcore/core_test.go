@@ -26,7 +26,7 @@ func TestNewRejectsInconsistentStorage(t *testing.T) {
 	for name, spoil := range map[string]func(*Config, *testLog){
 		"applied beyond commit":      func(c *Config, _ *testLog) { c.Applied = 2 },
 		"applied before the log":     func(c *Config, _ *testLog) { c.Applied = 0 },
-		"commit beyond the log":      func(_ *Config, l *testLog) { l.hard.Commit = new(uint64(9)) },
+		"commit beyond the log":      func(_ *Config, l *testLog) { l.hardState.Commit = new(uint64(9)) },
 		"a membership without sense": func(_ *Config, l *testLog) { l.conf.Learners = []uint64{1} },
 	} {
 		log := newTestLog(1, 2, 3)
@@ -77,7 +77,7 @@ func TestProposeAppendsNothingOnError(t *testing.T) {
 	if st := c.Status(); st.Last != 6 {
 		t.Fatalf("the log ends at %d", st.Last)
 	}
-	n.run()
+	n.runUntilIdle()
 	if err := c.Propose([][]byte{part}); err != nil {
 		t.Errorf("after the commit: %v", err)
 	}
@@ -96,7 +96,7 @@ func TestReadIndexOnSingleVoterAfterCrash(t *testing.T) {
 	if err := n.core(1).Propose([][]byte{[]byte("a")}); err != nil {
 		t.Fatal(err)
 	}
-	n.run()
+	n.runUntilIdle()
 	acknowledged := n.core(1).Status().Applied
 	n.crash(1)
 	n.start(1)
@@ -105,7 +105,7 @@ func TestReadIndexOnSingleVoterAfterCrash(t *testing.T) {
 	}
 	for n.core(1).Status().Role != Leader {
 		n.handleEffects(1)
-		n.sync(1)
+		n.completeWrites(1)
 	}
 	if err := n.core(1).ReadIndex(7); err != nil {
 		t.Fatal(err)
@@ -130,8 +130,8 @@ func TestEffectsSplitByDestination(t *testing.T) {
 	for _, r := range e.Append.GetResponses() {
 		order = append(order, fmt.Sprintf("%s->%d", r.GetType(), r.GetTo()))
 	}
-	// The self-acknowledgement must come first, while the entries are still in memory. The storage
-	// response then releases them.
+	// The leader's MsgAppResp to itself must come first, while the entries are still in memory. The
+	// MsgStorageAppendResp then releases them.
 	if got := strings.Join(order, " "); got != "MsgAppResp->1 MsgStorageAppendResp->1" {
 		t.Errorf("responses: %s", got)
 	}
@@ -205,9 +205,9 @@ func TestFsyncedReplicasCountsDurableVoters(t *testing.T) {
 		want int
 	}{
 		{func() {}, 0},
-		{func() { n.deliver(everything); n.handleEffects(2); n.sync(2); n.deliver(everything) }, 1},
-		{func() { n.sync(1) }, 2},
-		{func() { n.run() }, 3},
+		{func() { n.deliver(everything); n.handleEffects(2); n.completeWrites(2); n.deliver(everything) }, 1},
+		{func() { n.completeWrites(1) }, 2},
+		{func() { n.runUntilIdle() }, 3},
 	} {
 		step.do()
 		if got := c.FsyncedReplicas(3); got != step.want {
@@ -226,7 +226,7 @@ func TestSuccessorIsMostUpToDateVoter(t *testing.T) {
 	if err := c.Propose([][]byte{[]byte("a")}); err != nil {
 		t.Fatal(err)
 	}
-	n.run()
+	n.runUntilIdle()
 	if got := c.Successor(nil); got != 3 {
 		t.Errorf("successor %d", got)
 	}
@@ -238,7 +238,7 @@ func TestSuccessorIsMostUpToDateVoter(t *testing.T) {
 	}
 	for range 20 {
 		c.Tick()
-		n.run()
+		n.runUntilIdle()
 	}
 	for _, to := range []ReplicaID{1, 2, 9} {
 		if err := c.TransferLeader(to); !errors.Is(err, ErrNoSuccessor) {
@@ -260,12 +260,12 @@ func TestMemberStaysActiveAcrossCheckQuorum(t *testing.T) {
 		if got := c.Successor(nil); got != 2 {
 			t.Errorf("tick %d, the heartbeats on their way: successor %d; %+v", tick, got, c.Progress())
 		}
-		n.run()
+		n.runUntilIdle()
 	}
 	n.isolated[3] = true
 	for range 10 { // one election timeout
 		c.Tick()
-		n.run()
+		n.runUntilIdle()
 	}
 	if p := c.Progress(); !p[1].Active || p[2].Active {
 		t.Errorf("want only the responding member to be active, got %+v", p)
@@ -278,8 +278,8 @@ func TestMemberStaysActiveAcrossCheckQuorum(t *testing.T) {
 func TestStepLocalRejectsNonLocalMessages(t *testing.T) {
 	c := startedNetwork(t, 3, 1).core(1)
 	for _, m := range []*raftpb.Message{
-		msg(raftpb.MsgAppResp, nil),
-		msg(raftpb.MsgStorageAppendResp, func(m *raftpb.Message) { m.From, m.To = new(uint64(raft.LocalAppendThread)), new(uint64(2)) }),
+		newTestMessage(raftpb.MsgAppResp, nil),
+		newTestMessage(raftpb.MsgStorageAppendResp, func(m *raftpb.Message) { m.From, m.To = new(uint64(raft.LocalAppendThread)), new(uint64(2)) }),
 	} {
 		if err := c.StepLocal(m); !errors.Is(err, ErrNotLocal) {
 			t.Errorf("%v: got %v", m, err)
@@ -295,9 +295,9 @@ func TestReportSnapshotKeepsReplicating(t *testing.T) {
 	if err := n.core(1).Propose([][]byte{[]byte("a")}); err != nil {
 		t.Fatal(err)
 	}
-	n.run()
+	n.runUntilIdle()
 	n.core(1).Tick()
-	n.run()
+	n.runUntilIdle()
 	if got := n.core(1).FsyncedReplicas(3); got != 3 {
 		t.Errorf("%d replicas have it", got)
 	}
@@ -310,8 +310,8 @@ func TestDiscardLoggerStillPanics(t *testing.T) {
 			t.Error("etcd/raft went on after its invariant broke")
 		}
 	}()
-	// Bypass validation deliberately.
-	t.Error(c.rn.Step(msg(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.Term, m.Commit = new(uint64(9)), new(uint64(1000)) })))
+	// Step the etcd/raft node directly, because Core.Step would reject this message.
+	t.Error(c.rawNode.Step(newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.Term, m.Commit = new(uint64(9)), new(uint64(1000)) })))
 }
 
 func TestStatusAllocatesNothing(t *testing.T) {
@@ -332,7 +332,7 @@ func TestForgetLeaderAllowsImmediateElection(t *testing.T) {
 	if err := n.core(2).Campaign(); err != nil {
 		t.Fatal(err)
 	}
-	n.run()
+	n.runUntilIdle()
 	if st := n.core(2).Status(); st.Role != Leader {
 		t.Errorf("it is %s", st.Role)
 	}

@@ -8,8 +8,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// describe formats a message for test traces. Positions are printed as index/term.
-func describe(m *raftpb.Message) string {
+// describeMessage formats a message for test traces. Positions are printed as index/term.
+func describeMessage(m *raftpb.Message) string {
 	head := fmt.Sprintf("%d -> %d: %s term %d", m.GetFrom(), m.GetTo(), strings.TrimPrefix(m.GetType().String(), "Msg"), m.GetTerm())
 	at := fmt.Sprintf("%d/%d", m.GetIndex(), m.GetLogTerm())
 	switch m.GetType() {
@@ -22,9 +22,9 @@ func describe(m *raftpb.Message) string {
 	case raftpb.MsgApp:
 		head += fmt.Sprintf(", after %s %s, commit %d", at, describeEntries(m.GetEntries()), m.GetCommit())
 	case raftpb.MsgHeartbeat:
-		head += fmt.Sprintf(", commit %d", m.GetCommit()) + describeRound(m)
+		head += fmt.Sprintf(", commit %d", m.GetCommit()) + describeReadRound(m)
 	case raftpb.MsgHeartbeatResp:
-		head += describeRound(m)
+		head += describeReadRound(m)
 	case raftpb.MsgAppResp:
 		if m.GetReject() {
 			return head + fmt.Sprintf(", no: not after %d, try %d/%d", m.GetIndex(), m.GetRejectHint(), m.GetLogTerm())
@@ -40,14 +40,14 @@ func describe(m *raftpb.Message) string {
 }
 
 func describeCommitted(m *raftpb.Message) string {
-	at := committedIn(m)
+	at := voteCommitPosition(m)
 	if at == (Position{}) {
 		return ""
 	}
 	return fmt.Sprintf(", committed is %d/%d", at.Index, at.Term)
 }
 
-func describeRound(m *raftpb.Message) string {
+func describeReadRound(m *raftpb.Message) string {
 	if len(m.GetContext()) == 0 {
 		return ""
 	}

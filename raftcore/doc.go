@@ -96,9 +96,9 @@
 //     asking M. If one of them knows of the change, it requests M's vote and thereby informs M.
 //
 // A removed replica may be the only one besides the leader that knows its removal is committed, and
-// it can pass that on only until it is deleted. A Target therefore counts as complete only when the
-// leader has committed an entry proposed after the change. Every replica that stores that entry
-// knows of the change, and these replicas form a majority (Core.Told).
+// it can pass that on only until it is deleted. A TargetMembership therefore counts as complete
+// only when the leader has committed an entry proposed after the change. Every replica that stores
+// that entry knows of the change, and these replicas form a majority (Core.IsChangeAnnounced).
 //
 // A malicious peer can use this mechanism to make a replica commit uncommitted entries of its own
 // log and abandon a campaign, once per membership change in the log's tail. It could already do

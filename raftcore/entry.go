@@ -9,11 +9,11 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Values of the first byte of an encoded Entry. Future builds will keep using
-// entryEncodingVersioned and raise the version instead, so all builds agree that any other first
-// byte is invalid, and all replicas skip such an entry.
+// The first byte of an encoded Entry is one of these values. Future builds will keep
+// entryEncodingVersioned and raise the version that follows it. Any other first byte is therefore
+// invalid in every build, and all replicas skip such an entry.
 const (
-	entryEncoding          = 1 // used before Version3
+	entryEncodingLegacy    = 1 // used before Version3
 	entryEncodingVersioned = 2 // followed by Entry.Version as a uvarint
 )
 
@@ -32,8 +32,9 @@ type Entry struct {
 	Origin   Origin
 	FirstSeq uint64
 	Time     int64 // the proposing leader's clock, in Unix milliseconds
-	// Version is the minimum cluster version under which the entry is applied; a group's version
-	// never decreases. It is 0 for entries written before Version3.
+	// Version is the lowest cluster version under which the entry is applied. If the Raft group has
+	// already applied an entry with a higher version, that version is used. Version is 0 for
+	// entries written before Version3.
 	Version  Version
 	Payloads [][]byte
 }
@@ -47,7 +48,7 @@ var ErrUndecodable = errors.New("cannot decode the Raft log entry")
 // length-prefixed payloads.
 func (e *Entry) AppendTo(dst []byte) []byte {
 	if !e.Version.Has(FeatureVersionedState) {
-		dst = append(dst, entryEncoding)
+		dst = append(dst, entryEncodingLegacy)
 	} else {
 		dst = binary.AppendUvarint(append(dst, entryEncodingVersioned), uint64(e.Version))
 	}
@@ -82,16 +83,16 @@ func EntryVersion(data []byte) Version {
 }
 
 // splitVersion strips the encoding byte and the version from an entry. For a version newer than
-// this build it returns a *NewerError instead of ErrUndecodable, because such an entry must not be
-// skipped.
+// this build it returns a *NewerVersionError instead of ErrUndecodable, because such an entry must
+// not be skipped.
 func splitVersion(data []byte) (v Version, rest []byte, err error) {
 	switch {
-	case len(data) > 0 && data[0] == entryEncoding:
+	case len(data) > 0 && data[0] == entryEncodingLegacy:
 		return 0, data[1:], nil
 	case len(data) == 0 || data[0] != entryEncodingVersioned:
 		return 0, nil, fmt.Errorf("%w: the entry is empty, or its first byte does not identify a known entry format", ErrUndecodable)
 	}
-	number, n := uvarint(data[1:])
+	number, n := minimalUvarint(data[1:])
 	if n <= 0 || number < uint64(FeatureVersionedState.Version()) || number > math.MaxUint32 {
 		return 0, nil, fmt.Errorf("%w: the format version in the entry header is invalid", ErrUndecodable)
 	}
@@ -102,7 +103,7 @@ func splitVersion(data []byte) (v Version, rest []byte, err error) {
 }
 
 // DecodeEntry decodes an Entry whose payloads alias data. Its allocations are proportional to
-// len(data). Any error wraps ErrUndecodable or is a *NewerError.
+// len(data). Any error wraps ErrUndecodable or is a *NewerVersionError.
 func DecodeEntry(data []byte) (Entry, error) {
 	version, rest, err := splitVersion(data)
 	if err != nil {
@@ -110,7 +111,7 @@ func DecodeEntry(data []byte) (Entry, error) {
 	}
 	var head [5]uint64
 	for i := range head {
-		v, n := uvarint(rest)
+		v, n := minimalUvarint(rest)
 		if n <= 0 {
 			return Entry{}, fmt.Errorf("%w: field %d of the entry header is truncated or malformed", ErrUndecodable, i)
 		}
@@ -121,7 +122,7 @@ func DecodeEntry(data []byte) (Entry, error) {
 	}
 	e := Entry{Origin: Origin{ReplicaID(head[0]), head[1]}, FirstSeq: head[2], Time: int64(head[3]), Version: version, Payloads: make([][]byte, head[4])}
 	for i := range e.Payloads {
-		size, n := uvarint(rest)
+		size, n := minimalUvarint(rest)
 		if n <= 0 || size > uint64(len(rest)-n) {
 			return Entry{}, fmt.Errorf("%w: payload %d of the entry is truncated or has an invalid length", ErrUndecodable, i)
 		}
@@ -133,16 +134,16 @@ func DecodeEntry(data []byte) (Entry, error) {
 	return e, nil
 }
 
-// uvarint is like binary.Uvarint but accepts only the shortest form, so that every entry has
+// minimalUvarint is like binary.Uvarint but accepts only the shortest form, so that every entry has
 // exactly one encoding.
-func uvarint(data []byte) (v uint64, n int) {
+func minimalUvarint(data []byte) (v uint64, n int) {
 	if v, n = binary.Uvarint(data); n > 1 && data[n-1] == 0 {
 		return 0, 0
 	}
 	return v, n
 }
 
-// Chain extends a group's running hash with one applied entry of any type. Replicas with equal
+// ChainHash extends a group's running hash with one applied entry of any type. Replicas with equal
 // hashes at the same applied index have applied the same entries. The hash is a 64-bit xxhash,
 // which detects faults but not tampering.
 func Chain(hash uint64, at Position, kind int32, data []byte) uint64 {
@@ -163,14 +164,16 @@ type Verdict uint8
 
 // Result codes. Only Accepted changes state.
 const (
-	Accepted        Verdict = iota
-	Duplicate               // already stored, at Outcome.Offset (-1 if no longer known)
-	SequenceGap             // the producer's sequence number does not follow the last one stored
-	UnknownProducer         // the producer has no state here and its sequence number is not 0
-	Fenced                  // the producer has since written with a newer epoch
-	TooLarge                // the payload exceeds a limit that is checked on apply
-	Invalid                 // the state machine cannot decode the payload
-	Refused                 // a command's precondition failed; Outcome.Value holds the error
+	Accepted Verdict = iota
+	// The batch is already stored, at Outcome.Offset (-1 if no longer known).
+	Duplicate
+	SequenceGap // the producer's sequence number does not follow the last one stored
+	// The partition has no state for the producer, and the sequence is not 0.
+	UnknownProducer
+	Fenced   // the producer has since written with a newer epoch
+	TooLarge // the payload exceeds a limit that is checked on apply
+	Invalid  // the state machine cannot decode the payload
+	Refused  // a command's precondition failed; Outcome.Value holds the error
 )
 
 var verdictNames = [...]string{"accepted", "duplicate", "sequence gap", "unknown producer", "fenced", "too large", "invalid", "refused"}

@@ -60,10 +60,10 @@ func TestDecodeEntryRejectsCorruptData(t *testing.T) {
 		"text":                  []byte("entry 3 of term 2"),
 		"an earlier version":    append([]byte{entryEncodingVersioned, byte(Version2)}, whole[1:]...),
 		"something behind":      append(bytes.Clone(whole), 0),
-		"more payloads claimed": {entryEncoding, 1, 1, 1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f},
-		"a payload too long":    {entryEncoding, 1, 1, 1, 1, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01},
-		"a number in two bytes": append([]byte{entryEncoding, 0x83, 0}, whole[2:]...),
-		"an endless number":     bytes.Repeat([]byte{entryEncoding, 0xff}, 20),
+		"more payloads claimed": {entryEncodingLegacy, 1, 1, 1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f},
+		"a payload too long":    {entryEncodingLegacy, 1, 1, 1, 1, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01},
+		"a number in two bytes": append([]byte{entryEncodingLegacy, 0x83, 0}, whole[2:]...),
+		"an endless number":     bytes.Repeat([]byte{entryEncodingLegacy, 0xff}, 20),
 	} {
 		if _, err := DecodeEntry(data); !errors.Is(err, ErrUndecodable) {
 			t.Errorf("%s: got %v", name, err)

@@ -56,7 +56,8 @@ func ToEnvelope(g GroupID, m *raftpb.Message) *raftv1.Envelope {
 		Reject: m.GetReject(), RejectHint: m.GetRejectHint(), Context: m.GetContext(),
 	}
 	if isVote(m.GetType()) {
-		// In votes, RejectHint holds the commit term (see votes.go).
+		// In vote messages, RejectHint is reused for the term of the sender's last committed entry
+		// (see votes.go).
 		e.RejectHint, e.CommitTerm = 0, m.GetRejectHint()
 	}
 	if n := len(m.GetEntries()); n > 0 {
@@ -76,18 +77,19 @@ func ToEnvelope(g GroupID, m *raftpb.Message) *raftv1.Envelope {
 }
 
 // FromEnvelope converts e to an etcd/raft message that shares its entry data. Any error is a
-// *Refusal. It rejects only envelopes that raftpb cannot represent; Core.Step validates the rest.
+// *RejectionError. It rejects only envelopes that raftpb cannot represent; Core.Step validates the
+// rest.
 func FromEnvelope(e *raftv1.Envelope) (*raftpb.Message, error) {
 	kind, known := raftType(e.GetType())
 	if !known {
-		return nil, refuse(ReasonType)
+		return nil, rejectionFor(ReasonType)
 	}
 	hint, none := e.GetRejectHint(), e.GetCommitTerm()
 	if isVote(kind) {
-		hint, none = none, hint // in votes, RejectHint holds the commit term (see votes.go)
+		hint, none = none, hint // vote messages reuse RejectHint for the commit term (see votes.go)
 	}
 	if none != 0 {
-		return nil, refuse(ReasonField)
+		return nil, rejectionFor(ReasonField)
 	}
 	m := newMessage(messageFields{
 		kind: kind, from: e.GetFromReplica(), to: e.GetToReplica(), term: e.GetTerm(), logTerm: e.GetLogTerm(),
@@ -105,7 +107,7 @@ func FromEnvelope(e *raftv1.Envelope) (*raftpb.Message, error) {
 	m.Entries = make([]*raftpb.Entry, len(e.GetEntries()))
 	for i, from := range e.GetEntries() {
 		if from == nil {
-			return nil, refuse(ReasonNil)
+			return nil, rejectionFor(ReasonNil)
 		}
 		m.Entries[i] = newEntry(from.GetIndex(), from)
 	}

@@ -33,7 +33,8 @@ func sampleMessages() []*raftpb.Message {
 
 func TestEnvelopeRoundTrip(t *testing.T) {
 	ms := sampleMessages()
-	// All but UNSPECIFIED and the two entry repair types.
+	// There is one sample for every wire message type except UNSPECIFIED and the two types for
+	// entry repair.
 	if len(ms) != len(raftv1.MessageType_name)-3 {
 		t.Errorf("%d types of message have an envelope", len(ms))
 	}
@@ -77,12 +78,12 @@ func TestFromEnvelopeRejectsInvalidInput(t *testing.T) {
 		ReasonType: {},
 		ReasonNil:  {Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Entries: []*raftv1.LogEntry{nil}},
 	} {
-		if _, err := FromEnvelope(e); !errors.Is(err, refuse(want)) {
+		if _, err := FromEnvelope(e); !errors.Is(err, rejectionFor(want)) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}
 	for _, kind := range []raftv1.MessageType{-1, 11, 1 << 30} {
-		if _, err := FromEnvelope(&raftv1.Envelope{Type: kind}); !errors.Is(err, refuse(ReasonType)) {
+		if _, err := FromEnvelope(&raftv1.Envelope{Type: kind}); !errors.Is(err, rejectionFor(ReasonType)) {
 			t.Errorf("type %d: got %v", kind, err)
 		}
 	}

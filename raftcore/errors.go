@@ -6,7 +6,7 @@ import "errors"
 var (
 	// ErrConfig is wrapped by every error from Config.Validate.
 	ErrConfig = errors.New("raftcore: invalid replica configuration")
-	// ErrState means that Storage holds an inconsistent Raft state.
+	// ErrInconsistentState means that Storage holds an inconsistent Raft state.
 	ErrState = errors.New("raftcore: the replica's stored Raft state is inconsistent")
 )
 
@@ -14,8 +14,9 @@ var (
 var (
 	// ErrNotLeader means that this replica is not the leader of its group.
 	ErrNotLeader = errors.New("raftcore: not the leader")
-	// ErrDropped means that the leader cannot accept proposals now: it has too many uncommitted
-	// bytes, is transferring leadership, or has been removed from the group. A retry may succeed.
+	// ErrProposalDropped means that the leader cannot accept proposals now: it has too many
+	// uncommitted bytes, is transferring leadership, or has been removed from the group. A retry
+	// may succeed.
 	ErrDropped = errors.New("raftcore: proposal dropped")
 	// ErrTooLarge means that an entry exceeds EntryBytesMax. A retry never succeeds.
 	ErrTooLarge = errors.New("raftcore: proposed entry exceeds the maximum entry size")

@@ -7,5 +7,5 @@ func (c *Core) ForgetLeader() error {
 	if c.quarantined {
 		return ErrQuarantine
 	}
-	return c.rn.ForgetLeader()
+	return c.rawNode.ForgetLeader()
 }

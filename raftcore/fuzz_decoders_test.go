@@ -41,7 +41,7 @@ func FuzzFromEnvelope(f *testing.F) {
 			}
 			m, err := FromEnvelope(&e)
 			if err != nil {
-				if !errors.Is(err, refuse(ReasonType)) && !errors.Is(err, refuse(ReasonField)) {
+				if !errors.Is(err, rejectionFor(ReasonType)) && !errors.Is(err, rejectionFor(ReasonField)) {
 					t.Errorf("refused: %v", err)
 				}
 				return
@@ -72,7 +72,7 @@ func FuzzToEnvelope(f *testing.F) {
 		e := ToEnvelope(7, &m)
 		again, err := FromEnvelope(e)
 		if sent := wireType(m.GetType()) != raftv1.MessageType_MESSAGE_TYPE_UNSPECIFIED; !sent {
-			if !errors.Is(err, refuse(ReasonType)) {
+			if !errors.Is(err, rejectionFor(ReasonType)) {
 				t.Errorf("%v is never sent: got %v", m.GetType(), err)
 			}
 			return
@@ -125,22 +125,22 @@ func FuzzDecodeEntry(f *testing.F) {
 // message that is safe to step or is rejected without changing state.
 func FuzzCanonicalRequest(f *testing.F) {
 	fixedElectionTimeouts(f)
-	f.Add(false, marshal(f, &raftv1.AppendEntriesRequest{Header: header(2), Term: 5, LeaderId: 2, PrevLogIndex: 4, PrevLogTerm: 3, LeaderCommit: 3,
+	f.Add(false, marshal(f, &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: 5, LeaderId: 2, PrevLogIndex: 4, PrevLogTerm: 3, LeaderCommit: 3,
 		Entries: []*raftv1.LogEntry{{Term: 5, Data: []byte("x")}, {Term: 5, Index: 6}}}))
-	f.Add(false, marshal(f, &raftv1.AppendEntriesRequest{Header: header(2), Term: 6, LeaderId: 2, PrevLogIndex: 1, PrevLogTerm: 1,
+	f.Add(false, marshal(f, &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: 6, LeaderId: 2, PrevLogIndex: 1, PrevLogTerm: 1,
 		Entries: []*raftv1.LogEntry{{Term: 2}, {Term: 2}, {Term: 5}}}))
-	f.Add(true, marshal(f, &raftv1.RequestVoteRequest{Header: header(2), CandidateId: 2, Term: 5, LastLogIndex: 4, LastLogTerm: 3}))
-	f.Add(true, marshal(f, &raftv1.RequestVoteRequest{Header: header(3), CandidateId: 3, Term: 5, LastLogIndex: 4, LastLogTerm: 3, PreVote: true}))
+	f.Add(true, marshal(f, &raftv1.RequestVoteRequest{Header: newRPCHeader(2), CandidateId: 2, Term: 5, LastLogIndex: 4, LastLogTerm: 3}))
+	f.Add(true, marshal(f, &raftv1.RequestVoteRequest{Header: newRPCHeader(3), CandidateId: 3, Term: 5, LastLogIndex: 4, LastLogTerm: 3, PreVote: true}))
 	f.Fuzz(func(t *testing.T, vote bool, data []byte) {
-		h := &stepFuzzer{t: t, net: follower(t, 4, 3, 2, 2, 3), votes: map[uint64]uint64{}, checkpoints: []checkpoint{{1, nil}}}
+		h := &stepFuzzer{t: t, net: startFollower(t, 4, 3, 2, 2, 3), votes: map[uint64]uint64{}, checkpoints: []appliedCheckpoint{{1, nil}}}
 		h.drain()
-		before := h.observe()
+		before := h.captureState()
 		decodetest.Bounded(t, len(data), decodetest.PerByte, func() {
 			m, err := decodeRPC(h.core(), vote, data)
 			if err != nil {
 				h.checkRefusal(err, before)
-			} else if m != nil && h.observe() != before {
-				t.Errorf("making the message changed the replica to %+v", h.observe())
+			} else if m != nil && h.captureState() != before {
+				t.Errorf("making the message changed the replica to %+v", h.captureState())
 			} else if m != nil && h.step(m) {
 				h.drain()
 			}
@@ -183,13 +183,13 @@ func FuzzApplyConfChange(f *testing.F) {
 		e := &raftpb.Entry{Type: raftpb.EntryType(kind).Enum(), Index: new(uint64(3)), Term: new(uint64(2)), Data: data}
 		decodetest.Bounded(t, len(data), decodetest.PerByte, func() {
 			for range 3 { // repeat, to also apply the change on top of a joint configuration
-				checkApplied(t, c, e)
+				checkApplyConfChange(t, c, e)
 			}
 		})
 	})
 }
 
-func checkApplied(t *testing.T, c *Core, e *raftpb.Entry) {
+func checkApplyConfChange(t *testing.T, c *Core, e *raftpb.Entry) {
 	before, members := proto.CloneOf(c.ConfState()), c.Members()
 	conf, after, err := c.ApplyConfChange(e)
 	if err != nil {

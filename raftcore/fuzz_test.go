@@ -15,17 +15,17 @@ func FuzzStep(f *testing.F) {
 	fixedElectionTimeouts(f)
 	random := rand.New(rand.NewPCG(3, 4))
 	for range 20 {
-		f.Add(randomProgram(random, 800))
+		f.Add(randomFuzzInput(random, 800))
 	}
 	f.Fuzz(func(t *testing.T, program []byte) {
-		newStepFuzzer(t, program[:min(len(program), programBytesMax)]).run()
+		newStepFuzzer(t, program[:min(len(program), fuzzInputBytesMax)]).run()
 	})
 }
 
-// programBytesMax keeps each run well below the fuzzer's hang timeout.
-const programBytesMax = 4 << 10
+// fuzzInputBytesMax keeps each run well below the fuzzer's hang timeout.
+const fuzzInputBytesMax = 4 << 10
 
-func randomProgram(random *rand.Rand, n int) []byte {
+func randomFuzzInput(random *rand.Rand, n int) []byte {
 	program := make([]byte, n)
 	for i := range program {
 		program[i] = byte(random.Uint32())
@@ -38,17 +38,18 @@ func TestStepSurvivesRandomMessages(t *testing.T) {
 	const programs = 2000
 	random := rand.New(rand.NewPCG(5, 6))
 	var sum stepFuzzer
-	// Preset, because quarantine ends a run and is counted separately.
+	// ReasonQuarantine is preset to 1 so that the final check, that every rejection reason
+	// occurred, passes. Quarantines end a run and are counted separately.
 	refused := [reasonCount]int{ReasonQuarantine: 1}
 	quarantined := 0
 	for range programs {
-		h := newStepFuzzer(t, randomProgram(random, 3000))
+		h := newStepFuzzer(t, randomFuzzInput(random, 3000))
 		h.run()
-		sum.stepped += h.stepped
+		sum.messagesStepped += h.messagesStepped
 		sum.termsLed += h.termsLed
-		sum.reconfigured += h.reconfigured
-		sum.restored += h.restored
-		sum.restarted += h.restarted
+		sum.confChangesApplied += h.confChangesApplied
+		sum.snapshotsInstalled += h.snapshotsInstalled
+		sum.restarts += h.restarts
 		sum.rpcResponses += h.rpcResponses
 		for r := range reasonCount {
 			refused[r] += h.refusals[r]
@@ -58,8 +59,8 @@ func TestStepSurvivesRandomMessages(t *testing.T) {
 		}
 	}
 	t.Logf("%d messages admitted, %d terms led, %d memberships applied, %d snapshots restored, %d restarts, %d unary answers, %d replicas quarantined",
-		sum.stepped, sum.termsLed, sum.reconfigured, sum.restored, sum.restarted, sum.rpcResponses, quarantined)
-	if sum.stepped < programs*10 || min(sum.termsLed, sum.reconfigured, sum.restored, sum.restarted, sum.rpcResponses, quarantined) < programs/50 {
+		sum.messagesStepped, sum.termsLed, sum.confChangesApplied, sum.snapshotsInstalled, sum.restarts, sum.rpcResponses, quarantined)
+	if sum.messagesStepped < programs*10 || min(sum.termsLed, sum.confChangesApplied, sum.snapshotsInstalled, sum.restarts, sum.rpcResponses, quarantined) < programs/50 {
 		t.Error("the programs no longer reach what they should")
 	}
 	for r := reasonNone + 1; r < reasonCount; r++ {

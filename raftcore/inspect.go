@@ -30,28 +30,28 @@ type Member struct {
 	PendingSnapshot Index // index of the snapshot being sent, or 0
 }
 
-// observer provides read-only views of the replica's status and of its members' progress.
-type observer struct {
+// statusObserver provides read-only views of the replica's status and of its members' progress.
+type statusObserver struct {
 	*replica
-	commitExchange *commitExchange
-	membership     *membership
+	commitExchange *voteCommitExchange
+	membership     *membershipChanger
 
-	// lastContact holds the tick at which this leader last received a message from each member.
-	lastContact map[ReplicaID]int
+	// lastContactTick holds the tick at which this leader last received a message from each member.
+	lastContactTick map[ReplicaID]int
 }
 
-// Inspect returns the members in ascending ID order. It allocates and is meant for diagnostics
-// only.
-func (o *observer) Inspect() []Member {
+// InspectMembers returns the members in ascending ID order. It allocates and is meant for
+// diagnostics only.
+func (o *statusObserver) Inspect() []Member {
 	progress := map[uint64]tracker.Progress{}
 	if o.requireLeader() == nil {
-		progress = o.rn.Status().Progress
+		progress = o.rawNode.Status().Progress
 	}
 	var all []Member
-	for _, ids := range [][]uint64{o.conf.GetVoters(), o.conf.GetVotersOutgoing(), o.conf.GetLearners()} {
+	for _, ids := range [][]uint64{o.confState.GetVoters(), o.confState.GetVotersOutgoing(), o.confState.GetLearners()} {
 		for _, id := range ids {
 			if r := ReplicaID(id); !slices.ContainsFunc(all, func(m Member) bool { return m.Replica == r }) {
-				all = append(all, o.member(id, progress))
+				all = append(all, o.describeMember(id, progress))
 			}
 		}
 	}
@@ -59,9 +59,9 @@ func (o *observer) Inspect() []Member {
 	return all
 }
 
-func (o *observer) member(id uint64, progress map[uint64]tracker.Progress) Member {
+func (o *statusObserver) describeMember(id uint64, progress map[uint64]tracker.Progress) Member {
 	r := ReplicaID(id)
-	m := Member{Progress: Progress{Replica: r, Node: o.members[r], Voter: !slices.Contains(o.conf.GetLearners(), id)}}
+	m := Member{Progress: Progress{Replica: r, Node: o.members[r], Voter: !slices.Contains(o.confState.GetLearners(), id)}}
 	if p, ok := progress[id]; ok {
 		m.Match, m.Active = Index(p.Match), p.RecentActive
 		m.State, m.Next, m.Paused = memberStates[p.State], Index(p.Next), p.IsPaused()
@@ -83,7 +83,7 @@ type EntrySummary struct {
 	Time    int64 // the leader's clock, in Unix milliseconds; 0 if the entry has no timestamp
 }
 
-// Summarize describes e for diagnostics.
+// SummarizeEntry describes e for diagnostics.
 func Summarize(e *raftpb.Entry) EntrySummary {
 	s := EntrySummary{At: Position{Index(e.GetIndex()), e.GetTerm()}, Bytes: len(e.GetData())}
 	switch decoded, err := DecodeEntry(e.GetData()); {

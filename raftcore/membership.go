@@ -21,11 +21,11 @@ func EncodeMembership(members map[ReplicaID]NodeID) ([]byte, error) {
 
 // DecodeMembership is the inverse of EncodeMembership.
 func DecodeMembership(data []byte) (map[ReplicaID]NodeID, error) {
-	members, _, err := decodeContext(data)
+	members, _, err := decodeChangeContext(data)
 	return members, err
 }
 
-func decodeContext(data []byte) (_ map[ReplicaID]NodeID, target uint64, err error) {
+func decodeChangeContext(data []byte) (_ map[ReplicaID]NodeID, target uint64, err error) {
 	var m metav1.Membership
 	if err := proto.Unmarshal(data, &m); err != nil {
 		return nil, 0, err
@@ -40,9 +40,9 @@ func decodeContext(data []byte) (_ map[ReplicaID]NodeID, target uint64, err erro
 	return members, m.GetTargetId(), nil
 }
 
-// changeContext encodes the Context of a membership change: the target ID and the nodes of the
-// added replicas. Marshaling cannot fail for this input.
-func changeContext(target uint64, added map[ReplicaID]NodeID) []byte {
+// encodeChangeContext encodes the Context of a membership change: the ID of the target (desired)
+// membership and the nodes of the added replicas. Marshaling cannot fail for this input.
+func encodeChangeContext(target uint64, added map[ReplicaID]NodeID) []byte {
 	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(&metav1.Membership{Replicas: toProtoReplicas(added), TargetId: target})
 	if err != nil {
 		panic(fmt.Sprintf("raftcore: membership cannot be encoded: %v", err))
@@ -57,10 +57,10 @@ func toProtoReplicas(members map[ReplicaID]NodeID) (all []*metav1.Replica) {
 	return all
 }
 
-// membership proposes and applies membership changes.
-type membership struct {
+// membershipChanger proposes and applies membership changes.
+type membershipChanger struct {
 	*replica
-	observer *observer
+	observer *statusObserver
 }
 
 // ApplyConfChange applies a committed membership change and returns the resulting membership. Call
@@ -69,18 +69,18 @@ type membership struct {
 //
 // If the change cannot be applied, ApplyConfChange returns the unchanged membership and an error
 // that wraps ErrConfChange. All replicas skip such a change and continue.
-func (m *membership) ApplyConfChange(e *raftpb.Entry) (*raftpb.ConfState, map[ReplicaID]NodeID, error) {
-	change, next, err := decodeAndTryChange(e, m.conf)
+func (m *membershipChanger) ApplyConfChange(e *raftpb.Entry) (*raftpb.ConfState, map[ReplicaID]NodeID, error) {
+	change, next, err := decodeAndTryChange(e, m.confState)
 	if err != nil {
-		return m.conf, maps.Clone(m.members), err
+		return m.confState, maps.Clone(m.members), err
 	}
 	members, target, err := membersAfter(m.members, next, change.GetContext())
 	if err != nil {
-		return m.conf, maps.Clone(m.members), err
+		return m.confState, maps.Clone(m.members), err
 	}
-	m.confChange.target, m.confChange.justApplied = max(m.confChange.target, target), true
-	m.conf, m.members = m.rn.ApplyConfChange(change), members
-	return m.conf, maps.Clone(members), nil
+	m.confChange.appliedTargetID, m.confChange.justApplied = max(m.confChange.appliedTargetID, target), true
+	m.confState, m.members = m.rawNode.ApplyConfChange(change), members
+	return m.confState, maps.Clone(members), nil
 }
 
 // ConfAfter returns the membership that results from applying e to conf, or conf itself if e cannot
@@ -103,16 +103,17 @@ func decodeAndTryChange(e *raftpb.Entry, conf *raftpb.ConfState) (*raftpb.ConfCh
 }
 
 // SetMembers replaces the members. Call it after installing a snapshot, whose state includes them.
-func (m *membership) SetMembers(members map[ReplicaID]NodeID) { m.members = maps.Clone(members) }
+func (m *membershipChanger) SetMembers(members map[ReplicaID]NodeID) { m.members = maps.Clone(members) }
 
-// SetFollowedTarget replaces FollowedTarget. Call it after installing a snapshot.
-func (m *membership) SetFollowedTarget(id uint64) { m.confChange.target = id }
+// SetAppliedTargetID sets the ID of the newest target (desired) membership that the group has acted
+// on. Call it after installing a snapshot.
+func (m *membershipChanger) SetFollowedTarget(id uint64) { m.confChange.appliedTargetID = id }
 
 // Members returns a copy of the map from replicas to their nodes.
-func (m *membership) Members() map[ReplicaID]NodeID { return maps.Clone(m.members) }
+func (m *membershipChanger) Members() map[ReplicaID]NodeID { return maps.Clone(m.members) }
 
 // ConfState returns the applied membership. The caller must not modify it.
-func (m *membership) ConfState() *raftpb.ConfState { return m.conf }
+func (m *membershipChanger) ConfState() *raftpb.ConfState { return m.confState }
 
 func decodeConfChange(e *raftpb.Entry) (*raftpb.ConfChangeV2, error) {
 	v2 := new(raftpb.ConfChangeV2)
@@ -141,7 +142,7 @@ func confAfter(conf *raftpb.ConfState, change *raftpb.ConfChangeV2) (*raftpb.Con
 		return nil, fmt.Errorf("%w: %w", ErrConfChange, err)
 	}
 	for _, one := range change.GetChanges() {
-		if isReserved(ReplicaID(one.GetNodeId())) {
+		if isReservedID(ReplicaID(one.GetNodeId())) {
 			return nil, fmt.Errorf("%w: replica ID %d is reserved", ErrConfChange, one.GetNodeId())
 		}
 	}
@@ -192,7 +193,7 @@ func confStateValid(conf *raftpb.ConfState) bool {
 	n := 0
 	for _, ids := range all {
 		n += len(ids)
-		if slices.ContainsFunc(ids, func(id uint64) bool { return isReserved(ReplicaID(id)) }) {
+		if slices.ContainsFunc(ids, func(id uint64) bool { return isReservedID(ReplicaID(id)) }) {
 			return false
 		}
 	}
@@ -203,10 +204,11 @@ func confStateValid(conf *raftpb.ConfState) bool {
 	return err == nil && conf.Equivalent(changer.Tracker.ConfState()) == nil
 }
 
-// membersAfter returns the node of each replica in conf, taken from old or, for a new replica, from
-// the change's context. It also returns the context's target ID.
+// membersAfter returns the node of each replica in conf. Existing replicas are looked up in old,
+// and new ones in the change's context. It also returns the ID of the target membership that the
+// context names.
 func membersAfter(old map[ReplicaID]NodeID, conf *raftpb.ConfState, context []byte) (_ map[ReplicaID]NodeID, target uint64, err error) {
-	added, target, err := decodeContext(context)
+	added, target, err := decodeChangeContext(context)
 	if err != nil {
 		return nil, 0, fmt.Errorf("%w: cannot decode the member list in the configuration change: %w", ErrConfChange, err)
 	}

@@ -14,7 +14,7 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-func changeEntry(t testing.TB, change *raftpb.ConfChangeV2) *raftpb.Entry {
+func newConfChangeEntry(t testing.TB, change *raftpb.ConfChangeV2) *raftpb.Entry {
 	data, err := proto.Marshal(change)
 	if err != nil {
 		t.Fatal(err)
@@ -49,7 +49,7 @@ func TestApplyConfChangeRecordsNodes(t *testing.T) {
 		}(), "[1 2 4] learners [] outgoing [1 2 3]", "map[1:1 2:2 3:3 4:40]"},
 		{&raftpb.ConfChangeV2{}, "[1 2 4] learners [] outgoing []", "map[1:1 2:2 4:40]"},
 	} {
-		conf, members, err := c.ApplyConfChange(changeEntry(t, step.change))
+		conf, members, err := c.ApplyConfChange(newConfChangeEntry(t, step.change))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -60,8 +60,8 @@ func TestApplyConfChangeRecordsNodes(t *testing.T) {
 			t.Errorf("got %s, want %s", got, step.members)
 		}
 	}
-	response := msg(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(3)) })
-	if err := c.Step(3, response); !errors.Is(err, refuse(ReasonNotMember)) {
+	response := newTestMessage(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(3)) })
+	if err := c.Step(3, response); !errors.Is(err, rejectionFor(ReasonNotMember)) {
 		t.Errorf("a removed replica's response: %v", err)
 	}
 }
@@ -72,12 +72,12 @@ func TestApplyConfChangeRejectsInvalidChange(t *testing.T) {
 	spoilt := parseConfChange(t, "v4", nil)
 	spoilt.Context = []byte{0xff}
 	for name, e := range map[string]*raftpb.Entry{
-		"a new replica on no node":      changeEntry(t, parseConfChange(t, "v4", nil)),
-		"a replica on node 0":           changeEntry(t, parseConfChange(t, "v4", map[ReplicaID]NodeID{4: 0})),
-		"leaving what is not joint":     changeEntry(t, &raftpb.ConfChangeV2{}),
-		"removing everybody":            changeEntry(t, func() *raftpb.ConfChangeV2 { c := parseConfChange(t, "r1 r2 r3", nil); return c }()),
-		"replica 0":                     changeEntry(t, parseConfChange(t, "v0", nil)),
-		"a context that is none":        changeEntry(t, spoilt),
+		"a new replica on no node":      newConfChangeEntry(t, parseConfChange(t, "v4", nil)),
+		"a replica on node 0":           newConfChangeEntry(t, parseConfChange(t, "v4", map[ReplicaID]NodeID{4: 0})),
+		"leaving what is not joint":     newConfChangeEntry(t, &raftpb.ConfChangeV2{}),
+		"removing everybody":            newConfChangeEntry(t, func() *raftpb.ConfChangeV2 { c := parseConfChange(t, "r1 r2 r3", nil); return c }()),
+		"replica 0":                     newConfChangeEntry(t, parseConfChange(t, "v0", nil)),
+		"a context that is none":        newConfChangeEntry(t, spoilt),
 		"content that is no change":     {Type: raftpb.EntryConfChangeV2.Enum(), Data: []byte{0xff}},
 		"old content that is no change": {Type: raftpb.EntryConfChange.Enum(), Data: []byte{0xff}},
 		"an entry with records":         {Data: []byte("x")},
@@ -93,10 +93,10 @@ func TestApplyConfChangeRejectsInvalidChange(t *testing.T) {
 		}
 	}
 	c := startedNetwork(t, 3, 1).core(1)
-	if _, _, err := c.ApplyConfChange(changeEntry(t, joint)); err != nil {
+	if _, _, err := c.ApplyConfChange(newConfChangeEntry(t, joint)); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := c.ApplyConfChange(changeEntry(t, parseConfChange(t, "r3", nil))); !errors.Is(err, ErrConfChange) {
+	if _, _, err := c.ApplyConfChange(newConfChangeEntry(t, parseConfChange(t, "r3", nil))); !errors.Is(err, ErrConfChange) {
 		t.Errorf("a second change before the first has ended: %v", err)
 	}
 }
@@ -121,8 +121,8 @@ func TestSnapshotAllowsThousandMembers(t *testing.T) {
 	}
 }
 
-// newChanger takes a shortcut, so compare it with etcd/raft on every membership of two replicas,
-// including invalid ones.
+// confStateValid does not use etcd/raft's restore code unchanged, so the test compares the two on
+// every membership of two replicas, including invalid ones.
 func TestConfStateValidMatchesEtcdRaft(t *testing.T) {
 	sets, valid := [][]uint64{nil, {1}, {2}, {1, 2}, {1, 1}}, 0
 	for i := range 2 * 5 * 5 * 5 * 5 {
@@ -158,7 +158,7 @@ func TestRemovedLeaderStepsDown(t *testing.T) {
 	if st := c.Status(); st.Role != Follower {
 		t.Errorf("it is still %s", st.Role)
 	}
-	own := msg(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(1)) })
+	own := newTestMessage(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(1)) })
 	if err := c.StepLocal(own); err != nil {
 		t.Errorf("its disk answers: %v", err)
 	}

@@ -19,17 +19,17 @@ const testGroup GroupID = 7
 // testLog is an in-memory raft.Storage. Like the log of a new group, it starts after index 1, term
 // 1 (invariant 23).
 type testLog struct {
-	compacted Position
-	entries   []*raftpb.Entry
-	hard      *raftpb.HardState
-	conf      *raftpb.ConfState
-	snap      func() (*raftpb.Snapshot, error) // nil if no snapshot is available
+	compacted    Position
+	entries      []*raftpb.Entry
+	hardState    *raftpb.HardState
+	conf         *raftpb.ConfState
+	snapshotFunc func() (*raftpb.Snapshot, error) // nil if no snapshot is available
 }
 
 func newTestLog(voters ...uint64) *testLog {
 	return &testLog{
 		compacted: Position{1, 1},
-		hard:      &raftpb.HardState{Term: new(uint64(1)), Vote: new(uint64(0)), Commit: new(uint64(1))},
+		hardState: &raftpb.HardState{Term: new(uint64(1)), Vote: new(uint64(0)), Commit: new(uint64(1))},
 		conf:      &raftpb.ConfState{Voters: voters, AutoLeave: new(false)},
 	}
 }
@@ -41,15 +41,15 @@ func (l *testLog) clone() *testLog {
 }
 
 func (l *testLog) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
-	return l.hard, l.conf, nil
+	return l.hardState, l.conf, nil
 }
 func (l *testLog) FirstIndex() (uint64, error) { return uint64(l.compacted.Index) + 1, nil }
 func (l *testLog) LastIndex() (uint64, error) {
 	return uint64(l.compacted.Index) + uint64(len(l.entries)), nil
 }
 func (l *testLog) Snapshot() (*raftpb.Snapshot, error) {
-	if l.snap != nil {
-		return l.snap()
+	if l.snapshotFunc != nil {
+		return l.snapshotFunc()
 	}
 	return nil, raft.ErrSnapshotTemporarilyUnavailable
 }
@@ -92,7 +92,7 @@ func (l *testLog) append(m *raftpb.Message) {
 		l.conf = meta.GetConfState()
 	}
 	if m.Term != nil {
-		l.hard = &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
+		l.hardState = &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
 	}
 	if len(m.Entries) > 0 {
 		keep := m.Entries[0].GetIndex() - uint64(l.compacted.Index) - 1
@@ -104,7 +104,7 @@ func (l *testLog) append(m *raftpb.Message) {
 type testNode struct {
 	id            ReplicaID
 	core          *Core    // nil while crashed
-	log           *testLog // includes all emitted appends
+	log           *testLog // includes all appends, synced or not
 	disk          *testLog // includes only synced appends
 	pendingWrites []testWrite
 	unsynced      []testWrite // written to the disk but not yet synced
@@ -114,7 +114,7 @@ type testNode struct {
 // testWrite is an append that is waiting to be written.
 type testWrite struct {
 	*raftpb.Message
-	sync bool
+	mustSync bool
 }
 
 // testNetwork simulates one Raft group and its in-flight messages. Node i hosts replica i.
@@ -124,8 +124,9 @@ type testNetwork struct {
 	queue    []*raftpb.Message
 	isolated map[ReplicaID]bool
 	trace    strings.Builder
-	// confs holds the applied memberships in index order. Restarts and snapshots restore from it.
-	confs []confAt
+	// membershipHistory holds the applied memberships in index order. Restarts and snapshots
+	// restore from it.
+	membershipHistory []membershipAtIndex
 	// configure, if set, adjusts each replica's Config before it starts.
 	configure func(*Config)
 }
@@ -138,21 +139,21 @@ func newTestNetwork(t rapid.TB, size int) *testNetwork {
 		members[id] = NodeID(id)
 		n.nodes[id] = &testNode{id: id, disk: newTestLog(n.voters(size)...), applied: 1}
 	}
-	n.confs = []confAt{{1, newTestLog(n.voters(size)...).conf, members, 0}}
+	n.membershipHistory = []membershipAtIndex{{1, newTestLog(n.voters(size)...).conf, members, 0}}
 	return n
 }
 
-// confAt is the membership after applying the entry at index.
-type confAt struct {
-	index   Index
-	conf    *raftpb.ConfState
-	members map[ReplicaID]NodeID
-	target  uint64
+// membershipAtIndex is the membership after applying the entry at index.
+type membershipAtIndex struct {
+	index    Index
+	conf     *raftpb.ConfState
+	members  map[ReplicaID]NodeID
+	targetID uint64
 }
 
-// confAfter returns the membership after applying entry i, or the zero value if i is 0.
-func (n *testNetwork) confAfter(i Index) (at confAt) {
-	for _, c := range n.confs {
+// membershipAfter returns the membership after applying entry i, or the zero value if i is 0.
+func (n *testNetwork) membershipAfter(i Index) (at membershipAtIndex) {
+	for _, c := range n.membershipHistory {
 		if c.index <= i {
 			at = c
 		}
@@ -160,24 +161,24 @@ func (n *testNetwork) confAfter(i Index) (at confAt) {
 	return at
 }
 
-// join starts an empty replica on node id. It needs a snapshot to catch up.
-func (n *testNetwork) join(id ReplicaID) {
+// startEmptyReplica starts an empty replica on node id. It needs a snapshot to catch up.
+func (n *testNetwork) startEmptyReplica(id ReplicaID) {
 	disk := newTestLog()
-	disk.compacted, disk.hard = Position{}, &raftpb.HardState{Term: new(uint64(0)), Vote: new(uint64(0)), Commit: new(uint64(0))}
+	disk.compacted, disk.hardState = Position{}, &raftpb.HardState{Term: new(uint64(0)), Vote: new(uint64(0)), Commit: new(uint64(0))}
 	n.nodes[id] = &testNode{id: id, disk: disk}
 	n.start(id)
 }
 
-// snapshot returns the Snapshot function for node's log, which reports a snapshot at the applied
-// index.
-func (n *testNetwork) snapshot(node *testNode) func() (*raftpb.Snapshot, error) {
+// snapshotFuncFor returns the Snapshot function for node's log, which reports a snapshot at the
+// applied index.
+func (n *testNetwork) snapshotFuncFor(node *testNode) func() (*raftpb.Snapshot, error) {
 	return func() (*raftpb.Snapshot, error) {
 		term, err := node.log.Term(uint64(node.applied))
 		if err != nil {
 			return nil, err
 		}
 		return &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
-			Index: new(uint64(node.applied)), Term: new(term), ConfState: n.confAfter(node.applied).conf,
+			Index: new(uint64(node.applied)), Term: new(term), ConfState: n.membershipAfter(node.applied).conf,
 		}}, nil
 	}
 }
@@ -198,15 +199,15 @@ func (n *testNetwork) tracef(format string, args ...any) {
 // start creates a node's Core from its disk.
 func (n *testNetwork) start(id ReplicaID) {
 	node := n.nodes[id]
-	at := n.confAfter(node.applied)
+	at := n.membershipAfter(node.applied)
 	node.log, node.pendingWrites = node.disk.clone(), nil
-	node.log.snap = n.snapshot(node)
+	node.log.snapshotFunc = n.snapshotFuncFor(node)
 	if at.index > 1 {
 		node.log.conf = at.conf
 	}
 	cfg := Config{
 		Group: testGroup, Self: id, Storage: node.log, Applied: node.applied,
-		ElectionTicks: 10, Members: at.members, FollowedTarget: at.target,
+		ElectionTicks: 10, Members: at.members, FollowedTarget: at.targetID,
 	}
 	if n.configure != nil {
 		n.configure(&cfg)
@@ -218,11 +219,12 @@ func (n *testNetwork) start(id ReplicaID) {
 	node.core = core
 }
 
-// crash discards all unsynced state. The state machine keeps what the durable commit index covers.
+// crash stops a node and discards its unsynced writes. Its applied index falls back to the commit
+// index on disk, if that is lower.
 func (n *testNetwork) crash(id ReplicaID) {
 	node := n.nodes[id]
 	node.core, node.pendingWrites, node.unsynced = nil, nil, nil
-	node.applied = min(node.applied, Index(node.disk.hard.GetCommit()))
+	node.applied = min(node.applied, Index(node.disk.hardState.GetCommit()))
 }
 
 // handleEffects processes one Effects: it queues the messages and the append, and applies entries.
@@ -258,9 +260,9 @@ func (n *testNetwork) installSnapshot(node *testNode, s *raftpb.Snapshot) {
 		return
 	}
 	node.applied = Index(s.GetMetadata().GetIndex())
-	at := n.confAfter(node.applied)
+	at := n.membershipAfter(node.applied)
 	node.core.SetMembers(at.members)
-	node.core.SetFollowedTarget(at.target)
+	node.core.SetFollowedTarget(at.targetID)
 	n.tracef("%d: has the snapshot at %d", node.id, node.applied)
 }
 
@@ -271,10 +273,10 @@ func (n *testNetwork) applyChange(node *testNode, e *raftpb.Entry) {
 		n.tracef("%d: %v", node.id, err)
 		return
 	}
-	at := confAt{Index(e.GetIndex()), conf, members, node.core.FollowedTarget()}
-	if at.index > n.confs[len(n.confs)-1].index {
-		n.confs = append(n.confs, at)
-	} else if seen := n.confAfter(at.index); seen.index != at.index || conf.Equivalent(seen.conf) != nil || !maps.Equal(members, seen.members) {
+	at := membershipAtIndex{Index(e.GetIndex()), conf, members, node.core.FollowedTarget()}
+	if at.index > n.membershipHistory[len(n.membershipHistory)-1].index {
+		n.membershipHistory = append(n.membershipHistory, at)
+	} else if seen := n.membershipAfter(at.index); seen.index != at.index || conf.Equivalent(seen.conf) != nil || !maps.Equal(members, seen.members) {
 		n.t.Fatalf("replica %d applied %v at %d, another %v at %d", node.id, conf, at.index, seen.conf, seen.index)
 	}
 }
@@ -296,7 +298,7 @@ func (n *testNetwork) apply(node *testNode, m *raftpb.Message) {
 // durable.
 func (node *testNode) write(work []testWrite) (synced bool) {
 	node.unsynced = append(node.unsynced, work...)
-	if !slices.ContainsFunc(work, func(w testWrite) bool { return w.sync }) {
+	if !slices.ContainsFunc(work, func(w testWrite) bool { return w.mustSync }) {
 		return false
 	}
 	for _, w := range node.unsynced {
@@ -306,8 +308,8 @@ func (node *testNode) write(work []testWrite) (synced bool) {
 	return true
 }
 
-// sync completes the node's pending writes and then delivers their responses.
-func (n *testNetwork) sync(id ReplicaID) bool {
+// completeWrites completes the node's pending writes and then delivers their responses.
+func (n *testNetwork) completeWrites(id ReplicaID) bool {
 	node := n.nodes[id]
 	work, done := node.pendingWrites, ""
 	node.pendingWrites = nil
@@ -349,11 +351,11 @@ func (n *testNetwork) deliver(want func(*raftpb.Message) bool) bool {
 		lost := n.isolated[ReplicaID(m.GetFrom())] || n.isolated[ReplicaID(m.GetTo())]
 		to := n.nodes[ReplicaID(m.GetTo())]
 		if lost || to == nil || to.core == nil {
-			n.tracef("%s  (lost)", describe(m))
+			n.tracef("%s  (lost)", describeMessage(m))
 			n.reportSnapshot(m, false)
 			continue
 		}
-		n.tracef("%s", describe(m))
+		n.tracef("%s", describeMessage(m))
 		err := to.core.Step(NodeID(m.GetFrom()), n.roundTrip(m))
 		if err != nil {
 			n.tracef("  %d refuses: %v", to.id, err)
@@ -386,8 +388,8 @@ func (n *testNetwork) roundTrip(m *raftpb.Message) *raftpb.Message {
 	return got
 }
 
-// run processes effects, writes and messages until the group is idle.
-func (n *testNetwork) run() {
+// runUntilIdle processes effects, writes and messages until the group is idle.
+func (n *testNetwork) runUntilIdle() {
 	const roundsMax = 200
 	for rounds, busy := 0, true; busy; rounds++ {
 		if busy = false; rounds > roundsMax {
@@ -397,7 +399,7 @@ func (n *testNetwork) run() {
 			busy = n.handleEffects(id) || busy
 		}
 		for _, id := range n.ids() {
-			busy = n.sync(id) || busy
+			busy = n.completeWrites(id) || busy
 		}
 		busy = n.deliver(func(*raftpb.Message) bool { return true }) || busy
 	}
@@ -413,7 +415,7 @@ func (n *testNetwork) elect(leader ReplicaID) {
 	if err := n.core(leader).Campaign(); err != nil {
 		n.t.Fatal(err)
 	}
-	n.run()
+	n.runUntilIdle()
 	if n.core(leader).Status().Role != Leader {
 		n.t.Fatalf("no leader:\n%s", n.trace.String())
 	}

@@ -7,27 +7,31 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// This file converts the RPCs of the Raft paper to etcd/raft messages and back. The caller must
-// step a converted message before any other, find the response in the next Effects with IsAnswer,
-// and reply once that response is durable. If there is no response, the caller replies immediately,
-// passing nil: etcd/raft ignores stale candidates, and all candidates during a leader's lease.
+// This file converts the RPCs of the Raft paper to etcd/raft messages and back. The caller must:
+//
+//   - Step a converted message before any other message.
+//   - Find the response in the next Effects with IsResponse.
+//   - Reply once that response is durable. If there is none, reply immediately, passing nil.
+//
+// There may be no response because etcd/raft ignores stale candidates, and all candidates during a
+// leader's lease.
 
-// rpcAdapter converts the RPCs of the Raft paper to etcd/raft messages, and converts the responses
-// back.
-type rpcAdapter struct {
+// paperRPCAdapter converts the RPCs of the Raft paper to etcd/raft messages, and converts the
+// responses back.
+type paperRPCAdapter struct {
 	*replica
-	validator *validator
+	validator *messageValidator
 }
 
-// FromAppendEntries converts req to an etcd/raft message. Any error is a *Refusal.
+// FromAppendEntries converts req to an etcd/raft message. Any error is a *RejectionError.
 //
-// Entries that are already committed here are compared with the log and removed from the message.
-// For an append that starts before its commit index, etcd/raft responds with that index without
-// comparing entries, which could otherwise be mistaken for an acknowledgement of conflicting ones.
-func (c *rpcAdapter) FromAppendEntries(req *raftv1.AppendEntriesRequest) (*raftpb.Message, error) {
+// Entries that this replica has already committed are compared with its log and removed from the
+// message. etcd/raft would not compare them: it responds to such an append with its commit index,
+// which the leader could mistake for an acknowledgement of conflicting entries.
+func (c *paperRPCAdapter) FromAppendEntries(req *raftv1.AppendEntriesRequest) (*raftpb.Message, error) {
 	from, to := req.GetHeader().GetFromReplica(), req.GetHeader().GetToReplica()
 	if req.GetLeaderId() != from {
-		return nil, refuse(ReasonLeaderID)
+		return nil, rejectionFor(ReasonLeaderID)
 	}
 	m := newMessage(messageFields{
 		kind: raftpb.MsgApp, from: from, to: to, term: req.GetTerm(),
@@ -36,20 +40,20 @@ func (c *rpcAdapter) FromAppendEntries(req *raftv1.AppendEntriesRequest) (*raftp
 	for i, e := range req.GetEntries() {
 		index := req.GetPrevLogIndex() + 1 + uint64(i)
 		if e == nil {
-			return nil, refuse(ReasonNil)
+			return nil, rejectionFor(ReasonNil)
 		}
 		if e.GetIndex() != 0 && e.GetIndex() != index {
-			return nil, refuse(ReasonEntryIndex)
+			return nil, rejectionFor(ReasonEntryIndex)
 		}
 		m.Entries = append(m.Entries, newEntry(index, e))
 	}
 	// Validate the whole request before its committed prefix is removed.
-	st := c.rn.BasicStatus()
+	st := c.rawNode.BasicStatus()
 	if r := validateFields(m, st.GetTerm()); r != reasonNone {
-		return nil, refuse(r)
+		return nil, rejectionFor(r)
 	}
 	if r := validateEntries(m, c.cfg.messageBytesMax()); r != reasonNone {
-		return nil, refuse(r)
+		return nil, rejectionFor(r)
 	}
 	if m.GetTerm() < st.GetTerm() {
 		// Stale term: etcd/raft responds with the current term and ignores the entries.
@@ -60,11 +64,11 @@ func (c *rpcAdapter) FromAppendEntries(req *raftv1.AppendEntriesRequest) (*raftp
 
 // trimCommitted removes the locally committed entries from m. If they conflict with the log, it
 // returns a message that etcd/raft will reject instead.
-func (c *rpcAdapter) trimCommitted(m *raftpb.Message, st raft.BasicStatus) (*raftpb.Message, error) {
-	commit := uint64(c.emittedCommit)
+func (c *paperRPCAdapter) trimCommitted(m *raftpb.Message, st raft.BasicStatus) (*raftpb.Message, error) {
+	commit := uint64(c.emittedCommitIndex)
 	commitTerm, err := c.cfg.Storage.Term(commit)
 	if err != nil {
-		return nil, refuse(ReasonUnsettled)
+		return nil, rejectionFor(ReasonUnsettled)
 	}
 	differs := m.GetIndex() >= commit && m.GetLogTerm() < commitTerm || !c.matchesCommitted(m.GetIndex(), m.GetLogTerm(), commit)
 	for len(m.Entries) > 0 && m.GetIndex() < commit && !differs {
@@ -73,11 +77,12 @@ func (c *rpcAdapter) trimCommitted(m *raftpb.Message, st raft.BasicStatus) (*raf
 		m.Index, m.LogTerm, m.Entries = first.Index, first.Term, m.Entries[1:]
 	}
 	if differs {
-		return mismatchingAppend(m, commit, commitTerm)
+		return newMismatchingAppend(m, commit, commitTerm)
 	}
 	if m.GetIndex() < st.GetCommit() && (len(m.Entries) > 0 || m.GetIndex() > commit) {
-		// Committed since the last Effects, so Storage cannot be compared yet.
-		return nil, refuse(ReasonUnsettled)
+		// The commit index has advanced since the last Effects. Storage does not hold the newly
+		// committed entries yet, so m cannot be compared with them.
+		return nil, rejectionFor(ReasonUnsettled)
 	}
 	return m, nil
 }
@@ -85,7 +90,7 @@ func (c *rpcAdapter) trimCommitted(m *raftpb.Message, st raft.BasicStatus) (*raf
 // matchesCommitted reports whether the entry at index has the given term. It also returns true if
 // the entry is uncommitted or has been compacted; a compacted entry was compared when it was
 // appended.
-func (c *rpcAdapter) matchesCommitted(index, term, commit uint64) bool {
+func (c *paperRPCAdapter) matchesCommitted(index, term, commit uint64) bool {
 	if index > commit {
 		return true
 	}
@@ -93,24 +98,24 @@ func (c *rpcAdapter) matchesCommitted(index, term, commit uint64) bool {
 	return err != nil || own == term
 }
 
-// mismatchingAppend builds an append that cannot match at the commit index, so that etcd/raft
-// durably adopts m's term and responds with a rejection, as the paper requires. It returns an error
-// unless m's term is later than the committed entry's, because the leader of that entry's term
-// cannot conflict with it.
-func mismatchingAppend(m *raftpb.Message, commit, commitTerm uint64) (*raftpb.Message, error) {
+// newMismatchingAppend replaces m, which conflicts with committed entries, by an append that cannot
+// match the log. etcd/raft then durably adopts m's term and responds with a rejection, as the Raft
+// paper requires. If m's term is not later than commitTerm, it returns an error instead, because no
+// real leader could have sent m.
+func newMismatchingAppend(m *raftpb.Message, commit, commitTerm uint64) (*raftpb.Message, error) {
 	if m.GetTerm() <= commitTerm {
-		return nil, refuse(ReasonCommitted)
+		return nil, rejectionFor(ReasonCommitted)
 	}
 	return newMessage(messageFields{
 		kind: raftpb.MsgApp, from: m.GetFrom(), to: m.GetTo(), term: m.GetTerm(), index: commit, logTerm: commitTerm + 1,
 	}), nil
 }
 
-// FromRequestVote converts req to an etcd/raft message. Any error is a *Refusal.
-func (c *rpcAdapter) FromRequestVote(req *raftv1.RequestVoteRequest) (*raftpb.Message, error) {
+// FromRequestVote converts req to an etcd/raft message. Any error is a *RejectionError.
+func (c *paperRPCAdapter) FromRequestVote(req *raftv1.RequestVoteRequest) (*raftpb.Message, error) {
 	from, to := req.GetHeader().GetFromReplica(), req.GetHeader().GetToReplica()
 	if req.GetCandidateId() != from {
-		return nil, refuse(ReasonLeaderID)
+		return nil, rejectionFor(ReasonLeaderID)
 	}
 	kind := raftpb.MsgVote
 	if req.GetPreVote() {
@@ -123,13 +128,13 @@ func (c *rpcAdapter) FromRequestVote(req *raftv1.RequestVoteRequest) (*raftpb.Me
 	if req.GetLeadershipTransfer() {
 		m.Context = []byte(campaignTransferContext)
 	}
-	if r := validateFields(m, c.rn.BasicStatus().GetTerm()); r != reasonNone {
-		return nil, refuse(r)
+	if r := validateFields(m, c.rawNode.BasicStatus().GetTerm()); r != reasonNone {
+		return nil, rejectionFor(r)
 	}
 	return m, nil
 }
 
-// IsAnswer reports whether resp is etcd/raft's response to m.
+// IsResponse reports whether resp is etcd/raft's response to m.
 func IsAnswer(m, resp *raftpb.Message) bool {
 	if resp.GetTo() != m.GetFrom() {
 		return false
@@ -146,12 +151,12 @@ func IsAnswer(m, resp *raftpb.Message) bool {
 	}
 }
 
-// AppendEntriesAnswer builds the RPC response to req from the converted message m and etcd/raft's
-// response resp, which may be nil. Call it right after the Effects that contain resp. The caller
-// fills in the header.
-func (c *rpcAdapter) AppendEntriesAnswer(req *raftv1.AppendEntriesRequest, m, resp *raftpb.Message) *raftv1.AppendEntriesResponse {
+// ToAppendEntriesResponse builds the RPC response to req from the converted message m and
+// etcd/raft's response resp, which may be nil. Call it right after the Effects that contain resp.
+// The caller fills in the header.
+func (c *paperRPCAdapter) AppendEntriesAnswer(req *raftv1.AppendEntriesRequest, m, resp *raftpb.Message) *raftv1.AppendEntriesResponse {
 	if resp == nil {
-		return &raftv1.AppendEntriesResponse{Term: c.rn.BasicStatus().GetTerm()}
+		return &raftv1.AppendEntriesResponse{Term: c.rawNode.BasicStatus().GetTerm()}
 	}
 	a := &raftv1.AppendEntriesResponse{Term: resp.GetTerm()}
 	if resp.GetTerm() != m.GetTerm() {
@@ -174,18 +179,20 @@ func (c *rpcAdapter) AppendEntriesAnswer(req *raftv1.AppendEntriesRequest, m, re
 // and the first index of that term. If the log ends before prev, it returns the index after the
 // last one and term 0. etcd/raft's own hint is meant for a different search, and would make a
 // textbook leader back up one entry at a time.
-func (c *rpcAdapter) conflictHint(prev, prevTerm uint64) (index, term uint64) {
-	last := uint64(c.emittedLast)
+func (c *paperRPCAdapter) conflictHint(prev, prevTerm uint64) (index, term uint64) {
+	last := uint64(c.emittedLastIndex)
 	if prev > last {
 		return last + 1, 0
 	}
 	own, errOwn := c.cfg.Storage.Term(prev)
 	first, errFirst := c.cfg.Storage.FirstIndex()
 	if errOwn != nil || errFirst != nil || own == prevTerm {
-		// The entry is compacted, or it matches and the new entries conflict with committed ones.
+		// No useful hint exists: the entry at prev is compacted, or it matches and the conflict is
+		// with later committed entries.
 		return max(1, prev), 0
 	}
-	lo, hi := max(1, first-1), prev // binary search: terms never decrease, and hi has term own
+	// Binary search for the first entry of term own; terms never decrease.
+	lo, hi := max(1, first-1), prev
 	for lo < hi {
 		mid := lo + (hi-lo)/2
 		t, err := c.cfg.Storage.Term(mid)
@@ -201,10 +208,11 @@ func (c *rpcAdapter) conflictHint(prev, prevTerm uint64) (index, term uint64) {
 	return hi, own
 }
 
-// RequestVoteAnswer builds the RPC response to a vote or pre-vote request m from etcd/raft's
-// response resp, which may be nil. term is this replica's current term. It is used if resp is nil
-// or grants a pre-vote, in which case resp carries the prospective term. The caller fills in the
-// header.
+// ToRequestVoteResponse builds the RPC response to a vote or pre-vote request m from etcd/raft's
+// response resp, which may be nil. The caller fills in the header.
+//
+// term is this replica's current term. It is sent if resp is nil, and also if resp grants a
+// pre-vote, because resp then carries the candidate's prospective term.
 func RequestVoteAnswer(m, resp *raftpb.Message, term uint64) *raftv1.RequestVoteResponse {
 	if resp == nil {
 		return &raftv1.RequestVoteResponse{Term: term}
@@ -213,6 +221,6 @@ func RequestVoteAnswer(m, resp *raftpb.Message, term uint64) *raftv1.RequestVote
 	if granted && m.GetType() == raftpb.MsgPreVote {
 		return &raftv1.RequestVoteResponse{Term: term, VoteGranted: true}
 	}
-	at := committedIn(resp)
+	at := voteCommitPosition(resp)
 	return &raftv1.RequestVoteResponse{Term: resp.GetTerm(), VoteGranted: granted, CommitIndex: uint64(at.Index), CommitTerm: at.Term}
 }

@@ -10,22 +10,22 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// follower starts only replica 1 of a group of three. Its log has one entry for each of terms,
+// startFollower starts only replica 1 of a group of three. Its log has one entry for each of terms,
 // starting at index 2.
-func follower(t testing.TB, term, commit uint64, terms ...uint64) *testNetwork {
+func startFollower(t testing.TB, term, commit uint64, terms ...uint64) *testNetwork {
 	n := newTestNetwork(t, 3)
 	disk := n.nodes[1].disk
-	disk.hard = &raftpb.HardState{Term: new(term), Vote: new(uint64(0)), Commit: new(commit)}
+	disk.hardState = &raftpb.HardState{Term: new(term), Vote: new(uint64(0)), Commit: new(commit)}
 	for i, et := range terms {
 		disk.entries = append(disk.entries, entryAt(uint64(i)+2, et))
 	}
 	n.start(1)
 	n.handleEffects(1)
-	n.sync(1)
+	n.completeWrites(1)
 	return n
 }
 
-func header(from uint64) *raftv1.Header {
+func newRPCHeader(from uint64) *raftv1.Header {
 	return &raftv1.Header{GroupId: uint64(testGroup), FromReplica: from, ToReplica: 1, FromNode: from}
 }
 
@@ -35,7 +35,7 @@ func stepAndRespond(n *testNetwork, m *raftpb.Message) *raftpb.Message {
 		n.t.Fatal(err)
 	}
 	n.queue = nil
-	for n.handleEffects(1) || n.sync(1) {
+	for n.handleEffects(1) || n.completeWrites(1) {
 	}
 	var answer *raftpb.Message
 	for _, resp := range n.queue {
@@ -83,8 +83,8 @@ func TestAppendEntriesFollowsPaperFigure2(t *testing.T) {
 		{"an older log than the committed", 5, 3, 1, nil, &raftv1.AppendEntriesResponse{Term: 5, ConflictIndex: 2, ConflictTerm: 2}, 4},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			n := follower(t, 4, 3, 2, 2, 3)
-			req := &raftv1.AppendEntriesRequest{Header: header(2), Term: row.term, LeaderId: 2, PrevLogIndex: row.prev, PrevLogTerm: row.prevTerm, LeaderCommit: 3}
+			n := startFollower(t, 4, 3, 2, 2, 3)
+			req := &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: row.term, LeaderId: 2, PrevLogIndex: row.prev, PrevLogTerm: row.prevTerm, LeaderCommit: 3}
 			for _, et := range row.entries {
 				req.Entries = append(req.Entries, &raftv1.LogEntry{Term: et, Data: []byte("x")})
 			}
@@ -104,8 +104,8 @@ func TestAppendEntriesReturnsConflictHint(t *testing.T) {
 	for _, row := range []struct{ prev, prevTerm, index, term uint64 }{
 		{12, 8, 12, 0}, {11, 6, 7, 3}, {10, 6, 7, 3}, {7, 5, 7, 3}, {6, 5, 4, 2}, {4, 4, 4, 2}, {3, 2, 1, 1}, {2, 2, 1, 1},
 	} {
-		n := follower(t, 7, 1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3)
-		got, err := appendEntries(n, &raftv1.AppendEntriesRequest{Header: header(2), Term: 8, LeaderId: 2, PrevLogIndex: row.prev, PrevLogTerm: row.prevTerm})
+		n := startFollower(t, 7, 1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3)
+		got, err := appendEntries(n, &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: 8, LeaderId: 2, PrevLogIndex: row.prev, PrevLogTerm: row.prevTerm})
 		want := &raftv1.AppendEntriesResponse{Term: 8, ConflictIndex: row.index, ConflictTerm: row.term}
 		if err != nil || got.String() != want.String() {
 			t.Errorf("before %d of term %d: got %v, %v, want %v", row.prev, row.prevTerm, got, err, want)
@@ -130,11 +130,11 @@ func TestAppendEntriesRejectsInvalidRequests(t *testing.T) {
 			r.Term, r.PrevLogIndex, r.PrevLogTerm = 4, 3, 1
 		}, ReasonCommitted},
 	} {
-		n := follower(t, 4, 3, 2, 4, 4)
-		req := &raftv1.AppendEntriesRequest{Header: header(2), Term: 5, LeaderId: 2, PrevLogIndex: 4, PrevLogTerm: 4}
+		n := startFollower(t, 4, 3, 2, 4, 4)
+		req := &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: 5, LeaderId: 2, PrevLogIndex: 4, PrevLogTerm: 4}
 		row.change(req)
 		before := n.core(1).Status()
-		if _, err := n.core(1).FromAppendEntries(req); !errors.Is(err, refuse(row.want)) {
+		if _, err := n.core(1).FromAppendEntries(req); !errors.Is(err, rejectionFor(row.want)) {
 			t.Errorf("%s: got %v", name, err)
 		}
 		if n.core(1).Status() != before {
@@ -146,16 +146,16 @@ func TestAppendEntriesRejectsInvalidRequests(t *testing.T) {
 // An entry committed since the last Effects is not in Storage yet, so a request that overlaps it
 // cannot be compared and must not be acknowledged.
 func TestAppendEntriesRejectedOnPendingCommit(t *testing.T) {
-	n := follower(t, 4, 3, 2, 2, 3)
-	app := msg(raftpb.MsgApp, func(m *raftpb.Message) {
+	n := startFollower(t, 4, 3, 2, 2, 3)
+	app := newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) {
 		withPosition(4, 3)(m)
 		m.Term, m.Commit, m.Entries = new(uint64(5)), new(uint64(5)), []*raftpb.Entry{entryAt(5, 5)}
 	})
 	if err := n.core(1).Step(2, app); err != nil {
 		t.Fatal(err)
 	}
-	req := &raftv1.AppendEntriesRequest{Header: header(2), Term: 5, LeaderId: 2, PrevLogIndex: 4, PrevLogTerm: 3, Entries: []*raftv1.LogEntry{{Term: 4}}}
-	if _, err := n.core(1).FromAppendEntries(req); !errors.Is(err, refuse(ReasonUnsettled)) {
+	req := &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: 5, LeaderId: 2, PrevLogIndex: 4, PrevLogTerm: 3, Entries: []*raftv1.LogEntry{{Term: 4}}}
+	if _, err := n.core(1).FromAppendEntries(req); !errors.Is(err, rejectionFor(ReasonUnsettled)) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -177,8 +177,8 @@ func TestRequestVoteFollowsPaperFigure2(t *testing.T) {
 		{"by transfer", &raftv1.RequestVoteRequest{Term: 5, LastLogIndex: 4, LastLogTerm: 3, LeadershipTransfer: true}, &raftv1.RequestVoteResponse{Term: 5, VoteGranted: true}, 5, 2},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			n := follower(t, 4, 3, 2, 2, 3)
-			row.req.Header, row.req.CandidateId = header(2), 2
+			n := startFollower(t, 4, 3, 2, 2, 3)
+			row.req.Header, row.req.CandidateId = newRPCHeader(2), 2
 			m, err := n.core(1).FromRequestVote(row.req)
 			if err != nil {
 				t.Fatal(err)
@@ -195,11 +195,11 @@ func TestRequestVoteFollowsPaperFigure2(t *testing.T) {
 }
 
 func TestRequestVoteDeniedDuringLeaderLease(t *testing.T) {
-	n := follower(t, 4, 3, 2, 2, 3)
-	if _, err := appendEntries(n, &raftv1.AppendEntriesRequest{Header: header(2), Term: 5, LeaderId: 2, PrevLogIndex: 4, PrevLogTerm: 3}); err != nil {
+	n := startFollower(t, 4, 3, 2, 2, 3)
+	if _, err := appendEntries(n, &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: 5, LeaderId: 2, PrevLogIndex: 4, PrevLogTerm: 3}); err != nil {
 		t.Fatal(err)
 	}
-	m, err := n.core(1).FromRequestVote(&raftv1.RequestVoteRequest{Header: header(3), CandidateId: 3, Term: 6, LastLogIndex: 9, LastLogTerm: 5})
+	m, err := n.core(1).FromRequestVote(&raftv1.RequestVoteRequest{Header: newRPCHeader(3), CandidateId: 3, Term: 6, LastLogIndex: 9, LastLogTerm: 5})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -210,14 +210,14 @@ func TestRequestVoteDeniedDuringLeaderLease(t *testing.T) {
 }
 
 func TestRequestVoteRejectsInvalidRequests(t *testing.T) {
-	c := follower(t, 4, 3, 2, 2, 3).core(1)
+	c := startFollower(t, 4, 3, 2, 2, 3).core(1)
 	for want, req := range map[Reason]*raftv1.RequestVoteRequest{
-		ReasonLeaderID: {Header: header(3), CandidateId: 2, Term: 5},
-		ReasonTerm:     {Header: header(2), CandidateId: 2},
-		ReasonLogTerm:  {Header: header(2), CandidateId: 2, Term: 5, LastLogIndex: 9, LastLogTerm: 6},
-		ReasonContext:  {Header: header(2), CandidateId: 2, Term: 5, PreVote: true, LeadershipTransfer: true},
+		ReasonLeaderID: {Header: newRPCHeader(3), CandidateId: 2, Term: 5},
+		ReasonTerm:     {Header: newRPCHeader(2), CandidateId: 2},
+		ReasonLogTerm:  {Header: newRPCHeader(2), CandidateId: 2, Term: 5, LastLogIndex: 9, LastLogTerm: 6},
+		ReasonContext:  {Header: newRPCHeader(2), CandidateId: 2, Term: 5, PreVote: true, LeadershipTransfer: true},
 	} {
-		if _, err := c.FromRequestVote(req); !errors.Is(err, refuse(want)) {
+		if _, err := c.FromRequestVote(req); !errors.Is(err, rejectionFor(want)) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}
@@ -231,7 +231,7 @@ func TestAppendEntriesRepairsAnyFollower(t *testing.T) {
 	rounds := 0
 	for range pairs {
 		leader, log, commit, term := randomLogPair(random)
-		n := follower(t, term-1, commit, log...)
+		n := startFollower(t, term-1, commit, log...)
 		rounds += repairFollower(t, random, n, leader, term, commit)
 	}
 	t.Logf("%d pairs, %.1f RPCs each", pairs, float64(rounds)/pairs)
@@ -267,7 +267,7 @@ func repairFollower(t *testing.T, random *rand.Rand, n *testNetwork, leader []ui
 		if rounds > 100 {
 			t.Fatalf("no end: leader %v, follower %s", leader, describeEntries(n.nodes[1].log.entries))
 		}
-		req := &raftv1.AppendEntriesRequest{Header: header(2), Term: term, LeaderId: 2, PrevLogIndex: next - 1, PrevLogTerm: termAt(next - 1), LeaderCommit: commit}
+		req := &raftv1.AppendEntriesRequest{Header: newRPCHeader(2), Term: term, LeaderId: 2, PrevLogIndex: next - 1, PrevLogTerm: termAt(next - 1), LeaderCommit: commit}
 		for i := next; i <= min(last, next+uint64(random.IntN(6))); i++ {
 			req.Entries = append(req.Entries, &raftv1.LogEntry{Term: termAt(i), Data: []byte("x")})
 		}
@@ -276,7 +276,7 @@ func repairFollower(t *testing.T, random *rand.Rand, n *testNetwork, leader []ui
 			t.Fatal(err)
 		}
 		if !got.GetSuccess() {
-			next = backUp(t, leader, next, got)
+			next = nextIndexAfterReject(t, leader, next, got)
 			continue
 		}
 		match := req.PrevLogIndex + uint64(len(req.Entries))
@@ -291,9 +291,9 @@ func repairFollower(t *testing.T, random *rand.Rand, n *testNetwork, leader []ui
 	}
 }
 
-// backUp returns the leader's next index after a rejection, using the optimization in section 5.3
-// of the Raft paper.
-func backUp(t *testing.T, leader []uint64, next uint64, got *raftv1.AppendEntriesResponse) uint64 {
+// nextIndexAfterReject returns the leader's next index after a rejection, using the optimization in
+// section 5.3 of the Raft paper.
+func nextIndexAfterReject(t *testing.T, leader []uint64, next uint64, got *raftv1.AppendEntriesResponse) uint64 {
 	to := got.GetConflictIndex()
 	for i := uint64(len(leader)); i > 0 && got.GetConflictTerm() != 0; i-- {
 		if leader[i-1] == got.GetConflictTerm() {

@@ -12,7 +12,7 @@ func TestQuiesceRequiresActiveMembers(t *testing.T) {
 		t.Fatalf("not settled, though all have answered: %+v", c.Progress())
 	}
 	n.isolated[3] = true
-	n.advance(1, 10) // one election timeout
+	n.tickAndRun(1, 10) // one election timeout
 	if p := c.Progress(); p[2].Active || c.Settled(since, nil) {
 		t.Errorf("settled, though a member is silent whose node is there: %+v", p)
 	}
@@ -20,16 +20,16 @@ func TestQuiesceRequiresActiveMembers(t *testing.T) {
 		t.Error("a member is waited for whose node is gone")
 	}
 	delete(n.isolated, 3)
-	n.advance(1, 1)
+	n.tickAndRun(1, 1)
 	if !c.Settled(since, nil) {
 		t.Errorf("not settled, though the member has answered again: %+v", c.Progress())
 	}
 }
 
-// advance ticks one replica, running the network until idle after each tick.
-func (n *testNetwork) advance(id ReplicaID, ticks int) {
+// tickAndRun ticks one replica, running the network until idle after each tick.
+func (n *testNetwork) tickAndRun(id ReplicaID, ticks int) {
 	for range ticks {
 		n.core(id).Tick()
-		n.run()
+		n.runUntilIdle()
 	}
 }

@@ -12,12 +12,12 @@ const (
 	ReasonType                    // a message type that peers never send
 	ReasonTo                      // addressed to another replica
 	ReasonFrom                    // the sender ID is zero, reserved, or this replica's own
-	ReasonNode                    // the sender is not hosted on the connection's node
+	ReasonNode                    // the sending replica is not on the node that sent the message
 	ReasonNotMember               // a response from a non-member
 	ReasonTerm                    // the term is 0, too far ahead, or near overflow
 	ReasonField                   // a field is set that this message type does not use
 	ReasonContext                 // the context has the wrong length or content
-	ReasonIndex                   // only one of index and term is 0, or the index is near overflow
+	ReasonIndex                   // exactly one of index and log term is 0, or the index is huge
 	ReasonLogTerm                 // the log term is above the message's term
 	ReasonEntryIndex              // entries are not contiguous from Index + 1
 	ReasonEntryTerm               // entry terms are 0, decrease, or exceed the message's term
@@ -46,22 +46,22 @@ var reasonNames = [reasonCount]string{
 
 func (r Reason) String() string { return reasonNames[r] }
 
-// Refusal is the error for a message that failed validation. One value per reason is preallocated,
-// so that a flood of bad messages causes no allocations.
+// RejectionError is the error for a message that failed validation. One value per reason is
+// preallocated, so that a flood of bad messages causes no allocations.
 type Refusal struct{ Reason Reason }
 
 func (r *Refusal) Error() string {
 	return "raftcore: rejected an invalid Raft message from a peer: " + r.Reason.String()
 }
 
-var refusals = func() (all [reasonCount]*Refusal) {
+var rejectionErrors = func() (all [reasonCount]*Refusal) {
 	for i := range all {
 		all[i] = &Refusal{Reason(i)}
 	}
 	return all
 }()
 
-func refuse(r Reason) error { return refusals[r] }
+func rejectionFor(r Reason) error { return rejectionErrors[r] }
 
 // Counters holds the message validation metrics of all Cores that share it. The zero value is ready
 // to use.

@@ -37,7 +37,7 @@ import (
 func TestScenarios(t *testing.T) {
 	fixedElectionTimeouts(t)
 	datadriven.Walk(t, "testdata/scenarios", func(t *testing.T, path string) {
-		s := &scenario{t: t}
+		s := &scenarioRunner{t: t}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			return s.run(d)
 		})
@@ -59,18 +59,18 @@ func (constantReader) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-type scenario struct {
+type scenarioRunner struct {
 	t   *testing.T
 	net *testNetwork
 }
 
-func (s *scenario) run(d *datadriven.TestData) string {
+func (s *scenarioRunner) run(d *datadriven.TestData) string {
 	if d.Cmd == "group" {
-		s.group(d)
+		s.createGroup(d)
 		return "ok"
 	}
 	s.net.trace.Reset()
-	if err := s.command(d); err != nil {
+	if err := s.runCommand(d); err != nil {
 		s.net.tracef("error: %v", err)
 	}
 	if out := s.net.trace.String(); out != "" {
@@ -79,7 +79,7 @@ func (s *scenario) run(d *datadriven.TestData) string {
 	return "ok"
 }
 
-func (s *scenario) group(d *datadriven.TestData) {
+func (s *scenarioRunner) createGroup(d *datadriven.TestData) {
 	var size int
 	d.ScanArgs(s.t, "size", &size)
 	s.net = newTestNetwork(s.t, size)
@@ -92,62 +92,62 @@ func (s *scenario) group(d *datadriven.TestData) {
 		s.net.start(id)
 	}
 	if d.HasArg("leader") {
-		if err := s.net.core(s.replica(d, "leader")).Campaign(); err != nil {
+		if err := s.net.core(s.replicaArg(d, "leader")).Campaign(); err != nil {
 			s.t.Fatal(err)
 		}
-		s.net.run()
+		s.net.runUntilIdle()
 	}
 }
 
-func (s *scenario) presetLog(words []string) {
-	disk := s.net.nodes[ReplicaID(s.number(words[0]))].disk
+func (s *scenarioRunner) presetLog(words []string) {
+	disk := s.net.nodes[ReplicaID(s.parseNumber(words[0]))].disk
 	for _, w := range words[1:] {
 		switch key, value, _ := strings.Cut(w, "="); key {
 		case "term":
-			disk.hard.Term = new(s.number(value))
+			disk.hardState.Term = new(s.parseNumber(value))
 		case "commit":
-			disk.hard.Commit = new(s.number(value))
+			disk.hardState.Commit = new(s.parseNumber(value))
 		default:
 			term, data, _ := strings.Cut(w, ":")
 			index := uint64(disk.compacted.Index) + uint64(len(disk.entries)) + 1
-			disk.entries = append(disk.entries, &raftpb.Entry{Index: new(index), Term: new(s.number(term)), Data: []byte(data)})
+			disk.entries = append(disk.entries, &raftpb.Entry{Index: new(index), Term: new(s.parseNumber(term)), Data: []byte(data)})
 		}
 	}
 }
 
-func (s *scenario) command(d *datadriven.TestData) error {
+func (s *scenarioRunner) runCommand(d *datadriven.TestData) error {
 	switch d.Cmd {
 	case "run":
-		s.net.run()
+		s.net.runUntilIdle()
 	case "deliver":
 		s.net.deliver(s.messageFilter(d))
 	case "drop":
-		s.drop(s.messageFilter(d))
+		s.dropMessages(s.messageFilter(d))
 		if d.HasArg("quiet") {
 			s.net.trace.Reset()
 		}
 	case "inject":
-		s.inject(d)
+		s.injectMessage(d)
 	case "heal":
 		clear(s.net.isolated)
 	case "show":
-		s.show()
+		s.printStatus()
 	case "take", "sync", "cut", "crash", "restart":
-		for _, id := range s.replicas(d) {
-			s.lifecycle(d.Cmd, id)
+		for _, id := range s.replicaArgs(d) {
+			s.runReplicaCommand(d.Cmd, id)
 		}
 	default:
-		return s.request(d, s.net.core(s.replicas(d)[0]))
+		return s.callCore(d, s.net.core(s.replicaArgs(d)[0]))
 	}
 	return nil
 }
 
-func (s *scenario) lifecycle(cmd string, id ReplicaID) {
+func (s *scenarioRunner) runReplicaCommand(cmd string, id ReplicaID) {
 	switch cmd {
 	case "take":
 		s.net.handleEffects(id)
 	case "sync":
-		s.net.sync(id)
+		s.net.completeWrites(id)
 	case "cut":
 		s.net.isolated[id] = true
 	case "crash":
@@ -157,7 +157,7 @@ func (s *scenario) lifecycle(cmd string, id ReplicaID) {
 	}
 }
 
-func (s *scenario) request(d *datadriven.TestData, c *Core) error {
+func (s *scenarioRunner) callCore(d *datadriven.TestData, c *Core) error {
 	switch d.Cmd {
 	case "campaign":
 		return c.Campaign()
@@ -173,24 +173,24 @@ func (s *scenario) request(d *datadriven.TestData, c *Core) error {
 		}
 		return c.Propose(data)
 	case "read":
-		return c.ReadIndex(s.number(d.CmdArgs[1].Key))
+		return c.ReadIndex(s.parseNumber(d.CmdArgs[1].Key))
 	case "transfer":
-		return c.TransferLeader(s.replica(d, "to"))
+		return c.TransferLeader(s.replicaArg(d, "to"))
 	case "steer":
 		var target uint64
 		d.ScanArgs(s.t, "target", &target)
 		_, err := c.Steer(Target{ID: target, Voters: membersWithIDs(listArg(s.t, d, "want")), Learners: membersWithIDs(listArg(s.t, d, "want-learners"))})
 		return err
 	case "unreachable":
-		c.ReportUnreachable(s.replica(d, "peer"))
+		c.ReportUnreachable(s.replicaArg(d, "peer"))
 	default:
 		return fmt.Errorf("unknown command %q", d.Cmd)
 	}
 	return nil
 }
 
-// replicas returns the arguments that are bare numbers, as replica IDs.
-func (s *scenario) replicas(d *datadriven.TestData) (ids []ReplicaID) {
+// replicaArgs returns the arguments that are bare numbers, as replica IDs.
+func (s *scenarioRunner) replicaArgs(d *datadriven.TestData) (ids []ReplicaID) {
 	for _, arg := range d.CmdArgs {
 		if id, err := strconv.ParseUint(arg.Key, 10, 64); err == nil && len(arg.Vals) == 0 {
 			ids = append(ids, ReplicaID(id))
@@ -199,13 +199,13 @@ func (s *scenario) replicas(d *datadriven.TestData) (ids []ReplicaID) {
 	return ids
 }
 
-func (s *scenario) replica(d *datadriven.TestData, key string) ReplicaID {
+func (s *scenarioRunner) replicaArg(d *datadriven.TestData, key string) ReplicaID {
 	var id uint64
 	d.ScanArgs(s.t, key, &id)
 	return ReplicaID(id)
 }
 
-func (s *scenario) messageFilter(d *datadriven.TestData) func(*raftpb.Message) bool {
+func (s *scenarioRunner) messageFilter(d *datadriven.TestData) func(*raftpb.Message) bool {
 	var to uint64
 	var kind string
 	d.MaybeScanArgs(s.t, "to", &to)
@@ -215,7 +215,7 @@ func (s *scenario) messageFilter(d *datadriven.TestData) func(*raftpb.Message) b
 	}
 }
 
-func (s *scenario) inject(d *datadriven.TestData) {
+func (s *scenarioRunner) injectMessage(d *datadriven.TestData) {
 	kind := raftpb.MessageType(raftpb.MessageType_value["Msg"+d.CmdArgs[0].Key])
 	var m messageFields
 	m.kind = kind
@@ -228,11 +228,11 @@ func (s *scenario) inject(d *datadriven.TestData) {
 	s.net.queue = append(s.net.queue, newMessage(m))
 }
 
-func (s *scenario) drop(gone func(*raftpb.Message) bool) {
+func (s *scenarioRunner) dropMessages(gone func(*raftpb.Message) bool) {
 	var kept []*raftpb.Message
 	for _, m := range s.net.queue {
 		if gone(m) {
-			s.net.tracef("%s  (lost)", describe(m))
+			s.net.tracef("%s  (lost)", describeMessage(m))
 		} else {
 			kept = append(kept, m)
 		}
@@ -240,7 +240,7 @@ func (s *scenario) drop(gone func(*raftpb.Message) bool) {
 	s.net.queue = kept
 }
 
-func (s *scenario) show() {
+func (s *scenarioRunner) printStatus() {
 	for _, id := range s.net.ids() {
 		node := s.net.nodes[id]
 		if node.core == nil {
@@ -252,7 +252,7 @@ func (s *scenario) show() {
 	}
 }
 
-func (s *scenario) number(text string) uint64 {
+func (s *scenarioRunner) parseNumber(text string) uint64 {
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
 		s.t.Fatal(err)

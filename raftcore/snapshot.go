@@ -8,9 +8,9 @@ import (
 
 // FromInstallSnapshot builds the MsgSnap for the snapshot that the chunk req belongs to. It
 // validates the message as Step will, except that the data need not be staged yet. Any error is
-// ErrQuarantine or a *Refusal, and has been counted. The snapshot may be older than this replica's
-// term or log, in which case Step responds without needing the data.
-func (c *rpcAdapter) FromInstallSnapshot(from NodeID, req *raftv1.InstallSnapshotRequest) (*raftpb.Message, error) {
+// ErrQuarantine or a *RejectionError, and has been counted. The snapshot may be older than this
+// replica's term or log, in which case Step responds without needing the data.
+func (c *paperRPCAdapter) FromInstallSnapshot(from NodeID, req *raftv1.InstallSnapshotRequest) (*raftpb.Message, error) {
 	if c.quarantined {
 		c.cfg.Counters.Refuse(ReasonQuarantine)
 		return nil, ErrQuarantine
@@ -22,16 +22,16 @@ func (c *rpcAdapter) FromInstallSnapshot(from NodeID, req *raftv1.InstallSnapsho
 	}}
 	if r := c.validateInstallSnapshot(from, req.GetLeaderId(), m); r != reasonNone {
 		c.cfg.Counters.Refuse(r)
-		return nil, refuse(r)
+		return nil, rejectionFor(r)
 	}
 	return m, nil
 }
 
-func (c *rpcAdapter) validateInstallSnapshot(from NodeID, leader uint64, m *raftpb.Message) Reason {
+func (c *paperRPCAdapter) validateInstallSnapshot(from NodeID, leader uint64, m *raftpb.Message) Reason {
 	if leader != m.GetFrom() {
 		return ReasonLeaderID
 	}
-	st := c.rn.BasicStatus()
+	st := c.rawNode.BasicStatus()
 	if r := c.validator.validateSender(from, m); r != reasonNone {
 		return r
 	}
@@ -46,12 +46,12 @@ func (c *rpcAdapter) validateInstallSnapshot(from NodeID, leader uint64, m *raft
 
 // NeedsSnapshot reports whether Step may replace the log with the snapshot in m. It returns false
 // if m is from an older term or the snapshot's index is already committed here.
-func (c *rpcAdapter) NeedsSnapshot(m *raftpb.Message) bool {
-	st := c.rn.BasicStatus()
+func (c *paperRPCAdapter) NeedsSnapshot(m *raftpb.Message) bool {
+	st := c.rawNode.BasicStatus()
 	return m.GetTerm() >= st.GetTerm() && m.GetSnapshot().GetMetadata().GetIndex() > st.GetCommit()
 }
 
-// InstallSnapshotAnswer builds the RPC response for the snapshot message m from etcd/raft's
+// ToInstallSnapshotResponse builds the RPC response for the snapshot message m from etcd/raft's
 // response resp. If resp is nil, it responds with term, this replica's current term. The caller
 // fills in the header.
 func InstallSnapshotAnswer(m, resp *raftpb.Message, term uint64) *raftv1.InstallSnapshotResponse {
@@ -63,8 +63,8 @@ func InstallSnapshotAnswer(m, resp *raftpb.Message, term uint64) *raftv1.Install
 	return &raftv1.InstallSnapshotResponse{Term: resp.GetTerm(), Success: has, MatchIndex: resp.GetIndex()}
 }
 
-// FromInstalled converts a successful InstallSnapshot response to the MsgAppResp that the leader's
-// etcd/raft is waiting for.
+// FromInstallSnapshotResponse converts a successful InstallSnapshot response to the MsgAppResp that
+// the leader's etcd/raft is waiting for.
 func FromInstalled(from, to ReplicaID, a *raftv1.InstallSnapshotResponse) *raftpb.Message {
 	return newMessage(messageFields{kind: raftpb.MsgAppResp, from: uint64(from), to: uint64(to), term: a.GetTerm(), index: a.GetMatchIndex()})
 }

@@ -35,11 +35,11 @@ type Status struct {
 }
 
 // Status returns the replica's current status. It does not allocate.
-func (o *observer) Status() Status {
-	st := o.rn.BasicStatus()
+func (o *statusObserver) Status() Status {
+	st := o.rawNode.BasicStatus()
 	return Status{
 		Term: st.GetTerm(), Vote: st.GetVote(), Leader: ReplicaID(st.Lead), Role: roleOf(st.RaftState),
-		Commit: Index(st.GetCommit()), Applied: Index(st.Applied), Last: o.emittedLast, Quarantined: o.quarantined,
+		Commit: Index(st.GetCommit()), Applied: Index(st.Applied), Last: o.emittedLastIndex, Quarantined: o.quarantined,
 	}
 }
 
@@ -65,20 +65,20 @@ type Progress struct {
 	Active  bool // the member responded within the last election timeout
 }
 
-// CaughtUp reports whether the member is active and lags commit by no more than normal in-flight
-// traffic (lagEntriesMax).
+// CaughtUp reports whether the member is active and at most caughtUpLagEntriesMax entries behind
+// commit.
 func (p *Progress) CaughtUp(commit Index) bool { return p.caughtUp(commit) }
 
 // Progress returns the progress of all members, including the leader, in ascending ID order. It
 // returns nil on a non-leader.
-func (o *observer) Progress() []Progress { return o.AppendProgress(nil) }
+func (o *statusObserver) Progress() []Progress { return o.AppendProgress(nil) }
 
 // AppendProgress is like Progress but appends to all.
-func (o *observer) AppendProgress(all []Progress) []Progress {
+func (o *statusObserver) AppendProgress(all []Progress) []Progress {
 	if o.requireLeader() != nil {
 		return all
 	}
-	o.rn.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
+	o.rawNode.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
 		r := ReplicaID(id)
 		all = append(all, Progress{r, o.members[r], Index(p.Match), kind == raft.ProgressTypePeer, p.RecentActive || o.recentlyActive(r)})
 	})
@@ -87,33 +87,33 @@ func (o *observer) AppendProgress(all []Progress) []Progress {
 
 // recordContact records that the leader received a message from a member. On a non-leader it clears
 // all records.
-func (o *observer) recordContact(from ReplicaID) {
-	if o.rn.BasicStatus().RaftState != raft.StateLeader {
-		clear(o.lastContact)
+func (o *statusObserver) recordContact(from ReplicaID) {
+	if o.rawNode.BasicStatus().RaftState != raft.StateLeader {
+		clear(o.lastContactTick)
 		return
 	}
-	if o.lastContact == nil {
-		o.lastContact = make(map[ReplicaID]int)
+	if o.lastContactTick == nil {
+		o.lastContactTick = make(map[ReplicaID]int)
 	}
-	o.lastContact[from] = o.ticks
+	o.lastContactTick[from] = o.ticks
 }
 
 // recentlyActive reports whether a message from r arrived within the last election timeout.
 // etcd/raft's RecentActive flag is not enough: CheckQuorum clears it for all members once per
 // election timeout, which would block leadership transfers and promotions until the next heartbeat
 // response.
-func (o *observer) recentlyActive(r ReplicaID) bool {
-	at, ok := o.lastContact[r]
+func (o *statusObserver) recentlyActive(r ReplicaID) bool {
+	at, ok := o.lastContactTick[r]
 	return ok && o.ticks-at < o.cfg.ElectionTicks
 }
 
 // FsyncedReplicas returns the number of voters known to have entry i on disk, or 0 on a non-leader.
-func (o *observer) FsyncedReplicas(i Index) int {
+func (o *statusObserver) FsyncedReplicas(i Index) int {
 	if o.requireLeader() != nil {
 		return 0
 	}
 	n := 0
-	o.rn.WithProgress(func(_ uint64, kind raft.ProgressType, p tracker.Progress) {
+	o.rawNode.WithProgress(func(_ uint64, kind raft.ProgressType, p tracker.Progress) {
 		if kind == raft.ProgressTypePeer && Index(p.Match) >= i {
 			n++
 		}
@@ -124,20 +124,21 @@ func (o *observer) FsyncedReplicas(i Index) int {
 // Successor returns the best target for a leadership transfer, or 0 if there is none. Among the
 // active, caught-up voters it picks the highest match index, then the lowest ID. It skips nodes for
 // which leaving, which may be nil, returns true.
-func (o *observer) Successor(leaving func(NodeID) bool) ReplicaID {
+func (o *statusObserver) Successor(leaving func(NodeID) bool) ReplicaID {
 	if o.requireLeader() != nil {
 		return noReplica
 	}
-	voters := o.conf.GetVoters()
+	voters := o.confState.GetVoters()
 	if leaving != nil {
 		voters = slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { return leaving(o.members[ReplicaID(id)]) })
 	}
-	now := o.membership.situation()
+	now := o.membership.leaderView()
 	return now.bestSuccessor(voters)
 }
 
-// onlyVoter returns a slice holding just r if r is in the incoming voter set, and nil otherwise.
-func onlyVoter(conf *raftpb.ConfState, r ReplicaID) []uint64 {
+// filterIfVoter returns a slice holding just r if r is in the incoming voter set, and nil
+// otherwise.
+func filterIfVoter(conf *raftpb.ConfState, r ReplicaID) []uint64 {
 	if !slices.Contains(conf.GetVoters(), uint64(r)) {
 		return nil
 	}

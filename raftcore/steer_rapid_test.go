@@ -18,11 +18,11 @@ import (
 type reconfigSim struct {
 	*testNetwork
 	target           Target
-	nodeTargets      map[ReplicaID]Target // the target in each node's metadata, possibly stale
-	completedMembers []ReplicaID          // members of the last completed target
-	deleted          map[ReplicaID]bool   // permanently deleted replicas
+	nodeTargets      map[ReplicaID]Target // desired membership as each node sees it; may be stale
+	completedMembers []ReplicaID          // members when the last membership change completed
+	deletedReplicas  map[ReplicaID]bool   // permanently deleted replicas
 	lastReplicaID    ReplicaID            // highest replica ID assigned so far
-	delayed          []*raftpb.Message
+	delayedMessages  []*raftpb.Message
 	staleNodes       map[ReplicaID]bool   // nodes whose metadata is not advancing
 	leaders          map[uint64]ReplicaID // the leader of each term
 	appliedEntries   map[Index]string     // the entry applied at each index, on any replica
@@ -32,20 +32,22 @@ type reconfigSim struct {
 
 func newReconfigSim(t rapid.TB) *reconfigSim {
 	m := &reconfigSim{
-		testNetwork: newTestNetwork(t, 3), nodeTargets: map[ReplicaID]Target{}, completedMembers: []ReplicaID{1, 2, 3}, deleted: map[ReplicaID]bool{},
+		testNetwork: newTestNetwork(t, 3), nodeTargets: map[ReplicaID]Target{}, completedMembers: []ReplicaID{1, 2, 3}, deletedReplicas: map[ReplicaID]bool{},
 		lastReplicaID: 3, leaders: map[uint64]ReplicaID{}, appliedEntries: map[Index]string{}, staleNodes: map[ReplicaID]bool{}, checkedUpTo: map[ReplicaID]Index{},
 	}
 	m.configure = func(c *Config) {
 		c.Staged = func(Position) bool { return true }
-		c.Vouch = func(r ReplicaID, n NodeID) bool { return !m.deleted[r] && NodeID(r) == n && r <= m.lastReplicaID }
+		c.Vouch = func(r ReplicaID, n NodeID) bool {
+			return !m.deletedReplicas[r] && NodeID(r) == n && r <= m.lastReplicaID
+		}
 	}
 	m.elect(1)
 	m.target = Target{ID: 1, Voters: membersWithIDs([]uint64{1, 2, 3})}
 	return m
 }
 
-// retarget picks a random new target from existing and new replicas.
-func (m *reconfigSim) retarget(t *rapid.T) {
+// pickRandomTarget picks a random new target (desired) membership from existing and new replicas.
+func (m *reconfigSim) pickRandomTarget(t *rapid.T) {
 	if m.lastReplicaID > 40 {
 		return
 	}
@@ -75,14 +77,15 @@ func (m *reconfigSim) retarget(t *rapid.T) {
 	m.target = want
 	for _, r := range want.members() {
 		if m.nodes[r] == nil {
-			m.join(r)
+			m.startEmptyReplica(r)
 		}
 	}
 	m.tracef("target %d: %v and %v", want.ID, slices.Sorted(maps.Keys(want.Voters)), slices.Sorted(maps.Keys(want.Learners)))
 }
 
-// steer calls Steer on every leader, with the target in its own node's metadata.
-func (m *reconfigSim) steer() {
+// stepLeadersToTarget makes every leader take one step towards the target membership that its own
+// node knows, which may be stale.
+func (m *reconfigSim) stepLeadersToTarget() {
 	for _, id := range m.ids() {
 		c := m.core(id)
 		if c == nil || c.Status().Role != Leader {
@@ -110,14 +113,14 @@ func (m *reconfigSim) checkPromoted(c *Core, members []Progress, change *raftpb.
 			continue
 		}
 		i := slices.IndexFunc(members, func(p Progress) bool { return p.Replica == ReplicaID(one.GetNodeId()) })
-		if i < 0 || members[i].Match == 0 || members[i].Match+lagEntriesMax < c.Status().Commit {
+		if i < 0 || members[i].Match == 0 || members[i].Match+caughtUpLagEntriesMax < c.Status().Commit {
 			m.t.Fatalf("%d is made a voter with %+v\n%s", one.GetNodeId(), members, m.trace.String())
 		}
 	}
 }
 
-// completeTarget acts as the controller: once the leader has reached the newest target, it deletes
-// the replicas outside it.
+// completeTarget acts as the controller: once the leader has reached the newest target membership,
+// it deletes the replicas that are no longer members.
 func (m *reconfigSim) completeTarget() {
 	for _, id := range m.ids() {
 		c := m.core(id)
@@ -126,8 +129,8 @@ func (m *reconfigSim) completeTarget() {
 		}
 		m.completedMembers = m.target.members()
 		for _, r := range m.ids() {
-			if !m.target.has(r) {
-				m.deleted[r] = true
+			if !m.target.hasReplica(r) {
+				m.deletedReplicas[r] = true
 				delete(m.nodes, r)
 				m.tracef("%d is deleted", r)
 			}
@@ -145,11 +148,11 @@ func (m *reconfigSim) step(draw func() int) {
 			c.Tick()
 		}
 	}
-	m.steer()
+	m.stepLeadersToTarget()
 	for range 4 {
 		for _, id := range m.ids() {
 			m.handleEffects(id)
-			m.sync(id)
+			m.completeWrites(id)
 		}
 		m.queue = slices.DeleteFunc(m.queue, func(msg *raftpb.Message) bool {
 			switch draw() {
@@ -158,20 +161,20 @@ func (m *reconfigSim) step(draw func() int) {
 				return true
 			case 1:
 				if msg.GetType() != raftpb.MsgSnap {
-					m.delayed = append(m.delayed, msg)
+					m.delayedMessages = append(m.delayedMessages, msg)
 					return true
 				}
 			}
 			return false
 		})
 		m.deliver(func(*raftpb.Message) bool { return true })
-		m.check()
+		m.checkInvariants()
 	}
 }
 
-// check verifies that all replicas applied the same entries and that each term has at most one
-// leader.
-func (m *reconfigSim) check() {
+// checkInvariants verifies that all replicas applied the same entries and that each term has at
+// most one leader.
+func (m *reconfigSim) checkInvariants() {
 	for _, id := range m.ids() {
 		node := m.nodes[id]
 		if node.core == nil {
@@ -193,14 +196,14 @@ func (m *reconfigSim) check() {
 		}
 		m.checkedUpTo[id] = node.applied
 	}
-	m.checkConfs()
+	m.checkMembershipHistory()
 }
 
-// checkConfs verifies that voters change only through a joint configuration, that joint
+// checkMembershipHistory verifies that voters change only through a joint configuration, that joint
 // configurations never follow each other, and that deleted replicas never return.
-func (m *reconfigSim) checkConfs() {
-	for i := 1; i < len(m.confs); i++ {
-		before, now := m.confs[i-1].conf, m.confs[i].conf
+func (m *reconfigSim) checkMembershipHistory() {
+	for i := 1; i < len(m.membershipHistory); i++ {
+		before, now := m.membershipHistory[i-1].conf, m.membershipHistory[i].conf
 		if isJoint(before) && isJoint(now) {
 			m.t.Fatalf("joint upon joint: %v, then %v", before, now)
 		}
@@ -208,16 +211,16 @@ func (m *reconfigSim) checkConfs() {
 			m.t.Fatalf("voters changed without a joint configuration: %v, then %v", before, now)
 		}
 	}
-	now := m.confs[len(m.confs)-1]
+	now := m.membershipHistory[len(m.membershipHistory)-1]
 	for r := range now.members {
-		if m.deleted[r] {
+		if m.deletedReplicas[r] {
 			m.t.Fatalf("%d was deleted and is a member again: %v\n%s", r, now.conf, m.trace.String())
 		}
 	}
 }
 
-// propagateTarget gives the newest target to each node that is not stale and for which draw returns
-// 0.
+// propagateTarget simulates metadata replication. A node learns the newest target membership if
+// draw returns 0 for it, unless it is in staleNodes.
 func (m *reconfigSim) propagateTarget(draw func() int) {
 	for _, id := range m.ids() {
 		if m.nodeTargets[id].ID < m.target.ID && !m.staleNodes[id] && draw() == 0 {
@@ -229,7 +232,7 @@ func (m *reconfigSim) propagateTarget(draw func() int) {
 func (m *reconfigSim) actions() map[string]func(*rapid.T) {
 	anyReplica := func(t *rapid.T) ReplicaID { return rapid.SampledFrom(m.ids()).Draw(t, "who") }
 	return map[string]func(*rapid.T){
-		"retarget": m.retarget,
+		"retarget": m.pickRandomTarget,
 		"time passes": func(t *rapid.T) {
 			source := mathrand.New(mathrand.NewPCG(rapid.Uint64().Draw(t, "luck"), 0))
 			loss := rapid.SampledFrom([]int{5, 30, 1 << 30}).Draw(t, "loss")
@@ -255,10 +258,10 @@ func (m *reconfigSim) actions() map[string]func(*rapid.T) {
 		"cut":  func(t *rapid.T) { m.isolated[anyReplica(t)] = true },
 		"heal": func(*rapid.T) { clear(m.isolated) },
 		"old messages come": func(*rapid.T) {
-			m.queue, m.delayed = append(m.queue, m.delayed...), nil
+			m.queue, m.delayedMessages = append(m.queue, m.delayedMessages...), nil
 		},
 		"propose": func(t *rapid.T) {
-			entries := make([][]byte, rapid.SampledFrom([]int{1, 3, 2 * lagEntriesMax}).Draw(t, "entries"))
+			entries := make([][]byte, rapid.SampledFrom([]int{1, 3, 2 * caughtUpLagEntriesMax}).Draw(t, "entries"))
 			for i := range entries {
 				entries[i] = []byte("x")
 			}
@@ -281,13 +284,13 @@ func (m *reconfigSim) actions() map[string]func(*rapid.T) {
 	}
 }
 
-// converge stops all faults and requires the group to complete the newest target within ticksMax
-// ticks.
+// converge stops all faults and requires the group to reach the newest target membership within
+// ticksMax ticks.
 func (m *reconfigSim) converge() {
 	const ticksMax = 600
 	clear(m.isolated)
 	clear(m.staleNodes)
-	m.queue, m.delayed = append(m.queue, m.delayed...), nil
+	m.queue, m.delayedMessages = append(m.queue, m.delayedMessages...), nil
 	for _, id := range m.ids() {
 		if m.core(id) == nil {
 			m.start(id)
@@ -301,10 +304,10 @@ func (m *reconfigSim) converge() {
 			return
 		}
 	}
-	m.t.Fatalf("after %d quiet ticks the group has %v, wanted is %+v\n%s", ticksMax, m.confs[len(m.confs)-1].conf, m.target, m.trace.String())
+	m.t.Fatalf("after %d quiet ticks the group has %v, wanted is %+v\n%s", ticksMax, m.membershipHistory[len(m.membershipHistory)-1].conf, m.target, m.trace.String())
 }
 
-func TestSteerReachesTargetDespiteFaults(t *testing.T) {
+func TestMembershipConvergesDespiteFaults(t *testing.T) {
 	real := rand.Reader
 	t.Cleanup(func() { rand.Reader = real })
 	moves, changes := 0, 0
@@ -315,40 +318,41 @@ func TestSteerReachesTargetDespiteFaults(t *testing.T) {
 		m := newReconfigSim(t)
 		t.Repeat(m.actions())
 		m.converge()
-		m.check()
-		moves, changes = moves+m.targetsCompleted, changes+len(m.confs)-1
+		m.checkInvariants()
+		moves, changes = moves+m.targetsCompleted, changes+len(m.membershipHistory)-1
 	})
 	if t.Logf("%d targets settled, %d membership changes applied", moves, changes); moves < 10 || changes < 10 {
 		t.Errorf("%d targets settled in %d changes: the test did not happen", moves, changes)
 	}
 }
 
-// moveTo moves the group to a target without injecting faults.
+// moveTo changes the group's membership to want without injecting faults.
 func (m *reconfigSim) moveTo(t *testing.T, want Target) {
 	t.Helper()
 	for _, r := range want.members() {
 		if m.lastReplicaID = max(m.lastReplicaID, r); m.nodes[r] == nil {
-			m.join(r)
+			m.startEmptyReplica(r)
 		}
 	}
 	m.target = want
 	m.converge()
 }
 
-func TestSteerIgnoresStaleTarget(t *testing.T) {
+func TestLeaderIgnoresStaleTargetMembership(t *testing.T) {
 	fixedElectionTimeouts(t)
 	m := newReconfigSim(t)
 	first := Target{ID: 2, Voters: membersWithIDs([]uint64{1, 2, 4})}
 	m.moveTo(t, Target{ID: 3, Voters: membersWithIDs([]uint64{2, 3, 5})})
 	asked := 0
-	// 5 joined by snapshot; each must keep the target ID across a restart.
+	// Every replica must remember the ID of the newest target membership across a restart,
+	// including replica 5, which joined by snapshot.
 	for _, r := range []ReplicaID{5, 3, 2} {
 		m.crash(r)
 		m.start(r)
 		if err := m.core(r).Campaign(); err != nil {
 			t.Fatal(err)
 		}
-		m.run()
+		m.runUntilIdle()
 		for range 15 { // any other leader steps down after an election timeout
 			m.step(func() int { return -1 })
 		}

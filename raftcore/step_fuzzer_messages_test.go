@@ -16,29 +16,29 @@ var fuzzMessageTypes = []raftpb.MessageType{
 // hugeData exceeds the size limit of one message. All oversized entries share it.
 var hugeData = make([]byte, appendBytesMax+1)
 
-func (h *stepFuzzer) message() *raftpb.Message {
+func (h *stepFuzzer) randomMessage() *raftpb.Message {
 	st := h.core().Status()
-	s := messageFields{kind: fuzzMessageTypes[int(h.byte())%len(fuzzMessageTypes)], from: 2 + uint64(h.byte()%3), to: 1, term: st.Term + uint64(h.byte()%8)/6}
-	if h.rarely() {
-		s.kind = raftpb.MessageType(h.byte() % 25)
+	s := messageFields{kind: fuzzMessageTypes[int(h.nextByte())%len(fuzzMessageTypes)], from: 2 + uint64(h.nextByte()%3), to: 1, term: st.Term + uint64(h.nextByte()%8)/6}
+	if h.drawRareEvent() {
+		s.kind = raftpb.MessageType(h.nextByte() % 25)
 	}
-	if h.rarely() {
-		s.from, s.to = h.number(st), h.number(st)
+	if h.drawRareEvent() {
+		s.from, s.to = h.randomIndexOrTerm(st), h.randomIndexOrTerm(st)
 	}
-	if h.rarely() {
-		s.term = h.number(st)
+	if h.drawRareEvent() {
+		s.term = h.randomIndexOrTerm(st)
 	}
-	s.index, s.commit, s.rejectHint = h.number(st), h.number(st), h.number(st)
-	s.reject = h.byte()%3 == 1
-	if s.logTerm = h.number(st); h.byte()%4 != 1 {
+	s.index, s.commit, s.rejectHint = h.randomIndexOrTerm(st), h.randomIndexOrTerm(st), h.randomIndexOrTerm(st)
+	s.reject = h.nextByte()%3 == 1
+	if s.logTerm = h.randomIndexOrTerm(st); h.nextByte()%4 != 1 {
 		if own, err := h.net.nodes[1].log.Term(s.index); err == nil {
 			s.logTerm = own
 		}
 	}
-	if s.kind == raftpb.MsgHeartbeat && h.byte()%32 != 1 {
+	if s.kind == raftpb.MsgHeartbeat && h.nextByte()%32 != 1 {
 		s.commit = min(s.commit, uint64(st.Last)) // otherwise every run would end in quarantine
 	}
-	if isVote(s.kind) && h.byte()%4 != 1 {
+	if isVote(s.kind) && h.nextByte()%4 != 1 {
 		h.setCommitted(&s, st)
 	}
 	m := newMessage(s)
@@ -50,7 +50,7 @@ func (h *stepFuzzer) message() *raftpb.Message {
 // or to zero.
 func (h *stepFuzzer) setCommitted(s *messageFields, st Status) {
 	s.commit, s.rejectHint = 0, 0
-	if n := h.byte() % 8; n > 1 {
+	if n := h.nextByte() % 8; n > 1 {
 		s.commit = uint64(st.Commit) + uint64(n)/2
 		if own, err := h.net.nodes[1].log.Term(s.commit); err == nil {
 			s.rejectHint = own
@@ -61,23 +61,23 @@ func (h *stepFuzzer) setCommitted(s *messageFields, st Status) {
 // fillPayload adds entries, a snapshot or a context to m, occasionally to a message type that must
 // not have them.
 func (h *stepFuzzer) fillPayload(m *raftpb.Message, st Status) {
-	odd := h.byte()
+	odd := h.nextByte()
 	if m.GetType() == raftpb.MsgApp || odd == 1 {
 		h.addEntries(m)
 	}
 	if m.GetType() == raftpb.MsgSnap || odd == 2 {
-		m.Snapshot = h.snapshot(st)
+		m.Snapshot = h.randomSnapshot(st)
 	}
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp:
-		switch n := h.byte(); n % 4 {
+		switch n := h.nextByte(); n % 4 {
 		case 0, 1:
 			m.Context = []byte{n / 4 % 4, 0, 0, 0, 0, 0, 0, 0}
 		case 2:
 			m.Context = make([]byte, n/4%20)
 		}
 	case raftpb.MsgVote:
-		if h.byte()%2 == 0 {
+		if h.nextByte()%2 == 0 {
 			m.Context = []byte(campaignTransferContext)
 		}
 	}
@@ -85,20 +85,21 @@ func (h *stepFuzzer) fillPayload(m *raftpb.Message, st Status) {
 	case 3:
 		m.Context = []byte(campaignTransferContext)
 	case 4:
-		m.Context = []byte(campaignTransferContext + "12345678")[:h.byte()%25]
+		m.Context = []byte(campaignTransferContext + "12345678")[:h.nextByte()%25]
 	case 5:
-		m.Vote = new(h.number(st))
+		m.Vote = new(h.randomIndexOrTerm(st))
 	case 6:
 		m.Responses = []*raftpb.Message{newMessage(messageFields{kind: raftpb.MsgAppResp, from: 2, to: 1, term: st.Term})}
 	}
 }
 
-// number returns a value near the replica's indexes and term, near a limit, or a small one.
-func (h *stepFuzzer) number(st Status) uint64 {
+// randomIndexOrTerm returns a value near the replica's indexes and term, near a limit, or a small
+// one.
+func (h *stepFuzzer) randomIndexOrTerm(st Status) uint64 {
 	last := uint64(st.Last)
 	near := [...]uint64{0, 1, last, last, last - 1, last + 1, last + 2, uint64(st.Commit), uint64(st.Commit) + 1, uint64(st.Applied), st.Term}
 	far := [...]uint64{maxUint64, maxUint64 - 1, 1 << 63, indexMax, indexMax + 1, termMax, termMax + 1, st.Term + termJumpMax, st.Term + termJumpMax + 1}
-	switch pick := int(h.byte()); {
+	switch pick := int(h.nextByte()); {
 	case pick < 160:
 		return near[pick%len(near)]
 	case pick < 192:
@@ -110,44 +111,44 @@ func (h *stepFuzzer) number(st Status) uint64 {
 
 func (h *stepFuzzer) addEntries(m *raftpb.Message) {
 	term := max(m.GetLogTerm(), 1)
-	for i := range uint64(h.byte() % 5) {
-		if h.byte()%3 == 1 && term < m.GetTerm() {
+	for i := range uint64(h.nextByte() % 5) {
+		if h.nextByte()%3 == 1 && term < m.GetTerm() {
 			term++
 		}
 		e := &raftpb.Entry{Index: new(m.GetIndex() + 1 + i), Term: new(term), Data: []byte("x")}
-		switch h.byte() % 32 {
+		switch h.nextByte() % 32 {
 		case 1:
-			e.Index = new(uint64(h.byte()))
+			e.Index = new(uint64(h.nextByte()))
 		case 2:
-			e.Term = new(uint64(h.byte()))
+			e.Term = new(uint64(h.nextByte()))
 		case 3:
 			e = nil
 		case 4, 5:
-			e.Type, e.Data = raftpb.EntryConfChangeV2.Enum(), h.confChangeData()
+			e.Type, e.Data = raftpb.EntryConfChangeV2.Enum(), h.randomConfChangeData()
 		case 6:
-			e.Type, e.Data = raftpb.EntryConfChange.Enum(), []byte{h.byte(), h.byte(), h.byte(), h.byte()}
+			e.Type, e.Data = raftpb.EntryConfChange.Enum(), []byte{h.nextByte(), h.nextByte(), h.nextByte(), h.nextByte()}
 		case 7:
-			e.Type, e.Data = raftpb.EntryConfChangeV2.Enum(), []byte{h.byte(), h.byte(), h.byte(), h.byte()}
+			e.Type, e.Data = raftpb.EntryConfChangeV2.Enum(), []byte{h.nextByte(), h.nextByte(), h.nextByte(), h.nextByte()}
 		case 8:
-			e.Type = raftpb.EntryType(h.byte() % 5).Enum()
+			e.Type = raftpb.EntryType(h.nextByte() % 5).Enum()
 		case 9:
-			e.Data = hugeData[:min(len(hugeData), int(h.byte())<<13)]
+			e.Data = hugeData[:min(len(hugeData), int(h.nextByte())<<13)]
 		}
 		m.Entries = append(m.Entries, e)
 	}
 }
 
-// replicaID returns the ID of a member or a potential member, or a reserved ID.
-func (h *stepFuzzer) replicaID() uint64 {
+// randomReplicaID returns the ID of a member or a potential member, or a reserved ID.
+func (h *stepFuzzer) randomReplicaID() uint64 {
 	ids := [...]uint64{1, 2, 3, 4, 5, 6, 0, uint64(localAppendID), uint64(localApplyID)}
-	return ids[int(h.byte()%64)%len(ids)]
+	return ids[int(h.nextByte()%64)%len(ids)]
 }
 
-func (h *stepFuzzer) confChangeData() []byte {
-	change := &raftpb.ConfChangeV2{Transition: raftpb.ConfChangeTransition(h.byte() % 4).Enum()}
-	for range h.byte() % 4 {
+func (h *stepFuzzer) randomConfChangeData() []byte {
+	change := &raftpb.ConfChangeV2{Transition: raftpb.ConfChangeTransition(h.nextByte() % 4).Enum()}
+	for range h.nextByte() % 4 {
 		change.Changes = append(change.Changes, &raftpb.ConfChangeSingle{
-			Type: raftpb.ConfChangeType(h.byte() % 5).Enum(), NodeId: new(h.replicaID())})
+			Type: raftpb.ConfChangeType(h.nextByte() % 5).Enum(), NodeId: new(h.randomReplicaID())})
 	}
 	context, err := EncodeMembership(map[ReplicaID]NodeID{4: 4, 5: 5, 6: 6})
 	h.must(err)
@@ -157,15 +158,15 @@ func (h *stepFuzzer) confChangeData() []byte {
 	return data
 }
 
-func (h *stepFuzzer) snapshot(st Status) *raftpb.Snapshot {
+func (h *stepFuzzer) randomSnapshot(st Status) *raftpb.Snapshot {
 	ids := func() (ids []uint64) {
-		for range h.byte() % 4 {
-			ids = append(ids, h.replicaID())
+		for range h.nextByte() % 4 {
+			ids = append(ids, h.randomReplicaID())
 		}
 		return ids
 	}
-	conf := &raftpb.ConfState{Voters: []uint64{1, 2, 3}, AutoLeave: new(h.rarely())}
-	switch h.byte() % 4 {
+	conf := &raftpb.ConfState{Voters: []uint64{1, 2, 3}, AutoLeave: new(h.drawRareEvent())}
+	switch h.nextByte() % 4 {
 	case 1:
 		conf.Voters = ids()
 	case 2:
@@ -173,8 +174,8 @@ func (h *stepFuzzer) snapshot(st Status) *raftpb.Snapshot {
 	case 3:
 		conf.VotersOutgoing, conf.LearnersNext = ids(), ids()
 	}
-	s := &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(h.number(st)), Term: new(h.number(st)), ConfState: conf}}
-	switch h.byte() {
+	s := &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(h.randomIndexOrTerm(st)), Term: new(h.randomIndexOrTerm(st)), ConfState: conf}}
+	switch h.nextByte() {
 	case 1:
 		s.Data = []byte("x")
 	case 2:
@@ -185,24 +186,24 @@ func (h *stepFuzzer) snapshot(st Status) *raftpb.Snapshot {
 	return s
 }
 
-// header returns the RPC header that matches m or, rarely, nil.
-func (h *stepFuzzer) header(m *raftpb.Message) *raftv1.Header {
-	if h.rarely() {
+// randomHeader returns the RPC header that matches m or, rarely, nil.
+func (h *stepFuzzer) randomHeader(m *raftpb.Message) *raftv1.Header {
+	if h.drawRareEvent() {
 		return nil
 	}
 	return &raftv1.Header{GroupId: uint64(testGroup), FromReplica: m.GetFrom(), ToReplica: m.GetTo(), FromNode: m.GetFrom()}
 }
 
-// appendEntries generates an AppendEntries request.
-func (h *stepFuzzer) appendEntries() *raftv1.AppendEntriesRequest {
-	m := h.message()
+// randomAppendEntries generates an AppendEntries request.
+func (h *stepFuzzer) randomAppendEntries() *raftv1.AppendEntriesRequest {
+	m := h.randomMessage()
 	m.Entries = nil
 	h.addEntries(m)
 	req := &raftv1.AppendEntriesRequest{
-		Header: h.header(m), Term: m.GetTerm(), LeaderId: m.GetFrom(), PrevLogIndex: m.GetIndex(), PrevLogTerm: m.GetLogTerm(), LeaderCommit: m.GetCommit(),
+		Header: h.randomHeader(m), Term: m.GetTerm(), LeaderId: m.GetFrom(), PrevLogIndex: m.GetIndex(), PrevLogTerm: m.GetLogTerm(), LeaderCommit: m.GetCommit(),
 	}
-	if h.rarely() {
-		req.LeaderId = h.replicaID()
+	if h.drawRareEvent() {
+		req.LeaderId = h.randomReplicaID()
 	}
 	for _, e := range m.GetEntries() {
 		if e == nil {
@@ -210,7 +211,7 @@ func (h *stepFuzzer) appendEntries() *raftv1.AppendEntriesRequest {
 			continue
 		}
 		own := &raftv1.LogEntry{Term: e.GetTerm(), Index: e.GetIndex(), Data: e.GetData(), Type: raftv1.EntryType(e.GetType())}
-		if h.byte()%2 == 0 {
+		if h.nextByte()%2 == 0 {
 			own.Index = 0
 		}
 		req.Entries = append(req.Entries, own)
@@ -218,19 +219,19 @@ func (h *stepFuzzer) appendEntries() *raftv1.AppendEntriesRequest {
 	return req
 }
 
-// requestVote generates a RequestVote request for a vote or a pre-vote.
-func (h *stepFuzzer) requestVote() *raftv1.RequestVoteRequest {
-	m := h.message()
+// randomRequestVote generates a RequestVote request for a vote or a pre-vote.
+func (h *stepFuzzer) randomRequestVote() *raftv1.RequestVoteRequest {
+	m := h.randomMessage()
 	req := &raftv1.RequestVoteRequest{
-		Header: h.header(m), Term: m.GetTerm(), CandidateId: m.GetFrom(), LastLogIndex: m.GetIndex(), LastLogTerm: m.GetLogTerm(),
-		PreVote: h.byte()%3 == 1, LeadershipTransfer: h.byte()%3 == 1,
+		Header: h.randomHeader(m), Term: m.GetTerm(), CandidateId: m.GetFrom(), LastLogIndex: m.GetIndex(), LastLogTerm: m.GetLogTerm(),
+		PreVote: h.nextByte()%3 == 1, LeadershipTransfer: h.nextByte()%3 == 1,
 	}
-	if s := (messageFields{}); h.byte()%2 == 0 {
+	if s := (messageFields{}); h.nextByte()%2 == 0 {
 		h.setCommitted(&s, h.core().Status())
 		req.CommitIndex, req.CommitTerm = s.commit, s.rejectHint
 	}
-	if h.rarely() {
-		req.CandidateId = h.replicaID()
+	if h.drawRareEvent() {
+		req.CandidateId = h.randomReplicaID()
 	}
 	return req
 }

@@ -14,25 +14,25 @@ import (
 )
 
 // stepFuzzer drives one replica with peer messages and local actions chosen by the bytes of a fuzz
-// input, the program. Most fields are close to the replica's own values, because distant ones would
-// fail the first validation check.
+// input. Most message fields are close to the replica's own term and indexes, because distant
+// values would fail the first validation check.
 type stepFuzzer struct {
-	t       testing.TB
-	net     *testNetwork
-	program []byte
+	t         testing.TB
+	net       *testNetwork
+	fuzzInput []byte
 	// checkpoints holds the past states of the state machine. A restart resumes from the latest one
 	// that the durable commit index covers.
-	checkpoints []checkpoint
+	checkpoints []appliedCheckpoint
 	// votes maps each term to the candidate that was granted the vote. It survives restarts.
 	votes map[uint64]uint64
-	// sent holds the messages that the replica has sent since the slice was last cleared.
-	sent []*raftpb.Message
-	// These counters measure what the program has exercised.
-	stepped, termsLed, reconfigured, restored, restarted, rpcResponses int
-	refusals                                                           [reasonCount]int
+	// sentMessages holds the messages that the replica has sent since the slice was last cleared.
+	sentMessages []*raftpb.Message
+	// These counters record how often the fuzz input triggered each kind of event.
+	messagesStepped, termsLed, confChangesApplied, snapshotsInstalled, restarts, rpcResponses int
+	refusals                                                                                  [reasonCount]int
 }
 
-type checkpoint struct {
+type appliedCheckpoint struct {
 	applied Index
 	conf    *raftpb.ConfState
 }
@@ -54,13 +54,13 @@ var (
 )
 
 func newStepFuzzer(t testing.TB, program []byte) *stepFuzzer {
-	h := &stepFuzzer{t: t, net: newTestNetwork(t, 3), program: program, votes: map[uint64]uint64{}}
-	birth, conf := initialLogs[int(h.byte())%len(initialLogs)], initialConfs[int(h.byte())%len(initialConfs)]
+	h := &stepFuzzer{t: t, net: newTestNetwork(t, 3), fuzzInput: program, votes: map[uint64]uint64{}}
+	birth, conf := initialLogs[int(h.nextByte())%len(initialLogs)], initialConfs[int(h.nextByte())%len(initialConfs)]
 	node := h.net.nodes[1]
 	node.disk.compacted, node.applied = birth.cut, birth.cut.Index
-	node.disk.hard = &raftpb.HardState{Term: new(birth.term), Vote: new(uint64(0)), Commit: new(uint64(birth.cut.Index))}
+	node.disk.hardState = &raftpb.HardState{Term: new(birth.term), Vote: new(uint64(0)), Commit: new(uint64(birth.cut.Index))}
 	node.disk.conf = raftpb.EnsureConfState(conf)
-	h.checkpoints = []checkpoint{{birth.cut.Index, node.disk.conf}}
+	h.checkpoints = []appliedCheckpoint{{birth.cut.Index, node.disk.conf}}
 	h.net.configure = func(c *Config) {
 		c.Members = membersOf(node.disk.conf)
 		c.EntryBytesMax = 1 << 10
@@ -68,7 +68,7 @@ func newStepFuzzer(t testing.TB, program []byte) *stepFuzzer {
 		c.Vouch = func(r ReplicaID, n NodeID) bool { return r == 4 && n == 4 }
 	}
 	h.net.start(1)
-	switch h.byte() % 4 {
+	switch h.nextByte() % 4 {
 	case 1:
 		h.must(h.core().Campaign())
 	case 2, 3:
@@ -88,25 +88,25 @@ func membersOf(conf *raftpb.ConfState) map[ReplicaID]NodeID {
 	return members
 }
 
-func (h *stepFuzzer) byte() byte {
-	if len(h.program) == 0 {
+func (h *stepFuzzer) nextByte() byte {
+	if len(h.fuzzInput) == 0 {
 		return 0
 	}
-	b := h.program[0]
-	h.program = h.program[1:]
+	b := h.fuzzInput[0]
+	h.fuzzInput = h.fuzzInput[1:]
 	return b
 }
 
-func (h *stepFuzzer) rarely() bool { return h.byte() == 1 }
+func (h *stepFuzzer) drawRareEvent() bool { return h.nextByte() == 1 }
 
 func (h *stepFuzzer) run() {
-	for len(h.program) > 0 && !h.core().Status().Quarantined {
-		before, conf, restarted := h.core().Status(), h.core().ConfState(), h.restarted
+	for len(h.fuzzInput) > 0 && !h.core().Status().Quarantined {
+		before, conf, restarted := h.core().Status(), h.core().ConfState(), h.restarts
 		h.randomAction()
 		if h.core().ConfState() != conf {
-			h.reconfigured++
+			h.confChangesApplied++
 		}
-		if after := h.core().Status(); h.restarted == restarted && (after.Term < before.Term || after.Commit < before.Commit || after.Applied < before.Applied) {
+		if after := h.core().Status(); h.restarts == restarted && (after.Term < before.Term || after.Commit < before.Commit || after.Applied < before.Applied) {
 			h.t.Fatalf("went back: %+v, then %+v", before, after)
 		}
 	}
@@ -116,25 +116,25 @@ func (h *stepFuzzer) core() *Core { return h.net.core(1) }
 
 func (h *stepFuzzer) randomAction() {
 	c := h.core()
-	switch h.byte() % 24 {
+	switch h.nextByte() % 24 {
 	case 0:
 		h.handleEffects()
 	case 1:
 		h.syncOne()
 	case 2:
-		for range h.byte() % 12 {
+		for range h.nextByte() % 12 {
 			c.Tick()
 		}
 	case 3:
 		h.must(c.Campaign())
 	case 4:
-		h.tolerate(c.Propose([][]byte{make([]byte, int(h.byte())*5), {}}), ErrNotLeader, ErrDropped, ErrTooLarge)
+		h.allowErrors(c.Propose([][]byte{make([]byte, int(h.nextByte())*5), {}}), ErrNotLeader, ErrDropped, ErrTooLarge)
 	case 5:
-		h.tolerate(c.ReadIndex(uint64(h.byte())), ErrNotLeader)
+		h.allowErrors(c.ReadIndex(uint64(h.nextByte())), ErrNotLeader)
 	case 6:
-		c.ReportUnreachable(ReplicaID(h.byte() % 5))
-		c.ReportSnapshot(ReplicaID(h.byte()%5), h.byte()%2 == 0)
-		h.tolerate(c.TransferLeader(ReplicaID(h.byte()%5)), ErrNotLeader, ErrNoSuccessor)
+		c.ReportUnreachable(ReplicaID(h.nextByte() % 5))
+		c.ReportSnapshot(ReplicaID(h.nextByte()%5), h.nextByte()%2 == 0)
+		h.allowErrors(c.TransferLeader(ReplicaID(h.nextByte()%5)), ErrNotLeader, ErrNoSuccessor)
 	case 7:
 		h.drain()
 	case 8:
@@ -142,13 +142,13 @@ func (h *stepFuzzer) randomAction() {
 	case 9:
 		h.must(c.ForgetLeader())
 	case 10:
-		if h.byte()%4 == 0 {
+		if h.nextByte()%4 == 0 {
 			h.restart()
 		}
 	case 11, 12:
 		h.sendRPC()
 	default:
-		h.step(h.message())
+		h.step(h.randomMessage())
 	}
 }
 
@@ -164,14 +164,14 @@ func (h *stepFuzzer) drain() {
 func (h *stepFuzzer) restart() {
 	node := h.net.nodes[1]
 	h.net.crash(1)
-	last := slices.IndexFunc(h.checkpoints, func(p checkpoint) bool { return p.applied > Index(node.disk.hard.GetCommit()) })
+	last := slices.IndexFunc(h.checkpoints, func(p appliedCheckpoint) bool { return p.applied > Index(node.disk.hardState.GetCommit()) })
 	if last > 0 {
 		h.checkpoints = h.checkpoints[:last]
 	}
 	at := h.checkpoints[len(h.checkpoints)-1]
 	node.applied, node.disk.conf = at.applied, at.conf
 	h.net.start(1)
-	h.restarted++
+	h.restarts++
 }
 
 // winElection campaigns and has every member grant its vote.
@@ -187,7 +187,7 @@ func (h *stepFuzzer) winElection() {
 					term++
 				}
 				m := newMessage(messageFields{kind: kind, from: uint64(r), to: 1, term: term})
-				h.tolerate(h.core().Step(members[r], m), refuse(ReasonNotMember), refuse(ReasonTerm))
+				h.allowErrors(h.core().Step(members[r], m), rejectionFor(ReasonNotMember), rejectionFor(ReasonTerm))
 			}
 		}
 	}
@@ -204,10 +204,10 @@ func (h *stepFuzzer) handleEffects() bool {
 	if n := len(node.pendingWrites); some && n > 0 && node.pendingWrites[n-1].Snapshot != nil {
 		node.applied = Index(node.pendingWrites[n-1].GetSnapshot().GetMetadata().GetIndex())
 		h.core().SetMembers(membersOf(node.log.conf))
-		h.restored++
+		h.snapshotsInstalled++
 	}
 	if node.applied > h.checkpoints[len(h.checkpoints)-1].applied {
-		h.checkpoints = append(h.checkpoints, checkpoint{node.applied, h.core().ConfState()})
+		h.checkpoints = append(h.checkpoints, appliedCheckpoint{node.applied, h.core().ConfState()})
 	}
 	if last, err := node.log.LastIndex(); err != nil || Index(last) != h.core().Status().Last || h.core().lastIndexFloor != Index(last) {
 		h.t.Fatalf("the log ends at %d, but the core has last index %d and floor %d", last, h.core().Status().Last, h.core().lastIndexFloor)
@@ -240,7 +240,7 @@ func (h *stepFuzzer) syncOne() {
 // recordSent records an outgoing message and checks that the replica votes at most once per term,
 // even across restarts.
 func (h *stepFuzzer) recordSent(m *raftpb.Message) {
-	h.sent = append(h.sent, m)
+	h.sentMessages = append(h.sentMessages, m)
 	if m.GetType() != raftpb.MsgVoteResp || m.GetReject() {
 		return
 	}
@@ -252,23 +252,23 @@ func (h *stepFuzzer) recordSent(m *raftpb.Message) {
 
 // observedState is a comparable copy of the replica's visible state, excluding its log.
 type observedState struct {
-	status                       Status
-	hasReady                     bool
-	lastIndexFloor, last, commit Index
-	applied                      Position
-	round                        uint64
-	conf                         *raftpb.ConfState
-	members, checkpoints, queued int
-	progress                     [8]tracker.Progress
+	status                              Status
+	hasReady                            bool
+	lastIndexFloor, last, commit        Index
+	applied                             Position
+	readIndexRound                      uint64
+	conf                                *raftpb.ConfState
+	members, checkpoints, pendingWrites int
+	progress                            [8]tracker.Progress
 }
 
-func (h *stepFuzzer) observe() observedState {
+func (h *stepFuzzer) captureState() observedState {
 	c := h.core()
 	s := observedState{
-		status: c.Status(), hasReady: c.rn.HasReady(), lastIndexFloor: c.lastIndexFloor, last: c.emittedLast, commit: c.emittedCommit, applied: c.applied,
-		round: c.readRound, conf: c.conf, members: len(c.members), checkpoints: len(h.checkpoints), queued: len(h.net.nodes[1].pendingWrites),
+		status: c.Status(), hasReady: c.rawNode.HasReady(), lastIndexFloor: c.lastIndexFloor, last: c.emittedLastIndex, commit: c.emittedCommitIndex, applied: c.lastApplied,
+		readIndexRound: c.lastReadIndexRound, conf: c.confState, members: len(c.members), checkpoints: len(h.checkpoints), pendingWrites: len(h.net.nodes[1].pendingWrites),
 	}
-	c.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+	c.rawNode.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		if id < uint64(len(s.progress)) {
 			s.progress[id] = p
 		}
@@ -278,10 +278,10 @@ func (h *stepFuzzer) observe() observedState {
 
 // step steps m as if it came from its sender's own node, and reports whether it passed validation.
 func (h *stepFuzzer) step(m *raftpb.Message) bool {
-	before := h.observe()
+	before := h.captureState()
 	err := h.core().Step(NodeID(m.GetFrom()), m)
 	if err == nil {
-		h.stepped++
+		h.messagesStepped++
 		return true
 	}
 	if !errors.Is(err, ErrQuarantine) {
@@ -296,7 +296,7 @@ func (h *stepFuzzer) checkRefusal(err error, before observedState) {
 		h.t.Fatalf("not a refusal: %v", err)
 	}
 	h.refusals[refusal.Reason]++
-	if after := h.observe(); after != before {
+	if after := h.captureState(); after != before {
 		h.t.Fatalf("%v, and changed from %+v to %+v", err, before, after)
 	}
 }
@@ -305,10 +305,10 @@ func (h *stepFuzzer) checkRefusal(err error, before observedState) {
 // against the disk.
 func (h *stepFuzzer) sendRPC() {
 	h.drain()
-	before, kind := h.observe(), h.byte()%2
+	before, kind := h.captureState(), h.nextByte()%2
 	var m *raftpb.Message
 	var err error
-	app, vote := h.appendEntries(), h.requestVote()
+	app, vote := h.randomAppendEntries(), h.randomRequestVote()
 	if kind == 0 {
 		m, err = h.core().FromAppendEntries(app)
 	} else {
@@ -321,23 +321,23 @@ func (h *stepFuzzer) sendRPC() {
 	if !h.step(m) {
 		return
 	}
-	h.sent = nil
+	h.sentMessages = nil
 	h.drain()
 	var resp *raftpb.Message
-	if i := slices.IndexFunc(h.sent, func(r *raftpb.Message) bool { return IsAnswer(m, r) }); i >= 0 {
-		resp = h.sent[i]
+	if i := slices.IndexFunc(h.sentMessages, func(r *raftpb.Message) bool { return IsAnswer(m, r) }); i >= 0 {
+		resp = h.sentMessages[i]
 		h.rpcResponses++
 	}
 	if kind == 0 {
-		h.checkAppended(app, h.core().AppendEntriesAnswer(app, m, resp))
+		h.checkAppendResponse(app, h.core().AppendEntriesAnswer(app, m, resp))
 	} else {
-		h.checkVoted(vote, RequestVoteAnswer(m, resp, h.core().Status().Term))
+		h.checkVoteResponse(vote, RequestVoteAnswer(m, resp, h.core().Status().Term))
 	}
 }
 
-// checkAppended checks that acknowledged entries are on disk with the leader's terms, and that a
-// rejection's hint makes the leader back up.
-func (h *stepFuzzer) checkAppended(req *raftv1.AppendEntriesRequest, a *raftv1.AppendEntriesResponse) {
+// checkAppendResponse checks that acknowledged entries are on disk with the leader's terms, and
+// that a rejection's hint makes the leader back up.
+func (h *stepFuzzer) checkAppendResponse(req *raftv1.AppendEntriesRequest, a *raftv1.AppendEntriesResponse) {
 	if !a.GetSuccess() {
 		if a.GetConflictIndex() > max(1, req.GetPrevLogIndex()) || a.GetConflictTerm() > 0 && a.GetConflictIndex() == 0 {
 			h.t.Fatalf("%v is answered with %v", req, a)
@@ -352,8 +352,8 @@ func (h *stepFuzzer) checkAppended(req *raftv1.AppendEntriesRequest, a *raftv1.A
 	}
 }
 
-func (h *stepFuzzer) checkVoted(req *raftv1.RequestVoteRequest, a *raftv1.RequestVoteResponse) {
-	hard := h.net.nodes[1].disk.hard
+func (h *stepFuzzer) checkVoteResponse(req *raftv1.RequestVoteRequest, a *raftv1.RequestVoteResponse) {
+	hard := h.net.nodes[1].disk.hardState
 	if a.GetVoteGranted() && !req.GetPreVote() && (hard.GetVote() != req.GetCandidateId() || hard.GetTerm() != req.GetTerm()) {
 		h.t.Fatalf("voted as %v asked for; on the disk is %v", req, hard)
 	}
@@ -365,7 +365,7 @@ func (h *stepFuzzer) must(err error) {
 	}
 }
 
-func (h *stepFuzzer) tolerate(err error, expected ...error) {
+func (h *stepFuzzer) allowErrors(err error, expected ...error) {
 	for _, e := range expected {
 		if errors.Is(err, e) {
 			return

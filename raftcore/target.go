@@ -8,20 +8,21 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// lagEntriesMax is how far a member may lag the commit index and still count as caught up. It
-// exceeds what is normally in flight to a healthy follower, but can be replicated within a few
+// caughtUpLagEntriesMax is how far a member may lag the commit index and still count as caught up.
+// It exceeds what is normally in flight to a healthy follower, but can be replicated within a few
 // heartbeats.
-const lagEntriesMax = 128
+const caughtUpLagEntriesMax = 128
 
 // transferAttemptsMax is how many leadership transfers a leader attempts in one term before it
 // removes itself anyway.
 const transferAttemptsMax = 3
 
-// Target is the desired membership of a group according to the cluster metadata. A Target without
-// voters means that there is none.
+// TargetMembership is the desired membership of a Raft group according to the cluster metadata. If
+// it has no voters, no membership change is requested.
 type Target struct {
-	// ID increases whenever the group's target changes. Membership changes carry it, and older
-	// targets are then ignored, so that a leader with stale metadata cannot undo a newer target.
+	// ID increases whenever the desired membership changes. Every membership change carries this
+	// ID, and the group then ignores lower IDs. A leader with stale metadata therefore cannot undo
+	// a newer change.
 	ID uint64
 	// Voters and Learners map the desired replicas to their nodes.
 	Voters, Learners map[ReplicaID]NodeID
@@ -32,47 +33,49 @@ type Wait uint8
 
 // Reasons for waiting.
 const (
-	WaitNothing Wait = iota // not waiting: there is a step, or the target is reached
+	WaitNothing Wait = iota // a step is possible, or the desired membership is reached
 	WaitApply               // an earlier change or the leader's first entry is not applied yet
 	WaitLearner             // a learner is lagging or inactive
 	WaitQuorum              // too few of the new voters are active and caught up
-	WaitStale               // the group has already acted on a newer target
-	WaitTold                // too few voters know that the change is committed (see Core.Told)
+	WaitStale               // the group has already acted on a newer desired membership
+	WaitTold                // too few voters know yet that the last change is committed
 )
 
 var waitNames = [...]string{"", "an earlier membership change to be applied", "a learner to catch up", "a majority of the new voters to be reachable and caught up", "the leader to receive newer cluster metadata", "a majority of the voters to learn that the membership change is committed"}
 
 func (w Wait) String() string { return waitNames[w] }
 
-// Step is the next action towards a Target. At most one of Change and Handover is set. If neither
-// is, the target is reached or Wait gives the reason for waiting.
+// MembershipStep is the next action towards the desired membership. At most one of Change and
+// TransferTo is set. If neither is set, WaitReason gives the reason for waiting, or is WaitNothing
+// if the membership is reached.
 type Step struct {
 	Change *raftpb.ConfChangeV2
 	// Transfer leadership to this replica first, because the leader is being removed.
 	Handover ReplicaID
 	Wait     Wait
-	For      ReplicaID // the learner that WaitLearner refers to
+	For      ReplicaID // the learner to wait for, if the reason is WaitLearner
 }
 
-// Situation is the leader's view of its group. Next depends only on it and on the target, so a new
-// leader continues where the previous one stopped.
+// LeaderView is the leader's view of its Raft group's membership and progress. NextStep depends
+// only on this view and on the desired membership, so a new leader continues where the previous one
+// stopped.
 type Situation struct {
 	Self     ReplicaID
 	Conf     *raftpb.ConfState
 	Progress []Progress // sorted by replica ID
 	Commit   Index
-	// Target is the highest target ID in any applied membership change.
+	// AppliedTargetID is the highest TargetMembership.ID in any applied membership change.
 	Target uint64
-	// Handovers is the number of leadership transfers that this leader has attempted because it is
-	// being removed.
+	// TransferAttempts is the number of leadership transfers that this leader has attempted because
+	// it is being removed.
 	Handovers int
 }
 
-// Next returns the next step towards t. The phases are:
+// NextStep returns the next step towards the desired membership t. The phases are, in order:
 //
-//  1. Remove unwanted learners and add missing members as learners, one simple change each.
-//  2. Promote caught-up learners and remove unwanted voters in one joint change.
-//  3. Leave the joint configuration. Any leader does this first, regardless of t.
+//   - Remove unwanted learners and add missing members as learners, one simple change each.
+//   - Promote caught-up learners and remove unwanted voters in one joint change.
+//   - Leave the joint configuration. Any leader does this first, regardless of t.
 //
 // If t needs no change, a no-op change records its ID. A voter is removed only when its replacement
 // has caught up, and no change is proposed that the new voters could not commit. An inactive
@@ -88,7 +91,7 @@ func (s *Situation) Next(t Target) Step {
 		return Step{Wait: WaitStale}
 	}
 	for _, id := range s.Conf.GetLearners() {
-		if !t.has(ReplicaID(id)) {
+		if !t.hasReplica(ReplicaID(id)) {
 			return s.simpleChange(t, raftpb.ConfChangeRemoveNode, ReplicaID(id))
 		}
 	}
@@ -100,8 +103,8 @@ func (s *Situation) Next(t Target) Step {
 	return s.changeVoters(t)
 }
 
-// Reached reports whether conf has exactly the members of t. The target is complete only once
-// FollowedTarget also equals t.ID.
+// Reached reports whether conf has exactly the members of t. The move to t is complete only once
+// Core.AppliedTargetID also equals t.ID.
 func (t *Target) Reached(conf *raftpb.ConfState) bool {
 	return !isJoint(conf) && sameIDs(conf.GetVoters(), t.Voters) && sameIDs(conf.GetLearners(), t.Learners)
 }
@@ -117,14 +120,14 @@ func sameIDs(ids []uint64, members map[ReplicaID]NodeID) bool {
 
 func isJoint(conf *raftpb.ConfState) bool { return len(conf.GetVotersOutgoing()) > 0 }
 
-func (t *Target) has(r ReplicaID) bool {
+func (t *Target) hasReplica(r ReplicaID) bool {
 	_, voter := t.Voters[r]
 	_, learner := t.Learners[r]
 	return voter || learner
 }
 
-// node returns the node that hosts r in t.
-func (t *Target) node(r ReplicaID) NodeID { return cmp.Or(t.Voters[r], t.Learners[r]) }
+// nodeOf returns the node that hosts r in t.
+func (t *Target) nodeOf(r ReplicaID) NodeID { return cmp.Or(t.Voters[r], t.Learners[r]) }
 
 // members returns the sorted voters of t followed by its sorted learners.
 func (t *Target) members() []ReplicaID {
@@ -148,9 +151,9 @@ func (s *Situation) leaveJoint() Step {
 func (s *Situation) simpleChange(t Target, kind raftpb.ConfChangeType, r ReplicaID) Step {
 	var added map[ReplicaID]NodeID
 	if kind == raftpb.ConfChangeAddLearnerNode {
-		added = map[ReplicaID]NodeID{r: t.node(r)}
+		added = map[ReplicaID]NodeID{r: t.nodeOf(r)}
 	}
-	return Step{Change: &raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{singleChange(kind, r)}, Context: changeContext(t.ID, added)}}
+	return Step{Change: &raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{singleChange(kind, r)}, Context: encodeChangeContext(t.ID, added)}}
 }
 
 // changeVoters returns the joint change that moves the voter set towards t, promoting only the
@@ -186,12 +189,13 @@ func (s *Situation) changeVoters(t Target) Step {
 		}
 	}
 	return Step{Change: &raftpb.ConfChangeV2{
-		Transition: raftpb.ConfChangeTransitionJointExplicit.Enum(), Changes: changes, Context: changeContext(t.ID, nil),
+		Transition: raftpb.ConfChangeTransitionJointExplicit.Enum(), Changes: changes, Context: encodeChangeContext(t.ID, nil),
 	}}
 }
 
-// recordTarget returns a no-op change that records the ID of a target that needed no change.
-// Without it, a leader with stale metadata could still act on an older target.
+// recordTarget returns a no-op membership change that records t.ID, for use when the group already
+// has the members of t. Without it, a leader with stale metadata could still move the group to an
+// older desired membership.
 func (s *Situation) recordTarget(t Target) Step {
 	if s.Target == t.ID {
 		return Step{}
@@ -212,8 +216,9 @@ func (s *Situation) splitReadyVoters(t Target) (next []uint64, waiting []Replica
 	return next, waiting
 }
 
-// retainVoters adds up to missing outgoing voters to next, so that the voter set does not shrink
-// below both its current and its target size. It prefers the leader, then caught-up voters.
+// retainVoters keeps voters that t would remove while their replacements are still catching up. It
+// adds up to missing of them to next, preferring the leader and then caught-up voters. The voter
+// set thus never shrinks below the smaller of its current and desired sizes.
 func (s *Situation) retainVoters(t Target, next []uint64, missing int) []uint64 {
 	missing = min(missing, min(len(s.Conf.GetVoters()), len(t.Voters))-len(next))
 	if missing <= 0 {
@@ -260,7 +265,7 @@ func singleChange(kind raftpb.ConfChangeType, r ReplicaID) *raftpb.ConfChangeSin
 	return &raftpb.ConfChangeSingle{Type: kind.Enum(), NodeId: new(uint64(r))}
 }
 
-func (s *Situation) progress(r ReplicaID) (Progress, bool) {
+func (s *Situation) progressOf(r ReplicaID) (Progress, bool) {
 	i, ok := slices.BinarySearchFunc(s.Progress, r, func(p Progress, r ReplicaID) int { return cmp.Compare(p.Replica, r) })
 	if !ok {
 		return Progress{}, false
@@ -269,13 +274,13 @@ func (s *Situation) progress(r ReplicaID) (Progress, bool) {
 }
 
 func (s *Situation) isActive(r ReplicaID) bool {
-	p, ok := s.progress(r)
+	p, ok := s.progressOf(r)
 	return ok && p.Active
 }
 
 // isCaughtUp reports whether r is this leader or an active, caught-up member.
 func (s *Situation) isCaughtUp(r ReplicaID) bool {
-	p, ok := s.progress(r)
+	p, ok := s.progressOf(r)
 	return ok && (r == s.Self || p.caughtUp(s.Commit))
 }
 
@@ -297,5 +302,5 @@ func (s *Situation) bestSuccessor(ids []uint64) ReplicaID {
 // caughtUp implements CaughtUp for members other than the leader. It requires Match > 0 however
 // short the log is, because etcd/raft marks a new member as active before it has responded.
 func (p *Progress) caughtUp(commit Index) bool {
-	return p.Active && p.Match > 0 && p.Match+lagEntriesMax >= commit
+	return p.Active && p.Match > 0 && p.Match+caughtUpLagEntriesMax >= commit
 }

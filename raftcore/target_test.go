@@ -12,14 +12,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestSituationNext runs the scripts in testdata/steer. Each command computes one step:
+// TestNextMembershipStep runs the scripts in testdata/steer. Each command computes one step:
 //
 //	next leader=ID voters=(...) [learners=(...)] [outgoing=(...)] commit=I
 //	    [behind=(ID:I,...)] [silent=(ID,...)] [followed=T] [handovers=N]
 //	    target=T want=(ID,...) [want-learners=(...)]
 //
 // Members are caught up and active unless listed in behind or silent. Replica i is on node i.
-func TestSituationNext(t *testing.T) {
+func TestNextMembershipStep(t *testing.T) {
 	datadriven.Walk(t, "testdata/steer", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			s, target := parseSituation(t, d)
@@ -109,7 +109,7 @@ func describeChange(t rapid.TB, c *raftpb.ConfChangeV2) string {
 	if c.LeaveJoint() {
 		return "leave the joint configuration"
 	}
-	added, target, err := decodeContext(c.GetContext())
+	added, target, err := decodeChangeContext(c.GetContext())
 	if err != nil {
 		t.Fatal(err)
 	}

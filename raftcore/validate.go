@@ -8,17 +8,17 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// validator checks each message from the network before etcd/raft sees it.
-type validator struct {
+// messageValidator checks each message from the network before etcd/raft sees it.
+type messageValidator struct {
 	*replica
-	commitExchange *commitExchange
-	rpcAdapter     *rpcAdapter
+	commitExchange *voteCommitExchange
+	rpcAdapter     *paperRPCAdapter
 }
 
 // validate returns the reason to reject m, or reasonNone (invariants 16 to 18). It checks the
 // sender first, then the fields, then consistency with the local log, so that an unknown peer
 // cannot quarantine a replica.
-func (a *validator) validate(from NodeID, m *raftpb.Message, st raft.BasicStatus) Reason {
+func (a *messageValidator) validate(from NodeID, m *raftpb.Message, st raft.BasicStatus) Reason {
 	if m == nil {
 		return ReasonNil
 	}
@@ -37,7 +37,7 @@ func (a *validator) validate(from NodeID, m *raftpb.Message, st raft.BasicStatus
 // validateSender checks that m has a type that peers may send, is addressed to this replica, and
 // comes from a replica hosted on the connection's node. Only responses must come from a known
 // member, because a replica that was down may not know the current leader.
-func (a *validator) validateSender(from NodeID, m *raftpb.Message) Reason {
+func (a *messageValidator) validateSender(from NodeID, m *raftpb.Message) Reason {
 	response := false
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgVote, raftpb.MsgPreVote, raftpb.MsgSnap, raftpb.MsgTimeoutNow:
@@ -50,7 +50,7 @@ func (a *validator) validateSender(from NodeID, m *raftpb.Message) Reason {
 	if m.GetTo() != uint64(a.cfg.Self) {
 		return ReasonTo
 	}
-	if isReserved(sender) || sender == a.cfg.Self {
+	if isReservedID(sender) || sender == a.cfg.Self {
 		return ReasonFrom
 	}
 	switch node, member := a.members[sender]; {
@@ -103,7 +103,7 @@ func contextAllowed(m *raftpb.Message) bool {
 	n := len(m.GetContext())
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp:
-		return n == 0 || n == readRoundBytes
+		return n == 0 || n == readIndexRoundBytes
 	case raftpb.MsgVote:
 		return n == 0 || string(m.GetContext()) == campaignTransferContext
 	default:
@@ -112,7 +112,7 @@ func contextAllowed(m *raftpb.Message) bool {
 }
 
 // validatePayload checks the entries of an append or the snapshot of a snapshot message.
-func (a *validator) validatePayload(m *raftpb.Message) Reason {
+func (a *messageValidator) validatePayload(m *raftpb.Message) Reason {
 	switch m.GetType() {
 	case raftpb.MsgApp:
 		return validateEntries(m, a.cfg.messageBytesMax())
@@ -126,7 +126,7 @@ func (a *validator) validatePayload(m *raftpb.Message) Reason {
 // validateEntries checks that the entries of m are within the size limits and could be a contiguous
 // part of the log of a leader in m's term.
 func validateEntries(m *raftpb.Message, bytesMax int) Reason {
-	if len(m.Entries) > entriesMax {
+	if len(m.Entries) > entriesPerMessageMax {
 		return ReasonEntriesSize
 	}
 	index, term, bytes := m.GetIndex(), max(m.GetLogTerm(), 1), 0
@@ -169,7 +169,7 @@ func entryAllowed(e *raftpb.Entry) bool {
 
 // validateSnapshot checks the snapshot's metadata. It requires the data to be staged only if
 // etcd/raft would install the snapshot.
-func (a *validator) validateSnapshot(m *raftpb.Message) Reason {
+func (a *messageValidator) validateSnapshot(m *raftpb.Message) Reason {
 	if r := validateSnapshotMeta(m); r != reasonNone || !a.rpcAdapter.NeedsSnapshot(m) {
 		return r
 	}
@@ -194,10 +194,10 @@ func validateSnapshotMeta(m *raftpb.Message) Reason {
 }
 
 // validateAgainstState checks m against this replica's term, leader and log. A message from an
-// older term passes, because etcd/raft rejects or drops it without reading the rest. A message from
-// a newer term cannot be compared with the current leader.
-func (a *validator) validateAgainstState(m *raftpb.Message, st raft.BasicStatus) Reason {
-	if at := committedIn(m); isVote(m.GetType()) && at.Index > 0 && a.commitExchange.conflictsWithApplied(at) {
+// older term passes, because etcd/raft rejects or drops it based on the term alone. The sender is
+// compared with the known leader only if m is from the current term.
+func (a *messageValidator) validateAgainstState(m *raftpb.Message, st raft.BasicStatus) Reason {
+	if at := voteCommitPosition(m); isVote(m.GetType()) && at.Index > 0 && a.commitExchange.conflictsWithApplied(at) {
 		return ReasonCommitted
 	}
 	if m.GetTerm() < st.GetTerm() {
@@ -224,25 +224,27 @@ func (a *validator) validateAgainstState(m *raftpb.Message, st raft.BasicStatus)
 
 // validateFromLeader checks a message from a leader of the current or a later term. A real leader
 // has every entry committed here, so a message that contradicts one is rejected.
-func (a *validator) validateFromLeader(m *raftpb.Message) Reason {
+func (a *messageValidator) validateFromLeader(m *raftpb.Message) Reason {
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat:
-		// A heartbeat's commit index never exceeds what this replica acknowledged, and thus synced,
-		// in the leader's term. Clamping it instead would hide data loss on disk.
-		if Index(m.GetCommit()) > a.emittedLast {
+		// A leader never sends a heartbeat with a commit index above what this replica has
+		// acknowledged, and thus synced. If the log is shorter, the disk has lost data. Clamping
+		// the commit index would hide that loss.
+		if Index(m.GetCommit()) > a.emittedLastIndex {
 			return ReasonQuarantine
 		}
 		if Index(m.GetCommit()) > a.lastIndexFloor {
 			return ReasonUnsettled
 		}
 	case raftpb.MsgApp:
-		// This check also keeps etcd/raft from scanning the whole log for a common entry.
-		if Index(m.GetIndex()) >= a.applied.Index && m.GetLogTerm() < a.applied.Term {
+		// Reject an append that contradicts the applied entries. This also keeps etcd/raft from
+		// scanning the whole log for a common entry.
+		if Index(m.GetIndex()) >= a.lastApplied.Index && m.GetLogTerm() < a.lastApplied.Term {
 			return ReasonCommitted
 		}
 	case raftpb.MsgSnap:
 		meta := m.GetSnapshot().GetMetadata()
-		if Index(meta.GetIndex()) >= a.applied.Index && meta.GetTerm() < a.applied.Term {
+		if Index(meta.GetIndex()) >= a.lastApplied.Index && meta.GetTerm() < a.lastApplied.Term {
 			return ReasonCommitted
 		}
 	}
@@ -251,9 +253,9 @@ func (a *validator) validateFromLeader(m *raftpb.Message) Reason {
 
 // validateResponse checks that a response to this leader refers only to entries and ReadIndex
 // rounds that the leader has sent.
-func (a *validator) validateResponse(m *raftpb.Message) Reason {
+func (a *messageValidator) validateResponse(m *raftpb.Message) Reason {
 	if m.GetType() == raftpb.MsgHeartbeatResp {
-		if len(m.GetContext()) > 0 && binary.LittleEndian.Uint64(m.GetContext()) > a.readRound {
+		if len(m.GetContext()) > 0 && binary.LittleEndian.Uint64(m.GetContext()) > a.lastReadIndexRound {
 			return ReasonReadRound
 		}
 		return reasonNone

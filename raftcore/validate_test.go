@@ -14,8 +14,9 @@ import (
 
 const maxUint64 = math.MaxUint64
 
-// msg builds a message from replica 2 to replica 1 in term 2, and applies f to it if f is not nil.
-func msg(kind raftpb.MessageType, f func(*raftpb.Message)) *raftpb.Message {
+// newTestMessage builds a message from replica 2 to replica 1 in term 2, and applies f to it if f
+// is not nil.
+func newTestMessage(kind raftpb.MessageType, f func(*raftpb.Message)) *raftpb.Message {
 	m := newMessage(messageFields{kind: kind, from: 2, to: 1, term: 2})
 	if f != nil {
 		f(m)
@@ -52,8 +53,8 @@ type invalidMessageCase struct {
 	from NodeID // the connection's node; 0 means the sender's own node
 	m    *raftpb.Message
 	want Reason
-	// panics is true if etcd/raft panics when it steps m without validation.
-	panics bool
+	// panicsUnvalidated is true if etcd/raft panics when it steps m without validation.
+	panicsUnvalidated bool
 }
 
 // withSnapshot sets a snapshot at index 50, term 2 with membership c.
@@ -68,83 +69,83 @@ func withEntries(index, term uint64, es ...*raftpb.Entry) func(*raftpb.Message) 
 }
 
 func invalidMessageCases() []invalidMessageCase {
-	return slices.Concat(casesHarmingRaft(), casesCrashingRaft(), casesWithBadFields(), casesConflictingWithState())
+	return slices.Concat(casesUnsafeForEtcdRaft(), casesCrashingRaft(), casesWithBadFields(), casesConflictingWithState())
 }
 
-// casesHarmingRaft returns messages that etcd/raft would not reject safely on its own.
-func casesHarmingRaft() []invalidMessageCase {
+// casesUnsafeForEtcdRaft returns messages that etcd/raft would not reject safely on its own.
+func casesUnsafeForEtcdRaft() []invalidMessageCase {
 	return []invalidMessageCase{
-		{name: "a heartbeat with a high commit from an unknown peer", from: 99, want: ReasonNode, panics: true,
-			m: msg(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.From, m.Term, m.Commit = new(uint64(99)), new(uint64(5)), new(uint64(1000)) })},
-		{name: "a heartbeat for another replica", want: ReasonTo, m: msg(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.To = new(uint64(7)) })},
-		{name: "a transfer vote in the last term from an unknown peer", from: 99, want: ReasonNode, m: msg(raftpb.MsgVote, func(m *raftpb.Message) {
+		{name: "a heartbeat with a high commit from an unknown peer", from: 99, want: ReasonNode, panicsUnvalidated: true,
+			m: newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.From, m.Term, m.Commit = new(uint64(99)), new(uint64(5)), new(uint64(1000)) })},
+		{name: "a heartbeat for another replica", want: ReasonTo, m: newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.To = new(uint64(7)) })},
+		{name: "a transfer vote in the last term from an unknown peer", from: 99, want: ReasonNode, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) {
 			m.From, m.Term, m.LogTerm, m.Index, m.Context = new(uint64(99)), new(uint64(maxUint64)), new(uint64(maxUint64)), new(uint64(maxUint64)), []byte(campaignTransferContext)
 		})},
-		{name: "a member's vote in the last term", want: ReasonTerm, m: msg(raftpb.MsgVote, func(m *raftpb.Message) { m.Term = new(uint64(maxUint64)) })},
-		{name: "a vote just too far ahead", want: ReasonTerm, m: msg(raftpb.MsgVote, func(m *raftpb.Message) { m.Term = new(uint64(2 + termJumpMax + 1)) })},
-		{name: "an append with a gap", want: ReasonEntryIndex, panics: true, m: msg(raftpb.MsgApp, withEntries(2, 2, entryAt(7, 2), entryAt(9, 2)))},
-		{name: "an append at the end of all indexes", want: ReasonIndex, m: msg(raftpb.MsgApp, withEntries(maxUint64-1, 1, entryAt(5, 2)))},
-		{name: "a snapshot without content", want: ReasonSnapshotData, m: msg(raftpb.MsgSnap, nil)},
-		{name: "a snapshot whose learner is a voter", want: ReasonConfState, panics: true,
-			m: msg(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{1}}))},
-		{name: "a proposal of a membership change", role: Leader, from: 99, want: ReasonType, m: msg(raftpb.MsgProp, func(m *raftpb.Message) {
+		{name: "a member's vote in the last term", want: ReasonTerm, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { m.Term = new(uint64(maxUint64)) })},
+		{name: "a vote just too far ahead", want: ReasonTerm, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { m.Term = new(uint64(2 + termJumpMax + 1)) })},
+		{name: "an append with a gap", want: ReasonEntryIndex, panicsUnvalidated: true, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, entryAt(7, 2), entryAt(9, 2)))},
+		{name: "an append at the end of all indexes", want: ReasonIndex, m: newTestMessage(raftpb.MsgApp, withEntries(maxUint64-1, 1, entryAt(5, 2)))},
+		{name: "a snapshot without content", want: ReasonSnapshotData, m: newTestMessage(raftpb.MsgSnap, nil)},
+		{name: "a snapshot whose learner is a voter", want: ReasonConfState, panicsUnvalidated: true,
+			m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{1}}))},
+		{name: "a proposal of a membership change", role: Leader, from: 99, want: ReasonType, m: newTestMessage(raftpb.MsgProp, func(m *raftpb.Message) {
 			m.From, m.Term = new(uint64(99)), nil
 			m.Entries = []*raftpb.Entry{{Type: raftpb.EntryConfChange.Enum()}}
 		})},
-		{name: "an append of term 0", want: ReasonTerm, m: msg(raftpb.MsgApp, func(m *raftpb.Message) { m.Term = new(uint64(0)) })},
-		{name: "a hup", want: ReasonType, m: msg(raftpb.MsgHup, nil)},
+		{name: "an append of term 0", want: ReasonTerm, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.Term = new(uint64(0)) })},
+		{name: "a hup", want: ReasonType, m: newTestMessage(raftpb.MsgHup, nil)},
 	}
 }
 
 // casesCrashingRaft returns malformed messages of the kinds that can make etcd/raft panic.
 func casesCrashingRaft() []invalidMessageCase {
 	return []invalidMessageCase{
-		{name: "a vote of term 0", want: ReasonTerm, panics: true, m: msg(raftpb.MsgVote, func(m *raftpb.Message) { withPosition(9, 9)(m); m.Term = nil })},
-		{name: "an append that skips its first entry", want: ReasonEntryIndex, m: msg(raftpb.MsgApp, withEntries(2, 2, entryAt(4, 2)))},
-		{name: "a read round of 7 bytes at the leader", role: Leader, want: ReasonContext, panics: true,
-			m: msg(raftpb.MsgHeartbeatResp, func(m *raftpb.Message) { m.Context = make([]byte, 7) })},
-		{name: "a read round of 9 bytes", want: ReasonContext, m: msg(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.Context = make([]byte, 9) })},
-		{name: "an empty proposal", role: Leader, want: ReasonType, panics: true, m: msg(raftpb.MsgProp, func(m *raftpb.Message) { m.Term = nil })},
-		{name: "a proposal that is no membership change", role: Leader, want: ReasonType, panics: true, m: msg(raftpb.MsgProp, func(m *raftpb.Message) {
+		{name: "a vote of term 0", want: ReasonTerm, panicsUnvalidated: true, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { withPosition(9, 9)(m); m.Term = nil })},
+		{name: "an append that skips its first entry", want: ReasonEntryIndex, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, entryAt(4, 2)))},
+		{name: "a read round of 7 bytes at the leader", role: Leader, want: ReasonContext, panicsUnvalidated: true,
+			m: newTestMessage(raftpb.MsgHeartbeatResp, func(m *raftpb.Message) { m.Context = make([]byte, 7) })},
+		{name: "a read round of 9 bytes", want: ReasonContext, m: newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.Context = make([]byte, 9) })},
+		{name: "an empty proposal", role: Leader, want: ReasonType, panicsUnvalidated: true, m: newTestMessage(raftpb.MsgProp, func(m *raftpb.Message) { m.Term = nil })},
+		{name: "a proposal that is no membership change", role: Leader, want: ReasonType, panicsUnvalidated: true, m: newTestMessage(raftpb.MsgProp, func(m *raftpb.Message) {
 			m.Term, m.Entries = nil, []*raftpb.Entry{{Type: raftpb.EntryConfChange.Enum(), Data: []byte{0xff}}}
 		})},
-		{name: "an append with a nil entry", want: ReasonNil, m: msg(raftpb.MsgApp, withEntries(2, 2, nil))},
-		{name: "an append from this replica itself", from: 1, want: ReasonFrom, m: msg(raftpb.MsgApp, func(m *raftpb.Message) { m.From = new(uint64(1)) })},
-		{name: "an append without a sender", want: ReasonFrom, m: msg(raftpb.MsgApp, func(m *raftpb.Message) { m.From = nil })},
-		{name: "a response from the disk", want: ReasonFrom, m: msg(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(raft.LocalAppendThread)) })},
-		{name: "an append from a replica that is no member", from: 9, want: ReasonNode, m: msg(raftpb.MsgApp, func(m *raftpb.Message) { m.From = new(uint64(9)) })},
+		{name: "an append with a nil entry", want: ReasonNil, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, nil))},
+		{name: "an append from this replica itself", from: 1, want: ReasonFrom, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.From = new(uint64(1)) })},
+		{name: "an append without a sender", want: ReasonFrom, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.From = nil })},
+		{name: "a response from the disk", want: ReasonFrom, m: newTestMessage(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(raft.LocalAppendThread)) })},
+		{name: "an append from a replica that is no member", from: 9, want: ReasonNode, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.From = new(uint64(9)) })},
 	}
 }
 
-// casesWithBadFields returns the remaining violations of invariants 16 and 17.
+// casesWithBadFields returns messages with an invalid sender, type, field or entry.
 func casesWithBadFields() []invalidMessageCase {
 	return []invalidMessageCase{
 		{name: "nothing", want: ReasonNil, m: nil},
-		{name: "a member's message from another node", from: 3, want: ReasonNode, m: msg(raftpb.MsgHeartbeat, nil)},
-		{name: "a response from a non-member", from: 9, want: ReasonNotMember, m: msg(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(9)) })},
-		{name: "a read from the wire", want: ReasonType, m: msg(raftpb.MsgReadIndex, nil)},
-		{name: "an answer to a read from the wire", want: ReasonType, m: msg(raftpb.MsgReadIndexResp, nil)},
-		{name: "a transfer from the wire", role: Leader, want: ReasonType, m: msg(raftpb.MsgTransferLeader, nil)},
-		{name: "a storage response from the wire", want: ReasonType, m: msg(raftpb.MsgStorageAppendResp, nil)},
-		{name: "a type that does not exist", want: ReasonType, m: msg(raftpb.MessageType(99), nil)},
-		{name: "a heartbeat with entries", want: ReasonField, m: msg(raftpb.MsgHeartbeat, withEntries(0, 0, entryAt(1, 1)))},
-		{name: "an append with a snapshot", want: ReasonField, m: msg(raftpb.MsgApp, withSnapshot(nil))},
-		{name: "a vote with responses", want: ReasonField, m: msg(raftpb.MsgVote, func(m *raftpb.Message) { m.Responses = []*raftpb.Message{{}} })},
-		{name: "a pre-vote by transfer", want: ReasonContext, m: msg(raftpb.MsgPreVote, func(m *raftpb.Message) { m.Context = []byte(campaignTransferContext) })},
-		{name: "a vote with another context", want: ReasonContext, m: msg(raftpb.MsgVote, func(m *raftpb.Message) { m.Context = []byte("x") })},
-		{name: "an append with a context", want: ReasonContext, m: msg(raftpb.MsgApp, func(m *raftpb.Message) { m.Context = []byte("trace") })},
-		{name: "an index without a term", want: ReasonIndex, m: msg(raftpb.MsgApp, withPosition(2, 0))},
-		{name: "a log term above the term", want: ReasonLogTerm, m: msg(raftpb.MsgVote, withPosition(9, 3))},
-		{name: "entries of falling terms", want: ReasonEntryTerm, m: msg(raftpb.MsgApp, withEntries(2, 2, entryAt(3, 1)))},
-		{name: "entries above the term", want: ReasonEntryTerm, m: msg(raftpb.MsgApp, withEntries(2, 2, entryAt(3, 3)))},
-		{name: "an entry of term 0 at the start", want: ReasonEntryTerm, m: msg(raftpb.MsgApp, withEntries(0, 0, entryAt(1, 0)))},
-		{name: "an entry of unknown type", want: ReasonEntryType, m: msg(raftpb.MsgApp, withEntries(2, 2, &raftpb.Entry{
+		{name: "a member's message from another node", from: 3, want: ReasonNode, m: newTestMessage(raftpb.MsgHeartbeat, nil)},
+		{name: "a response from a non-member", from: 9, want: ReasonNotMember, m: newTestMessage(raftpb.MsgAppResp, func(m *raftpb.Message) { m.From = new(uint64(9)) })},
+		{name: "a read from the wire", want: ReasonType, m: newTestMessage(raftpb.MsgReadIndex, nil)},
+		{name: "an answer to a read from the wire", want: ReasonType, m: newTestMessage(raftpb.MsgReadIndexResp, nil)},
+		{name: "a transfer from the wire", role: Leader, want: ReasonType, m: newTestMessage(raftpb.MsgTransferLeader, nil)},
+		{name: "a storage response from the wire", want: ReasonType, m: newTestMessage(raftpb.MsgStorageAppendResp, nil)},
+		{name: "a type that does not exist", want: ReasonType, m: newTestMessage(raftpb.MessageType(99), nil)},
+		{name: "a heartbeat with entries", want: ReasonField, m: newTestMessage(raftpb.MsgHeartbeat, withEntries(0, 0, entryAt(1, 1)))},
+		{name: "an append with a snapshot", want: ReasonField, m: newTestMessage(raftpb.MsgApp, withSnapshot(nil))},
+		{name: "a vote with responses", want: ReasonField, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { m.Responses = []*raftpb.Message{{}} })},
+		{name: "a pre-vote by transfer", want: ReasonContext, m: newTestMessage(raftpb.MsgPreVote, func(m *raftpb.Message) { m.Context = []byte(campaignTransferContext) })},
+		{name: "a vote with another context", want: ReasonContext, m: newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { m.Context = []byte("x") })},
+		{name: "an append with a context", want: ReasonContext, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.Context = []byte("trace") })},
+		{name: "an index without a term", want: ReasonIndex, m: newTestMessage(raftpb.MsgApp, withPosition(2, 0))},
+		{name: "a log term above the term", want: ReasonLogTerm, m: newTestMessage(raftpb.MsgVote, withPosition(9, 3))},
+		{name: "entries of falling terms", want: ReasonEntryTerm, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, entryAt(3, 1)))},
+		{name: "entries above the term", want: ReasonEntryTerm, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, entryAt(3, 3)))},
+		{name: "an entry of term 0 at the start", want: ReasonEntryTerm, m: newTestMessage(raftpb.MsgApp, withEntries(0, 0, entryAt(1, 0)))},
+		{name: "an entry of unknown type", want: ReasonEntryType, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, &raftpb.Entry{
 			Index: new(uint64(3)), Term: new(uint64(2)), Type: raftpb.EntryType(3).Enum()}))},
-		{name: "a membership change that cannot be decoded", want: ReasonEntryType, m: msg(raftpb.MsgApp, withEntries(2, 2, &raftpb.Entry{
+		{name: "a membership change that cannot be decoded", want: ReasonEntryType, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, &raftpb.Entry{
 			Index: new(uint64(3)), Term: new(uint64(2)), Type: raftpb.EntryConfChangeV2.Enum(), Data: []byte{0xff}}))},
-		{name: "an entry above the limit", want: ReasonEntriesSize, m: msg(raftpb.MsgApp, withEntries(2, 2, &raftpb.Entry{
+		{name: "an entry above the limit", want: ReasonEntriesSize, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, &raftpb.Entry{
 			Index: new(uint64(3)), Term: new(uint64(2)), Data: make([]byte, entryBytesMax+1)}))},
-		{name: "too many entries", want: ReasonEntriesSize, m: msg(raftpb.MsgApp, withEntries(2, 2, make([]*raftpb.Entry, entriesMax+1)...))},
+		{name: "too many entries", want: ReasonEntriesSize, m: newTestMessage(raftpb.MsgApp, withEntries(2, 2, make([]*raftpb.Entry, entriesPerMessageMax+1)...))},
 	}
 }
 
@@ -152,34 +153,34 @@ func casesWithBadFields() []invalidMessageCase {
 // invalid snapshots.
 func casesConflictingWithState() []invalidMessageCase {
 	return []invalidMessageCase{
-		{name: "an append from a second leader of this term", from: 3, want: ReasonSecondLeader, m: msg(raftpb.MsgApp, func(m *raftpb.Message) { m.From = new(uint64(3)) })},
-		{name: "a heartbeat for the leader of this term", role: Leader, want: ReasonSecondLeader, m: msg(raftpb.MsgHeartbeat, nil)},
+		{name: "an append from a second leader of this term", from: 3, want: ReasonSecondLeader, m: newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { m.From = new(uint64(3)) })},
+		{name: "a heartbeat for the leader of this term", role: Leader, want: ReasonSecondLeader, m: newTestMessage(raftpb.MsgHeartbeat, nil)},
 		{name: "an order to campaign from another than the leader", from: 3, want: ReasonNotLeader,
-			m: msg(raftpb.MsgTimeoutNow, func(m *raftpb.Message) { m.From = new(uint64(3)) })},
-		{name: "an order to campaign in a later term", want: ReasonNotLeader, m: msg(raftpb.MsgTimeoutNow, func(m *raftpb.Message) { m.Term = new(uint64(3)) })},
-		{name: "an append that contradicts what is applied", want: ReasonCommitted, m: msg(raftpb.MsgApp, withPosition(2, 1))},
-		{name: "an acknowledgement beyond the log", role: Leader, want: ReasonBeyondLog, m: msg(raftpb.MsgAppResp, withPosition(3, 0))},
-		{name: "a rejection with a hint beyond it", role: Leader, want: ReasonBeyondLog, m: msg(raftpb.MsgAppResp, func(m *raftpb.Message) {
+			m: newTestMessage(raftpb.MsgTimeoutNow, func(m *raftpb.Message) { m.From = new(uint64(3)) })},
+		{name: "an order to campaign in a later term", want: ReasonNotLeader, m: newTestMessage(raftpb.MsgTimeoutNow, func(m *raftpb.Message) { m.Term = new(uint64(3)) })},
+		{name: "an append that contradicts what is applied", want: ReasonCommitted, m: newTestMessage(raftpb.MsgApp, withPosition(2, 1))},
+		{name: "an acknowledgement beyond the log", role: Leader, want: ReasonBeyondLog, m: newTestMessage(raftpb.MsgAppResp, withPosition(3, 0))},
+		{name: "a rejection with a hint beyond it", role: Leader, want: ReasonBeyondLog, m: newTestMessage(raftpb.MsgAppResp, func(m *raftpb.Message) {
 			m.Index, m.Reject, m.RejectHint = new(uint64(2)), new(true), new(uint64(3))
 		})},
 		{name: "a read round that was never started", role: Leader, want: ReasonReadRound,
-			m: msg(raftpb.MsgHeartbeatResp, func(m *raftpb.Message) { m.Context = []byte{1, 0, 0, 0, 0, 0, 0, 0} })},
+			m: newTestMessage(raftpb.MsgHeartbeatResp, func(m *raftpb.Message) { m.Context = []byte{1, 0, 0, 0, 0, 0, 0, 0} })},
 
-		// Snapshots.
-		{name: "a snapshot with data in it", want: ReasonSnapshotData, m: msg(raftpb.MsgSnap, func(m *raftpb.Message) {
+		// The remaining cases are invalid snapshots.
+		{name: "a snapshot with data in it", want: ReasonSnapshotData, m: newTestMessage(raftpb.MsgSnap, func(m *raftpb.Message) {
 			withSnapshot(&raftpb.ConfState{Voters: []uint64{1}})(m)
 			m.Snapshot.Data = []byte("x")
 		})},
-		{name: "a snapshot above the term", want: ReasonSnapshotData, m: msg(raftpb.MsgSnap, func(m *raftpb.Message) {
+		{name: "a snapshot above the term", want: ReasonSnapshotData, m: newTestMessage(raftpb.MsgSnap, func(m *raftpb.Message) {
 			withSnapshot(&raftpb.ConfState{Voters: []uint64{1}})(m)
 			m.Snapshot.Metadata.Term = new(uint64(3))
 		})},
-		{name: "a snapshot without voters", want: ReasonConfState, m: msg(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Learners: []uint64{1}}))},
-		{name: "a snapshot with one voter twice", want: ReasonConfState, panics: true, m: msg(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1, 1}}))},
-		{name: "a snapshot with voter 0", want: ReasonConfState, panics: true, m: msg(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{0, 1}}))},
-		{name: "a snapshot with too many voters", want: ReasonConfState, m: msg(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: idsUpTo(votersMax + 1)}))},
-		{name: "a snapshot with too many members", want: ReasonConfState, m: msg(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1}, Learners: idsUpTo(replicasMax + 1)[1:]}))},
-		{name: "a snapshot that was not staged", want: ReasonSnapshotUnstaged, m: msg(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1, 2, 3}}))},
+		{name: "a snapshot without voters", want: ReasonConfState, m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Learners: []uint64{1}}))},
+		{name: "a snapshot with one voter twice", want: ReasonConfState, panicsUnvalidated: true, m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1, 1}}))},
+		{name: "a snapshot with voter 0", want: ReasonConfState, panicsUnvalidated: true, m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{0, 1}}))},
+		{name: "a snapshot with too many voters", want: ReasonConfState, m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: idsUpTo(votersMax + 1)}))},
+		{name: "a snapshot with too many members", want: ReasonConfState, m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1}, Learners: idsUpTo(replicasMax + 1)[1:]}))},
+		{name: "a snapshot that was not staged", want: ReasonSnapshotUnstaged, m: newTestMessage(raftpb.MsgSnap, withSnapshot(&raftpb.ConfState{Voters: []uint64{1, 2, 3}}))},
 	}
 }
 
@@ -212,7 +213,7 @@ func TestStepRejectsInvalidMessages(t *testing.T) {
 // The cases marked as panicking really do crash etcd/raft when validation is bypassed.
 func TestEtcdRaftPanicsWithoutValidation(t *testing.T) {
 	for _, row := range invalidMessageCases() {
-		if !row.panics {
+		if !row.panicsUnvalidated {
 			continue
 		}
 		t.Run(row.name, func(t *testing.T) {
@@ -234,13 +235,13 @@ func stepUnvalidated(c *Core, m *raftpb.Message) (err error) {
 			err = fmt.Errorf("%w: %v", errPanicked, p)
 		}
 	}()
-	err = c.rn.Step(proto.CloneOf(m))
-	for c.rn.HasReady() {
-		rd := c.rn.Ready()
+	err = c.rawNode.Step(proto.CloneOf(m))
+	for c.rawNode.HasReady() {
+		rd := c.rawNode.Ready()
 		for _, m := range rd.Messages {
 			for _, r := range m.GetResponses() {
 				if r.GetTo() == uint64(c.cfg.Self) {
-					err = errors.Join(err, c.rn.Step(r))
+					err = errors.Join(err, c.rawNode.Step(r))
 				}
 			}
 		}
@@ -248,7 +249,7 @@ func stepUnvalidated(c *Core, m *raftpb.Message) (err error) {
 	return err
 }
 
-func TestEveryReasonHasTestCase(t *testing.T) {
+func TestEveryRejectionReasonIsTested(t *testing.T) {
 	elsewhere := map[Reason]bool{ReasonUnsettled: true, ReasonLeaderID: true, ReasonQuarantine: true}
 	for _, row := range invalidMessageCases() {
 		elsewhere[row.want] = true
@@ -264,19 +265,19 @@ func TestEveryReasonHasTestCase(t *testing.T) {
 // hours.
 func TestStepRejectsTermAboveMax(t *testing.T) {
 	n := newTestNetwork(t, 3)
-	n.nodes[1].disk.hard.Term = new(uint64(termMax - 1))
+	n.nodes[1].disk.hardState.Term = new(uint64(termMax - 1))
 	n.start(1)
 	c := n.core(1)
 	vote := func(term uint64) error {
-		return c.Step(2, msg(raftpb.MsgVote, func(m *raftpb.Message) { withPosition(1, 1)(m); m.Term = new(term) }))
+		return c.Step(2, newTestMessage(raftpb.MsgVote, func(m *raftpb.Message) { withPosition(1, 1)(m); m.Term = new(term) }))
 	}
-	if err := vote(termMax + 1); !errors.Is(err, refuse(ReasonTerm)) {
+	if err := vote(termMax + 1); !errors.Is(err, rejectionFor(ReasonTerm)) {
 		t.Errorf("got %v", err)
 	}
 	if err := vote(termMax); err != nil {
 		t.Errorf("the highest term: %v", err)
 	}
-	for n.handleEffects(1) || n.sync(1) {
+	for n.handleEffects(1) || n.completeWrites(1) {
 	}
 	if err := c.Campaign(); err != nil || c.Status().Term != termMax {
 		t.Errorf("campaign: %v, %+v", err, c.Status())
@@ -286,7 +287,7 @@ func TestStepRejectsTermAboveMax(t *testing.T) {
 func TestQuarantineOnCommitBeyondLog(t *testing.T) {
 	c := networkWithRole(t, Follower).core(1)
 	before := c.Status()
-	ahead := msg(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.Commit = new(uint64(3)) })
+	ahead := newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { m.Commit = new(uint64(3)) })
 	if err := c.Step(2, ahead); !errors.Is(err, ErrQuarantine) {
 		t.Fatalf("got %v", err)
 	}
@@ -296,8 +297,8 @@ func TestQuarantineOnCommitBeyondLog(t *testing.T) {
 	}
 	c.Tick()
 	for what, err := range map[string]error{
-		"step":      c.Step(2, msg(raftpb.MsgHeartbeat, nil)),
-		"own disk":  c.StepLocal(msg(raftpb.MsgAppResp, nil)),
+		"step":      c.Step(2, newTestMessage(raftpb.MsgHeartbeat, nil)),
+		"own disk":  c.StepLocal(newTestMessage(raftpb.MsgAppResp, nil)),
 		"campaign":  c.Campaign(),
 		"propose":   c.Propose([][]byte{{1}}),
 		"read":      c.ReadIndex(1),
@@ -315,17 +316,17 @@ func TestQuarantineOnCommitBeyondLog(t *testing.T) {
 	}
 }
 
-func TestQuarantineRequiresValidLeader(t *testing.T) {
+func TestOnlyLeaderHeartbeatQuarantines(t *testing.T) {
 	high := func(m *raftpb.Message) { m.Commit = new(uint64(1000)) }
 	for name, row := range map[string]struct {
 		from NodeID
 		m    *raftpb.Message
 	}{
-		"an earlier term":  {2, msg(raftpb.MsgHeartbeat, func(m *raftpb.Message) { high(m); m.Term = new(uint64(1)) })},
-		"another node":     {3, msg(raftpb.MsgHeartbeat, high)},
-		"no leader":        {3, msg(raftpb.MsgHeartbeat, func(m *raftpb.Message) { high(m); m.From = new(uint64(3)) })},
-		"an answer":        {2, msg(raftpb.MsgHeartbeatResp, high)},
-		"an append's mark": {2, msg(raftpb.MsgApp, func(m *raftpb.Message) { high(m); withPosition(2, 2)(m) })},
+		"an earlier term":  {2, newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { high(m); m.Term = new(uint64(1)) })},
+		"another node":     {3, newTestMessage(raftpb.MsgHeartbeat, high)},
+		"no leader":        {3, newTestMessage(raftpb.MsgHeartbeat, func(m *raftpb.Message) { high(m); m.From = new(uint64(3)) })},
+		"an answer":        {2, newTestMessage(raftpb.MsgHeartbeatResp, high)},
+		"an append's mark": {2, newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { high(m); withPosition(2, 2)(m) })},
 	} {
 		c := networkWithRole(t, Follower).core(1)
 		if err := c.Step(row.from, row.m); errors.Is(err, ErrQuarantine) {
@@ -341,24 +342,24 @@ func TestHeartbeatRejectedAfterPendingAppend(t *testing.T) {
 	n := networkWithRole(t, Follower)
 	c := n.core(1)
 	step := func(m *raftpb.Message) error { return c.Step(2, m) }
-	tail := msg(raftpb.MsgApp, func(m *raftpb.Message) {
+	tail := newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) {
 		withPosition(2, 2)(m)
 		m.Entries = []*raftpb.Entry{entryAt(3, 2), entryAt(4, 2), entryAt(5, 2)}
 	})
 	if err := step(tail); err != nil {
 		t.Fatal(err)
 	}
-	n.run()
+	n.runUntilIdle()
 	later := func(m *raftpb.Message) { m.Term, m.Commit = new(uint64(3)), new(uint64(5)) }
-	cut := msg(raftpb.MsgApp, func(m *raftpb.Message) { later(m); withPosition(2, 2)(m); m.Entries = []*raftpb.Entry{entryAt(3, 3)} })
+	cut := newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) { later(m); withPosition(2, 2)(m); m.Entries = []*raftpb.Entry{entryAt(3, 3)} })
 	if err := step(cut); err != nil {
 		t.Fatal(err)
 	}
-	if err := step(msg(raftpb.MsgHeartbeat, later)); !errors.Is(err, refuse(ReasonUnsettled)) {
+	if err := step(newTestMessage(raftpb.MsgHeartbeat, later)); !errors.Is(err, rejectionFor(ReasonUnsettled)) {
 		t.Fatalf("got %v", err)
 	}
-	n.run()
-	if err := step(msg(raftpb.MsgHeartbeat, later)); !errors.Is(err, ErrQuarantine) {
+	n.runUntilIdle()
+	if err := step(newTestMessage(raftpb.MsgHeartbeat, later)); !errors.Is(err, ErrQuarantine) {
 		t.Fatalf("the log ends at 3: got %v", err)
 	}
 }
@@ -367,16 +368,16 @@ func TestHeartbeatRejectedAfterPendingSnapshot(t *testing.T) {
 	n := networkWithRole(t, Follower)
 	c := n.core(1)
 	c.cfg.Staged = func(Position) bool { return true }
-	tail := msg(raftpb.MsgApp, func(m *raftpb.Message) {
+	tail := newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) {
 		withPosition(2, 2)(m)
 		m.Entries = []*raftpb.Entry{entryAt(3, 2), entryAt(4, 2), entryAt(5, 2)}
 	})
 	if err := c.Step(2, tail); err != nil {
 		t.Fatal(err)
 	}
-	n.run()
+	n.runUntilIdle()
 	later := func(m *raftpb.Message) { m.Term, m.Commit = new(uint64(3)), new(uint64(5)) }
-	snap := msg(raftpb.MsgSnap, func(m *raftpb.Message) {
+	snap := newTestMessage(raftpb.MsgSnap, func(m *raftpb.Message) {
 		later(m)
 		m.Snapshot = &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
 			Index: new(uint64(3)), Term: new(uint64(3)), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}, AutoLeave: new(false)}}}
@@ -384,7 +385,7 @@ func TestHeartbeatRejectedAfterPendingSnapshot(t *testing.T) {
 	if err := c.Step(2, snap); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Step(2, msg(raftpb.MsgHeartbeat, later)); !errors.Is(err, refuse(ReasonUnsettled)) {
+	if err := c.Step(2, newTestMessage(raftpb.MsgHeartbeat, later)); !errors.Is(err, rejectionFor(ReasonUnsettled)) {
 		t.Fatalf("got %v", err)
 	}
 }
@@ -396,17 +397,17 @@ func TestStepRejectsReadRoundOfEarlierTerm(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	n.run()
+	n.runUntilIdle()
 	for _, to := range []ReplicaID{2, 1} {
 		if err := n.core(3 - to).TransferLeader(to); err != nil {
 			t.Fatal(err)
 		}
-		n.run()
+		n.runUntilIdle()
 	}
-	answer := msg(raftpb.MsgHeartbeatResp, func(m *raftpb.Message) {
+	answer := newTestMessage(raftpb.MsgHeartbeatResp, func(m *raftpb.Message) {
 		m.Term, m.Context = new(n.core(1).Status().Term), []byte{3, 0, 0, 0, 0, 0, 0, 0}
 	})
-	if err := n.core(1).Step(2, answer); !errors.Is(err, refuse(ReasonReadRound)) {
+	if err := n.core(1).Step(2, answer); !errors.Is(err, rejectionFor(ReasonReadRound)) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -427,8 +428,8 @@ func TestStepAcceptsPeerListedInMetadata(t *testing.T) {
 	} {
 		c := networkWithRole(t, Follower).core(1)
 		c.cfg.Vouch = func(r ReplicaID, n NodeID) bool { return row.vouch && r == 8 && n == 80 }
-		err := c.Step(80, msg(row.kind, func(m *raftpb.Message) { withPosition(2, 2)(m); m.From, m.Term = new(uint64(8)), new(uint64(3)) }))
-		if row.want == reasonNone && err != nil || row.want != reasonNone && !errors.Is(err, refuse(row.want)) {
+		err := c.Step(80, newTestMessage(row.kind, func(m *raftpb.Message) { withPosition(2, 2)(m); m.From, m.Term = new(uint64(8)), new(uint64(3)) }))
+		if row.want == reasonNone && err != nil || row.want != reasonNone && !errors.Is(err, rejectionFor(row.want)) {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
@@ -438,7 +439,7 @@ func TestStepInstallsStagedSnapshot(t *testing.T) {
 	n := networkWithRole(t, Follower)
 	c := n.core(1)
 	c.cfg.Staged = func(p Position) bool { return p == Position{50, 2} }
-	m := msg(raftpb.MsgSnap, func(m *raftpb.Message) {
+	m := newTestMessage(raftpb.MsgSnap, func(m *raftpb.Message) {
 		m.Snapshot = &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
 			Index: new(uint64(50)), Term: new(uint64(2)), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{4}, AutoLeave: new(false)}}}
 	})

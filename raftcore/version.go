@@ -68,7 +68,8 @@ const (
 	// FeatureRecovery allows recovering a cluster from a minority of its nodes.
 	FeatureRecovery = Feature(Version6)
 
-	// FeatureColdValues puts followers' values at the end of a journal frame, out of key order.
+	// FeatureColdValues stores the entry data that followers write at the end of a journal frame,
+	// instead of in key order.
 	FeatureColdValues = Feature(Version7)
 
 	// FeatureClusterProducerIDs starts producer IDs at a number that depends on the cluster.
@@ -84,8 +85,9 @@ func (f Feature) Version() Version { return Version(f) }
 // Has reports whether f may be used at version v.
 func (v Version) Has(f Feature) bool { return v >= f.Version() }
 
-// NewerError means that data was written under a cluster version that this build does not support.
-// The data must not be skipped, because the replica would diverge from those that apply it.
+// NewerVersionError means that data was written under a cluster version that this build does not
+// support. The data must not be skipped, because the replica would diverge from those that apply
+// it.
 type NewerError struct {
 	What string
 	Has  Version

@@ -18,20 +18,20 @@ type failoverSim struct {
 	leaderCrashes int
 }
 
-// hasQuorumWithout reports whether a majority stays up without the given replica, in the membership
-// of every other running replica and in the latest applied one. Deleted replicas count as up,
-// because no election may depend on them.
+// hasQuorumWithout reports whether a majority of voters stays up if the given replica crashes. It
+// checks the latest applied membership and the membership known to each other running replica.
+// Deleted replicas count as up, because no election may depend on them.
 func (b *failoverSim) hasQuorumWithout(without ReplicaID) bool {
 	enough := func(voters []uint64) bool {
 		up := 0
 		for _, v := range voters {
-			if r := ReplicaID(v); r != without && (b.deleted[r] || b.nodes[r] != nil && b.core(r) != nil) {
+			if r := ReplicaID(v); r != without && (b.deletedReplicas[r] || b.nodes[r] != nil && b.core(r) != nil) {
 				up++
 			}
 		}
 		return len(voters) == 0 || up > len(voters)/2
 	}
-	last := b.confs[len(b.confs)-1].conf
+	last := b.membershipHistory[len(b.membershipHistory)-1].conf
 	if !enough(last.GetVoters()) || !enough(last.GetVotersOutgoing()) {
 		return false
 	}
@@ -85,7 +85,7 @@ func (b *failoverSim) membershipsDiffer() bool {
 	return slices.ContainsFunc(confs, func(c *raftpb.ConfState) bool { return c.Equivalent(confs[0]) != nil })
 }
 
-// changeTarget sets a new target that removes a voter, adds one, or both.
+// changeTarget sets a new target (desired) membership that removes a voter, adds one, or both.
 func (b *failoverSim) changeTarget(source *mathrand.Rand) {
 	want := Target{ID: b.target.ID + 1, Voters: maps.Clone(b.target.Voters)}
 	voters := b.target.members()
@@ -95,7 +95,7 @@ func (b *failoverSim) changeTarget(source *mathrand.Rand) {
 	if len(want.Voters) < 3 || source.IntN(2) == 0 {
 		b.lastReplicaID++
 		want.Voters[b.lastReplicaID] = NodeID(b.lastReplicaID)
-		b.join(b.lastReplicaID)
+		b.startEmptyReplica(b.lastReplicaID)
 	}
 	b.target = want
 	b.tracef("target %d: %v", want.ID, want.members())
@@ -126,20 +126,20 @@ func (b *failoverSim) randomEvent(source *mathrand.Rand) {
 		b.propagateTarget(func() int { return 0 })
 		b.completeTarget()
 	case n < 15:
-		b.steer()
+		b.stepLeadersToTarget()
 	case n < 25:
 		if l := b.leader(); l != noReplica && b.core(l).Propose([][]byte{[]byte("x")}) != nil {
 			b.tracef("%d takes no proposal", l)
 		}
 	case n < 60:
 		b.handleEffects(who)
-		b.sync(who)
+		b.completeWrites(who)
 	case n < 62:
 		b.queue = slices.DeleteFunc(b.queue, toWho)
 	default:
 		b.deliver(toWho)
 	}
-	b.check()
+	b.checkInvariants()
 }
 
 func TestElectionSucceedsDuringConfChange(t *testing.T) {
@@ -171,7 +171,7 @@ func TestElectionSucceedsDuringConfChange(t *testing.T) {
 			}
 			b.crashLeader()
 		}
-		deaths, changes, learned = deaths+b.leaderCrashes, changes+len(b.confs)-1, learned+b.counters.CommitsLearned.Load()
+		deaths, changes, learned = deaths+b.leaderCrashes, changes+len(b.membershipHistory)-1, learned+b.counters.CommitsLearned.Load()
 	})
 	if t.Logf("%d leaders died, %d memberships, %d commits were learned from votes", deaths, changes, learned); deaths < 100 {
 		t.Errorf("%d leaders died: the test did not happen", deaths)

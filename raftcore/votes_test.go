@@ -7,27 +7,27 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// withUncommittedChange starts only replica 1, in the given role, of a group with voters 1 to 3 and
-// learner 4. It starts in term 3 with commit index 2. Its log continues with a membership change at
-// index 3 (term 2) and a normal entry at index 4 (term 3).
-func withUncommittedChange(t *testing.T, role Role) *testNetwork {
+// newNetworkWithUncommittedChange starts only replica 1, in the given role, of a group with voters
+// 1 to 3 and learner 4. It starts in term 3 with commit index 2. Its log continues with a
+// membership change at index 3 (term 2) and a normal entry at index 4 (term 3).
+func newNetworkWithUncommittedChange(t *testing.T, role Role) *testNetwork {
 	n := newTestNetwork(t, 4)
 	node := n.nodes[1]
-	n.confs[0].conf = &raftpb.ConfState{Voters: []uint64{1, 2, 3}, Learners: []uint64{4}, AutoLeave: new(false)}
-	node.disk.conf = n.confs[0].conf
-	change := changeEntry(t, parseConfChange(t, "v4", nil))
+	n.membershipHistory[0].conf = &raftpb.ConfState{Voters: []uint64{1, 2, 3}, Learners: []uint64{4}, AutoLeave: new(false)}
+	node.disk.conf = n.membershipHistory[0].conf
+	change := newConfChangeEntry(t, parseConfChange(t, "v4", nil))
 	node.disk.entries = []*raftpb.Entry{entryAt(2, 2), change, entryAt(4, 3)}
-	node.disk.hard = &raftpb.HardState{Term: new(uint64(3)), Vote: new(uint64(2)), Commit: new(uint64(2))}
+	node.disk.hardState = &raftpb.HardState{Term: new(uint64(3)), Vote: new(uint64(2)), Commit: new(uint64(2))}
 	n.configure = func(c *Config) {
 		c.Vouch = func(r ReplicaID, _ NodeID) bool { return r == 9 }
 	}
 	n.start(1)
-	n.run() // applies entry 2
+	n.runUntilIdle() // applies entry 2
 	if role != Follower {
 		if err := n.core(1).Campaign(); err != nil {
 			t.Fatal(err)
 		}
-		n.run()
+		n.runUntilIdle()
 	}
 	if role == Candidate || role == Leader {
 		grantVote(t, n, raftpb.MsgPreVoteResp)
@@ -45,7 +45,7 @@ func grantVote(t *testing.T, n *testNetwork, kind raftpb.MessageType) {
 	if err := n.core(1).Step(3, newMessage(messageFields{kind: kind, from: 3, to: 1, term: 4})); err != nil {
 		t.Fatal(err)
 	}
-	n.run()
+	n.runUntilIdle()
 }
 
 // voteWithCommit builds a vote request or rejection to replica 1 that reports the entry at index
@@ -101,14 +101,14 @@ func TestVoteCommitRequiresMatchingEntry(t *testing.T) {
 		{"by a candidate against what is committed", Follower, voteWithCommit(raftpb.MsgVote, 2, 4, 2, 1), 2, ReasonCommitted},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			n := withUncommittedChange(t, row.role)
+			n := newNetworkWithUncommittedChange(t, row.role)
 			c := n.core(1)
 			vote := c.Status().Vote
 			err := c.Step(NodeID(row.m.from), newMessage(row.m))
-			if row.why == reasonNone && err != nil || row.why != reasonNone && !errors.Is(err, refuse(row.why)) {
+			if row.why == reasonNone && err != nil || row.why != reasonNone && !errors.Is(err, rejectionFor(row.why)) {
 				t.Errorf("got %v", err)
 			}
-			n.run()
+			n.runUntilIdle()
 			st, learned := c.Status(), learnedFromVotes(c)
 			if st.Commit != row.want || st.Applied != row.want || learned != (row.want > 2) {
 				t.Errorf("committed %d, applied %d, counted: %v", st.Commit, st.Applied, learned)
@@ -119,10 +119,11 @@ func TestVoteCommitRequiresMatchingEntry(t *testing.T) {
 			if row.m.term <= 3 && (st.Vote != vote || st.Role != row.role && !learned) {
 				t.Errorf("vote %d after %d, %v after %v", st.Vote, vote, st.Role, row.role)
 			}
-			if hard := n.nodes[1].disk.hard; hard.GetTerm() != st.Term || hard.GetVote() != st.Vote {
+			if hard := n.nodes[1].disk.hardState; hard.GetTerm() != st.Term || hard.GetVote() != st.Vote {
 				t.Errorf("on disk is %v, in force %+v", hard, st)
 			}
-			if hard := n.nodes[1].log.hard; Index(hard.GetCommit()) != st.Commit { // need not be synced
+			// Checked in memory, because a commit index need not be synced.
+			if hard := n.nodes[1].log.hardState; Index(hard.GetCommit()) != st.Commit {
 				t.Errorf("written is %v, in force %+v", hard, st)
 			}
 		})
@@ -140,20 +141,20 @@ func learnedFromVotes(c *Core) (moved bool) {
 // A committed position that covers no membership change does not abort a campaign, which may still
 // succeed.
 func TestVoteCommitIgnoredWithoutConfChange(t *testing.T) {
-	n := withUncommittedChange(t, Follower)
+	n := newNetworkWithUncommittedChange(t, Follower)
 	n.nodes[1].disk.entries[1] = entryAt(3, 2)
 	n.start(1)
-	n.run()
+	n.runUntilIdle()
 	c := n.core(1)
 	if err := c.Campaign(); err != nil {
 		t.Fatal(err)
 	}
-	n.run()
+	n.runUntilIdle()
 	for _, index := range []uint64{3, 4, 4} {
 		if err := c.Step(2, newMessage(voteWithCommit(raftpb.MsgPreVoteResp, 2, 3, index, index-1))); err != nil {
 			t.Fatal(err)
 		}
-		n.run()
+		n.runUntilIdle()
 	}
 	if st := c.Status(); st.Role != PreCandidate || st.Commit != 2 {
 		t.Errorf("status %+v", st)
@@ -164,15 +165,15 @@ func TestVoteCommitIgnoredWithoutConfChange(t *testing.T) {
 }
 
 func TestConfChangeScanResetOnTruncation(t *testing.T) {
-	n := withUncommittedChange(t, PreCandidate)
+	n := newNetworkWithUncommittedChange(t, PreCandidate)
 	c := n.core(1)
 	c.noConfChangeUpTo = 4
-	app := msg(raftpb.MsgApp, withEntries(2, 2, changeEntry(t, parseConfChange(t, "v4", nil))))
+	app := newTestMessage(raftpb.MsgApp, withEntries(2, 2, newConfChangeEntry(t, parseConfChange(t, "v4", nil))))
 	app.Term = new(uint64(5))
 	if err := c.Step(2, app); err != nil {
 		t.Fatal(err)
 	}
-	n.run()
+	n.runUntilIdle()
 	if c.noConfChangeUpTo > 2 {
 		t.Errorf("the log up to %d is known, but is another one", c.noConfChangeUpTo)
 	}

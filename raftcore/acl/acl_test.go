@@ -7,8 +7,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// matches is the reference implementation of pattern matching.
-func matches(p Pattern, on Resource) bool {
+// referenceMatches is the reference implementation of pattern matching.
+func referenceMatches(p Pattern, on Resource) bool {
 	switch {
 	case p.Kind != on.Kind:
 		return false
@@ -25,17 +25,17 @@ var (
 	kinds      = []Kind{Topic, Group, Cluster}
 )
 
-func anyRule(t *rapid.T) Rule {
+func drawRule(t *rapid.T) Rule {
 	name := rapid.SampledFrom(names).Draw(t, "name")
 	return Rule{Principal: rapid.SampledFrom(principals).Draw(t, "principal"), Host: rapid.SampledFrom(hosts).Draw(t, "host"),
-		Operation: rapid.SampledFrom(operationsOn[Topic]).Draw(t, "operation"), Deny: rapid.IntRange(0, 3).Draw(t, "deny") == 0,
+		Operation: rapid.SampledFrom(operationsByKind[Topic]).Draw(t, "operation"), Deny: rapid.IntRange(0, 3).Draw(t, "deny") == 0,
 		Pattern: Pattern{Resource{rapid.SampledFrom(kinds).Draw(t, "kind"), name}, name != Everything && rapid.Bool().Draw(t, "prefixed")}}
 }
 
 // referenceDecide implements Decide as a linear scan, in any order and without an index.
 func referenceDecide(rules map[Rule]bool, who Caller, op Operation, on Resource) (allowed bool) {
 	for r := range rules {
-		if r.Principal != who.Principal && r.Principal != Everybody || r.Host != AnyHost && r.Host != who.Host || !matches(r.Pattern, on) {
+		if r.Principal != who.Principal && r.Principal != Everybody || r.Host != AnyHost && r.Host != who.Host || !referenceMatches(r.Pattern, on) {
 			continue
 		}
 		if r.Deny && (r.Operation == op || r.Operation == All) {
@@ -54,7 +54,7 @@ func TestDecideMatchesLinearScan(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rules, model := new(Rules), map[Rule]bool{}
 		for range rapid.IntRange(0, 25).Draw(t, "changes") {
-			r := anyRule(t)
+			r := drawRule(t)
 			before, was := rules, rules.List()
 			if model[r] {
 				rules = rules.Without(r)
@@ -62,14 +62,14 @@ func TestDecideMatchesLinearScan(t *testing.T) {
 			} else {
 				rules, model[r] = rules.With(r), true
 			}
-			if got := before.List(); !equal(got, was) {
+			if got := before.List(); !equalRules(got, was) {
 				t.Fatalf("rules that were there became %v, they were %v", got, was)
 			}
 		}
 		checkList(t, rules, model)
 		who := Caller{rapid.SampledFrom(principals[:2]).Draw(t, "who"), rapid.SampledFrom(hosts[1:]).Draw(t, "from")}
 		for _, kind := range kinds {
-			for _, op := range operationsOn[Topic] {
+			for _, op := range operationsByKind[Topic] {
 				checkDecisions(t, rules, model, who, op, kind)
 			}
 		}
@@ -78,7 +78,7 @@ func TestDecideMatchesLinearScan(t *testing.T) {
 
 func checkList(t *rapid.T, rules *Rules, model map[Rule]bool) {
 	all := rules.List()
-	if again := New(all); !equal(again.List(), all) || again.Len() != len(all) {
+	if again := New(all); !equalRules(again.List(), all) || again.Len() != len(all) {
 		t.Fatalf("ACLs rebuilt from %v are %v", all, again.List())
 	}
 	if len(all) != len(model) || rules.Len() != len(model) {
@@ -96,7 +96,7 @@ func checkDecisions(t *rapid.T, rules *Rules, model map[Rule]bool, who Caller, o
 	for _, name := range []string{"o", "or", "orders", "orders.eu", "orders.eu.x", "payments", "payments2", "else"} {
 		on := Resource{kind, name}
 		d, want := rules.Decide(who, op, on), referenceDecide(model, who, op, on)
-		if d.Allowed != want || d.Allowed && d.By == nil || d.By != nil && (d.By.Deny == d.Allowed || !model[*d.By] || !matches(d.By.Pattern, on)) {
+		if d.Allowed != want || d.Allowed && d.By == nil || d.By != nil && (d.By.Deny == d.Allowed || !model[*d.By] || !referenceMatches(d.By.Pattern, on)) {
 			t.Fatalf("%v %v %v: %+v by %v, want %v of %v", who, op, on, d.Allowed, d.By, want, rules.List())
 		}
 		somewhere = somewhere || want
@@ -109,7 +109,7 @@ func checkDecisions(t *rapid.T, rules *Rules, model map[Rule]bool, who Caller, o
 	}
 }
 
-func equal(a, b []Rule) bool {
+func equalRules(a, b []Rule) bool {
 	if len(a) != len(b) {
 		return false
 	}
@@ -135,7 +135,7 @@ func TestRuleStringUsesCommandSyntax(t *testing.T) {
 	}
 }
 
-func TestOperationNamedAcceptsKafkaNames(t *testing.T) {
+func TestParseOperationAcceptsKafkaNames(t *testing.T) {
 	for _, name := range []string{"describe-configs", "DescribeConfigs", "DESCRIBE_CONFIGS"} {
 		if op, ok := OperationNamed(name); !ok || op != DescribeConfigs {
 			t.Errorf("%s is %v", name, op)

@@ -54,11 +54,11 @@ func (o Operation) String() string { return operationNames[o] }
 // String returns the kind's command-line name, or "" if it is unknown.
 func (k Kind) String() string { return kindNames[k] }
 
-// OperationNamed looks up an operation by name. It ignores case, hyphens and underscores, because
+// ParseOperation looks up an operation by name. It ignores case, hyphens and underscores, because
 // Kafka tools write both DescribeConfigs and DESCRIBE_CONFIGS.
 func OperationNamed(name string) (Operation, bool) { return lookupByName(operationNames, name) }
 
-// KindNamed looks up a resource type by name, ignoring case.
+// ParseKind looks up a resource type by name, ignoring case.
 func KindNamed(name string) (Kind, bool) { return lookupByName(kindNames, name) }
 
 func lookupByName[T Operation | Kind](names map[T]string, name string) (T, bool) {
@@ -74,16 +74,16 @@ func normalizeName(name string) string {
 	return strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(name))
 }
 
-// operationsOn lists the valid operations for each resource type. An ACL for any other operation
-// would never be checked.
-var operationsOn = map[Kind][]Operation{
+// operationsByKind lists the valid operations for each resource type. An ACL for any other
+// operation would never be checked.
+var operationsByKind = map[Kind][]Operation{
 	Topic:   {All, Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs},
 	Group:   {All, Read, Delete, Describe},
 	Cluster: {All, Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite},
 }
 
 // Operations returns the valid operations for k in numeric order.
-func (k Kind) Operations() []Operation { return operationsOn[k] }
+func (k Kind) Operations() []Operation { return operationsByKind[k] }
 
 // impliedBy maps an operation to the operations that imply it. For example, permission to write to
 // a topic implies permission to describe it.

@@ -11,14 +11,14 @@ type Resource struct {
 	Name string
 }
 
-// TheCluster is the cluster as a resource.
+// ClusterResource is the cluster as a resource.
 var TheCluster = Resource{Cluster, ClusterName}
 
 // String returns the command-line form, such as "topic:orders" or "cluster".
 func (r Resource) String() string { return Pattern{Resource: r}.String() }
 
 // Pattern selects the resources of an ACL: by exact name, by name prefix if Prefixed is set, or all
-// of a kind if the name is Everything.
+// of a kind if the name is AnyName.
 type Pattern struct {
 	Resource
 	Prefixed bool
@@ -65,7 +65,7 @@ func compareBools(a, b bool) int {
 // Rule is an ACL: it allows or denies a principal an operation on the resources that match a
 // pattern.
 type Rule struct {
-	Principal string // User:NAME, or Everybody
+	Principal string // User:NAME, or AnyPrincipal
 	Host      string // the client's IP address, or AnyHost
 	Operation Operation
 	Pattern

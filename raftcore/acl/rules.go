@@ -73,17 +73,17 @@ func (o *principalRules) find(rule Rule) (int, bool) {
 func (r *Rules) With(rule Rule) *Rules {
 	before := r.rulesOf(rule.Principal)
 	i, _ := before.find(rule)
-	return r.replace(rule.Principal, slices.Insert(slices.Clone(before.rules), i, rule))
+	return r.withPrincipalRules(rule.Principal, slices.Insert(slices.Clone(before.rules), i, rule))
 }
 
 // Without returns a new set with rule removed. rule must be in r.
 func (r *Rules) Without(rule Rule) *Rules {
 	before := r.rulesOf(rule.Principal)
 	i, _ := before.find(rule)
-	return r.replace(rule.Principal, slices.Delete(slices.Clone(before.rules), i, i+1))
+	return r.withPrincipalRules(rule.Principal, slices.Delete(slices.Clone(before.rules), i, i+1))
 }
 
-func (r *Rules) replace(principal string, rules []Rule) *Rules {
+func (r *Rules) withPrincipalRules(principal string, rules []Rule) *Rules {
 	next := &Rules{byPrincipal: maps.Clone(r.byPrincipal), count: r.count - len(r.rulesOf(principal).rules) + len(rules)}
 	if next.byPrincipal == nil {
 		next.byPrincipal = map[string]*principalRules{}

@@ -24,15 +24,15 @@ func assignorIndex(name string) int {
 // assignmentPlan is a partition assignment being computed. Members are represented by their index
 // in member ID order.
 type assignmentPlan struct {
-	topics []plannedTopic
-	loads  []int // number of partitions per member
+	topics          []plannedTopic
+	partitionCounts []int // number of partitions per member
 }
 
 // plannedTopic is a topic in an assignmentPlan that at least one member subscribes to.
 type plannedTopic struct {
 	Topic
-	subscribers []int // member indexes, ascending
-	owners      []int // member index per partition, or unassigned
+	subscribers     []int // member indexes, ascending
+	partitionOwners []int // member index per partition, or unassigned
 }
 
 const unassigned = -1
@@ -40,13 +40,13 @@ const unassigned = -1
 // newAssignmentPlan returns a plan that starts from the members' current assignments, keeping only
 // partitions of topics that they still subscribe to.
 func newAssignmentPlan(subscriptions [][]Topic, current []partitionSet) *assignmentPlan {
-	p := &assignmentPlan{loads: make([]int, len(subscriptions))}
+	p := &assignmentPlan{partitionCounts: make([]int, len(subscriptions))}
 	at := map[uint64]int{}
 	for m, topics := range subscriptions {
 		for _, t := range topics {
 			if _, ok := at[t.ID]; !ok {
 				at[t.ID] = len(p.topics)
-				p.topics = append(p.topics, plannedTopic{Topic: t, owners: slices.Repeat([]int{unassigned}, t.Partitions)})
+				p.topics = append(p.topics, plannedTopic{Topic: t, partitionOwners: slices.Repeat([]int{unassigned}, t.Partitions)})
 			}
 			of := &p.topics[at[t.ID]]
 			of.subscribers = append(of.subscribers, m)
@@ -65,19 +65,19 @@ func newAssignmentPlan(subscriptions [][]Topic, current []partitionSet) *assignm
 }
 
 func (p *assignmentPlan) assign(topic, partition, to int) {
-	from := &p.topics[topic].owners[partition]
+	from := &p.topics[topic].partitionOwners[partition]
 	if *from != unassigned {
-		p.loads[*from]--
+		p.partitionCounts[*from]--
 	}
-	p.loads[to]++
+	p.partitionCounts[to]++
 	*from = to
 }
 
 // targets returns each member's target assignment.
 func (p *assignmentPlan) targets() []partitionSet {
-	all := make([]partitionSet, len(p.loads))
+	all := make([]partitionSet, len(p.partitionCounts))
 	for _, t := range p.topics {
-		for n, m := range t.owners {
+		for n, m := range t.partitionOwners {
 			all[m] = append(all[m], Partition{t.ID, uint32(n)})
 		}
 	}
@@ -88,7 +88,7 @@ func (p *assignmentPlan) targets() []partitionSet {
 // topic's partitions.
 func (p *assignmentPlan) assignRange() {
 	for i, t := range p.topics {
-		for n := range t.owners {
+		for n := range t.partitionOwners {
 			p.assign(i, n, t.subscribers[n*len(t.subscribers)/t.Partitions])
 		}
 	}
@@ -98,7 +98,7 @@ func (p *assignmentPlan) assignRange() {
 // one, as far as their subscriptions allow, and it moves no more partitions than that requires.
 func (p *assignmentPlan) assignUniform() {
 	for i, t := range p.topics {
-		for n, m := range t.owners {
+		for n, m := range t.partitionOwners {
 			if m == unassigned {
 				p.assign(i, n, p.leastLoaded(t.subscribers))
 			}
@@ -120,13 +120,13 @@ func (p *assignmentPlan) assignUniform() {
 func (p *assignmentPlan) moveToLeastLoaded(topic int) bool {
 	t := p.topics[topic]
 	heaviest := 0
-	for n, m := range t.owners {
-		if p.loads[m] >= p.loads[t.owners[heaviest]] {
+	for n, m := range t.partitionOwners {
+		if p.partitionCounts[m] >= p.partitionCounts[t.partitionOwners[heaviest]] {
 			heaviest = n
 		}
 	}
 	to := p.leastLoaded(t.subscribers)
-	if len(t.owners) == 0 || p.loads[t.owners[heaviest]]-p.loads[to] < 2 {
+	if len(t.partitionOwners) == 0 || p.partitionCounts[t.partitionOwners[heaviest]]-p.partitionCounts[to] < 2 {
 		return false
 	}
 	p.assign(topic, heaviest, to)
@@ -134,7 +134,7 @@ func (p *assignmentPlan) moveToLeastLoaded(topic int) bool {
 }
 
 func (p *assignmentPlan) leastLoaded(of []int) int {
-	return slices.MinFunc(of, func(a, b int) int { return cmp.Compare(p.loads[a], p.loads[b]) })
+	return slices.MinFunc(of, func(a, b int) int { return cmp.Compare(p.partitionCounts[a], p.partitionCounts[b]) })
 }
 
 func isSubscriber(t plannedTopic, m int) bool {

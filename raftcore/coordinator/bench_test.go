@@ -16,7 +16,7 @@ func newLargeGroup(b *testing.B, members int) (*fixture, []Assigned) {
 		names = append(names, topics.all[i].Name)
 	}
 	r.topics = func() Topics { return topics }
-	r.elect()
+	r.startNewTerm()
 	assigned := make([]Assigned, members)
 	for i := range assigned {
 		r.leader.Serve(&ConsumerHeartbeat{Group: "g", Member: fmt.Sprint(i), Topics: names, RebalanceMillis: 60_000, Owned: []Partition{}, Reply: func(a Assigned, _ error) { assigned[i] = a }})

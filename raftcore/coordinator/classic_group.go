@@ -14,10 +14,10 @@ type State uint8
 const (
 	Empty      State = iota
 	Preparing        // waiting for all members to join
-	Completing       // waiting for the group leader's assignment
+	Completing       // waiting for the consumer group leader's assignment
 	Stable
 	Dead        // the group does not exist
-	Reconciling // server-assigned groups only: some members have not reached their target
+	Reconciling // KIP-848 groups only: some members do not have their final assignment yet
 )
 
 func (s State) String() string {
@@ -26,30 +26,30 @@ func (s State) String() string {
 
 // classicGroup is a consumer group that uses the classic protocol and has members or pending joins.
 type classicGroup struct {
-	c              *Coordinator
+	coordinator    *Coordinator
 	id             string
 	state          State
 	generation     int32
-	generationSkip int64 // extra increment for the next generation; see generationsPerTerm
+	generationSkip int64 // numbers to skip before the next generation; see generationsPerTerm
 	protocolType   string
 	protocol       string
 	leader         string
 	members        []*classicMember // in join order
 	pendingMembers map[string]bool  // IDs given out with ErrMemberIDRequired and not used yet
 
-	// stateSeq increases with each state transition. Timers and write results from an earlier value
-	// are ignored.
-	stateSeq          int
-	inInitialDelay    bool  // the initial rebalance is delayed so that more members can join
-	lastJoinAt        int64 // time at which the last new member joined
-	storingAssignment bool  // the group leader's assignment is being written
-	storingEmpty      bool  // the empty generation is being written
+	// stateSeq increases with each state transition. Timers and write callbacks remember it, and do
+	// nothing if it has changed by the time they run.
+	stateSeq               int
+	inInitialDelay         bool  // the initial rebalance is delayed so that more members can join
+	lastJoinMillis         int64 // time at which the last new member joined
+	storingAssignment      bool  // the group leader's assignment is being written
+	storingEmptyGeneration bool  // the empty generation is being written
 }
 
 // restore resets g to its last stored generation.
 func (g *classicGroup) restore(stored *coordinatorv1.Generation) {
 	g.generation, g.protocolType = stored.GetNumber(), stored.GetProtocolType()
-	g.generationSkip = int64((g.c.term-stored.GetTerm())%termDistanceMax) * generationsPerTerm
+	g.generationSkip = int64((g.coordinator.term-stored.GetTerm())%termDistanceMax) * generationsPerTerm
 	if len(stored.GetMembers()) == 0 {
 		return
 	}
@@ -63,16 +63,16 @@ func (g *classicGroup) restore(stored *coordinatorv1.Generation) {
 	}
 }
 
-// A deposed Raft leader may have started generations that were never stored. A request from such a
-// generation, such as an assignment, must not be mistaken for one from a later generation. Each
-// term therefore skips generationsPerTerm generation numbers. The term difference is taken modulo
+// Each Raft term skips generationsPerTerm consumer group generation numbers. A deposed Raft leader
+// may have started generations that were never stored, and the next leader must not reuse their
+// numbers, or it would accept stale requests. The number of elapsed terms is taken modulo
 // termDistanceMax.
 const (
 	generationsPerTerm = 1000
 	termDistanceMax    = 1_000_000
 )
 
-// nextGeneration returns the next generation number and consumes the pending skip.
+// nextGeneration returns the next generation number, adding generationSkip once.
 func (g *classicGroup) nextGeneration() int32 {
 	n := (int64(g.generation)+g.generationSkip)%math.MaxInt32 + 1
 	g.generationSkip = 0
@@ -82,7 +82,7 @@ func (g *classicGroup) nextGeneration() int32 {
 // add adds m to the group and starts its session timer.
 func (g *classicGroup) add(m *classicMember) {
 	g.members = append(g.members, m)
-	g.c.members++
+	g.coordinator.memberCount++
 	g.renewSession(m)
 	g.watchSession(m)
 }
@@ -90,7 +90,7 @@ func (g *classicGroup) add(m *classicMember) {
 // remove removes m from the group and fails its pending requests.
 func (g *classicGroup) remove(m *classicMember) {
 	g.members = slices.DeleteFunc(g.members, func(o *classicMember) bool { return o == m })
-	g.c.members--
+	g.coordinator.memberCount--
 	m.removed = true
 	m.failPending(ErrUnknownMember)
 }
@@ -99,12 +99,12 @@ func (g *classicGroup) remove(m *classicMember) {
 // phase if all have joined.
 func (g *classicGroup) rebalance() {
 	if g.state != Preparing {
-		g.c.rebalances++
+		g.coordinator.rebalanceCount++
 		first := g.state == Empty
 		g.transitionTo(Preparing)
 		g.failSyncs(ErrRebalancing)
 		if first {
-			g.delayInitialRebalance(g.c.now + g.c.limits.GatherMillisMax)
+			g.delayInitialRebalance(g.coordinator.nowMillis + g.coordinator.limits.GatherMillisMax)
 		} else {
 			g.waitForMembers()
 		}
@@ -121,7 +121,7 @@ func (g *classicGroup) transitionTo(to State) {
 // then.
 func (g *classicGroup) afterIfUnchanged(millis int64, fire func()) {
 	seq := g.stateSeq
-	g.c.after(millis, func() {
+	g.coordinator.after(millis, func() {
 		if g.stateSeq == seq {
 			fire()
 		}
@@ -132,9 +132,9 @@ func (g *classicGroup) afterIfUnchanged(millis int64, fire func()) {
 // wait, up to deadline.
 func (g *classicGroup) delayInitialRebalance(deadline int64) {
 	g.inInitialDelay = true
-	until := min(deadline, g.lastJoinAt+g.c.limits.GatherMillis)
-	g.afterIfUnchanged(until-g.c.now, func() {
-		if until < deadline && g.lastJoinAt+g.c.limits.GatherMillis > until {
+	until := min(deadline, g.lastJoinMillis+g.coordinator.limits.GatherMillis)
+	g.afterIfUnchanged(until-g.coordinator.nowMillis, func() {
+		if until < deadline && g.lastJoinMillis+g.coordinator.limits.GatherMillis > until {
 			g.delayInitialRebalance(deadline)
 			return
 		}
@@ -188,21 +188,21 @@ func (g *classicGroup) completeJoin() {
 	g.generation, g.protocol = g.nextGeneration(), g.selectProtocol()
 	g.transitionTo(Completing)
 	for _, m := range g.members {
-		m.mustSync = m.pendingJoin != nil
+		m.awaitingSync = m.pendingJoin != nil
 		g.renewSession(m)
-		m.answerJoin(g.joinResponse(m), nil)
+		m.replyToJoin(g.joinResponse(m), nil)
 	}
 	g.afterIfUnchanged(g.rebalanceTimeout(), g.evictUnsynced)
 }
 
-// evictUnsynced removes the members that joined but did not send Sync in time, and starts a new
-// rebalance.
+// evictUnsynced removes the members that joined but did not send SyncGroup in time, and starts a
+// new rebalance.
 func (g *classicGroup) evictUnsynced() {
 	if g.state != Completing {
 		return
 	}
 	for _, m := range slices.Clone(g.members) {
-		if m.mustSync {
+		if m.awaitingSync {
 			g.remove(m)
 		}
 	}
@@ -214,19 +214,19 @@ func (g *classicGroup) evictUnsynced() {
 func (g *classicGroup) becomeEmpty() {
 	g.transitionTo(Empty)
 	g.generation, g.protocol, g.leader = g.nextGeneration(), "", ""
-	g.storeEmpty()
+	g.storeEmptyGeneration()
 }
 
 const storeRetryMillis = 1000
 
-func (g *classicGroup) storeEmpty() {
-	g.storingEmpty = true
-	g.c.replicate(generationCommand(g.record()), func(err error) {
-		g.storingEmpty = false
+func (g *classicGroup) storeEmptyGeneration() {
+	g.storingEmptyGeneration = true
+	g.coordinator.replicate(generationCommand(g.toStored()), func(err error) {
+		g.storingEmptyGeneration = false
 		switch {
 		case g.state != Empty:
 		case err != nil:
-			g.afterIfUnchanged(storeRetryMillis, g.storeEmpty)
+			g.afterIfUnchanged(storeRetryMillis, g.storeEmptyGeneration)
 		default:
 			g.unloadIfEmpty()
 		}
@@ -236,13 +236,13 @@ func (g *classicGroup) storeEmpty() {
 // unloadIfEmpty drops g from memory if it has no members or pending joins. The Machine holds all
 // state of an empty group.
 func (g *classicGroup) unloadIfEmpty() {
-	if g.state == Empty && len(g.pendingMembers) == 0 && !g.storingEmpty {
-		delete(g.c.classicGroups, g.id)
+	if g.state == Empty && len(g.pendingMembers) == 0 && !g.storingEmptyGeneration {
+		delete(g.coordinator.classicGroups, g.id)
 	}
 }
 
-// record returns the stored form of g.
-func (g *classicGroup) record() *coordinatorv1.Generation {
+// toStored returns the stored form of g.
+func (g *classicGroup) toStored() *coordinatorv1.Generation {
 	r := &coordinatorv1.Generation{Group: g.id, Number: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Leader: g.leader}
 	for _, m := range g.members {
 		r.Members = append(r.Members, m.Member)

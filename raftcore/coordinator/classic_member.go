@@ -13,21 +13,21 @@ import (
 type classicMember struct {
 	*coordinatorv1.Member
 
-	pendingJoin     func(Joined, error) // set while its Join waits for the other members
-	pendingSync     func(Synced, error) // set while its Sync waits for the group leader
-	mustSync        bool                // joined this generation and has not sent Sync yet
+	pendingJoin     func(Joined, error) // set while its JoinGroup waits for the other members
+	pendingSync     func(Synced, error) // set while its SyncGroup waits for the group leader
+	awaitingSync    bool                // joined this generation and has not sent SyncGroup yet
 	sessionDeadline int64
 	removed         bool
 }
 
-func (m *classicMember) answerJoin(j Joined, err error) {
+func (m *classicMember) replyToJoin(j Joined, err error) {
 	if reply := m.pendingJoin; reply != nil {
 		m.pendingJoin = nil
 		reply(j, err)
 	}
 }
 
-func (m *classicMember) answerSync(s Synced, err error) {
+func (m *classicMember) replyToSync(s Synced, err error) {
 	if reply := m.pendingSync; reply != nil {
 		m.pendingSync = nil
 		reply(s, err)
@@ -35,8 +35,8 @@ func (m *classicMember) answerSync(s Synced, err error) {
 }
 
 func (m *classicMember) failPending(err error) {
-	m.answerJoin(Joined{}, err)
-	m.answerSync(Synced{}, err)
+	m.replyToJoin(Joined{}, err)
+	m.replyToSync(Synced{}, err)
 }
 
 // hasSameProtocols reports whether m joined with exactly these protocols and metadata.
@@ -100,19 +100,21 @@ func (c *Coordinator) memberInGeneration(group string, generation int32, id, ins
 }
 
 // renewSession restarts m's session timeout.
-func (g *classicGroup) renewSession(m *classicMember) { m.sessionDeadline = g.c.now + m.GetSessionMs() }
+func (g *classicGroup) renewSession(m *classicMember) {
+	m.sessionDeadline = g.coordinator.nowMillis + m.GetSessionMs()
+}
 
-// watchSession removes m when its session expires. A member that is waiting for a Join or Sync
-// response does not expire.
+// watchSession removes m when its session expires. A member that is waiting for a JoinGroup or
+// SyncGroup response does not expire.
 func (g *classicGroup) watchSession(m *classicMember) {
-	g.c.after(m.sessionDeadline-g.c.now, func() {
+	g.coordinator.after(m.sessionDeadline-g.coordinator.nowMillis, func() {
 		if m.removed {
 			return
 		}
 		if m.pendingJoin != nil || m.pendingSync != nil {
 			g.renewSession(m)
 		}
-		if m.sessionDeadline > g.c.now {
+		if m.sessionDeadline > g.coordinator.nowMillis {
 			g.watchSession(m)
 			return
 		}
@@ -122,7 +124,7 @@ func (g *classicGroup) watchSession(m *classicMember) {
 }
 
 func (r *Heartbeat) serve(c *Coordinator) {
-	if b := c.serverAssigned[r.Group]; b != nil {
+	if b := c.serverAssignedGroups[r.Group]; b != nil {
 		b.enqueue(r)
 		return
 	}
@@ -136,7 +138,7 @@ func (r *Heartbeat) serve(c *Coordinator) {
 }
 
 func (r *Leave) serve(c *Coordinator) {
-	if b := c.serverAssigned[r.Group]; b != nil {
+	if b := c.serverAssignedGroups[r.Group]; b != nil {
 		b.enqueue(r)
 		return
 	}

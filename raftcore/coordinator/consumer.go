@@ -9,78 +9,79 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-// consumer is a member of a serverAssignedGroup.
-type consumer struct {
+// serverAssignedMember is a member of a consumer group that uses server-side assignment (KIP-848).
+type serverAssignedMember struct {
 	// Consumer holds the member's metadata and its last stored assignment. It is replaced, never
 	// modified.
 	*coordinatorv1.Consumer
 
-	epoch           int32            // increases whenever the member joins or its assignment changes
-	assigned        partitionSet     // the current assignment, exclusive to this member
-	revoked         partitionSet     // partitions that the member has yet to release
-	assignedIn      assignmentEpochs // covers both assigned and revoked partitions
-	target          partitionSet     // the assignment that the member is converging to
-	sessionDeadline int64
-	releaseDeadline int64 // deadline for releasing the revoked partitions; 0 if there is none
-	removed         bool
-	metadataBytes   int // encoded size of the member's metadata
+	epoch    int32        // increases whenever the member joins or its assignment changes
+	assigned partitionSet // the current assignment, exclusive to this member
+	revoked  partitionSet // partitions that the member has yet to release
+	// Epoch in which each assigned or revoked partition was assigned.
+	partitionEpochs  assignmentEpochs
+	targetAssignment partitionSet // the assignment that the member is converging to
+	sessionDeadline  int64
+	releaseDeadline  int64 // deadline for releasing the revoked partitions; 0 if there is none
+	removed          bool
+	metadataBytes    int // encoded size of the member's metadata
 }
 
-func newConsumer(stored *coordinatorv1.Consumer) *consumer {
-	m := &consumer{Consumer: stored, epoch: stored.GetEpoch(), assigned: partitionSetFromProto(stored.GetReads()), revoked: partitionSetFromProto(stored.GetRevoked()), target: partitionSetFromProto(stored.GetTarget()), assignedIn: assignmentEpochs{}}
-	m.assignedIn.load(stored.GetReads())
-	m.assignedIn.load(stored.GetRevoked())
+func newServerAssignedMember(stored *coordinatorv1.Consumer) *serverAssignedMember {
+	m := &serverAssignedMember{Consumer: stored, epoch: stored.GetEpoch(), assigned: partitionSetFromProto(stored.GetReads()), revoked: partitionSetFromProto(stored.GetRevoked()), targetAssignment: partitionSetFromProto(stored.GetTarget()), partitionEpochs: assignmentEpochs{}}
+	m.partitionEpochs.load(stored.GetReads())
+	m.partitionEpochs.load(stored.GetRevoked())
 	return m
 }
 
-// record returns the stored form of m.
-func (m *consumer) record() *coordinatorv1.Consumer {
+// toStored returns the stored form of m.
+func (m *serverAssignedMember) toStored() *coordinatorv1.Consumer {
 	r := proto.CloneOf(m.Consumer)
-	r.Epoch, r.Reads, r.Revoked, r.Target = m.epoch, m.assignedIn.toProto(m.assigned), m.assignedIn.toProto(m.revoked), m.target.toProto()
+	r.Epoch, r.Reads, r.Revoked, r.Target = m.epoch, m.partitionEpochs.toProto(m.assigned), m.partitionEpochs.toProto(m.revoked), m.targetAssignment.toProto()
 	return r
 }
 
-// held returns the partitions that m may be reading: those assigned to it and those it has not
-// released yet.
-func (m *consumer) held() partitionSet { return m.assigned.union(m.revoked) }
+// heldPartitions returns the partitions that m may be reading: those assigned to it and those it
+// has not released yet.
+func (m *serverAssignedMember) heldPartitions() partitionSet { return m.assigned.union(m.revoked) }
 
-func (g *serverAssignedGroup) add(m *consumer) {
+func (g *serverAssignedGroup) add(m *serverAssignedMember) {
 	g.members[m.GetId()] = m
-	for _, p := range m.held() {
-		g.holders[p] = m
+	for _, p := range m.heldPartitions() {
+		g.partitionHolders[p] = m
 	}
 	m.metadataBytes = proto.Size(m.Consumer)
 	g.metadataBytes += m.metadataBytes
-	g.c.members++
+	g.coordinator.memberCount++
 	g.renewSession(m)
 	g.watchSession(m)
 	if len(m.revoked) > 0 {
-		g.expectRelease(m)
+		g.startReleaseTimer(m)
 	}
 }
 
 // remove removes m from the group and frees its partitions. The member must have left or timed out.
-func (g *serverAssignedGroup) remove(m *consumer) {
+func (g *serverAssignedGroup) remove(m *serverAssignedMember) {
 	delete(g.members, m.GetId())
-	for _, p := range m.held() {
-		delete(g.holders, p)
+	for _, p := range m.heldPartitions() {
+		delete(g.partitionHolders, p)
 	}
 	g.metadataBytes -= m.metadataBytes
-	g.c.members--
-	m.removed, g.targetsStale, g.changed[m.GetId()] = true, true, true
+	g.coordinator.memberCount--
+	m.removed, g.targetsStale, g.changedMembers[m.GetId()] = true, true, true
 }
 
 // renewSession restarts m's session timeout.
-func (g *serverAssignedGroup) renewSession(m *consumer) {
-	m.sessionDeadline = g.c.now + cmp.Or(m.GetClassic().GetSessionMs(), g.c.limits.SessionMillis)
+func (g *serverAssignedGroup) renewSession(m *serverAssignedMember) {
+	m.sessionDeadline = g.coordinator.nowMillis + cmp.Or(m.GetClassic().GetSessionMs(), g.coordinator.limits.SessionMillis)
 }
 
 // watchSession evicts m when its session expires.
-func (g *serverAssignedGroup) watchSession(m *consumer) {
-	g.c.after(m.sessionDeadline-g.c.now, func() {
+func (g *serverAssignedGroup) watchSession(m *serverAssignedMember) {
+	g.coordinator.after(m.sessionDeadline-g.coordinator.nowMillis, func() {
 		switch {
 		case m.removed:
-		case m.sessionDeadline > g.c.now:
+		case m.sessionDeadline > g.coordinator.nowMillis:
 			g.watchSession(m)
 		default:
 			g.evict(m)
@@ -88,34 +89,38 @@ func (g *serverAssignedGroup) watchSession(m *consumer) {
 	})
 }
 
-// expectRelease evicts m unless it releases its revoked partitions within its rebalance timeout.
-func (g *serverAssignedGroup) expectRelease(m *consumer) {
-	m.releaseDeadline = g.c.now + m.GetRebalanceMs()
-	g.c.after(m.GetRebalanceMs(), func() {
-		if !m.removed && m.releaseDeadline > 0 && m.releaseDeadline <= g.c.now {
+// startReleaseTimer evicts m unless it releases its revoked partitions within its rebalance
+// timeout.
+func (g *serverAssignedGroup) startReleaseTimer(m *serverAssignedMember) {
+	m.releaseDeadline = g.coordinator.nowMillis + m.GetRebalanceMs()
+	g.coordinator.after(m.GetRebalanceMs(), func() {
+		if !m.removed && m.releaseDeadline > 0 && m.releaseDeadline <= g.coordinator.nowMillis {
 			g.evict(m)
 		}
 	})
 }
 
 // evict queues the removal of a member that has timed out.
-func (g *serverAssignedGroup) evict(m *consumer) { g.enqueue(eviction{m}) }
+func (g *serverAssignedGroup) evict(m *serverAssignedMember) { g.enqueue(evictionRequest{m}) }
 
-// eviction is the internal groupRequest that removes a timed-out member.
-type eviction struct{ m *consumer }
+// evictionRequest is the internal groupRequest that removes a timed-out member.
+type evictionRequest struct{ member *serverAssignedMember }
 
-func (d eviction) Refuse(error) {} // a failed eviction is retried; see restore
+// Nothing to reply to; serverAssignedGroup.restore retries a failed eviction.
+func (d evictionRequest) Refuse(error) {}
 
-func (d eviction) updateMembers(g *serverAssignedGroup) (*consumer, error) {
-	if !d.m.removed {
-		g.remove(d.m)
+func (d evictionRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {
+	if !d.member.removed {
+		g.remove(d.member)
 	}
 	return nil, nil
 }
 
-func (d eviction) prepareReply(*serverAssignedGroup, *consumer) func() { return func() {} }
+func (d evictionRequest) prepareReply(*serverAssignedGroup, *serverAssignedMember) func() {
+	return func() {}
+}
 
-func (g *serverAssignedGroup) memberByInstance(name string) *consumer {
+func (g *serverAssignedGroup) memberByInstance(name string) *serverAssignedMember {
 	for _, m := range g.members { // at most one member matches, so order does not matter
 		if name != "" && m.GetInstance() == name {
 			return m
@@ -126,7 +131,7 @@ func (g *serverAssignedGroup) memberByInstance(name string) *consumer {
 
 // findMember returns the member that sent a request. It fences the request if its group.instance.id
 // belongs to another member.
-func (g *serverAssignedGroup) findMember(id, instance string) (*consumer, error) {
+func (g *serverAssignedGroup) findMember(id, instance string) (*serverAssignedMember, error) {
 	m := g.members[id]
 	if instance != "" {
 		if m = g.memberByInstance(instance); m != nil && m.GetId() != id {
@@ -141,17 +146,17 @@ func (g *serverAssignedGroup) findMember(id, instance string) (*consumer, error)
 
 // reconcile moves m as close to its target assignment as the partitions held by other members
 // allow. released lists the partitions that m has given up.
-func (g *serverAssignedGroup) reconcile(m *consumer, released partitionSet) {
-	if m.epoch > 0 && len(released)+len(m.revoked) == 0 && slices.Equal(m.assigned, m.target) {
+func (g *serverAssignedGroup) reconcile(m *serverAssignedMember, released partitionSet) {
+	if m.epoch > 0 && len(released)+len(m.revoked) == 0 && slices.Equal(m.assigned, m.targetAssignment) {
 		m.releaseDeadline = 0
 		return
 	}
 	for _, p := range released {
-		delete(g.holders, p)
-		delete(m.assignedIn, p)
+		delete(g.partitionHolders, p)
+		delete(m.partitionEpochs, p)
 	}
 	left, kept := m.revoked.without(released), m.assigned.without(released)
-	reads := m.target.filter(func(p Partition) bool { return g.holders[p] == nil || kept.has(p) })
+	reads := m.targetAssignment.filter(func(p Partition) bool { return g.partitionHolders[p] == nil || kept.has(p) })
 	revoked := left.union(kept.without(reads))
 	fresh := reads.without(kept)
 	if m.epoch == 0 {
@@ -161,23 +166,23 @@ func (g *serverAssignedGroup) reconcile(m *consumer, released partitionSet) {
 		g.bumpEpoch(m, fresh)
 	}
 	if !slices.Equal(revoked, m.revoked) {
-		g.changed[m.GetId()] = true
-		g.expectRelease(m)
+		g.changedMembers[m.GetId()] = true
+		g.startReleaseTimer(m)
 	}
 	if len(revoked) == 0 {
 		m.releaseDeadline = 0
 	}
 	m.assigned, m.revoked = reads, revoked
-	for _, p := range m.held() {
-		g.holders[p] = m
+	for _, p := range m.heldPartitions() {
+		g.partitionHolders[p] = m
 	}
 }
 
-// bumpEpoch gives m a new member epoch and records it as the epoch in which the fresh partitions
-// were assigned.
-func (g *serverAssignedGroup) bumpEpoch(m *consumer, fresh partitionSet) {
+// bumpEpoch gives m a new member epoch, and records that the partitions in fresh were assigned in
+// that epoch.
+func (g *serverAssignedGroup) bumpEpoch(m *serverAssignedMember, fresh partitionSet) {
 	m.epoch = max(m.epoch+1, g.epoch)
 	g.epoch = m.epoch
-	g.changed[m.GetId()] = true
-	m.assignedIn.set(fresh, m.epoch)
+	g.changedMembers[m.GetId()] = true
+	m.partitionEpochs.set(fresh, m.epoch)
 }

@@ -13,9 +13,9 @@ import (
 const rebalanceMillisDefault = 5 * 60_000
 
 func (r *ConsumerHeartbeat) serve(c *Coordinator) {
-	g := c.serverAssigned[r.Group]
+	g := c.serverAssignedGroups[r.Group]
 	switch {
-	case !validGroup(r.Group):
+	case !isValidGroupID(r.Group):
 		r.Refuse(ErrInvalidGroup)
 	case r.Assignor != "" && assignorIndex(r.Assignor) < 0:
 		r.Refuse(ErrAssignor)
@@ -23,7 +23,7 @@ func (r *ConsumerHeartbeat) serve(c *Coordinator) {
 		g.enqueue(r)
 	case r.Epoch != EpochJoins:
 		r.Refuse(ErrUnknownMember)
-	case len(c.classicGroups)+len(c.serverAssigned) >= c.limits.Groups:
+	case len(c.classicGroups)+len(c.serverAssignedGroups) >= c.limits.Groups:
 		r.Refuse(ErrFull)
 	case c.classicGroups[r.Group] != nil:
 		g, err := c.convertToServerAssigned(c.classicGroups[r.Group])
@@ -37,42 +37,42 @@ func (r *ConsumerHeartbeat) serve(c *Coordinator) {
 	}
 }
 
-func (r *ConsumerHeartbeat) updateMembers(g *serverAssignedGroup) (*consumer, error) {
+func (r *ConsumerHeartbeat) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {
 	r.Member = cmp.Or(r.Member, r.NewID)
 	if r.Epoch == EpochJoins {
-		return g.admit(r)
+		return g.handleJoin(r)
 	}
 	m, err := g.findMember(r.Member, r.Instance)
 	switch {
 	case err != nil:
 		return nil, err
 	case r.Epoch == EpochPauses && m.GetInstance() != "":
-		g.pause(m)
+		g.leaveTemporarily(m)
 		return nil, nil
 	case r.Epoch < 0:
 		g.remove(m)
 		return nil, nil
-	case m.GetAway() || r.Epoch > m.epoch || len(newPartitionSet(r.Owned).without(m.held())) > 0:
+	case m.GetAway() || r.Epoch > m.epoch || len(newPartitionSet(r.Owned).without(m.heldPartitions())) > 0:
 		return nil, ErrFencedEpoch
 	}
 	g.renewSession(m)
 	return m, g.updateFromHeartbeat(m, r)
 }
 
-// pause handles the temporary leave of a static member. Its target partitions stay reserved for the
-// next member with the same group.instance.id.
-func (g *serverAssignedGroup) pause(m *consumer) {
-	for _, p := range m.held().without(m.target) {
-		delete(g.holders, p)
+// leaveTemporarily handles the temporary leave of a static member. The partitions of its target
+// assignment stay reserved for the next member with the same group.instance.id.
+func (g *serverAssignedGroup) leaveTemporarily(m *serverAssignedMember) {
+	for _, p := range m.heldPartitions().without(m.targetAssignment) {
+		delete(g.partitionHolders, p)
 	}
-	m.Consumer, m.assigned, m.revoked = proto.CloneOf(m.Consumer), m.held().intersect(m.target), nil
-	m.Consumer.Away, m.releaseDeadline, g.changed[m.GetId()] = true, 0, true
+	m.Consumer, m.assigned, m.revoked = proto.CloneOf(m.Consumer), m.heldPartitions().intersect(m.targetAssignment), nil
+	m.Consumer.Away, m.releaseDeadline, g.changedMembers[m.GetId()] = true, 0, true
 }
 
-// admit handles a joining member. If it is already a member, it has either missed the response or
-// given up all its partitions. It then gets its assignment again in a new epoch, so that commits
-// from earlier epochs that are still in flight cannot overwrite newer ones.
-func (g *serverAssignedGroup) admit(r *ConsumerHeartbeat) (*consumer, error) {
+// handleJoin handles a heartbeat with the join epoch. An existing member sends one if it missed the
+// response or gave up all its partitions. Such a member gets its assignment again in a new epoch,
+// so that its earlier commits that are still in flight cannot overwrite newer ones.
+func (g *serverAssignedGroup) handleJoin(r *ConsumerHeartbeat) (*serverAssignedMember, error) {
 	before := g.memberByInstance(r.Instance)
 	m := g.members[r.Member]
 	switch {
@@ -90,37 +90,37 @@ func (g *serverAssignedGroup) admit(r *ConsumerHeartbeat) (*consumer, error) {
 	if err := g.checkAdmission(r.Member); err != nil {
 		return nil, err
 	}
-	next := newConsumer(&coordinatorv1.Consumer{Id: r.Member, Instance: r.Instance, RebalanceMs: rebalanceMillisDefault})
+	next := newServerAssignedMember(&coordinatorv1.Consumer{Id: r.Member, Instance: r.Instance, RebalanceMs: rebalanceMillisDefault})
 	if err := g.updateFromHeartbeat(next, r); err != nil {
 		return nil, err
 	}
 	// A static member has returned or restarted. Its partitions were reserved for it.
 	if before != nil {
-		next.assigned, next.target = before.assigned, before.target
+		next.assigned, next.targetAssignment = before.assigned, before.targetAssignment
 		g.epoch = max(g.epoch, before.epoch+1)
 		g.remove(before)
 	}
 	g.add(next)
-	g.targetsStale, g.changed[r.Member] = true, true
+	g.targetsStale, g.changedMembers[r.Member] = true, true
 	return next, nil
 }
 
-// memberBytesMax limits the length of client-generated member IDs, which become part of a storage
+// memberIDBytesMax limits the length of client-generated member IDs, which become part of a storage
 // key.
-const memberBytesMax = 1 << 16
+const memberIDBytesMax = 1 << 16
 
 func (g *serverAssignedGroup) checkAdmission(id string) error {
 	switch {
-	case len(id) > memberBytesMax:
+	case len(id) > memberIDBytesMax:
 		return ErrUnknownMember
-	case g.c.members >= g.c.limits.Members:
+	case g.coordinator.memberCount >= g.coordinator.limits.Members:
 		return ErrFull
 	}
 	return nil
 }
 
 // updateFromHeartbeat copies the metadata and subscription in a heartbeat to the member.
-func (g *serverAssignedGroup) updateFromHeartbeat(m *consumer, r *ConsumerHeartbeat) error {
+func (g *serverAssignedGroup) updateFromHeartbeat(m *serverAssignedMember, r *ConsumerHeartbeat) error {
 	next := proto.CloneOf(m.Consumer)
 	next.Rack, next.Assignor = cmp.Or(r.Rack, next.Rack), cmp.Or(r.Assignor, next.Assignor)
 	next.ClientId, next.Host = cmp.Or(r.ClientID, next.ClientId), cmp.Or(r.Host, next.Host)
@@ -142,12 +142,12 @@ func (g *serverAssignedGroup) updateFromHeartbeat(m *consumer, r *ConsumerHeartb
 
 // setMetadata replaces the metadata of m, which need not be a member yet. The metadata of all
 // members may use half of Limits.GenerationBytes. The other half is reserved for assignments.
-func (g *serverAssignedGroup) setMetadata(m *consumer, next *coordinatorv1.Consumer) error {
+func (g *serverAssignedGroup) setMetadata(m *serverAssignedMember, next *coordinatorv1.Consumer) error {
 	if proto.Equal(next, m.Consumer) {
 		return nil
 	}
 	size := proto.Size(next)
-	if g.metadataBytes-m.metadataBytes+size > g.c.limits.GenerationBytes/2 {
+	if g.metadataBytes-m.metadataBytes+size > g.coordinator.limits.GenerationBytes/2 {
 		return ErrFull
 	}
 	if g.members[m.GetId()] == m {
@@ -155,17 +155,18 @@ func (g *serverAssignedGroup) setMetadata(m *consumer, next *coordinatorv1.Consu
 		m.metadataBytes = size
 	}
 	g.targetsStale = g.targetsStale || !slices.Equal(next.Topics, m.GetTopics()) || next.Pattern != m.GetPattern() || next.Assignor != m.GetAssignor()
-	m.Consumer, g.changed[m.GetId()] = next, true
+	m.Consumer, g.changedMembers[m.GetId()] = next, true
 	return nil
 }
 
-func (r *ConsumerHeartbeat) prepareReply(g *serverAssignedGroup, m *consumer) func() {
+func (r *ConsumerHeartbeat) prepareReply(g *serverAssignedGroup, m *serverAssignedMember) func() {
 	if r.Epoch < 0 {
 		return func() { r.Reply(Assigned{Member: r.Member, Epoch: r.Epoch}, nil) }
 	}
 	before := m.epoch
-	if r.Epoch == m.epoch { // otherwise the member has missed the last response
-		g.reconcile(m, r.released(m))
+	// With an older epoch, the member missed the last response, so only resend it.
+	if r.Epoch == m.epoch {
+		g.reconcile(m, r.releasedPartitions(m))
 	}
 	a := Assigned{Member: m.GetId(), Epoch: m.epoch, IntervalMillis: g.heartbeatInterval(m)}
 	if fullRequest := r.RebalanceMillis > 0 && r.Owned != nil && (r.Topics != nil || r.Pattern != nil); fullRequest || r.Epoch != m.epoch || before != m.epoch {
@@ -174,9 +175,9 @@ func (r *ConsumerHeartbeat) prepareReply(g *serverAssignedGroup, m *consumer) fu
 	return func() { r.Reply(a, nil) }
 }
 
-// released returns the revoked partitions that m has given up, that is, those missing from the
-// heartbeat's Owned list.
-func (r *ConsumerHeartbeat) released(m *consumer) partitionSet {
+// releasedPartitions returns the revoked partitions that m has given up, that is, those that the
+// heartbeat no longer lists as owned.
+func (r *ConsumerHeartbeat) releasedPartitions(m *serverAssignedMember) partitionSet {
 	if r.Owned == nil {
 		return nil
 	}
@@ -186,9 +187,9 @@ func (r *ConsumerHeartbeat) released(m *consumer) partitionSet {
 // heartbeatInterval returns the time until m's next heartbeat, in milliseconds. It grows with the
 // number of members, so that the coordinator receives about one heartbeat per millisecond, and is
 // shorter while m is reconciling.
-func (g *serverAssignedGroup) heartbeatInterval(m *consumer) int64 {
-	millis := min(max(intervalMillisMin, int64(g.c.members)), intervalMillisMax)
-	if !slices.Equal(m.assigned, m.target) || len(m.revoked) > 0 {
+func (g *serverAssignedGroup) heartbeatInterval(m *serverAssignedMember) int64 {
+	millis := min(max(heartbeatMillisMin, int64(g.coordinator.memberCount)), heartbeatMillisMax)
+	if !slices.Equal(m.assigned, m.targetAssignment) || len(m.revoked) > 0 {
 		return millis / 5
 	}
 	return millis

@@ -13,33 +13,34 @@ import (
 // live members, the pending requests and their timers. None of it is replicated. The next leader
 // rebuilds it from the generations stored in the Machine.
 type Coordinator struct {
-	timers
+	timerQueue
 	machine       *Machine
 	term          uint64
 	limits        Limits
 	propose       Propose
 	topics        func() Topics
-	lastTopics    Topics                   // the topic snapshot at the last call of Pass
-	classicGroups map[string]*classicGroup // groups that have members or pending joins
-	// serverAssigned holds the active groups that use server-side assignment (KIP-848).
-	serverAssigned map[string]*serverAssignedGroup
-	members        int // number of members in all groups
-	// rebalances counts the rebalances in this term.
-	rebalances int
+	lastTopics    Topics                   // the topic snapshot at the last call of AdvanceClock
+	classicGroups map[string]*classicGroup // consumer groups with members or pending joins
+	// serverAssignedGroups holds the active groups that use server-side assignment (KIP-848).
+	serverAssignedGroups map[string]*serverAssignedGroup
+	memberCount          int // number of members in all groups
+	// rebalanceCount counts the rebalances in this term.
+	rebalanceCount int
 }
 
-// Propose replicates a command, but only within the coordinator's term. It calls then with nil once
-// the command is applied, or with an error, in which case the command may still be applied later.
+// ProposeFunc replicates a command through Raft, but only within the coordinator's term. The
+// callback receives nil once the command is applied. If it receives an error, the command may still
+// be applied later.
 type Propose func(command []byte, then func(error))
 
-// Lead returns the Coordinator for a new leader's term. Groups continue from their stored state,
-// and every member starts with a full session timeout. topics returns the current topics; nil means
-// that there are none.
+// NewCoordinator returns the Coordinator for a new leader's term. Groups continue from their stored
+// state, and every member starts with a full session timeout. topics returns the current topics;
+// nil means that there are none.
 func Lead(m *Machine, term uint64, l Limits, topics func() Topics, propose Propose) *Coordinator {
 	if topics == nil {
 		topics = func() Topics { return noTopics{} }
 	}
-	c := &Coordinator{machine: m, term: term, limits: l.withDefaults(), propose: propose, topics: topics, classicGroups: map[string]*classicGroup{}, serverAssigned: map[string]*serverAssignedGroup{}}
+	c := &Coordinator{machine: m, term: term, limits: l.withDefaults(), propose: propose, topics: topics, classicGroups: map[string]*classicGroup{}, serverAssignedGroups: map[string]*serverAssignedGroup{}}
 	for _, id := range slices.Sorted(maps.Keys(m.groups)) {
 		if s := m.groups[id]; len(s.consumers) > 0 {
 			c.openServerAssigned(id)
@@ -53,23 +54,24 @@ func Lead(m *Machine, term uint64, l Limits, topics func() Topics, propose Propo
 // Serve handles a request. The reply may be sent after Serve returns.
 func (c *Coordinator) Serve(r Request) { r.serve(c) }
 
-// Pass advances the coordinator's clock, runs the timers that are due, and reassigns partitions if
-// the topics have changed.
+// AdvanceClock advances the coordinator's clock, runs the timers that are due, and reassigns
+// partitions if the topics have changed.
 func (c *Coordinator) Pass(millis int64) {
-	c.timers.advance(millis)
+	c.timerQueue.advance(millis)
 	if now := c.topics(); now != c.lastTopics {
 		c.lastTopics = now
-		for _, id := range slices.Sorted(maps.Keys(c.serverAssigned)) {
-			c.serverAssigned[id].serveQueued()
+		for _, id := range slices.Sorted(maps.Keys(c.serverAssignedGroups)) {
+			c.serverAssignedGroups[id].serveQueued()
 		}
 	}
 }
 
-// Busy reports whether any group is active, in which case Pass must be called to expire sessions.
-func (c *Coordinator) Busy() bool { return len(c.classicGroups)+len(c.serverAssigned) > 0 }
+// HasActiveGroups reports whether any consumer group is active, in which case AdvanceClock must be
+// called to expire sessions.
+func (c *Coordinator) Busy() bool { return len(c.classicGroups)+len(c.serverAssignedGroups) > 0 }
 
-// Agreeing reports whether a classic group is rebalancing. Such a group may have members that are
-// not stored yet and would be lost in a leader change.
+// IsRebalancing reports whether a classic group is rebalancing. Such a group may have members that
+// are not stored yet and would be lost in a leader change.
 func (c *Coordinator) Agreeing() bool {
 	for _, g := range c.classicGroups { // any match is enough, so order does not matter
 		if g.state == Preparing || g.state == Completing {
@@ -82,7 +84,7 @@ func (c *Coordinator) Agreeing() bool {
 // Counts returns the number of active groups, their total number of members, and the number of
 // rebalances in this term.
 func (c *Coordinator) Counts() (groups, members, rebalances int) {
-	return len(c.classicGroups) + len(c.serverAssigned), c.members, c.rebalances
+	return len(c.classicGroups) + len(c.serverAssignedGroups), c.memberCount, c.rebalanceCount
 }
 
 // End ends the term and fails all waiting requests with err. Afterwards, only the callbacks of
@@ -96,16 +98,16 @@ func (c *Coordinator) End(err error) {
 		}
 	}
 	clear(c.classicGroups)
-	for _, id := range slices.Sorted(maps.Keys(c.serverAssigned)) {
-		g := c.serverAssigned[id]
-		delete(c.serverAssigned, id)
+	for _, id := range slices.Sorted(maps.Keys(c.serverAssignedGroups)) {
+		g := c.serverAssignedGroups[id]
+		delete(c.serverAssignedGroups, id)
 		g.failQueued(err)
 	}
 }
 
 // openClassic loads a classic group from the Machine, or creates an empty one.
 func (c *Coordinator) openClassic(id string) *classicGroup {
-	g := &classicGroup{c: c, id: id, pendingMembers: map[string]bool{}}
+	g := &classicGroup{coordinator: c, id: id, pendingMembers: map[string]bool{}}
 	c.classicGroups[id] = g
 	var before *coordinatorv1.Generation
 	if s := c.machine.groups[id]; s != nil {

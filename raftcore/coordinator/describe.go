@@ -12,8 +12,8 @@ func (r *Describe) serve(c *Coordinator) { r.Reply(c.describe(r.Group), nil) }
 func (c *Coordinator) describe(id string) Description {
 	g, s := c.classicGroups[id], c.machine.groups[id]
 	switch {
-	case c.serverAssigned[id] != nil:
-		return c.serverAssigned[id].describe()
+	case c.serverAssignedGroups[id] != nil:
+		return c.serverAssignedGroups[id].describe()
 	case g == nil && s == nil:
 		return Description{Group: id, State: Dead}
 	case g == nil:
@@ -28,11 +28,11 @@ func (c *Coordinator) describe(id string) Description {
 
 // describe describes the stored state of g. It omits pending changes, which may still fail.
 func (g *serverAssignedGroup) describe() Description {
-	s := g.c.machine.groups[g.id]
+	s := g.coordinator.machine.groups[g.id]
 	if s == nil {
 		return Description{Group: g.id, State: Dead}
 	}
-	d := Description{Group: g.id, State: Empty, ProtocolType: consumerType, Protocol: s.generation.GetProtocol(), Balanced: true, Epoch: s.generation.GetNumber()}
+	d := Description{Group: g.id, State: Empty, ProtocolType: consumerProtocolType, Protocol: s.generation.GetProtocol(), Balanced: true, Epoch: s.generation.GetNumber()}
 	for _, id := range slices.Sorted(maps.Keys(s.consumers)) {
 		m := s.consumers[id]
 		d.Consumers = append(d.Consumers, m)
@@ -63,7 +63,7 @@ func (r *List) serve(c *Coordinator) {
 	for id := range c.classicGroups { // builds a set, so order does not matter
 		ids[id] = nil
 	}
-	for id := range c.serverAssigned { // builds a set, so order does not matter
+	for id := range c.serverAssignedGroups { // builds a set, so order does not matter
 		ids[id] = nil
 	}
 	all := make([]Description, 0, len(ids))
@@ -78,7 +78,7 @@ func (r *Delete) serve(c *Coordinator) {
 	switch {
 	case g == nil && c.machine.groups[r.Group] == nil:
 		r.Refuse(ErrUnknownGroup)
-	case c.serverAssigned[r.Group] != nil:
+	case c.serverAssignedGroups[r.Group] != nil:
 		r.Refuse(ErrNotEmpty)
 	case g != nil && len(g.members)+len(g.pendingMembers) > 0:
 		r.Refuse(ErrNotEmpty)

@@ -1,7 +1,7 @@
 // Package coordinator implements a consumer group coordinator: its replicated state machine and the
 // in-memory state of its Raft leader.
 //
-//	client --> Request --> Coordinator --> Propose --> Raft --> Machine
+//	client --> Request --> Coordinator --> ProposeFunc --> Raft --> Machine
 //	                       (leader only)                        (all replicas)
 //	                            ^                                  |
 //	                            +------------ callback ------------+
@@ -10,7 +10,7 @@
 // classic group, and each member's assignment in server-assigned groups. The Coordinator holds the
 // rest, such as pending requests and timers. It lasts for one term, and the next leader rebuilds it
 // from the Machine without disturbing stable groups. A command can be applied only in the term in
-// which it was validated (see Propose).
+// which it was validated (see ProposeFunc).
 //
 // # Classic protocol
 //
@@ -20,7 +20,7 @@
 //	Empty               --> Preparing   the first member joins
 //	Preparing           --> Completing  all members have joined, or the rebalance times out
 //	Preparing           --> Empty       no member is left
-//	Completing          --> Stable      the leader's assignment (Sync) is stored
+//	Completing          --> Stable      the leader's assignment (SyncGroup) is stored
 //	Completing, Stable  --> Preparing   a member joins or leaves, or its session expires
 //
 // A static member (one with a group.instance.id) keeps its place until its session expires. A
@@ -30,7 +30,7 @@
 //
 // Offsets are keyed by topic ID, so a topic that is recreated under the same name has none. They
 // are stored before the commit is acknowledged. The offsets of an empty group expire after
-// OffsetMillisMax.
+// OffsetRetentionMillis.
 //
 // # Server-side assignment
 //
@@ -62,6 +62,6 @@
 //
 // # Out of scope
 //
-// The package has no clock; the replica reports elapsed time through Pass. It knows nothing about
-// nodes or Kafka's wire format. The caller supplies new member IDs and the list of topics.
+// The package has no clock; the replica reports elapsed time through AdvanceClock. It knows nothing
+// about nodes or Kafka's wire format. The caller supplies new member IDs and the list of topics.
 package coordinator

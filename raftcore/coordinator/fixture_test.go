@@ -20,14 +20,14 @@ type fixture struct {
 	index   raftcore.Index
 	limits  Limits
 
-	held     bool // if set, scripts leave proposals pending until their "store" command
-	proposed []proposal
-	topics   func() Topics
+	holdProposals    bool // if set, scripts leave proposals pending until their "store" command
+	pendingProposals []proposal
+	topics           func() Topics
 }
 
 type proposal struct {
 	command []byte
-	then    func(error)
+	onDone  func(error)
 }
 
 func newFixture(t testing.TB) *fixture {
@@ -36,7 +36,7 @@ func newFixture(t testing.TB) *fixture {
 	PutBirth(&b, testPrefix)
 	r.commit(&b)
 	r.reopen()
-	r.elect()
+	r.startNewTerm()
 	return r
 }
 
@@ -73,11 +73,13 @@ func (r *fixture) reopen() {
 	r.machine = m
 }
 
-// elect starts a new term and discards the pending proposals of the previous one.
-func (r *fixture) elect() {
-	r.proposed = nil
+// startNewTerm starts a new term and discards the pending proposals of the previous one.
+func (r *fixture) startNewTerm() {
+	r.pendingProposals = nil
 	r.term++
-	r.leader = Lead(r.machine, r.term, r.limits, r.topics, func(command []byte, then func(error)) { r.proposed = append(r.proposed, proposal{command, then}) })
+	r.leader = Lead(r.machine, r.term, r.limits, r.topics, func(command []byte, then func(error)) {
+		r.pendingProposals = append(r.pendingProposals, proposal{command, then})
+	})
 }
 
 // completeProposals completes all pending proposals, including those that they trigger. It applies
@@ -85,14 +87,14 @@ func (r *fixture) elect() {
 // machine rejects fails with ErrNotStored.
 func (r *fixture) completeProposals(err error) {
 	r.t.Helper()
-	for len(r.proposed) > 0 {
-		p := r.proposed[0]
-		r.proposed = r.proposed[1:]
+	for len(r.pendingProposals) > 0 {
+		p := r.pendingProposals[0]
+		r.pendingProposals = r.pendingProposals[1:]
 		end := err
 		if err == nil && r.apply(p.command)[0].Verdict != raftcore.Accepted {
 			end = ErrNotStored
 		}
-		p.then(end)
+		p.onDone(end)
 	}
 }
 

@@ -12,8 +12,9 @@ func (r *Join) serve(c *Coordinator) {
 		r.Refuse(err)
 		return
 	}
-	if b := c.serverAssigned[r.Group]; b != nil {
-		// The ID need not be remembered, because a server-assigned group accepts any member ID.
+	if b := c.serverAssignedGroups[r.Group]; b != nil {
+		// The new member ID is not recorded as pending, because a KIP-848 group accepts any member
+		// ID.
 		if r.Member == "" && r.Instance == "" && r.AsksTwice {
 			r.Reply(Joined{Member: r.NewID}, ErrMemberIDRequired)
 			return
@@ -35,7 +36,7 @@ func (c *Coordinator) validateJoin(r *Join) error {
 		size += len(p.GetMetadata())
 	}
 	switch {
-	case !validGroup(r.Group):
+	case !isValidGroupID(r.Group):
 		return ErrInvalidGroup
 	case r.SessionMillis < SessionMillisMin || r.SessionMillis > SessionMillisMax:
 		return ErrSessionTimeout
@@ -43,7 +44,7 @@ func (c *Coordinator) validateJoin(r *Join) error {
 		return ErrProtocol
 	case size > c.limits.GenerationBytes:
 		return ErrFull
-	case r.Member == "" && (c.members >= c.limits.Members || c.classicGroups[r.Group] == nil && len(c.classicGroups) >= c.limits.Groups):
+	case r.Member == "" && (c.memberCount >= c.limits.Members || c.classicGroups[r.Group] == nil && len(c.classicGroups) >= c.limits.Groups):
 		return ErrFull
 	}
 	return nil
@@ -55,14 +56,14 @@ func (g *classicGroup) join(r *Join) {
 	case !g.hasCommonProtocol(r):
 		r.Refuse(ErrProtocol)
 	case r.Member == "" && same != nil:
-		g.replaceStatic(same, r)
+		g.replaceStaticMember(same, r)
 	case r.Member == "" && r.Instance == "" && r.AsksTwice:
 		g.issueMemberID(r)
 	case r.Member == "":
-		g.admit(r, r.NewID)
+		g.addNewMember(r, r.NewID)
 	case g.pendingMembers[r.Member]:
 		delete(g.pendingMembers, r.Member)
-		g.admit(r, r.Member)
+		g.addNewMember(r, r.Member)
 	default:
 		m, err := g.findMember(r.Member, r.Instance)
 		if err != nil {
@@ -88,7 +89,7 @@ func (g *classicGroup) allSupport(protocol string) bool {
 // timeout.
 func (g *classicGroup) issueMemberID(r *Join) {
 	g.pendingMembers[r.NewID] = true
-	g.c.after(r.SessionMillis, func() {
+	g.coordinator.after(r.SessionMillis, func() {
 		if g.pendingMembers[r.NewID] {
 			delete(g.pendingMembers, r.NewID)
 			g.maybeCompleteJoin()
@@ -98,8 +99,8 @@ func (g *classicGroup) issueMemberID(r *Join) {
 	r.Reply(Joined{Member: r.NewID}, ErrMemberIDRequired)
 }
 
-func (g *classicGroup) admit(r *Join, id string) {
-	g.protocolType, g.lastJoinAt = r.ProtocolType, g.c.now
+func (g *classicGroup) addNewMember(r *Join, id string) {
+	g.protocolType, g.lastJoinMillis = r.ProtocolType, g.coordinator.nowMillis
 	g.add(&classicMember{Member: r.toMember(id, nil), pendingJoin: r.Reply})
 	g.rebalance()
 }
@@ -126,9 +127,10 @@ func (g *classicGroup) rejoin(m *classicMember, r *Join) {
 	g.rebalance()
 }
 
-// replaceStatic gives a static member's place to a new member with the same group.instance.id, as
-// after a restart. A stable group does not rebalance unless the selected protocol changes.
-func (g *classicGroup) replaceStatic(m *classicMember, r *Join) {
+// replaceStaticMember gives a static member's place to a new member with the same
+// group.instance.id, as after a restart. A stable group does not rebalance unless the selected
+// protocol changes.
+func (g *classicGroup) replaceStaticMember(m *classicMember, r *Join) {
 	m.failPending(ErrFencedInstance)
 	if g.leader == m.GetId() {
 		g.leader = r.NewID
@@ -142,21 +144,21 @@ func (g *classicGroup) replaceStatic(m *classicMember, r *Join) {
 	}
 	m.pendingJoin = r.Reply
 	seq := g.stateSeq
-	g.c.replicate(generationCommand(g.record()), func(err error) {
+	g.coordinator.replicate(generationCommand(g.toStored()), func(err error) {
 		switch {
 		// The member is gone, or a newer rebalance will answer its join.
 		case m.removed || g.stateSeq != seq:
 		case err != nil:
 			g.rebalance()
 		default:
-			m.answerJoin(g.staticJoinResponse(m, r), nil)
+			m.replyToJoin(g.staticJoinResponse(m, r), nil)
 		}
 	})
 }
 
 // staticJoinResponse builds the join response for a static member that rejoined without a
-// rebalance. A group leader that does not support SkipAssignment is not named as leader, because it
-// would compute a new assignment.
+// rebalance. The group leader must not compute a new assignment in that case. If it does not
+// support SkipAssignment, the response hides that it is the leader.
 func (g *classicGroup) staticJoinResponse(m *classicMember, r *Join) Joined {
 	j := g.joinResponse(m)
 	if j.Leader != j.Member {
@@ -175,13 +177,13 @@ func (g *classicGroup) joinResponse(m *classicMember) Joined {
 		return j
 	}
 	for _, other := range g.members {
-		j.Members = append(j.Members, other.leaderView(g.protocol))
+		j.Members = append(j.Members, other.toJoinResponseMember(g.protocol))
 	}
 	return j
 }
 
-// leaderView returns the member as it appears in the group leader's join response.
-func (m *classicMember) leaderView(protocol string) *coordinatorv1.Member {
+// toJoinResponseMember returns the member as it appears in the group leader's join response.
+func (m *classicMember) toJoinResponseMember(protocol string) *coordinatorv1.Member {
 	i := slices.IndexFunc(m.GetProtocols(), func(p *coordinatorv1.Protocol) bool { return p.GetName() == protocol })
 	return &coordinatorv1.Member{Id: m.GetId(), Instance: m.GetInstance(), Protocols: m.GetProtocols()[i : i+1]}
 }

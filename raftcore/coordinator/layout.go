@@ -16,21 +16,22 @@ import (
 // mistake the other's state for its own. Each value is a format version byte followed by a protobuf
 // message.
 const (
-	markerSpace   = 64 // marks the Raft group as a coordinator; written at creation
-	groupSpace    = 65 // key: group ID; value: the latest generation
-	offsetSpace   = 66 // key: group ID length, group ID, topic ID, partition
-	consumerSpace = 67 // key: group ID length, group ID, member ID
+	markerKeySpace = 64 // marks the Raft group as a coordinator; written at creation
+	groupKeySpace  = 65 // key: consumer group ID; value: the latest generation
+	offsetKeySpace = 66 // key: group ID length, group ID, topic ID, partition
+	memberKeySpace = 67 // key: group ID length, group ID, member ID
 
 	formatVersion = 1
 
-	partitionBytes = 8 + 4
+	partitionKeyBytes = 8 + 4
 )
 
-// PutBirth adds the coordinator marker to the batch that creates a Raft group's initial state.
+// PutInitialState adds the coordinator marker to the batch that creates a Raft group's initial
+// state.
 func PutBirth(b *store.Batch, prefix []byte) { b.Set(markerKey(prefix), []byte{formatVersion}) }
 
-// Is reports whether a Raft group is a coordinator. It returns false for a replica that has not
-// received its first snapshot yet.
+// IsCoordinator reports whether a Raft group is a coordinator. It returns false for a replica that
+// has not received its first snapshot yet.
 func Is(v store.View, prefix []byte) (bool, error) {
 	_, err := v.Get(markerKey(prefix))
 	if errors.Is(err, store.ErrNotFound) {
@@ -42,7 +43,7 @@ func Is(v store.View, prefix []byte) (bool, error) {
 // Open loads a machine from the records that Apply has stored under prefix.
 func Open(v store.View, prefix []byte) (*Machine, error) {
 	m := &Machine{prefix: slices.Clone(prefix), groups: map[string]*storedGroup{}}
-	return m, errors.Join(m.load(v, groupSpace, m.loadGroup), m.load(v, consumerSpace, m.loadConsumer), m.load(v, offsetSpace, m.loadOffset))
+	return m, errors.Join(m.load(v, groupKeySpace, m.loadGroup), m.load(v, memberKeySpace, m.loadConsumer), m.load(v, offsetKeySpace, m.loadOffset))
 }
 
 // load calls add for each record in a key space, with the part of the key after the space byte.
@@ -63,7 +64,7 @@ func (m *Machine) loadGroup(key, value []byte) error {
 	if err := decode(value, g); err != nil {
 		return err
 	}
-	if g.GetGroup() != string(key) || !validGroup(g.GetGroup()) {
+	if g.GetGroup() != string(key) || !isValidGroupID(g.GetGroup()) {
 		return fmt.Errorf("%w: the stored record of consumer group %q has an invalid group ID or is stored under the wrong key", ErrCorrupt, g.GetGroup())
 	}
 	m.getOrCreateGroup(g.GetGroup()).generation = g
@@ -75,11 +76,11 @@ func (m *Machine) loadOffset(key, value []byte) error {
 	if err := decode(value, o); err != nil {
 		return err
 	}
-	if len(key) < 2+1+partitionBytes {
+	if len(key) < 2+1+partitionKeyBytes {
 		return fmt.Errorf("%w: the database key of a committed offset is too short to contain a consumer group ID", ErrCorrupt)
 	}
-	group := string(key[2 : len(key)-partitionBytes])
-	if !validGroup(group) || !slices.Equal(offsetKey(nil, group, partitionOf(o))[1:], key) {
+	group := string(key[2 : len(key)-partitionKeyBytes])
+	if !isValidGroupID(group) || !slices.Equal(offsetKey(nil, group, partitionOf(o))[1:], key) {
 		return fmt.Errorf("%w: committed offset %v is stored under an invalid key", ErrCorrupt, o)
 	}
 	m.putOffset(group, o)
@@ -122,16 +123,16 @@ func storeMessage(b *store.Batch, key []byte, msg proto.Message) {
 	b.Set(key, value)
 }
 
-func markerKey(prefix []byte) []byte { return append(slices.Clone(prefix), markerSpace) }
+func markerKey(prefix []byte) []byte { return append(slices.Clone(prefix), markerKeySpace) }
 
 func (m *Machine) groupKey(id string) []byte {
-	return append(append(slices.Clone(m.prefix), groupSpace), id...)
+	return append(append(slices.Clone(m.prefix), groupKeySpace), id...)
 }
 
 func (m *Machine) offsetKey(group string, p Partition) []byte { return offsetKey(m.prefix, group, p) }
 
 func offsetKey(prefix []byte, group string, p Partition) []byte {
-	key := append(slices.Clone(prefix), offsetSpace)
+	key := append(slices.Clone(prefix), offsetKeySpace)
 	key = append(binary.BigEndian.AppendUint16(key, uint16(len(group))), group...)
 	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(key, p.Topic), p.Number)
 }
@@ -141,13 +142,13 @@ func (m *Machine) consumerKey(group, member string) []byte {
 }
 
 func consumerKey(prefix []byte, group, member string) []byte {
-	key := append(slices.Clone(prefix), consumerSpace)
+	key := append(slices.Clone(prefix), memberKeySpace)
 	return append(append(binary.BigEndian.AppendUint16(key, uint16(len(group))), group...), member...)
 }
 
 // offsetKeyRange returns the key range that contains all offsets of a group.
 func (m *Machine) offsetKeyRange(group string) (lo, hi []byte) {
 	lo = m.offsetKey(group, Partition{})
-	hi = append(slices.Clone(lo[:len(lo)-partitionBytes]), slices.Repeat([]byte{0xff}, partitionBytes+1)...)
-	return lo[:len(lo)-partitionBytes], hi
+	hi = append(slices.Clone(lo[:len(lo)-partitionKeyBytes]), slices.Repeat([]byte{0xff}, partitionKeyBytes+1)...)
+	return lo[:len(lo)-partitionKeyBytes], hi
 }

@@ -11,12 +11,12 @@ const (
 	// RebalanceMillisMax caps a member's rebalance timeout. Kafka has no cap, and the Java client
 	// requests 5 minutes.
 	RebalanceMillisMax = 60 * 60_000
-	// OffsetMillisMax is how long the offsets of an empty group are retained.
+	// OffsetRetentionMillis is how long the offsets of an empty group are retained.
 	OffsetMillisMax = 7 * 24 * 60 * 60_000
 )
 
 // Bounds of the heartbeat interval in server-assigned groups.
-const intervalMillisMin, intervalMillisMax = 1000, 5000
+const heartbeatMillisMin, heartbeatMillisMax = 1000, 5000
 
 // Limits configures one coordinator. A zero field selects its default.
 type Limits struct {

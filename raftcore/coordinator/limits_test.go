@@ -34,18 +34,18 @@ func TestThePageOnLimitsMatchesCoordinator(t *testing.T) {
 func TestLimitsRejectCommitsAndJoins(t *testing.T) {
 	r := newFixture(t)
 	r.limits = Limits{Members: 2, Groups: 2, Offsets: 3, GenerationBytes: 1000}
-	r.elect()
+	r.startNewTerm()
 	commit := func(group string, partitions ...uint32) (got error) {
 		c := &Commit{Group: group, Generation: -1, Reply: func(err error) { got = err }}
 		for _, p := range partitions {
-			c.Offsets = append(c.Offsets, offset(p))
+			c.Offsets = append(c.Offsets, committedOffset(p))
 		}
 		r.leader.Serve(c)
 		r.completeProposals(nil)
 		return got
 	}
 	join := func(group string, metadata int) (got error) {
-		r.leader.Serve(&Join{Group: group, NewID: group, SessionMillis: SessionMillisMin, ProtocolType: "consumer", Protocols: protocols(metadata),
+		r.leader.Serve(&Join{Group: group, NewID: group, SessionMillis: SessionMillisMin, ProtocolType: "consumer", Protocols: protocolsOfSize(metadata),
 			Reply: func(_ Joined, err error) { got = err }})
 		return got
 	}
@@ -63,19 +63,19 @@ func TestLimitsRejectCommitsAndJoins(t *testing.T) {
 func TestLimitsApplyToServerAssignedGroups(t *testing.T) {
 	r := newFixture(t)
 	r.limits, r.topics = Limits{Members: 3, Groups: 2, GenerationBytes: 1000}, func() Topics { return oneTopic }
-	r.elect()
+	r.startNewTerm()
 	join := func(group, member string, topics ...string) (got error) {
 		r.leader.Serve(&ConsumerHeartbeat{Group: group, Member: member, Topics: append([]string{"t"}, topics...), Reply: func(_ Assigned, err error) { got = err }})
 		r.completeProposals(nil)
 		return got
 	}
 	classic := func(member string) (got error) {
-		r.leader.Serve(&Join{Group: "a", Member: member, SessionMillis: SessionMillisMin, ProtocolType: consumerType, Protocols: protocols(0), Reply: func(_ Joined, err error) { got = err }})
+		r.leader.Serve(&Join{Group: "a", Member: member, SessionMillis: SessionMillisMin, ProtocolType: consumerProtocolType, Protocols: protocolsOfSize(0), Reply: func(_ Joined, err error) { got = err }})
 		r.completeProposals(nil)
 		return got
 	}
 	for i, got := range []struct{ err, want error }{
-		{join("a", "1"), nil}, {join("a", "2", strings.Repeat("x", 500)), ErrFull}, {join("a", strings.Repeat("x", memberBytesMax+1)), ErrUnknownMember},
+		{join("a", "1"), nil}, {join("a", "2", strings.Repeat("x", 500)), ErrFull}, {join("a", strings.Repeat("x", memberIDBytesMax+1)), ErrUnknownMember},
 		{join("b", "1"), nil}, {join("c", "1"), ErrFull}, {join("a", "2"), nil}, {join("a", "3"), ErrFull}, {classic("3"), ErrProtocol}, {join("", "1"), ErrInvalidGroup},
 		{join("a", "1", strings.Repeat("x", 500)), ErrFull}, {join("a", "1", "u"), nil},
 	} {

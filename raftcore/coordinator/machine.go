@@ -14,9 +14,9 @@ import (
 // Machine is the replicated state of a coordinator: each consumer group's committed offsets and its
 // latest complete generation.
 type Machine struct {
-	prefix  []byte
-	groups  map[string]*storedGroup
-	offsets int // number of offsets in all groups
+	prefix      []byte
+	groups      map[string]*storedGroup
+	offsetCount int // number of offsets in all groups
 }
 
 // storedGroup is the replicated state of one consumer group. Its messages are shared and must not
@@ -62,17 +62,19 @@ func (m *Machine) execute(payload []byte, term uint64, now int64, b *store.Batch
 	case *coordinatorv1.Command_Generation:
 		return m.applyGeneration(c.Generation, term, now, b)
 	case *coordinatorv1.Command_Forget:
-		return m.applyForget(c.Forget, b)
+		return m.applyDeletion(c.Forget, b)
 	case *coordinatorv1.Command_Consumers:
-		return m.applyConsumers(c.Consumers, term, now, b)
+		return m.applyMemberChanges(c.Consumers, term, now, b)
 	}
 	return false
 }
 
-func validGroup(id string) bool { return id != "" && len(id) <= GroupBytesMax && utf8.ValidString(id) }
+func isValidGroupID(id string) bool {
+	return id != "" && len(id) <= GroupBytesMax && utf8.ValidString(id)
+}
 
 func (m *Machine) applyCommit(c *coordinatorv1.Commit, now int64, b *store.Batch) bool {
-	if !validGroup(c.GetGroup()) {
+	if !isValidGroupID(c.GetGroup()) {
 		return false
 	}
 	for _, o := range c.GetOffsets() {
@@ -96,14 +98,14 @@ func (m *Machine) getOrCreateGroup(id string) *storedGroup {
 func (m *Machine) putOffset(group string, o *coordinatorv1.Committed) {
 	g, p := m.getOrCreateGroup(group), partitionOf(o)
 	if g.offsets[p] == nil {
-		m.offsets++
+		m.offsetCount++
 	}
 	g.offsets[p] = o
 }
 
 func (m *Machine) applyGeneration(next *coordinatorv1.Generation, term uint64, now int64, b *store.Batch) bool {
 	id := next.GetGroup()
-	if g := m.groups[id]; !validGroup(id) || g != nil && len(g.consumers) > 0 {
+	if g := m.groups[id]; !isValidGroupID(id) || g != nil && len(g.consumers) > 0 {
 		return false
 	}
 	next.TimeMs, next.Term, next.Revision, next.Balanced = now, term, m.revision(id)+1, false
@@ -120,13 +122,14 @@ func (m *Machine) revision(group string) uint64 {
 	return 0
 }
 
-// applyConsumers stores the changed members of a server-assigned group. It rejects a command that
-// is based on another revision, which might assign a partition that another member is reading.
-func (m *Machine) applyConsumers(c *coordinatorv1.Consumers, term uint64, now int64, b *store.Batch) bool {
+// applyMemberChanges stores the changed members of a KIP-848 group. It rejects a command that was
+// built from an outdated revision of the group, because that command might assign a partition that
+// another member is reading.
+func (m *Machine) applyMemberChanges(c *coordinatorv1.Consumers, term uint64, now int64, b *store.Batch) bool {
 	next := c.GetGeneration()
 	id := next.GetGroup()
 	nameless := func(m *coordinatorv1.Consumer) bool { return m.GetId() == "" }
-	if !validGroup(id) || c.GetFollows() != m.revision(id) || slices.ContainsFunc(c.GetChanged(), nameless) {
+	if !isValidGroupID(id) || c.GetFollows() != m.revision(id) || slices.ContainsFunc(c.GetChanged(), nameless) {
 		return false
 	}
 	g := m.getOrCreateGroup(id)
@@ -157,15 +160,15 @@ func removesAllConsumers(c *coordinatorv1.Consumers, all map[string]*coordinator
 	return len(c.GetChanged()) == 0
 }
 
-// applyForget deletes the group or the offsets named in c. Only the leader decides what has
+// applyDeletion deletes the group or the offsets named in c. Only the leader decides what has
 // expired, so replicas do not depend on their clocks.
-func (m *Machine) applyForget(c *coordinatorv1.Forget, b *store.Batch) bool {
+func (m *Machine) applyDeletion(c *coordinatorv1.Forget, b *store.Batch) bool {
 	g := m.groups[c.GetGroup()]
 	if g == nil || c.GetWhole() && len(g.generation.GetMembers())+len(g.consumers) > 0 {
 		return false
 	}
 	if c.GetWhole() {
-		m.offsets -= len(g.offsets)
+		m.offsetCount -= len(g.offsets)
 		delete(m.groups, c.GetGroup())
 		b.Delete(m.groupKey(c.GetGroup()))
 		b.DeleteRange(m.offsetKeyRange(c.GetGroup()))
@@ -173,7 +176,7 @@ func (m *Machine) applyForget(c *coordinatorv1.Forget, b *store.Batch) bool {
 	}
 	for _, o := range c.GetOffsets() {
 		if p := partitionOf(o); g.offsets[p] != nil {
-			m.offsets--
+			m.offsetCount--
 			delete(g.offsets, p)
 			b.Delete(m.offsetKey(c.GetGroup(), p))
 		}

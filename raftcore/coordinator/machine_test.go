@@ -14,11 +14,11 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-func offset(partition uint32) *coordinatorv1.Committed {
+func committedOffset(partition uint32) *coordinatorv1.Committed {
 	return &coordinatorv1.Committed{TopicId: 1, Partition: partition, Offset: 5}
 }
 
-func protocols(metadata int) []*coordinatorv1.Protocol {
+func protocolsOfSize(metadata int) []*coordinatorv1.Protocol {
 	return []*coordinatorv1.Protocol{{Name: "range", Metadata: make([]byte, metadata)}}
 }
 
@@ -31,7 +31,7 @@ func encode(t testing.TB, c *coordinatorv1.Command) []byte {
 	return b
 }
 
-func TestMachineKeepsNonEmptyGroup(t *testing.T) {
+func TestMachineRefusesDeletingActiveGroup(t *testing.T) {
 	r := newFixture(t)
 	generation := encode(t, generationCommand(&coordinatorv1.Generation{Group: "g", Number: 1, Members: []*coordinatorv1.Member{{Id: "a"}}}))
 	forget := encode(t, &coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: "g", Whole: true}}})
@@ -46,8 +46,8 @@ func TestMachineKeepsNonEmptyGroup(t *testing.T) {
 // FuzzApply checks that a replica that restarts after each entry reaches the same state as one that
 // does not.
 func FuzzApply(f *testing.F) {
-	f.Add(encode(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: &coordinatorv1.Commit{Group: "g", Offsets: []*coordinatorv1.Committed{offset(1)}}}}),
-		encode(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: "g", Offsets: []*coordinatorv1.Committed{offset(1)}}}}))
+	f.Add(encode(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: &coordinatorv1.Commit{Group: "g", Offsets: []*coordinatorv1.Committed{committedOffset(1)}}}}),
+		encode(f, &coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: "g", Offsets: []*coordinatorv1.Committed{committedOffset(1)}}}}))
 	f.Add(encode(f, generationCommand(&coordinatorv1.Generation{Group: "g", Number: 1})), encode(f, generationCommand(&coordinatorv1.Generation{Group: "h", Number: 1})))
 	join := &coordinatorv1.Consumers{Generation: &coordinatorv1.Generation{Group: "g", Number: 1}, Changed: []*coordinatorv1.Consumer{{Id: "a", Reads: partitionSet{{1, 2}}.toProto()}}}
 	leave := &coordinatorv1.Consumers{Generation: &coordinatorv1.Generation{Group: "g", Number: 2}, Follows: 1, Gone: []string{"a"}}
@@ -59,8 +59,8 @@ func FuzzApply(f *testing.F) {
 			restarting.apply(command)
 			restarting.reopen()
 		}
-		if a, b := steady.machine, restarting.machine; len(a.groups) != len(b.groups) || a.offsets != b.offsets {
-			t.Fatalf("%d groups and %d offsets, after restarts %d and %d", len(a.groups), a.offsets, len(b.groups), b.offsets)
+		if a, b := steady.machine, restarting.machine; len(a.groups) != len(b.groups) || a.offsetCount != b.offsetCount {
+			t.Fatalf("%d groups and %d offsets, after restarts %d and %d", len(a.groups), a.offsetCount, len(b.groups), b.offsetCount)
 		}
 		// Groups are independent, so order does not matter.
 		for id, g := range steady.machine.groups {
@@ -76,7 +76,7 @@ func FuzzApply(f *testing.F) {
 // FuzzOpen checks that Open either succeeds or returns ErrCorrupt for any stored record, with
 // memory use bounded by the record's size.
 func FuzzOpen(f *testing.F) {
-	f.Add([]byte{groupSpace, 'g'}, []byte{formatVersion, 10, 1, 'g'})
+	f.Add([]byte{groupKeySpace, 'g'}, []byte{formatVersion, 10, 1, 'g'})
 	f.Add(offsetKey(nil, "g", Partition{1, 2}), []byte{formatVersion, 8, 1, 16, 2})
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		r := newFixture(t)
@@ -102,13 +102,13 @@ func FuzzClassic(f *testing.F) {
 		r := newFixture(t)
 		r.topics = func() Topics { return oneTopic }
 		protocols := []*coordinatorv1.Protocol{{Name: "range", Metadata: metadata}}
-		r.apply(encode(t, generationCommand(&coordinatorv1.Generation{Group: "g", Number: 1, ProtocolType: consumerType, Protocol: "range", Leader: "a",
+		r.apply(encode(t, generationCommand(&coordinatorv1.Generation{Group: "g", Number: 1, ProtocolType: consumerProtocolType, Protocol: "range", Leader: "a",
 			Members: []*coordinatorv1.Member{{Id: "a", SessionMs: 10_000, RebalanceMs: 10_000, Protocols: protocols, Assignment: assignment}}})))
-		r.elect()
+		r.startNewTerm()
 		answers := 0
 		r.leader.Serve(&ConsumerHeartbeat{Group: "g", Member: "b", Topics: []string{"t"}, Owned: []Partition{}, Reply: func(Assigned, error) { answers++ }})
 		r.completeProposals(nil)
-		r.leader.Serve(&Join{Group: "g", Member: "a", SessionMillis: 10_000, ProtocolType: consumerType, Protocols: protocols, Reply: func(Joined, error) { answers++ }})
+		r.leader.Serve(&Join{Group: "g", Member: "a", SessionMillis: 10_000, ProtocolType: consumerProtocolType, Protocols: protocols, Reply: func(Joined, error) { answers++ }})
 		r.completeProposals(nil)
 		r.leader.End(ErrNotStored)
 		if answers != 2 {
@@ -126,7 +126,7 @@ func FuzzPattern(f *testing.F) {
 		f.Add(pattern)
 	}
 	f.Fuzz(func(t *testing.T, pattern string) {
-		decodetest.Bounded(t, patternStepsMax, patternAllocPerStep, func() {
+		decodetest.Bounded(t, patternInstructionsMax, patternAllocPerInstruction, func() {
 			if re, err := compilePattern(pattern); err == nil {
 				re.MatchString("orders-eu")
 			}
@@ -134,4 +134,4 @@ func FuzzPattern(f *testing.F) {
 	})
 }
 
-const patternAllocPerStep = 2000
+const patternAllocPerInstruction = 2000

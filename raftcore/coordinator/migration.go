@@ -11,28 +11,28 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-// While a group migrates between the classic and the KIP-848 protocol, it has members of both and
-// the coordinator assigns the partitions. Classic members receive their assignment as if a group
-// leader had computed it. Their member epoch serves as the generation, and a heartbeat asks them to
-// rejoin when they must release or can acquire a partition.
+// While a consumer group migrates between the classic and the KIP-848 protocol, it has members of
+// both, and the coordinator assigns the partitions. Classic members receive their assignment as if
+// a group leader had computed it, with their member epoch as the generation. When one of them must
+// release or can acquire a partition, its heartbeat response asks it to rejoin.
 
 // convertToServerAssigned converts a classic group to server-side assignment. The members keep
 // their current partitions.
 func (c *Coordinator) convertToServerAssigned(g *classicGroup) (*serverAssignedGroup, error) {
-	b := &serverAssignedGroup{c: c, id: g.id}
+	b := &serverAssignedGroup{coordinator: c, id: g.id}
 	b.restore(nil)
 	b.epoch = max(b.epoch, g.generation)
-	var all []*consumer
+	var all []*serverAssignedMember
 	for _, m := range g.members {
 		subscription, err := subscriptionOf(m.GetProtocols())
 		reads, readable := c.parseAssignment(m.Member)
-		if err != nil || !readable || g.protocolType != consumerType {
+		if err != nil || !readable || g.protocolType != consumerProtocolType {
 			return nil, ErrOtherProtocol
 		}
-		next := newConsumer(&coordinatorv1.Consumer{Id: m.GetId(), Instance: m.GetInstance(), ClientId: m.GetClientId(), Host: m.GetHost(), RebalanceMs: m.GetRebalanceMs(),
+		next := newServerAssignedMember(&coordinatorv1.Consumer{Id: m.GetId(), Instance: m.GetInstance(), ClientId: m.GetClientId(), Host: m.GetHost(), RebalanceMs: m.GetRebalanceMs(),
 			Topics: subscription.Topics, Classic: &coordinatorv1.Classic{SessionMs: m.GetSessionMs(), Protocols: m.GetProtocols()}})
-		next.epoch, next.assigned, next.target = cmp.Or(m.GetGeneration(), g.generation), reads, reads
-		next.assignedIn.set(reads, next.epoch)
+		next.epoch, next.assigned, next.targetAssignment = cmp.Or(m.GetGeneration(), g.generation), reads, reads
+		next.partitionEpochs.set(reads, next.epoch)
 		all = append(all, next)
 	}
 	held := map[Partition]bool{}
@@ -49,31 +49,31 @@ func (c *Coordinator) convertToServerAssigned(g *classicGroup) (*serverAssignedG
 		m.failPending(ErrRebalancing)
 		m.removed = true
 	}
-	c.members -= len(g.members)
+	c.memberCount -= len(g.members)
 	delete(c.classicGroups, g.id)
-	c.serverAssigned[g.id] = b
+	c.serverAssignedGroups[g.id] = b
 	for _, m := range all {
 		b.add(m)
-		b.changed[m.GetId()] = true
+		b.changedMembers[m.GetId()] = true
 	}
 	return b, nil
 }
 
-// embeddedBytesMax limits the size of the classic subscriptions and assignments that the
+// classicPayloadBytesMax limits the size of the classic subscriptions and assignments that the
 // coordinator parses, because they decode to many times their size.
-const embeddedBytesMax = 256 << 10
+const classicPayloadBytesMax = 256 << 10
 
 // subscriptionOf parses a classic member's subscription. It is the same in all of the member's
 // protocols, so the first one is used.
 func subscriptionOf(protocols []*coordinatorv1.Protocol) (consumerprotocol.Subscription, error) {
-	if len(protocols) == 0 || len(protocols[0].GetMetadata()) > embeddedBytesMax {
+	if len(protocols) == 0 || len(protocols[0].GetMetadata()) > classicPayloadBytesMax {
 		return consumerprotocol.Subscription{}, ErrProtocol
 	}
 	return consumerprotocol.ParseSubscription(protocols[0].GetMetadata())
 }
 
 func (c *Coordinator) parseAssignment(m *coordinatorv1.Member) (partitionSet, bool) {
-	if len(m.GetAssignment()) > embeddedBytesMax {
+	if len(m.GetAssignment()) > classicPayloadBytesMax {
 		return nil, false
 	}
 	all, err := consumerprotocol.ParseAssignment(m.GetAssignment())
@@ -113,17 +113,17 @@ func (g *serverAssignedGroup) maybeConvertToClassic() {
 			return
 		}
 	}
-	next := &coordinatorv1.Generation{Group: g.id, Number: g.epoch, ProtocolType: consumerType, Provisional: true}
+	next := &coordinatorv1.Generation{Group: g.id, Number: g.epoch, ProtocolType: consumerProtocolType, Provisional: true}
 	ids := slices.Sorted(maps.Keys(g.members))
 	for _, id := range ids {
 		m := g.members[id]
 		next.Members = append(next.Members, &coordinatorv1.Member{
 			Id: id, Instance: m.GetInstance(), ClientId: m.GetClientId(), Host: m.GetHost(), SessionMs: m.GetClassic().GetSessionMs(), RebalanceMs: m.GetRebalanceMs(),
-			Protocols: m.GetClassic().GetProtocols(), Assignment: g.c.encodeAssignment(m.held()), Generation: m.epoch,
+			Protocols: m.GetClassic().GetProtocols(), Assignment: g.coordinator.encodeAssignment(m.heldPartitions()), Generation: m.epoch,
 		})
 	}
 	next.Leader = ids[0]
-	g.propose(&coordinatorv1.Consumers{Generation: next, Follows: g.c.machine.revision(g.id), Gone: ids}, func(err error) {
+	g.propose(&coordinatorv1.Consumers{Generation: next, Follows: g.coordinator.machine.revision(g.id), Gone: ids}, func(err error) {
 		if err == nil && g.isActive() { // on failure, the next request retries
 			g.discardMembers()
 			g.reopenAsClassic()
@@ -135,18 +135,18 @@ func (g *serverAssignedGroup) maybeConvertToClassic() {
 func (g *serverAssignedGroup) reopenAsClassic() {
 	waiting := g.queue
 	g.queue = nil
-	delete(g.c.serverAssigned, g.id)
-	g.c.openClassic(g.id)
+	delete(g.coordinator.serverAssignedGroups, g.id)
+	g.coordinator.openClassic(g.id)
 	for _, r := range waiting {
 		if r, ok := r.(Request); ok {
-			g.c.Serve(r)
+			g.coordinator.Serve(r)
 		}
 	}
 }
 
-func (r *Join) updateMembers(g *serverAssignedGroup) (*consumer, error) {
+func (r *Join) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {
 	subscription, err := subscriptionOf(r.Protocols)
-	if err != nil || r.ProtocolType != consumerType || !g.hasCommonProtocol(r) {
+	if err != nil || r.ProtocolType != consumerProtocolType || !g.hasCommonProtocol(r) {
 		return nil, ErrProtocol
 	}
 	id := cmp.Or(r.Member, r.NewID)
@@ -159,7 +159,7 @@ func (r *Join) updateMembers(g *serverAssignedGroup) (*consumer, error) {
 		if err := g.checkAdmission(id); err != nil {
 			return nil, err
 		}
-		m = newConsumer(&coordinatorv1.Consumer{Id: id})
+		m = newServerAssignedMember(&coordinatorv1.Consumer{Id: id})
 	}
 	next := proto.CloneOf(m.Consumer)
 	next.Instance, next.ClientId, next.Host, next.RebalanceMs = r.Instance, r.ClientID, r.Host, r.toMember("", nil).GetRebalanceMs()
@@ -169,7 +169,7 @@ func (r *Join) updateMembers(g *serverAssignedGroup) (*consumer, error) {
 	}
 	if isNew {
 		if before != nil { // a static member has restarted
-			m.assigned, m.target = before.held(), before.target
+			m.assigned, m.targetAssignment = before.heldPartitions(), before.targetAssignment
 			g.remove(before)
 		}
 		g.add(m)
@@ -193,17 +193,18 @@ func (g *serverAssignedGroup) hasCommonProtocol(r *Join) bool {
 	})
 }
 
-// prepareReply treats every partition that the join does not list as owned as released, because a
-// classic member stops reading those before it joins.
-func (r *Join) prepareReply(g *serverAssignedGroup, m *consumer) func() {
-	subscription, _ := subscriptionOf(r.Protocols) // validated in updateMembers
-	g.reconcile(m, m.held().without(g.c.resolvePartitions(subscription.Owned)))
-	j := Joined{Generation: m.epoch, ProtocolType: consumerType, Protocol: r.Protocols[0].GetName(), Member: m.GetId()}
+// prepareReply builds the join response for a classic member of a KIP-848 group. Partitions that
+// the join does not list as owned count as released, because a classic member stops reading them
+// before it joins.
+func (r *Join) prepareReply(g *serverAssignedGroup, m *serverAssignedMember) func() {
+	subscription, _ := subscriptionOf(r.Protocols) // updateMembers has already checked for errors
+	g.reconcile(m, m.heldPartitions().without(g.coordinator.resolvePartitions(subscription.Owned)))
+	j := Joined{Generation: m.epoch, ProtocolType: consumerProtocolType, Protocol: r.Protocols[0].GetName(), Member: m.GetId()}
 	return func() { r.Reply(j, nil) }
 }
 
 // memberInGeneration returns the classic member that sent a request, after checking its generation.
-func (g *serverAssignedGroup) memberInGeneration(generation int32, id, instance string) (*consumer, error) {
+func (g *serverAssignedGroup) memberInGeneration(generation int32, id, instance string) (*serverAssignedMember, error) {
 	m, err := g.findMember(id, instance)
 	switch {
 	case err != nil:
@@ -217,33 +218,34 @@ func (g *serverAssignedGroup) memberInGeneration(generation int32, id, instance 
 	return m, nil
 }
 
-func (r *Sync) updateMembers(g *serverAssignedGroup) (*consumer, error) {
+func (r *Sync) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {
 	return g.memberInGeneration(r.Generation, r.Member, r.Instance)
 }
 
-func (r *Sync) prepareReply(g *serverAssignedGroup, m *consumer) func() {
-	s := Synced{consumerType, cmp.Or(r.Protocol, m.GetClassic().GetProtocols()[0].GetName()), g.c.encodeAssignment(m.assigned)}
+func (r *Sync) prepareReply(g *serverAssignedGroup, m *serverAssignedMember) func() {
+	s := Synced{consumerProtocolType, cmp.Or(r.Protocol, m.GetClassic().GetProtocols()[0].GetName()), g.coordinator.encodeAssignment(m.assigned)}
 	return func() { r.Reply(s, nil) }
 }
 
-func (r *Heartbeat) updateMembers(g *serverAssignedGroup) (*consumer, error) {
+func (r *Heartbeat) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {
 	return g.memberInGeneration(r.Generation, r.Member, r.Instance)
 }
 
-func (r *Heartbeat) prepareReply(g *serverAssignedGroup, m *consumer) func() {
-	free := func(p Partition) bool { return g.holders[p] == nil }
-	mustRelease := len(m.held().without(m.target)) > 0 // it holds partitions outside its target
+func (r *Heartbeat) prepareReply(g *serverAssignedGroup, m *serverAssignedMember) func() {
+	free := func(p Partition) bool { return g.partitionHolders[p] == nil }
+	// M holds partitions outside its target assignment.
+	mustRelease := len(m.heldPartitions().without(m.targetAssignment)) > 0
 	if mustRelease && m.releaseDeadline == 0 {
-		g.expectRelease(m)
+		g.startReleaseTimer(m)
 	}
 	var err error
-	if mustRelease || len(m.revoked) > 0 || len(m.target.filter(free)) > 0 {
+	if mustRelease || len(m.revoked) > 0 || len(m.targetAssignment.filter(free)) > 0 {
 		err = ErrRebalancing
 	}
 	return func() { r.Reply(err) }
 }
 
-func (r *Leave) updateMembers(g *serverAssignedGroup) (*consumer, error) {
+func (r *Leave) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {
 	r.errs = make([]error, len(r.Members))
 	for i, identity := range r.Members {
 		m := g.memberByInstance(identity.Instance)
@@ -257,6 +259,6 @@ func (r *Leave) updateMembers(g *serverAssignedGroup) (*consumer, error) {
 	return nil, nil
 }
 
-func (r *Leave) prepareReply(*serverAssignedGroup, *consumer) func() {
+func (r *Leave) prepareReply(*serverAssignedGroup, *serverAssignedMember) func() {
 	return func() { r.Reply(r.errs, nil) }
 }

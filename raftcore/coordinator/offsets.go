@@ -19,11 +19,11 @@ func (r *Commit) serve(c *Coordinator) {
 func (c *Coordinator) validateCommit(r *Commit) error {
 	tooLong := func(o *coordinatorv1.Committed) bool { return len(o.GetMetadata()) > NoteBytesMax }
 	switch {
-	case !validGroup(r.Group):
+	case !isValidGroupID(r.Group):
 		return ErrInvalidGroup
 	case slices.ContainsFunc(r.Offsets, tooLong):
 		return ErrNoteTooLarge
-	case c.machine.offsets+len(r.Offsets) > c.limits.Offsets || c.machine.groups[r.Group] == nil && len(c.machine.groups) >= c.limits.Groups:
+	case c.machine.offsetCount+len(r.Offsets) > c.limits.Offsets || c.machine.groups[r.Group] == nil && len(c.machine.groups) >= c.limits.Groups:
 		return ErrFull
 	}
 	return c.validateCommitter(r)
@@ -32,7 +32,7 @@ func (c *Coordinator) validateCommit(r *Commit) error {
 // validateCommitter checks that the sender may commit for the group. A non-member may commit only
 // while the group is empty.
 func (c *Coordinator) validateCommitter(r *Commit) error {
-	if b := c.serverAssigned[r.Group]; b != nil {
+	if b := c.serverAssignedGroups[r.Group]; b != nil {
 		return b.validateCommitter(r)
 	}
 	g := c.classicGroups[r.Group]
@@ -55,10 +55,13 @@ func (c *Coordinator) validateCommitter(r *Commit) error {
 	return nil
 }
 
-// validateCommitter checks that the sender may commit for a server-assigned group. A member may
-// commit for partitions that it holds, even with an older epoch, and for partitions that no member
-// holds or has in its target. A delayed commit thus cannot overwrite a commit of the next owner or
-// a later one of its own.
+// validateCommitter checks that the sender may commit offsets for a KIP-848 group. A member may
+// commit for:
+//
+//   - partitions that it has held since the request's epoch, even if that epoch is old;
+//   - partitions that no member holds or is about to be assigned.
+//
+// A delayed commit thus cannot overwrite a newer one by the same member or the next owner.
 func (g *serverAssignedGroup) validateCommitter(r *Commit) error {
 	if len(g.members) == 0 && r.Generation < 0 {
 		return nil
@@ -69,10 +72,10 @@ func (g *serverAssignedGroup) validateCommitter(r *Commit) error {
 	}
 	notOwned := func(o *coordinatorv1.Committed) bool {
 		p := partitionOf(o)
-		if holder := g.holders[p]; holder != m {
-			return holder != nil || r.Generation < m.epoch || g.isTargeted(p)
+		if holder := g.partitionHolders[p]; holder != m {
+			return holder != nil || r.Generation < m.epoch || g.isInAnyTarget(p)
 		}
-		return r.Generation < m.assignedIn[p]
+		return r.Generation < m.partitionEpochs[p]
 	}
 	if m.GetClassic() != nil {
 		g.renewSession(m)
@@ -86,10 +89,10 @@ func (g *serverAssignedGroup) validateCommitter(r *Commit) error {
 	return nil
 }
 
-// isTargeted reports whether p is in any member's target assignment.
-func (g *serverAssignedGroup) isTargeted(p Partition) bool {
+// isInAnyTarget reports whether p is in any member's target assignment.
+func (g *serverAssignedGroup) isInAnyTarget(p Partition) bool {
 	for _, m := range g.members { // at most one member matches, so order does not matter
-		if m.target.has(p) {
+		if m.targetAssignment.has(p) {
 			return true
 		}
 	}
@@ -97,7 +100,7 @@ func (g *serverAssignedGroup) isTargeted(p Partition) bool {
 }
 
 func (r *Fetch) serve(c *Coordinator) {
-	if g := c.serverAssigned[r.Group]; g != nil && r.Member != "" {
+	if g := c.serverAssignedGroups[r.Group]; g != nil && r.Member != "" {
 		m, err := g.findMember(r.Member, "")
 		if err == nil && r.Epoch > m.epoch {
 			err = ErrStaleEpoch
@@ -107,21 +110,21 @@ func (r *Fetch) serve(c *Coordinator) {
 			return
 		}
 	}
-	r.Reply(c.machine.committed(r.Group, r.Partitions), nil)
+	r.Reply(c.machine.committedOffsets(r.Group, r.Partitions), nil)
 }
 
-// Committed calls f for every committed offset, sorted by group and partition.
+// ForEachCommitted calls f for every committed offset, sorted by group and partition.
 func (m *Machine) Committed(f func(group string, o *coordinatorv1.Committed)) {
 	for _, id := range slices.Sorted(maps.Keys(m.groups)) {
-		for _, o := range m.committed(id, nil) {
+		for _, o := range m.committedOffsets(id, nil) {
 			f(id, o)
 		}
 	}
 }
 
-// committed returns a group's committed offsets for the wanted partitions, in that order, or all of
-// them sorted if wanted is nil. Partitions without an offset are omitted.
-func (m *Machine) committed(group string, wanted []Partition) (found []*coordinatorv1.Committed) {
+// committedOffsets returns a group's committed offsets for the wanted partitions, in that order, or
+// all of them sorted if wanted is nil. Partitions without an offset are omitted.
+func (m *Machine) committedOffsets(group string, wanted []Partition) (found []*coordinatorv1.Committed) {
 	g := m.groups[group]
 	if g == nil {
 		return nil
@@ -157,23 +160,25 @@ func (c *Coordinator) deleteGroup(group string, then func(error)) {
 	c.replicate(&coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: &coordinatorv1.Forget{Group: group, Whole: true}}}, then)
 }
 
-// expiredMax limits how many groups one call of Expire changes. The next call handles the rest.
-const expiredMax = 1000
+// groupsPerExpireMax limits how many groups one call of Expire changes. The next call handles the
+// rest.
+const groupsPerExpireMax = 1000
 
-// Expire deletes the offsets of deleted topics, and the groups that have been unused for
-// OffsetMillisMax. nowMillis is the time according to a majority of the replicas. undeletedAt
-// returns when a topic was last undeleted, or math.MaxInt64 while it is deleted but can still be
-// undeleted. The topic cannot be read before then, so a group with offsets in it counts as used
-// until that time.
+// Expire deletes the offsets of deleted topics, and the consumer groups that have been unused for
+// OffsetRetentionMillis. nowMillis is the time according to a majority of the replicas.
+//
+// undeletedAt returns when a topic was last undeleted, or math.MaxInt64 while it is deleted but can
+// still be undeleted. A group with offsets in the topic counts as in use until that time, because
+// it could not read the topic.
 func (c *Coordinator) Expire(nowMillis int64, deleted func(topic uint64) bool, undeletedAt func(topic uint64) int64) {
 	ignoreResult := func(error) {} // the next call retries failed deletions
 	proposed := 0
 	for _, id := range slices.Sorted(maps.Keys(c.machine.groups)) {
 		s := c.machine.groups[id]
-		if proposed == expiredMax {
+		if proposed == groupsPerExpireMax {
 			return
 		}
-		if c.classicGroups[id] == nil && c.serverAssigned[id] == nil && s.lastUsed(undeletedAt) < nowMillis-OffsetMillisMax {
+		if c.classicGroups[id] == nil && c.serverAssignedGroups[id] == nil && s.lastUsedMillis(undeletedAt) < nowMillis-OffsetMillisMax {
 			c.deleteGroup(id, ignoreResult)
 			proposed++
 		} else if gone := s.partitionsOfTopics(deleted); len(gone) > 0 {
@@ -199,9 +204,9 @@ func comparePartitions(a, b Partition) int {
 	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Number, b.Number))
 }
 
-// lastUsed returns when the group last changed its membership or committed, or when one of its
-// topics was last undeleted, whichever is latest.
-func (s *storedGroup) lastUsed(undeletedAt func(topic uint64) int64) int64 {
+// lastUsedMillis returns when the group last changed its membership or committed, or when one of
+// its topics was last undeleted, whichever is latest.
+func (s *storedGroup) lastUsedMillis(undeletedAt func(topic uint64) int64) int64 {
 	last := s.generation.GetTimeMs()
 	for _, o := range s.offsets { // takes the maximum, so order does not matter
 		last = max(last, o.GetTimeMs(), undeletedAt(o.GetTopicId()))

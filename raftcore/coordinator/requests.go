@@ -10,17 +10,18 @@ type Request interface {
 	serve(*Coordinator)
 }
 
-// Join is Kafka's JoinGroup request. It is answered once all members have joined.
+// JoinRequest is Kafka's JoinGroup request. It is answered once all members have joined.
 type Join struct {
 	Group            string
 	Member, Instance string // empty if the client has none
-	// NewID is the ID for a member that has none. If AsksTwice is set, the coordinator only returns
-	// the ID with ErrMemberIDRequired, and the client joins again. A client that gives up in
-	// between then leaves no member for the others to wait for.
+	// NewMemberID is the member ID to assign if the client has none. If RequireKnownMemberID is
+	// set, the coordinator only returns that ID with ErrMemberIDRequired, and the client must join
+	// again with it (KIP-394). A client that gives up in between then does not hold up the
+	// rebalance.
 	NewID     string
 	AsksTwice bool
-	// SkipsAssignment is true if the client supports Joined.SkipAssignment, with which a returning
-	// static group leader skips the assignment.
+	// SupportsSkipAssignment is true if the client understands JoinResponse.SkipAssignment, which
+	// lets a restarted static group leader keep the existing assignment.
 	SkipsAssignment                bool
 	ClientID, Host                 string
 	SessionMillis, RebalanceMillis int64
@@ -29,7 +30,7 @@ type Join struct {
 	Reply                          func(Joined, error)
 }
 
-// Joined is the response to Join. With ErrMemberIDRequired, only Member is set.
+// JoinResponse is the response to JoinRequest. With ErrMemberIDRequired, only Member is set.
 type Joined struct {
 	Generation             int32
 	ProtocolType, Protocol string
@@ -40,7 +41,7 @@ type Joined struct {
 	SkipAssignment bool
 }
 
-// Sync is Kafka's SyncGroup request, which fetches a member's assignment. The group leader's
+// SyncRequest is Kafka's SyncGroup request, which fetches a member's assignment. The group leader's
 // request carries the assignments of all members.
 type Sync struct {
 	Group                  string
@@ -51,14 +52,14 @@ type Sync struct {
 	Reply                  func(Synced, error)
 }
 
-// Synced is the response to Sync, with the member's assignment.
+// SyncResponse is the response to SyncRequest, with the member's assignment.
 type Synced struct {
 	ProtocolType, Protocol string
 	Assignment             []byte
 }
 
-// Heartbeat keeps a classic member's session alive. The reply is ErrRebalancing if the member must
-// rejoin.
+// HeartbeatRequest keeps a classic member's session alive. The reply is ErrRebalancing if the
+// member must rejoin.
 type Heartbeat struct {
 	Group            string
 	Generation       int32
@@ -69,9 +70,9 @@ type Heartbeat struct {
 // Special values of ConsumerHeartbeat.Epoch.
 const (
 	EpochJoins = 0
-	// EpochLeaves removes the member from the group.
+	// LeaveEpoch removes the member from the group.
 	EpochLeaves = -1
-	// EpochPauses is a static member's temporary leave. A member that joins with the same
+	// StaticLeaveEpoch is a static member's temporary leave. A member that joins with the same
 	// group.instance.id takes its place.
 	EpochPauses = -2
 )
@@ -80,11 +81,11 @@ const (
 // keep its session alive, confirm released partitions and leave.
 type ConsumerHeartbeat struct {
 	Group string
-	// Member is the client-generated member ID. If it is empty, NewID is used.
+	// Member is the client-generated member ID. If it is empty, NewMemberID is used.
 	Member, NewID, Instance string
-	// Epoch is the last member epoch that the client received, or EpochJoins, EpochLeaves or
-	// EpochPauses. A joining member owns no partitions. A member with an outdated epoch gets its
-	// assignment again.
+	// Epoch is the last member epoch that the client received, or JoinEpoch, LeaveEpoch or
+	// StaticLeaveEpoch. A joining member owns no partitions. A member with an outdated epoch gets
+	// its assignment again.
 	Epoch                int32
 	ClientID, Host, Rack string
 	// RebalanceMillis is how long the member may take to release partitions; 0 means unchanged.
@@ -97,26 +98,27 @@ type ConsumerHeartbeat struct {
 	// Assignor is "uniform" or "range"; "" means unchanged. The group uses the one that most
 	// members request.
 	Assignor string
-	// Owned lists the partitions that the member reads; nil means unchanged. A revoked partition is
-	// released once it is missing from this list.
+	// OwnedPartitions lists the partitions that the member reads; nil means unchanged. A revoked
+	// partition is released once it is missing from this list.
 	Owned []Partition
 	Reply func(Assigned, error)
 }
 
-// Assigned is the response to ConsumerHeartbeat.
+// ConsumerHeartbeatResponse is the response to ConsumerHeartbeat.
 type Assigned struct {
 	Member string
 	Epoch  int32
 	// IntervalMillis is the time until the member's next heartbeat.
 	IntervalMillis int64
-	// Reads is the member's complete assignment; nil means unchanged.
+	// Assignment is the member's complete assignment; nil means unchanged.
 	Reads []Partition
 }
 
-// Identity identifies a member. A static member may be identified by Instance alone.
+// MemberIdentity identifies a consumer group member. A static member may be identified by
+// InstanceID alone.
 type Identity struct{ Member, Instance string }
 
-// Leave removes members from a group. The reply has one error per member.
+// LeaveRequest removes members from a group. The reply has one error per member.
 type Leave struct {
 	Group   string
 	Members []Identity
@@ -124,8 +126,8 @@ type Leave struct {
 	errs    []error // per-member results, held until the change is stored
 }
 
-// Commit stores a group's offsets. A non-member sends Generation -1, which is accepted only if the
-// group is empty.
+// OffsetCommitRequest stores a group's offsets. A non-member sends Generation -1, which is accepted
+// only if the group is empty.
 type Commit struct {
 	Group            string
 	Generation       int32
@@ -134,8 +136,8 @@ type Commit struct {
 	Reply            func(error)
 }
 
-// Fetch requests a group's committed offsets for the given partitions, or for all if Partitions is
-// nil.
+// OffsetFetchRequest asks for a group's committed offsets for the given partitions, or for all if
+// Partitions is nil.
 type Fetch struct {
 	Group string
 	// Member and Epoch identify a member of a server-assigned group. They are not checked if Member
@@ -146,7 +148,7 @@ type Fetch struct {
 	Reply      func([]*coordinatorv1.Committed, error)
 }
 
-// Describe requests the state and members of a group.
+// DescribeGroupRequest asks for the state and members of a group.
 type Describe struct {
 	Group string
 	Reply func(Description, error)
@@ -158,24 +160,25 @@ type Description struct {
 	State                  State
 	ProtocolType, Protocol string
 	Members                []*coordinatorv1.Member
-	// Balanced is true if the group uses server-side assignment (KIP-848). In that case Consumers
-	// lists the members, sorted by ID, Protocol is the assignor, and Epoch is the group epoch.
+	// ServerAssigned is true if the group uses server-side assignment (KIP-848). In that case
+	// Consumers lists the members, sorted by ID, Protocol is the assignor, and Epoch is the group
+	// epoch.
 	Balanced  bool
 	Epoch     int32
 	Consumers []*coordinatorv1.Consumer
 }
 
-// List requests the descriptions of all groups, sorted by ID.
+// ListGroupsRequest asks for the descriptions of all groups, sorted by ID.
 type List struct{ Reply func([]Description, error) }
 
-// Delete deletes an empty group and its offsets.
+// DeleteGroupRequest deletes an empty group and its offsets.
 type Delete struct {
 	Group string
 	Reply func(error)
 }
 
-// DeleteOffsets deletes a group's committed offsets for some partitions. The caller must check
-// whether members still read them.
+// DeleteOffsetsRequest deletes a group's committed offsets for some partitions. The caller must
+// check whether members still read them.
 type DeleteOffsets struct {
 	Group      string
 	Partitions []Partition

@@ -34,7 +34,7 @@ import (
 //	restart              reopens the machine from the store
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/conversations", func(t *testing.T, path string) {
-		c := &scriptRunner{fixture: newFixture(t), clients: map[string]*client{}, topicIDs: map[string]uint64{}}
+		c := &scriptRunner{fixture: newFixture(t), clients: map[string]*scriptClient{}, topicIDs: map[string]uint64{}}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			c.output.Reset()
 			c.run(t, d)
@@ -49,13 +49,13 @@ func TestScripts(t *testing.T) {
 // scriptRunner executes the commands of one script.
 type scriptRunner struct {
 	*fixture
-	clients  map[string]*client
-	topicIDs map[string]uint64
-	ids      int
-	output   strings.Builder
+	clients       map[string]*scriptClient
+	topicIDs      map[string]uint64
+	memberIDCount int
+	output        strings.Builder
 }
 
-type client struct {
+type scriptClient struct {
 	id, instance string
 	generation   int32
 	assigned     []Partition // the latest assignment that the client received
@@ -94,22 +94,22 @@ func (c *scriptRunner) run(t *testing.T, d *datadriven.TestData) {
 		}
 		c.leader.Pass(ms)
 	case "hold":
-		c.held = true
+		c.holdProposals = true
 	case "store":
 		c.completeProposals(nil)
 	case "lose":
 		c.completeProposals(ErrNotStored)
 	case "lead":
 		c.leader.End(ErrNotStored)
-		c.elect()
+		c.startNewTerm()
 	case "restart":
 		c.leader.End(ErrNotStored)
 		c.reopen()
-		c.elect()
+		c.startNewTerm()
 	default:
 		c.runAdminCommand(t, d)
 	}
-	if !c.held {
+	if !c.holdProposals {
 		c.completeProposals(nil)
 	}
 }
@@ -123,11 +123,11 @@ func (c *scriptRunner) runAdminCommand(t *testing.T, d *datadriven.TestData) {
 			}
 		}})
 	case "describe":
-		c.leader.Serve(&Describe{Group: "g", Reply: func(g Description, err error) { c.describe(g) }})
+		c.leader.Serve(&Describe{Group: "g", Reply: func(g Description, err error) { c.printGroup(g) }})
 	case "list":
 		c.leader.Serve(&List{Reply: func(all []Description, err error) {
 			for _, g := range all {
-				c.describe(g)
+				c.printGroup(g)
 			}
 		}})
 	case "delete":
@@ -144,7 +144,7 @@ func (c *scriptRunner) runAdminCommand(t *testing.T, d *datadriven.TestData) {
 	}
 }
 
-func (c *scriptRunner) describe(g Description) {
+func (c *scriptRunner) printGroup(g Description) {
 	c.printf("%s is %s, %s by %q", g.Group, g.State, g.ProtocolType, g.Protocol)
 	for _, m := range g.Consumers {
 		c.printf("  %s instance %q epoch %d reads%s, revoked%s, target%s", m.GetId(), m.GetInstance(), m.GetEpoch(), c.formatPartitions(partitionSetFromProto(m.GetReads())), c.formatPartitions(partitionSetFromProto(m.GetRevoked())), c.formatPartitions(partitionSetFromProto(m.GetTarget())))
@@ -165,10 +165,10 @@ func (c *scriptRunner) printResult(who string) func(error) {
 }
 
 // client returns the state of the named client, with the overrides in this command applied.
-func (c *scriptRunner) client(t *testing.T, who string, d *datadriven.TestData) client {
+func (c *scriptRunner) client(t *testing.T, who string, d *datadriven.TestData) scriptClient {
 	x := c.clients[who]
 	if x == nil {
-		x = &client{generation: -1}
+		x = &scriptClient{generation: -1}
 		c.clients[who] = x
 	}
 	now := *x
@@ -195,13 +195,13 @@ func (c *scriptRunner) join(t *testing.T, who string, d *datadriven.TestData) {
 	}
 	metadata := []byte(says)
 	if d.MaybeScanArgs(t, "wants", &c.clients[who].topic); c.clients[who].topic != "" {
-		metadata = c.subscription(c.clients[who], d.HasArg("keeps"))
+		metadata = c.encodeSubscription(c.clients[who], d.HasArg("keeps"))
 	}
 	for _, name := range strings.Split(names, "+") {
 		r.Protocols = append(r.Protocols, &coordinatorv1.Protocol{Name: name, Metadata: metadata})
 	}
-	c.ids++
-	r.NewID = fmt.Sprintf("%s%d", who, c.ids)
+	c.memberIDCount++
+	r.NewID = fmt.Sprintf("%s%d", who, c.memberIDCount)
 	r.Reply = func(j Joined, err error) { c.handleJoinResponse(who, r.Instance, j, err) }
 	c.leader.Serve(r)
 }
@@ -229,7 +229,7 @@ func (c *scriptRunner) sync(t *testing.T, who string, d *datadriven.TestData) {
 	d.MaybeScanArgs(t, "assigns", &assigns)
 	for _, one := range strings.Split(assigns, "+") {
 		if other, what, ok := strings.Cut(one, ":"); ok {
-			r.Assignments[c.clients[other].id] = c.assignment(c.clients[other], what)
+			r.Assignments[c.clients[other].id] = c.encodeAssignment(c.clients[other], what)
 		}
 	}
 	r.Reply = func(s Synced, err error) {

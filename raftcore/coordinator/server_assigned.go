@@ -14,60 +14,62 @@ import (
 // a change before it is stored. Requests that arrive during a write are queued and then served as
 // one batch.
 type serverAssignedGroup struct {
-	c       *Coordinator
-	id      string
-	epoch   int32 // no member has a greater epoch
-	members map[string]*consumer
-	// The member that reads each partition or has not released it yet.
-	holders       map[Partition]*consumer
-	topics        Topics // the topic snapshot from which the targets were computed
-	metadataBytes int    // total size of the members' metadata
-	// A member or a subscription changed, so the targets are outdated.
+	coordinator *Coordinator
+	id          string
+	epoch       int32 // no member has a greater epoch
+	members     map[string]*serverAssignedMember
+	// partitionHolders maps each partition to the member that reads it or has not released it yet.
+	partitionHolders map[Partition]*serverAssignedMember
+	topics           Topics // topic snapshot used to compute the target assignments
+	metadataBytes    int    // total size of the members' metadata
+	// targetsStale is true if a member or subscription has changed since the target assignments
+	// were computed.
 	targetsStale bool
 
-	changed map[string]bool // IDs of the members whose records must be written or deleted
-	storing bool
-	queue   []groupRequest
+	changedMembers map[string]bool // IDs of the members whose records must be written or deleted
+	writeInFlight  bool
+	queue          []groupRequest
 }
 
-// consumerType is Kafka's protocol type for groups whose members consume topics.
-const consumerType = "consumer"
+// consumerProtocolType is Kafka's protocol type for groups whose members consume topics.
+const consumerProtocolType = "consumer"
 
 // groupRequest is a request to a serverAssignedGroup. A batch is served in three steps: every
-// request updates the membership, the targets are recomputed, and every request prepares its reply.
+// request updates the membership, the target assignments are recomputed, and every request prepares
+// its reply.
 type groupRequest interface {
 	Refuse(error)
 	// updateMembers applies the request's membership change and returns the member that sent it, or
 	// nil if the member is leaving.
-	updateMembers(*serverAssignedGroup) (*consumer, error)
+	updateMembers(*serverAssignedGroup) (*serverAssignedMember, error)
 	// prepareReply moves the member toward its target assignment and returns a function that sends
 	// the reply.
-	prepareReply(*serverAssignedGroup, *consumer) func()
+	prepareReply(*serverAssignedGroup, *serverAssignedMember) func()
 }
 
 // openServerAssigned loads a server-assigned group from the Machine, or creates an empty one.
 func (c *Coordinator) openServerAssigned(id string) *serverAssignedGroup {
-	g := &serverAssignedGroup{c: c, id: id}
-	c.serverAssigned[id] = g
+	g := &serverAssignedGroup{coordinator: c, id: id}
+	c.serverAssignedGroups[id] = g
 	g.restore(nil)
 	return g
 }
 
 // restore resets g to its last stored state. Members that are also in before keep their session
 // deadlines.
-func (g *serverAssignedGroup) restore(before map[string]*consumer) {
-	g.members, g.holders, g.changed = map[string]*consumer{}, map[Partition]*consumer{}, map[string]bool{}
+func (g *serverAssignedGroup) restore(before map[string]*serverAssignedMember) {
+	g.members, g.partitionHolders, g.changedMembers = map[string]*serverAssignedMember{}, map[Partition]*serverAssignedMember{}, map[string]bool{}
 	g.targetsStale, g.topics, g.metadataBytes = true, nil, 0
-	s := g.c.machine.groups[g.id]
+	s := g.coordinator.machine.groups[g.id]
 	if s == nil {
 		return
 	}
 	g.epoch = s.generation.GetNumber()
 	for _, id := range slices.Sorted(maps.Keys(s.consumers)) {
-		m := newConsumer(s.consumers[id])
+		m := newServerAssignedMember(s.consumers[id])
 		g.add(m)
 		if same := before[id]; same != nil { // an expired member is evicted again after a delay
-			m.sessionDeadline = max(same.sessionDeadline, g.c.now+storeRetryMillis)
+			m.sessionDeadline = max(same.sessionDeadline, g.coordinator.nowMillis+storeRetryMillis)
 		}
 	}
 }
@@ -80,16 +82,16 @@ func (g *serverAssignedGroup) enqueue(r groupRequest) {
 
 // serveQueued serves all queued requests, stores the resulting changes and then replies.
 func (g *serverAssignedGroup) serveQueued() {
-	if g.storing {
+	if g.writeInFlight {
 		return
 	}
 	requests := g.queue
 	g.queue = nil
-	members, errs := make([]*consumer, len(requests)), make([]error, len(requests))
+	members, errs := make([]*serverAssignedMember, len(requests)), make([]error, len(requests))
 	for i, r := range requests {
 		members[i], errs[i] = r.updateMembers(g)
 	}
-	g.assign()
+	g.recomputeTargets()
 	replies := make([]func(), len(requests))
 	for i, r := range requests {
 		err := errs[i]
@@ -100,7 +102,7 @@ func (g *serverAssignedGroup) serveQueued() {
 			replies[i] = r.prepareReply(g, members[i])
 		}
 	}
-	g.store(func(err error) {
+	g.storeChanges(func(err error) {
 		for i, r := range requests {
 			if err != nil {
 				r.Refuse(err)
@@ -111,9 +113,10 @@ func (g *serverAssignedGroup) serveQueued() {
 	})
 }
 
-// assign recomputes the members' target assignments if the members or the topics have changed.
-func (g *serverAssignedGroup) assign() {
-	now := g.c.topics()
+// recomputeTargets recomputes the members' target assignments if the members or the topics have
+// changed.
+func (g *serverAssignedGroup) recomputeTargets() {
+	now := g.coordinator.topics()
 	if !g.targetsStale && now == g.topics {
 		return
 	}
@@ -123,26 +126,26 @@ func (g *serverAssignedGroup) assign() {
 	subscriptions, current := make([][]Topic, len(ids)), make([]partitionSet, len(ids))
 	for i, id := range ids {
 		m := g.members[id]
-		subscriptions[i], current[i] = w.resolve(m.GetTopics(), m.GetPattern()), m.target
+		subscriptions[i], current[i] = w.resolve(m.GetTopics(), m.GetPattern()), m.targetAssignment
 	}
 	p := newAssignmentPlan(subscriptions, current)
-	assignors[g.assignor()].assign(p)
+	assignors[g.selectAssignor()].assign(p)
 	changed := false
 	for i, target := range p.targets() {
-		if m := g.members[ids[i]]; !slices.Equal(m.target, target) {
+		if m := g.members[ids[i]]; !slices.Equal(m.targetAssignment, target) {
 			changed = true
-			m.target = target
-			g.changed[m.GetId()] = true
+			m.targetAssignment = target
+			g.changedMembers[m.GetId()] = true
 		}
 	}
 	if changed {
 		g.epoch++
-		g.c.rebalances++
+		g.coordinator.rebalanceCount++
 	}
 }
 
-// assignor returns the index in assignors of the assignor that most members request.
-func (g *serverAssignedGroup) assignor() int {
+// selectAssignor returns the index in assignors of the assignor that most members request.
+func (g *serverAssignedGroup) selectAssignor() int {
 	votes := make([]int, len(assignors))
 	for _, m := range g.members { // only counts, so order does not matter
 		if i := assignorIndex(m.GetAssignor()); i >= 0 {
@@ -152,29 +155,29 @@ func (g *serverAssignedGroup) assignor() int {
 	return slices.Index(votes, slices.Max(votes))
 }
 
-// store replicates the pending changes and then calls then. On failure, g is rolled back to its
-// stored state.
-func (g *serverAssignedGroup) store(then func(error)) {
-	if len(g.changed) == 0 {
+// storeChanges replicates the pending changes and passes the result to the callback. On failure, g
+// is rolled back to its stored state.
+func (g *serverAssignedGroup) storeChanges(then func(error)) {
+	if len(g.changedMembers) == 0 {
 		then(nil)
 		g.afterStore(nil)
 		return
 	}
-	command := g.command()
-	if proto.Size(command) > g.c.limits.GenerationBytes {
+	command := g.buildStoreCommand()
+	if proto.Size(command) > g.coordinator.limits.GenerationBytes {
 		g.rollBack()
 		then(ErrFull)
 		g.afterStore(ErrFull)
 		return
 	}
-	clear(g.changed)
+	clear(g.changedMembers)
 	g.propose(command, then)
 }
 
 func (g *serverAssignedGroup) propose(command *coordinatorv1.Consumers, then func(error)) {
-	g.storing = true
-	g.c.replicate(&coordinatorv1.Command{Command: &coordinatorv1.Command_Consumers{Consumers: command}}, func(err error) {
-		if g.storing = false; err != nil && g.isActive() {
+	g.writeInFlight = true
+	g.coordinator.replicate(&coordinatorv1.Command{Command: &coordinatorv1.Command_Consumers{Consumers: command}}, func(err error) {
+		if g.writeInFlight = false; err != nil && g.isActive() {
 			g.rollBack()
 		}
 		then(err)
@@ -184,30 +187,31 @@ func (g *serverAssignedGroup) propose(command *coordinatorv1.Consumers, then fun
 
 // isActive reports whether g is still in use. It is false after the term has ended or the group has
 // returned to the classic protocol.
-func (g *serverAssignedGroup) isActive() bool { return g.c.serverAssigned[g.id] == g }
+func (g *serverAssignedGroup) isActive() bool { return g.coordinator.serverAssignedGroups[g.id] == g }
 
-// afterStore continues with the work that waited for a write, whether or not the write succeeded.
+// afterStore runs after a write has succeeded or failed. It serves the queued requests or, if there
+// are none, unloads an empty group or tries to convert g back to the classic protocol.
 func (g *serverAssignedGroup) afterStore(err error) {
 	switch {
-	case !g.isActive() || g.storing:
+	case !g.isActive() || g.writeInFlight:
 	case len(g.queue) > 0:
 		g.serveQueued()
 	case len(g.members) == 0: // the Machine holds all state of an empty group
-		delete(g.c.serverAssigned, g.id)
+		delete(g.coordinator.serverAssignedGroups, g.id)
 	case err == nil:
 		g.maybeConvertToClassic()
 	}
 }
 
-// command returns the command that stores the changed members.
-func (g *serverAssignedGroup) command() *coordinatorv1.Consumers {
+// buildStoreCommand returns the command that stores the changed members.
+func (g *serverAssignedGroup) buildStoreCommand() *coordinatorv1.Consumers {
 	c := &coordinatorv1.Consumers{
-		Generation: &coordinatorv1.Generation{Group: g.id, Number: g.epoch, ProtocolType: consumerType, Protocol: assignors[g.assignor()].name, Balanced: true},
-		Follows:    g.c.machine.revision(g.id),
+		Generation: &coordinatorv1.Generation{Group: g.id, Number: g.epoch, ProtocolType: consumerProtocolType, Protocol: assignors[g.selectAssignor()].name, Balanced: true},
+		Follows:    g.coordinator.machine.revision(g.id),
 	}
-	for _, id := range slices.Sorted(maps.Keys(g.changed)) {
+	for _, id := range slices.Sorted(maps.Keys(g.changedMembers)) {
 		if m := g.members[id]; m != nil {
-			m.Consumer = m.record()
+			m.Consumer = m.toStored()
 			c.Changed = append(c.Changed, m.Consumer)
 		} else {
 			c.Gone = append(c.Gone, id)
@@ -220,7 +224,7 @@ func (g *serverAssignedGroup) command() *coordinatorv1.Consumers {
 func (g *serverAssignedGroup) rollBack() {
 	before := g.members
 	g.discardMembers()
-	if s := g.c.machine.groups[g.id]; s != nil && len(s.generation.GetMembers()) > 0 {
+	if s := g.coordinator.machine.groups[g.id]; s != nil && len(s.generation.GetMembers()) > 0 {
 		g.reopenAsClassic()
 		return
 	}
@@ -231,7 +235,7 @@ func (g *serverAssignedGroup) discardMembers() {
 	for _, m := range g.members { // members are independent, so order does not matter
 		m.removed = true
 	}
-	g.c.members -= len(g.members)
+	g.coordinator.memberCount -= len(g.members)
 	g.members = nil
 }
 

@@ -18,20 +18,20 @@ import (
 // read once the faults stop.
 type groupSim struct {
 	*fixture
-	rnd            *rand.Rand
-	topics         *testTopics
-	members        []*simMember
-	idCount        int
-	now            int64
-	delayed        []func() // requests to deliver again later
-	faultsDisabled bool
-	ownerCount     map[Partition]int64 // number of owners so far; a member that restarts counts again
-	lastCommitter  map[Partition]int64 // number of the latest owner whose commit was acknowledged
+	rnd             *rand.Rand
+	topics          *testTopics
+	members         []*simMember
+	idCount         int
+	now             int64
+	delayedRequests []func() // requests to deliver again later
+	faultsDisabled  bool
+	ownerCount      map[Partition]int64 // owners so far; a member that restarts counts again
+	lastCommitter   map[Partition]int64 // latest owner, by number, with an acknowledged commit
 }
 
 // simMember is the client-side state of a simulated group member.
 type simMember struct {
-	c                *groupSim
+	sim              *groupSim
 	id               string
 	classic          bool
 	epoch            int32
@@ -42,7 +42,7 @@ type simMember struct {
 	releaseAt        int64
 	nextRequestAt    int64
 	lastSuccessAt    int64 // send time of the last request that succeeded
-	joined           bool  // joined by the classic protocol and has not synced yet
+	awaitingSync     bool  // joined by the classic protocol and has not synced yet
 	awaitingResponse bool
 }
 
@@ -55,22 +55,22 @@ const (
 func newGroupSim(t *testing.T, seed uint64) *groupSim {
 	c := &groupSim{fixture: newFixture(t), rnd: rand.New(rand.NewPCG(seed, 1)), topics: &testTopics{all: []Topic{{1, "t", 5}, {2, "u", 2}}}, ownerCount: map[Partition]int64{}, lastCommitter: map[Partition]int64{}}
 	c.fixture.topics = func() Topics { return c.topics }
-	c.fixture.elect()
+	c.fixture.startNewTerm()
 	return c
 }
 
-func (c *groupSim) oneIn(one int) bool { return !c.faultsDisabled && c.rnd.IntN(one) == 0 }
+func (c *groupSim) faultOneIn(one int) bool { return !c.faultsDisabled && c.rnd.IntN(one) == 0 }
 
 func (c *groupSim) addMember() {
 	c.idCount++
-	s := &simMember{c: c, classic: c.rnd.IntN(3) == 0, lastSuccessAt: c.now, ownerNumber: map[Partition]int64{}}
+	s := &simMember{sim: c, classic: c.rnd.IntN(3) == 0, lastSuccessAt: c.now, ownerNumber: map[Partition]int64{}}
 	s.resetIdentity()
 	c.members = append(c.members, s)
 }
 
 func (s *simMember) resetIdentity() {
-	s.c.idCount++
-	s.id, s.epoch = fmt.Sprintf("m%d", s.c.idCount), 0
+	s.sim.idCount++
+	s.id, s.epoch = fmt.Sprintf("m%d", s.sim.idCount), 0
 	if s.classic {
 		s.epoch = -1
 	}
@@ -81,29 +81,29 @@ func (c *groupSim) tick() {
 	c.now += simTickMillis
 	c.leader.Pass(simTickMillis)
 	switch {
-	case c.oneIn(100) && len(c.members) < 6:
+	case c.faultOneIn(100) && len(c.members) < 6:
 		c.addMember()
-	case c.oneIn(300) && len(c.members) > 1:
+	case c.faultOneIn(300) && len(c.members) > 1:
 		c.members = c.members[1:] // the member crashes
-	case c.oneIn(300) && len(c.members) > 1:
+	case c.faultOneIn(300) && len(c.members) > 1:
 		c.members[0].leave()
 		c.members = c.members[1:]
-	case c.oneIn(400):
+	case c.faultOneIn(400):
 		next := slices.Clone(c.topics.all)
 		next[c.rnd.IntN(2)].Partitions++
 		c.topics = &testTopics{next}
-	case c.oneIn(200):
+	case c.faultOneIn(200):
 		c.changeLeader()
 	}
-	if len(c.delayed) > 0 && c.oneIn(50) {
-		again := c.delayed[0]
-		c.delayed = c.delayed[1:]
+	if len(c.delayedRequests) > 0 && c.faultOneIn(50) {
+		again := c.delayedRequests[0]
+		c.delayedRequests = c.delayedRequests[1:]
 		again()
 	}
 	for _, s := range c.members {
 		s.step()
 	}
-	if !c.oneIn(3) {
+	if !c.faultOneIn(3) {
 		c.completeProposals(nil)
 	}
 	c.checkExclusiveOwnership()
@@ -112,18 +112,18 @@ func (c *groupSim) tick() {
 // changeLeader elects a new leader. Some pending proposals are applied, but all are reported as
 // failed.
 func (c *groupSim) changeLeader() {
-	for _, p := range c.proposed[:c.rnd.IntN(len(c.proposed)+1)] {
+	for _, p := range c.pendingProposals[:c.rnd.IntN(len(c.pendingProposals)+1)] {
 		c.apply(p.command)
 	}
-	ended := c.proposed
+	ended := c.pendingProposals
 	c.leader.End(ErrNotStored)
 	for _, p := range ended {
-		p.then(ErrNotStored)
+		p.onDone(ErrNotStored)
 	}
 	if c.rnd.IntN(2) == 0 {
 		c.reopen()
 	}
-	c.elect()
+	c.startNewTerm()
 }
 
 func (c *groupSim) checkExclusiveOwnership() {
@@ -143,7 +143,7 @@ func (c *groupSim) checkExclusiveOwnership() {
 // owner.
 func (c *groupSim) checkCommits() {
 	c.t.Helper()
-	for _, o := range c.machine.committed("g", nil) {
+	for _, o := range c.machine.committedOffsets("g", nil) {
 		if latest := c.lastCommitter[partitionOf(o)]; o.GetOffset() < latest {
 			c.t.Fatalf("at %d reader %d of %v undoes what reader %d has committed", c.now, o.GetOffset(), partitionOf(o), latest)
 		}
@@ -159,18 +159,18 @@ func (c *groupSim) countOwned() (n int) {
 }
 
 func (s *simMember) step() {
-	if len(s.owned.without(s.assigned)) > 0 && s.c.now >= s.releaseAt {
+	if len(s.owned.without(s.assigned)) > 0 && s.sim.now >= s.releaseAt {
 		s.owned = s.owned.intersect(s.assigned)
 	}
-	if s.c.now-s.lastSuccessAt > s.requestTimeout() { // the coordinator may have evicted the member
-		s.owned, s.assigned, s.awaitingResponse, s.joined, s.lastSuccessAt = nil, nil, false, false, s.c.now
+	if s.sim.now-s.lastSuccessAt > s.requestTimeout() { // the coordinator may have evicted the member
+		s.owned, s.assigned, s.awaitingResponse, s.awaitingSync, s.lastSuccessAt = nil, nil, false, false, s.sim.now
 		s.resetIdentity()
 	}
-	if s.epoch > 0 && len(s.owned) > 0 && s.c.oneIn(20) {
+	if s.epoch > 0 && len(s.owned) > 0 && s.sim.faultOneIn(20) {
 		s.commit()
 	}
-	if !s.awaitingResponse && s.c.now >= s.nextRequestAt {
-		s.nextRequestAt = s.c.now + 1000
+	if !s.awaitingResponse && s.sim.now >= s.nextRequestAt {
+		s.nextRequestAt = s.sim.now + 1000
 		s.sendRequest()
 	}
 }
@@ -179,7 +179,7 @@ func (s *simMember) step() {
 // classic join is answered only once the others have joined, so it needs a longer timeout: giving
 // up sooner would leave a stale member that the group waits for again.
 func (s *simMember) requestTimeout() int64 {
-	if s.classic && (s.epoch < 0 || s.joined) {
+	if s.classic && (s.epoch < 0 || s.awaitingSync) {
 		return simRebalanceMillis + simSessionMillis
 	}
 	return simSessionMillis
@@ -187,7 +187,7 @@ func (s *simMember) requestTimeout() int64 {
 
 // commit sends an offset commit immediately, much later, both or never.
 func (s *simMember) commit() {
-	c := s.c
+	c := s.sim
 	r := &Commit{Group: "g", Generation: s.epoch, Member: s.id}
 	for _, p := range s.owned {
 		r.Offsets = append(r.Offsets, &coordinatorv1.Committed{TopicId: p.Topic, Partition: p.Number, Offset: s.ownerNumber[p]})
@@ -201,11 +201,11 @@ func (s *simMember) commit() {
 		}
 		c.checkCommits()
 	}
-	if !c.oneIn(4) {
+	if !c.faultOneIn(4) {
 		c.leader.Serve(r)
 	}
-	if c.oneIn(4) {
-		c.delayed = append(c.delayed, func() { c.leader.Serve(r) })
+	if c.faultOneIn(4) {
+		c.delayedRequests = append(c.delayedRequests, func() { c.leader.Serve(r) })
 	}
 }
 
@@ -213,13 +213,13 @@ func (s *simMember) commit() {
 // member has already timed out.
 func (s *simMember) send(serve func(answer func(err error, then func()))) {
 	s.awaitingResponse = true
-	sent, name, answered := s.c.now, s.id, false
+	sent, name, answered := s.sim.now, s.id, false
 	gone := func() { s.awaitingResponse = s.awaitingResponse && s.id != name }
-	if s.c.oneIn(12) {
+	if s.sim.faultOneIn(12) {
 		gone()
 		return
 	}
-	lost := s.c.oneIn(12)
+	lost := s.sim.faultOneIn(12)
 	serve(func(err error, then func()) {
 		if answered || s.id != name || lost {
 			gone()
@@ -239,17 +239,17 @@ func (s *simMember) sendRequest() {
 		return
 	}
 	r := ConsumerHeartbeat{Group: "g", Member: s.id, Epoch: s.epoch, RebalanceMillis: simRebalanceMillis}
-	if s.epoch == 0 || s.c.rnd.IntN(2) == 0 {
+	if s.epoch == 0 || s.sim.rnd.IntN(2) == 0 {
 		r.Topics, r.Owned = []string{"t", "u"}, append([]Partition{}, s.owned...)
 	}
-	if s.c.oneIn(10) { // redeliver the request later and ignore its response
+	if s.sim.faultOneIn(10) { // redeliver the request later and ignore its response
 		again := r
 		again.Reply = func(Assigned, error) {}
-		s.c.delayed = append(s.c.delayed, func() { s.c.leader.Serve(&again) })
+		s.sim.delayedRequests = append(s.sim.delayedRequests, func() { s.sim.leader.Serve(&again) })
 	}
 	s.send(func(answer func(error, func())) {
 		r.Reply = func(a Assigned, err error) { answer(err, func() { s.handleAssignment(a, err) }) }
-		s.c.leader.Serve(&r)
+		s.sim.leader.Serve(&r)
 	})
 }
 
@@ -263,7 +263,7 @@ func (s *simMember) handleAssignment(a Assigned, err error) {
 	case err == nil:
 		if s.epoch = a.Epoch; a.Reads != nil {
 			s.assigned = a.Reads
-			s.releaseAt = s.c.now + s.c.rnd.Int64N(3000)
+			s.releaseAt = s.sim.now + s.sim.rnd.Int64N(3000)
 			s.startReading()
 		}
 	}
@@ -274,8 +274,8 @@ func (s *simMember) handleAssignment(a Assigned, err error) {
 func (s *simMember) startReading() {
 	for _, p := range s.assigned.without(s.owned) {
 		if !s.classic || s.epoch != s.startEpoch {
-			s.c.ownerCount[p]++
-			s.ownerNumber[p] = s.c.ownerCount[p]
+			s.sim.ownerCount[p]++
+			s.ownerNumber[p] = s.sim.ownerCount[p]
 		}
 	}
 	s.owned, s.startEpoch = s.owned.union(s.assigned), s.epoch
@@ -287,11 +287,11 @@ func (s *simMember) sendClassicRequest() {
 	switch {
 	case s.epoch < 0:
 		s.join()
-	case s.joined:
+	case s.awaitingSync:
 		s.sync(nil)
 	default:
 		s.send(func(answer func(error, func())) {
-			s.c.leader.Serve(&Heartbeat{Group: "g", Generation: s.epoch, Member: s.id, Reply: func(err error) {
+			s.sim.leader.Serve(&Heartbeat{Group: "g", Generation: s.epoch, Member: s.id, Reply: func(err error) {
 				answer(err, func() {
 					if err != nil && !errors.Is(err, ErrNotStored) {
 						s.prepareRejoin(err)
@@ -303,7 +303,7 @@ func (s *simMember) sendClassicRequest() {
 }
 
 func (s *simMember) prepareRejoin(err error) {
-	s.owned, s.assigned, s.epoch, s.joined = nil, nil, -1, false
+	s.owned, s.assigned, s.epoch, s.awaitingSync = nil, nil, -1, false
 	if errors.Is(err, ErrUnknownMember) {
 		s.resetIdentity()
 	}
@@ -319,23 +319,23 @@ func (s *simMember) join() {
 				if err != nil {
 					return
 				}
-				s.epoch, s.joined = j.Generation, true
+				s.epoch, s.awaitingSync = j.Generation, true
 				if j.Leader == j.Member {
 					s.sync(j.Members)
 				}
 			})
 		}
-		if s.c.leader.hasMember(s.id) {
+		if s.sim.leader.hasMember(s.id) {
 			r.Member = s.id
 		}
-		s.c.leader.Serve(r)
+		s.sim.leader.Serve(r)
 	})
 }
 
-// hasMember reports whether group "g" has a member with this ID. A classic member sends its ID only
-// if so.
+// hasMember reports whether group "g" has a member with this ID. A simulated classic member sends
+// its ID in a join only in that case.
 func (c *Coordinator) hasMember(id string) bool {
-	g, b := c.classicGroups["g"], c.serverAssigned["g"]
+	g, b := c.classicGroups["g"], c.serverAssignedGroups["g"]
 	return g != nil && g.memberByID(id) != nil || b != nil && b.members[id] != nil
 }
 
@@ -343,7 +343,7 @@ func (s *simMember) sync(others []*coordinatorv1.Member) {
 	r := &Sync{Group: "g", Generation: s.epoch, Member: s.id, Assignments: map[string][]byte{}}
 	for i, m := range others {
 		var all []consumerprotocol.Partitions
-		for _, t := range s.c.topics.all {
+		for _, t := range s.sim.topics.all {
 			mine := consumerprotocol.Partitions{Topic: t.Name}
 			for p := i; p < t.Partitions; p += len(others) {
 				mine.Partitions = append(mine.Partitions, uint32(p))
@@ -361,22 +361,22 @@ func (s *simMember) sync(others []*coordinatorv1.Member) {
 				}
 				all, err := consumerprotocol.ParseAssignment(got.Assignment)
 				if err != nil {
-					s.c.t.Fatal(err)
+					s.sim.t.Fatal(err)
 				}
-				s.assigned, s.joined = s.c.leader.resolvePartitions(all), false
+				s.assigned, s.awaitingSync = s.sim.leader.resolvePartitions(all), false
 				s.startReading()
 			})
 		}
-		s.c.leader.Serve(r)
+		s.sim.leader.Serve(r)
 	})
 }
 
 func (s *simMember) leave() {
 	if s.classic {
-		s.c.leader.Serve(&Leave{Group: "g", Members: []Identity{{Member: s.id}}, Reply: func([]error, error) {}})
+		s.sim.leader.Serve(&Leave{Group: "g", Members: []Identity{{Member: s.id}}, Reply: func([]error, error) {}})
 		return
 	}
-	s.c.leader.Serve(&ConsumerHeartbeat{Group: "g", Member: s.id, Epoch: EpochLeaves, Reply: func(Assigned, error) {}})
+	s.sim.leader.Serve(&ConsumerHeartbeat{Group: "g", Member: s.id, Epoch: EpochLeaves, Reply: func(Assigned, error) {}})
 }
 
 func TestAssignmentIsExclusiveAndConverges(t *testing.T) {

@@ -104,8 +104,8 @@ func (c *scriptRunner) formatPartitions(some []Partition) (all string) {
 	return cmp.Or(all, " nothing")
 }
 
-// subscription encodes the subscription of a classic protocol member.
-func (c *scriptRunner) subscription(x *client, keeps bool) []byte {
+// encodeSubscription encodes the subscription of a classic protocol member.
+func (c *scriptRunner) encodeSubscription(x *scriptClient, keeps bool) []byte {
 	s := consumerprotocol.Subscription{Topics: []string{x.topic}}
 	for _, p := range x.assigned {
 		if t, ok := c.fixture.topics().ByID(p.Topic); ok && keeps {
@@ -115,9 +115,9 @@ func (c *scriptRunner) subscription(x *client, keeps bool) []byte {
 	return consumerprotocol.AppendSubscription(nil, s)
 }
 
-// assignment encodes the assignment that the group leader sends for a member. For example, "0.2"
-// means partitions 0 and 2 of the member's topic.
-func (c *scriptRunner) assignment(x *client, what string) []byte {
+// encodeAssignment encodes the assignment that the group leader sends for a member. For example,
+// "0.2" means partitions 0 and 2 of the member's topic.
+func (c *scriptRunner) encodeAssignment(x *scriptClient, what string) []byte {
 	if x.topic == "" {
 		return []byte(what)
 	}

@@ -8,23 +8,23 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-// Survey requests all groups with their committed offsets. It is meant for periodic monitoring: the
-// leader answers from memory, so the request does not wake a quiesced Raft group. A leader that was
-// just deposed may miss the latest commits.
+// GroupOffsetsRequest asks for all groups with their committed offsets. It is meant for periodic
+// monitoring: the leader answers from memory, so the request does not wake a quiesced Raft group. A
+// leader that was just deposed may miss the latest commits.
 type Survey struct {
-	// Most limits the number of offsets in the response. Groups with members come first, and each
-	// part is sorted by ID.
+	// MaxOffsets limits the number of offsets in the response. The response lists groups with
+	// members first and then empty groups, each sorted by ID.
 	Most  int
 	Reply func(Surveyed, error)
 }
 
-// Surveyed is the response to Survey.
+// GroupOffsetsResponse is the response to GroupOffsetsRequest.
 type Surveyed struct {
 	Groups []Standing
-	Left   int // number of groups omitted because of Survey.Most
+	Left   int // number of groups left out to stay within MaxOffsets
 }
 
-// Standing holds a group's description and its committed offsets.
+// GroupOffsets holds a group's description and its committed offsets.
 type Standing struct {
 	Description
 	Committed []*coordinatorv1.Committed
@@ -41,7 +41,7 @@ func (r *Survey) serve(c *Coordinator) {
 		}
 	}
 	rest := func(id string) int {
-		if c.classicGroups[id] != nil || c.serverAssigned[id] != nil {
+		if c.classicGroups[id] != nil || c.serverAssignedGroups[id] != nil {
 			return 0
 		}
 		return 1
@@ -57,7 +57,7 @@ func (r *Survey) serve(c *Coordinator) {
 			s.Left = len(ids) - i
 			break
 		}
-		s.Groups = append(s.Groups, Standing{c.describe(id), c.machine.committed(id, nil)})
+		s.Groups = append(s.Groups, Standing{c.describe(id), c.machine.committedOffsets(id, nil)})
 	}
 	r.Reply(s, nil)
 }

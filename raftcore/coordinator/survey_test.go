@@ -7,7 +7,7 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-func TestSurveyOrdersAndTruncatesGroups(t *testing.T) {
+func TestGroupOffsetsAreSortedAndLimited(t *testing.T) {
 	r := newFixture(t)
 	for _, id := range []string{"b", "a", "c"} {
 		r.leader.Serve(&Commit{Group: id, Generation: -1, Offsets: []*coordinatorv1.Committed{{TopicId: 1, Offset: 7}, {TopicId: 1, Partition: 1, Offset: 8}},

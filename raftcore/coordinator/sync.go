@@ -7,7 +7,7 @@ import (
 )
 
 func (r *Sync) serve(c *Coordinator) {
-	if b := c.serverAssigned[r.Group]; b != nil {
+	if b := c.serverAssignedGroups[r.Group]; b != nil {
 		b.enqueue(r)
 		return
 	}
@@ -27,8 +27,8 @@ func (r *Sync) serve(c *Coordinator) {
 		r.Refuse(err)
 		return
 	}
-	m.answerSync(Synced{}, ErrRebalancing) // a retry supersedes the member's earlier Sync
-	m.pendingSync, m.mustSync = r.Reply, false
+	m.replyToSync(Synced{}, ErrRebalancing) // a retry supersedes the member's earlier SyncGroup
+	m.pendingSync, m.awaitingSync = r.Reply, false
 	if m.GetId() == g.leader && !g.storingAssignment {
 		g.storeAssignment(r.Assignments)
 	}
@@ -41,21 +41,22 @@ func (g *classicGroup) syncResponse(m *classicMember) Synced {
 // storeAssignment stores the group leader's assignment before any member receives it, so that it
 // survives a change of Raft leader.
 func (g *classicGroup) storeAssignment(all map[string][]byte) {
-	next := g.record()
+	next := g.toStored()
 	for i, m := range g.members {
 		next.Members[i] = proto.CloneOf(m.Member)
 		next.Members[i].Assignment = all[m.GetId()]
 	}
-	if proto.Size(next) > g.c.limits.GenerationBytes {
+	if proto.Size(next) > g.coordinator.limits.GenerationBytes {
 		g.failSyncs(ErrFull)
 		return
 	}
 	g.storingAssignment = true
 	seq := g.stateSeq
-	g.c.replicate(generationCommand(next), func(err error) {
+	g.coordinator.replicate(generationCommand(next), func(err error) {
 		g.storingAssignment = false
 		switch {
-		case g.stateSeq != seq: // a newer rebalance has already failed the pending Syncs
+		// A newer rebalance has already failed the pending SyncGroup requests.
+		case g.stateSeq != seq:
 		case err != nil:
 			g.failSyncs(ErrNotStored)
 			g.rebalance()
@@ -65,18 +66,18 @@ func (g *classicGroup) storeAssignment(all map[string][]byte) {
 	})
 }
 
-// completeSync makes the group stable and answers all pending Sync requests.
+// completeSync makes the group stable and replies to all pending SyncGroup requests.
 func (g *classicGroup) completeSync(members []*coordinatorv1.Member) {
 	g.transitionTo(Stable)
 	for i, m := range g.members {
 		m.Member = members[i]
 		g.renewSession(m)
-		m.answerSync(g.syncResponse(m), nil)
+		m.replyToSync(g.syncResponse(m), nil)
 	}
 }
 
 func (g *classicGroup) failSyncs(err error) {
 	for _, m := range g.members {
-		m.answerSync(Synced{}, err)
+		m.replyToSync(Synced{}, err)
 	}
 }

@@ -5,12 +5,12 @@ import (
 	"container/heap"
 )
 
-// timers runs callbacks on a logical clock, in deadline order. Callbacks with the same deadline run
-// in the order in which they were scheduled.
-type timers struct {
-	now     int64 // milliseconds since this replica became leader, advanced by ticks
-	lastSeq uint64
-	heap    timerHeap
+// timerQueue runs callbacks on a logical clock, in deadline order. Callbacks with the same deadline
+// run in the order in which they were scheduled.
+type timerQueue struct {
+	nowMillis int64 // milliseconds since this replica became leader, advanced by ticks
+	lastSeq   uint64
+	heap      timerHeap
 }
 
 type timer struct {
@@ -21,15 +21,15 @@ type timer struct {
 
 // after schedules fire to run in millis milliseconds. Timers cannot be canceled, so fire must check
 // that it is still needed.
-func (a *timers) after(millis int64, fire func()) {
+func (a *timerQueue) after(millis int64, fire func()) {
 	a.lastSeq++
-	heap.Push(&a.heap, timer{a.now + millis, a.lastSeq, fire})
+	heap.Push(&a.heap, timer{a.nowMillis + millis, a.lastSeq, fire})
 }
 
 // advance moves the clock forward and runs the callbacks that are due.
-func (a *timers) advance(millis int64) {
-	a.now += millis
-	for len(a.heap) > 0 && a.heap[0].deadline <= a.now {
+func (a *timerQueue) advance(millis int64) {
+	a.nowMillis += millis
+	for len(a.heap) > 0 && a.heap[0].deadline <= a.nowMillis {
 		heap.Pop(&a.heap).(timer).fire()
 	}
 }

@@ -22,7 +22,7 @@ type Topic struct {
 	Partitions int
 }
 
-// noTopics is the empty Topics, used if Lead is given none.
+// noTopics is the empty Topics, used if NewCoordinator is given none.
 type noTopics struct{}
 
 func (noTopics) ByName(string) (Topic, bool) { return Topic{}, false }
@@ -33,8 +33,8 @@ func (noTopics) All() iter.Seq[Topic]        { return func(func(Topic) bool) {} 
 // both its length and its compiled size are limited. For example, "((a{100}){100})" compiles to
 // 10,000 instructions.
 const (
-	patternBytesMax = 8192
-	patternStepsMax = 8192
+	patternBytesMax        = 8192
+	patternInstructionsMax = 8192
 )
 
 // compilePattern compiles an RE2 subscription pattern so that it matches whole topic names.
@@ -43,7 +43,7 @@ func compilePattern(pattern string) (*regexp.Regexp, error) {
 		return nil, ErrPattern
 	}
 	parsed, err := syntax.Parse(pattern, syntax.Perl)
-	if err != nil || estimateSteps(parsed) > patternStepsMax {
+	if err != nil || estimateInstructions(parsed) > patternInstructionsMax {
 		return nil, ErrPattern
 	}
 	re, err := regexp.Compile(`\A(?:` + pattern + `)\z`)
@@ -53,17 +53,17 @@ func compilePattern(pattern string) (*regexp.Regexp, error) {
 	return re, nil
 }
 
-// estimateSteps estimates the number of instructions in the compiled expression. The result is
-// capped at patternStepsMax+1.
-func estimateSteps(re *syntax.Regexp) int {
+// estimateInstructions estimates the number of instructions in the compiled expression. The result
+// is capped at patternInstructionsMax+1.
+func estimateInstructions(re *syntax.Regexp) int {
 	n := 1 + len(re.Rune)/2
 	for _, sub := range re.Sub {
-		n += estimateSteps(sub)
+		n += estimateInstructions(sub)
 	}
 	if re.Op == syntax.OpRepeat {
 		n *= max(1, re.Min, re.Max)
 	}
-	return min(n, patternStepsMax+1)
+	return min(n, patternInstructionsMax+1)
 }
 
 // matchingTopics returns the topics whose names match pattern. Patterns are validated on arrival,

@@ -2,18 +2,18 @@ package measure
 
 import "sync/atomic"
 
-// boundsMax is the number of buckets in a histogram, excluding the overflow bucket.
-const boundsMax = 20
+// bucketCount is the number of buckets in a histogram, excluding the overflow bucket.
+const bucketCount = 20
 
 // Inclusive upper bounds of the buckets. Durations are in nanoseconds.
 var (
-	durationBounds = [boundsMax]uint64{
+	durationBounds = [bucketCount]uint64{
 		10e3, 25e3, 50e3, 100e3, 250e3, 500e3, 1e6, 2.5e6, 5e6, 10e6, 25e6, 50e6, 100e6, 250e6, 500e6, 1e9, 2.5e9, 5e9, 10e9, 30e9,
 	}
-	countBounds = [boundsMax]uint64{
+	countBounds = [bucketCount]uint64{
 		1, 2, 3, 4, 6, 8, 12, 16, 24, 32, 48, 64, 96, 128, 256, 512, 1024, 4096, 16384, 65536,
 	}
-	byteBounds = [boundsMax]uint64{
+	byteBounds = [bucketCount]uint64{
 		64, 128, 256, 512, 1 << 10, 2 << 10, 4 << 10, 8 << 10, 16 << 10, 32 << 10, 64 << 10, 128 << 10, 256 << 10, 512 << 10,
 		1 << 20, 2 << 20, 4 << 20, 8 << 20, 16 << 20, 32 << 20,
 	}
@@ -23,11 +23,11 @@ var (
 // (bounds[i-1], bounds[i]], and the last element counts the values above all bounds.
 type buckets struct {
 	sum    atomic.Uint64
-	counts [boundsMax + 1]atomic.Uint64
+	counts [bucketCount + 1]atomic.Uint64
 }
 
-func (c *buckets) add(bounds *[boundsMax]uint64, v, times uint64) {
-	lo, hi := 0, boundsMax
+func (c *buckets) record(bounds *[bucketCount]uint64, v, times uint64) {
+	lo, hi := 0, bucketCount
 	for lo < hi {
 		if mid := (lo + hi) / 2; bounds[mid] < v {
 			lo = mid + 1
@@ -56,8 +56,8 @@ func (r Reading) Count() (n uint64) {
 	return n
 }
 
-func (c *buckets) read(unit string, bounds *[boundsMax]uint64, per float64) Reading {
-	r := Reading{Unit: unit, Bounds: make([]float64, boundsMax), Counts: make([]uint64, boundsMax+1), Sum: float64(c.sum.Load()) / per}
+func (c *buckets) snapshot(unit string, bounds *[bucketCount]uint64, per float64) Reading {
+	r := Reading{Unit: unit, Bounds: make([]float64, bucketCount), Counts: make([]uint64, bucketCount+1), Sum: float64(c.sum.Load()) / per}
 	for i, b := range bounds {
 		r.Bounds[i] = float64(b) / per
 	}
@@ -75,26 +75,26 @@ func (d *Durations) Observe(nanos int64) { d.ObserveN(nanos, 1) }
 
 // ObserveN records the same duration n times.
 func (d *Durations) ObserveN(nanos int64, n int) {
-	d.buckets.add(&durationBounds, uint64(max(0, nanos)), uint64(max(0, n)))
+	d.buckets.record(&durationBounds, uint64(max(0, nanos)), uint64(max(0, n)))
 }
 
 // Read returns a snapshot of the histogram.
-func (d *Durations) Read() Reading { return d.buckets.read("s", &durationBounds, 1e9) }
+func (d *Durations) Read() Reading { return d.buckets.snapshot("s", &durationBounds, 1e9) }
 
 // Counts is a histogram of item counts, such as batch sizes.
 type Counts struct{ buckets buckets }
 
 // Observe records one count.
-func (c *Counts) Observe(n int) { c.buckets.add(&countBounds, uint64(max(0, n)), 1) }
+func (c *Counts) Observe(n int) { c.buckets.record(&countBounds, uint64(max(0, n)), 1) }
 
 // Read returns a snapshot of the histogram.
-func (c *Counts) Read() Reading { return c.buckets.read("", &countBounds, 1) }
+func (c *Counts) Read() Reading { return c.buckets.snapshot("", &countBounds, 1) }
 
 // Bytes is a histogram of sizes in bytes.
 type Bytes struct{ buckets buckets }
 
 // Observe records one size.
-func (b *Bytes) Observe(n int) { b.buckets.add(&byteBounds, uint64(max(0, n)), 1) }
+func (b *Bytes) Observe(n int) { b.buckets.record(&byteBounds, uint64(max(0, n)), 1) }
 
 // Read returns a snapshot of the histogram.
-func (b *Bytes) Read() Reading { return b.buckets.read("By", &byteBounds, 1) }
+func (b *Bytes) Read() Reading { return b.buckets.snapshot("By", &byteBounds, 1) }

@@ -57,8 +57,8 @@ func (a *Access) User(name string) (*metav1.User, bool) {
 	return a.users[i], true
 }
 
-// StillHolds reports whether an earlier version of a user still exists with the same ID and
-// credentials.
+// StillHolds reports whether was, an earlier copy of a user, is still valid: the user exists and
+// has the same ID and credentials.
 func (a *Access) StillHolds(was *metav1.User) bool {
 	now, ok := a.User(was.GetName())
 	return ok && (now == was || now.GetUserId() == was.GetUserId() && slices.EqualFunc(now.GetCredentials(), was.GetCredentials(), sameCredential))
@@ -89,13 +89,13 @@ func (a *Access) QuotaOf(name string) *metav1.Quota {
 
 func compareUser(u *metav1.User, name string) int { return strings.Compare(u.GetName(), name) }
 
-// RuleOf converts an ACL from its protobuf form. It is the inverse of RuleProto.
+// RuleFromProto converts an ACL from its protobuf form. It is the inverse of RuleToProto.
 func RuleOf(r *metav1.Rule) acl.Rule {
 	return acl.Rule{Principal: r.GetPrincipal(), Host: r.GetHost(), Operation: acl.Operation(r.GetOperation()), Deny: r.GetDeny(),
 		Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Kind(r.GetKind()), Name: r.GetName()}, Prefixed: r.GetPrefixed()}}
 }
 
-// RuleProto converts an ACL to its protobuf form.
+// RuleToProto converts an ACL to its protobuf form.
 func RuleProto(r acl.Rule) *metav1.Rule {
 	return &metav1.Rule{Principal: r.Principal, Host: r.Host, Operation: uint32(r.Operation), Kind: uint32(r.Kind), Name: r.Name, Prefixed: r.Prefixed, Deny: r.Deny}
 }
@@ -108,7 +108,7 @@ type accessCommands struct{ *machineState }
 func (m *accessCommands) changeAccess(c *metav1.ChangeAccess, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	before := m.state.access
 	if err := before.validateChange(c, entryVersion); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	next := before.nextRevision()
 	for _, name := range c.GetGone() {
@@ -142,7 +142,7 @@ func (a *Access) nextRevision() *Access {
 
 func (m *accessCommands) putAccess(next *Access, b *store.Batch) {
 	m.state = withAccess(m.state, next)
-	storeMessage(b, m.key(accessSpace, nil), next.settings)
+	storeMessage(b, m.key(accessKeySpace, nil), next.settings)
 }
 
 // allocateID returns the next unused ID. Users and ACLs share one counter.
@@ -158,7 +158,7 @@ func (m *accessCommands) dropUser(a *Access, name string, b *store.Batch) {
 	if !ok {
 		return // the command lists this user twice
 	}
-	b.Delete(m.idKey(userSpace, a.users[i].GetUserId()))
+	b.Delete(m.idKey(userKeySpace, a.users[i].GetUserId()))
 	a.users = slices.Delete(a.users, i, i+1)
 	for _, r := range a.rules.Of(PrincipalOf(name)) {
 		m.dropRule(a, r, b)
@@ -174,7 +174,7 @@ func (m *accessCommands) putUser(a *Access, u *metav1.User, b *store.Batch) {
 		u.UserId = a.allocateID()
 		a.users = slices.Insert(a.users, i, u)
 	}
-	storeMessage(b, m.idKey(userSpace, u.GetUserId()), u)
+	storeMessage(b, m.idKey(userKeySpace, u.GetUserId()), u)
 }
 
 func (m *accessCommands) dropRule(a *Access, r acl.Rule, b *store.Batch) {
@@ -182,7 +182,7 @@ func (m *accessCommands) dropRule(a *Access, r acl.Rule, b *store.Batch) {
 		return
 	}
 	a.rules = a.rules.Without(r)
-	b.Delete(m.idKey(ruleSpace, m.ruleIDs[r]))
+	b.Delete(m.idKey(aclKeySpace, m.ruleIDs[r]))
 	delete(m.ruleIDs, r)
 }
 
@@ -194,14 +194,14 @@ func (m *accessCommands) putRule(a *Access, r *metav1.Rule, b *store.Batch) {
 	a.rules = a.rules.With(rule)
 	r.RuleId = a.allocateID()
 	m.ruleIDs[rule] = r.GetRuleId()
-	storeMessage(b, m.idKey(ruleSpace, r.GetRuleId()), r)
+	storeMessage(b, m.idKey(aclKeySpace, r.GetRuleId()), r)
 }
 
-// validateChange checks a command against the current users and ACLs. The limits ignore deletions
-// in the same command, so freeing capacity takes a separate command.
+// validateChange checks a command against the current users and ACLs. Deletions in the same command
+// do not count towards the limits on users and ACLs, so freeing capacity takes a separate command.
 func (a *Access) validateChange(c *metav1.ChangeAccess, entryVersion raftcore.Version) error {
 	if !entryVersion.Has(raftcore.FeatureAccessControl) {
-		return invalid("access", "cluster version %d does not support users and ACLs; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
+		return invalidFieldErrorf("access", "cluster version %d does not support users and ACLs; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
 	if c.Revision != nil && c.GetRevision() != a.Revision() {
 		return ErrAccessChanged

@@ -14,9 +14,9 @@ import (
 var scramKeyBytes = map[string]int{"SCRAM-SHA-256": 32, "SCRAM-SHA-512": 64}
 
 const (
-	saltBytesMax  = 64
-	iterationsMin = 4096 // same as Kafka
-	iterationsMax = 16384
+	saltBytesMax       = 64
+	scramIterationsMin = 4096 // same as Kafka
+	scramIterationsMax = 16384
 )
 
 // ValidateUser returns an error for the first field of a user that is missing or out of range.
@@ -28,15 +28,15 @@ func ValidateUser(u *metav1.User) error {
 		size, known := scramKeyBytes[c.GetMechanism()]
 		switch {
 		case !known:
-			return invalid("mechanism", "unsupported SASL mechanism %.40q: use SCRAM-SHA-256 or SCRAM-SHA-512", c.GetMechanism())
+			return invalidFieldErrorf("mechanism", "unsupported SASL mechanism %.40q: use SCRAM-SHA-256 or SCRAM-SHA-512", c.GetMechanism())
 		case i > 0 && c.GetMechanism() <= u.GetCredentials()[i-1].GetMechanism():
-			return invalid("credentials", "SCRAM mechanism %s is listed twice or out of order: list each mechanism once, sorted by name", c.GetMechanism())
+			return invalidFieldErrorf("credentials", "SCRAM mechanism %s is listed twice or out of order: list each mechanism once, sorted by name", c.GetMechanism())
 		case len(c.GetStoredKey()) != size || len(c.GetServerKey()) != size:
-			return invalid("credentials", "the StoredKey and ServerKey of a %s credential must each be %d bytes", c.GetMechanism(), size)
+			return invalidFieldErrorf("credentials", "the StoredKey and ServerKey of a %s credential must each be %d bytes", c.GetMechanism(), size)
 		case len(c.GetSalt()) == 0 || len(c.GetSalt()) > saltBytesMax:
-			return invalid("salt", "the SCRAM salt is %d bytes long, but must be 1 to %d bytes", len(c.GetSalt()), saltBytesMax)
-		case c.GetIterations() < iterationsMin || c.GetIterations() > iterationsMax:
-			return invalid("iterations", "the SCRAM iteration count is %d, but must be %d to %d", c.GetIterations(), iterationsMin, iterationsMax)
+			return invalidFieldErrorf("salt", "the SCRAM salt is %d bytes long, but must be 1 to %d bytes", len(c.GetSalt()), saltBytesMax)
+		case c.GetIterations() < scramIterationsMin || c.GetIterations() > scramIterationsMax:
+			return invalidFieldErrorf("iterations", "the SCRAM iteration count is %d, but must be %d to %d", c.GetIterations(), scramIterationsMin, scramIterationsMax)
 		}
 	}
 	return nil
@@ -48,11 +48,11 @@ func ValidateUser(u *metav1.User) error {
 func ValidateUserName(name string) error {
 	switch {
 	case name == "" || len(name) > UserNameBytesMax:
-		return invalid("user", "the user name is %d bytes long, but must be 1 to %d bytes", len(name), UserNameBytesMax)
+		return invalidFieldErrorf("user", "the user name is %d bytes long, but must be 1 to %d bytes", len(name), UserNameBytesMax)
 	case name != strings.TrimSpace(name):
-		return invalid("user", "the user name %.80q must not begin or end with a space", name)
+		return invalidFieldErrorf("user", "the user name %.80q must not begin or end with a space", name)
 	case strings.ContainsAny(name, ":*") || strings.ContainsFunc(name, unicode.IsControl):
-		return invalid("user", "the user name %.80q must not contain a colon, an asterisk or a control character", name)
+		return invalidFieldErrorf("user", "the user name %.80q must not contain a colon, an asterisk or a control character", name)
 	}
 	return nil
 }
@@ -62,7 +62,7 @@ func ValidateRule(r *metav1.Rule) error {
 	rule := RuleOf(r)
 	name, isUser := strings.CutPrefix(rule.Principal, "User:")
 	if !isUser {
-		return invalid("principal", "the ACL principal %.80q must be User:NAME (case-sensitive), or %s for all users", rule.Principal, acl.Everybody)
+		return invalidFieldErrorf("principal", "the ACL principal %.80q must be User:NAME (case-sensitive), or %s for all users", rule.Principal, acl.Everybody)
 	}
 	if rule.Principal != acl.Everybody {
 		if err := ValidateUserName(name); err != nil {
@@ -71,34 +71,34 @@ func ValidateRule(r *metav1.Rule) error {
 	}
 	switch operations := rule.Kind.Operations(); {
 	case r.GetKind() > 0xff || r.GetOperation() > 0xff || len(operations) == 0:
-		return invalid("kind", "ACL resource type %d is not topic, group or cluster", r.GetKind())
+		return invalidFieldErrorf("kind", "ACL resource type %d is not topic, group or cluster", r.GetKind())
 	case !slices.Contains(operations, rule.Operation):
-		return invalid("operation", "the ACL operation with code %d does not apply to resource type %s", r.GetOperation(), rule.Kind)
+		return invalidFieldErrorf("operation", "the ACL operation with code %d does not apply to resource type %s", r.GetOperation(), rule.Kind)
 	case rule.Name == "" || len(rule.Name) > acl.NameBytesMax:
-		return invalid("name", "the ACL resource name is %d bytes long, but must be 1 to %d bytes", len(rule.Name), acl.NameBytesMax)
+		return invalidFieldErrorf("name", "the ACL resource name is %d bytes long, but must be 1 to %d bytes", len(rule.Name), acl.NameBytesMax)
 	case rule.Kind == acl.Cluster && (rule.Name != acl.ClusterName || rule.Prefixed):
-		return invalid("name", "an ACL on the cluster resource must use the literal resource name %s", acl.ClusterName)
-	case rule.Host == "" || len(rule.Host) > hostBytesMax:
-		return invalid("host", "the ACL host %.80q must be an IP address, or %s for any host", rule.Host, acl.AnyHost)
+		return invalidFieldErrorf("name", "an ACL on the cluster resource must use the literal resource name %s", acl.ClusterName)
+	case rule.Host == "" || len(rule.Host) > aclHostBytesMax:
+		return invalidFieldErrorf("host", "the ACL host %.80q must be an IP address, or %s for any host", rule.Host, acl.AnyHost)
 	}
 	return nil
 }
 
-const hostBytesMax = 64
+const aclHostBytesMax = 64
 
-func (m *loader) loadAccess(ids []uint64, value []byte) error {
+func (m *stateLoader) loadAccess(ids []uint64, value []byte) error {
 	a := new(metav1.Access)
 	if err := decode(value, a); err != nil {
 		return err
 	}
 	if len(ids) > 0 || a.GetNextId() == 0 || a.GetRevision() == 0 {
-		return corrupt("the stored counters for users and ACLs are invalid: revision %d (must not be 0), next ID %d (must not be 0), key suffix %d (must be empty)", a.GetRevision(), a.GetNextId(), ids)
+		return corruptErrorf("the stored counters for users and ACLs are invalid: revision %d (must not be 0), next ID %d (must not be 0), key suffix %d (must be empty)", a.GetRevision(), a.GetNextId(), ids)
 	}
 	m.state.access = &Access{settings: a, rules: new(acl.Rules)}
 	return nil
 }
 
-func (m *loader) loadUser(ids []uint64, value []byte) error {
+func (m *stateLoader) loadUser(ids []uint64, value []byte) error {
 	u := new(metav1.User)
 	if err := decode(value, u); err != nil {
 		return err
@@ -106,27 +106,27 @@ func (m *loader) loadUser(ids []uint64, value []byte) error {
 	a := m.state.access
 	i, twice := slices.BinarySearchFunc(a.users, u.GetName(), compareUser)
 	if err := ValidateUser(u); err != nil || twice || !slices.Equal(ids, []uint64{u.GetUserId()}) || u.GetUserId() >= a.settings.GetNextId() {
-		return corruptRecord("user", u.GetUserId(), ids, err)
+		return corruptRecordError("user", u.GetUserId(), ids, err)
 	}
 	a.users = slices.Insert(a.users, i, u)
 	return nil
 }
 
-func (m *loader) loadRule(ids []uint64, value []byte) error {
+func (m *stateLoader) loadRule(ids []uint64, value []byte) error {
 	r := new(metav1.Rule)
 	if err := decode(value, r); err != nil {
 		return err
 	}
 	_, twice := m.ruleIDs[RuleOf(r)]
 	if err := ValidateRule(r); err != nil || twice || !slices.Equal(ids, []uint64{r.GetRuleId()}) || r.GetRuleId() >= m.state.access.settings.GetNextId() {
-		return corruptRecord("ACL", r.GetRuleId(), ids, err)
+		return corruptRecordError("ACL", r.GetRuleId(), ids, err)
 	}
 	m.ruleIDs[RuleOf(r)] = r.GetRuleId()
 	return nil
 }
 
 // buildRules builds the ACL set once all ACL records are loaded.
-func (m *loader) buildRules() {
+func (m *stateLoader) buildRules() {
 	if len(m.ruleIDs) > 0 {
 		m.state.access.rules = acl.New(slices.Collect(maps.Keys(m.ruleIDs)))
 	}

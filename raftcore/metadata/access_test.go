@@ -19,7 +19,7 @@ func changeAccessCmd(c *metav1.ChangeAccess) []byte {
 }
 
 func testUser(name string) *metav1.User {
-	return &metav1.User{Name: name, Credentials: []*metav1.Credential{{Mechanism: "SCRAM-SHA-256", Salt: []byte("salt"), Iterations: iterationsMin,
+	return &metav1.User{Name: name, Credentials: []*metav1.Credential{{Mechanism: "SCRAM-SHA-256", Salt: []byte("salt"), Iterations: scramIterationsMin,
 		StoredKey: bytes.Repeat([]byte{1}, 32), ServerKey: bytes.Repeat([]byte{2}, 32)}}}
 }
 
@@ -27,9 +27,9 @@ func allowReadRule(name, topics string) *metav1.Rule {
 	return RuleProto(acl.Rule{Principal: PrincipalOf(name), Host: acl.AnyHost, Operation: acl.Read, Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Topic, Name: topics}, Prefixed: true}})
 }
 
-// someUser, someRevision, someNames and someRules derive a possibly invalid value from a random
-// byte.
-func someUser(n byte) *metav1.User {
+// userFromByte, revisionFromByte, userNamesFromByte and aclsFromByte derive a possibly invalid
+// value from a random byte.
+func userFromByte(n byte) *metav1.User {
 	u := testUser([]string{"ada", "bob", "eve", ""}[n%4])
 	if n > 200 {
 		u.Credentials[0].Iterations = 1
@@ -37,18 +37,18 @@ func someUser(n byte) *metav1.User {
 	return u
 }
 
-func someRevision(n byte) *uint64 {
+func revisionFromByte(n byte) *uint64 {
 	if n%2 == 0 {
 		return nil
 	}
 	return proto.Uint64(uint64(n / 2 % 4))
 }
 
-func someNames(n byte) []string {
+func userNamesFromByte(n byte) []string {
 	return [][]string{nil, nil, {"ada"}, {"bob", "bob"}, {"eve", "nobody"}}[n%5]
 }
 
-func someRules(n byte) (rules []*metav1.Rule) {
+func aclsFromByte(n byte) (rules []*metav1.Rule) {
 	for i := range n % 3 {
 		rules = append(rules, allowReadRule([]string{"ada", "bob", "eve"}[(n+i)%3], "orders."))
 	}
@@ -68,7 +68,7 @@ func newAccessFixture(t *testing.T) *fixture {
 func TestDeleteUserDeletesItsACLs(t *testing.T) {
 	w := newAccessFixture(t)
 	for range 2 {
-		a := w.m.State().Access()
+		a := w.machine.State().Access()
 		if len(a.Users()) != 2 || a.Users()[0].GetName() != "ada" || a.Rules().Len() != 2 || a.Revision() != 1 {
 			t.Fatalf("%v with %v at %d", a.Users(), a.Rules().List(), a.Revision())
 		}
@@ -76,7 +76,7 @@ func TestDeleteUserDeletesItsACLs(t *testing.T) {
 	}
 	w.mustAccept(changeAccessCmd(&metav1.ChangeAccess{Gone: []string{"ada"}}))
 	for range 2 {
-		a := w.m.State().Access()
+		a := w.machine.State().Access()
 		if _, ok := a.User("ada"); ok || a.Rules().Len() != 1 || len(a.Rules().Of("User:ada")) > 0 {
 			t.Fatalf("ada has gone, and there are %v with %v", a.Users(), a.Rules().List())
 		}
@@ -86,12 +86,12 @@ func TestDeleteUserDeletesItsACLs(t *testing.T) {
 
 func TestUpdateUserKeepsIDAndACLs(t *testing.T) {
 	w := newAccessFixture(t)
-	before, _ := w.m.State().Access().User("ada")
+	before, _ := w.machine.State().Access().User("ada")
 	changed := testUser("ada")
 	changed.Quota = &metav1.Quota{AppendBytes: 5}
 	w.mustAccept(changeAccessCmd(&metav1.ChangeAccess{Users: []*metav1.User{changed}}))
 	w.reopen()
-	a := w.m.State().Access()
+	a := w.machine.State().Access()
 	if after, _ := a.User("ada"); after.GetUserId() != before.GetUserId() || after.GetQuota().GetAppendBytes() != 5 || len(a.Rules().Of("User:ada")) != 1 {
 		t.Errorf("%v became %v with %v", before, after, a.Rules().List())
 	}
@@ -99,7 +99,7 @@ func TestUpdateUserKeepsIDAndACLs(t *testing.T) {
 
 func TestChangeAccessIsAtomic(t *testing.T) {
 	w := newAccessFixture(t)
-	before := dump(w.m.State())
+	before := dumpState(w.machine.State())
 	for name, c := range map[string]struct {
 		change *metav1.ChangeAccess
 		why    error
@@ -110,7 +110,7 @@ func TestChangeAccessIsAtomic(t *testing.T) {
 		"a name with a colon":       {&metav1.ChangeAccess{Rules: []*metav1.Rule{allowReadRule("ada", "x")}, Users: []*metav1.User{testUser("a:b")}}, ErrInvalid},
 	} {
 		checkRefused(t, w, changeAccessCmd(c.change), c.why)
-		if after := dump(w.m.State()); after != before {
+		if after := dumpState(w.machine.State()); after != before {
 			t.Errorf("%s: refused, and the state changed", name)
 		}
 	}
@@ -125,7 +125,7 @@ func TestQuotaFallsBackToClusterDefault(t *testing.T) {
 	own.Quota, partly.Quota = &metav1.Quota{ReadBytes: 3}, &metav1.Quota{AppendBytes: 5, ReadBytes: 3, ReadsAsAll: true}
 	w.mustAccept(changeAccessCmd(&metav1.ChangeAccess{Users: []*metav1.User{own, partly}}))
 	w.reopen()
-	a := w.m.State().Access()
+	a := w.machine.State().Access()
 	if got := a.QuotaOf("eve"); got.GetAppendBytes() != 5 || got.GetReadBytes() != 9 {
 		t.Errorf("one bound of its own, and the other as all: %v", got)
 	}
@@ -134,25 +134,25 @@ func TestQuotaFallsBackToClusterDefault(t *testing.T) {
 	}
 }
 
-func TestOpenRejectsCorruptAccess(t *testing.T) {
+func TestOpenRejectsCorruptUsersAndACLs(t *testing.T) {
 	for name, spoil := range map[string]func(*Machine) (key, value []byte){
-		"a user under another id": func(m *Machine) ([]byte, []byte) { return m.idKey(userSpace, 3), encodeValue(testUser("eve")) },
+		"a user under another id": func(m *Machine) ([]byte, []byte) { return m.idKey(userKeySpace, 3), encodeValue(testUser("eve")) },
 		"a user twice": func(m *Machine) ([]byte, []byte) {
 			u := testUser("ada")
 			u.UserId = 4
-			return m.idKey(userSpace, 4), encodeValue(u)
+			return m.idKey(userKeySpace, 4), encodeValue(u)
 		},
 		"a rule beyond the next id": func(m *Machine) ([]byte, []byte) {
 			r := allowReadRule("ada", "else")
 			r.RuleId = 99
-			return m.idKey(ruleSpace, 99), encodeValue(r)
+			return m.idKey(aclKeySpace, 99), encodeValue(r)
 		},
 		"no next id": func(m *Machine) ([]byte, []byte) {
-			return m.key(accessSpace, nil), encodeValue(&metav1.Access{Revision: 1})
+			return m.key(accessKeySpace, nil), encodeValue(&metav1.Access{Revision: 1})
 		},
 	} {
 		w := newAccessFixture(t)
-		key, value := spoil(w.m)
+		key, value := spoil(w.machine)
 		var b store.Batch
 		b.Set(key, value)
 		w.commit(&b)

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// CoordinatorsName is the name of the internal topic that holds the consumer group
+	// CoordinatorTopicName is the name of the internal topic that holds the consumer group
 	// coordinators, as in Kafka. Clients cannot access it and may create an ordinary topic with the
 	// same name.
 	CoordinatorsName = "__consumer_offsets"
@@ -47,22 +47,22 @@ func (s *State) coordinatorReplicationFactor() (n int) {
 // createCoordinators creates the consumer group coordinators. A repeated command is a Duplicate.
 func (m *topicCommands) createCoordinators(c *metav1.CreateCoordinators, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	if !entryVersion.Has(raftcore.FeatureCoordinators) {
-		return refused(invalid("groups", "cluster version %d does not support consumer group coordinators; upgrade all nodes, then run mrctl cluster finalize", entryVersion))
+		return refusedOutcome(invalidFieldErrorf("groups", "cluster version %d does not support consumer group coordinators; upgrade all nodes, then run mrctl cluster finalize", entryVersion))
 	}
 	if m.state.coordinators != nil {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: m.state.coordinators}
 	}
 	if n := c.GetGroups(); n < 1 || n > PartitionsMax {
-		return refused(invalid("groups", "the number of consumer group coordinators is %d, but must be 1 to %d", n, PartitionsMax))
+		return refusedOutcome(invalidFieldErrorf("groups", "the number of consumer group coordinators is %d, but must be 1 to %d", n, PartitionsMax))
 	}
 	if m.loads.countAvailable() == 0 {
-		return refused(&NotEnoughNodesError{0, 1})
+		return refusedOutcome(&NotEnoughNodesError{0, 1})
 	}
 	t := &metav1.Topic{Name: CoordinatorsName, Replicas: uint32(min(m.state.coordinatorReplicationFactor(), m.loads.countAvailable()))}
 	m.placePartitions(t, c.GetGroups(), c.GetAway())
 	m.state = withCoordinators(m.state, t)
 	m.state = withGroupRange(m.state, groupRangesOf(t)[0])
-	storeMessage(b, m.key(coordinatorSpace, nil), t)
+	storeMessage(b, m.key(coordinatorKeySpace, nil), t)
 	return raftcore.Outcome{Value: t}
 }
 
@@ -70,7 +70,7 @@ func (m *topicCommands) createCoordinators(c *metav1.CreateCoordinators, entryVe
 // replicas, and returns the new partitions.
 func (m *topicCommands) placePartitions(t *metav1.Topic, partitions uint32, away []uint64) []*metav1.Partition {
 	a := m.state.allocators
-	more := m.loads.place(a.Group, int(partitions), int(t.GetReplicas()), away)
+	more := m.loads.placeReplicas(a.Group, int(partitions), int(t.GetReplicas()), away)
 	for _, p := range more {
 		p.ReplicasWish = t.GetReplicasWish()
 	}
@@ -80,13 +80,13 @@ func (m *topicCommands) placePartitions(t *metav1.Topic, partitions uint32, away
 	return more
 }
 
-func (m *loader) loadCoordinators(ids []uint64, value []byte) error {
+func (m *stateLoader) loadCoordinators(ids []uint64, value []byte) error {
 	t := new(metav1.Topic)
 	if err := decode(value, t); err != nil {
 		return err
 	}
 	if n := len(t.GetPartitions()); len(ids) > 0 || t.GetTopicId() != 0 || n == 0 || n > PartitionsMax {
-		return corrupt("the stored list of consumer group coordinators is invalid: %d coordinators, key suffix %d (must be empty), topic ID %d (must be 0)", n, ids, t.GetTopicId())
+		return corruptErrorf("the stored list of consumer group coordinators is invalid: %d coordinators, key suffix %d (must be empty), topic ID %d (must be 0)", n, ids, t.GetTopicId())
 	}
 	for _, p := range t.GetPartitions() {
 		if err := checkReplicas(p); err != nil {

@@ -10,11 +10,11 @@ import (
 )
 
 func TestCoordinatorsCreatedOnceAndHidden(t *testing.T) {
-	w := withNodes(t, "", "")
+	w := newFixtureWithNodes(t, "", "")
 	checkRefused(t, w, createCoordinatorsCmd(4), ErrInvalid) // the entry version is too old
 	w.entryVersion = raftcore.Version4
 	checkRefused(t, w, createCoordinatorsCmd(0), ErrInvalid)
-	if _, ok := w.m.State().CoordinatorOf("billing"); ok {
+	if _, ok := w.machine.State().CoordinatorOf("billing"); ok {
 		t.Error("there is a coordinator before there is one")
 	}
 	w.mustAccept(createTopicCmd(1, CoordinatorsName, 1, 2))
@@ -27,7 +27,7 @@ func TestCoordinatorsCreatedOnceAndHidden(t *testing.T) {
 	}
 	w.mustAccept(createTopicCmd(2, "later", 3, 1))
 	w.reopen()
-	s := w.m.State()
+	s := w.machine.State()
 	if topic, ok := s.TopicByName(CoordinatorsName); !ok || topic.GetTopicId() != 1 || len(s.Topics()) != 2 {
 		t.Errorf("the topic of that name is %v", topic)
 	}
@@ -40,12 +40,12 @@ func TestCoordinatorsCreatedOnceAndHidden(t *testing.T) {
 }
 
 func TestCoordinatorReplicasFollowNodeCount(t *testing.T) {
-	w := withNodes(t, "")
+	w := newFixtureWithNodes(t, "")
 	w.entryVersion = raftcore.Version4
 	w.mustAccept(createCoordinatorsCmd(1))
 	copies := func(want int) {
 		t.Helper()
-		if g, _ := w.m.State().Group(2); g.Copies() != want {
+		if g, _ := w.machine.State().Group(2); g.Copies() != want {
 			t.Errorf("%d copies, want %d", g.Copies(), want)
 		}
 	}
@@ -60,8 +60,8 @@ func TestCoordinatorReplicasFollowNodeCount(t *testing.T) {
 	copies(2)
 }
 
-func TestAddPartitionsAllocatesNewGroups(t *testing.T) {
-	w := withNodes(t, "", "", "")
+func TestAddPartitionsAllocatesRaftGroups(t *testing.T) {
+	w := newFixtureWithNodes(t, "", "", "")
 	w.mustAccept(createTopicCmd(1, "a", 2, 3))
 	checkRefused(t, w, addPartitionsCmd(1, 4), ErrInvalid) // the entry version is too old
 	w.entryVersion = raftcore.Version4
@@ -75,7 +75,7 @@ func TestAddPartitionsAllocatesNewGroups(t *testing.T) {
 	checkRefused(t, w, addPartitionsCmd(9, 5), ErrUnknownTopic)
 	w.mustAccept(createTopicCmd(3, "c", 1, 1))
 	w.reopen()
-	s := w.m.State()
+	s := w.machine.State()
 	for i, want := range []raftcore.GroupID{2, 3, 6, 7, 8} {
 		if g := wide.GetPartitions()[i]; raftcore.GroupID(g.GetGroupId()) != want || len(g.GetReplicas()) != 3 {
 			t.Errorf("partition %d is %v", i, g)
@@ -86,20 +86,20 @@ func TestAddPartitionsAllocatesNewGroups(t *testing.T) {
 	}
 	checkLookups(t, s)
 	w.mustAccept(deleteTopicCmd(1))
-	if _, _, ok := w.m.State().Partition(7); ok {
+	if _, _, ok := w.machine.State().Partition(7); ok {
 		t.Error("a group of a deleted topic is known")
 	}
-	checkLookups(t, w.m.State())
+	checkLookups(t, w.machine.State())
 }
 
-func TestOpenRejectsGroupInTwoTopics(t *testing.T) {
-	w := withNodes(t, "")
+func TestOpenRejectsRaftGroupInTwoTopics(t *testing.T) {
+	w := newFixtureWithNodes(t, "")
 	w.entryVersion = raftcore.Version4
 	first := w.mustAccept(createTopicCmd(1, "a", 2, 1)).(*metav1.Topic)
 	second := w.mustAccept(createTopicCmd(2, "b", 2, 1)).(*metav1.Topic)
 	second.Partitions[0].GroupId = first.GetPartitions()[1].GetGroupId()
 	var b store.Batch
-	storeMessage(&b, w.m.idKey(topicSpace, second.GetTopicId()), second)
+	storeMessage(&b, w.machine.idKey(topicKeySpace, second.GetTopicId()), second)
 	w.commit(&b)
 	if _, err := w.open(); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("got %v", err)

@@ -38,15 +38,15 @@ func (s *State) KeepDeletedMillis() int64 {
 }
 
 // Deleted returns the deleted topics that can be undeleted, sorted by ID.
-func (s *State) Deleted() []*metav1.DeletedTopic { return s.deleted }
+func (s *State) Deleted() []*metav1.DeletedTopic { return s.deletedTopics }
 
 // DeletedTopic looks up a deleted topic that can be undeleted.
 func (s *State) DeletedTopic(id uint64) (*metav1.DeletedTopic, bool) {
-	i, ok := slices.BinarySearchFunc(s.deleted, id, compareDeleted)
+	i, ok := slices.BinarySearchFunc(s.deletedTopics, id, compareDeletedTopic)
 	if !ok {
 		return nil, false
 	}
-	return s.deleted[i], true
+	return s.deletedTopics[i], true
 }
 
 // Known looks up a topic by ID among both live topics and those that can be undeleted.
@@ -60,7 +60,7 @@ func (s *State) Known(id uint64) (*metav1.Topic, bool) {
 
 // DeletedNamed returns the deleted topics with the given name, most recently deleted first.
 func (s *State) DeletedNamed(name string) (found []*metav1.DeletedTopic) {
-	for _, d := range s.deleted {
+	for _, d := range s.deletedTopics {
 		if d.GetTopic().GetName() == name {
 			found = append(found, d)
 		}
@@ -69,8 +69,8 @@ func (s *State) DeletedNamed(name string) (found []*metav1.DeletedTopic) {
 	return found
 }
 
-// EarlierDeleted compares deleted topics by deletion time, oldest first. Topics with an unknown
-// deletion time sort last.
+// CompareDeletionTime compares deleted topics by deletion time, oldest first. Topics with an
+// unknown deletion time sort last.
 func EarlierDeleted(a, b *metav1.DeletedTopic) int {
 	at := func(d *metav1.DeletedTopic) int64 {
 		if d.GetTimeMs() == 0 {
@@ -83,16 +83,16 @@ func EarlierDeleted(a, b *metav1.DeletedTopic) int {
 
 // Waits reports whether a Raft group belongs to a deleted topic that can be undeleted.
 func (s *State) Waits(g raftcore.GroupID) bool {
-	return slices.ContainsFunc(s.deleted, func(d *metav1.DeletedTopic) bool {
+	return slices.ContainsFunc(s.deletedTopics, func(d *metav1.DeletedTopic) bool {
 		_, ok := slices.BinarySearchFunc(d.GetTopic().GetPartitions(), uint64(g), func(p *metav1.Partition, g uint64) int { return cmp.Compare(p.GetGroupId(), g) })
 		return ok
 	})
 }
 
-// deletedTopicNeeding returns the name of a deleted topic that could not be undeleted without the
-// node, because one of its partitions would lose its quorum.
-func (s *State) deletedTopicNeeding(node uint64) (topic string, ok bool) {
-	for _, d := range s.deleted {
+// findDeletedTopicNeedingNode returns the name of a deleted topic that would lose the quorum of a
+// partition if node were removed. Such a topic could no longer be undeleted.
+func (s *State) findDeletedTopicNeedingNode(node uint64) (topic string, ok bool) {
+	for _, d := range s.deletedTopics {
 		for _, p := range d.GetTopic().GetPartitions() {
 			left, here := 0, false
 			for _, r := range currentReplicas(p) {
@@ -109,39 +109,39 @@ func (s *State) deletedTopicNeeding(node uint64) (topic string, ok bool) {
 	return "", false
 }
 
-// retainDeleted retains a just-deleted topic so that it can be undeleted. If that exceeds the
+// retainForUndelete retains a just-deleted topic so that it can be undeleted. If that exceeds the
 // limits, it purges the oldest deleted topics.
-func (m *topicCommands) retainDeleted(t *metav1.Topic, c *metav1.DeleteTopic, b *store.Batch) {
+func (m *topicCommands) retainForUndelete(t *metav1.Topic, c *metav1.DeleteTopic, b *store.Batch) {
 	d := &metav1.DeletedTopic{Topic: t, TimeMs: c.GetTimeMs(), RecordBytes: c.GetRecordBytes(), NextRuleId: m.state.access.settings.GetNextId()}
-	m.state = withDeleted(m.state, d)
-	storeMessage(b, m.idKey(deletedSpace, t.GetTopicId()), d)
-	for m.state.deletedGroupCount() > DeletedGroupsMax || len(m.state.deleted) > DeletedTopicsMax {
-		m.purge(slices.MinFunc(m.state.deleted, EarlierDeleted), b)
+	m.state = withDeletedTopic(m.state, d)
+	storeMessage(b, m.idKey(deletedTopicKeySpace, t.GetTopicId()), d)
+	for m.state.deletedPartitionCount() > DeletedGroupsMax || len(m.state.deletedTopics) > DeletedTopicsMax {
+		m.purgeDeletedTopic(slices.MinFunc(m.state.deletedTopics, EarlierDeleted), b)
 	}
 }
 
-func (s *State) deletedGroupCount() (n int) {
-	for _, d := range s.deleted {
+func (s *State) deletedPartitionCount() (n int) {
+	for _, d := range s.deletedTopics {
 		n += len(d.GetTopic().GetPartitions())
 	}
 	return n
 }
 
-// purge permanently deletes a retained topic and schedules its replicas for removal.
-func (m *topicCommands) purge(d *metav1.DeletedTopic, b *store.Batch) {
+// purgeDeletedTopic permanently deletes a retained topic and schedules its replicas for removal.
+func (m *topicCommands) purgeDeletedTopic(d *metav1.DeletedTopic, b *store.Batch) {
 	for _, p := range d.GetTopic().GetPartitions() {
 		m.placementCommands.scheduleRemovals(p, nil, b)
 	}
-	m.state = withoutDeleted(m.state, d)
-	b.Delete(m.idKey(deletedSpace, d.GetTopic().GetTopicId()))
+	m.state = withoutDeletedTopic(m.state, d)
+	b.Delete(m.idKey(deletedTopicKeySpace, d.GetTopic().GetTopicId()))
 }
 
-func (m *topicCommands) dropDeleted(c *metav1.DropDeleted, b *store.Batch) raftcore.Outcome {
+func (m *topicCommands) dropDeletedTopic(c *metav1.DropDeleted, b *store.Batch) raftcore.Outcome {
 	d, ok := m.state.DeletedTopic(c.GetTopicId())
 	if !ok || c.TimeMs != nil && c.GetTimeMs() != d.GetTimeMs() {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
-	m.purge(d, b)
+	m.purgeDeletedTopic(d, b)
 	return raftcore.Outcome{}
 }
 
@@ -151,9 +151,9 @@ func (m *topicCommands) setDeletionTime(c *metav1.DateDeletion, b *store.Batch) 
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
 	dated := &metav1.DeletedTopic{Topic: d.GetTopic(), TimeMs: c.GetTimeMs(), RecordBytes: d.GetRecordBytes(), NextRuleId: d.GetNextRuleId()}
-	m.state = withoutDeleted(m.state, d)
-	m.state = withDeleted(m.state, dated)
-	storeMessage(b, m.idKey(deletedSpace, c.GetTopicId()), dated)
+	m.state = withoutDeletedTopic(m.state, d)
+	m.state = withDeletedTopic(m.state, dated)
+	storeMessage(b, m.idKey(deletedTopicKeySpace, c.GetTopicId()), dated)
 	return raftcore.Outcome{}
 }
 
@@ -161,57 +161,58 @@ func (m *topicCommands) setDeletionTime(c *metav1.DateDeletion, b *store.Batch) 
 func (m *topicCommands) undeleteTopic(c *metav1.UndeleteTopic, b *store.Batch) raftcore.Outcome {
 	d, ok := m.state.DeletedTopic(c.GetTopicId())
 	if !ok {
-		return m.undeleteNotRetained(c)
+		return m.undeleteOutcomeIfNotRetained(c)
 	}
 	t := shallowCopyTopic(d.GetTopic())
 	t.Name, t.UndeletedMs = cmp.Or(c.GetName(), t.GetName()), c.GetTimeMs()
 	t.RequestId = m.unusedRequestID(t.GetRequestId())
 	if err := m.validateUndelete(t); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	if c.GetRules() && t.GetName() != d.GetTopic().GetName() {
 		if err := m.accessCommands.copyTopicRules(d, t.GetName(), b); err != nil {
-			return refused(err)
+			return refusedOutcome(err)
 		}
 	}
-	m.state = withoutDeleted(m.state, d)
+	m.state = withoutDeletedTopic(m.state, d)
 	m.state = withUndeletedTopic(m.state, t)
 	m.topicByRequestID[string(t.GetRequestId())] = t.GetTopicId()
-	b.Delete(m.idKey(deletedSpace, t.GetTopicId()))
-	storeMessage(b, m.idKey(topicSpace, t.GetTopicId()), t)
+	b.Delete(m.idKey(deletedTopicKeySpace, t.GetTopicId()))
+	storeMessage(b, m.idKey(topicKeySpace, t.GetTopicId()), t)
 	for _, p := range t.GetPartitions() {
 		if m.loads.addLoad(p, 1); p.GetTargetId() > 0 {
-			storeMessage(b, m.idKey(partitionSpace, p.GetGroupId()), p)
+			storeMessage(b, m.idKey(partitionKeySpace, p.GetGroupId()), p)
 		}
 	}
 	return raftcore.Outcome{Value: t}
 }
 
-// undeleteNotRetained returns the outcome of undeleting a topic that is not retained, because it is
-// either live or permanently deleted.
-func (m *topicCommands) undeleteNotRetained(c *metav1.UndeleteTopic) raftcore.Outcome {
+// undeleteOutcomeIfNotRetained returns the outcome of undeleting a topic that is not retained,
+// because it is either live or permanently deleted.
+func (m *topicCommands) undeleteOutcomeIfNotRetained(c *metav1.UndeleteTopic) raftcore.Outcome {
 	t, ok := m.state.Topic(c.GetTopicId())
 	if ok && (c.GetName() == "" || c.GetName() == t.GetName()) {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: t}
 	}
-	return refused(fmt.Errorf("%w: %d", ErrNotDeleted, c.GetTopicId()))
+	return refusedOutcome(fmt.Errorf("%w: %d", ErrNotDeleted, c.GetTopicId()))
 }
 
 func (m *topicCommands) validateUndelete(t *metav1.Topic) error {
-	if err := validateName(t.GetName()); err != nil {
+	if err := validateTopicName(t.GetName()); err != nil {
 		return err
 	}
 	if _, ok := m.state.TopicByName(t.GetName()); ok {
 		return fmt.Errorf("%w: %s", ErrTopicExists, t.GetName())
 	}
-	if m.state.groupCount+len(t.GetPartitions()) > GroupsMax {
+	if m.state.partitionCount+len(t.GetPartitions()) > GroupsMax {
 		return &LimitError{"partitions in all topics", GroupsMax}
 	}
 	return nil
 }
 
-// unusedRequestID returns id, the request ID that created an undeleted topic, if it is unused. If a
-// resent request has since created another topic with it, the next unused ID is returned.
+// unusedRequestID returns a CreateTopic request ID for a topic that is being undeleted. That is id,
+// its original one, unless a resent request has since created another topic with it. In that case
+// it is the next unused ID.
 func (m *topicCommands) unusedRequestID(id []byte) []byte {
 	for m.topicByRequestID[string(id)] != 0 {
 		id = slices.Clone(id)
@@ -259,22 +260,22 @@ func (a *Access) RulesOn(topic string) []acl.Rule {
 // alterCluster changes cluster-wide settings.
 func (m *topicCommands) alterCluster(c *metav1.AlterCluster, b *store.Batch) raftcore.Outcome {
 	if keep := c.GetKeepDeletedMs(); keep < 0 || keep > KeepDeletedMillisMax {
-		return refused(invalid("keep_ms", "the undelete period for deleted topics is %d ms, but must be 0 to %d ms", keep, int64(KeepDeletedMillisMax)))
+		return refusedOutcome(invalidFieldErrorf("keep_ms", "the undelete period for deleted topics is %d ms, but must be 0 to %d ms", keep, int64(KeepDeletedMillisMax)))
 	}
 	if c.KeepDeletedMs == nil {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
 	next := &metav1.ClusterSettings{KeepDeletedMs: c.KeepDeletedMs}
 	m.state = withSettings(m.state, next)
-	storeMessage(b, m.key(settingsSpace, nil), next)
+	storeMessage(b, m.key(settingsKeySpace, nil), next)
 	return raftcore.Outcome{}
 }
 
-// LoadWaiting returns the Raft groups of deleted topics that can be undeleted (see State.Waits). It
-// reads them from the records under prefix without opening the machine.
+// LoadDeletedTopicGroups returns the Raft groups of deleted topics that can be undeleted (see
+// State.Waits). It reads them from the records under prefix without opening the machine.
 func LoadWaiting(v store.View, prefix []byte) (map[raftcore.GroupID]bool, error) {
 	waiting := map[raftcore.GroupID]bool{}
-	err := newMachine(prefix).load(v, deletedSpace, func(_ []uint64, value []byte) error {
+	err := newMachine(prefix).load(v, deletedTopicKeySpace, func(_ []uint64, value []byte) error {
 		d := new(metav1.DeletedTopic)
 		err := decode(value, d)
 		for _, p := range d.GetTopic().GetPartitions() {
@@ -285,33 +286,35 @@ func LoadWaiting(v store.View, prefix []byte) (map[raftcore.GroupID]bool, error)
 	return waiting, err
 }
 
-func (m *loader) loadDeleted(ids []uint64, value []byte) error {
+func (m *stateLoader) loadDeletedTopic(ids []uint64, value []byte) error {
 	d := new(metav1.DeletedTopic)
 	if err := decode(value, d); err != nil {
 		return err
 	}
 	t := d.GetTopic()
 	if _, there := m.state.Topic(t.GetTopicId()); there || !slices.Equal(ids, []uint64{t.GetTopicId()}) || t.GetTopicId() >= m.state.allocators.Topic {
-		return corrupt("the record of deleted topic %d, stored under database key %d, is invalid", t.GetTopicId(), ids)
+		return corruptErrorf("the record of deleted topic %d, stored under database key %d, is invalid", t.GetTopicId(), ids)
 	}
 	for _, p := range t.GetPartitions() {
 		if err := checkReplicas(p); err != nil {
 			return err
 		}
 		if _, _, there := m.state.Partition(raftcore.GroupID(p.GetGroupId())); there {
-			return corrupt("Raft group %d belongs to both a deleted topic and another topic", p.GetGroupId())
+			return corruptErrorf("Raft group %d belongs to both a deleted topic and another topic", p.GetGroupId())
 		}
 	}
-	m.state.deleted = append(m.state.deleted, d)
+	m.state.deletedTopics = append(m.state.deletedTopics, d)
 	return nil
 }
 
-func (m *loader) loadSettings(ids []uint64, value []byte) error {
+func (m *stateLoader) loadSettings(ids []uint64, value []byte) error {
 	m.state.settings = new(metav1.ClusterSettings)
 	if len(ids) > 0 {
-		return corrupt("the database key of the cluster settings has the unexpected suffix %d", ids)
+		return corruptErrorf("the database key of the cluster settings has the unexpected suffix %d", ids)
 	}
 	return decode(value, m.state.settings)
 }
 
-func compareDeleted(d *metav1.DeletedTopic, id uint64) int { return compareTopic(d.GetTopic(), id) }
+func compareDeletedTopic(d *metav1.DeletedTopic, id uint64) int {
+	return compareTopic(d.GetTopic(), id)
+}

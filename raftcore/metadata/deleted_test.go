@@ -25,52 +25,54 @@ func dropDeletedCmd(id uint64, at int64) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_DropDeleted{DropDeleted: &metav1.DropDeleted{TopicId: id, TimeMs: &at}}})
 }
 
-func dateDeletionCmd(id uint64, at int64) []byte {
+func setDeletionTimeCmd(id uint64, at int64) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_DateDeletion{DateDeletion: &metav1.DateDeletion{TopicId: id, TimeMs: at}}})
 }
 
-func keepDeletedCmd(ms int64) []byte {
+func setUndeletePeriodCmd(ms int64) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{KeepDeletedMs: &ms}}})
 }
 
-// withGroupLatestVersion is like withGroup, but later entries have the latest version.
-func withGroupLatestVersion(t failer) *fixture {
-	w := withGroup(t)
+// newLatestVersionFixture is like newFixtureWithPartition, but applies later commands at the latest
+// cluster version.
+func newLatestVersionFixture(t testingT) *fixture {
+	w := newFixtureWithPartition(t)
 	w.entryVersion = raftcore.VersionKnown
 	return w
 }
 
 func (w *fixture) countRemovals() (n int) {
-	for _, node := range w.m.State().Nodes() {
-		n += len(w.m.State().Removals(raftcore.NodeID(node.GetNodeId())))
+	for _, node := range w.machine.State().Nodes() {
+		n += len(w.machine.State().Removals(raftcore.NodeID(node.GetNodeId())))
 	}
 	return n
 }
 
 func TestUndeleteRestoresTopic(t *testing.T) {
-	w := withGroupLatestVersion(t)
-	w.mustAccept(targetCmd(2, 2, 3, 4))
-	before, _ := w.m.State().Topic(1)
-	hosts := slices.Clone(w.m.loads)
+	w := newLatestVersionFixture(t)
+	w.mustAccept(moveReplicasCmd(2, 2, 3, 4))
+	before, _ := w.machine.State().Topic(1)
+	hosts := slices.Clone(w.machine.loads)
 	w.mustAccept(softDeleteCmd(1, 5))
 	w.reopen()
-	if s := w.m.State(); len(s.Topics()) != 0 || s.Waits(2) != true || s.Waits(3) || s.groupCount != 0 || w.countRemovals() != 0 {
-		t.Fatalf("%s, %d replicas are ordered deleted", dump(s), w.countRemovals())
+	if s := w.machine.State(); len(s.Topics()) != 0 || s.Waits(2) != true || s.Waits(3) || s.partitionCount != 0 || w.countRemovals() != 0 {
+		t.Fatalf("%s, %d replicas are ordered deleted", dumpState(s), w.countRemovals())
 	}
-	// Gets higher group IDs than the deleted topic.
+	// This topic gets higher Raft group IDs than the deleted one, so the undelete must insert IDs
+	// out of order.
 	other := w.mustAccept(createTopicCmd(2, "other", 2, 3)).(*metav1.Topic)
 	w.mustAccept(undeleteCmd(1, ""))
 	w.mustAccept(deleteTopicCmd(other.GetTopicId()))
 	w.reopen()
-	after, _ := w.m.State().Topic(1)
+	after, _ := w.machine.State().Topic(1)
 	want := shallowCopyTopic(before)
 	if want.UndeletedMs = 77; !proto.Equal(want, after) {
 		t.Errorf("it was %v\nand is %v", want, after)
 	}
-	if !slices.Equal(hosts, w.m.loads) {
-		t.Errorf("the load was %v, and is %v", hosts, w.m.loads)
+	if !slices.Equal(hosts, w.machine.loads) {
+		t.Errorf("the load was %v, and is %v", hosts, w.machine.loads)
 	}
-	if got := addedReplicas(w.m.State(), 4); !slices.Equal(got, []string{"2/4"}) {
+	if got := addedReplicas(w.machine.State(), 4); !slices.Equal(got, []string{"2/4"}) {
 		t.Errorf("the target is forgotten: on node 4 there are %v", got)
 	}
 	if o := w.applyOne(undeleteCmd(1, "")); o.Verdict != raftcore.Duplicate {
@@ -82,9 +84,10 @@ func TestUndeleteRestoresTopic(t *testing.T) {
 }
 
 func TestUndeleteUnderNewName(t *testing.T) {
-	w := withGroupLatestVersion(t)
+	w := newLatestVersionFixture(t)
 	w.mustAccept(softDeleteCmd(1, 5))
-	again := w.mustAccept(createTopicCmd(1, "t", 1, 3)).(*metav1.Topic) // resend the original request
+	// Resend the original request.
+	again := w.mustAccept(createTopicCmd(1, "t", 1, 3)).(*metav1.Topic)
 	if err := mustRefuse(t, w.applyOne(undeleteCmd(1, ""))); !errors.Is(err, ErrTopicExists) {
 		t.Fatalf("%v", err)
 	}
@@ -96,13 +99,13 @@ func TestUndeleteUnderNewName(t *testing.T) {
 	if o := w.applyOne(createTopicCmd(1, "t", 1, 3)); o.Verdict != raftcore.Duplicate || o.Value.(*metav1.Topic).GetTopicId() != again.GetTopicId() {
 		t.Errorf("the request means %v", o.Value)
 	}
-	if got, _ := w.m.State().TopicByName("old"); got.GetTopicId() != 1 || back.GetTopicId() != 1 {
+	if got, _ := w.machine.State().TopicByName("old"); got.GetTopicId() != 1 || back.GetTopicId() != 1 {
 		t.Errorf("it is back as %v", got)
 	}
 }
 
 func TestUndeleteCopiesACLsToNewName(t *testing.T) {
-	w := withGroupLatestVersion(t)
+	w := newLatestVersionFixture(t)
 	on := func(who, topic string, prefixed, deny bool) *metav1.Rule {
 		return RuleProto(acl.Rule{Principal: "User:" + who, Host: "*", Operation: acl.Read, Deny: deny,
 			Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Topic, Name: topic}, Prefixed: prefixed}})
@@ -113,43 +116,43 @@ func TestUndeleteCopiesACLsToNewName(t *testing.T) {
 	rules([]*metav1.Rule{on("ada", "t", false, false), on("gone", "t", false, false), on("bob", "t", true, false), on("ada", "u", false, false)}, nil)
 	w.mustAccept(softDeleteCmd(1, 5))
 	rules([]*metav1.Rule{on("new", "t", false, false), on("eve", "t", false, true)}, []*metav1.Rule{on("gone", "t", false, false)})
-	revision := w.m.State().Access().Revision()
+	revision := w.machine.State().Access().Revision()
 	w.mustAccept(undeleteCmd(1, "old"))
 	w.reopen()
 	var got []string
-	for _, r := range w.m.State().Access().RulesOn("old") {
+	for _, r := range w.machine.State().Access().RulesOn("old") {
 		got = append(got, fmt.Sprint(r.Principal, " ", r.Deny))
 	}
 	if want := []string{"User:ada false", "User:eve true"}; !slices.Equal(got, want) {
 		t.Errorf("rules on the new name: %v, want %v", got, want)
 	}
-	if now := w.m.State().Access().Revision(); now != revision+1 || len(w.m.State().Access().RulesOn("t")) != 3 {
-		t.Errorf("revision %d, then %d; rules on the old name: %v", revision, now, w.m.State().Access().RulesOn("t"))
+	if now := w.machine.State().Access().Revision(); now != revision+1 || len(w.machine.State().Access().RulesOn("t")) != 3 {
+		t.Errorf("revision %d, then %d; rules on the old name: %v", revision, now, w.machine.State().Access().RulesOn("t"))
 	}
 }
 
-func TestDropDeletedMatchesDeletionTime(t *testing.T) {
-	w := withGroupLatestVersion(t)
+func TestPurgeRequiresMatchingDeletionTime(t *testing.T) {
+	w := newLatestVersionFixture(t)
 	w.mustAccept(softDeleteCmd(1, 0))
-	w.mustAccept(dateDeletionCmd(1, 5))
-	for _, too := range [][]byte{dateDeletionCmd(1, 6), dropDeletedCmd(1, 6), dropDeletedCmd(9, 5)} {
+	w.mustAccept(setDeletionTimeCmd(1, 5))
+	for _, too := range [][]byte{setDeletionTimeCmd(1, 6), dropDeletedCmd(1, 6), dropDeletedCmd(9, 5)} {
 		if o := w.applyOne(too); o.Verdict != raftcore.Duplicate {
 			t.Fatalf("%v %v", o.Verdict, o.Value)
 		}
 	}
 	w.mustAccept(undeleteCmd(1, ""))
-	if o := w.applyOne(dropDeletedCmd(1, 5)); o.Verdict != raftcore.Duplicate || len(w.m.State().Topics()) != 1 {
+	if o := w.applyOne(dropDeletedCmd(1, 5)); o.Verdict != raftcore.Duplicate || len(w.machine.State().Topics()) != 1 {
 		t.Fatalf("dropping an undeleted topic: got %v, want Duplicate and the topic kept", o.Verdict)
 	}
 	w.mustAccept(softDeleteCmd(1, 8))
 	w.applyOne(dropDeletedCmd(1, 5))
-	if _, ok := w.m.State().DeletedTopic(1); !ok {
+	if _, ok := w.machine.State().DeletedTopic(1); !ok {
 		t.Fatal("the topic was dropped, want its waiting period restarted")
 	}
 	w.mustAccept(dropDeletedCmd(1, 8))
 	w.reopen()
-	if len(w.m.State().Deleted()) != 0 || w.countRemovals() != 3 {
-		t.Fatalf("left: %v; %d replicas are ordered deleted", w.m.State().Deleted(), w.countRemovals())
+	if len(w.machine.State().Deleted()) != 0 || w.countRemovals() != 3 {
+		t.Fatalf("left: %v; %d replicas are ordered deleted", w.machine.State().Deleted(), w.countRemovals())
 	}
 	if err := mustRefuse(t, w.applyOne(undeleteCmd(1, ""))); !errors.Is(err, ErrNotDeleted) {
 		t.Fatalf("%v", err)
@@ -157,48 +160,49 @@ func TestDropDeletedMatchesDeletionTime(t *testing.T) {
 }
 
 func TestDeleteIsPermanentIfUndeleteDisabled(t *testing.T) {
-	w := withGroup(t)
-	w.entryVersion = raftcore.Version5 // this version ignores the Waits field
+	w := newFixtureWithPartition(t)
+	// This version does not support undelete, so deletion is permanent.
+	w.entryVersion = raftcore.Version5
 	w.mustAccept(softDeleteCmd(1, 5))
-	if w.countRemovals() != 3 || len(w.m.State().Deleted()) != 0 {
-		t.Fatalf("by an entry of version 5 %d replicas are ordered deleted, and %v waits", w.countRemovals(), w.m.State().Deleted())
+	if w.countRemovals() != 3 || len(w.machine.State().Deleted()) != 0 {
+		t.Fatalf("by an entry of version 5 %d replicas are ordered deleted, and %v waits", w.countRemovals(), w.machine.State().Deleted())
 	}
 	if o := w.applyOne(undeleteCmd(1, "")); o.Verdict != raftcore.Invalid {
 		t.Fatalf("undelete at version 5: got %v, want Invalid", o.Verdict)
 	}
-	w = withGroupLatestVersion(t)
-	if err := mustRefuse(t, w.applyOne(keepDeletedCmd(-1))); !errors.Is(err, ErrInvalid) {
+	w = newLatestVersionFixture(t)
+	if err := mustRefuse(t, w.applyOne(setUndeletePeriodCmd(-1))); !errors.Is(err, ErrInvalid) {
 		t.Fatal(err)
 	}
-	w.mustAccept(keepDeletedCmd(0))
+	w.mustAccept(setUndeletePeriodCmd(0))
 	w.reopen()
 	w.mustAccept(softDeleteCmd(1, 5))
-	if w.countRemovals() != 3 || w.m.State().KeepDeletedMillis() != 0 {
+	if w.countRemovals() != 3 || w.machine.State().KeepDeletedMillis() != 0 {
 		t.Fatalf("%d replicas are ordered deleted though none is to wait", w.countRemovals())
 	}
 }
 
 func TestDeletedTopicLimitPurgesOldest(t *testing.T) {
-	w := withNodes(t, "")
+	w := newFixtureWithNodes(t, "")
 	w.entryVersion = raftcore.VersionKnown
 	for i := range 12 {
 		w.mustAccept(createTopicCmd(i, fmt.Sprint("t", i), PartitionsMax, 1))
 		// The last topic has the oldest deletion time.
 		w.mustAccept(softDeleteCmd(uint64(i+1), int64(100-i)))
 	}
-	left := w.m.State().Deleted()
-	if len(left) != DeletedGroupsMax/PartitionsMax || w.m.State().deletedGroupCount() != DeletedGroupsMax || left[0].GetTopic().GetTopicId() != 1 {
+	left := w.machine.State().Deleted()
+	if len(left) != DeletedGroupsMax/PartitionsMax || w.machine.State().deletedPartitionCount() != DeletedGroupsMax || left[0].GetTopic().GetTopicId() != 1 {
 		t.Fatalf("%d wait, the first is topic %d", len(left), left[0].GetTopic().GetTopicId())
 	}
-	if len(w.m.State().Removals(1)) != 2*PartitionsMax {
-		t.Fatalf("%d replicas are ordered deleted", len(w.m.State().Removals(1)))
+	if len(w.machine.State().Removals(1)) != 2*PartitionsMax {
+		t.Fatalf("%d replicas are ordered deleted", len(w.machine.State().Removals(1)))
 	}
 }
 
 func TestRemoveNodeBlockedByDeletedTopic(t *testing.T) {
-	w := withGroupLatestVersion(t)
-	w.mustAccept(targetCmd(1, 5))
-	on, _ := w.m.State().Group(2)
+	w := newLatestVersionFixture(t)
+	w.mustAccept(moveReplicasCmd(1, 5))
+	on, _ := w.machine.State().Group(2)
 	nodes := nodesOf(on.Current)
 	w.mustAccept(softDeleteCmd(1, 5))
 	w.mustAccept(removeNodeCmd(uint64(nodes[0]), false)) // two of the three replicas remain

@@ -33,21 +33,22 @@ var (
 	ErrNodeInUse = errors.New("metadata: cannot remove a node that is still in use")
 	// ErrVotersUnknown means that the voters of the metadata group are not recorded yet.
 	ErrVotersUnknown = errors.New("metadata: the cluster has not yet recorded which nodes vote in the metadata Raft group; try again shortly")
-	// ErrUnknownGroup means that no partition has this Raft group ID.
+	// ErrUnknownRaftGroup means that no partition has this Raft group ID.
 	ErrUnknownGroup = errors.New("metadata: unknown Raft group")
 	// ErrUnknownTopic means that no topic has this ID.
 	ErrUnknownTopic = errors.New("metadata: unknown topic")
 	// ErrNotDeleted means that no deleted topic with this ID can be undeleted.
 	ErrNotDeleted = errors.New("metadata: cannot undelete the topic: no recoverable deleted topic has this ID")
-	// ErrTargetOpen means that the group is already moving to another target. See TargetOpenError.
+	// ErrMoveInProgress means that another replica move is in progress for the Raft group. See
+	// MoveInProgressError.
 	ErrTargetOpen = errors.New("metadata: another replica move is in progress for this Raft group")
 	// ErrRemovalPending means that the node must first delete an older replica of the group.
 	ErrRemovalPending = errors.New("metadata: cannot place a replica on a node that is still deleting its previous replica of the same Raft group")
-	// ErrStaleStart means that a node registered with a lower start number than recorded, so it
-	// runs from an old copy of its disk.
+	// ErrStaleStartNumber means that a node registered with a lower start number than recorded, so
+	// it runs from an old copy of its disk.
 	ErrStaleStart = errors.New("metadata: node was started from an outdated copy of its data directory")
-	// ErrStoreCopied means that a node's start history does not continue the recorded one, so its
-	// disk was restored from a copy or cloned.
+	// ErrStoreCopied means that the boot IDs in a node's registration do not continue those on
+	// record, so its disk was restored from a copy or cloned.
 	ErrStoreCopied = errors.New("metadata: node was started from a copy of its data directory")
 	// ErrUnknownUser means that no user has this name.
 	ErrUnknownUser = errors.New("metadata: unknown user")
@@ -85,7 +86,8 @@ type NodeInUseError struct {
 	Node     raftcore.NodeID
 	Replicas int  // number of partition replicas on the node
 	Votes    bool // whether the node is a voter in the metadata group
-	// Deleted names a deleted topic that could not be undeleted without the node, if there is one.
+	// DeletedTopic names a deleted topic that could not be undeleted without the node, if there is
+	// one.
 	Deleted string
 }
 
@@ -103,7 +105,7 @@ func (e *NodeInUseError) Error() string {
 // Unwrap returns ErrNodeInUse.
 func (e *NodeInUseError) Unwrap() error { return ErrNodeInUse }
 
-// TargetOpenError is an ErrTargetOpen with the target of the move in progress.
+// MoveInProgressError is an ErrMoveInProgress with the desired replica set of the move in progress.
 type TargetOpenError struct {
 	Group  raftcore.GroupID
 	Target Target
@@ -113,7 +115,7 @@ func (e *TargetOpenError) Error() string {
 	return fmt.Sprintf("%v: Raft group %d is moving to nodes %v", ErrTargetOpen, e.Group, e.Target.Nodes())
 }
 
-// Unwrap returns ErrTargetOpen.
+// Unwrap returns ErrMoveInProgress.
 func (e *TargetOpenError) Unwrap() error { return ErrTargetOpen }
 
 // LimitError is an ErrLimit that names the limit and its value.
@@ -129,19 +131,19 @@ func (e *LimitError) Error() string {
 // Unwrap returns ErrLimit.
 func (e *LimitError) Unwrap() error { return ErrLimit }
 
-func invalid(field, format string, args ...any) error {
+func invalidFieldErrorf(field, format string, args ...any) error {
 	return &InvalidError{field, fmt.Sprintf(format, args...)}
 }
 
-func corrupt(format string, args ...any) error {
+func corruptErrorf(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrCorrupt, fmt.Sprintf(format, args...))
 }
 
-// corruptRecord reports a stored record that failed validation with err or, if err is nil, does not
-// agree with its key or with the other records.
-func corruptRecord(kind string, id uint64, key []uint64, err error) error {
+// corruptRecordError reports a stored record that failed validation with err or, if err is nil,
+// does not agree with its key or with the other records.
+func corruptRecordError(kind string, id uint64, key []uint64, err error) error {
 	if err == nil {
-		return corrupt("the record of %s %d conflicts with its database key %d or with another record", kind, id, key)
+		return corruptErrorf("the record of %s %d conflicts with its database key %d or with another record", kind, id, key)
 	}
-	return corrupt("the record of %s %d, stored under database key %d, is invalid: %v", kind, id, key, err)
+	return corruptErrorf("the record of %s %d, stored under database key %d, is invalid: %v", kind, id, key, err)
 }

@@ -21,7 +21,7 @@ func FirstOffset(t *metav1.Topic, partition uint32) raftcore.Offset {
 // ValidateFirstOffsets checks the first offsets of a new topic. The error is an *InvalidError.
 func ValidateFirstOffsets(offsets []int64, partitions uint32) error {
 	if n := len(offsets); n > 0 && n != int(partitions) {
-		return invalid("first_offsets", "got %d starting offsets for %d partitions, but each partition needs exactly one", n, partitions)
+		return invalidFieldErrorf("first_offsets", "got %d starting offsets for %d partitions, but each partition needs exactly one", n, partitions)
 	}
 	return validateOffsetRange(offsets)
 }
@@ -29,17 +29,17 @@ func ValidateFirstOffsets(offsets []int64, partitions uint32) error {
 func validateOffsetRange(offsets []int64) error {
 	for i, o := range offsets {
 		if o < 0 || o > FirstOffsetMax {
-			return invalid("first_offsets", "starting offset %d for partition %d is out of range: it must be 0 to %d", o, i, int64(FirstOffsetMax))
+			return invalidFieldErrorf("first_offsets", "starting offset %d for partition %d is out of range: it must be 0 to %d", o, i, int64(FirstOffsetMax))
 		}
 	}
 	return nil
 }
 
-// validateCreateOffsets checks the first offsets in c. It rejects them in entries that older builds
-// can read, because those builds would start at offset 0.
+// validateCreateOffsets checks the first offsets in c. It rejects them unless entryVersion has
+// FeatureFirstOffsets, because older builds would ignore them and start at offset 0.
 func validateCreateOffsets(c *metav1.CreateTopic, entryVersion raftcore.Version) error {
 	if len(c.GetFirstOffsets()) > 0 && !entryVersion.Has(raftcore.FeatureFirstOffsets) {
-		return invalid("first_offsets", "cluster version %d does not support creating a topic with custom starting offsets; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
+		return invalidFieldErrorf("first_offsets", "cluster version %d does not support creating a topic with custom starting offsets; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
 	return ValidateFirstOffsets(c.GetFirstOffsets(), c.GetPartitions())
 }

@@ -18,14 +18,15 @@ func createAtOffsetsCmd(request int, name string, partitions uint32, offsets ...
 }
 
 func TestFirstOffsetsSurviveTopicChanges(t *testing.T) {
-	w := withNodes(t, "", "")
-	checkRefused(t, w, createAtOffsetsCmd(1, "t", 2, 5, 0), ErrInvalid) // the entry version is too old
+	w := newFixtureWithNodes(t, "", "")
+	// The entry version is too old.
+	checkRefused(t, w, createAtOffsetsCmd(1, "t", 2, 5, 0), ErrInvalid)
 	w.entryVersion = raftcore.Version4
 	id := w.mustAccept(createAtOffsetsCmd(1, "t", 2, 5, 0)).(*metav1.Topic).GetTopicId()
 	want := func(after string, offsets ...raftcore.Offset) {
 		t.Helper()
 		for range 2 {
-			topic, _ := w.m.State().Topic(id)
+			topic, _ := w.machine.State().Topic(id)
 			for p, o := range offsets {
 				if got := FirstOffset(topic, uint32(p)); got != o {
 					t.Errorf("after %s partition %d begins at %d, want %d", after, p, got, o)
@@ -37,8 +38,8 @@ func TestFirstOffsetsSurviveTopicChanges(t *testing.T) {
 	want("its creation", 5, 0)
 	w.mustAccept(alterTopicCmd(&metav1.AlterTopic{TopicId: id, RetentionMs: proto.Int64(5)}))
 	want("another retention", 5, 0)
-	w.mustAccept(targetCmd(2, 2))
-	w.mustAccept(settledCmd(2, 1))
+	w.mustAccept(moveReplicasCmd(2, 2))
+	w.mustAccept(moveCompletedCmd(2, 1))
 	want("a move", 5, 0)
 	w.mustAccept(addPartitionsCmd(id, 3))
 	want("another partition", 5, 0, 0)
@@ -49,13 +50,13 @@ func TestFirstOffsetsSurviveTopicChanges(t *testing.T) {
 }
 
 func TestFirstOffsetsRejectInvalidValues(t *testing.T) {
-	w := withNodes(t, "")
+	w := newFixtureWithNodes(t, "")
 	w.entryVersion = raftcore.Version4
 	for _, offsets := range [][]int64{{1}, {1, 2, 3}, {-1, 0}, {0, FirstOffsetMax + 1}} {
 		checkRefused(t, w, createAtOffsetsCmd(1, "t", 2, offsets...), ErrInvalid)
 	}
 	w.mustAccept(createAtOffsetsCmd(1, "t", 2, FirstOffsetMax, 0))
-	topic, _ := w.m.State().Topic(1)
+	topic, _ := w.machine.State().Topic(1)
 	for _, offsets := range [][]int64{{1, 2, 3}, {-1, 0}} {
 		damaged := proto.Clone(topic).(*metav1.Topic)
 		damaged.FirstOffsets = offsets
@@ -69,6 +70,6 @@ func TestFirstOffsetsRejectInvalidValues(t *testing.T) {
 func (w *fixture) commitTopic(t *metav1.Topic) {
 	w.t.Helper()
 	var b store.Batch
-	storeMessage(&b, w.m.idKey(topicSpace, t.GetTopicId()), t)
+	storeMessage(&b, w.machine.idKey(topicKeySpace, t.GetTopicId()), t)
 	w.commit(&b)
 }

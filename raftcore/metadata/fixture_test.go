@@ -13,21 +13,21 @@ import (
 
 var testPrefix = store.MachinePrefix(raftcore.MetadataGroup, 1)
 
-// failer is the subset of methods that testing.TB and rapid.T share.
-type failer interface {
+// testingT is the subset of methods that testing.TB and rapid.T share.
+type testingT interface {
 	Helper()
 	Fatalf(format string, args ...any)
 }
 
 // fixture is a Machine on an in-memory store.
 type fixture struct {
-	t            failer
+	t            testingT
 	kv           *store.MemKV
-	m            *Machine
+	machine      *Machine
 	entryVersion raftcore.Version // version of the entries that apply builds
 }
 
-func newFixture(t failer) *fixture {
+func newFixture(t testingT) *fixture {
 	w := &fixture{t: t, kv: store.NewMem()}
 	w.reopen()
 	return w
@@ -39,7 +39,7 @@ func (w *fixture) reopen() {
 	if err != nil {
 		w.t.Fatalf("Open: %v", err)
 	}
-	w.m = m
+	w.machine = m
 }
 
 func (w *fixture) open() (*Machine, error) {
@@ -66,7 +66,7 @@ func (w *fixture) commit(b *store.Batch) {
 func (w *fixture) apply(commands ...[]byte) []raftcore.Outcome {
 	w.t.Helper()
 	var b store.Batch
-	outcomes := w.m.Apply(raftcore.Position{Index: 2, Term: 1}, &raftcore.Entry{Version: w.entryVersion, Payloads: commands}, &b)
+	outcomes := w.machine.Apply(raftcore.Position{Index: 2, Term: 1}, &raftcore.Entry{Version: w.entryVersion, Payloads: commands}, &b)
 	w.commit(&b)
 	return outcomes
 }
@@ -85,8 +85,9 @@ func (w *fixture) mustAccept(command []byte) any {
 	return o.Value
 }
 
-// withNodes returns a fixture with one registered node per rack argument, with IDs from 1.
-func withNodes(t failer, racks ...string) *fixture {
+// newFixtureWithNodes returns a fixture with one registered node per rack argument, with IDs from
+// 1.
+func newFixtureWithNodes(t testingT, racks ...string) *fixture {
 	w := newFixture(t)
 	for i, rack := range racks {
 		w.mustAccept(registerCmd(&metav1.Node{NodeId: uint64(i + 1), StoreId: "s", StartNumber: 1, Rack: rack}))
@@ -129,21 +130,23 @@ func removeNodeCmd(node uint64, force bool) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{NodeId: node, Force: force}}})
 }
 
-func targetCmd(group uint64, voters ...uint64) []byte { return setTargetCmd(group, false, voters...) }
+func moveReplicasCmd(group uint64, voters ...uint64) []byte {
+	return setTargetCmd(group, false, voters...)
+}
 
 func setTargetCmd(group uint64, supersede bool, voters ...uint64) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: group, Voters: voters, Supersede: supersede}}})
 }
 
-func orderedTargetCmd(group uint64, voters ...uint64) []byte {
+func orderedMoveCmd(group uint64, voters ...uint64) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: group, Voters: voters, Ordered: true}}})
 }
 
-func settledCmd(group, targetID uint64) []byte {
+func moveCompletedCmd(group, targetID uint64) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_GroupSettled{GroupSettled: &metav1.GroupSettled{GroupId: group, TargetId: targetID}}})
 }
 
-func replicaGoneCmd(node, group, replica uint64) []byte {
+func replicaDeletedCmd(node, group, replica uint64) []byte {
 	return encode(&metav1.Command{Command: &metav1.Command_ReplicaGone{ReplicaGone: &metav1.ReplicaGone{NodeId: node, GroupId: group, ReplicaId: replica}}})
 }
 

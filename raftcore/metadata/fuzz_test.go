@@ -18,28 +18,28 @@ import (
 // fuzzRunner turns fuzz input into commands and applies them to two replicas, one of which
 // restarts.
 type fuzzRunner struct {
-	t                  *testing.T
-	program, raw       []byte
-	steady, restarting *fixture
+	t                                *testing.T
+	fuzzInput, rawCommand            []byte
+	steadyReplica, restartingReplica *fixture
 }
 
 func (x *fuzzRunner) nextByte() byte {
-	if len(x.program) == 0 {
+	if len(x.fuzzInput) == 0 {
 		return 0
 	}
-	b := x.program[0]
-	x.program = x.program[1:]
+	b := x.fuzzInput[0]
+	x.fuzzInput = x.fuzzInput[1:]
 	return b
 }
 
 func (x *fuzzRunner) run() {
 	var commands [][]byte
-	for len(x.program) > 0 {
+	for len(x.fuzzInput) > 0 {
 		switch x.nextByte() % 14 {
 		case 0:
-			x.restarting.reopen()
+			x.restartingReplica.reopen()
 		case 1:
-			commands = append(commands, x.raw)
+			commands = append(commands, x.rawCommand)
 		case 2:
 			commands = append(commands, allocateProducersCmd(uint32(x.nextByte())<<(x.nextByte()%32)))
 		case 3, 4:
@@ -67,12 +67,12 @@ func (x *fuzzRunner) nextChangeCmd() []byte {
 		return softDeleteCmd(group%5, int64(node%3))
 	case 13:
 		if node == 0 {
-			return someDeletedTopicCmd(group%5, x.nextByte())
+			return deletedTopicCmdFromByte(group%5, x.nextByte())
 		}
 		return undeleteCmd(group%5, "abcd"[:x.nextByte()%5])
 	case 11:
-		return changeAccessCmd(&metav1.ChangeAccess{Revision: someRevision(x.nextByte()), Users: []*metav1.User{someUser(x.nextByte())}, Gone: someNames(x.nextByte()),
-			Rules: someRules(x.nextByte()), Lifted: someRules(x.nextByte())})
+		return changeAccessCmd(&metav1.ChangeAccess{Revision: revisionFromByte(x.nextByte()), Users: []*metav1.User{userFromByte(x.nextByte())}, Gone: userNamesFromByte(x.nextByte()),
+			Rules: aclsFromByte(x.nextByte()), Lifted: aclsFromByte(x.nextByte())})
 	case 9:
 		return createCoordinatorsCmd(uint32(x.nextByte() % 5))
 	case 10:
@@ -90,11 +90,11 @@ func (x *fuzzRunner) nextChangeCmd() []byte {
 		}
 		return setTargetCmd(group, x.nextByte()%2 == 0, voters...)
 	case 5:
-		return settledCmd(group, uint64(x.nextByte()%8))
+		return moveCompletedCmd(group, uint64(x.nextByte()%8))
 	case 6:
-		return replicaGoneCmd(node, group, uint64(x.nextByte()%8))
+		return replicaDeletedCmd(node, group, uint64(x.nextByte()%8))
 	case 7:
-		x.steady.entryVersion, x.restarting.entryVersion = raftcore.VersionKnown, raftcore.VersionKnown
+		x.steadyReplica.entryVersion, x.restartingReplica.entryVersion = raftcore.VersionKnown, raftcore.VersionKnown
 		return raiseVersionCmd(raftcore.Version(x.nextByte()%6), uint64(x.nextByte())<<(x.nextByte()%64))
 	default:
 		topic := x.nextByte()
@@ -107,23 +107,23 @@ func (x *fuzzRunner) nextChangeCmd() []byte {
 
 // applyEntry applies the commands to both replicas and checks that they agree.
 func (x *fuzzRunner) applyEntry(commands [][]byte) {
-	before := x.steady.m.State()
-	outcomes, others := x.steady.apply(commands...), x.restarting.apply(commands...)
+	before := x.steadyReplica.machine.State()
+	outcomes, others := x.steadyReplica.apply(commands...), x.restartingReplica.apply(commands...)
 	if !slices.EqualFunc(outcomes, others, sameOutcome) {
 		x.t.Fatalf("replicas differ: %v and %v", outcomes, others)
 	}
-	if a, b := dump(x.steady.m.State()), dump(x.restarting.m.State()); a != b || !slices.Equal(x.steady.m.loads, x.restarting.m.loads) {
-		x.t.Fatalf("states differ:\n%s%v\n%s%v", a, x.steady.m.loads, b, x.restarting.m.loads)
+	if a, b := dumpState(x.steadyReplica.machine.State()), dumpState(x.restartingReplica.machine.State()); a != b || !slices.Equal(x.steadyReplica.machine.loads, x.restartingReplica.machine.loads) {
+		x.t.Fatalf("states differ:\n%s%v\n%s%v", a, x.steadyReplica.machine.loads, b, x.restartingReplica.machine.loads)
 	}
 	accepted := false
 	for _, o := range outcomes {
 		accepted = accepted || o.Verdict == raftcore.Accepted
 		checkOutcome(x.t, o)
 	}
-	if !accepted && x.steady.m.State() != before {
+	if !accepted && x.steadyReplica.machine.State() != before {
 		x.t.Fatalf("nothing was accepted, and the state changed: %v", outcomes)
 	}
-	checkLookups(x.t, x.steady.m.State())
+	checkLookups(x.t, x.steadyReplica.machine.State())
 }
 
 var refusalReasons = []error{
@@ -150,8 +150,8 @@ func checkOutcome(t *testing.T, o raftcore.Outcome) {
 	}
 }
 
-// programBytesMax limits the input so that one run stays far below the fuzzer's hang timeout.
-const programBytesMax = 4 << 10
+// fuzzInputBytesMax limits the input so that one run stays far below the fuzzer's hang timeout.
+const fuzzInputBytesMax = 4 << 10
 
 // FuzzApply checks that no command makes Apply panic, that replicas agree whether or not they
 // restart, and that a refused command changes nothing.
@@ -162,7 +162,7 @@ func FuzzApply(f *testing.F) {
 	f.Add([]byte{1, 3, 1, 1}, allocateProducersCmd(ProducersMax))
 	f.Add([]byte{1}, []byte{0xff})
 	f.Fuzz(func(t *testing.T, program, raw []byte) {
-		x := &fuzzRunner{t: t, program: program[:min(len(program), programBytesMax)], raw: raw, steady: newFixture(t), restarting: newFixture(t)}
+		x := &fuzzRunner{t: t, fuzzInput: program[:min(len(program), fuzzInputBytesMax)], rawCommand: raw, steadyReplica: newFixture(t), restartingReplica: newFixture(t)}
 		x.run()
 	})
 }
@@ -170,7 +170,7 @@ func FuzzApply(f *testing.F) {
 // FuzzOpen checks that Open either succeeds or returns ErrCorrupt for any stored data. An opened
 // machine must accept further commands and reopen in the same state.
 func FuzzOpen(f *testing.F) {
-	w := withNodes(f, "a", "b")
+	w := newFixtureWithNodes(f, "a", "b")
 	w.apply(createTopicCmd(1, "one", 2, 2), createTopicCmd(2, "two", 1, 1), allocateProducersCmd(5))
 	values := func(space byte, ids ...uint64) (all [][]byte) {
 		for _, id := range ids {
@@ -178,9 +178,9 @@ func FuzzOpen(f *testing.F) {
 			if err != nil {
 				f.Fatal(err)
 			}
-			key := w.m.key(space, nil)
+			key := w.machine.key(space, nil)
 			if id > 0 {
-				key = w.m.idKey(space, id)
+				key = w.machine.idKey(space, id)
 			}
 			value, err := v.Get(key)
 			if err := errors.Join(err, v.Close()); err != nil {
@@ -190,7 +190,7 @@ func FuzzOpen(f *testing.F) {
 		}
 		return all
 	}
-	nodes, topics, allocators := values(nodeSpace, 1, 2), values(topicSpace, 1, 2), values(allocatorSpace, 0)[0]
+	nodes, topics, allocators := values(nodeKeySpace, 1, 2), values(topicKeySpace, 1, 2), values(allocatorKeySpace, 0)[0]
 	f.Add(allocators, uint64(1), nodes[0], uint64(2), nodes[1], uint64(1), topics[0], uint64(2), topics[1])
 	f.Add(allocators, uint64(2), nodes[0], uint64(1), nodes[1], uint64(2), topics[0], uint64(1), topics[1])
 	f.Add(allocators, uint64(1), nodes[0], uint64(2), nodes[0], uint64(1), topics[1], uint64(2), topics[1])
@@ -200,19 +200,19 @@ func FuzzOpen(f *testing.F) {
 		prefix := newMachine(testPrefix)
 		var b store.Batch
 		for _, kv := range []struct{ key, value []byte }{
-			{prefix.key(allocatorSpace, nil), allocators}, {prefix.idKey(nodeSpace, n1), node1}, {prefix.idKey(nodeSpace, n2), node2},
-			{prefix.idKey(topicSpace, t1), topic1}, {prefix.idKey(topicSpace, t2), topic2},
+			{prefix.key(allocatorKeySpace, nil), allocators}, {prefix.idKey(nodeKeySpace, n1), node1}, {prefix.idKey(nodeKeySpace, n2), node2},
+			{prefix.idKey(topicKeySpace, t1), topic1}, {prefix.idKey(topicKeySpace, t2), topic2},
 		} {
 			if len(kv.value) > 0 {
 				b.Set(kv.key, kv.value)
 			}
 		}
 		w.commit(&b)
-		decodetest.Bounded(t, len(allocators)+len(node1)+len(node2)+len(topic1)+len(topic2), decodetest.PerByte, func() { checkOpened(t, w) })
+		decodetest.Bounded(t, len(allocators)+len(node1)+len(node2)+len(topic1)+len(topic2), decodetest.PerByte, func() { checkOpenAndReopen(t, w) })
 	})
 }
 
-func checkOpened(t *testing.T, w *fixture) {
+func checkOpenAndReopen(t *testing.T, w *fixture) {
 	m, err := w.open()
 	if err != nil {
 		if !errors.Is(err, ErrCorrupt) {
@@ -220,17 +220,17 @@ func checkOpened(t *testing.T, w *fixture) {
 		}
 		return
 	}
-	w.m = m
+	w.machine = m
 	checkState(t, m)
 	for _, o := range w.apply(registerCmd(&metav1.Node{NodeId: 3, StoreId: "s", StartNumber: 1}), createTopicCmd(77, "three", 3, 1), createTopicCmd(78, "four", 1, 3), allocateProducersCmd(3)) {
 		checkOutcome(t, o)
 	}
-	want := dump(w.m.State()) + fmt.Sprint(w.m.loads)
+	want := dumpState(w.machine.State()) + fmt.Sprint(w.machine.loads)
 	w.reopen()
-	if got := dump(w.m.State()) + fmt.Sprint(w.m.loads); got != want {
+	if got := dumpState(w.machine.State()) + fmt.Sprint(w.machine.loads); got != want {
 		t.Errorf("reopened as\n%s\nwas\n%s", got, want)
 	}
-	checkState(t, w.m)
+	checkState(t, w.machine)
 }
 
 // checkState checks that a loaded state satisfies the invariants that Apply maintains.

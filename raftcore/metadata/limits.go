@@ -14,13 +14,13 @@ const (
 	RequestIDBytes    = 16
 	ProducersMax      = 1_000_000 // producer IDs allocated by one command
 	NodesMax          = 1000
-	NodesRemovedMax   = 10_000  // remembered store IDs; removed node IDs never expire
+	NodesRemovedMax   = 10_000  // removed nodes whose store ID is remembered
 	MetadataVotersMax = 5       // voters of the metadata group
 	GroupsMax         = 100_000 // partitions of all live topics
 	NodeFieldBytesMax = 512     // size of an address, rack or store ID
 	SettingsMax       = 64      // Kafka settings per topic
 	SettingBytesMax   = 1024    // size of one setting's name and value
-	FirstOffsetMax    = 1 << 60 // start offset of a partition; leaves ample headroom
+	FirstOffsetMax    = 1 << 60 // start offset of a partition; far enough from overflow
 	DeletedTopicsMax  = 1000    // topics retained for undelete; the oldest are purged first
 	DeletedGroupsMax  = 10_000  // partitions of all topics that can be undeleted
 	UsersMax          = 10_000
@@ -31,40 +31,40 @@ const (
 // ValidateTopic runs the checks that do not depend on the cluster state. The error is an
 // *InvalidError.
 func ValidateTopic(name string, partitions, replicas uint32) error {
-	if err := validateName(name); err != nil {
+	if err := validateTopicName(name); err != nil {
 		return err
 	}
 	if partitions < 1 || partitions > PartitionsMax {
-		return invalid("partitions", "the partition count is %d, but must be 1 to %d", partitions, PartitionsMax)
+		return invalidFieldErrorf("partitions", "the partition count is %d, but must be 1 to %d", partitions, PartitionsMax)
 	}
 	if replicas < 1 || replicas > ReplicasMax {
-		return invalid("replicas", "the replication factor is %d, but must be 1 to %d", replicas, ReplicasMax)
+		return invalidFieldErrorf("replicas", "the replication factor is %d, but must be 1 to %d", replicas, ReplicasMax)
 	}
 	return nil
 }
 
-func validateName(name string) error {
+func validateTopicName(name string) error {
 	if name == "" || len(name) > TopicNameBytesMax {
-		return invalid("name", "the topic name has %d characters, but must have 1 to %d", len(name), TopicNameBytesMax)
+		return invalidFieldErrorf("name", "the topic name has %d characters, but must have 1 to %d", len(name), TopicNameBytesMax)
 	}
 	if name == "." || name == ".." {
-		return invalid("name", "%q is not allowed as a topic name", name)
+		return invalidFieldErrorf("name", "%q is not allowed as a topic name", name)
 	}
 	for _, c := range []byte(name) {
 		letter := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
 		if !letter && c != '.' && c != '_' && c != '-' {
-			return invalid("name", "the topic name %q contains a character other than a-z A-Z 0-9 . _ -", name)
+			return invalidFieldErrorf("name", "the topic name %q contains a character other than a-z A-Z 0-9 . _ -", name)
 		}
 	}
 	return nil
 }
 
-func validateConfig(c *metav1.TopicConfig) error {
+func validateTopicConfig(c *metav1.TopicConfig) error {
 	if c.GetRetentionMs() < 0 {
-		return invalid("retention_ms", "the retention time is %d ms, but must not be negative", c.GetRetentionMs())
+		return invalidFieldErrorf("retention_ms", "the retention time is %d ms, but must not be negative", c.GetRetentionMs())
 	}
 	if c.GetRetentionBytes() < 0 {
-		return invalid("retention_bytes", "the retention size is %d bytes, but must not be negative", c.GetRetentionBytes())
+		return invalidFieldErrorf("retention_bytes", "the retention size is %d bytes, but must not be negative", c.GetRetentionBytes())
 	}
 	return validateSettings(c)
 }
@@ -74,35 +74,35 @@ func validateConfig(c *metav1.TopicConfig) error {
 func ValidateNode(n *metav1.Node) error {
 	switch {
 	case n.GetNodeId() == 0:
-		return invalid("node_id", "a node cannot register with ID 0")
+		return invalidFieldErrorf("node_id", "a node cannot register with ID 0")
 	case n.GetStartNumber() == 0:
-		return invalid("start_number", "cannot register the node: it reports that it has been started 0 times, but the count must be at least 1")
+		return invalidFieldErrorf("start_number", "cannot register the node: it reports that it has been started 0 times, but the count must be at least 1")
 	}
 	return ValidateStore(n)
 }
 
-// ValidateStarts checks the boot IDs in a node registration.
+// ValidateBootIDs checks the boot IDs in a node registration.
 func ValidateStarts(n *metav1.Node, earlier [][]byte) error {
 	if len(n.GetBootId()) != 0 && len(n.GetBootId()) != lineage.IDBytes {
-		return invalid("boot_id", "the random ID that the node generated at startup is %d bytes long, but must be %d bytes", len(n.GetBootId()), lineage.IDBytes)
+		return invalidFieldErrorf("boot_id", "the random ID that the node generated at startup is %d bytes long, but must be %d bytes", len(n.GetBootId()), lineage.IDBytes)
 	}
 	if !startHistoryOf(n, earlier).Valid() {
-		return invalid("earlier_boot_ids", "cannot register the node: its restart history is invalid (expected at most %d IDs of %d bytes each)", lineage.EarlierMax, lineage.IDBytes)
+		return invalidFieldErrorf("earlier_boot_ids", "cannot register the node: its restart history is invalid (expected at most %d IDs of %d bytes each)", lineage.EarlierMax, lineage.IDBytes)
 	}
 	return nil
 }
 
-// ValidateStore checks the fields that a node has before it is assigned an ID: its store ID,
+// ValidateNodeFields checks the fields that a node has before it is assigned an ID: its store ID,
 // addresses and rack.
 func ValidateStore(n *metav1.Node) error {
 	if n.GetStoreId() == "" {
-		return invalid("store_id", "a node cannot register with an empty data directory ID")
+		return invalidFieldErrorf("store_id", "a node cannot register with an empty data directory ID")
 	}
 	for _, f := range []struct{ name, value string }{
 		{"store_id", n.GetStoreId()}, {"client_addr", n.GetClientAddr()}, {"peer_addr", n.GetPeerAddr()}, {"rack", n.GetRack()},
 	} {
 		if len(f.value) > NodeFieldBytesMax {
-			return invalid(f.name, "cannot register the node: the value is %d bytes long, but the limit is %d bytes", len(f.value), NodeFieldBytesMax)
+			return invalidFieldErrorf(f.name, "cannot register the node: the value is %d bytes long, but the limit is %d bytes", len(f.value), NodeFieldBytesMax)
 		}
 	}
 	return nil

@@ -16,21 +16,21 @@ import (
 // Key spaces under the machine's prefix. Each value is a format version byte followed by a metav1
 // message.
 const (
-	allocatorSpace = 0
-	nodeSpace      = 1
-	topicSpace     = 2
-	partitionSpace = 3 // moved partitions; overrides the copy in the topic record
-	votersSpace    = 4
-	removedSpace   = 5
-	removalSpace   = 6
-	versionSpace   = 7 // since Version3
-	// coordinatorSpace holds the consumer group coordinators, since Version4.
-	coordinatorSpace = 8
-	accessSpace      = 9 // this and the next two since Version5
-	userSpace        = 10
-	ruleSpace        = 11
-	deletedSpace     = 12 // this and the next one since Version6
-	settingsSpace    = 13
+	allocatorKeySpace      = 0
+	nodeKeySpace           = 1
+	topicKeySpace          = 2
+	partitionKeySpace      = 3 // moved partitions; overrides the copy in the topic record
+	votersKeySpace         = 4
+	removedNodeKeySpace    = 5
+	replicaRemovalKeySpace = 6
+	versionKeySpace        = 7 // the cluster version; since Version3
+	// coordinatorKeySpace holds the consumer group coordinators, since Version4.
+	coordinatorKeySpace  = 8
+	accessKeySpace       = 9 // access settings, users and ACLs exist since Version5
+	userKeySpace         = 10
+	aclKeySpace          = 11
+	deletedTopicKeySpace = 12 // deleted topics and cluster settings exist since Version6
+	settingsKeySpace     = 13
 
 	formatVersion = 1
 )
@@ -46,7 +46,7 @@ type Machine struct {
 	placementCommands
 	topicCommands
 	accessCommands
-	loader
+	stateLoader
 }
 
 // machineState is shared by all command handlers: the current State, its indexes and its key
@@ -70,8 +70,8 @@ func newMachine(prefix []byte) *Machine {
 	m.topicCommands.placementCommands = &m.placementCommands
 	m.accessCommands.machineState = b
 	m.topicCommands.accessCommands = &m.accessCommands
-	m.loader.machineState = b
-	m.loader.nodeCommands = &m.nodeCommands
+	m.stateLoader.machineState = b
+	m.stateLoader.nodeCommands = &m.nodeCommands
 	return m
 }
 
@@ -92,7 +92,7 @@ func (m *Machine) Apply(_ raftcore.Position, e *raftcore.Entry, b *store.Batch) 
 		outcomes[i] = m.execute(payload, e.Version, b)
 	}
 	if a := m.state.allocators; a != before {
-		storeMessage(b, m.key(allocatorSpace, nil), &metav1.Allocators{TopicId: a.Topic, GroupId: uint64(a.Group), ProducerId: a.Producer, NodeId: uint64(a.Node), TargetId: a.Target})
+		storeMessage(b, m.key(allocatorKeySpace, nil), &metav1.Allocators{TopicId: a.Topic, GroupId: uint64(a.Group), ProducerId: a.Producer, NodeId: uint64(a.Node), TargetId: a.Target})
 	}
 	return outcomes
 }
@@ -100,7 +100,8 @@ func (m *Machine) Apply(_ raftcore.Position, e *raftcore.Entry, b *store.Batch) 
 func (m *Machine) execute(payload []byte, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	var c metav1.Command
 	if err := proto.Unmarshal(payload, &c); err != nil {
-		// Err is omitted because its text is not deterministic.
+		// The outcome omits err, because protobuf error text is not deterministic and all replicas
+		// must produce the same outcome.
 		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}
 	switch c := c.GetCommand().(type) {
@@ -119,9 +120,9 @@ func (m *Machine) execute(payload []byte, entryVersion raftcore.Version, b *stor
 	case *metav1.Command_SetTarget:
 		return m.setTarget(c.SetTarget, b)
 	case *metav1.Command_GroupSettled:
-		return m.groupSettled(c.GroupSettled, b)
+		return m.completeMove(c.GroupSettled, b)
 	case *metav1.Command_ReplicaGone:
-		return m.replicaGone(c.ReplicaGone, b)
+		return m.confirmReplicaDeleted(c.ReplicaGone, b)
 	case *metav1.Command_AlterTopic:
 		return m.alterTopic(c.AlterTopic, entryVersion, b)
 	case *metav1.Command_DeleteTopic:
@@ -137,7 +138,7 @@ func (m *Machine) execute(payload []byte, entryVersion raftcore.Version, b *stor
 	case *metav1.Command_ChangeAccess:
 		return m.changeAccess(c.ChangeAccess, entryVersion, b)
 	case *metav1.Command_Recover:
-		return m.recover(c.Recover, entryVersion, b)
+		return m.applyRecovery(c.Recover, entryVersion, b)
 	default:
 		return m.executeSinceVersion6(c, entryVersion, b)
 	}
@@ -153,7 +154,7 @@ func (m *Machine) executeSinceVersion6(command any, entryVersion raftcore.Versio
 	case *metav1.Command_UndeleteTopic:
 		return m.undeleteTopic(c.UndeleteTopic, b)
 	case *metav1.Command_DropDeleted:
-		return m.dropDeleted(c.DropDeleted, b)
+		return m.dropDeletedTopic(c.DropDeleted, b)
 	case *metav1.Command_DateDeletion:
 		return m.setDeletionTime(c.DateDeletion, b)
 	case *metav1.Command_AlterCluster:
@@ -163,7 +164,7 @@ func (m *Machine) executeSinceVersion6(command any, entryVersion raftcore.Versio
 	}
 }
 
-func refused(err error) raftcore.Outcome {
+func refusedOutcome(err error) raftcore.Outcome {
 	return raftcore.Outcome{Verdict: raftcore.Refused, Value: err}
 }
 

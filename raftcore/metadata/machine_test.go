@@ -20,7 +20,7 @@ import (
 )
 
 func TestCreateTopicIsIdempotent(t *testing.T) {
-	w := withNodes(t, "", "", "")
+	w := newFixtureWithNodes(t, "", "", "")
 	first := w.mustAccept(createTopicCmd(1, "orders", 3, 3)).(*metav1.Topic)
 	if first.GetTopicId() != 1 || first.GetReplicas() != 3 || first.GetPartitions()[0].GetGroupId() != 2 || first.GetPartitions()[2].GetGroupId() != 4 {
 		t.Fatalf("%v", first)
@@ -40,20 +40,20 @@ func TestCreateTopicIsIdempotent(t *testing.T) {
 }
 
 func TestRefusedCreateLeavesStateUnchanged(t *testing.T) {
-	w := withNodes(t, "", "")
-	before := w.m.State()
+	w := newFixtureWithNodes(t, "", "")
+	before := w.machine.State()
 	var e *NotEnoughNodesError
 	if err := mustRefuse(t, w.applyOne(createTopicCmd(1, "orders", 1, 3))); !errors.Is(err, ErrNotEnoughNodes) || !errors.As(err, &e) || e.Have != 2 || e.Want != 3 {
 		t.Fatalf("%v", err)
 	}
-	if w.m.State() != before {
+	if w.machine.State() != before {
 		t.Fatal("the state changed")
 	}
 	w.mustAccept(createTopicCmd(1, "orders", 1, 2)) // the request ID is still unused
 }
 
 func TestCreateTopicEnforcesPartitionLimit(t *testing.T) {
-	w := withNodes(t, "")
+	w := newFixtureWithNodes(t, "")
 	for i := range GroupsMax / PartitionsMax {
 		w.mustAccept(createTopicCmd(i, "t"+strings.Repeat("x", i), PartitionsMax, 1))
 	}
@@ -139,7 +139,7 @@ func TestRegisterRejectsCopiedStore(t *testing.T) {
 	}
 	w.mustAccept(start(7, 7, 6))
 	w.reopen()
-	if n, _ := w.m.State().Node(2); n.GetStartNumber() != 7 || !bytes.Equal(n.GetBootId(), id(7)) {
+	if n, _ := w.machine.State().Node(2); n.GetStartNumber() != 7 || !bytes.Equal(n.GetBootId(), id(7)) {
 		t.Errorf("%v", n)
 	}
 }
@@ -156,19 +156,19 @@ func TestRegisterChecksStoreAndStartNumber(t *testing.T) {
 	w.mustAccept(registerCmd(&metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 4, PeerAddr: "new:1"}))
 	w.mustAccept(registerCmd(&metav1.Node{NodeId: 1, StoreId: "c", StartNumber: 1}))
 	w.reopen()
-	nodes := w.m.State().Nodes()
+	nodes := w.machine.State().Nodes()
 	if len(nodes) != 2 || nodes[0].GetNodeId() != 1 || nodes[1].GetPeerAddr() != "new:1" || nodes[1].GetStartNumber() != 4 {
 		t.Fatalf("%v", nodes)
 	}
-	before := w.m.State()
+	before := w.machine.State()
 	w.mustAccept(registerCmd(&metav1.Node{NodeId: 1, StoreId: "c", StartNumber: 1}))
-	if w.m.State() != before {
+	if w.machine.State() != before {
 		t.Fatal("registering the same again changed the state")
 	}
 }
 
 func TestRegisterEnforcesNodeLimit(t *testing.T) {
-	w := withNodes(t, make([]string, NodesMax)...)
+	w := newFixtureWithNodes(t, make([]string, NodesMax)...)
 	if err := mustRefuse(t, w.applyOne(registerCmd(&metav1.Node{NodeId: NodesMax + 1, StoreId: "s", StartNumber: 1}))); !errors.Is(err, ErrLimit) {
 		t.Fatalf("%v", err)
 	}
@@ -184,7 +184,7 @@ func TestProducerIDsAreNeverReused(t *testing.T) {
 	if got := *w.mustAccept(allocateProducersCmd(ProducersMax)).(*ProducerRange); got != (ProducerRange{11, ProducersMax}) {
 		t.Fatalf("%+v", got)
 	}
-	w.m.state = withAllocators(w.m.state, Allocators{1, 2, math.MaxInt64 - 1, 1, 0})
+	w.machine.state = withAllocators(w.machine.state, Allocators{1, 2, math.MaxInt64 - 1, 1, 0})
 	if err := mustRefuse(t, w.applyOne(allocateProducersCmd(2))); !errors.Is(err, ErrLimit) {
 		t.Fatalf("%v", err)
 	}
@@ -206,59 +206,67 @@ type corruptions map[string]func(*fixture) func(*store.Batch)
 func recordCorruptions() corruptions {
 	return corruptions{
 		"a version to come": func(w *fixture) func(*store.Batch) {
-			return func(b *store.Batch) { b.Set(w.m.key(allocatorSpace, nil), []byte{2}) }
+			return func(b *store.Batch) { b.Set(w.machine.key(allocatorKeySpace, nil), []byte{2}) }
 		},
 		"not a node": func(w *fixture) func(*store.Batch) {
-			return func(b *store.Batch) { b.Set(w.m.idKey(nodeSpace, 1), []byte{1, 0xff}) }
+			return func(b *store.Batch) { b.Set(w.machine.idKey(nodeKeySpace, 1), []byte{1, 0xff}) }
 		},
 		"nothing for a topic": func(w *fixture) func(*store.Batch) {
-			return func(b *store.Batch) { b.Set(w.m.idKey(topicSpace, 1), nil) }
+			return func(b *store.Batch) { b.Set(w.machine.idKey(topicKeySpace, 1), nil) }
 		},
 		"allocators gone": func(w *fixture) func(*store.Batch) {
-			return func(b *store.Batch) { b.Delete(w.m.key(allocatorSpace, nil)) }
+			return func(b *store.Batch) { b.Delete(w.machine.key(allocatorKeySpace, nil)) }
 		},
 		"a removal for an unknown node": func(w *fixture) func(*store.Batch) {
 			return func(b *store.Batch) {
-				storeMessage(b, w.m.idKey(removalSpace, 9, 2, 1), &metav1.Removal{NodeId: 9, GroupId: 2, ReplicaId: 1})
+				storeMessage(b, w.machine.idKey(replicaRemovalKeySpace, 9, 2, 1), &metav1.Removal{NodeId: 9, GroupId: 2, ReplicaId: 1})
 			}
 		},
 		"a change of nothing": func(w *fixture) func(*store.Batch) {
 			return func(b *store.Batch) {
-				storeMessage(b, w.m.idKey(partitionSpace, 9), &metav1.Partition{GroupId: 9, TargetId: 1})
+				storeMessage(b, w.machine.idKey(partitionKeySpace, 9), &metav1.Partition{GroupId: 9, TargetId: 1})
 			}
 		},
 		"a replica not given out": func(w *fixture) func(*store.Batch) {
 			return func(b *store.Batch) {
-				storeMessage(b, w.m.idKey(partitionSpace, 2), &metav1.Partition{GroupId: 2, TargetId: 1, NextReplicaId: 4,
+				storeMessage(b, w.machine.idKey(partitionKeySpace, 2), &metav1.Partition{GroupId: 2, TargetId: 1, NextReplicaId: 4,
 					Members: []*metav1.Replica{{ReplicaId: 4, NodeId: 1}}})
 			}
 		},
 		"a member that was removed": func(w *fixture) func(*store.Batch) {
-			return func(b *store.Batch) { storeMessage(b, w.m.idKey(removedSpace, 1), &metav1.RemovedNode{NodeId: 1}) }
+			return func(b *store.Batch) {
+				storeMessage(b, w.machine.idKey(removedNodeKeySpace, 1), &metav1.RemovedNode{NodeId: 1})
+			}
 		},
 		"no voters": func(w *fixture) func(*store.Batch) {
-			return func(b *store.Batch) { storeMessage(b, w.m.key(votersSpace, nil), &metav1.MetadataVoters{}) }
+			return func(b *store.Batch) { storeMessage(b, w.machine.key(votersKeySpace, nil), &metav1.MetadataVoters{}) }
 		},
-		"a node gone": func(w *fixture) func(*store.Batch) { return func(b *store.Batch) { b.Delete(w.m.idKey(nodeSpace, 1)) } },
+		"a node gone": func(w *fixture) func(*store.Batch) {
+			return func(b *store.Batch) { b.Delete(w.machine.idKey(nodeKeySpace, 1)) }
+		},
 		"a node under another's key": func(w *fixture) func(*store.Batch) {
-			return func(b *store.Batch) { b.Set(w.m.idKey(nodeSpace, 9), encodeValue(w.m.State().Nodes()[0])) }
+			return func(b *store.Batch) {
+				b.Set(w.machine.idKey(nodeKeySpace, 9), encodeValue(w.machine.State().Nodes()[0]))
+			}
 		},
 		"a node of no store": func(w *fixture) func(*store.Batch) {
 			return func(b *store.Batch) {
-				b.Set(w.m.idKey(nodeSpace, 1), encodeValue(&metav1.Node{NodeId: 1, StartNumber: 1}))
+				b.Set(w.machine.idKey(nodeKeySpace, 1), encodeValue(&metav1.Node{NodeId: 1, StartNumber: 1}))
 			}
 		},
 		"a node under a long key": func(w *fixture) func(*store.Batch) {
-			return func(b *store.Batch) { b.Set(append(w.m.idKey(nodeSpace, 1), 1), encodeValue(w.m.State().Nodes()[0])) }
+			return func(b *store.Batch) {
+				b.Set(append(w.machine.idKey(nodeKeySpace, 1), 1), encodeValue(w.machine.State().Nodes()[0]))
+			}
 		},
 		"a group id that was used": func(w *fixture) func(*store.Batch) {
 			return func(b *store.Batch) {
-				storeMessage(b, w.m.key(allocatorSpace, nil), &metav1.Allocators{TopicId: 1, GroupId: 1, ProducerId: 1})
+				storeMessage(b, w.machine.key(allocatorKeySpace, nil), &metav1.Allocators{TopicId: 1, GroupId: 1, ProducerId: 1})
 			}
 		},
 		"a producer id below all": func(w *fixture) func(*store.Batch) {
 			return func(b *store.Batch) {
-				storeMessage(b, w.m.key(allocatorSpace, nil), &metav1.Allocators{TopicId: 3, GroupId: 6, ProducerId: -5})
+				storeMessage(b, w.machine.key(allocatorKeySpace, nil), &metav1.Allocators{TopicId: 3, GroupId: 6, ProducerId: -5})
 			}
 		},
 	}
@@ -266,17 +274,17 @@ func recordCorruptions() corruptions {
 
 func topicCorruptions() corruptions {
 	topic := func(w *fixture, change func(*metav1.Topic)) func(*store.Batch) {
-		second, _ := w.m.State().Topic(2)
+		second, _ := w.machine.State().Topic(2)
 		changed := proto.Clone(second).(*metav1.Topic)
 		change(changed)
-		return func(b *store.Batch) { storeMessage(b, w.m.idKey(topicSpace, 2), changed) }
+		return func(b *store.Batch) { storeMessage(b, w.machine.idKey(topicKeySpace, 2), changed) }
 	}
 	return corruptions{
 		"a topic id used twice": func(w *fixture) func(*store.Batch) { return topic(w, func(t *metav1.Topic) { t.TopicId = 1 }) },
 		"a name used twice":     func(w *fixture) func(*store.Batch) { return topic(w, func(t *metav1.Topic) { t.Name = "a" }) },
 		"a name with a slash":   func(w *fixture) func(*store.Batch) { return topic(w, func(t *metav1.Topic) { t.Name = "a/b" }) },
 		"a request used twice": func(w *fixture) func(*store.Batch) {
-			return topic(w, func(t *metav1.Topic) { t.RequestId = w.m.State().Topics()[0].RequestId })
+			return topic(w, func(t *metav1.Topic) { t.RequestId = w.machine.State().Topics()[0].RequestId })
 		},
 		"a partition without replicas": func(w *fixture) func(*store.Batch) {
 			return topic(w, func(t *metav1.Topic) { t.Partitions[0].Replicas = nil })
@@ -302,7 +310,7 @@ func TestOpenRejectsCorruptState(t *testing.T) {
 	maps.Copy(all, topicCorruptions())
 	for name, damage := range all {
 		t.Run(name, func(t *testing.T) {
-			w := withNodes(t, "", "", "")
+			w := newFixtureWithNodes(t, "", "", "")
 			w.apply(createTopicCmd(1, "a", 2, 3), createTopicCmd(2, "b", 2, 3))
 			var b store.Batch
 			damage(w)(&b)
@@ -344,10 +352,10 @@ func drawChangeCmd(t *rapid.T) []byte {
 	case 15:
 		return undeleteCmd(rapid.Uint64Range(0, 4).Draw(t, "topic"), rapid.StringMatching("[a-e]?").Draw(t, "name"))
 	case 16:
-		return someDeletedTopicCmd(rapid.Uint64Range(0, 4).Draw(t, "topic"), rapid.Byte().Draw(t, "what"))
+		return deletedTopicCmdFromByte(rapid.Uint64Range(0, 4).Draw(t, "topic"), rapid.Byte().Draw(t, "what"))
 	case 11, 12:
-		return changeAccessCmd(&metav1.ChangeAccess{Revision: someRevision(some.Draw(t, "revision")), Users: []*metav1.User{someUser(some.Draw(t, "user"))},
-			Gone: someNames(some.Draw(t, "gone")), Rules: someRules(some.Draw(t, "rules")), Lifted: someRules(some.Draw(t, "lifted"))})
+		return changeAccessCmd(&metav1.ChangeAccess{Revision: revisionFromByte(some.Draw(t, "revision")), Users: []*metav1.User{userFromByte(some.Draw(t, "user"))},
+			Gone: userNamesFromByte(some.Draw(t, "gone")), Rules: aclsFromByte(some.Draw(t, "rules")), Lifted: aclsFromByte(some.Draw(t, "lifted"))})
 	case 9:
 		return createCoordinatorsCmd(rapid.Uint32Range(0, 3).Draw(t, "coordinators"))
 	case 10:
@@ -359,31 +367,31 @@ func drawChangeCmd(t *rapid.T) []byte {
 	case 2:
 		return removeNodeCmd(node.Draw(t, "node"), rapid.Bool().Draw(t, "force"))
 	case 3:
-		return settledCmd(group.Draw(t, "group"), rapid.Uint64Range(0, 3).Draw(t, "target"))
+		return moveCompletedCmd(group.Draw(t, "group"), rapid.Uint64Range(0, 3).Draw(t, "target"))
 	case 4:
-		return replicaGoneCmd(node.Draw(t, "node"), group.Draw(t, "group"), rapid.Uint64Range(1, 6).Draw(t, "replica"))
+		return replicaDeletedCmd(node.Draw(t, "node"), group.Draw(t, "group"), rapid.Uint64Range(1, 6).Draw(t, "replica"))
 	case 5:
 		return deleteTopicCmd(rapid.Uint64Range(0, 4).Draw(t, "topic"))
 	case 6:
 		return encode(&metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{
 			TopicId: rapid.Uint64Range(0, 4).Draw(t, "topic"), RetentionMs: proto.Int64(rapid.Int64Range(-1, 3).Draw(t, "ms"))}}})
 	case 7:
-		return targetCmd(1, nodes.Draw(t, "voters")...)
+		return moveReplicasCmd(1, nodes.Draw(t, "voters")...)
 	default:
 		c := rapid.Bool().Draw(t, "supersede")
 		return setTargetCmd(group.Draw(t, "group"), c, nodes.Draw(t, "voters")...)
 	}
 }
 
-// someDeletedTopicCmd derives a DateDeletion, AlterCluster or DropDeleted command from a random
+// deletedTopicCmdFromByte derives a DateDeletion, AlterCluster or DropDeleted command from a random
 // byte.
-func someDeletedTopicCmd(topic uint64, what byte) []byte {
+func deletedTopicCmdFromByte(topic uint64, what byte) []byte {
 	at := int64(what % 3)
 	switch what % 4 {
 	case 0:
-		return dateDeletionCmd(topic, at)
+		return setDeletionTimeCmd(topic, at)
 	case 1:
-		return keepDeletedCmd(at)
+		return setUndeletePeriodCmd(at)
 	default:
 		return dropDeletedCmd(topic, at)
 	}
@@ -403,11 +411,11 @@ func TestReplicasDecideAlikeWhetherTheyRestartOrNot(t *testing.T) {
 			if !slices.EqualFunc(a, b, sameOutcome) {
 				t.Fatalf("%v\n%v", a, b)
 			}
-			if x, y := dump(steady.m.State()), dump(restarting.m.State()); x != y {
+			if x, y := dumpState(steady.machine.State()), dumpState(restarting.machine.State()); x != y {
 				t.Fatalf("%s\n%s", x, y)
 			}
-			if !slices.Equal(steady.m.loads, restarting.m.loads) {
-				t.Fatalf("load is counted differently: %v, %v", steady.m.loads, restarting.m.loads)
+			if !slices.Equal(steady.machine.loads, restarting.machine.loads) {
+				t.Fatalf("load is counted differently: %v, %v", steady.machine.loads, restarting.machine.loads)
 			}
 		}
 	})

@@ -14,12 +14,12 @@ type Member struct {
 	Node raftcore.NodeID
 }
 
-// Target is the desired membership of a Raft group. ID changes whenever the membership does.
+// Target is the desired replica set of a Raft group. ID changes whenever that set does.
 type Target struct {
 	ID               uint64
 	Voters, Learners []Member // a partition's first voter is its preferred leader
-	// Damage describes the corruption in the replica that this target replaces on the same node. It
-	// is empty for other targets.
+	// Damage describes the corruption, if this replica set replaces a corrupt replica with a new
+	// one on the same node. Otherwise it is empty.
 	Damage string
 }
 
@@ -47,16 +47,17 @@ type Group struct {
 	ID        raftcore.GroupID
 	Topic     *metav1.Topic // nil if the Group comes from GroupOf
 	Partition uint32        // index into Topic's partitions
-	// Replicas are the initial voters. Each of them is bootstrapped with this full list, and the
-	// first one campaigns first.
+	// Replicas are the group's initial voters. Each is bootstrapped with this full list, and the
+	// first one starts the first election.
 	Replicas []Member
-	// Current are the voters of the last target that was reached, or the initial voters if there
+	// Current are the voters after the last completed replica move, or the initial voters if there
 	// was none.
 	Current []Member
-	// Open is the target that the group is moving to. It is valid only if Moving is true.
+	// Open is the desired replica set of the move in progress. It is valid only if Moving is true.
 	Open   Target
 	Moving bool
-	// Leaving are replicas of superseded targets, which may still be Raft members.
+	// Leaving are replicas that were added for a move that another move has superseded. They may
+	// still be Raft members.
 	Leaving []Member
 
 	coordinatorReplicas int // desired replica count of a coordinator; 0 for other groups
@@ -128,30 +129,31 @@ func targetOf(p *metav1.Partition) Target {
 	return Target{ID: t.GetTargetId(), Voters: membersOf(t.GetVoters()), Damage: t.GetDamage()}
 }
 
-// LatestTarget returns the ID of a partition's latest target, or 0 if it never had one.
+// LatestTarget returns the target ID of a partition's latest replica move, or 0 if it has never
+// moved.
 func (s *State) LatestTarget(g raftcore.GroupID) (uint64, bool) {
 	p := s.partition(g)
 	return p.GetTargetId(), p != nil
 }
 
 func (s *State) metadataTarget() (Target, bool) {
-	if s.voters == nil {
+	if s.metadataVoters == nil {
 		return Target{}, false
 	}
-	t := Target{ID: s.voters.GetTargetId()}
-	for _, n := range s.voters.GetNodeIds() {
+	t := Target{ID: s.metadataVoters.GetTargetId()}
+	for _, n := range s.metadataVoters.GetNodeIds() {
 		t.Voters = append(t.Voters, Member{raftcore.ReplicaID(n), raftcore.NodeID(n)})
 	}
 	for _, n := range s.nodes {
-		if id := n.GetNodeId(); !slices.Contains(s.voters.GetNodeIds(), id) {
+		if id := n.GetNodeId(); !slices.Contains(s.metadataVoters.GetNodeIds(), id) {
 			t.Learners = append(t.Learners, Member{raftcore.ReplicaID(id), raftcore.NodeID(id)})
 		}
 	}
 	return t, true
 }
 
-// Births calls f, in group ID order, for each replica that a target has added on node n. Such a
-// replica is created empty and filled by a snapshot. Initial replicas are not included.
+// Births calls f, in Raft group ID order, for each replica that a replica move has added on node n.
+// Such a replica is created empty and filled by a snapshot. Initial replicas are not included.
 func (s *State) Births(n raftcore.NodeID, f func(raftcore.GroupID, raftcore.ReplicaID)) {
 	for _, id := range s.movedGroups {
 		p := s.partition(id)
@@ -166,18 +168,18 @@ func (s *State) Births(n raftcore.NodeID, f func(raftcore.GroupID, raftcore.Repl
 
 // Removals returns the replicas that a node must delete and has not yet confirmed as deleted,
 // sorted by group ID.
-func (s *State) Removals(n raftcore.NodeID) []Removal { return s.removals[n] }
+func (s *State) Removals(n raftcore.NodeID) []Removal { return s.replicaRemovals[n] }
 
 // Removes reports whether removal r is pending on node n.
 func (s *State) Removes(n raftcore.NodeID, r Removal) bool {
-	_, ok := slices.BinarySearchFunc(s.removals[n], r, compareRemoval)
+	_, ok := slices.BinarySearchFunc(s.replicaRemovals[n], r, compareRemoval)
 	return ok
 }
 
 // Removed reports whether a node was removed from the cluster, and returns its store ID. The store
 // ID is empty if it has expired (see NodesRemovedMax).
 func (s *State) Removed(n raftcore.NodeID) (storeID string, ok bool) {
-	i, ok := slices.BinarySearchFunc(s.removedNodes, uint64(n), compareRemoved)
+	i, ok := slices.BinarySearchFunc(s.removedNodes, uint64(n), compareRemovedNode)
 	if ok {
 		return s.removedNodes[i].GetStoreId(), true
 	}
@@ -185,8 +187,9 @@ func (s *State) Removed(n raftcore.NodeID) (storeID string, ok bool) {
 		return "", false
 	}
 	_, member := s.Node(n)
-	// A voter may not have registered yet.
-	return "", !member && !slices.Contains(s.voters.GetNodeIds(), uint64(n))
+	// The oldest record marks all lower node IDs as removed, except current members and voters that
+	// have not registered yet.
+	return "", !member && !slices.Contains(s.metadataVoters.GetNodeIds(), uint64(n))
 }
 
 // Vouches reports whether the metadata places replica r of group g on node n. It is used to
@@ -207,8 +210,8 @@ func (s *State) Vouches(g raftcore.GroupID, r raftcore.ReplicaID, n raftcore.Nod
 	return ok && node == n
 }
 
-// desiredReplicas returns the voters of the partition's open target, or its current voters if it is
-// not moving.
+// desiredReplicas returns the voters that the partition is moving to, or its current voters if it
+// is not moving.
 func desiredReplicas(p *metav1.Partition) []*metav1.Replica {
 	if p.GetTarget() != nil {
 		return p.GetTarget().GetVoters()
@@ -223,10 +226,11 @@ func currentReplicas(p *metav1.Partition) []*metav1.Replica {
 	return p.GetReplicas()
 }
 
-// Placed returns all replicas of a partition that were not scheduled for removal, each once.
+// PlacedReplicas returns all replicas of a partition that were not scheduled for removal, each
+// once.
 func Placed(p *metav1.Partition) []*metav1.Replica { return placedReplicas(p) }
 
-// placedReplicas implements Placed.
+// placedReplicas implements PlacedReplicas.
 func placedReplicas(p *metav1.Partition) []*metav1.Replica {
 	all := slices.Clone(currentReplicas(p))
 	for _, r := range append(slices.Clone(p.GetTarget().GetVoters()), p.GetLeaving()...) {

@@ -10,16 +10,17 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// withGroup returns a fixture with five nodes and one partition, group 2, on nodes 1, 2 and 3.
-func withGroup(t failer) *fixture {
-	w := withNodes(t, "", "", "", "", "")
+// newFixtureWithPartition returns a fixture with five nodes and one partition, group 2, on nodes 1,
+// 2 and 3.
+func newFixtureWithPartition(t testingT) *fixture {
+	w := newFixtureWithNodes(t, "", "", "", "", "")
 	w.mustAccept(createTopicCmd(1, "t", 1, 3))
 	return w
 }
 
 func (w *fixture) group() Group {
 	w.t.Helper()
-	g, ok := w.m.State().Group(2)
+	g, ok := w.machine.State().Group(2)
 	if !ok {
 		w.t.Fatalf("group 2 is gone")
 	}
@@ -32,13 +33,13 @@ func addedReplicas(s *State, n raftcore.NodeID) (all []string) {
 }
 
 func TestMoveAddsAndRemovesReplicas(t *testing.T) {
-	w := withGroup(t)
-	got := w.mustAccept(targetCmd(2, 4, 2, 3)).(*Target)
+	w := newFixtureWithPartition(t)
+	got := w.mustAccept(moveReplicasCmd(2, 4, 2, 3)).(*Target)
 	if want := []Member{{4, 4}, {2, 2}, {3, 3}}; got.ID != 1 || !slices.Equal(got.Voters, want) {
 		t.Fatalf("%+v", got)
 	}
 	w.reopen()
-	s := w.m.State()
+	s := w.machine.State()
 	if open, ok := s.Target(2); !ok || open.ID != 1 || !slices.Equal(open.Nodes(), []raftcore.NodeID{4, 2, 3}) {
 		t.Fatalf("%+v", open)
 	}
@@ -48,9 +49,9 @@ func TestMoveAddsAndRemovesReplicas(t *testing.T) {
 	if s.Removals(1) != nil {
 		t.Fatal("ordered deleted before the move is over")
 	}
-	w.mustAccept(settledCmd(2, 1))
+	w.mustAccept(moveCompletedCmd(2, 1))
 	w.reopen()
-	s = w.m.State()
+	s = w.machine.State()
 	if _, open := s.Target(2); open || !slices.Equal(s.Removals(1), []Removal{{2, 1}}) || s.Removals(2) != nil {
 		t.Fatalf("open %v, removals %v %v", open, s.Removals(1), s.Removals(2))
 	}
@@ -61,80 +62,80 @@ func TestMoveAddsAndRemovesReplicas(t *testing.T) {
 		t.Fatal("vouches for the wrong ones")
 	}
 	// Node 1 gets no new replica until it confirms the removal. The new replica has a new ID.
-	if err := mustRefuse(t, w.applyOne(targetCmd(2, 1, 2, 3))); !errors.Is(err, ErrRemovalPending) {
+	if err := mustRefuse(t, w.applyOne(moveReplicasCmd(2, 1, 2, 3))); !errors.Is(err, ErrRemovalPending) {
 		t.Fatalf("%v", err)
 	}
-	w.mustAccept(replicaGoneCmd(1, 2, 1))
-	if o := w.applyOne(replicaGoneCmd(1, 2, 1)); o.Verdict != raftcore.Duplicate {
+	w.mustAccept(replicaDeletedCmd(1, 2, 1))
+	if o := w.applyOne(replicaDeletedCmd(1, 2, 1)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("the second confirmation: %v", o.Verdict)
 	}
 	w.reopen()
-	if got := w.mustAccept(targetCmd(2, 1, 2, 3)).(*Target); got.ID != 2 || got.Voters[0] != (Member{5, 1}) {
+	if got := w.mustAccept(moveReplicasCmd(2, 1, 2, 3)).(*Target); got.ID != 2 || got.Voters[0] != (Member{5, 1}) {
 		t.Fatalf("%+v", got)
 	}
 }
 
-func TestSecondTargetRequiresSupersede(t *testing.T) {
-	w := withGroup(t)
-	w.mustAccept(targetCmd(2, 2, 3, 4))
+func TestSecondMoveRequiresSupersede(t *testing.T) {
+	w := newFixtureWithPartition(t)
+	w.mustAccept(moveReplicasCmd(2, 2, 3, 4))
 	var open *TargetOpenError
-	if err := mustRefuse(t, w.applyOne(targetCmd(2, 2, 3, 5))); !errors.As(err, &open) || open.Target.ID != 1 {
+	if err := mustRefuse(t, w.applyOne(moveReplicasCmd(2, 2, 3, 5))); !errors.As(err, &open) || open.Target.ID != 1 {
 		t.Fatalf("%v", err)
 	}
-	if o := w.applyOne(targetCmd(2, 4, 3, 2)); o.Verdict != raftcore.Duplicate || o.Value.(*Target).ID != 1 {
+	if o := w.applyOne(moveReplicasCmd(2, 4, 3, 2)); o.Verdict != raftcore.Duplicate || o.Value.(*Target).ID != 1 {
 		t.Fatalf("the same nodes again: %v %v", o.Verdict, o.Value)
 	}
 	// Move back to the original nodes. The replica on node 4 may already be a learner.
 	if got := w.mustAccept(setTargetCmd(2, true, 1, 2, 3)).(*Target); got.ID != 2 {
 		t.Fatalf("%+v", got)
 	}
-	if g := w.group(); !slices.Equal(g.Leaving, []Member{{4, 4}}) || !w.m.State().Vouches(2, 4, 4) {
+	if g := w.group(); !slices.Equal(g.Leaving, []Member{{4, 4}}) || !w.machine.State().Vouches(2, 4, 4) {
 		t.Fatalf("%+v", g)
 	}
-	if o := w.applyOne(settledCmd(2, 1)); o.Verdict != raftcore.Duplicate {
+	if o := w.applyOne(moveCompletedCmd(2, 1)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("a superseded target settles: %v", o.Verdict)
 	}
 	w.reopen()
-	w.mustAccept(settledCmd(2, 2))
-	if o := w.applyOne(settledCmd(2, 2)); o.Verdict != raftcore.Duplicate {
+	w.mustAccept(moveCompletedCmd(2, 2))
+	if o := w.applyOne(moveCompletedCmd(2, 2)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("settled again: %v", o.Verdict)
 	}
-	if got := w.m.State().Removals(4); !slices.Equal(got, []Removal{{2, 4}}) || w.m.State().Removals(1) != nil {
-		t.Fatalf("node 4 has to delete %v, node 1 %v", got, w.m.State().Removals(1))
+	if got := w.machine.State().Removals(4); !slices.Equal(got, []Removal{{2, 4}}) || w.machine.State().Removals(1) != nil {
+		t.Fatalf("node 4 has to delete %v, node 1 %v", got, w.machine.State().Removals(1))
 	}
-	if o := w.applyOne(targetCmd(2, 3, 2, 1)); o.Verdict != raftcore.Duplicate {
+	if o := w.applyOne(moveReplicasCmd(2, 3, 2, 1)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("the nodes where it is: %v", o.Verdict)
 	}
 }
 
-func TestOrderedTargetReordersVoters(t *testing.T) {
-	w := withGroup(t)
-	if got := w.mustAccept(orderedTargetCmd(2, 3, 1, 2)).(*Target); got.ID != 1 || !slices.Equal(got.Voters, []Member{{3, 3}, {1, 1}, {2, 2}}) {
+func TestOrderedMoveReordersVoters(t *testing.T) {
+	w := newFixtureWithPartition(t)
+	if got := w.mustAccept(orderedMoveCmd(2, 3, 1, 2)).(*Target); got.ID != 1 || !slices.Equal(got.Voters, []Member{{3, 3}, {1, 1}, {2, 2}}) {
 		t.Fatalf("%+v", got)
 	}
-	// Reordering moves no replica, so it is accepted while another target is open.
-	w.mustAccept(orderedTargetCmd(2, 2, 3, 1))
-	if o := w.applyOne(orderedTargetCmd(2, 2, 3, 1)); o.Verdict != raftcore.Duplicate {
+	// Reordering the voters moves no replica, so it is accepted while another move is in progress.
+	w.mustAccept(orderedMoveCmd(2, 2, 3, 1))
+	if o := w.applyOne(orderedMoveCmd(2, 2, 3, 1)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("the same order again: %v", o.Verdict)
 	}
-	if o := w.applyOne(targetCmd(2, 3, 1, 2)); o.Verdict != raftcore.Duplicate {
+	if o := w.applyOne(moveReplicasCmd(2, 3, 1, 2)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("another order, which was not asked for: %v", o.Verdict)
 	}
-	w.mustAccept(settledCmd(2, 2))
+	w.mustAccept(moveCompletedCmd(2, 2))
 	w.reopen()
 	if g := w.group(); g.Moving || !slices.Equal(nodesOf(g.Current), []raftcore.NodeID{2, 3, 1}) || len(g.Leaving) > 0 {
 		t.Fatalf("%+v", g)
 	}
 	for n := range raftcore.NodeID(5) {
-		if got := w.m.State().Removals(n + 1); got != nil {
+		if got := w.machine.State().Removals(n + 1); got != nil {
 			t.Errorf("node %d has to delete %v", n+1, got)
 		}
 	}
 }
 
-func TestTargetReusesLeavingReplica(t *testing.T) {
-	w := withGroup(t)
-	w.mustAccept(targetCmd(2, 2, 3, 4))
+func TestMoveReusesSupersededReplica(t *testing.T) {
+	w := newFixtureWithPartition(t)
+	w.mustAccept(moveReplicasCmd(2, 2, 3, 4))
 	w.mustAccept(setTargetCmd(2, true, 1, 2, 5))
 	if got := w.mustAccept(setTargetCmd(2, true, 1, 2, 4)).(*Target); got.Voters[2] != (Member{4, 4}) {
 		t.Fatalf("%+v", got)
@@ -144,9 +145,9 @@ func TestTargetReusesLeavingReplica(t *testing.T) {
 	}
 }
 
-func TestTargetRejectsIneligibleNodes(t *testing.T) {
-	w := withGroup(t)
-	w.mustAccept(targetCmd(1, 1, 2, 3))
+func TestMoveRejectsIneligibleNodes(t *testing.T) {
+	w := newFixtureWithPartition(t)
+	w.mustAccept(moveReplicasCmd(1, 1, 2, 3))
 	w.mustAccept(removeNodeCmd(5, false))
 	w.mustAccept(drainCmd(4, true))
 	w.mustAccept(drainCmd(1, true))
@@ -163,33 +164,34 @@ func TestTargetRejectsIneligibleNodes(t *testing.T) {
 		{"a removed node", []uint64{2, 3, 5}, ErrNodeRemoved},
 		{"a draining node", []uint64{2, 3, 4}, ErrNodeDraining},
 	} {
-		if err := mustRefuse(t, w.applyOne(targetCmd(2, c.voters...))); !errors.Is(err, c.want) {
+		if err := mustRefuse(t, w.applyOne(moveReplicasCmd(2, c.voters...))); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v", c.what, err)
 		}
 	}
-	if err := mustRefuse(t, w.applyOne(targetCmd(99, 1))); !errors.Is(err, ErrUnknownGroup) {
+	if err := mustRefuse(t, w.applyOne(moveReplicasCmd(99, 1))); !errors.Is(err, ErrUnknownGroup) {
 		t.Errorf("%v", err)
 	}
 	for _, id := range []uint64{0, 1} {
-		if err := mustRefuse(t, w.applyOne(settledCmd(2, id))); !errors.Is(err, ErrInvalid) {
+		if err := mustRefuse(t, w.applyOne(moveCompletedCmd(2, id))); !errors.Is(err, ErrInvalid) {
 			t.Errorf("target %d: %v", id, err)
 		}
 	}
-	w.mustAccept(targetCmd(2, 1, 2)) // a draining node may keep its replica
+	w.mustAccept(moveReplicasCmd(2, 1, 2)) // a draining node may keep its replica
 }
 
 func TestJoinNeverReusesNodeIDs(t *testing.T) {
-	w := withNodes(t, "", "")
+	w := newFixtureWithNodes(t, "", "")
 	if err := mustRefuse(t, w.applyOne(joinCmd("x"))); !errors.Is(err, ErrVotersUnknown) {
 		t.Fatalf("%v", err)
 	}
-	w.mustAccept(targetCmd(1, 1, 2, 3)) // node 3 is an initial voter that has not registered yet
+	// Node 3 is an initial voter that has not registered yet.
+	w.mustAccept(moveReplicasCmd(1, 1, 2, 3))
 	node := w.mustAccept(joinCmd("x")).(*metav1.Node)
 	if again := w.applyOne(joinCmd("x")); node.GetNodeId() != 4 || again.Verdict != raftcore.Duplicate || again.Value.(*metav1.Node).GetNodeId() != 4 {
 		t.Fatalf("%v, then %v %v", node, again.Verdict, again.Value)
 	}
 	w.reopen()
-	if meta, ok := w.m.State().Target(1); !ok || !slices.Equal(meta.Nodes(), []raftcore.NodeID{1, 2, 3}) || !slices.Equal(meta.Learners, []Member{{4, 4}}) {
+	if meta, ok := w.machine.State().Target(1); !ok || !slices.Equal(meta.Nodes(), []raftcore.NodeID{1, 2, 3}) || !slices.Equal(meta.Learners, []Member{{4, 4}}) {
 		t.Fatalf("%+v", meta)
 	}
 	w.mustAccept(registerCmd(&metav1.Node{NodeId: 3, StoreId: "late", StartNumber: 1}))
@@ -214,29 +216,29 @@ func TestJoinNeverReusesNodeIDs(t *testing.T) {
 	}
 }
 
-func TestMetadataTargetIDTracksMembership(t *testing.T) {
-	w := withNodes(t, "", "", "")
+func TestMetadataGroupFollowsNodeChanges(t *testing.T) {
+	w := newFixtureWithNodes(t, "", "", "")
 	last := uint64(0)
 	for _, c := range []struct {
 		command  []byte
 		voters   []raftcore.NodeID
 		learners []raftcore.NodeID
 	}{
-		{targetCmd(1, 1, 2, 3), []raftcore.NodeID{1, 2, 3}, nil},
+		{moveReplicasCmd(1, 1, 2, 3), []raftcore.NodeID{1, 2, 3}, nil},
 		{joinCmd("a"), []raftcore.NodeID{1, 2, 3}, []raftcore.NodeID{4}},
 		{joinCmd("b"), []raftcore.NodeID{1, 2, 3}, []raftcore.NodeID{4, 5}},
-		{targetCmd(1, 2, 3, 4), []raftcore.NodeID{2, 3, 4}, []raftcore.NodeID{1, 5}},
+		{moveReplicasCmd(1, 2, 3, 4), []raftcore.NodeID{2, 3, 4}, []raftcore.NodeID{1, 5}},
 		{removeNodeCmd(2, true), []raftcore.NodeID{3, 4}, []raftcore.NodeID{1, 5}},
 		{removeNodeCmd(5, false), []raftcore.NodeID{3, 4}, []raftcore.NodeID{1}},
 	} {
 		w.mustAccept(c.command)
-		got, _ := w.m.State().Target(1)
+		got, _ := w.machine.State().Target(1)
 		if got.ID <= last || !slices.Equal(got.Nodes(), c.voters) || !slices.Equal(nodesOf(got.Learners), c.learners) {
 			t.Fatalf("%+v, want %v and %v", got, c.voters, c.learners)
 		}
 		last = got.ID
 	}
-	if o := w.applyOne(targetCmd(1, 4, 3)); o.Verdict != raftcore.Duplicate {
+	if o := w.applyOne(moveReplicasCmd(1, 4, 3)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("the same voters: %v", o.Verdict)
 	}
 	w.mustAccept(drainCmd(1, true))
@@ -246,7 +248,7 @@ func TestMetadataTargetIDTracksMembership(t *testing.T) {
 	}{
 		{[]uint64{3, 4, 5}, ErrNodeRemoved}, {[]uint64{3, 4, 9}, ErrUnknownNode}, {[]uint64{1, 3, 4}, ErrNodeDraining}, {[]uint64{1, 2, 3, 4, 5, 6}, ErrInvalid},
 	} {
-		if err := mustRefuse(t, w.applyOne(targetCmd(1, c.voters...))); !errors.Is(err, c.want) {
+		if err := mustRefuse(t, w.applyOne(moveReplicasCmd(1, c.voters...))); !errors.Is(err, c.want) {
 			t.Errorf("%v: %v", c.voters, err)
 		}
 	}
@@ -257,11 +259,11 @@ func TestMetadataTargetIDTracksMembership(t *testing.T) {
 }
 
 func TestRemoveNodeInUseRequiresForce(t *testing.T) {
-	w := withGroup(t)
+	w := newFixtureWithPartition(t)
 	if err := mustRefuse(t, w.applyOne(removeNodeCmd(4, false))); !errors.Is(err, ErrVotersUnknown) {
 		t.Fatalf("%v", err)
 	}
-	w.mustAccept(targetCmd(1, 2, 4, 5))
+	w.mustAccept(moveReplicasCmd(1, 2, 4, 5))
 	var use *NodeInUseError
 	if err := mustRefuse(t, w.applyOne(removeNodeCmd(1, false))); !errors.As(err, &use) || use.Replicas != 1 || use.Votes {
 		t.Fatalf("%v", err)
@@ -272,22 +274,22 @@ func TestRemoveNodeInUseRequiresForce(t *testing.T) {
 	if err := mustRefuse(t, w.applyOne(removeNodeCmd(77, true))); !errors.Is(err, ErrUnknownNode) {
 		t.Fatalf("%v", err)
 	}
-	w.mustAccept(targetCmd(2, 2, 3, 4))
+	w.mustAccept(moveReplicasCmd(2, 2, 3, 4))
 	w.mustAccept(removeNodeCmd(1, true))
 	w.reopen()
 	// No removal is scheduled for the replica on the removed node, which could never confirm it.
-	w.mustAccept(settledCmd(2, 1))
-	if got := w.m.State().Removals(1); got != nil {
+	w.mustAccept(moveCompletedCmd(2, 1))
+	if got := w.machine.State().Removals(1); got != nil {
 		t.Fatalf("%v", got)
 	}
-	if w.m.State().Vouches(2, 1, 1) || w.m.State().Vouches(1, 1, 1) {
+	if w.machine.State().Vouches(2, 1, 1) || w.machine.State().Vouches(1, 1, 1) {
 		t.Fatal("vouches for a removed node")
 	}
 	w.reopen()
 }
 
 func TestDrainingNodeGetsNoNewPartitions(t *testing.T) {
-	w := withNodes(t, "", "", "", "")
+	w := newFixtureWithNodes(t, "", "", "", "")
 	w.mustAccept(drainCmd(1, true))
 	if o := w.applyOne(drainCmd(1, true)); o.Verdict != raftcore.Duplicate {
 		t.Fatalf("again: %v", o.Verdict)
@@ -305,13 +307,13 @@ func TestDrainingNodeGetsNoNewPartitions(t *testing.T) {
 }
 
 func TestDeleteTopicFreesNameAndReplicas(t *testing.T) {
-	w := withGroup(t)
-	w.mustAccept(targetCmd(2, 2, 3, 4))
-	w.mustAccept(settledCmd(2, 1)) // schedules the removal of replica 1 on node 1
-	w.mustAccept(targetCmd(2, 2, 3, 5))
+	w := newFixtureWithPartition(t)
+	w.mustAccept(moveReplicasCmd(2, 2, 3, 4))
+	w.mustAccept(moveCompletedCmd(2, 1)) // schedules the removal of replica 1 on node 1
+	w.mustAccept(moveReplicasCmd(2, 2, 3, 5))
 	w.mustAccept(deleteTopicCmd(1))
 	w.reopen()
-	s := w.m.State()
+	s := w.machine.State()
 	for n, want := range map[raftcore.NodeID]raftcore.ReplicaID{1: 1, 2: 2, 3: 3, 4: 4, 5: 5} {
 		if got := s.Removals(n); !slices.Equal(got, []Removal{{2, want}}) {
 			t.Errorf("node %d has to delete %v", n, got)
@@ -331,22 +333,22 @@ func TestDeleteTopicFreesNameAndReplicas(t *testing.T) {
 			t.Fatalf("%v", err)
 		}
 	}
-	if err := mustRefuse(t, w.applyOne(targetCmd(2, 1))); !errors.Is(err, ErrUnknownGroup) {
+	if err := mustRefuse(t, w.applyOne(moveReplicasCmd(2, 1))); !errors.Is(err, ErrUnknownGroup) {
 		t.Fatalf("%v", err)
 	}
 	again := w.mustAccept(createTopicCmd(1, "t", 1, 3)).(*metav1.Topic)
 	if again.GetTopicId() != 2 || again.GetPartitions()[0].GetGroupId() != 3 {
 		t.Fatalf("%v", again)
 	}
-	w.mustAccept(replicaGoneCmd(5, 2, 5))
+	w.mustAccept(replicaDeletedCmd(5, 2, 5))
 	w.reopen()
-	if w.m.State().Removals(5) != nil {
+	if w.machine.State().Removals(5) != nil {
 		t.Fatal("still there after the confirmation")
 	}
 }
 
 func TestAlterTopicPersistsConfig(t *testing.T) {
-	w := withNodes(t, "")
+	w := newFixtureWithNodes(t, "")
 	create := func(ms int64) []byte {
 		return encode(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 			Name: "t", Partitions: 1, Replicas: 1, RequestId: make([]byte, RequestIDBytes), Config: &metav1.TopicConfig{RetentionMs: ms, RetentionBytes: 7}}}})
@@ -360,7 +362,7 @@ func TestAlterTopicPersistsConfig(t *testing.T) {
 	w.mustAccept(create(5))
 	w.mustAccept(alter(1, 9))
 	w.reopen()
-	topic, _ := w.m.State().TopicByName("t")
+	topic, _ := w.machine.State().TopicByName("t")
 	if c := topic.GetConfig(); c.GetRetentionMs() != 9 || c.GetRetentionBytes() != 7 {
 		t.Fatalf("%v", c)
 	}

@@ -22,17 +22,17 @@ type nodeCommands struct {
 func (m *nodeCommands) registerNode(c *metav1.RegisterNode, b *store.Batch) raftcore.Outcome {
 	n := c.GetNode()
 	if err := ValidateNode(n); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	if err := ValidateStarts(n, c.GetEarlierBootIds()); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	known, ok := m.state.Node(raftcore.NodeID(n.GetNodeId()))
 	if err := m.validateRegistration(known, n, c.GetEarlierBootIds()); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	if err := m.checkNodeVersion(n); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	if n.State = known.GetState(); ok && proto.Equal(known, n) {
 		return raftcore.Outcome{Value: known}
@@ -51,7 +51,7 @@ func (m *nodeCommands) validateRegistration(known, n *metav1.Node, earlier [][]b
 		return fmt.Errorf("%w: node %d", ErrNodeRemoved, id)
 	case known == nil && len(m.state.nodes) == NodesMax:
 		return &LimitError{"nodes", NodesMax}
-	case known == nil && m.state.voters != nil && !m.isVoter(n.GetNodeId()):
+	case known == nil && m.state.metadataVoters != nil && !m.isMetadataVoter(n.GetNodeId()):
 		return fmt.Errorf("%w: node %d has not joined the cluster", ErrUnknownNode, id)
 	case known == nil:
 		return nil
@@ -78,9 +78,9 @@ func (m *nodeCommands) putNode(n *metav1.Node, b *store.Batch) {
 	m.state = withNode(m.state, n)
 	m.loads.put(n)
 	m.reserveNodeID(n.GetNodeId())
-	storeMessage(b, m.idKey(nodeSpace, n.GetNodeId()), n)
-	if !known && m.state.voters != nil {
-		m.putVoters(m.state.voters.GetNodeIds(), b)
+	storeMessage(b, m.idKey(nodeKeySpace, n.GetNodeId()), n)
+	if !known && m.state.metadataVoters != nil {
+		m.putVoters(m.state.metadataVoters.GetNodeIds(), b)
 	}
 }
 
@@ -92,26 +92,26 @@ func (m *nodeCommands) reserveNodeID(id uint64) {
 	}
 }
 
-func (m *nodeCommands) isVoter(node uint64) bool {
-	return slices.Contains(m.state.voters.GetNodeIds(), node)
+func (m *nodeCommands) isMetadataVoter(node uint64) bool {
+	return slices.Contains(m.state.metadataVoters.GetNodeIds(), node)
 }
 
-// putVoters stores the voters of the metadata group under a new target ID. It is also called when
-// only the learners have changed.
+// putVoters stores the voters of the metadata group and increments the ID of its desired
+// membership. It is also called when only the learners have changed.
 func (m *nodeCommands) putVoters(nodes []uint64, b *store.Batch) {
-	v := &metav1.MetadataVoters{NodeIds: nodes, TargetId: m.state.voters.GetTargetId() + 1}
+	v := &metav1.MetadataVoters{NodeIds: nodes, TargetId: m.state.metadataVoters.GetTargetId() + 1}
 	m.state = withVoters(m.state, v)
 	for _, n := range nodes {
 		m.reserveNodeID(n)
 	}
-	storeMessage(b, m.key(votersSpace, nil), v)
+	storeMessage(b, m.key(votersKeySpace, nil), v)
 }
 
 // joinNode adds a node to the cluster under a new ID. A repeated request with the same store ID
 // returns the same node ID.
 func (m *nodeCommands) joinNode(n *metav1.Node, b *store.Batch) raftcore.Outcome {
 	if err := ValidateStore(n); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	for _, known := range m.state.nodes {
 		if known.GetStoreId() == n.GetStoreId() {
@@ -120,17 +120,17 @@ func (m *nodeCommands) joinNode(n *metav1.Node, b *store.Batch) raftcore.Outcome
 	}
 	for _, gone := range m.state.removedNodes {
 		if gone.GetStoreId() == n.GetStoreId() {
-			return refused(fmt.Errorf("%w: the data directory belongs to removed node %d and cannot join again", ErrNodeRemoved, gone.GetNodeId()))
+			return refusedOutcome(fmt.Errorf("%w: the data directory belongs to removed node %d and cannot join again", ErrNodeRemoved, gone.GetNodeId()))
 		}
 	}
 	switch {
-	case m.state.voters == nil:
-		return refused(ErrVotersUnknown)
+	case m.state.metadataVoters == nil:
+		return refusedOutcome(ErrVotersUnknown)
 	case len(m.state.nodes) == NodesMax:
-		return refused(&LimitError{"nodes", NodesMax})
+		return refusedOutcome(&LimitError{"nodes", NodesMax})
 	}
 	if err := m.checkNodeVersion(n); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	n.NodeId, n.StartNumber, n.State = uint64(m.state.allocators.Node), 0, metav1.NodeState_NODE_STATE_UNSPECIFIED
 	m.putNode(n, b)
@@ -138,12 +138,12 @@ func (m *nodeCommands) joinNode(n *metav1.Node, b *store.Batch) raftcore.Outcome
 }
 
 func (m *nodeCommands) setNodeState(c *metav1.SetNodeState, b *store.Batch) raftcore.Outcome {
-	known, err := m.member(c.GetNodeId())
+	known, err := m.lookupMember(c.GetNodeId())
 	if err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	if _, ok := metav1.NodeState_name[int32(c.GetState())]; !ok {
-		return refused(invalid("state", "%d is not a valid node state", c.GetState()))
+		return refusedOutcome(invalidFieldErrorf("state", "%d is not a valid node state", c.GetState()))
 	}
 	if known.GetState() == c.GetState() {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: known}
@@ -154,8 +154,8 @@ func (m *nodeCommands) setNodeState(c *metav1.SetNodeState, b *store.Batch) raft
 	return raftcore.Outcome{Value: n}
 }
 
-// member returns the node with this ID, or an error if it is unknown or was removed.
-func (m *nodeCommands) member(id uint64) (*metav1.Node, error) {
+// lookupMember returns the node with this ID, or an error if it is unknown or was removed.
+func (m *nodeCommands) lookupMember(id uint64) (*metav1.Node, error) {
 	if n, ok := m.state.Node(raftcore.NodeID(id)); ok {
 		return n, nil
 	}
@@ -171,12 +171,12 @@ func (m *nodeCommands) removeNode(c *metav1.RemoveNode, b *store.Batch) raftcore
 	if _, removed := m.state.Removed(raftcore.NodeID(id)); removed {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
-	_, err := m.member(id)
+	_, err := m.lookupMember(id)
 	if err == nil {
 		err = m.validateRemove(c)
 	}
 	if err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	m.remove(id, b)
 	return raftcore.Outcome{}
@@ -186,40 +186,42 @@ func (m *nodeCommands) removeNode(c *metav1.RemoveNode, b *store.Batch) raftcore
 func (m *nodeCommands) remove(id uint64, b *store.Batch) {
 	known, _ := m.state.Node(raftcore.NodeID(id))
 	for _, r := range m.state.Removals(raftcore.NodeID(id)) {
-		b.Delete(m.idKey(removalSpace, id, uint64(r.Group), uint64(r.Replica)))
+		b.Delete(m.idKey(replicaRemovalKeySpace, id, uint64(r.Group), uint64(r.Replica)))
 	}
 	gone := &metav1.RemovedNode{NodeId: id, StoreId: known.GetStoreId()}
 	m.state = withoutNode(m.state, gone)
 	m.loads.drop(id)
-	b.Delete(m.idKey(nodeSpace, id))
-	storeMessage(b, m.idKey(removedSpace, id), gone)
+	b.Delete(m.idKey(nodeKeySpace, id))
+	storeMessage(b, m.idKey(removedNodeKeySpace, id), gone)
 	if len(m.state.removedNodes) > NodesRemovedMax {
 		m.expireOldestStoreID(b)
 	}
-	m.putVoters(withoutID(m.state.voters.GetNodeIds(), id), b)
+	m.putVoters(withoutID(m.state.metadataVoters.GetNodeIds(), id), b)
 }
 
-// expireOldestStoreID deletes the record of the removed node with the lowest ID. The node ID stays
-// removed: IDs ascend, so the next record can mark all lower IDs as removed. Losing the store ID is
-// safe, because it is checked only on a join, and a node joins only while its disk is empty. A node
-// that has data uses its node ID and is rejected by that.
+// expireOldestStoreID deletes the record, and thus the store ID, of the removed node with the
+// lowest ID. Its node ID stays rejected, because the next record is marked as covering all lower
+// IDs.
+//
+// Losing the store ID is safe. It is checked only on a join, and only a node with an empty disk
+// joins. A node that has data registers with its node ID and is rejected by that.
 func (m *nodeCommands) expireOldestStoreID(b *store.Batch) {
 	oldest, next := m.state.removedNodes[0], proto.CloneOf(m.state.removedNodes[1])
 	next.Lower = true
-	m.state = withoutOldestRemoved(m.state, next)
-	b.Delete(m.idKey(removedSpace, oldest.GetNodeId()))
-	storeMessage(b, m.idKey(removedSpace, next.GetNodeId()), next)
+	m.state = withoutOldestRemovedNode(m.state, next)
+	b.Delete(m.idKey(removedNodeKeySpace, oldest.GetNodeId()))
+	storeMessage(b, m.idKey(removedNodeKeySpace, next.GetNodeId()), next)
 }
 
 func (m *nodeCommands) validateRemove(c *metav1.RemoveNode) error {
 	id := raftcore.NodeID(c.GetNodeId())
-	votes := m.isVoter(c.GetNodeId())
+	votes := m.isMetadataVoter(c.GetNodeId())
 	switch {
-	case m.state.voters == nil:
+	case m.state.metadataVoters == nil:
 		return ErrVotersUnknown
 	case len(m.state.removedNodes) == NodesRemovedMax && !c.GetForget():
 		return &LimitError{"removed nodes", NodesRemovedMax}
-	case votes && len(m.state.voters.GetNodeIds()) == 1:
+	case votes && len(m.state.metadataVoters.GetNodeIds()) == 1:
 		return fmt.Errorf("%w: node %d is the only voter in the metadata Raft group", ErrNodeInUse, id)
 	case c.GetForce():
 		return nil
@@ -232,7 +234,7 @@ func (m *nodeCommands) validateRemove(c *metav1.RemoveNode) error {
 			}
 		}
 	}
-	if deleted, needed := m.state.deletedTopicNeeding(c.GetNodeId()); votes || replicas > 0 || needed {
+	if deleted, needed := m.state.findDeletedTopicNeedingNode(c.GetNodeId()); votes || replicas > 0 || needed {
 		return &NodeInUseError{Node: id, Replicas: replicas, Votes: votes, Deleted: deleted}
 	}
 	return nil

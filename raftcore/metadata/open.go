@@ -23,11 +23,11 @@ func Open(v store.View, prefix []byte) (*Machine, error) {
 		space byte
 		add   func(ids []uint64, value []byte) error
 	}{
-		{nodeSpace, m.loadNode}, {removedSpace, m.loadRemoved}, {votersSpace, m.loadVoters},
-		{topicSpace, m.loadTopic}, {coordinatorSpace, m.loadCoordinators}, {partitionSpace, m.loadPartition}, {removalSpace, m.loadRemoval},
-		{deletedSpace, m.loadDeleted}, {settingsSpace, m.loadSettings}, {accessSpace, m.loadAccess}, {userSpace, m.loadUser}, {ruleSpace, m.loadRule},
+		{nodeKeySpace, m.loadNode}, {removedNodeKeySpace, m.loadRemovedNode}, {votersKeySpace, m.loadVoters},
+		{topicKeySpace, m.loadTopic}, {coordinatorKeySpace, m.loadCoordinators}, {partitionKeySpace, m.loadPartition}, {replicaRemovalKeySpace, m.loadReplicaRemoval},
+		{deletedTopicKeySpace, m.loadDeletedTopic}, {settingsKeySpace, m.loadSettings}, {accessKeySpace, m.loadAccess}, {userKeySpace, m.loadUser}, {aclKeySpace, m.loadRule},
 	} {
-		if part.space == partitionSpace { // loadPartition needs the lookup by group ID
+		if part.space == partitionKeySpace { // loadPartition needs the lookup by group ID
 			if err := m.loadGroupRanges(); err != nil {
 				return nil, err
 			}
@@ -37,25 +37,25 @@ func Open(v store.View, prefix []byte) (*Machine, error) {
 		}
 	}
 	m.buildRules()
-	m.state.byName = slices.SortedFunc(slices.Values(m.state.topics), func(a, b *metav1.Topic) int {
-		return compareName(a, b.GetName())
+	m.state.topicsByName = slices.SortedFunc(slices.Values(m.state.topics), func(a, b *metav1.Topic) int {
+		return compareTopicName(a, b.GetName())
 	})
-	for i := 1; i < len(m.state.byName); i++ {
-		if name := m.state.byName[i].GetName(); name == m.state.byName[i-1].GetName() {
-			return nil, corrupt("two stored topics have the same name, %s", name)
+	for i := 1; i < len(m.state.topicsByName); i++ {
+		if name := m.state.topicsByName[i].GetName(); name == m.state.topicsByName[i-1].GetName() {
+			return nil, corruptErrorf("two stored topics have the same name, %s", name)
 		}
 	}
-	return m, m.countReplicas()
+	return m, m.computeNodeLoads()
 }
 
-// loader rebuilds the State from the stored records.
-type loader struct {
+// stateLoader rebuilds the State from the stored records.
+type stateLoader struct {
 	*machineState
 	nodeCommands *nodeCommands
 }
 
-func (m *loader) loadAllocators(v store.View) error {
-	value, err := v.Get(m.key(allocatorSpace, nil))
+func (m *stateLoader) loadAllocators(v store.View) error {
+	value, err := v.Get(m.key(allocatorKeySpace, nil))
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	}
@@ -67,15 +67,15 @@ func (m *loader) loadAllocators(v store.View) error {
 		return fmt.Errorf("decode the stored counters for new topic, Raft group, producer and node IDs: %w", err)
 	}
 	next := Allocators{a.GetTopicId(), raftcore.GroupID(a.GetGroupId()), a.GetProducerId(), raftcore.NodeID(a.GetNodeId()), a.GetTargetId()}
-	if next.Node < firstIDs.Node || next.Group < firstIDs.Group || next.Topic < firstIDs.Topic || !m.topicIDsFit(next) || next.Producer < firstIDs.Producer {
-		return corrupt("the counters that allocate new IDs (topic, Raft group, producer, node) are out of range: %+v", next)
+	if next.Node < firstIDs.Node || next.Group < firstIDs.Group || next.Topic < firstIDs.Topic || !m.isTopicAllocatorValid(next) || next.Producer < firstIDs.Producer {
+		return corruptErrorf("the counters that allocate new IDs (topic, Raft group, producer, node) are out of range: %+v", next)
 	}
 	m.state.allocators = next
 	return nil
 }
 
 // load calls add for each record in a key space, in key order, with the IDs encoded in its key.
-func (m *loader) load(v store.View, space byte, add func(ids []uint64, value []byte) error) error {
+func (m *stateLoader) load(v store.View, space byte, add func(ids []uint64, value []byte) error) error {
 	var bad error
 	err := v.Scan(m.key(space, nil), m.key(space+1, nil), false, func(key, value []byte) bool {
 		rest := key[len(m.prefix)+1:]
@@ -84,7 +84,7 @@ func (m *loader) load(v store.View, space byte, add func(ids []uint64, value []b
 			ids = append(ids, binary.BigEndian.Uint64(rest))
 		}
 		if bad = add(ids, value); len(rest) > 0 {
-			bad = corrupt("a stored metadata key has an unexpected length of %d bytes", len(key))
+			bad = corruptErrorf("a stored metadata key has an unexpected length of %d bytes", len(key))
 		}
 		if bad != nil {
 			bad = fmt.Errorf("load the metadata record at key %x: %w", key, bad)
@@ -99,21 +99,21 @@ func (m *loader) load(v store.View, space byte, add func(ids []uint64, value []b
 
 func decode(value []byte, msg proto.Message) error {
 	if len(value) == 0 || value[0] != formatVersion {
-		return corrupt("a cluster metadata record on disk has an unknown format version")
+		return corruptErrorf("a cluster metadata record on disk has an unknown format version")
 	}
 	if err := proto.Unmarshal(value[1:], msg); err != nil {
-		return corrupt("%v", err)
+		return corruptErrorf("%v", err)
 	}
 	return nil
 }
 
-func (m *loader) loadNode(ids []uint64, value []byte) error {
+func (m *stateLoader) loadNode(ids []uint64, value []byte) error {
 	n := new(metav1.Node)
 	if err := decode(value, n); err != nil {
 		return err
 	}
 	if err := ValidateStore(n); err != nil || n.GetNodeId() == 0 || !slices.Equal(ids, []uint64{n.GetNodeId()}) {
-		return corruptRecord("node", n.GetNodeId(), ids, err)
+		return corruptRecordError("node", n.GetNodeId(), ids, err)
 	} // Start number 0 is valid: the node has joined but not started since.
 	m.state.nodes = append(m.state.nodes, n)
 	m.loads.put(n)
@@ -121,55 +121,55 @@ func (m *loader) loadNode(ids []uint64, value []byte) error {
 	return nil
 }
 
-func (m *loader) loadRemoved(ids []uint64, value []byte) error {
+func (m *stateLoader) loadRemovedNode(ids []uint64, value []byte) error {
 	n := new(metav1.RemovedNode)
 	if err := decode(value, n); err != nil {
 		return err
 	}
 	if !slices.Equal(ids, []uint64{n.GetNodeId()}) {
-		return corrupt("the record of removed node %d is stored under the wrong database key, %d", n.GetNodeId(), ids)
+		return corruptErrorf("the record of removed node %d is stored under the wrong database key, %d", n.GetNodeId(), ids)
 	}
 	if _, member := m.state.Node(raftcore.NodeID(n.GetNodeId())); member {
-		return corrupt("node %d is recorded both as a cluster member and as a removed node", n.GetNodeId())
+		return corruptErrorf("node %d is recorded both as a cluster member and as a removed node", n.GetNodeId())
 	}
 	m.state.removedNodes = append(m.state.removedNodes, n)
 	m.nodeCommands.reserveNodeID(n.GetNodeId())
 	return nil
 }
 
-func (m *loader) loadVoters(ids []uint64, value []byte) error {
-	m.state.voters = new(metav1.MetadataVoters)
-	if err := decode(value, m.state.voters); err != nil {
+func (m *stateLoader) loadVoters(ids []uint64, value []byte) error {
+	m.state.metadataVoters = new(metav1.MetadataVoters)
+	if err := decode(value, m.state.metadataVoters); err != nil {
 		return err
 	}
 	if len(ids) > 0 {
-		return corrupt("the list of metadata Raft group voters is stored under the wrong database key (unexpected suffix %d)", ids)
+		return corruptErrorf("the list of metadata Raft group voters is stored under the wrong database key (unexpected suffix %d)", ids)
 	}
-	if len(m.state.voters.GetNodeIds()) == 0 {
-		return corrupt("the metadata Raft group has no voters")
+	if len(m.state.metadataVoters.GetNodeIds()) == 0 {
+		return corruptErrorf("the metadata Raft group has no voters")
 	}
-	for _, n := range m.state.voters.GetNodeIds() {
+	for _, n := range m.state.metadataVoters.GetNodeIds() {
 		m.nodeCommands.reserveNodeID(n)
 	}
 	return nil
 }
 
 // loadPartition replaces a partition in its topic with the record stored after a move.
-func (m *loader) loadPartition(ids []uint64, value []byte) error {
+func (m *stateLoader) loadPartition(ids []uint64, value []byte) error {
 	p := new(metav1.Partition)
 	if err := decode(value, p); err != nil {
 		return err
 	}
 	if !slices.Equal(ids, []uint64{p.GetGroupId()}) {
-		return corrupt("the replica assignment of Raft group %d is stored under the wrong database key, %d", p.GetGroupId(), ids)
+		return corruptErrorf("the replica assignment of Raft group %d is stored under the wrong database key, %d", p.GetGroupId(), ids)
 	}
 	created := m.state.partition(raftcore.GroupID(p.GetGroupId()))
 	if created == nil || p.GetTargetId() == 0 {
-		return corrupt("a replica assignment is stored for Raft group %d, which does not exist", p.GetGroupId())
+		return corruptErrorf("a replica assignment is stored for Raft group %d, which does not exist", p.GetGroupId())
 	}
 	for _, r := range placedReplicas(p) {
 		if r.GetReplicaId() == 0 || r.GetReplicaId() >= p.GetNextReplicaId() {
-			return corrupt("Raft group %d lists replica ID %d, which was never allocated", p.GetGroupId(), r.GetReplicaId())
+			return corruptErrorf("Raft group %d lists replica ID %d, which was never allocated", p.GetGroupId(), r.GetReplicaId())
 		}
 	}
 	t, n, _ := m.state.Partition(raftcore.GroupID(p.GetGroupId()))
@@ -178,35 +178,35 @@ func (m *loader) loadPartition(ids []uint64, value []byte) error {
 	return nil
 }
 
-func (m *loader) loadRemoval(ids []uint64, value []byte) error {
+func (m *stateLoader) loadReplicaRemoval(ids []uint64, value []byte) error {
 	var r metav1.Removal
 	if err := decode(value, &r); err != nil {
 		return err
 	}
 	if !slices.Equal(ids, []uint64{r.GetNodeId(), r.GetGroupId(), r.GetReplicaId()}) {
-		return corrupt("the request to delete replica %d (Raft group %d, node %d) is stored under the wrong database key, %d", r.GetReplicaId(), r.GetGroupId(), r.GetNodeId(), ids)
+		return corruptErrorf("the request to delete replica %d (Raft group %d, node %d) is stored under the wrong database key, %d", r.GetReplicaId(), r.GetGroupId(), r.GetNodeId(), ids)
 	}
 	node := raftcore.NodeID(r.GetNodeId())
 	if _, ok := m.state.Node(node); !ok {
-		return corrupt("node %d has a pending replica removal but is not a cluster member", node)
+		return corruptErrorf("node %d has a pending replica removal but is not a cluster member", node)
 	}
-	if m.state.removals == nil {
-		m.state.removals = map[raftcore.NodeID][]Removal{}
+	if m.state.replicaRemovals == nil {
+		m.state.replicaRemovals = map[raftcore.NodeID][]Removal{}
 	}
-	m.state.removals[node] = append(m.state.removals[node], Removal{raftcore.GroupID(r.GetGroupId()), raftcore.ReplicaID(r.GetReplicaId())})
+	m.state.replicaRemovals[node] = append(m.state.replicaRemovals[node], Removal{raftcore.GroupID(r.GetGroupId()), raftcore.ReplicaID(r.GetReplicaId())})
 	return nil
 }
 
-// countReplicas computes each node's load, and checks that every replica is on a current or removed
-// node.
-func (m *loader) countReplicas() error {
+// computeNodeLoads computes each node's load, and checks that every replica is on a current or
+// removed node.
+func (m *stateLoader) computeNodeLoads() error {
 	for _, t := range slices.Concat(m.state.topics, []*metav1.Topic{m.state.coordinators}) {
 		for _, p := range t.GetPartitions() {
 			for _, r := range placedReplicas(p) {
 				id := raftcore.NodeID(r.GetNodeId())
 				_, member := m.state.Node(id)
 				if _, removed := m.state.Removed(id); !member && !removed {
-					return corrupt("Raft group %d has a replica on unknown node %d", p.GetGroupId(), id)
+					return corruptErrorf("Raft group %d has a replica on unknown node %d", p.GetGroupId(), id)
 				}
 			}
 			m.loads.addLoad(p, 1)
@@ -215,45 +215,45 @@ func (m *loader) countReplicas() error {
 	return nil
 }
 
-func (m *loader) loadTopic(ids []uint64, value []byte) error {
+func (m *stateLoader) loadTopic(ids []uint64, value []byte) error {
 	t := new(metav1.Topic)
 	if err := decode(value, t); err != nil {
 		return err
 	}
 	if err := ValidateTopic(t.GetName(), uint32(len(t.GetPartitions())), t.GetReplicas()); err != nil || !slices.Equal(ids, []uint64{t.GetTopicId()}) {
-		return corruptRecord("topic", t.GetTopicId(), ids, err)
+		return corruptRecordError("topic", t.GetTopicId(), ids, err)
 	}
 	if _, twice := m.topicByRequestID[string(t.GetRequestId())]; twice || len(t.GetRequestId()) != RequestIDBytes {
-		return corrupt("the stored record of topic %d has an invalid CreateTopic request ID, %x", t.GetTopicId(), t.GetRequestId())
+		return corruptErrorf("the stored record of topic %d has an invalid CreateTopic request ID, %x", t.GetTopicId(), t.GetRequestId())
 	}
 	if err := validateOffsetRange(t.GetFirstOffsets()); err != nil || len(t.GetFirstOffsets()) > len(t.GetPartitions()) {
-		return corrupt("the stored starting offsets of topic %d are invalid (%d partitions, offsets %d): %v", t.GetTopicId(), len(t.GetPartitions()), t.GetFirstOffsets(), err)
+		return corruptErrorf("the stored starting offsets of topic %d are invalid (%d partitions, offsets %d): %v", t.GetTopicId(), len(t.GetPartitions()), t.GetFirstOffsets(), err)
 	}
 	if err := m.checkTopic(t); err != nil {
 		return err
 	}
 	m.state.topics = append(m.state.topics, t)
-	m.state.groupCount += len(t.GetPartitions())
+	m.state.partitionCount += len(t.GetPartitions())
 	m.topicByRequestID[string(t.GetRequestId())] = t.GetTopicId()
 	return nil
 }
 
 // checkTopic checks that t is valid and that its IDs follow those of the topics loaded so far.
-func (m *loader) checkTopic(t *metav1.Topic) error {
+func (m *stateLoader) checkTopic(t *metav1.Topic) error {
 	lowest := firstIDs
 	if n := len(m.state.topics); n > 0 {
 		last := m.state.topics[n-1]
 		lowest = Allocators{Topic: last.GetTopicId() + 1, Group: raftcore.GroupID(last.GetPartitions()[0].GetGroupId()) + 1}
 	}
 	if t.GetTopicId() < lowest.Topic || t.GetTopicId() >= m.state.allocators.Topic {
-		return corrupt("stored topic ID %d is outside the expected range %d to %d", t.GetTopicId(), lowest.Topic, m.state.allocators.Topic-1)
+		return corruptErrorf("stored topic ID %d is outside the expected range %d to %d", t.GetTopicId(), lowest.Topic, m.state.allocators.Topic-1)
 	}
 	if raftcore.GroupID(t.GetPartitions()[0].GetGroupId()) < lowest.Group {
-		return corrupt("stored Raft group IDs are out of order: partition 0 of topic %d must have a Raft group ID of at least %d", t.GetTopicId(), lowest.Group)
+		return corruptErrorf("stored Raft group IDs are out of order: partition 0 of topic %d must have a Raft group ID of at least %d", t.GetTopicId(), lowest.Group)
 	}
 	for i, p := range t.GetPartitions() {
 		if i > 0 && p.GetGroupId() <= t.GetPartitions()[i-1].GetGroupId() {
-			return corrupt("stored Raft group IDs are out of order: topic %d partition %d has ID %d, which must be higher than the previous partition's ID", t.GetTopicId(), i, p.GetGroupId())
+			return corruptErrorf("stored Raft group IDs are out of order: topic %d partition %d has ID %d, which must be higher than the previous partition's ID", t.GetTopicId(), i, p.GetGroupId())
 		}
 		if err := checkReplicas(p); err != nil {
 			return err
@@ -266,14 +266,14 @@ func (m *loader) checkTopic(t *metav1.Topic) error {
 // nodes.
 func checkReplicas(p *metav1.Partition) error {
 	if n := len(p.GetReplicas()); n == 0 || n > ReplicasMax {
-		return corrupt("Raft group %d has an invalid replica count of %d", p.GetGroupId(), n)
+		return corruptErrorf("Raft group %d has an invalid replica count of %d", p.GetGroupId(), n)
 	}
 	for i, r := range p.GetReplicas() {
 		clashes := func(other *metav1.Replica) bool {
 			return other.GetNodeId() == r.GetNodeId() || other.GetReplicaId() == r.GetReplicaId()
 		}
 		if r.GetReplicaId() == 0 || slices.ContainsFunc(p.GetReplicas()[:i], clashes) {
-			return corrupt("Raft group %d lists replica %d on node %d twice", p.GetGroupId(), r.GetReplicaId(), r.GetNodeId())
+			return corruptErrorf("Raft group %d lists replica %d on node %d twice", p.GetGroupId(), r.GetReplicaId(), r.GetNodeId())
 		}
 	}
 	return nil

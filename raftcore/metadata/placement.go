@@ -63,14 +63,14 @@ func (h nodeLoads) addLoad(p *metav1.Partition, times int) {
 	}
 }
 
-// place chooses the nodes for new partitions and adds them to the load. The caller must ensure that
-// enough nodes are available. Nodes listed in away, which are unreachable, are chosen last and
-// become preferred leader only if all chosen nodes are away.
-func (h nodeLoads) place(first raftcore.GroupID, partitions, replicas int, away []uint64) []*metav1.Partition {
+// placeReplicas chooses the nodes for new partitions and adds them to the load. The caller must
+// ensure that enough nodes are available. away lists unreachable nodes. They are chosen last, and
+// one becomes preferred leader only if all chosen nodes are unreachable.
+func (h nodeLoads) placeReplicas(first raftcore.GroupID, partitions, replicas int, away []uint64) []*metav1.Partition {
 	placed := make([]*metav1.Partition, partitions)
 	for i := range placed {
 		p := &metav1.Partition{GroupId: uint64(first) + uint64(i)}
-		for k, chosen := range h.choose(replicas, away) {
+		for k, chosen := range h.chooseNodes(replicas, away) {
 			p.Replicas = append(p.Replicas, &metav1.Replica{ReplicaId: uint64(k + 1), NodeId: h[chosen].node})
 		}
 		placed[i] = p
@@ -78,9 +78,9 @@ func (h nodeLoads) place(first raftcore.GroupID, partitions, replicas int, away 
 	return placed
 }
 
-// choose picks the nodes for one partition and adds them to the load. It returns their indexes in
-// h, with the preferred leader first.
-func (h nodeLoads) choose(replicas int, away []uint64) []int {
+// chooseNodes picks the nodes for one partition and adds them to the load. It returns their indexes
+// in h, with the preferred leader first.
+func (h nodeLoads) chooseNodes(replicas int, away []uint64) []int {
 	chosen := make([]int, 0, replicas)
 	racks := make(map[string]int, replicas) // replicas per rack; never iterated
 	for range replicas {
@@ -90,15 +90,16 @@ func (h nodeLoads) choose(replicas int, away []uint64) []int {
 		chosen = append(chosen, best)
 	}
 	leader := slices.MinFunc(chosen, func(a, b int) int {
-		return cmp.Or(h.compareAway(a, b, away), cmp.Compare(h[a].preferredLeaders, h[b].preferredLeaders), cmp.Compare(a, b))
+		return cmp.Or(h.compareReachability(a, b, away), cmp.Compare(h[a].preferredLeaders, h[b].preferredLeaders), cmp.Compare(a, b))
 	})
 	h[leader].preferredLeaders++
 	at := slices.Index(chosen, leader)
 	return slices.Insert(slices.Delete(chosen, at, at+1), 0, leader)
 }
 
-// compareAway compares the nodes at indexes a and b so that nodes listed in away sort last.
-func (h nodeLoads) compareAway(a, b int, away []uint64) int {
+// compareReachability compares the nodes at indexes a and b so that unreachable nodes, listed in
+// away, sort last.
+func (h nodeLoads) compareReachability(a, b int, away []uint64) int {
 	switch isAway := slices.Contains(away, h[a].node); {
 	case isAway == slices.Contains(away, h[b].node):
 		return 0
@@ -110,7 +111,7 @@ func (h nodeLoads) compareAway(a, b int, away []uint64) int {
 }
 
 // bestCandidate returns the index of the best node that is neither draining nor already chosen. It
-// prefers, in this order: a node that is not away, the rack with the fewest replicas of this
+// prefers, in this order: a reachable node (not in away), the rack with the fewest replicas of this
 // partition, the lowest load, and the lowest node ID.
 func (h nodeLoads) bestCandidate(chosen []int, racks map[string]int, away []uint64) int {
 	best := -1
@@ -118,7 +119,7 @@ func (h nodeLoads) bestCandidate(chosen []int, racks map[string]int, away []uint
 		if h[i].draining || slices.Contains(chosen, i) {
 			continue
 		}
-		if best < 0 || cmp.Or(h.compareAway(i, best, away), cmp.Compare(racks[h[i].rack], racks[h[best].rack]), cmp.Compare(h[i].replicas, h[best].replicas)) < 0 {
+		if best < 0 || cmp.Or(h.compareReachability(i, best, away), cmp.Compare(racks[h[i].rack], racks[h[best].rack]), cmp.Compare(h[i].replicas, h[best].replicas)) < 0 {
 			best = i
 		}
 	}

@@ -25,7 +25,7 @@ func TestPlacementByRackThenLoadThenID(t *testing.T) {
 		{"nodes without a rack are together", []string{"", "", "a"}, 2, 2, []string{"[1 3]", "[2 3]"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := withNodes(t, c.racks...)
+			w := newFixtureWithNodes(t, c.racks...)
 			if got := formatPlacement(w.mustAccept(createTopicCmd(1, "t", c.partitions, c.replicas)).(*metav1.Topic)); !slices.Equal(got, c.want) {
 				t.Fatalf("got %v, want %v", got, c.want)
 			}
@@ -45,7 +45,7 @@ func TestPlacementAvoidsUnreachableNodes(t *testing.T) {
 		{[]string{"a", "b", "b"}, []uint64{1}, 2, []string{"[2 3]", "[3 2]", "[2 3]"}},
 		{[]string{"", ""}, []uint64{1, 2, 9}, 1, []string{"[1]", "[2]", "[1]"}},
 	} {
-		w := withNodes(t, c.racks...)
+		w := newFixtureWithNodes(t, c.racks...)
 		got := formatPlacement(w.mustAccept(encode(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 			Name: "t", Partitions: 3, Replicas: c.replicas, RequestId: make([]byte, RequestIDBytes), Away: c.away}}})).(*metav1.Topic))
 		if !slices.Equal(got, c.want) {
@@ -55,7 +55,7 @@ func TestPlacementAvoidsUnreachableNodes(t *testing.T) {
 }
 
 func TestPlacementPrefersNewNode(t *testing.T) {
-	w := withNodes(t, "", "", "")
+	w := newFixtureWithNodes(t, "", "", "")
 	w.mustAccept(createTopicCmd(1, "old", 6, 3))
 	w.mustAccept(registerCmd(&metav1.Node{NodeId: 4, StoreId: "s", StartNumber: 1}))
 	if got := formatPlacement(w.mustAccept(createTopicCmd(2, "new", 3, 2)).(*metav1.Topic)); !slices.Equal(got, []string{"[4 1]", "[4 2]", "[3 4]"}) {
@@ -70,7 +70,7 @@ func TestPlacementIsSpreadEvenly(t *testing.T) {
 		for i := range perRack * racks {
 			names = append(names, string(rune('a'+i%racks)))
 		}
-		w := withNodes(t, names...)
+		w := newFixtureWithNodes(t, names...)
 		replicas := rapid.IntRange(1, min(len(names), ReplicasMax)).Draw(t, "replicas")
 		for i := range rapid.IntRange(1, 4).Draw(t, "topics") {
 			topic := w.mustAccept(createTopicCmd(i, "t"+string(rune('a'+i)), rapid.Uint32Range(1, 20).Draw(t, "partitions"), uint32(replicas))).(*metav1.Topic)
@@ -78,13 +78,13 @@ func TestPlacementIsSpreadEvenly(t *testing.T) {
 				checkSpread(t, p, names, racks, replicas)
 			}
 		}
-		least, most := w.m.loads[0], w.m.loads[0]
-		for _, h := range w.m.loads {
+		least, most := w.machine.loads[0], w.machine.loads[0]
+		for _, h := range w.machine.loads {
 			least.replicas, most.replicas = min(least.replicas, h.replicas), max(most.replicas, h.replicas)
 			least.preferredLeaders, most.preferredLeaders = min(least.preferredLeaders, h.preferredLeaders), max(most.preferredLeaders, h.preferredLeaders)
 		}
 		if most.replicas-least.replicas > 1 || most.preferredLeaders-least.preferredLeaders > 2 {
-			t.Fatalf("load is uneven: %+v", w.m.loads)
+			t.Fatalf("load is uneven: %+v", w.machine.loads)
 		}
 	})
 }

@@ -12,9 +12,9 @@ import (
 // firstProducerIDMax keeps producer IDs below 2^53, up to which JSON numbers are exact.
 const firstProducerIDMax = 1 << 52
 
-// AllocatingProducers returns the command that reserves count producer IDs, for a node that may use
-// version v. From Version8 on, IDs start at a number derived from the cluster's random ID. A
-// producer that outlives its cluster, as in a restore, is then unknown to the new cluster and is
+// NewAllocateProducersCommand returns the command that reserves count producer IDs, for a node that
+// may use version v. From Version8 on, IDs start at a number derived from the cluster's random ID.
+// A producer that outlives its cluster, as in a restore, is then unknown to the new cluster and is
 // not mistaken for one of its producers.
 func AllocatingProducers(count uint32, v raftcore.Version, cluster string) *metav1.Command {
 	c := &metav1.AllocateProducers{Count: count}
@@ -27,16 +27,16 @@ func AllocatingProducers(count uint32, v raftcore.Version, cluster string) *meta
 func (m *Machine) allocateProducers(c *metav1.AllocateProducers, entryVersion raftcore.Version) raftcore.Outcome {
 	count, a := int64(c.GetCount()), m.state.allocators
 	if count < 1 || count > ProducersMax {
-		return refused(invalid("count", "cannot allocate %d producer IDs: a request must ask for 1 to %d", count, ProducersMax))
+		return refusedOutcome(invalidFieldErrorf("count", "cannot allocate %d producer IDs: a request must ask for 1 to %d", count, ProducersMax))
 	}
-	if entryVersion.Has(raftcore.FeatureClusterProducerIDs) { // earlier builds ignore the field
+	if entryVersion.Has(raftcore.FeatureClusterProducerIDs) { // earlier builds ignore FirstId
 		if c.GetFirstId() > firstProducerIDMax {
-			return refused(invalid("first_id", "cannot start allocating producer IDs at %d: the starting ID must be at most %d", c.GetFirstId(), int64(firstProducerIDMax)))
+			return refusedOutcome(invalidFieldErrorf("first_id", "cannot start allocating producer IDs at %d: the starting ID must be at most %d", c.GetFirstId(), int64(firstProducerIDMax)))
 		}
 		a.Producer = max(a.Producer, c.GetFirstId())
 	}
 	if a.Producer > math.MaxInt64-count {
-		return refused(&LimitError{"producer ids", math.MaxInt64})
+		return refusedOutcome(&LimitError{"producer ids", math.MaxInt64})
 	}
 	granted := &ProducerRange{a.Producer, count}
 	a.Producer += count

@@ -15,13 +15,13 @@ func recoverCmd(lost ...uint64) []byte {
 }
 
 func TestRecoverKeepsOneSurvivingReplica(t *testing.T) {
-	w := withGroup(t)
-	w.mustAccept(targetCmd(1, 1, 2, 3))
-	w.mustAccept(targetCmd(2, 1, 2, 4)) // this move is in progress when the disks are lost
+	w := newFixtureWithPartition(t)
+	w.mustAccept(moveReplicasCmd(1, 1, 2, 3))
+	w.mustAccept(moveReplicasCmd(2, 1, 2, 4)) // this move is in progress when the disks are lost
 	w.entryVersion = raftcore.Version6
 	w.mustAccept(recoverCmd(2, 3))
 	for range 2 {
-		s, g := w.m.State(), w.group()
+		s, g := w.machine.State(), w.group()
 		if g.Moving || !slices.Equal(g.Placed(), []Member{{1, 1}}) || g.Copies() != 3 {
 			t.Errorf("%+v, with %d copies wanted", g, g.Copies())
 		}
@@ -41,23 +41,23 @@ func TestRecoverKeepsOneSurvivingReplica(t *testing.T) {
 		}
 		w.reopen()
 	}
-	w.mustAccept(targetCmd(2, 1, 5))
-	w.mustAccept(settledCmd(2, w.group().Open.ID))
-	if len(w.m.State().Cuts(2)) != 1 {
+	w.mustAccept(moveReplicasCmd(2, 1, 5))
+	w.mustAccept(moveCompletedCmd(2, w.group().Open.ID))
+	if len(w.machine.State().Cuts(2)) != 1 {
 		t.Error("what was lost is forgotten with a move")
 	}
 }
 
 func TestRecoverIsAtomic(t *testing.T) {
-	w := withGroup(t)
-	w.mustAccept(targetCmd(1, 1, 2, 3))
+	w := newFixtureWithPartition(t)
+	w.mustAccept(moveReplicasCmd(1, 1, 2, 3))
 	mustRefuse(t, w.applyOne(recoverCmd(2, 3))) // the entry version is too old
 	w.entryVersion = raftcore.Version6
-	before := w.m.State()
+	before := w.machine.State()
 	mustRefuse(t, w.applyOne(recoverCmd(1, 2)))
 	unknown := &metav1.Recover{Recovery: 9, Lost: []uint64{2}, Voter: 1, Groups: []*metav1.Recovered{{GroupId: 99, Replica: &metav1.Replica{ReplicaId: 1, NodeId: 1}}}}
 	mustRefuse(t, w.applyOne(encode(&metav1.Command{Command: &metav1.Command_Recover{Recover: unknown}})))
-	if w.m.State() != before {
+	if w.machine.State() != before {
 		t.Error("a refused recovery has changed something")
 	}
 }

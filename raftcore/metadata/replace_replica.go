@@ -11,15 +11,15 @@ import (
 
 // replaceReplica replaces a corrupt replica with a new one on the same node. The new replica gets a
 // new ID, because the old one has acknowledged entries that are now lost and must not vote. The
-// replacement is an ordinary target, so the old replica remains a voter until the new one can take
-// over. Until then the metadata lists two replicas on the node, and only the new one runs.
+// replacement is an ordinary replica move, so the old replica remains a voter until the new one can
+// take over. Until then the metadata lists two replicas on the node, and only the new one runs.
 func (m *placementCommands) replaceReplica(c *metav1.ReplaceReplica, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	if !entryVersion.Has(raftcore.FeatureReplaceCorrupt) {
-		return refused(invalid("replace_replica", "cluster version %d does not support replacing a replica on the same node; upgrade all nodes, then run mrctl cluster finalize", entryVersion))
+		return refusedOutcome(invalidFieldErrorf("replace_replica", "cluster version %d does not support replacing a replica on the same node; upgrade all nodes, then run mrctl cluster finalize", entryVersion))
 	}
 	p := m.state.partition(raftcore.GroupID(c.GetGroupId()))
 	if p == nil {
-		return refused(fmt.Errorf("%w: %d", ErrUnknownGroup, c.GetGroupId()))
+		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownGroup, c.GetGroupId()))
 	}
 	voters := slices.Clone(desiredReplicas(p))
 	i := slices.IndexFunc(voters, func(r *metav1.Replica) bool { return r.GetReplicaId() == c.GetReplicaId() })
@@ -28,15 +28,15 @@ func (m *placementCommands) replaceReplica(c *metav1.ReplaceReplica, entryVersio
 	}
 	voters[i] = &metav1.Replica{NodeId: voters[i].GetNodeId()}
 	if err := m.validateNewReplica(p, voters[i].GetNodeId()); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
-	next := withTarget(m.withFreshIDs(p), voters)
+	next := withTarget(m.withPostRecoveryIDs(p), voters)
 	next.Target.Damage, next.ReplicasWish = c.GetDamage(), p.GetReplicasWish()
 	m.putPartition(p, next, b)
 	return raftcore.Outcome{Value: new(targetOf(next))}
 }
 
-// Replaces returns the node on which the open target replaces a corrupt replica.
+// Replaces returns the node on which the move in progress replaces a corrupt replica, if it does.
 func (g *Group) Replaces() (n raftcore.NodeID, ok bool) {
 	if !g.Moving || g.Open.Damage == "" {
 		return 0, false

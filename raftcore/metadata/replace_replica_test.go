@@ -15,7 +15,7 @@ func replaceReplicaCmd(group, replica uint64) []byte {
 }
 
 func TestReplaceReplicaAssignsNewID(t *testing.T) {
-	w := withGroup(t)
+	w := newFixtureWithPartition(t)
 	w.entryVersion = raftcore.Version4
 	got := w.mustAccept(replaceReplicaCmd(2, 3)).(*Target)
 	if want := []Member{{1, 1}, {2, 2}, {4, 3}}; !slices.Equal(got.Voters, want) {
@@ -26,7 +26,7 @@ func TestReplaceReplicaAssignsNewID(t *testing.T) {
 	if n, ok := g.Replaces(); !ok || n != 3 || g.Open.Damage != "000001.seg" {
 		t.Errorf("%+v does not replace one on node 3", g)
 	}
-	s := w.m.State()
+	s := w.machine.State()
 	if s.Removals(3) != nil || !s.Vouches(2, 3, 3) || !s.Vouches(2, 4, 3) {
 		t.Error("the damaged one is no member any more, before the new one is")
 	}
@@ -38,9 +38,9 @@ func TestReplaceReplicaAssignsNewID(t *testing.T) {
 	if got := w.mustAccept(replaceReplicaCmd(2, 4)).(*Target); got.ID != 2 || got.Voters[2] != (Member{5, 3}) {
 		t.Fatalf("%+v", got)
 	}
-	w.mustAccept(settledCmd(2, 2))
+	w.mustAccept(moveCompletedCmd(2, 2))
 	w.reopen()
-	if got, want := w.m.State().Removals(3), []Removal{{2, 3}, {2, 4}}; !slices.Equal(got, want) {
+	if got, want := w.machine.State().Removals(3), []Removal{{2, 3}, {2, 4}}; !slices.Equal(got, want) {
 		t.Errorf("ordered deleted are %v, want %v", got, want)
 	}
 	if g := w.group(); !slices.Equal(g.Current, []Member{{1, 1}, {2, 2}, {5, 3}}) {
@@ -52,7 +52,7 @@ func TestReplaceReplicaAssignsNewID(t *testing.T) {
 }
 
 func TestMoveKeepsReplacementReplica(t *testing.T) {
-	w := withGroup(t)
+	w := newFixtureWithPartition(t)
 	w.entryVersion = raftcore.Version4
 	w.mustAccept(replaceReplicaCmd(2, 3))
 	got := w.mustAccept(encode(&metav1.Command{Command: &metav1.Command_SetTarget{
@@ -63,7 +63,7 @@ func TestMoveKeepsReplacementReplica(t *testing.T) {
 }
 
 func TestReplaceReplicaRejectsInvalidRequests(t *testing.T) {
-	w := withGroup(t)
+	w := newFixtureWithPartition(t)
 	if err := mustRefuse(t, w.applyOne(replaceReplicaCmd(2, 3))); !errors.Is(err, ErrInvalid) {
 		t.Errorf("by earlier rules: %v", err)
 	}

@@ -5,11 +5,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// The most recent request decides a partition's replica count: either a change of the topic's
-// replication factor or a move to an explicit list of nodes. The topic's ReplicasWish counts the
-// replication factor requests. Each partition's ReplicasWish records the latest request that one of
-// its targets has fulfilled or overridden. A partition that was moved keeps its replica count until
-// the next such request.
+// Two kinds of request set a partition's replica count, and the most recent one wins: a change of
+// the topic's replication factor, and a move to an explicit list of nodes.
+//
+// The topic's ReplicasWish counts the replication factor requests. A partition's ReplicasWish is
+// the number of the latest request that one of its moves has fulfilled or overridden. If the two
+// differ, the partition has yet to adopt the topic's replication factor.
 
 // Copies returns how many voters the group should have. That is its current number of voters,
 // unless the topic's replication factor was set after the last move to an explicit list of nodes.
@@ -26,9 +27,10 @@ func (g *Group) Copies() int {
 // Coordinates reports whether the group is a consumer group coordinator.
 func (g *Group) Coordinates() bool { return g.coordinatorReplicas > 0 }
 
-// replicasWishAfter returns the ReplicasWish of partition p once the target in c is set. A target
-// that only replaces a node leaves a pending replication factor change pending.
-func replicasWishAfter(t *metav1.Topic, p *metav1.Partition, c *metav1.SetTarget) uint64 {
+// replicationRequestAfter returns the number of the last replication factor request that partition
+// p will have handled (its ReplicasWish) once the move in c starts. A move that only replaces a
+// node does not count as handling a pending request.
+func replicationRequestAfter(t *metav1.Topic, p *metav1.Partition, c *metav1.SetTarget) uint64 {
 	if c.GetOrdered() || len(c.GetVoters()) == int(t.GetReplicas()) {
 		return t.GetReplicasWish()
 	}
@@ -42,12 +44,12 @@ type topicCommands struct {
 	accessCommands    *accessCommands
 }
 
-// validateReplicationChange checks that the replication factor of t may be set to replicas. Builds
-// before Version3 would ignore the field and apply the rest of the command, so it is rejected in
-// entries that they can read. A reduction is allowed no matter how few nodes are available.
+// validateReplicationChange checks that the replication factor of t may be set to replicas. The
+// change requires Version3, because older builds would ignore it and apply the rest of the command.
+// A reduction is allowed no matter how few nodes are available.
 func (m *topicCommands) validateReplicationChange(t *metav1.Topic, replicas uint32, entryVersion raftcore.Version) error {
 	if !entryVersion.Has(raftcore.FeatureAlterReplicationFactor) {
-		return invalid("replicas", "cluster version %d does not support changing the replication factor; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
+		return invalidFieldErrorf("replicas", "cluster version %d does not support changing the replication factor; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
 	if err := ValidateTopic(t.GetName(), uint32(len(t.GetPartitions())), replicas); err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 func (w *fixture) checkReplicaCount(why string, group raftcore.GroupID, want int) {
 	w.t.Helper()
 	for range 2 {
-		g, ok := w.m.State().Group(group)
+		g, ok := w.machine.State().Group(group)
 		if !ok || g.Copies() != want {
 			w.t.Fatalf("%s: group %d should have %d copies, want %d", why, group, g.Copies(), want)
 		}
@@ -21,28 +21,28 @@ func (w *fixture) checkReplicaCount(why string, group raftcore.GroupID, want int
 }
 
 func TestReplicaCountFollowsLatestRequest(t *testing.T) {
-	w := withNodes(t, "", "", "", "")
+	w := newFixtureWithNodes(t, "", "", "", "")
 	w.mustAccept(createTopicCmd(1, "t", 2, 3))
-	w.mustAccept(orderedTargetCmd(2, 1))
-	w.mustAccept(settledCmd(2, 1))
+	w.mustAccept(orderedMoveCmd(2, 1))
+	w.mustAccept(moveCompletedCmd(2, 1))
 	w.entryVersion = raftcore.Version3
 	w.checkReplicaCount("after a manual move to one node", 2, 1)
 	w.mustAccept(setReplicasCmd(1, 3))
 	w.checkReplicaCount("the topic's number is asked for again", 2, 3)
 	w.checkReplicaCount("and is that of this one already", 3, 3)
 	for _, node := range []uint64{2, 3} { // these nodes must first delete their old replicas
-		for _, old := range w.m.State().Removals(raftcore.NodeID(node)) {
-			w.mustAccept(replicaGoneCmd(node, 2, uint64(old.Replica)))
+		for _, old := range w.machine.State().Removals(raftcore.NodeID(node)) {
+			w.mustAccept(replicaDeletedCmd(node, 2, uint64(old.Replica)))
 		}
 	}
-	w.mustAccept(targetCmd(2, 2))
-	w.mustAccept(settledCmd(2, 2))
+	w.mustAccept(moveReplicasCmd(2, 2))
+	w.mustAccept(moveCompletedCmd(2, 2))
 	w.checkReplicaCount("its only node was replaced meanwhile", 2, 3)
-	w.mustAccept(targetCmd(2, 2, 3, 4))
-	w.mustAccept(settledCmd(2, 3))
+	w.mustAccept(moveReplicasCmd(2, 2, 3, 4))
+	w.mustAccept(moveCompletedCmd(2, 3))
 	w.checkReplicaCount("it has got them", 2, 3)
-	w.mustAccept(orderedTargetCmd(2, 2, 3))
-	w.mustAccept(settledCmd(2, 4))
+	w.mustAccept(orderedMoveCmd(2, 2, 3))
+	w.mustAccept(moveCompletedCmd(2, 4))
 	w.checkReplicaCount("after a later manual move", 2, 2)
 	topic := w.mustAccept(setReplicasCmd(1, 4)).(*metav1.Topic)
 	if topic.GetReplicas() != 4 {
@@ -53,11 +53,11 @@ func TestReplicaCountFollowsLatestRequest(t *testing.T) {
 }
 
 func TestAlterReplicasRequiresVersion3(t *testing.T) {
-	w := withNodes(t, "", "", "")
+	w := newFixtureWithNodes(t, "", "", "")
 	w.mustAccept(createTopicCmd(1, "t", 1, 3))
 	both := encode(&metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{TopicId: 1, Replicas: proto.Uint32(1), RetentionMs: proto.Int64(7)}}})
 	checkRefused(t, w, both, ErrInvalid)
-	if topic, _ := w.m.State().Topic(1); topic.GetConfig().GetRetentionMs() != 0 {
+	if topic, _ := w.machine.State().Topic(1); topic.GetConfig().GetRetentionMs() != 0 {
 		t.Error("the half that earlier builds know was done")
 	}
 	w.entryVersion = raftcore.Version3
@@ -67,7 +67,7 @@ func TestAlterReplicasRequiresVersion3(t *testing.T) {
 }
 
 func TestAlterReplicasChecksNodeCount(t *testing.T) {
-	w := withNodes(t, "", "", "")
+	w := newFixtureWithNodes(t, "", "", "")
 	w.entryVersion = raftcore.Version3
 	w.mustAccept(createTopicCmd(1, "t", 1, 3))
 	checkRefused(t, w, setReplicasCmd(1, 4), ErrNotEnoughNodes)

@@ -71,29 +71,29 @@ func syncRetentionSettings(c *metav1.TopicConfig) {
 	}
 }
 
-// checkSettingsSupported rejects settings in entries that older builds can read, because those
-// builds would ignore them.
+// checkSettingsSupported rejects topic settings unless entryVersion has FeatureTopicSettings,
+// because older builds would ignore them.
 func checkSettingsSupported(settings []*metav1.TopicSetting, entryVersion raftcore.Version) error {
 	if len(settings) > 0 && !entryVersion.Has(raftcore.FeatureTopicSettings) {
-		return invalid("settings", "cluster version %d does not support topic settings; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
+		return invalidFieldErrorf("settings", "cluster version %d does not support topic settings; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
 	return nil
 }
 
 func validateSettings(c *metav1.TopicConfig) error {
 	if n := len(c.GetSettings()); n > SettingsMax {
-		return invalid("settings", "the topic has %d settings, but at most %d are allowed", n, SettingsMax)
+		return invalidFieldErrorf("settings", "the topic has %d settings, but at most %d are allowed", n, SettingsMax)
 	}
 	for i, s := range c.GetSettings() {
 		switch {
 		case s.GetName() == "" || s.Value == nil || len(s.GetName())+len(s.GetValue()) > SettingBytesMax:
-			return invalid("settings", "each topic setting needs a name and a value, which together must not exceed %d bytes", SettingBytesMax)
+			return invalidFieldErrorf("settings", "each topic setting needs a name and a value, which together must not exceed %d bytes", SettingBytesMax)
 		case i > 0 && s.GetName() <= c.GetSettings()[i-1].GetName():
-			return invalid("settings", "topic setting %.80q is listed twice or out of order: list each setting once, sorted by name", s.GetName())
+			return invalidFieldErrorf("settings", "topic setting %.80q is listed twice or out of order: list each setting once, sorted by name", s.GetName())
 		}
 	}
 	if policy, _ := SettingOf(c, CleanupPolicy); policy == CompactedPolicy && (c.GetRetentionMs() != 0 || c.GetRetentionBytes() != 0) {
-		return invalid("settings", "%s=%s keeps all records and cannot be combined with a retention limit; remove one of the two", CleanupPolicy, CompactedPolicy)
+		return invalidFieldErrorf("settings", "%s=%s keeps all records and cannot be combined with a retention limit; remove one of the two", CleanupPolicy, CompactedPolicy)
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ func alterTopicCmd(a *metav1.AlterTopic) []byte {
 }
 
 func TestSettingsPersistUntilDeleted(t *testing.T) {
-	w := withNodes(t, "")
+	w := newFixtureWithNodes(t, "")
 	w.entryVersion = raftcore.Version4
 	w.mustAccept(createTopicCmd(1, "t", 1, 1))
 	for _, x := range []struct{ change, want string }{
@@ -41,7 +41,7 @@ func TestSettingsPersistUntilDeleted(t *testing.T) {
 		// Changing only the retention must not affect the settings.
 		w.mustAccept(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, RetentionMs: proto.Int64(5)}))
 		w.reopen()
-		topic, _ := w.m.State().Topic(1)
+		topic, _ := w.machine.State().Topic(1)
 		if want := (&metav1.TopicConfig{RetentionMs: 5, Settings: parseSettings(strings.Fields(x.want)...)}); !proto.Equal(topic.GetConfig(), want) {
 			t.Errorf("after %s: %v, want %v", x.change, topic.GetConfig(), want)
 		}
@@ -49,12 +49,12 @@ func TestSettingsPersistUntilDeleted(t *testing.T) {
 }
 
 func TestSettingsTrackRetentionFields(t *testing.T) {
-	w := withNodes(t, "")
+	w := newFixtureWithNodes(t, "")
 	w.entryVersion = raftcore.Version4
 	w.mustAccept(createTopicCmd(1, "t", 1, 1))
 	w.mustAccept(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, RetentionMs: proto.Int64(5), Settings: parseSettings("retention.ms=5")}))
 	w.mustAccept(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, RetentionMs: proto.Int64(7), RetentionBytes: proto.Int64(9)}))
-	if topic, _ := w.m.State().Topic(1); !proto.Equal(topic.GetConfig(), &metav1.TopicConfig{RetentionMs: 7, RetentionBytes: 9, Settings: parseSettings("retention.ms=7")}) {
+	if topic, _ := w.machine.State().Topic(1); !proto.Equal(topic.GetConfig(), &metav1.TopicConfig{RetentionMs: 7, RetentionBytes: 9, Settings: parseSettings("retention.ms=7")}) {
 		t.Errorf("%v", topic.GetConfig())
 	}
 }
@@ -72,24 +72,24 @@ func TestAlterTopicRejectsInvalidSettings(t *testing.T) {
 		{"compacted with a retention", raftcore.Version4, "", &metav1.AlterTopic{RetentionMs: proto.Int64(1), Settings: parseSettings("cleanup.policy=compact")}},
 		{"a retention for what is compacted", raftcore.Version4, "cleanup.policy=compact", &metav1.AlterTopic{RetentionBytes: proto.Int64(1)}},
 	} {
-		w := withNodes(t, "")
+		w := newFixtureWithNodes(t, "")
 		w.entryVersion = raftcore.Version4
 		w.mustAccept(createTopicCmd(1, "t", 1, 1))
 		w.mustAccept(alterTopicCmd(&metav1.AlterTopic{TopicId: 1, Settings: parseSettings(strings.Fields(x.before)...)}))
-		before, _ := w.m.State().Topic(1)
+		before, _ := w.machine.State().Topic(1)
 		w.entryVersion, x.change.TopicId = x.entryVersion, 1
 		o := w.applyOne(alterTopicCmd(x.change))
 		if err, ok := o.Value.(error); !ok || !errors.Is(err, ErrInvalid) {
 			t.Errorf("%s: %v, %v", x.name, o.Verdict, o.Value)
 		}
-		if after, _ := w.m.State().Topic(1); after != before {
+		if after, _ := w.machine.State().Topic(1); after != before {
 			t.Errorf("%s: refused, and yet the topic is %v", x.name, after)
 		}
 	}
 }
 
 func TestCreateTopicWithSettings(t *testing.T) {
-	w := withNodes(t, "")
+	w := newFixtureWithNodes(t, "")
 	with := func(c *metav1.TopicConfig) []byte {
 		return encode(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 			Name: "t", Partitions: 1, Replicas: 1, RequestId: make([]byte, RequestIDBytes), Config: c}}})

@@ -15,8 +15,8 @@ type Allocators struct {
 	Group    raftcore.GroupID
 	Producer int64
 	Node     raftcore.NodeID
-	// New partition targets get IDs above Target, which is 0 unless there has been a
-	// disaster recovery.
+	// Target is a lower bound for the target IDs of new replica moves. It is 0 unless there has
+	// been a disaster recovery.
 	Target uint64
 }
 
@@ -25,26 +25,27 @@ var firstIDs = Allocators{Topic: 1, Group: raftcore.MetadataGroup + 1, Producer:
 // State is an immutable snapshot of the metadata at one applied index. The values that its methods
 // return are shared and must not be modified.
 type State struct {
-	nodes       []*metav1.Node  // sorted by ID
-	topics      []*metav1.Topic // sorted by ID; successive states share the backing array
-	byName      []*metav1.Topic
-	allocators  Allocators
-	groupCount  int          // number of partitions in all topics
-	groupRanges []groupRange // ascending; successive states share the backing array
+	nodes          []*metav1.Node  // sorted by ID
+	topics         []*metav1.Topic // sorted by ID; successive states share the backing array
+	topicsByName   []*metav1.Topic
+	allocators     Allocators
+	partitionCount int              // number of partitions in all topics
+	groupRanges    []raftGroupRange // ascending; successive states share the backing array
 	// coordinators holds the consumer group coordinators as a topic with ID 0. It is nil until they
 	// are created.
 	coordinators *metav1.Topic
-	movedGroups  []raftcore.GroupID            // groups that have had a target, ascending
-	voters       *metav1.MetadataVoters        // of the metadata group; nil until recorded
-	removedNodes []*metav1.RemovedNode         // sorted by ID
-	removals     map[raftcore.NodeID][]Removal // pending replica removals per node, sorted
-	version      raftcore.Version              // cluster version; 0 if never raised
-	access       *Access
-	deleted      []*metav1.DeletedTopic  // topics that can be undeleted, sorted by ID
-	settings     *metav1.ClusterSettings // nil if never set
+	// Raft groups that have had a replica move, ascending.
+	movedGroups     []raftcore.GroupID
+	metadataVoters  *metav1.MetadataVoters        // nil until recorded
+	removedNodes    []*metav1.RemovedNode         // sorted by ID
+	replicaRemovals map[raftcore.NodeID][]Removal // pending replica removals per node, sorted
+	version         raftcore.Version              // cluster version; 0 if never raised
+	access          *Access
+	deletedTopics   []*metav1.DeletedTopic  // topics that can be undeleted, sorted by ID
+	settings        *metav1.ClusterSettings // nil if never set
 }
 
-// Empty returns the state before the first command.
+// EmptyState returns the state before the first command.
 func Empty() *State { return &State{allocators: firstIDs, access: emptyAccess} }
 
 // Nodes returns all nodes, sorted by ID.
@@ -63,7 +64,7 @@ func (s *State) Node(id raftcore.NodeID) (*metav1.Node, bool) {
 func (s *State) Topics() []*metav1.Topic { return s.topics }
 
 // TopicsByName returns all topics, sorted by name.
-func (s *State) TopicsByName() []*metav1.Topic { return s.byName }
+func (s *State) TopicsByName() []*metav1.Topic { return s.topicsByName }
 
 // TopicsAfter returns the topics with an ID greater than id, that is, those created later, sorted
 // by ID.
@@ -86,11 +87,11 @@ func (s *State) Topic(id uint64) (*metav1.Topic, bool) {
 
 // TopicByName looks up a topic by name.
 func (s *State) TopicByName(name string) (*metav1.Topic, bool) {
-	i, ok := slices.BinarySearchFunc(s.byName, name, compareName)
+	i, ok := slices.BinarySearchFunc(s.topicsByName, name, compareTopicName)
 	if !ok {
 		return nil, false
 	}
-	return s.byName[i], true
+	return s.topicsByName[i], true
 }
 
 // Allocators returns the next unused ID of each kind.
@@ -117,14 +118,14 @@ func (s *State) groupAt(t *metav1.Topic, partition uint32) Group {
 // Partition returns the topic and partition index of a Raft group. Unlike Group, it does not
 // allocate.
 func (s *State) Partition(id raftcore.GroupID) (*metav1.Topic, uint32, bool) {
-	i, ok := slices.BinarySearchFunc(s.groupRanges, id, func(r groupRange, id raftcore.GroupID) int { return cmp.Compare(r.first, id) })
+	i, ok := slices.BinarySearchFunc(s.groupRanges, id, func(r raftGroupRange, id raftcore.GroupID) int { return cmp.Compare(r.firstGroup, id) })
 	if !ok {
 		i-- // the last range that starts before id
 	}
 	if i < 0 || id >= s.groupRanges[i].end() {
 		return nil, 0, false
 	}
-	return s.topicOf(s.groupRanges[i]), s.groupRanges[i].partition + uint32(id-s.groupRanges[i].first), true
+	return s.topicOf(s.groupRanges[i]), s.groupRanges[i].firstPartition + uint32(id-s.groupRanges[i].firstGroup), true
 }
 
 // Groups calls f for the Raft group of every partition and coordinator, in ID order, until f
@@ -133,7 +134,7 @@ func (s *State) Groups(f func(Group) bool) {
 	for _, r := range s.groupRanges {
 		t := s.topicOf(r)
 		for i := range uint32(r.count) {
-			if !f(s.groupAt(t, r.partition+i)) {
+			if !f(s.groupAt(t, r.firstPartition+i)) {
 				return
 			}
 		}
@@ -149,7 +150,7 @@ func (s *State) partition(id raftcore.GroupID) *metav1.Partition {
 	return t.GetPartitions()[n]
 }
 
-func compareNode(n *metav1.Node, id uint64) int           { return cmp.Compare(n.GetNodeId(), id) }
-func compareTopic(t *metav1.Topic, id uint64) int         { return cmp.Compare(t.GetTopicId(), id) }
-func compareRemoved(n *metav1.RemovedNode, id uint64) int { return cmp.Compare(n.GetNodeId(), id) }
-func compareName(t *metav1.Topic, name string) int        { return strings.Compare(t.GetName(), name) }
+func compareNode(n *metav1.Node, id uint64) int               { return cmp.Compare(n.GetNodeId(), id) }
+func compareTopic(t *metav1.Topic, id uint64) int             { return cmp.Compare(t.GetTopicId(), id) }
+func compareRemovedNode(n *metav1.RemovedNode, id uint64) int { return cmp.Compare(n.GetNodeId(), id) }
+func compareTopicName(t *metav1.Topic, name string) int       { return strings.Compare(t.GetName(), name) }

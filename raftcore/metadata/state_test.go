@@ -14,8 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// dump serializes a state, including the bytes of its messages, for comparison.
-func dump(s *State) string {
+// dumpState serializes a state, including the bytes of its messages, for comparison.
+func dumpState(s *State) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%+v, version %d\n", s.allocators, s.version)
 	add := func(msg proto.Message) {
@@ -49,9 +49,9 @@ func dump(s *State) string {
 	fmt.Fprintln(&b, s.Access().Rules().List())
 	fmt.Fprintln(&b, s.groupRanges)
 	t, ok := s.Target(raftcore.MetadataGroup)
-	fmt.Fprintln(&b, t, ok, s.movedGroups, s.groupCount)
-	for _, n := range slices.Sorted(maps.Keys(s.removals)) {
-		fmt.Fprintln(&b, n, s.removals[n])
+	fmt.Fprintln(&b, t, ok, s.movedGroups, s.partitionCount)
+	for _, n := range slices.Sorted(maps.Keys(s.replicaRemovals)) {
+		fmt.Fprintln(&b, n, s.replicaRemovals[n])
 	}
 	return b.String()
 }
@@ -63,12 +63,12 @@ func TestStateIsImmutableAndConsistent(t *testing.T) {
 		var states []*State
 		var dumps []string
 		for range rapid.IntRange(1, 20).Draw(t, "entries") {
-			states = append(states, w.m.State())
-			dumps = append(dumps, dump(w.m.State()))
+			states = append(states, w.machine.State())
+			dumps = append(dumps, dumpState(w.machine.State()))
 			w.apply(drawCommands(t)...)
 		}
 		for i, s := range states {
-			if got := dump(s); got != dumps[i] {
+			if got := dumpState(s); got != dumps[i] {
 				t.Fatalf("state %d became\n%s\nit was\n%s", i, got, dumps[i])
 			}
 			checkLookups(t, s)
@@ -76,7 +76,7 @@ func TestStateIsImmutableAndConsistent(t *testing.T) {
 	})
 }
 
-func checkLookups(t failer, s *State) {
+func checkLookups(t testingT, s *State) {
 	for i, topic := range s.Topics() {
 		if got, ok := s.Topic(topic.GetTopicId()); !ok || got != topic {
 			t.Fatalf("topic %d is not found by id", topic.GetTopicId())
@@ -99,7 +99,7 @@ func checkLookups(t failer, s *State) {
 		return true
 	})
 	next := s.Allocators().Group
-	if groups != s.groupCount+len(s.Coordinators().GetPartitions()) || last >= next || len(s.TopicsByName()) != len(s.Topics()) || len(s.TopicsAfter(0)) != len(s.Topics()) {
+	if groups != s.partitionCount+len(s.Coordinators().GetPartitions()) || last >= next || len(s.TopicsByName()) != len(s.Topics()) || len(s.TopicsAfter(0)) != len(s.Topics()) {
 		t.Fatalf("%d groups, the last is %d, allocators %+v", groups, last, s.Allocators())
 	}
 	for _, unknown := range []raftcore.GroupID{0, raftcore.MetadataGroup, next, next + 1<<40} {
@@ -114,10 +114,12 @@ func checkLookups(t failer, s *State) {
 	}
 }
 
-// checkGroup checks that a group has at most one replica per node, that none is scheduled for
-// removal, that Vouches accepts each one, and that Births lists exactly the added replicas that are
-// not leaving.
-func checkGroup(t failer, s *State, g Group) {
+// checkGroup checks the invariants of a Raft group's placement:
+//
+//   - Each node has at most one replica, and none is scheduled for removal.
+//   - State.Vouches accepts each replica on a node that was not removed.
+//   - State.Births lists exactly the replicas that a move has added and still needs.
+func checkGroup(t testingT, s *State, g Group) {
 	nodes, ids := map[raftcore.NodeID]bool{}, map[raftcore.ReplicaID]bool{}
 	for _, m := range g.Placed() {
 		if nodes[m.Node] || ids[m.ID] {

@@ -48,16 +48,16 @@ func withNode(s *State, n *metav1.Node) *State {
 func withoutNode(s *State, n *metav1.RemovedNode) *State {
 	next := *s
 	next.nodes = slices.DeleteFunc(slices.Clone(s.nodes), func(m *metav1.Node) bool { return m.GetNodeId() == n.GetNodeId() })
-	i, _ := slices.BinarySearchFunc(s.removedNodes, n.GetNodeId(), compareRemoved)
+	i, _ := slices.BinarySearchFunc(s.removedNodes, n.GetNodeId(), compareRemovedNode)
 	next.removedNodes = slices.Insert(slices.Clone(s.removedNodes), i, n)
-	next.removals = maps.Clone(s.removals)
-	delete(next.removals, raftcore.NodeID(n.GetNodeId()))
+	next.replicaRemovals = maps.Clone(s.replicaRemovals)
+	delete(next.replicaRemovals, raftcore.NodeID(n.GetNodeId()))
 	return &next
 }
 
-// withoutOldestRemoved returns a state without the record of the first removed node. next replaces
-// the second record and covers both nodes.
-func withoutOldestRemoved(s *State, next *metav1.RemovedNode) *State {
+// withoutOldestRemovedNode returns a state without the record of the first removed node. next
+// replaces the second record and covers both nodes.
+func withoutOldestRemovedNode(s *State, next *metav1.RemovedNode) *State {
 	after := *s
 	after.removedNodes = slices.Clone(s.removedNodes[1:])
 	after.removedNodes[0] = next
@@ -66,7 +66,7 @@ func withoutOldestRemoved(s *State, next *metav1.RemovedNode) *State {
 
 func withVoters(s *State, v *metav1.MetadataVoters) *State {
 	next := *s
-	next.voters = v
+	next.metadataVoters = v
 	return &next
 }
 
@@ -74,10 +74,10 @@ func withVoters(s *State, v *metav1.MetadataVoters) *State {
 func withTopic(s *State, t *metav1.Topic) *State {
 	next := *s
 	next.topics = append(s.topics, t)
-	next.groupCount += len(t.GetPartitions())
+	next.partitionCount += len(t.GetPartitions())
 	next.groupRanges = append(s.groupRanges, groupRangesOf(t)...)
-	i, _ := slices.BinarySearchFunc(s.byName, t.GetName(), compareName)
-	next.byName = slices.Insert(slices.Clone(s.byName), i, t)
+	i, _ := slices.BinarySearchFunc(s.topicsByName, t.GetName(), compareTopicName)
+	next.topicsByName = slices.Insert(slices.Clone(s.topicsByName), i, t)
 	return &next
 }
 
@@ -97,9 +97,9 @@ func withCoordinators(s *State, t *metav1.Topic) *State {
 
 // withGroupRange returns a state with r added. Its group IDs must be greater than all others. If r
 // continues the last range, the two are merged.
-func withGroupRange(s *State, r groupRange) *State {
+func withGroupRange(s *State, r raftGroupRange) *State {
 	next := *s
-	if n := len(s.groupRanges); n > 0 && s.groupRanges[n-1].topic == r.topic && s.groupRanges[n-1].end() == r.first {
+	if n := len(s.groupRanges); n > 0 && s.groupRanges[n-1].topicID == r.topicID && s.groupRanges[n-1].end() == r.firstGroup {
 		next.groupRanges = slices.Clone(s.groupRanges)
 		next.groupRanges[n-1].count += r.count
 	} else {
@@ -114,11 +114,11 @@ func withTopicReplaced(s *State, t *metav1.Topic) *State {
 		return withCoordinators(s, t)
 	}
 	next := *s
-	next.topics, next.byName = slices.Clone(s.topics), slices.Clone(s.byName)
+	next.topics, next.topicsByName = slices.Clone(s.topics), slices.Clone(s.topicsByName)
 	i, _ := slices.BinarySearchFunc(s.topics, t.GetTopicId(), compareTopic)
 	next.topics[i] = t
-	i, _ = slices.BinarySearchFunc(s.byName, t.GetName(), compareName)
-	next.byName[i] = t
+	i, _ = slices.BinarySearchFunc(s.topicsByName, t.GetName(), compareTopicName)
+	next.topicsByName[i] = t
 	return &next
 }
 
@@ -126,12 +126,12 @@ func withoutTopic(s *State, t *metav1.Topic) *State {
 	next := *s
 	sameID := func(o *metav1.Topic) bool { return o.GetTopicId() == t.GetTopicId() }
 	next.topics = slices.DeleteFunc(slices.Clone(s.topics), sameID)
-	next.byName = slices.DeleteFunc(slices.Clone(s.byName), sameID)
-	next.groupCount -= len(t.GetPartitions())
+	next.topicsByName = slices.DeleteFunc(slices.Clone(s.topicsByName), sameID)
+	next.partitionCount -= len(t.GetPartitions())
 	gone := groupRangesOf(t)
-	next.groupRanges = slices.DeleteFunc(slices.Clone(s.groupRanges), func(r groupRange) bool { return r.topic == t.GetTopicId() })
+	next.groupRanges = slices.DeleteFunc(slices.Clone(s.groupRanges), func(r raftGroupRange) bool { return r.topicID == t.GetTopicId() })
 	next.movedGroups = slices.DeleteFunc(slices.Clone(s.movedGroups), func(g raftcore.GroupID) bool {
-		return slices.ContainsFunc(gone, func(r groupRange) bool { return g >= r.first && g < r.end() })
+		return slices.ContainsFunc(gone, func(r raftGroupRange) bool { return g >= r.firstGroup && g < r.end() })
 	})
 	return &next
 }
@@ -142,11 +142,11 @@ func withUndeletedTopic(s *State, t *metav1.Topic) *State {
 	next := *s
 	i, _ := slices.BinarySearchFunc(s.topics, t.GetTopicId(), compareTopic)
 	next.topics = slices.Insert(slices.Clone(s.topics), i, t)
-	i, _ = slices.BinarySearchFunc(s.byName, t.GetName(), compareName)
-	next.byName = slices.Insert(slices.Clone(s.byName), i, t)
-	next.groupCount += len(t.GetPartitions())
+	i, _ = slices.BinarySearchFunc(s.topicsByName, t.GetName(), compareTopicName)
+	next.topicsByName = slices.Insert(slices.Clone(s.topicsByName), i, t)
+	next.partitionCount += len(t.GetPartitions())
 	next.groupRanges, next.movedGroups = append(slices.Clone(s.groupRanges), groupRangesOf(t)...), slices.Clone(s.movedGroups)
-	slices.SortFunc(next.groupRanges, func(a, b groupRange) int { return cmp.Compare(a.first, b.first) })
+	slices.SortFunc(next.groupRanges, func(a, b raftGroupRange) int { return cmp.Compare(a.firstGroup, b.firstGroup) })
 	for _, p := range t.GetPartitions() {
 		if p.GetTargetId() > 0 {
 			next.movedGroups = append(next.movedGroups, raftcore.GroupID(p.GetGroupId()))
@@ -156,16 +156,16 @@ func withUndeletedTopic(s *State, t *metav1.Topic) *State {
 	return &next
 }
 
-func withDeleted(s *State, d *metav1.DeletedTopic) *State {
+func withDeletedTopic(s *State, d *metav1.DeletedTopic) *State {
 	next := *s
-	i, _ := slices.BinarySearchFunc(s.deleted, d.GetTopic().GetTopicId(), compareDeleted)
-	next.deleted = slices.Insert(slices.Clone(s.deleted), i, d)
+	i, _ := slices.BinarySearchFunc(s.deletedTopics, d.GetTopic().GetTopicId(), compareDeletedTopic)
+	next.deletedTopics = slices.Insert(slices.Clone(s.deletedTopics), i, d)
 	return &next
 }
 
-func withoutDeleted(s *State, d *metav1.DeletedTopic) *State {
+func withoutDeletedTopic(s *State, d *metav1.DeletedTopic) *State {
 	next := *s
-	next.deleted = slices.DeleteFunc(slices.Clone(s.deleted), func(o *metav1.DeletedTopic) bool { return o == d })
+	next.deletedTopics = slices.DeleteFunc(slices.Clone(s.deletedTopics), func(o *metav1.DeletedTopic) bool { return o == d })
 	return &next
 }
 
@@ -175,8 +175,8 @@ func withSettings(s *State, c *metav1.ClusterSettings) *State {
 	return &next
 }
 
-// withPartition returns a state in which p, which has had a target, replaces the partition with the
-// same group ID.
+// withPartition returns a state in which p replaces the partition with the same Raft group ID and
+// is recorded as moved.
 func withPartition(s *State, p *metav1.Partition) *State {
 	t, n, _ := s.Partition(raftcore.GroupID(p.GetGroupId()))
 	changed := shallowCopyTopic(t)
@@ -192,17 +192,17 @@ func withPartition(s *State, p *metav1.Partition) *State {
 // withRemovals returns a state in which the given replicas are also scheduled for removal.
 func withRemovals(s *State, replicas []nodeRemoval) *State {
 	next := *s
-	next.removals = maps.Clone(s.removals)
-	if next.removals == nil {
-		next.removals = map[raftcore.NodeID][]Removal{}
+	next.replicaRemovals = maps.Clone(s.replicaRemovals)
+	if next.replicaRemovals == nil {
+		next.replicaRemovals = map[raftcore.NodeID][]Removal{}
 	}
 	cloned := map[raftcore.NodeID]bool{}
 	for _, o := range replicas {
 		if !cloned[o.node] {
-			next.removals[o.node], cloned[o.node] = slices.Clone(next.removals[o.node]), true
+			next.replicaRemovals[o.node], cloned[o.node] = slices.Clone(next.replicaRemovals[o.node]), true
 		}
-		if i, ok := slices.BinarySearchFunc(next.removals[o.node], o.Removal, compareRemoval); !ok {
-			next.removals[o.node] = slices.Insert(next.removals[o.node], i, o.Removal)
+		if i, ok := slices.BinarySearchFunc(next.replicaRemovals[o.node], o.Removal, compareRemoval); !ok {
+			next.replicaRemovals[o.node] = slices.Insert(next.replicaRemovals[o.node], i, o.Removal)
 		}
 	}
 	return &next
@@ -211,16 +211,17 @@ func withRemovals(s *State, replicas []nodeRemoval) *State {
 // withoutRemoval returns a state in which the removal is no longer pending.
 func withoutRemoval(s *State, o nodeRemoval) *State {
 	next := *s
-	next.removals = maps.Clone(s.removals)
-	left := s.removals[o.node]
-	// This is the common case. Copying the slice for each of 100,000 removals would take a minute.
+	next.replicaRemovals = maps.Clone(s.replicaRemovals)
+	left := s.replicaRemovals[o.node]
+	// Removals are usually confirmed in order, so avoid a copy for the first one. Copying the slice
+	// for each of 100,000 removals would take a minute.
 	if left[0] == o.Removal {
 		left = left[1:]
 	} else {
 		left = slices.DeleteFunc(slices.Clone(left), func(r Removal) bool { return r == o.Removal })
 	}
-	if next.removals[o.node] = left; len(left) == 0 {
-		delete(next.removals, o.node)
+	if next.replicaRemovals[o.node] = left; len(left) == 0 {
+		delete(next.replicaRemovals, o.node)
 	}
 	return &next
 }

@@ -15,22 +15,24 @@ type placementCommands struct {
 	nodeCommands *nodeCommands
 }
 
-// setTarget opens a target, which starts a replica move. Unless the command is refused, the
-// outcome's value is the *Target. A target that is already open or reached is a Duplicate, so
-// retries and a second controller are harmless.
+// setTarget starts a replica move by recording a Raft group's target (desired) replica set. Unless
+// the command is refused, the outcome's value is the *Target. If the group has that replica set or
+// is already moving to it, the command is a Duplicate, so retries and a second controller are
+// harmless.
 //
-// If the command sets Ordered, the same nodes in a different order are a new target, because the
-// first is the preferred leader. Such a target is accepted even while another one is open.
+// If the command sets Ordered, the same nodes in a different order count as a new replica set,
+// because the first is the preferred leader. Such a reordering is accepted even during another
+// move.
 func (m *placementCommands) setTarget(c *metav1.SetTarget, b *store.Batch) raftcore.Outcome {
 	if raftcore.GroupID(c.GetGroupId()) == raftcore.MetadataGroup {
-		return m.setVoters(c.GetVoters(), b)
+		return m.setMetadataVoters(c.GetVoters(), b)
 	}
 	p := m.state.partition(raftcore.GroupID(c.GetGroupId()))
 	if p == nil {
-		return refused(fmt.Errorf("%w: %d", ErrUnknownGroup, c.GetGroupId()))
+		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownGroup, c.GetGroupId()))
 	}
 	if err := validateVoters(c.GetVoters(), ReplicasMax); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	same := sameNodes(desiredReplicas(p), c.GetVoters())
 	if same && (!c.GetOrdered() || slices.EqualFunc(desiredReplicas(p), c.GetVoters(), func(r *metav1.Replica, n uint64) bool { return r.GetNodeId() == n })) {
@@ -38,34 +40,34 @@ func (m *placementCommands) setTarget(c *metav1.SetTarget, b *store.Batch) raftc
 	}
 	if p.GetTarget() != nil && !c.GetSupersede() && !same {
 		open := Target{ID: p.GetTargetId(), Voters: membersOf(desiredReplicas(p))}
-		return refused(&TargetOpenError{raftcore.GroupID(p.GetGroupId()), open})
+		return refusedOutcome(&TargetOpenError{raftcore.GroupID(p.GetGroupId()), open})
 	}
 	for _, n := range c.GetVoters() {
-		if err := m.validateHost(p, n); err != nil {
-			return refused(err)
+		if err := m.validateReplicaNode(p, n); err != nil {
+			return refusedOutcome(err)
 		}
 	}
-	next := retarget(m.withFreshIDs(p), c.GetVoters())
+	next := withTargetNodes(m.withPostRecoveryIDs(p), c.GetVoters())
 	t, _, _ := m.state.Partition(raftcore.GroupID(p.GetGroupId()))
-	next.ReplicasWish = replicasWishAfter(t, p, c)
+	next.ReplicasWish = replicationRequestAfter(t, p, c)
 	m.putPartition(p, next, b)
 	return raftcore.Outcome{Value: &Target{ID: next.GetTargetId(), Voters: membersOf(next.GetTarget().GetVoters())}}
 }
 
-// setVoters records or changes the voters of the metadata group.
-func (m *placementCommands) setVoters(nodes []uint64, b *store.Batch) raftcore.Outcome {
+// setMetadataVoters records or changes the voters of the metadata group.
+func (m *placementCommands) setMetadataVoters(nodes []uint64, b *store.Batch) raftcore.Outcome {
 	if err := validateVoters(nodes, MetadataVotersMax); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
-	before := m.state.voters
+	before := m.state.metadataVoters
 	if before != nil {
 		for _, n := range nodes {
-			known, err := m.nodeCommands.member(n)
-			switch stays := m.nodeCommands.isVoter(n); {
+			known, err := m.nodeCommands.lookupMember(n)
+			switch stays := m.nodeCommands.isMetadataVoter(n); {
 			case err != nil && !stays: // a recorded voter may not have registered yet
-				return refused(err)
+				return refusedOutcome(err)
 			case !stays && known.GetState() == metav1.NodeState_NODE_STATE_DRAINING:
-				return refused(fmt.Errorf("%w: node %d", ErrNodeDraining, n))
+				return refusedOutcome(fmt.Errorf("%w: node %d", ErrNodeDraining, n))
 			}
 		}
 	}
@@ -80,22 +82,22 @@ func (m *placementCommands) setVoters(nodes []uint64, b *store.Batch) raftcore.O
 
 func validateVoters(nodes []uint64, most int) error {
 	if len(nodes) < 1 || len(nodes) > most {
-		return invalid("voters", "%d nodes are listed as voters, but the Raft group must have 1 to %d", len(nodes), most)
+		return invalidFieldErrorf("voters", "%d nodes are listed as voters, but the Raft group must have 1 to %d", len(nodes), most)
 	}
 	for i, n := range nodes {
 		if n == 0 {
-			return invalid("voters", "0 is not a valid node ID")
+			return invalidFieldErrorf("voters", "0 is not a valid node ID")
 		}
 		if slices.Contains(nodes[:i], n) {
-			return invalid("voters", "node %d is listed twice as a voter", n)
+			return invalidFieldErrorf("voters", "node %d is listed twice as a voter", n)
 		}
 	}
 	return nil
 }
 
-// validateHost checks that a node may keep its replica of p or get a new one.
-func (m *placementCommands) validateHost(p *metav1.Partition, node uint64) error {
-	if _, err := m.nodeCommands.member(node); err != nil {
+// validateReplicaNode checks that a node may keep its replica of p or get a new one.
+func (m *placementCommands) validateReplicaNode(p *metav1.Partition, node uint64) error {
+	if _, err := m.nodeCommands.lookupMember(node); err != nil {
 		return err
 	}
 	if replicaOn(p, node) != nil {
@@ -106,7 +108,7 @@ func (m *placementCommands) validateHost(p *metav1.Partition, node uint64) error
 
 // validateNewReplica checks that a node may get a new replica of p.
 func (m *placementCommands) validateNewReplica(p *metav1.Partition, node uint64) error {
-	n, err := m.nodeCommands.member(node)
+	n, err := m.nodeCommands.lookupMember(node)
 	if err != nil {
 		return err
 	}
@@ -132,9 +134,9 @@ func replicaOn(p *metav1.Partition, node uint64) (latest *metav1.Replica) {
 	return latest
 }
 
-// retarget returns a copy of p with a new target on the given nodes. Nodes that already have a
+// withTargetNodes returns a copy of p that is moving to the given nodes. Nodes that already have a
 // replica keep it.
-func retarget(p *metav1.Partition, nodes []uint64) *metav1.Partition {
+func withTargetNodes(p *metav1.Partition, nodes []uint64) *metav1.Partition {
 	voters := make([]*metav1.Replica, len(nodes))
 	for i, n := range nodes {
 		if voters[i] = replicaOn(p, n); voters[i] == nil {
@@ -144,12 +146,12 @@ func retarget(p *metav1.Partition, nodes []uint64) *metav1.Partition {
 	return withTarget(p, voters)
 }
 
-// withTarget returns a copy of p with a new target. Voters without an ID become new replicas.
-// Replicas that only a superseded target needed are listed as leaving.
+// withTarget returns a copy of p whose target (desired) replica set is voters. Voters without an ID
+// become new replicas. Replicas that only a superseded move needed are listed as leaving.
 func withTarget(p *metav1.Partition, voters []*metav1.Replica) *metav1.Partition {
 	next := &metav1.Partition{
 		GroupId: p.GetGroupId(), Replicas: p.GetReplicas(), Members: p.GetMembers(),
-		TargetId: p.GetTargetId() + 1, NextReplicaId: nextReplica(p), Cuts: p.GetCuts(),
+		TargetId: p.GetTargetId() + 1, NextReplicaId: nextReplicaID(p), Cuts: p.GetCuts(),
 	}
 	next.Target = &metav1.Target{TargetId: next.GetTargetId()}
 	for _, r := range voters {
@@ -167,8 +169,8 @@ func withTarget(p *metav1.Partition, voters []*metav1.Replica) *metav1.Partition
 	return next
 }
 
-// nextReplica returns the ID that the partition's next new replica will get.
-func nextReplica(p *metav1.Partition) uint64 {
+// nextReplicaID returns the ID that the partition's next new replica will get.
+func nextReplicaID(p *metav1.Partition) uint64 {
 	next := p.GetNextReplicaId()
 	if next == 0 {
 		for _, r := range p.GetReplicas() {
@@ -183,17 +185,18 @@ func (m *placementCommands) putPartition(before, after *metav1.Partition, b *sto
 	m.loads.addLoad(before, -1)
 	m.loads.addLoad(after, 1)
 	m.state = withPartition(m.state, after)
-	storeMessage(b, m.idKey(partitionSpace, after.GetGroupId()), after)
+	storeMessage(b, m.idKey(partitionKeySpace, after.GetGroupId()), after)
 }
 
-// groupSettled completes a move: the group has reached its open target.
-func (m *placementCommands) groupSettled(c *metav1.GroupSettled, b *store.Batch) raftcore.Outcome {
+// completeMove completes a replica move once the Raft group has reached the desired replica set.
+// The replicas outside that set are scheduled for removal.
+func (m *placementCommands) completeMove(c *metav1.GroupSettled, b *store.Batch) raftcore.Outcome {
 	p := m.state.partition(raftcore.GroupID(c.GetGroupId()))
 	switch {
 	case p == nil:
-		return refused(fmt.Errorf("%w: %d", ErrUnknownGroup, c.GetGroupId()))
+		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownGroup, c.GetGroupId()))
 	case c.GetTargetId() > p.GetTargetId() || c.GetTargetId() == 0:
-		return refused(invalid("target_id", "unknown replica move ID %d: the Raft group's latest move has ID %d", c.GetTargetId(), p.GetTargetId()))
+		return refusedOutcome(invalidFieldErrorf("target_id", "unknown replica move ID %d: the Raft group's latest move has ID %d", c.GetTargetId(), p.GetTargetId()))
 	case p.GetTarget() == nil || c.GetTargetId() != p.GetTargetId():
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
@@ -215,21 +218,21 @@ func (m *placementCommands) scheduleRemovals(p *metav1.Partition, stay []*metav1
 			continue
 		}
 		gone = append(gone, nodeRemoval{raftcore.NodeID(r.GetNodeId()), Removal{raftcore.GroupID(p.GetGroupId()), raftcore.ReplicaID(r.GetReplicaId())}})
-		storeMessage(b, m.idKey(removalSpace, r.GetNodeId(), p.GetGroupId(), r.GetReplicaId()),
+		storeMessage(b, m.idKey(replicaRemovalKeySpace, r.GetNodeId(), p.GetGroupId(), r.GetReplicaId()),
 			&metav1.Removal{NodeId: r.GetNodeId(), GroupId: p.GetGroupId(), ReplicaId: r.GetReplicaId()})
 	}
 	m.state = withRemovals(m.state, gone)
 }
 
-// replicaGone records that a node has deleted a replica. If no such removal is pending, the command
-// is a Duplicate.
-func (m *placementCommands) replicaGone(c *metav1.ReplicaGone, b *store.Batch) raftcore.Outcome {
+// confirmReplicaDeleted records that a node has deleted a replica. If no such removal is pending,
+// the command is a Duplicate.
+func (m *placementCommands) confirmReplicaDeleted(c *metav1.ReplicaGone, b *store.Batch) raftcore.Outcome {
 	o := nodeRemoval{raftcore.NodeID(c.GetNodeId()), Removal{raftcore.GroupID(c.GetGroupId()), raftcore.ReplicaID(c.GetReplicaId())}}
 	if !m.state.Removes(o.node, o.Removal) {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
 	m.state = withoutRemoval(m.state, o)
-	b.Delete(m.idKey(removalSpace, c.GetNodeId(), c.GetGroupId(), c.GetReplicaId()))
+	b.Delete(m.idKey(replicaRemovalKeySpace, c.GetNodeId(), c.GetGroupId(), c.GetReplicaId()))
 	return raftcore.Outcome{}
 }
 

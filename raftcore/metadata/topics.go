@@ -11,14 +11,14 @@ import (
 
 func (m *topicCommands) createTopic(c *metav1.CreateTopic, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	if len(c.GetRequestId()) != RequestIDBytes {
-		return refused(invalid("request_id", "the request ID is %d bytes long, but must be %d bytes", len(c.GetRequestId()), RequestIDBytes))
+		return refusedOutcome(invalidFieldErrorf("request_id", "the request ID is %d bytes long, but must be %d bytes", len(c.GetRequestId()), RequestIDBytes))
 	}
 	if t, ok := m.topicByRequestID[string(c.GetRequestId())]; ok {
 		t, _ := m.state.Topic(t)
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: t}
 	}
 	if err := cmp.Or(checkSettingsSupported(c.GetConfig().GetSettings(), entryVersion), m.validateCreate(c), validateCreateOffsets(c, entryVersion)); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	t := &metav1.Topic{TopicId: m.state.allocators.Topic, Name: c.GetName(), Replicas: c.GetReplicas(), RequestId: c.GetRequestId(), Config: c.GetConfig(),
 		FirstOffsets: c.GetFirstOffsets()}
@@ -28,7 +28,7 @@ func (m *topicCommands) createTopic(c *metav1.CreateTopic, entryVersion raftcore
 	m.state = withTopic(m.state, t)
 	m.state = withAllocators(m.state, a)
 	m.topicByRequestID[string(t.GetRequestId())] = t.GetTopicId()
-	storeMessage(b, m.idKey(topicSpace, t.GetTopicId()), t)
+	storeMessage(b, m.idKey(topicKeySpace, t.GetTopicId()), t)
 	return raftcore.Outcome{Value: t}
 }
 
@@ -36,7 +36,7 @@ func (m *topicCommands) validateCreate(c *metav1.CreateTopic) error {
 	if err := ValidateTopic(c.GetName(), c.GetPartitions(), c.GetReplicas()); err != nil {
 		return err
 	}
-	if err := validateConfig(c.GetConfig()); err != nil {
+	if err := validateTopicConfig(c.GetConfig()); err != nil {
 		return err
 	}
 	if _, ok := m.state.TopicByName(c.GetName()); ok {
@@ -45,7 +45,7 @@ func (m *topicCommands) validateCreate(c *metav1.CreateTopic) error {
 	if have, want := m.loads.countAvailable(), int(c.GetReplicas()); have < want {
 		return &NotEnoughNodesError{have, want}
 	}
-	if m.state.groupCount+int(c.GetPartitions()) > GroupsMax {
+	if m.state.partitionCount+int(c.GetPartitions()) > GroupsMax {
 		return &LimitError{"partitions in all topics", GroupsMax}
 	}
 	return nil
@@ -54,10 +54,10 @@ func (m *topicCommands) validateCreate(c *metav1.CreateTopic) error {
 func (m *topicCommands) alterTopic(c *metav1.AlterTopic, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	t, ok := m.state.Topic(c.GetTopicId())
 	if !ok {
-		return refused(fmt.Errorf("%w: %d", ErrUnknownTopic, c.GetTopicId()))
+		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownTopic, c.GetTopicId()))
 	}
 	if err := checkSettingsSupported(c.GetSettings(), entryVersion); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	next := shallowCopyTopic(t)
 	next.Config = &metav1.TopicConfig{RetentionMs: t.GetConfig().GetRetentionMs(), RetentionBytes: t.GetConfig().GetRetentionBytes(),
@@ -69,17 +69,17 @@ func (m *topicCommands) alterTopic(c *metav1.AlterTopic, entryVersion raftcore.V
 		next.Config.RetentionBytes = c.GetRetentionBytes()
 	}
 	syncRetentionSettings(next.Config)
-	if err := validateConfig(next.Config); err != nil {
-		return refused(err)
+	if err := validateTopicConfig(next.Config); err != nil {
+		return refusedOutcome(err)
 	}
 	if c.Replicas != nil {
 		if err := m.validateReplicationChange(t, c.GetReplicas(), entryVersion); err != nil {
-			return refused(err)
+			return refusedOutcome(err)
 		}
 		next.Replicas, next.ReplicasWish = c.GetReplicas(), t.GetReplicasWish()+1
 	}
 	m.state = withTopicReplaced(m.state, next)
-	storeMessage(b, m.idKey(topicSpace, t.GetTopicId()), next)
+	storeMessage(b, m.idKey(topicKeySpace, t.GetTopicId()), next)
 	return raftcore.Outcome{Value: next}
 }
 
@@ -87,30 +87,30 @@ func (m *topicCommands) alterTopic(c *metav1.AlterTopic, entryVersion raftcore.V
 func (m *topicCommands) addPartitions(c *metav1.AddPartitions, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	t, ok := m.state.Topic(c.GetTopicId())
 	if !ok {
-		return refused(fmt.Errorf("%w: %d", ErrUnknownTopic, c.GetTopicId()))
+		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownTopic, c.GetTopicId()))
 	}
 	if len(t.GetPartitions()) == int(c.GetPartitions()) {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: t}
 	}
 	if err := m.validateAddPartitions(t, c.GetPartitions(), entryVersion); err != nil {
-		return refused(err)
+		return refusedOutcome(err)
 	}
 	next := shallowCopyTopic(t)
 	more := m.placePartitions(next, c.GetPartitions()-uint32(len(t.GetPartitions())), c.GetAway())
 	m.state = withTopicReplaced(m.state, next)
-	m.state = withGroupRange(m.state, groupRange{raftcore.GroupID(more[0].GetGroupId()), len(more), t.GetTopicId(), uint32(len(t.GetPartitions()))})
-	m.state.groupCount += len(more) // safe to modify: the new state is not shared yet
-	storeMessage(b, m.idKey(topicSpace, t.GetTopicId()), next)
+	m.state = withGroupRange(m.state, raftGroupRange{raftcore.GroupID(more[0].GetGroupId()), len(more), t.GetTopicId(), uint32(len(t.GetPartitions()))})
+	m.state.partitionCount += len(more) // safe to modify: the new state is not shared yet
+	storeMessage(b, m.idKey(topicKeySpace, t.GetTopicId()), next)
 	return raftcore.Outcome{Value: next}
 }
 
 func (m *topicCommands) validateAddPartitions(t *metav1.Topic, partitions uint32, entryVersion raftcore.Version) error {
 	if !entryVersion.Has(raftcore.FeatureAddPartitions) {
-		return invalid("partitions", "cluster version %d does not support adding partitions; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
+		return invalidFieldErrorf("partitions", "cluster version %d does not support adding partitions; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
 	have := len(t.GetPartitions())
 	if int(partitions) < have {
-		return invalid("partitions", "cannot reduce the partition count to %d: the topic already has %d partitions", partitions, have)
+		return invalidFieldErrorf("partitions", "cannot reduce the partition count to %d: the topic already has %d partitions", partitions, have)
 	}
 	if err := ValidateTopic(t.GetName(), partitions, t.GetReplicas()); err != nil {
 		return err
@@ -118,7 +118,7 @@ func (m *topicCommands) validateAddPartitions(t *metav1.Topic, partitions uint32
 	if open, want := m.loads.countAvailable(), int(t.GetReplicas()); open < want {
 		return &NotEnoughNodesError{open, want}
 	}
-	if m.state.groupCount+int(partitions)-have > GroupsMax {
+	if m.state.partitionCount+int(partitions)-have > GroupsMax {
 		return &LimitError{"partitions in all topics", GroupsMax}
 	}
 	return nil
@@ -134,7 +134,7 @@ func (m *topicCommands) deleteTopic(c *metav1.DeleteTopic, entryVersion raftcore
 	case !ok && id > 0 && id < m.state.allocators.Topic:
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	case !ok:
-		return refused(fmt.Errorf("%w: %d", ErrUnknownTopic, id))
+		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownTopic, id))
 	}
 	retain := c.GetWaits() && entryVersion.Has(raftcore.FeatureUndelete) && m.state.KeepDeletedMillis() > 0
 	for _, p := range t.GetPartitions() {
@@ -142,14 +142,14 @@ func (m *topicCommands) deleteTopic(c *metav1.DeleteTopic, entryVersion raftcore
 			m.placementCommands.scheduleRemovals(p, nil, b)
 		}
 		if p.GetTargetId() > 0 {
-			b.Delete(m.idKey(partitionSpace, p.GetGroupId()))
+			b.Delete(m.idKey(partitionKeySpace, p.GetGroupId()))
 		}
 	}
 	m.state = withoutTopic(m.state, t)
 	delete(m.topicByRequestID, string(t.GetRequestId()))
-	b.Delete(m.idKey(topicSpace, id))
+	b.Delete(m.idKey(topicKeySpace, id))
 	if retain {
-		m.retainDeleted(t, c, b)
+		m.retainForUndelete(t, c, b)
 	}
 	return raftcore.Outcome{Value: t}
 }

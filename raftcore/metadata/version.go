@@ -39,22 +39,22 @@ func supportedVersion(n *metav1.Node) raftcore.Version {
 	return max(raftcore.Version2, raftcore.Version(n.GetRules()))
 }
 
-// Raising returns the command that raises the cluster version to v. From then on, topic IDs start
-// at a number derived from the cluster ID.
+// NewRaiseVersionCommand returns the command that raises the cluster version to v. From then on,
+// topic IDs start at a number derived from the cluster ID.
 func Raising(v raftcore.Version, cluster string) *metav1.Command {
 	return &metav1.Command{Command: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{
 		Version: uint32(v), FirstTopicId: 1 + xxhash.Sum64String(cluster)%FirstTopicIDMax}}}
 }
 
-// raiseVersion does not check which versions the nodes support. The proposer has done that, and a
-// build that does not support the version cannot read the entry.
+// raiseVersion raises the cluster version. It does not check which versions the nodes support: the
+// proposer has done that, and a build that does not support the version cannot read the entry.
 func (m *Machine) raiseVersion(c *metav1.RaiseVersion, entryVersion raftcore.Version, b *store.Batch) raftcore.Outcome {
 	v := raftcore.Version(c.GetVersion())
 	switch {
 	case v > entryVersion:
-		return refused(invalid("version", "cannot raise the cluster version to %d: the Raft entry with this command must use the new version's format, but uses version %d", v, entryVersion))
+		return refusedOutcome(invalidFieldErrorf("version", "cannot raise the cluster version to %d: the Raft entry with this command must use the new version's format, but uses version %d", v, entryVersion))
 	case c.GetFirstTopicId() > FirstTopicIDMax:
-		return refused(invalid("first_topic_id", "cannot start allocating topic IDs at %d: the starting ID must be at most %d", c.GetFirstTopicId(), int64(FirstTopicIDMax)))
+		return refusedOutcome(invalidFieldErrorf("first_topic_id", "cannot start allocating topic IDs at %d: the starting ID must be at most %d", c.GetFirstTopicId(), int64(FirstTopicIDMax)))
 	case v <= m.state.Version():
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
@@ -62,7 +62,7 @@ func (m *Machine) raiseVersion(c *metav1.RaiseVersion, entryVersion raftcore.Ver
 	a.Topic = max(a.Topic, c.GetFirstTopicId())
 	m.state = withAllocators(m.state, a)
 	m.state = withVersion(m.state, v)
-	storeMessage(b, m.key(versionSpace, nil), &metav1.ClusterVersion{Version: c.GetVersion()})
+	storeMessage(b, m.key(versionKeySpace, nil), &metav1.ClusterVersion{Version: c.GetVersion()})
 	return raftcore.Outcome{}
 }
 
@@ -75,7 +75,7 @@ func (t *machineState) checkNodeVersion(n *metav1.Node) error {
 }
 
 func (m *Machine) loadVersion(v store.View) error {
-	value, err := v.Get(m.key(versionSpace, nil))
+	value, err := v.Get(m.key(versionKeySpace, nil))
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	}
@@ -93,9 +93,9 @@ func (m *Machine) loadVersion(v store.View) error {
 	return nil
 }
 
-// topicIDsFit reports whether the topic ID allocator is plausible. Every topic has at least one
-// group, so no more topic IDs than group IDs can be in use, unless RaiseVersion has moved the start
-// of topic IDs.
-func (t *machineState) topicIDsFit(a Allocators) bool {
+// isTopicAllocatorValid reports whether the topic ID allocator is plausible. Every topic has at
+// least one group, so no more topic IDs than group IDs can be in use, unless RaiseVersion has moved
+// the start of topic IDs.
+func (t *machineState) isTopicAllocatorValid(a Allocators) bool {
 	return t.state.version.Has(raftcore.FeatureVersionedState) || a.Topic-firstIDs.Topic <= uint64(a.Group-firstIDs.Group)
 }

@@ -26,7 +26,7 @@ func checkRefused(t *testing.T, w *fixture, command []byte, why error) {
 
 func TestClusterVersionNeverDecreases(t *testing.T) {
 	w := newFixture(t)
-	if v := w.m.State().Version(); v != raftcore.Version2 {
+	if v := w.machine.State().Version(); v != raftcore.Version2 {
 		t.Fatalf("an empty state has version %d", v)
 	}
 	w.mustAccept(registerWithVersionCmd(1, raftcore.Version3))
@@ -37,7 +37,7 @@ func TestClusterVersionNeverDecreases(t *testing.T) {
 	w.mustAccept(raiseVersionCmd(raftcore.Version3, 1000))
 	for range 2 {
 		w.reopen()
-		if v := w.m.State().Version(); v != raftcore.Version3 {
+		if v := w.machine.State().Version(); v != raftcore.Version3 {
 			t.Fatalf("got version %d", v)
 		}
 		for _, v := range []raftcore.Version{0, raftcore.Version2, raftcore.Version3} {
@@ -61,7 +61,7 @@ func TestRaiseVersionSetsFirstTopicID(t *testing.T) {
 	if before.GetTopicId() != 1 || after.GetTopicId() != FirstTopicIDMax {
 		t.Errorf("topics %d and %d", before.GetTopicId(), after.GetTopicId())
 	}
-	if got, _, _ := w.m.State().Partition(raftcore.GroupID(after.GetPartitions()[0].GetGroupId())); got.GetName() != "after" {
+	if got, _, _ := w.machine.State().Partition(raftcore.GroupID(after.GetPartitions()[0].GetGroupId())); got.GetName() != "after" {
 		t.Errorf("its group is of %v", got)
 	}
 }
@@ -71,14 +71,14 @@ func TestOldBuildRejectedAfterRaiseVersion(t *testing.T) {
 	for node, v := range []raftcore.Version{raftcore.Version3, raftcore.Version2, raftcore.Version3} {
 		w.mustAccept(registerWithVersionCmd(uint64(node+1), v))
 	}
-	if v, behind := w.m.State().KnownByAll(); v != raftcore.Version2 || !slices.Equal(behind, []raftcore.NodeID{2}) {
+	if v, behind := w.machine.State().KnownByAll(); v != raftcore.Version2 || !slices.Equal(behind, []raftcore.NodeID{2}) {
 		t.Fatalf("all know %d, behind are %v", v, behind)
 	}
 	w.mustAccept(registerWithVersionCmd(2, raftcore.Version3))
-	if v, behind := w.m.State().KnownByAll(); v != raftcore.Version3 || behind != nil {
+	if v, behind := w.machine.State().KnownByAll(); v != raftcore.Version3 || behind != nil {
 		t.Fatalf("all know %d, behind are %v", v, behind)
 	}
-	w.mustAccept(targetCmd(1, 1, 2, 3))
+	w.mustAccept(moveReplicasCmd(1, 1, 2, 3))
 	w.entryVersion = raftcore.Version3
 	w.mustAccept(raiseVersionCmd(raftcore.Version3, 0))
 	checkRefused(t, w, registerWithVersionCmd(2, raftcore.Version2), ErrOldBuild)

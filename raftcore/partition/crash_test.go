@@ -17,13 +17,13 @@ func TestReplayAfterCrashIsDeterministic(t *testing.T) {
 		for range rapid.IntRange(1, 15).Draw(t, "entries") {
 			var payloads [][]byte
 			for range rapid.IntRange(0, 4).Draw(t, "batches") {
-				payloads = append(payloads, batchOf(anyBatch(t)))
+				payloads = append(payloads, batchOf(drawBatchParams(t)))
 			}
 			payloads = maybeAddExpiry(t, w, maybeAddTruncation(t, w, payloads))
-			now := rapid.SampledFrom([]int64{1, 2, sessionMillisMax, 2 * sessionMillisMax}).Draw(t, "time")
+			now := rapid.SampledFrom([]int64{1, 2, sessionIdleMillisMax, 2 * sessionIdleMillisMax}).Draw(t, "time")
 			given = append(given, formatOutcomes(w.apply(now, payloads...)))
 		}
-		before, kept := dumpState(w.m), 0
+		before, kept := dumpState(w.machine), 0
 		w.kv = w.kv.Crash(func(n int) int {
 			kept = rapid.IntRange(0, n).Draw(t, "commits kept")
 			return kept
@@ -34,7 +34,7 @@ func TestReplayAfterCrashIsDeterministic(t *testing.T) {
 				t.Fatalf("entry %d: %v, before the crash %v", kept+i, got, want)
 			}
 		}
-		if after := dumpState(w.m); !slices.Equal(before, after) {
+		if after := dumpState(w.machine); !slices.Equal(before, after) {
 			t.Fatalf("state %v, before the crash %v", after, before)
 		}
 	})
@@ -48,7 +48,7 @@ func (w *fixture) replay(i raftcore.Index) []string {
 		w.t.Fatalf("entry %d: %v", i, err)
 	}
 	var b store.Batch
-	outcomes := w.m.Apply(raftcore.Position{Index: i, Term: w.term}, &e, &b)
+	outcomes := w.machine.Apply(raftcore.Position{Index: i, Term: w.term}, &e, &b)
 	if err := w.kv.Commit(&b, false); err != nil {
 		w.t.Fatalf("Commit: %v", err)
 	}

@@ -2,8 +2,8 @@
 // batches in committed Raft entries, deduplicates retries from idempotent producers, and looks up
 // records by offset and timestamp.
 //
-// A Machine belongs to its replica's actor. Read, ReadBounds and OffsetAt do not use the Machine:
-// they take all their data from one store.View, so they see a consistent state.
+// A Machine belongs to its replica's actor. Read, ReadBounds and OffsetAtLogTime do not use the
+// Machine: they take all their data from one store.View, so they see a consistent state.
 //
 // The package does not verify checksums or records, which is the job of the node that admits a
 // batch. It proposes nothing and does no network I/O. Apply never fails; a payload that it cannot
@@ -28,21 +28,21 @@
 // apply.
 //
 // The log time is the largest leader timestamp of any entry so far, so it never decreases.
-// Retention and OffsetAt use it.
+// Retention and OffsetAtLogTime use it.
 //
-// A partition that starts at a non-zero offset gets an initial state (PutBirth) in which all
+// A partition that starts at a non-zero offset gets an initial state (PutInitialState) in which all
 // earlier offsets appear truncated, so no other code needs a special case.
 //
 // # Control commands
 //
-// A payload is either a record batch or a control command: a Truncation, a Forgetting (producer
-// expiry) or a Summary (time index backfill). Commands are shorter than a batch header, so a
+// A payload is either a record batch or a control command: a Truncation, a ProducerExpiry (producer
+// expiry) or a TimeSummary (time index backfill). Commands are shorter than a batch header, so a
 // client's batch can never be mistaken for one. Each is a magic string, a version byte and varints:
 //
 //	"mrtrunc" 1   uvarints To, Bytes, Discard
 //	"mrtrunc" 2   uvarints To, Bytes, Discard, Into (from raftcore.Version4)
-//	"mrforget" 1  uvarints Before, Short (from raftcore.Version3)
-//	"mrsum" 1     uvarint End, varint Latest (from raftcore.Version4)
+//	"mrforget" 1  uvarints ExpireBefore, TrimBefore (from raftcore.Version3)
+//	"mrsum" 1     uvarint EndOffset, varint MaxTimestamp (from raftcore.Version4)
 //
 // # Retention and truncation
 //
@@ -67,15 +67,15 @@
 // Clients choose record timestamps, so they are unordered and arbitrary: after a restore all are
 // old, and one may be in the year 2099. An index of the running maximum would stay at 2099 even
 // after that record is deleted. Each row therefore stores the maximum timestamp of its own records,
-// and each block the maximum of its rows. FirstSince and Latest scan the blocks, then the rows of
-// one block, then the batches of one entry. For appends this costs a few bytes in existing values,
-// and one small key per 1,024 entries.
+// and each block the maximum of its rows. FindByTimestamp and FindMaxTimestamp scan the blocks,
+// then the rows of one block, then the batches of one entry. For appends this costs a few bytes in
+// existing values, and one small key per 1,024 entries.
 //
 // Rows written before raftcore.Version4 have no timestamp, so their batch headers must be read
 // once. This happens on the first search, because most partitions are never searched by time and
-// retention removes the old rows. SumUp reads one block of rows, and the leader's node proposes the
-// result as a Summary, which all replicas store. Until then, a search that depends on those rows
-// returns ErrNotSummedUp.
+// retention removes the old rows. NextTimeSummary reads one block of rows, and the leader's node
+// proposes the result as a TimeSummary, which all replicas store. Until then, a search that depends
+// on those rows returns ErrTimeIndexIncomplete.
 //
 // EpochEnd searches by leader term. Terms never decrease, so it does a binary search over the
 // entries and needs no index.
@@ -88,14 +88,14 @@
 // ordered by the stored offset of their last batch, so a restarted replica expires the same ones as
 // the others.
 //
-// From raftcore.Version3 the leader decides what expires and proposes a Forgetting. A session
+// From raftcore.Version3 the leader decides what expires and proposes a ProducerExpiry. A session
 // expires when it is 7 days old by log time, or when it is the least recently used and there are
 // more than Limits.Sessions. A session used in the last 15 minutes never expires. That interval is
 // measured in the leader's ticks, because log time can stall or jump. At Limits.SessionsMost, new
 // producers are rejected until sessions have expired.
 //
 // A producer that retries a first batch can report how long ago it first sent it. The leader
-// converts that to the high watermark at that time and writes it into the batch (Repeated). If
+// converts that to the high watermark at that time and writes it into the batch (MarkAsRetry). If
 // expiry has not passed that offset, the first attempt cannot have left a session that has since
 // expired, so the batch is new. Otherwise there is no way to know, and the verdict is
 // UnknownProducer. A generic unknown outcome would make clients retry forever, whereas this verdict
@@ -104,7 +104,7 @@
 // a suspended process delays for more than 15 minutes carries no such mark, and may be stored
 // twice.
 //
-// Before raftcore.Version3, each replica removed a session after sessionMillisMax of log time
-// without a batch, or when there were more than sessionsMax. Entries of that version are still
-// applied that way.
+// Before raftcore.Version3, each replica removed a session after sessionIdleMillisMax of log time
+// without a batch, or when there were more than legacySessionsMax. Entries of that version are
+// still applied that way.
 package partition

@@ -22,9 +22,9 @@ func EpochEnd(v store.View, prefix []byte, src Source, term uint64) (last uint64
 		if r, err = rowAt(v, prefix, o, b.highWatermark); err != nil {
 			return r, 0, err
 		}
-		at, _, err := src(r.index)
+		at, _, err := src(r.raftIndex)
 		if err != nil {
-			err = fmt.Errorf("partition: read Raft entry %d: %w", r.index, err)
+			err = fmt.Errorf("partition: read Raft entry %d: %w", r.raftIndex, err)
 		}
 		return r, at.Term, err
 	}
@@ -36,9 +36,9 @@ func EpochEnd(v store.View, prefix []byte, src Source, term uint64) (last uint64
 		case err != nil:
 			return 0, 0, err
 		case t > term:
-			hi = r.first
+			hi = r.firstOffset
 		default:
-			lo, last = r.end(), t
+			lo, last = r.endOffset(), t
 		}
 	}
 	return last, max(lo, b.logStart), nil

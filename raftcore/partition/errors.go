@@ -32,6 +32,6 @@ func (e *OutOfRangeError) Error() string {
 // Unwrap returns ErrOutOfRange.
 func (e *OutOfRangeError) Unwrap() error { return ErrOutOfRange }
 
-func corrupt(format string, args ...any) error {
+func corruptErrorf(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrCorrupt, fmt.Sprintf(format, args...))
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// expiryMagic is the prefix of an encoded Forgetting. See truncationMagic.
+// expiryMagic is the prefix of an encoded ProducerExpiry command. A client's batch cannot imitate
+// the command, because the command is shorter than a batch header.
 const (
 	expiryMagic    = "mrforget\x01" // the last byte is the version
 	expiryBytesMax = len(expiryMagic) + 2*binary.MaxVarintLen64
@@ -16,16 +17,16 @@ const (
 
 // Limits on the work that producer expiry does in one call.
 const (
-	expiredPerCommandMax = 1 << 16 // sessions covered by one Forgetting command
-	sweptPerApplyMax     = 128     // sessions checked for a trimmed window per applied entry
+	sessionsExpiredPerCommandMax = 1 << 16 // sessions covered by one ProducerExpiry command
+	sessionsSweptPerApplyMax     = 128     // sessions checked for trimming per applied entry
 )
 
-// Forgetting is the control command that expires producer state on all replicas, least recently
+// ProducerExpiry is the control command that expires producer state on all replicas, least recently
 // used first. Only the leader creates it; clients cannot.
 type Forgetting struct {
 	Before raftcore.Offset // sessions whose last batch is before this offset expire
-	// Short trims the sessions whose last batch is before this offset to that one batch. It is at
-	// least Before.
+	// TrimBefore applies to producer sessions whose last batch is before this offset: they drop
+	// their earlier batches and remember only the last. It is at least ExpireBefore.
 	Short raftcore.Offset
 }
 
@@ -36,54 +37,56 @@ func (f Forgetting) AppendTo(dst []byte) []byte {
 	return binary.AppendUvarint(dst, uint64(f.Short))
 }
 
-// decodeExpiry decodes payload, and returns false unless it is a Forgetting of a known version.
+// decodeExpiry decodes payload, and returns false unless it is a ProducerExpiry of a known version.
 func decodeExpiry(payload []byte) (Forgetting, bool) {
 	if len(payload) < len(expiryMagic) || len(payload) > expiryBytesMax || string(payload[:len(expiryMagic)]) != expiryMagic {
 		return Forgetting{}, false
 	}
 	f := fieldDecoder{rest: payload[len(expiryMagic):]}
-	cmd := Forgetting{Before: raftcore.Offset(f.upTo(offsetMax)), Short: raftcore.Offset(f.upTo(offsetMax))}
-	return cmd, f.done()
+	cmd := Forgetting{Before: raftcore.Offset(f.uvarintAtMost(offsetMax)), Short: raftcore.Offset(f.uvarintAtMost(offsetMax))}
+	return cmd, f.fullyDecoded()
 }
 
-// IdleMillis returns the effective value of Limits.IdleMillis.
+// IdleMillis returns how long a producer must be idle before its session may expire.
 func (m *Machine) IdleMillis() int64 { return m.limits.IdleMillis }
 
 // Forgetting returns the producer expiry command that the leader should propose, or false if none
-// is needed. idle is the high watermark as of at least Limits.IdleMillis ago; producers that have
-// written since then are kept. The command expires slightly more than necessary, so that the next
-// one is not due immediately.
+// is needed. Producers that have written at or after offset idle are kept; pass the high watermark
+// from at least Limits.IdleMillis ago. The command expires slightly more than necessary, so that
+// the next one is not due immediately.
 func (m *Machine) Forgetting(idle raftcore.Offset) (Forgetting, bool) {
-	f := Forgetting{Before: m.state.expiredBefore, Short: m.state.trimmedBefore}
+	f := Forgetting{Before: m.state.sessionsExpiredBefore, Short: m.state.sessionsTrimmedBefore}
 	oldest := m.sessions.leastRecent()
-	if !m.state.version.Has(raftcore.FeatureProducerExpiry) || oldest == nil || oldest.last.offset < m.state.expiredBefore {
+	if !m.state.version.Has(raftcore.FeatureProducerExpiry) || oldest == nil || oldest.lastBatch.offset < m.state.sessionsExpiredBefore {
 		return f, false // unsupported, no sessions, or the previous command is still being applied
 	}
-	if m.sessions.len() > m.limits.Sessions || m.age(oldest) > sessionMillisMax+sessionMillisMax/slackDivisor {
+	if m.sessions.len() > m.limits.Sessions || m.sessionAgeMillis(oldest) > sessionIdleMillisMax+sessionIdleMillisMax/limitSlackDivisor {
 		f.Before = m.expiryOffset(idle)
 	}
-	if f.Short = max(f.Short, f.Before); m.sessions.windows.inUse() > m.limits.Windows && m.sessions.unswept == 0 {
+	if f.Short = max(f.Short, f.Before); m.sessions.windowSlab.inUse() > m.limits.Windows && m.sessions.lastUnsweptSlot == 0 {
 		f.Short = max(f.Short, idle)
 	}
-	return f, f != Forgetting{m.state.expiredBefore, m.state.trimmedBefore}
+	return f, f != Forgetting{m.state.sessionsExpiredBefore, m.state.sessionsTrimmedBefore}
 }
 
-// expiryOffset returns the value for Forgetting.Before. It covers the sessions that are too old
-// and, while there are too many, the least recently used, but none whose last batch is at or after
-// idle.
+// expiryOffset returns the offset before which producer sessions should expire. It selects the
+// sessions that are too old and, while there are too many, the least recently used. Sessions whose
+// last batch is at or after idle are never selected.
 func (m *Machine) expiryOffset(idle raftcore.Offset) raftcore.Offset {
-	before, s := m.state.expiredBefore, m.sessions.leastRecent()
-	excess := m.sessions.len() - m.limits.Sessions + m.limits.Sessions/slackDivisor
-	for n := 0; n < expiredPerCommandMax && s != nil && s.last.offset < idle && (n < excess || m.age(s) > sessionMillisMax); n++ {
-		before, s = s.last.offset+1, m.sessions.after(s)
+	before, s := m.state.sessionsExpiredBefore, m.sessions.leastRecent()
+	excess := m.sessions.len() - m.limits.Sessions + m.limits.Sessions/limitSlackDivisor
+	for n := 0; n < sessionsExpiredPerCommandMax && s != nil && s.lastBatch.offset < idle && (n < excess || m.sessionAgeMillis(s) > sessionIdleMillisMax); n++ {
+		before, s = s.lastBatch.offset+1, m.sessions.nextNewer(s)
 	}
 	return before
 }
 
-// age returns the milliseconds of log time since the session's last batch.
-func (m *Machine) age(s *session) int64 { return m.state.timeMillis - s.timeMillis }
+// sessionAgeMillis returns the milliseconds of log time since the session's last batch.
+func (m *Machine) sessionAgeMillis(s *producerSession) int64 {
+	return m.state.logTimeMillis - s.lastUsedMillis
+}
 
-// applyExpiry applies a Forgetting. The expiry offsets only advance, so commands from a deposed
+// applyExpiry applies a ProducerExpiry. The expiry offsets only advance, so commands from a deposed
 // leader are harmless, and an invalid command changes nothing. first is the high watermark before
 // the entry.
 func (m *Machine) applyExpiry(f Forgetting, first raftcore.Offset) raftcore.Outcome {
@@ -91,33 +94,34 @@ func (m *Machine) applyExpiry(f Forgetting, first raftcore.Offset) raftcore.Outc
 	switch {
 	case f.Before > f.Short || f.Short > first:
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
-	case f.Before <= b.expiredBefore && f.Short <= b.trimmedBefore:
-		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: b.expiredBefore}
+	case f.Before <= b.sessionsExpiredBefore && f.Short <= b.sessionsTrimmedBefore:
+		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: b.sessionsExpiredBefore}
 	}
-	b.expiredBefore = max(b.expiredBefore, f.Before)
-	if f.Short > b.trimmedBefore {
-		b.trimmedBefore = f.Short
+	b.sessionsExpiredBefore = max(b.sessionsExpiredBefore, f.Before)
+	if f.Short > b.sessionsTrimmedBefore {
+		b.sessionsTrimmedBefore = f.Short
 		m.sessions.trimWindows(f.Short)
 	}
-	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: b.expiredBefore}
+	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: b.sessionsExpiredBefore}
 }
 
-// dropExpired deletes expired sessions incrementally, always more per entry than the entry can add.
-// A producer that writes again before its session is deleted keeps it.
-func (m *Machine) dropExpired(payloads int, b *store.Batch) {
-	for n := 0; n < expiredPerApplyMax+payloads; n++ {
+// dropExpiredSessions deletes a bounded number of expired producer sessions. The bound exceeds the
+// entry's payload count, so deletion keeps up with new sessions. A producer that writes again
+// before its session is deleted keeps it.
+func (m *Machine) dropExpiredSessions(payloads int, b *store.Batch) {
+	for n := 0; n < sessionsExpiredPerApplyMax+payloads; n++ {
 		s := m.sessions.leastRecent()
-		if s == nil || s.last.offset >= m.state.expiredBefore {
+		if s == nil || s.lastBatch.offset >= m.state.sessionsExpiredBefore {
 			break
 		}
 		m.dropLeastRecent(b)
 	}
-	m.sessions.sweep(sweptPerApplyMax)
+	m.sessions.freeTrimmedWindows(sessionsSweptPerApplyMax)
 }
 
-// Repeated returns a copy of an encoded batch, marked as a retry whose earlier attempt, if it was
-// stored, has an offset of at least since. The mark is kept in the base offset field, which is
-// unused until the batch is read.
+// MarkAsRetry returns a copy of an encoded batch, marked as a retry. since is the lowest offset at
+// which an earlier attempt could have been stored. The mark is kept in the base offset field, which
+// is unused until the batch is read.
 func Repeated(payload []byte, since raftcore.Offset) []byte {
 	marked := append([]byte(nil), payload...)
 	recordbatch.SetBase(marked, ^int64(since), 0)
@@ -129,8 +133,9 @@ func (m *Machine) checkNewProducer(info *recordbatch.Info) raftcore.Outcome {
 	o := raftcore.Outcome{Offset: -1, Count: uint32(info.Count)}
 	switch {
 	case !m.state.version.Has(raftcore.FeatureProducerExpiry):
-	case info.BaseOffset < 0 && raftcore.Offset(^info.BaseOffset) < m.state.expiredBefore:
-		// An earlier attempt may have been stored, and its session expired.
+	case info.BaseOffset < 0 && raftcore.Offset(^info.BaseOffset) < m.state.sessionsExpiredBefore:
+		// The batch is a retry. Its first attempt may have been stored under a producer session
+		// that has since expired, so accepting it could create a duplicate.
 		o.Verdict = raftcore.UnknownProducer
 	case m.sessions.len() >= m.limits.SessionsMost:
 		o.Verdict, o.Value = raftcore.Refused, ErrTooManyProducers

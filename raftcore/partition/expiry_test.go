@@ -15,10 +15,11 @@ import (
 // smallLimits are low enough for tests to reach.
 var smallLimits = Limits{Sessions: 4, SessionsMost: 8, Windows: 2}
 
-// expire applies the result of Machine.Forgetting(idle) and reports whether there was one.
-func (w *fixture) expire(idle raftcore.Offset) bool {
+// applyDueExpiry applies the producer expiry command that the leader would propose, and reports
+// whether one was due.
+func (w *fixture) applyDueExpiry(idle raftcore.Offset) bool {
 	w.t.Helper()
-	f, ok := w.m.Forgetting(idle)
+	f, ok := w.machine.Forgetting(idle)
 	if !ok {
 		return false
 	}
@@ -34,8 +35,8 @@ func maybeAddExpiry(t *rapid.T, w *fixture, payloads [][]byte) [][]byte {
 	if rapid.IntRange(0, 4).Draw(t, "upgrade") == 0 {
 		w.version = raftcore.Version3
 	}
-	_, high := w.m.Bounds()
-	if f, ok := w.m.Forgetting(raftcore.Offset(rapid.Int64Range(0, int64(high)).Draw(t, "idle"))); ok {
+	_, high := w.machine.Bounds()
+	if f, ok := w.machine.Forgetting(raftcore.Offset(rapid.Int64Range(0, int64(high)).Draw(t, "idle"))); ok {
 		payloads = append(payloads, f.AppendTo(nil))
 	}
 	return payloads
@@ -57,95 +58,96 @@ func (w *fixture) addProducers(first int64, count int) {
 
 func TestRetryDeduplicatedWithManyProducers(t *testing.T) {
 	w := newFixtureWith(t, Limits{}, raftcore.Version3)
-	expect(t, w.apply(1, producerBatch(1, 0, 3)), "accepted 0")
-	for first := int64(2); first < 3*sessionsMax; first += 1 << 12 {
+	expectOutcomes(t, w.apply(1, producerBatch(1, 0, 3)), "accepted 0")
+	for first := int64(2); first < 3*legacySessionsMax; first += 1 << 12 {
 		w.addProducers(first, 1<<12)
-		w.expire(0) // no producer has been idle long enough
+		w.applyDueExpiry(0) // no producer has been idle long enough
 	}
-	expect(t, w.apply(1, producerBatch(1, 0, 3)), "duplicate 0")
+	expectOutcomes(t, w.apply(1, producerBatch(1, 0, 3)), "duplicate 0")
 	w.reopen()
-	expect(t, w.apply(1, producerBatch(1, 0, 3)), "duplicate 0")
+	expectOutcomes(t, w.apply(1, producerBatch(1, 0, 3)), "duplicate 0")
 }
 
 func TestExpiryEvictsOnlyIdleSessions(t *testing.T) {
 	w := newFixtureWith(t, smallLimits, raftcore.Version3)
 	w.addProducers(1, 4)
-	if w.expire(4) {
+	if w.applyDueExpiry(4) {
 		t.Fatal("a producer expired within the limit")
 	}
 	w.addProducers(5, 2)
 	w.apply(1, producerBatch(1, 1, 1)) // producer 1 is now recent, so 2, 3 and 4 expire first
-	if !w.expire(3) {
+	if !w.applyDueExpiry(3) {
 		t.Fatal("no producer expired above the limit")
 	}
 	w.apply(1)
 	w.reopen()
-	expect(t, w.apply(1, producerBatch(1, 2, 1), producerBatch(2, 1, 1), producerBatch(3, 1, 1), producerBatch(4, 1, 1), producerBatch(5, 1, 1)),
+	expectOutcomes(t, w.apply(1, producerBatch(1, 2, 1), producerBatch(2, 1, 1), producerBatch(3, 1, 1), producerBatch(4, 1, 1), producerBatch(5, 1, 1)),
 		"accepted 7", "unknown producer -1", "unknown producer -1", "accepted 8", "accepted 9")
 }
 
 func TestExpiryKeepsProducerThatWritesAgain(t *testing.T) {
 	w := newFixtureWith(t, smallLimits, raftcore.Version3)
 	w.addProducers(1, 6)
-	f, _ := w.m.Forgetting(6)
-	expect(t, w.apply(1, f.AppendTo(nil), producerBatch(1, 1, 1)), "accepted 2", "accepted 6")
-	expect(t, w.apply(1, producerBatch(1, 2, 1), producerBatch(2, 1, 1)), "accepted 7", "unknown producer -1")
+	f, _ := w.machine.Forgetting(6)
+	expectOutcomes(t, w.apply(1, f.AppendTo(nil), producerBatch(1, 1, 1)), "accepted 2", "accepted 6")
+	expectOutcomes(t, w.apply(1, producerBatch(1, 2, 1), producerBatch(2, 1, 1)), "accepted 7", "unknown producer -1")
 }
 
 func TestExpiryByAgeRequiresIdleProducer(t *testing.T) {
 	w := newFixtureWith(t, Limits{}, raftcore.Version3)
 	w.apply(1000, producerBatch(1, 0, 1), producerBatch(2, 0, 1))
-	w.apply(1001+sessionMillisMax, plainBatch(1))
-	if w.expire(3) {
+	w.apply(1001+sessionIdleMillisMax, nonIdempotentBatch(1))
+	if w.applyDueExpiry(3) {
 		t.Fatal("an order for each one that expires would be many")
 	}
 	// The leader's clock jumps ahead.
-	w.apply(1001+sessionMillisMax+sessionMillisMax/slackDivisor, plainBatch(1))
-	if w.expire(0) {
+	w.apply(1001+sessionIdleMillisMax+sessionIdleMillisMax/limitSlackDivisor, nonIdempotentBatch(1))
+	if w.applyDueExpiry(0) {
 		t.Fatal("a producer that may still send its batch again is forgotten")
 	}
-	if !w.expire(1) {
+	if !w.applyDueExpiry(1) {
 		t.Fatal("nobody expires")
 	}
-	expect(t, w.apply(1, producerBatch(1, 1, 1), producerBatch(2, 1, 1)), "unknown producer -1", "accepted 4")
+	expectOutcomes(t, w.apply(1, producerBatch(1, 1, 1), producerBatch(2, 1, 1)), "unknown producer -1", "accepted 4")
 }
 
-func TestTrimmedSessionDetectsDuplicates(t *testing.T) {
+func TestDuplicatesDetectedAfterSessionTrim(t *testing.T) {
 	w := newFixtureWith(t, smallLimits, raftcore.Version3)
 	for id := range int64(3) {
 		w.apply(1, producerBatch(id, 0, 1), producerBatch(id, 1, 2), producerBatch(id, 3, 1))
 	}
-	f, ok := w.m.Forgetting(8)
+	f, ok := w.machine.Forgetting(8)
 	if want := (Forgetting{0, 8}); !ok || f != want {
 		t.Fatalf("%+v, %v, want %+v", f, ok, want)
 	}
-	expect(t, w.apply(1, f.AppendTo(nil), producerBatch(0, 0, 1), producerBatch(0, 1, 2), producerBatch(0, 3, 1), producerBatch(0, 4, 1), producerBatch(0, 3, 1), producerBatch(0, 1, 2), producerBatch(2, 1, 2)),
+	expectOutcomes(t, w.apply(1, f.AppendTo(nil), producerBatch(0, 0, 1), producerBatch(0, 1, 2), producerBatch(0, 3, 1), producerBatch(0, 4, 1), producerBatch(0, 3, 1), producerBatch(0, 1, 2), producerBatch(2, 1, 2)),
 		"accepted 0", "duplicate -1", "duplicate -1", "duplicate 3", "accepted 12", "duplicate 3", "duplicate -1", "duplicate 9")
 	w.apply(1)
-	// A new window for producer 0, and the untrimmed one of producer 2.
-	if n := w.m.sessions.windows.inUse(); n != 2 {
+	// Two sessions still remember earlier batches: producer 0, which has written again, and
+	// producer 2, which was not trimmed.
+	if n := w.machine.sessions.windowSlab.inUse(); n != 2 {
 		t.Fatalf("%d windows are kept", n)
 	}
-	if f, ok := w.m.Forgetting(8); ok {
+	if f, ok := w.machine.Forgetting(8); ok {
 		t.Fatalf("%+v is ordered again", f)
 	}
 }
 
-func TestUnsweptWindowsAreHidden(t *testing.T) {
+func TestSessionTrimIsSameAfterRestart(t *testing.T) {
 	limits := Limits{Windows: 1}
 	steady, restarting := newFixtureWith(t, limits, raftcore.Version3), newFixtureWith(t, limits, raftcore.Version3)
 	for _, w := range []*fixture{steady, restarting} {
-		for id := range int64(3 * sweptPerApplyMax) {
+		for id := range int64(3 * sessionsSweptPerApplyMax) {
 			w.apply(1, producerBatch(id, 0, 1), producerBatch(id, 1, 1))
 		}
-		w.expire(w.m.state.highWatermark)
+		w.applyDueExpiry(w.machine.state.highWatermark)
 	}
-	for id := range int64(3 * sweptPerApplyMax) {
+	for id := range int64(3 * sessionsSweptPerApplyMax) {
 		restarting.reopen()
 		for _, w := range []*fixture{steady, restarting} {
-			expect(t, w.apply(1, producerBatch(id, 2, 1), producerBatch(id, 0, 1)), formatOutcomes([]raftcore.Outcome{{Offset: w.m.state.highWatermark - 1}, {Verdict: raftcore.Duplicate, Offset: -1}})...)
+			expectOutcomes(t, w.apply(1, producerBatch(id, 2, 1), producerBatch(id, 0, 1)), formatOutcomes([]raftcore.Outcome{{Offset: w.machine.state.highWatermark - 1}, {Verdict: raftcore.Duplicate, Offset: -1}})...)
 		}
-		if got, want := dumpState(restarting.m), dumpState(steady.m); !slices.Equal(got, want) {
+		if got, want := dumpState(restarting.machine), dumpState(steady.machine); !slices.Equal(got, want) {
 			t.Fatalf("producer %d: the replica that has restarted has another state", id)
 		}
 	}
@@ -154,56 +156,57 @@ func TestUnsweptWindowsAreHidden(t *testing.T) {
 func TestRetryRejectedIfSessionMayHaveExpired(t *testing.T) {
 	w := newFixtureWith(t, smallLimits, raftcore.Version3)
 	w.addProducers(1, 6)
-	w.expire(6) // expires producers 1 and 2
+	w.applyDueExpiry(6) // expires producers 1 and 2
 	w.apply(1)
-	expect(t, w.apply(1, Repeated(producerBatch(1, 0, 1), 0), Repeated(producerBatch(70, 0, 1), 1), Repeated(producerBatch(71, 0, 1), 2), producerBatch(1, 0, 1)),
+	expectOutcomes(t, w.apply(1, Repeated(producerBatch(1, 0, 1), 0), Repeated(producerBatch(70, 0, 1), 1), Repeated(producerBatch(71, 0, 1), 2), producerBatch(1, 0, 1)),
 		"unknown producer -1", "unknown producer -1", "accepted 6", "accepted 7")
 	higher := batchOf(recordbatch.Producer{ID: 71, Epoch: 1}, 1)
-	expect(t, w.apply(1, Repeated(higher, 0), Repeated(higher, 0), Repeated(producerBatch(71, 1, 1), 0)), "accepted 8", "duplicate 8", "fenced -1")
-	if c, err := w.read(6, math.MaxInt); err != nil || !slices.Equal(offsets(c), []int64{6, 7, 8}) {
-		t.Fatalf("%v, %v", offsets(c), err)
+	expectOutcomes(t, w.apply(1, Repeated(higher, 0), Repeated(higher, 0), Repeated(producerBatch(71, 1, 1), 0)), "accepted 8", "duplicate 8", "fenced -1")
+	if c, err := w.read(6, math.MaxInt); err != nil || !slices.Equal(baseOffsets(c), []int64{6, 7, 8}) {
+		t.Fatalf("%v, %v", baseOffsets(c), err)
 	}
 }
 
 func TestSessionLimitRejectsNewProducers(t *testing.T) {
 	w := newFixtureWith(t, smallLimits, raftcore.Version3)
 	w.addProducers(1, smallLimits.SessionsMost)
-	o := w.apply(1, producerBatch(70, 0, 1), plainBatch(1), producerBatch(1, 1, 1), batchOf(recordbatch.Producer{ID: 2, Epoch: 1}, 1))
-	expect(t, o, "refused -1", "accepted 8", "accepted 9", "accepted 10")
+	o := w.apply(1, producerBatch(70, 0, 1), nonIdempotentBatch(1), producerBatch(1, 1, 1), batchOf(recordbatch.Producer{ID: 2, Epoch: 1}, 1))
+	expectOutcomes(t, o, "refused -1", "accepted 8", "accepted 9", "accepted 10")
 	if err, _ := o[0].Value.(error); !errors.Is(err, ErrTooManyProducers) {
 		t.Fatalf("the reason is %v", err)
 	}
-	w.expire(8)
-	expect(t, w.apply(1, producerBatch(70, 0, 1)), "accepted 11")
+	w.applyDueExpiry(8)
+	expectOutcomes(t, w.apply(1, producerBatch(70, 0, 1)), "accepted 11")
 }
 
 func TestExpiryRejectsInvalidCommands(t *testing.T) {
 	w := newFixtureWith(t, smallLimits, raftcore.Version3)
 	w.addProducers(1, 6)
 	order := func(before, short raftcore.Offset) []byte { return Forgetting{before, short}.AppendTo(nil) }
-	expect(t, w.apply(1, order(7, 7), order(3, 2), order(2, 3), order(2, 3), order(1, 1), order(1, 4), order(3, 2)),
+	expectOutcomes(t, w.apply(1, order(7, 7), order(3, 2), order(2, 3), order(2, 3), order(1, 1), order(1, 4), order(3, 2)),
 		"invalid -1", "invalid -1", "accepted 2", "duplicate 2", "duplicate 2", "accepted 2", "invalid -1")
-	expect(t, w.apply(1, append(order(3, 3), 0)), "invalid -1")
+	expectOutcomes(t, w.apply(1, append(order(3, 3), 0)), "invalid -1")
 }
 
 func TestUpgradeToVersion3KeepsSessions(t *testing.T) {
 	w := newFixture(t)
 	w.apply(1, producerBatch(1, 0, 1), producerBatch(1, 1, 1), producerBatch(2, 0, 1))
 	order := Forgetting{2, 2}.AppendTo(nil)
-	expect(t, w.apply(1, order), "invalid -1") // the same verdict as in older builds
+	// Builds before Version3 also reject the command as invalid.
+	expectOutcomes(t, w.apply(1, order), "invalid -1")
 	w.version = raftcore.Version3
-	expect(t, w.apply(1+2*sessionMillisMax, producerBatch(1, 0, 1), producerBatch(1, 2, 1), producerBatch(2, 1, 1)), "duplicate 0", "accepted 3", "accepted 4")
+	expectOutcomes(t, w.apply(1+2*sessionIdleMillisMax, producerBatch(1, 0, 1), producerBatch(1, 2, 1), producerBatch(2, 1, 1)), "duplicate 0", "accepted 3", "accepted 4")
 	w.version = raftcore.Version2 // the machine's version does not decrease
-	expect(t, w.apply(1+4*sessionMillisMax, producerBatch(1, 3, 1), order), "accepted 5", "accepted 2")
+	expectOutcomes(t, w.apply(1+4*sessionIdleMillisMax, producerBatch(1, 3, 1), order), "accepted 5", "accepted 2")
 }
 
-func TestUpgradeToVersion3AssumesPriorExpiry(t *testing.T) {
+func TestUpgradeRejectsRetryOfExpiredProducer(t *testing.T) {
 	for name, after := range map[string][][]byte{"no producers remain": nil, "one producer remains": {producerBatch(2, 0, 1)}} {
 		w := newFixture(t)
 		w.apply(1, producerBatch(1, 0, 1))
-		w.apply(2+sessionMillisMax, after...)
+		w.apply(2+sessionIdleMillisMax, after...)
 		w.version = raftcore.Version3
-		if got := formatOutcomes(w.apply(2+sessionMillisMax, Repeated(producerBatch(1, 0, 1), 0))); got[0] != "unknown producer -1" {
+		if got := formatOutcomes(w.apply(2+sessionIdleMillisMax, Repeated(producerBatch(1, 0, 1), 0))); got[0] != "unknown producer -1" {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
@@ -211,8 +214,8 @@ func TestUpgradeToVersion3AssumesPriorExpiry(t *testing.T) {
 
 // retryingProducer is a producer that keeps retrying its first batch.
 type retryingProducer struct {
-	since         raftcore.Offset // high watermark at the first attempt
-	timesAccepted int
+	firstAttemptOffset raftcore.Offset // high watermark at the first attempt
+	timesAccepted      int
 }
 
 func TestExpiryNeverDuplicatesFirstBatch(t *testing.T) {
@@ -220,22 +223,22 @@ func TestExpiryNeverDuplicatesFirstBatch(t *testing.T) {
 		steady, restarting := newFixtureWith(t, smallLimits, raftcore.Version3), newFixtureWith(t, smallLimits, raftcore.Version3)
 		senders := map[int64]*retryingProducer{}
 		for range rapid.IntRange(1, 40).Draw(t, "entries") {
-			_, high := steady.m.Bounds()
+			_, high := steady.machine.Bounds()
 			var payloads [][]byte
 			var ids []int64
 			for range rapid.IntRange(0, 4).Draw(t, "batches") {
 				id := rapid.Int64Range(0, 30).Draw(t, "producer")
 				payload := producerBatch(id, 0, 1)
 				if s := senders[id]; s == nil {
-					senders[id] = &retryingProducer{since: high}
+					senders[id] = &retryingProducer{firstAttemptOffset: high}
 				} else {
 					payload = Repeated(payload, rapid.Custom(func(t *rapid.T) raftcore.Offset {
-						return raftcore.Offset(rapid.Int64Range(0, int64(s.since)).Draw(t, "offset"))
+						return raftcore.Offset(rapid.Int64Range(0, int64(s.firstAttemptOffset)).Draw(t, "offset"))
 					}).Draw(t, "since")) // the leader's estimate is never above the true offset
 				}
 				payloads, ids = append(payloads, payload), append(ids, id)
 			}
-			if f, ok := steady.m.Forgetting(raftcore.Offset(rapid.Int64Range(0, int64(high)).Draw(t, "idle"))); ok {
+			if f, ok := steady.machine.Forgetting(raftcore.Offset(rapid.Int64Range(0, int64(high)).Draw(t, "idle"))); ok {
 				payloads = append(payloads, f.AppendTo(nil))
 			}
 			if rapid.Bool().Draw(t, "restart") {
@@ -254,7 +257,7 @@ func TestExpiryNeverDuplicatesFirstBatch(t *testing.T) {
 				}
 			}
 		}
-		if got, want := dumpState(restarting.m), dumpState(steady.m); !slices.Equal(got, want) {
+		if got, want := dumpState(restarting.machine), dumpState(steady.machine); !slices.Equal(got, want) {
 			t.Fatalf("replicas differ: %v, %v", got, want)
 		}
 	})

@@ -28,8 +28,8 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 		t.Helper()
 		v := w.view()
 		defer v.Close()
-		if start, high := w.m.Bounds(); start != first || high != first || w.m.Bytes() != 0 || w.m.Discarded() != 0 {
-			t.Errorf("an empty partition is [%d, %d) with %d bytes", start, high, w.m.Bytes())
+		if start, high := w.machine.Bounds(); start != first || high != first || w.machine.Bytes() != 0 || w.machine.Discarded() != 0 {
+			t.Errorf("an empty partition is [%d, %d) with %d bytes", start, high, w.machine.Bytes())
 		}
 		if o, err := LoadOldest(v, testPrefix); err != nil || o.Offset != first || o.Index != 0 {
 			t.Errorf("its oldest is %+v, %v", o, err)
@@ -37,13 +37,13 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 		if o, err := OffsetAt(v, testPrefix, 5); err != nil || o != first {
 			t.Errorf("the offset at a time is %d, %v", o, err)
 		}
-		if _, ok, err := FirstSince(v, testPrefix, w.source, 0); ok || err != nil {
+		if _, ok, err := FirstSince(v, testPrefix, w.readEntry, 0); ok || err != nil {
 			t.Errorf("it has a record by time: %v", err)
 		}
-		if _, ok, err := Latest(v, testPrefix, w.source); ok || err != nil {
+		if _, ok, err := Latest(v, testPrefix, w.readEntry); ok || err != nil {
 			t.Errorf("it has a latest record: %v", err)
 		}
-		if last, end, err := EpochEnd(v, testPrefix, w.source, 9); last != 0 || end != first || err != nil {
+		if last, end, err := EpochEnd(v, testPrefix, w.readEntry, 9); last != 0 || end != first || err != nil {
 			t.Errorf("term 9 ends at %d, %v", end, err)
 		}
 		if _, ok, err := TruncationTo(v, testPrefix, first); ok || err != nil {
@@ -60,7 +60,7 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 	}
 	w.reopen()
 	empty()
-	if got := formatOutcomes(w.apply(5, plainBatch(2), producerBatch(7, 0, 3))); !slices.Equal(got, []string{"accepted 1000", "accepted 1002"}) {
+	if got := formatOutcomes(w.apply(5, nonIdempotentBatch(2), producerBatch(7, 0, 3))); !slices.Equal(got, []string{"accepted 1000", "accepted 1002"}) {
 		t.Errorf("the first records: %q", got)
 	}
 	w.reopen()
@@ -73,14 +73,14 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 		t.Errorf("records before %d can't be deleted: %v", first+3, err)
 	}
 	w.reopen()
-	if start, high := w.m.Bounds(); start != first+3 || high != first+5 {
+	if start, high := w.machine.Bounds(); start != first+3 || high != first+5 {
 		t.Errorf("then it is [%d, %d)", start, high)
 	}
 }
 
-// A partition that starts at a non-zero offset has expired no producers, so it accepts a retried
-// first batch although the retry's offset is before the log start.
-func TestFirstOffsetExpiresNoProducers(t *testing.T) {
+// Starting a partition at a non-zero offset does not count as expiring producers. A retried first
+// batch is therefore accepted, even if its first attempt is marked as before the log start.
+func TestNonZeroStartAcceptsRetriedBatch(t *testing.T) {
 	w := newFixtureAt(t, 1000)
 	if got := formatOutcomes(w.apply(5, Repeated(producerBatch(7, 0, 1), 0))); !slices.Equal(got, []string{"accepted 1000"}) {
 		t.Errorf("a first batch that was sent before: %q", got)

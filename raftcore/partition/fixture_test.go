@@ -25,7 +25,7 @@ type testingT interface {
 type fixture struct {
 	t       testingT
 	kv      *store.MemKV
-	m       *Machine
+	machine *Machine
 	entries map[raftcore.Index][]byte
 	terms   map[raftcore.Index]uint64
 	index   raftcore.Index
@@ -61,7 +61,7 @@ func (w *fixture) reopen() {
 	if err := v.Close(); err != nil {
 		w.t.Fatalf("Close: %v", err)
 	}
-	w.m = m
+	w.machine = m
 }
 
 // apply applies one entry and commits its writes.
@@ -74,7 +74,7 @@ func (w *fixture) apply(timeMillis int64, payloads ...[]byte) []raftcore.Outcome
 		w.terms[w.index] = w.term
 	}
 	var b store.Batch
-	outcomes := w.m.Apply(raftcore.Position{Index: w.index, Term: w.term}, &e, &b)
+	outcomes := w.machine.Apply(raftcore.Position{Index: w.index, Term: w.term}, &e, &b)
 	if err := w.kv.Commit(&b, false); err != nil {
 		w.t.Fatalf("Commit: %v", err)
 	}
@@ -83,18 +83,18 @@ func (w *fixture) apply(timeMillis int64, payloads ...[]byte) []raftcore.Outcome
 
 var errNoEntry = errors.New("no such entry")
 
-func (w *fixture) source(i raftcore.Index) (raftcore.Position, []byte, error) {
+func (w *fixture) readEntry(i raftcore.Index) (raftcore.Position, []byte, error) {
 	data, ok := w.entries[i]
 	if !ok {
 		return raftcore.Position{}, nil, fmt.Errorf("%w: %d", errNoEntry, i)
 	}
-	// A copy, as a real View returns.
+	// Return a copy, as a real store view does, because reads modify the data.
 	return raftcore.Position{Index: i, Term: cmp.Or(w.terms[i], w.term)}, bytes.Clone(data), nil
 }
 
 func (w *fixture) read(from raftcore.Offset, maxBytes int) (Chunk, error) {
 	v := w.view()
-	c, err := Read(v, testPrefix, w.source, from, Room{Bytes: maxBytes})
+	c, err := Read(v, testPrefix, w.readEntry, from, Room{Bytes: maxBytes})
 	if err := v.Close(); err != nil {
 		w.t.Fatalf("Close: %v", err)
 	}
@@ -115,7 +115,7 @@ func producerBatch(id int64, sequence int32, count int) []byte {
 	return batchOf(recordbatch.Producer{ID: id, Sequence: sequence}, count)
 }
 
-func plainBatch(count int) []byte { return batchOf(recordbatch.None, count) }
+func nonIdempotentBatch(count int) []byte { return batchOf(recordbatch.None, count) }
 
 // formatOutcomes formats each outcome as "verdict offset".
 func formatOutcomes(outcomes []raftcore.Outcome) (s []string) {
@@ -125,7 +125,7 @@ func formatOutcomes(outcomes []raftcore.Outcome) (s []string) {
 	return s
 }
 
-func expect(t *testing.T, got []raftcore.Outcome, want ...string) {
+func expectOutcomes(t *testing.T, got []raftcore.Outcome, want ...string) {
 	t.Helper()
 	if s := formatOutcomes(got); !slices.Equal(s, want) {
 		t.Fatalf("got %q, want %q", s, want)

@@ -14,30 +14,30 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// storedSession encodes a session. The final element of window is its last batch.
-func storedSession(epoch int16, written uint64, timeMillis int64, window ...batchMeta) []byte {
+// encodeSession encodes a session. The final element of window is its last batch.
+func encodeSession(epoch int16, written uint64, timeMillis int64, window ...batchMeta) []byte {
 	last := len(window) - 1
-	return appendSession(nil, &session{epoch: epoch, written: written, timeMillis: timeMillis, last: window[last]}, window[:last])
+	return appendSession(nil, &producerSession{epoch: epoch, recordsWritten: written, lastUsedMillis: timeMillis, lastBatch: window[last]}, window[:last])
 }
 
 // FuzzStoredValue checks that every stored key and value is either reported as corrupt or encodes
 // back to the same bytes.
 func FuzzStoredValue(f *testing.F) {
 	id := func(v uint64) []byte { return binary.BigEndian.AppendUint64(nil, v) }
-	f.Add(uint8(stateSpace), []byte{}, appendState(nil, partitionState{highWatermark: 300, logStart: 2, timeMillis: 1 << 40}))
-	f.Add(uint8(stateSpace), []byte{}, appendState(nil, partitionState{highWatermark: -1, timeMillis: -1}))
-	f.Add(uint8(stateSpace), []byte{}, appendState(nil, partitionState{highWatermark: 300, version: raftcore.Version3, expiredBefore: 7, trimmedBefore: 200}))
-	f.Add(uint8(stateSpace), []byte{}, appendState(nil, partitionState{highWatermark: 300, version: raftcore.Version3, expiredBefore: 200, trimmedBefore: 301}))
-	f.Add(uint8(rowSpace), id(300), appendRow(nil, &indexRow{index: 9, timeMillis: 5, records: 300, skipped: []uint64{1, 200}}))
-	f.Add(uint8(rowSpace), id(math.MaxInt64), appendRow(nil, &indexRow{index: 9, records: math.MaxInt64}))
-	f.Add(uint8(rowSpace), []byte{1, 2, 3}, appendRow(nil, &indexRow{index: 9, records: 1, skipped: []uint64{2, 1}}))
-	f.Add(uint8(stateSpace), []byte{}, appendState(nil, partitionState{highWatermark: 300, timeMillis: 5, version: raftcore.Version4, openBlock: timeBlock{7, -9}}))
-	f.Add(uint8(rowSpace), id(300), appendRow(nil, &indexRow{index: 9, timeMillis: math.MaxInt64, records: 300, hasTimestamp: true, maxTimestamp: math.MinInt64}))
-	f.Add(uint8(blockSpace), id(300), appendBlock(nil, 1<<40))
-	f.Add(uint8(sessionSpace), id(7), storedSession(3, 1<<33, 5, batchMeta{0, 1, 2}, batchMeta{math.MaxInt32, 300, 1 << 40}))
-	f.Add(uint8(sessionSpace), append(id(7), 1), storedSession(-1, 3, 5, batchMeta{-1, -1, -1}))
+	f.Add(uint8(stateKeySpace), []byte{}, appendState(nil, partitionState{highWatermark: 300, logStart: 2, logTimeMillis: 1 << 40}))
+	f.Add(uint8(stateKeySpace), []byte{}, appendState(nil, partitionState{highWatermark: -1, logTimeMillis: -1}))
+	f.Add(uint8(stateKeySpace), []byte{}, appendState(nil, partitionState{highWatermark: 300, version: raftcore.Version3, sessionsExpiredBefore: 7, sessionsTrimmedBefore: 200}))
+	f.Add(uint8(stateKeySpace), []byte{}, appendState(nil, partitionState{highWatermark: 300, version: raftcore.Version3, sessionsExpiredBefore: 200, sessionsTrimmedBefore: 301}))
+	f.Add(uint8(offsetIndexKeySpace), id(300), appendRow(nil, &indexRow{raftIndex: 9, logTimeMillis: 5, recordCount: 300, skippedPayloads: []uint64{1, 200}}))
+	f.Add(uint8(offsetIndexKeySpace), id(math.MaxInt64), appendRow(nil, &indexRow{raftIndex: 9, recordCount: math.MaxInt64}))
+	f.Add(uint8(offsetIndexKeySpace), []byte{1, 2, 3}, appendRow(nil, &indexRow{raftIndex: 9, recordCount: 1, skippedPayloads: []uint64{2, 1}}))
+	f.Add(uint8(stateKeySpace), []byte{}, appendState(nil, partitionState{highWatermark: 300, logTimeMillis: 5, version: raftcore.Version4, openTimeBlock: timeBlock{7, -9}}))
+	f.Add(uint8(offsetIndexKeySpace), id(300), appendRow(nil, &indexRow{raftIndex: 9, logTimeMillis: math.MaxInt64, recordCount: 300, hasTimestamp: true, maxTimestamp: math.MinInt64}))
+	f.Add(uint8(timeIndexKeySpace), id(300), appendTimeBlock(nil, 1<<40))
+	f.Add(uint8(sessionKeySpace), id(7), encodeSession(3, 1<<33, 5, batchMeta{0, 1, 2}, batchMeta{math.MaxInt32, 300, 1 << 40}))
+	f.Add(uint8(sessionKeySpace), append(id(7), 1), encodeSession(-1, 3, 5, batchMeta{-1, -1, -1}))
 	f.Fuzz(func(t *testing.T, space uint8, suffix, value []byte) {
-		space %= blockSpace + 1
+		space %= timeIndexKeySpace + 1
 		key := append(append(slices.Clone(testPrefix), space), suffix...)
 		decodetest.Bounded(t, len(value), decodetest.PerByte, func() {
 			againKey, again, err := reencode(t, space, key, value)
@@ -59,7 +59,7 @@ func FuzzStoredValue(f *testing.F) {
 // reencode decodes a stored key and value, and encodes them again.
 func reencode(t *testing.T, space byte, key, value []byte) (againKey, again []byte, err error) {
 	switch space {
-	case stateSpace:
+	case stateKeySpace:
 		kv, b := store.NewMem(), new(store.Batch)
 		b.Set(stateKey(testPrefix), value)
 		if err := kv.Commit(b, false); err != nil {
@@ -71,15 +71,15 @@ func reencode(t *testing.T, space byte, key, value []byte) (againKey, again []by
 		}
 		loaded, err := loadState(v, testPrefix)
 		return key, appendState(nil, loaded), errors.Join(err, v.Close())
-	case rowSpace:
+	case offsetIndexKeySpace:
 		r, err := decodeRow(testPrefix, key, value)
-		return rowKey(testPrefix, r.first), appendRow(nil, &r), err
-	case blockSpace:
-		end, latest, err := decodeBlock(testPrefix, key, value)
-		return blockKey(testPrefix, end), appendBlock(nil, latest), err
+		return rowKey(testPrefix, r.firstOffset), appendRow(nil, &r), err
+	case timeIndexKeySpace:
+		end, latest, err := decodeTimeBlock(testPrefix, key, value)
+		return timeBlockKey(testPrefix, end), appendTimeBlock(nil, latest), err
 	default:
 		s, window, err := decodeSession(testPrefix, key, value)
-		return appendKey(nil, testPrefix, sessionSpace, uint64(s.id)), appendSession(nil, &s, window[:s.windowLen]), err
+		return appendKey(nil, testPrefix, sessionKeySpace, uint64(s.producerID)), appendSession(nil, &s, window[:s.windowLen]), err
 	}
 }
 
@@ -87,18 +87,18 @@ func reencode(t *testing.T, space byte, key, value []byte) (againKey, again []by
 // successful Open, reads must succeed or report corruption, and applying entries and reopening must
 // reproduce the same state.
 func FuzzOpen(f *testing.F) {
-	one := appendRow(nil, &indexRow{index: 3, timeMillis: 5, records: 3})
+	one := appendRow(nil, &indexRow{raftIndex: 3, logTimeMillis: 5, recordCount: 3})
 	seed := func(next raftcore.Offset, firstRow, secondRow uint64, second []byte, session []byte) {
-		f.Add(appendState(nil, partitionState{highWatermark: next, timeMillis: 5}), firstRow, one, secondRow, second, uint64(7), session, uint64(8), session)
+		f.Add(appendState(nil, partitionState{highWatermark: next, logTimeMillis: 5}), firstRow, one, secondRow, second, uint64(7), session, uint64(8), session)
 	}
-	seed(3, 0, 0, nil, storedSession(0, 3, 5, batchMeta{0, 3, 0}))
-	seed(4, 0, 3, appendRow(nil, &indexRow{index: 5, timeMillis: 5, records: 1, skipped: []uint64{1}}), storedSession(2, math.MaxUint64, 5, batchMeta{math.MaxInt32, 3, 0}))
-	f.Add(appendState(nil, partitionState{highWatermark: 3, timeMillis: 5, version: raftcore.Version3, expiredBefore: 1, trimmedBefore: 2}), uint64(0), one, uint64(0), []byte(nil),
-		uint64(7), storedSession(0, 2, 5, batchMeta{0, 1, 0}, batchMeta{1, 1, 1}), uint64(8), storedSession(0, 1, 5, batchMeta{0, 1, 2}))
-	seed(math.MaxInt64, 0, math.MaxInt64-1, appendRow(nil, &indexRow{index: 5, records: 1}), nil)
+	seed(3, 0, 0, nil, encodeSession(0, 3, 5, batchMeta{0, 3, 0}))
+	seed(4, 0, 3, appendRow(nil, &indexRow{raftIndex: 5, logTimeMillis: 5, recordCount: 1, skippedPayloads: []uint64{1}}), encodeSession(2, math.MaxUint64, 5, batchMeta{math.MaxInt32, 3, 0}))
+	f.Add(appendState(nil, partitionState{highWatermark: 3, logTimeMillis: 5, version: raftcore.Version3, sessionsExpiredBefore: 1, sessionsTrimmedBefore: 2}), uint64(0), one, uint64(0), []byte(nil),
+		uint64(7), encodeSession(0, 2, 5, batchMeta{0, 1, 0}, batchMeta{1, 1, 1}), uint64(8), encodeSession(0, 1, 5, batchMeta{0, 1, 2}))
+	seed(math.MaxInt64, 0, math.MaxInt64-1, appendRow(nil, &indexRow{raftIndex: 5, recordCount: 1}), nil)
 	f.Fuzz(func(t *testing.T, record []byte, first1 uint64, row1 []byte, first2 uint64, row2 []byte, id1 uint64, session1 []byte, id2 uint64, session2 []byte) {
 		w := &fixture{t: t, kv: store.NewMem(), entries: map[raftcore.Index][]byte{}, index: 11, term: 3}
-		for i, payloads := range map[raftcore.Index][][]byte{3: {plainBatch(3)}, 5: {plainBatch(1), plainBatch(2), plainBatch(1)}, 7: {{}}} {
+		for i, payloads := range map[raftcore.Index][][]byte{3: {nonIdempotentBatch(3)}, 5: {nonIdempotentBatch(1), nonIdempotentBatch(2), nonIdempotentBatch(1)}, 7: {{}}} {
 			e := raftcore.Entry{Payloads: payloads}
 			w.entries[i] = e.AppendTo(nil)
 		}
@@ -106,7 +106,7 @@ func FuzzOpen(f *testing.F) {
 		for _, kv := range []struct{ key, value []byte }{
 			{stateKey(testPrefix), record},
 			{rowKey(testPrefix, raftcore.Offset(first1)), row1}, {rowKey(testPrefix, raftcore.Offset(first2)), row2},
-			{appendKey(nil, testPrefix, sessionSpace, id1), session1}, {appendKey(nil, testPrefix, sessionSpace, id2), session2},
+			{appendKey(nil, testPrefix, sessionKeySpace, id1), session1}, {appendKey(nil, testPrefix, sessionKeySpace, id2), session2},
 		} {
 			if len(kv.value) > 0 {
 				b.Set(kv.key, kv.value)
@@ -123,17 +123,18 @@ func FuzzOpen(f *testing.F) {
 				}
 				return
 			}
-			w.m = m
+			w.machine = m
 			checkReads(t, w)
-			// The caller of Open knows the applied index and rejects this state.
+			// This state discards entries that were never applied. Open cannot detect that, but its
+			// caller knows the applied index and rejects the state.
 			if m.Discarded() > w.index {
 				return
 			}
-			w.apply(6, plainBatch(1), producerBatch(int64(id1&math.MaxInt64), 0, 2), producerBatch(7, 3, 1), producerBatch(8, 0, 1))
-			w.apply(6+sessionMillisMax, plainBatch(2))
-			want := dumpState(w.m)
+			w.apply(6, nonIdempotentBatch(1), producerBatch(int64(id1&math.MaxInt64), 0, 2), producerBatch(7, 3, 1), producerBatch(8, 0, 1))
+			w.apply(6+sessionIdleMillisMax, nonIdempotentBatch(2))
+			want := dumpState(w.machine)
 			w.reopen()
-			if got := dumpState(w.m); !slices.Equal(got, want) {
+			if got := dumpState(w.machine); !slices.Equal(got, want) {
 				t.Errorf("reopened as %q, was %q", got, want)
 			}
 			checkReads(t, w)
@@ -144,7 +145,7 @@ func FuzzOpen(f *testing.F) {
 // checkReads reads at and around the bounds. Each read must return all records or report
 // corruption.
 func checkReads(t *testing.T, w *fixture) {
-	start, high := w.m.Bounds()
+	start, high := w.machine.Bounds()
 	for _, from := range []raftcore.Offset{start, start + (high-start)/2, high} {
 		c, err := w.read(from, math.MaxInt)
 		if err == nil && (c.Next != high || c.LogStart != start || c.HighWatermark != high) {
@@ -172,25 +173,25 @@ func checkReads(t *testing.T, w *fixture) {
 // applyFuzzer turns a fuzz input into entries and applies them to two replicas, one of which
 // restarts.
 type applyFuzzer struct {
-	t                  *testing.T
-	program, raw       []byte
-	steady, restarting *fixture
-	time               int64
-	payloads           [][]byte
+	t                                *testing.T
+	fuzzInput, rawPayload            []byte
+	steadyReplica, restartingReplica *fixture
+	time                             int64
+	payloads                         [][]byte
 }
 
-func (a *applyFuzzer) byte() byte {
-	if len(a.program) == 0 {
+func (a *applyFuzzer) nextByte() byte {
+	if len(a.fuzzInput) == 0 {
 		return 0
 	}
-	b := a.program[0]
-	a.program = a.program[1:]
+	b := a.fuzzInput[0]
+	a.fuzzInput = a.fuzzInput[1:]
 	return b
 }
 
 func (a *applyFuzzer) run() {
-	for len(a.program) > 0 {
-		op := a.byte()
+	for len(a.fuzzInput) > 0 {
+		op := a.nextByte()
 		if op >= 0xf8 {
 			a.timeIndexOp(op)
 			continue
@@ -201,23 +202,23 @@ func (a *applyFuzzer) run() {
 		}
 		switch op % 9 {
 		case 0:
-			a.restarting.reopen()
+			a.restartingReplica.reopen()
 		case 1:
-			a.payloads = append(a.payloads, a.raw)
+			a.payloads = append(a.payloads, a.rawPayload)
 		case 8:
-			if e, err := raftcore.DecodeEntry(a.raw); err == nil {
+			if e, err := raftcore.DecodeEntry(a.rawPayload); err == nil {
 				a.payloads = append(a.payloads, e.Payloads...)
 			}
 		case 2:
-			a.payloads = append(a.payloads, compressed([]uint32{1, 2, BatchRecordsMax, BatchRecordsMax + 1, math.MaxInt32}[a.byte()%5]))
+			a.payloads = append(a.payloads, fakeCompressedBatch([]uint32{1, 2, BatchRecordsMax, BatchRecordsMax + 1, math.MaxInt32}[a.nextByte()%5]))
 		case 3, 4:
 			a.applyEntry()
 		default:
-			p := recordbatch.Producer{ID: int64(a.byte()%4) - 1, Epoch: int16(a.byte() % 3), Sequence: int32(a.byte() % 16)}
+			p := recordbatch.Producer{ID: int64(a.nextByte()%4) - 1, Epoch: int16(a.nextByte() % 3), Sequence: int32(a.nextByte() % 16)}
 			if p.ID < 0 {
 				p = recordbatch.None
 			}
-			a.payloads = append(a.payloads, batchOf(p, 1+int(a.byte()%3)))
+			a.payloads = append(a.payloads, batchOf(p, 1+int(a.nextByte()%3)))
 		}
 	}
 	a.applyEntry()
@@ -226,29 +227,30 @@ func (a *applyFuzzer) run() {
 // expiryOp performs a Version3 operation: the upgrade, a valid or an arbitrary expiry command, or a
 // retried first batch.
 func (a *applyFuzzer) expiryOp(op byte) {
-	switch o := raftcore.Offset(a.byte()); op % 4 {
+	switch o := raftcore.Offset(a.nextByte()); op % 4 {
 	case 0:
-		a.steady.version, a.restarting.version = raftcore.Version3, raftcore.Version3
+		a.steadyReplica.version, a.restartingReplica.version = raftcore.Version3, raftcore.Version3
 	case 1:
-		if f, ok := a.steady.m.Forgetting(o); ok {
+		if f, ok := a.steadyReplica.machine.Forgetting(o); ok {
 			a.payloads = append(a.payloads, f.AppendTo(nil))
 		}
 	case 2:
-		a.payloads = append(a.payloads, Forgetting{o, raftcore.Offset(a.byte())}.AppendTo(nil))
+		a.payloads = append(a.payloads, Forgetting{o, raftcore.Offset(a.nextByte())}.AppendTo(nil))
 	default:
-		a.payloads = append(a.payloads, Repeated(producerBatch(int64(a.byte()%16), 0, 1), o))
+		a.payloads = append(a.payloads, Repeated(producerBatch(int64(a.nextByte()%16), 0, 1), o))
 	}
 }
 
-// timeIndexOp upgrades to Version4 and adds a truncation to any offset or a Summary of older rows.
+// timeIndexOp upgrades to Version4. It then adds either a truncation to an arbitrary offset or a
+// TimeSummary, which indexes older records by timestamp.
 func (a *applyFuzzer) timeIndexOp(op byte) {
-	a.steady.version, a.restarting.version = raftcore.Version4, raftcore.Version4
-	a.applyEntry() // flush first, because both commands are computed from stored state
-	start, high := a.steady.m.Bounds()
-	rows, to := a.byte(), start+raftcore.Offset(a.byte())%(high-start+1)
-	v := a.steady.view()
+	a.steadyReplica.version, a.restartingReplica.version = raftcore.Version4, raftcore.Version4
+	a.applyEntry() // apply pending payloads first: the commands below read stored state
+	start, high := a.steadyReplica.machine.Bounds()
+	rows, to := a.nextByte(), start+raftcore.Offset(a.nextByte())%(high-start+1)
+	v := a.steadyReplica.view()
 	trunc, truncates, err := TruncationTo(v, testPrefix, to)
-	sum, sums, err2 := SumUp(v, testPrefix, a.steady.source, func() bool { rows--; return rows == 0 })
+	sum, sums, err2 := SumUp(v, testPrefix, a.steadyReplica.readEntry, func() bool { rows--; return rows == 0 })
 	if err := errors.Join(err, err2, v.Close()); err != nil {
 		a.t.Fatal(err)
 	}
@@ -260,10 +262,10 @@ func (a *applyFuzzer) timeIndexOp(op byte) {
 	}
 }
 
-// compressed returns a batch that is flagged as compressed, so that its header can claim any record
-// count.
-func compressed(count uint32) []byte {
-	b := plainBatch(1)
+// fakeCompressedBatch returns a batch that is flagged as compressed, so that its header can claim
+// any record count.
+func fakeCompressedBatch(count uint32) []byte {
+	b := nonIdempotentBatch(1)
 	b[22] = 1
 	binary.BigEndian.PutUint32(b[57:], count)
 	binary.BigEndian.PutUint32(b[23:], count-1)
@@ -272,20 +274,20 @@ func compressed(count uint32) []byte {
 
 // applyEntry applies the pending payloads to both replicas and checks the results.
 func (a *applyFuzzer) applyEntry() {
-	steps := []int64{0, 1, sessionMillisMax, -5, math.MaxInt64 - a.time, math.MinInt64}
-	a.time += steps[int(a.byte())%len(steps)]
-	_, before := a.steady.m.Bounds()
-	outcomes := a.steady.apply(a.time, a.payloads...)
-	if got, want := formatOutcomes(a.restarting.apply(a.time, a.payloads...)), formatOutcomes(outcomes); !slices.Equal(got, want) {
+	steps := []int64{0, 1, sessionIdleMillisMax, -5, math.MaxInt64 - a.time, math.MinInt64}
+	a.time += steps[int(a.nextByte())%len(steps)]
+	_, before := a.steadyReplica.machine.Bounds()
+	outcomes := a.steadyReplica.apply(a.time, a.payloads...)
+	if got, want := formatOutcomes(a.restartingReplica.apply(a.time, a.payloads...)), formatOutcomes(outcomes); !slices.Equal(got, want) {
 		a.t.Fatalf("replicas differ: %v and %v", got, want)
 	}
-	if got, want := dumpState(a.restarting.m), dumpState(a.steady.m); !slices.Equal(got, want) {
+	if got, want := dumpState(a.restartingReplica.machine), dumpState(a.steadyReplica.machine); !slices.Equal(got, want) {
 		a.t.Fatalf("states differ: %q and %q", got, want)
 	}
 	next := before
 	for i, o := range outcomes {
 		switch {
-		// A control command.
+		// An accepted control command, which is shorter than a batch header, uses no offsets.
 		case o.Verdict == raftcore.Accepted && len(a.payloads[i]) < recordbatch.HeaderBytes:
 		case o.Verdict == raftcore.Accepted && (o.Offset != next || o.Count == 0):
 			a.t.Fatalf("payload %d is accepted at %d, next was %d", i, o.Offset, next)
@@ -295,29 +297,29 @@ func (a *applyFuzzer) applyEntry() {
 			a.t.Fatalf("payload %d: %+v", i, o)
 		}
 	}
-	if _, high := a.steady.m.Bounds(); high != next {
+	if _, high := a.steadyReplica.machine.Bounds(); high != next {
 		a.t.Fatalf("the high watermark went from %d to %d, accepted is up to %d", before, high, next)
 	}
 	a.payloads = nil
 }
 
-// programBytesMax keeps each run well below the fuzzer's hang timeout.
-const programBytesMax = 4 << 10
+// fuzzInputBytesMax keeps each run well below the fuzzer's hang timeout.
+const fuzzInputBytesMax = 4 << 10
 
 // FuzzApply checks that Apply never panics, that restarts do not change its results, that offsets
 // have no gaps, that rejected batches change nothing, and that all accepted records can be read.
 func FuzzApply(f *testing.F) {
 	f.Add([]byte{5, 1, 0, 0, 1, 3, 1, 0, 5, 1, 0, 2, 0, 3, 1}, producerBatch(3, 0, 2))
-	f.Add([]byte{1, 3, 2, 2, 2, 2, 3, 3, 0, 1, 1, 3, 4, 1, 3, 5}, plainBatch(1))
+	f.Add([]byte{1, 3, 2, 2, 2, 2, 3, 3, 0, 1, 1, 3, 4, 1, 3, 5}, nonIdempotentBatch(1))
 	f.Add([]byte{5, 1, 1, 0, 0, 5, 2, 1, 0, 0, 3, 2, 0, 5, 1, 2, 0, 0, 5, 1, 1, 1, 0, 3, 2}, batchOf(recordbatch.Producer{ID: 1, Epoch: 9, Sequence: 4}, 1))
 	f.Add([]byte{1, 1, 1}, []byte{})
-	e := raftcore.Entry{Payloads: [][]byte{plainBatch(2), producerBatch(1, 0, 1), {}, producerBatch(1, 1, 2)}}
+	e := raftcore.Entry{Payloads: [][]byte{nonIdempotentBatch(2), producerBatch(1, 0, 1), {}, producerBatch(1, 1, 2)}}
 	f.Add([]byte{8, 3, 1, 8, 0, 3, 2}, e.AppendTo(nil))
-	f.Add([]byte{0xf0, 0, 0xf3, 0, 1, 0xf3, 0, 2, 0xf3, 0, 3, 0xf3, 0, 4, 0xf3, 0, 5, 0xf3, 0, 6, 3, 1, 0xf1, 5, 3, 1, 0, 0xf3, 0, 1, 0xf2, 1, 9, 3, 1}, plainBatch(1))
-	f.Add([]byte{5, 1, 1, 5, 2, 1, 3, 1, 5, 3, 1, 4, 1, 0xf8, 1, 0xf9, 1, 0, 5, 3, 1, 3, 1, 0xf9, 3, 0, 0xf8, 0}, plainBatch(1))
+	f.Add([]byte{0xf0, 0, 0xf3, 0, 1, 0xf3, 0, 2, 0xf3, 0, 3, 0xf3, 0, 4, 0xf3, 0, 5, 0xf3, 0, 6, 3, 1, 0xf1, 5, 3, 1, 0, 0xf3, 0, 1, 0xf2, 1, 9, 3, 1}, nonIdempotentBatch(1))
+	f.Add([]byte{5, 1, 1, 5, 2, 1, 3, 1, 5, 3, 1, 4, 1, 0xf8, 1, 0xf9, 1, 0, 5, 3, 1, 3, 1, 0xf9, 3, 0, 0xf8, 0}, nonIdempotentBatch(1))
 	f.Fuzz(func(t *testing.T, program, raw []byte) {
-		a := &applyFuzzer{t: t, program: program[:min(len(program), programBytesMax)], raw: raw, steady: newFixtureWith(t, smallLimits, raftcore.Version2), restarting: newFixtureWith(t, smallLimits, raftcore.Version2)}
+		a := &applyFuzzer{t: t, fuzzInput: program[:min(len(program), fuzzInputBytesMax)], rawPayload: raw, steadyReplica: newFixtureWith(t, smallLimits, raftcore.Version2), restartingReplica: newFixtureWith(t, smallLimits, raftcore.Version2)}
 		a.run()
-		checkReads(t, a.steady)
+		checkReads(t, a.steadyReplica)
 	})
 }

@@ -13,32 +13,32 @@ import (
 
 // Key spaces under the machine's prefix.
 const (
-	stateSpace   = 0
-	rowSpace     = 1
-	sessionSpace = 2
-	blockSpace   = 3
+	stateKeySpace       = 0
+	offsetIndexKeySpace = 1
+	sessionKeySpace     = 2
+	timeIndexKeySpace   = 3
 )
 
 // Format versions, stored in the first byte of each value. Older builds reject unknown formats, so
-// state format 3 is written only from raftcore.Version3, and state format 4 and row format 3 only
-// from raftcore.Version4.
+// a new format is written only once the cluster version allows it. State format 3 requires
+// raftcore.Version3. State format 4 and row format 3 require raftcore.Version4.
 const (
-	stateVersion   = 4
-	stateVersion3  = 3
-	stateVersion2  = 2
-	rowVersion     = 3
-	rowVersion2    = 2
-	sessionVersion = 1
-	blockVersion   = 1
+	stateFormatLatest = 4
+	stateFormat3      = 3
+	stateFormat2      = 2
+	rowFormatLatest   = 3
+	rowFormat2        = 2
+	sessionFormat     = 1
+	timeBlockFormat   = 1
 )
 
 // Maximum encoded sizes, used to size buffers.
 const (
-	stateBytesMax   = 1 + 11*binary.MaxVarintLen64
-	rowBytesMax     = 1 + 6*binary.MaxVarintLen64 // plus binary.MaxVarintLen32 per skipped payload
-	blockBytesMax   = 1 + binary.MaxVarintLen64
-	sessionBytesMax = 1 + binary.MaxVarintLen16 + 2*binary.MaxVarintLen64 + 1 + windowBatches*(2*binary.MaxVarintLen32+binary.MaxVarintLen64)
-	keySuffixBytes  = 1 + 8
+	stateBytesMax     = 1 + 11*binary.MaxVarintLen64
+	indexRowBytesMax  = 1 + 6*binary.MaxVarintLen64 // plus a varint per skipped payload
+	timeBlockBytesMax = 1 + binary.MaxVarintLen64
+	sessionBytesMax   = 1 + binary.MaxVarintLen16 + 2*binary.MaxVarintLen64 + 1 + dedupWindowBatches*(2*binary.MaxVarintLen32+binary.MaxVarintLen64)
+	keySuffixBytes    = 1 + 8
 )
 
 // offsetMax is the largest offset allowed in stored state. It keeps offset arithmetic from
@@ -49,37 +49,38 @@ const offsetMax = 1 << 62
 type partitionState struct {
 	highWatermark raftcore.Offset // offset of the next record
 	logStart      raftcore.Offset
-	timeMillis    int64 // log time: the largest timestamp of any entry
-	// endBytes and startBytes count the batch bytes ever written before the high watermark, and
-	// before the row that holds logStart.
+	logTimeMillis int64 // log time: the largest timestamp of any entry
+	// endBytes is the total size of all batches ever written. startBytes is the part of that total
+	// before the index row that holds logStart.
 	endBytes, startBytes uint64
-	discarded            raftcore.Index // last Raft entry that truncation has released, or 0
+	discardedIndex       raftcore.Index // last Raft entry whose records are all deleted, or 0
 
 	version raftcore.Version // cluster version used to apply entries; never decreases
-	// A session whose last batch is before expiredBefore is deleted. A session whose last batch is
-	// before trimmedBefore keeps only that batch. Both are set by Forgetting commands.
-	expiredBefore, trimmedBefore raftcore.Offset
+	// A producer session whose last batch is before sessionsExpiredBefore is deleted. One whose
+	// last batch is before sessionsTrimmedBefore remembers only that batch. ProducerExpiry commands
+	// set both offsets.
+	sessionsExpiredBefore, sessionsTrimmedBefore raftcore.Offset
 
-	openBlock timeBlock // rows after the last stored time index block (from Version4)
+	openTimeBlock timeBlock // the time index block that is still being filled (from Version4)
 }
 
-// bytes returns the total size of the retained batches.
-func (b *partitionState) bytes() int64 { return int64(b.endBytes - b.startBytes) }
+// retainedBytes returns the total size of the retained batches.
+func (b *partitionState) retainedBytes() int64 { return int64(b.endBytes - b.startBytes) }
 
 // indexRow is an entry of the offset index. It maps a range of offsets to the Raft entry that holds
 // them.
 type indexRow struct {
-	first        raftcore.Offset // first offset; also the row's key
-	index        raftcore.Index
-	timeMillis   int64    // log time of the entry; never less than an earlier row's
-	records      int64    // number of records in accepted batches
-	startBytes   uint64   // batch bytes ever written before this row
-	skipped      []uint64 // ascending positions of the payloads that are not accepted batches
-	hasTimestamp bool     // maxTimestamp is set, as it is in rows from Version4 on
-	maxTimestamp int64    // largest client timestamp of the row's records
+	firstOffset     raftcore.Offset // first offset; also the row's key
+	raftIndex       raftcore.Index
+	logTimeMillis   int64    // log time of the entry; never less than an earlier row's
+	recordCount     int64    // number of records in accepted batches
+	startBytes      uint64   // batch bytes ever written before this row
+	skippedPayloads []uint64 // ascending positions of the payloads that are not accepted batches
+	hasTimestamp    bool     // whether maxTimestamp is set; true in rows written from Version4 on
+	maxTimestamp    int64    // largest client timestamp of the row's records
 }
 
-func (r *indexRow) end() raftcore.Offset { return r.first + raftcore.Offset(r.records) }
+func (r *indexRow) endOffset() raftcore.Offset { return r.firstOffset + raftcore.Offset(r.recordCount) }
 
 func appendKey(dst, prefix []byte, space byte, id uint64) []byte {
 	dst = append(dst, prefix...)
@@ -87,104 +88,105 @@ func appendKey(dst, prefix []byte, space byte, id uint64) []byte {
 	return binary.BigEndian.AppendUint64(dst, id)
 }
 
-func stateKey(prefix []byte) []byte { return append(bytes.Clone(prefix), stateSpace) }
+func stateKey(prefix []byte) []byte { return append(bytes.Clone(prefix), stateKeySpace) }
 
 func rowKey(prefix []byte, first raftcore.Offset) []byte {
-	return appendKey(nil, prefix, rowSpace, uint64(first))
+	return appendKey(nil, prefix, offsetIndexKeySpace, uint64(first))
 }
 
-func blockKey(prefix []byte, end raftcore.Offset) []byte {
-	return appendKey(nil, prefix, blockSpace, uint64(end))
+func timeBlockKey(prefix []byte, end raftcore.Offset) []byte {
+	return appendKey(nil, prefix, timeIndexKeySpace, uint64(end))
 }
 
-// stateVersionOf returns the format in which the partition state is stored at cluster version v.
-func stateVersionOf(v raftcore.Version) byte {
+// stateFormatAt returns the format in which the partition state is stored at cluster version v.
+func stateFormatAt(v raftcore.Version) byte {
 	switch {
 	case !v.Has(raftcore.FeatureVersionedState):
-		return stateVersion2
+		return stateFormat2
 	case !v.Has(raftcore.FeatureTimeIndex):
-		return stateVersion3
+		return stateFormat3
 	default:
-		return stateVersion
+		return stateFormatLatest
 	}
 }
 
 func appendState(dst []byte, b partitionState) []byte {
-	version := stateVersionOf(b.version)
+	version := stateFormatAt(b.version)
 	dst = append(dst, version)
 	dst = binary.AppendUvarint(dst, uint64(b.highWatermark))
 	dst = binary.AppendUvarint(dst, uint64(b.logStart))
-	dst = binary.AppendVarint(dst, b.timeMillis)
+	dst = binary.AppendVarint(dst, b.logTimeMillis)
 	dst = binary.AppendUvarint(dst, b.endBytes)
 	dst = binary.AppendUvarint(dst, b.startBytes)
-	dst = binary.AppendUvarint(dst, uint64(b.discarded))
-	if version >= stateVersion3 {
+	dst = binary.AppendUvarint(dst, uint64(b.discardedIndex))
+	if version >= stateFormat3 {
 		dst = binary.AppendUvarint(dst, uint64(b.version))
-		dst = binary.AppendUvarint(dst, uint64(b.expiredBefore))
-		dst = binary.AppendUvarint(dst, uint64(b.trimmedBefore))
+		dst = binary.AppendUvarint(dst, uint64(b.sessionsExpiredBefore))
+		dst = binary.AppendUvarint(dst, uint64(b.sessionsTrimmedBefore))
 	}
-	if version >= stateVersion {
-		dst = binary.AppendUvarint(dst, b.openBlock.rows)
-		dst = binary.AppendVarint(dst, b.openBlock.maxTimestamp-b.timeMillis) // usually small
+	if version >= stateFormatLatest {
+		dst = binary.AppendUvarint(dst, b.openTimeBlock.rowCount)
+		// Stored as a difference, which makes a short varint.
+		dst = binary.AppendVarint(dst, b.openTimeBlock.maxTimestamp-b.logTimeMillis)
 	}
 	return dst
 }
 
 func appendRow(dst []byte, r *indexRow) []byte {
-	version := byte(rowVersion2)
+	version := byte(rowFormat2)
 	if r.hasTimestamp {
-		version = rowVersion
+		version = rowFormatLatest
 	}
 	dst = append(dst, version)
-	dst = binary.AppendUvarint(dst, uint64(r.index))
-	dst = binary.AppendVarint(dst, r.timeMillis)
-	dst = binary.AppendUvarint(dst, uint64(r.records))
+	dst = binary.AppendUvarint(dst, uint64(r.raftIndex))
+	dst = binary.AppendVarint(dst, r.logTimeMillis)
+	dst = binary.AppendUvarint(dst, uint64(r.recordCount))
 	dst = binary.AppendUvarint(dst, r.startBytes)
 	if r.hasTimestamp {
-		dst = binary.AppendVarint(dst, r.maxTimestamp-r.timeMillis)
+		dst = binary.AppendVarint(dst, r.maxTimestamp-r.logTimeMillis)
 	}
-	dst = binary.AppendUvarint(dst, uint64(len(r.skipped)))
-	for _, ordinal := range r.skipped {
+	dst = binary.AppendUvarint(dst, uint64(len(r.skippedPayloads)))
+	for _, ordinal := range r.skippedPayloads {
 		dst = binary.AppendUvarint(dst, ordinal)
 	}
 	return dst
 }
 
-// appendBlock appends the value of a time index block. The block's end offset is in its key.
-func appendBlock(dst []byte, latest int64) []byte {
-	return binary.AppendVarint(append(dst, blockVersion), latest)
+// appendTimeBlock appends the value of a time index block. The block's end offset is in its key.
+func appendTimeBlock(dst []byte, latest int64) []byte {
+	return binary.AppendVarint(append(dst, timeBlockFormat), latest)
 }
 
-func appendSession(dst []byte, s *session, window []batchMeta) []byte {
-	dst = append(dst, sessionVersion)
+func appendSession(dst []byte, s *producerSession, window []batchMeta) []byte {
+	dst = append(dst, sessionFormat)
 	dst = binary.AppendUvarint(dst, uint64(s.epoch))
-	dst = binary.AppendUvarint(dst, s.written)
-	dst = binary.AppendVarint(dst, s.timeMillis)
+	dst = binary.AppendUvarint(dst, s.recordsWritten)
+	dst = binary.AppendVarint(dst, s.lastUsedMillis)
 	dst = append(dst, byte(len(window)+1))
 	for i := range window {
-		dst = appendBatch(dst, &window[i])
+		dst = appendBatchMeta(dst, &window[i])
 	}
-	return appendBatch(dst, &s.last)
+	return appendBatchMeta(dst, &s.lastBatch)
 }
 
-func appendBatch(dst []byte, b *batchMeta) []byte {
-	dst = binary.AppendUvarint(dst, uint64(b.base))
-	dst = binary.AppendUvarint(dst, uint64(b.count))
+func appendBatchMeta(dst []byte, b *batchMeta) []byte {
+	dst = binary.AppendUvarint(dst, uint64(b.baseSequence))
+	dst = binary.AppendUvarint(dst, uint64(b.recordCount))
 	return binary.AppendUvarint(dst, uint64(b.offset))
 }
 
-// fieldDecoder reads varints from a stored value. A missing or non-minimal varint sets bad
+// fieldDecoder reads varints from a stored value. A missing or non-minimal varint sets malformed
 // permanently, so each value has exactly one valid encoding.
 type fieldDecoder struct {
-	version byte
-	rest    []byte
-	bad     bool
+	version   byte
+	rest      []byte
+	malformed bool
 }
 
 // newFieldDecoder reads the format version of value, which must be in [oldest, newest].
 func newFieldDecoder(value []byte, oldest, newest byte) fieldDecoder {
 	if len(value) == 0 || value[0] < oldest || value[0] > newest {
-		return fieldDecoder{bad: true}
+		return fieldDecoder{malformed: true}
 	}
 	return fieldDecoder{version: value[0], rest: value[1:]}
 }
@@ -195,10 +197,10 @@ func (f *fieldDecoder) uvarint() uint64 {
 	return v
 }
 
-// upTo reads a uvarint, and sets bad if it exceeds top.
-func (f *fieldDecoder) upTo(top uint64) uint64 {
+// uvarintAtMost reads a uvarint, and marks the value as malformed if it exceeds top.
+func (f *fieldDecoder) uvarintAtMost(top uint64) uint64 {
 	v := f.uvarint()
-	f.bad = f.bad || v > top
+	f.malformed = f.malformed || v > top
 	return v
 }
 
@@ -210,17 +212,17 @@ func (f *fieldDecoder) varint() int64 {
 
 func (f *fieldDecoder) advance(n int) {
 	if n <= 0 || n > 1 && f.rest[n-1] == 0 {
-		f.rest, f.bad = nil, true
+		f.rest, f.malformed = nil, true
 		return
 	}
 	f.rest = f.rest[n:]
 }
 
-// done reports whether the whole value was consumed without error.
-func (f *fieldDecoder) done() bool { return !f.bad && len(f.rest) == 0 }
+// fullyDecoded reports whether the whole value was consumed without error.
+func (f *fieldDecoder) fullyDecoded() bool { return !f.malformed && len(f.rest) == 0 }
 
-// PutBirth adds to b, the batch that creates the group, the initial state of a partition whose
-// offsets start at first instead of 0. It requires cluster version raftcore.Version4.
+// PutInitialState adds to b, the batch that creates the group, the initial state of a partition
+// whose offsets start at first instead of 0. It requires cluster version raftcore.Version4.
 func PutBirth(b *store.Batch, prefix []byte, first raftcore.Offset) {
 	b.Set(stateKey(prefix), appendState(nil, partitionState{highWatermark: first, logStart: first, version: raftcore.FeatureFirstOffsets.Version()}))
 }
@@ -235,20 +237,20 @@ func loadState(v store.View, prefix []byte) (partitionState, error) {
 	if err != nil {
 		return partitionState{}, fmt.Errorf("partition: read the stored partition state: %w", err)
 	}
-	f := newFieldDecoder(value, stateVersion2, stateVersion)
-	b := partitionState{highWatermark: raftcore.Offset(f.upTo(offsetMax)), logStart: raftcore.Offset(f.upTo(offsetMax)), timeMillis: f.varint()}
-	b.endBytes, b.startBytes, b.discarded = f.upTo(math.MaxInt64), f.uvarint(), raftcore.Index(f.uvarint())
-	if f.version >= stateVersion3 {
-		b.version = raftcore.Version(f.upTo(uint64(raftcore.VersionKnown)))
-		b.expiredBefore, b.trimmedBefore = raftcore.Offset(f.upTo(uint64(b.highWatermark))), raftcore.Offset(f.upTo(uint64(b.highWatermark)))
-		f.bad = f.bad || !b.version.Has(raftcore.FeatureProducerExpiry) || b.expiredBefore > b.trimmedBefore
+	f := newFieldDecoder(value, stateFormat2, stateFormatLatest)
+	b := partitionState{highWatermark: raftcore.Offset(f.uvarintAtMost(offsetMax)), logStart: raftcore.Offset(f.uvarintAtMost(offsetMax)), logTimeMillis: f.varint()}
+	b.endBytes, b.startBytes, b.discardedIndex = f.uvarintAtMost(math.MaxInt64), f.uvarint(), raftcore.Index(f.uvarint())
+	if f.version >= stateFormat3 {
+		b.version = raftcore.Version(f.uvarintAtMost(uint64(raftcore.VersionKnown)))
+		b.sessionsExpiredBefore, b.sessionsTrimmedBefore = raftcore.Offset(f.uvarintAtMost(uint64(b.highWatermark))), raftcore.Offset(f.uvarintAtMost(uint64(b.highWatermark)))
+		f.malformed = f.malformed || !b.version.Has(raftcore.FeatureProducerExpiry) || b.sessionsExpiredBefore > b.sessionsTrimmedBefore
 	}
-	if f.version >= stateVersion {
-		b.openBlock = timeBlock{rows: f.upTo(math.MaxInt32), maxTimestamp: b.timeMillis + f.varint()}
-		f.bad = f.bad || !b.version.Has(raftcore.FeatureTimeIndex)
+	if f.version >= stateFormatLatest {
+		b.openTimeBlock = timeBlock{rowCount: f.uvarintAtMost(math.MaxInt32), maxTimestamp: b.logTimeMillis + f.varint()}
+		f.malformed = f.malformed || !b.version.Has(raftcore.FeatureTimeIndex)
 	}
-	if !f.done() || b.logStart > b.highWatermark || b.startBytes > b.endBytes || b.logStart == b.highWatermark && b.bytes() != 0 {
-		return partitionState{}, corrupt("cannot decode the stored partition state %x", value)
+	if !f.fullyDecoded() || b.logStart > b.highWatermark || b.startBytes > b.endBytes || b.logStart == b.highWatermark && b.retainedBytes() != 0 {
+		return partitionState{}, corruptErrorf("cannot decode the stored partition state %x", value)
 	}
 	return b, nil
 }
@@ -263,58 +265,59 @@ func keyID(prefix, key []byte) uint64 {
 }
 
 func decodeRow(prefix, key, value []byte) (indexRow, error) {
-	f := newFieldDecoder(value, rowVersion2, rowVersion)
-	r := indexRow{first: raftcore.Offset(keyID(prefix, key)), index: raftcore.Index(f.uvarint()),
-		timeMillis: f.varint(), records: int64(f.upTo(offsetMax)), startBytes: f.uvarint()}
-	if r.hasTimestamp = f.version >= rowVersion; r.hasTimestamp {
-		r.maxTimestamp = r.timeMillis + f.varint()
+	f := newFieldDecoder(value, rowFormat2, rowFormatLatest)
+	r := indexRow{firstOffset: raftcore.Offset(keyID(prefix, key)), raftIndex: raftcore.Index(f.uvarint()),
+		logTimeMillis: f.varint(), recordCount: int64(f.uvarintAtMost(offsetMax)), startBytes: f.uvarint()}
+	if r.hasTimestamp = f.version >= rowFormatLatest; r.hasTimestamp {
+		r.maxTimestamp = r.logTimeMillis + f.varint()
 	}
-	if n := f.uvarint(); n > 0 && n <= uint64(len(f.rest)) { // each takes at least one byte
-		r.skipped = make([]uint64, n)
+	// Each position takes at least one byte, which bounds the allocation.
+	if n := f.uvarint(); n > 0 && n <= uint64(len(f.rest)) {
+		r.skippedPayloads = make([]uint64, n)
 	} else if n > 0 {
-		f.bad = true
+		f.malformed = true
 	}
-	for i := range r.skipped {
-		r.skipped[i] = f.uvarint()
-		f.bad = f.bad || i > 0 && r.skipped[i] <= r.skipped[i-1]
+	for i := range r.skippedPayloads {
+		r.skippedPayloads[i] = f.uvarint()
+		f.malformed = f.malformed || i > 0 && r.skippedPayloads[i] <= r.skippedPayloads[i-1]
 	}
-	if !f.done() || r.first < 0 || r.first > offsetMax || r.records == 0 || r.end() > offsetMax {
-		return indexRow{}, corrupt("cannot decode the offset index entry with key %x and value %x", key, value)
+	if !f.fullyDecoded() || r.firstOffset < 0 || r.firstOffset > offsetMax || r.recordCount == 0 || r.endOffset() > offsetMax {
+		return indexRow{}, corruptErrorf("cannot decode the offset index entry with key %x and value %x", key, value)
 	}
 	return r, nil
 }
 
-// decodeBlock returns a time index block's end offset and maximum timestamp.
-func decodeBlock(prefix, key, value []byte) (end raftcore.Offset, latest int64, err error) {
-	f := newFieldDecoder(value, blockVersion, blockVersion)
+// decodeTimeBlock returns a time index block's end offset and maximum timestamp.
+func decodeTimeBlock(prefix, key, value []byte) (end raftcore.Offset, latest int64, err error) {
+	f := newFieldDecoder(value, timeBlockFormat, timeBlockFormat)
 	end, latest = raftcore.Offset(keyID(prefix, key)), f.varint()
-	if !f.done() || end <= 0 || end > offsetMax {
-		err = corrupt("cannot decode the timestamp index entry with key %x and value %x", key, value)
+	if !f.fullyDecoded() || end <= 0 || end > offsetMax {
+		err = corruptErrorf("cannot decode the timestamp index entry with key %x and value %x", key, value)
 	}
 	return end, latest, err
 }
 
 // decodeSession decodes a session. The first s.windowLen elements of window are the batches before
 // its last one.
-func decodeSession(prefix, key, value []byte) (s session, window batchWindow, err error) {
-	f := newFieldDecoder(value, sessionVersion, sessionVersion)
-	s = session{id: int64(keyID(prefix, key)), epoch: int16(f.upTo(math.MaxInt16)), written: f.uvarint(), timeMillis: f.varint()}
+func decodeSession(prefix, key, value []byte) (s producerSession, window batchWindow, err error) {
+	f := newFieldDecoder(value, sessionFormat, sessionFormat)
+	s = producerSession{producerID: int64(keyID(prefix, key)), epoch: int16(f.uvarintAtMost(math.MaxInt16)), recordsWritten: f.uvarint(), lastUsedMillis: f.varint()}
 	n := f.uvarint()
-	if f.bad || s.id < 0 || n == 0 || n > windowBatches {
-		return s, window, corrupt("cannot decode the producer state with key %x and value %x", key, value)
+	if f.malformed || s.producerID < 0 || n == 0 || n > dedupWindowBatches {
+		return s, window, corruptErrorf("cannot decode the producer state with key %x and value %x", key, value)
 	}
 	s.windowLen = int8(n - 1)
 	for i := range s.windowLen {
-		window[i] = f.batch()
+		window[i] = f.readBatchMeta()
 	}
-	if s.last = f.batch(); !f.done() {
-		return s, window, corrupt("cannot decode the producer state with key %x and value %x", key, value)
+	if s.lastBatch = f.readBatchMeta(); !f.fullyDecoded() {
+		return s, window, corruptErrorf("cannot decode the producer state with key %x and value %x", key, value)
 	}
 	return s, window, nil
 }
 
-func (f *fieldDecoder) batch() batchMeta {
-	b := batchMeta{base: int32(f.upTo(math.MaxInt32)), count: int32(f.upTo(math.MaxInt32)), offset: raftcore.Offset(f.upTo(offsetMax))}
-	f.bad = f.bad || b.count == 0
+func (f *fieldDecoder) readBatchMeta() batchMeta {
+	b := batchMeta{baseSequence: int32(f.uvarintAtMost(math.MaxInt32)), recordCount: int32(f.uvarintAtMost(math.MaxInt32)), offset: raftcore.Offset(f.uvarintAtMost(offsetMax))}
+	f.malformed = f.malformed || b.recordCount == 0
 	return b
 }

@@ -12,8 +12,8 @@ type Limits struct {
 	// SessionsMost is the hard limit on producer sessions, reached when none has been idle long
 	// enough to expire. New producers are then rejected. The default is 4,194,304.
 	SessionsMost int
-	// Windows is how many sessions may keep more than their last batch. Above it, idle sessions are
-	// trimmed to their last batch. The default is 131,072.
+	// Windows is how many producer sessions may remember earlier batches besides their last one.
+	// Above this limit, idle sessions drop the earlier batches. The default is 131,072.
 	Windows int
 	// IdleMillis is how long a producer must be idle before its session may expire. The default is
 	// 15 minutes.
@@ -28,6 +28,6 @@ func (l Limits) withDefaults() Limits {
 		SessionsMost: cmp.Or(l.SessionsMost, 1<<22),
 		Windows:      cmp.Or(l.Windows, 1<<17),
 		IdleMillis:   cmp.Or(l.IdleMillis, 15*60*1000),
-		BlockRows:    cmp.Or(l.BlockRows, blockRowsDefault),
+		BlockRows:    cmp.Or(l.BlockRows, timeBlockRowsDefault),
 	}
 }

@@ -30,9 +30,9 @@ type Machine struct {
 	sessions sessionTable
 
 	// Scratch state for the entry being applied.
-	skipped        []uint64        // positions of the payloads that are not accepted batches
-	maxTimestamp   int64           // largest timestamp of the accepted records
-	firstRowOffset raftcore.Offset // start of the first remaining row after a truncation
+	skippedPayloads []uint64        // positions of the payloads that are not accepted batches
+	maxTimestamp    int64           // largest timestamp of the accepted records
+	firstRowOffset  raftcore.Offset // start of the first remaining row after a truncation
 }
 
 // Open loads a Machine from the state stored under prefix.
@@ -59,9 +59,9 @@ func (m *Machine) checkFirstRow(v store.View) error {
 	if err != nil {
 		return err
 	}
-	if first.startBytes != m.state.startBytes || first.index <= m.state.discarded {
-		return corrupt("the offset index does not match the start of the log: the index starts at Raft entry %d (byte %d), but retention has deleted through entry %d (byte %d)",
-			first.index, first.startBytes, m.state.discarded, m.state.startBytes)
+	if first.startBytes != m.state.startBytes || first.raftIndex <= m.state.discardedIndex {
+		return corruptErrorf("the offset index does not match the start of the log: the index starts at Raft entry %d (byte %d), but retention has deleted through entry %d (byte %d)",
+			first.raftIndex, first.startBytes, m.state.discardedIndex, m.state.startBytes)
 	}
 	return nil
 }
@@ -72,7 +72,7 @@ func (m *Machine) checkLastRow(v store.View) error {
 	err := v.Scan(rowKey(m.prefix, 0), rowKey(m.prefix, -1), true, func(key, value []byte) bool {
 		var last indexRow
 		last, undecodable = decodeRow(m.prefix, key, value)
-		end = last.end()
+		end = last.endOffset()
 		return false
 	})
 	if err != nil {
@@ -82,18 +82,18 @@ func (m *Machine) checkLastRow(v store.View) error {
 		return undecodable
 	}
 	if end != m.state.highWatermark {
-		return corrupt("the offset index ends at offset %d, but the partition's stored end offset is %d", end, m.state.highWatermark)
+		return corruptErrorf("the offset index ends at offset %d, but the partition's stored end offset is %d", end, m.state.highWatermark)
 	}
 	return nil
 }
 
 func (m *Machine) loadSessions(v store.View) error {
-	m.sessions.trimWindows(m.state.trimmedBefore)
+	m.sessions.trimWindows(m.state.sessionsTrimmedBefore)
 	l := sessionLoader{sessionTable: &m.sessions}
 	var undecodable error
-	lo, hi := append(slices.Clone(m.prefix), sessionSpace), append(slices.Clone(m.prefix), sessionSpace+1)
+	lo, hi := append(slices.Clone(m.prefix), sessionKeySpace), append(slices.Clone(m.prefix), sessionKeySpace+1)
 	err := v.Scan(lo, hi, false, func(key, value []byte) bool {
-		var s session
+		var s producerSession
 		var window batchWindow
 		if s, window, undecodable = decodeSession(m.prefix, key, value); undecodable == nil {
 			l.add(s, window)
@@ -108,7 +108,7 @@ func (m *Machine) loadSessions(v store.View) error {
 	}
 	end, err := l.finish()
 	if err == nil && end > m.state.highWatermark {
-		err = corrupt("a producer's last stored batch ends at offset %d, which is past the end of the partition at offset %d", end, m.state.highWatermark)
+		err = corruptErrorf("a producer's last stored batch ends at offset %d, which is past the end of the partition at offset %d", end, m.state.highWatermark)
 	}
 	return err
 }
@@ -119,21 +119,21 @@ func (m *Machine) Bounds() (logStart, highWatermark raftcore.Offset) {
 }
 
 // Bytes returns the total size of the retained record batches.
-func (m *Machine) Bytes() int64 { return m.state.bytes() }
+func (m *Machine) Bytes() int64 { return m.state.retainedBytes() }
 
-// Discarded returns the index of the last Raft entry that truncation has released, or 0. Entries up
-// to it may be removed from the Raft log.
-func (m *Machine) Discarded() raftcore.Index { return m.state.discarded }
+// Discarded returns the index of the last Raft entry whose records are all deleted, or 0. Entries
+// up to it may be removed from the Raft log.
+func (m *Machine) Discarded() raftcore.Index { return m.state.discardedIndex }
 
 // Apply applies the record batches and control commands of a committed entry in order, and returns
 // an independent Outcome for each. It assigns offsets to accepted batches and adds the resulting
 // writes to b. The in-memory state changes immediately, before b is committed.
 func (m *Machine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.Batch) []raftcore.Outcome {
 	before := m.state
-	m.state.timeMillis = max(m.state.timeMillis, e.Time)
+	m.state.logTimeMillis = max(m.state.logTimeMillis, e.Time)
 	m.raiseVersion(e.Version)
 	m.dropSessions(len(e.Payloads), b)
-	m.skipped, m.maxTimestamp = m.skipped[:0], math.MinInt64
+	m.skippedPayloads, m.maxTimestamp = m.skippedPayloads[:0], math.MinInt64
 	outcomes := make([]raftcore.Outcome, len(e.Payloads))
 	for i, payload := range e.Payloads {
 		var isCommand bool
@@ -141,30 +141,30 @@ func (m *Machine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.Batch)
 			outcomes[i] = m.applyBatch(payload)
 		}
 		if isCommand || outcomes[i].Verdict != raftcore.Accepted {
-			m.skipped = append(m.skipped, uint64(i))
+			m.skippedPayloads = append(m.skippedPayloads, uint64(i))
 			continue
 		}
 		m.state.endBytes += uint64(len(payload))
 	}
 	if m.state != before {
-		m.store(at, before, b)
+		m.writeChanges(at, before, b)
 	}
 	return outcomes
 }
 
 // raiseVersion advances the cluster version used to apply entries. Versions without
-// FeatureProducerExpiry did not record which sessions expired, so on upgrade it assumes that
-// anything before the oldest session may have.
+// FeatureProducerExpiry did not record which producer sessions had expired. On that upgrade, any
+// producer that last wrote before the oldest remaining session is assumed to have expired.
 func (m *Machine) raiseVersion(v raftcore.Version) {
 	if v <= m.state.version {
 		return
 	}
 	if !m.state.version.Has(raftcore.FeatureProducerExpiry) {
-		m.state.expiredBefore = m.state.highWatermark
+		m.state.sessionsExpiredBefore = m.state.highWatermark
 		if s := m.sessions.leastRecent(); s != nil {
-			m.state.expiredBefore = s.last.offset
+			m.state.sessionsExpiredBefore = s.lastBatch.offset
 		}
-		m.state.trimmedBefore = m.state.expiredBefore
+		m.state.sessionsTrimmedBefore = m.state.sessionsExpiredBefore
 	}
 	m.state.version = v
 }
@@ -189,7 +189,7 @@ func (m *Machine) applyBatch(payload []byte) raftcore.Outcome {
 		return raftcore.Outcome{Verdict: raftcore.TooLarge, Offset: -1}
 	}
 	info, err := recordbatch.ParseHeader(payload)
-	if err != nil { // the node that admitted the batch is responsible for reporting why
+	if err != nil { // err is dropped: the node that received the batch reports the details
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
 	}
 	o := raftcore.Outcome{Offset: -1, Count: uint32(info.Count)}
@@ -202,7 +202,7 @@ func (m *Machine) applyBatch(payload []byte) raftcore.Outcome {
 		o, session = m.checkProducer(&info)
 	}
 	if o.Verdict == raftcore.Accepted {
-		o.Offset = m.accept(&info, session)
+		o.Offset = m.acceptBatch(&info, session)
 	}
 	return o
 }
@@ -213,77 +213,77 @@ func (m *Machine) checkProducer(info *recordbatch.Info) (o raftcore.Outcome, at 
 		return m.checkNewProducer(info), 0
 	}
 	o.Count = uint32(info.Count)
-	o.Verdict, o.Offset = s.checkSequence(m.sessions.window(s), info.Epoch, info.BaseSequence, info.Count)
+	o.Verdict, o.Offset = s.checkSequence(m.sessions.earlierBatches(s), info.Epoch, info.BaseSequence, info.Count)
 	return o, at
 }
 
-func (m *Machine) accept(info *recordbatch.Info, session slabRef) raftcore.Offset {
+func (m *Machine) acceptBatch(info *recordbatch.Info, session slabRef) raftcore.Offset {
 	offset := m.state.highWatermark
 	m.state.highWatermark += raftcore.Offset(info.Count)
 	m.maxTimestamp = max(m.maxTimestamp, info.MaxTimestamp)
 	if info.ProducerID >= 0 {
-		m.sessions.accept(session, info.ProducerID, info.Epoch, batchMeta{info.BaseSequence, int32(info.Count), offset}, m.state.timeMillis)
+		m.sessions.recordBatch(session, info.ProducerID, info.Epoch, batchMeta{info.BaseSequence, int32(info.Count), offset}, m.state.logTimeMillis)
 	}
 	return offset
 }
 
-// dropSessions deletes expired sessions before an entry's payloads are applied. Before Version3,
-// each entry expires at most expiredPerApplyMax sessions by age, and by count at most as many as
-// earlier entries added.
+// dropSessions deletes expired producer sessions before an entry's payloads are applied. Before
+// Version3 it also decides which expire: all that exceed legacySessionsMax, and up to
+// sessionsExpiredPerApplyMax that are too old.
 func (m *Machine) dropSessions(payloads int, b *store.Batch) {
 	if m.state.version.Has(raftcore.FeatureProducerExpiry) {
-		m.dropExpired(payloads, b)
+		m.dropExpiredSessions(payloads, b)
 		return
 	}
-	for n := 0; m.mustExpire(m.sessions.leastRecent(), n < expiredPerApplyMax); n++ {
+	for n := 0; m.mustExpire(m.sessions.leastRecent(), n < sessionsExpiredPerApplyMax); n++ {
 		m.dropLeastRecent(b)
 	}
 }
 
 // mustExpire reports whether s, the least recently used session, must be deleted because there are
 // too many or, if byAge is set, because it is too old.
-func (m *Machine) mustExpire(s *session, byAge bool) bool {
-	return s != nil && (m.sessions.len() > sessionsMax || byAge && m.age(s) > sessionMillisMax)
+func (m *Machine) mustExpire(s *producerSession, byAge bool) bool {
+	return s != nil && (m.sessions.len() > legacySessionsMax || byAge && m.sessionAgeMillis(s) > sessionIdleMillisMax)
 }
 
 func (m *Machine) dropLeastRecent(b *store.Batch) {
 	key := make([]byte, 0, len(m.prefix)+keySuffixBytes)
-	b.Delete(appendKey(key, m.prefix, sessionSpace, uint64(m.sessions.leastRecent().id)))
+	b.Delete(appendKey(key, m.prefix, sessionKeySpace, uint64(m.sessions.leastRecent().producerID)))
 	m.sessions.dropLeastRecent()
 }
 
-// store adds an entry's writes to b: its index row, the time index block that it completes, the
-// changed sessions and the partition state. It also deletes truncated rows. The keys and values
+// writeChanges adds an entry's writes to b: its index row, the time index block that it completes,
+// the changed sessions and the partition state. It also deletes truncated rows. The keys and values
 // share one allocation.
-func (m *Machine) store(at raftcore.Position, before partitionState, b *store.Batch) {
+func (m *Machine) writeChanges(at raftcore.Position, before partitionState, b *store.Batch) {
 	if m.state.logStart != before.logStart {
 		m.deleteRows(b)
 	}
 	first := before.highWatermark
-	changed := m.sessions.changed
+	changed := m.sessions.changedSessions
 	key := len(m.prefix) + keySuffixBytes
-	buf := make([]byte, 0, stateBytesMax+2*key+rowBytesMax+blockBytesMax+len(m.skipped)*binary.MaxVarintLen32+len(changed)*(key+sessionBytesMax))
+	buf := make([]byte, 0, stateBytesMax+2*key+indexRowBytesMax+timeBlockBytesMax+len(m.skippedPayloads)*binary.MaxVarintLen32+len(changed)*(key+sessionBytesMax))
 	if first != m.state.highWatermark {
-		r := indexRow{first: first, index: at.Index, timeMillis: m.state.timeMillis, records: int64(m.state.highWatermark - first), startBytes: before.endBytes, skipped: m.skipped}
+		r := indexRow{firstOffset: first, raftIndex: at.Index, logTimeMillis: m.state.logTimeMillis, recordCount: int64(m.state.highWatermark - first), startBytes: before.endBytes, skippedPayloads: m.skippedPayloads}
 		if m.state.version.Has(raftcore.FeatureTimeIndex) {
 			r.hasTimestamp, r.maxTimestamp = true, m.maxTimestamp
 		}
-		buf = appendKey(buf, m.prefix, rowSpace, uint64(first))
+		buf = appendKey(buf, m.prefix, offsetIndexKeySpace, uint64(first))
 		buf = appendRow(buf, &r)
 		buf = setKeyValue(b, buf, key)
-		if latest, full := m.state.openBlock.add(&r, m.limits.BlockRows); full {
-			buf = appendKey(buf, m.prefix, blockSpace, uint64(m.state.highWatermark))
-			buf = appendBlock(buf, latest)
+		if latest, full := m.state.openTimeBlock.add(&r, m.limits.BlockRows); full {
+			buf = appendKey(buf, m.prefix, timeIndexKeySpace, uint64(m.state.highWatermark))
+			buf = appendTimeBlock(buf, latest)
 			buf = setKeyValue(b, buf, key)
 		}
 	}
 	for i, s := range changed {
-		buf = appendKey(buf, m.prefix, sessionSpace, uint64(s.id))
-		buf = appendSession(buf, s, m.sessions.window(s))
+		buf = appendKey(buf, m.prefix, sessionKeySpace, uint64(s.producerID))
+		buf = appendSession(buf, s, m.sessions.earlierBatches(s))
 		buf = setKeyValue(b, buf, key)
 		s.changed, changed[i] = false, nil
 	}
-	m.sessions.changed = changed[:0]
+	m.sessions.changedSessions = changed[:0]
 	b.Set(m.stateKey, appendState(buf, m.state))
 }
 
@@ -291,7 +291,7 @@ func (m *Machine) store(at raftcore.Position, before partitionState, b *store.Ba
 func (m *Machine) deleteRows(b *store.Batch) {
 	b.DeleteRange(rowKey(m.prefix, 0), rowKey(m.prefix, m.firstRowOffset))
 	if m.state.version.Has(raftcore.FeatureTimeIndex) {
-		b.DeleteRange(blockKey(m.prefix, 0), blockKey(m.prefix, m.state.logStart+1))
+		b.DeleteRange(timeBlockKey(m.prefix, 0), timeBlockKey(m.prefix, m.state.logStart+1))
 	}
 }
 

@@ -12,17 +12,17 @@ import (
 
 func TestApplyChecksEachBatchInOrder(t *testing.T) {
 	w := newFixture(t)
-	expect(t, w.apply(100, plainBatch(3), producerBatch(7, 0, 2), producerBatch(7, 0, 2), []byte("rubbish"), producerBatch(7, 5, 1), producerBatch(7, 2, 1), producerBatch(8, 1, 1), plainBatch(1)),
+	expectOutcomes(t, w.apply(100, nonIdempotentBatch(3), producerBatch(7, 0, 2), producerBatch(7, 0, 2), []byte("rubbish"), producerBatch(7, 5, 1), producerBatch(7, 2, 1), producerBatch(8, 1, 1), nonIdempotentBatch(1)),
 		"accepted 0", "accepted 3", "duplicate 3", "invalid -1", "sequence gap -1", "accepted 5", "unknown producer -1", "accepted 6")
-	if start, high := w.m.Bounds(); start != 0 || high != 7 {
+	if start, high := w.machine.Bounds(); start != 0 || high != 7 {
 		t.Fatalf("bounds %d, %d", start, high)
 	}
 }
 
 func TestApplyWritesNoRowIfAllRejected(t *testing.T) {
 	w := newFixture(t)
-	w.apply(100, plainBatch(1))
-	expect(t, w.apply(100, nil, producerBatch(1, 9, 1)), "invalid -1", "unknown producer -1")
+	w.apply(100, nonIdempotentBatch(1))
+	expectOutcomes(t, w.apply(100, nil, producerBatch(1, 9, 1)), "invalid -1", "unknown producer -1")
 	w.apply(100)
 	rows := 0
 	if err := w.view().Scan(rowKey(testPrefix, 0), rowKey(testPrefix, -1), false, func(_, _ []byte) bool { rows++; return true }); err != nil || rows != 1 {
@@ -33,8 +33,8 @@ func TestApplyWritesNoRowIfAllRejected(t *testing.T) {
 func TestApplyWritesRowStateAndSessions(t *testing.T) {
 	w := newFixture(t)
 	var b store.Batch
-	e := raftcore.Entry{Time: 1, Payloads: [][]byte{plainBatch(1), producerBatch(1, 0, 1), producerBatch(1, 1, 1), producerBatch(2, 0, 1), plainBatch(9)}}
-	w.m.Apply(raftcore.Position{Index: 5, Term: 1}, &e, &b)
+	e := raftcore.Entry{Time: 1, Payloads: [][]byte{nonIdempotentBatch(1), producerBatch(1, 0, 1), producerBatch(1, 1, 1), producerBatch(2, 0, 1), nonIdempotentBatch(9)}}
+	w.machine.Apply(raftcore.Position{Index: 5, Term: 1}, &e, &b)
 	if len(b.Ops()) != 4 {
 		t.Fatalf("%d operations, want row, two sessions, record", len(b.Ops()))
 	}
@@ -42,19 +42,19 @@ func TestApplyWritesRowStateAndSessions(t *testing.T) {
 
 func TestApplyAcceptsCompressedBatch(t *testing.T) {
 	w := newFixture(t)
-	b := plainBatch(2)
+	b := nonIdempotentBatch(2)
 	b[22] = 3
-	expect(t, w.apply(1, b, plainBatch(1)), "accepted 0", "accepted 2")
+	expectOutcomes(t, w.apply(1, b, nonIdempotentBatch(1)), "accepted 0", "accepted 2")
 }
 
 func TestApplyEnforcesHardLimits(t *testing.T) {
 	w := newFixture(t)
 	huge := make([]byte, BatchBytesMax+1)
-	many := plainBatch(1)
+	many := nonIdempotentBatch(1)
 	many[22] = 1 // flag it as compressed, so that its size does not limit its record count
 	binary.BigEndian.PutUint32(many[57:], BatchRecordsMax+1)
 	binary.BigEndian.PutUint32(many[23:], BatchRecordsMax)
-	expect(t, w.apply(1, huge, many), "too large -1", "too large -1")
+	expectOutcomes(t, w.apply(1, huge, many), "too large -1", "too large -1")
 }
 
 func TestOpenRejectsCorruptState(t *testing.T) {
@@ -69,39 +69,39 @@ func TestOpenRejectsCorruptState(t *testing.T) {
 		"record gone":            func(b *store.Batch) { b.Delete(stateKey(testPrefix)) },
 		"row with other bytes":   func(b *store.Batch) { b.Set(rowKey(testPrefix, 0), []byte{2, 3, 2, 3, 9, 0}) },
 		"row of a discarded entry": func(b *store.Batch) {
-			b.Set(stateKey(testPrefix), appendState(nil, partitionState{highWatermark: 3, discarded: 3}))
+			b.Set(stateKey(testPrefix), appendState(nil, partitionState{highWatermark: 3, discardedIndex: 3}))
 		},
 		"row gone":                   func(b *store.Batch) { b.Delete(rowKey(testPrefix, 0)) },
 		"row unreadable":             func(b *store.Batch) { b.Set(rowKey(testPrefix, 0), []byte{1}) },
 		"row that refuses endlessly": func(b *store.Batch) { b.Set(rowKey(testPrefix, 0), []byte{1, 3, 2, 3, 0xff, 0xff, 0xff, 0x7f}) },
-		"session unreadable":         func(b *store.Batch) { b.Set(appendKey(nil, testPrefix, sessionSpace, 7), []byte{1, 0, 3, 2, 6}) },
+		"session unreadable":         func(b *store.Batch) { b.Set(appendKey(nil, testPrefix, sessionKeySpace, 7), []byte{1, 0, 3, 2, 6}) },
 		"record near overflow": func(b *store.Batch) {
 			b.Set(stateKey(testPrefix), appendState(nil, partitionState{highWatermark: math.MaxInt64}))
-			b.Set(rowKey(testPrefix, 0), appendRow(nil, &indexRow{index: 3, records: math.MaxInt64}))
+			b.Set(rowKey(testPrefix, 0), appendRow(nil, &indexRow{raftIndex: 3, recordCount: math.MaxInt64}))
 		},
 		"number in two bytes": func(b *store.Batch) { b.Set(stateKey(testPrefix), []byte{1, 0x83, 0, 0, 2}) },
 		"row under a long key": func(b *store.Batch) {
-			b.Set(append(rowKey(testPrefix, 0), 0, 0, 0, 0, 0, 0, 0, 0), appendRow(nil, &indexRow{index: 3, records: 3}))
+			b.Set(append(rowKey(testPrefix, 0), 0, 0, 0, 0, 0, 0, 0, 0), appendRow(nil, &indexRow{raftIndex: 3, recordCount: 3}))
 		},
 		"row that refuses backwards": func(b *store.Batch) {
-			b.Set(rowKey(testPrefix, 0), appendRow(nil, &indexRow{index: 3, records: 3, skipped: []uint64{2, 1}}))
+			b.Set(rowKey(testPrefix, 0), appendRow(nil, &indexRow{raftIndex: 3, recordCount: 3, skippedPayloads: []uint64{2, 1}}))
 		},
 		"session of no producer": func(b *store.Batch) {
-			b.Set(appendKey(nil, testPrefix, sessionSpace, math.MaxUint64), storedSession(0, 1, 1, batchMeta{0, 1, 0}))
+			b.Set(appendKey(nil, testPrefix, sessionKeySpace, math.MaxUint64), encodeSession(0, 1, 1, batchMeta{0, 1, 0}))
 		},
 		"session of a negative epoch": func(b *store.Batch) {
-			b.Set(appendKey(nil, testPrefix, sessionSpace, 7), storedSession(-1, 1, 1, batchMeta{0, 1, 0}))
+			b.Set(appendKey(nil, testPrefix, sessionKeySpace, 7), encodeSession(-1, 1, 1, batchMeta{0, 1, 0}))
 		},
 		"session of an empty batch": func(b *store.Batch) {
-			b.Set(appendKey(nil, testPrefix, sessionSpace, 7), storedSession(0, 1, 1, batchMeta{0, 0, 0}))
+			b.Set(appendKey(nil, testPrefix, sessionKeySpace, 7), encodeSession(0, 1, 1, batchMeta{0, 0, 0}))
 		},
 		"session beyond the records": func(b *store.Batch) {
-			b.Set(appendKey(nil, testPrefix, sessionSpace, 8), storedSession(0, 1, 1, batchMeta{0, 1, 3}))
+			b.Set(appendKey(nil, testPrefix, sessionKeySpace, 8), encodeSession(0, 1, 1, batchMeta{0, 1, 3}))
 		},
 		"two sessions with one's batch": func(b *store.Batch) {
-			b.Set(appendKey(nil, testPrefix, sessionSpace, 8), storedSession(0, 3, 1, batchMeta{0, 3, 0}))
+			b.Set(appendKey(nil, testPrefix, sessionKeySpace, 8), encodeSession(0, 3, 1, batchMeta{0, 3, 0}))
 		},
-		"session cut short": func(b *store.Batch) { b.Set(appendKey(nil, testPrefix, sessionSpace, 7), []byte{1, 0, 3, 2, 1, 0}) },
+		"session cut short": func(b *store.Batch) { b.Set(appendKey(nil, testPrefix, sessionKeySpace, 7), []byte{1, 0, 3, 2, 1, 0}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newFixture(t)
@@ -144,7 +144,7 @@ func TestApplyAllocatesAtMostTwice(t *testing.T) {
 			binary.BigEndian.PutUint32(p[53:], uint32(next))
 		}
 		next += 10
-		w.m.Apply(raftcore.Position{Index: 9, Term: 1}, &e, b)
+		w.machine.Apply(raftcore.Position{Index: 9, Term: 1}, &e, b)
 		b.Reset()
 	})
 	if n > 2 {
@@ -165,7 +165,7 @@ func BenchmarkApplyEightBatches(b *testing.B) {
 			binary.BigEndian.PutUint32(p[53:], next)
 		}
 		next = (next + 10) & math.MaxInt32
-		w.m.Apply(raftcore.Position{Index: 9, Term: 1}, &e, batch)
+		w.machine.Apply(raftcore.Position{Index: 9, Term: 1}, &e, batch)
 		batch.Reset()
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// offsets lists the base offsets of a chunk's batches.
-func offsets(c Chunk) (o []int64) {
+// baseOffsets lists the base offsets of a chunk's batches.
+func baseOffsets(c Chunk) (o []int64) {
 	for _, b := range c.Batches {
 		info, err := recordbatch.ParseHeader(b)
 		if err != nil {
@@ -26,8 +26,8 @@ func offsets(c Chunk) (o []int64) {
 
 func TestReadSkipsRejectedAndSetsOffsets(t *testing.T) {
 	w := newFixture(t)
-	w.apply(1, producerBatch(7, 0, 2), producerBatch(7, 0, 2), plainBatch(3))
-	w.apply(1, []byte("rubbish"), plainBatch(1))
+	w.apply(1, producerBatch(7, 0, 2), producerBatch(7, 0, 2), nonIdempotentBatch(3))
+	w.apply(1, []byte("rubbish"), nonIdempotentBatch(1))
 	c, err := w.read(0, math.MaxInt)
 	if err != nil || c.Next != 6 || c.HighWatermark != 6 || c.LogStart != 0 || len(c.Batches) != 3 {
 		t.Fatalf("%+v, %v", c, err)
@@ -42,11 +42,11 @@ func TestReadSkipsRejectedAndSetsOffsets(t *testing.T) {
 
 func TestReadStartsAtContainingBatch(t *testing.T) {
 	w := newFixture(t)
-	w.apply(1, plainBatch(2), plainBatch(3))
-	w.apply(1, plainBatch(4))
+	w.apply(1, nonIdempotentBatch(2), nonIdempotentBatch(3))
+	w.apply(1, nonIdempotentBatch(4))
 	for from, want := range []int64{0, 0, 2, 2, 2, 5, 5, 5, 5} {
-		if c, err := w.read(raftcore.Offset(from), 1); err != nil || len(c.Batches) != 1 || offsets(c)[0] != want {
-			t.Fatalf("from %d: %v, %v, want one batch at %d", from, offsets(c), err, want)
+		if c, err := w.read(raftcore.Offset(from), 1); err != nil || len(c.Batches) != 1 || baseOffsets(c)[0] != want {
+			t.Fatalf("from %d: %v, %v, want one batch at %d", from, baseOffsets(c), err, want)
 		}
 	}
 	if c, err := w.read(9, 1); err != nil || len(c.Batches) != 0 || c.Next != 9 {
@@ -56,10 +56,10 @@ func TestReadStartsAtContainingBatch(t *testing.T) {
 
 func TestReadOutOfRangeReportsBounds(t *testing.T) {
 	w := newFixture(t)
-	w.apply(1, plainBatch(5))
-	w.apply(1, plainBatch(5))
+	w.apply(1, nonIdempotentBatch(5))
+	w.apply(1, nonIdempotentBatch(5))
 	var b store.Batch
-	b.Set(stateKey(testPrefix), appendState(nil, partitionState{highWatermark: 10, logStart: 7, endBytes: 200, startBytes: uint64(len(plainBatch(5)))}))
+	b.Set(stateKey(testPrefix), appendState(nil, partitionState{highWatermark: 10, logStart: 7, endBytes: 200, startBytes: uint64(len(nonIdempotentBatch(5)))}))
 	b.Delete(rowKey(testPrefix, 0))
 	if err := w.kv.Commit(&b, false); err != nil {
 		t.Fatal(err)
@@ -72,13 +72,13 @@ func TestReadOutOfRangeReportsBounds(t *testing.T) {
 			t.Fatalf("from %d: %v", from, err)
 		}
 	}
-	if c, err := w.read(7, 1); err != nil || offsets(c)[0] != 5 || c.LogStart != 7 {
+	if c, err := w.read(7, 1); err != nil || baseOffsets(c)[0] != 5 || c.LogStart != 7 {
 		t.Fatalf("%+v, %v", c, err)
 	}
 	if o, err := OffsetAt(w.view(), testPrefix, 0); err != nil || o != 7 {
 		t.Fatalf("the first time is at %d, %v", o, err)
 	}
-	// Resolves to the first retained record.
+	// Offset 3 is before the log start, so the result is for the first retained record.
 	if at, ok, err := StoredAt(w.view(), testPrefix, 3); at != 1 || !ok || err != nil {
 		t.Fatalf("stored at %d, %v, %v", at, ok, err)
 	}
@@ -99,10 +99,10 @@ func TestReadEmptyPartition(t *testing.T) {
 
 func TestReadIgnoresWritesAfterView(t *testing.T) {
 	w := newFixture(t)
-	w.apply(1, plainBatch(1))
+	w.apply(1, nonIdempotentBatch(1))
 	v := w.view()
-	w.apply(1, plainBatch(1))
-	c, err := Read(v, testPrefix, w.source, 0, Room{Bytes: math.MaxInt})
+	w.apply(1, nonIdempotentBatch(1))
+	c, err := Read(v, testPrefix, w.readEntry, 0, Room{Bytes: math.MaxInt})
 	if err != nil || c.Next != 1 || c.HighWatermark != 1 {
 		t.Fatalf("%+v, %v", c, err)
 	}
@@ -120,7 +120,7 @@ func TestReadsOfAnySizeCoverLog(t *testing.T) {
 					payloads = append(payloads, nil)
 					continue
 				}
-				payloads = append(payloads, plainBatch(count))
+				payloads = append(payloads, nonIdempotentBatch(count))
 				want = append(want, next)
 				next += int64(count)
 			}
@@ -133,7 +133,7 @@ func TestReadsOfAnySizeCoverLog(t *testing.T) {
 			if err != nil || c.Next <= at {
 				t.Fatalf("from %d: %+v, %v", at, c, err)
 			}
-			got, at = append(got, offsets(c)...), c.Next
+			got, at = append(got, baseOffsets(c)...), c.Next
 		}
 		if len(got) != len(want) {
 			t.Fatalf("got %v, want %v", got, want)
@@ -154,7 +154,7 @@ func TestOffsetAtMatchesLinearScan(t *testing.T) {
 		for range rapid.IntRange(0, 30).Draw(t, "entries") {
 			now, count := rapid.Int64Range(1, 20).Draw(t, "time"), rapid.IntRange(1, 5).Draw(t, "count")
 			clock = max(clock, now)
-			w.apply(now, plainBatch(count))
+			w.apply(now, nonIdempotentBatch(count))
 			for range count {
 				times = append(times, clock)
 			}
@@ -180,15 +180,15 @@ func TestReadDetectsEntryRowMismatch(t *testing.T) {
 	other := func(payloads ...[]byte) []byte { return (&raftcore.Entry{Payloads: payloads}).AppendTo(nil) }
 	for name, data := range map[string][]byte{
 		"not an entry":    []byte("?"),
-		"fewer records":   other(plainBatch(2)),
-		"more records":    other(plainBatch(4)),
+		"fewer records":   other(nonIdempotentBatch(2)),
+		"more records":    other(nonIdempotentBatch(4)),
 		"not a batch":     other([]byte("rubbish")),
 		"nothing in it":   other(),
-		"the end is gone": other(plainBatch(3))[:80],
+		"the end is gone": other(nonIdempotentBatch(3))[:80],
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newFixture(t)
-			w.apply(1, plainBatch(3))
+			w.apply(1, nonIdempotentBatch(3))
 			w.entries[w.index] = data
 			if _, err := w.read(0, math.MaxInt); !errors.Is(err, ErrCorrupt) {
 				t.Fatalf("got %v", err)
@@ -196,7 +196,7 @@ func TestReadDetectsEntryRowMismatch(t *testing.T) {
 		})
 	}
 	w := newFixture(t)
-	w.apply(1, plainBatch(3))
+	w.apply(1, nonIdempotentBatch(3))
 	delete(w.entries, w.index)
 	if _, err := w.read(0, 1); err == nil || errors.Is(err, ErrCorrupt) {
 		t.Fatalf("a source's error came back as %v", err)
@@ -205,14 +205,14 @@ func TestReadDetectsEntryRowMismatch(t *testing.T) {
 
 func TestReadFetchesOnlyEntriesThatFit(t *testing.T) {
 	w := newFixture(t)
-	size := len(plainBatch(5))
+	size := len(nonIdempotentBatch(5))
 	for range 2 * rowsPerScan {
-		w.apply(1, plainBatch(5), plainBatch(5))
+		w.apply(1, nonIdempotentBatch(5), nonIdempotentBatch(5))
 	}
 	taken, expected := 0, 0
 	source := func(i raftcore.Index) (raftcore.Position, []byte, error) {
 		taken++
-		return w.source(i)
+		return w.readEntry(i)
 	}
 	for next, reads := raftcore.Offset(0), 0; ; reads++ {
 		c, err := Read(w.view(), testPrefix, source, next, Room{Bytes: 9 * size, Expect: func(bytes int) { expected += bytes }})
@@ -234,10 +234,10 @@ func TestReadFetchesOnlyEntriesThatFit(t *testing.T) {
 
 func TestReadReturnsAppendTimesOnRequest(t *testing.T) {
 	w := newFixture(t)
-	w.apply(1_700_000_000_999, plainBatch(1), plainBatch(2))
-	w.apply(4_200_000_001_000, plainBatch(3)) // in the year 2103
+	w.apply(1_700_000_000_999, nonIdempotentBatch(1), nonIdempotentBatch(2))
+	w.apply(4_200_000_001_000, nonIdempotentBatch(3)) // in the year 2103
 	v := w.view()
-	c, err := Read(v, testPrefix, w.source, 0, Room{Bytes: math.MaxInt, Times: true})
+	c, err := Read(v, testPrefix, w.readEntry, 0, Room{Bytes: math.MaxInt, Times: true})
 	if err = errors.Join(err, v.Close()); err != nil || len(c.Batches) != 3 {
 		t.Fatalf("%+v, %v", c, err)
 	}

@@ -10,7 +10,7 @@ import (
 // Retention is a partition's retention policy. The zero value keeps records forever.
 type Retention struct {
 	Millis int64 // maximum age of an entry, by log time; 0 means no limit
-	Bytes  int64 // old entries are deleted while this many batch bytes remain; 0 means no limit
+	Bytes  int64 // old entries are deleted as long as this many bytes remain; 0 means no limit
 	// UndeletedMillis is when the topic was last undeleted, or 0 if never. See At.
 	UndeletedMillis int64
 }
@@ -18,8 +18,9 @@ type Retention struct {
 // undeleteGraceMillisMax bounds how long an undelete suspends retention by age.
 const undeleteGraceMillisMax = 24 * 3600 * 1000
 
-// At returns the retention that applies at a time. After an undelete no record expires by age for
-// one retention period, at most a day: records kept ageing while no consumer could read them.
+// At returns the retention that applies at nowMillis. After an undelete, retention by age is
+// suspended for one retention period, or a day if that is shorter. Otherwise records that aged
+// while the topic was deleted would expire before consumers could read them.
 func (r Retention) At(nowMillis int64) Retention {
 	if since := nowMillis - r.UndeletedMillis; r.UndeletedMillis > 0 && since > -undeleteGraceMillisMax && since < min(r.Millis, undeleteGraceMillisMax) {
 		r.Millis = 0
@@ -41,18 +42,19 @@ func LoadOldest(v store.View, prefix []byte) (Oldest, error) {
 		return Oldest{Offset: b.logStart, TimeMillis: math.MaxInt64}, err
 	}
 	r, err := rowAt(v, prefix, b.logStart, b.highWatermark)
-	return Oldest{b.logStart, r.index, r.timeMillis}, err
+	return Oldest{b.logStart, r.raftIndex, r.logTimeMillis}, err
 }
 
-// slackDivisor lets a limit be exceeded by 1/32 before it is enforced. Truncating after every entry
-// would cost more than the space it frees.
-const slackDivisor = 32
+// limitSlackDivisor lets a limit be exceeded by 1/32 before it is enforced. Truncating after every
+// entry would cost more than the space it frees.
+const limitSlackDivisor = 32
 
 // Due reports whether the oldest record's age or the partition's size exceeds the policy by more
-// than 1/32. It does no I/O. The truncation that follows goes all the way to the limit.
+// than 1/32. It does no I/O. The margin only delays truncation, which then enforces the exact
+// limit.
 func (r Retention) Due(o Oldest, bytes, nowMillis int64) bool {
-	old := r.Millis > 0 && o.TimeMillis < nowMillis && nowMillis-o.TimeMillis-r.Millis > r.Millis/slackDivisor
-	return old || r.Bytes > 0 && bytes-r.Bytes > r.Bytes/slackDivisor
+	old := r.Millis > 0 && o.TimeMillis < nowMillis && nowMillis-o.TimeMillis-r.Millis > r.Millis/limitSlackDivisor
+	return old || r.Bytes > 0 && bytes-r.Bytes > r.Bytes/limitSlackDivisor
 }
 
 // Truncation returns the command that the leader should propose to enforce r at nowMillis, or false
@@ -65,14 +67,15 @@ func (r Retention) Truncation(v store.View, prefix []byte, nowMillis int64) (Tru
 	}
 	to := b.logStart
 	if r.Millis > 0 {
-		if to, err = b.search(v, prefix, func(r *indexRow, horizon int64) bool { return r.timeMillis >= horizon }, nowMillis-r.Millis); err != nil {
+		if to, err = b.searchRows(v, prefix, func(r *indexRow, horizon int64) bool { return r.logTimeMillis >= horizon }, nowMillis-r.Millis); err != nil {
 			return Truncation{}, false, err
 		}
 	}
-	if r.Bytes > 0 && b.bytes() > r.Bytes {
-		// Find the first row that would leave too few bytes, and truncate to the row before it.
+	if r.Bytes > 0 && b.retainedBytes() > r.Bytes {
+		// Find the first index row at which truncating would leave fewer than r.Bytes, and truncate
+		// to the row before it.
 		keep := int64(b.endBytes) - r.Bytes
-		after, err := b.search(v, prefix, func(r *indexRow, keep int64) bool { return int64(r.startBytes) > keep }, keep)
+		after, err := b.searchRows(v, prefix, func(r *indexRow, keep int64) bool { return int64(r.startBytes) > keep }, keep)
 		if err != nil {
 			return Truncation{}, false, err
 		}
@@ -80,7 +83,7 @@ func (r Retention) Truncation(v store.View, prefix []byte, nowMillis int64) (Tru
 		if err != nil {
 			return Truncation{}, false, err
 		}
-		to = max(to, last.first)
+		to = max(to, last.firstOffset)
 	}
 	if to <= b.logStart {
 		return Truncation{}, false, nil
@@ -108,16 +111,16 @@ func TruncationTo(v store.View, prefix []byte, to raftcore.Offset) (Truncation, 
 func (b *partitionState) truncationTo(v store.View, prefix []byte, to raftcore.Offset) (Truncation, error) {
 	if to < b.highWatermark {
 		r, err := rowAt(v, prefix, to, b.highWatermark)
-		return Truncation{To: to, Bytes: r.startBytes, Discard: r.index - 1, Into: int64(to - r.first)}, err
+		return Truncation{To: to, Bytes: r.startBytes, Discard: r.raftIndex - 1, Into: int64(to - r.firstOffset)}, err
 	}
 	r, err := rowAt(v, prefix, to-1, b.highWatermark)
-	return Truncation{To: to, Bytes: b.endBytes, Discard: r.index}, err
+	return Truncation{To: to, Bytes: b.endBytes, Discard: r.raftIndex}, err
 }
 
-// search returns the first offset of the first row for which after(row, limit) is true, or the high
-// watermark if there is none. It is a binary search, so after must also be true for all later rows.
-// Each probe costs one seek.
-func (b *partitionState) search(v store.View, prefix []byte, after func(*indexRow, int64) bool, limit int64) (raftcore.Offset, error) {
+// searchRows returns the first offset of the first row for which after(row, limit) is true, or the
+// high watermark if there is none. It is a binary search, so after must also be true for all later
+// rows. Each probe costs one seek.
+func (b *partitionState) searchRows(v store.View, prefix []byte, after func(*indexRow, int64) bool, limit int64) (raftcore.Offset, error) {
 	lo, hi := b.logStart, b.highWatermark // after is false before lo and true from hi on
 	for lo < hi {
 		r, err := rowAt(v, prefix, lo+(hi-lo)/2, b.highWatermark)
@@ -125,9 +128,9 @@ func (b *partitionState) search(v store.View, prefix []byte, after func(*indexRo
 			return 0, err
 		}
 		if after(&r, limit) {
-			hi = r.first
+			hi = r.firstOffset
 		} else {
-			lo = r.end()
+			lo = r.endOffset()
 		}
 	}
 	return lo, nil

@@ -23,7 +23,7 @@ func BenchmarkApplyNewProducers(b *testing.B) {
 			next++
 			binary.BigEndian.PutUint64(p[43:], next)
 		}
-		w.m.Apply(raftcore.Position{Index: 9, Term: 1}, &e, batch)
+		w.machine.Apply(raftcore.Position{Index: 9, Term: 1}, &e, batch)
 		batch.Reset()
 	}
 }
@@ -34,19 +34,19 @@ func BenchmarkOpenAMillionSessions(b *testing.B) {
 	const sessions = 1 << 20
 	w := newFixture(b)
 	stored := new(store.Batch)
-	stored.Set(stateKey(testPrefix), appendState(nil, partitionState{highWatermark: sessions, timeMillis: 5}))
-	stored.Set(rowKey(testPrefix, 0), appendRow(nil, &indexRow{index: 3, timeMillis: 5, records: sessions}))
+	stored.Set(stateKey(testPrefix), appendState(nil, partitionState{highWatermark: sessions, logTimeMillis: 5}))
+	stored.Set(rowKey(testPrefix, 0), appendRow(nil, &indexRow{raftIndex: 3, logTimeMillis: 5, recordCount: sessions}))
 	for i := range uint64(sessions) {
 		// ID order differs from offset order, as with IDs from several nodes.
-		stored.Set(appendKey(nil, testPrefix, sessionSpace, i), storedSession(0, 1, 5, batchMeta{0, 1, raftcore.Offset(i ^ 0x3ff)}))
+		stored.Set(appendKey(nil, testPrefix, sessionKeySpace, i), encodeSession(0, 1, 5, batchMeta{0, 1, raftcore.Offset(i ^ 0x3ff)}))
 	}
 	if err := w.kv.Commit(stored, true); err != nil {
 		b.Fatal(err)
 	}
-	stored, w.m = nil, nil
+	stored, w.machine = nil, nil
 	before := heapBytes()
 	for b.Loop() {
-		w.m = nil
+		w.machine = nil
 		w.reopen()
 	}
 	b.ReportMetric(float64(heapBytes()-before)/sessions, "B/session")
@@ -60,13 +60,13 @@ func heapBytes() uint64 {
 	return s.HeapAlloc
 }
 
-// BenchmarkIndexAMillionSessions measures the rebuild that stalls one batch whenever the number of
-// producers doubles.
+// BenchmarkIndexAMillionSessions measures rebuilding the producer ID hash table. That happens
+// whenever the number of producers doubles, and delays the batch being applied.
 func BenchmarkIndexAMillionSessions(b *testing.B) {
-	var all slab[session]
+	var all slab[producerSession]
 	for i := range int64(1 << 20) {
 		_, s := all.alloc()
-		s.id, s.last.count = i, 1
+		s.producerID, s.lastBatch.recordCount = i, 1
 	}
 	var x sessionIndex
 	for b.Loop() {

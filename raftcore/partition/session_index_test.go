@@ -9,7 +9,7 @@ import (
 func TestSessionIndexMatchesMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var x sessionIndex
-		var all slab[session]
+		var all slab[producerSession]
 		known := map[int64]slabRef{}
 		for range rapid.IntRange(0, 300).Draw(t, "steps") {
 			id := rapid.Int64Range(0, 60).Draw(t, "id")
@@ -19,9 +19,9 @@ func TestSessionIndexMatchesMap(t *testing.T) {
 				delete(known, id)
 			} else if !ok {
 				p, s := all.alloc()
-				s.id, known[id] = id, p
+				s.producerID, known[id] = id, p
 				x.add(&all, id, p)
-				s.last.count = 1
+				s.lastBatch.recordCount = 1
 			}
 			for id := range int64(61) {
 				if got := x.find(&all, id); got != known[id] {
@@ -29,8 +29,8 @@ func TestSessionIndexMatchesMap(t *testing.T) {
 				}
 			}
 		}
-		if x.used != len(known) {
-			t.Fatalf("%d used, %d known", x.used, len(known))
+		if x.usedSlots != len(known) {
+			t.Fatalf("%d used, %d known", x.usedSlots, len(known))
 		}
 	})
 }

@@ -10,76 +10,77 @@ import (
 // sessionTable holds a partition's producer sessions, indexed by producer ID and linked in an LRU
 // list. The list is ordered by the offset of each session's last batch.
 type sessionTable struct {
-	byID           sessionIndex
-	all            slab[session]
-	windows        slab[batchWindow]
-	oldest, newest slabRef
-	changed        []*session // sessions modified since they were last stored
-	// A session whose last batch is before trimmedBefore keeps only that batch. Such windows are
-	// freed incrementally: slots 1 to unswept have yet to be checked.
-	trimmedBefore raftcore.Offset
-	unswept       slabRef
+	byID            sessionIndex
+	sessionSlab     slab[producerSession]
+	windowSlab      slab[batchWindow]
+	oldest, newest  slabRef
+	changedSessions []*producerSession // sessions modified since they were last stored
+	// A session whose last batch is before trimmedBefore remembers only that batch. The memory of
+	// its earlier batches is freed incrementally: slots 1 to lastUnsweptSlot have yet to be
+	// checked.
+	trimmedBefore   raftcore.Offset
+	lastUnsweptSlot slabRef
 }
 
-func (l *sessionTable) len() int { return l.byID.used }
+func (l *sessionTable) len() int { return l.byID.usedSlots }
 
 // find returns a producer's session and its slot, or nil and 0 if there is none.
-func (l *sessionTable) find(id int64) (*session, slabRef) {
-	if p := l.byID.find(&l.all, id); p != 0 {
-		return l.all.at(p), p
+func (l *sessionTable) find(id int64) (*producerSession, slabRef) {
+	if p := l.byID.find(&l.sessionSlab, id); p != 0 {
+		return l.sessionSlab.at(p), p
 	}
 	return nil, 0
 }
 
-// window returns the batches before the last one of s, oldest first. s may be nil.
-func (l *sessionTable) window(s *session) []batchMeta {
-	if s == nil || s.window == 0 || s.last.offset < l.trimmedBefore {
+// earlierBatches returns the batches before the last one of s, oldest first. s may be nil.
+func (l *sessionTable) earlierBatches(s *producerSession) []batchMeta {
+	if s == nil || s.windowRef == 0 || s.lastBatch.offset < l.trimmedBefore {
 		return nil
 	}
-	return l.windows.at(s.window)[:s.windowLen]
+	return l.windowSlab.at(s.windowRef)[:s.windowLen]
 }
 
-// accept records a batch in the session at p and makes that session the most recently used. If p is
-// 0, it creates the session.
-func (l *sessionTable) accept(p slabRef, id int64, epoch int16, b batchMeta, timeMillis int64) {
+// recordBatch records a batch in the session at p and makes that session the most recently used. If
+// p is 0, it creates the session.
+func (l *sessionTable) recordBatch(p slabRef, id int64, epoch int16, b batchMeta, timeMillis int64) {
 	if p == 0 {
-		p = l.add(session{id: id, epoch: epoch})
-		l.byID.add(&l.all, id, p)
+		p = l.add(producerSession{producerID: id, epoch: epoch})
+		l.byID.add(&l.sessionSlab, id, p)
 	} else {
-		l.unlink(l.all.at(p))
+		l.unlink(l.sessionSlab.at(p))
 	}
 	l.link(p)
-	s := l.all.at(p)
+	s := l.sessionSlab.at(p)
 	if epoch > s.epoch {
-		s.epoch, s.written, s.last = epoch, 0, batchMeta{}
+		s.epoch, s.recordsWritten, s.lastBatch = epoch, 0, batchMeta{}
 	}
-	if s.last.offset < l.trimmedBefore || s.last.count == 0 {
+	if s.lastBatch.offset < l.trimmedBefore || s.lastBatch.recordCount == 0 {
 		l.freeWindow(s)
 	}
-	if s.last.count > 0 {
-		l.pushWindow(s, s.last)
+	if s.lastBatch.recordCount > 0 {
+		l.pushWindow(s, s.lastBatch)
 	}
-	s.last, s.timeMillis = b, timeMillis
-	s.written += uint64(b.count)
+	s.lastBatch, s.lastUsedMillis = b, timeMillis
+	s.recordsWritten += uint64(b.recordCount)
 	if !s.changed {
 		s.changed = true
-		l.changed = append(l.changed, s)
+		l.changedSessions = append(l.changedSessions, s)
 	}
 }
 
 // add stores s in the slab without indexing or linking it.
-func (l *sessionTable) add(s session) slabRef {
-	p, at := l.all.alloc()
+func (l *sessionTable) add(s producerSession) slabRef {
+	p, at := l.sessionSlab.alloc()
 	*at = s
 	return p
 }
 
 // pushWindow appends b to the window of s, evicting the oldest batch if the window is full.
-func (l *sessionTable) pushWindow(s *session, b batchMeta) {
-	if s.window == 0 {
-		s.window, _ = l.windows.alloc()
+func (l *sessionTable) pushWindow(s *producerSession, b batchMeta) {
+	if s.windowRef == 0 {
+		s.windowRef, _ = l.windowSlab.alloc()
 	}
-	window := l.windows.at(s.window)
+	window := l.windowSlab.at(s.windowRef)
 	if int(s.windowLen) == len(window) {
 		copy(window[:], window[1:])
 		s.windowLen--
@@ -88,44 +89,44 @@ func (l *sessionTable) pushWindow(s *session, b batchMeta) {
 	s.windowLen++
 }
 
-func (l *sessionTable) freeWindow(s *session) {
-	if s.window != 0 {
-		l.windows.release(s.window)
-		s.window, s.windowLen = 0, 0
+func (l *sessionTable) freeWindow(s *producerSession) {
+	if s.windowRef != 0 {
+		l.windowSlab.release(s.windowRef)
+		s.windowRef, s.windowLen = 0, 0
 	}
 }
 
 // link appends a session to the LRU list as the most recently used.
 func (l *sessionTable) link(p slabRef) {
-	s := l.all.at(p)
-	s.older, s.newer = l.newest, 0
+	s := l.sessionSlab.at(p)
+	s.lruPrev, s.lruNext = l.newest, 0
 	if l.newest != 0 {
-		l.all.at(l.newest).newer = p
+		l.sessionSlab.at(l.newest).lruNext = p
 	} else {
 		l.oldest = p
 	}
 	l.newest = p
 }
 
-func (l *sessionTable) unlink(s *session) {
-	if s.older != 0 {
-		l.all.at(s.older).newer = s.newer
+func (l *sessionTable) unlink(s *producerSession) {
+	if s.lruPrev != 0 {
+		l.sessionSlab.at(s.lruPrev).lruNext = s.lruNext
 	} else {
-		l.oldest = s.newer
+		l.oldest = s.lruNext
 	}
-	if s.newer != 0 {
-		l.all.at(s.newer).older = s.older
+	if s.lruNext != 0 {
+		l.sessionSlab.at(s.lruNext).lruPrev = s.lruPrev
 	} else {
-		l.newest = s.older
+		l.newest = s.lruPrev
 	}
 }
 
 // leastRecent returns the least recently used session, or nil.
-func (l *sessionTable) leastRecent() *session {
+func (l *sessionTable) leastRecent() *producerSession {
 	if l.oldest == 0 {
 		return nil
 	}
-	return l.all.at(l.oldest)
+	return l.sessionSlab.at(l.oldest)
 }
 
 // dropLeastRecent removes the least recently used session. The index and the slabs never shrink, so
@@ -134,41 +135,42 @@ func (l *sessionTable) dropLeastRecent() {
 	s, p := l.leastRecent(), l.oldest
 	l.unlink(s)
 	l.freeWindow(s)
-	l.byID.remove(&l.all, s.id)
-	l.all.release(p)
+	l.byID.remove(&l.sessionSlab, s.producerID)
+	l.sessionSlab.release(p)
 	if l.oldest == 0 {
-		*l = sessionTable{changed: l.changed, trimmedBefore: l.trimmedBefore}
+		*l = sessionTable{changedSessions: l.changedSessions, trimmedBefore: l.trimmedBefore}
 	}
 }
 
-// after returns the next more recently used session after s, or nil.
-func (l *sessionTable) after(s *session) *session {
-	if s.newer == 0 {
+// nextNewer returns the next more recently used session after s, or nil.
+func (l *sessionTable) nextNewer(s *producerSession) *producerSession {
+	if s.lruNext == 0 {
 		return nil
 	}
-	return l.all.at(s.newer)
+	return l.sessionSlab.at(s.lruNext)
 }
 
-// trimWindows trims the sessions whose last batch is before the given offset to that one batch.
+// trimWindows makes the sessions whose last batch is before the given offset drop their earlier
+// batches. freeTrimmedWindows frees the memory later.
 func (l *sessionTable) trimWindows(before raftcore.Offset) {
-	l.trimmedBefore, l.unswept = before, l.all.used
+	l.trimmedBefore, l.lastUnsweptSlot = before, l.sessionSlab.highestSlot
 }
 
-// sweep frees the windows of trimmed sessions in the next n slots. The window method hides those
-// that are not freed yet.
-func (l *sessionTable) sweep(n int) {
-	for ; n > 0 && l.unswept > 0; n-- {
-		if s := l.all.at(l.unswept); s.last.offset < l.trimmedBefore {
+// freeTrimmedWindows checks the next n sessions and frees the earlier batches of those that are
+// trimmed. Until then, earlierBatches hides them.
+func (l *sessionTable) freeTrimmedWindows(n int) {
+	for ; n > 0 && l.lastUnsweptSlot > 0; n-- {
+		if s := l.sessionSlab.at(l.lastUnsweptSlot); s.lastBatch.offset < l.trimmedBefore {
 			l.freeWindow(s)
 		}
-		l.unswept--
+		l.lastUnsweptSlot--
 	}
 }
 
 // sessionLoader rebuilds a sessionTable from stored sessions, which arrive in producer ID order.
 type sessionLoader struct {
 	*sessionTable
-	order []loadedSession
+	loaded []loadedSession
 }
 
 type loadedSession struct {
@@ -177,32 +179,32 @@ type loadedSession struct {
 }
 
 // add adds a stored session and its window.
-func (l *sessionLoader) add(s session, window batchWindow) {
-	if s.last.offset < l.trimmedBefore {
+func (l *sessionLoader) add(s producerSession, window batchWindow) {
+	if s.lastBatch.offset < l.trimmedBefore {
 		s.windowLen = 0
 	}
 	if s.windowLen > 0 {
 		var at *batchWindow
-		s.window, at = l.windows.alloc()
+		s.windowRef, at = l.windowSlab.alloc()
 		*at = window
 	}
-	l.order = append(l.order, loadedSession{s.last.offset, l.sessionTable.add(s)})
+	l.loaded = append(l.loaded, loadedSession{s.lastBatch.offset, l.sessionTable.add(s)})
 }
 
 // finish indexes the loaded sessions, links them in LRU order, and returns the end offset of the
 // newest batch. Overlapping batches count as corruption, because the LRU order would then be
 // ambiguous.
 func (l *sessionLoader) finish() (end raftcore.Offset, err error) {
-	if len(l.order) > 0 {
-		l.byID.build(&l.all, len(l.order))
+	if len(l.loaded) > 0 {
+		l.byID.build(&l.sessionSlab, len(l.loaded))
 	}
-	slices.SortFunc(l.order, func(a, b loadedSession) int { return cmp.Compare(a.offset, b.offset) })
-	for _, o := range l.order {
-		s := l.all.at(o.slabRef)
+	slices.SortFunc(l.loaded, func(a, b loadedSession) int { return cmp.Compare(a.offset, b.offset) })
+	for _, o := range l.loaded {
+		s := l.sessionSlab.at(o.slabRef)
 		if o.offset < end {
-			return 0, corrupt("producer %d and another producer are both recorded as having written offset %d", s.id, o.offset)
+			return 0, corruptErrorf("producer %d and another producer are both recorded as having written offset %d", s.producerID, o.offset)
 		}
-		end = o.offset + raftcore.Offset(s.last.count)
+		end = o.offset + raftcore.Offset(s.lastBatch.recordCount)
 		l.link(o.slabRef)
 	}
 	return end, nil

@@ -14,25 +14,25 @@ import (
 func TestDuplicateHasOffsetWithinWindow(t *testing.T) {
 	w := newFixture(t)
 	w.apply(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1), producerBatch(1, 11, 2), producerBatch(1, 13, 1), producerBatch(1, 14, 1))
-	expect(t, w.apply(1, producerBatch(1, 0, 10), producerBatch(1, 11, 2), producerBatch(1, 14, 1)), "duplicate 0", "duplicate 11", "duplicate 14")
+	expectOutcomes(t, w.apply(1, producerBatch(1, 0, 10), producerBatch(1, 11, 2), producerBatch(1, 14, 1)), "duplicate 0", "duplicate 11", "duplicate 14")
 	w.apply(1, producerBatch(1, 15, 1)) // pushes the first batch out of the window
-	expect(t, w.apply(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1)), "duplicate -1", "duplicate 10")
+	expectOutcomes(t, w.apply(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1)), "duplicate -1", "duplicate 10")
 	w.reopen()
-	expect(t, w.apply(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1), producerBatch(1, 16, 1)), "duplicate -1", "duplicate 10", "accepted 16")
+	expectOutcomes(t, w.apply(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1), producerBatch(1, 16, 1)), "duplicate -1", "duplicate 10", "accepted 16")
 }
 
 func TestSequencePartialOverlapIsGap(t *testing.T) {
 	w := newFixture(t)
 	w.apply(1, producerBatch(1, 0, 10), producerBatch(1, 10, 1), producerBatch(1, 11, 2), producerBatch(1, 13, 1), producerBatch(1, 14, 1), producerBatch(1, 15, 4))
-	expect(t, w.apply(1, producerBatch(1, 11, 1), producerBatch(1, 15, 5), producerBatch(1, 9, 2), producerBatch(1, 20, 1), producerBatch(1, 14, 2)),
+	expectOutcomes(t, w.apply(1, producerBatch(1, 11, 1), producerBatch(1, 15, 5), producerBatch(1, 9, 2), producerBatch(1, 20, 1), producerBatch(1, 14, 2)),
 		"sequence gap -1", "sequence gap -1", "sequence gap -1", "sequence gap -1", "sequence gap -1")
-	expect(t, w.apply(1, producerBatch(1, 9, 1)), "duplicate -1")
+	expectOutcomes(t, w.apply(1, producerBatch(1, 9, 1)), "duplicate -1")
 }
 
 func TestSequenceNeverUsedIsGap(t *testing.T) {
 	w := newFixture(t)
 	w.apply(1, producerBatch(1, 0, 1), producerBatch(1, 1, 1), producerBatch(1, 2, 1), producerBatch(1, 3, 1), producerBatch(1, 4, 1), producerBatch(1, 5, 1))
-	expect(t, w.apply(1, producerBatch(1, math.MaxInt32, 1), producerBatch(1, math.MaxInt32-5, 2), producerBatch(1, 1<<30, 1)), "sequence gap -1", "sequence gap -1", "sequence gap -1")
+	expectOutcomes(t, w.apply(1, producerBatch(1, math.MaxInt32, 1), producerBatch(1, math.MaxInt32-5, 2), producerBatch(1, 1<<30, 1)), "sequence gap -1", "sequence gap -1", "sequence gap -1")
 }
 
 func TestNewEpochStartsAtZeroAndFences(t *testing.T) {
@@ -40,21 +40,21 @@ func TestNewEpochStartsAtZeroAndFences(t *testing.T) {
 	epoch := func(e int16, sequence int32) []byte {
 		return batchOf(recordbatch.Producer{ID: 1, Epoch: e, Sequence: sequence}, 1)
 	}
-	expect(t, w.apply(1, epoch(0, 0), epoch(0, 1), epoch(2, 2), epoch(2, 0), epoch(0, 1), epoch(1, 0), epoch(2, 1), epoch(2, 0)),
+	expectOutcomes(t, w.apply(1, epoch(0, 0), epoch(0, 1), epoch(2, 2), epoch(2, 0), epoch(0, 1), epoch(1, 0), epoch(2, 1), epoch(2, 0)),
 		"accepted 0", "accepted 1", "sequence gap -1", "accepted 2", "fenced -1", "fenced -1", "accepted 3", "duplicate 2")
 	w.reopen()
-	expect(t, w.apply(1, epoch(1, 0), epoch(2, 2)), "fenced -1", "accepted 4")
+	expectOutcomes(t, w.apply(1, epoch(1, 0), epoch(2, 2)), "fenced -1", "accepted 4")
 }
 
 func TestSequencesWrap(t *testing.T) {
 	w := newFixture(t)
 	w.apply(1, producerBatch(1, 0, 1))
-	s, _ := w.m.sessions.find(1)
-	// Pretend that it has written this many records.
-	s.last, s.written = batchMeta{math.MaxInt32 - 3, 2, 0}, math.MaxInt32-1
-	expect(t, w.apply(1, producerBatch(1, math.MaxInt32-1, 4), producerBatch(1, 2, 1), producerBatch(1, math.MaxInt32-1, 4), producerBatch(1, 3, 1), producerBatch(1, 4, 1), producerBatch(1, 5, 1)),
+	s, _ := w.machine.sessions.find(1)
+	// Move the producer's sequence close to MaxInt32, as if it had written that many records.
+	s.lastBatch, s.recordsWritten = batchMeta{math.MaxInt32 - 3, 2, 0}, math.MaxInt32-1
+	expectOutcomes(t, w.apply(1, producerBatch(1, math.MaxInt32-1, 4), producerBatch(1, 2, 1), producerBatch(1, math.MaxInt32-1, 4), producerBatch(1, 3, 1), producerBatch(1, 4, 1), producerBatch(1, 5, 1)),
 		"accepted 1", "accepted 5", "duplicate 1", "accepted 6", "accepted 7", "accepted 8")
-	expect(t, w.apply(1, producerBatch(1, math.MaxInt32-3, 2), producerBatch(1, 7, 1), producerBatch(1, 6, 1), producerBatch(1, math.MaxInt32-1, 4)),
+	expectOutcomes(t, w.apply(1, producerBatch(1, math.MaxInt32-3, 2), producerBatch(1, 7, 1), producerBatch(1, 6, 1), producerBatch(1, math.MaxInt32-1, 4)),
 		"duplicate -1", "sequence gap -1", "accepted 9", "duplicate -1")
 }
 
@@ -63,28 +63,28 @@ func TestLegacyExpiryUsesLogTime(t *testing.T) {
 	w.apply(1000, producerBatch(1, 0, 1), producerBatch(2, 0, 1))
 	w.apply(2000, producerBatch(2, 1, 1))
 	w.apply(500, producerBatch(3, 0, 1)) // a leader with a slow clock does not move log time back
-	if s, _ := w.m.sessions.find(3); s.timeMillis != 2000 {
-		t.Fatalf("time %d", s.timeMillis)
+	if s, _ := w.machine.sessions.find(3); s.lastUsedMillis != 2000 {
+		t.Fatalf("time %d", s.lastUsedMillis)
 	}
-	expect(t, w.apply(1000+sessionMillisMax, producerBatch(1, 0, 1)), "duplicate 0")
-	expect(t, w.apply(1001+sessionMillisMax, producerBatch(1, 1, 1)), "unknown producer -1")
+	expectOutcomes(t, w.apply(1000+sessionIdleMillisMax, producerBatch(1, 0, 1)), "duplicate 0")
+	expectOutcomes(t, w.apply(1001+sessionIdleMillisMax, producerBatch(1, 1, 1)), "unknown producer -1")
 	w.reopen()
-	expect(t, w.apply(1001+sessionMillisMax, producerBatch(1, 0, 1), producerBatch(2, 2, 1)), "accepted 4", "accepted 5")
+	expectOutcomes(t, w.apply(1001+sessionIdleMillisMax, producerBatch(1, 0, 1), producerBatch(2, 2, 1)), "accepted 4", "accepted 5")
 }
 
 func TestLegacyExpiryIsBoundedPerEntry(t *testing.T) {
 	w := newFixture(t)
-	for id := range int64(3 * expiredPerApplyMax) {
+	for id := range int64(3 * sessionsExpiredPerApplyMax) {
 		w.apply(1, producerBatch(id, 0, 1))
 	}
 	for left := 2; left >= 0; left-- {
-		w.apply(2 + sessionMillisMax)
-		if n := w.m.sessions.len(); n != left*expiredPerApplyMax {
-			t.Fatalf("%d sessions, want %d", n, left*expiredPerApplyMax)
+		w.apply(2 + sessionIdleMillisMax)
+		if n := w.machine.sessions.len(); n != left*sessionsExpiredPerApplyMax {
+			t.Fatalf("%d sessions, want %d", n, left*sessionsExpiredPerApplyMax)
 		}
 	}
 	w.reopen()
-	if n := w.m.sessions.len(); n != 0 {
+	if n := w.machine.sessions.len(); n != 0 {
 		t.Fatalf("%d sessions are still stored", n)
 	}
 }
@@ -92,25 +92,25 @@ func TestLegacyExpiryIsBoundedPerEntry(t *testing.T) {
 func TestLegacyExpiryEvictsLeastRecent(t *testing.T) {
 	w := newFixture(t)
 	var payloads [][]byte
-	for id := range int64(sessionsMax) {
+	for id := range int64(legacySessionsMax) {
 		payloads = append(payloads, producerBatch(id, 0, 1))
 	}
 	w.apply(1, payloads...)
 	// Producer 0 is now recent, so 1 and 2 expire first.
-	w.apply(1, producerBatch(0, 1, 1), producerBatch(sessionsMax, 0, 1), producerBatch(sessionsMax+1, 0, 1))
+	w.apply(1, producerBatch(0, 1, 1), producerBatch(legacySessionsMax, 0, 1), producerBatch(legacySessionsMax+1, 0, 1))
 	w.reopen()
-	expect(t, w.apply(1, producerBatch(0, 2, 1), producerBatch(1, 1, 1), producerBatch(2, 1, 1), producerBatch(3, 1, 1)),
+	expectOutcomes(t, w.apply(1, producerBatch(0, 2, 1), producerBatch(1, 1, 1), producerBatch(2, 1, 1), producerBatch(3, 1, 1)),
 		"accepted 32771", "unknown producer -1", "unknown producer -1", "accepted 32772")
-	if n := w.m.sessions.len(); n != sessionsMax {
+	if n := w.machine.sessions.len(); n != legacySessionsMax {
 		t.Fatalf("%d sessions", n)
 	}
 }
 
 // sessionModel is a reference implementation of deduplication that remembers every batch.
 type sessionModel struct {
-	accepted map[int64][]modelBatch // batches of each producer's current epoch
-	epoch    map[int64]int16
-	next     raftcore.Offset
+	accepted   map[int64][]modelBatch // batches of each producer's current epoch
+	epoch      map[int64]int16
+	nextOffset raftcore.Offset
 }
 
 type modelBatch struct {
@@ -143,8 +143,8 @@ func (m *sessionModel) apply(p recordbatch.Producer, count int) raftcore.Outcome
 	if o.Verdict != raftcore.Accepted {
 		return o
 	}
-	o.Offset = m.next
-	m.next += raftcore.Offset(count)
+	o.Offset = m.nextOffset
+	m.nextOffset += raftcore.Offset(count)
 	if p.ID != -1 {
 		m.accepted[p.ID], m.epoch[p.ID] = append(before, modelBatch{p.Sequence, count, o.Offset}), p.Epoch
 	}
@@ -153,7 +153,7 @@ func (m *sessionModel) apply(p recordbatch.Producer, count int) raftcore.Outcome
 
 func (m *sessionModel) checkDuplicate(before []modelBatch, sequence int32, o raftcore.Outcome) raftcore.Outcome {
 	o.Verdict = raftcore.SequenceGap
-	window := before[max(0, len(before)-windowBatches):]
+	window := before[max(0, len(before)-dedupWindowBatches):]
 	if int64(sequence)+int64(o.Count) <= int64(window[0].sequence) {
 		o.Verdict = raftcore.Duplicate
 	}
@@ -173,7 +173,7 @@ func TestSessionsMatchModelAcrossRestarts(t *testing.T) {
 			var payloads [][]byte
 			var want []raftcore.Outcome
 			for range rapid.IntRange(0, 6).Draw(t, "batches") {
-				p, count := anyBatch(t)
+				p, count := drawBatchParams(t)
 				payloads = append(payloads, batchOf(p, count))
 				want = append(want, model.apply(p, count))
 			}
@@ -187,13 +187,13 @@ func TestSessionsMatchModelAcrossRestarts(t *testing.T) {
 			}
 		}
 		restarting.reopen()
-		if got, want := dumpState(restarting.m), dumpState(steady.m); !slices.Equal(got, want) {
+		if got, want := dumpState(restarting.machine), dumpState(steady.machine); !slices.Equal(got, want) {
 			t.Fatalf("replicas differ: %v, %v", got, want)
 		}
 	})
 }
 
-func anyBatch(t *rapid.T) (recordbatch.Producer, int) {
+func drawBatchParams(t *rapid.T) (recordbatch.Producer, int) {
 	id := rapid.Int64Range(-1, 2).Draw(t, "producer")
 	if id < 0 {
 		return recordbatch.None, rapid.IntRange(1, 3).Draw(t, "count")
@@ -205,9 +205,9 @@ func anyBatch(t *rapid.T) (recordbatch.Producer, int) {
 // dumpState returns the encoded partition state, followed by the encoded sessions in LRU order.
 func dumpState(m *Machine) (s []string) {
 	s = append(s, string(appendState(nil, m.state)))
-	for p := m.sessions.oldest; p != 0; p = m.sessions.all.at(p).newer {
-		one := m.sessions.all.at(p)
-		s = append(s, string(appendSession(nil, one, m.sessions.window(one))))
+	for p := m.sessions.oldest; p != 0; p = m.sessions.sessionSlab.at(p).lruNext {
+		one := m.sessions.sessionSlab.at(p)
+		s = append(s, string(appendSession(nil, one, m.sessions.earlierBatches(one))))
 	}
 	return s
 }

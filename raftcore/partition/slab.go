@@ -1,8 +1,8 @@
 package partition
 
-// slabChunk is the number of values per allocation. It is small because most partitions have few
+// slabChunkLen is the number of values per allocation. It is small because most partitions have few
 // producers.
-const slabChunk = 8
+const slabChunkLen = 8
 
 // slabRef is the 1-based position of a value in a slab. Zero means none.
 type slabRef uint32
@@ -10,9 +10,9 @@ type slabRef uint32
 // slab stores pointer-free values in fixed-size chunks that never move. The garbage collector does
 // not scan them, a slabRef is half the size of a pointer, and growing copies no values.
 type slab[T any] struct {
-	chunks []*[slabChunk]T
-	used   slabRef   // highest slot ever allocated
-	free   []slabRef // released slots, available for reuse
+	chunks      []*[slabChunkLen]T
+	highestSlot slabRef   // highest slot ever allocated
+	free        []slabRef // released slots, available for reuse
 }
 
 // alloc returns a free slot and a pointer to its zero value.
@@ -22,14 +22,14 @@ func (s *slab[T]) alloc() (slabRef, *T) {
 		s.free = s.free[:n-1]
 		return p, s.at(p)
 	}
-	if int(s.used) == len(s.chunks)*slabChunk {
-		s.chunks = append(s.chunks, new([slabChunk]T))
+	if int(s.highestSlot) == len(s.chunks)*slabChunkLen {
+		s.chunks = append(s.chunks, new([slabChunkLen]T))
 	}
-	s.used++
-	return s.used, s.at(s.used)
+	s.highestSlot++
+	return s.highestSlot, s.at(s.highestSlot)
 }
 
-func (s *slab[T]) at(p slabRef) *T { return &s.chunks[(p-1)/slabChunk][(p-1)%slabChunk] }
+func (s *slab[T]) at(p slabRef) *T { return &s.chunks[(p-1)/slabChunkLen][(p-1)%slabChunkLen] }
 
 // release zeroes a slot and makes it available for reuse. Existing pointers to it must no longer be
 // used.
@@ -40,4 +40,4 @@ func (s *slab[T]) release(p slabRef) {
 }
 
 // inUse returns the number of allocated slots.
-func (s *slab[T]) inUse() int { return int(s.used) - len(s.free) }
+func (s *slab[T]) inUse() int { return int(s.highestSlot) - len(s.free) }

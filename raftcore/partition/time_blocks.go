@@ -8,13 +8,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// blockRowsDefault is the number of rows per time index block. A search by timestamp scans the
+// timeBlockRowsDefault is the number of rows per time index block. A search by timestamp scans the
 // blocks and then the rows of one block, so with a million rows both scans take equally long.
-const blockRowsDefault = 1024
+const timeBlockRowsDefault = 1024
 
 // timeBlock summarizes consecutive index rows: their number and their maximum record timestamp.
 type timeBlock struct {
-	rows         uint64
+	rowCount     uint64
 	maxTimestamp int64
 }
 
@@ -24,23 +24,24 @@ func (o *timeBlock) add(r *indexRow, rowsMax int) (latest int64, full bool) {
 	if !r.hasTimestamp {
 		return 0, false
 	}
-	if o.rows == 0 {
+	if o.rowCount == 0 {
 		o.maxTimestamp = r.maxTimestamp
 	}
-	o.rows, o.maxTimestamp = o.rows+1, max(o.maxTimestamp, r.maxTimestamp)
-	if latest, full = o.maxTimestamp, o.rows >= uint64(rowsMax); full {
+	o.rowCount, o.maxTimestamp = o.rowCount+1, max(o.maxTimestamp, r.maxTimestamp)
+	if latest, full = o.maxTimestamp, o.rowCount >= uint64(rowsMax); full {
 		*o = timeBlock{}
 	}
 	return latest, full
 }
 
-// summaryMagic is the prefix of an encoded Summary. See truncationMagic.
+// summaryMagic is the prefix of an encoded TimeSummary command. A client's batch cannot imitate the
+// command, because the command is shorter than a batch header.
 const (
 	summaryMagic    = "mrsum\x01" // the last byte is the version
 	summaryBytesMax = len(summaryMagic) + 2*binary.MaxVarintLen64
 )
 
-// Summary is a control command that adds one time index block for rows written before Version4,
+// TimeSummary is a control command that adds one time index block for rows written before Version4,
 // which have no timestamps. Only the leader's node creates summaries, in offset order from the
 // first row; clients cannot.
 type Summary struct {
@@ -55,14 +56,14 @@ func (s Summary) AppendTo(dst []byte) []byte {
 	return binary.AppendVarint(dst, s.Latest)
 }
 
-// decodeSummary decodes payload, and returns false unless it is a Summary of a known version.
+// decodeSummary decodes payload, and returns false unless it is a TimeSummary of a known version.
 func decodeSummary(payload []byte) (Summary, bool) {
 	if len(payload) < len(summaryMagic) || len(payload) > summaryBytesMax || string(payload[:len(summaryMagic)]) != summaryMagic {
 		return Summary{}, false
 	}
 	f := fieldDecoder{rest: payload[len(summaryMagic):]}
-	s := Summary{End: raftcore.Offset(f.upTo(offsetMax)), Latest: f.varint()}
-	return s, f.done()
+	s := Summary{End: raftcore.Offset(f.uvarintAtMost(offsetMax)), Latest: f.varint()}
+	return s, f.fullyDecoded()
 }
 
 // applySummary stores a time index block; the in-memory state is unchanged. first is the high
@@ -74,26 +75,27 @@ func (m *Machine) applySummary(s Summary, first raftcore.Offset, b *store.Batch)
 	case s.End <= m.state.logStart: // the block's records have since been deleted
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: m.state.logStart}
 	}
-	b.Set(blockKey(m.prefix, s.End), appendBlock(nil, s.Latest))
+	b.Set(timeBlockKey(m.prefix, s.End), appendTimeBlock(nil, s.Latest))
 	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: s.End}
 }
 
-// SumUp returns the next Summary that the partition needs, or false if its time index is complete.
-// It reads at least one entry, and stops when it has a full block or enough returns true.
+// NextTimeSummary returns the next TimeSummary that the partition needs, or false if its time index
+// is complete. It reads at least one entry, and stops when it has a full block or enough returns
+// true.
 func SumUp(v store.View, prefix []byte, src Source, enough func() bool) (Summary, bool, error) {
 	s, err := newTimeSearch(v, prefix, src)
 	if err != nil {
 		return Summary{}, false, err
 	}
-	sum := Summary{End: s.first, Latest: math.MinInt64}
-	complete, err := s.forEachBlock(s.first, func(_, end raftcore.Offset, _ int64) bool {
+	sum := Summary{End: s.firstRowOffset, Latest: math.MinInt64}
+	complete, err := s.forEachBlock(s.firstRowOffset, func(_, end raftcore.Offset, _ int64) bool {
 		sum.End = end
 		return true
 	})
 	if err != nil || complete {
 		return Summary{}, false, err
 	}
-	for n := 0; n < blockRowsDefault && sum.End < s.firstTimestamped && (n == 0 || !enough()); n++ {
+	for n := 0; n < timeBlockRowsDefault && sum.End < s.firstTimestampedOffset && (n == 0 || !enough()); n++ {
 		r, err := rowAt(v, prefix, sum.End, s.highWatermark)
 		if err != nil {
 			return Summary{}, false, err
@@ -104,7 +106,7 @@ func SumUp(v store.View, prefix []byte, src Source, enough func() bool) (Summary
 		}); err != nil {
 			return Summary{}, false, err
 		}
-		sum.End = r.end()
+		sum.End = r.endOffset()
 	}
 	return sum, true, nil
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// ErrNotSummedUp means that a search depends on records from before Version4 that are not in the
-// time index yet. See SumUp.
+// ErrTimeIndexIncomplete means that a search depends on records from before Version4 that are not
+// in the time index yet. See NextTimeSummary.
 var ErrNotSummedUp = errors.New("partition: cannot search by timestamp yet: records written before the upgrade to cluster version 4 have not been indexed by time")
 
 // Timed is the result of a search by record timestamp, which is the time that the client set.
@@ -20,25 +20,26 @@ type Timed struct {
 	Epoch      int32 // leader epoch of the record's batch
 }
 
-// FirstSince returns the first record whose timestamp is at least millis, or false if there is
+// FindByTimestamp returns the first record whose timestamp is at least millis, or false if there is
 // none. Record timestamps need not be ordered.
 func FirstSince(v store.View, prefix []byte, src Source, millis int64) (Timed, bool, error) {
 	s, err := newTimeSearch(v, prefix, src)
 	if err != nil {
 		return Timed{}, false, err
 	}
-	return s.since(millis)
+	return s.findAtOrAfter(millis)
 }
 
-// Latest returns the first record with the maximum timestamp, or false if the partition is empty.
+// FindMaxTimestamp returns the first record with the maximum timestamp, or false if the partition
+// is empty.
 func Latest(v store.View, prefix []byte, src Source) (Timed, bool, error) {
 	s, err := newTimeSearch(v, prefix, src)
-	if err != nil || s.first == s.highWatermark {
+	if err != nil || s.firstRowOffset == s.highWatermark {
 		return Timed{}, false, err
 	}
 	latest, end := int64(math.MinInt64), s.highWatermark
-	complete, err := s.forEachBlock(s.first, func(begin, e raftcore.Offset, l int64) bool {
-		if begin == s.first {
+	complete, err := s.forEachBlock(s.firstRowOffset, func(begin, e raftcore.Offset, l int64) bool {
+		if begin == s.firstRowOffset {
 			end = e // the first block's maximum may belong to a truncated record
 		} else {
 			latest = max(latest, l)
@@ -54,41 +55,42 @@ func Latest(v store.View, prefix []byte, src Source) (Timed, bool, error) {
 	if err != nil {
 		return Timed{}, false, err
 	}
-	return s.since(latest)
+	return s.findAtOrAfter(latest)
 }
 
 // timeSearch looks up records by timestamp in one view. It scans only index keys, and reads just
 // the entries that the index shows may match.
 type timeSearch struct {
 	partitionState
-	v                store.View
-	prefix           []byte
-	src              Source
-	first            raftcore.Offset // start of the first row
-	firstTimestamped raftcore.Offset // start of the first row that has a timestamp
+	view                   store.View
+	prefix                 []byte
+	src                    Source
+	firstRowOffset         raftcore.Offset // start of the first row
+	firstTimestampedOffset raftcore.Offset // start of the first row that has a timestamp
 }
 
 func newTimeSearch(v store.View, prefix []byte, src Source) (*timeSearch, error) {
 	b, err := loadState(v, prefix)
-	s := &timeSearch{partitionState: b, v: v, prefix: prefix, src: src, first: b.highWatermark, firstTimestamped: b.highWatermark}
+	s := &timeSearch{partitionState: b, view: v, prefix: prefix, src: src, firstRowOffset: b.highWatermark, firstTimestampedOffset: b.highWatermark}
 	if err != nil || b.logStart == b.highWatermark {
 		return s, err
 	}
 	r, err := rowAt(v, prefix, b.logStart, b.highWatermark)
-	if s.first, s.firstTimestamped = r.first, r.first; err == nil && !r.hasTimestamp {
-		s.firstTimestamped, err = b.search(v, prefix, func(r *indexRow, _ int64) bool { return r.hasTimestamp }, 0)
+	if s.firstRowOffset, s.firstTimestampedOffset = r.firstOffset, r.firstOffset; err == nil && !r.hasTimestamp {
+		s.firstTimestampedOffset, err = b.searchRows(v, prefix, func(r *indexRow, _ int64) bool { return r.hasTimestamp }, 0)
 	}
 	return s, err
 }
 
-// forEachBlock calls f for each time index block after from, and then for the open block, until f
-// returns false. complete is false if it reaches rows from before Version4 that no Summary covers.
+// forEachBlock calls f for each time index block after from, ending with the block that is still
+// being filled, until f returns false. complete is false if it reaches records from before Version4
+// that are not in the time index yet.
 func (s *timeSearch) forEachBlock(from raftcore.Offset, f func(begin, end raftcore.Offset, latest int64) bool) (complete bool, err error) {
 	begin, more := from, true
 	var undecodable error
-	err = s.v.Scan(blockKey(s.prefix, from+1), blockKey(s.prefix, s.highWatermark+1), false, func(key, value []byte) bool {
-		end, latest, err := decodeBlock(s.prefix, key, value)
-		if undecodable = err; err != nil || begin < s.firstTimestamped && end > s.firstTimestamped {
+	err = s.view.Scan(timeBlockKey(s.prefix, from+1), timeBlockKey(s.prefix, s.highWatermark+1), false, func(key, value []byte) bool {
+		end, latest, err := decodeTimeBlock(s.prefix, key, value)
+		if undecodable = err; err != nil || begin < s.firstTimestampedOffset && end > s.firstTimestampedOffset {
 			return false
 		}
 		more = f(begin, end, latest)
@@ -98,15 +100,15 @@ func (s *timeSearch) forEachBlock(from raftcore.Offset, f func(begin, end raftco
 	if err = errors.Join(err, undecodable); err != nil || !more || begin == s.highWatermark {
 		return true, err
 	}
-	if begin < s.firstTimestamped {
+	if begin < s.firstTimestampedOffset {
 		return false, nil
 	}
-	f(begin, s.highWatermark, s.openBlock.maxTimestamp)
+	f(begin, s.highWatermark, s.openTimeBlock.maxTimestamp)
 	return true, nil
 }
 
-func (s *timeSearch) since(millis int64) (Timed, bool, error) {
-	for from := s.first; from < s.highWatermark; {
+func (s *timeSearch) findAtOrAfter(millis int64) (Timed, bool, error) {
+	for from := s.firstRowOffset; from < s.highWatermark; {
 		begin, end := s.highWatermark, s.highWatermark
 		complete, err := s.forEachBlock(from, func(b, e raftcore.Offset, latest int64) bool {
 			if latest >= millis {
@@ -120,7 +122,7 @@ func (s *timeSearch) since(millis int64) (Timed, bool, error) {
 		if err != nil {
 			return Timed{}, false, err
 		}
-		found, ok, err := s.sinceWithin(begin, end, millis)
+		found, ok, err := s.findInBlock(begin, end, millis)
 		if ok || err != nil {
 			return found, ok, err
 		}
@@ -129,19 +131,19 @@ func (s *timeSearch) since(millis int64) (Timed, bool, error) {
 	return Timed{}, false, nil
 }
 
-// sinceWithin searches the rows of one block for the first record with a timestamp of at least
+// findInBlock searches the rows of one block for the first record with a timestamp of at least
 // millis.
-func (s *timeSearch) sinceWithin(begin, end raftcore.Offset, millis int64) (found Timed, ok bool, err error) {
+func (s *timeSearch) findInBlock(begin, end raftcore.Offset, millis int64) (found Timed, ok bool, err error) {
 	for begin < end && !ok && err == nil {
 		var r indexRow
-		if r, err = s.firstCandidateRow(begin, end, millis); err != nil || r.records == 0 {
+		if r, err = s.firstCandidateRow(begin, end, millis); err != nil || r.recordCount == 0 {
 			break
 		}
 		err = s.forEachRecord(&r, millis, func(t Timed) bool {
 			found, ok = t, t.TimeMillis >= millis
 			return !ok
 		})
-		begin = r.end()
+		begin = r.endOffset()
 	}
 	return found, ok, err
 }
@@ -150,12 +152,12 @@ func (s *timeSearch) sinceWithin(begin, end raftcore.Offset, millis int64) (foun
 // of at least millis, or the zero row if there is none.
 func (s *timeSearch) firstCandidateRow(begin, end raftcore.Offset, millis int64) (found indexRow, err error) {
 	var undecodable error
-	err = s.v.Scan(rowKey(s.prefix, begin), rowKey(s.prefix, end), false, func(key, value []byte) bool {
+	err = s.view.Scan(rowKey(s.prefix, begin), rowKey(s.prefix, end), false, func(key, value []byte) bool {
 		r, err := decodeRow(s.prefix, key, value)
 		if undecodable = err; err == nil && (!r.hasTimestamp || r.maxTimestamp >= millis) {
 			found = r
 		}
-		return err == nil && found.records == 0
+		return err == nil && found.recordCount == 0
 	})
 	return found, errors.Join(err, undecodable)
 }
@@ -163,12 +165,12 @@ func (s *timeSearch) firstCandidateRow(begin, end raftcore.Offset, millis int64)
 // maxTimestampBefore returns the largest timestamp of the records before end, or least if that is
 // larger.
 func (s *timeSearch) maxTimestampBefore(end raftcore.Offset, least int64) (int64, error) {
-	for begin := s.first; begin < end; {
+	for begin := s.firstRowOffset; begin < end; {
 		r, err := s.firstCandidateRow(begin, end, least)
-		if err != nil || r.records == 0 {
+		if err != nil || r.recordCount == 0 {
 			return least, err
 		}
-		if r.hasTimestamp && r.first >= s.logStart {
+		if r.hasTimestamp && r.firstOffset >= s.logStart {
 			least = max(least, r.maxTimestamp)
 		} else if err := s.forEachRecord(&r, least, func(t Timed) bool {
 			least = max(least, t.TimeMillis)
@@ -176,7 +178,7 @@ func (s *timeSearch) maxTimestampBefore(end raftcore.Offset, least int64) (int64
 		}); err != nil {
 			return least, err
 		}
-		begin = r.end()
+		begin = r.endOffset()
 	}
 	return least, nil
 }
@@ -189,14 +191,14 @@ type parsedBatch struct {
 
 // forEachBatch calls f for each batch of r that has a record at or after the log start.
 func (s *timeSearch) forEachBatch(r *indexRow, f func(*parsedBatch) error) error {
-	fill := chunkBuilder{chunk: Chunk{Next: max(r.first, s.logStart), HighWatermark: s.highWatermark}, src: s.src, bytesLeft: math.MaxInt}
+	fill := chunkBuilder{chunk: Chunk{Next: max(r.firstOffset, s.logStart), HighWatermark: s.highWatermark}, src: s.src, bytesLeft: math.MaxInt}
 	if err := fill.addRow(r); err != nil {
 		return err
 	}
 	for _, data := range fill.chunk.Batches {
 		info, err := recordbatch.ParseHeader(data)
 		if err != nil {
-			return corrupt("cannot read record timestamps from Raft entry %d: %v", r.index, err)
+			return corruptErrorf("cannot read record timestamps from Raft entry %d: %v", r.raftIndex, err)
 		}
 		if err := f(&parsedBatch{data, info}); err != nil {
 			return err
@@ -223,7 +225,7 @@ func (s *timeSearch) forEachRecord(r *indexRow, millis int64, f func(Timed) bool
 			})
 		}
 		if err != nil {
-			return corrupt("cannot read record timestamps from Raft entry %d: %v", r.index, err)
+			return corruptErrorf("cannot read record timestamps from Raft entry %d: %v", r.raftIndex, err)
 		}
 		return nil
 	})

@@ -7,15 +7,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// BenchmarkSinceInAMillionRows measures a timestamp search that matches near the end of a large
+// BenchmarkTimeSearchMillionRows measures a timestamp search that matches near the end of a large
 // partition.
-func BenchmarkSinceInAMillionRows(b *testing.B) {
+func BenchmarkTimeSearchMillionRows(b *testing.B) {
 	const rows = 1 << 20
 	w := newFixtureWith(b, Limits{}, raftcore.Version4)
 	stored := new(store.Batch)
 	for i := range int64(rows) {
 		e := raftcore.Entry{Time: i, Version: w.version, Payloads: [][]byte{timedBatch(i)}}
-		w.m.Apply(raftcore.Position{Index: raftcore.Index(i + 2), Term: 1}, &e, stored)
+		w.machine.Apply(raftcore.Position{Index: raftcore.Index(i + 2), Term: 1}, &e, stored)
 		if i == rows-2 {
 			w.entries[raftcore.Index(i+2)] = e.AppendTo(nil)
 		}
@@ -25,7 +25,7 @@ func BenchmarkSinceInAMillionRows(b *testing.B) {
 	}
 	v := w.view()
 	for b.Loop() {
-		if got, ok, err := FirstSince(v, testPrefix, w.source, rows-2); err != nil || !ok || got.Offset != rows-2 {
+		if got, ok, err := FirstSince(v, testPrefix, w.readEntry, rows-2); err != nil || !ok || got.Offset != rows-2 {
 			b.Fatal(got, ok, err)
 		}
 	}

@@ -29,7 +29,7 @@ func timedBatch(millis ...int64) []byte {
 	return b
 }
 
-// zipped compresses the records of a batch with gzip.
+// gzipBatch compresses the records of a batch with gzip.
 func gzipBatch(b []byte) []byte {
 	out := bytes.NewBuffer(bytes.Clone(b[:recordbatch.HeaderBytes]))
 	z := gzip.NewWriter(out)
@@ -46,12 +46,12 @@ func gzipBatch(b []byte) []byte {
 	return b
 }
 
-// applyNextSummary applies the result of SumUp, as the leader's node would, and reports whether
-// there was one.
+// applyNextSummary applies the result of NextTimeSummary, as the leader's node would, and reports
+// whether there was one.
 func (w *fixture) applyNextSummary(enough func() bool) bool {
 	w.t.Helper()
 	v := w.view()
-	sum, ok, err := SumUp(v, testPrefix, w.source, enough)
+	sum, ok, err := SumUp(v, testPrefix, w.readEntry, enough)
 	if err = errors.Join(err, v.Close()); err != nil {
 		w.t.Fatalf("SumUp: %v", err)
 	}
@@ -71,12 +71,12 @@ func withView[T any](w *fixture, query func(store.View) (T, bool, error)) (T, bo
 	return result, ok, errors.Join(err, v.Close())
 }
 
-func (w *fixture) since(millis int64) (Timed, bool, error) {
-	return withView(w, func(v store.View) (Timed, bool, error) { return FirstSince(v, testPrefix, w.source, millis) })
+func (w *fixture) findByTimestamp(millis int64) (Timed, bool, error) {
+	return withView(w, func(v store.View) (Timed, bool, error) { return FirstSince(v, testPrefix, w.readEntry, millis) })
 }
 
-func (w *fixture) latest() (Timed, bool, error) {
-	return withView(w, func(v store.View) (Timed, bool, error) { return Latest(v, testPrefix, w.source) })
+func (w *fixture) findMaxTimestamp() (Timed, bool, error) {
+	return withView(w, func(v store.View) (Timed, bool, error) { return Latest(v, testPrefix, w.readEntry) })
 }
 
 // deleteBefore deletes the records before an arbitrary offset, as DeleteRecords does.
@@ -102,15 +102,15 @@ func TestTimeSearchIgnoresDeletedFutureRecord(t *testing.T) {
 	for _, c := range []struct{ millis, offset, found int64 }{
 		{math.MinInt64, 0, 10}, {10, 0, 10}, {11, 1, 4_000_000_000_000}, {4_000_000_000_001, -1, 0},
 	} {
-		if got, ok, err := w.since(c.millis); err != nil || ok != (c.offset >= 0) || ok && got != (Timed{raftcore.Offset(c.offset), c.found, 3}) {
+		if got, ok, err := w.findByTimestamp(c.millis); err != nil || ok != (c.offset >= 0) || ok && got != (Timed{raftcore.Offset(c.offset), c.found, 3}) {
 			t.Errorf("since %d: %+v, %v, %v", c.millis, got, ok, err)
 		}
 	}
-	w.deleteBefore(2) // deletes the future record but keeps its row
-	if got, ok, err := w.since(12); err != nil || !ok || got != (Timed{3, 20, 3}) {
+	w.deleteBefore(2) // deletes the record with the far-future timestamp but keeps its index row
+	if got, ok, err := w.findByTimestamp(12); err != nil || !ok || got != (Timed{3, 20, 3}) {
 		t.Errorf("since 12, when it is gone: %+v, %v, %v", got, ok, err)
 	}
-	if got, ok, err := w.latest(); err != nil || !ok || got != (Timed{22, 39, 3}) {
+	if got, ok, err := w.findMaxTimestamp(); err != nil || !ok || got != (Timed{22, 39, 3}) {
 		t.Errorf("the latest, when it is gone: %+v, %v, %v", got, ok, err)
 	}
 }
@@ -137,8 +137,8 @@ func TestTimeAndEpochSearchMatchLinearScan(t *testing.T) {
 			case 2:
 				w.term += rapid.Uint64Range(1, 3).Draw(t, "elections")
 			case 3:
-				start, _ := w.m.Bounds()
-				if to := rapid.IntRange(int(start), len(all)).Draw(t, "delete before"); w.m.state.version >= raftcore.Version4 {
+				start, _ := w.machine.Bounds()
+				if to := rapid.IntRange(int(start), len(all)).Draw(t, "delete before"); w.machine.state.version >= raftcore.Version4 {
 					w.deleteBefore(raftcore.Offset(to))
 				}
 			default:
@@ -154,7 +154,7 @@ func TestTimeAndEpochSearchMatchLinearScan(t *testing.T) {
 				}
 				w.apply(0, payloads...)
 			}
-			if rapid.Bool().Draw(t, "sum up") && w.m.state.version >= raftcore.Version4 {
+			if rapid.Bool().Draw(t, "sum up") && w.machine.state.version >= raftcore.Version4 {
 				rows := rapid.IntRange(1, 3).Draw(t, "rows")
 				w.applyNextSummary(func() bool { rows--; return rows <= 0 })
 			}
@@ -164,28 +164,28 @@ func TestTimeAndEpochSearchMatchLinearScan(t *testing.T) {
 		w.apply(0)
 		for w.applyNextSummary(func() bool { return false }) {
 		}
-		if _, _, err := w.latest(); err != nil {
+		if _, _, err := w.findMaxTimestamp(); err != nil {
 			t.Fatalf("all is summed up, yet %v", err)
 		}
 		checkSearches(t, w, all, times.Draw(t, "since"), w.term)
 	})
 }
 
-// checkSearches compares FirstSince, Latest and EpochEnd with a linear scan of all.
+// checkSearches compares FindByTimestamp, FindMaxTimestamp and EpochEnd with a linear scan of all.
 func checkSearches(t *rapid.T, w *fixture, all []modelRecord, millis int64, term uint64) {
-	start, high := w.m.Bounds()
+	start, high := w.machine.Bounds()
 	kept := all[start:]
 	want := slices.IndexFunc(kept, func(r modelRecord) bool { return r.millis >= millis })
-	got, ok, err := w.since(millis)
-	checkTimed(t, "since", start, kept, want, got, ok, err)
+	got, ok, err := w.findByTimestamp(millis)
+	checkSearchResult(t, "since", start, kept, want, got, ok, err)
 	want = -1
 	for i, r := range kept {
 		if want < 0 || r.millis > kept[want].millis {
 			want = i
 		}
 	}
-	got, ok, err = w.latest()
-	checkTimed(t, "latest", start, kept, want, got, ok, err)
+	got, ok, err = w.findMaxTimestamp()
+	checkSearchResult(t, "latest", start, kept, want, got, ok, err)
 	last, end := uint64(0), high
 	if i := slices.IndexFunc(kept, func(r modelRecord) bool { return r.term > term }); i >= 0 {
 		end = start + raftcore.Offset(i)
@@ -194,15 +194,15 @@ func checkSearches(t *rapid.T, w *fixture, all []modelRecord, millis int64, term
 		last = all[end-1].term
 	}
 	v := w.view()
-	gotLast, gotEnd, err := EpochEnd(v, testPrefix, w.source, term)
+	gotLast, gotEnd, err := EpochEnd(v, testPrefix, w.readEntry, term)
 	if err = errors.Join(err, v.Close()); err != nil || gotLast != last || gotEnd != end {
 		t.Fatalf("term %d ends at %d with %d, %v; want %d with %d", term, gotEnd, gotLast, err, end, last)
 	}
 }
 
-func checkTimed(t *rapid.T, what string, start raftcore.Offset, kept []modelRecord, want int, got Timed, ok bool, err error) {
+func checkSearchResult(t *rapid.T, what string, start raftcore.Offset, kept []modelRecord, want int, got Timed, ok bool, err error) {
 	if errors.Is(err, ErrNotSummedUp) {
-		return // allowed here; the test finally requires a complete index
+		return // the time index may still be incomplete; the test completes it at the end
 	}
 	if err != nil || ok != (want >= 0) || ok && got != (Timed{start + raftcore.Offset(want), kept[want].millis, int32(kept[want].term)}) {
 		t.Fatalf("%s: %+v, %v, %v; want %d of %v from %d on", what, got, ok, err, want, kept, start)
@@ -216,38 +216,38 @@ func TestTimeSearchNeedsSummaryForOldRows(t *testing.T) {
 	}
 	w.version = raftcore.Version4
 	w.apply(1, timedBatch(100))
-	if _, _, err := w.since(2); !errors.Is(err, ErrNotSummedUp) {
+	if _, _, err := w.findByTimestamp(2); !errors.Is(err, ErrNotSummedUp) {
 		t.Fatalf("before the batches are summarized: got %v, want ErrNotSummedUp", err)
 	}
 	left := 3
 	w.applyNextSummary(func() bool { left--; return left <= 0 })
-	if got, ok, err := w.since(2); err != nil || !ok || got.Offset != 2 {
+	if got, ok, err := w.findByTimestamp(2); err != nil || !ok || got.Offset != 2 {
 		t.Fatalf("%+v, %v, %v", got, ok, err)
 	}
-	if _, _, err := w.since(3); !errors.Is(err, ErrNotSummedUp) {
+	if _, _, err := w.findByTimestamp(3); !errors.Is(err, ErrNotSummedUp) {
 		t.Fatalf("beyond what is known: %v", err)
 	}
 	w.reopen()
 	if !w.applyNextSummary(func() bool { return false }) || w.applyNextSummary(func() bool { return false }) {
 		t.Fatal("one more summary was needed, and no other")
 	}
-	if got, ok, err := w.latest(); err != nil || !ok || got.Offset != 6 {
+	if got, ok, err := w.findMaxTimestamp(); err != nil || !ok || got.Offset != 6 {
 		t.Fatalf("%+v, %v, %v", got, ok, err)
 	}
 }
 
-func TestSummaryRejectedIfInvalid(t *testing.T) {
+func TestTimeSummaryRejectedIfInvalid(t *testing.T) {
 	w := newFixtureWith(t, Limits{}, raftcore.Version4)
 	w.apply(1, timedBatch(1), timedBatch(2))
 	w.apply(1, timedBatch(3))
 	w.deleteBefore(2)
-	expect(t, w.apply(1, Summary{End: 9, Latest: 5}.AppendTo(nil), Summary{End: 2, Latest: 5}.AppendTo(nil), Summary{End: -1}.AppendTo(nil)),
+	expectOutcomes(t, w.apply(1, Summary{End: 9, Latest: 5}.AppendTo(nil), Summary{End: 2, Latest: 5}.AppendTo(nil), Summary{End: -1}.AppendTo(nil)),
 		"invalid -1", "duplicate 2", "invalid -1")
 	n := 0
-	if err := w.view().Scan(blockKey(testPrefix, 0), blockKey(testPrefix, -1), false, func(_, _ []byte) bool { n++; return true }); err != nil || n > 0 {
+	if err := w.view().Scan(timeBlockKey(testPrefix, 0), timeBlockKey(testPrefix, -1), false, func(_, _ []byte) bool { n++; return true }); err != nil || n > 0 {
 		t.Errorf("%d blocks, %v", n, err)
 	}
 	early := newFixtureWith(t, Limits{}, raftcore.Version3)
 	early.apply(1, timedBatch(1))
-	expect(t, early.apply(1, Summary{End: 1, Latest: 5}.AppendTo(nil)), "invalid -1")
+	expectOutcomes(t, early.apply(1, Summary{End: 1, Latest: 5}.AppendTo(nil)), "invalid -1")
 }

@@ -32,17 +32,17 @@ type Truncation struct {
 	Into int64
 }
 
-// emptyEntriesMax is how many entries without records may precede the first record before they are
-// truncated. It must allow several, because each election and each truncation adds such an entry,
-// so truncation would otherwise never end.
+// emptyEntriesMax is how many Raft entries without records may precede the first record before they
+// are truncated. Each election and each truncation adds such an entry, so the limit must allow
+// several. Otherwise truncations would trigger each other forever.
 const emptyEntriesMax = 8
 
-// Empty returns a Truncation that deletes no records and only releases the entries up to last,
-// which must hold none (rejected batches, for example). It returns false unless there are more than
-// emptyEntriesMax of them.
+// Empty returns a Truncation that deletes no records and only lets the Raft log drop the entries up
+// to last. Those entries must hold no records; they may hold rejected batches, for example. It
+// returns false unless there are more than emptyEntriesMax of them.
 func (m *Machine) Empty(last raftcore.Index) (Truncation, bool) {
 	b := &m.state
-	return Truncation{To: b.logStart, Bytes: b.startBytes, Discard: last}, last > b.discarded+emptyEntriesMax
+	return Truncation{To: b.logStart, Bytes: b.startBytes, Discard: last}, last > b.discardedIndex+emptyEntriesMax
 }
 
 // AppendTo appends the encoding of t to dst.
@@ -69,10 +69,10 @@ func decodeTruncation(payload []byte) (Truncation, bool) {
 	f := newFieldDecoder(payload[len(truncationMagic):], truncationVersion, truncationVersion2)
 	t := Truncation{To: raftcore.Offset(f.uvarint()), Bytes: f.uvarint(), Discard: raftcore.Index(f.uvarint())}
 	if f.version >= truncationVersion2 {
-		t.Into = int64(f.upTo(offsetMax))
-		f.bad = f.bad || t.Into == 0
+		t.Into = int64(f.uvarintAtMost(offsetMax))
+		f.malformed = f.malformed || t.Into == 0
 	}
-	return t, f.done()
+	return t, f.fullyDecoded()
 }
 
 // truncate advances the log start. A command that is already covered, such as a late one from a
@@ -82,9 +82,9 @@ func decodeTruncation(payload []byte) (Truncation, bool) {
 func (m *Machine) truncate(t Truncation, at raftcore.Index, first raftcore.Offset) raftcore.Outcome {
 	b := &m.state
 	switch {
-	case t.To <= b.logStart && t.Discard <= b.discarded:
+	case t.To <= b.logStart && t.Discard <= b.discardedIndex:
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: b.logStart}
-	case t.To < b.logStart || t.To > first || t.Discard < b.discarded || t.Discard >= at || t.Bytes < b.startBytes || t.Bytes > b.endBytes,
+	case t.To < b.logStart || t.To > first || t.Discard < b.discardedIndex || t.Discard >= at || t.Bytes < b.startBytes || t.Bytes > b.endBytes,
 		t.To == b.logStart && t.Bytes != b.startBytes,
 		// A partly truncated row must keep at least one record.
 		t.Into > 0 && (t.To == first || t.Into > int64(t.To)):
@@ -93,6 +93,6 @@ func (m *Machine) truncate(t Truncation, at raftcore.Index, first raftcore.Offse
 	if t.To > b.logStart {
 		m.firstRowOffset = t.To - raftcore.Offset(t.Into)
 	}
-	b.logStart, b.startBytes, b.discarded = t.To, t.Bytes, t.Discard
+	b.logStart, b.startBytes, b.discardedIndex = t.To, t.Bytes, t.Discard
 	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: t.To}
 }

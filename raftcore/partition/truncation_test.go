@@ -14,8 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// truncation returns the command that a leader would propose to enforce r at nowMillis.
-func (w *fixture) truncation(r Retention, nowMillis int64) (Truncation, bool) {
+// truncationFor returns the command that a leader would propose to enforce r at nowMillis.
+func (w *fixture) truncationFor(r Retention, nowMillis int64) (Truncation, bool) {
 	w.t.Helper()
 	v := w.view()
 	trunc, ok, err := r.Truncation(v, testPrefix, nowMillis)
@@ -31,10 +31,10 @@ func (w *fixture) truncation(r Retention, nowMillis int64) (Truncation, bool) {
 // maybeAddTruncation may insert a valid or, occasionally, an invalid Truncation at a random
 // position in payloads.
 func maybeAddTruncation(t *rapid.T, w *fixture, payloads [][]byte) [][]byte {
-	trunc, ok := w.truncation(Retention{
-		Millis: rapid.SampledFrom([]int64{0, 0, 1, 2, sessionMillisMax}).Draw(t, "retention"),
+	trunc, ok := w.truncationFor(Retention{
+		Millis: rapid.SampledFrom([]int64{0, 0, 1, 2, sessionIdleMillisMax}).Draw(t, "retention"),
 		Bytes:  rapid.SampledFrom([]int64{0, 1, 200, 700}).Draw(t, "bytes"),
-	}, rapid.SampledFrom([]int64{1, 2, 3, 2 * sessionMillisMax}).Draw(t, "now"))
+	}, rapid.SampledFrom([]int64{1, 2, 3, 2 * sessionIdleMillisMax}).Draw(t, "now"))
 	if rapid.IntRange(0, 9).Draw(t, "nonsense") == 0 {
 		trunc, ok = Truncation{To: math.MaxInt64, Bytes: 5, Discard: 7}, true
 	}
@@ -46,22 +46,22 @@ func maybeAddTruncation(t *rapid.T, w *fixture, payloads [][]byte) [][]byte {
 
 func TestTruncationAdvancesLogStart(t *testing.T) {
 	w := newFixture(t)
-	w.apply(10, plainBatch(2))
-	w.apply(20, plainBatch(3))
-	w.apply(30, plainBatch(4))
-	trunc, ok := w.truncation(Retention{Millis: 10}, 30)
-	if want := (Truncation{To: 2, Bytes: uint64(len(plainBatch(2))), Discard: 4}); !ok || trunc != want {
+	w.apply(10, nonIdempotentBatch(2))
+	w.apply(20, nonIdempotentBatch(3))
+	w.apply(30, nonIdempotentBatch(4))
+	trunc, ok := w.truncationFor(Retention{Millis: 10}, 30)
+	if want := (Truncation{To: 2, Bytes: uint64(len(nonIdempotentBatch(2))), Discard: 4}); !ok || trunc != want {
 		t.Fatalf("%+v, %v, want %+v", trunc, ok, want)
 	}
-	expect(t, w.apply(31, plainBatch(1), trunc.AppendTo(nil), plainBatch(1)), "accepted 9", "accepted 2", "accepted 10")
+	expectOutcomes(t, w.apply(31, nonIdempotentBatch(1), trunc.AppendTo(nil), nonIdempotentBatch(1)), "accepted 9", "accepted 2", "accepted 10")
 	w.reopen()
-	if start, high := w.m.Bounds(); start != 2 || high != 11 || w.m.Discarded() != 4 {
-		t.Fatalf("bounds %d, %d, discarded %d", start, high, w.m.Discarded())
+	if start, high := w.machine.Bounds(); start != 2 || high != 11 || w.machine.Discarded() != 4 {
+		t.Fatalf("bounds %d, %d, discarded %d", start, high, w.machine.Discarded())
 	}
-	if got, want := w.m.Bytes(), int64(len(plainBatch(3))+len(plainBatch(4))+2*len(plainBatch(1))); got != want {
+	if got, want := w.machine.Bytes(), int64(len(nonIdempotentBatch(3))+len(nonIdempotentBatch(4))+2*len(nonIdempotentBatch(1))); got != want {
 		t.Fatalf("%d bytes, want %d", got, want)
 	}
-	if o := offsets(must(w.read(2, math.MaxInt))); !slices.Equal(o, []int64{2, 5, 9, 10}) {
+	if o := baseOffsets(mustChunk(w.read(2, math.MaxInt))); !slices.Equal(o, []int64{2, 5, 9, 10}) {
 		t.Fatalf("batches at %v", o)
 	}
 	var e *OutOfRangeError
@@ -70,7 +70,7 @@ func TestTruncationAdvancesLogStart(t *testing.T) {
 	}
 }
 
-func must(c Chunk, err error) Chunk {
+func mustChunk(c Chunk, err error) Chunk {
 	if err != nil {
 		panic(err)
 	}
@@ -79,32 +79,32 @@ func must(c Chunk, err error) Chunk {
 
 func TestTruncationOfAllRecordsKeepsOffsets(t *testing.T) {
 	w := newFixture(t)
-	w.apply(10, plainBatch(2))
+	w.apply(10, nonIdempotentBatch(2))
 	w.apply(20, producerBatch(7, 0, 3))
-	trunc, ok := w.truncation(Retention{Millis: 1}, 1000)
-	if want := (Truncation{To: 5, Bytes: uint64(len(plainBatch(2)) + len(plainBatch(3))), Discard: 5}); !ok || trunc != want {
+	trunc, ok := w.truncationFor(Retention{Millis: 1}, 1000)
+	if want := (Truncation{To: 5, Bytes: uint64(len(nonIdempotentBatch(2)) + len(nonIdempotentBatch(3))), Discard: 5}); !ok || trunc != want {
 		t.Fatalf("%+v, %v, want %+v", trunc, ok, want)
 	}
 	w.apply(1000, trunc.AppendTo(nil))
 	w.reopen()
-	if start, high := w.m.Bounds(); start != 5 || high != 5 || w.m.Bytes() != 0 {
-		t.Fatalf("bounds %d, %d, %d bytes", start, high, w.m.Bytes())
+	if start, high := w.machine.Bounds(); start != 5 || high != 5 || w.machine.Bytes() != 0 {
+		t.Fatalf("bounds %d, %d, %d bytes", start, high, w.machine.Bytes())
 	}
 	if c, err := w.read(5, 1); err != nil || len(c.Batches) != 0 {
 		t.Fatalf("a read at the end: %v, %v", c, err)
 	}
-	if again, ok := w.truncation(Retention{Millis: 1, Bytes: 1}, 5000); ok {
+	if again, ok := w.truncationFor(Retention{Millis: 1, Bytes: 1}, 5000); ok {
 		t.Fatalf("nothing is left to drop, yet %+v", again)
 	}
-	expect(t, w.apply(1001, producerBatch(7, 0, 3), producerBatch(7, 3, 1)), "duplicate 2", "accepted 5")
+	expectOutcomes(t, w.apply(1001, producerBatch(7, 0, 3), producerBatch(7, 3, 1)), "duplicate 2", "accepted 5")
 	w.reopen()
-	if o := offsets(must(w.read(5, 1))); !slices.Equal(o, []int64{5}) {
+	if o := baseOffsets(mustChunk(w.read(5, 1))); !slices.Equal(o, []int64{5}) {
 		t.Fatalf("batches at %v", o)
 	}
 }
 
 func TestTruncationRejectedIfInvalid(t *testing.T) {
-	size := uint64(len(plainBatch(2)))
+	size := uint64(len(nonIdempotentBatch(2)))
 	for name, trunc := range map[string]Truncation{
 		"past the high watermark":         {To: 7, Bytes: 3 * size, Discard: 7},
 		"at its own entry":                {To: 6, Bytes: 3 * size, Discard: 9},
@@ -120,22 +120,22 @@ func TestTruncationRejectedIfInvalid(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newFixture(t)
 			for range 3 {
-				w.apply(5, plainBatch(2))
+				w.apply(5, nonIdempotentBatch(2))
 			}
 			first := Truncation{To: 2, Bytes: size, Discard: 4}
-			w.m.truncate(first, 8, 6)
-			before := w.m.state
+			w.machine.truncate(first, 8, 6)
+			before := w.machine.state
 			var b store.Batch
 			e := raftcore.Entry{Time: 5, Payloads: [][]byte{trunc.AppendTo(nil)}}
-			if outcome := w.m.Apply(raftcore.Position{Index: 9, Term: 3}, &e, &b)[0]; outcome.Verdict != raftcore.Invalid {
+			if outcome := w.machine.Apply(raftcore.Position{Index: 9, Term: 3}, &e, &b)[0]; outcome.Verdict != raftcore.Invalid {
 				t.Fatalf("%v", outcome)
 			}
-			if w.m.state != before || len(b.Ops()) != 0 {
-				t.Fatalf("it changed %+v to %+v in %d operations", before, w.m.state, len(b.Ops()))
+			if w.machine.state != before || len(b.Ops()) != 0 {
+				t.Fatalf("it changed %+v to %+v in %d operations", before, w.machine.state, len(b.Ops()))
 			}
 			e.Payloads[0] = first.AppendTo(nil)
-			if outcome := w.m.Apply(raftcore.Position{Index: 9, Term: 3}, &e, &b)[0]; outcome.Verdict != raftcore.Duplicate || w.m.state != before {
-				t.Fatalf("the same one again: %v, %+v", outcome, w.m.state)
+			if outcome := w.machine.Apply(raftcore.Position{Index: 9, Term: 3}, &e, &b)[0]; outcome.Verdict != raftcore.Duplicate || w.machine.state != before {
+				t.Fatalf("the same one again: %v, %+v", outcome, w.machine.state)
 			}
 		})
 	}
@@ -144,44 +144,45 @@ func TestTruncationRejectedIfInvalid(t *testing.T) {
 func TestTruncationReleasesEmptyEntries(t *testing.T) {
 	w := newFixture(t)
 	for range emptyEntriesMax {
-		expect(t, w.apply(1, producerBatch(7, 5, 1)), "unknown producer -1")
+		expectOutcomes(t, w.apply(1, producerBatch(7, 5, 1)), "unknown producer -1")
 	}
 	before := w.index
-	w.apply(1, plainBatch(2))
-	if trunc, ok := w.m.Empty(emptyEntriesMax); ok {
+	w.apply(1, nonIdempotentBatch(2))
+	if trunc, ok := w.machine.Empty(emptyEntriesMax); ok {
 		t.Fatalf("%+v for a few entries", trunc)
 	}
-	trunc, ok := w.m.Empty(before)
+	trunc, ok := w.machine.Empty(before)
 	if want := (Truncation{Discard: before}); !ok || trunc != want {
 		t.Fatalf("%+v, %v, want %+v", trunc, ok, want)
 	}
-	expect(t, w.apply(1, trunc.AppendTo(nil), trunc.AppendTo(nil)), "accepted 0", "duplicate 0")
+	expectOutcomes(t, w.apply(1, trunc.AppendTo(nil), trunc.AppendTo(nil)), "accepted 0", "duplicate 0")
 	w.reopen()
-	if w.m.Discarded() != before {
-		t.Errorf("discarded up to %d, want %d", w.m.Discarded(), before)
+	if w.machine.Discarded() != before {
+		t.Errorf("discarded up to %d, want %d", w.machine.Discarded(), before)
 	}
-	if o := offsets(must(w.read(0, 1))); !slices.Equal(o, []int64{0}) {
+	if o := baseOffsets(mustChunk(w.read(0, 1))); !slices.Equal(o, []int64{0}) {
 		t.Errorf("batches at %v", o)
 	}
 }
 
 func TestBatchCannotImitateTruncation(t *testing.T) {
 	w := newFixture(t)
-	w.apply(1, plainBatch(1))
-	b := plainBatch(1)
-	copy(b, Truncation{To: 1, Bytes: 1, Discard: 3}.AppendTo(nil)[:12]) // not covered by the CRC
+	w.apply(1, nonIdempotentBatch(1))
+	b := nonIdempotentBatch(1)
+	// The first 12 bytes of a batch are not covered by its CRC.
+	copy(b, Truncation{To: 1, Bytes: 1, Discard: 3}.AppendTo(nil)[:12])
 	if _, err := recordbatch.Validate(b, recordbatch.Limits{RecordBytesMax: 10, BatchBytesMax: 1000}); err == nil {
 		t.Fatal("the length in it is wrong")
 	}
-	copy(b[8:12], plainBatch(1)[8:12])
+	copy(b[8:12], nonIdempotentBatch(1)[8:12])
 	if _, err := recordbatch.Validate(b, recordbatch.Limits{RecordBytesMax: 10, BatchBytesMax: 1000}); err != nil {
 		t.Fatalf("a batch with the mark of a truncation as its base offset: %v", err)
 	}
-	expect(t, w.apply(1, b), "accepted 1")
+	expectOutcomes(t, w.apply(1, b), "accepted 1")
 	if truncationBytesMax >= recordbatch.HeaderBytes {
 		t.Fatalf("a truncation of %d bytes can be as long as a batch", truncationBytesMax)
 	}
-	if start, _ := w.m.Bounds(); start != 0 {
+	if start, _ := w.machine.Bounds(); start != 0 {
 		t.Fatalf("log start %d", start)
 	}
 }
@@ -189,14 +190,14 @@ func TestBatchCannotImitateTruncation(t *testing.T) {
 func TestRetentionKeepsConfiguredBytes(t *testing.T) {
 	w := newFixture(t)
 	for range 10 {
-		w.apply(1, plainBatch(1))
+		w.apply(1, nonIdempotentBatch(1))
 	}
-	size := int64(len(plainBatch(1)))
+	size := int64(len(nonIdempotentBatch(1)))
 	for _, c := range []struct {
 		bytes int64
 		to    raftcore.Offset // 0 means no truncation
 	}{{0, 0}, {10 * size, 0}, {10*size - 1, 0}, {9 * size, 1}, {9*size - 1, 1}, {size, 9}, {1, 9}, {math.MaxInt64, 0}} {
-		if trunc, ok := w.truncation(Retention{Bytes: c.bytes}, 0); ok != (c.to > 0) || trunc.To != c.to {
+		if trunc, ok := w.truncationFor(Retention{Bytes: c.bytes}, 0); ok != (c.to > 0) || trunc.To != c.to {
 			t.Errorf("keeping %d of %d bytes: %+v, %v, want %d", c.bytes, 10*size, trunc, ok, c.to)
 		}
 	}
@@ -215,9 +216,9 @@ func TestRetentionMatchesLinearScan(t *testing.T) {
 		for range rapid.IntRange(1, 20).Draw(t, "entries") {
 			now += rapid.Int64Range(0, 5).Draw(t, "later")
 			count := rapid.IntRange(1, 30).Draw(t, "records")
-			_, high := w.m.Bounds()
-			w.apply(now, plainBatch(count))
-			kept = append(kept, entry{high, w.index, now, int64(len(plainBatch(count)))})
+			_, high := w.machine.Bounds()
+			w.apply(now, nonIdempotentBatch(count))
+			kept = append(kept, entry{high, w.index, now, int64(len(nonIdempotentBatch(count)))})
 			r := Retention{Millis: rapid.Int64Range(0, 12).Draw(t, "millis"), Bytes: rapid.Int64Range(0, 2000).Draw(t, "bytes")}
 			total := int64(0)
 			for _, e := range kept {
@@ -230,9 +231,9 @@ func TestRetentionMatchesLinearScan(t *testing.T) {
 					break
 				}
 			}
-			trunc, ok := w.truncation(r, now)
-			if w.m.Bytes() != total || ok != (drop > 0) {
-				t.Fatalf("%d bytes, want %d; %v for %+v, want %d entries to go", w.m.Bytes(), total, ok, r, drop)
+			trunc, ok := w.truncationFor(r, now)
+			if w.machine.Bytes() != total || ok != (drop > 0) {
+				t.Fatalf("%d bytes, want %d; %v for %+v, want %d entries to go", w.machine.Bytes(), total, ok, r, drop)
 			}
 			v := w.view()
 			oldest, err := LoadOldest(v, testPrefix)
@@ -262,9 +263,9 @@ func TestRetentionMatchesLinearScan(t *testing.T) {
 }
 
 func FuzzNoOrderPanicsOrBreaksTheMachine(f *testing.F) {
-	f.Add(Truncation{To: 2, Bytes: uint64(len(plainBatch(2))), Discard: 4}.AppendTo(nil))
+	f.Add(Truncation{To: 2, Bytes: uint64(len(nonIdempotentBatch(2))), Discard: 4}.AppendTo(nil))
 	f.Add(Truncation{To: math.MaxInt64, Bytes: math.MaxUint64, Discard: math.MaxUint64}.AppendTo(nil))
-	f.Add(Truncation{To: 3, Bytes: uint64(len(plainBatch(2))), Discard: 4, Into: 1}.AppendTo(nil))
+	f.Add(Truncation{To: 3, Bytes: uint64(len(nonIdempotentBatch(2))), Discard: 4, Into: 1}.AppendTo(nil))
 	f.Add(Summary{End: 4, Latest: -1}.AppendTo(nil))
 	f.Add([]byte(truncationMagic))
 	f.Fuzz(func(t *testing.T, payload []byte) {
@@ -275,12 +276,12 @@ func FuzzNoOrderPanicsOrBreaksTheMachine(f *testing.F) {
 			t.Fatalf("%x became %x", payload, order.AppendTo(nil))
 		}
 		w := newFixtureWith(t, Limits{}, raftcore.Version4)
-		w.apply(1, plainBatch(2))
-		w.apply(1, plainBatch(2))
+		w.apply(1, nonIdempotentBatch(2))
+		w.apply(1, nonIdempotentBatch(2))
 		w.apply(1, payload)
-		start, high := w.m.Bounds()
-		if start < 0 || start > high || w.m.Bytes() < 0 || w.m.Discarded() >= w.index {
-			t.Fatalf("bounds %d, %d, %d bytes, discarded %d", start, high, w.m.Bytes(), w.m.Discarded())
+		start, high := w.machine.Bounds()
+		if start < 0 || start > high || w.machine.Bytes() < 0 || w.machine.Discarded() >= w.index {
+			t.Fatalf("bounds %d, %d, %d bytes, discarded %d", start, high, w.machine.Bytes(), w.machine.Discarded())
 		}
 	})
 }
@@ -294,7 +295,7 @@ func TestRetentionDueAllowsSlack(t *testing.T) {
 		{Retention{}, 0, math.MaxInt64, false},
 		{Retention{Millis: 3200}, 10_000 - 3300, 0, false},
 		{Retention{Millis: 3200}, 10_000 - 3301, 0, true},
-		{Retention{Millis: 1}, math.MaxInt64, 0, false}, // no records
+		{Retention{Millis: 1}, math.MaxInt64, 0, false}, // an empty partition has the maximum time
 		{Retention{Millis: math.MaxInt64}, 0, 0, false},
 		{Retention{Bytes: 3200}, 0, 3300, false},
 		{Retention{Bytes: 3200}, 0, 3301, true},
@@ -306,10 +307,10 @@ func TestRetentionDueAllowsSlack(t *testing.T) {
 	}
 }
 
-func TestPartialTruncationKeepsRow(t *testing.T) {
+func TestPartialTruncationKeepsIndexRow(t *testing.T) {
 	w := newFixtureWith(t, Limits{}, raftcore.Version4)
-	w.apply(10, plainBatch(2), plainBatch(3))
-	w.apply(20, plainBatch(4))
+	w.apply(10, nonIdempotentBatch(2), nonIdempotentBatch(3))
+	w.apply(20, nonIdempotentBatch(4))
 	first := w.index - 2
 	for _, c := range []struct {
 		to      raftcore.Offset
@@ -318,10 +319,10 @@ func TestPartialTruncationKeepsRow(t *testing.T) {
 	}{{1, 0, first - 1}, {3, 2, first - 1}, {4, 2, first - 1}, {5, 5, first + 1}, {8, 5, first + 1}, {9, -1, first + 2}} {
 		w.deleteBefore(c.to)
 		w.reopen()
-		if start, high := w.m.Bounds(); start != c.to || high != 9 || w.m.Discarded() != c.discard {
-			t.Fatalf("to %d: bounds %d, %d, discarded %d", c.to, start, high, w.m.Discarded())
+		if start, high := w.machine.Bounds(); start != c.to || high != 9 || w.machine.Discarded() != c.discard {
+			t.Fatalf("to %d: bounds %d, %d, discarded %d", c.to, start, high, w.machine.Discarded())
 		}
-		if o := offsets(must(w.read(c.to, math.MaxInt))); len(o) == 0 && c.begins >= 0 || len(o) > 0 && o[0] != c.begins {
+		if o := baseOffsets(mustChunk(w.read(c.to, math.MaxInt))); len(o) == 0 && c.begins >= 0 || len(o) > 0 && o[0] != c.begins {
 			t.Fatalf("to %d: batches at %v", c.to, o)
 		}
 		var out *OutOfRangeError
@@ -329,21 +330,22 @@ func TestPartialTruncationKeepsRow(t *testing.T) {
 			t.Fatalf("a read below %d: %v", c.to, err)
 		}
 	}
-	if w.m.Bytes() != 0 {
-		t.Errorf("%d bytes in no record", w.m.Bytes())
+	if w.machine.Bytes() != 0 {
+		t.Errorf("%d bytes in no record", w.machine.Bytes())
 	}
 }
 
 func TestRetentionAfterPartialTruncation(t *testing.T) {
 	w := newFixtureWith(t, Limits{}, raftcore.Version4)
 	for i := range int64(4) {
-		w.apply(10*i, plainBatch(5))
+		w.apply(10*i, nonIdempotentBatch(5))
 	}
-	// Would truncate to offset 5, but a client deletes more first.
-	old, _ := w.truncation(Retention{Millis: 25}, 30)
+	// Retention would truncate to offset 5. Before that command is applied, a client deletes the
+	// records before offset 7.
+	old, _ := w.truncationFor(Retention{Millis: 25}, 30)
 	w.deleteBefore(7)
-	expect(t, w.apply(30, old.AppendTo(nil)), "duplicate 7")
-	if trunc, ok := w.truncation(Retention{Millis: 20}, 30); ok {
+	expectOutcomes(t, w.apply(30, old.AppendTo(nil)), "duplicate 7")
+	if trunc, ok := w.truncationFor(Retention{Millis: 20}, 30); ok {
 		t.Fatalf("%+v, though the row of offset 7 is not too old", trunc)
 	}
 	if o, _, err := withView(w, func(v store.View) (raftcore.Offset, bool, error) {
@@ -352,22 +354,22 @@ func TestRetentionAfterPartialTruncation(t *testing.T) {
 	}); err != nil || o != 7 {
 		t.Errorf("the first record by the log's clock is %d, %v", o, err)
 	}
-	trunc, ok := w.truncation(Retention{Bytes: 1}, 30)
+	trunc, ok := w.truncationFor(Retention{Bytes: 1}, 30)
 	if !ok || trunc.To != 15 || trunc.Into != 0 {
 		t.Fatalf("%+v, %v", trunc, ok)
 	}
-	expect(t, w.apply(30, trunc.AppendTo(nil)), "accepted 15")
+	expectOutcomes(t, w.apply(30, trunc.AppendTo(nil)), "accepted 15")
 	w.reopen()
 }
 
 func TestPartialTruncationRequiresVersion4(t *testing.T) {
 	w := newFixtureWith(t, Limits{}, raftcore.Version3)
-	w.apply(1, plainBatch(5))
+	w.apply(1, nonIdempotentBatch(5))
 	trunc, _, err := withView(w, func(v store.View) (Truncation, bool, error) { return TruncationTo(v, testPrefix, 2) })
 	if err != nil || trunc.Into != 2 {
 		t.Fatalf("%+v, %v", trunc, err)
 	}
-	expect(t, w.apply(1, trunc.AppendTo(nil)), "invalid -1")
+	expectOutcomes(t, w.apply(1, trunc.AppendTo(nil)), "invalid -1")
 	w.version = raftcore.Version4
-	expect(t, w.apply(1, trunc.AppendTo(nil)), "accepted 2")
+	expectOutcomes(t, w.apply(1, trunc.AppendTo(nil)), "accepted 2")
 }

@@ -13,21 +13,21 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// TermStep is how much a recovery raises Raft terms. Kafka leader epochs have 31 bits, which allows
-// about 2,000 recoveries.
+// TermIncrement is how much a recovery raises Raft terms. Kafka leader epochs have 31 bits, which
+// allows about 2,000 recoveries.
 const TermStep = 1 << 20
 
 // Errors that prevent a recovery.
 var (
-	// ErrReports means that the reports are missing or inconsistent, for example because they are
-	// from different clusters or recoveries.
+	// ErrInvalidReports means that the nodes' recovery reports are missing or inconsistent, for
+	// example because they are from different clusters or recoveries.
 	ErrReports = errors.New("invalid set of recovery reports")
 	// ErrNoMetadata means that no surviving disk has a replica of the metadata group.
 	ErrNoMetadata = errors.New("no surviving node has a replica of the cluster metadata")
-	// ErrStranger means that the surviving metadata does not list a node, because it joined too
+	// ErrNotMember means that the surviving metadata does not list a node, because it joined too
 	// recently or was removed.
 	ErrStranger = errors.New("cannot recover the node: the surviving metadata does not list it as a cluster member")
-	// ErrTerms means that the raised term would not fit in a Kafka leader epoch.
+	// ErrTermOverflow means that the raised term would not fit in a Kafka leader epoch.
 	ErrTerms = errors.New("cannot run disaster recovery again: it would raise the Raft term above the maximum Kafka leader epoch")
 )
 
@@ -37,20 +37,20 @@ type Plan struct {
 	Number  Number
 	Term    uint64          // new term of the recovered groups
 	Voter   raftcore.NodeID // node with the authoritative copy of the metadata
-	Left    []Node          // surviving nodes, which have reports
+	Left    []Node          // surviving nodes, that is, those with a recovery report
 	Lost    []Node          // nodes that the operator declared lost
 	Missing []Node          // nodes that have no report and were not declared lost
-	// Strangers are nodes that have reports but are not members according to the authoritative
-	// metadata. Their disks are not used.
-	Strangers []raftcore.NodeID
-	Groups    []Decision // groups to recover, sorted by ID, so the metadata group is first
-	Sound     int        // number of groups that need no recovery
-	Back      []Back     // committed offsets to reset, sorted by coordinator
-	previous  Number     // the last recovery that all surviving nodes took part in
+	// Strangers are nodes that have a recovery report but are not cluster members according to the
+	// newest surviving metadata. Their disks are not used.
+	Strangers        []raftcore.NodeID
+	Groups           []Decision // groups to recover, sorted by ID, so the metadata group is first
+	Sound            int        // number of Raft groups that need no recovery
+	Back             []Back     // committed consumer offsets to reset, sorted by coordinator
+	previousRecovery Number     // the last recovery that all surviving nodes took part in
 }
 
-// Decision describes how one group is recovered: it continues with Replica on Node as its only
-// member.
+// GroupRecovery describes how one Raft group is recovered: it continues with Replica on Node as its
+// only member.
 type Decision struct {
 	Partition
 	Node    raftcore.NodeID
@@ -62,49 +62,49 @@ type Decision struct {
 	Damaged raftcore.NodeID
 	// Whole is true if a majority of the group's replicas survived, so it loses no data.
 	Whole bool
-	// All records below Sure are known to have survived. End is the next offset after recovery.
-	// Records are known to have existed up to Proven, which is 0 if there is no evidence of any
-	// beyond End.
+	// These offsets bound the data loss. All records below Sure are known to have survived. End is
+	// the partition's next offset after recovery. Proven is the offset up to which records are
+	// known to have existed, or 0 if there is no evidence of any beyond End.
 	Sure, End, Proven raftcore.Offset
 }
 
-// Back resets a consumer group's committed offset to the end of the recovered log.
+// OffsetReset resets a consumer group's committed offset to the end of the recovered log.
 type Back struct {
 	Position
 	Partition Partition
 	To        raftcore.Offset
 }
 
-// planner holds the working state of Decide.
+// planner holds the working state of BuildPlan.
 type planner struct {
 	reports          []*Report
-	replicas         map[raftcore.GroupID][]survivor
+	replicas         map[raftcore.GroupID][]survivingReplica
 	plan             *Plan
 	groupIndex       map[raftcore.GroupID]int // position of each group in plan.Groups
 	partitionByGroup map[raftcore.GroupID]Partition
 }
 
-// survivor is a surviving replica and its node.
-type survivor struct {
+// survivingReplica is a surviving replica and its node.
+type survivingReplica struct {
 	*Replica
 	node raftcore.NodeID
 }
 
-// Decide computes the recovery plan from the reports of the surviving nodes. The nodes in lost must
-// never return. While Plan.Missing is not empty, the plan is only a preview that treats those nodes
-// as lost too.
+// BuildPlan computes the recovery plan from the reports of the surviving nodes. The nodes in lost
+// must never return. While Plan.Missing is not empty, the plan is only a preview that treats those
+// nodes as lost too.
 func Decide(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
-	d := &planner{reports: slices.Clone(reports), replicas: map[raftcore.GroupID][]survivor{}, groupIndex: map[raftcore.GroupID]int{}, partitionByGroup: map[raftcore.GroupID]Partition{}}
+	d := &planner{reports: slices.Clone(reports), replicas: map[raftcore.GroupID][]survivingReplica{}, groupIndex: map[raftcore.GroupID]int{}, partitionByGroup: map[raftcore.GroupID]Partition{}}
 	slices.SortFunc(d.reports, func(a, b *Report) int { return cmp.Compare(a.Node, b.Node) })
 	if err := d.validateReports(); err != nil {
 		return nil, err
 	}
 	d.indexReplicas()
-	voter := d.newest(raftcore.MetadataGroup)
+	voter := d.newestReplica(raftcore.MetadataGroup)
 	if voter == nil {
 		return nil, ErrNoMetadata
 	}
-	d.plan = &Plan{Cluster: d.reports[0].Cluster, previous: d.reports[0].Recovery, Voter: voter.node, Term: d.newTerm()}
+	d.plan = &Plan{Cluster: d.reports[0].Cluster, previousRecovery: d.reports[0].Recovery, Voter: voter.node, Term: d.newTerm()}
 	if d.plan.Term > math.MaxInt32 {
 		return nil, ErrTerms
 	}
@@ -118,7 +118,7 @@ func Decide(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 	d.planPartitions(meta)
 	d.planOffsetResets()
 	d.planMetadata(voter)
-	return d.plan, d.assignNumber(lost)
+	return d.plan, d.assignRecoveryNumber(lost)
 }
 
 func (d *planner) validateReports() error {
@@ -145,12 +145,13 @@ func (d *planner) indexReplicas() {
 	for _, r := range d.reports {
 		for i := range r.Replicas {
 			g := r.Replicas[i].Group
-			d.replicas[g] = append(d.replicas[g], survivor{&r.Replicas[i], r.Node})
+			d.replicas[g] = append(d.replicas[g], survivingReplica{&r.Replicas[i], r.Node})
 		}
 	}
 }
 
-// dropNonMembers discards the reports of nodes that the authoritative metadata does not list.
+// dropNonMembers discards the recovery reports of nodes that the newest surviving metadata does not
+// list as members.
 func (d *planner) dropNonMembers(meta *Metadata) {
 	nonMember := func(r *Report) bool {
 		return !slices.ContainsFunc(meta.Nodes, func(n Node) bool { return n.ID == r.Node })
@@ -170,15 +171,17 @@ func (d *planner) reportOf(n raftcore.NodeID) *Report {
 	return d.reports[i]
 }
 
-// newest returns the surviving replica of g with the most up-to-date log, or nil if there is none.
-// Ties are broken by group ID, to spread groups across nodes.
-func (d *planner) newest(g raftcore.GroupID) *survivor {
+// newestReplica returns the surviving replica of g with the most up-to-date log, or nil if there is
+// none. Ties are broken by group ID, to spread groups across nodes.
+func (d *planner) newestReplica(g raftcore.GroupID) *survivingReplica {
 	all := d.replicas[g]
 	if len(all) == 0 {
 		return nil
 	}
-	best := slices.MaxFunc(all, func(a, b survivor) int { return cmp.Or(cmp.Compare(a.LastOf, b.LastOf), cmp.Compare(a.Last, b.Last)) })
-	same := slices.DeleteFunc(slices.Clone(all), func(s survivor) bool { return best.newer(s.Replica) })
+	best := slices.MaxFunc(all, func(a, b survivingReplica) int {
+		return cmp.Or(cmp.Compare(a.LastOf, b.LastOf), cmp.Compare(a.Last, b.Last))
+	})
+	same := slices.DeleteFunc(slices.Clone(all), func(s survivingReplica) bool { return best.hasNewerLogThan(s.Replica) })
 	return &same[uint64(g)%uint64(len(same))]
 }
 
@@ -225,7 +228,7 @@ func (d *planner) planPartitions(meta *Metadata) {
 			d.plan.Sound++
 			continue
 		}
-		d.addGroup(p)
+		d.planGroupRecovery(p)
 	}
 }
 
@@ -233,7 +236,7 @@ func (d *planner) planPartitions(meta *Metadata) {
 // be in effect. Replicas that are marked for deletion do not count, because their nodes will delete
 // them.
 func (d *planner) hasQuorum(p Partition) bool {
-	best := d.newest(p.Group)
+	best := d.newestReplica(p.Group)
 	if best == nil {
 		return false
 	}
@@ -251,11 +254,11 @@ func (d *planner) hasQuorum(p Partition) bool {
 	return true
 }
 
-// addGroup plans to recover a group from its newest replica or, if there is none, to recreate it
-// empty on a node chosen by group ID.
-func (d *planner) addGroup(p Partition) {
+// planGroupRecovery plans to recover a group from its newest replica or, if there is none, to
+// recreate it empty on a node chosen by group ID.
+func (d *planner) planGroupRecovery(p Partition) {
 	next := Decision{Partition: p}
-	if best := d.newest(p.Group); best != nil {
+	if best := d.newestReplica(p.Group); best != nil {
 		next.Node, next.Replica, next.End = best.node, best.Replica.Replica, best.End
 		for _, s := range d.replicas[p.Group] {
 			next.Sure, next.Proven = max(next.Sure, min(s.Sure, best.End)), max(next.Proven, s.Sure)
@@ -283,7 +286,7 @@ func (d *planner) corruptReplicaNode(g raftcore.GroupID) raftcore.NodeID {
 func (d *planner) committedOffsets() (all []Position) {
 	for _, r := range d.reports {
 		for _, p := range r.Positions {
-			if _, cut := d.groupIndex[p.Group]; cut && d.newest(p.Coordinator).node == r.Node {
+			if _, cut := d.groupIndex[p.Group]; cut && d.newestReplica(p.Coordinator).node == r.Node {
 				all = append(all, p)
 			}
 		}
@@ -297,7 +300,8 @@ func (d *planner) planOffsetResets() {
 	all := d.committedOffsets()
 	for _, p := range all {
 		g := &d.plan.Groups[d.groupIndex[p.Group]]
-		// An empty partition restarts at the highest committed offset.
+		// A partition with no surviving replica restarts at the highest offset that a consumer
+		// group has committed in it.
 		if g.Proven = max(g.Proven, p.Offset); g.Empty {
 			g.End = max(g.End, p.Offset)
 		}
@@ -315,7 +319,7 @@ func (d *planner) planOffsetResets() {
 	}
 	for _, b := range d.plan.Back {
 		if _, known := d.groupIndex[b.Coordinator]; !known {
-			d.addGroup(d.partitionByGroup[b.Coordinator])
+			d.planGroupRecovery(d.partitionByGroup[b.Coordinator])
 			d.plan.Groups[d.groupIndex[b.Coordinator]].Whole = true
 			d.plan.Sound--
 		}
@@ -324,7 +328,7 @@ func (d *planner) planOffsetResets() {
 
 // planMetadata adds the metadata group to the plan if it lost its majority or any other group is
 // being recovered.
-func (d *planner) planMetadata(voter *survivor) {
+func (d *planner) planMetadata(voter *survivingReplica) {
 	p := Partition{Group: raftcore.MetadataGroup}
 	for _, s := range d.replicas[p.Group] {
 		p.Placed = append(p.Placed, s.Replica.Replica)
@@ -338,9 +342,9 @@ func (d *planner) planMetadata(voter *survivor) {
 	slices.SortFunc(d.plan.Groups, func(a, b Decision) int { return cmp.Compare(a.Group, b.Group) })
 }
 
-// assignNumber derives the recovery number from the reports and the lost nodes, so that nodes with
-// the same inputs get the same number.
-func (d *planner) assignNumber(lost []raftcore.NodeID) error {
+// assignRecoveryNumber derives the recovery number from the reports and the lost nodes, so that
+// nodes with the same inputs get the same number.
+func (d *planner) assignRecoveryNumber(lost []raftcore.NodeID) error {
 	inputs, err := json.Marshal(struct {
 		Reports []*Report
 		Lost    []raftcore.NodeID
@@ -348,6 +352,6 @@ func (d *planner) assignNumber(lost []raftcore.NodeID) error {
 	if err != nil {
 		return fmt.Errorf("encode recovery reports: %w", err)
 	}
-	d.plan.Number = Number((d.plan.previous.Count()+1)<<digestBits | uint64(uint32(xxhash.Sum64(inputs))))
+	d.plan.Number = Number((d.plan.previousRecovery.Count()+1)<<digestBits | uint64(uint32(xxhash.Sum64(inputs))))
 	return nil
 }

@@ -32,7 +32,7 @@ func newReport(n raftcore.NodeID, replicas ...Replica) *Report {
 	return r
 }
 
-func replica(g raftcore.GroupID, term uint64, last raftcore.Index, sure, end raftcore.Offset) Replica {
+func newReplica(g raftcore.GroupID, term uint64, last raftcore.Index, sure, end raftcore.Offset) Replica {
 	return Replica{Group: g, Term: term, LastOf: term, Last: last, Sure: sure, End: end}
 }
 
@@ -47,7 +47,7 @@ func decisionFor(t *testing.T, p *Plan, g raftcore.GroupID) Decision {
 	return Decision{}
 }
 
-func mustDecide(t *testing.T, lost []raftcore.NodeID, reports ...*Report) *Plan {
+func mustBuildPlan(t *testing.T, lost []raftcore.NodeID, reports ...*Report) *Plan {
 	t.Helper()
 	p, err := Decide(reports, lost)
 	if err != nil {
@@ -56,45 +56,45 @@ func mustDecide(t *testing.T, lost []raftcore.NodeID, reports ...*Report) *Plan 
 	return p
 }
 
-func TestDecidePicksMostUpToDateReplica(t *testing.T) {
-	meta := replica(1, 4, 9, 0, 0)
+func TestPlanPicksMostUpToDateReplica(t *testing.T) {
+	meta := newReplica(1, 4, 9, 0, 0)
 	lone := [][]raftcore.ReplicaID{{1, 2, 3, 4, 5}}
 	for name, c := range map[string]struct {
 		one, two Replica
 		want     raftcore.NodeID
 	}{
-		"a later term beats a longer log": {replica(3, 2, 90, 5, 80), replica(3, 3, 20, 7, 10), 2},
-		"in one term the longer log":      {replica(3, 3, 21, 5, 11), replica(3, 3, 20, 7, 10), 1},
+		"a later term beats a longer log": {newReplica(3, 2, 90, 5, 80), newReplica(3, 3, 20, 7, 10), 2},
+		"in one term the longer log":      {newReplica(3, 3, 21, 5, 11), newReplica(3, 3, 20, 7, 10), 1},
 	} {
 		c.one.Voters, c.two.Voters = lone, lone
-		d := decisionFor(t, mustDecide(t, []raftcore.NodeID{3}, newReport(1, meta, c.one), newReport(2, meta, c.two)), 3)
+		d := decisionFor(t, mustBuildPlan(t, []raftcore.NodeID{3}, newReport(1, meta, c.one), newReport(2, meta, c.two)), 3)
 		if d.Node != c.want || d.Sure != 7 {
 			t.Errorf("%s: recovers from node %d, complete below offset %d; want node %d and the other replica's offset 7", name, d.Node, d.Sure, c.want)
 		}
 	}
 }
 
-func TestDecideSkipsGroupWithQuorum(t *testing.T) {
-	all := []Replica{replica(1, 4, 9, 0, 0), replica(2, 4, 9, 0, 0), replica(3, 2, 5, 5, 5), replica(4, 2, 5, 5, 5)}
-	p := mustDecide(t, []raftcore.NodeID{3}, newReport(1, all...), newReport(2, all...))
+func TestPlanSkipsRaftGroupWithQuorum(t *testing.T) {
+	all := []Replica{newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 5), newReplica(4, 2, 5, 5, 5)}
+	p := mustBuildPlan(t, []raftcore.NodeID{3}, newReport(1, all...), newReport(2, all...))
 	if len(p.Groups) != 0 || p.Sound != 4 {
 		t.Errorf("%d groups need something, %d don't: %+v", len(p.Groups), p.Sound, p.Groups)
 	}
 }
 
-func TestDecideRequiresBothJointMajorities(t *testing.T) {
-	all := []Replica{replica(1, 4, 9, 0, 0), replica(2, 4, 9, 0, 0), replica(3, 2, 5, 5, 5), replica(4, 2, 5, 5, 5)}
+func TestPlanRequiresBothJointMajorities(t *testing.T) {
+	all := []Replica{newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 5), newReplica(4, 2, 5, 5, 5)}
 	all[2].Voters = [][]raftcore.ReplicaID{{1, 2, 3}, {1, 4, 5}}
-	p := mustDecide(t, []raftcore.NodeID{3}, newReport(1, all...), newReport(2, all...))
+	p := mustBuildPlan(t, []raftcore.NodeID{3}, newReport(1, all...), newReport(2, all...))
 	if len(p.Groups) != 2 || !decisionFor(t, p, 1).Whole || decisionFor(t, p, 3).Whole {
 		t.Errorf("got %+v; want group 3, and the metadata group, which loses nothing", p.Groups)
 	}
 }
 
-func TestDecideRecreatesAtCommittedOffset(t *testing.T) {
-	one := newReport(1, replica(1, 4, 9, 0, 0), replica(2, 4, 9, 0, 0), replica(3, 2, 5, 5, 5))
+func TestPlanRecreatesAtConsumerOffset(t *testing.T) {
+	one := newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 5))
 	one.Positions = []Position{{Coordinator: 2, Consumers: "a", Group: 4, Offset: 90}, {Coordinator: 2, Consumers: "b", Group: 4, Offset: 70}}
-	p := mustDecide(t, []raftcore.NodeID{2, 3}, one)
+	p := mustBuildPlan(t, []raftcore.NodeID{2, 3}, one)
 	if d := decisionFor(t, p, 4); !d.Empty || d.Node != 1 || d.Replica != 4 || d.End != 90 || d.Proven != 90 {
 		t.Errorf("got %+v", d)
 	}
@@ -103,10 +103,10 @@ func TestDecideRecreatesAtCommittedOffset(t *testing.T) {
 	}
 }
 
-func TestDecideResetsOffsetBeyondLogEnd(t *testing.T) {
-	one := newReport(1, replica(1, 4, 9, 0, 0), replica(2, 4, 9, 0, 0), replica(3, 2, 5, 5, 8), replica(4, 2, 5, 5, 5))
+func TestPlanResetsOffsetBeyondLogEnd(t *testing.T) {
+	one := newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 8), newReplica(4, 2, 5, 5, 5))
 	one.Positions = []Position{{Coordinator: 2, Consumers: "ahead", Group: 3, Offset: 12}, {Coordinator: 2, Consumers: "in time", Group: 3, Offset: 8}}
-	p := mustDecide(t, []raftcore.NodeID{2, 3}, one)
+	p := mustBuildPlan(t, []raftcore.NodeID{2, 3}, one)
 	if d := decisionFor(t, p, 3); d.Sure != 5 || d.End != 8 || d.Proven != 12 {
 		t.Errorf("got %+v", d)
 	}
@@ -118,29 +118,29 @@ func TestDecideResetsOffsetBeyondLogEnd(t *testing.T) {
 	}
 }
 
-func TestDecideRaisesTerm(t *testing.T) {
-	p := mustDecide(t, []raftcore.NodeID{2, 3}, newReport(1, replica(1, 4, 9, 0, 0), replica(3, 77, 5, 5, 5)))
+func TestPlanRaisesTerm(t *testing.T) {
+	p := mustBuildPlan(t, []raftcore.NodeID{2, 3}, newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(3, 77, 5, 5, 5)))
 	if p.Term != 77+TermStep {
 		t.Errorf("got %d", p.Term)
 	}
-	if _, err := Decide([]*Report{newReport(1, replica(1, 1<<31-5, 9, 0, 0))}, nil); !errors.Is(err, ErrTerms) {
+	if _, err := Decide([]*Report{newReport(1, newReplica(1, 1<<31-5, 9, 0, 0))}, nil); !errors.Is(err, ErrTerms) {
 		t.Errorf("a term that no epoch of Kafka's can show: %v", err)
 	}
 }
 
-func TestDecideIsDeterministic(t *testing.T) {
-	one, two := newReport(1, replica(1, 4, 9, 0, 0)), newReport(2, replica(1, 4, 8, 0, 0))
-	p, q := mustDecide(t, []raftcore.NodeID{3}, one, two), mustDecide(t, []raftcore.NodeID{3}, two, one)
+func TestPlanIsDeterministic(t *testing.T) {
+	one, two := newReport(1, newReplica(1, 4, 9, 0, 0)), newReport(2, newReplica(1, 4, 8, 0, 0))
+	p, q := mustBuildPlan(t, []raftcore.NodeID{3}, one, two), mustBuildPlan(t, []raftcore.NodeID{3}, two, one)
 	if !reflect.DeepEqual(p, q) || p.Number.Count() != 1 {
 		t.Errorf("got\n%+v and\n%+v", p, q)
 	}
-	if alone := mustDecide(t, []raftcore.NodeID{2, 3}, one); alone.Number == p.Number {
+	if alone := mustBuildPlan(t, []raftcore.NodeID{2, 3}, one); alone.Number == p.Number {
 		t.Error("a plan decided from fewer reports has the same number")
 	}
 }
 
-func TestDecideRejectsInconsistentReports(t *testing.T) {
-	one := newReport(1, replica(1, 4, 9, 0, 0))
+func TestPlanRejectsInconsistentReports(t *testing.T) {
+	one := newReport(1, newReplica(1, 4, 9, 0, 0))
 	foreign, later, format := newReport(2), newReport(2), newReport(2)
 	foreign.Cluster, later.Recovery, format.Format = "d", 1<<digestBits, 2
 	for name, c := range map[string]struct {
@@ -163,10 +163,10 @@ func TestDecideRejectsInconsistentReports(t *testing.T) {
 	}
 }
 
-func TestDecideSkipsAndReportsCorruptReplica(t *testing.T) {
-	one := newReport(1, replica(1, 4, 9, 0, 0), replica(2, 4, 9, 0, 0), replica(3, 2, 5, 5, 5))
+func TestPlanSkipsAndListsCorruptReplica(t *testing.T) {
+	one := newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 5))
 	one.Damaged = []Replica{{Group: 4, Replica: 1}}
-	if d := decisionFor(t, mustDecide(t, []raftcore.NodeID{2, 3}, one), 4); !d.Empty || d.Damaged != 1 {
+	if d := decisionFor(t, mustBuildPlan(t, []raftcore.NodeID{2, 3}, one), 4); !d.Empty || d.Damaged != 1 {
 		t.Errorf("got %+v", d)
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// ErrNothing means that no group needs recovery.
+// ErrRecoveryNotNeeded means that no group needs recovery.
 var ErrNothing = errors.New("no recovery is needed: every Raft group still has a majority of its replicas, so no data is lost; start the nodes normally")
 
 // Put adds to b the writes that apply the plan to one node. The caller must commit b atomically and
@@ -34,10 +34,10 @@ func (p *Plan) Put(kv store.KV, self store.Node, peers string, now int64, b *sto
 		var err error
 		switch {
 		case g.Node == self.NodeID && g.Empty:
-			p.putEmpty(g, b)
+			p.putEmptyGroup(g, b)
 		case g.Node == self.NodeID:
 			err = p.putSoleVoter(kv, g, now, b)
-		// Every node is a member, with its node ID as its replica ID.
+		// Other nodes rejoin the metadata group, in which a node's replica ID is its node ID.
 		case g.Group == raftcore.MetadataGroup:
 			store.PutRejoin(b, g.Group, raftcore.ReplicaID(self.NodeID))
 		}
@@ -52,15 +52,15 @@ func (p *Plan) Put(kv store.KV, self store.Node, peers string, now int64, b *sto
 	return nil
 }
 
-// putEmpty recreates a group that has no surviving replica.
-func (p *Plan) putEmpty(g *Decision, b *store.Batch) {
+// putEmptyGroup recreates a group that has no surviving replica.
+func (p *Plan) putEmptyGroup(g *Decision, b *store.Batch) {
 	birth := store.Birth{Group: g.Group, Replica: g.Replica, Members: map[raftcore.ReplicaID]raftcore.NodeID{g.Replica: g.Node}}
 	if g.Topic == 0 {
 		birth.Machine = coordinator.PutBirth
 	} else if g.End > 0 {
 		birth.Machine = func(b *store.Batch, prefix []byte) { partition.PutBirth(b, prefix, g.End) }
 	}
-	// Supersedes any corrupt or deleted replica on this node.
+	// The tombstone invalidates any corrupt or deleted replica of the group on this node.
 	store.PutTombstone(b, g.Group, g.Replica)
 	store.DropMark(b, g.Group)
 	store.PutBirthIn(b, birth, p.Term)
@@ -73,7 +73,7 @@ func (p *Plan) putSoleVoter(kv store.KV, g *Decision, now int64, b *store.Batch)
 	}
 	entry := raftcore.Entry{Time: now, Version: max(raftcore.FeatureRecovery.Version(), log.State().Version)}
 	if g.Group == raftcore.MetadataGroup {
-		entry.Payloads = encode(metadata.Raising(raftcore.FeatureRecovery.Version(), p.Cluster), p.recoverCommand())
+		entry.Payloads = marshalCommands(metadata.Raising(raftcore.FeatureRecovery.Version(), p.Cluster), p.recoverCommand())
 	} else if g.Topic == 0 {
 		entry.Payloads = p.offsetResets(g.Group)
 	}
@@ -109,16 +109,16 @@ func (p *Plan) offsetResets(g raftcore.GroupID) (payloads [][]byte) {
 	i, _ := slices.BinarySearchFunc(p.Back, g, func(b Back, g raftcore.GroupID) int { return int(int64(b.Coordinator) - int64(g)) })
 	for ; i < len(p.Back) && p.Back[i].Coordinator == g; i++ {
 		back := &p.Back[i]
-		payloads = append(payloads, encode(&coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: &coordinatorv1.Commit{
+		payloads = append(payloads, marshalCommands(&coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: &coordinatorv1.Commit{
 			Group: back.Consumers, Offsets: []*coordinatorv1.Committed{{TopicId: back.Partition.Topic, Partition: back.Partition.Number,
 				Offset: int64(back.To), LeaderEpoch: -1, Metadata: back.Note}}}}})...)
 	}
 	return payloads
 }
 
-// encode marshals commands. Marshaling fails only for invalid UTF-8, which cannot occur because all
-// strings were decoded from protobuf messages.
-func encode[M proto.Message](commands ...M) (payloads [][]byte) {
+// marshalCommands encodes commands as Raft entry payloads. Marshaling fails only for invalid UTF-8,
+// which cannot occur because all strings were decoded from protobuf messages.
+func marshalCommands[M proto.Message](commands ...M) (payloads [][]byte) {
 	for _, c := range commands {
 		payload, err := proto.Marshal(c)
 		if err != nil {

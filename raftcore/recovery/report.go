@@ -6,7 +6,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// Report summarizes one surviving node's store as input for Decide.
+// Report summarizes one surviving node's store as input for BuildPlan.
 type Report struct {
 	Format   int             `json:"format"`
 	Cluster  string          `json:"cluster"`
@@ -14,13 +14,13 @@ type Report struct {
 	Store    string          `json:"store"`
 	Start    uint64          `json:"start"` // number of times the node has started
 	Recovery Number          `json:"recovery,omitempty"`
-	Replicas []Replica       `json:"replicas"` // sorted by group
+	Replicas []Replica       `json:"replicas"` // sorted by Raft group ID
 	// Corrupt replicas, which never run again.
 	Damaged []Replica `json:"damaged,omitempty"`
-	// This node's copy; nil if it never had one.
+	// Metadata is this node's copy of the cluster metadata, or nil if it never had one.
 	Metadata *Metadata `json:"metadata,omitempty"`
-	// Positions holds the committed consumer offsets beyond what this node knows to be committed in
-	// their partitions.
+	// ConsumerOffsets lists the consumer groups' committed offsets that may point past the
+	// surviving records, because this node cannot confirm that those records are committed.
 	Positions []Position `json:"positions,omitempty"`
 }
 
@@ -40,15 +40,15 @@ type Replica struct {
 	End  raftcore.Offset `json:"end"` // offset after the last record in the log
 }
 
-// newer reports whether the log of r is more up to date than the log of o.
-func (r *Replica) newer(o *Replica) bool {
+// hasNewerLogThan reports whether the log of r is more up to date than the log of o.
+func (r *Replica) hasNewerLogThan(o *Replica) bool {
 	return r.LastOf > o.LastOf || r.LastOf == o.LastOf && r.Last > o.Last
 }
 
 // Metadata lists the nodes and partitions of a cluster.
 type Metadata struct {
 	Nodes []Node `json:"nodes"`
-	// Sorted by group; includes consumer group coordinators.
+	// Partitions is sorted by Raft group ID and includes the consumer group coordinators.
 	Partitions []Partition `json:"partitions"`
 }
 
@@ -83,8 +83,7 @@ func (p *Partition) String() string {
 	return fmt.Sprintf("topic %s partition %d", p.Name, p.Number)
 }
 
-// Position is a consumer group's committed offset in one partition. Consumers is the name of the
-// consumer group.
+// Position is a consumer group's committed offset in one partition.
 type Position struct {
 	Coordinator raftcore.GroupID `json:"coordinator"`
 	Consumers   string           `json:"consumers"`
@@ -95,7 +94,7 @@ type Position struct {
 }
 
 // Number identifies a recovery. The high 32 bits count the cluster's recoveries, and the low 32
-// bits are a digest of the inputs to Decide. It is 0 if there has been no recovery.
+// bits are a digest of the inputs to BuildPlan. It is 0 if there has been no recovery.
 type Number uint64
 
 const digestBits = 32

@@ -23,7 +23,7 @@ type stateMachine interface {
 	Bounds() (logStart, highWatermark raftcore.Offset)
 }
 
-// reportBuilder holds the working state of Survey.
+// reportBuilder holds the working state of BuildReport.
 type reportBuilder struct {
 	kv                store.KV
 	limits            partition.Limits
@@ -35,8 +35,8 @@ type reportBuilder struct {
 	coordinatorGroups []raftcore.GroupID
 }
 
-// Survey inspects a store and returns its Report. limits must be those that the nodes use. Survey
-// writes nothing, and the store must not be modified while it runs.
+// BuildReport inspects a store and returns its Report. limits must be those that the nodes use.
+// BuildReport writes nothing, and the store must not be modified while it runs.
 func Survey(kv store.KV, limits partition.Limits) (r *Report, err error) {
 	v, err := kv.View()
 	if err != nil {
@@ -81,7 +81,7 @@ func (s *reportBuilder) build() error {
 			return fmt.Errorf("inspect Raft group %d: %w", g.Group, err)
 		}
 	}
-	s.addPositions()
+	s.addConsumerOffsets()
 	return nil
 }
 
@@ -99,7 +99,7 @@ func (s *reportBuilder) addReplica(g store.StoredGroup) error {
 	if err != nil {
 		return err
 	}
-	r, err := replay(log, m)
+	r, err := replayLog(log, m)
 	if err != nil {
 		return err
 	}
@@ -129,9 +129,9 @@ func openMachine(v store.View, g store.StoredGroup, limits partition.Limits) (st
 	return partition.Open(v, prefix, limits)
 }
 
-// replay applies the log's unapplied entries to m, in memory only, and describes the resulting
+// replayLog applies the log's unapplied entries to m, in memory only, and describes the resulting
 // replica.
-func replay(log *store.Log, m stateMachine) (*Replica, error) {
+func replayLog(log *store.Log, m stateMachine) (*Replica, error) {
 	hard, conf, err := log.InitialState()
 	if err != nil {
 		return nil, err
@@ -146,7 +146,7 @@ func replay(log *store.Log, m stateMachine) (*Replica, error) {
 		if e.GetType() != raftpb.EntryNormal {
 			conf = raftcore.ConfAfter(conf, e)
 			r.addVoters(conf)
-		} else if next, err := apply(m, e, version, scratch); err != nil {
+		} else if next, err := applyEntry(m, e, version, scratch); err != nil {
 			return err
 		} else {
 			version = next
@@ -161,9 +161,9 @@ func replay(log *store.Log, m stateMachine) (*Replica, error) {
 	return r, err
 }
 
-// apply applies one normal entry as a running replica would, and returns the group's resulting
+// applyEntry applies one normal entry as a running replica would, and returns the group's resulting
 // version.
-func apply(m stateMachine, e *raftpb.Entry, version raftcore.Version, b *store.Batch) (raftcore.Version, error) {
+func applyEntry(m stateMachine, e *raftpb.Entry, version raftcore.Version, b *store.Batch) (raftcore.Version, error) {
 	if len(e.GetData()) == 0 {
 		return version, nil
 	}
@@ -210,15 +210,15 @@ func metadataOf(s *metadata.State) *Metadata {
 	return m
 }
 
-// addPositions reports the committed consumer offsets that this node cannot confirm from its own
-// replica of the partition.
-func (s *reportBuilder) addPositions() {
+// addConsumerOffsets reports the committed consumer offsets that this node cannot confirm from its
+// own replica of the partition.
+func (s *reportBuilder) addConsumerOffsets() {
 	if s.meta == nil {
 		return
 	}
 	for i, m := range s.coordinators {
 		m.Committed(func(consumers string, o *coordinatorv1.Committed) {
-			g, ok := groupOf(s.meta, o)
+			g, ok := raftGroupOf(s.meta, o)
 			if sure, here := s.committedEnd[g]; !ok || here && raftcore.Offset(o.GetOffset()) <= sure {
 				return
 			}
@@ -227,7 +227,7 @@ func (s *reportBuilder) addPositions() {
 	}
 }
 
-func groupOf(s *metadata.State, o *coordinatorv1.Committed) (raftcore.GroupID, bool) {
+func raftGroupOf(s *metadata.State, o *coordinatorv1.Committed) (raftcore.GroupID, bool) {
 	t, ok := s.Topic(o.GetTopicId())
 	if !ok || int(o.GetPartition()) >= len(t.GetPartitions()) {
 		return 0, false

@@ -25,13 +25,13 @@ const (
 	firstTopic                        = 1 // topic IDs start at 1 unless RaiseVersion was applied
 )
 
-// disk is the store of node 1.
-type disk struct {
+// testDisk is the store of node 1.
+type testDisk struct {
 	t  *testing.T
 	kv *store.MemKV
 }
 
-func (d *disk) commit(f func(b *store.Batch)) {
+func (d *testDisk) commit(f func(b *store.Batch)) {
 	d.t.Helper()
 	b := new(store.Batch)
 	f(b)
@@ -40,9 +40,9 @@ func (d *disk) commit(f func(b *store.Batch)) {
 	}
 }
 
-// append writes one entry per payload to the log of g, and marks the first committed entries as
-// committed.
-func (d *disk) append(g raftcore.GroupID, committed int, payloads ...[]byte) {
+// append writes one entry per payload to the log of g. The argument committed is how many of those
+// entries are marked as committed.
+func (d *testDisk) append(g raftcore.GroupID, committed int, payloads ...[]byte) {
 	d.t.Helper()
 	log, err := store.OpenLog(d.kv, g, 0)
 	if err != nil {
@@ -56,7 +56,7 @@ func (d *disk) append(g raftcore.GroupID, committed int, payloads ...[]byte) {
 	d.commit(func(b *store.Batch) { log.Append(b, m) })
 }
 
-func records(t *testing.T, n int) []byte {
+func recordBatchOf(t *testing.T, n int) []byte {
 	t.Helper()
 	b, err := recordbatch.Encode(nil, recordbatch.None, make([]recordbatch.Record, n))
 	if err != nil {
@@ -67,8 +67,8 @@ func records(t *testing.T, n int) []byte {
 
 // newDisk returns a store in which partition 0 has 5 committed and 3 uncommitted records, and a
 // consumer group has committed offset 12.
-func newDisk(t *testing.T) *disk {
-	d := &disk{t, store.NewMem()}
+func newDisk(t *testing.T) *testDisk {
+	d := &testDisk{t, store.NewMem()}
 	members := map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}
 	d.commit(func(b *store.Batch) {
 		store.PutNode(b, store.Node{Cluster: "c", StoreID: "store-1", NodeID: 1, Start: 7, State: raftv1.StoreState_STORE_STATE_FORMED, Format: uint32(raftcore.Version6)})
@@ -89,15 +89,15 @@ func newDisk(t *testing.T) *disk {
 		&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 1, Voters: []uint64{1, 2, 3}}}},
 		&metav1.Command{Command: &metav1.Command_CreateCoordinators{CreateCoordinators: &metav1.CreateCoordinators{Groups: 1}}},
 		&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{Name: "t", Partitions: 2, Replicas: 3, RequestId: make([]byte, metadata.RequestIDBytes)}}})
-	payloads := encode(commands...)
+	payloads := marshalCommands(commands...)
 	d.append(raftcore.MetadataGroup, len(payloads), payloads...)
-	d.append(coordinatorGroup, 1, encode(&coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: &coordinatorv1.Commit{
+	d.append(coordinatorGroup, 1, marshalCommands(&coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: &coordinatorv1.Commit{
 		Group: "ahead", Offsets: []*coordinatorv1.Committed{{TopicId: firstTopic, Offset: 12, Metadata: "mine"}}}}})...)
-	d.append(topicGroup, 1, records(t, 5), records(t, 3))
+	d.append(topicGroup, 1, recordBatchOf(t, 5), recordBatchOf(t, 3))
 	return d
 }
 
-func (d *disk) survey() *Report {
+func (d *testDisk) report() *Report {
 	d.t.Helper()
 	r, err := Survey(d.kv, partition.Limits{})
 	if err != nil {
@@ -106,8 +106,8 @@ func (d *disk) survey() *Report {
 	return r
 }
 
-func TestSurveyReportsCommittedAndEndOffsets(t *testing.T) {
-	r := newDisk(t).survey()
+func TestReportHasCommittedAndEndOffsets(t *testing.T) {
+	r := newDisk(t).report()
 	if len(r.Replicas) != 3 || r.Replicas[2].Sure != 5 || r.Replicas[2].End != 8 || r.Replicas[2].Term != 4 || r.Replicas[2].LastOf != 3 {
 		t.Errorf("replicas %+v", r.Replicas)
 	}
@@ -122,9 +122,9 @@ func TestSurveyReportsCommittedAndEndOffsets(t *testing.T) {
 	}
 }
 
-func TestPutRecoversGroupsAndResetsOffsets(t *testing.T) {
+func TestAppliedPlanRecoversStore(t *testing.T) {
 	d := newDisk(t)
-	plan := mustDecide(t, []raftcore.NodeID{2, 3}, d.survey())
+	plan := mustBuildPlan(t, []raftcore.NodeID{2, 3}, d.report())
 	if g := decisionFor(t, plan, topicGroup+1); !g.Empty || g.Node != 1 {
 		t.Fatalf("partition 1 has no copy here, and is %+v", g)
 	}
@@ -142,7 +142,7 @@ func TestPutRecoversGroupsAndResetsOffsets(t *testing.T) {
 		}
 	})
 
-	r := d.survey()
+	r := d.report()
 	if r.Recovery != plan.Number || r.Start != 7 || len(r.Replicas) != 4 {
 		t.Errorf("unexpected disk report %+v", r)
 	}
@@ -188,7 +188,7 @@ func (v corruptView) Get(key []byte) ([]byte, error) {
 	return v.View.Get(key)
 }
 
-func TestSurveyContinuesPastCorruptGroup(t *testing.T) {
+func TestReportContinuesPastCorruptReplica(t *testing.T) {
 	r, err := Survey(corruptKV{newDisk(t).kv, topicGroup}, partition.Limits{})
 	if err != nil {
 		t.Fatal(err)
