@@ -122,8 +122,7 @@ func TestVoteCommitRequiresMatchingEntry(t *testing.T) {
 			if hard := n.nodes[1].disk.hardState; hard.GetTerm() != st.Term || hard.GetVote() != st.Vote {
 				t.Errorf("on disk is %v, in force %+v", hard, st)
 			}
-			// Checked in memory, because a commit index need not be synced.
-			if hard := n.nodes[1].log.hardState; Index(hard.GetCommit()) != st.Commit {
+			if hard := n.nodes[1].log.hardState; Index(hard.GetCommit()) != st.Commit { // not synced
 				t.Errorf("written is %v, in force %+v", hard, st)
 			}
 		})
