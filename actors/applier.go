@@ -36,7 +36,7 @@ func (a *applier) openMachine() error {
 		return err
 	}
 	a.machine, err = a.cfg.OpenMachine(v, store.MachinePrefix(a.cfg.Group, a.log.Generation()))
-	if records, ok := a.machine.(Records); ok && err == nil && records.Discarded() > a.state.Applied {
+	if records, ok := a.machine.(RecordStateMachine); ok && err == nil && records.Discarded() > a.state.Applied {
 		err = fmt.Errorf("%w: retention has deleted the Raft log through index %d, but the replica has applied it only through index %d", store.ErrDamaged, records.Discarded(), a.state.Applied)
 	}
 	if _, ok := a.machine.(*coordinator.Machine); ok {
@@ -63,7 +63,7 @@ func (a *applier) apply(m *raftpb.Message) {
 	a.truncateLog()
 	a.log.PutState(w.Batch, a.state)
 	_, high := a.machine.Bounds()
-	w.Done = &Persisted{Incarnation: a.cfg.Incarnation, Responses: m.GetResponses(), Applied: true, Readable: high}
+	w.Done = &Persisted{Incarnation: a.cfg.Incarnation, Responses: m.GetResponses(), Applied: true, ReadableOffset: high}
 	a.disk.pendingWrites++
 	a.submitWrite(w)
 	a.reads.completeAppliedRounds()
@@ -77,7 +77,7 @@ func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, began int64) {
 	if at.Index != a.state.Applied+1 {
 		panic("cannot apply a Raft entry: its index does not follow the last applied index")
 	}
-	a.state.Hash = raftcore.Chain(a.state.Hash, at, int32(e.GetType()), e.GetData())
+	a.state.Hash = raftcore.ChainHash(a.state.Hash, at, int32(e.GetType()), e.GetData())
 	a.state.Applied, a.state.AppliedTerm = at.Index, at.Term
 	a.cfg.Counters.Applied.Add(1)
 	if a.traces.entries != nil {
@@ -91,7 +91,7 @@ func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, began int64) {
 		return
 	}
 	entry, err := raftcore.DecodeEntry(e.GetData())
-	var newer *raftcore.NewerError
+	var newer *raftcore.NewerVersionError
 	// The entry needs a newer build. Skipping it would diverge from replicas that apply it.
 	if errors.As(err, &newer) {
 		panic(err)
@@ -116,7 +116,7 @@ func (a *applier) applyVersioned(e *raftcore.Entry, at raftcore.Position, b *sto
 	before := len(b.Ops())
 	outcomes := a.machine.Apply(at, e, b)
 	if a.state.Version.Has(raftcore.FeatureVersionedState) {
-		a.state.MachineHash = store.ChainOps(a.state.MachineHash, b.Ops()[before:], store.MachinePrefix(a.cfg.Group, a.log.Generation()))
+		a.state.MachineHash = store.ExtendMachineHash(a.state.MachineHash, b.Ops()[before:], store.MachinePrefix(a.cfg.Group, a.log.Generation()))
 	}
 	return outcomes
 }
@@ -129,7 +129,7 @@ func (a *applier) applyConfChange(e *raftpb.Entry) {
 	}
 	a.state.ConfState, a.state.Members, a.membersChanged = cs, members, true
 	a.traces.endConfChange(cs)
-	a.state.FollowedTarget = a.core.FollowedTarget()
+	a.state.FollowedTarget = a.core.AppliedTargetID()
 	clear(a.nonMemberPeers)
 }
 
@@ -141,7 +141,7 @@ func (a *applier) reload() {
 	}
 	a.reloadingSnapshot = false
 	a.core.SetMembers(a.state.Members)
-	a.core.SetFollowedTarget(a.state.FollowedTarget)
+	a.core.SetAppliedTargetID(a.state.FollowedTarget)
 	a.membersChanged = true
 	clear(a.nonMemberPeers)
 	_, high := a.machine.Bounds()

@@ -22,7 +22,7 @@ func BenchmarkAppend(b *testing.B) {
 				for i := 0; b.Loop(); i++ {
 					since := r.counters.nowNanos()
 					for j := range ms {
-						ms[j] = &Propose{Payload: []byte("a record batch"), Reply: discardReply{}, Since: since}
+						ms[j] = &Propose{Payload: []byte("a record batch"), Reply: discardReply{}, AdmittedAtNanos: since}
 					}
 					r.tickAndAckAll(0, ms...)
 				}

@@ -31,7 +31,7 @@ func (t *TickCount) setNotifyAfter(ticks int32) (passed int) {
 
 // tickDistributor forwards the node's ticks to its replicas. Ticks are counted instead of sent one
 // by one, so a busy replica has at most one tick message in its mailbox.
-type tickDistributor struct{ trackedReplicas []*Track }
+type tickDistributor struct{ trackedReplicas []*StartTicks }
 
 // ClockProps returns the Props for spawning the clock actor. The caller must send it ClockTick.
 func ClockProps(opts ...actor.PropsOption) *actor.Props {
@@ -47,10 +47,10 @@ func (c *tickDistributor) Receive(ctx actor.Context) {
 				ctx.Send(t.PID, ticksPending{})
 			}
 		}
-	case *Track:
+	case *StartTicks:
 		c.trackedReplicas = append(c.trackedReplicas, m)
-	case *Untrack:
-		c.trackedReplicas = slices.DeleteFunc(c.trackedReplicas, func(t *Track) bool { return t.PID.Equal(m.PID) })
+	case *StopTicks:
+		c.trackedReplicas = slices.DeleteFunc(c.trackedReplicas, func(t *StartTicks) bool { return t.PID.Equal(m.PID) })
 	}
 }
 

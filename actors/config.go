@@ -32,8 +32,8 @@ type Machine interface {
 
 // Default durations, in ticks, that replicas and the Controller share.
 const (
-	ElectionTicksDefault = 10
-	MinuteTicksDefault   = 600
+	ElectionTicksDefault  = 10
+	TicksPerMinuteDefault = 600
 )
 
 // Default limits of a replica.
@@ -163,6 +163,6 @@ func (c ReplicaConfig) withDefaults() ReplicaConfig {
 	}
 	c.TurnMessagesMax = cmp.Or(c.TurnMessagesMax, iterationMessagesMax)
 	c.ShortEntriesBytesMax = cmp.Or(c.ShortEntriesBytesMax, nearlyFullAppendBytesMax)
-	c.MinuteTicks = cmp.Or(c.MinuteTicks, MinuteTicksDefault)
+	c.MinuteTicks = cmp.Or(c.MinuteTicks, TicksPerMinuteDefault)
 	return c
 }

@@ -24,12 +24,12 @@ import (
 // restarts it after a repair, or marks it so that it never runs again.
 
 // CorruptionDetected notifies a replica that a read of its data has found corruption.
-type Damaged struct{ Err error }
+type CorruptionDetected struct{ Err error }
 
 // recordCorruption marks this replica as needing replacement if err reports corrupt data. It
 // ignores corrupt log entries, which the store reports to the Repairer directly.
 func (m *sharedState) recordCorruption(err error) {
-	damage := store.Damage(m.cfg.Group, err)
+	damage := store.AsDamageError(m.cfg.Group, err)
 	if damage == nil || m.corruption != nil {
 		return
 	}
@@ -88,7 +88,7 @@ type raftStorage struct {
 
 // toRaftError returns the error for etcd/raft after a read of entry i has failed.
 func (l *raftStorage) toRaftError(i uint64, err error) error {
-	damage := store.Damage(l.replica.cfg.Group, err)
+	damage := store.AsDamageError(l.replica.cfg.Group, err)
 	// The entry may be missing only because its write is still pending: a vote message can advance
 	// the commit index that far.
 	if damage == nil || errors.Is(err, store.ErrNoEntry) && l.disk.busy() {

@@ -24,7 +24,7 @@ func newCorruptLeader(t *testing.T, change func(*ReplicaConfig)) *fixture {
 		r.post(newAppendAck(requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
 		r.run()
 	}
-	if n, err := kv.Rot(testGroupID, rot.Entry); n < 3 || err != nil {
+	if n, err := kv.Corrupt(testGroupID, rot.IsEntryKey); n < 3 || err != nil {
 		t.Fatalf("%d entries are lost: %v", n, err)
 	}
 	return r
@@ -50,9 +50,9 @@ func TestCorruptLeaderKeepsLeading(t *testing.T) {
 // A replica never retires itself, even if all its peers respond: they may be corrupt too.
 func TestCorruptReplicaKeepsRunning(t *testing.T) {
 	r := newCorruptLeader(t, func(*ReplicaConfig) {})
-	r.post(heartbeatResponse(r, 2), heartbeatResponse(r, 3), &Damaged{&store.DamageError{Group: testGroupID, File: rot.File}})
+	r.post(heartbeatResponse(r, 2), heartbeatResponse(r, 3), &CorruptionDetected{&store.DamageError{Group: testGroupID, File: rot.CorruptFileName}})
 	r.run()
-	if st := r.status(); len(r.panics) != 0 || st.Damage != rot.File || st.Failure != "" || !st.Standing().Corrupt {
+	if st := r.status(); len(r.panics) != 0 || st.Damage != rot.CorruptFileName || st.Failure != "" || !st.Standing().Corrupt {
 		t.Fatalf("panics %v, status %+v", r.panics, st)
 	}
 	wantAppendSucceeds(t, r)
@@ -61,7 +61,7 @@ func TestCorruptReplicaKeepsRunning(t *testing.T) {
 func TestRepairStatusIsPublished(t *testing.T) {
 	r := newFixture(t, nil)
 	r.run()
-	for _, want := range []RepairStatus{{testGroupID, Repairing, rot.File, r.actor.log.Generation()}, {testGroupID, RepairStalled, rot.File, r.actor.log.Generation()}, {Group: testGroupID}} {
+	for _, want := range []RepairStatus{{testGroupID, Repairing, rot.CorruptFileName, r.actor.log.Generation()}, {testGroupID, RepairStalled, rot.CorruptFileName, r.actor.log.Generation()}, {Group: testGroupID}} {
 		r.post(&want)
 		if r.run(); r.status().Repair != want.State || r.status().Damage != want.File {
 			t.Errorf("after %+v the status is %+v", want, r.status())
@@ -74,7 +74,7 @@ func TestRepairStatusIsPublished(t *testing.T) {
 func TestRepairOfReplacedReplicaIsIgnored(t *testing.T) {
 	r := newFixture(t, nil)
 	r.run()
-	r.post(&RepairStatus{testGroupID, RepairStalled, rot.File, r.actor.log.Generation() + 1})
+	r.post(&RepairStatus{testGroupID, RepairStalled, rot.CorruptFileName, r.actor.log.Generation() + 1})
 	if r.run(); r.status().Repair != NoRepair || r.status().Damage != "" {
 		t.Errorf("the status is %+v", r.status())
 	}

@@ -31,7 +31,7 @@ type diskTracker struct {
 
 // write submits one Raft append to the LogWriter, with the responses to send once it is durable. It
 // reports whether one of them is the response to the unary RPC u.
-func (d *diskTracker) write(eff *raftcore.Effects, u *Unary) (answered bool) {
+func (d *diskTracker) write(eff *raftcore.Effects, u *UnaryRPC) (answered bool) {
 	m := eff.Append
 	w := d.newWrite()
 	w.Sync = eff.Sync
@@ -41,12 +41,12 @@ func (d *diskTracker) write(eff *raftcore.Effects, u *Unary) (answered bool) {
 	if d.leaderTerm == 0 && d.cfg.Gate.Version().Has(raftcore.FeatureColdValues) {
 		w.Batch.MarkCold()
 	}
-	done := &Persisted{Incarnation: d.cfg.Incarnation, Activated: m.GetSnapshot() != nil}
+	done := &Persisted{Incarnation: d.cfg.Incarnation, SnapshotInstalled: m.GetSnapshot() != nil}
 	w.entryCount, done.submittedAtNanos = len(m.GetEntries()), d.cfg.Counters.nowNanos()
 	if d.traces.entries != nil || d.traces.incomingWrites != nil || d.traces.election != nil {
 		w.traced = d.traces.startWriteSpans(m)
 	}
-	if done.Activated {
+	if done.SnapshotInstalled {
 		d.snapshotsIn.onSnapshotInstalled(m)
 	}
 	for _, resp := range m.GetResponses() {
@@ -59,7 +59,7 @@ func (d *diskTracker) write(eff *raftcore.Effects, u *Unary) (answered bool) {
 		case d.isRedundantAck(m, resp):
 		default:
 			if node := d.nodeOf(raftcore.ReplicaID(resp.GetTo())); node != 0 {
-				w.Remote = append(w.Remote, Outbound{Node: node, Env: raftcore.ToEnvelope(d.cfg.Group, resp), traceContexts: d.traces.startVoteSpan(resp)})
+				w.PeerResponses = append(w.PeerResponses, Outbound{Node: node, Env: raftcore.ToEnvelope(d.cfg.Group, resp), traceContexts: d.traces.startVoteSpan(resp)})
 			} else {
 				d.cfg.Counters.UnknownMember.Add(1)
 			}
@@ -239,7 +239,7 @@ type heldResponseSender struct {
 
 // release sends the responses and the completion message of w.
 func (o *heldResponseSender) release(ctx actor.SenderContext, w *Write) {
-	for _, out := range w.Remote {
+	for _, out := range w.PeerResponses {
 		if w.traced != nil {
 			if contexts := append(out.traceContexts, o.tracing.startResponseSpans(w.traced, out.Env)...); contexts != nil {
 				o.tracing.Carrier.Carry(out.Node, out.Env, contexts)

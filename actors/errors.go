@@ -16,7 +16,7 @@ var (
 	// continues, or an election is in progress.
 	ErrTransferTimeout = errors.New("leadership transfer did not complete within an election timeout")
 	// ErrTransferInProgress means that a transfer to a different replica is in progress.
-	ErrTransferUnderWay = errors.New("a leadership transfer to another replica is already in progress")
+	ErrTransferInProgress = errors.New("a leadership transfer to another replica is already in progress")
 )
 
 // Errors of a Propose or a ReadEnd.
@@ -32,7 +32,7 @@ var (
 	ErrDiskStalled = errors.New("the leader's disk has stalled")
 	// ErrNoVoterTime means that a majority of the voters have not reported their clocks since the
 	// leader's node started. Nothing was stored.
-	ErrNoTime = errors.New("the leader cannot accept appends yet: it cannot timestamp records until a majority of the voters have reported their clock time")
+	ErrNoVoterTime = errors.New("the leader cannot accept appends yet: it cannot timestamp records until a majority of the voters have reported their clock time")
 	// ErrTooLarge means that the payload does not fit into an entry. Nothing was stored.
 	ErrTooLarge = errors.New("payload exceeds the maximum size of a Raft log entry")
 	// ErrStopped means that the replica has stopped or failed. A proposed payload did not enter the

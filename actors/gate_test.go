@@ -114,7 +114,7 @@ func TestApplyUnknownVersionStopsReplica(t *testing.T) {
 	r.run()
 	r.post(appendFromLeader(initialPosition, &raftcore.Entry{Version: raftcore.VersionKnown + 1, Payloads: [][]byte{[]byte("much later")}}))
 	r.run()
-	var newer *raftcore.NewerError
+	var newer *raftcore.NewerVersionError
 	if len(r.panics) != 1 || !errors.As(r.panics[0].(error), &newer) || storedVersion(t, r.kv) != raftcore.Version2 {
 		t.Errorf("ended with %v, the store is of version %d", r.panics, storedVersion(t, r.kv))
 	}

@@ -8,12 +8,12 @@ import (
 // ConsumerGroupRequest carries a client's consumer group request to the leader of its coordinator
 // group. The request's Reply runs on the replica's goroutine, or on another one if no replica
 // receives it.
-type Coordinate struct{ Request coordinator.Request }
+type ConsumerGroupRequest struct{ Request coordinator.Request }
 
 // isStatusPoll reports whether the request is a periodic internal poll, which must not wake a
 // quiesced group.
-func (c *Coordinate) isStatusPoll() bool {
-	_, ok := c.Request.(*coordinator.Survey)
+func (c *ConsumerGroupRequest) isStatusPoll() bool {
+	_, ok := c.Request.(*coordinator.GroupOffsetsRequest)
 	return ok
 }
 
@@ -25,7 +25,7 @@ type groupCoordinator struct {
 	reads    *readIndexQueue
 
 	activeCoordinator *coordinator.Coordinator // nil unless this replica is serving as leader
-	heldRequests      []*Coordinate            // requests held until the coordinator is active
+	heldRequests      []*ConsumerGroupRequest  // requests held until the coordinator is active
 	commandResults    []commandResult          // command results waiting for deliverResults
 	// Ticks until the next check for expired consumer group state.
 	ticksToExpiry int
@@ -51,7 +51,7 @@ type commandResult struct {
 
 // serve handles a request on arrival, without waiting for the loop iteration. A consumer's
 // heartbeat that waited in the mailbox must count before the ticks that would expire its session.
-func (c *groupCoordinator) serve(m *Coordinate) {
+func (c *groupCoordinator) serve(m *ConsumerGroupRequest) {
 	r := m.Request
 	if _, ok := c.machine.(*coordinator.Machine); !ok || c.leaderTerm == 0 || c.failure != nil {
 		r.Refuse(c.notLeaderError())
@@ -64,7 +64,7 @@ func (c *groupCoordinator) serve(m *Coordinate) {
 	c.detectPause()
 	// An offset fetch confirms leadership first, because a stale offset would make the consumer
 	// read records twice.
-	_, fetches := r.(*coordinator.Fetch)
+	_, fetches := r.(*coordinator.OffsetFetchRequest)
 	if fetches || c.pauseEndMillis != 0 && !m.isStatusPoll() {
 		c.reads.pendingReads = append(c.reads.pendingReads, leaderCheckedRequest{c, r, c.pauseEndMillis})
 		return
@@ -113,7 +113,7 @@ func (c *groupCoordinator) activate() {
 		return
 	}
 	c.rebalancesCounted, c.lastActiveMillis, c.pauseEndMillis = 0, c.clock.SteadyMillis(), 0
-	c.activeCoordinator = coordinator.Lead(machine, c.leaderTerm, c.cfg.Coordinator, c.cfg.Topics, c.propose)
+	c.activeCoordinator = coordinator.NewCoordinator(machine, c.leaderTerm, c.cfg.Coordinator, c.cfg.Topics, c.propose)
 	waiting := c.heldRequests
 	c.heldRequests = nil
 	for _, m := range waiting {
@@ -125,7 +125,7 @@ func (c *groupCoordinator) activate() {
 // balancing are rejected while a consumer group is rebalancing, because the next leader would not
 // know the joining members and they would see an error. The Controller retries later.
 func (c *groupCoordinator) blocksTransfer(m *Transfer) bool {
-	return m.Term != 0 && m.Replica != 0 && c.activeCoordinator != nil && c.activeCoordinator.Agreeing()
+	return m.Term != 0 && m.Replica != 0 && c.activeCoordinator != nil && c.activeCoordinator.IsRebalancing()
 }
 
 func (c *groupCoordinator) propose(command []byte, callback func(error)) {
@@ -181,7 +181,7 @@ func (c *groupCoordinator) advance(ticks int) {
 		return
 	}
 	c.detectPause()
-	c.activeCoordinator.Pass(int64(ticks) * 60_000 / int64(c.cfg.MinuteTicks))
+	c.activeCoordinator.AdvanceClock(int64(ticks) * 60_000 / int64(c.cfg.MinuteTicks))
 	if c.ticksToExpiry -= ticks; c.ticksToExpiry > 0 {
 		return
 	}
@@ -204,7 +204,7 @@ func (c *groupCoordinator) fillStatus(s *Status) {
 
 // busy keeps a coordinator with group members from quiescing, because their sessions need ticks.
 func (c *groupCoordinator) busy() bool {
-	return c.activeCoordinator != nil && c.activeCoordinator.Busy() || len(c.heldRequests) > 0 || len(c.commandResults) > 0
+	return c.activeCoordinator != nil && c.activeCoordinator.HasActiveGroups() || len(c.heldRequests) > 0 || len(c.commandResults) > 0
 }
 
 func (c *groupCoordinator) shutdown() { c.deactivate(ErrStopped) }

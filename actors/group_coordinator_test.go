@@ -23,8 +23,8 @@ type replyRecorder struct{ errs []error }
 
 func (a *replyRecorder) reply(err error) { a.errs = append(a.errs, err) }
 
-func (a *replyRecorder) commit() *Coordinate {
-	return &Coordinate{Request: &coordinator.Commit{Group: "g", Generation: -1, Offsets: []*coordinatorv1.Committed{{TopicId: 1, Offset: 5}}, Reply: a.reply}}
+func (a *replyRecorder) commit() *ConsumerGroupRequest {
+	return &ConsumerGroupRequest{Request: &coordinator.OffsetCommitRequest{Group: "g", Generation: -1, Offsets: []*coordinatorv1.Committed{{TopicId: 1, Offset: 5}}, Reply: a.reply}}
 }
 
 func TestCoordinatorCommitWaitsForQuorum(t *testing.T) {
@@ -72,9 +72,9 @@ func TestCoordinatorRejectsStaleTermProposal(t *testing.T) {
 func TestCoordinatorStepDownFailsWaiters(t *testing.T) {
 	r, got := newCoordinatorFixture(t), &replyRecorder{}
 	r.electAsLeader()
-	join := &coordinator.Join{Group: "h", NewID: "a", SessionMillis: 10_000, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
-		Reply: func(_ coordinator.Joined, err error) { got.reply(err) }}
-	r.post(got.commit(), &Coordinate{Request: join})
+	join := &coordinator.JoinRequest{Group: "h", NewMemberID: "a", SessionMillis: 10_000, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
+		Reply: func(_ coordinator.JoinResponse, err error) { got.reply(err) }}
+	r.post(got.commit(), &ConsumerGroupRequest{Request: join})
 	r.run()
 	r.post(newInbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: r.status().Term + 1}))
 	r.run()
@@ -86,7 +86,7 @@ func TestCoordinatorStepDownFailsWaiters(t *testing.T) {
 func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
 	r, got := newCoordinatorFixture(t), &replyRecorder{}
 	r.electAsLeader()
-	beat := &Coordinate{Request: &coordinator.Heartbeat{Group: "g", Member: "a", Reply: got.reply}}
+	beat := &ConsumerGroupRequest{Request: &coordinator.HeartbeatRequest{Group: "g", Member: "a", Reply: got.reply}}
 	r.nowMillis += 1000
 	r.post(beat)
 	if r.run(); len(got.errs) != 1 {
@@ -97,7 +97,7 @@ func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
 	r.post(ticksPending{}) // a tick that precedes the request must not hide the pause
 	r.run()
 	surveyed := false
-	r.post(&Coordinate{Request: &coordinator.Survey{Reply: func(coordinator.Surveyed, error) { surveyed = true }}})
+	r.post(&ConsumerGroupRequest{Request: &coordinator.GroupOffsetsRequest{Reply: func(coordinator.GroupOffsetsResponse, error) { surveyed = true }}})
 	if r.run(); !surveyed {
 		t.Error("Survey waits for a leadership check, which would wake a quiesced group")
 	}
@@ -119,8 +119,8 @@ func TestCoordinatorConfirmsLeaderAfterPause(t *testing.T) {
 func TestConsumerRebalanceBlocksLeaderBalancing(t *testing.T) {
 	r, got := newCoordinatorFixture(t), &replyRecorder{}
 	r.electAsLeader()
-	r.post(&Coordinate{Request: &coordinator.Join{Group: "g", NewID: "a", SessionMillis: 10_000, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
-		Reply: func(_ coordinator.Joined, err error) { got.reply(err) }}})
+	r.post(&ConsumerGroupRequest{Request: &coordinator.JoinRequest{Group: "g", NewMemberID: "a", SessionMillis: 10_000, ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
+		Reply: func(_ coordinator.JoinResponse, err error) { got.reply(err) }}})
 	r.run()
 	balance, stop := r.requestTransfer(Transfer{Replica: 2, Term: r.status().Term}), r.requestTransfer(Transfer{To: 2})
 	if r.run(); !errors.Is(balance.err, coordinator.ErrRebalancing) || stop.ended {

@@ -293,7 +293,7 @@ func (c *snapshotStream) send(offset uint64, data []byte, last bool) UnaryAnswer
 		c.group.modifyChunk(c, req)
 	}
 	a := &chunkResult{}
-	c.group.nodes[c.to].post(&Unary{From: c.from, Snapshot: req, Reply: a})
+	c.group.nodes[c.to].post(&UnaryRPC{From: c.from, Snapshot: req, Reply: a})
 	if c.group.onChunkStaged != nil {
 		c.group.dispatcher.runOne()
 		c.group.onChunkStaged()

@@ -36,7 +36,7 @@ func (t *transfer) busy() bool { return t.to != 0 }
 func (h *leaderTransfer) beginTransfer(m *Transfer) {
 	to, err := h.resolveTarget(m)
 	if err != nil {
-		End(m, err)
+		FailRequest(m, err)
 		return
 	}
 	if m.Reply != nil {
@@ -69,7 +69,7 @@ func (h *leaderTransfer) resolveTarget(m *Transfer) (raftcore.ReplicaID, error) 
 		}
 	} else if to == 0 {
 		if to = h.transfer.to; to == 0 {
-			to = h.pickSuccessor(m.Avoid)
+			to = h.pickSuccessor(m.AvoidNodes)
 		}
 	}
 	switch {
@@ -78,9 +78,9 @@ func (h *leaderTransfer) resolveTarget(m *Transfer) (raftcore.ReplicaID, error) 
 	case to == 0:
 		return 0, ErrNoSuccessor
 	case h.busy():
-		return 0, ErrTransferUnderWay
+		return 0, ErrTransferInProgress
 	// Reject a transfer that cannot succeed, because it would block proposals until it timed out.
-	case !h.core.MayLead(to) || callNodePredicate(h.cfg.Silent, h.nodeOf(to)):
+	case !h.core.CanTransferLeaderTo(to) || callNodePredicate(h.cfg.Silent, h.nodeOf(to)):
 		return 0, ErrNoSuccessor
 	}
 	return to, nil
@@ -121,7 +121,7 @@ func (h *leaderTransfer) advancePhase() {
 	st := h.core.Status()
 	switch {
 	case st.Role == raftcore.Leader && st.Term == t.term && callNodePredicate(h.cfg.Silent, h.nodeOf(t.to)):
-		h.core.KeepLeadership()
+		h.core.AbortLeaderTransfer()
 		h.finish(0, ErrNoSuccessor)
 		return
 	case st.Role == raftcore.Leader && st.Term == t.term:

@@ -77,7 +77,7 @@ func (a *applier) truncateLog() bool {
 		return false
 	}
 	to := a.tail.truncatableIndex(a.cfg.Keep, a.state.Truncated.Index)
-	if records, ok := a.machine.(Records); ok {
+	if records, ok := a.machine.(RecordStateMachine); ok {
 		to = max(to, records.Discarded())
 	}
 	if to <= a.state.Truncated.Index {

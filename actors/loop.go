@@ -62,7 +62,7 @@ func (r *Replica) tick() {
 	r.traces.advance(n)
 	if n > 0 {
 		r.quiescence.clearChanged()
-		r.log.LetGo(r.reconfigurer.replicatedIndex())
+		r.log.EvictCacheUpTo(r.reconfigurer.replicatedIndex())
 	}
 }
 
@@ -96,7 +96,7 @@ func (r *Replica) busy() bool {
 
 // flush processes Raft's Ready structs until none is left. If the unary RPC u is not nil, Raft's
 // response to it goes to u.Reply instead of the network.
-func (r *Replica) flush(u *Unary) (answered bool) {
+func (r *Replica) flush(u *UnaryRPC) (answered bool) {
 	for {
 		eff, ok := r.core.Effects()
 		if !ok {
@@ -166,7 +166,7 @@ func (r *Replica) onPersisted(m *Persisted) {
 	if m.Incarnation != r.cfg.Incarnation || r.failure != nil {
 		return
 	}
-	if m.Activated {
+	if m.SnapshotInstalled {
 		r.applier.reload()
 	}
 	for _, resp := range m.Responses {
@@ -183,7 +183,7 @@ func (r *Replica) onPersisted(m *Persisted) {
 	}
 	r.disk.stallTicks, r.disk.transferAtStallTicks = 0, r.cfg.ElectionTicks
 	if m.Applied {
-		r.readWaiters.setReadable(m.Readable)
+		r.readWaiters.setReadable(m.ReadableOffset)
 		return
 	}
 	r.metrics.recordWritten(m)

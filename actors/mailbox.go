@@ -65,7 +65,7 @@ func (b *drainMailbox) UserMessageCount() int { return int(b.undeliveredCount.Lo
 // PostUserMessage implements actor.Mailbox.
 func (b *drainMailbox) PostUserMessage(m any) {
 	if b.stopped.Load() {
-		End(m, ErrStopped)
+		FailRequest(m, ErrStopped)
 		return
 	}
 	if b.onPost != nil {
@@ -171,7 +171,7 @@ func (b *drainMailbox) next() any {
 // silently.
 func (b *drainMailbox) failQueued() {
 	for m := b.popUser(); m != nil; m = b.popUser() {
-		End(m, ErrStopped)
+		FailRequest(m, ErrStopped)
 	}
 }
 

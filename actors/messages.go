@@ -16,16 +16,16 @@ import (
 // Propose asks the replica to replicate one payload, which the sender has validated. Reply is
 // called exactly once, on the replica's goroutine.
 type Propose struct {
-	Payload []byte
-	Reply   ProposeReply
-	Since   int64 // when the node accepted the append, by Counters.Nanos; 0 if not measured
+	Payload         []byte
+	Reply           ProposeReply
+	AdmittedAtNanos int64 // when the node accepted the append, by Counters.Nanos; 0 if not measured
 	// FirstSentAgoMillis is how long ago the client first sent this batch. It is set for retries,
 	// which may already be stored, and is 0 if unknown.
-	FirstSentAgo int64
+	FirstSentAgoMillis int64
 	// Term, if not 0, is the only term in which the payload may be proposed.
 	Term uint64
 	// WaitSpan is the trace span for the time in the mailbox, or nil if the append is not sampled.
-	Wait *trace.Span
+	WaitSpan *trace.Span
 
 	proposeSpan *trace.Span
 }
@@ -36,10 +36,10 @@ type ProposeReply interface{ Proposed(ProposeResult) }
 // ProposeResult is the result of a Propose. If Err is nil, the payload's entry is committed and
 // Outcome is the state machine's result.
 type ProposeResult struct {
-	Outcome raftcore.Outcome
-	At      raftcore.Position
-	Fsynced int   // replicas known to have fsynced the entry, at least a majority
-	Settled int64 // completion time, by Counters.Nanos; for metrics only
+	Outcome          raftcore.Outcome
+	At               raftcore.Position
+	FsyncedReplicas  int   // replicas known to have fsynced the entry, at least a majority
+	CompletedAtNanos int64 // completion time, by Counters.Nanos; for metrics only
 	// Err is *NotLeaderError, ErrOutcomeUnknown, ErrOverloaded, ErrDiskStalled, ErrNoVoterTime,
 	// ErrStopped or ErrTooLarge.
 	Err error
@@ -53,7 +53,7 @@ type Inbound struct {
 	Envelopes  []*raftv1.Envelope
 	Done       func()
 	// TracedArrivals lists the writes in these messages that are sampled for tracing.
-	Arrived []Arrived
+	TracedArrivals []TracedArrival
 }
 
 func (m *Inbound) done() {
@@ -65,14 +65,14 @@ func (m *Inbound) done() {
 // TracedArrival identifies a write in an Inbound that is sampled for tracing: the entry at Index,
 // or the message itself if Index is 0. MailboxSpan covers its time in the mailbox, and is a child
 // of the sender's span.
-type Arrived struct {
-	Index raftcore.Index
-	Wait  *trace.Span
+type TracedArrival struct {
+	Index       raftcore.Index
+	MailboxSpan *trace.Span
 }
 
 // UnaryRPC is an AppendEntries or RequestVote RPC, or one chunk of an InstallSnapshot RPC. Exactly
 // one of Append, Vote and Snapshot is set.
-type Unary struct {
+type UnaryRPC struct {
 	From     raftcore.NodeID
 	Append   *raftv1.AppendEntriesRequest
 	Vote     *raftv1.RequestVoteRequest
@@ -91,7 +91,7 @@ type UnaryReply interface{ Answered(UnaryAnswer) }
 // one of:
 //
 //   - The response that matches the request, without its header.
-//   - An error such as a *raftcore.Refusal, in which case nothing has changed.
+//   - An error such as a *raftcore.RejectionError, in which case nothing has changed.
 //   - Nothing, if a snapshot chunk was accepted and the next chunk may be sent.
 type UnaryAnswer struct {
 	Append   *raftv1.AppendEntriesResponse
@@ -107,11 +107,11 @@ type UnaryAnswer struct {
 // A write of applied state (Applied is set) completes when it is visible to readers. Records below
 // ReadableOffset can then be read.
 type Persisted struct {
-	Incarnation uint64
-	Responses   []*raftpb.Message
-	Applied     bool
-	Readable    raftcore.Offset
-	Activated   bool
+	Incarnation       uint64
+	Responses         []*raftpb.Message
+	Applied           bool
+	ReadableOffset    raftcore.Offset
+	SnapshotInstalled bool
 
 	submittedAtNanos int64 // when the write went to the LogWriter, by Counters.Nanos
 	localAppendCount int   // number of locally proposed appends in the write
@@ -145,17 +145,17 @@ type WaitReadable struct {
 type CancelWait struct{ ID uint64 }
 
 // SetRetention replaces the retention policy of the replica's partition.
-type Retain struct{ Retention partition.Retention }
+type SetRetention struct{ Retention partition.Retention }
 
 // PeerUnreachable reports that an append to a node was lost.
-type Unreachable struct{ Node raftcore.NodeID }
+type PeerUnreachable struct{ Node raftcore.NodeID }
 
 // NodeGone reports that a node's process has exited: its connections broke and its port refuses new
 // ones. A replica whose leader was on that node forgets it immediately, and campaigns after
 // CampaignAfterTicks ticks.
 type NodeGone struct {
-	Node  raftcore.NodeID
-	After int
+	Node               raftcore.NodeID
+	CampaignAfterTicks int
 }
 
 // Quiesce reports that the group's leader, on node From, has quiesced in Term with its log
@@ -169,9 +169,9 @@ type Quiesce struct {
 // SuspectNode reports that a node has been silent for an election timeout or has restarted. Only
 // quiesced replicas need it, because their election timeouts do not run. A follower whose leader
 // was on that node campaigns after CampaignAfterTicks.
-type Suspect struct {
-	Node  raftcore.NodeID
-	After int
+type SuspectNode struct {
+	Node               raftcore.NodeID
+	CampaignAfterTicks int
 }
 
 // NodeBack reports that a node is reachable again after an election timeout of silence.
@@ -187,7 +187,7 @@ type Wake struct{}
 // SetTargetMembership gives the replica the membership that the cluster metadata wants for its
 // group. The leader moves the group toward it, one change at a time. It replaces the previous
 // target, and a target without voters clears it.
-type SetTarget struct{ Target raftcore.Target }
+type SetTargetMembership struct{ Target raftcore.TargetMembership }
 
 // Transfer asks the replica to transfer leadership to a caught-up voter: Replica, or the one on
 // node To, or, if neither is set, the best one that is not on a node in AvoidNodes.
@@ -198,11 +198,11 @@ type SetTarget struct{ Target raftcore.Target }
 // The transfer ends when another replica is leader, or after an election timeout. Reply, if set, is
 // called exactly once.
 type Transfer struct {
-	To      raftcore.NodeID
-	Replica raftcore.ReplicaID
-	Avoid   []raftcore.NodeID
-	Term    uint64
-	Reply   TransferReply
+	To         raftcore.NodeID
+	Replica    raftcore.ReplicaID
+	AvoidNodes []raftcore.NodeID
+	Term       uint64
+	Reply      TransferReply
 }
 
 // TransferReply receives the result of a Transfer: the new leader's node, or an error. It must not
@@ -222,11 +222,11 @@ type runIterationRequest struct{}
 // Write asks the LogWriter to commit one group's batch, in arrival order and with an fsync if Sync
 // is set. After the commit, PeerResponses are sent to the peers and Done is sent to To.
 type Write struct {
-	Batch  *store.Batch
-	Sync   bool
-	Remote []Outbound
-	To     *actor.PID
-	Done   any
+	Batch         *store.Batch
+	Sync          bool
+	PeerResponses []Outbound
+	To            *actor.PID
+	Done          any
 
 	entryCount       int // number of Raft entries in the batch
 	heldRPCResponses []heldRPCResponse
@@ -259,33 +259,33 @@ type heldRPCResponse struct {
 type ClockTick struct{}
 
 // StartTicks starts ticks for a replica.
-type Track struct {
+type StartTicks struct {
 	PID   *actor.PID
 	Ticks *TickCount
 }
 
 // StopTicks stops ticks for a replica.
-type Untrack struct{ PID *actor.PID }
+type StopTicks struct{ PID *actor.PID }
 
 // FailRequest fails a request that cannot be delivered to a running replica. It ignores other
 // messages.
-func End(msg any, err error) {
+func FailRequest(msg any, err error) {
 	switch m := msg.(type) {
 	case *Propose:
-		m.Wait.Fail(err)
-		m.Wait.End()
+		m.WaitSpan.Fail(err)
+		m.WaitSpan.End()
 		m.Reply.Proposed(ProposeResult{Err: err})
 	case *ReadEnd:
 		m.Reply.ReadEnd(0, 0, 0, err)
 	case *RenewSettings:
 		m.Reply.ReadEnd(0, 0, 0, err)
-	case *Confirm:
+	case *ReadAppliedIndex:
 		m.Reply.Confirmed(0, err)
-	case *Coordinate:
+	case *ConsumerGroupRequest:
 		m.Request.Refuse(err)
 	case *WaitReadable:
 		m.Reply <- err
-	case *Unary:
+	case *UnaryRPC:
 		m.Reply.Answered(UnaryAnswer{Err: err})
 	case *snapshotChunkStored:
 		m.request.Reply.Answered(UnaryAnswer{Err: err})

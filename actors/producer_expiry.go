@@ -8,13 +8,13 @@ import (
 )
 
 // ProducerStateMachine is a Machine that keeps state for idempotent producers and can expire it.
-type Producers interface {
+type ProducerStateMachine interface {
 	Machine
 	// IdleMillis is how long a producer must be idle before its state may expire.
 	IdleMillis() int64
 	// Forgetting returns the command that expires idle producers' state, or false if the producer
 	// limit has not been reached. Its argument is a high watermark from at least IdleMillis ago.
-	Forgetting(idle raftcore.Offset) (partition.Forgetting, bool)
+	Forgetting(idle raftcore.Offset) (partition.ProducerExpiry, bool)
 }
 
 // transitTimeDivisor defines a safety margin: a retried batch is assumed to spend up to
@@ -40,7 +40,7 @@ func (p *producerExpiry) advance(ticks int) {
 		return
 	}
 	p.ticksToCheck = p.cfg.RetentionTicks
-	producers, ok := p.machine.(Producers)
+	producers, ok := p.machine.(ProducerStateMachine)
 	if !ok {
 		return
 	}
@@ -53,7 +53,7 @@ func (p *producerExpiry) advance(ticks int) {
 	if !ok {
 		return
 	}
-	p.cfg.Logger.Debug("proposing to expire idle producer state", "group", p.cfg.Group, "before", f.Before, "short", f.Short)
+	p.cfg.Logger.Debug("proposing to expire idle producer state", "group", p.cfg.Group, "before", f.ExpireBefore, "short", f.TrimBefore)
 	p.expiryInFlight = true
 	p.proposer.proposals = append(p.proposer.proposals, &Propose{Payload: f.AppendTo(nil), Reply: producerExpiryReply{p}})
 }
@@ -78,13 +78,13 @@ func (e producerExpiryReply) Proposed(res ProposeResult) {
 // been stored. The partition uses that to detect whether the producer may have expired since. A
 // retry within IdleMillis needs no annotation, because no producer expires that soon.
 func (p *producerExpiry) markRetry(m *Propose) {
-	producers, ok := p.machine.(Producers)
+	producers, ok := p.machine.(ProducerStateMachine)
 	if !ok {
 		return
 	}
 	idle := p.millisToTicks(producers.IdleMillis())
-	if ago := p.millisToTicks(m.FirstSentAgo) + idle/transitTimeDivisor; ago >= idle {
-		m.Payload = partition.Repeated(m.Payload, p.watermarks.watermarkAgo(ago))
+	if ago := p.millisToTicks(m.FirstSentAgoMillis) + idle/transitTimeDivisor; ago >= idle {
+		m.Payload = partition.MarkAsRetry(m.Payload, p.watermarks.watermarkAgo(ago))
 	}
 }
 

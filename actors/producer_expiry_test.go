@@ -34,7 +34,7 @@ func (r *fixture) proposeFirstBatch(producer int64, ticksAgo int64) raftcore.Ver
 		r.t.Fatal(err)
 	}
 	res := &proposalResult{t: r.t}
-	r.post(&Propose{Payload: b, FirstSentAgo: ticksAgo * 60_000 / testIdleTicks, Reply: res})
+	r.post(&Propose{Payload: b, FirstSentAgoMillis: ticksAgo * 60_000 / testIdleTicks, Reply: res})
 	r.ackUntilIdle(r.run())
 	if !res.ended || res.Err != nil {
 		r.t.Fatalf("%+v", res)

@@ -89,7 +89,7 @@ func (a *proposer) entryTime() (millis int64, ok bool) {
 		return 0, false
 	}
 	if !t.Known {
-		a.rejectAll(ErrNoTime)
+		a.rejectAll(ErrNoVoterTime)
 	}
 	return t.Millis, t.Known
 }
@@ -119,7 +119,7 @@ func (a *proposer) completeProposals(e *raftcore.Entry, at raftcore.Position, ou
 	now, settled, proposed := a.cfg.Counters.nowNanos(), 0, int64(0)
 	for i := range outcomes {
 		if w, ok := a.waiters.take(e.FirstSeq + uint64(i)); ok {
-			w.Proposed(ProposeResult{Outcome: outcomes[i], At: at, Fsynced: fsynced, Settled: now})
+			w.Proposed(ProposeResult{Outcome: outcomes[i], At: at, FsyncedReplicas: fsynced, CompletedAtNanos: now})
 			settled, proposed = settled+1, w.proposedAt
 		}
 	}

@@ -56,7 +56,7 @@ type quiescence struct {
 // tryQuiesceLeader quiesces the leader of an idle group and notifies the members. It must run
 // before Raft's tick, because a heartbeat sent after KIND_QUIESCE would wake them.
 func (q *quiescence) tryQuiesceLeader(busy func() bool) bool {
-	if !q.cfg.GoesQuiet || q.leaderTerm == 0 || q.changedSinceTick || busy() || q.reconfigurer.promotionPending() || !q.core.Settled(q.lastChangeTick, q.cfg.Gone) {
+	if !q.cfg.GoesQuiet || q.leaderTerm == 0 || q.changedSinceTick || busy() || q.reconfigurer.promotionPending() || !q.core.CanQuiesceLeader(q.lastChangeTick, q.cfg.Gone) {
 		return false
 	}
 	st := q.core.Status()
@@ -89,10 +89,10 @@ func (q *quiescence) tryQuiesceFollower(busy func() bool) {
 	st := q.core.Status()
 	switch {
 	// Drop the request: the replica has failed or quiesced, or its leader or log has changed.
-	case q.failure != nil || q.quiesced || q.nodeOf(st.Leader) != m.From || st.Term == m.Term && st.Last > m.Commit:
-	case !busy() && q.core.Agrees(m.Term, m.Commit):
+	case q.failure != nil || q.quiesced || q.nodeOf(st.Leader) != m.From || st.Term == m.Term && st.LastIndex > m.Commit:
+	case !busy() && q.core.CanQuiesceFollower(m.Term, m.Commit):
 		q.quiesce(math.MaxInt32)
-	case st.Term == m.Term && st.Last == m.Commit && q.ticksSinceRequest < commitWaitTicksMax:
+	case st.Term == m.Term && st.LastIndex == m.Commit && q.ticksSinceRequest < commitWaitTicksMax:
 		return
 	default:
 		q.sendWake(m.From)
@@ -111,9 +111,9 @@ func (q *quiescence) quiesce(notifyAfter int32) {
 // polls do not.
 func wakesReplica(msg any) bool {
 	switch m := msg.(type) {
-	case *Coordinate:
+	case *ConsumerGroupRequest:
 		return !m.isStatusPoll()
-	case mailboxDrained, ticksPending, runIterationRequest, *Inspect, *WaitReadable, *CancelWait, *Retain, *Quiesce, *Suspect, *NodeBack, actor.AutoReceiveMessage, actor.SystemMessage:
+	case mailboxDrained, ticksPending, runIterationRequest, *Inspect, *WaitReadable, *CancelWait, *SetRetention, *Quiesce, *SuspectNode, *NodeBack, actor.AutoReceiveMessage, actor.SystemMessage:
 		return false
 	}
 	return true
@@ -129,7 +129,7 @@ func (q *quiescence) isLateResponse(msg any) bool {
 	if !ok || q.leaderTerm == 0 {
 		return false
 	}
-	last := q.core.Status().Last
+	last := q.core.Status().LastIndex
 	if !slices.ContainsFunc(q.reconfigurer.progress, func(p raftcore.Progress) bool { return p.Node == in.From && p.Match == last }) {
 		return false
 	}
@@ -176,7 +176,7 @@ func (q *quiescence) wakeFor(msg any) {
 	leaderAwake := q.leaderAwaitsResponse(msg)
 	q.wake()
 	switch msg.(type) {
-	case *Propose, *ReadEnd, *Coordinate:
+	case *Propose, *ReadEnd, *ConsumerGroupRequest:
 	default:
 		q.changedSinceTick = true
 	}
@@ -197,7 +197,7 @@ func (q *quiescence) leaderAwaitsResponse(msg any) bool {
 		return h.GetTerm() == st.Term && len(h.GetContext()) > 0
 	}) || slices.ContainsFunc(in.Envelopes, func(e *raftv1.Envelope) bool {
 		n := len(e.GetEntries())
-		return e.GetTerm() == st.Term && n > 0 && e.GetEntries()[n-1].GetIndex() > uint64(st.Last)
+		return e.GetTerm() == st.Term && n > 0 && e.GetEntries()[n-1].GetIndex() > uint64(st.LastIndex)
 	})
 }
 

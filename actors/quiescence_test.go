@@ -173,7 +173,7 @@ func (g *testRaftGroup) startLostTransfer() {
 // setUnreachableTarget sets a target membership that includes node 4, which does not exist.
 func (g *testRaftGroup) setUnreachableTarget() {
 	for _, m := range g.nodes {
-		m.post(&SetTarget{raftcore.Target{ID: 1, Voters: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 4: 4}}})
+		m.post(&SetTargetMembership{raftcore.TargetMembership{ID: 1, Voters: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 4: 4}}})
 	}
 }
 
@@ -186,8 +186,8 @@ func TestQuiescedFollowersFailOverOnSuspect(t *testing.T) {
 	g := newQuiescedGroup(t)
 	g.isolated[1] = true
 	for _, id := range []raftcore.NodeID{2, 3} {
-		g.nodes[id].post(&Suspect{Node: 5 - id}) // first suspect the other follower
-		g.nodes[id].post(&Suspect{Node: 1})
+		g.nodes[id].post(&SuspectNode{Node: 5 - id}) // first suspect the other follower
+		g.nodes[id].post(&SuspectNode{Node: 1})
 	}
 	g.run()
 	if st := g.nodes[2].status(); st.Role != raftcore.Leader || st.Commit != st.Last {
@@ -203,7 +203,7 @@ func TestQuiesceCanceledBySuspectedLeader(t *testing.T) {
 	g.isolated[1] = true
 	for _, id := range []raftcore.NodeID{2, 3} {
 		g.nodes[id].post(&Quiesce{From: 1, Term: st.Term, Commit: st.Commit})
-		g.nodes[id].post(&Suspect{Node: 1})
+		g.nodes[id].post(&SuspectNode{Node: 1})
 	}
 	g.tick(5 * ElectionTicksDefault)
 	if st := g.nodes[2].status(); st.Leader == 1 || st.Leader == 0 {
@@ -214,12 +214,12 @@ func TestQuiesceCanceledBySuspectedLeader(t *testing.T) {
 func TestQuiescedLeaderWakesOnSuspect(t *testing.T) {
 	g := newQuiescedGroup(t)
 	g.isolated[3] = true
-	g.nodes[1].post(&Suspect{Node: 9}) // node 9 is not a member
+	g.nodes[1].post(&SuspectNode{Node: 9}) // node 9 is not a member
 	g.run()
 	if !g.nodes[1].status().Quiet {
 		t.Error("a message from an unknown peer woke the group")
 	}
-	g.nodes[1].post(&Suspect{Node: 3})
+	g.nodes[1].post(&SuspectNode{Node: 3})
 	g.tick(3 * ElectionTicksDefault)
 	if st := g.nodes[1].status(); st.Quiet || !st.UnderReplicated() || st.Role != raftcore.Leader {
 		t.Errorf("%+v", st)
@@ -237,7 +237,7 @@ func TestQuiesceSkipsDownMemberUntilItReturns(t *testing.T) {
 	g.downNodes[3], g.isolated[3] = true, true
 	g.propose("two") // node 3 misses this entry
 	for _, id := range []raftcore.NodeID{1, 2} {
-		g.nodes[id].post(&Suspect{Node: 3})
+		g.nodes[id].post(&SuspectNode{Node: 3})
 	}
 	g.tickUntil("both others are quiet", func() bool { return g.nodes[1].status().Quiet && g.nodes[2].status().Quiet })
 	if st := g.nodes[1].status(); !st.UnderReplicated() || st.Role != raftcore.Leader {
@@ -300,7 +300,7 @@ func TestQuiesceRequiresQuorum(t *testing.T) {
 	g := newQuiescedGroup(t)
 	for _, id := range []raftcore.NodeID{2, 3} {
 		g.downNodes[id], g.isolated[id] = true, true
-		g.nodes[1].post(&Suspect{Node: id})
+		g.nodes[1].post(&SuspectNode{Node: id})
 	}
 	g.tick(6 * ElectionTicksDefault)
 	if st := g.nodes[1].status(); st.Quiet || st.Role == raftcore.Leader {
@@ -374,12 +374,12 @@ func TestQuiescedGroupIgnoresStatusPolls(t *testing.T) {
 	g := newQuiescedGroup(t)
 	asked := 0
 	count := func() { asked++ }
-	g.nodes[1].post(&Coordinate{Request: &coordinator.Survey{Reply: func(coordinator.Surveyed, error) { count() }}})
+	g.nodes[1].post(&ConsumerGroupRequest{Request: &coordinator.GroupOffsetsRequest{Reply: func(coordinator.GroupOffsetsResponse, error) { count() }}})
 	g.run()
 	if asked != 1 || !g.allQuiesced() {
 		t.Errorf("answered %d times; quiet still: %v", asked, g.allQuiesced())
 	}
-	g.nodes[1].post(&Coordinate{Request: &coordinator.Describe{Reply: func(coordinator.Description, error) { count() }}})
+	g.nodes[1].post(&ConsumerGroupRequest{Request: &coordinator.DescribeGroupRequest{Reply: func(coordinator.Description, error) { count() }}})
 	g.run()
 	if asked != 2 || g.nodes[1].status().Quiet {
 		t.Errorf("a client was answered %d times; quiet still: %v", asked-1, g.nodes[1].status().Quiet)

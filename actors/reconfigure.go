@@ -14,7 +14,7 @@ type reconfigurer struct {
 	leaderTransfer *leaderTransfer
 	traces         *traces
 
-	lastStep raftcore.Step // the membership change or wait that Core.Steer last chose
+	lastStep raftcore.MembershipStep // the membership change or wait that Core.Steer last chose
 	// stepSkipped is set if the last tick postponed membership changes because of a leadership
 	// transfer.
 	stepSkipped     bool
@@ -32,33 +32,33 @@ func (s *reconfigurer) advance(ticks int) {
 	s.updateProgress()
 	s.stepSkipped = s.leaderTerm != 0 && s.leaderTransfer.busy()
 	if s.leaderTerm == 0 || s.stepSkipped {
-		s.lastStep = raftcore.Step{}
+		s.lastStep = raftcore.MembershipStep{}
 		return
 	}
 	if len(s.target.Voters) == 0 && len(s.state.ConfState.GetVotersOutgoing()) == 0 {
-		s.lastStep = raftcore.Step{}
+		s.lastStep = raftcore.MembershipStep{}
 		return
 	}
 	var err error
-	s.lastStep, err = s.core.Steer(s.target)
+	s.lastStep, err = s.core.StepTowardTarget(s.target)
 	if s.traces.move != nil {
 		s.traces.endMoveIfReached()
 	}
 	switch {
 	// These errors are temporary, and the next tick retries the change.
-	case errors.Is(err, raftcore.ErrNotLeader), errors.Is(err, raftcore.ErrDropped):
+	case errors.Is(err, raftcore.ErrNotLeader), errors.Is(err, raftcore.ErrProposalDropped):
 	case err != nil:
 		s.cfg.Logger.Error("cannot change Raft group membership", "group", s.cfg.Group, "target", s.target.ID, "err", err)
 	case s.lastStep.Change != nil:
 		s.cfg.Counters.Changes.Add(1)
 		s.traces.startConfChange(s.lastStep.Change)
 		s.cfg.Logger.Debug("membership change proposed", appendTraceID(s.traces.confChangeSpan, "group", s.cfg.Group, "target", s.target.ID, "change", s.lastStep.Change.String())...)
-	case s.lastStep.Handover != 0:
-		s.leaderTransfer.beginTransfer(&Transfer{Replica: s.lastStep.Handover})
+	case s.lastStep.TransferTo != 0:
+		s.leaderTransfer.beginTransfer(&Transfer{Replica: s.lastStep.TransferTo})
 	}
 }
 
-func (s *reconfigurer) busy() bool { return s.stepSkipped || s.lastStep != raftcore.Step{} }
+func (s *reconfigurer) busy() bool { return s.stepSkipped || s.lastStep != raftcore.MembershipStep{} }
 
 func (s *reconfigurer) shutdown() {}
 

@@ -165,7 +165,7 @@ func TestTransferRejectsInvalidRequests(t *testing.T) {
 	}
 	first, same, other, best := r.requestTransfer(Transfer{To: 2}), r.requestTransfer(Transfer{Replica: 2, Term: term}), r.requestTransfer(Transfer{To: 3}), r.requestTransfer(Transfer{})
 	r.run()
-	if !errors.Is(other.err, ErrTransferUnderWay) || first.ended || same.ended || best.ended {
+	if !errors.Is(other.err, ErrTransferInProgress) || first.ended || same.ended || best.ended {
 		t.Fatalf("during another transfer: %v, %+v, %+v", other.err, first, same)
 	}
 	r.system.Root.Stop(r.replica)
@@ -256,7 +256,7 @@ func newMemberMap(ids ...raftcore.ReplicaID) map[raftcore.ReplicaID]raftcore.Nod
 func TestReconfigureMakesOneChangeAtATime(t *testing.T) {
 	r := newFixture(t, nil)
 	r.electAsLeader()
-	r.post(&SetTarget{raftcore.Target{ID: 1, Voters: newMemberMap(1, 2, 4)}})
+	r.post(&SetTargetMembership{raftcore.TargetMembership{ID: 1, Voters: newMemberMap(1, 2, 4)}})
 	if out := r.run(); len(out) != 0 {
 		t.Fatalf("it acts without time having passed: %v", out)
 	}

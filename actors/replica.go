@@ -61,10 +61,10 @@ func (r *Replica) Receive(ctx actor.Context) {
 	case mailboxDrained:
 		r.runIteration()
 	case *Propose:
-		if m.Wait != nil {
+		if m.WaitSpan != nil {
 			r.traces.startProposeSpan(m)
 		}
-		if m.FirstSentAgo > 0 {
+		if m.FirstSentAgoMillis > 0 {
 			r.producerExpiry.markRetry(m)
 		}
 		r.proposer.proposals = append(r.proposer.proposals, m)
@@ -74,13 +74,13 @@ func (r *Replica) Receive(ctx actor.Context) {
 		r.onPersisted(m)
 	case *ReadEnd:
 		r.reads.pendingReads = append(r.reads.pendingReads, m.Reply)
-	case *Coordinate:
+	case *ConsumerGroupRequest:
 		r.groupCoordinator.serve(m)
 	case *WaitReadable:
 		r.waitReadable(*m)
 	case *CancelWait:
 		r.readWaiters.cancel(m.ID)
-	case *Unary:
+	case *UnaryRPC:
 		r.rpcs.queuedRPCs = append(r.rpcs.queuedRPCs, m)
 	case *snapshotChunkStored:
 		r.snapshotsIn.onChunkStored(m)
@@ -88,23 +88,23 @@ func (r *Replica) Receive(ctx actor.Context) {
 		r.onSnapshotEnded(m)
 	case *Inspect:
 		r.inspect(m)
-	case *Damaged:
+	case *CorruptionDetected:
 		r.recordCorruption(m.Err)
 	case *RepairStatus:
 		r.repair = *m
-	case *Retain:
+	case *SetRetention:
 		r.cfg.Retention = m.Retention
-	case *Settings:
-		r.settings.onResponse(m.Question)
+	case *SettingsConfirmed:
+		r.settings.onResponse(m.RequestID)
 	case *RenewSettings:
 		r.settings.renew(m.Reply)
-	case *Confirm:
+	case *ReadAppliedIndex:
 		r.reads.pendingReads = append(r.reads.pendingReads, appliedIndexReplyAdapter{&r.sharedState, m.Reply})
-	case *Unreachable:
+	case *PeerUnreachable:
 		r.reportUnreachable(m.Node)
 	case *NodeGone:
-		r.campaigner.onNodeGone(m.Node, m.After)
-	case *SetTarget: // stay awake for a tick to act on the new target replica set
+		r.campaigner.onNodeGone(m.Node, m.CampaignAfterTicks)
+	case *SetTargetMembership: // stay awake for a tick to act on the new target replica set
 		r.reconfigurer.target, r.quiescence.changedSinceTick = m.Target, true
 	case *Transfer:
 		r.startTransfer(m)
@@ -112,8 +112,8 @@ func (r *Replica) Receive(ctx actor.Context) {
 		r.campaigner.campaignsLeft, r.campaigner.ticksToCampaign, r.campaigner.lostLeader = earlyCampaignsMax, 0, 0
 	case *Quiesce:
 		r.quiescence.quiesceRequest, r.quiescence.ticksSinceRequest = m, 0
-	case *Suspect:
-		r.quiescence.onSuspect(m.Node, m.After)
+	case *SuspectNode:
+		r.quiescence.onSuspect(m.Node, m.CampaignAfterTicks)
 	case *NodeBack:
 		r.quiescence.onNodeBack(m.Node)
 	case ticksPending, runIterationRequest, *Wake: // these messages only trigger the next loop iteration
@@ -126,7 +126,7 @@ func (r *Replica) Receive(ctx actor.Context) {
 
 func (r *Replica) startTransfer(m *Transfer) {
 	if r.groupCoordinator.blocksTransfer(m) {
-		End(m, coordinator.ErrRebalancing)
+		FailRequest(m, coordinator.ErrRebalancing)
 		return
 	}
 	r.leaderTransfer.beginTransfer(m)
@@ -147,7 +147,7 @@ func (r *Replica) start(ctx actor.Context) {
 	}
 	r.logRPCs = debugEnabled(r.cfg.Logger)
 	r.disk.sender = heldResponseSender{r.cfg.Sender, r.cfg.Tracing, r.cfg.Counters}
-	if w := r.newWrite(); r.log.DropStrays(w.Batch) {
+	if w := r.newWrite(); r.log.DropStaleGenerations(w.Batch) {
 		r.submitWrite(w)
 	}
 	if r.cfg.Campaign {
@@ -182,7 +182,7 @@ func newReplica(cfg ReplicaConfig) *Replica {
 	r.retention = retentionEnforcer{sharedState: m, proposer: &r.proposer, settings: &r.settings}
 	r.settings = settingsCheck{sharedState: m, reads: &r.reads, retention: &r.retention}
 	r.producerExpiry = producerExpiry{sharedState: m, proposer: &r.proposer}
-	r.groupCoordinator = groupCoordinator{sharedState: m, proposer: &r.proposer, reads: &r.reads, clock: Steady(r.cfg.Clock)}
+	r.groupCoordinator = groupCoordinator{sharedState: m, proposer: &r.proposer, reads: &r.reads, clock: WithSteadyClock(r.cfg.Clock)}
 	r.rpcs.sharedState = m
 	r.quiescence = quiescence{sharedState: m, campaigner: &r.campaigner, reconfigurer: &r.reconfigurer}
 	r.metrics.sharedState = m
@@ -203,7 +203,7 @@ func (r *Replica) open() (err error) {
 	r.core, err = raftcore.New(raftcore.Config{
 		Group: r.cfg.Group, Self: r.log.Replica(), Storage: &raftStorage{Log: r.log, replica: &r.sharedState, disk: &r.disk}, Applied: r.state.Applied,
 		ElectionTicks: r.cfg.ElectionTicks,
-		Members:       r.state.Members, FollowedTarget: r.state.FollowedTarget, Vouch: r.cfg.Vouch, Counters: r.cfg.Core, Staged: r.snapshotsIn.isStaged,
+		Members:       r.state.Members, AppliedTargetID: r.state.FollowedTarget, IsListedReplica: r.cfg.Vouch, Counters: r.cfg.Core, IsSnapshotStaged: r.snapshotsIn.isStaged,
 		EntryBytesMax: r.cfg.EntryBytesMax + raftcore.EntryOverheadMax(r.cfg.TurnMessagesMax), Limits: r.cfg.Raft,
 	})
 	return err

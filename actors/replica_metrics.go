@@ -33,9 +33,9 @@ func (t *replicaMetrics) recordProposed(proposals []*Propose, now int64) {
 	t.unwrittenAppends += len(proposals)
 	since, same := int64(0), 0
 	for _, p := range proposals {
-		if p.Since != since {
+		if p.AdmittedAtNanos != since {
 			t.observeQueueTime(now-since, since, same)
-			since, same = p.Since, 0
+			since, same = p.AdmittedAtNanos, 0
 		}
 		same++
 	}

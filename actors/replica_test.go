@@ -30,7 +30,7 @@ func TestProposalsAreMergedIntoOneEntry(t *testing.T) {
 	r.post(newAppendAck(app))
 	r.run()
 	for i, res := range results {
-		if !res.ended || res.Err != nil || res.Outcome.Offset != raftcore.Offset(i) || res.Fsynced < 2 {
+		if !res.ended || res.Err != nil || res.Outcome.Offset != raftcore.Offset(i) || res.FsyncedReplicas < 2 {
 			t.Fatalf("result %d: %+v", i, res)
 		}
 	}
@@ -320,7 +320,7 @@ func TestCommitAtStepDownReportsQuorumFsync(t *testing.T) {
 	app := requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)
 	r.post(newAppendAck(app), newInbound(3, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, Term: app.Term + 1}))
 	r.run()
-	if s := r.status(); s.Role == raftcore.Leader || ends[0].Err != nil || ends[0].Fsynced != 2 {
+	if s := r.status(); s.Role == raftcore.Leader || ends[0].Err != nil || ends[0].FsyncedReplicas != 2 {
 		t.Fatalf("%+v as %v, want 2 replicas and no leader any more", ends[0].ProposeResult, s.Role)
 	}
 }

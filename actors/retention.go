@@ -9,7 +9,7 @@ import (
 )
 
 // RecordStateMachine is a Machine that stores records which are subject to retention.
-type Records interface {
+type RecordStateMachine interface {
 	Machine
 	Bytes() int64              // size of the stored records
 	Discarded() raftcore.Index // last entry whose records a committed truncation has deleted
@@ -46,7 +46,7 @@ func (r *retentionEnforcer) advance(ticks int) {
 		return
 	}
 	r.ticksToCheck = r.cfg.RetentionTicks
-	records, ok := r.machine.(Records)
+	records, ok := r.machine.(RecordStateMachine)
 	if !ok || r.leaderTerm == 0 || r.truncationInFlight || r.cfg.Retention == (partition.Retention{}) {
 		return
 	}
@@ -77,7 +77,7 @@ func (r *retentionEnforcer) shutdown() {}
 
 // dueTruncation returns the truncation that is due, if any. It reads the store only if the cached
 // oldest record has expired or is out of date.
-func (r *retentionEnforcer) dueTruncation(records Records) (t partition.Truncation, ok bool, err error) {
+func (r *retentionEnforcer) dueTruncation(records RecordStateMachine) (t partition.Truncation, ok bool, err error) {
 	start, _ := records.Bounds()
 	keep, now := r.effectiveRetention()
 	known := r.oldestRecord.Offset == start && r.oldestRecord.TimeMillis != math.MaxInt64
@@ -115,7 +115,7 @@ func (r *retentionEnforcer) effectiveRetention() (keep partition.Retention, nowM
 
 // indexBeforeRecords returns the index of the last entry before the oldest record, as of the latest
 // check, or 0 if it is unknown.
-func (r *retentionEnforcer) indexBeforeRecords(records Records) raftcore.Index {
+func (r *retentionEnforcer) indexBeforeRecords(records RecordStateMachine) raftcore.Index {
 	switch start, high := records.Bounds(); {
 	case start == high:
 		return r.state.Applied

@@ -15,8 +15,8 @@ import (
 // changes nothing.
 func (r *Replica) step(m *Inbound) {
 	defer m.done()
-	if m.Arrived != nil {
-		r.traces.recordArrivals(m.Arrived)
+	if m.TracedArrivals != nil {
+		r.traces.recordArrivals(m.TracedArrivals)
 	}
 	for _, h := range m.Heartbeats {
 		r.stepRaftMessage(m.From, raftcore.FromHeartbeat(h))
@@ -86,7 +86,7 @@ func (r *Replica) stepUnaryRPCs() {
 	}
 }
 
-func (r *Replica) stepUnary(u *Unary) {
+func (r *Replica) stepUnary(u *UnaryRPC) {
 	err := r.rpcs.convertToRaftMessage(u)
 	if err != nil {
 		r.countRejectedMessage(err)
@@ -119,7 +119,7 @@ func (r *Replica) installSnapshots() {
 
 // installSnapshot steps the MsgSnap of a complete snapshot. The snapshot takes effect if Raft
 // returns it in an append. If Raft ignores it, the staged data is deleted.
-func (r *Replica) installSnapshot(u *Unary) {
+func (r *Replica) installSnapshot(u *UnaryRPC) {
 	err := r.core.Step(u.From, u.msg)
 	if r.logRPCs {
 		r.logRPC(u.From, u.msg, err)
@@ -152,7 +152,7 @@ func (r *Replica) onSnapshotEnded(m *snapshotTransferEnded) {
 	s.endSpan(m)
 	r.recordCorruption(m.err)
 	if m.resp != nil {
-		r.stepRaftMessage(s.node, raftcore.FromInstalled(s.source.to, r.log.Replica(), m.resp))
+		r.stepRaftMessage(s.node, raftcore.FromInstallSnapshotResponse(s.source.to, r.log.Replica(), m.resp))
 	}
 	if !m.resp.GetSuccess() {
 		s.retryTicks = snapshotRetryTicks
@@ -203,7 +203,7 @@ func (r *Replica) logRPC(from raftcore.NodeID, m *raftpb.Message, err error) {
 // stepped.
 type rpcQueue struct {
 	*sharedState
-	queuedRPCs []*Unary
+	queuedRPCs []*UnaryRPC
 }
 
 // advance does nothing, because queued RPCs are served within a few iterations and need no timeout.
@@ -216,13 +216,13 @@ func (c *rpcQueue) shutdown() {
 	c.queuedRPCs = nil
 }
 
-func failRPCs(all []*Unary, err error) {
+func failRPCs(all []*UnaryRPC, err error) {
 	for _, u := range all {
 		u.Reply.Answered(UnaryAnswer{Err: err})
 	}
 }
 
-func (c *rpcQueue) convertToRaftMessage(u *Unary) (err error) {
+func (c *rpcQueue) convertToRaftMessage(u *UnaryRPC) (err error) {
 	if u.Append != nil {
 		u.msg, err = c.core.FromAppendEntries(u.Append)
 	} else {
@@ -231,19 +231,19 @@ func (c *rpcQueue) convertToRaftMessage(u *Unary) (err error) {
 	return err
 }
 
-func (c *rpcQueue) buildResponse(u *Unary, resp *raftpb.Message) UnaryAnswer {
+func (c *rpcQueue) buildResponse(u *UnaryRPC, resp *raftpb.Message) UnaryAnswer {
 	term := c.core.Status().Term
 	switch {
 	case u.Append != nil:
-		return UnaryAnswer{Append: c.core.AppendEntriesAnswer(u.Append, u.msg, resp)}
+		return UnaryAnswer{Append: c.core.ToAppendEntriesResponse(u.Append, u.msg, resp)}
 	case u.Snapshot != nil:
-		return UnaryAnswer{Snapshot: raftcore.InstallSnapshotAnswer(u.msg, resp, term)}
+		return UnaryAnswer{Snapshot: raftcore.ToInstallSnapshotResponse(u.msg, resp, term)}
 	default:
-		return UnaryAnswer{Vote: raftcore.RequestVoteAnswer(u.msg, resp, term)}
+		return UnaryAnswer{Vote: raftcore.ToRequestVoteResponse(u.msg, resp, term)}
 	}
 }
 
-func (u *Unary) peer() uint64 {
+func (u *UnaryRPC) peer() uint64 {
 	switch {
 	case u.Append != nil:
 		return u.Append.GetHeader().GetFromReplica()
@@ -255,4 +255,6 @@ func (u *Unary) peer() uint64 {
 }
 
 // isAnsweredBy reports whether m is Raft's response to u, which may be nil.
-func (u *Unary) isAnsweredBy(m *raftpb.Message) bool { return u != nil && raftcore.IsAnswer(u.msg, m) }
+func (u *UnaryRPC) isAnsweredBy(m *raftpb.Message) bool {
+	return u != nil && raftcore.IsResponse(u.msg, m)
+}

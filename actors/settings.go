@@ -32,7 +32,7 @@ type settingsCheck struct {
 
 // SettingsConfirmed is the response to AskSettings. It confirms that the replica has all metadata
 // that was committed before the request.
-type Settings struct{ Question uint64 }
+type SettingsConfirmed struct{ RequestID uint64 }
 
 // RenewSettings makes a leader confirm its topic's settings again before it deletes more records.
 // Reply is called once no truncation under the old settings is in flight and a ReadIndex round has
@@ -41,17 +41,17 @@ type RenewSettings struct{ Reply ReadEndReply }
 
 // ReadAppliedIndex asks a leader for its applied index, with a linearizable read. The result covers
 // everything that was committed before the request.
-type Confirm struct{ Reply ConfirmReply }
+type ReadAppliedIndex struct{ Reply AppliedIndexReply }
 
 // AppliedIndexReply receives the result of a ReadAppliedIndex. It must not block.
-type ConfirmReply interface {
+type AppliedIndexReply interface {
 	Confirmed(applied raftcore.Index, err error)
 }
 
 // appliedIndexReplyAdapter lets a ReadAppliedIndex wait in a ReadIndex round.
 type appliedIndexReplyAdapter struct {
 	replica *sharedState
-	reply   ConfirmReply
+	reply   AppliedIndexReply
 }
 
 // ReadEnd implements ReadEndReply.

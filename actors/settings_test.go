@@ -40,7 +40,7 @@ func TestSettingsCheckedBeforeTruncation(t *testing.T) {
 	if !slices.Equal(*questions, []uint64{1}) {
 		t.Errorf("it asked %v: once is enough", *questions)
 	}
-	r.post(&Retain{partition.Retention{Millis: 20_000}}, &Settings{Question: 1})
+	r.post(&SetRetention{partition.Retention{Millis: 20_000}}, &SettingsConfirmed{RequestID: 1})
 	r.tick(5 * testRetentionTicks)
 	r.wantLogStart("they are kept for longer now", 0)
 	r.nowMillis = 30_000
@@ -55,13 +55,13 @@ func TestSettingsStaleResponseIsIgnored(t *testing.T) {
 	r, questions := newSettingsFixture(t)
 	r.tick(2 * testRetentionTicks)
 	end := &readErrorReply{err: errPending}
-	r.post(&RenewSettings{Reply: end}, &Settings{Question: 1})
+	r.post(&RenewSettings{Reply: end}, &SettingsConfirmed{RequestID: 1})
 	r.tick(5 * testRetentionTicks)
 	r.wantLogStart("after RenewSettings", 0)
 	if end.err != nil || !slices.Equal(*questions, []uint64{1, 2}) {
 		t.Errorf("%v, it asked %v", end.err, *questions)
 	}
-	r.post(&Settings{Question: 2})
+	r.post(&SettingsConfirmed{RequestID: 2})
 	r.ackUntilIdle(r.run())
 	r.wantLogStart("it is answered, and nothing waits for the next look", 1)
 }
@@ -71,7 +71,7 @@ func TestSettingsStaleResponseIsIgnored(t *testing.T) {
 func TestSettingsRenewalWaitsForTruncation(t *testing.T) {
 	r, _ := newSettingsFixture(t)
 	r.tick(2 * testRetentionTicks)
-	r.post(&Settings{Question: 1})
+	r.post(&SettingsConfirmed{RequestID: 1})
 	out := r.run() // the truncation, not yet acknowledged
 	end := &readErrorReply{err: errPending}
 	r.post(&RenewSettings{Reply: end})

@@ -33,7 +33,7 @@ type sharedState struct {
 	repair     RepairStatus       // the Repairer's latest report on corrupt entries
 	// target is the membership that the cluster metadata wants for the group. It has no voters if
 	// no change is wanted.
-	target raftcore.Target
+	target raftcore.TargetMembership
 
 	// membersChanged makes the next publish recompute the lists of voters and learners.
 	membersChanged bool
@@ -84,7 +84,7 @@ func (m *sharedState) notLeaderError() error {
 
 // countRejectedMessage counts a message that could not be converted to a Raft message.
 func (m *sharedState) countRejectedMessage(err error) {
-	var refusal *raftcore.Refusal
+	var refusal *raftcore.RejectionError
 	if errors.As(err, &refusal) {
 		m.cfg.Core.Refuse(refusal.Reason)
 	}

@@ -43,7 +43,7 @@ var (
 	// ErrSnapshotChecksum means that a chunk was corrupted in transit. It can be sent again.
 	ErrSnapshotChecksum = errors.New("snapshot chunk checksum mismatch")
 	// ErrSnapshotChunkTooLarge means that a chunk exceeds SnapshotChunkBytesMax.
-	ErrSnapshotChunk = errors.New("snapshot chunk is too large")
+	ErrSnapshotChunkTooLarge = errors.New("snapshot chunk is too large")
 	// ErrNoSpace means that the disk is nearly full, and the snapshot would use more space or keep
 	// deleted data from being freed.
 	ErrNoSpace = errors.New("cannot transfer the snapshot: the disk is nearly full")
@@ -140,7 +140,7 @@ func (s *SnapshotSource) Chunk(i int) (data []byte, last bool, err error) {
 // deleted data from being freed. The transfer must then restart with a new view, which pins no
 // deleted data.
 func (s *SnapshotSource) pinsNeededSpace() bool {
-	v, ok := s.view.(store.SpaceKeeper)
+	v, ok := s.view.(store.SpaceRetainingView)
 	return ok && s.space.Level() == SpaceShort && v.KeepsSpace()
 }
 

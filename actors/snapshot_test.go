@@ -109,13 +109,13 @@ func TestSnapshotInitializesEmptyReplica(t *testing.T) {
 	g := newTestRaftGroup(t, smallLogLimits)
 	g.propose(makePayloads("x", 5, 100<<10)...)
 	b := new(store.Batch)
-	store.PutJoin(b, testGroupID, 4)
+	store.PutJoiningReplica(b, testGroupID, 4)
 	joiner := g.add(4, b)
 	g.tick(100)
 	if st := joiner.status(); st.Role != raftcore.Follower || st.Term != 0 {
 		t.Fatalf("status before any message: got %+v, want a follower in term 0", st)
 	}
-	g.nodes[1].post(&SetTarget{Target: raftcore.Target{ID: 1, Voters: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}, Learners: map[raftcore.ReplicaID]raftcore.NodeID{4: 4}}})
+	g.nodes[1].post(&SetTargetMembership{Target: raftcore.TargetMembership{ID: 1, Voters: map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}, Learners: map[raftcore.ReplicaID]raftcore.NodeID{4: 4}}})
 	resp := g.awaitSnapshot().finish()
 	if !resp.GetSuccess() {
 		t.Fatalf("%v", resp)
@@ -241,7 +241,7 @@ func TestSnapshotInvalidRequestStagesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.baseRequest = open
-		var refusal *raftcore.Refusal
+		var refusal *raftcore.RejectionError
 		if a := c.send(0, []byte("x"), false); !errors.As(a.Err, &refusal) || refusal.Reason != row.want {
 			t.Errorf("%s: %+v", name, a)
 		}

@@ -17,7 +17,7 @@ type snapshotsIn struct {
 	traces *traces
 
 	incoming       *incomingSnapshot // nil if no snapshot is being received
-	readyToInstall []*Unary          // snapshots whose last chunk was stored in this iteration
+	readyToInstall []*UnaryRPC       // snapshots whose last chunk was stored in this iteration
 }
 
 // incomingSnapshot is a snapshot that is being received. The steps are:
@@ -51,7 +51,7 @@ type snapshotKey struct {
 // snapshotChunkStored notifies the replica that the LogWriter has stored a chunk.
 type snapshotChunkStored struct {
 	incarnation uint64
-	request     *Unary
+	request     *UnaryRPC
 	snapshot    *incomingSnapshot
 	isLastChunk bool
 }
@@ -67,7 +67,7 @@ func snapshotKeyOf(from raftcore.NodeID, req *raftv1.InstallSnapshotRequest) sna
 // receiveChunk stages one chunk, or responds with the reason for rejecting it. It returns false if
 // Raft does not need the snapshot, in which case the caller steps the MsgSnap to get Raft's
 // response.
-func (s *snapshotsIn) receiveChunk(u *Unary) (needed bool) {
+func (s *snapshotsIn) receiveChunk(u *UnaryRPC) (needed bool) {
 	req := u.Snapshot
 	var err error
 	if u.msg, err = s.core.FromInstallSnapshot(u.From, req); err == nil {
@@ -109,7 +109,7 @@ func (s *snapshotsIn) receiveChunk(u *Unary) (needed bool) {
 
 func checkChunk(req *raftv1.InstallSnapshotRequest) error {
 	if n := len(req.GetData()); n > SnapshotChunkBytesMax {
-		return fmt.Errorf("%w: the chunk has %d bytes, but the limit is %d", ErrSnapshotChunk, n, SnapshotChunkBytesMax)
+		return fmt.Errorf("%w: the chunk has %d bytes, but the limit is %d", ErrSnapshotChunkTooLarge, n, SnapshotChunkBytesMax)
 	}
 	if sum := SnapshotChecksum(req.GetData()); sum != req.GetChecksum() {
 		return fmt.Errorf("%w: the received data has checksum %08x, but the sender computed %08x", ErrSnapshotChecksum, sum, req.GetChecksum())
@@ -118,7 +118,7 @@ func checkChunk(req *raftv1.InstallSnapshotRequest) error {
 }
 
 // begin starts to stage a new snapshot, and abandons any snapshot that was being received.
-func (s *snapshotsIn) begin(b *store.Batch, u *Unary) {
+func (s *snapshotsIn) begin(b *store.Batch, u *UnaryRPC) {
 	key := snapshotKeyOf(u.From, u.Snapshot)
 	s.incoming.failSpan(ErrSnapshotCancelled)
 	s.incoming = &incomingSnapshot{key: key, staging: s.log.Stage(b, key.lastIncluded, u.msg.GetSnapshot().GetMetadata().GetConfState())}
@@ -145,7 +145,7 @@ func (in *incomingSnapshot) add(b *store.Batch, req *raftv1.InstallSnapshotReque
 }
 
 // resumeResponse returns a response with the offset at which the sender must resume.
-func (s *snapshotsIn) resumeResponse(u *Unary) *raftv1.InstallSnapshotResponse {
+func (s *snapshotsIn) resumeResponse(u *UnaryRPC) *raftv1.InstallSnapshotResponse {
 	resp := &raftv1.InstallSnapshotResponse{Term: s.core.Status().Term}
 	if in := s.incoming; in != nil && in.key == snapshotKeyOf(u.From, u.Snapshot) {
 		resp.NextOffset = in.nextOffset

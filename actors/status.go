@@ -107,7 +107,7 @@ func (r *Replica) publish() {
 	s := Status{
 		Group: r.cfg.Group, Node: r.cfg.Node, Replica: r.log.Replica(),
 		Role: st.Role, Term: st.Term, Leader: r.nodeOf(st.Leader),
-		Last: st.Last, Commit: st.Commit, Applied: r.state.Applied, AppliedTerm: r.state.AppliedTerm, Hash: r.state.Hash,
+		Last: st.LastIndex, Commit: st.Commit, Applied: r.state.Applied, AppliedTerm: r.state.AppliedTerm, Hash: r.state.Hash,
 	}
 	s.Version, s.MachineHash = r.state.Version, r.state.MachineHash
 	s.LogStart, s.HighWatermark = r.machine.Bounds()
@@ -116,16 +116,16 @@ func (r *Replica) publish() {
 		s.Damage, s.Repair = r.corruption.File, NoRepair
 	}
 	s.FirstIndex, s.Stalled = r.state.Truncated.Index+1, r.disk.stallTicks >= r.cfg.ElectionTicks
-	if records, ok := r.machine.(Records); ok {
+	if records, ok := r.machine.(RecordStateMachine); ok {
 		s.Bytes = records.Bytes()
 	}
 	if r.failure != nil {
 		s.Failure, s.Leader = r.failure.Error(), 0
 	}
-	s.FollowedTarget, s.Told, s.Quiet = r.state.FollowedTarget, r.core.Told(), r.quiescence.quiesced
+	s.FollowedTarget, s.Told, s.Quiet = r.state.FollowedTarget, r.core.IsChangeAnnounced(), r.quiescence.quiesced
 	r.fillMembership(&s, last)
 	s.Target = r.reconfigurer.target.ID
-	s.Progress, s.Waits, s.WaitsFor = r.reconfigurer.progress, r.reconfigurer.lastStep.Wait, r.reconfigurer.lastStep.For
+	s.Progress, s.Waits, s.WaitsFor = r.reconfigurer.progress, r.reconfigurer.lastStep.WaitReason, r.reconfigurer.lastStep.LaggingLearner
 	if r.leaderTransfer.busy() {
 		s.Transfer = r.nodeOf(r.leaderTransfer.transfer.to)
 	}
@@ -275,28 +275,28 @@ type Inspect struct{ Reply chan<- *Inspection }
 
 // Inspection is a consistent view of a replica's internal state, taken between two messages.
 type Inspection struct {
-	Status  Status
-	Waiting int // messages in the mailbox
-	Vote    raftcore.ReplicaID
-	Members []raftcore.Member
-	Entries []raftcore.EntrySummary // the last log entries, oldest first
+	Status          Status
+	MailboxMessages int // messages in the mailbox
+	Vote            raftcore.ReplicaID
+	Members         []raftcore.Member
+	Entries         []raftcore.EntrySummary // the last log entries, oldest first
 
-	Proposals, Reads, Readers int // numbers of pending requests
-	Unsynced                  int // writes pending in the LogWriter
-	Sending                   int // outgoing snapshots
-	Receiving                 bool
-	Generation                uint64
+	PendingProposals, PendingReads, WaitingReaders int // numbers of pending requests
+	PendingWrites                                  int // writes pending in the LogWriter
+	OutgoingSnapshots                              int // outgoing snapshots
+	ReceivingSnapshot                              bool
+	Generation                                     uint64
 }
 
 // inspect responds to an Inspect. It reads only the replica's own fields, so it needs no lock.
 func (r *Replica) inspect(m *Inspect) {
 	in := &Inspection{
-		Status: *r.cfg.Board.Load(), Waiting: r.cfg.Board.Waiting(), Vote: raftcore.ReplicaID(r.core.Status().Vote), Members: r.core.Inspect(), Entries: r.lastEntries(),
-		Proposals: r.proposer.waiters.len() + len(r.proposer.proposals), Reads: len(r.reads.pendingReads), Readers: len(r.readWaiters.waitingReads),
-		Unsynced: r.disk.pendingWrites, Sending: len(r.snapshotsOut.sending), Receiving: r.snapshotsIn.incoming != nil, Generation: r.log.Generation(),
+		Status: *r.cfg.Board.Load(), MailboxMessages: r.cfg.Board.Waiting(), Vote: raftcore.ReplicaID(r.core.Status().Vote), Members: r.core.InspectMembers(), Entries: r.lastEntries(),
+		PendingProposals: r.proposer.waiters.len() + len(r.proposer.proposals), PendingReads: len(r.reads.pendingReads), WaitingReaders: len(r.readWaiters.waitingReads),
+		PendingWrites: r.disk.pendingWrites, OutgoingSnapshots: len(r.snapshotsOut.sending), ReceivingSnapshot: r.snapshotsIn.incoming != nil, Generation: r.log.Generation(),
 	}
 	for _, round := range r.reads.rounds {
-		in.Reads += len(round.replies)
+		in.PendingReads += len(round.replies)
 	}
 	m.Reply <- in
 }
@@ -309,7 +309,7 @@ func (r *Replica) lastEntries() (all []raftcore.EntrySummary) {
 		if fault != nil || len(ents) == 0 {
 			break
 		}
-		all = append(all, raftcore.Summarize(ents[0]))
+		all = append(all, raftcore.SummarizeEntry(ents[0]))
 		bytes += all[len(all)-1].Bytes
 	}
 	slices.Reverse(all)

@@ -17,7 +17,7 @@ type SteadyClock interface {
 
 // WithSteadyClock returns c if it is a SteadyClock, and otherwise adds the process's monotonic
 // clock to it.
-func Steady(c Clock) SteadyClock {
+func WithSteadyClock(c Clock) SteadyClock {
 	if s, ok := c.(SteadyClock); ok {
 		return s
 	}

@@ -67,11 +67,11 @@ func TestMetricsTimeAppendStages(t *testing.T) {
 	before := r.counters.EntryAppends.Read()
 	ms, results := newProposals(t, "a", "b", "c")
 	for _, m := range ms {
-		m.(*Propose).Since = r.counters.nowNanos()
+		m.(*Propose).AdmittedAtNanos = r.counters.nowNanos()
 	}
 	r.tickAndAckAll(0, ms...)
 	for _, res := range results {
-		if !res.ended || res.Err != nil || res.Settled == 0 {
+		if !res.ended || res.Err != nil || res.CompletedAtNanos == 0 {
 			t.Fatalf("not acknowledged: %+v", res)
 		}
 	}

@@ -74,7 +74,7 @@ func (r *spanRecorder) openSpans() (names []string) {
 func (r *spanRecorder) sampledProposal(t *testing.T, payload string) (*Propose, *proposalResult) {
 	ms, rs := newProposals(t, payload)
 	p := ms[0].(*Propose)
-	p.Wait = r.Start(trace.SpanMailbox, r.Start(trace.SpanAppend, trace.Context{}).At())
+	p.WaitSpan = r.Start(trace.SpanMailbox, r.Start(trace.SpanAppend, trace.Context{}).At())
 	return p, rs[0]
 }
 
@@ -139,9 +139,9 @@ func TestTraceStateIsBounded(t *testing.T) {
 	if n := len(r.actor.traces.entries); n > tracedEntriesMax {
 		t.Errorf("%d entries are traced", n)
 	}
-	var arrived []Arrived
+	var arrived []TracedArrival
 	for i := range 3 * tracedWritesMax {
-		arrived = append(arrived, Arrived{Index: raftcore.Index(i), Wait: rec.Start(trace.SpanMailbox, trace.Context{})})
+		arrived = append(arrived, TracedArrival{Index: raftcore.Index(i), MailboxSpan: rec.Start(trace.SpanMailbox, trace.Context{})})
 	}
 	r.actor.traces.recordArrivals(arrived)
 	if n := len(r.actor.traces.incomingWrites); n != tracedWritesMax {
@@ -166,7 +166,7 @@ func TestTraceNestsConfChangeInReplicaMove(t *testing.T) {
 	r, rec := newTracedFixture(t)
 	r.electAsLeader()
 	members := map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3, 4: 4}
-	r.post(&SetTarget{raftcore.Target{ID: 9, Voters: members}})
+	r.post(&SetTargetMembership{raftcore.TargetMembership{ID: 9, Voters: members}})
 	r.ticks.add()
 	r.post(ticksPending{})
 	r.post(newAppendAck(requireOneMessage(t, r.run(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2)))
@@ -200,7 +200,7 @@ func TestDebugLogShowsRPCsWithTraceIDs(t *testing.T) {
 	in := newInbound(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: term + 1, Index: uint64(r.status().Last), LogTerm: term,
 		Entries: []*raftv1.LogEntry{{Term: term + 1, Index: uint64(r.status().Last) + 1}}})
 	at := trace.Context{TraceID: [16]byte{0xab}, SpanID: [8]byte{1}}
-	in.Arrived = []Arrived{{Index: r.status().Last + 1, Wait: rec.Start(trace.SpanMailbox, at)}}
+	in.TracedArrivals = []TracedArrival{{Index: r.status().Last + 1, MailboxSpan: rec.Start(trace.SpanMailbox, at)}}
 	r.post(in)
 	r.run()
 	for _, want := range []string{"msg=RequestVoteResponse", "pre_vote=true", "msg=AppendEntriesResponse", "success=true", "msg=AppendEntries ", "entries=1", "trace_id=" + at.ID()} {

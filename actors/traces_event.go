@@ -177,7 +177,7 @@ func (t *eventTraces) endConfChange(cs *raftpb.ConfState) {
 // superseded.
 func (t *eventTraces) endMoveIfReached() {
 	m := t.move
-	if m.targetID == t.reconfigurer.target.ID && t.core.FollowedTarget() >= m.targetID && t.reconfigurer.target.Reached(t.state.ConfState) {
+	if m.targetID == t.reconfigurer.target.ID && t.core.AppliedTargetID() >= m.targetID && t.reconfigurer.target.Reached(t.state.ConfState) {
 		m.span.End()
 		t.move = nil
 	} else if m.targetID != t.reconfigurer.target.ID {
@@ -241,7 +241,7 @@ func (s *outgoingSnapshot) failSpan(why error) {
 }
 
 // startSnapshotReceive starts the span of an incoming snapshot that its sender traces.
-func (t *eventTraces) startSnapshotReceive(in *incomingSnapshot, u *Unary) {
+func (t *eventTraces) startSnapshotReceive(in *incomingSnapshot, u *UnaryRPC) {
 	in.span = t.cfg.Tracing.start(trace.SpanSnapshotIn, u.Trace).Set(trace.Number(trace.AttrFrom, uint64(u.From)), trace.Number(trace.AttrSnapshot, in.key.id)).Set(t.groupSpanAttrs(in.key.lastIncluded)...)
 }
 

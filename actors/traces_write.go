@@ -74,8 +74,8 @@ type followerSpan struct {
 
 // startProposeSpan ends a proposal's mailbox span and starts its propose span.
 func (t *writeTraces) startProposeSpan(m *Propose) {
-	m.Wait.End()
-	m.proposeSpan = t.cfg.Tracing.start(trace.SpanPropose, m.Wait.Above())
+	m.WaitSpan.End()
+	m.proposeSpan = t.cfg.Tracing.start(trace.SpanPropose, m.WaitSpan.Above())
 }
 
 func (t *writeTraces) addPending(seq uint64, proposing *trace.Span) {
@@ -165,18 +165,18 @@ func (w *tracedAppend) replicateSpan(to raftcore.ReplicaID) *trace.Span {
 
 // recordArrivals ends the mailbox spans of sampled writes from the leader, and remembers their
 // parents for this iteration.
-func (t *writeTraces) recordArrivals(all []Arrived) {
+func (t *writeTraces) recordArrivals(all []TracedArrival) {
 	for _, a := range all {
-		a.Wait.End()
+		a.MailboxSpan.End()
 		if len(t.incomingWrites) < tracedWritesMax {
-			t.incomingWrites = append(t.incomingWrites, incomingWriteTrace{a.Index, a.Wait.Above()})
+			t.incomingWrites = append(t.incomingWrites, incomingWriteTrace{a.Index, a.MailboxSpan.Above()})
 		}
 	}
 }
 
 // recordUnaryArrival remembers the trace of a unary RPC for each of its entries, or under index 0
 // for a vote request.
-func (t *writeTraces) recordUnaryArrival(u *Unary) {
+func (t *writeTraces) recordUnaryArrival(u *UnaryRPC) {
 	if u.Append == nil {
 		t.incomingWrites = append(t.incomingWrites, incomingWriteTrace{parent: u.Trace})
 		return

@@ -30,7 +30,7 @@ func newRPCHeader(from uint64) *raftv1.Header {
 
 func (r *fixture) requestVote(from, term uint64) *unaryResult {
 	res := &unaryResult{t: r.t}
-	r.post(&Unary{From: raftcore.NodeID(from), Reply: res, Vote: &raftv1.RequestVoteRequest{
+	r.post(&UnaryRPC{From: raftcore.NodeID(from), Reply: res, Vote: &raftv1.RequestVoteRequest{
 		Header: newRPCHeader(from), Term: term, CandidateId: from, LastLogIndex: 9, LastLogTerm: term - 1,
 	}})
 	return res
@@ -85,7 +85,7 @@ func TestUnaryAppendsGetSeparateResponses(t *testing.T) {
 		if i == 0 {
 			prevTerm = 1
 		}
-		r.post(&Unary{From: 2, Reply: res, Append: &raftv1.AppendEntriesRequest{
+		r.post(&UnaryRPC{From: 2, Reply: res, Append: &raftv1.AppendEntriesRequest{
 			Header: newRPCHeader(2), Term: 7, LeaderId: 2, PrevLogIndex: 1 + i, PrevLogTerm: prevTerm, Entries: []*raftv1.LogEntry{{Term: 7}},
 		}})
 	}
@@ -105,11 +105,11 @@ func TestUnaryMalformedRequestIsRejected(t *testing.T) {
 	r.dispatcher.run()
 	before := *r.status()
 	res := &unaryResult{t: t}
-	r.post(&Unary{From: 2, Reply: res, Append: &raftv1.AppendEntriesRequest{
+	r.post(&UnaryRPC{From: 2, Reply: res, Append: &raftv1.AppendEntriesRequest{
 		Header: newRPCHeader(2), Term: 7, LeaderId: 3, PrevLogIndex: 1, PrevLogTerm: 1,
 	}})
 	r.run()
-	var refusal *raftcore.Refusal
+	var refusal *raftcore.RejectionError
 	if !errors.As(res.Err, &refusal) || refusal.Reason != raftcore.ReasonLeaderID {
 		t.Fatalf("%+v", res.UnaryAnswer)
 	}

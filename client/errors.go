@@ -254,7 +254,7 @@ func fromStatus(op string, err error) *Error {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		st = status.FromContextError(err)
 	}
-	e := &Error{Op: op, Code: st.Code(), Message: withAdvice(dial.Plain(st.Message()))}
+	e := &Error{Op: op, Code: st.Code(), Message: withAdvice(dial.ExtractCause(st.Message()))}
 	for _, d := range st.Details() {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:

@@ -104,7 +104,7 @@ const ElectionTicks = electionTicks
 func (n *Node) actorParts() Parts {
 	run, partitions, disk := n.cfg.Dispatcher, n.cfg.Dispatcher, n.cfg.Dispatcher
 	if run == nil {
-		run, partitions, disk = &n.workers, workers.NewPool(&n.workers), workers.Yielding{Cache: &n.workers}
+		run, partitions, disk = &n.workers, workers.NewPool(&n.workers), workers.YieldingDispatcher{GoroutineCache: &n.workers}
 	}
 	return Parts{
 		KV: n.kv, Sender: transportSender{n.peers}, Snapshots: transportSender{n.peers}, Space: &n.diskSpace, MetadataKeep: n.cfg.metadataLogRetention, Clock: wallClock{}, Dispatcher: run, Partitions: partitions, Disk: disk,

@@ -33,7 +33,7 @@ func checkMetadataIntact(kv store.KV, id raftcore.NodeID) error {
 	if err != nil {
 		return err
 	}
-	marks, err := store.Marks(v)
+	marks, err := store.LoadCorruptMarks(v)
 	if err := errors.Join(err, v.Close()); err != nil {
 		return &StorageError{withRecoveryHint(err, id)}
 	}

@@ -107,7 +107,7 @@ func (r *corruptionCluster) corruptAndAwaitReplacement(id raftcore.NodeID, g raf
 	high := r.status(id, g).HighWatermark
 	testkit.Eventually(r.t, "appends continue", func() bool { return r.status(id, g).HighWatermark >= high+50 })
 	old := r.status(id, g).Replica
-	if n, err := r.disks[id].Rot(g, rot.Entry); n == 0 || err != nil {
+	if n, err := r.disks[id].Corrupt(g, rot.IsEntryKey); n == 0 || err != nil {
 		r.t.Fatalf("%d entries are lost: %v", n, err)
 	}
 	detect()
@@ -193,7 +193,7 @@ func TestRepairTwoCorruptReplicas(t *testing.T) {
 	r.stop3AndAppend(g)
 	last := r.status(1, g).Applied
 	for id, index := range map[raftcore.NodeID]raftcore.Index{1: last - 3, 2: last - 1} { // nodes are independent: the order does not matter
-		if n, err := r.disks[id].Rot(g, rot.EntryAt(index)); n != 1 || err != nil {
+		if n, err := r.disks[id].Corrupt(g, rot.MatchEntryAt(index)); n != 1 || err != nil {
 			t.Fatalf("%d entries are lost: %v", n, err)
 		}
 	}
@@ -224,7 +224,7 @@ func (r *corruptionCluster) stop3AndAppend(g raftcore.GroupID) {
 func TestRepairMetadataEntries(t *testing.T) {
 	t.Parallel()
 	r := newCorruptionCluster(t)
-	if n, err := r.disks[2].Rot(raftcore.MetadataGroup, rot.EntryAt(2)); n == 0 || err != nil {
+	if n, err := r.disks[2].Corrupt(raftcore.MetadataGroup, rot.MatchEntryAt(2)); n == 0 || err != nil {
 		t.Fatalf("%d entries are lost: %v", n, err)
 	}
 	testkit.Eventually(t, "the entry is repaired", func() bool { return r.disks[2].Scrub() == 0 })
@@ -236,7 +236,7 @@ func TestCorruptMetadataStopsNode(t *testing.T) {
 	t.Parallel()
 	r := newCorruptionCluster(t)
 	r.Stop(2)
-	if n, err := r.disks[2].Rot(raftcore.MetadataGroup, rot.State); n == 0 || err != nil {
+	if n, err := r.disks[2].Corrupt(raftcore.MetadataGroup, rot.IsStateKey); n == 0 || err != nil {
 		t.Fatalf("%d values are lost: %v", n, err)
 	}
 	r.Launch(2)
@@ -248,7 +248,7 @@ func TestCorruptMetadataStopsNode(t *testing.T) {
 	wantOut := func(err error) {
 		t.Helper()
 		var storage *StorageError
-		if !errors.As(err, &storage) || !strings.Contains(err.Error(), rot.File) || !strings.Contains(err.Error(), "mrctl node remove 2 --force, then multiraftd start") {
+		if !errors.As(err, &storage) || !strings.Contains(err.Error(), rot.CorruptFileName) || !strings.Contains(err.Error(), "mrctl node remove 2 --force, then multiraftd start") {
 			t.Errorf("got %v, want a StorageError with the file name and the remedy", err)
 		}
 	}
@@ -271,7 +271,7 @@ func TestCorruptSoleReplicaKeepsServing(t *testing.T) {
 	for r.status(id, g).Leader != id {
 		id++
 	}
-	if n, err := r.disks[id].Rot(g, rot.Entry); n == 0 || err != nil {
+	if n, err := r.disks[id].Corrupt(g, rot.IsEntryKey); n == 0 || err != nil {
 		t.Fatalf("%d entries are lost: %v", n, err)
 	}
 	r.disks[id].Scrub()
@@ -279,7 +279,7 @@ func TestCorruptSoleReplicaKeepsServing(t *testing.T) {
 	r.append("t", 10, 20, 10)
 	health, err := r.client.ClusterHealth(r.ctx)
 	must(t, err)
-	want := fmt.Sprintf("the replica of Raft group %d (topic t, partition 0) on node %d is corrupt: %s", g, id, rot.File)
+	want := fmt.Sprintf("the replica of Raft group %d (topic t, partition 0) on node %d is corrupt: %s", g, id, rot.CorruptFileName)
 	if !slices.ContainsFunc(health.GetReasons(), func(h *multiraftv1.HealthReason) bool { return h.GetWhat() == want }) {
 		t.Errorf("got health reasons %v, want %q", health.GetReasons(), want)
 	}

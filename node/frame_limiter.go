@@ -46,7 +46,7 @@ type frameLimiter struct {
 	// isKnown reports whether a node is registered in the cluster metadata.
 	isKnown func(node uint64) bool
 	// Rate limit shared by unknown peers.
-	unknownPeerRate transport.Pacer
+	unknownPeerRate transport.RateLimiter
 
 	mu            sync.Mutex
 	queuedBytes   map[uint64]int64
@@ -54,7 +54,7 @@ type frameLimiter struct {
 }
 
 func newFrameLimiter(ctx context.Context, c *dispatch.Core, isKnown func(uint64) bool) *frameLimiter {
-	return &frameLimiter{Core: c, deliver: c.FrameThen, ctx: ctx, isKnown: isKnown, unknownPeerRate: transport.Pacer{BytesPerSecond: unknownPeersBytesPerSecond}, queuedBytes: map[uint64]int64{}}
+	return &frameLimiter{Core: c, deliver: c.FrameThen, ctx: ctx, isKnown: isKnown, unknownPeerRate: transport.RateLimiter{BytesPerSecond: unknownPeersBytesPerSecond}, queuedBytes: map[uint64]int64{}}
 }
 
 // Frame implements transport.Receiver. It blocks while the peer has too many bytes queued. A peer

@@ -224,8 +224,8 @@ func (s *hostileClient) adminCases() (all []hostileCase) {
 		})
 	}
 	status("groups that are not there", []uint64{4711, math.MaxUint64})
-	status("one group 100000 times", sliceOfOnes(metadata.GroupsMax))
-	status("one group 100001 times", sliceOfOnes(metadata.GroupsMax+1))
+	status("one group 100000 times", sliceOfOnes(metadata.ClusterPartitionsMax))
+	status("one group 100001 times", sliceOfOnes(metadata.ClusterPartitionsMax+1))
 	return append(all, s.registerCases()...)
 }
 

@@ -164,7 +164,7 @@ func (l *liveCluster) wantUnchanged(before, after groupStatuses) {
 	for g, b := range before {
 		hash := b.Hash
 		for i := b.Applied + 1; i <= after[g].Applied; i++ {
-			hash = raftcore.Chain(hash, l.entryPosition(g, i), 0, nil)
+			hash = raftcore.ChainHash(hash, l.entryPosition(g, i), 0, nil)
 		}
 		if after[g].Applied < b.Applied || hash != after[g].Hash {
 			l.t.Fatalf("group %d has changed: from %+v to %+v", g, b, after[g])

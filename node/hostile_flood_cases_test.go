@@ -170,15 +170,18 @@ func floodStreamsOnOneConn(l *liveCluster, hold func()) {
 		l.must(err)
 	}
 	refused := 0
-	l.must(cs[0].Await(l.ctx, func(seen *guardtest.Seen) bool { refused = len(seen.Ends); return refused >= 9000 || seen.Closed }))
+	l.must(cs[0].Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
+		refused = len(seen.StreamOutcomes)
+		return refused >= 9000 || seen.Closed
+	}))
 	hold()
-	l.must(cs[0].Await(l.ctx, func(seen *guardtest.Seen) bool {
-		for id, how := range seen.Ends {
+	l.must(cs[0].Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
+		for id, how := range seen.StreamOutcomes {
 			if how != "RST REFUSED_STREAM" {
 				l.t.Errorf("stream %d ended with %q", id, how)
 			}
 		}
-		return len(seen.Ends) == 9000 && !seen.Closed
+		return len(seen.StreamOutcomes) == 9000 && !seen.Closed
 	}))
 }
 
@@ -197,8 +200,8 @@ func floodStreamsOnManyConns(l *liveCluster, hold func()) {
 	want := uint64(len(cs)*900 - 4096 - 8*len(cs))
 	testkit.Eventually(l.t, "those too many are refused", func() bool { return l.counterValue(1, "router_shed_total", "call") >= shed+want })
 	hold()
-	l.must(cs[0].Await(l.ctx, func(seen *guardtest.Seen) bool {
-		for id, how := range seen.Ends {
+	l.must(cs[0].Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
+		for id, how := range seen.StreamOutcomes {
 			if !strings.HasPrefix(how, "8 too many calls") {
 				l.t.Errorf("stream %d ended with %q", id, how)
 			}
@@ -232,11 +235,11 @@ func floodConnections(l *liveCluster, hold func()) {
 	hold()
 	for what, all := range map[string][]*guardtest.Client{"client": clients[:clientsMin], "peer": peers[:128]} {
 		for i, c := range all {
-			l.must(c.Await(l.ctx, func(seen *guardtest.Seen) bool {
+			l.must(c.Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
 				if seen.Closed {
 					l.t.Errorf("%s connection %d was closed", what, i)
 				}
-				return seen.Closed || seen.Acks == 1
+				return seen.Closed || seen.PingAcks == 1
 			}))
 		}
 	}
@@ -263,7 +266,7 @@ func floodResets(l *liveCluster, hold func()) {
 					return
 				}
 			}
-			l.must(cs[0].Await(l.ctx, func(seen *guardtest.Seen) bool { done = seen.Closed; return true }))
+			l.must(cs[0].Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool { done = seen.Closed; return true }))
 		}
 	}
 	flood(l.ctx)
@@ -294,10 +297,10 @@ func (l *liveCluster) sendIncompleteRequests(c *guardtest.Client, path string) {
 	for range calls {
 		id, err := c.Open(path)
 		if err == nil {
-			err = c.Send(id, guardtest.Prefix(false, size), false)
+			err = c.Send(id, guardtest.MessagePrefix(false, size), false)
 		}
 		if err == nil { // gRPC enlarges the flow control window once it knows the message size
-			err = c.Await(l.ctx, func(seen *guardtest.Seen) bool { return seen.Closed || seen.Window[id] >= size-8<<20 })
+			err = c.Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.Closed || seen.WindowUpdates[id] >= size-8<<20 })
 		}
 		if err != nil || c.Send(id, content, false) != nil {
 			return // the node closed the connection to free memory
@@ -351,7 +354,7 @@ func floodCompressionBombs(l *liveCluster, hold func()) {
 		for range 10 {
 			id, err := c.Open(readPath, hpack.HeaderField{Name: "grpc-encoding", Value: "gzip"})
 			l.must(err)
-			l.must(c.Send(id, append(guardtest.Prefix(true, len(small)), small...), true))
+			l.must(c.Send(id, append(guardtest.MessagePrefix(true, len(small)), small...), true))
 		}
 	})
 	testkit.Eventually(l.t, "those too many are refused", func() bool { return l.counterValue(1, "router_shed_total", "inflated") >= refused+uint64(len(cs)*10-8) })
@@ -359,7 +362,7 @@ func floodCompressionBombs(l *liveCluster, hold func()) {
 }
 
 func floodSlowReaders(l *liveCluster, hold func()) {
-	req, err := guardtest.Message(&multiraftv1.ReadRequest{TopicId: l.bigTopicID, From: &multiraftv1.ReadRequest_Offset{}, Follow: true, MaxBytes: 8 << 20})
+	req, err := guardtest.EncodeMessage(&multiraftv1.ReadRequest{TopicId: l.bigTopicID, From: &multiraftv1.ReadRequest_Offset{}, Follow: true, MaxBytes: 8 << 20})
 	l.must(err)
 	connect := func() (cs []*guardtest.Client, end func()) {
 		cs, end = l.dialRawMany(floodSize(40, 4), l.clientAddr(1), http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1})
@@ -402,7 +405,7 @@ func floodUnreadAppendResults(l *liveCluster, hold func()) {
 	for i := range uint64(1000) { // each item fails immediately, because the topic is unknown
 		req.Items = append(req.Items, &multiraftv1.AppendItem{RequestId: i, TopicId: 99})
 	}
-	b, err := guardtest.Message(req)
+	b, err := guardtest.EncodeMessage(req)
 	l.must(err)
 	cs, end := l.dialRawMany(floodSize(50, 4), l.clientAddr(1), http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1})
 	defer end()
@@ -433,7 +436,7 @@ func floodHeaders(l *liveCluster, hold func()) {
 		for range 10 { // each stream has more than 8 KiB of headers
 			id, err := cs[0].Open(appendPath, headers(100)...)
 			l.must(err)
-			l.must(cs[0].Await(l.ctx, func(seen *guardtest.Seen) bool { return seen.Ends[id] == "RST FRAME_SIZE_ERROR" }))
+			l.must(cs[0].Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.StreamOutcomes[id] == "RST FRAME_SIZE_ERROR" }))
 		}
 		_, err := cs[0].Open(appendPath, hpack.HeaderField{Name: "x-long", Value: strings.Repeat("x", 9000)})
 		l.must(err)
@@ -451,14 +454,14 @@ func floodHeaders(l *liveCluster, hold func()) {
 	stop()
 }
 
-func connClosed(seen *guardtest.Seen) bool { return seen.Closed }
+func connClosed(seen *guardtest.ReceivedFrames) bool { return seen.Closed }
 
 func floodPings(l *liveCluster, hold func()) {
 	for _, addr := range []string{l.clientAddr(1), l.peerAddr(1)} {
 		cs, end := l.dialRawMany(1, addr)
 		defer end()
 		stop := repeatInBackground(l.ctx, func(context.Context) { _ = cs[0].Ping() })
-		l.must(cs[0].Await(l.ctx, func(seen *guardtest.Seen) bool {
+		l.must(cs[0].Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
 			return seen.Closed && seen.GoAway == "ENHANCE_YOUR_CALM too_many_pings"
 		}))
 		stop()

@@ -162,11 +162,11 @@ func (s *hostileClient) sendCompressionBomb(addr, method string) error {
 	if err != nil {
 		return err
 	}
-	if err := c.Send(id, append(guardtest.Prefix(true, len(bomb)), bomb...), true); err != nil {
+	if err := c.Send(id, append(guardtest.MessagePrefix(true, len(bomb)), bomb...), true); err != nil {
 		return err
 	}
 	var end string
-	if err := c.Await(s.ctx, func(seen *guardtest.Seen) bool { end = seen.Ends[id]; return end != "" }); err != nil {
+	if err := c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { end = seen.StreamOutcomes[id]; return end != "" }); err != nil {
 		return err
 	}
 	number, text, _ := strings.Cut(end, " ")

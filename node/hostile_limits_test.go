@@ -27,7 +27,7 @@ func TestListenersAdvertiseHTTP2Limits(t *testing.T) {
 		l.peerAddr(1):   {http2.SettingMaxConcurrentStreams: 16, http2.SettingMaxHeaderListSize: 8 << 10, http2.SettingInitialWindowSize: 8 << 20},
 	} {
 		c := l.dialRaw(addr)
-		l.must(c.Await(l.ctx, func(seen *guardtest.Seen) bool {
+		l.must(c.Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
 			if len(seen.Settings) == 0 {
 				return false
 			}
@@ -69,9 +69,9 @@ func TestDecompressionStopsAtLimit(t *testing.T) {
 		c := l.dialRaw(addr)
 		id, err := c.Open(path, hpack.HeaderField{Name: "grpc-encoding", Value: "bomb"})
 		l.must(err)
-		l.must(c.Send(id, append(guardtest.Prefix(true, 20), make([]byte, 20)...), true))
-		l.must(c.Await(l.ctx, func(seen *guardtest.Seen) bool {
-			end := seen.Ends[id]
+		l.must(c.Send(id, append(guardtest.MessagePrefix(true, 20), make([]byte, 20)...), true))
+		l.must(c.Await(l.ctx, func(seen *guardtest.ReceivedFrames) bool {
+			end := seen.StreamOutcomes[id]
 			if end != "" && end[:2] != "8 " {
 				t.Errorf("%s ended with %q", path, end)
 			}

@@ -194,7 +194,7 @@ func (p *httpHandlers) authenticateAPI(page http.Handler) http.HandlerFunc {
 			writeAuthError(w, caller, err)
 			return
 		}
-		page.ServeHTTP(w, r.WithContext(access.With(r.Context(), caller)))
+		page.ServeHTTP(w, r.WithContext(access.WithCaller(r.Context(), caller)))
 	}
 }
 
@@ -236,7 +236,7 @@ func (p *httpHandlers) requirePermission(may func(context.Context) error, page h
 			return
 		}
 		caller, err := p.services.Caller(requestCredentials(r))
-		ctx := access.With(r.Context(), caller)
+		ctx := access.WithCaller(r.Context(), caller)
 		if err == nil {
 			err = may(ctx)
 		}
@@ -264,5 +264,5 @@ func (p *httpHandlers) mayDescribeAll(ctx context.Context) error { return p.serv
 
 // mayAlterCluster is the permission check for endpoints that expose the process, such as pprof.
 func (p *httpHandlers) mayAlterCluster(ctx context.Context) error {
-	return p.authorizer.May(ctx, acl.Alter, acl.TheCluster)
+	return p.authorizer.May(ctx, acl.Alter, acl.ClusterResource)
 }

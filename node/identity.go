@@ -62,7 +62,7 @@ func storeOpenError(err error, dir string, id raftcore.NodeID) error {
 	switch {
 	case errors.Is(err, store.ErrLocked):
 		return &DataError{fmt.Sprintf("data directory %s is in use by another process", dir)}
-	case errors.Is(err, store.ErrForeign), errors.Is(err, store.ErrNewerFormat):
+	case errors.Is(err, store.ErrForeignDirectory), errors.Is(err, store.ErrNewerFormat):
 		return &DataError{fmt.Sprintf("cannot use data directory %s: %v", dir, err)}
 	}
 	return &StorageError{withRecoveryHint(fmt.Errorf("cannot open the store in %s: %w", dir, err), id)}

@@ -130,7 +130,7 @@ func (j *joiner) saveMembership(resp *multiraftv1.JoinNodeResponse) error {
 	next.Contacts = FormatBootstrap(peers)
 	b := new(store.Batch)
 	store.PutNode(b, next)
-	store.PutJoin(b, raftcore.MetadataGroup, raftcore.ReplicaID(next.NodeID))
+	store.PutJoiningReplica(b, raftcore.MetadataGroup, raftcore.ReplicaID(next.NodeID))
 	if err := j.kv.Commit(b, true); err != nil {
 		return err
 	}

@@ -141,6 +141,6 @@ func (n *Node) newKafkaServer() *kafka.Server {
 	if limit == 0 {
 		limit = kafkaConnectionsMax
 	}
-	return kafka.NewServer(kafka.Config{Broker: n.services.Direct(n.budget.partialMessageBytes), TLS: n.certs.client, AutoCreate: !n.cfg.KafkaNoAutoCreate, DataDir: n.cfg.DataDir,
-		Gate: n.authorizer, Passwords: n.passwords, Tokens: n.tokens, ConnectionsMax: limit, Counters: &n.counters.kafka, Shed: &n.counters.router.Shed, Logger: n.cfg.Logger})
+	return kafka.NewServer(kafka.Config{Broker: n.services.Direct(n.budget.partialMessageBytes), TLS: n.certs.client, AutoCreateTopics: !n.cfg.KafkaNoAutoCreate, DataDir: n.cfg.DataDir,
+		Gate: n.authorizer, Passwords: n.passwords, Tokens: n.tokens, ConnectionsMax: limit, Counters: &n.counters.kafka, ShedCounters: &n.counters.router.Shed, Logger: n.cfg.Logger})
 }

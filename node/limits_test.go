@@ -17,7 +17,7 @@ func TestLimitsDocMatchesCode(t *testing.T) {
 	for what, want := range map[string]string{
 		"Topic name length":                          fmt.Sprintf("%d characters", metadata.TopicNameBytesMax),
 		"Partitions per topic":                       formatThousands(metadata.PartitionsMax),
-		"Partitions per cluster":                     formatThousands(metadata.GroupsMax),
+		"Partitions per cluster":                     formatThousands(metadata.ClusterPartitionsMax),
 		"Replication factor":                         fmt.Sprint(metadata.ReplicasMax),
 		"Nodes per cluster":                          formatThousands(metadata.NodesMax),
 		"Users per cluster":                          formatThousands(metadata.UsersMax),

@@ -180,7 +180,7 @@ var gauges = []gaugeMetric{
 	{"transport_peer_connected", "1 if this node's replication stream to the peer is open, otherwise 0.", []string{"peer"}, collectPeersConnected},
 	{"transport_queue_bytes", "Size of the messages that this node has queued for sending to the peer node.", []string{"peer"}, collectPeersQueued},
 
-	{"kafka_connections", "Open Kafka client connections.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.source.counters.kafka.Connections.Load()) })},
+	{"kafka_connections", "Open Kafka client connections.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.source.counters.kafka.OpenConnections.Load()) })},
 	{"kafka_groups", "Consumer groups that this node coordinates and that have at least one member.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.consumerGroups) })},
 	{"kafka_group_members", "Members of the consumer groups that this node coordinates.", nil, nodeGauge(func(s *scrapeState) float64 { return float64(s.consumers) })},
 

@@ -54,7 +54,7 @@ type Node struct {
 	budget          memoryBudget
 	peerLis         net.Listener
 	tracer          *tracing.Tracer
-	workers         workers.Cache // goroutines that run the actors
+	workers         workers.GoroutineCache // goroutines that run the actors
 	grpcServer      *api.Server
 	kafka           *kafka.Server
 	http            *http.Server
@@ -139,7 +139,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n := newNode()
 	n.cfg, n.budget = cfg.withDefaults(), memoryBudgetFor(cfg.MemoryBytes)
 	n.cfg.clientCertOptional = n.authorizationEnabled
-	n.entryCache = store.NewRecent(n.budget.entryCacheBytes)
+	n.entryCache = store.NewCacheBudget(n.budget.entryCacheBytes)
 	n.counters.actors.Nanos, n.counters.router.Nanos = monotonicNanos, monotonicNanos
 	for _, step := range []func(context.Context) error{
 		n.security.loadCerts, n.security.openAudit, n.security.loadTokenVerifier, n.listen, n.serveHTTP, n.openStore,
@@ -265,7 +265,7 @@ func (n *Node) startDiskMonitor() {
 // wait for each other's responses.
 func (n *Node) servePeers(context.Context) (err error) {
 	n.peers, err = transport.Listen(transport.Config{
-		Listener: n.peerLis, Probe: n.probeResponse, Logger: n.cfg.Logger, Known: n.lookupPeer, OldDisk: n.failExcluded, TLS: n.certs.peer,
+		Listener: n.peerLis, Probe: n.probeResponse, Logger: n.cfg.Logger, LookupNode: n.lookupPeer, OnDiskExcluded: n.failExcluded, TLS: n.certs.peer,
 		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond, QueueBytesMax: n.budget.peerQueueBytes, PartialBytesMax: n.budget.partialMessageBytes,
 	})
 	if err != nil {

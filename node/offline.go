@@ -32,7 +32,7 @@ func OpenOffline(dir string, change bool) (store.KV, error) {
 		cfg := Config{DataDir: dir}
 		return openStore(cfg.withDefaults(), memoryBudgetFor(0), nil, nil)
 	}
-	kv, err := store.OpenImage(store.PebbleOptions{Dir: filepath.Join(dir, storeDir), JournalDir: filepath.Join(dir, journalDir)})
+	kv, err := store.OpenReadOnly(store.PebbleOptions{Dir: filepath.Join(dir, storeDir), JournalDir: filepath.Join(dir, journalDir)})
 	if err != nil {
 		return nil, storeOpenError(err, dir, 0)
 	}

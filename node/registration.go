@@ -285,7 +285,7 @@ func (r *registration) registerAt(ctx context.Context, addr string, req *multira
 		return status.Errorf(codes.Unavailable, "cannot register this node with the cluster: node %d at %s is not in this cluster or has no client address", resp.GetNodeId(), addr)
 	}
 	return r.setup.callAdmin(resp.GetClientAddr(), func(a multiraftv1.AdminServiceClient) error {
-		_, err := a.RegisterNode(api.ForCluster(r.cfg.withCredentials(ctx), r.self.Cluster), req)
+		_, err := a.RegisterNode(api.WithClusterID(r.cfg.withCredentials(ctx), r.self.Cluster), req)
 		if api.IsWrongCluster(err) {
 			return status.Errorf(codes.Unavailable, "cannot register this node with the cluster: the client address of node %d (%s) belongs to another cluster", resp.GetNodeId(), resp.GetClientAddr())
 		}
@@ -334,16 +334,16 @@ func (r *registration) recordedPeerAddrs() map[uint64]string {
 // lookupPeer returns the store ID, start number and boot ID that a peer has registered. The
 // transport uses them to detect a peer that runs on a wrong or outdated data directory (invariant
 // 19 in docs/invariants.md).
-func (r *registration) lookupPeer(id uint64) (store transport.Registered, ok bool) {
+func (r *registration) lookupPeer(id uint64) (store transport.RegisteredNode, ok bool) {
 	if !r.coreStarted.Load() {
 		return store, false
 	}
 	meta := r.core.Table().Meta
 	if _, removed := meta.Removed(raftcore.NodeID(id)); removed {
-		return transport.Registered{StoreID: removedStoreID}, true
+		return transport.RegisteredNode{StoreID: removedStoreID}, true
 	}
 	rec, ok := meta.Node(raftcore.NodeID(id))
-	return transport.Registered{Start: lineage.Start{Number: rec.GetStartNumber(), ID: rec.GetBootId()}, StoreID: rec.GetStoreId()}, ok
+	return transport.RegisteredNode{Start: lineage.Start{Number: rec.GetStartNumber(), ID: rec.GetBootId()}, StoreID: rec.GetStoreId()}, ok
 }
 
 // removedStoreID is the store ID reported for a removed node. It matches no real store, so the

@@ -30,7 +30,7 @@ func (f *freezableDispatcher) Schedule(run func()) {
 	}()
 }
 
-func (*freezableDispatcher) Throughput() int { return workers.Throughput }
+func (*freezableDispatcher) Throughput() int { return workers.MessagesPerYield }
 
 // A learner never starts an election, so its Raft status keeps the last known leader. The node must
 // still report that it is not ready when that leader hangs with its connections open.
@@ -74,7 +74,7 @@ func TestReadyWaitsUntilMetadataIsCurrent(t *testing.T) {
 	// The metadata catches up on a clock tick. A long tick gives the test time to observe a node
 	// that reports ready too early.
 	n := startNode(t, func(cfg *Config) { cfg.ElectionTimeout = 3 * time.Second })
-	_, err := n.services.CreateUser(access.AsNode(t.Context()), &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret")})
+	_, err := n.services.CreateUser(access.WithoutCaller(t.Context()), &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret")})
 	must(t, err)
 	if n.authorizer.On() {
 		t.Error("a ready node enforces ACLs although authorization is off")

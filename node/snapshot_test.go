@@ -180,7 +180,7 @@ func (a *proxiedCluster) readStore(id raftcore.NodeID, g raftcore.GroupID) (star
 	}
 	source := func(i raftcore.Index) (raftcore.Position, []byte, error) { return store.EntryData(v, g, gen, i) }
 	for next := start; next < high; {
-		chunk, err := partition.Read(v, prefix, source, next, partition.Room{Bytes: 1 << 20})
+		chunk, err := partition.Read(v, prefix, source, next, partition.ReadOptions{MaxBytes: 1 << 20})
 		if err != nil || chunk.Next <= next {
 			a.t.Errorf("generation %d, records [%d, %d): at %d: %v", gen, start, high, next, err)
 			return start, high

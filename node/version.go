@@ -100,7 +100,7 @@ func readVersionFile(dir string) (v raftcore.Version, err error) {
 func checkVersionFile(dir string) error {
 	v, err := readVersionFile(dir)
 	if v > raftcore.VersionKnown {
-		return &DataError{fmt.Sprintf("cannot use data directory %s: %v", dir, &raftcore.NewerError{What: "the stored data", Has: v})}
+		return &DataError{fmt.Sprintf("cannot use data directory %s: %v", dir, &raftcore.NewerVersionError{Operation: "the stored data", RequiredVersion: v})}
 	}
 	return err
 }

@@ -58,16 +58,16 @@ type Config struct {
 	Members map[ReplicaID]NodeID
 	// AppliedTargetID is the ID of the newest target (desired) membership that the group has acted
 	// on, as stored from Core.AppliedTargetID.
-	FollowedTarget uint64
+	AppliedTargetID uint64
 	// IsListedReplica reports whether the cluster metadata lists r as a replica of this group on
 	// node n. It is called only for requests from replicas that are not in Members, such as a
 	// leader that joined while this replica was down. If IsListedReplica is nil, those requests are
 	// rejected.
-	Vouch func(r ReplicaID, n NodeID) bool
+	IsListedReplica func(r ReplicaID, n NodeID) bool
 	// IsSnapshotStaged reports whether the data of the snapshot at p has been received and is ready
 	// to be installed (invariant 14). A message for an unstaged snapshot is rejected. If
 	// IsSnapshotStaged is nil, no snapshot is staged.
-	Staged func(p Position) bool
+	IsSnapshotStaged func(p Position) bool
 	// Counters may be shared by any number of Cores. It is optional.
 	Counters *Counters
 	// EntryBytesMax limits the size of a proposed or received entry. The default is 8 MiB.

@@ -132,7 +132,7 @@ func New(cfg Config) (*Core, error) {
 	c := new(Core)
 	c.wireComponents()
 	c.cfg = cfg.withDefaults()
-	c.members, c.confChange.appliedTargetID = c.cfg.Members, c.cfg.FollowedTarget
+	c.members, c.confChange.appliedTargetID = c.cfg.Members, c.cfg.AppliedTargetID
 	if err := c.loadFromStorage(); err != nil {
 		return nil, fmt.Errorf("load the state of Raft group %d, replica %d: %w", cfg.Group, cfg.Self, err)
 	}
@@ -144,7 +144,7 @@ func New(cfg Config) (*Core, error) {
 func (c *Core) loadFromStorage() (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: %v", ErrState, p)
+			err = fmt.Errorf("%w: %v", ErrInconsistentState, p)
 		}
 	}()
 	hard, conf, err := c.cfg.Storage.InitialState()
@@ -152,7 +152,7 @@ func (c *Core) loadFromStorage() (err error) {
 		return err
 	}
 	if hard.GetCommit() < uint64(c.cfg.Applied) {
-		return fmt.Errorf("%w: applied index %d is higher than commit index %d", ErrState, c.cfg.Applied, hard.GetCommit())
+		return fmt.Errorf("%w: applied index %d is higher than commit index %d", ErrInconsistentState, c.cfg.Applied, hard.GetCommit())
 	}
 	last, err := c.cfg.Storage.LastIndex()
 	if err != nil {
@@ -160,7 +160,7 @@ func (c *Core) loadFromStorage() (err error) {
 	}
 	c.lastApplied.Index = c.cfg.Applied
 	if c.lastApplied.Term, err = c.cfg.Storage.Term(uint64(c.cfg.Applied)); err != nil {
-		return fmt.Errorf("%w: cannot read the term of the last applied entry (index %d): %w", ErrState, c.cfg.Applied, err)
+		return fmt.Errorf("%w: cannot read the term of the last applied entry (index %d): %w", ErrInconsistentState, c.cfg.Applied, err)
 	}
 	c.confState = raftpb.EnsureConfState(conf)
 	c.emittedLastIndex, c.lastIndexFloor, c.emittedCommitIndex = Index(last), Index(last), Index(hard.GetCommit())
@@ -187,7 +187,7 @@ func (r *replica) Propose(entries [][]byte) error {
 	}
 	err := r.rawNode.Step(m)
 	if errors.Is(err, raft.ErrProposalDropped) {
-		return ErrDropped
+		return ErrProposalDropped
 	}
 	return err
 }
@@ -274,7 +274,7 @@ func (c *Core) TransferLeader(to ReplicaID) error {
 	if err := c.requireLeader(); err != nil {
 		return err
 	}
-	if !c.MayLead(to) {
+	if !c.CanTransferLeaderTo(to) {
 		return ErrNoSuccessor
 	}
 	c.rawNode.TransferLeader(uint64(to))
@@ -282,7 +282,7 @@ func (c *Core) TransferLeader(to ReplicaID) error {
 }
 
 // CanTransferLeaderTo reports whether TransferLeader would currently accept r.
-func (c *Core) MayLead(r ReplicaID) bool {
+func (c *Core) CanTransferLeaderTo(r ReplicaID) bool {
 	if c.requireLeader() != nil || r == noReplica {
 		return false
 	}
@@ -292,7 +292,7 @@ func (c *Core) MayLead(r ReplicaID) bool {
 
 // AbortLeaderTransfer aborts a pending leadership transfer, so that proposals are accepted again.
 // The transfer's target may still campaign.
-func (c *Core) KeepLeadership() {
+func (c *Core) AbortLeaderTransfer() {
 	if c.requireLeader() == nil {
 		c.rawNode.TransferLeader(uint64(c.cfg.Self))
 	}

@@ -32,7 +32,7 @@ func TestNewRejectsInconsistentStorage(t *testing.T) {
 		log := newTestLog(1, 2, 3)
 		cfg := Config{Group: 1, Self: 1, Storage: log, Applied: 1, ElectionTicks: 10, Members: map[ReplicaID]NodeID{1: 1}}
 		spoil(&cfg, log)
-		if _, err := New(cfg); !errors.Is(err, ErrState) {
+		if _, err := New(cfg); !errors.Is(err, ErrInconsistentState) {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
@@ -70,12 +70,12 @@ func TestProposeAppendsNothingOnError(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := c.Propose([][]byte{part}); !errors.Is(err, ErrDropped) {
+	if err := c.Propose([][]byte{part}); !errors.Is(err, ErrProposalDropped) {
 		t.Fatalf("above the limit of uncommitted bytes: got %v", err)
 	}
 	n.handleEffects(1)
-	if st := c.Status(); st.Last != 6 {
-		t.Fatalf("the log ends at %d", st.Last)
+	if st := c.Status(); st.LastIndex != 6 {
+		t.Fatalf("the log ends at %d", st.LastIndex)
 	}
 	n.runUntilIdle()
 	if err := c.Propose([][]byte{part}); err != nil {
@@ -84,7 +84,7 @@ func TestProposeAppendsNothingOnError(t *testing.T) {
 	if err := c.TransferLeader(2); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Propose([][]byte{{1}}); !errors.Is(err, ErrDropped) {
+	if err := c.Propose([][]byte{{1}}); !errors.Is(err, ErrProposalDropped) {
 		t.Errorf("while leadership moves: got %v", err)
 	}
 }

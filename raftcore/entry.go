@@ -97,7 +97,7 @@ func splitVersion(data []byte) (v Version, rest []byte, err error) {
 		return 0, nil, fmt.Errorf("%w: the format version in the entry header is invalid", ErrUndecodable)
 	}
 	if Version(number) > VersionKnown {
-		return 0, nil, &NewerError{"decoding this Raft log entry", Version(number)}
+		return 0, nil, &NewerVersionError{"decoding this Raft log entry", Version(number)}
 	}
 	return Version(number), data[1+n:], nil
 }
@@ -146,7 +146,7 @@ func minimalUvarint(data []byte) (v uint64, n int) {
 // ChainHash extends a group's running hash with one applied entry of any type. Replicas with equal
 // hashes at the same applied index have applied the same entries. The hash is a 64-bit xxhash,
 // which detects faults but not tampering.
-func Chain(hash uint64, at Position, kind int32, data []byte) uint64 {
+func ChainHash(hash uint64, at Position, kind int32, data []byte) uint64 {
 	var head [28]byte
 	binary.BigEndian.PutUint64(head[0:], hash)
 	binary.BigEndian.PutUint64(head[8:], uint64(at.Index))

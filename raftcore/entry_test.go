@@ -75,8 +75,8 @@ func TestDecodeEntryReportsNewerVersion(t *testing.T) {
 	whole := sampleEntries()[3].AppendTo(nil)
 	later := bytes.Clone(whole)
 	later[1] = byte(VersionKnown) + 1
-	var newer *NewerError
-	if _, err := DecodeEntry(later); !errors.As(err, &newer) || newer.Has != VersionKnown+1 || errors.Is(err, ErrUndecodable) {
+	var newer *NewerVersionError
+	if _, err := DecodeEntry(later); !errors.As(err, &newer) || newer.RequiredVersion != VersionKnown+1 || errors.Is(err, ErrUndecodable) {
 		t.Errorf("got %v", err)
 	}
 	if v := EntryVersion(later); v != Version2 {
@@ -91,13 +91,13 @@ func TestChainHashDependsOnAllInputs(t *testing.T) {
 	at := Position{5, 2}
 	seen := map[uint64]string{}
 	for name, hash := range map[string]uint64{
-		"base":          Chain(1, at, 0, []byte("x")),
-		"other hash":    Chain(2, at, 0, []byte("x")),
-		"other index":   Chain(1, Position{6, 2}, 0, []byte("x")),
-		"other term":    Chain(1, Position{5, 3}, 0, []byte("x")),
-		"other kind":    Chain(1, at, 2, []byte("x")),
-		"other content": Chain(1, at, 0, []byte("y")),
-		"no content":    Chain(1, at, 0, nil),
+		"base":          ChainHash(1, at, 0, []byte("x")),
+		"other hash":    ChainHash(2, at, 0, []byte("x")),
+		"other index":   ChainHash(1, Position{6, 2}, 0, []byte("x")),
+		"other term":    ChainHash(1, Position{5, 3}, 0, []byte("x")),
+		"other kind":    ChainHash(1, at, 2, []byte("x")),
+		"other content": ChainHash(1, at, 0, []byte("y")),
+		"no content":    ChainHash(1, at, 0, nil),
 	} {
 		if other, twice := seen[hash]; twice {
 			t.Errorf("%s and %s have the same hash", name, other)
@@ -105,7 +105,7 @@ func TestChainHashDependsOnAllInputs(t *testing.T) {
 		seen[hash] = name
 	}
 	// The hash is persisted, so changing this value changes the storage format.
-	if got := Chain(1, at, 0, []byte("x")); got != 0x202142337fd45c9e {
+	if got := ChainHash(1, at, 0, []byte("x")); got != 0x202142337fd45c9e {
 		t.Errorf("got %#x", got)
 	}
 }

@@ -7,7 +7,7 @@ var (
 	// ErrConfig is wrapped by every error from Config.Validate.
 	ErrConfig = errors.New("raftcore: invalid replica configuration")
 	// ErrInconsistentState means that Storage holds an inconsistent Raft state.
-	ErrState = errors.New("raftcore: the replica's stored Raft state is inconsistent")
+	ErrInconsistentState = errors.New("raftcore: the replica's stored Raft state is inconsistent")
 )
 
 // Errors returned by Propose, ReadIndex and TransferLeader. The failed call has no effect.
@@ -17,7 +17,7 @@ var (
 	// ErrProposalDropped means that the leader cannot accept proposals now: it has too many
 	// uncommitted bytes, is transferring leadership, or has been removed from the group. A retry
 	// may succeed.
-	ErrDropped = errors.New("raftcore: proposal dropped")
+	ErrProposalDropped = errors.New("raftcore: proposal dropped")
 	// ErrTooLarge means that an entry exceeds EntryBytesMax. A retry never succeeds.
 	ErrTooLarge = errors.New("raftcore: proposed entry exceeds the maximum entry size")
 	// ErrNoSuccessor means that the target of a leadership transfer is unknown, not a voter, not

@@ -101,7 +101,7 @@ func FuzzDecodeEntry(f *testing.F) {
 		decodetest.Bounded(t, len(data), decodetest.PerByte, func() {
 			e, err := DecodeEntry(data)
 			if err != nil {
-				var newer *NewerError
+				var newer *NewerVersionError
 				if !errors.Is(err, ErrUndecodable) && !errors.As(err, &newer) {
 					t.Error(err)
 				}

@@ -42,7 +42,7 @@ type statusObserver struct {
 
 // InspectMembers returns the members in ascending ID order. It allocates and is meant for
 // diagnostics only.
-func (o *statusObserver) Inspect() []Member {
+func (o *statusObserver) InspectMembers() []Member {
 	progress := map[uint64]tracker.Progress{}
 	if o.requireLeader() == nil {
 		progress = o.rawNode.Status().Progress
@@ -76,16 +76,16 @@ var memberStates = map[tracker.StateType]MemberState{
 
 // EntrySummary describes a log entry without its payloads.
 type EntrySummary struct {
-	At      Position
-	Kind    string
-	Appends int
-	Bytes   int
-	Time    int64 // the leader's clock, in Unix milliseconds; 0 if the entry has no timestamp
+	Position     Position
+	Kind         string
+	PayloadCount int
+	Bytes        int
+	TimeMillis   int64 // the leader's clock, in Unix milliseconds; 0 if the entry has no timestamp
 }
 
 // SummarizeEntry describes e for diagnostics.
-func Summarize(e *raftpb.Entry) EntrySummary {
-	s := EntrySummary{At: Position{Index(e.GetIndex()), e.GetTerm()}, Bytes: len(e.GetData())}
+func SummarizeEntry(e *raftpb.Entry) EntrySummary {
+	s := EntrySummary{Position: Position{Index(e.GetIndex()), e.GetTerm()}, Bytes: len(e.GetData())}
 	switch decoded, err := DecodeEntry(e.GetData()); {
 	case e.GetType() != raftpb.EntryNormal:
 		s.Kind = "membership change"
@@ -94,7 +94,7 @@ func Summarize(e *raftpb.Entry) EntrySummary {
 	case err != nil:
 		s.Kind = "undecodable"
 	default:
-		s.Kind, s.Appends, s.Time = "appends", len(decoded.Payloads), decoded.Time
+		s.Kind, s.PayloadCount, s.TimeMillis = "appends", len(decoded.Payloads), decoded.Time
 	}
 	return s
 }

@@ -107,7 +107,7 @@ func (m *membershipChanger) SetMembers(members map[ReplicaID]NodeID) { m.members
 
 // SetAppliedTargetID sets the ID of the newest target (desired) membership that the group has acted
 // on. Call it after installing a snapshot.
-func (m *membershipChanger) SetFollowedTarget(id uint64) { m.confChange.appliedTargetID = id }
+func (m *membershipChanger) SetAppliedTargetID(id uint64) { m.confChange.appliedTargetID = id }
 
 // Members returns a copy of the map from replicas to their nodes.
 func (m *membershipChanger) Members() map[ReplicaID]NodeID { return maps.Clone(m.members) }

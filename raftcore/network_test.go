@@ -207,7 +207,7 @@ func (n *testNetwork) start(id ReplicaID) {
 	}
 	cfg := Config{
 		Group: testGroup, Self: id, Storage: node.log, Applied: node.applied,
-		ElectionTicks: 10, Members: at.members, FollowedTarget: at.targetID,
+		ElectionTicks: 10, Members: at.members, AppliedTargetID: at.targetID,
 	}
 	if n.configure != nil {
 		n.configure(&cfg)
@@ -262,7 +262,7 @@ func (n *testNetwork) installSnapshot(node *testNode, s *raftpb.Snapshot) {
 	node.applied = Index(s.GetMetadata().GetIndex())
 	at := n.membershipAfter(node.applied)
 	node.core.SetMembers(at.members)
-	node.core.SetFollowedTarget(at.targetID)
+	node.core.SetAppliedTargetID(at.targetID)
 	n.tracef("%d: has the snapshot at %d", node.id, node.applied)
 }
 
@@ -273,7 +273,7 @@ func (n *testNetwork) applyChange(node *testNode, e *raftpb.Entry) {
 		n.tracef("%d: %v", node.id, err)
 		return
 	}
-	at := membershipAtIndex{Index(e.GetIndex()), conf, members, node.core.FollowedTarget()}
+	at := membershipAtIndex{Index(e.GetIndex()), conf, members, node.core.AppliedTargetID()}
 	if at.index > n.membershipHistory[len(n.membershipHistory)-1].index {
 		n.membershipHistory = append(n.membershipHistory, at)
 	} else if seen := n.membershipAfter(at.index); seen.index != at.index || conf.Equivalent(seen.conf) != nil || !maps.Equal(members, seen.members) {

@@ -135,7 +135,7 @@ func (c *paperRPCAdapter) FromRequestVote(req *raftv1.RequestVoteRequest) (*raft
 }
 
 // IsResponse reports whether resp is etcd/raft's response to m.
-func IsAnswer(m, resp *raftpb.Message) bool {
+func IsResponse(m, resp *raftpb.Message) bool {
 	if resp.GetTo() != m.GetFrom() {
 		return false
 	}
@@ -154,7 +154,7 @@ func IsAnswer(m, resp *raftpb.Message) bool {
 // ToAppendEntriesResponse builds the RPC response to req from the converted message m and
 // etcd/raft's response resp, which may be nil. Call it right after the Effects that contain resp.
 // The caller fills in the header.
-func (c *paperRPCAdapter) AppendEntriesAnswer(req *raftv1.AppendEntriesRequest, m, resp *raftpb.Message) *raftv1.AppendEntriesResponse {
+func (c *paperRPCAdapter) ToAppendEntriesResponse(req *raftv1.AppendEntriesRequest, m, resp *raftpb.Message) *raftv1.AppendEntriesResponse {
 	if resp == nil {
 		return &raftv1.AppendEntriesResponse{Term: c.rawNode.BasicStatus().GetTerm()}
 	}
@@ -213,7 +213,7 @@ func (c *paperRPCAdapter) conflictHint(prev, prevTerm uint64) (index, term uint6
 //
 // term is this replica's current term. It is sent if resp is nil, and also if resp grants a
 // pre-vote, because resp then carries the candidate's prospective term.
-func RequestVoteAnswer(m, resp *raftpb.Message, term uint64) *raftv1.RequestVoteResponse {
+func ToRequestVoteResponse(m, resp *raftpb.Message, term uint64) *raftv1.RequestVoteResponse {
 	if resp == nil {
 		return &raftv1.RequestVoteResponse{Term: term}
 	}

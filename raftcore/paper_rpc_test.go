@@ -39,7 +39,7 @@ func stepAndRespond(n *testNetwork, m *raftpb.Message) *raftpb.Message {
 	}
 	var answer *raftpb.Message
 	for _, resp := range n.queue {
-		if IsAnswer(m, resp) {
+		if IsResponse(m, resp) {
 			if answer != nil {
 				n.t.Fatal("two answers")
 			}
@@ -55,7 +55,7 @@ func appendEntries(n *testNetwork, req *raftv1.AppendEntriesRequest) (*raftv1.Ap
 		return nil, err
 	}
 	resp := stepAndRespond(n, m)
-	return n.core(1).AppendEntriesAnswer(req, m, resp), nil
+	return n.core(1).ToAppendEntriesResponse(req, m, resp), nil
 }
 
 func TestAppendEntriesFollowsPaperFigure2(t *testing.T) {
@@ -92,7 +92,7 @@ func TestAppendEntriesFollowsPaperFigure2(t *testing.T) {
 			if err != nil || got.String() != row.want.String() {
 				t.Errorf("got %v, %v, want %v", got, err, row.want)
 			}
-			if st := n.core(1).Status(); st.Last != row.last || st.Term != max(4, row.term) {
+			if st := n.core(1).Status(); st.LastIndex != row.last || st.Term != max(4, row.term) {
 				t.Errorf("status %+v", st)
 			}
 		})
@@ -184,7 +184,7 @@ func TestRequestVoteFollowsPaperFigure2(t *testing.T) {
 				t.Fatal(err)
 			}
 			resp := stepAndRespond(n, m)
-			if got := RequestVoteAnswer(m, resp, n.core(1).Status().Term); got.String() != row.want.String() {
+			if got := ToRequestVoteResponse(m, resp, n.core(1).Status().Term); got.String() != row.want.String() {
 				t.Errorf("got %v, want %v", got, row.want)
 			}
 			if st := n.core(1).Status(); st.Term != row.term || st.Vote != row.votedFor {
@@ -204,7 +204,7 @@ func TestRequestVoteDeniedDuringLeaderLease(t *testing.T) {
 		t.Fatal(err)
 	}
 	resp := stepAndRespond(n, m)
-	if got := RequestVoteAnswer(m, resp, n.core(1).Status().Term); resp != nil || got.GetVoteGranted() || got.GetTerm() != 5 {
+	if got := ToRequestVoteResponse(m, resp, n.core(1).Status().Term); resp != nil || got.GetVoteGranted() || got.GetTerm() != 5 {
 		t.Errorf("got %v from %v", got, resp)
 	}
 }

@@ -20,12 +20,12 @@ import (
 // So that one dead node does not keep all of its groups ticking, a member is ignored if it has been
 // silent for an election timeout and gone reports its node as down. A majority of voters must
 // remain, and the caller must wake the leader when that node returns. gone may be nil.
-func (o *statusObserver) Settled(since int, gone func(NodeID) bool) bool {
+func (o *statusObserver) CanQuiesceLeader(since int, gone func(NodeID) bool) bool {
 	if o.requireLeader() != nil || o.confChange.justProposed || len(o.confState.GetVotersOutgoing()) > 0 || o.rawNode.HasReady() {
 		return false
 	}
 	st := o.Status()
-	settled, votersUp := st.Commit == st.Last && st.Applied == st.Last, 0
+	settled, votersUp := st.Commit == st.LastIndex && st.Applied == st.LastIndex, 0
 	o.rawNode.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		r := ReplicaID(id)
 		active := r == o.cfg.Self || o.recentlyActive(r)
@@ -33,7 +33,7 @@ func (o *statusObserver) Settled(since int, gone func(NodeID) bool) bool {
 			return
 		}
 		answered := r == o.cfg.Self || active && o.lastContactTick[r] >= since
-		settled = settled && answered && Index(p.Match) == st.Last
+		settled = settled && answered && Index(p.Match) == st.LastIndex
 		if o.commitExchange.isVoter(r) {
 			votersUp++
 		}
@@ -47,11 +47,11 @@ func (o *statusObserver) Ticks() int { return o.ticks }
 // CanQuiesceFollower reports whether this follower may quiesce along with a leader that quiesced at
 // the given term and commit index. The follower must be in that term, and its last, commit and
 // applied indexes must all equal commit.
-func (o *statusObserver) Agrees(term uint64, commit Index) bool {
+func (o *statusObserver) CanQuiesceFollower(term uint64, commit Index) bool {
 	if o.quarantined || o.rawNode.HasReady() {
 		return false
 	}
 	st := o.Status()
 	return st.Role == Follower && st.Leader != noReplica && st.Term == term &&
-		st.Last == commit && st.Commit == commit && st.Applied == commit
+		st.LastIndex == commit && st.Commit == commit && st.Applied == commit
 }

@@ -8,20 +8,20 @@ func TestQuiesceRequiresActiveMembers(t *testing.T) {
 	n := startedNetwork(t, 3, 1)
 	c := n.core(1)
 	since := c.Ticks()
-	if !c.Settled(since, nil) {
+	if !c.CanQuiesceLeader(since, nil) {
 		t.Fatalf("not settled, though all have answered: %+v", c.Progress())
 	}
 	n.isolated[3] = true
 	n.tickAndRun(1, 10) // one election timeout
-	if p := c.Progress(); p[2].Active || c.Settled(since, nil) {
+	if p := c.Progress(); p[2].Active || c.CanQuiesceLeader(since, nil) {
 		t.Errorf("settled, though a member is silent whose node is there: %+v", p)
 	}
-	if !c.Settled(since, func(n NodeID) bool { return n == 3 }) {
+	if !c.CanQuiesceLeader(since, func(n NodeID) bool { return n == 3 }) {
 		t.Error("a member is waited for whose node is gone")
 	}
 	delete(n.isolated, 3)
 	n.tickAndRun(1, 1)
-	if !c.Settled(since, nil) {
+	if !c.CanQuiesceLeader(since, nil) {
 		t.Errorf("not settled, though the member has answered again: %+v", c.Progress())
 	}
 }

@@ -48,15 +48,15 @@ func (r Reason) String() string { return reasonNames[r] }
 
 // RejectionError is the error for a message that failed validation. One value per reason is
 // preallocated, so that a flood of bad messages causes no allocations.
-type Refusal struct{ Reason Reason }
+type RejectionError struct{ Reason Reason }
 
-func (r *Refusal) Error() string {
+func (r *RejectionError) Error() string {
 	return "raftcore: rejected an invalid Raft message from a peer: " + r.Reason.String()
 }
 
-var rejectionErrors = func() (all [reasonCount]*Refusal) {
+var rejectionErrors = func() (all [reasonCount]*RejectionError) {
 	for i := range all {
-		all[i] = &Refusal{Reason(i)}
+		all[i] = &RejectionError{Reason(i)}
 	}
 	return all
 }()

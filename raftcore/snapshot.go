@@ -54,7 +54,7 @@ func (c *paperRPCAdapter) NeedsSnapshot(m *raftpb.Message) bool {
 // ToInstallSnapshotResponse builds the RPC response for the snapshot message m from etcd/raft's
 // response resp. If resp is nil, it responds with term, this replica's current term. The caller
 // fills in the header.
-func InstallSnapshotAnswer(m, resp *raftpb.Message, term uint64) *raftv1.InstallSnapshotResponse {
+func ToInstallSnapshotResponse(m, resp *raftpb.Message, term uint64) *raftv1.InstallSnapshotResponse {
 	if resp == nil {
 		return &raftv1.InstallSnapshotResponse{Term: term}
 	}
@@ -65,6 +65,6 @@ func InstallSnapshotAnswer(m, resp *raftpb.Message, term uint64) *raftv1.Install
 
 // FromInstallSnapshotResponse converts a successful InstallSnapshot response to the MsgAppResp that
 // the leader's etcd/raft is waiting for.
-func FromInstalled(from, to ReplicaID, a *raftv1.InstallSnapshotResponse) *raftpb.Message {
+func FromInstallSnapshotResponse(from, to ReplicaID, a *raftv1.InstallSnapshotResponse) *raftpb.Message {
 	return newMessage(messageFields{kind: raftpb.MsgAppResp, from: uint64(from), to: uint64(to), term: a.GetTerm(), index: a.GetMatchIndex()})
 }

@@ -30,7 +30,7 @@ type Status struct {
 	Role        Role
 	Commit      Index
 	Applied     Index // last index acknowledged as applied through StepLocal
-	Last        Index // last log index as of the latest Effects
+	LastIndex   Index // last log index as of the latest Effects
 	Quarantined bool
 }
 
@@ -39,7 +39,7 @@ func (o *statusObserver) Status() Status {
 	st := o.rawNode.BasicStatus()
 	return Status{
 		Term: st.GetTerm(), Vote: st.GetVote(), Leader: ReplicaID(st.Lead), Role: roleOf(st.RaftState),
-		Commit: Index(st.GetCommit()), Applied: Index(st.Applied), Last: o.emittedLastIndex, Quarantined: o.quarantined,
+		Commit: Index(st.GetCommit()), Applied: Index(st.Applied), LastIndex: o.emittedLastIndex, Quarantined: o.quarantined,
 	}
 }
 

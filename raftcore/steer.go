@@ -29,21 +29,21 @@ type confChangeState struct {
 // membership change, or sets TransferTo in the result to ask the caller to transfer leadership
 // first. Call it repeatedly while the replica is leader; a step that did not take effect is
 // retried.
-func (m *membershipChanger) Steer(t Target) (Step, error) {
+func (m *membershipChanger) StepTowardTarget(t TargetMembership) (MembershipStep, error) {
 	if err := m.requireLeader(); err != nil {
-		return Step{}, err
+		return MembershipStep{}, err
 	}
 	if m.confChange.justProposed || m.currentLeadership() != m.emittedLeadership || m.observer.Status().Applied < m.confChange.pendingIndex {
-		return Step{Wait: WaitApply}, nil
+		return MembershipStep{WaitReason: WaitApply}, nil
 	}
 	now := m.leaderView()
-	step := now.Next(t)
-	if step.Handover != noReplica {
+	step := now.NextStep(t)
+	if step.TransferTo != noReplica {
 		m.confChange.transferAttempts++
 	}
 	if step.Change == nil {
-		if step == (Step{}) && len(t.Voters) > 0 && !m.Told() {
-			return Step{Wait: WaitTold}, m.announceChange()
+		if step == (MembershipStep{}) && len(t.Voters) > 0 && !m.IsChangeAnnounced() {
+			return MembershipStep{WaitReason: WaitTold}, m.announceChange()
 		}
 		return step, nil
 	}
@@ -56,7 +56,7 @@ func (m *membershipChanger) Steer(t Target) (Step, error) {
 //
 // Removed replicas must not be deleted until it returns true. If the leader fails, they may be the
 // only replicas that can inform the remaining members (see votes.go).
-func (m *membershipChanger) Told() bool {
+func (m *membershipChanger) IsChangeAnnounced() bool {
 	return m.requireLeader() == nil && !m.confChange.justApplied && m.emittedLeadership.role == raft.StateLeader && m.observer.Status().Commit > m.confChange.announceIndex
 }
 
@@ -69,10 +69,10 @@ func (m *membershipChanger) announceChange() error {
 	return m.Propose([][]byte{nil})
 }
 
-func (m *membershipChanger) leaderView() Situation {
-	return Situation{
+func (m *membershipChanger) leaderView() LeaderView {
+	return LeaderView{
 		Self: m.cfg.Self, Conf: m.confState, Progress: m.observer.Progress(), Commit: m.observer.Status().Commit,
-		Target: m.confChange.appliedTargetID, Handovers: m.confChange.transferAttempts,
+		AppliedTargetID: m.confChange.appliedTargetID, TransferAttempts: m.confChange.transferAttempts,
 	}
 }
 
@@ -87,7 +87,7 @@ func (m *membershipChanger) proposeChange(change *raftpb.ConfChangeV2) error {
 	}
 	err = m.rawNode.ProposeConfChange(change)
 	if errors.Is(err, raft.ErrProposalDropped) {
-		return ErrDropped
+		return ErrProposalDropped
 	}
 	m.confChange.justProposed = err == nil
 	return err
@@ -110,4 +110,4 @@ func (m *membershipChanger) updateConfChangeState(changed bool) {
 
 // AppliedTargetID returns the highest ID of a target (desired) membership in any applied change.
 // The caller must persist it along with ConfState and Members.
-func (m *membershipChanger) FollowedTarget() uint64 { return m.confChange.appliedTargetID }
+func (m *membershipChanger) AppliedTargetID() uint64 { return m.confChange.appliedTargetID }

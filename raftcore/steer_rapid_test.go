@@ -17,11 +17,11 @@ import (
 // target is complete, replicas outside it are deleted, as the controller would do.
 type reconfigSim struct {
 	*testNetwork
-	target           Target
-	nodeTargets      map[ReplicaID]Target // desired membership as each node sees it; may be stale
-	completedMembers []ReplicaID          // members when the last membership change completed
-	deletedReplicas  map[ReplicaID]bool   // permanently deleted replicas
-	lastReplicaID    ReplicaID            // highest replica ID assigned so far
+	target           TargetMembership
+	nodeTargets      map[ReplicaID]TargetMembership // desired membership as each node sees it; may be stale
+	completedMembers []ReplicaID                    // members when the last membership change completed
+	deletedReplicas  map[ReplicaID]bool             // permanently deleted replicas
+	lastReplicaID    ReplicaID                      // highest replica ID assigned so far
 	delayedMessages  []*raftpb.Message
 	staleNodes       map[ReplicaID]bool   // nodes whose metadata is not advancing
 	leaders          map[uint64]ReplicaID // the leader of each term
@@ -32,17 +32,17 @@ type reconfigSim struct {
 
 func newReconfigSim(t rapid.TB) *reconfigSim {
 	m := &reconfigSim{
-		testNetwork: newTestNetwork(t, 3), nodeTargets: map[ReplicaID]Target{}, completedMembers: []ReplicaID{1, 2, 3}, deletedReplicas: map[ReplicaID]bool{},
+		testNetwork: newTestNetwork(t, 3), nodeTargets: map[ReplicaID]TargetMembership{}, completedMembers: []ReplicaID{1, 2, 3}, deletedReplicas: map[ReplicaID]bool{},
 		lastReplicaID: 3, leaders: map[uint64]ReplicaID{}, appliedEntries: map[Index]string{}, staleNodes: map[ReplicaID]bool{}, checkedUpTo: map[ReplicaID]Index{},
 	}
 	m.configure = func(c *Config) {
-		c.Staged = func(Position) bool { return true }
-		c.Vouch = func(r ReplicaID, n NodeID) bool {
+		c.IsSnapshotStaged = func(Position) bool { return true }
+		c.IsListedReplica = func(r ReplicaID, n NodeID) bool {
 			return !m.deletedReplicas[r] && NodeID(r) == n && r <= m.lastReplicaID
 		}
 	}
 	m.elect(1)
-	m.target = Target{ID: 1, Voters: membersWithIDs([]uint64{1, 2, 3})}
+	m.target = TargetMembership{ID: 1, Voters: membersWithIDs([]uint64{1, 2, 3})}
 	return m
 }
 
@@ -57,7 +57,7 @@ func (m *reconfigSim) pickRandomTarget(t *rapid.T) {
 			pool = append(pool, r)
 		}
 	}
-	want := Target{ID: m.target.ID + 1, Voters: map[ReplicaID]NodeID{}, Learners: map[ReplicaID]NodeID{}}
+	want := TargetMembership{ID: m.target.ID + 1, Voters: map[ReplicaID]NodeID{}, Learners: map[ReplicaID]NodeID{}}
 	for range rapid.IntRange(0, 2).Draw(t, "new") {
 		m.lastReplicaID++
 		pool = append(pool, m.lastReplicaID)
@@ -92,12 +92,12 @@ func (m *reconfigSim) stepLeadersToTarget() {
 			continue
 		}
 		before := c.Progress()
-		step, err := c.Steer(m.nodeTargets[id])
-		if err != nil && err != ErrDropped {
+		step, err := c.StepTowardTarget(m.nodeTargets[id])
+		if err != nil && err != ErrProposalDropped {
 			m.t.Fatalf("leader %d: %v\n%s", id, err, m.trace.String())
 		}
-		if step.Handover != 0 && c.TransferLeader(step.Handover) != nil {
-			m.t.Fatalf("leader %d cannot transfer leadership to %d as the step requires\n%s", id, step.Handover, m.trace.String())
+		if step.TransferTo != 0 && c.TransferLeader(step.TransferTo) != nil {
+			m.t.Fatalf("leader %d cannot transfer leadership to %d as the step requires\n%s", id, step.TransferTo, m.trace.String())
 		}
 		if step.Change != nil && err == nil {
 			m.tracef("%d: proposes to %s", id, describeChange(m.t, step.Change))
@@ -124,7 +124,7 @@ func (m *reconfigSim) checkPromoted(c *Core, members []Progress, change *raftpb.
 func (m *reconfigSim) completeTarget() {
 	for _, id := range m.ids() {
 		c := m.core(id)
-		if c == nil || c.Status().Role != Leader || c.FollowedTarget() != m.target.ID || !m.target.Reached(c.ConfState()) || !c.Told() {
+		if c == nil || c.Status().Role != Leader || c.AppliedTargetID() != m.target.ID || !m.target.Reached(c.ConfState()) || !c.IsChangeAnnounced() {
 			continue
 		}
 		m.completedMembers = m.target.members()
@@ -327,7 +327,7 @@ func TestMembershipConvergesDespiteFaults(t *testing.T) {
 }
 
 // moveTo changes the group's membership to want without injecting faults.
-func (m *reconfigSim) moveTo(t *testing.T, want Target) {
+func (m *reconfigSim) moveTo(t *testing.T, want TargetMembership) {
 	t.Helper()
 	for _, r := range want.members() {
 		if m.lastReplicaID = max(m.lastReplicaID, r); m.nodes[r] == nil {
@@ -341,8 +341,8 @@ func (m *reconfigSim) moveTo(t *testing.T, want Target) {
 func TestLeaderIgnoresStaleTargetMembership(t *testing.T) {
 	fixedElectionTimeouts(t)
 	m := newReconfigSim(t)
-	first := Target{ID: 2, Voters: membersWithIDs([]uint64{1, 2, 4})}
-	m.moveTo(t, Target{ID: 3, Voters: membersWithIDs([]uint64{2, 3, 5})})
+	first := TargetMembership{ID: 2, Voters: membersWithIDs([]uint64{1, 2, 4})}
+	m.moveTo(t, TargetMembership{ID: 3, Voters: membersWithIDs([]uint64{2, 3, 5})})
 	asked := 0
 	// Every replica must remember the ID of the newest target membership across a restart,
 	// including replica 5, which joined by snapshot.
@@ -358,14 +358,14 @@ func TestLeaderIgnoresStaleTargetMembership(t *testing.T) {
 		}
 		for _, id := range m.ids() {
 			c := m.core(id)
-			if c.FollowedTarget() != 3 {
-				t.Errorf("%d follows target %d, of which the group knows 3", id, c.FollowedTarget())
+			if c.AppliedTargetID() != 3 {
+				t.Errorf("%d follows target %d, of which the group knows 3", id, c.AppliedTargetID())
 			}
 			if c.Status().Role != Leader {
 				continue
 			}
 			asked++
-			if step, err := c.Steer(first); err != nil || step.Wait != WaitStale || step.Change != nil {
+			if step, err := c.StepTowardTarget(first); err != nil || step.WaitReason != WaitStale || step.Change != nil {
 				t.Errorf("leader %d wants to follow an old target: %+v, %v", id, step, err)
 			}
 		}

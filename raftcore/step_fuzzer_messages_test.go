@@ -36,7 +36,7 @@ func (h *stepFuzzer) randomMessage() *raftpb.Message {
 		}
 	}
 	if s.kind == raftpb.MsgHeartbeat && h.nextByte()%32 != 1 {
-		s.commit = min(s.commit, uint64(st.Last)) // otherwise every run would end in quarantine
+		s.commit = min(s.commit, uint64(st.LastIndex)) // otherwise every run would end in quarantine
 	}
 	if isVote(s.kind) && h.nextByte()%4 != 1 {
 		h.setCommitted(&s, st)
@@ -96,7 +96,7 @@ func (h *stepFuzzer) fillPayload(m *raftpb.Message, st Status) {
 // randomIndexOrTerm returns a value near the replica's indexes and term, near a limit, or a small
 // one.
 func (h *stepFuzzer) randomIndexOrTerm(st Status) uint64 {
-	last := uint64(st.Last)
+	last := uint64(st.LastIndex)
 	near := [...]uint64{0, 1, last, last, last - 1, last + 1, last + 2, uint64(st.Commit), uint64(st.Commit) + 1, uint64(st.Applied), st.Term}
 	far := [...]uint64{maxUint64, maxUint64 - 1, 1 << 63, indexMax, indexMax + 1, termMax, termMax + 1, st.Term + termJumpMax, st.Term + termJumpMax + 1}
 	switch pick := int(h.nextByte()); {

@@ -64,8 +64,8 @@ func newStepFuzzer(t testing.TB, program []byte) *stepFuzzer {
 	h.net.configure = func(c *Config) {
 		c.Members = membersOf(node.disk.conf)
 		c.EntryBytesMax = 1 << 10
-		c.Staged = func(p Position) bool { return p.Index%8 != 5 }
-		c.Vouch = func(r ReplicaID, n NodeID) bool { return r == 4 && n == 4 }
+		c.IsSnapshotStaged = func(p Position) bool { return p.Index%8 != 5 }
+		c.IsListedReplica = func(r ReplicaID, n NodeID) bool { return r == 4 && n == 4 }
 	}
 	h.net.start(1)
 	switch h.nextByte() % 4 {
@@ -128,7 +128,7 @@ func (h *stepFuzzer) randomAction() {
 	case 3:
 		h.must(c.Campaign())
 	case 4:
-		h.allowErrors(c.Propose([][]byte{make([]byte, int(h.nextByte())*5), {}}), ErrNotLeader, ErrDropped, ErrTooLarge)
+		h.allowErrors(c.Propose([][]byte{make([]byte, int(h.nextByte())*5), {}}), ErrNotLeader, ErrProposalDropped, ErrTooLarge)
 	case 5:
 		h.allowErrors(c.ReadIndex(uint64(h.nextByte())), ErrNotLeader)
 	case 6:
@@ -209,8 +209,8 @@ func (h *stepFuzzer) handleEffects() bool {
 	if node.applied > h.checkpoints[len(h.checkpoints)-1].applied {
 		h.checkpoints = append(h.checkpoints, appliedCheckpoint{node.applied, h.core().ConfState()})
 	}
-	if last, err := node.log.LastIndex(); err != nil || Index(last) != h.core().Status().Last || h.core().lastIndexFloor != Index(last) {
-		h.t.Fatalf("the log ends at %d, but the core has last index %d and floor %d", last, h.core().Status().Last, h.core().lastIndexFloor)
+	if last, err := node.log.LastIndex(); err != nil || Index(last) != h.core().Status().LastIndex || h.core().lastIndexFloor != Index(last) {
+		h.t.Fatalf("the log ends at %d, but the core has last index %d and floor %d", last, h.core().Status().LastIndex, h.core().lastIndexFloor)
 	}
 	for _, m := range h.net.queue {
 		h.recordSent(m)
@@ -291,7 +291,7 @@ func (h *stepFuzzer) step(m *raftpb.Message) bool {
 }
 
 func (h *stepFuzzer) checkRefusal(err error, before observedState) {
-	var refusal *Refusal
+	var refusal *RejectionError
 	if !errors.As(err, &refusal) {
 		h.t.Fatalf("not a refusal: %v", err)
 	}
@@ -324,14 +324,14 @@ func (h *stepFuzzer) sendRPC() {
 	h.sentMessages = nil
 	h.drain()
 	var resp *raftpb.Message
-	if i := slices.IndexFunc(h.sentMessages, func(r *raftpb.Message) bool { return IsAnswer(m, r) }); i >= 0 {
+	if i := slices.IndexFunc(h.sentMessages, func(r *raftpb.Message) bool { return IsResponse(m, r) }); i >= 0 {
 		resp = h.sentMessages[i]
 		h.rpcResponses++
 	}
 	if kind == 0 {
-		h.checkAppendResponse(app, h.core().AppendEntriesAnswer(app, m, resp))
+		h.checkAppendResponse(app, h.core().ToAppendEntriesResponse(app, m, resp))
 	} else {
-		h.checkVoteResponse(vote, RequestVoteAnswer(m, resp, h.core().Status().Term))
+		h.checkVoteResponse(vote, ToRequestVoteResponse(m, resp, h.core().Status().Term))
 	}
 }
 

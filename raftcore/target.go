@@ -19,7 +19,7 @@ const transferAttemptsMax = 3
 
 // TargetMembership is the desired membership of a Raft group according to the cluster metadata. If
 // it has no voters, no membership change is requested.
-type Target struct {
+type TargetMembership struct {
 	// ID increases whenever the desired membership changes. Every membership change carries this
 	// ID, and the group then ignores lower IDs. A leader with stale metadata therefore cannot undo
 	// a newer change.
@@ -48,27 +48,27 @@ func (w Wait) String() string { return waitNames[w] }
 // MembershipStep is the next action towards the desired membership. At most one of Change and
 // TransferTo is set. If neither is set, WaitReason gives the reason for waiting, or is WaitNothing
 // if the membership is reached.
-type Step struct {
+type MembershipStep struct {
 	Change *raftpb.ConfChangeV2
 	// Transfer leadership to this replica first, because the leader is being removed.
-	Handover ReplicaID
-	Wait     Wait
-	For      ReplicaID // the learner to wait for, if the reason is WaitLearner
+	TransferTo     ReplicaID
+	WaitReason     Wait
+	LaggingLearner ReplicaID // the learner to wait for, if the reason is WaitLearner
 }
 
 // LeaderView is the leader's view of its Raft group's membership and progress. NextStep depends
 // only on this view and on the desired membership, so a new leader continues where the previous one
 // stopped.
-type Situation struct {
+type LeaderView struct {
 	Self     ReplicaID
 	Conf     *raftpb.ConfState
 	Progress []Progress // sorted by replica ID
 	Commit   Index
 	// AppliedTargetID is the highest TargetMembership.ID in any applied membership change.
-	Target uint64
+	AppliedTargetID uint64
 	// TransferAttempts is the number of leadership transfers that this leader has attempted because
 	// it is being removed.
-	Handovers int
+	TransferAttempts int
 }
 
 // NextStep returns the next step towards the desired membership t. The phases are, in order:
@@ -80,15 +80,15 @@ type Situation struct {
 // If t needs no change, a no-op change records its ID. A voter is removed only when its replacement
 // has caught up, and no change is proposed that the new voters could not commit. An inactive
 // learner delays only its own promotion.
-func (s *Situation) Next(t Target) Step {
+func (s *LeaderView) NextStep(t TargetMembership) MembershipStep {
 	if isJoint(s.Conf) {
 		return s.leaveJoint()
 	}
 	if len(t.Voters) == 0 {
-		return Step{}
+		return MembershipStep{}
 	}
-	if t.ID < s.Target {
-		return Step{Wait: WaitStale}
+	if t.ID < s.AppliedTargetID {
+		return MembershipStep{WaitReason: WaitStale}
 	}
 	for _, id := range s.Conf.GetLearners() {
 		if !t.hasReplica(ReplicaID(id)) {
@@ -105,7 +105,7 @@ func (s *Situation) Next(t Target) Step {
 
 // Reached reports whether conf has exactly the members of t. The move to t is complete only once
 // Core.AppliedTargetID also equals t.ID.
-func (t *Target) Reached(conf *raftpb.ConfState) bool {
+func (t *TargetMembership) Reached(conf *raftpb.ConfState) bool {
 	return !isJoint(conf) && sameIDs(conf.GetVoters(), t.Voters) && sameIDs(conf.GetLearners(), t.Learners)
 }
 
@@ -120,56 +120,56 @@ func sameIDs(ids []uint64, members map[ReplicaID]NodeID) bool {
 
 func isJoint(conf *raftpb.ConfState) bool { return len(conf.GetVotersOutgoing()) > 0 }
 
-func (t *Target) hasReplica(r ReplicaID) bool {
+func (t *TargetMembership) hasReplica(r ReplicaID) bool {
 	_, voter := t.Voters[r]
 	_, learner := t.Learners[r]
 	return voter || learner
 }
 
 // nodeOf returns the node that hosts r in t.
-func (t *Target) nodeOf(r ReplicaID) NodeID { return cmp.Or(t.Voters[r], t.Learners[r]) }
+func (t *TargetMembership) nodeOf(r ReplicaID) NodeID { return cmp.Or(t.Voters[r], t.Learners[r]) }
 
 // members returns the sorted voters of t followed by its sorted learners.
-func (t *Target) members() []ReplicaID {
+func (t *TargetMembership) members() []ReplicaID {
 	return append(slices.Sorted(maps.Keys(t.Voters)), slices.Sorted(maps.Keys(t.Learners))...)
 }
 
 // leaveJoint returns the step that leaves the joint configuration. A leader that would no longer be
 // a voter transfers leadership first.
-func (s *Situation) leaveJoint() Step {
-	if !slices.Contains(s.Conf.GetVoters(), uint64(s.Self)) && s.Handovers < transferAttemptsMax {
+func (s *LeaderView) leaveJoint() MembershipStep {
+	if !slices.Contains(s.Conf.GetVoters(), uint64(s.Self)) && s.TransferAttempts < transferAttemptsMax {
 		to := s.bestSuccessor(s.Conf.GetVoters())
 		if to == noReplica { // with no new voter caught up, the change could not commit either
-			return Step{Wait: WaitQuorum}
+			return MembershipStep{WaitReason: WaitQuorum}
 		}
-		return Step{Handover: to}
+		return MembershipStep{TransferTo: to}
 	}
-	return Step{Change: new(raftpb.ConfChangeV2)}
+	return MembershipStep{Change: new(raftpb.ConfChangeV2)}
 }
 
 // simpleChange returns a step that changes one replica without joint consensus.
-func (s *Situation) simpleChange(t Target, kind raftpb.ConfChangeType, r ReplicaID) Step {
+func (s *LeaderView) simpleChange(t TargetMembership, kind raftpb.ConfChangeType, r ReplicaID) MembershipStep {
 	var added map[ReplicaID]NodeID
 	if kind == raftpb.ConfChangeAddLearnerNode {
 		added = map[ReplicaID]NodeID{r: t.nodeOf(r)}
 	}
-	return Step{Change: &raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{singleChange(kind, r)}, Context: encodeChangeContext(t.ID, added)}}
+	return MembershipStep{Change: &raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{singleChange(kind, r)}, Context: encodeChangeContext(t.ID, added)}}
 }
 
 // changeVoters returns the joint change that moves the voter set towards t, promoting only the
 // learners that have caught up.
-func (s *Situation) changeVoters(t Target) Step {
+func (s *LeaderView) changeVoters(t TargetMembership) MembershipStep {
 	next, waiting := s.splitReadyVoters(t)
 	for _, r := range waiting {
 		if s.isActive(r) { // r is catching up: wait, so that one change promotes all learners
-			return Step{Wait: WaitLearner, For: r}
+			return MembershipStep{WaitReason: WaitLearner, LaggingLearner: r}
 		}
 	}
 	next = s.retainVoters(t, next, len(waiting))
 	changes := s.voterChanges(t, next)
 	if len(changes) == 0 {
 		if len(waiting) > 0 {
-			return Step{Wait: WaitLearner, For: waiting[0]}
+			return MembershipStep{WaitReason: WaitLearner, LaggingLearner: waiting[0]}
 		}
 		return s.recordTarget(t)
 	}
@@ -180,15 +180,15 @@ func (s *Situation) changeVoters(t Target) Step {
 		}
 	}
 	if 2*fit <= len(next) {
-		return Step{Wait: WaitQuorum}
+		return MembershipStep{WaitReason: WaitQuorum}
 	}
-	if !slices.Contains(next, uint64(s.Self)) && s.Handovers < transferAttemptsMax {
+	if !slices.Contains(next, uint64(s.Self)) && s.TransferAttempts < transferAttemptsMax {
 		staying := slices.DeleteFunc(slices.Clone(next), func(id uint64) bool { return !slices.Contains(s.Conf.GetVoters(), id) })
 		if to := s.bestSuccessor(staying); to != noReplica {
-			return Step{Handover: to}
+			return MembershipStep{TransferTo: to}
 		}
 	}
-	return Step{Change: &raftpb.ConfChangeV2{
+	return MembershipStep{Change: &raftpb.ConfChangeV2{
 		Transition: raftpb.ConfChangeTransitionJointExplicit.Enum(), Changes: changes, Context: encodeChangeContext(t.ID, nil),
 	}}
 }
@@ -196,16 +196,16 @@ func (s *Situation) changeVoters(t Target) Step {
 // recordTarget returns a no-op membership change that records t.ID, for use when the group already
 // has the members of t. Without it, a leader with stale metadata could still move the group to an
 // older desired membership.
-func (s *Situation) recordTarget(t Target) Step {
-	if s.Target == t.ID {
-		return Step{}
+func (s *LeaderView) recordTarget(t TargetMembership) MembershipStep {
+	if s.AppliedTargetID == t.ID {
+		return MembershipStep{}
 	}
 	return s.simpleChange(t, raftpb.ConfChangeUpdateNode, s.Self)
 }
 
 // splitReadyVoters divides the voters of t into those that already vote or can be promoted now, and
 // those that must catch up first.
-func (s *Situation) splitReadyVoters(t Target) (next []uint64, waiting []ReplicaID) {
+func (s *LeaderView) splitReadyVoters(t TargetMembership) (next []uint64, waiting []ReplicaID) {
 	for _, r := range slices.Sorted(maps.Keys(t.Voters)) {
 		if slices.Contains(s.Conf.GetVoters(), uint64(r)) || s.isCaughtUp(r) {
 			next = append(next, uint64(r))
@@ -219,7 +219,7 @@ func (s *Situation) splitReadyVoters(t Target) (next []uint64, waiting []Replica
 // retainVoters keeps voters that t would remove while their replacements are still catching up. It
 // adds up to missing of them to next, preferring the leader and then caught-up voters. The voter
 // set thus never shrinks below the smaller of its current and desired sizes.
-func (s *Situation) retainVoters(t Target, next []uint64, missing int) []uint64 {
+func (s *LeaderView) retainVoters(t TargetMembership, next []uint64, missing int) []uint64 {
 	missing = min(missing, min(len(s.Conf.GetVoters()), len(t.Voters))-len(next))
 	if missing <= 0 {
 		return next
@@ -242,7 +242,7 @@ func (s *Situation) retainVoters(t Target, next []uint64, missing int) []uint64 
 }
 
 // voterChanges returns the changes that turn the current voter set into next.
-func (s *Situation) voterChanges(t Target, next []uint64) (all []*raftpb.ConfChangeSingle) {
+func (s *LeaderView) voterChanges(t TargetMembership, next []uint64) (all []*raftpb.ConfChangeSingle) {
 	for _, id := range next {
 		if !slices.Contains(s.Conf.GetVoters(), id) {
 			all = append(all, singleChange(raftpb.ConfChangeAddNode, ReplicaID(id)))
@@ -265,7 +265,7 @@ func singleChange(kind raftpb.ConfChangeType, r ReplicaID) *raftpb.ConfChangeSin
 	return &raftpb.ConfChangeSingle{Type: kind.Enum(), NodeId: new(uint64(r))}
 }
 
-func (s *Situation) progressOf(r ReplicaID) (Progress, bool) {
+func (s *LeaderView) progressOf(r ReplicaID) (Progress, bool) {
 	i, ok := slices.BinarySearchFunc(s.Progress, r, func(p Progress, r ReplicaID) int { return cmp.Compare(p.Replica, r) })
 	if !ok {
 		return Progress{}, false
@@ -273,20 +273,20 @@ func (s *Situation) progressOf(r ReplicaID) (Progress, bool) {
 	return s.Progress[i], true
 }
 
-func (s *Situation) isActive(r ReplicaID) bool {
+func (s *LeaderView) isActive(r ReplicaID) bool {
 	p, ok := s.progressOf(r)
 	return ok && p.Active
 }
 
 // isCaughtUp reports whether r is this leader or an active, caught-up member.
-func (s *Situation) isCaughtUp(r ReplicaID) bool {
+func (s *LeaderView) isCaughtUp(r ReplicaID) bool {
 	p, ok := s.progressOf(r)
 	return ok && (r == s.Self || p.caughtUp(s.Commit))
 }
 
 // bestSuccessor returns the caught-up replica in ids with the highest match index, breaking ties by
 // lowest ID and excluding this replica. It returns 0 if there is none.
-func (s *Situation) bestSuccessor(ids []uint64) ReplicaID {
+func (s *LeaderView) bestSuccessor(ids []uint64) ReplicaID {
 	var best Progress
 	for _, p := range s.Progress {
 		if p.Replica == s.Self || !slices.Contains(ids, uint64(p.Replica)) || !p.caughtUp(s.Commit) {

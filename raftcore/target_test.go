@@ -23,20 +23,20 @@ func TestNextMembershipStep(t *testing.T) {
 	datadriven.Walk(t, "testdata/steer", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			s, target := parseSituation(t, d)
-			return describeStep(t, s.Next(target)) + "\n"
+			return describeStep(t, s.NextStep(target)) + "\n"
 		})
 	})
 }
 
-func parseSituation(t *testing.T, d *datadriven.TestData) (*Situation, Target) {
+func parseSituation(t *testing.T, d *datadriven.TestData) (*LeaderView, TargetMembership) {
 	var leader, commit, followed, targetID uint64
-	s := &Situation{Conf: &raftpb.ConfState{}}
+	s := &LeaderView{Conf: &raftpb.ConfState{}}
 	d.ScanArgs(t, "leader", &leader)
 	d.ScanArgs(t, "commit", &commit)
 	d.MaybeScanArgs(t, "followed", &followed)
-	d.MaybeScanArgs(t, "handovers", &s.Handovers)
+	d.MaybeScanArgs(t, "handovers", &s.TransferAttempts)
 	d.MaybeScanArgs(t, "target", &targetID)
-	s.Self, s.Commit, s.Target = ReplicaID(leader), Index(commit), followed
+	s.Self, s.Commit, s.AppliedTargetID = ReplicaID(leader), Index(commit), followed
 	s.Conf.Voters, s.Conf.Learners, s.Conf.VotersOutgoing = listArg(t, d, "voters"), listArg(t, d, "learners"), listArg(t, d, "outgoing")
 	behind := map[uint64]uint64{}
 	for _, pair := range argValues(d, "behind") {
@@ -59,7 +59,7 @@ func parseSituation(t *testing.T, d *datadriven.TestData) (*Situation, Target) {
 			Voter: !slices.Contains(s.Conf.Learners, id),
 		})
 	}
-	return s, Target{ID: targetID, Voters: membersWithIDs(listArg(t, d, "want")), Learners: membersWithIDs(listArg(t, d, "want-learners"))}
+	return s, TargetMembership{ID: targetID, Voters: membersWithIDs(listArg(t, d, "want")), Learners: membersWithIDs(listArg(t, d, "want-learners"))}
 }
 
 func membersWithIDs(ids []uint64) map[ReplicaID]NodeID {
@@ -90,16 +90,16 @@ func listArg(t *testing.T, d *datadriven.TestData, key string) (ids []uint64) {
 	return ids
 }
 
-func describeStep(t rapid.TB, s Step) string {
+func describeStep(t rapid.TB, s MembershipStep) string {
 	switch {
-	case s.Handover != 0:
-		return fmt.Sprintf("hand over to %d", s.Handover)
+	case s.TransferTo != 0:
+		return fmt.Sprintf("hand over to %d", s.TransferTo)
 	case s.Change != nil:
 		return describeChange(t, s.Change)
-	case s.Wait == WaitLearner:
-		return fmt.Sprintf("wait for a learner to catch up: %d", s.For)
-	case s.Wait != WaitNothing:
-		return "wait for " + s.Wait.String()
+	case s.WaitReason == WaitLearner:
+		return fmt.Sprintf("wait for a learner to catch up: %d", s.LaggingLearner)
+	case s.WaitReason != WaitNothing:
+		return "wait for " + s.WaitReason.String()
 	default:
 		return "nothing to do"
 	}

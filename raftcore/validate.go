@@ -60,7 +60,7 @@ func (a *messageValidator) validateSender(from NodeID, m *raftpb.Message) Reason
 		return ReasonNode
 	case response:
 		return ReasonNotMember
-	case a.cfg.Vouch != nil && a.cfg.Vouch(sender, from):
+	case a.cfg.IsListedReplica != nil && a.cfg.IsListedReplica(sender, from):
 		return reasonNone
 	default:
 		return ReasonNode
@@ -174,7 +174,7 @@ func (a *messageValidator) validateSnapshot(m *raftpb.Message) Reason {
 		return r
 	}
 	meta := m.GetSnapshot().GetMetadata()
-	if a.cfg.Staged == nil || !a.cfg.Staged(Position{Index(meta.GetIndex()), meta.GetTerm()}) {
+	if a.cfg.IsSnapshotStaged == nil || !a.cfg.IsSnapshotStaged(Position{Index(meta.GetIndex()), meta.GetTerm()}) {
 		return ReasonSnapshotUnstaged
 	}
 	return reasonNone

@@ -193,7 +193,7 @@ func TestStepRejectsInvalidMessages(t *testing.T) {
 				from = NodeID(row.m.GetFrom())
 			}
 			err := c.Step(from, row.m)
-			var refusal *Refusal
+			var refusal *RejectionError
 			if !errors.As(err, &refusal) || refusal.Reason != row.want {
 				t.Fatalf("got %v, want %s", err, row.want)
 			}
@@ -367,7 +367,7 @@ func TestHeartbeatRejectedAfterPendingAppend(t *testing.T) {
 func TestHeartbeatRejectedAfterPendingSnapshot(t *testing.T) {
 	n := networkWithRole(t, Follower)
 	c := n.core(1)
-	c.cfg.Staged = func(Position) bool { return true }
+	c.cfg.IsSnapshotStaged = func(Position) bool { return true }
 	tail := newTestMessage(raftpb.MsgApp, func(m *raftpb.Message) {
 		withPosition(2, 2)(m)
 		m.Entries = []*raftpb.Entry{entryAt(3, 2), entryAt(4, 2), entryAt(5, 2)}
@@ -427,7 +427,7 @@ func TestStepAcceptsPeerListedInMetadata(t *testing.T) {
 		"an order to campaign, no leader":      {true, raftpb.MsgTimeoutNow, ReasonNotLeader},
 	} {
 		c := networkWithRole(t, Follower).core(1)
-		c.cfg.Vouch = func(r ReplicaID, n NodeID) bool { return row.vouch && r == 8 && n == 80 }
+		c.cfg.IsListedReplica = func(r ReplicaID, n NodeID) bool { return row.vouch && r == 8 && n == 80 }
 		err := c.Step(80, newTestMessage(row.kind, func(m *raftpb.Message) { withPosition(2, 2)(m); m.From, m.Term = new(uint64(8)), new(uint64(3)) }))
 		if row.want == reasonNone && err != nil || row.want != reasonNone && !errors.Is(err, rejectionFor(row.want)) {
 			t.Errorf("%s: got %v", name, err)
@@ -438,7 +438,7 @@ func TestStepAcceptsPeerListedInMetadata(t *testing.T) {
 func TestStepInstallsStagedSnapshot(t *testing.T) {
 	n := networkWithRole(t, Follower)
 	c := n.core(1)
-	c.cfg.Staged = func(p Position) bool { return p == Position{50, 2} }
+	c.cfg.IsSnapshotStaged = func(p Position) bool { return p == Position{50, 2} }
 	m := newTestMessage(raftpb.MsgSnap, func(m *raftpb.Message) {
 		m.Snapshot = &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
 			Index: new(uint64(50)), Term: new(uint64(2)), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{4}, AutoLeave: new(false)}}}
@@ -451,7 +451,7 @@ func TestStepInstallsStagedSnapshot(t *testing.T) {
 		t.Fatalf("effects %v", e)
 	}
 	c.SetMembers(map[ReplicaID]NodeID{1: 1, 2: 2, 4: 4})
-	if st := c.Status(); st.Last != 50 || st.Commit != 50 || fmt.Sprint(c.Members()) != "map[1:1 2:2 4:4]" || len(c.ConfState().Learners) != 1 {
+	if st := c.Status(); st.LastIndex != 50 || st.Commit != 50 || fmt.Sprint(c.Members()) != "map[1:1 2:2 4:4]" || len(c.ConfState().Learners) != 1 {
 		t.Errorf("status %+v, members %v", st, c.Members())
 	}
 }

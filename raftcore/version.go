@@ -88,11 +88,11 @@ func (v Version) Has(f Feature) bool { return v >= f.Version() }
 // NewerVersionError means that data was written under a cluster version that this build does not
 // support. The data must not be skipped, because the replica would diverge from those that apply
 // it.
-type NewerError struct {
-	What string
-	Has  Version
+type NewerVersionError struct {
+	Operation       string
+	RequiredVersion Version
 }
 
-func (e *NewerError) Error() string {
-	return fmt.Sprintf("%s requires cluster version %d, but this build supports versions up to %d: a later build is needed", e.What, e.Has, VersionKnown)
+func (e *NewerVersionError) Error() string {
+	return fmt.Sprintf("%s requires cluster version %d, but this build supports versions up to %d: a later build is needed", e.Operation, e.RequiredVersion, VersionKnown)
 }

@@ -87,7 +87,7 @@ func (b *failoverSim) membershipsDiffer() bool {
 
 // changeTarget sets a new target (desired) membership that removes a voter, adds one, or both.
 func (b *failoverSim) changeTarget(source *mathrand.Rand) {
-	want := Target{ID: b.target.ID + 1, Voters: maps.Clone(b.target.Voters)}
+	want := TargetMembership{ID: b.target.ID + 1, Voters: maps.Clone(b.target.Voters)}
 	voters := b.target.members()
 	if len(voters) > 3 || source.IntN(2) == 0 {
 		delete(want.Voters, voters[source.IntN(len(voters))])

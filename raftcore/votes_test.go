@@ -19,7 +19,7 @@ func newNetworkWithUncommittedChange(t *testing.T, role Role) *testNetwork {
 	node.disk.entries = []*raftpb.Entry{entryAt(2, 2), change, entryAt(4, 3)}
 	node.disk.hardState = &raftpb.HardState{Term: new(uint64(3)), Vote: new(uint64(2)), Commit: new(uint64(2))}
 	n.configure = func(c *Config) {
-		c.Vouch = func(r ReplicaID, _ NodeID) bool { return r == 9 }
+		c.IsListedReplica = func(r ReplicaID, _ NodeID) bool { return r == 9 }
 	}
 	n.start(1)
 	n.runUntilIdle() // applies entry 2

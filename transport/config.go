@@ -61,13 +61,13 @@ type RPC interface {
 
 // RegisteredNode is a node's record in the cluster metadata: its latest start, without the earlier
 // boot IDs, and its store ID, which is empty if unknown.
-type Registered struct {
+type RegisteredNode struct {
 	Start   lineage.Start
 	StoreID string
 }
 
 // NodeLookupFunc looks up a node in the cluster metadata. It must not block.
-type KnownFunc func(node uint64) (r Registered, ok bool)
+type NodeLookupFunc func(node uint64) (r RegisteredNode, ok bool)
 
 // Config holds the settings that a Transport needs before the node has an Identity.
 type Config struct {
@@ -78,11 +78,11 @@ type Config struct {
 	Probe func() *raftv1.ProbeResponse
 	// LookupNode looks up a node in the cluster metadata, to validate its handshake. By default, a
 	// handshake is only compared with the earlier handshakes that this process has seen.
-	Known KnownFunc
+	LookupNode NodeLookupFunc
 	// OnDiskExcluded is called when a peer that this node dialed reports that a disaster recovery
 	// excluded this node's data directory. This node must then stop and never start on that
 	// directory again. OnDiskExcluded must not block. By default the report is ignored.
-	OldDisk func(node uint64)
+	OnDiskExcluded func(node uint64)
 	// TLS holds the certificates for inbound and outbound peer connections; nil means plaintext.
 	TLS *tlsfiles.Files
 	// Dial opens a connection to a peer. Default: TCP.

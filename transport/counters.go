@@ -11,26 +11,26 @@ import (
 // Counters holds the monotonic counters of a Transport or an Inproc network. The envelope counters
 // exclude heartbeats, except for the counters of dropped envelopes.
 type Counters struct {
-	FramesSent, FramesReceived         atomic.Uint64
-	EnvelopesSent, EnvelopesReceived   atomic.Uint64
-	HeartbeatsSent, HeartbeatsReceived atomic.Uint64
-	ControlsSent, ControlsReceived     atomic.Uint64
-	HeartbeatsFolded, ControlsFolded   atomic.Uint64
-	ReportsSent, ReportsFolded         atomic.Uint64
-	LossesReported                     atomic.Uint64
-	BytesSent, BytesReceived           atomic.Uint64
-	Connects, ConnectionsLost          atomic.Uint64
-	ConnectFailures                    atomic.Uint64
-	RPCs                               atomic.Uint64
+	FramesSent, FramesReceived             atomic.Uint64
+	EnvelopesSent, EnvelopesReceived       atomic.Uint64
+	HeartbeatsSent, HeartbeatsReceived     atomic.Uint64
+	ControlsSent, ControlsReceived         atomic.Uint64
+	HeartbeatsCoalesced, ControlsCoalesced atomic.Uint64
+	ReportsSent, ReportsCoalesced          atomic.Uint64
+	LossesReported                         atomic.Uint64
+	BytesSent, BytesReceived               atomic.Uint64
+	Connects, ConnectionsLost              atomic.Uint64
+	ConnectFailures                        atomic.Uint64
+	RPCs                                   atomic.Uint64
 	// SnapshotsSent counts the transfers started, and SnapshotsBroken the transfers that ended
 	// without a response.
 	SnapshotsSent, SnapshotsBroken, SnapshotsRefused atomic.Uint64
 	SnapshotStreamsResumed                           atomic.Uint64
 	SnapshotChunksSent, SnapshotChunksReceived       atomic.Uint64
-	SnapshotChunksSpoilt, SnapshotChunksLost         atomic.Uint64
+	SnapshotChunksCorrupted, SnapshotChunksLost      atomic.Uint64
 	// These count the faults that an Inproc network injected: frames that were dropped, duplicated,
 	// in flight during a Cut, reordered or delayed.
-	FramesLost, FramesDoubled, FramesCut, FramesOvertaken, FramesLate atomic.Uint64
+	FramesLost, FramesDuplicated, FramesCut, FramesReordered, FramesLate atomic.Uint64
 
 	FrameEnvelopes measure.Counts
 	// Shed counts the connections and calls that the listener rejected or closed to limit memory
@@ -54,12 +54,12 @@ func (c *Counters) unlabeledCounters() []namedCounter {
 		{"transport_envelopes_received_total", "Raft messages received from peers, excluding heartbeats.", &c.EnvelopesReceived},
 		{"transport_heartbeats_sent_total", "Raft heartbeats and heartbeat responses sent to peers.", &c.HeartbeatsSent},
 		{"transport_heartbeats_received_total", "Raft heartbeats and heartbeat responses received from peers.", &c.HeartbeatsReceived},
-		{"transport_heartbeats_folded_total", "Raft heartbeats that this node skipped because a newer heartbeat for the same replica was ready to send.", &c.HeartbeatsFolded},
+		{"transport_heartbeats_folded_total", "Raft heartbeats that this node skipped because a newer heartbeat for the same replica was ready to send.", &c.HeartbeatsCoalesced},
 		{"transport_controls_sent_total", "Control messages (non-Raft messages between nodes) sent to peers.", &c.ControlsSent},
 		{"transport_controls_received_total", "Control messages (non-Raft messages between nodes) received from peers.", &c.ControlsReceived},
-		{"transport_controls_folded_total", "Control messages (non-Raft messages between nodes) that this node skipped because a newer version was ready to send.", &c.ControlsFolded},
+		{"transport_controls_folded_total", "Control messages (non-Raft messages between nodes) that this node skipped because a newer version was ready to send.", &c.ControlsCoalesced},
 		{"transport_reports_sent_total", "Status reports that this node sent to the leader of the metadata Raft group.", &c.ReportsSent},
-		{"transport_reports_folded_total", "Periodic node status reports to the metadata leader that this node skipped because a newer report was ready to send.", &c.ReportsFolded},
+		{"transport_reports_folded_total", "Periodic node status reports to the metadata leader that this node skipped because a newer report was ready to send.", &c.ReportsCoalesced},
 		{"transport_losses_reported_total", "Times the network layer warned a Raft leader on this node that an AppendEntries message may not have reached a follower.", &c.LossesReported},
 		{"transport_bytes_sent_total", "Bytes written to peer connections.", &c.BytesSent},
 		{"transport_bytes_received_total", "Bytes read from peer connections.", &c.BytesReceived},
@@ -80,12 +80,12 @@ func (c *Counters) unlabeledCounters() []namedCounter {
 // increments.
 func (c *Counters) inprocFaultCounters() []namedCounter {
 	return []namedCounter{
-		{"transport_inproc_chunks_spoilt_total", "Snapshot chunks in which the in-process test network flipped a bit.", &c.SnapshotChunksSpoilt},
+		{"transport_inproc_chunks_spoilt_total", "Snapshot chunks in which the in-process test network flipped a bit.", &c.SnapshotChunksCorrupted},
 		{"transport_inproc_chunks_lost_total", "Snapshot chunks and their responses that were lost when the in-process test network interrupted a transfer.", &c.SnapshotChunksLost},
 		{"transport_inproc_frames_lost_total", "Message batches that the in-process test network deliberately dropped.", &c.FramesLost},
-		{"transport_inproc_frames_doubled_total", "Message batches that the in-process test network deliberately delivered twice.", &c.FramesDoubled},
+		{"transport_inproc_frames_doubled_total", "Message batches that the in-process test network deliberately delivered twice.", &c.FramesDuplicated},
 		{"transport_inproc_frames_late_total", "Message batches that the in-process test network deliberately delayed.", &c.FramesLate},
-		{"transport_inproc_frames_overtaken_total", "Message batches that the in-process test network delivered out of order.", &c.FramesOvertaken},
+		{"transport_inproc_frames_overtaken_total", "Message batches that the in-process test network delivered out of order.", &c.FramesReordered},
 		{"transport_inproc_frames_cut_total", "Message batches that were in flight when the in-process test network cut a connection.", &c.FramesCut},
 	}
 }
@@ -123,7 +123,7 @@ func (c *Counters) EachHistogram(f func(name, label, value, help string, r measu
 }
 
 // EnvelopesDropped returns the number of envelopes and heartbeats dropped for reason f.
-func (c *Counters) EnvelopesDropped(f Fate) uint64 { return c.envelopesDropped[f].Load() }
+func (c *Counters) EnvelopesDropped(f QueueOutcome) uint64 { return c.envelopesDropped[f].Load() }
 
 // Refused returns the number of handshakes, frames and unary calls rejected with err.
 func (c *Counters) Refused(err error) uint64 {
@@ -139,30 +139,30 @@ func (c *Counters) countRefusal(err error) {
 	}
 }
 
-func (c *Counters) countEnvelope(f Fate) {
+func (c *Counters) countEnvelope(f QueueOutcome) {
 	switch {
 	case f.Dropped():
 		c.envelopesDropped[f].Add(1)
-	case f == Folded:
-		c.HeartbeatsFolded.Add(1)
+	case f == Coalesced:
+		c.HeartbeatsCoalesced.Add(1)
 	}
 }
 
-func (c *Counters) countControl(f Fate) {
+func (c *Counters) countControl(f QueueOutcome) {
 	switch {
 	case f.Dropped():
 		c.controlsDropped[f].Add(1)
-	case f == Folded:
-		c.ControlsFolded.Add(1)
+	case f == Coalesced:
+		c.ControlsCoalesced.Add(1)
 	}
 }
 
-func (c *Counters) countReport(f Fate) {
+func (c *Counters) countReport(f QueueOutcome) {
 	switch {
 	case f.Dropped():
 		c.reportsDropped[f].Add(1)
-	case f == Folded:
-		c.ReportsFolded.Add(1)
+	case f == Coalesced:
+		c.ReportsCoalesced.Add(1)
 	}
 }
 

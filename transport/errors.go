@@ -9,26 +9,26 @@ import (
 
 // Errors that reject a handshake or the header of a unary RPC (invariants 19 and 20).
 var (
-	ErrMalformed      = errors.New("malformed header or handshake from a peer")
-	ErrWrongCluster   = errors.New("peer belongs to a different cluster")
-	ErrWrongNode      = errors.New("node ID mismatch")
-	ErrWrongStore     = errors.New("node was restarted with a different data directory under the same node ID")
-	ErrOldIncarnation = errors.New("node was started from an outdated copy of its data directory")
-	ErrCopiedStore    = errors.New("node was started from a copy of its data directory")
-	ErrWrongCert      = errors.New("TLS certificate is not valid for this node ID")
-	ErrOtherExchange  = errors.New("another process with the same node ID is already connected")
-	ErrTooManyNodes   = errors.New("this node has reached its limit on distinct peer node IDs")
-	ErrOldBuild       = errors.New("a later build is needed")
-	ErrOldDisk        = errors.New("the cluster was recovered without the node's disk")
-	ErrLaterRecovery  = errors.New("this node's data directory was left out of a disaster recovery of the cluster")
+	ErrMalformed            = errors.New("malformed header or handshake from a peer")
+	ErrWrongCluster         = errors.New("peer belongs to a different cluster")
+	ErrWrongNode            = errors.New("node ID mismatch")
+	ErrWrongStore           = errors.New("node was restarted with a different data directory under the same node ID")
+	ErrOldIncarnation       = errors.New("node was started from an outdated copy of its data directory")
+	ErrCopiedStore          = errors.New("node was started from a copy of its data directory")
+	ErrWrongCert            = errors.New("TLS certificate is not valid for this node ID")
+	ErrDuplicateNodeProcess = errors.New("another process with the same node ID is already connected")
+	ErrTooManyNodes         = errors.New("this node has reached its limit on distinct peer node IDs")
+	ErrOldBuild             = errors.New("a later build is needed")
+	ErrOldDisk              = errors.New("the cluster was recovered without the node's disk")
+	ErrLaterRecovery        = errors.New("this node's data directory was left out of a disaster recovery of the cluster")
 )
 
 // Errors that end an Exchange stream.
 var (
-	ErrSuperseded       = errors.New("the peer replaced this connection with a newer one")
-	ErrHandshakeTimeout = errors.New("peer handshake timed out")
-	ErrForeignFrame     = errors.New("the sender named in a peer's message differs from the sender in the connection's handshake")
-	ErrPeerEnded        = errors.New("peer closed the stream")
+	ErrSuperseded          = errors.New("the peer replaced this connection with a newer one")
+	ErrHandshakeTimeout    = errors.New("peer handshake timed out")
+	ErrFrameSenderMismatch = errors.New("the sender named in a peer's message differs from the sender in the connection's handshake")
+	ErrPeerEnded           = errors.New("peer closed the stream")
 )
 
 // Errors that end a snapshot transfer.
@@ -65,14 +65,14 @@ var rejectionMappings = [...]rejectionMapping{
 	{ErrOldIncarnation, codes.FailedPrecondition, "old_incarnation"},
 	{ErrCopiedStore, codes.FailedPrecondition, "copied_store"},
 	{ErrWrongCert, codes.PermissionDenied, "wrong_certificate"},
-	{ErrOtherExchange, codes.Aborted, "other_exchange"},
+	{ErrDuplicateNodeProcess, codes.Aborted, "other_exchange"},
 	{ErrTooManyNodes, codes.ResourceExhausted, "too_many_nodes"},
 	{ErrOldBuild, codes.FailedPrecondition, "old_build"},
 	{ErrOldDisk, codes.FailedPrecondition, "old_disk"},
 	{ErrLaterRecovery, codes.FailedPrecondition, "later_recovery"},
 	{ErrSuperseded, codes.Aborted, "superseded"},
 	{ErrHandshakeTimeout, codes.DeadlineExceeded, "handshake_timeout"},
-	{ErrForeignFrame, codes.FailedPrecondition, "foreign_frame"},
+	{ErrFrameSenderMismatch, codes.FailedPrecondition, "foreign_frame"},
 	{ErrTooManySnapshots, codes.ResourceExhausted, "too_many_snapshots"},
 	{ErrSnapshotStalled, codes.DeadlineExceeded, "snapshot_stalled"},
 	{ErrNotStarted, codes.Unavailable, "not_started"},

@@ -116,7 +116,7 @@ func FuzzOutbox(f *testing.F) {
 				t.Errorf("a control was dropped: %v", fate)
 			}
 		}
-		for o.Waiting() {
+		for o.HasFrame() {
 			before := o.queuedBytes
 			frame := o.TakeFrame(int(fill))
 			if got := proto.Size(frame); got > before-o.queuedBytes {

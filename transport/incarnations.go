@@ -22,7 +22,7 @@ import (
 // so they cannot lock out other nodes.
 type incarnationTracker struct {
 	self       Identity
-	lookupNode KnownFunc
+	lookupNode NodeLookupFunc
 	// hasAddress reports whether the node's address is known. Such a node is a peer even if it is
 	// not in the metadata yet.
 	hasAddress func(node uint64) bool
@@ -36,7 +36,7 @@ type incarnation struct {
 	storeID string
 }
 
-func newIncarnationTracker(self Identity, known KnownFunc, expected func(uint64) bool) *incarnationTracker {
+func newIncarnationTracker(self Identity, known NodeLookupFunc, expected func(uint64) bool) *incarnationTracker {
 	return &incarnationTracker{self: self, lookupNode: known, hasAddress: expected, lastIncarnations: make(map[uint64]incarnation)}
 }
 

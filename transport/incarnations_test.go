@@ -58,8 +58,8 @@ var refusedHandshakes = []struct {
 	{"lower start than registered", handshakeFrom(testIdentity(3, 7, "b"), nil), ErrOldIncarnation},
 }
 
-func node3Registered(node uint64) (Registered, bool) {
-	return Registered{testIdentity(3, 8, "b").Start, "store-3"}, node == 3
+func node3Registered(node uint64) (RegisteredNode, bool) {
+	return RegisteredNode{testIdentity(3, 8, "b").Start, "store-3"}, node == 3
 }
 
 // withEarlierBoots adds the boot IDs of earlier starts to h, the latest first.
@@ -100,8 +100,8 @@ func TestHandshakeValidation(t *testing.T) {
 
 func TestHandshakePrefersBootIDInMetadata(t *testing.T) {
 	real := withEarlierBoots(handshakeFrom(testIdentity(2, 8, "e"), nil), "d", "c", "b")
-	known := Registered{testIdentity(2, 5, "b").Start, "store-2"}
-	s := newIncarnationTracker(testIdentity(1, 1, "a"), func(uint64) (Registered, bool) { return known, true }, node2HasAddress)
+	known := RegisteredNode{testIdentity(2, 5, "b").Start, "store-2"}
+	s := newIncarnationTracker(testIdentity(1, 1, "a"), func(uint64) (RegisteredNode, bool) { return known, true }, node2HasAddress)
 	// This is an impostor that knows the real node's earlier boot IDs.
 	if err := s.admitHandshake(withEarlierBoots(handshakeFrom(testIdentity(2, 7, "x"), nil), "c", "b")); err != nil {
 		t.Fatal(err)
@@ -112,7 +112,7 @@ func TestHandshakePrefersBootIDInMetadata(t *testing.T) {
 	if err := s.checkHeader(identityHeader(2, 6, "c")); !errors.Is(err, ErrOldIncarnation) {
 		t.Fatalf("a unary call: %v", err)
 	}
-	known = Registered{testIdentity(2, 8, "e").Start, "store-2"}
+	known = RegisteredNode{testIdentity(2, 8, "e").Start, "store-2"}
 	if err := errors.Join(s.checkHeader(identityHeader(2, 8, "e")), s.admitHandshake(real)); err != nil {
 		t.Errorf("when it is registered: %v", err)
 	}
@@ -128,7 +128,9 @@ func identityHeader(node, start uint64, boot string) *raftv1.Header {
 
 func TestHandshakePrefersStoreIDInMetadata(t *testing.T) {
 	registered := false
-	s := newIncarnationTracker(testIdentity(1, 1, "a"), func(uint64) (Registered, bool) { return Registered{lineage.Start{Number: 1}, "store-2"}, registered }, node2HasAddress)
+	s := newIncarnationTracker(testIdentity(1, 1, "a"), func(uint64) (RegisteredNode, bool) {
+		return RegisteredNode{lineage.Start{Number: 1}, "store-2"}, registered
+	}, node2HasAddress)
 	impostor := handshakeFrom(testIdentity(2, 99, "x"), func(h *raftv1.Handshake) { h.StoreId = "elsewhere" })
 	if err := s.admitHandshake(impostor); err != nil {
 		t.Fatal(err)

@@ -22,16 +22,16 @@ type Faults struct {
 	// ChunkLossPerMille is the chance in 1000 that a snapshot chunk or its response is lost, which
 	// breaks the stream. ChunkCorruptPerMille is the chance in 1000 that a bit in a chunk is
 	// flipped.
-	ChunkLossPerMille, ChunkSpoilPerMille uint64
+	ChunkLossPerMille, ChunkCorruptPerMille uint64
 	// LatePerMille is the chance in 1000 that a frame's latency is up to LateDelayMax instead of
 	// DelayMax.
 	LatePerMille uint64
 	// LateCopyPerMille is like LatePerMille, for the second copy of a duplicated frame.
 	LateCopyPerMille uint64
-	LateMax          time.Duration
+	LateDelayMax     time.Duration
 	// FlushDelay is the delay between queueing a message and flushing the queue. It simulates a
 	// busy link, on which messages accumulate into larger frames.
-	Pause time.Duration
+	FlushDelay time.Duration
 	// Reorder lets a frame with a shorter delay overtake earlier frames. Otherwise the frames from
 	// one node to another arrive in order.
 	Reorder bool
@@ -123,7 +123,7 @@ func (n *Inproc) SetLimits(l Limits, snapshots int) {
 
 // SetExtraDelay adds a random delay of up to most to each later frame from one node to the other. A
 // value of 0 removes the delay.
-func (n *Inproc) Slow(from, to uint64, most time.Duration) {
+func (n *Inproc) SetExtraDelay(from, to uint64, most time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.extraDelay == nil {
@@ -170,17 +170,17 @@ func (n *Inproc) Heal(from, to uint64) {
 
 // Send queues e for node to, like Transport.Send.
 func (l *InprocLink) Send(to uint64, e *raftv1.Envelope) {
-	l.net.counters.countEnvelope(l.net.send(l, to, func(o *Outbox) Fate { return o.Add(e) }))
+	l.net.counters.countEnvelope(l.net.send(l, to, func(o *Outbox) QueueOutcome { return o.Add(e) }))
 }
 
 // SendControl queues c for node to, like Transport.SendControl.
 func (l *InprocLink) SendControl(to uint64, c *raftv1.Control) {
-	l.net.counters.countControl(l.net.send(l, to, func(o *Outbox) Fate { return o.AddControl(c) }))
+	l.net.counters.countControl(l.net.send(l, to, func(o *Outbox) QueueOutcome { return o.AddControl(c) }))
 }
 
 // SendReport queues r for node to, like Transport.SendReport.
 func (l *InprocLink) SendReport(to uint64, r *raftv1.NodeReport) {
-	l.net.counters.countReport(l.net.send(l, to, func(o *Outbox) Fate { return o.SetReport(r) }))
+	l.net.counters.countReport(l.net.send(l, to, func(o *Outbox) QueueOutcome { return o.SetReport(r) }))
 }
 
 // Connected reports whether node is attached and the link to it is not cut.
@@ -211,7 +211,7 @@ func (l *InprocLink) Detach() {
 	n.scheduleSnapshots(streams)
 }
 
-func (n *Inproc) send(l *InprocLink, to uint64, add func(*Outbox) Fate) Fate {
+func (n *Inproc) send(l *InprocLink, to uint64, add func(*Outbox) QueueOutcome) QueueOutcome {
 	n.mu.Lock()
 	if n.links[l.identity.Node] != l {
 		n.mu.Unlock()
@@ -219,7 +219,7 @@ func (n *Inproc) send(l *InprocLink, to uint64, add func(*Outbox) Fate) Fate {
 	}
 	p := n.pipeTo(l, to)
 	fate := add(p.outbox)
-	flush, pause := !p.flushing && (p.outbox.Waiting() || p.outbox.HasLost()), n.faults.Pause
+	flush, pause := !p.flushing && (p.outbox.HasFrame() || p.outbox.HasLostGroups()), n.faults.FlushDelay
 	p.flushing = p.flushing || flush
 	n.mu.Unlock()
 	if flush {
@@ -239,7 +239,7 @@ func (n *Inproc) pipeTo(l *InprocLink, to uint64) *inprocPipe {
 	if p.conn == nil && n.reachable(l, to) {
 		p.conn = &inprocConn{to: n.links[to]}
 		p.outbox.Open()
-		p.outbox.Up()
+		p.outbox.MarkConnected()
 		n.counters.Connects.Add(1)
 	}
 	return p
@@ -265,7 +265,7 @@ func (n *Inproc) breakPipes(match func(*inprocPipe) bool) []*inprocPipe {
 		n.counters.ConnectionsLost.Add(1)
 		n.counters.countDisconnectDrops(p.outbox.Fail())
 		p.conn = nil
-		if !p.flushing && p.outbox.HasLost() {
+		if !p.flushing && p.outbox.HasLostGroups() {
 			p.flushing = true
 			broken = append(broken, p)
 		}
@@ -286,12 +286,12 @@ func (n *Inproc) scheduleFlushes(pipes []*inprocPipe) {
 func (n *Inproc) flush(p *inprocPipe) {
 	n.mu.Lock()
 	p.flushing = false
-	lost := p.outbox.TakeLost()
+	lost := p.outbox.TakeLostGroups()
 	if n.links[p.nodes.from] != p.from {
 		lost = nil // the sender was detached and must not be notified
 	}
 	var arrivals []frameDelivery
-	for f := p.outbox.TakeFrame(n.limits.FrameFillBytesMax); f != nil; f = p.outbox.TakeFrame(n.limits.FrameFillBytesMax) {
+	for f := p.outbox.TakeFrame(n.limits.FrameTargetBytes); f != nil; f = p.outbox.TakeFrame(n.limits.FrameTargetBytes) {
 		f.Header = p.from.identity.header()
 		n.counters.countSent(f)
 		arrivals = n.planDeliveries(arrivals, p.conn, f)
@@ -325,7 +325,7 @@ func (n *Inproc) planDeliveries(to []frameDelivery, c *inprocConn, f *raftv1.Fra
 	}
 	copies := 1
 	if n.shouldInjectFault(n.faults.DuplicatePerMille) {
-		n.counters.FramesDoubled.Add(1)
+		n.counters.FramesDuplicated.Add(1)
 		copies = 2
 	}
 	bytes := mustMarshalFrame(f)
@@ -363,7 +363,7 @@ func (n *Inproc) arrive(a frameDelivery) {
 	if a.frame == nil {
 		a.frame = c.orderedFrames.pop()
 	} else if a.seq < c.arrivedSeq {
-		n.counters.FramesOvertaken.Add(1)
+		n.counters.FramesReordered.Add(1)
 	}
 	c.arrivedSeq = max(c.arrivedSeq, a.seq)
 	c.framesInFlight--
@@ -396,7 +396,7 @@ func (n *Inproc) randomDelay(latePerMille uint64) time.Duration {
 	spread := n.faults.DelayMax - n.faults.DelayMin
 	if n.shouldInjectFault(latePerMille) {
 		n.counters.FramesLate.Add(1)
-		spread = n.faults.LateMax - n.faults.DelayMin
+		spread = n.faults.LateDelayMax - n.faults.DelayMin
 	}
 	if spread <= 0 {
 		return n.faults.DelayMin

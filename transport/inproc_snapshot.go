@@ -147,8 +147,8 @@ func (o *inprocSnapshot) sendNextRequest() {
 
 // marshalChunk marshals req, and flips a bit of its data if that fault fires. n.mu must be held.
 func (n *Inproc) marshalChunk(req *raftv1.InstallSnapshotRequest) []byte {
-	if len(req.GetData()) > 0 && n.shouldInjectFault(n.faults.ChunkSpoilPerMille) {
-		n.counters.SnapshotChunksSpoilt.Add(1)
+	if len(req.GetData()) > 0 && n.shouldInjectFault(n.faults.ChunkCorruptPerMille) {
+		n.counters.SnapshotChunksCorrupted.Add(1)
 		req.Data = slices.Clone(req.GetData())
 		req.Data[n.rand(uint64(len(req.GetData())))] ^= 1 << n.rand(8)
 	}

@@ -11,7 +11,7 @@ import (
 func TestInprocSnapshotIsDeterministic(t *testing.T) {
 	var before string
 	for range 2 {
-		w := newSimNetwork(11, Faults{DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond, ChunkLossPerMille: 40, ChunkSpoilPerMille: 40})
+		w := newSimNetwork(11, Faults{DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond, ChunkLossPerMille: 40, ChunkCorruptPerMille: 40})
 		a, c := &snapshotAssembler{}, newFakeSource(13, 300, 100)
 		w.b.ServeSnapshots(a)
 		w.a.SendSnapshot(2, c)
@@ -23,10 +23,10 @@ func TestInprocSnapshotIsDeterministic(t *testing.T) {
 		}
 		a.wantComplete(t, c)
 		n := w.net.Counters()
-		if n.SnapshotChunksLost.Load() < 10 || n.SnapshotChunksSpoilt.Load() < 5 || len(w.net.snapshots) != 0 {
-			t.Fatalf("%d lost, %d spoilt, %d left", n.SnapshotChunksLost.Load(), n.SnapshotChunksSpoilt.Load(), len(w.net.snapshots))
+		if n.SnapshotChunksLost.Load() < 10 || n.SnapshotChunksCorrupted.Load() < 5 || len(w.net.snapshots) != 0 {
+			t.Fatalf("%d lost, %d spoilt, %d left", n.SnapshotChunksLost.Load(), n.SnapshotChunksCorrupted.Load(), len(w.net.snapshots))
 		}
-		run := fmt.Sprint(w.now, n.SnapshotChunksSent.Load(), n.SnapshotChunksLost.Load(), n.SnapshotChunksSpoilt.Load(), a.startCount)
+		run := fmt.Sprint(w.now, n.SnapshotChunksSent.Load(), n.SnapshotChunksLost.Load(), n.SnapshotChunksCorrupted.Load(), a.startCount)
 		if before != "" && run != before {
 			t.Fatalf("first %s, then %s", before, run)
 		}

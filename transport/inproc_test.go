@@ -114,7 +114,7 @@ func TestInprocInjectsAndCountsFaults(t *testing.T) {
 	}
 	w.run()
 	c := w.net.Counters()
-	lost, doubled := c.FramesLost.Load(), c.FramesDoubled.Load()
+	lost, doubled := c.FramesLost.Load(), c.FramesDuplicated.Load()
 	if lost < 100 || lost > 300 || doubled < 140 || doubled > 340 {
 		t.Errorf("%d lost and %d doubled of %d", lost, doubled, frames)
 	}
@@ -135,11 +135,11 @@ func TestInprocSlowDelaysOneDirection(t *testing.T) {
 		}
 		return longest
 	}
-	w.net.Slow(1, 2, time.Second)
+	w.net.SetExtraDelay(1, 2, time.Second)
 	if there, back := took(w.a, 2), took(w.b, 1); there < time.Second/2 || there > time.Second || back != 0 {
 		t.Errorf("frames took up to %v there and %v back", there, back)
 	}
-	w.net.Slow(1, 2, 0)
+	w.net.SetExtraDelay(1, 2, 0)
 	if there := took(w.a, 2); there != 0 {
 		t.Errorf("frames take %v when it has ended", there)
 	}

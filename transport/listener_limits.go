@@ -20,15 +20,15 @@ var (
 func (t *Transport) guardConfig() guard.Config {
 	return guard.Config{
 		Limits: guard.Limits{
-			Connections: connectionsMax, ConnectionsPerHost: connectionsPerHostMax, Streams: streamsMax, StreamsFloor: guaranteedStreamsPerConn,
-			ConnectionRate: connectionsPerSecond, Resets: streamResetBurst, ResetRate: streamResetsPerSecond, Offences: violationBurst, OffenceRate: violationsPerSecond,
+			Connections: connectionsMax, ConnectionsPerHost: connectionsPerHostMax, Streams: streamsMax, GuaranteedStreamsPerConn: guaranteedStreamsPerConn,
+			ConnectionRate: connectionsPerSecond, ResetBurst: streamResetBurst, ResetRate: streamResetsPerSecond, ViolationBurst: violationBurst, ViolationRate: violationsPerSecond,
 			PartialBytes: int64(t.cfg.PartialBytesMax), MessageBytes: t.cfg.FrameBytesMax(), InflatedBytes: min(decompressedBytesMax, t.cfg.PartialBytesMax), WriteTimeout: writeTimeout,
 		},
-		Above: guard.Above{
-			NodeConnections: nodeConnectionsMax, IsNode: t.IsNode, Refusal: errTooManyConnections,
-			Allows: func(_ *tap.Info, ofNode bool) bool { return ofNode },
+		Above: guard.OverflowConfig{
+			NodeConnections: nodeConnectionsMax, IsNode: t.IsNode, RejectErr: errTooManyConnections,
+			AllowsCall: func(_ *tap.Info, ofNode bool) bool { return ofNode },
 		},
-		Refusal: errTooManyCalls, NoRoom: errTooManyCompressed, Counters: &t.counters.Shed, Logger: t.cfg.Logger,
+		TooManyCallsErr: errTooManyCalls, NoMemoryErr: errTooManyCompressed, Counters: &t.counters.Shed, Logger: t.cfg.Logger,
 	}
 }
 

@@ -17,7 +17,7 @@ type Limits struct {
 	// additional ReserveBytesMax.
 	QueueBytesMax, ReserveBytesMax int
 	// FrameTargetBytes is the target size of a frame. It keeps bulk data from delaying heartbeats.
-	FrameFillBytesMax int
+	FrameTargetBytes int
 	// BulkEnvelopeBytesMin is the minimum size of an envelope that goes to the bulk queue.
 	BulkEnvelopeBytesMin int
 	// LostWindowBytes is how far back the Outbox assumes data loss when the connection breaks. The
@@ -31,35 +31,35 @@ func (l Limits) withDefaults() Limits {
 	return Limits{
 		EnvelopeBytesMax: cmp.Or(l.EnvelopeBytesMax, envelopeBytesMax),
 		QueueBytesMax:    cmp.Or(l.QueueBytesMax, queueBytesMax), ReserveBytesMax: cmp.Or(l.ReserveBytesMax, queueReserveBytesMax),
-		FrameFillBytesMax: cmp.Or(l.FrameFillBytesMax, frameTargetBytes), BulkEnvelopeBytesMin: cmp.Or(l.BulkEnvelopeBytesMin, bulkEnvelopeBytesMin),
+		FrameTargetBytes: cmp.Or(l.FrameTargetBytes, frameTargetBytes), BulkEnvelopeBytesMin: cmp.Or(l.BulkEnvelopeBytesMin, bulkEnvelopeBytesMin),
 		LostWindowBytes: cmp.Or(l.LostWindowBytes, lostWindowBytes), ControlsMax: cmp.Or(l.ControlsMax, queuedControlsMax),
 	}
 }
 
 // QueueOutcome is the outcome of adding a message to an Outbox: queued, coalesced, or a reason for
 // a drop.
-type Fate uint8
+type QueueOutcome uint8
 
 // The possible outcomes. NotConnected and all later values mean that the message was dropped.
 const (
-	Queued          Fate = iota
-	Folded               // coalesced: replaced an older queued message of the same kind
-	NotConnected         // the peer is disconnected and is not being dialed
-	UnknownPeer          // the node's address is unknown
-	AppendQueueFull      // an append would exceed QueueBytesMax
-	QueueFull            // another kind of message would exceed its queue limit
-	EnvelopeTooBig       // the envelope is larger than EnvelopeBytesMax
-	Malformed            // the message is nil
-	ConnectionLost       // the message was still queued when the connection ended
+	Queued          QueueOutcome = iota
+	Coalesced                    // coalesced: replaced an older queued message of the same kind
+	NotConnected                 // the peer is disconnected and is not being dialed
+	UnknownPeer                  // the node's address is unknown
+	AppendQueueFull              // an append would exceed QueueBytesMax
+	QueueFull                    // another kind of message would exceed its queue limit
+	EnvelopeTooBig               // the envelope is larger than EnvelopeBytesMax
+	Malformed                    // the message is nil
+	ConnectionLost               // the message was still queued when the connection ended
 	outcomeCount
 )
 
 var outcomeNames = [outcomeCount]string{"queued", "folded", "not_connected", "unknown_peer", "append_queue_full", "queue_full", "too_large", "malformed", "connection_lost"}
 
-func (f Fate) String() string { return outcomeNames[f] }
+func (f QueueOutcome) String() string { return outcomeNames[f] }
 
 // Dropped reports whether the message was dropped.
-func (f Fate) Dropped() bool { return f >= NotConnected }
+func (f QueueOutcome) Dropped() bool { return f >= NotConnected }
 
 // Outbox queues the messages for one peer and batches them into frames. It has no lock, goroutine,
 // clock or randomness, so its owner must serialize the calls. TakeFrame fills a frame in this
@@ -138,7 +138,7 @@ func (o *Outbox) Open() {
 
 // MarkConnected marks the peer as connected. Groups reported as lost before this call can be
 // reported again.
-func (o *Outbox) Up() {
+func (o *Outbox) MarkConnected() {
 	o.state = linkUp
 	o.losses.resetReported()
 }
@@ -167,12 +167,12 @@ func (o *Outbox) Fail() (envelopes, controls int) {
 }
 
 // Add queues e. The Outbox owns e afterwards, unless it is dropped.
-func (o *Outbox) Add(e *raftv1.Envelope) Fate { return o.AddCarrying(e, nil) }
+func (o *Outbox) Add(e *raftv1.Envelope) QueueOutcome { return o.AddWithTraces(e, nil) }
 
 // AddWithTraces is like Add, and also sends the trace contexts of the sampled writes in e in the
 // same frame. The contexts do not count toward any limit, so tracing does not change how e is
 // queued.
-func (o *Outbox) AddCarrying(e *raftv1.Envelope, traces []trace.Carried) Fate {
+func (o *Outbox) AddWithTraces(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome {
 	fate := o.add(e, traces)
 	if fate != Queued {
 		failSendSpans(traces, fate)
@@ -180,7 +180,7 @@ func (o *Outbox) AddCarrying(e *raftv1.Envelope, traces []trace.Carried) Fate {
 	return fate
 }
 
-func (o *Outbox) add(e *raftv1.Envelope, traces []trace.Carried) Fate {
+func (o *Outbox) add(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome {
 	if e == nil {
 		return Malformed
 	}
@@ -208,7 +208,7 @@ func (o *Outbox) add(e *raftv1.Envelope, traces []trace.Carried) Fate {
 }
 
 // AddControl queues c. The Outbox owns c afterwards, unless it is dropped.
-func (o *Outbox) AddControl(c *raftv1.Control) Fate {
+func (o *Outbox) AddControl(c *raftv1.Control) QueueOutcome {
 	if c == nil {
 		return Malformed
 	}
@@ -220,7 +220,7 @@ func (o *Outbox) AddControl(c *raftv1.Control) Fate {
 		return QueueFull
 	}
 	if _, replaced := o.controls.put(key, c); replaced {
-		return Folded
+		return Coalesced
 	}
 	o.queuedBytes += controlBytes
 	return Queued
@@ -228,7 +228,7 @@ func (o *Outbox) AddControl(c *raftv1.Control) Fate {
 
 // SetReport queues r, replacing any queued report. The Outbox owns r afterwards, unless it is
 // dropped.
-func (o *Outbox) SetReport(r *raftv1.NodeReport) Fate {
+func (o *Outbox) SetReport(r *raftv1.NodeReport) QueueOutcome {
 	switch size := proto.Size(r); {
 	case r == nil:
 		return Malformed
@@ -242,14 +242,14 @@ func (o *Outbox) SetReport(r *raftv1.NodeReport) Fate {
 		replaced := o.nodeReport != nil
 		o.queuedBytes += size - proto.Size(o.nodeReport)
 		if o.nodeReport = r; replaced {
-			return Folded
+			return Coalesced
 		}
 		return Queued
 	}
 }
 
 // HasFrame reports whether TakeFrame would return a frame.
-func (o *Outbox) Waiting() bool {
+func (o *Outbox) HasFrame() bool {
 	return o.state == linkUp && (o.nodeReport != nil || o.heartbeats.len()+o.controls.len()+o.smallQueue.len()+o.bulkQueue.len() > 0)
 }
 
@@ -257,7 +257,7 @@ func (o *Outbox) Waiting() bool {
 // It returns nil if nothing is queued or the peer is not connected. The first envelope from each
 // queue may exceed maxBytes; Config.FrameBytesMax allows for that.
 func (o *Outbox) TakeFrame(maxBytes int) *raftv1.Frame {
-	if !o.Waiting() {
+	if !o.HasFrame() {
 		return nil
 	}
 	f, left := &raftv1.Frame{}, maxBytes
@@ -285,10 +285,10 @@ func (o *Outbox) TakeFrame(maxBytes int) *raftv1.Frame {
 }
 
 // HasLostGroups reports whether TakeLostGroups would return any group.
-func (o *Outbox) HasLost() bool { return o.losses.pendingGroups.len() > 0 }
+func (o *Outbox) HasLostGroups() bool { return o.losses.pendingGroups.len() > 0 }
 
 // TakeLostGroups returns the groups that lost an append since the last call, in ascending order.
-func (o *Outbox) TakeLost() []uint64 { return o.losses.takeLostGroups() }
+func (o *Outbox) TakeLostGroups() []uint64 { return o.losses.takeLostGroups() }
 
 // bulkIsNext reports whether the oldest bulk envelope may be sent. It must not overtake an older
 // small envelope, which could belong to the same group.
@@ -338,7 +338,7 @@ func (o *Outbox) releaseBytes(size int) int {
 // addHeartbeat queues a heartbeat or heartbeat response, replacing an older one. A heartbeat with a
 // ReadIndex context is replaced only by another with a context. Otherwise the read would stall
 // until it is retried.
-func (o *Outbox) addHeartbeat(e *raftv1.Envelope) Fate {
+func (o *Outbox) addHeartbeat(e *raftv1.Envelope) QueueOutcome {
 	h := toGroupHeartbeat(e)
 	key := heartbeatKey{h.GroupId, h.FromReplica, h.ToReplica, h.Response, len(h.Context) > 0}
 	size := heartbeatSize(h)
@@ -351,10 +351,10 @@ func (o *Outbox) addHeartbeat(e *raftv1.Envelope) Fate {
 		return Queued
 	}
 	o.queuedBytes -= heartbeatSize(old)
-	return Folded
+	return Coalesced
 }
 
-func (o *Outbox) drop(e *raftv1.Envelope, why Fate) Fate {
+func (o *Outbox) drop(e *raftv1.Envelope, why QueueOutcome) QueueOutcome {
 	switch {
 	case !isAppend(e):
 	case o.state == linkUp:

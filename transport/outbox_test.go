@@ -13,11 +13,11 @@ import (
 func connectedOutbox(l Limits) *Outbox {
 	o := NewOutbox(l)
 	o.Open()
-	o.Up()
+	o.MarkConnected()
 	return o
 }
 
-func wantOutcome(t *testing.T, got, want Fate) {
+func wantOutcome(t *testing.T, got, want QueueOutcome) {
 	t.Helper()
 	if got != want {
 		t.Fatalf("fate is %v, want %v", got, want)
@@ -35,8 +35,8 @@ func TestOutboxCoalescesHeartbeats(t *testing.T) {
 	o := connectedOutbox(Limits{})
 	wantOutcome(t, o.Add(newHeartbeat(7, 1, "")), Queued)
 	wantOutcome(t, o.Add(newHeartbeat(7, 2, "read0001")), Queued)
-	wantOutcome(t, o.Add(newHeartbeat(7, 3, "read0002")), Folded)
-	wantOutcome(t, o.Add(newHeartbeat(7, 4, "")), Folded)
+	wantOutcome(t, o.Add(newHeartbeat(7, 3, "read0002")), Coalesced)
+	wantOutcome(t, o.Add(newHeartbeat(7, 4, "")), Coalesced)
 	wantOutcome(t, o.Add(newHeartbeat(8, 5, "")), Queued)
 	answer := newEnvelope(typeHeartbeatResp, 7, 0, 0)
 	wantOutcome(t, o.Add(answer), Queued)
@@ -54,8 +54,8 @@ func TestOutboxCoalescesHeartbeats(t *testing.T) {
 			t.Errorf("heartbeat %d is %v, want %v", i, h, want[i])
 		}
 	}
-	if o.Waiting() || o.queuedBytes != 0 {
-		t.Errorf("after the only frame: waiting %v, %d bytes", o.Waiting(), o.queuedBytes)
+	if o.HasFrame() || o.queuedBytes != 0 {
+		t.Errorf("after the only frame: waiting %v, %d bytes", o.HasFrame(), o.queuedBytes)
 	}
 }
 
@@ -77,7 +77,7 @@ func TestOutboxCoalescesAndLimitsControls(t *testing.T) {
 	for g := range uint64(queuedControlsMax) {
 		wantOutcome(t, o.AddControl(unknown(g)), Queued)
 	}
-	wantOutcome(t, o.AddControl(unknown(0)), Folded)
+	wantOutcome(t, o.AddControl(unknown(0)), Coalesced)
 	wantOutcome(t, o.AddControl(unknown(queuedControlsMax)), QueueFull)
 	wantOutcome(t, o.AddControl(nil), Malformed)
 	var c Counters
@@ -95,15 +95,15 @@ func TestOutboxCoalescesAndLimitsControls(t *testing.T) {
 func TestOutboxKeepsOnlyNewestNodeReport(t *testing.T) {
 	o := NewOutbox(Limits{})
 	report := func(n uint32) *raftv1.NodeReport { return &raftv1.NodeReport{LedCount: n} }
-	if f := o.SetReport(report(1)); f != NotConnected || o.Waiting() {
+	if f := o.SetReport(report(1)); f != NotConnected || o.HasFrame() {
 		t.Fatalf("down: %v", f)
 	}
 	o.Open()
-	o.Up()
-	if a, b := o.SetReport(report(2)), o.SetReport(report(3)); a != Queued || b != Folded {
+	o.MarkConnected()
+	if a, b := o.SetReport(report(2)), o.SetReport(report(3)); a != Queued || b != Coalesced {
 		t.Fatalf("%v, %v", a, b)
 	}
-	if f := o.TakeFrame(1); f.GetReport().GetLedCount() != 3 || o.Waiting() || o.queuedBytes != 0 {
+	if f := o.TakeFrame(1); f.GetReport().GetLedCount() != 3 || o.HasFrame() || o.queuedBytes != 0 {
 		t.Fatalf("%v; %d bytes left", f, o.queuedBytes)
 	}
 	huge := &raftv1.NodeReport{Failed: []*raftv1.FailedReplica{{Reason: string(make([]byte, reportBytesMax))}}}
@@ -113,8 +113,8 @@ func TestOutboxKeepsOnlyNewestNodeReport(t *testing.T) {
 	o.SetReport(report(4))
 	o.Fail()
 	o.Open()
-	o.Up()
-	if o.Waiting() || o.queuedBytes != 0 {
+	o.MarkConnected()
+	if o.HasFrame() || o.queuedBytes != 0 {
 		t.Fatal("a report outlived its connection")
 	}
 }
@@ -166,7 +166,7 @@ func TestOutboxDropsAppendsFirstWhenFull(t *testing.T) {
 	wantOutcome(t, o.Add(newEnvelope(typeAppend, 2, 1, 900<<10)), AppendQueueFull)
 	wantOutcome(t, o.Add(newEnvelope(typeAppend, 3, 1, 0)), Queued)
 	wantOutcome(t, o.Add(newEnvelope(typeVote, 4, 1, 0)), Queued)
-	wantLostGroups(t, o.TakeLost(), 1, 2)
+	wantLostGroups(t, o.TakeLostGroups(), 1, 2)
 	// Real votes carry no entries. Here the entries only make the messages large.
 	fates := [outcomeCount]int{}
 	for i := range uint64(20) {
@@ -175,8 +175,8 @@ func TestOutboxDropsAppendsFirstWhenFull(t *testing.T) {
 	if fates[Queued] != 16 || fates[QueueFull] != 4 {
 		t.Fatalf("fates are %v, want 16 queued and 4 dropped", fates)
 	}
-	if o.HasLost() {
-		t.Fatalf("a lost vote was reported: %v", o.TakeLost())
+	if o.HasLostGroups() {
+		t.Fatalf("a lost vote was reported: %v", o.TakeLostGroups())
 	}
 }
 
@@ -191,20 +191,20 @@ func TestOutboxReportsLossOncePerGroup(t *testing.T) {
 	if envelopes, _ := o.Fail(); envelopes != 4 {
 		t.Errorf("%d envelopes dropped, want 4", envelopes)
 	}
-	wantLostGroups(t, o.TakeLost(), 3, 9)
+	wantLostGroups(t, o.TakeLostGroups(), 3, 9)
 	wantOutcome(t, o.Add(newEnvelope(typeAppend, 3, 3, 0)), NotConnected)
 	wantOutcome(t, o.Add(newEnvelope(typeAppend, 6, 1, 0)), NotConnected)
-	wantLostGroups(t, o.TakeLost(), 6)
+	wantLostGroups(t, o.TakeLostGroups(), 6)
 	o.Open()
 	o.Add(newEnvelope(typeAppend, 3, 4, 0)) // a failed reconnect belongs to the same outage
 	o.Fail()
-	wantLostGroups(t, o.TakeLost())
+	wantLostGroups(t, o.TakeLostGroups())
 	o.Open()
-	o.Up()
+	o.MarkConnected()
 	o.Fail()
-	wantLostGroups(t, o.TakeLost())
+	wantLostGroups(t, o.TakeLostGroups())
 	wantOutcome(t, o.Add(newEnvelope(typeAppend, 3, 5, 0)), NotConnected)
-	wantLostGroups(t, o.TakeLost(), 3)
+	wantLostGroups(t, o.TakeLostGroups(), 3)
 }
 
 func TestOutboxReportsOnlyRecentAppendsLost(t *testing.T) {
@@ -219,7 +219,7 @@ func TestOutboxReportsOnlyRecentAppendsLost(t *testing.T) {
 	}
 	send(3, 0)
 	o.Fail()
-	wantLostGroups(t, o.TakeLost(), 2, 3)
+	wantLostGroups(t, o.TakeLostGroups(), 2, 3)
 }
 
 func TestOutboxReturnsNoFrameUntilConnected(t *testing.T) {
@@ -229,10 +229,10 @@ func TestOutboxReturnsNoFrameUntilConnected(t *testing.T) {
 	wantOutcome(t, o.Add(nil), Malformed)
 	o.Open()
 	wantOutcome(t, o.Add(newEnvelope(typeVote, 1, 1, 0)), Queued)
-	if o.Waiting() || o.TakeFrame(frameTargetBytes) != nil {
+	if o.HasFrame() || o.TakeFrame(frameTargetBytes) != nil {
 		t.Fatal("a frame was taken before the handshake")
 	}
-	o.Up()
+	o.MarkConnected()
 	if f := o.TakeFrame(frameTargetBytes); len(f.GetEnvelopes()) != 1 {
 		t.Fatal("what waited for the handshake is gone")
 	}
@@ -267,7 +267,7 @@ func TestOutboxKeepsOrderPerRaftGroup(t *testing.T) {
 				queued++
 			}
 		}
-		for o.Waiting() {
+		for o.HasFrame() {
 			take()
 		}
 		if sent != queued || o.queuedBytes != 0 || len(o.bulkCountByGroup) != 0 {

@@ -8,7 +8,7 @@ import (
 
 // RateLimiter is a rate limiter for bytes, shared by all of its callers. It is safe for concurrent
 // use.
-type Pacer struct {
+type RateLimiter struct {
 	BytesPerSecond int // must be positive
 
 	mu          sync.Mutex
@@ -16,8 +16,8 @@ type Pacer struct {
 }
 
 // Wait blocks until the rate limit allows n more bytes. If ctx ends first, it returns the cause.
-func (p *Pacer) Wait(ctx context.Context, n int) error {
-	pause := p.Passed(n)
+func (p *RateLimiter) Wait(ctx context.Context, n int) error {
+	pause := p.Charge(n)
 	if pause <= 0 {
 		return context.Cause(ctx)
 	}
@@ -33,7 +33,7 @@ func (p *Pacer) Wait(ctx context.Context, n int) error {
 
 // Charge charges n bytes to the rate limit without blocking. It returns how long the caller would
 // have to wait for the bytes charged by earlier calls.
-func (p *Pacer) Passed(n int) time.Duration {
+func (p *RateLimiter) Charge(n int) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()

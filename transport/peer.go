@@ -147,7 +147,7 @@ func (p *peer) handshake(ctx context.Context, cancel context.CancelCauseFunc, co
 // that this node dialed.
 func (p *peer) reportIfDiskExcluded(refusal error) {
 	if status.Code(refusal) == codes.FailedPrecondition && strings.Contains(refusal.Error(), ErrOldDisk.Error()) {
-		p.t.cfg.OldDisk(p.node)
+		p.t.cfg.OnDiskExcluded(p.node)
 	}
 }
 
@@ -221,8 +221,8 @@ func (p *peer) readResponses(stream exchangeClient) error {
 		}
 		f := m.GetFrame()
 		if f.GetHeader().GetFromNode() != p.node || f.GetHeader().GetClusterId() != p.session.identity.Cluster {
-			p.t.counters.countRefusal(ErrForeignFrame)
-			return ErrForeignFrame
+			p.t.counters.countRefusal(ErrFrameSenderMismatch)
+			return ErrFrameSenderMismatch
 		}
 		if len(f.GetControls()) == 0 {
 			continue

@@ -37,12 +37,12 @@ func newSendQueue(l Limits) *sendQueue {
 	return &sendQueue{outbox: NewOutbox(l), wake: make(chan struct{}, 1)}
 }
 
-func (q *sendQueue) add(e *raftv1.Envelope, traces []trace.Carried) Fate {
+func (q *sendQueue) add(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome {
 	q.mu.Lock()
 	if q.deferredEnvelopes.len() > 0 && isAppend(e) && q.deferredEnvelopes.has(replicaPairOf(e)) {
 		q.deferredEnvelopes.put(replicaPairOf(e), nil)
 	}
-	fate := q.outbox.AddCarrying(e, traces)
+	fate := q.outbox.AddWithTraces(e, traces)
 	wakeup := q.claimWakeup()
 	q.mu.Unlock()
 	q.signal(wakeup)
@@ -51,7 +51,7 @@ func (q *sendQueue) add(e *raftv1.Envelope, traces []trace.Carried) Fate {
 
 // addDeferred queues an envelope that may be delayed. The envelope is discarded if an append
 // between the same replicas is added first.
-func (q *sendQueue) addDeferred(e *raftv1.Envelope) Fate {
+func (q *sendQueue) addDeferred(e *raftv1.Envelope) QueueOutcome {
 	q.mu.Lock()
 	// While disconnected, queue the envelope without delay, so that it waits for the connection or
 	// is reported as lost.
@@ -64,7 +64,7 @@ func (q *sendQueue) addDeferred(e *raftv1.Envelope) Fate {
 		q.armTimer()
 	}
 	if old, _ := q.deferredEnvelopes.put(replicaPairOf(e), e); old != nil {
-		return Folded
+		return Coalesced
 	}
 	return Queued
 }
@@ -87,7 +87,7 @@ func (q *sendQueue) releaseDeferred() {
 	}
 }
 
-func (q *sendQueue) addControl(c *raftv1.Control) Fate {
+func (q *sendQueue) addControl(c *raftv1.Control) QueueOutcome {
 	q.mu.Lock()
 	fate := q.outbox.AddControl(c)
 	wakeup := q.claimWakeup()
@@ -96,7 +96,7 @@ func (q *sendQueue) addControl(c *raftv1.Control) Fate {
 	return fate
 }
 
-func (q *sendQueue) setReport(r *raftv1.NodeReport) Fate {
+func (q *sendQueue) setReport(r *raftv1.NodeReport) QueueOutcome {
 	q.mu.Lock()
 	fate := q.outbox.SetReport(r)
 	wakeup := q.claimWakeup()
@@ -110,8 +110,8 @@ func (q *sendQueue) setReport(r *raftv1.NodeReport) Fate {
 func (q *sendQueue) take() (lost []uint64, f *raftv1.Frame) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.outbox.HasLost() {
-		lost = q.outbox.TakeLost()
+	if q.outbox.HasLostGroups() {
+		lost = q.outbox.TakeLostGroups()
 	}
 	f = q.outbox.TakeFrame(frameTargetBytes)
 	q.senderAsleep = lost == nil && f == nil
@@ -134,7 +134,7 @@ func (q *sendQueue) open() {
 func (q *sendQueue) markConnected() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.outbox.Up()
+	q.outbox.MarkConnected()
 }
 
 func (q *sendQueue) fail() (envelopes, controls int) {
@@ -145,7 +145,7 @@ func (q *sendQueue) fail() (envelopes, controls int) {
 }
 
 func (q *sendQueue) claimWakeup() bool {
-	if !q.senderAsleep || !q.outbox.Waiting() && !q.outbox.HasLost() {
+	if !q.senderAsleep || !q.outbox.HasFrame() && !q.outbox.HasLostGroups() {
 		return false
 	}
 	q.senderAsleep = false

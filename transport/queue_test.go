@@ -36,7 +36,7 @@ func TestDeferredSendIsDelayedOrSuperseded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := connectedQueue()
 		wantOutcome(t, q.addDeferred(commitUpdate(7, 1)), Queued)
-		wantOutcome(t, q.addDeferred(commitUpdate(7, 2)), Folded)
+		wantOutcome(t, q.addDeferred(commitUpdate(7, 2)), Coalesced)
 		wantOutcome(t, q.addDeferred(commitUpdate(8, 3)), Queued)
 		wantOutcome(t, q.addDeferred(commitUpdate(9, 4)), Queued)
 		append := commitUpdate(7, 5)

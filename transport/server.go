@@ -90,7 +90,7 @@ func (t *Transport) checkCall(ctx context.Context, se *session, h *raftv1.Header
 	x := t.inbound[h.GetFromNode()]
 	t.mu.Unlock()
 	if x != nil && !x.incarnation.matches(h) {
-		return fmt.Errorf("%w: a different process is already connected as node %d; that process reports that the node has been started %d times", ErrOtherExchange, h.GetFromNode(), x.incarnation.start.Number)
+		return fmt.Errorf("%w: a different process is already connected as node %d; that process reports that the node has been started %d times", ErrDuplicateNodeProcess, h.GetFromNode(), x.incarnation.start.Number)
 	}
 	return se.incarnations.checkHeader(h)
 }
@@ -259,7 +259,7 @@ func (x *inboundStream) checkFrame(f *raftv1.Frame) error {
 		return fmt.Errorf("%w: after the handshake, a peer must send only batches of messages (frames)", ErrMalformed)
 	}
 	if !sameHeader(f.GetHeader(), x.header) {
-		return ErrForeignFrame
+		return ErrFrameSenderMismatch
 	}
 	return nil
 }

@@ -96,7 +96,7 @@ func TestProbeOfClosedPortIsUnavailable(t *testing.T) {
 }
 
 func TestExchangeEndsOnRejectedHandshake(t *testing.T) {
-	n := newStartedNode(t, testIdentity(1, 1, "a"), Config{Known: node3Registered})
+	n := newStartedNode(t, testIdentity(1, 1, "a"), Config{LookupNode: node3Registered})
 	c := rawClient(t, n)
 	if _, answer, err := openExchange(t, c, handshakeMessage(handshakeFrom(testIdentity(2, 5, "b"), nil))); err != nil || answer.GetHandshake().GetStoreId() != "store-1" {
 		t.Fatalf("got %v, %v", answer, err)
@@ -192,7 +192,7 @@ func TestExchangeSupersedesOlderStream(t *testing.T) {
 }
 
 func TestUnaryCallRejectsOtherIncarnation(t *testing.T) {
-	n := newStartedNode(t, testIdentity(1, 1, "a"), Config{Known: node3Registered})
+	n := newStartedNode(t, testIdentity(1, 1, "a"), Config{LookupNode: node3Registered})
 	c := rawClient(t, n)
 	if _, _, err := openExchange(t, c, handshakeMessage(handshakeFrom(testIdentity(2, 5, "b"), nil))); err != nil {
 		t.Fatal(err)
@@ -249,7 +249,7 @@ func TestServerLimitsConnectionsPerHost(t *testing.T) {
 		t.Cleanup(func() { _ = c.Close() }) // the server has already closed one connection
 		return c
 	}
-	answered := func(s *guardtest.Seen) bool { return s.Acks == 1 }
+	answered := func(s *guardtest.ReceivedFrames) bool { return s.PingAcks == 1 }
 	var open []*guardtest.Client
 	for range connectionsPerHostMax {
 		open = append(open, dial("127.0.0.2"))
@@ -259,7 +259,7 @@ func TestServerLimitsConnectionsPerHost(t *testing.T) {
 			t.Fatalf("connection %d: %v", i, err)
 		}
 	}
-	if err := dial("127.0.0.2").Await(ctx, func(s *guardtest.Seen) bool { return s.Closed }); err != nil {
+	if err := dial("127.0.0.2").Await(ctx, func(s *guardtest.ReceivedFrames) bool { return s.Closed }); err != nil {
 		t.Fatalf("one too many: %v", err)
 	}
 	if got := n.Counters().Shed.Connections.Load(); got != 1 {
@@ -295,7 +295,7 @@ func TestRejectionWarningsAreRateLimited(t *testing.T) {
 }
 
 func TestExchangeLimitsUnknownPeers(t *testing.T) {
-	n := newStartedNode(t, testIdentity(1, 1, "a"), Config{Known: node3Registered})
+	n := newStartedNode(t, testIdentity(1, 1, "a"), Config{LookupNode: node3Registered})
 	c := rawClient(t, n)
 	shake := func(node uint64) (end func(), err error) {
 		ctx, cancel := context.WithCancel(t.Context())

@@ -110,14 +110,14 @@ func (t *Transport) handleChunk(ctx context.Context, first *raftv1.Header, req *
 		return nil, err
 	}
 	if !sameHeader(req.GetHeader(), first) {
-		return nil, ErrForeignFrame
+		return nil, ErrFrameSenderMismatch
 	}
 	t.counters.SnapshotChunksReceived.Add(1)
 	resp, err := se.rpc.InstallSnapshot(ctx, req)
 	if err == nil {
 		// Rejected chunks do not count toward the rate limit. Otherwise any client could use up the
 		// rate and block all real snapshots.
-		t.receiveLimiter.Passed(len(req.GetData()))
+		t.receiveLimiter.Charge(len(req.GetData()))
 	}
 	return resp, err
 }

@@ -465,7 +465,7 @@ func TestSnapshotValidatesRequestHeaders(t *testing.T) {
 }
 
 func TestRateLimiterDelaysCallers(t *testing.T) {
-	p := &Pacer{BytesPerSecond: 1 << 20}
+	p := &RateLimiter{BytesPerSecond: 1 << 20}
 	began := time.Now()
 	var passed atomic.Int64
 	var all sync.WaitGroup

@@ -32,7 +32,7 @@ var dropErrorByOutcome = func() (errs [outcomeCount]error) {
 	return errs
 }()
 
-func failSendSpans(traces []trace.Carried, why Fate) {
+func failSendSpans(traces []trace.Carried, why QueueOutcome) {
 	for _, c := range traces {
 		c.Sending.Fail(dropErrorByOutcome[why])
 		c.Sending.End()

@@ -37,9 +37,9 @@ func TestOutboxAddsTracesToFrame(t *testing.T) {
 		var e spanCounter
 		o := NewOutbox(Limits{})
 		o.Open()
-		o.Up()
+		o.MarkConnected()
 		plain := proto.Size(appendOfSize(size))
-		if fate := o.AddCarrying(appendOfSize(size), e.newTraces(2)); fate != Queued || e.all != 0 {
+		if fate := o.AddWithTraces(appendOfSize(size), e.newTraces(2)); fate != Queued || e.all != 0 {
 			t.Fatalf("%v, %d spans ended", fate, e.all)
 		}
 		f := o.TakeFrame(frameTargetBytes)
@@ -56,9 +56,9 @@ func TestOutboxLimitsTracesPerFrame(t *testing.T) {
 	var e spanCounter
 	o := NewOutbox(Limits{})
 	o.Open()
-	o.Up()
+	o.MarkConnected()
 	for range 3 {
-		o.AddCarrying(appendOfSize(10), e.newTraces(TracesPerFrameMax/2+1))
+		o.AddWithTraces(appendOfSize(10), e.newTraces(TracesPerFrameMax/2+1))
 	}
 	f := o.TakeFrame(frameTargetBytes)
 	if len(f.Traces) != TracesPerFrameMax || len(f.Envelopes) != 3 || e.all != 3*(TracesPerFrameMax/2+1) {
@@ -73,12 +73,12 @@ func TestOutboxLimitsTracesPerFrame(t *testing.T) {
 func TestOutboxFailsSpansOfDroppedMessages(t *testing.T) {
 	var e spanCounter
 	o := NewOutbox(Limits{EnvelopeBytesMax: bulkEnvelopeBytesMin, QueueBytesMax: bulkEnvelopeBytesMin})
-	o.AddCarrying(appendOfSize(10), e.newTraces(1)) // dropped: not connected
+	o.AddWithTraces(appendOfSize(10), e.newTraces(1)) // dropped: not connected
 	o.Open()
-	o.Up()
-	o.AddCarrying(appendOfSize(2*bulkEnvelopeBytesMin), e.newTraces(1)) // dropped: too large
-	o.AddCarrying(nil, e.newTraces(1))
-	o.AddCarrying(appendOfSize(10), e.newTraces(1)) // dropped by Fail below
+	o.MarkConnected()
+	o.AddWithTraces(appendOfSize(2*bulkEnvelopeBytesMin), e.newTraces(1)) // dropped: too large
+	o.AddWithTraces(nil, e.newTraces(1))
+	o.AddWithTraces(appendOfSize(10), e.newTraces(1)) // dropped by Fail below
 	if o.Fail(); e != (spanCounter{4, 4}) {
 		t.Errorf("%+v, want four that failed", e)
 	}

@@ -36,7 +36,7 @@ type Transport struct {
 	goroutines sync.WaitGroup
 	session    atomic.Pointer[session]
 	// sendLimiter and receiveLimiter limit the rate of snapshot transfers.
-	sendLimiter, receiveLimiter Pacer
+	sendLimiter, receiveLimiter RateLimiter
 	// peers is copied on write, so that Send finds a peer's queue without a lock.
 	peers atomic.Pointer[map[uint64]*peer]
 	// requiredVersion is the cluster version that peers must support; 0 accepts any build.
@@ -95,7 +95,7 @@ func (t *Transport) Start(id Identity, r Receiver, rpc RPC) error {
 	case t.session.Load() != nil:
 		return fmt.Errorf("%w: the transport was already started", ErrConfig)
 	}
-	t.session.Store(&session{identity: id, header: id.header(), receiver: r, rpc: rpc, incarnations: newIncarnationTracker(id, t.cfg.Known, t.hasAddress)})
+	t.session.Store(&session{identity: id, header: id.header(), receiver: r, rpc: rpc, incarnations: newIncarnationTracker(id, t.cfg.LookupNode, t.hasAddress)})
 	t.reconcilePeers()
 	return nil
 }
@@ -262,7 +262,7 @@ func newServer(t *Transport, l *guard.Listener) *grpc.Server {
 	if certs := t.cfg.TLS; certs != nil {
 		opts = append(opts, grpc.Creds(l.Credentials(certs.Server, certs.Complain)))
 		if certs.Optional() {
-			l.TakePlaintext()
+			l.AllowPlaintext()
 		}
 	}
 	server := grpc.NewServer(opts...)
@@ -274,11 +274,11 @@ func newServer(t *Transport, l *guard.Listener) *grpc.Server {
 }
 
 func withDefaults(cfg Config) Config {
-	if cfg.Known == nil {
-		cfg.Known = func(uint64) (r Registered, ok bool) { return r, false }
+	if cfg.LookupNode == nil {
+		cfg.LookupNode = func(uint64) (r RegisteredNode, ok bool) { return r, false }
 	}
-	if cfg.OldDisk == nil {
-		cfg.OldDisk = func(uint64) {}
+	if cfg.OnDiskExcluded == nil {
+		cfg.OnDiskExcluded = func(uint64) {}
 	}
 	if cfg.Dial == nil {
 		cfg.Dial = dial.TCP

@@ -211,8 +211,8 @@ func TestSendBatchesMessagesWhileDialing(t *testing.T) {
 	c := a.Counters()
 	// The sender counts a frame only after sending it.
 	testkit.Eventually(t, "a frame is counted", func() bool { return c.FramesSent.Load() > 0 })
-	if c.FramesSent.Load() != 1 || c.HeartbeatsSent.Load() != 10 || c.HeartbeatsFolded.Load() != 990 {
-		t.Errorf("%d frames, %d heartbeats sent, %d folded; want 1, 10, 990", c.FramesSent.Load(), c.HeartbeatsSent.Load(), c.HeartbeatsFolded.Load())
+	if c.FramesSent.Load() != 1 || c.HeartbeatsSent.Load() != 10 || c.HeartbeatsCoalesced.Load() != 990 {
+		t.Errorf("%d frames, %d heartbeats sent, %d folded; want 1, 10, 990", c.FramesSent.Load(), c.HeartbeatsSent.Load(), c.HeartbeatsCoalesced.Load())
 	}
 }
 

@@ -127,10 +127,10 @@ func (j *benchJob) appendedRanges(ctx context.Context) ([]offsetRange, error) {
 	return ranges, nil
 }
 
-func (j *benchJob) verifyAppended(check *recordChecker, outcomes []load.Outcome) error {
+func (j *benchJob) verifyAppended(check *recordChecker, outcomes []load.ClientOutcome) error {
 	j.report.Verify = check.finish(outcomes)
 	if v := j.report.Verify; v.failed() {
-		return fmt.Errorf("%w: %s", errVerifyFailed, v.Example)
+		return fmt.Errorf("%w: %s", errVerifyFailed, v.FirstProblem)
 	}
 	return nil
 }
@@ -213,7 +213,7 @@ func (j *benchJob) verifyRead(t *readCounter, ended bool) error {
 	if ended {
 		v.Acknowledged = read
 	}
-	v.Missing, v.Doubled = max(v.Acknowledged, read)-read, max(v.Acknowledged, read)-v.Acknowledged
+	v.Missing, v.Duplicated = max(v.Acknowledged, read)-read, max(v.Acknowledged, read)-v.Acknowledged
 	j.report.Verify = v
 	if v.failed() {
 		return fmt.Errorf("%w: the topic has %d records, but mrbench read %d", errVerifyFailed, v.Acknowledged, read)

@@ -69,7 +69,7 @@ func newRootCommand() *cobra.Command {
 		SilenceUsage:  true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return asUsageError(cliutil.Args(cobra.NoArgs)(cmd, args))
+				return asUsageError(cliutil.WrapArgsValidator(cobra.NoArgs)(cmd, args))
 			}
 			cmd.SetOut(cmd.ErrOrStderr()) // print help to stderr; stdout is for results
 			if err := cmd.Help(); err != nil {
@@ -82,7 +82,7 @@ func newRootCommand() *cobra.Command {
 		Example: "  mrbench append --topic bench --create --partitions 12 --verify\n  mrbench read --topic bench",
 	}
 	root.SetVersionTemplate("mrbench {{.Version}} (" + runtime.Version() + ")\n")
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return asUsageError(cliutil.Flag(cmd, err)) })
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return asUsageError(cliutil.ExplainFlagError(cmd, err)) })
 	root.AddCommand(
 		newBenchCommand("append", "Produce records from many clients, and measure throughput and latency",
 			"--topic bench --create --partitions 12 --size 1024 --duration 30s --verify", true, runAppend),
@@ -116,5 +116,5 @@ func newBenchCommand(name, short, exampleFlags string, appends bool, f func(cont
 }
 
 func rejectArgs(cmd *cobra.Command, args []string) error {
-	return asUsageError(cliutil.Args(cobra.NoArgs)(cmd, args))
+	return asUsageError(cliutil.WrapArgsValidator(cobra.NoArgs)(cmd, args))
 }

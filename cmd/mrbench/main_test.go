@@ -80,7 +80,7 @@ func TestAppendReportMatchesStoredRecords(t *testing.T) {
 			if r.Verify == nil || r.Verify.Acknowledged != 10007 || r.Verify.failed() || r.Read.Records != 10007 || r.CPU == nil {
 				t.Errorf("verify %+v, read %+v, cpu %+v", r.Verify, r.Read, r.CPU)
 			}
-			if d := r.Load; d.Durable != "majority-fsync" || d.Partitions != 6 || d.Replicas != 3 || d.Clients != 3 || d.Window != 300 || d.Mode != mode {
+			if d := r.Load; d.Durability != "majority-fsync" || d.Partitions != 6 || d.Replicas != 3 || d.Clients != 3 || d.WindowRecords != 300 || d.SendMode != mode {
 				t.Errorf("load %+v", d)
 			}
 		})
@@ -100,7 +100,7 @@ func TestAppendVerifiesDespiteFaults(t *testing.T) {
 		return kinds[calls/5%len(kinds)]
 	})
 	r := runBenchJSON(t, cluster, "append --topic t --create --partitions 2 --records 3000 --size 64 --clients 2 --window 128 --verify", exitOK)
-	if r.Append.Records != 3000 || r.Verify.Acknowledged != 3000 || r.Verify.Foreign != 0 || r.Read.Records != 3000 || calls < 10 {
+	if r.Append.Records != 3000 || r.Verify.Acknowledged != 3000 || r.Verify.FromOtherWriters != 0 || r.Read.Records != 3000 || calls < 10 {
 		t.Errorf("append %+v, verify %+v, %d calls", r.Append, r.Verify, calls)
 	}
 }
@@ -123,7 +123,7 @@ func TestAppendFailurePrintsPartialReport(t *testing.T) {
 
 func TestVerifyFailsOnLostRecords(t *testing.T) {
 	j := &benchJob{}
-	err := j.verifyAppended(newRecordChecker(load.NewPayload(3, 16), 1, 1), []load.Outcome{{Client: 0, Appended: 10}})
+	err := j.verifyAppended(newRecordChecker(load.NewPayload(3, 16), 1, 1), []load.ClientOutcome{{Client: 0, Appended: 10}})
 	if exitCode(err) != exitFailed || !errors.Is(err, errVerifyFailed) || j.report.Verify.Missing != 10 {
 		t.Errorf("%v, %+v", err, j.report.Verify)
 	}
@@ -165,7 +165,7 @@ func TestMixedConsumesAppendedRecords(t *testing.T) {
 func TestAppendEndsAfterDuration(t *testing.T) {
 	cluster := startCluster(t)
 	r := runBenchJSON(t, cluster, "append --topic t --create --partitions 1 --duration 30ms --rate 2000 --clients 2 --window 16 --verify", exitOK)
-	if r.Append.Records == 0 || r.Append.BehindMillis == nil || r.Verify.Acknowledged != r.Append.Records {
+	if r.Append.Records == 0 || r.Append.ScheduleLagMillis == nil || r.Verify.Acknowledged != r.Append.Records {
 		t.Errorf("append %+v, verify %+v", r.Append, r.Verify)
 	}
 }

@@ -34,7 +34,7 @@ const (
 type options struct {
 	addrs, tlsServerName   string
 	tls                    tlsfiles.Paths
-	login                  cliutil.Login
+	login                  cliutil.LoginFlags
 	topic                  string
 	createTopic            bool
 	partitions, replicas   uint32
@@ -56,9 +56,9 @@ type options struct {
 
 func (o *options) bindFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.addrs, "addr", cmp.Or(os.Getenv(addrEnv), addrDefault), "comma-separated client (gRPC) addresses of one or more nodes (environment "+addrEnv+")")
-	f.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnvPrefix+"CA"), cliutil.NodesFile("ca.crt")), "PEM `file` with the CA that signed the node certificates; enables TLS (environment "+tlsEnvPrefix+"CA)")
-	f.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnvPrefix+"CERT"), cliutil.NodesFile("node.crt")), "PEM `file` with the client certificate for mutual TLS (environment "+tlsEnvPrefix+"CERT)")
-	f.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnvPrefix+"KEY"), cliutil.NodesFile("node.key")), "PEM `file` with the private key for --tls-cert (environment "+tlsEnvPrefix+"KEY)")
+	f.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnvPrefix+"CA"), cliutil.LocalNodeTLSFile("ca.crt")), "PEM `file` with the CA that signed the node certificates; enables TLS (environment "+tlsEnvPrefix+"CA)")
+	f.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnvPrefix+"CERT"), cliutil.LocalNodeTLSFile("node.crt")), "PEM `file` with the client certificate for mutual TLS (environment "+tlsEnvPrefix+"CERT)")
+	f.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnvPrefix+"KEY"), cliutil.LocalNodeTLSFile("node.key")), "PEM `file` with the private key for --tls-cert (environment "+tlsEnvPrefix+"KEY)")
 	f.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnvPrefix+"SERVER_NAME"), "host `name` that the nodes' certificates must match, instead of the host in --addr. Enables TLS; without --tls-ca, the system CAs are used (environment "+tlsEnvPrefix+"SERVER_NAME)")
 	o.login.Bind(f)
 	f.StringVar(&o.topic, "topic", "", "topic name (required)")
@@ -119,7 +119,7 @@ func (o *options) validate(appends bool) error {
 // newPayload returns the generator of record values for a new run.
 func (o *options) newPayload() *load.Payload {
 	if o.textValues {
-		return load.NewText(rand.Uint32(), o.valueBytes)
+		return load.NewTextPayload(rand.Uint32(), o.valueBytes)
 	}
 	return load.NewPayload(rand.Uint32(), o.valueBytes)
 }
@@ -130,7 +130,7 @@ func (o *options) openClient() (*client.Client, error) {
 	for a := range strings.SplitSeq(o.addrs, ",") {
 		addrs = append(addrs, strings.TrimSpace(a))
 	}
-	if err := cliutil.Paths(&o.tls.CA, &o.tls.Cert, &o.tls.Key); err != nil {
+	if err := cliutil.ExpandHomeAll(&o.tls.CA, &o.tls.Cert, &o.tls.Key); err != nil {
 		return nil, asUsageError(err)
 	}
 	secure, faults := tlsfiles.ForClient(o.tls, o.tlsServerName)

@@ -12,30 +12,30 @@ import (
 
 // report is the output of a run. Sections that do not apply to the command are nil.
 type report struct {
-	Command string        `json:"command"`
-	Topic   string        `json:"topic"`
-	Load    loadParams    `json:"load"`
-	Append  *load.Figures `json:"append,omitempty"`
-	Stops   *load.Stops   `json:"stops,omitempty"`
-	Read    *readStats    `json:"read,omitempty"`
-	CPU     *cpuUsage     `json:"client_cpu,omitempty"`
-	Verify  *verifyResult `json:"verify,omitempty"`
+	Command string            `json:"command"`
+	Topic   string            `json:"topic"`
+	Load    loadParams        `json:"load"`
+	Append  *load.Figures     `json:"append,omitempty"`
+	Stalls  *load.StallReport `json:"stops,omitempty"`
+	Read    *readStats        `json:"read,omitempty"`
+	CPU     *cpuUsage         `json:"client_cpu,omitempty"`
+	Verify  *verifyResult     `json:"verify,omitempty"`
 }
 
 // loadParams records the benchmark parameters, which are needed to compare results.
 type loadParams struct {
-	Durable      string  `json:"durable"`
-	Partitions   int     `json:"partitions"`
-	Replicas     int     `json:"replicas"`
-	RecordBytes  int     `json:"record_bytes,omitempty"`
-	BatchBytes   int     `json:"batch_bytes,omitempty"`
-	LingerMillis float64 `json:"linger_ms"`
-	Text         bool    `json:"text,omitempty"`
-	Compression  string  `json:"compression,omitempty"`
-	Clients      int     `json:"clients"`
-	Window       int     `json:"window,omitempty"`
-	Mode         string  `json:"mode,omitempty"`
-	Rate         float64 `json:"rate"` // records per second; 0 means no rate limit
+	Durability        string  `json:"durable"`
+	Partitions        int     `json:"partitions"`
+	Replicas          int     `json:"replicas"`
+	RecordBytes       int     `json:"record_bytes,omitempty"`
+	BatchBytes        int     `json:"batch_bytes,omitempty"`
+	LingerMillis      float64 `json:"linger_ms"`
+	TextValues        bool    `json:"text,omitempty"`
+	Compression       string  `json:"compression,omitempty"`
+	Clients           int     `json:"clients"`
+	WindowRecords     int     `json:"window,omitempty"`
+	SendMode          string  `json:"mode,omitempty"`
+	TargetRecordsPerS float64 `json:"rate"` // records per second; 0 means no rate limit
 }
 
 type readStats struct {
@@ -65,11 +65,11 @@ func divideOrZero(a, b float64) float64 {
 }
 
 func newReport(j *benchJob) report {
-	d := loadParams{Durable: "majority-fsync", Partitions: j.topic.partitions, Replicas: j.topic.replicas, Clients: j.clients}
+	d := loadParams{Durability: "majority-fsync", Partitions: j.topic.partitions, Replicas: j.topic.replicas, Clients: j.clients}
 	if j.commandName != "read" {
 		d.RecordBytes, d.BatchBytes, d.LingerMillis = j.valueBytes, j.batchBytes, toMillis(j.linger)
-		d.Text, d.Compression = j.textValues, j.compression.String()
-		d.Window, d.Mode, d.Rate = j.windowRecords/j.clients*j.clients, j.sendMode, j.recordsPerSecond
+		d.TextValues, d.Compression = j.textValues, j.compression.String()
+		d.WindowRecords, d.SendMode, d.TargetRecordsPerS = j.windowRecords/j.clients*j.clients, j.sendMode, j.recordsPerSecond
 	}
 	return report{Command: j.commandName, Topic: j.options.topic, Load: d}
 }
@@ -84,9 +84,9 @@ func (r *report) setLoadResult(j *benchJob, res *load.Result, cpu time.Duration)
 	r.Append = res.Figures(j.valueBytes)
 	if j.recordsPerSecond > 0 {
 		behind := toMillis(res.Behind)
-		r.Append.BehindMillis = &behind
+		r.Append.ScheduleLagMillis = &behind
 	}
-	r.Stops = res.Stops
+	r.Stalls = res.Stops
 	r.setCPUUsage(cpu, res.Acknowledged, res.Elapsed)
 }
 
@@ -112,19 +112,19 @@ func (r *report) print(w io.Writer, format string) error {
 
 func (r *report) writeText(w io.Writer) {
 	d := r.Load
-	fmt.Fprintf(w, "%s\ttopic=%s partitions=%d replicas=%d durable=%s clients=%d", r.Command, r.Topic, d.Partitions, d.Replicas, d.Durable, d.Clients)
+	fmt.Fprintf(w, "%s\ttopic=%s partitions=%d replicas=%d durable=%s clients=%d", r.Command, r.Topic, d.Partitions, d.Replicas, d.Durability, d.Clients)
 	if r.Command != "read" {
 		rate := "unlimited"
-		if d.Rate > 0 {
-			rate = fmt.Sprintf("%g/s", d.Rate)
+		if d.TargetRecordsPerS > 0 {
+			rate = fmt.Sprintf("%g/s", d.TargetRecordsPerS)
 		}
-		fmt.Fprintf(w, " window=%d record=%dB batch=%dB linger=%gms mode=%s rate=%s text=%v compression=%s", d.Window, d.RecordBytes, d.BatchBytes, d.LingerMillis, d.Mode, rate, d.Text, d.Compression)
+		fmt.Fprintf(w, " window=%d record=%dB batch=%dB linger=%gms mode=%s rate=%s text=%v compression=%s", d.WindowRecords, d.RecordBytes, d.BatchBytes, d.LingerMillis, d.SendMode, rate, d.TextValues, d.Compression)
 	}
 	fmt.Fprintln(w)
 	if a := r.Append; a != nil {
 		writeAppendStats(w, a)
 	}
-	if s := r.Stops; s != nil {
+	if s := r.Stalls; s != nil {
 		writeStalls(w, s)
 	}
 	if c := r.CPU; c != nil {
@@ -146,8 +146,8 @@ func writeAppendStats(w io.Writer, a *load.Figures) {
 	fmt.Fprintf(w, "batches\t%d, averaging %.1f records each\n", a.Batches, a.RecordsPerBatch)
 	l := a.LatencyMillis
 	fmt.Fprintf(w, "latency ms\tp50 %.3f  p99 %.3f  p99.9 %.3f  max %.3f\n", l.P50, l.P99, l.P999, l.Max)
-	if a.BehindMillis != nil {
-		fmt.Fprintf(w, "behind\tproducers fell up to %.1f ms behind the schedule set by --rate\n", *a.BehindMillis)
+	if a.ScheduleLagMillis != nil {
+		fmt.Fprintf(w, "behind\tproducers fell up to %.1f ms behind the schedule set by --rate\n", *a.ScheduleLagMillis)
 	}
 	fmt.Fprintf(w, "errors\t%d records not acknowledged\n", a.Errors)
 }
@@ -158,14 +158,14 @@ func (v *verifyResult) writeText(w io.Writer) {
 		result = "FAILED"
 	}
 	fmt.Fprintf(w, "verify\t%s: %d acknowledged, %d missing, %d duplicated, %d changed, %d reordered; %d records stored but not acknowledged, %d records from other producers\n",
-		result, v.Acknowledged, v.Missing, v.Doubled, v.Changed, v.Reordered, v.Refused, v.Foreign)
+		result, v.Acknowledged, v.Missing, v.Duplicated, v.Modified, v.Reordered, v.FailedButStored, v.FromOtherWriters)
 }
 
-func writeStalls(w io.Writer, s *load.Stops) {
-	fmt.Fprintf(w, "longest stall\t%.1f ms without an acknowledgment from any partition", s.All.Millis)
-	if len(s.Partitions) > 0 {
-		p := s.Partitions[0]
-		fmt.Fprintf(w, "; the longest stall of a single partition was %.1f ms (partition %d, at %s)", p.Millis, p.Partition, p.At.Format("15:04:05.000"))
+func writeStalls(w io.Writer, s *load.StallReport) {
+	fmt.Fprintf(w, "longest stall\t%.1f ms without an acknowledgment from any partition", s.LongestOverall.DurationMillis)
+	if len(s.LongestByPartition) > 0 {
+		p := s.LongestByPartition[0]
+		fmt.Fprintf(w, "; the longest stall of a single partition was %.1f ms (partition %d, at %s)", p.DurationMillis, p.Partition, p.StartedAt.Format("15:04:05.000"))
 	}
 	fmt.Fprintln(w)
 }

@@ -12,22 +12,22 @@ import (
 type verifyResult struct {
 	Acknowledged uint64 `json:"acknowledged"`
 	Missing      uint64 `json:"missing"` // acknowledged but not stored
-	Doubled      uint64 `json:"doubled"` // stored more than once
-	Changed      uint64 `json:"changed"` // written by this run, but modified
+	Duplicated   uint64 `json:"doubled"` // stored more than once
+	Modified     uint64 `json:"changed"` // written by this run, but modified
 	// Reordered counts records that are stored after a later record of the same client.
 	Reordered uint64 `json:"reordered"`
 	// FailedButStored counts records whose append returned an error but that were stored. That is
 	// legitimate if the outcome of the append was unknown.
-	Refused uint64 `json:"refused_but_stored"`
-	Foreign uint64 `json:"foreign"` // written by other runs or programs
-	Example string `json:"example,omitempty"`
+	FailedButStored  uint64 `json:"refused_but_stored"`
+	FromOtherWriters uint64 `json:"foreign"` // written by other runs or programs
+	FirstProblem     string `json:"example,omitempty"`
 }
 
-func (v *verifyResult) failed() bool { return v.Missing+v.Doubled+v.Changed+v.Reordered > 0 }
+func (v *verifyResult) failed() bool { return v.Missing+v.Duplicated+v.Modified+v.Reordered > 0 }
 
 func (v *verifyResult) setFirstProblem(format string, args ...any) {
-	if v.Example == "" {
-		v.Example = fmt.Sprintf(format, args...)
+	if v.FirstProblem == "" {
+		v.FirstProblem = fmt.Sprintf(format, args...)
 	}
 }
 
@@ -63,10 +63,10 @@ func (c *recordChecker) checkRecord(partition int, r *client.Record) {
 	id, seq, ours, intact := c.payload.Read(r.Value)
 	switch {
 	case !ours:
-		c.result.Foreign++
+		c.result.FromOtherWriters++
 		return
 	case !intact || id >= len(c.seenByClient) || r.Key != nil:
-		c.result.Changed++
+		c.result.Modified++
 		c.result.setFirstProblem("the record at offset %d of partition %d differs from what was sent", r.Offset, partition)
 		return
 	}
@@ -81,7 +81,7 @@ func (c *recordChecker) checkRecord(partition int, r *client.Record) {
 		c.seenByClient[id] = append(c.seenByClient[id], make([]uint64, word+1-n)...)
 	}
 	if c.seenByClient[id][word]&bit != 0 {
-		c.result.Doubled++
+		c.result.Duplicated++
 		c.result.setFirstProblem("record %d of client %d is duplicated at offset %d of partition %d", seq, id, r.Offset, partition)
 	}
 	c.seenByClient[id][word] |= bit
@@ -94,7 +94,7 @@ func (c *recordChecker) hasSeen(id int, seq uint64) bool {
 }
 
 // finish compares the records seen with the records that each client appended.
-func (c *recordChecker) finish(outcomes []load.Outcome) *verifyResult {
+func (c *recordChecker) finish(outcomes []load.ClientOutcome) *verifyResult {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, o := range outcomes {
@@ -109,11 +109,11 @@ func (c *recordChecker) finish(outcomes []load.Outcome) *verifyResult {
 	return &c.result
 }
 
-func (c *recordChecker) compareWithOutcome(o load.Outcome, refused map[uint64]bool) {
+func (c *recordChecker) compareWithOutcome(o load.ClientOutcome, refused map[uint64]bool) {
 	for seq := range o.Appended {
 		switch there := c.hasSeen(o.Client, seq); {
 		case refused[seq] && there:
-			c.result.Refused++
+			c.result.FailedButStored++
 		case refused[seq]:
 		case there:
 			c.result.Acknowledged++
@@ -125,7 +125,7 @@ func (c *recordChecker) compareWithOutcome(o load.Outcome, refused map[uint64]bo
 	}
 	for seq := o.Appended; seq < 64*uint64(len(c.seenByClient[o.Client])); seq++ {
 		if c.hasSeen(o.Client, seq) {
-			c.result.Changed++
+			c.result.Modified++
 			c.result.setFirstProblem("the topic contains record %d of client %d, but that client never sent it", seq, o.Client)
 		}
 	}

@@ -12,24 +12,24 @@ func storedRecords(p *load.Payload, each uint64) (records []client.Record) {
 	for seq := range each {
 		for id := range 2 {
 			v := p.Value()
-			p.Stamp(v, id, seq)
+			p.FillValue(v, id, seq)
 			records = append(records, client.Record{Value: v, Offset: int64(len(records))})
 		}
 	}
 	return records
 }
 
-func verifyRecords(p *load.Payload, records []client.Record, refused load.Spans) *verifyResult {
+func verifyRecords(p *load.Payload, records []client.Record, refused load.SequenceRanges) *verifyResult {
 	c := newRecordChecker(p, 2, 1)
 	if err := c.consume(0, records); err != nil {
 		panic(err)
 	}
-	return c.finish([]load.Outcome{{Client: 0, Appended: 100}, {Client: 1, Appended: 100, Refused: refused}})
+	return c.finish([]load.ClientOutcome{{Client: 0, Appended: 100}, {Client: 1, Appended: 100, Refused: refused}})
 }
 
 func TestCheckerAcceptsCompleteRun(t *testing.T) {
 	p := load.NewPayload(1, 40)
-	if v := verifyRecords(p, storedRecords(p, 100), nil); v.failed() || v.Acknowledged != 200 || v.Example != "" {
+	if v := verifyRecords(p, storedRecords(p, 100), nil); v.failed() || v.Acknowledged != 200 || v.FirstProblem != "" {
 		t.Errorf("%+v", v)
 	}
 }
@@ -46,7 +46,7 @@ func TestVerifyCountsEachKindOfError(t *testing.T) {
 		return func(rs []client.Record) []client.Record {
 			v := make([]byte, size)
 			copy(v, p.Value())
-			load.NewPayload(run, size).Stamp(v, id, seq)
+			load.NewPayload(run, size).FillValue(v, id, seq)
 			return append(rs, client.Record{Value: v})
 		}
 	}
@@ -57,41 +57,41 @@ func TestVerifyCountsEachKindOfError(t *testing.T) {
 		"a lost record":      {func(rs []client.Record) []client.Record { return append(rs[:8:8], rs[9:]...) }, verifyResult{Missing: 1}},
 		"a lost end":         {func(rs []client.Record) []client.Record { return rs[:150] }, verifyResult{Missing: 50}},
 		"nothing":            {func([]client.Record) []client.Record { return nil }, verifyResult{Missing: 200}},
-		"a repeated end":     {func(rs []client.Record) []client.Record { return append(rs, rs[198]) }, verifyResult{Doubled: 1}},
-		"a repeated middle":  {func(rs []client.Record) []client.Record { return append(rs, rs[8]) }, verifyResult{Doubled: 1, Reordered: 1}},
+		"a repeated end":     {func(rs []client.Record) []client.Record { return append(rs, rs[198]) }, verifyResult{Duplicated: 1}},
+		"a repeated middle":  {func(rs []client.Record) []client.Record { return append(rs, rs[8]) }, verifyResult{Duplicated: 1, Reordered: 1}},
 		"an exchange":        {func(rs []client.Record) []client.Record { rs[4], rs[6] = rs[6], rs[4]; return rs }, verifyResult{Reordered: 1}},
-		"a bit of the name":  {flip(9), verifyResult{Missing: 1, Changed: 1}},
-		"a bit of the value": {flip(39), verifyResult{Missing: 1, Changed: 1}},
-		"a bit of the run":   {flip(0), verifyResult{Missing: 1, Foreign: 1}},
+		"a bit of the name":  {flip(9), verifyResult{Missing: 1, Modified: 1}},
+		"a bit of the value": {flip(39), verifyResult{Missing: 1, Modified: 1}},
+		"a bit of the run":   {flip(0), verifyResult{Missing: 1, FromOtherWriters: 1}},
 		"a shorter value": {func(rs []client.Record) []client.Record {
 			rs[8].Value = rs[8].Value[:39]
 			return rs
-		}, verifyResult{Missing: 1, Changed: 1}},
+		}, verifyResult{Missing: 1, Modified: 1}},
 		"a key": {func(rs []client.Record) []client.Record {
 			rs[8].Key = []byte("k")
 			return rs
-		}, verifyResult{Missing: 1, Changed: 1}},
-		"a record beyond the last": {other(1, 0, 100, 40), verifyResult{Changed: 1}},
-		"a client that is none":    {other(1, 2, 0, 40), verifyResult{Changed: 1}},
-		"another run's record":     {other(2, 0, 0, 40), verifyResult{Foreign: 1}},
-		"another program's record": {func(rs []client.Record) []client.Record { return append(rs, client.Record{Value: []byte("x")}) }, verifyResult{Foreign: 1}},
+		}, verifyResult{Missing: 1, Modified: 1}},
+		"a record beyond the last": {other(1, 0, 100, 40), verifyResult{Modified: 1}},
+		"a client that is none":    {other(1, 2, 0, 40), verifyResult{Modified: 1}},
+		"another run's record":     {other(2, 0, 0, 40), verifyResult{FromOtherWriters: 1}},
+		"another program's record": {func(rs []client.Record) []client.Record { return append(rs, client.Record{Value: []byte("x")}) }, verifyResult{FromOtherWriters: 1}},
 	} {
 		v := verifyRecords(p, c.damage(storedRecords(p, 100)), nil)
-		c.want.Acknowledged, c.want.Example = 200, v.Example
+		c.want.Acknowledged, c.want.FirstProblem = 200, v.FirstProblem
 		if *v != c.want {
 			t.Errorf("%s: %+v, want %+v", name, *v, c.want)
 		}
-		if v.failed() != (v.Example != "") {
-			t.Errorf("%s: failed %v, example %q", name, v.failed(), v.Example)
+		if v.failed() != (v.FirstProblem != "") {
+			t.Errorf("%s: failed %v, example %q", name, v.failed(), v.FirstProblem)
 		}
 	}
 }
 
 func TestCheckerAllowsUnacknowledgedRecords(t *testing.T) {
 	p := load.NewPayload(1, 16)
-	refused := load.Spans{{From: 98, To: 100}}
+	refused := load.SequenceRanges{{From: 98, To: 100}}
 	v := verifyRecords(p, storedRecords(p, 100)[:199], refused) // omit record 99 of client 1
-	if v.failed() || v.Acknowledged != 198 || v.Refused != 1 {
+	if v.failed() || v.Acknowledged != 198 || v.FailedButStored != 1 {
 		t.Errorf("%+v", v)
 	}
 }

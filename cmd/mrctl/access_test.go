@@ -177,8 +177,8 @@ func TestACLExplainShowsMatchingACL(t *testing.T) {
 			t.Errorf("%s: %+v, want %d and %q", tt.args, r, tt.code, tt.want)
 		}
 	}
-	var e security.Explanation
-	if err := json.Unmarshal([]byte(g.runAsRoot("acl", "explain", "billing", "read", "topic:orders.eu", "-o", "json")), &e); err != nil || !e.Allowed || e.Rule.Resource != "topic:orders.*" || !e.Authorization {
+	var e security.ACLExplanation
+	if err := json.Unmarshal([]byte(g.runAsRoot("acl", "explain", "billing", "read", "topic:orders.eu", "-o", "json")), &e); err != nil || !e.Allowed || e.MatchingACL.Resource != "topic:orders.*" || !e.AuthorizationEnabled {
 		t.Errorf("%+v, %v", e, err)
 	}
 }

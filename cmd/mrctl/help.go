@@ -22,7 +22,7 @@ func addBuiltinCommands(root *cobra.Command) {
 	root.InitDefaultCompletionCmd()
 	eachCommand(root, func(cmd *cobra.Command) {
 		if line, ok := builtinExamples[cmd.CommandPath()]; ok {
-			cmd.Example = cli.Examples(line)
+			cmd.Example = cli.FormatExamples(line)
 		}
 	})
 }

@@ -81,7 +81,7 @@ func newRootCommand(o *cli.Options) *cobra.Command {
 mrctl connects to the client (gRPC) addresses of the nodes, not to their Kafka
 addresses. Results are written to stdout; progress, warnings and errors are written to
 stderr.`,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl topic create orders",
 			"echo hello | mrctl produce orders",
 			"mrctl consume orders",
@@ -95,7 +95,7 @@ stderr.`,
 	}
 	root.SetVersionTemplate(versionLine("{{.Version}}"))
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return cli.UsageError(cliutil.Flag(cmd, addKafkaToolFlagHint(cmd, err)))
+		return cli.UsageError(cliutil.ExplainFlagError(cmd, addKafkaToolFlagHint(cmd, err)))
 	})
 	o.Bind(root.PersistentFlags())
 	root.AddCommand(
@@ -106,7 +106,7 @@ stderr.`,
 		cluster.NewCommand(o),
 		cluster.NewNodeCommand(o),
 		cluster.NewPartitionCommand(o),
-		cluster.NewGroupCommand(o),
+		cluster.NewRaftGroupCommand(o),
 		security.NewUserCommand(o),
 		security.NewACLCommand(o),
 		backup.NewCommand(o),
@@ -126,7 +126,7 @@ func setUpUsageErrors(cmd *cobra.Command) {
 		cmd.RunE = cli.RequireSubcommand
 	}
 	if rule := cmd.Args; rule != nil {
-		check := cliutil.Args(rule)
+		check := cliutil.WrapArgsValidator(rule)
 		cmd.Args = func(cmd *cobra.Command, args []string) error { return cli.UsageError(check(cmd, args)) }
 	}
 	cmd.SuggestFor = commandSynonyms[cmd.CommandPath()]

@@ -52,7 +52,7 @@ func TestTraceFetchesAppendSpansFromNodes(t *testing.T) {
 			t.Errorf("no %q in\n%s", name, r.stdout)
 		}
 	}
-	var tree trace.Tree
+	var tree trace.SpanTree
 	if r = ctl("", "trace", id[1], "-o", "json"); json.Unmarshal([]byte(r.stdout), &tree) != nil || tree.ID != id[1] || len(tree.Spans) < 9 {
 		t.Errorf("as JSON %+v", r)
 	}
@@ -70,8 +70,8 @@ func TestAppendTracesOnlyFirstBatches(t *testing.T) {
 	c := startCluster(t, 1)
 	c.mustRun("", "topic", "create", "t", "--partitions", "1", "--replicas", "1")
 	r := c.run(strings.NewReader(strings.Repeat("x\n", 200)), "append", "t", "--trace", "--batch-bytes", "70")
-	if n := strings.Count(r.stderr, "trace "); r.exitCode != cli.ExitOK || n != records.TracesMax {
-		t.Errorf("%d traces, want %d: %+v", n, records.TracesMax, r)
+	if n := strings.Count(r.stderr, "trace "); r.exitCode != cli.ExitOK || n != records.TracedBatchesMax {
+		t.Errorf("%d traces, want %d: %+v", n, records.TracedBatchesMax, r)
 	}
 	if r := c.run(strings.NewReader(""), "append", "t", "--otlp-endpoint", "h:1"); r.exitCode != cli.ExitUsage {
 		t.Errorf("--otlp-endpoint without --trace: %+v", r)

@@ -24,7 +24,7 @@ func newVersionCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:     "version",
 		Short:   "Print the mrctl version",
-		Example: cli.Examples("mrctl version"),
+		Example: cli.FormatExamples("mrctl version"),
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.Validate(); err != nil {

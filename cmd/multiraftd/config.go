@@ -49,7 +49,7 @@ func collectSettings(flags *pflag.FlagSet) (e mergedSettings, faults []string, f
 	if f := flags.Lookup("config"); f.Changed {
 		file = f.Value.String()
 	}
-	if path, err := cliutil.Path(file); err == nil { // expandPaths reports the error below
+	if path, err := cliutil.ExpandHome(file); err == nil { // expandPaths reports the error below
 		file = path
 	}
 	if file != "" {
@@ -124,12 +124,12 @@ func buildConfig(k mergedSettings, stderr io.Writer) (cfg node.Config, logger *s
 		}
 	}
 	cfg.Join, cfg.KafkaAddrs, cfg.AdvertiseKafka = k.listValue("join"), k.listValue("kafka-addr"), k.listValue("advertise-kafka")
-	if cfg.ReplaceAfter, err = cliutil.Duration(k.String("replace-after")); err != nil || cfg.ReplaceAfter < 0 {
+	if cfg.ReplaceAfter, err = cliutil.ParseDuration(k.String("replace-after")); err != nil || cfg.ReplaceAfter < 0 {
 		bad("%s %q: want a duration such as 5m, or 0 for never", k.flagLabel("replace-after"), k.String("replace-after"))
 	} else if cfg.ReplaceAfter == 0 {
 		cfg.ReplaceAfter = -1
 	}
-	if cfg.ElectionTimeout, err = cliutil.Duration(k.String("election-timeout")); err != nil {
+	if cfg.ElectionTimeout, err = cliutil.ParseDuration(k.String("election-timeout")); err != nil {
 		bad("%s %q: want a duration such as 1s", k.flagLabel("election-timeout"), k.String("election-timeout"))
 	}
 	if cfg.RecordBytesMax, err = parseBytes(k.String("record-bytes-max")); err != nil {
@@ -181,7 +181,7 @@ const sizeSettingMax = 1 << 40
 
 // parseBytes parses a size such as "4MiB", up to sizeSettingMax.
 func parseBytes(s string) (int, error) {
-	n, err := cliutil.Size(s)
+	n, err := cliutil.ParseSize(s)
 	if err == nil && (n > sizeSettingMax || int64(int(n)) != n) {
 		err = errors.New("the size is out of range: the maximum is 1TiB")
 	}

@@ -32,7 +32,7 @@ func (e mergedSettings) applyAuthSettings(cfg *node.Config) (faults []string) {
 		}
 		return faults
 	}
-	password, err := cliutil.Password(file)
+	password, err := cliutil.ReadPasswordFile(file)
 	if err != nil {
 		faults = append(faults, fmt.Sprintf("%s: %v", e.flagLabel("password-file"), err))
 	}

@@ -75,9 +75,9 @@ func configShowCommand() *cobra.Command {
 
 // settingRow is one row in the output of "config show".
 type settingRow struct {
-	Key   string `json:"key"`
-	Value string `json:"value"`
-	From  string `json:"from"`
+	Key    string `json:"key"`
+	Value  string `json:"value"`
+	Source string `json:"from"`
 }
 
 func (e mergedSettings) print(w io.Writer, asJSON bool) error {
@@ -97,7 +97,7 @@ func (e mergedSettings) print(w io.Writer, asJSON bool) error {
 		if text == "" {
 			text = `""`
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\n", s.Key, text, s.From)
+		fmt.Fprintf(t, "%s\t%s\t%s\n", s.Key, text, s.Source)
 	}
 	return t.Flush()
 }

@@ -86,7 +86,7 @@ func (o *devOptions) run(ctx context.Context, stderr io.Writer) (err error) {
 	o.lostLogLines = lostLinesCounter(stderr)
 	logger, err := o.validate(stderr)
 	if err == nil {
-		err = cliutil.Paths(&o.dataDir)
+		err = cliutil.ExpandHomeAll(&o.dataDir)
 	}
 	if err != nil {
 		return err

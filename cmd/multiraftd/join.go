@@ -52,7 +52,7 @@ func joinCommand() *cobra.Command {
 func readJoinFile(r io.Reader) (to joinFile, err error) {
 	decoder := json.NewDecoder(io.LimitReader(r, joinFileBytesMax))
 	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(&to); err != nil || to.Host == "" || to.Join == "" {
+	if err := decoder.Decode(&to); err != nil || to.Host == "" || to.ClusterAddr == "" {
 		return to, usageErrorf("standard input is not a join file created by multiraftd open. To get a join file, run multiraftd open on the machine where the cluster was created")
 	}
 	return to, nil
@@ -62,7 +62,7 @@ func (m *installation) joinCluster(ctx context.Context, to joinFile) error {
 	if m.acceptsRemotePeers() {
 		return usageErrorf("cannot join a cluster: this node already advertises the peer address %s to other machines. multiraftd join works only on a node that is not yet configured for remote connections", m.settings.String("advertise-peer"))
 	}
-	if err := checkReachable(ctx, to.Join); err != nil {
+	if err := checkReachable(ctx, to.ClusterAddr); err != nil {
 		return err
 	}
 	if err := m.installCert(to); err != nil {
@@ -76,7 +76,7 @@ func (m *installation) joinCluster(ctx context.Context, to joinFile) error {
 	}
 	err := m.enableRemoteAccess(to.Host, func(text *configLines) error {
 		text.unset("node-id")
-		return text.set("join", to.Join)
+		return text.set("join", to.ClusterAddr)
 	})
 	if err != nil {
 		return err

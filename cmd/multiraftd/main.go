@@ -86,7 +86,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	// Must follow SetOut, because cobra's completion command keeps the writer.
 	root.InitDefaultCompletionCmd()
 	started := false
-	root.Args = cliutil.Args(root.Args)
+	root.Args = cliutil.WrapArgsValidator(root.Args)
 	for _, c := range root.Commands() {
 		wrapCommands(c, &started)
 	}
@@ -122,7 +122,7 @@ func newRootCommand() *cobra.Command {
 	}
 	root.SetVersionTemplate("multiraftd {{.Version}} " + runtime.Version() + "\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return &node.UsageError{Faults: []string{cliutil.Flag(cmd, err).Error()}}
+		return &node.UsageError{Faults: []string{cliutil.ExplainFlagError(cmd, err).Error()}}
 	})
 	root.AddCommand(startCommand(), devCommand(), openCommand(), joinCommand(), recoverCommand(), configCommand(), versionCommand())
 	return root
@@ -145,7 +145,7 @@ func wrapCommands(c *cobra.Command, started *bool) {
 		c.RunE = requireSubcommand(c.Name() + " needs a command")
 	}
 	if c.Args != nil {
-		c.Args = cliutil.Args(c.Args)
+		c.Args = cliutil.WrapArgsValidator(c.Args)
 	}
 	if wrapped := c.RunE; wrapped != nil {
 		c.RunE = func(cmd *cobra.Command, args []string) error {

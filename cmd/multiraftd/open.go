@@ -130,16 +130,16 @@ func certHostNames(host string) []string { return []string{host, "localhost", "1
 // joinFile holds everything that a machine needs to join the cluster. If CA, Cert and Key are
 // empty, the machine must provide its own certificate.
 type joinFile struct {
-	Host string `json:"host"`
-	Join string `json:"join"`
-	CA   []byte `json:"ca,omitempty"`
-	Cert []byte `json:"cert,omitempty"`
-	Key  []byte `json:"key,omitempty"`
+	Host        string `json:"host"`
+	ClusterAddr string `json:"join"`
+	CA          []byte `json:"ca,omitempty"`
+	Cert        []byte `json:"cert,omitempty"`
+	Key         []byte `json:"key,omitempty"`
 }
 
 // writeJoinFile writes the join file for the machine named other. Only root can read it.
 func (m *installation) writeJoinFile(ca *issue.Authority, other, address string) error {
-	to := joinFile{Host: other, Join: address}
+	to := joinFile{Host: other, ClusterAddr: address}
 	if ca != nil {
 		// Pass node ID 0 for a certificate without an ID, because the cluster assigns the ID on
 		// joining.

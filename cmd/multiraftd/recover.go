@@ -56,9 +56,9 @@ func recoverCommand() *cobra.Command {
 	cmd.Flags().StringSliceVar(&o.peerReportPaths, "reports", nil, "report `files` written by the other surviving nodes, separated by commas")
 	cmd.Flags().StringSliceVar(&o.lostNodeIDs, "lost", nil, "IDs of the `nodes` whose disks are permanently lost, such as 2,3; never start these nodes again")
 	cmd.Flags().BoolVar(&o.apply, "apply", false, "perform the recovery instead of a dry run; a copy of this node's data is saved first")
-	cliutil.Require(cmd, "data-dir")
+	cliutil.RequireFlags(cmd, "data-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := cliutil.Paths(&o.dataDir, &o.ownReportPath); err != nil {
+		if err := cliutil.ExpandHomeAll(&o.dataDir, &o.ownReportPath); err != nil {
 			return err
 		}
 		return o.run(cmd.Context(), cmd.OutOrStdout())
@@ -101,14 +101,14 @@ func (r *recoverer) prepare(ctx context.Context, lost []raftcore.NodeID) (err er
 		return err
 	}
 	defer func() { err = errors.Join(err, kv.Close()) }()
-	if r.ownReport, err = recovery.Survey(kv, partition.Limits{}); err != nil {
+	if r.ownReport, err = recovery.BuildReport(kv, partition.Limits{}); err != nil {
 		return &node.DataError{Reason: fmt.Sprintf("cannot read the replicas in data directory %s: %v", r.dataDir, err)}
 	}
 	all, err := r.exchangeReports()
 	if err != nil {
 		return err
 	}
-	if r.plan, err = recovery.Decide(all, lost); err != nil {
+	if r.plan, err = recovery.BuildPlan(all, lost); err != nil {
 		return &node.DataError{Reason: err.Error()}
 	}
 	if !r.apply {
@@ -169,7 +169,7 @@ func (r *recoverer) exchangeReports() (all []*recovery.Report, err error) {
 }
 
 func readReport(file string) (*recovery.Report, error) {
-	if err := cliutil.Paths(&file); err != nil {
+	if err := cliutil.ExpandHomeAll(&file); err != nil {
 		return nil, err
 	}
 	text, err := os.ReadFile(file)
@@ -201,7 +201,7 @@ func (r *recoverer) applyPlan() (err error) {
 	if err := errors.Join(err, v.Close()); err != nil {
 		return err
 	}
-	if self.Start != r.ownReport.Start {
+	if self.Start != r.ownReport.StartCount {
 		return &node.DataError{Reason: fmt.Sprintf("node %d was started while the recovery was being prepared: run the same command again", self.NodeID)}
 	}
 	b := new(store.Batch)

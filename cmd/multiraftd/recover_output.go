@@ -38,13 +38,13 @@ func nowMillis() int64 { return time.Now().UnixMilli() }
 // unnecessary.
 func (r *recoverer) checkCanApply(ctx context.Context) error {
 	if slices.Contains(r.plan.Strangers, r.ownReport.Node) {
-		return &node.DataError{Reason: fmt.Sprintf("node %d: %v; start a replacement node on an empty data directory", r.ownReport.Node, recovery.ErrStranger)}
+		return &node.DataError{Reason: fmt.Sprintf("node %d: %v; start a replacement node on an empty data directory", r.ownReport.Node, recovery.ErrNotMember)}
 	}
 	if len(r.plan.Missing) > 0 {
 		return usageErrorf("cannot apply the recovery without a report from %s: pass each node's report in --reports, or list the node in --lost if its disk is permanently lost", formatNodes(r.plan.Missing))
 	}
 	if len(r.plan.Groups) == 0 {
-		return &node.DataError{Reason: recovery.ErrNothing.Error()}
+		return &node.DataError{Reason: recovery.ErrRecoveryNotNeeded.Error()}
 	}
 	return r.checkPeersDown(ctx)
 }
@@ -66,15 +66,15 @@ func (r *recoverer) checkPeersDown(ctx context.Context) error {
 func (r *recoverer) checkPeerDown(ctx context.Context, n recovery.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", n.Peer)
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", n.PeerAddr)
 	if err != nil {
 		return nil // unreachable, so the node is down as required
 	}
 	_ = conn.Close() // the connection was only a reachability check
-	if answer, err := transport.Probe(ctx, n.Peer, nil); err == nil && (answer.GetRecovery() == uint64(r.plan.Number) || answer.GetClusterId() != r.plan.Cluster) {
+	if answer, err := transport.Probe(ctx, n.PeerAddr, nil); err == nil && (answer.GetRecovery() == uint64(r.plan.Number) || answer.GetClusterId() != r.plan.Cluster) {
 		return nil
 	}
-	return &node.DataError{Reason: fmt.Sprintf("cannot apply the recovery: node %d is still running at %s. If that node's disk is intact, you may not need a recovery: just start this node normally. To recover anyway, first stop the running node", n.ID, n.Peer)}
+	return &node.DataError{Reason: fmt.Sprintf("cannot apply the recovery: node %d is still running at %s. If that node's disk is intact, you may not need a recovery: just start this node normally. To recover anyway, first stop the running node", n.ID, n.PeerAddr)}
 }
 
 // survivingPeers returns the peer addresses of the other surviving nodes in --bootstrap format.
@@ -82,7 +82,7 @@ func (r *recoverer) survivingPeers() string {
 	peers := map[raftcore.NodeID]string{}
 	for _, n := range r.plan.Left {
 		if n.ID != r.ownReport.Node {
-			peers[n.ID] = n.Peer
+			peers[n.ID] = n.PeerAddr
 		}
 	}
 	return node.FormatBootstrap(peers)
@@ -98,7 +98,7 @@ func (r *recoverer) printPlan() {
 	case len(r.plan.Missing) > 0:
 		r.printMissingReports()
 	case len(r.plan.Groups) == 0:
-		fmt.Fprintf(r.out, "%s.\n", capitalize(recovery.ErrNothing.Error()))
+		fmt.Fprintf(r.out, "%s.\n", capitalize(recovery.ErrRecoveryNotNeeded.Error()))
 	default:
 		fmt.Fprintf(r.out, "To recover the cluster from the surviving disks, run on this machine:\n\n    %s\n", r.applyCommandLine(shellQuote(r.dataDir), r.ownReport.Node, r.plan.Lost))
 	}
@@ -119,7 +119,7 @@ func (r *recoverer) printRaftGroups() {
 		if g.Damaged != 0 {
 			where = fmt.Sprintf("the replica on node %d is corrupt; node %d will create an empty replica", g.Damaged, g.Node)
 		}
-		if g.Topic != 0 {
+		if g.TopicID != 0 {
 			sure, end = fmt.Sprint(g.Sure), fmt.Sprint(g.End)
 		}
 		if g.Proven > g.End {
@@ -151,7 +151,7 @@ func describeIntactGroups(groups int) string {
 func (r *recoverer) printOffsetResets() {
 	for i := range r.plan.Back {
 		b := &r.plan.Back[i]
-		fmt.Fprintf(r.out, "Consumer group %s: the committed offset will be reset from %d to %d in %s.\n", b.Consumers, b.Offset, b.To, &b.Partition)
+		fmt.Fprintf(r.out, "Consumer group %s: the committed offset will be reset from %d to %d in %s.\n", b.ConsumerGroup, b.Offset, b.To, &b.Partition)
 	}
 	if len(r.plan.Back) > 0 {
 		fmt.Fprintln(r.out)
@@ -184,10 +184,10 @@ func (r *recoverer) printApplied() {
 	var join string
 	for _, n := range r.plan.Left {
 		if n.ID == r.ownReport.Node {
-			fmt.Fprintf(r.out, "Start this node as usual, with systemctl or a command such as:\n\n    multiraftd start --data-dir %s --client-addr %s --peer-addr %s\n\n", shellQuote(r.dataDir), n.Client, n.Peer)
+			fmt.Fprintf(r.out, "Start this node as usual, with systemctl or a command such as:\n\n    multiraftd start --data-dir %s --client-addr %s --peer-addr %s\n\n", shellQuote(r.dataDir), n.ClientAddr, n.PeerAddr)
 		}
 		if n.ID == r.plan.Voter {
-			join = n.Peer
+			join = n.PeerAddr
 		}
 	}
 	if len(r.plan.Lost) == 0 { // the lost nodes had already been removed from the cluster

@@ -320,7 +320,7 @@ func (e mergedSettings) expandPaths() (faults []string) {
 			continue
 		}
 		v := e[s.name]
-		path, err := cliutil.Path(v.text)
+		path, err := cliutil.ExpandHome(v.text)
 		if err != nil {
 			faults = append(faults, fmt.Sprintf("%s %s: %v", e.flagLabel(s.name), v.text, err))
 		}

@@ -44,7 +44,7 @@ func (l *leaderPlanner) balanceLeaders() {
 		if rep == nil {
 			return
 		}
-		if !l.isDraining(id) && !slices.Contains(c.clusterView.Leaving, id) && !slices.Contains(c.clusterView.Absent, id) && !rep.GetDiskFull() {
+		if !l.isDraining(id) && !slices.Contains(c.clusterView.StoppingNodes, id) && !slices.Contains(c.clusterView.UnstableNodes, id) && !rep.GetDiskFull() {
 			leaders[id] = 0
 		}
 	}

@@ -55,7 +55,7 @@ func withDefaults(l actors.PlanLimits) actors.PlanLimits {
 type controller struct {
 	cfg         actors.ControllerConfig
 	nowTicks    int // current time, in ticks
-	clusterView *Watch
+	clusterView *ClusterTick
 	// term is the metadata term in which the controller is active, or 0. termStartTick is the tick
 	// at which it became active.
 	term          uint64
@@ -120,7 +120,7 @@ func (v *commandReply) Proposed(r actors.ProposeResult) {
 
 // Props returns the Props with which the Router spawns the Controller.
 func Props(cfg actors.ControllerConfig, opts ...actor.PropsOption) *actor.Props {
-	cfg.MinuteTicks = cmp.Or(cfg.MinuteTicks, actors.MinuteTicksDefault)
+	cfg.MinuteTicks = cmp.Or(cfg.MinuteTicks, actors.TicksPerMinuteDefault)
 	cfg.ElectionTicks = cmp.Or(cfg.ElectionTicks, actors.ElectionTicksDefault)
 	cfg.LedPerReportMax = cmp.Or(cfg.LedPerReportMax, groupsPerReportMax)
 	cfg.Plan = withDefaults(cfg.Plan)
@@ -134,16 +134,16 @@ func Props(cfg actors.ControllerConfig, opts ...actor.PropsOption) *actor.Props 
 // Receive implements actor.Actor.
 func (c *controller) Receive(ctx actor.Context) {
 	switch m := ctx.Message().(type) {
-	case *Watch:
+	case *ClusterTick:
 		c.onTick(ctx, m)
-	case *Reported:
+	case *NodeReportReceived:
 		c.onReport(m.From, m.Report)
 	case *commandResult:
 		c.onResult(m)
 	}
 }
 
-func (c *controller) onTick(ctx actor.Context, w *Watch) {
+func (c *controller) onTick(ctx actor.Context, w *ClusterTick) {
 	c.nowTicks++
 	c.clusterView = w
 	if term := w.leaderTerm(); term != c.term {
@@ -161,11 +161,11 @@ func (c *controller) onTick(ctx actor.Context, w *Watch) {
 }
 
 // leaderTerm returns the term in which this node leads the metadata group, or 0 if it does not.
-func (w *Watch) leaderTerm() uint64 {
-	if w.Metadata == nil || w.Metadata.Failure != "" || w.Metadata.Role != raftcore.Leader {
+func (w *ClusterTick) leaderTerm() uint64 {
+	if w.MetadataStatus == nil || w.MetadataStatus.Failure != "" || w.MetadataStatus.Role != raftcore.Leader {
 		return 0
 	}
-	return w.Metadata.Term
+	return w.MetadataStatus.Term
 }
 
 // reset clears all state and starts the given term. Term 0 deactivates the controller.
@@ -263,10 +263,10 @@ func (c *controller) executePlan(ctx actor.Context, p *plan) {
 		c.pendingProposals++
 		c.cfg.Counters.ControllerCommands.Add(1)
 		c.cfg.Logger.Info("controller is proposing a metadata command", "command", command.String())
-		ctx.Send(c.clusterView.Replica, &actors.Propose{Payload: payload, Reply: &commandReply{ctx.ActorSystem().Root, ctx.Self(), c.term, command}})
+		ctx.Send(c.clusterView.MetadataReplica, &actors.Propose{Payload: payload, Reply: &commandReply{ctx.ActorSystem().Root, ctx.Self(), c.term, command}})
 	}
 	if p.finalizeVersion > 0 {
-		ctx.Send(ctx.Parent(), &AskRaise{Version: p.finalizeVersion})
+		ctx.Send(ctx.Parent(), &RaiseVersionRequest{Version: p.finalizeVersion})
 	}
 	for _, ask := range p.transfers {
 		c.lastLeaderChangeTick[ask.Group] = c.nowTicks
@@ -291,7 +291,7 @@ func (c *controller) onResult(m *commandResult) {
 
 // isAlive reports whether a node has sent a message recently.
 func (c *controller) isAlive(n raftcore.NodeID) bool {
-	return n == c.cfg.Node || c.clusterView.Silence[n] < c.clusterView.SilenceMax
+	return n == c.cfg.Node || c.clusterView.SilentTicks[n] < c.clusterView.DeadAfterTicks
 }
 
 // freshReport returns a node's latest status report, or nil if there is none or it has expired.
@@ -327,7 +327,7 @@ func (c *controller) evictionReason(g raftcore.GroupID, m metadata.Member) strin
 		return "the node was removed from the cluster"
 	case n.GetState() == metav1.NodeState_NODE_STATE_DRAINING:
 		return "the node is being drained"
-	case replace > 0 && m.Node != c.cfg.Node && c.clusterView.Silence[m.Node] >= replace:
+	case replace > 0 && m.Node != c.cfg.Node && c.clusterView.SilentTicks[m.Node] >= replace:
 		return "the node has been unreachable for too long"
 	case replace > 0 && failed && c.nowTicks-f.firstReportedTick >= replace:
 		return "a replica on the node failed and did not recover in time"

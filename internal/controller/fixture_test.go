@@ -47,7 +47,7 @@ type testCluster struct {
 	// delayTransfers queues leadership transfer requests in delayedTransfers, for the test to
 	// apply.
 	delayTransfers   bool
-	delayedTransfers []*AskTransfer
+	delayedTransfers []*LeaderTransferRequest
 	// log lists the commands and leadership transfers that the Controller has issued.
 	log []string
 	// entryVersion is the cluster version with which commands are applied.
@@ -96,7 +96,7 @@ func newTestCluster(t *testing.T, replaceAfter int, racks ...string) *testCluste
 		case *actor.Started:
 			r.controller = ctx.Spawn(Props(actors.ControllerConfig{ReplaceAfterTicks: replaceAfter, MinuteTicks: 100, Node: 1,
 				ElectionTicks: testElectionTicks, Board: &r.board, Counters: &actors.Counters{}, Logger: silent}, opts...))
-		case *AskTransfer:
+		case *LeaderTransferRequest:
 			r.handleTransferRequest(m)
 		}
 	}, opts...))
@@ -135,7 +135,7 @@ func (r *testCluster) propose(m *actors.Propose) {
 	m.Reply.Proposed(actors.ProposeResult{Outcome: out})
 }
 
-func (r *testCluster) handleTransferRequest(m *AskTransfer) {
+func (r *testCluster) handleTransferRequest(m *LeaderTransferRequest) {
 	r.log = append(r.log, fmt.Sprintf("transfer %d from %d", m.Group, m.Node))
 	if r.delayTransfers {
 		r.delayedTransfers = append(r.delayedTransfers, m)
@@ -144,7 +144,7 @@ func (r *testCluster) handleTransferRequest(m *AskTransfer) {
 	r.applyTransfer(m)
 }
 
-func (r *testCluster) applyTransfer(m *AskTransfer) {
+func (r *testCluster) applyTransfer(m *LeaderTransferRequest) {
 	g := r.groups[m.Group]
 	if r.ignoreTransfers || g.leader != m.Node || g.term != m.Term {
 		return
@@ -189,10 +189,10 @@ func (r *testCluster) tick(n int) {
 		if r.isMetadataLeader {
 			st.Role = raftcore.Leader
 		}
-		r.system.Root.Send(r.controller, &Watch{Meta: r.machine.State(), Metadata: st, Replica: r.metadataReplica, Silence: r.silentTicks, SilenceMax: 15, Leaving: r.stoppingNodes, Absent: r.unstableNodes, Time: r.time})
+		r.system.Root.Send(r.controller, &ClusterTick{Meta: r.machine.State(), MetadataStatus: st, MetadataReplica: r.metadataReplica, SilentTicks: r.silentTicks, DeadAfterTicks: 15, StoppingNodes: r.stoppingNodes, UnstableNodes: r.unstableNodes, Time: r.time})
 		for _, node := range r.machine.State().Nodes() {
 			if id := raftcore.NodeID(node.GetNodeId()); r.silentTicks[id] == 0 {
-				r.system.Root.Send(r.controller, &Reported{From: id, Report: r.buildNodeReport(id)})
+				r.system.Root.Send(r.controller, &NodeReportReceived{From: id, Report: r.buildNodeReport(id)})
 			}
 		}
 		r.dispatcher.run()

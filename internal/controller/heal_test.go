@@ -17,7 +17,7 @@ func newClusterWithCorruptReplica(t *testing.T, v raftcore.Version) *testCluster
 	r.createTopic("t", 1, 3)
 	r.entryVersion = raftcore.Version4
 	if v >= raftcore.Version4 {
-		r.apply(metadata.Raising(v, "c"))
+		r.apply(metadata.NewRaiseVersionCommand(v, "c"))
 	}
 	r.groups[2].leader, r.groups[2].laggingReplicas = 1, []uint64{3}
 	r.editReport[3] = func(rep *raftv1.NodeReport) {
@@ -71,7 +71,7 @@ func TestHealSkipsUnsafeReplacement(t *testing.T) {
 func TestFailedReplicaKeptAcrossPartialReports(t *testing.T) {
 	c := &controller{cfg: actors.ControllerConfig{Node: 1, ElectionTicks: testElectionTicks}, term: 5}
 	c.reset(5)
-	c.clusterView = &Watch{Meta: newClusterWithCorruptReplica(t, raftcore.Version4).machine.State()}
+	c.clusterView = &ClusterTick{Meta: newClusterWithCorruptReplica(t, raftcore.Version4).machine.State()}
 	report := func(count uint32, replicas ...uint64) {
 		rep := &raftv1.NodeReport{FailedCount: count}
 		for _, r := range replicas {

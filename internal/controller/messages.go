@@ -12,19 +12,19 @@ import (
 // Messages to the Controller.
 
 // ClusterTick is one clock tick for the Controller, with the node's current view of the cluster.
-type Watch struct {
-	Meta     *metadata.State
-	Metadata *actors.Status // status of the local metadata replica; nil if there is none yet
-	Replica  *actor.PID     // the local metadata replica
+type ClusterTick struct {
+	Meta            *metadata.State
+	MetadataStatus  *actors.Status // status of the local metadata replica; nil if there is none yet
+	MetadataReplica *actor.PID     // the local metadata replica
 	// SilentTicks holds the ticks since the last message from each other node. A node counts as
 	// dead once its value reaches DeadAfterTicks.
-	Silence    map[raftcore.NodeID]int
-	SilenceMax int
+	SilentTicks    map[raftcore.NodeID]int
+	DeadAfterTicks int
 	// StoppingNodes lists the nodes that are about to stop and are transferring their leaderships.
-	Leaving []raftcore.NodeID
+	StoppingNodes []raftcore.NodeID
 	// UnstableNodes lists the nodes that may be down or have only just come back. A node is listed
 	// after a much shorter outage than DeadAfterTicks.
-	Absent []raftcore.NodeID
+	UnstableNodes []raftcore.NodeID
 	// Version is the cluster version of the node's store.
 	Version raftcore.Version
 	// Time is the time according to a majority of nodes. It is set only while there are deleted
@@ -33,7 +33,7 @@ type Watch struct {
 }
 
 // NodeReportReceived carries a node's periodic status report.
-type Reported struct {
+type NodeReportReceived struct {
 	From   raftcore.NodeID
 	Report *raftv1.NodeReport
 }
@@ -42,7 +42,7 @@ type Reported struct {
 
 // LeaderTransferRequest asks Node, the leader of Group in Term, to transfer leadership to replica
 // To. If To is 0, the leader chooses the best voter.
-type AskTransfer struct {
+type LeaderTransferRequest struct {
 	Node  raftcore.NodeID
 	Group raftcore.GroupID
 	Term  uint64
@@ -51,4 +51,4 @@ type AskTransfer struct {
 
 // RaiseVersionRequest asks the Router to raise the node's store to a cluster version that all nodes
 // support.
-type AskRaise struct{ Version raftcore.Version }
+type RaiseVersionRequest struct{ Version raftcore.Version }

@@ -33,7 +33,7 @@ type planState struct {
 	movesInProgress int
 	stuckNodes      map[raftcore.NodeID]*stuckNode
 	commands        []*metav1.Command
-	transfers       []AskTransfer
+	transfers       []LeaderTransferRequest
 }
 
 // linkPlanners gives each planner the shared planState.
@@ -198,7 +198,7 @@ func (s *planState) isDraining(n raftcore.NodeID) bool {
 
 func (s *planState) requestTransfer(report *groupReport, to raftcore.ReplicaID) {
 	if len(s.transfers) < s.c.cfg.Plan.Transfers {
-		s.transfers = append(s.transfers, AskTransfer{Node: report.node, Group: raftcore.GroupID(report.GetGroupId()), Term: report.GetTerm(), To: to})
+		s.transfers = append(s.transfers, LeaderTransferRequest{Node: report.node, Group: raftcore.GroupID(report.GetGroupId()), Term: report.GetTerm(), To: to})
 	}
 }
 

@@ -22,7 +22,7 @@ const (
 type purgePlanner struct{ *planState }
 
 func (p *purgePlanner) planPurges() {
-	oldest := slices.SortedFunc(slices.Values(p.meta.Deleted()), metadata.EarlierDeleted)
+	oldest := slices.SortedFunc(slices.Values(p.meta.Deleted()), metadata.CompareDeletionTime)
 	p.purgeExpired(oldest)
 	if p.c.nowTicks-p.c.lastDiskFullPurgeTick >= p.c.cfg.MinuteTicks/2 || p.c.lastDiskFullPurgeTick == 0 {
 		p.purgeForSpace(oldest)
@@ -64,7 +64,7 @@ func (p *purgePlanner) purgeForSpace(oldest []*metav1.DeletedTopic) {
 		if bytes >= diskFullPurgeBytes {
 			return
 		}
-		there := slices.ContainsFunc(d.GetTopic().GetPartitions(), func(g *metav1.Partition) bool { return slices.ContainsFunc(metadata.Placed(g), full) })
+		there := slices.ContainsFunc(d.GetTopic().GetPartitions(), func(g *metav1.Partition) bool { return slices.ContainsFunc(metadata.PlacedReplicas(g), full) })
 		if !there {
 			continue
 		}

@@ -91,7 +91,7 @@ func TestPurgeOldestWhenDiskIsNearlyFull(t *testing.T) {
 	if got := r.softDeletedTopics(); len(got) != 7 || slices.Contains(got, there[0]) {
 		t.Fatalf("left are %v; the oldest on the full disk is %s", got, there[0])
 	}
-	r.tick(len(there) * actors.MinuteTicksDefault)
+	r.tick(len(there) * actors.TicksPerMinuteDefault)
 	if got := r.softDeletedTopics(); !slices.Equal(got, elsewhere) {
 		t.Fatalf("left are %v, want %v", got, elsewhere)
 	}

@@ -72,7 +72,7 @@ func TestRemovalBacklogDoesNotBlockMoves(t *testing.T) {
 
 func TestControllerPrunesDeletedGroups(t *testing.T) {
 	c := &controller{cfg: actors.ControllerConfig{Node: 1, ElectionTicks: testElectionTicks, LedPerReportMax: groupsPerReportMax, Counters: &actors.Counters{}, Logger: slog.New(slog.DiscardHandler)}}
-	c.onTick(nil, &Watch{Meta: metadata.Empty(), Metadata: &actors.Status{Role: raftcore.Leader, Term: 5, Voters: []raftcore.NodeID{1}}})
+	c.onTick(nil, &ClusterTick{Meta: metadata.EmptyState(), MetadataStatus: &actors.Status{Role: raftcore.Leader, Term: 5, Voters: []raftcore.NodeID{1}}})
 	for n := range raftcore.NodeID(2) { // the second claim to leadership counts as a leader change
 		c.onReport(n+1, &raftv1.NodeReport{
 			Led:    []*raftv1.LedGroup{{GroupId: 1, Term: 5}, {GroupId: 7, Term: 2}},

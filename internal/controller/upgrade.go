@@ -12,7 +12,7 @@ import (
 // recorded in the metadata.
 func (p *plan) planUpgrade() {
 	if own := p.c.clusterView.Version; own > p.meta.Version() {
-		p.commands = append(p.commands, metadata.Raising(own, p.c.cfg.Cluster))
+		p.commands = append(p.commands, metadata.NewRaiseVersionCommand(own, p.c.cfg.Cluster))
 		return
 	}
 	if known, _ := p.meta.KnownByAll(); known > p.meta.Version() && p.c.cfg.RaiseAfter > 0 && p.minBuildAge() >= p.c.cfg.RaiseAfter {

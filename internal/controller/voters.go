@@ -17,7 +17,7 @@ type voterPlanner struct {
 // planMetadataVoters records the initial voters of the metadata group, and later sets a new target
 // replica set when the voters should change.
 func (v *voterPlanner) planMetadataVoters() {
-	st := v.c.clusterView.Metadata
+	st := v.c.clusterView.MetadataStatus
 	t, ok := v.meta.Target(raftcore.MetadataGroup)
 	if !ok {
 		if !st.Joint {
@@ -84,7 +84,7 @@ func (v *voterPlanner) desiredVoters(current []raftcore.NodeID) []raftcore.NodeI
 // shouldLoseVote reports whether a voter is draining or has been dead for too long.
 func (v *voterPlanner) shouldLoseVote(n raftcore.NodeID) bool {
 	after := v.c.cfg.ReplaceAfterTicks
-	return v.isDraining(n) || after > 0 && n != v.c.cfg.Node && v.c.clusterView.Silence[n] >= after
+	return v.isDraining(n) || after > 0 && n != v.c.cfg.Node && v.c.clusterView.SilentTicks[n] >= after
 }
 
 // spareVoterWaitTimeouts is how many election timeouts the removal of a draining voter is delayed
@@ -96,7 +96,7 @@ const spareVoterWaitTimeouts = 10
 func (v *voterPlanner) spareMayReturn(current []raftcore.NodeID) bool {
 	return slices.ContainsFunc(v.meta.Nodes(), func(n *metav1.Node) bool {
 		id := raftcore.NodeID(n.GetNodeId())
-		return !slices.Contains(current, id) && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && v.c.clusterView.Silence[id] < spareVoterWaitTimeouts*v.c.cfg.ElectionTicks
+		return !slices.Contains(current, id) && n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && v.c.clusterView.SilentTicks[id] < spareVoterWaitTimeouts*v.c.cfg.ElectionTicks
 	})
 }
 

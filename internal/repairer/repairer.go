@@ -29,7 +29,7 @@ const (
 
 // RepairRequest asks the Repairer to repair a corrupt entry. It always responds with a
 // RepairStatus.
-type Repair struct {
+type RepairRequest struct {
 	Entry  store.EntryRef
 	Damage *store.DamageError
 }
@@ -94,7 +94,7 @@ func Props(cfg Config, opts ...actor.PropsOption) *actor.Props {
 // Receive implements actor.Actor.
 func (r *repairer) Receive(ctx actor.Context) {
 	switch m := ctx.Message().(type) {
-	case *Repair:
+	case *RepairRequest:
 		r.trackCorruptEntries(m)
 		r.reportStatus(ctx, m.Entry.Group)
 	case *actors.Inbound:
@@ -123,7 +123,7 @@ func (r *repairer) Receive(ctx actor.Context) {
 // trackCorruptEntries queues a corrupt entry for repair, along with the corrupt entries that
 // directly follow it, because a lost block usually holds several. A group's first corrupt entry is
 // queued even beyond corruptEntriesMax, because its replica may be waiting for the repair.
-func (r *repairer) trackCorruptEntries(m *Repair) {
+func (r *repairer) trackCorruptEntries(m *RepairRequest) {
 	for ref := m.Entry; !r.corruptEntries[ref]; ref.Index++ {
 		g := r.groups[ref.Group]
 		if g != nil && len(r.corruptEntries) >= corruptEntriesMax {

@@ -56,7 +56,7 @@ func New(cfg Config) *Console {
 	conn := cfg.Services.Inside()
 	c := &Console{cfg: cfg, logClient: multiraftv1.NewLogServiceClient(conn), adminClient: multiraftv1.NewAdminServiceClient(conn),
 		consumerClient: multiraftv1.NewConsumerServiceClient(conn), readSlots: make(chan struct{}, concurrentReadsMax)}
-	c.ctx, c.stop = context.WithCancel(access.AsNode(context.Background()))
+	c.ctx, c.stop = context.WithCancel(access.WithoutCaller(context.Background()))
 	c.health.fetch, c.stats.fetch, c.consumerLags.fetch = c.fetchHealth, c.fetchStats, c.fetchConsumerLags
 	c.handler = c.routes()
 	c.goBackground(c.backgroundLoop)

@@ -157,7 +157,7 @@ var httpStatuses = map[codes.Code]int{
 
 func httpStatusOf(err error) int {
 	var usage usageError
-	var denied *access.Denied
+	var denied *access.DeniedError
 	switch code := httpStatuses[status.Code(err)]; {
 	case errors.Is(err, errNotLocal), errors.As(err, &denied):
 		return http.StatusForbidden

@@ -4,7 +4,7 @@
 //	GET  /v1/topics/T/records   returns records as JSON lines, or streams server-sent events
 //	GET  /v1/topics             lists the topics
 //
-// The handler calls the node's own services as the caller in the request context (access.With), so
+// The handler calls the node's own services as the caller in the request context (access.WithCaller), so
 // their ACLs, quotas and limits apply. It also limits concurrent reads and appends, so that health
 // probes and scrapes are always served.
 //

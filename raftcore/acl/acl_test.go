@@ -15,13 +15,13 @@ func referenceMatches(p Pattern, on Resource) bool {
 	case p.Prefixed:
 		return strings.HasPrefix(on.Name, p.Name)
 	}
-	return p.Name == Everything || p.Name == on.Name
+	return p.Name == AnyName || p.Name == on.Name
 }
 
 var (
-	principals = []string{"User:ada", "User:bob", Everybody}
+	principals = []string{"User:ada", "User:bob", AnyPrincipal}
 	hosts      = []string{AnyHost, "10.0.0.1", "10.0.0.2"}
-	names      = []string{"o", "orders", "orders.eu", "payments", Everything}
+	names      = []string{"o", "orders", "orders.eu", "payments", AnyName}
 	kinds      = []Kind{Topic, Group, Cluster}
 )
 
@@ -29,13 +29,13 @@ func drawRule(t *rapid.T) Rule {
 	name := rapid.SampledFrom(names).Draw(t, "name")
 	return Rule{Principal: rapid.SampledFrom(principals).Draw(t, "principal"), Host: rapid.SampledFrom(hosts).Draw(t, "host"),
 		Operation: rapid.SampledFrom(operationsByKind[Topic]).Draw(t, "operation"), Deny: rapid.IntRange(0, 3).Draw(t, "deny") == 0,
-		Pattern: Pattern{Resource{rapid.SampledFrom(kinds).Draw(t, "kind"), name}, name != Everything && rapid.Bool().Draw(t, "prefixed")}}
+		Pattern: Pattern{Resource{rapid.SampledFrom(kinds).Draw(t, "kind"), name}, name != AnyName && rapid.Bool().Draw(t, "prefixed")}}
 }
 
 // referenceDecide implements Decide as a linear scan, in any order and without an index.
 func referenceDecide(rules map[Rule]bool, who Caller, op Operation, on Resource) (allowed bool) {
 	for r := range rules {
-		if r.Principal != who.Principal && r.Principal != Everybody || r.Host != AnyHost && r.Host != who.Host || !referenceMatches(r.Pattern, on) {
+		if r.Principal != who.Principal && r.Principal != AnyPrincipal || r.Host != AnyHost && r.Host != who.Host || !referenceMatches(r.Pattern, on) {
 			continue
 		}
 		if r.Deny && (r.Operation == op || r.Operation == All) {
@@ -124,10 +124,10 @@ func equalRules(a, b []Rule) bool {
 func TestRuleStringUsesCommandSyntax(t *testing.T) {
 	for want, r := range map[string]Rule{
 		"allow User:billing read topic:orders.*":           {Principal: "User:billing", Host: AnyHost, Operation: Read, Pattern: Pattern{Resource{Topic, "orders."}, true}},
-		"deny User:* alter-configs cluster from 10.0.0.1":  {Principal: Everybody, Host: "10.0.0.1", Operation: AlterConfigs, Pattern: Pattern{Resource: TheCluster}, Deny: true},
-		"allow User:ada all group:*":                       {Principal: "User:ada", Host: AnyHost, Operation: All, Pattern: Pattern{Resource: Resource{Group, Everything}}},
+		"deny User:* alter-configs cluster from 10.0.0.1":  {Principal: AnyPrincipal, Host: "10.0.0.1", Operation: AlterConfigs, Pattern: Pattern{Resource: ClusterResource}, Deny: true},
+		"allow User:ada all group:*":                       {Principal: "User:ada", Host: AnyHost, Operation: All, Pattern: Pattern{Resource: Resource{Group, AnyName}}},
 		"allow User:ada describe-configs topic:orders":     {Principal: "User:ada", Host: AnyHost, Operation: DescribeConfigs, Pattern: Pattern{Resource: Resource{Topic, "orders"}}},
-		"allow User:ada idempotent-write cluster from ::1": {Principal: "User:ada", Host: "::1", Operation: IdempotentWrite, Pattern: Pattern{Resource: TheCluster}},
+		"allow User:ada idempotent-write cluster from ::1": {Principal: "User:ada", Host: "::1", Operation: IdempotentWrite, Pattern: Pattern{Resource: ClusterResource}},
 	} {
 		if got := r.String(); got != want {
 			t.Errorf("got %q, want %q", got, want)
@@ -137,14 +137,14 @@ func TestRuleStringUsesCommandSyntax(t *testing.T) {
 
 func TestParseOperationAcceptsKafkaNames(t *testing.T) {
 	for _, name := range []string{"describe-configs", "DescribeConfigs", "DESCRIBE_CONFIGS"} {
-		if op, ok := OperationNamed(name); !ok || op != DescribeConfigs {
+		if op, ok := ParseOperation(name); !ok || op != DescribeConfigs {
 			t.Errorf("%s is %v", name, op)
 		}
 	}
-	if op, ok := OperationNamed("fly"); ok {
+	if op, ok := ParseOperation("fly"); ok {
 		t.Errorf("there is %v", op)
 	}
-	if kind, ok := KindNamed("TOPIC"); !ok || kind != Topic {
+	if kind, ok := ParseKind("TOPIC"); !ok || kind != Topic {
 		t.Errorf("TOPIC is %v", kind)
 	}
 }

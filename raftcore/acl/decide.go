@@ -15,7 +15,7 @@ type Decision struct {
 
 // Decide returns whether a caller may perform op on a resource.
 func (r *Rules) Decide(caller Caller, op Operation, on Resource) (d Decision) {
-	for _, principal := range []string{caller.Principal, Everybody} {
+	for _, principal := range []string{caller.Principal, AnyPrincipal} {
 		r.rulesOf(principal).forEachMatch(on, func(rule Rule) bool {
 			switch {
 			case rule.Deny && rule.appliesTo(caller, op):
@@ -41,7 +41,7 @@ func (r *Rules) Everywhere(caller Caller, op Operation, kind Kind) Decision {
 			return Decision{By: &rule}
 		}
 	}
-	return r.Decide(caller, op, Resource{kind, Everything})
+	return r.Decide(caller, op, Resource{kind, AnyName})
 }
 
 // Somewhere returns whether a caller may perform op on at least one possible resource of a kind.
@@ -65,7 +65,7 @@ func (r *Rules) Somewhere(caller Caller, op Operation, kind Kind) Decision {
 
 // forCaller returns the ACLs for the caller's principal and for the wildcard principal.
 func (r *Rules) forCaller(caller Caller) []Rule {
-	own, all := r.Of(caller.Principal), r.Of(Everybody)
+	own, all := r.Of(caller.Principal), r.Of(AnyPrincipal)
 	if len(own) == 0 {
 		return all
 	}

@@ -36,9 +36,9 @@ const ClusterName = "kafka-cluster"
 
 // Wildcards that match any resource name, any principal and any host.
 const (
-	Everything = "*"
-	Everybody  = "User:*"
-	AnyHost    = "*"
+	AnyName      = "*"
+	AnyPrincipal = "User:*"
+	AnyHost      = "*"
 )
 
 var operationNames = map[Operation]string{
@@ -56,10 +56,10 @@ func (k Kind) String() string { return kindNames[k] }
 
 // ParseOperation looks up an operation by name. It ignores case, hyphens and underscores, because
 // Kafka tools write both DescribeConfigs and DESCRIBE_CONFIGS.
-func OperationNamed(name string) (Operation, bool) { return lookupByName(operationNames, name) }
+func ParseOperation(name string) (Operation, bool) { return lookupByName(operationNames, name) }
 
 // ParseKind looks up a resource type by name, ignoring case.
-func KindNamed(name string) (Kind, bool) { return lookupByName(kindNames, name) }
+func ParseKind(name string) (Kind, bool) { return lookupByName(kindNames, name) }
 
 func lookupByName[T Operation | Kind](names map[T]string, name string) (T, bool) {
 	for n, known := range names { // order does not matter: names are unique

@@ -12,7 +12,7 @@ type Resource struct {
 }
 
 // ClusterResource is the cluster as a resource.
-var TheCluster = Resource{Cluster, ClusterName}
+var ClusterResource = Resource{Cluster, ClusterName}
 
 // String returns the command-line form, such as "topic:orders" or "cluster".
 func (r Resource) String() string { return Pattern{Resource: r}.String() }
@@ -46,7 +46,7 @@ func (p Pattern) covers(other Pattern) bool {
 	return p.isWildcard() || p == other
 }
 
-func (p Pattern) isWildcard() bool { return !p.Prefixed && p.Name == Everything }
+func (p Pattern) isWildcard() bool { return !p.Prefixed && p.Name == AnyName }
 
 func (p Pattern) compare(other Pattern) int {
 	return cmp.Or(cmp.Compare(p.Kind, other.Kind), compareBools(p.Prefixed, other.Prefixed), strings.Compare(p.Name, other.Name))

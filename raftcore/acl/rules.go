@@ -106,7 +106,7 @@ func newPrincipalRules(rules []Rule) *principalRules {
 
 // forEachMatch calls f for each ACL whose pattern matches the resource, until f returns false.
 func (o *principalRules) forEachMatch(on Resource, f func(Rule) bool) {
-	if !o.forEachWithPattern(Pattern{Resource: on}, f) || on.Name != Everything && !o.forEachWithPattern(Pattern{Resource: Resource{on.Kind, Everything}}, f) {
+	if !o.forEachWithPattern(Pattern{Resource: on}, f) || on.Name != AnyName && !o.forEachWithPattern(Pattern{Resource: Resource{on.Kind, AnyName}}, f) {
 		return
 	}
 	for n := 1; n <= min(len(on.Name), NameBytesMax); n++ {

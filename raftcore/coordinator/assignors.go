@@ -54,7 +54,7 @@ func newAssignmentPlan(subscriptions [][]Topic, current []partitionSet) *assignm
 	}
 	for m, partitions := range current {
 		for _, one := range partitions {
-			i, ok := at[one.Topic]
+			i, ok := at[one.TopicID]
 			if ok && int(one.Number) < p.topics[i].Partitions && isSubscriber(p.topics[i], m) {
 				p.assign(i, int(one.Number), m)
 			}

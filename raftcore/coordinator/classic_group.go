@@ -12,9 +12,9 @@ type State uint8
 
 // The group states. String returns Kafka's names for them.
 const (
-	Empty      State = iota
-	Preparing        // waiting for all members to join
-	Completing       // waiting for the consumer group leader's assignment
+	Empty               State = iota
+	PreparingRebalance        // waiting for all members to join
+	CompletingRebalance       // waiting for the consumer group leader's assignment
 	Stable
 	Dead        // the group does not exist
 	Reconciling // KIP-848 groups only: some members do not have their final assignment yet
@@ -98,10 +98,10 @@ func (g *classicGroup) remove(m *classicMember) {
 // rebalance starts a rebalance unless one is already waiting for members, and completes the join
 // phase if all have joined.
 func (g *classicGroup) rebalance() {
-	if g.state != Preparing {
+	if g.state != PreparingRebalance {
 		g.coordinator.rebalanceCount++
 		first := g.state == Empty
-		g.transitionTo(Preparing)
+		g.transitionTo(PreparingRebalance)
 		g.failSyncs(ErrRebalancing)
 		if first {
 			g.delayInitialRebalance(g.coordinator.nowMillis + g.coordinator.limits.GatherMillisMax)
@@ -159,7 +159,7 @@ func (g *classicGroup) rebalanceTimeout() (millis int64) {
 // maybeCompleteJoin completes the join phase if all members have joined.
 func (g *classicGroup) maybeCompleteJoin() {
 	absent := func(m *classicMember) bool { return m.pendingJoin == nil }
-	if g.state == Preparing && !g.inInitialDelay && len(g.pendingMembers) == 0 && !slices.ContainsFunc(g.members, absent) {
+	if g.state == PreparingRebalance && !g.inInitialDelay && len(g.pendingMembers) == 0 && !slices.ContainsFunc(g.members, absent) {
 		g.completeJoin()
 	}
 }
@@ -178,7 +178,7 @@ func (g *classicGroup) completeJoin() {
 		g.becomeEmpty()
 		return
 	case joined < 0:
-		g.transitionTo(Preparing)
+		g.transitionTo(PreparingRebalance)
 		g.waitForMembers()
 		return
 	}
@@ -186,7 +186,7 @@ func (g *classicGroup) completeJoin() {
 		g.leader = g.members[joined].GetId()
 	}
 	g.generation, g.protocol = g.nextGeneration(), g.selectProtocol()
-	g.transitionTo(Completing)
+	g.transitionTo(CompletingRebalance)
 	for _, m := range g.members {
 		m.awaitingSync = m.pendingJoin != nil
 		g.renewSession(m)
@@ -198,7 +198,7 @@ func (g *classicGroup) completeJoin() {
 // evictUnsynced removes the members that joined but did not send SyncGroup in time, and starts a
 // new rebalance.
 func (g *classicGroup) evictUnsynced() {
-	if g.state != Completing {
+	if g.state != CompletingRebalance {
 		return
 	}
 	for _, m := range slices.Clone(g.members) {

@@ -13,21 +13,21 @@ import (
 type classicMember struct {
 	*coordinatorv1.Member
 
-	pendingJoin     func(Joined, error) // set while its JoinGroup waits for the other members
-	pendingSync     func(Synced, error) // set while its SyncGroup waits for the group leader
-	awaitingSync    bool                // joined this generation and has not sent SyncGroup yet
+	pendingJoin     func(JoinResponse, error) // set while its JoinGroup waits for the other members
+	pendingSync     func(SyncResponse, error) // set while its SyncGroup waits for the group leader
+	awaitingSync    bool                      // joined this generation and has not sent SyncGroup yet
 	sessionDeadline int64
 	removed         bool
 }
 
-func (m *classicMember) replyToJoin(j Joined, err error) {
+func (m *classicMember) replyToJoin(j JoinResponse, err error) {
 	if reply := m.pendingJoin; reply != nil {
 		m.pendingJoin = nil
 		reply(j, err)
 	}
 }
 
-func (m *classicMember) replyToSync(s Synced, err error) {
+func (m *classicMember) replyToSync(s SyncResponse, err error) {
 	if reply := m.pendingSync; reply != nil {
 		m.pendingSync = nil
 		reply(s, err)
@@ -35,8 +35,8 @@ func (m *classicMember) replyToSync(s Synced, err error) {
 }
 
 func (m *classicMember) failPending(err error) {
-	m.replyToJoin(Joined{}, err)
-	m.replyToSync(Synced{}, err)
+	m.replyToJoin(JoinResponse{}, err)
+	m.replyToSync(SyncResponse{}, err)
 }
 
 // hasSameProtocols reports whether m joined with exactly these protocols and metadata.
@@ -123,21 +123,21 @@ func (g *classicGroup) watchSession(m *classicMember) {
 	})
 }
 
-func (r *Heartbeat) serve(c *Coordinator) {
+func (r *HeartbeatRequest) serve(c *Coordinator) {
 	if b := c.serverAssignedGroups[r.Group]; b != nil {
 		b.enqueue(r)
 		return
 	}
-	g, m, err := c.memberInGeneration(r.Group, r.Generation, r.Member, r.Instance)
+	g, m, err := c.memberInGeneration(r.Group, r.Generation, r.Member, r.InstanceID)
 	if err == nil {
-		if g.renewSession(m); g.state == Preparing {
+		if g.renewSession(m); g.state == PreparingRebalance {
 			err = ErrRebalancing
 		}
 	}
 	r.Reply(err)
 }
 
-func (r *Leave) serve(c *Coordinator) {
+func (r *LeaveRequest) serve(c *Coordinator) {
 	if b := c.serverAssignedGroups[r.Group]; b != nil {
 		b.enqueue(r)
 		return
@@ -154,17 +154,17 @@ func (r *Leave) serve(c *Coordinator) {
 	r.Reply(errs, nil)
 }
 
-func (g *classicGroup) leave(identity Identity) error {
+func (g *classicGroup) leave(identity MemberIdentity) error {
 	if g.pendingMembers[identity.Member] {
 		delete(g.pendingMembers, identity.Member)
 		g.maybeCompleteJoin()
 		g.unloadIfEmpty()
 		return nil
 	}
-	m := g.memberByInstance(identity.Instance)
+	m := g.memberByInstance(identity.InstanceID)
 	if m == nil || identity.Member != "" {
 		var err error
-		if m, err = g.findMember(identity.Member, identity.Instance); err != nil {
+		if m, err = g.findMember(identity.Member, identity.InstanceID); err != nil {
 			return err
 		}
 	}

@@ -18,13 +18,13 @@ func (r *ConsumerHeartbeat) serve(c *Coordinator) {
 	case !isValidGroupID(r.Group):
 		r.Refuse(ErrInvalidGroup)
 	case r.Assignor != "" && assignorIndex(r.Assignor) < 0:
-		r.Refuse(ErrAssignor)
+		r.Refuse(ErrUnsupportedAssignor)
 	case g != nil:
 		g.enqueue(r)
-	case r.Epoch != EpochJoins:
+	case r.Epoch != JoinEpoch:
 		r.Refuse(ErrUnknownMember)
 	case len(c.classicGroups)+len(c.serverAssignedGroups) >= c.limits.Groups:
-		r.Refuse(ErrFull)
+		r.Refuse(ErrLimitReached)
 	case c.classicGroups[r.Group] != nil:
 		g, err := c.convertToServerAssigned(c.classicGroups[r.Group])
 		if err != nil {
@@ -38,21 +38,21 @@ func (r *ConsumerHeartbeat) serve(c *Coordinator) {
 }
 
 func (r *ConsumerHeartbeat) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {
-	r.Member = cmp.Or(r.Member, r.NewID)
-	if r.Epoch == EpochJoins {
+	r.Member = cmp.Or(r.Member, r.NewMemberID)
+	if r.Epoch == JoinEpoch {
 		return g.handleJoin(r)
 	}
-	m, err := g.findMember(r.Member, r.Instance)
+	m, err := g.findMember(r.Member, r.InstanceID)
 	switch {
 	case err != nil:
 		return nil, err
-	case r.Epoch == EpochPauses && m.GetInstance() != "":
+	case r.Epoch == StaticLeaveEpoch && m.GetInstance() != "":
 		g.leaveTemporarily(m)
 		return nil, nil
 	case r.Epoch < 0:
 		g.remove(m)
 		return nil, nil
-	case m.GetAway() || r.Epoch > m.epoch || len(newPartitionSet(r.Owned).without(m.heldPartitions())) > 0:
+	case m.GetAway() || r.Epoch > m.epoch || len(newPartitionSet(r.OwnedPartitions).without(m.heldPartitions())) > 0:
 		return nil, ErrFencedEpoch
 	}
 	g.renewSession(m)
@@ -73,7 +73,7 @@ func (g *serverAssignedGroup) leaveTemporarily(m *serverAssignedMember) {
 // response or gave up all its partitions. Such a member gets its assignment again in a new epoch,
 // so that its earlier commits that are still in flight cannot overwrite newer ones.
 func (g *serverAssignedGroup) handleJoin(r *ConsumerHeartbeat) (*serverAssignedMember, error) {
-	before := g.memberByInstance(r.Instance)
+	before := g.memberByInstance(r.InstanceID)
 	m := g.members[r.Member]
 	switch {
 	case before != nil && !before.GetAway() && before.GetClassic() == nil && before != m:
@@ -90,7 +90,7 @@ func (g *serverAssignedGroup) handleJoin(r *ConsumerHeartbeat) (*serverAssignedM
 	if err := g.checkAdmission(r.Member); err != nil {
 		return nil, err
 	}
-	next := newServerAssignedMember(&coordinatorv1.Consumer{Id: r.Member, Instance: r.Instance, RebalanceMs: rebalanceMillisDefault})
+	next := newServerAssignedMember(&coordinatorv1.Consumer{Id: r.Member, Instance: r.InstanceID, RebalanceMs: rebalanceMillisDefault})
 	if err := g.updateFromHeartbeat(next, r); err != nil {
 		return nil, err
 	}
@@ -114,7 +114,7 @@ func (g *serverAssignedGroup) checkAdmission(id string) error {
 	case len(id) > memberIDBytesMax:
 		return ErrUnknownMember
 	case g.coordinator.memberCount >= g.coordinator.limits.Members:
-		return ErrFull
+		return ErrLimitReached
 	}
 	return nil
 }
@@ -148,7 +148,7 @@ func (g *serverAssignedGroup) setMetadata(m *serverAssignedMember, next *coordin
 	}
 	size := proto.Size(next)
 	if g.metadataBytes-m.metadataBytes+size > g.coordinator.limits.GenerationBytes/2 {
-		return ErrFull
+		return ErrLimitReached
 	}
 	if g.members[m.GetId()] == m {
 		g.metadataBytes += size - m.metadataBytes
@@ -161,16 +161,16 @@ func (g *serverAssignedGroup) setMetadata(m *serverAssignedMember, next *coordin
 
 func (r *ConsumerHeartbeat) prepareReply(g *serverAssignedGroup, m *serverAssignedMember) func() {
 	if r.Epoch < 0 {
-		return func() { r.Reply(Assigned{Member: r.Member, Epoch: r.Epoch}, nil) }
+		return func() { r.Reply(ConsumerHeartbeatResponse{Member: r.Member, Epoch: r.Epoch}, nil) }
 	}
 	before := m.epoch
 	// With an older epoch, the member missed the last response, so only resend it.
 	if r.Epoch == m.epoch {
 		g.reconcile(m, r.releasedPartitions(m))
 	}
-	a := Assigned{Member: m.GetId(), Epoch: m.epoch, IntervalMillis: g.heartbeatInterval(m)}
-	if fullRequest := r.RebalanceMillis > 0 && r.Owned != nil && (r.Topics != nil || r.Pattern != nil); fullRequest || r.Epoch != m.epoch || before != m.epoch {
-		a.Reads = append([]Partition{}, m.assigned...)
+	a := ConsumerHeartbeatResponse{Member: m.GetId(), Epoch: m.epoch, IntervalMillis: g.heartbeatInterval(m)}
+	if fullRequest := r.RebalanceMillis > 0 && r.OwnedPartitions != nil && (r.Topics != nil || r.Pattern != nil); fullRequest || r.Epoch != m.epoch || before != m.epoch {
+		a.Assignment = append([]Partition{}, m.assigned...)
 	}
 	return func() { r.Reply(a, nil) }
 }
@@ -178,10 +178,10 @@ func (r *ConsumerHeartbeat) prepareReply(g *serverAssignedGroup, m *serverAssign
 // releasedPartitions returns the revoked partitions that m has given up, that is, those that the
 // heartbeat no longer lists as owned.
 func (r *ConsumerHeartbeat) releasedPartitions(m *serverAssignedMember) partitionSet {
-	if r.Owned == nil {
+	if r.OwnedPartitions == nil {
 		return nil
 	}
-	return m.revoked.without(newPartitionSet(r.Owned))
+	return m.revoked.without(newPartitionSet(r.OwnedPartitions))
 }
 
 // heartbeatInterval returns the time until m's next heartbeat, in milliseconds. It grows with the

@@ -17,7 +17,7 @@ type Coordinator struct {
 	machine       *Machine
 	term          uint64
 	limits        Limits
-	propose       Propose
+	propose       ProposeFunc
 	topics        func() Topics
 	lastTopics    Topics                   // the topic snapshot at the last call of AdvanceClock
 	classicGroups map[string]*classicGroup // consumer groups with members or pending joins
@@ -31,12 +31,12 @@ type Coordinator struct {
 // ProposeFunc replicates a command through Raft, but only within the coordinator's term. The
 // callback receives nil once the command is applied. If it receives an error, the command may still
 // be applied later.
-type Propose func(command []byte, then func(error))
+type ProposeFunc func(command []byte, then func(error))
 
 // NewCoordinator returns the Coordinator for a new leader's term. Groups continue from their stored
 // state, and every member starts with a full session timeout. topics returns the current topics;
 // nil means that there are none.
-func Lead(m *Machine, term uint64, l Limits, topics func() Topics, propose Propose) *Coordinator {
+func NewCoordinator(m *Machine, term uint64, l Limits, topics func() Topics, propose ProposeFunc) *Coordinator {
 	if topics == nil {
 		topics = func() Topics { return noTopics{} }
 	}
@@ -56,7 +56,7 @@ func (c *Coordinator) Serve(r Request) { r.serve(c) }
 
 // AdvanceClock advances the coordinator's clock, runs the timers that are due, and reassigns
 // partitions if the topics have changed.
-func (c *Coordinator) Pass(millis int64) {
+func (c *Coordinator) AdvanceClock(millis int64) {
 	c.timerQueue.advance(millis)
 	if now := c.topics(); now != c.lastTopics {
 		c.lastTopics = now
@@ -68,13 +68,15 @@ func (c *Coordinator) Pass(millis int64) {
 
 // HasActiveGroups reports whether any consumer group is active, in which case AdvanceClock must be
 // called to expire sessions.
-func (c *Coordinator) Busy() bool { return len(c.classicGroups)+len(c.serverAssignedGroups) > 0 }
+func (c *Coordinator) HasActiveGroups() bool {
+	return len(c.classicGroups)+len(c.serverAssignedGroups) > 0
+}
 
 // IsRebalancing reports whether a classic group is rebalancing. Such a group may have members that
 // are not stored yet and would be lost in a leader change.
-func (c *Coordinator) Agreeing() bool {
+func (c *Coordinator) IsRebalancing() bool {
 	for _, g := range c.classicGroups { // any match is enough, so order does not matter
-		if g.state == Preparing || g.state == Completing {
+		if g.state == PreparingRebalance || g.state == CompletingRebalance {
 			return true
 		}
 	}

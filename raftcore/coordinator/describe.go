@@ -7,7 +7,7 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-func (r *Describe) serve(c *Coordinator) { r.Reply(c.describe(r.Group), nil) }
+func (r *DescribeGroupRequest) serve(c *Coordinator) { r.Reply(c.describe(r.Group), nil) }
 
 func (c *Coordinator) describe(id string) Description {
 	g, s := c.classicGroups[id], c.machine.groups[id]
@@ -17,7 +17,7 @@ func (c *Coordinator) describe(id string) Description {
 	case g == nil && s == nil:
 		return Description{Group: id, State: Dead}
 	case g == nil:
-		return Description{Group: id, State: Empty, ProtocolType: s.generation.GetProtocolType(), Balanced: s.generation.GetBalanced(), Epoch: s.generation.GetNumber()}
+		return Description{Group: id, State: Empty, ProtocolType: s.generation.GetProtocolType(), ServerAssigned: s.generation.GetBalanced(), Epoch: s.generation.GetNumber()}
 	}
 	d := Description{Group: id, State: g.state, ProtocolType: g.protocolType, Protocol: g.protocol}
 	for _, m := range g.members {
@@ -32,7 +32,7 @@ func (g *serverAssignedGroup) describe() Description {
 	if s == nil {
 		return Description{Group: g.id, State: Dead}
 	}
-	d := Description{Group: g.id, State: Empty, ProtocolType: consumerProtocolType, Protocol: s.generation.GetProtocol(), Balanced: true, Epoch: s.generation.GetNumber()}
+	d := Description{Group: g.id, State: Empty, ProtocolType: consumerProtocolType, Protocol: s.generation.GetProtocol(), ServerAssigned: true, Epoch: s.generation.GetNumber()}
 	for _, id := range slices.Sorted(maps.Keys(s.consumers)) {
 		m := s.consumers[id]
 		d.Consumers = append(d.Consumers, m)
@@ -58,7 +58,7 @@ func (m *classicMember) describe(protocol string) *coordinatorv1.Member {
 	return d
 }
 
-func (r *List) serve(c *Coordinator) {
+func (r *ListGroupsRequest) serve(c *Coordinator) {
 	ids := maps.Clone(c.machine.groups)
 	for id := range c.classicGroups { // builds a set, so order does not matter
 		ids[id] = nil
@@ -73,7 +73,7 @@ func (r *List) serve(c *Coordinator) {
 	r.Reply(all, nil)
 }
 
-func (r *Delete) serve(c *Coordinator) {
+func (r *DeleteGroupRequest) serve(c *Coordinator) {
 	g := c.classicGroups[r.Group]
 	switch {
 	case g == nil && c.machine.groups[r.Group] == nil:

@@ -23,7 +23,7 @@ var (
 	ErrRebalancing = errors.New("the consumer group is rebalancing")
 	// ErrInconsistentProtocol means that the member has no assignment protocol in common with the
 	// others.
-	ErrProtocol = errors.New("the consumer has no partition assignment strategy in common with the other members of the consumer group")
+	ErrInconsistentProtocol = errors.New("the consumer has no partition assignment strategy in common with the other members of the consumer group")
 	// ErrSessionTimeout means that the requested session timeout is out of range.
 	ErrSessionTimeout = errors.New("session.timeout.ms must be between 6000 and 1800000")
 	// ErrFencedEpoch means that the member claims an epoch or partitions that it does not have. It
@@ -34,17 +34,17 @@ var (
 	// ErrInstanceInUse means that another member with this group.instance.id has not left yet.
 	ErrInstanceInUse = errors.New("a consumer with the same group.instance.id has not left the consumer group")
 	// ErrUnsupportedAssignor means that the requested server-side assignor is not supported.
-	ErrAssignor = errors.New("unsupported assignor; use uniform or range")
+	ErrUnsupportedAssignor = errors.New("unsupported assignor; use uniform or range")
 	// ErrInvalidPattern means that the subscription pattern is too long or not a valid regular
 	// expression.
-	ErrPattern = errors.New("the subscription pattern is too long or is not a valid RE2 regular expression")
+	ErrInvalidPattern = errors.New("the subscription pattern is too long or is not a valid RE2 regular expression")
 	// ErrCannotConvertGroup means that the group uses the classic protocol and cannot be converted.
-	ErrOtherProtocol = errors.New("the consumer group uses the classic group protocol, and its current members cannot be converted to the new (KIP-848) protocol")
+	ErrCannotConvertGroup = errors.New("the consumer group uses the classic group protocol, and its current members cannot be converted to the new (KIP-848) protocol")
 	// ErrLimitReached means that the coordinator has reached a limit on members, groups or offsets.
-	ErrFull = errors.New("the coordinator has reached its limit of consumer groups, members or committed offsets")
+	ErrLimitReached = errors.New("the coordinator has reached its limit of consumer groups, members or committed offsets")
 	// ErrOffsetMetadataTooLarge means that the metadata of a committed offset exceeds
 	// OffsetMetadataBytesMax.
-	ErrNoteTooLarge = errors.New("the metadata of a committed offset must be at most 4096 bytes")
+	ErrOffsetMetadataTooLarge = errors.New("the metadata of a committed offset must be at most 4096 bytes")
 	// ErrNotStored means that the write was not confirmed, although it may still be applied. The
 	// request can be retried.
 	ErrNotStored = errors.New("the coordinator could not store the change; retry the request")

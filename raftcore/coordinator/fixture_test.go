@@ -33,7 +33,7 @@ type proposal struct {
 func newFixture(t testing.TB) *fixture {
 	r := &fixture{t: t, kv: store.NewMem(), now: 1_000_000, index: 1}
 	var b store.Batch
-	PutBirth(&b, testPrefix)
+	PutInitialState(&b, testPrefix)
 	r.commit(&b)
 	r.reopen()
 	r.startNewTerm()
@@ -58,7 +58,7 @@ func (r *fixture) open() (*Machine, error) {
 			r.t.Error(err)
 		}
 	}()
-	if is, err := Is(v, testPrefix); !is || err != nil {
+	if is, err := IsCoordinator(v, testPrefix); !is || err != nil {
 		r.t.Fatalf("it is no coordinator: %v", err)
 	}
 	return Open(v, testPrefix)
@@ -77,7 +77,7 @@ func (r *fixture) reopen() {
 func (r *fixture) startNewTerm() {
 	r.pendingProposals = nil
 	r.term++
-	r.leader = Lead(r.machine, r.term, r.limits, r.topics, func(command []byte, then func(error)) {
+	r.leader = NewCoordinator(r.machine, r.term, r.limits, r.topics, func(command []byte, then func(error)) {
 		r.pendingProposals = append(r.pendingProposals, proposal{command, then})
 	})
 }

@@ -7,7 +7,7 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-func (r *Join) serve(c *Coordinator) {
+func (r *JoinRequest) serve(c *Coordinator) {
 	if err := c.validateJoin(r); err != nil {
 		r.Refuse(err)
 		return
@@ -15,8 +15,8 @@ func (r *Join) serve(c *Coordinator) {
 	if b := c.serverAssignedGroups[r.Group]; b != nil {
 		// The new member ID is not recorded as pending, because a KIP-848 group accepts any member
 		// ID.
-		if r.Member == "" && r.Instance == "" && r.AsksTwice {
-			r.Reply(Joined{Member: r.NewID}, ErrMemberIDRequired)
+		if r.Member == "" && r.InstanceID == "" && r.RequireKnownMemberID {
+			r.Reply(JoinResponse{Member: r.NewMemberID}, ErrMemberIDRequired)
 			return
 		}
 		b.enqueue(r)
@@ -30,7 +30,7 @@ func (r *Join) serve(c *Coordinator) {
 	g.unloadIfEmpty() // a refused join must not leave an empty group in memory
 }
 
-func (c *Coordinator) validateJoin(r *Join) error {
+func (c *Coordinator) validateJoin(r *JoinRequest) error {
 	size := 0
 	for _, p := range r.Protocols {
 		size += len(p.GetMetadata())
@@ -41,31 +41,31 @@ func (c *Coordinator) validateJoin(r *Join) error {
 	case r.SessionMillis < SessionMillisMin || r.SessionMillis > SessionMillisMax:
 		return ErrSessionTimeout
 	case r.ProtocolType == "" || len(r.Protocols) == 0:
-		return ErrProtocol
+		return ErrInconsistentProtocol
 	case size > c.limits.GenerationBytes:
-		return ErrFull
+		return ErrLimitReached
 	case r.Member == "" && (c.memberCount >= c.limits.Members || c.classicGroups[r.Group] == nil && len(c.classicGroups) >= c.limits.Groups):
-		return ErrFull
+		return ErrLimitReached
 	}
 	return nil
 }
 
-func (g *classicGroup) join(r *Join) {
-	same := g.memberByInstance(r.Instance)
+func (g *classicGroup) join(r *JoinRequest) {
+	same := g.memberByInstance(r.InstanceID)
 	switch {
 	case !g.hasCommonProtocol(r):
-		r.Refuse(ErrProtocol)
+		r.Refuse(ErrInconsistentProtocol)
 	case r.Member == "" && same != nil:
 		g.replaceStaticMember(same, r)
-	case r.Member == "" && r.Instance == "" && r.AsksTwice:
+	case r.Member == "" && r.InstanceID == "" && r.RequireKnownMemberID:
 		g.issueMemberID(r)
 	case r.Member == "":
-		g.addNewMember(r, r.NewID)
+		g.addNewMember(r, r.NewMemberID)
 	case g.pendingMembers[r.Member]:
 		delete(g.pendingMembers, r.Member)
 		g.addNewMember(r, r.Member)
 	default:
-		m, err := g.findMember(r.Member, r.Instance)
+		m, err := g.findMember(r.Member, r.InstanceID)
 		if err != nil {
 			r.Refuse(err)
 			return
@@ -76,7 +76,7 @@ func (g *classicGroup) join(r *Join) {
 
 // hasCommonProtocol reports whether the joining member shares an assignment protocol with all other
 // members.
-func (g *classicGroup) hasCommonProtocol(r *Join) bool {
+func (g *classicGroup) hasCommonProtocol(r *JoinRequest) bool {
 	return len(g.members) == 0 || r.ProtocolType == g.protocolType &&
 		slices.ContainsFunc(r.Protocols, func(p *coordinatorv1.Protocol) bool { return g.allSupport(p.GetName()) })
 }
@@ -87,37 +87,37 @@ func (g *classicGroup) allSupport(protocol string) bool {
 
 // issueMemberID replies with a new member ID. The client must join with it within its session
 // timeout.
-func (g *classicGroup) issueMemberID(r *Join) {
-	g.pendingMembers[r.NewID] = true
+func (g *classicGroup) issueMemberID(r *JoinRequest) {
+	g.pendingMembers[r.NewMemberID] = true
 	g.coordinator.after(r.SessionMillis, func() {
-		if g.pendingMembers[r.NewID] {
-			delete(g.pendingMembers, r.NewID)
+		if g.pendingMembers[r.NewMemberID] {
+			delete(g.pendingMembers, r.NewMemberID)
 			g.maybeCompleteJoin()
 			g.unloadIfEmpty()
 		}
 	})
-	r.Reply(Joined{Member: r.NewID}, ErrMemberIDRequired)
+	r.Reply(JoinResponse{Member: r.NewMemberID}, ErrMemberIDRequired)
 }
 
-func (g *classicGroup) addNewMember(r *Join, id string) {
+func (g *classicGroup) addNewMember(r *JoinRequest, id string) {
 	g.protocolType, g.lastJoinMillis = r.ProtocolType, g.coordinator.nowMillis
 	g.add(&classicMember{Member: r.toMember(id, nil), pendingJoin: r.Reply})
 	g.rebalance()
 }
 
 // toMember returns the member record for this request, with the given ID and assignment.
-func (r *Join) toMember(id string, assignment []byte) *coordinatorv1.Member {
+func (r *JoinRequest) toMember(id string, assignment []byte) *coordinatorv1.Member {
 	return &coordinatorv1.Member{
-		Id: id, Instance: r.Instance, ClientId: r.ClientID, Host: r.Host, SessionMs: r.SessionMillis,
+		Id: id, Instance: r.InstanceID, ClientId: r.ClientID, Host: r.Host, SessionMs: r.SessionMillis,
 		RebalanceMs: min(RebalanceMillisMax, max(0, cmp.Or(r.RebalanceMillis, r.SessionMillis))), Protocols: r.Protocols, Assignment: assignment,
 	}
 }
 
 // rejoin handles a join from an existing member, which is taking part in a rebalance, has missed
 // the previous response, or is requesting a rebalance.
-func (g *classicGroup) rejoin(m *classicMember, r *Join) {
+func (g *classicGroup) rejoin(m *classicMember, r *JoinRequest) {
 	leads := m.GetId() == g.leader
-	if m.hasSameProtocols(r.Protocols) && (g.state == Completing || g.state == Stable && !leads) {
+	if m.hasSameProtocols(r.Protocols) && (g.state == CompletingRebalance || g.state == Stable && !leads) {
 		g.renewSession(m)
 		r.Reply(g.joinResponse(m), nil)
 		return
@@ -130,12 +130,12 @@ func (g *classicGroup) rejoin(m *classicMember, r *Join) {
 // replaceStaticMember gives a static member's place to a new member with the same
 // group.instance.id, as after a restart. A stable group does not rebalance unless the selected
 // protocol changes.
-func (g *classicGroup) replaceStaticMember(m *classicMember, r *Join) {
+func (g *classicGroup) replaceStaticMember(m *classicMember, r *JoinRequest) {
 	m.failPending(ErrFencedInstance)
 	if g.leader == m.GetId() {
-		g.leader = r.NewID
+		g.leader = r.NewMemberID
 	}
-	m.Member = r.toMember(r.NewID, m.GetAssignment())
+	m.Member = r.toMember(r.NewMemberID, m.GetAssignment())
 	g.renewSession(m)
 	if g.state != Stable || g.selectProtocol() != g.protocol {
 		m.pendingJoin = r.Reply
@@ -159,20 +159,20 @@ func (g *classicGroup) replaceStaticMember(m *classicMember, r *Join) {
 // staticJoinResponse builds the join response for a static member that rejoined without a
 // rebalance. The group leader must not compute a new assignment in that case. If it does not
 // support SkipAssignment, the response hides that it is the leader.
-func (g *classicGroup) staticJoinResponse(m *classicMember, r *Join) Joined {
+func (g *classicGroup) staticJoinResponse(m *classicMember, r *JoinRequest) JoinResponse {
 	j := g.joinResponse(m)
 	if j.Leader != j.Member {
 		return j
 	}
-	if j.SkipAssignment = r.SkipsAssignment; !j.SkipAssignment {
+	if j.SkipAssignment = r.SupportsSkipAssignment; !j.SkipAssignment {
 		j.Leader, j.Members = "", nil
 	}
 	return j
 }
 
 // joinResponse builds m's join response for the current generation.
-func (g *classicGroup) joinResponse(m *classicMember) Joined {
-	j := Joined{Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Leader: g.leader, Member: m.GetId()}
+func (g *classicGroup) joinResponse(m *classicMember) JoinResponse {
+	j := JoinResponse{Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Leader: g.leader, Member: m.GetId()}
 	if j.Leader != j.Member {
 		return j
 	}

@@ -28,11 +28,11 @@ const (
 
 // PutInitialState adds the coordinator marker to the batch that creates a Raft group's initial
 // state.
-func PutBirth(b *store.Batch, prefix []byte) { b.Set(markerKey(prefix), []byte{formatVersion}) }
+func PutInitialState(b *store.Batch, prefix []byte) { b.Set(markerKey(prefix), []byte{formatVersion}) }
 
 // IsCoordinator reports whether a Raft group is a coordinator. It returns false for a replica that
 // has not received its first snapshot yet.
-func Is(v store.View, prefix []byte) (bool, error) {
+func IsCoordinator(v store.View, prefix []byte) (bool, error) {
 	_, err := v.Get(markerKey(prefix))
 	if errors.Is(err, store.ErrNotFound) {
 		return false, nil
@@ -134,7 +134,7 @@ func (m *Machine) offsetKey(group string, p Partition) []byte { return offsetKey
 func offsetKey(prefix []byte, group string, p Partition) []byte {
 	key := append(slices.Clone(prefix), offsetKeySpace)
 	key = append(binary.BigEndian.AppendUint16(key, uint16(len(group))), group...)
-	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(key, p.Topic), p.Number)
+	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(key, p.TopicID), p.Number)
 }
 
 func (m *Machine) consumerKey(group, member string) []byte {

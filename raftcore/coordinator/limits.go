@@ -4,15 +4,15 @@ import "cmp"
 
 // Limits on client requests. They match Kafka's where Kafka has one.
 const (
-	GroupBytesMax    = 1024
-	NoteBytesMax     = 4096
-	SessionMillisMin = 6_000
-	SessionMillisMax = 30 * 60_000
+	GroupIDBytesMax        = 1024
+	OffsetMetadataBytesMax = 4096
+	SessionMillisMin       = 6_000
+	SessionMillisMax       = 30 * 60_000
 	// RebalanceMillisMax caps a member's rebalance timeout. Kafka has no cap, and the Java client
 	// requests 5 minutes.
 	RebalanceMillisMax = 60 * 60_000
 	// OffsetRetentionMillis is how long the offsets of an empty group are retained.
-	OffsetMillisMax = 7 * 24 * 60 * 60_000
+	OffsetRetentionMillis = 7 * 24 * 60 * 60_000
 )
 
 // Bounds of the heartbeat interval in server-assigned groups.

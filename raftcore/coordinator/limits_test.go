@@ -18,12 +18,12 @@ func TestThePageOnLimitsMatchesCoordinator(t *testing.T) {
 		"Consumer groups per coordinator":                    fmt.Sprint(l.Groups),
 		"Committed offsets per coordinator":                  fmt.Sprint(l.Offsets),
 		"Member metadata and assignments per consumer group": fmt.Sprintf("%d MiB", l.GenerationBytes>>20),
-		"Consumer group ID length":                           fmt.Sprintf("%d bytes", GroupBytesMax),
-		"Metadata per committed offset":                      fmt.Sprintf("%d bytes", NoteBytesMax),
+		"Consumer group ID length":                           fmt.Sprintf("%d bytes", GroupIDBytesMax),
+		"Metadata per committed offset":                      fmt.Sprintf("%d bytes", OffsetMetadataBytesMax),
 		"Session timeout, server-side assignment":            fmt.Sprintf("%d s", l.SessionMillis/1000),
 		"Topic subscription pattern length":                  fmt.Sprintf("%d bytes", patternBytesMax),
 		"Session timeout, classic protocol":                  fmt.Sprintf("%d s to %d min", SessionMillisMin/1000, SessionMillisMax/60_000),
-		"Offset retention for an empty consumer group":       fmt.Sprintf("%d days", OffsetMillisMax/(24*60*60_000)),
+		"Offset retention for an empty consumer group":       fmt.Sprintf("%d days", OffsetRetentionMillis/(24*60*60_000)),
 	} {
 		if row := "\n| " + what + " | " + most + " |\n"; !strings.Contains(string(page), row) {
 			t.Errorf("docs/limits.md lacks the row %s", row)
@@ -36,7 +36,7 @@ func TestLimitsRejectCommitsAndJoins(t *testing.T) {
 	r.limits = Limits{Members: 2, Groups: 2, Offsets: 3, GenerationBytes: 1000}
 	r.startNewTerm()
 	commit := func(group string, partitions ...uint32) (got error) {
-		c := &Commit{Group: group, Generation: -1, Reply: func(err error) { got = err }}
+		c := &OffsetCommitRequest{Group: group, Generation: -1, Reply: func(err error) { got = err }}
 		for _, p := range partitions {
 			c.Offsets = append(c.Offsets, committedOffset(p))
 		}
@@ -45,14 +45,14 @@ func TestLimitsRejectCommitsAndJoins(t *testing.T) {
 		return got
 	}
 	join := func(group string, metadata int) (got error) {
-		r.leader.Serve(&Join{Group: group, NewID: group, SessionMillis: SessionMillisMin, ProtocolType: "consumer", Protocols: protocolsOfSize(metadata),
-			Reply: func(_ Joined, err error) { got = err }})
+		r.leader.Serve(&JoinRequest{Group: group, NewMemberID: group, SessionMillis: SessionMillisMin, ProtocolType: "consumer", Protocols: protocolsOfSize(metadata),
+			Reply: func(_ JoinResponse, err error) { got = err }})
 		return got
 	}
 	for i, got := range []struct{ err, want error }{
-		{commit("a", 0, 1), nil}, {commit("a", 2, 3), ErrFull}, {commit("b", 0), nil}, {commit("c"), ErrFull},
-		{commit("", 0), ErrInvalidGroup}, {commit(strings.Repeat("a", GroupBytesMax+1)), ErrInvalidGroup}, {commit("\xff"), ErrInvalidGroup},
-		{join("a", 1001), ErrFull}, {join("a", 10), nil}, {join("b", 10), nil}, {join("b", 10), ErrFull},
+		{commit("a", 0, 1), nil}, {commit("a", 2, 3), ErrLimitReached}, {commit("b", 0), nil}, {commit("c"), ErrLimitReached},
+		{commit("", 0), ErrInvalidGroup}, {commit(strings.Repeat("a", GroupIDBytesMax+1)), ErrInvalidGroup}, {commit("\xff"), ErrInvalidGroup},
+		{join("a", 1001), ErrLimitReached}, {join("a", 10), nil}, {join("b", 10), nil}, {join("b", 10), ErrLimitReached},
 	} {
 		if got.err != got.want {
 			t.Errorf("%d: got %v, want %v", i, got.err, got.want)
@@ -65,19 +65,19 @@ func TestLimitsApplyToServerAssignedGroups(t *testing.T) {
 	r.limits, r.topics = Limits{Members: 3, Groups: 2, GenerationBytes: 1000}, func() Topics { return oneTopic }
 	r.startNewTerm()
 	join := func(group, member string, topics ...string) (got error) {
-		r.leader.Serve(&ConsumerHeartbeat{Group: group, Member: member, Topics: append([]string{"t"}, topics...), Reply: func(_ Assigned, err error) { got = err }})
+		r.leader.Serve(&ConsumerHeartbeat{Group: group, Member: member, Topics: append([]string{"t"}, topics...), Reply: func(_ ConsumerHeartbeatResponse, err error) { got = err }})
 		r.completeProposals(nil)
 		return got
 	}
 	classic := func(member string) (got error) {
-		r.leader.Serve(&Join{Group: "a", Member: member, SessionMillis: SessionMillisMin, ProtocolType: consumerProtocolType, Protocols: protocolsOfSize(0), Reply: func(_ Joined, err error) { got = err }})
+		r.leader.Serve(&JoinRequest{Group: "a", Member: member, SessionMillis: SessionMillisMin, ProtocolType: consumerProtocolType, Protocols: protocolsOfSize(0), Reply: func(_ JoinResponse, err error) { got = err }})
 		r.completeProposals(nil)
 		return got
 	}
 	for i, got := range []struct{ err, want error }{
-		{join("a", "1"), nil}, {join("a", "2", strings.Repeat("x", 500)), ErrFull}, {join("a", strings.Repeat("x", memberIDBytesMax+1)), ErrUnknownMember},
-		{join("b", "1"), nil}, {join("c", "1"), ErrFull}, {join("a", "2"), nil}, {join("a", "3"), ErrFull}, {classic("3"), ErrProtocol}, {join("", "1"), ErrInvalidGroup},
-		{join("a", "1", strings.Repeat("x", 500)), ErrFull}, {join("a", "1", "u"), nil},
+		{join("a", "1"), nil}, {join("a", "2", strings.Repeat("x", 500)), ErrLimitReached}, {join("a", strings.Repeat("x", memberIDBytesMax+1)), ErrUnknownMember},
+		{join("b", "1"), nil}, {join("c", "1"), ErrLimitReached}, {join("a", "2"), nil}, {join("a", "3"), ErrLimitReached}, {classic("3"), ErrInconsistentProtocol}, {join("", "1"), ErrInvalidGroup},
+		{join("a", "1", strings.Repeat("x", 500)), ErrLimitReached}, {join("a", "1", "u"), nil},
 	} {
 		if got.err != got.want {
 			t.Errorf("%d: got %v, want %v", i, got.err, got.want)

@@ -29,8 +29,8 @@ type storedGroup struct {
 
 // Partition identifies a partition by topic ID and partition number.
 type Partition struct {
-	Topic  uint64
-	Number uint32
+	TopicID uint64
+	Number  uint32
 }
 
 func partitionOf(o *coordinatorv1.Committed) Partition {
@@ -70,7 +70,7 @@ func (m *Machine) execute(payload []byte, term uint64, now int64, b *store.Batch
 }
 
 func isValidGroupID(id string) bool {
-	return id != "" && len(id) <= GroupBytesMax && utf8.ValidString(id)
+	return id != "" && len(id) <= GroupIDBytesMax && utf8.ValidString(id)
 }
 
 func (m *Machine) applyCommit(c *coordinatorv1.Commit, now int64, b *store.Batch) bool {

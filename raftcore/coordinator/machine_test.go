@@ -106,9 +106,9 @@ func FuzzClassic(f *testing.F) {
 			Members: []*coordinatorv1.Member{{Id: "a", SessionMs: 10_000, RebalanceMs: 10_000, Protocols: protocols, Assignment: assignment}}})))
 		r.startNewTerm()
 		answers := 0
-		r.leader.Serve(&ConsumerHeartbeat{Group: "g", Member: "b", Topics: []string{"t"}, Owned: []Partition{}, Reply: func(Assigned, error) { answers++ }})
+		r.leader.Serve(&ConsumerHeartbeat{Group: "g", Member: "b", Topics: []string{"t"}, OwnedPartitions: []Partition{}, Reply: func(ConsumerHeartbeatResponse, error) { answers++ }})
 		r.completeProposals(nil)
-		r.leader.Serve(&Join{Group: "g", Member: "a", SessionMillis: 10_000, ProtocolType: consumerProtocolType, Protocols: protocols, Reply: func(Joined, error) { answers++ }})
+		r.leader.Serve(&JoinRequest{Group: "g", Member: "a", SessionMillis: 10_000, ProtocolType: consumerProtocolType, Protocols: protocols, Reply: func(JoinResponse, error) { answers++ }})
 		r.completeProposals(nil)
 		r.leader.End(ErrNotStored)
 		if answers != 2 {

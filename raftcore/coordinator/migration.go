@@ -27,7 +27,7 @@ func (c *Coordinator) convertToServerAssigned(g *classicGroup) (*serverAssignedG
 		subscription, err := subscriptionOf(m.GetProtocols())
 		reads, readable := c.parseAssignment(m.Member)
 		if err != nil || !readable || g.protocolType != consumerProtocolType {
-			return nil, ErrOtherProtocol
+			return nil, ErrCannotConvertGroup
 		}
 		next := newServerAssignedMember(&coordinatorv1.Consumer{Id: m.GetId(), Instance: m.GetInstance(), ClientId: m.GetClientId(), Host: m.GetHost(), RebalanceMs: m.GetRebalanceMs(),
 			Topics: subscription.Topics, Classic: &coordinatorv1.Classic{SessionMs: m.GetSessionMs(), Protocols: m.GetProtocols()}})
@@ -39,7 +39,7 @@ func (c *Coordinator) convertToServerAssigned(g *classicGroup) (*serverAssignedG
 	for _, m := range all {
 		for _, p := range m.assigned {
 			if held[p] { // the group leader assigned this partition to several members
-				return nil, ErrOtherProtocol
+				return nil, ErrCannotConvertGroup
 			}
 			held[p] = true
 		}
@@ -67,7 +67,7 @@ const classicPayloadBytesMax = 256 << 10
 // protocols, so the first one is used.
 func subscriptionOf(protocols []*coordinatorv1.Protocol) (consumerprotocol.Subscription, error) {
 	if len(protocols) == 0 || len(protocols[0].GetMetadata()) > classicPayloadBytesMax {
-		return consumerprotocol.Subscription{}, ErrProtocol
+		return consumerprotocol.Subscription{}, ErrInconsistentProtocol
 	}
 	return consumerprotocol.ParseSubscription(protocols[0].GetMetadata())
 }
@@ -144,13 +144,13 @@ func (g *serverAssignedGroup) reopenAsClassic() {
 	}
 }
 
-func (r *Join) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {
+func (r *JoinRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {
 	subscription, err := subscriptionOf(r.Protocols)
 	if err != nil || r.ProtocolType != consumerProtocolType || !g.hasCommonProtocol(r) {
-		return nil, ErrProtocol
+		return nil, ErrInconsistentProtocol
 	}
-	id := cmp.Or(r.Member, r.NewID)
-	before, m := g.memberByInstance(r.Instance), g.members[id]
+	id := cmp.Or(r.Member, r.NewMemberID)
+	before, m := g.memberByInstance(r.InstanceID), g.members[id]
 	if before != nil && before != m && r.Member != "" {
 		return nil, ErrFencedInstance
 	}
@@ -162,7 +162,7 @@ func (r *Join) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, err
 		m = newServerAssignedMember(&coordinatorv1.Consumer{Id: id})
 	}
 	next := proto.CloneOf(m.Consumer)
-	next.Instance, next.ClientId, next.Host, next.RebalanceMs = r.Instance, r.ClientID, r.Host, r.toMember("", nil).GetRebalanceMs()
+	next.Instance, next.ClientId, next.Host, next.RebalanceMs = r.InstanceID, r.ClientID, r.Host, r.toMember("", nil).GetRebalanceMs()
 	next.Topics, next.Classic = subscription.Topics, &coordinatorv1.Classic{SessionMs: r.SessionMillis, Protocols: r.Protocols}
 	if err := g.setMetadata(m, next); err != nil {
 		return nil, err
@@ -181,7 +181,7 @@ func (r *Join) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, err
 
 // hasCommonProtocol reports whether the joining member shares an assignment protocol with all other
 // classic members. They need one if the group returns to the classic protocol.
-func (g *serverAssignedGroup) hasCommonProtocol(r *Join) bool {
+func (g *serverAssignedGroup) hasCommonProtocol(r *JoinRequest) bool {
 	return slices.ContainsFunc(r.Protocols, func(p *coordinatorv1.Protocol) bool {
 		for id, m := range g.members { // checks all members, so order does not matter
 			same := func(o *coordinatorv1.Protocol) bool { return o.GetName() == p.GetName() }
@@ -196,10 +196,10 @@ func (g *serverAssignedGroup) hasCommonProtocol(r *Join) bool {
 // prepareReply builds the join response for a classic member of a KIP-848 group. Partitions that
 // the join does not list as owned count as released, because a classic member stops reading them
 // before it joins.
-func (r *Join) prepareReply(g *serverAssignedGroup, m *serverAssignedMember) func() {
+func (r *JoinRequest) prepareReply(g *serverAssignedGroup, m *serverAssignedMember) func() {
 	subscription, _ := subscriptionOf(r.Protocols) // updateMembers has already checked for errors
 	g.reconcile(m, m.heldPartitions().without(g.coordinator.resolvePartitions(subscription.Owned)))
-	j := Joined{Generation: m.epoch, ProtocolType: consumerProtocolType, Protocol: r.Protocols[0].GetName(), Member: m.GetId()}
+	j := JoinResponse{Generation: m.epoch, ProtocolType: consumerProtocolType, Protocol: r.Protocols[0].GetName(), Member: m.GetId()}
 	return func() { r.Reply(j, nil) }
 }
 
@@ -218,20 +218,20 @@ func (g *serverAssignedGroup) memberInGeneration(generation int32, id, instance 
 	return m, nil
 }
 
-func (r *Sync) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {
-	return g.memberInGeneration(r.Generation, r.Member, r.Instance)
+func (r *SyncRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {
+	return g.memberInGeneration(r.Generation, r.Member, r.InstanceID)
 }
 
-func (r *Sync) prepareReply(g *serverAssignedGroup, m *serverAssignedMember) func() {
-	s := Synced{consumerProtocolType, cmp.Or(r.Protocol, m.GetClassic().GetProtocols()[0].GetName()), g.coordinator.encodeAssignment(m.assigned)}
+func (r *SyncRequest) prepareReply(g *serverAssignedGroup, m *serverAssignedMember) func() {
+	s := SyncResponse{consumerProtocolType, cmp.Or(r.Protocol, m.GetClassic().GetProtocols()[0].GetName()), g.coordinator.encodeAssignment(m.assigned)}
 	return func() { r.Reply(s, nil) }
 }
 
-func (r *Heartbeat) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {
-	return g.memberInGeneration(r.Generation, r.Member, r.Instance)
+func (r *HeartbeatRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {
+	return g.memberInGeneration(r.Generation, r.Member, r.InstanceID)
 }
 
-func (r *Heartbeat) prepareReply(g *serverAssignedGroup, m *serverAssignedMember) func() {
+func (r *HeartbeatRequest) prepareReply(g *serverAssignedGroup, m *serverAssignedMember) func() {
 	free := func(p Partition) bool { return g.partitionHolders[p] == nil }
 	// M holds partitions outside its target assignment.
 	mustRelease := len(m.heldPartitions().without(m.targetAssignment)) > 0
@@ -245,12 +245,12 @@ func (r *Heartbeat) prepareReply(g *serverAssignedGroup, m *serverAssignedMember
 	return func() { r.Reply(err) }
 }
 
-func (r *Leave) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {
+func (r *LeaveRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {
 	r.errs = make([]error, len(r.Members))
 	for i, identity := range r.Members {
-		m := g.memberByInstance(identity.Instance)
+		m := g.memberByInstance(identity.InstanceID)
 		if m == nil || identity.Member != "" {
-			m, r.errs[i] = g.findMember(identity.Member, identity.Instance)
+			m, r.errs[i] = g.findMember(identity.Member, identity.InstanceID)
 		}
 		if r.errs[i] == nil {
 			g.remove(m)
@@ -259,6 +259,6 @@ func (r *Leave) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, er
 	return nil, nil
 }
 
-func (r *Leave) prepareReply(*serverAssignedGroup, *serverAssignedMember) func() {
+func (r *LeaveRequest) prepareReply(*serverAssignedGroup, *serverAssignedMember) func() {
 	return func() { r.Reply(r.errs, nil) }
 }

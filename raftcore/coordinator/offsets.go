@@ -8,7 +8,7 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-func (r *Commit) serve(c *Coordinator) {
+func (r *OffsetCommitRequest) serve(c *Coordinator) {
 	if err := c.validateCommit(r); err != nil {
 		r.Refuse(err)
 		return
@@ -16,27 +16,27 @@ func (r *Commit) serve(c *Coordinator) {
 	c.replicate(&coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: &coordinatorv1.Commit{Group: r.Group, Offsets: r.Offsets}}}, r.Reply)
 }
 
-func (c *Coordinator) validateCommit(r *Commit) error {
-	tooLong := func(o *coordinatorv1.Committed) bool { return len(o.GetMetadata()) > NoteBytesMax }
+func (c *Coordinator) validateCommit(r *OffsetCommitRequest) error {
+	tooLong := func(o *coordinatorv1.Committed) bool { return len(o.GetMetadata()) > OffsetMetadataBytesMax }
 	switch {
 	case !isValidGroupID(r.Group):
 		return ErrInvalidGroup
 	case slices.ContainsFunc(r.Offsets, tooLong):
-		return ErrNoteTooLarge
+		return ErrOffsetMetadataTooLarge
 	case c.machine.offsetCount+len(r.Offsets) > c.limits.Offsets || c.machine.groups[r.Group] == nil && len(c.machine.groups) >= c.limits.Groups:
-		return ErrFull
+		return ErrLimitReached
 	}
 	return c.validateCommitter(r)
 }
 
 // validateCommitter checks that the sender may commit for the group. A non-member may commit only
 // while the group is empty.
-func (c *Coordinator) validateCommitter(r *Commit) error {
+func (c *Coordinator) validateCommitter(r *OffsetCommitRequest) error {
 	if b := c.serverAssignedGroups[r.Group]; b != nil {
 		return b.validateCommitter(r)
 	}
 	g := c.classicGroups[r.Group]
-	nonMember := r.Generation < 0 && r.Member == "" && r.Instance == ""
+	nonMember := r.Generation < 0 && r.Member == "" && r.InstanceID == ""
 	switch {
 	case r.Generation < 0 && (g == nil || g.state == Empty):
 		return nil
@@ -45,11 +45,11 @@ func (c *Coordinator) validateCommitter(r *Commit) error {
 	case nonMember:
 		return ErrUnknownMember
 	}
-	_, m, err := c.memberInGeneration(r.Group, r.Generation, r.Member, r.Instance)
+	_, m, err := c.memberInGeneration(r.Group, r.Generation, r.Member, r.InstanceID)
 	if err != nil {
 		return err
 	}
-	if g.renewSession(m); g.state == Completing { // the member has not received its new assignment yet
+	if g.renewSession(m); g.state == CompletingRebalance { // the member has not received its new assignment yet
 		return ErrRebalancing
 	}
 	return nil
@@ -62,11 +62,11 @@ func (c *Coordinator) validateCommitter(r *Commit) error {
 //   - partitions that no member holds or is about to be assigned.
 //
 // A delayed commit thus cannot overwrite a newer one by the same member or the next owner.
-func (g *serverAssignedGroup) validateCommitter(r *Commit) error {
+func (g *serverAssignedGroup) validateCommitter(r *OffsetCommitRequest) error {
 	if len(g.members) == 0 && r.Generation < 0 {
 		return nil
 	}
-	m, err := g.findMember(r.Member, r.Instance)
+	m, err := g.findMember(r.Member, r.InstanceID)
 	if err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func (g *serverAssignedGroup) isInAnyTarget(p Partition) bool {
 	return false
 }
 
-func (r *Fetch) serve(c *Coordinator) {
+func (r *OffsetFetchRequest) serve(c *Coordinator) {
 	if g := c.serverAssignedGroups[r.Group]; g != nil && r.Member != "" {
 		m, err := g.findMember(r.Member, "")
 		if err == nil && r.Epoch > m.epoch {
@@ -114,7 +114,7 @@ func (r *Fetch) serve(c *Coordinator) {
 }
 
 // ForEachCommitted calls f for every committed offset, sorted by group and partition.
-func (m *Machine) Committed(f func(group string, o *coordinatorv1.Committed)) {
+func (m *Machine) ForEachCommitted(f func(group string, o *coordinatorv1.Committed)) {
 	for _, id := range slices.Sorted(maps.Keys(m.groups)) {
 		for _, o := range m.committedOffsets(id, nil) {
 			f(id, o)
@@ -140,7 +140,7 @@ func (m *Machine) committedOffsets(group string, wanted []Partition) (found []*c
 	return found
 }
 
-func (r *DeleteOffsets) serve(c *Coordinator) {
+func (r *DeleteOffsetsRequest) serve(c *Coordinator) {
 	if c.machine.groups[r.Group] == nil {
 		r.Refuse(ErrUnknownGroup)
 		return
@@ -151,7 +151,7 @@ func (r *DeleteOffsets) serve(c *Coordinator) {
 func (c *Coordinator) deleteOffsets(group string, partitions []Partition, then func(error)) {
 	f := &coordinatorv1.Forget{Group: group}
 	for _, p := range partitions {
-		f.Offsets = append(f.Offsets, &coordinatorv1.Committed{TopicId: p.Topic, Partition: p.Number})
+		f.Offsets = append(f.Offsets, &coordinatorv1.Committed{TopicId: p.TopicID, Partition: p.Number})
 	}
 	c.replicate(&coordinatorv1.Command{Command: &coordinatorv1.Command_Forget{Forget: f}}, then)
 }
@@ -178,7 +178,7 @@ func (c *Coordinator) Expire(nowMillis int64, deleted func(topic uint64) bool, u
 		if proposed == groupsPerExpireMax {
 			return
 		}
-		if c.classicGroups[id] == nil && c.serverAssignedGroups[id] == nil && s.lastUsedMillis(undeletedAt) < nowMillis-OffsetMillisMax {
+		if c.classicGroups[id] == nil && c.serverAssignedGroups[id] == nil && s.lastUsedMillis(undeletedAt) < nowMillis-OffsetRetentionMillis {
 			c.deleteGroup(id, ignoreResult)
 			proposed++
 		} else if gone := s.partitionsOfTopics(deleted); len(gone) > 0 {
@@ -192,7 +192,7 @@ func (c *Coordinator) Expire(nowMillis int64, deleted func(topic uint64) bool, u
 // matches.
 func (s *storedGroup) partitionsOfTopics(match func(topic uint64) bool) (found []Partition) {
 	for p := range s.offsets { // sorted below, so map order does not matter
-		if match(p.Topic) {
+		if match(p.TopicID) {
 			found = append(found, p)
 		}
 	}
@@ -201,7 +201,7 @@ func (s *storedGroup) partitionsOfTopics(match func(topic uint64) bool) (found [
 }
 
 func comparePartitions(a, b Partition) int {
-	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Number, b.Number))
+	return cmp.Or(cmp.Compare(a.TopicID, b.TopicID), cmp.Compare(a.Number, b.Number))
 }
 
 // lastUsedMillis returns when the group last changed its membership or committed, or when one of

@@ -42,8 +42,8 @@ func (s partitionSet) union(other partitionSet) partitionSet {
 // toProto converts the set to its protobuf form, grouped by topic.
 func (s partitionSet) toProto() (all []*coordinatorv1.Assigned) {
 	for _, p := range s {
-		if len(all) == 0 || all[len(all)-1].TopicId != p.Topic {
-			all = append(all, &coordinatorv1.Assigned{TopicId: p.Topic})
+		if len(all) == 0 || all[len(all)-1].TopicId != p.TopicID {
+			all = append(all, &coordinatorv1.Assigned{TopicId: p.TopicID})
 		}
 		of := all[len(all)-1]
 		of.Partitions = append(of.Partitions, p.Number)

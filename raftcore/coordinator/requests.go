@@ -11,27 +11,27 @@ type Request interface {
 }
 
 // JoinRequest is Kafka's JoinGroup request. It is answered once all members have joined.
-type Join struct {
-	Group            string
-	Member, Instance string // empty if the client has none
+type JoinRequest struct {
+	Group              string
+	Member, InstanceID string // empty if the client has none
 	// NewMemberID is the member ID to assign if the client has none. If RequireKnownMemberID is
 	// set, the coordinator only returns that ID with ErrMemberIDRequired, and the client must join
 	// again with it (KIP-394). A client that gives up in between then does not hold up the
 	// rebalance.
-	NewID     string
-	AsksTwice bool
+	NewMemberID          string
+	RequireKnownMemberID bool
 	// SupportsSkipAssignment is true if the client understands JoinResponse.SkipAssignment, which
 	// lets a restarted static group leader keep the existing assignment.
-	SkipsAssignment                bool
+	SupportsSkipAssignment         bool
 	ClientID, Host                 string
 	SessionMillis, RebalanceMillis int64
 	ProtocolType                   string
 	Protocols                      []*coordinatorv1.Protocol
-	Reply                          func(Joined, error)
+	Reply                          func(JoinResponse, error)
 }
 
 // JoinResponse is the response to JoinRequest. With ErrMemberIDRequired, only Member is set.
-type Joined struct {
+type JoinResponse struct {
 	Generation             int32
 	ProtocolType, Protocol string
 	Leader, Member         string
@@ -43,38 +43,38 @@ type Joined struct {
 
 // SyncRequest is Kafka's SyncGroup request, which fetches a member's assignment. The group leader's
 // request carries the assignments of all members.
-type Sync struct {
+type SyncRequest struct {
 	Group                  string
 	Generation             int32
-	Member, Instance       string
+	Member, InstanceID     string
 	ProtocolType, Protocol string // not checked if empty
 	Assignments            map[string][]byte
-	Reply                  func(Synced, error)
+	Reply                  func(SyncResponse, error)
 }
 
 // SyncResponse is the response to SyncRequest, with the member's assignment.
-type Synced struct {
+type SyncResponse struct {
 	ProtocolType, Protocol string
 	Assignment             []byte
 }
 
 // HeartbeatRequest keeps a classic member's session alive. The reply is ErrRebalancing if the
 // member must rejoin.
-type Heartbeat struct {
-	Group            string
-	Generation       int32
-	Member, Instance string
-	Reply            func(error)
+type HeartbeatRequest struct {
+	Group              string
+	Generation         int32
+	Member, InstanceID string
+	Reply              func(error)
 }
 
 // Special values of ConsumerHeartbeat.Epoch.
 const (
-	EpochJoins = 0
+	JoinEpoch = 0
 	// LeaveEpoch removes the member from the group.
-	EpochLeaves = -1
+	LeaveEpoch = -1
 	// StaticLeaveEpoch is a static member's temporary leave. A member that joins with the same
 	// group.instance.id takes its place.
-	EpochPauses = -2
+	StaticLeaveEpoch = -2
 )
 
 // ConsumerHeartbeat is Kafka's ConsumerGroupHeartbeat request (KIP-848). A member uses it to join,
@@ -82,7 +82,7 @@ const (
 type ConsumerHeartbeat struct {
 	Group string
 	// Member is the client-generated member ID. If it is empty, NewMemberID is used.
-	Member, NewID, Instance string
+	Member, NewMemberID, InstanceID string
 	// Epoch is the last member epoch that the client received, or JoinEpoch, LeaveEpoch or
 	// StaticLeaveEpoch. A joining member owns no partitions. A member with an outdated epoch gets
 	// its assignment again.
@@ -100,45 +100,45 @@ type ConsumerHeartbeat struct {
 	Assignor string
 	// OwnedPartitions lists the partitions that the member reads; nil means unchanged. A revoked
 	// partition is released once it is missing from this list.
-	Owned []Partition
-	Reply func(Assigned, error)
+	OwnedPartitions []Partition
+	Reply           func(ConsumerHeartbeatResponse, error)
 }
 
 // ConsumerHeartbeatResponse is the response to ConsumerHeartbeat.
-type Assigned struct {
+type ConsumerHeartbeatResponse struct {
 	Member string
 	Epoch  int32
 	// IntervalMillis is the time until the member's next heartbeat.
 	IntervalMillis int64
 	// Assignment is the member's complete assignment; nil means unchanged.
-	Reads []Partition
+	Assignment []Partition
 }
 
 // MemberIdentity identifies a consumer group member. A static member may be identified by
 // InstanceID alone.
-type Identity struct{ Member, Instance string }
+type MemberIdentity struct{ Member, InstanceID string }
 
 // LeaveRequest removes members from a group. The reply has one error per member.
-type Leave struct {
+type LeaveRequest struct {
 	Group   string
-	Members []Identity
+	Members []MemberIdentity
 	Reply   func([]error, error)
 	errs    []error // per-member results, held until the change is stored
 }
 
 // OffsetCommitRequest stores a group's offsets. A non-member sends Generation -1, which is accepted
 // only if the group is empty.
-type Commit struct {
-	Group            string
-	Generation       int32
-	Member, Instance string
-	Offsets          []*coordinatorv1.Committed
-	Reply            func(error)
+type OffsetCommitRequest struct {
+	Group              string
+	Generation         int32
+	Member, InstanceID string
+	Offsets            []*coordinatorv1.Committed
+	Reply              func(error)
 }
 
 // OffsetFetchRequest asks for a group's committed offsets for the given partitions, or for all if
 // Partitions is nil.
-type Fetch struct {
+type OffsetFetchRequest struct {
 	Group string
 	// Member and Epoch identify a member of a server-assigned group. They are not checked if Member
 	// is empty.
@@ -149,7 +149,7 @@ type Fetch struct {
 }
 
 // DescribeGroupRequest asks for the state and members of a group.
-type Describe struct {
+type DescribeGroupRequest struct {
 	Group string
 	Reply func(Description, error)
 }
@@ -163,57 +163,57 @@ type Description struct {
 	// ServerAssigned is true if the group uses server-side assignment (KIP-848). In that case
 	// Consumers lists the members, sorted by ID, Protocol is the assignor, and Epoch is the group
 	// epoch.
-	Balanced  bool
-	Epoch     int32
-	Consumers []*coordinatorv1.Consumer
+	ServerAssigned bool
+	Epoch          int32
+	Consumers      []*coordinatorv1.Consumer
 }
 
 // ListGroupsRequest asks for the descriptions of all groups, sorted by ID.
-type List struct{ Reply func([]Description, error) }
+type ListGroupsRequest struct{ Reply func([]Description, error) }
 
 // DeleteGroupRequest deletes an empty group and its offsets.
-type Delete struct {
+type DeleteGroupRequest struct {
 	Group string
 	Reply func(error)
 }
 
 // DeleteOffsetsRequest deletes a group's committed offsets for some partitions. The caller must
 // check whether members still read them.
-type DeleteOffsets struct {
+type DeleteOffsetsRequest struct {
 	Group      string
 	Partitions []Partition
 	Reply      func(error)
 }
 
 // Refuse implements Request.
-func (r *Join) Refuse(err error) { r.Reply(Joined{}, err) }
+func (r *JoinRequest) Refuse(err error) { r.Reply(JoinResponse{}, err) }
 
 // Refuse implements Request.
-func (r *Sync) Refuse(err error) { r.Reply(Synced{}, err) }
+func (r *SyncRequest) Refuse(err error) { r.Reply(SyncResponse{}, err) }
 
 // Refuse implements Request.
-func (r *Heartbeat) Refuse(err error) { r.Reply(err) }
+func (r *HeartbeatRequest) Refuse(err error) { r.Reply(err) }
 
 // Refuse implements Request.
-func (r *ConsumerHeartbeat) Refuse(err error) { r.Reply(Assigned{}, err) }
+func (r *ConsumerHeartbeat) Refuse(err error) { r.Reply(ConsumerHeartbeatResponse{}, err) }
 
 // Refuse implements Request.
-func (r *Leave) Refuse(err error) { r.Reply(nil, err) }
+func (r *LeaveRequest) Refuse(err error) { r.Reply(nil, err) }
 
 // Refuse implements Request.
-func (r *Commit) Refuse(err error) { r.Reply(err) }
+func (r *OffsetCommitRequest) Refuse(err error) { r.Reply(err) }
 
 // Refuse implements Request.
-func (r *Fetch) Refuse(err error) { r.Reply(nil, err) }
+func (r *OffsetFetchRequest) Refuse(err error) { r.Reply(nil, err) }
 
 // Refuse implements Request.
-func (r *Describe) Refuse(err error) { r.Reply(Description{}, err) }
+func (r *DescribeGroupRequest) Refuse(err error) { r.Reply(Description{}, err) }
 
 // Refuse implements Request.
-func (r *List) Refuse(err error) { r.Reply(nil, err) }
+func (r *ListGroupsRequest) Refuse(err error) { r.Reply(nil, err) }
 
 // Refuse implements Request.
-func (r *Delete) Refuse(err error) { r.Reply(err) }
+func (r *DeleteGroupRequest) Refuse(err error) { r.Reply(err) }
 
 // Refuse implements Request.
-func (r *DeleteOffsets) Refuse(err error) { r.Reply(err) }
+func (r *DeleteOffsetsRequest) Refuse(err error) { r.Reply(err) }

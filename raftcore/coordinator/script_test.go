@@ -82,7 +82,7 @@ func (c *scriptRunner) run(t *testing.T, d *datadriven.TestData) {
 		c.sync(t, who, d)
 	case "beat":
 		x := c.client(t, who, d)
-		c.leader.Serve(&Heartbeat{Group: "g", Generation: x.generation, Member: x.id, Instance: x.instance, Reply: c.printResult(who)})
+		c.leader.Serve(&HeartbeatRequest{Group: "g", Generation: x.generation, Member: x.id, InstanceID: x.instance, Reply: c.printResult(who)})
 	case "leave":
 		c.leave(t, who, d)
 	case "commit":
@@ -92,7 +92,7 @@ func (c *scriptRunner) run(t *testing.T, d *datadriven.TestData) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.leader.Pass(ms)
+		c.leader.AdvanceClock(ms)
 	case "hold":
 		c.holdProposals = true
 	case "store":
@@ -117,21 +117,21 @@ func (c *scriptRunner) run(t *testing.T, d *datadriven.TestData) {
 func (c *scriptRunner) runAdminCommand(t *testing.T, d *datadriven.TestData) {
 	switch d.Cmd {
 	case "fetch":
-		c.leader.Serve(&Fetch{Group: "g", Reply: func(all []*coordinatorv1.Committed, err error) {
+		c.leader.Serve(&OffsetFetchRequest{Group: "g", Reply: func(all []*coordinatorv1.Committed, err error) {
 			for _, o := range all {
 				c.printf("%d/%d=%d epoch %d %q", o.GetTopicId(), o.GetPartition(), o.GetOffset(), o.GetLeaderEpoch(), o.GetMetadata())
 			}
 		}})
 	case "describe":
-		c.leader.Serve(&Describe{Group: "g", Reply: func(g Description, err error) { c.printGroup(g) }})
+		c.leader.Serve(&DescribeGroupRequest{Group: "g", Reply: func(g Description, err error) { c.printGroup(g) }})
 	case "list":
-		c.leader.Serve(&List{Reply: func(all []Description, err error) {
+		c.leader.Serve(&ListGroupsRequest{Reply: func(all []Description, err error) {
 			for _, g := range all {
 				c.printGroup(g)
 			}
 		}})
 	case "delete":
-		c.leader.Serve(&Delete{Group: "g", Reply: c.printResult("delete")})
+		c.leader.Serve(&DeleteGroupRequest{Group: "g", Reply: c.printResult("delete")})
 	case "expire":
 		days, deleted, missed := 0, 0, 0
 		d.MaybeScanArgs(t, "days", &days)
@@ -184,9 +184,9 @@ func (c *scriptRunner) client(t *testing.T, who string, d *datadriven.TestData) 
 
 func (c *scriptRunner) join(t *testing.T, who string, d *datadriven.TestData) {
 	x := c.client(t, who, d)
-	r := &Join{Group: "g", Member: x.id, AsksTwice: d.HasArg("asks"), SkipsAssignment: d.HasArg("skips"), SessionMillis: 10_000, RebalanceMillis: 60_000, ProtocolType: "consumer"}
+	r := &JoinRequest{Group: "g", Member: x.id, RequireKnownMemberID: d.HasArg("asks"), SupportsSkipAssignment: d.HasArg("skips"), SessionMillis: 10_000, RebalanceMillis: 60_000, ProtocolType: "consumer"}
 	names, says := "range", ""
-	d.MaybeScanArgs(t, "instance", &r.Instance)
+	d.MaybeScanArgs(t, "instance", &r.InstanceID)
 	d.MaybeScanArgs(t, "session", &r.SessionMillis)
 	d.MaybeScanArgs(t, "rebalance", &r.RebalanceMillis)
 	d.MaybeScanArgs(t, "says", &says)
@@ -201,12 +201,12 @@ func (c *scriptRunner) join(t *testing.T, who string, d *datadriven.TestData) {
 		r.Protocols = append(r.Protocols, &coordinatorv1.Protocol{Name: name, Metadata: metadata})
 	}
 	c.memberIDCount++
-	r.NewID = fmt.Sprintf("%s%d", who, c.memberIDCount)
-	r.Reply = func(j Joined, err error) { c.handleJoinResponse(who, r.Instance, j, err) }
+	r.NewMemberID = fmt.Sprintf("%s%d", who, c.memberIDCount)
+	r.Reply = func(j JoinResponse, err error) { c.handleJoinResponse(who, r.InstanceID, j, err) }
 	c.leader.Serve(r)
 }
 
-func (c *scriptRunner) handleJoinResponse(who, instance string, j Joined, err error) {
+func (c *scriptRunner) handleJoinResponse(who, instance string, j JoinResponse, err error) {
 	x := c.clients[who]
 	if err != nil {
 		if c.printf("%s: %v", who, err); j.Member != "" {
@@ -224,7 +224,7 @@ func (c *scriptRunner) handleJoinResponse(who, instance string, j Joined, err er
 
 func (c *scriptRunner) sync(t *testing.T, who string, d *datadriven.TestData) {
 	x := c.client(t, who, d)
-	r := &Sync{Group: "g", Generation: x.generation, Member: x.id, Instance: x.instance, Assignments: map[string][]byte{}}
+	r := &SyncRequest{Group: "g", Generation: x.generation, Member: x.id, InstanceID: x.instance, Assignments: map[string][]byte{}}
 	assigns := ""
 	d.MaybeScanArgs(t, "assigns", &assigns)
 	for _, one := range strings.Split(assigns, "+") {
@@ -232,7 +232,7 @@ func (c *scriptRunner) sync(t *testing.T, who string, d *datadriven.TestData) {
 			r.Assignments[c.clients[other].id] = c.encodeAssignment(c.clients[other], what)
 		}
 	}
-	r.Reply = func(s Synced, err error) {
+	r.Reply = func(s SyncResponse, err error) {
 		if err != nil {
 			c.printf("%s: %v", who, err)
 			return
@@ -253,19 +253,19 @@ func (c *scriptRunner) sync(t *testing.T, who string, d *datadriven.TestData) {
 
 func (c *scriptRunner) leave(t *testing.T, who string, d *datadriven.TestData) {
 	x := c.client(t, who, d)
-	identity := Identity{x.id, x.instance}
+	identity := MemberIdentity{x.id, x.instance}
 	if d.HasArg("instance") {
 		identity.Member = ""
-		d.ScanArgs(t, "instance", &identity.Instance)
+		d.ScanArgs(t, "instance", &identity.InstanceID)
 	}
-	c.leader.Serve(&Leave{Group: "g", Members: []Identity{identity}, Reply: func(errs []error, err error) {
+	c.leader.Serve(&LeaveRequest{Group: "g", Members: []MemberIdentity{identity}, Reply: func(errs []error, err error) {
 		c.printResult(who)(slices.Concat(errs, []error{err})[0])
 	}})
 }
 
 func (c *scriptRunner) commit(t *testing.T, who string, d *datadriven.TestData) {
 	x := c.client(t, who, d)
-	r := &Commit{Group: "g", Generation: x.generation, Member: x.id, Instance: x.instance, Reply: c.printResult(who)}
+	r := &OffsetCommitRequest{Group: "g", Generation: x.generation, Member: x.id, InstanceID: x.instance, Reply: c.printResult(who)}
 	for _, a := range d.CmdArgs[1:] {
 		o := &coordinatorv1.Committed{LeaderEpoch: 7, Metadata: who}
 		if _, err := fmt.Sscanf(a.String(), "%d/%d=%d", &o.TopicId, &o.Partition, &o.Offset); err == nil {

@@ -166,8 +166,8 @@ func (g *serverAssignedGroup) storeChanges(then func(error)) {
 	command := g.buildStoreCommand()
 	if proto.Size(command) > g.coordinator.limits.GenerationBytes {
 		g.rollBack()
-		then(ErrFull)
-		g.afterStore(ErrFull)
+		then(ErrLimitReached)
+		g.afterStore(ErrLimitReached)
 		return
 	}
 	clear(g.changedMembers)

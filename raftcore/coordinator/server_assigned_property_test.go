@@ -79,7 +79,7 @@ func (s *simMember) resetIdentity() {
 // tick advances the simulation by one tick and injects random events.
 func (c *groupSim) tick() {
 	c.now += simTickMillis
-	c.leader.Pass(simTickMillis)
+	c.leader.AdvanceClock(simTickMillis)
 	switch {
 	case c.faultOneIn(100) && len(c.members) < 6:
 		c.addMember()
@@ -188,9 +188,9 @@ func (s *simMember) requestTimeout() int64 {
 // commit sends an offset commit immediately, much later, both or never.
 func (s *simMember) commit() {
 	c := s.sim
-	r := &Commit{Group: "g", Generation: s.epoch, Member: s.id}
+	r := &OffsetCommitRequest{Group: "g", Generation: s.epoch, Member: s.id}
 	for _, p := range s.owned {
-		r.Offsets = append(r.Offsets, &coordinatorv1.Committed{TopicId: p.Topic, Partition: p.Number, Offset: s.ownerNumber[p]})
+		r.Offsets = append(r.Offsets, &coordinatorv1.Committed{TopicId: p.TopicID, Partition: p.Number, Offset: s.ownerNumber[p]})
 	}
 	r.Reply = func(err error) {
 		if err != nil {
@@ -240,20 +240,20 @@ func (s *simMember) sendRequest() {
 	}
 	r := ConsumerHeartbeat{Group: "g", Member: s.id, Epoch: s.epoch, RebalanceMillis: simRebalanceMillis}
 	if s.epoch == 0 || s.sim.rnd.IntN(2) == 0 {
-		r.Topics, r.Owned = []string{"t", "u"}, append([]Partition{}, s.owned...)
+		r.Topics, r.OwnedPartitions = []string{"t", "u"}, append([]Partition{}, s.owned...)
 	}
 	if s.sim.faultOneIn(10) { // redeliver the request later and ignore its response
 		again := r
-		again.Reply = func(Assigned, error) {}
+		again.Reply = func(ConsumerHeartbeatResponse, error) {}
 		s.sim.delayedRequests = append(s.sim.delayedRequests, func() { s.sim.leader.Serve(&again) })
 	}
 	s.send(func(answer func(error, func())) {
-		r.Reply = func(a Assigned, err error) { answer(err, func() { s.handleAssignment(a, err) }) }
+		r.Reply = func(a ConsumerHeartbeatResponse, err error) { answer(err, func() { s.handleAssignment(a, err) }) }
 		s.sim.leader.Serve(&r)
 	})
 }
 
-func (s *simMember) handleAssignment(a Assigned, err error) {
+func (s *simMember) handleAssignment(a ConsumerHeartbeatResponse, err error) {
 	switch {
 	case errors.Is(err, ErrUnknownMember), errors.Is(err, ErrFencedEpoch):
 		s.owned, s.assigned = nil, nil
@@ -261,8 +261,8 @@ func (s *simMember) handleAssignment(a Assigned, err error) {
 			s.resetIdentity()
 		}
 	case err == nil:
-		if s.epoch = a.Epoch; a.Reads != nil {
-			s.assigned = a.Reads
+		if s.epoch = a.Epoch; a.Assignment != nil {
+			s.assigned = a.Assignment
 			s.releaseAt = s.sim.now + s.sim.rnd.Int64N(3000)
 			s.startReading()
 		}
@@ -291,7 +291,7 @@ func (s *simMember) sendClassicRequest() {
 		s.sync(nil)
 	default:
 		s.send(func(answer func(error, func())) {
-			s.sim.leader.Serve(&Heartbeat{Group: "g", Generation: s.epoch, Member: s.id, Reply: func(err error) {
+			s.sim.leader.Serve(&HeartbeatRequest{Group: "g", Generation: s.epoch, Member: s.id, Reply: func(err error) {
 				answer(err, func() {
 					if err != nil && !errors.Is(err, ErrNotStored) {
 						s.prepareRejoin(err)
@@ -312,9 +312,9 @@ func (s *simMember) prepareRejoin(err error) {
 func (s *simMember) join() {
 	wants := consumerprotocol.AppendSubscription(nil, consumerprotocol.Subscription{Topics: []string{"t", "u"}})
 	s.send(func(answer func(error, func())) {
-		r := &Join{Group: "g", NewID: s.id, SessionMillis: simSessionMillis, RebalanceMillis: simRebalanceMillis, ProtocolType: "consumer",
+		r := &JoinRequest{Group: "g", NewMemberID: s.id, SessionMillis: simSessionMillis, RebalanceMillis: simRebalanceMillis, ProtocolType: "consumer",
 			Protocols: []*coordinatorv1.Protocol{{Name: "range", Metadata: wants}}}
-		r.Reply = func(j Joined, err error) {
+		r.Reply = func(j JoinResponse, err error) {
 			answer(err, func() {
 				if err != nil {
 					return
@@ -340,7 +340,7 @@ func (c *Coordinator) hasMember(id string) bool {
 }
 
 func (s *simMember) sync(others []*coordinatorv1.Member) {
-	r := &Sync{Group: "g", Generation: s.epoch, Member: s.id, Assignments: map[string][]byte{}}
+	r := &SyncRequest{Group: "g", Generation: s.epoch, Member: s.id, Assignments: map[string][]byte{}}
 	for i, m := range others {
 		var all []consumerprotocol.Partitions
 		for _, t := range s.sim.topics.all {
@@ -353,7 +353,7 @@ func (s *simMember) sync(others []*coordinatorv1.Member) {
 		r.Assignments[m.GetId()] = consumerprotocol.AppendAssignment(nil, all)
 	}
 	s.send(func(answer func(error, func())) {
-		r.Reply = func(got Synced, err error) {
+		r.Reply = func(got SyncResponse, err error) {
 			answer(err, func() {
 				if err != nil {
 					s.prepareRejoin(err)
@@ -373,10 +373,10 @@ func (s *simMember) sync(others []*coordinatorv1.Member) {
 
 func (s *simMember) leave() {
 	if s.classic {
-		s.sim.leader.Serve(&Leave{Group: "g", Members: []Identity{{Member: s.id}}, Reply: func([]error, error) {}})
+		s.sim.leader.Serve(&LeaveRequest{Group: "g", Members: []MemberIdentity{{Member: s.id}}, Reply: func([]error, error) {}})
 		return
 	}
-	s.sim.leader.Serve(&ConsumerHeartbeat{Group: "g", Member: s.id, Epoch: EpochLeaves, Reply: func(Assigned, error) {}})
+	s.sim.leader.Serve(&ConsumerHeartbeat{Group: "g", Member: s.id, Epoch: LeaveEpoch, Reply: func(ConsumerHeartbeatResponse, error) {}})
 }
 
 func TestAssignmentIsExclusiveAndConverges(t *testing.T) {

@@ -51,7 +51,7 @@ func (c *scriptRunner) setTopics(d *datadriven.TestData) {
 // consumerHeartbeat sends a KIP-848 heartbeat for the named client.
 func (c *scriptRunner) consumerHeartbeat(t *testing.T, who string, d *datadriven.TestData) {
 	x := c.client(t, who, d)
-	r := &ConsumerHeartbeat{Group: "g", Member: cmp.Or(x.id, who), Instance: x.instance, Epoch: max(0, x.generation), Topics: strings.Split(stringArg(t, d, "topics"), "+")}
+	r := &ConsumerHeartbeat{Group: "g", Member: cmp.Or(x.id, who), InstanceID: x.instance, Epoch: max(0, x.generation), Topics: strings.Split(stringArg(t, d, "topics"), "+")}
 	if !d.HasArg("topics") {
 		r.Topics = nil
 	}
@@ -59,7 +59,7 @@ func (c *scriptRunner) consumerHeartbeat(t *testing.T, who string, d *datadriven
 		pattern := stringArg(t, d, "pattern")
 		r.Pattern = &pattern
 	}
-	r.Assignor, r.Instance = stringArg(t, d, "assignor"), cmp.Or(stringArg(t, d, "instance"), x.instance)
+	r.Assignor, r.InstanceID = stringArg(t, d, "assignor"), cmp.Or(stringArg(t, d, "instance"), x.instance)
 	d.MaybeScanArgs(t, "rebalance", &r.RebalanceMillis)
 	if d.HasArg("epoch") {
 		epoch := 0
@@ -67,27 +67,27 @@ func (c *scriptRunner) consumerHeartbeat(t *testing.T, who string, d *datadriven
 		r.Epoch = int32(epoch)
 	}
 	if d.HasArg("owns") {
-		r.Owned = append([]Partition{}, x.assigned...)
+		r.OwnedPartitions = append([]Partition{}, x.assigned...)
 	}
 	// At most one is set, so order does not matter.
-	for word, epoch := range map[string]int32{"joins": EpochJoins, "leaves": EpochLeaves, "pauses": EpochPauses} {
+	for word, epoch := range map[string]int32{"joins": JoinEpoch, "leaves": LeaveEpoch, "pauses": StaticLeaveEpoch} {
 		if d.HasArg(word) {
 			r.Epoch = epoch
 		}
 	}
-	r.Reply = func(a Assigned, err error) {
+	r.Reply = func(a ConsumerHeartbeatResponse, err error) {
 		if err != nil {
 			c.printf("%s: %v", who, err)
 			return
 		}
 		x := c.clients[who]
-		x.id, x.instance, x.generation = a.Member, r.Instance, a.Epoch
-		if a.Reads == nil {
+		x.id, x.instance, x.generation = a.Member, r.InstanceID, a.Epoch
+		if a.Assignment == nil {
 			c.printf("%s: epoch %d, again in %d ms", who, a.Epoch, a.IntervalMillis)
 			return
 		}
-		x.assigned = a.Reads
-		c.printf("%s: epoch %d, again in %d ms, reads%s", who, a.Epoch, a.IntervalMillis, c.formatPartitions(a.Reads))
+		x.assigned = a.Assignment
+		c.printf("%s: epoch %d, again in %d ms, reads%s", who, a.Epoch, a.IntervalMillis, c.formatPartitions(a.Assignment))
 	}
 	c.leader.Serve(r)
 }
@@ -99,7 +99,7 @@ func stringArg(t *testing.T, d *datadriven.TestData, key string) (value string) 
 
 func (c *scriptRunner) formatPartitions(some []Partition) (all string) {
 	for _, p := range some {
-		all += fmt.Sprintf(" %d/%d", p.Topic, p.Number)
+		all += fmt.Sprintf(" %d/%d", p.TopicID, p.Number)
 	}
 	return cmp.Or(all, " nothing")
 }
@@ -108,7 +108,7 @@ func (c *scriptRunner) formatPartitions(some []Partition) (all string) {
 func (c *scriptRunner) encodeSubscription(x *scriptClient, keeps bool) []byte {
 	s := consumerprotocol.Subscription{Topics: []string{x.topic}}
 	for _, p := range x.assigned {
-		if t, ok := c.fixture.topics().ByID(p.Topic); ok && keeps {
+		if t, ok := c.fixture.topics().ByID(p.TopicID); ok && keeps {
 			s.Owned = append(s.Owned, consumerprotocol.Partitions{Topic: t.Name, Partitions: []uint32{p.Number}})
 		}
 	}

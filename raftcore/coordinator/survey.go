@@ -11,29 +11,29 @@ import (
 // GroupOffsetsRequest asks for all groups with their committed offsets. It is meant for periodic
 // monitoring: the leader answers from memory, so the request does not wake a quiesced Raft group. A
 // leader that was just deposed may miss the latest commits.
-type Survey struct {
+type GroupOffsetsRequest struct {
 	// MaxOffsets limits the number of offsets in the response. The response lists groups with
 	// members first and then empty groups, each sorted by ID.
-	Most  int
-	Reply func(Surveyed, error)
+	MaxOffsets int
+	Reply      func(GroupOffsetsResponse, error)
 }
 
 // GroupOffsetsResponse is the response to GroupOffsetsRequest.
-type Surveyed struct {
-	Groups []Standing
-	Left   int // number of groups left out to stay within MaxOffsets
+type GroupOffsetsResponse struct {
+	Groups        []GroupOffsets
+	OmittedGroups int // number of groups left out to stay within MaxOffsets
 }
 
 // GroupOffsets holds a group's description and its committed offsets.
-type Standing struct {
+type GroupOffsets struct {
 	Description
 	Committed []*coordinatorv1.Committed
 }
 
 // Refuse implements Request.
-func (r *Survey) Refuse(err error) { r.Reply(Surveyed{}, err) }
+func (r *GroupOffsetsRequest) Refuse(err error) { r.Reply(GroupOffsetsResponse{}, err) }
 
-func (r *Survey) serve(c *Coordinator) {
+func (r *GroupOffsetsRequest) serve(c *Coordinator) {
 	ids := slices.Collect(maps.Keys(c.classicGroups))
 	for id := range c.machine.groups { // sorted below, so map order does not matter
 		if c.classicGroups[id] == nil {
@@ -47,17 +47,17 @@ func (r *Survey) serve(c *Coordinator) {
 		return 1
 	}
 	slices.SortFunc(ids, func(a, b string) int { return cmp.Or(rest(a)-rest(b), cmp.Compare(a, b)) })
-	s := Surveyed{Groups: make([]Standing, 0, len(ids))}
-	remaining := r.Most
+	s := GroupOffsetsResponse{Groups: make([]GroupOffsets, 0, len(ids))}
+	remaining := r.MaxOffsets
 	for i, id := range ids {
 		if stored := c.machine.groups[id]; stored != nil {
 			remaining -= len(stored.offsets)
 		}
 		if remaining < 0 {
-			s.Left = len(ids) - i
+			s.OmittedGroups = len(ids) - i
 			break
 		}
-		s.Groups = append(s.Groups, Standing{c.describe(id), c.machine.committedOffsets(id, nil)})
+		s.Groups = append(s.Groups, GroupOffsets{c.describe(id), c.machine.committedOffsets(id, nil)})
 	}
 	r.Reply(s, nil)
 }

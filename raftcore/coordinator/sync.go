@@ -6,17 +6,17 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-func (r *Sync) serve(c *Coordinator) {
+func (r *SyncRequest) serve(c *Coordinator) {
 	if b := c.serverAssignedGroups[r.Group]; b != nil {
 		b.enqueue(r)
 		return
 	}
-	g, m, err := c.memberInGeneration(r.Group, r.Generation, r.Member, r.Instance)
+	g, m, err := c.memberInGeneration(r.Group, r.Generation, r.Member, r.InstanceID)
 	switch {
 	case err != nil:
 	case r.ProtocolType != "" && r.ProtocolType != g.protocolType || r.Protocol != "" && r.Protocol != g.protocol:
-		err = ErrProtocol
-	case g.state == Preparing:
+		err = ErrInconsistentProtocol
+	case g.state == PreparingRebalance:
 		err = ErrRebalancing
 	case g.state == Stable:
 		g.renewSession(m)
@@ -27,15 +27,15 @@ func (r *Sync) serve(c *Coordinator) {
 		r.Refuse(err)
 		return
 	}
-	m.replyToSync(Synced{}, ErrRebalancing) // a retry supersedes the member's earlier SyncGroup
+	m.replyToSync(SyncResponse{}, ErrRebalancing) // a retry supersedes the member's earlier SyncGroup
 	m.pendingSync, m.awaitingSync = r.Reply, false
 	if m.GetId() == g.leader && !g.storingAssignment {
 		g.storeAssignment(r.Assignments)
 	}
 }
 
-func (g *classicGroup) syncResponse(m *classicMember) Synced {
-	return Synced{g.protocolType, g.protocol, m.GetAssignment()}
+func (g *classicGroup) syncResponse(m *classicMember) SyncResponse {
+	return SyncResponse{g.protocolType, g.protocol, m.GetAssignment()}
 }
 
 // storeAssignment stores the group leader's assignment before any member receives it, so that it
@@ -47,7 +47,7 @@ func (g *classicGroup) storeAssignment(all map[string][]byte) {
 		next.Members[i].Assignment = all[m.GetId()]
 	}
 	if proto.Size(next) > g.coordinator.limits.GenerationBytes {
-		g.failSyncs(ErrFull)
+		g.failSyncs(ErrLimitReached)
 		return
 	}
 	g.storingAssignment = true
@@ -78,6 +78,6 @@ func (g *classicGroup) completeSync(members []*coordinatorv1.Member) {
 
 func (g *classicGroup) failSyncs(err error) {
 	for _, m := range g.members {
-		m.replyToSync(Synced{}, err)
+		m.replyToSync(SyncResponse{}, err)
 	}
 }

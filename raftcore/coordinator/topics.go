@@ -40,15 +40,15 @@ const (
 // compilePattern compiles an RE2 subscription pattern so that it matches whole topic names.
 func compilePattern(pattern string) (*regexp.Regexp, error) {
 	if len(pattern) > patternBytesMax {
-		return nil, ErrPattern
+		return nil, ErrInvalidPattern
 	}
 	parsed, err := syntax.Parse(pattern, syntax.Perl)
 	if err != nil || estimateInstructions(parsed) > patternInstructionsMax {
-		return nil, ErrPattern
+		return nil, ErrInvalidPattern
 	}
 	re, err := regexp.Compile(`\A(?:` + pattern + `)\z`)
 	if err != nil {
-		return nil, ErrPattern
+		return nil, ErrInvalidPattern
 	}
 	return re, nil
 }
@@ -99,6 +99,6 @@ func (w *subscriptionResolver) resolve(names []string, pattern string) (all []To
 		}
 		all = append(all, w.matched[pattern]...)
 	}
-	slices.SortFunc(all, func(a, b Topic) int { return comparePartitions(Partition{Topic: a.ID}, Partition{Topic: b.ID}) })
+	slices.SortFunc(all, func(a, b Topic) int { return comparePartitions(Partition{TopicID: a.ID}, Partition{TopicID: b.ID}) })
 	return slices.Compact(all)
 }

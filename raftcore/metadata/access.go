@@ -20,7 +20,7 @@ func PrincipalOf(user string) string { return "User:" + user }
 // does not name a user.
 func UserOf(principal string) (user string, ok bool) {
 	user, ok = strings.CutPrefix(principal, "User:")
-	return user, ok && principal != acl.Everybody
+	return user, ok && principal != acl.AnyPrincipal
 }
 
 // Access holds the users, ACLs and quotas of the cluster at one revision. Like State, it is
@@ -90,13 +90,13 @@ func (a *Access) QuotaOf(name string) *metav1.Quota {
 func compareUser(u *metav1.User, name string) int { return strings.Compare(u.GetName(), name) }
 
 // RuleFromProto converts an ACL from its protobuf form. It is the inverse of RuleToProto.
-func RuleOf(r *metav1.Rule) acl.Rule {
+func RuleFromProto(r *metav1.Rule) acl.Rule {
 	return acl.Rule{Principal: r.GetPrincipal(), Host: r.GetHost(), Operation: acl.Operation(r.GetOperation()), Deny: r.GetDeny(),
 		Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Kind(r.GetKind()), Name: r.GetName()}, Prefixed: r.GetPrefixed()}}
 }
 
 // RuleToProto converts an ACL to its protobuf form.
-func RuleProto(r acl.Rule) *metav1.Rule {
+func RuleToProto(r acl.Rule) *metav1.Rule {
 	return &metav1.Rule{Principal: r.Principal, Host: r.Host, Operation: uint32(r.Operation), Kind: uint32(r.Kind), Name: r.Name, Prefixed: r.Prefixed, Deny: r.Deny}
 }
 
@@ -118,7 +118,7 @@ func (m *accessCommands) changeAccess(c *metav1.ChangeAccess, entryVersion raftc
 		m.putUser(next, u, b)
 	}
 	for _, r := range c.GetLifted() {
-		m.dropRule(next, RuleOf(r), b)
+		m.dropRule(next, RuleFromProto(r), b)
 	}
 	for _, r := range c.GetRules() {
 		m.putRule(next, r, b)
@@ -187,7 +187,7 @@ func (m *accessCommands) dropRule(a *Access, r acl.Rule, b *store.Batch) {
 }
 
 func (m *accessCommands) putRule(a *Access, r *metav1.Rule, b *store.Batch) {
-	rule := RuleOf(r)
+	rule := RuleFromProto(r)
 	if a.rules.Has(rule) {
 		return
 	}

@@ -59,12 +59,12 @@ func ValidateUserName(name string) error {
 
 // ValidateRule returns an error for the first field of an ACL that is missing or out of range.
 func ValidateRule(r *metav1.Rule) error {
-	rule := RuleOf(r)
+	rule := RuleFromProto(r)
 	name, isUser := strings.CutPrefix(rule.Principal, "User:")
 	if !isUser {
-		return invalidFieldErrorf("principal", "the ACL principal %.80q must be User:NAME (case-sensitive), or %s for all users", rule.Principal, acl.Everybody)
+		return invalidFieldErrorf("principal", "the ACL principal %.80q must be User:NAME (case-sensitive), or %s for all users", rule.Principal, acl.AnyPrincipal)
 	}
-	if rule.Principal != acl.Everybody {
+	if rule.Principal != acl.AnyPrincipal {
 		if err := ValidateUserName(name); err != nil {
 			return err
 		}
@@ -117,11 +117,11 @@ func (m *stateLoader) loadRule(ids []uint64, value []byte) error {
 	if err := decode(value, r); err != nil {
 		return err
 	}
-	_, twice := m.ruleIDs[RuleOf(r)]
+	_, twice := m.ruleIDs[RuleFromProto(r)]
 	if err := ValidateRule(r); err != nil || twice || !slices.Equal(ids, []uint64{r.GetRuleId()}) || r.GetRuleId() >= m.state.access.settings.GetNextId() {
 		return corruptRecordError("ACL", r.GetRuleId(), ids, err)
 	}
-	m.ruleIDs[RuleOf(r)] = r.GetRuleId()
+	m.ruleIDs[RuleFromProto(r)] = r.GetRuleId()
 	return nil
 }
 

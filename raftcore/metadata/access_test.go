@@ -24,7 +24,7 @@ func testUser(name string) *metav1.User {
 }
 
 func allowReadRule(name, topics string) *metav1.Rule {
-	return RuleProto(acl.Rule{Principal: PrincipalOf(name), Host: acl.AnyHost, Operation: acl.Read, Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Topic, Name: topics}, Prefixed: true}})
+	return RuleToProto(acl.Rule{Principal: PrincipalOf(name), Host: acl.AnyHost, Operation: acl.Read, Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Topic, Name: topics}, Prefixed: true}})
 }
 
 // userFromByte, revisionFromByte, userNamesFromByte and aclsFromByte derive a possibly invalid

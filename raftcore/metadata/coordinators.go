@@ -12,7 +12,7 @@ const (
 	// CoordinatorTopicName is the name of the internal topic that holds the consumer group
 	// coordinators, as in Kafka. Clients cannot access it and may create an ordinary topic with the
 	// same name.
-	CoordinatorsName = "__consumer_offsets"
+	CoordinatorTopicName = "__consumer_offsets"
 	// coordinatorReplicasMax is the replication factor of a coordinator if the cluster has enough
 	// nodes.
 	coordinatorReplicasMax = 3
@@ -58,7 +58,7 @@ func (m *topicCommands) createCoordinators(c *metav1.CreateCoordinators, entryVe
 	if m.loads.countAvailable() == 0 {
 		return refusedOutcome(&NotEnoughNodesError{0, 1})
 	}
-	t := &metav1.Topic{Name: CoordinatorsName, Replicas: uint32(min(m.state.coordinatorReplicationFactor(), m.loads.countAvailable()))}
+	t := &metav1.Topic{Name: CoordinatorTopicName, Replicas: uint32(min(m.state.coordinatorReplicationFactor(), m.loads.countAvailable()))}
 	m.placePartitions(t, c.GetGroups(), c.GetAway())
 	m.state = withCoordinators(m.state, t)
 	m.state = withGroupRange(m.state, groupRangesOf(t)[0])

@@ -17,7 +17,7 @@ func TestCoordinatorsCreatedOnceAndHidden(t *testing.T) {
 	if _, ok := w.machine.State().CoordinatorOf("billing"); ok {
 		t.Error("there is a coordinator before there is one")
 	}
-	w.mustAccept(createTopicCmd(1, CoordinatorsName, 1, 2))
+	w.mustAccept(createTopicCmd(1, CoordinatorTopicName, 1, 2))
 	made := w.mustAccept(createCoordinatorsCmd(4)).(*metav1.Topic)
 	if len(made.GetPartitions()) != 4 || len(made.GetPartitions()[3].GetReplicas()) != 2 {
 		t.Errorf("made %v", made)
@@ -28,7 +28,7 @@ func TestCoordinatorsCreatedOnceAndHidden(t *testing.T) {
 	w.mustAccept(createTopicCmd(2, "later", 3, 1))
 	w.reopen()
 	s := w.machine.State()
-	if topic, ok := s.TopicByName(CoordinatorsName); !ok || topic.GetTopicId() != 1 || len(s.Topics()) != 2 {
+	if topic, ok := s.TopicByName(CoordinatorTopicName); !ok || topic.GetTopicId() != 1 || len(s.Topics()) != 2 {
 		t.Errorf("the topic of that name is %v", topic)
 	}
 	p, ok := s.CoordinatorOf("billing")

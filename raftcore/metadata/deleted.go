@@ -65,13 +65,13 @@ func (s *State) DeletedNamed(name string) (found []*metav1.DeletedTopic) {
 			found = append(found, d)
 		}
 	}
-	slices.SortStableFunc(found, func(a, b *metav1.DeletedTopic) int { return EarlierDeleted(b, a) })
+	slices.SortStableFunc(found, func(a, b *metav1.DeletedTopic) int { return CompareDeletionTime(b, a) })
 	return found
 }
 
 // CompareDeletionTime compares deleted topics by deletion time, oldest first. Topics with an
 // unknown deletion time sort last.
-func EarlierDeleted(a, b *metav1.DeletedTopic) int {
+func CompareDeletionTime(a, b *metav1.DeletedTopic) int {
 	at := func(d *metav1.DeletedTopic) int64 {
 		if d.GetTimeMs() == 0 {
 			return math.MaxInt64
@@ -115,8 +115,8 @@ func (m *topicCommands) retainForUndelete(t *metav1.Topic, c *metav1.DeleteTopic
 	d := &metav1.DeletedTopic{Topic: t, TimeMs: c.GetTimeMs(), RecordBytes: c.GetRecordBytes(), NextRuleId: m.state.access.settings.GetNextId()}
 	m.state = withDeletedTopic(m.state, d)
 	storeMessage(b, m.idKey(deletedTopicKeySpace, t.GetTopicId()), d)
-	for m.state.deletedPartitionCount() > DeletedGroupsMax || len(m.state.deletedTopics) > DeletedTopicsMax {
-		m.purgeDeletedTopic(slices.MinFunc(m.state.deletedTopics, EarlierDeleted), b)
+	for m.state.deletedPartitionCount() > DeletedPartitionsMax || len(m.state.deletedTopics) > DeletedTopicsMax {
+		m.purgeDeletedTopic(slices.MinFunc(m.state.deletedTopics, CompareDeletionTime), b)
 	}
 }
 
@@ -204,8 +204,8 @@ func (m *topicCommands) validateUndelete(t *metav1.Topic) error {
 	if _, ok := m.state.TopicByName(t.GetName()); ok {
 		return fmt.Errorf("%w: %s", ErrTopicExists, t.GetName())
 	}
-	if m.state.partitionCount+len(t.GetPartitions()) > GroupsMax {
-		return &LimitError{"partitions in all topics", GroupsMax}
+	if m.state.partitionCount+len(t.GetPartitions()) > ClusterPartitionsMax {
+		return &LimitError{"partitions in all topics", ClusterPartitionsMax}
 	}
 	return nil
 }
@@ -245,7 +245,7 @@ func (m *accessCommands) copyTopicRules(d *metav1.DeletedTopic, name string, b *
 	next := before.nextRevision()
 	for _, r := range all {
 		r.Pattern.Resource.Name = name
-		m.putRule(next, RuleProto(r), b)
+		m.putRule(next, RuleToProto(r), b)
 	}
 	m.putAccess(next, b)
 	return nil
@@ -273,7 +273,7 @@ func (m *topicCommands) alterCluster(c *metav1.AlterCluster, b *store.Batch) raf
 
 // LoadDeletedTopicGroups returns the Raft groups of deleted topics that can be undeleted (see
 // State.Waits). It reads them from the records under prefix without opening the machine.
-func LoadWaiting(v store.View, prefix []byte) (map[raftcore.GroupID]bool, error) {
+func LoadDeletedTopicGroups(v store.View, prefix []byte) (map[raftcore.GroupID]bool, error) {
 	waiting := map[raftcore.GroupID]bool{}
 	err := newMachine(prefix).load(v, deletedTopicKeySpace, func(_ []uint64, value []byte) error {
 		d := new(metav1.DeletedTopic)

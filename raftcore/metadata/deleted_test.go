@@ -107,7 +107,7 @@ func TestUndeleteUnderNewName(t *testing.T) {
 func TestUndeleteCopiesACLsToNewName(t *testing.T) {
 	w := newLatestVersionFixture(t)
 	on := func(who, topic string, prefixed, deny bool) *metav1.Rule {
-		return RuleProto(acl.Rule{Principal: "User:" + who, Host: "*", Operation: acl.Read, Deny: deny,
+		return RuleToProto(acl.Rule{Principal: "User:" + who, Host: "*", Operation: acl.Read, Deny: deny,
 			Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Topic, Name: topic}, Prefixed: prefixed}})
 	}
 	rules := func(add, lift []*metav1.Rule) {
@@ -191,7 +191,7 @@ func TestDeletedTopicLimitPurgesOldest(t *testing.T) {
 		w.mustAccept(softDeleteCmd(uint64(i+1), int64(100-i)))
 	}
 	left := w.machine.State().Deleted()
-	if len(left) != DeletedGroupsMax/PartitionsMax || w.machine.State().deletedPartitionCount() != DeletedGroupsMax || left[0].GetTopic().GetTopicId() != 1 {
+	if len(left) != DeletedPartitionsMax/PartitionsMax || w.machine.State().deletedPartitionCount() != DeletedPartitionsMax || left[0].GetTopic().GetTopicId() != 1 {
 		t.Fatalf("%d wait, the first is topic %d", len(left), left[0].GetTopic().GetTopicId())
 	}
 	if len(w.machine.State().Removals(1)) != 2*PartitionsMax {
@@ -207,7 +207,7 @@ func TestRemoveNodeBlockedByDeletedTopic(t *testing.T) {
 	w.mustAccept(softDeleteCmd(1, 5))
 	w.mustAccept(removeNodeCmd(uint64(nodes[0]), false)) // two of the three replicas remain
 	var use *NodeInUseError
-	if err := mustRefuse(t, w.applyOne(removeNodeCmd(uint64(nodes[1]), false))); !errors.As(err, &use) || use.Deleted != "t" {
+	if err := mustRefuse(t, w.applyOne(removeNodeCmd(uint64(nodes[1]), false))); !errors.As(err, &use) || use.DeletedTopic != "t" {
 		t.Fatalf("%v", err)
 	}
 	w.mustAccept(dropDeletedCmd(1, 5))

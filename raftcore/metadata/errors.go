@@ -34,19 +34,19 @@ var (
 	// ErrVotersUnknown means that the voters of the metadata group are not recorded yet.
 	ErrVotersUnknown = errors.New("metadata: the cluster has not yet recorded which nodes vote in the metadata Raft group; try again shortly")
 	// ErrUnknownRaftGroup means that no partition has this Raft group ID.
-	ErrUnknownGroup = errors.New("metadata: unknown Raft group")
+	ErrUnknownRaftGroup = errors.New("metadata: unknown Raft group")
 	// ErrUnknownTopic means that no topic has this ID.
 	ErrUnknownTopic = errors.New("metadata: unknown topic")
 	// ErrNotDeleted means that no deleted topic with this ID can be undeleted.
 	ErrNotDeleted = errors.New("metadata: cannot undelete the topic: no recoverable deleted topic has this ID")
 	// ErrMoveInProgress means that another replica move is in progress for the Raft group. See
 	// MoveInProgressError.
-	ErrTargetOpen = errors.New("metadata: another replica move is in progress for this Raft group")
+	ErrMoveInProgress = errors.New("metadata: another replica move is in progress for this Raft group")
 	// ErrRemovalPending means that the node must first delete an older replica of the group.
 	ErrRemovalPending = errors.New("metadata: cannot place a replica on a node that is still deleting its previous replica of the same Raft group")
 	// ErrStaleStartNumber means that a node registered with a lower start number than recorded, so
 	// it runs from an old copy of its disk.
-	ErrStaleStart = errors.New("metadata: node was started from an outdated copy of its data directory")
+	ErrStaleStartNumber = errors.New("metadata: node was started from an outdated copy of its data directory")
 	// ErrStoreCopied means that the boot IDs in a node's registration do not continue those on
 	// record, so its disk was restored from a copy or cloned.
 	ErrStoreCopied = errors.New("metadata: node was started from a copy of its data directory")
@@ -83,21 +83,21 @@ func (e *NotEnoughNodesError) Unwrap() error { return ErrNotEnoughNodes }
 
 // NodeInUseError is an ErrNodeInUse that explains why the node cannot be removed.
 type NodeInUseError struct {
-	Node     raftcore.NodeID
-	Replicas int  // number of partition replicas on the node
-	Votes    bool // whether the node is a voter in the metadata group
+	Node            raftcore.NodeID
+	Replicas        int  // number of partition replicas on the node
+	IsMetadataVoter bool // whether the node is a voter in the metadata group
 	// DeletedTopic names a deleted topic that could not be undeleted without the node, if there is
 	// one.
-	Deleted string
+	DeletedTopic string
 }
 
 func (e *NodeInUseError) Error() string {
 	what := fmt.Sprintf("still hosts %d partition replicas", e.Replicas)
-	if e.Votes {
+	if e.IsMetadataVoter {
 		what += " and is a voter in the metadata Raft group"
 	}
-	if e.Deleted != "" {
-		what += fmt.Sprintf("; the node is needed to undelete topic %[1]s. To remove the node, first delete that topic permanently: mrctl topic delete %[1]s --now", e.Deleted)
+	if e.DeletedTopic != "" {
+		what += fmt.Sprintf("; the node is needed to undelete topic %[1]s. To remove the node, first delete that topic permanently: mrctl topic delete %[1]s --now", e.DeletedTopic)
 	}
 	return fmt.Sprintf("%v: node %d %s", ErrNodeInUse, e.Node, what)
 }
@@ -106,26 +106,26 @@ func (e *NodeInUseError) Error() string {
 func (e *NodeInUseError) Unwrap() error { return ErrNodeInUse }
 
 // MoveInProgressError is an ErrMoveInProgress with the desired replica set of the move in progress.
-type TargetOpenError struct {
+type MoveInProgressError struct {
 	Group  raftcore.GroupID
 	Target Target
 }
 
-func (e *TargetOpenError) Error() string {
-	return fmt.Sprintf("%v: Raft group %d is moving to nodes %v", ErrTargetOpen, e.Group, e.Target.Nodes())
+func (e *MoveInProgressError) Error() string {
+	return fmt.Sprintf("%v: Raft group %d is moving to nodes %v", ErrMoveInProgress, e.Group, e.Target.Nodes())
 }
 
 // Unwrap returns ErrMoveInProgress.
-func (e *TargetOpenError) Unwrap() error { return ErrTargetOpen }
+func (e *MoveInProgressError) Unwrap() error { return ErrMoveInProgress }
 
 // LimitError is an ErrLimit that names the limit and its value.
 type LimitError struct {
-	What string
-	Max  int
+	Resource string
+	Max      int
 }
 
 func (e *LimitError) Error() string {
-	return fmt.Sprintf("%v: the cluster can have at most %d %s", ErrLimit, e.Max, e.What)
+	return fmt.Sprintf("%v: the cluster can have at most %d %s", ErrLimit, e.Max, e.Resource)
 }
 
 // Unwrap returns ErrLimit.

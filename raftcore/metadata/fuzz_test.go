@@ -127,8 +127,8 @@ func (x *fuzzRunner) applyEntry(commands [][]byte) {
 }
 
 var refusalReasons = []error{
-	ErrInvalid, ErrTopicExists, ErrNotEnoughNodes, ErrLimit, ErrStoreChanged, ErrStaleStart, ErrStoreCopied, ErrUnknownNode, ErrNodeRemoved, ErrNodeDraining,
-	ErrNodeInUse, ErrVotersUnknown, ErrUnknownGroup, ErrUnknownTopic, ErrTargetOpen, ErrRemovalPending, ErrOldBuild, ErrUnknownUser, ErrAccessChanged, ErrNotDeleted,
+	ErrInvalid, ErrTopicExists, ErrNotEnoughNodes, ErrLimit, ErrStoreChanged, ErrStaleStartNumber, ErrStoreCopied, ErrUnknownNode, ErrNodeRemoved, ErrNodeDraining,
+	ErrNodeInUse, ErrVotersUnknown, ErrUnknownRaftGroup, ErrUnknownTopic, ErrMoveInProgress, ErrRemovalPending, ErrOldBuild, ErrUnknownUser, ErrAccessChanged, ErrNotDeleted,
 }
 
 // checkOutcome checks that a refusal wraps exactly one known reason, and that no other outcome
@@ -159,7 +159,7 @@ func FuzzApply(f *testing.F) {
 	f.Add([]byte{5, 0, 1, 1, 1, 5, 1, 2, 1, 1, 3, 7, 0, 1, 2, 2, 2, 10, 0, 3, 0, 7, 0, 1, 2, 2, 3}, createTopicCmd(7, "raw", 2, 1))
 	f.Add([]byte{5, 0, 1, 1, 1, 1, 3, 1, 0, 1, 3}, registerCmd(&metav1.Node{NodeId: 9, StoreId: "s", StartNumber: 1, ClientAddr: "a:1", PeerAddr: "b:1"}))
 	f.Add([]byte{5, 0, 1, 1, 1, 5, 0, 2, 1, 1, 7, 0, 1, 2, 3, 10, 0, 0, 7, 3, 0, 10, 0, 0, 8, 131, 2, 10, 0, 2, 3, 0, 2, 1, 2, 3, 10, 0, 2, 5, 1}, createTopicCmd(7, "raw", 2, 1))
-	f.Add([]byte{1, 3, 1, 1}, allocateProducersCmd(ProducersMax))
+	f.Add([]byte{1, 3, 1, 1}, allocateProducersCmd(ProducerIDsPerCommandMax))
 	f.Add([]byte{1}, []byte{0xff})
 	f.Fuzz(func(t *testing.T, program, raw []byte) {
 		x := &fuzzRunner{t: t, fuzzInput: program[:min(len(program), fuzzInputBytesMax)], rawCommand: raw, steadyReplica: newFixture(t), restartingReplica: newFixture(t)}
@@ -237,7 +237,7 @@ func checkOpenAndReopen(t *testing.T, w *fixture) {
 func checkState(t *testing.T, m *Machine) {
 	s := m.State()
 	for i, n := range s.Nodes() {
-		if err := ValidateStore(n); err != nil || i > 0 && n.GetNodeId() <= s.Nodes()[i-1].GetNodeId() {
+		if err := ValidateNodeFields(n); err != nil || i > 0 && n.GetNodeId() <= s.Nodes()[i-1].GetNodeId() {
 			t.Errorf("node %v: %v", n, err)
 		}
 	}

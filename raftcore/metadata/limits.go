@@ -8,24 +8,24 @@ import (
 // Apply enforces these limits, so they are part of the state machine and must be the same on all
 // replicas.
 const (
-	TopicNameBytesMax = 249 // same as Kafka
-	PartitionsMax     = 1000
-	ReplicasMax       = 7
-	RequestIDBytes    = 16
-	ProducersMax      = 1_000_000 // producer IDs allocated by one command
-	NodesMax          = 1000
-	NodesRemovedMax   = 10_000  // removed nodes whose store ID is remembered
-	MetadataVotersMax = 5       // voters of the metadata group
-	GroupsMax         = 100_000 // partitions of all live topics
-	NodeFieldBytesMax = 512     // size of an address, rack or store ID
-	SettingsMax       = 64      // Kafka settings per topic
-	SettingBytesMax   = 1024    // size of one setting's name and value
-	FirstOffsetMax    = 1 << 60 // start offset of a partition; far enough from overflow
-	DeletedTopicsMax  = 1000    // topics retained for undelete; the oldest are purged first
-	DeletedGroupsMax  = 10_000  // partitions of all topics that can be undeleted
-	UsersMax          = 10_000
-	RulesMax          = 20_000
-	UserNameBytesMax  = 128
+	TopicNameBytesMax        = 249 // same as Kafka
+	PartitionsMax            = 1000
+	ReplicasMax              = 7
+	RequestIDBytes           = 16
+	ProducerIDsPerCommandMax = 1_000_000 // producer IDs allocated by one command
+	NodesMax                 = 1000
+	NodesRemovedMax          = 10_000  // removed nodes whose store ID is remembered
+	MetadataVotersMax        = 5       // voters of the metadata group
+	ClusterPartitionsMax     = 100_000 // partitions of all live topics
+	NodeFieldBytesMax        = 512     // size of an address, rack or store ID
+	SettingsMax              = 64      // Kafka settings per topic
+	SettingBytesMax          = 1024    // size of one setting's name and value
+	FirstOffsetMax           = 1 << 60 // start offset of a partition; far enough from overflow
+	DeletedTopicsMax         = 1000    // topics retained for undelete; the oldest are purged first
+	DeletedPartitionsMax     = 10_000  // partitions of all topics that can be undeleted
+	UsersMax                 = 10_000
+	RulesMax                 = 20_000
+	UserNameBytesMax         = 128
 )
 
 // ValidateTopic runs the checks that do not depend on the cluster state. The error is an
@@ -78,11 +78,11 @@ func ValidateNode(n *metav1.Node) error {
 	case n.GetStartNumber() == 0:
 		return invalidFieldErrorf("start_number", "cannot register the node: it reports that it has been started 0 times, but the count must be at least 1")
 	}
-	return ValidateStore(n)
+	return ValidateNodeFields(n)
 }
 
 // ValidateBootIDs checks the boot IDs in a node registration.
-func ValidateStarts(n *metav1.Node, earlier [][]byte) error {
+func ValidateBootIDs(n *metav1.Node, earlier [][]byte) error {
 	if len(n.GetBootId()) != 0 && len(n.GetBootId()) != lineage.IDBytes {
 		return invalidFieldErrorf("boot_id", "the random ID that the node generated at startup is %d bytes long, but must be %d bytes", len(n.GetBootId()), lineage.IDBytes)
 	}
@@ -94,7 +94,7 @@ func ValidateStarts(n *metav1.Node, earlier [][]byte) error {
 
 // ValidateNodeFields checks the fields that a node has before it is assigned an ID: its store ID,
 // addresses and rack.
-func ValidateStore(n *metav1.Node) error {
+func ValidateNodeFields(n *metav1.Node) error {
 	if n.GetStoreId() == "" {
 		return invalidFieldErrorf("store_id", "a node cannot register with an empty data directory ID")
 	}

@@ -61,7 +61,7 @@ type machineState struct {
 
 // newMachine returns an empty machine with its command handlers connected to the shared state.
 func newMachine(prefix []byte) *Machine {
-	m := &Machine{machineState: machineState{prefix: bytes.Clone(prefix), state: Empty(), topicByRequestID: map[string]uint64{}, ruleIDs: map[acl.Rule]uint64{}}}
+	m := &Machine{machineState: machineState{prefix: bytes.Clone(prefix), state: EmptyState(), topicByRequestID: map[string]uint64{}, ruleIDs: map[acl.Rule]uint64{}}}
 	b := &m.machineState
 	m.nodeCommands.machineState = b
 	m.placementCommands.machineState = b

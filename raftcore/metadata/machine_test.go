@@ -54,7 +54,7 @@ func TestRefusedCreateLeavesStateUnchanged(t *testing.T) {
 
 func TestCreateTopicEnforcesPartitionLimit(t *testing.T) {
 	w := newFixtureWithNodes(t, "")
-	for i := range GroupsMax / PartitionsMax {
+	for i := range ClusterPartitionsMax / PartitionsMax {
 		w.mustAccept(createTopicCmd(i, "t"+strings.Repeat("x", i), PartitionsMax, 1))
 	}
 	if err := mustRefuse(t, w.applyOne(createTopicCmd(9999, "last", 1, 1))); !errors.Is(err, ErrLimit) {
@@ -85,7 +85,7 @@ func TestInvalidErrorNamesField(t *testing.T) {
 		{"replicas", createTopicCmd(1, "a", 1, ReplicasMax+1)},
 		{"request_id", encode(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{Name: "a", Partitions: 1, Replicas: 1}}})},
 		{"count", allocateProducersCmd(0)},
-		{"count", allocateProducersCmd(ProducersMax + 1)},
+		{"count", allocateProducersCmd(ProducerIDsPerCommandMax + 1)},
 		{"node_id", registerCmd(nil)},
 		{"node_id", node(func(n *metav1.Node) { n.NodeId = 0 })},
 		{"store_id", node(func(n *metav1.Node) { n.StoreId = "" })},
@@ -150,7 +150,7 @@ func TestRegisterChecksStoreAndStartNumber(t *testing.T) {
 	if err := mustRefuse(t, w.applyOne(registerCmd(&metav1.Node{NodeId: 2, StoreId: "b", StartNumber: 4}))); !errors.Is(err, ErrStoreChanged) {
 		t.Fatalf("%v", err)
 	}
-	if err := mustRefuse(t, w.applyOne(registerCmd(&metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 2}))); !errors.Is(err, ErrStaleStart) {
+	if err := mustRefuse(t, w.applyOne(registerCmd(&metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 2}))); !errors.Is(err, ErrStaleStartNumber) {
 		t.Fatalf("%v", err)
 	}
 	w.mustAccept(registerCmd(&metav1.Node{NodeId: 2, StoreId: "a", StartNumber: 4, PeerAddr: "new:1"}))
@@ -181,7 +181,7 @@ func TestProducerIDsAreNeverReused(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	w.reopen()
-	if got := *w.mustAccept(allocateProducersCmd(ProducersMax)).(*ProducerRange); got != (ProducerRange{11, ProducersMax}) {
+	if got := *w.mustAccept(allocateProducersCmd(ProducerIDsPerCommandMax)).(*ProducerRange); got != (ProducerRange{11, ProducerIDsPerCommandMax}) {
 		t.Fatalf("%+v", got)
 	}
 	w.machine.state = withAllocators(w.machine.state, Allocators{1, 2, math.MaxInt64 - 1, 1, 0})

@@ -228,7 +228,7 @@ func currentReplicas(p *metav1.Partition) []*metav1.Replica {
 
 // PlacedReplicas returns all replicas of a partition that were not scheduled for removal, each
 // once.
-func Placed(p *metav1.Partition) []*metav1.Replica { return placedReplicas(p) }
+func PlacedReplicas(p *metav1.Partition) []*metav1.Replica { return placedReplicas(p) }
 
 // placedReplicas implements PlacedReplicas.
 func placedReplicas(p *metav1.Partition) []*metav1.Replica {

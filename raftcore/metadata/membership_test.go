@@ -78,7 +78,7 @@ func TestMoveAddsAndRemovesReplicas(t *testing.T) {
 func TestSecondMoveRequiresSupersede(t *testing.T) {
 	w := newFixtureWithPartition(t)
 	w.mustAccept(moveReplicasCmd(2, 2, 3, 4))
-	var open *TargetOpenError
+	var open *MoveInProgressError
 	if err := mustRefuse(t, w.applyOne(moveReplicasCmd(2, 2, 3, 5))); !errors.As(err, &open) || open.Target.ID != 1 {
 		t.Fatalf("%v", err)
 	}
@@ -168,7 +168,7 @@ func TestMoveRejectsIneligibleNodes(t *testing.T) {
 			t.Errorf("%s: %v", c.what, err)
 		}
 	}
-	if err := mustRefuse(t, w.applyOne(moveReplicasCmd(99, 1))); !errors.Is(err, ErrUnknownGroup) {
+	if err := mustRefuse(t, w.applyOne(moveReplicasCmd(99, 1))); !errors.Is(err, ErrUnknownRaftGroup) {
 		t.Errorf("%v", err)
 	}
 	for _, id := range []uint64{0, 1} {
@@ -265,10 +265,10 @@ func TestRemoveNodeInUseRequiresForce(t *testing.T) {
 	}
 	w.mustAccept(moveReplicasCmd(1, 2, 4, 5))
 	var use *NodeInUseError
-	if err := mustRefuse(t, w.applyOne(removeNodeCmd(1, false))); !errors.As(err, &use) || use.Replicas != 1 || use.Votes {
+	if err := mustRefuse(t, w.applyOne(removeNodeCmd(1, false))); !errors.As(err, &use) || use.Replicas != 1 || use.IsMetadataVoter {
 		t.Fatalf("%v", err)
 	}
-	if err := mustRefuse(t, w.applyOne(removeNodeCmd(4, false))); !errors.As(err, &use) || use.Replicas != 0 || !use.Votes {
+	if err := mustRefuse(t, w.applyOne(removeNodeCmd(4, false))); !errors.As(err, &use) || use.Replicas != 0 || !use.IsMetadataVoter {
 		t.Fatalf("%v", err)
 	}
 	if err := mustRefuse(t, w.applyOne(removeNodeCmd(77, true))); !errors.Is(err, ErrUnknownNode) {
@@ -333,7 +333,7 @@ func TestDeleteTopicFreesNameAndReplicas(t *testing.T) {
 			t.Fatalf("%v", err)
 		}
 	}
-	if err := mustRefuse(t, w.applyOne(moveReplicasCmd(2, 1))); !errors.Is(err, ErrUnknownGroup) {
+	if err := mustRefuse(t, w.applyOne(moveReplicasCmd(2, 1))); !errors.Is(err, ErrUnknownRaftGroup) {
 		t.Fatalf("%v", err)
 	}
 	again := w.mustAccept(createTopicCmd(1, "t", 1, 3)).(*metav1.Topic)

@@ -24,7 +24,7 @@ func (m *nodeCommands) registerNode(c *metav1.RegisterNode, b *store.Batch) raft
 	if err := ValidateNode(n); err != nil {
 		return refusedOutcome(err)
 	}
-	if err := ValidateStarts(n, c.GetEarlierBootIds()); err != nil {
+	if err := ValidateBootIDs(n, c.GetEarlierBootIds()); err != nil {
 		return refusedOutcome(err)
 	}
 	known, ok := m.state.Node(raftcore.NodeID(n.GetNodeId()))
@@ -60,7 +60,7 @@ func (m *nodeCommands) validateRegistration(known, n *metav1.Node, earlier [][]b
 		// node.
 		return fmt.Errorf("%w: node %d now has data directory ID %s, which is not the ID that the cluster recorded", ErrStoreChanged, id, n.GetStoreId())
 	case known.GetStartNumber() > n.GetStartNumber():
-		return fmt.Errorf("%w: according to its data directory, node %d has started %d times, but the cluster has already recorded %d starts", ErrStaleStart, id, n.GetStartNumber(), known.GetStartNumber())
+		return fmt.Errorf("%w: according to its data directory, node %d has started %d times, but the cluster has already recorded %d starts", ErrStaleStartNumber, id, n.GetStartNumber(), known.GetStartNumber())
 	case !startHistoryOf(n, earlier).Follows(startHistoryOf(known, nil)):
 		return fmt.Errorf("%w: node %d has also run from another copy of this data directory (the other copy was started %d times, this copy %d times)", ErrStoreCopied, id, known.GetStartNumber(), n.GetStartNumber())
 	}
@@ -110,7 +110,7 @@ func (m *nodeCommands) putVoters(nodes []uint64, b *store.Batch) {
 // joinNode adds a node to the cluster under a new ID. A repeated request with the same store ID
 // returns the same node ID.
 func (m *nodeCommands) joinNode(n *metav1.Node, b *store.Batch) raftcore.Outcome {
-	if err := ValidateStore(n); err != nil {
+	if err := ValidateNodeFields(n); err != nil {
 		return refusedOutcome(err)
 	}
 	for _, known := range m.state.nodes {
@@ -235,7 +235,7 @@ func (m *nodeCommands) validateRemove(c *metav1.RemoveNode) error {
 		}
 	}
 	if deleted, needed := m.state.findDeletedTopicNeedingNode(c.GetNodeId()); votes || replicas > 0 || needed {
-		return &NodeInUseError{Node: id, Replicas: replicas, Votes: votes, Deleted: deleted}
+		return &NodeInUseError{Node: id, Replicas: replicas, IsMetadataVoter: votes, DeletedTopic: deleted}
 	}
 	return nil
 }

@@ -112,7 +112,7 @@ func (m *stateLoader) loadNode(ids []uint64, value []byte) error {
 	if err := decode(value, n); err != nil {
 		return err
 	}
-	if err := ValidateStore(n); err != nil || n.GetNodeId() == 0 || !slices.Equal(ids, []uint64{n.GetNodeId()}) {
+	if err := ValidateNodeFields(n); err != nil || n.GetNodeId() == 0 || !slices.Equal(ids, []uint64{n.GetNodeId()}) {
 		return corruptRecordError("node", n.GetNodeId(), ids, err)
 	} // Start number 0 is valid: the node has joined but not started since.
 	m.state.nodes = append(m.state.nodes, n)

@@ -16,7 +16,7 @@ const firstProducerIDMax = 1 << 52
 // may use version v. From Version8 on, IDs start at a number derived from the cluster's random ID.
 // A producer that outlives its cluster, as in a restore, is then unknown to the new cluster and is
 // not mistaken for one of its producers.
-func AllocatingProducers(count uint32, v raftcore.Version, cluster string) *metav1.Command {
+func NewAllocateProducersCommand(count uint32, v raftcore.Version, cluster string) *metav1.Command {
 	c := &metav1.AllocateProducers{Count: count}
 	if v.Has(raftcore.FeatureClusterProducerIDs) {
 		c.FirstId = 1 + int64(xxhash.Sum64String("producers of "+cluster)%firstProducerIDMax)
@@ -26,8 +26,8 @@ func AllocatingProducers(count uint32, v raftcore.Version, cluster string) *meta
 
 func (m *Machine) allocateProducers(c *metav1.AllocateProducers, entryVersion raftcore.Version) raftcore.Outcome {
 	count, a := int64(c.GetCount()), m.state.allocators
-	if count < 1 || count > ProducersMax {
-		return refusedOutcome(invalidFieldErrorf("count", "cannot allocate %d producer IDs: a request must ask for 1 to %d", count, ProducersMax))
+	if count < 1 || count > ProducerIDsPerCommandMax {
+		return refusedOutcome(invalidFieldErrorf("count", "cannot allocate %d producer IDs: a request must ask for 1 to %d", count, ProducerIDsPerCommandMax))
 	}
 	if entryVersion.Has(raftcore.FeatureClusterProducerIDs) { // earlier builds ignore FirstId
 		if c.GetFirstId() > firstProducerIDMax {

@@ -52,7 +52,7 @@ func (m *Machine) validateRecover(c *metav1.Recover) error {
 	}
 	for _, g := range c.GetGroups() {
 		if m.state.partition(raftcore.GroupID(g.GetGroupId())) == nil {
-			return fmt.Errorf("%w: %d", ErrUnknownGroup, g.GetGroupId())
+			return fmt.Errorf("%w: %d", ErrUnknownRaftGroup, g.GetGroupId())
 		}
 		if _, err := m.nodeCommands.lookupMember(g.GetReplica().GetNodeId()); err != nil {
 			return err

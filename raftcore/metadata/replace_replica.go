@@ -19,7 +19,7 @@ func (m *placementCommands) replaceReplica(c *metav1.ReplaceReplica, entryVersio
 	}
 	p := m.state.partition(raftcore.GroupID(c.GetGroupId()))
 	if p == nil {
-		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownGroup, c.GetGroupId()))
+		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownRaftGroup, c.GetGroupId()))
 	}
 	voters := slices.Clone(desiredReplicas(p))
 	i := slices.IndexFunc(voters, func(r *metav1.Replica) bool { return r.GetReplicaId() == c.GetReplicaId() })

@@ -68,7 +68,7 @@ func TestReplaceReplicaRejectsInvalidRequests(t *testing.T) {
 		t.Errorf("by earlier rules: %v", err)
 	}
 	w.entryVersion = raftcore.Version4
-	if err := mustRefuse(t, w.applyOne(replaceReplicaCmd(1, 3))); !errors.Is(err, ErrUnknownGroup) {
+	if err := mustRefuse(t, w.applyOne(replaceReplicaCmd(1, 3))); !errors.Is(err, ErrUnknownRaftGroup) {
 		t.Errorf("of the metadata group: %v", err)
 	}
 	w.mustAccept(drainCmd(3, true))

@@ -46,7 +46,7 @@ type State struct {
 }
 
 // EmptyState returns the state before the first command.
-func Empty() *State { return &State{allocators: firstIDs, access: emptyAccess} }
+func EmptyState() *State { return &State{allocators: firstIDs, access: emptyAccess} }
 
 // Nodes returns all nodes, sorted by ID.
 func (s *State) Nodes() []*metav1.Node { return s.nodes }

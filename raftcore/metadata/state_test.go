@@ -117,8 +117,8 @@ func checkLookups(t testingT, s *State) {
 // checkGroup checks the invariants of a Raft group's placement:
 //
 //   - Each node has at most one replica, and none is scheduled for removal.
-//   - State.Vouches accepts each replica on a node that was not removed.
-//   - State.Births lists exactly the replicas that a move has added and still needs.
+//   - State.HasReplicaOnNode accepts each replica on a node that was not removed.
+//   - State.ForEachAddedReplica lists exactly the replicas that a move has added and still needs.
 func checkGroup(t testingT, s *State, g Group) {
 	nodes, ids := map[raftcore.NodeID]bool{}, map[raftcore.ReplicaID]bool{}
 	for _, m := range g.Placed() {
@@ -147,7 +147,7 @@ func checkGroup(t testingT, s *State, g Group) {
 }
 
 func TestEmptyStateLookupsFail(t *testing.T) {
-	s := Empty()
+	s := EmptyState()
 	if _, ok := s.Node(1); ok {
 		t.Error("a node")
 	}

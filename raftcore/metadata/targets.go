@@ -29,7 +29,7 @@ func (m *placementCommands) setTarget(c *metav1.SetTarget, b *store.Batch) raftc
 	}
 	p := m.state.partition(raftcore.GroupID(c.GetGroupId()))
 	if p == nil {
-		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownGroup, c.GetGroupId()))
+		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownRaftGroup, c.GetGroupId()))
 	}
 	if err := validateVoters(c.GetVoters(), ReplicasMax); err != nil {
 		return refusedOutcome(err)
@@ -40,7 +40,7 @@ func (m *placementCommands) setTarget(c *metav1.SetTarget, b *store.Batch) raftc
 	}
 	if p.GetTarget() != nil && !c.GetSupersede() && !same {
 		open := Target{ID: p.GetTargetId(), Voters: membersOf(desiredReplicas(p))}
-		return refusedOutcome(&TargetOpenError{raftcore.GroupID(p.GetGroupId()), open})
+		return refusedOutcome(&MoveInProgressError{raftcore.GroupID(p.GetGroupId()), open})
 	}
 	for _, n := range c.GetVoters() {
 		if err := m.validateReplicaNode(p, n); err != nil {
@@ -194,7 +194,7 @@ func (m *placementCommands) completeMove(c *metav1.GroupSettled, b *store.Batch)
 	p := m.state.partition(raftcore.GroupID(c.GetGroupId()))
 	switch {
 	case p == nil:
-		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownGroup, c.GetGroupId()))
+		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownRaftGroup, c.GetGroupId()))
 	case c.GetTargetId() > p.GetTargetId() || c.GetTargetId() == 0:
 		return refusedOutcome(invalidFieldErrorf("target_id", "unknown replica move ID %d: the Raft group's latest move has ID %d", c.GetTargetId(), p.GetTargetId()))
 	case p.GetTarget() == nil || c.GetTargetId() != p.GetTargetId():

@@ -45,8 +45,8 @@ func (m *topicCommands) validateCreate(c *metav1.CreateTopic) error {
 	if have, want := m.loads.countAvailable(), int(c.GetReplicas()); have < want {
 		return &NotEnoughNodesError{have, want}
 	}
-	if m.state.partitionCount+int(c.GetPartitions()) > GroupsMax {
-		return &LimitError{"partitions in all topics", GroupsMax}
+	if m.state.partitionCount+int(c.GetPartitions()) > ClusterPartitionsMax {
+		return &LimitError{"partitions in all topics", ClusterPartitionsMax}
 	}
 	return nil
 }
@@ -118,8 +118,8 @@ func (m *topicCommands) validateAddPartitions(t *metav1.Topic, partitions uint32
 	if open, want := m.loads.countAvailable(), int(t.GetReplicas()); open < want {
 		return &NotEnoughNodesError{open, want}
 	}
-	if m.state.partitionCount+int(partitions)-have > GroupsMax {
-		return &LimitError{"partitions in all topics", GroupsMax}
+	if m.state.partitionCount+int(partitions)-have > ClusterPartitionsMax {
+		return &LimitError{"partitions in all topics", ClusterPartitionsMax}
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func supportedVersion(n *metav1.Node) raftcore.Version {
 
 // NewRaiseVersionCommand returns the command that raises the cluster version to v. From then on,
 // topic IDs start at a number derived from the cluster ID.
-func Raising(v raftcore.Version, cluster string) *metav1.Command {
+func NewRaiseVersionCommand(v raftcore.Version, cluster string) *metav1.Command {
 	return &metav1.Command{Command: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{
 		Version: uint32(v), FirstTopicId: 1 + xxhash.Sum64String(cluster)%FirstTopicIDMax}}}
 }
@@ -88,7 +88,7 @@ func (m *Machine) loadVersion(v store.View) error {
 	}
 	m.state.version = raftcore.Version(c.GetVersion())
 	if m.state.version > raftcore.VersionKnown {
-		return &raftcore.NewerError{What: "reading the stored cluster metadata", Has: m.state.version}
+		return &raftcore.NewerVersionError{Operation: "reading the stored cluster metadata", RequiredVersion: m.state.version}
 	}
 	return nil
 }

@@ -89,8 +89,8 @@ func TestOpenRejectsNewerClusterVersion(t *testing.T) {
 	w := newFixture(t)
 	w.entryVersion = raftcore.VersionKnown + 1
 	w.mustAccept(raiseVersionCmd(w.entryVersion, 0))
-	var newer *raftcore.NewerError
-	if _, err := w.open(); !errors.As(err, &newer) || newer.Has != w.entryVersion {
+	var newer *raftcore.NewerVersionError
+	if _, err := w.open(); !errors.As(err, &newer) || newer.RequiredVersion != w.entryVersion {
 		t.Errorf("got %v", err)
 	}
 }

@@ -23,27 +23,27 @@ const (
 
 // ProducerExpiry is the control command that expires producer state on all replicas, least recently
 // used first. Only the leader creates it; clients cannot.
-type Forgetting struct {
-	Before raftcore.Offset // sessions whose last batch is before this offset expire
+type ProducerExpiry struct {
+	ExpireBefore raftcore.Offset // sessions whose last batch is before this offset expire
 	// TrimBefore applies to producer sessions whose last batch is before this offset: they drop
 	// their earlier batches and remember only the last. It is at least ExpireBefore.
-	Short raftcore.Offset
+	TrimBefore raftcore.Offset
 }
 
 // AppendTo appends the encoding of f to dst.
-func (f Forgetting) AppendTo(dst []byte) []byte {
+func (f ProducerExpiry) AppendTo(dst []byte) []byte {
 	dst = append(dst, expiryMagic...)
-	dst = binary.AppendUvarint(dst, uint64(f.Before))
-	return binary.AppendUvarint(dst, uint64(f.Short))
+	dst = binary.AppendUvarint(dst, uint64(f.ExpireBefore))
+	return binary.AppendUvarint(dst, uint64(f.TrimBefore))
 }
 
 // decodeExpiry decodes payload, and returns false unless it is a ProducerExpiry of a known version.
-func decodeExpiry(payload []byte) (Forgetting, bool) {
+func decodeExpiry(payload []byte) (ProducerExpiry, bool) {
 	if len(payload) < len(expiryMagic) || len(payload) > expiryBytesMax || string(payload[:len(expiryMagic)]) != expiryMagic {
-		return Forgetting{}, false
+		return ProducerExpiry{}, false
 	}
 	f := fieldDecoder{rest: payload[len(expiryMagic):]}
-	cmd := Forgetting{Before: raftcore.Offset(f.uvarintAtMost(offsetMax)), Short: raftcore.Offset(f.uvarintAtMost(offsetMax))}
+	cmd := ProducerExpiry{ExpireBefore: raftcore.Offset(f.uvarintAtMost(offsetMax)), TrimBefore: raftcore.Offset(f.uvarintAtMost(offsetMax))}
 	return cmd, f.fullyDecoded()
 }
 
@@ -54,19 +54,19 @@ func (m *Machine) IdleMillis() int64 { return m.limits.IdleMillis }
 // is needed. Producers that have written at or after offset idle are kept; pass the high watermark
 // from at least Limits.IdleMillis ago. The command expires slightly more than necessary, so that
 // the next one is not due immediately.
-func (m *Machine) Forgetting(idle raftcore.Offset) (Forgetting, bool) {
-	f := Forgetting{Before: m.state.sessionsExpiredBefore, Short: m.state.sessionsTrimmedBefore}
+func (m *Machine) Forgetting(idle raftcore.Offset) (ProducerExpiry, bool) {
+	f := ProducerExpiry{ExpireBefore: m.state.sessionsExpiredBefore, TrimBefore: m.state.sessionsTrimmedBefore}
 	oldest := m.sessions.leastRecent()
 	if !m.state.version.Has(raftcore.FeatureProducerExpiry) || oldest == nil || oldest.lastBatch.offset < m.state.sessionsExpiredBefore {
 		return f, false // unsupported, no sessions, or the previous command is still being applied
 	}
 	if m.sessions.len() > m.limits.Sessions || m.sessionAgeMillis(oldest) > sessionIdleMillisMax+sessionIdleMillisMax/limitSlackDivisor {
-		f.Before = m.expiryOffset(idle)
+		f.ExpireBefore = m.expiryOffset(idle)
 	}
-	if f.Short = max(f.Short, f.Before); m.sessions.windowSlab.inUse() > m.limits.Windows && m.sessions.lastUnsweptSlot == 0 {
-		f.Short = max(f.Short, idle)
+	if f.TrimBefore = max(f.TrimBefore, f.ExpireBefore); m.sessions.windowSlab.inUse() > m.limits.Windows && m.sessions.lastUnsweptSlot == 0 {
+		f.TrimBefore = max(f.TrimBefore, idle)
 	}
-	return f, f != Forgetting{m.state.sessionsExpiredBefore, m.state.sessionsTrimmedBefore}
+	return f, f != ProducerExpiry{m.state.sessionsExpiredBefore, m.state.sessionsTrimmedBefore}
 }
 
 // expiryOffset returns the offset before which producer sessions should expire. It selects the
@@ -89,18 +89,18 @@ func (m *Machine) sessionAgeMillis(s *producerSession) int64 {
 // applyExpiry applies a ProducerExpiry. The expiry offsets only advance, so commands from a deposed
 // leader are harmless, and an invalid command changes nothing. first is the high watermark before
 // the entry.
-func (m *Machine) applyExpiry(f Forgetting, first raftcore.Offset) raftcore.Outcome {
+func (m *Machine) applyExpiry(f ProducerExpiry, first raftcore.Offset) raftcore.Outcome {
 	b := &m.state
 	switch {
-	case f.Before > f.Short || f.Short > first:
+	case f.ExpireBefore > f.TrimBefore || f.TrimBefore > first:
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
-	case f.Before <= b.sessionsExpiredBefore && f.Short <= b.sessionsTrimmedBefore:
+	case f.ExpireBefore <= b.sessionsExpiredBefore && f.TrimBefore <= b.sessionsTrimmedBefore:
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: b.sessionsExpiredBefore}
 	}
-	b.sessionsExpiredBefore = max(b.sessionsExpiredBefore, f.Before)
-	if f.Short > b.sessionsTrimmedBefore {
-		b.sessionsTrimmedBefore = f.Short
-		m.sessions.trimWindows(f.Short)
+	b.sessionsExpiredBefore = max(b.sessionsExpiredBefore, f.ExpireBefore)
+	if f.TrimBefore > b.sessionsTrimmedBefore {
+		b.sessionsTrimmedBefore = f.TrimBefore
+		m.sessions.trimWindows(f.TrimBefore)
 	}
 	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: b.sessionsExpiredBefore}
 }
@@ -122,7 +122,7 @@ func (m *Machine) dropExpiredSessions(payloads int, b *store.Batch) {
 // MarkAsRetry returns a copy of an encoded batch, marked as a retry. since is the lowest offset at
 // which an earlier attempt could have been stored. The mark is kept in the base offset field, which
 // is unused until the batch is read.
-func Repeated(payload []byte, since raftcore.Offset) []byte {
+func MarkAsRetry(payload []byte, since raftcore.Offset) []byte {
 	marked := append([]byte(nil), payload...)
 	recordbatch.SetBase(marked, ^int64(since), 0)
 	return marked

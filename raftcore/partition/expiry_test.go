@@ -117,7 +117,7 @@ func TestDuplicatesDetectedAfterSessionTrim(t *testing.T) {
 		w.apply(1, producerBatch(id, 0, 1), producerBatch(id, 1, 2), producerBatch(id, 3, 1))
 	}
 	f, ok := w.machine.Forgetting(8)
-	if want := (Forgetting{0, 8}); !ok || f != want {
+	if want := (ProducerExpiry{0, 8}); !ok || f != want {
 		t.Fatalf("%+v, %v, want %+v", f, ok, want)
 	}
 	expectOutcomes(t, w.apply(1, f.AppendTo(nil), producerBatch(0, 0, 1), producerBatch(0, 1, 2), producerBatch(0, 3, 1), producerBatch(0, 4, 1), producerBatch(0, 3, 1), producerBatch(0, 1, 2), producerBatch(2, 1, 2)),
@@ -158,10 +158,10 @@ func TestRetryRejectedIfSessionMayHaveExpired(t *testing.T) {
 	w.addProducers(1, 6)
 	w.applyDueExpiry(6) // expires producers 1 and 2
 	w.apply(1)
-	expectOutcomes(t, w.apply(1, Repeated(producerBatch(1, 0, 1), 0), Repeated(producerBatch(70, 0, 1), 1), Repeated(producerBatch(71, 0, 1), 2), producerBatch(1, 0, 1)),
+	expectOutcomes(t, w.apply(1, MarkAsRetry(producerBatch(1, 0, 1), 0), MarkAsRetry(producerBatch(70, 0, 1), 1), MarkAsRetry(producerBatch(71, 0, 1), 2), producerBatch(1, 0, 1)),
 		"unknown producer -1", "unknown producer -1", "accepted 6", "accepted 7")
 	higher := batchOf(recordbatch.Producer{ID: 71, Epoch: 1}, 1)
-	expectOutcomes(t, w.apply(1, Repeated(higher, 0), Repeated(higher, 0), Repeated(producerBatch(71, 1, 1), 0)), "accepted 8", "duplicate 8", "fenced -1")
+	expectOutcomes(t, w.apply(1, MarkAsRetry(higher, 0), MarkAsRetry(higher, 0), MarkAsRetry(producerBatch(71, 1, 1), 0)), "accepted 8", "duplicate 8", "fenced -1")
 	if c, err := w.read(6, math.MaxInt); err != nil || !slices.Equal(baseOffsets(c), []int64{6, 7, 8}) {
 		t.Fatalf("%v, %v", baseOffsets(c), err)
 	}
@@ -182,7 +182,7 @@ func TestSessionLimitRejectsNewProducers(t *testing.T) {
 func TestExpiryRejectsInvalidCommands(t *testing.T) {
 	w := newFixtureWith(t, smallLimits, raftcore.Version3)
 	w.addProducers(1, 6)
-	order := func(before, short raftcore.Offset) []byte { return Forgetting{before, short}.AppendTo(nil) }
+	order := func(before, short raftcore.Offset) []byte { return ProducerExpiry{before, short}.AppendTo(nil) }
 	expectOutcomes(t, w.apply(1, order(7, 7), order(3, 2), order(2, 3), order(2, 3), order(1, 1), order(1, 4), order(3, 2)),
 		"invalid -1", "invalid -1", "accepted 2", "duplicate 2", "duplicate 2", "accepted 2", "invalid -1")
 	expectOutcomes(t, w.apply(1, append(order(3, 3), 0)), "invalid -1")
@@ -191,7 +191,7 @@ func TestExpiryRejectsInvalidCommands(t *testing.T) {
 func TestUpgradeToVersion3KeepsSessions(t *testing.T) {
 	w := newFixture(t)
 	w.apply(1, producerBatch(1, 0, 1), producerBatch(1, 1, 1), producerBatch(2, 0, 1))
-	order := Forgetting{2, 2}.AppendTo(nil)
+	order := ProducerExpiry{2, 2}.AppendTo(nil)
 	// Builds before Version3 also reject the command as invalid.
 	expectOutcomes(t, w.apply(1, order), "invalid -1")
 	w.version = raftcore.Version3
@@ -206,7 +206,7 @@ func TestUpgradeRejectsRetryOfExpiredProducer(t *testing.T) {
 		w.apply(1, producerBatch(1, 0, 1))
 		w.apply(2+sessionIdleMillisMax, after...)
 		w.version = raftcore.Version3
-		if got := formatOutcomes(w.apply(2+sessionIdleMillisMax, Repeated(producerBatch(1, 0, 1), 0))); got[0] != "unknown producer -1" {
+		if got := formatOutcomes(w.apply(2+sessionIdleMillisMax, MarkAsRetry(producerBatch(1, 0, 1), 0))); got[0] != "unknown producer -1" {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
@@ -232,7 +232,7 @@ func TestExpiryNeverDuplicatesFirstBatch(t *testing.T) {
 				if s := senders[id]; s == nil {
 					senders[id] = &retryingProducer{firstAttemptOffset: high}
 				} else {
-					payload = Repeated(payload, rapid.Custom(func(t *rapid.T) raftcore.Offset {
+					payload = MarkAsRetry(payload, rapid.Custom(func(t *rapid.T) raftcore.Offset {
 						return raftcore.Offset(rapid.Int64Range(0, int64(s.firstAttemptOffset)).Draw(t, "offset"))
 					}).Draw(t, "since")) // the leader's estimate is never above the true offset
 				}

@@ -13,7 +13,7 @@ import (
 func newFixtureAt(t testingT, first raftcore.Offset) *fixture {
 	w := newFixtureWith(t, smallLimits, raftcore.Version4)
 	var b store.Batch
-	PutBirth(&b, testPrefix, first)
+	PutInitialState(&b, testPrefix, first)
 	if err := w.kv.Commit(&b, true); err != nil {
 		w.t.Fatalf("Commit: %v", err)
 	}
@@ -34,13 +34,13 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 		if o, err := LoadOldest(v, testPrefix); err != nil || o.Offset != first || o.Index != 0 {
 			t.Errorf("its oldest is %+v, %v", o, err)
 		}
-		if o, err := OffsetAt(v, testPrefix, 5); err != nil || o != first {
+		if o, err := OffsetAtLogTime(v, testPrefix, 5); err != nil || o != first {
 			t.Errorf("the offset at a time is %d, %v", o, err)
 		}
-		if _, ok, err := FirstSince(v, testPrefix, w.readEntry, 0); ok || err != nil {
+		if _, ok, err := FindByTimestamp(v, testPrefix, w.readEntry, 0); ok || err != nil {
 			t.Errorf("it has a record by time: %v", err)
 		}
-		if _, ok, err := Latest(v, testPrefix, w.readEntry); ok || err != nil {
+		if _, ok, err := FindMaxTimestamp(v, testPrefix, w.readEntry); ok || err != nil {
 			t.Errorf("it has a latest record: %v", err)
 		}
 		if last, end, err := EpochEnd(v, testPrefix, w.readEntry, 9); last != 0 || end != first || err != nil {
@@ -82,7 +82,7 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 // batch is therefore accepted, even if its first attempt is marked as before the log start.
 func TestNonZeroStartAcceptsRetriedBatch(t *testing.T) {
 	w := newFixtureAt(t, 1000)
-	if got := formatOutcomes(w.apply(5, Repeated(producerBatch(7, 0, 1), 0))); !slices.Equal(got, []string{"accepted 1000"}) {
+	if got := formatOutcomes(w.apply(5, MarkAsRetry(producerBatch(7, 0, 1), 0))); !slices.Equal(got, []string{"accepted 1000"}) {
 		t.Errorf("a first batch that was sent before: %q", got)
 	}
 }

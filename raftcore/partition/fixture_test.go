@@ -94,7 +94,7 @@ func (w *fixture) readEntry(i raftcore.Index) (raftcore.Position, []byte, error)
 
 func (w *fixture) read(from raftcore.Offset, maxBytes int) (Chunk, error) {
 	v := w.view()
-	c, err := Read(v, testPrefix, w.readEntry, from, Room{Bytes: maxBytes})
+	c, err := Read(v, testPrefix, w.readEntry, from, ReadOptions{MaxBytes: maxBytes})
 	if err := v.Close(); err != nil {
 		w.t.Fatalf("Close: %v", err)
 	}

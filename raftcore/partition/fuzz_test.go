@@ -161,7 +161,7 @@ func checkReads(t *testing.T, w *fixture) {
 	}
 	for _, at := range []int64{math.MinInt64, 0, 6, math.MaxInt64} {
 		v := w.view()
-		if o, err := OffsetAt(v, testPrefix, at); err == nil && (o < start || o > high) || err != nil && !errors.Is(err, ErrCorrupt) {
+		if o, err := OffsetAtLogTime(v, testPrefix, at); err == nil && (o < start || o > high) || err != nil && !errors.Is(err, ErrCorrupt) {
 			t.Errorf("time %d is offset %d of [%d, %d), %v", at, o, start, high, err)
 		}
 		if err := v.Close(); err != nil {
@@ -235,9 +235,9 @@ func (a *applyFuzzer) expiryOp(op byte) {
 			a.payloads = append(a.payloads, f.AppendTo(nil))
 		}
 	case 2:
-		a.payloads = append(a.payloads, Forgetting{o, raftcore.Offset(a.nextByte())}.AppendTo(nil))
+		a.payloads = append(a.payloads, ProducerExpiry{o, raftcore.Offset(a.nextByte())}.AppendTo(nil))
 	default:
-		a.payloads = append(a.payloads, Repeated(producerBatch(int64(a.nextByte()%16), 0, 1), o))
+		a.payloads = append(a.payloads, MarkAsRetry(producerBatch(int64(a.nextByte()%16), 0, 1), o))
 	}
 }
 
@@ -250,7 +250,7 @@ func (a *applyFuzzer) timeIndexOp(op byte) {
 	rows, to := a.nextByte(), start+raftcore.Offset(a.nextByte())%(high-start+1)
 	v := a.steadyReplica.view()
 	trunc, truncates, err := TruncationTo(v, testPrefix, to)
-	sum, sums, err2 := SumUp(v, testPrefix, a.steadyReplica.readEntry, func() bool { rows--; return rows == 0 })
+	sum, sums, err2 := NextTimeSummary(v, testPrefix, a.steadyReplica.readEntry, func() bool { rows--; return rows == 0 })
 	if err := errors.Join(err, err2, v.Close()); err != nil {
 		a.t.Fatal(err)
 	}

@@ -223,7 +223,7 @@ func (f *fieldDecoder) fullyDecoded() bool { return !f.malformed && len(f.rest) 
 
 // PutInitialState adds to b, the batch that creates the group, the initial state of a partition
 // whose offsets start at first instead of 0. It requires cluster version raftcore.Version4.
-func PutBirth(b *store.Batch, prefix []byte, first raftcore.Offset) {
+func PutInitialState(b *store.Batch, prefix []byte, first raftcore.Offset) {
 	b.Set(stateKey(prefix), appendState(nil, partitionState{highWatermark: first, logStart: first, version: raftcore.FeatureFirstOffsets.Version()}))
 }
 

@@ -14,19 +14,19 @@ import (
 const rowsPerScan = 32
 
 // ReadOptions holds the limits and options of one Read.
-type Room struct {
-	Bytes int // approximate limit on batch bytes; the first batch is always returned
-	Rows  int // index rows to load per scan; 0 means 32
+type ReadOptions struct {
+	MaxBytes    int // approximate limit on batch bytes; the first batch is always returned
+	RowsPerScan int // index rows to load per scan; 0 means 32
 	// WithAppendTimes replaces each batch's leader epoch with its append time in Unix seconds.
-	Times bool
+	WithAppendTimes bool
 	// BeforeRead, if set, is called with the approximate batch bytes of the entries that are about
 	// to be read.
-	Expect func(bytes int)
+	BeforeRead func(bytes int)
 }
 
 // EntrySource returns the position and data of a Raft entry, from the same view as the read. The
 // caller owns the data and may modify it.
-type Source func(i raftcore.Index) (raftcore.Position, []byte, error)
+type EntrySource func(i raftcore.Index) (raftcore.Position, []byte, error)
 
 // Chunk is the result of a Read: consecutive record batches and the partition's bounds.
 type Chunk struct {
@@ -46,7 +46,7 @@ func ReadBounds(v store.View, prefix []byte) (logStart, highWatermark raftcore.O
 // Read returns about room.MaxBytes of batches, and at least one if any exists. The first batch is
 // the one that contains from, so it may begin earlier. At the high watermark the chunk is empty,
 // and outside the bounds the error is an *OutOfRangeError.
-func Read(v store.View, prefix []byte, src Source, from raftcore.Offset, room Room) (Chunk, error) {
+func Read(v store.View, prefix []byte, src EntrySource, from raftcore.Offset, room ReadOptions) (Chunk, error) {
 	b, err := loadState(v, prefix)
 	if err != nil {
 		return Chunk{}, err
@@ -54,14 +54,14 @@ func Read(v store.View, prefix []byte, src Source, from raftcore.Offset, room Ro
 	if from < b.logStart || from > b.highWatermark {
 		return Chunk{}, &OutOfRangeError{from, b.logStart, b.highWatermark}
 	}
-	f := chunkBuilder{chunk: Chunk{Next: from, HighWatermark: b.highWatermark, LogStart: b.logStart}, src: src, bytesLeft: room.Bytes, appendTimes: room.Times}
-	scan := cmp.Or(room.Rows, rowsPerScan)
+	f := chunkBuilder{chunk: Chunk{Next: from, HighWatermark: b.highWatermark, LogStart: b.logStart}, src: src, bytesLeft: room.MaxBytes, appendTimes: room.WithAppendTimes}
+	scan := cmp.Or(room.RowsPerScan, rowsPerScan)
 	for f.chunk.Next < b.highWatermark && !f.full && !f.stopScan {
 		rows, err := rowsFrom(v, prefix, f.chunk.Next, b.highWatermark, scan)
 		if err != nil {
 			return Chunk{}, err
 		}
-		rows = f.fittingRows(rows, &b, room.Expect)
+		rows = f.fittingRows(rows, &b, room.BeforeRead)
 		for i := 0; i < len(rows) && !f.full; i++ {
 			if err := f.addRow(&rows[i]); err != nil {
 				return Chunk{}, err
@@ -73,7 +73,7 @@ func Read(v store.View, prefix []byte, src Source, from raftcore.Offset, room Ro
 
 // OffsetAtLogTime returns the offset of the first record whose log time is at or after
 // timestampMillis, or the high watermark if there is none.
-func OffsetAt(v store.View, prefix []byte, timestampMillis int64) (raftcore.Offset, error) {
+func OffsetAtLogTime(v store.View, prefix []byte, timestampMillis int64) (raftcore.Offset, error) {
 	b, err := loadState(v, prefix)
 	if err != nil {
 		return 0, err
@@ -83,7 +83,7 @@ func OffsetAt(v store.View, prefix []byte, timestampMillis int64) (raftcore.Offs
 }
 
 // LogTimeAt returns the log time of the first record at or after from, or false if there is none.
-func StoredAt(v store.View, prefix []byte, from raftcore.Offset) (millis int64, ok bool, err error) {
+func LogTimeAt(v store.View, prefix []byte, from raftcore.Offset) (millis int64, ok bool, err error) {
 	b, err := loadState(v, prefix)
 	from = max(from, b.logStart)
 	if err != nil || from >= b.highWatermark {
@@ -141,7 +141,7 @@ func rowsFrom(v store.View, prefix []byte, o, end raftcore.Offset, limit int) ([
 // chunkBuilder collects the batches of a Chunk, up to a byte limit.
 type chunkBuilder struct {
 	chunk       Chunk
-	src         Source
+	src         EntrySource
 	bytesLeft   int
 	appendTimes bool // put each batch's append time in its leader epoch field
 	full        bool // a batch did not fit, so no more are added

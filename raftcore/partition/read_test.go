@@ -75,11 +75,11 @@ func TestReadOutOfRangeReportsBounds(t *testing.T) {
 	if c, err := w.read(7, 1); err != nil || baseOffsets(c)[0] != 5 || c.LogStart != 7 {
 		t.Fatalf("%+v, %v", c, err)
 	}
-	if o, err := OffsetAt(w.view(), testPrefix, 0); err != nil || o != 7 {
+	if o, err := OffsetAtLogTime(w.view(), testPrefix, 0); err != nil || o != 7 {
 		t.Fatalf("the first time is at %d, %v", o, err)
 	}
 	// Offset 3 is before the log start, so the result is for the first retained record.
-	if at, ok, err := StoredAt(w.view(), testPrefix, 3); at != 1 || !ok || err != nil {
+	if at, ok, err := LogTimeAt(w.view(), testPrefix, 3); at != 1 || !ok || err != nil {
 		t.Fatalf("stored at %d, %v, %v", at, ok, err)
 	}
 }
@@ -92,7 +92,7 @@ func TestReadEmptyPartition(t *testing.T) {
 	if start, high, err := ReadBounds(w.view(), testPrefix); start != 0 || high != 0 || err != nil {
 		t.Fatalf("%d, %d, %v", start, high, err)
 	}
-	if o, err := OffsetAt(w.view(), testPrefix, 5); o != 0 || err != nil {
+	if o, err := OffsetAtLogTime(w.view(), testPrefix, 5); o != 0 || err != nil {
 		t.Fatalf("%d, %v", o, err)
 	}
 }
@@ -102,7 +102,7 @@ func TestReadIgnoresWritesAfterView(t *testing.T) {
 	w.apply(1, nonIdempotentBatch(1))
 	v := w.view()
 	w.apply(1, nonIdempotentBatch(1))
-	c, err := Read(v, testPrefix, w.readEntry, 0, Room{Bytes: math.MaxInt})
+	c, err := Read(v, testPrefix, w.readEntry, 0, ReadOptions{MaxBytes: math.MaxInt})
 	if err != nil || c.Next != 1 || c.HighWatermark != 1 {
 		t.Fatalf("%+v, %v", c, err)
 	}
@@ -164,11 +164,11 @@ func TestOffsetAtMatchesLinearScan(t *testing.T) {
 		for want < len(times) && times[want] < at {
 			want++
 		}
-		if got, err := OffsetAt(w.view(), testPrefix, at); err != nil || got != raftcore.Offset(want) {
+		if got, err := OffsetAtLogTime(w.view(), testPrefix, at); err != nil || got != raftcore.Offset(want) {
 			t.Fatalf("got %d, %v, want %d", got, err, want)
 		}
 		for o := range len(times) + 1 {
-			millis, ok, err := StoredAt(w.view(), testPrefix, raftcore.Offset(o))
+			millis, ok, err := LogTimeAt(w.view(), testPrefix, raftcore.Offset(o))
 			if err != nil || ok != (o < len(times)) || ok && millis != times[o] {
 				t.Fatalf("record %d of %v was stored at %d, %v, %v", o, times, millis, ok, err)
 			}
@@ -215,7 +215,7 @@ func TestReadFetchesOnlyEntriesThatFit(t *testing.T) {
 		return w.readEntry(i)
 	}
 	for next, reads := raftcore.Offset(0), 0; ; reads++ {
-		c, err := Read(w.view(), testPrefix, source, next, Room{Bytes: 9 * size, Expect: func(bytes int) { expected += bytes }})
+		c, err := Read(w.view(), testPrefix, source, next, ReadOptions{MaxBytes: 9 * size, BeforeRead: func(bytes int) { expected += bytes }})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -237,7 +237,7 @@ func TestReadReturnsAppendTimesOnRequest(t *testing.T) {
 	w.apply(1_700_000_000_999, nonIdempotentBatch(1), nonIdempotentBatch(2))
 	w.apply(4_200_000_001_000, nonIdempotentBatch(3)) // in the year 2103
 	v := w.view()
-	c, err := Read(v, testPrefix, w.readEntry, 0, Room{Bytes: math.MaxInt, Times: true})
+	c, err := Read(v, testPrefix, w.readEntry, 0, ReadOptions{MaxBytes: math.MaxInt, WithAppendTimes: true})
 	if err = errors.Join(err, v.Close()); err != nil || len(c.Batches) != 3 {
 		t.Fatalf("%+v, %v", c, err)
 	}

@@ -26,11 +26,11 @@ func AppendOutcome(o raftcore.Outcome) raftcore.Outcome {
 
 // UnconfirmedWatermark is passed to CheckOffset by a caller that has not asked the leader to
 // confirm the high watermark.
-const Unconfirmed raftcore.Offset = -1
+const UnconfirmedWatermark raftcore.Offset = -1
 
 // ErrOffsetUnconfirmed means that an offset is beyond the end of a replica's stored log, which may
 // lag behind what clients have seen. Only a confirmed high watermark can show whether it is valid.
-var ErrUnconfirmed = errors.New("partition: the offset is beyond this replica's stored high watermark")
+var ErrOffsetUnconfirmed = errors.New("partition: the offset is beyond this replica's stored high watermark")
 
 // CheckOffset returns nil if a consumer may read from offset. logStart and high are the bounds in
 // any replica's store. confirmed is a high watermark that the leader confirmed by ReadIndex after
@@ -38,8 +38,8 @@ var ErrUnconfirmed = errors.New("partition: the offset is beyond this replica's 
 // *OutOfRangeError, which makes consumers reset their position.
 func CheckOffset(offset, logStart, high, confirmed raftcore.Offset) error {
 	high = max(high, confirmed)
-	if offset > high && confirmed == Unconfirmed {
-		return ErrUnconfirmed
+	if offset > high && confirmed == UnconfirmedWatermark {
+		return ErrOffsetUnconfirmed
 	}
 	if offset < logStart || offset > high {
 		return &OutOfRangeError{Offset: offset, LogStart: logStart, HighWatermark: high}

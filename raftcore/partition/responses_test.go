@@ -12,7 +12,7 @@ func TestCheckOffset(t *testing.T) {
 		offset, confirmed raftcore.Offset
 		want              error
 	}{
-		{4, Unconfirmed, ErrOutOfRange}, {5, Unconfirmed, nil}, {10, Unconfirmed, nil}, {11, Unconfirmed, ErrUnconfirmed},
+		{4, UnconfirmedWatermark, ErrOutOfRange}, {5, UnconfirmedWatermark, nil}, {10, UnconfirmedWatermark, nil}, {11, UnconfirmedWatermark, ErrOffsetUnconfirmed},
 		{11, 11, nil}, {12, 11, ErrOutOfRange}, {10, 9, nil},
 	} {
 		if err := CheckOffset(c.offset, 5, 10, c.confirmed); !errors.Is(err, c.want) {

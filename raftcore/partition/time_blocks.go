@@ -44,69 +44,69 @@ const (
 // TimeSummary is a control command that adds one time index block for rows written before Version4,
 // which have no timestamps. Only the leader's node creates summaries, in offset order from the
 // first row; clients cannot.
-type Summary struct {
-	End    raftcore.Offset // offset after the block's last record; the next block starts here
-	Latest int64           // maximum record timestamp in the block
+type TimeSummary struct {
+	EndOffset    raftcore.Offset // offset after the block's last record; the next block starts here
+	MaxTimestamp int64           // maximum record timestamp in the block
 }
 
 // AppendTo appends the encoding of s to dst.
-func (s Summary) AppendTo(dst []byte) []byte {
+func (s TimeSummary) AppendTo(dst []byte) []byte {
 	dst = append(dst, summaryMagic...)
-	dst = binary.AppendUvarint(dst, uint64(s.End))
-	return binary.AppendVarint(dst, s.Latest)
+	dst = binary.AppendUvarint(dst, uint64(s.EndOffset))
+	return binary.AppendVarint(dst, s.MaxTimestamp)
 }
 
 // decodeSummary decodes payload, and returns false unless it is a TimeSummary of a known version.
-func decodeSummary(payload []byte) (Summary, bool) {
+func decodeSummary(payload []byte) (TimeSummary, bool) {
 	if len(payload) < len(summaryMagic) || len(payload) > summaryBytesMax || string(payload[:len(summaryMagic)]) != summaryMagic {
-		return Summary{}, false
+		return TimeSummary{}, false
 	}
 	f := fieldDecoder{rest: payload[len(summaryMagic):]}
-	s := Summary{End: raftcore.Offset(f.uvarintAtMost(offsetMax)), Latest: f.varint()}
+	s := TimeSummary{EndOffset: raftcore.Offset(f.uvarintAtMost(offsetMax)), MaxTimestamp: f.varint()}
 	return s, f.fullyDecoded()
 }
 
 // applySummary stores a time index block; the in-memory state is unchanged. first is the high
 // watermark before the entry.
-func (m *Machine) applySummary(s Summary, first raftcore.Offset, b *store.Batch) raftcore.Outcome {
+func (m *Machine) applySummary(s TimeSummary, first raftcore.Offset, b *store.Batch) raftcore.Outcome {
 	switch {
-	case s.End > first:
+	case s.EndOffset > first:
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
-	case s.End <= m.state.logStart: // the block's records have since been deleted
+	case s.EndOffset <= m.state.logStart: // the block's records have since been deleted
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: m.state.logStart}
 	}
-	b.Set(timeBlockKey(m.prefix, s.End), appendTimeBlock(nil, s.Latest))
-	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: s.End}
+	b.Set(timeBlockKey(m.prefix, s.EndOffset), appendTimeBlock(nil, s.MaxTimestamp))
+	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: s.EndOffset}
 }
 
 // NextTimeSummary returns the next TimeSummary that the partition needs, or false if its time index
 // is complete. It reads at least one entry, and stops when it has a full block or enough returns
 // true.
-func SumUp(v store.View, prefix []byte, src Source, enough func() bool) (Summary, bool, error) {
+func NextTimeSummary(v store.View, prefix []byte, src EntrySource, enough func() bool) (TimeSummary, bool, error) {
 	s, err := newTimeSearch(v, prefix, src)
 	if err != nil {
-		return Summary{}, false, err
+		return TimeSummary{}, false, err
 	}
-	sum := Summary{End: s.firstRowOffset, Latest: math.MinInt64}
+	sum := TimeSummary{EndOffset: s.firstRowOffset, MaxTimestamp: math.MinInt64}
 	complete, err := s.forEachBlock(s.firstRowOffset, func(_, end raftcore.Offset, _ int64) bool {
-		sum.End = end
+		sum.EndOffset = end
 		return true
 	})
 	if err != nil || complete {
-		return Summary{}, false, err
+		return TimeSummary{}, false, err
 	}
-	for n := 0; n < timeBlockRowsDefault && sum.End < s.firstTimestampedOffset && (n == 0 || !enough()); n++ {
-		r, err := rowAt(v, prefix, sum.End, s.highWatermark)
+	for n := 0; n < timeBlockRowsDefault && sum.EndOffset < s.firstTimestampedOffset && (n == 0 || !enough()); n++ {
+		r, err := rowAt(v, prefix, sum.EndOffset, s.highWatermark)
 		if err != nil {
-			return Summary{}, false, err
+			return TimeSummary{}, false, err
 		}
 		if err := s.forEachBatch(&r, func(b *parsedBatch) error {
-			sum.Latest = max(sum.Latest, b.info.MaxTimestamp)
+			sum.MaxTimestamp = max(sum.MaxTimestamp, b.info.MaxTimestamp)
 			return nil
 		}); err != nil {
-			return Summary{}, false, err
+			return TimeSummary{}, false, err
 		}
-		sum.End = r.endOffset()
+		sum.EndOffset = r.endOffset()
 	}
 	return sum, true, nil
 }

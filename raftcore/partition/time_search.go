@@ -11,7 +11,7 @@ import (
 
 // ErrTimeIndexIncomplete means that a search depends on records from before Version4 that are not
 // in the time index yet. See NextTimeSummary.
-var ErrNotSummedUp = errors.New("partition: cannot search by timestamp yet: records written before the upgrade to cluster version 4 have not been indexed by time")
+var ErrTimeIndexIncomplete = errors.New("partition: cannot search by timestamp yet: records written before the upgrade to cluster version 4 have not been indexed by time")
 
 // Timed is the result of a search by record timestamp, which is the time that the client set.
 type Timed struct {
@@ -22,7 +22,7 @@ type Timed struct {
 
 // FindByTimestamp returns the first record whose timestamp is at least millis, or false if there is
 // none. Record timestamps need not be ordered.
-func FirstSince(v store.View, prefix []byte, src Source, millis int64) (Timed, bool, error) {
+func FindByTimestamp(v store.View, prefix []byte, src EntrySource, millis int64) (Timed, bool, error) {
 	s, err := newTimeSearch(v, prefix, src)
 	if err != nil {
 		return Timed{}, false, err
@@ -32,7 +32,7 @@ func FirstSince(v store.View, prefix []byte, src Source, millis int64) (Timed, b
 
 // FindMaxTimestamp returns the first record with the maximum timestamp, or false if the partition
 // is empty.
-func Latest(v store.View, prefix []byte, src Source) (Timed, bool, error) {
+func FindMaxTimestamp(v store.View, prefix []byte, src EntrySource) (Timed, bool, error) {
 	s, err := newTimeSearch(v, prefix, src)
 	if err != nil || s.firstRowOffset == s.highWatermark {
 		return Timed{}, false, err
@@ -47,7 +47,7 @@ func Latest(v store.View, prefix []byte, src Source) (Timed, bool, error) {
 		return true
 	})
 	if err == nil && !complete {
-		err = ErrNotSummedUp
+		err = ErrTimeIndexIncomplete
 	}
 	if err == nil {
 		latest, err = s.maxTimestampBefore(end, latest)
@@ -64,12 +64,12 @@ type timeSearch struct {
 	partitionState
 	view                   store.View
 	prefix                 []byte
-	src                    Source
+	src                    EntrySource
 	firstRowOffset         raftcore.Offset // start of the first row
 	firstTimestampedOffset raftcore.Offset // start of the first row that has a timestamp
 }
 
-func newTimeSearch(v store.View, prefix []byte, src Source) (*timeSearch, error) {
+func newTimeSearch(v store.View, prefix []byte, src EntrySource) (*timeSearch, error) {
 	b, err := loadState(v, prefix)
 	s := &timeSearch{partitionState: b, view: v, prefix: prefix, src: src, firstRowOffset: b.highWatermark, firstTimestampedOffset: b.highWatermark}
 	if err != nil || b.logStart == b.highWatermark {
@@ -117,7 +117,7 @@ func (s *timeSearch) findAtOrAfter(millis int64) (Timed, bool, error) {
 			return latest < millis
 		})
 		if err == nil && !complete {
-			err = ErrNotSummedUp
+			err = ErrTimeIndexIncomplete
 		}
 		if err != nil {
 			return Timed{}, false, err

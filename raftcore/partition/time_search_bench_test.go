@@ -25,7 +25,7 @@ func BenchmarkTimeSearchMillionRows(b *testing.B) {
 	}
 	v := w.view()
 	for b.Loop() {
-		if got, ok, err := FirstSince(v, testPrefix, w.readEntry, rows-2); err != nil || !ok || got.Offset != rows-2 {
+		if got, ok, err := FindByTimestamp(v, testPrefix, w.readEntry, rows-2); err != nil || !ok || got.Offset != rows-2 {
 			b.Fatal(got, ok, err)
 		}
 	}

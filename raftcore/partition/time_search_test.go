@@ -51,7 +51,7 @@ func gzipBatch(b []byte) []byte {
 func (w *fixture) applyNextSummary(enough func() bool) bool {
 	w.t.Helper()
 	v := w.view()
-	sum, ok, err := SumUp(v, testPrefix, w.readEntry, enough)
+	sum, ok, err := NextTimeSummary(v, testPrefix, w.readEntry, enough)
 	if err = errors.Join(err, v.Close()); err != nil {
 		w.t.Fatalf("SumUp: %v", err)
 	}
@@ -72,11 +72,11 @@ func withView[T any](w *fixture, query func(store.View) (T, bool, error)) (T, bo
 }
 
 func (w *fixture) findByTimestamp(millis int64) (Timed, bool, error) {
-	return withView(w, func(v store.View) (Timed, bool, error) { return FirstSince(v, testPrefix, w.readEntry, millis) })
+	return withView(w, func(v store.View) (Timed, bool, error) { return FindByTimestamp(v, testPrefix, w.readEntry, millis) })
 }
 
 func (w *fixture) findMaxTimestamp() (Timed, bool, error) {
-	return withView(w, func(v store.View) (Timed, bool, error) { return Latest(v, testPrefix, w.readEntry) })
+	return withView(w, func(v store.View) (Timed, bool, error) { return FindMaxTimestamp(v, testPrefix, w.readEntry) })
 }
 
 // deleteBefore deletes the records before an arbitrary offset, as DeleteRecords does.
@@ -201,7 +201,7 @@ func checkSearches(t *rapid.T, w *fixture, all []modelRecord, millis int64, term
 }
 
 func checkSearchResult(t *rapid.T, what string, start raftcore.Offset, kept []modelRecord, want int, got Timed, ok bool, err error) {
-	if errors.Is(err, ErrNotSummedUp) {
+	if errors.Is(err, ErrTimeIndexIncomplete) {
 		return // the time index may still be incomplete; the test completes it at the end
 	}
 	if err != nil || ok != (want >= 0) || ok && got != (Timed{start + raftcore.Offset(want), kept[want].millis, int32(kept[want].term)}) {
@@ -216,7 +216,7 @@ func TestTimeSearchNeedsSummaryForOldRows(t *testing.T) {
 	}
 	w.version = raftcore.Version4
 	w.apply(1, timedBatch(100))
-	if _, _, err := w.findByTimestamp(2); !errors.Is(err, ErrNotSummedUp) {
+	if _, _, err := w.findByTimestamp(2); !errors.Is(err, ErrTimeIndexIncomplete) {
 		t.Fatalf("before the batches are summarized: got %v, want ErrNotSummedUp", err)
 	}
 	left := 3
@@ -224,7 +224,7 @@ func TestTimeSearchNeedsSummaryForOldRows(t *testing.T) {
 	if got, ok, err := w.findByTimestamp(2); err != nil || !ok || got.Offset != 2 {
 		t.Fatalf("%+v, %v, %v", got, ok, err)
 	}
-	if _, _, err := w.findByTimestamp(3); !errors.Is(err, ErrNotSummedUp) {
+	if _, _, err := w.findByTimestamp(3); !errors.Is(err, ErrTimeIndexIncomplete) {
 		t.Fatalf("beyond what is known: %v", err)
 	}
 	w.reopen()
@@ -241,7 +241,7 @@ func TestTimeSummaryRejectedIfInvalid(t *testing.T) {
 	w.apply(1, timedBatch(1), timedBatch(2))
 	w.apply(1, timedBatch(3))
 	w.deleteBefore(2)
-	expectOutcomes(t, w.apply(1, Summary{End: 9, Latest: 5}.AppendTo(nil), Summary{End: 2, Latest: 5}.AppendTo(nil), Summary{End: -1}.AppendTo(nil)),
+	expectOutcomes(t, w.apply(1, TimeSummary{EndOffset: 9, MaxTimestamp: 5}.AppendTo(nil), TimeSummary{EndOffset: 2, MaxTimestamp: 5}.AppendTo(nil), TimeSummary{EndOffset: -1}.AppendTo(nil)),
 		"invalid -1", "duplicate 2", "invalid -1")
 	n := 0
 	if err := w.view().Scan(timeBlockKey(testPrefix, 0), timeBlockKey(testPrefix, -1), false, func(_, _ []byte) bool { n++; return true }); err != nil || n > 0 {
@@ -249,5 +249,5 @@ func TestTimeSummaryRejectedIfInvalid(t *testing.T) {
 	}
 	early := newFixtureWith(t, Limits{}, raftcore.Version3)
 	early.apply(1, timedBatch(1))
-	expectOutcomes(t, early.apply(1, Summary{End: 1, Latest: 5}.AppendTo(nil)), "invalid -1")
+	expectOutcomes(t, early.apply(1, TimeSummary{EndOffset: 1, MaxTimestamp: 5}.AppendTo(nil)), "invalid -1")
 }

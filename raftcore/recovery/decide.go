@@ -15,20 +15,20 @@ import (
 
 // TermIncrement is how much a recovery raises Raft terms. Kafka leader epochs have 31 bits, which
 // allows about 2,000 recoveries.
-const TermStep = 1 << 20
+const TermIncrement = 1 << 20
 
 // Errors that prevent a recovery.
 var (
 	// ErrInvalidReports means that the nodes' recovery reports are missing or inconsistent, for
 	// example because they are from different clusters or recoveries.
-	ErrReports = errors.New("invalid set of recovery reports")
+	ErrInvalidReports = errors.New("invalid set of recovery reports")
 	// ErrNoMetadata means that no surviving disk has a replica of the metadata group.
 	ErrNoMetadata = errors.New("no surviving node has a replica of the cluster metadata")
 	// ErrNotMember means that the surviving metadata does not list a node, because it joined too
 	// recently or was removed.
-	ErrStranger = errors.New("cannot recover the node: the surviving metadata does not list it as a cluster member")
+	ErrNotMember = errors.New("cannot recover the node: the surviving metadata does not list it as a cluster member")
 	// ErrTermOverflow means that the raised term would not fit in a Kafka leader epoch.
-	ErrTerms = errors.New("cannot run disaster recovery again: it would raise the Raft term above the maximum Kafka leader epoch")
+	ErrTermOverflow = errors.New("cannot run disaster recovery again: it would raise the Raft term above the maximum Kafka leader epoch")
 )
 
 // Plan describes how to recover a cluster. Every surviving node computes the same Plan.
@@ -43,15 +43,15 @@ type Plan struct {
 	// Strangers are nodes that have a recovery report but are not cluster members according to the
 	// newest surviving metadata. Their disks are not used.
 	Strangers        []raftcore.NodeID
-	Groups           []Decision // groups to recover, sorted by ID, so the metadata group is first
-	Sound            int        // number of Raft groups that need no recovery
-	Back             []Back     // committed consumer offsets to reset, sorted by coordinator
-	previousRecovery Number     // the last recovery that all surviving nodes took part in
+	Groups           []GroupRecovery // groups to recover, sorted by ID, so the metadata group is first
+	Sound            int             // number of Raft groups that need no recovery
+	Back             []OffsetReset   // committed consumer offsets to reset, sorted by coordinator
+	previousRecovery Number          // the last recovery that all surviving nodes took part in
 }
 
 // GroupRecovery describes how one Raft group is recovered: it continues with Replica on Node as its
 // only member.
-type Decision struct {
+type GroupRecovery struct {
 	Partition
 	Node    raftcore.NodeID
 	Replica raftcore.ReplicaID
@@ -69,7 +69,7 @@ type Decision struct {
 }
 
 // OffsetReset resets a consumer group's committed offset to the end of the recovered log.
-type Back struct {
+type OffsetReset struct {
 	Position
 	Partition Partition
 	To        raftcore.Offset
@@ -93,7 +93,7 @@ type survivingReplica struct {
 // BuildPlan computes the recovery plan from the reports of the surviving nodes. The nodes in lost
 // must never return. While Plan.Missing is not empty, the plan is only a preview that treats those
 // nodes as lost too.
-func Decide(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
+func BuildPlan(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 	d := &planner{reports: slices.Clone(reports), replicas: map[raftcore.GroupID][]survivingReplica{}, groupIndex: map[raftcore.GroupID]int{}, partitionByGroup: map[raftcore.GroupID]Partition{}}
 	slices.SortFunc(d.reports, func(a, b *Report) int { return cmp.Compare(a.Node, b.Node) })
 	if err := d.validateReports(); err != nil {
@@ -106,11 +106,11 @@ func Decide(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 	}
 	d.plan = &Plan{Cluster: d.reports[0].Cluster, previousRecovery: d.reports[0].Recovery, Voter: voter.node, Term: d.newTerm()}
 	if d.plan.Term > math.MaxInt32 {
-		return nil, ErrTerms
+		return nil, ErrTermOverflow
 	}
 	meta := d.reportOf(voter.node).Metadata
 	if d.dropNonMembers(meta); slices.Contains(d.plan.Strangers, voter.node) {
-		return nil, fmt.Errorf("%w: node %d has the newest copy of the metadata, but that copy does not list the node as a cluster member", ErrStranger, voter.node)
+		return nil, fmt.Errorf("%w: node %d has the newest copy of the metadata, but that copy does not list the node as a cluster member", ErrNotMember, voter.node)
 	}
 	if err := d.classifyNodes(meta, lost); err != nil {
 		return nil, err
@@ -123,19 +123,19 @@ func Decide(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 
 func (d *planner) validateReports() error {
 	if len(d.reports) == 0 {
-		return fmt.Errorf("%w: no recovery reports were given", ErrReports)
+		return fmt.Errorf("%w: no recovery reports were given", ErrInvalidReports)
 	}
 	first := d.reports[0]
 	for i, r := range d.reports {
 		switch {
 		case r.Format != reportFormat:
-			return fmt.Errorf("%w: the recovery report of node %d has format version %d, but this build supports version %d", ErrReports, r.Node, r.Format, reportFormat)
+			return fmt.Errorf("%w: the recovery report of node %d has format version %d, but this build supports version %d", ErrInvalidReports, r.Node, r.Format, reportFormat)
 		case r.Cluster != first.Cluster:
-			return fmt.Errorf("%w: node %d belongs to cluster %s, but node %d belongs to cluster %s", ErrReports, first.Node, first.Cluster, r.Node, r.Cluster)
+			return fmt.Errorf("%w: node %d belongs to cluster %s, but node %d belongs to cluster %s", ErrInvalidReports, first.Node, first.Cluster, r.Node, r.Cluster)
 		case r.Recovery != first.Recovery:
-			return fmt.Errorf("%w: one node missed an earlier disaster recovery: node %d is at recovery number %s, but node %d is at %s. Treat the node with the lower number as lost", ErrReports, first.Node, first.Recovery, r.Node, r.Recovery)
+			return fmt.Errorf("%w: one node missed an earlier disaster recovery: node %d is at recovery number %s, but node %d is at %s. Treat the node with the lower number as lost", ErrInvalidReports, first.Node, first.Recovery, r.Node, r.Recovery)
 		case i > 0 && r.Node == d.reports[i-1].Node:
-			return fmt.Errorf("%w: two recovery reports were given for node %d", ErrReports, r.Node)
+			return fmt.Errorf("%w: two recovery reports were given for node %d", ErrInvalidReports, r.Node)
 		}
 	}
 	return nil
@@ -179,7 +179,7 @@ func (d *planner) newestReplica(g raftcore.GroupID) *survivingReplica {
 		return nil
 	}
 	best := slices.MaxFunc(all, func(a, b survivingReplica) int {
-		return cmp.Or(cmp.Compare(a.LastOf, b.LastOf), cmp.Compare(a.Last, b.Last))
+		return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.LastIndex, b.LastIndex))
 	})
 	same := slices.DeleteFunc(slices.Clone(all), func(s survivingReplica) bool { return best.hasNewerLogThan(s.Replica) })
 	return &same[uint64(g)%uint64(len(same))]
@@ -190,10 +190,10 @@ func (d *planner) newTerm() uint64 {
 	top := uint64(0)
 	for _, r := range d.reports {
 		for _, one := range r.Replicas {
-			top = max(top, one.Term, one.LastOf)
+			top = max(top, one.Term, one.LastTerm)
 		}
 	}
-	return top + TermStep
+	return top + TermIncrement
 }
 
 // classifyNodes sorts the cluster's nodes into surviving, lost and missing.
@@ -203,7 +203,7 @@ func (d *planner) classifyNodes(meta *Metadata, lost []raftcore.NodeID) error {
 		named := slices.Contains(lost, n.ID)
 		switch {
 		case left && named:
-			return fmt.Errorf("%w: node %d is listed as lost but also has a report; remove the node from --lost, or leave its recovery report out of --reports", ErrReports, n.ID)
+			return fmt.Errorf("%w: node %d is listed as lost but also has a report; remove the node from --lost, or leave its recovery report out of --reports", ErrInvalidReports, n.ID)
 		case left:
 			d.plan.Left = append(d.plan.Left, n)
 		case named:
@@ -214,7 +214,7 @@ func (d *planner) classifyNodes(meta *Metadata, lost []raftcore.NodeID) error {
 	}
 	for _, id := range lost {
 		if !slices.ContainsFunc(meta.Nodes, func(n Node) bool { return n.ID == id }) {
-			return fmt.Errorf("%w: node %d is listed as lost but is not a member of the cluster", ErrReports, id)
+			return fmt.Errorf("%w: node %d is listed as lost but is not a member of the cluster", ErrInvalidReports, id)
 		}
 	}
 	return nil
@@ -240,10 +240,10 @@ func (d *planner) hasQuorum(p Partition) bool {
 	if best == nil {
 		return false
 	}
-	for _, voters := range best.Voters {
+	for _, voters := range best.VoterSets {
 		left := 0
 		for _, s := range d.replicas[p.Group] {
-			if slices.Contains(voters, s.Replica.Replica) && slices.Contains(p.Placed, s.Replica.Replica) {
+			if slices.Contains(voters, s.Replica.Replica) && slices.Contains(p.PlacedReplicas, s.Replica.Replica) {
 				left++
 			}
 		}
@@ -257,16 +257,16 @@ func (d *planner) hasQuorum(p Partition) bool {
 // planGroupRecovery plans to recover a group from its newest replica or, if there is none, to
 // recreate it empty on a node chosen by group ID.
 func (d *planner) planGroupRecovery(p Partition) {
-	next := Decision{Partition: p}
+	next := GroupRecovery{Partition: p}
 	if best := d.newestReplica(p.Group); best != nil {
-		next.Node, next.Replica, next.End = best.node, best.Replica.Replica, best.End
+		next.Node, next.Replica, next.End = best.node, best.Replica.Replica, best.EndOffset
 		for _, s := range d.replicas[p.Group] {
-			next.Sure, next.Proven = max(next.Sure, min(s.Sure, best.End)), max(next.Proven, s.Sure)
+			next.Sure, next.Proven = max(next.Sure, min(s.CommittedEnd, best.EndOffset)), max(next.Proven, s.CommittedEnd)
 		}
 	} else {
-		next.Empty, next.Replica, next.End = true, p.NextReplica, p.Begin
+		next.Empty, next.Replica, next.End = true, p.NextReplica, p.FirstOffset
 		next.Node = d.reports[uint64(p.Group)%uint64(len(d.reports))].Node
-		next.Sure, next.Damaged = p.Begin, d.corruptReplicaNode(p.Group)
+		next.Sure, next.Damaged = p.FirstOffset, d.corruptReplicaNode(p.Group)
 	}
 	d.groupIndex[p.Group] = len(d.plan.Groups)
 	d.plan.Groups = append(d.plan.Groups, next)
@@ -274,7 +274,7 @@ func (d *planner) planGroupRecovery(p Partition) {
 
 func (d *planner) corruptReplicaNode(g raftcore.GroupID) raftcore.NodeID {
 	for _, r := range d.reports {
-		if slices.ContainsFunc(r.Damaged, func(o Replica) bool { return o.Group == g }) {
+		if slices.ContainsFunc(r.CorruptReplicas, func(o Replica) bool { return o.Group == g }) {
 			return r.Node
 		}
 	}
@@ -285,8 +285,8 @@ func (d *planner) corruptReplicaNode(g raftcore.GroupID) raftcore.NodeID {
 // the newest replica of each coordinator.
 func (d *planner) committedOffsets() (all []Position) {
 	for _, r := range d.reports {
-		for _, p := range r.Positions {
-			if _, cut := d.groupIndex[p.Group]; cut && d.newestReplica(p.Coordinator).node == r.Node {
+		for _, p := range r.ConsumerOffsets {
+			if _, cut := d.groupIndex[p.PartitionGroup]; cut && d.newestReplica(p.Coordinator).node == r.Node {
 				all = append(all, p)
 			}
 		}
@@ -299,7 +299,7 @@ func (d *planner) committedOffsets() (all []Position) {
 func (d *planner) planOffsetResets() {
 	all := d.committedOffsets()
 	for _, p := range all {
-		g := &d.plan.Groups[d.groupIndex[p.Group]]
+		g := &d.plan.Groups[d.groupIndex[p.PartitionGroup]]
 		// A partition with no surviving replica restarts at the highest offset that a consumer
 		// group has committed in it.
 		if g.Proven = max(g.Proven, p.Offset); g.Empty {
@@ -307,11 +307,11 @@ func (d *planner) planOffsetResets() {
 		}
 	}
 	for _, p := range all {
-		if g := d.plan.Groups[d.groupIndex[p.Group]]; p.Offset > g.End || g.Empty && p.Offset != g.End {
-			d.plan.Back = append(d.plan.Back, Back{p, d.partitionByGroup[p.Group], g.End})
+		if g := d.plan.Groups[d.groupIndex[p.PartitionGroup]]; p.Offset > g.End || g.Empty && p.Offset != g.End {
+			d.plan.Back = append(d.plan.Back, OffsetReset{p, d.partitionByGroup[p.PartitionGroup], g.End})
 		}
 	}
-	slices.SortStableFunc(d.plan.Back, func(a, b Back) int { return cmp.Compare(a.Coordinator, b.Coordinator) })
+	slices.SortStableFunc(d.plan.Back, func(a, b OffsetReset) int { return cmp.Compare(a.Coordinator, b.Coordinator) })
 	for i := range d.plan.Groups {
 		if g := &d.plan.Groups[i]; g.Proven <= g.End && !g.Empty {
 			g.Proven = 0
@@ -331,15 +331,15 @@ func (d *planner) planOffsetResets() {
 func (d *planner) planMetadata(voter *survivingReplica) {
 	p := Partition{Group: raftcore.MetadataGroup}
 	for _, s := range d.replicas[p.Group] {
-		p.Placed = append(p.Placed, s.Replica.Replica)
+		p.PlacedReplicas = append(p.PlacedReplicas, s.Replica.Replica)
 	}
 	sound := d.hasQuorum(p)
 	if sound && len(d.plan.Groups) == 0 {
 		d.plan.Sound++
 		return
 	}
-	d.plan.Groups = append(d.plan.Groups, Decision{Partition: p, Node: voter.node, Replica: voter.Replica.Replica, Whole: sound})
-	slices.SortFunc(d.plan.Groups, func(a, b Decision) int { return cmp.Compare(a.Group, b.Group) })
+	d.plan.Groups = append(d.plan.Groups, GroupRecovery{Partition: p, Node: voter.node, Replica: voter.Replica.Replica, Whole: sound})
+	slices.SortFunc(d.plan.Groups, func(a, b GroupRecovery) int { return cmp.Compare(a.Group, b.Group) })
 }
 
 // assignRecoveryNumber derives the recovery number from the reports and the lost nodes, so that

@@ -11,10 +11,10 @@ import (
 // newReport returns the report of node n in a cluster of three. By default each group has voters 1
 // to 3, with replica i on node i.
 func newReport(n raftcore.NodeID, replicas ...Replica) *Report {
-	r := &Report{Format: reportFormat, Cluster: "c", Node: n, Store: "s", Start: 1}
+	r := &Report{Format: reportFormat, Cluster: "c", Node: n, StoreID: "s", StartCount: 1}
 	for _, one := range replicas {
-		if one.Replica = raftcore.ReplicaID(n); one.Voters == nil {
-			one.Voters = [][]raftcore.ReplicaID{{1, 2, 3}}
+		if one.Replica = raftcore.ReplicaID(n); one.VoterSets == nil {
+			one.VoterSets = [][]raftcore.ReplicaID{{1, 2, 3}}
 		}
 		r.Replicas = append(r.Replicas, one)
 	}
@@ -23,9 +23,9 @@ func newReport(n raftcore.NodeID, replicas ...Replica) *Report {
 		r.Metadata.Nodes = append(r.Metadata.Nodes, Node{ID: id})
 	}
 	for g := raftcore.GroupID(2); g <= 4; g++ {
-		p := Partition{Group: g, Topic: 7, Name: "t", Number: uint32(g - 3), Placed: []raftcore.ReplicaID{1, 2, 3}, NextReplica: 4}
+		p := Partition{Group: g, TopicID: 7, TopicName: "t", Number: uint32(g - 3), PlacedReplicas: []raftcore.ReplicaID{1, 2, 3}, NextReplica: 4}
 		if g == 2 {
-			p.Topic, p.Number = 0, 0
+			p.TopicID, p.Number = 0, 0
 		}
 		r.Metadata.Partitions = append(r.Metadata.Partitions, p)
 	}
@@ -33,10 +33,10 @@ func newReport(n raftcore.NodeID, replicas ...Replica) *Report {
 }
 
 func newReplica(g raftcore.GroupID, term uint64, last raftcore.Index, sure, end raftcore.Offset) Replica {
-	return Replica{Group: g, Term: term, LastOf: term, Last: last, Sure: sure, End: end}
+	return Replica{Group: g, Term: term, LastTerm: term, LastIndex: last, CommittedEnd: sure, EndOffset: end}
 }
 
-func decisionFor(t *testing.T, p *Plan, g raftcore.GroupID) Decision {
+func decisionFor(t *testing.T, p *Plan, g raftcore.GroupID) GroupRecovery {
 	t.Helper()
 	for _, d := range p.Groups {
 		if d.Group == g {
@@ -44,12 +44,12 @@ func decisionFor(t *testing.T, p *Plan, g raftcore.GroupID) Decision {
 		}
 	}
 	t.Fatalf("group %d is left alone; %+v", g, p.Groups)
-	return Decision{}
+	return GroupRecovery{}
 }
 
 func mustBuildPlan(t *testing.T, lost []raftcore.NodeID, reports ...*Report) *Plan {
 	t.Helper()
-	p, err := Decide(reports, lost)
+	p, err := BuildPlan(reports, lost)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func TestPlanPicksMostUpToDateReplica(t *testing.T) {
 		"a later term beats a longer log": {newReplica(3, 2, 90, 5, 80), newReplica(3, 3, 20, 7, 10), 2},
 		"in one term the longer log":      {newReplica(3, 3, 21, 5, 11), newReplica(3, 3, 20, 7, 10), 1},
 	} {
-		c.one.Voters, c.two.Voters = lone, lone
+		c.one.VoterSets, c.two.VoterSets = lone, lone
 		d := decisionFor(t, mustBuildPlan(t, []raftcore.NodeID{3}, newReport(1, meta, c.one), newReport(2, meta, c.two)), 3)
 		if d.Node != c.want || d.Sure != 7 {
 			t.Errorf("%s: recovers from node %d, complete below offset %d; want node %d and the other replica's offset 7", name, d.Node, d.Sure, c.want)
@@ -84,7 +84,7 @@ func TestPlanSkipsRaftGroupWithQuorum(t *testing.T) {
 
 func TestPlanRequiresBothJointMajorities(t *testing.T) {
 	all := []Replica{newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 5), newReplica(4, 2, 5, 5, 5)}
-	all[2].Voters = [][]raftcore.ReplicaID{{1, 2, 3}, {1, 4, 5}}
+	all[2].VoterSets = [][]raftcore.ReplicaID{{1, 2, 3}, {1, 4, 5}}
 	p := mustBuildPlan(t, []raftcore.NodeID{3}, newReport(1, all...), newReport(2, all...))
 	if len(p.Groups) != 2 || !decisionFor(t, p, 1).Whole || decisionFor(t, p, 3).Whole {
 		t.Errorf("got %+v; want group 3, and the metadata group, which loses nothing", p.Groups)
@@ -93,19 +93,19 @@ func TestPlanRequiresBothJointMajorities(t *testing.T) {
 
 func TestPlanRecreatesAtConsumerOffset(t *testing.T) {
 	one := newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 5))
-	one.Positions = []Position{{Coordinator: 2, Consumers: "a", Group: 4, Offset: 90}, {Coordinator: 2, Consumers: "b", Group: 4, Offset: 70}}
+	one.ConsumerOffsets = []Position{{Coordinator: 2, ConsumerGroup: "a", PartitionGroup: 4, Offset: 90}, {Coordinator: 2, ConsumerGroup: "b", PartitionGroup: 4, Offset: 70}}
 	p := mustBuildPlan(t, []raftcore.NodeID{2, 3}, one)
 	if d := decisionFor(t, p, 4); !d.Empty || d.Node != 1 || d.Replica != 4 || d.End != 90 || d.Proven != 90 {
 		t.Errorf("got %+v", d)
 	}
-	if len(p.Back) != 1 || p.Back[0].Consumers != "b" || p.Back[0].To != 90 {
+	if len(p.Back) != 1 || p.Back[0].ConsumerGroup != "b" || p.Back[0].To != 90 {
 		t.Errorf("positions: %+v; want b's at 90, since nothing is there before", p.Back)
 	}
 }
 
 func TestPlanResetsOffsetBeyondLogEnd(t *testing.T) {
 	one := newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 8), newReplica(4, 2, 5, 5, 5))
-	one.Positions = []Position{{Coordinator: 2, Consumers: "ahead", Group: 3, Offset: 12}, {Coordinator: 2, Consumers: "in time", Group: 3, Offset: 8}}
+	one.ConsumerOffsets = []Position{{Coordinator: 2, ConsumerGroup: "ahead", PartitionGroup: 3, Offset: 12}, {Coordinator: 2, ConsumerGroup: "in time", PartitionGroup: 3, Offset: 8}}
 	p := mustBuildPlan(t, []raftcore.NodeID{2, 3}, one)
 	if d := decisionFor(t, p, 3); d.Sure != 5 || d.End != 8 || d.Proven != 12 {
 		t.Errorf("got %+v", d)
@@ -113,17 +113,17 @@ func TestPlanResetsOffsetBeyondLogEnd(t *testing.T) {
 	if d := decisionFor(t, p, 4); d.Proven != 0 {
 		t.Errorf("nothing proves that group 4 has lost anything: %+v", d)
 	}
-	if len(p.Back) != 1 || p.Back[0].Consumers != "ahead" || p.Back[0].To != 8 {
+	if len(p.Back) != 1 || p.Back[0].ConsumerGroup != "ahead" || p.Back[0].To != 8 {
 		t.Errorf("positions: %+v", p.Back)
 	}
 }
 
 func TestPlanRaisesTerm(t *testing.T) {
 	p := mustBuildPlan(t, []raftcore.NodeID{2, 3}, newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(3, 77, 5, 5, 5)))
-	if p.Term != 77+TermStep {
+	if p.Term != 77+TermIncrement {
 		t.Errorf("got %d", p.Term)
 	}
-	if _, err := Decide([]*Report{newReport(1, newReplica(1, 1<<31-5, 9, 0, 0))}, nil); !errors.Is(err, ErrTerms) {
+	if _, err := BuildPlan([]*Report{newReport(1, newReplica(1, 1<<31-5, 9, 0, 0))}, nil); !errors.Is(err, ErrTermOverflow) {
 		t.Errorf("a term that no epoch of Kafka's can show: %v", err)
 	}
 }
@@ -148,16 +148,16 @@ func TestPlanRejectsInconsistentReports(t *testing.T) {
 		lost    []raftcore.NodeID
 		want    error
 	}{
-		"none":                       {nil, nil, ErrReports},
-		"of two clusters":            {[]*Report{one, foreign}, nil, ErrReports},
-		"from before a recovery":     {[]*Report{one, later}, nil, ErrReports},
-		"of another format":          {[]*Report{one, format}, nil, ErrReports},
-		"twice":                      {[]*Report{one, one}, nil, ErrReports},
-		"of a node that is lost":     {[]*Report{one}, []raftcore.NodeID{1}, ErrReports},
-		"a lost node that is none":   {[]*Report{one}, []raftcore.NodeID{9}, ErrReports},
+		"none":                       {nil, nil, ErrInvalidReports},
+		"of two clusters":            {[]*Report{one, foreign}, nil, ErrInvalidReports},
+		"from before a recovery":     {[]*Report{one, later}, nil, ErrInvalidReports},
+		"of another format":          {[]*Report{one, format}, nil, ErrInvalidReports},
+		"twice":                      {[]*Report{one, one}, nil, ErrInvalidReports},
+		"of a node that is lost":     {[]*Report{one}, []raftcore.NodeID{1}, ErrInvalidReports},
+		"a lost node that is none":   {[]*Report{one}, []raftcore.NodeID{9}, ErrInvalidReports},
 		"without the metadata group": {[]*Report{newReport(1)}, nil, ErrNoMetadata},
 	} {
-		if _, err := Decide(c.reports, c.lost); !errors.Is(err, c.want) {
+		if _, err := BuildPlan(c.reports, c.lost); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
@@ -165,7 +165,7 @@ func TestPlanRejectsInconsistentReports(t *testing.T) {
 
 func TestPlanSkipsAndListsCorruptReplica(t *testing.T) {
 	one := newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 5))
-	one.Damaged = []Replica{{Group: 4, Replica: 1}}
+	one.CorruptReplicas = []Replica{{Group: 4, Replica: 1}}
 	if d := decisionFor(t, mustBuildPlan(t, []raftcore.NodeID{2, 3}, one), 4); !d.Empty || d.Damaged != 1 {
 		t.Errorf("got %+v", d)
 	}

@@ -17,17 +17,17 @@ import (
 )
 
 // ErrRecoveryNotNeeded means that no group needs recovery.
-var ErrNothing = errors.New("no recovery is needed: every Raft group still has a majority of its replicas, so no data is lost; start the nodes normally")
+var ErrRecoveryNotNeeded = errors.New("no recovery is needed: every Raft group still has a majority of its replicas, so no data is lost; start the nodes normally")
 
 // Put adds to b the writes that apply the plan to one node. The caller must commit b atomically and
 // with a sync. peers lists the addresses of the other surviving nodes, in the format of a bootstrap
 // list. now is the current time in Unix milliseconds.
 func (p *Plan) Put(kv store.KV, self store.Node, peers string, now int64, b *store.Batch) error {
 	if len(p.Groups) == 0 {
-		return ErrNothing
+		return ErrRecoveryNotNeeded
 	}
 	if !slices.ContainsFunc(p.Left, func(n Node) bool { return n.ID == self.NodeID }) {
-		return fmt.Errorf("%w: node %d", ErrStranger, self.NodeID)
+		return fmt.Errorf("%w: node %d", ErrNotMember, self.NodeID)
 	}
 	for i := range p.Groups {
 		g := &p.Groups[i]
@@ -39,7 +39,7 @@ func (p *Plan) Put(kv store.KV, self store.Node, peers string, now int64, b *sto
 			err = p.putSoleVoter(kv, g, now, b)
 		// Other nodes rejoin the metadata group, in which a node's replica ID is its node ID.
 		case g.Group == raftcore.MetadataGroup:
-			store.PutRejoin(b, g.Group, raftcore.ReplicaID(self.NodeID))
+			store.ResetToJoining(b, g.Group, raftcore.ReplicaID(self.NodeID))
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", &g.Partition, err)
@@ -53,35 +53,35 @@ func (p *Plan) Put(kv store.KV, self store.Node, peers string, now int64, b *sto
 }
 
 // putEmptyGroup recreates a group that has no surviving replica.
-func (p *Plan) putEmptyGroup(g *Decision, b *store.Batch) {
+func (p *Plan) putEmptyGroup(g *GroupRecovery, b *store.Batch) {
 	birth := store.Birth{Group: g.Group, Replica: g.Replica, Members: map[raftcore.ReplicaID]raftcore.NodeID{g.Replica: g.Node}}
-	if g.Topic == 0 {
-		birth.Machine = coordinator.PutBirth
+	if g.TopicID == 0 {
+		birth.Machine = coordinator.PutInitialState
 	} else if g.End > 0 {
-		birth.Machine = func(b *store.Batch, prefix []byte) { partition.PutBirth(b, prefix, g.End) }
+		birth.Machine = func(b *store.Batch, prefix []byte) { partition.PutInitialState(b, prefix, g.End) }
 	}
 	// The tombstone invalidates any corrupt or deleted replica of the group on this node.
 	store.PutTombstone(b, g.Group, g.Replica)
-	store.DropMark(b, g.Group)
-	store.PutBirthIn(b, birth, p.Term)
+	store.DeleteCorruptMark(b, g.Group)
+	store.PutBirthInTerm(b, birth, p.Term)
 }
 
-func (p *Plan) putSoleVoter(kv store.KV, g *Decision, now int64, b *store.Batch) error {
+func (p *Plan) putSoleVoter(kv store.KV, g *GroupRecovery, now int64, b *store.Batch) error {
 	log, err := store.OpenLog(kv, g.Group, 0)
 	if err != nil {
 		return err
 	}
 	entry := raftcore.Entry{Time: now, Version: max(raftcore.FeatureRecovery.Version(), log.State().Version)}
 	if g.Group == raftcore.MetadataGroup {
-		entry.Payloads = marshalCommands(metadata.Raising(raftcore.FeatureRecovery.Version(), p.Cluster), p.recoverCommand())
-	} else if g.Topic == 0 {
+		entry.Payloads = marshalCommands(metadata.NewRaiseVersionCommand(raftcore.FeatureRecovery.Version(), p.Cluster), p.recoverCommand())
+	} else if g.TopicID == 0 {
 		entry.Payloads = p.offsetResets(g.Group)
 	}
 	var last []byte
 	if len(entry.Payloads) > 0 {
 		last = entry.AppendTo(nil)
 	}
-	return log.PutAlone(b, g.Node, p.Term, last)
+	return log.ForceSoleVoter(b, g.Node, p.Term, last)
 }
 
 // recoverCommand returns the metadata command that records the lost nodes and the recovered groups.
@@ -96,7 +96,7 @@ func (p *Plan) recoverCommand() *metav1.Command {
 			continue
 		}
 		r := &metav1.Recovered{GroupId: uint64(g.Group), Replica: &metav1.Replica{ReplicaId: uint64(g.Replica), NodeId: uint64(g.Node)}}
-		if g.Topic != 0 {
+		if g.TopicID != 0 {
 			r.Cut = &metav1.Cut{Recovery: uint64(p.Number), Sure: int64(g.Sure), End: int64(g.End), Proven: int64(g.Proven)}
 		}
 		c.Groups = append(c.Groups, r)
@@ -106,12 +106,12 @@ func (p *Plan) recoverCommand() *metav1.Command {
 
 // offsetResets returns the encoded commands that reset committed offsets on coordinator g.
 func (p *Plan) offsetResets(g raftcore.GroupID) (payloads [][]byte) {
-	i, _ := slices.BinarySearchFunc(p.Back, g, func(b Back, g raftcore.GroupID) int { return int(int64(b.Coordinator) - int64(g)) })
+	i, _ := slices.BinarySearchFunc(p.Back, g, func(b OffsetReset, g raftcore.GroupID) int { return int(int64(b.Coordinator) - int64(g)) })
 	for ; i < len(p.Back) && p.Back[i].Coordinator == g; i++ {
 		back := &p.Back[i]
 		payloads = append(payloads, marshalCommands(&coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: &coordinatorv1.Commit{
-			Group: back.Consumers, Offsets: []*coordinatorv1.Committed{{TopicId: back.Partition.Topic, Partition: back.Partition.Number,
-				Offset: int64(back.To), LeaderEpoch: -1, Metadata: back.Note}}}}})...)
+			Group: back.ConsumerGroup, Offsets: []*coordinatorv1.Committed{{TopicId: back.Partition.TopicID, Partition: back.Partition.Number,
+				Offset: int64(back.To), LeaderEpoch: -1, Metadata: back.OffsetMetadata}}}}})...)
 	}
 	return payloads
 }

@@ -8,41 +8,41 @@ import (
 
 // Report summarizes one surviving node's store as input for BuildPlan.
 type Report struct {
-	Format   int             `json:"format"`
-	Cluster  string          `json:"cluster"`
-	Node     raftcore.NodeID `json:"node"`
-	Store    string          `json:"store"`
-	Start    uint64          `json:"start"` // number of times the node has started
-	Recovery Number          `json:"recovery,omitempty"`
-	Replicas []Replica       `json:"replicas"` // sorted by Raft group ID
+	Format     int             `json:"format"`
+	Cluster    string          `json:"cluster"`
+	Node       raftcore.NodeID `json:"node"`
+	StoreID    string          `json:"store"`
+	StartCount uint64          `json:"start"` // number of times the node has started
+	Recovery   Number          `json:"recovery,omitempty"`
+	Replicas   []Replica       `json:"replicas"` // sorted by Raft group ID
 	// Corrupt replicas, which never run again.
-	Damaged []Replica `json:"damaged,omitempty"`
+	CorruptReplicas []Replica `json:"damaged,omitempty"`
 	// Metadata is this node's copy of the cluster metadata, or nil if it never had one.
 	Metadata *Metadata `json:"metadata,omitempty"`
 	// ConsumerOffsets lists the consumer groups' committed offsets that may point past the
 	// surviving records, because this node cannot confirm that those records are committed.
-	Positions []Position `json:"positions,omitempty"`
+	ConsumerOffsets []Position `json:"positions,omitempty"`
 }
 
 const reportFormat = 1
 
 // Replica describes one surviving replica of a group.
 type Replica struct {
-	Group   raftcore.GroupID   `json:"group"`
-	Replica raftcore.ReplicaID `json:"replica"`
-	Term    uint64             `json:"term"`      // current term
-	Last    raftcore.Index     `json:"last"`      // index of the last log entry
-	LastOf  uint64             `json:"last_term"` // term of the last log entry
+	Group     raftcore.GroupID   `json:"group"`
+	Replica   raftcore.ReplicaID `json:"replica"`
+	Term      uint64             `json:"term"`      // current term
+	LastIndex raftcore.Index     `json:"last"`      // index of the last log entry
+	LastTerm  uint64             `json:"last_term"` // term of the last log entry
 	// Voter sets of all memberships that may be in effect.
-	Voters [][]raftcore.ReplicaID `json:"voters"`
+	VoterSets [][]raftcore.ReplicaID `json:"voters"`
 	// Offsets below this are known to be committed.
-	Sure raftcore.Offset `json:"sure"`
-	End  raftcore.Offset `json:"end"` // offset after the last record in the log
+	CommittedEnd raftcore.Offset `json:"sure"`
+	EndOffset    raftcore.Offset `json:"end"` // offset after the last record in the log
 }
 
 // hasNewerLogThan reports whether the log of r is more up to date than the log of o.
 func (r *Replica) hasNewerLogThan(o *Replica) bool {
-	return r.LastOf > o.LastOf || r.LastOf == o.LastOf && r.Last > o.Last
+	return r.LastTerm > o.LastTerm || r.LastTerm == o.LastTerm && r.LastIndex > o.LastIndex
 }
 
 // Metadata lists the nodes and partitions of a cluster.
@@ -54,22 +54,22 @@ type Metadata struct {
 
 // Node is a cluster member and its last known addresses.
 type Node struct {
-	ID     raftcore.NodeID `json:"id"`
-	Peer   string          `json:"peer"`
-	Client string          `json:"client"`
+	ID         raftcore.NodeID `json:"id"`
+	PeerAddr   string          `json:"peer"`
+	ClientAddr string          `json:"client"`
 }
 
 // Partition identifies the Raft group of a topic partition or a consumer group coordinator.
 type Partition struct {
-	Group  raftcore.GroupID `json:"group"`
-	Topic  uint64           `json:"topic,omitempty"` // topic ID; 0 for a coordinator
-	Name   string           `json:"name"`            // topic name
-	Number uint32           `json:"number"`
+	Group     raftcore.GroupID `json:"group"`
+	TopicID   uint64           `json:"topic,omitempty"` // topic ID; 0 for a coordinator
+	TopicName string           `json:"name"`            // topic name
+	Number    uint32           `json:"number"`
 	// Offset of the partition's first record.
-	Begin raftcore.Offset `json:"begin,omitempty"`
+	FirstOffset raftcore.Offset `json:"begin,omitempty"`
 	// Replicas that are not marked for deletion.
-	Placed      []raftcore.ReplicaID `json:"placed"`
-	NextReplica raftcore.ReplicaID   `json:"next_replica"`
+	PlacedReplicas []raftcore.ReplicaID `json:"placed"`
+	NextReplica    raftcore.ReplicaID   `json:"next_replica"`
 }
 
 // String returns a human-readable name for the group.
@@ -77,20 +77,20 @@ func (p *Partition) String() string {
 	switch {
 	case p.Group == raftcore.MetadataGroup:
 		return "the metadata"
-	case p.Topic == 0:
+	case p.TopicID == 0:
 		return fmt.Sprintf("consumer group coordinator %d", p.Number)
 	}
-	return fmt.Sprintf("topic %s partition %d", p.Name, p.Number)
+	return fmt.Sprintf("topic %s partition %d", p.TopicName, p.Number)
 }
 
 // Position is a consumer group's committed offset in one partition.
 type Position struct {
-	Coordinator raftcore.GroupID `json:"coordinator"`
-	Consumers   string           `json:"consumers"`
-	Group       raftcore.GroupID `json:"group"` // the partition's Raft group
-	Offset      raftcore.Offset  `json:"offset"`
+	Coordinator    raftcore.GroupID `json:"coordinator"`
+	ConsumerGroup  string           `json:"consumers"`
+	PartitionGroup raftcore.GroupID `json:"group"` // the partition's Raft group
+	Offset         raftcore.Offset  `json:"offset"`
 	// Metadata string that the client committed with the offset.
-	Note string `json:"note,omitempty"`
+	OffsetMetadata string `json:"note,omitempty"`
 }
 
 // Number identifies a recovery. The high 32 bits count the cluster's recoveries, and the low 32

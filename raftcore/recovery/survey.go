@@ -37,7 +37,7 @@ type reportBuilder struct {
 
 // BuildReport inspects a store and returns its Report. limits must be those that the nodes use.
 // BuildReport writes nothing, and the store must not be modified while it runs.
-func Survey(kv store.KV, limits partition.Limits) (r *Report, err error) {
+func BuildReport(kv store.KV, limits partition.Limits) (r *Report, err error) {
 	v, err := kv.View()
 	if err != nil {
 		return nil, err
@@ -51,7 +51,7 @@ func Survey(kv store.KV, limits partition.Limits) (r *Report, err error) {
 		return nil, ErrNoCluster
 	}
 	s := &reportBuilder{kv: kv, limits: limits, view: v, committedEnd: map[raftcore.GroupID]raftcore.Offset{}, report: Report{
-		Format: reportFormat, Cluster: self.Cluster, Node: self.NodeID, Store: self.StoreID, Start: self.Start, Recovery: Number(self.Recovery)}}
+		Format: reportFormat, Cluster: self.Cluster, Node: self.NodeID, StoreID: self.StoreID, StartCount: self.Start, Recovery: Number(self.Recovery)}}
 	if err := s.build(); err != nil {
 		return nil, err
 	}
@@ -59,12 +59,12 @@ func Survey(kv store.KV, limits partition.Limits) (r *Report, err error) {
 }
 
 func (s *reportBuilder) build() error {
-	marks, err := store.Marks(s.view)
+	marks, err := store.LoadCorruptMarks(s.view)
 	if err != nil {
 		return err
 	}
 	for _, m := range marks {
-		s.report.Damaged = append(s.report.Damaged, Replica{Group: m.Group, Replica: m.Replica})
+		s.report.CorruptReplicas = append(s.report.CorruptReplicas, Replica{Group: m.Group, Replica: m.Replica})
 	}
 	stored, err := store.Groups(s.view)
 	if err != nil {
@@ -75,8 +75,8 @@ func (s *reportBuilder) build() error {
 			continue
 		}
 		err := s.addReplica(g)
-		if store.Damage(g.Group, err) != nil { // corruption that had not been detected before
-			s.report.Damaged = append(s.report.Damaged, Replica{Group: g.Group, Replica: g.Replica})
+		if store.AsDamageError(g.Group, err) != nil { // corruption that had not been detected before
+			s.report.CorruptReplicas = append(s.report.CorruptReplicas, Replica{Group: g.Group, Replica: g.Replica})
 		} else if err != nil {
 			return fmt.Errorf("inspect Raft group %d: %w", g.Group, err)
 		}
@@ -105,7 +105,7 @@ func (s *reportBuilder) addReplica(g store.StoredGroup) error {
 	}
 	r.Group, r.Replica = g.Group, g.Replica
 	s.report.Replicas = append(s.report.Replicas, *r)
-	s.committedEnd[g.Group] = r.Sure
+	s.committedEnd[g.Group] = r.CommittedEnd
 	switch m := m.(type) {
 	case *metadata.Machine:
 		s.meta = m.State()
@@ -121,7 +121,7 @@ func openMachine(v store.View, g store.StoredGroup, limits partition.Limits) (st
 	if g.Group == raftcore.MetadataGroup {
 		return metadata.Open(v, prefix)
 	}
-	if is, err := coordinator.Is(v, prefix); err != nil {
+	if is, err := coordinator.IsCoordinator(v, prefix); err != nil {
 		return nil, err
 	} else if is {
 		return coordinator.Open(v, prefix)
@@ -137,12 +137,12 @@ func replayLog(log *store.Log, m stateMachine) (*Replica, error) {
 		return nil, err
 	}
 	state := log.State()
-	r := &Replica{Term: hard.GetTerm(), Last: state.Applied, LastOf: state.AppliedTerm}
+	r := &Replica{Term: hard.GetTerm(), LastIndex: state.Applied, LastTerm: state.AppliedTerm}
 	r.addVoters(conf)
-	_, r.Sure = m.Bounds()
+	_, r.CommittedEnd = m.Bounds()
 	version, scratch := state.Version, new(store.Batch)
-	err = log.Committable(func(e *raftpb.Entry) error {
-		r.Last, r.LastOf = raftcore.Index(e.GetIndex()), e.GetTerm()
+	err = log.EachUnappliedEntry(func(e *raftpb.Entry) error {
+		r.LastIndex, r.LastTerm = raftcore.Index(e.GetIndex()), e.GetTerm()
 		if e.GetType() != raftpb.EntryNormal {
 			conf = raftcore.ConfAfter(conf, e)
 			r.addVoters(conf)
@@ -153,11 +153,11 @@ func replayLog(log *store.Log, m stateMachine) (*Replica, error) {
 		}
 		scratch.Reset()
 		if e.GetIndex() <= hard.GetCommit() {
-			_, r.Sure = m.Bounds()
+			_, r.CommittedEnd = m.Bounds()
 		}
 		return nil
 	})
-	_, r.End = m.Bounds()
+	_, r.EndOffset = m.Bounds()
 	return r, err
 }
 
@@ -189,7 +189,7 @@ func (r *Replica) addVoters(conf *raftpb.ConfState) {
 		for i, id := range set {
 			voters[i] = raftcore.ReplicaID(id)
 		}
-		r.Voters = append(r.Voters, voters)
+		r.VoterSets = append(r.VoterSets, voters)
 	}
 }
 
@@ -199,10 +199,10 @@ func metadataOf(s *metadata.State) *Metadata {
 		m.Nodes = append(m.Nodes, Node{raftcore.NodeID(n.GetNodeId()), n.GetPeerAddr(), n.GetClientAddr()})
 	}
 	s.Groups(func(g metadata.Group) bool {
-		p := Partition{Group: g.ID, Topic: g.Topic.GetTopicId(), Name: g.Topic.GetName(), Number: g.Partition,
-			Begin: metadata.FirstOffset(g.Topic, g.Partition), NextReplica: s.NextReplica(g.ID)}
+		p := Partition{Group: g.ID, TopicID: g.Topic.GetTopicId(), TopicName: g.Topic.GetName(), Number: g.Partition,
+			FirstOffset: metadata.FirstOffset(g.Topic, g.Partition), NextReplica: s.NextReplica(g.ID)}
 		for _, r := range g.Placed() {
-			p.Placed = append(p.Placed, r.ID)
+			p.PlacedReplicas = append(p.PlacedReplicas, r.ID)
 		}
 		m.Partitions = append(m.Partitions, p)
 		return true
@@ -217,12 +217,12 @@ func (s *reportBuilder) addConsumerOffsets() {
 		return
 	}
 	for i, m := range s.coordinators {
-		m.Committed(func(consumers string, o *coordinatorv1.Committed) {
+		m.ForEachCommitted(func(consumers string, o *coordinatorv1.Committed) {
 			g, ok := raftGroupOf(s.meta, o)
 			if sure, here := s.committedEnd[g]; !ok || here && raftcore.Offset(o.GetOffset()) <= sure {
 				return
 			}
-			s.report.Positions = append(s.report.Positions, Position{s.coordinatorGroups[i], consumers, g, raftcore.Offset(o.GetOffset()), o.GetMetadata()})
+			s.report.ConsumerOffsets = append(s.report.ConsumerOffsets, Position{s.coordinatorGroups[i], consumers, g, raftcore.Offset(o.GetOffset()), o.GetMetadata()})
 		})
 	}
 }

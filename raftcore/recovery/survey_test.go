@@ -75,7 +75,7 @@ func newDisk(t *testing.T) *testDisk {
 		for g := raftcore.MetadataGroup; g <= topicGroup; g++ {
 			birth := store.Birth{Group: g, Replica: 1, Members: members}
 			if g == coordinatorGroup {
-				birth.Machine = coordinator.PutBirth
+				birth.Machine = coordinator.PutInitialState
 			}
 			store.PutBirth(b, birth)
 		}
@@ -99,7 +99,7 @@ func newDisk(t *testing.T) *testDisk {
 
 func (d *testDisk) report() *Report {
 	d.t.Helper()
-	r, err := Survey(d.kv, partition.Limits{})
+	r, err := BuildReport(d.kv, partition.Limits{})
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -108,16 +108,16 @@ func (d *testDisk) report() *Report {
 
 func TestReportHasCommittedAndEndOffsets(t *testing.T) {
 	r := newDisk(t).report()
-	if len(r.Replicas) != 3 || r.Replicas[2].Sure != 5 || r.Replicas[2].End != 8 || r.Replicas[2].Term != 4 || r.Replicas[2].LastOf != 3 {
+	if len(r.Replicas) != 3 || r.Replicas[2].CommittedEnd != 5 || r.Replicas[2].EndOffset != 8 || r.Replicas[2].Term != 4 || r.Replicas[2].LastTerm != 3 {
 		t.Errorf("replicas %+v", r.Replicas)
 	}
-	if len(r.Positions) != 1 || r.Positions[0] != (Position{coordinatorGroup, "ahead", topicGroup, 12, "mine"}) {
-		t.Errorf("positions %+v", r.Positions)
+	if len(r.ConsumerOffsets) != 1 || r.ConsumerOffsets[0] != (Position{coordinatorGroup, "ahead", topicGroup, 12, "mine"}) {
+		t.Errorf("positions %+v", r.ConsumerOffsets)
 	}
 	if r.Metadata == nil || len(r.Metadata.Nodes) != 3 || len(r.Metadata.Partitions) != 3 {
 		t.Errorf("metadata %+v", r.Metadata)
 	}
-	if _, err := Survey(store.NewMem(), partition.Limits{}); !errors.Is(err, ErrNoCluster) {
+	if _, err := BuildReport(store.NewMem(), partition.Limits{}); !errors.Is(err, ErrNoCluster) {
 		t.Errorf("an empty store: %v", err)
 	}
 }
@@ -143,24 +143,24 @@ func TestAppliedPlanRecoversStore(t *testing.T) {
 	})
 
 	r := d.report()
-	if r.Recovery != plan.Number || r.Start != 7 || len(r.Replicas) != 4 {
+	if r.Recovery != plan.Number || r.StartCount != 7 || len(r.Replicas) != 4 {
 		t.Errorf("unexpected disk report %+v", r)
 	}
 	for _, one := range r.Replicas {
-		if len(one.Voters) != 1 || len(one.Voters[0]) != 1 || one.Term != plan.Term {
-			t.Errorf("group %d is in term %d, and %v vote", one.Group, one.Term, one.Voters)
+		if len(one.VoterSets) != 1 || len(one.VoterSets[0]) != 1 || one.Term != plan.Term {
+			t.Errorf("group %d is in term %d, and %v vote", one.Group, one.Term, one.VoterSets)
 		}
 	}
-	if topic := r.Replicas[2]; topic.Sure != 8 || topic.End != 8 {
+	if topic := r.Replicas[2]; topic.CommittedEnd != 8 || topic.EndOffset != 8 {
 		t.Errorf("all that is in the log is committed now: %+v", topic)
 	}
-	if len(r.Positions) != 0 {
-		t.Errorf("consumers are still ahead: %+v", r.Positions)
+	if len(r.ConsumerOffsets) != 0 {
+		t.Errorf("consumers are still ahead: %+v", r.ConsumerOffsets)
 	}
-	if m := r.Metadata; len(m.Nodes) != 1 || len(m.Partitions) != 3 || len(m.Partitions[1].Placed) != 1 {
+	if m := r.Metadata; len(m.Nodes) != 1 || len(m.Partitions) != 3 || len(m.Partitions[1].PlacedReplicas) != 1 {
 		t.Errorf("unexpected metadata %+v", m)
 	}
-	if again, err := Decide([]*Report{r}, nil); err != nil || len(again.Groups) != 0 || again.Sound != 4 {
+	if again, err := BuildPlan([]*Report{r}, nil); err != nil || len(again.Groups) != 0 || again.Sound != 4 {
 		t.Errorf("after a recovery another one would do something: %+v, %v", again, err)
 	}
 }
@@ -189,11 +189,11 @@ func (v corruptView) Get(key []byte) ([]byte, error) {
 }
 
 func TestReportContinuesPastCorruptReplica(t *testing.T) {
-	r, err := Survey(corruptKV{newDisk(t).kv, topicGroup}, partition.Limits{})
+	r, err := BuildReport(corruptKV{newDisk(t).kv, topicGroup}, partition.Limits{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(r.Replicas) != 2 || len(r.Damaged) != 1 || r.Damaged[0].Group != topicGroup {
-		t.Errorf("replicas %+v, damaged %+v", r.Replicas, r.Damaged)
+	if len(r.Replicas) != 2 || len(r.CorruptReplicas) != 1 || r.CorruptReplicas[0].Group != topicGroup {
+		t.Errorf("replicas %+v, damaged %+v", r.Replicas, r.CorruptReplicas)
 	}
 }

@@ -23,7 +23,7 @@ type Recent struct {
 }
 
 // NewCacheBudget returns a cache budget of bytesMax bytes; 0 means 128 MiB.
-func NewRecent(bytesMax int) *Recent {
+func NewCacheBudget(bytesMax int) *Recent {
 	if bytesMax == 0 {
 		bytesMax = cacheBudgetBytesDefault
 	}
@@ -49,7 +49,7 @@ func (l *Log) ShareCache(all *Recent) { l.cache.budget = all }
 // EvictCacheUpTo evicts the cached entries up to index i. Call it once all replicas have those
 // entries and this replica has applied them. The term of entry i is remembered, because the next
 // MsgApp needs it.
-func (l *Log) LetGo(i raftcore.Index) {
+func (l *Log) EvictCacheUpTo(i raftcore.Index) {
 	next := l.lastIndex + 1
 	if first := l.cache.firstIndex(next); i < first || i >= next {
 		return

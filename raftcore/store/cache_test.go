@@ -10,7 +10,7 @@ import (
 // openLogsSharingCache opens the logs of several groups with a shared cache budget.
 func openLogsSharingCache(t *testing.T, groups int, each, all int) (*MemKV, *Recent, []*Log) {
 	t.Helper()
-	kv, recent := NewMem(), NewRecent(all)
+	kv, recent := NewMem(), NewCacheBudget(all)
 	logs := make([]*Log, groups)
 	for i := range logs {
 		g := raftcore.GroupID(i + 2)
@@ -78,7 +78,7 @@ func TestCacheEvictionFreesSharedBudget(t *testing.T) {
 	if len(idle.cache.ents) != 10 || len(busy.cache.ents) != 0 {
 		t.Fatalf("%d and %d entries are kept", len(idle.cache.ents), len(busy.cache.ents))
 	}
-	idle.LetGo(9)
+	idle.EvictCacheUpTo(9)
 	commitAppend(t, kv, busy, appendMsg(entriesFrom(3, 1, 7, data)...), true)
 	if len(idle.cache.ents) != 2 || len(busy.cache.ents) != 7 || recent.Bytes() != 9*(data+cachedEntryOverhead) {
 		t.Errorf("%d and %d entries are kept, %d bytes", len(idle.cache.ents), len(busy.cache.ents), recent.Bytes())

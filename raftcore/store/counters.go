@@ -16,7 +16,7 @@ type Counters struct {
 	Views          atomic.Uint64 // read views opened
 	WriteStalls    atomic.Uint64 // times that Pebble stalled writes
 	Reclaims       atomic.Uint64 // deleted ranges that were compacted
-	Written        atomic.Uint64 // bytes written to all files
+	WrittenBytes   atomic.Uint64 // bytes written to all files
 
 	Fsync measure.Durations // fsync latency of journal segments and WAL files
 }
@@ -41,7 +41,7 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 		{"store_views_total", "Point-in-time read snapshots opened on the key-value store.", &c.Views},
 		{"store_write_stalls_total", "Times the embedded key-value database (Pebble) paused writes until its flushes or compactions caught up.", &c.WriteStalls},
 		{"store_reclaims_total", "Compactions of deleted key ranges to reclaim disk space.", &c.Reclaims},
-		{"store_written_bytes_total", "Bytes that this node's storage engine wrote to disk, including data rewritten by compaction.", &c.Written},
+		{"store_written_bytes_total", "Bytes that this node's storage engine wrote to disk, including data rewritten by compaction.", &c.WrittenBytes},
 	} {
 		f(m.name, "", "", m.help, m.v.Load())
 	}

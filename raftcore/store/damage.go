@@ -24,7 +24,7 @@ func (e *DamageError) Unwrap() []error { return []error{ErrDamaged, e.Err} }
 
 // AsDamageError converts an error from reading the data of group g to a DamageError. It returns nil
 // if err does not indicate corruption.
-func Damage(g raftcore.GroupID, err error) *DamageError {
+func AsDamageError(g raftcore.GroupID, err error) *DamageError {
 	var d *DamageError
 	switch {
 	case err == nil:
@@ -44,7 +44,7 @@ func Damage(g raftcore.GroupID, err error) *DamageError {
 // CorruptionNotifier is a KV that detects corruption in the background. It calls f, from any
 // goroutine, when a scrub or a read finds a corrupt value. Each call of OnDamage replaces the
 // previous f.
-type Scrubbing interface {
+type CorruptionNotifier interface {
 	OnDamage(f func(*DamageError))
 }
 
@@ -74,7 +74,7 @@ func corruptMarkKey(g raftcore.GroupID) []byte {
 
 // PutCorruptMark permanently marks a replica as corrupt. Commit b with sync, after the replica's
 // last write.
-func PutMark(b *Batch, m Mark) {
+func PutCorruptMark(b *Batch, m Mark) {
 	v := binary.AppendUvarint(newVersionedValue(64), uint64(m.Replica))
 	v = appendBytes(v, m.File[:min(len(m.File), markTextBytesMax)])
 	v = appendBytes(v, m.Reason[:min(len(m.Reason), markTextBytesMax)])
@@ -85,11 +85,11 @@ func PutMark(b *Batch, m Mark) {
 
 // DeleteCorruptMark deletes the corruption mark of g. Use it together with PutTombstone, which
 // deletes the replica's data.
-func DropMark(b *Batch, g raftcore.GroupID) { b.Delete(corruptMarkKey(g)) }
+func DeleteCorruptMark(b *Batch, g raftcore.GroupID) { b.Delete(corruptMarkKey(g)) }
 
 // LoadCorruptMarks returns the marks of all corrupt replicas in the store, in ascending group
 // order.
-func Marks(v View) (marks []Mark, err error) {
+func LoadCorruptMarks(v View) (marks []Mark, err error) {
 	var fault error
 	err = v.Scan(nodeKey(kindCorruptMark), nodeKey(kindCorruptMark+1), false, func(key, value []byte) bool {
 		if len(key) != len(corruptMarkKey(0)) {

@@ -55,7 +55,7 @@ func TestPebbleBitFlipIsGroupCorruption(t *testing.T) {
 	_, errGet := v.Get(key)
 	errScan := v.Scan(key, append(key, 0), false, func(_, _ []byte) bool { return true })
 	for _, err := range []error{errGet, errScan} {
-		if d := Damage(g, err); d == nil || d.Group != g {
+		if d := AsDamageError(g, err); d == nil || d.Group != g {
 			t.Errorf("%d files with another bit: %v is %+v", flipped, err, d)
 		}
 	}

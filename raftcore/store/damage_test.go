@@ -15,8 +15,8 @@ func TestCorruptMarkBlocksOpenButKeepsData(t *testing.T) {
 		PutBirth(b, Birth{Group: g, Replica: 2, Members: map[raftcore.ReplicaID]raftcore.NodeID{2: 1}})
 	}
 	want := []Mark{{Group: 5, Replica: 2, File: "000001.seg", Reason: "checksum"}, {Group: 7, Replica: 2}}
-	PutMark(b, want[1])
-	PutMark(b, want[0])
+	PutCorruptMark(b, want[1])
+	PutCorruptMark(b, want[0])
 	if err := kv.Commit(b, true); err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +42,7 @@ func TestCorruptMarkBlocksOpenButKeepsData(t *testing.T) {
 
 	b = new(Batch)
 	PutTombstone(b, 5, 2)
-	DropMark(b, 5)
+	DeleteCorruptMark(b, 5)
 	if err := kv.Commit(b, true); err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func mustLoadMarks(t *testing.T, kv KV) []Mark {
 	if err != nil {
 		t.Fatal(err)
 	}
-	all, err := Marks(v)
+	all, err := LoadCorruptMarks(v)
 	if err := errors.Join(err, v.Close()); err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ var (
 	ErrLocked = errors.New("store: data directory is already in use")
 	// ErrForeignDirectory means that the directory holds another program's data. It was not
 	// modified.
-	ErrForeign = errors.New("store: the directory contains data that is not a multiraftd store")
+	ErrForeignDirectory = errors.New("store: the directory contains data that is not a multiraftd store")
 	// ErrNewerFormat means that a newer multiraftd build wrote the store. The wrapping error names
 	// both formats.
 	ErrNewerFormat = errors.New("store: the data directory was written by a newer multiraftd build")

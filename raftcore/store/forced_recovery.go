@@ -21,14 +21,14 @@ const recoveryReadBytesMax = 16 << 20
 // All entries in the log become committed. Unapplied membership changes become empty entries,
 // because they would bring back lost members. If last is not nil, it is appended as the data of one
 // more entry.
-func (l *Log) PutAlone(b *Batch, on raftcore.NodeID, term uint64, last []byte) error {
+func (l *Log) ForceSoleVoter(b *Batch, on raftcore.NodeID, term uint64, last []byte) error {
 	if l.state.Applied == 0 {
 		return fmt.Errorf("the replica of Raft group %d on this node never received its initial snapshot", l.group)
 	}
 	if term <= l.hardState.GetTerm() {
 		return fmt.Errorf("cannot recover Raft group %d: the new term %d is not higher than the stored term %d", l.group, term, l.hardState.GetTerm())
 	}
-	err := l.Committable(func(e *raftpb.Entry) error {
+	err := l.EachUnappliedEntry(func(e *raftpb.Entry) error {
 		if e.GetType() != raftpb.EntryNormal {
 			b.Set(l.entryKeyAt(raftcore.Index(e.GetIndex())), appendEntryHeader(nil, &raftpb.Entry{Term: e.Term}))
 		}
@@ -58,7 +58,7 @@ func (l *Log) PutAlone(b *Batch, on raftcore.NodeID, term uint64, last []byte) e
 
 // EachUnappliedEntry calls f for each entry that is stored but not yet applied, whether or not it
 // is committed.
-func (l *Log) Committable(f func(*raftpb.Entry) error) error {
+func (l *Log) EachUnappliedEntry(f func(*raftpb.Entry) error) error {
 	for next := l.state.Applied + 1; next <= l.lastIndex; {
 		ents, err := l.Entries(uint64(next), uint64(l.lastIndex)+1, recoveryReadBytesMax)
 		if err != nil {
@@ -76,7 +76,7 @@ func (l *Log) Committable(f func(*raftpb.Entry) error) error {
 
 // ResetToJoining adds operations to b that reset a replica to the empty state of a joining one,
 // keeping its ID. Use it when the group was recovered from another replica.
-func PutRejoin(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
+func ResetToJoining(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
 	b.DeleteRange(groupDataRange(g))
-	PutJoin(b, g, r)
+	PutJoiningReplica(b, g, r)
 }

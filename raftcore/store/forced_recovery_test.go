@@ -23,11 +23,11 @@ func TestForceSoleVoterKeepsLog(t *testing.T) {
 		commitAppend(t, kv, l, hard, true)
 		commitState(t, kv, l, func(s *State) { s.Applied, s.AppliedTerm, s.FollowedTarget = 2, 3, 9 })
 
-		if err := l.PutAlone(new(Batch), 12, 5, nil); err == nil {
+		if err := l.ForceSoleVoter(new(Batch), 12, 5, nil); err == nil {
 			t.Fatal("PutAlone accepted a term that was already used")
 		}
 		b := new(Batch)
-		must(t, l.PutAlone(b, 12, 1000, []byte("one more")))
+		must(t, l.ForceSoleVoter(b, 12, 1000, []byte("one more")))
 		must(t, kv.Commit(b, true))
 		kv = kv.crash(t)
 
@@ -57,9 +57,9 @@ func TestForceSoleVoterKeepsLog(t *testing.T) {
 func TestForceSoleVoterRejectsEmptyReplica(t *testing.T) {
 	kv := NewMem()
 	b := new(Batch)
-	PutJoin(b, testGroup, 2)
+	PutJoiningReplica(b, testGroup, 2)
 	must(t, kv.Commit(b, true))
-	if err := openLog(t, kv, 0).PutAlone(new(Batch), 12, 1000, nil); err == nil {
+	if err := openLog(t, kv, 0).ForceSoleVoter(new(Batch), 12, 1000, nil); err == nil {
 		t.Error("PutAlone succeeded on an empty log")
 	}
 }
@@ -70,7 +70,7 @@ func TestResetToJoiningKeepsOnlyReplicaID(t *testing.T) {
 	l := openLog(t, kv, 0)
 	commitAppend(t, kv, l, appendMsg(entriesFrom(2, 3, 4, 40)...), true)
 	b := new(Batch)
-	PutRejoin(b, testGroup, 2)
+	ResetToJoining(b, testGroup, 2)
 	must(t, kv.Commit(b, true))
 	l = openLog(t, kv, 0)
 	if last, _ := l.LastIndex(); last != 0 || l.Replica() != 2 || l.State().Applied != 0 || len(l.State().ConfState.GetVoters()) != 0 {

@@ -53,7 +53,7 @@ var roundTrippers = map[string]func(value []byte) (again []byte, err error){
 	},
 	"format": func(value []byte) ([]byte, error) {
 		again, err := roundTripNode(kindFormat, value)
-		if errors.Is(err, ErrForeign) || errors.Is(err, ErrNewerFormat) {
+		if errors.Is(err, ErrForeignDirectory) || errors.Is(err, ErrNewerFormat) {
 			err = ErrDamaged // the format record reports invalid data with its own errors
 		}
 		return again, err
@@ -121,7 +121,7 @@ func FuzzStoredValue(f *testing.F) {
 		decodetest.Bounded(t, len(value), decodetest.PerByte, func() {
 			again, err := roundTrippers[name](value)
 			if err != nil {
-				var newer *raftcore.NewerError
+				var newer *raftcore.NewerVersionError
 				if !errors.Is(err, ErrDamaged) && !errors.As(err, &newer) {
 					t.Errorf("%s: %v", name, err)
 				}
@@ -166,7 +166,7 @@ func FuzzOpenLog(f *testing.F) {
 		must(t, kv.Commit(b, true))
 		decodetest.Bounded(t, len(identity)+len(hard)+len(state)+len(one)+len(two), decodetest.PerByte, func() {
 			l, err := OpenLog(kv, testGroup, 1<<10)
-			var newer *raftcore.NewerError
+			var newer *raftcore.NewerVersionError
 			switch {
 			case err == nil:
 				checkOpenedLog(t, kv, l)
@@ -216,7 +216,7 @@ func startCore(t *testing.T, l *Log, cs *raftpb.ConfState) {
 	_, err := raftcore.New(raftcore.Config{
 		Group: testGroup, Self: l.Replica(), Storage: l, Applied: l.State().Applied, Members: l.State().Members, ElectionTicks: 10,
 	})
-	if err != nil && !errors.Is(err, raftcore.ErrState) && !errors.Is(err, raftcore.ErrConfig) && !errors.Is(err, ErrDamaged) {
+	if err != nil && !errors.Is(err, raftcore.ErrInconsistentState) && !errors.Is(err, raftcore.ErrConfig) && !errors.Is(err, ErrDamaged) {
 		t.Fatalf("on %v: %v", cs, err)
 	}
 }

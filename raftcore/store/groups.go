@@ -82,12 +82,12 @@ func CurrentGeneration(v View, g raftcore.GroupID) (uint64, error) {
 	return s.Generation, err
 }
 
-// BootstrapState holds the initial state of one replica of a newly bootstrapped group.
+// Birth holds the initial state of one replica of a newly bootstrapped group.
 type Birth struct {
 	Group   raftcore.GroupID
 	Replica raftcore.ReplicaID
 	Members map[raftcore.ReplicaID]raftcore.NodeID // the initial voters
-	// PutMachineKeys, if not nil, adds the state machine's initial keys under prefix.
+	// Machine, if not nil, adds the state machine's initial keys under prefix.
 	Machine func(b *Batch, prefix []byte)
 }
 
@@ -96,14 +96,16 @@ type Birth struct {
 // ConfState would make etcd/raft panic.
 var bootstrapPosition = raftcore.Position{Index: 1, Term: 1}
 
-// PutBootstrap adds the records that bootstrap a group. They are the same on every initial replica
+// PutBirth adds the records that bootstrap a group. They are the same on every initial replica
 // except for the replica ID. Commit them in one synced batch, and only if the store has no record
 // of the group, not even a tombstone.
-func PutBirth(b *Batch, birth Birth) { PutBirthIn(b, birth, bootstrapPosition.Term) }
+func PutBirth(b *Batch, birth Birth) {
+	PutBirthInTerm(b, birth, bootstrapPosition.Term)
+}
 
-// PutBootstrapInTerm is like PutBootstrap, but recreates a group that existed before. term must be
+// PutBirthInTerm is like PutBirth, but recreates a group that existed before. term must be
 // higher than any term that the group has used.
-func PutBirthIn(b *Batch, birth Birth, term uint64) {
+func PutBirthInTerm(b *Batch, birth Birth, term uint64) {
 	voters := slices.Sorted(maps.Keys(birth.Members))
 	cs := &raftpb.ConfState{}
 	for _, id := range voters {
@@ -126,7 +128,7 @@ func PutBirthIn(b *Batch, birth Birth, term uint64) {
 // and no membership. Every group starts with a truncated log, so only a snapshot can initialize the
 // replica, and it does not campaign until then. Commit b with sync, and only if the store has no
 // record of the group, not even a tombstone.
-func PutJoin(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
+func PutJoiningReplica(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
 	putJoinRecords(b, g, r, firstGeneration)
 }
 
@@ -137,7 +139,7 @@ func PutJoin(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
 // The new replica's generation is derived from its ID. Replica IDs only grow, so that generation is
 // higher than all earlier ones.
 func PutReplacement(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
-	DropMark(b, g)
+	DeleteCorruptMark(b, g)
 	putJoinRecords(b, g, r, uint64(r)<<32)
 }
 
@@ -160,23 +162,23 @@ func PutTombstone(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
 }
 
 // ReplicaSummary summarizes the persisted state of one replica.
-type Stored struct {
+type ReplicaSummary struct {
 	StoredGroup
 	Term, Vote                       uint64
 	Commit, Applied, Truncated, Last raftcore.Index
-	Strays                           bool // true if old or staged copies of the data exist
+	HasStaleGenerations              bool // true if old or staged copies of the data exist
 }
 
 // InspectReplica returns the state from which the replica of g would start if a node opened the
 // data in v.
-func Inspect(v View, g raftcore.GroupID) (Stored, error) {
+func InspectReplica(v View, g raftcore.GroupID) (ReplicaSummary, error) {
 	l := &Log{group: g}
 	if err := l.load(v); err != nil {
-		return Stored{}, fmt.Errorf("inspect Raft group %d: %w", g, err)
+		return ReplicaSummary{}, fmt.Errorf("inspect Raft group %d: %w", g, err)
 	}
-	return Stored{
+	return ReplicaSummary{
 		StoredGroup: StoredGroup{Group: g, Replica: l.replica, Generation: l.generation},
 		Term:        l.hardState.GetTerm(), Vote: l.hardState.GetVote(), Commit: raftcore.Index(l.hardState.GetCommit()),
-		Applied: l.state.Applied, Truncated: l.state.Truncated.Index, Last: l.lastIndex, Strays: l.hasStagedData || l.hasReplacedData,
+		Applied: l.state.Applied, Truncated: l.state.Truncated.Index, Last: l.lastIndex, HasStaleGenerations: l.hasStagedData || l.hasReplacedData,
 	}, nil
 }

@@ -15,7 +15,7 @@ func TestJoiningReplicaDoesNotCampaign(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)
 		b := new(Batch)
-		PutJoin(b, testGroup, 9)
+		PutJoiningReplica(b, testGroup, 9)
 		must(t, kv.Commit(b, true))
 		l := openLog(t, kv, 0)
 		first, _ := l.FirstIndex()
@@ -45,7 +45,7 @@ func TestJoiningReplicaDoesNotCampaign(t *testing.T) {
 func TestJoiningReplicaRejectsAppends(t *testing.T) {
 	kv := NewMem()
 	b := new(Batch)
-	PutJoin(b, testGroup, 9)
+	PutJoiningReplica(b, testGroup, 9)
 	must(t, kv.Commit(b, true))
 	l := openLog(t, kv, 0)
 	core := newCore(t, l)
@@ -63,7 +63,7 @@ func TestJoiningReplicaRejectsAppends(t *testing.T) {
 func TestJoiningReplicaCanBeDeleted(t *testing.T) {
 	kv := NewMem()
 	b := new(Batch)
-	PutJoin(b, testGroup, 9)
+	PutJoiningReplica(b, testGroup, 9)
 	PutTombstone(b, testGroup, 9)
 	must(t, kv.Commit(b, true))
 	if _, err := OpenLog(kv, testGroup, 0); !errors.Is(err, ErrTombstone) {
@@ -76,8 +76,8 @@ func newCore(t rapid.TB, l *Log) *raftcore.Core {
 	t.Helper()
 	core, err := raftcore.New(raftcore.Config{
 		Group: testGroup, Self: l.Replica(), Storage: l, Applied: l.State().Applied, ElectionTicks: 10,
-		Members: l.State().Members,
-		Vouch:   func(r raftcore.ReplicaID, n raftcore.NodeID) bool { return testMembers[r] == n },
+		Members:         l.State().Members,
+		IsListedReplica: func(r raftcore.ReplicaID, n raftcore.NodeID) bool { return testMembers[r] == n },
 	})
 	must(t, err)
 	return core

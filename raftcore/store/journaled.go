@@ -70,7 +70,7 @@ type JournalOptions struct {
 	Counters *Counters
 	// OnTornTail, if not nil, is called on opening if the journal was not closed cleanly. end is
 	// the position at which its valid frames end.
-	OnCut func(end journal.Position)
+	OnTornTail func(end journal.Position)
 }
 
 // OpenJournaled opens the journal and replays it into index. It does not close index on failure.
@@ -83,7 +83,7 @@ func OpenJournaled(index Index, o JournalOptions) (*JournaledKV, error) {
 	k.indexBatch.largeValueBytes = k.encoder.largeValueBytes
 	from, err := IndexedPosition(index)
 	if err == nil {
-		k.journal, err = journal.Open(journal.Options{FS: o.Segments, SegmentBytes: o.SegmentBytes, OnCut: o.OnCut}, from, k.replay)
+		k.journal, err = journal.Open(journal.Options{FS: o.Segments, SegmentBytes: o.SegmentBytes, OnTornTail: o.OnTornTail}, from, k.replay)
 	}
 	if err == nil {
 		err = k.index.drain()
@@ -91,8 +91,8 @@ func OpenJournaled(index Index, o JournalOptions) (*JournaledKV, error) {
 	switch {
 	case errors.Is(err, journal.ErrDamaged):
 		return nil, fmt.Errorf("%w: cannot open the journal: %w", ErrDamaged, err)
-	case errors.Is(err, journal.ErrForeign):
-		return nil, fmt.Errorf("%w: cannot open the journal: %w", ErrForeign, err)
+	case errors.Is(err, journal.ErrForeignDirectory):
+		return nil, fmt.Errorf("%w: cannot open the journal: %w", ErrForeignDirectory, err)
 	}
 	return k, err
 }
@@ -166,7 +166,7 @@ func (k *JournaledKV) append(b *Batch) error {
 	}
 	k.encoder.releaseBuffers()
 	k.indexBatch.buildFromCommit(b, spans, k.journal.End())
-	k.unflushedBytes += uint64(min(b.Bytes(), k.indexBatch.batch.Bytes()+journal.WindowBytes))
+	k.unflushedBytes += uint64(min(b.Bytes(), k.indexBatch.batch.Bytes()+journal.ReplayReadBytes))
 	if err := k.index.add(&k.indexBatch.batch); err != nil {
 		return k.fail("update the journal index: %w", err)
 	}

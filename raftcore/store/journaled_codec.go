@@ -153,7 +153,7 @@ func (p *pointerBatch) addPointer(key []byte, spans []journal.Span, cold bool) [
 	p.pointers = append(p.pointers, pointerTag)
 	p.pointers = binary.BigEndian.AppendUint64(p.pointers, uint64(s.At))
 	p.pointers = binary.BigEndian.AppendUint32(p.pointers, s.Bytes)
-	p.pointers = binary.BigEndian.AppendUint32(p.pointers, s.Sum)
+	p.pointers = binary.BigEndian.AppendUint32(p.pointers, s.Checksum)
 	p.batch.Set(key, p.pointers[from:len(p.pointers):len(p.pointers)])
 	return left
 }
@@ -171,9 +171,9 @@ func decodePointer(value []byte) (journal.Span, bool) {
 		return journal.Span{}, false
 	}
 	return journal.Span{
-		At:    journal.Position(binary.BigEndian.Uint64(value[1:])),
-		Bytes: binary.BigEndian.Uint32(value[9:]),
-		Sum:   binary.BigEndian.Uint32(value[13:]),
+		At:       journal.Position(binary.BigEndian.Uint64(value[1:])),
+		Bytes:    binary.BigEndian.Uint32(value[9:]),
+		Checksum: binary.BigEndian.Uint32(value[13:]),
 	}, true
 }
 

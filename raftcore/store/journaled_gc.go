@@ -28,7 +28,7 @@ type segmentScan struct {
 
 // UnflushedBytes estimates how many bytes a replay would read for the commits since the last index
 // flush. Large values count for little, because replay skips them.
-func (k *JournaledKV) Unflushed() uint64 {
+func (k *JournaledKV) UnflushedBytes() uint64 {
 	k.writeMu.Lock()
 	defer k.writeMu.Unlock()
 	return k.unflushedBytes
@@ -50,10 +50,10 @@ func (k *JournaledKV) Flush() error {
 
 // WriteSyncMarker syncs the journal and writes a sync marker, so that the next start can detect the
 // loss of the last commits. Call it when nothing has been committed for a while.
-func (k *JournaledKV) Vouch() error {
+func (k *JournaledKV) WriteSyncMarker() error {
 	k.writeMu.Lock()
 	defer k.writeMu.Unlock()
-	if err := k.journal.Vouch(); err != nil {
+	if err := k.journal.WriteSyncMarker(); err != nil {
 		return k.fail("fsync the Raft log files while the node is idle: %w", err)
 	}
 	return nil
@@ -68,7 +68,7 @@ func (k *JournaledKV) Clean() error {
 }
 
 // MayHaveGarbage reports whether anything has changed that might let Collect reclaim space.
-func (k *JournaledKV) Collectable() bool {
+func (k *JournaledKV) MayHaveGarbage() bool {
 	return k.lastScan.hasSparseSegment || k.deleteCommitCount.Load() != k.lastScan.deleteCommitCount || k.journal.End().Segment() != k.lastScan.activeSegment
 }
 

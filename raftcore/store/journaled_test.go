@@ -61,7 +61,7 @@ func (r *journaledFixture) commit() {
 func (r *journaledFixture) runRandomMaintenance() {
 	switch r.rnd.IntN(12) {
 	case 0:
-		must(r.t, r.kv.Vouch())
+		must(r.t, r.kv.WriteSyncMarker())
 	case 1:
 		must(r.t, r.kv.Flush())
 		r.history = r.history[len(r.history)-1:]
@@ -121,7 +121,7 @@ func TestCollectKeepsOpenViewsReadable(t *testing.T) {
 		commitPairs(t, r.kv, true, fmt.Sprintf("k%03d", i), strings.Repeat("x", 2000))
 	}
 	before, v := r.kv.journal.Bytes(), viewOf(t, r.kv)
-	if v.(SpaceKeeper).KeepsSpace() {
+	if v.(SpaceRetainingView).KeepsSpace() {
 		t.Fatal("a view keeps space before anything is deleted")
 	}
 	b := new(Batch)
@@ -133,7 +133,7 @@ func TestCollectKeepsOpenViewsReadable(t *testing.T) {
 	for range 4 {
 		must(t, r.kv.Collect(func(int) bool { return true }))
 	}
-	if got := dumpRange(t, v, "k", "l", false); len(got) != 100 || !v.(SpaceKeeper).KeepsSpace() {
+	if got := dumpRange(t, v, "k", "l", false); len(got) != 100 || !v.(SpaceRetainingView).KeepsSpace() {
 		t.Fatalf("the view has %d values, want 100 and KeepsSpace true", len(got))
 	}
 	must(t, v.Close())
@@ -155,7 +155,7 @@ func TestCollectReclaimsSparseSegments(t *testing.T) {
 	before, b := r.kv.journal.Bytes(), new(Batch)
 	b.DeleteRange([]byte("l"), []byte("m"))
 	must(t, r.kv.Commit(b, true))
-	for i := 0; r.kv.Collectable(); i++ {
+	for i := 0; r.kv.MayHaveGarbage(); i++ {
 		if i == 10 {
 			t.Fatal("it does not come to rest")
 		}
@@ -170,9 +170,9 @@ func TestCollectReclaimsSparseSegments(t *testing.T) {
 func TestUnflushedBytesCapsLargeValues(t *testing.T) {
 	r := newJournaledFixture(t, 1)
 	commitPairs(t, r.kv, true, "a", strings.Repeat("x", 1000))
-	small := r.kv.Unflushed()
+	small := r.kv.UnflushedBytes()
 	commitPairs(t, r.kv, true, "b", strings.Repeat("x", 1<<20))
-	if large := r.kv.Unflushed() - small; small != 1001 || large < journal.WindowBytes || large > journal.WindowBytes+100 {
+	if large := r.kv.UnflushedBytes() - small; small != 1001 || large < journal.ReplayReadBytes || large > journal.ReplayReadBytes+100 {
 		t.Fatalf("a small commit counts %d bytes, a large one %d", small, large)
 	}
 	must(t, r.kv.Close())
@@ -187,7 +187,7 @@ func TestCorruptValueAffectsOnlyItsGroup(t *testing.T) {
 	}
 	b.Set(dataKey(8, 1, kindEntry), []byte(value))
 	must(t, r.kv.Commit(b, true))
-	must(t, r.fs.Flip(journal.Name(1), 600, 3))
+	must(t, r.fs.FlipBit(journal.Name(1), 600, 3))
 	v := viewOf(t, r.kv)
 	var damage *DamageError
 	if _, err := v.Get(dataKey(7, 7, kindEntry)); !errors.As(err, &damage) || damage.Group != 7 || damage.File != journal.Name(1) || !errors.Is(err, ErrDamaged) {
@@ -223,7 +223,7 @@ func TestScrubFindsCorruptValues(t *testing.T) {
 		value, err := v.(*journaledView).View.Get(dataKey(g, 1, kindEntry))
 		must(t, err)
 		s, _ := decodePointer(value)
-		must(t, r.fs.Flip(journal.Name(s.At.Segment()), s.At.Offset()+500, 2))
+		must(t, r.fs.FlipBit(journal.Name(s.At.Segment()), s.At.Offset()+500, 2))
 	}
 	must(t, v.Close())
 	for range 8 {

@@ -65,12 +65,12 @@ func (v *journaledView) read(dst, key []byte, s journal.Span) ([]byte, error) {
 // readInBackground reads a journal value for scrubbing or relocation. Unlike read, it does not
 // affect whether later writes bypass the page cache.
 func (v *journaledView) readInBackground(dst, key []byte, s journal.Span) ([]byte, error) {
-	dst, err := v.kv.journal.Inspect(dst, s)
+	dst, err := v.kv.journal.AppendValueInBackground(dst, s)
 	return dst, v.kv.reportIfCorrupt(key, s, err)
 }
 
 // KeepsSpace implements SpaceRetainingView.
-func (v *journaledView) KeepsSpace() bool { return v.kv.journal.Keeps(v.pin) }
+func (v *journaledView) KeepsSpace() bool { return v.kv.journal.BlocksDeletion(v.pin) }
 
 // boundaryKey implements boundaryKeyFinder.
 func (v *journaledView) boundaryKey(lo, hi []byte, reverse bool) ([]byte, error) {

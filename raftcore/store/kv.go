@@ -25,7 +25,7 @@ type KV interface {
 
 // ProgressReporter is a KV whose commits may have to wait for background disk work. The value of
 // Progress changes as long as that work advances. Progress never blocks.
-type Progressive interface {
+type ProgressReporter interface {
 	Progress() uint64
 }
 
@@ -42,7 +42,7 @@ type View interface {
 
 // SpaceRetainingView is a View that can report whether it prevents disk space from being reclaimed.
 // An open view retains the data that any group has deleted since the view was taken.
-type SpaceKeeper interface {
+type SpaceRetainingView interface {
 	KeepsSpace() bool
 }
 
@@ -132,7 +132,7 @@ func (b *Batch) add(op Op) {
 
 // ValueAppender is a View that can read a value directly into the caller's buffer, without an
 // intermediate copy.
-type Appender interface {
+type ValueAppender interface {
 	// AppendValue appends the value of key to dst, or returns ErrNotFound.
 	AppendValue(dst, key []byte) ([]byte, error)
 }
@@ -140,7 +140,7 @@ type Appender interface {
 // AppendValue appends the value of key in v to dst, copying it only once if v is an ValueAppender.
 // On any error, including ErrNotFound, the spare capacity of dst may have been overwritten.
 func AppendValue(v View, dst, key []byte) ([]byte, error) {
-	if a, ok := v.(Appender); ok {
+	if a, ok := v.(ValueAppender); ok {
 		return a.AppendValue(dst, key)
 	}
 	value, err := v.Get(key)

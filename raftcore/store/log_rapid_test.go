@@ -84,11 +84,11 @@ func (p *logWithReference) reopen(t *rapid.T, cacheBytes int) {
 		p.kv = p.kv.crash(t)
 	}
 	p.log = openLog(t, p.kv, cacheBytes)
-	p.log.ShareCache(NewRecent(rapid.SampledFrom([]int{300, 2000, 1 << 20}).Draw(t, "recentBytes")))
+	p.log.ShareCache(NewCacheBudget(rapid.SampledFrom([]int{300, 2000, 1 << 20}).Draw(t, "recentBytes")))
 }
 
 func (p *logWithReference) evictCache(t *rapid.T) {
-	p.log.LetGo(raftcore.Index(rapid.Uint64Range(0, p.applied).Draw(t, "held")))
+	p.log.EvictCacheUpTo(raftcore.Index(rapid.Uint64Range(0, p.applied).Draw(t, "held")))
 }
 
 func (p *logWithReference) compare(t *rapid.T) {

@@ -203,7 +203,7 @@ func loadFormat(v View) (uint32, error) {
 
 func decodeFormat(value []byte) (uint32, error) {
 	if len(value) != len(formatMagic)+4 || string(value[:len(formatMagic)]) != formatMagic {
-		return 0, fmt.Errorf("%w: cannot decode the data directory's storage format version", ErrForeign)
+		return 0, fmt.Errorf("%w: cannot decode the data directory's storage format version", ErrForeignDirectory)
 	}
 	format := binary.BigEndian.Uint32(value[len(formatMagic):])
 	if format > uint32(raftcore.VersionKnown) {

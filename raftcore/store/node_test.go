@@ -98,7 +98,7 @@ func TestOpenRejectsMissingFormatRecord(t *testing.T) {
 	b.Set([]byte("a"), nil)
 	must(t, kv.Commit(b, true))
 	must(t, kv.Close())
-	if _, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs}); !errors.Is(err, ErrForeign) {
+	if _, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs}); !errors.Is(err, ErrForeignDirectory) {
 		t.Fatalf("got %v, want ErrForeign", err)
 	}
 }

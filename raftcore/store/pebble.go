@@ -151,7 +151,7 @@ func (k *pebbleKV) checkFormat() error {
 	case format != 0:
 		return nil
 	case !empty:
-		return fmt.Errorf("%w: found a non-empty key-value database that has no multiraftd format version", ErrForeign)
+		return fmt.Errorf("%w: found a non-empty key-value database that has no multiraftd format version", ErrForeignDirectory)
 	}
 	b := new(Batch)
 	putFormat(b, FormatVersion)

@@ -71,7 +71,7 @@ func openJournaled(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 				o.Logf("the Raft log files were not closed cleanly: segment %s is valid up to byte %d, and any later data is discarded", journal.Name(end.Segment()), end.Offset())
 			}
 		}
-		if k, err = OpenJournaled(index, JournalOptions{Segments: segments, SegmentBytes: o.SegmentBytes, OnFatal: onFatal, Counters: o.Counters, OnCut: onCut}); err == nil {
+		if k, err = OpenJournaled(index, JournalOptions{Segments: segments, SegmentBytes: o.SegmentBytes, OnFatal: onFatal, Counters: o.Counters, OnTornTail: onCut}); err == nil {
 			opened.Store(k)
 			return k, index, nil
 		}
@@ -103,15 +103,15 @@ func (p *journaledPebble) run(ctx context.Context) {
 		end := p.journal.End()
 		err := p.Clean()
 		if err == nil && end == last {
-			err = p.Vouch()
+			err = p.WriteSyncMarker()
 		}
 		if err == nil {
 			err = p.Scrub(scrubBytesPerInterval)
 		}
-		if err == nil && p.Unflushed() > unflushedBytesMax {
+		if err == nil && p.UnflushedBytes() > unflushedBytesMax {
 			err = p.Flush()
 		}
-		if err == nil && time.Now().After(collect) && p.Collectable() {
+		if err == nil && time.Now().After(collect) && p.MayHaveGarbage() {
 			collect, err = p.collect(ctx)
 		}
 		if err != nil {

@@ -111,7 +111,7 @@ func openError(err error) error {
 	case held && !errors.As(err, &path): // a PathError means that LOCK cannot be created
 		return fmt.Errorf("%w: %w", ErrLocked, err)
 	case strings.Contains(err.Error(), "comparer name from"):
-		return fmt.Errorf("%w: %w", ErrForeign, err)
+		return fmt.Errorf("%w: %w", ErrForeignDirectory, err)
 	case pebble.IsCorruptionError(err):
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}

@@ -63,7 +63,7 @@ func (f *manifestFile) Write(p []byte) (int, error) {
 	if err := f.kv.syncJournal(); err != nil {
 		f.kv.failAndBlock("cannot fsync the Raft log files before updating the Pebble database's MANIFEST file: %w", err)
 	}
-	f.kv.counters.Written.Add(uint64(len(p)))
+	f.kv.counters.WrittenBytes.Add(uint64(len(p)))
 	return f.File.Write(p)
 }
 
@@ -76,7 +76,7 @@ type tableFile struct {
 }
 
 func (f *tableFile) Write(p []byte) (int, error) {
-	f.kv.counters.Written.Add(uint64(len(p)))
+	f.kv.counters.WrittenBytes.Add(uint64(len(p)))
 	return f.File.Write(p)
 }
 
@@ -119,7 +119,7 @@ func (f *guardedFile) blockOnError(what string, err error) error {
 func (f *guardedFile) Write(p []byte) (int, error) {
 	n, err := f.File.Write(p)
 	f.writtenBytes += uint64(n)
-	f.kv.counters.Written.Add(uint64(n))
+	f.kv.counters.WrittenBytes.Add(uint64(n))
 	return n, f.blockOnError("write", err)
 }
 

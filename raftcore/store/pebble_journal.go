@@ -85,7 +85,7 @@ type segmentFile struct {
 
 // WriteParts implements journal.File.
 func (f *segmentFile) WriteParts(parts [][]byte, at int64) error {
-	f.fs.counters.Written.Add(uint64(partsBytes(parts)))
+	f.fs.counters.WrittenBytes.Add(uint64(partsBytes(parts)))
 	return writeParts(f.File, parts, at)
 }
 

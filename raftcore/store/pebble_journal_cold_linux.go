@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// WriteCold implements journal.ColdWriter. Whole pages of cold are written with direct I/O. Partial
+// WriteCold implements journal.UncachedWriter. Whole pages of cold are written with direct I/O. Partial
 // pages, which are shared with adjacent data, go through the page cache. Sync is still required, to
 // flush the disk's cache and persist the file size.
 func (f *segmentFile) WriteCold(warm, cold [][]byte, at int64) error {
@@ -20,7 +20,7 @@ func (f *segmentFile) WriteCold(warm, cold [][]byte, at int64) error {
 	if !ok {
 		return f.WriteParts(cold, from)
 	}
-	f.fs.counters.Written.Add(uint64(partsBytes(cold)))
+	f.fs.counters.WrittenBytes.Add(uint64(partsBytes(cold)))
 	return errors.Join(f.writePages(direct, cold, from), direct.Close())
 }
 

@@ -59,7 +59,7 @@ func Open(o PebbleOptions) (KV, error) {
 // diskKV is the interface that a node needs from an on-disk store.
 type diskKV interface {
 	KV
-	Progressive
+	ProgressReporter
 	DiskBytes() uint64
 }
 
@@ -174,7 +174,7 @@ func (m *migratingKV) OnDamage(f func(*DamageError)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.onDamage = f
-	if k, ok := m.current.(Scrubbing); ok {
+	if k, ok := m.current.(CorruptionNotifier); ok {
 		k.OnDamage(f)
 	}
 }

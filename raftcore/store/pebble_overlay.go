@@ -15,7 +15,7 @@ import (
 // disk. All writes, including those of crash recovery, stay in memory and are discarded by Close.
 // The store is locked while it is open. OpenReadOnly returns the errors of OpenPebble, or
 // fs.ErrNotExist if there is no store.
-func OpenImage(o PebbleOptions) (KV, error) {
+func OpenReadOnly(o PebbleOptions) (KV, error) {
 	o.setDefaults()
 	if _, err := o.FS.Stat(o.Dir); err != nil {
 		return nil, fmt.Errorf("open store %s: %w", o.Dir, err)

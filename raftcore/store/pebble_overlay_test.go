@@ -61,11 +61,11 @@ func TestOpenReadOnlyLeavesDiskUnchanged(t *testing.T) {
 			o.FS = disk.CrashClone(vfs.CrashCloneCfg{}) // as after kill -9: nothing is closed
 			before := fileHashes(t, o.FS, o.Dir, o.JournalDir)
 			for range 2 {
-				image, err := OpenImage(o)
+				image, err := OpenReadOnly(o)
 				if err != nil {
 					t.Fatal(err)
 				}
-				if _, err := OpenImage(o); !errors.Is(err, ErrLocked) {
+				if _, err := OpenReadOnly(o); !errors.Is(err, ErrLocked) {
 					t.Errorf("second open: got %v, want ErrLocked", err)
 				}
 				checkReadOnlyStore(t, image, value)
@@ -108,7 +108,7 @@ func checkReadOnlyStore(t *testing.T, image KV, value []byte) {
 
 func TestOpenReadOnlyRejectsMissingStore(t *testing.T) {
 	disk := vfs.NewMem()
-	if _, err := OpenImage(PebbleOptions{Dir: "data/store", FS: disk}); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := OpenReadOnly(PebbleOptions{Dir: "data/store", FS: disk}); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("got %v", err)
 	}
 	if names, err := disk.List(""); err != nil || len(names) > 0 {

@@ -198,7 +198,7 @@ func TestOpenRejectsCorruptSyncedWAL(t *testing.T) {
 			if err == nil {
 				t.Fatalf("opened with %d of 30 synced records of %d bytes after damage to record %d", len(dumpAll(t, kv)), size, damaged)
 			}
-			if errors.Is(err, ErrForeign) || errors.Is(err, ErrLocked) {
+			if errors.Is(err, ErrForeignDirectory) || errors.Is(err, ErrLocked) {
 				t.Fatalf("damage is reported as %v", err)
 			}
 		}
@@ -332,7 +332,7 @@ func TestOpenRejectsForeignDirectory(t *testing.T) {
 	must(t, db.Close())
 	before, err := fs.List("store")
 	must(t, err)
-	if _, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs}); !errors.Is(err, ErrForeign) {
+	if _, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs}); !errors.Is(err, ErrForeignDirectory) {
 		t.Fatalf("got %v, want ErrForeign", err)
 	}
 	after, err := fs.List("store")

@@ -20,9 +20,9 @@ func corruptEntry(t *testing.T) (*journaledFixture, EntryRef) {
 	pointer, err := v.(*journaledView).View.Get(ref.key())
 	must(t, err)
 	s, _ := decodePointer(pointer)
-	must(t, r.fs.Flip(journal.Name(s.At.Segment()), s.At.Offset()+100, 2))
+	must(t, r.fs.FlipBit(journal.Name(s.At.Segment()), s.At.Offset()+100, 2))
 	_, err = v.Get(ref.key())
-	if got, ok := Damage(testGroup, err).Entry(); !ok || got != ref {
+	if got, ok := AsDamageError(testGroup, err).Entry(); !ok || got != ref {
 		t.Fatalf("reading the entry: %v, at %+v", err, got)
 	}
 	must(t, v.Close())
@@ -77,7 +77,7 @@ func TestOldDataKeptUntilReplacementIsVoter(t *testing.T) {
 	PutReplacement(b, testGroup, laggingReplica)
 	must(t, kv.Commit(b, true))
 	l, b := openLog(t, kv, 0), new(Batch)
-	l.DropStrays(b)
+	l.DropStaleGenerations(b)
 	must(t, kv.Commit(b, true))
 	wantCopies("empty", 1)
 	snapshot, chunks := readSnapshotChunks(t, leader, 100)

@@ -85,7 +85,7 @@ func snapshotMsg(s *Snapshot, entries ...*raftpb.Entry) *raftpb.Message {
 func joinReplica(t rapid.TB, kv KV) *Log {
 	t.Helper()
 	b := new(Batch)
-	PutJoin(b, testGroup, laggingReplica)
+	PutJoiningReplica(b, testGroup, laggingReplica)
 	must(t, kv.Commit(b, true))
 	return openLog(t, kv, 1<<20)
 }
@@ -298,7 +298,7 @@ func TestStagedSnapshotIsDeletedAfterCrash(t *testing.T) {
 		before := viewOf(t, to)
 		want := generationRecords(t, before, 1)
 		must(t, before.Close())
-		if l.DropStrays(new(Batch)) {
+		if l.DropStaleGenerations(new(Batch)) {
 			t.Fatal("a store without other generations has something to delete")
 		}
 		receiveSnapshot(t, to, l, s, chunks)
@@ -306,7 +306,7 @@ func TestStagedSnapshotIsDeletedAfterCrash(t *testing.T) {
 		to = to.crash(t)
 		l = openLog(t, to, 0)
 		b := new(Batch)
-		if !l.DropStrays(b) {
+		if !l.DropStaleGenerations(b) {
 			t.Fatal("nothing was staged")
 		}
 		must(t, to.Commit(b, true))

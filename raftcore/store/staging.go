@@ -51,7 +51,7 @@ func (l *Log) DropStaging(b *Batch) {
 
 // DropStaleGenerations adds to b the deletion of obsolete generations that a crash may have left.
 // It reports whether there was anything to delete.
-func (l *Log) DropStrays(b *Batch) bool {
+func (l *Log) DropStaleGenerations(b *Batch) bool {
 	dropped := l.dropReplacedData(b)
 	if !l.hasStagedData || l.staging != nil {
 		return dropped
@@ -80,7 +80,7 @@ func findOtherGenerations(v View, g raftcore.GroupID, gen uint64) (before, after
 	earlier, errBefore := boundaryKey(v, lo, hi, false)
 	lo, hi = generationsAfter(g, gen)
 	later, errAfter := boundaryKey(v, lo, hi, false)
-	if Damage(g, errBefore) != nil { // corruption in the replaced replica does not affect this one
+	if AsDamageError(g, errBefore) != nil { // corruption in the replaced replica does not affect this one
 		return true, later != nil, errAfter
 	}
 	return earlier != nil, later != nil, errors.Join(errBefore, errAfter)

@@ -21,7 +21,7 @@ import (
 type State struct {
 	Applied     raftcore.Index
 	AppliedTerm uint64
-	Hash        uint64            // running hash of the entries up to Applied; see raftcore.Chain
+	Hash        uint64            // running hash of the entries up to Applied; see raftcore.ChainHash
 	Truncated   raftcore.Position // last entry removed from the log; Truncated.Index <= Applied
 	ConfState   *raftpb.ConfState
 	Members     map[raftcore.ReplicaID]raftcore.NodeID
@@ -106,7 +106,7 @@ func decodeState(value []byte) (State, error) {
 	if !d.invalid && len(d.remaining) > 0 {
 		s.Version = raftcore.Version(d.uvarintUpTo(math.MaxUint32))
 		if s.Version > raftcore.VersionKnown {
-			return State{}, &raftcore.NewerError{What: "reading this Raft group's stored state", Has: s.Version}
+			return State{}, &raftcore.NewerVersionError{Operation: "reading this Raft group's stored state", RequiredVersion: s.Version}
 		}
 		s.MachineHash = d.uint64()
 		// A version before FeatureVersionedState is never written, so reading one means corruption.
@@ -169,7 +169,7 @@ func LoadState(v View, g raftcore.GroupID, gen uint64) (State, error) {
 // ExtendMachineHash extends a running hash with the operations that a state machine produced for
 // one entry. Keys are hashed without the state machine's prefix, because it contains the
 // generation, which differs on a replica that has received a snapshot.
-func ChainOps(hash uint64, ops []Op, prefix []byte) uint64 {
+func ExtendMachineHash(hash uint64, ops []Op, prefix []byte) uint64 {
 	if len(ops) == 0 {
 		return hash
 	}

@@ -63,7 +63,7 @@ func userWithPassword(t *testing.T, name, password string) *metav1.User {
 }
 
 func allowACL(user string, op acl.Operation, on acl.Resource) *metav1.Rule {
-	return metadata.RuleProto(acl.Rule{Principal: "User:" + user, Host: acl.AnyHost, Operation: op, Pattern: acl.Pattern{Resource: on}})
+	return metadata.RuleToProto(acl.Rule{Principal: "User:" + user, Host: acl.AnyHost, Operation: op, Pattern: acl.Pattern{Resource: on}})
 }
 
 var ordersTopic = acl.Resource{Kind: acl.Topic, Name: "orders"}
@@ -72,7 +72,7 @@ func TestGateAllowsAllWhenDisabled(t *testing.T) {
 	c := newTestMetadata(t)
 	var none *Gate
 	for _, g := range []*Gate{none, NewGate(Config{}), NewGate(Config{Meta: c.machine.State})} {
-		if err := g.May(With(t.Context(), Caller{}), acl.Write, ordersTopic); err != nil {
+		if err := g.May(WithCaller(t.Context(), Caller{}), acl.Write, ordersTopic); err != nil {
 			t.Error(err)
 		}
 	}
@@ -85,7 +85,9 @@ func TestGateDenialNamesMissingACL(t *testing.T) {
 	informed := true
 	g := NewGate(Config{Meta: c.machine.State, Admins: []string{"User:root"}, Informed: func() bool { return informed },
 		Noted: func(e Event) { noted = append(noted, e.Who.User+" "+e.Act+" "+string(e.Decision)) }})
-	as := func(user string) context.Context { return With(t.Context(), Caller{User: user, Host: "10.0.0.1"}) }
+	as := func(user string) context.Context {
+		return WithCaller(t.Context(), Caller{User: user, Host: "10.0.0.1"})
+	}
 	for _, user := range []string{"billing", "root"} {
 		if err := g.May(as(user), acl.Read, ordersTopic); err != nil {
 			t.Errorf("%s: %v", user, err)
@@ -102,8 +104,8 @@ func TestGateDenialNamesMissingACL(t *testing.T) {
 		t.Error("a list shows what it should not, or lacks what it should have")
 	}
 	informed = false
-	var denied *Denied
-	if err := g.May(as("billing"), acl.Read, ordersTopic); !errors.As(err, &denied) || !denied.Unsure {
+	var denied *DeniedError
+	if err := g.May(as("billing"), acl.Read, ordersTopic); !errors.As(err, &denied) || !denied.ACLsMayBeStale {
 		t.Errorf("before metadata is confirmed: got %v, want Denied with Unsure", err)
 	}
 	if err := errors.Join(g.May(as("root"), acl.Read, ordersTopic), g.May(as("root"), acl.Delete, ordersTopic)); err != nil {
@@ -117,10 +119,10 @@ func TestGateDenialNamesMissingACL(t *testing.T) {
 func TestForcedAuthorizationDeniesWithoutACLs(t *testing.T) {
 	c := newTestMetadata(t)
 	g := NewGate(Config{Meta: c.machine.State, Insists: true})
-	if err := g.May(With(t.Context(), Caller{}), acl.Read, ordersTopic); err == nil {
+	if err := g.May(WithCaller(t.Context(), Caller{}), acl.Read, ordersTopic); err == nil {
 		t.Error("an anonymous caller is allowed to read")
 	}
-	for name, ctx := range map[string]context.Context{"the node itself": t.Context(), "another node": With(t.Context(), Caller{Node: 2})} {
+	for name, ctx := range map[string]context.Context{"the node itself": t.Context(), "another node": WithCaller(t.Context(), Caller{Node: 2})} {
 		if err := g.May(ctx, acl.Read, ordersTopic); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -131,9 +133,9 @@ func TestGateDeniesUntilMetadataIsCurrent(t *testing.T) {
 	c := newTestMetadata(t)
 	caughtUp := false
 	g := NewGate(Config{Meta: c.machine.State, Informed: func() bool { return caughtUp }, CaughtUp: func() bool { return caughtUp }})
-	read := func() error { return g.May(With(t.Context(), Caller{User: "ada"}), acl.Read, ordersTopic) }
-	var denied *Denied
-	if err := read(); !errors.As(err, &denied) || !denied.Unsure {
+	read := func() error { return g.May(WithCaller(t.Context(), Caller{User: "ada"}), acl.Read, ordersTopic) }
+	var denied *DeniedError
+	if err := read(); !errors.As(err, &denied) || !denied.ACLsMayBeStale {
 		t.Errorf("before metadata is known: got %v, want Denied with Unsure", err)
 	}
 	c.applyCommand(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
@@ -142,7 +144,7 @@ func TestGateDeniesUntilMetadataIsCurrent(t *testing.T) {
 		t.Errorf("there are no users: %v", err)
 	}
 	c.changeAccess(&metav1.ChangeAccess{Users: []*metav1.User{userWithPassword(t, "ada", "one")}})
-	if err := read(); !errors.As(err, &denied) || !denied.Unsure {
+	if err := read(); !errors.As(err, &denied) || !denied.ACLsMayBeStale {
 		t.Errorf("when authorization may have been enabled: got %v, want Denied with Unsure", err)
 	}
 	caughtUp = true
@@ -192,7 +194,7 @@ func TestPasswordChangeInvalidatesLogin(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx := With(t.Context(), Caller{User: "ada", Login: login})
+	ctx := WithCaller(t.Context(), Caller{User: "ada", Login: login})
 	quota := proto.CloneOf(login)
 	quota.Quota = &metav1.Quota{ReadBytes: 1}
 	c.changeAccess(&metav1.ChangeAccess{Users: []*metav1.User{quota}})
@@ -201,8 +203,8 @@ func TestPasswordChangeInvalidatesLogin(t *testing.T) {
 	}
 	for _, change := range []*metav1.ChangeAccess{{Users: []*metav1.User{userWithPassword(t, "ada", "two")}}, {Gone: []string{"ada"}}} {
 		c.changeAccess(change)
-		var denied *Denied
-		if err := g.May(ctx, acl.Read, ordersTopic); !errors.As(err, &denied) || !denied.Ended {
+		var denied *DeniedError
+		if err := g.May(ctx, acl.Read, ordersTopic); !errors.As(err, &denied) || !denied.LoginInvalidated {
 			t.Errorf("got %v", err)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // AnonymousUser is the user name of unauthenticated callers in ACLs, as in Kafka.
-const Nobody = "ANONYMOUS"
+const AnonymousUser = "ANONYMOUS"
 
 // Caller identifies the sender of a request.
 type Caller struct {
@@ -29,7 +29,7 @@ type Caller struct {
 // Principal returns the caller's name in ACLs.
 func (c Caller) Principal() string {
 	if c.User == "" {
-		return metadata.PrincipalOf(Nobody)
+		return metadata.PrincipalOf(AnonymousUser)
 	}
 	return metadata.PrincipalOf(c.User)
 }
@@ -39,19 +39,19 @@ func (c Caller) aclCaller() acl.Caller { return acl.Caller{Principal: c.Principa
 type callerKey struct{}
 
 // WithCaller returns a context that carries c as the caller.
-func With(ctx context.Context, c Caller) context.Context {
+func WithCaller(ctx context.Context, c Caller) context.Context {
 	return context.WithValue(ctx, callerKey{}, c)
 }
 
 // WithoutCaller returns a context without a caller, in which the node acts on its own behalf. To
 // serve a request, the node may need data that the caller is not allowed to see.
-func AsNode(ctx context.Context) context.Context {
+func WithoutCaller(ctx context.Context) context.Context {
 	return context.WithValue(ctx, callerKey{}, nil)
 }
 
 // CallerFromContext returns the caller in ctx. ok is false if there is none, which means that the
 // node itself is acting.
-func Of(ctx context.Context) (c Caller, ok bool) {
+func CallerFromContext(ctx context.Context) (c Caller, ok bool) {
 	c, ok = ctx.Value(callerKey{}).(Caller)
 	return c, ok
 }

@@ -11,35 +11,35 @@ import (
 )
 
 // DeniedError is the error for a request that is not authorized.
-type Denied struct {
-	Who       string // the caller's principal
-	Operation acl.Operation
-	On        acl.Resource // an empty name means any resource of the kind
-	By        *acl.Rule    // the ACL that denies the request; nil if no ACL matches
-	Unsure    bool         // the node's ACLs may be out of date
+type DeniedError struct {
+	Principal      string // the caller's principal
+	Operation      acl.Operation
+	Resource       acl.Resource // an empty name means any resource of the kind
+	DenyingACL     *acl.Rule    // the ACL that denies the request; nil if no ACL matches
+	ACLsMayBeStale bool         // the node's ACLs may be out of date
 	// LoginInvalidated is set if the password changed or the user was deleted. The caller must log
 	// in again.
-	Ended bool
+	LoginInvalidated bool
 }
 
-func (d *Denied) Error() string {
-	what := fmt.Sprintf("%s is not authorized to %s %s", d.Who, d.Operation, d.On)
+func (d *DeniedError) Error() string {
+	what := fmt.Sprintf("%s is not authorized to %s %s", d.Principal, d.Operation, d.Resource)
 	switch {
-	case d.Ended:
-		return fmt.Sprintf("the password of %s was changed or the user was deleted; log in again", d.Who)
-	case d.Unsure:
-		return fmt.Sprintf("cannot check whether %s may %s %s: this node's ACLs may be out of date because the metadata leader has not confirmed them recently", d.Who, d.Operation, d.On)
-	case d.By != nil:
-		return fmt.Sprintf("%s: denied by the ACL \"%s\"", what, d.By)
-	case d.Who == metadata.PrincipalOf(Nobody):
+	case d.LoginInvalidated:
+		return fmt.Sprintf("the password of %s was changed or the user was deleted; log in again", d.Principal)
+	case d.ACLsMayBeStale:
+		return fmt.Sprintf("cannot check whether %s may %s %s: this node's ACLs may be out of date because the metadata leader has not confirmed them recently", d.Principal, d.Operation, d.Resource)
+	case d.DenyingACL != nil:
+		return fmt.Sprintf("%s: denied by the ACL \"%s\"", what, d.DenyingACL)
+	case d.Principal == metadata.PrincipalOf(AnonymousUser):
 		// Do not reword "who has not logged in": released clients match this text to add advice.
-		return fmt.Sprintf("%s is not authorized to %s %s: no ACL allows this for a user who has not logged in", d.Who, d.Operation, d.On)
-	case d.On.Name == "":
+		return fmt.Sprintf("%s is not authorized to %s %s: no ACL allows this for a user who has not logged in", d.Principal, d.Operation, d.Resource)
+	case d.Resource.Name == "":
 		return fmt.Sprintf("%s is not authorized to %s any %s: no ACL allows it; to grant access, run: mrctl acl allow %s %s %s:NAME",
-			d.Who, d.Operation, d.On.Kind, shellQuote(d.Who), d.Operation, d.On.Kind)
+			d.Principal, d.Operation, d.Resource.Kind, shellQuote(d.Principal), d.Operation, d.Resource.Kind)
 	}
-	line := fmt.Sprintf("mrctl acl allow %s %s %s", shellQuote(d.Who), d.Operation, shellQuote(d.On.String()))
-	if d.Operation == acl.Describe && d.On.Kind == acl.Topic {
+	line := fmt.Sprintf("mrctl acl allow %s %s %s", shellQuote(d.Principal), d.Operation, shellQuote(d.Resource.String()))
+	if d.Operation == acl.Describe && d.Resource.Kind == acl.Topic {
 		line += " (an ACL that allows reading or writing the topic also allows describing it)"
 	}
 	return what + ": no ACL allows it; to grant access, run: " + line
@@ -58,7 +58,7 @@ func shellQuote(word string) string {
 
 // IsDeniedByACL reports whether err is a denial by the ACLs, as opposed to one caused by possibly
 // stale ACLs or an invalidated login.
-func Final(err error) bool {
-	var d *Denied
-	return errors.As(err, &d) && !d.Unsure && !d.Ended
+func IsDeniedByACL(err error) bool {
+	var d *DeniedError
+	return errors.As(err, &d) && !d.ACLsMayBeStale && !d.LoginInvalidated
 }

@@ -63,7 +63,7 @@ func (g *Gate) May(ctx context.Context, op acl.Operation, on acl.Resource, or ..
 
 // MayAll is like May, but requires permission for all resources of a kind, including future ones.
 func (g *Gate) MayAll(ctx context.Context, op acl.Operation, kind acl.Kind) error {
-	return g.authorize(ctx, op, acl.Resource{Kind: kind, Name: acl.Everything}, func(r *acl.Rules, who acl.Caller) acl.Decision {
+	return g.authorize(ctx, op, acl.Resource{Kind: kind, Name: acl.AnyName}, func(r *acl.Rules, who acl.Caller) acl.Decision {
 		return r.Everywhere(who, op, kind)
 	})
 }
@@ -78,7 +78,7 @@ func (g *Gate) MaySome(ctx context.Context, op acl.Operation, kind acl.Kind) err
 // Allows is like May, but records no audit event. Use it to filter lists, where omitting an item is
 // not a denial.
 func (g *Gate) Allows(ctx context.Context, op acl.Operation, on acl.Resource) bool {
-	who, hasCaller := Of(ctx)
+	who, hasCaller := CallerFromContext(ctx)
 	return !g.On() || !hasCaller || g.decide(who, op, on, func(r *acl.Rules, as acl.Caller) acl.Decision { return r.Decide(as, op, on) }) == nil
 }
 
@@ -91,7 +91,7 @@ func (g *Gate) Sees(ctx context.Context, on acl.Resource) bool {
 type aclCheck func(*acl.Rules, acl.Caller) acl.Decision
 
 func (g *Gate) authorize(ctx context.Context, op acl.Operation, on acl.Resource, decide aclCheck) error {
-	who, hasCaller := Of(ctx)
+	who, hasCaller := CallerFromContext(ctx)
 	if !g.On() || !hasCaller {
 		return nil
 	}
@@ -106,7 +106,7 @@ func (g *Gate) authorize(ctx context.Context, op acl.Operation, on acl.Resource,
 	return d
 }
 
-func (g *Gate) decide(who Caller, op acl.Operation, on acl.Resource, decide aclCheck) *Denied {
+func (g *Gate) decide(who Caller, op acl.Operation, on acl.Resource, decide aclCheck) *DeniedError {
 	if who.Node != 0 {
 		return nil
 	}
@@ -114,19 +114,19 @@ func (g *Gate) decide(who Caller, op acl.Operation, on acl.Resource, decide aclC
 	informed := g.cfg.Informed == nil || g.cfg.Informed()
 	access := g.cfg.Meta().Access()
 	if who.Login != nil && !access.StillHolds(who.Login) {
-		return &Denied{Who: who.Principal(), Operation: op, On: on, Ended: true}
+		return &DeniedError{Principal: who.Principal(), Operation: op, Resource: on, LoginInvalidated: true}
 	}
 	if g.IsAdmin(who) {
 		return nil
 	}
 	if !informed {
-		return &Denied{Who: who.Principal(), Operation: op, On: on, Unsure: true}
+		return &DeniedError{Principal: who.Principal(), Operation: op, Resource: on, ACLsMayBeStale: true}
 	}
 	d := decide(access.Rules(), who.aclCaller())
 	if d.Allowed {
 		return nil
 	}
-	return &Denied{Who: who.Principal(), Operation: op, On: on, By: d.By}
+	return &DeniedError{Principal: who.Principal(), Operation: op, Resource: on, DenyingACL: d.By}
 }
 
 // IsAdmin reports whether the caller is an admin, and so needs no ACL.

@@ -19,7 +19,7 @@ const (
 	burstAllowance = 200 * time.Millisecond
 	// ThrottleWaitMax is the longest throttle delay. An append that would wait longer is rejected.
 	// This delay plus the longest wait for the disk is below the clients' request timeout.
-	QuotaWaitMax = 4 * time.Second
+	ThrottleWaitMax = 4 * time.Second
 	// retrySpread is the window over which the retries of rejected clients are spread. The window
 	// opens before the user's throttle time ends, so that the quota stays fully used. Retries that
 	// do not fit wrap around to its start.
@@ -50,15 +50,15 @@ func (u Use) rateIn(q *metav1.Quota) uint64 {
 
 // QuotaExceededError is the error for an append that would be throttled for too long. Its bytes are
 // not counted against the quota.
-type OverQuota struct {
-	User  string
-	Use   Use
-	Pace  uint64        // the quota, in bytes per second
-	Retry time.Duration // how long to wait before retrying
+type QuotaExceededError struct {
+	User           string
+	Use            Use
+	BytesPerSecond uint64        // the quota, in bytes per second
+	RetryAfter     time.Duration // how long to wait before retrying
 }
 
-func (e *OverQuota) Error() string {
-	return fmt.Sprintf("%s exceeded its %s quota of %d bytes per second on this node", metadata.PrincipalOf(e.User), e.Use, e.Pace)
+func (e *QuotaExceededError) Error() string {
+	return fmt.Sprintf("%s exceeded its %s quota of %d bytes per second on this node", metadata.PrincipalOf(e.User), e.Use, e.BytesPerSecond)
 }
 
 // Quotas enforces each user's byte rate on this node, across all of its clients and protocols.
@@ -126,7 +126,7 @@ func (q *Quotas) Take(ctx context.Context, use Use, bytes int, maxWait time.Dura
 	now := q.now()
 	m := q.meterFor(meterKey{who, use}, rate, now)
 	if wait = max(0, m.throttledUntil.Sub(now)); wait > maxWait {
-		return 0, &OverQuota{who, use, rate, m.scheduleRetry(now, bytes, maxWait)}
+		return 0, &QuotaExceededError{who, use, rate, m.scheduleRetry(now, bytes, maxWait)}
 	}
 	m.charge(bytes)
 	q.counters.record(use, bytes, wait)
@@ -191,11 +191,11 @@ func (q *Quotas) callerRate(ctx context.Context, use Use) (user string, rate uin
 	if !q.anyQuota(a) {
 		return "", 0
 	}
-	who, hasCaller := Of(ctx)
+	who, hasCaller := CallerFromContext(ctx)
 	if !hasCaller || who.Node != 0 {
 		return "", 0
 	}
-	user = cmp.Or(who.User, Nobody)
+	user = cmp.Or(who.User, AnonymousUser)
 	return user, use.rateIn(a.QuotaOf(user))
 }
 

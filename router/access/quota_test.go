@@ -30,11 +30,13 @@ func userWithQuota(name string, appends, reads uint64) *metav1.User {
 	return &metav1.User{Name: name, Quota: &metav1.Quota{AppendBytes: appends, ReadBytes: reads}}
 }
 
-func asUser(t *testing.T, user string) context.Context { return With(t.Context(), Caller{User: user}) }
+func asUser(t *testing.T, user string) context.Context {
+	return WithCaller(t.Context(), Caller{User: user})
+}
 
 func (m *quotaFixture) wantThrottleDelay(ctx context.Context, bytes int, want time.Duration) {
 	m.t.Helper()
-	if wait, err := m.Take(ctx, Appends, bytes, QuotaWaitMax); err != nil || wait != want {
+	if wait, err := m.Take(ctx, Appends, bytes, ThrottleWaitMax); err != nil || wait != want {
 		m.t.Fatalf("%d bytes wait %v, %v; want %v", bytes, wait, err, want)
 	}
 }
@@ -63,9 +65,9 @@ func TestQuotaRateSharedAcrossClients(t *testing.T) {
 					if next[i].After(m.currentTime) {
 						continue
 					}
-					wait, err := m.Take(ctx, Appends, 50_000, QuotaWaitMax)
-					if over := new(OverQuota); errors.As(err, &over) {
-						wait = over.Retry
+					wait, err := m.Take(ctx, Appends, 50_000, ThrottleWaitMax)
+					if over := new(QuotaExceededError); errors.As(err, &over) {
+						wait = over.RetryAfter
 					} else if m.currentTime.Add(wait).Before(end) {
 						taken += 50_000
 					}
@@ -85,22 +87,22 @@ func TestQuotaRejectsAndStaggersRetries(t *testing.T) {
 	m.wantThrottleDelay(ctx, 5200, 0)
 	var back []time.Duration
 	for range 3 {
-		_, err := m.Take(ctx, Appends, 1000, QuotaWaitMax)
-		over := new(OverQuota)
+		_, err := m.Take(ctx, Appends, 1000, ThrottleWaitMax)
+		over := new(QuotaExceededError)
 		if !errors.As(err, &over) {
 			t.Fatalf("%v, want a refusal", err)
 		}
-		back = append(back, over.Retry)
+		back = append(back, over.RetryAfter)
 	}
 	if got, want := fmt.Sprint(back), "[3s 4s 5s]"; got != want {
 		t.Errorf("they come back after %s, want %s", got, want)
 	}
-	over := new(OverQuota)
+	over := new(QuotaExceededError)
 	if _, err := m.Take(ctx, Reads, 1000, 0); err != nil {
 		t.Errorf("a user without quota debt is refused: %v", err)
 	}
-	if _, err := m.Take(ctx, Reads, 1000, 0); !errors.As(err, &over) || over.Retry != 800*time.Millisecond {
-		t.Errorf("with no wait allowed: got %v and retry after %v, want OverQuota and 800ms", err, over.Retry)
+	if _, err := m.Take(ctx, Reads, 1000, 0); !errors.As(err, &over) || over.RetryAfter != 800*time.Millisecond {
+		t.Errorf("with no wait allowed: got %v and retry after %v, want OverQuota and 800ms", err, over.RetryAfter)
 	}
 	m.currentTime = m.currentTime.Add(back[0])
 	m.wantThrottleDelay(ctx, 1000, 2*time.Second) // the rejected bytes were not counted
@@ -128,7 +130,7 @@ func TestQuotaSelectionByCaller(t *testing.T) {
 		"a user with one of no bound":  {asUser(t, "free"), 0},
 		"a certificate without a user": {asUser(t, "c"), 4900 * time.Millisecond},
 		"nobody":                       {asUser(t, ""), 4900 * time.Millisecond},
-		"another node":                 {With(t.Context(), Caller{Node: 2}), 0},
+		"another node":                 {WithCaller(t.Context(), Caller{Node: 2}), 0},
 		"the node itself":              {t.Context(), 0},
 	} {
 		m.Count(c.ctx, Appends, 200) // uses up burst allowance
@@ -192,11 +194,11 @@ func BenchmarkTake(b *testing.B) {
 	for name, users := range map[string][]*metav1.User{"no user has a quota": {{Name: "a"}}, "another user has a quota": {{Name: "a"}, userWithQuota("b", 1, 1)}, "the caller has a quota": {userWithQuota("a", 1<<50, 0)}} {
 		b.Run(name, func(b *testing.B) {
 			m := newQuotaFixture(t, users...)
-			ctx := With(b.Context(), Caller{User: "a"})
+			ctx := WithCaller(b.Context(), Caller{User: "a"})
 			b.ReportAllocs()
 			for b.Loop() {
 				// The request is far below the quota, so Take cannot fail.
-				_, _ = m.Take(ctx, Appends, 1, QuotaWaitMax)
+				_, _ = m.Take(ctx, Appends, 1, ThrottleWaitMax)
 			}
 		})
 	}

@@ -38,7 +38,7 @@ type forwardStream struct {
 
 // forward counts an item against this node's in-flight limits and queues it for node n.
 func (st *appendStream) forward(n raftcore.NodeID, pi *pendingItem, it *multiraftv1.AppendItem) error {
-	if err := st.pipeline.Reserve(&pi.Append, it); err != nil {
+	if err := st.pipeline.Reserve(&pi.InFlightAppend, it); err != nil {
 		return err
 	}
 	st.service.cfg.Counters.Forwarded.Add(1)

@@ -41,10 +41,10 @@ type appendStream struct {
 	service       *logService
 	rpc           appendServer
 	ctx           context.Context // canceled when the handler returns
-	origin        broker.Origin
-	bufferShare   *flow.Share
+	origin        broker.RequestOrigin
+	bufferShare   *flow.BufferShare
 	permit        *decodePermit
-	pipeline      *broker.Pipeline
+	pipeline      *broker.AppendPipeline
 	wakeWriter    chan struct{} // signals the writing goroutine; capacity 1
 	capacityFreed chan struct{} // signals the reading goroutine after results were sent
 
@@ -81,7 +81,7 @@ type partitionQueue struct {
 
 // pendingItem tracks one item of an Append stream from its arrival until its result is ready.
 type pendingItem struct {
-	broker.Append
+	broker.InFlightAppend
 	stream    *appendStream
 	queue     *partitionQueue
 	next      *pendingItem
@@ -100,11 +100,11 @@ func (s *logService) Append(rpc grpc.BidiStreamingServer[multiraftv1.AppendReque
 	defer s.broker.Calls.Exit()
 	ctx, cancel := context.WithCancel(withOrigin(rpc.Context()))
 	st := &appendStream{
-		service: s, rpc: rpc, ctx: ctx, origin: broker.OriginOf(ctx), bufferShare: s.broker.OpenOutflow(ctx), permit: s.decodeLimiter.open(guard.Host(ctx)),
+		service: s, rpc: rpc, ctx: ctx, origin: broker.OriginOf(ctx), bufferShare: s.broker.OpenResponseShare(ctx), permit: s.decodeLimiter.open(guard.Host(ctx)),
 		wakeWriter: make(chan struct{}, 1), capacityFreed: make(chan struct{}, 1),
 		queues: map[partitionKey]*partitionQueue{}, forwardStreams: map[raftcore.NodeID]*forwardStream{}, pipeline: s.broker.Appender.NewPipeline(ctx),
 	}
-	defer context.AfterFunc(s.broker.Calls.Draining, st.pipeline.Hurry)()
+	defer context.AfterFunc(s.broker.Calls.Draining, st.pipeline.FlushThrottled)()
 	defer st.bufferShare.Close()
 	defer s.decodeLimiter.close(guard.Host(ctx))
 	go st.readLoop() // exits after this handler returns, because gRPC then fails its Recv
@@ -141,7 +141,7 @@ func (st *appendStream) readUntilEOF() error {
 		if err := st.awaitCapacity(); err != nil {
 			return err
 		}
-		if err := st.bufferShare.Await(st.ctx, streamItemsMax*reservedBytesPerResult); err != nil {
+		if err := st.bufferShare.AwaitSpace(st.ctx, streamItemsMax*reservedBytesPerResult); err != nil {
 			return err
 		}
 		if err := st.readOneRequest(); errors.Is(err, io.EOF) {
@@ -155,13 +155,13 @@ func (st *appendStream) readUntilEOF() error {
 func (st *appendStream) readOneRequest() error {
 	req := &multiraftv1.AppendRequest{}
 	defer st.permit.release()
-	if err := st.rpc.RecvMsg(&guard.Unpacking{Message: req, Begin: st.permit.acquire}); err != nil {
+	if err := st.rpc.RecvMsg(&guard.DeferredDecode{Message: req, BeforeDecode: st.permit.acquire}); err != nil {
 		return err
 	}
 	if n := len(req.GetItems()); n > streamItemsMax {
 		return reason.InvalidField("items", "the append request has %d items, which exceeds the limit of %d", n, streamItemsMax)
 	}
-	if err := st.bufferShare.MustTake(int64(len(req.GetItems())) * reservedBytesPerResult); err != nil {
+	if err := st.bufferShare.TakeOrReject(int64(len(req.GetItems())) * reservedBytesPerResult); err != nil {
 		return err
 	}
 	st.startItems(req.GetItems())
@@ -189,7 +189,7 @@ func (st *appendStream) awaitCapacity() error {
 // startItems starts the items of one message, in order. Items for local replicas are dispatched
 // together.
 func (st *appendStream) startItems(items []*multiraftv1.AppendItem) {
-	st.pipeline.Begin()
+	st.pipeline.BeginMessage()
 	local := make([]*flow.Proposal, 0, len(items))
 	for _, it := range items {
 		pi := st.enqueue(it)
@@ -211,7 +211,7 @@ func (st *appendStream) startItems(items []*multiraftv1.AppendItem) {
 func (st *appendStream) enqueue(it *multiraftv1.AppendItem) *pendingItem {
 	key := partitionKey{it.GetTopicId(), it.GetPartition()}
 	pi := &pendingItem{stream: st, requestID: it.GetRequestId()}
-	pi.To = pi
+	pi.Receiver = pi
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	l := st.queues[key]
@@ -236,18 +236,18 @@ func (st *appendStream) startItem(pi *pendingItem, it *multiraftv1.AppendItem) e
 	if err != nil {
 		return err
 	}
-	if r.Here == nil {
-		return st.forward(r.Node, pi, it)
+	if r.LocalReplica == nil {
+		return st.forward(r.RemoteNode, pi, it)
 	}
-	return st.pipeline.Admit(&pi.Append, r.Here, it)
+	return st.pipeline.Admit(&pi.InFlightAppend, r.LocalReplica, it)
 }
 
 // Ended implements flow.ResultReceiver. It receives the item's result from the replica, or an error
 // if the proposal is abandoned.
 func (pi *pendingItem) Ended(res actors.ProposeResult) {
-	receipt, err := pi.Receipt(pi.queue.key.partition, res)
+	receipt, err := pi.BuildReceipt(pi.queue.key.partition, res)
 	if err == nil {
-		pi.observeLatency(res.Settled)
+		pi.observeLatency(res.CompletedAtNanos)
 	}
 	pi.finish(receipt, err)
 }
@@ -255,7 +255,7 @@ func (pi *pendingItem) Ended(res actors.ProposeResult) {
 // observeLatency records the time from the item's arrival to its acknowledgement.
 func (pi *pendingItem) observeLatency(settled int64) {
 	if settled != 0 {
-		pi.stream.service.cfg.Counters.Append.Observe(settled - pi.Msg.Since)
+		pi.stream.service.cfg.Counters.Append.Observe(settled - pi.Msg.AdmittedAtNanos)
 	}
 }
 
@@ -314,7 +314,7 @@ func (st *appendStream) writeLoop() error {
 		case <-st.wakeWriter:
 		case <-draining:
 			draining = nil // from now on, the stream ends as soon as no item is pending
-		case <-st.service.broker.Calls.Closed.Done():
+		case <-st.service.broker.Calls.DrainEnded.Done():
 			return errStopping()
 		case <-st.ctx.Done():
 			return st.ctx.Err()
@@ -327,7 +327,7 @@ func (st *appendStream) send(results []*multiraftv1.AppendResult, replies []trac
 	for len(results) > 0 && err == nil {
 		n := min(len(results), responseItemsMax)
 		resp := &multiraftv1.AppendResponse{Results: results[:n]}
-		if err = st.bufferShare.During(func() error { return st.rpc.Send(resp) }); err == nil {
+		if err = st.bufferShare.TrackSend(func() error { return st.rpc.Send(resp) }); err == nil {
 			results = results[n:]
 			st.markSent(n)
 		}

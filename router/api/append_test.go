@@ -122,7 +122,7 @@ func TestAppendStreamBackpressure(t *testing.T) {
 	topic := n.createTopic(ctx, "t", 1, 1)
 	var taken sync.Map
 	st := &appendStream{service: &n.services.logService, rpc: &stalledClient{ctx: ctx, taken: &taken}, ctx: ctx, wakeWriter: make(chan struct{}, 1), capacityFreed: make(chan struct{}, 1),
-		bufferShare: n.services.broker.OpenOutflow(ctx), permit: n.services.decodeLimiter.open(""), pipeline: n.services.broker.Appender.NewPipeline(ctx), queues: map[partitionKey]*partitionQueue{}, forwardStreams: map[raftcore.NodeID]*forwardStream{}}
+		bufferShare: n.services.broker.OpenResponseShare(ctx), permit: n.services.decodeLimiter.open(""), pipeline: n.services.broker.Appender.NewPipeline(ctx), queues: map[partitionKey]*partitionQueue{}, forwardStreams: map[raftcore.NodeID]*forwardStream{}}
 	bad := &multiraftv1.AppendItem{TopicId: topic} // fails immediately, because it has no content
 	client := st.rpc.(*stalledClient)
 	client.items = slices.Repeat([]*multiraftv1.AppendItem{bad}, 1000)
@@ -184,7 +184,7 @@ func TestAppendAlwaysReleasesDecodePermit(t *testing.T) {
 	ctx, cancel := context.WithCancel(testkit.Context(t))
 	defer cancel()
 	client := &stalledClient{ctx: ctx}
-	st := &appendStream{service: &n.services.logService, rpc: client, ctx: ctx, wakeWriter: make(chan struct{}, 1), bufferShare: n.services.broker.OpenOutflow(ctx),
+	st := &appendStream{service: &n.services.logService, rpc: client, ctx: ctx, wakeWriter: make(chan struct{}, 1), bufferShare: n.services.broker.OpenResponseShare(ctx),
 		permit: n.services.decodeLimiter.open(""), pipeline: n.services.broker.Appender.NewPipeline(ctx), queues: map[partitionKey]*partitionQueue{}}
 	defer st.bufferShare.Close()
 	bad := &multiraftv1.AppendItem{TopicId: 1 << 40}
@@ -215,8 +215,8 @@ type stalledClient struct {
 }
 
 func (d *stalledClient) RecvMsg(m any) error {
-	u := m.(*guard.Unpacking)
-	u.Begin()
+	u := m.(*guard.DeferredDecode)
+	u.BeforeDecode()
 	u.Message.(*multiraftv1.AppendRequest).Items = d.items
 	return d.ctx.Err()
 }
@@ -262,7 +262,7 @@ func TestAppendDisconnectReleasesCapacity(t *testing.T) {
 		t.Fatalf("%d appends admitted while the replica has them", got)
 	}
 	k.complete(actors.ProposeResult{Err: actors.ErrOutcomeUnknown})
-	if h := firstPartitionReplica(n); n.admittedCount() != 0 || !flow.Idle(h) {
+	if h := firstPartitionReplica(n); n.admittedCount() != 0 || !flow.ReplicaIsIdle(h) {
 		t.Fatal("admission leaked")
 	}
 }

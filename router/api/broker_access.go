@@ -27,14 +27,14 @@ type (
 // Direct returns the broker's interface for the Kafka adapter. requestBytesMax limits the memory
 // for Kafka requests in progress; 0 means 128 MiB. One client host may use half of it.
 func (s *Services) Direct(requestBytesMax int) *Direct {
-	return s.broker.Direct(cmp.Or(requestBytesMax, partialRequestBytesMax))
+	return s.broker.NewDirect(cmp.Or(requestBytesMax, partialRequestBytesMax))
 }
 
 // Admitted returns the number and total size of the proposals in flight on this node.
 func (s *Services) Admitted() (items, bytes int64) { return s.broker.Admission.InFlight() }
 
 // HeldBytes returns the total size of the responses that clients have not read yet.
-func (s *Services) HeldBytes() int64 { return s.broker.Outflow.Usage().Bytes }
+func (s *Services) HeldBytes() int64 { return s.broker.ResponseBuffer.Usage().Bytes }
 
 // ConsumerLag returns the latest measured lag of the consumer groups that this node coordinates, by
 // group and topic. left is the number of groups that were not measured because of the monitoring
@@ -43,22 +43,24 @@ func (s *Services) ConsumerLag() (all []TopicLag, left int) { return s.broker.Gr
 
 // Replicas returns the status of this node's replicas, ordered by Raft group.
 func (s *Services) Replicas(ctx context.Context) []*multiraftv1.ReplicaStatus {
-	return s.broker.Status.Replicas(ctx)
+	return s.broker.Status.LocalReplicaStatuses(ctx)
 }
 
 // Replica returns the detailed status of this node's replica of g, or nil if there is none.
 func (s *Services) Replica(ctx context.Context, g raftcore.GroupID) *multiraftv1.ReplicaStatus {
-	return s.broker.Status.Replica(ctx, g)
+	return s.broker.Status.LocalReplicaStatus(ctx, g)
 }
 
 // Standing returns a status summary of g (leader, offsets and size) from this node's replica.
-func (s *Services) Standing(g raftcore.GroupID) (Standing, bool) { return s.broker.Status.Standing(g) }
+func (s *Services) Standing(g raftcore.GroupID) (Standing, bool) {
+	return s.broker.Status.RaftGroupSummary(g)
+}
 
 // StandingHere returns the status summary of each replica on this node, ordered by Raft group.
-func (s *Services) StandingHere() []Standing { return s.broker.Status.StandingHere() }
+func (s *Services) StandingHere() []Standing { return s.broker.Status.LocalRaftGroupSummaries() }
 
 // Survey returns the status of every live node and the status summary of every Raft group. It does
 // not check permissions: the caller must filter what it shows.
 func (s *Services) Survey(ctx context.Context) *Survey {
-	return s.broker.Status.Survey(withOrigin(ctx))
+	return s.broker.Status.QueryAllNodes(withOrigin(ctx))
 }

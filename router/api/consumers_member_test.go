@@ -72,7 +72,7 @@ func TestHeartbeatRebalancesViaAnyNode(t *testing.T) {
 		}
 		return err
 	})
-	assigned["a"].MemberEpoch = coordinator.EpochLeaves
+	assigned["a"].MemberEpoch = coordinator.LeaveEpoch
 	beat("a")
 	if n := beat("b"); n != 2 {
 		t.Errorf("alone b reads %d partitions", n)
@@ -96,7 +96,7 @@ func (r *errorFixture) addGroupMemberCases(client multiraftv1.ConsumerServiceCli
 		return err
 	})
 	r.add("ConsumerService.ConsumerHeartbeat", reason.ConsumerReplaced, member(func(req *multiraftv1.ConsumerHeartbeatRequest) { req.MemberEpoch = 7 }))
-	r.add("ConsumerService.ConsumerHeartbeat", reason.ConsumerGroupInUse, r.withReplicaError(coordinator.ErrOtherProtocol, member(unchanged)))
+	r.add("ConsumerService.ConsumerHeartbeat", reason.ConsumerGroupInUse, r.withReplicaError(coordinator.ErrCannotConvertGroup, member(unchanged)))
 	for _, change := range []func(*multiraftv1.ConsumerHeartbeatRequest){
 		func(req *multiraftv1.ConsumerHeartbeatRequest) { req.Group = "" },
 		func(req *multiraftv1.ConsumerHeartbeatRequest) { req.MemberId = "" },

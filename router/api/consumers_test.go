@@ -142,7 +142,7 @@ func (r *errorFixture) addConsumerGroupCases() {
 		r.addReplicaErrors(rpc, call)
 	}
 	r.add("ConsumerService.MeasureLag", reason.InvalidArgument, func() error {
-		_, err := client.MeasureLag(r.ctx, &multiraftv1.MeasureLagRequest{Questions: make([]*multiraftv1.LagQuestion, lag.QuestionsMax+1)})
+		_, err := client.MeasureLag(r.ctx, &multiraftv1.MeasureLagRequest{Questions: make([]*multiraftv1.LagQuestion, lag.QueriesPerCallMax+1)})
 		return err
 	})
 	r.add("ConsumerService.DescribeConsumerGroup", reason.UnknownConsumerGroup, describe("nobody"))

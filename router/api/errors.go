@@ -28,7 +28,7 @@ var statusByReason = [reason.Count]struct {
 	code  codes.Code
 	retry time.Duration
 }{
-	reason.Plain:            {codes.Unknown, 0},
+	reason.Unspecified:      {codes.Unknown, 0},
 	reason.NotLeader:        {codes.Unavailable, 10 * time.Millisecond},
 	reason.NoLeader:         {codes.Unavailable, 50 * time.Millisecond},
 	reason.Stopping:         {codes.Unavailable, 100 * time.Millisecond},
@@ -51,30 +51,30 @@ var statusByReason = [reason.Count]struct {
 	reason.NotEnoughNodes:   {codes.FailedPrecondition, 0},
 	reason.InvalidArgument:  {codes.InvalidArgument, 0},
 	reason.StoreChanged:     {codes.FailedPrecondition, 0},
-	reason.StaleStart:       {codes.FailedPrecondition, 0},
+	reason.StaleNodeStart:   {codes.FailedPrecondition, 0},
 	reason.StoreCopied:      {codes.FailedPrecondition, 0},
 	reason.UnknownNode:      {codes.NotFound, 0},
 	reason.NodeRemoved:      {codes.FailedPrecondition, 0},
 	reason.NodeDraining:     {codes.FailedPrecondition, 0},
 	reason.NodeInUse:        {codes.FailedPrecondition, 0},
-	reason.MoveUnderWay:     {codes.FailedPrecondition, 0},
+	reason.MoveInProgress:   {codes.FailedPrecondition, 0},
 	reason.RemovalPending:   {codes.Unavailable, 200 * time.Millisecond},
 	reason.NoSuccessor:      {codes.FailedPrecondition, 0},
 	reason.WrongCluster:     {codes.FailedPrecondition, 0},
 	// OLD_BUILD must be retriable, because a node that supports only cluster version 2 responds to
 	// a permanent error by advising the operator to remove that node.
-	reason.OldBuild:          {codes.Unavailable, time.Second},
+	reason.BuildTooOld:       {codes.Unavailable, time.Second},
 	reason.UpgradeIncomplete: {codes.FailedPrecondition, 0},
 
 	reason.UnknownConsumerGroup: {codes.NotFound, 0},
 	reason.ConsumerGroupInUse:   {codes.FailedPrecondition, 0},
 	reason.ConsumerReplaced:     {codes.FailedPrecondition, 0},
 
-	reason.LoginFailed:  {codes.Unauthenticated, 0},
-	reason.NotAllowed:   {codes.PermissionDenied, 0},
-	reason.UserExists:   {codes.AlreadyExists, 0},
-	reason.UnknownUser:  {codes.NotFound, 0},
-	reason.NodeUnproven: {codes.FailedPrecondition, 0},
+	reason.LoginFailed:    {codes.Unauthenticated, 0},
+	reason.NotAllowed:     {codes.PermissionDenied, 0},
+	reason.UserExists:     {codes.AlreadyExists, 0},
+	reason.UnknownUser:    {codes.NotFound, 0},
+	reason.NodeUnverified: {codes.FailedPrecondition, 0},
 
 	reason.QuotaExceeded: {codes.ResourceExhausted, time.Second},
 }
@@ -100,7 +100,7 @@ func fromBrokerError(e *reason.Error) *rpcError {
 	if e.Cause != nil {
 		return fromStatus(e.Cause)
 	}
-	return &rpcError{reason: e.Reason, code: statusByReason[e.Reason].code, message: e.Message, invalidField: e.Field, metadata: e.Metadata, retryAfter: e.Retry}
+	return &rpcError{reason: e.Reason, code: statusByReason[e.Reason].code, message: e.Message, invalidField: e.Field, metadata: e.Metadata, retryAfter: e.RetryAfter}
 }
 
 func init() { reason.WithStatus = func(e *reason.Error) error { return fromBrokerError(e) } }
@@ -112,7 +112,7 @@ func toBrokerError(err error) error {
 		return nil
 	}
 	f := fromStatus(err)
-	return &reason.Error{Reason: f.reason, Message: f.message, Field: f.invalidField, Metadata: f.metadata, Retry: f.retryAfter, Cause: f}
+	return &reason.Error{Reason: f.reason, Message: f.message, Field: f.invalidField, Metadata: f.metadata, RetryAfter: f.retryAfter, Cause: f}
 }
 
 // statusError converts an error that the broker returned to one with a gRPC status. It returns nil
@@ -126,7 +126,7 @@ func statusError(err error) error {
 
 // toRPCError classifies any error, including those of replicas, and gives it a gRPC status.
 func (s *serviceDeps) toRPCError(err error) *rpcError {
-	return fromBrokerError(broker.Explain(err, s.cfg.Core.Table().Meta))
+	return fromBrokerError(broker.ClassifyError(err, s.cfg.Core.Table().Meta))
 }
 
 // toRPCErrorOrNil is like explain, but returns nil for a nil error.
@@ -146,7 +146,7 @@ func (f *rpcError) retryDelay() time.Duration {
 // GRPCStatus returns the status that gRPC sends when a handler returns this error.
 func (f *rpcError) GRPCStatus() *status.Status {
 	st := status.New(f.code, f.message)
-	if f.reason == reason.Plain {
+	if f.reason == reason.Unspecified {
 		return st
 	}
 	details := []protoadapt.MessageV1{&errdetails.ErrorInfo{Reason: f.reason.Name(), Domain: errorDomain, Metadata: f.metadata}}
@@ -171,12 +171,12 @@ func (f *rpcError) toItemError() *multiraftv1.AppendError {
 
 // fromItemError is the inverse of toItemError, for results from another node.
 func fromItemError(e *multiraftv1.AppendError) *rpcError {
-	return &rpcError{reason: reason.Named(e.GetReason()), code: codes.Code(e.GetCode()), message: e.GetMessage(), metadata: e.GetMetadata()}
+	return &rpcError{reason: reason.FromName(e.GetReason()), code: codes.Code(e.GetCode()), message: e.GetMessage(), metadata: e.GetMetadata()}
 }
 
 // fromStatus converts any error, typically the gRPC status from another node, to an rpcError.
 // Errors from a node's handlers have a specific reason. Connection and context errors get
-// reason.Plain.
+// reason.Unspecified.
 func fromStatus(err error) *rpcError {
 	var f *rpcError
 	if errors.As(err, &f) {
@@ -194,7 +194,7 @@ func fromStatus(err error) *rpcError {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
 			if d.GetDomain() == errorDomain {
-				f.reason, f.metadata = reason.Named(d.GetReason()), maps.Clone(d.GetMetadata())
+				f.reason, f.metadata = reason.FromName(d.GetReason()), maps.Clone(d.GetMetadata())
 			}
 		case *errdetails.BadRequest:
 			if v := d.GetFieldViolations(); len(v) > 0 {

@@ -87,7 +87,7 @@ func (r *errorFixture) addAccessCases() {
 		return end(client.SetAuthorization(r.ctx, &multiraftv1.SetAuthorizationRequest{On: true}))
 	}
 	r.add("AccessService.SetAuthorization", reason.NotAllowed, authorize)
-	r.add("AccessService.SetAuthorization", reason.NodeUnproven, func() error {
+	r.add("AccessService.SetAuthorization", reason.NodeUnverified, func() error {
 		_, err := r.adminClient.JoinNode(r.ctx, &multiraftv1.JoinNodeRequest{StoreId: "mute", ClientAddr: "127.0.0.1:1", PeerAddr: "127.0.0.1:2", Rules: uint32(raftcore.VersionKnown)})
 		must(r.t, err)
 		testkit.Eventually(r.t, "the other node is known", func() bool { return len(r.core.Table().Meta.Nodes()) == 2 })

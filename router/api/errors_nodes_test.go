@@ -74,7 +74,7 @@ func (r *errorFixture) addMoveCases() {
 	r.add("AdminService.MovePartition", reason.UnknownTopic, move("nobody", 0, 1))
 	r.add("AdminService.MovePartition", reason.UnknownPartition, move("t", 9, 1))
 	r.add("AdminService.MovePartition", reason.UnknownNode, move("t", 0, 1, 77))
-	r.addMetadataErrors("AdminService.MovePartition", move("t", 0, 1), metadata.ErrNodeRemoved, metadata.ErrNodeDraining, metadata.ErrTargetOpen, metadata.ErrRemovalPending, metadata.ErrUnknownGroup)
+	r.addMetadataErrors("AdminService.MovePartition", move("t", 0, 1), metadata.ErrNodeRemoved, metadata.ErrNodeDraining, metadata.ErrMoveInProgress, metadata.ErrRemovalPending, metadata.ErrUnknownRaftGroup)
 	transfer := func(topic string, partition uint32) func() error {
 		return func() error {
 			_, err := r.adminClient.TransferLeader(r.ctx, &multiraftv1.TransferLeaderRequest{Topic: topic, Partition: partition, NodeId: 2})

@@ -60,7 +60,7 @@ func codeHasName(c codes.Code, name string) bool {
 
 func TestErrorDocsMatchCodesAndRetries(t *testing.T) {
 	rows := parseErrorDocRows(t)
-	for r := reason.Plain + 1; r < reason.Count; r++ {
+	for r := reason.Unspecified + 1; r < reason.Count; r++ {
 		row, ok := rows[r.Name()]
 		if !ok {
 			t.Errorf("docs/errors.md has no row for %s", r.Name())
@@ -71,7 +71,7 @@ func TestErrorDocsMatchCodesAndRetries(t *testing.T) {
 		}
 	}
 	for name := range rows {
-		if !strings.Contains(name, ".") && reason.Named(name) == reason.Plain {
+		if !strings.Contains(name, ".") && reason.FromName(name) == reason.Unspecified {
 			t.Errorf("docs/errors.md has %s, which nothing here gives", name)
 		}
 	}
@@ -119,7 +119,7 @@ func (r *errorFixture) withReplicaError(err error, call func() error) func() err
 				m.Reply.ReadEnd(0, 0, 0, err)
 			case *actors.Transfer:
 				m.Reply.Transferred(0, err)
-			case *actors.Coordinate:
+			case *actors.ConsumerGroupRequest:
 				m.Request.Refuse(err)
 			default:
 				return false
@@ -166,16 +166,16 @@ func (r *errorFixture) addAppendCases() {
 		return err
 	})
 	r.add("LogService.Append", reason.Overloaded, func() error {
-		o := r.services.broker.Outflow
+		o := r.services.broker.ResponseBuffer
 		full := o.Open(r.ctx, "127.0.0.1", false)
 		must(r.t, full.Take(r.ctx, hostBufferBytesMax))
 		var waiting sync.WaitGroup
 		defer waiting.Wait()
 		defer full.Close()
-		for range flow.OutflowWaitingMax {
-			waiting.Go(func() { _ = o.Open(r.ctx, "127.0.0.1", false).Await(r.ctx, 1) })
+		for range flow.BufferWaitersMax {
+			waiting.Go(func() { _ = o.Open(r.ctx, "127.0.0.1", false).AwaitSpace(r.ctx, 1) })
 		}
-		testkit.Eventually(r.t, "the limit of waiting calls is reached", func() bool { return o.Usage().Waiting == flow.OutflowWaitingMax })
+		testkit.Eventually(r.t, "the limit of waiting calls is reached", func() bool { return o.Usage().WaitingCalls == flow.BufferWaitersMax })
 		rpc, err := r.logClient.Append(r.ctx)
 		if err == nil {
 			_, err = rpc.Recv()
@@ -297,7 +297,7 @@ func (r *errorFixture) addAdminCases() {
 	r.add("AdminService.CreateTopic", reason.InvalidArgument, create("../u", 1, 1, id))
 	r.add("AdminService.CreateTopic", reason.InvalidArgument, create("u", 0, 1, id))
 	r.add("AdminService.CreateTopic", reason.InvalidArgument, create("u", 1, 1, "short"))
-	r.add("AdminService.CreateTopic", reason.InvalidArgument, r.withReplicaError(&metadata.LimitError{What: "groups", Max: 1}, create("u", 1, 1, id)))
+	r.add("AdminService.CreateTopic", reason.InvalidArgument, r.withReplicaError(&metadata.LimitError{Resource: "groups", Max: 1}, create("u", 1, 1, id)))
 	r.addTopicChangeCases()
 	register := func(storeID string, start uint64) func() error {
 		return func() error {
@@ -306,11 +306,11 @@ func (r *errorFixture) addAdminCases() {
 		}
 	}
 	r.addReplicaErrors("AdminService.RegisterNode", register("s", 2))
-	r.addMetadataErrors("AdminService.RegisterNode", register("s", 2), metadata.ErrStaleStart, metadata.ErrStoreCopied, metadata.ErrStoreChanged, metadata.ErrUnknownNode, metadata.ErrNodeRemoved, metadata.ErrOldBuild)
+	r.addMetadataErrors("AdminService.RegisterNode", register("s", 2), metadata.ErrStaleStartNumber, metadata.ErrStoreCopied, metadata.ErrStoreChanged, metadata.ErrUnknownNode, metadata.ErrNodeRemoved, metadata.ErrOldBuild)
 	r.add("AdminService.RegisterNode", reason.InvalidArgument, register("", 3))
 	r.add("AdminService.RegisterNode", reason.InvalidArgument, register(strings.Repeat("s", metadata.NodeFieldBytesMax+1), 3))
 	r.add("AdminService.NodeStatus", reason.InvalidArgument, func() error {
-		_, err := r.adminClient.NodeStatus(r.ctx, &multiraftv1.NodeStatusRequest{GroupIds: make([]uint64, metadata.GroupsMax+1)})
+		_, err := r.adminClient.NodeStatus(r.ctx, &multiraftv1.NodeStatusRequest{GroupIds: make([]uint64, metadata.ClusterPartitionsMax+1)})
 		return err
 	})
 	group := func(id uint64) func() error {
@@ -329,7 +329,7 @@ func (r *errorFixture) addAdminCases() {
 // an RPC.
 func (r *errorFixture) addMetadataErrors(rpc string, call func() error, errs ...error) {
 	for _, err := range errs {
-		r.add(rpc, broker.Explain(err, metadata.Empty()).Reason, r.withReplicaError(fmt.Errorf("%w: planted", err), call))
+		r.add(rpc, broker.ClassifyError(err, metadata.EmptyState()).Reason, r.withReplicaError(fmt.Errorf("%w: planted", err), call))
 	}
 }
 
@@ -458,8 +458,8 @@ func checkErrorDocRow(t *testing.T, rpc string, row, seen []string) {
 }
 
 func TestUnclassifiedErrorKeepsMessage(t *testing.T) {
-	f := fromBrokerError(broker.Explain(errors.New("odd"), metadata.Empty()))
-	if f.reason != reason.Plain || f.code != codes.Unknown || f.message != "odd" {
+	f := fromBrokerError(broker.ClassifyError(errors.New("odd"), metadata.EmptyState()))
+	if f.reason != reason.Unspecified || f.code != codes.Unknown || f.message != "odd" {
 		t.Errorf("%+v", f)
 	}
 }
@@ -475,7 +475,7 @@ func TestRemoteStatusPassesThroughBroker(t *testing.T) {
 	} {
 		want := fromStatus(err).GRPCStatus().Proto()
 		for _, passed := range []error{toBrokerError(err), err} {
-			if got := fromBrokerError(broker.Explain(passed, metadata.Empty())).GRPCStatus().Proto(); !proto.Equal(got, want) {
+			if got := fromBrokerError(broker.ClassifyError(passed, metadata.EmptyState())).GRPCStatus().Proto(); !proto.Equal(got, want) {
 				t.Errorf("got %v, want %v", got, want)
 			}
 		}

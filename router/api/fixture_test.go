@@ -227,7 +227,7 @@ func (c *testCluster) start(id raftcore.NodeID, members map[raftcore.ReplicaID]r
 	n.link = c.net.Attach(transport.Identity{Cluster: "test", StoreID: fmt.Sprint("store-", id), Node: uint64(id), Start: lineage.Start{Number: 1, ID: boot}}, to)
 	n.core = dispatch.StartCore(n.config())
 	to.core.Store(n.core)
-	n.link.ServeSnapshots(Chunks{n.core})
+	n.link.ServeSnapshots(SnapshotChunkReceiver{n.core})
 	n.interceptor = &interceptingCore{Core: n.core}
 	n.services = NewServices(ServicesConfig{Core: n.interceptor, Cluster: "test", Start: 1, BootID: boot, Counters: &n.counters,
 		RecordBytesMax: testRecordBytesMax, BatchBytesMax: testBatchBytesMax, ElectionTimeout: testElectionTimeout,
@@ -303,7 +303,7 @@ func (n *testNode) close() {
 	n.link.Detach()
 	n.stopTicker()
 	must(n.t, n.core.Stop())
-	if o := n.services.broker.Outflow.Usage(); o.Bytes != 0 || o.Hosts != 0 || o.Sending != 0 {
+	if o := n.services.broker.ResponseBuffer.Usage(); o.Bytes != 0 || o.Hosts != 0 || o.BlockedSends != 0 {
 		n.t.Errorf("node %d: %d bytes are still held for clients, %+v", n.id, o.Bytes, o)
 	}
 	if load := n.admittedCount(); load != 0 {
@@ -326,8 +326,8 @@ func (n *testNode) activeReads() int64 {
 // responseBuffer returns the bytes in the response buffer and the number of calls that are blocked
 // in a send.
 func (n *testNode) responseBuffer() (bytes int64, sending int) {
-	u := n.services.broker.Outflow.Usage()
-	return u.Bytes, u.Sending
+	u := n.services.broker.ResponseBuffer.Usage()
+	return u.Bytes, u.BlockedSends
 }
 
 // kill stops a node's server, peer link and ticker, so that the other nodes see it as down.

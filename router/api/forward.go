@@ -49,7 +49,7 @@ var methodByRequest = func() map[protoreflect.FullName]string {
 }()
 
 // Call implements broker.RemoteCaller.
-func (r *forwarder) Call(ctx context.Context, n raftcore.NodeID, o broker.Origin, onLoss reason.Reason, req proto.Message, resp any) error {
+func (r *forwarder) Call(ctx context.Context, n raftcore.NodeID, o broker.RequestOrigin, onLoss reason.Reason, req proto.Message, resp any) error {
 	return toBrokerError(r.callNode(ctx, o, n, onLoss, func(ctx context.Context, conn *grpc.ClientConn) error {
 		return conn.Invoke(ctx, methodByRequest[proto.MessageName(req)], req, resp, grpc.StaticMethod())
 	}))
@@ -63,16 +63,16 @@ func withOrigin(ctx context.Context) context.Context { return broker.WithOrigin(
 
 // originOf reads the hop count and the no-forward flag from a call's metadata. A malformed hop
 // count is treated as the maximum, so the call is not forwarded again.
-func originOf(ctx context.Context) broker.Origin {
+func originOf(ctx context.Context) broker.RequestOrigin {
 	md, ok := metadata.FromIncomingContext(ctx)
 	if !ok {
-		return broker.Origin{}
+		return broker.RequestOrigin{}
 	}
-	var o broker.Origin
+	var o broker.RequestOrigin
 	if v := md.Get(hopsKey); len(v) > 0 {
 		n, err := strconv.ParseUint(v[0], 10, 8)
 		if err != nil {
-			n = broker.HopsMax
+			n = broker.ForwardHopsMax
 		}
 		o.Hops = int(n)
 	}
@@ -85,11 +85,11 @@ func originOf(ctx context.Context) broker.Origin {
 // outgoingContext returns the context for forwarding a call to another node. It always includes
 // this node's cluster ID, because a node of another cluster may have taken over the destination
 // address.
-func (r *forwarder) outgoingContext(ctx context.Context, o broker.Origin) context.Context {
+func (r *forwarder) outgoingContext(ctx context.Context, o broker.RequestOrigin) context.Context {
 	md := metadata.Pairs(hopsKey, strconv.Itoa(o.Hops+1), clusterKey, r.cfg.Cluster)
 	// Pass on the identity of a client. A call made by a node needs none, because nodes have every
 	// permission.
-	if caller, outside := access.Of(ctx); outside && caller.Node == 0 {
+	if caller, outside := access.CallerFromContext(ctx); outside && caller.Node == 0 {
 		md.Set(callerKey, caller.User+"\x00"+caller.Host)
 	} else if r.cfg.Login != "" {
 		md.Set(loginKey, r.cfg.Login)
@@ -101,7 +101,7 @@ func (r *forwarder) outgoingContext(ctx context.Context, o broker.Origin) contex
 }
 
 // callNode connects to node n and runs call. Any error that it returns is an *rpcError.
-func (r *forwarder) callNode(ctx context.Context, o broker.Origin, n raftcore.NodeID, onLoss reason.Reason, call func(context.Context, *grpc.ClientConn) error) error {
+func (r *forwarder) callNode(ctx context.Context, o broker.RequestOrigin, n raftcore.NodeID, onLoss reason.Reason, call func(context.Context, *grpc.ClientConn) error) error {
 	conn, err := r.connect(ctx, n)
 	if err != nil {
 		return err
@@ -117,7 +117,7 @@ func (r *forwarder) callNode(ctx context.Context, o broker.Origin, n raftcore.No
 // If the connection was lost, the result has the reason onLoss.
 func classifyCallError(ctx context.Context, n raftcore.NodeID, err error, onLoss reason.Reason) *rpcError {
 	f := fromStatus(err)
-	if f.reason != reason.Plain || ctx.Err() != nil || f.code == codes.DeadlineExceeded {
+	if f.reason != reason.Unspecified || ctx.Err() != nil || f.code == codes.DeadlineExceeded {
 		return translateRemoteError(n, f)
 	}
 	switch f.code {

@@ -23,9 +23,9 @@ func TestForwardIdentifiesOriginalCaller(t *testing.T) {
 	} {
 		ctx := t.Context()
 		if tt.who != nil {
-			ctx = access.With(ctx, *tt.who)
+			ctx = access.WithCaller(ctx, *tt.who)
 		}
-		md, _ := metadata.FromOutgoingContext(s.outgoingContext(ctx, broker.Origin{}))
+		md, _ := metadata.FromOutgoingContext(s.outgoingContext(ctx, broker.RequestOrigin{}))
 		caller, login := "", ""
 		for _, v := range md.Get(callerKey) {
 			caller = v

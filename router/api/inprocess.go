@@ -18,7 +18,7 @@ import (
 
 // Inside returns an in-process connection to the services, for adapters such as the web console. It
 // supports unary and server-streaming calls. Each call's context must identify the caller with
-// access.With, and must not carry forwarding metadata. Calls pass the same ACL checks as network
+// access.WithCaller, and must not carry forwarding metadata. Calls pass the same ACL checks as network
 // calls.
 func (s *Services) Inside() grpc.ClientConnInterface { return inProcessConn{s} }
 
@@ -33,7 +33,7 @@ func unknownMethodError(method string) error {
 // requireCaller rejects a context that identifies no caller. Such a call would otherwise run as the
 // node itself, which has every permission.
 func requireCaller(ctx context.Context) error {
-	if _, ok := access.Of(ctx); !ok {
+	if _, ok := access.CallerFromContext(ctx); !ok {
 		return status.Error(codes.Internal, "internal error: cannot authorize an in-process gRPC call because its context does not identify the user")
 	}
 	return nil

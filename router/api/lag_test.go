@@ -42,14 +42,14 @@ func (c *testCluster) joinGroup(ctx context.Context, group, topic string) (at *t
 		}
 		return at != nil
 	})
-	joined, err := callCoordinator(ctx, at, group, func(reply func(coordinator.Joined, error)) coordinator.Request {
-		return &coordinator.Join{Group: group, NewID: "m", ClientID: "program", Host: "/here", SessionMillis: coordinator.SessionMillisMax, ProtocolType: consumerprotocol.Type,
+	joined, err := callCoordinator(ctx, at, group, func(reply func(coordinator.JoinResponse, error)) coordinator.Request {
+		return &coordinator.JoinRequest{Group: group, NewMemberID: "m", ClientID: "program", Host: "/here", SessionMillis: coordinator.SessionMillisMax, ProtocolType: consumerprotocol.Type,
 			Protocols: []*coordinatorv1.Protocol{{Name: "range"}}, Reply: reply}
 	})
 	must(c.t, err)
-	_, err = callCoordinator(ctx, at, group, func(reply func(coordinator.Synced, error)) coordinator.Request {
+	_, err = callCoordinator(ctx, at, group, func(reply func(coordinator.SyncResponse, error)) coordinator.Request {
 		given := consumerprotocol.AppendAssignment(nil, []consumerprotocol.Partitions{{Topic: topic, Partitions: []uint32{0}}})
-		return &coordinator.Sync{Group: group, Generation: joined.Generation, Member: joined.Member, Assignments: map[string][]byte{joined.Member: given}, Reply: reply}
+		return &coordinator.SyncRequest{Group: group, Generation: joined.Generation, Member: joined.Member, Assignments: map[string][]byte{joined.Member: given}, Reply: reply}
 	})
 	must(c.t, err)
 	return at, joined.Member
@@ -63,11 +63,11 @@ func TestLagTracksFetchesFromFollowers(t *testing.T) {
 	c.nodes[1].append(ctx, topic, 0, "a", "b", "c")
 	enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])
 	at, member := c.joinGroup(ctx, "g", "t")
-	look := func() *lag.Standing {
-		var all []*lag.Standing
+	look := func() *lag.Measurement {
+		var all []*lag.Measurement
 		testkit.Eventually(t, "the partition's leader answers", func() bool {
-			_, all, _ = at.services.broker.LagMonitor.LookAtGroups(ctx)
-			return len(all) == 1 && all[0].Answer != nil
+			_, all, _ = at.services.broker.LagMonitor.MeasureCoordinatedGroups(ctx)
+			return len(all) == 1 && all[0].LeaderResponse != nil
 		})
 		if p := all[0].Position; p.GetMemberId() != member || p.GetEnd() != 3 || p.GetLag() != 3 || p.LagMs == nil || p.GetLagMs() > testkit.Timeout.Milliseconds() {
 			t.Errorf("it stands at %v", p)
@@ -75,11 +75,11 @@ func TestLagTracksFetchesFromFollowers(t *testing.T) {
 		return all[0]
 	}
 	st := look()
-	if st.Fetched >= 0 {
-		t.Errorf("it has fetched %v ago", st.Fetched)
+	if st.SinceLastFetch >= 0 {
+		t.Errorf("it has fetched %v ago", st.SinceLastFetch)
 	}
 	for id, n := range c.nodes { // any follower will do, so order does not matter
-		if id == c.nodes[1].core.Leader(st.Group).Node {
+		if id == c.nodes[1].core.Leader(st.RaftGroup).Node {
 			continue
 		}
 		r, err := n.logClient.Read(ctx, &multiraftv1.ReadRequest{TopicId: topic, From: &multiraftv1.ReadRequest_Offset{}, MemberId: member})
@@ -88,8 +88,8 @@ func TestLagTracksFetchesFromFollowers(t *testing.T) {
 		}
 		break
 	}
-	if st := look(); st.Fetched < 0 || st.Fetched > testkit.Timeout {
-		t.Errorf("it has fetched %v ago", st.Fetched)
+	if st := look(); st.SinceLastFetch < 0 || st.SinceLastFetch > testkit.Timeout {
+		t.Errorf("it has fetched %v ago", st.SinceLastFetch)
 	}
 }
 

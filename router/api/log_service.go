@@ -28,7 +28,7 @@ func (s *logService) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnce
 		return nil, statusError(err)
 	}
 	defer s.broker.Calls.Exit()
-	ctx, cancel := broker.Bounded(ctx)
+	ctx, cancel := broker.WithDefaultTimeout(ctx)
 	defer cancel()
 	ctx, span := s.traceAppendOnce(ctx, req.GetItem())
 	resp, err := callBroker(ctx, req, s.broker.Appender.AppendOnce)

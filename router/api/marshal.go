@@ -19,18 +19,18 @@ func marshalReadResponse(resp *multiraftv1.ReadResponse, lent *outgoing.Memory) 
 	batches := resp.GetBatches()
 	m := outgoing.NewMessage(batches)
 	for _, b := range batches {
-		m.Own = protowire.AppendTag(m.Own, batchesField, protowire.BytesType)
-		m.Own = protowire.AppendVarint(m.Own, uint64(len(b)))
+		m.CopiedBytes = protowire.AppendTag(m.CopiedBytes, batchesField, protowire.BytesType)
+		m.CopiedBytes = protowire.AppendVarint(m.CopiedBytes, uint64(len(b)))
 		m.Add(b)
 	}
 	resp.Batches = nil
-	own, err := proto.MarshalOptions{}.MarshalAppend(m.Own, resp)
+	own, err := proto.MarshalOptions{}.MarshalAppend(m.CopiedBytes, resp)
 	resp.Batches = batches
 	if err != nil {
 		return nil, err
 	}
-	m.Own = own
-	if m.Refers() {
+	m.CopiedBytes = own
+	if m.HasReferencedParts() {
 		return m.Slice(lent.Release), nil
 	}
 	lent.Release() // every batch was copied, so the memory is no longer needed

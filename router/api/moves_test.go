@@ -72,7 +72,7 @@ func TestMoveCancelWithTargetNodeDown(t *testing.T) {
 		return slices.Contains(n.movePartition(ctx, &multiraftv1.MovePartitionRequest{TargetId: id}).GetLearners(), 4)
 	})
 	_, err := n.adminClient.MovePartition(ctx, &multiraftv1.MovePartitionRequest{Topic: "t", Nodes: []uint64{1, 2, 5}})
-	wantReason(t, err, reason.MoveUnderWay)
+	wantReason(t, err, reason.MoveInProgress)
 	if !strings.Contains(err.Error(), "mrctl partition move t 0 --cancel") {
 		t.Errorf("the error does not explain how to cancel the move: %v", err)
 	}

@@ -23,7 +23,7 @@ type Peers struct{ deps *serviceDeps }
 // Peers returns the Raft RPC handler for the node's transport.
 func (s *Services) Peers() *Peers { return &Peers{s.serviceDeps} }
 
-// replyChan delivers the result of an actors.Unary message to the waiting handler.
+// replyChan delivers the result of an actors.UnaryRPC message to the waiting handler.
 type replyChan chan actors.UnaryAnswer
 
 // Answered implements actors.UnaryReply.
@@ -37,7 +37,7 @@ func (u replyChan) Answered(a actors.UnaryAnswer) {
 // AppendEntries responds once the entries and state that the replica acknowledges are durable.
 func (p *Peers) AppendEntries(ctx context.Context, req *raftv1.AppendEntriesRequest) (*raftv1.AppendEntriesResponse, error) {
 	at, span := p.deps.startRaftRPCSpan(ctx, raftv1.RaftService_AppendEntries_FullMethodName)
-	a, err := p.callReplica(ctx, req.GetHeader(), &actors.Unary{Append: req, Trace: at})
+	a, err := p.callReplica(ctx, req.GetHeader(), &actors.UnaryRPC{Append: req, Trace: at})
 	endCallSpan(span, err)
 	if err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func (p *Peers) AppendEntries(ctx context.Context, req *raftv1.AppendEntriesRequ
 // RequestVote responds once the vote is durable.
 func (p *Peers) RequestVote(ctx context.Context, req *raftv1.RequestVoteRequest) (*raftv1.RequestVoteResponse, error) {
 	at, span := p.deps.startRaftRPCSpan(ctx, raftv1.RaftService_RequestVote_FullMethodName)
-	a, err := p.callReplica(ctx, req.GetHeader(), &actors.Unary{Vote: req, Trace: at})
+	a, err := p.callReplica(ctx, req.GetHeader(), &actors.UnaryRPC{Vote: req, Trace: at})
 	endCallSpan(span, err)
 	if err != nil {
 		return nil, err
@@ -61,7 +61,7 @@ func (p *Peers) RequestVote(ctx context.Context, req *raftv1.RequestVoteRequest)
 // InstallSnapshot receives one snapshot chunk. The response to the last chunk is sent once the
 // snapshot is durably installed, or immediately if there is nothing to install.
 func (p *Peers) InstallSnapshot(ctx context.Context, req *raftv1.InstallSnapshotRequest) (*raftv1.InstallSnapshotResponse, error) {
-	a, err := p.callReplica(ctx, req.GetHeader(), &actors.Unary{Snapshot: req, Trace: p.deps.incomingTraceContext(ctx)})
+	a, err := p.callReplica(ctx, req.GetHeader(), &actors.UnaryRPC{Snapshot: req, Trace: p.deps.incomingTraceContext(ctx)})
 	if err != nil || a.Snapshot == nil {
 		return nil, err
 	}
@@ -69,12 +69,12 @@ func (p *Peers) InstallSnapshot(ctx context.Context, req *raftv1.InstallSnapshot
 	return a.Snapshot, nil
 }
 
-func (p *Peers) callReplica(ctx context.Context, h *raftv1.Header, u *actors.Unary) (actors.UnaryAnswer, error) {
+func (p *Peers) callReplica(ctx context.Context, h *raftv1.Header, u *actors.UnaryRPC) (actors.UnaryAnswer, error) {
 	if err := p.deps.broker.Calls.Enter(); err != nil {
 		return actors.UnaryAnswer{}, peerError(err)
 	}
 	defer p.deps.broker.Calls.Exit()
-	ctx, cancel := broker.Bounded(ctx)
+	ctx, cancel := broker.WithDefaultTimeout(ctx)
 	defer cancel()
 	answer := make(replyChan, 1)
 	u.From, u.Reply = raftcore.NodeID(h.GetFromNode()), answer
@@ -84,7 +84,7 @@ func (p *Peers) callReplica(ctx context.Context, h *raftv1.Header, u *actors.Una
 		return a, peerError(a.Err)
 	case <-ctx.Done():
 		return actors.UnaryAnswer{}, status.FromContextError(ctx.Err()).Err()
-	case <-p.deps.broker.Calls.Closed.Done():
+	case <-p.deps.broker.Calls.DrainEnded.Done():
 		return actors.UnaryAnswer{}, peerError(errStopping())
 	}
 }
@@ -98,13 +98,13 @@ func (p *Peers) responseHeader(h *raftv1.Header) *raftv1.Header {
 
 // peerError converts an error to a bare gRPC status, because peers do not read error reasons.
 func peerError(err error) error {
-	var refusal *raftcore.Refusal
+	var refusal *raftcore.RejectionError
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, dispatch.ErrNotHosted):
 		return status.Error(codes.NotFound, err.Error())
-	case errors.As(err, &refusal), errors.Is(err, store.ErrSnapshotContent), errors.Is(err, actors.ErrSnapshotChunk):
+	case errors.As(err, &refusal), errors.Is(err, store.ErrSnapshotContent), errors.Is(err, actors.ErrSnapshotChunkTooLarge):
 		return status.Error(codes.InvalidArgument, err.Error())
 	case errors.Is(err, actors.ErrSnapshotChecksum):
 		return status.Error(codes.DataLoss, err.Error())
@@ -117,14 +117,14 @@ func peerError(err error) error {
 
 // SnapshotChunkReceiver passes snapshot chunks from the transport directly to a Core, without
 // [Services].
-type Chunks struct{ Core *dispatch.Core }
+type SnapshotChunkReceiver struct{ Core *dispatch.Core }
 
 // SnapshotChunk passes one InstallSnapshot request from a peer to the replica, without blocking.
 // reply is called exactly once. A call of reply(nil, nil) means that the peer may send the next
 // chunk.
-func (c Chunks) SnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
+func (c SnapshotChunkReceiver) SnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
 	group := raftcore.GroupID(req.GetHeader().GetGroupId())
-	c.Core.Dispatch(dispatch.Routed{Group: group, Msg: &actors.Unary{From: raftcore.NodeID(from), Snapshot: req, Reply: chunkReply(reply)}})
+	c.Core.Dispatch(dispatch.Routed{Group: group, Msg: &actors.UnaryRPC{From: raftcore.NodeID(from), Snapshot: req, Reply: chunkReply(reply)}})
 }
 
 // chunkReply adapts the reply callback of SnapshotChunk to actors.UnaryReply.

@@ -69,13 +69,13 @@ func TestPeersMapErrorsToCodes(t *testing.T) {
 	wantCode(t, err, codes.InvalidArgument)
 	_, err = p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{Header: newRaftHeader(1, 2), Term: 0, LeaderId: 2})
 	wantCode(t, err, codes.InvalidArgument)
-	n.interceptor.intercept(func(it dispatch.Routed) bool { _, ok := it.Msg.(*actors.Unary); return ok })
+	n.interceptor.intercept(func(it dispatch.Routed) bool { _, ok := it.Msg.(*actors.UnaryRPC); return ok })
 	short, cancel := context.WithCancel(ctx)
 	cancel()
 	_, err = p.AppendEntries(short, &raftv1.AppendEntriesRequest{Header: newRaftHeader(1, 2), Term: 5, LeaderId: 2})
 	wantCode(t, err, codes.Canceled)
 	n.interceptor.intercept(func(it dispatch.Routed) bool {
-		it.Msg.(*actors.Unary).Reply.Answered(actors.UnaryAnswer{Err: actors.ErrStopped})
+		it.Msg.(*actors.UnaryRPC).Reply.Answered(actors.UnaryAnswer{Err: actors.ErrStopped})
 		return true
 	})
 	_, err = p.AppendEntries(ctx, &raftv1.AppendEntriesRequest{Header: newRaftHeader(1, 2), Term: 5, LeaderId: 2})

@@ -147,11 +147,11 @@ var rpcPolicies = map[string]rpcPolicy{
 // permission on the cluster is enough to change quotas. All other changes require the alter
 // permission.
 func checkAlterUser(a *authorizer, r *multiraftv1.AlterUserRequest) error {
-	caller, _ := access.Of(a.ctx)
+	caller, _ := access.CallerFromContext(a.ctx)
 	switch {
 	case r.Quota == nil && !r.GetPartly() && caller.User != "" && caller.User == r.GetName():
 		return nil
-	case r.Quota != nil && len(r.GetKeys()) == 0 && a.deps.cfg.Gate.Allows(a.ctx, acl.AlterConfigs, acl.TheCluster):
+	case r.Quota != nil && len(r.GetKeys()) == 0 && a.deps.cfg.Gate.Allows(a.ctx, acl.AlterConfigs, acl.ClusterResource):
 		return nil
 	}
 	return a.checkCluster(acl.Alter)
@@ -212,7 +212,7 @@ func (s *Services) MayOverview(ctx context.Context) error {
 }
 
 func (a *authorizer) checkCluster(op acl.Operation) error {
-	return a.deps.cfg.Gate.May(a.ctx, op, acl.TheCluster)
+	return a.deps.cfg.Gate.May(a.ctx, op, acl.ClusterResource)
 }
 
 func (a *authorizer) checkConsumerGroup(op acl.Operation, name string) error {
@@ -227,12 +227,12 @@ func (a *authorizer) canSeeTopic(name string) bool { return a.canSee(acl.Topic, 
 
 // checkCreate requires the create permission on either the named topic or the cluster.
 func (a *authorizer) checkCreate(name string) error {
-	return a.deps.cfg.Gate.May(a.ctx, acl.Create, acl.Resource{Kind: acl.Topic, Name: name}, acl.TheCluster)
+	return a.deps.cfg.Gate.May(a.ctx, acl.Create, acl.Resource{Kind: acl.Topic, Name: name}, acl.ClusterResource)
 }
 
 // checkTopicID requires op on the topic with the given ID.
 func (a *authorizer) checkTopicID(op acl.Operation, id uint64) error {
-	return a.deps.broker.Access.MayTopic(a.ctx, op, id)
+	return a.deps.broker.Access.AuthorizeTopic(a.ctx, op, id)
 }
 
 // topicRequest is a request that identifies a topic by name or ID.

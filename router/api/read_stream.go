@@ -38,7 +38,7 @@ func (s *logService) Read(req *multiraftv1.ReadRequest, rpc readServer) error {
 	ctx, cancel := context.WithCancel(withOrigin(rpc.Context()))
 	defer cancel()
 	defer context.AfterFunc(s.broker.Calls.Draining, cancel)()
-	out := &readSink{Share: s.broker.OpenOutflow(ctx), ctx: ctx, rpc: rpc, remote: s.remote}
+	out := &readSink{BufferShare: s.broker.OpenResponseShare(ctx), ctx: ctx, rpc: rpc, remote: s.remote}
 	defer out.Close()
 	err := s.broker.Reader.Read(ctx, req, out)
 	if err != nil && s.broker.Calls.Draining.Err() != nil && rpc.Context().Err() == nil {
@@ -50,7 +50,7 @@ func (s *logService) Read(req *multiraftv1.ReadRequest, rpc readServer) error {
 // readSink sends the responses of one Read call, and counts the bytes that the client has not read
 // yet against the node's response buffer. It implements broker.ReadSink.
 type readSink struct {
-	*flow.Share
+	*flow.BufferShare
 	ctx          context.Context // the call's context, which identifies its connection
 	remote       *forwarder
 	rpc          readServer
@@ -100,10 +100,10 @@ func (o *readSink) Send(resp *multiraftv1.ReadResponse, lent *outgoing.Memory, r
 // sendMsg sends a response message or its marshaled form, and enforces stallTimeout.
 func (o *readSink) sendMsg(resp any) error {
 	if o.stallTimeout > 0 {
-		timer := time.AfterFunc(o.stallTimeout, func() { guard.Sever(o.ctx) })
+		timer := time.AfterFunc(o.stallTimeout, func() { guard.CloseConnection(o.ctx) })
 		defer timer.Stop()
 	}
-	return o.During(func() error { return o.rpc.SendMsg(resp) })
+	return o.TrackSend(func() error { return o.rpc.SendMsg(resp) })
 }
 
 // Flush waits until the client has read the last response, and releases its buffer space. It does
@@ -121,7 +121,7 @@ func (o *readSink) Flush() error {
 }
 
 // Relay implements broker.ReadSink.
-func (o *readSink) Relay(ctx context.Context, n raftcore.NodeID, origin broker.Origin, req *multiraftv1.ReadRequest) error {
+func (o *readSink) Relay(ctx context.Context, n raftcore.NodeID, origin broker.RequestOrigin, req *multiraftv1.ReadRequest) error {
 	o.stallTimeout = relayStallMax
 	return toBrokerError(o.remote.callNode(ctx, origin, n, reason.NoLeader, func(ctx context.Context, conn *grpc.ClientConn) error {
 		from, err := multiraftv1.NewLogServiceClient(conn).Read(ctx, req)
@@ -136,11 +136,11 @@ func (o *readSink) Relay(ctx context.Context, n raftcore.NodeID, origin broker.O
 // ends.
 func (o *readSink) copyResponses(ctx context.Context, from grpc.ServerStreamingClient[multiraftv1.ReadResponse]) error {
 	for {
-		if !o.Room(broker.ReadBytesDefault) {
+		if !o.HasSpace(broker.ReadBytesDefault) {
 			if err := o.Flush(); err != nil {
 				return err
 			}
-			if err := o.Await(ctx, broker.ReadBytesDefault); err != nil {
+			if err := o.AwaitSpace(ctx, broker.ReadBytesDefault); err != nil {
 				return err
 			}
 		}
@@ -152,7 +152,7 @@ func (o *readSink) copyResponses(ctx context.Context, from grpc.ServerStreamingC
 			return err
 		}
 		size := responseBytes(resp)
-		if err := o.MustTake(size); err != nil {
+		if err := o.TakeOrReject(size); err != nil {
 			return err
 		}
 		if err := o.Send(resp, nil, size); err != nil {

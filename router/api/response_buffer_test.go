@@ -21,7 +21,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-const hostBufferBytesMax = flow.OutflowBytesMax / flow.OutflowHostShare
+const hostBufferBytesMax = flow.ResponseBufferBytesMax / flow.HostLimitDivisor
 
 // viewCountingKV counts the open read views of a store.
 type viewCountingKV struct {
@@ -118,7 +118,7 @@ func TestSlowReaderHoldsNoViewAndIsEvicted(t *testing.T) {
 	if bytes, _ := n.responseBuffer(); bytes > 2*broker.ReadBytesDefault {
 		t.Errorf("it holds %d bytes", bytes)
 	}
-	waiting := n.services.broker.Outflow.Open(ctx, "127.0.0.1", false)
+	waiting := n.services.broker.ResponseBuffer.Open(ctx, "127.0.0.1", false)
 	must(t, waiting.Take(ctx, hostBufferBytesMax))
 	waiting.Close()
 	var err error

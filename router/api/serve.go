@@ -78,7 +78,7 @@ func NewServer(lis net.Listener, cfg ServerConfig, services ...Service) *Server 
 	if cfg.TLS != nil {
 		opts = append(opts, grpc.Creds(guarded.Credentials(cfg.TLS.Server, cfg.TLS.Complain)))
 		if cfg.TLS.Optional() {
-			guarded.TakePlaintext()
+			guarded.AllowPlaintext()
 		}
 	}
 	s.grpc = grpc.NewServer(opts...)

@@ -82,7 +82,7 @@ func (ai authInterceptor) authenticate(ctx context.Context) (context.Context, er
 	} else if on && caller.Node == 0 {
 		ctx = withoutHops(ctx)
 	}
-	return access.With(ctx, caller), nil
+	return access.WithCaller(ctx, caller), nil
 }
 
 // identifyCaller identifies the caller: a node, a client on whose behalf a node forwards the call,

@@ -19,7 +19,7 @@ import (
 const clusterKey = "multiraft-cluster"
 
 // WithClusterID returns a context for calls that only the cluster with the given ID may serve.
-func ForCluster(ctx context.Context, id string) context.Context {
+func WithClusterID(ctx context.Context, id string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, clusterKey, id)
 }
 

@@ -57,15 +57,15 @@ func (c ServerConfig) guardConfig(counters *guard.Counters) guard.Config {
 	limit := cmp.Or(c.ConnectionsMax, connectionsMax)
 	return guard.Config{
 		Limits: guard.Limits{
-			Connections: limit, ConnectionsPerHost: limit, Streams: streamsMax, StreamsFloor: connStreamsGuaranteed,
-			ConnectionRate: connectionsPerSecond, Resets: streamResetsMax, ResetRate: streamResetsPerSecond, Offences: protocolViolationsMax, OffenceRate: protocolViolationsPerSecond,
+			Connections: limit, ConnectionsPerHost: limit, Streams: streamsMax, GuaranteedStreamsPerConn: connStreamsGuaranteed,
+			ConnectionRate: connectionsPerSecond, ResetBurst: streamResetsMax, ResetRate: streamResetsPerSecond, ViolationBurst: protocolViolationsMax, ViolationRate: protocolViolationsPerSecond,
 			PartialBytes: int64(cmp.Or(c.PartialBytesMax, partialRequestBytesMax)), MessageBytes: requestBytesMax, InflatedBytes: cmp.Or(c.PartialBytesMax, decompressedBytesMax), WriteTimeout: writeTimeout,
 		},
-		Above: guard.Above{
-			Connections: operatorConnsMax, NodeConnections: nodeConnsMax, IsNode: c.IsNode, Allows: allowedAboveLimit,
-			Refusal: tooManyConnections(limit),
+		Above: guard.OverflowConfig{
+			Connections: operatorConnsMax, NodeConnections: nodeConnsMax, IsNode: c.IsNode, AllowsCall: allowedAboveLimit,
+			RejectErr: tooManyConnections(limit),
 		},
-		Refusal: rpcErrorf(reason.Overloaded, "too many calls are in progress on this node"), NoRoom: rpcErrorf(reason.Overloaded, "this node is handling too many compressed requests and has reached its memory limit for decompression"),
+		TooManyCallsErr: rpcErrorf(reason.Overloaded, "too many calls are in progress on this node"), NoMemoryErr: rpcErrorf(reason.Overloaded, "this node is handling too many compressed requests and has reached its memory limit for decompression"),
 		Counters: counters, Logger: c.Logger,
 	}
 }

@@ -269,8 +269,8 @@ func TestLimitDocsMatchConstants(t *testing.T) {
 		"Partially received messages, across all connections":        mib(partialRequestBytesMax),
 		"Decompressed size of all compressed messages in flight":     mib(decompressedBytesMax) + ", half of that per host",
 		"Concurrent `Read` and `Describe` calls":                     fmt.Sprint(flow.ReadStreamsMax),
-		"Response buffer (responses that clients have not read yet)": mib(flow.OutflowBytesMax) + ", " + mib(hostBufferBytesMax) + " per host",
-		"Calls waiting for response buffer space":                    fmt.Sprint(flow.OutflowWaitingMax),
+		"Response buffer (responses that clients have not read yet)": mib(flow.ResponseBufferBytesMax) + ", " + mib(hostBufferBytesMax) + " per host",
+		"Calls waiting for response buffer space":                    fmt.Sprint(flow.BufferWaitersMax),
 		"Unacknowledged items per `Append` stream":                   fmt.Sprint(streamItemsMax),
 	} {
 		if !strings.Contains(string(page), "\n| "+what+" | "+want+" | ") {

@@ -132,12 +132,12 @@ func NewServices(cfg ServicesConfig) *Services {
 	}
 	s := &serviceDeps{cfg: &cfg, remote: &forwarder{cfg: &cfg, conns: newConnPool(cfg.TLS, cfg.Proven)}}
 	s.broker = broker.New(broker.Config{
-		Core: cfg.Core, Remote: s.remote, Counters: cfg.Counters, Gate: cfg.Gate, Quotas: cfg.Quotas, Space: cfg.Space, Failed: cfg.Failed,
+		Core: cfg.Core, Remote: s.remote, Counters: cfg.Counters, AccessGate: cfg.Gate, Quotas: cfg.Quotas, DiskSpace: cfg.Space, ReplicasFailed: cfg.Failed,
 		Tracer: cfg.Tracing.Tracer, TraceHeaders: cfg.Tracing.Headers,
-		Cluster: cfg.Cluster, Recovery: cfg.Recovery, Start: cfg.Start, TakesPlaintext: cfg.TakesPlaintext, Proven: cfg.Proven,
-		KafkaAddrs: cfg.KafkaAddrs, KafkaOpen: cfg.KafkaOpen,
+		ClusterID: cfg.Cluster, RecoveryNumber: cfg.Recovery, StartNumber: cfg.Start, AcceptsPlaintext: cfg.TakesPlaintext, HasNodeCert: cfg.Proven,
+		KafkaAddrs: cfg.KafkaAddrs, KafkaListenerOpen: cfg.KafkaOpen,
 		RecordBytesMax: cfg.RecordBytesMax, BatchBytesMax: cfg.BatchBytesMax,
-		AdmittedBytesMax: cfg.AdmittedBytesMax, PartitionBytesMax: cfg.PartitionBytesMax, OutflowBytesMax: cfg.OutflowBytesMax,
+		AdmittedBytesMax: cfg.AdmittedBytesMax, PartitionBytesMax: cfg.PartitionBytesMax, ResponseBufferBytesMax: cfg.OutflowBytesMax,
 		ElectionTimeout: cfg.ElectionTimeout, LagInterval: cfg.LagInterval,
 	})
 	return &Services{

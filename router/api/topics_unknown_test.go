@@ -30,7 +30,7 @@ func TestUnknownTopicNeedsCurrentMetadata(t *testing.T) {
 			if len(got) != 1 || got[0].GetError() == nil {
 				t.Fatalf("%v", got)
 			}
-			if r := reason.Named(got[0].GetError().GetReason()); r != reason.Plain {
+			if r := reason.FromName(got[0].GetError().GetReason()); r != reason.Unspecified {
 				return rpcErrorf(r, "%s", got[0].GetError().GetMessage())
 			}
 			t.Fatalf("%v", got)

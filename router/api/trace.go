@@ -38,7 +38,7 @@ func (s *logService) traceAppend(it *multiraftv1.AppendItem, method string) *tra
 	if span == nil {
 		return nil
 	}
-	return s.broker.Appender.DescribeSpan(span, it).Set(trace.Text(trace.AttrRPCSystem, "grpc"), trace.Text(trace.AttrRPCService, multiraftv1.LogService_ServiceDesc.ServiceName),
+	return s.broker.Appender.SetSpanAttrs(span, it).Set(trace.Text(trace.AttrRPCSystem, "grpc"), trace.Text(trace.AttrRPCService, multiraftv1.LogService_ServiceDesc.ServiceName),
 		trace.Text(trace.AttrRPCMethod, method))
 }
 
@@ -201,7 +201,7 @@ func (pi *pendingItem) traceForward(n raftcore.NodeID, it *multiraftv1.AppendIte
 // Spans collects the spans of a trace from all live nodes. It does not check permissions, so the
 // caller must.
 func (s *adminService) Spans(ctx context.Context, id string) (found []*multiraftv1.GetTraceResponse) {
-	ctx, cancel := context.WithTimeout(access.AsNode(ctx), broker.StatusTimeout)
+	ctx, cancel := context.WithTimeout(access.WithoutCaller(ctx), broker.StatusTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup

@@ -21,12 +21,12 @@ import (
 )
 
 // AccessAdmin manages users, ACLs and quotas.
-type Access struct{ *sharedDeps }
+type AccessAdmin struct{ *sharedDeps }
 
 // applyChange calls build with the current users and ACLs, and commits the change that build
 // returns. It returns the state before the change. If another change is committed first,
 // applyChange calls build again. h is the local metadata leader.
-func (s *Access) applyChange(ctx context.Context, h *dispatch.Hosted, build func(*metadata.Access) (*metav1.ChangeAccess, error)) (*metadata.Access, error) {
+func (s *AccessAdmin) applyChange(ctx context.Context, h *dispatch.Hosted, build func(*metadata.Access) (*metav1.ChangeAccess, error)) (*metadata.Access, error) {
 	if !s.core.Version().Has(raftcore.FeatureAccessControl) {
 		return nil, errNeedsUpgrade(s.core, featureNameAccessControl, raftcore.FeatureAccessControl)
 	}
@@ -44,7 +44,7 @@ func (s *Access) applyChange(ctx context.Context, h *dispatch.Hosted, build func
 		}
 		// Respond only after this node has applied the change, so that a new user can log in to
 		// this node immediately.
-		visible := s.calls.Poll(ctx, func() bool { return s.core.Table().Meta.Access() != before })
+		visible := s.calls.PollUntil(ctx, func() bool { return s.core.Table().Meta.Access() != before })
 		switch {
 		case err == nil:
 			s.auditChange(ctx, c)
@@ -57,12 +57,12 @@ func (s *Access) applyChange(ctx context.Context, h *dispatch.Hosted, build func
 
 // runAccessChange runs a request that modifies users or ACLs on the metadata leader. If this node
 // is the leader, it calls serveLocally. Otherwise it forwards req.
-func runAccessChange[T any](ctx context.Context, s *Access, req proto.Message, serveLocally func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
+func runAccessChange[T any](ctx context.Context, s *AccessAdmin, req proto.Message, serveLocally func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	// The leader may run an older build that lacks this RPC.
 	if known, _ := s.core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAccessControl) {
@@ -74,12 +74,12 @@ func runAccessChange[T any](ctx context.Context, s *Access, req proto.Message, s
 // runAccessQuery forwards a read-only request for users or ACLs to the metadata leader. If this
 // node is the leader or cannot reach the leader, serveLocally builds the response from local
 // metadata.
-func runAccessQuery[T any](ctx context.Context, s *Access, req proto.Message, serveLocally func(*metadata.Access) *T) (*T, error) {
+func runAccessQuery[T any](ctx context.Context, s *AccessAdmin, req proto.Message, serveLocally func(*metadata.Access) *T) (*T, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	if resp, ok := askMetadataLeader[T](ctx, s.routes, req); ok {
 		return resp, nil
@@ -88,7 +88,7 @@ func runAccessQuery[T any](ctx context.Context, s *Access, req proto.Message, se
 }
 
 // ChangeRules adds and removes ACLs in one atomic change.
-func (s *Access) ChangeRules(ctx context.Context, req *multiraftv1.ChangeRulesRequest) (*multiraftv1.ChangeRulesResponse, error) {
+func (s *AccessAdmin) ChangeRules(ctx context.Context, req *multiraftv1.ChangeRulesRequest) (*multiraftv1.ChangeRulesResponse, error) {
 	return runAccessChange(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ChangeRulesResponse, error) {
 		add, err := parseRules(req.GetAdd())
 		if err != nil {
@@ -114,7 +114,7 @@ func (s *Access) ChangeRules(ctx context.Context, req *multiraftv1.ChangeRulesRe
 // countExistingACLs returns how many of the given ACLs exist in a.
 func countExistingACLs(a *metadata.Access, rules []*metav1.Rule) (n int) {
 	for _, r := range rules {
-		if a.Rules().Has(metadata.RuleOf(r)) {
+		if a.Rules().Has(metadata.RuleFromProto(r)) {
 			n++
 		}
 	}
@@ -122,7 +122,7 @@ func countExistingACLs(a *metadata.Access, rules []*metav1.Rule) (n int) {
 }
 
 // ListRules lists ACLs. It uses the local metadata if the metadata leader is unreachable.
-func (s *Access) ListRules(ctx context.Context, req *multiraftv1.ListRulesRequest) (*multiraftv1.ListRulesResponse, error) {
+func (s *AccessAdmin) ListRules(ctx context.Context, req *multiraftv1.ListRulesRequest) (*multiraftv1.ListRulesResponse, error) {
 	return runAccessQuery(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListRulesResponse {
 		list := a.Rules().List()
 		if req.GetPrincipal() != "" {
@@ -138,7 +138,7 @@ func (s *Access) ListRules(ctx context.Context, req *multiraftv1.ListRulesReques
 
 // ExplainAccess reports whether an operation is allowed and which ACL decides that. It uses this
 // node's copy of the ACLs, because that is the copy which this node enforces.
-func (s *Access) ExplainAccess(_ context.Context, req *multiraftv1.ExplainAccessRequest) (*multiraftv1.ExplainAccessResponse, error) {
+func (s *AccessAdmin) ExplainAccess(_ context.Context, req *multiraftv1.ExplainAccessRequest) (*multiraftv1.ExplainAccessResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
@@ -147,13 +147,13 @@ func (s *Access) ExplainAccess(_ context.Context, req *multiraftv1.ExplainAccess
 	if err != nil {
 		return nil, err
 	}
-	r := metadata.RuleOf(rule)
+	r := metadata.RuleFromProto(rule)
 	user, named := metadata.UserOf(r.Principal)
 	if !named {
 		return nil, reason.InvalidField("principal", "cannot check permissions for the wildcard principal %s; specify a single user", r.Principal)
 	}
-	d, admin := s.cfg.Gate.Explain(access.Caller{User: user, Host: req.GetHost()}, r.Operation, r.Resource)
-	resp := &multiraftv1.ExplainAccessResponse{Allowed: d.Allowed, Admin: admin, Authorization: s.cfg.Gate.On()}
+	d, admin := s.cfg.AccessGate.Explain(access.Caller{User: user, Host: req.GetHost()}, r.Operation, r.Resource)
+	resp := &multiraftv1.ExplainAccessResponse{Allowed: d.Allowed, Admin: admin, Authorization: s.cfg.AccessGate.On()}
 	if d.By != nil {
 		resp.Rule = ruleProto(*d.By)
 	}
@@ -161,7 +161,7 @@ func (s *Access) ExplainAccess(_ context.Context, req *multiraftv1.ExplainAccess
 }
 
 // SetAuthorization enables or disables ACL enforcement.
-func (s *Access) SetAuthorization(ctx context.Context, req *multiraftv1.SetAuthorizationRequest) (*multiraftv1.SetAuthorizationResponse, error) {
+func (s *AccessAdmin) SetAuthorization(ctx context.Context, req *multiraftv1.SetAuthorizationRequest) (*multiraftv1.SetAuthorizationResponse, error) {
 	return runAccessChange(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
 		if req.First != nil {
 			return &multiraftv1.SetAuthorizationResponse{}, s.bootstrapAuthorization(ctx, h, req.GetFirst())
@@ -182,7 +182,7 @@ func (s *Access) SetAuthorization(ctx context.Context, req *multiraftv1.SetAutho
 // bootstrapAuthorization enables authorization on a new cluster and creates the first user, if one
 // is given. Each of the cluster's initial nodes may request this; only the first request has an
 // effect.
-func (s *Access) bootstrapAuthorization(ctx context.Context, h *dispatch.Hosted, first *multiraftv1.CreateUserRequest) error {
+func (s *AccessAdmin) bootstrapAuthorization(ctx context.Context, h *dispatch.Hosted, first *multiraftv1.CreateUserRequest) error {
 	if !s.core.Version().Has(raftcore.FeatureAccessControl) {
 		return errNeedsUpgrade(s.core, featureNameAccessControl, raftcore.FeatureAccessControl)
 	}
@@ -202,15 +202,15 @@ func (s *Access) bootstrapAuthorization(ctx context.Context, h *dispatch.Hosted,
 
 // checkCanEnableAuthorization returns an error if enabling authorization would lock out the caller
 // or one of the cluster's own nodes.
-func (s *Access) checkCanEnableAuthorization(ctx context.Context) error {
+func (s *AccessAdmin) checkCanEnableAuthorization(ctx context.Context) error {
 	if unverified := s.unverifiedNodes(ctx); len(unverified) > 0 {
-		return reason.Errorf(reason.NodeUnproven, "cannot enable authorization: nodes %v are unreachable or cannot authenticate to the other nodes. Start every node with --client-tls-ca and a certificate that contains its node ID. To issue a certificate, run: mrctl cert node DIR ID HOST", unverified)
+		return reason.Errorf(reason.NodeUnverified, "cannot enable authorization: nodes %v are unreachable or cannot authenticate to the other nodes. Start every node with --client-tls-ca and a certificate that contains its node ID. To issue a certificate, run: mrctl cert node DIR ID HOST", unverified)
 	}
-	caller, external := access.Of(ctx)
+	caller, external := access.CallerFromContext(ctx)
 	if !external || caller.Node != 0 {
 		return nil
 	}
-	if d, _ := s.cfg.Gate.Explain(caller, acl.Alter, acl.TheCluster); !d.Allowed {
+	if d, _ := s.cfg.AccessGate.Explain(caller, acl.Alter, acl.ClusterResource); !d.Allowed {
 		return reason.Errorf(reason.NotAllowed, "cannot enable authorization: you (%s) would lose the permission to disable it again. Log in as an administrator with mrctl --user or --tls-cert. An administrator has the alter permission on the cluster or is listed in --admins on every node", caller.Principal())
 	}
 	return nil
@@ -218,7 +218,7 @@ func (s *Access) checkCanEnableAuthorization(ctx context.Context) error {
 
 // unverifiedNodes returns the nodes that have not confirmed a TLS certificate bound to their node
 // ID. Other nodes would treat them as clients. A single-node cluster needs no such certificate.
-func (s *Access) unverifiedNodes(ctx context.Context) []raftcore.NodeID {
+func (s *AccessAdmin) unverifiedNodes(ctx context.Context) []raftcore.NodeID {
 	nodes := s.core.Table().Meta.Nodes()
 	if len(nodes) == 1 {
 		return nil
@@ -234,7 +234,7 @@ func (s *Access) unverifiedNodes(ctx context.Context) []raftcore.NodeID {
 // authorizeTopic checks whether the caller in ctx may perform op on a topic. A topic that the
 // caller may not describe is reported as unknown, which hides its existence.
 func authorizeTopic(ctx context.Context, s *sharedDeps, op acl.Operation, id uint64) error {
-	if !s.cfg.Gate.On() {
+	if !s.cfg.AccessGate.On() {
 		return nil
 	}
 	table := s.core.Table()
@@ -243,8 +243,8 @@ func authorizeTopic(ctx context.Context, s *sharedDeps, op acl.Operation, id uin
 		return nil // the operation itself reports the unknown topic
 	}
 	on := acl.Resource{Kind: acl.Topic, Name: t.GetName()}
-	err := s.cfg.Gate.May(ctx, op, on)
-	if err != nil && access.Final(err) && !s.cfg.Gate.Sees(ctx, on) {
+	err := s.cfg.AccessGate.May(ctx, op, on)
+	if err != nil && access.IsDeniedByACL(err) && !s.cfg.AccessGate.Sees(ctx, on) {
 		return errUnknownTopicID(table, id)
 	}
 	return err
@@ -252,18 +252,18 @@ func authorizeTopic(ctx context.Context, s *sharedDeps, op acl.Operation, id uin
 
 // AuthorizeTopic checks whether the caller in ctx may perform op on a topic. A topic that the
 // caller may not describe is reported as unknown.
-func (s *Access) MayTopic(ctx context.Context, op acl.Operation, id uint64) error {
+func (s *AccessAdmin) AuthorizeTopic(ctx context.Context, op acl.Operation, id uint64) error {
 	return authorizeTopic(ctx, s.sharedDeps, op, id)
 }
 
 // auditChange writes an audit event for each part of an access change.
-func (s *Access) auditChange(ctx context.Context, c *metav1.ChangeAccess) {
-	caller, external := access.Of(ctx)
+func (s *AccessAdmin) auditChange(ctx context.Context, c *metav1.ChangeAccess) {
+	caller, external := access.CallerFromContext(ctx)
 	if !external {
 		caller.Node = uint64(s.core.Node())
 	}
 	for _, what := range describeAccessChanges(c) {
-		s.cfg.Gate.Note(access.Event{Who: caller, Act: what, Decision: access.Done})
+		s.cfg.AccessGate.Note(access.Event{Who: caller, Act: what, Decision: access.Done})
 	}
 }
 
@@ -276,10 +276,10 @@ func describeAccessChanges(c *metav1.ChangeAccess) (all []string) {
 		add("put user %s", u.GetName())
 	}
 	for _, r := range c.GetLifted() {
-		add("remove rule: %s", metadata.RuleOf(r))
+		add("remove rule: %s", metadata.RuleFromProto(r))
 	}
 	for _, r := range c.GetRules() {
-		add("add rule: %s", metadata.RuleOf(r))
+		add("add rule: %s", metadata.RuleFromProto(r))
 	}
 	if c.Authorization != nil {
 		add("authorization: %v", c.GetAuthorization())

@@ -18,7 +18,7 @@ import (
 )
 
 // CreateUser creates a user together with the ACLs in the request.
-func (s *Access) CreateUser(ctx context.Context, req *multiraftv1.CreateUserRequest) (*multiraftv1.CreateUserResponse, error) {
+func (s *AccessAdmin) CreateUser(ctx context.Context, req *multiraftv1.CreateUserRequest) (*multiraftv1.CreateUserResponse, error) {
 	return runAccessChange(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateUserResponse, error) {
 		rules, err := parseRules(req.GetRules())
 		if err != nil {
@@ -36,7 +36,7 @@ func (s *Access) CreateUser(ctx context.Context, req *multiraftv1.CreateUserRequ
 }
 
 // AlterUser changes a user's password or quota.
-func (s *Access) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest) (*multiraftv1.AlterUserResponse, error) {
+func (s *AccessAdmin) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest) (*multiraftv1.AlterUserResponse, error) {
 	return runAccessChange(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterUserResponse, error) {
 		if len(req.GetKeys()) == 0 && req.Quota == nil {
 			return nil, reason.InvalidField("keys", "the AlterUser request changes nothing; set new SCRAM credentials (field keys) or a quota (field quota)")
@@ -72,7 +72,7 @@ func errUnknownUser(name string) error {
 }
 
 // DeleteUser deletes a user and its ACLs.
-func (s *Access) DeleteUser(ctx context.Context, req *multiraftv1.DeleteUserRequest) (*multiraftv1.DeleteUserResponse, error) {
+func (s *AccessAdmin) DeleteUser(ctx context.Context, req *multiraftv1.DeleteUserRequest) (*multiraftv1.DeleteUserResponse, error) {
 	return runAccessChange(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteUserResponse, error) {
 		before, err := s.applyChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
 			if _, ok := a.User(req.GetName()); !ok {
@@ -88,12 +88,12 @@ func (s *Access) DeleteUser(ctx context.Context, req *multiraftv1.DeleteUserRequ
 }
 
 // ListUsers lists users. It uses the local metadata if the metadata leader is unreachable.
-func (s *Access) ListUsers(ctx context.Context, req *multiraftv1.ListUsersRequest) (*multiraftv1.ListUsersResponse, error) {
+func (s *AccessAdmin) ListUsers(ctx context.Context, req *multiraftv1.ListUsersRequest) (*multiraftv1.ListUsersResponse, error) {
 	if req.GetWithKeys() && !s.mayReadCredentials(ctx) {
 		return nil, reason.Errorf(reason.NotAllowed, "cannot read SCRAM credentials: authorization must be enabled, and you must log in (mrctl --user) as a user listed in --admins")
 	}
 	return runAccessQuery(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListUsersResponse {
-		resp := &multiraftv1.ListUsersResponse{Authorization: s.cfg.Gate.On(), Quota: quotaProto(a.QuotaOf(""))}
+		resp := &multiraftv1.ListUsersResponse{Authorization: s.cfg.AccessGate.On(), Quota: quotaProto(a.QuotaOf(""))}
 		for _, u := range a.Users() {
 			one := &multiraftv1.UserSummary{Name: u.GetName(), Quota: quotaProto(u.GetQuota()), Rules: uint32(len(a.Rules().Of(metadata.PrincipalOf(u.GetName()))))}
 			for _, c := range u.GetCredentials() {
@@ -110,9 +110,9 @@ func (s *Access) ListUsers(ctx context.Context, req *multiraftv1.ListUsersReques
 
 // mayReadCredentials reports whether the caller is an administrator and authorization is enabled.
 // SCRAM credentials are restricted because they allow offline password guessing.
-func (s *Access) mayReadCredentials(ctx context.Context) bool {
-	who, _ := access.Of(ctx)
-	return s.cfg.Gate.On() && s.cfg.Gate.IsAdmin(who)
+func (s *AccessAdmin) mayReadCredentials(ctx context.Context) bool {
+	who, _ := access.CallerFromContext(ctx)
+	return s.cfg.AccessGate.On() && s.cfg.AccessGate.IsAdmin(who)
 }
 
 // credentialsToMetadata converts SCRAM credentials to their metadata form, sorted by mechanism.
@@ -151,25 +151,25 @@ func parseRules(list []*multiraftv1.AccessRule) (all []*metav1.Rule, err error) 
 }
 
 func parseRule(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
-	kind, ok := acl.KindNamed(r.GetKind())
+	kind, ok := acl.ParseKind(r.GetKind())
 	if !ok {
 		return nil, reason.InvalidField("kind", "unknown resource type %.40q; must be topic, group or cluster", r.GetKind())
 	}
-	operation, ok := acl.OperationNamed(r.GetOperation())
+	operation, ok := acl.ParseOperation(r.GetOperation())
 	if !ok || !slices.Contains(kind.Operations(), operation) {
 		return nil, reason.InvalidField("operation", "%.40q is not a valid ACL operation for resource type %v; must be one of: %s", r.GetOperation(), kind, strings.Trim(fmt.Sprint(kind.Operations()), "[]"))
 	}
 	rule := acl.Rule{Principal: r.GetPrincipal(), Host: r.GetHost(), Operation: operation, Deny: r.GetDeny(),
 		Pattern: acl.Pattern{Resource: acl.Resource{Kind: kind, Name: r.GetName()}, Prefixed: r.GetPrefixed()}}
 	if kind == acl.Cluster {
-		rule.Pattern = acl.Pattern{Resource: acl.TheCluster}
+		rule.Pattern = acl.Pattern{Resource: acl.ClusterResource}
 	}
 	if rule.Host == "" {
 		rule.Host = acl.AnyHost
 	}
-	made := metadata.RuleProto(rule)
+	made := metadata.RuleToProto(rule)
 	if err := metadata.ValidateRule(made); err != nil {
-		return nil, Explain(err, nil)
+		return nil, ClassifyError(err, nil)
 	}
 	return made, nil
 }

@@ -25,7 +25,7 @@ const admissionRetryInterval = 5 * time.Millisecond
 type Appender struct{ *sharedDeps }
 
 // InFlightAppend tracks one record batch from its admission until its result is known.
-type Append struct {
+type InFlightAppend struct {
 	flow.Proposal
 	Span *trace.Span // nil unless the append is sampled
 
@@ -56,7 +56,7 @@ const (
 //
 // With queueOverQuota and queueUnmetered, arrived is when the item was received, and the caller
 // must send the append to the replica. With the other modes, admit sends the append itself.
-func (s *Appender) admit(ctx context.Context, a *Append, it *multiraftv1.AppendItem, mode backpressureMode, arrived time.Time) error {
+func (s *Appender) admit(ctx context.Context, a *InFlightAppend, it *multiraftv1.AppendItem, mode backpressureMode, arrived time.Time) error {
 	if err := s.core.RoomFor(a.Hosted); err != nil {
 		return err
 	}
@@ -64,13 +64,13 @@ func (s *Appender) admit(ctx context.Context, a *Append, it *multiraftv1.AppendI
 	if err != nil {
 		return err
 	}
-	if a.Wait, err = s.chargeQuota(ctx, len(batch), mode); err != nil {
+	if a.QuotaDelay, err = s.chargeQuota(ctx, len(batch), mode); err != nil {
 		return err
 	}
 	s.proposer.prepare(&a.Proposal, batch, firstSentAgo(it))
 	switch mode {
 	case queueOverQuota, queueUnmetered:
-		a.Msg.Wait = s.proposer.startDispatchSpan(a.Span)
+		a.Msg.WaitSpan = s.proposer.startDispatchSpan(a.Span)
 		return a.Admit(arrived)
 	case blockOverloaded:
 		// Kafka clients put trace contexts in record headers, so the span can start only now that
@@ -81,7 +81,7 @@ func (s *Appender) admit(ctx context.Context, a *Append, it *multiraftv1.AppendI
 	a.admittedAtNanos = s.cfg.Counters.Now()
 	for {
 		err := s.proposer.admitAndSend(&a.Proposal, a.Span)
-		if err == nil || mode != blockOverloaded || reason.Of(err) != reason.Overloaded || s.calls.Sleep(ctx, admissionRetryInterval) != nil {
+		if err == nil || mode != blockOverloaded || reason.FromError(err) != reason.Overloaded || s.calls.Sleep(ctx, admissionRetryInterval) != nil {
 			return err
 		}
 	}
@@ -91,9 +91,9 @@ func (s *Appender) admit(ctx context.Context, a *Append, it *multiraftv1.AppendI
 func (s *Appender) chargeQuota(ctx context.Context, bytes int, mode backpressureMode) (wait time.Duration, err error) {
 	switch mode {
 	case queueOverQuota:
-		wait, err = s.admission.Afford(ctx, s.cfg.Quotas, bytes)
+		wait, err = s.admission.ChargeQuota(ctx, s.cfg.Quotas, bytes)
 	case sleepOverQuota:
-		err = s.admission.AffordNow(ctx, s.cfg.Quotas, s.calls, bytes)
+		err = s.admission.ChargeQuotaAndWait(ctx, s.cfg.Quotas, s.calls, bytes)
 	case blockOverloaded:
 		s.cfg.Quotas.Count(ctx, access.Appends, bytes)
 	}
@@ -102,7 +102,7 @@ func (s *Appender) chargeQuota(ctx context.Context, bytes int, mode backpressure
 
 // BuildReceipt returns the acknowledgement for an append that its replica has processed, or the
 // error with which the replica or the partition rejected it.
-func (a *Append) Receipt(partition uint32, res actors.ProposeResult) (*multiraftv1.Receipt, error) {
+func (a *InFlightAppend) BuildReceipt(partition uint32, res actors.ProposeResult) (*multiraftv1.Receipt, error) {
 	if res.Err != nil {
 		return nil, res.Err
 	}
@@ -126,8 +126,8 @@ func (s *Appender) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnceRe
 	}
 	return runAtLeader(ctx, s.routes, g, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AppendOnceResponse, error) {
-			result := make(flow.Awaited, 1)
-			a := &Append{Proposal: flow.Proposal{To: result, Hosted: h}, Span: SpanOf(ctx)}
+			result := make(flow.ResultChan, 1)
+			a := &InFlightAppend{Proposal: flow.Proposal{Receiver: result, Hosted: h}, Span: SpanOf(ctx)}
 			if err := s.admit(ctx, a, it, sleepOverQuota, time.Time{}); err != nil {
 				return nil, err
 			}
@@ -135,7 +135,7 @@ func (s *Appender) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnceRe
 			if err != nil {
 				return nil, err
 			}
-			receipt, err := a.Receipt(it.GetPartition(), res)
+			receipt, err := a.BuildReceipt(it.GetPartition(), res)
 			return &multiraftv1.AppendOnceResponse{Receipt: receipt}, err
 		})
 }
@@ -153,7 +153,7 @@ func receiptOf(h *dispatch.Hosted, number uint32, res actors.ProposeResult) (*mu
 	if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
 		return nil, outcomeError(res.Outcome)
 	}
-	fsynced := res.Fsynced
+	fsynced := res.FsyncedReplicas
 	// A leader that was just deposed no longer counts the replicas that have fsynced the entry. The
 	// entry is committed, so report at least a majority.
 	if st := h.Board.Load(); st != nil {

@@ -16,11 +16,11 @@ import (
 // AppendPipeline admits the appends of one client stream without blocking, and sends them to their
 // replicas in order. For each request message, the caller calls BeginMessage, then Route and Admit
 // for every item, then Send. Only FlushThrottled may be called concurrently.
-type Pipeline struct {
+type AppendPipeline struct {
 	appender   *Appender
 	ctx        context.Context
-	origin     Origin
-	quotaQueue flow.LateAppends // admitted appends that wait for their user's quota
+	origin     RequestOrigin
+	quotaQueue flow.QuotaQueue // admitted appends that wait for their user's quota
 
 	// These fields describe the request message whose items are being admitted.
 	table        *dispatch.Table
@@ -31,13 +31,13 @@ type Pipeline struct {
 
 // NewPipeline returns a pipeline for the client that ctx identifies. The caller must have
 // registered the stream with Broker.Calls.Enter.
-func (s *Appender) NewPipeline(ctx context.Context) *Pipeline {
-	return &Pipeline{appender: s, ctx: ctx, origin: OriginOf(ctx), quotaQueue: s.admission.LateAppends()}
+func (s *Appender) NewPipeline(ctx context.Context) *AppendPipeline {
+	return &AppendPipeline{appender: s, ctx: ctx, origin: OriginOf(ctx), quotaQueue: s.admission.NewQuotaQueue()}
 }
 
 // BeginMessage prepares for the items of one request message. They all use the same routing table,
 // arrival time and quota lookup.
-func (p *Pipeline) Begin() {
+func (p *AppendPipeline) BeginMessage() {
 	s := p.appender
 	p.table, p.arrivedAt, p.arrivedNanos = s.core.Table(), time.Now(), s.cfg.Counters.Now()
 	p.mode = queueUnmetered
@@ -47,7 +47,7 @@ func (p *Pipeline) Begin() {
 }
 
 // Route authorizes an item and finds the leader of its partition.
-func (p *Pipeline) Route(it *multiraftv1.AppendItem) (Route, error) {
+func (p *AppendPipeline) Route(it *multiraftv1.AppendItem) (Route, error) {
 	s := p.appender
 	if s.calls.Draining.Err() != nil {
 		return Route{}, flow.ErrStopping()
@@ -64,21 +64,21 @@ func (p *Pipeline) Route(it *multiraftv1.AppendItem) (Route, error) {
 
 // Admit validates an item and reserves in-flight capacity for it on the local replica h. The caller
 // must set a.Receiver beforehand, and pass the append to Send afterward.
-func (p *Pipeline) Admit(a *Append, h *dispatch.Hosted, it *multiraftv1.AppendItem) error {
-	a.Hosted, a.Msg.Since = h, p.arrivedNanos
+func (p *AppendPipeline) Admit(a *InFlightAppend, h *dispatch.Hosted, it *multiraftv1.AppendItem) error {
+	a.Hosted, a.Msg.AdmittedAtNanos = h, p.arrivedNanos
 	return p.appender.admit(p.ctx, a, it, p.mode, p.arrivedAt)
 }
 
 // Reserve counts an item that the caller forwards to another node against this node's in-flight
 // limits. The caller must release the append when the other node has responded.
-func (p *Pipeline) Reserve(a *Append, it *multiraftv1.AppendItem) error {
-	a.Node, a.Bytes, a.Msg.Since = p.appender.admission, int64(proto.Size(it)), p.arrivedNanos
+func (p *AppendPipeline) Reserve(a *InFlightAppend, it *multiraftv1.AppendItem) error {
+	a.NodeAdmission, a.Bytes, a.Msg.AdmittedAtNanos = p.appender.admission, int64(proto.Size(it)), p.arrivedNanos
 	return a.Admit(p.arrivedAt)
 }
 
 // Send sends the admitted appends of the current request message to their replicas. Appends that
 // exceed their user's quota are delayed.
-func (p *Pipeline) Send(admitted []*flow.Proposal) {
+func (p *AppendPipeline) Send(admitted []*flow.Proposal) {
 	p.table = nil // an idle stream must not keep old metadata in memory
 	if len(admitted) > 0 {
 		p.appender.cfg.Counters.AppendsAdmitted.Add(uint64(len(admitted)))
@@ -88,4 +88,4 @@ func (p *Pipeline) Send(admitted []*flow.Proposal) {
 
 // FlushThrottled immediately sends the appends that are delayed by their user's quota. It is used
 // at shutdown.
-func (p *Pipeline) Hurry() { p.quotaQueue.Hurry() }
+func (p *AppendPipeline) FlushThrottled() { p.quotaQueue.Flush() }

@@ -44,28 +44,28 @@ type Backend interface {
 // Config holds the dependencies and settings of a [Broker]. Most fields are copied from
 // router.ServicesConfig, which documents them.
 type Config struct {
-	Core     Backend
-	Remote   Remote // sends requests to other nodes
-	Counters *dispatch.Counters
-	Gate     *access.Gate   // required
-	Quotas   *access.Quotas // required
-	Space    *actors.Space
-	Failed   <-chan struct{}
+	Core           Backend
+	Remote         RemoteCaller // sends requests to other nodes
+	Counters       *dispatch.Counters
+	AccessGate     *access.Gate   // required
+	Quotas         *access.Quotas // required
+	DiskSpace      *actors.Space
+	ReplicasFailed <-chan struct{}
 
 	Tracer       actors.Tracer // nil disables tracing
 	TraceHeaders bool          // search record headers for trace contexts
 
 	// These fields identify the node and are reported in its status.
-	Cluster         string
-	Recovery, Start uint64
-	TakesPlaintext  bool
-	Proven          func() bool
-	KafkaAddrs      []string
-	KafkaOpen       func() bool
+	ClusterID                   string
+	RecoveryNumber, StartNumber uint64
+	AcceptsPlaintext            bool
+	HasNodeCert                 func() bool
+	KafkaAddrs                  []string
+	KafkaListenerOpen           func() bool
 
 	RecordBytesMax, BatchBytesMax       int
 	AdmittedBytesMax, PartitionBytesMax int64
-	OutflowBytesMax                     int
+	ResponseBufferBytesMax              int
 	ElectionTimeout, LagInterval        time.Duration
 }
 
@@ -73,18 +73,18 @@ type Config struct {
 type Broker struct {
 	Appender  *Appender
 	Reader    *Reader
-	Producers *Producers
-	Topics    *Topics
-	Placement *Placement
-	Nodes     *Nodes
-	Status    *Status
-	Groups    *Groups
-	Access    *Access
+	Producers *ProducerIDAllocator
+	Topics    *TopicAdmin
+	Placement *PlacementAdmin
+	Nodes     *NodeAdmin
+	Status    *StatusReporter
+	Groups    *ConsumerGroups
+	Access    *AccessAdmin
 
-	Calls      *flow.Calls     // requests in progress
-	Admission  *flow.Admission // appends in flight
-	Outflow    *flow.Outflow   // responses that clients have not read yet
-	LagMonitor *lag.Monitor
+	Calls          *flow.CallTracker   // requests in progress
+	Admission      *flow.Admission     // appends in flight
+	ResponseBuffer *flow.BufferLimiter // responses that clients have not read yet
+	LagMonitor     *lag.Monitor
 
 	deps            *sharedDeps
 	backgroundLoops sync.WaitGroup
@@ -94,7 +94,7 @@ type Broker struct {
 type sharedDeps struct {
 	cfg       *Config
 	core      Backend
-	calls     *flow.Calls
+	calls     *flow.CallTracker
 	admission *flow.Admission
 	routes    *routeFinder
 	proposer  *proposer
@@ -108,7 +108,7 @@ func New(cfg Config) *Broker {
 	d := &sharedDeps{
 		cfg:   &cfg,
 		core:  cfg.Core,
-		calls: flow.NewCalls(),
+		calls: flow.NewCallTracker(),
 		admission: flow.NewAdmission(flow.Config{
 			Core: cfg.Core, Counters: cfg.Counters, ElectionTimeout: cfg.ElectionTimeout,
 			BytesMax: cfg.AdmittedBytesMax, PartitionBytesMax: cfg.PartitionBytesMax,
@@ -116,27 +116,27 @@ func New(cfg Config) *Broker {
 		routes:    &routeFinder{core: cfg.Core, remote: cfg.Remote},
 		validator: &batchValidator{cfg: &cfg, core: cfg.Core},
 	}
-	watch := lag.NewWatch(cfg.LagInterval)
+	watch := lag.NewTracker(cfg.LagInterval)
 	monitor := lag.NewMonitor(watch, cfg.Core, lagCluster{d}, cfg.Tracer)
 	d.proposer = &proposer{cfg: &cfg, core: cfg.Core, calls: d.calls, admission: d.admission}
 	d.inspector = &inspector{cfg: &cfg, core: cfg.Core, routes: d.routes, proposer: d.proposer, lagTracker: watch}
 	b := &Broker{
-		Appender:   &Appender{d},
-		Reader:     &Reader{sharedDeps: d},
-		Producers:  &Producers{sharedDeps: d, ids: producerIDRange{lock: make(chan struct{}, 1)}},
-		Topics:     &Topics{d},
-		Placement:  &Placement{d},
-		Nodes:      &Nodes{d},
-		Status:     &Status{d},
-		Groups:     &Groups{sharedDeps: d, lagTracker: watch, lagMonitor: monitor},
-		Access:     &Access{d},
-		Calls:      d.calls,
-		Admission:  d.admission,
-		Outflow:    flow.NewOutflow(cfg.OutflowBytesMax),
-		LagMonitor: monitor,
-		deps:       d,
+		Appender:       &Appender{d},
+		Reader:         &Reader{sharedDeps: d},
+		Producers:      &ProducerIDAllocator{sharedDeps: d, ids: producerIDRange{lock: make(chan struct{}, 1)}},
+		Topics:         &TopicAdmin{d},
+		Placement:      &PlacementAdmin{d},
+		Nodes:          &NodeAdmin{d},
+		Status:         &StatusReporter{d},
+		Groups:         &ConsumerGroups{sharedDeps: d, lagTracker: watch, lagMonitor: monitor},
+		Access:         &AccessAdmin{d},
+		Calls:          d.calls,
+		Admission:      d.admission,
+		ResponseBuffer: flow.NewBufferLimiter(cfg.ResponseBufferBytesMax),
+		LagMonitor:     monitor,
+		deps:           d,
 	}
-	b.backgroundLoops.Go(func() { d.admission.SweepLoop(d.calls.Closed) })
+	b.backgroundLoops.Go(func() { d.admission.SweepLoop(d.calls.DrainEnded) })
 	b.backgroundLoops.Go(func() { monitor.Run(d.calls.Draining) })
 	return b
 }
@@ -144,21 +144,23 @@ func New(cfg Config) *Broker {
 // Close rejects new calls and waits briefly for those in flight. Appends that remain end with an
 // unknown outcome. Close must be called only once.
 func (b *Broker) Close() {
-	b.Calls.Drain(b.deps.cfg.Failed)
+	b.Calls.Drain(b.deps.cfg.ReplicasFailed)
 	b.Admission.AbandonAll()
 	b.backgroundLoops.Wait()
 }
 
 // OpenResponseShare starts tracking the response buffer space of the call or connection that ctx
 // identifies.
-func (b *Broker) OpenOutflow(ctx context.Context) *flow.Share { return openShare(ctx, b.Outflow) }
+func (b *Broker) OpenResponseShare(ctx context.Context) *flow.BufferShare {
+	return openShare(ctx, b.ResponseBuffer)
+}
 
-func openShare(ctx context.Context, o *flow.Outflow) *flow.Share {
+func openShare(ctx context.Context, o *flow.BufferLimiter) *flow.BufferShare {
 	return o.Open(ctx, guard.Host(ctx), OriginOf(ctx).Hops > 0)
 }
 
 // WithDefaultTimeout adds the default timeout to ctx if it has no deadline.
-func Bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+func WithDefaultTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}
 	}

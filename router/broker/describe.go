@@ -11,18 +11,18 @@ import (
 )
 
 // Describe looks up a topic and returns its config and the leader of each partition.
-func (s *Topics) Describe(ctx context.Context, req *multiraftv1.DescribeRequest) (*multiraftv1.DescribeResponse, error) {
+func (s *TopicAdmin) Describe(ctx context.Context, req *multiraftv1.DescribeRequest) (*multiraftv1.DescribeResponse, error) {
 	if err := s.calls.EnterRead(); err != nil {
 		return nil, err
 	}
 	defer s.calls.ExitRead()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	resp, err := s.describe(ctx, req)
 	return resp, clientError(s.core, err)
 }
 
-func (s *Topics) describe(ctx context.Context, req *multiraftv1.DescribeRequest) (*multiraftv1.DescribeResponse, error) {
+func (s *TopicAdmin) describe(ctx context.Context, req *multiraftv1.DescribeRequest) (*multiraftv1.DescribeResponse, error) {
 	table := s.core.Table()
 	m := table.Meta
 	topic, err := lookupTopic(table, req)
@@ -51,11 +51,11 @@ func (s *Topics) describe(ctx context.Context, req *multiraftv1.DescribeRequest)
 
 // asNoLeader converts NOT_LEADER and REPLICA_FAILED errors to NO_LEADER. Describe covers several
 // partitions, so it has no single leader to redirect the client to.
-func (s *Topics) asNoLeader(err error) error {
+func (s *TopicAdmin) asNoLeader(err error) error {
 	if err == nil {
 		return nil
 	}
-	f := Explain(err, s.core.Table().Meta)
+	f := ClassifyError(err, s.core.Table().Meta)
 	if f.Reason == reason.NotLeader || f.Reason == reason.ReplicaFailed {
 		return reason.Errorf(reason.NoLeader, "cannot get the log end offset from the partition leader: %s", f.Message)
 	}
@@ -81,8 +81,8 @@ func lookupTopic(table *dispatch.Table, req *multiraftv1.DescribeRequest) (*meta
 
 // describeAtLeader asks the metadata leader about a topic that this node does not know, because the
 // topic may have just been created. It returns nil if the leader cannot describe the topic either.
-func (s *Topics) describeAtLeader(ctx context.Context, req *multiraftv1.DescribeRequest, missing error) *multiraftv1.DescribeResponse {
-	if r := reason.Of(missing); r != reason.UnknownTopic && r != reason.NoLeader {
+func (s *TopicAdmin) describeAtLeader(ctx context.Context, req *multiraftv1.DescribeRequest, missing error) *multiraftv1.DescribeResponse {
+	if r := reason.FromError(missing); r != reason.UnknownTopic && r != reason.NoLeader {
 		return nil
 	}
 	resp, _ := askMetadataLeader[multiraftv1.DescribeResponse](ctx, s.routes, req)

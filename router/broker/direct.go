@@ -14,17 +14,17 @@ import (
 
 // Direct is the broker's interface for protocols such as Kafka, whose clients connect directly to
 // partition leaders. It never forwards appends or reads, because the client would then never learn
-// where the leader is. Use reason.Of to classify its errors.
+// where the leader is. Use reason.FromError to classify its errors.
 type Direct struct {
 	broker        *Broker
 	deps          *sharedDeps
-	requestBuffer *flow.Outflow // limits the memory held by requests in progress
+	requestBuffer *flow.BufferLimiter // limits the memory held by requests in progress
 }
 
 // NewDirect returns a new Direct. requestBytesMax limits the total size of buffered requests; one
 // client host may use half of it.
-func (b *Broker) Direct(requestBytesMax int) *Direct {
-	return &Direct{broker: b, deps: b.deps, requestBuffer: flow.NewOutflow(requestBytesMax)}
+func (b *Broker) NewDirect(requestBytesMax int) *Direct {
+	return &Direct{broker: b, deps: b.deps, requestBuffer: flow.NewBufferLimiter(requestBytesMax)}
 }
 
 // Enter registers a request, or rejects it if the node is stopping. After a successful Enter, the
@@ -39,7 +39,7 @@ func (d *Direct) Exit() { d.deps.calls.Exit() }
 func (d *Direct) Stopping() <-chan struct{} { return d.deps.calls.Draining.Done() }
 
 // Cluster returns the cluster ID.
-func (d *Direct) Cluster() string { return d.deps.cfg.Cluster }
+func (d *Direct) Cluster() string { return d.deps.cfg.ClusterID }
 
 // RequestBytesMax returns the size of the largest request that fits in the request buffer.
 func (d *Direct) RequestBytesMax() int { return int(d.requestBuffer.HostBytesMax()) }
@@ -67,7 +67,7 @@ func (d *Direct) Topic(name string) (*metav1.Topic, error) {
 
 // InitProducer allocates a producer ID. The caller is responsible for authorization.
 func (d *Direct) InitProducer(ctx context.Context) (int64, error) {
-	resp, err := d.broker.Producers.InitProducer(access.AsNode(ctx), &multiraftv1.InitProducerRequest{})
+	resp, err := d.broker.Producers.InitProducer(access.WithoutCaller(ctx), &multiraftv1.InitProducerRequest{})
 	return resp.GetProducerId(), err
 }
 
@@ -98,7 +98,7 @@ func (d *Direct) Await(ctx context.Context, offsets []Awaited) {
 
 // Share is one connection's part of the request buffer or the response buffer. When a buffer is
 // full, client hosts are served round-robin.
-type Share struct{ share *flow.Share }
+type Share struct{ share *flow.BufferShare }
 
 // Inflow opens a connection's share of the request buffer. ctx must identify the connection (see
 // guard.Context).
@@ -106,7 +106,7 @@ func (d *Direct) Inflow(ctx context.Context) Share { return Share{openShare(ctx,
 
 // Outflow opens a connection's share of the response buffer. A client that stops reading while
 // others wait for buffer space is disconnected.
-func (d *Direct) Outflow(ctx context.Context) Share { return Share{d.broker.OpenOutflow(ctx)} }
+func (d *Direct) Outflow(ctx context.Context) Share { return Share{d.broker.OpenResponseShare(ctx)} }
 
 // Take reserves n bytes of the buffer, and waits for free space if necessary.
 func (s Share) Take(ctx context.Context, n int) error { return s.share.Take(ctx, int64(n)) }
@@ -116,7 +116,7 @@ func (s Share) Give(n int) { s.share.Give(int64(n)) }
 
 // During calls send, which writes a response, and tracks how long it blocks to detect a stalled
 // client.
-func (s Share) During(send func() error) error { return s.share.During(send) }
+func (s Share) During(send func() error) error { return s.share.TrackSend(send) }
 
 // Close releases all bytes that the share holds.
 func (s Share) Close() { s.share.Close() }

@@ -41,7 +41,7 @@ func (d *Direct) AlterTopic(ctx context.Context, t *metav1.Topic, changes []*met
 		return err
 	}
 	want := &metav1.TopicConfig{RetentionMs: resp.GetRetention().GetRetentionMs(), RetentionBytes: resp.GetRetention().GetRetentionBytes(), Settings: settingsToMetadata(resp.GetSettings())}
-	d.deps.calls.Poll(ctx, func() bool { // wait so that the client's next request sees the change
+	d.deps.calls.PollUntil(ctx, func() bool { // wait so that the client's next request sees the change
 		now, ok := d.Table().Meta.Topic(t.GetTopicId())
 		return !ok || proto.Equal(now.GetConfig(), want) || !proto.Equal(now.GetConfig(), t.GetConfig())
 	})
@@ -63,7 +63,7 @@ func (d *Direct) AddPartitions(ctx context.Context, t *metav1.Topic, partitions 
 	}
 	// Wait until this node has applied the change, so that the client's next request sees the new
 	// partitions.
-	d.deps.calls.Poll(ctx, func() bool {
+	d.deps.calls.PollUntil(ctx, func() bool {
 		now, ok := d.Table().Meta.Topic(t.GetTopicId())
 		return !ok || len(now.GetPartitions()) >= int(partitions)
 	})
@@ -133,7 +133,7 @@ func (d *Direct) RecordBytes(p *metav1.Partition) (int64, bool) {
 }
 
 // DiskBytes returns the free space and the total size of this node's disk.
-func (d *Direct) DiskBytes() (free, total uint64) { return d.deps.cfg.Space.Bytes() }
+func (d *Direct) DiskBytes() (free, total uint64) { return d.deps.cfg.DiskSpace.Bytes() }
 
 // The user and ACL operations below are forwarded to the metadata leader. A change is sent with the
 // client's identity, and the leader checks the client's permission again. A listing is sent with
@@ -141,18 +141,18 @@ func (d *Direct) DiskBytes() (free, total uint64) { return d.deps.cfg.Space.Byte
 
 // Users lists all users, without their credentials.
 func (d *Direct) Users(ctx context.Context) (*multiraftv1.ListUsersResponse, error) {
-	return d.broker.Access.ListUsers(access.AsNode(ctx), &multiraftv1.ListUsersRequest{})
+	return d.broker.Access.ListUsers(access.WithoutCaller(ctx), &multiraftv1.ListUsersRequest{})
 }
 
 // Rules lists all ACLs.
 func (d *Direct) Rules(ctx context.Context) (all []acl.Rule, err error) {
-	resp, err := d.broker.Access.ListRules(access.AsNode(ctx), &multiraftv1.ListRulesRequest{})
+	resp, err := d.broker.Access.ListRules(access.WithoutCaller(ctx), &multiraftv1.ListRulesRequest{})
 	if err != nil {
 		return nil, err
 	}
 	listed, err := parseRules(resp.GetRules())
 	for _, r := range listed {
-		all = append(all, metadata.RuleOf(r))
+		all = append(all, metadata.RuleFromProto(r))
 	}
 	return all, err
 }
@@ -176,12 +176,12 @@ func (d *Direct) AlterUser(ctx context.Context, req *multiraftv1.AlterUserReques
 // changeAccessAndWait makes an access change and waits until it is visible on this node. Otherwise
 // a login that immediately follows the change could be rejected.
 func (d *Direct) changeAccessAndWait(ctx context.Context, change func() error) error {
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	before := d.Table().Meta.Access().Revision()
 	err := change()
 	if err == nil {
-		d.deps.calls.Poll(ctx, func() bool { return d.Table().Meta.Access().Revision() > before })
+		d.deps.calls.PollUntil(ctx, func() bool { return d.Table().Meta.Access().Revision() > before })
 	}
 	return err
 }

@@ -20,12 +20,12 @@ func (d *Direct) Coordinate(group string, r coordinator.Request) {
 		return
 	}
 	g := raftcore.GroupID(t.Meta.Coordinators().GetPartitions()[p].GetGroupId())
-	to, err := d.deps.routes.findLeader(t, g, Origin{NoForward: true})
+	to, err := d.deps.routes.findLeader(t, g, RequestOrigin{NoForward: true})
 	if err != nil {
 		r.Refuse(err)
 		return
 	}
-	d.deps.core.Dispatch(dispatch.Routed{Group: to.Here.Group, Msg: &actors.Coordinate{Request: r}})
+	d.deps.core.Dispatch(dispatch.Routed{Group: to.LocalReplica.Group, Msg: &actors.ConsumerGroupRequest{Request: r}})
 }
 
 // CoordinateAll calls newRequest once for each consumer group coordinator that this node leads, and
@@ -37,7 +37,7 @@ func (d *Direct) CoordinateAll(newRequest func() coordinator.Request) (n int) {
 		if !ok || h.Board.Load() == nil || h.Board.Load().Leader != d.deps.core.Node() {
 			continue
 		}
-		d.deps.core.Dispatch(dispatch.Routed{Group: h.Group, Msg: &actors.Coordinate{Request: newRequest()}})
+		d.deps.core.Dispatch(dispatch.Routed{Group: h.Group, Msg: &actors.ConsumerGroupRequest{Request: newRequest()}})
 		n++
 	}
 	return n
@@ -53,7 +53,7 @@ func (d *Direct) CoordinatorNode(ctx context.Context, group string) (leader raft
 		return 0, errNoCoordinators()
 	}
 	g := raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId())
-	d.deps.calls.Poll(ctx, func() bool {
+	d.deps.calls.PollUntil(ctx, func() bool {
 		leader = d.deps.core.Leader(g).Node
 		return leader != 0 && !d.deps.core.Liveness().MayBeDown(leader)
 	})

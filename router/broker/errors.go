@@ -19,15 +19,15 @@ import (
 
 // ClassifyError converts an internal error to the error that a client receives. No other function
 // maps internal errors to client error reasons.
-func Explain(err error, m *metadata.State) *reason.Error {
+func ClassifyError(err error, m *metadata.State) *reason.Error {
 	var f *reason.Error
 	var led *actors.NotLeaderError
 	var badMeta *metadata.InvalidError
 	var limit *metadata.LimitError
 	var offset *partition.OutOfRangeError
 	var full *dispatch.DiskFullError
-	var denied *access.Denied
-	var quota *access.OverQuota
+	var denied *access.DeniedError
+	var quota *access.QuotaExceededError
 	is := func(targets ...error) bool {
 		return slices.ContainsFunc(targets, func(t error) bool { return errors.Is(err, t) })
 	}
@@ -56,7 +56,7 @@ func Explain(err error, m *metadata.State) *reason.Error {
 		return reason.Errorf(reason.DiskFull, "%v", err)
 	case is(dispatch.ErrNotHosted):
 		return reason.Errorf(reason.NotLeader, "%v", err)
-	case is(actors.ErrReadTimeout, actors.ErrNoTime, store.ErrNoGroup, store.ErrTombstone):
+	case is(actors.ErrReadTimeout, actors.ErrNoVoterTime, store.ErrNoGroup, store.ErrTombstone):
 		return reason.Errorf(reason.NoLeader, "%v", err)
 	case is(actors.ErrStopped, actors.ErrQuarantined, partition.ErrCorrupt, store.ErrDamaged, store.ErrNotFound):
 		return reason.Errorf(reason.ReplicaFailed, "%v", err)
@@ -67,7 +67,7 @@ func Explain(err error, m *metadata.State) *reason.Error {
 	case errors.As(err, &badMeta):
 		return reason.InvalidField(badMeta.Field, "%s", badMeta.Reason)
 	case errors.As(err, &limit):
-		return reason.InvalidField(limit.What, "the request would exceed the cluster-wide limit on %s, which is %d", limit.What, limit.Max)
+		return reason.InvalidField(limit.Resource, "the request would exceed the cluster-wide limit on %s, which is %d", limit.Resource, limit.Max)
 	case is(metadata.ErrUnknownTopic, metadata.ErrNotDeleted):
 		return reason.Errorf(reason.UnknownTopic, "%v", err)
 	case is(metadata.ErrTopicExists):
@@ -76,11 +76,11 @@ func Explain(err error, m *metadata.State) *reason.Error {
 		return reason.Errorf(reason.NotEnoughNodes, "%v", err)
 	case is(metadata.ErrStoreChanged):
 		return reason.Errorf(reason.StoreChanged, "%v", err)
-	case is(metadata.ErrStaleStart):
-		return reason.Errorf(reason.StaleStart, "%v", err)
+	case is(metadata.ErrStaleStartNumber):
+		return reason.Errorf(reason.StaleNodeStart, "%v", err)
 	case is(metadata.ErrStoreCopied):
 		return reason.Errorf(reason.StoreCopied, "%v", err)
-	case is(actors.ErrNoSuccessor, actors.ErrTransferTimeout, actors.ErrTransferUnderWay):
+	case is(actors.ErrNoSuccessor, actors.ErrTransferTimeout, actors.ErrTransferInProgress):
 		return reason.Errorf(reason.NoSuccessor, "%v", err)
 	default:
 		return membershipError(err)
@@ -92,7 +92,7 @@ func clientError(core Backend, err error) error {
 	if err == nil {
 		return nil
 	}
-	return Explain(err, core.Table().Meta)
+	return ClassifyError(err, core.Table().Meta)
 }
 
 // membershipReasons maps the metadata state machine's errors about nodes, Raft groups and users to
@@ -102,9 +102,9 @@ var membershipReasons = []struct {
 	reason reason.Reason
 }{
 	{metadata.ErrUnknownNode, reason.UnknownNode}, {metadata.ErrNodeRemoved, reason.NodeRemoved}, {metadata.ErrNodeDraining, reason.NodeDraining},
-	{metadata.ErrNodeInUse, reason.NodeInUse}, {metadata.ErrTargetOpen, reason.MoveUnderWay}, {metadata.ErrRemovalPending, reason.RemovalPending},
-	{metadata.ErrUnknownGroup, reason.UnknownGroup}, {metadata.ErrVotersUnknown, reason.NoLeader},
-	{metadata.ErrOldBuild, reason.OldBuild}, {metadata.ErrUnknownUser, reason.UnknownUser},
+	{metadata.ErrNodeInUse, reason.NodeInUse}, {metadata.ErrMoveInProgress, reason.MoveInProgress}, {metadata.ErrRemovalPending, reason.RemovalPending},
+	{metadata.ErrUnknownRaftGroup, reason.UnknownGroup}, {metadata.ErrVotersUnknown, reason.NoLeader},
+	{metadata.ErrOldBuild, reason.BuildTooOld}, {metadata.ErrUnknownUser, reason.UnknownUser},
 }
 
 func membershipError(err error) *reason.Error {
@@ -118,22 +118,22 @@ func membershipError(err error) *reason.Error {
 
 // deniedError converts an authorization failure to a client error. The missing permission appears
 // both in the message and, for programs, in the error's metadata.
-func deniedError(d *access.Denied) *reason.Error {
+func deniedError(d *access.DeniedError) *reason.Error {
 	switch {
-	case d.Ended:
+	case d.LoginInvalidated:
 		return reason.Errorf(reason.LoginFailed, "%v", d)
-	case d.Unsure:
+	case d.ACLsMayBeStale:
 		return reason.Errorf(reason.NoLeader, "%v", d)
 	}
 	f := reason.Errorf(reason.NotAllowed, "%v", d)
-	f.Metadata = map[string]string{"principal": d.Who, "operation": d.Operation.String(), "resource": d.On.String()}
+	f.Metadata = map[string]string{"principal": d.Principal, "operation": d.Operation.String(), "resource": d.Resource.String()}
 	return f
 }
 
 // quotaError returns a QUOTA_EXCEEDED error with the delay after which the client may retry.
-func quotaError(e *access.OverQuota) *reason.Error {
+func quotaError(e *access.QuotaExceededError) *reason.Error {
 	f := reason.Errorf(reason.QuotaExceeded, "%v", e)
-	f.Retry = e.Retry
+	f.RetryAfter = e.RetryAfter
 	return f
 }
 

@@ -66,7 +66,7 @@ func (r *readCursor) readChunk() (c Records, err error) {
 	began := time.Now()
 	err = r.withView(func(v store.View, prefix []byte, generation uint64) (err error) {
 		source := r.entrySource(c.Memory.View(v), generation)
-		c.Chunk, err = partition.Read(v, prefix, source, r.nextOffset, partition.Room{Bytes: r.reader.cfg.Quotas.AtOnce(r.ctx, access.Reads, r.chunkBytesMax), Expect: c.Memory.Expect, Times: r.wantsLogTimes})
+		c.Chunk, err = partition.Read(v, prefix, source, r.nextOffset, partition.ReadOptions{MaxBytes: r.reader.cfg.Quotas.AtOnce(r.ctx, access.Reads, r.chunkBytesMax), BeforeRead: c.Memory.Expect, WithAppendTimes: r.wantsLogTimes})
 		return err
 	})
 	var out *partition.OutOfRangeError
@@ -116,15 +116,15 @@ func (r *readCursor) withView(f func(v store.View, prefix []byte, generation uin
 	if err == nil {
 		err = f(v, store.MachinePrefix(r.hosted.Group, generation), generation)
 	}
-	if corruption := store.Damage(r.hosted.Group, err); corruption != nil {
-		r.reader.core.Dispatch(dispatch.Routed{Group: r.hosted.Group, Msg: &actors.Damaged{Err: corruption}})
+	if corruption := store.AsDamageError(r.hosted.Group, err); corruption != nil {
+		r.reader.core.Dispatch(dispatch.Routed{Group: r.hosted.Group, Msg: &actors.CorruptionDetected{Err: corruption}})
 		err = corruption
 	}
 	return errors.Join(err, v.Close())
 }
 
 // withEntries calls f with a read view of the store and a source for the log entries in that view.
-func (r *readCursor) withEntries(f func(v store.View, prefix []byte, src partition.Source) error) error {
+func (r *readCursor) withEntries(f func(v store.View, prefix []byte, src partition.EntrySource) error) error {
 	return r.withView(func(v store.View, prefix []byte, generation uint64) error {
 		return f(v, prefix, r.entrySource(v, generation))
 	})
@@ -132,13 +132,13 @@ func (r *readCursor) withEntries(f func(v store.View, prefix []byte, src partiti
 
 // withDecompression is like withEntries, but limits concurrent decompression by holding a semaphore
 // slot while f runs.
-func (r *readCursor) withDecompression(f func(v store.View, prefix []byte, src partition.Source) error) error {
+func (r *readCursor) withDecompression(f func(v store.View, prefix []byte, src partition.EntrySource) error) error {
 	decompressSemaphore <- struct{}{}
 	defer func() { <-decompressSemaphore }()
 	return r.withEntries(f)
 }
 
-func (r *readCursor) entrySource(v store.View, generation uint64) partition.Source {
+func (r *readCursor) entrySource(v store.View, generation uint64) partition.EntrySource {
 	return func(i raftcore.Index) (raftcore.Position, []byte, error) {
 		return store.EntryData(v, r.hosted.Group, generation, i)
 	}
@@ -154,7 +154,7 @@ func (r *readCursor) localBounds() (b logBounds, err error) {
 
 func (r *readCursor) offsetForTimestamp(millis int64) (o raftcore.Offset, err error) {
 	err = r.withView(func(v store.View, prefix []byte, _ uint64) (err error) {
-		o, err = partition.OffsetAt(v, prefix, millis)
+		o, err = partition.OffsetAtLogTime(v, prefix, millis)
 		return err
 	})
 	return o, err

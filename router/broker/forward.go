@@ -13,11 +13,11 @@ import (
 )
 
 // RemoteCaller sends requests to other nodes. Package api implements it over gRPC.
-type Remote interface {
+type RemoteCaller interface {
 	// Call sends req to node n and decodes the response into resp. The type of req selects the RPC,
 	// and o holds the request's hop count so far. Any error is a [reason.Error]. If the connection
 	// fails after req was sent, the error's reason is onLoss.
-	Call(ctx context.Context, n raftcore.NodeID, o Origin, onLoss reason.Reason, req proto.Message, resp any) error
+	Call(ctx context.Context, n raftcore.NodeID, o RequestOrigin, onLoss reason.Reason, req proto.Message, resp any) error
 	// Failing reports whether the last attempt to connect to node n failed.
 	Failing(n raftcore.NodeID) bool
 }
@@ -29,7 +29,7 @@ const (
 )
 
 // forward sends req to node n and returns its response, which has the type T.
-func forward[T any](ctx context.Context, s *routeFinder, o Origin, n raftcore.NodeID, onLoss reason.Reason, req proto.Message) (*T, error) {
+func forward[T any](ctx context.Context, s *routeFinder, o RequestOrigin, n raftcore.NodeID, onLoss reason.Reason, req proto.Message) (*T, error) {
 	resp := new(T)
 	if err := s.remote.Call(ctx, n, o, onLoss, req, resp); err != nil {
 		return nil, err
@@ -42,23 +42,23 @@ func forward[T any](ctx context.Context, s *routeFinder, o Origin, n raftcore.No
 // to the client.
 func runAtLeader[T any](ctx context.Context, s *routeFinder, g raftcore.GroupID, onLoss reason.Reason, req proto.Message,
 	serveLocally func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
-	return routeToLeader(ctx, s, g, serveLocally, func(o Origin, n raftcore.NodeID) (*T, error) { return forward[T](ctx, s, o, n, onLoss, req) })
+	return routeToLeader(ctx, s, g, serveLocally, func(o RequestOrigin, n raftcore.NodeID) (*T, error) { return forward[T](ctx, s, o, n, onLoss, req) })
 }
 
 // routeToLeader calls serveLocally if this node leads Raft group g, and otherwise calls callRemote
 // with the next node on the route to the leader. It retries if leadership moves.
 func routeToLeader[T any](ctx context.Context, s *routeFinder, g raftcore.GroupID,
-	serveLocally func(context.Context, *dispatch.Hosted) (T, error), callRemote func(Origin, raftcore.NodeID) (T, error)) (T, error) {
+	serveLocally func(context.Context, *dispatch.Hosted) (T, error), callRemote func(RequestOrigin, raftcore.NodeID) (T, error)) (T, error) {
 	o := OriginOf(ctx)
 	for attempt := 1; ; attempt++ {
 		var v T
 		r, err := s.findLeader(s.core.Table(), g, o)
 		switch {
 		case err != nil:
-		case r.Here != nil:
-			v, err = serveLocally(ctx, r.Here)
+		case r.LocalReplica != nil:
+			v, err = serveLocally(ctx, r.LocalReplica)
 		default:
-			v, err = callRemote(o, r.Node)
+			v, err = callRemote(o, r.RemoteNode)
 		}
 		var moved *actors.NotLeaderError
 		if err == nil || attempt == leaderAttemptsMax || !errors.As(err, &moved) || moved.Leader == 0 {
@@ -76,12 +76,12 @@ func routeToLeader[T any](ctx context.Context, s *routeFinder, g raftcore.GroupI
 func queryLeaderView[T any](ctx context.Context, s *routeFinder, req proto.Message) (resp *T, ok bool, err error) {
 	o := OriginOf(ctx)
 	r, routeErr := s.findLeader(s.core.Table(), raftcore.MetadataGroup, o)
-	if r.Here != nil {
+	if r.LocalReplica != nil {
 		return resp, false, nil
 	}
 	viewCtx, cancel := context.WithTimeout(ctx, leaderViewTimeout(ctx))
 	defer cancel()
-	for _, n := range s.leaderCandidates(o, r.Node, routeErr == nil) {
+	for _, n := range s.leaderCandidates(o, r.RemoteNode, routeErr == nil) {
 		resp, err := forward[T](viewCtx, s, o, n, onLossRetry, req)
 		if err == nil {
 			return resp, true, nil
@@ -98,11 +98,11 @@ func queryLeaderView[T any](ctx context.Context, s *routeFinder, req proto.Messa
 func askMetadataLeader[T any](ctx context.Context, s *routeFinder, req proto.Message) (*T, bool) {
 	o := OriginOf(ctx)
 	r, err := s.findLeader(s.core.Table(), raftcore.MetadataGroup, o)
-	if err != nil || r.Here != nil {
+	if err != nil || r.LocalReplica != nil {
 		return nil, false
 	}
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
-	v, err := forward[T](ctx, s, o, r.Node, onLossRetry, req)
+	v, err := forward[T](ctx, s, o, r.RemoteNode, onLossRetry, req)
 	return v, err == nil
 }

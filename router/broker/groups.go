@@ -20,20 +20,20 @@ import (
 )
 
 // ConsumerGroups manages the consumer groups of both gRPC and Kafka clients.
-type Groups struct {
+type ConsumerGroups struct {
 	*sharedDeps
-	lagTracker *lag.Watch
+	lagTracker *lag.Tracker
 	lagMonitor *lag.Monitor
 }
 
 // ListConsumerGroups lists the consumer groups of all coordinators, or only those of
 // req.Coordinator if it is set.
-func (s *Groups) ListConsumerGroups(ctx context.Context, req *multiraftv1.ListConsumerGroupsRequest) (*multiraftv1.ListConsumerGroupsResponse, error) {
+func (s *ConsumerGroups) ListConsumerGroups(ctx context.Context, req *multiraftv1.ListConsumerGroupsRequest) (*multiraftv1.ListConsumerGroupsResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	all := s.core.Table().Meta.Coordinators().GetPartitions()
 	switch {
@@ -62,19 +62,19 @@ func (s *Groups) ListConsumerGroups(ctx context.Context, req *multiraftv1.ListCo
 }
 
 // listGroupsOfCoordinator lists the consumer groups of one coordinator.
-func (s *Groups) listGroupsOfCoordinator(ctx context.Context, number uint32, byTopic bool) (*multiraftv1.ListConsumerGroupsResponse, error) {
+func (s *ConsumerGroups) listGroupsOfCoordinator(ctx context.Context, number uint32, byTopic bool) (*multiraftv1.ListConsumerGroupsResponse, error) {
 	return runAtLeader(ctx, s.routes, raftcore.GroupID(s.core.Table().Meta.Coordinators().GetPartitions()[number].GetGroupId()), onLossRetry, &multiraftv1.ListConsumerGroupsRequest{Coordinator: &number, ByTopic: byTopic},
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ListConsumerGroupsResponse, error) {
 			all, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func([]coordinator.Description, error)) coordinator.Request {
-				return &coordinator.List{Reply: reply}
+				return &coordinator.ListGroupsRequest{Reply: reply}
 			})
-			resp, ages := &multiraftv1.ListConsumerGroupsResponse{}, s.lagTracker.Ages()
+			resp, ages := &multiraftv1.ListConsumerGroupsResponse{}, s.lagTracker.LagMillisByGroup()
 			for _, d := range all {
 				resp.Groups = append(resp.Groups, &multiraftv1.ConsumerGroupSummary{Group: d.Group, State: consumerGroupStates[d.State],
 					Members: uint32(len(d.Members) + len(d.Consumers)), Coordinator: uint64(s.core.Node()), LagMs: ages[d.Group]})
 			}
 			if byTopic {
-				s.lagTracker.FillTopics(resp.GetGroups())
+				s.lagTracker.AddLaggingTopics(resp.GetGroups())
 			}
 			return resp, err
 		})
@@ -82,12 +82,12 @@ func (s *Groups) listGroupsOfCoordinator(ctx context.Context, number uint32, byT
 
 // CommitOffsets commits offsets for a group member. A request without a member ID is allowed only
 // while the group has no members.
-func (s *Groups) CommitOffsets(ctx context.Context, req *multiraftv1.CommitOffsetsRequest) (*multiraftv1.CommitOffsetsResponse, error) {
+func (s *ConsumerGroups) CommitOffsets(ctx context.Context, req *multiraftv1.CommitOffsetsRequest) (*multiraftv1.CommitOffsetsResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	offsets, err := s.parseOffsetCommit(req)
 	if err != nil {
@@ -95,15 +95,15 @@ func (s *Groups) CommitOffsets(ctx context.Context, req *multiraftv1.CommitOffse
 	}
 	err = s.runAtCoordinator(ctx, req.GetGroup(), req, new(multiraftv1.CommitOffsetsResponse), func(reply func(error)) coordinator.Request {
 		if req.GetMemberId() == "" {
-			return &coordinator.Commit{Group: req.GetGroup(), Generation: -1, Offsets: offsets, Reply: reply}
+			return &coordinator.OffsetCommitRequest{Group: req.GetGroup(), Generation: -1, Offsets: offsets, Reply: reply}
 		}
-		return &coordinator.Commit{Group: req.GetGroup(), Generation: req.GetMemberEpoch(), Member: req.GetMemberId(), Offsets: offsets,
+		return &coordinator.OffsetCommitRequest{Group: req.GetGroup(), Generation: req.GetMemberEpoch(), Member: req.GetMemberId(), Offsets: offsets,
 			Reply: func(err error) { reply(memberError(err)) }}
 	})
 	return &multiraftv1.CommitOffsetsResponse{}, err
 }
 
-func (s *Groups) parseOffsetCommit(req *multiraftv1.CommitOffsetsRequest) (all []*coordinatorv1.Committed, err error) {
+func (s *ConsumerGroups) parseOffsetCommit(req *multiraftv1.CommitOffsetsRequest) (all []*coordinatorv1.Committed, err error) {
 	if len(req.GetOffsets()) == 0 {
 		return nil, reason.InvalidField("offsets", "the commit request must contain at least one offset")
 	}
@@ -123,21 +123,21 @@ func (s *Groups) parseOffsetCommit(req *multiraftv1.CommitOffsetsRequest) (all [
 }
 
 // DeleteConsumerGroup deletes a consumer group that has no members.
-func (s *Groups) DeleteConsumerGroup(ctx context.Context, req *multiraftv1.DeleteConsumerGroupRequest) (*multiraftv1.DeleteConsumerGroupResponse, error) {
+func (s *ConsumerGroups) DeleteConsumerGroup(ctx context.Context, req *multiraftv1.DeleteConsumerGroupRequest) (*multiraftv1.DeleteConsumerGroupResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	err := s.runAtCoordinator(ctx, req.GetGroup(), req, new(multiraftv1.DeleteConsumerGroupResponse), func(reply func(error)) coordinator.Request {
-		return &coordinator.Delete{Group: req.GetGroup(), Reply: reply}
+		return &coordinator.DeleteGroupRequest{Group: req.GetGroup(), Reply: reply}
 	})
 	return &multiraftv1.DeleteConsumerGroupResponse{}, err
 }
 
 // coordinatorRaftGroup returns the Raft group that coordinates a consumer group.
-func (s *Groups) coordinatorRaftGroup(group string) (raftcore.GroupID, error) {
+func (s *ConsumerGroups) coordinatorRaftGroup(group string) (raftcore.GroupID, error) {
 	meta := s.core.Table().Meta
 	p, ok := meta.CoordinatorOf(group)
 	if !ok {
@@ -148,7 +148,7 @@ func (s *Groups) coordinatorRaftGroup(group string) (raftcore.GroupID, error) {
 
 // runAtCoordinator runs a request on a consumer group's coordinator and returns only its error. If
 // this node leads the coordinator, newRequest builds the local request. Otherwise req is forwarded.
-func (s *Groups) runAtCoordinator(ctx context.Context, group string, req proto.Message, resp any, newRequest func(reply func(error)) coordinator.Request) error {
+func (s *ConsumerGroups) runAtCoordinator(ctx context.Context, group string, req proto.Message, resp any, newRequest func(reply func(error)) coordinator.Request) error {
 	g, err := s.coordinatorRaftGroup(group)
 	if err != nil {
 		return err
@@ -158,7 +158,7 @@ func (s *Groups) runAtCoordinator(ctx context.Context, group string, req proto.M
 		return callCoordinator(ctx, s.sharedDeps, h, func(reply func(none, error)) coordinator.Request {
 			return newRequest(func(err error) { reply(none{}, err) })
 		})
-	}, func(o Origin, n raftcore.NodeID) (none, error) {
+	}, func(o RequestOrigin, n raftcore.NodeID) (none, error) {
 		return none{}, s.routes.remote.Call(ctx, n, o, onLossUnknown, req, resp)
 	})
 	return err
@@ -171,14 +171,14 @@ func callCoordinator[T any](ctx context.Context, s *sharedDeps, h *dispatch.Host
 		err   error
 	}
 	ended := make(chan end, 1)
-	s.core.Dispatch(dispatch.Routed{Group: h.Group, Msg: &actors.Coordinate{Request: newRequest(func(v T, err error) { ended <- end{v, err} })}})
+	s.core.Dispatch(dispatch.Routed{Group: h.Group, Msg: &actors.ConsumerGroupRequest{Request: newRequest(func(v T, err error) { ended <- end{v, err} })}})
 	var none T
 	select {
 	case e := <-ended:
 		return e.value, coordinatorError(e.err)
 	case <-ctx.Done():
 		return none, ctx.Err()
-	case <-s.calls.Closed.Done():
+	case <-s.calls.DrainEnded.Done():
 		return none, actors.ErrOutcomeUnknown
 	}
 }
@@ -188,13 +188,13 @@ func coordinatorError(err error) error {
 	switch {
 	case errors.Is(err, coordinator.ErrInvalidGroup):
 		return reason.InvalidField("group", "%v", err)
-	case errors.Is(err, coordinator.ErrNoteTooLarge):
+	case errors.Is(err, coordinator.ErrOffsetMetadataTooLarge):
 		return reason.InvalidField("metadata", "%v", err)
 	case errors.Is(err, coordinator.ErrUnknownGroup):
 		return reason.Errorf(reason.UnknownConsumerGroup, "%v", err)
 	case errors.Is(err, coordinator.ErrNotEmpty), errors.Is(err, coordinator.ErrUnknownMember):
 		return reason.Errorf(reason.ConsumerGroupInUse, "%v", coordinator.ErrNotEmpty)
-	case errors.Is(err, coordinator.ErrFull):
+	case errors.Is(err, coordinator.ErrLimitReached):
 		return reason.Errorf(reason.Overloaded, "%v", err)
 	case errors.Is(err, coordinator.ErrNotStored):
 		return reason.Errorf(reason.OutcomeUnknown, "%v", err)

@@ -15,20 +15,20 @@ import (
 )
 
 var consumerGroupStates = map[coordinator.State]multiraftv1.ConsumerGroupState{
-	coordinator.Empty:       multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY,
-	coordinator.Preparing:   multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_PREPARING_REBALANCE,
-	coordinator.Completing:  multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_COMPLETING_REBALANCE,
-	coordinator.Stable:      multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE,
-	coordinator.Reconciling: multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_RECONCILING,
+	coordinator.Empty:               multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY,
+	coordinator.PreparingRebalance:  multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_PREPARING_REBALANCE,
+	coordinator.CompletingRebalance: multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_COMPLETING_REBALANCE,
+	coordinator.Stable:              multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE,
+	coordinator.Reconciling:         multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_RECONCILING,
 }
 
 // DescribeConsumerGroup returns a group's members, their assignments, and its offsets and lag.
-func (s *Groups) DescribeConsumerGroup(ctx context.Context, req *multiraftv1.DescribeConsumerGroupRequest) (*multiraftv1.DescribeConsumerGroupResponse, error) {
+func (s *ConsumerGroups) DescribeConsumerGroup(ctx context.Context, req *multiraftv1.DescribeConsumerGroupRequest) (*multiraftv1.DescribeConsumerGroupResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	g, err := s.coordinatorRaftGroup(req.GetGroup())
 	if err != nil {
@@ -40,9 +40,9 @@ func (s *Groups) DescribeConsumerGroup(ctx context.Context, req *multiraftv1.Des
 		})
 }
 
-func (s *Groups) describeAsLeader(ctx context.Context, h *dispatch.Hosted, group string) (*multiraftv1.DescribeConsumerGroupResponse, error) {
+func (s *ConsumerGroups) describeAsLeader(ctx context.Context, h *dispatch.Hosted, group string) (*multiraftv1.DescribeConsumerGroupResponse, error) {
 	d, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func(coordinator.Description, error)) coordinator.Request {
-		return &coordinator.Describe{Group: group, Reply: reply}
+		return &coordinator.DescribeGroupRequest{Group: group, Reply: reply}
 	})
 	if err != nil {
 		return nil, err
@@ -51,7 +51,7 @@ func (s *Groups) describeAsLeader(ctx context.Context, h *dispatch.Hosted, group
 		return nil, reason.Errorf(reason.UnknownConsumerGroup, "no consumer group named %.80q", group)
 	}
 	committed, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
-		return &coordinator.Fetch{Group: group, Reply: reply}
+		return &coordinator.OffsetFetchRequest{Group: group, Reply: reply}
 	})
 	if err != nil {
 		return nil, err
@@ -113,21 +113,21 @@ func serverSideAssignment(meta *metadata.State, m *coordinatorv1.Consumer) (all 
 func consumerPositions(meta *metadata.State, members []*multiraftv1.ConsumerGroupMember, committed []*coordinatorv1.Committed) (all []*multiraftv1.ConsumerPosition) {
 	at := map[coordinator.Partition]*multiraftv1.ConsumerPosition{}
 	position := func(p coordinator.Partition) *multiraftv1.ConsumerPosition {
-		topic, ok := meta.Topic(p.Topic)
+		topic, ok := meta.Topic(p.TopicID)
 		if at[p] == nil && ok {
-			at[p] = &multiraftv1.ConsumerPosition{Topic: topic.GetName(), TopicId: p.Topic, Partition: p.Number}
+			at[p] = &multiraftv1.ConsumerPosition{Topic: topic.GetName(), TopicId: p.TopicID, Partition: p.Number}
 			all = append(all, at[p])
 		}
 		return at[p]
 	}
 	for _, o := range committed {
-		if p := position(coordinator.Partition{Topic: o.GetTopicId(), Number: o.GetPartition()}); p != nil {
+		if p := position(coordinator.Partition{TopicID: o.GetTopicId(), Number: o.GetPartition()}); p != nil {
 			p.Committed, p.CommittedTimeMs, p.Metadata = &o.Offset, o.GetTimeMs(), o.GetMetadata()
 		}
 	}
 	for _, m := range members {
 		for _, tp := range m.GetPartitions() {
-			if p := position(coordinator.Partition{Topic: tp.GetTopicId(), Number: tp.GetPartition()}); p != nil {
+			if p := position(coordinator.Partition{TopicID: tp.GetTopicId(), Number: tp.GetPartition()}); p != nil {
 				p.MemberId = m.GetMemberId()
 			}
 		}

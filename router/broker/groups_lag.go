@@ -14,15 +14,15 @@ import (
 
 // MeasureLag returns the end offsets and latest consumer fetches of the local replicas that req
 // lists.
-func (s *Groups) MeasureLag(_ context.Context, req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
+func (s *ConsumerGroups) MeasureLag(_ context.Context, req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	if n := len(req.GetQuestions()); n > lag.QuestionsMax {
-		return nil, reason.InvalidField("questions", "the request has %d lag queries, which exceeds the limit of %d", n, lag.QuestionsMax)
+	if n := len(req.GetQuestions()); n > lag.QueriesPerCallMax {
+		return nil, reason.InvalidField("questions", "the request has %d lag queries, which exceeds the limit of %d", n, lag.QueriesPerCallMax)
 	}
-	resp, err := s.lagMonitor.MeasureHere(req)
+	resp, err := s.lagMonitor.MeasureLocalReplicas(req)
 	return resp, clientError(s.core, err)
 }
 
@@ -43,7 +43,7 @@ func (s lagCluster) CoordinatedGroups(ctx context.Context, offsetsMax int) (grou
 		if err != nil {
 			continue // another node now leads this coordinator and measures its consumer groups
 		}
-		left += surveyed.Left
+		left += surveyed.OmittedGroups
 		for _, g := range surveyed.Groups {
 			offsetsMax -= len(g.Committed)
 			groups = append(groups, describeConsumerGroup(s.core, g.Description, g.Committed))
@@ -52,11 +52,11 @@ func (s lagCluster) CoordinatedGroups(ctx context.Context, offsetsMax int) (grou
 	return groups, left
 }
 
-func (s lagCluster) describeGroups(ctx context.Context, h *dispatch.Hosted, offsetsMax int) (coordinator.Surveyed, error) {
+func (s lagCluster) describeGroups(ctx context.Context, h *dispatch.Hosted, offsetsMax int) (coordinator.GroupOffsetsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
-	return callCoordinator(ctx, s.sharedDeps, h, func(reply func(coordinator.Surveyed, error)) coordinator.Request {
-		return &coordinator.Survey{Most: offsetsMax, Reply: reply}
+	return callCoordinator(ctx, s.sharedDeps, h, func(reply func(coordinator.GroupOffsetsResponse, error)) coordinator.Request {
+		return &coordinator.GroupOffsetsRequest{MaxOffsets: offsetsMax, Reply: reply}
 	})
 }
 
@@ -69,9 +69,11 @@ func (s lagCluster) ReplicaNodes(t *dispatch.Table, g raftcore.GroupID) []raftco
 }
 
 func (s lagCluster) MeasureAt(ctx context.Context, n raftcore.NodeID, req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
-	return forward[multiraftv1.MeasureLagResponse](access.AsNode(ctx), s.routes, OriginOf(ctx), n, onLossRetry, req)
+	return forward[multiraftv1.MeasureLagResponse](access.WithoutCaller(ctx), s.routes, OriginOf(ctx), n, onLossRetry, req)
 }
 
 // ConsumerLag returns the latest measured lag of the consumer groups that this node coordinates,
 // and the number of groups that were not measured because of the monitoring limit.
-func (s *Groups) ConsumerLag() (all []lag.TopicLag, left int) { return s.lagTracker.ConsumerLag() }
+func (s *ConsumerGroups) ConsumerLag() (all []lag.TopicLag, left int) {
+	return s.lagTracker.ConsumerLag()
+}

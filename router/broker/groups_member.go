@@ -14,12 +14,12 @@ import (
 )
 
 // ConsumerHeartbeat processes a group member's heartbeat and returns its partition assignment.
-func (s *Groups) ConsumerHeartbeat(ctx context.Context, req *multiraftv1.ConsumerHeartbeatRequest) (*multiraftv1.ConsumerHeartbeatResponse, error) {
+func (s *ConsumerGroups) ConsumerHeartbeat(ctx context.Context, req *multiraftv1.ConsumerHeartbeatRequest) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	if err := checkHeartbeat(req); err != nil {
 		return nil, err
@@ -38,12 +38,12 @@ func (s *Groups) ConsumerHeartbeat(ctx context.Context, req *multiraftv1.Consume
 }
 
 func checkHeartbeat(req *multiraftv1.ConsumerHeartbeatRequest) error {
-	leaving := req.GetMemberEpoch() == coordinator.EpochLeaves
+	leaving := req.GetMemberEpoch() == coordinator.LeaveEpoch
 	switch {
-	case req.GetMemberId() == "" || len(req.GetMemberId()) > coordinator.GroupBytesMax:
-		return reason.InvalidField("member_id", "the member ID must be 1 to %d bytes long", coordinator.GroupBytesMax)
-	case len(req.GetClientId()) > coordinator.GroupBytesMax:
-		return reason.InvalidField("client_id", "the client ID must be at most %d bytes long", coordinator.GroupBytesMax)
+	case req.GetMemberId() == "" || len(req.GetMemberId()) > coordinator.GroupIDBytesMax:
+		return reason.InvalidField("member_id", "the member ID must be 1 to %d bytes long", coordinator.GroupIDBytesMax)
+	case len(req.GetClientId()) > coordinator.GroupIDBytesMax:
+		return reason.InvalidField("client_id", "the client ID must be at most %d bytes long", coordinator.GroupIDBytesMax)
 	case req.GetMemberEpoch() < 0 && !leaving:
 		return reason.InvalidField("member_epoch", "%d is not a valid member epoch", req.GetMemberEpoch())
 	case len(req.GetTopics()) == 0 && !leaving:
@@ -54,25 +54,25 @@ func checkHeartbeat(req *multiraftv1.ConsumerHeartbeatRequest) error {
 	return nil
 }
 
-func (s *Groups) heartbeatAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.ConsumerHeartbeatRequest) (*multiraftv1.ConsumerHeartbeatResponse, error) {
+func (s *ConsumerGroups) heartbeatAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.ConsumerHeartbeatRequest) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 	reads := []coordinator.Partition{}
 	for _, t := range req.GetReads() {
 		for _, p := range t.GetPartitions() {
-			reads = append(reads, coordinator.Partition{Topic: t.GetTopicId(), Number: p})
+			reads = append(reads, coordinator.Partition{TopicID: t.GetTopicId(), Number: p})
 		}
 	}
-	assigned, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func(coordinator.Assigned, error)) coordinator.Request {
+	assigned, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func(coordinator.ConsumerHeartbeatResponse, error)) coordinator.Request {
 		return &coordinator.ConsumerHeartbeat{Group: req.GetGroup(), Member: req.GetMemberId(), Epoch: req.GetMemberEpoch(),
 			// Kafka's tools expect a member's host to start with a slash.
 			ClientID: req.GetClientId(), Host: "/" + req.GetHost(),
-			RebalanceMillis: int64(req.GetReleaseTimeoutMs()), Topics: req.GetTopics(), Owned: reads,
-			Reply: func(a coordinator.Assigned, err error) { reply(a, memberError(err)) }}
+			RebalanceMillis: int64(req.GetReleaseTimeoutMs()), Topics: req.GetTopics(), OwnedPartitions: reads,
+			Reply: func(a coordinator.ConsumerHeartbeatResponse, err error) { reply(a, memberError(err)) }}
 	})
 	if err != nil {
 		return nil, err
 	}
-	resp := &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: assigned.Epoch, HeartbeatIntervalMs: uint32(assigned.IntervalMillis), Reads: partitionsByTopic(s.core.Table().Meta, assigned.Reads)}
-	resp.Committed, err = s.committedOffsets(ctx, h, req.GetGroup(), subtractPartitions(assigned.Reads, reads))
+	resp := &multiraftv1.ConsumerHeartbeatResponse{MemberEpoch: assigned.Epoch, HeartbeatIntervalMs: uint32(assigned.IntervalMillis), Reads: partitionsByTopic(s.core.Table().Meta, assigned.Assignment)}
+	resp.Committed, err = s.committedOffsets(ctx, h, req.GetGroup(), subtractPartitions(assigned.Assignment, reads))
 	return resp, err
 }
 
@@ -83,7 +83,7 @@ func memberError(err error) error {
 		// The coordinator returns this error when the consumer group has no member state left.
 		errors.Is(err, coordinator.ErrOldGeneration):
 		return reason.Errorf(reason.ConsumerReplaced, "this member was removed from the consumer group and must rejoin: %v", err)
-	case errors.Is(err, coordinator.ErrOtherProtocol):
+	case errors.Is(err, coordinator.ErrCannotConvertGroup):
 		return reason.Errorf(reason.ConsumerGroupInUse, "cannot join the consumer group: %v; use a different consumer group", err)
 	}
 	return err
@@ -106,9 +106,9 @@ func subtractPartitions(all, some []coordinator.Partition) (rest []coordinator.P
 // partitions of each topic consecutively.
 func partitionsByTopic(meta *metadata.State, all []coordinator.Partition) (topics []*multiraftv1.PartitionsOfTopic) {
 	for _, p := range all {
-		if n := len(topics); n == 0 || topics[n-1].GetTopicId() != p.Topic {
-			t, _ := meta.Topic(p.Topic)
-			topics = append(topics, &multiraftv1.PartitionsOfTopic{Topic: t.GetName(), TopicId: p.Topic})
+		if n := len(topics); n == 0 || topics[n-1].GetTopicId() != p.TopicID {
+			t, _ := meta.Topic(p.TopicID)
+			topics = append(topics, &multiraftv1.PartitionsOfTopic{Topic: t.GetName(), TopicId: p.TopicID})
 		}
 		last := topics[len(topics)-1]
 		last.Partitions = append(last.Partitions, p.Number)
@@ -117,12 +117,12 @@ func partitionsByTopic(meta *metadata.State, all []coordinator.Partition) (topic
 }
 
 // committedOffsets returns a group's committed offsets for the given partitions.
-func (s *Groups) committedOffsets(ctx context.Context, h *dispatch.Hosted, group string, partitions []coordinator.Partition) ([]*multiraftv1.ConsumerPosition, error) {
+func (s *ConsumerGroups) committedOffsets(ctx context.Context, h *dispatch.Hosted, group string, partitions []coordinator.Partition) ([]*multiraftv1.ConsumerPosition, error) {
 	if len(partitions) == 0 {
 		return nil, nil
 	}
 	committed, err := callCoordinator(ctx, s.sharedDeps, h, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
-		return &coordinator.Fetch{Group: group, Partitions: partitions, Reply: reply}
+		return &coordinator.OffsetFetchRequest{Group: group, Partitions: partitions, Reply: reply}
 	})
 	return consumerPositions(s.core.Table().Meta, nil, committed), err
 }

@@ -16,18 +16,18 @@ type inspector struct {
 	core       Backend
 	routes     *routeFinder
 	proposer   *proposer
-	lagTracker *lag.Watch
+	lagTracker *lag.Tracker
 }
 
 func (s *inspector) nodeStatus(ctx context.Context, req *multiraftv1.NodeStatusRequest) *multiraftv1.NodeStatusResponse {
 	groups := req.GetGroupIds()
 	t := s.core.Table()
-	free, total := s.cfg.Space.Bytes()
-	resp := &multiraftv1.NodeStatusResponse{NodeId: uint64(s.core.Node()), StartNumber: s.cfg.Start,
-		DiskSpace: diskSpaceLevels[s.cfg.Space.Level()], DiskFreeBytes: free, DiskBytes: total, KafkaAddrs: s.cfg.KafkaAddrs,
-		KafkaClosed: s.cfg.KafkaOpen != nil && !s.cfg.KafkaOpen()}
-	resp.TakesPlaintext = s.cfg.TakesPlaintext
-	resp.Proven = s.cfg.Proven != nil && s.cfg.Proven()
+	free, total := s.cfg.DiskSpace.Bytes()
+	resp := &multiraftv1.NodeStatusResponse{NodeId: uint64(s.core.Node()), StartNumber: s.cfg.StartNumber,
+		DiskSpace: diskSpaceLevels[s.cfg.DiskSpace.Level()], DiskFreeBytes: free, DiskBytes: total, KafkaAddrs: s.cfg.KafkaAddrs,
+		KafkaClosed: s.cfg.KafkaListenerOpen != nil && !s.cfg.KafkaListenerOpen()}
+	resp.TakesPlaintext = s.cfg.AcceptsPlaintext
+	resp.Proven = s.cfg.HasNodeCert != nil && s.cfg.HasNodeCert()
 	if meta := s.localReplicaStatus(t, raftcore.MetadataGroup); meta != nil {
 		resp.MetadataApplied = meta.GetApplied()
 	}
@@ -36,7 +36,7 @@ func (s *inspector) nodeStatus(ctx context.Context, req *multiraftv1.NodeStatusR
 		resp.Findings = append(resp.Findings, &multiraftv1.HealthReason{What: f.What, Why: f.Why, Try: f.Try})
 	}
 	if len(groups) == 0 {
-		notes, more := s.lagTracker.Notes()
+		notes, more := s.lagTracker.HealthNotes()
 		resp.ConsumerNotes, resp.ConsumerNotesMore = notes, uint32(more)
 		for _, g := range t.Groups() {
 			groups = append(groups, uint64(g))
@@ -133,7 +133,7 @@ func (s *inspector) withDetail(ctx context.Context, st *multiraftv1.ReplicaStatu
 		if in == nil {
 			return st
 		}
-		st = statusProto(&in.Status, in.Waiting)
+		st = statusProto(&in.Status, in.MailboxMessages)
 		st.Detail = detailProto(in)
 	case <-ctx.Done():
 	}
@@ -142,8 +142,8 @@ func (s *inspector) withDetail(ctx context.Context, st *multiraftv1.ReplicaStatu
 
 func detailProto(in *actors.Inspection) *multiraftv1.ReplicaDetail {
 	d := &multiraftv1.ReplicaDetail{
-		Vote: uint64(in.Vote), ProposalsWaiting: uint32(in.Proposals), ReadsWaiting: uint32(in.Reads), ReadersWaiting: uint32(in.Readers),
-		WritesUnsynced: uint32(in.Unsynced), SnapshotsSending: uint32(in.Sending), SnapshotReceiving: in.Receiving, Generation: in.Generation,
+		Vote: uint64(in.Vote), ProposalsWaiting: uint32(in.PendingProposals), ReadsWaiting: uint32(in.PendingReads), ReadersWaiting: uint32(in.WaitingReaders),
+		WritesUnsynced: uint32(in.PendingWrites), SnapshotsSending: uint32(in.OutgoingSnapshots), SnapshotReceiving: in.ReceivingSnapshot, Generation: in.Generation,
 	}
 	for _, m := range in.Members {
 		d.Members = append(d.Members, &multiraftv1.MemberProgress{
@@ -153,7 +153,7 @@ func detailProto(in *actors.Inspection) *multiraftv1.ReplicaDetail {
 	}
 	for _, e := range in.Entries {
 		d.Entries = append(d.Entries, &multiraftv1.EntrySummary{
-			Index: uint64(e.At.Index), Term: e.At.Term, Kind: e.Kind, Appends: uint32(e.Appends), Bytes: uint32(e.Bytes), TimeMs: e.Time,
+			Index: uint64(e.Position.Index), Term: e.Position.Term, Kind: e.Kind, Appends: uint32(e.PayloadCount), Bytes: uint32(e.Bytes), TimeMs: e.TimeMillis,
 		})
 	}
 	return d
@@ -175,7 +175,7 @@ type Standing struct {
 
 // RaftGroupSummary returns the status summary of the local replica of g, or false if no such
 // replica is running. It does not query other nodes.
-func (s *inspector) Standing(g raftcore.GroupID) (Standing, bool) {
+func (s *inspector) RaftGroupSummary(g raftcore.GroupID) (Standing, bool) {
 	h, ok := s.core.Table().Hosted(g)
 	if !ok {
 		return Standing{}, false

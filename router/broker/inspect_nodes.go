@@ -65,7 +65,7 @@ func (s *inspector) queryNodeStatus(ctx context.Context, n raftcore.NodeID, req 
 	if n == s.core.Node() {
 		return s.nodeStatus(ctx, req), nil
 	}
-	return forward[multiraftv1.NodeStatusResponse](access.AsNode(ctx), s.routes, OriginOf(ctx), n, onLossRetry, req)
+	return forward[multiraftv1.NodeStatusResponse](access.WithoutCaller(ctx), s.routes, OriginOf(ctx), n, onLossRetry, req)
 }
 
 // relayStatus queries node n on behalf of a node that cannot reach it. It clears the request's node
@@ -125,7 +125,7 @@ func (s *inspector) collectClusterView(ctx context.Context) *health.ClusterView 
 		return s.queryNodeStatus(ctx, n, everything)
 	})
 	s.retryViaRelay(ctx, responses, all, everything)
-	return health.NewClusterView(health.Input{
+	return health.NewClusterView(health.ClusterViewInput{
 		Self: self, Meta: t.Meta, Version: version, Nodes: all, Responses: responses,
 		ReplicaNodes: func(g raftcore.GroupID) []raftcore.NodeID { return s.routes.replicaNodes(t, g) },
 	})

@@ -134,12 +134,12 @@ func (s *inspector) confirmLocalBounds(ctx context.Context, infos []*multiraftv1
 	return err
 }
 
-func (s *inspector) confirmRemoteBounds(ctx context.Context, o Origin, n raftcore.NodeID, topic uint64, infos []*multiraftv1.PartitionInfo, renew bool) error {
+func (s *inspector) confirmRemoteBounds(ctx context.Context, o RequestOrigin, n raftcore.NodeID, topic uint64, infos []*multiraftv1.PartitionInfo, renew bool) error {
 	req := &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}, Linearizable: true, RenewSettings: renew}
 	for _, info := range infos {
 		req.Partitions = append(req.Partitions, info.GetPartition())
 	}
-	resp, err := forward[multiraftv1.DescribeResponse](access.AsNode(ctx), s.routes, o, n, onLossRetry, req)
+	resp, err := forward[multiraftv1.DescribeResponse](access.WithoutCaller(ctx), s.routes, o, n, onLossRetry, req)
 	if err != nil {
 		return err
 	}

@@ -40,26 +40,26 @@ func (d *Direct) Led(topic string, number int32) (*Led, error) {
 	if err != nil {
 		return nil, err
 	}
-	r, err := d.deps.routes.findLeader(table, g, Origin{NoForward: true})
+	r, err := d.deps.routes.findLeader(table, g, RequestOrigin{NoForward: true})
 	if err != nil {
 		return nil, err
 	}
-	return &Led{reader: d.broker.Reader, appender: d.broker.Appender, hosted: r.Here, topicID: t.GetTopicId(), partition: uint32(number), Term: r.Here.Board.Load().Term}, nil
+	return &Led{reader: d.broker.Reader, appender: d.broker.Appender, hosted: r.LocalReplica, topicID: t.GetTopicId(), partition: uint32(number), Term: r.LocalReplica.Board.Load().Term}, nil
 }
 
 // Appending is an admitted append whose result is pending.
 type Appending struct {
 	led    *Led
-	state  Append
-	result flow.Awaited
+	state  InFlightAppend
+	result flow.ResultChan
 }
 
 // Append submits a batch without waiting for its commit, and blocks only while the node is
 // overloaded. Appends to one partition are stored in the order of these calls. The caller must not
 // use batch afterward.
 func (l *Led) Append(ctx context.Context, batch []byte) (*Appending, error) {
-	a := &Appending{led: l, result: make(flow.Awaited, 1)}
-	a.state.To, a.state.Hosted = a.result, l.hosted
+	a := &Appending{led: l, result: make(flow.ResultChan, 1)}
+	a.state.Receiver, a.state.Hosted = a.result, l.hosted
 	if err := l.appender.admit(ctx, &a.state, l.newAppendItem(batch), blockOverloaded, time.Time{}); err != nil {
 		a.state.Span.Fail(err)
 		a.state.Span.End()
@@ -75,7 +75,7 @@ func (l *Led) newAppendItem(batch []byte) *multiraftv1.AppendItem {
 // countFailure converts a non-nil err to a client error and counts it as a rejected append.
 func (l *Led) countFailure(err error) error {
 	if err = clientError(l.reader.core, err); err != nil {
-		l.reader.cfg.Counters.AppendsRefused[reason.Of(err)].Add(1)
+		l.reader.cfg.Counters.AppendsRefused[reason.FromError(err)].Add(1)
 	}
 	return err
 }
@@ -98,9 +98,9 @@ func (a *Appending) wait(ctx context.Context) (*multiraftv1.Receipt, error) {
 	if err != nil {
 		return nil, a.led.countFailure(err)
 	}
-	receipt, err := a.state.Receipt(a.led.partition, res)
-	if err == nil && res.Settled != 0 {
-		a.led.reader.cfg.Counters.Append.Observe(res.Settled - a.state.admittedAtNanos)
+	receipt, err := a.state.BuildReceipt(a.led.partition, res)
+	if err == nil && res.CompletedAtNanos != 0 {
+		a.led.reader.cfg.Counters.Append.Observe(res.CompletedAtNanos - a.state.admittedAtNanos)
 	}
 	return receipt, a.led.countFailure(err)
 }
@@ -128,7 +128,7 @@ func (l *Led) Read(ctx context.Context, from raftcore.Offset, bytes int) (Record
 // above them, it runs ReadIndex and checks again. It returns the larger of the high watermarks that
 // it has seen.
 func (l *Led) checkOffset(ctx context.Context, offset raftcore.Offset, stored logBounds) (raftcore.Offset, error) {
-	if err := partition.CheckOffset(offset, stored.start, stored.highWatermark, partition.Unconfirmed); !errors.Is(err, partition.ErrUnconfirmed) {
+	if err := partition.CheckOffset(offset, stored.start, stored.highWatermark, partition.UnconfirmedWatermark); !errors.Is(err, partition.ErrOffsetUnconfirmed) {
 		return stored.highWatermark, err
 	}
 	l.reader.proposer.confirmLeaders(ctx, l)

@@ -26,7 +26,7 @@ const (
 var timeIndexSemaphore = make(chan struct{}, 1)
 
 // OffsetHighWatermark is a special offset value that means the offset after the last record.
-const HighWatermark = -1
+const OffsetHighWatermark = -1
 
 // newLinearizableCursor returns a cursor that sees every record that was acknowledged before the
 // call. It runs ReadIndex first, because a deposed leader could be missing such records.
@@ -53,21 +53,21 @@ func (l *Led) CurrentBounds(ctx context.Context) (start, high raftcore.Offset, e
 }
 
 // FirstSince returns the first record whose timestamp is at least millis, or false if there is
-// none. The error partition.ErrNotSummedUp means that old records are still being indexed, and a
+// none. The error partition.ErrTimeIndexIncomplete means that old records are still being indexed, and a
 // retry can succeed.
 func (l *Led) FirstSince(ctx context.Context, millis int64) (partition.Timed, bool, error) {
-	return l.findByTime(ctx, func(v store.View, prefix []byte, src partition.Source) (partition.Timed, bool, error) {
-		return partition.FirstSince(v, prefix, src, millis)
+	return l.findByTime(ctx, func(v store.View, prefix []byte, src partition.EntrySource) (partition.Timed, bool, error) {
+		return partition.FindByTimestamp(v, prefix, src, millis)
 	})
 }
 
 // Latest returns the first record that has the largest timestamp. It fails with the retriable
-// partition.ErrNotSummedUp while old records are still being indexed.
+// partition.ErrTimeIndexIncomplete while old records are still being indexed.
 func (l *Led) Latest(ctx context.Context) (partition.Timed, bool, error) {
-	return l.findByTime(ctx, partition.Latest)
+	return l.findByTime(ctx, partition.FindMaxTimestamp)
 }
 
-func (l *Led) findByTime(ctx context.Context, look func(store.View, []byte, partition.Source) (partition.Timed, bool, error)) (t partition.Timed, ok bool, err error) {
+func (l *Led) findByTime(ctx context.Context, look func(store.View, []byte, partition.EntrySource) (partition.Timed, bool, error)) (t partition.Timed, ok bool, err error) {
 	r, err := l.newLinearizableCursor(ctx)
 	if err != nil {
 		return t, false, clientError(l.reader.core, err)
@@ -75,11 +75,11 @@ func (l *Led) findByTime(ctx context.Context, look func(store.View, []byte, part
 	budget, cancel := context.WithTimeout(ctx, indexTimeMax)
 	defer cancel()
 	for {
-		err = r.withDecompression(func(v store.View, prefix []byte, src partition.Source) error {
+		err = r.withDecompression(func(v store.View, prefix []byte, src partition.EntrySource) error {
 			t, ok, err = look(v, prefix, src)
 			return err
 		})
-		if !errors.Is(err, partition.ErrNotSummedUp) {
+		if !errors.Is(err, partition.ErrTimeIndexIncomplete) {
 			return t, ok, clientError(l.reader.core, err)
 		}
 		if budget.Err() != nil {
@@ -100,10 +100,10 @@ func (l *Led) indexNextBlock(ctx, budget context.Context, r *readCursor) error {
 	case <-budget.Done():
 		return nil
 	}
-	var sum partition.Summary
+	var sum partition.TimeSummary
 	var needed bool
-	err := r.withEntries(func(v store.View, prefix []byte, src partition.Source) (err error) {
-		sum, needed, err = partition.SumUp(v, prefix, src, func() bool { return budget.Err() != nil })
+	err := r.withEntries(func(v store.View, prefix []byte, src partition.EntrySource) (err error) {
+		sum, needed, err = partition.NextTimeSummary(v, prefix, src, func() bool { return budget.Err() != nil })
 		return err
 	})
 	if err != nil || !needed {
@@ -154,7 +154,7 @@ func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 		return 0, err
 	}
 	start, high := ends[0].start, ends[0].highWatermark
-	if before == HighWatermark {
+	if before == OffsetHighWatermark {
 		before = high
 	}
 	if before < 0 || before > high {
@@ -170,7 +170,7 @@ func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 	}
 	var t partition.Truncation
 	var found bool
-	err = r.withEntries(func(v store.View, prefix []byte, _ partition.Source) (err error) {
+	err = r.withEntries(func(v store.View, prefix []byte, _ partition.EntrySource) (err error) {
 		t, found, err = partition.TruncationTo(v, prefix, before)
 		return err
 	})
@@ -187,7 +187,7 @@ func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 func (l *Led) EpochEnd(ctx context.Context, term uint64) (last uint64, end raftcore.Offset, err error) {
 	r, err := l.newLinearizableCursor(ctx)
 	if err == nil {
-		err = r.withEntries(func(v store.View, prefix []byte, src partition.Source) (err error) {
+		err = r.withEntries(func(v store.View, prefix []byte, src partition.EntrySource) (err error) {
 			last, end, err = partition.EpochEnd(v, prefix, src, term)
 			return err
 		})

@@ -14,18 +14,18 @@ import (
 )
 
 // NodeAdmin registers, adds, drains and removes nodes, and finalizes upgrades.
-type Nodes struct{ *sharedDeps }
+type NodeAdmin struct{ *sharedDeps }
 
 // KafkaAddrsMax limits the number of Kafka addresses that a node may advertise.
 const KafkaAddrsMax = 16
 
 // RegisterNode records a node in the metadata group.
-func (s *Nodes) RegisterNode(ctx context.Context, req *multiraftv1.RegisterNodeRequest) (*multiraftv1.RegisterNodeResponse, error) {
+func (s *NodeAdmin) RegisterNode(ctx context.Context, req *multiraftv1.RegisterNodeRequest) (*multiraftv1.RegisterNodeResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	node := &metav1.Node{NodeId: req.GetNodeId(), StoreId: req.GetStoreId(), StartNumber: req.GetStartNumber(),
 		ClientAddr: req.GetClientAddr(), PeerAddr: req.GetPeerAddr(), Rack: req.GetRack(), BootId: req.GetBootId(), Rules: req.GetRules(), KafkaAddrs: req.GetKafkaAddrs()}
@@ -53,7 +53,7 @@ func checkRegistration(n *metav1.Node, earlier [][]byte) error {
 			return reason.InvalidField(f.name, "this field is required")
 		}
 	}
-	return cmp.Or(metadata.ValidateNode(n), metadata.ValidateStarts(n, earlier), checkKafkaAddrs(n.GetKafkaAddrs()))
+	return cmp.Or(metadata.ValidateNode(n), metadata.ValidateBootIDs(n, earlier), checkKafkaAddrs(n.GetKafkaAddrs()))
 }
 
 // checkKafkaAddrs validates a node's advertised Kafka addresses. The state machine cannot do this,
@@ -71,12 +71,12 @@ func checkKafkaAddrs(addrs []string) error {
 }
 
 // JoinNode adds a node to the cluster and assigns its node ID.
-func (s *Nodes) JoinNode(ctx context.Context, req *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error) {
+func (s *NodeAdmin) JoinNode(ctx context.Context, req *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	for _, f := range []struct{ name, value string }{
 		{"store_id", req.GetStoreId()}, {"client_addr", req.GetClientAddr()}, {"peer_addr", req.GetPeerAddr()},
@@ -86,7 +86,7 @@ func (s *Nodes) JoinNode(ctx context.Context, req *multiraftv1.JoinNodeRequest) 
 		}
 	}
 	// Validate before proposing, to keep invalid commands out of the metadata log.
-	if err := metadata.ValidateStore(joiningNode(req)); err != nil {
+	if err := metadata.ValidateNodeFields(joiningNode(req)); err != nil {
 		return nil, clientError(s.core, err)
 	}
 	return runAtLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
@@ -99,7 +99,7 @@ func joiningNode(req *multiraftv1.JoinNodeRequest) *metav1.Node {
 	return &metav1.Node{StoreId: req.GetStoreId(), ClientAddr: req.GetClientAddr(), PeerAddr: req.GetPeerAddr(), Rack: req.GetRack(), Rules: req.GetRules()}
 }
 
-func (s *Nodes) joinAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error) {
+func (s *NodeAdmin) joinAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.JoinNodeRequest) (*multiraftv1.JoinNodeResponse, error) {
 	if _, ok := s.core.Table().Meta.Node(s.core.Node()); !ok {
 		return nil, reason.Errorf(reason.NoLeader, "cannot add a node yet: the metadata leader is still starting and has not registered its own addresses; retry shortly")
 	}
@@ -114,7 +114,7 @@ func (s *Nodes) joinAsLeader(ctx context.Context, h *dispatch.Hosted, req *multi
 	if !ok {
 		return nil, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for JoinNode", o.Value)
 	}
-	resp := &multiraftv1.JoinNodeResponse{ClusterId: s.cfg.Cluster, Recovery: s.cfg.Recovery, NodeId: node.GetNodeId()}
+	resp := &multiraftv1.JoinNodeResponse{ClusterId: s.cfg.ClusterID, Recovery: s.cfg.RecoveryNumber, NodeId: node.GetNodeId()}
 	for _, n := range s.core.Table().Meta.Nodes() {
 		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeInfo{NodeId: n.GetNodeId(), ClientAddr: n.GetClientAddr(), PeerAddr: n.GetPeerAddr(), Rack: n.GetRack()})
 	}
@@ -124,7 +124,7 @@ func (s *Nodes) joinAsLeader(ctx context.Context, h *dispatch.Hosted, req *multi
 // recordMetadataVoters stores the metadata Raft group's current voters in the cluster metadata,
 // unless they are already stored. The placement controller also does this, but may not have run
 // yet.
-func (s *Nodes) recordMetadataVoters(ctx context.Context, h *dispatch.Hosted) error {
+func (s *NodeAdmin) recordMetadataVoters(ctx context.Context, h *dispatch.Hosted) error {
 	if _, ok := s.core.Table().Meta.Target(raftcore.MetadataGroup); ok {
 		return nil
 	}
@@ -138,12 +138,12 @@ func (s *Nodes) recordMetadataVoters(ctx context.Context, h *dispatch.Hosted) er
 }
 
 // DrainNode starts or cancels a drain and returns its progress.
-func (s *Nodes) DrainNode(ctx context.Context, req *multiraftv1.DrainNodeRequest) (*multiraftv1.DrainNodeResponse, error) {
+func (s *NodeAdmin) DrainNode(ctx context.Context, req *multiraftv1.DrainNodeRequest) (*multiraftv1.DrainNodeResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	if req.GetNodeId() == 0 {
 		return nil, reason.InvalidField("node_id", "this field is required")
@@ -154,7 +154,7 @@ func (s *Nodes) DrainNode(ctx context.Context, req *multiraftv1.DrainNodeRequest
 		})
 }
 
-func (s *Nodes) drainAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DrainNodeRequest) (*multiraftv1.DrainNodeResponse, error) {
+func (s *NodeAdmin) drainAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DrainNodeRequest) (*multiraftv1.DrainNodeResponse, error) {
 	want := metav1.NodeState_NODE_STATE_DRAINING
 	if req.GetCancel() {
 		want = metav1.NodeState_NODE_STATE_UNSPECIFIED
@@ -170,7 +170,7 @@ func (s *Nodes) drainAsLeader(ctx context.Context, h *dispatch.Hosted, req *mult
 	return s.drainProgress(ctx, raftcore.NodeID(req.GetNodeId())), nil
 }
 
-func (s *Nodes) drainProgress(ctx context.Context, n raftcore.NodeID) *multiraftv1.DrainNodeResponse {
+func (s *NodeAdmin) drainProgress(ctx context.Context, n raftcore.NodeID) *multiraftv1.DrainNodeResponse {
 	meta := s.core.Table().Meta
 	resp := &multiraftv1.DrainNodeResponse{}
 	meta.Groups(func(g metadata.Group) bool {
@@ -202,12 +202,12 @@ func (s *Nodes) drainProgress(ctx context.Context, n raftcore.NodeID) *multiraft
 }
 
 // RemoveNode permanently removes a node from the cluster.
-func (s *Nodes) RemoveNode(ctx context.Context, req *multiraftv1.RemoveNodeRequest) (*multiraftv1.RemoveNodeResponse, error) {
+func (s *NodeAdmin) RemoveNode(ctx context.Context, req *multiraftv1.RemoveNodeRequest) (*multiraftv1.RemoveNodeResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	if req.GetNodeId() == 0 {
 		return nil, reason.InvalidField("node_id", "this field is required")

@@ -17,15 +17,15 @@ import (
 )
 
 // PlacementAdmin moves replicas and leadership between nodes.
-type Placement struct{ *sharedDeps }
+type PlacementAdmin struct{ *sharedDeps }
 
 // MovePartition starts a partition move, reports its progress, or cancels it.
-func (s *Placement) MovePartition(ctx context.Context, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
+func (s *PlacementAdmin) MovePartition(ctx context.Context, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	switch n := len(req.GetNodes()); {
 	// Reject this combination, because an older leader would ignore the cancel flag and start a
@@ -43,7 +43,7 @@ func (s *Placement) MovePartition(ctx context.Context, req *multiraftv1.MovePart
 		})
 }
 
-func (s *Placement) moveAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
+func (s *PlacementAdmin) moveAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest) (*multiraftv1.MovePartitionResponse, error) {
 	g, err := s.lookupPartition(req.GetTopic(), req.GetPartition())
 	if err != nil {
 		return nil, err
@@ -71,7 +71,7 @@ func (s *Placement) moveAsLeader(ctx context.Context, h *dispatch.Hosted, req *m
 }
 
 // checkMove rejects a move that would leave fewer replicas than the topic's configs require.
-func (s *Placement) checkMove(g raftcore.GroupID, nodes []uint64) error {
+func (s *PlacementAdmin) checkMove(g raftcore.GroupID, nodes []uint64) error {
 	t, _, ok := s.core.Table().Meta.Partition(g)
 	if !ok || len(nodes) == 0 || len(t.GetConfig().GetSettings()) == 0 {
 		return nil
@@ -86,7 +86,7 @@ func (s *Placement) checkMove(g raftcore.GroupID, nodes []uint64) error {
 // A new replica that is still a learner is simply dropped. If the group is already in joint
 // consensus, it first completes the change, and the original nodes then rejoin as learners. They
 // keep their data until the group reaches a target replica set.
-func (s *Placement) rollbackTarget(g raftcore.GroupID) *metav1.SetTarget {
+func (s *PlacementAdmin) rollbackTarget(g raftcore.GroupID) *metav1.SetTarget {
 	group, _ := s.core.Table().Meta.Group(g)
 	if !group.Moving {
 		return nil
@@ -98,11 +98,11 @@ func (s *Placement) rollbackTarget(g raftcore.GroupID) *metav1.SetTarget {
 	return t
 }
 
-func (s *Placement) proposeTargetReplicas(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest, t *metav1.SetTarget) (id uint64, err error) {
+func (s *PlacementAdmin) proposeTargetReplicas(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.MovePartitionRequest, t *metav1.SetTarget) (id uint64, err error) {
 	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}})
-	var open *metadata.TargetOpenError
+	var open *metadata.MoveInProgressError
 	if errors.As(err, &open) {
-		return 0, reason.Errorf(reason.MoveUnderWay, "partition %d of topic %s is already moving to nodes %v; wait for the move to finish, or cancel it with mrctl partition move %s %d --cancel",
+		return 0, reason.Errorf(reason.MoveInProgress, "partition %d of topic %s is already moving to nodes %v; wait for the move to finish, or cancel it with mrctl partition move %s %d --cancel",
 			req.GetPartition(), req.GetTopic(), open.Target.Nodes(), req.GetTopic(), req.GetPartition())
 	}
 	if err != nil {
@@ -117,14 +117,14 @@ func (s *Placement) proposeTargetReplicas(ctx context.Context, h *dispatch.Hoste
 
 // awaitTargetApplied waits until the local metadata contains the move (target replica set) with the
 // given ID.
-func (s *Placement) awaitTargetApplied(ctx context.Context, g raftcore.GroupID, id uint64) bool {
-	return s.calls.Poll(ctx, func() bool {
+func (s *PlacementAdmin) awaitTargetApplied(ctx context.Context, g raftcore.GroupID, id uint64) bool {
+	return s.calls.PollUntil(ctx, func() bool {
 		latest, ok := s.core.Table().Meta.LatestTarget(g)
 		return !ok || latest >= id
 	})
 }
 
-func (s *Placement) lookupPartition(topic string, partition uint32) (raftcore.GroupID, error) {
+func (s *PlacementAdmin) lookupPartition(topic string, partition uint32) (raftcore.GroupID, error) {
 	table := s.core.Table()
 	t, ok := table.Meta.TopicByName(topic)
 	if !ok {
@@ -136,7 +136,7 @@ func (s *Placement) lookupPartition(topic string, partition uint32) (raftcore.Gr
 	return raftcore.GroupID(t.GetPartitions()[partition].GetGroupId()), nil
 }
 
-func (s *Placement) moveProgress(ctx context.Context, g raftcore.GroupID, id uint64) *multiraftv1.MovePartitionResponse {
+func (s *PlacementAdmin) moveProgress(ctx context.Context, g raftcore.GroupID, id uint64) *multiraftv1.MovePartitionResponse {
 	resp := &multiraftv1.MovePartitionResponse{TargetId: id}
 	group, _ := s.core.Table().Meta.Group(g)
 	resp.Done = !group.Moving
@@ -175,12 +175,12 @@ func (s *Placement) moveProgress(ctx context.Context, g raftcore.GroupID, id uin
 }
 
 // TransferLeader transfers a partition's leadership to another replica.
-func (s *Placement) TransferLeader(ctx context.Context, req *multiraftv1.TransferLeaderRequest) (*multiraftv1.TransferLeaderResponse, error) {
+func (s *PlacementAdmin) TransferLeader(ctx context.Context, req *multiraftv1.TransferLeaderRequest) (*multiraftv1.TransferLeaderResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	g, err := s.lookupPartition(req.GetTopic(), req.GetPartition())
 	if err != nil {
@@ -204,7 +204,7 @@ type transferResult struct {
 // Transferred implements actors.TransferReply.
 func (t transferReply) Transferred(to raftcore.NodeID, err error) { t <- transferResult{to, err} }
 
-func (s *Placement) transferAsLeader(ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID) (raftcore.NodeID, error) {
+func (s *PlacementAdmin) transferAsLeader(ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID) (raftcore.NodeID, error) {
 	if to == s.core.Node() {
 		return to, nil // this node is already the leader
 	}
@@ -215,7 +215,7 @@ func (s *Placement) transferAsLeader(ctx context.Context, h *dispatch.Hosted, to
 		return e.newLeader, e.err
 	case <-ctx.Done():
 		return 0, ctx.Err()
-	case <-s.calls.Closed.Done():
+	case <-s.calls.DrainEnded.Done():
 		return 0, flow.ErrStopping()
 	}
 }

@@ -14,7 +14,7 @@ import (
 const ProducerIDsPerRange = 1000
 
 // ProducerIDAllocator assigns IDs to idempotent producers.
-type Producers struct {
+type ProducerIDAllocator struct {
 	*sharedDeps
 	ids producerIDRange
 }
@@ -28,12 +28,12 @@ type producerIDRange struct {
 
 // InitProducer allocates a producer ID on the metadata leader, which reserves a new range of IDs
 // when its current range is used up.
-func (s *Producers) InitProducer(ctx context.Context, req *multiraftv1.InitProducerRequest) (*multiraftv1.InitProducerResponse, error) {
+func (s *ProducerIDAllocator) InitProducer(ctx context.Context, req *multiraftv1.InitProducerRequest) (*multiraftv1.InitProducerResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	return runAtLeader(ctx, s.routes, raftcore.MetadataGroup, onLossRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.InitProducerResponse, error) {
@@ -42,7 +42,7 @@ func (s *Producers) InitProducer(ctx context.Context, req *multiraftv1.InitProdu
 		})
 }
 
-func (s *Producers) nextProducerID(ctx context.Context, h *dispatch.Hosted) (int64, error) {
+func (s *ProducerIDAllocator) nextProducerID(ctx context.Context, h *dispatch.Hosted) (int64, error) {
 	p := &s.ids
 	select {
 	case p.lock <- struct{}{}:
@@ -51,7 +51,7 @@ func (s *Producers) nextProducerID(ctx context.Context, h *dispatch.Hosted) (int
 		return 0, ctx.Err()
 	}
 	if p.next == p.end {
-		o, err := s.proposer.proposeCommand(ctx, h, metadata.AllocatingProducers(ProducerIDsPerRange, s.core.Version(), s.cfg.Cluster))
+		o, err := s.proposer.proposeCommand(ctx, h, metadata.NewAllocateProducersCommand(ProducerIDsPerRange, s.core.Version(), s.cfg.ClusterID))
 		if err != nil {
 			return 0, err
 		}

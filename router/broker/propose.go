@@ -21,7 +21,7 @@ import (
 type proposer struct {
 	cfg       *Config
 	core      Backend
-	calls     *flow.Calls
+	calls     *flow.CallTracker
 	admission *flow.Admission
 }
 
@@ -29,8 +29,8 @@ type proposer struct {
 // first, the payload may still be committed, and its admission capacity stays reserved until the
 // replica is done with it.
 func (s *proposer) propose(ctx context.Context, h *dispatch.Hosted, payload []byte) (actors.ProposeResult, error) {
-	result := make(flow.Awaited, 1)
-	p := &flow.Proposal{To: result, Hosted: h}
+	result := make(flow.ResultChan, 1)
+	p := &flow.Proposal{Receiver: result, Hosted: h}
 	s.prepare(p, payload, 0)
 	if err := s.admitAndSend(p, SpanOf(ctx)); err != nil {
 		return actors.ProposeResult{}, err
@@ -41,14 +41,14 @@ func (s *proposer) propose(ctx context.Context, h *dispatch.Hosted, payload []by
 // prepare sets the payload of a proposal. firstSentAgo is how many milliseconds ago the client
 // first sent a retried payload, or 0.
 func (s *proposer) prepare(p *flow.Proposal, payload []byte, firstSentAgo int64) {
-	p.Node, p.Bytes = s.admission, int64(len(payload))
-	p.Msg.Payload, p.Msg.Reply, p.Msg.FirstSentAgo = payload, p, firstSentAgo
+	p.NodeAdmission, p.Bytes = s.admission, int64(len(payload))
+	p.Msg.Payload, p.Msg.Reply, p.Msg.FirstSentAgoMillis = payload, p, firstSentAgo
 }
 
 // admitAndSend admits a prepared proposal and sends it to its replica, without waiting for the
 // result.
 func (s *proposer) admitAndSend(p *flow.Proposal, span *trace.Span) error {
-	p.Msg.Since, p.Msg.Wait = s.cfg.Counters.Now(), s.startDispatchSpan(span)
+	p.Msg.AdmittedAtNanos, p.Msg.WaitSpan = s.cfg.Counters.Now(), s.startDispatchSpan(span)
 	if err := p.Admit(time.Now()); err != nil {
 		return err
 	}
@@ -63,13 +63,13 @@ func (s *proposer) admitAndSend(p *flow.Proposal, span *trace.Span) error {
 }
 
 // awaitResult waits for the result of a proposal that was already sent to its replica.
-func (s *proposer) awaitResult(ctx context.Context, result flow.Awaited) (actors.ProposeResult, error) {
+func (s *proposer) awaitResult(ctx context.Context, result flow.ResultChan) (actors.ProposeResult, error) {
 	select {
 	case res := <-result:
 		return res, res.Err
 	case <-ctx.Done():
 		return actors.ProposeResult{}, ctx.Err()
-	case <-s.calls.Closed.Done():
+	case <-s.calls.DrainEnded.Done():
 		return actors.ProposeResult{}, actors.ErrOutcomeUnknown
 	}
 }
@@ -134,7 +134,7 @@ func (s *proposer) readIndexBounds(ctx context.Context, renew bool, groups ...ra
 			}
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-s.calls.Closed.Done():
+		case <-s.calls.DrainEnded.Done():
 			return nil, flow.ErrStopping()
 		}
 	}
@@ -163,7 +163,7 @@ func (s *proposer) confirmLeaders(ctx context.Context, partitions ...*Led) {
 			l.confirmedBounds = &b
 		case <-ctx.Done():
 			l.confirmedBounds = &logBounds{err: reason.Errorf(reason.NoLeader, "the leader of Raft group %d cannot reach a majority of the replicas to confirm that it is still the leader", l.hosted.Group)}
-		case <-s.calls.Closed.Done():
+		case <-s.calls.DrainEnded.Done():
 			l.confirmedBounds = &logBounds{err: flow.ErrStopping()}
 		}
 	}

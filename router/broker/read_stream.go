@@ -42,7 +42,7 @@ type ReadSink interface {
 	// Flush waits until the client has received the responses that hold buffer space.
 	Flush() error
 	// Relay forwards the read to node n and copies that node's responses to the client.
-	Relay(ctx context.Context, n raftcore.NodeID, o Origin, req *multiraftv1.ReadRequest) error
+	Relay(ctx context.Context, n raftcore.NodeID, o RequestOrigin, req *multiraftv1.ReadRequest) error
 }
 
 // Read streams the committed records of one partition to out. The caller must have registered the
@@ -118,7 +118,7 @@ func (s *Reader) relayRead(ctx context.Context, t *dispatch.Table, g raftcore.Gr
 	// Limit the response size, because a relayed response arrives before buffer space is reserved
 	// for it.
 	req.MaxBytes = min(cmp.Or(req.GetMaxBytes(), ReadBytesDefault), ReadBytesDefault)
-	return out.Relay(ctx, r.Node, o, req)
+	return out.Relay(ctx, r.RemoteNode, o, req)
 }
 
 // resolveOffsets determines the start and end offsets of a read and returns the first response. It
@@ -154,7 +154,7 @@ func (r *readCursor) resolveOffsets(req *multiraftv1.ReadRequest) (*multiraftv1.
 		}
 	}
 	return &multiraftv1.ReadResponse{NextOffset: int64(r.nextOffset), HighWatermark: int64(r.knownHighWatermark), LogStart: int64(local.start), EndOffset: int64(r.endOffset),
-		Recovery: &r.reader.cfg.Recovery}, nil
+		Recovery: &r.reader.cfg.RecoveryNumber}, nil
 }
 
 // needsLeaderBounds reports whether a read depends on the end of the log, which only the leader
@@ -168,7 +168,7 @@ func needsLeaderBounds(req *multiraftv1.ReadRequest, high raftcore.Offset) bool 
 			return true
 		}
 	case *multiraftv1.ReadRequest_Offset:
-		if errors.Is(partition.CheckOffset(raftcore.Offset(from.Offset), 0, high, partition.Unconfirmed), partition.ErrUnconfirmed) {
+		if errors.Is(partition.CheckOffset(raftcore.Offset(from.Offset), 0, high, partition.UnconfirmedWatermark), partition.ErrOffsetUnconfirmed) {
 			return true
 		}
 	}
@@ -325,7 +325,7 @@ func (s *Reader) leaderBounds(ctx context.Context, g raftcore.GroupID, topic *me
 			}
 			return all[0], nil
 		},
-		func(o Origin, n raftcore.NodeID) (logBounds, error) {
+		func(o RequestOrigin, n raftcore.NodeID) (logBounds, error) {
 			resp, err := forward[multiraftv1.DescribeResponse](ctx, s.routes, o, n, onLossRetry, &multiraftv1.DescribeRequest{
 				Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic.GetTopicId()}, Linearizable: true, Partitions: []uint32{partition}})
 			if err != nil {

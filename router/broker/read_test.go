@@ -32,12 +32,12 @@ func TestReadFailsOnUnusableReplica(t *testing.T) {
 		"failed replica":       {9, actors.Status{Failure: "broken"}, 0, 0, reason.ReplicaFailed},
 		"lagging replica":      {4, actors.Status{Leader: 1}, catchUpTimeout + 1, 0, reason.NoLeader},
 		"partitioned replica":  {9, actors.Status{}, time.Hour, leaderlessElectionTimeouts*testElectionTimeout + 1, reason.NoLeader},
-		"no new records":       {9, actors.Status{Leader: 1}, time.Hour, 0, reason.Plain},
-		"election in progress": {9, actors.Status{}, time.Hour, testElectionTimeout, reason.Plain},
-		"catching up":          {4, actors.Status{Leader: 1}, catchUpTimeout, 0, reason.Plain},
+		"no new records":       {9, actors.Status{Leader: 1}, time.Hour, 0, reason.Unspecified},
+		"election in progress": {9, actors.Status{}, time.Hour, testElectionTimeout, reason.Unspecified},
+		"catching up":          {4, actors.Status{Leader: 1}, catchUpTimeout, 0, reason.Unspecified},
 	} {
 		err := r.checkReplicaUsable(tc.offset, &tc.st, tc.waited, tc.leaderless)
-		if tc.want == reason.Plain {
+		if tc.want == reason.Unspecified {
 			if err != nil {
 				t.Errorf("%s: %v", name, err)
 			}

@@ -13,12 +13,12 @@ import (
 // A request is forwarded at most twice: from a node without a replica to a node with one, and from
 // there to the leader.
 const (
-	HopsMax           = 2
+	ForwardHopsMax    = 2
 	leaderAttemptsMax = 3 // attempts to reach a leader that keeps moving
 )
 
 // RequestOrigin records how a request reached this node and whether it may be forwarded.
-type Origin struct {
+type RequestOrigin struct {
 	Hops      int  // how many nodes have forwarded the request
 	NoForward bool // the client asked for an error instead of forwarding
 }
@@ -26,7 +26,7 @@ type Origin struct {
 type originKey struct{}
 
 // WithOrigin returns a context that carries the origin of a request.
-func WithOrigin(ctx context.Context, o Origin) context.Context {
+func WithOrigin(ctx context.Context, o RequestOrigin) context.Context {
 	if OriginOf(ctx) == o {
 		return ctx
 	}
@@ -34,27 +34,27 @@ func WithOrigin(ctx context.Context, o Origin) context.Context {
 }
 
 // OriginOf returns the origin that ctx carries. The default is a request straight from a client.
-func OriginOf(ctx context.Context) Origin {
-	o, _ := ctx.Value(originKey{}).(Origin)
+func OriginOf(ctx context.Context) RequestOrigin {
+	o, _ := ctx.Value(originKey{}).(RequestOrigin)
 	return o
 }
 
-func (o Origin) mayForward() bool { return !o.NoForward && o.Hops < HopsMax }
+func (o RequestOrigin) mayForward() bool { return !o.NoForward && o.Hops < ForwardHopsMax }
 
 // Route is the next hop toward a Raft group's leader: either the local replica or another node.
 type Route struct {
-	Here *dispatch.Hosted
-	Node raftcore.NodeID
+	LocalReplica *dispatch.Hosted
+	RemoteNode   raftcore.NodeID
 }
 
 // routeFinder finds the node that can serve a request for a Raft group.
 type routeFinder struct {
 	core   Backend
-	remote Remote
+	remote RemoteCaller
 }
 
 // findLeader returns the route to the leader of g, using only local state.
-func (s *routeFinder) findLeader(t *dispatch.Table, g raftcore.GroupID, o Origin) (Route, error) {
+func (s *routeFinder) findLeader(t *dispatch.Table, g raftcore.GroupID, o RequestOrigin) (Route, error) {
 	self := s.core.Node()
 	h, ok := t.Hosted(g)
 	if !ok {
@@ -67,32 +67,32 @@ func (s *routeFinder) findLeader(t *dispatch.Table, g raftcore.GroupID, o Origin
 	case st.Failure != "":
 		return s.routeToOtherReplica(t, g, o, reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s", g, self, st.Failure))
 	case st.Leader == self:
-		return Route{Here: h}, nil
+		return Route{LocalReplica: h}, nil
 	case st.Leader == 0:
 		return Route{}, notLeaderError(0, st.Term, t.Meta)
 	case !o.mayForward():
 		return Route{}, notLeaderError(st.Leader, st.Term, t.Meta)
 	default:
-		return Route{Node: st.Leader}, nil
+		return Route{RemoteNode: st.Leader}, nil
 	}
 }
 
 // routeToOtherReplica returns a route to another node that has a replica of g, preferring nodes
 // that accept connections. If there is no such node, or the request may not be forwarded, it
 // returns fallback as its error.
-func (s *routeFinder) routeToOtherReplica(t *dispatch.Table, g raftcore.GroupID, o Origin, fallback *reason.Error) (Route, error) {
+func (s *routeFinder) routeToOtherReplica(t *dispatch.Table, g raftcore.GroupID, o RequestOrigin, fallback *reason.Error) (Route, error) {
 	if !o.mayForward() {
 		return Route{}, fallback
 	}
 	nodes := s.replicaNodes(t, g)
 	for _, n := range nodes {
 		if n != s.core.Node() && !s.remote.Failing(n) {
-			return Route{Node: n}, nil
+			return Route{RemoteNode: n}, nil
 		}
 	}
 	for _, n := range nodes {
 		if n != s.core.Node() {
-			return Route{Node: n}, nil
+			return Route{RemoteNode: n}, nil
 		}
 	}
 	return Route{}, fallback
@@ -123,7 +123,7 @@ func (s *routeFinder) replicaNodes(t *dispatch.Table, g raftcore.GroupID) []raft
 // leaderCandidates returns the nodes to try for a request to the metadata leader: the leader if it
 // is alive, then a few live nodes that may be able to reach it. A request that was already
 // forwarded goes only to the leader.
-func (s *routeFinder) leaderCandidates(o Origin, leader raftcore.NodeID, known bool) (candidates []raftcore.NodeID) {
+func (s *routeFinder) leaderCandidates(o RequestOrigin, leader raftcore.NodeID, known bool) (candidates []raftcore.NodeID) {
 	live := s.core.Liveness()
 	if !o.mayForward() {
 		return nil

@@ -19,16 +19,16 @@ import (
 const detailedRaftGroupsMax = 16
 
 // StatusReporter reports the status and health of nodes, Raft groups and the cluster.
-type Status struct{ *sharedDeps }
+type StatusReporter struct{ *sharedDeps }
 
 // NodeStatus returns this node's status, or relays the request to the node that req selects.
-func (s *Status) NodeStatus(ctx context.Context, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
+func (s *StatusReporter) NodeStatus(ctx context.Context, req *multiraftv1.NodeStatusRequest) (*multiraftv1.NodeStatusResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	if n := len(req.GetGroupIds()); n > metadata.GroupsMax {
-		return nil, reason.InvalidField("group_ids", "the status request lists %d Raft group IDs, which exceeds the limit of %d", n, metadata.GroupsMax)
+	if n := len(req.GetGroupIds()); n > metadata.ClusterPartitionsMax {
+		return nil, reason.InvalidField("group_ids", "the status request lists %d Raft group IDs, which exceeds the limit of %d", n, metadata.ClusterPartitionsMax)
 	} else if req.GetDetail() && (n == 0 || n > detailedRaftGroupsMax) {
 		return nil, reason.InvalidField("detail", "a request for detailed status must list 1 to %d Raft groups in its group_ids field, but this request lists %d", detailedRaftGroupsMax, n)
 	}
@@ -43,12 +43,12 @@ func (s *Status) NodeStatus(ctx context.Context, req *multiraftv1.NodeStatusRequ
 }
 
 // DescribeGroup returns the detailed status of every replica of a Raft group.
-func (s *Status) DescribeGroup(ctx context.Context, req *multiraftv1.DescribeGroupRequest) (*multiraftv1.DescribeGroupResponse, error) {
+func (s *StatusReporter) DescribeGroup(ctx context.Context, req *multiraftv1.DescribeGroupRequest) (*multiraftv1.DescribeGroupResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	t, g := s.core.Table(), raftcore.GroupID(req.GetGroupId())
 	if g == 0 {
@@ -74,7 +74,7 @@ func (s *Status) DescribeGroup(ctx context.Context, req *multiraftv1.DescribeGro
 }
 
 // ClusterStatus queries all nodes and returns a summary of the nodes and Raft groups.
-func (s *Status) ClusterStatus(ctx context.Context, req *multiraftv1.ClusterStatusRequest) (*multiraftv1.ClusterStatusResponse, error) {
+func (s *StatusReporter) ClusterStatus(ctx context.Context, req *multiraftv1.ClusterStatusRequest) (*multiraftv1.ClusterStatusResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
@@ -83,12 +83,12 @@ func (s *Status) ClusterStatus(ctx context.Context, req *multiraftv1.ClusterStat
 		return resp, clientError(s.core, err)
 	}
 	resp := s.inspector.collectClusterView(ctx).Status()
-	resp.ClusterId, resp.Recovery = s.cfg.Cluster, s.cfg.Recovery
+	resp.ClusterId, resp.Recovery = s.cfg.ClusterID, s.cfg.RecoveryNumber
 	return resp, nil
 }
 
 // ClusterHealth queries all nodes and returns the cluster's health report.
-func (s *Status) ClusterHealth(ctx context.Context, req *multiraftv1.ClusterHealthRequest) (*multiraftv1.ClusterHealthResponse, error) {
+func (s *StatusReporter) ClusterHealth(ctx context.Context, req *multiraftv1.ClusterHealthRequest) (*multiraftv1.ClusterHealthResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
@@ -96,16 +96,16 @@ func (s *Status) ClusterHealth(ctx context.Context, req *multiraftv1.ClusterHeal
 	if resp, ok, err := queryLeaderView[multiraftv1.ClusterHealthResponse](ctx, s.routes, req); ok || err != nil {
 		return resp, clientError(s.core, err)
 	}
-	return s.inspector.collectClusterView(ctx).Health(s.cfg.Gate.On()), nil
+	return s.inspector.collectClusterView(ctx).HealthReport(s.cfg.AccessGate.On()), nil
 }
 
 // CanStop reports whether every Raft group would keep its quorum if a node stopped.
-func (s *Status) CanStop(ctx context.Context, req *multiraftv1.CanStopRequest) (*multiraftv1.CanStopResponse, error) {
+func (s *StatusReporter) CanStop(ctx context.Context, req *multiraftv1.CanStopRequest) (*multiraftv1.CanStopResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	if resp, ok, err := queryLeaderView[multiraftv1.CanStopResponse](ctx, s.routes, req); ok || err != nil {
 		return resp, clientError(s.core, err)
@@ -117,18 +117,18 @@ func (s *Status) CanStop(ctx context.Context, req *multiraftv1.CanStopRequest) (
 		}
 		return nil, reason.Errorf(reason.UnknownNode, "no node with ID %d", n)
 	}
-	reasons := s.inspector.collectClusterView(ctx).Needs(n)
+	reasons := s.inspector.collectClusterView(ctx).StopBlockers(n)
 	return &multiraftv1.CanStopResponse{CanStop: len(reasons) == 0, Reasons: reasons}, nil
 }
 
 // LocalReplicaStatuses returns the latest status of every local replica, sorted by Raft group.
-func (s *Status) Replicas(ctx context.Context) []*multiraftv1.ReplicaStatus {
+func (s *StatusReporter) LocalReplicaStatuses(ctx context.Context) []*multiraftv1.ReplicaStatus {
 	return s.inspector.nodeStatus(ctx, &multiraftv1.NodeStatusRequest{}).GetReplicas()
 }
 
 // LocalReplicaStatus returns the detailed status of the local replica of g, or nil if there is
 // none.
-func (s *Status) Replica(ctx context.Context, g raftcore.GroupID) *multiraftv1.ReplicaStatus {
+func (s *StatusReporter) LocalReplicaStatus(ctx context.Context, g raftcore.GroupID) *multiraftv1.ReplicaStatus {
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
 	if all := s.inspector.nodeStatus(ctx, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(g)}, Detail: true}).GetReplicas(); len(all) > 0 {

@@ -13,15 +13,17 @@ import (
 
 // RaftGroupSummary returns the status summary of the local replica of g, or false if no such
 // replica is running. It does not query other nodes.
-func (s *Status) Standing(g raftcore.GroupID) (Standing, bool) { return s.inspector.Standing(g) }
+func (s *StatusReporter) RaftGroupSummary(g raftcore.GroupID) (Standing, bool) {
+	return s.inspector.RaftGroupSummary(g)
+}
 
 // LocalRaftGroupSummaries returns the status summaries of all running local replicas, sorted by
 // Raft group.
-func (s *Status) StandingHere() []Standing {
+func (s *StatusReporter) LocalRaftGroupSummaries() []Standing {
 	groups := s.core.Table().Groups()
 	all := make([]Standing, 0, len(groups))
 	for _, g := range groups {
-		if st, ok := s.inspector.Standing(g); ok {
+		if st, ok := s.inspector.RaftGroupSummary(g); ok {
 			all = append(all, st)
 		}
 	}
@@ -39,14 +41,14 @@ type Survey struct {
 // QueryAllNodes asks every live node for its status, and for the status of the Raft groups that
 // have no replica on this node. It runs with this node's permissions, so the caller must check ACLs
 // before showing the result to a client.
-func (s *Status) Survey(ctx context.Context) *Survey {
-	found := &Survey{Groups: s.StandingHere()}
+func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
+	found := &Survey{Groups: s.LocalRaftGroupSummaries()}
 	ask := s.groupsToQuery(found.Groups)
 	nodes := make([]raftcore.NodeID, 0, len(ask))
 	for n := range ask {
 		nodes = append(nodes, n)
 	}
-	found.Nodes = s.inspector.queryConcurrently(access.AsNode(ctx), nodes, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
+	found.Nodes = s.inspector.queryConcurrently(access.WithoutCaller(ctx), nodes, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
 		return s.inspector.queryNodeStatus(ctx, n, &multiraftv1.NodeStatusRequest{GroupIds: ask[n]})
 	})
 	var others []Standing
@@ -64,7 +66,7 @@ func (s *Status) Survey(ctx context.Context) *Survey {
 
 // groupsToQuery returns, for each live node, the Raft groups to query. Every list includes the
 // metadata group, because an empty list would request all groups.
-func (s *Status) groupsToQuery(here []Standing) map[raftcore.NodeID][]uint64 {
+func (s *StatusReporter) groupsToQuery(here []Standing) map[raftcore.NodeID][]uint64 {
 	t, live := s.core.Table(), s.core.Liveness()
 	ask := map[raftcore.NodeID][]uint64{}
 	for _, n := range t.Meta.Nodes() {
@@ -75,7 +77,7 @@ func (s *Status) groupsToQuery(here []Standing) map[raftcore.NodeID][]uint64 {
 	t.Meta.Groups(func(g metadata.Group) bool {
 		if _, ok := slices.BinarySearchFunc(here, g.ID, func(st Standing, id raftcore.GroupID) int { return cmp.Compare(st.Group, id) }); !ok {
 			for _, m := range g.Current {
-				if ask[m.Node] != nil && len(ask[m.Node]) < metadata.GroupsMax {
+				if ask[m.Node] != nil && len(ask[m.Node]) < metadata.ClusterPartitionsMax {
 					ask[m.Node] = append(ask[m.Node], uint64(g.ID))
 				}
 			}

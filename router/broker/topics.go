@@ -18,15 +18,15 @@ import (
 const deadlineMargin = 250 * time.Millisecond
 
 // TopicAdmin creates, alters, describes, lists and deletes topics.
-type Topics struct{ *sharedDeps }
+type TopicAdmin struct{ *sharedDeps }
 
 // CreateTopic creates a topic, and waits until its partitions have leaders.
-func (s *Topics) CreateTopic(ctx context.Context, req *multiraftv1.CreateTopicRequest) (*multiraftv1.CreateTopicResponse, error) {
+func (s *TopicAdmin) CreateTopic(ctx context.Context, req *multiraftv1.CreateTopicRequest) (*multiraftv1.CreateTopicResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	if err := metadata.ValidateTopic(req.GetName(), req.GetPartitions(), req.GetReplicas()); err != nil {
 		return nil, clientError(s.core, err)
@@ -43,7 +43,7 @@ func (s *Topics) CreateTopic(ctx context.Context, req *multiraftv1.CreateTopicRe
 		})
 }
 
-func (s *Topics) createAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.CreateTopicRequest) (*multiraftv1.CreateTopicResponse, error) {
+func (s *TopicAdmin) createAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.CreateTopicRequest) (*multiraftv1.CreateTopicResponse, error) {
 	if err := s.raiseClusterVersion(ctx, h); err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func (s *Topics) createAsLeader(ctx context.Context, h *dispatch.Hosted, req *mu
 }
 
 // newTopicConfig validates and returns the config of a new topic.
-func (s *Topics) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav1.TopicConfig, error) {
+func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav1.TopicConfig, error) {
 	config := retentionToMetadata(req.GetRetention())
 	switch {
 	case len(req.GetSettings()) == 0:
@@ -81,7 +81,7 @@ func (s *Topics) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav1.To
 
 // unavailableNodes returns the nodes that are down or shutting down. New partitions are not placed
 // on these nodes, because the partitions would start under-replicated or leaderless.
-func (s *Topics) unavailableNodes() (nodes []uint64) {
+func (s *TopicAdmin) unavailableNodes() (nodes []uint64) {
 	live, meta := s.core.Liveness(), s.core.Table().Meta
 	for _, n := range meta.Nodes() {
 		if id := raftcore.NodeID(n.GetNodeId()); !live.Alive(id) || live.Leaving(id) {
@@ -93,7 +93,7 @@ func (s *Topics) unavailableNodes() (nodes []uint64) {
 
 // AwaitLeaders waits until every partition has a leader and the topic is in the local metadata, so
 // that ListTopics includes it. It gives up and returns false shortly before ctx expires.
-func (s *Topics) AwaitLeaders(ctx context.Context, topic *metav1.Topic) bool {
+func (s *TopicAdmin) AwaitLeaders(ctx context.Context, topic *metav1.Topic) bool {
 	if deadline, ok := ctx.Deadline(); ok {
 		left := time.Until(deadline)
 		var cancel context.CancelFunc
@@ -104,7 +104,7 @@ func (s *Topics) AwaitLeaders(ctx context.Context, topic *metav1.Topic) bool {
 	for _, p := range topic.GetPartitions() {
 		leaderless[p.GetGroupId()] = p
 	}
-	return s.calls.Poll(ctx, func() bool {
+	return s.calls.PollUntil(ctx, func() bool {
 		s.removeElected(ctx, leaderless)
 		here, _ := s.core.Table().Meta.Topic(topic.GetTopicId())
 		return len(here.GetPartitions()) >= len(topic.GetPartitions()) && len(leaderless) == 0
@@ -112,7 +112,7 @@ func (s *Topics) AwaitLeaders(ctx context.Context, topic *metav1.Topic) bool {
 }
 
 // removeElected deletes the Raft groups that now have a leader from the leaderless map.
-func (s *Topics) removeElected(ctx context.Context, leaderless map[uint64]*metav1.Partition) {
+func (s *TopicAdmin) removeElected(ctx context.Context, leaderless map[uint64]*metav1.Partition) {
 	t := s.core.Table()
 	unknown := map[uint64]*multiraftv1.PartitionInfo{}
 	for g, p := range leaderless {
@@ -138,12 +138,12 @@ func (s *Topics) removeElected(ctx context.Context, leaderless map[uint64]*metav
 }
 
 // ListTopics lists all topics. It uses the local metadata if the metadata leader is unreachable.
-func (s *Topics) ListTopics(ctx context.Context, req *multiraftv1.ListTopicsRequest) (*multiraftv1.ListTopicsResponse, error) {
+func (s *TopicAdmin) ListTopics(ctx context.Context, req *multiraftv1.ListTopicsRequest) (*multiraftv1.ListTopicsResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	if resp, ok := askMetadataLeader[multiraftv1.ListTopicsResponse](ctx, s.routes, req); ok {
 		return resp, nil
@@ -159,12 +159,12 @@ func (s *Topics) ListTopics(ctx context.Context, req *multiraftv1.ListTopicsRequ
 
 // AddPartitions increases a topic's partition count and waits until the new partitions have
 // leaders.
-func (s *Topics) AddPartitions(ctx context.Context, req *multiraftv1.AddPartitionsRequest) (*multiraftv1.AddPartitionsResponse, error) {
+func (s *TopicAdmin) AddPartitions(ctx context.Context, req *multiraftv1.AddPartitionsRequest) (*multiraftv1.AddPartitionsResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	// The leader may run an older build that lacks this RPC.
 	if known, _ := s.core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAddPartitions) {
@@ -176,7 +176,7 @@ func (s *Topics) AddPartitions(ctx context.Context, req *multiraftv1.AddPartitio
 		})
 }
 
-func (s *Topics) addPartitionsAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.AddPartitionsRequest) (*multiraftv1.AddPartitionsResponse, error) {
+func (s *TopicAdmin) addPartitionsAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.AddPartitionsRequest) (*multiraftv1.AddPartitionsResponse, error) {
 	id, err := topicIDOf(s.core.Table(), req)
 	if err != nil {
 		return nil, err

@@ -47,7 +47,7 @@ func settingsToMetadata(list []*multiraftv1.TopicSetting) (all []*metav1.TopicSe
 
 // applySettings validates changes to a topic's Kafka configs and returns the resulting config.
 func applySettings(recordBytesMax int, c *metav1.TopicConfig, replicas uint32, changes []*metav1.TopicSetting) (*metav1.TopicConfig, error) {
-	next, err := settings.Apply(settings.Topic{Config: c, Replicas: int(replicas), BytesMax: recordBytesMax}, changes)
+	next, err := settings.Apply(settings.Topic{Config: c, Replicas: int(replicas), RecordBytesMax: recordBytesMax}, changes)
 	if err != nil {
 		return nil, reason.InvalidField("settings", "%v", err)
 	}
@@ -56,12 +56,12 @@ func applySettings(recordBytesMax int, c *metav1.TopicConfig, replicas uint32, c
 
 // AlterTopic changes a topic's retention, replication factor or Kafka configs. After a retention
 // change, it returns only when no partition leader uses the previous retention.
-func (s *Topics) AlterTopic(ctx context.Context, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
+func (s *TopicAdmin) AlterTopic(ctx context.Context, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	if req.RetentionMs == nil && req.RetentionBytes == nil && req.Replicas == nil && len(req.GetSettings()) == 0 {
 		return nil, reason.InvalidField("retention_ms", "the request changes nothing; set retention_ms, retention_bytes, replicas or settings")
@@ -75,7 +75,7 @@ func (s *Topics) AlterTopic(ctx context.Context, req *multiraftv1.AlterTopicRequ
 		})
 }
 
-func (s *Topics) alterAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
+func (s *TopicAdmin) alterAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
 	id, err := topicIDOf(s.core.Table(), req)
 	if err != nil {
 		return nil, err
@@ -104,7 +104,7 @@ func (s *Topics) alterAsLeader(ctx context.Context, h *dispatch.Hosted, req *mul
 
 // buildAlterCommand builds the metadata command for req. It checks the topic's Kafka configs
 // against the new replication factor, and adds any retention change that the configs imply.
-func (s *Topics) buildAlterCommand(id uint64, req *multiraftv1.AlterTopicRequest) (*metav1.AlterTopic, error) {
+func (s *TopicAdmin) buildAlterCommand(id uint64, req *multiraftv1.AlterTopicRequest) (*metav1.AlterTopic, error) {
 	c := &metav1.AlterTopic{TopicId: id, RetentionMs: req.RetentionMs, RetentionBytes: req.RetentionBytes, Replicas: req.Replicas, Settings: settingsToMetadata(req.GetSettings())}
 	topic, ok := s.core.Table().Meta.Topic(id)
 	if !ok || len(req.GetSettings()) == 0 && (req.Replicas == nil || len(topic.GetConfig().GetSettings()) == 0) {
@@ -132,16 +132,16 @@ func (s *Topics) buildAlterCommand(id uint64, req *multiraftv1.AlterTopicRequest
 //
 // A leader on an older build only confirms its leadership. It uses the new settings as soon as its
 // node has applied the change.
-func (s *Topics) renewSettings(ctx context.Context, topic *metav1.Topic) error {
+func (s *TopicAdmin) renewSettings(ctx context.Context, topic *metav1.Topic) error {
 	// These are new requests from this node, so reset the hop count.
-	own := WithOrigin(ctx, Origin{})
+	own := WithOrigin(ctx, RequestOrigin{})
 	ctx, cancel := context.WithTimeout(own, min(renewTimeoutMax, renewElectionTimeouts*s.cfg.ElectionTimeout))
 	defer cancel()
 	left, err := selectPartitions(topic, nil)
 	if err != nil {
 		return err
 	}
-	if s.calls.Poll(ctx, func() bool {
+	if s.calls.PollUntil(ctx, func() bool {
 		left = s.renewSettingsOnce(ctx, topic, left)
 		return len(left) == 0
 	}) {
@@ -160,7 +160,7 @@ const (
 
 // renewSettingsOnce asks each partition leader once to reload the topic's settings, and returns the
 // partitions that did not confirm.
-func (s *Topics) renewSettingsOnce(ctx context.Context, topic *metav1.Topic, partitions []uint32) (left []uint32) {
+func (s *TopicAdmin) renewSettingsOnce(ctx context.Context, topic *metav1.Topic, partitions []uint32) (left []uint32) {
 	led := map[uint64][]*multiraftv1.PartitionInfo{}
 	for _, info := range s.inspector.partitionInfos(ctx, topic, partitions) {
 		led[info.GetLeader()] = append(led[info.GetLeader()], info)

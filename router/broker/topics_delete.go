@@ -18,12 +18,12 @@ import (
 
 // DeleteTopic deletes a topic. If the cluster allows undeleting topics, the replicas stop but keep
 // their data. Otherwise each node removes its replicas when it applies the command.
-func (s *Topics) DeleteTopic(ctx context.Context, req *multiraftv1.DeleteTopicRequest) (*multiraftv1.DeleteTopicResponse, error) {
+func (s *TopicAdmin) DeleteTopic(ctx context.Context, req *multiraftv1.DeleteTopicRequest) (*multiraftv1.DeleteTopicResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	return runAtLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteTopicResponse, error) {
@@ -31,7 +31,7 @@ func (s *Topics) DeleteTopic(ctx context.Context, req *multiraftv1.DeleteTopicRe
 		})
 }
 
-func (s *Topics) deleteAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DeleteTopicRequest) (*multiraftv1.DeleteTopicResponse, error) {
+func (s *TopicAdmin) deleteAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DeleteTopicRequest) (*multiraftv1.DeleteTopicResponse, error) {
 	meta := s.core.Table().Meta
 	id, err := topicIDOf(s.core.Table(), req)
 	if err != nil {
@@ -53,7 +53,7 @@ func (s *Topics) deleteAsLeader(ctx context.Context, h *dispatch.Hosted, req *mu
 
 // clusterTimeMillis returns the cluster time in Unix milliseconds, or 0 if no majority of the
 // nodes' clocks agrees.
-func (s *Topics) clusterTimeMillis() int64 {
+func (s *TopicAdmin) clusterTimeMillis() int64 {
 	if t := s.core.Time(); t.Agreed {
 		return t.Millis
 	}
@@ -63,16 +63,16 @@ func (s *Topics) clusterTimeMillis() int64 {
 // topicRecordBytes returns the size of a topic's records, counting one replica per partition, or 0
 // if any partition's size is unknown. The value is only for display. Other nodes are queried only
 // for partitions without a local replica.
-func (s *Topics) topicRecordBytes(ctx context.Context, t *metav1.Topic) (bytes uint64) {
+func (s *TopicAdmin) topicRecordBytes(ctx context.Context, t *metav1.Topic) (bytes uint64) {
 	ask := map[raftcore.NodeID][]uint64{}
 	missing := 0
 	for _, p := range t.GetPartitions() {
-		if st, ok := s.inspector.Standing(raftcore.GroupID(p.GetGroupId())); ok {
+		if st, ok := s.inspector.RaftGroupSummary(raftcore.GroupID(p.GetGroupId())); ok {
 			bytes += uint64(st.Bytes)
 			continue
 		}
 		missing++
-		for _, m := range metadata.Placed(p) {
+		for _, m := range metadata.PlacedReplicas(p) {
 			if n := raftcore.NodeID(m.GetNodeId()); s.core.Liveness().Alive(n) {
 				ask[n] = append(ask[n], p.GetGroupId())
 				break
@@ -102,7 +102,7 @@ func (s *Topics) topicRecordBytes(ctx context.Context, t *metav1.Topic) (bytes u
 
 // checkUndeleteSupported returns an error unless every node's build supports undeletion. Otherwise
 // the request could reach a metadata leader that lacks the RPC.
-func (s *Topics) checkUndeleteSupported() error {
+func (s *TopicAdmin) checkUndeleteSupported() error {
 	if known, _ := s.core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureUndelete) {
 		return errNeedsUpgrade(s.core, featureNameUndelete, raftcore.FeatureUndelete)
 	}
@@ -110,12 +110,12 @@ func (s *Topics) checkUndeleteSupported() error {
 }
 
 // UndeleteTopic restores a deleted topic and waits until its partitions have leaders.
-func (s *Topics) UndeleteTopic(ctx context.Context, req *multiraftv1.UndeleteTopicRequest) (*multiraftv1.UndeleteTopicResponse, error) {
+func (s *TopicAdmin) UndeleteTopic(ctx context.Context, req *multiraftv1.UndeleteTopicRequest) (*multiraftv1.UndeleteTopicResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	if err := s.checkUndeleteSupported(); err != nil {
 		return nil, err
@@ -126,7 +126,7 @@ func (s *Topics) UndeleteTopic(ctx context.Context, req *multiraftv1.UndeleteTop
 		})
 }
 
-func (s *Topics) undeleteAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.UndeleteTopicRequest) (*multiraftv1.UndeleteTopicResponse, error) {
+func (s *TopicAdmin) undeleteAsLeader(ctx context.Context, h *dispatch.Hosted, req *multiraftv1.UndeleteTopicRequest) (*multiraftv1.UndeleteTopicResponse, error) {
 	if !s.core.Version().Has(raftcore.FeatureUndelete) {
 		return nil, errNeedsUpgrade(s.core, featureNameUndelete, raftcore.FeatureUndelete)
 	}
@@ -139,7 +139,7 @@ func (s *Topics) undeleteAsLeader(ctx context.Context, h *dispatch.Hosted, req *
 	// empty the topic immediately.
 	now := cmp.Or(s.clusterTimeMillis(), time.Now().UnixMilli())
 	// The topic's ACLs move to the new name only if the caller may manage ACLs.
-	c := &metav1.UndeleteTopic{TopicId: id, Name: req.GetNewName(), TimeMs: now, Rules: s.cfg.Gate.Allows(ctx, acl.Alter, acl.TheCluster)}
+	c := &metav1.UndeleteTopic{TopicId: id, Name: req.GetNewName(), TimeMs: now, Rules: s.cfg.AccessGate.Allows(ctx, acl.Alter, acl.ClusterResource)}
 	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_UndeleteTopic{UndeleteTopic: c}})
 	was, _ := table.Meta.DeletedTopic(id)
 	old := was.GetTopic().GetName()
@@ -180,12 +180,12 @@ func deletedTopicID(table *dispatch.Table, req *multiraftv1.UndeleteTopicRequest
 
 // ListDeletedTopics lists the deleted topics that can still be undeleted. It uses the local
 // metadata if the metadata leader is unreachable.
-func (s *Topics) ListDeletedTopics(ctx context.Context, req *multiraftv1.ListDeletedTopicsRequest) (*multiraftv1.ListDeletedTopicsResponse, error) {
+func (s *TopicAdmin) ListDeletedTopics(ctx context.Context, req *multiraftv1.ListDeletedTopicsRequest) (*multiraftv1.ListDeletedTopicsResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	// Until every node supports undeletion, no topics are kept and the leader may lack this RPC.
 	if s.checkUndeleteSupported() != nil {
@@ -212,16 +212,16 @@ func (s *Topics) ListDeletedTopics(ctx context.Context, req *multiraftv1.ListDel
 }
 
 func byNameLatestFirst(a, b *metav1.DeletedTopic) int {
-	return cmp.Or(cmp.Compare(a.GetTopic().GetName(), b.GetTopic().GetName()), metadata.EarlierDeleted(b, a))
+	return cmp.Or(cmp.Compare(a.GetTopic().GetName(), b.GetTopic().GetName()), metadata.CompareDeletionTime(b, a))
 }
 
 // KeepDeletedTopics sets how long deleted topics remain available for undeletion.
-func (s *Topics) KeepDeletedTopics(ctx context.Context, req *multiraftv1.KeepDeletedTopicsRequest) (*multiraftv1.KeepDeletedTopicsResponse, error) {
+func (s *TopicAdmin) KeepDeletedTopics(ctx context.Context, req *multiraftv1.KeepDeletedTopicsRequest) (*multiraftv1.KeepDeletedTopicsResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	if err := s.checkUndeleteSupported(); err != nil {
 		return nil, err

@@ -40,7 +40,7 @@ func (s *Appender) StartSpan(it *multiraftv1.AppendItem) *trace.Span {
 }
 
 // SetSpanAttrs sets the OpenTelemetry messaging attributes and the Raft group on an append's span.
-func (s *Appender) DescribeSpan(span *trace.Span, it *multiraftv1.AppendItem) *trace.Span {
+func (s *Appender) SetSpanAttrs(span *trace.Span, it *multiraftv1.AppendItem) *trace.Span {
 	meta := s.core.Table().Meta
 	topic := strconv.FormatUint(it.GetTopicId(), 10)
 	if t, ok := meta.Topic(it.GetTopicId()); ok {
@@ -68,7 +68,7 @@ func (s *Appender) traceBatch(it *multiraftv1.AppendItem, plain []byte) *trace.S
 	}
 	span := s.StartSpan(&multiraftv1.AppendItem{Content: &multiraftv1.AppendItem_Batch{Batch: plain}})
 	if span != nil {
-		s.DescribeSpan(span, it)
+		s.SetSpanAttrs(span, it)
 	}
 	return span
 }

@@ -29,7 +29,7 @@ func (s *batchValidator) validateItem(it *multiraftv1.AppendItem) (batch, plain 
 			return nil, nil, err
 		}
 		// Clear the client's base offset, because the partition reuses that field when it detects a
-		// retried batch (see partition.Repeated).
+		// retried batch (see partition.MarkAsRetry).
 		recordbatch.SetBase(c.Batch, 0, 0)
 		return c.Batch, plain, nil
 	case *multiraftv1.AppendItem_Records:
@@ -107,7 +107,7 @@ func (s *batchValidator) annotateSizeError(err error, lim recordbatch.Limits) er
 	if err == nil {
 		return nil
 	}
-	f := Explain(err, s.core.Table().Meta)
+	f := ClassifyError(err, s.core.Table().Meta)
 	switch f.Reason {
 	case reason.RecordTooLarge:
 		f.Message += "; this node accepts records of at most " + formatBytes(lim.RecordBytesMax)

@@ -34,7 +34,7 @@ func errNeedsUpgrade(core Backend, what string, f raftcore.Feature) error {
 // checkResizeSupported rejects a replication factor change unless every node's build supports it,
 // because an older metadata leader would silently ignore the field. Only the leader checks the
 // cluster version, because this node's metadata may be stale.
-func (s *Topics) checkResizeSupported(req *multiraftv1.AlterTopicRequest) error {
+func (s *TopicAdmin) checkResizeSupported(req *multiraftv1.AlterTopicRequest) error {
 	if known, _ := s.core.Table().Meta.KnownByAll(); req.Replicas != nil && !known.Has(raftcore.FeatureAlterReplicationFactor) {
 		return errNeedsUpgrade(s.core, featureNameAlterReplication, raftcore.FeatureAlterReplicationFactor)
 	}
@@ -42,7 +42,7 @@ func (s *Topics) checkResizeSupported(req *multiraftv1.AlterTopicRequest) error 
 }
 
 // checkSettingsSupported rejects Kafka topic configs unless every node's build supports them.
-func (s *Topics) checkSettingsSupported(settings []*multiraftv1.TopicSetting) error {
+func (s *TopicAdmin) checkSettingsSupported(settings []*multiraftv1.TopicSetting) error {
 	if known, _ := s.core.Table().Meta.KnownByAll(); len(settings) > 0 && !known.Has(raftcore.FeatureTopicSettings) {
 		return errNeedsUpgrade(s.core, featureNameTopicSettings, raftcore.FeatureTopicSettings)
 	}
@@ -51,7 +51,7 @@ func (s *Topics) checkSettingsSupported(settings []*multiraftv1.TopicSetting) er
 
 // checkFirstOffsets validates a new topic's first offsets, and rejects them unless every node's
 // build supports them.
-func (s *Topics) checkFirstOffsets(req *multiraftv1.CreateTopicRequest) error {
+func (s *TopicAdmin) checkFirstOffsets(req *multiraftv1.CreateTopicRequest) error {
 	if known, _ := s.core.Table().Meta.KnownByAll(); len(req.GetFirstOffsets()) > 0 && !known.Has(raftcore.FeatureFirstOffsets) {
 		return errNeedsUpgrade(s.core, featureNameFirstOffsets, raftcore.FeatureFirstOffsets)
 	}
@@ -59,12 +59,12 @@ func (s *Topics) checkFirstOffsets(req *multiraftv1.CreateTopicRequest) error {
 }
 
 // FinalizeUpgrade raises the cluster version to the highest version that all nodes support.
-func (s *Nodes) FinalizeUpgrade(ctx context.Context, req *multiraftv1.FinalizeUpgradeRequest) (*multiraftv1.FinalizeUpgradeResponse, error) {
+func (s *NodeAdmin) FinalizeUpgrade(ctx context.Context, req *multiraftv1.FinalizeUpgradeRequest) (*multiraftv1.FinalizeUpgradeResponse, error) {
 	if err := s.calls.Enter(); err != nil {
 		return nil, err
 	}
 	defer s.calls.Exit()
-	ctx, cancel := Bounded(ctx)
+	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
 	return runAtLeader(ctx, s.routes, raftcore.MetadataGroup, onLossUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.FinalizeUpgradeResponse, error) {
@@ -73,13 +73,13 @@ func (s *Nodes) FinalizeUpgrade(ctx context.Context, req *multiraftv1.FinalizeUp
 		})
 }
 
-func (s *Nodes) finalizeAsLeader(ctx context.Context, h *dispatch.Hosted) (raftcore.Version, error) {
+func (s *NodeAdmin) finalizeAsLeader(ctx context.Context, h *dispatch.Hosted) (raftcore.Version, error) {
 	meta := s.core.Table().Meta
 	known, behind := meta.KnownByAll()
 	if known <= meta.Version() && len(behind) > 0 {
 		return 0, reason.Errorf(reason.UpgradeIncomplete, "cannot finalize the upgrade: nodes %v support only cluster version %d; restart them with the same build as the other nodes", behind, known)
 	}
-	raised := s.calls.Poll(ctx, func() bool {
+	raised := s.calls.PollUntil(ctx, func() bool {
 		s.core.Raise(known)
 		return s.core.Version() >= known
 	})
@@ -88,18 +88,18 @@ func (s *Nodes) finalizeAsLeader(ctx context.Context, h *dispatch.Hosted) (raftc
 	}
 	// Propose even if the version appears unchanged, so that a majority confirms the result. The
 	// local metadata may be stale.
-	_, err := s.proposer.proposeCommand(ctx, h, metadata.Raising(known, s.cfg.Cluster))
+	_, err := s.proposer.proposeCommand(ctx, h, metadata.NewRaiseVersionCommand(known, s.cfg.ClusterID))
 	return known, err
 }
 
 // raiseClusterVersion commits this node's cluster version to the metadata, if the metadata still
 // has a lower one. The placement controller would do so shortly, but a topic must not be created
 // under the old version before then.
-func (s *Topics) raiseClusterVersion(ctx context.Context, h *dispatch.Hosted) error {
+func (s *TopicAdmin) raiseClusterVersion(ctx context.Context, h *dispatch.Hosted) error {
 	v := s.core.Version()
 	if v <= s.core.Table().Meta.Version() {
 		return nil
 	}
-	_, err := s.proposer.proposeCommand(ctx, h, metadata.Raising(v, s.cfg.Cluster))
+	_, err := s.proposer.proposeCommand(ctx, h, metadata.NewRaiseVersionCommand(v, s.cfg.ClusterID))
 	return err
 }

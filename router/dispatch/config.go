@@ -60,14 +60,14 @@ type Config struct {
 }
 
 // MetadataStateReader gives read access to the state machine of the metadata group.
-type Describer interface{ State() *metadata.State }
+type MetadataStateReader interface{ State() *metadata.State }
 
 // openMachine opens the built-in state machine of group g.
 func (c *Config) openMachine(g raftcore.GroupID, v store.View, prefix []byte) (actors.Machine, error) {
 	if g == raftcore.MetadataGroup {
 		return metadata.Open(v, prefix)
 	}
-	if is, err := coordinator.Is(v, prefix); err != nil {
+	if is, err := coordinator.IsCoordinator(v, prefix); err != nil {
 		return nil, err
 	} else if is {
 		return coordinator.Open(v, prefix)

@@ -28,18 +28,18 @@ func (r *reporter) tickController(ctx actor.Context, live *Liveness) {
 	if r.controller == nil {
 		return
 	}
-	w := &controller.Watch{Meta: r.meta, Silence: live.silentTicks, SilenceMax: live.deadAfterTicks, Leaving: live.stoppingNodes, Absent: slices.Concat(live.silentNodes, live.returnedNodes), Version: r.cfg.Replica.Gate.Version()}
+	w := &controller.ClusterTick{Meta: r.meta, SilentTicks: live.silentTicks, DeadAfterTicks: live.deadAfterTicks, StoppingNodes: live.stoppingNodes, UnstableNodes: slices.Concat(live.silentNodes, live.returnedNodes), Version: r.cfg.Replica.Gate.Version()}
 	if len(r.meta.Deleted()) > 0 {
 		w.Time = voterClock{r.cfg.clock, r.cfg.Replica.Node, r.cfg.Tables}.agreedTime(nodesOf(r.meta))
 	}
 	if h := r.groups[raftcore.MetadataGroup]; h != nil {
-		w.Metadata, w.Replica = h.Board.Load(), h.PID
+		w.MetadataStatus, w.MetadataReplica = h.Board.Load(), h.PID
 	}
 	ctx.Send(r.controller, w)
 }
 
 // forwardTransferRequest forwards a leadership transfer request to the group's current leader.
-func (r *Router) forwardTransferRequest(ctx actor.Context, m *controller.AskTransfer) {
+func (r *Router) forwardTransferRequest(ctx actor.Context, m *controller.LeaderTransferRequest) {
 	if m.Node != r.cfg.Replica.Node {
 		r.cfg.Sender.SendControl(m.Node, &raftv1.Control{
 			Kind: raftv1.Control_KIND_TRANSFER, GroupId: uint64(m.Group), ReplicaId: uint64(m.To), Term: m.Term})
@@ -82,7 +82,7 @@ func (r *Router) handleControl(ctx actor.Context, from raftcore.NodeID, c *raftv
 		r.cfg.Tables.Leaders.recordLeader(raftcore.GroupID(c.GetGroupId()), Leader{from, c.GetTerm()}, r.meta)
 	case raftv1.Control_KIND_TRANSFER:
 		if _, member := r.meta.Node(from); member {
-			r.forwardTransferRequest(ctx, &controller.AskTransfer{Node: r.cfg.Replica.Node, Group: raftcore.GroupID(c.GetGroupId()),
+			r.forwardTransferRequest(ctx, &controller.LeaderTransferRequest{Node: r.cfg.Replica.Node, Group: raftcore.GroupID(c.GetGroupId()),
 				Term: c.GetTerm(), To: raftcore.ReplicaID(c.GetReplicaId())})
 		}
 	}

@@ -25,9 +25,9 @@ type Core struct {
 // StartCore spawns the actors, including one for each replica in the store.
 func StartCore(cfg Config) *Core {
 	cfg.Replica.Sender, cfg.Writer.Sender = cfg.Sender, cfg.Sender
-	cfg.Limits, cfg.clock = cfg.Limits.withDefaults(), actors.Steady(cfg.Replica.Clock)
+	cfg.Limits, cfg.clock = cfg.Limits.withDefaults(), actors.WithSteadyClock(cfg.Replica.Clock)
 	backlog := &actors.Backlog{Clock: cfg.clock}
-	if p, ok := cfg.Replica.Log.(store.Progressive); ok {
+	if p, ok := cfg.Replica.Log.(store.ProgressReporter); ok {
 		backlog.Progress = p.Progress
 	}
 	cfg.Replica.Backlog, cfg.Writer.Backlog = backlog, backlog
@@ -42,7 +42,7 @@ func StartCore(cfg Config) *Core {
 	ended := make(chan struct{})
 	cfg.onStopped = func() { close(ended) }
 	c := &Core{system: system, router: system.Root.Spawn(Props(cfg)), cfg: cfg, actorsStopped: ended}
-	if s, ok := cfg.Replica.Log.(store.Scrubbing); ok {
+	if s, ok := cfg.Replica.Log.(store.CorruptionNotifier); ok {
 		s.OnDamage(func(d *store.DamageError) { system.Root.Send(c.router, &corruptionFound{d}) })
 	}
 	return c
@@ -109,7 +109,7 @@ func (c *Core) FrameThen(from uint64, f *raftv1.Frame, done func()) {
 
 // Lost reports that Raft appends of these groups to a node were dropped. It never blocks.
 func (c *Core) Lost(node uint64, groups []uint64) {
-	c.system.Root.Send(c.router, &Lost{raftcore.NodeID(node), groups})
+	c.system.Root.Send(c.router, &AppendsDropped{raftcore.NodeID(node), groups})
 }
 
 // Gone reports that a peer's process has exited. It never blocks.

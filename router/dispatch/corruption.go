@@ -41,7 +41,7 @@ func (b *reconciler) handleCorruption(ctx actor.Context, d *store.DamageError) {
 	// Notify the replica, unless it is already waiting to be replaced. Handling the message could
 	// reread the corrupt value and report it again, forever.
 	case !awaitsReplacement(h.Board.Load()):
-		ctx.Send(h.PID, &actors.Damaged{Err: d})
+		ctx.Send(h.PID, &actors.CorruptionDetected{Err: d})
 	}
 }
 
@@ -75,7 +75,7 @@ func (r *routerState) describeGroup(g raftcore.GroupID) string {
 func (b *reconciler) writeCorruptionMark(ctx actor.Context, h *Hosted) {
 	m := store.Mark{Group: h.Group, Replica: h.Replica, File: h.corruption.File, Reason: fmt.Sprint(h.corruption.Err)}
 	w := &actors.Write{Batch: new(store.Batch), Sync: true, To: ctx.Self(), Done: &corruptionMarkDurable{m}}
-	store.PutMark(w.Batch, m)
+	store.PutCorruptMark(w.Batch, m)
 	ctx.Send(b.writer, w)
 }
 

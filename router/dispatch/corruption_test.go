@@ -20,7 +20,7 @@ func newCorruptionFixture(t *testing.T) (*clusterFixture, raftcore.GroupID) {
 	r := newClusterFixture(t)
 	r.gate = actors.NewGate(raftcore.Version4, nil)
 	r.startCore()
-	r.mustApply(metadata.Raising(raftcore.Version4, "c"))
+	r.mustApply(metadata.NewRaiseVersionCommand(raftcore.Version4, "c"))
 	r.mustApply(&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: "t", Partitions: 1, Replicas: 3, RequestId: []byte("0123456789abcdef"), Away: []uint64{4}}}})
 	topic, _ := r.core.Table().Meta.TopicByName("t")

@@ -35,9 +35,9 @@ func failRequests(msg any) {
 		}
 	case *Dispatch:
 		for _, it := range m.Items {
-			actors.End(it.Msg, actors.ErrStopped)
+			actors.FailRequest(it.Msg, actors.ErrStopped)
 		}
 	default:
-		actors.End(m, actors.ErrStopped)
+		actors.FailRequest(m, actors.ErrStopped)
 	}
 }

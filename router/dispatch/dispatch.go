@@ -14,14 +14,14 @@ func (r *Router) dispatch(ctx actor.Context, items []Routed) {
 	for _, it := range items {
 		h, ok := r.groups[it.Group]
 		if !ok {
-			actors.End(it.Msg, ErrNotHosted)
+			actors.FailRequest(it.Msg, ErrNotHosted)
 			continue
 		}
 		if s := h.Board.Load(); s != nil && s.Failure != "" {
-			actors.End(it.Msg, actors.ErrStopped)
+			actors.FailRequest(it.Msg, actors.ErrStopped)
 			continue
 		}
-		if p, ok := it.Msg.(*actors.Propose); ok && p.Wait != nil {
+		if p, ok := it.Msg.(*actors.Propose); ok && p.WaitSpan != nil {
 			r.startMailboxSpan(p)
 		}
 		ctx.Send(h.PID, it.Msg)
@@ -117,10 +117,10 @@ func (r *Router) logPeerReplicaFailure(n raftcore.NodeID, g raftcore.GroupID) {
 	r.cfg.Replica.Logger.Warn("a peer's replica has failed", "node", n, "group", g)
 }
 
-func (r *Router) handleDroppedAppends(ctx actor.Context, m *Lost) {
+func (r *Router) handleDroppedAppends(ctx actor.Context, m *AppendsDropped) {
 	for _, g := range m.Groups {
 		if h, ok := r.groups[raftcore.GroupID(g)]; ok {
-			ctx.Send(h.PID, &actors.Unreachable{Node: m.Node})
+			ctx.Send(h.PID, &actors.PeerUnreachable{Node: m.Node})
 		}
 	}
 }
@@ -135,7 +135,7 @@ func (h *livenessTracker) handleNodeGone(ctx actor.Context, n raftcore.NodeID) {
 	for _, g := range h.groupIDs {
 		to := h.groups[g]
 		if s := to.Board.Load(); s != nil && s.Leader == n {
-			ctx.Send(to.PID, &actors.NodeGone{Node: n, After: led / h.cfg.Limits.ElectionsPerTick})
+			ctx.Send(to.PID, &actors.NodeGone{Node: n, CampaignAfterTicks: led / h.cfg.Limits.ElectionsPerTick})
 			led++
 		}
 	}

@@ -38,10 +38,10 @@ func (l *Leaders) recordLeader(g raftcore.GroupID, by Leader, meta *metadata.Sta
 		l.byGroup = map[raftcore.GroupID]Leader{}
 	}
 	known, ok := l.byGroup[g]
-	if !ok && len(l.byGroup) >= metadata.GroupsMax {
+	if !ok && len(l.byGroup) >= metadata.ClusterPartitionsMax {
 		maps.DeleteFunc(l.byGroup, func(g raftcore.GroupID, _ Leader) bool { _, _, exists := meta.Partition(g); return !exists })
 	}
-	if by.Term >= known.Term && (ok || len(l.byGroup) < metadata.GroupsMax) {
+	if by.Term >= known.Term && (ok || len(l.byGroup) < metadata.ClusterPartitionsMax) {
 		l.byGroup[g] = by
 	}
 }

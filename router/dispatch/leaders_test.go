@@ -76,8 +76,8 @@ func TestAnnouncedLeaderKnownWhileNodeAlive(t *testing.T) {
 
 func TestLeadersEvictsUnknownGroups(t *testing.T) {
 	var l Leaders
-	for g := range metadata.GroupsMax + 10 {
-		l.recordLeader(raftcore.GroupID(g+2), Leader{2, 1}, metadata.Empty())
+	for g := range metadata.ClusterPartitionsMax + 10 {
+		l.recordLeader(raftcore.GroupID(g+2), Leader{2, 1}, metadata.EmptyState())
 	}
 	if len(l.byGroup) != 10 {
 		t.Errorf("%d leaders are known", len(l.byGroup))

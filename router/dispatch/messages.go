@@ -36,7 +36,7 @@ func (p *framePartCounter) finish() {
 }
 
 // AppendsDropped notifies the Router that Raft appends of these groups to a node were dropped.
-type Lost struct {
+type AppendsDropped struct {
 	Node   raftcore.NodeID
 	Groups []uint64
 }

@@ -103,7 +103,7 @@ func (q *metadataQuery) tick(ctx actor.Context) {
 // responds only if it is the leader.
 func (q *metadataQuery) confirmMetadata(ctx actor.Context, n raftcore.NodeID, question uint64) {
 	if h := q.groups[raftcore.MetadataGroup]; h != nil {
-		ctx.Send(h.PID, &actors.Confirm{Reply: metadataQueryReply{q.routerState, ctx.ActorSystem().Root, ctx.Self(), n, question}})
+		ctx.Send(h.PID, &actors.ReadAppliedIndex{Reply: metadataQueryReply{q.routerState, ctx.ActorSystem().Root, ctx.Self(), n, question}})
 	}
 }
 
@@ -150,7 +150,7 @@ func (q *metadataQuery) finish(ctx actor.Context, question uint64) {
 	q.cfg.Tables.metadataConfirmedAt.Store(&asked)
 	for _, ask := range q.currentRequests {
 		if h := q.groups[ask.group]; h != nil {
-			ctx.Send(h.PID, &actors.Settings{Question: ask.requestID})
+			ctx.Send(h.PID, &actors.SettingsConfirmed{RequestID: ask.requestID})
 		}
 	}
 	q.currentRequests = nil

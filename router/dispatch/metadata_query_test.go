@@ -35,8 +35,8 @@ func newQueryFixture(t *testing.T) *metadataQueryFixture {
 	opts := actor.WithDispatcher(r)
 	root := r.core.system.Root
 	r.routerActor.groups[7].PID = root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
-		if m, ok := ctx.Message().(*actors.Settings); ok {
-			r.confirmedRequests = append(r.confirmedRequests, m.Question)
+		if m, ok := ctx.Message().(*actors.SettingsConfirmed); ok {
+			r.confirmedRequests = append(r.confirmedRequests, m.RequestID)
 		}
 	}, opts))
 	r.router = root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {

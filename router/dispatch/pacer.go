@@ -79,7 +79,7 @@ func (p *pacer) startNextReplicas(ctx actor.Context) {
 		case now-h.sinceTick < startSlotTimeouts*p.electionTicks():
 			s.running = append(s.running, h)
 		default:
-			ctx.Send(p.clock, &actors.Untrack{PID: h.PID})
+			ctx.Send(p.clock, &actors.StopTicks{PID: h.PID})
 			waiting = append(waiting, startingReplica{h.Hosted, now})
 		}
 	}
@@ -124,7 +124,7 @@ func (h *Hosted) isFirstVoter() bool {
 }
 
 func (p *pacer) startTicks(ctx actor.Context, h *Hosted) {
-	ctx.Send(p.clock, &actors.Track{PID: h.PID, Ticks: h.ticks})
+	ctx.Send(p.clock, &actors.StartTicks{PID: h.PID, Ticks: h.ticks})
 }
 
 // pendingNodeNotice is a message that a node has failed or returned, queued for the replicas that

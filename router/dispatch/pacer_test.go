@@ -154,7 +154,7 @@ func TestNodeFailureNoticesCoalesce(t *testing.T) {
 	told := map[string]bool{}
 	for g := range raftcore.GroupID(many) {
 		pid := w.core.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
-			if _, ok := ctx.Message().(*actors.Suspect); ok {
+			if _, ok := ctx.Message().(*actors.SuspectNode); ok {
 				told[ctx.Self().Id] = true
 			}
 		}, actor.WithDispatcher(w)))

@@ -121,5 +121,5 @@ func parkedGroups(v store.View) (map[raftcore.GroupID]bool, error) {
 	if err != nil {
 		return nil, err
 	}
-	return metadata.LoadWaiting(v, store.MachinePrefix(raftcore.MetadataGroup, generation))
+	return metadata.LoadDeletedTopicGroups(v, store.MachinePrefix(raftcore.MetadataGroup, generation))
 }

@@ -94,7 +94,7 @@ func (r *parkFixture) lastIndexes() (has, stored raftcore.Index) {
 	v, err := r.kv.View()
 	must(r.t, err)
 	defer v.Close()
-	s, err := store.Inspect(v, r.group)
+	s, err := store.InspectReplica(v, r.group)
 	must(r.t, err)
 	return r.status(r.group).Last, s.Last
 }

@@ -17,7 +17,7 @@ import (
 
 // suspectNode notifies every replica that node n may have failed.
 func (h *livenessTracker) suspectNode(ctx actor.Context, n raftcore.NodeID) {
-	h.pacer.notifyAll(ctx, n, func(after int) any { return &actors.Suspect{Node: n, After: after} })
+	h.pacer.notifyAll(ctx, n, func(after int) any { return &actors.SuspectNode{Node: n, CampaignAfterTicks: after} })
 }
 
 // handleFrame records a frame from a cluster member, and notifies the replicas if that node has

@@ -30,7 +30,7 @@ func newNoticeFixture(t *testing.T) *noticeFixture {
 	root := w.core.system.Root
 	replica := root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch m := ctx.Message().(type) {
-		case *actors.Suspect, *actors.NodeBack, *actors.Wake, *actors.Quiesce, *actors.NodeGone:
+		case *actors.SuspectNode, *actors.NodeBack, *actors.Wake, *actors.Quiesce, *actors.NodeGone:
 			w.replicaMessages = append(w.replicaMessages, m)
 		}
 	}, opts...))
@@ -70,8 +70,8 @@ func wantMessages(t *testing.T, what string, got []any, want ...any) {
 	t.Helper()
 	same := slices.EqualFunc(got, want, func(g, w any) bool {
 		switch w := w.(type) {
-		case *actors.Suspect:
-			m, ok := g.(*actors.Suspect)
+		case *actors.SuspectNode:
+			m, ok := g.(*actors.SuspectNode)
 			return ok && *m == *w
 		case *actors.NodeBack:
 			m, ok := g.(*actors.NodeBack)
@@ -100,7 +100,7 @@ func TestSilentNodeSuspectedOnce(t *testing.T) {
 	for range 5 * electionTicksDefault {
 		all = append(all, w.deliver(&actors.ClockTick{})...)
 	}
-	wantMessages(t, "silence", all, &actors.Suspect{Node: 2})
+	wantMessages(t, "silence", all, &actors.SuspectNode{Node: 2})
 	if !w.routerActor.isGone(2) || w.routerActor.isGone(1) || w.routerActor.isGone(9) {
 		t.Error("want only node 2 to be gone")
 	}
@@ -113,14 +113,14 @@ func TestSilentNodeSuspectedOnce(t *testing.T) {
 		}
 		all = append(all, w.deliver(&actors.ClockTick{})...)
 	}
-	wantMessages(t, "silence again", all, &actors.Suspect{Node: 2})
+	wantMessages(t, "silence again", all, &actors.SuspectNode{Node: 2})
 }
 
 func TestRestartedNodeSuspected(t *testing.T) {
 	w := newNoticeFixture(t)
 	wantMessages(t, "the first frame", w.deliver(newFrame(2, 1)))
 	wantMessages(t, "the same start", w.deliver(newFrame(2, 1)))
-	wantMessages(t, "another start", w.deliver(newFrame(2, 2)), &actors.Suspect{Node: 2})
+	wantMessages(t, "another start", w.deliver(newFrame(2, 2)), &actors.SuspectNode{Node: 2})
 	wantMessages(t, "again the same", w.deliver(newFrame(2, 2)))
 	w.deliver(newFrame(99, 1))
 	wantMessages(t, "a stranger", w.deliver(newFrame(99, 2)))
@@ -133,7 +133,7 @@ func TestNodeGoneSendsSuspectOnNextTick(t *testing.T) {
 	w := newNoticeFixture(t)
 	w.deliver(newFrame(2, 1))
 	wantMessages(t, "no board yet", w.deliver(&NodeGone{2}))
-	wantMessages(t, "the next tick", w.deliver(&actors.ClockTick{}), &actors.Suspect{Node: 2})
+	wantMessages(t, "the next tick", w.deliver(&actors.ClockTick{}), &actors.SuspectNode{Node: 2})
 	if !w.routerActor.isGone(2) {
 		t.Error("leaders wait for their members on node 2")
 	}

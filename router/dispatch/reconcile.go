@@ -138,10 +138,10 @@ func (b *reconciler) reconcilePartition(ctx actor.Context, p *metav1.Partition) 
 	}
 	w := &actors.Write{Batch: new(store.Batch), Sync: true, To: ctx.Self()}
 	if initial := slices.Index(g.Replicas, me); initial >= 0 {
-		store.PutBirth(w.Batch, store.Birth{Group: g.ID, Replica: me.ID, Members: g.Members(), Machine: Beginning(b.meta, g.ID)})
+		store.PutBirth(w.Batch, store.Birth{Group: g.ID, Replica: me.ID, Members: g.Members(), Machine: InitialStateWriter(b.meta, g.ID)})
 		w.Done = &replicaCreated{group: g.ID, replica: me.ID, campaign: initial == 0 && !g.Moving}
 	} else {
-		store.PutJoin(w.Batch, g.ID, me.ID)
+		store.PutJoiningReplica(w.Batch, g.ID, me.ID)
 		w.Done = &replicaCreated{group: g.ID, replica: me.ID, joinedExistingGroup: true}
 		b.cfg.Replica.Logger.Info("replica assigned to this node", "group", g.ID, "replica", me.ID)
 	}
@@ -152,13 +152,13 @@ func (b *reconciler) reconcilePartition(ctx actor.Context, p *metav1.Partition) 
 // InitialStateWriter returns a function that writes the initial state of a Raft group's state
 // machine. Only coordinators and partitions with a nonzero first offset have such state, and it
 // never changes. For other groups the result is nil.
-func Beginning(meta *metadata.State, g raftcore.GroupID) func(*store.Batch, []byte) {
+func InitialStateWriter(meta *metadata.State, g raftcore.GroupID) func(*store.Batch, []byte) {
 	t, n, ok := meta.Partition(g)
 	switch first := metadata.FirstOffset(t, n); {
 	case ok && t == meta.Coordinators():
-		return coordinator.PutBirth
+		return coordinator.PutInitialState
 	case first > 0:
-		return func(b *store.Batch, prefix []byte) { partition.PutBirth(b, prefix, first) }
+		return func(b *store.Batch, prefix []byte) { partition.PutInitialState(b, prefix, first) }
 	}
 	return nil
 }
@@ -195,7 +195,7 @@ func (b *reconciler) sendTargetMembership(ctx actor.Context, g raftcore.GroupID)
 		return
 	}
 	h.sentTargetID = t.ID
-	ctx.Send(h.PID, &actors.SetTarget{Target: raftcore.Target{ID: t.ID, Voters: membersMap(t.Voters), Learners: membersMap(t.Learners)}})
+	ctx.Send(h.PID, &actors.SetTargetMembership{Target: raftcore.TargetMembership{ID: t.ID, Voters: membersMap(t.Voters), Learners: membersMap(t.Learners)}})
 }
 
 func membersMap(members []metadata.Member) map[raftcore.ReplicaID]raftcore.NodeID {
@@ -272,7 +272,7 @@ func (b *reconciler) handleStopped(ctx actor.Context, h *Hosted) {
 func (b *reconciler) writeTombstone(ctx actor.Context, order metadata.Removal) {
 	w := &actors.Write{Batch: new(store.Batch), Sync: true, To: ctx.Self(), Done: &tombstoneDurable{order}}
 	store.PutTombstone(w.Batch, order.Group, order.Replica)
-	store.DropMark(w.Batch, order.Group)
+	store.DeleteCorruptMark(w.Batch, order.Group)
 	ctx.Send(b.writer, w)
 }
 
@@ -329,7 +329,7 @@ func (b *reconciler) spawn(ctx actor.Context, g raftcore.GroupID, id raftcore.Re
 		cfg.Time = nil
 		cfg.Keep, cfg.GoesQuiet = cmp.Or(b.cfg.MetadataKeep, metadataKeepDefault), false
 		cfg.OnApplied = func(m actors.Machine) {
-			root.Send(self, &MetadataApplied{m.(Describer).State()})
+			root.Send(self, &MetadataApplied{m.(MetadataStateReader).State()})
 		}
 	}
 	if topic, _, ok := b.meta.Partition(g); ok {

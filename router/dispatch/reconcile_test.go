@@ -252,7 +252,7 @@ func TestDeletedReplicaIgnoresStaleAssignment(t *testing.T) {
 func TestReplicaKeptWhenAbsentFromMetadata(t *testing.T) {
 	r := newClusterFixture(t)
 	g := r.createPartition("t")
-	r.core.system.Root.Send(r.core.router, &MetadataApplied{metadata.Empty()})
+	r.core.system.Root.Send(r.core.router, &MetadataApplied{metadata.EmptyState()})
 	r.run()
 	if _, ok := r.core.Table().Hosted(g); !ok {
 		t.Fatal("gone with the metadata")

@@ -58,7 +58,7 @@ func (r *routerState) repairSources(id raftcore.GroupID) (sources []raftcore.Nod
 func (r *routerState) requestRepair(ctx actor.Context, d *store.DamageError) bool {
 	entry, ok := d.Entry()
 	if ok {
-		r.sendToRepairer(ctx, &repairer.Repair{Entry: entry, Damage: d})
+		r.sendToRepairer(ctx, &repairer.RepairRequest{Entry: entry, Damage: d})
 	}
 	return ok
 }

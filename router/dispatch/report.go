@@ -57,7 +57,7 @@ func (r *reporter) sendReportIfDue(ctx actor.Context) {
 
 func (r *reporter) forwardToController(ctx actor.Context, from raftcore.NodeID, rep *raftv1.NodeReport) {
 	if r.controller != nil {
-		ctx.Send(r.controller, &controller.Reported{From: from, Report: rep})
+		ctx.Send(r.controller, &controller.NodeReportReceived{From: from, Report: rep})
 	}
 }
 

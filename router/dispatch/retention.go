@@ -29,7 +29,7 @@ func (b *reconciler) sendRetention(ctx actor.Context, before *metadata.State) {
 		}
 		for _, p := range t.GetPartitions() {
 			if h, ok := b.groups[raftcore.GroupID(p.GetGroupId())]; ok {
-				ctx.Send(h.PID, &actors.Retain{Retention: retentionOf(t)})
+				ctx.Send(h.PID, &actors.SetRetention{Retention: retentionOf(t)})
 			}
 		}
 	}

@@ -35,7 +35,7 @@ type Router struct {
 func newRouter(cfg Config) *Router {
 	r := &Router{inbound: map[raftcore.GroupID]*actors.Inbound{}}
 	r.routerState = routerState{
-		cfg: cfg, meta: metadata.Empty(), groups: map[raftcore.GroupID]*Hosted{}, byPID: map[string]*Hosted{}, diskFullPeers: map[raftcore.NodeID]int{}, unconfirmedDeletions: r.reconciler.unconfirmedDeletions,
+		cfg: cfg, meta: metadata.EmptyState(), groups: map[raftcore.GroupID]*Hosted{}, byPID: map[string]*Hosted{}, diskFullPeers: map[raftcore.NodeID]int{}, unconfirmedDeletions: r.reconciler.unconfirmedDeletions,
 		summary: replicaSummary{changes: &actors.Changes{}, stale: true},
 	}
 	r.liveness = newLivenessTracker(&r.routerState, &r.pacer)
@@ -75,11 +75,11 @@ func (r *Router) Receive(ctx actor.Context) {
 		r.handleFrame(ctx, m)
 	case *actors.ClockTick:
 		r.tick(ctx, m)
-	case *controller.AskTransfer:
+	case *controller.LeaderTransferRequest:
 		r.forwardTransferRequest(ctx, m)
-	case *controller.AskRaise:
+	case *controller.RaiseVersionRequest:
 		r.raiseVersion(ctx, m)
-	case *Lost:
+	case *AppendsDropped:
 		r.handleDroppedAppends(ctx, m)
 	case *NodeGone:
 		r.liveness.handleNodeGone(ctx, m.Node)
@@ -108,7 +108,7 @@ func (r *Router) Receive(ctx actor.Context) {
 	case *corruptionMarkDurable:
 		r.reconciler.handleMarkDurable(m.Mark)
 	case *actor.Terminated:
-		ctx.Send(r.clock, &actors.Untrack{PID: m.Who})
+		ctx.Send(r.clock, &actors.StopTicks{PID: m.Who})
 		if h, ok := r.byPID[m.Who.Id]; ok {
 			r.reconciler.handleStopped(ctx, h)
 		}
@@ -169,7 +169,7 @@ func (r *Router) loadStored() (groups []store.StoredGroup, marks []store.Mark, p
 		return nil, nil, nil, err
 	}
 	groups, errGroups := store.Groups(v)
-	marks, errMarks := store.Marks(v)
+	marks, errMarks := store.LoadCorruptMarks(v)
 	parked, errParked := parkedGroups(v)
 	return groups, marks, parked, errors.Join(errGroups, errMarks, errParked, v.Close())
 }
@@ -188,7 +188,7 @@ func (r *Router) handleChildPanic(child *actor.PID, reason any) {
 		return
 	}
 	err, _ := reason.(error)
-	switch d := store.Damage(h.Group, err); {
+	switch d := store.AsDamageError(h.Group, err); {
 	case d != nil && d.Group == 0: // corruption of data that all groups share
 		r.cfg.Writer.OnFailure(d)
 	case d != nil && r.reconciler.suspendForRepair(h, d):

@@ -88,7 +88,7 @@ type Tables struct {
 // NewTables returns a Tables that holds an empty table.
 func NewTables() *Tables {
 	t := &Tables{}
-	t.table.Store(&Table{Meta: metadata.Empty()})
+	t.table.Store(&Table{Meta: metadata.EmptyState()})
 	return t
 }
 

@@ -44,13 +44,13 @@ func (r *Router) endReceiveSpans(all []receiveSpan) {
 			continue
 		}
 		rec.span.End()
-		in.Arrived = append(in.Arrived, actors.Arrived{Index: rec.index, Wait: r.cfg.Replica.Tracing.Tracer.Start(trace.SpanMailbox, rec.span.Above())})
+		in.TracedArrivals = append(in.TracedArrivals, actors.TracedArrival{Index: rec.index, MailboxSpan: r.cfg.Replica.Tracing.Tracer.Start(trace.SpanMailbox, rec.span.Above())})
 	}
 }
 
 // startMailboxSpan ends a sampled proposal's current span and starts one for its wait in the
 // replica's mailbox.
 func (r *Router) startMailboxSpan(p *actors.Propose) {
-	p.Wait.End()
-	p.Wait = r.cfg.Replica.Tracing.Tracer.Start(trace.SpanMailbox, p.Wait.Above())
+	p.WaitSpan.End()
+	p.WaitSpan = r.cfg.Replica.Tracing.Tracer.Start(trace.SpanMailbox, p.WaitSpan.Above())
 }

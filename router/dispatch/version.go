@@ -12,7 +12,7 @@ import (
 // Raise requests that this node's store be upgraded to cluster version v. The other nodes follow
 // once the metadata records the version. It never blocks.
 func (c *Core) Raise(v raftcore.Version) {
-	c.system.Root.Send(c.router, &controller.AskRaise{Version: v})
+	c.system.Root.Send(c.router, &controller.RaiseVersionRequest{Version: v})
 }
 
 // raiseVersion upgrades the cluster version of the local store. It runs on the metadata leader,
@@ -20,7 +20,7 @@ func (c *Core) Raise(v raftcore.Version) {
 //
 // The caller has checked that all nodes support the version. A node that has restarted since may
 // run an older build, so raiseVersion does nothing until that node has registered again.
-func (r *Router) raiseVersion(ctx actor.Context, m *controller.AskRaise) {
+func (r *Router) raiseVersion(ctx actor.Context, m *controller.RaiseVersionRequest) {
 	if m.Version <= r.cfg.Replica.Gate.Version() {
 		return
 	}

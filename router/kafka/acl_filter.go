@@ -52,7 +52,7 @@ func (f aclFilter) matches(r acl.Rule) bool {
 func (f aclFilter) matchesPattern(r acl.Rule) bool {
 	switch {
 	case f.pattern == kmsg.ACLResourcePatternTypeMatch:
-		return f.name == nil || r.Prefixed && strings.HasPrefix(*f.name, r.Name) || !r.Prefixed && (r.Name == *f.name || r.Name == acl.Everything)
+		return f.name == nil || r.Prefixed && strings.HasPrefix(*f.name, r.Name) || !r.Prefixed && (r.Name == *f.name || r.Name == acl.AnyName)
 	case f.pattern != kmsg.ACLResourcePatternTypeAny && f.pattern != patternType(r):
 		return false
 	}
@@ -96,7 +96,7 @@ func aclFromCreateRequest(w kmsg.CreateACLsRequestCreation) (acl.Rule, error) {
 	case w.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral && w.ResourcePatternType != kmsg.ACLResourcePatternTypePrefixed:
 		return r, invalidACL("invalid ACL pattern type %d: use LITERAL or PREFIXED", w.ResourcePatternType)
 	}
-	if err := metadata.ValidateRule(metadata.RuleProto(r)); err != nil {
+	if err := metadata.ValidateRule(metadata.RuleToProto(r)); err != nil {
 		return r, invalidACL("%v", err)
 	}
 	return r, nil

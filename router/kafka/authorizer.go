@@ -76,7 +76,7 @@ func (a *authorizer) authorizedLeaderPartition(ctx context.Context, req kmsg.Req
 // hasClusterPermission reports whether the caller has the cluster permission for req, which covers
 // all topics and consumer groups. A missing permission is not written to the audit log.
 func (a *authorizer) hasClusterPermission(ctx context.Context, req kmsg.Request) bool {
-	return a.gate.Allows(ctx, a.requiredOpsFor(req).cluster, acl.TheCluster)
+	return a.gate.Allows(ctx, a.requiredOpsFor(req).cluster, acl.ClusterResource)
 }
 
 // visibleTopics returns all topics that the caller may describe.
@@ -114,14 +114,14 @@ var denialCodes = map[acl.Kind][2]*kerr.Error{
 
 // denialCode returns the Kafka error code of an authorization error, or false for any other error.
 func denialCode(err error) (int16, bool) {
-	var d *access.Denied
+	var d *access.DeniedError
 	if !errors.As(err, &d) {
 		return 0, false
 	}
-	if access.Final(err) {
-		return denialCodes[d.On.Kind][0].Code, true
+	if access.IsDeniedByACL(err) {
+		return denialCodes[d.Resource.Kind][0].Code, true
 	}
-	return denialCodes[d.On.Kind][1].Code, true
+	return denialCodes[d.Resource.Kind][1].Code, true
 }
 
 // authorizedOperations returns the operations that the caller may perform on a resource, as Kafka's
@@ -163,7 +163,7 @@ func (a *authorizer) checkWriteAnyTopic(ctx context.Context, req *kmsg.InitProdu
 // checkCreateTopic returns an error unless the caller may create the topic, either with
 // CreateTopics or by auto-creation.
 func (a *authorizer) checkCreateTopic(ctx context.Context, name string) error {
-	return a.gate.May(ctx, acl.Create, acl.Resource{Kind: acl.Topic, Name: name}, acl.TheCluster)
+	return a.gate.May(ctx, acl.Create, acl.Resource{Kind: acl.Topic, Name: name}, acl.ClusterResource)
 }
 
 // checkConfig authorizes a config request: on the topic for topic configs, and on the cluster for

@@ -18,7 +18,7 @@ func (s *session) authenticateBearer(message []byte) error {
 	if len(message) > saslMessageBytesMax {
 		return fmt.Errorf("%w: the token has %d bytes, and the limit is %d", tokens.ErrInvalid, len(message), saslMessageBytesMax)
 	}
-	token, authzID, err := tokens.Carried(message)
+	token, authzID, err := tokens.ParseOAuthBearer(message)
 	if err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func (s *session) authenticateBearer(message []byte) error {
 	}
 	s.sasl, s.tokenExpiry = saslState{}, h.Until
 	s.caller.User = h.User
-	s.callerCtx = access.With(s.callerCtx, s.caller)
+	s.callerCtx = access.WithCaller(s.callerCtx, s.caller)
 	s.server.logins.add(s, loginValidity{expiry: h.Until})
 	return nil
 }

@@ -94,7 +94,7 @@ func (c *catalog) partitionID(topic string, number int32) (coordinator.Partition
 	if !ok || number < 0 || int(number) >= len(t.GetPartitions()) {
 		return coordinator.Partition{}, false
 	}
-	return coordinator.Partition{Topic: t.GetTopicId(), Number: uint32(number)}, true
+	return coordinator.Partition{TopicID: t.GetTopicId(), Number: uint32(number)}, true
 }
 
 // topicForOffsets returns the topic to use when a client commits or fetches offsets for name, or
@@ -117,12 +117,12 @@ func (c *catalog) partitionIDForOffsets(topic string, number int32) (coordinator
 	if number < 0 || int(number) >= len(t.GetPartitions()) {
 		return coordinator.Partition{}, false
 	}
-	return coordinator.Partition{Topic: t.GetTopicId(), Number: uint32(number)}, true
+	return coordinator.Partition{TopicID: t.GetTopicId(), Number: uint32(number)}, true
 }
 
 // topicSettings returns what package settings needs to validate and describe a topic's configs.
 func (c *catalog) topicSettings(t *metav1.Topic) settings.Topic {
-	return settings.Topic{Config: t.GetConfig(), Replicas: int(t.GetReplicas()), BytesMax: c.broker.RecordBytesMax()}
+	return settings.Topic{Config: t.GetConfig(), Replicas: int(t.GetReplicas()), RecordBytesMax: c.broker.RecordBytesMax()}
 }
 
 func (c *catalog) defaultReplicationFactor() uint32 {

@@ -25,7 +25,7 @@ func (h *groupHandler) joinGroup(_ context.Context, c *conn, r kmsg.Request) res
 		join := newJoinRequest(req, client, guard.Host(ctx))
 		ctx, cancel := context.WithTimeout(ctx, joinGracePeriod+time.Duration(min(coordinator.RebalanceMillisMax, max(join.SessionMillis, join.RebalanceMillis)))*time.Millisecond)
 		defer cancel()
-		joined, err := callCoordinator(ctx, h, req, req.Group, func(reply func(coordinator.Joined, error)) coordinator.Request {
+		joined, err := callCoordinator(ctx, h, req, req.Group, func(reply func(coordinator.JoinResponse, error)) coordinator.Request {
 			join.Reply = reply
 			return join
 		})
@@ -33,24 +33,24 @@ func (h *groupHandler) joinGroup(_ context.Context, c *conn, r kmsg.Request) res
 	}
 }
 
-func newJoinRequest(req *kmsg.JoinGroupRequest, client, host string) *coordinator.Join {
-	j := &coordinator.Join{
-		Group: req.Group, Member: sanitizeUTF8(req.MemberID), Instance: stringOrEmpty(req.InstanceID), ClientID: client, Host: "/" + host,
-		AsksTwice: req.Version >= 4, SkipsAssignment: req.Version >= 9,
+func newJoinRequest(req *kmsg.JoinGroupRequest, client, host string) *coordinator.JoinRequest {
+	j := &coordinator.JoinRequest{
+		Group: req.Group, Member: sanitizeUTF8(req.MemberID), InstanceID: stringOrEmpty(req.InstanceID), ClientID: client, Host: "/" + host,
+		RequireKnownMemberID: req.Version >= 4, SupportsSkipAssignment: req.Version >= 9,
 		SessionMillis: int64(req.SessionTimeoutMillis), RebalanceMillis: int64(max(0, req.RebalanceTimeoutMillis)), ProtocolType: sanitizeUTF8(req.ProtocolType),
 	}
-	j.NewID = client
-	if j.Instance != "" {
-		j.NewID = j.Instance
+	j.NewMemberID = client
+	if j.InstanceID != "" {
+		j.NewMemberID = j.InstanceID
 	}
-	j.NewID += "-" + uuid.NewString()
+	j.NewMemberID += "-" + uuid.NewString()
 	for _, p := range req.Protocols {
 		j.Protocols = append(j.Protocols, &coordinatorv1.Protocol{Name: sanitizeUTF8(p.Name), Metadata: p.Metadata})
 	}
 	return j
 }
 
-func joinResponse(req *kmsg.JoinGroupRequest, j coordinator.Joined, err error) kmsg.Response {
+func joinResponse(req *kmsg.JoinGroupRequest, j coordinator.JoinResponse, err error) kmsg.Response {
 	resp := kmsg.NewPtrJoinGroupResponse()
 	resp.ErrorCode, resp.MemberID, resp.Generation, resp.Protocol = groupErrorCode(err), req.MemberID, -1, kmsg.StringPtr("")
 	if j.Member != "" {
@@ -72,8 +72,8 @@ func (h *groupHandler) syncGroup(ctx context.Context, req *kmsg.SyncGroupRequest
 	// SyncGroup waits until the group leader sends the assignment or is removed.
 	ctx, cancel := context.WithTimeout(ctx, joinGracePeriod+coordinator.RebalanceMillisMax*time.Millisecond)
 	defer cancel()
-	synced, err := callCoordinator(ctx, h, req, req.Group, func(reply func(coordinator.Synced, error)) coordinator.Request {
-		s := &coordinator.Sync{Group: req.Group, Generation: req.Generation, Member: sanitizeUTF8(req.MemberID), Instance: stringOrEmpty(req.InstanceID),
+	synced, err := callCoordinator(ctx, h, req, req.Group, func(reply func(coordinator.SyncResponse, error)) coordinator.Request {
+		s := &coordinator.SyncRequest{Group: req.Group, Generation: req.Generation, Member: sanitizeUTF8(req.MemberID), InstanceID: stringOrEmpty(req.InstanceID),
 			ProtocolType: stringOrEmpty(req.ProtocolType), Protocol: stringOrEmpty(req.Protocol), Assignments: map[string][]byte{}, Reply: reply}
 		for _, a := range req.GroupAssignment {
 			s.Assignments[a.MemberID] = a.MemberAssignment
@@ -89,7 +89,7 @@ func (h *groupHandler) syncGroup(ctx context.Context, req *kmsg.SyncGroupRequest
 func (h *groupHandler) heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest) kmsg.Response {
 	resp := kmsg.NewPtrHeartbeatResponse()
 	resp.ErrorCode = callCoordinatorForCode(ctx, h, req, req.Group, func(reply func(error)) coordinator.Request {
-		return &coordinator.Heartbeat{Group: req.Group, Generation: req.Generation, Member: sanitizeUTF8(req.MemberID), Instance: stringOrEmpty(req.InstanceID), Reply: reply}
+		return &coordinator.HeartbeatRequest{Group: req.Group, Generation: req.Generation, Member: sanitizeUTF8(req.MemberID), InstanceID: stringOrEmpty(req.InstanceID), Reply: reply}
 	})
 	return resp
 }
@@ -103,9 +103,9 @@ func (h *groupHandler) leaveGroup(ctx context.Context, req *kmsg.LeaveGroupReque
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
 	errs, err := callCoordinator(ctx, h, req, req.Group, func(reply func([]error, error)) coordinator.Request {
-		l := &coordinator.Leave{Group: req.Group, Reply: reply}
+		l := &coordinator.LeaveRequest{Group: req.Group, Reply: reply}
 		for _, m := range req.Members {
-			l.Members = append(l.Members, coordinator.Identity{Member: sanitizeUTF8(m.MemberID), Instance: stringOrEmpty(m.InstanceID)})
+			l.Members = append(l.Members, coordinator.MemberIdentity{Member: sanitizeUTF8(m.MemberID), InstanceID: stringOrEmpty(m.InstanceID)})
 		}
 		return l
 	})

@@ -20,7 +20,7 @@ func (h *metadataHandler) describeCluster(ctx context.Context, req *kmsg.Describ
 		return resp
 	}
 	if req.IncludeClusterAuthorizedOperations {
-		resp.ClusterAuthorizedOperations = h.auth.authorizedOperations(ctx, acl.TheCluster)
+		resp.ClusterAuthorizedOperations = h.auth.authorizedOperations(ctx, acl.ClusterResource)
 	}
 	leader := h.catalog.metadataLeader()
 	for _, n := range h.broker.Table().Meta.Nodes() {

@@ -101,10 +101,10 @@ func (h *configHandler) brokerConfigs() (all []kmsg.DescribeConfigsResponseResou
 	add("delete.topic.enable", "true", kmsg.ConfigTypeBoolean, kmsg.ConfigSourceDefaultConfig, "Whether topics can be deleted. Always true.")
 	add("num.partitions", strconv.Itoa(topicdefaults.Partitions), kmsg.ConfigTypeInt, kmsg.ConfigSourceDefaultConfig, "The default number of partitions of a new topic.")
 	add("default.replication.factor", strconv.Itoa(int(h.catalog.defaultReplicationFactor())), kmsg.ConfigTypeInt, kmsg.ConfigSourceDefaultConfig, "The default replication factor of a new topic.")
-	t := settings.Topic{Replicas: int(h.catalog.defaultReplicationFactor()), BytesMax: h.broker.RecordBytesMax()}
+	t := settings.Topic{Replicas: int(h.catalog.defaultReplicationFactor()), RecordBytesMax: h.broker.RecordBytesMax()}
 	for i := range settings.All {
-		if s := &settings.All[i]; s.Node != "" {
-			add(s.Node, s.Default(t), kmsg.ConfigType(s.Kind), kmsg.ConfigSourceDefaultConfig, s.Means)
+		if s := &settings.All[i]; s.BrokerSettingName != "" {
+			add(s.BrokerSettingName, s.Default(t), kmsg.ConfigType(s.Kind), kmsg.ConfigSourceDefaultConfig, s.Description)
 		}
 	}
 	return all
@@ -113,17 +113,17 @@ func (h *configHandler) brokerConfigs() (all []kmsg.DescribeConfigsResponseResou
 // describeSetting converts a topic setting to a DescribeConfigs entry. Its synonyms list the
 // topic's own value first, if one is set, and then the default.
 func describeSetting(s *settings.Setting, t settings.Topic) kmsg.DescribeConfigsResponseResourceConfig {
-	value, set := s.Of(t)
+	value, set := s.EffectiveValue(t)
 	d := kmsg.NewDescribeConfigsResponseResourceConfig()
 	d.Name, d.Value, d.IsDefault, d.Source = s.Name, &value, !set, kmsg.ConfigSourceDefaultConfig
-	d.ReadOnly, d.ConfigType, d.Documentation = s.Standing == settings.Refused, kmsg.ConfigType(s.Kind), &s.Means
+	d.ReadOnly, d.ConfigType, d.Documentation = s.Support == settings.Unsupported, kmsg.ConfigType(s.Kind), &s.Description
 	if set {
 		d.Source = kmsg.ConfigSourceDynamicTopicConfig
 		d.ConfigSynonyms = append(d.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: s.Name, Value: &value, Source: d.Source})
 	}
-	if s.Node != "" {
+	if s.BrokerSettingName != "" {
 		d.ConfigSynonyms = append(d.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{
-			Name: s.Node, Value: kmsg.StringPtr(s.Default(t)), Source: kmsg.ConfigSourceDefaultConfig})
+			Name: s.BrokerSettingName, Value: kmsg.StringPtr(s.Default(t)), Source: kmsg.ConfigSourceDefaultConfig})
 	}
 	return d
 }

@@ -105,7 +105,7 @@ func (h *configHandler) alterTopic(ctx context.Context, a configUpdate) error {
 	if err != nil || a.validateOnly || len(changes) == 0 {
 		return err
 	}
-	if err = h.broker.AlterTopic(ctx, t, changes); reason.Of(err) == reason.InvalidArgument {
+	if err = h.broker.AlterTopic(ctx, t, changes); reason.FromError(err) == reason.InvalidArgument {
 		return invalidConfig("%v", err)
 	}
 	return adminError(err)
@@ -141,7 +141,7 @@ func replacementChanges(list []kmsg.AlterConfigsRequestResourceConfig) func(sett
 		for i := range settings.All {
 			s := &settings.All[i]
 			named := slices.ContainsFunc(list, func(o kmsg.AlterConfigsRequestResourceConfig) bool { return o.Name == s.Name })
-			if _, set := s.Of(t); set && !named {
+			if _, set := s.EffectiveValue(t); set && !named {
 				changes = append(changes, &metav1.TopicSetting{Name: s.Name})
 			}
 		}
@@ -179,7 +179,7 @@ func incrementalChange(t settings.Topic, o kmsg.IncrementalAlterConfigsRequestRe
 	if !ok || s.Kind != settings.List {
 		return nil, invalidConfig("cannot append to or subtract from %s: the setting is not a list", o.Name)
 	}
-	value, _ := s.Of(t)
+	value, _ := s.EffectiveValue(t)
 	items := slices.DeleteFunc(strings.Split(value, ","), func(v string) bool { return v == "" })
 	for _, v := range strings.Split(*o.Value, ",") {
 		v = strings.TrimSpace(v)

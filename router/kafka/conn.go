@@ -89,7 +89,7 @@ func (c *conn) run(ctx context.Context, cancel context.CancelFunc) error {
 	defer c.receiveBudget.Close()
 	defer c.sendBudget.Close()
 	defer c.listener.server.logins.remove(&c.session)
-	c.session.callerCtx, c.session.closeConn = access.With(ctx, c.session.caller), cancel
+	c.session.callerCtx, c.session.closeConn = access.WithCaller(ctx, c.session.caller), cancel
 	err := c.readLoop(ctx)
 	cancel() // wakes a Fetch that is waiting for records
 	c.markIdle()
@@ -350,17 +350,17 @@ func (c *conn) sendResponse(p pendingRequest, resp kmsg.Response) error {
 	records, _ := resp.(*fetchResponse)
 	m := outgoing.NewMessage(records.batches())
 	defer m.Release()
-	m.Own = binary.BigEndian.AppendUint32(append(m.Own, 0, 0, 0, 0), uint32(p.correlationID))
+	m.CopiedBytes = binary.BigEndian.AppendUint32(append(m.CopiedBytes, 0, 0, 0, 0), uint32(p.correlationID))
 	if p.flexibleHeader {
-		m.Own = append(m.Own, 0) // no tagged fields
+		m.CopiedBytes = append(m.CopiedBytes, 0) // no tagged fields
 	}
 	if records != nil {
 		defer records.release()
 		records.encodeInto(m)
 	} else {
-		m.Own = resp.AppendTo(m.Own)
+		m.CopiedBytes = resp.AppendTo(m.CopiedBytes)
 	}
-	binary.BigEndian.PutUint32(m.Own, uint32(m.Len()-4))
+	binary.BigEndian.PutUint32(m.CopiedBytes, uint32(m.Len()-4))
 	return c.sendBudget.During(func() error { return guard.WriteBuffers(c.Conn, m.Buffers()) })
 }
 

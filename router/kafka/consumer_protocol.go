@@ -36,7 +36,7 @@ func (h *groupHandler) handleConsumerHeartbeat(ctx context.Context, req *kmsg.Co
 		resp.ErrorCode, resp.ErrorMessage = codeAndMessage(err)
 		return resp
 	}
-	assigned, err := callCoordinator(ctx, h, req, req.Group, func(reply func(coordinator.Assigned, error)) coordinator.Request {
+	assigned, err := callCoordinator(ctx, h, req, req.Group, func(reply func(coordinator.ConsumerHeartbeatResponse, error)) coordinator.Request {
 		beat.Reply = reply
 		return beat
 	})
@@ -45,8 +45,8 @@ func (h *groupHandler) handleConsumerHeartbeat(ctx context.Context, req *kmsg.Co
 		return resp
 	}
 	resp.MemberID, resp.MemberEpoch, resp.HeartbeatIntervalMillis = &assigned.Member, assigned.Epoch, int32(assigned.IntervalMillis)
-	if assigned.Reads != nil {
-		resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{Topics: h.heartbeatAssignment(assigned.Reads)}
+	if assigned.Assignment != nil {
+		resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{Topics: h.heartbeatAssignment(assigned.Assignment)}
 	}
 	return resp
 }
@@ -54,7 +54,7 @@ func (h *groupHandler) handleConsumerHeartbeat(ctx context.Context, req *kmsg.Co
 // validateHeartbeat returns Kafka's error message for a missing or invalid field, or "" if the
 // request is valid.
 func validateHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) string {
-	joins := req.MemberEpoch == coordinator.EpochJoins
+	joins := req.MemberEpoch == coordinator.JoinEpoch
 	switch {
 	case req.MemberID == "" && (req.Version > 0 || !joins):
 		return "MemberId can't be empty."
@@ -64,9 +64,9 @@ func validateHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) string {
 		return "SubscribedTopicNames or SubscribedTopicRegex must be set in first request."
 	case joins && len(req.Topics) > 0:
 		return "TopicPartitions must be empty when (re-)joining."
-	case req.MemberEpoch == coordinator.EpochPauses && req.InstanceID == nil:
+	case req.MemberEpoch == coordinator.StaticLeaveEpoch && req.InstanceID == nil:
 		return "InstanceId can't be null."
-	case req.MemberEpoch < coordinator.EpochPauses:
+	case req.MemberEpoch < coordinator.StaticLeaveEpoch:
 		return "MemberEpoch is invalid."
 	}
 	return ""
@@ -74,7 +74,7 @@ func validateHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) string {
 
 func (h *groupHandler) newConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest, client, host string) *coordinator.ConsumerHeartbeat {
 	b := &coordinator.ConsumerHeartbeat{
-		Group: req.Group, Member: sanitizeUTF8(req.MemberID), NewID: uuid.NewString(), Instance: stringOrEmpty(req.InstanceID), Epoch: req.MemberEpoch,
+		Group: req.Group, Member: sanitizeUTF8(req.MemberID), NewMemberID: uuid.NewString(), InstanceID: stringOrEmpty(req.InstanceID), Epoch: req.MemberEpoch,
 		ClientID: client, Host: "/" + host, Rack: stringOrEmpty(req.RackID), RebalanceMillis: int64(max(0, req.RebalanceTimeoutMillis)),
 		Assignor: stringOrEmpty(req.ServerAssignor), Pattern: req.SubscribedTopicRegex,
 	}
@@ -85,11 +85,11 @@ func (h *groupHandler) newConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequ
 		b.Topics = append(b.Topics, sanitizeUTF8(t))
 	}
 	if req.Topics != nil {
-		b.Owned = []coordinator.Partition{}
+		b.OwnedPartitions = []coordinator.Partition{}
 	}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			b.Owned = append(b.Owned, coordinator.Partition{Topic: h.catalog.topicIDFromUUID(t.TopicID), Number: uint32(p)})
+			b.OwnedPartitions = append(b.OwnedPartitions, coordinator.Partition{TopicID: h.catalog.topicIDFromUUID(t.TopicID), Number: uint32(p)})
 		}
 	}
 	return b
@@ -101,9 +101,9 @@ func (h *groupHandler) heartbeatAssignment(all []coordinator.Partition) []kmsg.C
 	topics := []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{}
 	last := uint64(0)
 	for _, p := range all {
-		if len(topics) == 0 || p.Topic != last {
+		if len(topics) == 0 || p.TopicID != last {
 			t := kmsg.NewConsumerGroupHeartbeatResponseAssignmentTopic()
-			t.TopicID, last = h.catalog.topicUUID(p.Topic), p.Topic
+			t.TopicID, last = h.catalog.topicUUID(p.TopicID), p.TopicID
 			topics = append(topics, t)
 		}
 		t := &topics[len(topics)-1]
@@ -119,7 +119,7 @@ func (h *groupHandler) describeConsumerGroups(ctx context.Context, req *kmsg.Con
 	for _, group := range req.Groups {
 		got := kmsg.NewConsumerGroupDescribeResponseGroup()
 		d, err := h.describeGroup(ctx, req, group)
-		if err == nil && !d.Balanced {
+		if err == nil && !d.ServerAssigned {
 			err = coordinator.ErrUnknownGroup
 		}
 		if err == nil && h.auth.groupUsesHiddenTopic(ctx, d) {

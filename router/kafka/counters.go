@@ -44,7 +44,7 @@ const errorCodesMax = 192
 
 // Counters holds a node's metrics on Kafka connections, requests and errors.
 type Counters struct {
-	Connections atomic.Int64 // currently open
+	OpenConnections atomic.Int64 // currently open
 
 	requests [len(countedAPIs) + 1]atomic.Uint64 // indexed like countedAPIs; the last is "other"
 	errors   [errorCodesMax]atomic.Uint64        // indexed by error code; 0 is "other"

@@ -64,7 +64,7 @@ func formatRequiredOps(n requiredOps) string {
 	if n.cluster == 0 {
 		return strings.Join(own, " ")
 	}
-	cluster := fmt.Sprintf("`%v %v`", n.cluster, acl.TheCluster)
+	cluster := fmt.Sprintf("`%v %v`", n.cluster, acl.ClusterResource)
 	if len(own) == 0 {
 		return cluster
 	}
@@ -86,19 +86,19 @@ func TestThePageOnPermissionsListsKafkaACLs(t *testing.T) {
 func TestThePageOnKafkaListsTopicConfigs(t *testing.T) {
 	var want strings.Builder
 	for _, part := range []struct {
-		standing settings.Standing
+		standing settings.SupportLevel
 		title    string
-	}{{settings.Acts, "Supported"}, {settings.Promised, "Accepted"}, {settings.Refused, "Fixed"}} {
+	}{{settings.TakesEffect, "Supported"}, {settings.AlreadyGuaranteed, "Accepted"}, {settings.Unsupported, "Fixed"}} {
 		names := map[string][]string{}
 		var order []string
 		for _, s := range settings.All {
-			if s.Standing != part.standing {
+			if s.Support != part.standing {
 				continue
 			}
-			if names[s.Means] == nil {
-				order = append(order, s.Means)
+			if names[s.Description] == nil {
+				order = append(order, s.Description)
 			}
-			names[s.Means] = append(names[s.Means], "`"+s.Name+"`")
+			names[s.Description] = append(names[s.Description], "`"+s.Name+"`")
 		}
 		for _, means := range order {
 			fmt.Fprintf(&want, "| %s | %s | %s |\n", strings.Join(names[means], " "), part.title, means)

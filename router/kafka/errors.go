@@ -47,7 +47,7 @@ func errorCode(err error) int16 {
 	if code, ok := denialCode(err); ok {
 		return code
 	}
-	if e, ok := reasonCodes[reason.Of(err)]; ok {
+	if e, ok := reasonCodes[reason.FromError(err)]; ok {
 		return e.Code
 	}
 	return kerr.UnknownServerError.Code
@@ -80,7 +80,7 @@ func adminError(err error) error {
 	if err == nil {
 		return nil
 	}
-	if r := reason.Of(err); r == reason.Plain || r == reason.OutcomeUnknown {
+	if r := reason.FromError(err); r == reason.Unspecified || r == reason.OutcomeUnknown {
 		return &codedError{kerr.RequestTimedOut.Code, err.Error()}
 	} else if r == reason.NoLeader || r == reason.NotLeader || r == reason.Stopping {
 		// NOT_CONTROLLER makes clients look up the controller again and retry.
@@ -95,7 +95,7 @@ func securityError(err error) error {
 		return err
 	}
 	codes := map[reason.Reason]*kerr.Error{reason.InvalidArgument: kerr.InvalidRequest, reason.UnknownUser: kerr.ResourceNotFound, reason.UpgradeIncomplete: kerr.UnsupportedVersion}
-	if e, ok := codes[reason.Of(err)]; ok {
+	if e, ok := codes[reason.FromError(err)]; ok {
 		return &codedError{e.Code, err.Error()}
 	}
 	return adminError(err)

@@ -39,51 +39,51 @@ func (f *fetchResponse) release() {
 // produces the same bytes as kmsg.FetchResponse.AppendTo, but does not copy the records.
 func (f *fetchResponse) encodeInto(m *outgoing.Message) {
 	flexible := f.IsFlexible()
-	m.Own = binary.BigEndian.AppendUint32(m.Own, uint32(f.ThrottleMillis))
+	m.CopiedBytes = binary.BigEndian.AppendUint32(m.CopiedBytes, uint32(f.ThrottleMillis))
 	if f.Version >= 7 {
-		m.Own = binary.BigEndian.AppendUint16(m.Own, uint16(f.ErrorCode))
-		m.Own = binary.BigEndian.AppendUint32(m.Own, uint32(f.SessionID))
+		m.CopiedBytes = binary.BigEndian.AppendUint16(m.CopiedBytes, uint16(f.ErrorCode))
+		m.CopiedBytes = binary.BigEndian.AppendUint32(m.CopiedBytes, uint32(f.SessionID))
 	}
-	m.Own = appendLength(m.Own, len(f.Topics), flexible)
+	m.CopiedBytes = appendLength(m.CopiedBytes, len(f.Topics), flexible)
 	records := f.records
 	for i := range f.Topics {
 		t := &f.Topics[i]
 		if flexible {
-			m.Own = appendLength(m.Own, len(t.Topic), flexible)
+			m.CopiedBytes = appendLength(m.CopiedBytes, len(t.Topic), flexible)
 		} else {
-			m.Own = binary.BigEndian.AppendUint16(m.Own, uint16(len(t.Topic)))
+			m.CopiedBytes = binary.BigEndian.AppendUint16(m.CopiedBytes, uint16(len(t.Topic)))
 		}
-		m.Own = appendLength(append(m.Own, t.Topic...), len(t.Partitions), flexible)
+		m.CopiedBytes = appendLength(append(m.CopiedBytes, t.Topic...), len(t.Partitions), flexible)
 		for j := range t.Partitions {
 			addPartition(m, &t.Partitions[j], records[0].Batches, f.Version, flexible)
 			records = records[1:]
 		}
-		m.Own = appendEmptyTags(m.Own, flexible)
+		m.CopiedBytes = appendEmptyTags(m.CopiedBytes, flexible)
 	}
-	m.Own = appendEmptyTags(m.Own, flexible)
+	m.CopiedBytes = appendEmptyTags(m.CopiedBytes, flexible)
 }
 
 func addPartition(m *outgoing.Message, p *kmsg.FetchResponseTopicPartition, batches [][]byte, version int16, flexible bool) {
-	m.Own = binary.BigEndian.AppendUint32(m.Own, uint32(p.Partition))
-	m.Own = binary.BigEndian.AppendUint16(m.Own, uint16(p.ErrorCode))
-	m.Own = binary.BigEndian.AppendUint64(m.Own, uint64(p.HighWatermark))
-	m.Own = binary.BigEndian.AppendUint64(m.Own, uint64(p.LastStableOffset))
+	m.CopiedBytes = binary.BigEndian.AppendUint32(m.CopiedBytes, uint32(p.Partition))
+	m.CopiedBytes = binary.BigEndian.AppendUint16(m.CopiedBytes, uint16(p.ErrorCode))
+	m.CopiedBytes = binary.BigEndian.AppendUint64(m.CopiedBytes, uint64(p.HighWatermark))
+	m.CopiedBytes = binary.BigEndian.AppendUint64(m.CopiedBytes, uint64(p.LastStableOffset))
 	if version >= 5 {
-		m.Own = binary.BigEndian.AppendUint64(m.Own, uint64(p.LogStartOffset))
+		m.CopiedBytes = binary.BigEndian.AppendUint64(m.CopiedBytes, uint64(p.LogStartOffset))
 	}
-	m.Own = appendLength(m.Own, -1, flexible) // no aborted transactions
+	m.CopiedBytes = appendLength(m.CopiedBytes, -1, flexible) // no aborted transactions
 	if version >= 11 {
-		m.Own = binary.BigEndian.AppendUint32(m.Own, uint32(p.PreferredReadReplica))
+		m.CopiedBytes = binary.BigEndian.AppendUint32(m.CopiedBytes, uint32(p.PreferredReadReplica))
 	}
 	size := 0
 	for _, b := range batches {
 		size += len(b)
 	}
-	m.Own = appendLength(m.Own, size, flexible) // never -1: librdkafka cannot parse null records
+	m.CopiedBytes = appendLength(m.CopiedBytes, size, flexible) // never -1: librdkafka cannot parse null records
 	for _, b := range batches {
 		m.Add(b)
 	}
-	m.Own = appendEmptyTags(m.Own, flexible)
+	m.CopiedBytes = appendEmptyTags(m.CopiedBytes, flexible)
 }
 
 // appendLength appends the length of an array or a byte string, where -1 means null. In flexible

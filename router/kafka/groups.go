@@ -22,7 +22,7 @@ const (
 // groupTypeOf returns "consumer" if the coordinator assigns the partitions (KIP-848), and "classic"
 // otherwise.
 func groupTypeOf(g coordinator.Description) string {
-	if g.Balanced {
+	if g.ServerAssigned {
 		return groupTypeConsumer
 	}
 	return groupTypeClassic
@@ -33,7 +33,7 @@ func (h *groupHandler) describeGroup(ctx context.Context, req kmsg.Request, grou
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
 	return callCoordinator(ctx, h, req, group, func(reply func(coordinator.Description, error)) coordinator.Request {
-		return &coordinator.Describe{Group: group, Reply: reply}
+		return &coordinator.DescribeGroupRequest{Group: group, Reply: reply}
 	})
 }
 
@@ -81,7 +81,7 @@ func (h *groupHandler) listGroups(ctx context.Context, req *kmsg.ListGroupsReque
 	}
 	ended := make(chan end, len(h.broker.Table().Meta.Coordinators().GetPartitions()))
 	asked := h.broker.CoordinateAll(func() coordinator.Request {
-		return &coordinator.List{Reply: func(all []coordinator.Description, err error) { ended <- end{all, err} }}
+		return &coordinator.ListGroupsRequest{Reply: func(all []coordinator.Description, err error) { ended <- end{all, err} }}
 	})
 	resp, all := kmsg.NewPtrListGroupsResponse(), h.auth.hasClusterPermission(ctx, req)
 	for range asked {
@@ -119,7 +119,7 @@ func (h *groupHandler) deleteGroups(ctx context.Context, req *kmsg.DeleteGroupsR
 	for _, group := range req.Groups {
 		got := kmsg.NewDeleteGroupsResponseGroup()
 		got.Group, got.ErrorCode = group, callCoordinatorForCode(ctx, h, req, group, func(reply func(error)) coordinator.Request {
-			return &coordinator.Delete{Group: group, Reply: reply}
+			return &coordinator.DeleteGroupRequest{Group: group, Reply: reply}
 		})
 		resp.Groups = append(resp.Groups, got)
 	}
@@ -162,7 +162,7 @@ func (h *groupHandler) deleteOffset(ctx context.Context, req *kmsg.OffsetDeleteR
 		return kerr.UnknownTopicOrPartition.Code
 	}
 	return callCoordinatorForCode(ctx, h, req, req.Group, func(reply func(error)) coordinator.Request {
-		return &coordinator.DeleteOffsets{Group: req.Group, Partitions: []coordinator.Partition{id}, Reply: reply}
+		return &coordinator.DeleteOffsetsRequest{Group: req.Group, Partitions: []coordinator.Partition{id}, Reply: reply}
 	})
 }
 

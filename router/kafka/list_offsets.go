@@ -73,7 +73,7 @@ func listOffset(ctx context.Context, req *kmsg.ListOffsetsRequest, found *partit
 	default:
 		err = listByTimestamp(ctx, led, &got, want.Timestamp)
 	}
-	if got.ErrorCode = errorCode(err); errors.Is(err, partition.ErrNotSummedUp) {
+	if got.ErrorCode = errorCode(err); errors.Is(err, partition.ErrTimeIndexIncomplete) {
 		// The partition cannot search by timestamp yet. Return LEADER_NOT_AVAILABLE, which all
 		// clients retry; librdkafka does not retry OFFSET_NOT_AVAILABLE.
 		got.ErrorCode = kerr.LeaderNotAvailable.Code

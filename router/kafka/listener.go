@@ -32,11 +32,11 @@ func newListener(s *Server, addrIndex int) *listener {
 		records:      recordHandler{broker: b, auth: auth},
 		groups:       groupHandler{broker: b, auth: auth, catalog: cat},
 		topics:       topicHandler{broker: b, auth: auth, catalog: cat, logger: s.Logger},
-		configs:      configHandler{broker: b, auth: auth, catalog: cat, autoCreateTopics: s.AutoCreate},
+		configs:      configHandler{broker: b, auth: auth, catalog: cat, autoCreateTopics: s.AutoCreateTopics},
 		placement:    placementHandler{broker: b, auth: auth, catalog: cat},
 		security:     securityHandler{broker: b, auth: auth},
 	}
-	l.cluster = metadataHandler{broker: b, auth: auth, catalog: cat, topics: &l.topics, autoCreateTopics: s.AutoCreate, dataDir: s.DataDir}
+	l.cluster = metadataHandler{broker: b, auth: auth, catalog: cat, topics: &l.topics, autoCreateTopics: s.AutoCreateTopics, dataDir: s.DataDir}
 	l.apis = supportedAPIs(l)
 	auth.apis = l.apis
 	return l

@@ -80,7 +80,7 @@ func (h *metadataHandler) metadata(ctx context.Context, c *conn, req *kmsg.Metad
 		resp.Topics = append(resp.Topics, got)
 	}
 	if req.IncludeClusterAuthorizedOperations {
-		resp.AuthorizedOperations = h.auth.authorizedOperations(ctx, acl.TheCluster)
+		resp.AuthorizedOperations = h.auth.authorizedOperations(ctx, acl.ClusterResource)
 	}
 	return resp
 }
@@ -122,7 +122,7 @@ func (h *metadataHandler) resolveTopics(ctx context.Context, req *kmsg.MetadataR
 			continue
 		}
 		seen[key] = true
-		if want.Topic != nil && create && reason.Of(err) == reason.UnknownTopic {
+		if want.Topic != nil && create && reason.FromError(err) == reason.UnknownTopic {
 			t, err = h.topics.autoCreate(ctx, *want.Topic)
 		}
 		if err == nil {

@@ -15,7 +15,7 @@ import (
 
 // offsetCommit stores a group's offsets. Unknown and unauthorized partitions fail individually.
 func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) kmsg.Response {
-	commit := &coordinator.Commit{Group: req.Group, Generation: req.Generation, Member: sanitizeUTF8(req.MemberID), Instance: stringOrEmpty(req.InstanceID)}
+	commit := &coordinator.OffsetCommitRequest{Group: req.Group, Generation: req.Generation, Member: sanitizeUTF8(req.MemberID), InstanceID: stringOrEmpty(req.InstanceID)}
 	resp := kmsg.NewPtrOffsetCommitResponse()
 	for _, t := range req.Topics {
 		topic := kmsg.NewOffsetCommitResponseTopic()
@@ -28,7 +28,7 @@ func (h *groupHandler) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitR
 				got.ErrorCode = denied
 			} else if ok {
 				commit.Offsets = append(commit.Offsets, &coordinatorv1.Committed{
-					TopicId: id.Topic, Partition: id.Number, Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: stringOrEmpty(p.Metadata)})
+					TopicId: id.TopicID, Partition: id.Number, Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: stringOrEmpty(p.Metadata)})
 			} else {
 				got.ErrorCode = kerr.UnknownTopicOrPartition.Code
 			}
@@ -87,7 +87,7 @@ func (h *groupHandler) fetchOffsets(ctx context.Context, parent *kmsg.OffsetFetc
 	defer cancel()
 	meta := h.broker.Table().Meta
 	all, err := callCoordinator(ctx, h, parent, req.Group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
-		return &coordinator.Fetch{Group: req.Group, Member: stringOrEmpty(req.MemberID), Epoch: req.MemberEpoch, Partitions: requestedPartitions(meta, req), Reply: reply}
+		return &coordinator.OffsetFetchRequest{Group: req.Group, Member: stringOrEmpty(req.MemberID), Epoch: req.MemberEpoch, Partitions: requestedPartitions(meta, req), Reply: reply}
 	})
 	resp := kmsg.NewOffsetFetchResponseGroup()
 	resp.Group, resp.ErrorCode = req.Group, groupErrorCode(err)
@@ -103,14 +103,14 @@ func (h *groupHandler) fetchOffsets(ctx context.Context, parent *kmsg.OffsetFetc
 	}
 	committed := make(map[coordinator.Partition]*coordinatorv1.Committed, len(all))
 	for _, o := range all {
-		committed[coordinator.Partition{Topic: o.GetTopicId(), Number: o.GetPartition()}] = o
+		committed[coordinator.Partition{TopicID: o.GetTopicId(), Number: o.GetPartition()}] = o
 	}
 	for _, t := range req.Topics {
 		topic := kmsg.NewOffsetFetchResponseGroupTopic()
 		topic.Topic = t.Topic
 		denied, topicID := errorCode(h.auth.checkTopic(ctx, parent, t.Topic)), topicForOffsets(meta, t.Topic).GetTopicId()
 		for _, p := range t.Partitions {
-			got := committedOffset(p, committed[coordinator.Partition{Topic: topicID, Number: uint32(p)}])
+			got := committedOffset(p, committed[coordinator.Partition{TopicID: topicID, Number: uint32(p)}])
 			if denied != 0 {
 				got = committedOffset(p, nil)
 			}
@@ -134,7 +134,7 @@ func requestedPartitions(meta *metadata.State, req kmsg.OffsetFetchRequestGroup)
 	for _, t := range req.Topics {
 		if topic := topicForOffsets(meta, t.Topic); topic != nil {
 			for _, p := range t.Partitions {
-				wanted = append(wanted, coordinator.Partition{Topic: topic.GetTopicId(), Number: uint32(p)})
+				wanted = append(wanted, coordinator.Partition{TopicID: topic.GetTopicId(), Number: uint32(p)})
 			}
 		}
 	}
@@ -152,7 +152,7 @@ func (h *groupHandler) checkTopicsKnown(ctx context.Context, parent *kmsg.Offset
 	if len(found) < asked {
 		var err error
 		found, err = callCoordinator(ctx, h, parent, req.Group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
-			return &coordinator.Fetch{Group: req.Group, Member: stringOrEmpty(req.MemberID), Epoch: req.MemberEpoch, Reply: reply}
+			return &coordinator.OffsetFetchRequest{Group: req.Group, Member: stringOrEmpty(req.MemberID), Epoch: req.MemberEpoch, Reply: reply}
 		})
 		if err != nil {
 			return groupErrorCode(err)

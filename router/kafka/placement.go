@@ -94,7 +94,7 @@ func (h *placementHandler) transferLeader(ctx context.Context, topic string, n i
 	defer ticker.Stop()
 	for {
 		err := h.broker.TransferLeader(ctx, topic, n, to)
-		if reason.Of(err) != reason.NoSuccessor {
+		if reason.FromError(err) != reason.NoSuccessor {
 			return err
 		}
 		select {
@@ -123,7 +123,7 @@ func (h *placementHandler) electPreferredLeader(ctx context.Context, topic strin
 		return &codedError{kerr.PreferredLeaderNotAvailable.Code, fmt.Sprintf("the preferred leader, node %d, is not available", to)}
 	}
 	err = h.transferLeader(ctx, topic, n, to)
-	if r := reason.Of(err); r == reason.NoSuccessor || r == reason.NoLeader {
+	if r := reason.FromError(err); r == reason.NoSuccessor || r == reason.NoLeader {
 		return &codedError{kerr.PreferredLeaderNotAvailable.Code, err.Error()}
 	}
 	return adminError(err)
@@ -168,7 +168,7 @@ func (h *placementHandler) reassign(ctx context.Context, topic string, to kmsg.A
 		return &codedError{kerr.NoReassignmentInProgress.Code, "no reassignment is in progress for this partition"}
 	}
 	err = h.broker.Move(ctx, topic, to.Partition, nodes)
-	switch reason.Of(err) {
+	switch reason.FromError(err) {
 	case reason.InvalidArgument, reason.UnknownNode, reason.NodeRemoved, reason.NodeDraining:
 		return &codedError{kerr.InvalidReplicaAssignment.Code, err.Error()}
 	case reason.RemovalPending:

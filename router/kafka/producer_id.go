@@ -23,7 +23,7 @@ func (h *recordHandler) initProducerID(ctx context.Context, req *kmsg.InitProduc
 		return resp
 	}
 	if err := h.auth.checkWriteAnyTopic(ctx, req); err != nil {
-		if resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code; access.Final(err) {
+		if resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code; access.IsDeniedByACL(err) {
 			resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		}
 		return resp
@@ -34,7 +34,7 @@ func (h *recordHandler) initProducerID(ctx context.Context, req *kmsg.InitProduc
 	switch {
 	case err == nil:
 		resp.ProducerID, resp.ProducerEpoch = id, 0
-	case reason.Of(err) == reason.Plain: // an error without a reason code is a timeout
+	case reason.FromError(err) == reason.Unspecified: // an error without a reason code is a timeout
 		resp.ErrorCode = kerr.CoordinatorNotAvailable.Code
 	default:
 		// Kafka also returns COORDINATOR_LOAD_IN_PROGRESS while it cannot allocate an ID, and

@@ -14,13 +14,13 @@ import (
 // throttle time during which it should send nothing. The node does not read the connection during
 // that time, so a client that ignores the throttle time is slowed down too.
 
-// muteForFetchQuota stops reading requests for the given time, capped at access.QuotaWaitMax. It
+// muteForFetchQuota stops reading requests for the given time, capped at access.ThrottleWaitMax. It
 // returns the time at which reading resumes.
 func (c *conn) muteForFetchQuota(wait time.Duration) time.Time {
 	if wait <= 0 {
 		return time.Time{}
 	}
-	until := time.Now().Add(min(wait, access.QuotaWaitMax))
+	until := time.Now().Add(min(wait, access.ThrottleWaitMax))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if until.After(c.mutedUntil) {
@@ -45,7 +45,7 @@ func (c *conn) throttleForProduceQuota(debt time.Duration) time.Time {
 func (c *conn) awaitProduceQuota(ctx context.Context) {
 	for left := time.Until(c.throttledUntil); left > 0 && ctx.Err() == nil; {
 		c.markIdle()
-		sleep(ctx, min(left, access.QuotaWaitMax))
+		sleep(ctx, min(left, access.ThrottleWaitMax))
 		left = min(time.Until(c.throttledUntil), c.listener.broker.Quotas().Owed(c.session.callerCtx, access.Appends))
 	}
 	c.throttledUntil = time.Time{}

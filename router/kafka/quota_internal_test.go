@@ -21,7 +21,7 @@ func TestFetchQuotaThrottleExpires(t *testing.T) {
 			<-time.After(1500 * time.Millisecond)
 			c.muteForFetchQuota(time.Hour) // simulates a second Fetch that exceeds the quota
 		}()
-		if err := c.awaitQuota(t.Context()); err != nil || time.Since(began) != 1500*time.Millisecond+access.QuotaWaitMax {
+		if err := c.awaitQuota(t.Context()); err != nil || time.Since(began) != 1500*time.Millisecond+access.ThrottleWaitMax {
 			t.Errorf("it is read from after %v, %v", time.Since(began), err)
 		}
 	})

@@ -39,14 +39,14 @@ type Config struct {
 	Tokens *tokens.Checker
 	// AutoCreateTopics creates a missing topic when a Metadata request names it and allows
 	// auto-creation.
-	AutoCreate bool
+	AutoCreateTopics bool
 	// DataDir is the node's data directory, which DescribeLogDirs reports.
 	DataDir string
 	// ConnectionsMax limits the connections per listen address. One client host can use at most
 	// three quarters of them.
 	ConnectionsMax int
 	Counters       *Counters
-	Shed           *guard.Counters // counts connections and requests rejected to limit memory use
+	ShedCounters   *guard.Counters // counts connections and requests rejected to limit memory use
 	Logger         *slog.Logger
 }
 
@@ -81,9 +81,9 @@ func (s *Server) Serve(lis net.Listener, addrIndex int) error {
 	l := newListener(s, addrIndex)
 	guarded := guard.Listen(lis, guard.Config{
 		Limits: guard.Limits{Connections: s.ConnectionsMax, ConnectionsPerHost: s.ConnectionsMax, ConnectionRate: connectionsPerSecond,
-			Offences: failedLoginsMax, OffenceRate: failedLoginsPerSecond, WriteTimeout: writeTimeout},
-		Above:  guard.Above{Refusal: errors.New("too many Kafka connections, in total or from one client host; the limit is set by --client-connections-max")},
-		Opaque: true, Counters: s.Shed, Logger: s.Logger,
+			ViolationBurst: failedLoginsMax, ViolationRate: failedLoginsPerSecond, WriteTimeout: writeTimeout},
+		Above:    guard.OverflowConfig{RejectErr: errors.New("too many Kafka connections, in total or from one client host; the limit is set by --client-connections-max")},
+		NonHTTP2: true, Counters: s.ShedCounters, Logger: s.Logger,
 	})
 	defer context.AfterFunc(s.ctx, func() { _ = guarded.Close() })() // unblocks Accept
 	for {
@@ -119,8 +119,8 @@ func (s *Server) Close() {
 func (s *Server) serveConn(raw net.Conn, l *listener) {
 	ctx, cancel := context.WithCancel(guard.Context(s.ctx, raw))
 	defer cancel()
-	s.Counters.Connections.Add(1)
-	defer s.Counters.Connections.Add(-1)
+	s.Counters.OpenConnections.Add(1)
+	defer s.Counters.OpenConnections.Add(-1)
 	defer raw.Close() //nolint:errcheck // it is of no use any more
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
 	c, peeked, err := s.handshakeTLS(ctx, raw)

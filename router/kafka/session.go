@@ -114,7 +114,7 @@ func (s *session) authenticate(ctx context.Context, token []byte) respondFunc {
 		resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, kmsg.StringPtr(err.Error())
 		s.sasl.err = fmt.Errorf("authentication failed: %w", err)
 		s.server.Gate.Note(access.Event{Who: access.Caller{User: s.sasl.claimedUser, Host: s.caller.Host}, Act: "log in", Decision: access.Refused, Why: err})
-		guard.Offend(ctx)
+		guard.RecordViolation(ctx)
 	}
 	resp.SessionLifetimeMillis = s.lifetimeMillis()
 	return func(context.Context) kmsg.Response { return resp }
@@ -169,6 +169,6 @@ func (s *session) authenticatePlain(token []byte) error {
 func (s *session) completeLogin(user *metav1.User) {
 	s.sasl = saslState{}
 	s.caller.User, s.caller.Login = user.GetName(), user
-	s.callerCtx = access.With(s.callerCtx, s.caller)
+	s.callerCtx = access.WithCaller(s.callerCtx, s.caller)
 	s.server.logins.add(s, loginValidity{user: user})
 }

@@ -58,7 +58,7 @@ func (h *topicHandler) createTopics(ctx context.Context, req *kmsg.CreateTopicsR
 			err = h.validateSpec(n)
 		}
 		if err == nil {
-			effective, err = applySettings(settings.Topic{Config: defaultTopicConfig, Replicas: int(n.replicas), BytesMax: h.broker.RecordBytesMax()}, n.settings)
+			effective, err = applySettings(settings.Topic{Config: defaultTopicConfig, Replicas: int(n.replicas), RecordBytesMax: h.broker.RecordBytesMax()}, n.settings)
 		}
 		if err == nil && !req.ValidateOnly {
 			err = h.create(ctx, n)
@@ -130,7 +130,7 @@ func (h *topicHandler) validateSpec(n topicSpec) error {
 
 func (h *topicHandler) create(ctx context.Context, n topicSpec) error {
 	err := h.broker.CreateTopic(ctx, n.name, n.partitions, n.replicas, defaultTopicConfig, n.settings)
-	switch reason.Of(err) {
+	switch reason.FromError(err) {
 	case reason.TopicExists:
 		return &codedError{kerr.TopicAlreadyExists.Code, err.Error()}
 	case reason.NotEnoughNodes:
@@ -216,7 +216,7 @@ func (h *topicHandler) addPartitions(ctx context.Context, req *kmsg.CreatePartit
 		return nil
 	}
 	err = h.broker.AddPartitions(ctx, t, uint32(want.Count))
-	switch reason.Of(err) {
+	switch reason.FromError(err) {
 	case reason.InvalidArgument: // concurrent increase, or cluster partition limit reached
 		return &codedError{kerr.InvalidPartitions.Code, err.Error()}
 	case reason.NotEnoughNodes:

@@ -22,9 +22,9 @@ const (
 type Message struct {
 	// CopiedBytes holds everything in the message except the large parts that it references. The
 	// encoder appends to it directly.
-	Own    []byte
-	parts  []referencedPart
-	buffer *[]byte // the pooled buffer that backs CopiedBytes
+	CopiedBytes []byte
+	parts       []referencedPart
+	buffer      *[]byte // the pooled buffer that backs CopiedBytes
 }
 
 // referencedPart is a large slice that is not copied. It belongs in the message after
@@ -44,25 +44,25 @@ func NewMessage(parts [][]byte) *Message {
 		}
 	}
 	b := bufferPool.Get(own)
-	return &Message{Own: (*b)[:0], buffer: b}
+	return &Message{CopiedBytes: (*b)[:0], buffer: b}
 }
 
 // Add appends b to the message. A small b is copied, and a large b is referenced except for its
 // last byte. The message therefore always ends in CopiedBytes, which Slice relies on.
 func (m *Message) Add(b []byte) {
 	if last := len(b) - 1; last >= copiedPartBytesMax {
-		m.parts = append(m.parts, referencedPart{len(m.Own), b[:last]})
+		m.parts = append(m.parts, referencedPart{len(m.CopiedBytes), b[:last]})
 		b = b[last:]
 	}
-	m.Own = append(m.Own, b...)
+	m.CopiedBytes = append(m.CopiedBytes, b...)
 }
 
 // HasReferencedParts reports whether the message refers to any part instead of holding a copy.
-func (m *Message) Refers() bool { return len(m.parts) > 0 }
+func (m *Message) HasReferencedParts() bool { return len(m.parts) > 0 }
 
 // Len returns the size of the message in bytes.
 func (m *Message) Len() int {
-	n := len(m.Own)
+	n := len(m.CopiedBytes)
 	for _, p := range m.parts {
 		n += len(p.bytes)
 	}
@@ -80,8 +80,8 @@ func (m *Message) eachSegment(f func(part []byte, from, to int)) {
 		f(p.bytes, 0, 0)
 		done = p.offset
 	}
-	if done < len(m.Own) {
-		f(nil, done, len(m.Own))
+	if done < len(m.CopiedBytes) {
+		f(nil, done, len(m.CopiedBytes))
 	}
 }
 
@@ -90,7 +90,7 @@ func (m *Message) Buffers() net.Buffers {
 	all := make(net.Buffers, 0, 2*len(m.parts)+1)
 	m.eachSegment(func(part []byte, from, to int) {
 		if part == nil {
-			part = m.Own[from:to]
+			part = m.CopiedBytes[from:to]
 		}
 		all = append(all, part)
 	})
@@ -99,9 +99,9 @@ func (m *Message) Buffers() net.Buffers {
 
 // Release returns the buffer of CopiedBytes to the pool.
 func (m *Message) Release() {
-	*m.buffer = m.Own
+	*m.buffer = m.CopiedBytes
 	bufferPool.Put(m.buffer)
-	m.Own, m.parts, m.buffer = nil, nil, nil
+	m.CopiedBytes, m.parts, m.buffer = nil, nil, nil
 }
 
 // Slice returns the message as gRPC buffers, and calls written once gRPC has finished with all of
@@ -110,7 +110,7 @@ func (m *Message) Release() {
 // It tracks only the release of CopiedBytes. That is enough, because gRPC reads in order and the
 // message always ends in CopiedBytes.
 func (m *Message) Slice(written func()) mem.BufferSlice {
-	*m.buffer = m.Own
+	*m.buffer = m.CopiedBytes
 	own := mem.NewBuffer(m.buffer, notifyingPool(written))
 	defer own.Free()
 	all := make(mem.BufferSlice, 0, 2*len(m.parts)+1)

@@ -49,7 +49,7 @@ func buildResponse(t *testing.T, v store.View, m *Memory, rnd *rand.Rand) (*Mess
 	packed, want := NewMessage(values), []byte(nil)
 	for i, k := range keys {
 		head := fmt.Sprint(k)
-		packed.Own = append(packed.Own, head...)
+		packed.CopiedBytes = append(packed.CopiedBytes, head...)
 		packed.Add(values[i])
 		want = append(append(want, head...), bytes.Repeat([]byte{byte(k)}, 1+k*k*20)...)
 	}

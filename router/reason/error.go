@@ -9,11 +9,11 @@ import (
 // Error is a failed request as the broker core reports it. Each protocol adapter maps it to its own
 // error codes in one place.
 type Error struct {
-	Reason   Reason
-	Message  string
-	Field    string            // the request field that an InvalidArgument error is about
-	Metadata map[string]string // details for programs, such as the leader's address
-	Retry    time.Duration     // how long the client should wait before a retry; 0 = the reason's default
+	Reason     Reason
+	Message    string
+	Field      string            // the request field that an InvalidArgument error is about
+	Metadata   map[string]string // details for programs, such as the leader's address
+	RetryAfter time.Duration     // how long the client should wait before a retry; 0 = the reason's default
 	// Cause is the underlying error, if any: another node's response, a transport error or a
 	// context error. Adapters use it to keep the original status code. Error has no Unwrap method,
 	// so that errors.Is does not classify an error twice.
@@ -43,9 +43,9 @@ func InvalidField(field, format string, args ...any) *Error {
 }
 
 // FromError returns the reason of the first [Error] in err's tree, or Unspecified if there is none.
-func Of(err error) Reason {
+func FromError(err error) Reason {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Reason
 	}
-	return Plain
+	return Unspecified
 }

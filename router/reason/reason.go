@@ -8,7 +8,7 @@ type Reason uint8
 
 // Reasons for a failed request.
 const (
-	Plain                Reason = iota // no specific reason, such as a context or transport error
+	Unspecified          Reason = iota // no specific reason, such as a context or transport error
 	NotLeader                          // another node leads the partition
 	NoLeader                           // there is no leader, or this node does not know it yet
 	Stopping                           // this node is shutting down
@@ -31,17 +31,17 @@ const (
 	NotEnoughNodes                     // fewer nodes than the replication factor
 	InvalidArgument                    // a request field is invalid; the error names it
 	StoreChanged                       // the node registered with another data directory
-	StaleStart                         // a later run of this node has already registered
+	StaleNodeStart                     // a later run of this node has already registered
 	StoreCopied                        // two nodes run on copies of one data directory
 	UnknownNode                        // no node has this ID
 	NodeRemoved                        // the node was removed permanently
 	NodeDraining                       // the node accepts no new replicas
 	NodeInUse                          // the node still has replicas
-	MoveUnderWay                       // a reassignment of the partition is in progress
+	MoveInProgress                     // a reassignment of the partition is in progress
 	RemovalPending                     // the node has not yet deleted its old replica
 	NoSuccessor                        // no replica can take over leadership
 	WrongCluster                       // the request is for another cluster
-	OldBuild                           // the node's build does not support the cluster version
+	BuildTooOld                        // the node's build does not support the cluster version
 	UpgradeIncomplete                  // some node still runs an earlier build
 	UnknownConsumerGroup               // no consumer group has this name
 	ConsumerGroupInUse                 // the consumer group has members
@@ -50,7 +50,7 @@ const (
 	NotAllowed                         // no ACL allows the operation
 	UserExists                         // a user of this name exists
 	UnknownUser                        // no user has this name
-	NodeUnproven                       // a node has no TLS certificate bound to its ID
+	NodeUnverified                     // a node has no TLS certificate bound to its ID
 	QuotaExceeded                      // the user has exceeded a produce or fetch quota
 	Count                              // the number of reasons
 )
@@ -78,40 +78,40 @@ var reasonNames = [Count]string{
 	NotEnoughNodes:    "NOT_ENOUGH_NODES",
 	InvalidArgument:   "INVALID_ARGUMENT",
 	StoreChanged:      "STORE_CHANGED",
-	StaleStart:        "STALE_START",
+	StaleNodeStart:    "STALE_START",
 	StoreCopied:       "STORE_COPIED",
 	UnknownNode:       "UNKNOWN_NODE",
 	NodeRemoved:       "NODE_REMOVED",
 	NodeDraining:      "NODE_DRAINING",
 	NodeInUse:         "NODE_IN_USE",
-	MoveUnderWay:      "MOVE_UNDER_WAY",
+	MoveInProgress:    "MOVE_UNDER_WAY",
 	RemovalPending:    "REMOVAL_PENDING",
 	NoSuccessor:       "NO_SUCCESSOR",
 	WrongCluster:      "WRONG_CLUSTER",
-	OldBuild:          "OLD_BUILD",
+	BuildTooOld:       "OLD_BUILD",
 	UpgradeIncomplete: "UPGRADE_INCOMPLETE",
 
 	UnknownConsumerGroup: "UNKNOWN_CONSUMER_GROUP",
 	ConsumerGroupInUse:   "CONSUMER_GROUP_IN_USE",
 	ConsumerReplaced:     "CONSUMER_REPLACED",
 
-	LoginFailed:  "LOGIN_FAILED",
-	NotAllowed:   "NOT_ALLOWED",
-	UserExists:   "USER_EXISTS",
-	UnknownUser:  "UNKNOWN_USER",
-	NodeUnproven: "NODE_UNPROVEN",
+	LoginFailed:    "LOGIN_FAILED",
+	NotAllowed:     "NOT_ALLOWED",
+	UserExists:     "USER_EXISTS",
+	UnknownUser:    "UNKNOWN_USER",
+	NodeUnverified: "NODE_UNPROVEN",
 
 	QuotaExceeded: "QUOTA_EXCEEDED",
 }
 
 // FromName returns the reason with the given name, or Unspecified if there is none.
-func Named(name string) Reason {
-	for r := Plain + 1; r < Count; r++ {
+func FromName(name string) Reason {
+	for r := Unspecified + 1; r < Count; r++ {
 		if reasonNames[r] == name {
 			return r
 		}
 	}
-	return Plain
+	return Unspecified
 }
 
 // Name returns the name that clients receive, such as NOT_LEADER.
@@ -119,7 +119,7 @@ func (r Reason) Name() string { return reasonNames[r] }
 
 // Label returns the name for use as a metric label value.
 func (r Reason) Label() string {
-	if r == Plain {
+	if r == Unspecified {
 		return "other"
 	}
 	return strings.ToLower(reasonNames[r])

@@ -13,9 +13,9 @@ import (
 )
 
 // RefusedError explains why a setting was rejected.
-type RefusedError struct{ Name, Why string }
+type RefusedError struct{ Name, Reason string }
 
-func (e *RefusedError) Error() string { return e.Name + " " + e.Why }
+func (e *RefusedError) Error() string { return e.Name + " " + e.Reason }
 
 func newRefusedError(name, format string, args ...any) error {
 	return &RefusedError{name, fmt.Sprintf(format, args...)}
@@ -31,7 +31,7 @@ func Find(name string) (*Setting, bool) {
 }
 
 // EffectiveValue returns the effective value of s for t, and whether it was set explicitly.
-func (s *Setting) Of(t Topic) (value string, set bool) {
+func (s *Setting) EffectiveValue(t Topic) (value string, set bool) {
 	value, set = metadata.SettingOf(t.Config, s.Name)
 	held := s.defaultValue(t)
 	switch s.Name {
@@ -80,7 +80,7 @@ func Apply(t Topic, changes []*metav1.TopicSetting) (*metav1.TopicConfig, error)
 	after.Config = next
 	for _, s := range next.GetSettings() {
 		named := slices.ContainsFunc(changes, func(o *metav1.TopicSetting) bool { return o.GetName() == s.GetName() })
-		if !named && s.GetName() != MinInsync {
+		if !named && s.GetName() != MinInsyncReplicas {
 			continue
 		}
 		if err := after.validate(s.GetName(), s.GetValue()); err != nil {
@@ -101,10 +101,10 @@ func (t Topic) validate(name, value string) error {
 	if !ok || value == s.defaultValue(t) || s.accepts != nil && s.accepts(t, value) {
 		return nil
 	}
-	if s.Standing == Refused {
-		return newRefusedError(name, "cannot be set to %.40q; the only supported value is %q. %s", value, s.defaultValue(t), s.Means)
+	if s.Support == Unsupported {
+		return newRefusedError(name, "cannot be set to %.40q; the only supported value is %q. %s", value, s.defaultValue(t), s.Description)
 	}
-	return newRefusedError(name, "cannot be set to %.40q. %s", value, s.Means)
+	return newRefusedError(name, "cannot be set to %.40q. %s", value, s.Description)
 }
 
 // applyRetention sets next.RetentionMs and next.RetentionBytes according to changes. Unless

@@ -32,8 +32,8 @@ func TestTableMatchesKafkaSettings(t *testing.T) {
 		if !slices.Contains(names, s.Name) {
 			t.Errorf("Kafka has no %s", s.Name)
 		}
-		if !strings.HasSuffix(s.Means, ".") || len(s.Means) < 20 {
-			t.Errorf("%s: %q is no sentence", s.Name, s.Means)
+		if !strings.HasSuffix(s.Description, ".") || len(s.Description) < 20 {
+			t.Errorf("%s: %q is no sentence", s.Name, s.Description)
 		}
 	}
 	if len(names) != len(All) || len(names) < 30 || !slices.IsSortedFunc(All, func(a, b Setting) int { return strings.Compare(a.Name, b.Name) }) {
@@ -42,10 +42,10 @@ func TestTableMatchesKafkaSettings(t *testing.T) {
 }
 
 func TestDefaultsCanBeSetExplicitly(t *testing.T) {
-	topic := Topic{Config: &metav1.TopicConfig{RetentionMs: RetentionDefault.Milliseconds()}, Replicas: 3, BytesMax: 1000}
+	topic := Topic{Config: &metav1.TopicConfig{RetentionMs: RetentionDefault.Milliseconds()}, Replicas: 3, RecordBytesMax: 1000}
 	for i := range All {
 		s := &All[i]
-		held, set := s.Of(topic)
+		held, set := s.EffectiveValue(topic)
 		if set || held != s.Default(topic) {
 			t.Errorf("%s of a new topic is %q, set: %v", s.Name, held, set)
 		}
@@ -56,10 +56,10 @@ func TestDefaultsCanBeSetExplicitly(t *testing.T) {
 		}
 		after := topic
 		after.Config = next
-		if v, set := s.Of(after); v != held || !set {
+		if v, set := s.EffectiveValue(after); v != held || !set {
 			t.Errorf("%s=%s is shown as %q, set: %v", s.Name, held, v, set)
 		}
-		if s.Standing == Refused {
+		if s.Support == Unsupported {
 			if _, err := Apply(topic, []*metav1.TopicSetting{{Name: s.Name, Value: proto.String("17")}}); err == nil {
 				t.Errorf("%s=17 is taken, though it would have no effect", s.Name)
 			}
@@ -97,7 +97,7 @@ func TestApplyValidatesSettingsTogether(t *testing.T) {
 		{"what Kafka does not know", "", 3, "no.such=1", "not a Kafka 4.1 topic setting", 0},
 		{"twice", "", 3, "segment.ms=1 segment.ms=2", "more than once", 0},
 	} {
-		topic := Topic{Config: &metav1.TopicConfig{RetentionMs: week}, Replicas: max(3, x.replicas), BytesMax: 1000}
+		topic := Topic{Config: &metav1.TopicConfig{RetentionMs: week}, Replicas: max(3, x.replicas), RecordBytesMax: 1000}
 		config, err := Apply(topic, parseSettings(x.before))
 		if err != nil {
 			t.Errorf("%s: %v", x.name, err)

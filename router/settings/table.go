@@ -23,13 +23,13 @@ const (
 )
 
 // SupportLevel is the level of support for a setting.
-type Standing uint8
+type SupportLevel uint8
 
 // The support levels.
 const (
-	Acts     Standing = iota // the setting takes effect
-	Promised                 // accepted, because the server already guarantees at least as much
-	Refused                  // unsupported; only the default value is accepted
+	TakesEffect       SupportLevel = iota // the setting takes effect
+	AlreadyGuaranteed                     // accepted, because the server already guarantees at least as much
+	Unsupported                           // unsupported; only the default value is accepted
 )
 
 // Topic holds the properties of a topic that its settings are validated against.
@@ -38,7 +38,7 @@ type Topic struct {
 	// Replicas is the replication factor.
 	Replicas int
 	// RecordBytesMax is the nodes' record size limit.
-	BytesMax int
+	RecordBytesMax int
 }
 
 // Setting describes one Kafka topic setting.
@@ -46,12 +46,12 @@ type Setting struct {
 	Name string
 	// BrokerSettingName is the name of the Kafka broker setting that provides the default, or empty
 	// if there is none.
-	Node     string
-	Kind     Kind
-	Standing Standing
+	BrokerSettingName string
+	Kind              Kind
+	Support           SupportLevel
 	// Description explains to users what the setting does, what is already guaranteed, or why it is
 	// unsupported.
-	Means string
+	Description string
 	// defaultValue returns the value that applies when none is set. accepts reports whether another
 	// value may be set; if it is nil, none may.
 	defaultValue func(Topic) string
@@ -60,10 +60,10 @@ type Setting struct {
 
 // Names of the settings that code refers to.
 const (
-	RetentionMs     = metadata.RetentionMs
-	RetentionBytes  = metadata.RetentionBytes
-	MaxMessageBytes = "max.message.bytes"
-	MinInsync       = "min.insync.replicas"
+	RetentionMs       = metadata.RetentionMs
+	RetentionBytes    = metadata.RetentionBytes
+	MaxMessageBytes   = "max.message.bytes"
+	MinInsyncReplicas = "min.insync.replicas"
 )
 
 // RetentionDefault is the retention time when a Kafka client sets none.
@@ -79,43 +79,45 @@ const (
 
 // All lists every topic setting of Kafka 4.1, sorted by name.
 var All = []Setting{
-	{metadata.CleanupPolicy, "log.cleanup.policy", List, Acts, "The delete policy removes old records according to the retention limits. The compact policy keeps every record, because log compaction is not implemented, and cannot be used with retention limits. The two policies cannot be combined.",
+	{metadata.CleanupPolicy, "log.cleanup.policy", List, TakesEffect, "The delete policy removes old records according to the retention limits. The compact policy keeps every record, because log compaction is not implemented, and cannot be used with retention limits. The two policies cannot be combined.",
 		fixedDefault("delete"), acceptOneOf("delete", metadata.CompactedPolicy)},
-	{"compression.gzip.level", "compression.gzip.level", Int, Refused, compressionText, fixedDefault("-1"), nil},
-	{"compression.lz4.level", "compression.lz4.level", Int, Refused, compressionText, fixedDefault("9"), nil},
-	{"compression.type", "compression.type", String, Refused, compressionText, fixedDefault("producer"), nil},
-	{"compression.zstd.level", "compression.zstd.level", Int, Refused, compressionText, fixedDefault("3"), nil},
-	{"delete.retention.ms", "log.cleaner.delete.retention.ms", Long, Promised, "Tombstones are kept as long as any other record. If cleanup.policy is compact, tombstones are kept forever.", fixedDefault("86400000"), acceptAtLeast(0)},
-	{"file.delete.delay.ms", "log.segment.delete.delay.ms", Long, Promised, noSegmentsText, fixedDefault("60000"), acceptAtLeast(0)},
-	{"flush.messages", "log.flush.interval.messages", Long, Promised, "Every record is fsynced on a majority of replicas before it is acknowledged.", fixedDefault("1"), acceptAtLeast(1)},
-	{"flush.ms", "log.flush.interval.ms", Long, Promised, "Every record is fsynced on a majority of replicas before it is acknowledged.", fixedDefault("0"), acceptAtLeast(0)},
-	{"follower.replication.throttled.replicas", "", List, Refused, "Replication cannot be throttled per topic. To limit how fast data is copied to new replicas, start the nodes with --snapshot-rate.", fixedDefault(""), nil},
-	{"index.interval.bytes", "log.index.interval.bytes", Int, Promised, noSegmentsText, fixedDefault("4096"), acceptAtLeast(0)},
-	{"internal.segment.bytes", "", Int, Promised, noSegmentsText, fixedDefault("1073741824"), acceptAtLeast(1)},
-	{"leader.replication.throttled.replicas", "", List, Refused, "Replication cannot be throttled per topic. To limit how fast data is copied to new replicas, start the nodes with --snapshot-rate.", fixedDefault(""), nil},
-	{"local.retention.bytes", "log.local.retention.bytes", Long, Refused, noTieredStorageText, fixedDefault("-2"), nil},
-	{"local.retention.ms", "log.local.retention.ms", Long, Refused, noTieredStorageText, fixedDefault("-2"), nil},
-	{"max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms", Long, Refused, "Log compaction is not implemented, so a newer record never removes an older record with the same key.", fixedDefault(maxInt64Text), nil},
-	{MaxMessageBytes, "message.max.bytes", Int, Acts, "The maximum size in bytes of a record batch, measured after the producer has compressed it. The value cannot exceed the limit set by the node flag --record-bytes-max.",
-		func(t Topic) string { return strconv.Itoa(t.BytesMax) }, func(t Topic, v string) bool { return acceptAtLeast(1)(t, v) && parseNumber(v) <= int64(t.BytesMax) }},
-	{"message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms", Long, Refused, "Records are accepted regardless of their timestamps.", fixedDefault(maxInt64Text), nil},
-	{"message.timestamp.before.max.ms", "log.message.timestamp.before.max.ms", Long, Refused, "Records are accepted regardless of their timestamps.", fixedDefault(maxInt64Text), nil},
-	{"message.timestamp.type", "log.message.timestamp.type", String, Refused, "Records always keep the timestamp that the producer set.", fixedDefault("CreateTime"), nil},
-	{"min.cleanable.dirty.ratio", "log.cleaner.min.cleanable.ratio", Double, Refused, "Log compaction is not implemented, so a newer record never removes an older record with the same key.", fixedDefault("0.5"), nil},
-	{"min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", Long, Promised, "Log compaction is not implemented, so a newer record never removes an older record with the same key.", fixedDefault("0"), acceptAtLeast(0)},
-	{MinInsync, "min.insync.replicas", Int, Promised, "A record is acknowledged once a majority of replicas has it on disk, regardless of the producer's acks setting. min.insync.replicas cannot be set higher than that majority.",
+	{"compression.gzip.level", "compression.gzip.level", Int, Unsupported, compressionText, fixedDefault("-1"), nil},
+	{"compression.lz4.level", "compression.lz4.level", Int, Unsupported, compressionText, fixedDefault("9"), nil},
+	{"compression.type", "compression.type", String, Unsupported, compressionText, fixedDefault("producer"), nil},
+	{"compression.zstd.level", "compression.zstd.level", Int, Unsupported, compressionText, fixedDefault("3"), nil},
+	{"delete.retention.ms", "log.cleaner.delete.retention.ms", Long, AlreadyGuaranteed, "Tombstones are kept as long as any other record. If cleanup.policy is compact, tombstones are kept forever.", fixedDefault("86400000"), acceptAtLeast(0)},
+	{"file.delete.delay.ms", "log.segment.delete.delay.ms", Long, AlreadyGuaranteed, noSegmentsText, fixedDefault("60000"), acceptAtLeast(0)},
+	{"flush.messages", "log.flush.interval.messages", Long, AlreadyGuaranteed, "Every record is fsynced on a majority of replicas before it is acknowledged.", fixedDefault("1"), acceptAtLeast(1)},
+	{"flush.ms", "log.flush.interval.ms", Long, AlreadyGuaranteed, "Every record is fsynced on a majority of replicas before it is acknowledged.", fixedDefault("0"), acceptAtLeast(0)},
+	{"follower.replication.throttled.replicas", "", List, Unsupported, "Replication cannot be throttled per topic. To limit how fast data is copied to new replicas, start the nodes with --snapshot-rate.", fixedDefault(""), nil},
+	{"index.interval.bytes", "log.index.interval.bytes", Int, AlreadyGuaranteed, noSegmentsText, fixedDefault("4096"), acceptAtLeast(0)},
+	{"internal.segment.bytes", "", Int, AlreadyGuaranteed, noSegmentsText, fixedDefault("1073741824"), acceptAtLeast(1)},
+	{"leader.replication.throttled.replicas", "", List, Unsupported, "Replication cannot be throttled per topic. To limit how fast data is copied to new replicas, start the nodes with --snapshot-rate.", fixedDefault(""), nil},
+	{"local.retention.bytes", "log.local.retention.bytes", Long, Unsupported, noTieredStorageText, fixedDefault("-2"), nil},
+	{"local.retention.ms", "log.local.retention.ms", Long, Unsupported, noTieredStorageText, fixedDefault("-2"), nil},
+	{"max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms", Long, Unsupported, "Log compaction is not implemented, so a newer record never removes an older record with the same key.", fixedDefault(maxInt64Text), nil},
+	{MaxMessageBytes, "message.max.bytes", Int, TakesEffect, "The maximum size in bytes of a record batch, measured after the producer has compressed it. The value cannot exceed the limit set by the node flag --record-bytes-max.",
+		func(t Topic) string { return strconv.Itoa(t.RecordBytesMax) }, func(t Topic, v string) bool {
+			return acceptAtLeast(1)(t, v) && parseNumber(v) <= int64(t.RecordBytesMax)
+		}},
+	{"message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms", Long, Unsupported, "Records are accepted regardless of their timestamps.", fixedDefault(maxInt64Text), nil},
+	{"message.timestamp.before.max.ms", "log.message.timestamp.before.max.ms", Long, Unsupported, "Records are accepted regardless of their timestamps.", fixedDefault(maxInt64Text), nil},
+	{"message.timestamp.type", "log.message.timestamp.type", String, Unsupported, "Records always keep the timestamp that the producer set.", fixedDefault("CreateTime"), nil},
+	{"min.cleanable.dirty.ratio", "log.cleaner.min.cleanable.ratio", Double, Unsupported, "Log compaction is not implemented, so a newer record never removes an older record with the same key.", fixedDefault("0.5"), nil},
+	{"min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", Long, AlreadyGuaranteed, "Log compaction is not implemented, so a newer record never removes an older record with the same key.", fixedDefault("0"), acceptAtLeast(0)},
+	{MinInsyncReplicas, "min.insync.replicas", Int, AlreadyGuaranteed, "A record is acknowledged once a majority of replicas has it on disk, regardless of the producer's acks setting. min.insync.replicas cannot be set higher than that majority.",
 		func(t Topic) string { return strconv.Itoa(t.majority()) }, func(t Topic, v string) bool { return acceptAtLeast(1)(t, v) && parseNumber(v) <= int64(t.majority()) }},
-	{"preallocate", "log.preallocate", Boolean, Promised, noSegmentsText, fixedDefault("false"), acceptOneOf("false", "true")},
-	{"remote.log.copy.disable", "", Boolean, Promised, noTieredStorageText, fixedDefault("false"), acceptOneOf("false", "true")},
-	{"remote.log.delete.on.disable", "", Boolean, Promised, noTieredStorageText, fixedDefault("false"), acceptOneOf("false", "true")},
-	{"remote.storage.enable", "", Boolean, Refused, noTieredStorageText, fixedDefault("false"), nil},
-	{RetentionBytes, "log.retention.bytes", Long, Acts, "The oldest records are deleted while a partition is larger than this many bytes; -1 means no size limit.", fixedDefault(unlimitedValue), validRetention},
-	{RetentionMs, "log.retention.ms", Long, Acts, "Records are deleted this many milliseconds after they were stored; -1 means no time limit.", func(t Topic) string { return defaultRetentionMs(t.Config) }, validRetention},
-	{"segment.bytes", "log.segment.bytes", Int, Promised, noSegmentsText, fixedDefault("1073741824"), acceptAtLeast(1)},
-	{"segment.index.bytes", "log.index.size.max.bytes", Int, Promised, noSegmentsText, fixedDefault("10485760"), acceptAtLeast(0)},
-	{"segment.jitter.ms", "log.roll.jitter.ms", Long, Promised, noSegmentsText, fixedDefault("0"), acceptAtLeast(0)},
-	{"segment.ms", "log.roll.ms", Long, Promised, noSegmentsText, fixedDefault("604800000"), acceptAtLeast(1)},
-	{"unclean.leader.election.enable", "unclean.leader.election.enable", Boolean, Refused, "Only a replica that has all acknowledged records can become the leader.", fixedDefault("false"), nil},
+	{"preallocate", "log.preallocate", Boolean, AlreadyGuaranteed, noSegmentsText, fixedDefault("false"), acceptOneOf("false", "true")},
+	{"remote.log.copy.disable", "", Boolean, AlreadyGuaranteed, noTieredStorageText, fixedDefault("false"), acceptOneOf("false", "true")},
+	{"remote.log.delete.on.disable", "", Boolean, AlreadyGuaranteed, noTieredStorageText, fixedDefault("false"), acceptOneOf("false", "true")},
+	{"remote.storage.enable", "", Boolean, Unsupported, noTieredStorageText, fixedDefault("false"), nil},
+	{RetentionBytes, "log.retention.bytes", Long, TakesEffect, "The oldest records are deleted while a partition is larger than this many bytes; -1 means no size limit.", fixedDefault(unlimitedValue), validRetention},
+	{RetentionMs, "log.retention.ms", Long, TakesEffect, "Records are deleted this many milliseconds after they were stored; -1 means no time limit.", func(t Topic) string { return defaultRetentionMs(t.Config) }, validRetention},
+	{"segment.bytes", "log.segment.bytes", Int, AlreadyGuaranteed, noSegmentsText, fixedDefault("1073741824"), acceptAtLeast(1)},
+	{"segment.index.bytes", "log.index.size.max.bytes", Int, AlreadyGuaranteed, noSegmentsText, fixedDefault("10485760"), acceptAtLeast(0)},
+	{"segment.jitter.ms", "log.roll.jitter.ms", Long, AlreadyGuaranteed, noSegmentsText, fixedDefault("0"), acceptAtLeast(0)},
+	{"segment.ms", "log.roll.ms", Long, AlreadyGuaranteed, noSegmentsText, fixedDefault("604800000"), acceptAtLeast(1)},
+	{"unclean.leader.election.enable", "unclean.leader.election.enable", Boolean, Unsupported, "Only a replica that has all acknowledged records can become the leader.", fixedDefault("false"), nil},
 }
 
 func (t Topic) majority() int { return t.Replicas/2 + 1 }

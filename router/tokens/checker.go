@@ -87,7 +87,7 @@ func (c *Checker) waitForReload(ctx context.Context, next time.Duration) bool {
 }
 
 // TokenIdentity is the user that a token identifies, with the token's expiry time.
-type Holder struct {
+type TokenIdentity struct {
 	User  string
 	Until time.Time
 }
@@ -101,7 +101,7 @@ func invalidTokenError(format string, args ...any) error {
 }
 
 // Check verifies a token and returns its holder.
-func (c *Checker) Check(token string) (h Holder, err error) {
+func (c *Checker) Check(token string) (h TokenIdentity, err error) {
 	t, err := jwt.ParseSigned(token, allowedAlgorithms)
 	if err != nil || len(t.Headers) != 1 {
 		return h, invalidTokenError("the token is not a JSON Web Token signed with an asymmetric algorithm (RS, PS, ES or EdDSA)")
@@ -122,7 +122,7 @@ func (c *Checker) Check(token string) (h Holder, err error) {
 	if !ok || name == "" {
 		return h, invalidTokenError("the token has no user name in claim %s", c.cfg.UserClaim)
 	}
-	return Holder{name, claims.Expiry.Time()}, nil
+	return TokenIdentity{name, claims.Expiry.Time()}, nil
 }
 
 // verifySignature checks the token's signature and, if it is valid, decodes the claims.

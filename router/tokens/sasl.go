@@ -11,7 +11,7 @@ var ErrMalformed = errors.New("tokens: malformed SASL OAUTHBEARER message: expec
 // ParseOAuthBearer parses a client's first SASL OAUTHBEARER message. It returns the token and the
 // authorization identity, which is empty if the client acts as the token's own user. Other fields,
 // such as Kafka's extensions, are ignored.
-func Carried(message []byte) (token, as string, err error) {
+func ParseOAuthBearer(message []byte) (token, as string, err error) {
 	header, rest, ok := strings.Cut(string(message), "\x01")
 	fields := strings.Split(header, ",")
 	if !ok || len(fields) != 3 || fields[0] != "n" || fields[2] != "" || !strings.HasSuffix("\x01"+rest, "\x01\x01") {

@@ -209,7 +209,7 @@ func TestParseOAuthBearerMessage(t *testing.T) {
 		"n,a=a=2Cb=3D,\x01auth=bearer a.b.c\x01logicalCluster=x\x01\x01": "a.b.c for a,b=",
 		"n,,\x01\x01": "", "": "", "n,,": "", "y,,\x01auth=Bearer x\x01\x01": "", "n,b=x,\x01auth=Bearer x\x01\x01": "", "n,,\x01auth=Basic x\x01\x01": "", "n,,\x01auth=Bearer x\x01": "",
 	} { // cases are independent, so order does not matter
-		token, as, err := Carried([]byte(message))
+		token, as, err := ParseOAuthBearer([]byte(message))
 		if got := token + " for " + as; err == nil && got != want || err != nil && want != "" {
 			t.Errorf("%q: got %q, %v; want %q", message, got, err, want)
 		}
@@ -221,7 +221,7 @@ func FuzzCarried(f *testing.F) {
 	f.Add([]byte("n,a=ada=2C,\x01host=h\x01auth=Bearer a.b.c\x01\x01"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		decodetest.Bounded(t, len(b), 64, func() {
-			if token, _, err := Carried(b); err == nil && (token == "" || strings.Contains(token, "\x01")) {
+			if token, _, err := ParseOAuthBearer(b); err == nil && (token == "" || strings.Contains(token, "\x01")) {
 				t.Errorf("%q has the token %q", b, token)
 			}
 		})

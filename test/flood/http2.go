@@ -28,7 +28,7 @@ func (t *floodTarget) dial(ctx context.Context, settings ...http2.Setting) (*gua
 // waitClosed waits until the node closes the connection or ctx is done.
 func waitClosed(ctx context.Context, c *guardtest.Client) {
 	// Await can only fail with ctx.Err.
-	_ = c.Await(ctx, func(seen *guardtest.Seen) bool { return seen.Closed })
+	_ = c.Await(ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.Closed })
 }
 
 // repeatUntilClosed calls f on one connection until f fails, and closes the connection. That
@@ -119,10 +119,10 @@ func floodUnfinishedMessages(ctx context.Context, t *floodTarget) error {
 		}
 		id, err := c.Open(appendOncePath)
 		if err == nil {
-			err = c.Send(id, guardtest.Prefix(false, size), false)
+			err = c.Send(id, guardtest.MessagePrefix(false, size), false)
 		}
 		if err == nil { // gRPC grows the stream window once it has read the message size.
-			err = c.Await(ctx, func(seen *guardtest.Seen) bool { return seen.Closed || seen.Window[id] >= size-8<<20 })
+			err = c.Await(ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.Closed || seen.WindowUpdates[id] >= size-8<<20 })
 		}
 		if err == nil {
 			err = c.Send(id, content, false)
@@ -151,7 +151,7 @@ func floodPings(ctx context.Context, t *floodTarget) error {
 // floodSlowReaders reads a whole topic on 100 streams, and grants no flow-control window for the
 // responses.
 func floodSlowReaders(ctx context.Context, t *floodTarget) error {
-	req, err := guardtest.Message(&multiraftv1.ReadRequest{TopicId: t.topicID, From: &multiraftv1.ReadRequest_Offset{}, Follow: true, MaxBytes: 8 << 20})
+	req, err := guardtest.EncodeMessage(&multiraftv1.ReadRequest{TopicId: t.topicID, From: &multiraftv1.ReadRequest_Offset{}, Follow: true, MaxBytes: 8 << 20})
 	if err != nil {
 		return err
 	}
@@ -164,7 +164,7 @@ func floodUnreadAppends(ctx context.Context, t *floodTarget) error {
 	for i := range uint64(1000) {
 		req.Items = append(req.Items, &multiraftv1.AppendItem{RequestId: i, TopicId: 1 << 40})
 	}
-	b, err := guardtest.Message(req)
+	b, err := guardtest.EncodeMessage(req)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // healthReasons returns a regular expression for each finding that `mrctl cluster health` and
-// `mrctl node can-stop` can report. It takes them from the first argument of health.List.Add, and
+// `mrctl node can-stop` can report. It takes them from the first argument of health.FindingList.Add, and
 // from the What field of Finding and HealthReason literals.
 func healthReasons(t *testing.T, tree *sourceTree) []string {
 	t.Helper()

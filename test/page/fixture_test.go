@@ -114,7 +114,7 @@ func (r *fixture) waitForText(words string) {
 	r.Helper()
 	quoted, err := json.Marshal(words)
 	must(r, err)
-	if err := r.browser.Until(fmt.Sprintf("document.body.innerText.includes(%s)", quoted), 30*time.Second); err != nil {
+	if err := r.browser.WaitUntil(fmt.Sprintf("document.body.innerText.includes(%s)", quoted), 30*time.Second); err != nil {
 		var text string
 		must(r, r.browser.Eval("document.body.innerText", &text))
 		r.Fatalf("%v; page text:\n%s", err, text)
@@ -122,7 +122,7 @@ func (r *fixture) waitForText(words string) {
 }
 
 // screenshot saves a screenshot if PAGE_TEST_PICTURES is set.
-func (r *fixture) screenshot(name string, l browser.Look) {
+func (r *fixture) screenshot(name string, l browser.Display) {
 	r.Helper()
 	dir := os.Getenv("PAGE_TEST_PICTURES")
 	if dir == "" {
@@ -131,7 +131,7 @@ func (r *fixture) screenshot(name string, l browser.Look) {
 	must(r, r.browser.As(l))
 	must(r, r.browser.Eval("document.documentElement.scrollHeight", &l.Height))
 	must(r, r.browser.As(l))
-	must(r, r.browser.Picture(filepath.Join(dir, name+".png")))
+	must(r, r.browser.SaveScreenshot(filepath.Join(dir, name+".png")))
 }
 
 // medianLatency returns the median duration of 15 requests for url.

@@ -17,9 +17,9 @@ import (
 const overviewLatencyMax = 200 * time.Millisecond
 
 var (
-	desktop     = browser.Look{Width: 1100, Height: 900}
-	darkDesktop = browser.Look{Width: 1100, Height: 900, Dark: true}
-	phone       = browser.Look{Width: 390, Height: 800, Phone: true}
+	desktop     = browser.Display{Width: 1100, Height: 900}
+	darkDesktop = browser.Display{Width: 1100, Height: 900, Dark: true}
+	phone       = browser.Display{Width: 390, Height: 800, Phone: true}
 )
 
 func readAll(resp *http.Response) (string, error) {
@@ -61,8 +61,8 @@ func (r *fixture) checkHealthy() {
 	r.mu.Unlock()
 	r.wantNoBrowserErrors()
 	r.screenshot("healthy", desktop)
-	must(r, r.browser.Press("/", "/"))
-	must(r, r.browser.Until(`document.activeElement.name === "q"`, time.Second))
+	must(r, r.browser.PressKey("/", "/"))
+	must(r, r.browser.WaitUntil(`document.activeElement.name === "q"`, time.Second))
 }
 
 // screenshotOverview takes a screenshot of a healthy cluster's overview page.
@@ -185,7 +185,7 @@ func (r *fixture) checkServingNodeKilled() {
 	_, err := r.cluster.Kill(1)
 	must(r, err)
 	r.waitForText("This node is not responding.")
-	must(r, r.browser.Until(`getComputedStyle(document.getElementById("health")).opacity < 1`, time.Second))
+	must(r, r.browser.WaitUntil(`getComputedStyle(document.getElementById("health")).opacity < 1`, time.Second))
 	r.screenshot("own-node-killed", desktop)
 }
 

@@ -13,7 +13,7 @@ import (
 )
 
 // CorruptFileName is the file name in every corruption error.
-const File = "000007.seg"
+const CorruptFileName = "000007.seg"
 
 // errChecksum is the cause of every corruption error.
 var errChecksum = errors.New("checksum mismatch")
@@ -31,7 +31,7 @@ type KV struct {
 // Wrap returns a KV around kv with no corrupt values.
 func Wrap(kv store.KV) *KV { return &KV{KV: kv, corrupt: map[string]bool{}} }
 
-// OnDamage implements store.Scrubbing.
+// OnDamage implements store.CorruptionNotifier.
 func (k *KV) OnDamage(f func(*store.DamageError)) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -40,7 +40,7 @@ func (k *KV) OnDamage(f func(*store.DamageError)) {
 
 // Corrupt corrupts the currently stored values of group g whose keys match, and returns their
 // number.
-func (k *KV) Rot(g raftcore.GroupID, match func(key []byte) bool) (lost int, err error) {
+func (k *KV) Corrupt(g raftcore.GroupID, match func(key []byte) bool) (lost int, err error) {
 	v, err := k.KV.View()
 	if err != nil {
 		return 0, err
@@ -69,14 +69,16 @@ func (k *KV) Scrub() int {
 }
 
 // IsEntryKey matches the keys of Raft log entries.
-func Entry(key []byte) bool { return len(key) == 1+8+8+1+8 && key[0] == 2 && key[17] == 'L' }
+func IsEntryKey(key []byte) bool { return len(key) == 1+8+8+1+8 && key[0] == 2 && key[17] == 'L' }
 
 // IsStateKey matches the key of the applied state, which a replica needs in order to open.
-func State(key []byte) bool { return len(key) == 1+8+8+1 && key[0] == 2 && key[17] == 'A' }
+func IsStateKey(key []byte) bool { return len(key) == 1+8+8+1 && key[0] == 2 && key[17] == 'A' }
 
 // MatchEntryAt returns a matcher for the log entry with index i.
-func EntryAt(i raftcore.Index) func(key []byte) bool {
-	return func(key []byte) bool { return Entry(key) && binary.BigEndian.Uint64(key[len(key)-8:]) == uint64(i) }
+func MatchEntryAt(i raftcore.Index) func(key []byte) bool {
+	return func(key []byte) bool {
+		return IsEntryKey(key) && binary.BigEndian.Uint64(key[len(key)-8:]) == uint64(i)
+	}
 }
 
 // Commit implements store.KV. It clears the corruption of every key that the batch writes or
@@ -142,7 +144,7 @@ func (k *KV) checkKey(key []byte) error {
 		return nil
 	}
 	g, _, _ := store.KeyGroup(key)
-	err := &store.DamageError{Group: g, File: File, Key: bytes.Clone(key), Err: errChecksum}
+	err := &store.DamageError{Group: g, File: CorruptFileName, Key: bytes.Clone(key), Err: errChecksum}
 	if found != nil {
 		found(err)
 	}

@@ -119,7 +119,7 @@ func (a *accessChecker) randomRule() *metav1.Rule {
 	if on.Prefixed = a.rnd.IntN(3) == 0; on.Prefixed {
 		on.Name = on.Name[:1]
 	}
-	return metadata.RuleProto(acl.Rule{
+	return metadata.RuleToProto(acl.Rule{
 		Principal: metadata.PrincipalOf(append(userNames, "*")[a.rnd.IntN(len(userNames)+1)]), Host: acl.AnyHost, Pattern: on,
 		Operation: []acl.Operation{acl.Read, acl.Write}[a.rnd.IntN(2)], Deny: a.rnd.IntN(8) == 0,
 	})
@@ -133,7 +133,7 @@ func (a *accessChecker) randomExistingRules() (some []*metav1.Rule) {
 	}
 	for _, r := range n.core.Table().Meta.Access().Rules().List() {
 		if a.rnd.IntN(2) == 0 {
-			some = append(some, metadata.RuleProto(r))
+			some = append(some, metadata.RuleToProto(r))
 		}
 	}
 	return some
@@ -276,7 +276,7 @@ func (ac *authClient) commit() {
 	}
 	ac.commitCount++
 	(&consumerMember{group: c, coordinatorNode: n}).callCoordinator(electionTimeout, func(reply func(error)) coordinator.Request {
-		return &coordinator.Commit{Group: "guest-" + ac.name, Generation: -1, Reply: reply, Offsets: []*coordinatorv1.Committed{{TopicId: consumedTopicID, Offset: ac.commitCount}}}
+		return &coordinator.OffsetCommitRequest{Group: "guest-" + ac.name, Generation: -1, Reply: reply, Offsets: []*coordinatorv1.Committed{{TopicId: consumedTopicID, Offset: ac.commitCount}}}
 	}, func(error) {})
 }
 
@@ -287,13 +287,13 @@ func (ac *authClient) authorize(n *node, op acl.Operation, resource acl.Resource
 		return false
 	}
 	caller := gates.Caller{User: ac.name, Host: "10.0.0.1", Login: ac.logins[n.id].user}
-	err := n.authorizer.May(gates.With(context.Background(), caller), op, resource)
+	err := n.authorizer.May(gates.WithCaller(context.Background(), caller), op, resource)
 	ac.checker.sim.hashIntoTrace(n.id, uint64(op), uint64(len(fmt.Sprint(err))))
-	var denied *gates.Denied
+	var denied *gates.DeniedError
 	switch {
-	case errors.As(err, &denied) && denied.Unsure:
+	case errors.As(err, &denied) && denied.ACLsMayBeStale:
 		ac.checker.sim.recordFault(deniedStaleACLs, "")
-	case errors.As(err, &denied) && denied.Ended:
+	case errors.As(err, &denied) && denied.LoginInvalidated:
 		ac.checkLoginEnded(n)
 	default:
 		ac.checkDecision(n, op, resource, err)

@@ -43,7 +43,7 @@ func (l *aclState) apply(c *metav1.ChangeAccess) *aclState {
 		}
 	}
 	for r := range l.rules { // ACLs are independent: the order does not matter
-		if !slices.Contains(c.GetGone(), strings.TrimPrefix(r.Principal, "User:")) && !slices.ContainsFunc(c.GetLifted(), func(p *metav1.Rule) bool { return metadata.RuleOf(p) == r }) {
+		if !slices.Contains(c.GetGone(), strings.TrimPrefix(r.Principal, "User:")) && !slices.ContainsFunc(c.GetLifted(), func(p *metav1.Rule) bool { return metadata.RuleFromProto(p) == r }) {
 			next.rules[r] = true
 		}
 	}
@@ -61,7 +61,7 @@ func (l *aclState) addUsersAndRules(c *metav1.ChangeAccess) {
 		l.accounts[u.GetName()] = a
 	}
 	for _, r := range c.GetRules() {
-		l.rules[metadata.RuleOf(r)] = true
+		l.rules[metadata.RuleFromProto(r)] = true
 	}
 	if c.Authorization != nil {
 		l.authEnabled = c.GetAuthorization()
@@ -79,7 +79,7 @@ const invalidUserName = "a:b"
 // allows evaluates the ACLs one by one. A matching deny overrides every allow.
 func (l *aclState) allows(user string, op acl.Operation, resource acl.Resource) (allowed bool) {
 	for r := range l.rules { // a deny always wins: the order does not matter
-		matches := (r.Principal == metadata.PrincipalOf(user) || r.Principal == acl.Everybody) && r.Operation == op && r.Kind == resource.Kind &&
+		matches := (r.Principal == metadata.PrincipalOf(user) || r.Principal == acl.AnyPrincipal) && r.Operation == op && r.Kind == resource.Kind &&
 			(r.Name == resource.Name || r.Prefixed && strings.HasPrefix(resource.Name, r.Name))
 		if matches && r.Deny {
 			return false

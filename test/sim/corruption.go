@@ -77,7 +77,7 @@ func (cr *corruptor) corruptLoop() {
 // fewer than three outgoing voters. Losing one of these voters would lose the quorum.
 func (cr *corruptor) needsEveryOutgoingVoter(g raftcore.GroupID) bool {
 	return slices.ContainsFunc(cr.sim.nodes, func(n *node) bool {
-		s, err := store.Inspect(n.memStore.Synced(), g)
+		s, err := store.InspectReplica(n.memStore.Synced(), g)
 		if err != nil {
 			return false
 		}
@@ -116,7 +116,7 @@ func (cr *corruptor) corruptAllButOne(leader *actors.Status, shared raftcore.Ind
 // is the status of the group's leader.
 func (cr *corruptor) corruptRandomRange(n *node, leader *actors.Status, shared raftcore.Index, mayStop bool) {
 	rnd := cr.rnd
-	s, err := store.Inspect(n.memStore.Synced(), leader.Group)
+	s, err := store.InspectReplica(n.memStore.Synced(), leader.Group)
 	if err != nil || s.Last == s.Truncated {
 		return
 	}
@@ -135,7 +135,7 @@ func (cr *corruptor) corruptRandomRange(n *node, leader *actors.Status, shared r
 // applyCorruption corrupts those entries of c that keep an intact copy on another voter.
 func (cr *corruptor) applyCorruption(n *node, leader *actors.Status, c corruptionSpec) {
 	g := leader.Group
-	s, err := store.Inspect(n.memStore.Synced(), g)
+	s, err := store.InspectReplica(n.memStore.Synced(), g)
 	if err != nil || !slices.Contains(leader.VoterIDs, s.Replica) {
 		return
 	}
@@ -173,7 +173,7 @@ func (cr *corruptor) keepsCopy(n *node, leader *actors.Status, i raftcore.Index)
 		if !stable && slices.ContainsFunc(other.corruptValues.keysOfGroup(leader.Group), func(key string) bool { return indexOfKey(key) == i }) {
 			return false
 		}
-		s, err := store.Inspect(other.memStore.Synced(), leader.Group)
+		s, err := store.InspectReplica(other.memStore.Synced(), leader.Group)
 		kept = kept || err == nil && slices.Contains(leader.VoterIDs, s.Replica) && other.corruptValues.hasIntact(other.memStore.Synced(), entryKey(leader.Group, s.Generation, i))
 	}
 	return kept
@@ -189,7 +189,7 @@ func (cr *corruptor) isCorruptSomewhere(key string) bool {
 // retention has not removed its records.
 func (cr *corruptor) isRetained(key string) bool {
 	l := cr.sim.recordChecker.logs[groupOfKey(key)]
-	records, ok := cr.sim.modelChecker.models[groupOfKey(key)].machine.(actors.Records)
+	records, ok := cr.sim.modelChecker.models[groupOfKey(key)].machine.(actors.RecordStateMachine)
 	return ok && l != nil && !l.deleting && indexOfKey(key) > records.Discarded()
 }
 
@@ -271,7 +271,7 @@ func (cr *corruptor) checkRetired(n *node, s *actors.Status) {
 func (cr *corruptor) checkTombstones(n *node) {
 	v := n.memStore.Synced()
 	defer v.Close()
-	marks, err := store.Marks(v)
+	marks, err := store.LoadCorruptMarks(v)
 	if err != nil {
 		cr.sim.failf("marks can't be read", "node %d: %v", n.id, err)
 	}
@@ -301,7 +301,7 @@ func (cr *corruptor) maybeCrashAfterRetire(n *node) {
 // returns true if injected corruption explains err.
 func (cr *corruptor) handleReadError(n *node, g raftcore.GroupID, err error) bool {
 	if errors.Is(err, store.ErrDamaged) && cr.everCorruptOn(n, g) {
-		n.core.Dispatch(dispatch.Routed{Group: g, Msg: &actors.Damaged{Err: err}})
+		n.core.Dispatch(dispatch.Routed{Group: g, Msg: &actors.CorruptionDetected{Err: err}})
 		return true
 	}
 	return errors.Is(err, store.ErrTombstone) && cr.everCorruptOn(n, g)

@@ -84,7 +84,7 @@ func (ds *disasterScenario) loseDisksAndRecover() {
 			lost = append(lost, raftcore.NodeID(n.id))
 			continue
 		}
-		r, err := recovery.Survey(n.memStore, sim.oneShotProducers.limits)
+		r, err := recovery.BuildReport(n.memStore, sim.oneShotProducers.limits)
 		if err != nil {
 			sim.failf("a disk can't be surveyed", "node %d: %v", n.id, err)
 			return
@@ -132,7 +132,7 @@ func (ds *disasterScenario) isolateSurvivors() (survivors []*node) {
 // metadata may not list every node of the simulation, so it plans twice: the first plan only
 // determines which nodes are missing.
 func planRecovery(reports []*recovery.Report) (*recovery.Plan, error) {
-	plan, err := recovery.Decide(reports, nil)
+	plan, err := recovery.BuildPlan(reports, nil)
 	if errors.Is(err, recovery.ErrNoMetadata) { // the survivors had only just joined
 		return nil, nil
 	}
@@ -143,7 +143,7 @@ func planRecovery(reports []*recovery.Report) (*recovery.Plan, error) {
 	for _, n := range plan.Missing { // includes nodes that do not yet know that they are members
 		lost = append(lost, n.ID)
 	}
-	plan, err = recovery.Decide(reports, lost)
+	plan, err = recovery.BuildPlan(reports, lost)
 	if err != nil || len(plan.Groups) == 0 {
 		return nil, err
 	}
@@ -283,7 +283,7 @@ func (rc *recoveredCluster) checkAppends() {
 	stored, asked := 0, 0
 	for _, d := range rc.plan.Groups {
 		n := rc.leader(d.Group)
-		if d.Topic == 0 || n == nil {
+		if d.TopicID == 0 || n == nil {
 			continue
 		}
 		payload, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: encodeValue(1), TimestampMillis: 1}})
@@ -431,5 +431,5 @@ func (n *recoveredNode) Gone(peer uint64) { n.core.Gone(peer) }
 
 // SnapshotChunk is part of transport.ChunkReceiver.
 func (n *recoveredNode) SnapshotChunk(from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error)) {
-	api.Chunks{Core: n.core}.SnapshotChunk(from, req, reply)
+	api.SnapshotChunkReceiver{Core: n.core}.SnapshotChunk(from, req, reply)
 }

@@ -262,7 +262,7 @@ func (j *journaledDisk) commit(b *store.Batch, sync bool) {
 func (j *journaledDisk) runMaintenance() error {
 	switch j.rnd.IntN(4) {
 	case 0:
-		return j.kv.Vouch()
+		return j.kv.WriteSyncMarker()
 	case 1:
 		return j.kv.Flush()
 	}

@@ -20,7 +20,7 @@ type corruptValue struct {
 
 var errChecksum = errors.New("injected: a checksum does not match")
 
-// OnDamage is part of store.Scrubbing.
+// OnDamage is part of store.CorruptionNotifier.
 func (d *disk) OnDamage(f func(*store.DamageError)) { d.onCorruption = f }
 
 // Restore is part of store.Restorer.

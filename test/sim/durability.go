@@ -15,7 +15,7 @@ import (
 // and checks that disk at every start.
 type durabilityChecker struct {
 	n             *node
-	storedAtStart map[raftcore.GroupID]store.Stored // the disk's state at node start
+	storedAtStart map[raftcore.GroupID]store.ReplicaSummary // the disk's state at node start
 	// latestHosted holds, per group, the latest replica that this node has ever hosted.
 	latestHosted map[raftcore.GroupID]raftcore.ReplicaID
 }
@@ -39,7 +39,7 @@ func (dc *durabilityChecker) checkDiskAtStart() {
 		if g.Tombstone {
 			continue
 		}
-		s, err := store.Inspect(v, g.Group)
+		s, err := store.InspectReplica(v, g.Group)
 		if err != nil {
 			n.sim.failf("disk", "node %d: %v", n.id, err)
 			return
@@ -70,7 +70,7 @@ func (dc *durabilityChecker) checkResponse(env *raftv1.Envelope) {
 	g, sim := raftcore.GroupID(env.GetGroupId()), n.sim
 	switch env.GetType() {
 	case raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE:
-		s, err := store.Inspect(n.memStore.Synced(), g)
+		s, err := store.InspectReplica(n.memStore.Synced(), g)
 		if dc.senderDeleted(env) {
 			return
 		}
@@ -81,7 +81,7 @@ func (dc *durabilityChecker) checkResponse(env *raftv1.Envelope) {
 		}
 		dc.checkSingleVote(env)
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
-		s, err := store.Inspect(n.memStore.Synced(), g)
+		s, err := store.InspectReplica(n.memStore.Synced(), g)
 		if dc.senderDeleted(env) {
 			return
 		}
@@ -165,7 +165,7 @@ func (dc *durabilityChecker) checkSnapshotResponse(req *raftv1.InstallSnapshotRe
 	}
 	g := raftcore.GroupID(req.GetHeader().GetGroupId())
 	disk := n.memStore.Synced()
-	s, err := store.Inspect(disk, g)
+	s, err := store.InspectReplica(disk, g)
 	if dc.replicaDeleted(g, raftcore.ReplicaID(req.GetHeader().GetToReplica())) {
 		return
 	}
@@ -189,7 +189,7 @@ func (dc *durabilityChecker) checkSnapshotResponse(req *raftv1.InstallSnapshotRe
 
 // checkVoteWasCast checks the vote on disk after a snapshot. It must be a vote that the replica has
 // sent, a vote for itself, or the vote that it had at node start.
-func (dc *durabilityChecker) checkVoteWasCast(s store.Stored) {
+func (dc *durabilityChecker) checkVoteWasCast(s store.ReplicaSummary) {
 	vote, before := raftcore.ReplicaID(s.Vote), dc.storedAtStart[s.Group]
 	sent := dc.n.sim.raft.votes[termKey{s.Group, s.Term, s.Replica}]
 	if vote != 0 && vote != s.Replica && vote != sent && (before.Term != s.Term || before.Vote != s.Vote) {
@@ -198,7 +198,7 @@ func (dc *durabilityChecker) checkVoteWasCast(s store.Stored) {
 }
 
 // checkVoteUnchanged checks that the vote on disk is the one that the replica sent in that term.
-func (dc *durabilityChecker) checkVoteUnchanged(s store.Stored) {
+func (dc *durabilityChecker) checkVoteUnchanged(s store.ReplicaSummary) {
 	sent, ok := dc.n.sim.raft.votes[termKey{s.Group, s.Term, s.Replica}]
 	if ok && s.Vote != uint64(sent) {
 		dc.n.sim.failf("a vote changes on the disk", "node %d, group %d, term %d: voted for replica %d, but the stored vote is %d", dc.n.id, s.Group, s.Term, sent, s.Vote)
@@ -219,6 +219,6 @@ func (dc *durabilityChecker) hasSynced(g raftcore.GroupID, at raftcore.Position)
 	if err == nil {
 		return found == at
 	}
-	s, err := store.Inspect(v, g)
+	s, err := store.InspectReplica(v, g)
 	return err == nil && s.Truncated >= at.Index
 }

@@ -197,7 +197,7 @@ func (lf *leaderFaults) deposeLeaderDuringRead() {
 	d := electionTimeout/2 + time.Duration(lf.deposeRand.Int64N(int64(electionTimeout)))
 	sim.recordFault(leaderDeposed, "node %d, which leads group %d, is answered up to %v later, and succeeded", old.id, g, d)
 	for _, m := range sim.nodes {
-		sim.network.inproc.Slow(m.id, old.id, d)
+		sim.network.inproc.SetExtraDelay(m.id, old.id, d)
 	}
 	sim.clients.scheduleEndReads(old, g, time.Millisecond, 1)
 	sim.loop.after(clientDelayMax+sim.config.frameDelayMax+5*time.Millisecond, func() { lf.forceElection(old, g, d) })
@@ -220,7 +220,7 @@ func (lf *leaderFaults) forceElection(old *node, g raftcore.GroupID, d time.Dura
 	sim.clients.scheduleEndReads(old, g, d, 5)
 	sim.loop.after(d, func() {
 		for _, m := range sim.nodes {
-			sim.network.inproc.Slow(m.id, old.id, 0)
+			sim.network.inproc.SetExtraDelay(m.id, old.id, 0)
 		}
 	})
 }

@@ -85,7 +85,7 @@ func randomLimits(seed uint64) (l loweredLimits) {
 	lower(&l.node.FailedPerReportMax, 1, 1)
 	lower(&l.node.DeletedPerReportMax, 1, 2)
 	lower(&l.peer.ReserveBytesMax, 50, 500)
-	lower(&l.peer.FrameFillBytesMax, 1, 1000)
+	lower(&l.peer.FrameTargetBytes, 1, 1000)
 	lower(&l.peer.BulkEnvelopeBytesMin, 50, 500)
 	lower(&l.peer.LostWindowBytes, 2000, 10_000)
 	lower(&l.peer.ControlsMax, 5, 6) // about the number of groups that quiesce together

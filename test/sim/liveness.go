@@ -133,7 +133,7 @@ func (n *node) storedAppliedIndex(g raftcore.GroupID) raftcore.Index {
 		return 0
 	}
 	defer v.Close()
-	s, err := store.Inspect(v, g)
+	s, err := store.InspectReplica(v, g)
 	if errors.Is(err, store.ErrTombstone) && n.sim.corruptor.everCorruptOn(n, g) {
 		return 0
 	}

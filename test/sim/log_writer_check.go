@@ -171,7 +171,7 @@ func (d *disk) checkStalledLeader(env *raftv1.Envelope) {
 	}
 	g := raftcore.GroupID(env.GetGroupId())
 	s := n.status(g)
-	if synced, err := store.Inspect(n.memStore.Synced(), g); s == nil || s.Role != raftcore.Leader || err != nil || synced.Last >= s.Last {
+	if synced, err := store.InspectReplica(n.memStore.Synced(), g); s == nil || s.Role != raftcore.Leader || err != nil || synced.Last >= s.Last {
 		delete(d.blockedSince, g) // no entry is waiting for the disk
 		return
 	}

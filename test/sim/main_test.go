@@ -52,7 +52,7 @@ var buildWithMutations = sync.OnceValues(func() (binary string, err error) {
 	if mutatedBuildDir, err = os.MkdirTemp("", "mrsim-test-"); err != nil {
 		return "", err
 	}
-	return sweep.BuildPlanted(mutatedBuildDir, bugs)
+	return sweep.BuildWithMutations(mutatedBuildDir, bugs)
 })
 
 func TestSweepFindsNoViolation(t *testing.T) {
@@ -211,7 +211,7 @@ func TestMutationsAreDetected(t *testing.T) {
 		t.Errorf("%d planted bugs, %v", len(bugs), err)
 	}
 	for _, name := range []string{"ack-before-fsync", "vote-not-synced", "waiters-kept", "session-not-stored"} {
-		found, seeds, err := sweep.Find(sweep.Options{From: 1, Seeds: 100, Jobs: 1, Binary: binary, Bug: name})
+		found, seeds, err := sweep.FindFailingSeed(sweep.Options{From: 1, Seeds: 100, Jobs: 1, Binary: binary, Bug: name})
 		if err != nil || found == nil {
 			t.Errorf("%s is not found in %d seeds (%v)", name, seeds, err)
 			continue

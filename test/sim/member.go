@@ -95,7 +95,7 @@ func (m *consumerMember) callCoordinator(timeout time.Duration, request func(rep
 			}
 			sim.loop.after(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() { end(err) })
 		})
-		to.core.Dispatch(dispatch.Routed{Group: m.group.raftGroup, Msg: &actors.Coordinate{Request: r}})
+		to.core.Dispatch(dispatch.Routed{Group: m.group.raftGroup, Msg: &actors.ConsumerGroupRequest{Request: r}})
 	})
 }
 
@@ -128,12 +128,12 @@ func (m *consumerMember) joinGroup() {
 		return
 	}
 	m.stable = false
-	var got coordinator.Joined
+	var got coordinator.JoinResponse
 	m.callCoordinator(joinTimeout, func(reply func(error)) coordinator.Request {
-		return &coordinator.Join{Group: "readers", Member: m.memberID, NewID: fmt.Sprintf("c%d-%d", m.id, m.group.sim.loop.now), AsksTwice: m.id%2 == 0,
+		return &coordinator.JoinRequest{Group: "readers", Member: m.memberID, NewMemberID: fmt.Sprintf("c%d-%d", m.id, m.group.sim.loop.now), RequireKnownMemberID: m.id%2 == 0,
 			SessionMillis: sessionTimeout.Milliseconds(), RebalanceMillis: rebalanceTimeout.Milliseconds(), ProtocolType: "consumer",
 			Protocols: []*coordinatorv1.Protocol{{Name: "range", Metadata: []byte(fmt.Sprint(m.id))}},
-			Reply:     func(j coordinator.Joined, err error) { got = j; reply(err) }}
+			Reply:     func(j coordinator.JoinResponse, err error) { got = j; reply(err) }}
 	}, func(err error) {
 		switch {
 		case err == nil:
@@ -165,15 +165,15 @@ func (m *consumerMember) rejoinAfterError(err error) {
 	m.afterBackoff(m.joinGroup)
 }
 
-func (m *consumerMember) syncGroup(j coordinator.Joined) {
+func (m *consumerMember) syncGroup(j coordinator.JoinResponse) {
 	assignments := map[string][]byte{}
 	if j.Leader == j.Member {
 		assignments = m.assignPartitions(j)
 	}
-	var got coordinator.Synced
+	var got coordinator.SyncResponse
 	m.callCoordinator(joinTimeout, func(reply func(error)) coordinator.Request {
-		return &coordinator.Sync{Group: "readers", Generation: m.generation, Member: m.memberID, Assignments: assignments,
-			Reply: func(s coordinator.Synced, err error) { got = s; reply(err) }}
+		return &coordinator.SyncRequest{Group: "readers", Generation: m.generation, Member: m.memberID, Assignments: assignments,
+			Reply: func(s coordinator.SyncResponse, err error) { got = s; reply(err) }}
 	}, func(err error) {
 		if err != nil {
 			m.rejoinAfterError(err)
@@ -191,7 +191,7 @@ func (m *consumerMember) syncGroup(j coordinator.Joined) {
 }
 
 // assignPartitions spreads the partitions over all members.
-func (m *consumerMember) assignPartitions(j coordinator.Joined) map[string][]byte {
+func (m *consumerMember) assignPartitions(j coordinator.JoinResponse) map[string][]byte {
 	all, assignments := map[string][]byte{}, map[string]string{}
 	for p := range consumedPartitions {
 		id := j.Members[p%len(j.Members)].GetId()
@@ -221,12 +221,12 @@ func (m *consumerMember) startConsuming() {
 func (m *consumerMember) fetchOffsets(partitions []int, then func(error)) {
 	sentAt := m.group.sim.loop.now
 	var got []*coordinatorv1.Committed
-	r := &coordinator.Fetch{Group: "readers"}
+	r := &coordinator.OffsetFetchRequest{Group: "readers"}
 	if m.group.serverAssigns {
 		r.Member, r.Epoch = m.memberID, m.generation
 	}
 	for _, p := range partitions {
-		r.Partitions = append(r.Partitions, coordinator.Partition{Topic: consumedTopicID, Number: uint32(p)})
+		r.Partitions = append(r.Partitions, coordinator.Partition{TopicID: consumedTopicID, Number: uint32(p)})
 	}
 	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
 		r.Reply = func(all []*coordinatorv1.Committed, err error) { got = all; reply(err) }
@@ -252,7 +252,7 @@ func (m *consumerMember) heartbeatLoop(generation int32) {
 			return
 		}
 		m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
-			return &coordinator.Heartbeat{Group: "readers", Generation: generation, Member: m.memberID, Reply: reply}
+			return &coordinator.HeartbeatRequest{Group: "readers", Generation: generation, Member: m.memberID, Reply: reply}
 		}, func(err error) { m.handleResponse(generation, err) })
 		m.heartbeatLoop(generation)
 	})
@@ -299,7 +299,7 @@ func (m *consumerMember) sendCommit(generation int32, then func(error)) {
 	sim := m.group.sim
 	m.commitCount++
 	var all []*offsetCommit
-	r := &coordinator.Commit{Group: "readers", Generation: generation, Member: m.memberID}
+	r := &coordinator.OffsetCommitRequest{Group: "readers", Generation: generation, Member: m.memberID}
 	for _, p := range m.assignment {
 		one := &offsetCommit{generation: generation, tag: fmt.Sprintf("%d/%d/%d", generation, m.id, m.commitCount), sentAt: sim.loop.now}
 		m.group.offsets[p].commits, all = append(m.group.offsets[p].commits, one), append(all, one)
@@ -332,9 +332,9 @@ func (m *consumerMember) leaveGroup() {
 	m.stable = false
 	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
 		if m.group.serverAssigns && !m.usesClassicProtocol {
-			return &coordinator.ConsumerHeartbeat{Group: "readers", Member: m.memberID, Epoch: coordinator.EpochLeaves, Reply: func(_ coordinator.Assigned, err error) { reply(err) }}
+			return &coordinator.ConsumerHeartbeat{Group: "readers", Member: m.memberID, Epoch: coordinator.LeaveEpoch, Reply: func(_ coordinator.ConsumerHeartbeatResponse, err error) { reply(err) }}
 		}
-		return &coordinator.Leave{Group: "readers", Members: []coordinator.Identity{{Member: m.memberID}}, Reply: func(_ []error, err error) { reply(err) }}
+		return &coordinator.LeaveRequest{Group: "readers", Members: []coordinator.MemberIdentity{{Member: m.memberID}}, Reply: func(_ []error, err error) { reply(err) }}
 	}, func(err error) {
 		if err == nil || errors.Is(err, coordinator.ErrUnknownMember) {
 			m.dead = true

@@ -89,9 +89,9 @@ func (m *consumerMember) heartbeatStep() {
 		m.sendDuplicate(*r)
 	}
 	sent := sim.loop.now
-	var got coordinator.Assigned
+	var got coordinator.ConsumerHeartbeatResponse
 	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
-		r.Reply = func(a coordinator.Assigned, err error) { got = a; reply(err) }
+		r.Reply = func(a coordinator.ConsumerHeartbeatResponse, err error) { got = a; reply(err) }
 		return r
 	}, func(err error) {
 		pause := time.Duration(got.IntervalMillis) * time.Millisecond
@@ -105,12 +105,12 @@ func (m *consumerMember) heartbeatStep() {
 // sendDuplicate delivers a late copy of a heartbeat, as from an abandoned connection. It may arrive
 // after newer ones.
 func (m *consumerMember) sendDuplicate(r coordinator.ConsumerHeartbeat) {
-	r.Reply = func(coordinator.Assigned, error) {}
+	r.Reply = func(coordinator.ConsumerHeartbeatResponse, error) {}
 	to := m.coordinator()
 	incarnation := to.incarnation
 	m.group.sim.loop.after(m.group.sim.randomDuration(clientDelayMax, requestDelayMax), func() {
 		if to.alive(incarnation) {
-			to.core.Dispatch(dispatch.Routed{Group: m.group.raftGroup, Msg: &actors.Coordinate{Request: &r}})
+			to.core.Dispatch(dispatch.Routed{Group: m.group.raftGroup, Msg: &actors.ConsumerGroupRequest{Request: &r}})
 		}
 	})
 }
@@ -120,13 +120,13 @@ func (m *consumerMember) resetMembership() {
 	if m.memberID == "" {
 		m.memberID = fmt.Sprintf("c%d-%d", m.id, m.group.sim.loop.now)
 	}
-	m.assignedPartitions, m.readingPartitions, m.generation, m.lastAckedSentAt, m.reconciled = nil, map[int]int{}, coordinator.EpochJoins, m.group.sim.loop.now, false
+	m.assignedPartitions, m.readingPartitions, m.generation, m.lastAckedSentAt, m.reconciled = nil, map[int]int{}, coordinator.JoinEpoch, m.group.sim.loop.now, false
 }
 
 func (m *consumerMember) newHeartbeat() *coordinator.ConsumerHeartbeat {
 	r := &coordinator.ConsumerHeartbeat{Group: "readers", Member: m.memberID, Epoch: m.generation}
-	if m.generation == coordinator.EpochJoins || m.sendFullState || m.group.rnd.IntN(4) == 0 {
-		r.Topics, r.RebalanceMillis, r.Owned = []string{"shared"}, rebalanceTimeout.Milliseconds(), m.ownedPartitions()
+	if m.generation == coordinator.JoinEpoch || m.sendFullState || m.group.rnd.IntN(4) == 0 {
+		r.Topics, r.RebalanceMillis, r.OwnedPartitions = []string{"shared"}, rebalanceTimeout.Milliseconds(), m.ownedPartitions()
 	}
 	return r
 }
@@ -135,15 +135,15 @@ func (m *consumerMember) newHeartbeat() *coordinator.ConsumerHeartbeat {
 func (m *consumerMember) ownedPartitions() []coordinator.Partition {
 	all := []coordinator.Partition{}
 	for p := range consumedPartitions {
-		if _, ok := m.readingPartitions[p]; ok || m.generation != coordinator.EpochJoins && slices.Contains(m.assignedPartitions, p) {
-			all = append(all, coordinator.Partition{Topic: consumedTopicID, Number: uint32(p)})
+		if _, ok := m.readingPartitions[p]; ok || m.generation != coordinator.JoinEpoch && slices.Contains(m.assignedPartitions, p) {
+			all = append(all, coordinator.Partition{TopicID: consumedTopicID, Number: uint32(p)})
 		}
 	}
 	return all
 }
 
 // handleHeartbeat applies a heartbeat response.
-func (m *consumerMember) handleHeartbeat(a coordinator.Assigned, sent time.Duration, err error) {
+func (m *consumerMember) handleHeartbeat(a coordinator.ConsumerHeartbeatResponse, sent time.Duration, err error) {
 	var notLeader *actors.NotLeaderError
 	m.sendFullState = err != nil
 	evicted := errors.Is(err, coordinator.ErrUnknownMember) || errors.Is(err, coordinator.ErrFencedEpoch)
@@ -154,8 +154,8 @@ func (m *consumerMember) handleHeartbeat(a coordinator.Assigned, sent time.Durat
 	switch {
 	case err == nil:
 		m.lastAckedSentAt, m.generation, m.reconciled = sent, a.Epoch, a.IntervalMillis >= stableHeartbeatMillis
-		if a.Reads != nil {
-			m.applyAssignment(a.Reads)
+		if a.Assignment != nil {
+			m.applyAssignment(a.Assignment)
 		}
 		m.startNewPartitions()
 	case errors.Is(err, coordinator.ErrUnknownMember):
@@ -263,7 +263,7 @@ func (m *consumerMember) commitOwnedLoop(name string) {
 func (m *consumerMember) commitOwnedOffsets(then func(error)) {
 	m.commitCount++
 	var all []*offsetCommit
-	r := &coordinator.Commit{Group: "readers", Generation: m.generation, Member: m.memberID}
+	r := &coordinator.OffsetCommitRequest{Group: "readers", Generation: m.generation, Member: m.memberID}
 	for p := range consumedPartitions {
 		if reader, ok := m.readingPartitions[p]; ok && m.isReading(p) {
 			one := &offsetCommit{generation: int32(reader), tag: fmt.Sprintf("%d/%d/%d", reader, m.id, m.commitCount), sentAt: m.group.sim.loop.now}
@@ -298,7 +298,7 @@ func (m *consumerMember) classicHeartbeatStep() {
 	generation := m.generation
 	sent := m.group.sim.loop.now
 	m.callCoordinator(2*electionTimeout, func(reply func(error)) coordinator.Request {
-		return &coordinator.Heartbeat{Group: "readers", Generation: generation, Member: m.memberID, Reply: reply}
+		return &coordinator.HeartbeatRequest{Group: "readers", Generation: generation, Member: m.memberID, Reply: reply}
 	}, func(err error) {
 		if err == nil {
 			m.lastAckedSentAt = sent
@@ -333,12 +333,12 @@ func (m *consumerMember) handleClassicError(err error) {
 func (m *consumerMember) joinClassic() {
 	m.assignedPartitions, m.readingPartitions, m.generation = nil, map[int]int{}, -1
 	subscription := consumerprotocol.AppendSubscription(nil, consumerprotocol.Subscription{Topics: []string{"shared"}})
-	var got coordinator.Joined
+	var got coordinator.JoinResponse
 	m.callCoordinator(joinTimeout, func(reply func(error)) coordinator.Request {
-		return &coordinator.Join{Group: "readers", Member: m.memberID, NewID: fmt.Sprintf("c%d-%d", m.id, m.group.sim.loop.now), AsksTwice: true,
+		return &coordinator.JoinRequest{Group: "readers", Member: m.memberID, NewMemberID: fmt.Sprintf("c%d-%d", m.id, m.group.sim.loop.now), RequireKnownMemberID: true,
 			SessionMillis: sessionTimeout.Milliseconds(), RebalanceMillis: rebalanceTimeout.Milliseconds(), ProtocolType: consumerprotocol.Type,
 			Protocols: []*coordinatorv1.Protocol{{Name: "range", Metadata: subscription}},
-			Reply:     func(j coordinator.Joined, err error) { got = j; reply(err) }}
+			Reply:     func(j coordinator.JoinResponse, err error) { got = j; reply(err) }}
 	}, func(err error) {
 		if got.Member != "" {
 			m.memberID = got.Member
@@ -356,19 +356,19 @@ func (m *consumerMember) joinClassic() {
 
 // syncClassic sends SyncGroup to get m's assignment. The group leader includes the assignment of
 // all members.
-func (m *consumerMember) syncClassic(j coordinator.Joined) {
+func (m *consumerMember) syncClassic(j coordinator.JoinResponse) {
 	shares := map[string][]uint32{}
 	for p := range consumedPartitions * min(1, len(j.Members)) {
 		id := j.Members[p%len(j.Members)].GetId()
 		shares[id] = append(shares[id], uint32(p))
 	}
-	r := &coordinator.Sync{Group: "readers", Generation: j.Generation, Member: m.memberID, Assignments: map[string][]byte{}}
+	r := &coordinator.SyncRequest{Group: "readers", Generation: j.Generation, Member: m.memberID, Assignments: map[string][]byte{}}
 	for id, share := range shares { // fills another map: the order does not matter
 		r.Assignments[id] = consumerprotocol.AppendAssignment(nil, []consumerprotocol.Partitions{{Topic: "shared", Partitions: share}})
 	}
-	var got coordinator.Synced
+	var got coordinator.SyncResponse
 	m.callCoordinator(joinTimeout, func(reply func(error)) coordinator.Request {
-		r.Reply = func(s coordinator.Synced, err error) { got = s; reply(err) }
+		r.Reply = func(s coordinator.SyncResponse, err error) { got = s; reply(err) }
 		return r
 	}, func(err error) {
 		all, parseErr := consumerprotocol.ParseAssignment(got.Assignment)

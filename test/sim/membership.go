@@ -79,7 +79,7 @@ func (mc *membershipChecker) checkPromotions(s *actors.Status) {
 			continue
 		}
 		v := m.memStore.Synced()
-		at, err := store.Inspect(v, s.Group)
+		at, err := store.InspectReplica(v, s.Group)
 		if l := sim.recordChecker.logs[s.Group]; l != nil && l.deleting {
 			return // the replica may already be deleted with its topic
 		}

@@ -56,7 +56,7 @@ func newModel(g raftcore.GroupID, writeInitial func(*store.Batch, []byte), l par
 	if err != nil {
 		return nil, err
 	}
-	isCoordinator, err := coordinator.Is(v, nil)
+	isCoordinator, err := coordinator.IsCoordinator(v, nil)
 	switch {
 	case err != nil:
 	case g == raftcore.MetadataGroup:
@@ -160,9 +160,9 @@ func (mc *modelChecker) initialState(g raftcore.GroupID) (writeInitial func(*sto
 		case !ok:
 			continue
 		case t == meta.Coordinators():
-			return coordinator.PutBirth, true
+			return coordinator.PutInitialState, true
 		case first > 0:
-			return func(b *store.Batch, prefix []byte) { partition.PutBirth(b, prefix, first) }, true
+			return func(b *store.Batch, prefix []byte) { partition.PutInitialState(b, prefix, first) }, true
 		}
 		return nil, true
 	}
@@ -249,7 +249,7 @@ func (mc *modelChecker) checkEntries(n *node, v store.View, g raftcore.GroupID, 
 			return
 		}
 	}
-	if records, ok := m.machine.(actors.Records); ok && state.Applied == m.applied && state.Truncated.Index > max(records.Discarded(), initialIndex) {
+	if records, ok := m.machine.(actors.RecordStateMachine); ok && state.Applied == m.applied && state.Truncated.Index > max(records.Discarded(), initialIndex) {
 		mc.sim.failf("a copy lacks records", "node %d, group %d: its log is truncated to %d, which records stand in from %d on", n.id, g, state.Truncated.Index, records.Discarded()+1)
 	}
 }

@@ -87,10 +87,10 @@ func (nw *network) cut(from, to uint64, d time.Duration) {
 func (nw *network) configuredFaults() transport.Faults {
 	sim := nw.sim
 	return transport.Faults{
-		Pause:        time.Duration(sim.limits.sendDelayMillis) * time.Millisecond,
+		FlushDelay:   time.Duration(sim.limits.sendDelayMillis) * time.Millisecond,
 		LossPerMille: sim.config.lossPerMille, DuplicatePerMille: sim.config.dupPerMille, Reorder: sim.config.reorderFrames,
-		DelayMin: time.Millisecond, DelayMax: sim.config.frameDelayMax, LatePerMille: sim.config.lateFramePerMille, LateCopyPerMille: sim.config.lateDuplicatePerMille, LateMax: lateFrameDelayMax,
-		ChunkLossPerMille: max(sim.config.lossPerMille, sim.config.snapshots.lossPerMille), ChunkSpoilPerMille: sim.config.snapshots.corruptPerMille,
+		DelayMin: time.Millisecond, DelayMax: sim.config.frameDelayMax, LatePerMille: sim.config.lateFramePerMille, LateCopyPerMille: sim.config.lateDuplicatePerMille, LateDelayMax: lateFrameDelayMax,
+		ChunkLossPerMille: max(sim.config.lossPerMille, sim.config.snapshots.lossPerMille), ChunkCorruptPerMille: sim.config.snapshots.corruptPerMille,
 	}
 }
 
@@ -108,8 +108,8 @@ func (nw *network) isolate(n *node) {
 func (nw *network) collectFaultCounts() {
 	sim := nw.sim
 	c := nw.inproc.Counters()
-	sim.faultCounts[frameLost], sim.faultCounts[frameDuplicated], sim.faultCounts[frameReordered], sim.faultCounts[frameVeryLate] = c.FramesLost.Load(), c.FramesDoubled.Load(), c.FramesOvertaken.Load(), c.FramesLate.Load()
-	sim.faultCounts[snapshotChunkLost], sim.faultCounts[snapshotChunkCorrupted] = c.SnapshotChunksLost.Load(), c.SnapshotChunksSpoilt.Load()
+	sim.faultCounts[frameLost], sim.faultCounts[frameDuplicated], sim.faultCounts[frameReordered], sim.faultCounts[frameVeryLate] = c.FramesLost.Load(), c.FramesDuplicated.Load(), c.FramesReordered.Load(), c.FramesLate.Load()
+	sim.faultCounts[snapshotChunkLost], sim.faultCounts[snapshotChunkCorrupted] = c.SnapshotChunksLost.Load(), c.SnapshotChunksCorrupted.Load()
 	sim.faultCounts[snapshotInstalled] = sim.counters.SnapshotsInstalled.Load()
 	if sim.config.frameDelayMax > 2*time.Millisecond {
 		sim.faultCounts[frameDelayed] = c.FramesSent.Load()

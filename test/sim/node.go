@@ -125,7 +125,7 @@ func (n *node) adjustConfig(c *dispatch.Config) {
 	r := &c.Replica
 	r.CacheBytes, r.ChunkBytes, r.RetentionTicks = sim.config.cacheBytes, s.chunkBytes, retentionCheckTicks
 	if r.CacheBytes > 0 {
-		r.Recent = store.NewRecent(4 * r.CacheBytes) // about enough for one topic's partitions
+		r.Recent = store.NewCacheBudget(4 * r.CacheBytes) // about enough for one topic's partitions
 	}
 	if sim.config.entryBytesMax > 0 {
 		r.EntryBytesMax = sim.config.entryBytesMax
@@ -157,7 +157,7 @@ func (n *node) start() {
 	n.up, n.hadIOError, n.paused, n.stopping, n.parkedMailboxes = true, false, false, false, nil
 	n.lastStatus, n.pendingRequests, n.clock.correctPeerSince = map[raftcore.GroupID]*actors.Status{}, map[any]bool{}, map[uint64]time.Duration{}
 	n.lastStatusSources = map[raftcore.GroupID]*actors.Board{}
-	n.durability.storedAtStart, n.healthySince = map[raftcore.GroupID]store.Stored{}, n.sim.loop.now
+	n.durability.storedAtStart, n.healthySince = map[raftcore.GroupID]store.ReplicaSummary{}, n.sim.loop.now
 	n.durability.checkDiskAtStart()
 	n.openJournal()
 	n.disk = &disk{n: n, incarnation: n.incarnation, healthySince: n.sim.loop.now, dispatcher: n.newActorDispatcher()}
@@ -410,7 +410,7 @@ func (r tracingReceiver) SnapshotChunk(from uint64, req *raftv1.InstallSnapshotR
 		return
 	}
 	r.n.sim.hashIntoTrace(uint64(r.n.sim.loop.now), from, r.n.id, req.GetOffset(), uint64(len(req.GetData())))
-	api.Chunks{Core: r.n.core}.SnapshotChunk(from, req, func(resp *raftv1.InstallSnapshotResponse, err error) {
+	api.SnapshotChunkReceiver{Core: r.n.core}.SnapshotChunk(from, req, func(resp *raftv1.InstallSnapshotResponse, err error) {
 		if r.n.alive(r.incarnation) {
 			r.n.durability.checkSnapshotResponse(req, resp)
 			reply(resp, err)

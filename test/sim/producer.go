@@ -174,7 +174,7 @@ func (p *producer) send(b *batch, pipelined bool) {
 		}
 		call.node, call.incarnation, call.arrivedAt = to, incarnation, sim.loop.now
 		to.pendingRequests[call] = true
-		to.core.Dispatch(dispatch.Routed{Group: p.log.group, Msg: &actors.Propose{Payload: b.payload, FirstSentAgo: ago, Reply: call}})
+		to.core.Dispatch(dispatch.Routed{Group: p.log.group, Msg: &actors.Propose{Payload: b.payload, FirstSentAgoMillis: ago, Reply: call}})
 	})
 }
 

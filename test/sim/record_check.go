@@ -65,9 +65,9 @@ func (rc *recordChecker) checkAck(n *node, l *partitionLog, res actors.ProposeRe
 		return
 	}
 	have, need := rc.countDurable(l.group, res.At, h.Board.Load().Voters)
-	if have < need || res.Fsynced < need {
+	if have < need || res.FsyncedReplicas < need {
 		rc.sim.failf("acknowledged before it is durable on a majority", "node %d, group %d, index %d: durable on %d nodes, reported %d, need %d",
-			n.id, l.group, res.At.Index, have, res.Fsynced, need)
+			n.id, l.group, res.At.Index, have, res.FsyncedReplicas, need)
 	}
 	rc.checkValues(l, "an acknowledgement", res.Outcome.Offset, values)
 }
@@ -160,7 +160,7 @@ type readResult struct {
 }
 
 // readRecords reads from a single store view, like the router's Read call.
-func readRecords(v store.View, g raftcore.GroupID, from raftcore.Offset, limit partition.Room) (readResult, error) {
+func readRecords(v store.View, g raftcore.GroupID, from raftcore.Offset, limit partition.ReadOptions) (readResult, error) {
 	generation, err := store.CurrentGeneration(v, g)
 	if err != nil {
 		return readResult{}, err

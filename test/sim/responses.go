@@ -25,7 +25,7 @@ type offsetRangeCheck struct {
 // requests one.
 func (rc *recordChecker) checkRange(n *node, g raftcore.GroupID, stored *partition.OutOfRangeError) {
 	c := &offsetRangeCheck{n, n.incarnation, g, *stored}
-	if s := n.status(g); c.checkOffset(partition.Unconfirmed) || s == nil || s.Role != raftcore.Leader {
+	if s := n.status(g); c.checkOffset(partition.UnconfirmedWatermark) || s == nil || s.Role != raftcore.Leader {
 		return
 	}
 	n.pendingRequests[c] = true
@@ -50,7 +50,7 @@ func (c *offsetRangeCheck) checkOffset(confirmed raftcore.Offset) bool {
 	if errors.Is(err, partition.ErrOutOfRange) {
 		c.node.sim.failf("a valid offset is out of range", "node %d, group %d: %v", c.node.id, c.group, err)
 	}
-	return !errors.Is(err, partition.ErrUnconfirmed)
+	return !errors.Is(err, partition.ErrOffsetUnconfirmed)
 }
 
 // restartSequencePerMille is the chance that an idle producer restarts its sequence before its next

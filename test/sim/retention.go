@@ -75,7 +75,7 @@ func (rc *recordChecker) checkTruncation(n *node, g raftcore.GroupID) {
 		return
 	}
 	defer v.Close()
-	s, err := store.Inspect(v, g)
+	s, err := store.InspectReplica(v, g)
 	if err != nil {
 		return // the replica is deleted or not yet created
 	}
@@ -357,7 +357,7 @@ func (c *partitionCommandCall) buildPayload() (payload []byte, err error) {
 	if rnd.IntN(3) == 0 {
 		source := func(i raftcore.Index) (raftcore.Position, []byte, error) { return store.EntryData(v, g, generation, i) }
 		rows := rnd.IntN(5)
-		sum, ok, err := partition.SumUp(v, prefix, source, func() bool { rows--; return rows < 0 })
+		sum, ok, err := partition.NextTimeSummary(v, prefix, source, func() bool { rows--; return rows < 0 })
 		if err != nil || !ok {
 			return nil, err
 		}

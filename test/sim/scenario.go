@@ -444,11 +444,11 @@ func (n *node) hasStaleKeys() bool {
 		if err != nil {
 			return false
 		}
-		s, err := store.Inspect(v, g)
+		s, err := store.InspectReplica(v, g)
 		if err != nil && !errors.Is(err, store.ErrTombstone) {
 			n.sim.failf("the store can't be read", "node %d, group %d: %v", n.id, g, err)
 		}
-		if err == nil && s.Strays {
+		if err == nil && s.HasStaleGenerations {
 			return true
 		}
 	}

@@ -227,8 +227,8 @@ func (sim *simulation) randomOtherNode(n *node) *node {
 }
 
 // readLimit returns the byte and row limits for one read.
-func (sim *simulation) readLimit(bytes int) partition.Room {
-	return partition.Room{Bytes: bytes, Rows: sim.limits.readRowsMax}
+func (sim *simulation) readLimit(bytes int) partition.ReadOptions {
+	return partition.ReadOptions{MaxBytes: bytes, RowsPerScan: sim.limits.readRowsMax}
 }
 
 func (sim *simulation) randomNodeIfUp() *node {

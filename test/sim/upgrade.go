@@ -152,7 +152,7 @@ func (n *node) checkEntryVersion(at raftcore.Position, e *raftcore.Entry) {
 	}
 }
 
-// Empty is part of actors.Records.
+// Empty is part of actors.RecordStateMachine.
 func (m oldPartition) Empty(last raftcore.Index) (partition.Truncation, bool) {
 	t, ok := m.Machine.Empty(last)
 	return partition.Truncation{To: t.To, Bytes: t.Bytes, Discard: t.Discard}, ok

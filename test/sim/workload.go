@@ -32,7 +32,7 @@ func (wl *workload) allocateProducerID(then func(int64)) {
 		if done {
 			return
 		}
-		sim.proposeMetadata(nil, metadata.AllocatingProducers(1, sim.upgrade.initialVersion, "sim"), func(res actors.ProposeResult) {
+		sim.proposeMetadata(nil, metadata.NewAllocateProducersCommand(1, sim.upgrade.initialVersion, "sim"), func(res actors.ProposeResult) {
 			r, ok := res.Outcome.Value.(*metadata.ProducerRange)
 			if res.Err != nil || !ok || done {
 				return

@@ -22,14 +22,14 @@ var (
 func Cause(err error) string {
 	var call interface{ GRPCStatus() *status.Status }
 	if errors.As(err, &call) {
-		return Plain(call.GRPCStatus().Message())
+		return ExtractCause(call.GRPCStatus().Message())
 	}
 	return err.Error()
 }
 
 // ExtractCause extracts the cause from the message of a gRPC connection error. If a host name has
 // several addresses, it joins their distinct causes with commas.
-func Plain(message string) string {
+func ExtractCause(message string) string {
 	quoted := grpcWrapperPattern.FindStringSubmatch(message)
 	if quoted == nil {
 		return message

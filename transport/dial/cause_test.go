@@ -20,7 +20,7 @@ func TestExtractCauseStripsGRPCWrapping(t *testing.T) {
 		"the node is stopping":      "the node is stopping",
 		`a topic called desc = "x"`: `a topic called desc = "x"`,
 	} {
-		if got := Plain(message); got != want {
+		if got := ExtractCause(message); got != want {
 			t.Errorf("%s\nis %q, want %q", message, got, want)
 		}
 	}

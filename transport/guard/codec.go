@@ -23,9 +23,9 @@ type codec struct{ encoding.CodecV2 }
 // DeferredDecode can be passed to RecvMsg in place of a message to control when the message is
 // decoded. BeforeDecode is called once the whole message has arrived, and decoding starts when
 // BeforeDecode returns.
-type Unpacking struct {
-	Message proto.Message
-	Begin   func()
+type DeferredDecode struct {
+	Message      proto.Message
+	BeforeDecode func()
 }
 
 // Unmarshal implements encoding.CodecV2.
@@ -35,8 +35,8 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 		a = &recvState{destination: v}
 	}
 	v = a.destination
-	if u, ok := v.(*Unpacking); ok {
-		u.Begin()
+	if u, ok := v.(*DeferredDecode); ok {
+		u.BeforeDecode()
 		v = u.Message
 	}
 	m, ok := v.(proto.Message)

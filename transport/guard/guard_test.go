@@ -29,8 +29,8 @@ const testTimeout = 30 * time.Second // only guards against a hang
 
 // looseLimits returns limits that no test reaches. Each test lowers the limit that it checks.
 func looseLimits() Limits {
-	return Limits{Connections: 1000, ConnectionsPerHost: 1000, Resets: 1000, Offences: 1000, ConnectionRate: 1e6, ResetRate: 1e6, OffenceRate: 1e6,
-		Streams: 1 << 20, StreamsFloor: 1, PartialBytes: 1 << 40, MessageBytes: 1 << 30, InflatedBytes: 1 << 40, WriteTimeout: time.Hour}
+	return Limits{Connections: 1000, ConnectionsPerHost: 1000, ResetBurst: 1000, ViolationBurst: 1000, ConnectionRate: 1e6, ResetRate: 1e6, ViolationRate: 1e6,
+		Streams: 1 << 20, GuaranteedStreamsPerConn: 1, PartialBytes: 1 << 40, MessageBytes: 1 << 30, InflatedBytes: 1 << 40, WriteTimeout: time.Hour}
 }
 
 var (
@@ -39,7 +39,7 @@ var (
 )
 
 func newTestListener(l net.Listener, limits Limits) *Listener {
-	return Listen(l, Config{Limits: limits, Refusal: errTestTooManyCalls, NoRoom: errTestNoMemory, Counters: new(Counters)})
+	return Listen(l, Config{Limits: limits, TooManyCallsErr: errTestTooManyCalls, NoMemoryErr: errTestNoMemory, Counters: new(Counters)})
 }
 
 // testServer is a gRPC server behind a Listener. It accepts any method and echoes each message.
@@ -138,24 +138,24 @@ func (s *testServer) dial(settings ...http2.Setting) *guardtest.Client {
 
 const testMethod = "/any.Service/Method"
 
-// beginFrame starts a call, announces a message and sends only the first sent bytes of it. It
+// sendPartial starts a call, announces a message and sends only the first sent bytes of it. It
 // returns after the server has read them.
-func (s *testServer) beginFrame(c *guardtest.Client, announced, sent int) (id uint32) {
+func (s *testServer) sendPartial(c *guardtest.Client, announced, sent int) (id uint32) {
 	s.t.Helper()
 	before := s.partialBytes.Load()
 	id, err := c.Open(testMethod)
 	s.must(err)
-	s.must(c.Send(id, guardtest.Prefix(false, announced), false))
+	s.must(c.Send(id, guardtest.MessagePrefix(false, announced), false))
 	// The message exceeds the initial window, so wait for the server's window update.
 	if announced > 1<<16 {
-		s.must(c.Await(s.ctx, func(seen *guardtest.Seen) bool { return seen.Window[id] >= int64(announced) }))
+		s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.WindowUpdates[id] >= int64(announced) }))
 	}
 	s.must(c.Send(id, make([]byte, sent), false))
 	testkit.Eventually(s.t, "the server has read the bytes", func() bool { return s.partialBytes.Load() >= before+int64(sent) || s.counters.Uploads.Load() > 0 })
 	return id
 }
 
-func isClosed(seen *guardtest.Seen) bool { return seen.Closed }
+func isClosed(seen *guardtest.ReceivedFrames) bool { return seen.Closed }
 
 func TestPartialMessageLimitClosesOldest(t *testing.T) {
 	limits := looseLimits()
@@ -164,19 +164,19 @@ func TestPartialMessageLimitClosesOldest(t *testing.T) {
 	var cs []*guardtest.Client
 	for range 3 { // just under 1 MiB each, which leaves space for the framing overhead
 		c := s.dial()
-		s.beginFrame(c, 8<<20, 1<<20-30_000)
+		s.sendPartial(c, 8<<20, 1<<20-30_000)
 		cs = append(cs, c)
 	}
 	s.must(s.callEcho(10_000))
 	if n := s.counters.Uploads.Load(); n != 0 {
 		t.Fatalf("%d connections closed below the limit", n)
 	}
-	s.beginFrame(s.dial(), 8<<20, 1<<20-30_000)
+	s.sendPartial(s.dial(), 8<<20, 1<<20-30_000)
 	s.must(cs[0].Await(s.ctx, isClosed))
 	s.must(s.callEcho(1 << 20)) // this message evicts the second connection
 	s.must(cs[1].Await(s.ctx, isClosed))
 	s.must(cs[2].Ping())
-	s.must(cs[2].Await(s.ctx, func(seen *guardtest.Seen) bool { return seen.Acks == 1 }))
+	s.must(cs[2].Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 1 }))
 	if n := s.counters.Uploads.Load(); n != 2 {
 		t.Errorf("%d connections closed, want 2", n)
 	}
@@ -189,26 +189,26 @@ func TestPartialMessageLimitCountsOverhead(t *testing.T) {
 	c := s.dial()
 	id, err := c.Open(testMethod)
 	s.must(err)
-	s.must(c.Send(id, guardtest.Prefix(false, 10_000), false))
-	// SendIn fails if the server closes the connection first.
-	_ = c.SendIn(id, make([]byte, 9_000), 1, false)
+	s.must(c.Send(id, guardtest.MessagePrefix(false, 10_000), false))
+	// SendInFrames fails if the server closes the connection first.
+	_ = c.SendInFrames(id, make([]byte, 9_000), 1, false)
 	s.must(c.Await(s.ctx, isClosed))
 }
 
 func TestPartialBytesReleasedOnStreamEnd(t *testing.T) {
 	s := serve(t, looseLimits())
 	c := s.dial()
-	reset, half, whole := s.beginFrame(c, 1000, 600), s.beginFrame(c, 1000, 600), s.beginFrame(c, 1000, 600)
+	reset, half, whole := s.sendPartial(c, 1000, 600), s.sendPartial(c, 1000, 600), s.sendPartial(c, 1000, 600)
 	s.must(c.Reset(reset))
 	s.must(c.Send(half, nil, true)) // half-close the stream in the middle of the message
 	s.must(c.Send(whole, make([]byte, 400), false))
 	testkit.Eventually(s.t, "no partial message is held", func() bool { return s.partialBytes.Load() == 0 })
 	// An oversized message makes the server end the call while the client keeps sending.
-	small := s.beginFrame(c, 1000, 600)
+	small := s.sendPartial(c, 1000, 600)
 	over, err := c.Open(testMethod)
 	s.must(err)
-	s.must(c.Send(over, append(guardtest.Prefix(false, 1<<30+1), make([]byte, 5000)...), false))
-	s.must(c.Await(s.ctx, func(seen *guardtest.Seen) bool { return strings.HasPrefix(seen.Ends[over], "8 ") }))
+	s.must(c.Send(over, append(guardtest.MessagePrefix(false, 1<<30+1), make([]byte, 5000)...), false))
+	s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return strings.HasPrefix(seen.StreamOutcomes[over], "8 ") }))
 	s.must(c.Send(over, make([]byte, 5000), false))
 	testkit.Eventually(s.t, "the partial message is released", func() bool { return s.partialBytes.Load() < 1000 })
 	s.must(c.Send(small, make([]byte, 400), true))
@@ -217,7 +217,7 @@ func TestPartialBytesReleasedOnStreamEnd(t *testing.T) {
 
 func TestStreamLimitKeepsMinimumPerConn(t *testing.T) {
 	limits := looseLimits()
-	limits.Streams, limits.StreamsFloor = 20, 2
+	limits.Streams, limits.GuaranteedStreamsPerConn = 20, 2
 	s := serve(t, limits)
 	greedy := s.dial()
 	open := func() uint32 {
@@ -231,7 +231,9 @@ func TestStreamLimitKeepsMinimumPerConn(t *testing.T) {
 	}
 	for range 10 {
 		id := open()
-		s.must(greedy.Await(s.ctx, func(seen *guardtest.Seen) bool { return strings.HasPrefix(seen.Ends[id], "8 too many calls") }))
+		s.must(greedy.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
+			return strings.HasPrefix(seen.StreamOutcomes[id], "8 too many calls")
+		}))
 	}
 	testkit.Eventually(s.t, "all streams are in use", func() bool { return s.streams.Load() == int64(limits.Streams) })
 	for range 10 { // another client can still make any number of sequential calls
@@ -268,7 +270,7 @@ func TestConnectionLimits(t *testing.T) {
 			}
 			answers := func(c *guardtest.Client) {
 				s.must(c.Ping())
-				s.must(c.Await(s.ctx, func(seen *guardtest.Seen) bool { return seen.Acks == 1 }))
+				s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 1 }))
 			}
 			var taken []*guardtest.Client
 			for _, from := range tc.hosts {
@@ -297,7 +299,7 @@ func TestConnectionRateLimitPerHost(t *testing.T) {
 	for range limits.ConnectionsPerHost {
 		c := s.dial()
 		s.must(c.Ping())
-		s.must(c.Await(s.ctx, func(seen *guardtest.Seen) bool { return seen.Acks == 1 }))
+		s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 1 }))
 		s.must(c.Close())
 	}
 	s.must(s.dial().Await(s.ctx, isClosed))
@@ -305,12 +307,12 @@ func TestConnectionRateLimitPerHost(t *testing.T) {
 	s.must(err)
 	defer other.Close()
 	s.must(other.Ping())
-	s.must(other.Await(s.ctx, func(seen *guardtest.Seen) bool { return seen.Acks == 1 }))
+	s.must(other.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 1 }))
 }
 
 func TestResetLimitBlocksHost(t *testing.T) {
 	limits := looseLimits()
-	limits.Resets, limits.ResetRate = 10, 1e-9
+	limits.ResetBurst, limits.ResetRate = 10, 1e-9
 	s := serve(t, limits)
 	reset := func(c *guardtest.Client, n int) {
 		for range n {
@@ -322,10 +324,10 @@ func TestResetLimitBlocksHost(t *testing.T) {
 	first, second := s.dial(), s.dial()
 	reset(first, 6)
 	s.must(first.Ping())
-	s.must(first.Await(s.ctx, func(seen *guardtest.Seen) bool { return seen.Acks == 1 }))
+	s.must(first.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 1 }))
 	reset(second, 4)
 	s.must(second.Ping())
-	s.must(second.Await(s.ctx, func(seen *guardtest.Seen) bool { return seen.Acks == 1 }))
+	s.must(second.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 1 }))
 	reset(second, 1)
 	s.must(second.Await(s.ctx, isClosed))
 	if n := s.counters.Resets.Load(); n != 1 {
@@ -333,17 +335,17 @@ func TestResetLimitBlocksHost(t *testing.T) {
 	}
 	// The host's other connection stays open, but new connections are refused.
 	s.must(first.Ping())
-	s.must(first.Await(s.ctx, func(seen *guardtest.Seen) bool { return seen.Acks == 2 }))
+	s.must(first.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 2 }))
 	s.must(s.dial().Await(s.ctx, isClosed))
 	other, err := s.dialFrom("127.0.0.2")
 	s.must(err)
 	defer other.Close()
 	reset(other, 10)
 	s.must(other.Ping())
-	s.must(other.Await(s.ctx, func(seen *guardtest.Seen) bool { return seen.Acks == 1 }))
+	s.must(other.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 1 }))
 	s.must(other.Reset(1)) // resetting a closed stream is not counted
 	s.must(other.Ping())
-	s.must(other.Await(s.ctx, func(seen *guardtest.Seen) bool { return seen.Acks == 2 }))
+	s.must(other.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool { return seen.PingAcks == 2 }))
 }
 
 func TestTokenBucketRefillAndDebt(t *testing.T) {
@@ -421,7 +423,7 @@ func TestWriteTimeoutClosesConnection(t *testing.T) {
 	// The HPACK block encodes POST, http, :path, :authority and content-type.
 	block := "\x83\x86\x04\x09/any.S/Me\x01\x07hostile\x0f\x10\x10application/grpc"
 	s.must(fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte(block), EndHeaders: true}))
-	s.must(fr.WriteData(1, false, guardtest.Prefix(false, 0)))
+	s.must(fr.WriteData(1, false, guardtest.MessagePrefix(false, 0)))
 	testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.calls()) == 1 })
 	select {
 	case <-s.calls()[0].Done():
@@ -439,16 +441,16 @@ func (s *testServer) calls() []context.Context {
 func TestCloseConnectionEndsItsCalls(t *testing.T) {
 	s := serve(t, looseLimits())
 	c := s.dial()
-	s.beginFrame(c, 1000, 500)
+	s.sendPartial(c, 1000, 500)
 	testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.calls()) == 1 })
 	if host := Host(s.calls()[0]); host != "127.0.0.1" {
 		t.Errorf("it comes from %q", host)
 	}
-	if !Sever(s.calls()[0]) {
+	if !CloseConnection(s.calls()[0]) {
 		t.Error("the connection is not known")
 	}
 	s.must(c.Await(s.ctx, isClosed))
-	if Sever(t.Context()) || Host(t.Context()) != "" {
+	if CloseConnection(t.Context()) || Host(t.Context()) != "" {
 		t.Error("a call without connection has one")
 	}
 	if n := s.counters.Severed.Load(); n != 1 {
@@ -460,7 +462,7 @@ func TestZeroLimitsRejectEverything(t *testing.T) {
 	for name, zero := range map[string]func(*Limits){
 		"Connections":        func(l *Limits) { l.Connections = 0 },
 		"ConnectionsPerHost": func(l *Limits) { l.ConnectionsPerHost = 0 },
-		"Streams":            func(l *Limits) { l.Streams, l.StreamsFloor = 0, 0 },
+		"Streams":            func(l *Limits) { l.Streams, l.GuaranteedStreamsPerConn = 0, 0 },
 		"PartialBytes":       func(l *Limits) { l.PartialBytes = 0 },
 		"WriteTimeout":       func(l *Limits) { l.WriteTimeout = 0 },
 	} {

@@ -35,14 +35,14 @@ func (s *testServer) sendGzipped(c *guardtest.Client, path string, message []byt
 	s.t.Helper()
 	id, err := c.Open(path, hpack.HeaderField{Name: "grpc-encoding", Value: "gzip"})
 	s.must(err)
-	s.must(c.Send(id, append(guardtest.Prefix(true, len(message)), message...), last))
+	s.must(c.Send(id, append(guardtest.MessagePrefix(true, len(message)), message...), last))
 	return id
 }
 
 func (s *testServer) awaitOutcome(c *guardtest.Client, id uint32) (how string) {
 	s.t.Helper()
-	s.must(c.Await(s.ctx, func(seen *guardtest.Seen) bool {
-		how = seen.Ends[id]
+	s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
+		how = seen.StreamOutcomes[id]
 		return how != "" || seen.Closed
 	}))
 	return how
@@ -50,7 +50,7 @@ func (s *testServer) awaitOutcome(c *guardtest.Client, id uint32) (how string) {
 
 func TestCompressedCallsSucceed(t *testing.T) {
 	limits := looseLimits()
-	limits.Offences, limits.OffenceRate = 3, 1e-9
+	limits.ViolationBurst, limits.ViolationRate = 3, 1e-9
 	s := serve(t, limits)
 	conn, err := grpc.NewClient("passthrough:///"+s.addr, grpc.WithTransportCredentials(s.credentials()), grpc.WithDefaultCallOptions(grpc.UseCompressor(grpcgzip.Name)))
 	s.must(err)
@@ -114,7 +114,7 @@ func TestInvalidGzipCountsAsViolation(t *testing.T) {
 	for what, message := range map[string][]byte{"no gzip": make([]byte, 20), "half of it": good[:len(good)/2]} {
 		t.Run(what, func(t *testing.T) {
 			limits := looseLimits()
-			limits.Offences, limits.OffenceRate = 1, 1e-9
+			limits.ViolationBurst, limits.ViolationRate = 1, 1e-9
 			s := serve(t, limits)
 			c := s.dial()
 			// gRPC status 13 is INTERNAL.

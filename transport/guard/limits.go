@@ -11,18 +11,18 @@ type Limits struct {
 	Connections, ConnectionsPerHost int
 	// ResetBurst is the burst of calls that a host may cancel. A canceled call costs the server as
 	// much as a completed one.
-	Resets int
+	ResetBurst int
 	// ViolationBurst is the burst of protocol violations tolerated from a host. Violations are
 	// undecodable messages, oversized headers, too many pings, and incomplete messages that hold
 	// memory which others need.
-	Offences int
+	ViolationBurst int
 	// ConnectionRate, ResetRate and ViolationRate are the sustained rates, per host and second, of
 	// new connections, canceled calls and violations. They apply once the bursts of
 	// ConnectionsPerHost, ResetBurst and ViolationBurst are used up.
-	ConnectionRate, ResetRate, OffenceRate float64
+	ConnectionRate, ResetRate, ViolationRate float64
 	// Streams limits the concurrent calls on all connections together. Once that limit is reached,
 	// each connection may still have up to GuaranteedStreamsPerConn calls.
-	Streams, StreamsFloor int
+	Streams, GuaranteedStreamsPerConn int
 	// PartialBytes limits the total size of partially received messages.
 	PartialBytes int64
 	// MessageBytes is the maximum size of a message, before and after decompression. InflatedBytes

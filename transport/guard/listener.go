@@ -22,14 +22,14 @@ type Config struct {
 	Limits
 	// NonHTTP2 selects a protocol other than HTTP/2. The Listener then limits only connections and
 	// blocked writes, and the server must limit what it reads.
-	Opaque bool
-	Above  Above
+	NonHTTP2 bool
+	Above    OverflowConfig
 	// RejectErr is the error returned for calls above Limits.Streams.
-	Refusal error
+	TooManyCallsErr error
 	// NoMemoryErr is the error returned when decompressing a message would exceed
 	// Limits.InflatedBytes.
-	NoRoom   error
-	Counters *Counters
+	NoMemoryErr error
+	Counters    *Counters
 	// Logger receives rate-limited warnings about refused connections; nil disables logging.
 	Logger *slog.Logger
 }
@@ -38,7 +38,7 @@ type Config struct {
 type Listener struct {
 	net.Listener
 	limits          Limits
-	overflow        Above
+	overflow        OverflowConfig
 	errTooManyCalls error // returned for calls above the stream limit
 	errNoMemory     error // returned when decompression memory is exhausted
 	counters        *Counters
@@ -120,7 +120,7 @@ func Listen(l net.Listener, cfg Config) *Listener {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Listener{Listener: l, limits: cfg.Limits, overflow: cfg.Above, errTooManyCalls: cfg.Refusal, errNoMemory: cfg.NoRoom, opaque: cfg.Opaque, counters: cfg.Counters, log: cfg.Logger,
+	return &Listener{Listener: l, limits: cfg.Limits, overflow: cfg.Above, errTooManyCalls: cfg.TooManyCallsErr, errNoMemory: cfg.NoMemoryErr, opaque: cfg.NonHTTP2, counters: cfg.Counters, log: cfg.Logger,
 		conns: map[*conn]struct{}{}, hosts: map[string]*hostState{}}
 }
 
@@ -160,7 +160,7 @@ func (l *Listener) admitConn(c *conn) bool {
 	if h == nil {
 		l.evictIdleHosts(now)
 		full := func(burst int) tokenBucket { return tokenBucket{tokens: float64(burst), refilledAt: now} }
-		h = &hostState{connectBucket: full(l.limits.ConnectionsPerHost), overflowConnectBucket: full(l.overflow.totalSlots()), resetBucket: full(l.limits.Resets), violationBucket: full(l.limits.Offences)}
+		h = &hostState{connectBucket: full(l.limits.ConnectionsPerHost), overflowConnectBucket: full(l.overflow.totalSlots()), resetBucket: full(l.limits.ResetBurst), violationBucket: full(l.limits.ViolationBurst)}
 		l.hosts[c.host] = h
 	}
 	l.refillBuckets(h, now)
@@ -175,8 +175,8 @@ func (l *Listener) admitConn(c *conn) bool {
 func (l *Listener) refillBuckets(h *hostState, now time.Time) {
 	h.connectBucket.refill(l.limits.ConnectionRate, l.limits.ConnectionsPerHost, now)
 	h.overflowConnectBucket.refill(l.limits.ConnectionRate, l.overflow.totalSlots(), now)
-	h.resetBucket.refill(l.limits.ResetRate, l.limits.Resets, now)
-	h.violationBucket.refill(l.limits.OffenceRate, l.limits.Offences, now)
+	h.resetBucket.refill(l.limits.ResetRate, l.limits.ResetBurst, now)
+	h.violationBucket.refill(l.limits.ViolationRate, l.limits.ViolationBurst, now)
 }
 
 func (l *Listener) removeConn(c *conn) {
@@ -197,7 +197,7 @@ func (l *Listener) evictIdleHosts(now time.Time) {
 	for name, h := range l.hosts {
 		l.refillBuckets(h, now)
 		if h.conns == 0 && h.inflatedBytes == 0 && h.connectBucket.tokens == float64(l.limits.ConnectionsPerHost) && h.overflowConnectBucket.tokens == float64(l.overflow.totalSlots()) &&
-			h.resetBucket.tokens == float64(l.limits.Resets) && h.violationBucket.tokens == float64(l.limits.Offences) {
+			h.resetBucket.tokens == float64(l.limits.ResetBurst) && h.violationBucket.tokens == float64(l.limits.ViolationBurst) {
 			delete(l.hosts, name)
 		}
 	}
@@ -209,7 +209,7 @@ func (l *Listener) recordResets(c *conn, calls int) {
 	l.mu.Lock()
 	h := l.hosts[c.host]
 	l.refillBuckets(h, time.Now())
-	ok := h.resetBucket.spend(calls, l.limits.Resets)
+	ok := h.resetBucket.spend(calls, l.limits.ResetBurst)
 	l.mu.Unlock()
 	if !ok {
 		l.counters.Resets.Add(1)
@@ -238,7 +238,7 @@ func (l *Listener) chargeViolations(c *conn, n int) (ok bool) {
 		return true // the connection closed earlier and its host was evicted
 	}
 	l.refillBuckets(h, time.Now())
-	return h.violationBucket.spend(n, l.limits.Offences)
+	return h.violationBucket.spend(n, l.limits.ViolationBurst)
 }
 
 // shedPartialMessages closes the connections with the oldest incomplete messages until the total is
@@ -272,9 +272,9 @@ func (l *Listener) admitCall(ctx context.Context, call *tap.Info) (context.Conte
 	c := connOf(ctx)
 	if c != nil && c.inOverflow.Load() && !l.allowsOverflowCall(c, call) {
 		l.counters.Calls.Add(1)
-		return nil, l.overflow.Refusal
+		return nil, l.overflow.RejectErr
 	}
-	if l.streams.Load() <= int64(l.limits.Streams) || c == nil || c.openStreams() <= l.limits.StreamsFloor {
+	if l.streams.Load() <= int64(l.limits.Streams) || c == nil || c.openStreams() <= l.limits.GuaranteedStreamsPerConn {
 		return ctx, nil
 	}
 	l.counters.Calls.Add(1)
@@ -283,7 +283,7 @@ func (l *Listener) admitCall(ctx context.Context, call *tap.Info) (context.Conte
 
 // CloseConnection closes the connection of the call that ctx belongs to, which ends all calls on
 // it, and counts a violation for the host. It reports whether the connection belongs to a Listener.
-func Sever(ctx context.Context) bool {
+func CloseConnection(ctx context.Context) bool {
 	c := connOf(ctx)
 	if c == nil {
 		return false
@@ -300,7 +300,7 @@ func Sever(ctx context.Context) bool {
 // RecordViolation counts a violation for the client of ctx. Use it for mistakes that real clients
 // make rarely and attackers often, such as a wrong password. If the host exceeds its limit, the
 // connection is closed and the host is temporarily blocked.
-func Offend(ctx context.Context) {
+func RecordViolation(ctx context.Context) {
 	if c := connOf(ctx); c != nil {
 		c.listener.recordViolations(c, 1)
 	}

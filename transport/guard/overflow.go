@@ -22,7 +22,7 @@ import (
 //
 // A connection that has made no allowed call is evicted with a GOAWAY frame when a new connection
 // needs its slot. The zero value has no overflow slots.
-type Above struct {
+type OverflowConfig struct {
 	// Connections is the number of overflow slots for any host, and NodeConnections the number
 	// reserved for the hosts of cluster nodes.
 	Connections, NodeConnections int
@@ -30,12 +30,12 @@ type Above struct {
 	IsNode func(host string) bool
 	// AllowsCall reports whether a call is allowed on a connection in an overflow slot. ofNode is
 	// true if that slot is reserved for cluster nodes.
-	Allows func(call *tap.Info, ofNode bool) bool
+	AllowsCall func(call *tap.Info, ofNode bool) bool
 	// RejectErr is the error returned for the calls that AllowsCall rejects.
-	Refusal error
+	RejectErr error
 }
 
-func (a *Above) totalSlots() int { return a.Connections + a.NodeConnections }
+func (a *OverflowConfig) totalSlots() int { return a.Connections + a.NodeConnections }
 
 // slotClass is the kind of slot that a connection occupies.
 type slotClass int
@@ -137,7 +137,7 @@ func (l *Listener) allowsOverflowCall(c *conn, call *tap.Info) bool {
 		l.occupySlot(c, h, slotRegular)
 		return true
 	}
-	if !l.overflow.Allows(call, c.slot == slotNodeOverflow) {
+	if !l.overflow.AllowsCall(call, c.slot == slotNodeOverflow) {
 		return false
 	}
 	l.removeEvictable(c)
@@ -149,7 +149,7 @@ func (l *Listener) logRefusal(c *conn) {
 	l.mu.Lock()
 	l.refusedSinceWarning++
 	refused, open, now := l.refusedSinceWarning, len(l.conns), time.Now()
-	hostConns, why := 0, status.Convert(l.overflow.Refusal).Message()
+	hostConns, why := 0, status.Convert(l.overflow.RejectErr).Message()
 	if h := l.hosts[c.host]; h != nil {
 		if hostConns = h.conns; h.resetBucket.tokens < 0 || h.violationBucket.tokens < 0 {
 			why = "the connecting host recently canceled too many gRPC calls or violated the protocol too often"
@@ -191,7 +191,7 @@ func (c *conn) sendGoAwayAndClose(to io.Writer) error {
 	payload := binary.BigEndian.AppendUint32(nil, c.lastStreamID())
 	payload = binary.BigEndian.AppendUint32(payload, codeNoError)
 	// The connection is closed even if the write fails.
-	_, _ = to.Write(encodeFrame(frameGoAway, 0, 0, append(payload, status.Convert(c.listener.overflow.Refusal).Message()...)))
+	_, _ = to.Write(encodeFrame(frameGoAway, 0, 0, append(payload, status.Convert(c.listener.overflow.RejectErr).Message()...)))
 	c.forceClose()
 	return net.ErrClosed
 }

@@ -29,13 +29,13 @@ func serveWithOverflow(t *testing.T, log *bytes.Buffer) *testServer {
 	limits := looseLimits()
 	limits.Connections = 2
 	return serveOn(t, Listen(lis, Config{
-		Limits: limits, Refusal: errTestTooManyCalls, NoRoom: errTestNoMemory, Counters: new(Counters), Logger: slog.New(slog.NewTextHandler(log, nil)),
-		Above: Above{
+		Limits: limits, TooManyCallsErr: errTestTooManyCalls, NoMemoryErr: errTestNoMemory, Counters: new(Counters), Logger: slog.New(slog.NewTextHandler(log, nil)),
+		Above: OverflowConfig{
 			Connections: 2, NodeConnections: 2, IsNode: func(host string) bool { return host == "127.0.0.9" },
-			Allows: func(call *tap.Info, ofNode bool) bool {
+			AllowsCall: func(call *tap.Info, ofNode bool) bool {
 				return call.FullMethodName == operatorMethod || ofNode && call.FullMethodName == nodeMethod
 			},
-			Refusal: status.Error(codes.ResourceExhausted, "no room for more"),
+			RejectErr: status.Error(codes.ResourceExhausted, "no room for more"),
 		},
 	}))
 }
@@ -55,8 +55,8 @@ func (s *testServer) callOutcome(c *guardtest.Client, path string) (how string) 
 	id, err := c.Open(path)
 	s.must(err)
 	_ = c.Send(id, nil, true) // fails if the connection is closed, which Await detects
-	s.must(c.Await(s.ctx, func(seen *guardtest.Seen) bool {
-		if how = seen.Ends[id]; how == "" && seen.Closed {
+	s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
+		if how = seen.StreamOutcomes[id]; how == "" && seen.Closed {
 			how = "closed " + seen.GoAway
 		}
 		return how != ""
@@ -105,7 +105,7 @@ func TestOverflowEvictsIdleConnection(t *testing.T) {
 		t.Fatalf("above the limit: %q", how)
 	}
 	operator := s.mustDial("127.0.0.3")
-	s.must(idle.Await(s.ctx, func(seen *guardtest.Seen) bool {
+	s.must(idle.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
 		return seen.Closed && strings.HasSuffix(seen.GoAway, "no room for more")
 	}))
 	if how := s.callOutcome(operator, operatorMethod); how != "0 " {

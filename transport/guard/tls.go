@@ -31,7 +31,7 @@ func (l *Listener) Credentials(config func() *tls.Config, failed func(host strin
 
 // AllowPlaintext makes a TLS server also accept plaintext clients, for use during a migration to
 // TLS.
-func (l *Listener) TakePlaintext() { l.allowPlaintext = true }
+func (l *Listener) AllowPlaintext() { l.allowPlaintext = true }
 
 type serverCredentials struct {
 	listener           *Listener

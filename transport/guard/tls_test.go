@@ -87,7 +87,7 @@ func (s *testServer) dialFrom(from string, settings ...http2.Setting) (*guardtes
 	if err != nil {
 		return nil, err
 	}
-	return guardtest.Speak(conn, settings...), nil
+	return guardtest.NewClient(conn, settings...), nil
 }
 
 // callEcho sends a message of n bytes through a real gRPC client and checks the echo.

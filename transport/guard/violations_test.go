@@ -52,12 +52,12 @@ func (s *testServer) sendAndCheck(c *guardtest.Client, path string, good bool) {
 		message, status = nil, "0 "
 	}
 	// Send fails if the server has closed the connection, which Await detects.
-	_ = c.Send(id, append(guardtest.Prefix(false, len(message)), message...), true)
-	s.must(c.Await(s.ctx, func(seen *guardtest.Seen) bool {
-		if end, ok := seen.Ends[id]; ok && !strings.HasPrefix(end, status) {
+	_ = c.Send(id, append(guardtest.MessagePrefix(false, len(message)), message...), true)
+	s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
+		if end, ok := seen.StreamOutcomes[id]; ok && !strings.HasPrefix(end, status) {
 			s.t.Errorf("%s ended with %q, want %q", path, end, status)
 		}
-		return seen.Closed || seen.Ends[id] != ""
+		return seen.Closed || seen.StreamOutcomes[id] != ""
 	}))
 }
 
@@ -80,21 +80,21 @@ func TestViolationLimitBlocksHost(t *testing.T) {
 			for range 5 {
 				_ = c.Ping() // the server may already have closed the connection
 			}
-			s.must(c.Await(s.ctx, func(seen *guardtest.Seen) bool {
+			s.must(c.Await(s.ctx, func(seen *guardtest.ReceivedFrames) bool {
 				return seen.Closed && strings.HasPrefix(seen.GoAway, "ENHANCE_YOUR_CALM")
 			}))
 		},
 		"what is not taken": func(s *testServer, c *guardtest.Client) {
 			before := len(s.calls())
-			s.beginFrame(c, 1000, 500)
+			s.sendPartial(c, 1000, 500)
 			testkit.Eventually(s.t, "the call arrives", func() bool { return len(s.calls()) == before+1 })
-			Sever(s.calls()[before])
+			CloseConnection(s.calls()[before])
 			s.must(c.Await(s.ctx, isClosed))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			limits := looseLimits()
-			limits.Offences, limits.OffenceRate = 3, 1e-9
+			limits.ViolationBurst, limits.ViolationRate = 3, 1e-9
 			s := serve(t, limits)
 			first := s.dial()
 			for range 3 {
@@ -121,14 +121,14 @@ func TestViolationLimitBlocksHost(t *testing.T) {
 func TestEvictedPartialMessageIsViolation(t *testing.T) {
 	limits := looseLimits()
 	// Each partial message below is charged 1,061 bytes, so only one fits.
-	limits.PartialBytes, limits.Offences, limits.OffenceRate = 2000, 1, 1e-9
+	limits.PartialBytes, limits.ViolationBurst, limits.ViolationRate = 2000, 1, 1e-9
 	s := serve(t, limits)
 	first, second := s.dial(), s.dial()
-	s.beginFrame(first, 4000, 800)
-	s.beginFrame(second, 4000, 800) // evicts the first connection
+	s.sendPartial(first, 4000, 800)
+	s.sendPartial(second, 4000, 800) // evicts the first connection
 	s.must(first.Await(s.ctx, isClosed))
 	third := s.dial()
-	s.beginFrame(third, 4000, 800)
+	s.sendPartial(third, 4000, 800)
 	s.must(second.Await(s.ctx, isClosed))
 	s.must(s.dial().Await(s.ctx, isClosed))
 }

@@ -15,7 +15,7 @@ const (
 
 // RequireFlags marks flags as required. The validator returned by WrapArgsValidator reports an
 // error if one of these flags is missing.
-func Require(cmd *cobra.Command, flags ...string) {
+func RequireFlags(cmd *cobra.Command, flags ...string) {
 	for _, name := range flags {
 		f := cmd.Flags().Lookup(name)
 		if f.Annotations == nil {
@@ -27,7 +27,7 @@ func Require(cmd *cobra.Command, flags ...string) {
 
 // SetExtraArgHint sets a hint that is appended to the "unexpected argument" error of cmd. The hint
 // tells the user how to pass the value instead, for example on stdin.
-func Besides(cmd *cobra.Command, where string) {
+func SetExtraArgHint(cmd *cobra.Command, where string) {
 	if cmd.Annotations == nil {
 		cmd.Annotations = map[string]string{}
 	}
@@ -37,7 +37,7 @@ func Besides(cmd *cobra.Command, where string) {
 // WrapArgsValidator wraps a cobra argument validator to give better errors. One error lists every
 // missing argument, by its name in cmd.Use, and every missing required flag. The returned validator
 // also expands ~ in arguments named DIR or FILE.
-func Args(rule cobra.PositionalArgs) cobra.PositionalArgs {
+func WrapArgsValidator(rule cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		var err error
 		if rule != nil {
@@ -73,7 +73,7 @@ func Args(rule cobra.PositionalArgs) cobra.PositionalArgs {
 func expandPathArgs(names, args []string) error {
 	for i, name := range names[:min(len(names), len(args))] {
 		if name == "DIR" || name == "FILE" {
-			if err := Paths(&args[i]); err != nil {
+			if err := ExpandHomeAll(&args[i]); err != nil {
 				return err
 			}
 		}

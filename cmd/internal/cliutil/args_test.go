@@ -12,18 +12,18 @@ import (
 // newTestProgram returns a command tree with command groups, arguments and flags.
 func newTestProgram() *cobra.Command {
 	run := func(*cobra.Command, []string) error { return nil }
-	root := &cobra.Command{Use: "prog", RunE: run, Args: Args(cobra.NoArgs), SilenceErrors: true, SilenceUsage: true}
-	root.SetFlagErrorFunc(Flag)
-	topic := &cobra.Command{Use: "topic", RunE: run, Args: Args(cobra.NoArgs)}
-	create := &cobra.Command{Use: "create NAME DIR --partitions N [--replicas N]", RunE: run, Args: Args(cobra.ExactArgs(2)), SuggestFor: []string{"new"}}
+	root := &cobra.Command{Use: "prog", RunE: run, Args: WrapArgsValidator(cobra.NoArgs), SilenceErrors: true, SilenceUsage: true}
+	root.SetFlagErrorFunc(ExplainFlagError)
+	topic := &cobra.Command{Use: "topic", RunE: run, Args: WrapArgsValidator(cobra.NoArgs)}
+	create := &cobra.Command{Use: "create NAME DIR --partitions N [--replicas N]", RunE: run, Args: WrapArgsValidator(cobra.ExactArgs(2)), SuggestFor: []string{"new"}}
 	create.Flags().Int("partitions", 0, "")
 	create.Flags().Int("replicas", 0, "")
 	create.Flags().Int("replication-factor", 0, "")
-	Require(create, "partitions", "replicas")
-	Besides(create, "the rest comes from stdin")
-	cluster := &cobra.Command{Use: "cluster", RunE: run, Args: Args(cobra.NoArgs)}
-	cluster.AddCommand(&cobra.Command{Use: "status", RunE: run, Args: Args(cobra.NoArgs)})
-	topic.AddCommand(create, &cobra.Command{Use: "list", RunE: run, Args: Args(cobra.NoArgs), SuggestFor: []string{"ls"}, Aliases: []string{"all"}})
+	RequireFlags(create, "partitions", "replicas")
+	SetExtraArgHint(create, "the rest comes from stdin")
+	cluster := &cobra.Command{Use: "cluster", RunE: run, Args: WrapArgsValidator(cobra.NoArgs)}
+	cluster.AddCommand(&cobra.Command{Use: "status", RunE: run, Args: WrapArgsValidator(cobra.NoArgs)})
+	topic.AddCommand(create, &cobra.Command{Use: "list", RunE: run, Args: WrapArgsValidator(cobra.NoArgs), SuggestFor: []string{"ls"}, Aliases: []string{"all"}})
 	root.AddCommand(topic, cluster)
 	return root
 }
@@ -67,14 +67,14 @@ func TestPathExpandsTilde(t *testing.T) {
 	for typed, want := range map[string]string{
 		"~/x": filepath.Join(home, "x"), "~": home, "~/": home, "x/~": "x/~", "/~/x": "/~/x", "": "", "./~/x": "./~/x", "~nobody-has-this-name/x": "~nobody-has-this-name/x",
 	} {
-		if got, err := Path(typed); err != nil || got != want {
+		if got, err := ExpandHome(typed); err != nil || got != want {
 			t.Errorf("%q is %q, %v, want %q", typed, got, err, want)
 		}
 	}
 	if err := os.MkdirAll("~/data", 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := Path("~/x"); err != nil || got != "~/x" {
+	if got, err := ExpandHome("~/x"); err != nil || got != "~/x" {
 		t.Errorf("beside a directory named ~: %q, %v", got, err)
 	}
 }
@@ -84,7 +84,7 @@ func TestPathFailsWithoutHomeDirectory(t *testing.T) {
 	t.Setenv("USERPROFILE", "")
 	t.Chdir(t.TempDir())
 	path := "~/x"
-	if err := Paths(&path); err == nil || !strings.Contains(err.Error(), "use an absolute path") {
+	if err := ExpandHomeAll(&path); err == nil || !strings.Contains(err.Error(), "use an absolute path") {
 		t.Errorf("%q, %v", path, err)
 	}
 }
@@ -116,7 +116,7 @@ func FuzzPath(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		got, err := Path(s)
+		got, err := ExpandHome(s)
 		rest, atHome := strings.CutPrefix(s, "~/")
 		switch {
 		case err != nil:

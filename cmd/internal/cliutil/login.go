@@ -15,27 +15,27 @@ const (
 
 // LoginFlags holds the credential flags of a tool. There is no flag for the password itself,
 // because command lines are visible to other users and are saved in shell history.
-type Login struct {
+type LoginFlags struct {
 	User         string // empty for an unauthenticated connection
 	PasswordFile string
 }
 
 // Bind adds --user and --password-file to f.
-func (l *Login) Bind(f *pflag.FlagSet) {
+func (l *LoginFlags) Bind(f *pflag.FlagSet) {
 	f.StringVar(&l.User, "user", os.Getenv(userEnv), "user `name` to authenticate as, if authorization is enabled (environment "+userEnv+")")
 	f.StringVar(&l.PasswordFile, "password-file", os.Getenv(passwordFileEnv), "`file` that contains the password for --user (environment "+passwordFileEnv+"); you can instead put the password in the environment variable "+passwordEnv)
 }
 
 // ReadPasswordFile returns the user's password, or "" if no user or no password was given.
 // MULTIRAFT_PASSWORD is ignored if MULTIRAFT_USER names a different user.
-func (l *Login) Password() (string, error) {
+func (l *LoginFlags) Password() (string, error) {
 	switch {
 	case l.User == "" && l.PasswordFile != "":
 		return "", errors.New("--password-file requires --user")
 	case l.User == "":
 		return "", nil
 	case l.PasswordFile != "":
-		return Password(l.PasswordFile)
+		return ReadPasswordFile(l.PasswordFile)
 	case os.Getenv(userEnv) != "" && os.Getenv(userEnv) != l.User:
 		return "", nil
 	}

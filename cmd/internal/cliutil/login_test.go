@@ -29,7 +29,7 @@ func TestLoginEnvPasswordBelongsToEnvUser(t *testing.T) {
 	} {
 		t.Setenv(userEnv, tt.user)
 		t.Setenv(passwordEnv, tt.password)
-		var l Login
+		var l LoginFlags
 		flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 		l.Bind(flags)
 		if err := flags.Parse(tt.args); err != nil {

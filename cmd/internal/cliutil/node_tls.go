@@ -16,7 +16,7 @@ const (
 // LocalNodeTLSFile returns the path of the named TLS file of the node installed on this machine, so
 // that root can run the tools without TLS flags. It returns "" if the caller cannot read the node's
 // private key, or if any MULTIRAFT_TLS_ environment variable is set.
-func NodesFile(name string) string { return nodeTLSFile(nodeTLSDir, name, os.Environ()) }
+func LocalNodeTLSFile(name string) string { return nodeTLSFile(nodeTLSDir, name, os.Environ()) }
 
 func nodeTLSFile(dir, name string, environment []string) string {
 	for _, variable := range environment {

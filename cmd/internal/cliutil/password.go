@@ -19,8 +19,8 @@ const passwordBytesMax = 4096
 
 // ReadPasswordFile reads a password from a one-line file and strips the line ending. The file may
 // be UTF-8, or UTF-16 with a byte order mark.
-func Password(file string) (string, error) {
-	path, err := Path(file)
+func ReadPasswordFile(file string) (string, error) {
+	path, err := ExpandHome(file)
 	if err != nil {
 		return "", err
 	}

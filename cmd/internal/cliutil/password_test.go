@@ -18,7 +18,7 @@ func TestPasswordFileEncodings(t *testing.T) {
 		if err := os.WriteFile(file, []byte(saved), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := Password(file); err != nil || got != "s3cret ü" {
+		if got, err := ReadPasswordFile(file); err != nil || got != "s3cret ü" {
 			t.Errorf("%s: got %q, %v", name, got, err)
 		}
 	}
@@ -30,11 +30,11 @@ func TestPasswordFileErrors(t *testing.T) {
 		if err := os.WriteFile(file, []byte(saved), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := Password(file); err == nil || !strings.Contains(err.Error(), why) {
+		if got, err := ReadPasswordFile(file); err == nil || !strings.Contains(err.Error(), why) {
 			t.Errorf("%.20q: got %q, %v", saved, got, err)
 		}
 	}
-	if _, err := Password(filepath.Join(t.TempDir(), "none")); err == nil {
+	if _, err := ReadPasswordFile(filepath.Join(t.TempDir(), "none")); err == nil {
 		t.Error("a file that is not there has a password")
 	}
 }

@@ -14,7 +14,7 @@ import (
 // The path is returned unchanged if NAME is not a user. It is also unchanged if the working
 // directory has an entry literally named ~ or ~NAME, because earlier releases created such
 // directories and nodes may have data in them.
-func Path(p string) (string, error) {
+func ExpandHome(p string) (string, error) {
 	if !strings.HasPrefix(p, "~") {
 		return p, nil
 	}
@@ -50,9 +50,9 @@ func lookUpHomeDir(name string) (string, error) {
 }
 
 // ExpandHomeAll applies ExpandHome to each path in place.
-func Paths(all ...*string) error {
+func ExpandHomeAll(all ...*string) error {
 	for _, p := range all {
-		path, err := Path(*p)
+		path, err := ExpandHome(*p)
 		if err != nil {
 			return fmt.Errorf("%s: %w", *p, err)
 		}

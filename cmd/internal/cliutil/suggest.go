@@ -19,7 +19,7 @@ const (
 
 // SuggestSimilar returns a suffix for an error about an unknown word, such as ": did you mean a or
 // b?". It returns "" if none of the candidates is similar to word.
-func Meant(word string, candidates []string) string {
+func SuggestSimilar(word string, candidates []string) string {
 	return formatSuggestions(similarWords(word, candidates))
 }
 
@@ -74,7 +74,7 @@ func joinWords(words []string, last string) string {
 // ExplainFlagError adds suggestions to an "unknown flag" error. If the subcommand is unknown too,
 // it returns an "unknown command" error instead, because the flag may belong to the intended
 // subcommand.
-func Flag(cmd *cobra.Command, err error) error {
+func ExplainFlagError(cmd *cobra.Command, err error) error {
 	var unknown *pflag.NotExistError
 	if !errors.As(err, &unknown) {
 		return err

@@ -24,7 +24,7 @@ var sizeUnits = map[string]int64{
 
 // ParseSize parses a size of at least 1 byte, such as 10GiB, 500 MB, 1.5gib or 1000. A one-letter
 // unit such as G is rejected because it could be decimal or binary.
-func Size(s string) (int64, error) {
+func ParseSize(s string) (int64, error) {
 	number, unit := splitNumber(s)
 	if strings.Contains("kKmMgGtT", unit) && len(unit) == 1 {
 		unit = strings.ToUpper(unit)
@@ -41,7 +41,7 @@ var dayAndWeekUnits = map[string]time.Duration{"d": 24 * time.Hour, "w": 7 * 24 
 
 // ParseDuration parses everything that time.ParseDuration accepts, and also days, weeks, spaces and
 // uppercase units, as in 7d, 2w, 1d 12h or 24 H. A day is 24 hours.
-func Duration(s string) (time.Duration, error) {
+func ParseDuration(s string) (time.Duration, error) {
 	if d, err := time.ParseDuration(s); err == nil {
 		return d, nil
 	}
@@ -107,7 +107,7 @@ type durationFlag time.Duration
 func (d *durationFlag) String() string { return time.Duration(*d).String() }
 func (d *durationFlag) Type() string   { return "duration" }
 func (d *durationFlag) Set(s string) (err error) {
-	v, err := Duration(s)
+	v, err := ParseDuration(s)
 	if err == nil {
 		*d = durationFlag(v)
 	}

@@ -17,7 +17,7 @@ func Main(root *cobra.Command) {
 		fmt.Fprintln(os.Stderr, "this binary was built with the \"manual\" tag to generate man pages and shell completions; pass the output directory as its only argument")
 		os.Exit(2)
 	}
-	if err := Write(root, os.Args[1]); err != nil {
+	if err := WriteManAndCompletions(root, os.Args[1]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
@@ -27,7 +27,7 @@ func Main(root *cobra.Command) {
 // WriteManAndCompletions writes one man page per command to dir/man1, dated by SOURCE_DATE_EPOCH.
 // It also writes completion scripts to dir/bash, dir/zsh and dir/fish, under the file name that
 // each shell expects.
-func Write(root *cobra.Command, dir string) error {
+func WriteManAndCompletions(root *cobra.Command, dir string) error {
 	name := root.Name()
 	root.InitDefaultCompletionCmd()
 	root.DisableAutoGenTag = true

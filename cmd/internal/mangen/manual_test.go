@@ -12,7 +12,7 @@ func TestWriteCreatesPagesAndCompletions(t *testing.T) {
 	root := &cobra.Command{Use: "prog", Short: "Do something"}
 	root.AddCommand(&cobra.Command{Use: "work", Short: "Work", Run: func(*cobra.Command, []string) {}})
 	dir := t.TempDir()
-	if err := Write(root, dir); err != nil {
+	if err := WriteManAndCompletions(root, dir); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"man1/prog.1", "man1/prog-work.1", "bash/prog", "zsh/_prog", "fish/prog.fish"} {

@@ -59,8 +59,8 @@ type Generator struct {
 	ackedRecords    atomic.Uint64
 	ackedBatches    uint64
 	latency         *histogram
-	failedSequences Spans // sequence numbers of the records that failed
-	firstErr        error // error of the first failed record
+	failedSequences SequenceRanges // sequence numbers of the records that failed
+	firstErr        error          // error of the first failed record
 	lastAckAt       time.Duration
 }
 
@@ -86,7 +86,7 @@ func (g *Generator) appendRecords(ctx context.Context, p Producer) error {
 		}
 		now := g.sinceStart()
 		g.choosePartition(now, len(value))
-		g.payload.Stamp(value, g.id, seq)
+		g.payload.FillValue(value, g.id, seq)
 		if g.window.add(g.partition, seq, now) {
 			g.stalls.startWaiting(g.partition, now)
 		}
@@ -191,16 +191,16 @@ func (g *Generator) recordResult(partition, records int, err error, take func(vi
 
 // ClientOutcome describes the results of one client's records. Sequence numbers 0 to Appended-1
 // were submitted, and all except those in Refused were acknowledged.
-type Outcome struct {
+type ClientOutcome struct {
 	Client   int
 	Appended uint64
-	Refused  Spans
+	Refused  SequenceRanges
 }
 
 // SequenceRanges is a set of sequence numbers, stored as ranges.
-type Spans []struct{ From, To uint64 } // To is exclusive
+type SequenceRanges []struct{ From, To uint64 } // To is exclusive
 
-func (s *Spans) add(sequence uint64) {
+func (s *SequenceRanges) add(sequence uint64) {
 	if n := len(*s); n > 0 && (*s)[n-1].To == sequence {
 		(*s)[n-1].To++
 		return
@@ -208,7 +208,7 @@ func (s *Spans) add(sequence uint64) {
 	*s = append(*s, struct{ From, To uint64 }{sequence, sequence + 1})
 }
 
-func (s Spans) count() (n uint64) {
+func (s SequenceRanges) count() (n uint64) {
 	for _, span := range s {
 		n += span.To - span.From
 	}

@@ -41,7 +41,7 @@ type Load struct {
 type Result struct {
 	Acknowledged, Batches, Errors uint64
 	Elapsed, Behind               time.Duration
-	Stops                         *Stops
+	Stops                         *StallReport
 	// The error that ended the load early, or else the first error of a failed record.
 	Err     error
 	latency *histogram
@@ -130,10 +130,10 @@ func (l *Load) result() *Result {
 }
 
 // Outcomes returns the results of each client's records. Call it after Run.
-func (l *Load) Outcomes() []Outcome {
-	outcomes := make([]Outcome, len(l.generators))
+func (l *Load) Outcomes() []ClientOutcome {
+	outcomes := make([]ClientOutcome, len(l.generators))
 	for i, g := range l.generators {
-		outcomes[i] = Outcome{Client: g.id, Appended: g.appendedRecords, Refused: g.failedSequences}
+		outcomes[i] = ClientOutcome{Client: g.id, Appended: g.appendedRecords, Refused: g.failedSequences}
 	}
 	return outcomes
 }

@@ -46,7 +46,7 @@ func (p *Payload) logLineFor(sequence uint64) []byte {
 
 // FillValue writes the value of the given client's record into value. A value of at least
 // StampBytes starts with a stamp, the header that identifies the record.
-func (p *Payload) Stamp(value []byte, client int, sequence uint64) {
+func (p *Payload) FillValue(value []byte, client int, sequence uint64) {
 	recordID := uint64(client)<<sequenceBits | sequence
 	if p.logLines != nil {
 		copy(value, p.logLineFor(sequence))

@@ -15,7 +15,7 @@ func TestPayloadBatchIsIncompressible(t *testing.T) {
 	records := make([]recordbatch.Record, 250)
 	for i := range records {
 		records[i].Value = p.Value()
-		p.Stamp(records[i].Value, 5, uint64(i))
+		p.FillValue(records[i].Value, 5, uint64(i))
 	}
 	batch, err := recordbatch.Encode(nil, recordbatch.None, records)
 	if err != nil {
@@ -36,7 +36,7 @@ func TestPayloadIncompressibleAtAnySize(t *testing.T) {
 		var all []byte
 		for seq := range uint64(10_000) {
 			value := p.Value()
-			p.Stamp(value, int(seq%3), seq/3)
+			p.FillValue(value, int(seq%3), seq/3)
 			all = append(all, value...)
 		}
 		batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: all}})
@@ -58,7 +58,7 @@ func TestPayloadReadDetectsBitFlips(t *testing.T) {
 		p := NewPayload(3, size)
 		for _, sequence := range []uint64{0, 1, 1 << 40, sequenceMask} {
 			value := p.Value()
-			p.Stamp(value, ClientsMax-1, sequence)
+			p.FillValue(value, ClientsMax-1, sequence)
 			if client, seq, ours, intact := p.Read(value); client != ClientsMax-1 || seq != sequence || !ours || !intact || Sequence(value) != sequence {
 				t.Errorf("%d bytes: record %d of client %d, ours: %v, intact: %v", size, seq, client, ours, intact)
 			}
@@ -82,7 +82,7 @@ func BenchmarkPayload(b *testing.B) {
 	b.Run("stamp", func(b *testing.B) {
 		b.SetBytes(int64(len(value)))
 		for i := 0; b.Loop(); i++ {
-			p.Stamp(value, 1, uint64(i))
+			p.FillValue(value, 1, uint64(i))
 		}
 	})
 	b.Run("read", func(b *testing.B) {

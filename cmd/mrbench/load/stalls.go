@@ -81,37 +81,37 @@ func (l *stallSeries) recordAck(now time.Duration, empty bool) {
 }
 
 // StallReport is the report of the stalls in a run.
-type Stops struct {
-	All Stop `json:"all"`
+type StallReport struct {
+	LongestOverall Stall `json:"all"`
 	// LongestByPartition holds the longest stall of each partition, longest first.
-	Partitions []PartitionStop `json:"partitions"`
-	Listed     []PartitionStop `json:"listed"` // all stalls of 20 ms or more, sorted by start time
+	LongestByPartition []PartitionStall `json:"partitions"`
+	Timeline           []PartitionStall `json:"listed"` // all stalls of 20 ms or more, sorted by start time
 }
 
 // Stall is a stall: a period in which records were in flight but none was acknowledged.
-type Stop struct {
-	Millis float64   `json:"ms"`
-	At     time.Time `json:"at"` // start time
+type Stall struct {
+	DurationMillis float64   `json:"ms"`
+	StartedAt      time.Time `json:"at"` // start time
 }
 
 // PartitionStall is a stall of one partition.
-type PartitionStop struct {
+type PartitionStall struct {
 	Partition int `json:"partition"`
-	Stop
+	Stall
 }
 
-func (s *stallTracker) report(started time.Time) *Stops {
+func (s *stallTracker) report(started time.Time) *StallReport {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	stops := &Stops{All: Stop{toMillis(s.allPartitions.longestStall), started.Add(s.allPartitions.longestStart)}}
+	stops := &StallReport{LongestOverall: Stall{toMillis(s.allPartitions.longestStall), started.Add(s.allPartitions.longestStart)}}
 	for p := range s.partitions {
 		l := &s.partitions[p]
-		stops.Partitions = append(stops.Partitions, PartitionStop{p, Stop{toMillis(l.longestStall), started.Add(l.longestStart)}})
+		stops.LongestByPartition = append(stops.LongestByPartition, PartitionStall{p, Stall{toMillis(l.longestStall), started.Add(l.longestStart)}})
 		for _, one := range l.listedStalls {
-			stops.Listed = append(stops.Listed, PartitionStop{p, Stop{toMillis(one.length), started.Add(one.start)}})
+			stops.Timeline = append(stops.Timeline, PartitionStall{p, Stall{toMillis(one.length), started.Add(one.start)}})
 		}
 	}
-	slices.SortStableFunc(stops.Partitions, func(a, b PartitionStop) int { return cmp.Compare(b.Millis, a.Millis) })
-	slices.SortStableFunc(stops.Listed, func(a, b PartitionStop) int { return a.At.Compare(b.At) })
+	slices.SortStableFunc(stops.LongestByPartition, func(a, b PartitionStall) int { return cmp.Compare(b.DurationMillis, a.DurationMillis) })
+	slices.SortStableFunc(stops.Timeline, func(a, b PartitionStall) int { return a.StartedAt.Compare(b.StartedAt) })
 	return stops
 }

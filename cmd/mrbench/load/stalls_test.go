@@ -21,11 +21,11 @@ func TestStallsExcludeIdleTime(t *testing.T) {
 	s.recordAck(1, 1004, true)
 	s.recordAck(0, 1021, true)
 	got := s.report(at)
-	if len(got.Partitions) != 2 || got.Partitions[0].Partition != 0 || got.Partitions[0].Millis != 21e-6 || !got.Partitions[0].At.Equal(at.Add(1000)) {
-		t.Errorf("the longest stop of a partition is %+v", got.Partitions)
+	if len(got.LongestByPartition) != 2 || got.LongestByPartition[0].Partition != 0 || got.LongestByPartition[0].DurationMillis != 21e-6 || !got.LongestByPartition[0].StartedAt.Equal(at.Add(1000)) {
+		t.Errorf("the longest stop of a partition is %+v", got.LongestByPartition)
 	}
-	if got.All.Millis != 17e-6 || !got.All.At.Equal(at.Add(1004)) {
-		t.Errorf("the longest stop of all is %+v", got.All)
+	if got.LongestOverall.DurationMillis != 17e-6 || !got.LongestOverall.StartedAt.Equal(at.Add(1004)) {
+		t.Errorf("the longest stop of all is %+v", got.LongestOverall)
 	}
 }
 
@@ -41,8 +41,8 @@ func TestStallsAreListedByStartTime(t *testing.T) {
 	s.recordAck(0, 60*ms, false)
 	s.recordAck(1, 55*ms, false)
 	var got []string
-	for _, l := range s.report(at).Listed {
-		got = append(got, fmt.Sprint(l.Partition, " ", l.Millis, " ", l.At.Sub(at)))
+	for _, l := range s.report(at).Timeline {
+		got = append(got, fmt.Sprint(l.Partition, " ", l.DurationMillis, " ", l.StartedAt.Sub(at)))
 	}
 	if want := []string{"1 30 0s", "0 41 19ms", "1 25 30ms"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

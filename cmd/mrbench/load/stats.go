@@ -5,22 +5,22 @@ import "time"
 // Figures holds the throughput and latency statistics of a run. MBPerS counts record values only,
 // and 1 MB is 10^6 bytes.
 type Figures struct {
-	Records         uint64  `json:"records"`
-	Seconds         float64 `json:"seconds"`
-	RecordsPerS     float64 `json:"records_per_s"`
-	MBPerS          float64 `json:"mb_per_s"`
-	Batches         uint64  `json:"batches"`
-	RecordsPerBatch float64 `json:"records_per_batch"`
-	LatencyMillis   Latency `json:"latency_ms"`
-	Errors          uint64  `json:"errors"`
+	Records         uint64           `json:"records"`
+	Seconds         float64          `json:"seconds"`
+	RecordsPerS     float64          `json:"records_per_s"`
+	MBPerS          float64          `json:"mb_per_s"`
+	Batches         uint64           `json:"batches"`
+	RecordsPerBatch float64          `json:"records_per_batch"`
+	LatencyMillis   LatencyQuantiles `json:"latency_ms"`
+	Errors          uint64           `json:"errors"`
 	// ScheduleLagMillis is the longest that a client fell behind the schedule of the target rate.
 	// It is nil without a target rate.
-	BehindMillis *float64 `json:"behind_ms,omitempty"`
+	ScheduleLagMillis *float64 `json:"behind_ms,omitempty"`
 }
 
 // LatencyQuantiles holds quantiles of the time from a record's Append to its acknowledgment, in
 // milliseconds.
-type Latency struct {
+type LatencyQuantiles struct {
 	P50  float64 `json:"p50"`
 	P99  float64 `json:"p99"`
 	P999 float64 `json:"p99_9"`
@@ -32,7 +32,7 @@ func (r *Result) Figures(size int) *Figures {
 	n, seconds := float64(r.Acknowledged), r.Elapsed.Seconds()
 	return &Figures{Records: r.Acknowledged, Seconds: seconds, RecordsPerS: divideOrZero(n, seconds), MBPerS: divideOrZero(n*float64(size)/1e6, seconds),
 		Batches: r.Batches, RecordsPerBatch: divideOrZero(n, float64(r.Batches)), Errors: r.Errors,
-		LatencyMillis: Latency{toMillis(r.latency.quantile(0.5)), toMillis(r.latency.quantile(0.99)), toMillis(r.latency.quantile(0.999)), toMillis(r.latency.max)}}
+		LatencyMillis: LatencyQuantiles{toMillis(r.latency.quantile(0.5)), toMillis(r.latency.quantile(0.99)), toMillis(r.latency.quantile(0.999)), toMillis(r.latency.max)}}
 }
 
 func toMillis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }

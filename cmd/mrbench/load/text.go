@@ -15,7 +15,7 @@ const (
 
 // NewTextPayload returns a payload whose values resemble the log lines of a service. The lines are
 // compressible: they differ only in the time, host, trace ID, message template and two numbers.
-func NewText(run uint32, size int) *Payload {
+func NewTextPayload(run uint32, size int) *Payload {
 	rng := rand.New(rand.NewPCG(uint64(run), uint64(size)))
 	p := &Payload{runID: run, valueBytes: size, logLines: make([][]byte, max(2, min(logLinesMax, logLinesBytesMax/max(size, 1))))}
 	for i := range p.logLines {

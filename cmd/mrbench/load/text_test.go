@@ -4,10 +4,10 @@ import "testing"
 
 func TestTextPayloadRoundTrip(t *testing.T) {
 	for _, size := range []int{StampBytes, 100, 5000} {
-		p := NewText(3, size)
+		p := NewTextPayload(3, size)
 		value := p.Value()
 		for _, sequence := range []uint64{0, 1, logLinesMax, logLinesMax + 1, 1 << 40} {
-			p.Stamp(value, 5, sequence)
+			p.FillValue(value, 5, sequence)
 			if client, seq, ours, intact := p.Read(value); client != 5 || seq != sequence || !ours || !intact || len(value) != size {
 				t.Errorf("%d bytes: record %d of client %d, ours: %v, intact: %v", size, seq, client, ours, intact)
 			}

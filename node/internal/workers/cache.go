@@ -10,7 +10,7 @@ import (
 //
 // protoactor's default dispatcher starts a new goroutine whenever an actor has work. Growing that
 // goroutine's small stack costs a third of the time that a replica needs for one record.
-type Cache struct {
+type GoroutineCache struct {
 	mu     sync.Mutex
 	idle   []chan func() // one channel of capacity 1 per idle goroutine
 	closed bool
@@ -20,11 +20,11 @@ const (
 	idleGoroutinesMax = 64 // further goroutines exit when they become idle
 	// MessagesPerYield is the number of messages after which an actor yields, as in protoactor's
 	// default dispatcher.
-	Throughput = 300
+	MessagesPerYield = 300
 )
 
 // Schedule implements actor.Dispatcher.
-func (h *Cache) Schedule(f func()) {
+func (h *GoroutineCache) Schedule(f func()) {
 	h.mu.Lock()
 	n := len(h.idle)
 	if n == 0 {
@@ -39,9 +39,9 @@ func (h *Cache) Schedule(f func()) {
 }
 
 // Throughput implements actor.Dispatcher.
-func (h *Cache) Throughput() int { return Throughput }
+func (h *GoroutineCache) Throughput() int { return MessagesPerYield }
 
-func (h *Cache) runGoroutine(f func()) {
+func (h *GoroutineCache) runGoroutine(f func()) {
 	next := make(chan func(), 1)
 	for f != nil {
 		f()
@@ -54,7 +54,7 @@ func (h *Cache) runGoroutine(f func()) {
 
 // markIdle adds a goroutine to the idle list. It returns false if the goroutine should exit
 // instead.
-func (h *Cache) markIdle(next chan func()) bool {
+func (h *GoroutineCache) markIdle(next chan func()) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.closed || len(h.idle) >= idleGoroutinesMax {
@@ -65,7 +65,7 @@ func (h *Cache) markIdle(next chan func()) bool {
 }
 
 // Close ends the idle goroutines. Busy goroutines exit when their function returns.
-func (h *Cache) Close() {
+func (h *GoroutineCache) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.closed = true
@@ -80,11 +80,11 @@ func (h *Cache) Close() {
 //
 // Go takes a while to reclaim a CPU from a blocking fsync. Sending should come first, because an
 // entry takes longer to reach a follower's disk than the local one.
-type Yielding struct{ *Cache }
+type YieldingDispatcher struct{ *GoroutineCache }
 
 // Schedule implements actor.Dispatcher.
-func (a Yielding) Schedule(f func()) {
-	a.Cache.Schedule(func() {
+func (a YieldingDispatcher) Schedule(f func()) {
+	a.GoroutineCache.Schedule(func() {
 		runtime.Gosched()
 		f()
 	})

@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 )
 
-func newTestCache(t *testing.T) *Cache {
-	h := new(Cache)
+func newTestCache(t *testing.T) *GoroutineCache {
+	h := new(GoroutineCache)
 	t.Cleanup(h.Close)
 	return h
 }
@@ -40,7 +40,7 @@ func TestCacheReusesGoroutines(t *testing.T) {
 
 func TestCacheCloseEndsGoroutines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // synctest fails if a goroutine is leaked
-		h, go1, ran := new(Cache), make(chan struct{}), 0
+		h, go1, ran := new(GoroutineCache), make(chan struct{}), 0
 		h.Schedule(func() {})
 		synctest.Wait()
 		h.Schedule(func() { <-go1; ran++ })

@@ -14,7 +14,7 @@ import (
 // goroutines six times, would manage only about six commits per second, and Raft groups would lose
 // leaders faster than they elect them. With a Pool, other actors compete with only a few replicas.
 type Pool struct {
-	cache        *Cache
+	cache        *GoroutineCache
 	workerLimit  int           // maximum number of workers, unless they stall
 	stallTimeout time.Duration // time without progress after which a worker is added
 
@@ -42,7 +42,7 @@ const (
 var processStart = time.Now()
 
 // NewPool returns a pool that takes its goroutines from h.
-func NewPool(h *Cache) *Pool {
+func NewPool(h *GoroutineCache) *Pool {
 	return &Pool{cache: h, workerLimit: workersPerCPU * runtime.GOMAXPROCS(0), stallTimeout: stallTimeoutDefault}
 }
 
@@ -63,7 +63,7 @@ func (c *Pool) Schedule(f func()) {
 }
 
 // Throughput implements actor.Dispatcher. A replica yields after this many messages.
-func (c *Pool) Throughput() int { return Throughput }
+func (c *Pool) Throughput() int { return MessagesPerYield }
 
 func (c *Pool) runWorker(f func()) {
 	for began := time.Since(processStart); f != nil; f = c.nextOrExit() {

@@ -20,7 +20,7 @@ const (
 )
 
 // UncachedWriter is a File that can write without going through the page cache.
-type ColdWriter interface {
+type UncachedWriter interface {
 	// WriteCold writes the warm parts and then the cold parts, starting at offset at. The cold
 	// parts may bypass the page cache.
 	WriteCold(warm, cold [][]byte, at int64) error
@@ -82,7 +82,7 @@ func (j *Journal) countUncachedParts(values []Value, end Position) int {
 // writeParts writes j.writeBuffers. cold is the number of trailing parts that may bypass the page
 // cache.
 func (j *Journal) writeParts(cold int) error {
-	if w, ok := j.currentFile.(ColdWriter); ok && cold > 0 {
+	if w, ok := j.currentFile.(UncachedWriter); ok && cold > 0 {
 		warm := len(j.writeBuffers) - cold
 		return w.WriteCold(j.writeBuffers[:warm], j.writeBuffers[warm:], j.offset)
 	}

@@ -64,7 +64,7 @@ func TestReadOfUncachedValuePausesBypass(t *testing.T) {
 	j, write := openRecordingBypass(t)
 	run := coldValue(cacheBypassBytesMin)
 	_, small := write(coldValue(2*cacheBypassBytesMin/bypassPauseFactor), run)
-	_, err := j.Inspect(nil, small)
+	_, err := j.AppendValueInBackground(nil, small)
 	must(t, err)
 	if cold, _ := write(run); cold == nil {
 		t.Fatal("a scrub counts as a reader")

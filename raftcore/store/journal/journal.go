@@ -33,7 +33,7 @@ type Options struct {
 	SegmentBytes int64
 	// OnTornTail, if not nil, is called by Open when the last segment was not closed cleanly. end
 	// is the position at which its valid frames end.
-	OnCut func(end Position)
+	OnTornTail func(end Position)
 }
 
 // Journal is an open journal.
@@ -125,7 +125,7 @@ var zeros = make([]byte, preallocatedFrames*smallFrameBytes+blockBytes)
 //
 // The marker is an empty frame at the start of the next block. A disk loses or tears whole blocks,
 // so a marker in the last block would be lost with the frames. Later frames overwrite it.
-func (j *Journal) Vouch() error {
+func (j *Journal) WriteSyncMarker() error {
 	if j.lastSyncMarker >= j.End() {
 		return j.failed()
 	}
@@ -221,18 +221,18 @@ func (j *Journal) startSegment(id uint32) error {
 // ErrDamaged if the value differs from what was written.
 func (j *Journal) AppendValue(dst []byte, s Span) ([]byte, error) {
 	j.bypass.noteRead(s)
-	return j.Inspect(dst, s)
+	return j.AppendValueInBackground(dst, s)
 }
 
 // AppendValueInBackground is like AppendValue, but for background reads such as scrubbing. Unlike
 // AppendValue, it never makes later writes stop bypassing the page cache.
-func (j *Journal) Inspect(dst []byte, s Span) ([]byte, error) {
+func (j *Journal) AppendValueInBackground(dst []byte, s Span) ([]byte, error) {
 	at, end := len(dst), len(dst)+int(s.Bytes)
 	if cap(dst) < end {
 		dst = append(make([]byte, 0, end), dst...)
 	}
 	err := j.read(dst[at:end], s.At)
-	if err == nil && crc32.Checksum(dst[at:end], castagnoli) != s.Sum {
+	if err == nil && crc32.Checksum(dst[at:end], castagnoli) != s.Checksum {
 		err = fmt.Errorf("%w: checksum mismatch in the %d bytes that start at %v", ErrDamaged, s.Bytes, s.At)
 	}
 	if err != nil {

@@ -108,7 +108,7 @@ func TestCrashKeepsSyncedPrefix(t *testing.T) {
 					synced = len(there)
 				case 1:
 					must(t, j.Sync())
-					must(t, j.Vouch())
+					must(t, j.WriteSyncMarker())
 					synced = len(there)
 				}
 			}
@@ -146,7 +146,7 @@ func TestBitFlipIsDetectedOrHarmless(t *testing.T) {
 			there = append(there, appendRandomCommit(t, j, rnd, n))
 			must(t, j.Sync())
 		}
-		must(t, j.Vouch())
+		must(t, j.WriteSyncMarker())
 		all := sortedFileNames(m)
 		f := m.files[all[rnd.IntN(len(all))]]
 		used := len(bytes.TrimRight(f.data, "\x00"))
@@ -188,7 +188,7 @@ func TestWriteFailureIsPermanent(t *testing.T) {
 		}
 		m.Fail(nil)
 		// The order of the checks does not matter.
-		for what, err := range map[string]error{"Sync": j.Sync(), "Vouch": j.Vouch(), "Close": j.Close()} {
+		for what, err := range map[string]error{"Sync": j.Sync(), "Vouch": j.WriteSyncMarker(), "Close": j.Close()} {
 			if !errors.Is(err, broken) {
 				t.Fatalf("a %s fails, and then %s returns %v", first, what, err)
 			}
@@ -250,7 +250,7 @@ func TestOpenRejectsInvalidDirectory(t *testing.T) {
 	m := NewMemory()
 	_, err := m.Open("letter.txt")
 	must(t, err)
-	if _, _, err := reopen(Options{FS: m}, 0); !errors.Is(err, ErrForeign) {
+	if _, _, err := reopen(Options{FS: m}, 0); !errors.Is(err, ErrForeignDirectory) {
 		t.Fatal(err)
 	}
 	m = NewMemory()

@@ -73,7 +73,7 @@ func (m *Memory) Crash(keep func(write uint64, bytes int) int) *Memory {
 }
 
 // FlipBit inverts one bit of a file to simulate corruption.
-func (m *Memory) Flip(name string, at int64, bit uint8) error {
+func (m *Memory) FlipBit(name string, at int64, bit uint8) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	f := m.files[name]

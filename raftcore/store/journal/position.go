@@ -10,7 +10,7 @@ import (
 var ErrDamaged = errors.New("the data on disk differs from what was written")
 
 // ErrForeignDirectory means that the directory contains a file that is not a segment.
-var ErrForeign = errors.New("the journal directory must contain only Raft log segment files")
+var ErrForeignDirectory = errors.New("the journal directory must contain only Raft log segment files")
 
 // Position is a location in the journal: a segment number and an offset in that segment. Later
 // positions are greater, and the zero Position precedes all others.
@@ -29,9 +29,9 @@ func (p Position) String() string { return fmt.Sprintf("byte %d of %s", p.Offset
 
 // Span holds the position, length and checksum of a stored value.
 type Span struct {
-	At    Position
-	Bytes uint32
-	Sum   uint32
+	At       Position
+	Bytes    uint32
+	Checksum uint32
 }
 
 // Value is a value to be written: Head, followed by Data.
@@ -49,5 +49,5 @@ func Name(segment uint32) string { return fmt.Sprintf("%08d.seg", segment) }
 
 // Matches reports whether value has the length and checksum recorded in s.
 func (s Span) Matches(value []byte) bool {
-	return len(value) == int(s.Bytes) && crc32.Checksum(value, castagnoli) == s.Sum
+	return len(value) == int(s.Bytes) && crc32.Checksum(value, castagnoli) == s.Checksum
 }

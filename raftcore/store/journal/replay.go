@@ -9,13 +9,13 @@ import (
 )
 
 // ReplayReadBytes is the number of bytes that replay reads at a time.
-const WindowBytes = 64 << 10
+const ReplayReadBytes = 64 << 10
 
 // Open opens or creates the journal in o.FS. It calls replay for each frame starting at from, in
 // order, and then starts a new segment. from must be 0 or a position returned by End. ErrDamaged
 // and ErrForeignDirectory mean that the journal must not be used.
 func Open(o Options, from Position, replay func(*Frame) error) (*Journal, error) {
-	j := &Journal{segments: newSegments(o.FS), segmentBytes: o.SegmentBytes, onCut: o.OnCut}
+	j := &Journal{segments: newSegments(o.FS), segmentBytes: o.SegmentBytes, onCut: o.OnTornTail}
 	if j.segmentBytes == 0 {
 		j.segmentBytes = segmentBytesDefault
 	}
@@ -130,8 +130,8 @@ type segmentReader struct {
 func (r *segmentReader) readBytes(at int64, n int) ([]byte, error) {
 	if at < r.bufOffset || at+int64(n) > r.bufOffset+int64(len(r.buf)) {
 		buf := r.buf[:cap(r.buf)]
-		if len(buf) < max(n, WindowBytes) {
-			buf = make([]byte, max(n, WindowBytes))
+		if len(buf) < max(n, ReplayReadBytes) {
+			buf = make([]byte, max(n, ReplayReadBytes))
 		}
 		got, err := r.file.ReadAt(buf, at)
 		if err != nil && err != io.EOF {
@@ -209,7 +209,7 @@ func (r *segmentReader) findSyncedPosition(from Position) (known Position, err e
 // at. It tries every offset, because the start of the frame after a corrupt header is unknown.
 func (r *segmentReader) scanForSyncedPosition(at int64) (known Position, err error) {
 	magic := binary.LittleEndian.AppendUint32(nil, frameMagic)
-	buf := make([]byte, WindowBytes)
+	buf := make([]byte, ReplayReadBytes)
 	for {
 		n, err := r.file.ReadAt(buf, at)
 		if err != nil && err != io.EOF {

@@ -17,7 +17,7 @@ func TestOpenDetectsLostLastBlock(t *testing.T) {
 	}
 	appendTo(t, j, "an unsynced frame, like that of an apply")
 	end := j.End().Offset()
-	must(t, j.Vouch())
+	must(t, j.WriteSyncMarker())
 	m = m.Crash(func(uint64, int) int { return 0 })
 	block := end / blockBytes * blockBytes
 	clear(m.files[Name(1)].data[block:][:blockBytes])
@@ -53,7 +53,7 @@ func TestOpenIgnoresFramesOnlyInPageCache(t *testing.T) {
 	must(t, j.Sync())
 	appendTo(t, j, "in the page cache")
 	var cuts []Position
-	_, replayed, err := reopen(Options{FS: failedFsyncFS{m}, OnCut: func(end Position) { cuts = append(cuts, end) }}, 0)
+	_, replayed, err := reopen(Options{FS: failedFsyncFS{m}, OnTornTail: func(end Position) { cuts = append(cuts, end) }}, 0)
 	if err != nil || len(replayed) != 1 || len(cuts) != 1 || cuts[0] != stored.end {
 		t.Errorf("replayed %v, cut at %v: %v", replayed, cuts, err)
 	}

@@ -60,7 +60,7 @@ func (s *segments) discoverSegments() ([]uint32, error) {
 		digits, ok := strings.CutSuffix(name, ".seg")
 		id, err := strconv.ParseUint(digits, 10, 32)
 		if !ok || err != nil || Name(uint32(id)) != name {
-			return nil, fmt.Errorf("%w: file %q is not a journal segment", ErrForeign, name)
+			return nil, fmt.Errorf("%w: file %q is not a journal segment", ErrForeignDirectory, name)
 		}
 		found := &segment{id: uint32(id)}
 		found.bytes.Store(bytes)
@@ -204,7 +204,7 @@ func (s *segments) Drop(ids ...uint32) {
 }
 
 // BlocksDeletion reports whether p prevents dropped segments from being deleted.
-func (s *segments) Keeps(p *Pin) bool {
+func (s *segments) BlocksDeletion(p *Pin) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return p.next != nil

@@ -106,7 +106,7 @@ func replicaLoadOf(h *dispatch.Hosted) *replicaLoad {
 }
 
 // ReplicaIsIdle reports whether no proposal is admitted to a replica.
-func Idle(h *dispatch.Hosted) bool {
+func ReplicaIsIdle(h *dispatch.Hosted) bool {
 	l := replicaLoadOf(h)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -153,13 +153,13 @@ func (l *replicaLoad) admittedBefore(t time.Time) []*Proposal {
 // delivers its result early, but keeps its admission capacity while the replica still holds it in
 // memory.
 type Proposal struct {
-	Msg        actors.Propose
-	To         Receiver
-	Hosted     *dispatch.Hosted // nil if the append is forwarded to another node
-	Node       *Admission
-	Bytes      int64
-	admittedAt time.Time
-	Wait       time.Duration // how long after admittedAt the user's quota allows the append
+	Msg           actors.Propose
+	Receiver      ResultReceiver
+	Hosted        *dispatch.Hosted // nil if the append is forwarded to another node
+	NodeAdmission *Admission
+	Bytes         int64
+	admittedAt    time.Time
+	QuotaDelay    time.Duration // how long after admittedAt the user's quota allows the append
 
 	resultDelivered atomic.Bool
 	stage           atomic.Int32
@@ -176,21 +176,21 @@ const (
 )
 
 // ResultReceiver receives the result of a proposal exactly once. Its Ended method must not block.
-type Receiver interface{ Ended(actors.ProposeResult) }
+type ResultReceiver interface{ Ended(actors.ProposeResult) }
 
 // Admit reserves in-flight capacity for p, or returns an error that names the exceeded limit. The
 // capacity stays reserved until Proposed or Release is called.
 func (p *Proposal) Admit(now time.Time) error {
-	if !p.Node.tryAcquire(p.Bytes, p.Node.bytesMax, nodeAppendsMax) {
-		return reason.Errorf(reason.Overloaded, "the node is overloaded: %d appends totaling %d bytes are in flight; retry later", p.Node.items.Load(), p.Node.bytes.Load())
+	if !p.NodeAdmission.tryAcquire(p.Bytes, p.NodeAdmission.bytesMax, nodeAppendsMax) {
+		return reason.Errorf(reason.Overloaded, "the node is overloaded: %d appends totaling %d bytes are in flight; retry later", p.NodeAdmission.items.Load(), p.NodeAdmission.bytes.Load())
 	}
 	p.admittedAt = now
 	if p.Hosted == nil {
 		return nil
 	}
 	l := replicaLoadOf(p.Hosted)
-	if !l.tryAcquire(p.Bytes, p.Node.partitionBytesMax, partitionAppendsMax) {
-		p.Node.release(p.Bytes)
+	if !l.tryAcquire(p.Bytes, p.NodeAdmission.partitionBytesMax, partitionAppendsMax) {
+		p.NodeAdmission.release(p.Bytes)
 		return reason.Errorf(reason.Overloaded, "the partition is overloaded: %d appends totaling %d bytes are in flight; retry later", l.items.Load(), l.bytes.Load())
 	}
 	p.load = l
@@ -207,7 +207,7 @@ func (p *Proposal) Proposed(res actors.ProposeResult) {
 
 func (p *Proposal) deliverResult(res actors.ProposeResult) {
 	if p.resultDelivered.CompareAndSwap(false, true) {
-		p.To.Ended(res)
+		p.Receiver.Ended(res)
 	}
 }
 
@@ -221,14 +221,14 @@ func (p *Proposal) Release() {
 		p.load.remove(p)
 		p.load.release(p.Bytes)
 	}
-	p.Node.release(p.Bytes)
+	p.NodeAdmission.release(p.Bytes)
 	if stage == stageDispatched {
-		p.Node.diskQueue.onReleased(p)
+		p.NodeAdmission.diskQueue.onReleased(p)
 	}
 }
 
 // ResultChan is a [ResultReceiver] that passes the result to a waiting call. It needs a buffer of
 // one.
-type Awaited chan actors.ProposeResult
+type ResultChan chan actors.ProposeResult
 
-func (a Awaited) Ended(res actors.ProposeResult) { a <- res }
+func (a ResultChan) Ended(res actors.ProposeResult) { a <- res }

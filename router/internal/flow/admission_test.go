@@ -14,7 +14,7 @@ func TestAdmissionEnforcesLimitsAndReleases(t *testing.T) {
 	node := NewAdmission(Config{PartitionBytesMax: partitionBytesMax, BytesMax: nodeBytesMax})
 	h := &dispatch.Hosted{}
 	admit := func(h *dispatch.Hosted, bytes int64) (*Proposal, error) {
-		p := &Proposal{Hosted: h, Node: node, Bytes: bytes, To: make(Awaited, 1)}
+		p := &Proposal{Hosted: h, NodeAdmission: node, Bytes: bytes, Receiver: make(ResultChan, 1)}
 		return p, p.Admit(time.Now())
 	}
 	first, err := admit(h, partitionBytesMax-1)

@@ -20,9 +20,9 @@ const (
 
 // CallTracker counts the client requests in progress on a node, so that a shutdown can reject new
 // requests and wait for the others.
-type Calls struct {
-	Draining context.Context // canceled when Drain begins
-	Closed   context.Context // canceled when Drain stops waiting
+type CallTracker struct {
+	Draining   context.Context // canceled when Drain begins
+	DrainEnded context.Context // canceled when Drain stops waiting
 
 	ReadsMax     int64         // defaults to ReadStreamsMax; tests override it
 	DrainTimeout time.Duration // defaults to drainTimeout; tests override it
@@ -36,16 +36,16 @@ type Calls struct {
 }
 
 // NewCallTracker returns a tracker that accepts requests until [CallTracker.Drain] is called.
-func NewCalls() *Calls {
-	c := &Calls{ReadsMax: ReadStreamsMax, DrainTimeout: drainTimeout, idle: make(chan struct{})}
+func NewCallTracker() *CallTracker {
+	c := &CallTracker{ReadsMax: ReadStreamsMax, DrainTimeout: drainTimeout, idle: make(chan struct{})}
 	c.Draining, c.cancelDraining = context.WithCancel(context.Background())
-	c.Closed, c.cancelDrainEnded = context.WithCancel(context.Background())
+	c.DrainEnded, c.cancelDrainEnded = context.WithCancel(context.Background())
 	return c
 }
 
 // Enter registers a call, or rejects it if the node is stopping. After a successful Enter, the
 // caller must call Exit.
-func (c *Calls) Enter() error {
+func (c *CallTracker) Enter() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.Draining.Err() != nil {
@@ -55,7 +55,7 @@ func (c *Calls) Enter() error {
 	return nil
 }
 
-func (c *Calls) Exit() {
+func (c *CallTracker) Exit() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.activeCalls--; c.activeCalls == 0 && c.Draining.Err() != nil {
@@ -65,7 +65,7 @@ func (c *Calls) Exit() {
 
 // EnterRead registers a read call. It fails if the node is stopping or ReadsMax reads are already
 // in progress. After a successful EnterRead, the caller must call ExitRead.
-func (c *Calls) EnterRead() error {
+func (c *CallTracker) EnterRead() error {
 	if err := c.Enter(); err != nil {
 		return err
 	}
@@ -76,13 +76,13 @@ func (c *Calls) EnterRead() error {
 	return nil
 }
 
-func (c *Calls) ExitRead() {
+func (c *CallTracker) ExitRead() {
 	c.activeReads.Add(-1)
 	c.Exit()
 }
 
 // Active returns the number of requests in progress, and how many of them are reads.
-func (c *Calls) Active() (calls int, reads int64) {
+func (c *CallTracker) Active() (calls int, reads int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.activeCalls, c.activeReads.Load()
@@ -90,7 +90,7 @@ func (c *Calls) Active() (calls int, reads int64) {
 
 // Drain rejects new requests and waits until those in progress have exited, failed is closed or
 // DrainTimeout has passed. It must be called only once.
-func (c *Calls) Drain(failed <-chan struct{}) {
+func (c *CallTracker) Drain(failed <-chan struct{}) {
 	c.mu.Lock()
 	c.cancelDraining()
 	if c.activeCalls == 0 {
@@ -111,7 +111,7 @@ func (c *Calls) Drain(failed <-chan struct{}) {
 func ErrStopping() error { return reason.Errorf(reason.Stopping, "the node is stopping") }
 
 // Sleep waits for d. It returns an error early if ctx ends or the node begins to stop.
-func (c *Calls) Sleep(ctx context.Context, d time.Duration) error {
+func (c *CallTracker) Sleep(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -126,7 +126,7 @@ func (c *Calls) Sleep(ctx context.Context, d time.Duration) error {
 
 // PollUntil calls done with exponential backoff until done returns true. PollUntil returns false if
 // ctx ends or the node begins to stop first.
-func (c *Calls) Poll(ctx context.Context, done func() bool) bool {
+func (c *CallTracker) PollUntil(ctx context.Context, done func() bool) bool {
 	for pause := pollIntervalMin; ; pause = min(2*pause, pollIntervalMax) {
 		if done() {
 			return true

@@ -76,7 +76,7 @@ func (q *diskQueue) dispatch(ps []*Proposal) {
 		switch {
 		case !q.markDispatched(p):
 		case p.resultDelivered.Load():
-			actors.End(&p.Msg, actors.ErrOutcomeUnknown)
+			actors.FailRequest(&p.Msg, actors.ErrOutcomeUnknown)
 		default:
 			items = append(items, dispatch.Routed{Group: p.Hosted.Group, Msg: &p.Msg})
 		}
@@ -152,7 +152,7 @@ func (q *diskQueue) dequeueFitting() []*Proposal {
 func (q *diskQueue) expire(now time.Time) {
 	for _, p := range q.findExpired(now.Add(-queueTimeout)) {
 		if q.markDispatched(p) {
-			actors.End(&p.Msg, reason.Errorf(reason.Overloaded, "the append waited more than %v for the partition leader's disk; retry later", queueTimeout))
+			actors.FailRequest(&p.Msg, reason.Errorf(reason.Overloaded, "the append waited more than %v for the partition leader's disk; retry later", queueTimeout))
 		}
 	}
 }

@@ -28,7 +28,7 @@ func (l *slowLog) Dispatch(items ...dispatch.Routed) {
 	for _, it := range items {
 		p := it.Msg.(*actors.Propose)
 		if l.stopped {
-			actors.End(p, actors.ErrStopped)
+			actors.FailRequest(p, actors.ErrStopped)
 			continue
 		}
 		l.pending = append(l.pending, p)
@@ -85,7 +85,7 @@ func newQueueFixture(t *testing.T) *queueFixture {
 func (q *queueFixture) send(h *dispatch.Hosted, bytes int64, names ...string) (ps []*Proposal) {
 	q.log.t.Helper()
 	for _, name := range names {
-		p := &Proposal{Hosted: h, Node: q.Admission, Bytes: bytes, To: resultRecorder{q, name}, Msg: actors.Propose{Payload: []byte(name)}}
+		p := &Proposal{Hosted: h, NodeAdmission: q.Admission, Bytes: bytes, Receiver: resultRecorder{q, name}, Msg: actors.Propose{Payload: []byte(name)}}
 		p.Msg.Reply = p
 		must(q.log.t, p.Admit(q.now))
 		ps = append(ps, p)

@@ -13,7 +13,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func wantReason(t *testing.T, err error, want reason.Reason) {
 	t.Helper()
-	if got := reason.Of(err); err == nil || got != want {
+	if got := reason.FromError(err); err == nil || got != want {
 		t.Fatalf("%q %v, want %s", got.Name(), err, want.Name())
 	}
 }

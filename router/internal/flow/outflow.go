@@ -12,12 +12,12 @@ import (
 // These constants limit the response buffer, which holds the record batches and append results that
 // clients have not read yet. Pooled memory for the batches may be up to twice their size.
 const (
-	OutflowBytesMax  = 64 << 20
-	OutflowHostShare = 2 // the clients of one host may use half of the buffer
+	ResponseBufferBytesMax = 64 << 20
+	HostLimitDivisor       = 2 // the clients of one host may use half of the buffer
 	// BufferWaitersMax limits the calls that wait in AwaitSpace, because each of them may hold data
 	// in its gRPC receive window.
-	OutflowWaitingMax = 256
-	clientStallMax    = 2 * time.Second // how long a client may stall while calls wait for space
+	BufferWaitersMax = 256
+	clientStallMax   = 2 * time.Second // how long a client may stall while calls wait for space
 	// forwardedStallMax is how long a forwarding node may stall while calls wait for space. It is
 	// longer than clientStallMax, so that the forwarding node can disconnect its own stalled client
 	// first.
@@ -33,13 +33,13 @@ const (
 //
 // Invariant: usedBytes equals the sum of bytesByHost and the sum of all shares, so it is 0 when no
 // call is in progress.
-type Outflow struct {
+type BufferLimiter struct {
 	bytesMax, hostBytesMax int64
 
 	mu            sync.Mutex
 	usedBytes     int64
 	bytesByHost   map[string]int64
-	sendingShares map[*Share]struct{}
+	sendingShares map[*BufferShare]struct{}
 	waitingCalls  int                   // number of calls blocked in AwaitSpace
 	queues        map[string]*hostQueue // waiting calls, by client host
 	hostOrder     []string              // the keys of queues, in round-robin order
@@ -47,8 +47,8 @@ type Outflow struct {
 }
 
 // BufferShare tracks the buffer space that one call has reserved from a [BufferLimiter].
-type Share struct {
-	buffer       *Outflow
+type BufferShare struct {
+	buffer       *BufferLimiter
 	ctx          context.Context // the call's context, which identifies its connection
 	host         string
 	stallLimit   time.Duration // how long the client may stall while other calls wait for space
@@ -60,35 +60,35 @@ type Share struct {
 }
 
 // NewBufferLimiter returns a buffer of bytesMax bytes. Zero selects ResponseBufferBytesMax.
-func NewOutflow(bytesMax int) *Outflow {
-	limit := int64(cmp.Or(bytesMax, OutflowBytesMax))
-	o := &Outflow{bytesMax: limit, hostBytesMax: limit / OutflowHostShare, bytesByHost: map[string]int64{}, sendingShares: map[*Share]struct{}{}, queues: map[string]*hostQueue{}}
+func NewBufferLimiter(bytesMax int) *BufferLimiter {
+	limit := int64(cmp.Or(bytesMax, ResponseBufferBytesMax))
+	o := &BufferLimiter{bytesMax: limit, hostBytesMax: limit / HostLimitDivisor, bytesByHost: map[string]int64{}, sendingShares: map[*BufferShare]struct{}{}, queues: map[string]*hostQueue{}}
 	o.evictTimer = time.AfterFunc(0, o.evictStalled)
 	o.evictTimer.Stop()
 	return o
 }
 
 // BufferUsage is a snapshot of a [BufferLimiter].
-type Usage struct {
-	Bytes   int64 // bytes reserved by all calls
-	Hosts   int   // number of client hosts that hold bytes
-	Sending int   // calls that are blocked sending a response
-	Waiting int   // calls that are blocked in [BufferShare.AwaitSpace]
+type BufferUsage struct {
+	Bytes        int64 // bytes reserved by all calls
+	Hosts        int   // number of client hosts that hold bytes
+	BlockedSends int   // calls that are blocked sending a response
+	WaitingCalls int   // calls that are blocked in [BufferShare.AwaitSpace]
 }
 
 // Usage returns the current use of the buffer.
-func (o *Outflow) Usage() Usage {
+func (o *BufferLimiter) Usage() BufferUsage {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return Usage{Bytes: o.usedBytes, Hosts: len(o.bytesByHost), Sending: len(o.sendingShares), Waiting: o.waitingCalls}
+	return BufferUsage{Bytes: o.usedBytes, Hosts: len(o.bytesByHost), BlockedSends: len(o.sendingShares), WaitingCalls: o.waitingCalls}
 }
 
 // HostBytesMax returns how many bytes the clients of one host may reserve in total.
-func (o *Outflow) HostBytesMax() int64 { return o.hostBytesMax }
+func (o *BufferLimiter) HostBytesMax() int64 { return o.hostBytesMax }
 
 // Open returns an empty share for a call. forwarded is true if the client is another node.
-func (o *Outflow) Open(ctx context.Context, host string, forwarded bool) *Share {
-	s := &Share{buffer: o, ctx: ctx, host: host, stallLimit: clientStallMax}
+func (o *BufferLimiter) Open(ctx context.Context, host string, forwarded bool) *BufferShare {
+	s := &BufferShare{buffer: o, ctx: ctx, host: host, stallLimit: clientStallMax}
 	if forwarded {
 		s.stallLimit = forwardedStallMax
 	}
@@ -97,12 +97,12 @@ func (o *Outflow) Open(ctx context.Context, host string, forwarded bool) *Share 
 
 // fits reports whether n more bytes are within the total and per-host limits. The caller must hold
 // s.buffer.mu.
-func (s *Share) fits(n int64) bool {
+func (s *BufferShare) fits(n int64) bool {
 	return s.buffer.usedBytes+n <= s.buffer.bytesMax && s.buffer.bytesByHost[s.host]+n <= s.buffer.hostBytesMax
 }
 
 // TryTake reserves n bytes if they fit, and reports whether it did.
-func (s *Share) TryTake(n int64) bool {
+func (s *BufferShare) TryTake(n int64) bool {
 	s.buffer.mu.Lock()
 	defer s.buffer.mu.Unlock()
 	if !s.fits(n) {
@@ -115,7 +115,7 @@ func (s *Share) TryTake(n int64) bool {
 // TakeOrReject reserves n bytes for a message that has already been received, or returns
 // OVERLOADED. It does not wait, because the message would occupy memory meanwhile. Calling
 // AwaitSpace before receiving the message makes the error rare.
-func (s *Share) MustTake(n int64) error {
+func (s *BufferShare) TakeOrReject(n int64) error {
 	if s.TryTake(n) {
 		return nil
 	}
@@ -124,7 +124,7 @@ func (s *Share) MustTake(n int64) error {
 
 // Take reserves n bytes, and waits for space if necessary. To avoid deadlock, the caller must first
 // flush any earlier responses for which it still holds space.
-func (s *Share) Take(ctx context.Context, n int64) error {
+func (s *BufferShare) Take(ctx context.Context, n int64) error {
 	if s.TryTake(n) {
 		return nil
 	}
@@ -133,19 +133,19 @@ func (s *Share) Take(ctx context.Context, n int64) error {
 
 // AwaitSpace waits until n bytes would fit, without reserving them. At most BufferWaitersMax calls
 // may wait, because data sent to a waiting call also occupies memory.
-func (s *Share) Await(ctx context.Context, n int64) error {
-	if s.Room(n) {
+func (s *BufferShare) AwaitSpace(ctx context.Context, n int64) error {
+	if s.HasSpace(n) {
 		return nil
 	}
 	defer s.buffer.addWaiting(-1)
-	if s.buffer.addWaiting(1) > OutflowWaitingMax {
-		return reason.Errorf(reason.Overloaded, "this node's response buffer is full and %d calls are already waiting for space; retry later", OutflowWaitingMax)
+	if s.buffer.addWaiting(1) > BufferWaitersMax {
+		return reason.Errorf(reason.Overloaded, "this node's response buffer is full and %d calls are already waiting for space; retry later", BufferWaitersMax)
 	}
 	return s.wait(ctx, n, false)
 }
 
 // addWaiting adds n to the number of calls blocked in AwaitSpace and returns the new count.
-func (o *Outflow) addWaiting(n int) (waiting int) {
+func (o *BufferLimiter) addWaiting(n int) (waiting int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.waitingCalls += n
@@ -153,21 +153,21 @@ func (o *Outflow) addWaiting(n int) (waiting int) {
 }
 
 // HasSpace reports whether n more bytes currently fit.
-func (s *Share) Room(n int64) bool {
+func (s *BufferShare) HasSpace(n int64) bool {
 	s.buffer.mu.Lock()
 	defer s.buffer.mu.Unlock()
 	return s.fits(n)
 }
 
 // Give releases n reserved bytes of buffer space.
-func (s *Share) Give(n int64) {
+func (s *BufferShare) Give(n int64) {
 	s.buffer.mu.Lock()
 	defer s.buffer.mu.Unlock()
 	s.addBytes(-n)
 }
 
 // Close releases all bytes of the share. Later reservations and releases have no effect.
-func (s *Share) Close() {
+func (s *BufferShare) Close() {
 	s.buffer.mu.Lock()
 	defer s.buffer.mu.Unlock()
 	s.addBytes(-s.bytes)
@@ -176,13 +176,13 @@ func (s *Share) Close() {
 
 // TrackSend calls send and tracks how long it blocks, to detect a stalled client. send is expected
 // to block until the client has read enough earlier data or has disconnected.
-func (s *Share) During(send func() error) error {
+func (s *BufferShare) TrackSend(send func() error) error {
 	s.setSendingSince(time.Now())
 	defer s.setSendingSince(time.Time{})
 	return send()
 }
 
-func (s *Share) setSendingSince(since time.Time) {
+func (s *BufferShare) setSendingSince(since time.Time) {
 	s.buffer.mu.Lock()
 	defer s.buffer.mu.Unlock()
 	if s.sendingSince = since; since.IsZero() {
@@ -194,7 +194,7 @@ func (s *Share) setSendingSince(since time.Time) {
 
 // addBytes changes the share's reservation by n bytes. If n is negative, it grants the freed space
 // to waiting calls. The caller must hold s.buffer.mu.
-func (s *Share) addBytes(n int64) {
+func (s *BufferShare) addBytes(n int64) {
 	if s.closed || n == 0 {
 		return
 	}

@@ -12,7 +12,7 @@ import (
 
 // bufferWaiter is a call that waits for buffer space.
 type bufferWaiter struct {
-	share         *Share
+	share         *BufferShare
 	bytes         int64
 	reservesSpace bool          // false if the call only waits for the space
 	served        chan struct{} // closed when space is available
@@ -42,7 +42,7 @@ func (l *hostQueue) empty() bool { return l.awaitCalls.Len()+l.takeCalls.Len() =
 // wait blocks until n bytes fit, and reserves them if reserves is true. Waiters of one host are
 // served in FIFO order, and hosts are served round-robin. Only the served waiter wakes up, because
 // thousands may be waiting and every message changes the free space.
-func (s *Share) wait(ctx context.Context, n int64, reserves bool) error {
+func (s *BufferShare) wait(ctx context.Context, n int64, reserves bool) error {
 	w := &bufferWaiter{share: s, bytes: n, reservesSpace: reserves, served: make(chan struct{})}
 	s.buffer.enqueue(w)
 	select {
@@ -56,7 +56,7 @@ func (s *Share) wait(ctx context.Context, n int64, reserves bool) error {
 	}
 }
 
-func (o *Outflow) enqueue(w *bufferWaiter) {
+func (o *BufferLimiter) enqueue(w *bufferWaiter) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	l := o.queues[w.share.host]
@@ -72,7 +72,7 @@ func (o *Outflow) enqueue(w *bufferWaiter) {
 }
 
 // cancel removes a waiter from its queue. It returns false if the waiter was already served.
-func (o *Outflow) cancel(w *bufferWaiter) bool {
+func (o *BufferLimiter) cancel(w *bufferWaiter) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	select {
@@ -90,7 +90,7 @@ func (o *Outflow) cancel(w *bufferWaiter) bool {
 
 // remove deletes a waiter from its host's queue, and drops the host if its queue becomes empty. The
 // caller must hold o.mu.
-func (o *Outflow) remove(w *bufferWaiter) {
+func (o *BufferLimiter) remove(w *bufferWaiter) {
 	host := w.share.host
 	l := o.queues[host]
 	l.listFor(w).Remove(w.element)
@@ -104,7 +104,7 @@ func (o *Outflow) remove(w *bufferWaiter) {
 
 // serveWaiters grants space to waiting calls, visiting hosts round-robin. If the head of any queue
 // has changed, it also schedules a check for stalled clients. The caller must hold o.mu.
-func (o *Outflow) serveWaiters(changed bool) {
+func (o *BufferLimiter) serveWaiters(changed bool) {
 	for o.serveNextWaiter() {
 		changed = true
 	}
@@ -116,7 +116,7 @@ func (o *Outflow) serveWaiters(changed bool) {
 	}
 }
 
-func (o *Outflow) serveNextWaiter() bool {
+func (o *BufferLimiter) serveNextWaiter() bool {
 	for i, host := range o.hostOrder {
 		w := o.queues[host].first()
 		switch {
@@ -137,15 +137,15 @@ func (o *Outflow) serveNextWaiter() bool {
 }
 
 // evictStalled closes the connections of stalled clients that hold space which waiters need.
-func (o *Outflow) evictStalled() {
+func (o *BufferLimiter) evictStalled() {
 	for _, victim := range o.selectEvictions(time.Now()) {
-		guard.Sever(victim.ctx)
+		guard.CloseConnection(victim.ctx)
 	}
 }
 
 // selectEvictions returns the stalled clients to disconnect, so that the first waiting call of each
 // host gets its space. It also schedules the next check.
-func (o *Outflow) selectEvictions(now time.Time) (victims []*Share) {
+func (o *BufferLimiter) selectEvictions(now time.Time) (victims []*BufferShare) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.hostOrder) == 0 {
@@ -168,12 +168,12 @@ func (o *Outflow) selectEvictions(now time.Time) (victims []*Share) {
 // takes the longest-stalled clients first, and stops when enough space would be free. Clients that
 // are already being disconnected count as free space. next is the delay until the next check. The
 // caller must hold o.mu.
-func (o *Outflow) selectStalled(waiting *Share, n int64, now time.Time) (victims []*Share, next time.Duration) {
+func (o *BufferLimiter) selectStalled(waiting *BufferShare, n int64, now time.Time) (victims []*BufferShare, next time.Duration) {
 	// If the waiter's host is over its own limit, only evicting clients of that host helps.
 	hostExcess := o.bytesByHost[waiting.host] + n - o.hostBytesMax
 	need := max(hostExcess, o.usedBytes+n-o.bytesMax)
 	next = clientStallMax
-	var stalled []*Share
+	var stalled []*BufferShare
 	for s := range o.sendingShares {
 		switch left := s.stallLimit - now.Sub(s.sendingSince); {
 		case s.bytes == 0 || hostExcess > 0 && s.host != waiting.host:
@@ -185,7 +185,7 @@ func (o *Outflow) selectStalled(waiting *Share, n int64, now time.Time) (victims
 			stalled = append(stalled, s)
 		}
 	}
-	slices.SortFunc(stalled, func(a, b *Share) int {
+	slices.SortFunc(stalled, func(a, b *BufferShare) int {
 		return cmp.Or(a.sendingSince.Compare(b.sendingSince), cmp.Compare(b.bytes, a.bytes))
 	})
 	for _, s := range stalled {

@@ -11,19 +11,19 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-const hostBufferBytesMax = OutflowBytesMax / OutflowHostShare
+const hostBufferBytesMax = ResponseBufferBytesMax / HostLimitDivisor
 
 // openClientShare opens a share for a direct client on the given host.
-func openClientShare(ctx context.Context, o *Outflow, host string) *Share {
+func openClientShare(ctx context.Context, o *BufferLimiter, host string) *BufferShare {
 	return o.Open(ctx, host, false)
 }
 
 func TestBufferEvictsLongestStalledClient(t *testing.T) {
-	o, began := NewOutflow(0), time.Now()
+	o, began := NewBufferLimiter(0), time.Now()
 	at := func(d time.Duration) time.Time { return began.Add(d) }
 	first, second, node := openClientShare(t.Context(), o, "a"), openClientShare(t.Context(), o, "b"), o.Open(t.Context(), "c", true)
 	idle, elsewhere := openClientShare(t.Context(), o, "d"), openClientShare(t.Context(), o, "e")
-	for s, has := range map[*Share]struct {
+	for s, has := range map[*BufferShare]struct {
 		bytes int64
 		since time.Duration
 	}{node: {16 << 20, 0}, idle: {0, 0}, first: {8 << 20, time.Second / 2}, second: {8 << 20, time.Second}} {
@@ -38,17 +38,17 @@ func TestBufferEvictsLongestStalledClient(t *testing.T) {
 	for _, step := range []struct {
 		wanted  int64
 		now     time.Duration
-		victims []*Share
+		victims []*BufferShare
 		next    time.Duration
 	}{
 		{1, 2 * time.Second, nil, time.Second / 2},
-		{1, 5 * time.Second, []*Share{first}, clientStallMax},
+		{1, 5 * time.Second, []*BufferShare{first}, clientStallMax},
 		// The bytes of the evicted client already count as free.
 		{8 << 20, 5 * time.Second, nil, clientStallMax},
-		{9 << 20, 5 * time.Second, []*Share{second}, clientStallMax},
+		{9 << 20, 5 * time.Second, []*BufferShare{second}, clientStallMax},
 		// A client that is a node has a longer stall limit.
 		{17 << 20, 5 * time.Second, nil, clientStallMax},
-		{17 << 20, time.Hour, []*Share{node}, clientStallMax},
+		{17 << 20, time.Hour, []*BufferShare{node}, clientStallMax},
 		// Evicting a client that holds nothing frees nothing.
 		{hostBufferBytesMax, time.Hour, nil, clientStallMax},
 	} {
@@ -60,9 +60,9 @@ func TestBufferEvictsLongestStalledClient(t *testing.T) {
 }
 
 func TestBufferHostLimitEvictsOnlyThatHost(t *testing.T) {
-	o, long := NewOutflow(0), time.Now().Add(time.Hour)
+	o, long := NewBufferLimiter(0), time.Now().Add(time.Hour)
 	other, own := openClientShare(t.Context(), o, "other"), openClientShare(t.Context(), o, "host")
-	for _, s := range []*Share{other, own} {
+	for _, s := range []*BufferShare{other, own} {
 		if !s.TryTake(hostBufferBytesMax - 10) {
 			t.Fatal("the initial reservation failed")
 		}
@@ -72,7 +72,7 @@ func TestBufferHostLimitEvictsOnlyThatHost(t *testing.T) {
 	if waiting.TryTake(11) || !waiting.TryTake(10) || !openClientShare(t.Context(), o, "third").TryTake(10) {
 		t.Error("a host may have half of it")
 	}
-	if victims, _ := o.selectStalled(waiting, 1, long); !slices.Equal(victims, []*Share{own}) {
+	if victims, _ := o.selectStalled(waiting, 1, long); !slices.Equal(victims, []*BufferShare{own}) {
 		t.Errorf("evicted %+v, want only the client on the same host", victims)
 	}
 	if victims, _ := o.selectStalled(waiting, hostBufferBytesMax, long); len(victims) != 0 {
@@ -81,7 +81,7 @@ func TestBufferHostLimitEvictsOnlyThatHost(t *testing.T) {
 }
 
 // startWait starts waiting for n bytes in a goroutine, and returns once the waiter is queued.
-func (s *Share) startWait(t *testing.T, n int64, reserves bool) (served <-chan error) {
+func (s *BufferShare) startWait(t *testing.T, n int64, reserves bool) (served <-chan error) {
 	t.Helper()
 	waiting := func() (n int) {
 		s.buffer.mu.Lock()
@@ -98,9 +98,9 @@ func (s *Share) startWait(t *testing.T, n int64, reserves bool) (served <-chan e
 }
 
 func TestBufferServesHostsRoundRobin(t *testing.T) {
-	o, ctx := NewOutflow(0), testkit.Context(t)
+	o, ctx := NewBufferLimiter(0), testkit.Context(t)
 	a, b, other := openClientShare(ctx, o, "a"), openClientShare(ctx, o, "b"), openClientShare(ctx, o, "c")
-	for _, s := range []*Share{a, b} {
+	for _, s := range []*BufferShare{a, b} {
 		must(t, s.Take(ctx, hostBufferBytesMax)) // together they fill the buffer
 	}
 	much := openClientShare(ctx, o, "a").startWait(t, 4<<20, true)
@@ -140,7 +140,7 @@ func TestBufferServesHostsRoundRobin(t *testing.T) {
 }
 
 func TestBufferCanceledWaiterUnblocksNext(t *testing.T) {
-	o, ctx := NewOutflow(0), testkit.Context(t)
+	o, ctx := NewBufferLimiter(0), testkit.Context(t)
 	full := openClientShare(ctx, o, "a")
 	must(t, full.Take(ctx, hostBufferBytesMax-5))
 	gone, cancel := context.WithCancel(ctx)
@@ -157,7 +157,7 @@ func TestBufferCanceledWaiterUnblocksNext(t *testing.T) {
 }
 
 func TestBufferTakeWaitsForRelease(t *testing.T) {
-	o, ctx := NewOutflow(0), testkit.Context(t)
+	o, ctx := NewBufferLimiter(0), testkit.Context(t)
 	full, waiting := openClientShare(ctx, o, "host"), openClientShare(ctx, o, "host")
 	must(t, full.Take(ctx, hostBufferBytesMax))
 	short, cancel := context.WithCancel(ctx)
@@ -182,28 +182,28 @@ func TestBufferTakeWaitsForRelease(t *testing.T) {
 }
 
 func TestFullBufferRejectsExcessCalls(t *testing.T) {
-	o, ctx := NewOutflow(0), testkit.Context(t)
+	o, ctx := NewBufferLimiter(0), testkit.Context(t)
 	full, s := openClientShare(ctx, o, "host"), openClientShare(ctx, o, "host")
 	must(t, full.Take(ctx, hostBufferBytesMax-10))
-	must(t, s.Await(ctx, 10))
-	if must(t, s.MustTake(10)); s.bytes != 10 {
+	must(t, s.AwaitSpace(ctx, 10))
+	if must(t, s.TakeOrReject(10)); s.bytes != 10 {
 		t.Errorf("it holds %d bytes", s.bytes)
 	}
-	wantReason(t, s.MustTake(1), reason.Overloaded)
+	wantReason(t, s.TakeOrReject(1), reason.Overloaded)
 	waited := make(chan error)
-	go func() { waited <- s.Await(ctx, 1) }()
+	go func() { waited <- s.AwaitSpace(ctx, 1) }()
 	testkit.Eventually(t, "one waits", func() bool { return o.addWaiting(0) == 1 })
-	o.addWaiting(OutflowWaitingMax - 1)
-	wantReason(t, openClientShare(ctx, o, "host").Await(ctx, 1), reason.Overloaded)
-	must(t, openClientShare(ctx, o, "another").Await(ctx, 1))
+	o.addWaiting(BufferWaitersMax - 1)
+	wantReason(t, openClientShare(ctx, o, "host").AwaitSpace(ctx, 1), reason.Overloaded)
+	must(t, openClientShare(ctx, o, "another").AwaitSpace(ctx, 1))
 	full.Close()
 	must(t, <-waited)
-	if n := o.addWaiting(0); n != OutflowWaitingMax-1 {
+	if n := o.addWaiting(0); n != BufferWaitersMax-1 {
 		t.Errorf("%d wait", n)
 	}
 }
 
-func (o *Outflow) currentUsage() (bytes int64, sending int) {
+func (o *BufferLimiter) currentUsage() (bytes int64, sending int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.usedBytes, len(o.sendingShares)

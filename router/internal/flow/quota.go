@@ -16,8 +16,8 @@ const throttledLimitDivisor = 4
 // ChargeQuota charges an append to its user's quota and returns how long the append must be
 // delayed. It returns an error if the delay would be too long, or if too many bytes are already
 // delayed.
-func (a *Admission) Afford(ctx context.Context, quotas *access.Quotas, bytes int) (time.Duration, error) {
-	waitMax := access.QuotaWaitMax
+func (a *Admission) ChargeQuota(ctx context.Context, quotas *access.Quotas, bytes int) (time.Duration, error) {
+	waitMax := access.ThrottleWaitMax
 	if a.throttledBytes.Load() > a.bytesMax/throttledLimitDivisor {
 		waitMax = 0
 	}
@@ -26,8 +26,8 @@ func (a *Admission) Afford(ctx context.Context, quotas *access.Quotas, bytes int
 
 // ChargeQuotaAndWait charges an append to its user's quota and sleeps until the quota allows the
 // append. It is meant for unary calls.
-func (a *Admission) AffordNow(ctx context.Context, quotas *access.Quotas, calls *Calls, bytes int) error {
-	wait, err := a.Afford(ctx, quotas, bytes)
+func (a *Admission) ChargeQuotaAndWait(ctx context.Context, quotas *access.Quotas, calls *CallTracker, bytes int) error {
+	wait, err := a.ChargeQuota(ctx, quotas, bytes)
 	if err != nil || wait == 0 {
 		return err
 	}
@@ -37,14 +37,16 @@ func (a *Admission) AffordNow(ctx context.Context, quotas *access.Quotas, calls 
 }
 
 // remainingWait returns how much longer the append must wait for its quota.
-func (p *Proposal) remainingWait(now time.Time) time.Duration { return p.Wait - now.Sub(p.admittedAt) }
+func (p *Proposal) remainingWait(now time.Time) time.Duration {
+	return p.QuotaDelay - now.Sub(p.admittedAt)
+}
 
 // QuotaQueue is the quota queue of one stream. It delays admitted appends until their user's quota
 // allows them.
 //
 // Invariant: queuedCount is 0 only after every queued append has been sent, so appends are never
 // reordered.
-type LateAppends struct {
+type QuotaQueue struct {
 	diskQueue      *diskQueue
 	throttledBytes *atomic.Int64 // bytes delayed by quotas, shared by all streams
 	clock          func() int64  // nanosecond clock for the append latency metric
@@ -56,14 +58,14 @@ type LateAppends struct {
 }
 
 // NewQuotaQueue returns the quota queue for one append stream.
-func (a *Admission) LateAppends() LateAppends {
-	return LateAppends{diskQueue: &a.diskQueue, throttledBytes: &a.throttledBytes, clock: a.counters.Now}
+func (a *Admission) NewQuotaQueue() QuotaQueue {
+	return QuotaQueue{diskQueue: &a.diskQueue, throttledBytes: &a.throttledBytes, clock: a.counters.Now}
 }
 
 // Send passes appends to the disk queue. An append is delayed if it exceeds the quota or if an
 // earlier append is still delayed. The last append in ps must have the longest delay.
-func (l *LateAppends) Send(ps []*Proposal) {
-	if l.queuedCount.Load() == 0 && ps[len(ps)-1].Wait == 0 {
+func (l *QuotaQueue) Send(ps []*Proposal) {
+	if l.queuedCount.Load() == 0 && ps[len(ps)-1].QuotaDelay == 0 {
 		l.diskQueue.send(ps...)
 		return
 	}
@@ -79,11 +81,11 @@ func (l *LateAppends) Send(ps []*Proposal) {
 
 // sendDue sends the appends whose delay has passed and sets the timer for the next one. The caller
 // must hold l.mu.
-func (l *LateAppends) sendDue(now time.Time) {
+func (l *QuotaQueue) sendDue(now time.Time) {
 	n := 0
 	for ; n < len(l.queue) && l.queue[n].remainingWait(now) <= 0; n++ {
 		l.throttledBytes.Add(-l.queue[n].Bytes)
-		l.queue[n].Msg.Since = l.clock() // exclude the quota delay from the append latency metric
+		l.queue[n].Msg.AdmittedAtNanos = l.clock() // exclude the quota delay from the append latency metric
 	}
 	if n > 0 {
 		l.diskQueue.send(l.queue[:n:n]...)
@@ -101,18 +103,18 @@ func (l *LateAppends) sendDue(now time.Time) {
 	}
 }
 
-func (l *LateAppends) onTimer() {
+func (l *QuotaQueue) onTimer() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.sendDue(time.Now())
 }
 
 // Flush sends all queued appends immediately, so that they can complete before the node stops.
-func (l *LateAppends) Hurry() {
+func (l *QuotaQueue) Flush() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, p := range l.queue {
-		p.Wait = 0
+		p.QuotaDelay = 0
 	}
 	l.sendDue(time.Now())
 }

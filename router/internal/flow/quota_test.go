@@ -13,7 +13,7 @@ import (
 func (q *queueFixture) admitDelayed(names string, seconds ...int) (ps []*Proposal) {
 	h := &dispatch.Hosted{}
 	for i, s := range seconds {
-		p := &Proposal{Hosted: h, Node: q.Admission, Bytes: 1, Wait: time.Duration(s) * time.Second, To: resultRecorder{q, names[i : i+1]}}
+		p := &Proposal{Hosted: h, NodeAdmission: q.Admission, Bytes: 1, QuotaDelay: time.Duration(s) * time.Second, Receiver: resultRecorder{q, names[i : i+1]}}
 		p.Msg.Payload, p.Msg.Reply = []byte(names[i:i+1]), p
 		must(q.log.t, p.Admit(time.Now()))
 		ps = append(ps, p)
@@ -24,7 +24,7 @@ func (q *queueFixture) admitDelayed(names string, seconds ...int) (ps []*Proposa
 func TestQuotaQueueDelaysAppendsInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q, held := newQueueFixture(t), new(atomic.Int64)
-		l := &LateAppends{diskQueue: &q.diskQueue, throttledBytes: held, clock: func() int64 { return 7 }}
+		l := &QuotaQueue{diskQueue: &q.diskQueue, throttledBytes: held, clock: func() int64 { return 7 }}
 		after := func(d time.Duration, want string) {
 			t.Helper()
 			<-time.After(d) // uses synctest's fake clock
@@ -45,9 +45,9 @@ func TestQuotaQueueDelaysAppendsInOrder(t *testing.T) {
 		}
 		after(2*time.Second, "a b c d e f")
 		l.Send(q.admitDelayed("g", 3600))
-		l.Hurry()
+		l.Flush()
 		after(0, "a b c d e f g")
-		if since := q.log.pending[6].Since; since != 7 {
+		if since := q.log.pending[6].AdmittedAtNanos; since != 7 {
 			t.Errorf("it has been with the node since %d", since)
 		}
 		q.log.completeOldest(7)

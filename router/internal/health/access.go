@@ -11,7 +11,7 @@ import (
 // With authorization enabled, other nodes treat such a node as a client and reject the requests
 // that it forwards.
 func (c *ClusterView) unverifiedNodeReasons() []*multiraftv1.HealthReason {
-	var nodes List
+	var nodes FindingList
 	for _, n := range c.nodes {
 		id := raftcore.NodeID(n.GetNodeId())
 		if resp := c.responses[id]; resp == nil || resp.GetProven() || len(c.nodes) == 1 {
@@ -27,7 +27,7 @@ func (c *ClusterView) unverifiedNodeReasons() []*multiraftv1.HealthReason {
 // plaintextNotes returns a note for each node that accepts plaintext as well as TLS. Notes do not
 // make the cluster unhealthy, so a rolling migration to TLS can proceed.
 func (c *ClusterView) plaintextNotes() []*multiraftv1.HealthReason {
-	var nodes List
+	var nodes FindingList
 	for _, n := range c.nodes {
 		if id := raftcore.NodeID(n.GetNodeId()); c.responses[id].GetTakesPlaintext() {
 			nodes.Add(fmt.Sprintf("node %d accepts plaintext as well as TLS", id),

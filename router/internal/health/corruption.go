@@ -10,7 +10,7 @@ import (
 // corruptionReasons returns a health finding for each corrupt replica, including replicas that are
 // being rebuilt.
 func (c *ClusterView) corruptionReasons() []*multiraftv1.HealthReason {
-	var corrupt List
+	var corrupt FindingList
 	for i := range c.raftGroups {
 		g := &c.raftGroups[i]
 		n, replaced := g.placement.Replaces()

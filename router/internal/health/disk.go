@@ -10,7 +10,7 @@ import (
 
 // diskReasons returns a health finding for each node whose disk has stalled or is nearly full.
 func (c *ClusterView) diskReasons() []*multiraftv1.HealthReason {
-	var full, stalled List
+	var full, stalled FindingList
 	for _, n := range c.nodes {
 		resp := c.responses[raftcore.NodeID(n.GetNodeId())]
 		if level := resp.GetDiskSpace(); level == multiraftv1.DiskSpace_DISK_SPACE_LOW || level == multiraftv1.DiskSpace_DISK_SPACE_SHORT {

@@ -13,7 +13,7 @@ import (
 // cluster healthy, because no client is affected. An operator can thus add addresses one node at a
 // time.
 func (c *ClusterView) kafkaAddressFindings() (reasons, notes []*multiraftv1.HealthReason) {
-	var leading, idle List
+	var leading, idle FindingList
 	example := ""
 	for _, n := range c.nodes {
 		if len(n.GetKafkaAddrs()) > 0 {
@@ -38,7 +38,7 @@ func (c *ClusterView) kafkaAddressFindings() (reasons, notes []*multiraftv1.Heal
 // kafkaClosedReasons returns a finding for each node whose Kafka listener is not serving yet. The
 // cluster therefore counts as healthy only once Kafka clients can connect.
 func (c *ClusterView) kafkaClosedReasons() []*multiraftv1.HealthReason {
-	var closed List
+	var closed FindingList
 	for _, n := range c.nodes {
 		if c.responses[raftcore.NodeID(n.GetNodeId())].GetKafkaClosed() {
 			closed.Add(fmt.Sprintf("node %d does not serve Kafka clients yet", n.GetNodeId()),

@@ -44,7 +44,7 @@ func TestHealthReportsClosedKafkaListener(t *testing.T) {
 }
 
 func TestHealthNotesKafkaNeedsUpgrade(t *testing.T) {
-	c := ClusterView{meta: metadata.Empty(), nodes: []*metav1.Node{{NodeId: 1}, {NodeId: 2}}, responses: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}, 2: {}}}
+	c := ClusterView{meta: metadata.EmptyState(), nodes: []*metav1.Node{{NodeId: 1}, {NodeId: 2}}, responses: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}, 2: {}}}
 	if notes := c.kafkaUpgradeNotes(); len(notes) > 0 {
 		t.Errorf("without Kafka addresses, health reports %v", notes)
 	}

@@ -11,12 +11,12 @@ import (
 const ReasonsPerKindMax = 20
 
 // FindingList keeps the first ReasonsPerKindMax findings of one kind and counts the rest.
-type List struct {
+type FindingList struct {
 	kept         []*multiraftv1.HealthReason
 	omittedCount int
 }
 
-func (l *List) Add(what, why, try string) {
+func (l *FindingList) Add(what, why, try string) {
 	if len(l.kept) == ReasonsPerKindMax {
 		l.omittedCount++
 		return
@@ -24,7 +24,7 @@ func (l *List) Add(what, why, try string) {
 	l.kept = append(l.kept, &multiraftv1.HealthReason{What: what, Why: why, Try: try})
 }
 
-func (l *List) withOmittedSummary() []*multiraftv1.HealthReason {
+func (l *FindingList) withOmittedSummary() []*multiraftv1.HealthReason {
 	if l.omittedCount == 0 {
 		return l.kept
 	}
@@ -33,4 +33,6 @@ func (l *List) withOmittedSummary() []*multiraftv1.HealthReason {
 }
 
 // KeptFindings returns the findings in the list, and the number of findings that did not fit.
-func (l *List) Kept() (kept []*multiraftv1.HealthReason, more int) { return l.kept, l.omittedCount }
+func (l *FindingList) KeptFindings() (kept []*multiraftv1.HealthReason, more int) {
+	return l.kept, l.omittedCount
+}

@@ -39,7 +39,7 @@ func (c *ClusterView) minorityReasons() []*multiraftv1.HealthReason {
 	if !c.isCutOffFromMajority() {
 		return nil
 	}
-	var alone List
+	var alone FindingList
 	others := "--addr ADDR"
 	for _, n := range c.nodes {
 		if c.responses[raftcore.NodeID(n.GetNodeId())] == nil {
@@ -57,7 +57,7 @@ func (c *ClusterView) minorityReasons() []*multiraftv1.HealthReason {
 // This includes a node that has lost its data, because it refuses to start. The advice mentions
 // removing the node only if this node can reach a majority and no node receives its messages.
 func (c *ClusterView) unresponsiveNodeReasons() []*multiraftv1.HealthReason {
-	var nodes List
+	var nodes FindingList
 	heard := map[raftcore.NodeID]raftcore.NodeID{}
 	for _, by := range slices.Sorted(maps.Keys(c.responses)) {
 		for _, n := range c.responses[by].GetHears() {
@@ -103,7 +103,7 @@ func (c *ClusterView) brokenLinkReasons() []*multiraftv1.HealthReason {
 			notReceiving[l] = append(notReceiving[l], n)
 		}
 	}
-	var links List
+	var links FindingList
 	for _, l := range cut {
 		links.Add(fmt.Sprintf("the network link between nodes %d and %d is down", l.a, l.b),
 			fmt.Sprintf("both nodes are running, but nodes %v receive no messages over this link", notReceiving[l]),

@@ -23,7 +23,7 @@ func (c *ClusterView) canAlterReplication() bool {
 // tooFewReplicasFindings returns a finding for each partition that has fewer voters than its
 // replication factor.
 func (c *ClusterView) tooFewReplicasFindings() []*multiraftv1.HealthReason {
-	var few List
+	var few FindingList
 	most := map[*metav1.Topic]int{}
 	for _, g := range c.raftGroups {
 		most[g.placement.Topic] = max(most[g.placement.Topic], len(g.voters))
@@ -85,7 +85,7 @@ func (c *ClusterView) spareNodes(held []raftcore.NodeID) (free []raftcore.NodeID
 // has only one or two voters. In a cluster of three or more nodes, this means that draining nodes
 // has removed voters.
 func (c *ClusterView) metadataVoterFindings() (reasons, notes []*multiraftv1.HealthReason) {
-	var few List
+	var few FindingList
 	voters := c.raftGroups[0].voters
 	if c.raftGroups[0].leader == 0 || len(voters) > 2 || len(c.nodes) < 2 {
 		return nil, nil

@@ -24,7 +24,7 @@ func TestHealthAdviceForTooFewReplicas(t *testing.T) {
 		{"another partition has more", [][]raftcore.NodeID{{1}, {1, 2}}, 3, more + ". If you want the topic to have fewer replicas, lower its replication factor instead: mrctl topic alter t --replicas 2"},
 		{"there is no node for them", [][]raftcore.NodeID{{1}, {1}}, 2, add},
 	} {
-		s := ClusterView{localVersion: raftcore.Version3, meta: metadata.Empty(), responses: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{}}
+		s := ClusterView{localVersion: raftcore.Version3, meta: metadata.EmptyState(), responses: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{}}
 		topic := &metav1.Topic{Name: "t", Replicas: 3}
 		for n := range c.nodes {
 			s.nodes = append(s.nodes, &metav1.Node{NodeId: n + 1})

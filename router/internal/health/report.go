@@ -11,7 +11,7 @@ import (
 )
 
 // HealthReport returns the cluster's health report. authorization is true if ACLs are enforced.
-func (c *ClusterView) Health(authorization bool) *multiraftv1.ClusterHealthResponse {
+func (c *ClusterView) HealthReport(authorization bool) *multiraftv1.ClusterHealthResponse {
 	reasons, notes := append(c.unhealthyReasons(), c.kafkaClosedReasons()...), append(c.versionNotes(), c.kafkaUpgradeNotes()...)
 	if few := c.tooFewReplicasFindings(); c.canAlterReplication() {
 		reasons = append(reasons, few...)
@@ -25,7 +25,7 @@ func (c *ClusterView) Health(authorization bool) *multiraftv1.ClusterHealthRespo
 	if authorization {
 		reasons = append(reasons, c.unverifiedNodeReasons()...)
 	}
-	notes = append(append(notes, c.plaintextNotes()...), ConsumerNotes(c.nodes, c.responses)...)
+	notes = append(append(notes, c.plaintextNotes()...), MergeConsumerNotes(c.nodes, c.responses)...)
 	return &multiraftv1.ClusterHealthResponse{Healthy: len(reasons) == 0, Reasons: reasons, Notes: notes}
 }
 
@@ -39,7 +39,7 @@ func (c *ClusterView) unhealthyReasons() []*multiraftv1.HealthReason {
 			Try:  "wait a moment. If the problem persists, start the bootstrap nodes that are down and check their logs",
 		}}
 	}
-	var unregistered, failed, lost, leaderless, missing, diverged List
+	var unregistered, failed, lost, leaderless, missing, diverged FindingList
 	for _, n := range c.raftGroups[0].members {
 		if !slices.ContainsFunc(c.nodes, func(m *metav1.Node) bool { return m.GetNodeId() == uint64(n) }) {
 			unregistered.Add(fmt.Sprintf("node %d is not registered", n),
@@ -174,8 +174,8 @@ func (c *ClusterView) controllerFindings() []*multiraftv1.HealthReason {
 }
 
 // MergeConsumerNotes merges the consumer lag notes of all nodes.
-func ConsumerNotes(nodes []*metav1.Node, responses map[raftcore.NodeID]*multiraftv1.NodeStatusResponse) []*multiraftv1.HealthReason {
-	var behind List
+func MergeConsumerNotes(nodes []*metav1.Node, responses map[raftcore.NodeID]*multiraftv1.NodeStatusResponse) []*multiraftv1.HealthReason {
+	var behind FindingList
 	for _, n := range nodes {
 		resp := responses[raftcore.NodeID(n.GetNodeId())]
 		for _, r := range resp.GetConsumerNotes() {

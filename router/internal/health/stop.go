@@ -11,8 +11,8 @@ import (
 
 // StopBlockers returns the reasons why node n cannot be stopped safely, one for each Raft group
 // that might lose its quorum.
-func (c *ClusterView) Needs(n raftcore.NodeID) []*multiraftv1.HealthReason {
-	var needs List
+func (c *ClusterView) StopBlockers(n raftcore.NodeID) []*multiraftv1.HealthReason {
+	var needs FindingList
 	canDrain := sync.OnceValue(func() bool { return c.canDrain(n) })
 	for _, g := range c.raftGroups {
 		if !slices.Contains(g.members, n) || g.isLearner(n) {

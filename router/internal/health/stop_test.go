@@ -13,7 +13,7 @@ import (
 // newTestView returns a cluster in which Raft group 2 has replicas on nodes 1 to 3. All nodes
 // respond except those in down.
 func newTestView(nodes uint64, votes []raftcore.NodeID, down ...raftcore.NodeID) *ClusterView {
-	c := &ClusterView{meta: metadata.Empty(), responses: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{}}
+	c := &ClusterView{meta: metadata.EmptyState(), responses: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{}}
 	for n := uint64(1); n <= nodes; n++ {
 		c.nodes = append(c.nodes, &metav1.Node{NodeId: n, ClientAddr: "a:1"})
 		c.responses[raftcore.NodeID(n)] = &multiraftv1.NodeStatusResponse{}
@@ -48,12 +48,12 @@ func TestStopAdvisesDrainOnlyWithSpareNode(t *testing.T) {
 		{"there is room", withSpare, "move the node's replicas to other nodes: mrctl node drain 2"},
 		{"there is none", noSpare, "add a node, because no existing node can take over"},
 	} {
-		needs := want.c.Needs(2)
+		needs := want.c.StopBlockers(2)
 		if len(needs) == 0 || !strings.HasPrefix(needs[len(needs)-1].GetTry(), want.try) {
 			t.Errorf("%s: %v, want %q", want.name, needs, want.try)
 		}
 	}
-	if needs := newTestView(3, three).Needs(2); len(needs) != 0 {
+	if needs := newTestView(3, three).StopBlockers(2); len(needs) != 0 {
 		t.Errorf("all are well, and it may not stop: %v", needs)
 	}
 }

@@ -45,7 +45,7 @@ type raftGroupState struct {
 }
 
 // ClusterViewInput is the data that a [ClusterView] is built from.
-type Input struct {
+type ClusterViewInput struct {
 	Self    raftcore.NodeID // the node that collected the responses
 	Meta    *metadata.State
 	Version raftcore.Version // the cluster version that Self may use
@@ -58,7 +58,7 @@ type Input struct {
 }
 
 // NewClusterView combines the nodes' responses into the state of each Raft group.
-func NewClusterView(in Input) *ClusterView {
+func NewClusterView(in ClusterViewInput) *ClusterView {
 	c := &ClusterView{self: in.Self, nodes: in.Meta.Nodes(), meta: in.Meta, localVersion: in.Version, responses: in.Responses}
 	byGroup := map[raftcore.GroupID][]*multiraftv1.ReplicaStatus{}
 	for _, n := range in.Nodes {
@@ -88,7 +88,7 @@ func NewClusterView(in Input) *ClusterView {
 		}
 	}
 	for i, p := range c.meta.Coordinators().GetPartitions() {
-		count(raftGroupState{id: raftcore.GroupID(p.GetGroupId()), topic: metadata.CoordinatorsName, partition: i,
+		count(raftGroupState{id: raftcore.GroupID(p.GetGroupId()), topic: metadata.CoordinatorTopicName, partition: i,
 			displayName: fmt.Sprintf("Raft group %d (consumer group coordinator %d)", p.GetGroupId(), i)})
 	}
 	slices.SortFunc(c.raftGroups, func(a, b raftGroupState) int { return cmp.Compare(a.id, b.id) })

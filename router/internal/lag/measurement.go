@@ -9,19 +9,19 @@ import (
 )
 
 // Measurement holds the lag query for one consumer group on one partition, and its results.
-type Standing struct {
+type Measurement struct {
 	key        lagKey
-	Group      raftcore.GroupID
+	RaftGroup  raftcore.GroupID
 	groupState multiraftv1.ConsumerGroupState
 	Position   *multiraftv1.ConsumerPosition
 	query      *multiraftv1.LagQuestion
 
-	Answer *multiraftv1.LagAnswer // the leader's response, or nil if there is none
+	LeaderResponse *multiraftv1.LagAnswer // the leader's response, or nil if there is none
 	// nowMillis is the cluster time of the leader's response in Unix milliseconds, or 0 if unknown.
 	nowMillis int64
 	// SinceLastFetch is the time since the member's last fetch from any replica. It is negative if
 	// there was no recent fetch.
-	Fetched time.Duration
+	SinceLastFetch time.Duration
 	// storedAtMillis is the log append time of the next uncommitted record, in Unix milliseconds.
 	// The value cached from the previous measurement is reused until the next uncommitted offset
 	// changes.
@@ -29,28 +29,28 @@ type Standing struct {
 }
 
 // mergeResponse merges one node's response into the measurement.
-func (st *Standing) mergeResponse(a *multiraftv1.LagAnswer, now int64) {
+func (st *Measurement) mergeResponse(a *multiraftv1.LagAnswer, now int64) {
 	if a.Fetched != nil {
-		if ago := time.Duration(a.GetFetchedMsAgo()) * time.Millisecond; st.Fetched < 0 || ago < st.Fetched {
-			st.Fetched = ago
+		if ago := time.Duration(a.GetFetchedMsAgo()) * time.Millisecond; st.SinceLastFetch < 0 || ago < st.SinceLastFetch {
+			st.SinceLastFetch = ago
 		}
 	}
 	if a.End == nil {
 		return
 	}
-	st.Answer, st.nowMillis = a, now
+	st.LeaderResponse, st.nowMillis = a, now
 	if known := st.query.Timed != nil && st.query.GetTimed() == a.GetNext(); !known {
 		st.storedAtMillis = a.GetTimeMs()
 	}
 }
 
 // computeLag sets the position's lag, in records and in milliseconds, from the leader's response.
-func (st *Standing) computeLag() {
-	if st.Answer == nil {
+func (st *Measurement) computeLag() {
+	if st.LeaderResponse == nil {
 		return
 	}
-	lag, millis := st.Answer.GetEnd()-st.Answer.GetNext(), int64(0)
-	st.Position.End, st.Position.Lag = st.Answer.End, &lag
+	lag, millis := st.LeaderResponse.GetEnd()-st.LeaderResponse.GetNext(), int64(0)
+	st.Position.End, st.Position.Lag = st.LeaderResponse.End, &lag
 	if lag > 0 && (st.storedAtMillis == 0 || st.nowMillis == 0) {
 		return // the lag time needs both the append time and the current time
 	}
@@ -61,8 +61,8 @@ func (st *Standing) computeLag() {
 }
 
 // toSample returns the measurement as an entry for the lag history.
-func (st *Standing) toSample(at time.Duration) lagSample {
-	p := lagSample{takenAt: at, committedOffset: -1, endOffset: st.Answer.GetEnd(), lag: time.Duration(st.Position.GetLagMs()) * time.Millisecond}
+func (st *Measurement) toSample(at time.Duration) lagSample {
+	p := lagSample{takenAt: at, committedOffset: -1, endOffset: st.LeaderResponse.GetEnd(), lag: time.Duration(st.Position.GetLagMs()) * time.Millisecond}
 	if st.Position.Committed != nil {
 		p.committedOffset = st.Position.GetCommitted()
 	}
@@ -72,7 +72,7 @@ func (st *Standing) toSample(at time.Duration) lagSample {
 // isUnconsumed reports whether a partition without an assigned member really has no consumer. It
 // returns false during a rebalance. It also returns false after a recent offset commit, because
 // some clients commit without joining the group.
-func (st *Standing) isUnconsumed(interval time.Duration) bool {
+func (st *Measurement) isUnconsumed(interval time.Duration) bool {
 	settled := st.groupState == multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_EMPTY || st.groupState == multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE
 	return settled && st.nowMillis-st.Position.GetCommittedTimeMs() >= (stallIntervals*interval).Milliseconds()
 }

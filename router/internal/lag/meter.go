@@ -14,10 +14,10 @@ import (
 
 // QueriesPerCallMax limits the lag queries in one MeasureLag call. Each query counts as five
 // protobuf elements, and the server accepts at most 8192 elements in a small message.
-const QuestionsMax = 1500
+const QueriesPerCallMax = 1500
 
 // MeasureLocalReplicas evaluates lag queries against the replicas on this node.
-func (mon *Monitor) MeasureHere(req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
+func (mon *Monitor) MeasureLocalReplicas(req *multiraftv1.MeasureLagRequest) (*multiraftv1.MeasureLagResponse, error) {
 	m := &lagMeter{core: mon.core, tracer: mon.tracer, table: mon.core.Table(), now: time.Now()}
 	resp := &multiraftv1.MeasureLagResponse{Answers: make([]*multiraftv1.LagAnswer, len(req.GetQuestions()))}
 	if t := mon.core.Time(); t.Known {
@@ -100,7 +100,7 @@ func (m *lagMeter) logAppendTime(g raftcore.GroupID, o raftcore.Offset) (millis 
 	if err != nil {
 		return 0, err
 	}
-	millis, ok, err := partition.StoredAt(m.view, store.MachinePrefix(g, generation), o)
+	millis, ok, err := partition.LogTimeAt(m.view, store.MachinePrefix(g, generation), o)
 	if !ok && err == nil {
 		millis = m.core.Time().Millis
 	}

@@ -41,14 +41,14 @@ type Cluster interface {
 
 // Monitor measures the lag of consumer groups by querying the nodes that hold their partitions.
 type Monitor struct {
-	tracker *Watch
+	tracker *Tracker
 	core    Core
 	cluster Cluster
 	tracer  actors.Tracer
 }
 
 // NewMonitor returns a monitor that keeps its periodic results in w. tracer may be nil.
-func NewMonitor(w *Watch, core Core, cluster Cluster, tracer actors.Tracer) *Monitor {
+func NewMonitor(w *Tracker, core Core, cluster Cluster, tracer actors.Tracer) *Monitor {
 	return &Monitor{tracker: w, core: core, cluster: cluster, tracer: tracer}
 }
 
@@ -61,24 +61,24 @@ func (mon *Monitor) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-t.C:
-			mon.tracker.update(mon.LookAtGroups(ctx))
+			mon.tracker.update(mon.MeasureCoordinatedGroups(ctx))
 		}
 	}
 }
 
 // MeasureCoordinatedGroups measures the lag of the consumer groups that this node coordinates. left
 // is the number of groups that were skipped to stay within trackedOffsetsMax.
-func (mon *Monitor) LookAtGroups(ctx context.Context) (groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Standing, left int) {
+func (mon *Monitor) MeasureCoordinatedGroups(ctx context.Context) (groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Measurement, left int) {
 	groups, left = mon.cluster.CoordinatedGroups(ctx, trackedOffsetsMax)
 	return groups, mon.Measure(ctx, groups), left
 }
 
 // Measure fills in the lag and its likely cause for every partition of the given consumer groups.
-func (mon *Monitor) Measure(ctx context.Context, groups []*multiraftv1.DescribeConsumerGroupResponse) []*Standing {
+func (mon *Monitor) Measure(ctx context.Context, groups []*multiraftv1.DescribeConsumerGroupResponse) []*Measurement {
 	all := mon.prepareQueries(groups)
-	leaders := map[raftcore.NodeID][]*Standing{}
+	leaders := map[raftcore.NodeID][]*Measurement{}
 	for _, st := range all {
-		if l := mon.core.Leader(st.Group); l.Node != 0 {
+		if l := mon.core.Leader(st.RaftGroup); l.Node != 0 {
 			leaders[l.Node] = append(leaders[l.Node], st)
 		}
 	}
@@ -99,14 +99,14 @@ func (mon *Monitor) Measure(ctx context.Context, groups []*multiraftv1.DescribeC
 // followerQueries returns the lag queries to repeat on followers, by node. It selects the lagging
 // partitions whose member has not fetched from the leader, because a gRPC consumer keeps reading
 // from a replica that has lost leadership.
-func (mon *Monitor) followerQueries(all []*Standing) map[raftcore.NodeID][]*Standing {
-	table, others := mon.core.Table(), map[raftcore.NodeID][]*Standing{}
+func (mon *Monitor) followerQueries(all []*Measurement) map[raftcore.NodeID][]*Measurement {
+	table, others := mon.core.Table(), map[raftcore.NodeID][]*Measurement{}
 	for _, st := range all {
-		if st.Answer == nil || st.Answer.GetNext() == st.Answer.GetEnd() || st.query.GetMemberId() == "" || st.Fetched >= 0 {
+		if st.LeaderResponse == nil || st.LeaderResponse.GetNext() == st.LeaderResponse.GetEnd() || st.query.GetMemberId() == "" || st.SinceLastFetch >= 0 {
 			continue
 		}
-		leader := mon.core.Leader(st.Group).Node
-		for _, n := range mon.cluster.ReplicaNodes(table, st.Group) {
+		leader := mon.core.Leader(st.RaftGroup).Node
+		for _, n := range mon.cluster.ReplicaNodes(table, st.RaftGroup) {
 			if n != leader && (n == mon.core.Node() || mon.core.Liveness().Alive(n)) {
 				others[n] = append(others[n], st)
 			}
@@ -116,7 +116,7 @@ func (mon *Monitor) followerQueries(all []*Standing) map[raftcore.NodeID][]*Stan
 }
 
 // prepareQueries returns a Measurement with a lag query for each partition of each consumer group.
-func (mon *Monitor) prepareQueries(groups []*multiraftv1.DescribeConsumerGroupResponse) (all []*Standing) {
+func (mon *Monitor) prepareQueries(groups []*multiraftv1.DescribeConsumerGroupResponse) (all []*Measurement) {
 	table := mon.core.Table()
 	for _, g := range groups {
 		members := map[string]*multiraftv1.ConsumerGroupMember{}
@@ -135,7 +135,7 @@ func (mon *Monitor) prepareQueries(groups []*multiraftv1.DescribeConsumerGroupRe
 			if time.Since(time.UnixMilli(p.GetCommittedTimeMs())) < tracedAppendTTL {
 				q.ConsumerGroup, q.CommittedTimeMs = g.GetGroup(), p.GetCommittedTimeMs()
 			}
-			st := &Standing{key: lagKey{g.GetGroup(), p.GetTopicId(), p.GetPartition()}, Group: id, groupState: g.GetState(), Position: p, query: q, Fetched: -1}
+			st := &Measurement{key: lagKey{g.GetGroup(), p.GetTopicId(), p.GetPartition()}, RaftGroup: id, groupState: g.GetState(), Position: p, query: q, SinceLastFetch: -1}
 			mon.tracker.addCachedTime(st)
 			all = append(all, st)
 		}
@@ -145,13 +145,13 @@ func (mon *Monitor) prepareQueries(groups []*multiraftv1.DescribeConsumerGroupRe
 
 // queryNodes sends the lag queries to all nodes concurrently, at most QueriesPerCallMax per call.
 // Queries to a node that does not respond in time get no result.
-func (mon *Monitor) queryNodes(ctx context.Context, byNode map[raftcore.NodeID][]*Standing) {
+func (mon *Monitor) queryNodes(ctx context.Context, byNode map[raftcore.NodeID][]*Measurement) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	var mu sync.Mutex // guards the measurements, because several nodes may update the same one
 	for n, all := range byNode {
-		for some := range slices.Chunk(all, QuestionsMax) {
+		for some := range slices.Chunk(all, QueriesPerCallMax) {
 			wg.Go(func() {
 				resp, err := mon.queryNode(ctx, n, some)
 				if err != nil || len(resp.GetAnswers()) != len(some) {
@@ -168,13 +168,13 @@ func (mon *Monitor) queryNodes(ctx context.Context, byNode map[raftcore.NodeID][
 	wg.Wait()
 }
 
-func (mon *Monitor) queryNode(ctx context.Context, n raftcore.NodeID, all []*Standing) (*multiraftv1.MeasureLagResponse, error) {
+func (mon *Monitor) queryNode(ctx context.Context, n raftcore.NodeID, all []*Measurement) (*multiraftv1.MeasureLagResponse, error) {
 	req := &multiraftv1.MeasureLagRequest{}
 	for _, st := range all {
 		req.Questions = append(req.Questions, st.query)
 	}
 	if n == mon.core.Node() {
-		return mon.MeasureHere(req)
+		return mon.MeasureLocalReplicas(req)
 	}
 	return mon.cluster.MeasureAt(ctx, n, req)
 }

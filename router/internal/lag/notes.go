@@ -62,11 +62,11 @@ func formatFindings(all []*lagFinding) (notes []*multiraftv1.HealthReason, more 
 	slices.SortStableFunc(all, func(a, b *lagFinding) int {
 		return cmp.Or(boolToInt(a.member == nil)-boolToInt(b.member == nil), cmp.Compare(b.age, a.age))
 	})
-	var list health.List
+	var list health.FindingList
 	for _, b := range all {
 		b.addNote(&list)
 	}
-	return list.Kept()
+	return list.KeptFindings()
 }
 
 func boolToInt(b bool) int {
@@ -97,7 +97,7 @@ func (b *lagFinding) add(p *multiraftv1.ConsumerPosition) {
 }
 
 // addNote adds the finding's health note to a list.
-func (b *lagFinding) addNote(to *health.List) {
+func (b *lagFinding) addNote(to *health.FindingList) {
 	g := b.group
 	group, age, topic, member := g.GetGroup(), formatDuration(b.age), b.topic, b.member.GetMemberId()
 	consumer := fmt.Sprintf("%s on %s", cmp.Or(b.member.GetClientId(), "no client ID"), cmp.Or(hostOf(b.member), "an unknown host"))
@@ -173,7 +173,7 @@ func formatDuration(d time.Duration) string {
 
 // HealthNotes returns the health notes for the consumer groups that this node coordinates, and the
 // number of notes that were omitted.
-func (w *Watch) Notes() (notes []*multiraftv1.HealthReason, more int) {
+func (w *Tracker) HealthNotes() (notes []*multiraftv1.HealthReason, more int) {
 	groups, _ := w.latestMeasuredGroups()
 	var all []*lagFinding
 	for _, g := range groups {

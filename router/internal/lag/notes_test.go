@@ -80,43 +80,43 @@ func TestNotesReportOnlyActionableLag(t *testing.T) {
 		"consumers that have stopped":        {laggingPosition(0, causeNoMember, hour, 0, hour), true},
 		"a group that was given up":          {laggingPosition(0, causeNoMember, 2*day, 0, 2*day), false},
 	} {
-		w := NewWatch(0)
+		w := NewTracker(0)
 		w.update([]*multiraftv1.DescribeConsumerGroupResponse{newBillingConsumerGroup(test.p)}, nil, 0)
-		notes, more := w.Notes()
+		notes, more := w.HealthNotes()
 		if (len(notes) == 1) != test.worth || more != 0 {
 			t.Errorf("%s: %q", name, notes)
 		}
 		nodes, answers := []*metav1.Node{{NodeId: 1}, {NodeId: 2}}, map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{2: {ConsumerNotes: notes}}
-		if notes := health.ConsumerNotes(nodes, answers); (len(notes) == 1) != test.worth {
+		if notes := health.MergeConsumerNotes(nodes, answers); (len(notes) == 1) != test.worth {
 			t.Errorf("%s: health reports %q", name, notes)
 		}
 	}
 }
 
 func TestNotesBeyondLimitAreCounted(t *testing.T) {
-	w := NewWatch(0)
+	w := NewTracker(0)
 	var groups []*multiraftv1.DescribeConsumerGroupResponse
 	for range 50 {
 		groups = append(groups, newBillingConsumerGroup(laggingPosition(0, causeNoMember, time.Hour, 0, time.Hour)))
 	}
 	w.update(append(groups, newBillingConsumerGroup(laggingPosition(0, causeNotFetching, 20*time.Minute, 0, 0))), nil, 0)
-	notes, more := w.Notes()
+	notes, more := w.HealthNotes()
 	if len(notes) != health.ReasonsPerKindMax || more != 51-health.ReasonsPerKindMax || !strings.Contains(notes[0].What, "is not fetching") {
 		t.Errorf("%d and %d more, the first %v", len(notes), more, notes[0])
 	}
 	answer := &multiraftv1.NodeStatusResponse{ConsumerNotes: notes, ConsumerNotesMore: uint32(more)}
 	nodes, answers := []*metav1.Node{{NodeId: 1}, {NodeId: 2}}, map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: answer, 2: answer}
-	if all := health.ConsumerNotes(nodes, answers); len(all) != health.ReasonsPerKindMax+1 || all[health.ReasonsPerKindMax].What != "82 more like this" {
+	if all := health.MergeConsumerNotes(nodes, answers); len(all) != health.ReasonsPerKindMax+1 || all[health.ReasonsPerKindMax].What != "82 more like this" {
 		t.Errorf("%d, the last %v", len(all), all[len(all)-1])
 	}
 }
 
 func TestSlowMemberIsNotReportedAsStalled(t *testing.T) {
-	all := []*Standing{{Position: laggingPosition(0, causeNotFetching, time.Hour, 0, 0)}, {Position: laggingPosition(1, causeSlow, time.Hour, time.Minute, 0)}, {Position: laggingPosition(2, causeNotCommitting, time.Hour, 0, 0)},
+	all := []*Measurement{{Position: laggingPosition(0, causeNotFetching, time.Hour, 0, 0)}, {Position: laggingPosition(1, causeSlow, time.Hour, time.Minute, 0)}, {Position: laggingPosition(2, causeNotCommitting, time.Hour, 0, 0)},
 		{Position: laggingPosition(3, causeNotFetching, time.Hour, 0, 0), key: lagKey{group: "another"}}, {Position: laggingPosition(4, causeNoMember, time.Hour, 0, 0)},
 		{Position: laggingPosition(5, 0, time.Hour, 0, 0)}, {Position: laggingPosition(6, 0, 5*time.Second, 0, 0)}}
 	all[5].Position.MemberId, all[6].Position.MemberId = "m1", "m1"
-	NewWatch(0).propagateSlowCause(all)
+	NewTracker(0).propagateSlowCause(all)
 	var causes []multiraftv1.LagCause
 	for _, st := range all {
 		causes = append(causes, st.Position.GetCause())
@@ -138,7 +138,7 @@ func TestNonMemberCommitCountsAsConsumer(t *testing.T) {
 		"a rebalance is in progress":      {multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_PREPARING_REBALANCE, time.Hour, time.Hour, false},
 		"its members read something else": {multiraftv1.ConsumerGroupState_CONSUMER_GROUP_STATE_STABLE, time.Hour, time.Hour, true},
 	} {
-		st := &Standing{groupState: test.state, Position: laggingPosition(0, 0, test.age, 0, test.committed), nowMillis: now.UnixMilli()}
+		st := &Measurement{groupState: test.state, Position: laggingPosition(0, 0, test.age, 0, test.committed), nowMillis: now.UnixMilli()}
 		if st.isUnconsumed(lagInterval) != test.left {
 			t.Errorf("%s: %v", name, !test.left)
 		}
@@ -161,14 +161,14 @@ func TestTopicLagIsWorstPartitionLag(t *testing.T) {
 }
 
 func TestChurnIsReportedUntilMemberStays(t *testing.T) {
-	w := NewWatch(0)
+	w := NewTracker(0)
 	measure := func(member string, ago time.Duration) *multiraftv1.ConsumerPosition {
 		w.createdAt = time.Now().Add(-time.Hour + ago)
 		end := int64(9)
-		st := &Standing{key: lagKey{group: "g"}, Position: laggingPosition(0, 0, time.Hour, 0, 0), Answer: &multiraftv1.LagAnswer{End: &end}, Fetched: time.Second}
+		st := &Measurement{key: lagKey{group: "g"}, Position: laggingPosition(0, 0, time.Hour, 0, 0), LeaderResponse: &multiraftv1.LagAnswer{End: &end}, SinceLastFetch: time.Second}
 		st.Position.MemberId = member
 		w.diagnose(st)
-		w.update(nil, []*Standing{st}, 0)
+		w.update(nil, []*Measurement{st}, 0)
 		return st.Position
 	}
 	for i, member := range []string{"a", "a", "", "b", "c"} {

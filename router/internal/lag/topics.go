@@ -19,7 +19,7 @@ type TopicLag struct {
 
 // ConsumerLag returns the latest measured lag of the groups that this node coordinates, sorted by
 // group and topic. left is the number of groups that were skipped because of trackedOffsetsMax.
-func (w *Watch) ConsumerLag() (all []TopicLag, left int) {
+func (w *Tracker) ConsumerLag() (all []TopicLag, left int) {
 	groups, left := w.latestMeasuredGroups()
 	for _, g := range groups {
 		all = append(all, lagByTopic(g)...)
@@ -29,7 +29,7 @@ func (w *Watch) ConsumerLag() (all []TopicLag, left int) {
 }
 
 // LagMillisByGroup returns the age of each group's oldest uncommitted record, in milliseconds.
-func (w *Watch) Ages() map[string]*int64 {
+func (w *Tracker) LagMillisByGroup() map[string]*int64 {
 	ages := map[string]*int64{}
 	groups, _ := w.latestMeasuredGroups()
 	for _, g := range groups {
@@ -43,7 +43,7 @@ func (w *Watch) Ages() map[string]*int64 {
 }
 
 // AddLaggingTopics adds to each group summary the topics on which the group is lagging.
-func (w *Watch) FillTopics(groups []*multiraftv1.ConsumerGroupSummary) {
+func (w *Tracker) AddLaggingTopics(groups []*multiraftv1.ConsumerGroupSummary) {
 	behind := map[string][]*multiraftv1.TopicLag{}
 	measured, _ := w.latestMeasuredGroups()
 	for _, g := range measured {
@@ -60,7 +60,7 @@ func (w *Watch) FillTopics(groups []*multiraftv1.ConsumerGroupSummary) {
 
 // latestMeasuredGroups returns the groups of the latest measurement, and the number of groups that
 // it skipped.
-func (w *Watch) latestMeasuredGroups() ([]*multiraftv1.DescribeConsumerGroupResponse, int) {
+func (w *Tracker) latestMeasuredGroups() ([]*multiraftv1.DescribeConsumerGroupResponse, int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.groups, w.skippedGroups

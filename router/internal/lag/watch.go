@@ -17,7 +17,7 @@ const trackedOffsetsMax = 50_000
 //
 // For each lagging partition it also keeps a history, and caches the log append time of the next
 // uncommitted record, which never changes. It keeps no history for partitions without lag.
-type Watch struct {
+type Tracker struct {
 	interval  time.Duration
 	createdAt time.Time
 
@@ -36,13 +36,13 @@ type lagKey struct {
 }
 
 // NewTracker returns a Tracker with the given measurement interval. Zero selects lagInterval.
-func NewWatch(interval time.Duration) *Watch {
-	return &Watch{interval: cmp.Or(interval, lagInterval), createdAt: time.Now()}
+func NewTracker(interval time.Duration) *Tracker {
+	return &Tracker{interval: cmp.Or(interval, lagInterval), createdAt: time.Now()}
 }
 
 // addCachedTime copies the cached log append time of the next uncommitted record into a
 // measurement, so that the partition leader need not read that time from the store again.
-func (w *Watch) addCachedTime(st *Standing) {
+func (w *Tracker) addCachedTime(st *Measurement) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if h := w.histories[st.key]; h != nil {
@@ -52,7 +52,7 @@ func (w *Watch) addCachedTime(st *Standing) {
 }
 
 // diagnose sets the likely cause of a position's lag.
-func (w *Watch) diagnose(st *Standing) {
+func (w *Tracker) diagnose(st *Measurement) {
 	p, now := st.Position, time.Since(w.createdAt)
 	if p.GetLagMs() < (normalLagIntervals * w.interval).Milliseconds() {
 		return
@@ -66,7 +66,7 @@ func (w *Watch) diagnose(st *Standing) {
 	case p.GetMemberId() == "" && st.isUnconsumed(w.interval):
 		p.Cause = multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER
 	case p.GetMemberId() != "" && h != nil && h.member == p.GetMemberId():
-		v := h.diagnose(st.toSample(now), st.Fetched, w.interval)
+		v := h.diagnose(st.toSample(now), st.SinceLastFetch, w.interval)
 		if p.Cause = v.cause; v.catchUpTime > 0 {
 			millis := v.catchUpTime.Milliseconds()
 			p.CatchesUpMs = &millis
@@ -75,13 +75,13 @@ func (w *Watch) diagnose(st *Standing) {
 }
 
 // update replaces the previous measurement with a new one and extends the histories.
-func (w *Watch) update(groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Standing, left int) {
+func (w *Tracker) update(groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Measurement, left int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	histories := map[lagKey]*lagHistory{}
 	for _, st := range all {
 		h := w.histories[st.key]
-		if st.Answer == nil { // no leader responded, so keep the history unchanged
+		if st.LeaderResponse == nil { // no leader responded, so keep the history unchanged
 			if h != nil {
 				histories[st.key] = h
 			}
@@ -93,7 +93,7 @@ func (w *Watch) update(groups []*multiraftv1.DescribeConsumerGroupResponse, all 
 		if member := st.Position.GetMemberId(); h == nil || h.member != member {
 			h = h.resetForMember(member, time.Since(w.createdAt))
 		}
-		if h.nextOffset, h.storedAtMillis = st.Answer.GetNext(), st.storedAtMillis; h.member != "" && st.Position.LagMs != nil {
+		if h.nextOffset, h.storedAtMillis = st.LeaderResponse.GetNext(), st.storedAtMillis; h.member != "" && st.Position.LagMs != nil {
 			h.add(st.toSample(time.Since(w.createdAt)))
 		}
 		histories[st.key] = h
@@ -103,7 +103,7 @@ func (w *Watch) update(groups []*multiraftv1.DescribeConsumerGroupResponse, all 
 
 // propagateSlowCause sets the lag cause to "slow" on all lagging partitions of a slow member.
 // Otherwise a partition could look stalled only because its member is busy with other partitions.
-func (w *Watch) propagateSlowCause(all []*Standing) {
+func (w *Tracker) propagateSlowCause(all []*Measurement) {
 	type member struct{ group, id string }
 	slow := map[member]*multiraftv1.ConsumerPosition{}
 	for _, st := range all {

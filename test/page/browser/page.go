@@ -8,13 +8,13 @@ import (
 )
 
 // Display describes the emulated display: its size, color scheme and device type.
-type Look struct {
+type Display struct {
 	Width, Height int
 	Dark, Phone   bool
 }
 
 // As switches to the emulated display l.
-func (b *Browser) As(l Look) error {
+func (b *Browser) As(l Display) error {
 	scheme := "light"
 	if l.Dark {
 		scheme = "dark"
@@ -36,7 +36,7 @@ func (b *Browser) Open(url string) error {
 	if went.ErrorText != "" {
 		return fmt.Errorf("%s: %s", url, went.ErrorText)
 	}
-	return b.Until(`document.readyState === "complete" && location.href !== "about:blank"`, callTimeout)
+	return b.WaitUntil(`document.readyState === "complete" && location.href !== "about:blank"`, callTimeout)
 }
 
 // Eval evaluates a JavaScript expression in the page and decodes its JSON result into value.
@@ -67,7 +67,7 @@ func (b *Browser) Eval(expression string, value any) error {
 const pollInterval = 50 * time.Millisecond
 
 // WaitUntil waits until a JavaScript condition is true in the page.
-func (b *Browser) Until(condition string, timeout time.Duration) error {
+func (b *Browser) WaitUntil(condition string, timeout time.Duration) error {
 	t := time.NewTicker(pollInterval)
 	defer t.Stop()
 	for end := time.Now().Add(timeout); ; <-t.C {
@@ -83,7 +83,7 @@ func (b *Browser) Until(condition string, timeout time.Duration) error {
 }
 
 // PressKey presses a key, such as "/" or "Tab". text is what the key types, if anything.
-func (b *Browser) Press(key, text string) error {
+func (b *Browser) PressKey(key, text string) error {
 	for _, kind := range []string{"keyDown", "keyUp"} {
 		params := map[string]any{"type": kind, "key": key}
 		if kind == "keyDown" && text != "" {
@@ -100,7 +100,7 @@ func (b *Browser) Press(key, text string) error {
 }
 
 // SaveScreenshot saves a screenshot of the whole page as a PNG file.
-func (b *Browser) Picture(file string) error {
+func (b *Browser) SaveScreenshot(file string) error {
 	var shot struct {
 		Data []byte `json:"data"`
 	}

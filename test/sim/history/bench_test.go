@@ -24,7 +24,7 @@ func BenchmarkPorcupine(b *testing.B) {
 	for _, clients := range []int{8, 32} {
 		h := generateHistory(1, clients, 20_000).h
 		b.Run(fmt.Sprintf("clients=%d", clients), func(b *testing.B) {
-			var cover Coverage
+			var cover SearchStats
 			for b.Loop() {
 				var err error
 				if cover, err = Porcupine(h, Limits{}); err != nil {

@@ -46,7 +46,7 @@ func (l Limits) orDefaults() Limits {
 
 // SearchStats holds the statistics of a Porcupine run. A window of the history is undecided, and
 // not known to be correct, if its search reached the step limit.
-type Coverage struct {
+type SearchStats struct {
 	Windows      int // windows searched, including undecided ones
 	Undecided    int
 	Operations   int // total over all windows
@@ -69,15 +69,15 @@ type Coverage struct {
 // A correct history passes, because each window contains what lies between two floors. No violation
 // is missed: if two operations contradict each other across a cut, the later one needs a position
 // below the floor.
-func Porcupine(h *History, limits Limits) (Coverage, error) {
+func Porcupine(h *History, limits Limits) (SearchStats, error) {
 	lm, err := newLogMatch(h)
 	if err != nil {
-		return Coverage{}, err
+		return SearchStats{}, err
 	}
 	limits = limits.orDefaults()
 	ws := &windowSearch{lm}
 	windows := ws.buildWindows(limits.WindowAnswers)
-	cover := Coverage{WildRecords: len(lm.unobservedOffsets)}
+	cover := SearchStats{WildRecords: len(lm.unobservedOffsets)}
 	for i := range windows {
 		v := ws.search(&windows[i], limits.SearchStepsMax, &cover)
 		if v != nil {
@@ -179,7 +179,7 @@ func windowOf(cuts []windowCut, s modelStep) int {
 }
 
 // search runs Porcupine on one window.
-func (ws *windowSearch) search(win *historyWindow, stepsMax int, cover *Coverage) *Violation {
+func (ws *windowSearch) search(win *historyWindow, stepsMax int, cover *SearchStats) *Violation {
 	ops := make([]porcupine.Operation, len(win.steps))
 	for i := range win.steps {
 		s := &win.steps[i]

@@ -13,7 +13,7 @@ import (
 )
 
 // ErrNoMutations means that this binary was built without the mutations.
-var ErrNone = errors.New("no bug is planted in this binary: make sim-selftest builds one")
+var ErrNoMutations = errors.New("no bug is planted in this binary: make sim-selftest builds one")
 
 //go:embed *.bug
 var bugFiles embed.FS

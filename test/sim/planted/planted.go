@@ -10,7 +10,7 @@ func On(name string) bool { return activeMutation == name }
 // binary was built without mutations.
 func Activate(name string) error {
 	if !compiled {
-		return ErrNone
+		return ErrNoMutations
 	}
 	activeMutation = name
 	return nil

@@ -26,7 +26,7 @@ func Selftest(o Options, out io.Writer) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	binary, err := BuildPlanted(dir, bugs)
+	binary, err := BuildWithMutations(dir, bugs)
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func Selftest(o Options, out io.Writer) error {
 		began := time.Now()
 		mutated := o
 		mutated.Binary, mutated.Bug = binary, b.Name
-		found, seeds, err := Find(mutated)
+		found, seeds, err := FindFailingSeed(mutated)
 		if err != nil {
 			return fmt.Errorf("%s: %w", b.Name, err)
 		}
@@ -81,7 +81,7 @@ func verifyBaseline(o Options, out io.Writer, binary string, bugs int, needed []
 
 // FindFailingSeed runs seeds until one fails. It returns that result, or nil, and the number of
 // seeds needed.
-func Find(o Options) (found *Result, seeds uint64, err error) {
+func FindFailingSeed(o Options) (found *Result, seeds uint64, err error) {
 	err = runWorkers(o, func(r Result) bool {
 		if r.Violation == "" {
 			return true
@@ -99,7 +99,7 @@ func Find(o Options) (found *Result, seeds uint64, err error) {
 
 // BuildWithMutations builds mrsim with the given mutations into dir, from the project that contains
 // the current directory. It returns the binary's path.
-func BuildPlanted(dir string, bugs []planted.Bug) (string, error) {
+func BuildWithMutations(dir string, bugs []planted.Bug) (string, error) {
 	root, err := ProjectRoot()
 	if err != nil {
 		return "", err

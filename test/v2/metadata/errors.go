@@ -40,7 +40,7 @@ var (
 	ErrUnknownTopic = errors.New("metadata: unknown topic")
 	// ErrMoveInProgress means that the Raft group is already moving to another replica set. See
 	// MoveInProgressError.
-	ErrTargetOpen = errors.New("metadata: group is on the way to another target")
+	ErrMoveInProgress = errors.New("metadata: group is on the way to another target")
 	// ErrRemovalPending means that the node must first delete an older replica of the Raft group.
 	ErrRemovalPending = errors.New("metadata: node still deletes an older replica of the group")
 	// ErrStaleStart means that a node registered with a lower start number (its count of restarts)
@@ -93,17 +93,17 @@ func (e *NodeInUseError) Error() string {
 func (e *NodeInUseError) Unwrap() error { return ErrNodeInUse }
 
 // MoveInProgressError is an ErrMoveInProgress with the target replica set of the current move.
-type TargetOpenError struct {
+type MoveInProgressError struct {
 	Group  raftcore.GroupID
 	Target Target
 }
 
-func (e *TargetOpenError) Error() string {
-	return fmt.Sprintf("%v: group %d moves to nodes %v", ErrTargetOpen, e.Group, e.Target.Nodes())
+func (e *MoveInProgressError) Error() string {
+	return fmt.Sprintf("%v: group %d moves to nodes %v", ErrMoveInProgress, e.Group, e.Target.Nodes())
 }
 
 // Unwrap returns ErrMoveInProgress.
-func (e *TargetOpenError) Unwrap() error { return ErrTargetOpen }
+func (e *MoveInProgressError) Unwrap() error { return ErrMoveInProgress }
 
 // LimitError is an ErrLimit that names the limit and its value.
 type LimitError struct {

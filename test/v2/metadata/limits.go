@@ -74,7 +74,7 @@ func ValidateNode(n *metav1.Node) error {
 }
 
 // ValidateBootIDs checks the number and length of the boot IDs in a node registration.
-func ValidateStarts(n *metav1.Node, earlier [][]byte) error {
+func ValidateBootIDs(n *metav1.Node, earlier [][]byte) error {
 	if len(n.GetBootId()) != 0 && len(n.GetBootId()) != lineage.IDBytes {
 		return invalidFieldError("boot_id", "%d bytes, must be %d", len(n.GetBootId()), lineage.IDBytes)
 	}

@@ -73,7 +73,7 @@ func (g *Group) Node(id raftcore.ReplicaID) (raftcore.NodeID, bool) {
 
 // PlacedReplicas returns every replica that may be a Raft member: the current voters, the voters of
 // a move in progress, and the leaving replicas. Each is listed once.
-func (g *Group) Placed() []Member {
+func (g *Group) PlacedReplicas() []Member {
 	all := slices.Clone(g.Current)
 	for _, m := range append(slices.Clone(g.Open.Voters), g.Leaving...) {
 		if !slices.Contains(all, m) {
@@ -84,7 +84,7 @@ func (g *Group) Placed() []Member {
 }
 
 // InitialMembers returns the node of each initial replica, by replica ID.
-func (g *Group) Members() map[raftcore.ReplicaID]raftcore.NodeID {
+func (g *Group) InitialMembers() map[raftcore.ReplicaID]raftcore.NodeID {
 	members := make(map[raftcore.ReplicaID]raftcore.NodeID, len(g.Replicas))
 	for _, m := range g.Replicas {
 		members[m.ID] = m.Node
@@ -120,7 +120,7 @@ func (s *State) Target(id raftcore.GroupID) (Target, bool) {
 }
 
 // LatestTargetID returns the ID of a partition's latest move, or 0 if it was never moved.
-func (s *State) LatestTarget(g raftcore.GroupID) (uint64, bool) {
+func (s *State) LatestTargetID(g raftcore.GroupID) (uint64, bool) {
 	p := s.partition(g)
 	return p.GetTargetId(), p != nil
 }
@@ -143,7 +143,7 @@ func (s *State) metadataTarget() (Target, bool) {
 
 // ForEachAddedReplica calls f, in Raft group ID order, for each replica that a partition move has
 // added on node n. Such a replica is created empty and filled by a snapshot.
-func (s *State) Births(n raftcore.NodeID, f func(raftcore.GroupID, raftcore.ReplicaID)) {
+func (s *State) ForEachAddedReplica(n raftcore.NodeID, f func(raftcore.GroupID, raftcore.ReplicaID)) {
 	for _, id := range s.movedRaftGroups {
 		p := s.partition(id)
 		for _, r := range append(slices.Clone(p.GetTarget().GetVoters()), p.GetMembers()...) {
@@ -160,14 +160,14 @@ func (s *State) Births(n raftcore.NodeID, f func(raftcore.GroupID, raftcore.Repl
 func (s *State) Removals(n raftcore.NodeID) []Removal { return s.pendingRemovals[n] }
 
 // IsRemovalPending reports whether node n still has to delete the replica r.
-func (s *State) Removes(n raftcore.NodeID, r Removal) bool {
+func (s *State) IsRemovalPending(n raftcore.NodeID, r Removal) bool {
 	_, ok := slices.BinarySearchFunc(s.pendingRemovals[n], r, compareRemoval)
 	return ok
 }
 
 // RemovedNode reports whether a node was removed from the cluster, and returns its store ID. The
 // store ID is empty if it has expired (see NodesRemovedMax).
-func (s *State) Removed(n raftcore.NodeID) (storeID string, ok bool) {
+func (s *State) RemovedNode(n raftcore.NodeID) (storeID string, ok bool) {
 	i, ok := slices.BinarySearchFunc(s.removedNodes, uint64(n), compareRemovedNode)
 	if ok {
 		return s.removedNodes[i].GetStoreId(), true
@@ -183,8 +183,8 @@ func (s *State) Removed(n raftcore.NodeID) (storeID string, ok bool) {
 
 // HasReplicaOnNode reports whether the metadata places replica r of Raft group g on node n. It is
 // used to validate the sender of Raft messages.
-func (s *State) Vouches(g raftcore.GroupID, r raftcore.ReplicaID, n raftcore.NodeID) bool {
-	if _, removed := s.Removed(n); removed {
+func (s *State) HasReplicaOnNode(g raftcore.GroupID, r raftcore.ReplicaID, n raftcore.NodeID) bool {
+	if _, removed := s.RemovedNode(n); removed {
 		return false
 	}
 	if g == raftcore.MetadataGroup {

@@ -20,7 +20,7 @@ func (m *Machine) registerNode(c *metav1.RegisterNode, b *store.Batch) raftcore.
 	if err := ValidateNode(n); err != nil {
 		return refusedOutcome(err)
 	}
-	if err := ValidateStarts(n, c.GetEarlierBootIds()); err != nil {
+	if err := ValidateBootIDs(n, c.GetEarlierBootIds()); err != nil {
 		return refusedOutcome(err)
 	}
 	known, ok := m.state.Node(raftcore.NodeID(n.GetNodeId()))
@@ -38,7 +38,7 @@ func (m *Machine) registerNode(c *metav1.RegisterNode, b *store.Batch) raftcore.
 // nil for a new node.
 func (m *Machine) validateRegistration(known, n *metav1.Node, earlier [][]byte) error {
 	id := raftcore.NodeID(n.GetNodeId())
-	_, removed := m.state.Removed(id)
+	_, removed := m.state.RemovedNode(id)
 	switch {
 	case removed:
 		return fmt.Errorf("%w: node %d", ErrNodeRemoved, id)
@@ -149,7 +149,7 @@ func (m *Machine) lookupMember(id uint64) (*metav1.Node, error) {
 	if n, ok := m.state.Node(raftcore.NodeID(id)); ok {
 		return n, nil
 	}
-	if _, removed := m.state.Removed(raftcore.NodeID(id)); removed {
+	if _, removed := m.state.RemovedNode(raftcore.NodeID(id)); removed {
 		return nil, fmt.Errorf("%w: node %d", ErrNodeRemoved, id)
 	}
 	return nil, fmt.Errorf("%w: node %d", ErrUnknownNode, id)
@@ -158,7 +158,7 @@ func (m *Machine) lookupMember(id uint64) (*metav1.Node, error) {
 // removeNode permanently removes a node from the cluster and discards its pending replica removals.
 func (m *Machine) removeNode(c *metav1.RemoveNode, b *store.Batch) raftcore.Outcome {
 	id := c.GetNodeId()
-	if _, removed := m.state.Removed(raftcore.NodeID(id)); removed {
+	if _, removed := m.state.RemovedNode(raftcore.NodeID(id)); removed {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
 	known, err := m.lookupMember(id)

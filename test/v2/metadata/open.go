@@ -199,7 +199,7 @@ func (m *Machine) countReplicas() error {
 			for _, r := range placedReplicas(p) {
 				id := raftcore.NodeID(r.GetNodeId())
 				_, member := m.state.Node(id)
-				if _, removed := m.state.Removed(id); !member && !removed {
+				if _, removed := m.state.RemovedNode(id); !member && !removed {
 					return corruptError("group %d has a replica on unknown node %d", p.GetGroupId(), id)
 				}
 			}

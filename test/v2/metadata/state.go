@@ -11,7 +11,7 @@ import (
 
 // CommandSetVersion is the version of the metadata commands that this build supports. Version 1
 // added the fields CreateTopic.away and SetTarget.ordered, and version 2 added RemoveNode.forget.
-const Rules = 2
+const CommandSetVersion = 2
 
 // Allocators holds the next unused ID of each kind.
 type Allocators struct {
@@ -54,7 +54,7 @@ func (s *State) Node(id raftcore.NodeID) (*metav1.Node, bool) {
 
 // CommandSetVersion returns the highest command set version that all nodes support. A proposer must
 // not use a later version.
-func (s *State) Rules() uint32 {
+func (s *State) CommandSetVersion() uint32 {
 	if len(s.nodes) == 0 {
 		return 0
 	}

@@ -32,7 +32,7 @@ func (m *Machine) setTarget(c *metav1.SetTarget, b *store.Batch) raftcore.Outcom
 	}
 	if p.GetTarget() != nil && !c.GetSupersede() && !same {
 		open := Target{ID: p.GetTargetId(), Voters: membersOf(desiredReplicas(p))}
-		return refusedOutcome(&TargetOpenError{raftcore.GroupID(p.GetGroupId()), open})
+		return refusedOutcome(&MoveInProgressError{raftcore.GroupID(p.GetGroupId()), open})
 	}
 	for _, n := range c.GetVoters() {
 		if err := m.validateReplicaHost(p, n); err != nil {
@@ -193,7 +193,7 @@ func (m *Machine) scheduleRemovals(p *metav1.Partition, stay []*metav1.Replica, 
 // the command is a Duplicate.
 func (m *Machine) confirmReplicaDeleted(c *metav1.ReplicaGone, b *store.Batch) raftcore.Outcome {
 	o := nodeRemoval{raftcore.NodeID(c.GetNodeId()), Removal{raftcore.GroupID(c.GetGroupId()), raftcore.ReplicaID(c.GetReplicaId())}}
-	if !m.state.Removes(o.node, o.Removal) {
+	if !m.state.IsRemovalPending(o.node, o.Removal) {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
 	m.state = m.state.withoutRemoval(o)

@@ -15,7 +15,7 @@ const rowsPerScan = 32
 
 // EntryReader returns the position and data of a stored Raft entry. It must read from the same
 // store.View that is passed to Read.
-type Source func(i raftcore.Index) (raftcore.Position, []byte, error)
+type EntryReader func(i raftcore.Index) (raftcore.Position, []byte, error)
 
 // Chunk is a sequence of consecutive record batches read from a partition.
 type Chunk struct {
@@ -36,7 +36,7 @@ func ReadBounds(v store.View, prefix []byte) (logStart, highWatermark raftcore.O
 // Read returns up to about maxBytes of batches, starting with the one that contains offset from,
 // which may begin earlier. It returns at least one batch if there is any. At the high watermark the
 // chunk is empty. Outside the bounds the error is an *OutOfRangeError.
-func Read(v store.View, prefix []byte, src Source, from raftcore.Offset, maxBytes int) (Chunk, error) {
+func Read(v store.View, prefix []byte, src EntryReader, from raftcore.Offset, maxBytes int) (Chunk, error) {
 	b, err := loadBounds(v, prefix)
 	if err != nil {
 		return Chunk{}, err
@@ -117,7 +117,7 @@ func rowsFrom(v store.View, prefix []byte, o, end raftcore.Offset) ([]indexRow, 
 // chunkBuilder collects the batches of a Chunk up to a size limit.
 type chunkBuilder struct {
 	chunk     Chunk
-	readEntry Source
+	readEntry EntryReader
 	bytesLeft int
 	full      bool
 }

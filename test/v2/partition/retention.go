@@ -15,20 +15,20 @@ type Retention struct {
 }
 
 // OldestRecord locates the oldest stored record. It stays valid until the log start offset moves.
-type Oldest struct {
+type OldestRecord struct {
 	Offset     raftcore.Offset // the log start offset
 	Index      raftcore.Index  // index of the record's Raft entry; 0 if the partition is empty
 	TimeMillis int64           // timestamp of the Raft entry; math.MaxInt64 if empty
 }
 
 // LoadOldest reads the location of the oldest stored record.
-func LoadOldest(v store.View, prefix []byte) (Oldest, error) {
+func LoadOldest(v store.View, prefix []byte) (OldestRecord, error) {
 	b, err := loadBounds(v, prefix)
 	if err != nil || b.logStart == b.highWatermark {
-		return Oldest{Offset: b.logStart, TimeMillis: math.MaxInt64}, err
+		return OldestRecord{Offset: b.logStart, TimeMillis: math.MaxInt64}, err
 	}
 	r, err := rowAt(v, prefix, b.logStart, b.highWatermark)
-	return Oldest{b.logStart, r.entryIndex, r.entryTimeMillis}, err
+	return OldestRecord{b.logStart, r.entryIndex, r.entryTimeMillis}, err
 }
 
 // A retention limit may be exceeded by 1/retentionSlackDivisor before the log is truncated.
@@ -37,7 +37,7 @@ const retentionSlackDivisor = 32
 
 // NeedsTruncation reports whether the age or size limit is exceeded by more than 1/32. It does not
 // read the store. The truncation that follows removes the whole excess.
-func (r Retention) Due(o Oldest, bytes, nowMillis int64) bool {
+func (r Retention) NeedsTruncation(o OldestRecord, bytes, nowMillis int64) bool {
 	old := r.Millis > 0 && o.TimeMillis < nowMillis && nowMillis-o.TimeMillis-r.Millis > r.Millis/retentionSlackDivisor
 	return old || r.Bytes > 0 && bytes-r.Bytes > r.Bytes/retentionSlackDivisor
 }
@@ -45,7 +45,7 @@ func (r Retention) Due(o Oldest, bytes, nowMillis int64) bool {
 // PlanTruncation returns the truncation that the leader must propose to enforce r, or false if none
 // is needed. Only the leader evaluates retention, with its own clock; replicas apply the committed
 // result. It costs a few seeks.
-func (r Retention) Truncation(v store.View, prefix []byte, nowMillis int64) (Truncation, bool, error) {
+func (r Retention) PlanTruncation(v store.View, prefix []byte, nowMillis int64) (Truncation, bool, error) {
 	b, err := loadBounds(v, prefix)
 	if err != nil || b.logStart == b.highWatermark {
 		return Truncation{}, false, err

@@ -28,19 +28,19 @@ type Client struct {
 	readerDone    chan struct{}
 
 	mu      sync.Mutex // guards seen and changed
-	seen    Seen
+	seen    ReceivedFrames
 	changed chan struct{} // closed and replaced whenever seen changes
 }
 
 // ReceivedFrames summarizes what the client has received from the server.
-type Seen struct {
+type ReceivedFrames struct {
 	// StreamOutcomes holds the outcome of each ended stream: "RST" and the error code, or the
 	// grpc-status and its message.
-	Ends   map[uint32]string
-	GoAway string           // error code and debug data of the GOAWAY frame
-	Data   int64            // total payload bytes of DATA frames
-	Window map[uint32]int64 // sum of window updates by stream ID; 0 is the connection
-	Acks   int              // number of PING acknowledgments
+	StreamOutcomes map[uint32]string
+	GoAway         string           // error code and debug data of the GOAWAY frame
+	DataBytes      int64            // total payload bytes of DATA frames
+	WindowUpdates  map[uint32]int64 // sum of window updates by stream ID; 0 is the connection
+	PingAcks       int              // number of PING acknowledgments
 	// Settings holds the values from the server's SETTINGS frames.
 	Settings map[http2.SettingID]uint32
 	Closed   bool // true once the connection has ended
@@ -60,14 +60,14 @@ func Dial(ctx context.Context, from, to string, settings ...http2.Setting) (*Cli
 	if err != nil {
 		return nil, err
 	}
-	return Speak(conn, settings...), nil
+	return NewClient(conn, settings...), nil
 }
 
 // NewClient takes ownership of conn and sends the HTTP/2 client preface and settings. If conn is
 // closed, ReceivedFrames.Closed becomes true.
-func Speak(conn net.Conn, settings ...http2.Setting) *Client {
+func NewClient(conn net.Conn, settings ...http2.Setting) *Client {
 	c := &Client{Conn: conn, nextStreamID: 1, readerDone: make(chan struct{}), changed: make(chan struct{}), framer: http2.NewFramer(conn, conn),
-		seen: Seen{Ends: map[uint32]string{}, Window: map[uint32]int64{}, Settings: map[http2.SettingID]uint32{}}}
+		seen: ReceivedFrames{StreamOutcomes: map[uint32]string{}, WindowUpdates: map[uint32]int64{}, Settings: map[http2.SettingID]uint32{}}}
 	c.headerEncoder = hpack.NewEncoder(&c.headerBlock)
 	c.framer.ReadMetaHeaders = hpack.NewDecoder(4096, nil) // default HPACK table size
 	c.framer.SetReuseFrames()
@@ -90,13 +90,13 @@ func (c *Client) read() {
 	for {
 		f, err := c.framer.ReadFrame()
 		if err != nil {
-			c.updateSeen(func(s *Seen) { s.Closed = true })
+			c.updateSeen(func(s *ReceivedFrames) { s.Closed = true })
 			return
 		}
 		switch f := f.(type) {
 		case *http2.SettingsFrame:
 			if !f.IsAck() {
-				c.updateSeen(func(s *Seen) {
+				c.updateSeen(func(s *ReceivedFrames) {
 					// The callback never returns an error.
 					_ = f.ForeachSetting(func(one http2.Setting) error { s.Settings[one.ID] = one.Val; return nil })
 				})
@@ -105,18 +105,18 @@ func (c *Client) read() {
 			}
 		case *http2.PingFrame:
 			if f.IsAck() {
-				c.updateSeen(func(s *Seen) { s.Acks++ })
+				c.updateSeen(func(s *ReceivedFrames) { s.PingAcks++ })
 				continue
 			}
 			_ = c.withWriteLock(func() error { return c.framer.WritePing(true, f.Data) })
 		case *http2.WindowUpdateFrame:
-			c.updateSeen(func(s *Seen) { s.Window[f.StreamID] += int64(f.Increment) })
+			c.updateSeen(func(s *ReceivedFrames) { s.WindowUpdates[f.StreamID] += int64(f.Increment) })
 		case *http2.DataFrame:
-			c.updateSeen(func(s *Seen) { s.Data += int64(len(f.Data())) })
+			c.updateSeen(func(s *ReceivedFrames) { s.DataBytes += int64(len(f.Data())) })
 		case *http2.RSTStreamFrame:
-			c.updateSeen(func(s *Seen) { s.recordEnd(f.StreamID, "RST "+f.ErrCode.String()) })
+			c.updateSeen(func(s *ReceivedFrames) { s.recordEnd(f.StreamID, "RST "+f.ErrCode.String()) })
 		case *http2.GoAwayFrame:
-			c.updateSeen(func(s *Seen) { s.GoAway = f.ErrCode.String() + " " + string(f.DebugData()) })
+			c.updateSeen(func(s *ReceivedFrames) { s.GoAway = f.ErrCode.String() + " " + string(f.DebugData()) })
 		case *http2.MetaHeadersFrame:
 			c.recordTrailers(f)
 		}
@@ -134,17 +134,17 @@ func (c *Client) recordTrailers(f *http2.MetaHeadersFrame) {
 		}
 	}
 	if code != "" {
-		c.updateSeen(func(s *Seen) { s.recordEnd(f.StreamID, code+" "+message) })
+		c.updateSeen(func(s *ReceivedFrames) { s.recordEnd(f.StreamID, code+" "+message) })
 	}
 }
 
-func (s *Seen) recordEnd(id uint32, how string) {
-	if _, ok := s.Ends[id]; !ok { // keep the first outcome, since a reset may follow the status
-		s.Ends[id] = how
+func (s *ReceivedFrames) recordEnd(id uint32, how string) {
+	if _, ok := s.StreamOutcomes[id]; !ok { // keep the first outcome, since a reset may follow the status
+		s.StreamOutcomes[id] = how
 	}
 }
 
-func (c *Client) updateSeen(f func(*Seen)) {
+func (c *Client) updateSeen(f func(*ReceivedFrames)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f(&c.seen)
@@ -159,10 +159,10 @@ func (c *Client) withWriteLock(f func() error) error {
 }
 
 // Await waits until cond returns true or ctx ends. cond must not retain its argument.
-func (c *Client) Await(ctx context.Context, cond func(*Seen) bool) error {
+func (c *Client) Await(ctx context.Context, cond func(*ReceivedFrames) bool) error {
 	for {
 		c.mu.Lock()
-		ok, changed, seen := cond(&c.seen), c.changed, fmt.Sprintf("%d streams ended, GOAWAY %q, closed %v", len(c.seen.Ends), c.seen.GoAway, c.seen.Closed)
+		ok, changed, seen := cond(&c.seen), c.changed, fmt.Sprintf("%d streams ended, GOAWAY %q, closed %v", len(c.seen.StreamOutcomes), c.seen.GoAway, c.seen.Closed)
 		c.mu.Unlock()
 		if ok {
 			return nil
@@ -204,11 +204,11 @@ func (c *Client) Open(path string, more ...hpack.HeaderField) (id uint32, err er
 
 // Send sends b on a stream and ignores flow control. If end is true, it half-closes the stream.
 func (c *Client) Send(id uint32, b []byte, end bool) error {
-	return c.SendIn(id, b, FrameBytesMax, end)
+	return c.SendInFrames(id, b, FrameBytesMax, end)
 }
 
 // SendInFrames is like Send, but splits b into frames of at most frameBytes.
-func (c *Client) SendIn(id uint32, b []byte, frameBytes int, end bool) error {
+func (c *Client) SendInFrames(id uint32, b []byte, frameBytes int, end bool) error {
 	return c.withWriteLock(func() error {
 		for {
 			part := b[:min(len(b), frameBytes)]
@@ -231,13 +231,13 @@ func (c *Client) Reset(id uint32) error {
 }
 
 // EncodeMessage marshals m and prepends the gRPC message prefix.
-func Message(m proto.Message) ([]byte, error) {
+func EncodeMessage(m proto.Message) ([]byte, error) {
 	b, err := proto.Marshal(m)
-	return append(Prefix(false, len(b)), b...), err
+	return append(MessagePrefix(false, len(b)), b...), err
 }
 
 // MessagePrefix returns the five-byte gRPC prefix for a message of n bytes.
-func Prefix(compressed bool, n int) []byte {
+func MessagePrefix(compressed bool, n int) []byte {
 	p := make([]byte, 5)
 	if compressed {
 		p[0] = 1

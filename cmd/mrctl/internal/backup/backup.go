@@ -48,7 +48,7 @@ func NewCommand(o *cli.Options) *cobra.Command {
 		Use:   "backup " + locationArg + " [--every 1h] [--keep 48] [--topic NAME]... [--incremental]",
 		Short: "Back up topics, committed offsets, users and ACLs to a directory or S3",
 		Long:  backupHelp,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl backup /var/backups/multiraftd",
 			"mrctl backup /var/backups/multiraftd --incremental",
 			"mrctl backup s3://backups/prod --every 1h --keep 48",
@@ -116,18 +116,18 @@ func parseKeep(s string) (int, error) {
 // backupView is the JSON summary of a backup. It describes the whole backup, not only the data that
 // the latest run added.
 type backupView struct {
-	Dir     string            `json:"dir"`
-	ID      string            `json:"backup_id"`
-	Cluster string            `json:"cluster_id"`
-	Began   time.Time         `json:"began"`
-	Ended   time.Time         `json:"ended"`
-	Topics  []backupTopicView `json:"topics"`
+	Dir       string            `json:"dir"`
+	ID        string            `json:"backup_id"`
+	ClusterID string            `json:"cluster_id"`
+	Began     time.Time         `json:"began"`
+	Ended     time.Time         `json:"ended"`
+	Topics    []backupTopicView `json:"topics"`
 	// ConsumerGroups is the number of consumer groups whose committed offsets are in the backup.
 	ConsumerGroups int `json:"consumer_groups"`
 	// RestorePoints is the number of restore points, and Users the number of users in the latest
 	// one.
-	Points int `json:"points"`
-	Users  int `json:"users"`
+	RestorePoints int `json:"points"`
+	Users         int `json:"users"`
 }
 
 type backupTopicView struct {
@@ -140,7 +140,7 @@ type backupTopicView struct {
 
 func newBackupView(dir string, all *backup.Manifest) backupView {
 	m := all.Latest()
-	v := backupView{Dir: dir, ID: m.ID, Cluster: m.Cluster, Began: m.Began, Ended: m.Ended, Topics: []backupTopicView{}, ConsumerGroups: len(m.ConsumerGroups()), Points: max(len(all.Points), 1)}
+	v := backupView{Dir: dir, ID: m.ID, ClusterID: m.Cluster, Began: m.Began, Ended: m.Ended, Topics: []backupTopicView{}, ConsumerGroups: len(m.ConsumerGroups()), RestorePoints: max(len(all.Points), 1)}
 	if m.Access != nil {
 		v.Users = len(m.Access.Users)
 	}
@@ -166,7 +166,7 @@ type topicIncrementView struct {
 }
 
 func newBackupRunView(dir string, res *backup.Result) *backupRunView {
-	v := &backupRunView{backupView: newBackupView(dir, res.Manifest), Topics: []topicIncrementView{}, Notes: output.OrEmpty(res.Notes)}
+	v := &backupRunView{backupView: newBackupView(dir, res.Manifest), Topics: []topicIncrementView{}, Notes: output.EmptyIfNil(res.Notes)}
 	for _, t := range v.backupView.Topics {
 		added := res.Added[t.ID]
 		v.Topics = append(v.Topics, topicIncrementView{t, added.Records, added.Bytes})
@@ -186,7 +186,7 @@ func printBackup(o *cli.Options, cmd *cobra.Command, dir string, res *backup.Res
 		fmt.Fprintf(cmd.ErrOrStderr(), "users in the backup: %d\n", v.Users)
 	}
 	if len(res.Manifest.Points) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "restore points: %d (the oldest was created at %s)\n", v.Points, formatUTC(res.Manifest.Points[0].Ended))
+		fmt.Fprintf(cmd.ErrOrStderr(), "restore points: %d (the oldest was created at %s)\n", v.RestorePoints, formatUTC(res.Manifest.Points[0].Ended))
 	}
 	return o.Print(cmd.OutOrStdout(), v, func(w io.Writer) {
 		fmt.Fprintln(w, "TOPIC\tPARTITIONS\tRECORDS\tBYTES\tNEW-RECORDS\tNEW-BYTES")
@@ -202,7 +202,7 @@ func newVerifyCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 		Short: "Check every file of a backup for corruption; exit with code 1 on any problem",
 		Long: `Check every file of a backup for corruption, and exit with code 1 on any problem. This
 command does not contact a cluster.`,
-		Example: cli.Examples("mrctl backup verify /var/backups/multiraftd"),
+		Example: cli.FormatExamples("mrctl backup verify /var/backups/multiraftd"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.Validate(); err != nil {
@@ -251,7 +251,7 @@ func newShowCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "show " + locationArg + " [--max-age 2h]",
 		Short:   "Show the contents and restore points of a backup without verifying it",
-		Example: cli.Examples("mrctl backup show s3://backups/prod --max-age 2h"),
+		Example: cli.FormatExamples("mrctl backup show s3://backups/prod --max-age 2h"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.Validate(); err != nil {
@@ -295,7 +295,7 @@ func newShowCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 					for j := range t.Partitions {
 						p := &t.Partitions[j]
 						fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%d\t%s\t%s\n", t.Name, p.Partition, p.Start, p.End, p.Bytes(), t.Replicas,
-							flagvalue.FormatAge(t.RetentionMillis), flagvalue.FormatSize(t.RetentionBytes))
+							flagvalue.FormatRetentionTime(t.RetentionMillis), flagvalue.FormatSize(t.RetentionBytes))
 					}
 				}
 			})
@@ -323,7 +323,7 @@ func removeCredentials(m *backup.Manifest, points []backup.Point) {
 func showProgress(out io.Writer, p *backup.Progress) (done func()) {
 	var last backup.State
 	at := time.Now()
-	return cli.Repeat(cli.ProgressInterval, func() {
+	return cli.RunPeriodically(cli.ProgressInterval, func() {
 		s, now := p.State(), time.Now()
 		if s.Phase != last.Phase {
 			last = backup.State{Phase: s.Phase}

@@ -55,7 +55,7 @@ type testRestoreOptions struct {
 // testRestoreResult is the output of "mrctl backup rehearse".
 type testRestoreResult struct {
 	Dir            string                   `json:"dir"`
-	Same           bool                     `json:"same"`
+	MatchesBackup  bool                     `json:"same"`
 	Topics         []testRestoreTopicResult `json:"topics"`
 	ConsumerGroups int                      `json:"consumer_groups"`
 	RestoreSeconds float64                  `json:"restore_seconds"`
@@ -81,7 +81,7 @@ the restore took, and then removes the temporary cluster. No other cluster is co
 The multiraftd binary must be in the same directory as mrctl or on the PATH. The
 temporary cluster needs as much free disk space as the size of the backup. Its data goes
 to the system's temporary directory unless you set --work-dir.`,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl backup rehearse /var/backups/multiraftd",
 			"mrctl backup rehearse s3://backups/prod --topic orders --work-dir /mnt/scratch",
 		),
@@ -197,7 +197,7 @@ func (r *testRestoreResult) checkSecondRestore(restored []backup.Restored) error
 			}
 		}
 	}
-	r.Same, r.ConsumerGroups = true, len(groups)
+	r.MatchesBackup, r.ConsumerGroups = true, len(groups)
 	return nil
 }
 

@@ -45,7 +45,7 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 		Use:   "restore " + locationArg + " [--until TIME] [--topic NAME]... [--as NEWNAME] [--replicas N]",
 		Short: "Restore topics, committed offsets, users and ACLs from a backup",
 		Long:  restoreHelp,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl restore /var/backups/multiraftd",
 			"mrctl restore s3://backups/prod --until '2026-12-24 10:42'",
 			"mrctl restore s3://backups/prod --topic orders --as orders.old --replication-factor 1",
@@ -96,7 +96,7 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 	f.StringVar(&users, "users", "", "`policy` for users and ACLs: \"add\" restores the missing ones, and \"none\" skips them all. The default is \"add\" on a cluster with no ACLs and at most one user. On other clusters, or with --topic, the default is \"none\"")
 	f.StringArrayVar(&r.Topics, "topic", nil, "restore only this `topic`; can be repeated (default: all topics in the backup)")
 	f.StringVar(&r.As, "as", "", "restore the topic selected by --topic under this `name`")
-	cli.BindReplicas(cmd, &r.Replicas, "number of replicas of each partition (default: as in the backup)")
+	cli.BindReplicasFlag(cmd, &r.Replicas, "number of replicas of each partition (default: as in the backup)")
 	f.BoolVar(&r.NoSettings, "no-settings", false, "do not restore Kafka topic settings; use this if the cluster rejects them")
 	f.BoolVar(&r.NoConsumers, "no-consumers", false, "do not restore the committed offsets of consumer groups")
 	f.BoolVar(&r.Renumber, "renumber", false, "renumber records so that every partition starts at offset 0; use this if the target cluster's version is too old to keep the original offsets")

@@ -99,7 +99,7 @@ func (k *backupScheduler) runOnce(ctx context.Context) error {
 		records, bytes = records+t.NewRecords, bytes+t.NewBytes
 	}
 	_, err = fmt.Fprintf(k.cmd.OutOrStdout(), "%s  backed up %d new records (%.1f MB) in %.1fs; restore points: %d (the oldest was created at %s)\n", formatUTC(v.Ended), records, float64(bytes)/1e6,
-		v.Seconds, v.Points, formatUTC(res.Manifest.Points[0].Ended))
+		v.Seconds, v.RestorePoints, formatUTC(res.Manifest.Points[0].Ended))
 	return err
 }
 

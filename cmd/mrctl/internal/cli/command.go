@@ -9,7 +9,7 @@ import (
 )
 
 // FormatExamples formats command lines for the Example field of a command.
-func Examples(lines ...string) string { return "  " + strings.Join(lines, "\n  ") }
+func FormatExamples(lines ...string) string { return "  " + strings.Join(lines, "\n  ") }
 
 // RequireSubcommand is the RunE of a command that only groups subcommands. It prints the help and
 // returns a usage error.
@@ -23,7 +23,7 @@ func RequireSubcommand(cmd *cobra.Command, _ []string) error {
 
 // BindReplicasFlag defines --replicas and makes Kafka's --replication-factor another spelling of
 // it.
-func BindReplicas(cmd *cobra.Command, replicas *uint32, usage string) {
+func BindReplicasFlag(cmd *cobra.Command, replicas *uint32, usage string) {
 	cmd.Flags().Uint32Var(replicas, "replicas", 0, usage+"; alias: --replication-factor")
 	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		if name == "replication-factor" {

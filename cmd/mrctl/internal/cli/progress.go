@@ -16,7 +16,7 @@ const ProgressInterval = time.Second
 
 // RunPeriodically calls f once per interval on a new goroutine. The returned function stops the
 // goroutine and waits for it to exit.
-func Repeat(interval time.Duration, f func()) (stop func()) {
+func RunPeriodically(interval time.Duration, f func()) (stop func()) {
 	done, ended := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -39,7 +39,7 @@ const pollInterval = 250 * time.Millisecond
 
 // WaitForOperation calls poll until it reports that an operation is done. It prints each new state
 // to stderr, prefixed with label, and fails if the state does not change for --timeout.
-func (o *Options) WaitFor(cmd *cobra.Command, label string, poll func(context.Context, *client.Client) (state string, done bool, err error)) error {
+func (o *Options) WaitForOperation(cmd *cobra.Command, label string, poll func(context.Context, *client.Client) (state string, done bool, err error)) error {
 	c, err := o.Open(cmd.Context())
 	if err != nil {
 		return err

@@ -24,7 +24,7 @@ enable authorization, create users and ACLs, and check them with "mrctl acl expl
 To prevent a lockout, the cluster checks two conditions before it enables authorization.
 Every node must be able to authenticate to the other nodes, and you must have permission
 to disable authorization again.`,
-		Example:   cli.Examples("mrctl --user admin --password-file admin.password cluster authorization on"),
+		Example:   cli.FormatExamples("mrctl --user admin --password-file admin.password cluster authorization on"),
 		Args:      cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs),
 		ValidArgs: []string{"on", "off"},
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -18,7 +18,7 @@ func NewCommand(o *cli.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
 		Short: "Show cluster status and health, and change cluster-wide settings",
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl cluster health",
 			"mrctl cluster status",
 		),
@@ -30,33 +30,33 @@ func NewCommand(o *cli.Options) *cobra.Command {
 }
 
 type clusterStatus struct {
-	ClusterID       string     `json:"cluster_id"`
-	MetadataLeader  uint64     `json:"metadata_leader"`
-	Nodes           []nodeView `json:"nodes"`
-	Groups          uint32     `json:"groups"`
-	Leaderless      []uint64   `json:"leaderless"`
-	UnderReplicated []uint64   `json:"under_replicated"`
-	Version         uint32     `json:"version"`
+	ClusterID             string     `json:"cluster_id"`
+	MetadataLeader        uint64     `json:"metadata_leader"`
+	Nodes                 []nodeView `json:"nodes"`
+	RaftGroups            uint32     `json:"groups"`
+	LeaderlessGroups      []uint64   `json:"leaderless"`
+	UnderReplicatedGroups []uint64   `json:"under_replicated"`
+	Version               uint32     `json:"version"`
 	// LastRecovery is the name of the latest disaster recovery, as "multiraftd recover" printed it.
 	// It is empty if there has been none.
-	Recovery string `json:"recovery"`
+	LastRecovery string `json:"recovery"`
 }
 
 type nodeView struct {
-	ID         uint64 `json:"id"`
-	ClientAddr string `json:"client_addr"`
-	PeerAddr   string `json:"peer_addr"`
-	Rack       string `json:"rack"`
-	Alive      bool   `json:"alive"`
-	Leaders    uint32 `json:"leaders"`
-	Replicas   uint32 `json:"replicas"`
-	Draining   bool   `json:"draining"`
-	Version    uint32 `json:"version"`
+	ID           uint64 `json:"id"`
+	ClientAddr   string `json:"client_addr"`
+	PeerAddr     string `json:"peer_addr"`
+	Rack         string `json:"rack"`
+	Alive        bool   `json:"alive"`
+	LeaderCount  uint32 `json:"leaders"`
+	ReplicaCount uint32 `json:"replicas"`
+	Draining     bool   `json:"draining"`
+	Version      uint32 `json:"version"`
 }
 
 func newStatusView(st *multiraftv1.ClusterStatusResponse) *clusterStatus {
-	s := &clusterStatus{ClusterID: st.GetClusterId(), MetadataLeader: st.GetMetadataLeader(), Nodes: []nodeView{}, Groups: st.GetGroups(),
-		Leaderless: output.OrEmpty(st.GetLeaderless()), UnderReplicated: output.OrEmpty(st.GetUnderReplicated()), Version: st.GetVersion(), Recovery: formatRecoveryID(st.GetRecovery())}
+	s := &clusterStatus{ClusterID: st.GetClusterId(), MetadataLeader: st.GetMetadataLeader(), Nodes: []nodeView{}, RaftGroups: st.GetGroups(),
+		LeaderlessGroups: output.EmptyIfNil(st.GetLeaderless()), UnderReplicatedGroups: output.EmptyIfNil(st.GetUnderReplicated()), Version: st.GetVersion(), LastRecovery: formatRecoveryID(st.GetRecovery())}
 	for _, n := range st.GetNodes() {
 		s.Nodes = append(s.Nodes, nodeView{n.GetNodeId(), n.GetClientAddr(), n.GetPeerAddr(), n.GetRack(), n.GetAlive(), n.GetLeaders(), n.GetReplicas(), n.GetDraining(), n.GetVersion()})
 	}
@@ -72,14 +72,14 @@ func (s *clusterStatus) writeText(w io.Writer) {
 	}
 	fmt.Fprintf(w, "Cluster ID:\t%s\n", s.ClusterID)
 	fmt.Fprintf(w, "Version:\t%d\n", s.Version)
-	if s.Recovery != "" {
-		fmt.Fprintf(w, "Recovery:\t%s\n", s.Recovery)
+	if s.LastRecovery != "" {
+		fmt.Fprintf(w, "Recovery:\t%s\n", s.LastRecovery)
 	}
-	fmt.Fprintf(w, "Metadata leader:\t%s\n", output.OrNone(s.MetadataLeader))
-	fmt.Fprintf(w, "Raft groups:\t%d\n", s.Groups)
+	fmt.Fprintf(w, "Metadata leader:\t%s\n", output.FormatIDOrNone(s.MetadataLeader))
+	fmt.Fprintf(w, "Raft groups:\t%d\n", s.RaftGroups)
 	fmt.Fprintf(w, "Nodes down (%d):\t%v\n", len(down), down)
-	fmt.Fprintf(w, "Leaderless Raft groups (%d):\t%v\n", len(s.Leaderless), s.Leaderless)
-	fmt.Fprintf(w, "Under-replicated Raft groups (%d):\t%v\n\n", len(s.UnderReplicated), s.UnderReplicated)
+	fmt.Fprintf(w, "Leaderless Raft groups (%d):\t%v\n", len(s.LeaderlessGroups), s.LeaderlessGroups)
+	fmt.Fprintf(w, "Under-replicated Raft groups (%d):\t%v\n\n", len(s.UnderReplicatedGroups), s.UnderReplicatedGroups)
 	writeNodeTable(w, s.Nodes)
 }
 
@@ -90,7 +90,7 @@ func writeNodeTable(w io.Writer, nodes []nodeView) {
 		if rack == "" {
 			rack = "-"
 		}
-		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%t\t%d\t%d\t%t\t%d\n", n.ID, n.ClientAddr, n.PeerAddr, rack, n.Alive, n.Leaders, n.Replicas, n.Draining, n.Version)
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%t\t%d\t%d\t%t\t%d\n", n.ID, n.ClientAddr, n.PeerAddr, rack, n.Alive, n.LeaderCount, n.ReplicaCount, n.Draining, n.Version)
 	}
 }
 
@@ -98,7 +98,7 @@ func newStatusCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Show the nodes and any leaderless or under-replicated Raft groups",
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl cluster status",
 			"mrctl cluster status -o json",
 		),
@@ -124,10 +124,10 @@ type clusterHealth struct {
 
 func (h *clusterHealth) writeText(w io.Writer) {
 	fmt.Fprintf(w, "Healthy:\t%t\n", h.Healthy)
-	output.WriteReasons(w, h.Reasons)
+	output.WriteHealthReasons(w, h.Reasons)
 	if len(h.Notes) > 0 {
 		fmt.Fprintln(w, "\nNotes:")
-		output.WriteReasons(w, h.Notes)
+		output.WriteHealthReasons(w, h.Notes)
 	}
 }
 
@@ -135,7 +135,7 @@ func newHealthCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:     "health",
 		Short:   "Check cluster health and suggest fixes; exit with code 10 if unhealthy",
-		Example: cli.Examples("mrctl cluster health"),
+		Example: cli.FormatExamples("mrctl cluster health"),
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
@@ -143,7 +143,7 @@ func newHealthCommand(o *cli.Options) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				h := &clusterHealth{Healthy: resp.GetHealthy(), Reasons: output.HealthReasons(resp.GetReasons()), Notes: output.HealthReasons(resp.GetNotes())}
+				h := &clusterHealth{Healthy: resp.GetHealthy(), Reasons: output.ConvertHealthReasons(resp.GetReasons()), Notes: output.ConvertHealthReasons(resp.GetNotes())}
 				if err := o.Print(cmd.OutOrStdout(), h, h.writeText); err != nil {
 					return err
 				}
@@ -173,7 +173,7 @@ support. Run this command after every node has been upgraded.
 
 Finalizing cannot be undone: afterward, no node can be rolled back to an earlier
 release.`,
-		Example: cli.Examples("mrctl cluster finalize"),
+		Example: cli.FormatExamples("mrctl cluster finalize"),
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {

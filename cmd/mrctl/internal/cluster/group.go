@@ -16,11 +16,11 @@ import (
 )
 
 // NewRaftGroupCommand returns the "mrctl group" command.
-func NewGroupCommand(o *cli.Options) *cobra.Command {
+func NewRaftGroupCommand(o *cli.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "group",
 		Short:   "Inspect Raft groups (for consumer groups, see mrctl consumer)",
-		Example: cli.Examples("mrctl group describe 1"),
+		Example: cli.FormatExamples("mrctl group describe 1"),
 		Args:    cobra.NoArgs,
 		RunE:    cli.RequireSubcommand,
 	}
@@ -31,7 +31,7 @@ func NewGroupCommand(o *cli.Options) *cobra.Command {
 
 Raft group 1 holds the cluster metadata. To find the Raft group of a partition, see the
 GROUP column of "mrctl topic describe".`,
-		Example: cli.Examples("mrctl group describe 1"),
+		Example: cli.FormatExamples("mrctl group describe 1"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := strconv.ParseUint(args[0], 10, 64)
@@ -52,22 +52,22 @@ GROUP column of "mrctl topic describe".`,
 }
 
 type raftGroupDescription struct {
-	Group     uint64            `json:"group"`
-	Topic     string            `json:"topic"`
-	Partition uint32            `json:"partition"`
-	Replicas  []replicaView     `json:"replicas"`
-	Lost      []lostOffsetRange `json:"lost"`
+	RaftGroupID uint64            `json:"group"`
+	Topic       string            `json:"topic"`
+	Partition   uint32            `json:"partition"`
+	Replicas    []replicaView     `json:"replicas"`
+	LostRanges  []lostOffsetRange `json:"lost"`
 }
 
 // lostOffsetRange describes the records that a partition may have lost in a disaster recovery from
 // a minority of its replicas.
 type lostOffsetRange struct {
-	Recovery    string `json:"recovery"` // the name that "multiraftd recover" printed
-	IntactBelow int64  `json:"sure_offset"`
-	End         int64  `json:"end_offset"`
+	RecoveryID        string `json:"recovery"` // the name that "multiraftd recover" printed
+	IntactBelowOffset int64  `json:"sure_offset"`
+	EndOffset         int64  `json:"end_offset"`
 	// AckedBelowOffset is an offset below which records are known to have been acknowledged before
 	// the recovery. It is 0 if no loss is known.
-	AckedBelow int64 `json:"proven_offset"`
+	AckedBelowOffset int64 `json:"proven_offset"`
 }
 
 func newLostOffsetRanges(lost []*multiraftv1.LostRange) []lostOffsetRange {
@@ -89,9 +89,9 @@ func formatRecoveryID(number uint64) string {
 }
 
 func (l *lostOffsetRange) writeText(w io.Writer) {
-	fmt.Fprintf(w, "LOST\tin recovery %s: acknowledged records at or above offset %d may have been lost; earlier records are intact. Records appended after the recovery start at offset %d.", l.Recovery, l.IntactBelow, l.End)
-	if l.AckedBelow > l.End {
-		fmt.Fprintf(w, " Before the recovery, the partition had records up to at least offset %d.", l.AckedBelow-1)
+	fmt.Fprintf(w, "LOST\tin recovery %s: acknowledged records at or above offset %d may have been lost; earlier records are intact. Records appended after the recovery start at offset %d.", l.RecoveryID, l.IntactBelowOffset, l.EndOffset)
+	if l.AckedBelowOffset > l.EndOffset {
+		fmt.Fprintf(w, " Before the recovery, the partition had records up to at least offset %d.", l.AckedBelowOffset-1)
 	}
 	fmt.Fprintln(w)
 }
@@ -109,66 +109,66 @@ type replicaView struct {
 	LogStart      int64  `json:"log_start"`
 	// AppliedHash is the hash of the applied entries. It is a hexadecimal string because a JSON
 	// number cannot hold 64 bits.
-	Hash string `json:"hash"`
+	AppliedHash string `json:"hash"`
 	// StateMachineHash is the hash of the data that the state machine has stored, also in
 	// hexadecimal.
-	MachineHash string   `json:"machine_hash"`
-	Version     uint32   `json:"version"`
-	Voters      []uint64 `json:"voters"`
-	Learners    []uint64 `json:"learners"`
-	Failure     string   `json:"failure"`
+	StateMachineHash string   `json:"machine_hash"`
+	Version          uint32   `json:"version"`
+	Voters           []uint64 `json:"voters"`
+	Learners         []uint64 `json:"learners"`
+	Failure          string   `json:"failure"`
 
-	Quiet       bool           `json:"quiet"`
-	Mailbox     uint32         `json:"mailbox_messages"`
-	RecordBytes int64          `json:"record_bytes"`
-	Lagging     []uint64       `json:"lagging"`
-	Detail      *replicaDetail `json:"detail"` // null if the replica did not respond
+	Quiesced         bool           `json:"quiet"`
+	MailboxMessages  uint32         `json:"mailbox_messages"`
+	RecordBytes      int64          `json:"record_bytes"`
+	LaggingFollowers []uint64       `json:"lagging"`
+	Detail           *replicaDetail `json:"detail"` // null if the replica did not respond
 }
 
 type replicaDetail struct {
-	Vote       uint64               `json:"vote"`
-	Generation uint64               `json:"generation"`
-	Proposals  uint32               `json:"proposals_waiting"`
-	Reads      uint32               `json:"reads_waiting"`
-	Readers    uint32               `json:"readers_waiting"`
-	Unsynced   uint32               `json:"writes_unsynced"`
-	Sending    uint32               `json:"snapshots_sending"`
-	Receiving  bool                 `json:"snapshot_receiving"`
-	Members    []memberProgressView `json:"members"`
-	Entries    []logEntryView       `json:"entries"`
+	Vote              uint64               `json:"vote"`
+	Generation        uint64               `json:"generation"`
+	PendingProposals  uint32               `json:"proposals_waiting"`
+	PendingReads      uint32               `json:"reads_waiting"`
+	WaitingReaders    uint32               `json:"readers_waiting"`
+	UnsyncedWrites    uint32               `json:"writes_unsynced"`
+	SnapshotsSending  uint32               `json:"snapshots_sending"`
+	ReceivingSnapshot bool                 `json:"snapshot_receiving"`
+	Members           []memberProgressView `json:"members"`
+	Entries           []logEntryView       `json:"entries"`
 }
 
 type memberProgressView struct {
-	Replica  uint64 `json:"replica"`
-	Node     uint64 `json:"node"`
-	Voter    bool   `json:"voter"`
-	State    string `json:"state"` // replication state; "unspecified" unless reported by the leader
-	Match    uint64 `json:"match"`
-	Next     uint64 `json:"next"`
-	Active   bool   `json:"active"`
-	Paused   bool   `json:"paused"`
-	Inflight uint32 `json:"inflight"`
-	Snapshot uint64 `json:"pending_snapshot"`
+	Replica              uint64 `json:"replica"`
+	Node                 uint64 `json:"node"`
+	Voter                bool   `json:"voter"`
+	State                string `json:"state"` // replication state; "unspecified" unless reported by the leader
+	Match                uint64 `json:"match"`
+	Next                 uint64 `json:"next"`
+	Active               bool   `json:"active"`
+	Paused               bool   `json:"paused"`
+	Inflight             uint32 `json:"inflight"`
+	PendingSnapshotIndex uint64 `json:"pending_snapshot"`
 }
 
 type logEntryView struct {
-	Index   uint64 `json:"index"`
-	Term    uint64 `json:"term"`
-	Kind    string `json:"kind"`
-	Appends uint32 `json:"appends"`
-	Bytes   uint32 `json:"bytes"`
-	Time    int64  `json:"time_ms"`
+	Index       uint64 `json:"index"`
+	Term        uint64 `json:"term"`
+	Kind        string `json:"kind"`
+	AppendCount uint32 `json:"appends"`
+	Bytes       uint32 `json:"bytes"`
+	TimeMillis  int64  `json:"time_ms"`
 }
 
 func newRaftGroupDescription(g *multiraftv1.DescribeGroupResponse) *raftGroupDescription {
-	d := &raftGroupDescription{Group: g.GetGroupId(), Topic: g.GetTopic(), Partition: g.GetPartition(), Replicas: []replicaView{}, Lost: newLostOffsetRanges(g.GetLost())}
+	d := &raftGroupDescription{RaftGroupID: g.GetGroupId(), Topic: g.GetTopic(), Partition: g.GetPartition(), Replicas: []replicaView{}, LostRanges: newLostOffsetRanges(g.GetLost())}
 	for _, r := range g.GetReplicas() {
 		d.Replicas = append(d.Replicas, replicaView{Node: r.GetNodeId(), Replica: r.GetReplicaId(), Role: output.EnumName(r.GetRole(), "REPLICA_ROLE_"),
 			Term: r.GetTerm(), Leader: r.GetLeader(), LastIndex: r.GetLastIndex(), Commit: r.GetCommit(), Applied: r.GetApplied(),
-			HighWatermark: r.GetHighWatermark(), LogStart: r.GetLogStart(), Hash: fmt.Sprintf("%016x", r.GetHash()),
-			MachineHash: fmt.Sprintf("%016x", r.GetMachineHash()), Version: r.GetVersion(),
-			Voters: output.OrEmpty(r.GetVoters()), Learners: output.OrEmpty(r.GetLearners()), Failure: r.GetFailure(),
-			Quiet: r.GetQuiet(), Mailbox: r.GetMailboxMessages(), RecordBytes: r.GetRecordBytes(), Lagging: output.OrEmpty(r.GetLagging()), Detail: newReplicaDetail(r.GetDetail())})
+			HighWatermark: r.GetHighWatermark(), LogStart: r.GetLogStart(), AppliedHash: fmt.Sprintf("%016x", r.GetHash()),
+			StateMachineHash: fmt.Sprintf("%016x", r.GetMachineHash()), Version: r.GetVersion(),
+			Voters: output.EmptyIfNil(r.GetVoters()), Learners: output.EmptyIfNil(r.GetLearners()), Failure: r.GetFailure(),
+			Quiesced: r.GetQuiet(), MailboxMessages: r.GetMailboxMessages(), RecordBytes: r.GetRecordBytes(), LaggingFollowers: output.EmptyIfNil(r.GetLagging()), Detail: newReplicaDetail(r.GetDetail())})
 	}
 	return d
 }
@@ -177,8 +177,8 @@ func newReplicaDetail(d *multiraftv1.ReplicaDetail) *replicaDetail {
 	if d == nil {
 		return nil
 	}
-	v := &replicaDetail{Vote: d.GetVote(), Generation: d.GetGeneration(), Proposals: d.GetProposalsWaiting(), Reads: d.GetReadsWaiting(),
-		Readers: d.GetReadersWaiting(), Unsynced: d.GetWritesUnsynced(), Sending: d.GetSnapshotsSending(), Receiving: d.GetSnapshotReceiving(),
+	v := &replicaDetail{Vote: d.GetVote(), Generation: d.GetGeneration(), PendingProposals: d.GetProposalsWaiting(), PendingReads: d.GetReadsWaiting(),
+		WaitingReaders: d.GetReadersWaiting(), UnsyncedWrites: d.GetWritesUnsynced(), SnapshotsSending: d.GetSnapshotsSending(), ReceivingSnapshot: d.GetSnapshotReceiving(),
 		Members: []memberProgressView{}, Entries: []logEntryView{}}
 	for _, m := range d.GetMembers() {
 		v.Members = append(v.Members, memberProgressView{m.GetReplicaId(), m.GetNodeId(), m.GetVoter(), output.EnumName(m.GetState(), "MEMBER_STATE_"),
@@ -191,13 +191,13 @@ func newReplicaDetail(d *multiraftv1.ReplicaDetail) *replicaDetail {
 }
 
 func (d *raftGroupDescription) writeText(w io.Writer) {
-	fmt.Fprintf(w, "GROUP\t%d\n", d.Group)
+	fmt.Fprintf(w, "GROUP\t%d\n", d.RaftGroupID)
 	if d.Topic == "" {
 		fmt.Fprintf(w, "HOLDS\tmetadata\n\n")
 	} else {
 		fmt.Fprintf(w, "HOLDS\t%s/%d\n", d.Topic, d.Partition)
-		for i := range d.Lost {
-			d.Lost[i].writeText(w)
+		for i := range d.LostRanges {
+			d.LostRanges[i].writeText(w)
 		}
 		fmt.Fprintln(w)
 	}
@@ -207,18 +207,18 @@ func (d *raftGroupDescription) writeText(w io.Writer) {
 		if failure == "" {
 			failure = "-"
 		}
-		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s\t%s\t%s\t%s\n", r.Node, r.Replica, r.Role, output.OrNone(r.Leader), r.Term, r.LastIndex,
-			r.Commit, r.Applied, r.LogStart, r.HighWatermark, r.Hash, output.FormatList(r.Voters), output.FormatList(r.Learners), failure)
+		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s\t%s\t%s\t%s\n", r.Node, r.Replica, r.Role, output.FormatIDOrNone(r.Leader), r.Term, r.LastIndex,
+			r.Commit, r.Applied, r.LogStart, r.HighWatermark, r.AppliedHash, output.FormatList(r.Voters), output.FormatList(r.Learners), failure)
 	}
 	fmt.Fprintln(w, "\nNODE\tQUIET\tMAILBOX\tVOTE\tPROPOSALS\tREADS\tREADERS\tUNSYNCED\tSNAPSHOTS-OUT\tSNAPSHOT-IN\tGENERATION")
 	for _, r := range d.Replicas {
 		if r.Detail == nil {
-			fmt.Fprintf(w, "%d\t%t\t%d\t(no response)\n", r.Node, r.Quiet, r.Mailbox)
+			fmt.Fprintf(w, "%d\t%t\t%d\t(no response)\n", r.Node, r.Quiesced, r.MailboxMessages)
 			continue
 		}
 		v := r.Detail
-		fmt.Fprintf(w, "%d\t%t\t%d\t%s\t%d\t%d\t%d\t%d\t%d\t%t\t%d\n", r.Node, r.Quiet, r.Mailbox, output.OrNone(v.Vote), v.Proposals, v.Reads, v.Readers, v.Unsynced,
-			v.Sending, v.Receiving, v.Generation)
+		fmt.Fprintf(w, "%d\t%t\t%d\t%s\t%d\t%d\t%d\t%d\t%d\t%t\t%d\n", r.Node, r.Quiesced, r.MailboxMessages, output.FormatIDOrNone(v.Vote), v.PendingProposals, v.PendingReads, v.WaitingReaders, v.UnsyncedWrites,
+			v.SnapshotsSending, v.ReceivingSnapshot, v.Generation)
 	}
 	for _, r := range d.Replicas {
 		if r.Role == "leader" && r.Detail != nil {
@@ -232,14 +232,14 @@ func (d *raftGroupDescription) writeText(w io.Writer) {
 func (v *replicaDetail) writeLeaderText(w io.Writer, node uint64) {
 	fmt.Fprintf(w, "\nReplication progress, as reported by the leader (node %d):\n\nNODE\tREPLICA\tVOTER\tSTATE\tMATCH\tNEXT\tACTIVE\tPAUSED\tINFLIGHT\tSNAPSHOT\n", node)
 	for _, m := range v.Members {
-		fmt.Fprintf(w, "%d\t%d\t%t\t%s\t%d\t%d\t%t\t%t\t%d\t%s\n", m.Node, m.Replica, m.Voter, m.State, m.Match, m.Next, m.Active, m.Paused, m.Inflight, output.OrNone(m.Snapshot))
+		fmt.Fprintf(w, "%d\t%d\t%t\t%s\t%d\t%d\t%t\t%t\t%d\t%s\n", m.Node, m.Replica, m.Voter, m.State, m.Match, m.Next, m.Active, m.Paused, m.Inflight, output.FormatIDOrNone(m.PendingSnapshotIndex))
 	}
 	fmt.Fprintln(w, "\nLatest Raft log entries:\n\nINDEX\tTERM\tKIND\tAPPENDS\tBYTES\tTIME")
 	for _, e := range v.Entries {
 		at := "-"
-		if e.Time != 0 {
-			at = time.UnixMilli(e.Time).UTC().Format("2006-01-02T15:04:05.000Z")
+		if e.TimeMillis != 0 {
+			at = time.UnixMilli(e.TimeMillis).UTC().Format("2006-01-02T15:04:05.000Z")
 		}
-		fmt.Fprintf(w, "%d\t%d\t%s\t%d\t%d\t%s\n", e.Index, e.Term, e.Kind, e.Appends, e.Bytes, at)
+		fmt.Fprintf(w, "%d\t%d\t%s\t%d\t%d\t%s\n", e.Index, e.Term, e.Kind, e.AppendCount, e.Bytes, at)
 	}
 }

@@ -22,7 +22,7 @@ the whole cluster, and the default is 24h. With 0, every topic deletion is perma
 
 DURATION also applies to topics that are already deleted: any topic deleted more than
 DURATION ago is purged immediately.`,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl cluster keep-deleted 72h",
 			"mrctl cluster keep-deleted 0",
 		),
@@ -44,7 +44,7 @@ DURATION ago is purged immediately.`,
 						fmt.Fprintln(w, "Topic deletion is now permanent: deleted topics cannot be undeleted.")
 						return
 					}
-					fmt.Fprintf(w, "Deleted topics can be undeleted for %s.\n", flagvalue.FormatAge(v.KeepMs))
+					fmt.Fprintf(w, "Deleted topics can be undeleted for %s.\n", flagvalue.FormatRetentionTime(v.KeepMs))
 				})
 			})
 		},

@@ -19,7 +19,7 @@ func NewNodeCommand(o *cli.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "node",
 		Short: "List, drain and remove nodes (brokers)",
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl node list",
 			"mrctl node drain 3",
 			"mrctl node remove 3",
@@ -35,7 +35,7 @@ func newNodeListCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
 		Short:   "List the nodes with their addresses, leader counts and replica counts",
-		Example: cli.Examples("mrctl node list"),
+		Example: cli.FormatExamples("mrctl node list"),
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
@@ -78,7 +78,7 @@ empty.
 If you interrupt the command, the drain continues in the cluster; rerun the command to
 watch the progress. --cancel stops the drain, but does not move back the replicas that
 have already moved.`,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl node drain 3",
 			"mrctl node drain 3 --cancel",
 		),
@@ -89,7 +89,7 @@ have already moved.`,
 				return err
 			}
 			var resp *multiraftv1.DrainNodeResponse
-			err = o.WaitFor(cmd, fmt.Sprintf("node %d", id), func(ctx context.Context, c *client.Client) (string, bool, error) {
+			err = o.WaitForOperation(cmd, fmt.Sprintf("node %d", id), func(ctx context.Context, c *client.Client) (string, bool, error) {
 				var err error
 				if resp, err = c.DrainNode(ctx, id, cancel); err != nil {
 					return "", false, err
@@ -140,7 +140,7 @@ func newNodeRemoveCommand(o *cli.Options) *cobra.Command {
 Before you remove a node, drain it with "mrctl node drain". Removal fails while the node
 still hosts replicas or is a voter in the Raft group that stores the cluster metadata.
 If the node is permanently lost and cannot be drained, use --force.`,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl node remove 3",
 			"mrctl node remove 3 --force",
 		),
@@ -178,7 +178,7 @@ func newNodeCanStopCommand(o *cli.Options) *cobra.Command {
 		Short: "Check whether a node can be stopped safely; exit with code 10 if not",
 		Long: `Check whether every Raft group would stay available if the node stopped now. If a Raft
 group would become unavailable, print the reasons and exit with code 10.`,
-		Example: cli.Examples("mrctl node can-stop 2"),
+		Example: cli.FormatExamples("mrctl node can-stop 2"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := parseNodeID(args[0])
@@ -190,7 +190,7 @@ group would become unavailable, print the reasons and exit with code 10.`,
 				if err != nil {
 					return err
 				}
-				v := canStopResult{id, resp.GetCanStop(), output.HealthReasons(resp.GetReasons())}
+				v := canStopResult{id, resp.GetCanStop(), output.ConvertHealthReasons(resp.GetReasons())}
 				if err := o.Print(cmd.OutOrStdout(), v, v.writeText); err != nil {
 					return err
 				}
@@ -205,5 +205,5 @@ group would become unavailable, print the reasons and exit with code 10.`,
 
 func (v *canStopResult) writeText(w io.Writer) {
 	fmt.Fprintf(w, "Can stop:\t%t\n", v.CanStop)
-	output.WriteReasons(w, v.Reasons)
+	output.WriteHealthReasons(w, v.Reasons)
 }

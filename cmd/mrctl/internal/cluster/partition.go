@@ -23,7 +23,7 @@ func NewPartitionCommand(o *cli.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "partition",
 		Short: "Reassign partition replicas and transfer leadership",
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl partition move orders 0 --to 2,3,4",
 			"mrctl partition transfer-leader orders 0 --to 3",
 		),
@@ -57,7 +57,7 @@ func parseNodeIDs(list string) ([]uint64, error) {
 type moveResult struct {
 	Topic     string   `json:"topic"`
 	Partition uint32   `json:"partition"`
-	TargetID  uint64   `json:"target_id"`
+	MoveID    uint64   `json:"target_id"`
 	Done      bool     `json:"done"`
 	Voters    []uint64 `json:"voters"`
 	Learners  []uint64 `json:"learners"`
@@ -77,7 +77,7 @@ the topic's replication factor, you must also pass --fewer-copies.
 
 --cancel cancels a move in progress, even if the move is stuck, and waits until the
 partition is back on its original nodes.`,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl partition move orders 0 --to 2,3,4",
 			"mrctl partition move orders 0 --cancel",
 		),
@@ -118,7 +118,7 @@ partition is back on its original nodes.`,
 func cancelMove(o *cli.Options, cmd *cobra.Command, topic string, p uint32, noWait bool) error {
 	var resp *multiraftv1.MovePartitionResponse
 	status := "TAKEN BACK"
-	err := o.WaitFor(cmd, fmt.Sprintf("%s/%d", topic, p), func(ctx context.Context, c *client.Client) (string, bool, error) {
+	err := o.WaitForOperation(cmd, fmt.Sprintf("%s/%d", topic, p), func(ctx context.Context, c *client.Client) (string, bool, error) {
 		var err error
 		if resp != nil {
 			resp, err = c.MoveProgress(ctx, topic, p, resp.GetTargetId())
@@ -136,7 +136,7 @@ func cancelMove(o *cli.Options, cmd *cobra.Command, topic string, p uint32, noWa
 	if !resp.GetDone() {
 		status = "GOING BACK"
 	}
-	return printMove(o, cmd, moveResult{topic, p, resp.GetTargetId(), resp.GetDone(), output.OrEmpty(resp.GetVoters()), output.OrEmpty(resp.GetLearners())}, status)
+	return printMove(o, cmd, moveResult{topic, p, resp.GetTargetId(), resp.GetDone(), output.EmptyIfNil(resp.GetVoters()), output.EmptyIfNil(resp.GetLearners())}, status)
 }
 
 func printMove(o *cli.Options, cmd *cobra.Command, m moveResult, status string) error {
@@ -172,7 +172,7 @@ func checkReplicaCount(o *cli.Options, cmd *cobra.Command, topic string, p uint3
 
 func movePartition(o *cli.Options, cmd *cobra.Command, topic string, p uint32, nodes []uint64, noWait bool) error {
 	var resp *multiraftv1.MovePartitionResponse
-	err := o.WaitFor(cmd, fmt.Sprintf("%s/%d", topic, p), func(ctx context.Context, c *client.Client) (string, bool, error) {
+	err := o.WaitForOperation(cmd, fmt.Sprintf("%s/%d", topic, p), func(ctx context.Context, c *client.Client) (string, bool, error) {
 		var err error
 		if resp == nil {
 			resp, err = c.MovePartition(ctx, topic, p, nodes)
@@ -193,7 +193,7 @@ func movePartition(o *cli.Options, cmd *cobra.Command, topic string, p uint32, n
 	if resp.GetDone() {
 		transferLeaderAfterMove(o, cmd, topic, p, nodes[0])
 	}
-	m := moveResult{topic, p, resp.GetTargetId(), resp.GetDone(), output.OrEmpty(resp.GetVoters()), output.OrEmpty(resp.GetLearners())}
+	m := moveResult{topic, p, resp.GetTargetId(), resp.GetDone(), output.EmptyIfNil(resp.GetVoters()), output.EmptyIfNil(resp.GetLearners())}
 	status := "MOVED"
 	if !m.Done {
 		status = "MOVING"
@@ -250,7 +250,7 @@ func newTransferLeaderCommand(o *cli.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "transfer-leader TOPIC PARTITION --to NODE",
 		Short:   "Transfer a partition's leadership to another replica",
-		Example: cli.Examples("mrctl partition transfer-leader orders 0 --to 3"),
+		Example: cli.FormatExamples("mrctl partition transfer-leader orders 0 --to 3"),
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			p, err := parsePartition(args[1])
@@ -277,6 +277,6 @@ func newTransferLeaderCommand(o *cli.Options) *cobra.Command {
 		},
 	}
 	cmd.Flags().Uint64Var(&to, "to", 0, "ID of the `node` that should become the leader; the node must have a replica (required)")
-	cliutil.Require(cmd, "to")
+	cliutil.RequireFlags(cmd, "to")
 	return cmd
 }

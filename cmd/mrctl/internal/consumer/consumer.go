@@ -18,7 +18,7 @@ func NewCommand(o *cli.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "consumer",
 		Short: "Manage consumer groups and their committed offsets",
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl consumer list",
 			"mrctl consumer describe billing",
 			"mrctl consumer reset billing --topic orders --to earliest",
@@ -44,7 +44,7 @@ func newListCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
 		Short:   "List consumer groups with their state, coordinator and lag",
-		Example: cli.Examples("mrctl consumer list"),
+		Example: cli.FormatExamples("mrctl consumer list"),
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
@@ -85,11 +85,11 @@ type consumerGroupDescription struct {
 }
 
 type consumerMember struct {
-	ID         string           `json:"id"`
-	Instance   string           `json:"instance"`
-	ClientID   string           `json:"client_id"`
-	Host       string           `json:"host"`
-	Partitions []topicPartition `json:"partitions"`
+	ID              string           `json:"id"`
+	GroupInstanceID string           `json:"instance"`
+	ClientID        string           `json:"client_id"`
+	Host            string           `json:"host"`
+	Partitions      []topicPartition `json:"partitions"`
 }
 
 type topicPartition struct {
@@ -98,22 +98,22 @@ type topicPartition struct {
 }
 
 type consumerPartition struct {
-	Topic     string `json:"topic"`
-	Partition uint32 `json:"partition"`
-	Committed *int64 `json:"committed"` // null if no offset has been committed
+	Topic           string `json:"topic"`
+	Partition       uint32 `json:"partition"`
+	CommittedOffset *int64 `json:"committed"` // null if no offset has been committed
 	// Log end offset; if it is unknown, both it and the lag are null.
-	End *int64 `json:"end"`
-	Lag *int64 `json:"lag"` // number of records after the committed offset
+	LogEndOffset *int64 `json:"end"`
+	Lag          *int64 `json:"lag"` // number of records after the committed offset
 	// LagSeconds is the age of the oldest uncommitted record, or 0 if there is no such record.
 	LagSeconds *int64 `json:"lag_seconds"`
 	// LagCause is the reason for the lag: no_member, not_fetching, not_committing, slow or
 	// unsettled (frequent rebalances). It is empty if the consumer group keeps up.
-	Cause  string `json:"cause"`
-	Member string `json:"member"` // ID of the assigned member; empty if unassigned
+	LagCause string `json:"cause"`
+	Member   string `json:"member"` // ID of the assigned member; empty if unassigned
 
 	// CatchUpSeconds is the estimated time until a slow member catches up. It is null if the member
 	// is not catching up.
-	CatchesUp *int64 `json:"catches_up_seconds"`
+	CatchUpSeconds *int64 `json:"catches_up_seconds"`
 }
 
 func newDescribeCommand(o *cli.Options) *cobra.Command {
@@ -125,7 +125,7 @@ func newDescribeCommand(o *cli.Options) *cobra.Command {
 LAG is the number of records after the committed offset. LAG-SECONDS is how long the
 oldest of those records has been waiting. If the consumer group is not keeping up, the
 output includes the likely cause and a suggested fix.`,
-		Example: cli.Examples("mrctl consumer describe billing"),
+		Example: cli.FormatExamples("mrctl consumer describe billing"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
@@ -142,17 +142,17 @@ output includes the likely cause and a suggested fix.`,
 
 func newDescription(g *multiraftv1.DescribeConsumerGroupResponse) *consumerGroupDescription {
 	d := &consumerGroupDescription{Group: g.GetGroup(), State: stateName(g.GetState()), Coordinator: g.GetCoordinator(),
-		Members: []consumerMember{}, Partitions: []consumerPartition{}, Notes: output.HealthReasons(g.GetNotes())}
+		Members: []consumerMember{}, Partitions: []consumerPartition{}, Notes: output.ConvertHealthReasons(g.GetNotes())}
 	for _, m := range g.GetMembers() {
-		member := consumerMember{ID: m.GetMemberId(), Instance: m.GetInstance(), ClientID: m.GetClientId(), Host: m.GetHost(), Partitions: []topicPartition{}}
+		member := consumerMember{ID: m.GetMemberId(), GroupInstanceID: m.GetInstance(), ClientID: m.GetClientId(), Host: m.GetHost(), Partitions: []topicPartition{}}
 		for _, p := range m.GetPartitions() {
 			member.Partitions = append(member.Partitions, topicPartition{p.GetTopic(), p.GetPartition()})
 		}
 		d.Members = append(d.Members, member)
 	}
 	for _, p := range g.GetPositions() {
-		d.Partitions = append(d.Partitions, consumerPartition{Topic: p.GetTopic(), Partition: p.GetPartition(), Committed: p.Committed, End: p.End, Lag: p.Lag,
-			LagSeconds: millisToSeconds(p.LagMs), Cause: lagCauseName(p.GetCause()), Member: p.GetMemberId(), CatchesUp: millisToSeconds(p.CatchesUpMs)})
+		d.Partitions = append(d.Partitions, consumerPartition{Topic: p.GetTopic(), Partition: p.GetPartition(), CommittedOffset: p.Committed, LogEndOffset: p.End, Lag: p.Lag,
+			LagSeconds: millisToSeconds(p.LagMs), LagCause: lagCauseName(p.GetCause()), Member: p.GetMemberId(), CatchUpSeconds: millisToSeconds(p.CatchesUpMs)})
 	}
 	return d
 }
@@ -180,15 +180,15 @@ func (d *consumerGroupDescription) writeText(w io.Writer) {
 		fmt.Fprintln(w, "\nMEMBER-ID\tINSTANCE\tCLIENT-ID\tHOST\tPARTITIONS")
 	}
 	for _, m := range d.Members {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\n", m.ID, output.OrDash(m.Instance), output.OrDash(m.ClientID), output.OrDash(m.Host), len(m.Partitions))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\n", m.ID, output.DashIfEmpty(m.GroupInstanceID), output.DashIfEmpty(m.ClientID), output.DashIfEmpty(m.Host), len(m.Partitions))
 	}
 	if len(d.Partitions) > 0 {
 		fmt.Fprintln(w, "\nTOPIC\tPARTITION\tCURRENT-OFFSET\tLOG-END-OFFSET\tLAG\tLAG-SECONDS\tCAUSE\tMEMBER-ID")
 	}
 	for _, p := range d.Partitions {
-		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Topic, p.Partition, formatOrDash(p.Committed), formatOrDash(p.End), formatOrDash(p.Lag), formatOrDash(p.LagSeconds), output.OrDash(p.Cause), output.OrDash(p.Member))
+		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Topic, p.Partition, formatOrDash(p.CommittedOffset), formatOrDash(p.LogEndOffset), formatOrDash(p.Lag), formatOrDash(p.LagSeconds), output.DashIfEmpty(p.LagCause), output.DashIfEmpty(p.Member))
 	}
-	output.WriteReasons(w, d.Notes)
+	output.WriteHealthReasons(w, d.Notes)
 }
 
 func formatOrDash(n *int64) string {

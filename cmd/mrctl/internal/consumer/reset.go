@@ -36,7 +36,7 @@ The reset applies immediately, and mrctl prints the previous and the new offsets
 undo a reset, pass the previous offset to --to. With --to @TIME, the consumer group
 resumes at the first record at or after TIME. With a duration, such as --to 15m, the
 group resumes from 15 minutes ago.`,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl consumer reset billing --topic orders --to earliest",
 			"mrctl consumer reset billing --topic orders --to @2026-01-31T12:00:00Z --dry-run",
 			"mrctl consumer reset billing --topic orders --partition 2 --to 1200",
@@ -59,7 +59,7 @@ group resumes from 15 minutes ago.`,
 	f.Int64Var(&r.partition, "partition", -1, "reset only this partition instead of all partitions")
 	f.StringVar(&r.toFlag, "to", "", "`target` to reset the offsets to: start (or earliest), end (or latest), an offset, @TIME, or a duration such as 15m for 15 minutes ago (required)")
 	f.BoolVar(&r.dryRun, "dry-run", false, "print the new offsets without committing them")
-	cliutil.Require(cmd, "topic", "to")
+	cliutil.RequireFlags(cmd, "topic", "to")
 	return cmd
 }
 
@@ -71,10 +71,10 @@ type offsetResetResult struct {
 }
 
 type partitionResetResult struct {
-	Topic     string `json:"topic"`
-	Partition uint32 `json:"partition"`
-	Prior     *int64 `json:"prior"` // null if no offset had been committed
-	Committed int64  `json:"committed"`
+	Topic          string `json:"topic"`
+	Partition      uint32 `json:"partition"`
+	PreviousOffset *int64 `json:"prior"` // null if no offset had been committed
+	NewOffset      int64  `json:"committed"`
 }
 
 func (r *resetOptions) resetOffsets(ctx context.Context, cmd *cobra.Command, c *client.Client, to client.Position) error {
@@ -111,7 +111,7 @@ func (r *resetOptions) resetOffsets(ctx context.Context, cmd *cobra.Command, c *
 func (g offsetResetResult) writeText(w io.Writer) {
 	fmt.Fprintln(w, "TOPIC\tPARTITION\tPRIOR-OFFSET\tNEW-OFFSET")
 	for _, p := range g.Partitions {
-		fmt.Fprintf(w, "%s\t%d\t%s\t%d\n", p.Topic, p.Partition, formatOrDash(p.Prior), p.Committed)
+		fmt.Fprintf(w, "%s\t%d\t%s\t%d\n", p.Topic, p.Partition, formatOrDash(p.PreviousOffset), p.NewOffset)
 	}
 }
 
@@ -186,7 +186,7 @@ func newDeleteCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:     "delete GROUP",
 		Short:   "Permanently delete an inactive consumer group and its committed offsets",
-		Example: cli.Examples("mrctl consumer delete billing"),
+		Example: cli.FormatExamples("mrctl consumer delete billing"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {

@@ -35,7 +35,7 @@ func ParsePosition(flag, s string) (client.Position, error) {
 	if err == nil {
 		return at, nil
 	}
-	if ago, err := cliutil.Duration(strings.TrimPrefix(s, "@")); err == nil && ago > 0 {
+	if ago, err := cliutil.ParseDuration(strings.TrimPrefix(s, "@")); err == nil && ago > 0 {
 		return client.Time(time.Now().Add(-ago)), nil
 	}
 	t, errTime := ParseTime(s, time.Local)
@@ -49,7 +49,7 @@ func ParsePosition(flag, s string) (client.Position, error) {
 }
 
 // ParseEndPosition parses the value of --to: an offset, "end" or "latest".
-func ParseTo(s string) (client.Position, error) {
+func ParseEndPosition(s string) (client.Position, error) {
 	if CanonicalPosition(s) == "end" {
 		return client.End(), nil
 	}

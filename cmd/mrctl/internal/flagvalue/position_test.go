@@ -20,7 +20,7 @@ func FuzzPositions(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		from, errFrom := ParsePosition("--from", s)
-		to, errTo := ParseTo(s)
+		to, errTo := ParseEndPosition(s)
 		n, errNumber := strconv.ParseInt(s, 10, 64)
 		at, errTime := time.Parse(time.RFC3339, strings.TrimPrefix(s, "@"))
 		switch word := strings.ToLower(strings.TrimSpace(s)); {

@@ -15,11 +15,11 @@ const Unlimited = "unlimited"
 
 // ParseRetentionTime parses a retention time in whole milliseconds. It returns 0 for Unlimited. It
 // rejects a literal 0, which a user could mistake for "keep nothing".
-func ParseAge(s string) (time.Duration, error) {
+func ParseRetentionTime(s string) (time.Duration, error) {
 	if strings.EqualFold(s, Unlimited) {
 		return 0, nil
 	}
-	d, err := cliutil.Duration(s)
+	d, err := cliutil.ParseDuration(s)
 	switch {
 	case err != nil:
 		return 0, fmt.Errorf("%w, or %s", err, Unlimited)
@@ -34,7 +34,7 @@ func ParseSize(s string) (int64, error) {
 	if strings.EqualFold(s, Unlimited) {
 		return 0, nil
 	}
-	n, err := cliutil.Size(s)
+	n, err := cliutil.ParseSize(s)
 	if err != nil {
 		return 0, fmt.Errorf("%w, or %s", err, Unlimited)
 	}
@@ -42,7 +42,7 @@ func ParseSize(s string) (int64, error) {
 }
 
 // FormatRetentionTime formats a retention time so that ParseRetentionTime accepts it.
-func FormatAge(millis int64) string {
+func FormatRetentionTime(millis int64) string {
 	if millis == 0 {
 		return Unlimited
 	}

@@ -8,12 +8,12 @@ import (
 
 func TestParseRetentionRejectsZero(t *testing.T) {
 	for in, want := range map[string]time.Duration{"7d": 7 * 24 * time.Hour, "1h30m": 90 * time.Minute, "1ms": time.Millisecond, "unlimited": 0, "Unlimited": 0} {
-		if got, err := ParseAge(in); err != nil || got != want {
+		if got, err := ParseRetentionTime(in); err != nil || got != want {
 			t.Errorf("%q: %v, %v", in, got, err)
 		}
 	}
 	for _, in := range []string{"", "0", "0s", "7", "-1h", "1us", "1ms1us"} {
-		if got, err := ParseAge(in); err == nil {
+		if got, err := ParseRetentionTime(in); err == nil {
 			t.Errorf("%q was accepted as %v", in, got)
 		}
 	}
@@ -29,8 +29,8 @@ func TestParseRetentionRejectsZero(t *testing.T) {
 
 func TestFormatRetentionRoundTrip(t *testing.T) {
 	for _, millis := range []int64{0, 1, 1500, 60_000, 90 * 60_000, 168 * 3600_000, 3600_000 + 1} {
-		if back, err := ParseAge(FormatAge(millis)); err != nil || back.Milliseconds() != millis {
-			t.Errorf("%d ms is shown as %q", millis, FormatAge(millis))
+		if back, err := ParseRetentionTime(FormatRetentionTime(millis)); err != nil || back.Milliseconds() != millis {
+			t.Errorf("%d ms is shown as %q", millis, FormatRetentionTime(millis))
 		}
 	}
 	for _, bytes := range []int64{0, 1, 1000, 1 << 10, 5 << 20, 10 << 30, 1<<30 + 1<<20} {
@@ -38,7 +38,7 @@ func TestFormatRetentionRoundTrip(t *testing.T) {
 			t.Errorf("%d bytes are shown as %q", bytes, FormatSize(bytes))
 		}
 	}
-	if s := FormatAge(math.MaxInt64); s != "9223372036854775807ms" {
+	if s := FormatRetentionTime(math.MaxInt64); s != "9223372036854775807ms" {
 		t.Error(s)
 	}
 }

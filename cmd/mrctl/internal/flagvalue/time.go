@@ -42,7 +42,7 @@ func ParseTime(s string, loc *time.Location) (time.Time, error) {
 
 // ParseInterval parses a duration of at least one second, such as the value of --every.
 func ParseInterval(s string) (time.Duration, error) {
-	d, err := cliutil.Duration(s)
+	d, err := cliutil.ParseDuration(s)
 	if err != nil || d < time.Second {
 		return 0, errors.New("the value must be a duration of at least 1s, such as 30m, 1h or 1d")
 	}

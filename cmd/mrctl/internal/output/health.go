@@ -9,14 +9,14 @@ import (
 
 // HealthReason is a health finding: the problem, its cause and a suggested fix.
 type HealthReason struct {
-	What string `json:"what"`
-	Why  string `json:"why"`
-	Try  string `json:"try"`
+	Problem      string `json:"what"`
+	Cause        string `json:"why"`
+	SuggestedFix string `json:"try"`
 }
 
 // ConvertHealthReasons converts health findings for printing. The result is never nil, so JSON
 // shows [].
-func HealthReasons(all []*multiraftv1.HealthReason) []HealthReason {
+func ConvertHealthReasons(all []*multiraftv1.HealthReason) []HealthReason {
 	reasons := []HealthReason{}
 	for _, r := range all {
 		reasons = append(reasons, HealthReason{r.GetWhat(), r.GetWhy(), r.GetTry()})
@@ -25,8 +25,8 @@ func HealthReasons(all []*multiraftv1.HealthReason) []HealthReason {
 }
 
 // WriteHealthReasons writes health findings as text.
-func WriteReasons(w io.Writer, reasons []HealthReason) {
+func WriteHealthReasons(w io.Writer, reasons []HealthReason) {
 	for _, r := range reasons {
-		fmt.Fprintf(w, "\nWhat:\t%s\nWhy:\t%s\nTry:\t%s\n", r.What, r.Why, r.Try)
+		fmt.Fprintf(w, "\nWhat:\t%s\nWhy:\t%s\nTry:\t%s\n", r.Problem, r.Cause, r.SuggestedFix)
 	}
 }

@@ -33,7 +33,7 @@ func (o *Stdout) Write(p []byte) (int, error) {
 
 // TrackPipeReads lets WaitConsumed detect when the reader has read all output. It has an effect
 // only on Linux, and only if stdout is a pipe.
-func (o *Stdout) TrackReads(ctx context.Context) {
+func (o *Stdout) TrackPipeReads(ctx context.Context) {
 	if f, ok := o.Writer.(*os.File); ok && shrinkPipe(ctx, f) {
 		o.trackedPipe = f
 	}

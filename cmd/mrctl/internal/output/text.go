@@ -6,7 +6,7 @@ import (
 )
 
 // EmptyIfNil returns an empty slice in place of nil, so that JSON shows [] rather than null.
-func OrEmpty[T any](s []T) []T {
+func EmptyIfNil[T any](s []T) []T {
 	if s == nil {
 		return []T{}
 	}
@@ -22,7 +22,7 @@ func FormatList[T any](ids []T) string {
 }
 
 // FormatIDOrNone formats an ID, or returns "none" for 0.
-func OrNone(id uint64) string {
+func FormatIDOrNone(id uint64) string {
 	if id == 0 {
 		return "none"
 	}
@@ -30,7 +30,7 @@ func OrNone(id uint64) string {
 }
 
 // DashIfEmpty returns s, or "-" if s is empty.
-func OrDash(s string) string {
+func DashIfEmpty(s string) string {
 	if s == "" {
 		return "-"
 	}

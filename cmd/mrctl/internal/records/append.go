@@ -69,7 +69,7 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 		Aliases: []string{"produce"},
 		Short:   "Produce each line of stdin as a record (alias: produce)",
 		Long:    appendHelp,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl append orders < orders.txt",
 			"echo hello | mrctl produce orders",
 			`printf 'user1\thello\n' | mrctl append orders --key-separator '\t'`,
@@ -92,9 +92,9 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 	f.IntVar(&a.batchBytes, "batch-bytes", 0, "send a batch when it reaches this many bytes (default 256 KiB)")
 	f.StringVar(&a.codecName, "compress", "none", "compression `codec`: gzip, snappy, lz4, zstd or none")
 	f.BoolVar(&a.printReceipts, "receipt", false, "print a receipt for each acknowledged batch: its partition, first offset, record count, Raft term and index, and how many replicas fsynced it")
-	f.BoolVar(&a.traceBatches, "trace", false, fmt.Sprintf("trace the first %d batches and print their trace IDs to stderr", TracesMax))
+	f.BoolVar(&a.traceBatches, "trace", false, fmt.Sprintf("trace the first %d batches and print their trace IDs to stderr", TracedBatchesMax))
 	f.StringVar(&a.otlpEndpoint, "otlp-endpoint", "", "with --trace, export mrctl's own spans to this OTLP `endpoint` (default: from the OTEL_* environment variables, if set)")
-	cliutil.Besides(cmd, "to produce records from a file, redirect stdin: mrctl append TOPIC < FILE")
+	cliutil.SetExtraArgHint(cmd, "to produce records from a file, redirect stdin: mrctl append TOPIC < FILE")
 	return cmd
 }
 
@@ -174,7 +174,7 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 		fmt.Fprintln(t.stderr, "Type one record per line. Press Ctrl-D to finish.")
 		report = t.flushReceipts // progress lines would interleave with the user's typing
 	}
-	stopProgress := cli.Repeat(cli.ProgressInterval, report)
+	stopProgress := cli.RunPeriodically(cli.ProgressInterval, report)
 	eofReader := NewEOFReader(stdin)
 	err = a.appendStdin(feeding, p, eofReader, newRecordSource(eofReader, p.RecordBytesMax(), a.inputFormat, a.keySeparator, t.stderr))
 	// Close delivers the records that the producer has accepted, even if a later line failed, and
@@ -339,13 +339,13 @@ func (t *ackTracker) printReceipt(r client.Receipt) error {
 
 // Receipt is one JSON line in the output of "mrctl append --receipt".
 type Receipt struct {
-	Partition uint32 `json:"partition"`
-	Offset    int64  `json:"offset"`
-	Count     uint32 `json:"count"`
-	Term      uint64 `json:"term"`
-	Index     uint64 `json:"index"`
-	Fsynced   uint32 `json:"fsynced_replicas"`
-	Duplicate bool   `json:"duplicate"`
+	Partition       uint32 `json:"partition"`
+	Offset          int64  `json:"offset"`
+	Count           uint32 `json:"count"`
+	Term            uint64 `json:"term"`
+	Index           uint64 `json:"index"`
+	FsyncedReplicas uint32 `json:"fsynced_replicas"`
+	Duplicate       bool   `json:"duplicate"`
 }
 
 func (t *ackTracker) ackedRecords() int {

@@ -67,7 +67,7 @@ func NewReadCommand(o *cli.Options) *cobra.Command {
 		Aliases: []string{"consume"},
 		Short:   "Consume records from a topic and print them (alias: consume)",
 		Long:    readHelp,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl read orders",
 			"mrctl consume orders --from latest --follow",
 			"mrctl read orders --partition 2 --from 1200 --max 10",
@@ -112,7 +112,7 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 	if err != nil {
 		return cli.UsageError(err)
 	}
-	to, err := flagvalue.ParseTo(r.to)
+	to, err := flagvalue.ParseEndPosition(r.to)
 	if err != nil {
 		return cli.UsageError(err)
 	}

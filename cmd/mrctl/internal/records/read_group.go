@@ -42,7 +42,7 @@ func (r *readOptions) consumeInGroup(ctx context.Context, c *client.Client, out 
 		return err
 	}
 	defer func() { err = errors.Join(err, k.Close()) }()
-	r.Stdout.TrackReads(ctx)
+	r.Stdout.TrackPipeReads(ctx)
 	for n := int64(0); r.maxRecords == 0 || n < r.maxRecords; n++ {
 		rec, err := k.Next(ctx)
 		if errors.Is(err, io.EOF) {

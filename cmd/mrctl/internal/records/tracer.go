@@ -13,7 +13,7 @@ import (
 const (
 	// TracedBatchesMax is how many batches "append --trace" samples. A few traces are enough to
 	// inspect.
-	TracesMax = 16
+	TracedBatchesMax = 16
 	// exportTimeout is how long the command waits at exit for its spans to be exported.
 	exportTimeout = 5 * time.Second
 )
@@ -38,7 +38,7 @@ func (a *appendOptions) newTracer(ctx context.Context) (*batchSampler, error) {
 
 // Start implements client.Tracer.
 func (f *batchSampler) Start(name string, parent trace.Context) *trace.Span {
-	if !parent.Valid() && f.tracesStarted.Add(1) > TracesMax {
+	if !parent.Valid() && f.tracesStarted.Add(1) > TracedBatchesMax {
 		return nil
 	}
 	return f.tracer.Start(name, parent)

@@ -33,7 +33,7 @@ func NewACLCommand(o *cli.Options) *cobra.Command {
 for a principal (a user).
 
 ` + aclSyntaxHelp,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl acl allow User:billing read 'topic:orders.*'",
 			"mrctl acl list",
 			"mrctl acl explain User:billing read topic:orders.eu",
@@ -114,7 +114,7 @@ type aclView struct {
 	Operation string `json:"operation"`
 	Resource  string `json:"resource"`
 	Deny      bool   `json:"deny"`
-	From      string `json:"from,omitempty"`
+	ClientIP  string `json:"from,omitempty"`
 }
 
 func newACLView(r *multiraftv1.AccessRule) *aclView {
@@ -128,7 +128,7 @@ func newACLListCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list [PRINCIPAL]",
 		Short: "List ACLs, printed as mrctl commands that would recreate them",
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl acl list",
 			"mrctl acl list User:billing",
 		),
@@ -161,7 +161,7 @@ func newACLAddCommand(o *cli.Options, verb, short string, newACL func(user, oper
 	var from string
 	cmd := &cobra.Command{
 		Use: verb + " PRINCIPAL OPERATION RESOURCE [--from IP]", Short: short, Long: short + ".\n\n" + aclSyntaxHelp,
-		Example: cli.Examples("mrctl acl " + verb + " User:billing read 'topic:orders.*'"),
+		Example: cli.FormatExamples("mrctl acl " + verb + " User:billing read 'topic:orders.*'"),
 		Args:    cobra.ExactArgs(3), ValidArgsFunction: completeACL,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			rule, err := parseACL(args, from, newACL)
@@ -201,7 +201,7 @@ func newACLRemoveCommand(o *cli.Options) *cobra.Command {
 remove only one kind, run "mrctl acl remove allow ..." or "mrctl acl remove deny ...".
 
 ` + aclSyntaxHelp,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl acl remove User:billing read 'topic:orders.*'",
 			"mrctl acl remove deny User:billing read topic:orders.secret",
 		),
@@ -244,11 +244,11 @@ func stripAllowOrDeny(args []string) []string {
 }
 
 // ACLExplanation is the JSON output of "mrctl acl explain".
-type Explanation struct {
-	Allowed       bool     `json:"allowed"`
-	Rule          *aclView `json:"rule"` // the deciding ACL; null if none matches
-	Admin         bool     `json:"admin"`
-	Authorization bool     `json:"authorization"`
+type ACLExplanation struct {
+	Allowed              bool     `json:"allowed"`
+	MatchingACL          *aclView `json:"rule"` // the deciding ACL; null if none matches
+	IsSuperUser          bool     `json:"admin"`
+	AuthorizationEnabled bool     `json:"authorization"`
 }
 
 func newACLExplainCommand(o *cli.Options) *cobra.Command {
@@ -261,7 +261,7 @@ denies it. The command exits with code 10 if the operation is denied. The check
 evaluates the ACLs even when authorization is disabled.
 
 ` + aclSyntaxHelp,
-		Example:           cli.Examples("mrctl acl explain User:billing read topic:orders.eu"),
+		Example:           cli.FormatExamples("mrctl acl explain User:billing read topic:orders.eu"),
 		Args:              cobra.ExactArgs(3),
 		ValidArgsFunction: completeACL,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -277,7 +277,7 @@ evaluates the ACLs even when authorization is disabled.
 				if err != nil {
 					return err
 				}
-				v := Explanation{resp.GetAllowed(), newACLView(resp.GetRule()), resp.GetAdmin(), resp.GetAuthorization()}
+				v := ACLExplanation{resp.GetAllowed(), newACLView(resp.GetRule()), resp.GetAdmin(), resp.GetAuthorization()}
 				if err := o.Print(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintln(w, formatDecision(asked, resp)) }); err != nil {
 					return err
 				}

@@ -37,7 +37,7 @@ func NewCertCommand(o *cli.Options) *cobra.Command {
 The cert commands do not contact a cluster. They write PEM files with ECDSA P-256 keys
 and never overwrite a file. The CA key, ca.key, can sign a certificate for any identity,
 so do not copy it to the nodes.`,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl cert ca certs",
 			"mrctl cert node certs 1 node1.example 10.0.0.1",
 			"mrctl cert client certs billing",
@@ -54,7 +54,7 @@ func newCertCACommand(o *cli.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "ca DIR",
 		Short:   "Create a certificate authority in DIR/ca.crt and DIR/ca.key",
-		Example: cli.Examples("mrctl cert ca certs"),
+		Example: cli.FormatExamples("mrctl cert ca certs"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			until, err := expiryTime(o, days)
@@ -84,7 +84,7 @@ connections to other nodes.
 Each HOST is a DNS name or IP address that clients or other nodes use to reach the node.
 The certificate is valid only for the node with the given ID. If the node has no ID yet,
 pass "any" to make the certificate valid for every node ID.`,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl cert node certs 1 node1.example 10.0.0.1",
 			"mrctl cert node certs any node4.example",
 		),
@@ -111,7 +111,7 @@ func newCertClientCommand(o *cli.Options) *cobra.Command {
 		Short: "Create a client certificate signed by the CA in DIR",
 		Long: `Create a client certificate for NAME signed by the CA in DIR, and write it to
 DIR/client-NAME.crt and DIR/client-NAME.key.`,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl cert client certs billing",
 			"mrctl cert client certs reports --days 90",
 		),

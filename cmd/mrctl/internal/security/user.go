@@ -21,7 +21,7 @@ func NewUserCommand(o *cli.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "user",
 		Short: "Manage users, passwords and quotas",
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl user create billing --read 'orders.*' --group billing",
 			"mrctl user list",
 		),
@@ -56,7 +56,7 @@ func (p *passwordSource) obtainPassword(ctx context.Context, user string) (passw
 	case p.generate:
 		return rand.Text(), true, nil
 	case p.file != "":
-		password, err = cliutil.Password(p.file)
+		password, err = cliutil.ReadPasswordFile(p.file)
 		return password, false, cli.UsageError(err)
 	}
 	password, err = p.options.Prompt(ctx, "New password for "+user+" (leave empty to generate one): ")
@@ -79,7 +79,7 @@ func (p *passwordSource) obtainPassword(ctx context.Context, user string) (passw
 // userResult is the output of "mrctl user create" and "mrctl user password".
 type userResult struct {
 	Name     string   `json:"name"`
-	Rules    []string `json:"rules,omitempty"`    // the ACLs created with the user
+	ACLs     []string `json:"rules,omitempty"`    // the ACLs created with the user
 	Password string   `json:"password,omitempty"` // set only if mrctl generated the password
 	status   string
 }
@@ -119,7 +119,7 @@ password.
 The meaning of --password-file depends on its position. Before "user create", the file
 holds your own login password (for --user). After "user create", the file holds the new
 user's password.`,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl user create billing --read 'orders.*' --group 'billing.*' --generate > billing.password",
 			"mrctl --user admin --password-file admin.password user create shop --write orders --password-file shop.password",
 		),
@@ -153,7 +153,7 @@ func createUser(o *cli.Options, cmd *cobra.Command, name string, source *passwor
 	}
 	user := &userResult{Name: name, status: "created"}
 	for _, r := range rules {
-		user.Rules = append(user.Rules, formatACL(r))
+		user.ACLs = append(user.ACLs, formatACL(r))
 	}
 	var password string
 	if !certificate {
@@ -184,7 +184,7 @@ func newUserPasswordCommand(o *cli.Options) *cobra.Command {
 Sessions that authenticated with the old password end within seconds of the change. To
 avoid an outage, create a second user and switch your applications to that user before
 you change the password.`,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl user password billing",
 			"mrctl user password billing --generate > billing.password",
 		),
@@ -214,17 +214,17 @@ you change the password.`,
 }
 
 type userView struct {
-	Name       string   `json:"name"`
-	Mechanisms []string `json:"mechanisms"` // SASL mechanisms; empty for a certificate user
-	Rules      uint32   `json:"rules"`
-	Quota      quota    `json:"quota"`
+	Name           string   `json:"name"`
+	SASLMechanisms []string `json:"mechanisms"` // SASL mechanisms; empty for a certificate user
+	ACLCount       uint32   `json:"rules"`
+	Quota          quota    `json:"quota"`
 }
 
 func newUserListCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
 		Short:   "List users with their authentication method, ACL count and quotas",
-		Example: cli.Examples("mrctl user list"),
+		Example: cli.FormatExamples("mrctl user list"),
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
@@ -237,16 +237,16 @@ func newUserListCommand(o *cli.Options) *cobra.Command {
 				}
 				lines := make([]userView, 0, len(resp.GetUsers()))
 				for _, u := range resp.GetUsers() {
-					lines = append(lines, userView{u.GetName(), output.OrEmpty(u.GetMechanisms()), u.GetRules(), effectiveQuota(u.GetQuota(), resp.GetQuota())})
+					lines = append(lines, userView{u.GetName(), output.EmptyIfNil(u.GetMechanisms()), u.GetRules(), effectiveQuota(u.GetQuota(), resp.GetQuota())})
 				}
 				return o.Print(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					fmt.Fprintln(w, "NAME\tLOGS-IN-WITH\tRULES\tAPPENDS\tREADS")
 					for _, l := range lines {
 						with := "password"
-						if len(l.Mechanisms) == 0 {
+						if len(l.SASLMechanisms) == 0 {
 							with = "certificate"
 						}
-						fmt.Fprintf(w, "%s\t%s\t%d\t%v\t%v\n", l.Name, with, l.Rules, l.Quota.Appends, l.Quota.Reads)
+						fmt.Fprintf(w, "%s\t%s\t%d\t%v\t%v\n", l.Name, with, l.ACLCount, l.Quota.ProduceLimit, l.Quota.ConsumeLimit)
 					}
 				})
 			})
@@ -258,7 +258,7 @@ func newUserDeleteCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:     "delete NAME",
 		Short:   "Delete a user and all of the user's ACLs",
-		Example: cli.Examples("mrctl user delete billing"),
+		Example: cli.FormatExamples("mrctl user delete billing"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {

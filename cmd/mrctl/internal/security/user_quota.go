@@ -21,21 +21,21 @@ const defaultQuotaKeyword = "default"
 
 // rateLimit is the produce or consume limit of a quota.
 type rateLimit struct {
-	Bytes uint64 `json:"bytes"` // per second; 0 means unlimited
-	Own   bool   `json:"own"`   // false if inherited from the default quota
+	BytesPerSecond   uint64 `json:"bytes"` // per second; 0 means unlimited
+	OverridesDefault bool   `json:"own"`   // false if inherited from the default quota
 }
 
 func (p rateLimit) String() string {
-	if p.Own || p.Bytes == 0 {
-		return formatRate(p.Bytes)
+	if p.OverridesDefault || p.BytesPerSecond == 0 {
+		return formatRate(p.BytesPerSecond)
 	}
-	return formatRate(p.Bytes) + " (" + defaultQuotaKeyword + ")"
+	return formatRate(p.BytesPerSecond) + " (" + defaultQuotaKeyword + ")"
 }
 
 // quota limits the combined throughput of a user's clients on each node.
 type quota struct {
-	Appends rateLimit `json:"appends"`
-	Reads   rateLimit `json:"reads"`
+	ProduceLimit rateLimit `json:"appends"`
+	ConsumeLimit rateLimit `json:"reads"`
 }
 
 // effectiveQuota returns the quota that applies to a user, given the user's own quota and the
@@ -43,10 +43,10 @@ type quota struct {
 func effectiveQuota(own, defaults *multiraftv1.UserQuota) quota {
 	q := quota{rateLimit{own.GetAppendBytes(), true}, rateLimit{own.GetReadBytes(), true}}
 	if own == nil || own.GetAppendsAsAll() {
-		q.Appends = rateLimit{Bytes: defaults.GetAppendBytes()}
+		q.ProduceLimit = rateLimit{BytesPerSecond: defaults.GetAppendBytes()}
 	}
 	if own == nil || own.GetReadsAsAll() {
-		q.Reads = rateLimit{Bytes: defaults.GetReadBytes()}
+		q.ConsumeLimit = rateLimit{BytesPerSecond: defaults.GetReadBytes()}
 	}
 	return q
 }
@@ -113,7 +113,7 @@ that quota is unchanged.
 Use --all to show or change the default quota, which applies to each user that has no
 individual quota. All unauthenticated clients share one default quota, as if they were
 one user.`,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl user quota billing",
 			"mrctl user quota billing --append 10MB/s --read unlimited",
 			"mrctl user quota --all --append 1MB/s",
@@ -160,7 +160,7 @@ func applyQuota(o *cli.Options, cmd *cobra.Command, name string, flags quotaFlag
 			}
 		}
 		q := effectiveQuota(own, defaults)
-		return o.Print(cmd.OutOrStdout(), q, func(w io.Writer) { fmt.Fprintf(w, "APPENDS\tREADS\n%v\t%v\n", q.Appends, q.Reads) })
+		return o.Print(cmd.OutOrStdout(), q, func(w io.Writer) { fmt.Fprintf(w, "APPENDS\tREADS\n%v\t%v\n", q.ProduceLimit, q.ConsumeLimit) })
 	})
 }
 

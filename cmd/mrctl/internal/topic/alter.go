@@ -24,7 +24,7 @@ type alterResult struct {
 }
 
 func (t *alterResult) writeText(w io.Writer) {
-	head, line := "TOPIC\tRETENTION\tRETENTION-BYTES", fmt.Sprintf("%s\t%s\t%s", t.Name, flagvalue.FormatAge(t.RetentionMs), flagvalue.FormatSize(t.RetentionBytes))
+	head, line := "TOPIC\tRETENTION\tRETENTION-BYTES", fmt.Sprintf("%s\t%s\t%s", t.Name, flagvalue.FormatRetentionTime(t.RetentionMs), flagvalue.FormatSize(t.RetentionBytes))
 	if t.Replicas > 0 {
 		head, line = head+"\tREPLICAS", fmt.Sprintf("%s\t%d", line, t.Replicas)
 	}
@@ -66,7 +66,7 @@ func newAlterCommand(o *cli.Options) *cobra.Command {
 		Use:   "alter NAME [--retention DURATION] [--retention-bytes SIZE] [--partitions N] [--replicas N [--no-wait]]",
 		Short: "Change a topic's retention, partition count or replication factor",
 		Long:  topicAlterHelp,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl topic alter orders --retention 7d",
 			"mrctl topic alter orders --partitions 12",
 			"mrctl topic alter orders --replication-factor 3",
@@ -96,7 +96,7 @@ func newAlterCommand(o *cli.Options) *cobra.Command {
 		},
 	}
 	retention.bind(cmd)
-	cli.BindReplicas(cmd, &a.replicas, "new number of replicas of each partition")
+	cli.BindReplicasFlag(cmd, &a.replicas, "new number of replicas of each partition")
 	cmd.Flags().Uint32Var(&a.partitions, "partitions", 0, "new total number of partitions; the partition count can only increase")
 	cmd.Flags().BoolVar(&a.noWait, "no-wait", false, "do not wait for the replication factor change to finish; rerun the command without this flag to watch the progress")
 	return cmd
@@ -122,7 +122,7 @@ func alterTopic(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
 		return err
 	})
 	if err == nil && a.replicas > 0 && !a.noWait {
-		err = o.WaitFor(cmd, a.topic, func(ctx context.Context, c *client.Client) (string, bool, error) {
+		err = o.WaitForOperation(cmd, a.topic, func(ctx context.Context, c *client.Client) (string, bool, error) {
 			return pollReplicaChange(ctx, c, a.topic, a.replicas)
 		})
 	}

@@ -24,7 +24,7 @@ func newCreateCommand(o *cli.Options) *cobra.Command {
 The default partition count and replication factor are the same as for topics that Kafka
 clients auto-create. The default retention differs: it is unlimited for topics that
 mrctl creates.`,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl topic create orders",
 			"mrctl topic create events --partitions 12 --replication-factor 3 --retention 7d",
 		),
@@ -57,7 +57,7 @@ mrctl creates.`,
 		},
 	}
 	cmd.Flags().Uint32Var(&partitions, "partitions", topicdefaults.Partitions, "number of partitions")
-	cli.BindReplicas(cmd, &replicas, fmt.Sprintf("number of replicas of each partition (default %d, or the number of nodes in a smaller cluster)", topicdefaults.Replicas))
+	cli.BindReplicasFlag(cmd, &replicas, fmt.Sprintf("number of replicas of each partition (default %d, or the number of nodes in a smaller cluster)", topicdefaults.Replicas))
 	retention.bind(cmd)
 	return cmd
 }

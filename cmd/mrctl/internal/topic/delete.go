@@ -34,7 +34,7 @@ period ends, but is purged earlier if a disk is nearly full.
 
 With --now, the deletion is permanent and the disk space is freed within a minute. Use
 --now on an already deleted topic to purge its data.`,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl topic delete orders",
 			"mrctl topic delete orders --now",
 			"mrctl topic delete --now --id 7",
@@ -60,7 +60,7 @@ type deleteResult struct {
 	ID   uint64 `json:"id"`
 	// UndeletePeriodMs is how long the topic can be undeleted. It is omitted if the deletion is
 	// permanent.
-	KeptMs int64 `json:"kept_ms,omitempty"`
+	UndeletePeriodMs int64 `json:"kept_ms,omitempty"`
 }
 
 func (t *deleteResult) writeText(w io.Writer) {
@@ -86,8 +86,8 @@ func deleteTopic(o *cli.Options, cmd *cobra.Command, name string, id uint64, now
 		if err != nil {
 			return err
 		}
-		if v.KeptMs = kept.Milliseconds(); kept > 0 {
-			fmt.Fprintf(o.Stderr, "mrctl: to undo the deletion within %s, run: mrctl topic undelete %s\n", flagvalue.FormatAge(v.KeptMs), name)
+		if v.UndeletePeriodMs = kept.Milliseconds(); kept > 0 {
+			fmt.Fprintf(o.Stderr, "mrctl: to undo the deletion within %s, run: mrctl topic undelete %s\n", flagvalue.FormatRetentionTime(v.UndeletePeriodMs), name)
 		}
 		return o.Print(cmd.OutOrStdout(), v, v.writeText)
 	})
@@ -108,7 +108,7 @@ To restore an older one, find its ID with "mrctl topic list --deleted" and pass 
 Use --as to restore the topic under a different name. --as is required if a new topic
 has taken the old name. With --as, the topic's ACLs are also copied to the new name,
 provided that you have permission to create ACLs.`,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl topic undelete orders",
 			"mrctl topic undelete orders --as orders.old",
 		),
@@ -162,9 +162,9 @@ type DeletedSummary struct {
 	Replicas   uint32 `json:"replicas"`
 	// DeletedAt is the deletion time. It is omitted until the cluster has assigned that time, which
 	// needs the nodes' clocks to agree.
-	Deleted string `json:"deleted,omitempty"`
+	DeletedAt string `json:"deleted,omitempty"`
 	// ExpiresAt is the end of the undelete period. It is omitted whenever DeletedAt is omitted.
-	Ends        string `json:"ends,omitempty"`
+	ExpiresAt   string `json:"ends,omitempty"`
 	RecordBytes uint64 `json:"record_bytes"` // 0 if unknown
 }
 
@@ -185,7 +185,7 @@ func listDeletedTopics(o *cli.Options, cmd *cobra.Command) error {
 func writeDeletedTable(w io.Writer, lines []DeletedSummary, list *multiraftv1.ListDeletedTopicsResponse) {
 	fmt.Fprintln(w, "NAME\tID\tPARTITIONS\tREPLICAS\tDELETED\tENDS\tBYTES")
 	for _, l := range lines {
-		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\t%d\n", l.Name, l.ID, l.Partitions, l.Replicas, output.OrDash(l.Deleted), output.OrDash(l.Ends), l.RecordBytes)
+		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\t%d\n", l.Name, l.ID, l.Partitions, l.Replicas, output.DashIfEmpty(l.DeletedAt), output.DashIfEmpty(l.ExpiresAt), l.RecordBytes)
 	}
 	if list.GetKeepMs() == 0 {
 		fmt.Fprintln(w, "\nThis cluster deletes topics permanently. To keep deleted topics for a day, run: mrctl cluster keep-deleted 24h")

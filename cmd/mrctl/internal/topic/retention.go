@@ -21,7 +21,7 @@ func (f *retentionFlags) bind(cmd *cobra.Command) {
 
 // parse parses both flags. A result of 0 means unlimited.
 func (f *retentionFlags) parse() (age time.Duration, bytes int64, err error) {
-	age, errAge := flagvalue.ParseAge(f.age)
+	age, errAge := flagvalue.ParseRetentionTime(f.age)
 	bytes, errBytes := flagvalue.ParseSize(f.bytes)
 	if errAge != nil {
 		errAge = fmt.Errorf("invalid --retention %q: %w", f.age, errAge)

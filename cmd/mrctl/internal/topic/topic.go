@@ -22,7 +22,7 @@ func NewCommand(o *cli.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "topic",
 		Short: "Manage topics",
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl topic create orders",
 			"mrctl topic list",
 			"mrctl topic describe orders",
@@ -50,7 +50,7 @@ func newListCommand(o *cli.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list [--deleted]",
 		Short: "List topics",
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl topic list",
 			"mrctl topic list --deleted",
 		),
@@ -75,7 +75,7 @@ func newListCommand(o *cli.Options) *cobra.Command {
 				return o.Print(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					fmt.Fprintln(w, "NAME\tPARTITIONS\tREPLICAS\tRETENTION\tRETENTION-BYTES")
 					for _, l := range lines {
-						fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\n", l.Name, l.Partitions, l.Replicas, flagvalue.FormatAge(l.RetentionMs), flagvalue.FormatSize(l.RetentionBytes))
+						fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\n", l.Name, l.Partitions, l.Replicas, flagvalue.FormatRetentionTime(l.RetentionMs), flagvalue.FormatSize(l.RetentionBytes))
 					}
 				})
 			})
@@ -100,7 +100,7 @@ type Description struct {
 
 type partitionDescription struct {
 	Partition     uint32   `json:"partition"`
-	Group         uint64   `json:"group"`
+	RaftGroupID   uint64   `json:"group"`
 	Leader        uint64   `json:"leader"`
 	Term          uint64   `json:"term"`
 	Replicas      []uint64 `json:"replicas"`
@@ -118,7 +118,7 @@ func newDescribeCommand(o *cli.Options) *cobra.Command {
 The EPOCH column is the partition's Raft term. The LEARNERS column lists the nodes whose
 replica is not yet a Raft voter. The GROUP column is the ID of the partition's Raft
 group, which you can pass to "mrctl group describe".`,
-		Example: cli.Examples("mrctl topic describe orders"),
+		Example: cli.FormatExamples("mrctl topic describe orders"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
@@ -156,8 +156,8 @@ func newDescription(desc *multiraftv1.DescribeResponse) *Description {
 		t.Settings[s.GetName()] = s.GetValue()
 	}
 	for _, p := range desc.GetPartitions() {
-		t.Partitions = append(t.Partitions, partitionDescription{Partition: p.GetPartition(), Group: p.GetGroupId(),
-			Leader: p.GetLeader(), Term: p.GetTerm(), Replicas: output.OrEmpty(p.GetReplicas()), Learners: output.OrEmpty(p.GetLearners()),
+		t.Partitions = append(t.Partitions, partitionDescription{Partition: p.GetPartition(), RaftGroupID: p.GetGroupId(),
+			Leader: p.GetLeader(), Term: p.GetTerm(), Replicas: output.EmptyIfNil(p.GetReplicas()), Learners: output.EmptyIfNil(p.GetLearners()),
 			HighWatermark: p.GetHighWatermark(), LogStart: p.GetLogStart()})
 	}
 	return t
@@ -166,15 +166,15 @@ func newDescription(desc *multiraftv1.DescribeResponse) *Description {
 // writeText prints the description with the columns of "rpk topic describe -p". EPOCH is the Raft
 // term.
 func (t *Description) writeText(w io.Writer) {
-	fmt.Fprintf(w, "NAME\t%s\nID\t%d\nPARTITIONS\t%d\nRETENTION\t%s\nRETENTION-BYTES\t%s\n", t.Name, t.ID, len(t.Partitions), flagvalue.FormatAge(t.RetentionMs), flagvalue.FormatSize(t.RetentionBytes))
+	fmt.Fprintf(w, "NAME\t%s\nID\t%d\nPARTITIONS\t%d\nRETENTION\t%s\nRETENTION-BYTES\t%s\n", t.Name, t.ID, len(t.Partitions), flagvalue.FormatRetentionTime(t.RetentionMs), flagvalue.FormatSize(t.RetentionBytes))
 	for _, name := range slices.Sorted(maps.Keys(t.Settings)) {
 		fmt.Fprintf(w, "%s\t%s\n", name, t.Settings[name])
 	}
 	fmt.Fprintln(w)
 	fmt.Fprintln(w, "PARTITION\tLEADER\tEPOCH\tREPLICAS\tLOG-START-OFFSET\tHIGH-WATERMARK\tLEARNERS\tGROUP")
 	for _, p := range t.Partitions {
-		fmt.Fprintf(w, "%d\t%s\t%d\t%s\t%s\t%s\t%s\t%d\n", p.Partition, output.OrNone(p.Leader), p.Term, output.FormatList(p.Replicas),
-			formatOffsetOrDash(p.LogStart), formatOffsetOrDash(p.HighWatermark), output.FormatList(p.Learners), p.Group)
+		fmt.Fprintf(w, "%d\t%s\t%d\t%s\t%s\t%s\t%s\t%d\n", p.Partition, output.FormatIDOrNone(p.Leader), p.Term, output.FormatList(p.Replicas),
+			formatOffsetOrDash(p.LogStart), formatOffsetOrDash(p.HighWatermark), output.FormatList(p.Learners), p.RaftGroupID)
 	}
 }
 

@@ -30,7 +30,7 @@ func barColumns() int {
 	return min(max(width/3, barColumnsMin), barColumnsMax)
 }
 
-func (t *Tree) sort() {
+func (t *SpanTree) sort() {
 	slices.SortStableFunc(t.Spans, func(a, b traceSpan) int {
 		return cmp.Or(cmp.Compare(a.Start, b.Start), cmp.Compare(b.Duration, a.Duration), cmp.Compare(a.ID, b.ID))
 	})
@@ -39,7 +39,7 @@ func (t *Tree) sort() {
 // timeline lays out a trace as one row per span. The spans are untrusted input: a parent may be
 // missing, and parent links may form a cycle.
 type timeline struct {
-	tree                 *Tree
+	tree                 *SpanTree
 	barWidth             int
 	beginNanos, endNanos int64
 	children             map[string][]int
@@ -48,7 +48,7 @@ type timeline struct {
 	bars                 []string
 }
 
-func newTimeline(t *Tree, columns int) *timeline {
+func newTimeline(t *SpanTree, columns int) *timeline {
 	d := &timeline{tree: t, barWidth: columns, children: map[string][]int{}, spanDrawn: make([]bool, len(t.Spans))}
 	known := map[string]bool{}
 	for _, s := range t.Spans {

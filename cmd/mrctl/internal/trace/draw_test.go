@@ -7,7 +7,7 @@ import (
 )
 
 func TestDrawShowsSpanTreeAndTimeline(t *testing.T) {
-	tree := &Tree{ID: strings.Repeat("ab", 16), Spans: []traceSpan{
+	tree := &SpanTree{ID: strings.Repeat("ab", 16), Spans: []traceSpan{
 		{ID: "5", Parent: "1", Name: "commit", Process: "node 1", Start: 1_000, Duration: 500_000, Attributes: map[string]any{"multiraft.quorum": "1,3"}},
 		{ID: "1", Parent: "ff", Name: "append receive", Process: "node 1", Start: 0, Duration: 1_000_000},
 		{ID: "2", Parent: "1", Name: "replicate", Process: "node 1", Start: 500_000, Duration: 500_000, Failure: "not acknowledged in time"},

@@ -46,7 +46,7 @@ type jaegerTag struct {
 }
 
 // fetchFromJaeger fetches a trace from the Jaeger query API at the URL base.
-func fetchFromJaeger(ctx context.Context, base, id string) (*Tree, error) {
+func fetchFromJaeger(ctx context.Context, base, id string) (*SpanTree, error) {
 	address, err := url.JoinPath(base, "api", "traces", id)
 	if err != nil {
 		return nil, cli.UsageError(fmt.Errorf("invalid --jaeger URL %q: %w", base, err))
@@ -77,8 +77,8 @@ func fetchFromJaeger(ctx context.Context, base, id string) (*Tree, error) {
 	return response.toSpanTree(id), nil
 }
 
-func (a *jaegerResponse) toSpanTree(id string) *Tree {
-	t := &Tree{ID: id}
+func (a *jaegerResponse) toSpanTree(id string) *SpanTree {
+	t := &SpanTree{ID: id}
 	data := a.Data[0]
 	for _, s := range data.Spans {
 		p := data.Processes[s.ProcessID]

@@ -27,7 +27,7 @@ To get a trace ID, run "mrctl append --trace".
 By default, mrctl fetches the spans from the nodes, which keep their most recent sampled
 traces. With --jaeger, mrctl fetches the trace from Jaeger instead, including client
 spans. The command exits with code 1 if the trace is not found.`,
-		Example: cli.Examples(
+		Example: cli.FormatExamples(
 			"mrctl trace 4bf92f3577b34da6a3ce929d0e0e4736",
 			"mrctl trace 4bf92f3577b34da6a3ce929d0e0e4736 --jaeger http://127.0.0.1:16686",
 		),
@@ -52,7 +52,7 @@ spans. The command exits with code 1 if the trace is not found.`,
 }
 
 // findTrace fetches a trace from Jaeger if its URL is given, and otherwise from the nodes.
-func findTrace(o *cli.Options, cmd *cobra.Command, id, jaeger string) (*Tree, error) {
+func findTrace(o *cli.Options, cmd *cobra.Command, id, jaeger string) (*SpanTree, error) {
 	if jaeger != "" {
 		if err := o.Validate(); err != nil {
 			return nil, err
@@ -61,7 +61,7 @@ func findTrace(o *cli.Options, cmd *cobra.Command, id, jaeger string) (*Tree, er
 		defer cancel()
 		return fetchFromJaeger(ctx, jaeger, id)
 	}
-	var t *Tree
+	var t *SpanTree
 	err := o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		found, nodeErr := c.Trace(ctx, id)
 		switch {
@@ -81,7 +81,7 @@ func findTrace(o *cli.Options, cmd *cobra.Command, id, jaeger string) (*Tree, er
 }
 
 // SpanTree holds the spans of one trace. It is the JSON output of "mrctl trace".
-type Tree struct {
+type SpanTree struct {
 	ID    string      `json:"trace_id"`
 	Spans []traceSpan `json:"spans"` // sorted by start time
 }
@@ -103,8 +103,8 @@ type traceLink struct {
 	Span  string `json:"span_id"`
 }
 
-func treeFromNodes(id string, responses []*multiraftv1.GetTraceResponse) *Tree {
-	t := &Tree{ID: id}
+func treeFromNodes(id string, responses []*multiraftv1.GetTraceResponse) *SpanTree {
+	t := &SpanTree{ID: id}
 	for _, a := range responses {
 		for _, s := range a.GetSpans() {
 			span := traceSpan{ID: fmt.Sprintf("%x", s.GetSpanId()), Parent: fmt.Sprintf("%x", s.GetParentSpanId()), Name: s.GetName(),
@@ -131,7 +131,7 @@ func treeFromNodes(id string, responses []*multiraftv1.GetTraceResponse) *Tree {
 }
 
 // draw prints the trace with one line and one timeline bar per span.
-func (t *Tree) draw(w io.Writer, columns int) error {
+func (t *SpanTree) draw(w io.Writer, columns int) error {
 	d := newTimeline(t, columns)
 	for _, line := range d.renderLines() {
 		if _, err := fmt.Fprintln(w, line); err != nil {
