@@ -105,7 +105,7 @@ func (h *livenessTracker) recordClock(n raftcore.NodeID, millis int64) {
 //
 // A jump of the local wall clock may mean that the machine was suspended, which invalidates the
 // offsets. For half an election timeout after a jump, only readings received since the jump are
-// used. Leaders wait longer than that for the time, so no append fails.
+// used. Leaders wait longer than that for a usable clock reading, so no append fails.
 func (h *livenessTracker) currentClockOffsets() clockOffsets {
 	own := h.cfg.clock
 	c := clockOffsets{own.NowMillis() - own.SteadyMillis(), make(map[raftcore.NodeID]int64, len(h.peerClocks))}

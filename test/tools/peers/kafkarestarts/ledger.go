@@ -38,8 +38,8 @@ func (l *ledger) read(records []*kgo.Record) {
 	l.grew = make(chan struct{})
 }
 
-// until waits until new records have been read from at least the given number of partitions.
-func (l *ledger) until(ctx context.Context, partitions int) error {
+// awaitNewRecords waits until new records have been read from at least this many partitions.
+func (l *ledger) awaitNewRecords(ctx context.Context, partitions int) error {
 	l.mu.Lock()
 	begun := slices.Clone(l.next)
 	l.mu.Unlock()

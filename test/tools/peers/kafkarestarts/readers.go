@@ -95,7 +95,7 @@ func (r *readers) roll(ctx context.Context) (*figures, error) {
 		if i > 0 {
 			continue
 		}
-		if err := r.ledger.until(ctx, 1); err != nil {
+		if err := r.ledger.awaitNewRecords(ctx, 1); err != nil {
 			return nil, fmt.Errorf("the first member reads nothing: %w", err)
 		}
 		f.FirstMS = millis(time.Since(begun))
@@ -105,7 +105,7 @@ func (r *readers) roll(ctx context.Context) (*figures, error) {
 			return nil, fmt.Errorf("member %d at the start: %w", i, err)
 		}
 	}
-	if err := r.ledger.until(ctx, r.partitions); err != nil {
+	if err := r.ledger.awaitNewRecords(ctx, r.partitions); err != nil {
 		return nil, err
 	}
 	r.ledger.clear()
@@ -115,7 +115,7 @@ func (r *readers) roll(ctx context.Context) (*figures, error) {
 			return nil, fmt.Errorf("restart of member %d: %w", i, err)
 		}
 	}
-	err := r.ledger.until(ctx, r.partitions)
+	err := r.ledger.awaitNewRecords(ctx, r.partitions)
 	f.RestartS = time.Since(begun).Seconds()
 	r.ledger.fill(f)
 	return f, err
