@@ -87,7 +87,21 @@ func serve(t *testing.T, addr string) (*grpc.Server, string) {
 // nameServer is a fake DNS server that returns the same addresses for every name.
 type nameServer struct{ addrs atomic.Pointer[[][4]byte] }
 
-// useFakeDNS starts a nameServer and makes it the default resolver for the duration of the test.
+// fakeDNSAddr is the address of the nameServer of the running test, if it has one.
+var fakeDNSAddr atomic.Pointer[string]
+
+// The default resolver is replaced only once, because lookups can outlive their test and read it.
+func init() {
+	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		addr := fakeDNSAddr.Load()
+		if addr == nil {
+			return nil, errors.New("this test has no DNS server")
+		}
+		return new(net.Dialer).DialContext(ctx, "udp", *addr)
+	}}
+}
+
+// useFakeDNS starts a nameServer and makes the default resolver use it for the duration of the test.
 func useFakeDNS(t *testing.T, at ...[4]byte) *nameServer {
 	t.Helper()
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
@@ -95,12 +109,9 @@ func useFakeDNS(t *testing.T, at ...[4]byte) *nameServer {
 	n := &nameServer{}
 	n.addrs.Store(&at)
 	go n.serve(conn)
-	before := net.DefaultResolver
-	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "udp", conn.LocalAddr().String())
-	}}
+	fakeDNSAddr.Store(new(conn.LocalAddr().String()))
 	t.Cleanup(func() {
-		net.DefaultResolver = before
+		fakeDNSAddr.Store(nil)
 		must(t, conn.Close())
 	})
 	return n
