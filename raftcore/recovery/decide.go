@@ -233,8 +233,8 @@ func (d *planner) planPartitions(meta *Metadata) {
 }
 
 // hasQuorum reports whether a majority of the group's voters survived in every membership that may
-// be in effect. Replicas that are marked for deletion do not count, because their nodes will delete
-// them.
+// be in effect. Replicas that are marked for deletion or replacement do not count, because their
+// nodes will stop running them.
 func (d *planner) hasQuorum(p Partition) bool {
 	best := d.newestReplica(p.Group)
 	if best == nil {

@@ -67,7 +67,7 @@ type Partition struct {
 	Number    uint32           `json:"number"`
 	// Offset of the partition's first record.
 	FirstOffset raftcore.Offset `json:"begin,omitempty"`
-	// Replicas that are not marked for deletion.
+	// Replicas that are neither marked for deletion nor being replaced on their node.
 	PlacedReplicas []raftcore.ReplicaID `json:"placed"`
 	NextReplica    raftcore.ReplicaID   `json:"next_replica"`
 }

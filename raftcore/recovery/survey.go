@@ -3,6 +3,7 @@ package recovery
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -201,8 +202,12 @@ func metadataOf(s *metadata.State) *Metadata {
 	s.Groups(func(g metadata.Group) bool {
 		p := Partition{Group: g.ID, TopicID: g.Topic.GetTopicId(), TopicName: g.Topic.GetName(), Number: g.Partition,
 			FirstOffset: metadata.FirstOffset(g.Topic, g.Partition), NextReplica: s.NextReplica(g.ID)}
-		for _, r := range g.Placed() {
-			p.PlacedReplicas = append(p.PlacedReplicas, r.ID)
+		placed := g.Placed()
+		for _, r := range placed {
+			// A node that has been assigned a newer replica of the group stops running this one.
+			if !slices.ContainsFunc(placed, func(o metadata.Member) bool { return o.Node == r.Node && o.ID > r.ID }) {
+				p.PlacedReplicas = append(p.PlacedReplicas, r.ID)
+			}
 		}
 		m.Partitions = append(m.Partitions, p)
 		return true

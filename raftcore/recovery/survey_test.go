@@ -3,6 +3,7 @@ package recovery
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -67,7 +68,7 @@ func recordBatchOf(t *testing.T, n int) []byte {
 
 // newDisk returns a store in which partition 0 has 5 committed and 3 uncommitted records, and a
 // consumer group has committed offset 12.
-func newDisk(t *testing.T) *testDisk {
+func newDisk(t *testing.T, laterCommands ...*metav1.Command) *testDisk {
 	d := &testDisk{t, store.NewMem()}
 	members := map[raftcore.ReplicaID]raftcore.NodeID{1: 1, 2: 2, 3: 3}
 	d.commit(func(b *store.Batch) {
@@ -89,7 +90,7 @@ func newDisk(t *testing.T) *testDisk {
 		&metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: &metav1.SetTarget{GroupId: 1, Voters: []uint64{1, 2, 3}}}},
 		&metav1.Command{Command: &metav1.Command_CreateCoordinators{CreateCoordinators: &metav1.CreateCoordinators{Groups: 1}}},
 		&metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{Name: "t", Partitions: 2, Replicas: 3, RequestId: make([]byte, metadata.RequestIDBytes)}}})
-	payloads := marshalCommands(commands...)
+	payloads := marshalCommands(append(commands, laterCommands...)...)
 	d.append(raftcore.MetadataGroup, len(payloads), payloads...)
 	d.append(coordinatorGroup, 1, marshalCommands(&coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: &coordinatorv1.Commit{
 		Group: "ahead", Offsets: []*coordinatorv1.Committed{{TopicId: firstTopic, Offset: 12, Metadata: "mine"}}}}})...)
@@ -186,6 +187,16 @@ func (v corruptView) Get(key []byte) ([]byte, error) {
 		return nil, &store.DamageError{Group: g, File: "00000001.seg", Err: errors.New("a bit")}
 	}
 	return v.View.Get(key)
+}
+
+// A node replaces its replica as soon as it starts, so that replica cannot be part of a quorum.
+func TestReportOmitsReplicaBeingReplaced(t *testing.T) {
+	replace := &metav1.ReplaceReplica{GroupId: uint64(topicGroup), ReplicaId: 1, Damage: "bad checksum"}
+	r := newDisk(t, &metav1.Command{Command: &metav1.Command_ReplaceReplica{ReplaceReplica: replace}}).report()
+	i := slices.IndexFunc(r.Metadata.Partitions, func(p Partition) bool { return p.Group == topicGroup })
+	if got, want := r.Metadata.Partitions[i].PlacedReplicas, []raftcore.ReplicaID{2, 3, 4}; !slices.Equal(got, want) {
+		t.Errorf("got placed replicas %v, want %v", got, want)
+	}
 }
 
 func TestReportContinuesPastCorruptReplica(t *testing.T) {
