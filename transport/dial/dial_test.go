@@ -17,6 +17,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func must(t *testing.T, err error) {
@@ -64,6 +66,8 @@ func TestNodeResolvesNameOnReconnect(t *testing.T) {
 	_, err = healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{})
 	must(t, err)
 
+	// A call can complete before the connection reports that it is ready.
+	testkit.Eventually(t, "the connection is ready", func() bool { return conn.GetState() == connectivity.Ready })
 	first.Stop()
 	conn.WaitForStateChange(ctx, connectivity.Ready)
 	serve(t, net.JoinHostPort("127.0.0.2", port))
