@@ -114,11 +114,30 @@ func TestRollingEnableTLSAndAuthorization(t *testing.T) {
 // enableAuthorization turns authorization on, authenticated by a client certificate.
 func (l *liveCluster) enableAuthorization(as *tls.Config, addr string) {
 	l.t.Helper()
+	l.awaitNodesConnected(as)
 	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(credentials.NewTLS(as)))
 	l.must(err)
 	defer conn.Close()
 	_, err = multiraftv1.NewAccessServiceClient(conn).SetAuthorization(l.ctx, &multiraftv1.SetAuthorizationRequest{On: true})
 	l.must(err)
+}
+
+// awaitNodesConnected waits until every node can reach the client address of every other node.
+// Readiness does not imply that, and enabling authorization requires it.
+func (l *liveCluster) awaitNodesConnected(as *tls.Config) {
+	l.t.Helper()
+	for _, from := range l.IDs() {
+		conn, err := grpc.NewClient(l.clientAddr(from), grpc.WithTransportCredentials(credentials.NewTLS(as)))
+		l.must(err)
+		for _, to := range l.IDs() {
+			testkit.Eventually(l.t, fmt.Sprintf("node %d reaches node %d", from, to), func() error {
+				req := &multiraftv1.NodeStatusRequest{NodeId: uint64(to), GroupIds: []uint64{uint64(raftcore.MetadataGroup)}}
+				_, err := multiraftv1.NewAdminServiceClient(conn).NodeStatus(l.ctx, req)
+				return err
+			})
+		}
+		l.must(conn.Close())
+	}
 }
 
 func TestAuthorizationEnforcedFromBootstrap(t *testing.T) {
