@@ -34,18 +34,19 @@ const (
 // one partition, and a well-behaved client.
 type liveCluster struct {
 	*cluster
-	t          *testing.T // the current subtest
-	rootT      *testing.T
-	ctx        context.Context
-	client     *client.Client
-	topicID    uint64
-	bigTopicID uint64 // ID of the topic that fillBigTopic creates
+	t       *testing.T // the current subtest
+	rootT   *testing.T
+	ctx     context.Context
+	client  *client.Client
+	topicID uint64
+	// partitionGroup is the Raft group of the topic's only partition. Its ID depends on whether the
+	// controller created the coordinators before or after the topic.
+	partitionGroup raftcore.GroupID
+	bigTopicID     uint64 // ID of the topic that fillBigTopic creates
 
 	floodHost       string // source IP address of the current flood's connections
 	recordsAppended int    // number of records that the client has appended
 }
-
-const testPartitionGroup raftcore.GroupID = 2 // the Raft group of the topic's only partition
 
 func startLiveCluster(t *testing.T, options ...func(*Config)) *liveCluster {
 	t.Helper()
@@ -60,6 +61,9 @@ func startLiveCluster(t *testing.T, options ...func(*Config)) *liveCluster {
 	if l.must(err); !ready {
 		t.Fatal("the topic is not ready")
 	}
+	topic, err := l.client.Describe(ctx, "t", false)
+	l.must(err)
+	l.partitionGroup = raftcore.GroupID(topic.GetPartitions()[0].GetGroupId())
 	l.appendRecord()
 	testkit.Eventually(l.t, "the controller has recorded who votes in the metadata group, and made the coordinators, and every node has applied that", func() bool {
 		told := false
@@ -137,7 +141,7 @@ type groupStatuses map[raftcore.GroupID]actors.Status
 func (l *liveCluster) awaitSettled() groupStatuses {
 	l.t.Helper()
 	s := groupStatuses{}
-	for _, g := range []raftcore.GroupID{raftcore.MetadataGroup, testPartitionGroup} {
+	for _, g := range []raftcore.GroupID{raftcore.MetadataGroup, l.partitionGroup} {
 		testkit.Eventually(l.t, "the replicas agree", func() bool {
 			var all []actors.Status
 			for _, id := range slices.Sorted(maps.Keys(l.Nodes)) {
@@ -191,7 +195,7 @@ func (l *liveCluster) entryPosition(g raftcore.GroupID, i raftcore.Index) (at ra
 // leaderAndFollower returns the partition's leader and one running follower.
 func (l *liveCluster) leaderAndFollower() (leader, follower raftcore.NodeID) {
 	l.t.Helper()
-	leader = l.awaitSettled()[testPartitionGroup].Leader
+	leader = l.awaitSettled()[l.partitionGroup].Leader
 	for id := raftcore.NodeID(1); id <= 3; id++ {
 		if id != leader && l.Nodes[id] != nil {
 			return leader, id

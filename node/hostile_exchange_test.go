@@ -177,7 +177,7 @@ func (f frameCaseBuilder) addFromThirdNode(input string, mutate func(*raftv1.Env
 
 func (f frameCaseBuilder) addEnvelopeCase(input string, from, to func() raftcore.NodeID, mutate func(*raftv1.Envelope)) {
 	*f.all = append(*f.all, hostileCase{"RaftService.Exchange", input, to, func() error {
-		h, b := f.replicaHeader(from(), to()), f.replicaStatus(to(), testPartitionGroup)
+		h, b := f.replicaHeader(from(), to()), f.replicaStatus(to(), f.partitionGroup)
 		e := &raftv1.Envelope{GroupId: h.GetGroupId(), FromReplica: h.GetFromReplica(), ToReplica: h.GetToReplica(), Term: b.Term}
 		mutate(e)
 		return f.sendFrame(from(), to(), &raftv1.Frame{Envelopes: []*raftv1.Envelope{e}})
@@ -186,7 +186,7 @@ func (f frameCaseBuilder) addEnvelopeCase(input string, from, to func() raftcore
 
 func (f frameCaseBuilder) addHeartbeatCase(input string, from, to func() raftcore.NodeID, mutate func(*raftv1.GroupHeartbeat)) {
 	*f.all = append(*f.all, hostileCase{"RaftService.Exchange", input, to, func() error {
-		h, b := f.replicaHeader(from(), to()), f.replicaStatus(to(), testPartitionGroup)
+		h, b := f.replicaHeader(from(), to()), f.replicaStatus(to(), f.partitionGroup)
 		e := &raftv1.GroupHeartbeat{GroupId: h.GetGroupId(), FromReplica: h.GetFromReplica(), ToReplica: h.GetToReplica(), Term: b.Term}
 		mutate(e)
 		return f.sendFrame(from(), to(), &raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{e}})

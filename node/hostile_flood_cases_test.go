@@ -150,7 +150,7 @@ func floodRefusedFrames(l *liveCluster, hold func()) {
 	var sent sync.WaitGroup
 	for i := range uint64(connections) {
 		x := l.unknownPeerExchange(ctx, 91+i)
-		f := x.encodeHeartbeatFrame(perFrame, func(int) uint64 { return uint64(testPartitionGroup) })
+		f := x.encodeHeartbeatFrame(perFrame, func(int) uint64 { return uint64(l.partitionGroup) })
 		sent.Go(func() {
 			for range frames {
 				l.must(x.SendMsg(f))

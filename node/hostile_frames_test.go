@@ -26,7 +26,7 @@ func setSnapshot(e *raftv1.Envelope, c *raftv1.ConfState) {
 
 // setAppendEntries makes e an append of es at the end of the follower's log.
 func (s *hostileClient) setAppendEntries(e *raftv1.Envelope, es ...*raftv1.LogEntry) {
-	b := s.replicaStatus(s.follower, testPartitionGroup)
+	b := s.replicaStatus(s.follower, s.partitionGroup)
 	e.Type, e.Index, e.LogTerm, e.Entries = kindAppend, uint64(b.Last), b.Term, es
 }
 
@@ -59,7 +59,7 @@ func (s *hostileClient) harmfulFrameCases() (all []hostileCase) {
 		e.Type, e.Entries = 99, []*raftv1.LogEntry{{Type: raftv1.EntryType_ENTRY_TYPE_CONF_CHANGE}}
 	})
 	f.addFromLeader("a refused vote that says another entry is committed", func(e *raftv1.Envelope) {
-		e.Type, e.Reject, e.Commit, e.CommitTerm = kindVoteResponse, true, uint64(s.replicaStatus(s.follower, testPartitionGroup).Applied), e.GetTerm()+1
+		e.Type, e.Reject, e.Commit, e.CommitTerm = kindVoteResponse, true, uint64(s.replicaStatus(s.follower, s.partitionGroup).Applied), e.GetTerm()+1
 		e.Term++
 	})
 	f.addFromLeader("a granted vote that says an entry is committed", func(e *raftv1.Envelope) {
@@ -84,7 +84,7 @@ func (s *hostileClient) panicFrameCases() (all []hostileCase) {
 	f.addHeartbeatCase("a read round of 1 byte", s.leaderID, s.followerID, func(h *raftv1.GroupHeartbeat) { h.Context = make([]byte, 1) })
 	f.addFromFollower("a proposal without entries", func(e *raftv1.Envelope) { e.Type = 98 })
 	f.addFromLeader("a membership change that can't be decoded", func(e *raftv1.Envelope) {
-		s.setAppendEntries(e, &raftv1.LogEntry{Index: uint64(s.replicaStatus(s.follower, testPartitionGroup).Last) + 1, Term: e.GetTerm(),
+		s.setAppendEntries(e, &raftv1.LogEntry{Index: uint64(s.replicaStatus(s.follower, s.partitionGroup).Last) + 1, Term: e.GetTerm(),
 			Type: raftv1.EntryType_ENTRY_TYPE_CONF_CHANGE, Data: []byte{0xff}})
 	})
 	f.addFromLeader("an entry that is empty", func(e *raftv1.Envelope) { s.setAppendEntries(e, &raftv1.LogEntry{}) })
@@ -114,10 +114,10 @@ func (s *hostileClient) malformedFrameCases() (all []hostileCase) {
 	f.addFromLeader("an index without a term", func(e *raftv1.Envelope) { e.Type, e.Index = kindAppend, 2 })
 	f.addFromLeader("a log term above the term", func(e *raftv1.Envelope) { e.Type, e.Index, e.LogTerm = kindAppend, 9, e.GetTerm()+1 })
 	f.addFromLeader("entries above the term", func(e *raftv1.Envelope) {
-		s.setAppendEntries(e, &raftv1.LogEntry{Index: uint64(s.replicaStatus(s.follower, testPartitionGroup).Last) + 1, Term: e.GetTerm() + 1})
+		s.setAppendEntries(e, &raftv1.LogEntry{Index: uint64(s.replicaStatus(s.follower, s.partitionGroup).Last) + 1, Term: e.GetTerm() + 1})
 	})
 	f.addFromLeader("an entry of unknown type", func(e *raftv1.Envelope) {
-		s.setAppendEntries(e, &raftv1.LogEntry{Index: uint64(s.replicaStatus(s.follower, testPartitionGroup).Last) + 1, Term: e.GetTerm(), Type: 99})
+		s.setAppendEntries(e, &raftv1.LogEntry{Index: uint64(s.replicaStatus(s.follower, s.partitionGroup).Last) + 1, Term: e.GetTerm(), Type: 99})
 	})
 	f.addFromLeader("a snapshot without voters", func(e *raftv1.Envelope) { setSnapshot(e, &raftv1.ConfState{Learners: []uint64{1}}) })
 	f.addFromLeader("a snapshot with voter 2^64-1", func(e *raftv1.Envelope) { setSnapshot(e, &raftv1.ConfState{Voters: []uint64{1, math.MaxUint64}}) })
@@ -149,10 +149,10 @@ func (s *hostileClient) falseClaimFrameCases() (all []hostileCase) {
 			return s.sendFrame(s.leader, s.follower, &raftv1.Frame{Controls: []*raftv1.Control{c}, Traces: []*raftv1.TraceContext{{GroupId: math.MaxUint64, Traceparent: "x"}}})
 		}})
 	}
-	g := uint64(testPartitionGroup)
+	g := uint64(s.partitionGroup)
 	control("a control that says the group is unknown", &raftv1.Control{Kind: raftv1.Control_KIND_GROUP_UNKNOWN, GroupId: g})
 	control("a control that says the leader's replica has failed", &raftv1.Control{Kind: raftv1.Control_KIND_REPLICA_FAILED, GroupId: g, ReplicaId: 1})
-	st := s.replicaStatus(s.follower, testPartitionGroup)
+	st := s.replicaStatus(s.follower, s.partitionGroup)
 	control("a control that says the group goes quiet, of another term", &raftv1.Control{Kind: raftv1.Control_KIND_QUIESCE, GroupId: g, Term: st.Term + 1, Commit: uint64(st.Commit)})
 	control("a control that says the group goes quiet, of entries that are not here", &raftv1.Control{Kind: raftv1.Control_KIND_QUIESCE, GroupId: g, Term: st.Term, Commit: math.MaxUint64})
 	control("a control that says the group may not be quiet", &raftv1.Control{Kind: raftv1.Control_KIND_WAKE, GroupId: g})

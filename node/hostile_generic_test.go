@@ -44,23 +44,23 @@ func newHostileClient(l *liveCluster) *hostileClient {
 }
 
 func (s *hostileClient) stopThirdNode() {
-	s.stoppedHeader, s.stoppedReplica = s.nodeHeader(s.thirdNode), uint64(s.replicaStatus(s.thirdNode, testPartitionGroup).Replica)
+	s.stoppedHeader, s.stoppedReplica = s.nodeHeader(s.thirdNode), uint64(s.replicaStatus(s.thirdNode, s.partitionGroup).Replica)
 	s.Stop(s.thirdNode)
 }
 
 // term returns the partition's term according to the follower.
-func (s *hostileClient) term() uint64 { return s.replicaStatus(s.follower, testPartitionGroup).Term }
+func (s *hostileClient) term() uint64 { return s.replicaStatus(s.follower, s.partitionGroup).Term }
 
 // awaitOriginalLeader waits until all replicas agree and s.leader leads the partition, as the cases
 // assume. It transfers the leadership back if necessary.
 func (s *hostileClient) awaitOriginalLeader() (now groupStatuses) {
 	testkit.Eventually(s.t, "the same node leads again", func() bool {
 		now = s.awaitSettled()
-		if now[testPartitionGroup].Leader == s.leader {
+		if now[s.partitionGroup].Leader == s.leader {
 			return true
 		}
 		_, err := s.client.TransferLeader(s.ctx, "t", 0, uint64(s.leader))
-		s.t.Logf("node %d led; leadership goes back: %v", now[testPartitionGroup].Leader, err)
+		s.t.Logf("node %d led; leadership goes back: %v", now[s.partitionGroup].Leader, err)
 		return false
 	})
 	return now

@@ -22,7 +22,7 @@ func (s *hostileClient) lagCases() (all []hostileCase) {
 		return len(a) == 4 && a[0].End == nil && a[1].End == nil && a[2].End == nil && a[3].GetEnd() == 0
 	})
 	first, last := int64(math.MinInt64), int64(math.MaxInt64)
-	ask("offsets -2^63 and 2^63-1", []*multiraftv1.LagQuestion{{GroupId: uint64(testPartitionGroup), Committed: &first}, {GroupId: uint64(testPartitionGroup), Committed: &last}}, func(a []*multiraftv1.LagAnswer) bool {
+	ask("offsets -2^63 and 2^63-1", []*multiraftv1.LagQuestion{{GroupId: uint64(s.partitionGroup), Committed: &first}, {GroupId: uint64(s.partitionGroup), Committed: &last}}, func(a []*multiraftv1.LagAnswer) bool {
 		return len(a) == 2 && a[0].GetNext() == 0 && a[0].GetTimeMs() > 0 && a[1].GetNext() == a[1].GetEnd()
 	})
 	ask("1501 questions", make([]*multiraftv1.LagQuestion, 1501), nil)

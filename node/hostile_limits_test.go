@@ -90,7 +90,7 @@ func TestHeartbeatBeyondLogFailsOneReplica(t *testing.T) {
 	s := &hostileClient{liveCluster: l, conns: map[string]*grpc.ClientConn{}}
 	s.leader, s.follower = l.leaderAndFollower()
 	before := l.awaitSettled()
-	victim, group := l.Nodes[s.follower], testPartitionGroup
+	victim, group := l.Nodes[s.follower], l.partitionGroup
 	shown := func(g raftcore.GroupID) *actors.Status {
 		if h, ok := victim.core.Table().Hosted(g); ok && h.Board.Load() != nil {
 			return h.Board.Load()
@@ -123,10 +123,10 @@ func TestHeartbeatBeyondLogFailsOneReplica(t *testing.T) {
 // sendCommitBeyondLog sends the victim a leader heartbeat whose commit index is beyond its log.
 func (s *hostileClient) sendCommitBeyondLog(victim *Node) {
 	s.t.Helper()
-	h, _ := victim.core.Table().Hosted(testPartitionGroup)
+	h, _ := victim.core.Table().Hosted(s.partitionGroup)
 	b := h.Board.Load()
-	lead, _ := s.Nodes[s.leader].core.Table().Hosted(testPartitionGroup)
-	f := &raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{{GroupId: uint64(testPartitionGroup), FromReplica: uint64(lead.Board.Load().Replica), ToReplica: uint64(b.Replica),
+	lead, _ := s.Nodes[s.leader].core.Table().Hosted(s.partitionGroup)
+	f := &raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{{GroupId: uint64(s.partitionGroup), FromReplica: uint64(lead.Board.Load().Replica), ToReplica: uint64(b.Replica),
 		Term: b.Term, Commit: 1 << 40}}}
 	s.must(s.sendFrame(s.leader, s.follower, f))
 }

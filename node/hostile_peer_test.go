@@ -17,7 +17,7 @@ const termJumpTooLarge = 1<<32 + 1000
 // replicaHeader returns the header of a message between the partition's replicas on two nodes.
 func (s *hostileClient) replicaHeader(from, to raftcore.NodeID) *raftv1.Header {
 	h := s.nodeHeader(from)
-	h.GroupId, h.FromReplica, h.ToReplica = uint64(testPartitionGroup), uint64(s.replicaStatus(from, testPartitionGroup).Replica), uint64(s.replicaStatus(to, testPartitionGroup).Replica)
+	h.GroupId, h.FromReplica, h.ToReplica = uint64(s.partitionGroup), uint64(s.replicaStatus(from, s.partitionGroup).Replica), uint64(s.replicaStatus(to, s.partitionGroup).Replica)
 	return h
 }
 
@@ -55,7 +55,7 @@ func (s *hostileClient) invalidHeaders() []struct {
 
 // emptyAppend returns an AppendEntries request without entries that matches the follower's log.
 func (s *hostileClient) emptyAppend(from raftcore.NodeID) *raftv1.AppendEntriesRequest {
-	h, b := s.replicaHeader(from, s.follower), s.replicaStatus(s.follower, testPartitionGroup)
+	h, b := s.replicaHeader(from, s.follower), s.replicaStatus(s.follower, s.partitionGroup)
 	return &raftv1.AppendEntriesRequest{Header: h, Term: b.Term, LeaderId: h.GetFromReplica(), PrevLogIndex: uint64(b.Last), PrevLogTerm: b.Term}
 }
 
@@ -168,7 +168,7 @@ func (s *hostileClient) requestVoteCases() (all []hostileCase) {
 // cannot reconnect and replace the forged stream while a large frame is in transit.
 func (s *hostileClient) stoppedNodeCases() (all []hostileCase) {
 	h := s.replicaHeader(s.leader, s.follower)
-	e := &raftv1.Envelope{GroupId: h.GetGroupId(), FromReplica: s.stoppedReplica, ToReplica: h.GetToReplica(), Term: s.replicaStatus(s.follower, testPartitionGroup).Term}
+	e := &raftv1.Envelope{GroupId: h.GetGroupId(), FromReplica: s.stoppedReplica, ToReplica: h.GetToReplica(), Term: s.replicaStatus(s.follower, s.partitionGroup).Term}
 	s.setAppendEntries(e, &raftv1.LogEntry{Term: e.GetTerm(), Data: make([]byte, 15<<20)})
 	e.Entries[0].Index = e.GetIndex() + 1
 	all = append(all, hostileCase{"RaftService.Exchange", "entries above the limit", s.followerID, func() error {

@@ -15,7 +15,7 @@ import (
 func (s *hostileClient) installSnapshotCases() (all []hostileCase) {
 	add := func(input string, mutate func(*raftv1.InstallSnapshotRequest) []*raftv1.InstallSnapshotRequest) {
 		all = append(all, hostileCase{"RaftService.InstallSnapshot", input, s.followerID, func() error {
-			h, b := s.replicaHeader(s.leader, s.follower), s.replicaStatus(s.follower, testPartitionGroup)
+			h, b := s.replicaHeader(s.leader, s.follower), s.replicaStatus(s.follower, s.partitionGroup)
 			return s.sendSnapshot(mutate(&raftv1.InstallSnapshotRequest{Header: h, Term: b.Term, LeaderId: h.GetFromReplica(), LastIncludedIndex: 1 << 20, LastIncludedTerm: b.Term,
 				SnapshotId: 1, ConfState: &raftv1.ConfState{Voters: []uint64{1, 2, 3}}})...)
 		}})

@@ -159,7 +159,7 @@ func (s *hostileClient) runInOneTerm(c hostileCase, row hostileRow) (before, aft
 		if err == nil {
 			return before, after
 		}
-		if after[testPartitionGroup].Term == before[testPartitionGroup].Term {
+		if after[s.partitionGroup].Term == before[s.partitionGroup].Term {
 			s.t.Fatal(err)
 		}
 		s.t.Logf("again, since another term has begun: %v", err)
