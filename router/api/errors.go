@@ -173,7 +173,8 @@ func (f *rpcError) toAppendError() *multiraftv1.AppendError {
 
 // rpcErrorFromAppendError is the inverse of toAppendError, for results from another node.
 func rpcErrorFromAppendError(e *multiraftv1.AppendError) *rpcError {
-	return &rpcError{reason: reason.FromName(e.GetReason()), code: codes.Code(e.GetCode()), message: e.GetMessage(), metadata: e.GetMetadata()}
+	return &rpcError{reason: reason.FromName(e.GetReason()), code: codes.Code(e.GetCode()), message: e.GetMessage(), metadata: e.GetMetadata(),
+		retryAfter: time.Duration(e.GetRetryAfterMs()) * time.Millisecond}
 }
 
 // rpcErrorFromStatus converts any error, typically the gRPC status from another node, to an
@@ -198,6 +199,8 @@ func rpcErrorFromStatus(err error) *rpcError {
 			if d.GetDomain() == grpcErrorInfoDomain {
 				f.reason, f.metadata = reason.FromName(d.GetReason()), maps.Clone(d.GetMetadata())
 			}
+		case *errdetails.RetryInfo:
+			f.retryAfter = d.GetRetryDelay().AsDuration()
 		case *errdetails.BadRequest:
 			if v := d.GetFieldViolations(); len(v) > 0 {
 				f.invalidField = v[0].GetField()

@@ -138,7 +138,7 @@ func (s *Appender) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnceRe
 	if err != nil {
 		return nil, err
 	}
-	return runAtLeader(ctx, s.routeFinder, g, connLossOutcomeUnknown, req,
+	return routeToLeaderWithRetry(ctx, s.routeFinder, g,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AppendOnceResponse, error) {
 			result := make(flow.ResultChan, 1)
 			a := &InFlightAppend{Proposal: flow.Proposal{ResultReceiver: result, Replica: h}, Span: SpanFromContext(ctx)}
@@ -151,6 +151,11 @@ func (s *Appender) AppendOnce(ctx context.Context, req *multiraftv1.AppendOnceRe
 			}
 			receipt, err := a.BuildReceipt(it.GetPartition(), res)
 			return &multiraftv1.AppendOnceResponse{Receipt: receipt}, err
+		}, func(o RequestOrigin, n raftcore.NodeID) (*multiraftv1.AppendOnceResponse, error) {
+			if err := s.validator.encodeForForwarding(it); err != nil {
+				return nil, err
+			}
+			return forwardToNode[multiraftv1.AppendOnceResponse](ctx, s.routeFinder, o, n, connLossOutcomeUnknown, req)
 		})
 }
 

@@ -70,8 +70,12 @@ func (p *AppendPipeline) Admit(a *InFlightAppend, h *dispatch.Hosted, it *multir
 }
 
 // ReserveForForwarding counts a forwarded append against this node's limits on in-flight appends.
-// The caller must call a.Release when the other node has responded.
+// It first encodes the item's list of records, if any, as a record batch. The caller must call
+// a.Release when the other node has responded.
 func (p *AppendPipeline) ReserveForForwarding(a *InFlightAppend, it *multiraftv1.AppendItem) error {
+	if err := p.appender.validator.encodeForForwarding(it); err != nil {
+		return err
+	}
 	a.NodeAdmission, a.Bytes, a.Msg.AdmittedAtNanos = p.appender.admission, int64(proto.Size(it)), p.requestArrivedAtNanos
 	return a.Admit(p.requestArrivedAt)
 }

@@ -60,6 +60,27 @@ func (s *batchValidator) validateAppendItem(it *multiraftv1.AppendItem, rules *s
 	return b, nil
 }
 
+// encodeForForwarding replaces an item's list of records with the equivalent record batch. A node
+// limits the protobuf elements in each message that it receives, and each record of a list counts
+// as one. A forwarded list could therefore fail although the leader would accept it from a client.
+func (s *batchValidator) encodeForForwarding(it *multiraftv1.AppendItem) error {
+	list, ok := it.GetContent().(*multiraftv1.AppendItem_Records)
+	if !ok {
+		return nil
+	}
+	batch, err := encodeRecords(list.Records.GetRecords(), time.Now().UnixMilli())
+	if err == nil && len(batch) <= s.cfg.BatchBytesMax {
+		it.Content = &multiraftv1.AppendItem_Batch{Batch: batch}
+		return nil
+	}
+	// An oversized batch may not fit in a message, so return the leader's error from this node.
+	rules := s.appendRules(it.GetTopicId())
+	if err == nil {
+		_, err = recordbatch.Validate(batch, s.sizeLimits(&rules))
+	}
+	return s.annotateSizeError(err, &rules)
+}
+
 // decompressAndValidate validates the compressed batch b.asSent, and sets b.decompressed and b.info.
 // Even if the batch is stored compressed, its header's record count must be verified. Offsets are
 // assigned from that count, and a wrong count would block every reader.
