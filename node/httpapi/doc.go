@@ -3,6 +3,7 @@
 //	POST /v1/topics/T/records   appends the body, with the same durability as any append
 //	GET  /v1/topics/T/records   returns records as JSON lines, or streams server-sent events
 //	GET  /v1/topics             lists the topics
+//	GET  /v1/openapi.json       returns the OpenAPI description of these endpoints
 //
 // The handler calls the node's own services on behalf of the caller in the request context (see
 // access.ContextWithCaller), so ACLs, quotas and limits apply. It also limits concurrent reads and

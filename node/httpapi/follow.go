@@ -45,8 +45,9 @@ type sseStream struct {
 	partitionReaders sync.WaitGroup
 }
 
-// serveEventStream sends records to the client as server-sent events while they are appended.
-func (h *Handler) serveEventStream(w http.ResponseWriter, r *http.Request, params readParams) {
+// serveEventStream sends records to the client as server-sent events while they are appended. If
+// allPartitions is true, the stream includes partitions that are added later.
+func (h *Handler) serveEventStream(w http.ResponseWriter, r *http.Request, params readParams, allPartitions bool) {
 	if err := checkStreamPartitionLimit(params.topic, len(params.partitions)); err != nil {
 		writeError(w, r, err)
 		return
@@ -65,7 +66,7 @@ func (h *Handler) serveEventStream(w http.ResponseWriter, r *http.Request, param
 		return
 	}
 	setEventStreamHeaders(w)
-	s.writeEvents(ctx, w, r.URL.Query().Get("partition") == "")
+	s.writeEvents(ctx, w, allPartitions)
 }
 
 func checkStreamPartitionLimit(t *multiraftv1.DescribeResponse, partitions int) error {
@@ -205,7 +206,7 @@ func appendErrorEvent(text []byte, message string) []byte {
 }
 
 func acceptsEventStream(r *http.Request) bool {
-	return strings.Contains(r.Header.Get("Accept"), "text/event-stream")
+	return strings.Contains(strings.ToLower(r.Header.Get("Accept")), "text/event-stream")
 }
 
 func setEventStreamHeaders(w http.ResponseWriter) {
@@ -232,7 +233,7 @@ func parseLastEventID(id string, params readParams) ([]startPositionSetter, erro
 		default:
 			n, err := strconv.ParseInt(parts[i], 10, 64)
 			if err != nil || n < 0 {
-				return nil, fmt.Errorf("the Last-Event-ID header contains the invalid offset %q", parts[i])
+				return nil, fmt.Errorf("the Last-Event-ID header contains the invalid offset %.100q", parts[i])
 			}
 			places[i] = func(r *multiraftv1.ReadRequest, _ *multiraftv1.PartitionInfo) {
 				r.From = &multiraftv1.ReadRequest_Offset{Offset: n}

@@ -1,9 +1,15 @@
 package httpapi
 
 import (
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"regexp"
 	"testing"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // FuzzPlaces checks that every accepted from parameter and Last-Event-ID yields a valid start
@@ -27,6 +33,47 @@ func FuzzPlaces(f *testing.F) {
 			if req.GetFrom() == nil || req.GetOffset() < 0 {
 				t.Errorf("%q, %q: %v", from, id, req)
 			}
+		}
+	})
+}
+
+// FuzzAppendRequest checks that an accepted request yields a valid batch, and that the names of
+// unknown parameters are safe in a response header.
+func FuzzAppendRequest(f *testing.F) {
+	f.Add("key=k&split=lines&header=a:b&header=c:", []byte("a\r\n\nb"))
+	f.Add("x%0D%0A=1&follow=True&key=&key=", []byte{})
+	safe := regexp.MustCompile(`^[\w%+.~", -]*$`)
+	f.Fuzz(func(t *testing.T, query string, body []byte) {
+		q, unknown, err := parseQuery(query, []string{"key", "split", "follow", recordHeaderParameter})
+		if names := formatUnknownNames(unknown); !safe.MatchString(names) || len(names) > 2<<10 {
+			t.Errorf("unsafe header value %q", names)
+		}
+		_, followErr := parseFollow(q.Get("follow"))
+		headers, headerErr := parseRecordHeaders(q[recordHeaderParameter])
+		batch, batchErr := encodeBatch(recordbatch.Record{Key: []byte(q.Get("key")), Headers: headers}, body, q.Get("split"))
+		if errors.Join(err, followErr, headerErr, batchErr) == nil {
+			_, err = recordbatch.Validate(batch, recordbatch.Limits{RecordBytesMax: batchBytesMax, BatchBytesMax: batchBytesMax})
+			testkit.Must(t, err)
+		}
+	})
+}
+
+// FuzzContentEncoding checks that a decompressed body never exceeds its limit.
+func FuzzContentEncoding(f *testing.F) {
+	const bytesMax = 100
+	for _, size := range []int{0, bytesMax, bytesMax + 1} {
+		var b bytes.Buffer
+		w := gzip.NewWriter(&b)
+		_, err := w.Write(make([]byte, size))
+		testkit.Must(f, errors.Join(err, w.Close()))
+		f.Add("identity, GZIP", b.Bytes())
+	}
+	f.Fuzz(func(t *testing.T, encoding string, compressed []byte) {
+		if isGzip, err := parseContentEncoding(encoding); err != nil || !isGzip {
+			return
+		}
+		if body, err := gunzip(compressed, bytesMax); err == nil && (body == nil || len(body) > bytesMax) {
+			t.Errorf("got %#v", body)
 		}
 	})
 }

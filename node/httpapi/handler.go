@@ -1,11 +1,15 @@
 package httpapi
 
 import (
+	_ "embed"
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strconv"
+	"time"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -18,6 +22,7 @@ const (
 	concurrentAppendsMax = 32
 	concurrentReadsMax   = 32
 	bodyBytesMax         = 8 << 20 // the node's record size limit also applies to each record
+	batchBytesMax        = 8 << 20 // equals the node's batch size limit
 )
 
 // Handler serves the HTTP API.
@@ -32,24 +37,64 @@ type Handler struct {
 func New(conn grpc.ClientConnInterface) *Handler {
 	h := &Handler{mux: http.NewServeMux(), logClient: multiraftv1.NewLogServiceClient(conn), adminClient: multiraftv1.NewAdminServiceClient(conn),
 		appendSemaphore: make(chan struct{}, concurrentAppendsMax), readSemaphore: make(chan struct{}, concurrentReadsMax)}
-	h.mux.HandleFunc("GET /v1/topics", h.serveTopicList)
-	h.mux.HandleFunc("POST /v1/topics/{topic}/records", limitConcurrency(h.appendSemaphore, h.serveAppend))
-	h.mux.HandleFunc("GET /v1/topics/{topic}/records", limitConcurrency(h.readSemaphore, h.serveRead))
+	for _, route := range h.routes() {
+		h.mux.Handle(route.pattern, route)
+	}
 	return h
+}
+
+// routes lists the endpoints. A test compares the list with openapi.json.
+func (h *Handler) routes() []route {
+	return []route{
+		{"GET /v1/openapi.json", nil, serveOpenAPI},
+		{"GET /v1/topics", nil, h.serveTopicList},
+		{"POST /v1/topics/{topic}/records", []string{"key", "partition", "split", recordHeaderParameter}, limitConcurrency(h.appendSemaphore, h.serveAppend)},
+		{"GET /v1/topics/{topic}/records", []string{"partition", "from", "limit", "follow"}, limitConcurrency(h.readSemaphore, h.serveRead)},
+	}
+}
+
+// route is one endpoint of the API.
+type route struct {
+	pattern    string   // in the syntax of http.ServeMux
+	parameters []string // the names of the query parameters; serve receives no others
+	serve      queryHandler
+}
+
+// queryHandler serves a request whose query string has been parsed into q.
+type queryHandler func(w http.ResponseWriter, r *http.Request, q url.Values)
+
+// ServeHTTP implements http.Handler.
+func (rt route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	q, unknown, err := parseQuery(r.URL.RawQuery, rt.parameters)
+	if len(unknown) > 0 {
+		w.Header().Set(unknownParametersHeader, formatUnknownNames(unknown))
+	}
+	if err != nil {
+		writeBadRequest(w, "%v", err)
+		return
+	}
+	rt.serve(w, r, q)
+}
+
+//go:embed openapi.json
+var openAPIDocument []byte
+
+func serveOpenAPI(w http.ResponseWriter, _ *http.Request, _ url.Values) {
+	w.Header().Set("Content-Type", "application/json")
+	_, _ = w.Write(openAPIDocument) // fails only if the client has disconnected
 }
 
 // ServeHTTP implements http.Handler.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.mux.ServeHTTP(w, r) }
 
 // limitConcurrency rejects a request with status 429 if the semaphore is full.
-func limitConcurrency(slots chan struct{}, serve http.HandlerFunc) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
+func limitConcurrency(slots chan struct{}, serve queryHandler) queryHandler {
+	return func(w http.ResponseWriter, r *http.Request, q url.Values) {
 		select {
 		case slots <- struct{}{}:
 			defer func() { <-slots }()
-			serve(w, r)
+			serve(w, r, q)
 		default:
-			w.Header().Set("Retry-After", "1")
 			Reject(w, r, fmt.Sprintf("too many concurrent HTTP %s requests for records on this node (limit %d); retry later", r.Method, cap(slots)), http.StatusTooManyRequests)
 		}
 	}
@@ -69,15 +114,26 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if !ok {
 		code = http.StatusInternalServerError
 	}
-	Reject(w, r, status.Convert(err).Message(), code)
+	st := status.Convert(err)
+	for _, detail := range st.Details() {
+		if info, ok := detail.(*errdetails.RetryInfo); ok {
+			seconds := (info.GetRetryDelay().AsDuration() + time.Second - 1) / time.Second
+			w.Header().Set("Retry-After", strconv.FormatInt(int64(seconds), 10))
+		}
+	}
+	Reject(w, r, st.Message(), code)
 }
 
-// Reject writes an error response, like http.Error.
+// Reject writes an error response, like http.Error. Statuses 429 and 503 get a Retry-After header
+// of one second, unless the caller has set that header.
 //
 // A browser's EventSource never reconnects after a status other than 200. For such a client, Reject
 // therefore sends a transient error as an event with status 200. The client then reconnects after a
 // second.
 func Reject(w http.ResponseWriter, r *http.Request, message string, code int) {
+	if (code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable) && w.Header().Get("Retry-After") == "" {
+		w.Header().Set("Retry-After", "1")
+	}
 	transient := code == http.StatusTooManyRequests || code == http.StatusConflict || code >= http.StatusInternalServerError
 	if !transient || r.Method != http.MethodGet || !acceptsEventStream(r) {
 		http.Error(w, message, code)
@@ -104,7 +160,7 @@ type topicSummary struct {
 	Replicas   uint32 `json:"replicas"`
 }
 
-func (h *Handler) serveTopicList(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) serveTopicList(w http.ResponseWriter, r *http.Request, _ url.Values) {
 	all, err := h.adminClient.ListTopics(r.Context(), &multiraftv1.ListTopicsRequest{})
 	if err != nil {
 		writeError(w, r, err)
@@ -119,15 +175,15 @@ func (h *Handler) serveTopicList(w http.ResponseWriter, r *http.Request) {
 
 // resolveTopic returns the topic and partition that a request names. The partition is -1 if none is
 // given.
-func (h *Handler) resolveTopic(r *http.Request) (t *multiraftv1.DescribeResponse, partition int, err error) {
+func (h *Handler) resolveTopic(r *http.Request, q url.Values) (t *multiraftv1.DescribeResponse, partition int, err error) {
 	t, err = h.logClient.Describe(r.Context(), &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: r.PathValue("topic")}, Linearizable: r.Method == http.MethodGet})
-	text := r.URL.Query().Get("partition")
+	text := q.Get("partition")
 	if err != nil || text == "" {
 		return t, -1, err
 	}
 	partition, err = strconv.Atoi(text)
 	if err != nil || partition < 0 || partition >= len(t.GetPartitions()) {
-		return nil, 0, status.Errorf(codes.InvalidArgument, "invalid parameter partition=%s: topic %s has partitions 0 to %d", text, t.GetName(), len(t.GetPartitions())-1)
+		return nil, 0, status.Errorf(codes.InvalidArgument, "invalid parameter partition=%.100q: topic %s has partitions 0 to %d", text, t.GetName(), len(t.GetPartitions())-1)
 	}
 	return t, partition, nil
 }

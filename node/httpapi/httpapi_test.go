@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"bufio"
+	"compress/gzip"
 	"context"
 	"encoding/json"
 	"errors"
@@ -89,6 +90,8 @@ func TestCurlAppendsAndReads(t *testing.T) {
 		"from=2120-01-01T00:00:00Z":   "",
 		"partition=0&from=1&limit=1":  "hello",
 		"partition=1&from=start&x=yz": "first of 1",
+		"partition=1&partition=1":     "first of 1",
+		"partition=1&follow=0&limit=": "first of 1",
 	} {
 		code, text := s.sendHTTPRequest("GET", "/v1/topics/t/records?"+query, "")
 		var got []string
@@ -115,6 +118,28 @@ func TestInvalidRequestsExplainError(t *testing.T) {
 	s.wantResponse("GET", "/v1/topics/t/records?follow=true", "", 400, "Last-Event-ID", "Last-Event-ID", "1,2,3")
 	s.wantResponse("POST", "/v1/topics/t/records", strings.Repeat("x", 8<<20+1), 413, "8 MiB")
 	s.wantResponse("POST", "/v1/topics/t/records", strings.Repeat("x", 5<<20), 400, "record")
+	for _, query := range []string{"key=%zz", "key=a;b", "x=%", "key=a&key=b", "partition=0&partition=1", "split=lines&split=",
+		"partition=%0A", "header=a", "header=:b", "header=%FF:b", strings.Repeat("header=a:b&", 101)} {
+		if code, text := s.sendHTTPRequest("POST", "/v1/topics/t/records?"+query, "x"); code != 400 || strings.Contains(text, "\n") {
+			t.Errorf("%s: %d %q", query, code, text)
+		}
+	}
+	for _, path := range []string{"?%", "/t/records?from=%zz", "/t/records?limit=1&limit=2", "/t/records?follow=maybe"} {
+		s.wantResponse("GET", "/v1/topics"+path, "", 400, "")
+	}
+	// Without the batch size check, these lines would expand to 100 GB.
+	s.wantResponse("POST", "/v1/topics/t/records?split=lines&key="+strings.Repeat("k", 100_000), strings.Repeat("\n", 1<<20), 400, "batch size limit")
+	valid := gzipped(t, "x")
+	for _, body := range []string{"", "plain text, not gzip", valid[:len(valid)-1], valid + "trailing bytes", valid[:len(valid)-8] + "checksum"} {
+		s.wantResponse("POST", "/v1/topics/t/records", body, 400, "invalid gzip data", "Content-Encoding", "gzip")
+	}
+	s.wantResponse("POST", "/v1/topics/t/records", strings.Repeat(gzipped(t, strings.Repeat("x", 1<<20)), 1000), 413, "8 MiB", "Content-Encoding", "gzip")
+	for _, encoding := range []string{"br", "deflate", "gzip, gzip", "gzip, zstd"} {
+		s.wantResponse("POST", "/v1/topics/t/records", valid, 415, "unsupported Content-Encoding", "Content-Encoding", encoding)
+	}
+	if _, text := s.sendHTTPRequest("GET", "/v1/topics/t/records?from=1", ""); text != "" {
+		t.Errorf("a rejected request stored %.100s", text)
+	}
 	s.wantResponse("PUT", "/v1/topics/t/records", "", 405, "")
 }
 
@@ -200,5 +225,48 @@ func TestAppendRejectsIncompleteBody(t *testing.T) {
 		if must(t, errors.Join(err, conn.Close())); !strings.Contains(status, " 400 ") {
 			t.Errorf("%q: %s", rest, status)
 		}
+	}
+}
+
+func gzipped(t *testing.T, text string) string {
+	t.Helper()
+	var b strings.Builder
+	w := gzip.NewWriter(&b)
+	_, err := io.WriteString(w, text)
+	must(t, errors.Join(err, w.Close()))
+	return b.String()
+}
+
+func TestAppendDecodesBodyAndHeaders(t *testing.T) {
+	t.Parallel()
+	s := newFixture(t)
+	for _, c := range []struct{ query, encoding, body, want string }{
+		{"", "gzip", gzipped(t, "a"), `"key":null,"value":"a"}`},
+		{"key=", "X-GZIP", gzipped(t, ""), `"key":"","value":""}`},
+		{"split=lines", "identity, gzip", gzipped(t, "a\nb") + gzipped(t, "c\n"), `"value":"bc"}`},
+		{"split=lines", "UTF-8", "a\n\n", `"value":""}`},
+		{"split=lines&header=a:b:c&header=a:&header=n:%FF", "", "x\ny",
+			`"value":"y","headers":[{"key":"a","value":"b:c"},{"key":"a","value":""},{"key":"n","value_base64":"/w=="}]}`},
+	} {
+		s.wantResponse("POST", "/v1/topics/t/records?partition=0&"+c.query, c.body, 200, "offset", "Content-Encoding", c.encoding)
+		s.wantResponse("GET", "/v1/topics/t/records?partition=0&from=-1", "", 200, c.want)
+	}
+	s.wantResponse("GET", "/v1/topics/t/records?follow=True&from=start&limit=1", "", 200, "data: ")
+}
+
+// Followers forward an append to the leader, and must accept as many lines as the leader does.
+func TestAppendManyLinesOnEveryNode(t *testing.T) {
+	t.Parallel()
+	ctx, cluster := testkit.Context(t), nodes.Start(t, 2)
+	c := cluster.Client(client.Config{})
+	_, _, err := c.CreateTopic(ctx, "t", 1, 2)
+	must(t, err)
+	for _, id := range cluster.IDs() {
+		s := &httpAPIFixture{t, "http://" + cluster.Nodes[id].HTTPAddr(), c}
+		testkit.Eventually(t, "the node accepts appends", func() bool {
+			code, _ := s.sendHTTPRequest("POST", "/v1/topics/t/records", "x")
+			return code == 200
+		})
+		s.wantResponse("POST", "/v1/topics/t/records?split=lines", strings.Repeat("y\n", 200_000), 200, `"count":200000`)
 	}
 }

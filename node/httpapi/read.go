@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/url"
 	"strconv"
 
 	"google.golang.org/grpc/status"
@@ -26,9 +27,8 @@ type readParams struct {
 
 // serveRead serves records, either as JSON lines up to the current end or as an endless event
 // stream.
-func (h *Handler) serveRead(w http.ResponseWriter, r *http.Request) {
-	q := r.URL.Query()
-	t, partition, err := h.resolveTopic(r)
+func (h *Handler) serveRead(w http.ResponseWriter, r *http.Request, q url.Values) {
+	t, partition, err := h.resolveTopic(r, q)
 	if err != nil {
 		writeError(w, r, err)
 		return
@@ -41,20 +41,25 @@ func (h *Handler) serveRead(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if params.recordLimit, err = strconv.Atoi(orDefault(q.Get("limit"), "0")); err != nil || params.recordLimit < 0 {
-		writeBadRequest(w, "invalid parameter limit=%s: use a non-negative number of records", q.Get("limit"))
+		writeBadRequest(w, "invalid parameter limit=%.100q: use a non-negative number of records", q.Get("limit"))
 		return
 	}
-	follows := q.Get("follow") == "true" || acceptsEventStream(r)
+	follows, err := parseFollow(q.Get("follow"))
+	if err != nil {
+		writeBadRequest(w, "%v", err)
+		return
+	}
+	follows = follows || acceptsEventStream(r)
 	start := "start"
 	if follows {
 		start = "end"
 	}
 	if params.setStartPosition, err = parseStartPosition(orDefault(q.Get("from"), start)); err != nil {
-		writeBadRequest(w, "invalid parameter from=%s: %v", q.Get("from"), err)
+		writeBadRequest(w, "invalid parameter from=%.100q: %v", q.Get("from"), err)
 		return
 	}
 	if follows {
-		h.serveEventStream(w, r, params)
+		h.serveEventStream(w, r, params, partition < 0)
 		return
 	}
 	h.writeJSONLines(w, r, params)

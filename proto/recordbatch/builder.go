@@ -34,6 +34,9 @@ func (b *Builder) Add(r *Record) {
 	b.recordCount++
 }
 
+// Len returns the size of the batch so far in bytes, or 0 if no record was added.
+func (b *Builder) Len() int { return len(b.encodedBatch) }
+
 // Batch returns the added records as a batch from producer p, with the same limits and header as
 // Encode. The Builder must not be used afterwards.
 func (b *Builder) Batch(p Producer) ([]byte, error) {

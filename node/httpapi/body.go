@@ -1,0 +1,95 @@
+package httpapi
+
+import (
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+)
+
+// readDecodedBody returns the request body, decompressed according to its Content-Encoding. On
+// failure it writes the error response.
+func readDecodedBody(w http.ResponseWriter, r *http.Request) (body []byte, ok bool) {
+	isGzip, err := parseContentEncoding(strings.Join(r.Header.Values("Content-Encoding"), ","))
+	if err != nil {
+		w.Header().Set("Accept-Encoding", "gzip")
+		http.Error(w, err.Error(), http.StatusUnsupportedMediaType)
+		return nil, false
+	}
+	body, err = readBody(w, r, uploadTimeout)
+	if err == nil && isGzip {
+		body, err = gunzip(body, bodyBytesMax)
+	}
+	var tooLong *http.MaxBytesError
+	switch {
+	case errors.As(err, &tooLong):
+		http.Error(w, "the request body exceeds the limit of 8 MiB, as sent or after decompression; send the records in several requests", http.StatusRequestEntityTooLarge)
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		http.Error(w, "the request body did not arrive in time; nothing was stored", http.StatusRequestTimeout)
+	case err != nil:
+		writeBadRequest(w, "cannot read the request body: %v; nothing was stored", err)
+	}
+	return body, err == nil
+}
+
+// parseContentEncoding reports whether a Content-Encoding header declares gzip. It returns an error
+// for any other encoding, so that encoded bytes are never stored as if they were the value.
+func parseContentEncoding(header string) (isGzip bool, err error) {
+	for coding := range strings.SplitSeq(strings.ToLower(header), ",") {
+		switch strings.TrimSpace(coding) {
+		case "", "identity", "utf-8", "utf8": // some clients put the character set in this header
+			continue
+		case "gzip", "x-gzip":
+			if !isGzip {
+				isGzip = true
+				continue
+			}
+		}
+		return false, fmt.Errorf("unsupported Content-Encoding %.100q: send the body uncompressed, or compressed once with gzip; nothing was stored", header)
+	}
+	return isGzip, nil
+}
+
+// gunzip decompresses a body. It stops with an *http.MaxBytesError once the result exceeds bytesMax.
+func gunzip(compressed []byte, bytesMax int64) (body []byte, err error) {
+	r, err := gzip.NewReader(bytes.NewReader(compressed))
+	if err == nil {
+		body, err = io.ReadAll(http.MaxBytesReader(nil, r, bytesMax))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("invalid gzip data: %w", err)
+	}
+	return body, nil
+}
+
+// The time limit for receiving a request body is uploadTimeout, plus one second for every
+// uploadBytesPerSecond bytes received. Without a limit, a stalled upload would hold one of the
+// concurrentAppendsMax slots forever.
+const (
+	uploadTimeout        = 30 * time.Second
+	uploadBytesPerSecond = 32 << 10
+)
+
+// readBody reads a request body of at most bodyBytesMax bytes.
+func readBody(w http.ResponseWriter, r *http.Request, timeout time.Duration) ([]byte, error) {
+	conn, from := http.NewResponseController(w), http.MaxBytesReader(w, r.Body, bodyBytesMax)
+	body := bytes.NewBuffer([]byte{}) // an empty body is an empty value, not a null one
+	for deadline := time.Now().Add(timeout); ; deadline = deadline.Add(time.Second) {
+		if err := conn.SetReadDeadline(deadline); err != nil && !errors.Is(err, http.ErrNotSupported) {
+			return nil, err
+		}
+		if _, err := io.CopyN(body, from, uploadBytesPerSecond); err == io.EOF {
+			// Clear the read deadline, because its expiry would cancel a slow append. The error is
+			// ignored: it occurs only on a closed connection.
+			_ = conn.SetReadDeadline(time.Time{})
+			return body.Bytes(), nil
+		} else if err != nil {
+			return nil, err
+		}
+	}
+}

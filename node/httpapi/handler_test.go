@@ -1,0 +1,55 @@
+package httpapi
+
+import (
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+func TestErrorsSetRetryAfter(t *testing.T) {
+	withDelay := func(d time.Duration) error {
+		st, err := status.New(codes.ResourceExhausted, "over quota").WithDetails(&errdetails.RetryInfo{RetryDelay: durationpb.New(d)})
+		testkit.Must(t, err)
+		return st.Err()
+	}
+	for _, c := range []struct {
+		err  error
+		want string
+	}{
+		{withDelay(50 * time.Millisecond), "1"}, {withDelay(2 * time.Second), "2"}, {withDelay(2001 * time.Millisecond), "3"},
+		{status.Error(codes.ResourceExhausted, "full"), "1"}, {status.Error(codes.Unavailable, "no leader"), "1"}, {errors.New("other"), ""},
+	} {
+		w := httptest.NewRecorder()
+		writeError(w, httptest.NewRequest(http.MethodPost, "/", nil), c.err)
+		if got := w.Header().Get("Retry-After"); got != c.want {
+			t.Errorf("%v: got %q, want %q", c.err, got, c.want)
+		}
+	}
+}
+
+func TestUnknownParametersAreNamed(t *testing.T) {
+	long := strings.Repeat("x", unknownNameBytesMax)
+	for query, want := range map[string]string{ // map order does not matter
+		"":                      "",
+		"b=1&a&b=2":             "a, b",
+		"a%0D%0AX:+y,%FF=1&=2":  `"", a%0D%0AX%3A+y%2C%FF`,
+		long + "y":              long + "...",
+		"a&b&c&d&e&f&g&h&i&j&k": "a, b, c, d, e, f, g, h, i, j, ...",
+	} {
+		w := httptest.NewRecorder()
+		New(nil).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/openapi.json?"+query, nil))
+		if got := w.Header().Get(unknownParametersHeader); w.Code != http.StatusOK || got != want {
+			t.Errorf("%q: got %d and %q, want %q", query, w.Code, got, want)
+		}
+	}
+}
