@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -48,11 +50,7 @@ func (p *httpHandlers) requireNodeStarted(page http.HandlerFunc) http.HandlerFun
 
 func (p *httpHandlers) serveRaftGroupList(w http.ResponseWriter, r *http.Request) {
 	all := p.grpcServices.Replicas(r.Context())
-	if wantsJSON(r) {
-		writeJSON(w, &multiraftv1.DescribeGroupResponse{Replicas: all})
-		return
-	}
-	writeTable(w, func(t io.Writer) {
+	writeTextOrJSON(w, r, &multiraftv1.DescribeGroupResponse{Replicas: all}, func(t io.Writer) {
 		fmt.Fprintln(t, "GROUP\tHOLDS\tROLE\tLEADER\tTERM\tLAST\tCOMMIT\tAPPLIED\tMAILBOX\tQUIET\tLAGGING\tFAILURE")
 		for _, st := range all {
 			fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%s\t%s\t%s\n", st.GetGroupId(), p.raftGroupName(st.GetGroupId()), roleName(st), idOrDash(st.GetLeader()),
@@ -72,11 +70,7 @@ func (p *httpHandlers) serveRaftGroupDetail(w http.ResponseWriter, r *http.Reque
 		http.Error(w, fmt.Sprintf("Raft group %d has no replica on node %d", id, p.self.NodeID), http.StatusNotFound)
 		return
 	}
-	if wantsJSON(r) {
-		writeJSON(w, st)
-		return
-	}
-	writeTable(w, func(t io.Writer) { p.writeReplicaStatus(t, st) })
+	writeTextOrJSON(w, r, st, func(t io.Writer) { p.writeReplicaStatus(t, st) })
 }
 
 func (p *httpHandlers) writeReplicaStatus(t io.Writer, st *multiraftv1.ReplicaStatus) {
@@ -166,8 +160,34 @@ func yesNo(b bool) string {
 	return "no"
 }
 
-func wantsJSON(r *http.Request) bool {
-	return r.FormValue("format") == "json" || r.Header.Get("Accept") == "application/json"
+// wantsJSON reports whether a request selects JSON output. It returns an error for a malformed
+// query string or an unknown format.
+func wantsJSON(r *http.Request) (bool, error) {
+	q, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil {
+		return false, fmt.Errorf("invalid query string: %w", err)
+	}
+	switch format := strings.ToLower(strings.Join(slices.Compact(q["format"]), ",")); format {
+	case "json":
+		return true, nil
+	case "", "text":
+		return r.Header.Get("Accept") == "application/json", nil
+	default:
+		return false, fmt.Errorf("invalid parameter format=%.100q: use json or text", format)
+	}
+}
+
+// writeTextOrJSON responds with m as JSON if the request selects JSON, and otherwise with the table
+// that writeText writes.
+func writeTextOrJSON(w http.ResponseWriter, r *http.Request, m proto.Message, writeText func(io.Writer)) {
+	switch asJSON, err := wantsJSON(r); {
+	case err != nil:
+		http.Error(w, err.Error(), http.StatusBadRequest)
+	case asJSON:
+		writeJSON(w, m)
+	default:
+		writeTable(w, writeText)
+	}
 }
 
 func writeJSON(w http.ResponseWriter, m proto.Message) {

@@ -87,6 +87,7 @@ func TestDebugGroupsRejectsUnknownGroup(t *testing.T) {
 	n := startNode(t)
 	for path, want := range map[string]int{
 		"/debug/groups/7": http.StatusNotFound, "/debug/groups/seven": http.StatusBadRequest, "/debug/groups/-1": http.StatusBadRequest,
+		"/debug/groups?format=xml": http.StatusBadRequest, "/debug/groups/1?format=%zz": http.StatusBadRequest, "/debug/groups?format=json&format=text": http.StatusBadRequest,
 		"/debug/groups/1": http.StatusOK, "/debug/groups": http.StatusOK, "/debug/pprof/": http.StatusOK, "/debug/pprof/goroutine?debug=1": http.StatusOK,
 	} {
 		if got, body := httpGetFromNode(t, n, path); got != want {

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/pprof"
+	"strings"
 
 	"github.com/multiraftd/multiraftd/node/console"
 	"github.com/multiraftd/multiraftd/node/httpapi"
@@ -45,7 +46,16 @@ func (p *httpHandlers) newHTTPServer() (*http.Server, error) {
 	for path, page := range map[string]http.HandlerFunc{"": pprof.Index, "cmdline": pprof.Cmdline, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace} {
 		mux.HandleFunc("GET /debug/pprof/"+path, p.requirePermission(p.checkAlterClusterPermission, page))
 	}
-	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { mux.ServeHTTP(perWriteDeadlineWriter{w}, r) })
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w = perWriteDeadlineWriter{w}
+		if strings.HasPrefix(r.URL.Path, "/debug/") {
+			if err := p.checkDebugHost(r); err != nil {
+				http.Error(w, err.Error(), http.StatusForbidden)
+				return
+			}
+		}
+		mux.ServeHTTP(w, r)
+	})
 	conns := &httpConnLimiter{idleSequenceByConn: map[net.Conn]uint64{}}
 	return &http.Server{Handler: handler, ReadHeaderTimeout: httpHeaderTimeout, IdleTimeout: httpIdleTimeout, ConnState: conns.onStateChange, ConnContext: contextWithConn}, nil
 }

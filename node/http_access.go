@@ -4,12 +4,9 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
-	"slices"
-	"strings"
 	"sync/atomic"
 
 	"github.com/multiraftd/multiraftd/node/httpapi"
@@ -198,31 +195,6 @@ func (p *httpHandlers) authenticateAPI(page http.Handler) http.HandlerFunc {
 		}
 		page.ServeHTTP(w, r.WithContext(access.ContextWithCaller(r.Context(), caller)))
 	}
-}
-
-// isProxied reports whether a proxy forwarded the request. A local proxy may relay remote clients.
-func isProxied(r *http.Request) bool {
-	return slices.ContainsFunc([]string{"Forwarded", "X-Forwarded-For", "X-Real-Ip", "Via"}, func(h string) bool { return r.Header.Get(h) != "" })
-}
-
-// checkClientOnSameHost returns an error unless the client is on the node's own host. It also
-// rejects a request whose Host header names another host, to prevent DNS rebinding attacks.
-func (p *httpHandlers) checkClientOnSameHost(r *http.Request, caller access.Caller) error {
-	if p.cfg.HTTPOpen {
-		return nil
-	}
-	if !isLoopback(caller.Host) || isProxied(r) {
-		return errors.New("the HTTP API serves only local clients while authorization is disabled: enable authorization, or start the node with --http-open")
-	}
-	host, _, err := net.SplitHostPort(r.Host)
-	if err != nil {
-		host = r.Host
-	}
-	own, _, _ := net.SplitHostPort(p.cfg.HTTPAddr) // Config.Validate has checked the address
-	if !isLoopback(strings.Trim(host, "[]")) && host != own {
-		return fmt.Errorf("the Host header %.100q is not allowed while authorization is disabled: use localhost in the URL, enable authorization, or start the node with --http-open", host)
-	}
-	return nil
 }
 
 // requirePermission returns a handler that serves page only if checkPermission returns nil for the

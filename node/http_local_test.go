@@ -1,0 +1,104 @@
+package node
+
+import (
+	"bufio"
+	"encoding/base64"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"testing"
+)
+
+// rawHTTPStatus sends a GET request with the given protocol version and header lines, and returns
+// the status code.
+func rawHTTPStatus(t *testing.T, n *Node, path, version string, headers ...string) int {
+	t.Helper()
+	conn, err := net.Dial("tcp", n.HTTPAddr())
+	must(t, err)
+	defer conn.Close()
+	_, err = fmt.Fprintf(conn, "GET %s HTTP/%s\r\n%s\r\n\r\n", path, version, strings.Join(headers, "\r\n"))
+	must(t, err)
+	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	must(t, err)
+	must(t, resp.Body.Close())
+	return resp.StatusCode
+}
+
+func TestHTTPAdmitsOnlyLocalClients(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	machine, err := os.Hostname()
+	must(t, err)
+	for _, tc := range []struct {
+		client, version string
+		headers         []string
+		api, debug      int
+	}{
+		{"curl", "1.1", []string{"Host: localhost:7091"}, 200, 200},
+		{"curl --http1.0", "1.0", []string{"Host: 127.0.0.1:7091"}, 200, 200},
+		{"Python urllib", "1.1", []string{"Host: localhost:7091", "Connection: close"}, 200, 200},
+		{"SSH tunnel on another port", "1.1", []string{"Host: [::1]:8000"}, 200, 200},
+		{"upper case", "1.1", []string{"Host: LOCALHOST"}, 200, 200},
+		{"nginx 1.22", "1.0", []string{"Host: 127.0.0.1:7091", "Connection: close"}, 403, 200},
+		{"Apache", "1.1", []string{"Host: 127.0.0.1:7091", "X-Forwarded-Server: www.example"}, 403, 200},
+		{"HAProxy after an empty header", "1.1", []string{"Host: localhost", "X-Forwarded-For:", "X-Forwarded-For: 192.0.2.1"}, 403, 200},
+		{"forwarded IP address", "1.1", []string{"Host: 192.0.2.1:7091"}, 403, 200},
+		{"DNS rebinding", "1.1", []string{"Host: other.example:7091"}, 403, 403},
+		{"name that starts with localhost", "1.1", []string{"Host: localhost.other.example"}, 403, 403},
+		{"name that starts with the host name", "1.1", []string{"Host: " + machine + ".other.example"}, 403, 403},
+	} {
+		// Map order does not matter.
+		for path, want := range map[string]int{"/v1/topics": tc.api, "/debug/groups": tc.debug, "/%64ebug/pprof/cmdline": tc.debug, "/livez": 200} {
+			if got := rawHTTPStatus(t, n, path, tc.version, tc.headers...); got != want {
+				t.Errorf("%s gets %d for %s, want %d", tc.client, got, path, want)
+			}
+		}
+	}
+}
+
+// remoteAddrConn is a connection that only has a remote address.
+type remoteAddrConn struct {
+	net.Conn
+	ip string
+}
+
+func (c remoteAddrConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.ParseIP(c.ip)} }
+
+func TestDebugHostAllowsNodeNames(t *testing.T) {
+	t.Parallel()
+	machine, err := os.Hostname()
+	must(t, err)
+	for _, tc := range []struct {
+		cfg          Config
+		client, host string
+		allowed      bool
+	}{
+		{Config{}, "127.0.0.1", "node.example", false},
+		{Config{}, "192.0.2.1", "node.example", true},
+		{Config{}, "127.0.0.1", machine, true},
+		{Config{AdvertiseClient: "Node.example:7001"}, "127.0.0.1", "node.example", true},
+		{Config{HTTPOpen: true}, "127.0.0.1", "node.example", true},
+		{Config{Authorization: true}, "127.0.0.1", "node.example", true},
+	} {
+		p := &httpHandlers{sharedNodeState: &sharedNodeState{cfg: tc.cfg}}
+		r := httptest.NewRequestWithContext(contextWithConn(t.Context(), remoteAddrConn{ip: tc.client}), http.MethodGet, "http://"+tc.host+":7091/debug/groups", nil)
+		if err := p.checkDebugHost(r); (err == nil) != tc.allowed {
+			t.Errorf("%+v: %v", tc, err)
+		}
+	}
+}
+
+// A proxy on the node's host may terminate TLS and pass the password on in plaintext.
+func TestHTTPAcceptsPasswordFromLocalProxy(t *testing.T) {
+	t.Parallel()
+	n := startAuthNode(t, newTestCA(t), func(*Config) {})
+	login := "Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte("root:secret"))
+	for _, path := range []string{"/v1/topics", "/debug/groups"} {
+		if got := rawHTTPStatus(t, n, path, "1.0", "Host: www.example", "Connection: close", "X-Forwarded-For: 192.0.2.1", login); got != 200 {
+			t.Errorf("%s: got status %d", path, got)
+		}
+	}
+}
