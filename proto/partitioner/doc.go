@@ -1,3 +1,3 @@
-// Package partitioner maps a record key to a partition in the same way as Kafka's default
-// partitioner, so that records with the same key go to the same partition from any client.
+// Package partitioner maps a record key to a partition in the same way as Kafka's Java client.
+// librdkafka does the same only with partitioner=murmur2_random; by default it uses CRC32.
 package partitioner

@@ -59,8 +59,8 @@ the text as UTF-8, and strips the byte-order mark and any carriage return at the
 a line.
 
 Without --partition, a record with a key goes to the partition chosen by the hash of the
-key (murmur2, as in Kafka). Records without a key are sent in batches, round-robin
-across the partitions.`
+key (murmur2, as in Kafka's Java client; librdkafka needs partitioner=murmur2_random to
+match). Records without a key are sent in batches, round-robin across the partitions.`
 
 // NewAppendCommand returns the "mrctl append" command.
 func NewAppendCommand(o *cli.Options) *cobra.Command {
