@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -117,7 +118,7 @@ func (f *bootstrapper) checkProbeResponse(id raftcore.NodeID, a *raftv1.ProbeRes
 		return &DataError{fmt.Sprintf("cluster %s already exists (node %d is a member), but this data directory is empty. "+
 			"This node (node %d) cannot rejoin without its data, because it may have lost writes that it acknowledged. "+
 			"Restore the data directory of node %d, or replace the node. To replace it, run mrctl node remove %d --force, "+
-			"then start it on an empty data directory with --join %s instead of --node-id and --bootstrap", a.GetClusterId(), id, f.self.NodeID, f.self.NodeID, f.self.NodeID, f.peerAddrs[id])}
+			"then start it on an empty data directory with --join %s instead of --node-id and --bootstrap", a.GetClusterId(), id, f.self.NodeID, f.self.NodeID, f.self.NodeID, quote.Word(f.peerAddrs[id]))}
 	}
 	if !formed && !bytes.Equal(a.GetBootstrapHash(), hashBootstrapList(f.self.Bootstrap)) {
 		return &DataError{fmt.Sprintf("node %d at %s was started with a different --bootstrap list than this node (%s): all nodes must use the same list", id, f.peerAddrs[id], f.self.Bootstrap)}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -123,7 +124,7 @@ func (p *committedOffsets) clampedOffsets(t *Topic, copied *Partition) []Positio
 		at := &all[i]
 		was := at.Offset
 		at.Offset = min(max(was, copied.Start), copied.End)
-		text := fmt.Sprintf("consumer group %s in partition %s/%d (offset %d stored as %d)", at.Group, t.Name, copied.Partition, was, at.Offset)
+		text := fmt.Sprintf("consumer group %s in partition %s/%d (offset %d stored as %d)", quote.Printable(at.Group), t.Name, copied.Partition, was, at.Offset)
 		switch {
 		case was > at.Offset:
 			p.offsetPastEndWarnings = append(p.offsetPastEndWarnings, text)

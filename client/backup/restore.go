@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/quote"
 )
 
 // minInsyncReplicasConfig is the Kafka topic config for how many replicas must have a record before
@@ -306,7 +307,7 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 	case len(topic.FirstOffsets) > 0 && errors.Is(err, client.UpgradeIncomplete):
 		return 0, fmt.Errorf("%w: %w", r.unsupportedStartOffsetsError([]*Topic{t}), err)
 	case errors.Is(err, client.TopicExists):
-		return 0, fmt.Errorf("restore: %w; delete the existing topic, or restore under another name with --topic %s --as NAME", err, t.Name)
+		return 0, fmt.Errorf("restore: %w; delete the existing topic, or restore under another name with --topic %s --as NAME", err, quote.Word(t.Name))
 	case errors.Is(err, client.NotEnoughNodes):
 		return 0, fmt.Errorf("restore: %w; use --replicas N to restore with a lower replication factor", err)
 	case err != nil:

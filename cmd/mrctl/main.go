@@ -52,16 +52,16 @@ func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Wri
 	}
 	code := cli.ExitCode(err)
 	if !errors.Is(err, cli.ErrCheckFailed) {
-		fmt.Fprintf(stderr, "mrctl: %v\n", err)
+		fmt.Fprintf(o.Stderr, "mrctl: %v\n", err)
 	}
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == client.NoLeader {
-		fmt.Fprintln(stderr, "mrctl: run \"mrctl cluster health\" to find out why there is no leader")
+		fmt.Fprintln(o.Stderr, "mrctl: run \"mrctl cluster health\" to find out why there is no leader")
 	}
 	if code == cli.ExitUnreachable {
-		fmt.Fprintf(stderr, "mrctl: %s\n", o.ClusterUnreachableHint(cmd))
+		fmt.Fprintf(o.Stderr, "mrctl: %s\n", o.ClusterUnreachableHint(cmd))
 	}
 	if code == cli.ExitUsage {
-		fmt.Fprintf(stderr, "Try \"%s --help\".\n", cmd.CommandPath())
+		fmt.Fprintf(o.Stderr, "Try \"%s --help\".\n", cmd.CommandPath())
 	}
 	return code
 }

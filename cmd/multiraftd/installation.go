@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
@@ -136,7 +137,7 @@ func (m *nodeInstallation) restart(ctx context.Context) error {
 	if m.managedBySystemd() {
 		return m.runSystemctl(ctx, "restart")
 	}
-	_, err := fmt.Fprintf(m.out, "This node is not managed by systemd. Stop the node if it is running, then start it with:\n\n    multiraftd start --config %s\n\n", m.configFile)
+	_, err := fmt.Fprintf(m.out, "This node is not managed by systemd. Stop the node if it is running, then start it with:\n\n    multiraftd start --config %s\n\n", quote.Word(m.configFile))
 	return err
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
 
@@ -166,7 +167,7 @@ func (m *nodeInstallation) writeJoinFile(ca *issue.Authority, newHost, clusterAd
 // printNextSteps prints the commands that the operator should run next.
 func (m *nodeInstallation) printNextSteps(host string, newHosts []string) error {
 	if len(newHosts) == 0 {
-		_, err := fmt.Fprintf(m.out, "The node on %s is configured to accept connections from other machines. To add the machine NAME to the cluster, run: multiraftd open %s NAME\n", host, host)
+		_, err := fmt.Fprintf(m.out, "The node on %s is configured to accept connections from other machines. To add the machine NAME to the cluster, run: %s\n", host, quote.Command("multiraftd open %s NAME", host))
 		return err
 	}
 	fmt.Fprintf(m.out, "The node on %s is configured to accept connections from other machines. Install the multiraftd package on each machine that will join. Then run these commands on this machine:\n\n", host)
@@ -182,7 +183,7 @@ func (m *nodeInstallation) printNextSteps(host string, newHosts []string) error 
 func (m *nodeInstallation) joinCommandLine(newHost string) string {
 	file := m.configDirPath("join", newHost)
 	if os.Getenv("SUDO_USER") != "" {
-		return fmt.Sprintf("sudo cat %s | ssh %s sudo multiraftd join", file, newHost)
+		return quote.Command("sudo cat %s", file) + " | " + quote.Command("ssh %s sudo multiraftd join", newHost)
 	}
-	return fmt.Sprintf("ssh %s multiraftd join < %s", newHost, file)
+	return quote.Command("ssh %s multiraftd join", newHost) + " < " + quote.Word(file)
 }

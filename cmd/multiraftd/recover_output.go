@@ -12,6 +12,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
@@ -151,7 +152,7 @@ func describeIntactRaftGroups(groups int) string {
 func (r *recoveryRun) printOffsetResets() {
 	for i := range r.recoveryPlan.ConsumerOffsetResets {
 		b := &r.recoveryPlan.ConsumerOffsetResets[i]
-		fmt.Fprintf(r.out, "Consumer group %s: the committed offset will be reset from %d to %d in %s.\n", b.ConsumerGroup, b.Offset, b.NewOffset, &b.Partition)
+		fmt.Fprintf(r.out, "Consumer group %s: the committed offset will be reset from %d to %d in %s.\n", quote.Printable(b.ConsumerGroup), b.Offset, b.NewOffset, &b.Partition)
 	}
 	if len(r.recoveryPlan.ConsumerOffsetResets) > 0 {
 		fmt.Fprintln(r.out)
@@ -249,9 +250,4 @@ func formatNodes(nodes []recovery.Node) string {
 func capitalize(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 
 // shellQuote quotes path for a POSIX shell if necessary.
-func shellQuote(path string) string {
-	if strings.ContainsAny(path, " \t'\"$`\\!*?[](){}<>|&;~#") {
-		return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
-	}
-	return path
-}
+func shellQuote(path string) string { return quote.Word(path) }

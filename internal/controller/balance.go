@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -181,7 +182,7 @@ func (l *leaderPlanner) collectHealthFindings() {
 			Node: n,
 			What: fmt.Sprintf("%d replicas cannot be moved off node %d, including a replica of %s", s.replicaCount, n, s.examplePartition),
 			Why:  fmt.Sprintf("replicas must move off node %d (%s), but no other node can take them. Every other node is down, draining, low on disk space, or already in the same Raft group", n, s.evictionReason),
-			Try:  "add a node: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join " + l.otherLiveNodeAddr(n),
+			Try:  "add a node: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join " + quote.Word(l.otherLiveNodeAddr(n)),
 		}
 		if l.isDraining(n) {
 			f.Try = fmt.Sprintf("%s. To cancel the drain instead: mrctl node drain %d --cancel", f.Try, n)

@@ -94,7 +94,9 @@ func formatTimestamp(millis int64) string {
 // textSegment is a part of a sentence: either plain text or a shell command.
 type textSegment struct{ Text, Code string }
 
-var shellCommandPattern = regexp.MustCompile(`\b(?:mrctl|multiraftd) (?:--?)?[a-z].*?(?:\. |; |, then |, or |$)`)
+// shellCommandPattern matches a command up to the punctuation that ends it. Punctuation inside a
+// quoted name does not end the command.
+var shellCommandPattern = regexp.MustCompile(`\b(?:mrctl|multiraftd) (?:--?)?[a-z](?:'[^']*'|\\'|.)*?(?:\. |; |, then |, or |$)`)
 
 // splitTextAndCommands splits a sentence into plain text and mrctl or multiraftd commands.
 func splitTextAndCommands(sentence string) (all []textSegment) {

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/multiraftd/multiraftd/internal/quote"
 )
 
 func TestParseOffsetSpec(t *testing.T) {
@@ -65,6 +67,15 @@ func TestFormatNumbersCompactly(t *testing.T) {
 	} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestSplitCommandsKeepsQuotedNamesWhole(t *testing.T) {
+	for _, name := range []string{"a; b", "a. b", "it's; a, or b", "a\n. b", "'. '"} {
+		command := quote.Command("mrctl consumer delete %s", name)
+		if all := splitTextAndCommands("run " + command + ". Check the node's log"); all[1].Code != command {
+			t.Errorf("%s is split into %q", command, all)
 		}
 	}
 }

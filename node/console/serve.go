@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
@@ -100,7 +101,7 @@ func (c *Console) pageHandler(page func(http.ResponseWriter, *http.Request, *vis
 		r.Body = http.MaxBytesReader(w, r.Body, formBytesMax)
 		s, err := page(w, r.WithContext(v.ctx), v)
 		if err != nil {
-			s = &pageToRender{templateName: "error", title: "Request failed", templateData: errorPage{Message: errorMessage(err), IsRemoteVisitor: errors.Is(err, errRemoteBrowserDenied), RequestHost: r.Host}, httpStatus: httpStatusOf(err)}
+			s = &pageToRender{templateName: "error", title: "Request failed", templateData: errorPage{Message: errorMessage(err), IsRemoteVisitor: errors.Is(err, errRemoteBrowserDenied), RequestHost: quote.Word(r.Host)}, httpStatus: httpStatusOf(err)}
 		}
 		if s != nil {
 			c.render(w, v, s)

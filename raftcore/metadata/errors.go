@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
@@ -99,7 +100,7 @@ func (e *NodeInUseError) Error() string {
 		what += " and is a voter in the metadata Raft group"
 	}
 	if e.DeletedTopic != "" {
-		what += fmt.Sprintf("; the node is needed to undelete topic %[1]s. To remove the node, first delete that topic permanently: mrctl topic delete %[1]s --now", e.DeletedTopic)
+		what += fmt.Sprintf("; the node is needed to undelete topic %s. To remove the node, first delete that topic permanently: %s", e.DeletedTopic, quote.Command("mrctl topic delete %s --now", e.DeletedTopic))
 	}
 	return fmt.Sprintf("%v: node %d %s", ErrNodeInUse, e.Node, what)
 }

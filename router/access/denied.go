@@ -3,9 +3,8 @@ package access
 import (
 	"errors"
 	"fmt"
-	"regexp"
-	"strings"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -22,7 +21,10 @@ type DeniedError struct {
 	LoginInvalidated bool
 }
 
-func (d *DeniedError) Error() string {
+// Error escapes control characters, because the client chooses the resource name.
+func (d *DeniedError) Error() string { return quote.Printable(d.message()) }
+
+func (d *DeniedError) message() string {
 	what := fmt.Sprintf("%s is not authorized to %s %s", d.Principal, d.Operation, d.Resource)
 	switch {
 	case d.LoginInvalidated:
@@ -37,24 +39,13 @@ func (d *DeniedError) Error() string {
 		return fmt.Sprintf("%s is not authorized to %s %s: no ACL allows this for a user who has not logged in", d.Principal, d.Operation, d.Resource)
 	case d.Resource.Name == "":
 		return fmt.Sprintf("%s is not authorized to %s any %s: no ACL allows it; to grant access, run: mrctl acl allow %s %s %s:NAME",
-			d.Principal, d.Operation, d.Resource.Kind, shellQuote(d.Principal), d.Operation, d.Resource.Kind)
+			d.Principal, d.Operation, d.Resource.Kind, quote.Word(d.Principal), d.Operation, d.Resource.Kind)
 	}
-	line := fmt.Sprintf("mrctl acl allow %s %s %s", shellQuote(d.Principal), d.Operation, shellQuote(d.Resource.String()))
+	line := fmt.Sprintf("mrctl acl allow %s %s %s", quote.Word(d.Principal), d.Operation, quote.Word(d.Resource.String()))
 	if d.Operation == acl.Describe && d.Resource.Kind == acl.Topic {
 		line += " (an ACL that allows reading or writing the topic also allows describing it)"
 	}
 	return what + ": no ACL allows it; to grant access, run: " + line
-}
-
-// shellSafePattern matches words that need no quoting in any shell.
-var shellSafePattern = regexp.MustCompile(`^[\w.:/-]+$`)
-
-// shellQuote quotes a word for a suggested command, because names may contain shell metacharacters.
-func shellQuote(word string) string {
-	if shellSafePattern.MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
 // IsDeniedByACL reports whether the ACLs denied the request. It returns false if the request was

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/quote"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -102,8 +103,8 @@ func (s *PlacementAdmin) proposeTargetReplicas(ctx context.Context, h *dispatch.
 	o, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetTarget{SetTarget: t}})
 	var open *metadata.MoveInProgressError
 	if errors.As(err, &open) {
-		return 0, reason.Errorf(reason.MoveInProgress, "partition %d of topic %s is already moving to nodes %v; wait for the move to finish, or cancel it with mrctl partition move %s %d --cancel",
-			req.GetPartition(), req.GetTopic(), open.Target.Nodes(), req.GetTopic(), req.GetPartition())
+		return 0, reason.Errorf(reason.MoveInProgress, "partition %d of topic %s is already moving to nodes %v; wait for the move to finish, or cancel it with %s",
+			req.GetPartition(), req.GetTopic(), open.Target.Nodes(), quote.Command("mrctl partition move %s %s --cancel", req.GetTopic(), req.GetPartition()))
 	}
 	if err != nil {
 		return 0, err

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -159,7 +160,7 @@ func (s *TopicAdmin) undeleteAsLeader(ctx context.Context, h *dispatch.Hosted, r
 	old := was.GetTopic().GetName()
 	switch {
 	case errors.Is(err, metadata.ErrTopicExists):
-		return nil, reason.Errorf(reason.TopicExists, "cannot undelete the topic because another topic named %s already exists; choose a different name: mrctl topic undelete %s --as NEW", cmp.Or(req.GetNewName(), old), old)
+		return nil, reason.Errorf(reason.TopicExists, "cannot undelete the topic because another topic named %s already exists; choose a different name: %s", cmp.Or(req.GetNewName(), old), quote.Command("mrctl topic undelete %s --as NEW", old))
 	case errors.Is(err, metadata.ErrNotDeleted):
 		return nil, reason.Errorf(reason.UnknownTopic, "no deleted topic with id %d is available to undelete; list deleted topics with: mrctl topic list --deleted", id)
 	case err != nil:

@@ -76,7 +76,7 @@ func (fs *violations) checkImports(f sourceFile) {
 		fs.add(f.path, "package without a room: add it to importRules")
 		return
 	}
-	allowed := append(splitWords(importRules[at].allowedImports), f.dir)
+	allowed := slices.Concat(splitWords(importRules[at].allowedImports), []string{f.dir}, importsAllowedEverywhere)
 	if f.isTest {
 		allowed = slices.Concat(allowed, splitWords(importRules[at].allowedTestImports), importsAllowedInAllTests)
 	}

@@ -30,11 +30,15 @@ type importRule struct {
 	allowedTestImports string // additional project packages that test files may import
 }
 
+// importsAllowedEverywhere lists the packages that all files may import.
+var importsAllowedEverywhere = splitWords("internal/quote")
+
 // importsAllowedInAllTests lists the packages that all test files may import.
 var importsAllowedInAllTests = splitWords("test/testkit test/ports")
 
 var importRules = []importRule{
 	{packagePattern: "proto/...", allowedImports: "proto/..."},
+	{packagePattern: "internal/quote", allowedImports: ""},
 	{packagePattern: "internal/topicdefaults", allowedImports: ""},
 	{packagePattern: "raftcore", allowedImports: "proto/...", allowedTestImports: "raftcore/..."},
 	{packagePattern: "raftcore/measure", allowedImports: ""},

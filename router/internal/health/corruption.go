@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -39,7 +40,7 @@ func (c *ClusterView) corruptionAdvice(g *raftGroupState, st *multiraftv1.Replic
 	case g.id == raftcore.MetadataGroup:
 		return fmt.Sprintf("wait while the corrupt entries are repaired from the other nodes. If the corruption persists, stop the node and replace it: %s", c.cliCommandsToReplaceNode(raftcore.NodeID(st.GetNodeId())))
 	case len(g.assignedNodes) < 2:
-		return fmt.Sprintf("the corrupt replica cannot be repaired because the partition has no other replica. Export the records that are still readable, then delete the topic: mrctl topic delete %s. Restore the topic from a backup if you have one", g.topic)
+		return fmt.Sprintf("the corrupt replica cannot be repaired because the partition has no other replica. Export the records that are still readable, then delete the topic: %s. Restore the topic from a backup if you have one", quote.Command("mrctl topic delete %s", g.topic))
 	case g.leader == 0:
 		return "start the nodes that are not alive: their replicas are needed to repair the corrupt replica"
 	case !max(c.meta.Version(), c.localClusterVersion).Has(raftcore.FeatureReplaceCorrupt):

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -43,7 +44,7 @@ func (c *ClusterView) cutOffFromMajorityProblems() []*multiraftv1.HealthReason {
 	others := "--addr ADDR"
 	for _, n := range c.nodes {
 		if c.statusByNode[raftcore.NodeID(n.GetNodeId())] == nil {
-			others = "--addr " + n.GetClientAddr()
+			others = "--addr " + quote.Word(n.GetClientAddr())
 			break
 		}
 	}

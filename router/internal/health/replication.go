@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -60,11 +61,11 @@ func (c *ClusterView) underReplicationAdvice(g *raftGroupState, largestReplicaCo
 	case g.placement.Moving || g.placement.Copies() == want:
 		return "wait while the controller creates the missing replicas"
 	case !c.canChangeReplicationFactor():
-		return fmt.Sprintf("mrctl partition move %s %d --to %s", g.topic, g.partition, formatNodeList(append(slices.Clone(g.voters), free[:missing]...)))
+		return quote.Command("mrctl partition move %s %s --to "+formatNodeList(append(slices.Clone(g.voters), free[:missing]...)), g.topic, g.partition)
 	}
-	try := fmt.Sprintf("restore the missing replicas: mrctl topic alter %s --replicas %d", g.topic, want)
+	try := "restore the missing replicas: " + quote.Command("mrctl topic alter %s --replicas %s", g.topic, want)
 	if largestReplicaCount < want {
-		try += fmt.Sprintf(". If you want the topic to have fewer replicas, lower its replication factor instead: mrctl topic alter %s --replicas %d", g.topic, largestReplicaCount)
+		try += ". If you want the topic to have fewer replicas, lower its replication factor instead: " + quote.Command("mrctl topic alter %s --replicas %s", g.topic, largestReplicaCount)
 	}
 	return try
 }

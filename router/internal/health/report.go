@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -85,10 +86,11 @@ func (g *raftGroupState) lostQuorumAdvice() string {
 	}
 	left := "export the records that you need from the topic's other partitions; this partition has no records left to export"
 	if start, end := g.replicaWithLongestLog.GetLogStart(), g.replicaWithLongestLog.GetHighWatermark(); end > start {
-		left = fmt.Sprintf("export the partition's remaining records: mrctl read %s --partition %d --to %d. Also export what you need from the topic's other partitions", g.topic, g.partition, end)
+		left = fmt.Sprintf("export the partition's remaining records: %s. Also export what you need from the topic's other partitions",
+			quote.Command("mrctl read %s --partition %s --to %s", g.topic, g.partition, end))
 	}
 	return recoverAdvice + ". If you cannot stop the cluster, " + left + ". " +
-		fmt.Sprintf("After the export, delete the topic: mrctl topic delete %s. Restore the topic from a backup if you have one", g.topic)
+		fmt.Sprintf("After the export, delete the topic: %s. Restore the topic from a backup if you have one", quote.Command("mrctl topic delete %s", g.topic))
 }
 
 // cliCommandsToReplaceNode returns the commands that replace node n with a new node.
@@ -97,12 +99,12 @@ func (c *ClusterView) cliCommandsToReplaceNode(n raftcore.NodeID) string {
 		n, c.addrForJoinCommand(n))
 }
 
-// addrForJoinCommand returns the client address of any responding node other than exclude, or a
-// placeholder.
+// addrForJoinCommand returns the shell-quoted client address of any responding node other than
+// exclude, or a placeholder.
 func (c *ClusterView) addrForJoinCommand(exclude raftcore.NodeID) string {
 	for _, n := range c.nodes {
 		if id := raftcore.NodeID(n.GetNodeId()); id != exclude && c.statusByNode[id] != nil {
-			return n.GetClientAddr()
+			return quote.Word(n.GetClientAddr())
 		}
 	}
 	return "CLIENT_ADDR"
@@ -142,8 +144,8 @@ func (c *ClusterView) failedReplicaAdvice(g *raftGroupState, n raftcore.NodeID) 
 // one.
 func cliCommandsToReplaceReplica(g *raftGroupState, n raftcore.NodeID) string {
 	without := slices.DeleteFunc(slices.Clone(g.assignedNodes), func(m raftcore.NodeID) bool { return m == n })
-	return fmt.Sprintf("mrctl partition move %s %d --to %s --fewer-copies && mrctl partition move %s %d --to %s",
-		g.topic, g.partition, formatNodeList(without), g.topic, g.partition, formatNodeList(g.assignedNodes))
+	return quote.Command("mrctl partition move %s %s --to "+formatNodeList(without)+" --fewer-copies", g.topic, g.partition) +
+		" && " + quote.Command("mrctl partition move %s %s --to "+formatNodeList(g.assignedNodes), g.topic, g.partition)
 }
 
 func (g *raftGroupState) hasFailedReplicaOn(n raftcore.NodeID) bool {

@@ -110,3 +110,18 @@ func TestLostQuorumAdviceHasEndOffset(t *testing.T) {
 		}
 	}
 }
+
+func TestHealthAdviceQuotesTopicAndAddress(t *testing.T) {
+	g := &raftGroupState{topic: "-t", assignedNodes: []raftcore.NodeID{1, 2}, replicaWithLongestLog: &multiraftv1.ReplicaStatus{HighWatermark: 9}}
+	c := &ClusterView{nodes: []*metav1.Node{{NodeId: 1, ClientAddr: "[::1]:7071"}}, statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}}}
+	for _, tt := range []struct{ advice, want string }{
+		{cliCommandsToReplaceReplica(g, 2), "mrctl partition move --to 1 --fewer-copies -- -t 0 && mrctl partition move --to 1,2 -- -t 0"},
+		{g.lostQuorumAdvice(), "mrctl read --partition 0 --to 9 -- -t. "},
+		{g.lostQuorumAdvice(), "mrctl topic delete -- -t. "},
+		{c.cliCommandsToReplaceNode(2), "--join '[::1]:7071'"},
+	} {
+		if !strings.Contains(tt.advice, tt.want) {
+			t.Errorf("%q does not contain %q", tt.advice, tt.want)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/router/internal/health"
 )
@@ -100,14 +101,14 @@ func (b *lagFinding) addPartition(p *multiraftv1.ConsumerPosition) {
 // addHealthNote adds the finding's health note to a list.
 func (b *lagFinding) addHealthNote(to *health.FindingList) {
 	g := b.group
-	group, age, topic, member := g.GetGroup(), formatDuration(b.oldestRecordAge), b.topic, b.member.GetMemberId()
-	consumer := fmt.Sprintf("%s on %s", cmp.Or(b.member.GetClientId(), "no client ID"), cmp.Or(hostOf(b.member), "an unknown host"))
+	group, age, topic, member := quote.Printable(g.GetGroup()), formatDuration(b.oldestRecordAge), b.topic, quote.Printable(b.member.GetMemberId())
+	consumer := fmt.Sprintf("%s on %s", cmp.Or(quote.Printable(b.member.GetClientId()), "no client ID"), cmp.Or(hostOf(b.member), "an unknown host"))
 	withLag := func(cause string) string {
 		return fmt.Sprintf("the lag is %d records on %s, and %s", b.lagRecords, b.formatPartitionList(), cause)
 	}
 	switch b.cause {
 	case multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER:
-		why, try := "the consumer group has no members", fmt.Sprintf("restart the consumers, or delete the consumer group if it is no longer needed: mrctl consumer delete %s", group)
+		why, try := "the consumer group has no members", "restart the consumers, or delete the consumer group if it is no longer needed: "+quote.Command("mrctl consumer delete %s", g.GetGroup())
 		if n := len(g.GetMembers()); n > 0 {
 			why, try = fmt.Sprintf("none of the consumer group's %d members is assigned the lagging partitions", n), fmt.Sprintf("subscribe the consumers to topic %s, or ignore this note if they no longer need the topic", topic)
 		}

@@ -1,6 +1,7 @@
 package lag
 
 import (
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -180,5 +181,19 @@ func TestMemberChurnReportedUntilGroupIsStable(t *testing.T) {
 	}
 	if p := measure("c", 50*time.Second); p.GetCause() != causeNotCommitting {
 		t.Errorf("it has stayed for a minute: %v", p)
+	}
+}
+
+func TestHealthNotesQuoteGroupInCommand(t *testing.T) {
+	for group, wantArgs := range map[string]string{ // map order does not matter
+		"team a;b": "<team a;b>", "it's $(id)": "<it's $(id)>", "--help": "<--><--help>", "a\nb\x1b": "<a\nb\x1b>",
+	} {
+		g := &multiraftv1.DescribeConsumerGroupResponse{Group: group, Positions: []*multiraftv1.ConsumerPosition{laggingPosition(0, causeNoMember, time.Hour, 0, 0)}}
+		notes, _ := findingsToHealthNotes(lagFindingsOf(g, shouldReportLag))
+		_, command, _ := strings.Cut(notes[0].Try, "needed: ")
+		out, err := exec.CommandContext(t.Context(), "sh", "-c", `mrctl() { printf '<%s>' "$@"; }; `+command).CombinedOutput()
+		if err != nil || string(out) != "<consumer><delete>"+wantArgs || strings.ContainsAny(notes[0].What+notes[0].Try, "\n\x1b") {
+			t.Errorf("group %q: sh reads %q as %q: %v", group, notes[0], out, err)
+		}
 	}
 }

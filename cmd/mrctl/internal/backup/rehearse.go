@@ -21,6 +21,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/client/backup"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/quote"
 )
 
 const (
@@ -194,7 +195,7 @@ func (r *testRestoreCommandOutput) verifyAlreadyRestored(restored []backup.Resto
 		r.Topics = append(r.Topics, restoredTopicSummary{t.Topic.Name, len(t.Topic.Partitions), t.WereThere, t.Topic.Bytes()})
 		for _, g := range t.Groups {
 			if groups[g.Name] = true; g.Left != "" {
-				return fmt.Errorf("test restore did not restore the offsets of consumer group %s: %s", g.Name, g.Left)
+				return fmt.Errorf("test restore did not restore the offsets of consumer group %s: %s", quote.Printable(g.Name), g.Left)
 			}
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/client/backup"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	"github.com/multiraftd/multiraftd/internal/quote"
 )
 
 const restoreHelp = `Restore a backup into the cluster. mrctl creates the topics with their partitions and
@@ -213,7 +214,7 @@ func printRestoredConsumerGroups(out io.Writer, restored []backup.Restored) {
 			continue
 		}
 		listed++
-		fmt.Fprintf(out, "offsets of consumer group %s were not restored: %s\n", name, skipped[name])
+		fmt.Fprintf(out, "offsets of consumer group %s were not restored: %s\n", quote.Printable(name), quote.Printable(skipped[name]))
 	}
 	if unlisted > 0 {
 		fmt.Fprintf(out, "offsets of %d more consumer groups were not restored; use -o json to list them\n", unlisted)

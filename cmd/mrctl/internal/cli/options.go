@@ -55,7 +55,7 @@ type Options struct {
 
 // NewOptions returns the options for one run of mrctl. BindFlags attaches the global flags to them.
 func NewOptions(version string, stdout, stderr io.Writer) *Options {
-	o := &Options{Stdout: &output.Stdout{Writer: stdout}, Stderr: &lockedWriter{Writer: stderr}, Version: version}
+	o := &Options{Stdout: &output.Stdout{Writer: stdout}, Stderr: &lockedWriter{Writer: output.EscapingWriter{Writer: stderr}}, Version: version}
 	o.PromptPassword = o.promptTerminal
 	return o
 }
@@ -179,7 +179,8 @@ func (o *Options) WithClient(cmd *cobra.Command, f func(ctx context.Context, c *
 }
 
 // PrintJSONOrText writes a command's result to out. With -o json, it encodes jsonValue. Otherwise
-// it calls writeText with a writer that aligns tab-separated columns.
+// it calls writeText with a writer that aligns tab-separated columns and escapes control
+// characters.
 func (o *Options) PrintJSONOrText(out io.Writer, jsonValue any, writeText func(w io.Writer)) error {
 	if o.OutputFormat == "json" {
 		enc := json.NewEncoder(out)
@@ -187,6 +188,6 @@ func (o *Options) PrintJSONOrText(out io.Writer, jsonValue any, writeText func(w
 		return enc.Encode(jsonValue)
 	}
 	w := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
-	writeText(w)
+	writeText(output.EscapingWriter{Writer: w})
 	return w.Flush()
 }

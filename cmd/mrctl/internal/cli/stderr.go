@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+
+	"github.com/multiraftd/multiraftd/internal/quote"
 )
 
 // lockedWriter serializes writes to stderr, which partition readers, progress reports and the
@@ -41,6 +43,6 @@ func (s plainLogHandler) Handle(_ context.Context, r slog.Record) error {
 	if len(details) > 0 {
 		message += ": " + strings.Join(details, ", ")
 	}
-	_, err := fmt.Fprintf(s, "mrctl: %s\n", message)
+	_, err := fmt.Fprintf(s, "mrctl: %s\n", quote.Printable(message))
 	return err
 }

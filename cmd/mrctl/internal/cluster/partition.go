@@ -15,6 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -210,7 +211,8 @@ func transferLeaderAfterMove(o *cli.Options, cmd *cobra.Command, topic string, p
 		return err
 	})
 	if err != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: cannot transfer leadership to node %d: %v; to retry, run: mrctl partition transfer-leader %s %d --to %d\n", topic, partition, node, err, topic, partition, node)
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: cannot transfer leadership to node %d: %v; to retry, run: %s\n", topic, partition, node, err,
+			quote.Command("mrctl partition transfer-leader %s %s --to %s", topic, partition, node))
 		return
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "%s/%d: the leader is node %d\n", topic, partition, node)

@@ -10,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -62,7 +63,7 @@ func newListCommand(o *cli.Options) *cobra.Command {
 				return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					fmt.Fprintln(w, "GROUP\tSTATE\tMEMBERS\tCOORDINATOR\tLAG-SECONDS")
 					for _, l := range lines {
-						fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\n", l.Group, l.State, l.MemberCount, l.CoordinatorNodeID, formatOrDash(l.LagSeconds))
+						fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\n", quote.Printable(l.Group), l.State, l.MemberCount, l.CoordinatorNodeID, formatOrDash(l.LagSeconds))
 					}
 				})
 			})
@@ -176,12 +177,12 @@ func lagCauseName(c multiraftv1.LagCause) string {
 // writeText prints the description, using the column names of "rpk group describe" where they
 // apply.
 func (d *consumerGroupDescription) writeText(w io.Writer) {
-	fmt.Fprintf(w, "GROUP\t%s\nSTATE\t%s\nCOORDINATOR\t%d\nMEMBERS\t%d\n", d.Group, d.State, d.CoordinatorNodeID, len(d.Members))
+	fmt.Fprintf(w, "GROUP\t%s\nSTATE\t%s\nCOORDINATOR\t%d\nMEMBERS\t%d\n", quote.Printable(d.Group), d.State, d.CoordinatorNodeID, len(d.Members))
 	if len(d.Members) > 0 {
 		fmt.Fprintln(w, "\nMEMBER-ID\tINSTANCE\tCLIENT-ID\tHOST\tPARTITIONS")
 	}
 	for _, m := range d.Members {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\n", m.ID, output.DashIfEmpty(m.GroupInstanceID), output.DashIfEmpty(m.ClientID), output.DashIfEmpty(m.Host), len(m.Partitions))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\n", quote.Printable(m.ID), output.DashIfEmpty(m.GroupInstanceID), output.DashIfEmpty(m.ClientID), output.DashIfEmpty(m.Host), len(m.Partitions))
 	}
 	if len(d.Partitions) > 0 {
 		fmt.Fprintln(w, "\nTOPIC\tPARTITION\tCURRENT-OFFSET\tLOG-END-OFFSET\tLAG\tLAG-SECONDS\tCAUSE\tMEMBER-ID")

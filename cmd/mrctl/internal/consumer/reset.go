@@ -13,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -171,7 +172,7 @@ func (r *resetOptions) resolveOffset(ctx context.Context, c *client.Client, p *m
 }
 
 func groupInUseError(group string) error {
-	return fmt.Errorf("cannot change consumer group %q while it has members: stop its consumers. If they have crashed, wait until mrctl consumer describe %s shows no members", group, group)
+	return fmt.Errorf("cannot change consumer group %q while it has members: stop its consumers. If they have crashed, wait until %s shows no members", group, quote.Command("mrctl consumer describe %s", group))
 }
 
 // addHintIfGroupInUse replaces a ConsumerGroupInUse error with one that suggests a fix.
@@ -196,7 +197,7 @@ func newDeleteCommand(o *cli.Options) *cobra.Command {
 				v := struct {
 					Group string `json:"group"`
 				}{args[0]}
-				return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "GROUP\tSTATUS\n%s\tDELETED\n", v.Group) })
+				return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "GROUP\tSTATUS\n%s\tDELETED\n", quote.Printable(v.Group)) })
 			})
 		},
 	}

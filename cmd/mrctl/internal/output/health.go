@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -27,6 +28,6 @@ func ConvertHealthReasons(all []*multiraftv1.HealthReason) []HealthReason {
 // WriteHealthReasons prints each problem with its cause and suggested fix.
 func WriteHealthReasons(w io.Writer, reasons []HealthReason) {
 	for _, r := range reasons {
-		fmt.Fprintf(w, "\nWhat:\t%s\nWhy:\t%s\nTry:\t%s\n", r.Problem, r.Cause, r.SuggestedFix)
+		fmt.Fprintf(w, "\nWhat:\t%s\nWhy:\t%s\nTry:\t%s\n", quote.Printable(r.Problem), quote.Printable(r.Cause), quote.Printable(r.SuggestedFix))
 	}
 }

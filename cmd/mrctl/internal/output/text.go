@@ -2,7 +2,10 @@ package output
 
 import (
 	"fmt"
+	"io"
 	"strings"
+
+	"github.com/multiraftd/multiraftd/internal/quote"
 )
 
 // EmptyIfNil returns an empty slice in place of nil, so that JSON shows [] rather than null.
@@ -29,15 +32,28 @@ func FormatIDOrNone(id uint64) string {
 	return fmt.Sprint(id)
 }
 
-// DashIfEmpty returns s, or "-" if s is empty.
+// DashIfEmpty formats s as a table cell: "-" if s is empty, and otherwise s with its control
+// characters escaped.
 func DashIfEmpty(s string) string {
 	if s == "" {
 		return "-"
 	}
-	return s
+	return quote.Printable(s)
 }
 
 // EnumName returns the name of a protobuf enum value in lowercase and without prefix.
 func EnumName(v fmt.Stringer, prefix string) string {
 	return strings.ToLower(strings.TrimPrefix(v.String(), prefix))
+}
+
+// EscapingWriter escapes all control characters except newline and tab, so that text from the
+// cluster cannot control the terminal. Each write must consist of whole UTF-8 characters. A name
+// that may contain a newline or a tab needs quote.Printable as well.
+type EscapingWriter struct{ io.Writer }
+
+func (w EscapingWriter) Write(p []byte) (int, error) {
+	if _, err := io.WriteString(w.Writer, quote.PrintableLines(string(p))); err != nil {
+		return 0, err
+	}
+	return len(p), nil
 }

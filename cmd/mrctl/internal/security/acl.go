@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -74,26 +74,16 @@ func parseACL(args []string, clientIP string, newACL func(user, operation, resou
 	return r, nil
 }
 
-// shellSafeWord matches a word that needs no quoting in any shell.
-var shellSafeWord = regexp.MustCompile(`^[A-Za-z0-9_.:/@%+=-]+$`)
-
-func shellQuote(word string) string {
-	if shellSafeWord.MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-}
-
 // formatACL formats an ACL as the arguments of the "mrctl acl" command that would create it.
 func formatACL(r *multiraftv1.AccessRule) string { return strings.Join(aclToCommandArgs(r), " ") }
 
 func aclToCommandArgs(r *multiraftv1.AccessRule) []string {
-	words := []string{"allow", shellQuote(r.GetPrincipal()), r.GetOperation(), shellQuote(formatResource(r))}
+	words := []string{"allow", quote.Word(r.GetPrincipal()), r.GetOperation(), quote.Word(formatResource(r))}
 	if r.GetDeny() {
 		words[0] = "deny"
 	}
 	if r.GetHost() != "" {
-		words = append(words, "--from", shellQuote(r.GetHost()))
+		words = append(words, "--from", quote.Word(r.GetHost()))
 	}
 	return words
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
 
@@ -153,7 +154,7 @@ func issueCert(o *cli.Options, cmd *cobra.Command, dir, name string, days int, s
 	}
 	ca, err := issue.OpenAuthority(filepath.Join(dir, "ca.crt"), filepath.Join(dir, "ca.key"))
 	if errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("%w; create the CA first with mrctl cert ca %s", err, dir)
+		return fmt.Errorf("%w; create the CA first with %s", err, quote.Command("mrctl cert ca %s", dir))
 	}
 	if err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -87,7 +88,7 @@ func deleteTopic(o *cli.Options, cmd *cobra.Command, name string, id uint64, per
 			return err
 		}
 		if v.UndeletePeriodMs = kept.Milliseconds(); kept > 0 {
-			fmt.Fprintf(o.Stderr, "mrctl: to undo the deletion within %s, run: mrctl topic undelete %s\n", flagvalue.FormatRetentionTime(v.UndeletePeriodMs), name)
+			fmt.Fprintf(o.Stderr, "mrctl: to undo the deletion within %s, run: %s\n", flagvalue.FormatRetentionTime(v.UndeletePeriodMs), quote.Command("mrctl topic undelete %s", name))
 		}
 		return o.PrintJSONOrText(cmd.OutOrStdout(), v, v.writeText)
 	})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/quote"
 )
 
 const overflowWarning = "mrctl: no topic is auto-created, because the list of blocked names has overflowed; to allow auto-creation again, run: mrctl topic unblock --all"
@@ -43,7 +44,7 @@ func listBlockedNames(o *cli.Options, cmd *cobra.Command) error {
 		return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
 			fmt.Fprintln(w, "NAME\tREASON")
 			for _, b := range v.Blocks {
-				fmt.Fprintf(w, "%s\t%s\n", b.Name, b.Reason)
+				fmt.Fprintf(w, "%s\t%s\n", b.Name, quote.Printable(b.Reason))
 			}
 		})
 	})

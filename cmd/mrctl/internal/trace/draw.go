@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
@@ -123,7 +124,7 @@ func (d *timeline) formatSpanAnnotations(s *traceSpan) string {
 	var notes []string
 	for _, a := range displayedSpanAttributes {
 		if v, ok := s.Attributes[a.key]; ok {
-			notes = append(notes, fmt.Sprintf("%s=%v", a.label, v))
+			notes = append(notes, quote.Printable(fmt.Sprintf("%s=%v", a.label, v)))
 		}
 	}
 	others := map[string]bool{}

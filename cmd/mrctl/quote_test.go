@@ -1,0 +1,80 @@
+package main
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// suggestedArgs finds the command in text that starts with prefix and ends before suffix. It returns
+// the arguments that sh would pass to mrctl.
+func suggestedArgs(t *testing.T, text, prefix, suffix string) []string {
+	t.Helper()
+	_, rest, found := strings.Cut(text, prefix)
+	rest, _, _ = strings.Cut(rest, suffix)
+	out, err := exec.CommandContext(t.Context(), "sh", "-c", `mrctl() { printf '%s\000' "$@"; }; `+prefix+rest).CombinedOutput()
+	if !found || err != nil {
+		t.Fatalf("no valid command %q in %q: %v: %s", prefix, text, err, out)
+	}
+	return strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00")
+}
+
+// The test runs each suggested command, and checks that it acts on the right name.
+func TestSuggestedCommandsRunInShell(t *testing.T) {
+	t.Parallel()
+	g := startAuthFixture(t)
+	g.runAsRoot("topic", "create", "--partitions", "1", "--", "-t")
+	deleted := g.runAs("root", g.rootPasswordFile, "", "topic", "delete", "--", "-t")
+	g.runAsRoot(suggestedArgs(t, deleted.stderr, "mrctl topic undelete", "\n")...)
+	const user = "eve o'hara;"
+	password := g.writeFile("eve", g.runAsRoot("user", "create", user, "--read=-t", "--generate"))
+	for _, group := range []string{"team a;b", "it's $(id) `id`", "--help", "a\nb\t\x1b[2J"} {
+		reset := []string{"consumer", "reset", "--topic=-t", "--to", "start", "--", group}
+		g.runAsRoot(reset...)
+		describe := suggestedArgs(t, g.runAs("", "", "", "group", "describe", "--", group).stderr, "mrctl consumer describe", "\n")
+		denied := g.runAs(user, password, "", describe...)
+		if denied.exitCode != cli.ExitAccessDenied || describe[len(describe)-1] != group {
+			t.Fatalf("%q: %+v", describe, denied)
+		}
+		g.runAsRoot(suggestedArgs(t, denied.stderr, "mrctl acl allow", "\n")...)
+		if r := g.runAs(user, password, "", describe...); r.exitCode != cli.ExitOK {
+			t.Errorf("%q after the suggested ACL was added: %+v", describe, r)
+		}
+	}
+	for line := range strings.Lines(g.runAsRoot("acl", "list")) {
+		if out := g.runAsRoot(suggestedArgs(t, line, "mrctl acl", "\n")...); !strings.Contains(out, "there already") {
+			t.Errorf("%s creates another ACL: %s", line, out)
+		}
+	}
+}
+
+func TestConsumerOutputEscapesControlCharacters(t *testing.T) {
+	const name, escaped = "a\nb\tc\x1b[2J\r", `a\nb\tc\x1b[2J\r`
+	c := startCluster(t, 1)
+	c.cluster.CreateTopic("orders", 2)
+	group := sampleConsumerGroup()
+	group.Group, group.Positions[1].MemberId = name, name
+	group.Members = []*multiraftv1.ConsumerGroupMember{{MemberId: name, Instance: name, ClientId: name}}
+	group.Notes = []*multiraftv1.HealthReason{{What: name, Why: name, Try: name}}
+	c.cluster.SetConsumerGroup(group)
+	for _, tt := range []struct {
+		args      []string
+		wantCount int
+	}{
+		{[]string{"consumer", "list"}, 1}, {[]string{"consumer", "describe", name}, 8}, {[]string{"consumer", "delete", name}, 1},
+	} {
+		r := c.run(nil, tt.args...)
+		if out := r.stdout + r.stderr; strings.Count(out, escaped) != tt.wantCount || strings.ContainsAny(out, "\x1b\r") {
+			t.Errorf("%q prints %q", tt.args, out)
+		}
+	}
+	if r := c.run(nil, "topic", "list", "--\x1b[2J"); !strings.Contains(r.stderr, `--\x1b[2J`) {
+		t.Errorf("an error is not escaped: %q", r.stderr)
+	}
+	if out := c.mustRun("", "consumer", "list", "-o", "json"); !strings.Contains(out, `"a\nb\tc\u001b[2J\r"`) {
+		t.Errorf("JSON does not have the exact name: %s", out)
+	}
+}

@@ -1,0 +1,105 @@
+package quote
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+)
+
+// Command formats one shell command. The format consists of the command name, the positional
+// arguments and the flags, in that order. Each word "%s" is replaced by the next value, quoted with
+// [Word].
+//
+// If a positional argument starts with "-", Command moves the positional arguments behind the flags
+// and "--", so that the program does not parse the argument as a flag.
+func Command(format string, values ...any) string {
+	words := strings.Fields(format)
+	firstFlag := slices.IndexFunc(words, func(w string) bool { return w[0] == '-' })
+	if firstFlag < 0 {
+		firstFlag = len(words)
+	}
+	firstArg, needsSeparator := slices.Index(words, "%s"), false
+	for i, w := range words {
+		if w != "%s" || len(values) == 0 {
+			continue
+		}
+		value := fmt.Sprint(values[0])
+		needsSeparator = needsSeparator || i < firstFlag && strings.HasPrefix(value, "-")
+		words[i], values = Word(value), values[1:]
+	}
+	if needsSeparator {
+		words = slices.Concat(words[:firstArg], words[firstFlag:], []string{"--"}, words[firstArg:firstFlag])
+	}
+	return strings.Join(words, " ")
+}
+
+// Word quotes s as one shell word, unless s needs no quotes. The result is one line of printable
+// text: a word with control characters is written as a call of printf.
+//
+// Two kinds of word cannot be written for every shell. In both cases the result must not select a
+// similar name, such as "billing" for "billing\n":
+//   - Command substitution drops trailing newlines, so they are written as $'\n'. A shell that
+//     predates POSIX.1-2024, such as dash 0.5.12, reads that as three ordinary characters.
+//   - No program argument can contain a NUL byte, so it is written as the four characters \x00.
+func Word(s string) string {
+	s = strings.ReplaceAll(s, "\x00", `\x00`)
+	if body := strings.TrimRight(s, "\n"); body != s {
+		return Word(body) + "$'" + strings.Repeat(`\n`, len(s)-len(body)) + "'"
+	}
+	switch {
+	case Printable(s) != s:
+		return `"$(printf '` + printfFormat(s) + `')"`
+	// zsh replaces a word that starts with "=" by the path of a program.
+	case s == "" || s[0] == '=' || strings.ContainsFunc(s, needsQuotes):
+		return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+	}
+	return s
+}
+
+func needsQuotes(r rune) bool {
+	return !isASCIILetterOrDigit(r) && !strings.ContainsRune("_.:/@%+=-", r)
+}
+
+func isASCIILetterOrDigit(r rune) bool {
+	return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9'
+}
+
+// printfFormat returns a format for the shell's printf that prints s. It escapes every byte that
+// printf or the shell might interpret, including a leading "-".
+func printfFormat(s string) string {
+	var b strings.Builder
+	for i, c := range []byte(s) {
+		if isASCIILetterOrDigit(rune(c)) || strings.IndexByte(" _.:/", c) >= 0 || c == '-' && i > 0 {
+			b.WriteByte(c)
+		} else {
+			fmt.Fprintf(&b, `\%03o`, c)
+		}
+	}
+	return b.String()
+}
+
+// Printable replaces control characters, line breaks, invisible formatting characters and invalid
+// UTF-8 in s with Go escapes such as \n and \x1b. The result cannot control a terminal or add lines
+// or columns to a table.
+func Printable(s string) string { return escapeExcept(s, "") }
+
+// PrintableLines is like [Printable], but keeps newlines and tabs. Use it for text that is already
+// laid out.
+func PrintableLines(s string) string { return escapeExcept(s, "\n\t") }
+
+func escapeExcept(s, kept string) string {
+	var b strings.Builder
+	b.Grow(len(s))
+	for s != "" {
+		r, size := utf8.DecodeRuneInString(s)
+		char := s[:size]
+		if !utf8.ValidString(char) || !strconv.IsGraphic(r) && !strings.ContainsRune(kept, r) {
+			char = strings.Trim(strconv.Quote(char), `"`)
+		}
+		b.WriteString(char)
+		s = s[size:]
+	}
+	return b.String()
+}
