@@ -20,12 +20,22 @@ func TestConsumerResetMovesOffsets(t *testing.T) {
 	for _, step := range []struct{ args, out, stderr string }{
 		{"--to start --dry-run", "t 0 - 0 t 1 - 3", ""},
 		{"--to start --partition 1", "TOPIC PARTITION PRIOR-OFFSET NEW-OFFSET t 1 - 3", `consumer group "g" does not exist`},
+		{"--to +1 --dry-run", "t 0 - 0 t 1 3 4", "t/0: there is no committed offset"},
 		{"--to end", "t 0 - 0 t 1 3 5", ""},
 		{"--to 4 --partition 1 --dry-run", "t 1 5 4", ""},
 		{"--to 4 --partition 1", "t 1 5 4", ""},
 		{"--to 2", "t 0 0 0 t 1 4 3", "t/0: offset 2 is out of range (log start 0, log end 0); using offset 0"},
 		{"--to @" + now.Add(time.Hour).Format(time.RFC3339), "t 0 0 0 t 1 3 5", ""},
 		{"--to @" + now.Add(-time.Hour).Format(time.RFC3339), "t 0 0 0 t 1 5 3", ""},
+		{"--to +1 --partition 1", "t 1 3 4", ""},
+		{"--to +0 --partition 1", "t 1 4 4", ""},
+		{"--to -0 --partition 1", "t 1 4 4", ""},
+		{"--to +9223372036854775807 --dry-run", "t 0 0 0 t 1 4 5", "using offset 5"},
+		{"--to -9223372036854775808 --dry-run", "t 0 0 0 t 1 4 3", "using offset 3"},
+		{"--to Latest --dry-run", "t 1 4 5", ""},
+		{"--to EARLIEST --dry-run", "t 1 4 3", ""},
+		{"--to +15m --dry-run", "t 1 4 3", ""},
+		{"--to -1 --partition 1", "t 1 4 3", ""},
 		{"--to 5 --partition 1 -o json", `{"group":"g","dry_run":false,"partitions":[{"topic":"t","partition":1,"prior":3,"committed":5}]}`, ""},
 	} {
 		r := c.run(nil, append([]string{"consumer", "reset", "g", "--topic", "t"}, strings.Fields(step.args)...)...)
@@ -35,6 +45,16 @@ func TestConsumerResetMovesOffsets(t *testing.T) {
 	}
 	if out := collapseSpaces(c.mustRun("", "consumer", "describe", "g")); !strings.Contains(out, "t 0 0") || !strings.Contains(out, "t 1 5") {
 		t.Error(out)
+	}
+	if r := c.run(nil, "consumer", "reset", "mistyped", "--topic", "t", "--to", "+1"); r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "UNKNOWN_CONSUMER_GROUP") {
+		t.Errorf("a relative reset of an unknown consumer group: %+v", r)
+	}
+	// A read has no committed offset to start from, so the sign does not make --from relative.
+	if out := c.mustRun("", "read", "t", "--partition", "1", "--from", "+4"); out != "e\n" {
+		t.Errorf("read --from +4 prints %q", out)
+	}
+	if r := c.run(nil, "read", "t", "--from", "9223372036854775808"); r.exitCode != cli.ExitUsage {
+		t.Errorf("read --from with an overflow: %+v", r)
 	}
 }
 
@@ -60,11 +80,13 @@ func TestConsumerResetAndDeleteNeedEmptyGroup(t *testing.T) {
 func TestConsumerResetValidatesFlags(t *testing.T) {
 	c := startCluster(t, 1)
 	for args, want := range map[string]string{
-		"g --to end":                          "--topic",
-		"g --topic t":                         "--to",
-		"g --topic t --to soon":               `invalid --to value "soon"`,
-		"g --topic t --to @noon":              `invalid time "@noon"`,
-		"g --topic t --to end --partition -1": "--partition -1 is not a valid",
+		"g --to end":                            "--topic",
+		"g --topic t":                           "--to",
+		"g --topic t --to soon":                 `invalid --to value "soon"`,
+		"g --topic t --to +9223372036854775808": "the number is too large",
+		"g --topic t --to +1.5":                 "write +100 or -100",
+		"g --topic t --to @noon":                `invalid time "@noon"`,
+		"g --topic t --to end --partition -1":   "--partition -1 is not a valid",
 	} {
 		r := c.run(nil, append([]string{"consumer", "reset"}, strings.Fields(args)...)...)
 		if r.exitCode != cli.ExitUsage || !strings.Contains(r.stderr, want) {

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
+	"math"
 
 	"github.com/spf13/cobra"
 
@@ -22,13 +22,14 @@ type resetOptions struct {
 	consumerGroup, topic string
 	partition            int64
 	resetToFlag          string
+	target               flagvalue.ResetTarget
 	dryRun               bool
 }
 
 func newResetCommand(o *cli.Options) *cobra.Command {
 	r := &resetOptions{Options: o}
 	cmd := &cobra.Command{
-		Use:   "reset GROUP --topic TOPIC [--partition N] --to start|earliest|end|latest|OFFSET|@TIME [--dry-run]",
+		Use:   "reset GROUP --topic TOPIC [--partition N] --to start|earliest|end|latest|OFFSET|+N|-N|@TIME [--dry-run]",
 		Short: "Reset the committed offsets of an inactive consumer group",
 		Long: `Reset a consumer group's committed offsets in all partitions of a topic, or in one
 partition. The consumer group must have no members, so stop its consumers first.
@@ -36,11 +37,16 @@ partition. The consumer group must have no members, so stop its consumers first.
 The reset applies immediately, and mrctl prints the previous and the new offsets. To
 undo a reset, pass the previous offset to --to. With --to @TIME, the consumer group
 resumes at the first record at or after TIME. With a duration, such as --to 15m, the
-group resumes from 15 minutes ago.`,
+group resumes from 15 minutes ago.
+
+A number with a sign is relative to each partition's committed offset: --to +5 skips
+five records, and --to -5 reads five records again. A partition without a committed
+offset is then set to its oldest record.`,
 		Example: cli.FormatExamples(
 			"mrctl consumer reset billing --topic orders --to earliest",
 			"mrctl consumer reset billing --topic orders --to @2026-01-31T12:00:00Z --dry-run",
 			"mrctl consumer reset billing --topic orders --partition 2 --to 1200",
+			"mrctl consumer reset billing --topic orders --partition 2 --to +1",
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -48,17 +54,17 @@ group resumes from 15 minutes ago.`,
 			if cmd.Flags().Changed("partition") && (r.partition < 0 || r.partition > 1<<31-1) {
 				return cli.UsageError(fmt.Errorf("--partition %d is not a valid partition number", r.partition))
 			}
-			to, err := flagvalue.ParsePosition("--to", r.resetToFlag)
-			if err != nil {
+			var err error
+			if r.target, err = flagvalue.ParseResetTarget(r.resetToFlag); err != nil {
 				return cli.UsageError(err)
 			}
-			return r.WithClient(cmd, func(ctx context.Context, c *client.Client) error { return r.resetOffsets(ctx, cmd, c, to) })
+			return r.WithClient(cmd, func(ctx context.Context, c *client.Client) error { return r.resetOffsets(ctx, cmd, c) })
 		},
 	}
 	f := cmd.Flags()
 	f.StringVar(&r.topic, "topic", "", "`topic` in which to reset the offsets (required)")
 	f.Int64Var(&r.partition, "partition", -1, "reset only this partition instead of all partitions")
-	f.StringVar(&r.resetToFlag, "to", "", "`target` to reset the offsets to: start (or earliest), end (or latest), an offset, @TIME, or a duration such as 15m for 15 minutes ago (required)")
+	f.StringVar(&r.resetToFlag, "to", "", "`target` to reset the offsets to: start (or earliest), end (or latest), an offset, +N or -N to move by N records, @TIME, or a duration such as 15m for 15 minutes ago (required)")
 	f.BoolVar(&r.dryRun, "dry-run", false, "print the new offsets without committing them")
 	cliutil.RequireFlags(cmd, "topic", "to")
 	return cmd
@@ -78,7 +84,7 @@ type partitionResetResult struct {
 	NewOffset      int64  `json:"committed"`
 }
 
-func (r *resetOptions) resetOffsets(ctx context.Context, cmd *cobra.Command, c *client.Client, to client.Position) error {
+func (r *resetOptions) resetOffsets(ctx context.Context, cmd *cobra.Command, c *client.Client) error {
 	prior, err := r.committedOffsets(ctx, c)
 	if err != nil {
 		return err
@@ -94,11 +100,12 @@ func (r *resetOptions) resetOffsets(ctx context.Context, cmd *cobra.Command, c *
 	done := offsetResetResult{Group: r.consumerGroup, DryRun: r.dryRun, Partitions: []partitionResetResult{}}
 	var offsets []*multiraftv1.OffsetToCommit
 	for _, p := range topic.GetPartitions() {
-		offset, err := r.resolveOffset(ctx, c, p, to)
+		committed := prior[partitionKey{topic.GetTopicId(), p.GetPartition()}]
+		offset, err := r.resolveOffset(ctx, c, p, committed)
 		if err != nil {
 			return err
 		}
-		done.Partitions = append(done.Partitions, partitionResetResult{r.topic, p.GetPartition(), prior[partitionKey{topic.GetTopicId(), p.GetPartition()}], offset})
+		done.Partitions = append(done.Partitions, partitionResetResult{r.topic, p.GetPartition(), committed, offset})
 		offsets = append(offsets, &multiraftv1.OffsetToCommit{TopicId: topic.GetTopicId(), Partition: p.GetPartition(), Offset: offset})
 	}
 	if !r.dryRun {
@@ -124,10 +131,10 @@ type partitionKey struct {
 }
 
 // committedOffsets returns the consumer group's committed offsets, and fails if the group has
-// members. An unknown group is not an error, because a reset creates it.
+// members. A reset creates an unknown group, unless the target is relative.
 func (r *resetOptions) committedOffsets(ctx context.Context, c *client.Client) (map[partitionKey]*int64, error) {
 	group, err := c.DescribeConsumerGroup(ctx, r.consumerGroup)
-	if errors.Is(err, client.UnknownConsumerGroup) {
+	if errors.Is(err, client.UnknownConsumerGroup) && !r.target.IsRelative {
 		if !r.dryRun {
 			fmt.Fprintf(r.Stderr, "consumer group %q does not exist; the reset creates it\n", r.consumerGroup)
 		}
@@ -143,24 +150,24 @@ func (r *resetOptions) committedOffsets(ctx context.Context, c *client.Client) (
 	return positions, err
 }
 
-// resolveOffset converts the requested position (start, end, offset or time) into an offset in
-// partition p. An offset that is out of range is clamped to the log start or log end.
-func (r *resetOptions) resolveOffset(ctx context.Context, c *client.Client, p *multiraftv1.PartitionInfo, to client.Position) (int64, error) {
+// resolveOffset converts the target into an offset in partition p. committed is nil if the
+// partition has no committed offset.
+func (r *resetOptions) resolveOffset(ctx context.Context, c *client.Client, p *multiraftv1.PartitionInfo, committed *int64) (int64, error) {
 	start, end := p.GetLogStart(), p.GetHighWatermark()
-	switch to {
-	case client.Start():
+	switch to := r.target; {
+	case to.IsRelative && committed == nil:
+		fmt.Fprintf(r.Stderr, "%s/%d: there is no committed offset to move from; using the log start, offset %d\n", r.topic, p.GetPartition(), start)
 		return start, nil
-	case client.End():
+	case to.IsRelative:
+		return r.clampToLog(p, saturatingAdd(*committed, to.Number)), nil
+	case to.Position == client.Start():
+		return start, nil
+	case to.Position == client.End():
 		return end, nil
+	case to.Position == client.Offset(to.Number):
+		return r.clampToLog(p, to.Number), nil
 	}
-	if offset, err := strconv.ParseInt(r.resetToFlag, 10, 64); err == nil {
-		within := min(max(offset, start), end)
-		if within != offset {
-			fmt.Fprintf(r.Stderr, "%s/%d: offset %d is out of range (log start %d, log end %d); using offset %d\n", r.topic, p.GetPartition(), offset, start, end, within)
-		}
-		return within, nil
-	}
-	reader, err := c.NewReader(ctx, r.topic, client.ReadConfig{Partition: p.GetPartition(), From: to, To: client.Offset(end)})
+	reader, err := c.NewReader(ctx, r.topic, client.ReadConfig{Partition: p.GetPartition(), From: r.target.Position, To: client.Offset(end)})
 	if err != nil {
 		return 0, err
 	}
@@ -169,6 +176,28 @@ func (r *resetOptions) resolveOffset(ctx context.Context, c *client.Client, p *m
 		return end, reader.Close()
 	}
 	return first.Offset, errors.Join(err, reader.Close())
+}
+
+// clampToLog limits offset to the range from the log start to the log end of p, and prints a warning
+// if that changes the offset.
+func (r *resetOptions) clampToLog(p *multiraftv1.PartitionInfo, offset int64) int64 {
+	start, end := p.GetLogStart(), p.GetHighWatermark()
+	within := min(max(offset, start), end)
+	if within != offset {
+		fmt.Fprintf(r.Stderr, "%s/%d: offset %d is out of range (log start %d, log end %d); using offset %d\n", r.topic, p.GetPartition(), offset, start, end, within)
+	}
+	return within
+}
+
+// saturatingAdd returns a+b, or the nearest int64 if the sum overflows.
+func saturatingAdd(a, b int64) int64 {
+	switch {
+	case b > 0 && a > math.MaxInt64-b:
+		return math.MaxInt64
+	case b < 0 && a < math.MinInt64-b:
+		return math.MinInt64
+	}
+	return a + b
 }
 
 func groupInUseError(group string) error {

@@ -1,6 +1,7 @@
 package flagvalue
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -46,6 +47,34 @@ func ParsePosition(flagName, s string) (client.Position, error) {
 		err = fmt.Errorf("%s: %w", flagName, errTime)
 	}
 	return client.Position{}, err
+}
+
+// ResetTarget is the value of "consumer reset --to".
+type ResetTarget struct {
+	// Position is the target, unless IsRelative is true.
+	Position client.Position
+	// Number is the offset if Position is an offset, or the number of records to move by if
+	// IsRelative is true.
+	Number     int64
+	IsRelative bool
+}
+
+// ParseResetTarget parses the value of "consumer reset --to". An integer with a sign is relative to
+// the committed offset. Every other value means the same as for ParsePosition.
+func ParseResetTarget(s string) (ResetTarget, error) {
+	s = strings.TrimSpace(s)
+	n, err := strconv.ParseInt(s, 10, 64)
+	if errors.Is(err, strconv.ErrRange) {
+		return ResetTarget{}, fmt.Errorf("invalid --to value %q: the number is too large", s)
+	}
+	if err == nil && (s[0] == '+' || s[0] == '-') {
+		return ResetTarget{Number: n, IsRelative: true}, nil
+	}
+	position, err := ParsePosition("--to", s)
+	if err != nil && !strings.HasPrefix(s, "@") {
+		err = fmt.Errorf("%w; to move by a number of records, write +100 or -100", err)
+	}
+	return ResetTarget{Position: position, Number: n}, err
 }
 
 // ParseEndPosition parses the value of --to: an offset, "end" or "latest".

@@ -56,3 +56,27 @@ func checkPosition(t *testing.T, s string, got client.Position, err error, want 
 		t.Errorf("%q is %+v, %v, want %+v", s, got, err, want)
 	}
 }
+
+// FuzzResetTarget checks that exactly the signed integers are relative, and that every other
+// position keeps the meaning that it has for "read --from".
+func FuzzResetTarget(f *testing.F) {
+	for _, s := range []string{"+5", "-5", " +5\r\n", "+0", "-0", "5", "+", "+-5", "+ 5", "@+5", "+15m", "-15m", "", " Earliest", "+9223372036854775808", "-9223372036854775808"} {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, s string) {
+		target, err := ParseResetTarget(s)
+		s = strings.TrimSpace(s)
+		n, errNumber := strconv.ParseInt(s, 10, 64)
+		_, errPosition := ParsePosition("--to", s)
+		switch {
+		case errNumber == nil && strings.ContainsAny(s, "+-"):
+			if err != nil || target != (ResetTarget{Number: n, IsRelative: true}) {
+				t.Errorf("%q is %+v, %v", s, target, err)
+			}
+		case errNumber == nil:
+			checkPosition(t, s, target.Position, err, client.Offset(target.Number))
+		case target.IsRelative || (err == nil) != (errPosition == nil):
+			t.Errorf("%q is %+v, %v; as a position: %v", s, target, err, errPosition)
+		}
+	})
+}

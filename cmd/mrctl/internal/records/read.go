@@ -212,7 +212,10 @@ func (r *readOptions) openReaders(ctx context.Context, c *client.Client) ([]part
 
 // explicitStartOffset returns the offset given in --from, or 0 if --from is not an offset.
 func (r *readOptions) explicitStartOffset() int64 {
-	from, _ := strconv.ParseInt(r.fromPosition, 10, 64)
+	from, err := strconv.ParseInt(r.fromPosition, 10, 64)
+	if err != nil {
+		return 0
+	}
 	return from
 }
 
