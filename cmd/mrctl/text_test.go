@@ -56,6 +56,8 @@ func TestAppendWarnsButStoresBytesUnchanged(t *testing.T) {
 		{"a\nb\n", ""},
 		{"a\r\nb\r\n", "line 1 ends in CR LF"},
 		{"a\nb\r\n", "line 2 ends in CR LF"},
+		{"a\rb\r", "CR-only line endings"},
+		{"a\nb\rc\nd\re", "line 2 is stored as one record"},
 		{"\xef\xbb\xbfa\n", "stdin begins with a byte-order mark, which is stored in the first record"},
 		{encodeUTF16("some\ntext\n", "\xff\xfe"), "stdin looks like UTF-16"},
 		{encodeUTF16("some\r\ntext\r\n", ""), "stdin looks like UTF-16"},
@@ -79,6 +81,24 @@ func TestAppendWarnsButStoresBytesUnchanged(t *testing.T) {
 		if got := c.mustRun("", "read", "t"); got != stored+stored {
 			t.Errorf("%q comes back as %q", tt.stdin, got)
 		}
+	}
+}
+
+func TestAppendTextWarnsAboutCROnlyLineEndings(t *testing.T) {
+	c := startCluster(t, 1)
+	c.cluster.CreateTopic("t", 1)
+	for _, tt := range []struct {
+		stdin    string
+		exitCode int
+	}{
+		{"a\rb\r", cli.ExitOK}, {encodeUTF16("a\rb", "\xff\xfe"), cli.ExitOK}, {strings.Repeat("a\r", 5<<20), cli.ExitFailed},
+	} {
+		if r := c.run(strings.NewReader(tt.stdin), "append", "t", "--input", "text"); r.exitCode != tt.exitCode || strings.Count(r.stderr, "CR-only line endings") != 1 {
+			t.Errorf("%.20q: %+v", tt.stdin, r)
+		}
+	}
+	if got := c.mustRun("", "read", "t"); got != "a\rb\na\rb\n" {
+		t.Errorf("stored %q", got)
 	}
 }
 

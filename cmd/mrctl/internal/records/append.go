@@ -56,7 +56,7 @@ warns on stderr about bytes that are probably unintended, such as Windows line e
 
 With --input text, stdin must be UTF-8, or UTF-16 with a byte-order mark. mrctl stores
 the text as UTF-8, and strips the byte-order mark and any carriage return at the end of
-a line.
+a line. A carriage return alone does not end a line: mrctl stores it, with a warning.
 
 Without --partition, a record with a key goes to the partition chosen by the hash of the
 key (murmur2, as in Kafka's Java client; librdkafka needs partitioner=murmur2_random to
