@@ -37,7 +37,7 @@ func TestCompletionOffersCommandsAndFlags(t *testing.T) {
 		{[]string{"acl", "allow", "User:ada", ""}, []string{"read", "write", "describe-configs"}},
 		{[]string{"acl", "explain", "User:ada", "read", ""}, []string{"topic:", "group:", "cluster"}},
 		{[]string{"cluster", "authorization", ""}, []string{"on", "off"}},
-		{[]string{"user", "create", "ada", "--"}, []string{"--read", "--write", "--group", "--generate", "--password-file", "--user"}},
+		{[]string{"user", "create", "ada", "--"}, []string{"--read", "--write", "--group", "--generate", "--new-password-file", "--password-file", "--user"}},
 		{[]string{"topic", "create", "t", "--"}, []string{"--partitions", "--replicas", "--retention", "--addr"}},
 	} {
 		var out, errs bytes.Buffer

@@ -67,8 +67,8 @@ func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Wri
 }
 
 // shadowsGlobalPasswordFlag reports whether the command in args defines its own --password-file in
-// addition to the global one, as "user create" does. For such a command, --password-file before the
-// command name gives the login password. After the command name, it gives the new password.
+// addition to the global one, as "user create" does. Such a command needs to know which flags
+// precede its name.
 func shadowsGlobalPasswordFlag(root *cobra.Command, args []string) bool {
 	cmd, _, err := root.Find(args)
 	return err == nil && cmd.Flags().Lookup(security.PasswordFileFlagName) != root.PersistentFlags().Lookup(security.PasswordFileFlagName) && cmd.Flags().Lookup(security.PasswordFileFlagName) != nil

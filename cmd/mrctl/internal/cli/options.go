@@ -38,6 +38,7 @@ type Options struct {
 
 	tlsServerName string
 	Login         cliutil.LoginFlags
+	loginPassword string // set by LoginPassword
 
 	Timeout      time.Duration
 	OutputFormat string
@@ -119,9 +120,19 @@ func (o *Options) OpenTracedClient(ctx context.Context, tracer client.Tracer) (*
 	return c, nil
 }
 
+// LoginPassword returns the password for --user, or "" if there is no user. Clients that are opened
+// later use the same password, so that mrctl does not prompt or read a pipe twice.
+func (o *Options) LoginPassword(ctx context.Context) (password string, err error) {
+	o.loginPassword, err = o.resolvePassword(ctx)
+	return o.loginPassword, err
+}
+
 // resolvePassword returns the password for --user. It prompts for the password if neither
 // --password-file nor the environment provides one.
 func (o *Options) resolvePassword(ctx context.Context) (string, error) {
+	if o.loginPassword != "" {
+		return o.loginPassword, nil
+	}
 	password, err := o.Login.Password()
 	if err != nil || password != "" || o.Login.User == "" {
 		return password, UsageError(err)

@@ -2,15 +2,12 @@ package security
 
 import (
 	"context"
-	"crypto/rand"
-	"errors"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -30,50 +27,6 @@ func NewUserCommand(o *cli.Options) *cobra.Command {
 	}
 	cmd.AddCommand(newUserCreateCommand(o), newUserListCommand(o), newUserDeleteCommand(o), newUserPasswordCommand(o), newUserQuotaCommand(o))
 	return cmd
-}
-
-// passwordSource obtains a user's new password from a file, a random generator or a prompt.
-type passwordSource struct {
-	options  *cli.Options
-	file     string
-	generate bool
-}
-
-// PasswordFileFlagName is the name shared by two flags. The global flag gives the login password.
-// "user create" and "user password" shadow it with a flag that gives the new password.
-const PasswordFileFlagName = "password-file"
-
-func (p *passwordSource) bind(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&p.file, PasswordFileFlagName, "", "`file` that contains the user's new password. Your own login password goes before the command: mrctl --password-file FILE user ...")
-	cmd.Flags().BoolVar(&p.generate, "generate", false, "generate a random password and print it once")
-	cmd.MarkFlagsMutuallyExclusive(PasswordFileFlagName, "generate")
-}
-
-// obtainPassword returns the new password. generated is true if the password is random, in which
-// case the caller must print it.
-func (p *passwordSource) obtainPassword(ctx context.Context, user string) (password string, generated bool, err error) {
-	switch {
-	case p.generate:
-		return rand.Text(), true, nil
-	case p.file != "":
-		password, err = cliutil.ReadPasswordFile(p.file)
-		return password, false, cli.UsageError(err)
-	}
-	password, err = p.options.PromptPassword(ctx, "New password for "+user+" (leave empty to generate one): ")
-	if errors.Is(err, cli.ErrNoTerminal) {
-		return "", false, cli.UsageError(fmt.Errorf("%w: use --%s or --generate", err, PasswordFileFlagName))
-	}
-	if err != nil {
-		return "", false, err
-	}
-	if password == "" {
-		return rand.Text(), true, nil
-	}
-	again, err := p.options.PromptPassword(ctx, "Repeat the password: ")
-	if err == nil && again != password {
-		err = errors.New("the passwords do not match")
-	}
-	return password, false, err
 }
 
 // userChangeResult is the output of "mrctl user create" and "mrctl user password".
@@ -101,7 +54,6 @@ func (u *userChangeResult) print(o *cli.Options, cmd *cobra.Command) error {
 
 func newUserCreateCommand(o *cli.Options) *cobra.Command {
 	password := passwordSource{options: o}
-	var certificate bool
 	patterns := map[string]*[]string{"read": {}, "write": {}, "group": {}}
 	cmd := &cobra.Command{
 		Use:   "create NAME [--read PATTERN] [--write PATTERN] [--group PATTERN] [--generate]",
@@ -112,30 +64,26 @@ A PATTERN is a name, or a prefix followed by *, such as 'orders.*'. --read, --wr
 --group can be repeated. To consume as a member of a consumer group, a user needs both
 --read and --group. Use "mrctl acl" to grant other permissions or to revoke permissions.
 
-mrctl prompts for the new password unless you pass --password-file, --generate or
+mrctl prompts for the new password unless you pass --new-password-file, --generate or
 --certificate. Only salted SCRAM credentials are sent to the cluster, not the new
-password.
-
-The meaning of --password-file depends on its position. Before "user create", the file
-holds your own login password (for --user). After "user create", the file holds the new
-user's password.`,
+password.`,
 		Example: cli.FormatExamples(
 			"mrctl user create billing --read 'orders.*' --group 'billing.*' --generate > billing.password",
-			"mrctl --user admin --password-file admin.password user create shop --write orders --password-file shop.password",
+			"mrctl user create shop --write orders --new-password-file shop.password --user admin --password-file admin.password",
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			rules := append(newAllowACLs(args[0], "read", "topic", *patterns["read"]), newAllowACLs(args[0], "write", "topic", *patterns["write"])...)
 			rules = append(rules, newAllowACLs(args[0], "read", "group", *patterns["group"])...)
-			return createUser(o, cmd, args[0], &password, certificate, rules)
+			return createUser(o, cmd, args[0], &password, rules)
 		},
 	}
 	cmd.Flags().StringArrayVar(patterns["read"], "read", nil, "allow the user to consume from topics that match this `pattern`")
 	cmd.Flags().StringArrayVar(patterns["write"], "write", nil, "allow the user to produce to topics that match this `pattern`")
 	cmd.Flags().StringArrayVar(patterns["group"], "group", nil, "allow the user to join consumer groups that match this `pattern`")
-	cmd.Flags().BoolVar(&certificate, "certificate", false, "create a user that authenticates with a client certificate for NAME instead of a password (see mrctl cert client)")
+	cmd.Flags().BoolVar(&password.certificate, "certificate", false, "create a user that authenticates with a client certificate for NAME instead of a password (see mrctl cert client)")
 	password.bind(cmd)
-	cmd.MarkFlagsMutuallyExclusive("certificate", PasswordFileFlagName)
+	cmd.MarkFlagsMutuallyExclusive("certificate", newPasswordFileFlagName)
 	cmd.MarkFlagsMutuallyExclusive("certificate", "generate")
 	return cmd
 }
@@ -147,7 +95,7 @@ func newAllowACLs(user, operation, resourceKind string, patterns []string) (acls
 	return acls
 }
 
-func createUser(o *cli.Options, cmd *cobra.Command, name string, source *passwordSource, useCertificate bool, acls []*multiraftv1.AccessRule) error {
+func createUser(o *cli.Options, cmd *cobra.Command, name string, source *passwordSource, acls []*multiraftv1.AccessRule) error {
 	if err := o.Validate(); err != nil {
 		return err
 	}
@@ -155,16 +103,12 @@ func createUser(o *cli.Options, cmd *cobra.Command, name string, source *passwor
 	for _, r := range acls {
 		user.ACLs = append(user.ACLs, formatACL(r))
 	}
-	var password string
-	if !useCertificate {
-		var generated bool
-		var err error
-		if password, generated, err = source.obtainPassword(cmd.Context(), name); err != nil {
-			return err
-		}
-		if generated {
-			user.Password = password
-		}
+	password, generated, err := source.newPassword(cmd, name)
+	if err != nil {
+		return err
+	}
+	if generated {
+		user.Password = password
 	}
 	return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		if err := c.CreateUser(ctx, name, password, acls...); err != nil {
@@ -186,6 +130,7 @@ avoid an outage, create a second user and switch your applications to that user 
 you change the password.`,
 		Example: cli.FormatExamples(
 			"mrctl user password billing",
+			"mrctl user password billing --new-password-file billing.password",
 			"mrctl user password billing --generate > billing.password",
 		),
 		Args: cobra.ExactArgs(1),
@@ -193,7 +138,7 @@ you change the password.`,
 			if err := o.Validate(); err != nil {
 				return err
 			}
-			password, generated, err := source.obtainPassword(cmd.Context(), args[0])
+			password, generated, err := source.newPassword(cmd, args[0])
 			if err != nil {
 				return err
 			}
@@ -256,8 +201,11 @@ func newUserListCommand(o *cli.Options) *cobra.Command {
 
 func newUserDeleteCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
-		Use:     "delete NAME",
-		Short:   "Delete a user and all of the user's ACLs",
+		Use:   "delete NAME",
+		Short: "Delete a user and all of the user's ACLs",
+		Long: `Delete a user and all of the user's ACLs.
+
+The cluster refuses to delete the last administrator who can log in.`,
 		Example: cli.FormatExamples("mrctl user delete billing"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

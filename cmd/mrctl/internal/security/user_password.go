@@ -1,0 +1,121 @@
+package security
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+)
+
+// PasswordFileFlagName is the name of the global flag that gives the login password. "user create"
+// and "user password" shadow that flag, because scripts written before --new-password-file existed
+// pass the new password in a --password-file after the command name.
+const PasswordFileFlagName = "password-file"
+
+const newPasswordFileFlagName = "new-password-file"
+
+var errAmbiguousPasswordFile = errors.New("--password-file after the command name could be your login password or the new password. " +
+	"Pass the new password with --new-password-file, or use --generate; --password-file is then your login password")
+
+// passwordSource obtains a user's new password from a file, a random generator or a prompt.
+type passwordSource struct {
+	options     *cli.Options
+	file        string
+	generate    bool
+	certificate bool // the user gets no password
+	// fileAfterCommand is the value of a --password-file that follows the command name.
+	fileAfterCommand string
+}
+
+func (p *passwordSource) bind(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&p.file, newPasswordFileFlagName, "", "`file` that contains the user's new password")
+	f.BoolVar(&p.generate, "generate", false, "generate a random password and print it once")
+	f.StringVar(&p.fileAfterCommand, PasswordFileFlagName, "", "`file` that contains the password for --user. If it follows the command name and no other flag sets the new password, it is an older spelling of --new-password-file")
+	cmd.MarkFlagsMutuallyExclusive(newPasswordFileFlagName, "generate")
+}
+
+// newPassword returns the new password for user, or "" for --certificate. generated is true if the
+// password is random, in which case the caller must print it.
+func (p *passwordSource) newPassword(cmd *cobra.Command, user string) (password string, generated bool, err error) {
+	mayBeLoginFile, err := p.assignFileAfterCommand(cmd)
+	if err != nil || p.certificate {
+		return "", false, cli.UsageError(err)
+	}
+	if password, generated, err = p.obtainPassword(cmd.Context(), user); err != nil {
+		return "", false, err
+	}
+	login, err := p.options.LoginPassword(cmd.Context())
+	switch {
+	case mayBeLoginFile && errors.Is(err, cli.ErrNoTerminal):
+		err = cli.UsageError(errAmbiguousPasswordFile)
+	case err != nil || password != login || user == p.options.Login.User:
+	case mayBeLoginFile:
+		err = cli.UsageError(fmt.Errorf("%s contains the password of %s: %w", p.file, p.options.Login.User, errAmbiguousPasswordFile))
+	default:
+		fmt.Fprintf(p.options.Stderr, "mrctl: warning: the new password of %s is the same as the password of %s\n", user, p.options.Login.User)
+	}
+	return password, generated, err
+}
+
+// assignFileAfterCommand decides whether a --password-file after the command name holds the login
+// password or the new password. mayBeLoginFile is true if the file was taken as the new password,
+// but the command line does not rule out that it was meant for the login.
+func (p *passwordSource) assignFileAfterCommand(cmd *cobra.Command) (mayBeLoginFile bool, err error) {
+	hasLoginFile := cmd.Root().PersistentFlags().Changed(PasswordFileFlagName)
+	hasNewPassword := p.file != "" || p.generate || p.certificate
+	switch {
+	case p.file == "" && cmd.Flags().Changed(newPasswordFileFlagName):
+		return false, errors.New("--new-password-file needs a file name")
+	case p.fileAfterCommand == "":
+		return false, nil
+	case hasNewPassword && hasLoginFile:
+		return false, errors.New("--password-file is given both before and after the command name; pass it once, with your login password")
+	case hasNewPassword:
+		p.options.Login.PasswordFile = p.fileAfterCommand
+		return false, nil
+	case !hasLoginFile && isSetAfterCommand(cmd, "user"):
+		return false, errAmbiguousPasswordFile
+	}
+	p.file = p.fileAfterCommand
+	return !hasLoginFile, nil
+}
+
+// isSetAfterCommand reports whether a global flag first appears after the command name. It relies on
+// cobra's TraverseChildren mode, in which each command parses only the flags that follow its name.
+func isSetAfterCommand(cmd *cobra.Command, name string) (isSet bool) {
+	cmd.Flags().Visit(func(f *pflag.Flag) { isSet = isSet || f.Name == name })
+	return isSet
+}
+
+// obtainPassword generates the new password, reads it from the file or prompts for it.
+func (p *passwordSource) obtainPassword(ctx context.Context, user string) (password string, generated bool, err error) {
+	switch {
+	case p.generate:
+		return rand.Text(), true, nil
+	case p.file != "":
+		password, err = cliutil.ReadPasswordFile(p.file)
+		return password, false, cli.UsageError(err)
+	}
+	password, err = p.options.PromptPassword(ctx, "New password for "+user+" (leave empty to generate one): ")
+	if errors.Is(err, cli.ErrNoTerminal) {
+		return "", false, cli.UsageError(fmt.Errorf("%w: use --%s or --generate", err, newPasswordFileFlagName))
+	}
+	if err != nil {
+		return "", false, err
+	}
+	if password == "" {
+		return rand.Text(), true, nil
+	}
+	again, err := p.options.PromptPassword(ctx, "Repeat the password: ")
+	if err == nil && again != password {
+		err = errors.New("the passwords do not match")
+	}
+	return password, false, err
+}
