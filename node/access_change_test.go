@@ -6,6 +6,9 @@ import (
 	"encoding/base64"
 	"fmt"
 	"net"
+	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -130,6 +133,50 @@ func TestRevocationReachesOpenConnections(t *testing.T) {
 		must(t, step.do())
 		g.awaitStatusCodeOnAllNodes(step.what, step.then)
 	}
+}
+
+// Two administrators delete their own users concurrently, on different nodes. At least one of the
+// two requests is forwarded to the metadata leader.
+func TestLastAdminSurvivesConcurrentDeletes(t *testing.T) {
+	t.Parallel()
+	g := startAuthCluster(t)
+	names := []string{"ada", "bob"}
+	for _, name := range names {
+		mayAlter := []*multiraftv1.AccessRule{{Principal: "User:" + name, Operation: "alter", Kind: "cluster"}}
+		_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: name, Keys: scramKeys(t, "secret"), Rules: mayAlter})
+		must(t, err)
+	}
+	loginAs := func(name string) context.Context {
+		return metadata.AppendToOutgoingContext(g.ctx, "authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(name+":secret")))
+	}
+	for id := range raftcore.NodeID(3) {
+		testkit.Eventually(t, "the node knows both users", func() bool {
+			_, err := multiraftv1.NewAccessServiceClient(g.conns[id+1]).ListUsers(loginAs("bob"), &multiraftv1.ListUsersRequest{})
+			return err == nil
+		})
+	}
+	deleteSelf := func(name string, id raftcore.NodeID) error {
+		_, err := multiraftv1.NewAccessServiceClient(g.conns[id]).DeleteUser(loginAs(name), &multiraftv1.DeleteUserRequest{Name: name})
+		return err
+	}
+	errs := make([]error, len(names))
+	var wg sync.WaitGroup
+	for i, name := range names {
+		wg.Go(func() { errs[i] = deleteSelf(name, raftcore.NodeID(i+1)) })
+	}
+	wg.Wait()
+	if (errs[0] == nil) == (errs[1] == nil) {
+		t.Fatalf("exactly one deletion must succeed: %v", errs)
+	}
+	last := names[1-slices.Index(errs, nil)]
+	for id := range raftcore.NodeID(3) {
+		if err := deleteSelf(last, id+1); status.Code(err) != codes.PermissionDenied || !strings.Contains(err.Error(), "last administrator") {
+			t.Errorf("node %d: %v", id+1, err)
+		}
+	}
+	// A super user with a certificate needs no other administrator.
+	_, err := g.accessClient.DeleteUser(g.ctx, &multiraftv1.DeleteUserRequest{Name: last})
+	must(t, err)
 }
 
 // A node that was down restarts with stale ACLs, and must not honor one that was revoked meanwhile.

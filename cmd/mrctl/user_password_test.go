@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -9,6 +10,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
+	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
 func TestNewPasswordIsNeverTakenFromLogin(t *testing.T) {
@@ -77,5 +81,49 @@ func TestNoOtherFlagShadowsGlobalFlag(t *testing.T) {
 	})
 	if got := strings.Join(shadows, ", "); got != "mrctl user create --password-file, mrctl user password --password-file" {
 		t.Errorf("flags that shadow a global flag: %s", got)
+	}
+}
+
+// The test follows "Recovering a lost administrator password" in docs/authentication.md, for a
+// cluster without TLS. A cluster with TLS needs only the step that uses the node's certificate.
+func TestLostAdminPasswordCanBeReset(t *testing.T) {
+	t.Parallel()
+	c := nodes.Start(t, 1, func(cfg *node.Config) {
+		cfg.Authorization, cfg.Admins, cfg.User, cfg.Password = true, []string{"User:root"}, "root", "lost"
+	})
+	g := &authFixture{T: t, addr: c.Nodes[1].ClientAddr()}
+	lost := g.writeFile("lost", "lost")
+	if r := g.runAs("root", lost, "", "user", "delete", "root"); r.exitCode != cli.ExitAccessDenied || !strings.Contains(r.stderr, "last administrator") {
+		t.Fatalf("the only administrator deletes itself: %+v", r)
+	}
+	mustRun := func(args ...string) string {
+		t.Helper()
+		r := g.runAs("", "", "", args...)
+		if r.exitCode != cli.ExitOK {
+			t.Fatalf("mrctl %v: %+v", args, r)
+		}
+		return r.stdout
+	}
+	restart := func(tls tlsfiles.Paths) {
+		c.Stop(1)
+		cfg := c.Configs[1]
+		cfg.ClientTLS, cfg.TLSOptional, cfg.User, cfg.Password = tls, tls.Set(), "", ""
+		c.Configs[1] = cfg
+		c.Start(1)
+	}
+	dir := filepath.Join(t.TempDir(), "rescue")
+	host, _, _ := strings.Cut(g.addr, ":")
+	mustRun("cert", "ca", dir)
+	mustRun("cert", "node", dir, "1", host)
+	tls := tlsfiles.Paths{CA: filepath.Join(dir, "ca.crt"), Cert: filepath.Join(dir, "node-1.crt"), Key: filepath.Join(dir, "node-1.key")}
+	restart(tls)
+	if r := g.runAs("", "", "", "user", "password", "root", "--generate"); r.exitCode != cli.ExitAccessDenied {
+		t.Errorf("a client without the certificate during the recovery: %+v", r)
+	}
+	g.rootPasswordFile = g.writeFile("new", mustRun("--tls-ca", tls.CA, "--tls-cert", tls.Cert, "--tls-key", tls.Key, "user", "password", "root", "--generate"))
+	restart(tlsfiles.Paths{})
+	g.runAsRoot("acl", "list")
+	if r := g.runAs("root", lost, "", "acl", "list"); r.exitCode != cli.ExitAccessDenied {
+		t.Errorf("the lost password still works: %+v", r)
 	}
 }

@@ -24,7 +24,13 @@ type Caller struct {
 	Login *metav1.User
 	// PassedOn is set if another node has already authorized the request and forwarded it.
 	PassedOn bool
+	// PassedOnPassword is set if the caller logged in with a password on the node that forwarded the
+	// request. Nodes before cluster version 8 do not report this.
+	PassedOnPassword bool
 }
+
+// UsesPassword reports whether the caller logged in with a password, on this node or another.
+func (c Caller) UsesPassword() bool { return c.Login != nil || c.PassedOnPassword }
 
 // Principal returns the caller's name in ACLs.
 func (c Caller) Principal() string {

@@ -11,9 +11,10 @@
 // that need an ACL, because it may have missed a revocation. A revoked ACL therefore stops working
 // within 30 seconds, whatever fails.
 //
-// Admins are listed in each node's configuration and need no ACL, so operators cannot lock
-// themselves out. Other nodes of the cluster are callers too. They present a certificate bound to
-// their node ID, and act on behalf of the callers whose requests they forward.
+// Admins are listed in each node's configuration and need no ACL. [Gate.LocksOut] detects a change
+// that would leave no administrator who can log in. Other nodes of the cluster are callers too.
+// They present a certificate bound to their node ID, and act on behalf of the callers whose
+// requests they forward.
 //
 // The package is protocol-neutral and starts no goroutine.
 package access

@@ -95,6 +95,9 @@ func (r *forwarder) outgoingContext(ctx context.Context, o broker.RequestOrigin)
 	// because nodes have every permission.
 	if caller, outside := access.CallerFromContext(ctx); outside && caller.Node == 0 {
 		md.Set(originalCallerKey, caller.User+"\x00"+caller.Host)
+		if caller.UsesPassword() {
+			md.Set(originalCallerPasswordKey, "true")
+		}
 	} else if r.cfg.Login != "" {
 		md.Set(authorizationKey, r.cfg.Login)
 	}

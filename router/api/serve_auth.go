@@ -22,6 +22,8 @@ const (
 	// client. The value is the user name and host, separated by a zero byte. With authorization
 	// enabled, the key is accepted only from nodes.
 	originalCallerKey = "multiraft-caller-bin"
+	// originalCallerPasswordKey accompanies originalCallerKey if the client logged in with a password.
+	originalCallerPasswordKey = "multiraft-caller-uses-password"
 )
 
 // authInterceptor authenticates each call and checks its permissions.
@@ -108,7 +110,8 @@ func (ai authInterceptor) identifyCaller(ctx context.Context) (access.Caller, er
 func callerOfForwardedRequest(ctx context.Context, node access.Caller) access.Caller {
 	for _, v := range metadata.ValueFromIncomingContext(ctx, originalCallerKey) {
 		if user, host, ok := strings.Cut(v, "\x00"); ok {
-			return access.Caller{User: user, Host: host, PassedOn: true}
+			usesPassword := len(metadata.ValueFromIncomingContext(ctx, originalCallerPasswordKey)) > 0
+			return access.Caller{User: user, Host: host, PassedOn: true, PassedOnPassword: usesPassword}
 		}
 	}
 	return node

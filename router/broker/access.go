@@ -36,6 +36,11 @@ func (s *AccessAdmin) commitAccessChange(ctx context.Context, h *dispatch.Hosted
 		if err != nil {
 			return nil, err
 		}
+		// The revision makes this check hold for concurrent changes too: the change applies only to
+		// the state that was checked.
+		if s.cfg.AccessGate.LocksOut(ctx, before, c) {
+			return nil, errLastAdmin()
+		}
 		revision := before.Revision()
 		c.Revision = &revision
 		_, err = s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}})

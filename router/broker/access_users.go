@@ -71,6 +71,12 @@ func errUnknownUser(name string) error {
 	return reason.Errorf(reason.UnknownUser, "no user named %.80q", name)
 }
 
+func errLastAdmin() error {
+	return reason.Errorf(reason.NotAllowed, "cannot remove the last administrator who can log in: the cluster could no longer be managed. "+
+		"First create another user with a password who is listed in --admins or has the alter permission on the cluster, "+
+		"or make the change as an administrator who logs in with a client certificate or a token")
+}
+
 // DeleteUser deletes a user and its ACLs.
 func (s *AccessAdmin) DeleteUser(ctx context.Context, req *multiraftv1.DeleteUserRequest) (*multiraftv1.DeleteUserResponse, error) {
 	return changeAccessAtLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteUserResponse, error) {

@@ -195,6 +195,28 @@ func TestUserWithoutPasswordKeepsACLs(t *testing.T) {
 	}
 }
 
+func TestLastAdminKeepsOneSCRAMCredential(t *testing.T) {
+	t.Parallel()
+	g := startAuthCluster(t)
+	deleteCredentials := func(mechanisms ...int8) kmsg.AlterUserSCRAMCredentialsResponseResult {
+		var req kmsg.AlterUserSCRAMCredentialsRequest
+		for _, m := range mechanisms {
+			req.Deletions = append(req.Deletions, kmsg.AlterUserSCRAMCredentialsRequestDeletion{Name: "root", Mechanism: m})
+		}
+		return doRequest[*kmsg.AlterUserSCRAMCredentialsResponse](g.cluster, g.kafkaClient(saslPasswordOption("root", rootPassword)), &req).Results[0]
+	}
+	const sha256, sha512 = 1, 2
+	both, first, last := deleteCredentials(sha256, sha512), deleteCredentials(sha512), deleteCredentials(sha256)
+	must(t, kerr.ErrorForCode(first.ErrorCode))
+	for _, r := range []kmsg.AlterUserSCRAMCredentialsResponseResult{both, last} {
+		if r.ErrorCode != kerr.ClusterAuthorizationFailed.Code || !strings.Contains(*r.ErrorMessage, "last administrator") {
+			t.Errorf("%+v", r)
+		}
+	}
+	g.createUser("ops", allowRule("ops", acl.Alter, acl.Cluster, ""))
+	must(t, kerr.ErrorForCode(deleteCredentials(sha256).ErrorCode))
+}
+
 // The test changes quotas one key at a time, as Kafka's tools do.
 func TestClientQuotasAlterAndDescribe(t *testing.T) {
 	t.Parallel()

@@ -1,0 +1,52 @@
+package access
+
+import (
+	"testing"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+)
+
+func TestLocksOutNeedsAdminWhoCanLogIn(t *testing.T) {
+	type change = metav1.ChangeAccess
+	root, ops, ada := userWithPassword(t, "root", "x"), userWithPassword(t, "ops", "x"), userWithPassword(t, "ada", "x")
+	opsMayAlter := []*metav1.Rule{newAllowACL("ops", acl.Alter, acl.ClusterResource)}
+	denyAll := newAllowACL("*", acl.All, acl.ClusterResource)
+	denyAll.Deny = true
+	users := func(all ...*metav1.User) []*metav1.User { return all }
+	byPassword := func(user string) Caller { return Caller{User: user, PassedOn: true, PassedOnPassword: true} }
+	deleteRoot, deleteOps, on, off := &change{Gone: []string{"root"}}, &change{Gone: []string{"ops"}}, new(true), new(false)
+	for _, tt := range []struct {
+		name           string
+		before, change *change
+		caller         Caller
+		want           bool
+	}{
+		{"only super user", &change{Users: users(root, ada)}, deleteRoot, Caller{User: "root", Login: root}, true},
+		{"last credential", &change{Users: users(root)}, &change{Users: users(&metav1.User{Name: "root"})}, byPassword("root"), true},
+		{"new password", &change{Users: users(root)}, &change{Users: users(userWithPassword(t, "root", "y"))}, byPassword("root"), false},
+		{"other super user", &change{Users: users(root, userWithPassword(t, "spare", "x"))}, deleteRoot, byPassword("root"), false},
+		{"other super user has no password", &change{Users: users(root, &metav1.User{Name: "spare"})}, deleteRoot, byPassword("root"), true},
+		{"caller was deleted meanwhile", &change{Users: users(root)}, deleteRoot, byPassword("spare"), true},
+		{"caller has a certificate", &change{Users: users(root)}, deleteRoot, Caller{User: "root"}, false},
+		{"caller is a node", &change{Users: users(root)}, deleteRoot, Caller{Node: 1}, false},
+		{"other admin by ACL", &change{Users: users(root, ops), Rules: opsMayAlter}, deleteRoot, byPassword("root"), false},
+		{"other admin is denied", &change{Users: users(root, ops), Rules: append(opsMayAlter, denyAll)}, deleteRoot, byPassword("root"), true},
+		{"only admin by ACL", &change{Users: users(ops), Rules: opsMayAlter}, deleteOps, byPassword("ops"), true},
+		{"certificate user loses its ACL", &change{Users: users(&metav1.User{Name: "ops"}), Rules: opsMayAlter}, deleteOps, Caller{User: "ops"}, true},
+		{"last ACL is removed", &change{Users: users(ops), Rules: opsMayAlter}, &change{Lifted: opsMayAlter}, byPassword("ops"), true},
+		{"last ACL is overridden", &change{Users: users(ops), Rules: opsMayAlter}, &change{Rules: []*metav1.Rule{denyAll}}, byPassword("ops"), true},
+		{"last ACL is replaced", &change{Users: users(ops), Rules: opsMayAlter}, &change{Lifted: opsMayAlter, Rules: opsMayAlter}, byPassword("ops"), false},
+		{"no admin before", &change{Users: users(ada)}, &change{Users: users(ada)}, byPassword("ada"), false},
+		{"authorization is disabled", &change{Users: users(root), Authorization: off}, deleteRoot, byPassword("root"), false},
+		{"enabled after the caller was deleted", &change{Authorization: off}, &change{Authorization: on}, byPassword("root"), true},
+	} {
+		m := newTestMetadata(t)
+		m.applyAccessChange(&change{Authorization: on})
+		m.applyAccessChange(tt.before)
+		g := NewGate(Config{Meta: m.machine.State, Admins: []string{"User:root", "User:spare"}})
+		if got := g.LocksOut(ContextWithCaller(t.Context(), tt.caller), m.machine.State().Access(), tt.change); got != tt.want {
+			t.Errorf("%s: LocksOut returns %v", tt.name, got)
+		}
+	}
+}
