@@ -39,7 +39,7 @@ func TestSuggestedCommandsRunInShell(t *testing.T) {
 		if denied.exitCode != cli.ExitAccessDenied || describe[len(describe)-1] != group {
 			t.Fatalf("%q: %+v", describe, denied)
 		}
-		g.runAsRoot(suggestedArgs(t, denied.stderr, "mrctl acl allow", "\n")...)
+		g.runAsRoot(suggestedArgs(t, denied.stderr, "mrctl acl allow", " (NOT_ALLOWED)")...)
 		if r := g.runAs(user, password, "", describe...); r.exitCode != cli.ExitOK {
 			t.Errorf("%q after the suggested ACL was added: %+v", describe, r)
 		}
