@@ -15,9 +15,9 @@ var errInvalidStartPosition = errors.New("the starting point must be \"start\", 
 
 func parseStartPosition(text string) (startPositionSetter, error) {
 	switch text {
-	case "start":
+	case "start", "earliest":
 		return startAtPosition(multiraftv1.Position_POSITION_START), nil
-	case "end":
+	case "end", "latest":
 		return startAtPosition(multiraftv1.Position_POSITION_END), nil
 	}
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil {

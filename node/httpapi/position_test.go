@@ -1,0 +1,22 @@
+package httpapi
+
+import (
+	"testing"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+func TestStartPositionAcceptsKafkaKeywords(t *testing.T) {
+	for text, want := range map[string]multiraftv1.Position{ // map order does not matter
+		"earliest": multiraftv1.Position_POSITION_START, "latest": multiraftv1.Position_POSITION_END,
+	} {
+		setStart, err := parseStartPosition(text)
+		if err != nil {
+			t.Fatalf("%s: %v", text, err)
+		}
+		req := new(multiraftv1.ReadRequest)
+		if setStart(req, nil); req.GetPosition() != want {
+			t.Errorf("%s starts at %v", text, req)
+		}
+	}
+}
