@@ -195,8 +195,19 @@ type AccessRule struct {
 	Prefixed bool `protobuf:"varint,5,opt,name=prefixed,proto3" json:"prefixed,omitempty"`
 	// If true, the ACL denies the operation. Deny takes precedence over allow.
 	Deny bool `protobuf:"varint,6,opt,name=deny,proto3" json:"deny,omitempty"`
-	// Client IP address to which the ACL applies. Empty means any address.
-	Host          string `protobuf:"bytes,7,opt,name=host,proto3" json:"host,omitempty"`
+	// Client IP address or CIDR range to which the ACL applies. Empty means any address. The cluster
+	// stores the canonical form. A range requires cluster version 8.
+	Host string `protobuf:"bytes,7,opt,name=host,proto3" json:"host,omitempty"`
+	// If true, host is a CIDR range. To add an allow ACL with a range, this field must be set.
+	// Earlier versions stored ranges without ever matching them, and a program that copies such an
+	// ACL must not grant access by accident.
+	HostIsRange bool `protobuf:"varint,8,opt,name=host_is_range,json=hostIsRange,proto3" json:"host_is_range,omitempty"`
+	// If true, the ACL is added or removed exactly as given, even if it can never match. host then
+	// counts as a range only if host_is_range is set. A restore sets this field. So does ListRules
+	// for an ACL that never matches, so that a copy of the ACL does not match either.
+	Verbatim bool `protobuf:"varint,9,opt,name=verbatim,proto3" json:"verbatim,omitempty"`
+	// In responses, the reason why the ACL never matches. Empty for a working ACL.
+	NeverMatches  string `protobuf:"bytes,10,opt,name=never_matches,json=neverMatches,proto3" json:"never_matches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -276,6 +287,27 @@ func (x *AccessRule) GetDeny() bool {
 func (x *AccessRule) GetHost() string {
 	if x != nil {
 		return x.Host
+	}
+	return ""
+}
+
+func (x *AccessRule) GetHostIsRange() bool {
+	if x != nil {
+		return x.HostIsRange
+	}
+	return false
+}
+
+func (x *AccessRule) GetVerbatim() bool {
+	if x != nil {
+		return x.Verbatim
+	}
+	return false
+}
+
+func (x *AccessRule) GetNeverMatches() string {
+	if x != nil {
+		return x.NeverMatches
 	}
 	return ""
 }
@@ -744,7 +776,11 @@ type ListUsersResponse struct {
 	// True if authorization is enabled.
 	Authorization bool `protobuf:"varint,2,opt,name=authorization,proto3" json:"authorization,omitempty"`
 	// Default quota, which applies to users without their own.
-	Quota         *UserQuota `protobuf:"bytes,3,opt,name=quota,proto3" json:"quota,omitempty"`
+	Quota *UserQuota `protobuf:"bytes,3,opt,name=quota,proto3" json:"quota,omitempty"`
+	// True if the cluster rejects unauthenticated clients.
+	AuthenticationRequired bool `protobuf:"varint,4,opt,name=authentication_required,json=authenticationRequired,proto3" json:"authentication_required,omitempty"`
+	// Active cluster version. Builds that do not support version 8 leave it 0.
+	Version       uint32 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -798,6 +834,20 @@ func (x *ListUsersResponse) GetQuota() *UserQuota {
 		return x.Quota
 	}
 	return nil
+}
+
+func (x *ListUsersResponse) GetAuthenticationRequired() bool {
+	if x != nil {
+		return x.AuthenticationRequired
+	}
+	return false
+}
+
+func (x *ListUsersResponse) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
 }
 
 // ChangeRulesRequest lists the ACLs to add and remove.
@@ -861,7 +911,9 @@ type ChangeRulesResponse struct {
 	// Number of ACLs added, not counting ACLs that already existed.
 	Added uint32 `protobuf:"varint,1,opt,name=added,proto3" json:"added,omitempty"`
 	// Number of ACLs removed, not counting ACLs that did not exist.
-	Removed       uint32 `protobuf:"varint,2,opt,name=removed,proto3" json:"removed,omitempty"`
+	Removed uint32 `protobuf:"varint,2,opt,name=removed,proto3" json:"removed,omitempty"`
+	// The ACLs that were removed. Builds that do not support cluster version 8 leave it empty.
+	RemovedRules  []*AccessRule `protobuf:"bytes,3,rep,name=removed_rules,json=removedRules,proto3" json:"removed_rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -908,6 +960,13 @@ func (x *ChangeRulesResponse) GetRemoved() uint32 {
 		return x.Removed
 	}
 	return 0
+}
+
+func (x *ChangeRulesResponse) GetRemovedRules() []*AccessRule {
+	if x != nil {
+		return x.RemovedRules
+	}
+	return nil
 }
 
 // ListRulesRequest selects the ACLs to list.
@@ -1013,7 +1072,7 @@ type ExplainAccessRequest struct {
 	Kind string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Resource name.
 	Name string `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
-	// Client IP address to check. If empty, ACLs that are limited to one address do not match.
+	// Client IP address to check. If empty, ACLs that are limited to some hosts do not match.
 	Host          string `protobuf:"bytes,5,opt,name=host,proto3" json:"host,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1095,8 +1154,11 @@ type ExplainAccessResponse struct {
 	Admin bool `protobuf:"varint,3,opt,name=admin,proto3" json:"admin,omitempty"`
 	// True if authorization is enabled. While authorization is disabled, all operations are allowed.
 	Authorization bool `protobuf:"varint,4,opt,name=authorization,proto3" json:"authorization,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// True if the operation is denied because the principal is User:ANONYMOUS and the cluster
+	// requires authentication.
+	AuthenticationRequired bool `protobuf:"varint,5,opt,name=authentication_required,json=authenticationRequired,proto3" json:"authentication_required,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *ExplainAccessResponse) Reset() {
@@ -1157,16 +1219,27 @@ func (x *ExplainAccessResponse) GetAuthorization() bool {
 	return false
 }
 
-// SetAuthorizationRequest enables or disables authorization.
+func (x *ExplainAccessResponse) GetAuthenticationRequired() bool {
+	if x != nil {
+		return x.AuthenticationRequired
+	}
+	return false
+}
+
+// SetAuthorizationRequest enables or disables authorization, or the authentication requirement.
 type SetAuthorizationRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// True to enable authorization, false to disable it.
 	On bool `protobuf:"varint,1,opt,name=on,proto3" json:"on,omitempty"`
 	// Internal: the initial user of a cluster that is being bootstrapped. The name may be empty. If
 	// this field is set, the request has no effect once users or ACLs have been changed.
-	First         *CreateUserRequest `protobuf:"bytes,2,opt,name=first,proto3" json:"first,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	First *CreateUserRequest `protobuf:"bytes,2,opt,name=first,proto3" json:"first,omitempty"`
+	// If present, the request sets only whether clients must authenticate, and the field on is
+	// ignored. Authentication can be required only while authorization is enabled. Requires cluster
+	// version 8. Earlier builds ignore this field, so check ListUsersResponse.version first.
+	AuthenticationRequired *bool `protobuf:"varint,3,opt,name=authentication_required,json=authenticationRequired,proto3,oneof" json:"authentication_required,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *SetAuthorizationRequest) Reset() {
@@ -1211,6 +1284,13 @@ func (x *SetAuthorizationRequest) GetFirst() *CreateUserRequest {
 		return x.First
 	}
 	return nil
+}
+
+func (x *SetAuthorizationRequest) GetAuthenticationRequired() bool {
+	if x != nil && x.AuthenticationRequired != nil {
+		return *x.AuthenticationRequired
+	}
+	return false
 }
 
 // SetAuthorizationResponse has no fields.
@@ -1271,7 +1351,7 @@ const file_multiraft_v1_access_proto_rawDesc = "" +
 	"read_bytes\x18\x02 \x01(\x04R\treadBytes\x12$\n" +
 	"\x0eappends_as_all\x18\x03 \x01(\bR\fappendsAsAll\x12 \n" +
 	"\freads_as_all\x18\x04 \x01(\bR\n" +
-	"readsAsAll\"\xb4\x01\n" +
+	"readsAsAll\"\x99\x02\n" +
 	"\n" +
 	"AccessRule\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x1c\n" +
@@ -1280,7 +1360,11 @@ const file_multiraft_v1_access_proto_rawDesc = "" +
 	"\x04name\x18\x04 \x01(\tR\x04name\x12\x1a\n" +
 	"\bprefixed\x18\x05 \x01(\bR\bprefixed\x12\x12\n" +
 	"\x04deny\x18\x06 \x01(\bR\x04deny\x12\x12\n" +
-	"\x04host\x18\a \x01(\tR\x04host\"\xb6\x01\n" +
+	"\x04host\x18\a \x01(\tR\x04host\x12\"\n" +
+	"\rhost_is_range\x18\b \x01(\bR\vhostIsRange\x12\x1a\n" +
+	"\bverbatim\x18\t \x01(\bR\bverbatim\x12#\n" +
+	"\rnever_matches\x18\n" +
+	" \x01(\tR\fneverMatches\"\xb6\x01\n" +
 	"\x11CreateUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\x04keys\x18\x02 \x03(\v2\x1a.multiraft.v1.PasswordKeysR\x04keys\x12.\n" +
@@ -1309,17 +1393,20 @@ const file_multiraft_v1_access_proto_rawDesc = "" +
 	"\n" +
 	"iterations\x18\x05 \x03(\rR\n" +
 	"iterations\x12.\n" +
-	"\x04keys\x18\x06 \x03(\v2\x1a.multiraft.v1.PasswordKeysR\x04keys\"\x99\x01\n" +
+	"\x04keys\x18\x06 \x03(\v2\x1a.multiraft.v1.PasswordKeysR\x04keys\"\xec\x01\n" +
 	"\x11ListUsersResponse\x12/\n" +
 	"\x05users\x18\x01 \x03(\v2\x19.multiraft.v1.UserSummaryR\x05users\x12$\n" +
 	"\rauthorization\x18\x02 \x01(\bR\rauthorization\x12-\n" +
-	"\x05quota\x18\x03 \x01(\v2\x17.multiraft.v1.UserQuotaR\x05quota\"r\n" +
+	"\x05quota\x18\x03 \x01(\v2\x17.multiraft.v1.UserQuotaR\x05quota\x127\n" +
+	"\x17authentication_required\x18\x04 \x01(\bR\x16authenticationRequired\x12\x18\n" +
+	"\aversion\x18\x05 \x01(\rR\aversion\"r\n" +
 	"\x12ChangeRulesRequest\x12*\n" +
 	"\x03add\x18\x01 \x03(\v2\x18.multiraft.v1.AccessRuleR\x03add\x120\n" +
-	"\x06remove\x18\x02 \x03(\v2\x18.multiraft.v1.AccessRuleR\x06remove\"E\n" +
+	"\x06remove\x18\x02 \x03(\v2\x18.multiraft.v1.AccessRuleR\x06remove\"\x84\x01\n" +
 	"\x13ChangeRulesResponse\x12\x14\n" +
 	"\x05added\x18\x01 \x01(\rR\x05added\x12\x18\n" +
-	"\aremoved\x18\x02 \x01(\rR\aremoved\"0\n" +
+	"\aremoved\x18\x02 \x01(\rR\aremoved\x12=\n" +
+	"\rremoved_rules\x18\x03 \x03(\v2\x18.multiraft.v1.AccessRuleR\fremovedRules\"0\n" +
 	"\x10ListRulesRequest\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\"C\n" +
 	"\x11ListRulesResponse\x12.\n" +
@@ -1329,15 +1416,18 @@ const file_multiraft_v1_access_proto_rawDesc = "" +
 	"\toperation\x18\x02 \x01(\tR\toperation\x12\x12\n" +
 	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x04 \x01(\tR\x04name\x12\x12\n" +
-	"\x04host\x18\x05 \x01(\tR\x04host\"\x9b\x01\n" +
+	"\x04host\x18\x05 \x01(\tR\x04host\"\xd4\x01\n" +
 	"\x15ExplainAccessResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12,\n" +
 	"\x04rule\x18\x02 \x01(\v2\x18.multiraft.v1.AccessRuleR\x04rule\x12\x14\n" +
 	"\x05admin\x18\x03 \x01(\bR\x05admin\x12$\n" +
-	"\rauthorization\x18\x04 \x01(\bR\rauthorization\"`\n" +
+	"\rauthorization\x18\x04 \x01(\bR\rauthorization\x127\n" +
+	"\x17authentication_required\x18\x05 \x01(\bR\x16authenticationRequired\"\xba\x01\n" +
 	"\x17SetAuthorizationRequest\x12\x0e\n" +
 	"\x02on\x18\x01 \x01(\bR\x02on\x125\n" +
-	"\x05first\x18\x02 \x01(\v2\x1f.multiraft.v1.CreateUserRequestR\x05first\"\x1a\n" +
+	"\x05first\x18\x02 \x01(\v2\x1f.multiraft.v1.CreateUserRequestR\x05first\x12<\n" +
+	"\x17authentication_required\x18\x03 \x01(\bH\x00R\x16authenticationRequired\x88\x01\x01B\x1a\n" +
+	"\x18_authentication_required\"\x1a\n" +
 	"\x18SetAuthorizationResponse2\xac\x05\n" +
 	"\rAccessService\x12O\n" +
 	"\n" +
@@ -1398,30 +1488,31 @@ var file_multiraft_v1_access_proto_depIdxs = []int32{
 	1,  // 8: multiraft.v1.ListUsersResponse.quota:type_name -> multiraft.v1.UserQuota
 	2,  // 9: multiraft.v1.ChangeRulesRequest.add:type_name -> multiraft.v1.AccessRule
 	2,  // 10: multiraft.v1.ChangeRulesRequest.remove:type_name -> multiraft.v1.AccessRule
-	2,  // 11: multiraft.v1.ListRulesResponse.rules:type_name -> multiraft.v1.AccessRule
-	2,  // 12: multiraft.v1.ExplainAccessResponse.rule:type_name -> multiraft.v1.AccessRule
-	3,  // 13: multiraft.v1.SetAuthorizationRequest.first:type_name -> multiraft.v1.CreateUserRequest
-	3,  // 14: multiraft.v1.AccessService.CreateUser:input_type -> multiraft.v1.CreateUserRequest
-	5,  // 15: multiraft.v1.AccessService.AlterUser:input_type -> multiraft.v1.AlterUserRequest
-	7,  // 16: multiraft.v1.AccessService.DeleteUser:input_type -> multiraft.v1.DeleteUserRequest
-	9,  // 17: multiraft.v1.AccessService.ListUsers:input_type -> multiraft.v1.ListUsersRequest
-	12, // 18: multiraft.v1.AccessService.ChangeRules:input_type -> multiraft.v1.ChangeRulesRequest
-	14, // 19: multiraft.v1.AccessService.ListRules:input_type -> multiraft.v1.ListRulesRequest
-	16, // 20: multiraft.v1.AccessService.ExplainAccess:input_type -> multiraft.v1.ExplainAccessRequest
-	18, // 21: multiraft.v1.AccessService.SetAuthorization:input_type -> multiraft.v1.SetAuthorizationRequest
-	4,  // 22: multiraft.v1.AccessService.CreateUser:output_type -> multiraft.v1.CreateUserResponse
-	6,  // 23: multiraft.v1.AccessService.AlterUser:output_type -> multiraft.v1.AlterUserResponse
-	8,  // 24: multiraft.v1.AccessService.DeleteUser:output_type -> multiraft.v1.DeleteUserResponse
-	11, // 25: multiraft.v1.AccessService.ListUsers:output_type -> multiraft.v1.ListUsersResponse
-	13, // 26: multiraft.v1.AccessService.ChangeRules:output_type -> multiraft.v1.ChangeRulesResponse
-	15, // 27: multiraft.v1.AccessService.ListRules:output_type -> multiraft.v1.ListRulesResponse
-	17, // 28: multiraft.v1.AccessService.ExplainAccess:output_type -> multiraft.v1.ExplainAccessResponse
-	19, // 29: multiraft.v1.AccessService.SetAuthorization:output_type -> multiraft.v1.SetAuthorizationResponse
-	22, // [22:30] is the sub-list for method output_type
-	14, // [14:22] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	2,  // 11: multiraft.v1.ChangeRulesResponse.removed_rules:type_name -> multiraft.v1.AccessRule
+	2,  // 12: multiraft.v1.ListRulesResponse.rules:type_name -> multiraft.v1.AccessRule
+	2,  // 13: multiraft.v1.ExplainAccessResponse.rule:type_name -> multiraft.v1.AccessRule
+	3,  // 14: multiraft.v1.SetAuthorizationRequest.first:type_name -> multiraft.v1.CreateUserRequest
+	3,  // 15: multiraft.v1.AccessService.CreateUser:input_type -> multiraft.v1.CreateUserRequest
+	5,  // 16: multiraft.v1.AccessService.AlterUser:input_type -> multiraft.v1.AlterUserRequest
+	7,  // 17: multiraft.v1.AccessService.DeleteUser:input_type -> multiraft.v1.DeleteUserRequest
+	9,  // 18: multiraft.v1.AccessService.ListUsers:input_type -> multiraft.v1.ListUsersRequest
+	12, // 19: multiraft.v1.AccessService.ChangeRules:input_type -> multiraft.v1.ChangeRulesRequest
+	14, // 20: multiraft.v1.AccessService.ListRules:input_type -> multiraft.v1.ListRulesRequest
+	16, // 21: multiraft.v1.AccessService.ExplainAccess:input_type -> multiraft.v1.ExplainAccessRequest
+	18, // 22: multiraft.v1.AccessService.SetAuthorization:input_type -> multiraft.v1.SetAuthorizationRequest
+	4,  // 23: multiraft.v1.AccessService.CreateUser:output_type -> multiraft.v1.CreateUserResponse
+	6,  // 24: multiraft.v1.AccessService.AlterUser:output_type -> multiraft.v1.AlterUserResponse
+	8,  // 25: multiraft.v1.AccessService.DeleteUser:output_type -> multiraft.v1.DeleteUserResponse
+	11, // 26: multiraft.v1.AccessService.ListUsers:output_type -> multiraft.v1.ListUsersResponse
+	13, // 27: multiraft.v1.AccessService.ChangeRules:output_type -> multiraft.v1.ChangeRulesResponse
+	15, // 28: multiraft.v1.AccessService.ListRules:output_type -> multiraft.v1.ListRulesResponse
+	17, // 29: multiraft.v1.AccessService.ExplainAccess:output_type -> multiraft.v1.ExplainAccessResponse
+	19, // 30: multiraft.v1.AccessService.SetAuthorization:output_type -> multiraft.v1.SetAuthorizationResponse
+	23, // [23:31] is the sub-list for method output_type
+	15, // [15:23] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_access_proto_init() }
@@ -1429,6 +1520,7 @@ func file_multiraft_v1_access_proto_init() {
 	if File_multiraft_v1_access_proto != nil {
 		return
 	}
+	file_multiraft_v1_access_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -53,15 +53,16 @@ type AccessServiceClient interface {
 	// ListUsers lists all users, sorted by name, and reports whether authorization is enabled.
 	ListUsers(ctx context.Context, in *ListUsersRequest, opts ...grpc.CallOption) (*ListUsersResponse, error)
 	// ChangeRules adds and removes ACLs atomically. Adding an existing ACL or removing a missing ACL
-	// is not an error.
+	// is not an error. Adding an ACL that could never match fails with INVALID_ARGUMENT.
 	ChangeRules(ctx context.Context, in *ChangeRulesRequest, opts ...grpc.CallOption) (*ChangeRulesResponse, error)
 	// ListRules lists ACLs, sorted by principal.
 	ListRules(ctx context.Context, in *ListRulesRequest, opts ...grpc.CallOption) (*ListRulesResponse, error)
 	// ExplainAccess reports whether a principal is allowed an operation, and which ACL decides.
 	ExplainAccess(ctx context.Context, in *ExplainAccessRequest, opts ...grpc.CallOption) (*ExplainAccessResponse, error)
-	// SetAuthorization enables or disables authorization for the whole cluster. The call fails with
-	// NOT_ALLOWED if the caller would be unable to undo the change, and with NODE_UNPROVEN if a node
-	// cannot authenticate itself to the other nodes.
+	// SetAuthorization enables or disables authorization for the whole cluster, or sets whether
+	// clients must authenticate. The call fails with NOT_ALLOWED if the caller would be unable to
+	// undo the change, and with NODE_UNPROVEN if a node cannot authenticate itself to the other
+	// nodes.
 	SetAuthorization(ctx context.Context, in *SetAuthorizationRequest, opts ...grpc.CallOption) (*SetAuthorizationResponse, error)
 }
 
@@ -175,15 +176,16 @@ type AccessServiceServer interface {
 	// ListUsers lists all users, sorted by name, and reports whether authorization is enabled.
 	ListUsers(context.Context, *ListUsersRequest) (*ListUsersResponse, error)
 	// ChangeRules adds and removes ACLs atomically. Adding an existing ACL or removing a missing ACL
-	// is not an error.
+	// is not an error. Adding an ACL that could never match fails with INVALID_ARGUMENT.
 	ChangeRules(context.Context, *ChangeRulesRequest) (*ChangeRulesResponse, error)
 	// ListRules lists ACLs, sorted by principal.
 	ListRules(context.Context, *ListRulesRequest) (*ListRulesResponse, error)
 	// ExplainAccess reports whether a principal is allowed an operation, and which ACL decides.
 	ExplainAccess(context.Context, *ExplainAccessRequest) (*ExplainAccessResponse, error)
-	// SetAuthorization enables or disables authorization for the whole cluster. The call fails with
-	// NOT_ALLOWED if the caller would be unable to undo the change, and with NODE_UNPROVEN if a node
-	// cannot authenticate itself to the other nodes.
+	// SetAuthorization enables or disables authorization for the whole cluster, or sets whether
+	// clients must authenticate. The call fails with NOT_ALLOWED if the caller would be unable to
+	// undo the change, and with NODE_UNPROVEN if a node cannot authenticate itself to the other
+	// nodes.
 	SetAuthorization(context.Context, *SetAuthorizationRequest) (*SetAuthorizationResponse, error)
 	mustEmbedUnimplementedAccessServiceServer()
 }

@@ -2477,6 +2477,8 @@ type ClusterStatusResponse struct {
 	UnderReplicated []uint64 `protobuf:"varint,6,rep,packed,name=under_replicated,json=underReplicated,proto3" json:"under_replicated,omitempty"`
 	// Active cluster version, which all nodes support.
 	Version uint32 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
+	// True if the cluster rejects unauthenticated clients.
+	AuthenticationRequired bool `protobuf:"varint,8,opt,name=authentication_required,json=authenticationRequired,proto3" json:"authentication_required,omitempty"`
 	// Number of the cluster's latest disaster recovery, or 0 if there has been none.
 	Recovery      uint64 `protobuf:"varint,20,opt,name=recovery,proto3" json:"recovery,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2560,6 +2562,13 @@ func (x *ClusterStatusResponse) GetVersion() uint32 {
 		return x.Version
 	}
 	return 0
+}
+
+func (x *ClusterStatusResponse) GetAuthenticationRequired() bool {
+	if x != nil {
+		return x.AuthenticationRequired
+	}
+	return false
 }
 
 func (x *ClusterStatusResponse) GetRecovery() uint64 {
@@ -5020,7 +5029,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\aleaders\x18\x06 \x01(\rR\aleaders\x12\x1a\n" +
 	"\breplicas\x18\a \x01(\rR\breplicas\x12\x1a\n" +
 	"\bdraining\x18\b \x01(\bR\bdraining\x12\x18\n" +
-	"\aversion\x18\t \x01(\rR\aversion\"\xa6\x02\n" +
+	"\aversion\x18\t \x01(\rR\aversion\"\xdf\x02\n" +
 	"\x15ClusterStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12'\n" +
@@ -5031,7 +5040,8 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"leaderless\x18\x05 \x03(\x04R\n" +
 	"leaderless\x12)\n" +
 	"\x10under_replicated\x18\x06 \x03(\x04R\x0funderReplicated\x12\x18\n" +
-	"\aversion\x18\a \x01(\rR\aversion\x12\x1a\n" +
+	"\aversion\x18\a \x01(\rR\aversion\x127\n" +
+	"\x17authentication_required\x18\b \x01(\bR\x16authenticationRequired\x12\x1a\n" +
 	"\brecovery\x18\x14 \x01(\x04R\brecovery\"\x16\n" +
 	"\x14ClusterHealthRequest\"F\n" +
 	"\fHealthReason\x12\x12\n" +

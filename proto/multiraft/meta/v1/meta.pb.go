@@ -1263,9 +1263,11 @@ type ChangeAccess struct {
 	// Enables or disables authorization. Absent means unchanged.
 	Authorization *bool `protobuf:"varint,6,opt,name=authorization,proto3,oneof" json:"authorization,omitempty"`
 	// New default quota for users without their own. Absent means unchanged.
-	Quota         *Quota `protobuf:"bytes,7,opt,name=quota,proto3" json:"quota,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Quota *Quota `protobuf:"bytes,7,opt,name=quota,proto3" json:"quota,omitempty"`
+	// New value of Access.authentication_required. Absent means unchanged. Since version 8.
+	AuthenticationRequired *bool `protobuf:"varint,8,opt,name=authentication_required,json=authenticationRequired,proto3,oneof" json:"authentication_required,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *ChangeAccess) Reset() {
@@ -1347,6 +1349,13 @@ func (x *ChangeAccess) GetQuota() *Quota {
 	return nil
 }
 
+func (x *ChangeAccess) GetAuthenticationRequired() bool {
+	if x != nil && x.AuthenticationRequired != nil {
+		return *x.AuthenticationRequired
+	}
+	return false
+}
+
 // Access holds the access control state other than users and ACLs. Stored in the state machine
 // since version 5.
 type Access struct {
@@ -1358,9 +1367,11 @@ type Access struct {
 	// True if authorization is enabled.
 	Authorization bool `protobuf:"varint,3,opt,name=authorization,proto3" json:"authorization,omitempty"`
 	// Default quota for users without their own.
-	Quota         *Quota `protobuf:"bytes,4,opt,name=quota,proto3" json:"quota,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Quota *Quota `protobuf:"bytes,4,opt,name=quota,proto3" json:"quota,omitempty"`
+	// True if nodes reject unauthenticated clients. Since version 8.
+	AuthenticationRequired bool `protobuf:"varint,5,opt,name=authentication_required,json=authenticationRequired,proto3" json:"authentication_required,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *Access) Reset() {
@@ -1419,6 +1430,13 @@ func (x *Access) GetQuota() *Quota {
 		return x.Quota
 	}
 	return nil
+}
+
+func (x *Access) GetAuthenticationRequired() bool {
+	if x != nil {
+		return x.AuthenticationRequired
+	}
+	return false
 }
 
 // User is an account that can authenticate. Stored in the state machine.
@@ -1659,7 +1677,7 @@ type Rule struct {
 	RuleId uint64 `protobuf:"varint,1,opt,name=rule_id,json=ruleId,proto3" json:"rule_id,omitempty"`
 	// Principal as User:NAME, or User:* for all principals.
 	Principal string `protobuf:"bytes,2,opt,name=principal,proto3" json:"principal,omitempty"`
-	// Client IP address, or * for any address.
+	// Client IP address, * for any address, or a CIDR range if host_is_range is set.
 	Host string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
 	// Operation, as a Kafka ACL operation code.
 	Operation uint32 `protobuf:"varint,4,opt,name=operation,proto3" json:"operation,omitempty"`
@@ -1670,7 +1688,10 @@ type Rule struct {
 	// If true, the ACL matches all resources whose names start with name.
 	Prefixed bool `protobuf:"varint,7,opt,name=prefixed,proto3" json:"prefixed,omitempty"`
 	// If true, the ACL denies the operation.
-	Deny          bool `protobuf:"varint,8,opt,name=deny,proto3" json:"deny,omitempty"`
+	Deny bool `protobuf:"varint,8,opt,name=deny,proto3" json:"deny,omitempty"`
+	// If true, host is a CIDR range. Otherwise host is compared with the client's address as text, so
+	// a range that an earlier version stored matches no client. Since version 8.
+	HostIsRange   bool `protobuf:"varint,9,opt,name=host_is_range,json=hostIsRange,proto3" json:"host_is_range,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1757,6 +1778,13 @@ func (x *Rule) GetPrefixed() bool {
 func (x *Rule) GetDeny() bool {
 	if x != nil {
 		return x.Deny
+	}
+	return false
+}
+
+func (x *Rule) GetHostIsRange() bool {
+	if x != nil {
+		return x.HostIsRange
 	}
 	return false
 }
@@ -3821,7 +3849,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\brecovery\x18\x01 \x01(\x04R\brecovery\x12\x12\n" +
 	"\x04sure\x18\x02 \x01(\x03R\x04sure\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\x03R\x03end\x12\x16\n" +
-	"\x06proven\x18\x04 \x01(\x03R\x06proven\"\xcc\x02\n" +
+	"\x06proven\x18\x04 \x01(\x03R\x06proven\"\xa6\x03\n" +
 	"\fChangeAccess\x12\x1f\n" +
 	"\brevision\x18\x01 \x01(\x04H\x00R\brevision\x88\x01\x01\x12-\n" +
 	"\x05users\x18\x02 \x03(\v2\x17.multiraft.meta.v1.UserR\x05users\x12\x12\n" +
@@ -3829,14 +3857,17 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x05rules\x18\x04 \x03(\v2\x17.multiraft.meta.v1.RuleR\x05rules\x12/\n" +
 	"\x06lifted\x18\x05 \x03(\v2\x17.multiraft.meta.v1.RuleR\x06lifted\x12)\n" +
 	"\rauthorization\x18\x06 \x01(\bH\x01R\rauthorization\x88\x01\x01\x12.\n" +
-	"\x05quota\x18\a \x01(\v2\x18.multiraft.meta.v1.QuotaR\x05quotaB\v\n" +
+	"\x05quota\x18\a \x01(\v2\x18.multiraft.meta.v1.QuotaR\x05quota\x12<\n" +
+	"\x17authentication_required\x18\b \x01(\bH\x02R\x16authenticationRequired\x88\x01\x01B\v\n" +
 	"\t_revisionB\x10\n" +
-	"\x0e_authorization\"\x93\x01\n" +
+	"\x0e_authorizationB\x1a\n" +
+	"\x18_authentication_required\"\xcc\x01\n" +
 	"\x06Access\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x17\n" +
 	"\anext_id\x18\x02 \x01(\x04R\x06nextId\x12$\n" +
 	"\rauthorization\x18\x03 \x01(\bR\rauthorization\x12.\n" +
-	"\x05quota\x18\x04 \x01(\v2\x18.multiraft.meta.v1.QuotaR\x05quota\"\xa4\x01\n" +
+	"\x05quota\x18\x04 \x01(\v2\x18.multiraft.meta.v1.QuotaR\x05quota\x127\n" +
+	"\x17authentication_required\x18\x05 \x01(\bR\x16authenticationRequired\"\xa4\x01\n" +
 	"\x04User\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\x04R\x06userId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12?\n" +
@@ -3859,7 +3890,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"read_bytes\x18\x02 \x01(\x04R\treadBytes\x12$\n" +
 	"\x0eappends_as_all\x18\x03 \x01(\bR\fappendsAsAll\x12 \n" +
 	"\freads_as_all\x18\x04 \x01(\bR\n" +
-	"readsAsAll\"\xc7\x01\n" +
+	"readsAsAll\"\xeb\x01\n" +
 	"\x04Rule\x12\x17\n" +
 	"\arule_id\x18\x01 \x01(\x04R\x06ruleId\x12\x1c\n" +
 	"\tprincipal\x18\x02 \x01(\tR\tprincipal\x12\x12\n" +
@@ -3868,7 +3899,8 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x04kind\x18\x05 \x01(\rR\x04kind\x12\x12\n" +
 	"\x04name\x18\x06 \x01(\tR\x04name\x12\x1a\n" +
 	"\bprefixed\x18\a \x01(\bR\bprefixed\x12\x12\n" +
-	"\x04deny\x18\b \x01(\bR\x04deny\"b\n" +
+	"\x04deny\x18\b \x01(\bR\x04deny\x12\"\n" +
+	"\rhost_is_range\x18\t \x01(\bR\vhostIsRange\"b\n" +
 	"\x0eReplaceReplica\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1d\n" +
 	"\n" +
