@@ -94,6 +94,10 @@ const (
 	// FeatureLogAppendTime stores batches of the timestamp type LogAppendTime, which an earlier
 	// build would reject.
 	FeatureLogAppendTime = Feature(Version8)
+	// FeatureACLHostRanges allows ACLs that apply to a CIDR range of client addresses.
+	FeatureACLHostRanges = Feature(Version8)
+	// FeatureRequiredAuthentication stores the setting that rejects unauthenticated clients.
+	FeatureRequiredAuthentication = Feature(Version8)
 )
 
 // Version returns the cluster version that introduced f.

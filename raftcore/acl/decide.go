@@ -64,6 +64,18 @@ func (r *Rules) Somewhere(caller Caller, op Operation, kind Kind) Decision {
 	return Decision{}
 }
 
+// Overrides reports whether one deny ACL of the principal, or of AnyPrincipal, denies the principal
+// everything that the allow ACL grants.
+func (r *Rules) Overrides(principal string, allow Rule) (overridden bool) {
+	for _, p := range []string{principal, AnyPrincipal} {
+		r.rulesOf(p).forEachRuleMatching(allow.Resource, func(deny Rule) bool {
+			overridden = overridden || deny.Deny && deny.Host == AnyHost && (deny.Operation == All || deny.Operation == allow.Operation) && deny.isSupersetOf(allow.Pattern)
+			return !overridden
+		})
+	}
+	return overridden
+}
+
 // rulesForCaller returns the ACLs for the caller's principal and for the wildcard principal.
 func (r *Rules) rulesForCaller(caller Caller) []Rule {
 	own, all := r.Of(caller.Principal), r.Of(AnyPrincipal)

@@ -6,7 +6,7 @@
 //
 // A Rule is one ACL. It matches by principal, host, operation and resource pattern. Operations and
 // resource kinds use the numbers of the Kafka protocol, so Kafka clients and native clients share
-// them.
+// them. The host is an IP address or a CIDR range; ParseHost returns its canonical form.
 //
 // A Rules set is immutable: With and Without return new sets that share the unchanged parts. ACLs
 // are indexed by principal and then by pattern, so a decision takes a few binary searches however

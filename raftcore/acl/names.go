@@ -41,6 +41,10 @@ const (
 	AnyHost      = "*"
 )
 
+// AnonymousPrincipal is the principal of unauthenticated clients, as in Kafka. AnyPrincipal matches
+// it too.
+const AnonymousPrincipal = "User:ANONYMOUS"
+
 var operationNames = map[Operation]string{
 	All: "all", Read: "read", Write: "write", Create: "create", Delete: "delete", Alter: "alter", Describe: "describe", ClusterAction: "cluster-action",
 	DescribeConfigs: "describe-configs", AlterConfigs: "alter-configs", IdempotentWrite: "idempotent-write",

@@ -66,7 +66,10 @@ func compareBools(a, b bool) int {
 // pattern.
 type Rule struct {
 	Principal string // User:NAME, or AnyPrincipal
-	Host      string // the client's IP address, or AnyHost
+	Host      string // the client's IP address, a CIDR range, or AnyHost
+	// HostRange is the parsed Host if the ACL was created as a range. Otherwise Host is compared as
+	// text, so that a range that an earlier build stored, and never matched, grants nothing.
+	HostRange HostRange
 	Operation Operation
 	Pattern
 	Deny bool // the ACL's permission type: deny if true, otherwise allow
@@ -74,7 +77,8 @@ type Rule struct {
 
 // compare defines the sort order of one principal's ACLs.
 func (r Rule) compare(other Rule) int {
-	return cmp.Or(r.Pattern.compare(other.Pattern), cmp.Compare(r.Operation, other.Operation), compareBools(r.Deny, other.Deny), strings.Compare(r.Host, other.Host))
+	return cmp.Or(r.Pattern.compare(other.Pattern), cmp.Compare(r.Operation, other.Operation), compareBools(r.Deny, other.Deny), strings.Compare(r.Host, other.Host),
+		compareBools(r.HostRange.IsSet(), other.HostRange.IsSet()))
 }
 
 // String returns the command that creates the ACL, such as "allow User:billing read topic:orders".
@@ -92,7 +96,14 @@ func (r Rule) String() string {
 
 // appliesTo reports whether the ACL matches the caller's host and op, ignoring implied operations.
 func (r Rule) appliesTo(caller Caller, op Operation) bool {
-	return (r.Host == AnyHost || r.Host == caller.Host) && (r.Operation == op || r.Operation == All)
+	return (r.Operation == op || r.Operation == All) && r.matchesHost(caller.Host)
+}
+
+func (r Rule) matchesHost(host string) bool {
+	if r.HostRange.IsSet() {
+		return r.HostRange.contains(host)
+	}
+	return r.Host == AnyHost || r.Host == host
 }
 
 // allows reports whether the ACL grants op, directly or by implication. It does not check the

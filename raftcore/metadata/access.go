@@ -40,6 +40,9 @@ func (s *State) Access() *Access { return s.accessControl }
 // Authorization reports whether ACLs are enforced.
 func (a *Access) Authorization() bool { return a.settings.GetAuthorization() }
 
+// AuthenticationRequired reports whether nodes reject unauthenticated clients.
+func (a *Access) AuthenticationRequired() bool { return a.settings.GetAuthenticationRequired() }
+
 // Revision returns a counter that increases with each change to Access.
 func (a *Access) Revision() uint64 { return a.settings.GetRevision() }
 
@@ -92,13 +95,18 @@ func compareUser(u *metav1.User, name string) int { return strings.Compare(u.Get
 
 // RuleFromProto converts an ACL from its protobuf form. It is the inverse of RuleToProto.
 func RuleFromProto(r *metav1.Rule) acl.Rule {
-	return acl.Rule{Principal: r.GetPrincipal(), Host: r.GetHost(), Operation: acl.Operation(r.GetOperation()), Deny: r.GetDeny(),
+	rule := acl.Rule{Principal: r.GetPrincipal(), Host: r.GetHost(), Operation: acl.Operation(r.GetOperation()), Deny: r.GetDeny(),
 		Pattern: acl.Pattern{Resource: acl.Resource{Kind: acl.Kind(r.GetKind()), Name: r.GetName()}, Prefixed: r.GetPrefixed()}}
+	if r.GetHostIsRange() {
+		rule.HostRange = acl.StoredRange(rule.Host)
+	}
+	return rule
 }
 
 // RuleToProto converts an ACL to its protobuf form.
 func RuleToProto(r acl.Rule) *metav1.Rule {
-	return &metav1.Rule{Principal: r.Principal, Host: r.Host, Operation: uint32(r.Operation), Kind: uint32(r.Kind), Name: r.Name, Prefixed: r.Prefixed, Deny: r.Deny}
+	return &metav1.Rule{Principal: r.Principal, Host: r.Host, Operation: uint32(r.Operation), Kind: uint32(r.Kind), Name: r.Name, Prefixed: r.Prefixed, Deny: r.Deny,
+		HostIsRange: r.HostRange.IsSet()}
 }
 
 // accessCommandHandler applies the commands that change users, ACLs and quotas.
@@ -126,6 +134,9 @@ func (m *accessCommandHandler) applyUserAndACLChanges(c *metav1.ChangeAccess, en
 	}
 	if c.Authorization != nil {
 		next.settings.Authorization = c.GetAuthorization()
+	}
+	if c.AuthenticationRequired != nil {
+		next.settings.AuthenticationRequired = c.GetAuthenticationRequired()
 	}
 	if c.Quota != nil {
 		next.settings.Quota = c.GetQuota()
@@ -205,6 +216,9 @@ func (a *Access) validateChange(c *metav1.ChangeAccess, entryVersion raftcore.Ve
 	if !entryVersion.Has(raftcore.FeatureAccessControl) {
 		return invalidFieldErrorf("access", "cluster version %d does not support users and ACLs; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
+	if c.AuthenticationRequired != nil && !entryVersion.Has(raftcore.FeatureRequiredAuthentication) {
+		return invalidFieldErrorf("authentication_required", "cluster version %d cannot require authentication; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
+	}
 	if c.Revision != nil && c.GetRevision() != a.Revision() {
 		return ErrAccessChanged
 	}
@@ -223,7 +237,7 @@ func (a *Access) validateChange(c *metav1.ChangeAccess, entryVersion raftcore.Ve
 		}
 	}
 	for _, r := range c.GetRules() {
-		if err := cmp.Or(ValidateRule(r), CheckPrincipalSupported(r.GetPrincipal(), entryVersion)); err != nil {
+		if err := cmp.Or(ValidateRule(r), checkRuleSupported(RuleFromProto(r), entryVersion)); err != nil {
 			return err
 		}
 	}

@@ -101,7 +101,9 @@ func ValidateRule(r *metav1.Rule) error {
 	case rule.Kind == acl.Cluster && (rule.Name != acl.ClusterName || rule.Prefixed):
 		return invalidFieldErrorf("name", "an ACL on the cluster resource must use the literal resource name %s", acl.ClusterName)
 	case rule.Host == "" || len(rule.Host) > aclHostBytesMax:
-		return invalidFieldErrorf("host", "the ACL host %.80q must be an IP address, or %s for any host", rule.Host, acl.AnyHost)
+		return invalidFieldErrorf("host", "the ACL host %.80q must be an IP address, a CIDR range, or %s for any host", rule.Host, acl.AnyHost)
+	case r.GetHostIsRange() && !rule.HostRange.IsSet():
+		return invalidFieldErrorf("host", "the ACL host %.80q is not a valid CIDR range such as 10.0.0.0/8 or 2001:db8::/32", rule.Host)
 	}
 	return nil
 }

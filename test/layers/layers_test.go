@@ -75,7 +75,7 @@ var importRules = []importRule{
 	// Package dispatch imports transport/guard only to read that package's metric counters.
 	{packagePattern: "router/dispatch", allowedImports: "internal/controller internal/repairer router/reason actors raftcore/... proto/... transport/guard"},
 	{packagePattern: "router/internal/flow", allowedImports: "router/access router/dispatch router/reason actors transport/guard"},
-	{packagePattern: "router/internal/health", allowedImports: "raftcore raftcore/metadata proto/..."},
+	{packagePattern: "router/internal/health", allowedImports: "raftcore raftcore/acl raftcore/metadata proto/..."},
 	{packagePattern: "router/internal/lag", allowedImports: "router/internal/health router/dispatch actors raftcore/... proto/..."},
 	{packagePattern: "router/broker", allowedImports: "router/internal/... router/access router/outgoing router/dispatch router/reason router/settings actors raftcore/... proto/... transport/guard"},
 	{packagePattern: "router/api", allowedImports: "router/broker router/internal/flow router/internal/lag router/access router/outgoing router/dispatch router/reason actors raftcore/... proto/... transport/dial transport/guard transport/packing transport/tlsfiles", allowedTestImports: "transport transport/guard/guardtest transport/tlsfiles/issue"},
@@ -189,7 +189,8 @@ type determinismRule struct {
 const wallClockFunctions = "time.Now time.Since time.Until time.Sleep time.After time.AfterFunc time.Tick time.NewTimer time.NewTicker"
 
 var determinismRules = []determinismRule{
-	{appliesToPaths: "raftcore raftcore/measure raftcore/partition raftcore/metadata raftcore/acl raftcore/coordinator raftcore/recovery",
+	// host.go is exempt because it parses addresses with net/netip, which does no I/O.
+	{appliesToPaths: "raftcore raftcore/measure raftcore/partition raftcore/metadata raftcore/acl raftcore/coordinator raftcore/recovery", exemptFiles: "raftcore/acl/host.go",
 		bannedImports: "time os net/... sync log/... context math/rand/... crypto/rand io/fs",
 		reason:        "the core and the machines take messages and ticks and return effects, nothing else"},
 	// The Pebble files are exempt, because they do the real disk I/O.

@@ -1,0 +1,98 @@
+package acl
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+)
+
+// HostRange is a CIDR range of client addresses. The zero value is no range and contains nothing.
+type HostRange struct{ prefix netip.Prefix }
+
+// IsSet reports whether r is a range, as opposed to the zero value.
+func (r HostRange) IsSet() bool { return r.prefix.IsValid() }
+
+// contains reports whether the range contains a client's address. It ignores the zone of a
+// link-local address.
+func (r HostRange) contains(host string) bool {
+	addr, err := netip.ParseAddr(host)
+	return err == nil && r.prefix.Contains(addr.Unmap().WithZone(""))
+}
+
+// StoredRange returns the range of a stored ACL whose host is marked as a range. It returns the
+// zero value unless host is a CIDR range. Applying a log entry depends on the result, so the set of
+// accepted hosts must never change.
+func StoredRange(host string) HostRange {
+	prefix, err := netip.ParsePrefix(host)
+	if err != nil {
+		return HostRange{}
+	}
+	return HostRange{prefix}
+}
+
+// ParseHost parses the host of a new ACL: AnyHost, an IP address or a CIDR range. It returns the
+// canonical text, in which an IPv4-mapped IPv6 address is written as IPv4, and the range if the
+// host is one. It returns an error for a host that no client can have.
+func ParseHost(host string) (canonical string, r HostRange, err error) {
+	switch {
+	case host == AnyHost:
+		return host, r, nil
+	case strings.Contains(host, "/"):
+		return parseRange(host)
+	}
+	addr, err := netip.ParseAddr(host)
+	if err != nil {
+		return "", r, fmt.Errorf("the host %.80q is not an IP address or a CIDR range such as 10.0.0.0/8; host names, ports, lists and partial wildcards are not supported", host)
+	}
+	switch addr = addr.Unmap(); {
+	case !canBeClient(addr):
+		return "", r, fmt.Errorf("no client connects from the address %.80q; to match all clients, omit the host or use %s", host, AnyHost)
+	case needsZone(addr) && addr.Zone() == "":
+		return "", r, fmt.Errorf("the link-local address %s needs a zone, which is the node's network interface, as in %[1]s%%eth0; to match any interface, use %[1]s/128", addr)
+	case addr.Zone() != "" && (!needsZone(addr) || strings.ContainsFunc(addr.Zone(), func(c rune) bool { return c <= ' ' || c == '*' })):
+		return "", r, fmt.Errorf("the host %.80q has an invalid zone: only a link-local address has one, and it must be the name of a network interface", host)
+	}
+	return addr.String(), r, nil
+}
+
+// ipv4MappedPrefixBits is the length of ::ffff:0:0/96, the IPv6 range that represents IPv4.
+const ipv4MappedPrefixBits = 96
+
+func parseRange(host string) (canonical string, r HostRange, err error) {
+	prefix, err := netip.ParsePrefix(host)
+	if err != nil {
+		return "", r, fmt.Errorf("the host %.80q is not a valid CIDR range such as 10.0.0.0/8 or 2001:db8::/32", host)
+	}
+	if prefix.Addr().Is4In6() && prefix.Bits() >= ipv4MappedPrefixBits {
+		prefix = netip.PrefixFrom(prefix.Addr().Unmap(), prefix.Bits()-ipv4MappedPrefixBits)
+	}
+	switch {
+	case prefix != prefix.Masked():
+		return "", r, fmt.Errorf("the CIDR range %s has address bits set after its prefix; use %s for the whole range, or %s for one address", host, prefix.Masked(), prefix.Addr())
+	case prefix.IsSingleIP() && !canBeClient(prefix.Addr()), isMulticastRange(prefix):
+		return "", r, fmt.Errorf("no client connects from an address in the range %s; to match all clients, omit the host or use %s", host, AnyHost)
+	}
+	return prefix.String(), HostRange{prefix}, nil
+}
+
+// isMulticastRange reports whether all addresses of a range are in 224.0.0.0/4 or ff00::/8.
+func isMulticastRange(p netip.Prefix) bool {
+	return p.Addr().IsMulticast() && (p.Bits() >= 8 || p.Addr().Is4() && p.Bits() >= 4)
+}
+
+// canBeClient reports whether addr can be the source address of a TCP connection.
+func canBeClient(addr netip.Addr) bool {
+	return !addr.WithZone("").IsUnspecified() && !addr.IsMulticast() && addr != netip.AddrFrom4([4]byte{255, 255, 255, 255})
+}
+
+// needsZone reports whether a node sees addr together with the interface that it arrived on.
+func needsZone(addr netip.Addr) bool { return addr.Is6() && addr.IsLinkLocalUnicast() }
+
+// ParseClientAddress returns an IP address in the form in which a node sees a client's address.
+func ParseClientAddress(host string) (string, error) {
+	addr, err := netip.ParseAddr(host)
+	if err != nil {
+		return "", fmt.Errorf("the client address %.80q is not an IP address", host)
+	}
+	return addr.Unmap().String(), nil
+}

@@ -1,0 +1,77 @@
+package metadata
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+)
+
+// TestUnmatchableACLsStillLoad checks that the APIs' validation finds each kind of ACL that never
+// matches, and that the state machine still stores and loads all of them.
+func TestUnmatchableACLsStillLoad(t *testing.T) {
+	w := newAccessControlFixture(t)
+	w.entryClusterVersion = raftcore.Version8
+	for _, tt := range []struct {
+		principal string
+		kind      acl.Kind
+		name      string
+		prefixed  bool
+		host, why string
+	}{
+		{"User:ada", acl.Topic, "*", false, "*", ""},
+		{"User:ada", acl.Topic, "..", true, "::1", ""},
+		{"User:system:ada", acl.Group, "team a;b", false, "*", ""},
+		{"User:ada", acl.Topic, "*.secret", false, "*", "not a wildcard"},
+		{"User:ada", acl.Topic, "orders.*", false, "*", "not a wildcard"},
+		{"User:ada", acl.Topic, "*", true, "*", "not a wildcard"},
+		{"User:ada", acl.Group, "*.billing", false, "*", "not a wildcard"},
+		{"User:ada", acl.Group, "billing\r", false, "*", "control character"},
+		{"User:ada", acl.Topic, "a,b", false, "*", "a character other than"},
+		{"User:ada", acl.Topic, "order?", true, "*", "a character other than"},
+		{"User:ada", acl.Topic, "..", false, "*", "not allowed"},
+		{"User:ada", acl.Topic, strings.Repeat("a", TopicNameBytesMax+1), true, "*", "1 to 249"},
+		{"User:User:ada", acl.Topic, "t", false, "*", "twice"},
+		{"User:\uFEFFada", acl.Topic, "t", false, "*", "byte order mark"},
+		{"User:ada", acl.Topic, "t", false, "localhost", "not an IP address"},
+		{"User:ada", acl.Topic, "t", false, "10.0.0.0/8", "stays inactive"},
+		{"User:ada", acl.Topic, "t", false, "0:0:0:0:0:0:0:1", "canonical form, ::1"},
+	} {
+		r := acl.Rule{Principal: tt.principal, Host: tt.host, Operation: acl.Read, Pattern: acl.Pattern{Resource: acl.Resource{Kind: tt.kind, Name: tt.name}, Prefixed: tt.prefixed}}
+		if why := WhyNeverMatches(r); (why == "") != (tt.why == "") || !strings.Contains(why, tt.why) {
+			t.Errorf("%q: got %q, want %q", r, why, tt.why)
+		}
+		w.mustApplyCommand(changeUsersAndACLsCmd(&metav1.ChangeAccess{Rules: []*metav1.Rule{RuleToProto(r)}}))
+		w.reopenStateMachine()
+		if found := w.machine.State().Access().RulesToRemove(r, false); len(found) != 1 || found[0] != r {
+			t.Errorf("removing %q selects %v", r, found)
+		}
+	}
+}
+
+// TestRangeAndAuthenticationNeedVersion8 also checks that both survive a restart and a disaster
+// recovery.
+func TestRangeAndAuthenticationNeedVersion8(t *testing.T) {
+	w := newFixtureWithPartition(t)
+	rule := allowReadRule("ada", "orders.")
+	rule.Host, rule.HostIsRange = "10.0.0.0/8", true
+	for _, c := range []*metav1.ChangeAccess{{Rules: []*metav1.Rule{rule}}, {AuthenticationRequired: new(true)}} {
+		w.entryClusterVersion = raftcore.Version7
+		if err := mustBeRejected(t, w.applyCommand(changeUsersAndACLsCmd(c))); !errors.Is(err, ErrInvalid) {
+			t.Errorf("%v at version 7: %v", c, err)
+		}
+		w.entryClusterVersion = raftcore.Version8
+		w.mustApplyCommand(changeUsersAndACLsCmd(c))
+	}
+	w.mustApplyCommand(moveReplicasCmd(1, 1, 2, 3))
+	w.mustApplyCommand(disasterRecoveryCmd(2, 3))
+	w.reopenStateMachine()
+	a := w.machine.State().Access()
+	d := a.Rules().Decide(acl.Caller{Principal: "User:ada", Host: "10.1.2.3"}, acl.Read, acl.Resource{Kind: acl.Topic, Name: "orders.eu"})
+	if !d.Allowed || !a.AuthenticationRequired() {
+		t.Errorf("the range matches: %v; authentication is required: %v", d.Allowed, a.AuthenticationRequired())
+	}
+}
