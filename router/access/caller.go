@@ -40,6 +40,9 @@ func (c Caller) Principal() string {
 	return metadata.PrincipalOf(c.User)
 }
 
+// IsAnonymous reports whether the caller is neither an authenticated user nor a node.
+func (c Caller) IsAnonymous() bool { return c.User == "" && c.Node == 0 }
+
 func (c Caller) toACLCaller() acl.Caller { return acl.Caller{Principal: c.Principal(), Host: c.Host} }
 
 type callerContextKey struct{}

@@ -19,6 +19,9 @@ type DeniedError struct {
 	// LoginInvalidated is set if the password changed or the user was deleted. The caller must log
 	// in again.
 	LoginInvalidated bool
+	// AuthenticationRequired is set if the caller is anonymous and the cluster requires
+	// authentication.
+	AuthenticationRequired bool
 }
 
 // Error escapes control characters, because the client chooses the resource name.
@@ -29,6 +32,9 @@ func (d *DeniedError) message() string {
 	switch {
 	case d.LoginInvalidated:
 		return fmt.Sprintf("the password of %s was changed or the user was deleted; log in again", d.Principal)
+	case d.AuthenticationRequired:
+		// Clients search for the words "who has not logged in" to add a hint to the error.
+		return "the cluster requires authentication and rejects a user who has not logged in"
 	case d.ACLsMayBeStale:
 		return fmt.Sprintf("cannot check whether %s may %s %s: this node's ACLs may be out of date because the metadata leader has not confirmed them recently", d.Principal, d.Operation, d.Resource)
 	case d.DenyingACL != nil:
@@ -49,8 +55,8 @@ func (d *DeniedError) message() string {
 }
 
 // IsDeniedByACL reports whether the ACLs denied the request. It returns false if the request was
-// denied because the node's ACLs may be stale, or because the login is no longer valid.
+// denied because the node's ACLs may be stale, or because the caller must log in.
 func IsDeniedByACL(err error) bool {
 	var d *DeniedError
-	return errors.As(err, &d) && !d.ACLsMayBeStale && !d.LoginInvalidated
+	return errors.As(err, &d) && !d.ACLsMayBeStale && !d.LoginInvalidated && !d.AuthenticationRequired
 }

@@ -11,6 +11,9 @@
 // that need an ACL, because it may have missed a revocation. A revoked ACL therefore stops working
 // within 30 seconds, whatever fails.
 //
+// A caller without credentials is anonymous, and ACLs for User:* apply to it. If the cluster
+// requires authentication, the Gate rejects anonymous callers whatever the ACLs allow.
+//
 // Admins are listed in each node's configuration and need no ACL. [Gate.LocksOut] detects a change
 // that would leave no administrator who can log in. Other nodes of the cluster are callers too.
 // They present a certificate bound to their node ID, and act on behalf of the callers whose

@@ -49,6 +49,27 @@ func (g *Gate) On() bool {
 	return g.cfg.Insists || meta.Access().Authorization() || !caughtUp && (len(meta.Access().Users()) > 0 || len(meta.Nodes()) == 0)
 }
 
+// RequiresAuthentication reports whether the cluster rejects unauthenticated clients.
+func (g *Gate) RequiresAuthentication() bool {
+	return g != nil && g.cfg.Meta != nil && g.cfg.Meta().Access().AuthenticationRequired()
+}
+
+// CheckAuthenticated returns a *DeniedError if the caller in ctx is anonymous and the cluster
+// requires authentication. Every protocol calls it before it serves a request, because some
+// requests need no ACL.
+func (g *Gate) CheckAuthenticated(ctx context.Context) error {
+	if !g.RequiresAuthentication() {
+		return nil
+	}
+	caller, hasCaller := CallerFromContext(ctx)
+	if !hasCaller || !caller.IsAnonymous() {
+		return nil
+	}
+	d := &DeniedError{Principal: caller.Principal(), AuthenticationRequired: true}
+	g.Note(Event{Who: caller, Act: "log in", Decision: Refused, Why: d})
+	return d
+}
+
 // State identifies the inputs of authorization decisions, apart from the request and its caller. A
 // decision stays valid while the State is equal.
 type State struct {
@@ -140,6 +161,9 @@ func (g *Gate) checkAccess(caller Caller, op acl.Operation, resource acl.Resourc
 	access := g.cfg.Meta().Access()
 	if caller.Login != nil && !access.StillHolds(caller.Login) {
 		return &DeniedError{Principal: caller.Principal(), Operation: op, Resource: resource, LoginInvalidated: true}
+	}
+	if caller.IsAnonymous() && access.AuthenticationRequired() {
+		return &DeniedError{Principal: caller.Principal(), Operation: op, Resource: resource, AuthenticationRequired: true}
 	}
 	if g.IsAdmin(caller) {
 		return nil

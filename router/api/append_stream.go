@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -12,6 +13,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -23,6 +25,9 @@ const (
 	// Results per response; more would make gRPC allocate a 1 MiB buffer.
 	responseItemsMax       = 128
 	reservedBytesPerResult = 512 // response buffer space reserved for each append result
+	// anonymousStreamCheckInterval is how often an idle stream of an anonymous client checks whether
+	// the cluster has begun to require authentication.
+	anonymousStreamCheckInterval = time.Second
 )
 
 // appendStream holds the state of one Append call. Two goroutines serve it:
@@ -304,6 +309,12 @@ func (st *appendStream) queueFinishedResults(l *partitionQueue) {
 // stops, or when the client has half-closed the stream and all results are sent.
 func (st *appendStream) writeLoop() error {
 	draining := st.service.broker.CallTracker.DrainStartedCtx.Done()
+	var checkAuthentication <-chan time.Time
+	if caller, ok := access.CallerFromContext(st.ctx); ok && caller.IsAnonymous() {
+		ticker := time.NewTicker(anonymousStreamCheckInterval)
+		defer ticker.Stop()
+		checkAuthentication = ticker.C
+	}
 	for {
 		results, replies, done, err := st.takeReadyResults()
 		if err := st.sendResults(results, replies); err != nil {
@@ -314,6 +325,7 @@ func (st *appendStream) writeLoop() error {
 		}
 		select {
 		case <-st.wakeWriter:
+		case <-checkAuthentication:
 		case <-draining:
 			draining = nil // from now on, the stream ends as soon as no item is pending
 		case <-st.service.broker.CallTracker.DrainEndedCtx.Done():
@@ -378,7 +390,10 @@ func (st *appendStream) takeReadyResults() (results []*multiraftv1.AppendResult,
 	case st.service.broker.CallTracker.DrainStartedCtx.Err() != nil:
 		return results, replies, true, shuttingDownError()
 	default:
-		return results, replies, false, nil
+		// Clients assume that a stream that ends with LOGIN_FAILED stored no item that lacks a
+		// result, so this check must wait until no item is pending.
+		err = st.service.cfg.Gate.CheckAuthenticated(st.ctx)
+		return results, replies, err != nil, err
 	}
 }
 

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"crypto/x509"
 	"encoding/base64"
 	"net"
@@ -22,9 +23,14 @@ type Shown struct {
 }
 
 // Caller authenticates a client as a node, or as a user by password or certificate. If the login
-// fails, it returns an anonymous caller and the error.
+// fails, or if the client has no credentials and the cluster requires authentication, it returns an
+// anonymous caller and the error.
 func (s *Services) Caller(credentials Shown) (access.Caller, error) {
-	return authInterceptor{s.serviceDeps}.verifyCredentials(credentials)
+	caller, err := authInterceptor{s.serviceDeps}.verifyCredentials(credentials)
+	if err == nil {
+		err = s.toRPCErrorOrNil(s.cfg.Gate.CheckAuthenticated(access.ContextWithCaller(context.Background(), caller)))
+	}
+	return caller, err
 }
 
 func (ai authInterceptor) verifyCredentials(credentials Shown) (access.Caller, error) {

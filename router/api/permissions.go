@@ -182,6 +182,9 @@ func (a *authorizer) authorizeRequest(method string, req any) error {
 	if !a.deps.cfg.Gate.On() || !isMultiraftMethod(method) {
 		return nil
 	}
+	if err := a.deps.cfg.Gate.CheckAuthenticated(a.ctx); err != nil {
+		return err
+	}
 	n, ok := rpcPolicies[method]
 	if !ok {
 		return rpcErrorf(reason.NotAllowed, "access denied: this node has no permission check defined for gRPC method %s", method)

@@ -41,6 +41,9 @@ func (s *AccessAdmin) commitAccessChange(ctx context.Context, h *dispatch.Hosted
 		if s.cfg.AccessGate.LocksOut(ctx, before, c) {
 			return nil, errLastAdmin()
 		}
+		if slices.ContainsFunc(c.GetRules(), (*metav1.Rule).GetHostIsRange) && !s.backend.Version().Has(raftcore.FeatureACLHostRanges) {
+			return nil, errNeedsUpgrade(s.backend, featureNameACLHostRanges, raftcore.FeatureACLHostRanges)
+		}
 		revision := before.Revision()
 		c.Revision = &revision
 		_, err = s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}})
@@ -93,27 +96,101 @@ func queryAccessAtLeader[T any](ctx context.Context, s *AccessAdmin, req proto.M
 }
 
 // ChangeRules adds and removes ACLs in one atomic change.
-func (s *AccessAdmin) ChangeRules(ctx context.Context, req *multiraftv1.ChangeRulesRequest) (*multiraftv1.ChangeRulesResponse, error) {
+func (s *AccessAdmin) ChangeRules(ctx context.Context, req *multiraftv1.ChangeRulesRequest) (_ *multiraftv1.ChangeRulesResponse, err error) {
+	req = proto.CloneOf(req)
+	if len(req.GetAdd()) > 0 {
+		if req.Add, err = normalizeNewACLs(s.backend, req.GetAdd()); err != nil {
+			return nil, err
+		}
+	}
 	return changeAccessAtLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ChangeRulesResponse, error) {
 		add, err := parseACLs(req.GetAdd())
 		if err != nil {
 			return nil, err
 		}
-		remove, err := parseACLs(req.GetRemove())
-		if err != nil {
-			return nil, err
-		}
-		if len(add)+len(remove) == 0 {
+		if len(add)+len(req.GetRemove()) == 0 {
 			return nil, reason.InvalidField("add", "the request has no ACLs to add or remove")
 		}
-		before, err := s.commitAccessChange(ctx, h, func(*metadata.Access) (*metav1.ChangeAccess, error) {
-			return &metav1.ChangeAccess{Rules: add, Lifted: remove}, nil
+		var change *metav1.ChangeAccess
+		var remove []*metav1.Rule
+		before, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (_ *metav1.ChangeAccess, err error) {
+			remove, err = findACLsToRemove(a, req.GetRemove())
+			change = buildACLChange(a, add, remove)
+			return change, err
 		})
 		if err != nil {
 			return nil, err
 		}
-		return &multiraftv1.ChangeRulesResponse{Added: uint32(len(add) - countExistingACLs(before, add)), Removed: uint32(countExistingACLs(before, remove))}, nil
+		resp := &multiraftv1.ChangeRulesResponse{Added: uint32(len(change.GetRules()) - countExistingACLs(before, change.GetRules())), Removed: uint32(len(remove))}
+		for _, r := range remove {
+			resp.RemovedRules = append(resp.RemovedRules, toAPIAccessRule(metadata.RuleFromProto(r)))
+		}
+		return resp, nil
 	})
+}
+
+// normalizeNewACLs returns the ACLs to add with their hosts in canonical form. It returns an error
+// for an ACL that would never match, unless the ACL is marked as verbatim. Call it before
+// forwarding a request, because a metadata leader on an earlier build accepts such ACLs.
+func normalizeNewACLs(backend Backend, list []*multiraftv1.AccessRule) (all []*multiraftv1.AccessRule, err error) {
+	known, _ := backend.Table().Meta.KnownByAll()
+	for _, wanted := range list {
+		parsed, err := parseACL(wanted)
+		if err != nil {
+			return nil, err
+		}
+		rule := metadata.RuleFromProto(parsed)
+		if !wanted.GetVerbatim() || wanted.GetHostIsRange() {
+			if rule, err = metadata.NormalizeNewRule(rule); err != nil {
+				return nil, ClassifyError(err, nil)
+			}
+		}
+		switch {
+		case rule.HostRange.IsSet() && !known.Has(raftcore.FeatureACLHostRanges):
+			return nil, errNeedsUpgrade(backend, featureNameACLHostRanges, raftcore.FeatureACLHostRanges)
+		// An earlier mrctl restores an inactive range exactly as it adds a new one.
+		case rule.HostRange.IsSet() && !rule.Deny && !wanted.GetHostIsRange():
+			return nil, reason.InvalidField("host_is_range", "cannot add an allow ACL for the CIDR range %s: the request must set host_is_range; if you use mrctl or the Go client, upgrade it", rule.Host)
+		}
+		all = append(all, toAPIAccessRule(rule))
+	}
+	return all, nil
+}
+
+// findACLsToRemove returns the distinct stored ACLs that the entries of a removal request select.
+func findACLsToRemove(a *metadata.Access, list []*multiraftv1.AccessRule) (found []*metav1.Rule, err error) {
+	seen := map[acl.Rule]bool{}
+	for _, wanted := range list {
+		parsed, err := parseACL(wanted)
+		if err != nil {
+			return nil, err
+		}
+		for _, rule := range a.RulesToRemove(metadata.RuleFromProto(parsed), wanted.GetVerbatim()) {
+			if !seen[rule] {
+				seen[rule], found = true, append(found, metadata.RuleToProto(rule))
+			}
+		}
+	}
+	return found, nil
+}
+
+// buildACLChange returns the command that adds and removes ACLs. An ACL with a working CIDR range
+// supersedes the same ACL with an inactive range, because the two would look alike in listings.
+func buildACLChange(a *metadata.Access, add, remove []*metav1.Rule) *metav1.ChangeAccess {
+	c, seen := &metav1.ChangeAccess{Lifted: slices.Clone(remove)}, map[acl.Rule]bool{}
+	for _, r := range add {
+		rule := metadata.RuleFromProto(r)
+		active, inactive := rule, rule
+		active.HostRange, inactive.HostRange = acl.StoredRange(rule.Host), acl.HostRange{}
+		if seen[rule] || rule != active && a.Rules().Has(active) {
+			continue
+		}
+		seen[rule], c.Rules = true, append(c.Rules, r)
+		if rule != inactive && a.Rules().Has(inactive) {
+			c.Lifted = append(c.Lifted, metadata.RuleToProto(inactive))
+		}
+	}
+	return c
 }
 
 // countExistingACLs returns how many of the given ACLs exist in a.
@@ -157,7 +234,16 @@ func (s *AccessAdmin) ExplainAccess(_ context.Context, req *multiraftv1.ExplainA
 	if !named {
 		return nil, reason.InvalidField("principal", "cannot check permissions for the wildcard principal %s; specify a single user", r.Principal)
 	}
-	d, admin := s.cfg.AccessGate.Explain(access.Caller{User: user, Host: req.GetHost()}, r.Operation, r.Resource)
+	host := req.GetHost()
+	if host != "" && host != acl.AnyHost {
+		if host, err = acl.ParseClientAddress(host); err != nil {
+			return nil, reason.InvalidField("host", "cannot check permissions: %v", err)
+		}
+	}
+	if r.Principal == acl.AnonymousPrincipal && s.cfg.AccessGate.RequiresAuthentication() {
+		return &multiraftv1.ExplainAccessResponse{Authorization: true, AuthenticationRequired: true}, nil
+	}
+	d, admin := s.cfg.AccessGate.Explain(access.Caller{User: user, Host: host}, r.Operation, r.Resource)
 	resp := &multiraftv1.ExplainAccessResponse{Allowed: d.Allowed, Admin: admin, Authorization: s.cfg.AccessGate.On()}
 	if d.By != nil {
 		resp.Rule = toAPIAccessRule(*d.By)
@@ -165,8 +251,11 @@ func (s *AccessAdmin) ExplainAccess(_ context.Context, req *multiraftv1.ExplainA
 	return resp, nil
 }
 
-// SetAuthorization enables or disables ACL enforcement.
+// SetAuthorization enables or disables ACL enforcement, or sets whether clients must authenticate.
 func (s *AccessAdmin) SetAuthorization(ctx context.Context, req *multiraftv1.SetAuthorizationRequest) (*multiraftv1.SetAuthorizationResponse, error) {
+	if req != nil && req.AuthenticationRequired != nil {
+		return s.setAuthenticationRequired(ctx, req)
+	}
 	return changeAccessAtLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
 		if req.First != nil {
 			return &multiraftv1.SetAuthorizationResponse{}, s.bootstrapAuthorization(ctx, h, req.GetFirst())
@@ -177,11 +266,50 @@ func (s *AccessAdmin) SetAuthorization(ctx context.Context, req *multiraftv1.Set
 				return nil, err
 			}
 		}
-		_, err := s.commitAccessChange(ctx, h, func(*metadata.Access) (*metav1.ChangeAccess, error) {
+		_, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
+			if !on && a.AuthenticationRequired() {
+				return nil, reason.Errorf(reason.NotAllowed, "cannot disable authorization: the cluster requires authentication, which depends on authorization. First run: mrctl cluster authentication optional")
+			}
 			return &metav1.ChangeAccess{Authorization: &on}, nil
 		})
 		return &multiraftv1.SetAuthorizationResponse{}, err
 	})
+}
+
+// setAuthenticationRequired sets whether the cluster rejects unauthenticated clients.
+func (s *AccessAdmin) setAuthenticationRequired(ctx context.Context, req *multiraftv1.SetAuthorizationRequest) (*multiraftv1.SetAuthorizationResponse, error) {
+	const feature = raftcore.FeatureRequiredAuthentication
+	// A metadata leader on an earlier build would ignore the field and change authorization instead.
+	if known, _ := s.backend.Table().Meta.KnownByAll(); !known.Has(feature) {
+		return nil, errNeedsUpgrade(s.backend, featureNameRequiredAuthentication, feature)
+	}
+	return changeAccessAtLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
+		if !s.backend.Version().Has(feature) {
+			return nil, errNeedsUpgrade(s.backend, featureNameRequiredAuthentication, feature)
+		}
+		_, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (_ *metav1.ChangeAccess, err error) {
+			if req.GetAuthenticationRequired() {
+				err = s.checkCanRequireAuthentication(ctx, a)
+			}
+			return &metav1.ChangeAccess{AuthenticationRequired: req.AuthenticationRequired}, err
+		})
+		return &multiraftv1.SetAuthorizationResponse{}, err
+	})
+}
+
+// checkCanRequireAuthentication returns an error if requiring authentication would have no effect,
+// or would lock out the caller or a running node. A node that is down does not block the change.
+func (s *AccessAdmin) checkCanRequireAuthentication(ctx context.Context, a *metadata.Access) error {
+	if !a.Authorization() {
+		return reason.Errorf(reason.NotAllowed, "cannot require authentication: nodes check credentials only while authorization is enabled. First run: mrctl cluster authorization on")
+	}
+	if caller, external := access.CallerFromContext(ctx); external && caller.IsAnonymous() {
+		return reason.Errorf(reason.NotAllowed, "cannot require authentication: you have not authenticated, so you would lock yourself out. Log in as an administrator with mrctl --user or --tls-cert")
+	}
+	if _, running := s.nodesWithoutVerifiedCert(ctx); len(running) > 0 {
+		return reason.Errorf(reason.NodeUnverified, "cannot require authentication: nodes %v cannot authenticate to the other nodes. Start every node with --client-tls-ca and a certificate that contains its node ID. To issue a certificate, run: mrctl cert node DIR ID HOST", running)
+	}
+	return nil
 }
 
 // bootstrapAuthorization enables authorization on a new cluster and creates the first user, if one
@@ -208,7 +336,7 @@ func (s *AccessAdmin) bootstrapAuthorization(ctx context.Context, h *dispatch.Ho
 // checkCanEnableAuthorization returns an error if enabling authorization would lock out the caller
 // or one of the cluster's own nodes.
 func (s *AccessAdmin) checkCanEnableAuthorization(ctx context.Context) error {
-	if unverified := s.nodesWithoutVerifiedCert(ctx); len(unverified) > 0 {
+	if unverified, _ := s.nodesWithoutVerifiedCert(ctx); len(unverified) > 0 {
 		return reason.Errorf(reason.NodeUnverified, "cannot enable authorization: nodes %v are unreachable or cannot authenticate to the other nodes. Start every node with --client-tls-ca and a certificate that contains its node ID. To issue a certificate, run: mrctl cert node DIR ID HOST", unverified)
 	}
 	caller, external := access.CallerFromContext(ctx)
@@ -223,18 +351,19 @@ func (s *AccessAdmin) checkCanEnableAuthorization(ctx context.Context) error {
 
 // nodesWithoutVerifiedCert returns the nodes that are not known to have a TLS certificate with
 // their node ID. With authorization enabled, other nodes would treat them as clients. A single-node
-// cluster needs no such certificate.
-func (s *AccessAdmin) nodesWithoutVerifiedCert(ctx context.Context) []raftcore.NodeID {
+// cluster needs no such certificate. running omits the nodes that do not respond.
+func (s *AccessAdmin) nodesWithoutVerifiedCert(ctx context.Context) (all, running []raftcore.NodeID) {
 	nodes := s.backend.Table().Meta.Nodes()
 	if len(nodes) == 1 {
-		return nil
+		return nil, nil
 	}
 	ids := make([]raftcore.NodeID, len(nodes))
 	for i, n := range nodes {
 		ids[i] = raftcore.NodeID(n.GetNodeId())
 	}
 	responses := s.statusCollector.queryStatusWithRelay(ctx, ids, &multiraftv1.NodeStatusRequest{GroupIds: []uint64{uint64(raftcore.MetadataGroup)}})
-	return slices.DeleteFunc(ids, func(n raftcore.NodeID) bool { return responses[n].GetProven() })
+	all = slices.DeleteFunc(ids, func(n raftcore.NodeID) bool { return responses[n].GetProven() })
+	return all, slices.DeleteFunc(slices.Clone(all), func(n raftcore.NodeID) bool { return responses[n] == nil })
 }
 
 // authorizeTopic checks whether the caller in ctx may perform op on a topic. A topic that the
@@ -289,6 +418,9 @@ func describeAccessChanges(c *metav1.ChangeAccess) (descriptions []string) {
 	}
 	if c.Authorization != nil {
 		add("authorization: %v", c.GetAuthorization())
+	}
+	if c.AuthenticationRequired != nil {
+		add("authentication required: %v", c.GetAuthenticationRequired())
 	}
 	if c.Quota != nil {
 		add("set the default user quota: %d bytes per second for appends, %d bytes per second for reads", c.GetQuota().GetAppendBytes(), c.GetQuota().GetReadBytes())

@@ -19,6 +19,14 @@ import (
 
 // CreateUser creates a user together with the ACLs in the request.
 func (s *AccessAdmin) CreateUser(ctx context.Context, req *multiraftv1.CreateUserRequest) (*multiraftv1.CreateUserResponse, error) {
+	if len(req.GetRules()) > 0 {
+		normalized, err := normalizeNewACLs(s.backend, req.GetRules())
+		if err != nil {
+			return nil, err
+		}
+		req = proto.CloneOf(req)
+		req.Rules = normalized
+	}
 	return changeAccessAtLeader(ctx, s, req, func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateUserResponse, error) {
 		rules, err := parseACLs(req.GetRules())
 		if err != nil {
@@ -99,7 +107,8 @@ func (s *AccessAdmin) ListUsers(ctx context.Context, req *multiraftv1.ListUsersR
 		return nil, reason.Errorf(reason.NotAllowed, "cannot read SCRAM credentials: authorization must be enabled, and you must log in (mrctl --user) as a user listed in --admins")
 	}
 	return queryAccessAtLeader(ctx, s, req, func(a *metadata.Access) *multiraftv1.ListUsersResponse {
-		resp := &multiraftv1.ListUsersResponse{Authorization: s.cfg.AccessGate.On(), Quota: toAPIQuota(a.QuotaOf(""))}
+		resp := &multiraftv1.ListUsersResponse{Authorization: s.cfg.AccessGate.On(), Quota: toAPIQuota(a.QuotaOf("")),
+			AuthenticationRequired: a.AuthenticationRequired(), Version: uint32(s.backend.Version())}
 		for _, u := range a.Users() {
 			one := &multiraftv1.UserSummary{Name: u.GetName(), Quota: toAPIQuota(u.GetQuota()), Rules: uint32(len(a.Rules().Of(metadata.PrincipalOf(u.GetName()))))}
 			for _, c := range u.GetCredentials() {
@@ -174,6 +183,7 @@ func parseACL(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
 		rule.Host = acl.AnyHost
 	}
 	made := metadata.RuleToProto(rule)
+	made.HostIsRange = r.GetHostIsRange()
 	if err := metadata.ValidateRule(made); err != nil {
 		return nil, ClassifyError(err, nil)
 	}
@@ -182,6 +192,8 @@ func parseACL(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
 
 func toAPIAccessRule(r acl.Rule) *multiraftv1.AccessRule {
 	p := &multiraftv1.AccessRule{Principal: r.Principal, Operation: r.Operation.String(), Kind: r.Kind.String(), Name: r.Name, Prefixed: r.Prefixed, Deny: r.Deny, Host: r.Host}
+	p.HostIsRange, p.NeverMatches = r.HostRange.IsSet(), metadata.WhyNeverMatches(r)
+	p.Verbatim = p.GetNeverMatches() != ""
 	if r.Host == acl.AnyHost {
 		p.Host = ""
 	}

@@ -121,7 +121,7 @@ func classifyMetadataError(err error) *reason.Error {
 // missing permission in its message, and also in its metadata so that programs can parse it.
 func toPermissionDeniedError(d *access.DeniedError) *reason.Error {
 	switch {
-	case d.LoginInvalidated:
+	case d.LoginInvalidated, d.AuthenticationRequired:
 		return reason.Errorf(reason.LoginFailed, "%v", d)
 	case d.ACLsMayBeStale:
 		return reason.Errorf(reason.NoLeader, "%v", d)

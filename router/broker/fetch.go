@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -187,7 +188,7 @@ func (r *readCursor) awaitReadable(o raftcore.Offset) error {
 			if st.Leader != 0 {
 				lastLed = now
 			}
-			if err := r.checkReplicaUsable(o, st, now.Sub(began), now.Sub(lastLed)); err != nil {
+			if err := cmp.Or(r.reader.cfg.AccessGate.CheckAuthenticated(r.ctx), r.checkReplicaUsable(o, st, now.Sub(began), now.Sub(lastLed))); err != nil {
 				r.reader.backend.Dispatch(dispatch.Routed{Group: r.replica.Group, Msg: &actors.CancelWaitReadable{ID: id}})
 				return err
 			}

@@ -18,6 +18,9 @@ const (
 	featureNameFirstOffsets     = "creating a topic whose offsets do not start at 0"
 	featureNameUndelete         = "keeping and undeleting deleted topics"
 	featureNameAccessControl    = "managing users and ACLs"
+	featureNameACLHostRanges    = "an ACL for a CIDR range"
+
+	featureNameRequiredAuthentication = "requiring authentication"
 )
 
 // errNeedsUpgrade returns the error for a feature that requires a higher cluster version. The

@@ -102,7 +102,11 @@ func aclFromCreateRequest(w kmsg.CreateACLsRequestCreation, clusterVersion raftc
 	case w.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral && w.ResourcePatternType != kmsg.ACLResourcePatternTypePrefixed:
 		return r, invalidACLError("invalid ACL pattern type %d: use LITERAL or PREFIXED", w.ResourcePatternType)
 	}
-	if err := cmp.Or(metadata.ValidateRule(metadata.RuleToProto(r)), metadata.CheckPrincipalSupported(r.Principal, clusterVersion)); err != nil {
+	if err := metadata.ValidateRule(metadata.RuleToProto(r)); err != nil {
+		return r, invalidACLError("%v", err)
+	}
+	r, err := metadata.NormalizeNewRule(r)
+	if err = cmp.Or(err, metadata.CheckPrincipalSupported(r.Principal, clusterVersion)); err != nil {
 		return r, invalidACLError("%v", err)
 	}
 	return r, nil

@@ -2,11 +2,13 @@ package kafka
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // securityHandler describes and alters ACLs, SCRAM credentials and quotas.
@@ -65,18 +67,29 @@ func (h *securityHandler) createACLs(ctx context.Context, req *kmsg.CreateACLsRe
 	resp, errs := kmsg.NewPtrCreateACLsResponse(), make([]error, len(req.Creations))
 	denied := h.authorizer.authorizeCluster(ctx, req)
 	var rules []acl.Rule
+	hasRange := make([]bool, len(req.Creations))
 	for i, wanted := range req.Creations {
 		rule, err := aclFromCreateRequest(wanted, h.broker.Table().Meta.Version())
 		if errs[i] = err; err == nil {
-			rules = append(rules, rule)
+			rules, hasRange[i] = append(rules, rule), rule.HostRange.IsSet()
 		}
 	}
 	err := denied
 	if err == nil && len(rules) > 0 {
 		err = h.broker.ChangeRules(ctx, rules, nil)
 	}
-	for _, own := range errs {
-		if own == nil || denied != nil {
+	// Only the metadata leader knows for certain whether the cluster version supports CIDR ranges.
+	// If it does not, the other ACLs of the request are still created.
+	rangeErr := err
+	if err != nil && reason.FromError(err) == reason.UpgradeIncomplete && slices.Contains(hasRange, true) {
+		if rules = slices.DeleteFunc(rules, func(r acl.Rule) bool { return r.HostRange.IsSet() }); len(rules) > 0 {
+			err = h.broker.ChangeRules(ctx, rules, nil)
+		}
+	}
+	for i, own := range errs {
+		if hasRange[i] {
+			own = rangeErr
+		} else if own == nil || denied != nil {
 			own = err
 		}
 		result := kmsg.NewCreateACLsResponseResult()
@@ -134,8 +147,13 @@ func toDeletedACLResults(rules []acl.Rule) (all []kmsg.DeleteACLsResponseResultM
 
 // selectMatching returns the ACLs that match the filter.
 func (f aclFilter) selectMatching(rules []acl.Rule) (matching []acl.Rule) {
+	// A client may spell the host as it did in CreateAcls, which stored the canonical form.
+	canonical := f
+	if host, _, err := acl.ParseHost(stringOrEmpty(f.host)); err == nil {
+		canonical.host = &host
+	}
 	for _, r := range rules {
-		if f.matches(r) {
+		if f.matches(r) || canonical.matches(r) {
 			matching = append(matching, r)
 		}
 	}

@@ -221,6 +221,9 @@ func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
 	if r.apiSpec, ok = c.listener.supportedAPIs.find(key); !ok {
 		return r, fmt.Errorf("unsupported API key %d (%s)", key, kmsg.NameForKey(key))
 	}
+	if err := c.authSession.admitRequest(r.key); err != nil {
+		return r, err
+	}
 	factor := decodedSizeFactor
 	if r.key == kmsg.Produce {
 		factor = 1

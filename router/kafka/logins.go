@@ -16,6 +16,7 @@ const loginCheckInterval = time.Second
 var (
 	errPasswordChanged = errors.New("the connection's login is no longer valid: the user's password changed, or the user was deleted")
 	errTokenExpired    = errors.New("the client's OAuth token expired")
+	errLoginRequired   = errors.New("the cluster now requires authentication, and the client has not logged in")
 )
 
 // activeLogin holds the data needed to check that a connection's login is still valid.
@@ -23,13 +24,16 @@ type activeLogin struct {
 	// The user's record when it logged in with a password; nil for a token login.
 	userAtLogin *metav1.User
 	tokenExpiry time.Time // expiry time of the token
+	anonymous   bool      // the client sends requests without having logged in
 }
 
 // validate returns an error if the token has expired, the password has changed or the user was
-// deleted.
+// deleted. For an anonymous client, it returns an error if the cluster requires authentication.
 func (l activeLogin) validate(users *metadata.Access, at time.Time) error {
 	switch {
-	case l.userAtLogin == nil && !at.Before(l.tokenExpiry):
+	case l.anonymous && users.AuthenticationRequired():
+		return errLoginRequired
+	case !l.anonymous && l.userAtLogin == nil && !at.Before(l.tokenExpiry):
 		return errTokenExpired
 	case l.userAtLogin != nil && !users.StillHolds(l.userAtLogin):
 		return errPasswordChanged
@@ -37,7 +41,8 @@ func (l activeLogin) validate(users *metadata.Access, at time.Time) error {
 	return nil
 }
 
-// loginRegistry tracks the sessions that authenticated with a password or a token.
+// loginRegistry tracks the sessions that authenticated with a password or a token, and the
+// anonymous ones.
 type loginRegistry struct {
 	mu        sync.Mutex
 	bySession map[*authSession]activeLogin

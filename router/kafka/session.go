@@ -32,6 +32,9 @@ type authSession struct {
 	sasl        saslState
 	tokenExpiry time.Time // zero unless the client authenticated with an OAuth token
 	closeConn   context.CancelFunc
+	// servedAnonymously is set once the client has sent a request that needs a login if the cluster
+	// requires authentication.
+	servedAnonymously bool
 }
 
 const (
@@ -68,6 +71,23 @@ func callerFromConn(c net.Conn) access.Caller {
 		}
 	}
 	return who
+}
+
+// admitRequest returns an error if the cluster requires authentication and an anonymous client
+// sends a request that is not part of logging in. The connection is then closed, as on a SASL
+// listener of Kafka.
+func (s *authSession) admitRequest(key kmsg.Key) error {
+	if !s.caller.IsAnonymous() || key == kmsg.ApiVersions || key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate {
+		return nil
+	}
+	if err := s.server.AccessGate.CheckAuthenticated(s.callerCtx); err != nil {
+		return fmt.Errorf("cannot serve %s: %w; configure SASL or a client certificate in the client", key.Name(), err)
+	}
+	if !s.servedAnonymously {
+		s.servedAnonymously = true
+		s.server.logins.add(s, activeLogin{anonymous: true})
+	}
+	return nil
 }
 
 // allowedMechanisms returns the SASL mechanisms that this client may use. PLAIN and OAUTHBEARER

@@ -2,9 +2,13 @@ package health
 
 import (
 	"fmt"
+	"strings"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 // missingNodeCertProblems returns a health problem for each node whose TLS certificate lacks its
@@ -36,4 +40,58 @@ func (c *ClusterView) plaintextListenerNotes() []*multiraftv1.HealthReason {
 		}
 	}
 	return nodes.findingsWithOmittedCount()
+}
+
+// unmatchableACLNotes returns a note for each stored ACL that never matches. The cluster stays
+// healthy, so that the rolling upgrade that reveals such ACLs can proceed. Deny ACLs have a list of
+// their own, so that many allow ACLs cannot crowd them out of the report.
+func unmatchableACLNotes(rules *acl.Rules) []*multiraftv1.HealthReason {
+	var denies, allows FindingList
+	for _, r := range rules.List() {
+		why := metadata.WhyNeverMatches(r)
+		if why == "" {
+			continue
+		}
+		list := &allows
+		if r.Deny {
+			list = &denies
+		}
+		list.Add(fmt.Sprintf("an ACL never matches: %s", quote.Printable(r.String())), why,
+			"first remove the ACL, then add a corrected one if you need it. To remove the ACL, run: "+removeACLCommand(r))
+	}
+	return append(denies.findingsWithOmittedCount(), allows.findingsWithOmittedCount()...)
+}
+
+// removeACLCommand returns the command that removes exactly this ACL.
+func removeACLCommand(r acl.Rule) string {
+	permission := "--allow"
+	if r.Deny {
+		permission = "--deny"
+	}
+	words := []string{"mrctl acl remove", permission, quote.Word(r.Principal), r.Operation.String(), quote.Word(r.Pattern.String())}
+	if !r.Prefixed && r.Name != acl.AnyName && strings.HasSuffix(r.Name, "*") {
+		words = append(words, "--literal")
+	}
+	if r.Host != acl.AnyHost {
+		words = append(words, "--from", quote.Word(r.Host))
+	}
+	return strings.Join(words, " ")
+}
+
+// anonymousAccessNotes returns a note if an ACL for all users also admits unauthenticated clients.
+// The note also reaches operators who manage ACLs with Kafka's tools, which cannot print a warning.
+func anonymousAccessNotes(a *metadata.Access) []*multiraftv1.HealthReason {
+	if a.AuthenticationRequired() {
+		return nil
+	}
+	for _, r := range a.Rules().Of(acl.AnyPrincipal) {
+		if !r.Deny && metadata.WhyNeverMatches(r) == "" && !a.Rules().Overrides(acl.AnonymousPrincipal, r) {
+			return []*multiraftv1.HealthReason{{
+				What: "an ACL for User:* also admits anonymous clients",
+				Why:  fmt.Sprintf("the ACL %q applies to clients without credentials too, so a user who is denied can get access by leaving out the password", r),
+				Try:  "once all clients have credentials, run: mrctl cluster authentication required",
+			}}
+		}
+	}
+	return nil
 }

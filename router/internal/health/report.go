@@ -26,7 +26,9 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 	}
 	if authorizationEnabled {
 		reasons = append(reasons, c.missingNodeCertProblems()...)
+		notes = append(notes, anonymousAccessNotes(c.meta.Access())...)
 	}
+	notes = append(notes, unmatchableACLNotes(c.meta.Access().Rules())...)
 	notes = slices.Concat(notes, c.plaintextListenerNotes(), autoCreateBlockNotes(c.meta.AutoCreateBlocks()), MergeConsumerLagNotes(c.nodes, c.statusByNode))
 	return &multiraftv1.ClusterHealthResponse{Healthy: len(reasons) == 0, Reasons: reasons, Notes: notes}
 }

@@ -9,7 +9,8 @@ import (
 // Status summarizes the nodes and Raft groups. The caller must fill in the response's ClusterId and
 // Recovery fields.
 func (c *ClusterView) Status() *multiraftv1.ClusterStatusResponse {
-	resp := &multiraftv1.ClusterStatusResponse{MetadataLeader: uint64(c.raftGroups[0].leader), Groups: uint32(len(c.raftGroups)), Version: uint32(c.meta.Version())}
+	resp := &multiraftv1.ClusterStatusResponse{MetadataLeader: uint64(c.raftGroups[0].leader), Groups: uint32(len(c.raftGroups)), Version: uint32(c.meta.Version()),
+		AuthenticationRequired: c.meta.Access().AuthenticationRequired()}
 	placed := c.replicaCountByNode()
 	for _, n := range c.nodes {
 		resp.Nodes = append(resp.Nodes, c.nodeInfo(n, placed))

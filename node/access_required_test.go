@@ -1,0 +1,99 @@
+package node
+
+import (
+	"net/http"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// openAnonymousStreams opens an idle Read stream and an idle Append stream on topic t. It returns
+// functions that wait for their errors.
+func (g *authCluster) openAnonymousStreams(conn *grpc.ClientConn) []func() error {
+	log := multiraftv1.NewLogServiceClient(conn)
+	var topic *multiraftv1.DescribeResponse
+	testkit.Eventually(g.t, "anonymous clients may describe the topic", func() (err error) {
+		topic, err = log.Describe(g.ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: "t"}})
+		return err
+	})
+	read, err := log.Read(g.ctx, &multiraftv1.ReadRequest{TopicId: topic.GetTopicId(), Follow: true, From: &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_END}})
+	g.must(err)
+	_, err = read.Recv()
+	g.must(err)
+	appends, err := log.Append(g.ctx)
+	g.must(err)
+	// The result of this invalid item shows that the node is serving the stream.
+	g.must(appends.Send(&multiraftv1.AppendRequest{Items: []*multiraftv1.AppendItem{{}}}))
+	_, err = appends.Recv()
+	g.must(err)
+	return []func() error{
+		func() error { _, err := read.Recv(); return err },
+		func() error { _, err := appends.Recv(); return err },
+	}
+}
+
+// TestRequiredAuthenticationOnAllNodes changes the setting while one node is down.
+func TestRequiredAuthenticationOnAllNodes(t *testing.T) {
+	t.Parallel()
+	g := startAuthCluster(t)
+	_, err := g.accessClient.CreateUser(g.ctx, &multiraftv1.CreateUserRequest{Name: "ada", Keys: scramKeys(t, "secret"),
+		Rules: []*multiraftv1.AccessRule{{Principal: "User:*", Operation: "all", Kind: "topic", Name: "*"}}})
+	must(t, err)
+	down := raftcore.NodeID(3)
+	if g.replicaStatus(1, raftcore.MetadataGroup).Leader == down {
+		down = 2
+	}
+	streams := g.openAnonymousStreams(g.conns[1])
+	g.Stop(down)
+	_, err = g.accessClient.SetAuthorization(g.ctx, &multiraftv1.SetAuthorizationRequest{AuthenticationRequired: new(true)})
+	must(t, err)
+	for i, wait := range streams {
+		if err := wait(); status.Code(err) != codes.Unauthenticated {
+			t.Errorf("open stream %d ended with %v", i, err)
+		}
+	}
+	g.Start(down)
+	g.awaitStatusCodeOnAllNodes("authentication is required", codes.OK)
+	for _, id := range g.IDs() {
+		testkit.Eventually(t, "the node has the setting", g.Nodes[id].authorizer.RequiresAuthentication)
+		// ListTopics needs no ACL.
+		if _, err := multiraftv1.NewAdminServiceClient(g.conns[id]).ListTopics(g.ctx, &multiraftv1.ListTopicsRequest{}); status.Code(err) != codes.Unauthenticated {
+			t.Errorf("node %d: anonymous ListTopics: %v", id, err)
+		}
+		_, err = healthv1.NewHealthClient(g.conns[id]).Check(g.ctx, &healthv1.HealthCheckRequest{})
+		must(t, err)
+	}
+}
+
+func TestRequiredAuthenticationOverHTTP(t *testing.T) {
+	t.Parallel()
+	n := startAuthNode(t, newTestCA(t), func(*Config) {})
+	var rules []*multiraftv1.AccessRule
+	for _, kind := range []string{"topic", "group", "cluster"} {
+		rules = append(rules, &multiraftv1.AccessRule{Principal: "User:*", Operation: "all", Kind: kind, Name: "*"})
+	}
+	_, err := n.grpcServices.ChangeRules(t.Context(), &multiraftv1.ChangeRulesRequest{Add: rules})
+	must(t, err)
+	wantStatus := func(login string, want int, paths ...string) {
+		t.Helper()
+		for _, path := range paths {
+			if got := httpGetStatus(t, nil, "http://"+n.HTTPAddr()+path, login); got != want {
+				t.Errorf("%s with login %q: status %d, want %d", path, login, got, want)
+			}
+		}
+	}
+	paths := []string{"/v1/topics", "/metrics", "/debug/groups", "/debug/pprof/cmdline"}
+	wantStatus("", http.StatusOK, paths...)
+	_, err = n.grpcServices.SetAuthorization(t.Context(), &multiraftv1.SetAuthorizationRequest{AuthenticationRequired: new(true)})
+	must(t, err)
+	wantStatus("", http.StatusUnauthorized, append(paths, "/")...)
+	wantStatus("root:secret", http.StatusOK, append(paths, "/")...)
+	wantStatus("", http.StatusOK, "/livez", "/readyz")
+}

@@ -1,0 +1,31 @@
+package api
+
+import (
+	"testing"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/reason"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+func TestACLRangeNeedsVersionAndMarker(t *testing.T) {
+	t.Parallel()
+	g := newAuthFixture(t)
+	add := func(deny, hostIsRange bool) error {
+		rule := parseACL("read topic:orders", deny)
+		rule.Host, rule.HostIsRange = "127.0.0.0/8", hostIsRange
+		_, err := g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{rule}})
+		return err
+	}
+	wantReason(t, add(false, true), reason.UpgradeIncomplete)
+	_, err := g.accessClient.SetAuthorization(g.contextAs("root"), &multiraftv1.SetAuthorizationRequest{AuthenticationRequired: new(true)})
+	wantReason(t, err, reason.UpgradeIncomplete)
+
+	g.core.Raise(raftcore.Version8)
+	testkit.Eventually(t, "the cluster is at version 8", func() bool { return g.core.Version() >= raftcore.Version8 })
+	// An earlier mrctl sends this request when it restores an allow ACL that never matched.
+	wantReason(t, add(false, false), reason.InvalidArgument)
+	must(t, add(false, true))
+	must(t, add(true, false))
+}

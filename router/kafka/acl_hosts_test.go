@@ -1,0 +1,50 @@
+package kafka_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+)
+
+func TestCreateACLsRejectsUnmatchableACLs(t *testing.T) {
+	t.Parallel()
+	g := startAuthCluster(t)
+	inactive := allowRule("eve", acl.Read, acl.Topic, "t")
+	inactive.Host, inactive.Verbatim = "127.0.0.0/8", true
+	g.changeACLs([]*multiraftv1.AccessRule{inactive}, nil)
+	root := g.kafkaClient(saslPasswordOption("root", rootPassword))
+	cases := []struct{ topic, host, wantError string }{
+		{"t", "127.0.0.0/8", ""}, {"t", "0:0:0:0:0:0:0:1", ""}, {"t", "localhost", "not an IP address"}, {"t.*", "*", "PREFIXED"}, {"t\xff", "*", "invalid UTF-8"},
+	}
+	create := &kmsg.CreateACLsRequest{}
+	for _, tt := range cases {
+		creation := allowTopicReadACL("ada", tt.topic)
+		creation.Host = tt.host
+		create.Creations = append(create.Creations, creation)
+	}
+	for i, r := range sendRequestToNode[*kmsg.CreateACLsResponse](g.cluster, root, 1, create).Results {
+		if want := cases[i].wantError; (r.ErrorCode == kerr.InvalidRequest.Code) != (want != "") || !strings.Contains(*r.ErrorMessage, want) {
+			t.Errorf("%+v: error %d, %s", cases[i], r.ErrorCode, *r.ErrorMessage)
+		}
+	}
+	for user, want := range map[string]bool{"ada": true, "eve": false} { // order does not matter
+		resp, err := g.accessClient.ExplainAccess(g.ctx, &multiraftv1.ExplainAccessRequest{Principal: "User:" + user, Operation: "read", Kind: "topic", Name: "t", Host: "127.1.2.3"})
+		if err != nil || resp.GetAllowed() != want {
+			t.Errorf("%s: %v, %v", user, resp, err)
+		}
+	}
+	// The filters spell the hosts as the client did when it created the ACLs.
+	for _, host := range []string{"127.0.0.0/8", "0:0:0:0:0:0:0:1"} {
+		resp := sendRequestToNode[*kmsg.DeleteACLsResponse](g.cluster, root, 1, &kmsg.DeleteACLsRequest{Filters: []kmsg.DeleteACLsRequestFilter{{Host: &host,
+			ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny, Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny}}})
+		must(t, kerr.ErrorForCode(resp.Results[0].ErrorCode))
+	}
+	if left, err := g.accessClient.ListRules(g.ctx, &multiraftv1.ListRulesRequest{}); err != nil || len(left.GetRules()) > 0 {
+		t.Errorf("left: %v, %v", left, err)
+	}
+}
