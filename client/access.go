@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/proto"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/scram"
@@ -71,6 +74,14 @@ func (c *Client) CreateUser(ctx context.Context, name, password string, rules ..
 // [Client.UsersWithKeys] returns such keys.
 func (c *Client) CreateUserOf(ctx context.Context, req *multiraftv1.CreateUserRequest) error {
 	op := "create user " + req.GetName()
+	rules, err := markHostRanges(ctx, c, op, req.GetRules())
+	if err != nil {
+		return err
+	}
+	if len(rules) > 0 {
+		req = proto.CloneOf(req)
+		req.Rules = rules
+	}
 	lost, err := c.rpcClient.callNonIdempotent(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient, opts ...grpc.CallOption) error {
 		_, err := s.CreateUser(ctx, req, opts...)
 		return err
@@ -153,13 +164,56 @@ func (c *Client) UsersWithKeys(ctx context.Context) (resp *multiraftv1.ListUsers
 }
 
 // ChangeRules adds and removes ACLs atomically. The response counts the ACLs that were actually
-// added and removed. Build ACLs with [Allow] and [Deny].
+// added and removed. Build ACLs with [Allow] and [Deny]. To limit an ACL to some clients, set its
+// Host to an IP address or a CIDR range.
+//
+// The error is [InvalidArgument] if an ACL to add could never match, for example because its host
+// is a host name. It is [UpgradeIncomplete] for a CIDR range before cluster version 8.
 func (c *Client) ChangeRules(ctx context.Context, add, remove []*multiraftv1.AccessRule) (resp *multiraftv1.ChangeRulesResponse, err error) {
+	if add, err = markHostRanges(ctx, c, "change ACLs", add); err != nil {
+		return nil, err
+	}
 	err = c.rpcClient.callAccessService(ctx, "change ACLs", func(ctx context.Context, s multiraftv1.AccessServiceClient) (err error) {
 		resp, err = s.ChangeRules(ctx, &multiraftv1.ChangeRulesRequest{Add: add, Remove: remove})
 		return err
 	})
 	return resp, err
+}
+
+// markHostRanges returns the ACLs to add, with HostIsRange set where the host is a CIDR range. It
+// does not modify rules.
+func markHostRanges(ctx context.Context, c *Client, op string, rules []*multiraftv1.AccessRule) ([]*multiraftv1.AccessRule, error) {
+	rules = slices.Clone(rules)
+	for i, r := range rules {
+		if strings.Contains(r.GetHost(), "/") && !r.GetVerbatim() {
+			rules[i] = proto.CloneOf(r)
+			rules[i].HostIsRange = true
+		}
+	}
+	if !slices.ContainsFunc(rules, (*multiraftv1.AccessRule).GetHostIsRange) {
+		return rules, nil
+	}
+	return rules, requireClusterVersion(ctx, c, op, "an ACL for a CIDR range", hostRangesMinClusterVersion)
+}
+
+// The cluster versions that introduced features of access control.
+const (
+	hostRangesMinClusterVersion             = 8
+	requiredAuthenticationMinClusterVersion = 8
+)
+
+// requireClusterVersion returns an UpgradeIncomplete error if the cluster version is below
+// minVersion. Nodes on an earlier build would ignore the new fields of a request and report success.
+func requireClusterVersion(ctx context.Context, c *Client, op, feature string, minVersion uint32) error {
+	users, err := c.ListUsers(ctx)
+	switch {
+	case errors.Is(err, NotAllowed):
+		return nil // the request itself gets the error that names the permission that it needs
+	case err != nil || users.GetVersion() >= minVersion:
+		return err
+	}
+	return &Error{Op: op, Code: codes.FailedPrecondition, Reason: UpgradeIncomplete,
+		Message: fmt.Sprintf("%s requires cluster version %d: upgrade all nodes, then run mrctl cluster finalize", feature, minVersion)}
 }
 
 // ListRules lists the ACLs for a principal such as "User:billing", or all ACLs if principal is
@@ -185,10 +239,30 @@ func (c *Client) ExplainAccess(ctx context.Context, req *multiraftv1.ExplainAcce
 
 // SetAuthorization enables or disables authorization for the whole cluster. Enabling fails with
 // [NodeUnproven] if a node could no longer authenticate to the other nodes. It fails with
-// [NotAllowed] if the caller would lose access.
+// [NotAllowed] if the caller would lose access. Disabling fails with [NotAllowed] while the cluster
+// requires authentication.
 func (c *Client) SetAuthorization(ctx context.Context, on bool) error {
 	return c.rpcClient.callAccessService(ctx, "enable or disable authorization", func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 		_, err := s.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{On: on})
+		return err
+	})
+}
+
+// SetAuthenticationRequired sets whether the cluster rejects unauthenticated clients on all
+// protocols, whatever its ACLs allow. [Client.ListUsers] and [Client.ClusterStatus] report the
+// setting. It needs cluster version 8.
+//
+// Requiring authentication fails with [NotAllowed] if authorization is disabled or the caller has
+// not authenticated, and with [NodeUnproven] if a running node cannot authenticate to the others.
+func (c *Client) SetAuthenticationRequired(ctx context.Context, required bool) error {
+	const op = "set whether authentication is required"
+	if err := requireClusterVersion(ctx, c, op, "this setting", requiredAuthenticationMinClusterVersion); err != nil {
+		return err
+	}
+	return c.rpcClient.callAccessService(ctx, op, func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+		// Nodes ignore On here. It is set so that an earlier build can never read the request as one
+		// to disable authorization.
+		_, err := s.SetAuthorization(ctx, &multiraftv1.SetAuthorizationRequest{On: true, AuthenticationRequired: &required})
 		return err
 	})
 }

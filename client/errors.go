@@ -149,7 +149,8 @@ const (
 
 // Reasons related to authentication, authorization and users.
 const (
-	// LoginFailed means that the user name or password is wrong, or that the password has changed.
+	// LoginFailed means that the user name or password is wrong, that the password has changed, or
+	// that the cluster requires authentication and the client has no credentials.
 	LoginFailed Reason = "LOGIN_FAILED"
 	// NotAllowed means that the ACLs do not allow the operation. Error.Metadata contains the
 	// principal, operation and resource.

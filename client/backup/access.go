@@ -14,6 +14,9 @@ import (
 // usersMinClusterVersion is the first cluster version that supports users and ACLs.
 const usersMinClusterVersion = 5
 
+// hostRangesMinClusterVersion is the first cluster version that supports ACLs for CIDR ranges.
+const hostRangesMinClusterVersion = 8
+
 // Upper bounds on the users, ACLs and SCRAM keys in a manifest.
 const (
 	usersMax           = 100_000
@@ -29,6 +32,8 @@ type Access struct {
 	Users         []User `json:"users"`           // sorted by name
 	Rules         []Rule `json:"rules"`           // the ACLs
 	Quota         *Quota `json:"quota,omitempty"` // default for users without their own quota
+	// AuthenticationRequired reports whether the cluster rejected unauthenticated clients.
+	AuthenticationRequired bool `json:"authentication_required,omitempty"`
 }
 
 // User is a backed-up user. Keys holds the user's SCRAM credentials. It is empty if the user has no
@@ -68,6 +73,17 @@ type Rule struct {
 	Prefixed  bool   `json:"prefixed,omitempty"`
 	Deny      bool   `json:"deny,omitempty"`
 	Host      string `json:"host,omitempty"`
+	// HostIsRange reports whether Host was enforced as a CIDR range. A range without it never
+	// matched, and does not match after a restore either.
+	HostIsRange bool `json:"host_is_range,omitempty"`
+}
+
+func (a *Access) hasHostRanges() bool {
+	return slices.ContainsFunc(a.Rules, func(r Rule) bool { return r.HostIsRange })
+}
+
+func (a *Access) needsFormatVersion6() bool {
+	return a != nil && (a.AuthenticationRequired || a.hasHostRanges())
 }
 
 // WithoutKeys returns a copy of a without SCRAM keys. Use it for display, because the keys allow
@@ -137,7 +153,8 @@ func (b *backupRun) readUsersAndACLs(ctx context.Context, m *Manifest) error {
 }
 
 func accessFromProto(users *multiraftv1.ListUsersResponse, rules []*multiraftv1.AccessRule) *Access {
-	a := &Access{Authorization: users.GetAuthorization(), Users: []User{}, Rules: []Rule{}, Quota: quotaFromProto(users.GetQuota())}
+	a := &Access{Authorization: users.GetAuthorization(), Users: []User{}, Rules: []Rule{}, Quota: quotaFromProto(users.GetQuota()),
+		AuthenticationRequired: users.GetAuthenticationRequired()}
 	for _, u := range users.GetUsers() {
 		one := User{Name: u.GetName(), Quota: quotaFromProto(u.GetQuota())}
 		for _, k := range u.GetKeys() {
@@ -146,7 +163,7 @@ func accessFromProto(users *multiraftv1.ListUsersResponse, rules []*multiraftv1.
 		a.Users = append(a.Users, one)
 	}
 	for _, r := range rules {
-		a.Rules = append(a.Rules, Rule{r.GetPrincipal(), r.GetOperation(), r.GetKind(), r.GetName(), r.GetPrefixed(), r.GetDeny(), r.GetHost()})
+		a.Rules = append(a.Rules, Rule{r.GetPrincipal(), r.GetOperation(), r.GetKind(), r.GetName(), r.GetPrefixed(), r.GetDeny(), r.GetHost(), r.GetHostIsRange()})
 	}
 	return a
 }
@@ -166,7 +183,8 @@ func (q *Quota) toProto() *multiraftv1.UserQuota {
 }
 
 func (r *Rule) toProto() *multiraftv1.AccessRule {
-	return &multiraftv1.AccessRule{Principal: r.Principal, Operation: r.Operation, Kind: r.Kind, Name: r.Name, Prefixed: r.Prefixed, Deny: r.Deny, Host: r.Host}
+	return &multiraftv1.AccessRule{Principal: r.Principal, Operation: r.Operation, Kind: r.Kind, Name: r.Name, Prefixed: r.Prefixed, Deny: r.Deny, Host: r.Host,
+		HostIsRange: r.HostIsRange, Verbatim: true}
 }
 
 // UserPolicy selects how [Restore] handles the users, ACLs and quotas in a backup.
@@ -209,7 +227,36 @@ func (r *restoreRun) restoreUsersAndACLs(ctx context.Context) error {
 		}
 		return nil
 	}
+	if a.hasHostRanges() && existing.GetVersion() < hostRangesMinClusterVersion {
+		return fmt.Errorf("cannot restore users and ACLs: %w: ACLs for CIDR ranges require cluster version %d; upgrade all nodes, run mrctl cluster finalize, and repeat the restore", client.UpgradeIncomplete, hostRangesMinClusterVersion)
+	}
+	if err := r.restoreAuthenticationSetting(callCtx, a, existing, len(rules) > 0); err != nil {
+		return err
+	}
 	return r.addMissingUsersAndACLs(callCtx, a, existing)
+}
+
+// restoreAuthenticationSetting requires authentication if the backed-up cluster did, because the
+// restored ACLs for User:* would otherwise admit anonymous clients. It only adds a note if anonymous
+// clients may be using the cluster, which is the case without authorization or with existing ACLs.
+func (r *restoreRun) restoreAuthenticationSetting(ctx context.Context, a *Access, existing *multiraftv1.ListUsersResponse, clusterHasACLs bool) error {
+	if !a.AuthenticationRequired || existing.GetAuthenticationRequired() {
+		return nil
+	}
+	const notRestored = "the backed-up cluster required authentication but this one does not, so ACLs for User:* also admit anonymous clients; to require it, enable authorization and run: mrctl cluster authentication required"
+	if !existing.GetAuthorization() || clusterHasACLs {
+		r.options.Note(notRestored)
+		return nil
+	}
+	switch err := r.client.SetAuthenticationRequired(ctx, true); {
+	case err == nil:
+		r.options.Note("the cluster now requires authentication, as the backed-up cluster did")
+	case errors.Is(err, client.NotAllowed), errors.Is(err, client.NodeUnproven), errors.Is(err, client.UpgradeIncomplete):
+		r.options.Note(fmt.Sprintf("%s (%v)", notRestored, err))
+	default:
+		return fmt.Errorf("cannot restore the authentication setting: %w", err)
+	}
+	return nil
 }
 
 // hasAllUsersAndACLs reports whether the cluster already has every user and ACL in the backup.

@@ -30,7 +30,8 @@ const (
 	//   - 4: restore points, users and ACLs
 	//   - 5: disaster recovery numbers, and random suffixes on segment file names in backups
 	//     without restore points
-	//   - 6: batches of the timestamp type LogAppendTime
+	//   - 6: batches of the timestamp type LogAppendTime, ACLs for CIDR ranges, and the setting that
+	//     requires authentication
 	formatVersion = 6
 
 	topicDirPrefix     = "topic-"
@@ -127,6 +128,9 @@ type Segment struct {
 // requiredFormatVersion returns the lowest format version that can represent m.
 func (m *Manifest) requiredFormatVersion() int {
 	if slices.ContainsFunc(m.Topics, func(t Topic) bool { return t.needsFormatVersion6() }) {
+		return 6
+	}
+	if m.Access.needsFormatVersion6() || slices.ContainsFunc(m.Points, func(p Point) bool { return p.Access.needsFormatVersion6() }) {
 		return 6
 	}
 	if slices.ContainsFunc(m.Topics, func(t Topic) bool { return t.needsFormatVersion5(len(m.Points) > 0) }) {
