@@ -25,7 +25,7 @@ func NewCommand(o *cli.Options) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: cli.RequireSubcommand,
 	}
-	cmd.AddCommand(newStatusCommand(o), newHealthCommand(o), newFinalizeUpgradeCommand(o), newAuthorizationCommand(o), newUndeletePeriodCommand(o))
+	cmd.AddCommand(newStatusCommand(o), newHealthCommand(o), newFinalizeUpgradeCommand(o), newAuthorizationCommand(o), newAuthenticationCommand(o), newUndeletePeriodCommand(o))
 	return cmd
 }
 
@@ -40,6 +40,7 @@ type clusterStatus struct {
 	// LastDisasterRecoveryID identifies the latest disaster recovery, in the form that "multiraftd
 	// recover" printed. It is empty if the cluster was never recovered.
 	LastDisasterRecoveryID string `json:"recovery"`
+	AuthenticationRequired bool   `json:"authentication_required"`
 }
 
 type nodeStatus struct {
@@ -57,6 +58,7 @@ type nodeStatus struct {
 func newClusterStatus(st *multiraftv1.ClusterStatusResponse) *clusterStatus {
 	s := &clusterStatus{ClusterID: st.GetClusterId(), MetadataLeader: st.GetMetadataLeader(), Nodes: []nodeStatus{}, RaftGroupCount: st.GetGroups(),
 		LeaderlessRaftGroups: output.EmptyIfNil(st.GetLeaderless()), UnderReplicatedRaftGroups: output.EmptyIfNil(st.GetUnderReplicated()), ClusterVersion: st.GetVersion(), LastDisasterRecoveryID: formatRecoveryID(st.GetRecovery())}
+	s.AuthenticationRequired = st.GetAuthenticationRequired()
 	for _, n := range st.GetNodes() {
 		s.Nodes = append(s.Nodes, nodeStatus{n.GetNodeId(), n.GetClientAddr(), n.GetPeerAddr(), n.GetRack(), n.GetAlive(), n.GetLeaders(), n.GetReplicas(), n.GetDraining(), n.GetVersion()})
 	}
@@ -75,6 +77,7 @@ func (s *clusterStatus) writeText(w io.Writer) {
 	if s.LastDisasterRecoveryID != "" {
 		fmt.Fprintf(w, "Recovery:\t%s\n", s.LastDisasterRecoveryID)
 	}
+	fmt.Fprintf(w, "Authentication:\t%s\n", formatAuthentication(s.AuthenticationRequired))
 	fmt.Fprintf(w, "Metadata leader:\t%s\n", output.FormatIDOrNone(s.MetadataLeader))
 	fmt.Fprintf(w, "Raft groups:\t%d\n", s.RaftGroupCount)
 	fmt.Fprintf(w, "Nodes down (%d):\t%v\n", len(down), down)

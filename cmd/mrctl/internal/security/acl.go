@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,14 +16,15 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-const aclSyntaxHelp = `PRINCIPAL is User:NAME, or User:* for all clients, including unauthenticated ones.
+const aclSyntaxHelp = `PRINCIPAL is User:NAME, or User:* for all clients. User:* includes unauthenticated
+clients, unless you run "mrctl cluster authentication required".
 
 OPERATION is read, write, create, delete, alter, describe, describe-configs,
 alter-configs, cluster-action, idempotent-write or all, as in Kafka. An ACL that allows
 read, write, alter or delete also allows describe.
 
 RESOURCE is topic:NAME, group:NAME (a consumer group) or cluster. A trailing * matches
-every name with that prefix, as in 'topic:orders.*'.`
+every name with that prefix, as in 'topic:orders.*'. A * is not allowed elsewhere.`
 
 // NewACLCommand returns the "mrctl acl" command.
 func NewACLCommand(o *cli.Options) *cobra.Command {
@@ -69,6 +71,10 @@ func parseACL(args []string, clientIP string, newACL func(user, operation, resou
 	if !strings.Contains(args[2], ":") && args[2] != "cluster" {
 		return nil, cli.UsageError(fmt.Errorf("invalid resource %q: want topic:NAME, group:NAME or cluster", args[2]))
 	}
+	// User: may be omitted, but user:ada and Group:admins must not become the names of users.
+	if strings.Contains(args[0], ":") && !strings.HasPrefix(args[0], "User:") {
+		return nil, fmt.Errorf("invalid principal %q: want User:NAME (case-sensitive); other principal types are not supported", args[0])
+	}
 	r := newACL(strings.TrimPrefix(args[0], "User:"), args[1], args[2])
 	r.Host = clientIP
 	return r, nil
@@ -84,6 +90,9 @@ func aclToCommandArgs(r *multiraftv1.AccessRule) []string {
 	}
 	if r.GetHost() != "" {
 		words = append(words, "--from", quote.Word(r.GetHost()))
+	}
+	if !r.GetPrefixed() && r.GetName() != "*" && strings.HasSuffix(r.GetName(), "*") {
+		words = append(words, "--literal")
 	}
 	return words
 }
@@ -105,19 +114,25 @@ type aclJSON struct {
 	Resource  string `json:"resource"`
 	Deny      bool   `json:"deny"`
 	ClientIP  string `json:"from,omitempty"`
+	// NeverMatches is the reason why a stored ACL has no effect.
+	NeverMatches string `json:"never_matches,omitempty"`
 }
 
 func newACLJSON(r *multiraftv1.AccessRule) *aclJSON {
 	if r == nil {
 		return nil
 	}
-	return &aclJSON{r.GetPrincipal(), r.GetOperation(), formatResource(r), r.GetDeny(), r.GetHost()}
+	return &aclJSON{r.GetPrincipal(), r.GetOperation(), formatResource(r), r.GetDeny(), r.GetHost(), r.GetNeverMatches()}
 }
 
 func newACLListCommand(o *cli.Options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list [PRINCIPAL]",
 		Short: "List ACLs, printed as mrctl commands that would recreate them",
+		Long: `List ACLs, printed as mrctl commands that would recreate them.
+
+An ACL that never matches is printed as a shell comment with the reason, so that running
+the output cannot grant access that the ACL does not grant now.`,
 		Example: cli.FormatExamples(
 			"mrctl acl list",
 			"mrctl acl list User:billing",
@@ -139,7 +154,14 @@ func newACLListCommand(o *cli.Options) *cobra.Command {
 				}
 				return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					for _, r := range rules {
-						fmt.Fprintf(w, "mrctl acl %s\n", strings.Join(aclToCommandArgs(r), "\t"))
+						if r.GetNeverMatches() == "" {
+							fmt.Fprintf(w, "mrctl acl %s\n", strings.Join(aclToCommandArgs(r), "\t"))
+						}
+					}
+					for _, r := range rules {
+						if why := r.GetNeverMatches(); why != "" {
+							fmt.Fprintf(w, "# mrctl acl %s # never matches: %s\n", formatACL(r), quote.Printable(why))
+						}
 					}
 				})
 			})
@@ -150,7 +172,7 @@ func newACLListCommand(o *cli.Options) *cobra.Command {
 func newACLAddCommand(o *cli.Options, verb, short string, newACL func(user, operation, resource string) *multiraftv1.AccessRule) *cobra.Command {
 	var from string
 	cmd := &cobra.Command{
-		Use: verb + " PRINCIPAL OPERATION RESOURCE [--from IP]", Short: short, Long: short + ".\n\n" + aclSyntaxHelp,
+		Use: verb + " PRINCIPAL OPERATION RESOURCE [--from IP|CIDR]", Short: short, Long: short + ".\n\n" + aclSyntaxHelp,
 		Example: cli.FormatExamples("mrctl acl " + verb + " User:billing read 'topic:orders.*'"),
 		Args:    cobra.ExactArgs(3), ValidArgsFunction: completeACLArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -167,49 +189,95 @@ func newACLAddCommand(o *cli.Options, verb, short string, newACL func(user, oper
 				if resp.GetAdded() == 0 {
 					status = "there already"
 				}
-				return printACLChange(o, cmd, formatACL(rule), resp.GetAdded(), status)
+				warnAboutPrincipal(ctx, o, c, rule)
+				return aclChangeResult{Changed: resp.GetAdded()}.print(o, cmd, status, formatACL(rule))
 			})
 		},
 	}
-	cmd.Flags().StringVar(&from, "from", "", "apply the ACL only to clients at this `IP` address (default: any address)")
+	cmd.Flags().StringVar(&from, "from", "", "apply the ACL only to clients at this `IP` address, or in a CIDR range such as 10.0.0.0/8 (default: any address)")
 	return cmd
 }
 
-func printACLChange(o *cli.Options, cmd *cobra.Command, aclText string, changedCount uint32, status string) error {
-	v := struct {
-		Changed uint32 `json:"changed"` // number of ACLs added or removed
-	}{changedCount}
-	return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) { fmt.Fprintf(w, "RULE\tSTATUS\n%s\t%s\n", aclText, status) })
+// warnAboutPrincipal prints a warning if a new ACL applies to other clients than its author
+// probably expects.
+func warnAboutPrincipal(ctx context.Context, o *cli.Options, c *client.Client, rule *multiraftv1.AccessRule) {
+	// The ACL has been added, so a failure here must not fail the command.
+	users, err := c.ListUsers(ctx)
+	name := strings.TrimPrefix(rule.GetPrincipal(), "User:")
+	switch {
+	case name == "*" && !rule.GetDeny() && !users.GetAuthenticationRequired():
+		fmt.Fprintln(o.Stderr, "mrctl: warning: User:* includes anonymous clients, so a user who is denied can get this access by leaving out the password; to reject anonymous clients, run: mrctl cluster authentication required")
+	case name == "*" || name == "ANONYMOUS" || err != nil:
+	case !slices.ContainsFunc(users.GetUsers(), func(u *multiraftv1.UserSummary) bool { return u.GetName() == name }):
+		fmt.Fprintf(o.Stderr, "mrctl: note: there is no user named %q; until there is, the ACL applies only to a client certificate or an OAuth token with exactly this name\n", name)
+	}
+}
+
+// aclChangeResult is the JSON output of the commands that add and remove ACLs.
+type aclChangeResult struct {
+	Changed uint32     `json:"changed"` // number of ACLs added or removed
+	Removed []*aclJSON `json:"removed,omitempty"`
+}
+
+func (v aclChangeResult) print(o *cli.Options, cmd *cobra.Command, status string, aclTexts ...string) error {
+	return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
+		fmt.Fprintln(w, "RULE\tSTATUS")
+		for _, text := range aclTexts {
+			fmt.Fprintf(w, "%s\t%s\n", text, status)
+		}
+	})
+}
+
+// aclRemoveFlags holds the flags of "mrctl acl remove".
+type aclRemoveFlags struct {
+	from                 string
+	allow, deny, literal bool
+}
+
+// selectACLs returns the allow ACL, the deny ACL, or both, that the arguments and flags describe.
+func (f aclRemoveFlags) selectACLs(args []string) (rules []*multiraftv1.AccessRule, err error) {
+	if len(args) == 4 {
+		if f.allow && args[0] == "deny" || f.deny && args[0] == "allow" {
+			return nil, cli.UsageError(fmt.Errorf("the argument %s contradicts the flag; use only --allow or only --deny", args[0]))
+		}
+		f.allow, f.deny, args = args[0] == "allow", args[0] == "deny", args[1:]
+	}
+	for _, deny := range []bool{false, true} {
+		if f.allow != f.deny && deny != f.deny {
+			continue
+		}
+		rule, err := parseACL(args, f.from, client.Allow)
+		if err != nil {
+			return nil, err
+		}
+		if rule.Deny = deny; f.literal && rule.GetPrefixed() {
+			rule.Name, rule.Prefixed = rule.GetName()+"*", false
+		}
+		rules = append(rules, rule)
+	}
+	return rules, nil
 }
 
 func newACLRemoveCommand(o *cli.Options) *cobra.Command {
-	var from string
+	var flags aclRemoveFlags
 	cmd := &cobra.Command{
-		Use:   "remove PRINCIPAL OPERATION RESOURCE [--from IP]",
+		Use:   "remove PRINCIPAL OPERATION RESOURCE [--allow | --deny] [--from IP|CIDR]",
 		Short: "Remove an ACL",
-		Long: `Remove the ACLs that match the arguments, whether they allow or deny the operation. To
-remove only one kind, run "mrctl acl remove allow ..." or "mrctl acl remove deny ...".
+		Long: `Remove the ACLs that match the arguments, whether they allow or deny the operation, and
+list the removed ACLs. To remove only one kind, use --allow or --deny, or write allow or
+deny before PRINCIPAL as "mrctl acl list" does.
 
 ` + aclSyntaxHelp,
 		Example: cli.FormatExamples(
 			"mrctl acl remove User:billing read 'topic:orders.*'",
-			"mrctl acl remove deny User:billing read topic:orders.secret",
+			"mrctl acl remove --deny User:billing read topic:orders.secret",
 		),
 		Args:              func(cmd *cobra.Command, args []string) error { return cobra.ExactArgs(3)(cmd, stripAllowOrDeny(args)) },
 		ValidArgsFunction: completeACLArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var rules []*multiraftv1.AccessRule
-			// The map iteration order does not matter, because the allow ACL and the deny ACL are
-			// removed in one request.
-			for verb, newACL := range map[string]func(user, operation, resource string) *multiraftv1.AccessRule{"allow": client.Allow, "deny": client.Deny} {
-				if len(args) == 4 && args[0] != verb {
-					continue
-				}
-				rule, err := parseACL(stripAllowOrDeny(args), from, newACL)
-				if err != nil {
-					return err
-				}
-				rules = append(rules, rule)
+			rules, err := flags.selectACLs(args)
+			if err != nil {
+				return err
 			}
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 				resp, err := c.ChangeRules(ctx, nil, rules)
@@ -219,11 +287,21 @@ remove only one kind, run "mrctl acl remove allow ..." or "mrctl acl remove deny
 				if err != nil {
 					return err
 				}
-				return printACLChange(o, cmd, strings.Join(args, " "), resp.GetRemoved(), "removed")
+				result, texts := aclChangeResult{Changed: resp.GetRemoved()}, []string(nil)
+				for _, r := range resp.GetRemovedRules() {
+					result.Removed, texts = append(result.Removed, newACLJSON(r)), append(texts, formatACL(r))
+				}
+				if len(texts) == 0 { // nodes on an earlier build only count the removed ACLs
+					texts = []string{quote.Printable(strings.Join(args, " "))}
+				}
+				return result.print(o, cmd, "removed", texts...)
 			})
 		},
 	}
-	cmd.Flags().StringVar(&from, "from", "", "remove the ACL that applies only to clients at this `IP` address")
+	cmd.Flags().StringVar(&flags.from, "from", "", "remove the ACL that applies only to clients at this `IP` address or CIDR range")
+	cmd.Flags().BoolVar(&flags.allow, "allow", false, "remove only the allow ACL")
+	cmd.Flags().BoolVar(&flags.deny, "deny", false, "remove only the deny ACL")
+	cmd.Flags().BoolVar(&flags.literal, "literal", false, "treat a trailing * as part of the resource name, as in a LITERAL ACL from a Kafka tool")
 	return cmd
 }
 
@@ -295,6 +373,8 @@ func formatAccessDecision(request *multiraftv1.AccessRule, resp *multiraftv1.Exp
 	switch {
 	case resp.GetAdmin():
 		return prefix + "the user is a super user (--admins) and needs no ACL"
+	case resp.GetAuthenticationRequired():
+		return prefix + "the cluster requires authentication"
 	case resp.GetRule() != nil:
 		return prefix + decided + " by the ACL [" + formatACL(resp.GetRule()) + "]"
 	}
