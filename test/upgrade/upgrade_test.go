@@ -198,6 +198,7 @@ func TestUpgradeRollbackFinalize(t *testing.T) { forEachRelease(t, testUpgradeRo
 
 func testUpgradeRollbackFinalize(t *testing.T, r *fixture) {
 	r.writeNewTopic()
+	verifyRangeACLInactive := r.addRangeACLWithOldRelease()
 	r.rollingRestart("", 1, 2, 3, 4, 5)
 	r.writeNewTopic()
 	r.rollingRestart(r.oldBinary, 2, 4)
@@ -210,11 +211,13 @@ func testUpgradeRollbackFinalize(t *testing.T, r *fixture) {
 	if v := r.clusterVersion(); v != r.oldRelease.clusterVersion || r.servesKafka(1) != (v >= firstKafkaClusterVersion) {
 		t.Errorf("before finalizing: version %d, Kafka clients served: %v", v, r.servesKafka(1))
 	}
+	r.verifyKafkaRangeACLRefused()
 	r.runMrctl("", "cluster", "finalize")
 	r.writeNewTopic()
 	if v := r.clusterVersion(); v < 8 {
 		t.Errorf("version %d", v)
 	}
+	verifyRangeACLInactive()
 	for id := range r.kafkaAddrs { // The order does not matter.
 		testkit.Eventually(t, fmt.Sprintf("node %d serves Kafka clients", id), func() bool { return r.servesKafka(id) })
 	}

@@ -1,0 +1,57 @@
+package upgrade
+
+import (
+	"path/filepath"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const firstACLClusterVersion = 5
+
+// addRangeACLWithOldRelease stores an allow ACL for a CIDR range, which the earlier release accepts
+// but never matches. It returns a function that checks that the upgrade has not activated the ACL.
+func (r *fixture) addRangeACLWithOldRelease() (verifyInactive func()) {
+	if r.oldRelease.clusterVersion < firstACLClusterVersion {
+		return func() {}
+	}
+	rule := []string{"User:ada", "read", "topic:t", "--from", "10.0.0.0/8"}
+	add := r.MrctlCommand(r.ctx, append([]string{"acl", "allow"}, rule...)...)
+	if out, err := add.CombinedOutput(); err == nil || !strings.Contains(string(out), "requires cluster version 8") {
+		r.t.Errorf("the new mrctl adds a range to the earlier release: %v, %s", err, out)
+	}
+	add = r.MrctlCommand(r.ctx, append([]string{"acl", "allow"}, rule...)...)
+	add.Path = filepath.Join(filepath.Dir(r.oldBinary), "mrctl")
+	r.must(add.Run())
+	return func() {
+		out, err := r.MrctlCommand(r.ctx, "acl", "explain", "User:ada", "read", "topic:t", "--from", "10.0.0.1").CombinedOutput()
+		if health := r.runMrctl("", "cluster", "health"); err == nil || !strings.Contains(string(out), "no ACL allows") || !strings.Contains(health, "an ACL never matches") {
+			r.t.Errorf("the range of the earlier release: %v, %s%s", err, out, health)
+		}
+		r.runMrctl("", append([]string{"acl", "remove"}, rule...)...)
+	}
+}
+
+// verifyKafkaRangeACLRefused checks that, before the upgrade is finalized, CreateAcls refuses an ACL
+// with a CIDR range and still creates the other ACL of the request.
+func (r *fixture) verifyKafkaRangeACLRefused() {
+	if r.oldRelease.clusterVersion < firstACLClusterVersion {
+		return
+	}
+	cl, err := kgo.NewClient(kgo.SeedBrokers(r.kafkaAddrs[1]))
+	r.must(err)
+	defer cl.Close()
+	req := kmsg.NewPtrCreateACLsRequest()
+	for _, host := range []string{"10.0.0.0/8", "10.0.0.1"} {
+		req.Creations = append(req.Creations, kmsg.CreateACLsRequestCreation{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: "t", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+			Principal: "User:bob", Host: host, Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeDeny})
+	}
+	resp, err := req.RequestWith(r.ctx, cl.SeedBrokers()[0])
+	r.must(err)
+	list := r.runMrctl("", "acl", "list", "User:bob")
+	if resp.Results[0].ErrorCode != kerr.UnsupportedVersion.Code || resp.Results[1].ErrorCode != 0 || strings.Count(list, "\n") != 1 {
+		r.t.Errorf("CreateAcls before finalizing: %+v; the ACLs are:\n%s", resp.Results, list)
+	}
+}
