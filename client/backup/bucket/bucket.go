@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"github.com/multiraftd/multiraftd/client/backup"
 )
@@ -47,7 +47,43 @@ type Config struct {
 	AccessKey, SecretKey, SessionToken string
 	// CredentialsFile is a file in the format of ~/.aws/credentials, which is read if AccessKey and
 	// SecretKey are empty. Profile selects a section of the file; the default is "default".
+	// The file is read again for every request, so that renewed credentials take effect.
 	CredentialsFile, Profile string
+	// UseRole obtains and renews temporary credentials for an IAM role, instead of using AccessKey
+	// or CredentialsFile. The AWS environment variables select the source: a web identity token,
+	// the container credentials endpoint, or else the instance metadata service.
+	UseRole bool
+	// Addressing selects how requests name the bucket.
+	Addressing Addressing
+}
+
+// Addressing selects whether the bucket name is part of a request's host name or of its path.
+type Addressing int
+
+const (
+	// AddressingAuto uses virtual-host addressing for Amazon S3 and a few other known providers, and
+	// path addressing for all other object stores.
+	AddressingAuto Addressing = iota
+	// AddressingPath sends requests to HOST/BUCKET/KEY.
+	AddressingPath
+	// AddressingVirtualHost sends requests to BUCKET.HOST/KEY.
+	AddressingVirtualHost
+)
+
+// bucketLookup converts a to the option of the minio client.
+func (a Addressing) bucketLookup(endpoint *url.URL) (minio.BucketLookupType, error) {
+	switch a {
+	case AddressingAuto:
+		return minio.BucketLookupAuto, nil
+	case AddressingPath:
+		return minio.BucketLookupPath, nil
+	case AddressingVirtualHost:
+		if net.ParseIP(endpoint.Hostname()) != nil {
+			return 0, fmt.Errorf("virtual-host addressing requires an endpoint with a host name, but %s has an IP address; use path addressing", endpoint)
+		}
+		return minio.BucketLookupDNS, nil
+	}
+	return 0, fmt.Errorf("invalid S3 addressing style %d", a)
 }
 
 // IsURL reports whether s starts with "s3:", ignoring case.
@@ -60,11 +96,20 @@ type Bucket struct {
 	bucketName string
 	keyPrefix  string // prefix of every object key; empty or ending in a slash
 	endpoint   string
+	// sendsMD5 and sendsMultipartMD5 report whether small and large uploads have a Content-MD5
+	// header. S3 requires a checksum in a bucket with Object Lock retention.
+	sendsMD5, sendsMultipartMD5 bool
 }
 
 // Open validates c, loads the credentials and returns a Bucket. Open sends no request, so an
 // unreachable object store is detected only on first use.
 func Open(c Config) (*Bucket, error) {
+	return open(c, &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext, TLSHandshakeTimeout: dialTimeout,
+		ResponseHeaderTimeout: responseTimeout, IdleConnTimeout: responseTimeout, MaxIdleConnsPerHost: 16, DisableCompression: true}, time.Now)
+}
+
+// open is like Open, but lets tests replace the network and the clock.
+func open(c Config, transport *http.Transport, now func() time.Time) (*Bucket, error) {
 	name, path, err := parseURL(c.URL)
 	if err != nil {
 		return nil, err
@@ -74,17 +119,24 @@ func Open(c Config) (*Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	keys, err := c.loadS3Credentials()
+	lookup, err := c.Addressing.bucketLookup(endpoint)
 	if err != nil {
 		return nil, err
 	}
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext, TLSHandshakeTimeout: dialTimeout,
-		ResponseHeaderTimeout: responseTimeout, IdleConnTimeout: responseTimeout, MaxIdleConnsPerHost: 16, DisableCompression: true}
-	client, err := minio.New(endpoint.Host, &minio.Options{Creds: credentials.NewStaticV4(keys.id, keys.secret, keys.token), Secure: endpoint.Scheme == "https", Region: region, Transport: transport, MaxRetries: requestTriesMax})
+	keys, err := c.newCredentials(transport, now)
+	if err != nil {
+		return nil, err
+	}
+	client, err := minio.New(endpoint.Host, &minio.Options{Creds: keys, Secure: endpoint.Scheme == "https", Region: region, BucketLookup: lookup,
+		Transport: renewOnRejection{transport, keys}, MaxRetries: requestTriesMax})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", c.URL, err)
 	}
-	return &Bucket{s3Client: minio.Core{Client: client}, bucketName: name, keyPrefix: path, endpoint: endpoint.String()}, nil
+	// Amazon's directory buckets do not support Content-MD5. For Google Cloud Storage, the minio
+	// client streams a large upload in one request, whose checksum it cannot know in advance.
+	sendsMD5 := !s3utils.IsS3ExpressBucket(name)
+	return &Bucket{s3Client: minio.Core{Client: client}, bucketName: name, keyPrefix: path, endpoint: endpoint.String(),
+		sendsMD5: sendsMD5, sendsMultipartMD5: sendsMD5 && !s3utils.IsGoogleEndpoint(*endpoint)}, nil
 }
 
 // parseURL splits s3://BUCKET/PATH into the bucket name and the key prefix.
@@ -132,9 +184,9 @@ func (b *Bucket) Put(ctx context.Context, name string, content io.Reader) error 
 	n, err := io.CopyN(&first, content, uploadPartBytes)
 	switch {
 	case errors.Is(err, io.EOF): // the content fits in one part
-		_, err = b.s3Client.Client.PutObject(ctx, b.bucketName, b.keyPrefix+name, bytes.NewReader(first.Bytes()), n, minio.PutObjectOptions{DisableMultipart: true, Progress: uploadProgressReporter{ctx}})
+		_, err = b.s3Client.Client.PutObject(ctx, b.bucketName, b.keyPrefix+name, bytes.NewReader(first.Bytes()), n, minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: b.sendsMD5, Progress: uploadProgressReporter{ctx}})
 	case err == nil:
-		_, err = b.s3Client.Client.PutObject(ctx, b.bucketName, b.keyPrefix+name, io.MultiReader(&first, content), -1, minio.PutObjectOptions{PartSize: uploadPartBytes, Progress: uploadProgressReporter{ctx}})
+		_, err = b.s3Client.Client.PutObject(ctx, b.bucketName, b.keyPrefix+name, io.MultiReader(&first, content), -1, minio.PutObjectOptions{PartSize: uploadPartBytes, SendContentMd5: b.sendsMultipartMD5, Progress: uploadProgressReporter{ctx}})
 	}
 	return b.wrapErrorWithAdvice(err)
 }
@@ -143,7 +195,7 @@ func (b *Bucket) Put(ctx context.Context, name string, content io.Reader) error 
 // conditional write. If the object store does not implement conditional writes, Swap writes
 // unconditionally.
 func (b *Bucket) Swap(ctx context.Context, name string, old, content []byte) error {
-	options := minio.PutObjectOptions{DisableMultipart: true, Progress: uploadProgressReporter{ctx}}
+	options := minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: b.sendsMD5, Progress: uploadProgressReporter{ctx}}
 	if old == nil {
 		options.SetMatchETagExcept("*")
 	} else if etag, err := b.etagIfContentMatches(ctx, name, old); err != nil {

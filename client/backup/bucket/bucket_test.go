@@ -94,7 +94,7 @@ func FuzzKeys(f *testing.F) {
 func TestS3ErrorsIncludeSuggestedFix(t *testing.T) {
 	for code, want := range map[string]string{
 		"NoSuchBucket": "bucket logs does not exist at http://127.0.0.1", "InvalidAccessKeyId": "check AWS_ACCESS_KEY_ID", "SignatureDoesNotMatch": "check AWS_SECRET_ACCESS_KEY",
-		"RequestTimeTooSkewed": "this machine's clock", "AccessDenied": "s3:PutObject", "ExpiredToken": "obtain new credentials", "AuthorizationHeaderMalformed": "AWS_REGION=eu-central-1",
+		"BadDigest": "was corrupted", "RequestTimeTooSkewed": "this machine's clock", "AccessDenied": "s3:PutObject", "ExpiredToken": "obtain new credentials", "AuthorizationHeaderMalformed": "AWS_REGION=eu-central-1",
 	} {
 		b := openTestBucket(t, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/xml")

@@ -4,8 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
 // defaultProfile is the section of a credentials file that is used if Config.Profile is empty.
@@ -14,6 +18,54 @@ const defaultProfile = "default"
 // s3Credentials holds an access key ID, a secret key and an optional session token.
 type s3Credentials struct{ id, secret, token string }
 
+// newCredentials returns the source of the credentials that c selects. Only c.UseRole makes that
+// source contact a credential service.
+func (c *Config) newCredentials(transport *http.Transport, now func() time.Time) (*credentials.Credentials, error) {
+	if c.UseRole {
+		if c.AccessKey != "" || c.SecretKey != "" || c.CredentialsFile != "" {
+			return nil, errors.New("an IAM role (--s3-role) cannot be combined with an access key or a credentials file (--s3-credentials); choose one")
+		}
+		role, err := newRoleProvider(c.Region, transport, now)
+		if err != nil {
+			return nil, err
+		}
+		return credentials.New(role), nil
+	}
+	keys, err := c.loadS3Credentials()
+	if err != nil {
+		return nil, err
+	}
+	if c.AccessKey == "" {
+		// A pipe, such as /dev/stdin, can be read only once.
+		if info, err := os.Stat(c.CredentialsFile); err == nil && info.Mode().IsRegular() {
+			return credentials.New(&fileProvider{config: *c, current: keys}), nil
+		}
+	}
+	return credentials.NewStaticV4(keys.id, keys.secret, keys.token), nil
+}
+
+// fileProvider reads the credentials file for every request, because the file does not state when
+// its credentials expire. It implements credentials.Provider; the minio client serializes the calls.
+type fileProvider struct {
+	config  Config
+	current s3Credentials
+}
+
+func (p *fileProvider) IsExpired() bool { return true }
+
+// Retrieve returns the credentials in the file. If the file is missing or incomplete, it returns the
+// previous credentials, because another program may be rewriting the file.
+func (p *fileProvider) Retrieve() (credentials.Value, error) {
+	if keys, err := p.config.loadS3Credentials(); err == nil {
+		p.current = keys
+	}
+	return credentials.Value{AccessKeyID: p.current.id, SecretAccessKey: p.current.secret, SessionToken: p.current.token, SignerType: credentials.SignatureV4}, nil
+}
+
+func (p *fileProvider) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
+	return p.Retrieve()
+}
+
 func (c *Config) loadS3Credentials() (s3Credentials, error) {
 	switch {
 	case c.AccessKey != "" && c.SecretKey != "":
@@ -21,7 +73,7 @@ func (c *Config) loadS3Credentials() (s3Credentials, error) {
 	case c.AccessKey != "" || c.SecretKey != "":
 		return s3Credentials{}, errors.New("only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set; set both")
 	case c.CredentialsFile == "":
-		return s3Credentials{}, errors.New("no credentials for the object store; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass a credentials file with --s3-credentials")
+		return s3Credentials{}, errors.New("no credentials for the object store; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, pass a credentials file with --s3-credentials, or use an IAM role with --s3-role")
 	}
 	b, err := os.ReadFile(c.CredentialsFile)
 	if err != nil {

@@ -9,7 +9,9 @@
 //	Remove  DeleteObject
 //	List    ListObjectsV2
 //
-// Credentials come only from [Config] or from the credentials file that it names. Unlike other S3
-// clients, this package never queries an instance metadata service or any other credential
-// provider.
+// Uploads have a Content-MD5 header, so that the object store rejects corrupt data.
+//
+// By default, credentials come only from [Config] or from the credentials file that it names. Unlike
+// other S3 clients, this package contacts an instance metadata service, a container credentials
+// endpoint or STS only if Config.UseRole is set.
 package bucket

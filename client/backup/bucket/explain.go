@@ -50,7 +50,9 @@ func (b *Bucket) adviceForS3Error(r *minio.ErrorResponse) string {
 	case "SignatureDoesNotMatch":
 		return "the secret key does not match the access key; check AWS_SECRET_ACCESS_KEY"
 	case "ExpiredToken", "InvalidToken":
-		return "the object store credentials have expired or do not match AWS_SESSION_TOKEN; obtain new credentials"
+		return "the object store credentials have expired or do not match AWS_SESSION_TOKEN; obtain new credentials. To renew them without a restart, use --s3-credentials FILE or --s3-role"
+	case "BadDigest":
+		return fmt.Sprintf("an upload was corrupted on its way to %s; check the network and any proxy, and run the backup again", b.endpoint)
 	case "RequestTimeTooSkewed", "RequestExpired":
 		return "this machine's clock differs too much from the object store's clock; synchronize the clock"
 	case "AccessDenied":

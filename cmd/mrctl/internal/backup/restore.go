@@ -30,7 +30,8 @@ most one user. Use --users to override that default.
 
 --until TIME does a point-in-time restore: mrctl restores only the data that the cluster
 stored before TIME. Topics that were deleted after TIME are also restored. Write TIME as
-2026-12-24T10:00:00Z, or in local time as "2026-12-24 10:00".
+2026-12-24T10:00:00Z, or in local time as "2026-12-24 10:00". If TIME is before the
+oldest record in the backup, the restore fails and prints the earliest usable time.
 
 mrctl verifies the whole backup before it changes anything. The topics to restore must
 not exist in the cluster yet. The exception is an interrupted restore of the same
@@ -118,6 +119,9 @@ func parseUntilFlag(cmd *cobra.Command, until string) (time.Time, error) {
 		return time.Time{}, cli.UsageError(fmt.Errorf("--until %s is in the future (%s)", until, formatUTC(t)))
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "restoring the data stored before %s\n", formatUTC(t))
+	if t.IsZero() { // in RestoreOptions.Until, the zero time would restore everything
+		t = t.Add(time.Nanosecond)
+	}
 	return t, nil
 }
 

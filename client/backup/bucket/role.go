@@ -1,0 +1,131 @@
+package bucket
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7/pkg/credentials"
+)
+
+const (
+	// roleTimeout limits one attempt to obtain the credentials of a role.
+	roleTimeout = 10 * time.Second
+	// roleRetryInterval is the time between attempts to renew credentials that are still valid.
+	roleRetryInterval = 30 * time.Second
+	// roleResponseBytesMax limits the body of a response from a credential service.
+	roleResponseBytesMax = 1 << 20
+)
+
+// roleService is a service that issues temporary credentials for an IAM role.
+type roleService struct {
+	name     string // for error messages
+	endpoint string // empty selects the minio client's default for the service
+	// isRemote is false for the services on the local host or link. Requests to those must bypass
+	// the HTTP proxy, which would see the credentials or return those of its own machine.
+	isRemote bool
+}
+
+// roleServiceFromEnv returns the service that the AWS environment variables select. The cases must
+// be in the same order as in credentials.IAM, which reads the same variables.
+func roleServiceFromEnv() (roleService, error) {
+	switch {
+	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
+		return roleService{name: "STS with the token in AWS_WEB_IDENTITY_TOKEN_FILE", endpoint: cmp.Or(os.Getenv("AWS_ENDPOINT_URL_STS"), os.Getenv("AWS_ENDPOINT_URL")), isRemote: true}, nil
+	case os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != "" || os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != "":
+		return roleService{name: "the container credentials endpoint"}, nil
+	case strings.EqualFold(strings.TrimSpace(os.Getenv("AWS_EC2_METADATA_DISABLED")), "true"):
+		return roleService{}, errors.New("cannot use an IAM role: AWS_EC2_METADATA_DISABLED is true, and neither a web identity nor container credentials are configured")
+	}
+	return roleService{name: "the instance metadata service", endpoint: strings.TrimRight(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/")}, nil
+}
+
+// roleProvider obtains the temporary credentials of an IAM role, and renews them when 80% of their
+// lifetime has passed. It implements credentials.Provider; the minio client serializes the calls.
+type roleProvider struct {
+	serviceName string
+	iam         credentials.IAM
+	now         func() time.Time
+	current     credentials.Value
+	retryAt     time.Time // after a failed renewal, the time of the next attempt
+}
+
+// newRoleProvider returns a provider for the role that the environment selects. It sends no request.
+func newRoleProvider(region string, transport *http.Transport, now func() time.Time) (*roleProvider, error) {
+	service, err := roleServiceFromEnv()
+	if err != nil {
+		return nil, err
+	}
+	transport = transport.Clone()
+	transport.DisableKeepAlives = true // renewals are many minutes apart
+	if !service.isRemote {
+		transport.Proxy = nil
+	}
+	// Redirects are not followed, because they would send the request's token to another address.
+	client := &http.Client{Transport: responseLimiter{transport}, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	iam := credentials.IAM{Expiry: credentials.Expiry{CurrentTime: now}, Client: client, Endpoint: service.endpoint, Region: region}
+	return &roleProvider{serviceName: service.name, iam: iam, now: now}, nil
+}
+
+func (p *roleProvider) IsExpired() bool {
+	return p.iam.IsExpired() && (!p.now().Before(p.retryAt) || !p.now().Before(p.current.Expiration))
+}
+
+// Retrieve requests new credentials. If that fails, it returns the current ones until they expire,
+// so that a brief outage of the service does not fail a backup.
+func (p *roleProvider) Retrieve() (credentials.Value, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), roleTimeout)
+	defer cancel()
+	renewed, err := p.iam.RetrieveWithCredContext(&credentials.CredContext{Context: ctx})
+	if err == nil && (renewed.AccessKeyID == "" || renewed.SecretAccessKey == "") {
+		p.iam.SetExpiration(time.Time{}, 0)
+		err = errors.New("the response contains no access key")
+	}
+	switch {
+	case err == nil:
+		p.current, p.retryAt = renewed, time.Time{}
+	case p.now().Before(p.current.Expiration):
+		p.retryAt = p.now().Add(roleRetryInterval)
+	default:
+		// The cause is not wrapped. Otherwise a missing token file would look like a missing
+		// backup, and an unreachable service like an unreachable object store.
+		return credentials.Value{}, fmt.Errorf("cannot obtain the credentials of an IAM role from %s: %v", p.serviceName, err)
+	}
+	return p.current, nil
+}
+
+func (p *roleProvider) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
+	return p.Retrieve()
+}
+
+// responseLimiter fails the read of a response body that exceeds roleResponseBytesMax.
+type responseLimiter struct{ next http.RoundTripper }
+
+func (l responseLimiter) RoundTrip(req *http.Request) (*http.Response, error) {
+	resp, err := l.next.RoundTrip(req)
+	if err == nil {
+		resp.Body = http.MaxBytesReader(nil, resp.Body, roleResponseBytesMax)
+	}
+	return resp, err
+}
+
+// renewOnRejection discards the cached credentials when the object store rejects a request, because
+// they may have been revoked or have expired early. The next attempt then obtains new ones.
+type renewOnRejection struct {
+	next  http.RoundTripper
+	cache *credentials.Credentials
+}
+
+func (r renewOnRejection) RoundTrip(req *http.Request) (*http.Response, error) {
+	resp, err := r.next.RoundTrip(req)
+	// S3 reports ExpiredToken with status 400 and an unknown access key with status 403.
+	if err == nil && (resp.StatusCode == http.StatusBadRequest || resp.StatusCode == http.StatusForbidden) {
+		r.cache.Expire()
+	}
+	return resp, err
+}

@@ -1,0 +1,148 @@
+package bucket
+
+import (
+	"bytes"
+	"context"
+	"crypto/md5"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// mockNetwork is a test server and a transport that can reach no other address.
+type mockNetwork struct {
+	*httptest.Server
+	transport *http.Transport
+	// namedHost is the server's address with a reserved name that only the transport resolves.
+	namedHost string
+}
+
+func newMockNetwork(t *testing.T, server *httptest.Server) *mockNetwork {
+	t.Cleanup(server.Close)
+	addr := server.Listener.Addr().String()
+	n := &mockNetwork{Server: server, namedHost: strings.Replace(addr, "127.0.0.1", "store.test", 1), transport: server.Client().Transport.(*http.Transport).Clone()}
+	n.transport.DialContext = func(ctx context.Context, network, to string) (net.Conn, error) {
+		if to != addr && !strings.HasSuffix(to, n.namedHost) {
+			t.Errorf("attempt to connect to %s", to)
+			return nil, fmt.Errorf("%s is not the mock server", to)
+		}
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}
+	t.Cleanup(n.transport.CloseIdleConnections)
+	return n
+}
+
+// requestLog collects one line per request.
+type requestLog struct {
+	mu    sync.Mutex
+	lines []string
+}
+
+func (l *requestLog) add(line string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lines = append(l.lines, line)
+}
+
+// want checks the lines since the previous call.
+func (l *requestLog) want(t *testing.T, lines ...string) {
+	t.Helper()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !slices.Equal(l.lines, lines) {
+		t.Errorf("requests: %q, want %q", l.lines, lines)
+	}
+	l.lines = nil
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func putSmallFile(t *testing.T, b *Bucket) error {
+	return b.Put(t.Context(), "x", strings.NewReader("y"))
+}
+
+// accessKeyOf returns the access key ID that signed r.
+func accessKeyOf(r *http.Request) string {
+	_, rest, _ := strings.Cut(r.Header.Get("Authorization"), "Credential=")
+	id, _, _ := strings.Cut(rest, "/")
+	return id
+}
+
+func TestUploadsHaveContentMD5(t *testing.T) {
+	var log requestLog
+	// With TLS, the request body is the plain content instead of signed chunks.
+	n := newMockNetwork(t, httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, err := io.ReadAll(r.Body)
+		switch sum := md5.Sum(body); {
+		case r.Method == http.MethodPut:
+			log.add(fmt.Sprint(len(body), err == nil && r.Header.Get("Content-MD5") == base64.StdEncoding.EncodeToString(sum[:])))
+			w.Header().Set("ETag", `"tag"`)
+		case r.URL.Query().Has("uploads"):
+			fmt.Fprint(w, "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>")
+		default:
+			fmt.Fprint(w, "<CompleteMultipartUploadResult><Bucket>logs</Bucket></CompleteMultipartUploadResult>")
+		}
+	})))
+	b, err := open(Config{URL: "s3://logs", Endpoint: n.URL, AccessKey: "id", SecretKey: "secret"}, n.transport, time.Now)
+	must(t, err)
+	for _, size := range []int{0, 5, uploadPartBytes + 3} {
+		must(t, b.Put(t.Context(), "x", bytes.NewReader(make([]byte, size))))
+	}
+	must(t, b.Swap(t.Context(), "manifest.json", nil, []byte("{}")))
+	log.want(t, "0 true", "5 true", fmt.Sprint(uploadPartBytes, true), "3 true", "2 true")
+}
+
+func TestAddressingStyles(t *testing.T) {
+	var log requestLog
+	n := newMockNetwork(t, httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { log.add(r.Host + r.URL.Path) })))
+	c := Config{URL: "s3://logs/a", Endpoint: "http://" + n.namedHost, AccessKey: "id", SecretKey: "secret"}
+	for _, c.Addressing = range []Addressing{AddressingAuto, AddressingPath, AddressingVirtualHost} {
+		b, err := open(c, n.transport, time.Now)
+		must(t, err)
+		must(t, putSmallFile(t, b))
+	}
+	log.want(t, n.namedHost+"/logs/a/x", n.namedHost+"/logs/a/x", "logs."+n.namedHost+"/a/x")
+	c.Endpoint = n.URL
+	if _, err := open(c, n.transport, time.Now); err == nil || !strings.Contains(err.Error(), "has an IP address") {
+		t.Errorf("virtual-host addressing with an IP address: %v", err)
+	}
+}
+
+func TestCredentialsFileIsReadAgain(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "credentials")
+	writeKey := func(id string) error {
+		return os.WriteFile(file, []byte("[default]\naws_access_key_id="+id+"\naws_secret_access_key=s\n"), 0o600)
+	}
+	var log requestLog
+	n := newMockNetwork(t, httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if log.add(accessKeyOf(r)); accessKeyOf(r) == "expired" {
+			if err := writeKey("renewed"); err != nil {
+				t.Error(err)
+			}
+			http.Error(w, "<Error><Code>ExpiredToken</Code></Error>", http.StatusBadRequest)
+		}
+	})))
+	must(t, writeKey("first"))
+	b, err := open(Config{URL: "s3://logs", Endpoint: n.URL, CredentialsFile: file}, n.transport, time.Now)
+	must(t, err)
+	for _, id := range []string{"first", "second", "", "expired"} { // "" leaves the file incomplete
+		must(t, writeKey(id))
+		must(t, putSmallFile(t, b))
+	}
+	log.want(t, "first", "second", "second", "expired", "renewed")
+}

@@ -1,0 +1,53 @@
+package backup
+
+import (
+	"io"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/multiraftd/multiraftd/client/backup/bucket"
+)
+
+func TestS3FlagsOverrideEnvironment(t *testing.T) {
+	t.Setenv("AWS_ACCESS_KEY_ID", "id")
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", "shared")
+	for _, tt := range []struct {
+		arg, key, file   string
+		useRole, invalid bool
+		addressing       bucket.Addressing
+	}{
+		{arg: "--s3-role=false", key: "id", file: "shared"},
+		{arg: "--s3-role", useRole: true},
+		{arg: "--s3-credentials=own", file: "own"},
+		{arg: "--s3-addressing= Virtual", key: "id", file: "shared", addressing: bucket.AddressingVirtualHost},
+		{arg: "--s3-addressing=path", key: "id", file: "shared", addressing: bucket.AddressingPath},
+		{arg: "--s3-addressing=dns", invalid: true},
+	} {
+		var f s3Flags
+		flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+		f.bind(flags)
+		if err := flags.Parse([]string{tt.arg}); err != nil {
+			t.Fatal(err)
+		}
+		c, err := f.bucketConfig("s3://logs")
+		if (err != nil) != tt.invalid || c.AccessKey != tt.key || c.CredentialsFile != tt.file || c.UseRole != tt.useRole || c.Addressing != tt.addressing {
+			t.Errorf("%s: key %q, file %q, role %v, addressing %v, %v", tt.arg, c.AccessKey, c.CredentialsFile, c.UseRole, c.Addressing, err)
+		}
+	}
+}
+
+// The zero time would select a full restore.
+func TestUntilFlagIsNeverZeroTime(t *testing.T) {
+	const earliest = "0001-01-01T00:00:00Z"
+	cmd := new(cobra.Command)
+	cmd.SetErr(io.Discard)
+	cmd.Flags().String("until", "", "")
+	if err := cmd.Flags().Set("until", earliest); err != nil {
+		t.Fatal(err)
+	}
+	if until, err := parseUntilFlag(cmd, earliest); err == nil && until.IsZero() {
+		t.Error("--until is ignored")
+	}
+}
