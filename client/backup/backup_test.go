@@ -283,3 +283,19 @@ func TestBackupOmitsDeletedRecords(t *testing.T) {
 		t.Errorf("%d records after an increment", m.Topics[0].Records())
 	}
 }
+
+func TestBackupExplainsOccupiedLocation(t *testing.T) {
+	r := newFixture(t)
+	for file, want := range map[string]string{
+		"photo.jpg":              `the unrelated file "photo.jpg"`,
+		"prod/manifest.json":     `its subdirectory "prod"`,
+		segmentName(1, 0, 0, ""): "backup files without their manifest.json",
+	} {
+		p := newInMemoryBackupLocation()
+		p.files[file] = nil
+		for _, o := range []Options{{Place: p}, {Place: p, Incremental: true}, {Place: p, Keep: 3}} {
+			_, err := Backup(r.ctx(), r.client, o)
+			wantError(t, err, ErrNotEmpty, want)
+		}
+	}
+}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path"
+	"slices"
 )
 
 // Errors returned by [Backup].
@@ -40,7 +42,26 @@ var (
 	ErrOffsets = errors.New("the records cannot be restored at their original offsets")
 	// ErrForeign means that a target topic contains records that did not come from the backup.
 	ErrForeign = errors.New("the topic contains records that are not from the backup")
+	// ErrTooEarly means that RestoreOptions.Until is before the oldest record of the selected topics.
+	ErrTooEarly = errors.New("the backup has no records from before the requested time")
 )
+
+// occupiedLocationError reports a location that contains files but no manifest. It matches both
+// ErrNotEmpty and ErrNoManifest.
+type occupiedLocationError struct{ files []File }
+
+func (e *occupiedLocationError) Unwrap() []error { return []error{ErrNotEmpty, ErrNoManifest} }
+
+func (e *occupiedLocationError) Error() string {
+	const start = "the backup location is not empty and contains no complete backup"
+	if i := slices.IndexFunc(e.files, func(f File) bool { return path.Base(f.Name) == manifestName }); i >= 0 {
+		return fmt.Sprintf("%s, but its subdirectory %.200q may contain one; add that subdirectory to the location, or choose a new or empty location", start, path.Dir(e.files[i].Name))
+	}
+	if i := slices.IndexFunc(e.files, func(f File) bool { return !isBackupFile(f.Name) }); i >= 0 {
+		return fmt.Sprintf("%s: found the unrelated file %.200q; choose a new or empty directory or S3 prefix", start, e.files[i].Name)
+	}
+	return fmt.Sprintf("%s: found backup files without their %s; put that file back, or choose a new or empty location", start, manifestName)
+}
 
 // ErrStalled means that a backup or restore made no progress for twice its Timeout.
 var ErrStalled = errors.New("the backup or restore made no progress")

@@ -27,7 +27,7 @@ type RestoreOptions struct {
 	// Place is the backup location. If it is nil, Dir is used.
 	Place Place
 	// Until limits the restore to records that the cluster stored before this time. The zero value
-	// restores the latest backup in full.
+	// restores the latest backup in full. See also [ErrTooEarly].
 	Until time.Time
 	// Topics lists the topics to restore. The default is all topics in the backup.
 	Topics []string
@@ -85,8 +85,8 @@ type Renumbered struct {
 // To resume an interrupted restore, call Restore again with the same options. Repeating a completed
 // restore appends nothing. On failure, the result lists the topics created so far.
 //
-// The error can match [ErrDamaged], [ErrOffsets], [ErrForeign], [ErrStalled], or a [client.Reason]
-// such as [client.TopicExists].
+// The error can match [ErrDamaged], [ErrOffsets], [ErrForeign], [ErrTooEarly], [ErrStalled], or a
+// [client.Reason] such as [client.TopicExists].
 func Restore(ctx context.Context, c *client.Client, o RestoreOptions) ([]Restored, error) {
 	a, err := openBackup(ctx, resolveBackupLocation(o.Dir, o.Place), o.Progress)
 	if err != nil {
@@ -110,13 +110,18 @@ func (r *restoreRun) selectStateToRestore(ctx context.Context) error {
 		return nil
 	}
 	view, notes, err := r.manifestAt(ctx, r.options.Until)
-	for _, n := range notes {
+	if err != nil {
+		return err
+	}
+	warnings, err := r.checkCutoffNotTooEarly(ctx, view, r.options.Until, r.options.Topics)
+	if err != nil {
+		return err
+	}
+	for _, n := range append(notes, warnings...) {
 		r.options.Note(n)
 	}
-	if err == nil {
-		r.manifest = view
-	}
-	return err
+	r.manifest = view
+	return nil
 }
 
 // restoreRun holds the state of one call to Restore.

@@ -81,12 +81,12 @@ func (t *destination) loadExistingManifest(ctx context.Context, incremental bool
 	switch {
 	case errors.Is(err, ErrNoManifest) && slices.ContainsFunc(files, func(f File) bool { return f.Name == unfinishedMarkerName }):
 		return nil, t.clearUnfinishedBackup(ctx, files)
+	case errors.Is(err, ErrNoManifest):
+		return nil, &occupiedLocationError{files}
 	case incremental:
 		return old, err
 	case err == nil:
 		return nil, fmt.Errorf("%w: found a backup made at %s; use --incremental to add to that backup", ErrNotEmpty, old.Ended.Format("2006-01-02 15:04:05Z07:00"))
-	case errors.Is(err, ErrNoManifest):
-		return nil, fmt.Errorf("%w and contains no complete backup; choose another location, or delete the files in this location", ErrNotEmpty)
 	}
 	return nil, errors.Join(ErrNotEmpty, err)
 }

@@ -30,7 +30,7 @@ func TestRestoreUntilStopsAtRequestedTime(t *testing.T) {
 	p := newInMemoryBackupLocation()
 	_, err := Backup(from.ctx(), from.client, Options{Place: p})
 	from.must(err)
-	for until, want := range map[string]int{"09:30:00": 90, "09:30:01": 93, "09:00:00": 0, "09:59:00": 177, "23:00:00": 180} {
+	for until, want := range map[string]int{"09:30:00": 90, "09:30:01": 93, "09:00:01": 3, "09:59:00": 177, "23:00:00": 180} {
 		to := newFixture(t)
 		clock, err := time.Parse("15:04:05", until)
 		to.must(err)
@@ -108,6 +108,8 @@ func TestRestoreUntilFallsBackToTimestamps(t *testing.T) {
 	if n := len(to.storedRecords("a", 0)); n != 4 || len(notes) != 1 || !strings.Contains(notes[0], "with the record timestamps instead: a") {
 		t.Errorf("%d records, %q", n, notes)
 	}
+	_, err = Restore(to.ctx(), to.client, RestoreOptions{Place: p, Until: baseTime.Add(-time.Hour)})
+	wantError(t, err, ErrTooEarly, "2024-12-24T09:00:01Z")
 }
 
 func TestRestoreUntilClampsCommittedOffsets(t *testing.T) {
