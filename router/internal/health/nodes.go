@@ -36,6 +36,20 @@ func (c *ClusterView) isCutOffFromMajority() bool {
 	return len(c.respondingNodes(voters)) < len(voters)/2+1 && len(voters) > 0
 }
 
+// lostMajorityAdvice ends the advice for a Raft group whose majority does not respond. The health
+// check cannot determine whether the nodes are permanently lost.
+const lostMajorityAdvice = "If the disks of a majority are permanently lost, stop all nodes and run multiraftd recover --data-dir DIR on a surviving node to preview a disaster recovery"
+
+// leaderlessAdvice returns the advice for a Raft group without a leader.
+func (c *ClusterView) leaderlessAdvice(g *raftGroupState) string {
+	const advice = "start the nodes that are not alive. If all nodes are running, wait for the leader election"
+	// If this node is cut off, the first finding already explains disaster recovery.
+	if len(c.respondingNodes(g.assignedNodes)) > len(g.assignedNodes)/2 || c.isCutOffFromMajority() {
+		return advice
+	}
+	return advice + ". " + lostMajorityAdvice
+}
+
 func (c *ClusterView) cutOffFromMajorityProblems() []*multiraftv1.HealthReason {
 	if !c.isCutOffFromMajority() {
 		return nil
@@ -50,7 +64,7 @@ func (c *ClusterView) cutOffFromMajorityProblems() []*multiraftv1.HealthReason {
 	}
 	alone.Add(fmt.Sprintf("node %d cannot reach a majority of the nodes", c.localNode),
 		fmt.Sprintf("node %d can reach only nodes %v out of the metadata Raft group's voters %v. This node also produced the health report, so the report may be wrong about the other nodes", c.localNode, c.respondingNodes(c.metadataVoters()), c.metadataVoters()),
-		fmt.Sprintf("query another node: mrctl %s cluster health. If that node responds, check the network of node %d. If no other node responds, start the nodes that are down", others, c.localNode))
+		fmt.Sprintf("query another node: mrctl %s cluster health. If that node responds, check the network of node %d. If no other node responds, start the nodes that are down. %s", others, c.localNode, lostMajorityAdvice))
 	return alone.findingsWithOmittedCount()
 }
 

@@ -64,7 +64,7 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 		}
 		if g.leader == 0 {
 			leaderless.Add(g.displayName+" has no leader", fmt.Sprintf("none of the reachable replicas is the leader. A leader election requires a majority of nodes %v. Currently, %s", g.assignedNodes, c.describeUnresponsiveNodes(g.assignedNodes)),
-				"start the nodes that are not alive. If all nodes are running, wait for the leader election")
+				c.leaderlessAdvice(&g))
 		}
 		for _, n := range g.divergedNodes {
 			diverged.Add(fmt.Sprintf("the replica of %s on node %d has diverged from the leader", g.displayName, n),

@@ -1,0 +1,30 @@
+package health
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+func TestHealthSuggestsRecoverWithoutMajority(t *testing.T) {
+	all := []raftcore.NodeID{1, 2, 3, 4, 5}
+	// The partition is on nodes 3 to 5. The value is the index of the first finding that suggests
+	// a recovery.
+	for runningNodes, want := range map[int]int{2: 0, 3: 2, 4: -1} {
+		c := ClusterView{localNode: 1, statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{},
+			raftGroups: []raftGroupState{{id: raftcore.MetadataGroup, leader: 1, assignedNodes: all, voters: all}, {id: 7, assignedNodes: all[2:]}}}
+		for i, id := range all {
+			if c.nodes = append(c.nodes, &metav1.Node{NodeId: uint64(id)}); i < runningNodes {
+				c.statusByNode[id] = &multiraftv1.NodeStatusResponse{}
+			}
+		}
+		problems := c.availabilityProblems()
+		if got := slices.IndexFunc(problems, func(r *multiraftv1.HealthReason) bool { return strings.Contains(r.GetTry(), "multiraftd recover") }); got != want {
+			t.Errorf("%d running nodes: finding %d suggests a recovery, want %d: %v", runningNodes, got, want, problems)
+		}
+	}
+}
