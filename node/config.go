@@ -154,6 +154,9 @@ type Config struct {
 	ConsumerSessionTimeout time.Duration
 	// Version is the build version that the node reports. The default is "devel".
 	Version string
+	// StartSettings is text that describes how the node was started. It must not contain secrets.
+	// From cluster version 8 on, the node stores it in DataDir; see [StartSettingsOffline].
+	StartSettings string
 	// Tracing configures trace sampling and export. Set Ratio, Endpoint, Exporter and RingSpansMax;
 	// the node fills in its own identity. The zero value traces rare events and requests that the
 	// caller has sampled, and exports spans only if the OTEL_* environment variables configure an

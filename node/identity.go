@@ -24,6 +24,9 @@ const (
 	journalDir = "journal"
 )
 
+// storeLockFile is the file in storeDir that Pebble locks while the store is open.
+const storeLockFile = "LOCK"
+
 // ignoredDirEntryPatterns match the entries that file systems create themselves, such as fsck
 // results and snapshots. They appear if the data directory is a mount point. NFS renames a file
 // that is deleted while open to .nfs followed by a number.
@@ -102,11 +105,16 @@ func checkDataDir(dir string) error {
 		return &DataError{fmt.Sprintf("cannot read the data directory: %v", err)}
 	}
 	for _, n := range names {
-		if !slices.Contains([]string{storeDir, journalDir, reserveFile, clusterVersionFileName, excludedByRecoveryFile}, n.Name()) && !strings.HasPrefix(n.Name(), preRecoveryBackupPrefix) && !isCreatedByFileSystem(n.Name()) {
+		if !isDataDirEntry(n.Name()) {
 			return &DataError{fmt.Sprintf("%s is not a data directory of multiraftd: it contains the unexpected file %q; use an empty or new directory", dir, n.Name())}
 		}
 	}
 	return checkVersionFile(dir)
+}
+
+// isDataDirEntry reports whether a data directory may contain a file or directory with this name.
+func isDataDirEntry(name string) bool {
+	return slices.Contains([]string{storeDir, journalDir, reserveFile, clusterVersionFileName, excludedByRecoveryFile}, name) || strings.HasPrefix(name, preRecoveryBackupPrefix) || isCreatedByFileSystem(name)
 }
 
 // loadIdentity reads the node's identity from the store and checks it against cfg. For an empty
@@ -120,11 +128,17 @@ func loadIdentity(kv store.KV, cfg Config) (store.Node, error) {
 	if err := errors.Join(err, v.Close()); err != nil {
 		return store.Node{}, &DataError{withRecoveryHint(err, cfg.ID).Error()}
 	}
+	return resolveIdentity(self, ok, cfg)
+}
+
+// resolveIdentity checks the stored identity self against cfg. If the store has no identity
+// (isStored is false), it returns a new one.
+func resolveIdentity(self store.Node, isStored bool, cfg Config) (store.Node, error) {
 	if self.NodeID == 0 && cfg.ID != 0 && len(cfg.Join) > 0 {
 		return store.Node{}, &UsageError{[]string{fmt.Sprintf("--node-id %d cannot be combined with --join: the cluster assigns the ID of a joining node, so remove --node-id", cfg.ID)}}
 	}
 	set := FormatBootstrap(cfg.Bootstrap)
-	if !ok {
+	if !isStored {
 		if set == "" && len(cfg.Join) == 0 {
 			return store.Node{}, &UsageError{[]string{"the data directory is empty: set --bootstrap to create a new cluster, or --join to join an existing one"}}
 		}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -93,7 +94,7 @@ func copyFiles(from, to string) error {
 	}
 	for _, n := range names {
 		// Skip the lock file: closing any descriptor of it would release this process's lock.
-		if n.Name() == "LOCK" || n.IsDir() {
+		if n.Name() == storeLockFile || n.IsDir() {
 			continue
 		}
 		immutable := n.Name() != last && slices.Contains([]string{".seg", ".sst", ".blob"}, filepath.Ext(n.Name()))
@@ -119,4 +120,54 @@ func copyFile(from, to string, immutable bool) (err error) {
 	}
 	_, err = io.Copy(target, source)
 	return errors.Join(err, target.Sync(), target.Close())
+}
+
+// startRecordFile is the name of the file that holds the startRecord. The file is in storeDir,
+// because an earlier build would report an unknown file in the data directory instead of the newer
+// cluster version.
+const startRecordFile = "last-start.json"
+
+// startRecord describes a node's latest start to commands that run in another process. The node
+// itself never reads it.
+type startRecord struct {
+	NodeID      raftcore.NodeID `json:"node_id"`
+	Bootstrap   string          `json:"bootstrap,omitempty"` // as in store.Node
+	ListenAddrs []string        `json:"listen_addrs"`
+	Settings    string          `json:"settings"` // Config.StartSettings
+}
+
+// writeStartRecord stores the startRecord if cluster version v allows it. A failure is only logged,
+// because the node can run without the record.
+func (r *registration) writeStartRecord(v raftcore.Version) {
+	if r.cfg.KV != nil || r.cfg.StartSettings == "" || !v.Has(raftcore.FeatureStartRecord) {
+		return
+	}
+	self := r.identity()
+	record := startRecord{NodeID: self.NodeID, Bootstrap: self.Bootstrap, Settings: r.cfg.StartSettings}
+	for _, l := range r.cfg.listenAddrs() {
+		record.ListenAddrs = append(record.ListenAddrs, l.addr)
+	}
+	text, err := json.Marshal(record)
+	if err == nil {
+		err = writeFileSynced(filepath.Join(r.cfg.DataDir, storeDir), startRecordFile, string(text))
+	}
+	if err != nil {
+		r.cfg.Logger.Warn("cannot record the node's settings in the data directory: multiraftd recover will print incomplete start commands", "err", err)
+	}
+}
+
+// readStartRecord returns false if the record is missing, unreadable or was torn by a power loss.
+func readStartRecord(dataDir string) (record startRecord, ok bool) {
+	text, err := os.ReadFile(filepath.Join(dataDir, storeDir, startRecordFile))
+	if err != nil || json.Unmarshal(text, &record) != nil {
+		return startRecord{}, false
+	}
+	return record, true
+}
+
+// StartSettingsOffline returns the Config.StartSettings that a node last recorded in the data
+// directory dir, or "" if there are none.
+func StartSettingsOffline(dir string) string {
+	record, _ := readStartRecord(dir) // a missing record has no settings
+	return record.Settings
 }

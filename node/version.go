@@ -30,6 +30,7 @@ func (r *registration) raiseClusterVersion(v raftcore.Version) error {
 			return err
 		}
 	}
+	r.writeStartRecord(v)
 	r.peerTransport.RequireClusterVersion(uint32(v))
 	r.cfg.Logger.Info("this node now uses a higher cluster version (like Kafka's metadata.version): releases that do not support the new version cannot open this data directory", "version", v)
 	return nil
@@ -46,6 +47,7 @@ func (r *registration) restoreMinimumVersion() error {
 	if r.cfg.KV != nil {
 		return nil
 	}
+	r.writeStartRecord(v)
 	return writeVersionFile(r.cfg.DataDir, v)
 }
 

@@ -88,6 +88,8 @@ const (
 	// changes no stored format, so a node that supports it does so even before the cluster version
 	// is raised.
 	FeatureEntryRepair = Feature(Version8)
+	// FeatureStartRecord records the settings of a node's latest start in its data directory.
+	FeatureStartRecord = Feature(Version8)
 	// FeatureAllTopicSettings allows the Kafka topic settings and values that an earlier build would
 	// reject or ignore, such as compression.type and the timestamp settings.
 	FeatureAllTopicSettings = Feature(Version8)

@@ -9,8 +9,12 @@ import (
 
 // PebbleOptions configure an on-disk store.
 type PebbleOptions struct {
-	// Dir is the store's directory. It is created if it is missing, and must hold nothing else.
+	// Dir is the store's directory. It is created if it is missing. The store ignores files whose
+	// names Pebble does not use.
 	Dir string
+	// ReadWithoutLock makes OpenReadOnly take no lock, so that it cannot stop a node from starting.
+	// Reads may fail if a node modifies the store meanwhile.
+	ReadWithoutLock bool
 	// FS is the filesystem; nil means the operating system's.
 	FS vfs.FS
 	// OnFatal is called once, with the first failure of a write, an fsync or a background job. It

@@ -13,14 +13,14 @@ import (
 
 // OpenReadOnly opens the store in o.Dir and o.JournalDir as a node would, but without modifying the
 // disk. All writes, including those of crash recovery, stay in memory and are discarded by Close.
-// The store is locked while it is open. OpenReadOnly returns the errors of OpenPebble, or
-// fs.ErrNotExist if there is no store.
+// The store is locked while it is open, unless o.ReadWithoutLock is set. OpenReadOnly returns the
+// errors of OpenPebble, or fs.ErrNotExist if there is no store.
 func OpenReadOnly(o PebbleOptions) (KV, error) {
 	o.setDefaults()
 	if _, err := o.FS.Stat(o.Dir); err != nil {
 		return nil, fmt.Errorf("open store %s: %w", o.Dir, err)
 	}
-	o.FS, o.noCompactions = &overlayFS{FS: o.FS, memoryLayer: vfs.NewMem(), hiddenDiskFiles: map[string]bool{}}, true
+	o.FS, o.noCompactions = &overlayFS{FS: o.FS, memoryLayer: vfs.NewMem(), hiddenDiskFiles: map[string]bool{}, skipLock: o.ReadWithoutLock}, true
 	hasJournal, err := (&segmentFS{FS: o.FS, dir: o.JournalDir}).hasSegments()
 	switch {
 	case err != nil:
@@ -42,6 +42,7 @@ func OpenReadOnly(o PebbleOptions) (KV, error) {
 type overlayFS struct {
 	vfs.FS      // the underlying disk, which is only read
 	memoryLayer *vfs.MemFS
+	skipLock    bool
 
 	mu              sync.Mutex
 	hiddenDiskFiles map[string]bool // files on disk that were deleted, or replaced by one in memory
@@ -196,6 +197,9 @@ func (f *overlayFS) MkdirAll(dir string, perm fs.FileMode) error {
 // Lock takes the lock on the real disk, so that no node can open the store meanwhile. On a
 // read-only file system it takes no lock, because no node can start there.
 func (f *overlayFS) Lock(name string) (io.Closer, error) {
+	if f.skipLock {
+		return io.NopCloser(nil), nil
+	}
 	lock, err := f.FS.Lock(name)
 	if errors.Is(err, syscall.EROFS) {
 		return io.NopCloser(nil), nil

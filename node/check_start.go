@@ -1,0 +1,191 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/multiraftd/multiraftd/node/internal/hostcheck"
+	"github.com/multiraftd/multiraftd/node/tracing"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// CheckStart returns a [*UsageError] that lists the problems that would make [Start] fail on this
+// machine, or nil. After [Config.Validate], it checks the open file limit, the audit log, the listen
+// addresses, the data directory and the trace exporter. It does not contact other nodes.
+//
+// CheckStart changes no file and takes no lock. It binds each listen address for a moment. If a
+// node is running on DataDir, CheckStart checks whether c would work after that node has stopped.
+// That node must run in another process, because the check would release this process's lock on
+// the store.
+func (c *Config) CheckStart(ctx context.Context) error {
+	if err := c.Validate(); err != nil {
+		return err
+	}
+	var faults []string
+	report := func(flag string, err error) {
+		switch {
+		case err == nil:
+		case strings.HasPrefix(err.Error(), "--"): // the message already names its flag
+			faults = append(faults, err.Error())
+		default:
+			faults = append(faults, flag+": "+err.Error())
+		}
+	}
+	report("--client-connections-max", c.checkConnectionLimit())
+	report("--audit-log", c.checkAuditLogPath())
+	isRunning := false
+	if c.KV == nil {
+		var err error
+		isRunning, err = c.checkDataDirUsable()
+		report("--data-dir", err)
+	}
+	faults = append(faults, c.listenAddrProblems(isRunning)...)
+	report("--otlp-endpoint", c.checkTraceExporter(ctx))
+	if len(faults) > 0 {
+		return &UsageError{faults}
+	}
+	return nil
+}
+
+// checkAuditLogPath returns an error if Start could not open the audit log, or if the log would make
+// the data directory unusable.
+func (c *Config) checkAuditLogPath() error {
+	if c.AuditLog == "" {
+		return nil
+	}
+	file, fileErr := resolvePath(c.AuditLog)
+	dataDir, dirErr := resolvePath(c.DataDir)
+	if err := cmp.Or(fileErr, dirErr); err != nil {
+		return err
+	}
+	const separator = string(filepath.Separator)
+	if c.KV == nil && (filepath.Dir(file) == dataDir && !isDataDirEntry(filepath.Base(file)) || strings.HasPrefix(dataDir+separator, file+separator)) {
+		return fmt.Errorf("%s overlaps the data directory %s, which must contain only the node's data; put the audit log in another directory", c.AuditLog, c.DataDir)
+	}
+	return hostcheck.WritableFile(c.AuditLog)
+}
+
+// resolvePath returns name as an absolute path. It resolves the symbolic links in the part of the
+// path that exists.
+func resolvePath(name string) (string, error) {
+	name, err := filepath.Abs(name)
+	if err != nil || name == filepath.Dir(name) {
+		return name, err
+	}
+	if resolved, err := filepath.EvalSymlinks(name); err == nil {
+		return resolved, nil
+	}
+	dir, err := resolvePath(filepath.Dir(name))
+	return filepath.Join(dir, filepath.Base(name)), err
+}
+
+// checkDataDirUsable returns an error if Start would reject the data directory. isRunning reports
+// whether a node is using the directory, even if there is an error.
+func (c *Config) checkDataDirUsable() (isRunning bool, err error) {
+	lockFile := filepath.Join(c.DataDir, storeDir, storeLockFile)
+	isRunning, lockErr := hostcheck.MayBeLocked(lockFile)
+	if err := cmp.Or(checkDataDir(c.DataDir), checkNotExcludedByRecovery(c.DataDir), hostcheck.WritableDir(c.DataDir),
+		hostcheck.WritableDir(filepath.Join(c.DataDir, storeDir)), hostcheck.WritableDir(filepath.Join(c.DataDir, journalDir)), lockErr); err != nil {
+		return isRunning, err
+	}
+	if isRunning {
+		// The store of a running node cannot be read, but the start record holds its identity.
+		last, ok := readStartRecord(c.DataDir)
+		if !ok {
+			return true, nil
+		}
+		return true, c.checkIdentity(resolveIdentity(store.Node{NodeID: last.NodeID, Bootstrap: last.Bootstrap}, true, *c))
+	}
+	if _, err := os.Stat(filepath.Join(c.DataDir, storeDir)); errors.Is(err, fs.ErrNotExist) {
+		return false, c.checkIdentity(resolveIdentity(store.Node{}, false, *c))
+	}
+	return false, cmp.Or(hostcheck.WritableFile(lockFile), c.checkStoppedStore())
+}
+
+// checkStoppedStore opens the store as Start does, but keeps all writes in memory.
+func (c *Config) checkStoppedStore() (err error) {
+	kv, err := store.OpenReadOnly(store.PebbleOptions{Dir: filepath.Join(c.DataDir, storeDir), JournalDir: filepath.Join(c.DataDir, journalDir), ReadWithoutLock: true})
+	if err != nil {
+		return storeOpenError(err, c.DataDir, c.ID)
+	}
+	defer func() { err = errors.Join(err, kv.Close()) }()
+	self, err := loadIdentity(kv, *c)
+	if err := c.checkIdentity(self, err); err != nil {
+		return err
+	}
+	return checkMetadataIntact(kv, self.NodeID)
+}
+
+// checkIdentity takes the results of resolveIdentity. It returns err, or an error if the peer
+// certificate is for a different node than self.
+func (c *Config) checkIdentity(self store.Node, err error) error {
+	if err != nil || self.NodeID == 0 {
+		return err
+	}
+	certs, _ := c.loadCerts(new(certCounters)) // Validate has reported the problems
+	return certs.peer.Own(uint64(self.NodeID))
+}
+
+// listenAddr is a listen address and the flag that sets it.
+type listenAddr struct{ flag, addr string }
+
+// listenAddrs returns all addresses that the node listens on.
+func (c *Config) listenAddrs() []listenAddr {
+	all := []listenAddr{{"--client-addr", c.ClientAddr}, {"--peer-addr", c.PeerAddr}, {"--http-addr", c.HTTPAddr}}
+	for _, addr := range c.KafkaAddrs {
+		all = append(all, listenAddr{"--kafka-addr", addr})
+	}
+	return slices.DeleteFunc(all, func(l listenAddr) bool { return l.addr == "" })
+}
+
+// listenAddrProblems returns a message for each address that Start could not listen on. If a node is
+// running on the data directory, the addresses of that node count as free.
+func (c *Config) listenAddrProblems(isRunning bool) (problems []string) {
+	last, hasRecord := readStartRecord(c.DataDir)
+	all := c.listenAddrs()
+	for i, l := range all {
+		overlaps := func(other string) bool { return listenAddrsOverlap(l.addr, other) }
+		if j := slices.IndexFunc(all[:i], func(other listenAddr) bool { return overlaps(other.addr) }); j >= 0 {
+			problems = append(problems, fmt.Sprintf("%s %s uses the same port as %s %s: give each listener its own port", l.flag, l.addr, all[j].flag, all[j].addr))
+			continue
+		}
+		lis, err := net.Listen("tcp", l.addr)
+		if err == nil {
+			err = lis.Close()
+		}
+		isOwnAddr := errors.Is(err, syscall.EADDRINUSE) && isRunning && (!hasRecord || slices.ContainsFunc(last.ListenAddrs, overlaps))
+		if err != nil && !isOwnAddr {
+			problems = append(problems, fmt.Sprintf("%s: %v", l.flag, err))
+		}
+	}
+	return problems
+}
+
+// listenAddrsOverlap reports whether listening on a prevents listening on b.
+func listenAddrsOverlap(a, b string) bool {
+	x, errX := net.ResolveTCPAddr("tcp", a)
+	y, errY := net.ResolveTCPAddr("tcp", b)
+	return errX == nil && errY == nil && x.Port != 0 && x.Port == y.Port && (x.IP.Equal(y.IP) || isWildcardAddr(a) || isWildcardAddr(b))
+}
+
+// checkTraceExporter creates and closes the OTLP exporter, which also depends on the OTEL_*
+// environment variables. The exporter connects only when it has spans to send.
+func (c *Config) checkTraceExporter(ctx context.Context) error {
+	if c.Tracing.Exporter != nil {
+		return nil
+	}
+	tracer, err := tracing.New(ctx, c.Tracing)
+	if err != nil {
+		return err
+	}
+	return tracer.Close(ctx)
+}

@@ -1,0 +1,54 @@
+package hostcheck
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// WritableFile returns an error if the process could neither open the named file for writing nor
+// create it. The file's directory must exist.
+func WritableFile(name string) error {
+	info, err := os.Stat(name)
+	switch {
+	case err == nil && info.IsDir():
+		return fmt.Errorf("%s is a directory, not a file", name)
+	case err == nil:
+		return checkWritePermission(name, false)
+	case !errors.Is(err, fs.ErrNotExist):
+		return err
+	}
+	// Unlike filepath.Dir, Split does not clean the path, so "missing/../file" fails as in open(2).
+	dir, _ := filepath.Split(name)
+	if target, err := os.Readlink(name); err == nil { // opening a dangling link creates its target
+		if !filepath.IsAbs(target) {
+			target = dir + target
+		}
+		return WritableFile(target)
+	}
+	if _, err := os.Stat(dir + "."); errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("cannot create %s: its directory does not exist; create the directory first", name)
+	}
+	return checkWritePermission(dir+".", true)
+}
+
+// WritableDir returns an error if the process could not create files in the named directory, after
+// creating the directory and its parents if necessary.
+func WritableDir(name string) error {
+	for dir := filepath.Clean(name); ; dir = filepath.Dir(dir) {
+		info, err := os.Stat(dir)
+		switch {
+		case err == nil && !info.IsDir():
+			return fmt.Errorf("%s is not a directory", dir)
+		case err == nil:
+			return checkWritePermission(dir, true)
+		case !errors.Is(err, fs.ErrNotExist) || dir == filepath.Dir(dir):
+			return err
+		}
+		if target, err := os.Readlink(dir); err == nil {
+			return fmt.Errorf("%s is a symbolic link to %s, which does not exist", dir, target)
+		}
+	}
+}

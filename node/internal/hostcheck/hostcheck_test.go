@@ -1,0 +1,30 @@
+package hostcheck
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// Each prediction must match the result of the real operation.
+func TestPredictionsMatchFileSystem(t *testing.T) {
+	for _, name := range []string{"new", "new/", "new/new", "new/../new", "file", "file/new", "dir", "dir/new", "readonly/new", "dangling", "dangling/new", "broken", "loop"} {
+		for _, isDir := range []bool{false, true} {
+			t.Chdir(t.TempDir())
+			if err := errors.Join(os.WriteFile("file", nil, 0o600), os.Mkdir("dir", 0o700), os.Mkdir("readonly", 0o500),
+				os.Symlink("dir/new", "dangling"), os.Symlink("new/new", "broken"), os.Symlink("loop", "loop")); err != nil {
+				t.Fatal(err)
+			}
+			var predicted, actual error
+			if isDir {
+				predicted, actual = WritableDir(name), os.MkdirAll(filepath.Join(name, "sub"), 0o700)
+			} else {
+				predicted, actual = WritableFile(name), os.WriteFile(name, nil, 0o600)
+			}
+			if (predicted == nil) != (actual == nil) {
+				t.Errorf("%s (directory: %v): predicted %v, got %v", name, isDir, predicted, actual)
+			}
+		}
+	}
+}
