@@ -21,6 +21,14 @@ import (
 
 const envPrefix = "MULTIRAFT_"
 
+// envSourcePrefix starts the source of a setting that comes from an environment variable.
+const envSourcePrefix = "environment "
+
+// envVarName returns the name of the environment variable for a setting.
+func envVarName(key string) string {
+	return envPrefix + strings.ToUpper(strings.ReplaceAll(key, "-", "_"))
+}
+
 // clientEnvVars lists the environment variables of mrctl and mrbench. The server ignores them,
 // although it rejects other unknown MULTIRAFT_ variables.
 var clientEnvVars = []string{"MULTIRAFT_ADDR", "MULTIRAFT_TLS_CA", "MULTIRAFT_TLS_CERT", "MULTIRAFT_TLS_KEY", "MULTIRAFT_TLS_SERVER_NAME", passwordEnv}
@@ -38,7 +46,9 @@ func loadConfig(flags *pflag.FlagSet, stderr io.Writer) (node.Config, *slog.Logg
 	if problems = append(problems, more...); len(problems) > 0 {
 		return node.Config{}, nil, &node.UsageError{Faults: problems}
 	}
-	return cfg, logger, nil
+	var err error
+	cfg.StartSettings, err = e.encodeStartSettings()
+	return cfg, logger, err
 }
 
 // collectSettings determines the text and source of every setting without parsing the values. If
@@ -84,7 +94,7 @@ func (e mergedSettings) applyEnvVars() (problems []string) {
 			problems = append(problems, fmt.Sprintf("unknown environment variable %s%s", name, suggestSimilarEnvVars(name)))
 			continue
 		}
-		e[key] = settingValue{text, "environment " + name}
+		e[key] = settingValue{text, envSourcePrefix + name}
 	}
 	return problems
 }

@@ -2,11 +2,13 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/multiraftd/multiraftd/node"
 )
@@ -23,25 +25,46 @@ func configCommand() *cobra.Command {
 }
 
 func configCheckCommand() *cobra.Command {
+	var settingsOnly bool
 	cmd := &cobra.Command{
 		Use:   "check --config FILE",
 		Short: "Validate a configuration without starting the node",
 		Long: "Validate a configuration without starting the node. The command reads the same flags,\n" +
 			"environment variables and configuration file as multiraftd start. It reports every problem\n" +
-			"together with its source, and exits with code 2 if there are any. It does not open the data\n" +
-			"directory or any port.",
+			"together with its source, and exits with code 2 if there are any.\n\n" +
+			"If the settings are valid, the command also checks that the node could start on this machine:\n" +
+			"it checks the data directory, the audit log, the listen addresses and the open file limit. Run\n" +
+			"it as the node's user. The command changes no files, and works while the node is running.",
 		Example: "  multiraftd config check --config /etc/multiraftd/multiraftd.yaml",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if _, _, err := loadConfig(cmd.Flags(), io.Discard); err != nil {
+			cfg, _, err := loadConfig(cmd.Flags(), io.Discard)
+			if err == nil && !settingsOnly {
+				err = addSettingSources(cfg.CheckStart(cmd.Context()), cmd.Flags())
+			}
+			if err != nil {
 				return err
 			}
-			_, err := fmt.Fprintln(cmd.OutOrStdout(), "ok")
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), "ok")
 			return err
 		},
 	}
 	defineStartFlags(cmd.Flags())
+	cmd.Flags().BoolVar(&settingsOnly, "settings-only", false, "skip the checks of the data directory, audit log, ports and limits; use this to check the configuration of another machine")
 	return cmd
+}
+
+// addSettingSources adds the source of the setting, such as a file and line, to each problem in a
+// usage error.
+func addSettingSources(err error, flags *pflag.FlagSet) error {
+	var usage *node.UsageError
+	if errors.As(err, &usage) {
+		settings, _, _ := collectSettings(flags) // loadConfig has reported the problems
+		for i, problem := range usage.Faults {
+			usage.Faults[i] = settings.addSourceToError(problem)
+		}
+	}
+	return err
 }
 
 func configShowCommand() *cobra.Command {

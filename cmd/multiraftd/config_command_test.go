@@ -28,7 +28,7 @@ func writeConfigFile(t *testing.T, text string) string {
 }
 
 func TestConfigCheckAcceptsValidFile(t *testing.T) {
-	code, stdout, stderr := runCommand(t, "config", "check", "--config", writeConfigFile(t, minimalConfig))
+	code, stdout, stderr := runCommand(t, "config", "check", "--settings-only", "--config", writeConfigFile(t, minimalConfig))
 	if code != exitOK || stdout != "ok\n" || stderr != "" {
 		t.Errorf("exit %d, %q, %q", code, stdout, stderr)
 	}
@@ -84,7 +84,7 @@ func TestConfigCheckRejectsMalformedFile(t *testing.T) {
 
 func TestConfigRejectsSecondYAMLDocument(t *testing.T) {
 	for _, text := range []string{"---\n" + minimalConfig, minimalConfig + "...\n# the end\n"} {
-		if code, _, stderr := runCommand(t, "config", "check", "--config", writeConfigFile(t, text)); code != exitOK {
+		if code, _, stderr := runCommand(t, "config", "check", "--settings-only", "--config", writeConfigFile(t, text)); code != exitOK {
 			t.Errorf("%q: exit %d, %s", text, code, stderr)
 		}
 	}

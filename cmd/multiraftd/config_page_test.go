@@ -29,7 +29,7 @@ A node reads its settings at startup. The node refuses to start if the configura
 
 ## Value formats
 
-- Sizes are a number of bytes with an optional unit: '4MiB', '500MB', '1000'.
+- Sizes are a number of bytes with an optional unit: '4MiB', '500MB', '1000'. A one-letter unit, as in '2G', is rejected because it could mean 'GB' or 'GiB'.
 - Durations need a unit: '500ms', '90m', '7d'.
 - List values are separated by commas. In the configuration file, you can write a list value as a YAML list instead.
 - A '~' at the start of a path stands for the home directory.
@@ -42,6 +42,20 @@ A node reads its settings at startup. The node refuses to start if the configura
 multiraftd config check --config /etc/multiraftd/multiraftd.yaml
 multiraftd config show --config /etc/multiraftd/multiraftd.yaml
 '''
+
+'config check' reads the TLS, password and OAuth key files. If all settings are valid, it also checks that the node could start on this machine:
+
+| Check | Examples of problems |
+|---|---|
+| Data directory | The directory is not writable, contains unrelated files, belongs to another node, has a store that does not open, or is empty while neither 'bootstrap' nor 'join' is set. |
+| Audit log | The file's directory is missing or not writable, or is the data directory. |
+| Listen addresses | An address is not local, is in use, or has the same port as another listener. |
+| Open file limit | 'client-connections-max' is too high for the limit of the shell that runs the check. |
+| Trace exporter | The 'OTEL_*' environment variables conflict. |
+
+Run 'config check' as the user that runs the node, because the result depends on file permissions. The command exits with code 2 if it finds a problem. To check the configuration of another machine, pass '--settings-only', which skips the checks in the table.
+
+'config check' changes no files and contacts no other node, but binds each listen address for a moment. You can run it while the node is running: the node's own ports then count as free, and the store is not opened. Before [cluster version](upgrade.md#cluster-version) 8, the check of a running node also skips the node ID, the 'bootstrap' list and ports that are in use.
 `
 
 // configDocSections lists the sections of docs/configuration.md in order, with the settings in

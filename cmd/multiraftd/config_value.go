@@ -25,7 +25,7 @@ func suggestSimilarConfigKeys(key string) string {
 func suggestSimilarEnvVars(name string) string {
 	var names []string
 	for _, s := range allSettings {
-		names = append(names, envPrefix+strings.ToUpper(strings.ReplaceAll(s.name, "-", "_")))
+		names = append(names, envVarName(s.name))
 	}
 	return cliutil.DidYouMeanSuffix(name, names)
 }

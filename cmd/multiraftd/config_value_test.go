@@ -48,7 +48,7 @@ func TestConfigExpandsTildeInPaths(t *testing.T) {
 		}
 	}
 	must(t, os.WriteFile(filepath.Join(home, "node.yaml"), []byte(minimalConfig), 0o600))
-	if code, _, stderr := runCommand(t, "config", "check", "--config=~/node.yaml"); code != exitOK {
+	if code, _, stderr := runCommand(t, "config", "check", "--settings-only", "--config=~/node.yaml"); code != exitOK {
 		t.Errorf("the file itself: exit %d, %s", code, stderr)
 	}
 }

@@ -66,7 +66,7 @@ func (s configSources) load(t *testing.T) (node.Config, error) {
 	case !errors.As(err, &usage) || len(usage.Faults) == 0 || strings.TrimSpace(err.Error()) == "":
 		t.Errorf("not a usage error: %v", err)
 	}
-	cfg.Logger = nil
+	cfg.Logger, cfg.StartSettings = nil, "" // these differ between equivalent sources
 	return cfg, err
 }
 

@@ -38,7 +38,10 @@ func (e mergedSettings) memoryLimitBytes() (int64, error) {
 		return 0, nil
 	}
 	n, err := parseByteSize(text)
-	if err != nil || n < memoryBytesMin {
+	if err != nil {
+		return 0, fmt.Errorf("%s %q: %w; the setting must be auto, or a size of at least 256MiB", e.flagNameWithSource("memory"), text, err)
+	}
+	if n < memoryBytesMin {
 		return 0, fmt.Errorf("%s %q: want auto, or a size of at least 256MiB (use a unit such as MiB, GiB or GB)", e.flagNameWithSource("memory"), text)
 	}
 	return int64(n), nil

@@ -181,7 +181,7 @@ func (m *nodeInstallation) printNextSteps(host string, newHosts []string) error 
 // joinCommandLine returns a shell command that runs "multiraftd join" on newHost over ssh. The
 // private key travels on stdin, so it never appears on a command line.
 func (m *nodeInstallation) joinCommandLine(newHost string) string {
-	file := m.configDirPath("join", newHost)
+	file := quote.Word(m.configDirPath("join", newHost))
 	if os.Getenv("SUDO_USER") != "" {
 		return quote.Command("sudo cat %s", file) + " | " + quote.Command("ssh %s sudo multiraftd join", newHost)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -101,7 +102,7 @@ func (r *recoveryRun) printRecoveryPlan() {
 	case len(r.recoveryPlan.GroupRecoveries) == 0:
 		fmt.Fprintf(r.out, "%s.\n", capitalize(recovery.ErrRecoveryNotNeeded.Error()))
 	default:
-		fmt.Fprintf(r.out, "To recover the cluster from the surviving disks, run on this machine:\n\n    %s\n", r.formatApplyCommand(shellQuote(r.dataDir), r.localRecoveryReport.Node, r.recoveryPlan.DeclaredLostNodes))
+		fmt.Fprintf(r.out, "To recover the cluster from the surviving disks, run on this machine:\n\n    %s\n", r.formatApplyCommand(quote.Word(r.dataDir), r.localRecoveryReport.Node, r.recoveryPlan.DeclaredLostNodes))
 	}
 }
 
@@ -170,9 +171,9 @@ func (r *recoveryRun) printMissingReportInstructions() {
 		fmt.Fprintf(r.out, "    multiraftd recover --data-dir DIR --report %s\n", recoveryReportFileName(n.ID))
 	}
 	fmt.Fprintf(r.out, "\nThen run the following command on this machine. In --reports, list only the report files that you copied here:\n\n    multiraftd recover --data-dir %s --report %s --reports %s\n",
-		shellQuote(r.dataDir), recoveryReportFileName(r.localRecoveryReport.Node), strings.Join(append(r.peerReportFilesFor(r.localRecoveryReport.Node), files...), ","))
+		quote.Word(r.dataDir), recoveryReportFileName(r.localRecoveryReport.Node), strings.Join(append(r.peerReportFilesFor(r.localRecoveryReport.Node), files...), ","))
 	fmt.Fprintf(r.out, "\nIf the nodes without a report have permanently lost their disks, never start those nodes again. Run this command on this machine instead:\n\n    %s\n",
-		r.formatApplyCommand(shellQuote(r.dataDir), r.localRecoveryReport.Node, append(r.recoveryPlan.DeclaredLostNodes[:len(r.recoveryPlan.DeclaredLostNodes):len(r.recoveryPlan.DeclaredLostNodes)], r.recoveryPlan.NodesWithoutReport...)))
+		r.formatApplyCommand(quote.Word(r.dataDir), r.localRecoveryReport.Node, append(r.recoveryPlan.DeclaredLostNodes[:len(r.recoveryPlan.DeclaredLostNodes):len(r.recoveryPlan.DeclaredLostNodes)], r.recoveryPlan.NodesWithoutReport...)))
 }
 
 // printRecoveryResult prints the result of the recovery and the remaining steps.
@@ -183,21 +184,50 @@ func (r *recoveryRun) printRecoveryResult() {
 			fmt.Fprintf(r.out, "Apply the recovery on the machine of node %d too, unless you already have. The following command must print the same recovery ID there (%s):\n\n    %s\n\n", n.ID, r.recoveryPlan.RecoveryNumber, r.formatApplyCommand("DIR", n.ID, r.recoveryPlan.DeclaredLostNodes))
 		}
 	}
+	r.printStartCommands()
+}
+
+// printStartCommands prints the commands that start this node and the replacements of the lost
+// nodes.
+func (r *recoveryRun) printStartCommands() {
+	var self recovery.Node
 	var join string
 	for _, n := range r.recoveryPlan.SurvivingNodes {
 		if n.ID == r.localRecoveryReport.Node {
-			fmt.Fprintf(r.out, "Start this node as usual, with systemctl or a command such as:\n\n    multiraftd start --data-dir %s --client-addr %s --peer-addr %s\n\n", shellQuote(r.dataDir), n.ClientAddr, n.PeerAddr)
+			self = n
 		}
 		if n.ID == r.recoveryPlan.SoleMetadataVoter {
 			join = n.PeerAddr
 		}
 	}
+	settings := decodeStartSettings(node.StartSettingsOffline(r.dataDir))
+	if settings == nil {
+		settings = &startSettings{Values: map[string]string{"client-addr": self.ClientAddr, "peer-addr": self.PeerAddr}}
+		fmt.Fprint(r.out, "The data directory has no record of the node's settings, so the start commands below are incomplete. Add the node's usual Kafka, TLS, HTTP and other flags, or its --config file.\n\n")
+	}
+	dataDir := r.dataDir
+	if abs, err := filepath.Abs(dataDir); err == nil { // otherwise the path works in this directory
+		dataDir = abs
+	}
+	fmt.Fprint(r.out, "Start this node as usual, with systemctl or with this command:\n\n")
+	r.printStartCommand(settings.restartCommand(dataDir))
 	if len(r.recoveryPlan.DeclaredLostNodes) == 0 { // the lost nodes had already been removed from the cluster
 		return
 	}
-	fmt.Fprintf(r.out, "Once the surviving nodes are running, the cluster accepts writes again. The cluster copies replicas to replacement nodes automatically. For each lost node, start a replacement on an empty data directory:\n\n"+
-		"    multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --join %s\n\n", join)
+	fmt.Fprint(r.out, "Once the surviving nodes are running, the cluster accepts writes again. The cluster copies replicas to replacement nodes automatically. "+
+		"For each lost node, start a replacement on an empty data directory. Fill in the uppercase placeholders:\n\n")
+	r.printStartCommand(settings.replacementCommand(join))
+	if settings.Values["client-tls-cert"] != "" || settings.Values["peer-tls-cert"] != "" {
+		fmt.Fprint(r.out, "A replacement gets a new node ID, so it cannot use the certificate of a lost node. To issue a certificate without a node ID, run: mrctl cert node DIR any HOST\n\n")
+	}
 	fmt.Fprintf(r.out, "Never start %s again on the old disks: those disks are no longer part of the cluster.\n", formatNodes(r.recoveryPlan.DeclaredLostNodes))
+}
+
+func (r *recoveryRun) printStartCommand(command string, envVars []string) {
+	fmt.Fprintf(r.out, "    %s\n\n", command)
+	if len(envVars) > 0 {
+		fmt.Fprintf(r.out, "Secrets are not printed. Before you run that command, export these variables with the node's usual values: %s\n\n", strings.Join(envVars, ", "))
+	}
 }
 
 // formatApplyCommand returns the "multiraftd recover --apply" command to run on the given node.
@@ -228,7 +258,7 @@ func (r *recoveryRun) peerReportFilesFor(runOnNode raftcore.NodeID) (files []str
 		if file == "" || runOnNode != r.localRecoveryReport.Node {
 			file = recoveryReportFileName(n.ID)
 		}
-		files = append(files, shellQuote(file))
+		files = append(files, quote.Word(file))
 	}
 	return files
 }
@@ -248,6 +278,3 @@ func formatNodes(nodes []recovery.Node) string {
 }
 
 func capitalize(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
-
-// shellQuote quotes path for a POSIX shell if necessary.
-func shellQuote(path string) string { return quote.Word(path) }

@@ -1,0 +1,135 @@
+package main
+
+import (
+	"encoding/json"
+	"github.com/multiraftd/multiraftd/internal/quote"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// startSettings holds the settings of one "multiraftd start" that differ from the defaults. The
+// node records them in its data directory, so that "multiraftd recover" can print complete start
+// commands. They contain no secrets.
+type startSettings struct {
+	Values map[string]string `json:"values"` // by setting name; paths are absolute
+	// FromFile lists the settings that --config alone reproduces, in any working directory.
+	FromFile []string `json:"from_file,omitempty"`
+	// Secret lists the settings that were omitted from Values because they may contain a secret.
+	Secret []string `json:"secret,omitempty"`
+}
+
+// passwordSetting is the name in startSettings.Secret for the password in MULTIRAFT_PASSWORD.
+const passwordSetting = "password"
+
+// encodeStartSettings returns the startSettings of e as JSON. e must be valid.
+func (e mergedSettings) encodeStartSettings() (string, error) {
+	s := startSettings{Values: map[string]string{}}
+	for _, def := range allSettings {
+		v := e[def.name]
+		if v.source == sourceDefault {
+			continue
+		}
+		text, isURL := v.text, strings.Contains(v.text, "://")
+		if def.isPath && text != "" && !isURL && !filepath.IsAbs(text) {
+			var err error
+			if text, err = filepath.Abs(text); err != nil {
+				return "", err
+			}
+		}
+		if text == v.text && v.source != flagSourceLabel(def.name) && !strings.HasPrefix(v.source, envSourcePrefix) {
+			s.FromFile = append(s.FromFile, def.name)
+		}
+		if (def.name == "otlp-endpoint" || isURL) && urlMayContainSecret(text) {
+			s.Secret = append(s.Secret, def.name)
+		} else {
+			s.Values[def.name] = text
+		}
+	}
+	if e.Text("user") != "" && e.Text("password-file") == "" {
+		s.Secret = append(s.Secret, passwordSetting)
+	}
+	text, err := json.Marshal(s)
+	return string(text), err
+}
+
+// urlMayContainSecret reports whether a URL, whose scheme may be omitted, has a user or a query.
+func urlMayContainSecret(s string) bool {
+	if !strings.Contains(s, "://") {
+		s = "http://" + s
+	}
+	u, err := url.Parse(s)
+	return err != nil || u.User != nil || u.RawQuery != ""
+}
+
+// decodeStartSettings returns nil if text is not the output of encodeStartSettings.
+func decodeStartSettings(text string) *startSettings {
+	s := new(startSettings)
+	if json.Unmarshal([]byte(text), s) != nil || len(s.Values) == 0 {
+		return nil
+	}
+	return s
+}
+
+// restartCommand returns the shell command that starts the same node on dataDir, and the
+// environment variables that the command needs. If the configuration file is not on this machine,
+// the command sets the file's settings with flags.
+func (s *startSettings) restartCommand(dataDir string) (command string, envVars []string) {
+	words := []string{"multiraftd", "start", "--data-dir", quote.Word(dataDir)}
+	omitted := []string{"data-dir", "config"}
+	if info, err := os.Stat(s.Values["config"]); err == nil && info.Mode().IsRegular() {
+		words, omitted = append(words, "--config", quote.Word(s.Values["config"])), append(omitted, s.FromFile...)
+	}
+	return s.completeCommand(words, omitted, nil)
+}
+
+// replacementPlaceholders holds the placeholders for the settings whose values differ between
+// nodes.
+var replacementPlaceholders = map[string]string{
+	"client-addr": "HOST:PORT", "peer-addr": "HOST:PORT", "http-addr": "HOST:PORT", "kafka-addr": "HOST:PORT",
+	"advertise-client": "HOST:PORT", "advertise-peer": "HOST:PORT", "advertise-kafka": "HOST:PORT", "rack": "RACK",
+	"client-tls-cert": "CERT_FILE", "client-tls-key": "KEY_FILE", "peer-tls-cert": "CERT_FILE", "peer-tls-key": "KEY_FILE",
+}
+
+// replacementCommand is like restartCommand, but for a new node that joins through joinAddr. The
+// command cannot use the configuration file, because that file describes the existing node.
+func (s *startSettings) replacementCommand(joinAddr string) (command string, envVars []string) {
+	command, envVars = s.completeCommand([]string{"multiraftd", "start", "--data-dir", "NEW_DIR"}, []string{"data-dir", "config", "node-id", "bootstrap", "join"}, replacementPlaceholders)
+	return command + " --join " + quote.Word(joinAddr), envVars
+}
+
+// completeCommand appends a flag to words for each setting that is not in omitted.
+func (s *startSettings) completeCommand(words, omitted []string, placeholders map[string]string) (command string, envVars []string) {
+	for _, def := range allSettings {
+		if slices.Contains(omitted, def.name) {
+			continue
+		}
+		if slices.Contains(s.Secret, def.name) {
+			envVars = append(envVars, envVarName(def.name))
+		}
+		text, ok := s.Values[def.name]
+		if !ok {
+			continue
+		}
+		if placeholder := placeholders[def.name]; placeholder != "" && text != "" {
+			if def.isList {
+				placeholder += strings.Repeat(","+placeholder, strings.Count(text, ","))
+			}
+			text = placeholder
+		}
+		switch {
+		case def.isBool && text == "true":
+			words = append(words, "--"+def.name)
+		case def.isBool:
+			words = append(words, "--"+def.name+"="+quote.Word(text))
+		default:
+			words = append(words, "--"+def.name, quote.Word(text))
+		}
+	}
+	if slices.Contains(s.Secret, passwordSetting) {
+		envVars = append(envVars, passwordEnv)
+	}
+	return strings.Join(words, " "), envVars
+}
