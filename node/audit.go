@@ -1,33 +1,48 @@
 package node
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"os"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
+	"unicode"
+	"unicode/utf16"
+	"unicode/utf8"
 
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
 const (
-	auditQueueLinesMax    = 4096                   // capacity of the queue of unwritten lines
+	// auditQueueBytesMax limits the unwritten lines. Half of it is reserved for the lines about
+	// changes, so that a flood of denied requests cannot displace them.
+	auditQueueBytesMax = 16 << 20
+	// A longer field is truncated. The details have space for the offsets of 1,000 partitions.
+	auditFieldBytesMax   = 2 << 10
+	auditDetailsBytesMax = 32 << 10
+
 	auditFlushInterval    = 100 * time.Millisecond // time between two flushes of the queue
 	auditErrorLogInterval = time.Minute            // minimum time between two logged write errors
 )
 
-// auditLog writes denied requests and cluster changes to a file. It never blocks a request: lines
-// that arrive faster than the disk can write them are dropped and counted.
+// auditLog writes denied requests and administrative actions to a file. It never blocks a request:
+// lines that arrive faster than the disk can write them are dropped and counted.
 type auditLog struct {
 	path                   string
 	log                    *slog.Logger
 	nodeID                 atomic.Uint64 // node ID; 0 until it is known
-	queuedLines            chan auditLine
 	droppedLines           atomic.Uint64
 	stopRequested, stopped chan struct{}
 	file                   *os.File
 	errorLoggedAt          time.Time
+
+	mu         sync.Mutex
+	queuedText []byte // complete lines that are not written yet
 }
 
 // auditLine is the JSON form of one audit event.
@@ -39,11 +54,14 @@ type auditLine struct {
 	Action     string          `json:"what"`
 	Decision   access.Decision `json:"decision"`
 	Reason     string          `json:"why,omitempty"`
+	Operation  string          `json:"operation,omitempty"`
+	Target     string          `json:"target,omitempty"`
+	Details    string          `json:"details,omitempty"`
 }
 
 // openAuditLog opens the file immediately, so that a node that cannot write it fails at startup.
 func openAuditLog(path string, log *slog.Logger) (*auditLog, error) {
-	a := &auditLog{path: path, log: log, queuedLines: make(chan auditLine, auditQueueLinesMax), stopRequested: make(chan struct{}), stopped: make(chan struct{})}
+	a := &auditLog{path: path, log: log, stopRequested: make(chan struct{}), stopped: make(chan struct{})}
 	if err := a.reopen(); err != nil {
 		return nil, err
 	}
@@ -72,18 +90,61 @@ func (a *auditLog) reopen() error {
 	return err
 }
 
-// record queues an audit event for writing. It never blocks, and drops the event if the queue is
-// full.
+// record queues an audit event for writing. It never waits for the disk, and drops the event if the
+// queue is full.
 func (a *auditLog) record(e access.Event) {
-	line := auditLine{Time: time.Now().UTC().Format("2006-01-02T15:04:05.000Z"), Node: a.nodeID.Load(), Principal: callerName(e.Who), RemoteHost: e.Who.Host, Action: e.Act, Decision: e.Decision}
+	line := auditLine{Time: time.Now().UTC().Format("2006-01-02T15:04:05.000Z"), Node: a.nodeID.Load(), Principal: truncateAuditField(callerName(e.Who), auditFieldBytesMax),
+		RemoteHost: truncateAuditField(e.Who.Host, auditFieldBytesMax), Action: truncateAuditField(e.Act, auditFieldBytesMax), Decision: e.Decision,
+		Operation: e.Operation, Target: truncateAuditField(e.Target, auditFieldBytesMax), Details: truncateAuditField(e.Details, auditDetailsBytesMax)}
 	if e.Why != nil {
-		line.Reason = e.Why.Error()
+		line.Reason = truncateAuditField(e.Why.Error(), auditFieldBytesMax)
 	}
-	select {
-	case a.queuedLines <- line:
-	default:
+	text, limit := line.encode(), auditQueueBytesMax
+	if e.Decision != access.Done && e.Decision != access.Unknown {
+		limit /= 2
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if len(a.queuedText)+len(text) > limit {
 		a.droppedLines.Add(1)
+		return
 	}
+	a.queuedText = append(a.queuedText, text...)
+}
+
+func truncateAuditField(text string, bytesMax int) string {
+	if len(text) <= bytesMax {
+		return text
+	}
+	return strings.ToValidUTF8(text[:bytesMax], "") + "..."
+}
+
+// encode returns the line as JSON, with a line break at the end. It also escapes the invisible
+// characters that encoding/json does not. Some programs treat U+0085 as a line break, and terminals
+// obey control and text direction characters.
+func (l auditLine) encode() []byte {
+	plain, _ := json.Marshal(l) // cannot fail for strings and numbers
+	text := make([]byte, 0, len(plain)+1)
+	for _, r := range string(plain) {
+		if unicode.IsPrint(r) {
+			text = utf8.AppendRune(text, r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			text = fmt.Appendf(text, `\u%04x`, unit)
+		}
+	}
+	return append(text, '\n')
+}
+
+// checkConsoleClient calls checkClientOnSameHost for a request to the web console, and logs the
+// refusal of a form. Such a request never reaches the services, which log all other actions.
+func (p *httpHandlers) checkConsoleClient(r *http.Request, caller access.Caller) error {
+	err := p.checkClientOnSameHost(r, caller)
+	if err != nil && r.Method == http.MethodPost {
+		p.authorizer.Note(access.Event{Who: caller, Act: "submit-form " + r.URL.Path, Decision: access.Refused, Why: err, Operation: "submit-form", Target: r.URL.Path})
+	}
+	return err
 }
 
 func callerName(who access.Caller) string {
@@ -112,13 +173,11 @@ func (a *auditLog) writeLoop() {
 
 // flush writes the queued lines to the file.
 func (a *auditLog) flush() {
-	var text []byte
-	n := len(a.queuedLines)
-	for range n {
-		b, _ := json.Marshal(<-a.queuedLines) // cannot fail for strings and numbers
-		text = append(append(text, b...), '\n')
-	}
-	if n == 0 {
+	a.mu.Lock()
+	text := a.queuedText
+	a.queuedText = nil
+	a.mu.Unlock()
+	if len(text) == 0 {
 		return
 	}
 	err := a.reopen()
@@ -128,7 +187,7 @@ func (a *auditLog) flush() {
 	if err == nil {
 		return
 	}
-	a.droppedLines.Add(uint64(n))
+	a.droppedLines.Add(uint64(bytes.Count(text, []byte("\n"))))
 	if now := time.Now(); now.Sub(a.errorLoggedAt) >= auditErrorLogInterval {
 		a.errorLoggedAt = now
 		a.log.Error("cannot write to --audit-log: audit events are being lost", "file", a.path, "err", err)

@@ -122,9 +122,8 @@ type Config struct {
 	// User and Password are the credentials for joining a cluster that has authorization enabled. A
 	// new cluster that is bootstrapped with Authorization creates this user as its first user.
 	User, Password string
-	// AuditLog is the path of the audit log. While authorization is enabled, the node appends one
-	// JSON line for each denied request and each change to the cluster. An empty path disables the
-	// audit log.
+	// AuditLog is the path of the audit log. The node appends one JSON line for each denied request
+	// and each administrative action. An empty path disables the audit log.
 	AuditLog string
 	// MetricsOpen serves /metrics without authentication even when authorization is enabled.
 	// Metrics contain the names of topics and consumer groups.

@@ -75,7 +75,7 @@ func (p *httpHandlers) newConsole() *console.Console {
 	if p.httpListener == nil {
 		return nil
 	}
-	return console.New(console.Config{Node: p.self.NodeID, Cluster: p.self.Cluster, Version: p.cfg.Version, Services: p.grpcServices, Gate: p.authorizer, Near: p.checkClientOnSameHost,
+	return console.New(console.Config{Node: p.self.NodeID, Cluster: p.self.Cluster, Version: p.cfg.Version, Services: p.grpcServices, Gate: p.authorizer, Near: p.checkConsoleClient,
 		Meta:  func() *metadata.State { return p.core.Table().Meta },
 		Alive: func(n raftcore.NodeID) bool { return p.core.Liveness().Alive(n) },
 		Who:   func(r *http.Request) (access.Caller, error) { return p.grpcServices.Caller(requestCredentials(r)) },

@@ -187,7 +187,9 @@ func (v Verdict) String() string { return applyVerdictNames[v] }
 // Outcome is the result of applying one payload to a state machine.
 type Outcome struct {
 	Verdict Verdict
-	Offset  Offset // first offset of an Accepted or Duplicate batch in a partition
-	Count   uint32 // number of records in an Accepted or Duplicate batch
-	Value   any    // result of a metadata command or of a batch, or the error if Refused
+	// Unchanged marks an Accepted metadata command that only set values that were already in effect.
+	Unchanged bool
+	Offset    Offset // first offset of an Accepted or Duplicate batch in a partition
+	Count     uint32 // number of records in an Accepted or Duplicate batch
+	Value     any    // result of a metadata command or of a batch, or the error if Refused
 }

@@ -215,7 +215,7 @@ var allSettings = []settingDefinition{
 			"the password from the `MULTIRAFT_PASSWORD` environment variable."},
 	{name: "audit-log", isPath: true,
 		flagUsage: "`file` that records denied requests and cluster changes; empty disables the audit log",
-		docsDescription: "While authorization is enabled, the node writes each audit event as one line of JSON. " +
+		docsDescription: "The node writes each audit event as one line of JSON. " +
 			"The audit log contains no passwords or record data. To rotate the audit log, rename the " +
 			"file at any time. The node then creates a new file. See [Audit log](audit-log.md)."},
 	{name: "http-open", defaultValue: "false", isBool: true,

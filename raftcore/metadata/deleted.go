@@ -269,10 +269,11 @@ func (m *topicCommandHandler) alterClusterSettings(c *metav1.AlterCluster, b *st
 	if c.KeepDeletedMs == nil {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
+	unchanged := m.state.KeepDeletedMillis() == c.GetKeepDeletedMs()
 	next := &metav1.ClusterSettings{KeepDeletedMs: c.KeepDeletedMs}
 	m.state = withClusterSettings(m.state, next)
 	putProtoMessage(b, m.storeKey(settingsKeySpace, nil), next)
-	return raftcore.Outcome{}
+	return raftcore.Outcome{Unchanged: unchanged}
 }
 
 // LoadDeletedTopicGroups returns the Raft groups of the deleted topics that can still be undeleted.

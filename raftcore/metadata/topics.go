@@ -3,6 +3,7 @@ package metadata
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -85,7 +86,21 @@ func (m *topicCommandHandler) alterTopic(c *metav1.AlterTopic, entryVersion raft
 	}
 	m.state = withTopicReplaced(m.state, next)
 	putProtoMessage(b, m.storeKeyForIDs(topicKeySpace, t.GetTopicId()), next)
-	return raftcore.Outcome{Value: next}
+	return raftcore.Outcome{Value: next, Unchanged: hasSameConfig(t, next) && (c.Replicas == nil || hasReplicationFactor(t, c.GetReplicas()))}
+}
+
+func hasSameConfig(a, b *metav1.Topic) bool {
+	x, y := a.GetConfig(), b.GetConfig()
+	return x.GetRetentionMs() == y.GetRetentionMs() && x.GetRetentionBytes() == y.GetRetentionBytes() &&
+		slices.EqualFunc(x.GetSettings(), y.GetSettings(), func(s, t *metav1.TopicSetting) bool {
+			return s.GetName() == t.GetName() && s.GetValue() == t.GetValue()
+		})
+}
+
+// hasReplicationFactor reports whether the topic and each of its partitions have the given
+// replication factor. A manual move can give a partition a different one.
+func hasReplicationFactor(t *metav1.Topic, replicas uint32) bool {
+	return t.GetReplicas() == replicas && !slices.ContainsFunc(t.GetPartitions(), func(p *metav1.Partition) bool { return len(desiredReplicas(p)) != int(replicas) })
 }
 
 // addPartitions raises a topic's partition count. If the topic already has the requested count, the

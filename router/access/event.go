@@ -1,15 +1,22 @@
 package access
 
-import "github.com/multiraftd/multiraftd/raftcore/acl"
+import (
+	"context"
+
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+)
 
 // Decision is the outcome of an audited action.
 type Decision string
 
 // The possible outcomes.
 const (
-	Allowed Decision = "allowed" // authorized; the action itself may still fail
-	Refused Decision = "refused"
-	Done    Decision = "done"
+	Allowed   Decision = "allowed" // authorized; the action itself may still fail
+	Refused   Decision = "refused"
+	Done      Decision = "done"      // the change took effect
+	Unchanged Decision = "unchanged" // the action had nothing to change
+	Failed    Decision = "failed"    // the action had no effect because of an error
+	Unknown   Decision = "unknown"   // the action may or may not have taken effect
 )
 
 // Event is an audit log entry. It never contains secrets or record contents.
@@ -17,7 +24,11 @@ type Event struct {
 	Who      Caller // the principal and host that made the request
 	Act      string // description of the audited action
 	Decision Decision
-	Why      error // the reason for a refusal
+	Why      error // the reason for a refusal or a failure
+
+	// Operation, Target and Details are set only for the outcome of an administrative action. An
+	// example is "drain-node" on "node:3". Details is a space-separated list of NAME=VALUE pairs.
+	Operation, Target, Details string
 }
 
 // isAdminOperation reports whether op changes the cluster, as opposed to accessing records.
@@ -33,7 +44,27 @@ func isAdminOperation(op acl.Operation) bool {
 // Note writes an event to the audit log, through the Config.Noted callback. Use it for events that
 // the Gate does not see, such as a failed login.
 func (g *Gate) Note(e Event) {
-	if g != nil && g.cfg.Noted != nil {
+	if g.Audits() {
 		g.cfg.Noted(e)
 	}
+}
+
+// Audits reports whether the Gate has an audit log.
+func (g *Gate) Audits() bool { return g != nil && g.cfg.Noted != nil }
+
+type denialHandlerContextKey struct{}
+
+// ContextWithDenialHandler returns a context for which the Gate passes the audit event of a denial
+// to handle, instead of writing it. The caller can then add the denied action to the event, and
+// must write it with Gate.Note.
+func ContextWithDenialHandler(ctx context.Context, handle func(acl.Resource, Event)) context.Context {
+	return context.WithValue(ctx, denialHandlerContextKey{}, handle)
+}
+
+func (g *Gate) noteDenial(ctx context.Context, on acl.Resource, e Event) {
+	if handle, ok := ctx.Value(denialHandlerContextKey{}).(func(acl.Resource, Event)); ok {
+		handle(on, e)
+		return
+	}
+	g.Note(e)
 }

@@ -147,7 +147,7 @@ func (g *Gate) authorize(ctx context.Context, op acl.Operation, resource acl.Res
 		}
 		return nil
 	}
-	g.Note(Event{Who: caller, Act: op.String() + " " + resource.String(), Decision: Refused, Why: d})
+	g.noteDenial(ctx, resource, Event{Who: caller, Act: op.String() + " " + resource.String(), Decision: Refused, Why: d})
 	return d
 }
 

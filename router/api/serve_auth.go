@@ -34,7 +34,7 @@ func (ai authInterceptor) interceptUnary(ctx context.Context, req any, info *grp
 	if err != nil {
 		return nil, err
 	}
-	return ai.authorizeUnary(ctx, req, info, handler)
+	return ai.auditUnary(ctx, req, info, handler)
 }
 
 // authorizeUnary checks the permissions of an authenticated call, runs its handler and filters the

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -16,6 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/audit"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -55,7 +55,7 @@ func (s *AccessAdmin) commitAccessChange(ctx context.Context, h *dispatch.Hosted
 		visible := s.callTracker.PollUntil(ctx, func() bool { return s.backend.Table().Meta.Access() != before })
 		switch {
 		case err == nil:
-			s.auditChange(ctx, c)
+			audit.SetAccessChange(ctx, before, c)
 			return before, nil
 		case !visible:
 			return nil, cmp.Or(ctx.Err(), flow.ErrStopping())
@@ -323,12 +323,14 @@ func (s *AccessAdmin) bootstrapAuthorization(ctx context.Context, h *dispatch.Ho
 	if *c.Authorization = true; firstUser.GetName() != "" {
 		c.Users = []*metav1.User{{Name: firstUser.GetName(), Credentials: toMetadataCredentials(firstUser.GetKeys())}}
 	}
+	before := s.backend.Table().Meta.Access()
 	_, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}})
 	if errors.Is(err, metadata.ErrAccessChanged) {
+		audit.SetUnchanged(ctx, true)
 		return nil
 	}
 	if err == nil {
-		s.auditChange(ctx, c)
+		audit.SetAccessChange(ctx, before, c)
 	}
 	return err
 }
@@ -389,41 +391,4 @@ func authorizeTopic(ctx context.Context, s *sharedDeps, op acl.Operation, topicI
 // caller may not describe is reported as unknown.
 func (s *AccessAdmin) AuthorizeTopic(ctx context.Context, op acl.Operation, topicID uint64) error {
 	return authorizeTopic(ctx, s.sharedDeps, op, topicID)
-}
-
-// auditChange writes an audit event for each user, ACL or setting that c changes.
-func (s *AccessAdmin) auditChange(ctx context.Context, c *metav1.ChangeAccess) {
-	caller, external := access.CallerFromContext(ctx)
-	if !external {
-		caller.Node = uint64(s.backend.Node())
-	}
-	for _, what := range describeAccessChanges(c) {
-		s.cfg.AccessGate.Note(access.Event{Who: caller, Act: what, Decision: access.Done})
-	}
-}
-
-func describeAccessChanges(c *metav1.ChangeAccess) (descriptions []string) {
-	add := func(format string, args ...any) { descriptions = append(descriptions, fmt.Sprintf(format, args...)) }
-	for _, name := range c.GetGone() {
-		add("delete user %s", name)
-	}
-	for _, u := range c.GetUsers() {
-		add("put user %s", u.GetName())
-	}
-	for _, r := range c.GetLifted() {
-		add("remove rule: %s", metadata.RuleFromProto(r))
-	}
-	for _, r := range c.GetRules() {
-		add("add rule: %s", metadata.RuleFromProto(r))
-	}
-	if c.Authorization != nil {
-		add("authorization: %v", c.GetAuthorization())
-	}
-	if c.AuthenticationRequired != nil {
-		add("authentication required: %v", c.GetAuthenticationRequired())
-	}
-	if c.Quota != nil {
-		add("set the default user quota: %d bytes per second for appends, %d bytes per second for reads", c.GetQuota().GetAppendBytes(), c.GetQuota().GetReadBytes())
-	}
-	return descriptions
 }

@@ -114,7 +114,7 @@ func New(cfg Config) *Broker {
 			Dispatcher: cfg.Backend, Counters: cfg.Counters, ElectionTimeout: cfg.ElectionTimeout,
 			NodeInFlightBytesMax: cfg.NodeInFlightBytesMax, PartitionInFlightBytesMax: cfg.PartitionInFlightBytesMax,
 		}),
-		routeFinder: &routeFinder{backend: cfg.Backend, remoteCaller: cfg.RemoteCaller},
+		routeFinder: &routeFinder{backend: cfg.Backend, remoteCaller: cfg.RemoteCaller, accessGate: cfg.AccessGate},
 		validator:   &batchValidator{cfg: &cfg, backend: cfg.Backend},
 	}
 	watch := lag.NewTracker(cfg.LagMeasurementInterval)

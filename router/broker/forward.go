@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/audit"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -43,9 +44,27 @@ func forwardToNode[T any](ctx context.Context, s *routeFinder, o RequestOrigin, 
 // retry after other errors.
 func runAtLeader[T any](ctx context.Context, s *routeFinder, g raftcore.GroupID, onLoss reason.Reason, req proto.Message,
 	serveLocally func(context.Context, *dispatch.Hosted) (*T, error)) (*T, error) {
-	return routeToLeaderWithRetry(ctx, s, g, serveLocally, func(o RequestOrigin, n raftcore.NodeID) (*T, error) {
+	return routeAndAudit(ctx, s, g, req, serveLocally, func(o RequestOrigin, n raftcore.NodeID) (*T, error) {
 		return forwardToNode[T](ctx, s, o, n, onLoss, req)
 	})
+}
+
+// routeAndAudit calls routeToLeaderWithRetry. If req is administrative and succeeds on this node,
+// it writes the outcome to the audit log.
+func routeAndAudit[T any](ctx context.Context, s *routeFinder, g raftcore.GroupID, req proto.Message,
+	serveLocally func(context.Context, *dispatch.Hosted) (T, error), callRemote func(RequestOrigin, raftcore.NodeID) (T, error)) (T, error) {
+	ctx, call := s.startAuditedCall(ctx, req)
+	v, err := routeToLeaderWithRetry(ctx, s, g, func(ctx context.Context, h *dispatch.Hosted) (T, error) {
+		v, err := serveLocally(ctx, h)
+		call.Executed(v, err)
+		return v, err
+	}, callRemote)
+	call.End(err)
+	return v, err
+}
+
+func (s *routeFinder) startAuditedCall(ctx context.Context, req any) (context.Context, *audit.Call) {
+	return audit.StartCall(ctx, audit.Origin{Gate: s.accessGate, Node: uint64(s.backend.Node()), Meta: s.backend.Table().Meta, Forwarded: OriginFromContext(ctx).ForwardedHops > 0}, req)
 }
 
 // routeToLeaderWithRetry calls serveLocally if this node leads Raft group g, and otherwise calls

@@ -155,7 +155,7 @@ func (s *ConsumerGroups) runAtCoordinator(ctx context.Context, group string, req
 		return err
 	}
 	type none = struct{}
-	_, err = routeToLeaderWithRetry(ctx, s.routeFinder, g, func(ctx context.Context, h *dispatch.Hosted) (none, error) {
+	_, err = routeAndAudit(ctx, s.routeFinder, g, req, func(ctx context.Context, h *dispatch.Hosted) (none, error) {
 		return callCoordinator(ctx, s.sharedDeps, h, func(reply func(none, error)) coordinator.Request {
 			return newRequest(func(err error) { reply(none{}, err) })
 		})

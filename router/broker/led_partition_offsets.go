@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/internal/audit"
 )
 
 const (
@@ -149,8 +150,13 @@ func (l *Led) proposeAndAwait(ctx context.Context, r *readCursor, payload []byte
 // DeleteRecords deletes the records before an offset on all replicas and returns the new log start
 // offset. Pass OffsetHighWatermark to delete all records.
 func (l *Led) DeleteRecords(ctx context.Context, before raftcore.Offset) (raftcore.Offset, error) {
+	ctx, call := l.reader.routeFinder.startAuditedCall(ctx, &audit.DeleteRecordsRequest{TopicID: l.topicID, Partition: l.partition, Before: int64(before)})
+	audit.SetUnchanged(ctx, true) // unless a truncation is proposed
 	start, err := l.deleteRecords(ctx, before)
-	return start, toClientError(l.reader.backend, err)
+	err = toClientError(l.reader.backend, err)
+	call.Executed(nil, err)
+	call.End(err)
+	return start, err
 }
 
 func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftcore.Offset, error) {
@@ -183,6 +189,7 @@ func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 		return before, err
 	}
 	o, err := l.proposeAndAwait(ctx, r, t.AppendTo(nil))
+	audit.SetUnchanged(ctx, o.Verdict == raftcore.Duplicate)
 	return o.Offset, err
 }
 

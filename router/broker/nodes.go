@@ -10,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/audit"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -162,6 +163,7 @@ func (s *NodeAdmin) drainAsLeader(ctx context.Context, h *dispatch.Hosted, req *
 	}
 	// Clients repeat the request to poll for progress, so propose only if the state changes.
 	n, known := s.backend.Table().Meta.Node(raftcore.NodeID(req.GetNodeId()))
+	audit.SetUnchanged(ctx, true) // unless a command is proposed
 	if !known || n.GetState() != want {
 		if _, err := s.proposer.proposeCommand(ctx, h, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{
 			NodeId: req.GetNodeId(), State: want}}}); err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/internal/audit"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -57,6 +57,7 @@ func (s *PlacementAdmin) moveAsLeader(ctx context.Context, h *dispatch.Hosted, r
 		target := &metav1.SetTarget{GroupId: uint64(g), Voters: req.GetNodes(), Supersede: req.GetSupersede(), Ordered: true}
 		if req.GetCancel() {
 			if target = s.buildCancelMoveCommand(g); target == nil {
+				audit.SetUnchanged(ctx, true)
 				latest, _ := s.backend.Table().Meta.LatestTarget(g)
 				return s.moveProgress(ctx, g, latest), nil
 			}
@@ -209,6 +210,7 @@ func (t leaderTransferReply) Transferred(to raftcore.NodeID, err error) {
 
 func (s *PlacementAdmin) transferLocalLeadership(ctx context.Context, h *dispatch.Hosted, to raftcore.NodeID) (raftcore.NodeID, error) {
 	if to == s.backend.Node() {
+		audit.SetUnchanged(ctx, true)
 		return to, nil // this node is already the leader
 	}
 	end := make(leaderTransferReply, 1)
@@ -219,6 +221,6 @@ func (s *PlacementAdmin) transferLocalLeadership(ctx context.Context, h *dispatc
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	case <-s.callTracker.DrainEndedCtx.Done():
-		return 0, flow.ErrStopping()
+		return 0, actors.ErrOutcomeUnknown
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/audit"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -88,6 +89,7 @@ func (s *proposer) proposeCommand(ctx context.Context, h *dispatch.Hosted, c *me
 	if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
 		return raftcore.Outcome{}, errorFromOutcome(res.Outcome)
 	}
+	audit.SetUnchanged(ctx, res.Outcome.Verdict == raftcore.Duplicate || res.Outcome.Unchanged)
 	return res.Outcome, nil
 }
 

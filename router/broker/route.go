@@ -6,6 +6,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -52,6 +53,7 @@ type Route struct {
 type routeFinder struct {
 	backend      Backend
 	remoteCaller RemoteCaller
+	accessGate   *access.Gate // receives the audit events of routed requests
 }
 
 // findLeader returns the route to the leader of g, using only local state.

@@ -7,6 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/audit"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -92,6 +93,8 @@ func (s *NodeAdmin) finalizeUpgradeAsLeader(ctx context.Context, h *dispatch.Hos
 	// Propose the version even if the local metadata already has it. The local metadata may be
 	// stale, and the proposal makes a majority confirm the version.
 	_, err := s.proposer.proposeCommand(ctx, h, metadata.NewRaiseVersionCommand(known, s.cfg.ClusterID))
+	// The placement controller may have proposed the version first, in response to Raise.
+	audit.SetUnchanged(ctx, known <= meta.Version())
 	return known, err
 }
 

@@ -144,11 +144,11 @@ func callCoordinator[T any](ctx context.Context, h *groupHandler, group string, 
 	h.broker.Coordinate(group, build(func(v T, err error) { results <- result{v, err} }))
 	select {
 	case e := <-results:
-		return e.value, e.err
+		return e.value, auditCoordinatorError(ctx, group, e.err)
 	case <-ctx.Done():
 	case <-h.broker.Stopping():
 	}
-	return none, errNoCoordinatorResponse
+	return none, auditCoordinatorError(ctx, group, errNoCoordinatorResponse)
 }
 
 // callCoordinatorForError is callCoordinator for a request whose only result is an error. It waits

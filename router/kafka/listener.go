@@ -40,7 +40,7 @@ func newListener(s *Server, addrIndex int) *listener {
 		securityHandler:    securityHandler{broker: b, authorizer: auth},
 	}
 	l.metadataHandler = metadataHandler{broker: b, authorizer: auth, metadataLookup: cat, topicHandler: &l.topicHandler, autoCreateTopics: s.AutoCreateTopics, dataDir: s.DataDir}
-	l.supportedAPIs = supportedAPIs(l)
+	l.supportedAPIs = withAuditLog(l, supportedAPIs(l))
 	auth.supportedAPIs = l.supportedAPIs
 	return l
 }

@@ -116,7 +116,7 @@ func (h *metadataHandler) resolveTopics(ctx context.Context, req *kmsg.MetadataR
 		}
 		seen[key] = true
 		if want.Topic != nil && create && reason.FromError(err) == reason.UnknownTopic {
-			t, err = h.topicHandler.autoCreate(ctx, *want.Topic)
+			t, err = h.topicHandler.autoCreateAndAudit(ctx, *want.Topic)
 		}
 		if err == nil {
 			topics = append(topics, t)

@@ -74,14 +74,15 @@ var importRules = []importRule{
 	{packagePattern: "router/settings", allowedImports: "raftcore raftcore/metadata proto/..."},
 	// Package dispatch imports transport/guard only to read that package's metric counters.
 	{packagePattern: "router/dispatch", allowedImports: "internal/controller internal/repairer router/reason actors raftcore/... proto/... transport/guard"},
+	{packagePattern: "router/internal/audit", allowedImports: "router/access router/reason router/settings raftcore/acl raftcore/metadata proto/..."},
 	{packagePattern: "router/internal/flow", allowedImports: "router/access router/dispatch router/reason actors transport/guard"},
 	{packagePattern: "router/internal/health", allowedImports: "raftcore raftcore/acl raftcore/metadata proto/..."},
 	{packagePattern: "router/internal/lag", allowedImports: "router/internal/health router/dispatch actors raftcore/... proto/..."},
 	{packagePattern: "router/broker", allowedImports: "router/internal/... router/access router/outgoing router/dispatch router/reason router/settings actors raftcore/... proto/... transport/guard"},
-	{packagePattern: "router/api", allowedImports: "router/broker router/internal/flow router/internal/lag router/access router/outgoing router/dispatch router/reason actors raftcore/... proto/... transport/dial transport/guard transport/packing transport/tlsfiles", allowedTestImports: "transport transport/guard/guardtest transport/tlsfiles/issue"},
+	{packagePattern: "router/api", allowedImports: "router/broker router/internal/audit router/internal/flow router/internal/lag router/access router/outgoing router/dispatch router/reason actors raftcore/... proto/... transport/dial transport/guard transport/packing transport/tlsfiles", allowedTestImports: "transport transport/guard/guardtest transport/tlsfiles/issue"},
 	{packagePattern: "router/kafka/internal/fetchsession", allowedImports: "router/access router/broker"},
 	// The tests import client/backup to check that consumers resume after a restore.
-	{packagePattern: "router/kafka", allowedImports: "router/kafka/internal/... internal/topicdefaults router/access router/outgoing router/broker router/reason router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", allowedTestImports: "node client client/backup transport/tlsfiles/issue test/testkit/nodes"},
+	{packagePattern: "router/kafka", allowedImports: "router/kafka/internal/... router/internal/audit internal/topicdefaults router/access router/outgoing router/broker router/reason router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", allowedTestImports: "node client client/backup transport/tlsfiles/issue test/testkit/nodes"},
 	{packagePattern: "router/kafka/internal/stuckclient", allowedImports: ""},
 	{packagePattern: "node/console", allowedImports: "internal/topicdefaults proto/... raftcore raftcore/metadata raftcore/acl router/access router/api", allowedTestImports: "node client transport/tlsfiles/issue test/testkit/nodes"},
 	{packagePattern: "node", allowedImports: "proto/... raftcore/... actors router/... transport transport/dial transport/guard transport/tlsfiles node/tracing node/httpapi node/console node/internal/workers node/internal/hostcheck", allowedTestImports: "test/rot client client/backup transport/guard/guardtest transport/tlsfiles/issue"},

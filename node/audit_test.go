@@ -1,0 +1,47 @@
+package node
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"unicode"
+
+	"github.com/multiraftd/multiraftd/router/access"
+)
+
+func TestAuditLogEscapesAndTruncatesNames(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "audit.log")
+	a, err := openAuditLog(file, new(Config).withDefaults().Logger)
+	must(t, err)
+	const name = "é\"}\n\r\u0085\u2028\u202e\x7f\x1b\U000e0001{\"decision\":\"done\"}"
+	a.record(access.Event{Who: access.Caller{User: name}, Act: name, Decision: access.Failed, Why: errors.New(name), Target: name, Details: name})
+	a.record(access.Event{Target: "a" + strings.Repeat("é", auditFieldBytesMax)})
+	a.close()
+	lines := awaitAuditLines(t, file, 2)
+	if l := lines[0]; len(lines) != 2 || l.Target != name || l.Reason != name || l.Decision != access.Failed {
+		t.Errorf("got %+v", lines)
+	}
+	if want := "a" + strings.Repeat("é", auditFieldBytesMax/2-1) + "..."; lines[1].Target != want {
+		t.Errorf("the long target is logged as %q", lines[1].Target)
+	}
+	text, err := os.ReadFile(file)
+	must(t, err)
+	if strings.ContainsFunc(string(text), func(r rune) bool { return r != '\n' && !unicode.IsPrint(r) }) {
+		t.Errorf("the file has an invisible character: %q", text)
+	}
+}
+
+func TestAuditLogReservesSpaceForChanges(t *testing.T) {
+	t.Parallel()
+	a := &auditLog{queuedText: make([]byte, auditQueueBytesMax/2)} // no goroutine writes the queue
+	for _, d := range []access.Decision{access.Refused, access.Failed, access.Done, access.Unknown} {
+		a.record(access.Event{Decision: d})
+	}
+	queued := string(a.queuedText[auditQueueBytesMax/2:])
+	if a.droppedLines.Load() != 2 || !strings.Contains(queued, `"done"`) || !strings.Contains(queued, `"unknown"`) {
+		t.Errorf("dropped %d lines and queued %s", a.droppedLines.Load(), queued)
+	}
+}

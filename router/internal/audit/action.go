@@ -1,0 +1,156 @@
+package audit
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/settings"
+)
+
+// The operations of the audit log. Programs match these names, so they must not change.
+const (
+	CreateTopic       = "create-topic"
+	AutoCreateTopic   = "auto-create-topic"
+	AlterTopic        = "alter-topic"
+	AddPartitions     = "add-partitions"
+	DeleteTopic       = "delete-topic"
+	UndeleteTopic     = "undelete-topic"
+	SetUndeletePeriod = "set-undelete-period"
+	BlockAutoCreate   = "block-auto-create"
+	UnblockAutoCreate = "unblock-auto-create"
+	DeleteRecords     = "delete-records"
+	MovePartition     = "move-partition"
+	CancelMove        = "cancel-move"
+	TransferLeader    = "transfer-leader"
+	RegisterNode      = "register-node"
+	JoinNode          = "join-node"
+	DrainNode         = "drain-node"
+	CancelDrain       = "cancel-drain"
+	RemoveNode        = "remove-node"
+	FinalizeUpgrade   = "finalize-upgrade"
+	AlterConfigs      = "alter-configs" // of a Kafka resource other than a topic
+	ResetOffsets      = "reset-offsets"
+	DeleteOffsets     = "delete-offsets"
+	DeleteGroup       = "delete-group"
+	CreateUser        = "create-user"
+	SetPassword       = "set-password"
+	SetQuota          = "set-quota"
+	DeleteUser        = "delete-user"
+	AddACL            = "add-acl"
+	RemoveACL         = "remove-acl"
+	SetAuthentication = "set-authentication"
+	SetAuthorization  = "set-authorization"
+)
+
+// Cluster is the target of an action that affects the whole cluster.
+const Cluster = "cluster"
+
+// Topic returns the target for a topic. It equals the topic's form in ACLs.
+func Topic(name string) string { return "topic:" + shorten(name) }
+
+// TopicByID returns the target for a topic, which has the ID only if the name is unknown.
+func TopicByID(meta *metadata.State, id uint64) string {
+	if t, ok := meta.Known(id); ok {
+		return Topic(t.GetName())
+	}
+	return fmt.Sprint("topic-id:", id)
+}
+
+// Partition returns the target for a partition. topic is the target for its topic.
+func Partition[N int32 | uint32](topic string, number N) string {
+	return fmt.Sprintf("%s/%d", topic, number)
+}
+
+// Group returns the target for a consumer group. It equals the group's form in ACLs.
+func Group(name string) string { return "group:" + shorten(name) }
+
+// User returns the target for a user.
+func User(name string) string { return "user:" + shorten(name) }
+
+// ACL returns the target for an ACL.
+func ACL(r acl.Rule) string { return "acl:" + r.String() }
+
+// nameBytesMax limits a name in a target, because one request can repeat a name in many actions.
+// No valid name is longer.
+const nameBytesMax = 1024
+
+func shorten(name string) string {
+	if len(name) <= nameBytesMax {
+		return name
+	}
+	return name[:nameBytesMax] + "..."
+}
+
+func node(id uint64) string { return fmt.Sprint("node:", id) }
+
+// Action describes one administrative action. It must not contain passwords, keys, data directory
+// IDs or record contents.
+type Action struct {
+	Operation, Target string
+	details           []string // each has the form NAME=VALUE
+}
+
+// New returns an action without details.
+func New(operation, target string) Action { return Action{Operation: operation, Target: target} }
+
+// With returns a copy of a with one more detail. It quotes a name or value that could be mistaken
+// for several details.
+func (a Action) With(name string, value any) Action {
+	a.details = append(slices.Clip(a.details), quoteIfNeeded(name)+"="+quoteIfNeeded(fmt.Sprint(value)))
+	return a
+}
+
+// WithFlag adds the detail name=true if isSet is true.
+func (a Action) WithFlag(name string, isSet bool) Action {
+	if isSet {
+		return a.With(name, true)
+	}
+	return a
+}
+
+// WithTopic adds a topic as a detail. topic is the target for that topic.
+func (a Action) WithTopic(topic string) Action {
+	kind, name, _ := strings.Cut(topic, ":")
+	return a.With(kind, name)
+}
+
+// WithSetting adds a Kafka config as a detail. A nil value means the default. Only the values of
+// topic settings are shown, because a client may send a secret such as ssl.key.password. Configs
+// beyond the number that a topic can have are omitted.
+func (a Action) WithSetting(name string, value *string) Action {
+	switch _, isTopicSetting := settings.FindByName(name); {
+	case len(a.details) > metadata.SettingsMax:
+		return a
+	case value == nil:
+		return a.With(name, "(default)")
+	case !isTopicSetting:
+		return a.With(name, "(hidden)")
+	}
+	return a.With(name, *value)
+}
+
+func quoteIfNeeded(text string) string {
+	if text == "" || strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' || r == '"' || r == '=' }) {
+		return strconv.Quote(text)
+	}
+	return text
+}
+
+// List formats items as one detail value.
+func List[T any](items []T) string {
+	texts := make([]string, len(items))
+	for i, item := range items {
+		texts[i] = fmt.Sprint(item)
+	}
+	return strings.Join(texts, ",")
+}
+
+func (a Action) event(who access.Caller, decision access.Decision, why error) access.Event {
+	return access.Event{Who: who, Act: a.Operation + " " + a.Target, Decision: decision, Why: why,
+		Operation: a.Operation, Target: a.Target, Details: strings.Join(a.details, " ")}
+}

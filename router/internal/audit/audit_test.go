@@ -1,0 +1,99 @@
+package audit
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// newOrigin returns an Origin whose audit log appends each line to lines.
+func newOrigin(lines *[]string) Origin {
+	return Origin{Node: 1, Gate: access.NewGate(access.Config{Noted: func(e access.Event) {
+		*lines = append(*lines, strings.TrimSpace(string(e.Decision)+" "+e.Act+" "+e.Details))
+	}})}
+}
+
+// An item gets one line, however many calls the adapter makes for it.
+func TestItemHasOneLineForAllCalls(t *testing.T) {
+	failed := reason.Errorf(reason.NoSuccessor, "no replica has caught up")
+	for want, errs := range map[string][]error{ // order does not matter
+		"done":    {failed, failed, nil},
+		"failed":  {failed, failed},
+		"unknown": {context.DeadlineExceeded, failed},
+		"refused": {reason.Errorf(reason.NotAllowed, "denied by the leader")},
+	} {
+		var lines []string
+		o := newOrigin(&lines)
+		ctx, request := StartBatchRequest(access.ContextWithCaller(t.Context(), access.Caller{}), o.Gate)
+		for _, err := range errs {
+			_, call := StartCall(ctx, o, &multiraftv1.TransferLeaderRequest{Topic: "t"})
+			call.Executed(nil, err)
+			call.End(err)
+		}
+		request.LogItem(Item{Action: New(TransferLeader, "topic:t/0"), Err: errs[len(errs)-1], Decision: access.Failed})
+		request.End()
+		if !slices.Equal(lines, []string{want + " transfer-leader topic:t/0"}) {
+			t.Errorf("after %v: got %q, want one %s line", errs, lines, want)
+		}
+	}
+}
+
+func TestAppliedChangeIsDoneDespiteError(t *testing.T) {
+	var lines []string
+	o, req := newOrigin(&lines), &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: "t"}}
+	err := MarkApplied(reason.Errorf(reason.NoLeader, "some leaders have not confirmed the change"))
+	ctx, request := StartRequest(t.Context(), o.Gate)
+	_, call := StartCall(ctx, o, req)
+	call.Executed(nil, err)
+	request.LogResult(Actions(nil, req), err)
+	request.End()
+	if !slices.Equal(lines, []string{"done alter-topic topic:t"}) {
+		t.Errorf("got %q", lines)
+	}
+}
+
+func TestACLOmittedFromChangeIsUnchanged(t *testing.T) {
+	var lines []string
+	rule := func(user string) *multiraftv1.AccessRule {
+		return &multiraftv1.AccessRule{Principal: user, Operation: "alter", Kind: "cluster"}
+	}
+	ctx, call := StartCall(t.Context(), newOrigin(&lines), &multiraftv1.ChangeRulesRequest{Remove: []*multiraftv1.AccessRule{rule("User:a"), rule("User:b")}})
+	SetAccessChange(ctx, nil, &metav1.ChangeAccess{})
+	call.Executed(nil, nil)
+	if !slices.Equal(lines, []string{"unchanged remove-acl acl:allow User:a alter cluster", "unchanged remove-acl acl:allow User:b alter cluster"}) {
+		t.Errorf("got %q", lines)
+	}
+}
+
+func TestRequestLimitsLines(t *testing.T) {
+	var lines []string
+	_, request := StartBatchRequest(t.Context(), newOrigin(&lines).Gate)
+	for range linesPerRequestMax + 1 {
+		request.LogItem(Item{Err: errors.ErrUnsupported, Decision: access.Failed})
+	}
+	request.LogItem(Item{Decision: access.Done})
+	if len(lines) != linesPerRequestMax+1 || lines[linesPerRequestMax] != "done" {
+		t.Errorf("got %d lines, of which the last is %q", len(lines), lines[len(lines)-1])
+	}
+}
+
+func TestDetailsQuoteAmbiguousText(t *testing.T) {
+	got := New(AlterTopic, Cluster).With("a b", "c=d").With("e", "").With("f", 1).event(access.Caller{}, access.Done, nil).Details
+	if want := `"a b"="c=d" e="" f=1`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestMemberCommitStartsNoCall(t *testing.T) {
+	o, req := newOrigin(new([]string)), &multiraftv1.CommitOffsetsRequest{Group: "g", MemberId: "m", MemberEpoch: 1}
+	if allocations := testing.AllocsPerRun(10, func() { StartCall(t.Context(), o, req) }); allocations != 0 {
+		t.Errorf("a member's commit costs %v allocations", allocations)
+	}
+}

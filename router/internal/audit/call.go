@@ -1,0 +1,210 @@
+package audit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// Origin describes where a request is handled and how it arrived there.
+type Origin struct {
+	Gate      *access.Gate
+	Node      uint64 // this node's ID
+	Meta      *metadata.State
+	Forwarded bool // the request has a hop count
+}
+
+// caller returns the caller in ctx, or this node if there is none. isNode is true if a node sent
+// the request on its own behalf. A node without a certificate is recognized by the hop count.
+func (o Origin) caller(ctx context.Context) (who access.Caller, isNode bool) {
+	who, isExternal := access.CallerFromContext(ctx)
+	if !isExternal {
+		who.Node = o.Node
+	}
+	return who, who.Node != 0 || o.Forwarded && !who.PassedOn
+}
+
+// Call is one administrative call of the broker. It is not safe for concurrent use.
+type Call struct {
+	gate    *access.Gate
+	who     access.Caller
+	actions iter.Seq[Action]
+	request *Request // nil unless the call is part of a batch request to this node
+	// isRoutine marks a request that a node sends in normal operation. Such a request is logged
+	// only if it changes users, ACLs or the authorization setting.
+	isRoutine bool
+
+	unchanged    bool
+	accessBefore *metadata.Access
+	accessChange *metav1.ChangeAccess
+	lineCount    int
+}
+
+type callContextKey struct{}
+
+// StartCall returns the Call for req, and the context in which to execute req. The Call is nil if
+// req is not administrative or the node has no audit log. The methods of a nil Call do nothing.
+func StartCall(ctx context.Context, o Origin, req any) (context.Context, *Call) {
+	if !o.Gate.Audits() {
+		return ctx, nil
+	}
+	actions := Actions(o.Meta, req)
+	if actions == nil {
+		return ctx, nil
+	}
+	who, isNode := o.caller(ctx)
+	c := &Call{gate: o.Gate, who: who, actions: actions, isRoutine: isNode && isSentByNodes(req)}
+	c.request, _ = ctx.Value(requestContextKey{}).(*Request)
+	return context.WithValue(ctx, callContextKey{}, c), c
+}
+
+// SetUnchanged records whether the call in ctx left everything as it was. The last value counts.
+func SetUnchanged(ctx context.Context, unchanged bool) {
+	if c, ok := ctx.Value(callContextKey{}).(*Call); ok {
+		c.unchanged = unchanged
+	}
+}
+
+// SetAccessChange records that the call in ctx has applied change to the state before.
+func SetAccessChange(ctx context.Context, before *metadata.Access, change *metav1.ChangeAccess) {
+	if c, ok := ctx.Value(callContextKey{}).(*Call); ok {
+		c.accessBefore, c.accessChange = before, change
+	}
+}
+
+// appliedKey is the error metadata key with which MarkApplied marks an error.
+const appliedKey = "applied"
+
+// MarkApplied marks the error of a request that made its change and then failed in a later step.
+// The mark reaches the nodes that forwarded the request, and the client.
+func MarkApplied(err *reason.Error) *reason.Error {
+	if err.Metadata == nil {
+		err.Metadata = map[string]string{}
+	}
+	err.Metadata[appliedKey] = "true"
+	return err
+}
+
+// succeeded reports whether an action that ended with err was executed.
+func succeeded(err error) bool {
+	e, ok := errors.AsType[*reason.Error](err)
+	return err == nil || ok && e.Metadata[appliedKey] != ""
+}
+
+// Executed logs the actions if they succeeded. Call it on the node that has executed them.
+func (c *Call) Executed(resp any, err error) {
+	switch {
+	case c == nil || !succeeded(err):
+	case c.accessChange != nil:
+		c.logAccessChange()
+	case !c.isRoutine:
+		for a := range c.actions {
+			c.log(withResponse(a, resp), !c.unchanged, "", err)
+		}
+	}
+}
+
+// End passes the call's result to the client's Request, whichever node has executed the call.
+func (c *Call) End(err error) {
+	if c != nil && c.request != nil && !c.isRoutine {
+		c.request.addResult(c.actions, err)
+	}
+}
+
+// log writes the line for a successful action. If the action changed something and doneText is not
+// empty, doneText is the event's description.
+func (c *Call) log(a Action, changed bool, doneText string, err error) {
+	e := a.event(c.who, access.Unchanged, err)
+	if changed {
+		e.Decision = access.Done
+		if doneText != "" {
+			e.Act = doneText
+		}
+	}
+	c.lineCount++
+	c.gate.Note(e)
+}
+
+// logAccessChange writes a line for each user, ACL and setting in the change. Programs match the
+// descriptions of these lines, so they must not change.
+func (c *Call) logAccessChange() {
+	var requested Action
+	for requested = range c.actions {
+		break
+	}
+	before, change := c.accessBefore, c.accessChange
+	for _, name := range change.GetGone() {
+		c.log(requested, true, "delete user "+name, nil)
+	}
+	for _, u := range change.GetUsers() {
+		a := requested
+		if a.Target != User(u.GetName()) { // the first user of a new cluster
+			a = New(CreateUser, User(u.GetName()))
+		}
+		known, _ := before.User(u.GetName())
+		c.log(a, !proto.Equal(known, u), "put user "+u.GetName(), nil)
+	}
+	c.logACLChanges()
+	if change.Authorization != nil {
+		c.log(requested, before.Authorization() != change.GetAuthorization(), fmt.Sprint("authorization: ", change.GetAuthorization()), nil)
+	}
+	if required := change.AuthenticationRequired; required != nil {
+		c.log(requested, before.AuthenticationRequired() != *required, "", nil)
+	}
+	if q := change.GetQuota(); q != nil {
+		was := before.QuotaOf("")
+		c.log(requested, q.GetAppendBytes() != was.GetAppendBytes() || q.GetReadBytes() != was.GetReadBytes(),
+			fmt.Sprintf("set the default user quota: %d bytes per second for appends, %d bytes per second for reads", q.GetAppendBytes(), q.GetReadBytes()), nil)
+	}
+	if c.lineCount == 0 { // the change is empty, or has only parts that are not described above
+		c.log(requested, !proto.Equal(change, &metav1.ChangeAccess{Revision: change.Revision}), "", nil)
+	}
+}
+
+// logACLChanges writes a line for each ACL, in the order in which the state machine applies them.
+func (c *Call) logACLChanges() {
+	existsNow := map[acl.Rule]bool{}
+	apply := func(operation, prefix string, rules []*metav1.Rule) {
+		logged := map[string]bool{}
+		for _, stored := range rules {
+			r := metadata.RuleFromProto(stored)
+			existed, seen := existsNow[r]
+			if !seen {
+				existed = c.accessBefore.Rules().Has(r)
+			}
+			existsNow[r] = operation == AddACL
+			logged[ACL(r)] = true
+			c.log(New(operation, ACL(r)), existed != existsNow[r], prefix+r.String(), nil)
+		}
+		c.logOmittedACLs(operation, len(rules), logged)
+	}
+	apply(RemoveACL, "remove rule: ", c.accessChange.GetLifted())
+	apply(AddACL, "add rule: ", c.accessChange.GetRules())
+}
+
+// logOmittedACLs logs as unchanged the requested ACLs that the broker left out of the change. It
+// writes no more lines than are missing, because the change may spell an ACL differently.
+func (c *Call) logOmittedACLs(operation string, loggedCount int, loggedTargets map[string]bool) {
+	var omitted []Action
+	missing := -loggedCount
+	for a := range c.actions {
+		if a.Operation != operation {
+			continue
+		}
+		if missing++; !loggedTargets[a.Target] {
+			omitted = append(omitted, a)
+		}
+	}
+	for _, a := range omitted[:min(len(omitted), max(missing, 0))] {
+		c.log(a, false, "", nil)
+	}
+}

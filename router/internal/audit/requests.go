@@ -1,0 +1,299 @@
+package audit
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"slices"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// DeleteRecordsRequest stands for a deletion of records, for which the gRPC API has no message.
+type DeleteRecordsRequest struct {
+	TopicID   uint64
+	Partition uint32
+	Before    int64
+}
+
+// Actions returns the actions that a request consists of, or nil if the request is not
+// administrative. meta is used to look up the names of topics.
+//
+// It runs for every unary gRPC call, so it must stay cheap for the other requests.
+func Actions(meta *metadata.State, req any) iter.Seq[Action] {
+	switch r := req.(type) {
+	case *multiraftv1.CommitOffsetsRequest:
+		if r.GetMemberId() != "" && r.GetMemberEpoch() >= 0 {
+			return nil // a member's commit
+		}
+		return resetOffsets(meta, r)
+	case *multiraftv1.DeleteConsumerGroupRequest:
+		return one(New(DeleteGroup, Group(r.GetGroup())))
+	case *multiraftv1.CreateUserRequest:
+		return withACLs([]Action{withQuota(New(CreateUser, User(r.GetName())), r.GetQuota(), false)}, nil, r.GetRules())
+	case *multiraftv1.AlterUserRequest:
+		return one(alterUser(r))
+	case *multiraftv1.DeleteUserRequest:
+		return one(New(DeleteUser, User(r.GetName())))
+	case *multiraftv1.ChangeRulesRequest:
+		if len(r.GetRemove())+len(r.GetAdd()) == 0 {
+			return one(New(AddACL, Cluster))
+		}
+		return withACLs(nil, r.GetRemove(), r.GetAdd())
+	case *multiraftv1.SetAuthorizationRequest:
+		if r.AuthenticationRequired != nil { // the other fields are then ignored
+			return one(New(SetAuthentication, Cluster).With("required", r.GetAuthenticationRequired()))
+		}
+		return one(New(SetAuthorization, Cluster).With("on", r.GetOn() || r.First != nil))
+	case *multiraftv1.BlockAutoCreateRequest:
+		return blockAutoCreate(r)
+	}
+	if a := topicAction(meta, req); a.Operation != "" {
+		return one(a)
+	}
+	if a := placementAction(req); a.Operation != "" {
+		return one(a)
+	}
+	return nil
+}
+
+func one(a Action) iter.Seq[Action] { return slices.Values([]Action{a}) }
+
+// topicAction describes a request that changes topics. It returns the zero Action for any other.
+func topicAction(meta *metadata.State, req any) Action {
+	switch r := req.(type) {
+	case *multiraftv1.CreateTopicRequest:
+		return createTopic(r)
+	case *multiraftv1.AlterTopicRequest:
+		return alterTopic(meta, r)
+	case *multiraftv1.AddPartitionsRequest:
+		return New(AddPartitions, topicOf(meta, r)).With("partitions", r.GetPartitions())
+	case *multiraftv1.DeleteTopicRequest:
+		return New(DeleteTopic, topicOf(meta, r)).WithFlag("now", r.GetNow())
+	case *multiraftv1.UndeleteTopicRequest:
+		if r.GetNewName() != "" {
+			return New(UndeleteTopic, topicOf(meta, r)).With("new_name", r.GetNewName())
+		}
+		return New(UndeleteTopic, topicOf(meta, r))
+	case *multiraftv1.KeepDeletedTopicsRequest:
+		return New(SetUndeletePeriod, Cluster).With("keep_ms", r.GetKeepMs())
+	case *multiraftv1.UnblockAutoCreateRequest:
+		if r.GetAll() {
+			return New(UnblockAutoCreate, Cluster)
+		}
+		return New(UnblockAutoCreate, Topic(r.GetName()))
+	case *DeleteRecordsRequest:
+		return New(DeleteRecords, Partition(TopicByID(meta, r.TopicID), r.Partition)).With("before", r.Before)
+	}
+	return Action{}
+}
+
+// placementAction describes a request that changes nodes, replicas or leaders. It returns the zero
+// Action for any other.
+func placementAction(req any) Action {
+	switch r := req.(type) {
+	case *multiraftv1.MovePartitionRequest:
+		target := Partition(Topic(r.GetTopic()), r.GetPartition())
+		if r.GetCancel() {
+			return New(CancelMove, target)
+		}
+		if r.GetTargetId() == 0 { // a request with an ID only reads the progress of that move
+			return New(MovePartition, target).With("nodes", List(r.GetNodes()[:min(len(r.GetNodes()), metadata.ReplicasMax+1)]))
+		}
+	case *multiraftv1.TransferLeaderRequest:
+		if r.GetNodeId() == 0 {
+			return New(TransferLeader, Partition(Topic(r.GetTopic()), r.GetPartition()))
+		}
+		return New(TransferLeader, Partition(Topic(r.GetTopic()), r.GetPartition())).With("node", r.GetNodeId())
+	case *multiraftv1.RegisterNodeRequest:
+		return New(RegisterNode, node(r.GetNodeId())).With("client_addr", r.GetClientAddr()).With("peer_addr", r.GetPeerAddr())
+	case *multiraftv1.JoinNodeRequest:
+		return New(JoinNode, Cluster).With("client_addr", r.GetClientAddr()).With("peer_addr", r.GetPeerAddr())
+	case *multiraftv1.DrainNodeRequest:
+		if r.GetCancel() {
+			return New(CancelDrain, node(r.GetNodeId()))
+		}
+		return New(DrainNode, node(r.GetNodeId()))
+	case *multiraftv1.RemoveNodeRequest:
+		return New(RemoveNode, node(r.GetNodeId())).WithFlag("force", r.GetForce())
+	case *multiraftv1.FinalizeUpgradeRequest:
+		return New(FinalizeUpgrade, Cluster)
+	}
+	return Action{}
+}
+
+// withResponse adds the facts that only the response to a successful action has.
+func withResponse(a Action, resp any) Action {
+	switch r := resp.(type) {
+	case *multiraftv1.JoinNodeResponse:
+		a.Target = node(r.GetNodeId())
+	case *multiraftv1.FinalizeUpgradeResponse:
+		return a.With("version", r.GetVersion())
+	case *multiraftv1.TransferLeaderResponse:
+		a.details = nil
+		return a.With("node", r.GetLeader())
+	}
+	return a
+}
+
+// isSentByNodes reports whether nodes send this kind of request as part of their normal operation.
+func isSentByNodes(req any) bool {
+	switch r := req.(type) {
+	case *multiraftv1.RegisterNodeRequest, *multiraftv1.BlockAutoCreateRequest:
+		return true
+	case *multiraftv1.SetAuthorizationRequest:
+		return r.First != nil
+	}
+	return false
+}
+
+// topicRequest is a request that identifies a topic by name or by ID.
+type topicRequest interface {
+	GetName() string
+	GetTopicId() uint64
+}
+
+func topicOf(meta *metadata.State, r topicRequest) string {
+	if r.GetTopicId() != 0 {
+		return TopicByID(meta, r.GetTopicId())
+	}
+	return Topic(r.GetName())
+}
+
+func createTopic(r *multiraftv1.CreateTopicRequest) Action {
+	a := New(CreateTopic, Topic(r.GetName())).With("partitions", r.GetPartitions()).With("replicas", r.GetReplicas())
+	if r.GetAutoCreate() {
+		a.Operation = AutoCreateTopic
+	}
+	if ms := r.GetRetention().GetRetentionMs(); ms != 0 {
+		a = a.With("retention_ms", ms)
+	}
+	if bytes := r.GetRetention().GetRetentionBytes(); bytes != 0 {
+		a = a.With("retention_bytes", bytes)
+	}
+	return withSettings(a, r.GetSettings())
+}
+
+func alterTopic(meta *metadata.State, r *multiraftv1.AlterTopicRequest) Action {
+	a := New(AlterTopic, topicOf(meta, r))
+	if r.Replicas != nil {
+		a = a.With("replicas", r.GetReplicas())
+	}
+	if r.RetentionMs != nil {
+		a = a.With("retention_ms", r.GetRetentionMs())
+	}
+	if r.RetentionBytes != nil {
+		a = a.With("retention_bytes", r.GetRetentionBytes())
+	}
+	return withSettings(a, r.GetSettings())
+}
+
+func withSettings(a Action, settings []*multiraftv1.TopicSetting) Action {
+	for _, s := range settings {
+		a = a.WithSetting(s.GetName(), s.Value)
+	}
+	return a
+}
+
+func blockAutoCreate(r *multiraftv1.BlockAutoCreateRequest) iter.Seq[Action] {
+	return func(yield func(Action) bool) {
+		for _, b := range r.GetBlocks() {
+			if !yield(New(BlockAutoCreate, Topic(b.GetName()))) {
+				return
+			}
+		}
+	}
+}
+
+// resetOffsets returns one action for each topic in r.
+func resetOffsets(meta *metadata.State, r *multiraftv1.CommitOffsetsRequest) iter.Seq[Action] {
+	if len(r.GetOffsets()) == 0 {
+		return one(New(ResetOffsets, Group(r.GetGroup())))
+	}
+	return func(yield func(Action) bool) {
+		sorted := slices.Clone(r.GetOffsets())
+		slices.SortStableFunc(sorted, func(a, b *multiraftv1.OffsetToCommit) int { return cmp.Compare(a.GetTopicId(), b.GetTopicId()) })
+		var offsets []string
+		for i, o := range sorted {
+			if len(offsets) <= metadata.PartitionsMax {
+				offsets = append(offsets, fmt.Sprint(o.GetPartition(), ":", o.GetOffset()))
+			}
+			if i+1 < len(sorted) && sorted[i+1].GetTopicId() == o.GetTopicId() {
+				continue
+			}
+			if !yield(New(ResetOffsets, Group(r.GetGroup())).WithTopic(TopicByID(meta, o.GetTopicId())).With("offsets", List(offsets))) {
+				return
+			}
+			offsets = nil
+		}
+	}
+}
+
+func alterUser(r *multiraftv1.AlterUserRequest) Action {
+	a := New(SetQuota, User(r.GetName()))
+	if len(r.GetKeys()) > 0 {
+		a.Operation = SetPassword
+	} else if r.GetName() == "" {
+		a.Target = Cluster
+	}
+	for _, k := range r.GetKeys()[:min(len(r.GetKeys()), scramMechanismCount)] {
+		if len(k.GetStoredKey()) == 0 {
+			a = a.With(k.GetMechanism(), "deleted")
+		} else {
+			a = a.With(k.GetMechanism(), "set")
+		}
+	}
+	return withQuota(a, r.GetQuota(), r.GetPartly())
+}
+
+// scramMechanismCount is the number of credentials that a user can have.
+const scramMechanismCount = 2
+
+// withQuota adds the limits of q. In a partial update, a limit of 0 is left as it is.
+func withQuota(a Action, q *multiraftv1.UserQuota, isPartial bool) Action {
+	add := func(name string, bytes uint64, usesDefault bool) {
+		if usesDefault {
+			a = a.With(name, "(default)")
+		} else if q != nil && (bytes > 0 || !isPartial) {
+			a = a.With(name, bytes)
+		}
+	}
+	add("append_bytes", q.GetAppendBytes(), q.GetAppendsAsAll())
+	add("read_bytes", q.GetReadBytes(), q.GetReadsAsAll())
+	return a
+}
+
+// withACLs returns the given actions, followed by one for each ACL to remove and to add.
+func withACLs(first []Action, remove, add []*multiraftv1.AccessRule) iter.Seq[Action] {
+	return func(yield func(Action) bool) {
+		for _, a := range first {
+			if !yield(a) {
+				return
+			}
+		}
+		for _, r := range remove {
+			if !yield(requestedACL(RemoveACL, r)) {
+				return
+			}
+		}
+		for _, r := range add {
+			if !yield(requestedACL(AddACL, r)) {
+				return
+			}
+		}
+	}
+}
+
+// requestedACL describes an action on an ACL that has not been validated.
+func requestedACL(operation string, r *multiraftv1.AccessRule) Action {
+	kind, kindOK := acl.ParseKind(r.GetKind())
+	aclOperation, operationOK := acl.ParseOperation(r.GetOperation())
+	a := New(operation, ACL(acl.Rule{Principal: r.GetPrincipal(), Host: cmp.Or(r.GetHost(), acl.AnyHost), Operation: aclOperation, Deny: r.GetDeny(),
+		Pattern: acl.Pattern{Resource: acl.Resource{Kind: kind, Name: r.GetName()}, Prefixed: r.GetPrefixed()}}))
+	if !kindOK || !operationOK {
+		return a.With("kind", r.GetKind()).With("operation", r.GetOperation())
+	}
+	return a
+}

@@ -1,0 +1,398 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/internal/audit"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// auditedAPIs holds, for each administrative request type, the function that logs the items of a
+// request with their results. audit.Request skips the items that the broker has executed, because
+// the broker logs them.
+var auditedAPIs = map[kmsg.Key]func(*requestAudit, kmsg.Request, kmsg.Response){
+	kmsg.CreateTopics:              itemLogger((*requestAudit).createTopics),
+	kmsg.DeleteTopics:              itemLogger((*requestAudit).deleteTopics),
+	kmsg.CreatePartitions:          itemLogger((*requestAudit).createPartitions),
+	kmsg.DeleteRecords:             itemLogger((*requestAudit).deleteRecords),
+	kmsg.AlterConfigs:              itemLogger((*requestAudit).alterConfigs),
+	kmsg.IncrementalAlterConfigs:   itemLogger((*requestAudit).incrementalAlterConfigs),
+	kmsg.ElectLeaders:              itemLogger((*requestAudit).electLeaders),
+	kmsg.AlterPartitionAssignments: itemLogger((*requestAudit).alterReassignments),
+	kmsg.OffsetCommit:              itemLogger((*requestAudit).offsetCommit),
+	kmsg.OffsetDelete:              itemLogger((*requestAudit).offsetDelete),
+	kmsg.DeleteGroups:              itemLogger((*requestAudit).deleteGroups),
+	kmsg.CreateACLs:                itemLogger((*requestAudit).createACLs),
+	kmsg.DeleteACLs:                itemLogger((*requestAudit).deleteACLs),
+	kmsg.AlterClientQuotas:         itemLogger((*requestAudit).alterClientQuotas),
+	kmsg.AlterUserSCRAMCredentials: itemLogger((*requestAudit).alterCredentials),
+}
+
+func itemLogger[Req kmsg.Request, Resp kmsg.Response](log func(*requestAudit, Req, Resp)) func(*requestAudit, kmsg.Request, kmsg.Response) {
+	return func(a *requestAudit, req kmsg.Request, resp kmsg.Response) { log(a, req.(Req), resp.(Resp)) }
+}
+
+// withAuditLog makes the administrative handlers of apis write to the node's audit log, if it has
+// one. These handlers must do all their work in their second phase.
+func withAuditLog(l *listener, apis apiTable) apiTable {
+	for i, api := range apis {
+		logItems := auditedAPIs[api.key]
+		if logItems == nil || !l.server.AccessGate.Audits() {
+			continue
+		}
+		apis[i].startRequest = func(ctx context.Context, c *conn, req kmsg.Request) buildResponseFunc {
+			buildResponse := api.startRequest(ctx, c, req)
+			if commit, ok := req.(*kmsg.OffsetCommitRequest); ok && commit.MemberID != "" && commit.Generation >= 0 {
+				return buildResponse // a member's commit is not administrative
+			}
+			return func(ctx context.Context) kmsg.Response {
+				a := &requestAudit{metadataLookup: l.groupHandler.metadataLookup, meta: l.broker.Table().Meta, unconfirmedGroups: map[string]bool{}}
+				if deletion, ok := req.(*kmsg.OffsetDeleteRequest); ok {
+					a.readOffsetsBefore(ctx, &l.groupHandler, deletion.Group)
+				}
+				ctx, a.request = audit.StartBatchRequest(context.WithValue(ctx, requestAuditContextKey{}, a), l.server.AccessGate)
+				resp := buildResponse(ctx)
+				logItems(a, req, resp)
+				a.request.End()
+				return resp
+			}
+		}
+	}
+	return apis
+}
+
+// autoCreateAndAudit calls autoCreate, and logs the outcome.
+func (h *topicHandler) autoCreateAndAudit(ctx context.Context, name string) (*metav1.Topic, error) {
+	ctx, request := audit.StartBatchRequest(ctx, h.authorizer.accessGate)
+	t, err := h.autoCreate(ctx, name)
+	code, message := codeAndMessage(err)
+	request.LogItem(newAuditItem(audit.New(audit.AutoCreateTopic, audit.Topic(name)), code, message, topicResource(name)))
+	request.End()
+	return t, err
+}
+
+// requestAudit logs the items of one administrative request.
+type requestAudit struct {
+	metadataLookup *metadataLookup
+	meta           *metadata.State // as of the start of the request
+	request        *audit.Request
+	// unconfirmedGroups holds the consumer groups whose coordinator may have made a change without
+	// confirming it. The error codes of the response do not show this.
+	unconfirmedGroups map[string]bool
+	// offsetsBefore holds the partitions that had a committed offset before an OffsetDelete request.
+	// It is nil if they are unknown.
+	offsetsBefore map[coordinator.Partition]bool
+}
+
+type requestAuditContextKey struct{}
+
+// auditCoordinatorError records whether a coordinator's error leaves the outcome of an
+// administrative request unknown. It returns err.
+func auditCoordinatorError(ctx context.Context, group string, err error) error {
+	if err == nil {
+		return nil
+	}
+	a, isAudited := ctx.Value(requestAuditContextKey{}).(*requestAudit)
+	if isAudited && (errors.Is(err, errNoCoordinatorResponse) || errors.Is(err, coordinator.ErrWriteNotConfirmed) || broker.ClassifyError(err, a.meta).Reason == reason.OutcomeUnknown) {
+		a.unconfirmedGroups[group] = true
+	}
+	return err
+}
+
+func (a *requestAudit) readOffsetsBefore(ctx context.Context, h *groupHandler, group string) {
+	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
+	defer cancel()
+	offsets, err := callCoordinator(ctx, h, group, func(reply func([]*coordinatorv1.Committed, error)) coordinator.Request {
+		return &coordinator.OffsetFetchRequest{Group: group, Reply: reply}
+	})
+	if err != nil {
+		return // a successful deletion is then logged as done
+	}
+	a.offsetsBefore = map[coordinator.Partition]bool{}
+	for _, o := range offsets {
+		a.offsetsBefore[coordinator.Partition{TopicID: o.GetTopicId(), PartitionIndex: o.GetPartition()}] = true
+	}
+}
+
+// newAuditItem returns an item with the error code and message from the response. The item's
+// decision applies only if the item did not reach the broker, so a success means that nothing
+// changed.
+func newAuditItem(action audit.Action, code int16, message *string, resources ...acl.Resource) audit.Item {
+	item := audit.Item{Action: action, Resources: resources, Err: kerr.ErrorForCode(code), Decision: access.Failed}
+	if code != 0 && valueOr(message, "") != "" {
+		item.Err = errors.New(*message)
+	}
+	switch code {
+	case 0, kerr.ElectionNotNeeded.Code, kerr.NoReassignmentInProgress.Code:
+		item.Decision = access.Unchanged
+	case kerr.ClusterAuthorizationFailed.Code: // from the metadata leader
+		item.Decision = access.Refused
+	}
+	return item
+}
+
+func (a *requestAudit) log(action audit.Action, code int16, message *string, resources ...acl.Resource) {
+	a.request.LogItem(newAuditItem(action, code, message, resources...))
+}
+
+// logGroupItem logs an item that the adapter sends directly to a consumer group's coordinator.
+func (a *requestAudit) logGroupItem(action audit.Action, group string, r itemResult, resources ...acl.Resource) {
+	item := newAuditItem(action, r.code, nil, append([]acl.Resource{{Kind: acl.Group, Name: group}}, resources...)...)
+	if r.code == 0 && !r.unchanged {
+		item.Decision = access.Done
+	} else if a.unconfirmedGroups[group] && (r.code == kerr.NotCoordinator.Code || r.code == kerr.CoordinatorNotAvailable.Code) {
+		item.Decision = access.Unknown
+	}
+	a.request.LogItem(item)
+}
+
+func topicResource(name string) acl.Resource { return acl.Resource{Kind: acl.Topic, Name: name} }
+
+func (a *requestAudit) createTopics(req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopicsResponse) {
+	wanted, _ := deduplicate(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
+	for i, got := range resp.Topics {
+		action := audit.New(audit.CreateTopic, audit.Topic(got.Topic)).WithFlag("validate_only", req.ValidateOnly).
+			With("partitions", wanted[i].NumPartitions).With("replicas", wanted[i].ReplicationFactor)
+		for _, c := range wanted[i].Configs {
+			action = action.WithSetting(c.Name, c.Value)
+		}
+		a.log(action, got.ErrorCode, got.ErrorMessage, topicResource(got.Topic))
+	}
+}
+
+func (a *requestAudit) deleteTopics(_ *kmsg.DeleteTopicsRequest, resp *kmsg.DeleteTopicsResponse) {
+	for _, got := range resp.Topics {
+		if got.Topic != nil {
+			a.log(audit.New(audit.DeleteTopic, audit.Topic(*got.Topic)), got.ErrorCode, got.ErrorMessage, topicResource(*got.Topic))
+		} else {
+			a.log(audit.New(audit.DeleteTopic, audit.TopicByID(a.meta, a.metadataLookup.topicIDFromUUID(got.TopicID))), got.ErrorCode, got.ErrorMessage)
+		}
+	}
+}
+
+func (a *requestAudit) createPartitions(req *kmsg.CreatePartitionsRequest, resp *kmsg.CreatePartitionsResponse) {
+	wanted, _ := deduplicate(req.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
+	for i, got := range resp.Topics {
+		action := audit.New(audit.AddPartitions, audit.Topic(got.Topic)).WithFlag("validate_only", req.ValidateOnly).With("partitions", wanted[i].Count)
+		a.log(action, got.ErrorCode, got.ErrorMessage, topicResource(got.Topic))
+	}
+}
+
+func (a *requestAudit) deleteRecords(req *kmsg.DeleteRecordsRequest, resp *kmsg.DeleteRecordsResponse) {
+	type topicPartition struct {
+		topic     string
+		partition int32
+	}
+	offsets := map[topicPartition]int64{}
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			offsets[topicPartition{t.Topic, p.Partition}] = p.Offset
+		}
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			action := audit.New(audit.DeleteRecords, audit.Partition(audit.Topic(t.Topic), p.Partition)).With("before", offsets[topicPartition{t.Topic, p.Partition}])
+			a.log(action, p.ErrorCode, nil, topicResource(t.Topic))
+		}
+	}
+}
+
+func configAction(kind kmsg.ConfigResourceType, name string, validateOnly bool) audit.Action {
+	if kind == kmsg.ConfigResourceTypeTopic {
+		return audit.New(audit.AlterTopic, audit.Topic(name)).WithFlag("validate_only", validateOnly)
+	}
+	return audit.New(audit.AlterConfigs, audit.Cluster).WithFlag("validate_only", validateOnly).With("type", kind).With("name", name)
+}
+
+func (a *requestAudit) alterConfigs(req *kmsg.AlterConfigsRequest, resp *kmsg.AlterConfigsResponse) {
+	for i, r := range req.Resources {
+		action := configAction(r.ResourceType, r.ResourceName, req.ValidateOnly)
+		for _, c := range r.Configs {
+			action = action.WithSetting(c.Name, c.Value)
+		}
+		a.log(action, resp.Resources[i].ErrorCode, resp.Resources[i].ErrorMessage, topicResource(r.ResourceName))
+	}
+}
+
+func (a *requestAudit) incrementalAlterConfigs(req *kmsg.IncrementalAlterConfigsRequest, resp *kmsg.IncrementalAlterConfigsResponse) {
+	for i, r := range req.Resources {
+		action := configAction(r.ResourceType, r.ResourceName, req.ValidateOnly)
+		for _, c := range r.Configs {
+			if c.Op == kmsg.IncrementalAlterConfigOpDelete {
+				c.Value = nil
+			}
+			action = action.WithSetting(c.Name, c.Value)
+		}
+		a.log(action, resp.Resources[i].ErrorCode, resp.Resources[i].ErrorMessage, topicResource(r.ResourceName))
+	}
+}
+
+func (a *requestAudit) electLeaders(_ *kmsg.ElectLeadersRequest, resp *kmsg.ElectLeadersResponse) {
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			a.log(audit.New(audit.TransferLeader, audit.Partition(audit.Topic(t.Topic), p.Partition)), p.ErrorCode, p.ErrorMessage)
+		}
+	}
+	// A request for all partitions lists none if it was rejected or needed no election.
+	if !slices.ContainsFunc(resp.Topics, func(t kmsg.ElectLeadersResponseTopic) bool { return len(t.Partitions) > 0 }) {
+		a.log(audit.New(audit.TransferLeader, audit.Cluster), resp.ErrorCode, nil)
+	}
+}
+
+func (a *requestAudit) alterReassignments(req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.AlterPartitionAssignmentsResponse) {
+	for i, t := range req.Topics {
+		for j, p := range t.Partitions {
+			action := audit.New(audit.CancelMove, audit.Partition(audit.Topic(t.Topic), p.Partition))
+			if p.Replicas != nil {
+				action = audit.New(audit.MovePartition, action.Target).With("nodes", audit.List(p.Replicas))
+			}
+			got := resp.Topics[i].Partitions[j]
+			a.log(action, got.ErrorCode, got.ErrorMessage)
+		}
+	}
+}
+
+// partitionResults groups the partitions of one topic by their result, so that a consumer group
+// with many partitions does not get a line for each.
+type partitionResults struct {
+	order   []itemResult
+	entries map[itemResult][]string
+}
+
+type itemResult struct {
+	code      int16
+	unchanged bool
+}
+
+func (p *partitionResults) add(result itemResult, entry string) {
+	if p.entries == nil {
+		p.entries = map[itemResult][]string{}
+	}
+	if !slices.Contains(p.order, result) {
+		p.order = append(p.order, result)
+	}
+	p.entries[result] = append(p.entries[result], entry)
+}
+
+func (a *requestAudit) offsetCommit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse) {
+	for i, t := range req.Topics {
+		name, topic := t.Topic, audit.Topic(t.Topic)
+		if req.Version >= offsetTopicIDVersion {
+			id := a.metadataLookup.topicIDFromUUID(t.TopicID)
+			known, _ := a.meta.Known(id)
+			name, topic = known.GetName(), audit.TopicByID(a.meta, id)
+		}
+		var results partitionResults
+		for j, p := range t.Partitions {
+			results.add(itemResult{code: resp.Topics[i].Partitions[j].ErrorCode}, fmt.Sprint(p.Partition, ":", p.Offset))
+		}
+		for _, r := range results.order {
+			action := audit.New(audit.ResetOffsets, audit.Group(req.Group)).WithTopic(topic).With("offsets", audit.List(results.entries[r]))
+			a.logGroupItem(action, req.Group, r, topicResource(name))
+		}
+	}
+}
+
+func (a *requestAudit) offsetDelete(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDeleteResponse) {
+	for i, t := range req.Topics {
+		var results partitionResults
+		for j, p := range t.Partitions {
+			r := itemResult{code: resp.ErrorCode}
+			if r.code == 0 { // otherwise the response lists no topics
+				r.code = resp.Topics[i].Partitions[j].ErrorCode
+			}
+			key, exists := a.metadataLookup.coordinatorPartitionKey(t.Topic, p.Partition)
+			r.unchanged = r.code == 0 && exists && a.offsetsBefore != nil && !a.offsetsBefore[key]
+			results.add(r, fmt.Sprint(p.Partition))
+		}
+		for _, r := range results.order {
+			action := audit.New(audit.DeleteOffsets, audit.Group(req.Group)).With("topic", t.Topic).With("partitions", audit.List(results.entries[r]))
+			a.logGroupItem(action, req.Group, r, topicResource(t.Topic))
+		}
+	}
+}
+
+func (a *requestAudit) deleteGroups(_ *kmsg.DeleteGroupsRequest, resp *kmsg.DeleteGroupsResponse) {
+	for _, got := range resp.Groups {
+		a.logGroupItem(audit.New(audit.DeleteGroup, audit.Group(got.Group)), got.Group, itemResult{code: got.ErrorCode})
+	}
+}
+
+func (a *requestAudit) createACLs(req *kmsg.CreateACLsRequest, resp *kmsg.CreateACLsResponse) {
+	for i, got := range resp.Results {
+		if got.ErrorCode != 0 { // the broker has logged the others
+			rule, _ := aclFromCreateRequest(req.Creations[i], a.meta.Version()) // the response has the error
+			a.log(audit.New(audit.AddACL, audit.ACL(rule)), got.ErrorCode, got.ErrorMessage)
+		}
+	}
+}
+
+// deleteACLs logs the filters that failed or matched nothing. The broker logs each deleted ACL.
+func (a *requestAudit) deleteACLs(req *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse) {
+	for i, f := range req.Filters {
+		got := resp.Results[i]
+		if len(got.MatchingACLs) > 0 {
+			continue
+		}
+		action := audit.New(audit.RemoveACL, "acl-filter").With("permission", f.PermissionType).With("principal", valueOr(f.Principal, "(any)")).
+			With("operation", f.Operation).With("type", f.ResourceType).With("name", valueOr(f.ResourceName, "(any)")).
+			With("pattern", f.ResourcePatternType).With("host", valueOr(f.Host, "(any)"))
+		// The broker's result is recorded for the matched ACLs, which an error response omits.
+		item := newAuditItem(action, got.ErrorCode, got.ErrorMessage)
+		if got.ErrorCode == kerr.RequestTimedOut.Code {
+			item.Decision = access.Unknown
+		}
+		a.request.LogItem(item)
+	}
+}
+
+func valueOr(text *string, ifNil string) string {
+	if text == nil {
+		return ifNil
+	}
+	return *text
+}
+
+func (a *requestAudit) alterClientQuotas(req *kmsg.AlterClientQuotasRequest, resp *kmsg.AlterClientQuotasResponse) {
+	wanted, _ := deduplicate(req.Entries, quotaEntityKey)
+	for i, got := range resp.Entries {
+		action := audit.New(audit.SetQuota, audit.Cluster).WithFlag("validate_only", req.ValidateOnly)
+		for _, e := range got.Entity[:min(len(got.Entity), quotaDetailsMax)] {
+			if e.Type != userEntity {
+				action = action.With(e.Type, valueOr(e.Name, "(default)"))
+			} else if e.Name != nil {
+				action.Target = audit.User(*e.Name)
+			}
+		}
+		for _, op := range wanted[i].Ops[:min(len(wanted[i].Ops), quotaDetailsMax)] {
+			if op.Remove {
+				action = action.With(op.Key, "(default)")
+			} else {
+				action = action.With(op.Key, fmt.Sprintf("%.20g", op.Value))
+			}
+		}
+		a.log(action, got.ErrorCode, got.ErrorMessage)
+	}
+}
+
+// quotaDetailsMax limits the entity types and the quota keys in one line. Kafka defines fewer.
+const quotaDetailsMax = 8
+
+func (a *requestAudit) alterCredentials(_ *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse) {
+	for _, got := range resp.Results {
+		a.log(audit.New(audit.SetPassword, audit.User(got.User)), got.ErrorCode, got.ErrorMessage)
+	}
+}

@@ -1,0 +1,216 @@
+package kafka_test
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/multiraftd/multiraftd/client"
+	v1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// notAdministrative lists the requests that have no outcome line, by protocol. Every other request
+// needs a case in auditCases.
+var notAdministrative = map[string]string{
+	"gRPC": `InitProducer Append AppendOnce Read Describe ListDeletedTopics ListAutoCreateBlocks ListTopics ClusterStatus
+		ClusterHealth DescribeGroup NodeStatus CanStop GetTrace ListConsumerGroups DescribeConsumerGroup ConsumerHeartbeat
+		MeasureLag ListUsers ListRules ExplainAccess`,
+	"Kafka": `Produce Fetch ListOffsets OffsetFetch FindCoordinator JoinGroup Heartbeat LeaveGroup SyncGroup DescribeGroups
+		ListGroups ApiVersions SASLHandshake SASLAuthenticate InitProducerID OffsetForLeaderEpoch DescribeACLs DescribeConfigs
+		ListConfigResources DescribeCluster DescribeLogDirs DescribeQuorum DescribeTopicPartitions ListPartitionReassignments
+		DescribeClientQuotas DescribeUserSCRAMCredentials ConsumerGroupHeartbeat ConsumerGroupDescribe`,
+	"POST": `/append /v1/topics/{topic}/records`,
+}
+
+// auditCase is a request, and its outcome lines in a cluster of three nodes without authorization.
+// The lines are separated by " | ". Each has the decision, the operation, the target and the details.
+type auditCase struct {
+	request any // a gRPC request, a Kafka request, a kafkaRequestTo or a form
+	want    string
+}
+
+// auditSecret is sent where a client may put a secret.
+const auditSecret = "do-not-log-this-32-byte-password"
+
+// auditCases creates the topics and consumer groups that the cases need, and returns the cases in
+// the order in which they must run.
+func auditCases(c *auditedCluster) (cases []auditCase) {
+	id := c.addTopic("t", 1)
+	for _, name := range []string{"gone", "k", "k-gone", "k-zero"} {
+		c.addTopic(name, 1)
+	}
+	_, err := c.goClient.AppendOnce(c.ctx, "t", 0, client.Record{Value: []byte(auditSecret)})
+	must(c.t, err)
+	moved := c.addTopic("moved", uint32(len(c.Nodes)))
+	c.awaitTopic("moved")
+	c.addGroup("g", moved) // the group outlives the deletion of its offset in topic t
+	leader, coordinator := c.awaitTopic("t"), c.addGroup("g", id)
+	for _, more := range [][]auditCase{
+		grpcTopicCases(id, leader), grpcAccessCases(c), consoleCases(id, leader), kafkaTopicCases(leader), kafkaGroupCases(coordinator), kafkaAccessCases(),
+		grpcGroupCases(id), grpcNodeCases(testkit.ReserveAddr(c.t)),
+	} {
+		cases = append(cases, more...)
+	}
+	return cases
+}
+
+func grpcTopicCases(id uint64, leader raftcore.NodeID) []auditCase {
+	create := &v1.CreateTopicRequest{Name: "new", Partitions: 1, Replicas: 1, RequestId: make([]byte, 16)}
+	alter := &v1.AlterTopicRequest{Topic: &v1.AlterTopicRequest_TopicId{TopicId: id}, RetentionMs: proto.Int64(86_400_000)}
+	grow := &v1.AddPartitionsRequest{Topic: &v1.AddPartitionsRequest_Name{Name: "new"}, Partitions: 2}
+	return []auditCase{
+		{create, "done create-topic topic:new partitions=1 replicas=1"},
+		{create, "unchanged create-topic topic:new partitions=1 replicas=1"},
+		{&v1.CreateTopicRequest{Name: "a\"}\n{\"b"}, "failed create-topic topic:a\"}\n{\"b partitions=0 replicas=0"},
+		{alter, "done alter-topic topic:t retention_ms=86400000"},
+		{alter, "unchanged alter-topic topic:t retention_ms=86400000"},
+		{grow, "done add-partitions topic:new partitions=2"},
+		{grow, "unchanged add-partitions topic:new partitions=2"},
+		{&v1.KeepDeletedTopicsRequest{KeepMs: 600_000}, "done set-undelete-period cluster keep_ms=600000"},
+		{&v1.KeepDeletedTopicsRequest{KeepMs: 600_000}, "unchanged set-undelete-period cluster keep_ms=600000"},
+		{&v1.DeleteTopicRequest{Topic: &v1.DeleteTopicRequest_Name{Name: "gone"}}, "done delete-topic topic:gone"},
+		{&v1.DeleteTopicRequest{Topic: &v1.DeleteTopicRequest_Name{Name: "none"}, Now: true}, "failed delete-topic topic:none now=true"},
+		{&v1.UndeleteTopicRequest{Topic: &v1.UndeleteTopicRequest_Name{Name: "gone"}, NewName: "back"}, "done undelete-topic topic:gone new_name=back"},
+		{&v1.BlockAutoCreateRequest{Blocks: []*v1.AutoCreateBlock{{Name: "blocked", Reason: "test"}}}, "done block-auto-create topic:blocked"},
+		{&v1.UnblockAutoCreateRequest{Name: "blocked"}, "done unblock-auto-create topic:blocked"},
+		{&v1.UnblockAutoCreateRequest{All: true}, "unchanged unblock-auto-create cluster"},
+		{&v1.TransferLeaderRequest{Topic: "t", NodeId: uint64(leader)}, fmt.Sprint("unchanged transfer-leader topic:t/0 node=", leader)},
+		{&v1.MovePartitionRequest{Topic: "t", Cancel: true}, "unchanged cancel-move topic:t/0"},
+		{&v1.MovePartitionRequest{Topic: "moved", Nodes: []uint64{1, 2}}, "done move-partition topic:moved/0 nodes=1,2"},
+	}
+}
+
+func grpcAccessCases(c *auditedCluster) []auditCase {
+	read, write := allowRule("bob", acl.Read, acl.Topic, "t"), allowRule("bob", acl.Write, acl.Topic, "t")
+	keys, quota := deriveSCRAMKeys(c.t, auditSecret), &v1.AlterUserRequest{Name: "bob", Quota: &v1.UserQuota{AppendBytes: 1 << 20}}
+	return []auditCase{
+		{&v1.CreateUserRequest{Name: "bob", Rules: []*v1.AccessRule{read}}, "done create-user user:bob | done add-acl acl:allow User:bob read topic:t"},
+		{&v1.CreateUserRequest{Name: "bob"}, "failed create-user user:bob"},
+		{&v1.AlterUserRequest{Name: "bob", Keys: keys}, "done set-password user:bob SCRAM-SHA-256=set SCRAM-SHA-512=set"},
+		{quota, "done set-quota user:bob append_bytes=1048576 read_bytes=0"},
+		{quota, "unchanged set-quota user:bob append_bytes=1048576 read_bytes=0"},
+		{&v1.AlterUserRequest{Quota: &v1.UserQuota{ReadBytes: 1 << 30}}, "done set-quota cluster append_bytes=0 read_bytes=1073741824"},
+		{&v1.ChangeRulesRequest{Remove: []*v1.AccessRule{write}}, "unchanged remove-acl acl:allow User:bob write topic:t"},
+		{&v1.ChangeRulesRequest{Add: []*v1.AccessRule{read, write}}, "unchanged add-acl acl:allow User:bob read topic:t | done add-acl acl:allow User:bob write topic:t"},
+		{&v1.DeleteUserRequest{Name: "bob"}, "done delete-user user:bob"},
+		{&v1.SetAuthorizationRequest{}, "unchanged set-authorization cluster on=false"},
+		{&v1.SetAuthorizationRequest{AuthenticationRequired: new(false)}, "unchanged set-authentication cluster required=false"},
+		{&v1.SetAuthorizationRequest{AuthenticationRequired: new(true)}, "failed set-authentication cluster required=true"}, // authorization is off
+		{&v1.SetAuthorizationRequest{On: true}, "failed set-authorization cluster on=true"},                                 // the nodes have no certificates
+	}
+}
+
+func grpcGroupCases(id uint64) []auditCase {
+	return []auditCase{
+		{&v1.CommitOffsetsRequest{Group: "h", Offsets: []*v1.OffsetToCommit{{TopicId: id, Offset: 1}}}, "done reset-offsets group:h topic=t offsets=0:1"},
+		{&v1.CommitOffsetsRequest{Group: "h", MemberId: "member", MemberEpoch: 1, Offsets: []*v1.OffsetToCommit{{TopicId: id}}}, ""},
+		{&v1.DeleteConsumerGroupRequest{Group: "h"}, "done delete-group group:h"},
+		{&v1.DeleteConsumerGroupRequest{Group: "h"}, "failed delete-group group:h"},
+	}
+}
+
+// grpcNodeCases adds and removes a node that never runs.
+func grpcNodeCases(addr string) []auditCase {
+	const version = uint32(raftcore.VersionKnown)
+	addrs := fmt.Sprintf("client_addr=%s peer_addr=%[1]s", addr)
+	return []auditCase{
+		{&v1.FinalizeUpgradeRequest{}, fmt.Sprint("unchanged finalize-upgrade cluster version=", version)},
+		{&v1.JoinNodeRequest{StoreId: auditSecret, ClientAddr: addr, PeerAddr: addr, Rules: version}, "done join-node node:4 " + addrs},
+		{&v1.RegisterNodeRequest{NodeId: 4, StoreId: auditSecret, StartNumber: 1, ClientAddr: addr, PeerAddr: addr, Rules: version},
+			"done register-node node:4 " + addrs},
+		{&v1.DrainNodeRequest{NodeId: 1, Cancel: true}, "unchanged cancel-drain node:1"},
+		{&v1.DrainNodeRequest{NodeId: 4}, "done drain-node node:4"},
+		{&v1.DrainNodeRequest{NodeId: 4, Cancel: true}, "done cancel-drain node:4"},
+		{&v1.RemoveNodeRequest{NodeId: 4, Force: true}, "done remove-node node:4 force=true"},
+	}
+}
+
+func consoleCases(id uint64, leader raftcore.NodeID) []auditCase {
+	return []auditCase{
+		{form{"/create", "name=web&partitions=1&replicas=1"}, "done create-topic topic:web partitions=1 replicas=1"},
+		{form{"/reset", fmt.Sprint("group=web&to=0:1&topic_id=", id)}, "done reset-offsets group:web topic=t offsets=0:1"},
+		{form{"/lead", fmt.Sprint("topic=t&partition=0&node=", leader)}, fmt.Sprint("unchanged transfer-leader topic:t/0 node=", leader)},
+	}
+}
+
+func kafkaTopicCases(leader raftcore.NodeID) []auditCase {
+	const timeout, topic = 20_000, kmsg.ConfigResourceTypeTopic
+	text := kmsg.StringPtr
+	topics := func(names string) (all []kmsg.CreateTopicsRequestTopic) {
+		for name := range strings.FieldsSeq(names) {
+			all = append(all, kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: 1, ReplicationFactor: 1})
+		}
+		return all
+	}
+	truncate := kafkaRequestTo{leader, &kmsg.DeleteRecordsRequest{TimeoutMillis: timeout, Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: "t", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 1}, {Partition: 9}}}}}}
+	return []auditCase{
+		{&kmsg.CreateTopicsRequest{TimeoutMillis: timeout, Topics: topics("k-new t")},
+			"done create-topic topic:k-new partitions=1 replicas=1 retention_ms=604800000 | failed create-topic topic:t partitions=1 replicas=1"},
+		{&kmsg.CreateTopicsRequest{ValidateOnly: true, Topics: topics("k-dry")}, "unchanged create-topic topic:k-dry validate_only=true partitions=1 replicas=1"},
+		{&kmsg.MetadataRequest{AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: text("k-auto")}}},
+			"done auto-create-topic topic:k-auto partitions=4 replicas=3 retention_ms=604800000"},
+		{&kmsg.CreatePartitionsRequest{TimeoutMillis: timeout, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "k", Count: 2}, {Topic: "none", Count: 2}}},
+			"done add-partitions topic:k partitions=2 | failed add-partitions topic:none partitions=2"},
+		{&kmsg.DeleteTopicsRequest{TimeoutMillis: timeout, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: text("k-gone")}, {Topic: text("none")}}},
+			"done delete-topic topic:k-gone | failed delete-topic topic:none"},
+		// The client receives REQUEST_TIMED_OUT, although the topic is deleted.
+		{&kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: text("k-zero")}}}, "done delete-topic topic:k-zero"},
+		{truncate, "done delete-records topic:t/0 before=1 | failed delete-records topic:t/9 before=0"},
+		{truncate, "unchanged delete-records topic:t/0 before=1 | failed delete-records topic:t/9 before=0"},
+		{&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{
+			{ResourceType: topic, ResourceName: "k", Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "max.message.bytes", Value: text("2000")}}},
+			{ResourceType: kmsg.ConfigResourceTypeBroker, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "ssl.key.password", Value: text(auditSecret)}}},
+		}}, `done alter-topic topic:k max.message.bytes=2000 | failed alter-configs cluster type=BROKER name="" ssl.key.password=(hidden)`},
+		{&kmsg.AlterConfigsRequest{ValidateOnly: true, Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: topic, ResourceName: "k"}}}, "unchanged alter-topic topic:k validate_only=true"},
+		{&kmsg.ElectLeadersRequest{TimeoutMillis: timeout, Topics: []kmsg.ElectLeadersRequestTopic{{Topic: "t", Partitions: []int32{0, 9}}}},
+			"unchanged transfer-leader topic:t/0 | failed transfer-leader topic:t/9"},
+		{&kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: timeout, AllowReplicationFactorChange: true, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{
+			{Topic: "k", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{9}}, {Replicas: []int32{1, 2}}}},
+			{Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{}}},
+		}}, "failed move-partition topic:k/0 nodes=9 | done move-partition topic:k/0 nodes=1,2 | unchanged cancel-move topic:t/0"},
+	}
+}
+
+func kafkaGroupCases(coordinator raftcore.NodeID) []auditCase {
+	commit := func(member string, generation int32) kafkaRequestTo {
+		return kafkaRequestTo{coordinator, offsetRequestByName{&kmsg.OffsetCommitRequest{Group: "g", MemberID: member, Generation: generation, Topics: []kmsg.OffsetCommitRequestTopic{
+			{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1}}}, {Topic: "none", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}, {Partition: 1}}}}}}}
+	}
+	const reset = "done reset-offsets group:g topic=t offsets=0:1 | failed reset-offsets group:g topic=none offsets=0:0,1:0"
+	deleteOffset := kafkaRequestTo{coordinator, &kmsg.OffsetDeleteRequest{Group: "g", Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}}}
+	return []auditCase{
+		{commit("", -1), reset},
+		{commit("member", -1), reset}, // the coordinator ignores this member ID
+		{commit("member", 1), ""},
+		{deleteOffset, "done delete-offsets group:g topic=t partitions=0"},
+		{deleteOffset, "unchanged delete-offsets group:g topic=t partitions=0"},
+		{kafkaRequestTo{coordinator, &kmsg.DeleteGroupsRequest{Groups: []string{"g", "none"}}}, "done delete-group group:g | failed delete-group group:none"},
+	}
+}
+
+func kafkaAccessCases() []auditCase {
+	creation := kmsg.CreateACLsRequestCreation{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: "t", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+		Principal: "User:eve", Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow}
+	invalid := creation
+	invalid.Principal = "eve"
+	deletion := &kmsg.DeleteACLsRequest{Filters: []kmsg.DeleteACLsRequestFilter{{ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
+		Principal: kmsg.StringPtr("User:eve"), Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny}}}
+	quota := []kmsg.AlterClientQuotasRequestEntry{{Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: kmsg.StringPtr("eve")}},
+		Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: "producer_byte_rate", Value: 1 << 20}}}}
+	return []auditCase{
+		{&kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{creation, invalid}}, "done add-acl acl:allow User:eve read topic:t | failed add-acl acl:allow eve read topic:t"},
+		{deletion, "done remove-acl acl:allow User:eve read topic:t"},
+		{deletion, "unchanged remove-acl acl-filter permission=ANY principal=User:eve operation=ANY type=ANY name=(any) pattern=ANY host=(any)"},
+		{&kmsg.AlterClientQuotasRequest{Entries: quota, ValidateOnly: true}, "unchanged set-quota user:eve validate_only=true producer_byte_rate=1048576"},
+		{&kmsg.AlterClientQuotasRequest{Entries: quota}, "done set-quota user:eve append_bytes=1048576"},
+		{&kmsg.AlterUserSCRAMCredentialsRequest{
+			Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{Name: "eve", Mechanism: 1, Iterations: 4096, Salt: []byte(auditSecret), SaltedPassword: []byte(auditSecret)}},
+			Deletions:  []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "none", Mechanism: 1}},
+		}, "done set-password user:eve SCRAM-SHA-256=set | failed set-password user:none"},
+	}
+}

@@ -1,0 +1,199 @@
+package kafka_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/node"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// auditUser sends the requests under test. The password equals the name.
+const auditUser = "ada"
+
+// auditedCluster is a cluster whose nodes have audit logs.
+type auditedCluster struct {
+	*authCluster
+	dir   string
+	entry raftcore.NodeID // receives the requests; not the metadata leader, if there is a choice
+	conn  *grpc.ClientConn
+	kafka *kgo.Client
+}
+
+func withAuditLogIn(dir string) func(*node.Config) {
+	return func(cfg *node.Config) { cfg.AuditLog = filepath.Join(dir, fmt.Sprint(cfg.ID)) }
+}
+
+// newAuditedCluster creates auditUser, without ACLs, and connects as that user.
+func newAuditedCluster(g *authCluster, dir string) *auditedCluster {
+	c := &auditedCluster{authCluster: g, dir: dir, entry: 1}
+	var status *multiraftv1.ClusterStatusResponse
+	testkit.Eventually(c.t, "the cluster supports all features", func() (err error) {
+		if status, err = c.adminClient.ClusterStatus(c.ctx, &multiraftv1.ClusterStatusRequest{}); err == nil && status.GetVersion() != uint32(raftcore.VersionKnown) {
+			err = fmt.Errorf("its version is %d", status.GetVersion())
+		}
+		return err
+	})
+	c.entry = raftcore.NodeID(status.GetMetadataLeader()%uint64(len(c.Nodes)) + 1)
+	c.createUser(auditUser)
+	var err error
+	c.conn, err = grpc.NewClient(c.Nodes[c.entry].ClientAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	must(c.t, err)
+	c.t.Cleanup(func() { must(c.t, c.conn.Close()) })
+	c.kafka = c.kafkaClient(saslLoginAs(auditUser))
+	return c
+}
+
+// addTopic creates a topic with one partition.
+func (c *auditedCluster) addTopic(name string, replicas uint32) uint64 {
+	id, _, err := c.goClient.CreateTopic(c.ctx, name, 1, replicas)
+	must(c.t, err)
+	return id
+}
+
+// awaitTopic waits until every node has a topic, and so also all earlier changes to the metadata.
+// It returns the leader of the first partition.
+func (c *auditedCluster) awaitTopic(name string) (leader raftcore.NodeID) {
+	var login []kgo.Opt
+	if c.Configs[1].Authorization {
+		login = append(login, saslPasswordOption("root", rootPassword))
+	}
+	cl := c.kafkaClient(login...)
+	for _, n := range c.IDs() {
+		testkit.Eventually(c.t, "every node has the topic and its leader", func() bool {
+			resp, err := cl.Broker(int(n)).Request(c.ctx, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}})
+			if err != nil || resp.(*kmsg.MetadataResponse).Topics[0].ErrorCode != 0 {
+				return false
+			}
+			p := resp.(*kmsg.MetadataResponse).Topics[0].Partitions[0]
+			leader = raftcore.NodeID(p.Leader)
+			return p.ErrorCode == 0
+		})
+	}
+	return leader
+}
+
+// addGroup creates a consumer group with an offset in a topic, and returns its coordinator.
+func (c *auditedCluster) addGroup(name string, topic uint64) raftcore.NodeID {
+	must(c.t, c.goClient.CommitOffsets(c.ctx, name, &multiraftv1.OffsetToCommit{TopicId: topic}))
+	group, err := c.goClient.DescribeConsumerGroup(c.ctx, name)
+	must(c.t, err)
+	return raftcore.NodeID(group.GetCoordinator())
+}
+
+// rpcs returns the methods of the public gRPC services, by the name of their request message.
+func rpcs() map[protoreflect.FullName]protoreflect.MethodDescriptor {
+	all := map[protoreflect.FullName]protoreflect.MethodDescriptor{}
+	protoregistry.GlobalFiles.RangeFilesByPackage("multiraft.v1", func(file protoreflect.FileDescriptor) bool {
+		for i := range file.Services().Len() {
+			for methods, j := file.Services().Get(i).Methods(), 0; j < methods.Len(); j++ {
+				all[methods.Get(j).Input().FullName()] = methods.Get(j)
+			}
+		}
+		return true
+	})
+	return all
+}
+
+// form is a request that submits a form of the web console.
+type form struct{ path, encodedValues string }
+
+// kafkaRequestTo is a Kafka request that must go to a certain node.
+type kafkaRequestTo struct {
+	node raftcore.NodeID
+	kmsg.Request
+}
+
+// requestName returns the name under which a request is classified.
+func requestName(req any) string {
+	switch r := req.(type) {
+	case proto.Message:
+		return "gRPC " + string(rpcs()[proto.MessageName(r)].Name())
+	case kmsg.Request:
+		return "Kafka " + kmsg.NameForKey(r.Key())
+	}
+	return "POST " + req.(form).path
+}
+
+// send sends a request as auditUser. It returns the error of a gRPC call or of a Kafka connection.
+func (c *auditedCluster) send(ctx context.Context, req any) (err error) {
+	login := "Basic " + base64.StdEncoding.EncodeToString([]byte(auditUser+":"+auditUser))
+	switch r := req.(type) {
+	case proto.Message:
+		m := rpcs()[proto.MessageName(r)]
+		ctx = metadata.NewOutgoingContext(ctx, metadata.Pairs("authorization", login))
+		err = c.conn.Invoke(ctx, fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name()), r, new(multiraftv1.DeleteConsumerGroupResponse)) // an empty message can hold any response
+	case kafkaRequestTo:
+		_, err = c.kafka.Broker(int(r.node)).Request(ctx, r.Request)
+	case kmsg.Request:
+		_, err = c.kafka.Broker(int(c.entry)).Request(ctx, r)
+	case form:
+		c.post(r, "Authorization", login)
+	}
+	return err
+}
+
+func (c *auditedCluster) post(f form, header, value string) {
+	u := url.URL{Scheme: "http", Host: c.Nodes[c.entry].HTTPAddr(), Path: f.path}
+	req, err := http.NewRequestWithContext(c.ctx, http.MethodPost, u.String(), strings.NewReader(f.encodedValues))
+	must(c.t, err)
+	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	req.Header.Set(header, value)
+	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	must(c.t, err)
+	_, err = io.Copy(io.Discard, resp.Body)
+	must(c.t, err)
+	must(c.t, resp.Body.Close())
+}
+
+type auditLine struct{ Who, From, What, Decision, Why, Operation, Target, Details string }
+
+func (l auditLine) String() string {
+	return strings.TrimSpace(strings.Join([]string{l.Decision, l.Operation, l.Target, l.Details}, " "))
+}
+
+// lines returns the complete lines of all nodes that are about a principal.
+func (c *auditedCluster) lines(principal string) (all []auditLine) {
+	for _, id := range c.IDs() {
+		text, err := os.ReadFile(filepath.Join(c.dir, fmt.Sprint(id)))
+		must(c.t, err)
+		for line := range bytes.Lines(text[:bytes.LastIndexByte(text, '\n')+1]) {
+			var l auditLine
+			must(c.t, json.Unmarshal(line, &l))
+			if l.Who == principal {
+				all = append(all, l)
+			}
+		}
+	}
+	return all
+}
+
+// startAuditedAuthCluster starts one node with authorization enabled.
+func startAuditedAuthCluster(t *testing.T, options ...func(*node.Config)) *auditedCluster {
+	dir := t.TempDir()
+	g := startAuthCluster(t, append(options, withAuditLogIn(dir))...)
+	g.goClient = g.Client(client.Config{User: "root", Password: rootPassword})
+	return newAuditedCluster(g, dir)
+}

@@ -1,0 +1,216 @@
+package kafka_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/multiraftd/multiraftd/node"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/kafka"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// changingRoutePattern matches the http.ServeMux patterns whose method can change something.
+var changingRoutePattern = regexp.MustCompile(`"((?:POST|PUT|PATCH|DELETE) /[^" ]*)"`)
+
+// allRequestNames returns every gRPC method, every Kafka API, and every HTTP route that can change
+// something. It reads the routes from the source code, because a ServeMux cannot list them.
+func allRequestNames(t *testing.T) (names []string) {
+	for _, m := range rpcs() { // order does not matter
+		names = append(names, "gRPC "+string(m.Name()))
+	}
+	for key := range kafka.RequiredOps() { // order does not matter
+		names = append(names, "Kafka "+key.Name())
+	}
+	for _, dir := range []string{"", "console", "httpapi"} {
+		files, err := filepath.Glob(filepath.Join("../../node", dir, "*.go"))
+		must(t, err)
+		for _, file := range slices.DeleteFunc(files, func(f string) bool { return strings.HasSuffix(f, "_test.go") }) {
+			source, err := os.ReadFile(file)
+			must(t, err)
+			for _, match := range changingRoutePattern.FindAllSubmatch(source, -1) {
+				names = append(names, string(match[1]))
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func checkAllRequestsAreClassified(t *testing.T, cases []auditCase) {
+	var classified []string
+	for _, tc := range cases {
+		if tc.want != "" {
+			classified = append(classified, requestName(tc.request))
+		}
+	}
+	slices.Sort(classified)
+	classified = slices.Compact(classified)
+	for protocol, names := range notAdministrative { // order does not matter
+		for name := range strings.FieldsSeq(names) {
+			classified = append(classified, protocol+" "+name)
+		}
+	}
+	missing, extra := difference(allRequestNames(t), classified)
+	for _, name := range missing {
+		t.Errorf("%s needs a case in auditCases, or an entry in notAdministrative", name)
+	}
+	for _, name := range extra {
+		t.Errorf("%s is classified twice, or does not exist", name)
+	}
+}
+
+// difference compares two multisets.
+func difference(want, got []string) (missing, extra []string) {
+	extra = slices.Clone(got)
+	for _, w := range want {
+		if i := slices.Index(extra, w); i >= 0 {
+			extra = slices.Delete(extra, i, i+1)
+		} else {
+			missing = append(missing, w)
+		}
+	}
+	return missing, extra
+}
+
+// sendAll sends the requests of the cases, and returns their expected lines.
+func (c *auditedCluster) sendAll(cases []auditCase) (want []string) {
+	for _, tc := range cases {
+		if err := c.send(c.ctx, tc.request); err != nil {
+			c.t.Logf("%s: %v", requestName(tc.request), err)
+		}
+		if tc.want != "" {
+			want = append(want, strings.Split(tc.want, " | ")...)
+		}
+	}
+	return want
+}
+
+// checkOutcomeLines stops the cluster, which flushes the audit logs. It then checks that the
+// outcome lines of auditUser are exactly the wanted ones.
+func (c *auditedCluster) checkOutcomeLines(want []string, format func(auditLine) string) {
+	c.Stop(c.IDs()...)
+	var got []string
+	for _, l := range c.lines("User:" + auditUser) {
+		if l.Operation == "" {
+			continue
+		}
+		got = append(got, format(l))
+		if succeeded := l.Decision == "done" || l.Decision == "unchanged"; l.From != "127.0.0.1" || !succeeded && l.Why == "" {
+			c.t.Errorf("the line lacks the address or the error: %#v", l)
+		}
+	}
+	missing, extra := difference(want, got)
+	for _, line := range missing {
+		c.t.Errorf("missing line: %q", line)
+	}
+	for _, line := range extra {
+		c.t.Errorf("unexpected line: %q", line)
+	}
+	for _, id := range c.IDs() {
+		text, err := os.ReadFile(c.Configs[id].AuditLog)
+		if must(c.t, err); strings.Contains(string(text), auditSecret) {
+			c.t.Errorf("the audit log of node %d contains a secret:\n%s", id, text)
+		}
+	}
+}
+
+// Every administrative request of every protocol gets exactly one line for each of its actions,
+// with the real caller, although the node that receives the request has to forward it.
+func TestAuditLogHasEveryAdminRequest(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	c := newAuditedCluster(withAdminClients(startCluster(t, 3, withAuditLogIn(dir)), insecure.NewCredentials()), dir)
+	cases := auditCases(c)
+	checkAllRequestsAreClassified(t, cases)
+	c.post(form{"/create", "name=remote"}, "X-Forwarded-For", "192.0.2.1")
+	c.checkOutcomeLines(c.sendAll(cases), auditLine.String)
+	if !slices.ContainsFunc(c.lines("User:ANONYMOUS"), func(l auditLine) bool { return l.String() == "refused submit-form /create" }) {
+		t.Error("the form from another host has no line")
+	}
+}
+
+// Without permissions, each action of the same requests gets one line that has the action and the
+// missing permission.
+func TestAuditLogHasEveryRefusal(t *testing.T) {
+	t.Parallel()
+	c := startAuditedAuthCluster(t)
+	c.changeACLs([]*multiraftv1.AccessRule{allowRule(auditUser, acl.Describe, acl.Topic, "*")}, nil)
+	var want []string
+	for _, line := range c.sendAll(auditCases(c)) {
+		want = append(want, "refused "+strings.Fields(line)[1])
+	}
+	c.checkOutcomeLines(want, func(l auditLine) string {
+		if permission, _, _ := strings.Cut(l.What, " "); !strings.Contains(l.Why, "is not authorized to "+permission) {
+			t.Errorf("the line does not name the missing permission: %#v", l)
+		}
+		return l.Decision + " " + l.Operation
+	})
+}
+
+// pausableStore is a store whose writes wait while paused is locked.
+type pausableStore struct {
+	store.KV
+	paused sync.RWMutex
+}
+
+func (s *pausableStore) Commit(b *store.Batch, sync bool) error {
+	s.paused.RLock()
+	defer s.paused.RUnlock()
+	return s.KV.Commit(b, sync)
+}
+
+// A client that gives up while its change waits for the disk leaves the outcome unknown.
+func TestAuditLogHasUnknownOutcomes(t *testing.T) {
+	t.Parallel()
+	kv := &pausableStore{KV: store.NewMem()}
+	c := startAuditedAuthCluster(t, func(cfg *node.Config) { cfg.KV = kv })
+	c.changeACLs([]*multiraftv1.AccessRule{allowRule(auditUser, acl.All, acl.Topic, "*"), allowRule(auditUser, acl.All, acl.Group, "*")}, nil)
+	// Each request goes to a different Raft group, because a group rejects further proposals once
+	// one has waited too long for the disk.
+	topic := c.addTopic("t", 1)
+	c.addGroup("g", topic)
+	c.addGroup("h", topic)
+	func() {
+		kv.paused.Lock()
+		defer kv.paused.Unlock()
+		for i, req := range []any{
+			&multiraftv1.DeleteConsumerGroupRequest{Group: "h"},
+			&kmsg.DeleteGroupsRequest{Groups: []string{"g"}},
+			&kmsg.DeleteTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: kmsg.StringPtr("t")}}},
+		} {
+			ctx, cancel := context.WithCancel(c.ctx)
+			defer cancel()
+			c.kafka = c.kafkaClient(saslLoginAs(auditUser))
+			result := make(chan error, 1)
+			go func() { result <- c.send(ctx, req) }()
+			c.awaitLines("allowed", i+1)
+			cancel()
+			c.kafka.Close() // a Kafka client gives up by disconnecting
+			if <-result == nil {
+				t.Errorf("%s has received a response without the disk", requestName(req))
+			}
+			c.awaitLines("unknown", i+1)
+		}
+	}()
+	c.checkOutcomeLines([]string{"unknown delete-group group:h", "unknown delete-group group:g", "unknown delete-topic topic:t"}, auditLine.String)
+}
+
+// awaitLines waits until auditUser has count lines with this decision.
+func (c *auditedCluster) awaitLines(decision string, count int) {
+	testkit.Eventually(c.t, fmt.Sprintf("%d lines have the decision %s", count, decision), func() bool {
+		return len(slices.DeleteFunc(c.lines("User:"+auditUser), func(l auditLine) bool { return l.Decision != decision })) >= count
+	})
+}
