@@ -36,56 +36,67 @@ type Survey struct {
 	Nodes map[raftcore.NodeID]*multiraftv1.NodeStatusResponse
 	// Groups has a summary of every Raft group that any node reported, sorted by group ID.
 	Groups []Standing
+	// OutOfSync lists, by Raft group, the member nodes that run no replica or whose replica lags
+	// behind the leader. A Raft group without such members has no entry.
+	OutOfSync map[raftcore.GroupID][]raftcore.NodeID
 }
 
-// QueryAllNodes asks every live node for its status, and for the status of the Raft groups that
-// have no replica on this node. It runs with this node's permissions, so the caller must check ACLs
-// before showing the result to a client.
+// QueryAllNodes asks every live node for its status and the status of its replicas. It runs with
+// this node's permissions, so the caller must check ACLs before showing the result to a client.
 func (s *StatusReporter) QueryAllNodes(ctx context.Context) *Survey {
-	found := &Survey{Groups: s.LocalRaftGroupSummaries()}
-	ask := s.raftGroupsToQueryByNode(found.Groups)
-	nodes := make([]raftcore.NodeID, 0, len(ask))
-	for n := range ask {
-		nodes = append(nodes, n)
+	meta, live := s.backend.Table().Meta, s.backend.Liveness()
+	var nodes []raftcore.NodeID
+	for _, n := range meta.Nodes() {
+		if id := raftcore.NodeID(n.GetNodeId()); id == s.backend.Node() || live.Alive(id) {
+			nodes = append(nodes, id)
+		}
 	}
+	found := &Survey{Groups: s.LocalRaftGroupSummaries()}
 	found.Nodes = s.statusCollector.queryNodesConcurrently(access.ContextWithoutCaller(ctx), nodes, func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
-		return s.statusCollector.queryNodeStatus(ctx, n, &multiraftv1.NodeStatusRequest{GroupIds: ask[n]})
+		return s.statusCollector.queryNodeStatus(ctx, n, &multiraftv1.NodeStatusRequest{})
 	})
 	var others []Standing
-	for n, resp := range found.Nodes {
+	running := map[raftcore.GroupID][]*multiraftv1.ReplicaStatus{}
+	for _, resp := range found.Nodes { // order does not matter: the summaries are sorted below
 		for _, st := range resp.GetReplicas() {
-			if n != s.backend.Node() && st.GetFailure() == "" && st.GetGroupId() != uint64(raftcore.MetadataGroup) {
-				others = append(others, Standing{raftcore.GroupID(st.GetGroupId()), raftcore.NodeID(st.GetLeader()), st.GetLogStart(), st.GetHighWatermark(), st.GetRecordBytes()})
+			g := raftcore.GroupID(st.GetGroupId())
+			if st.GetFailure() != "" || g == raftcore.MetadataGroup {
+				continue
+			}
+			running[g] = append(running[g], st)
+			if _, local := slices.BinarySearchFunc(found.Groups, g, func(st Standing, id raftcore.GroupID) int { return cmp.Compare(st.Group, id) }); !local {
+				others = append(others, Standing{g, raftcore.NodeID(st.GetLeader()), st.GetLogStart(), st.GetHighWatermark(), st.GetRecordBytes()})
 			}
 		}
 		resp.Replicas = nil
 	}
-	found.Groups = mergeRaftGroupSummaries(found.Groups, others)
-	return found
-}
-
-// raftGroupsToQueryByNode returns the Raft groups whose status to request from each live node:
-// those without a summary in local. Every list includes the metadata group, because an empty list
-// would request all groups.
-func (s *StatusReporter) raftGroupsToQueryByNode(local []Standing) map[raftcore.NodeID][]uint64 {
-	t, live := s.backend.Table(), s.backend.Liveness()
-	ask := map[raftcore.NodeID][]uint64{}
-	for _, n := range t.Meta.Nodes() {
-		if id := raftcore.NodeID(n.GetNodeId()); id == s.backend.Node() || live.Alive(id) {
-			ask[id] = []uint64{uint64(raftcore.MetadataGroup)}
-		}
-	}
-	t.Meta.Groups(func(g metadata.Group) bool {
-		if _, ok := slices.BinarySearchFunc(local, g.ID, func(st Standing, id raftcore.GroupID) int { return cmp.Compare(st.Group, id) }); !ok {
-			for _, m := range g.Current {
-				if ask[m.Node] != nil && len(ask[m.Node]) < metadata.ClusterPartitionsMax {
-					ask[m.Node] = append(ask[m.Node], uint64(g.ID))
-				}
-			}
+	found.Groups, found.OutOfSync = mergeRaftGroupSummaries(found.Groups, others), map[raftcore.GroupID][]raftcore.NodeID{}
+	meta.Groups(func(g metadata.Group) bool {
+		if nodes := outOfSyncNodes(g, running[g.ID]); len(nodes) > 0 {
+			found.OutOfSync[g.ID] = nodes
 		}
 		return true
 	})
-	return ask
+	return found
+}
+
+// outOfSyncNodes returns the members of g that have no replica in running, or that the leader
+// reports as lagging. The leader with the highest term counts, because a deposed leader may not
+// have stepped down yet.
+func outOfSyncNodes(g metadata.Group, running []*multiraftv1.ReplicaStatus) (nodes []raftcore.NodeID) {
+	var leader *multiraftv1.ReplicaStatus
+	for _, st := range running {
+		if st.GetRole() == multiraftv1.ReplicaRole_REPLICA_ROLE_LEADER && st.GetTerm() >= leader.GetTerm() {
+			leader = st
+		}
+	}
+	for _, m := range g.Current {
+		runs := slices.ContainsFunc(running, func(st *multiraftv1.ReplicaStatus) bool { return st.GetNodeId() == uint64(m.Node) })
+		if !runs || slices.Contains(leader.GetLagging(), uint64(m.Node)) {
+			nodes = append(nodes, m.Node)
+		}
+	}
+	return nodes
 }
 
 // mergeRaftGroupSummaries keeps one summary per Raft group, choosing the replica with the largest
