@@ -36,6 +36,7 @@ type Console struct {
 	logClient           multiraftv1.LogServiceClient
 	adminClient         multiraftv1.AdminServiceClient
 	consumerClient      multiraftv1.ConsumerServiceClient
+	accessClient        multiraftv1.AccessServiceClient
 	handler             http.Handler
 	recordReadSemaphore chan struct{} // semaphore for requests that read records
 
@@ -55,7 +56,7 @@ type Console struct {
 func New(cfg Config) *Console {
 	conn := cfg.Services.Inside()
 	c := &Console{cfg: cfg, logClient: multiraftv1.NewLogServiceClient(conn), adminClient: multiraftv1.NewAdminServiceClient(conn),
-		consumerClient: multiraftv1.NewConsumerServiceClient(conn), recordReadSemaphore: make(chan struct{}, concurrentReadsMax)}
+		consumerClient: multiraftv1.NewConsumerServiceClient(conn), accessClient: multiraftv1.NewAccessServiceClient(conn), recordReadSemaphore: make(chan struct{}, concurrentReadsMax)}
 	c.ctx, c.stop = context.WithCancel(access.ContextWithoutCaller(context.Background()))
 	c.healthCache.fetch, c.statsCache.fetch, c.consumerLagCache.fetch = c.fetchHealth, c.fetchClusterStats, c.fetchConsumerLags
 	c.handler = c.routes()

@@ -186,7 +186,7 @@ func TestResetOffsetsPreviewAndCommit(t *testing.T) {
 	id := r.createTopic("orders", "a", "b", "c", "d")
 	must(t, r.client.CommitOffsets(r.ctx, "billing", &multiraftv1.OffsetToCommit{TopicId: id, Offset: 3}))
 	// Map order does not matter.
-	for to, want := range map[string]string{"start": "0:0", "end": "0:4", "2": "0:2", "99": "0:4", "-2": "0:1", "+5": "0:4", "1h": "0:0"} {
+	for to, want := range map[string]string{"start": "0:0", "end": "0:4", "2": "0:2", "99": "0:4", "-2": "0:1", "+5": "0:4", "1h": "0:0", "earliest": "0:0", "latest": "0:4", "+9223372036854775807": "0:4", "-9223372036854775808": "0:0"} {
 		if code, page := r.requestPage("/reset?group=billing&topic=orders&to="+url.QueryEscape(to), nil); code != 200 || !strings.Contains(page, `name="to" value="`+want+`"`) {
 			t.Errorf("to %s: %d, not %s:\n%s", to, code, want, page)
 		}

@@ -1,6 +1,6 @@
 // Package console is the web console that a node serves at / on its HTTP address. It shows the
-// cluster's health with commands to fix problems, topics with their records, and consumer groups
-// with their lag.
+// cluster's health with commands to fix problems, and shows and manages topics, records, consumer
+// groups, users and ACLs.
 //
 //	browser --> Console --> authenticate --> cached results --> pages/*.html
 //	                                     \--> Services.Inside (authorized like any client call)
@@ -13,5 +13,8 @@
 // All visitors share the cached results, and each page omits what its visitor may not see. Record
 // reads and all changes run as the visitor, under the same ACLs, limits and quotas as any client.
 //
-// The pages work without JavaScript. The only script, static/page.js, refreshes the page in place.
+// An administrative action is a formAction (form.go): one URL that shows a form and executes it.
+//
+// The only script, static/page.js, refreshes a page in place and polls the live tail. Everything
+// else works without JavaScript.
 package console

@@ -14,9 +14,9 @@ import (
 
 // templateFuncs holds the formatting functions of the page templates.
 var templateFuncs = template.FuncMap{
-	"number": formatNumber, "count": pluralize, "bytes": formatBytes, "rate": formatRate, "ago": formatAge, "because": describeLagCause, "lasts": formatDuration, "clock": formatTimeOfDay, "commands": splitTextAndCommands,
+	"number": formatNumber, "count": pluralize[int], "count64": pluralize[int64], "bytes": formatBytes, "rate": formatRate, "ago": formatAge, "because": describeLagCause, "lasts": formatDuration, "clock": formatTimeOfDay, "commands": splitTextAndCommands,
 	"query": encodeQuery, "ms": func(ms int64) string { return formatDuration(time.Duration(ms) * time.Millisecond) }, "percent": func(share float64) string { return fmt.Sprintf("%.0f %%", 100*share) },
-	"moment": formatTimestamp, "upper": capitalize,
+	"moment": formatTimestamp, "second": formatSecond, "upper": capitalize,
 }
 
 // formatNumber formats an integer with thousands separators.
@@ -28,7 +28,7 @@ func formatNumber(n any) string {
 	return s
 }
 
-func pluralize(n int, what string) string {
+func pluralize[N int | int64](n N, what string) string {
 	if n == 1 {
 		return "1 " + what
 	}
@@ -91,12 +91,15 @@ func formatTimestamp(millis int64) string {
 	return time.UnixMilli(millis).UTC().Format("2006-01-02 15:04:05.000")
 }
 
+// formatSecond formats Unix milliseconds in UTC, truncated to the second.
+func formatSecond(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.DateTime) }
+
 // textSegment is a part of a sentence: either plain text or a shell command.
 type textSegment struct{ Text, Code string }
 
-// shellCommandPattern matches a command up to the punctuation that ends it. Punctuation inside a
-// quoted name does not end the command.
-var shellCommandPattern = regexp.MustCompile(`\b(?:mrctl|multiraftd) (?:--?)?[a-z](?:'[^']*'|\\'|.)*?(?:\. |; |, then |, or |$)`)
+// shellCommandPattern matches a command and the punctuation that ends it. Punctuation inside a
+// quoted argument does not end the command.
+var shellCommandPattern = regexp.MustCompile(`(?s)\b(?:mrctl|multiraftd) (?:--?)?[a-z](?:\$'(?:\\.|[^'\\])*'|'[^']*'|"(?:\\.|[^"\\])*"|\\.|.)*?(?:\. |; |, then |, or |$)`)
 
 // splitTextAndCommands splits a sentence into plain text and mrctl or multiraftd commands.
 func splitTextAndCommands(sentence string) (all []textSegment) {

@@ -2,7 +2,6 @@ package console
 
 import (
 	"net/http"
-	"net/url"
 	"slices"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -14,6 +13,7 @@ type consumerGroupPage struct {
 	StateName        string
 	Topics           []string // topics that the group consumes or has committed offsets for
 	Positions        pagedList[consumerPosition]
+	TotalLag         int64 // sum of the lag of all partitions
 	CanModify        bool
 	OffsetsWereReset bool // true right after an offset reset
 }
@@ -37,6 +37,7 @@ func (c *Console) serveConsumerGroup(_ http.ResponseWriter, r *http.Request, v *
 	var all []consumerPosition
 	for _, p := range resp.GetPositions() {
 		all = append(all, consumerPosition{p})
+		g.TotalLag += p.GetLag()
 		if !slices.Contains(g.Topics, p.GetTopic()) {
 			g.Topics = append(g.Topics, p.GetTopic())
 		}
@@ -46,12 +47,20 @@ func (c *Console) serveConsumerGroup(_ http.ResponseWriter, r *http.Request, v *
 	return &pageToRender{templateName: "group", title: resp.GetGroup(), autoRefresh: !g.OffsetsWereReset, templateData: g}, nil
 }
 
-// consumerGroupURL returns the URL of a consumer group's page. Each of flags is added as a query
-// parameter with the value 1.
-func consumerGroupURL(name string, flags ...string) string {
-	v := url.Values{"name": {name}}
-	for _, m := range flags {
-		v.Set(m, "1")
+func deleteGroupForm(r *http.Request, _ *visitor) (*formPage, error) {
+	name := r.FormValue("name")
+	return &formPage{Title: "Delete consumer group", Subject: name, ConfirmName: name, CancelURL: pageURL("/group", "name", name),
+		Text: []string{"The committed offsets of the consumer group are deleted permanently. The consumer group must have no members."}}, nil
+}
+
+func (c *Console) deleteGroup(r *http.Request, v *visitor) (string, error) {
+	name := r.FormValue("name")
+	if err := checkConfirmation(r, name); err != nil {
+		return "", err
 	}
-	return "/group?" + v.Encode()
+	if _, err := c.consumerClient.DeleteConsumerGroup(v.ctx, &multiraftv1.DeleteConsumerGroupRequest{Group: name}); err != nil {
+		return "", err
+	}
+	c.consumerLagCache.invalidate()
+	return pageURL("/groups", "done", "group-deleted"), nil
 }

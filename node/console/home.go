@@ -38,6 +38,7 @@ type homePage struct {
 type laggingConsumerGroup struct {
 	*multiraftv1.ConsumerGroupSummary
 	MostLaggingTopic *multiraftv1.TopicLag
+	RecordLag        int64 // highest lag in records in any partition of the visible topics
 }
 
 func (c *Console) serveHome(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
@@ -65,20 +66,21 @@ func (s *consumerLags) mostLaggingGroups(v *visitor) (all []laggingConsumerGroup
 		case g.GetLagMs() < normalLagMsMax:
 			caughtUp++
 		case len(all) < laggingGroupsMax:
-			all = append(all, laggingConsumerGroup{g, mostLaggingTopic(g, v)})
+			all = append(all, summarizeLag(g, v))
 		}
 	}
 	return all, caughtUp
 }
 
-// mostLaggingTopic returns the visible topic in which a group's lag is highest, or nil.
-func mostLaggingTopic(g *multiraftv1.ConsumerGroupSummary, v *visitor) *multiraftv1.TopicLag {
+// summarizeLag summarizes a consumer group's lag in the topics that the visitor may see.
+func summarizeLag(g *multiraftv1.ConsumerGroupSummary, v *visitor) laggingConsumerGroup {
+	sum := laggingConsumerGroup{ConsumerGroupSummary: g}
 	for _, t := range g.GetBehind() {
 		if v.canSeeTopic(t.GetTopic()) {
-			return t
+			sum.MostLaggingTopic, sum.RecordLag = cmp.Or(sum.MostLaggingTopic, t), max(sum.RecordLag, t.GetLag())
 		}
 	}
-	return nil
+	return sum
 }
 
 // pagedList is one page of a table.
@@ -101,6 +103,7 @@ func (l pagedList[T]) SortQuery(order string) template.URL { return l.queryWith(
 func (l pagedList[T]) queryWith(name, value string) template.URL {
 	v := maps.Clone(l.params)
 	v.Del("page")
+	v.Del("done")
 	if v.Set(name, value); value == "" {
 		v.Del(name)
 	}
@@ -129,6 +132,16 @@ func paginate[T any](rows []T, r *http.Request, totalRows int) pagedList[T] {
 	return l
 }
 
+// searchAndPaginate returns the requested page of the rows whose text contains the search text,
+// ignoring case. It reuses the memory of rows.
+func searchAndPaginate[T any](rows []T, r *http.Request, textOf func(T) string) pagedList[T] {
+	query, totalRows := strings.ToLower(r.FormValue("q")), len(rows)
+	if query != "" {
+		rows = slices.DeleteFunc(rows, func(row T) bool { return !strings.Contains(strings.ToLower(textOf(row)), query) })
+	}
+	return paginate(rows, r, totalRows)
+}
+
 // listTopics filters, sorts and paginates the topics. It looks up consumer lag only for the rows
 // shown, unless the list is sorted by lag.
 func (c *Console) listTopics(r *http.Request, v *visitor, f *clusterStats, s *consumerLags) pagedList[topicStats] {
@@ -136,13 +149,16 @@ func (c *Console) listTopics(r *http.Request, v *visitor, f *clusterStats, s *co
 		return paginate[topicStats](nil, r, 0)
 	}
 	query, all := strings.ToLower(r.FormValue("q")), 0
-	found := make([]topicStats, 0, len(f.Topics))
-	for _, t := range f.Topics {
-		if !v.canSeeTopic(t.Name) {
+	// The names come from the metadata, so that the list reflects a creation or deletion before the
+	// statistics are refreshed.
+	topics := c.cfg.Meta().TopicsByName()
+	found := make([]topicStats, 0, len(topics))
+	for _, t := range topics {
+		if !v.canSeeTopic(t.GetName()) {
 			continue
 		}
-		if all++; strings.Contains(strings.ToLower(t.Name), query) {
-			found = append(found, t)
+		if all++; strings.Contains(strings.ToLower(t.GetName()), query) {
+			found = append(found, f.statsOf(t))
 		}
 	}
 	if r.FormValue("sort") == "lag" {
@@ -165,7 +181,10 @@ var topicSortOrders = map[string]func(a, b topicStats) int{
 	"rate":  func(a, b topicStats) int { return cmp.Compare(b.RecordsPerSecond, a.RecordsPerSecond) },
 	"size":  func(a, b topicStats) int { return cmp.Compare(b.Bytes, a.Bytes) },
 	"count": func(a, b topicStats) int { return cmp.Compare(b.Records, a.Records) },
-	"lag":   func(a, b topicStats) int { return cmp.Compare(b.consumerLagMs(), a.consumerLagMs()) },
+	"replication": func(a, b topicStats) int {
+		return cmp.Or(cmp.Compare(b.LeaderlessPartitions, a.LeaderlessPartitions), cmp.Compare(b.UnderReplicatedPartitions, a.UnderReplicatedPartitions))
+	},
+	"lag": func(a, b topicStats) int { return cmp.Compare(b.consumerLagMs(), a.consumerLagMs()) },
 }
 
 func (t topicStats) consumerLagMs() int64 {
@@ -187,13 +206,13 @@ func (c *Console) serveConsumerGroups(_ http.ResponseWriter, r *http.Request, v 
 				continue
 			}
 			if all++; strings.Contains(strings.ToLower(g.GetGroup()), query) {
-				found = append(found, laggingConsumerGroup{g, nil})
+				found = append(found, laggingConsumerGroup{ConsumerGroupSummary: g})
 			}
 		}
 	}
 	l := paginate(found, r, all)
 	for i := range l.Rows {
-		l.Rows[i].MostLaggingTopic = mostLaggingTopic(l.Rows[i].ConsumerGroupSummary, v)
+		l.Rows[i] = summarizeLag(l.Rows[i].ConsumerGroupSummary, v)
 	}
 	return &pageToRender{templateName: "groups", title: "Consumer groups", autoRefresh: true, templateData: struct {
 		Groups cachedResult[*consumerLags]

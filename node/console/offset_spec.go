@@ -10,7 +10,7 @@ import (
 // offsetSpec is a position in a partition, as entered by a user.
 type offsetSpec struct {
 	kind  offsetSpecKind
-	value int64 // an offset, Unix milliseconds or a number of records, depending on kind
+	value int64 // an offset, Unix milliseconds or an offset difference, depending on kind
 }
 
 type offsetSpecKind int
@@ -21,7 +21,7 @@ const (
 	atEnd
 	atOffset
 	atTime
-	atRelativeOffset // a number of records relative to the committed offset
+	atRelativeOffset // a signed difference from the committed offset
 )
 
 const offsetSpecHelp = "enter \"start\", \"end\", an offset, a UTC time (2026-01-31 12:00) or a duration (15m means 15 minutes ago)"
@@ -31,9 +31,9 @@ func parseOffsetSpec(s string, now time.Time) (offsetSpec, error) {
 	switch strings.ToLower(strings.TrimSpace(s)) {
 	case "", "newest":
 		return offsetSpec{}, nil
-	case "start":
+	case "start", "earliest":
 		return offsetSpec{kind: atStart}, nil
-	case "end":
+	case "end", "latest":
 		return offsetSpec{kind: atEnd}, nil
 	}
 	s = strings.TrimSpace(strings.TrimPrefix(s, "@"))
@@ -54,14 +54,13 @@ func parseOffsetSpec(s string, now time.Time) (offsetSpec, error) {
 	return offsetSpec{}, usageError(fmt.Sprintf("invalid offset or time %.40q: %s", s, offsetSpecHelp))
 }
 
-// String describes the position as the end of a caption, such as "Showing the first 25 records" + "
-// from offset 7".
+// String describes the position as the end of a caption, such as "25 records" + " from offset 7".
 func (p offsetSpec) String() string {
 	switch p.kind {
 	case atOffset:
 		return " from offset " + formatNumber(p.value)
 	case atTime:
-		return " stored since " + formatTimestamp(p.value) + " UTC"
+		return " stored since " + formatSecond(p.value) + " UTC"
 	}
 	return ""
 }

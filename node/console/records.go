@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -22,29 +21,44 @@ const (
 	concurrentReadsMax   = 4 // concurrent requests that read records
 	readSlotTimeout      = 2 * time.Second
 	recordsPerPageMax    = 25              // records per page
-	pageBytesMax         = 4 << 20         // record bytes read for one page
+	pageBytesMax         = 4 << 20         // a page ends once its records have this size
 	readResponseBytesMax = 256 << 10       // size limit of one Read response
 	searchTimeMax        = time.Second     // a longer search pauses and offers a link to continue
-	readTimeout          = 2 * time.Second // timeout for reading one partition
+	readTimeout          = 2 * time.Second // timeout for one read of a partition
 	searchTextBytesMax   = 200
+	problemsShownMax     = 3 // unreadable partitions that a page lists
 )
 
-// recordQueryResults holds the parameters and results of browsing or searching a topic.
+// recordQueryResults holds the parameters and results of browsing, searching or tailing a topic.
 type recordQueryResults struct {
-	Query           string
-	From            string
-	Partition       string // empty for all partitions
-	PartitionCount  int    // number of partitions in the topic
-	Records         []displayRecord
-	Caption         string // describes which records are shown
-	Problems        []string
-	OlderPageOffset int64  // first offset of the previous page, or -1
-	NewerPageOffset int64  // first offset of the next page, or -1
-	ResumeSearchAt  string // "PARTITION.OFFSET" of a paused search; empty if it is complete
+	Topic     string
+	Query     string
+	From      string
+	Partition string // empty for all partitions
+	Records   []displayRecord
+	Caption   string // describes which records are shown
+	Problems  []string
+	// OlderURL and NewerURL link to the adjacent pages, if there are any.
+	OlderURL, NewerURL string
+	IsLaterPage        bool   // the visitor has followed a link to an adjacent page
+	ResumeSearchAt     string // "PARTITION.OFFSET" of a paused search; empty if it is complete
 }
 
 // autoRefreshes reports whether the page shows the newest records, and should refresh itself.
-func (f *recordQueryResults) autoRefreshes() bool { return f == nil || f.Query == "" && f.From == "" }
+func (f *recordQueryResults) autoRefreshes() bool {
+	return f == nil || f.Query == "" && f.From == "" && !f.IsLaterPage
+}
+
+// addReadProblem reports a partition that cannot be read. It keeps the first problemsShownMax
+// reports.
+func (f *recordQueryResults) addReadProblem(partition uint32, err error) {
+	switch {
+	case len(f.Problems) < problemsShownMax:
+		f.Problems = append(f.Problems, fmt.Sprintf("cannot read partition %d: %s", partition, errorMessage(err)))
+	case len(f.Problems) == problemsShownMax:
+		f.Problems = append(f.Problems, "more partitions cannot be read")
+	}
+}
 
 // browseOrSearchRecords browses or searches the records of a topic. If the visitor may not read the
 // topic, browseOrSearchRecords returns nil and the reason.
@@ -55,12 +69,14 @@ func (c *Console) browseOrSearchRecords(r *http.Request, v *visitor, t *metav1.T
 	if err := c.cfg.Gate.May(v.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: t.GetName()}); err != nil {
 		return nil, errorMessage(err)
 	}
-	f := &recordQueryResults{Query: r.FormValue("find"), From: strings.TrimSpace(r.FormValue("from")), Partition: r.FormValue("partition"), PartitionCount: len(partitions), OlderPageOffset: -1, NewerPageOffset: -1}
+	f := &recordQueryResults{Topic: t.GetName(), Query: r.FormValue("find"), From: strings.TrimSpace(r.FormValue("from")), Partition: r.FormValue("partition")}
 	place, err := parseOffsetSpec(f.From, time.Now())
-	switch {
-	case place.kind == atEnd:
+	switch place.kind {
+	case atEnd:
 		place.kind = atNewest
-	case place.kind == atRelativeOffset:
+	case atTime:
+		place.value = time.UnixMilli(place.value).Truncate(time.Second).UnixMilli() // as precise as the times shown
+	case atRelativeOffset:
 		err = usageError("relative offsets such as +100 are not supported when browsing records: " + offsetSpecHelp)
 	}
 	if err == nil {
@@ -79,13 +95,12 @@ func (c *Console) browseOrSearchRecords(r *http.Request, v *visitor, t *metav1.T
 		return f, ""
 	}
 	defer done()
-	switch {
-	case f.Query != "":
+	reader := topicReader{c, t}
+	reader.refreshRemoteOffsets(v.ctx, partitions)
+	if f.Query != "" {
 		c.searchRecords(v, t, partitions, place, r.FormValue("on"), f)
-	case f.Partition != "":
-		c.readPartitionPage(v, t, &partitions[0], place, f)
-	default:
-		c.readFromEachPartition(v, t, partitions, place, f)
+	} else if err := reader.browse(r, partitions, place, f); err != nil {
+		f.Problems = append(f.Problems, err.Error())
 	}
 	return f, ""
 }
@@ -101,98 +116,28 @@ func selectPartitions(partitions []partitionStatus, number string) ([]partitionS
 	return partitions[n : n+1], nil
 }
 
-// recordsPerPage estimates how many of the partition's records fit on a page, based on their
-// average size. It returns at most limit.
-func (p *partitionStatus) recordsPerPage(limit int) int64 {
-	each := p.Bytes / max(p.End-p.Start, 1)
-	return max(1, min(int64(limit), pageBytesMax/max(each, 1)))
-}
-
 // newReadRequest returns a request for the partition's records from the given position. By default
-// it reads the newest records.
-func (p *partitionStatus) newReadRequest(t *metav1.Topic, at offsetSpec, limit int) *multiraftv1.ReadRequest {
-	req := &multiraftv1.ReadRequest{TopicId: t.GetTopicId(), Partition: p.PartitionNumber, ToOffset: &p.End, MaxBytes: readResponseBytesMax}
+// it reads from the start.
+func (p *partitionStatus) newReadRequest(t *metav1.Topic, at offsetSpec) *multiraftv1.ReadRequest {
+	req := &multiraftv1.ReadRequest{TopicId: t.GetTopicId(), Partition: p.PartitionNumber, ToOffset: &p.End, MaxBytes: readResponseBytesMax, LogTimes: true}
 	switch at.kind {
 	case atTime:
 		req.From = &multiraftv1.ReadRequest_TimestampMs{TimestampMs: at.value}
 	case atOffset:
 		req.From = &multiraftv1.ReadRequest_Offset{Offset: min(max(at.value, p.Start), p.End)}
-	case atStart:
-		req.From = &multiraftv1.ReadRequest_Offset{Offset: p.Start}
 	default:
-		req.From = &multiraftv1.ReadRequest_Offset{Offset: max(p.Start, p.End-p.recordsPerPage(limit))}
+		req.From = &multiraftv1.ReadRequest_Offset{Offset: p.Start}
 	}
 	return req
 }
 
-// readPartitionPage reads one page of a partition, and sets the offsets of the adjacent pages.
-func (c *Console) readPartitionPage(v *visitor, t *metav1.Topic, p *partitionStatus, at offsetSpec, f *recordQueryResults) {
-	f.Records = c.readRecords(v, t, p, at, recordsPerPageMax, f)
-	f.Caption = fmt.Sprintf("Partition %d: start offset %s, end offset %s", p.PartitionNumber, formatNumber(p.Start), formatNumber(p.End))
-	if p.End == p.Start {
-		f.Caption = fmt.Sprintf("Partition %d has no records", p.PartitionNumber)
-	}
-	if len(f.Records) == 0 {
-		return
-	}
-	if first := f.Records[0].Offset; first > p.Start {
-		f.OlderPageOffset = max(p.Start, first-recordsPerPageMax)
-	}
-	if last := f.Records[len(f.Records)-1].Offset; last+1 < p.End {
-		f.NewerPageOffset = last + 1
-	}
-	if at.kind == atNewest {
-		slices.Reverse(f.Records)
-	}
-}
-
-// readFromEachPartition reads a few records from each partition, sorted by timestamp.
-func (c *Console) readFromEachPartition(v *visitor, t *metav1.Topic, partitions []partitionStatus, at offsetSpec, f *recordQueryResults) {
-	some := slices.DeleteFunc(slices.Clone(partitions), func(p partitionStatus) bool { return p.End == p.Start })
-	each := max(1, recordsPerPageMax/max(len(some), 1))
-	some = some[:min(len(some), recordsPerPageMax)]
-	for i := range some {
-		f.Records = append(f.Records, c.readRecords(v, t, &some[i], at, each, f)...)
-	}
-	slices.SortStableFunc(f.Records, func(a, b displayRecord) int { return cmp.Compare(a.TimeMs, b.TimeMs) })
-	order := "first"
-	if at.kind == atNewest {
-		order = "last"
-		slices.Reverse(f.Records)
-	}
-	switch {
-	case len(some) == 0:
-		f.Caption = "The topic has no records"
-	case len(some) == 1:
-		f.Caption = fmt.Sprintf("Showing the %s %s%s", order, pluralize(len(f.Records), "record"), at)
-	default:
-		f.Caption = fmt.Sprintf("Showing the %s %s%s in each of %s. Select a partition to page through its records",
-			order, pluralize(each, "record"), at, pluralize(len(some), "partition"))
-	}
-}
-
-// readRecords returns up to limit records of a partition, in offset order.
-func (c *Console) readRecords(v *visitor, t *metav1.Topic, p *partitionStatus, at offsetSpec, limit int, f *recordQueryResults) (all []displayRecord) {
-	if p.End == p.Start {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(v.ctx, readTimeout)
-	defer cancel()
-	bytes := 0
-	_, err := c.scanRecords(ctx, p.newReadRequest(t, at, limit), func(r *recordbatch.Record) bool {
-		all = append(all, formatRecord(p.PartitionNumber, r))
-		bytes += r.Bytes()
-		return len(all) < limit && bytes < pageBytesMax
-	})
-	if err != nil {
-		f.Problems = append(f.Problems, fmt.Sprintf("cannot read partition %d: %s", p.PartitionNumber, errorMessage(err)))
-	}
-	return all
-}
+// leaderEpochMax is the highest leader epoch. A node that does not support ReadRequest.log_times
+// returns epochs instead of times, and no time is this low.
+const leaderEpochMax = 1_500_000_000
 
 // scanRecords calls f for each record that req selects, until f returns false. It returns the
 // offset after the last record passed to f.
-func (c *Console) scanRecords(ctx context.Context, req *multiraftv1.ReadRequest, f func(*recordbatch.Record) bool) (next int64, err error) {
+func (c *Console) scanRecords(ctx context.Context, req *multiraftv1.ReadRequest, f func(*storedRecord) bool) (next int64, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	rpc, err := c.logClient.Read(ctx, req)
@@ -211,14 +156,21 @@ func (c *Console) scanRecords(ctx context.Context, req *multiraftv1.ReadRequest,
 			next = resp.GetNextOffset()
 		}
 		for _, b := range resp.GetBatches() {
+			header, err := recordbatch.ParseHeader(b)
+			if err != nil {
+				return next, err
+			}
 			records, err := recordbatch.Decode(b)
 			if err != nil {
 				return next, err
 			}
 			for i := range records {
-				r := &records[i]
-				if r.Offset < next || r.Offset >= req.GetToOffset() {
+				if records[i].Offset < next || records[i].Offset >= req.GetToOffset() {
 					continue
+				}
+				r := &storedRecord{records[i], records[i].TimestampMillis}
+				if seconds := uint32(header.LeaderEpoch); seconds > leaderEpochMax {
+					r.storedMs = int64(seconds) * 1000
 				}
 				if next = r.Offset + 1; !f(r) {
 					return next, nil
@@ -231,9 +183,6 @@ func (c *Console) scanRecords(ctx context.Context, req *multiraftv1.ReadRequest,
 // searchRecords scans the partitions one by one for the search text, for up to searchTimeMax. To
 // resume a paused search, pass its "PARTITION.OFFSET" as resumeAt.
 func (c *Console) searchRecords(v *visitor, t *metav1.Topic, partitions []partitionStatus, at offsetSpec, resumeAt string, f *recordQueryResults) {
-	if at.kind == atNewest {
-		at.kind = atStart
-	}
 	var from, offset int64 = 0, -1
 	if resumeAt != "" {
 		if _, err := fmt.Sscanf(resumeAt, "%d.%d", &from, &offset); err != nil {
@@ -282,8 +231,8 @@ func (s *recordSearch) searchPartition(p *partitionStatus, at offsetSpec) (next 
 	}
 	ctx, cancel := context.WithTimeout(s.visitor.ctx, readTimeout)
 	defer cancel()
-	next, err := s.console.scanRecords(ctx, p.newReadRequest(s.topic, at, recordsPerPageMax), func(r *recordbatch.Record) bool {
-		if s.recordsScanned++; recordContains(r, s.lowercaseQuery) {
+	next, err := s.console.scanRecords(ctx, p.newReadRequest(s.topic, at), func(r *storedRecord) bool {
+		if s.recordsScanned++; recordContains(&r.Record, s.lowercaseQuery) {
 			s.results.Records = append(s.results.Records, formatRecord(p.PartitionNumber, r))
 		}
 		return len(s.results.Records) < recordsPerPageMax && time.Now().Before(s.deadline)
@@ -313,9 +262,9 @@ func (c *Console) serveRecordDownload(w http.ResponseWriter, r *http.Request, v 
 	ctx, cancel := context.WithTimeout(v.ctx, readTimeout)
 	defer cancel()
 	to := offset + 1
-	var found *recordbatch.Record
+	var found *storedRecord
 	if _, err := c.scanRecords(ctx, &multiraftv1.ReadRequest{TopicId: t.GetTopicId(), Partition: partitions[0].PartitionNumber, From: &multiraftv1.ReadRequest_Offset{Offset: offset}, ToOffset: &to},
-		func(r *recordbatch.Record) bool { found = r; return false }); err != nil {
+		func(r *storedRecord) bool { found = r; return false }); err != nil {
 		return nil, err
 	}
 	if found == nil {

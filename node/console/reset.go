@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
 // offsetResetPreviewTimeout bounds the lookup of a consumer group's new offsets in all partitions.
@@ -17,6 +17,7 @@ const offsetResetPreviewTimeout = 10 * time.Second
 // reset commits exactly the offsets shown.
 type offsetResetPage struct {
 	Group, Topic, Target               string
+	Partition                          string // empty for all partitions
 	TopicID                            uint64
 	MemberCount                        int
 	PartitionResets                    []offsetReset
@@ -42,7 +43,7 @@ func (m offsetReset) OffsetChange() int64 {
 }
 
 func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
-	p := offsetResetPage{Group: r.FormValue("group"), Topic: r.FormValue("topic"), Target: r.FormValue("to")}
+	p := offsetResetPage{Group: r.FormValue("group"), Topic: r.FormValue("topic"), Target: r.FormValue("to"), Partition: strings.TrimSpace(r.FormValue("partition"))}
 	to, err := parseOffsetSpec(p.Target, time.Now())
 	if err != nil {
 		return nil, err
@@ -58,7 +59,15 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 		return nil, err
 	}
 	p.MemberCount = len(group.GetMembers())
-	topic, err := c.logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: p.Topic}, Linearizable: true})
+	req := &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: p.Topic}, Linearizable: true}
+	if p.Partition != "" {
+		number, err := parseFormInt(r, "partition", 0, partitionsMax-1)
+		if err != nil {
+			return nil, err
+		}
+		req.Partitions = []uint32{uint32(number)}
+	}
+	topic, err := c.logClient.Describe(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -94,14 +103,15 @@ func (c *Console) resolveOffset(ctx context.Context, topic uint64, m offsetReset
 		if m.CommittedOffset == nil {
 			return m.StartOffset, nil
 		}
-		return min(max(*m.CommittedOffset+to.value, m.StartOffset), m.EndOffset), nil
+		// Limit the difference before adding it, because the sum could overflow.
+		return *m.CommittedOffset + min(max(to.value, m.StartOffset-*m.CommittedOffset), m.EndOffset-*m.CommittedOffset), nil
 	}
 	found := m.EndOffset
 	if m.StartOffset == m.EndOffset {
 		return found, nil
 	}
 	_, err := c.scanRecords(ctx, &multiraftv1.ReadRequest{TopicId: topic, Partition: m.Partition, ToOffset: &m.EndOffset, MaxBytes: 1, From: &multiraftv1.ReadRequest_TimestampMs{TimestampMs: to.value}},
-		func(r *recordbatch.Record) bool { found = r.Offset; return false })
+		func(r *storedRecord) bool { found = r.Offset; return false })
 	return found, err
 }
 
@@ -123,6 +133,6 @@ func (c *Console) serveOffsetResetCommit(w http.ResponseWriter, r *http.Request,
 		return nil, err
 	}
 	c.consumerLagCache.invalidate()
-	http.Redirect(w, r, consumerGroupURL(req.GetGroup(), "done"), http.StatusSeeOther)
+	http.Redirect(w, r, pageURL("/group", "name", req.GetGroup(), "done", "1"), http.StatusSeeOther)
 	return nil, nil
 }

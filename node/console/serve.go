@@ -6,12 +6,12 @@ import (
 	"errors"
 	"html/template"
 	"net/http"
+	"regexp"
 	"strconv"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
@@ -26,7 +26,7 @@ var templates = parseTemplates()
 func parseTemplates() map[string]*template.Template {
 	all := map[string]*template.Template{}
 	frame := template.Must(template.New("frame.html").Funcs(templateFuncs).ParseFS(pageFiles, "pages/frame.html", "pages/parts.html"))
-	for _, name := range []string{"home", "groups", "group", "topic", "reset", "trace", "error"} {
+	for _, name := range []string{"home", "groups", "group", "topic", "reset", "trace", "error", "form", "settings", "deleted", "users", "acls", "tail"} {
 		all[name] = template.Must(template.Must(frame.Clone()).ParseFS(pageFiles, "pages/"+name+".html"))
 	}
 	return all
@@ -40,7 +40,8 @@ type pageLayout struct {
 	Version     string
 	User        string // empty while authorization is disabled
 	CanModify   bool
-	AutoRefresh bool // the page refreshes itself
+	AutoRefresh bool   // the page refreshes itself
+	Notice      string // confirms the action that led to this page
 	Page        any
 }
 
@@ -52,8 +53,11 @@ type pageToRender struct {
 	httpStatus          int // HTTP status; 0 means 200
 }
 
+// pageFunc handles a request of an authenticated visitor.
+type pageFunc func(http.ResponseWriter, *http.Request, *visitor) (*pageToRender, error)
+
 func (c *Console) routes() http.Handler {
-	mux := http.NewServeMux()
+	mux, topics, users := http.NewServeMux(), topicAdmin{c}, accessAdmin{c}
 	// Map order does not matter.
 	for name, kind := range map[string]string{"page.css": "text/css; charset=utf-8", "page.js": "text/javascript; charset=utf-8"} {
 		mux.HandleFunc("GET /"+name, func(w http.ResponseWriter, r *http.Request) {
@@ -63,23 +67,41 @@ func (c *Console) routes() http.Handler {
 		})
 	}
 	// Map order does not matter.
-	for pattern, look := range map[string]func(http.ResponseWriter, *http.Request, *visitor) (*pageToRender, error){
+	for pattern, look := range map[string]pageFunc{
 		"GET /{$}": c.serveHome, "GET /groups": c.serveConsumerGroups, "GET /group": c.serveConsumerGroup, "GET /topic": c.serveTopic,
+		"GET /settings": topics.serveSettings,
 	} {
 		mux.HandleFunc(pattern, c.pageHandler(look))
 	}
 	// Map order does not matter.
-	for pattern, act := range map[string]func(http.ResponseWriter, *http.Request, *visitor) (*pageToRender, error){
+	for pattern, act := range map[string]pageFunc{
 		"GET /record": c.serveRecordDownload, "GET /trace": c.serveTrace, "GET /reset": c.serveOffsetResetPreview,
 		"POST /reset": c.serveOffsetResetCommit, "POST /create": c.serveCreateTopic, "POST /append": c.serveAppend, "POST /lead": c.serveTransferLeader,
+		"GET /tail": c.serveTail, "GET /deleted": topics.serveDeletedTopics, "GET /users": users.serveUsers, "GET /acls": users.serveACLs,
 	} {
 		mux.HandleFunc(pattern, c.pageHandler(requireReadAndModify(act)))
+	}
+	// Map order does not matter.
+	for path, a := range map[string]formAction{
+		"/edit-setting":   {topics.editSettingForm, topics.editSetting},
+		"/add-partitions": {topics.addPartitionsForm, topics.addPartitions},
+		"/delete-topic":   {topics.deleteTopicForm, topics.deleteTopic},
+		"/undelete-topic": {topics.undeleteTopicForm, topics.undeleteTopic},
+		"/delete-group":   {deleteGroupForm, c.deleteGroup},
+		"/create-user":    {createUserForm, users.createUser},
+		"/set-password":   {setPasswordForm, users.setPassword},
+		"/delete-user":    {deleteUserForm, users.deleteUser},
+		"/add-acl":        {addACLForm, users.addACL},
+		"/remove-acl":     {removeACLForm, users.removeACL},
+	} {
+		mux.HandleFunc("GET "+path, c.pageHandler(requireReadAndModify(a.serveForm)))
+		mux.HandleFunc("POST "+path, c.pageHandler(requireReadAndModify(a.serveSubmission)))
 	}
 	return withCrossOriginProtection(mux)
 }
 
-// requireReadAndModify guards the handlers that read records or make changes.
-func requireReadAndModify(next func(http.ResponseWriter, *http.Request, *visitor) (*pageToRender, error)) func(http.ResponseWriter, *http.Request, *visitor) (*pageToRender, error) {
+// requireReadAndModify guards the handlers that read records, users or ACLs, or make changes.
+func requireReadAndModify(next pageFunc) pageFunc {
 	return func(w http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
 		if !v.canReadRecordsAndModify {
 			return nil, errRemoteBrowserDenied
@@ -90,21 +112,23 @@ func requireReadAndModify(next func(http.ResponseWriter, *http.Request, *visitor
 
 // pageHandler authenticates the visitor, calls the page function, and renders the view or error
 // that the function returns.
-func (c *Console) pageHandler(page func(http.ResponseWriter, *http.Request, *visitor) (*pageToRender, error)) http.HandlerFunc {
+func (c *Console) pageHandler(page pageFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		v, err := c.authenticate(r)
 		if err != nil {
 			w.Header().Set("WWW-Authenticate", `Basic realm="multiraftd", charset="UTF-8"`)
-			c.render(w, v, &pageToRender{templateName: "error", title: "Log in", templateData: errorPage{Message: errorMessage(err)}, httpStatus: http.StatusUnauthorized})
+			c.render(w, r, v, &pageToRender{templateName: "error", title: "Log in", templateData: errorPage{Message: errorMessage(err)}, httpStatus: http.StatusUnauthorized})
 			return
 		}
-		r.Body = http.MaxBytesReader(w, r.Body, formBytesMax)
-		s, err := page(w, r.WithContext(v.ctx), v)
+		var s *pageToRender
+		if err = parseSubmittedForm(w, r); err == nil {
+			s, err = page(w, r.WithContext(v.ctx), v)
+		}
 		if err != nil {
-			s = &pageToRender{templateName: "error", title: "Request failed", templateData: errorPage{Message: errorMessage(err), IsRemoteVisitor: errors.Is(err, errRemoteBrowserDenied), RequestHost: quote.Word(r.Host)}, httpStatus: httpStatusOf(err)}
+			s = &pageToRender{templateName: "error", title: "Request failed", templateData: errorPage{Message: errorMessage(err), IsRemoteVisitor: errors.Is(err, errRemoteBrowserDenied), RequestHost: shellSafeHost(r.Host)}, httpStatus: httpStatusOf(err)}
 		}
 		if s != nil {
-			c.render(w, v, s)
+			c.render(w, r, v, s)
 		}
 	}
 }
@@ -112,10 +136,44 @@ func (c *Console) pageHandler(page func(http.ResponseWriter, *http.Request, *vis
 // formBytesMax bounds a submitted form. The largest form is the one that appends a record.
 const formBytesMax = 1 << 20
 
-func (c *Console) render(w http.ResponseWriter, v *visitor, s *pageToRender) {
+// parseSubmittedForm parses the form of a POST request. Without this check, a handler would treat
+// the fields of a malformed or oversized form as empty.
+func parseSubmittedForm(w http.ResponseWriter, r *http.Request) error {
+	if r.Method != http.MethodPost {
+		return nil
+	}
+	r.Body = http.MaxBytesReader(w, r.Body, formBytesMax)
+	err := r.ParseForm()
+	if err == nil {
+		err = r.ParseMultipartForm(formBytesMax)
+	}
+	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+		return usageError("cannot read the form: the form is larger than the limit of " + formatBytes(formBytesMax))
+	}
+	if err != nil && !errors.Is(err, http.ErrNotMultipart) {
+		return usageError("cannot read the form: " + err.Error())
+	}
+	return nil
+}
+
+var plainHostPattern = regexp.MustCompile(`^([\w.-]+|\[[\da-fA-F:.]+\])(:\d+)?$`)
+
+// shellSafeHost returns a Host header for use in a suggested command, or a placeholder if the
+// header contains characters that a shell could execute.
+func shellSafeHost(host string) string {
+	if !plainHostPattern.MatchString(host) {
+		return "ADDRESS:PORT"
+	}
+	return host
+}
+
+func (c *Console) render(w http.ResponseWriter, r *http.Request, v *visitor, s *pageToRender) {
 	f := pageLayout{Title: s.title, Node: uint64(c.cfg.Node), Cluster: c.cfg.Cluster, Version: c.cfg.Version, User: v.caller.User, CanModify: v.canReadRecordsAndModify, AutoRefresh: s.autoRefresh, Page: s.templateData}
 	if !c.cfg.Gate.On() {
 		f.User = ""
+	}
+	if s.httpStatus == 0 {
+		f.Notice = noticeTexts[r.URL.Query().Get("done")]
 	}
 	var b bytes.Buffer
 	if err := templates[s.templateName].Execute(&b, f); err != nil {
@@ -154,7 +212,7 @@ var httpStatusByGRPCCode = map[codes.Code]int{
 	codes.InvalidArgument: http.StatusBadRequest, codes.NotFound: http.StatusNotFound, codes.AlreadyExists: http.StatusConflict,
 	codes.FailedPrecondition: http.StatusConflict, codes.PermissionDenied: http.StatusForbidden, codes.Unauthenticated: http.StatusUnauthorized,
 	codes.ResourceExhausted: http.StatusTooManyRequests, codes.Unavailable: http.StatusServiceUnavailable, codes.DeadlineExceeded: http.StatusGatewayTimeout,
-	codes.OutOfRange: http.StatusBadRequest,
+	codes.OutOfRange: http.StatusBadRequest, codes.Aborted: http.StatusGatewayTimeout,
 }
 
 func httpStatusOf(err error) int {
@@ -163,6 +221,8 @@ func httpStatusOf(err error) int {
 	switch code := httpStatusByGRPCCode[status.Code(err)]; {
 	case errors.Is(err, errRemoteBrowserDenied), errors.As(err, &denied):
 		return http.StatusForbidden
+	case errors.Is(err, errTooManyReads):
+		return http.StatusTooManyRequests
 	case errors.As(err, &usage):
 		return http.StatusBadRequest
 	case code != 0:

@@ -9,6 +9,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/api"
 )
 
@@ -16,11 +17,12 @@ import (
 // may be thousands of topics.
 type clusterStats struct {
 	Nodes                []nodeStats
-	Topics               []topicStats // sorted by name
+	topicsByID           map[uint64]topicStats
 	LeaderlessPartitions int
 	RecordsPerSecond     float64
 	Bytes                int64
 	groupStatuses        []api.Standing // sorted by group ID
+	outOfSyncNodes       map[raftcore.GroupID][]raftcore.NodeID
 }
 
 type nodeStats struct {
@@ -36,9 +38,15 @@ type topicStats struct {
 	Name                 string
 	Partitions           int
 	LeaderlessPartitions int
-	Records              int64
-	Bytes                int64
-	RecordsPerSecond     float64 // negative if not known yet
+	// UnderReplicatedPartitions counts the partitions that have a leader, but fewer in-sync
+	// replicas than the replication factor.
+	UnderReplicatedPartitions int
+	ReplicationKnown          bool // false until the status of every partition has been queried
+	// Records is the sum of the partitions' offset ranges. If offsets have gaps, the topic has
+	// fewer records.
+	Records          int64
+	Bytes            int64
+	RecordsPerSecond float64 // negative if not known yet
 	// The consumer group with the highest lag; set only when needed.
 	Lag *consumerGroupLag
 }
@@ -46,17 +54,20 @@ type topicStats struct {
 // fetchClusterStats queries all nodes and summarizes the nodes and topics.
 func (c *Console) fetchClusterStats(ctx context.Context) (*clusterStats, error) {
 	now := endOffsetsSample{at: time.Now()}
-	found, meta := c.cfg.Services.Survey(ctx), c.cfg.Meta()
+	// Read the metadata first, so that a topic created during the query is not counted as
+	// leaderless.
+	meta := c.cfg.Meta()
+	found := c.cfg.Services.Survey(ctx)
 	now.groupStatuses = found.Groups
 	before := c.history.addClusterOffsetSample(now)
-	f := &clusterStats{groupStatuses: found.Groups, Topics: make([]topicStats, 0, len(meta.TopicsByName()))}
+	f := &clusterStats{groupStatuses: found.Groups, outOfSyncNodes: found.OutOfSync, topicsByID: make(map[uint64]topicStats, len(meta.Topics()))}
 	leads := map[raftcore.NodeID]int{}
 	for _, g := range found.Groups {
 		leads[g.Leader]++
 	}
 	for _, t := range meta.TopicsByName() {
 		sum := f.summarizeTopic(t, before, now)
-		f.Topics = append(f.Topics, sum)
+		f.topicsByID[t.GetTopicId()] = sum
 		f.LeaderlessPartitions += sum.LeaderlessPartitions
 		f.Bytes += sum.Bytes
 		f.RecordsPerSecond += max(sum.RecordsPerSecond, 0)
@@ -71,13 +82,15 @@ func (c *Console) fetchClusterStats(ctx context.Context) (*clusterStats, error) 
 
 // summarizeTopic totals a topic's partitions, and derives its rate from two samples.
 func (f *clusterStats) summarizeTopic(t *metav1.Topic, before, now endOffsetsSample) topicStats {
-	all := topicStats{Name: t.GetName(), Partitions: len(t.GetPartitions()), RecordsPerSecond: -1}
+	all := topicStats{Name: t.GetName(), Partitions: len(t.GetPartitions()), RecordsPerSecond: -1, ReplicationKnown: true}
 	seconds := now.at.Sub(before.at).Seconds()
 	for _, p := range t.GetPartitions() {
 		id := raftcore.GroupID(p.GetGroupId())
 		st, ok := findRaftGroupStatus(now.groupStatuses, id)
 		if !ok || st.Leader == 0 {
 			all.LeaderlessPartitions++
+		} else if len(metadata.RaftGroupOfPartition(p).Current)-len(f.outOfSyncNodes[id]) < int(t.GetReplicas()) {
+			all.UnderReplicatedPartitions++
 		}
 		all.Records += st.End - st.Start
 		all.Bytes += st.Bytes
@@ -86,6 +99,17 @@ func (f *clusterStats) summarizeTopic(t *metav1.Topic, before, now endOffsetsSam
 		}
 	}
 	return all
+}
+
+// statsOf returns the totals of a topic. They are unknown if f is nil or older than the topic.
+func (f *clusterStats) statsOf(t *metav1.Topic) topicStats {
+	if f != nil {
+		// A topic keeps its ID if it is undeleted under another name.
+		if sum, ok := f.topicsByID[t.GetTopicId()]; ok && sum.Name == t.GetName() {
+			return sum
+		}
+	}
+	return topicStats{Name: t.GetName(), Partitions: len(t.GetPartitions()), RecordsPerSecond: -1}
 }
 
 func findRaftGroupStatus(all []api.Standing, g raftcore.GroupID) (api.Standing, bool) {

@@ -4,17 +4,20 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"html/template"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/partitioner"
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
@@ -25,28 +28,41 @@ import (
 // topicPage is the template data of a topic's page.
 type topicPage struct {
 	topicStats
+	ID                uint64
 	ReplicationFactor uint32
 	Retention         string
 	Settings          []*metav1.TopicSetting
 	PartitionRows     pagedList[partitionStatus]
-	LiveNodeIDs       []uint64
 	LaggingGroups     []consumerGroupLag  // consumer groups that lag in this topic
 	RecordResults     *recordQueryResults // nil if the visitor may not read records
 	ReadDeniedReason  string              // why the visitor may not read records
 }
 
+// partitionsMax is the maximum number of partitions of a topic.
+const partitionsMax = 1000
+
 type partitionStatus struct {
 	api.Standing
 	PartitionNumber uint32
-	ReplicaNodes    []uint64
+	Replicas        []replicaStatus
+	InSyncCount     int
 	HasStatus       bool
+	hasLocalReplica bool
+	// Replication is "in sync", "under-replicated" or "no leader". It is empty if the status of the
+	// replicas has not been queried yet.
+	Replication string
+}
+
+type replicaStatus struct {
+	Node    raftcore.NodeID
+	Problem string // "down", "out of sync" or empty
 }
 
 // LiveFollowers returns the live nodes to which the partition's leadership can be transferred.
-func (p partitionStatus) LiveFollowers(liveIDs []uint64) (all []uint64) {
-	for _, n := range p.ReplicaNodes {
-		if n != uint64(p.Leader) && slices.Contains(liveIDs, n) {
-			all = append(all, n)
+func (p partitionStatus) LiveFollowers() (all []raftcore.NodeID) {
+	for _, r := range p.Replicas {
+		if r.Node != p.Leader && r.Problem != "down" {
+			all = append(all, r.Node)
 		}
 	}
 	return all
@@ -71,7 +87,8 @@ func (p topicPage) ResumeSearchQuery(position string) template.URL {
 }
 
 // requestedTopic returns the topic that a request names. A visitor without the Describe permission
-// gets the same error whether or not the topic exists.
+// gets the same error whether or not the topic exists. If the request has a topic_id, the topic
+// must have that ID, so that an old form or link cannot affect a re-created topic.
 func (c *Console) requestedTopic(r *http.Request, v *visitor) (*metav1.Topic, error) {
 	name := cmp.Or(r.FormValue("name"), r.FormValue("topic"))
 	if err := c.cfg.Gate.May(v.ctx, acl.Describe, acl.Resource{Kind: acl.Topic, Name: name}); err != nil {
@@ -80,6 +97,9 @@ func (c *Console) requestedTopic(r *http.Request, v *visitor) (*metav1.Topic, er
 	t, ok := c.cfg.Meta().TopicByName(name)
 	if !ok {
 		return nil, usageError(fmt.Sprintf("topic %.80q does not exist, or this node has not received its metadata yet", name))
+	}
+	if id := r.FormValue("topic_id"); id != "" && id != strconv.FormatUint(t.GetTopicId(), 10) {
+		return nil, usageError(fmt.Sprintf("topic %s was deleted and re-created after the page was loaded; open the topic again", name))
 	}
 	return t, nil
 }
@@ -90,16 +110,11 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 		return nil, err
 	}
 	awaitRefreshes(r.Context(), c.statsCache.refreshIfStale(c), c.consumerLagCache.refreshIfStale(c))
-	p := topicPage{topicStats: topicStats{Name: t.GetName(), Partitions: len(t.GetPartitions()), RecordsPerSecond: -1}, ReplicationFactor: t.GetReplicas(), Retention: formatRetention(t.GetConfig()),
-		Settings: t.GetConfig().GetSettings(), LiveNodeIDs: c.liveNodes()}
+	p := topicPage{ID: t.GetTopicId(), ReplicationFactor: t.GetReplicas(), Retention: formatRetention(t.GetConfig()), Settings: t.GetConfig().GetSettings()}
 	partitions := c.partitionStatuses(t)
-	for _, one := range partitions {
-		p.Records += one.End - one.Start
-		p.topicStats.Bytes += one.Bytes
-	}
-	if f := c.statsCache.lastResult().Value; f != nil {
-		p.RecordsPerSecond = f.topicAppendRate(t.GetName())
-	}
+	p.RecordResults, p.ReadDeniedReason = c.browseOrSearchRecords(r, v, t, partitions)
+	p.topicStats = sumPartitions(t, partitions)
+	p.RecordsPerSecond = c.statsCache.lastResult().Value.statsOf(t).RecordsPerSecond
 	if s := c.consumerLagCache.lastResult().Value; s != nil {
 		for _, l := range s.byTopic[t.GetName()] {
 			if v.canSeeConsumerGroup(l.Group) && len(p.LaggingGroups) < laggingGroupsMax {
@@ -108,32 +123,59 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 		}
 	}
 	p.PartitionRows = paginate(partitions, r, len(partitions))
-	p.RecordResults, p.ReadDeniedReason = c.browseOrSearchRecords(r, v, t, partitions)
 	return &pageToRender{templateName: "topic", title: t.GetName(), autoRefresh: p.RecordResults.autoRefreshes(), templateData: p}, nil
 }
 
-func (f *clusterStats) topicAppendRate(name string) float64 {
-	for i := range f.Topics {
-		if f.Topics[i].Name == name {
-			return f.Topics[i].RecordsPerSecond
+func sumPartitions(t *metav1.Topic, partitions []partitionStatus) topicStats {
+	sum := topicStats{Name: t.GetName(), Partitions: len(partitions), ReplicationKnown: true}
+	for _, p := range partitions {
+		sum.Records += p.End - p.Start
+		sum.Bytes += p.Bytes
+		switch p.Replication {
+		case "":
+			sum.ReplicationKnown = false
+		case "no leader":
+			sum.LeaderlessPartitions++
+		case "under-replicated":
+			sum.UnderReplicatedPartitions++
 		}
 	}
-	return -1
+	return sum
 }
 
 // partitionStatuses returns the status of a topic's partitions. For a partition without a local
 // replica, it uses the cached cluster statistics.
 func (c *Console) partitionStatuses(t *metav1.Topic) []partitionStatus {
-	all, cached := make([]partitionStatus, len(t.GetPartitions())), c.statsCache.lastResult().Value
+	all, cached := make([]partitionStatus, len(t.GetPartitions())), cmp.Or(c.statsCache.lastResult().Value, &clusterStats{})
+	live, queried := c.liveNodes(), cached.statsOf(t)
 	for i, placed := range t.GetPartitions() {
-		id := raftcore.GroupID(placed.GetGroupId())
-		st, ok := c.cfg.Services.Standing(id)
-		if !ok && cached != nil {
-			st, ok = findRaftGroupStatus(cached.groupStatuses, id)
+		id, p := raftcore.GroupID(placed.GetGroupId()), &all[i]
+		p.PartitionNumber = uint32(i)
+		p.Standing, p.hasLocalReplica = c.cfg.Services.Standing(id)
+		if p.HasStatus = p.hasLocalReplica; !p.HasStatus {
+			p.Standing, p.HasStatus = findRaftGroupStatus(cached.groupStatuses, id)
 		}
-		all[i] = partitionStatus{Standing: st, PartitionNumber: uint32(i), HasStatus: ok}
 		for _, m := range metadata.RaftGroupOfPartition(placed).Current {
-			all[i].ReplicaNodes = append(all[i].ReplicaNodes, uint64(m.Node))
+			replica := replicaStatus{Node: m.Node}
+			switch {
+			case !slices.Contains(live, uint64(m.Node)):
+				replica.Problem = "down"
+			case slices.Contains(cached.outOfSyncNodes[id], m.Node):
+				replica.Problem = "out of sync"
+			default:
+				p.InSyncCount++
+			}
+			p.Replicas = append(p.Replicas, replica)
+		}
+		slices.SortFunc(p.Replicas, func(a, b replicaStatus) int { return cmp.Compare(a.Node, b.Node) })
+		wasQueried := queried.ReplicationKnown && i < queried.Partitions
+		switch {
+		case p.Leader == 0 && (p.HasStatus || wasQueried):
+			p.Replication = "no leader"
+		case p.InSyncCount < int(t.GetReplicas()):
+			p.Replication = "under-replicated"
+		case wasQueried:
+			p.Replication = "in sync"
 		}
 	}
 	return all
@@ -193,7 +235,7 @@ func (c *Console) serveCreateTopic(w http.ResponseWriter, r *http.Request, v *vi
 
 // createTopicFromForm creates the topic that the submitted form describes.
 func (c *Console) createTopicFromForm(r *http.Request, v *visitor) error {
-	partitions, err := parseFormInt(r, "partitions", 1, 1000)
+	partitions, err := parseFormInt(r, "partitions", 1, partitionsMax)
 	if err != nil {
 		return err
 	}
@@ -206,17 +248,17 @@ func (c *Console) createTopicFromForm(r *http.Request, v *visitor) error {
 		return err
 	}
 	id := [16]byte([]byte(fmt.Sprintf("%-16.16s", r.FormValue("request"))))
-	_, err = c.adminClient.CreateTopic(v.ctx, &multiraftv1.CreateTopicRequest{Name: r.FormValue("name"), Partitions: uint32(partitions), Replicas: uint32(replicas), RequestId: id[:],
+	resp, err := c.adminClient.CreateTopic(v.ctx, &multiraftv1.CreateTopicRequest{Name: r.FormValue("name"), Partitions: uint32(partitions), Replicas: uint32(replicas), RequestId: id[:],
 		Retention: &multiraftv1.Retention{RetentionMs: days * (24 * time.Hour).Milliseconds()}})
 	if err == nil {
-		c.statsCache.invalidate()
+		c.awaitTopicChange(v.ctx, resp.GetTopicId(), func(t *metav1.Topic) bool { return t != nil })
 	}
 	return err
 }
 
 // parseFormInt parses an integer form field and checks its range. An empty field is 0.
 func parseFormInt(r *http.Request, field string, minValue, maxValue int64) (int64, error) {
-	n, err := strconv.ParseInt(cmp.Or(r.FormValue(field), "0"), 10, 64)
+	n, err := strconv.ParseInt(cmp.Or(strings.TrimSpace(r.FormValue(field)), "0"), 10, 64)
 	if err != nil || n < minValue || n > maxValue {
 		return 0, usageError(fmt.Sprintf("the field %q must be a number from %d to %d, not %.40q", field, minValue, maxValue, r.FormValue(field)))
 	}
@@ -232,6 +274,11 @@ func (c *Console) serveTransferLeader(w http.ResponseWriter, r *http.Request, v 
 	if err != nil {
 		return nil, err
 	}
+	if r.FormValue("topic_id") != "" {
+		if _, err := c.requestedTopic(r, v); err != nil {
+			return nil, err
+		}
+	}
 	name := r.FormValue("topic")
 	if _, err := c.adminClient.TransferLeader(v.ctx, &multiraftv1.TransferLeaderRequest{Topic: name, Partition: uint32(number), NodeId: uint64(to)}); err != nil {
 		return nil, err
@@ -242,6 +289,8 @@ func (c *Console) serveTransferLeader(w http.ResponseWriter, r *http.Request, v 
 }
 
 // serveAppend appends one record with tracing enabled, and redirects to the page of that trace.
+// Without a partition number, the key selects the partition. Without either, the record goes to
+// partition 0.
 func (c *Console) serveAppend(w http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
 	t, err := c.requestedTopic(r, v)
 	if err != nil {
@@ -251,15 +300,23 @@ func (c *Console) serveAppend(w http.ResponseWriter, r *http.Request, v *visitor
 	if err != nil {
 		return nil, err
 	}
-	rec := &multiraftv1.Record{Value: []byte(r.FormValue("value"))}
+	// A browser submits every line break of a text area as CR LF.
+	rec := &multiraftv1.Record{Value: []byte(strings.ReplaceAll(r.FormValue("value"), "\r\n", "\n"))}
 	if key := r.FormValue("key"); key != "" {
 		rec.Key = []byte(key)
+		if strings.TrimSpace(r.FormValue("partition")) == "" {
+			number = int64(partitioner.Of(rec.Key, len(t.GetPartitions())))
+		}
 	}
 	at := newTraceContext()
 	resp, err := c.logClient.AppendOnce(v.ctx, &multiraftv1.AppendOnceRequest{Item: &multiraftv1.AppendItem{TopicId: t.GetTopicId(), Partition: uint32(number), Traceparent: at.Traceparent(),
 		Content: &multiraftv1.AppendItem_Records{Records: &multiraftv1.RecordList{Records: []*multiraftv1.Record{rec}}}}})
 	if err != nil {
 		return nil, err
+	}
+	if !v.canSeeAllResources { // the visitor may not see traces
+		http.Redirect(w, r, pageURL("/topic", "name", t.GetName(), "done", "appended"), http.StatusSeeOther)
+		return nil, nil
 	}
 	http.Redirect(w, r, "/trace?"+url.Values{"id": {at.ID()}, "topic": {t.GetName()}, "partition": {fmt.Sprint(number)},
 		"offset": {fmt.Sprint(resp.GetReceipt().GetFirstOffset())}}.Encode(), http.StatusSeeOther)
@@ -273,6 +330,8 @@ func newTraceContext() (at trace.Context) {
 	return at
 }
 
+var errTooManyReads = errors.New("the web console is serving too many record reads; try again")
+
 // acquireReadSlot waits for one of the concurrentReadsMax slots, which bound the memory used for
 // reading records.
 func (c *Console) acquireReadSlot(ctx context.Context) (done func(), err error) {
@@ -282,6 +341,6 @@ func (c *Console) acquireReadSlot(ctx context.Context) (done func(), err error) 
 	case c.recordReadSemaphore <- struct{}{}:
 		return func() { <-c.recordReadSemaphore }, nil
 	case <-ctx.Done():
-		return nil, usageError("the web console is serving too many record reads; try again")
+		return nil, errTooManyReads
 	}
 }

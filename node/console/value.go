@@ -13,6 +13,7 @@ import (
 const (
 	previewBytesMax = 160     // bytes of a value in the one-line preview
 	valueBytesMax   = 8 << 10 // bytes of an expanded value; /record serves the whole value
+	headersShownMax = 50      // headers shown per record
 	hexDumpBytesMax = 512     // bytes in the hex dump of a binary value
 )
 
@@ -80,14 +81,23 @@ func indentJSON(b []byte) string {
 	return out.String()
 }
 
-// displayRecord is a record formatted for display.
+// storedRecord is a record with the time at which the partition leader stored it.
+type storedRecord struct {
+	recordbatch.Record
+	storedMs int64 // Unix milliseconds, truncated to the second
+}
+
+// displayRecord is a record formatted for display. Its size is bounded, however large the record.
 type displayRecord struct {
-	Partition uint32
-	Offset    int64
-	TimeMs    int64
-	Key       displayValue
-	Value     displayValue
-	Headers   []displayHeader
+	Partition      uint32
+	Offset         int64
+	StoredMs       int64 // see storedRecord
+	TimeMs         int64 // the record's own timestamp; negative if the record has none
+	Key            displayValue
+	Value          displayValue
+	Headers        []displayHeader
+	OmittedHeaders int
+	bytes          int // size of the whole record
 }
 
 type displayHeader struct {
@@ -95,10 +105,13 @@ type displayHeader struct {
 	Value displayValue
 }
 
-func formatRecord(partition uint32, r *recordbatch.Record) displayRecord {
-	s := displayRecord{Partition: partition, Offset: r.Offset, TimeMs: r.TimestampMillis, Key: formatValue(r.Key), Value: formatValue(r.Value)}
-	for _, h := range r.Headers {
-		s.Headers = append(s.Headers, displayHeader{h.Key, formatValue(h.Value)})
+func formatRecord(partition uint32, r *storedRecord) displayRecord {
+	s := displayRecord{Partition: partition, Offset: r.Offset, StoredMs: r.storedMs, TimeMs: r.TimestampMillis, Key: formatValue(r.Key), Value: formatValue(r.Value),
+		OmittedHeaders: max(0, len(r.Headers)-headersShownMax), bytes: r.Bytes()}
+	for _, h := range r.Headers[:len(r.Headers)-s.OmittedHeaders] {
+		value := formatValue(h.Value)
+		value.Expanded = "" // a header shows only its preview
+		s.Headers = append(s.Headers, displayHeader{string(truncateUTF8([]byte(h.Key), previewBytesMax)), value})
 	}
 	return s
 }

@@ -1,5 +1,5 @@
-// Refreshes the web console section by section, and focuses the search box when "/" is pressed.
-// The console also works without this script.
+// Refreshes the web console section by section, polls the live tail, and focuses the search box
+// when "/" is pressed. Everything except the live tail also works without this script.
 "use strict";
 
 const every = 5000;
@@ -14,8 +14,8 @@ function busy(section) {
 
 // replace swaps in the new section, and keeps the open details, scroll position and focus.
 function replace(old, young) {
-  const open = new Set([...old.querySelectorAll("details[open]")].map(name));
-  for (const d of young.querySelectorAll("details")) d.open = open.has(name(d));
+  const open = new Set([...old.querySelectorAll("details[open]")].map((d) => d.id));
+  for (const d of young.querySelectorAll("details")) d.open = open.has(d.id);
   const at = old.contains(document.activeElement) ? [...old.querySelectorAll("a, button, summary")].indexOf(document.activeElement) : -1;
   const scrolled = [...old.querySelectorAll(".scroll")].map((s) => s.scrollLeft);
   old.replaceWith(young);
@@ -23,31 +23,62 @@ function replace(old, young) {
   if (at >= 0) young.querySelectorAll("a, button, summary")[at]?.focus({ preventScroll: true });
 }
 
-// name identifies a details element by its ID, or by its record's partition and offset.
-const name = (d) => d.id || d.querySelector(".at")?.textContent;
-
-async function renew() {
-  let fails = true;
+// load fetches a page. If the node does not respond, it shows a banner and returns null.
+async function load(url, timeout) {
+  let loaded = null;
   try {
-    const answer = await fetch(location.href, { signal: AbortSignal.timeout(every) });
-    if (answer.ok) {
-      const young = new DOMParser().parseFromString(await answer.text(), "text/html");
-      for (const section of young.querySelectorAll("section[id]")) {
-        const old = document.getElementById(section.id);
-        if (old && !busy(old) && old.outerHTML !== section.outerHTML) replace(old, document.adoptNode(section));
-      }
-      fails = false;
-    }
+    const response = await fetch(url, { signal: AbortSignal.timeout(timeout) });
+    if (response.status < 500) loaded = { status: response.status, page: new DOMParser().parseFromString(await response.text(), "text/html") };
   } catch { /* reported by the banner below */ }
   const stale = document.getElementById("stale");
-  stale.hidden = !fails;
-  if (!fails) heard = Date.now();
+  stale.hidden = loaded !== null;
+  if (loaded) heard = Date.now();
   stale.querySelector("span").textContent = Math.round((Date.now() - heard) / 1000) + " s";
+  return loaded;
+}
+
+// isRejected reports whether the node has refused a request for a lasting reason, such as a deleted
+// topic or a revoked permission. It then replaces the page's content with the error.
+function isRejected(loaded) {
+  if (!loaded || loaded.status === 200 || loaded.status === 429) return false;
+  document.querySelector("main").replaceWith(loaded.page.querySelector("main") ?? loaded.page.body.textContent);
+  return true;
 }
 
 async function live() {
-  if (!document.hidden) await renew();
+  const loaded = document.hidden ? null : await load(location.href, every);
+  if (isRejected(loaded)) return;
+  for (const section of loaded?.page.querySelectorAll("section[id]") ?? []) {
+    const old = document.getElementById(section.id);
+    if (old && !busy(old) && old.outerHTML !== section.outerHTML) replace(old, document.adoptNode(section));
+  }
   setTimeout(live, every);
+}
+
+const tail = document.getElementById("tail"), tailEvery = 1000, tailRowsMax = 500;
+let paused = false;
+
+// pollTail adds the records that have been appended since the last poll to the top of the table.
+async function pollTail() {
+  const loaded = paused || document.hidden ? null : await load(tail.dataset.next, 2 * every);
+  if (isRejected(loaded)) return;
+  const update = loaded?.page.getElementById("tail");
+  if (update && !paused) {
+    const body = tail.querySelector("tbody");
+    // After a failed read, the node can send a record again.
+    body.prepend(...[...update.querySelectorAll("tbody tr")].filter((row) => !document.getElementById(row.querySelector("details")?.id ?? "")));
+    while (body.rows.length > tailRowsMax) body.deleteRow(-1);
+    document.getElementById("problems").replaceChildren(...update.querySelector("#problems").children);
+    tail.dataset.next = update.dataset.next;
+  }
+  setTimeout(pollTail, tailEvery);
+}
+
+if (tail) {
+  const button = document.getElementById("pause");
+  button.hidden = false;
+  button.addEventListener("click", () => { paused = !paused; button.textContent = paused ? "Resume" : "Pause"; });
+  setTimeout(pollTail, tailEvery);
 }
 
 if ("live" in document.body.dataset) setTimeout(live, document.querySelector(".unknown") ? 500 : every);

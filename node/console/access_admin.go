@@ -1,0 +1,264 @@
+package console
+
+import (
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/proto"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/scram"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/router/access"
+)
+
+// passwordBytesMax is the size limit of a new password, the same as that of a password file.
+const passwordBytesMax = 4096
+
+// accessAdmin serves the pages and forms for users and ACLs.
+type accessAdmin struct{ console *Console }
+
+type userRow struct {
+	*multiraftv1.UserSummary
+	IsSuperUser bool
+}
+
+func (a accessAdmin) serveUsers(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
+	resp, err := a.console.accessClient.ListUsers(v.ctx, &multiraftv1.ListUsersRequest{})
+	if err != nil {
+		return nil, err
+	}
+	rows := make([]userRow, len(resp.GetUsers()))
+	for i, user := range resp.GetUsers() {
+		rows[i] = userRow{user, a.console.cfg.Gate.IsAdmin(access.Caller{User: user.GetName()})}
+	}
+	return &pageToRender{templateName: "users", title: "Users", templateData: searchAndPaginate(rows, r, userRow.GetName)}, nil
+}
+
+func passwordFields(required bool, hint string) []formField {
+	return []formField{{Name: "password", Label: "New password", Type: "password", Required: required, Hint: hint},
+		{Name: "password_again", Label: "Repeat the password", Type: "password", Required: required}}
+}
+
+// submittedPasswordKeys derives the SCRAM credentials of the password in a submitted form. It
+// returns nil for an empty password.
+func submittedPasswordKeys(r *http.Request) (all []*multiraftv1.PasswordKeys, err error) {
+	password := r.PostFormValue("password")
+	switch {
+	case password != r.PostFormValue("password_again"):
+		return nil, usageError("the two passwords do not match")
+	case len(password) > passwordBytesMax || !utf8.ValidString(password) || strings.ContainsAny(password, "\r\n\x00"):
+		return nil, usageError(fmt.Sprintf("the password must be one line of UTF-8 text with at most %d bytes", passwordBytesMax))
+	case password == "":
+		return nil, nil
+	}
+	for _, m := range []scram.Mechanism{scram.SHA256, scram.SHA512} {
+		k, err := m.New(password)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, &multiraftv1.PasswordKeys{Mechanism: string(m), Salt: k.Salt, Iterations: uint32(k.Iterations), StoredKey: k.Stored, ServerKey: k.Server})
+	}
+	return all, nil
+}
+
+func createUserForm(*http.Request, *visitor) (*formPage, error) {
+	return &formPage{Title: "Create user", CancelURL: "/users", Text: []string{"Grant permissions to the new user by adding ACLs."},
+		Fields: append([]formField{{Name: "name", Label: "Name", Required: true}}, passwordFields(false, "Leave empty for a user that logs in only with a client certificate.")...)}, nil
+}
+
+func (a accessAdmin) createUser(r *http.Request, v *visitor) (string, error) {
+	keys, err := submittedPasswordKeys(r)
+	if err != nil {
+		return "", err
+	}
+	_, err = a.console.accessClient.CreateUser(v.ctx, &multiraftv1.CreateUserRequest{Name: strings.TrimSpace(r.FormValue("name")), Keys: keys})
+	return pageURL("/users", "done", "user-created"), err
+}
+
+func setPasswordForm(r *http.Request, v *visitor) (*formPage, error) {
+	f := &formPage{Title: "Change password", Subject: r.FormValue("name"), Username: r.FormValue("name"), CancelURL: "/users", Fields: passwordFields(true, ""),
+		Text: []string{"Clients that logged in with the old password are disconnected."}}
+	if f.Subject == v.caller.User { // the visitor may lack the permission to list users
+		f.CancelURL, f.Text = "/", append(f.Text, "Your browser will ask you to log in again.")
+	}
+	return f, nil
+}
+
+func (a accessAdmin) setPassword(r *http.Request, v *visitor) (string, error) {
+	keys, err := submittedPasswordKeys(r)
+	if err != nil {
+		return "", err
+	}
+	if keys == nil {
+		return "", usageError("cannot change the password: the new password is empty")
+	}
+	name, next := r.FormValue("name"), "/users"
+	if name == v.caller.User {
+		next = "/"
+	}
+	_, err = a.console.accessClient.AlterUser(v.ctx, &multiraftv1.AlterUserRequest{Name: name, Keys: keys})
+	return pageURL(next, "done", "password-changed"), err
+}
+
+func deleteUserForm(r *http.Request, _ *visitor) (*formPage, error) {
+	name := r.FormValue("name")
+	return &formPage{Title: "Delete user", Subject: name, ConfirmName: name, CancelURL: "/users",
+		Text: []string{"The user and all ACLs for the user are deleted permanently. Clients that logged in with the user's password are disconnected."}}, nil
+}
+
+func (a accessAdmin) deleteUser(r *http.Request, v *visitor) (string, error) {
+	name := r.FormValue("name")
+	if err := checkConfirmation(r, name); err != nil {
+		return "", err
+	}
+	_, err := a.console.accessClient.DeleteUser(v.ctx, &multiraftv1.DeleteUserRequest{Name: name})
+	return pageURL("/users", "done", "user-deleted"), err
+}
+
+// aclRow is an ACL as the server has listed it.
+type aclRow struct{ *multiraftv1.AccessRule }
+
+// Permission returns "allow" or "deny".
+func (a aclRow) Permission() string {
+	if a.GetDeny() {
+		return "deny"
+	}
+	return "allow"
+}
+
+// Resource describes the resources that the ACL matches.
+func (a aclRow) Resource() string {
+	switch {
+	case a.GetKind() == acl.Cluster.String():
+		return "the cluster"
+	case a.GetPrefixed():
+		return fmt.Sprintf("%ss with prefix “%s”", a.GetKind(), a.GetName())
+	case a.GetName() == acl.AnyName:
+		return "all " + a.GetKind() + "s"
+	}
+	return fmt.Sprintf("%s “%s”", a.GetKind(), a.GetName())
+}
+
+// From describes the client addresses that the ACL matches.
+func (a aclRow) From() string {
+	if a.GetHost() == "" || a.GetHost() == acl.AnyHost {
+		return "any host"
+	}
+	return a.GetHost()
+}
+
+// String describes the whole ACL.
+func (a aclRow) String() string {
+	return fmt.Sprintf("%s %s %s on %s from %s", a.Permission(), a.GetPrincipal(), a.GetOperation(), a.Resource(), a.From())
+}
+
+// Token encodes the ACL for a URL, so that a removal passes back exactly the listed value.
+func (a aclRow) Token() (string, error) {
+	b, err := proto.Marshal(a.AccessRule)
+	return base64.RawURLEncoding.EncodeToString(b), err
+}
+
+// parseACLToken reverses aclRow.Token.
+func parseACLToken(token string) (aclRow, error) {
+	row := aclRow{&multiraftv1.AccessRule{}}
+	b, err := base64.RawURLEncoding.DecodeString(token)
+	if err != nil || proto.Unmarshal(b, row.AccessRule) != nil || len(b) == 0 {
+		return aclRow{}, usageError("cannot remove the ACL: the link is invalid; open the list of ACLs again")
+	}
+	return row, nil
+}
+
+func (a accessAdmin) serveACLs(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
+	resp, err := a.console.accessClient.ListRules(v.ctx, &multiraftv1.ListRulesRequest{})
+	if err != nil {
+		return nil, err
+	}
+	rows := make([]aclRow, len(resp.GetRules()))
+	for i, rule := range resp.GetRules() {
+		rows[i] = aclRow{rule}
+	}
+	return &pageToRender{templateName: "acls", title: "ACLs", templateData: struct {
+		List     pagedList[aclRow]
+		Enforced bool
+	}{searchAndPaginate(rows, r, aclRow.String), a.console.cfg.Gate.On()}}, nil
+}
+
+var (
+	aclPermissions = []string{"allow", "deny"}
+	aclPatterns    = []string{"literal", "prefix"}
+)
+
+func addACLForm(*http.Request, *visitor) (*formPage, error) {
+	var kinds, operations []string
+	for _, kind := range []acl.Kind{acl.Topic, acl.Group, acl.Cluster} {
+		kinds = append(kinds, kind.String())
+		for _, op := range kind.Operations() {
+			if !slices.Contains(operations, op.String()) {
+				operations = append(operations, op.String())
+			}
+		}
+	}
+	return &formPage{Title: "Add ACL", CancelURL: "/acls", Text: []string{"A deny ACL takes precedence over an allow ACL."}, Fields: []formField{
+		{Name: "principal", Label: "Principal", Required: true, Hint: "User:NAME, or User:* for all users. User:* includes anonymous clients, unless the cluster requires authentication."},
+		{Name: "permission", Label: "Permission", Options: aclPermissions},
+		{Name: "operation", Label: "Operation", Options: operations, Value: acl.Read.String()},
+		{Name: "kind", Label: "Resource type", Options: kinds},
+		{Name: "resource", Label: "Resource name", Hint: "A name, a prefix, or * for all. Leave empty for the cluster."},
+		{Name: "pattern", Label: "Match the name as", Options: aclPatterns},
+		{Name: "host", Label: "Host", Hint: "An IP address or a CIDR range. Leave empty for any host."},
+	}}, nil
+}
+
+func (a accessAdmin) addACL(r *http.Request, v *visitor) (string, error) {
+	field := func(name string) string { return strings.TrimSpace(r.FormValue(name)) }
+	if !slices.Contains(aclPermissions, field("permission")) || !slices.Contains(aclPatterns, field("pattern")) {
+		return "", usageError(`cannot add the ACL: the field "permission" must be allow or deny, and the field "pattern" must be literal or prefix`)
+	}
+	rule := &multiraftv1.AccessRule{Principal: field("principal"), Deny: field("permission") == "deny", Operation: field("operation"), Kind: field("kind"),
+		Name: field("resource"), Prefixed: field("pattern") == "prefix", Host: field("host")}
+	if rule.GetKind() == acl.Group.String() {
+		rule.Name = r.FormValue("resource") // a consumer group's name can start or end with a space
+	}
+	// The server ignores the name in an ACL for the cluster, which would then be wider than
+	// intended.
+	if rule.GetKind() == acl.Cluster.String() && !slices.Contains([]string{"", acl.AnyName, acl.ClusterName}, rule.GetName()) {
+		return "", usageError("cannot add the ACL: the cluster has no resource name; leave the name empty, or select another resource type")
+	}
+	resp, err := a.console.accessClient.ChangeRules(v.ctx, &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{rule}})
+	if resp.GetAdded() == 0 {
+		return pageURL("/acls", "done", "acl-exists"), err
+	}
+	return pageURL("/acls", "done", "acl-added"), err
+}
+
+func removeACLForm(r *http.Request, _ *visitor) (*formPage, error) {
+	rule, err := parseACLToken(r.FormValue("acl"))
+	if err != nil {
+		return nil, err
+	}
+	effect := "Clients that depend on this ACL lose the permission."
+	if rule.GetDeny() {
+		effect = "Removing a deny ACL grants the permission to clients that an allow ACL matches."
+	}
+	return &formPage{Title: "Remove ACL", ConfirmName: rule.GetPrincipal(), CancelURL: "/acls", Text: []string{capitalize(rule.String()) + ".", effect}}, nil
+}
+
+func (a accessAdmin) removeACL(r *http.Request, v *visitor) (string, error) {
+	rule, err := parseACLToken(r.FormValue("acl"))
+	if err != nil {
+		return "", err
+	}
+	if err := checkConfirmation(r, rule.GetPrincipal()); err != nil {
+		return "", err
+	}
+	resp, err := a.console.accessClient.ChangeRules(v.ctx, &multiraftv1.ChangeRulesRequest{Remove: []*multiraftv1.AccessRule{rule.AccessRule}})
+	if err == nil && resp.GetRemoved() == 0 {
+		err = usageError("cannot remove the ACL: the ACL does not exist")
+	}
+	return pageURL("/acls", "done", "acl-removed"), err
+}

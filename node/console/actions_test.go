@@ -1,0 +1,248 @@
+package console_test
+
+import (
+	"fmt"
+	"html"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/node"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/partitioner"
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
+)
+
+// fields builds a form from name and value pairs.
+func fields(pairs ...string) url.Values {
+	form := url.Values{}
+	for i := 0; i < len(pairs); i += 2 {
+		form.Add(pairs[i], pairs[i+1])
+	}
+	return form
+}
+
+// expect requests a page, checks its status and that it contains text, and returns it.
+func (r *consoleFixture) expect(status int, text, path string, form url.Values, headers ...string) string {
+	r.Helper()
+	code, page := r.requestPage(path, form, headers...)
+	if code != status || !strings.Contains(html.UnescapeString(page), text) {
+		r.Fatalf("%s: got status %d, want %d and %q:\n%s", path, code, status, text, page)
+	}
+	return page
+}
+
+// findAll returns the first submatch of every match of pattern, with HTML entities decoded.
+func findAll(pattern, page string) (all []string) {
+	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(page, -1) {
+		all = append(all, html.UnescapeString(m[1]))
+	}
+	return all
+}
+
+func (r *consoleFixture) describe(topic string) *multiraftv1.DescribeResponse {
+	r.Helper()
+	d, err := r.client.Describe(r.ctx, topic, true)
+	must(r, err)
+	return d
+}
+
+func TestActions(t *testing.T) {
+	t.Parallel()
+	shared := newFixture(t, func(*node.Config) {})
+	for _, tc := range []struct {
+		name string
+		run  func(*consoleFixture)
+	}{
+		{"Guards", checkGuards}, {"Settings", checkSettings}, {"DeleteAndUndelete", checkDeleteAndUndelete}, {"ConsumerGroup", checkConsumerGroup},
+		{"UsersAndACLs", checkUsersAndACLs}, {"Append", checkAppend}, {"Paging", checkPaging}, {"Tail", checkTail},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			r := *shared
+			r.T = t
+			tc.run(&r)
+		})
+	}
+}
+
+// checkGuards checks that the forms reject remote visitors and cross-site submissions.
+func checkGuards(r *consoleFixture) {
+	const remote = "X-Forwarded-For: 192.0.2.1"
+	for _, path := range []string{"/edit-setting", "/add-partitions", "/delete-topic", "/undelete-topic", "/delete-group", "/create-user", "/set-password", "/delete-user", "/add-acl", "/remove-acl"} {
+		r.expect(403, "own host", path, nil, remote)
+		r.expect(403, "own host", path, fields(), remote)
+		r.expect(403, "cross-origin", path, fields(), "Sec-Fetch-Site: cross-site")
+	}
+	for _, path := range []string{"/tail", "/users", "/acls", "/deleted"} {
+		r.expect(403, "own host", path, nil, remote)
+	}
+	r.expect(403, "7091:ADDRESS:PORT HOST", "/users", nil, "Host: a;b")
+	r.expect(400, "larger than the limit", "/append", fields("value", strings.Repeat("x", 1<<20)))
+}
+
+func checkSettings(r *consoleFixture) {
+	topic := fmt.Sprint("name=tuned&topic_id=", r.createTopic("tuned"))
+	r.expect(200, "segment.bytes", "/settings?name=tuned", nil)
+	edit := "/edit-setting?" + topic + "&setting="
+	r.expect(400, `value="brotli"`, edit+"compression.type", fields("value", "brotli"))
+	r.expect(400, "no topic setting", edit+"nope", fields("reset", "1"))
+	r.expect(200, "<b>zstd</b>", edit+"compression.type", fields("value", " zstd"))
+	r.expect(200, "producer <small>default", edit+"compression.type", fields("value", "zstd", "reset", "1"))
+	r.expect(400, "type the name", edit+"retention.ms", fields("value", "5000"))
+	r.expect(200, "<b>60000</b>", edit+"retention.ms", fields("value", "60000", "confirm", "tuned"))
+	r.expect(400, "type the name", "/add-partitions?"+topic, fields("partitions", "3"))
+	r.expect(400, "already has 1 partition", "/add-partitions?"+topic, fields("partitions", "1", "confirm", "tuned"))
+	r.expect(200, "partitions were added", "/add-partitions?"+topic, fields("partitions", "2", "confirm", "tuned"))
+	if d := r.describe("tuned"); d.GetRetentionMs() != 60000 || len(d.GetPartitions()) != 2 {
+		r.Errorf("got %v, want a retention of 60 s and 2 partitions", d)
+	}
+}
+
+func checkDeleteAndUndelete(r *consoleFixture) {
+	id := r.createTopic("doomed", "kept")
+	topic, confirm := fmt.Sprint("?name=doomed&topic_id=", id), fields("confirm", " doomed ", "partitions", "2", "setting", "retention.ms", "value", "1", "node", "1")
+	r.expect(400, "topic_id", "/delete-topic?name=doomed", confirm)
+	r.expect(400, "type the name", "/delete-topic"+topic, fields("confirm", "Doomed"))
+	r.expect(200, "Undelete", "/delete-topic"+topic, confirm)
+	recreated := r.createTopic("doomed")
+	for _, path := range []string{"/delete-topic", "/add-partitions", "/edit-setting", "/append", "/lead"} {
+		r.expect(400, "re-created", path+topic, confirm)
+	}
+	r.expect(400, "re-created", "/tail"+topic, nil)
+	r.expect(409, "already exists", "/undelete-topic"+topic, fields())
+	r.expect(200, "kept", "/undelete-topic"+topic, fields("new_name", "saved"))
+	if r.describe("doomed").GetTopicId() != recreated || r.describe("saved").GetTopicId() != id {
+		r.Error("the re-created or the undeleted topic has the wrong ID")
+	}
+}
+
+func checkConsumerGroup(r *consoleFixture) {
+	id, _, err := r.client.CreateTopic(r.ctx, "consumed", 2, 1)
+	must(r, err)
+	_, err = r.client.AppendOnce(r.ctx, "consumed", 1, make([]client.Record, 7)...)
+	must(r, err)
+	const group = "team\na;b"
+	must(r, r.client.CommitOffsets(r.ctx, group, &multiraftv1.OffsetToCommit{TopicId: id, Partition: 1}))
+	r.awaitPageContains("/groups", "7 records")
+	name := url.QueryEscape(group)
+	page := r.expect(200, "partition 1 of", "/reset?topic=consumed&to=latest&partition=1&group="+name, nil)
+	if got := findAll(`name="to" value="(.*?)"`, page); !slices.Equal(got, []string{"1:7"}) {
+		r.Errorf("the preview resets %v, want only 1:7", got)
+	}
+	r.expect(400, "type the name", "/delete-group?name="+name, fields("confirm", "team"))
+	r.expect(200, "was deleted", "/delete-group?name="+name, fields("confirm", "team a;b"))
+	r.expect(404, "", "/group?name="+name, nil)
+}
+
+func checkUsersAndACLs(r *consoleFixture) {
+	if page := r.expect(400, "do not match", "/create-user", fields("name", "eve", "password", "s3cret", "password_again", "other")); strings.Contains(page, "s3cret") {
+		r.Error("the page repeats the password")
+	}
+	r.expect(200, ">eve<", "/create-user", fields("name", "eve ", "password", "a", "password_again", "a"))
+	r.expect(400, "is empty", "/set-password?name=eve", fields())
+	r.expect(200, "was changed", "/set-password?name=eve", fields("password", "b", "password_again", "b"))
+	rule := fields("principal", "User:eve", "permission", "Deny", "operation", "read", "kind", "topic", "resource", "a", "pattern", "prefix")
+	r.expect(400, "allow or deny", "/add-acl", rule)
+	r.expect(400, "no resource name", "/add-acl", fields("principal", "User:eve", "permission", "allow", "operation", "all", "kind", "cluster", "resource", "a", "pattern", "literal"))
+	rule.Set("permission", "deny")
+	remove := findAll(`href="(/remove-acl.*?)"`, r.expect(200, "was added", "/add-acl", rule))[0]
+	r.expect(200, "exists already", "/add-acl", rule)
+	rule.Set("permission", "allow")
+	r.expect(200, "was added", "/add-acl", rule)
+	r.expect(400, "type the name", remove, fields())
+	r.expect(200, "was removed", remove, fields("confirm", "User:eve"))
+	r.expect(400, "does not exist", remove, fields("confirm", "User:eve"))
+	left, err := r.client.ListRules(r.ctx, "")
+	if must(r, err); len(left) != 1 || left[0].GetDeny() || !left[0].GetPrefixed() {
+		r.Errorf("got ACLs %v, want only the allow ACL", left)
+	}
+	r.expect(400, "type the name", "/delete-user?name=eve", fields("confirm", "ev"))
+	r.expect(200, "no users yet", "/delete-user?name=eve", fields("confirm", "eve"))
+}
+
+func checkAppend(r *consoleFixture) {
+	_, _, err := r.client.CreateTopic(r.ctx, "keyed", 3, 1)
+	must(r, err)
+	key := "a"
+	for partitioner.Of([]byte(key), 3) != 2 {
+		key += "a"
+	}
+	r.expect(200, "in partition 2", "/append", fields("name", "keyed", "partition", "", "key", key, "value", "one\r\ntwo"))
+	r.expect(200, "one\ntwo", "/record?topic=keyed&partition=2&offset=0", nil)
+	r.expect(200, "in partition 0", "/append", fields("name", "keyed", "partition", "0", "key", key))
+}
+
+const recordIDPattern = `id="record-(.*?)"`
+
+// checkPaging follows the links between pages in both directions. The records have old timestamps,
+// which must not affect the storage time that is shown and filtered by.
+func checkPaging(r *consoleFixture) {
+	_, _, err := r.client.CreateTopic(r.ctx, "paged", 3, 1)
+	must(r, err)
+	var want []string
+	for p, count := range []int{40, 3, 17} {
+		records := make([]client.Record, count)
+		for i := range records {
+			records[i].TimestampMillis, want = int64(1000+len(want)), append(want, fmt.Sprintf("%d-%d", p, i))
+		}
+		_, err := r.client.AppendOnce(r.ctx, "paged", p, records...)
+		must(r, err)
+	}
+	r.awaitPageContains("/topic?name=paged", "<dd>60</dd>")
+	walk := func(path, rel string) (ids []string) {
+		for next := []string{path}; len(next) > 0; {
+			page := r.expect(200, "Stored (UTC)", next[0], nil)
+			if strings.Contains(page, "<time>1970") {
+				r.Fatal("the column shows the record's timestamp instead of its storage time")
+			}
+			ids, next = append(ids, findAll(recordIDPattern, page)...), findAll(`rel="`+rel+`" href="(/topic.*?)"`, page)
+		}
+		return ids
+	}
+	if got := walk("/topic?name=paged&from=1h", "next"); !slices.Equal(got, want) {
+		r.Errorf("oldest first: got %v, want %v", got, want)
+	}
+	slices.Reverse(want)
+	if got := walk("/topic?name=paged", "prev"); !slices.Equal(got, want) {
+		r.Errorf("newest first: got %v, want %v", got, want)
+	}
+	r.expect(200, "link is invalid", "/topic?name=paged&before=1.2.3.4", nil)
+}
+
+func checkTail(r *consoleFixture) {
+	r.createTopic("tailed", "first")
+	next := "/tail?name=tailed"
+	poll := func() (page string) {
+		page = r.expect(200, "Live tail", next, nil)
+		next = findAll(`data-next="(.*?)"`, page)[0]
+		return page
+	}
+	r.awaitPageContains(next, "first")
+	poll()
+	if ids := findAll(recordIDPattern, poll()); len(ids) != 0 {
+		r.Errorf("a poll repeats the records %v", ids)
+	}
+	_, _, err := r.client.AddPartitions(r.ctx, "tailed", 2)
+	must(r, err)
+	_, err = r.client.AppendOnce(r.ctx, "tailed", 1, make([]client.Record, 101)...)
+	must(r, err)
+	r.awaitPageContains(next, "record-1-100")
+	if page := poll(); len(findAll(recordIDPattern, page)) != 100 || !strings.Contains(page, "skipped records") {
+		r.Errorf("want the newest 100 records of the new partition, and a link to the rest:\n%s", page)
+	}
+}
+
+func TestReplicationStatusWithNodeDown(t *testing.T) {
+	t.Parallel()
+	c := nodes.Start(t, 3)
+	r := &consoleFixture{T: t, ctx: testkit.Context(t), node: c.Nodes[1], client: c.Client(client.Config{})}
+	_, _, err := r.client.CreateTopic(r.ctx, "orders", 1, 3)
+	must(t, err)
+	must(t, c.Nodes[3].Close())
+	r.awaitPageContains("/topic?name=orders", "under-replicated, 2 of 3 in sync", `<span class="tag bad">3 (`)
+	r.awaitPageContains("/?sort=replication", "1 of 1 partition under-replicated")
+}

@@ -1,0 +1,233 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+)
+
+const (
+	pageReadTimeout     = 5 * time.Second        // timeout for all reads of one page
+	remoteOffsetTimeout = 500 * time.Millisecond // timeout for asking other nodes for end offsets
+	tailRecordsMax      = 100                    // records per poll of the live tail
+)
+
+var errNoReplicaStatus = errors.New("no replica of the partition has reported its offsets")
+
+// topicReader reads pages of records from the partitions of one topic.
+type topicReader struct {
+	console *Console
+	topic   *metav1.Topic
+}
+
+// refreshRemoteOffsets asks the leaders for the offsets of the partitions that have no replica on
+// this node, because the cached offsets can be several seconds old.
+func (t topicReader) refreshRemoteOffsets(ctx context.Context, partitions []partitionStatus) {
+	req := &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: t.topic.GetTopicId()}, Linearizable: true}
+	remote := map[uint32]*partitionStatus{}
+	for i := range partitions {
+		if p := &partitions[i]; !p.hasLocalReplica && p.InSyncCount > len(p.Replicas)/2 {
+			req.Partitions, remote[p.PartitionNumber] = append(req.Partitions, p.PartitionNumber), p
+		}
+	}
+	if len(remote) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, remoteOffsetTimeout)
+	defer cancel()
+	resp, err := t.console.logClient.Describe(ctx, req)
+	if err != nil {
+		return // the cached offsets remain usable, and a read that fails reports its own error
+	}
+	for _, info := range resp.GetPartitions() {
+		if p := remote[info.GetPartition()]; p != nil {
+			p.Start, p.End, p.HasStatus = info.GetLogStart(), info.GetHighWatermark(), true
+		}
+	}
+}
+
+// newSource returns a source of the partition's records in [low, high).
+func (t topicReader) newSource(p *partitionStatus, low, high int64, backward bool) *recordSource {
+	// The average size per offset only tunes how much is read at a time.
+	averageBytes := max(1, p.Bytes/max(p.End-p.Start, 1))
+	s := &recordSource{backward: backward, low: max(low, p.Start), high: min(high, p.End), position: low, readLimit: int(max(1, pageBytesMax/averageBytes))}
+	if backward {
+		s.position = high
+	}
+	if !p.HasStatus {
+		s.err = errNoReplicaStatus
+	}
+	s.read = func(ctx context.Context, from, to int64, limit int) (records []displayRecord, err error) {
+		ctx, cancel := context.WithTimeout(ctx, readTimeout)
+		defer cancel()
+		req := p.newReadRequest(t.topic, offsetSpec{atOffset, from})
+		req.ToOffset, req.MaxBytes = &to, uint32(min(2*int64(limit)*averageBytes, readResponseBytesMax))
+		_, err = t.console.scanRecords(ctx, req, func(r *storedRecord) bool {
+			records = append(records, formatRecord(p.PartitionNumber, r))
+			return len(records) < limit
+		})
+		return records, err
+	}
+	return s
+}
+
+// resolveCursor converts a position that the user entered to an offset in each partition. If the
+// lookup of a time fails, it returns the partition's start offset and the error.
+func (t topicReader) resolveCursor(ctx context.Context, partitions []partitionStatus, at offsetSpec) (offsetCursor, []error) {
+	cursor, errs := make(offsetCursor, len(partitions)), make([]error, len(partitions))
+	if at.kind == atNewest {
+		at.kind = atEnd
+	}
+	forEachConcurrently(len(partitions), func(i int) {
+		ctx, cancel := context.WithTimeout(ctx, readTimeout)
+		defer cancel()
+		p := &partitions[i]
+		cursor[i], errs[i] = t.console.resolveOffset(ctx, t.topic.GetTopicId(), offsetReset{Partition: p.PartitionNumber, StartOffset: p.Start, EndOffset: p.End}, at)
+		if errs[i] != nil {
+			cursor[i] = p.Start
+		}
+	})
+	return cursor, errs
+}
+
+// browse reads one page of records into f. The page lies before or after the cursor in the request,
+// or else starts at the given position. The newest record comes first, unless a position is given.
+func (t topicReader) browse(r *http.Request, partitions []partitionStatus, at offsetSpec, f *recordQueryResults) (err error) {
+	ctx, cancel := context.WithTimeout(r.Context(), pageReadTimeout)
+	defer cancel()
+	newestFirst, link := at.kind == atNewest, cmp.Or(r.FormValue("before"), r.FormValue("after"))
+	backward, errs := newestFirst, make([]error, len(partitions))
+	var begin offsetCursor
+	if f.IsLaterPage = link != ""; !f.IsLaterPage {
+		begin, errs = t.resolveCursor(ctx, partitions, at)
+	} else if begin, err = parseOffsetCursor(link, len(partitions)); err != nil {
+		return err
+	} else {
+		backward, at = r.FormValue("before") != "", offsetSpec{}
+	}
+	sources := make([]*recordSource, len(partitions))
+	for i := range partitions {
+		if p := &partitions[i]; backward {
+			sources[i] = t.newSource(p, p.Start, begin[i], true)
+		} else {
+			sources[i] = t.newSource(p, begin[i], p.End, false)
+		}
+		sources[i].err = cmp.Or(sources[i].err, errs[i])
+	}
+	if f.Records = mergeRecords(ctx, sources, recordsPerPageMax); backward != newestFirst {
+		slices.Reverse(f.Records)
+	}
+	t.linkAdjacentPages(partitions, begin, sources, f)
+	switch f.Caption = pluralize(len(f.Records), "record") + at.String(); {
+	case len(f.Records) == 0:
+		f.Caption = "No records" + at.String()
+	case newestFirst:
+		f.Caption += ", newest first"
+	default:
+		f.Caption += ", oldest first"
+	}
+	return nil
+}
+
+// linkAdjacentPages sets the links of a page that was read from begin, and reports the partitions
+// that could not be read. The position of such a partition does not move, so no record is skipped.
+func (t topicReader) linkAdjacentPages(partitions []partitionStatus, begin offsetCursor, sources []*recordSource, f *recordQueryResults) {
+	older, newer := make(offsetCursor, len(sources)), make(offsetCursor, len(sources))
+	var hasOlder, hasNewer bool
+	for i, s := range sources {
+		p := &partitions[i]
+		if s.err != nil {
+			f.addReadProblem(p.PartitionNumber, s.err)
+		}
+		older[i], newer[i] = min(begin[i], s.position), max(begin[i], s.position)
+		if s.backward {
+			hasOlder, hasNewer = hasOlder || s.hasMore(), hasNewer || newer[i] < p.End
+		} else {
+			hasOlder, hasNewer = hasOlder || older[i] > p.Start, hasNewer || s.hasMore()
+		}
+	}
+	if hasOlder {
+		f.OlderURL = t.pageURL("/topic", f, "before", older) + "#records"
+	}
+	if hasNewer {
+		f.NewerURL = t.pageURL("/topic", f, "after", newer) + "#records"
+	}
+}
+
+// pageURL returns the URL of the records on one side ("before" or "after") of a cursor.
+func (t topicReader) pageURL(path string, f *recordQueryResults, side string, cursor offsetCursor) string {
+	return pageURL(path, "name", f.Topic, "topic_id", t.topic.GetTopicId(), "partition", f.Partition, "from", f.From, side, cursor)
+}
+
+// tailPage is the template data of the live tail. The script polls NextURL, which returns the same
+// page with only the records that have been appended since.
+type tailPage struct {
+	*recordQueryResults
+	NextURL string
+	// SkippedURL links to the records that did not fit in this response, if there are any.
+	SkippedURL string
+}
+
+// serveTail serves the newest records after the cursor in the request. Polling holds no connection
+// or read slot between two requests, and checks the ACLs each time.
+func (c *Console) serveTail(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
+	t, err := c.requestedTopic(r, v)
+	if err != nil {
+		return nil, err
+	}
+	// A topic without new records is not read, so the read cannot be relied on to deny access.
+	if err := c.cfg.Gate.May(v.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: t.GetName()}); err != nil {
+		return nil, err
+	}
+	awaitRefreshes(r.Context(), c.statsCache.refreshIfStale(c))
+	p := tailPage{recordQueryResults: &recordQueryResults{Topic: t.GetName(), Partition: r.FormValue("partition")}}
+	partitions, err := selectPartitions(c.partitionStatuses(t), p.Partition)
+	if err != nil {
+		return nil, err
+	}
+	after, err := parseOffsetCursor(cmp.Or(r.FormValue("after"), "0"), len(partitions))
+	if err != nil {
+		return nil, err
+	}
+	done, err := c.acquireReadSlot(v.ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	topicReader{c, t}.tail(v.ctx, partitions, after, r.FormValue("after") != "", &p)
+	return &pageToRender{templateName: "tail", title: "Live tail of " + t.GetName(), templateData: p}, nil
+}
+
+// tail reads the newest records after a cursor into page. isPoll is false for the first request.
+func (t topicReader) tail(ctx context.Context, partitions []partitionStatus, after offsetCursor, isPoll bool, page *tailPage) {
+	ctx, cancel := context.WithTimeout(ctx, pageReadTimeout)
+	defer cancel()
+	t.refreshRemoteOffsets(ctx, partitions)
+	sources := make([]*recordSource, len(partitions))
+	for i := range partitions {
+		sources[i] = t.newSource(&partitions[i], after[i], partitions[i].End, true)
+	}
+	limit := recordsPerPageMax
+	if isPoll {
+		limit = tailRecordsMax
+	}
+	page.Records = mergeRecords(ctx, sources, limit)
+	next := slices.Clone(after) // a partition that cannot be read is tried again by the next poll
+	for i, s := range sources {
+		if s.err != nil {
+			page.addReadProblem(partitions[i].PartitionNumber, s.err)
+			continue
+		}
+		if next[i] = partitions[i].End; isPoll && s.hasMore() && page.SkippedURL == "" {
+			page.SkippedURL = t.pageURL("/topic", page.recordQueryResults, "after", after) + "#records"
+		}
+	}
+	page.NextURL = t.pageURL("/tail", page.recordQueryResults, "after", next)
+}

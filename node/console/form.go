@@ -1,0 +1,110 @@
+package console
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+)
+
+// formAction is an administrative action with its own URL. A GET request shows the form, and a POST
+// request executes the action. The URL's query identifies the target, because a browser would alter
+// the line breaks of a name in a hidden field.
+type formAction struct {
+	form func(*http.Request, *visitor) (*formPage, error)
+	// execute performs the action as the visitor, and returns the URL of the page to show next.
+	execute func(*http.Request, *visitor) (nextURL string, err error)
+}
+
+// formPage is the template data of an action's form.
+type formPage struct {
+	Title   string   // also the label of the submit button
+	Subject string   // name of the action's target, if the target exists already
+	Text    []string // paragraphs that explain the action
+	Fields  []formField
+	// ConfirmName is the name that the user must type. It is set only for a destructive action.
+	ConfirmName string
+	// Username lets a password manager identify the user whose password the form changes.
+	Username string
+	// ResetLabel, if set, is the label of a second button, which submits the field "reset".
+	ResetLabel string
+	// SubmitURL defaults to the URL of the form.
+	SubmitURL, CancelURL string
+	SubmitError          string // error of the previous submission, if any
+}
+
+type formField struct {
+	Name, Label, Value, Hint string
+	Type                     string   // type of the input element; empty means text
+	Options                  []string // if set, the field is a drop-down list
+	Required                 bool
+}
+
+func (a formAction) serveForm(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
+	f, err := a.form(r, v)
+	if err != nil {
+		return nil, err
+	}
+	return f.toPage(r), nil
+}
+
+// serveSubmission executes the action. If the action fails, it shows the form again with the error
+// and the user's input, except for passwords.
+func (a formAction) serveSubmission(w http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
+	nextURL, err := a.execute(r, v)
+	if err == nil {
+		http.Redirect(w, r, nextURL, http.StatusSeeOther)
+		return nil, nil
+	}
+	f, formErr := a.form(r, v)
+	if formErr != nil {
+		return nil, err // the action's own error matters more to the user
+	}
+	f.SubmitError = errorMessage(err)
+	for i := range f.Fields {
+		if field := &f.Fields[i]; field.Type != "password" {
+			field.Value = r.FormValue(field.Name)
+		}
+	}
+	page := f.toPage(r)
+	page.httpStatus = httpStatusOf(err)
+	return page, nil
+}
+
+func (f *formPage) toPage(r *http.Request) *pageToRender {
+	if f.SubmitURL == "" {
+		f.SubmitURL = r.URL.RequestURI()
+	}
+	return &pageToRender{templateName: "form", title: f.Title, templateData: f}
+}
+
+// checkConfirmation returns an error unless the user has typed name into the field "confirm". White
+// space is compared as a browser displays it.
+func checkConfirmation(r *http.Request, name string) error {
+	collapse := func(s string) string { return strings.Join(strings.Fields(s), " ") }
+	if typed := r.PostFormValue("confirm"); typed == "" || collapse(typed) != collapse(name) {
+		return usageError(fmt.Sprintf("nothing was changed: to confirm, type the name %.250q", name))
+	}
+	return nil
+}
+
+// pageURL returns a URL with a query of name and value pairs. It omits empty values.
+func pageURL(path string, pairs ...any) string { return path + "?" + string(encodeQuery(pairs...)) }
+
+// noticeTexts maps the query parameter "done" to the confirmation of an action. The texts are
+// fixed, so that a link cannot put other text on a page.
+var noticeTexts = map[string]string{
+	"appended":          "The record was appended.",
+	"setting-changed":   "The setting was changed.",
+	"partitions-added":  "The partitions were added.",
+	"topic-deleted":     "The topic was deleted. You can undelete it until the time shown below.",
+	"topic-purged":      "The topic was deleted permanently.",
+	"topic-undeleted":   "The topic was undeleted.",
+	"undeleted-no-acls": "The topic was undeleted. The ACLs for its former name were not moved, because you may not change ACLs.",
+	"group-deleted":     "The consumer group was deleted.",
+	"user-created":      "The user was created.",
+	"password-changed":  "The password was changed.",
+	"user-deleted":      "The user and its ACLs were deleted.",
+	"acl-added":         "The ACL was added.",
+	"acl-exists":        "The ACL exists already. Nothing was changed.",
+	"acl-removed":       "The ACL was removed.",
+}

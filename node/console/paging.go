@@ -1,0 +1,159 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+)
+
+// concurrentPartitionReadsMax is the number of partitions that one page reads concurrently.
+const concurrentPartitionReadsMax = 8
+
+// offsetCursor is a position between two pages of records: one offset for each selected partition.
+// Records below the offset are older than the position. The offset itself need not hold a record.
+type offsetCursor []int64
+
+// String returns the cursor's form in a URL.
+func (c offsetCursor) String() string {
+	parts := make([]string, len(c))
+	for i, offset := range c {
+		parts[i] = strconv.FormatInt(offset, 10)
+	}
+	return strings.Join(parts, ".")
+}
+
+// parseOffsetCursor parses the cursor of n partitions. A partition that was added after the cursor
+// was created gets offset 0.
+func parseOffsetCursor(s string, n int) (offsetCursor, error) {
+	cursor, i := make(offsetCursor, n), 0
+	for part := range strings.SplitSeq(s, ".") {
+		offset, err := strconv.ParseUint(part, 10, 63)
+		if err != nil || i == n {
+			return nil, usageError(fmt.Sprintf("cannot read records: the position %.40q in the link is invalid; open the topic again", s))
+		}
+		cursor[i] = int64(offset)
+		i++
+	}
+	return cursor, nil
+}
+
+// rangeReader returns the first limit records of a partition whose offsets are in [from, to).
+type rangeReader func(ctx context.Context, from, to int64, limit int) ([]displayRecord, error)
+
+// recordSource yields the records of one partition in an offset range, forward or backward. Offsets
+// may have gaps of any size.
+type recordSource struct {
+	read      rangeReader
+	backward  bool
+	low, high int64           // the offsets in [low, high) have not been read yet
+	buffered  []displayRecord // read but not yet taken, in the order of reading
+	// position separates the records that have been taken from the remaining records.
+	position  int64
+	readLimit int // the most records to read at a time
+	err       error
+}
+
+// hasMore reports whether records may remain.
+func (s *recordSource) hasMore() bool { return len(s.buffered) > 0 || s.low < s.high }
+
+// fill reads up to count records if none is buffered. After an error, the source yields nothing.
+func (s *recordSource) fill(ctx context.Context, count int) {
+	if len(s.buffered) > 0 || s.low >= s.high || s.err != nil {
+		return
+	}
+	if count = min(count, s.readLimit); s.backward {
+		s.err = s.fillBackward(ctx, count)
+	} else {
+		s.err = s.fillForward(ctx, count)
+	}
+}
+
+func (s *recordSource) fillForward(ctx context.Context, count int) error {
+	records, err := s.read(ctx, s.low, s.high, count)
+	if err != nil {
+		return err
+	}
+	if s.buffered, s.low = records, s.high; len(records) == count {
+		s.low = records[count-1].Offset + 1
+	}
+	return nil
+}
+
+// fillBackward buffers the last records of the range. A log can only be read forward, so
+// fillBackward searches for a final window of offsets that holds between 1 and count records. The
+// number of reads is logarithmic in the size of a gap.
+func (s *recordSource) fillBackward(ctx context.Context, count int) error {
+	for floor, window := s.low, int64(count); floor < s.high; {
+		window = min(window, s.high-floor)
+		records, err := s.read(ctx, s.high-window, s.high, count+1)
+		switch {
+		case err != nil:
+			return err
+		case len(records) > count:
+			floor = records[count].Offset
+			window = max(1, (s.high-floor)/2)
+		case len(records) > 0:
+			slices.Reverse(records)
+			s.buffered, s.high = records, s.high-window
+			return nil
+		default:
+			s.high -= window
+			window *= 2
+		}
+	}
+	return nil
+}
+
+func (s *recordSource) take() displayRecord {
+	r := s.buffered[0]
+	if s.buffered, s.position = s.buffered[1:], r.Offset; !s.backward {
+		s.position++
+	}
+	return r
+}
+
+// precedes reports whether the next record of s comes before the next record of other, in the
+// direction of reading. Storage times have a resolution of one second, so timestamps break ties.
+func (s *recordSource) precedes(other *recordSource) bool {
+	a, b := &s.buffered[0], &other.buffered[0]
+	order := cmp.Or(cmp.Compare(a.StoredMs, b.StoredMs), cmp.Compare(a.TimeMs, b.TimeMs), cmp.Compare(a.Partition, b.Partition))
+	return order < 0 != s.backward
+}
+
+// mergeRecords takes up to limit records from the sources, ordered by storage time in the direction
+// of reading. It stops early once the records reach pageBytesMax.
+func mergeRecords(ctx context.Context, sources []*recordSource, limit int) (page []displayRecord) {
+	forEachConcurrently(len(sources), func(i int) { sources[i].fill(ctx, (limit-1)/len(sources)+1) })
+	for bytes := 0; len(page) < limit && bytes < pageBytesMax; {
+		var next *recordSource
+		for _, s := range sources {
+			if s.fill(ctx, limit-len(page)); len(s.buffered) > 0 && (next == nil || s.precedes(next)) {
+				next = s
+			}
+		}
+		if next == nil {
+			break
+		}
+		page = append(page, next.take())
+		bytes += page[len(page)-1].bytes
+	}
+	return page
+}
+
+// forEachConcurrently calls f for each i in [0, n), at most concurrentPartitionReadsMax at a time.
+func forEachConcurrently(n int, f func(i int)) {
+	var calls sync.WaitGroup
+	slots := make(chan struct{}, concurrentPartitionReadsMax)
+	for i := range n {
+		slots <- struct{}{}
+		calls.Go(func() {
+			f(i)
+			<-slots
+		})
+	}
+	calls.Wait()
+}

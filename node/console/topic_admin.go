@@ -1,0 +1,282 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/settings"
+)
+
+// After a change, the console waits up to metadataWaitMax for the change to reach this node.
+const (
+	metadataWaitMax      = 2 * time.Second
+	metadataPollInterval = 5 * time.Millisecond
+)
+
+// topicAdmin serves the pages and forms that change a topic.
+type topicAdmin struct{ console *Console }
+
+// awaitTopicChange waits until a committed change of a topic is visible in this node's metadata, so
+// that the next page shows it. isApplied receives nil while the topic does not exist.
+func (c *Console) awaitTopicChange(ctx context.Context, id uint64, isApplied func(*metav1.Topic) bool) {
+	defer c.statsCache.invalidate()
+	ctx, cancel := context.WithTimeout(ctx, metadataWaitMax)
+	defer cancel()
+	poll := time.NewTicker(metadataPollInterval)
+	defer poll.Stop()
+	for {
+		if t, _ := c.cfg.Meta().Topic(id); isApplied(t) {
+			return
+		}
+		select {
+		case <-poll.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// topicToChange returns the topic of a submitted form. The form must carry the topic's ID.
+func (a topicAdmin) topicToChange(r *http.Request, v *visitor) (*metav1.Topic, error) {
+	if _, err := parseFormInt(r, "topic_id", 1, math.MaxInt64); err != nil {
+		return nil, err
+	}
+	return a.console.requestedTopic(r, v)
+}
+
+// topicURL returns a URL that is valid only for t, and not for a later topic of the same name.
+func topicURL(path string, t *metav1.Topic, pairs ...any) string {
+	return pageURL(path, append(pairs, "name", t.GetName(), "topic_id", t.GetTopicId())...)
+}
+
+// settingRow is a topic setting with its value in one topic.
+type settingRow struct {
+	*settings.Setting
+	Value, DefaultValue string
+	IsSet               bool
+	EditURL             string // empty if the setting cannot be changed
+}
+
+// settingRows returns every setting of the server's settings table with its value in t.
+func (a topicAdmin) settingRows(v *visitor, t *metav1.Topic) (rows []settingRow, err error) {
+	// The default of max.message.bytes is the node's record size limit, which Describe returns.
+	described, err := a.console.logClient.Describe(v.ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: t.GetTopicId()}, Partitions: []uint32{0}})
+	if err != nil {
+		return nil, err
+	}
+	properties := settings.TopicProperties{Config: t.GetConfig(), ReplicationFactor: int(t.GetReplicas()), RecordBytesMax: int(described.GetRecordBytesMax()), ClusterVersion: a.console.cfg.Meta().Version()}
+	for i := range settings.KafkaTopicSettings {
+		s := &settings.KafkaTopicSettings[i]
+		row := settingRow{Setting: s, DefaultValue: s.Default(properties)}
+		row.Value, row.IsSet = s.EffectiveValue(properties)
+		if v.canReadRecordsAndModify && (s.Support != settings.Unsupported || row.IsSet) {
+			row.EditURL = topicURL("/edit-setting", t, "setting", s.Name)
+		}
+		if s.IsListed(properties) {
+			rows = append(rows, row)
+		}
+	}
+	return rows, nil
+}
+
+func (a topicAdmin) serveSettings(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
+	t, err := a.console.requestedTopic(r, v)
+	if err != nil {
+		return nil, err
+	}
+	rows, err := a.settingRows(v, t)
+	if err != nil {
+		return nil, err
+	}
+	p := struct {
+		Name          string
+		Main, Ignored []settingRow
+	}{Name: t.GetName()}
+	for _, row := range rows {
+		if row.Support == settings.TakesEffect || row.IsSet {
+			p.Main = append(p.Main, row)
+		} else {
+			p.Ignored = append(p.Ignored, row)
+		}
+	}
+	return &pageToRender{templateName: "settings", title: "Settings of " + t.GetName(), templateData: p}, nil
+}
+
+// canDeleteRecords reports whether changing a setting can make the cluster delete records.
+func canDeleteRecords(setting string) bool {
+	return setting == settings.RetentionMs || setting == settings.RetentionBytes || setting == metadata.CleanupPolicy
+}
+
+func errUnknownSetting(name string) error {
+	return usageError(fmt.Sprintf("there is no topic setting named %.80q", name))
+}
+
+func (a topicAdmin) editSettingForm(r *http.Request, v *visitor) (*formPage, error) {
+	t, err := a.console.requestedTopic(r, v)
+	if err != nil {
+		return nil, err
+	}
+	rows, err := a.settingRows(v, t)
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(rows, func(row settingRow) bool { return row.Name == r.FormValue("setting") })
+	if i < 0 {
+		return nil, errUnknownSetting(r.FormValue("setting"))
+	}
+	s := rows[i]
+	f := &formPage{Title: "Change setting", Subject: s.Name + " of " + t.GetName(), Text: []string{s.Description}, ResetLabel: "Reset to default",
+		Fields:    []formField{{Name: "value", Label: s.Name, Value: s.Value, Hint: "Default: " + cmp.Or(s.DefaultValue, "empty")}},
+		SubmitURL: topicURL(r.URL.Path, t, "setting", s.Name), CancelURL: pageURL("/settings", "name", t.GetName())}
+	if canDeleteRecords(s.Name) {
+		f.ConfirmName, f.Text = t.GetName(), append(f.Text, "Changing or resetting this setting can delete records permanently.")
+	}
+	return f, nil
+}
+
+func (a topicAdmin) editSetting(r *http.Request, v *visitor) (string, error) {
+	t, err := a.topicToChange(r, v)
+	if err != nil {
+		return "", err
+	}
+	change := &multiraftv1.TopicSetting{Name: r.FormValue("setting")}
+	if _, ok := settings.FindByName(change.GetName()); !ok {
+		return "", errUnknownSetting(change.GetName()) // the server would ignore a reset of this name
+	}
+	if r.FormValue("reset") == "" {
+		change.Value = new(r.FormValue("value"))
+	}
+	if canDeleteRecords(change.GetName()) {
+		if err := checkConfirmation(r, t.GetName()); err != nil {
+			return "", err
+		}
+	}
+	resp, err := a.console.adminClient.AlterTopic(v.ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_TopicId{TopicId: t.GetTopicId()}, Settings: []*multiraftv1.TopicSetting{change}})
+	if err != nil {
+		return "", err
+	}
+	a.console.awaitTopicChange(v.ctx, t.GetTopicId(), func(t *metav1.Topic) bool {
+		cfg := t.GetConfig()
+		return cfg.GetRetentionMs() == resp.GetRetention().GetRetentionMs() && cfg.GetRetentionBytes() == resp.GetRetention().GetRetentionBytes() &&
+			slices.EqualFunc(cfg.GetSettings(), resp.GetSettings(), func(a *metav1.TopicSetting, b *multiraftv1.TopicSetting) bool {
+				return a.GetName() == b.GetName() && a.GetValue() == b.GetValue()
+			})
+	})
+	return pageURL("/settings", "name", t.GetName(), "done", "setting-changed"), nil
+}
+
+func (a topicAdmin) addPartitionsForm(r *http.Request, v *visitor) (*formPage, error) {
+	t, err := a.console.requestedTopic(r, v)
+	if err != nil {
+		return nil, err
+	}
+	n := len(t.GetPartitions())
+	return &formPage{Title: "Add partitions", Subject: t.GetName(), ConfirmName: t.GetName(), SubmitURL: topicURL(r.URL.Path, t), CancelURL: pageURL("/topic", "name", t.GetName()),
+		Text:   []string{"The topic has " + pluralize(n, "partition") + ". Partitions cannot be removed. After the change, new records with an existing key can go to a different partition."},
+		Fields: []formField{{Name: "partitions", Label: "Total number of partitions", Type: "number", Value: strconv.Itoa(n + 1), Required: true}}}, nil
+}
+
+func (a topicAdmin) addPartitions(r *http.Request, v *visitor) (string, error) {
+	t, err := a.topicToChange(r, v)
+	if err != nil {
+		return "", err
+	}
+	n, err := parseFormInt(r, "partitions", 1, partitionsMax)
+	if err = cmp.Or(err, checkConfirmation(r, t.GetName())); err != nil {
+		return "", err
+	}
+	resp, err := a.console.adminClient.AddPartitions(v.ctx, &multiraftv1.AddPartitionsRequest{Topic: &multiraftv1.AddPartitionsRequest_TopicId{TopicId: t.GetTopicId()}, Partitions: uint32(n)})
+	if err != nil {
+		return "", err
+	}
+	if resp.GetUnchanged() {
+		return "", usageError(fmt.Sprintf("no partitions were added: the topic already has %s", pluralize(n, "partition")))
+	}
+	a.console.awaitTopicChange(v.ctx, t.GetTopicId(), func(t *metav1.Topic) bool { return len(t.GetPartitions()) >= int(n) })
+	return pageURL("/topic", "name", t.GetName(), "done", "partitions-added"), nil
+}
+
+func (a topicAdmin) deleteTopicForm(r *http.Request, v *visitor) (*formPage, error) {
+	t, err := a.console.requestedTopic(r, v)
+	if err != nil {
+		return nil, err
+	}
+	deleted, err := a.console.adminClient.ListDeletedTopics(v.ctx, &multiraftv1.ListDeletedTopicsRequest{})
+	if err != nil {
+		return nil, err
+	}
+	undo := "The deletion is permanent, because this cluster does not keep deleted topics."
+	if deleted.GetKeepMs() > 0 {
+		undo = "You can undelete the topic for " + formatDuration(time.Duration(deleted.GetKeepMs())*time.Millisecond) + "."
+	}
+	return &formPage{Title: "Delete topic", Subject: t.GetName(), ConfirmName: t.GetName(), SubmitURL: topicURL(r.URL.Path, t), CancelURL: pageURL("/topic", "name", t.GetName()),
+		Text: []string{"The topic and all its records are deleted, and clients can no longer use the topic. " + undo}}, nil
+}
+
+func (a topicAdmin) deleteTopic(r *http.Request, v *visitor) (string, error) {
+	t, err := a.topicToChange(r, v)
+	if err != nil {
+		return "", err
+	}
+	if err := checkConfirmation(r, t.GetName()); err != nil {
+		return "", err
+	}
+	resp, err := a.console.adminClient.DeleteTopic(v.ctx, &multiraftv1.DeleteTopicRequest{Topic: &multiraftv1.DeleteTopicRequest_TopicId{TopicId: t.GetTopicId()}})
+	if err != nil {
+		return "", err
+	}
+	a.console.awaitTopicChange(v.ctx, t.GetTopicId(), func(t *metav1.Topic) bool { return t == nil })
+	if _, kept := a.console.cfg.Meta().DeletedTopic(t.GetTopicId()); kept || resp.GetKeptMs() > 0 {
+		return pageURL("/deleted", "q", t.GetName(), "done", "topic-deleted"), nil
+	}
+	return pageURL("/", "done", "topic-purged"), nil
+}
+
+func (a topicAdmin) serveDeletedTopics(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
+	resp, err := a.console.adminClient.ListDeletedTopics(v.ctx, &multiraftv1.ListDeletedTopicsRequest{})
+	if err != nil {
+		return nil, err
+	}
+	return &pageToRender{templateName: "deleted", title: "Deleted topics", templateData: searchAndPaginate(resp.GetTopics(), r, (*multiraftv1.DeletedTopicSummary).GetName)}, nil
+}
+
+func (a topicAdmin) undeleteTopicForm(r *http.Request, v *visitor) (*formPage, error) {
+	resp, err := a.console.adminClient.ListDeletedTopics(v.ctx, &multiraftv1.ListDeletedTopicsRequest{})
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range resp.GetTopics() {
+		if strconv.FormatUint(t.GetTopicId(), 10) == r.FormValue("topic_id") {
+			return &formPage{Title: "Undelete topic", Subject: t.GetName(), CancelURL: "/deleted",
+				Text:   []string{"The topic returns with its records, settings and committed offsets."},
+				Fields: []formField{{Name: "new_name", Label: "New name", Hint: "Leave empty to keep the name. A new name is required if another topic has taken the name."}}}, nil
+		}
+	}
+	return nil, usageError("cannot undelete the topic: the topic is not in the list of deleted topics")
+}
+
+func (a topicAdmin) undeleteTopic(r *http.Request, v *visitor) (string, error) {
+	id, err := parseFormInt(r, "topic_id", 1, math.MaxInt64)
+	if err != nil {
+		return "", err
+	}
+	resp, err := a.console.adminClient.UndeleteTopic(v.ctx, &multiraftv1.UndeleteTopicRequest{Topic: &multiraftv1.UndeleteTopicRequest_TopicId{TopicId: uint64(id)}, NewName: strings.TrimSpace(r.FormValue("new_name"))})
+	if err != nil {
+		return "", err
+	}
+	a.console.awaitTopicChange(v.ctx, resp.GetTopicId(), func(t *metav1.Topic) bool { return t != nil })
+	if resp.GetRulesLeft() > 0 { // the visitor may have no permission on the new name
+		return pageURL("/", "done", "undeleted-no-acls"), nil
+	}
+	return pageURL("/topic", "name", resp.GetName(), "done", "topic-undeleted"), nil
+}
