@@ -2,11 +2,14 @@ package page
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -30,10 +33,11 @@ func must(t testing.TB, err error) {
 // fixture is a cluster with a client and a browser.
 type fixture struct {
 	*testing.T
-	ctx     context.Context
-	cluster *localcluster.Cluster
-	client  *client.Client
-	browser *browser.Browser
+	ctx          context.Context
+	cluster      *localcluster.Cluster
+	client       *client.Client
+	browser      *browser.Browser
+	clientConfig client.Config
 
 	mu                    sync.Mutex
 	browserErrors         []string       // errors that the browser has reported
@@ -41,7 +45,9 @@ type fixture struct {
 	urlByRequestID        map[string]string
 }
 
-func newFixture(t *testing.T) *fixture {
+// newFixture starts three nodes. If secure is set, they use TLS and authorization, and the client
+// logs in as the super user.
+func newFixture(t *testing.T, secure bool) *fixture {
 	bin := os.Getenv("PAGE_TEST_BIN")
 	if bin == "" {
 		t.Skip("run make test-page, which builds the programs and passes their path")
@@ -49,19 +55,55 @@ func newFixture(t *testing.T) *fixture {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	t.Cleanup(cancel)
 	r := &fixture{T: t, ctx: ctx, transferredBytesByURL: map[string]int{}, urlByRequestID: map[string]string{}}
+	clusterConfig, clientConfig := localcluster.Config{Bin: bin, Dir: t.TempDir(), Flags: []string{"--election-timeout", "5s"}}, client.Config{}
+	if secure {
+		r.enableSecurity(&clusterConfig, &clientConfig)
+	}
 	var err error
-	r.cluster, err = localcluster.New(localcluster.Config{Bin: bin, Dir: t.TempDir(), Flags: []string{"--election-timeout", "5s"}})
+	r.cluster, err = localcluster.New(clusterConfig)
 	must(t, err)
 	t.Cleanup(func() { must(t, r.cluster.Close()) })
 	must(t, r.cluster.StartAll())
 	must(t, r.cluster.Healthy(ctx))
-	r.client, err = client.Open(client.Config{Addrs: strings.Split(r.cluster.JoinedClientAddrs(), ",")})
+	clientConfig.Addrs = strings.Split(r.cluster.JoinedClientAddrs(), ",")
+	r.clientConfig = clientConfig
+	r.client, err = client.Open(clientConfig)
 	must(t, err)
 	t.Cleanup(func() { must(t, r.client.Close()) })
 	r.browser, err = browser.Start(r.handleDevToolsEvent)
 	must(t, err)
 	t.Cleanup(func() { must(t, r.browser.Close()) })
 	return r
+}
+
+const rootPassword = "root-password"
+
+// enableSecurity creates certificates and a password file, and adds them to the configurations.
+func (r *fixture) enableSecurity(cluster *localcluster.Config, cl *client.Config) {
+	file := func(name string) string { return filepath.Join(cluster.Dir, "certs", name) }
+	issue := func(args ...string) {
+		if out, err := exec.CommandContext(r.ctx, filepath.Join(cluster.Bin, "mrctl"), append([]string{"cert"}, args...)...).CombinedOutput(); err != nil {
+			r.Fatalf("%v: %s", err, out)
+		}
+	}
+	issue("ca", file(""))
+	must(r, os.WriteFile(file("root.pw"), []byte(rootPassword), 0o600))
+	login := []string{"--user", "root", "--password-file", file("root.pw")}
+	cluster.Flags = slices.Concat(cluster.Flags, login, []string{"--authorization", "on", "--admins", "User:root"})
+	cluster.MrctlFlags, cluster.NodeFlags = append(login, "--tls-ca", file("ca.crt")), map[int][]string{}
+	for id := 1; id <= 3; id++ {
+		issue("node", file(""), fmt.Sprint(id), "127.0.0.1")
+		for _, side := range []string{"--client", "--peer"} {
+			cluster.NodeFlags[id] = append(cluster.NodeFlags[id], side+"-tls-ca", file("ca.crt"),
+				side+"-tls-cert", file(fmt.Sprintf("node-%d.crt", id)), side+"-tls-key", file(fmt.Sprintf("node-%d.key", id)))
+		}
+	}
+	ca, err := os.ReadFile(file("ca.crt"))
+	must(r, err)
+	cl.User, cl.Password, cl.TLS = "root", rootPassword, &tls.Config{RootCAs: x509.NewCertPool()}
+	if !cl.TLS.RootCAs.AppendCertsFromPEM(ca) {
+		r.Fatal("the CA file has no certificate")
+	}
 }
 
 // handleDevToolsEvent records the page's network requests and any unexpected events: console
@@ -106,7 +148,16 @@ func (r *fixture) url(node int, path string) string {
 
 func (r *fixture) openPage(url string) {
 	r.Helper()
-	must(r, r.browser.Open(url))
+	r.navigate(func() { must(r, r.browser.Open(url)) })
+}
+
+// navigate calls start, which must leave the current page, and waits until the next page has
+// loaded.
+func (r *fixture) navigate(start func()) {
+	r.Helper()
+	must(r, r.browser.Eval("window.isPreviousPage = true", nil))
+	start()
+	must(r, r.browser.WaitUntil(`!window.isPreviousPage && document.readyState === "complete"`, 30*time.Second))
 }
 
 // waitForText waits until the page's visible text contains words.
@@ -129,7 +180,7 @@ func (r *fixture) screenshot(name string, display browser.Display) {
 		return
 	}
 	must(r, r.browser.EmulateDisplay(display))
-	must(r, r.browser.Eval("document.documentElement.scrollHeight", &display.Height))
+	must(r, r.browser.Eval("Math.ceil(document.body.getBoundingClientRect().height)", &display.Height))
 	must(r, r.browser.EmulateDisplay(display))
 	must(r, r.browser.SaveScreenshot(filepath.Join(dir, name+".png")))
 }
@@ -151,6 +202,7 @@ func (r *fixture) medianLatency(url string) time.Duration {
 		}
 	}
 	slices.Sort(all)
+	r.Logf("%s: median %v, slowest %v", url, all[len(all)/2], all[len(all)-1])
 	return all[len(all)/2]
 }
 
@@ -190,9 +242,12 @@ func (r *fixture) commitOffset(group string, topic uint64, offset int64) error {
 
 func queryEscape(s string) string { return url.QueryEscape(s) }
 
-// withoutHTTP400Errors removes the errors that the browser logs for HTTP 400 responses.
-func withoutHTTP400Errors(browserErrors []string) []string {
-	return slices.DeleteFunc(browserErrors, func(f string) bool {
-		return strings.Contains(f, "Failed to load resource: the server responded with a status of 400")
+// ignoreHTTPErrors drops the errors that the browser has logged for responses with the given
+// status.
+func (r *fixture) ignoreHTTPErrors(status int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.browserErrors = slices.DeleteFunc(r.browserErrors, func(f string) bool {
+		return strings.Contains(f, fmt.Sprint("Failed to load resource: the server responded with a status of ", status))
 	})
 }

@@ -19,7 +19,7 @@ const overviewLatencyMax = 200 * time.Millisecond
 var (
 	desktop     = browser.Display{Width: 1100, Height: 900}
 	darkDesktop = browser.Display{Width: 1100, Height: 900, DarkMode: true}
-	phone       = browser.Display{Width: 390, Height: 800, Mobile: true}
+	phone       = browser.Display{Width: 375, Height: 800, Mobile: true}
 )
 
 func readAll(resp *http.Response) (string, error) {
@@ -31,13 +31,12 @@ func readAll(resp *http.Response) (string, error) {
 const injectedHTML = `"><img src=x onerror=alert(1)><script>alert(2)</script>`
 
 func TestThePage(t *testing.T) {
-	r := newFixture(t)
+	r := newFixture(t, false)
 	must(t, r.browser.EmulateDisplay(desktop))
 	r.checkHealthyOverviewPage()
 	r.checkRecordsDisplayed()
 	r.checkHTMLEscaping()
 	r.submitForms()
-	r.screenshotOverview()
 	r.checkPageWithManyTopics()
 	r.checkDeadNodeDisplayed()
 	r.checkQuorumLossDisplayed()
@@ -65,13 +64,6 @@ func (r *fixture) checkHealthyOverviewPage() {
 	must(r, r.browser.WaitUntil(`document.activeElement.name === "q"`, time.Second))
 }
 
-// screenshotOverview takes a screenshot of a healthy cluster's overview page.
-func (r *fixture) screenshotOverview() {
-	r.openPage(r.url(2, "/"))
-	r.waitForText("Healthy.")
-	r.screenshot("overview", desktop)
-}
-
 func (r *fixture) checkRecordsDisplayed() {
 	append := r.cluster.MrctlCommand(r.ctx, "append", "orders", "--key-separator", "\t")
 	append.Stdin = strings.NewReader("customer-1\t{\"amount\":12,\"currency\":\"EUR\"}\ncustomer-2\tplain\n\x00\x01\xff\n")
@@ -82,7 +74,7 @@ func (r *fixture) checkRecordsDisplayed() {
 	r.openPage(r.url(2, "/topic?name=orders"))
 	r.waitForText("customer-1")
 	r.waitForText("binary, 3 B")
-	must(r, r.browser.Eval(`[...document.querySelectorAll(".records details")].find(d => d.innerText.includes("customer-1")).open = true`, nil))
+	must(r, r.browser.Eval(`[...document.querySelectorAll(".records tr")].find(row => row.innerText.includes("customer-1")).querySelector("details").open = true`, nil))
 	r.waitForText("\"amount\": 12,\n")
 	r.openPage(r.url(2, "/topic?name=orders&find=CUSTOMER-2"))
 	r.waitForText("3 records searched, 1 found. The search is complete")
@@ -98,7 +90,7 @@ func (r *fixture) checkHTMLEscaping() {
 		r.Fatalf("%v: %s", err, out)
 	}
 	must(r, r.commitOffset(injectedHTML, id, 0))
-	for _, path := range []string{"/topic?name=marked", "/topic?name=marked&find=%3Cscript%3E", "/groups", "/group?name=" + queryEscape(injectedHTML), "/reset?to=end&topic=marked&group=" + queryEscape(injectedHTML),
+	for _, path := range []string{"/topic?name=marked", "/topic?name=marked&find=%3Cscript%3E", "/tail?name=marked", "/delete-group?name=" + queryEscape(injectedHTML), "/delete-user?name=" + queryEscape(injectedHTML), "/groups", "/group?name=" + queryEscape(injectedHTML), "/reset?to=end&topic=marked&group=" + queryEscape(injectedHTML),
 		"/?q=" + queryEscape(injectedHTML), "/topic?name=" + queryEscape(injectedHTML)} {
 		r.openPage(r.url(1, path))
 		r.waitForText("<script>alert(2)</script>"[:len("<script>")])
@@ -108,10 +100,7 @@ func (r *fixture) checkHTMLEscaping() {
 			r.Errorf("%s has markup of others in it", path)
 		}
 	}
-	r.mu.Lock()
-	// Ignore the expected HTTP 400 from the last URL, which names an unknown topic.
-	r.browserErrors = withoutHTTP400Errors(r.browserErrors)
-	r.mu.Unlock()
+	r.ignoreHTTPErrors(http.StatusBadRequest) // the last URL names an unknown topic
 	r.wantNoBrowserErrors()
 }
 
@@ -149,6 +138,11 @@ func (r *fixture) checkPageWithManyTopics() {
 		r.Errorf("the first page takes %v with %d topics", took, topics)
 	}
 	r.screenshot("topics", desktop)
+	for _, path := range []string{"/?sort=replication", "/?sort=lag&q=tenant", "/groups", "/topic?name=orders", "/settings?name=orders", "/tail?name=orders", "/deleted", "/users", "/acls"} {
+		if took := r.medianLatency(r.url(1, path)); took > overviewLatencyMax {
+			r.Errorf("%s takes %v with %d topics", path, took, topics)
+		}
+	}
 	r.wantNoBrowserErrors()
 }
 
@@ -159,6 +153,7 @@ func (r *fixture) checkDeadNodeDisplayed() {
 	r.waitForText("Node 3 is not alive.")
 	r.waitForText("mrctl node remove 3 --force")
 	r.waitForText("1 of 3 partitions leaderless")
+	r.waitForText("3 of 3 partitions under-replicated")
 	took := r.medianLatency(r.url(1, "/"))
 	r.Logf("with a node down: %v", took)
 	if took > overviewLatencyMax {
@@ -167,6 +162,11 @@ func (r *fixture) checkDeadNodeDisplayed() {
 	r.screenshot("killed", desktop)
 	r.screenshot("killed-dark", darkDesktop)
 	r.screenshot("killed-phone", phone)
+	r.openPage(r.url(1, "/topic?name=orders"))
+	r.waitForText("under-replicated, 2 of 3 in sync")
+	r.waitForText("3 (down)")
+	r.waitForText("customer-1")
+	r.checkLayout("killed-topic")
 	r.wantNoBrowserErrors()
 }
 
