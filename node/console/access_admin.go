@@ -220,7 +220,7 @@ func (a accessAdmin) addACL(r *http.Request, v *visitor) (string, error) {
 		return "", usageError(`cannot add the ACL: the field "permission" must be allow or deny, and the field "pattern" must be literal or prefix`)
 	}
 	rule := &multiraftv1.AccessRule{Principal: field("principal"), Deny: field("permission") == "deny", Operation: field("operation"), Kind: field("kind"),
-		Name: field("resource"), Prefixed: field("pattern") == "prefix", Host: field("host")}
+		Name: field("resource"), Prefixed: field("pattern") == "prefix", Host: field("host"), HostIsRange: strings.Contains(field("host"), "/")}
 	if rule.GetKind() == acl.Group.String() {
 		rule.Name = r.FormValue("resource") // a consumer group's name can start or end with a space
 	}

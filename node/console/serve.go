@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"regexp"
 	"strconv"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -82,20 +83,20 @@ func (c *Console) routes() http.Handler {
 		mux.HandleFunc(pattern, c.pageHandler(requireReadAndModify(act)))
 	}
 	// Map order does not matter.
-	for path, a := range map[string]formAction{
-		"/edit-setting":   {topics.editSettingForm, topics.editSetting},
-		"/add-partitions": {topics.addPartitionsForm, topics.addPartitions},
-		"/delete-topic":   {topics.deleteTopicForm, topics.deleteTopic},
-		"/undelete-topic": {topics.undeleteTopicForm, topics.undeleteTopic},
-		"/delete-group":   {deleteGroupForm, c.deleteGroup},
-		"/create-user":    {createUserForm, users.createUser},
-		"/set-password":   {setPasswordForm, users.setPassword},
-		"/delete-user":    {deleteUserForm, users.deleteUser},
-		"/add-acl":        {addACLForm, users.addACL},
-		"/remove-acl":     {removeACLForm, users.removeACL},
+	for pattern, a := range map[string]formAction{
+		"POST /edit-setting":   {topics.editSettingForm, topics.editSetting},
+		"POST /add-partitions": {topics.addPartitionsForm, topics.addPartitions},
+		"POST /delete-topic":   {topics.deleteTopicForm, topics.deleteTopic},
+		"POST /undelete-topic": {topics.undeleteTopicForm, topics.undeleteTopic},
+		"POST /delete-group":   {deleteGroupForm, c.deleteGroup},
+		"POST /create-user":    {createUserForm, users.createUser},
+		"POST /set-password":   {setPasswordForm, users.setPassword},
+		"POST /delete-user":    {deleteUserForm, users.deleteUser},
+		"POST /add-acl":        {addACLForm, users.addACL},
+		"POST /remove-acl":     {removeACLForm, users.removeACL},
 	} {
-		mux.HandleFunc("GET "+path, c.pageHandler(requireReadAndModify(a.serveForm)))
-		mux.HandleFunc("POST "+path, c.pageHandler(requireReadAndModify(a.serveSubmission)))
+		mux.HandleFunc(strings.Replace(pattern, "POST", "GET", 1), c.pageHandler(requireReadAndModify(a.serveForm)))
+		mux.HandleFunc(pattern, c.pageHandler(requireReadAndModify(a.serveSubmission)))
 	}
 	return withCrossOriginProtection(mux)
 }
@@ -182,6 +183,9 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, v *visitor, s *
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Content-Length", strconv.Itoa(b.Len()))
+	if s.httpStatus == http.StatusTooManyRequests {
+		w.Header().Set("Retry-After", "1")
+	}
 	if s.httpStatus != 0 {
 		w.WriteHeader(s.httpStatus)
 	}

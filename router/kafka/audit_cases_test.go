@@ -1,6 +1,7 @@
 package kafka_test
 
 import (
+	"encoding/base64"
 	"fmt"
 	"strings"
 
@@ -51,7 +52,7 @@ func auditCases(c *auditedCluster) (cases []auditCase) {
 	c.addGroup("g", moved) // the group outlives the deletion of its offset in topic t
 	leader, coordinator := c.awaitTopic("t"), c.addGroup("g", id)
 	for _, more := range [][]auditCase{
-		grpcTopicCases(id, leader), grpcAccessCases(c), consoleCases(id, leader), kafkaTopicCases(leader), kafkaGroupCases(coordinator), kafkaAccessCases(),
+		grpcTopicCases(id, leader), grpcAccessCases(c), consoleCases(c, id, leader), kafkaTopicCases(leader), kafkaGroupCases(coordinator), kafkaAccessCases(),
 		grpcGroupCases(id), grpcNodeCases(testkit.ReserveAddr(c.t)),
 	} {
 		cases = append(cases, more...)
@@ -100,8 +101,8 @@ func grpcAccessCases(c *auditedCluster) []auditCase {
 		{&v1.DeleteUserRequest{Name: "bob"}, "done delete-user user:bob"},
 		{&v1.SetAuthorizationRequest{}, "unchanged set-authorization cluster on=false"},
 		{&v1.SetAuthorizationRequest{AuthenticationRequired: new(false)}, "unchanged set-authentication cluster required=false"},
-		{&v1.SetAuthorizationRequest{AuthenticationRequired: new(true)}, "failed set-authentication cluster required=true"}, // authorization is off
-		{&v1.SetAuthorizationRequest{On: true}, "failed set-authorization cluster on=true"},                                 // the nodes have no certificates
+		{&v1.SetAuthorizationRequest{AuthenticationRequired: new(true)}, "refused set-authentication cluster required=true"}, // authorization is off
+		{&v1.SetAuthorizationRequest{On: true}, "failed set-authorization cluster on=true"},                                  // the nodes have no certificates
 	}
 }
 
@@ -130,10 +131,24 @@ func grpcNodeCases(addr string) []auditCase {
 	}
 }
 
-func consoleCases(id uint64, leader raftcore.NodeID) []auditCase {
+func consoleCases(c *auditedCluster, id uint64, leader raftcore.NodeID) []auditCase {
+	topic := fmt.Sprint("name=edited&confirm=edited&topic_id=", c.addTopic("edited", 1))
+	c.awaitTopic("edited")
+	rule, err := proto.Marshal(&v1.AccessRule{Principal: "User:web", Operation: "read", Kind: "topic", Name: "t", Host: "10.0.0.0/8", HostIsRange: true})
+	must(c.t, err)
 	return []auditCase{
+		{form{"/edit-setting", topic + "&setting=segment.ms&value=1000"}, "done alter-topic topic:edited segment.ms=1000"},
+		{form{"/add-partitions", topic + "&partitions=2"}, "done add-partitions topic:edited partitions=2"},
+		{form{"/delete-topic", topic}, "done delete-topic topic:edited"},
+		{form{"/undelete-topic", topic}, "done undelete-topic topic:edited"},
+		{form{"/create-user", "name=web"}, "done create-user user:web"},
+		{form{"/set-password", "name=web&password=" + auditSecret + "&password_again=" + auditSecret}, "done set-password user:web SCRAM-SHA-256=set SCRAM-SHA-512=set"},
+		{form{"/add-acl", "principal=User:web&permission=allow&operation=read&kind=topic&resource=t&pattern=literal&host=10.0.0.0/8"}, "done add-acl acl:allow User:web read topic:t from 10.0.0.0/8"},
+		{form{"/remove-acl", "confirm=User:web&acl=" + base64.RawURLEncoding.EncodeToString(rule)}, "done remove-acl acl:allow User:web read topic:t from 10.0.0.0/8"},
+		{form{"/delete-user", "name=web&confirm=web"}, "done delete-user user:web"},
 		{form{"/create", "name=web&partitions=1&replicas=1"}, "done create-topic topic:web partitions=1 replicas=1"},
 		{form{"/reset", fmt.Sprint("group=web&to=0:1&topic_id=", id)}, "done reset-offsets group:web topic=t offsets=0:1"},
+		{form{"/delete-group", "name=web&confirm=web"}, "done delete-group group:web"},
 		{form{"/lead", fmt.Sprint("topic=t&partition=0&node=", leader)}, fmt.Sprint("unchanged transfer-leader topic:t/0 node=", leader)},
 	}
 }
