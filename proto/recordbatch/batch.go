@@ -96,13 +96,25 @@ type Info struct {
 	LogAppendTime bool
 }
 
+// EndOffset returns the offset after the last offset of the batch.
+func (i *Info) EndOffset() int64 { return i.BaseOffset + int64(i.LastOffsetDelta) + 1 }
+
+// HasGaps reports whether some offsets of the batch have no record.
+func (i *Info) HasGaps() bool { return int64(i.Count) <= int64(i.LastOffsetDelta) }
+
 // ParseHeader decodes the header of b without reading the records. It allocates only on error. It
 // checks that:
 //
 //   - b is exactly one batch of format 2.
 //   - The record count matches the last offset delta and fits the batch size.
 //   - The only attributes set are the codec and the timestamp type.
-func ParseHeader(b []byte) (Info, error) {
+func ParseHeader(b []byte) (Info, error) { return parseHeader(b, false) }
+
+// ParseStoredHeader is like ParseHeader, but also accepts a batch from which compaction has removed
+// records. Such a batch has fewer records than offsets. Use it for batches read from a partition.
+func ParseStoredHeader(b []byte) (Info, error) { return parseHeader(b, true) }
+
+func parseHeader(b []byte, allowGaps bool) (Info, error) {
 	if err := checkLengthMagicAttributes(b); err != nil {
 		return Info{}, err
 	}
@@ -119,7 +131,7 @@ func ParseHeader(b []byte) (Info, error) {
 		Compression:     int(b[attributesAt+1] & compressionMask),
 		LogAppendTime:   b[attributesAt+1]&logAppendTimeFlag != 0,
 	}
-	if err := i.checkCountAndProducer(len(b)); err != nil {
+	if err := i.checkCountAndProducer(len(b), allowGaps); err != nil {
 		return Info{}, err
 	}
 	return i, nil
@@ -143,8 +155,8 @@ func checkLengthMagicAttributes(b []byte) error {
 	return nil
 }
 
-func (i *Info) checkCountAndProducer(size int) error {
-	if i.Count < 1 || int32(i.Count-1) != i.LastOffsetDelta {
+func (i *Info) checkCountAndProducer(size int, allowGaps bool) error {
+	if i.Count < 1 || int32(i.Count-1) > i.LastOffsetDelta || i.HasGaps() && !allowGaps {
 		return malformedError("record count", "the batch header has an invalid record count %d: the count must be positive and one more than the last offset delta (%d)", i.Count, i.LastOffsetDelta)
 	}
 	if i.Compression == 0 && i.Count > (size-HeaderBytes)/recordBytesMin {
@@ -162,8 +174,13 @@ func (i *Info) checkCountAndProducer(size int) error {
 // Check verifies the header and checksum of the batch b. It does not parse the records, so it also
 // accepts compressed batches. Use it for a batch that has passed Validate before. It allocates only
 // on error.
-func Check(b []byte) (Info, error) {
-	info, err := ParseHeader(b)
+func Check(b []byte) (Info, error) { return check(b, false) }
+
+// CheckStored is like Check, but also accepts a batch from which compaction has removed records.
+func CheckStored(b []byte) (Info, error) { return check(b, true) }
+
+func check(b []byte, allowGaps bool) (Info, error) {
+	info, err := parseHeader(b, allowGaps)
 	if err == nil && !checksumMatches(b) {
 		return Info{}, ErrCorrupt
 	}
@@ -174,6 +191,16 @@ func Check(b []byte) (Info, error) {
 // a full header.
 func checksumMatches(b []byte) bool {
 	return binary.BigEndian.Uint32(b[crcAt:]) == crc32.Checksum(b[attributesAt:], crc32cTable)
+}
+
+// Size returns the length of the batch at the start of b according to its header, or false if b is
+// shorter than that.
+func Size(b []byte) (int, bool) {
+	if len(b) < HeaderBytes {
+		return 0, false
+	}
+	n := int64(binary.BigEndian.Uint32(b[lengthAt:])) + leaderEpochAt
+	return int(n), n >= HeaderBytes && n <= int64(len(b))
 }
 
 // SetBase sets the base offset and leader epoch of b in place. The checksum covers neither field. b

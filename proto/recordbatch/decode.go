@@ -15,27 +15,36 @@ type Limits struct {
 // Validate checks the header, size and checksum of b, and every record. Any client can decode a
 // batch that passes. The returned MaxTimestamp is computed from the records, not taken from the
 // header, unless the batch has the timestamp type LogAppendTime. Validate allocates only on error.
-func Validate(b []byte, lim Limits) (Info, error) {
+func Validate(b []byte, lim Limits) (Info, error) { return validate(b, lim, false) }
+
+// ValidateStored is like Validate, but also accepts a batch from which compaction has removed
+// records. The last offset of the batch must have a record.
+func ValidateStored(b []byte, lim Limits) (Info, error) { return validate(b, lim, true) }
+
+func validate(b []byte, lim Limits, allowGaps bool) (Info, error) {
 	if len(b) > lim.BatchBytesMax {
 		return Info{}, fmt.Errorf("%w: the batch has %d bytes, the limit is %d", ErrBatchTooLarge, len(b), lim.BatchBytesMax)
 	}
-	info, err := checkBatchRejectCompressed(b)
+	info, err := checkBatchRejectCompressed(b, allowGaps)
 	if err != nil {
 		return Info{}, err
 	}
-	r := fieldReader{remainingBytes: b[HeaderBytes:]}
+	r := newRecordReader(b, &info)
 	latest := int64(math.MinInt64)
 	for i := range info.Count {
 		var rec partlyDecodedRecord
 		r.readRecord(&rec)
 		latest = max(latest, info.FirstTimestamp+rec.timestampDelta)
 		size := len(rec.key) + len(rec.value) + rec.skipHeaders()
-		if err := rec.checkLengthAndOffset(&r, i); err != nil {
+		if err := r.checkRecord(&rec, i); err != nil {
 			return Info{}, err
 		}
 		if size > lim.RecordBytesMax {
 			return Info{}, fmt.Errorf("%w: record %d of the batch has %d bytes, but the limit is %d", ErrRecordTooLarge, i, size, lim.RecordBytesMax)
 		}
+	}
+	if r.lastDeltaRead != int64(info.LastOffsetDelta) {
+		return Info{}, malformedError("records", "the last record has offset delta %d, but the batch header declares %d", r.lastDeltaRead, info.LastOffsetDelta)
 	}
 	if !info.LogAppendTime {
 		info.MaxTimestamp = latest
@@ -43,21 +52,21 @@ func Validate(b []byte, lim Limits) (Info, error) {
 	return info, r.checkNoTrailingBytes()
 }
 
-// Decode checks b like Validate, without limits, and returns its records. Keys and values alias b.
-// Memory used is bounded by a small multiple of len(b).
+// Decode checks b like Validate, without limits, and returns its records. Their offsets may have
+// gaps. Keys and values alias b. Memory used is bounded by a small multiple of len(b).
 func Decode(b []byte) ([]Record, error) {
-	info, err := checkBatchRejectCompressed(b)
+	info, err := checkBatchRejectCompressed(b, true)
 	if err != nil {
 		return nil, err
 	}
 	records := make([]Record, info.Count)
-	r := fieldReader{remainingBytes: b[HeaderBytes:]}
+	r := newRecordReader(b, &info)
 	for i := range records {
 		var rec partlyDecodedRecord
 		r.readRecord(&rec)
 		records[i] = Record{Key: rec.key, Value: rec.value, Headers: rec.readHeaders(),
-			TimestampMillis: info.recordTimestamp(rec.timestampDelta), Offset: info.BaseOffset + int64(i)}
-		if err := rec.checkLengthAndOffset(&r, i); err != nil {
+			TimestampMillis: info.recordTimestamp(rec.timestampDelta), Offset: info.BaseOffset + rec.offsetDelta}
+		if err := r.checkRecord(&rec, i); err != nil {
 			return nil, err
 		}
 	}
@@ -67,28 +76,28 @@ func Decode(b []byte) ([]Record, error) {
 // Times calls f with the offset and timestamp of each record in b, in order, until f returns false.
 // It checks the records that it visits as Decode does, and allocates only on error.
 func Times(b []byte, f func(offset, millis int64) bool) error {
-	info, err := checkBatchRejectCompressed(b)
+	info, err := checkBatchRejectCompressed(b, true)
 	if err != nil {
 		return err
 	}
-	r := fieldReader{remainingBytes: b[HeaderBytes:]}
+	r := newRecordReader(b, &info)
 	for i := range info.Count {
 		var rec partlyDecodedRecord
 		r.readRecord(&rec)
 		rec.skipHeaders()
-		if err := rec.checkLengthAndOffset(&r, i); err != nil {
+		if err := r.checkRecord(&rec, i); err != nil {
 			return err
 		}
-		if !f(info.BaseOffset+int64(i), info.recordTimestamp(rec.timestampDelta)) {
+		if !f(info.BaseOffset+rec.offsetDelta, info.recordTimestamp(rec.timestampDelta)) {
 			return nil
 		}
 	}
 	return r.checkNoTrailingBytes()
 }
 
-// checkBatchRejectCompressed runs Check and also rejects a compressed batch.
-func checkBatchRejectCompressed(b []byte) (Info, error) {
-	info, err := Check(b)
+// checkBatchRejectCompressed verifies the header and checksum, and rejects a compressed batch.
+func checkBatchRejectCompressed(b []byte, allowGaps bool) (Info, error) {
+	info, err := check(b, allowGaps)
 	if err != nil {
 		return Info{}, err
 	}
@@ -190,15 +199,28 @@ func (rec *partlyDecodedRecord) readHeaders() []Header {
 	return headers
 }
 
-// checkLengthAndOffset verifies that the fields of record i exactly fill its declared length, and
-// that its offset delta is i. The caller must have read or skipped the record's headers.
-func (rec *partlyDecodedRecord) checkLengthAndOffset(r *fieldReader, i int) error {
+// recordReader reads the records of an uncompressed batch in order.
+type recordReader struct {
+	fieldReader
+	lastDeltaRead int64 // offset delta of the previous record, or -1
+	unusedOffsets int64 // number of offsets in the batch that have no record
+}
+
+func newRecordReader(b []byte, info *Info) recordReader {
+	return recordReader{fieldReader{remainingBytes: b[HeaderBytes:]}, -1, int64(info.LastOffsetDelta) + 1 - int64(info.Count)}
+}
+
+// checkRecord verifies that the fields of record i exactly fill its declared length. It also
+// verifies that the offset deltas ascend and leave room for the remaining records. The caller must
+// have read or skipped the record's headers.
+func (r *recordReader) checkRecord(rec *partlyDecodedRecord, i int) error {
 	if r.failed || rec.bodyReader.failed || len(rec.bodyReader.remainingBytes) != 0 {
 		return malformedError("records", "the size of record %d does not match its length field", i)
 	}
-	if rec.offsetDelta != int64(i) {
+	if rec.offsetDelta <= r.lastDeltaRead || rec.offsetDelta > int64(i)+r.unusedOffsets {
 		return malformedError("records", "record %d has unexpected offset delta %d", i, rec.offsetDelta)
 	}
+	r.lastDeltaRead = rec.offsetDelta
 	return nil
 }
 

@@ -29,6 +29,11 @@
 // Inflate decompresses a batch and Compress compresses one. The package is stateless and has no
 // knowledge of topics, assigned offsets or producer state.
 //
+// Log compaction removes records from a batch (Filter), and the remaining records keep their
+// offsets. ParseHeader, Check and Validate reject such a batch, because a producer must not send
+// one. Readers use ParseStoredHeader and CheckStored, and take the end of a batch from
+// Info.EndOffset.
+//
 // In a batch of the timestamp type LogAppendTime, the header's max timestamp is the timestamp of
 // every record. Decode and Times take that into account. ToCreateTime converts such a batch for
 // readers that do not.

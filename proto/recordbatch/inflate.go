@@ -20,8 +20,8 @@ import (
 const InflatedBytesMax = 8 << 20
 
 // Inflate decompresses b into a batch with the same records, offsets, timestamps and producer. It
-// verifies b as Check does, but does not parse the records. It returns ErrBatchTooLarge if the
-// result would exceed InflatedBytesMax.
+// verifies b as CheckStored does, but does not parse the records. It returns ErrBatchTooLarge if
+// the result would exceed InflatedBytesMax.
 //
 // Inflate also accepts S2, an extension of Snappy, because stored batches may use it. Use
 // InflateStrict to validate a new batch.
@@ -35,7 +35,7 @@ func InflateStrict(b []byte) ([]byte, error) { return inflate(b, snappy.DecodeSt
 type snappyDecodeFunc func(dst, src []byte) ([]byte, error)
 
 func inflate(b []byte, decodeSnappy snappyDecodeFunc) ([]byte, error) {
-	info, err := Check(b)
+	info, err := CheckStored(b)
 	if err != nil {
 		return nil, err
 	}

@@ -32,7 +32,7 @@ func SetLogAppendTime(b []byte, millis int64) {
 // If b has the type CreateTime, the result is b itself. Otherwise it is a new, uncompressed batch,
 // which is no larger than the uncompressed form of b.
 func ToCreateTime(b []byte) ([]byte, error) {
-	info, err := ParseHeader(b)
+	info, err := ParseStoredHeader(b)
 	switch {
 	case err != nil || !info.LogAppendTime:
 		return b, err
