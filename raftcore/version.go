@@ -100,6 +100,9 @@ const (
 	FeatureACLHostRanges = Feature(Version8)
 	// FeatureRequiredAuthentication stores the setting that rejects unauthenticated clients.
 	FeatureRequiredAuthentication = Feature(Version8)
+	// FeatureCompaction adds log compaction by key, offsets with gaps, and Raft entries that stay
+	// in the store after the log is truncated.
+	FeatureCompaction = Feature(Version8)
 )
 
 // Version returns the cluster version that introduced f.

@@ -26,7 +26,8 @@ import (
 // Invariant: appliedState.LastTruncated.Index <= appliedState.AppliedIndex <= lastIndex.
 //
 // Invariant: the entries (appliedState.LastTruncated.Index, lastIndex] are contiguous, and each is
-// either stored or being written.
+// either stored or being written. Earlier entries are stored only while the state machine holds
+// them (see PutAppliedStateHolding).
 type Log struct {
 	kv            KV
 	group         raftcore.GroupID
@@ -115,6 +116,9 @@ func (l *Log) loadHardState(v View) error {
 // the entries between them.
 func (l *Log) loadFirstAndLastIndex(v View) error {
 	lo, hi := l.entryKeyAt(0), entryKeysUpperBound(l.entryKeyPrefix)
+	if l.appliedState.mayHoldEntries() {
+		lo = l.entryKeyAt(l.appliedState.LastTruncated.Index + 1)
+	}
 	firstKey, errFirst := findFirstOrLastKey(v, lo, hi, false)
 	lastKey, errLast := findFirstOrLastKey(v, lo, hi, true)
 	if err := errors.Join(errFirst, errLast); err != nil {

@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -80,18 +81,51 @@ func (l *Log) addEntriesToBatch(b *Batch, ents []*raftpb.Entry) {
 // PutAppliedState adds the applied state s to b, which should also hold the state machine's writes.
 // If s.LastTruncated has advanced, the log entries up to it are deleted in the same batch. The Log
 // keeps references to s.ConfState and s.Members, so the caller must not modify them afterwards.
-func (l *Log) PutAppliedState(b *Batch, s State) {
+func (l *Log) PutAppliedState(b *Batch, s State) { l.PutAppliedStateHolding(b, s, HeldEntries{}) }
+
+// HeldEntries lists the entries that a state machine needs even after the log is truncated past
+// them. Raft no longer sees such an entry, but it keeps its key, so reads, repair and snapshots
+// treat it like any other.
+type HeldEntries struct {
+	Held     []raftcore.Index // ascending
+	Released []raftcore.Index // held when the applied state was last stored, but no longer
+}
+
+// PutAppliedStateHolding is like PutAppliedState, but does not delete the held entries. It also
+// deletes the released entries that an earlier truncation has left in the store.
+//
+// Replicas truncate their logs at different times, so these deletions must not be part of the state
+// machine's hash.
+func (l *Log) PutAppliedStateHolding(b *Batch, s State, entries HeldEntries) {
 	old := l.appliedState
 	if s.AppliedIndex < old.AppliedIndex || s.AppliedIndex > l.lastIndex || s.LastTruncated.Index < old.LastTruncated.Index || s.LastTruncated.Index > s.AppliedIndex {
 		panic(fmt.Sprintf("Raft group %d: cannot store applied index %d and truncated index %d: out of range (currently applied %d, truncated %d, last log index %d)",
 			l.group, s.AppliedIndex, s.LastTruncated.Index, old.AppliedIndex, old.LastTruncated.Index, l.lastIndex))
 	}
+	for _, i := range entries.Released {
+		if i <= old.LastTruncated.Index {
+			b.Delete(l.entryKeyAt(i))
+		}
+	}
 	if s.LastTruncated.Index > old.LastTruncated.Index {
-		b.DeleteRange(l.entryKeyAt(old.LastTruncated.Index+1), l.entryKeyAt(s.LastTruncated.Index+1))
+		l.deleteEntriesExcept(b, old.LastTruncated.Index+1, s.LastTruncated.Index+1, entries.Held)
 		l.cache.dropUpTo(s.LastTruncated.Index, l.lastIndex+1)
 	}
 	b.Require(s.ClusterVersion)
 	b.Set(l.appliedStateKey, s.encode())
 	l.appliedState = s
 	l.dropReplacedReplicaData(b)
+}
+
+// deleteEntriesExcept deletes the entries [lo, hi) that are not in the sorted list held.
+func (l *Log) deleteEntriesExcept(b *Batch, lo, hi raftcore.Index, held []raftcore.Index) {
+	for n, _ := slices.BinarySearch(held, lo); n < len(held) && held[n] < hi; n++ {
+		if lo < held[n] {
+			b.DeleteRange(l.entryKeyAt(lo), l.entryKeyAt(held[n]))
+		}
+		lo = held[n] + 1
+	}
+	if lo < hi {
+		b.DeleteRange(l.entryKeyAt(lo), l.entryKeyAt(hi))
+	}
 }

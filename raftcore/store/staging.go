@@ -214,12 +214,16 @@ func (s *StagedSnapshot) validateEntry(suffix, value []byte) error {
 		return snapshotContentError("a Raft log entry in the snapshot has the invalid key %x", suffix)
 	}
 	i := raftcore.Index(binary.BigEndian.Uint64(suffix[1:]))
-	if i != s.nextEntryIndex || i > s.position.Index {
+	isHeld := i <= s.appliedState.LastTruncated.Index && s.appliedState.mayHoldEntries()
+	if !isHeld && (i != s.nextEntryIndex || i > s.position.Index) {
 		return snapshotContentError("the snapshot contains Raft entry %d, but the next expected index is %d and the last allowed index is %d", i, s.nextEntryIndex, s.position.Index)
 	}
 	_, term, _, err := parseStoredEntry(value)
 	if err != nil {
 		return snapshotContentError("cannot decode Raft entry %d in the snapshot: %v", i, err)
+	}
+	if isHeld {
+		return nil
 	}
 	if term < s.lastTerm || term > s.position.Term {
 		return snapshotContentError("Raft entry %d in the snapshot has term %d, outside the expected range %d to %d", i, term, s.lastTerm, s.position.Term)

@@ -38,6 +38,9 @@ type State struct {
 	StateMachineHash uint64
 }
 
+// mayHoldEntries reports whether the store may have entries at or before s.LastTruncated.
+func (s *State) mayHoldEntries() bool { return s.ClusterVersion.Has(raftcore.FeatureCompaction) }
+
 // Clone returns a deep copy of s.
 func (s *State) Clone() State {
 	c := *s
