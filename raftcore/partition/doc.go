@@ -21,6 +21,8 @@
 //	                       the maximum record timestamp.
 //	prefix|2|producer ID   Producer session: epoch and the last five batches.
 //	prefix|3|end offset    Time index block: the maximum record timestamp of 1,024 rows.
+//	prefix|4|end offset    Pack: the Raft index, size, times and terms of compacted records.
+//	prefix|5               History of compaction passes, from which tombstones expire.
 //
 // The records themselves stay in the Raft log. Read fetches the entry that a row points to, skips
 // the batches that were not accepted, and sets the base offset and leader epoch in the rest. There
@@ -35,15 +37,16 @@
 //
 // # Control commands
 //
-// A payload is either a record batch or a control command: a Truncation, a ProducerExpiry (producer
-// expiry) or a TimeIndexBackfill. Commands are shorter than a batch header,
-// so a client's batch can never be mistaken for one. Each is a magic string, a version byte and
-// varints:
+// A payload is either a record batch or a control command: a Truncation, a ProducerExpiry, a
+// TimeIndexBackfill or a Replacement. The first three are shorter than a batch header, and a
+// Replacement lacks a batch's magic byte, so a client's batch can never be mistaken for a command.
+// Each is a magic string, a version byte and varints:
 //
 //	"mrtrunc" 1   uvarints To, Bytes, Discard
 //	"mrtrunc" 2   uvarints To, Bytes, Discard, Into (from raftcore.Version4)
 //	"mrforget" 1  uvarints ExpireSessionsBefore, TrimDedupWindowsBefore (from raftcore.Version3)
 //	"mrsum" 1     uvarint EndOffset, varint MaxTimestamp (from raftcore.Version4)
+//	"mrreplace-records" 1  the fields of Replacement, then a pack if any (from raftcore.Version8)
 //
 // # Retention and truncation
 //
@@ -63,6 +66,19 @@
 // From raftcore.Version4 a client can delete the records before any offset (DeleteRecords). The log
 // start may then lie inside a row. That row and its entry are kept until their last record is
 // deleted.
+//
+// # Compaction
+//
+// The leader compacts a partition (package compaction) and replicates the result, so all replicas
+// hold the same records. Each Replacement carries the surviving batches of an offset range. Its
+// Raft entry is called a pack, and stays in the store after the Raft log is truncated past it.
+//
+// Offsets in [log start, PackedEnd) are read from packs, and later offsets through the offset
+// index. Compaction never moves the log start, so an offset in a gap is not out of range. It also
+// never removes the last record, so every read before the high watermark returns a batch.
+//
+// A batch from MarkToKeepOffsets can also leave gaps in the offset index. A batch's offsets are
+// therefore always counted by its last offset delta, and not by its record count.
 //
 // # Searching by record timestamp
 //

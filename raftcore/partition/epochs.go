@@ -13,6 +13,9 @@ import (
 //
 // Terms never decrease, so this is a binary search. It probes the last entry first, because most
 // callers ask about a recent term.
+//
+// If compaction has reached end, it may have removed all records of the requested term. last is
+// then that term, so that a consumer which has read such records does not suspect a truncation.
 func LeaderEpochEndOffset(v store.View, prefix []byte, src RaftEntrySource, term uint64) (last uint64, end raftcore.Offset, err error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil || b.logStart == b.highWatermark {
@@ -30,7 +33,7 @@ func LeaderEpochEndOffset(v store.View, prefix []byte, src RaftEntrySource, term
 	}
 	// Binary search invariant: records before offset lo have a term <= term, and records from hi on
 	// have a later term.
-	lo, hi := b.logStart, b.highWatermark
+	lo, hi := b.rowsStart(), b.highWatermark
 	for probe := hi - 1; lo < hi; probe = lo + (hi-lo)/2 {
 		r, t, err := termAt(probe)
 		switch {
@@ -42,5 +45,28 @@ func LeaderEpochEndOffset(v store.View, prefix []byte, src RaftEntrySource, term
 			lo, last = r.endOffset(), t
 		}
 	}
-	return last, max(lo, b.logStart), nil
+	if lo > b.rowsStart() || !b.hasPackedRange() {
+		return last, lo, nil
+	}
+	end, err = b.epochEndInPacks(v, prefix, src, epochOfTerm(term))
+	return term, end, err
+}
+
+// epochEndInPacks returns the base offset of the first packed batch of a later leader epoch, or the
+// end of the packed range if there is none.
+func (b *partitionState) epochEndInPacks(v store.View, prefix []byte, src RaftEntrySource, epoch int32) (raftcore.Offset, error) {
+	p, found, err := FindPack(v, prefix, b.logStart, func(p *Pack) bool { return p.LastEpoch > epoch })
+	if err != nil || !found {
+		return b.compaction.PackedEnd, err
+	}
+	if p.FirstEpoch > epoch {
+		return max(p.BaseOffset, b.logStart), nil
+	}
+	batches, err := ReadPack(src, &p)
+	for i := range batches {
+		if batches[i].Info.LeaderEpoch > epoch {
+			return max(batches[i].BaseOffset(), b.logStart), nil
+		}
+	}
+	return p.EndOffset, err
 }

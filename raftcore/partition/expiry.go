@@ -130,7 +130,12 @@ func (m *StateMachine) dropExpiredSessions(payloads int, b *store.Batch) {
 // MarkAsRetry returns a copy of an encoded batch, marked as a retry. earliestOffset is the lowest
 // offset at which an earlier attempt could have been stored. It is written, bitwise inverted, to
 // the batch's base offset field. That field is otherwise unused until the batch is read.
+//
+// A batch from MarkToKeepOffsets is returned unchanged, because it cannot be stored twice.
 func MarkAsRetry(payload []byte, earliestOffset raftcore.Offset) []byte {
+	if info, err := recordbatch.ParseStoredHeader(payload); err == nil && info.LeaderEpoch == keepOffsetsMark {
+		return payload
+	}
 	marked := append([]byte(nil), payload...)
 	recordbatch.SetBase(marked, ^int64(earliestOffset), 0)
 	return marked

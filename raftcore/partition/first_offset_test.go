@@ -31,10 +31,10 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 		if start, high := w.machine.Bounds(); start != first || high != first || w.machine.Bytes() != 0 || w.machine.Discarded() != 0 {
 			t.Errorf("an empty partition is [%d, %d) with %d bytes", start, high, w.machine.Bytes())
 		}
-		if o, err := LoadOldestRecord(v, testKeyPrefix); err != nil || o.Offset != first || o.Index != 0 {
+		if o, err := LoadOldestRecord(v, testKeyPrefix, w.readRaftEntry); err != nil || o.Offset != first || o.Index != 0 {
 			t.Errorf("its oldest is %+v, %v", o, err)
 		}
-		if o, err := OffsetAtAppendTime(v, testKeyPrefix, 5); err != nil || o != first {
+		if o, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, 5); err != nil || o != first {
 			t.Errorf("the offset at a time is %d, %v", o, err)
 		}
 		if _, ok, err := FindByTimestamp(v, testKeyPrefix, w.readRaftEntry, 0); ok || err != nil {

@@ -28,11 +28,11 @@ func FuzzStoredValue(f *testing.F) {
 	f.Add(uint8(stateKeySpace), []byte{}, appendPartitionState(nil, partitionState{highWatermark: -1, logAppendTimeMillis: -1}))
 	f.Add(uint8(stateKeySpace), []byte{}, appendPartitionState(nil, partitionState{highWatermark: 300, clusterVersion: raftcore.Version3, sessionExpiryCutoff: 7, dedupWindowTrimCutoff: 200}))
 	f.Add(uint8(stateKeySpace), []byte{}, appendPartitionState(nil, partitionState{highWatermark: 300, clusterVersion: raftcore.Version3, sessionExpiryCutoff: 200, dedupWindowTrimCutoff: 301}))
-	f.Add(uint8(offsetIndexKeySpace), id(300), appendIndexRow(nil, &offsetIndexRow{raftIndex: 9, logAppendTimeMillis: 5, recordCount: 300, skippedPayloadIndexes: []uint64{1, 200}}))
-	f.Add(uint8(offsetIndexKeySpace), id(math.MaxInt64), appendIndexRow(nil, &offsetIndexRow{raftIndex: 9, recordCount: math.MaxInt64}))
-	f.Add(uint8(offsetIndexKeySpace), []byte{1, 2, 3}, appendIndexRow(nil, &offsetIndexRow{raftIndex: 9, recordCount: 1, skippedPayloadIndexes: []uint64{2, 1}}))
+	f.Add(uint8(offsetIndexKeySpace), id(300), appendIndexRow(nil, &offsetIndexRow{raftIndex: 9, logAppendTimeMillis: 5, offsetCount: 300, skippedPayloadIndexes: []uint64{1, 200}}))
+	f.Add(uint8(offsetIndexKeySpace), id(math.MaxInt64), appendIndexRow(nil, &offsetIndexRow{raftIndex: 9, offsetCount: math.MaxInt64}))
+	f.Add(uint8(offsetIndexKeySpace), []byte{1, 2, 3}, appendIndexRow(nil, &offsetIndexRow{raftIndex: 9, offsetCount: 1, skippedPayloadIndexes: []uint64{2, 1}}))
 	f.Add(uint8(stateKeySpace), []byte{}, appendPartitionState(nil, partitionState{highWatermark: 300, logAppendTimeMillis: 5, clusterVersion: raftcore.Version4, openTimeIndexBlock: timeIndexBlock{7, -9}}))
-	f.Add(uint8(offsetIndexKeySpace), id(300), appendIndexRow(nil, &offsetIndexRow{raftIndex: 9, logAppendTimeMillis: math.MaxInt64, recordCount: 300, hasTimestamp: true, maxTimestamp: math.MinInt64}))
+	f.Add(uint8(offsetIndexKeySpace), id(300), appendIndexRow(nil, &offsetIndexRow{raftIndex: 9, logAppendTimeMillis: math.MaxInt64, offsetCount: 300, hasTimestamp: true, maxTimestamp: math.MinInt64}))
 	f.Add(uint8(timeIndexKeySpace), id(300), appendTimeIndexBlock(nil, 1<<40))
 	f.Add(uint8(sessionKeySpace), id(7), encodeProducerSession(3, 1<<33, 5, batchMeta{0, 1, 2}, batchMeta{math.MaxInt32, 300, 1 << 40}))
 	f.Add(uint8(sessionKeySpace), append(id(7), 1), encodeProducerSession(-1, 3, 5, batchMeta{-1, -1, -1}))
@@ -87,15 +87,15 @@ func decodeAndReencode(t *testing.T, space byte, key, value []byte) (againKey, a
 // successful Open, reads must succeed or report corruption. The test then applies entries and
 // checks that reopening gives the same state.
 func FuzzOpen(f *testing.F) {
-	one := appendIndexRow(nil, &offsetIndexRow{raftIndex: 3, logAppendTimeMillis: 5, recordCount: 3})
+	one := appendIndexRow(nil, &offsetIndexRow{raftIndex: 3, logAppendTimeMillis: 5, offsetCount: 3})
 	seed := func(next raftcore.Offset, firstRow, secondRow uint64, second []byte, session []byte) {
 		f.Add(appendPartitionState(nil, partitionState{highWatermark: next, logAppendTimeMillis: 5}), firstRow, one, secondRow, second, uint64(7), session, uint64(8), session)
 	}
 	seed(3, 0, 0, nil, encodeProducerSession(0, 3, 5, batchMeta{0, 3, 0}))
-	seed(4, 0, 3, appendIndexRow(nil, &offsetIndexRow{raftIndex: 5, logAppendTimeMillis: 5, recordCount: 1, skippedPayloadIndexes: []uint64{1}}), encodeProducerSession(2, math.MaxUint64, 5, batchMeta{math.MaxInt32, 3, 0}))
+	seed(4, 0, 3, appendIndexRow(nil, &offsetIndexRow{raftIndex: 5, logAppendTimeMillis: 5, offsetCount: 1, skippedPayloadIndexes: []uint64{1}}), encodeProducerSession(2, math.MaxUint64, 5, batchMeta{math.MaxInt32, 3, 0}))
 	f.Add(appendPartitionState(nil, partitionState{highWatermark: 3, logAppendTimeMillis: 5, clusterVersion: raftcore.Version3, sessionExpiryCutoff: 1, dedupWindowTrimCutoff: 2}), uint64(0), one, uint64(0), []byte(nil),
 		uint64(7), encodeProducerSession(0, 2, 5, batchMeta{0, 1, 0}, batchMeta{1, 1, 1}), uint64(8), encodeProducerSession(0, 1, 5, batchMeta{0, 1, 2}))
-	seed(math.MaxInt64, 0, math.MaxInt64-1, appendIndexRow(nil, &offsetIndexRow{raftIndex: 5, recordCount: 1}), nil)
+	seed(math.MaxInt64, 0, math.MaxInt64-1, appendIndexRow(nil, &offsetIndexRow{raftIndex: 5, offsetCount: 1}), nil)
 	f.Fuzz(func(t *testing.T, record []byte, first1 uint64, row1 []byte, first2 uint64, row2 []byte, id1 uint64, session1 []byte, id2 uint64, session2 []byte) {
 		w := &fixture{t: t, kv: store.NewMem(), raftEntryData: map[raftcore.Index][]byte{}, lastRaftIndex: 11, raftTerm: 3}
 		for i, payloads := range map[raftcore.Index][][]byte{3: {nonIdempotentBatch(3)}, 5: {nonIdempotentBatch(1), nonIdempotentBatch(2), nonIdempotentBatch(1)}, 7: {{}}} {
@@ -162,7 +162,7 @@ func checkReads(t *testing.T, w *fixture) {
 	}
 	for _, at := range []int64{math.MinInt64, 0, 6, math.MaxInt64} {
 		v := w.newStoreView()
-		if o, err := OffsetAtAppendTime(v, testKeyPrefix, at); err == nil && (o < start || o > high) || err != nil && !errors.Is(err, ErrCorrupt) {
+		if o, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, at); err == nil && (o < start || o > high) || err != nil && !errors.Is(err, ErrCorrupt) {
 			t.Errorf("time %d is offset %d of [%d, %d), %v", at, o, start, high, err)
 		}
 		if err := v.Close(); err != nil {

@@ -18,24 +18,29 @@ const (
 	offsetIndexKeySpace = 1
 	sessionKeySpace     = 2
 	timeIndexKeySpace   = 3
+	packKeySpace        = 4
+	passHistoryKeySpace = 5
 )
 
 // Format versions, stored in the first byte of each value. Older builds reject unknown formats, so
 // a new format is written only once the cluster version allows it. State format 3 requires
-// raftcore.Version3. State format 4 and row format 3 require raftcore.Version4.
+// raftcore.Version3. State format 4 and row format 3 require raftcore.Version4. State format 5 and
+// row format 4 require raftcore.Version8, and are written only where their fields are needed.
 const (
-	stateFormatLatest = 4
-	stateFormat3      = 3
-	stateFormat2      = 2
-	rowFormatLatest   = 3
-	rowFormat2        = 2
-	sessionFormat     = 1
-	timeBlockFormat   = 1
+	stateFormat5    = 5
+	stateFormat4    = 4
+	stateFormat3    = 3
+	stateFormat2    = 2
+	rowFormat4      = 4
+	rowFormat3      = 3
+	rowFormat2      = 2
+	sessionFormat   = 1
+	timeBlockFormat = 1
 )
 
 // Maximum encoded sizes, used to size buffers.
 const (
-	stateBytesMax     = 1 + 11*binary.MaxVarintLen64
+	stateBytesMax     = 1 + 17*binary.MaxVarintLen64
 	indexRowBytesMax  = 1 + 6*binary.MaxVarintLen64 // plus a varint per skipped payload
 	timeBlockBytesMax = 1 + binary.MaxVarintLen64
 	sessionBytesMax   = 1 + binary.MaxVarintLen16 + 2*binary.MaxVarintLen64 + 1 + dedupWindowBatches*(2*binary.MaxVarintLen32+binary.MaxVarintLen64)
@@ -51,9 +56,9 @@ type partitionState struct {
 	highWatermark       raftcore.Offset // offset of the next record
 	logStart            raftcore.Offset
 	logAppendTimeMillis int64 // "log time": the highest leader timestamp of any applied entry
-	// totalBytesWritten is the total size of all batches ever written. bytesBeforeLogStart is the
-	// size of the batches in Raft entries that have been completely deleted. The difference is the
-	// size of the retained batches.
+	// totalBytesWritten is the total size of all batches ever appended. bytesBeforeLogStart is the
+	// size of the batches in Raft entries that have been completely deleted or compacted. The
+	// difference is the size of the batches in the offset index.
 	totalBytesWritten, bytesBeforeLogStart uint64
 	lastDeletableRaftIndex                 raftcore.Index // last Raft entry whose records are all deleted, or 0
 
@@ -64,12 +69,22 @@ type partitionState struct {
 	sessionExpiryCutoff, dedupWindowTrimCutoff raftcore.Offset
 
 	openTimeIndexBlock timeIndexBlock // the time index block that is still being filled (from Version4)
+
+	compaction CompactionState
 }
 
+// rowsStart returns the first offset that is read through the offset index. Earlier offsets are
+// deleted, or are read from packs.
+func (b *partitionState) rowsStart() raftcore.Offset { return max(b.logStart, b.compaction.PackedEnd) }
+
+// hasPackedRange reports whether some retained offsets are read from packs.
+func (b *partitionState) hasPackedRange() bool { return b.compaction.PackedEnd > b.logStart }
+
 // retainedBytes returns the total size of the retained batches.
-func (b *partitionState) retainedBytes() int64 {
-	return int64(b.totalBytesWritten - b.bytesBeforeLogStart)
-}
+func (b *partitionState) retainedBytes() int64 { return b.rowBytes() + b.compaction.PackBytes }
+
+// rowBytes returns the total size of the batches in the offset index.
+func (b *partitionState) rowBytes() int64 { return int64(b.totalBytesWritten - b.bytesBeforeLogStart) }
 
 // offsetIndexRow is an entry of the offset index. It maps a range of offsets to the Raft entry that
 // holds them.
@@ -77,15 +92,16 @@ type offsetIndexRow struct {
 	firstOffset           raftcore.Offset // first offset; also the row's key
 	raftIndex             raftcore.Index
 	logAppendTimeMillis   int64    // highest leader timestamp up to this entry; never decreases
-	recordCount           int64    // number of records in accepted batches
+	offsetCount           int64    // number of offsets in the range, including any gaps
 	cumulativeBytesBefore uint64   // total size of all batches written before this row
 	skippedPayloadIndexes []uint64 // indexes of the entry's rejected batches and commands, ascending
 	hasTimestamp          bool     // whether entryMaxTimestamp is set; true in rows written from Version4 on
 	maxTimestamp          int64    // largest client timestamp of the row's records
+	keepsOffsets          bool     // the entry has a batch from MarkToKeepOffsets
 }
 
 func (r *offsetIndexRow) endOffset() raftcore.Offset {
-	return r.firstOffset + raftcore.Offset(r.recordCount)
+	return r.firstOffset + raftcore.Offset(r.offsetCount)
 }
 
 func appendKey(dst, prefix []byte, space byte, id uint64) []byte {
@@ -113,12 +129,15 @@ func stateFormatForVersion(v raftcore.Version) byte {
 	case !v.Has(raftcore.FeatureTimeIndex):
 		return stateFormat3
 	default:
-		return stateFormatLatest
+		return stateFormat4
 	}
 }
 
 func appendPartitionState(dst []byte, b partitionState) []byte {
 	version := stateFormatForVersion(b.clusterVersion)
+	if b.compaction != (CompactionState{}) {
+		version = stateFormat5
+	}
 	dst = append(dst, version)
 	dst = binary.AppendUvarint(dst, uint64(b.highWatermark))
 	dst = binary.AppendUvarint(dst, uint64(b.logStart))
@@ -131,23 +150,28 @@ func appendPartitionState(dst []byte, b partitionState) []byte {
 		dst = binary.AppendUvarint(dst, uint64(b.sessionExpiryCutoff))
 		dst = binary.AppendUvarint(dst, uint64(b.dedupWindowTrimCutoff))
 	}
-	if version >= stateFormatLatest {
+	if version >= stateFormat4 {
 		dst = binary.AppendUvarint(dst, b.openTimeIndexBlock.offsetIndexRowCount)
 		// The timestamp is stored relative to logAppendTimeMillis, which makes the varint short.
 		dst = binary.AppendVarint(dst, b.openTimeIndexBlock.maxTimestamp-b.logAppendTimeMillis)
+	}
+	if version >= stateFormat5 {
+		dst = b.compaction.appendTo(dst)
 	}
 	return dst
 }
 
 func appendIndexRow(dst []byte, r *offsetIndexRow) []byte {
 	version := byte(rowFormat2)
-	if r.hasTimestamp {
-		version = rowFormatLatest
+	if r.keepsOffsets {
+		version = rowFormat4
+	} else if r.hasTimestamp {
+		version = rowFormat3
 	}
 	dst = append(dst, version)
 	dst = binary.AppendUvarint(dst, uint64(r.raftIndex))
 	dst = binary.AppendVarint(dst, r.logAppendTimeMillis)
-	dst = binary.AppendUvarint(dst, uint64(r.recordCount))
+	dst = binary.AppendUvarint(dst, uint64(r.offsetCount))
 	dst = binary.AppendUvarint(dst, r.cumulativeBytesBefore)
 	if r.hasTimestamp {
 		dst = binary.AppendVarint(dst, r.maxTimestamp-r.logAppendTimeMillis)
@@ -212,6 +236,11 @@ func (f *varintFieldDecoder) uvarintAtMost(limit uint64) uint64 {
 	return v
 }
 
+// offset reads a uvarint that must be a valid offset.
+func (f *varintFieldDecoder) offset() raftcore.Offset {
+	return raftcore.Offset(f.uvarintAtMost(offsetMax))
+}
+
 func (f *varintFieldDecoder) varint() int64 {
 	v, n := binary.Varint(f.unreadBytes)
 	f.advance(n)
@@ -245,7 +274,7 @@ func loadPartitionState(v store.View, prefix []byte) (partitionState, error) {
 	if err != nil {
 		return partitionState{}, fmt.Errorf("partition: read the stored partition state: %w", err)
 	}
-	f := newVarintFieldDecoder(value, stateFormat2, stateFormatLatest)
+	f := newVarintFieldDecoder(value, stateFormat2, stateFormat5)
 	b := partitionState{highWatermark: raftcore.Offset(f.uvarintAtMost(offsetMax)), logStart: raftcore.Offset(f.uvarintAtMost(offsetMax)), logAppendTimeMillis: f.varint()}
 	b.totalBytesWritten, b.bytesBeforeLogStart, b.lastDeletableRaftIndex = f.uvarintAtMost(math.MaxInt64), f.uvarint(), raftcore.Index(f.uvarint())
 	if f.formatVersion >= stateFormat3 {
@@ -253,11 +282,15 @@ func loadPartitionState(v store.View, prefix []byte) (partitionState, error) {
 		b.sessionExpiryCutoff, b.dedupWindowTrimCutoff = raftcore.Offset(f.uvarintAtMost(uint64(b.highWatermark))), raftcore.Offset(f.uvarintAtMost(uint64(b.highWatermark)))
 		f.malformed = f.malformed || !b.clusterVersion.Has(raftcore.FeatureProducerExpiry) || b.sessionExpiryCutoff > b.dedupWindowTrimCutoff
 	}
-	if f.formatVersion >= stateFormatLatest {
+	if f.formatVersion >= stateFormat4 {
 		b.openTimeIndexBlock = timeIndexBlock{offsetIndexRowCount: f.uvarintAtMost(math.MaxInt32), maxTimestamp: b.logAppendTimeMillis + f.varint()}
 		f.malformed = f.malformed || !b.clusterVersion.Has(raftcore.FeatureTimeIndex)
 	}
-	if !f.fullyDecoded() || b.logStart > b.highWatermark || b.bytesBeforeLogStart > b.totalBytesWritten || b.logStart == b.highWatermark && b.retainedBytes() != 0 {
+	if f.formatVersion >= stateFormat5 {
+		b.compaction = f.readCompactionState(b.highWatermark)
+		f.malformed = f.malformed || !b.clusterVersion.Has(raftcore.FeatureCompaction) || !b.hasPackedRange() && b.compaction.PackBytes != 0
+	}
+	if !f.fullyDecoded() || b.logStart > b.highWatermark || b.bytesBeforeLogStart > b.totalBytesWritten || b.rowsStart() == b.highWatermark && b.rowBytes() != 0 {
 		return partitionState{}, corruptErrorf("cannot decode the stored partition state %x", value)
 	}
 	return b, nil
@@ -273,10 +306,10 @@ func idFromKey(prefix, key []byte) uint64 {
 }
 
 func decodeIndexRow(prefix, key, value []byte) (offsetIndexRow, error) {
-	f := newVarintFieldDecoder(value, rowFormat2, rowFormatLatest)
+	f := newVarintFieldDecoder(value, rowFormat2, rowFormat4)
 	r := offsetIndexRow{firstOffset: raftcore.Offset(idFromKey(prefix, key)), raftIndex: raftcore.Index(f.uvarint()),
-		logAppendTimeMillis: f.varint(), recordCount: int64(f.uvarintAtMost(offsetMax)), cumulativeBytesBefore: f.uvarint()}
-	if r.hasTimestamp = f.formatVersion >= rowFormatLatest; r.hasTimestamp {
+		logAppendTimeMillis: f.varint(), offsetCount: int64(f.uvarintAtMost(offsetMax)), cumulativeBytesBefore: f.uvarint(), keepsOffsets: f.formatVersion >= rowFormat4}
+	if r.hasTimestamp = f.formatVersion >= rowFormat3; r.hasTimestamp {
 		r.maxTimestamp = r.logAppendTimeMillis + f.varint()
 	}
 	// Each payload index takes at least one byte. Checking n against the remaining bytes keeps a
@@ -290,7 +323,7 @@ func decodeIndexRow(prefix, key, value []byte) (offsetIndexRow, error) {
 		r.skippedPayloadIndexes[i] = f.uvarint()
 		f.malformed = f.malformed || i > 0 && r.skippedPayloadIndexes[i] <= r.skippedPayloadIndexes[i-1]
 	}
-	if !f.fullyDecoded() || r.firstOffset < 0 || r.firstOffset > offsetMax || r.recordCount == 0 || r.endOffset() > offsetMax {
+	if !f.fullyDecoded() || r.firstOffset < 0 || r.firstOffset > offsetMax || r.offsetCount == 0 || r.endOffset() > offsetMax {
 		return offsetIndexRow{}, corruptErrorf("cannot decode the offset index entry with key %x and value %x", key, value)
 	}
 	return r, nil

@@ -32,7 +32,7 @@ func isMarkedForLogAppendTime(info *recordbatch.Info) bool {
 // fillLogAppendTime sets the timestamp of a stored batch from MarkForLogAppendTime. It verifies the
 // checksum first, because the new checksum would hide any corruption.
 func fillLogAppendTime(batch []byte, millis int64) error {
-	if _, err := recordbatch.Check(batch); err != nil {
+	if _, err := recordbatch.CheckStored(batch); err != nil {
 		return err
 	}
 	recordbatch.SetLogAppendTime(batch, millis)

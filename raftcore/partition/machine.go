@@ -20,7 +20,7 @@ const (
 
 // StateMachine is the replicated state machine of one partition.
 //
-// Invariant: the rows of the stored offset index cover [log start, high watermark) without gaps or
+// Invariant: the rows of the stored offset index cover [rowsStart, high watermark) without gaps or
 // overlaps. Open checks the first and the last row, and reads check the rows that they use.
 type StateMachine struct {
 	keyPrefix         []byte
@@ -28,10 +28,13 @@ type StateMachine struct {
 	partitionStateKey []byte
 	state             partitionState
 	producerSessions  producerSessionTable
+	packs             packDirectory
+	passHistory       PassHistory
 
 	// The following fields are temporary state for the Raft entry being applied.
 	skippedPayloadIndexes []uint64 // indexes of the entry's rejected batches and commands
 	entryMaxTimestamp     int64    // largest timestamp of the accepted records
+	entryKeepsOffsets     bool     // an accepted batch is from MarkToKeepOffsets
 	// offsetIndexStart is the offset at which the offset index starts after a truncation.
 	offsetIndexStart raftcore.Offset
 }
@@ -49,14 +52,17 @@ func Open(v store.View, prefix []byte, l Limits) (*StateMachine, error) {
 	if err := m.checkLastIndexRow(v); err != nil {
 		return nil, err
 	}
+	if err := m.loadPacks(v); err != nil {
+		return nil, err
+	}
 	return m, m.loadProducerSessions(v)
 }
 
 func (m *StateMachine) checkFirstIndexRow(v store.View) error {
-	if m.state.logStart == m.state.highWatermark {
+	if m.state.rowsStart() == m.state.highWatermark {
 		return nil
 	}
-	first, err := indexRowAt(v, m.keyPrefix, m.state.logStart, m.state.highWatermark)
+	first, err := indexRowAt(v, m.keyPrefix, m.state.rowsStart(), m.state.highWatermark)
 	if err != nil {
 		return err
 	}
@@ -68,7 +74,7 @@ func (m *StateMachine) checkFirstIndexRow(v store.View) error {
 }
 
 func (m *StateMachine) checkLastIndexRow(v store.View) error {
-	end := m.state.logStart
+	end := m.state.rowsStart()
 	var undecodable error
 	err := v.Scan(indexRowKey(m.keyPrefix, 0), indexRowKey(m.keyPrefix, -1), true, func(key, value []byte) bool {
 		var last offsetIndexRow
@@ -122,8 +128,8 @@ func (m *StateMachine) Bounds() (logStart, highWatermark raftcore.Offset) {
 // Bytes returns the total size of the retained record batches.
 func (m *StateMachine) Bytes() int64 { return m.state.retainedBytes() }
 
-// Discarded returns the index of the last Raft entry whose records are all deleted, or 0. Entries
-// up to it may be removed from the Raft log.
+// Discarded returns the index of the last Raft entry whose records are all deleted or compacted, or
+// 0. Entries up to it may be removed from the Raft log, except for those in TakeHeldEntries.
 func (m *StateMachine) Discarded() raftcore.Index { return m.state.lastDeletableRaftIndex }
 
 // Apply applies the record batches and control commands of a committed entry in order, and returns
@@ -134,11 +140,11 @@ func (m *StateMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.B
 	m.state.logAppendTimeMillis = max(m.state.logAppendTimeMillis, e.Time)
 	m.raiseClusterVersion(e.Version)
 	m.expireSessionsOnApply(len(e.Payloads), b)
-	m.skippedPayloadIndexes, m.entryMaxTimestamp = m.skippedPayloadIndexes[:0], math.MinInt64
+	m.skippedPayloadIndexes, m.entryMaxTimestamp, m.entryKeepsOffsets = m.skippedPayloadIndexes[:0], math.MinInt64, false
 	outcomes := make([]raftcore.Outcome, len(e.Payloads))
 	for i, payload := range e.Payloads {
 		var isCommand bool
-		if outcomes[i], isCommand = m.applyControlCommand(payload, at.Index, before.highWatermark, b); !isCommand {
+		if outcomes[i], isCommand = m.applyControlCommand(payload, at.Index, before.highWatermark, len(e.Payloads) == 1, b); !isCommand {
 			outcomes[i] = m.applyRecordBatch(payload)
 		}
 		if isCommand || outcomes[i].Verdict != raftcore.Accepted {
@@ -172,17 +178,20 @@ func (m *StateMachine) raiseClusterVersion(v raftcore.Version) {
 	m.state.clusterVersion = v
 }
 
-// applyControlCommand applies payload if it is a control command (a truncation, producer expiry or
-// time index backfill) that the cluster version supports. Otherwise it returns ok == false.
-func (m *StateMachine) applyControlCommand(payload []byte, at raftcore.Index, entryStart raftcore.Offset, b *store.Batch) (o raftcore.Outcome, ok bool) {
+// applyControlCommand applies payload if it is a control command that the cluster version supports.
+// Otherwise it returns ok == false. A Replacement must be the only payload of its entry.
+func (m *StateMachine) applyControlCommand(payload []byte, at raftcore.Index, entryStart raftcore.Offset, isOnlyPayload bool, b *store.Batch) (o raftcore.Outcome, ok bool) {
 	if t, ok := decodeTruncation(payload); ok && (t.Into == 0 || m.state.clusterVersion.Has(raftcore.FeatureDeleteRecords)) {
-		return m.applyTruncation(t, at, entryStart), true
+		return m.applyTruncation(t, at, entryStart, b), true
 	}
 	if f, ok := decodeProducerExpiry(payload); ok && m.state.clusterVersion.Has(raftcore.FeatureProducerExpiry) {
 		return m.applyProducerExpiry(f, entryStart), true
 	}
 	if s, ok := decodeTimeIndexBackfill(payload); ok && m.state.clusterVersion.Has(raftcore.FeatureTimeIndex) {
 		return m.applyTimeIndexBackfill(s, entryStart, b), true
+	}
+	if IsReplacement(payload) && isOnlyPayload && m.state.clusterVersion.Has(raftcore.FeatureCompaction) {
+		return m.applyReplacement(payload, at, b), true
 	}
 	return o, false
 }
@@ -191,9 +200,9 @@ func (m *StateMachine) applyRecordBatch(payload []byte) raftcore.Outcome {
 	if len(payload) > BatchBytesMax {
 		return raftcore.Outcome{Verdict: raftcore.TooLarge, Offset: -1}
 	}
-	info, err := recordbatch.ParseHeader(payload)
+	info, err := recordbatch.ParseStoredHeader(payload)
 	// The node that received an invalid batch reports the details to the client.
-	if err != nil || info.LogAppendTime && !m.state.clusterVersion.Has(raftcore.FeatureLogAppendTime) {
+	if err != nil || !m.hasValidOffsets(&info) || info.LogAppendTime && !m.state.clusterVersion.Has(raftcore.FeatureLogAppendTime) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
 	}
 	o := raftcore.Outcome{Offset: -1, Count: uint32(info.Count)}
@@ -204,6 +213,9 @@ func (m *StateMachine) applyRecordBatch(payload []byte) raftcore.Outcome {
 	var session slabRef
 	if info.ProducerID >= 0 {
 		o, session = m.checkProducerSequence(&info)
+	}
+	if o.Verdict == raftcore.Accepted && m.keepsOffsets(&info) && raftcore.Offset(info.BaseOffset) < m.state.highWatermark {
+		o.Verdict, o.Value = raftcore.Refused, ErrOffsetInUse
 	}
 	if isMarkedForLogAppendTime(&info) && (o.Verdict == raftcore.Accepted || o.Verdict == raftcore.Duplicate) {
 		info.MaxTimestamp, o.Value = m.state.logAppendTimeMillis, LogAppendTime(m.state.logAppendTimeMillis)
@@ -226,7 +238,10 @@ func (m *StateMachine) checkProducerSequence(info *recordbatch.Info) (o raftcore
 
 func (m *StateMachine) acceptBatch(info *recordbatch.Info, session slabRef) raftcore.Offset {
 	offset := m.state.highWatermark
-	m.state.highWatermark += raftcore.Offset(info.Count)
+	if m.keepsOffsets(info) {
+		offset, m.entryKeepsOffsets = raftcore.Offset(info.BaseOffset), true
+	}
+	m.state.highWatermark = offset + raftcore.Offset(info.LastOffsetDelta) + 1
 	m.entryMaxTimestamp = max(m.entryMaxTimestamp, info.MaxTimestamp)
 	if info.ProducerID >= 0 {
 		m.producerSessions.rememberAcceptedBatch(session, info.ProducerID, info.Epoch, batchMeta{info.BaseSequence, int32(info.Count), offset}, m.state.logAppendTimeMillis)
@@ -270,7 +285,7 @@ func (m *StateMachine) deleteOldestSession(b *store.Batch) {
 //
 // The keys and values share one allocation.
 func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before partitionState, b *store.Batch) {
-	if m.state.logStart != before.logStart {
+	if m.state.rowsStart() != before.rowsStart() {
 		m.deleteTruncatedIndexRows(b)
 	}
 	first := before.highWatermark
@@ -278,7 +293,7 @@ func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before parti
 	key := len(m.keyPrefix) + keySuffixBytes
 	buf := make([]byte, 0, stateBytesMax+2*key+indexRowBytesMax+timeBlockBytesMax+len(m.skippedPayloadIndexes)*binary.MaxVarintLen32+len(changed)*(key+sessionBytesMax))
 	if first != m.state.highWatermark {
-		r := offsetIndexRow{firstOffset: first, raftIndex: at.Index, logAppendTimeMillis: m.state.logAppendTimeMillis, recordCount: int64(m.state.highWatermark - first), cumulativeBytesBefore: before.totalBytesWritten, skippedPayloadIndexes: m.skippedPayloadIndexes}
+		r := offsetIndexRow{firstOffset: first, raftIndex: at.Index, logAppendTimeMillis: m.state.logAppendTimeMillis, offsetCount: int64(m.state.highWatermark - first), cumulativeBytesBefore: before.totalBytesWritten, skippedPayloadIndexes: m.skippedPayloadIndexes, keepsOffsets: m.entryKeepsOffsets}
 		if m.state.clusterVersion.Has(raftcore.FeatureTimeIndex) {
 			r.hasTimestamp, r.maxTimestamp = true, m.entryMaxTimestamp
 		}
@@ -301,12 +316,12 @@ func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before parti
 	b.Set(m.partitionStateKey, appendPartitionState(buf, m.state))
 }
 
-// deleteTruncatedIndexRows deletes the offset index rows and time index blocks before the log
-// start. It keeps the row that contains the log start.
+// deleteTruncatedIndexRows deletes the offset index rows and time index blocks before rowsStart.
+// It keeps the row that contains that offset.
 func (m *StateMachine) deleteTruncatedIndexRows(b *store.Batch) {
 	b.DeleteRange(indexRowKey(m.keyPrefix, 0), indexRowKey(m.keyPrefix, m.offsetIndexStart))
 	if m.state.clusterVersion.Has(raftcore.FeatureTimeIndex) {
-		b.DeleteRange(timeIndexBlockKey(m.keyPrefix, 0), timeIndexBlockKey(m.keyPrefix, m.state.logStart+1))
+		b.DeleteRange(timeIndexBlockKey(m.keyPrefix, 0), timeIndexBlockKey(m.keyPrefix, m.state.rowsStart()+1))
 	}
 }
 

@@ -79,14 +79,14 @@ func TestOpenRejectsCorruptState(t *testing.T) {
 		"session unreadable":         func(b *store.Batch) { b.Set(appendKey(nil, testKeyPrefix, sessionKeySpace, 7), []byte{1, 0, 3, 2, 6}) },
 		"record near overflow": func(b *store.Batch) {
 			b.Set(partitionStateKey(testKeyPrefix), appendPartitionState(nil, partitionState{highWatermark: math.MaxInt64}))
-			b.Set(indexRowKey(testKeyPrefix, 0), appendIndexRow(nil, &offsetIndexRow{raftIndex: 3, recordCount: math.MaxInt64}))
+			b.Set(indexRowKey(testKeyPrefix, 0), appendIndexRow(nil, &offsetIndexRow{raftIndex: 3, offsetCount: math.MaxInt64}))
 		},
 		"number in two bytes": func(b *store.Batch) { b.Set(partitionStateKey(testKeyPrefix), []byte{1, 0x83, 0, 0, 2}) },
 		"row under a long key": func(b *store.Batch) {
-			b.Set(append(indexRowKey(testKeyPrefix, 0), 0, 0, 0, 0, 0, 0, 0, 0), appendIndexRow(nil, &offsetIndexRow{raftIndex: 3, recordCount: 3}))
+			b.Set(append(indexRowKey(testKeyPrefix, 0), 0, 0, 0, 0, 0, 0, 0, 0), appendIndexRow(nil, &offsetIndexRow{raftIndex: 3, offsetCount: 3}))
 		},
 		"row that refuses backwards": func(b *store.Batch) {
-			b.Set(indexRowKey(testKeyPrefix, 0), appendIndexRow(nil, &offsetIndexRow{raftIndex: 3, recordCount: 3, skippedPayloadIndexes: []uint64{2, 1}}))
+			b.Set(indexRowKey(testKeyPrefix, 0), appendIndexRow(nil, &offsetIndexRow{raftIndex: 3, offsetCount: 3, skippedPayloadIndexes: []uint64{2, 1}}))
 		},
 		"session of no producer": func(b *store.Batch) {
 			b.Set(appendKey(nil, testKeyPrefix, sessionKeySpace, math.MaxUint64), encodeProducerSession(0, 1, 1, batchMeta{0, 1, 0}))

@@ -28,13 +28,22 @@ type ReadOptions struct {
 // store.View as the offset index lookup. The caller owns the data and may modify it.
 type RaftEntrySource func(i raftcore.Index) (raftcore.Position, []byte, error)
 
+// EntriesIn returns the source of the Raft entries of group g in v.
+func EntriesIn(v store.View, g raftcore.GroupID, generation uint64) RaftEntrySource {
+	return func(i raftcore.Index) (raftcore.Position, []byte, error) {
+		return store.ReadEntryData(v, g, generation, i)
+	}
+}
+
 // Chunk is the result of a Read: consecutive record batches and the partition's bounds.
 type Chunk struct {
 	Batches [][]byte // with base offset and leader epoch set; owned by the caller
-	// Next is the offset after the last batch. If there are no batches, it is the requested offset.
+	// Next is the offset at which to continue. Batches holds every record from the requested offset
+	// up to Next. Only a read at the high watermark returns no batches.
 	Next          raftcore.Offset
 	HighWatermark raftcore.Offset
 	LogStart      raftcore.Offset
+	Compaction    CompactionState
 }
 
 // ReadBounds returns the log start and the high watermark stored in v. See StateMachine.Bounds.
@@ -43,55 +52,56 @@ func ReadBounds(v store.View, prefix []byte) (logStart, highWatermark raftcore.O
 	return b.logStart, b.highWatermark, err
 }
 
-// Read returns about opts.MaxBytes of batches, starting with the batch that contains offset from.
-// That batch may begin before from, and is returned even if it exceeds the limit. If from is the
-// high watermark, the chunk is empty. If from is outside the log, the error is an *OutOfRangeError.
+// Read returns about opts.MaxBytes of batches, starting with the first batch that has a record at
+// or after offset from. That batch may begin before from, and is returned even if it exceeds the
+// limit. If from is the high watermark, the chunk is empty. If from is outside the log, the error
+// is an *OutOfRangeError.
 func Read(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset, opts ReadOptions) (Chunk, error) {
-	b, err := loadPartitionState(v, prefix)
-	if err != nil {
+	f := readResultBuilder{entrySource: src, bytesLeft: opts.MaxBytes, withAppendTimes: opts.WithAppendTimes}
+	if err := f.read(v, prefix, from, &opts); err != nil {
 		return Chunk{}, err
-	}
-	if from < b.logStart || from > b.highWatermark {
-		return Chunk{}, &OutOfRangeError{from, b.logStart, b.highWatermark}
-	}
-	f := readResultBuilder{result: Chunk{Next: from, HighWatermark: b.highWatermark, LogStart: b.logStart}, entrySource: src, bytesLeft: opts.MaxBytes, withAppendTimes: opts.WithAppendTimes}
-	scan := cmp.Or(opts.IndexRowsPerScan, indexRowsPerScan)
-	for f.result.Next < b.highWatermark && !f.byteLimitReached && !f.indexRowExceededLimit {
-		rows, err := indexRowsFrom(v, prefix, f.result.Next, b.highWatermark, scan)
-		if err != nil {
-			return Chunk{}, err
-		}
-		rows = f.indexRowsWithinByteLimit(rows, &b, opts.BeforeRead)
-		for i := 0; i < len(rows) && !f.byteLimitReached; i++ {
-			if err := f.addBatchesOfIndexRow(&rows[i]); err != nil {
-				return Chunk{}, err
-			}
-		}
 	}
 	return f.result, nil
 }
 
-// OffsetAtAppendTime returns the offset of the first record that was appended at or after
-// timestampMillis, by the leaders' clocks. It returns the high watermark if there is none.
-func OffsetAtAppendTime(v store.View, prefix []byte, timestampMillis int64) (raftcore.Offset, error) {
-	b, err := loadPartitionState(v, prefix)
-	if err != nil {
-		return 0, err
+// ReadStored is like Read, but also returns the header and append time of each batch. It returns
+// the rest of the last Raft entry even if that exceeds maxBytes, so that no entry is read twice.
+func ReadStored(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset, maxBytes int) ([]StoredBatch, error) {
+	f := readResultBuilder{entrySource: src, bytesLeft: maxBytes, collectsStored: true}
+	if err := f.read(v, prefix, from, &ReadOptions{}); err != nil {
+		return nil, err
 	}
-	o, err := b.searchIndexRows(v, prefix, func(r *offsetIndexRow, millis int64) bool { return r.logAppendTimeMillis >= millis }, timestampMillis)
-	return max(o, b.logStart), err // the index row may begin before the log start
+	return f.stored, nil
 }
 
-// AppendTimeAtOffset returns the append time of the first record at or after offset from, by the
-// leaders' clocks. It returns false if there is no such record.
-func AppendTimeAtOffset(v store.View, prefix []byte, from raftcore.Offset) (millis int64, ok bool, err error) {
+func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offset, opts *ReadOptions) error {
 	b, err := loadPartitionState(v, prefix)
-	from = max(from, b.logStart)
-	if err != nil || from >= b.highWatermark {
-		return 0, false, err
+	if err != nil {
+		return err
 	}
-	r, err := indexRowAt(v, prefix, from, b.highWatermark)
-	return r.logAppendTimeMillis, err == nil, err
+	if from < b.logStart || from > b.highWatermark {
+		return &OutOfRangeError{from, b.logStart, b.highWatermark}
+	}
+	f.result = Chunk{Next: from, HighWatermark: b.highWatermark, LogStart: b.logStart, Compaction: b.compaction}
+	for f.result.Next < b.compaction.PackedEnd && !f.isFull() {
+		if err := f.addNextPack(v, prefix, opts.BeforeRead); err != nil {
+			return err
+		}
+	}
+	scan := cmp.Or(opts.IndexRowsPerScan, indexRowsPerScan)
+	for f.result.Next < b.highWatermark && !f.isFull() {
+		rows, err := indexRowsFrom(v, prefix, f.result.Next, b.highWatermark, scan)
+		if err != nil {
+			return err
+		}
+		rows = f.indexRowsWithinByteLimit(rows, &b, opts.BeforeRead)
+		for i := 0; i < len(rows) && !f.byteLimitReached; i++ {
+			if err := f.addBatchesOfIndexRow(&rows[i]); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // indexRowAt returns the offset index row that contains offset o. It returns ErrCorrupt if there is
@@ -141,12 +151,39 @@ func indexRowsFrom(v store.View, prefix []byte, o, end raftcore.Offset, limit in
 
 // readResultBuilder collects the batches of a Chunk, up to a byte limit.
 type readResultBuilder struct {
-	result                Chunk
-	entrySource           RaftEntrySource
-	bytesLeft             int
-	withAppendTimes       bool // put each batch's append time in its leader epoch field
-	byteLimitReached      bool // a batch did not fit, so no more are added
-	indexRowExceededLimit bool // an index row's batches did not fit, so no more rows are loaded
+	result             Chunk
+	entrySource        RaftEntrySource
+	bytesLeft          int
+	withAppendTimes    bool // put each batch's append time in its leader epoch field
+	byteLimitReached   bool // a batch did not fit, so no more are added
+	entryExceededLimit bool // the batches of a Raft entry did not fit, so no more entries are read
+
+	// If collectsStored is set, batches are also added to stored, and entries are added whole.
+	collectsStored bool
+	stored         []StoredBatch
+}
+
+func (f *readResultBuilder) isFull() bool { return f.byteLimitReached || f.entryExceededLimit }
+
+// addNextPack adds the batches of the next pack to the chunk. If no pack is left, it skips to the
+// end of the packed range.
+func (f *readResultBuilder) addNextPack(v store.View, prefix []byte, beforeRead func(int)) error {
+	p, found, err := FindPack(v, prefix, f.result.Next, nil)
+	if err != nil || !found {
+		f.result.Next = f.result.Compaction.PackedEnd
+		return err
+	}
+	if f.entryExceededLimit = len(f.result.Batches) > 0 && p.Bytes > int64(f.bytesLeft); f.entryExceededLimit {
+		return nil
+	}
+	if beforeRead != nil {
+		beforeRead(int(p.Bytes))
+	}
+	batches, err := ReadPack(f.entrySource, &p)
+	for i := 0; i < len(batches) && !f.byteLimitReached; i++ {
+		f.addBatch(&batches[i])
+	}
+	return err
 }
 
 // indexRowsWithinByteLimit returns the leading index rows whose batches fit completely in the
@@ -157,7 +194,7 @@ func (f *readResultBuilder) indexRowsWithinByteLimit(rows []offsetIndexRow, b *p
 	for i := range rows {
 		size := batchBytesOfFirstRow(rows[i:], b)
 		if (i > 0 || len(f.result.Batches) > 0) && size > f.bytesLeft-bytes {
-			rows, f.indexRowExceededLimit = rows[:i], true
+			rows, f.entryExceededLimit = rows[:i], true
 			break
 		}
 		bytes += size
@@ -194,17 +231,13 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 	if err != nil {
 		return corruptErrorf("cannot read records from Raft entry %d: %v", r.raftIndex, err)
 	}
-	epoch := int32(min(at.Term, math.MaxInt32))
-	if f.withAppendTimes {
-		epoch = int32(uint32(r.logAppendTimeMillis / 1000)) // overflows in the year 2106
-	}
 	offset, refused := r.firstOffset, r.skippedPayloadIndexes
 	for i, payload := range e.Payloads {
 		if len(refused) > 0 && refused[0] == uint64(i) {
 			refused = refused[1:]
 			continue
 		}
-		info, err := recordbatch.ParseHeader(payload)
+		info, err := recordbatch.ParseStoredHeader(payload)
 		if err != nil {
 			return corruptErrorf("Raft entry %d has an invalid header in record batch %d: %v", r.raftIndex, i, err)
 		}
@@ -212,11 +245,16 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 			if err := fillLogAppendTime(payload, r.logAppendTimeMillis); err != nil {
 				return corruptErrorf("cannot read record batch %d of Raft entry %d: %v", i, r.raftIndex, err)
 			}
+			info.MaxTimestamp = r.logAppendTimeMillis
 		}
-		if f.addBatch(payload, offset, info.Count, epoch); f.byteLimitReached {
+		if !r.keepsOffsets || info.LeaderEpoch != keepOffsetsMark {
+			info.BaseOffset = int64(offset)
+		}
+		info.LeaderEpoch = epochOfTerm(at.Term)
+		if f.addBatch(&StoredBatch{payload, info, r.logAppendTimeMillis}); f.byteLimitReached {
 			return nil
 		}
-		offset += raftcore.Offset(info.Count)
+		offset = raftcore.Offset(info.EndOffset())
 	}
 	if offset != r.endOffset() {
 		return corruptErrorf("the records in Raft entry %d end at offset %d, but the offset index expects them to end at offset %d", r.raftIndex, offset, r.endOffset())
@@ -224,20 +262,30 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 	return nil
 }
 
+// epochOfTerm returns the Kafka leader epoch of a Raft term.
+func epochOfTerm(term uint64) int32 { return int32(min(term, math.MaxInt32)) }
+
 // addBatch adds one batch to the chunk, unless it ends before the requested offset or does not fit.
+// It writes the base offset and leader epoch from b.Info into the batch.
+//
 // The batch is not copied, so it keeps its whole Raft entry in memory. That wastes little, because
 // only the first and last entry of a chunk can be partly used.
-func (f *readResultBuilder) addBatch(payload []byte, offset raftcore.Offset, count int, epoch int32) {
-	end := offset + raftcore.Offset(count)
-	if end <= f.result.Next {
+func (f *readResultBuilder) addBatch(b *StoredBatch) {
+	if b.EndOffset() <= f.result.Next {
 		return
 	}
-	if len(f.result.Batches) > 0 && len(payload) > f.bytesLeft {
+	if f.collectsStored {
+		f.stored = append(f.stored, *b)
+	} else if len(f.result.Batches) > 0 && len(b.Data) > f.bytesLeft {
 		f.byteLimitReached = true
 		return
 	}
-	recordbatch.SetBase(payload, int64(offset), epoch)
-	f.result.Batches = append(f.result.Batches, payload)
-	f.result.Next = end
-	f.bytesLeft -= len(payload)
+	epoch := b.Info.LeaderEpoch
+	if f.withAppendTimes {
+		epoch = int32(uint32(b.AppendMillis / 1000)) // overflows in the year 2106
+	}
+	recordbatch.SetBase(b.Data, b.Info.BaseOffset, epoch)
+	f.result.Batches = append(f.result.Batches, b.Data)
+	f.result.Next = b.EndOffset()
+	f.bytesLeft -= len(b.Data)
 }

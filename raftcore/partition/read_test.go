@@ -75,11 +75,11 @@ func TestReadOutOfRangeReportsBounds(t *testing.T) {
 	if c, err := w.readBatches(7, 1); err != nil || baseOffsets(c)[0] != 5 || c.LogStart != 7 {
 		t.Fatalf("%+v, %v", c, err)
 	}
-	if o, err := OffsetAtAppendTime(w.newStoreView(), testKeyPrefix, 0); err != nil || o != 7 {
+	if o, err := OffsetAtAppendTime(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 0); err != nil || o != 7 {
 		t.Fatalf("the first time is at %d, %v", o, err)
 	}
 	// Offset 3 is before the log start, so the result is for the first retained record.
-	if at, ok, err := AppendTimeAtOffset(w.newStoreView(), testKeyPrefix, 3); at != 1 || !ok || err != nil {
+	if at, ok, err := AppendTimeAtOffset(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 3); at != 1 || !ok || err != nil {
 		t.Fatalf("stored at %d, %v, %v", at, ok, err)
 	}
 }
@@ -92,7 +92,7 @@ func TestReadEmptyPartition(t *testing.T) {
 	if start, high, err := ReadBounds(w.newStoreView(), testKeyPrefix); start != 0 || high != 0 || err != nil {
 		t.Fatalf("%d, %d, %v", start, high, err)
 	}
-	if o, err := OffsetAtAppendTime(w.newStoreView(), testKeyPrefix, 5); o != 0 || err != nil {
+	if o, err := OffsetAtAppendTime(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 5); o != 0 || err != nil {
 		t.Fatalf("%d, %v", o, err)
 	}
 }
@@ -164,11 +164,11 @@ func TestOffsetAtAppendTimeMatchesScan(t *testing.T) {
 		for want < len(times) && times[want] < at {
 			want++
 		}
-		if got, err := OffsetAtAppendTime(w.newStoreView(), testKeyPrefix, at); err != nil || got != raftcore.Offset(want) {
+		if got, err := OffsetAtAppendTime(w.newStoreView(), testKeyPrefix, w.readRaftEntry, at); err != nil || got != raftcore.Offset(want) {
 			t.Fatalf("got %d, %v, want %d", got, err, want)
 		}
 		for o := range len(times) + 1 {
-			millis, ok, err := AppendTimeAtOffset(w.newStoreView(), testKeyPrefix, raftcore.Offset(o))
+			millis, ok, err := AppendTimeAtOffset(w.newStoreView(), testKeyPrefix, w.readRaftEntry, raftcore.Offset(o))
 			if err != nil || ok != (o < len(times)) || ok && millis != times[o] {
 				t.Fatalf("record %d of %v was stored at %d, %v, %v", o, times, millis, ok, err)
 			}

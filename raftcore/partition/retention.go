@@ -32,15 +32,19 @@ func (r Retention) At(nowMillis int64) Retention {
 // Oldest describes the first retained record. It stays valid until the log start moves.
 type Oldest struct {
 	Offset     raftcore.Offset // the log start offset
-	Index      raftcore.Index  // the record's Raft entry; 0 if the partition is empty
+	Index      raftcore.Index  // the record's Raft entry; 0 if there is none or it is a pack
 	TimeMillis int64           // the entry's append time; math.MaxInt64 if the partition is empty
 }
 
 // LoadOldestRecord reads the position and log time of the first retained record.
-func LoadOldestRecord(v store.View, prefix []byte) (Oldest, error) {
+func LoadOldestRecord(v store.View, prefix []byte, src RaftEntrySource) (Oldest, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil || b.logStart == b.highWatermark {
 		return Oldest{Offset: b.logStart, TimeMillis: math.MaxInt64}, err
+	}
+	if b.hasPackedRange() {
+		millis, _, err := b.appendTimeAtOffset(v, prefix, src, b.logStart)
+		return Oldest{Offset: b.logStart, TimeMillis: millis}, err
 	}
 	r, err := indexRowAt(v, prefix, b.logStart, b.highWatermark)
 	return Oldest{b.logStart, r.raftIndex, r.logAppendTimeMillis}, err
@@ -61,37 +65,78 @@ func (r Retention) Due(o Oldest, bytes, nowMillis int64) bool {
 
 // Truncation returns the command that the leader should propose to enforce r at nowMillis, or false
 // if none is needed. The result depends only on the view and the time, and takes a few seeks to
-// compute.
-func (r Retention) Truncation(v store.View, prefix []byte, nowMillis int64) (Truncation, bool, error) {
+// compute. In a compacted partition it also reads the deleted packs' keys, and at most one pack.
+func (r Retention) Truncation(v store.View, prefix []byte, src RaftEntrySource, nowMillis int64) (Truncation, bool, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil || b.logStart == b.highWatermark {
 		return Truncation{}, false, err
 	}
 	to := b.logStart
 	if r.Millis > 0 {
-		if to, err = b.searchIndexRows(v, prefix, func(r *offsetIndexRow, horizon int64) bool { return r.logAppendTimeMillis >= horizon }, nowMillis-r.Millis); err != nil {
+		if to, err = b.endOfBatchesBefore(v, prefix, src, nowMillis-r.Millis); err != nil {
 			return Truncation{}, false, err
 		}
 	}
 	if r.Bytes > 0 && b.retainedBytes() > r.Bytes {
-		// Find the first index row at which truncating would leave fewer than r.Bytes, and truncate
-		// to the row before it.
-		keep := int64(b.totalBytesWritten) - r.Bytes
-		after, err := b.searchIndexRows(v, prefix, func(r *offsetIndexRow, keep int64) bool { return int64(r.cumulativeBytesBefore) > keep }, keep)
+		bySize, err := b.startOfLastBytes(v, prefix, r.Bytes)
 		if err != nil {
 			return Truncation{}, false, err
 		}
-		last, err := indexRowAt(v, prefix, after-1, b.highWatermark)
-		if err != nil {
-			return Truncation{}, false, err
-		}
-		to = max(to, last.firstOffset)
+		to = max(to, bySize)
 	}
 	if to <= b.logStart {
 		return Truncation{}, false, nil
 	}
 	t, err := b.newTruncationToOffset(v, prefix, to)
 	return t, err == nil, err
+}
+
+// startOfLastBytes returns the start of the newest rows and packs that together have at least the
+// given size. The partition must be larger than that.
+func (b *partitionState) startOfLastBytes(v store.View, prefix []byte, bytes int64) (raftcore.Offset, error) {
+	if b.rowBytes() < bytes {
+		start, excess := b.logStart, b.retainedBytes()-bytes
+		_, _, err := FindPack(v, prefix, b.logStart, func(p *Pack) bool {
+			if excess -= p.Bytes; excess >= 0 {
+				start = p.EndOffset
+			}
+			return excess < 0
+		})
+		return start, err
+	}
+	// Find the first index row at which truncating would leave too few bytes, and return the row
+	// before it.
+	keep := int64(b.totalBytesWritten) - bytes
+	after, err := b.searchIndexRows(v, prefix, func(r *offsetIndexRow, keep int64) bool { return int64(r.cumulativeBytesBefore) > keep }, keep)
+	if err != nil {
+		return 0, err
+	}
+	last, err := indexRowAt(v, prefix, after-1, b.highWatermark)
+	return max(last.firstOffset, b.rowsStart()), err
+}
+
+// StartOfLastRowBytes returns the first offset of the newest Raft entries that together have at
+// most the given size. It considers only entries that have not been compacted.
+func StartOfLastRowBytes(v store.View, prefix []byte, bytes int64) (raftcore.Offset, error) {
+	b, err := loadPartitionState(v, prefix)
+	if err != nil || b.rowBytes() <= bytes {
+		return b.rowsStart(), err
+	}
+	return b.searchIndexRows(v, prefix, func(r *offsetIndexRow, before int64) bool { return int64(r.cumulativeBytesBefore) >= before }, int64(b.totalBytesWritten)-bytes)
+}
+
+// RowBytesBefore returns the total size of the uncompacted Raft entries that end at or before
+// offset o.
+func RowBytesBefore(v store.View, prefix []byte, o raftcore.Offset) (int64, error) {
+	switch b, err := loadPartitionState(v, prefix); {
+	case err != nil || o <= b.rowsStart():
+		return 0, err
+	case o >= b.highWatermark:
+		return b.rowBytes(), nil
+	default:
+		r, err := indexRowAt(v, prefix, o, b.highWatermark)
+		return int64(r.cumulativeBytesBefore - b.bytesBeforeLogStart), err
+	}
 }
 
 // NewTruncationToOffset returns the command that deletes the records before an arbitrary offset,
@@ -111,19 +156,27 @@ func NewTruncationToOffset(v store.View, prefix []byte, to raftcore.Offset) (Tru
 
 // newTruncationToOffset builds the Truncation for an offset after the log start.
 func (b *partitionState) newTruncationToOffset(v store.View, prefix []byte, to raftcore.Offset) (Truncation, error) {
+	if to <= b.compaction.PackedEnd {
+		return Truncation{To: to}, nil
+	}
 	if to < b.highWatermark {
-		r, err := indexRowAt(v, prefix, to, b.highWatermark)
-		return Truncation{To: to, Bytes: r.cumulativeBytesBefore, Discard: r.raftIndex - 1, Into: int64(to - r.firstOffset)}, err
+		return b.truncationToRow(v, prefix, to)
 	}
 	r, err := indexRowAt(v, prefix, to-1, b.highWatermark)
 	return Truncation{To: to, Bytes: b.totalBytesWritten, Discard: r.raftIndex}, err
+}
+
+// truncationToRow builds the Truncation for an offset in the offset index.
+func (b *partitionState) truncationToRow(v store.View, prefix []byte, to raftcore.Offset) (Truncation, error) {
+	r, err := indexRowAt(v, prefix, to, b.highWatermark)
+	return Truncation{To: to, Bytes: r.cumulativeBytesBefore, Discard: r.raftIndex - 1, Into: int64(to - r.firstOffset)}, err
 }
 
 // searchIndexRows finds the first offset index row for which matches(row, limit) is true, and
 // returns its first offset. It returns the high watermark if there is none. It is a binary search,
 // so matches must also be true for all later rows. Each probe costs one seek.
 func (b *partitionState) searchIndexRows(v store.View, prefix []byte, matches func(*offsetIndexRow, int64) bool, limit int64) (raftcore.Offset, error) {
-	lo, hi := b.logStart, b.highWatermark // matches is false before offset lo and true from hi on
+	lo, hi := b.rowsStart(), b.highWatermark // matches is false before offset lo and true from hi on
 	for lo < hi {
 		r, err := indexRowAt(v, prefix, lo+(hi-lo)/2, b.highWatermark)
 		if err != nil {

@@ -114,5 +114,5 @@ func MarkAsOldestUnacked(batch []byte) { recordbatch.SetBase(batch, oldestUnacke
 
 // canStartSession reports whether a batch may be the first of a producer that has no session.
 func (m *StateMachine) canStartSession(info *recordbatch.Info) bool {
-	return info.BaseSequence == 0 || info.BaseOffset == oldestUnackedMark && m.state.clusterVersion.Has(raftcore.FeatureResumeProducer)
+	return info.BaseSequence == 0 || info.BaseOffset == oldestUnackedMark && !m.keepsOffsets(info) && m.state.clusterVersion.Has(raftcore.FeatureResumeProducer)
 }

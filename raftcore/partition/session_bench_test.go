@@ -35,7 +35,7 @@ func BenchmarkOpenAMillionSessions(b *testing.B) {
 	w := newFixture(b)
 	stored := new(store.Batch)
 	stored.Set(partitionStateKey(testKeyPrefix), appendPartitionState(nil, partitionState{highWatermark: sessions, logAppendTimeMillis: 5}))
-	stored.Set(indexRowKey(testKeyPrefix, 0), appendIndexRow(nil, &offsetIndexRow{raftIndex: 3, logAppendTimeMillis: 5, recordCount: sessions}))
+	stored.Set(indexRowKey(testKeyPrefix, 0), appendIndexRow(nil, &offsetIndexRow{raftIndex: 3, logAppendTimeMillis: 5, offsetCount: sessions}))
 	for i := range uint64(sessions) {
 		// Shuffle the offsets, so that producer ID order differs from offset order, as in a real
 		// cluster.

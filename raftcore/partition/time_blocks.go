@@ -76,7 +76,7 @@ func (m *StateMachine) applyTimeIndexBackfill(s TimeIndexBackfill, entryStart ra
 	switch {
 	case s.EndOffset > entryStart:
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
-	case s.EndOffset <= m.state.logStart: // the block's records have since been deleted
+	case s.EndOffset <= m.state.rowsStart(): // the block's records have since been deleted or compacted
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: m.state.logStart}
 	}
 	b.Set(timeIndexBlockKey(m.keyPrefix, s.EndOffset), appendTimeIndexBlock(nil, s.MaxTimestamp))
@@ -104,11 +104,12 @@ func NextTimeIndexBackfill(v store.View, prefix []byte, src RaftEntrySource, sho
 		if err != nil {
 			return TimeIndexBackfill{}, false, err
 		}
-		if err := s.forEachBatch(&r, func(b *parsedBatch) error {
-			sum.MaxTimestamp = max(sum.MaxTimestamp, b.info.MaxTimestamp)
-			return nil
-		}); err != nil {
+		batches, err := s.batchesOfRow(&r)
+		if err != nil {
 			return TimeIndexBackfill{}, false, err
+		}
+		for i := range batches {
+			sum.MaxTimestamp = max(sum.MaxTimestamp, batches[i].Info.MaxTimestamp)
 		}
 		sum.EndOffset = r.endOffset()
 	}

@@ -34,10 +34,14 @@ func FindByTimestamp(v store.View, prefix []byte, src RaftEntrySource, millis in
 // is empty.
 func FindMaxTimestamp(v store.View, prefix []byte, src RaftEntrySource) (Timed, bool, error) {
 	s, err := newTimeSearch(v, prefix, src)
-	if err != nil || s.offsetIndexStart == s.highWatermark {
+	if err != nil || s.logStart == s.highWatermark {
 		return Timed{}, false, err
 	}
-	latest, end := int64(math.MinInt64), s.highWatermark
+	latest, err := s.maxTimestampInPacks()
+	if err != nil {
+		return Timed{}, false, err
+	}
+	end := s.highWatermark
 	complete, err := s.forEachTimeIndexBlock(s.offsetIndexStart, func(begin, e raftcore.Offset, l int64) bool {
 		if begin == s.offsetIndexStart {
 			// Rescan the first block below, because its maximum may be from a deleted record.
@@ -74,10 +78,10 @@ type timeSearch struct {
 func newTimeSearch(v store.View, prefix []byte, src RaftEntrySource) (*timeSearch, error) {
 	b, err := loadPartitionState(v, prefix)
 	s := &timeSearch{partitionState: b, view: v, keyPrefix: prefix, entrySource: src, offsetIndexStart: b.highWatermark, firstTimeIndexedOffset: b.highWatermark}
-	if err != nil || b.logStart == b.highWatermark {
+	if err != nil || b.rowsStart() == b.highWatermark {
 		return s, err
 	}
-	r, err := indexRowAt(v, prefix, b.logStart, b.highWatermark)
+	r, err := indexRowAt(v, prefix, b.rowsStart(), b.highWatermark)
 	if s.offsetIndexStart, s.firstTimeIndexedOffset = r.firstOffset, r.firstOffset; err == nil && !r.hasTimestamp {
 		s.firstTimeIndexedOffset, err = b.searchIndexRows(v, prefix, func(r *offsetIndexRow, _ int64) bool { return r.hasTimestamp }, 0)
 	}
@@ -110,6 +114,9 @@ func (s *timeSearch) forEachTimeIndexBlock(from raftcore.Offset, f func(begin, e
 }
 
 func (s *timeSearch) findAtOrAfterTimestamp(millis int64) (Timed, bool, error) {
+	if found, ok, err := s.findInPacks(millis); ok || err != nil {
+		return found, ok, err
+	}
 	for from := s.offsetIndexStart; from < s.highWatermark; {
 		begin, end := s.highWatermark, s.highWatermark
 		complete, err := s.forEachTimeIndexBlock(from, func(b, e raftcore.Offset, latest int64) bool {
@@ -138,7 +145,7 @@ func (s *timeSearch) findAtOrAfterTimestamp(millis int64) (Timed, bool, error) {
 func (s *timeSearch) findTimestampInBlock(begin, end raftcore.Offset, millis int64) (found Timed, ok bool, err error) {
 	for begin < end && !ok && err == nil {
 		var r offsetIndexRow
-		if r, err = s.firstRowReachingTimestamp(begin, end, millis); err != nil || r.recordCount == 0 {
+		if r, err = s.firstRowReachingTimestamp(begin, end, millis); err != nil || r.offsetCount == 0 {
 			break
 		}
 		err = s.forEachRecord(&r, millis, func(t Timed) bool {
@@ -159,7 +166,7 @@ func (s *timeSearch) firstRowReachingTimestamp(begin, end raftcore.Offset, milli
 		if undecodable = err; err == nil && (!r.hasTimestamp || r.maxTimestamp >= millis) {
 			found = r
 		}
-		return err == nil && found.recordCount == 0
+		return err == nil && found.offsetCount == 0
 	})
 	return found, errors.Join(err, undecodable)
 }
@@ -169,10 +176,10 @@ func (s *timeSearch) firstRowReachingTimestamp(begin, end raftcore.Offset, milli
 func (s *timeSearch) maxTimestampBefore(end raftcore.Offset, floor int64) (int64, error) {
 	for begin := s.offsetIndexStart; begin < end; {
 		r, err := s.firstRowReachingTimestamp(begin, end, floor)
-		if err != nil || r.recordCount == 0 {
+		if err != nil || r.offsetCount == 0 {
 			return floor, err
 		}
-		if r.hasTimestamp && r.firstOffset >= s.logStart {
+		if r.hasTimestamp && r.firstOffset >= s.rowsStart() {
 			floor = max(floor, r.maxTimestamp)
 		} else if err := s.forEachRecord(&r, floor, func(t Timed) bool {
 			floor = max(floor, t.TimeMillis)
@@ -185,51 +192,92 @@ func (s *timeSearch) maxTimestampBefore(end raftcore.Offset, floor int64) (int64
 	return floor, nil
 }
 
-// parsedBatch is an encoded batch with its decoded header.
-type parsedBatch struct {
-	data []byte
-	info recordbatch.Info
+// findInPacks returns the first record in a pack with a timestamp of at least millis.
+func (s *timeSearch) findInPacks(millis int64) (found Timed, ok bool, err error) {
+	for from := s.logStart; from < s.compaction.PackedEnd && !ok && err == nil; {
+		p, exists, findErr := FindPack(s.view, s.keyPrefix, from, func(p *Pack) bool { return p.MaxTimestamp >= millis })
+		if findErr != nil || !exists {
+			return Timed{}, false, findErr
+		}
+		err = s.forEachPackedRecord(&p, millis, func(t Timed) bool {
+			found, ok = t, t.TimeMillis >= millis
+			return !ok
+		})
+		from = p.EndOffset // the pack's matching records may have been deleted
+	}
+	return found, ok, err
 }
 
-// forEachBatch calls f for each batch in the Raft entry that the index row r points to. It skips
-// batches that end before the log start.
-func (s *timeSearch) forEachBatch(r *offsetIndexRow, f func(*parsedBatch) error) error {
-	fill := readResultBuilder{result: Chunk{Next: max(r.firstOffset, s.logStart), HighWatermark: s.highWatermark}, entrySource: s.entrySource, bytesLeft: math.MaxInt}
-	if err := fill.addBatchesOfIndexRow(r); err != nil {
-		return err
+// maxTimestampInPacks returns the largest timestamp of a record in a pack, or math.MinInt64.
+func (s *timeSearch) maxTimestampInPacks() (int64, error) {
+	latest := int64(math.MinInt64)
+	if !s.hasPackedRange() {
+		return latest, nil
 	}
-	for _, data := range fill.result.Batches {
-		info, err := recordbatch.ParseHeader(data)
-		if err != nil {
-			return corruptErrorf("cannot read record timestamps from Raft entry %d: %v", r.raftIndex, err)
+	var partlyDeleted Pack
+	_, _, err := FindPack(s.view, s.keyPrefix, s.logStart, func(p *Pack) bool {
+		if p.BaseOffset < s.logStart {
+			partlyDeleted = *p
+		} else {
+			latest = max(latest, p.MaxTimestamp)
 		}
-		if err := f(&parsedBatch{data, info}); err != nil {
-			return err
-		}
+		return false
+	})
+	if err != nil || partlyDeleted.Bytes == 0 {
+		return latest, err
 	}
-	return nil
+	err = s.forEachPackedRecord(&partlyDeleted, latest, func(t Timed) bool {
+		latest = max(latest, t.TimeMillis)
+		return true
+	})
+	return latest, err
+}
+
+// batchesOfRow returns the batches of the Raft entry that the index row r points to. It omits those
+// that end before rowsStart.
+func (s *timeSearch) batchesOfRow(r *offsetIndexRow) ([]StoredBatch, error) {
+	fill := readResultBuilder{result: Chunk{Next: max(r.firstOffset, s.rowsStart()), HighWatermark: s.highWatermark}, entrySource: s.entrySource, collectsStored: true}
+	err := fill.addBatchesOfIndexRow(r)
+	return fill.stored, err
 }
 
 // forEachRecord calls f for the retained records of r until f returns false. It skips batches whose
 // maximum timestamp is below millis.
 func (s *timeSearch) forEachRecord(r *offsetIndexRow, millis int64, f func(Timed) bool) error {
-	more := true
-	return s.forEachBatch(r, func(b *parsedBatch) (err error) {
-		if !more || b.info.MaxTimestamp < millis {
-			return nil
+	batches, err := s.batchesOfRow(r)
+	if err != nil {
+		return err
+	}
+	return s.forEachRecordOf(batches, millis, f)
+}
+
+// forEachPackedRecord is like forEachRecord, for the records of a pack.
+func (s *timeSearch) forEachPackedRecord(p *Pack, millis int64, f func(Timed) bool) error {
+	batches, err := ReadPack(s.entrySource, p)
+	if err != nil {
+		return err
+	}
+	return s.forEachRecordOf(batches, millis, f)
+}
+
+func (s *timeSearch) forEachRecordOf(batches []StoredBatch, millis int64, f func(Timed) bool) (err error) {
+	for i, more := 0, true; i < len(batches) && more; i++ {
+		b := &batches[i]
+		if b.Info.MaxTimestamp < millis {
+			continue
 		}
-		if b.info.Compression != 0 {
-			b.data, err = recordbatch.Inflate(b.data)
+		if b.Info.Compression != 0 {
+			b.Data, err = recordbatch.Inflate(b.Data)
 		}
 		if err == nil {
-			err = recordbatch.Times(b.data, func(offset, at int64) bool {
-				more = raftcore.Offset(offset) < s.logStart || f(Timed{raftcore.Offset(offset), at, b.info.LeaderEpoch})
+			err = recordbatch.Times(b.Data, func(offset, at int64) bool {
+				more = raftcore.Offset(offset) < s.logStart || f(Timed{raftcore.Offset(offset), at, b.Info.LeaderEpoch})
 				return more
 			})
 		}
 		if err != nil {
-			return corruptErrorf("cannot read record timestamps from Raft entry %d: %v", r.raftIndex, err)
+			return corruptErrorf("cannot read record timestamps from the batch at offset %d: %v", b.Info.BaseOffset, err)
 		}
-		return nil
-	})
+	}
+	return nil
 }

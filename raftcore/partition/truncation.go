@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
 // truncationMagic is the prefix of an encoded Truncation. A client controls the first bytes of its
@@ -83,8 +84,11 @@ func decodeTruncation(payload []byte) (Truncation, bool) {
 //
 // entryStart is the high watermark before the Raft entry that holds the command. A truncation
 // cannot delete records of its own entry.
-func (m *StateMachine) applyTruncation(t Truncation, at raftcore.Index, entryStart raftcore.Offset) raftcore.Outcome {
+func (m *StateMachine) applyTruncation(t Truncation, at raftcore.Index, entryStart raftcore.Offset, writes *store.Batch) raftcore.Outcome {
 	b := &m.state
+	if b.hasPackedRange() && t.To <= b.compaction.PackedEnd {
+		return m.truncatePacks(t.To, writes)
+	}
 	switch {
 	case t.To <= b.logStart && t.Discard <= b.lastDeletableRaftIndex:
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: b.logStart}
@@ -94,9 +98,21 @@ func (m *StateMachine) applyTruncation(t Truncation, at raftcore.Index, entrySta
 		t.Into > 0 && (t.To == entryStart || t.Into > int64(t.To)):
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
 	}
+	m.removePacks(0, t.To, writes)
 	if t.To > b.logStart {
 		m.offsetIndexStart = t.To - raftcore.Offset(t.Into)
 	}
 	b.logStart, b.bytesBeforeLogStart, b.lastDeletableRaftIndex = t.To, t.Bytes, t.Discard
 	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: t.To}
+}
+
+// truncatePacks advances the log start to an offset in the packed range. The other fields of a
+// Truncation describe the offset index, which does not change. They may also predate compaction.
+func (m *StateMachine) truncatePacks(to raftcore.Offset, writes *store.Batch) raftcore.Outcome {
+	if to <= m.state.logStart {
+		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: m.state.logStart}
+	}
+	m.removePacks(0, to, writes)
+	m.state.logStart = to
+	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: to}
 }

@@ -18,7 +18,7 @@ import (
 func (w *fixture) retentionTruncation(r Retention, nowMillis int64) (Truncation, bool) {
 	w.t.Helper()
 	v := w.newStoreView()
-	trunc, ok, err := r.Truncation(v, testKeyPrefix, nowMillis)
+	trunc, ok, err := r.Truncation(v, testKeyPrefix, w.readRaftEntry, nowMillis)
 	if err != nil {
 		w.t.Fatalf("Truncation: %v", err)
 	}
@@ -123,7 +123,7 @@ func TestTruncationRejectedIfInvalid(t *testing.T) {
 				w.applyRaftEntry(5, nonIdempotentBatch(2))
 			}
 			first := Truncation{To: 2, Bytes: size, Discard: 4}
-			w.machine.applyTruncation(first, 8, 6)
+			w.machine.applyTruncation(first, 8, 6, new(store.Batch))
 			before := w.machine.state
 			var b store.Batch
 			e := raftcore.Entry{Time: 5, Payloads: [][]byte{trunc.AppendTo(nil)}}
@@ -236,7 +236,7 @@ func TestRetentionMatchesLinearScan(t *testing.T) {
 				t.Fatalf("%d bytes, want %d; %v for %+v, want %d entries to go", w.machine.Bytes(), total, ok, r, drop)
 			}
 			v := w.newStoreView()
-			oldest, err := LoadOldestRecord(v, testKeyPrefix)
+			oldest, err := LoadOldestRecord(v, testKeyPrefix, w.readRaftEntry)
 			if err != nil || oldest != (Oldest{kept[0].first, kept[0].index, kept[0].millis}) {
 				t.Fatalf("oldest %+v, %v, want %+v", oldest, err, kept[0])
 			}
@@ -350,7 +350,7 @@ func TestRetentionAfterPartialTruncation(t *testing.T) {
 		t.Fatalf("%+v, though the row of offset 7 is not too old", trunc)
 	}
 	if o, _, err := withView(w, func(v store.View) (raftcore.Offset, bool, error) {
-		o, err := OffsetAtAppendTime(v, testKeyPrefix, 0)
+		o, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, 0)
 		return o, true, err
 	}); err != nil || o != 7 {
 		t.Errorf("the first record by the log's clock is %d, %v", o, err)

@@ -101,7 +101,7 @@ func (m *lagQueryEvaluator) logAppendTime(g raftcore.GroupID, o raftcore.Offset)
 	if err != nil {
 		return 0, err
 	}
-	millis, ok, err := partition.AppendTimeAtOffset(m.storeView, store.StateMachineKeyPrefix(g, generation), o)
+	millis, ok, err := partition.AppendTimeAtOffset(m.storeView, store.StateMachineKeyPrefix(g, generation), partition.EntriesIn(m.storeView, g, generation), o)
 	if !ok && err == nil {
 		millis = m.localNode.Time().Millis
 	}

@@ -1,0 +1,81 @@
+package partition
+
+import (
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// OffsetAtAppendTime returns the offset of the first record that was appended at or after
+// timestampMillis, by the leaders' clocks. It returns the high watermark if there is none. If the
+// record follows a gap, the result may be in that gap.
+func OffsetAtAppendTime(v store.View, prefix []byte, src RaftEntrySource, timestampMillis int64) (raftcore.Offset, error) {
+	b, err := loadPartitionState(v, prefix)
+	if err != nil {
+		return 0, err
+	}
+	return b.endOfBatchesBefore(v, prefix, src, timestampMillis)
+}
+
+// endOfBatchesBefore returns the offset after the last batch that was appended before millis, or
+// the log start if there is none.
+func (b *partitionState) endOfBatchesBefore(v store.View, prefix []byte, src RaftEntrySource, millis int64) (raftcore.Offset, error) {
+	end, err := b.searchIndexRows(v, prefix, func(r *offsetIndexRow, millis int64) bool { return r.logAppendTimeMillis >= millis }, millis)
+	if err != nil || end > b.rowsStart() {
+		return end, err
+	}
+	if end = b.logStart; !b.hasPackedRange() {
+		return end, nil
+	}
+	p, found, err := FindPack(v, prefix, b.logStart, func(p *Pack) bool {
+		if p.LastAppendMillis < millis {
+			end = p.EndOffset
+		}
+		return p.LastAppendMillis >= millis
+	})
+	if err != nil || !found || p.FirstAppendMillis >= millis {
+		return end, err
+	}
+	batches, err := ReadPack(src, &p)
+	for i := 0; i < len(batches) && batches[i].AppendMillis < millis; i++ {
+		end = max(end, batches[i].EndOffset())
+	}
+	return end, err
+}
+
+// AppendTimeAtOffset returns the append time of the first record at or after offset from, by the
+// leaders' clocks. It returns false if there is no such record.
+func AppendTimeAtOffset(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset) (millis int64, ok bool, err error) {
+	b, err := loadPartitionState(v, prefix)
+	if err != nil {
+		return 0, false, err
+	}
+	return b.appendTimeAtOffset(v, prefix, src, max(from, b.logStart))
+}
+
+func (b *partitionState) appendTimeAtOffset(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset) (millis int64, ok bool, err error) {
+	if from < b.compaction.PackedEnd {
+		if millis, ok, err = appendTimeInPacks(v, prefix, src, from); ok || err != nil {
+			return millis, ok, err
+		}
+		from = b.compaction.PackedEnd
+	}
+	if from >= b.highWatermark {
+		return 0, false, nil
+	}
+	r, err := indexRowAt(v, prefix, from, b.highWatermark)
+	return r.logAppendTimeMillis, err == nil, err
+}
+
+func appendTimeInPacks(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset) (millis int64, ok bool, err error) {
+	p, found, err := FindPack(v, prefix, from, nil)
+	if err != nil || !found || from <= p.BaseOffset || p.FirstAppendMillis == p.LastAppendMillis {
+		return p.FirstAppendMillis, found && err == nil, err
+	}
+	batches, err := ReadPack(src, &p)
+	for i := range batches {
+		if batches[i].EndOffset() > from {
+			return batches[i].AppendMillis, true, nil
+		}
+	}
+	return 0, false, err
+}

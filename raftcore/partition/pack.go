@@ -1,0 +1,178 @@
+package partition
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+const packFormat = 1
+
+// NoTombstone is the value of Pack.FirstTombstone for a pack without tombstones.
+const NoTombstone raftcore.Offset = offsetMax
+
+// Pack describes the Raft entry of a Replacement, which holds batches that compaction has kept.
+// The offset ranges of a partition's packs do not overlap, and may have gaps between them.
+type Pack struct {
+	BaseOffset raftcore.Offset // base offset of the first batch
+	EndOffset  raftcore.Offset // offset after the last record; also the pack's key
+	RaftIndex  raftcore.Index  // set when the Replacement is applied
+
+	Bytes int64 // total size of the batches
+	// PlainBytes is the size that the pack would have without compression. It bounds the size of
+	// the pack after it is compacted again.
+	PlainBytes int64
+
+	// The append times and leader epochs are those of the original Raft entries.
+	FirstAppendMillis, LastAppendMillis int64
+	FirstEpoch, LastEpoch               int32
+	MaxTimestamp                        int64 // largest timestamp of a record
+	FirstTombstone                      raftcore.Offset
+}
+
+// StoredBatch is a batch of a partition, with its base offset and leader epoch set.
+type StoredBatch struct {
+	Data         []byte
+	Info         recordbatch.Info
+	AppendMillis int64 // when the batch was first appended, by the leaders' clocks
+}
+
+// BaseOffset returns the first offset of the batch. Compaction may have removed its record.
+func (b *StoredBatch) BaseOffset() raftcore.Offset { return raftcore.Offset(b.Info.BaseOffset) }
+
+// EndOffset returns the offset after the last record of the batch.
+func (b *StoredBatch) EndOffset() raftcore.Offset { return raftcore.Offset(b.Info.EndOffset()) }
+
+// packedBatchOverheadMax is the size of the append time that precedes each batch in a pack.
+const packedBatchOverheadMax = binary.MaxVarintLen64
+
+// PackBuilder collects the batches of a new pack. The zero value is empty.
+type PackBuilder struct {
+	pack Pack
+	body []byte
+}
+
+// Add appends a batch that follows all earlier ones. plainBytes is its size without compression,
+// and firstTombstone is the offset of its first tombstone, or NoTombstone.
+func (w *PackBuilder) Add(b *StoredBatch, plainBytes int, firstTombstone raftcore.Offset) {
+	p := &w.pack
+	if w.IsEmpty() {
+		*p = Pack{BaseOffset: b.BaseOffset(), FirstAppendMillis: b.AppendMillis, FirstEpoch: b.Info.LeaderEpoch, MaxTimestamp: math.MinInt64, FirstTombstone: NoTombstone}
+	}
+	w.body = append(binary.AppendVarint(w.body, b.AppendMillis-p.LastAppendMillis), b.Data...)
+	p.EndOffset, p.LastAppendMillis, p.LastEpoch = b.EndOffset(), b.AppendMillis, b.Info.LeaderEpoch
+	p.Bytes += int64(len(b.Data))
+	p.PlainBytes += int64(max(plainBytes, len(b.Data)) + packedBatchOverheadMax)
+	p.MaxTimestamp, p.FirstTombstone = max(p.MaxTimestamp, b.Info.MaxTimestamp), min(p.FirstTombstone, firstTombstone)
+}
+
+// IsEmpty reports whether no batch has been added.
+func (w *PackBuilder) IsEmpty() bool { return len(w.body) == 0 }
+
+// HasRoomFor reports whether the pack is empty, or stays within plainBytesMax after plainBytes more
+// are added.
+func (w *PackBuilder) HasRoomFor(plainBytes, plainBytesMax int64) bool {
+	return w.IsEmpty() || w.pack.PlainBytes+plainBytes+packedBatchOverheadMax <= plainBytesMax
+}
+
+// appendTo appends all fields except RaftIndex.
+func (p *Pack) appendTo(dst []byte) []byte {
+	for _, n := range [...]int64{int64(p.BaseOffset), int64(p.EndOffset), p.Bytes, p.PlainBytes, int64(p.FirstEpoch), int64(p.LastEpoch), int64(p.FirstTombstone)} {
+		dst = binary.AppendUvarint(dst, uint64(n))
+	}
+	for _, n := range [...]int64{p.FirstAppendMillis, p.LastAppendMillis, p.MaxTimestamp} {
+		dst = binary.AppendVarint(dst, n)
+	}
+	return dst
+}
+
+// packFields is the number of varints that Pack.appendTo writes.
+const packFields = 10
+
+func (f *varintFieldDecoder) readPack() Pack {
+	p := Pack{
+		BaseOffset: f.offset(), EndOffset: f.offset(), Bytes: int64(f.uvarintAtMost(math.MaxInt32)), PlainBytes: int64(f.uvarintAtMost(math.MaxInt32)),
+		FirstEpoch: int32(f.uvarintAtMost(math.MaxInt32)), LastEpoch: int32(f.uvarintAtMost(math.MaxInt32)), FirstTombstone: f.offset(),
+		FirstAppendMillis: f.varint(), LastAppendMillis: f.varint(), MaxTimestamp: f.varint(),
+	}
+	f.malformed = f.malformed || p.BaseOffset >= p.EndOffset || p.Bytes == 0
+	return p
+}
+
+func packKey(prefix []byte, end raftcore.Offset) []byte {
+	return appendKey(nil, prefix, packKeySpace, uint64(end))
+}
+
+func encodePackValue(p *Pack) []byte {
+	return binary.AppendUvarint(p.appendTo([]byte{packFormat}), uint64(p.RaftIndex))
+}
+
+func decodePackValue(prefix, key, value []byte) (Pack, error) {
+	f := newVarintFieldDecoder(value, packFormat, packFormat)
+	p := f.readPack()
+	if p.RaftIndex = raftcore.Index(f.uvarint()); !f.fullyDecoded() || uint64(p.EndOffset) != idFromKey(prefix, key) {
+		return Pack{}, corruptErrorf("cannot decode the index entry of compacted records with key %x and value %x", key, value)
+	}
+	return p, nil
+}
+
+// FindPack returns the first pack that ends after offset from and for which matches returns true,
+// or false if there is none. If matches is nil, every pack matches.
+func FindPack(v store.View, prefix []byte, from raftcore.Offset, matches func(*Pack) bool) (p Pack, found bool, err error) {
+	var undecodable error
+	err = v.Scan(packKey(prefix, from+1), packKey(prefix, -1), false, func(key, value []byte) bool {
+		p, undecodable = decodePackValue(prefix, key, value)
+		found = undecodable == nil && (matches == nil || matches(&p))
+		return undecodable == nil && !found
+	})
+	if err != nil {
+		err = fmt.Errorf("partition: read the index of compacted records from offset %d: %w", from, err)
+	}
+	return p, found, errors.Join(err, undecodable)
+}
+
+// ReadPack returns the batches of p.
+func ReadPack(src RaftEntrySource, p *Pack) ([]StoredBatch, error) {
+	_, data, err := src(p.RaftIndex)
+	if err != nil {
+		return nil, fmt.Errorf("partition: read Raft entry %d: %w", p.RaftIndex, err)
+	}
+	e, err := raftcore.DecodeEntry(data)
+	if err != nil || len(e.Payloads) != 1 {
+		return nil, corruptErrorf("Raft entry %d does not hold compacted records: it has %d payloads (%v)", p.RaftIndex, len(e.Payloads), err)
+	}
+	r, ok := decodeReplacement(e.Payloads[0])
+	if !ok {
+		return nil, corruptErrorf("Raft entry %d does not hold compacted records", p.RaftIndex)
+	}
+	batches, ok := decodePackBody(r.Batches.body)
+	if !ok || len(batches) == 0 || batches[0].BaseOffset() != p.BaseOffset || batches[len(batches)-1].EndOffset() != p.EndOffset {
+		return nil, corruptErrorf("Raft entry %d does not hold valid batches for the offsets [%d, %d)", p.RaftIndex, p.BaseOffset, p.EndOffset)
+	}
+	return batches, nil
+}
+
+// decodePackBody returns batches that alias body. It returns false unless their headers are valid
+// and their offsets ascend.
+func decodePackBody(body []byte) (batches []StoredBatch, ok bool) {
+	f := varintFieldDecoder{unreadBytes: body}
+	for millis, end := int64(0), int64(0); len(f.unreadBytes) > 0; {
+		millis += f.varint()
+		n, ok := recordbatch.Size(f.unreadBytes)
+		if !ok {
+			return nil, false
+		}
+		data := f.unreadBytes[:n:n]
+		info, err := recordbatch.ParseStoredHeader(data)
+		if err != nil || info.BaseOffset < end || info.BaseOffset > offsetMax {
+			return nil, false
+		}
+		batches, end, f.unreadBytes = append(batches, StoredBatch{data, info, millis}), info.EndOffset(), f.unreadBytes[n:]
+	}
+	return batches, true
+}

@@ -1,0 +1,150 @@
+package partition
+
+import (
+	"encoding/binary"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// replacementMagic is the prefix of an encoded Replacement. Unlike the other commands, a
+// Replacement can be longer than a batch header. A client still cannot imitate it, because byte 16
+// of a batch must be 2.
+const (
+	replacementMagic   = "mrreplace-records"
+	replacementVersion = 1
+	replacementFields  = 11 // number of varints before the pack
+)
+
+// ReplacementOverheadMax is the most bytes that a Replacement of one batch adds to that batch.
+const ReplacementOverheadMax = len(replacementMagic) + 1 + (replacementFields+packFields)*binary.MaxVarintLen64 + packedBatchOverheadMax
+
+// Replacement is the control command of log compaction. It replaces the batches that end in
+// (From, To] with the records of them that survive. Only the leader creates it; clients cannot.
+//
+// A Replacement must be the only payload of its Raft entry, because that entry stays in the store
+// for as long as its batches are needed.
+type Replacement struct {
+	// Revision and LogStart identify the state from which the command was computed. If either has
+	// changed, the command has no effect.
+	Revision uint64
+	LogStart raftcore.Offset
+
+	// The range is empty, consists of whole packs, or begins at the first offset after the packs.
+	From, To raftcore.Offset
+	Batches  PackBuilder
+
+	// Horizon, PurgedEnd and CleanEnd raise the fields of CompactionState. CleanEnd is 0 except in
+	// the last command of a pass.
+	Horizon, PurgedEnd, CleanEnd raftcore.Offset
+
+	// rows describes where the offset index starts after the command.
+	rows Truncation
+}
+
+// Encode returns the payload of r, which must have been computed from v. appliedIndex is the index
+// of the last Raft entry that is applied in v.
+func (r *Replacement) Encode(v store.View, prefix []byte, appliedIndex raftcore.Index) ([]byte, error) {
+	b, err := loadPartitionState(v, prefix)
+	if err != nil {
+		return nil, err
+	}
+	r.Revision, r.LogStart = b.compaction.Revision, b.logStart
+	r.rows = Truncation{To: max(r.To, b.rowsStart()), Bytes: b.totalBytesWritten, Discard: appliedIndex}
+	// Discard depends only on the first row. A pack's entry is newer than rows that follow the pack.
+	if r.rows.To < b.highWatermark {
+		r.rows, err = b.truncationToRow(v, prefix, r.rows.To)
+	}
+	return r.appendTo(make([]byte, 0, ReplacementOverheadMax+len(r.Batches.body))), err
+}
+
+func (r *Replacement) appendTo(dst []byte) []byte {
+	dst = append(append(dst, replacementMagic...), replacementVersion)
+	for _, n := range [replacementFields]uint64{
+		r.Revision, uint64(r.LogStart), uint64(r.From), uint64(r.To), uint64(r.Horizon), uint64(r.PurgedEnd), uint64(r.CleanEnd),
+		uint64(r.rows.To), r.rows.Bytes, uint64(r.rows.Discard), uint64(r.rows.Into),
+	} {
+		dst = binary.AppendUvarint(dst, n)
+	}
+	if r.Batches.IsEmpty() {
+		return dst
+	}
+	return append(r.Batches.pack.appendTo(dst), r.Batches.body...)
+}
+
+// IsReplacement reports whether payload is meant to be a Replacement.
+func IsReplacement(payload []byte) bool {
+	return len(payload) > len(replacementMagic) && string(payload[:len(replacementMagic)]) == replacementMagic
+}
+
+// decodeReplacement decodes payload without parsing its batches, which alias payload.
+func decodeReplacement(payload []byte) (Replacement, bool) {
+	if !IsReplacement(payload) {
+		return Replacement{}, false
+	}
+	f := newVarintFieldDecoder(payload[len(replacementMagic):], replacementVersion, replacementVersion)
+	r := Replacement{
+		Revision: f.uvarint(), LogStart: f.offset(), From: f.offset(), To: f.offset(), Horizon: f.offset(), PurgedEnd: f.offset(), CleanEnd: f.offset(),
+		rows: Truncation{To: f.offset(), Bytes: f.uvarint(), Discard: raftcore.Index(f.uvarint()), Into: int64(f.offset())},
+	}
+	if len(f.unreadBytes) > 0 {
+		r.Batches.pack = f.readPack()
+		r.Batches.body = f.unreadBytes
+		f.malformed = f.malformed || int64(len(r.Batches.body)) <= r.Batches.pack.Bytes
+	}
+	return r, !f.malformed
+}
+
+// applyReplacement applies the Replacement in the Raft entry at the given index. An inconsistent
+// command is Invalid on every replica and changes nothing.
+func (m *StateMachine) applyReplacement(payload []byte, at raftcore.Index, writes *store.Batch) raftcore.Outcome {
+	r, ok := decodeReplacement(payload)
+	b, c := &m.state, &m.state.compaction
+	if ok && (r.Revision != c.Revision || r.LogStart != b.logStart) {
+		return raftcore.Outcome{Verdict: raftcore.Refused, Offset: -1, Value: ErrStaleReplacement}
+	}
+	if !ok || !m.isValidRowsStart(&r, at) || !m.isValidPackRange(&r) {
+		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
+	}
+	m.removePacks(r.From, r.To, writes)
+	if p := r.Batches.pack; !r.Batches.IsEmpty() {
+		p.RaftIndex = at
+		m.addPack(&p, writes)
+	}
+	m.offsetIndexStart = r.rows.To - raftcore.Offset(r.rows.Into)
+	b.bytesBeforeLogStart, b.lastDeletableRaftIndex = r.rows.Bytes, max(b.lastDeletableRaftIndex, r.rows.Discard)
+	c.Revision++
+	c.PackedEnd, c.Horizon, c.PurgedEnd = r.rows.To, max(c.Horizon, r.Horizon), max(c.PurgedEnd, r.PurgedEnd)
+	if r.CleanEnd > 0 {
+		m.recordCompletedPass(r.CleanEnd, writes)
+	}
+	return raftcore.Outcome{Verdict: raftcore.Accepted, Offset: r.To}
+}
+
+// isValidRowsStart reports whether the offsets and the new start of the offset index in r are
+// consistent with the partition.
+func (m *StateMachine) isValidRowsStart(r *Replacement, at raftcore.Index) bool {
+	b, t := &m.state, &r.rows
+	switch {
+	case t.To != max(r.To, b.rowsStart()) || max(t.To, r.Horizon) > b.highWatermark || max(r.CleanEnd, r.PurgedEnd) > t.To,
+		t.Discard >= at || t.Into > int64(t.To) || t.Bytes < b.bytesBeforeLogStart || t.Bytes > b.totalBytesWritten,
+		t.To == b.rowsStart() && t.Bytes != b.bytesBeforeLogStart,
+		t.To == b.highWatermark && (t.Into > 0 || t.Bytes != b.totalBytesWritten):
+		return false
+	}
+	return true
+}
+
+// isValidPackRange reports whether the new pack of r fits between the packs that remain.
+func (m *StateMachine) isValidPackRange(r *Replacement) bool {
+	if r.From > r.To || r.From > m.state.rowsStart() {
+		return false
+	}
+	if r.Batches.IsEmpty() {
+		return true
+	}
+	p, packs := &r.Batches.pack, m.packs.byOffset
+	lo, hi := m.packs.firstEndingAfter(r.From), m.packs.firstEndingAfter(r.To)
+	return p.EndOffset > max(r.From, m.state.logStart) && p.EndOffset <= r.To &&
+		(lo == 0 || packs[lo-1].endOffset <= p.BaseOffset) && (hi == len(packs) || packs[hi].baseOffset >= p.EndOffset)
+}
