@@ -1,8 +1,10 @@
 package metadata
 
 import (
+	"cmp"
 	"github.com/multiraftd/multiraftd/proto/lineage"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 // Apply enforces these limits, so they are part of the state machine and must be the same on all
@@ -65,14 +67,14 @@ func ValidateTopicName(name string) error {
 	return nil
 }
 
-func validateTopicConfig(c *metav1.TopicConfig) error {
+func validateTopicConfig(c *metav1.TopicConfig, entryVersion raftcore.Version) error {
 	if c.GetRetentionMs() < 0 {
 		return invalidFieldErrorf("retention_ms", "the retention time is %d ms, but must not be negative", c.GetRetentionMs())
 	}
 	if c.GetRetentionBytes() < 0 {
 		return invalidFieldErrorf("retention_bytes", "the retention size is %d bytes, but must not be negative", c.GetRetentionBytes())
 	}
-	return validateSettings(c)
+	return cmp.Or(validateSettings(c), validateCleanupPolicy(c, entryVersion))
 }
 
 // ValidateNode returns an error for the first field of a node registration that is missing or out

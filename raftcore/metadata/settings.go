@@ -11,13 +11,17 @@ import (
 
 // Kafka topic settings are stored as text. The proposing node validates their meaning, and the
 // state machine does not. Such checks may change between builds, and all replicas must reach the
-// same result. The state machine enforces only one rule, so that no sequence of commands can break
-// it: a compacted topic has no retention limit.
+// same result. The state machine enforces only the rules that no sequence of commands may break:
+//
+//   - A topic is compacted only if its cleanup policy includes compact.
+//   - Before FeatureCompaction, a topic with the compact policy has no retention limit, because
+//     earlier builds would enforce that limit.
 
 // Kafka setting names and values that several packages use.
 const (
 	CleanupPolicy   = "cleanup.policy"
 	CompactedPolicy = "compact"
+	DeletePolicy    = "delete"
 	RetentionMs     = "retention.ms"
 	RetentionBytes  = "retention.bytes"
 )
@@ -30,6 +34,47 @@ func LookupSetting(c *metav1.TopicConfig, name string) (value string, set bool) 
 		}
 	}
 	return "", false
+}
+
+// CleanupPolicies is the parsed value of cleanup.policy.
+type CleanupPolicies struct{ Compact, Delete bool }
+
+// CleanupPolicyOf returns the cleanup policy of a topic with config c, which may be nil. A topic
+// with the compact policy is compacted only if c.Compacting is set too.
+func CleanupPolicyOf(c *metav1.TopicConfig) CleanupPolicies {
+	value, set := LookupSetting(c, CleanupPolicy)
+	items := strings.Split(value, ",")
+	return CleanupPolicies{Compact: slices.Contains(items, CompactedPolicy), Delete: !set || slices.Contains(items, DeletePolicy)}
+}
+
+// compactsAfterAlter reports whether a topic is compacted after a command has changed its config.
+//
+// Earlier releases accepted the compact policy and kept every record. Such a topic is compacted
+// only once an operator asks for it or changes the policy. Setting the same policy again does not
+// count, because tools such as MirrorMaker do that periodically.
+func compactsAfterAlter(before, after *metav1.TopicConfig, c *metav1.AlterTopic, entryVersion raftcore.Version) bool {
+	switch policy := CleanupPolicyOf(after); {
+	case c.Compacting != nil:
+		return c.GetCompacting()
+	case policy != CleanupPolicyOf(before):
+		return policy.Compact && entryVersion.Has(raftcore.FeatureCompaction)
+	default:
+		return before.GetCompacting()
+	}
+}
+
+// validateCleanupPolicy checks a topic's cleanup policy against its other settings.
+func validateCleanupPolicy(c *metav1.TopicConfig, entryVersion raftcore.Version) error {
+	policy, _ := LookupSetting(c, CleanupPolicy)
+	switch supported := entryVersion.Has(raftcore.FeatureCompaction); {
+	case !supported && policy == CompactedPolicy && (c.GetRetentionMs() != 0 || c.GetRetentionBytes() != 0):
+		return invalidFieldErrorf("settings", "%s=%s keeps all records and cannot be combined with a retention limit; remove one of the two", CleanupPolicy, CompactedPolicy)
+	case c.GetCompacting() && !supported:
+		return invalidFieldErrorf("compacting", "cluster version %d does not support log compaction; upgrade all nodes, then run mrctl cluster finalize", entryVersion)
+	case c.GetCompacting() && !CleanupPolicyOf(c).Compact:
+		return invalidFieldErrorf("compacting", "cannot turn on compaction, because the topic's %s does not include %s", CleanupPolicy, CompactedPolicy)
+	}
+	return nil
 }
 
 // MergeSettings returns settings with changes applied, sorted by name. A change without a value
@@ -106,9 +151,6 @@ func validateSettings(c *metav1.TopicConfig) error {
 		case i > 0 && s.GetName() <= c.GetSettings()[i-1].GetName():
 			return invalidFieldErrorf("settings", "topic setting %.80q is listed twice or out of order: list each setting once, sorted by name", s.GetName())
 		}
-	}
-	if policy, _ := LookupSetting(c, CleanupPolicy); policy == CompactedPolicy && (c.GetRetentionMs() != 0 || c.GetRetentionBytes() != 0) {
-		return invalidFieldErrorf("settings", "%s=%s keeps all records and cannot be combined with a retention limit; remove one of the two", CleanupPolicy, CompactedPolicy)
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ func (m *topicCommandHandler) createTopic(c *metav1.CreateTopic, entryVersion ra
 		t, _ := m.state.Topic(t)
 		return raftcore.Outcome{Verdict: raftcore.Duplicate, Value: t}
 	}
-	if err := cmp.Or(checkSettingsSupported(c.GetConfig().GetSettings(), entryVersion), m.validateCreateTopic(c), validateCreateFirstOffsets(c, entryVersion)); err != nil {
+	if err := cmp.Or(checkSettingsSupported(c.GetConfig().GetSettings(), entryVersion), m.validateCreateTopic(c, entryVersion), validateCreateFirstOffsets(c, entryVersion)); err != nil {
 		return refusedOutcome(err)
 	}
 	t := &metav1.Topic{TopicId: m.state.idAllocators.Topic, Name: c.GetName(), Replicas: c.GetReplicas(), RequestId: c.GetRequestId(), Config: c.GetConfig(),
@@ -34,11 +34,11 @@ func (m *topicCommandHandler) createTopic(c *metav1.CreateTopic, entryVersion ra
 	return raftcore.Outcome{Value: t}
 }
 
-func (m *topicCommandHandler) validateCreateTopic(c *metav1.CreateTopic) error {
+func (m *topicCommandHandler) validateCreateTopic(c *metav1.CreateTopic, entryVersion raftcore.Version) error {
 	if err := ValidateTopic(c.GetName(), c.GetPartitions(), c.GetReplicas()); err != nil {
 		return err
 	}
-	if err := validateTopicConfig(c.GetConfig()); err != nil {
+	if err := validateTopicConfig(c.GetConfig(), entryVersion); err != nil {
 		return err
 	}
 	if _, ok := m.state.TopicByName(c.GetName()); ok {
@@ -75,7 +75,8 @@ func (m *topicCommandHandler) alterTopic(c *metav1.AlterTopic, entryVersion raft
 		next.Config.RetentionBytes = c.GetRetentionBytes()
 	}
 	copyRetentionToKafkaSettings(next.Config, entryVersion)
-	if err := validateTopicConfig(next.Config); err != nil {
+	next.Config.Compacting = compactsAfterAlter(t.GetConfig(), next.Config, c, entryVersion)
+	if err := validateTopicConfig(next.Config, entryVersion); err != nil {
 		return refusedOutcome(err)
 	}
 	if c.Replicas != nil {

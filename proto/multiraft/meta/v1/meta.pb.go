@@ -2257,7 +2257,11 @@ type TopicConfig struct {
 	RetentionBytes int64 `protobuf:"varint,2,opt,name=retention_bytes,json=retentionBytes,proto3" json:"retention_bytes,omitempty"`
 	// Kafka topic settings that are set explicitly, sorted by name. For retention settings, an entry
 	// only marks the setting as explicit, and the fields above hold the value. Since version 4.
-	Settings      []*TopicSetting `protobuf:"bytes,3,rep,name=settings,proto3" json:"settings,omitempty"`
+	Settings []*TopicSetting `protobuf:"bytes,3,rep,name=settings,proto3" json:"settings,omitempty"`
+	// True if the topic's partitions are compacted by key. It requires a cleanup.policy that includes
+	// compact. A topic that got that policy from an earlier release keeps all records until this
+	// field is set. Since version 8.
+	Compacting    bool `protobuf:"varint,4,opt,name=compacting,proto3" json:"compacting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2311,6 +2315,13 @@ func (x *TopicConfig) GetSettings() []*TopicSetting {
 		return x.Settings
 	}
 	return nil
+}
+
+func (x *TopicConfig) GetCompacting() bool {
+	if x != nil {
+		return x.Compacting
+	}
+	return false
 }
 
 // TopicSetting is one Kafka topic setting.
@@ -2382,7 +2393,10 @@ type AlterTopic struct {
 	// version 3.
 	Replicas *uint32 `protobuf:"varint,4,opt,name=replicas,proto3,oneof" json:"replicas,omitempty"`
 	// Kafka topic settings to change. Other settings keep their values. Since version 4.
-	Settings      []*TopicSetting `protobuf:"bytes,5,rep,name=settings,proto3" json:"settings,omitempty"`
+	Settings []*TopicSetting `protobuf:"bytes,5,rep,name=settings,proto3" json:"settings,omitempty"`
+	// New value of TopicConfig.compacting. If absent, the field changes only when the cleanup policy
+	// does. Since version 8.
+	Compacting    *bool `protobuf:"varint,6,opt,name=compacting,proto3,oneof" json:"compacting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2450,6 +2464,13 @@ func (x *AlterTopic) GetSettings() []*TopicSetting {
 		return x.Settings
 	}
 	return nil
+}
+
+func (x *AlterTopic) GetCompacting() bool {
+	if x != nil && x.Compacting != nil {
+		return *x.Compacting
+	}
+	return false
 }
 
 // DeleteTopic deletes a topic and frees its name immediately. Unless waits is set, the command also
@@ -3935,25 +3956,32 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x04away\x18\x06 \x03(\x04R\x04away\x12#\n" +
 	"\rfirst_offsets\x18\a \x03(\x03R\ffirstOffsets\x12\x1f\n" +
 	"\vauto_create\x18\b \x01(\bR\n" +
-	"autoCreate\"\x96\x01\n" +
+	"autoCreate\"\xb6\x01\n" +
 	"\vTopicConfig\x12!\n" +
 	"\fretention_ms\x18\x01 \x01(\x03R\vretentionMs\x12'\n" +
 	"\x0fretention_bytes\x18\x02 \x01(\x03R\x0eretentionBytes\x12;\n" +
-	"\bsettings\x18\x03 \x03(\v2\x1f.multiraft.meta.v1.TopicSettingR\bsettings\"G\n" +
+	"\bsettings\x18\x03 \x03(\v2\x1f.multiraft.meta.v1.TopicSettingR\bsettings\x12\x1e\n" +
+	"\n" +
+	"compacting\x18\x04 \x01(\bR\n" +
+	"compacting\"G\n" +
 	"\fTopicSetting\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\tH\x00R\x05value\x88\x01\x01B\b\n" +
-	"\x06_value\"\x8d\x02\n" +
+	"\x06_value\"\xc1\x02\n" +
 	"\n" +
 	"AlterTopic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12&\n" +
 	"\fretention_ms\x18\x02 \x01(\x03H\x00R\vretentionMs\x88\x01\x01\x12,\n" +
 	"\x0fretention_bytes\x18\x03 \x01(\x03H\x01R\x0eretentionBytes\x88\x01\x01\x12\x1f\n" +
 	"\breplicas\x18\x04 \x01(\rH\x02R\breplicas\x88\x01\x01\x12;\n" +
-	"\bsettings\x18\x05 \x03(\v2\x1f.multiraft.meta.v1.TopicSettingR\bsettingsB\x0f\n" +
+	"\bsettings\x18\x05 \x03(\v2\x1f.multiraft.meta.v1.TopicSettingR\bsettings\x12#\n" +
+	"\n" +
+	"compacting\x18\x06 \x01(\bH\x03R\n" +
+	"compacting\x88\x01\x01B\x0f\n" +
 	"\r_retention_msB\x12\n" +
 	"\x10_retention_bytesB\v\n" +
-	"\t_replicas\"z\n" +
+	"\t_replicasB\r\n" +
+	"\v_compacting\"z\n" +
 	"\vDeleteTopic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05waits\x18\x02 \x01(\bR\x05waits\x12\x17\n" +
