@@ -1,0 +1,198 @@
+package compaction
+
+import (
+	"fmt"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+const testGroup = 5
+
+var testPrefix = store.StateMachineKeyPrefix(testGroup, 1)
+
+// fixture is one replica of a partition: a Raft log and a state machine in an in-memory store. It
+// truncates the log as early as the state machine allows.
+type fixture struct {
+	t         *testing.T
+	kv        *store.MemKV
+	log       *store.Log
+	machine   *partition.StateMachine
+	term      uint64
+	nowMillis int64
+	limits    Limits
+	appended  []storedRecord // every record that was ever appended, in offset order
+}
+
+// storedRecord is a record with the term and time of the entry that first held it.
+type storedRecord struct {
+	recordbatch.Record
+	term         uint64
+	appendMillis int64
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func newFixture(t *testing.T, l Limits) *fixture {
+	f := &fixture{t: t, kv: store.NewMem(), term: 2, nowMillis: 1_000_000, limits: l}
+	var b store.Batch
+	store.PutBirth(&b, store.Birth{Group: testGroup, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1}})
+	f.commit(&b)
+	f.reopen()
+	return f
+}
+
+func (f *fixture) commit(b *store.Batch) {
+	if err := f.kv.Commit(b, true); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func (f *fixture) withSource(use func(*Source)) {
+	v := must(f.kv.View())
+	use(must(OpenSource(v, testGroup)))
+	if err := v.Close(); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func (f *fixture) reopen() {
+	f.log = must(store.OpenLog(f.kv, testGroup, 0))
+	f.withSource(func(s *Source) { f.machine = must(partition.Open(s.view, testPrefix, partition.Limits{BlockRows: 3})) })
+}
+
+// apply appends and applies one Raft entry.
+func (f *fixture) apply(payloads ...[]byte) []raftcore.Outcome {
+	state := f.log.AppliedState().Clone()
+	at := raftcore.Position{Index: state.AppliedIndex + 1, Term: f.term}
+	e := raftcore.Entry{Time: f.nowMillis, Version: raftcore.VersionKnown, Payloads: payloads}
+	var b store.Batch
+	f.log.Append(&b, &raftpb.Message{Entries: []*raftpb.Entry{{Index: new(uint64(at.Index)), Term: new(at.Term), Data: e.AppendTo(nil)}}})
+	outcomes := f.machine.Apply(at, &e, &b)
+	state.AppliedIndex, state.AppliedTerm, state.ClusterVersion = at.Index, at.Term, raftcore.VersionKnown
+	if i := f.machine.Discarded(); i > state.LastTruncated.Index {
+		state.LastTruncated = raftcore.Position{Index: i, Term: must(f.log.Term(uint64(i)))}
+	}
+	f.log.PutAppliedStateHolding(&b, state, f.machine.TakeHeldEntries())
+	f.commit(&b)
+	return outcomes
+}
+
+// appendBatches appends one entry with the given encoded batches.
+func (f *fixture) appendBatches(batches ...[]byte) {
+	f.t.Helper()
+	for i, o := range f.apply(batches...) {
+		if o.Verdict != raftcore.Accepted {
+			f.t.Fatalf("batch %d: %v", i, o)
+		}
+		plain := must(recordbatch.Inflate(batches[i]))
+		recordbatch.SetBase(plain, int64(o.Offset), 0)
+		for _, r := range must(recordbatch.Decode(plain)) {
+			f.appended = append(f.appended, storedRecord{r, f.term, f.nowMillis})
+		}
+	}
+}
+
+// put appends one batch of key and value pairs. The key "-" and the value "-" are null.
+func (f *fixture) put(keysAndValues ...string) {
+	f.t.Helper()
+	nullable := func(s string) []byte {
+		if s == "-" {
+			return nil
+		}
+		return []byte(s)
+	}
+	var records []recordbatch.Record
+	for i := 0; i < len(keysAndValues); i += 2 {
+		records = append(records, recordbatch.Record{Key: nullable(keysAndValues[i]), Value: nullable(keysAndValues[i+1])})
+	}
+	f.appendBatches(must(recordbatch.Encode(nil, recordbatch.None, records)))
+}
+
+func (f *fixture) plan(p Policy) (plan Plan) {
+	f.withSource(func(s *Source) { plan = must(p.Plan(s, f.nowMillis)) })
+	return plan
+}
+
+// startPass returns nil if no pass is due.
+func (f *fixture) startPass(p Policy) (pass *Pass) {
+	if plan := f.plan(p); plan.Due {
+		f.withSource(func(s *Source) { pass = NewPass(s, plan, f.limits) })
+	}
+	return pass
+}
+
+// step runs one step of a pass. It calls meanwhile before it applies the step's command.
+func (f *fixture) step(pass *Pass, meanwhile func()) {
+	f.t.Helper()
+	var step Step
+	f.withSource(func(s *Source) { step = must(pass.Step(s)) })
+	if meanwhile(); step.Command == nil {
+		return
+	}
+	switch o := f.apply(step.Command)[0]; {
+	case o.Verdict == raftcore.Accepted:
+		pass.Advance()
+	case o.Value != partition.ErrStaleReplacement:
+		f.t.Fatalf("the command of a step got %+v", o)
+	}
+}
+
+// compact runs passes until none is due, and returns their number.
+func (f *fixture) compact(p Policy) (passes int) {
+	f.t.Helper()
+	for pass := f.startPass(p); pass != nil; pass = f.startPass(p) {
+		for !pass.Finished() {
+			f.step(pass, func() {})
+		}
+		if passes++; passes > len(f.appended)+2 {
+			f.t.Fatalf("a pass is still due after %d passes", passes)
+		}
+	}
+	return passes
+}
+
+// readAll returns the records from the log start on, read in chunks of the given size.
+func (f *fixture) readAll(chunkBytes int) (all []storedRecord) {
+	f.withSource(func(s *Source) {
+		for next := s.LogStart; next < s.HighWatermark; {
+			c := must(partition.Read(s.view, testPrefix, s.entries, next, partition.ReadOptions{MaxBytes: chunkBytes}))
+			if len(c.Batches) == 0 || c.Next <= next {
+				f.t.Fatalf("a read at offset %d made no progress: %+v", next, c)
+			}
+			for _, b := range c.Batches {
+				term := uint64(must(recordbatch.CheckStored(b)).LeaderEpoch)
+				for _, r := range must(recordbatch.Decode(must(recordbatch.Inflate(b)))) {
+					if raftcore.Offset(r.Offset) >= next {
+						millis, _, err := partition.AppendTimeAtOffset(s.view, testPrefix, s.entries, raftcore.Offset(r.Offset))
+						all = append(all, storedRecord{r, term, must(millis, err)})
+					}
+				}
+			}
+			next = c.Next
+		}
+	})
+	return all
+}
+
+// expect checks the partition's records, each written as offset:key=value.
+func (f *fixture) expect(want string) {
+	f.t.Helper()
+	var got []string
+	for _, r := range f.readAll(1) {
+		got = append(got, fmt.Sprintf("%d:%s=%s", r.Offset, r.Key, r.Value))
+	}
+	if fmt.Sprint(got) != "["+want+"]" {
+		f.t.Fatalf("the partition has %v, want [%s]", got, want)
+	}
+}

@@ -1,0 +1,107 @@
+package compaction
+
+import (
+	"errors"
+	"math"
+	"testing"
+)
+
+// eager is a policy without a head, under which any dirty record makes a pass due.
+var eager = Policy{Enabled: true, DeleteRetentionMillis: 1000, MaxLagMillis: math.MaxInt64}
+
+func TestPassKeepsLatestValueAndKeylessRecords(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, Limits{})
+	f.put("a", "1", "-", "x", "", "1", "b", "1")
+	f.put("a", "2", "-", "-", "", "2")
+	f.compact(eager)
+	f.expect("1:=x 3:b=1 4:a=2 5:= 6:=2")
+}
+
+// A tombstone expires by the time of the pass that covered it, and not by its own age.
+func TestTombstoneRetentionStartsAtPass(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, Limits{})
+	f.put("a", "1", "a", "-", "b", "1")
+	f.nowMillis += 5000
+	f.compact(eager)
+	f.nowMillis += eager.DeleteRetentionMillis - 1
+	f.compact(eager)
+	f.expect("1:a= 2:b=1")
+	f.nowMillis++
+	f.compact(eager)
+	f.expect("2:b=1")
+	if s := f.machine.Summary(); s.PurgedEnd != 2 || s.LogStart != 0 || f.machine.HasTombstonesToExpire() {
+		t.Fatalf("summary %+v, want PurgedEnd 2, LogStart 0 and no tombstones", s)
+	}
+}
+
+func TestLastRecordStaysEvenIfExpiredTombstone(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, Limits{})
+	f.put("a", "1", "a", "-")
+	f.compact(eager)
+	f.nowMillis += 5000
+	if n := f.compact(eager); n != 0 {
+		t.Fatalf("the last record made %d passes due", n)
+	}
+	f.expect("1:a=")
+	f.put("b", "1")
+	f.compact(eager)
+	f.expect("2:b=1")
+}
+
+func TestRecordWithinMinLagSupersedesNothing(t *testing.T) {
+	t.Parallel()
+	f, p := newFixture(t, Limits{}), eager
+	p.MinLagMillis = 100
+	f.put("a", "1", "a", "2")
+	f.nowMillis += 100
+	f.put("a", "3")
+	f.nowMillis += 99
+	f.compact(p)
+	f.expect("1:a=2 2:a=3")
+}
+
+func TestFullKeyMapEndsPassInsideBatch(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, Limits{KeyMapBytes: 1})
+	f.put("a", "1", "b", "1", "a", "2", "b", "2")
+	if n := f.compact(eager); n != 4 {
+		t.Fatalf("a map for one key took %d passes, want 4", n)
+	}
+	f.expect("2:a=2 3:b=2")
+}
+
+func TestPassStopsAfterCommandOfAnotherPass(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, Limits{})
+	f.put("a", "1", "a", "2")
+	pass := f.startPass(eager)
+	f.compact(eager)
+	f.withSource(func(s *Source) {
+		if _, err := pass.Step(s); !errors.Is(err, ErrInterrupted) {
+			t.Fatalf("got %v, want ErrInterrupted", err)
+		}
+	})
+}
+
+func TestPlanWaitsForHeadRatioAndMaxLag(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, Limits{})
+	p := Policy{Enabled: true, MaxLagMillis: 10_000, DirtyRatioMin: 0.5, HeadMillis: 1000, HeadBytes: 1 << 20}
+	expectDue := func(afterMillis int64, want bool) {
+		t.Helper()
+		f.nowMillis += afterMillis
+		if plan := f.plan(p); plan.Due != want || !want && plan.RecheckAtMillis <= f.nowMillis {
+			t.Fatalf("at %d: %+v, want Due %v and a later recheck", f.nowMillis, plan, want)
+		}
+	}
+	f.put("a", "1", "b", "1", "c", "1", "d", "1")
+	expectDue(1499, false)
+	expectDue(1, true)
+	f.compact(p)
+	f.put("a", "2") // less than half of the bytes are dirty
+	expectDue(9999, false)
+	expectDue(1, true)
+}

@@ -1,0 +1,39 @@
+package compaction
+
+import (
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// Source is a partition as one view of the store shows it. It is valid while the view is open.
+type Source struct {
+	partition.Summary
+	view         store.View
+	keyPrefix    []byte
+	entries      partition.RaftEntrySource
+	appliedIndex raftcore.Index
+}
+
+// OpenSource returns the partition of Raft group g in v.
+func OpenSource(v store.View, g raftcore.GroupID) (*Source, error) {
+	generation, err := store.CurrentKeyGeneration(v, g)
+	if err != nil {
+		return nil, err
+	}
+	applied, err := store.LoadAppliedState(v, g, generation)
+	if err != nil {
+		return nil, err
+	}
+	s := &Source{view: v, keyPrefix: store.StateMachineKeyPrefix(g, generation), entries: partition.EntriesIn(v, g, generation), appliedIndex: applied.AppliedIndex}
+	s.Summary, err = partition.LoadSummary(v, s.keyPrefix)
+	return s, err
+}
+
+// endOfRecordsAged returns the offset after the last record that is at least ageMillis old.
+func (s *Source) endOfRecordsAged(ageMillis, nowMillis int64) (raftcore.Offset, error) {
+	if ageMillis == 0 { // the log time can be slightly ahead of the clock
+		return s.HighWatermark, nil
+	}
+	return partition.OffsetAtAppendTime(s.view, s.keyPrefix, s.entries, nowMillis-ageMillis+1)
+}
