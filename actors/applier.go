@@ -24,9 +24,11 @@ type applier struct {
 	readWaiters       *readWaiters
 	linearizableReads *readIndexQueue
 	outgoingSnapshots *outgoingSnapshots
+	membershipChanger *membershipChanger
 	traces            *traces
 
 	appliedSizes appliedEntrySizes
+	catchUp      catchUpWindow
 }
 
 // openStateMachine loads the applied state from the log and opens the state machine.
@@ -63,15 +65,25 @@ func (a *applier) apply(m *raftpb.Message) {
 	a.cfg.Counters.observeSince(&a.cfg.Counters.Apply, began)
 	a.appliedSizes.recordAppliedEntries(a.cfg.Keep, m.GetEntries())
 	a.truncateLog()
-	a.log.PutAppliedState(w.Batch, a.appliedState)
+	a.putAppliedState(w.Batch)
 	start, high := a.stateMachine.Bounds()
-	w.CompletionMessage = &WriteCompleted{ActorIncarnation: a.cfg.Incarnation, Responses: m.GetResponses(), IsStateMachineWrite: true, ReadableEndOffset: high, logStart: start}
+	w.CompletionMessage = &WriteCompleted{ActorIncarnation: a.cfg.Incarnation, Responses: m.GetResponses(), IsStateMachineWrite: true, ReadableEndOffset: high, logStart: start, appliedIndex: a.appliedState.AppliedIndex}
 	a.disk.pendingWrites++
 	a.submitWrite(w)
 	a.linearizableReads.completeAppliedRounds()
 	if a.cfg.OnApplied != nil {
 		a.cfg.OnApplied(a.stateMachine)
 	}
+}
+
+// putAppliedState adds the applied state to b, and the deletion of the Raft entries that are no
+// longer needed.
+func (a *applier) putAppliedState(b *store.Batch) {
+	var entries store.HeldEntries
+	if records, ok := a.stateMachine.(CompactedStateMachine); ok {
+		entries = records.TakeHeldEntries()
+	}
+	a.log.PutAppliedStateHolding(b, a.appliedState, entries)
 }
 
 func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, committedAtNanos int64) {
@@ -82,6 +94,7 @@ func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, committedAtNanos i
 	a.appliedState.AppliedEntriesHash = raftcore.ExtendEntriesHash(a.appliedState.AppliedEntriesHash, at, int32(e.GetType()), e.GetData())
 	a.appliedState.AppliedIndex, a.appliedState.AppliedTerm = at.Index, at.Term
 	a.cfg.Counters.Applied.Add(1)
+	a.catchUp.appliedBytes += int64(len(e.GetData()))
 	if a.traces.tracedEntries != nil {
 		defer endSpans(a.traces.startApplySpans(at))
 	}

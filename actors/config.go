@@ -8,6 +8,7 @@ import (
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -93,10 +94,14 @@ type ReplicaConfig struct {
 	Campaign bool
 	// Retention is the partition's retention policy, until a SetRetention message replaces it.
 	Retention partition.Retention
-	// AskSettings starts a check that Retention matches the cluster metadata. Its argument is a
-	// request ID. If the policy has changed, the replica receives a SetRetention message. It then
-	// receives a RetentionSettingsConfirmed message with the same ID. If AskSettings is nil,
-	// Retention is assumed to be up to date.
+	// Compaction is the partition's compaction policy, until a SetRetention message replaces it.
+	// Compact passes a job to the node's cleaner. If Compact is nil, nothing is compacted.
+	Compaction compaction.Policy
+	Compact    func(*CompactionJob)
+	// AskSettings starts a check that Retention and Compaction match the cluster metadata. Its
+	// argument is a request ID. If a policy has changed, the replica receives a SetRetention
+	// message. It then receives a RetentionSettingsConfirmed message with the same ID. If
+	// AskSettings is nil, the policies are assumed to be up to date.
 	AskSettings func(requestID uint64)
 	// Coordinator limits the state of a consumer group coordinator.
 	//

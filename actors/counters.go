@@ -51,6 +51,8 @@ type Counters struct {
 
 	Elections, TermChanges atomic.Uint64
 
+	Compaction CompactionCounters
+
 	// Latency of the appends proposed on this node, by stage, with one observation per append.
 	StageQueue, StageFsync, StageCommit, StageApply measure.Durations
 

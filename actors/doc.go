@@ -1,6 +1,6 @@
 // Package actors implements the actors that run a node's Raft groups: Replica (one per group),
-// LogWriter (one per disk) and the clock actor. The Controller is in internal/controller, and the
-// Repairer in internal/repairer.
+// LogWriter (one per disk) and the clock actor. The Controller is in internal/controller, the
+// Repairer in internal/repairer, and the cleaner in internal/cleaner.
 //
 // A Replica owns one raftcore.Core and is its event loop. It steps Raft messages as they arrive and
 // queues proposals and reads. When its mailbox is empty, it runs one loop iteration (loop.go),
@@ -29,6 +29,7 @@
 //	outgoingSnapshots         sends snapshots to lagging followers
 //	snapshotReceiver          receives a snapshot from the leader
 //	retentionEnforcer         proposes the deletion of old records
+//	compactionScheduler       requests compaction passes and proposes their commands
 //	retentionSettingsChecker  confirms that the topic's retention settings are current
 //	producerExpiry            proposes the expiry of idle producers' state
 //	unaryRPCQueue             queues the unary RPCs of the Raft paper

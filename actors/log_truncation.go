@@ -74,6 +74,7 @@ func (t *appliedEntrySizes) highestTruncatableIndex(keep Keep, truncatedIndex ra
 //     they are missing.
 //   - Entries after a snapshot that is being sent, because the follower needs them next. On a
 //     nearly full disk they are truncated anyway, and the follower needs another snapshot.
+//   - In a compacted partition, entries that a member has missed recently (see catchUpWindow).
 func (a *applier) truncateLog() bool {
 	if a.reloadingSnapshot {
 		return false
@@ -85,7 +86,7 @@ func (a *applier) truncateLog() bool {
 	if to <= a.appliedState.LastTruncated.Index {
 		return false
 	}
-	to = min(to, a.raftCore.Status().Applied)
+	to = a.limitForLaggingMembers(min(to, a.raftCore.Status().Applied))
 	if floor, busy := a.outgoingSnapshots.highestTruncatableIndex(); busy && a.cfg.Space.Level() != SpaceShort {
 		to = min(to, floor)
 	}
@@ -103,6 +104,49 @@ func (a *applier) truncateLog() bool {
 	a.cfg.Counters.Discarded.Add(uint64(to - a.appliedState.LastTruncated.Index))
 	a.appliedState.LastTruncated = raftcore.Position{Index: to, Term: term}
 	return true
+}
+
+// The leader of a compacted partition keeps entries for a member for catchUpMinutesMax. It keeps as
+// many bytes as the partition has, and at least catchUpBytesMin.
+const (
+	catchUpMinutesMax = 10
+	catchUpBytesMin   = 1 << 20
+)
+
+// catchUpWindow tracks how long a leader has kept Raft entries for a lagging member. Retention
+// discards entries that are days old, but compaction discards them after seconds. Without this
+// window, every restart of a node would cost a snapshot of each compacted partition.
+type catchUpWindow struct {
+	nowTicks, appliedBytes int64 // totals since the replica started
+
+	// The window opened at sinceTick and sinceBytes, when the log could have been truncated up to
+	// awaitedIndex. It closes when all members have that entry.
+	awaitedIndex          raftcore.Index
+	sinceTick, sinceBytes int64
+}
+
+// limitForLaggingMembers returns the index, at most to, up to which the log may be truncated. The
+// leader stops waiting for a member once a snapshot is cheaper than the missed entries.
+func (a *applier) limitForLaggingMembers(to raftcore.Index) raftcore.Index {
+	records, ok := a.stateMachine.(CompactedStateMachine)
+	if !ok || a.leaderTerm == 0 {
+		return to
+	}
+	s, w, slowest := records.Summary(), &a.catchUp, to
+	for _, p := range a.membershipChanger.memberProgress {
+		slowest = min(slowest, p.Match)
+	}
+	if s.Revision == 0 || slowest == to {
+		w.awaitedIndex = 0
+		return to
+	}
+	if slowest >= w.awaitedIndex {
+		w.awaitedIndex, w.sinceTick, w.sinceBytes = to, w.nowTicks, w.appliedBytes
+	}
+	if w.nowTicks-w.sinceTick >= catchUpMinutesMax*int64(a.cfg.MinuteTicks) || w.appliedBytes-w.sinceBytes > max(s.RowBytes+s.PackBytes, catchUpBytesMin) || a.cfg.Space.Level() != SpaceEnough {
+		return to
+	}
+	return slowest
 }
 
 // termOfLastTruncated returns the term to store for entry i, the last truncated entry.
@@ -129,6 +173,6 @@ func (a *applier) retryTruncation() {
 		return
 	}
 	w := a.newWrite()
-	a.log.PutAppliedState(w.Batch, a.appliedState)
+	a.putAppliedState(w.Batch)
 	a.submitWrite(w)
 }

@@ -60,6 +60,7 @@ func (r *Replica) processPendingTicks() {
 	for _, p := range r.components() {
 		p.advanceTicks(n)
 	}
+	r.applier.catchUp.nowTicks += int64(n)
 	r.traces.advanceTicks(n)
 	if n > 0 {
 		r.quiescence.allowQuiescingAfterTick()
@@ -75,11 +76,13 @@ func (r *Replica) tickQuiesced(ticks int) {
 	}
 }
 
-// advanceExpiryTimers advances the timers that run even while a group is quiesced: retention and
-// the expiry of producers and consumer groups.
+// advanceExpiryTimers advances the timers that run even while a group is quiesced: retention,
+// compaction, and the expiry of producers and consumer groups.
 func (r *Replica) advanceExpiryTimers(ticks int) {
 	if ticks > 0 {
 		r.retention.advanceTicks(ticks)
+		r.compaction.advanceTicks(ticks)
+		r.applier.catchUp.nowTicks += int64(ticks)
 		r.producerExpiry.advanceTicks(ticks)
 		r.groupCoordinator.advanceTicks(ticks)
 	}
@@ -188,6 +191,7 @@ func (r *Replica) onWriteCompleted(m *WriteCompleted) {
 	if m.IsStateMachineWrite {
 		r.cfg.Board.watches.endWrite(m.logStart, m.ReadableEndOffset)
 		r.readWaiters.setReadableEndOffset(m.ReadableEndOffset)
+		r.compaction.onStateStored(m.appliedIndex)
 		return
 	}
 	r.metrics.recordWriteLatency(m)

@@ -7,6 +7,7 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
@@ -31,6 +32,8 @@ type Propose struct {
 	MailboxSpan *trace.Span
 
 	proposeSpan *trace.Span
+	// isReplacement marks a compaction command, which needs a Raft entry of its own.
+	isReplacement bool
 }
 
 // ProposeReply receives the result of a Propose. It must not block.
@@ -119,7 +122,8 @@ type WriteCompleted struct {
 	ReadableEndOffset   raftcore.Offset
 	SnapshotInstalled   bool
 
-	logStart raftcore.Offset // the log start offset after a state machine write
+	logStart     raftcore.Offset // the log start offset after a state machine write
+	appliedIndex raftcore.Index  // the applied index after a state machine write
 
 	submittedAtNanos int64 // monotonic time at which the write was sent to the LogWriter
 	proposalCount    int   // number of this leader's proposals in the write, for latency metrics
@@ -152,8 +156,11 @@ type WaitReadable struct {
 // CancelWaitReadable cancels the WaitReadable with the same ID.
 type CancelWaitReadable struct{ ID uint64 }
 
-// SetRetention replaces the retention policy of the replica's partition.
-type SetRetention struct{ Retention partition.Retention }
+// SetRetention replaces the retention and compaction policies of the replica's partition.
+type SetRetention struct {
+	Retention  partition.Retention
+	Compaction compaction.Policy
+}
 
 // PeerUnreachable reports that an append to a node was lost.
 type PeerUnreachable struct{ Node raftcore.NodeID }

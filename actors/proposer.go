@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
 // proposer batches proposals into Raft entries, and replies to each when its entry is applied.
@@ -134,7 +135,7 @@ func (a *proposer) completeProposals(e *raftcore.Entry, at raftcore.Position, ou
 func (a *proposer) rejectInvalidProposals() {
 	a.queuedProposals = slices.DeleteFunc(a.queuedProposals, func(p *Propose) bool {
 		switch {
-		case len(p.Payload) > a.cfg.EntryBytesMax:
+		case len(p.Payload) > a.payloadBytesMax(p):
 			p.reject(ErrPayloadTooLarge)
 		case p.Term != 0 && p.Term != a.leaderTerm:
 			p.reject(a.notLeaderError())
@@ -143,6 +144,15 @@ func (a *proposer) rejectInvalidProposals() {
 		}
 		return true
 	})
+}
+
+// payloadBytesMax returns the size limit for p. A compaction command may exceed EntryBytesMax by
+// its header, because it must be able to carry the largest batch.
+func (a *proposer) payloadBytesMax(p *Propose) int {
+	if p.isReplacement {
+		return a.cfg.EntryBytesMax + partition.ReplacementOverheadMax
+	}
+	return a.cfg.EntryBytesMax
 }
 
 func (a *proposer) rejectQueuedProposals(err error) {
@@ -198,8 +208,9 @@ func (a *proposer) mergeIntoEntries(proposals []*Propose, nowMillis int64, buf *
 		e.FirstSeq += uint64(len(e.Payloads))
 		e.Payloads, size = e.Payloads[:0], 0
 	}
-	for _, p := range proposals {
-		if size > 0 && size+len(p.Payload) > a.cfg.EntryBytesMax || len(e.Payloads) == a.cfg.TurnMessagesMax {
+	for i, p := range proposals {
+		needsNewEntry := i > 0 && (p.isReplacement || proposals[i-1].isReplacement)
+		if needsNewEntry || size > 0 && size+len(p.Payload) > a.cfg.EntryBytesMax || len(e.Payloads) == a.cfg.TurnMessagesMax {
 			cut()
 		}
 		e.Payloads = append(e.Payloads, p.Payload)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -30,6 +31,7 @@ type Replica struct {
 	outgoingSnapshots outgoingSnapshots
 	snapshotReceiver  snapshotReceiver
 	retention         retentionEnforcer
+	compaction        compactionScheduler
 	settingsChecker   retentionSettingsChecker
 	producerExpiry    producerExpiry
 	groupCoordinator  groupCoordinator
@@ -92,12 +94,8 @@ func (r *Replica) Receive(ctx actor.Context) {
 		r.recordCorruption(m.Err)
 	case *RepairStatus:
 		r.latestRepairStatus = *m
-	case *SetRetention:
-		r.cfg.Retention = m.Retention
-	case *RetentionSettingsConfirmed:
-		r.settingsChecker.onSettingsConfirmed(m.RequestID)
-	case *RecheckRetentionSettings:
-		r.settingsChecker.requestRecheck(m.Reply)
+	case *SetRetention, *RetentionSettingsConfirmed, *RecheckRetentionSettings, *ProposeReplacement:
+		r.receiveCleanupMessage(m)
 	case *ReadAppliedIndex:
 		r.linearizableReads.pendingReads = append(r.linearizableReads.pendingReads, appliedIndexReplyAdapter{&r.sharedState, m.Reply})
 	case *PeerUnreachable:
@@ -121,6 +119,21 @@ func (r *Replica) Receive(ctx actor.Context) {
 		r.start(ctx)
 	case *actor.Stopping, *actor.Restarting: // fail all pending requests
 		r.shutdown()
+	}
+}
+
+// receiveCleanupMessage handles the messages that concern retention and compaction.
+func (r *Replica) receiveCleanupMessage(msg any) {
+	switch m := msg.(type) {
+	case *SetRetention:
+		r.cfg.Retention = m.Retention
+		r.compaction.setPolicy(m.Compaction)
+	case *RetentionSettingsConfirmed:
+		r.settingsChecker.onSettingsConfirmed(m.RequestID)
+	case *RecheckRetentionSettings:
+		r.settingsChecker.requestRecheck(m.Reply)
+	case *ProposeReplacement:
+		r.compaction.propose(m)
 	}
 }
 
@@ -174,14 +187,15 @@ func newReplica(cfg ReplicaConfig) *Replica {
 	r.proposer = proposer{sharedState: m, disk: &r.disk, leaderTransfer: &r.leaderTransfer, metrics: &r.metrics, traces: &r.traces}
 	r.linearizableReads.sharedState = m
 	r.disk = diskTracker{sharedState: m, unaryRPCs: &r.unaryRPCs, leaderTransfer: &r.leaderTransfer, snapshotReceiver: &r.snapshotReceiver, metrics: &r.metrics, traces: &r.traces}
-	r.applier = applier{sharedState: m, proposer: &r.proposer, disk: &r.disk, readWaiters: &r.readWaiters, linearizableReads: &r.linearizableReads, outgoingSnapshots: &r.outgoingSnapshots, traces: &r.traces}
+	r.applier = applier{sharedState: m, proposer: &r.proposer, disk: &r.disk, readWaiters: &r.readWaiters, linearizableReads: &r.linearizableReads, outgoingSnapshots: &r.outgoingSnapshots, membershipChanger: &r.membershipChanger, traces: &r.traces}
 	r.campaigner.sharedState = m
 	r.leaderTransfer = leaderTransfer{sharedState: m, proposer: &r.proposer, traces: &r.traces}
 	r.membershipChanger = membershipChanger{sharedState: m, leaderTransfer: &r.leaderTransfer, traces: &r.traces}
 	r.outgoingSnapshots = outgoingSnapshots{sharedState: m, traces: &r.traces}
 	r.snapshotReceiver = snapshotReceiver{sharedState: m, traces: &r.traces}
 	r.retention = retentionEnforcer{sharedState: m, proposer: &r.proposer, settingsChecker: &r.settingsChecker}
-	r.settingsChecker = retentionSettingsChecker{sharedState: m, linearizableReads: &r.linearizableReads, retention: &r.retention}
+	r.settingsChecker = retentionSettingsChecker{sharedState: m, linearizableReads: &r.linearizableReads, retention: &r.retention, compaction: &r.compaction}
+	r.compaction = compactionScheduler{sharedState: m, proposer: &r.proposer, settingsChecker: &r.settingsChecker}
 	r.producerExpiry = producerExpiry{sharedState: m, proposer: &r.proposer}
 	r.groupCoordinator = groupCoordinator{sharedState: m, proposer: &r.proposer, linearizableReads: &r.linearizableReads, clock: WithSteadyClock(r.cfg.Clock)}
 	r.unaryRPCs.sharedState = m
@@ -205,7 +219,7 @@ func (r *Replica) openLogAndRaft() (err error) {
 		Group: r.cfg.Group, SelfID: r.log.Replica(), Storage: &raftStorage{Log: r.log, replicaState: &r.sharedState, disk: &r.disk}, AppliedIndex: r.appliedState.AppliedIndex,
 		ElectionTicks: r.cfg.ElectionTicks,
 		Members:       r.appliedState.Members, AppliedTargetMembershipID: r.appliedState.LastAppliedAssignmentID, IsReplicaInMetadata: r.cfg.Vouch, Counters: r.cfg.Core, IsSnapshotStaged: r.snapshotReceiver.isStaged,
-		EntryBytesMax: r.cfg.EntryBytesMax + raftcore.EntryOverheadMax(r.cfg.TurnMessagesMax), Limits: r.cfg.Raft,
+		EntryBytesMax: r.cfg.EntryBytesMax + max(raftcore.EntryOverheadMax(r.cfg.TurnMessagesMax), raftcore.EntryOverheadMax(1)+partition.ReplacementOverheadMax), Limits: r.cfg.Raft,
 	})
 	return err
 }
@@ -259,10 +273,10 @@ type replicaComponent interface {
 //     then do not count against the transfer's timeout.
 //   - Retention, producer expiry and the group coordinator are last. Their commands are proposed in
 //     the same loop iteration.
-func (r *Replica) components() [14]replicaComponent {
+func (r *Replica) components() [15]replicaComponent {
 	return [...]replicaComponent{
 		&r.disk, &r.campaigner, &r.proposer, &r.leaderTransfer, &r.linearizableReads, &r.settingsChecker, &r.readWaiters,
-		&r.membershipChanger, &r.outgoingSnapshots, &r.snapshotReceiver, &r.unaryRPCs, &r.retention, &r.producerExpiry, &r.groupCoordinator,
+		&r.membershipChanger, &r.outgoingSnapshots, &r.snapshotReceiver, &r.unaryRPCs, &r.retention, &r.compaction, &r.producerExpiry, &r.groupCoordinator,
 	}
 }
 

@@ -96,13 +96,14 @@ func (r *retentionEnforcer) buildTruncationIfDue(records RecordStateMachine) (t 
 		}
 	}()
 	prefix := store.StateMachineKeyPrefix(r.cfg.Group, r.log.KeyGeneration())
-	if r.oldestRecord, err = partition.LoadOldestRecord(v, prefix); err != nil {
+	entries := partition.EntriesIn(v, r.cfg.Group, r.log.KeyGeneration())
+	if r.oldestRecord, err = partition.LoadOldestRecord(v, prefix, entries); err != nil {
 		return t, false, err
 	}
 	if r.oldestRecord.Offset != start || !keep.Due(r.oldestRecord, records.Bytes(), now) {
 		return t, false, nil // the store may not show the previous truncation yet
 	}
-	return keep.Truncation(v, prefix, now)
+	return keep.Truncation(v, prefix, entries, now)
 }
 
 // effectiveRetention returns the policy to enforce and the current time. Time-based retention is

@@ -176,7 +176,7 @@ func TestRetentionPolicyUpdateTakesEffect(t *testing.T) {
 	if r.status().LogStart != 0 {
 		t.Fatal("records were deleted despite unlimited retention")
 	}
-	r.queueForReplica(&SetRetention{partition.Retention{Bytes: int64(2 * len(encodeTestBatch(1)))}})
+	r.queueForReplica(&SetRetention{Retention: partition.Retention{Bytes: int64(2 * len(encodeTestBatch(1)))}})
 	r.tickWithFollowerAcks(2 * testRetentionCheckTicks)
 	if s := r.status(); s.LogStart != 2 {
 		t.Fatalf("log start %d, want 2", s.LogStart)

@@ -15,6 +15,8 @@ import "github.com/multiraftd/multiraftd/raftcore"
 // again. They can reply before they know the new settings, because they stop deleting by the old
 // ones. A leader elected after the change does not need the message: it confirms in its new term
 // anyway.
+//
+// The same applies to the compaction settings, and to the commands that compact records.
 
 // retentionSettingsChecker tracks whether a leader has confirmed that its topic's settings are
 // current.
@@ -22,6 +24,7 @@ type retentionSettingsChecker struct {
 	*sharedState
 	linearizableReads *readIndexQueue
 	retention         *retentionEnforcer
+	compaction        *compactionScheduler
 
 	settingsConfirmed bool   // the settings are confirmed to be up to date
 	requestInFlight   bool   // AskSettings was called and has not been answered
@@ -75,6 +78,7 @@ func (s *retentionSettingsChecker) checkOrRequestConfirmation() bool {
 
 func (s *retentionSettingsChecker) invalidate() {
 	s.settingsConfirmed, s.requestInFlight = false, false
+	s.compaction.cancelJob()
 }
 
 // onSettingsConfirmed handles RetentionSettingsConfirmed. It marks the retention settings as
@@ -82,6 +86,7 @@ func (s *retentionSettingsChecker) invalidate() {
 func (s *retentionSettingsChecker) onSettingsConfirmed(requestID uint64) {
 	if s.requestInFlight && requestID == s.requestID {
 		s.settingsConfirmed, s.requestInFlight, s.retention.ticksUntilRetentionCheck = true, false, 0
+		s.compaction.ticksUntilCheck = 0
 	}
 }
 
@@ -91,17 +96,17 @@ func (s *retentionSettingsChecker) requestRecheck(reply EndOffsetReply) {
 }
 
 // queueRechecksForReadIndex queues the pending RecheckRetentionSettings requests as linearizable
-// reads, once no truncation is in flight. The read confirms leadership: a newer leader might exist
-// that did not receive the request.
+// reads, once no truncation or compaction command is in flight. The read confirms leadership: a
+// newer leader might exist that did not receive the request.
 func (s *retentionSettingsChecker) queueRechecksForReadIndex() {
-	if !s.retention.truncationInFlight {
+	if !s.retention.truncationInFlight && !s.compaction.hasPendingWork() {
 		s.linearizableReads.pendingReads = append(s.linearizableReads.pendingReads, s.pendingRechecks...)
 		s.pendingRechecks = nil
 	}
 }
 
 // advanceTicks does nothing. RecheckRetentionSettings requests need no timeout, because they wait
-// only for a truncation command, which always succeeds or fails.
+// only for a proposed command, which always succeeds or fails.
 func (s *retentionSettingsChecker) advanceTicks(int) {}
 
 func (s *retentionSettingsChecker) hasPendingWork() bool { return len(s.pendingRechecks) > 0 }

@@ -40,7 +40,7 @@ func TestSettingsConfirmedBeforeRetentionDeletes(t *testing.T) {
 	if !slices.Equal(*questions, []uint64{1}) {
 		t.Errorf("it asked %v: once is enough", *questions)
 	}
-	r.queueForReplica(&SetRetention{partition.Retention{Millis: 20_000}}, &RetentionSettingsConfirmed{RequestID: 1})
+	r.queueForReplica(&SetRetention{Retention: partition.Retention{Millis: 20_000}}, &RetentionSettingsConfirmed{RequestID: 1})
 	r.tickWithFollowerAcks(5 * testRetentionCheckTicks)
 	r.wantLogStart("they are kept for longer now", 0)
 	r.nowMillis = 30_000

@@ -27,6 +27,7 @@ type Status struct {
 	MachineHash   uint64 // hash of the state machine's writes; see store.State
 	LogStart      raftcore.Offset
 	HighWatermark raftcore.Offset
+	CleanEnd      raftcore.Offset   // compaction has left no key twice before this offset
 	Bytes         int64             // size of the stored records, if the machine has any
 	FirstIndex    raftcore.Index    // first index of the Raft log
 	Stalled       bool              // a pending write has made no progress for an election timeout
@@ -126,6 +127,9 @@ func (r *Replica) publishStatus() {
 	s.FirstIndex, s.Stalled = r.appliedState.LastTruncated.Index+1, r.disk.stallTicks >= r.cfg.ElectionTicks
 	if records, ok := r.stateMachine.(RecordStateMachine); ok {
 		s.Bytes = records.Bytes()
+	}
+	if records, ok := r.stateMachine.(CompactedStateMachine); ok {
+		s.CleanEnd = records.Summary().CleanEnd
 	}
 	if r.fatalErr != nil {
 		s.Failure, s.Leader = r.fatalErr.Error(), 0

@@ -7,6 +7,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/cleaner"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
@@ -24,7 +25,7 @@ type Sender interface {
 
 // Config configures a Router. Replica is the template for the configs of all replicas. The Router
 // fills in these fields for each replica: Group, Incarnation, OpenMachine, Writer, Vouch, Gone,
-// Leaving, Silent, Returned, OnApplied, Campaign, Board, Ticks, Time and AskSettings.
+// Leaving, Silent, Returned, OnApplied, Campaign, Board, Ticks, Time, AskSettings and Compact.
 type Config struct {
 	Replica  actors.ReplicaConfig
 	Sender   Sender
@@ -52,6 +53,7 @@ type Config struct {
 	// InformedMax is how long the local metadata counts as current after the metadata leader last
 	// confirmed it. If it is 0, the node does not request periodic confirmation.
 	InformedMax time.Duration
+	Cleaner     cleaner.Limits
 	Partitions  partition.Limits // must be the same on all nodes
 	// OpenMachine opens the state machine of a group; nil selects the built-in ones. The machine of
 	// the metadata group must implement MetadataStateReader.

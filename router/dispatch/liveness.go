@@ -182,6 +182,9 @@ func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
 	live.unresponsiveNodes, live.recentlyRecoveredNodes = r.liveness.unresponsiveNodes(), r.liveness.recentlyRecoveredNodes(r.electionTicks())
 	r.cfg.Tables.liveness.Store(live)
 	ctx.Send(r.clockActor, m)
+	if r.logCleaner != nil {
+		ctx.Send(r.logCleaner, m)
+	}
 	if r.logRepairer != nil {
 		ctx.Send(r.logRepairer, m)
 	}

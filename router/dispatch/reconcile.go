@@ -10,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
@@ -325,6 +326,7 @@ func (b *replicaReconciler) spawnReplica(ctx actor.Context, g raftcore.GroupID, 
 	self, root := ctx.Self(), ctx.ActorSystem().Root
 	cfg.Time = majorityClock{b.cfg.monotonicClock, cfg.Node, b.cfg.Tables}.majorityAgreedTime
 	cfg.AskSettings = func(question uint64) { root.Send(self, &topicSettingsCheckRequest{g, question}) }
+	cfg.Compact = func(job *actors.CompactionJob) { root.Send(self, job) }
 	if cfg.TopicDeleted, cfg.TopicMissedTo = b.isTopicPermanentlyDeleted, b.topicUnreadableUntil; cfg.Topics == nil {
 		cfg.Topics = b.coordinatorTopics
 	}
@@ -342,7 +344,7 @@ func (b *replicaReconciler) spawnReplica(ctx actor.Context, g raftcore.GroupID, 
 		}
 	}
 	if topic, _, ok := b.meta.Partition(g); ok {
-		cfg.Retention = retentionOf(topic)
+		cfg.Retention, cfg.Compaction = retentionOf(topic), compaction.PolicyOf(topic.GetConfig())
 	}
 	h := &Hosted{Group: g, Replica: id, Board: cfg.Board, tickCounter: cfg.Ticks}
 	h.PID = ctx.SpawnPrefix(actors.ReplicaProps(cfg, props...), fmt.Sprintf("g%d", g))

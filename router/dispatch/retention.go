@@ -6,11 +6,15 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
 func retentionOf(t *metav1.Topic) partition.Retention {
+	if !metadata.CleanupPolicyOf(t.GetConfig()).Delete { // as in Kafka, the limits are stored but unused
+		return partition.Retention{}
+	}
 	r := partition.Retention{Millis: t.GetConfig().GetRetentionMs(), Bytes: t.GetConfig().GetRetentionBytes()}
 	if r.Millis > 0 {
 		r.UndeletedMillis = t.GetUndeletedMs()
@@ -18,18 +22,23 @@ func retentionOf(t *metav1.Topic) partition.Retention {
 	return r
 }
 
-// sendRetentionChanges sends the new retention policy to the replicas of each topic whose policy
-// differs from the previous metadata. At startup this includes every topic with a retention limit,
-// because replicas are spawned before the metadata is loaded.
+func policiesOf(t *metav1.Topic) actors.SetRetention {
+	return actors.SetRetention{Retention: retentionOf(t), Compaction: compaction.PolicyOf(t.GetConfig())}
+}
+
+// sendRetentionChanges sends the retention and compaction policies to the replicas of each topic
+// whose policies differ from the previous metadata. At startup this includes every topic that has
+// either, because replicas are spawned before the metadata is loaded.
 func (b *replicaReconciler) sendRetentionChanges(ctx actor.Context, previous *metadata.State) {
 	for _, t := range b.meta.Topics() {
 		was, _ := previous.Topic(t.GetTopicId())
-		if was == t || retentionOf(was) == retentionOf(t) {
+		if was == t || policiesOf(was) == policiesOf(t) {
 			continue
 		}
+		policies := policiesOf(t)
 		for _, p := range t.GetPartitions() {
 			if h, ok := b.replicasByGroup[raftcore.GroupID(p.GetGroupId())]; ok {
-				ctx.Send(h.PID, &actors.SetRetention{Retention: retentionOf(t)})
+				ctx.Send(h.PID, &policies)
 			}
 		}
 	}

@@ -105,6 +105,8 @@ func (r *Router) Receive(ctx actor.Context) {
 		r.reconciler.handleTombstoneSynced(ctx, m)
 	case *corruptionDetectedMsg:
 		r.reconciler.handleCorruption(ctx, m.CorruptionError)
+	case *actors.CompactionJob:
+		r.sendToCleaner(ctx, m)
 	case *actors.RepairStatus:
 		r.reconciler.handleRepairStatus(ctx, m)
 	case *corruptionMarkSyncedMsg:
@@ -185,7 +187,7 @@ func (r *Router) handleChildPanic(child *actor.PID, reason any) {
 		return
 	}
 	h, ok := r.replicasByPID[child.Id]
-	if !ok { // the LogWriter, the Clock or the Repairer: the node needs all three
+	if !ok { // the LogWriter, the Clock, the Repairer or the cleaner: the node needs them all
 		r.cfg.Writer.OnFailure(fmt.Errorf("actor %s failed: %v", child.Id, reason))
 		return
 	}

@@ -19,7 +19,9 @@ type routerState struct {
 	clockActor *actor.PID
 	// logRepairer is the actor that repairs corrupt log entries. It is nil until first needed.
 	logRepairer *actor.PID
-	meta        *metadata.State
+	// logCleaner is the actor that compacts partitions. It is nil until first needed.
+	logCleaner *actor.PID
+	meta       *metadata.State
 
 	replicasByGroup map[raftcore.GroupID]*Hosted
 	groupIDs        []raftcore.GroupID // the keys of replicasByGroup, ascending

@@ -46,12 +46,14 @@ var importRules = []importRule{
 	// The journal does not depend on the key layout or on Raft groups.
 	{packagePattern: "raftcore/store/journal", allowedImports: ""},
 	{packagePattern: "raftcore/partition", allowedImports: "raftcore raftcore/store proto/..."},
+	{packagePattern: "raftcore/compaction", allowedImports: "raftcore raftcore/store raftcore/partition raftcore/metadata proto/..."},
 	{packagePattern: "raftcore/acl", allowedImports: ""},
 	{packagePattern: "raftcore/metadata", allowedImports: "raftcore raftcore/acl raftcore/store proto/..."},
 	{packagePattern: "raftcore/coordinator", allowedImports: "raftcore raftcore/store proto/..."},
 	{packagePattern: "raftcore/recovery", allowedImports: "raftcore raftcore/store raftcore/metadata raftcore/partition raftcore/coordinator proto/..."},
 	{packagePattern: "actors", allowedImports: "raftcore/... proto/...", allowedTestImports: "test/rot"},
 	{packagePattern: "internal/controller", allowedImports: "actors raftcore raftcore/metadata proto/...", allowedTestImports: "raftcore/store"},
+	{packagePattern: "internal/cleaner", allowedImports: "actors raftcore raftcore/compaction raftcore/store"},
 	{packagePattern: "internal/repairer", allowedImports: "actors raftcore raftcore/store proto/..."},
 	// The transport uses raftcore/measure only for metrics, and does not depend on Raft.
 	{packagePattern: "transport", allowedImports: "proto/... raftcore/measure transport/dial transport/guard transport/tlsfiles", allowedTestImports: "transport/guard/guardtest transport/tlsfiles/issue"},
@@ -71,9 +73,9 @@ var importRules = []importRule{
 	// Package tokens verifies third-party JWTs, independently of the cluster's users.
 	{packagePattern: "router/tokens", allowedImports: "", allowedTestImports: "proto/decodetest"},
 	{packagePattern: "router/outgoing", allowedImports: "raftcore/store transport/packing"},
-	{packagePattern: "router/settings", allowedImports: "raftcore raftcore/metadata proto/..."},
+	{packagePattern: "router/settings", allowedImports: "raftcore raftcore/compaction raftcore/metadata proto/..."},
 	// Package dispatch imports transport/guard only to read that package's metric counters.
-	{packagePattern: "router/dispatch", allowedImports: "internal/controller internal/repairer router/reason actors raftcore/... proto/... transport/guard"},
+	{packagePattern: "router/dispatch", allowedImports: "internal/cleaner internal/controller internal/repairer router/reason actors raftcore/... proto/... transport/guard"},
 	{packagePattern: "router/internal/audit", allowedImports: "router/access router/reason router/settings raftcore/acl raftcore/metadata proto/..."},
 	{packagePattern: "router/internal/flow", allowedImports: "router/access router/dispatch router/reason actors transport/guard"},
 	{packagePattern: "router/internal/health", allowedImports: "raftcore raftcore/acl raftcore/metadata proto/..."},
@@ -160,7 +162,7 @@ type dependencyRule struct {
 }
 
 var dependencyRules = []dependencyRule{
-	{restrictedImports: "github.com/asynkron/protoactor-go/...", allowedImporters: "actors internal/controller internal/repairer router/dispatch node test/sim", appliesToTests: true,
+	{restrictedImports: "github.com/asynkron/protoactor-go/...", allowedImporters: "actors internal/cleaner internal/controller internal/repairer router/dispatch node test/sim", appliesToTests: true,
 		reason: "other packages must not depend on the actor library"},
 	{restrictedImports: "go.etcd.io/raft/v3/...", allowedImporters: "raftcore/... actors internal/repairer", appliesToTests: true,
 		reason: "only raftcore runs Raft; actors only forward raftpb messages"},
@@ -192,7 +194,7 @@ const wallClockFunctions = "time.Now time.Since time.Until time.Sleep time.After
 
 var determinismRules = []determinismRule{
 	// host.go is exempt because it parses addresses with net/netip, which does no I/O.
-	{appliesToPaths: "raftcore raftcore/measure raftcore/partition raftcore/metadata raftcore/acl raftcore/coordinator raftcore/recovery", exemptFiles: "raftcore/acl/host.go",
+	{appliesToPaths: "raftcore raftcore/measure raftcore/partition raftcore/compaction raftcore/metadata raftcore/acl raftcore/coordinator raftcore/recovery", exemptFiles: "raftcore/acl/host.go",
 		bannedImports: "time os net/... sync log/... context math/rand/... crypto/rand io/fs",
 		reason:        "the core and the machines take messages and ticks and return effects, nothing else"},
 	// The Pebble files are exempt, because they do the real disk I/O.
@@ -202,7 +204,7 @@ var determinismRules = []determinismRule{
 		reason:        "key layout, log and in-memory store run in the simulator"},
 	// steady.go is exempt because it reads the process's monotonic clock. The simulator does not
 	// use that code: its clock supplies its own monotonic time.
-	{appliesToPaths: "actors internal/controller internal/repairer", exemptFiles: "actors/steady.go",
+	{appliesToPaths: "actors internal/cleaner internal/controller internal/repairer", exemptFiles: "actors/steady.go",
 		bannedImports: "os net/... math/rand/... crypto/rand",
 		bannedCalls:   wallClockFunctions,
 		reason:        "actors run in the simulator; the node injects clock, randomness and disk"},

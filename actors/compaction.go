@@ -1,0 +1,175 @@
+package actors
+
+import (
+	"errors"
+	"sync/atomic"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/compaction"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// CompactedStateMachine is a Machine whose records can be compacted by key.
+type CompactedStateMachine interface {
+	Machine
+	Summary() partition.Summary
+	HasTombstonesToExpire() bool
+	// TakeHeldEntries returns the Raft entries that log truncation must keep, and those that the
+	// machine has released since the previous call.
+	TakeHeldEntries() store.HeldEntries
+}
+
+// CompactionJob asks the node's cleaner (internal/cleaner) to run one compaction pass over a
+// partition, if a pass is due. The job ends through shared flags instead of messages, so that a
+// quiesced Raft group does not wake when there is nothing to do.
+type CompactionJob struct {
+	Group     raftcore.GroupID
+	Replica   *actor.PID
+	Voters    []raftcore.NodeID
+	Policy    compaction.Policy // confirmed to be current when the job was created
+	NowMillis int64             // the voters' agreed time when the job was created
+
+	canceled, finished atomic.Bool
+	recheckAtMillis    atomic.Int64
+}
+
+// Canceled reports whether the replica has abandoned the job.
+func (j *CompactionJob) Canceled() bool { return j.canceled.Load() }
+
+// Finish ends the job. The replica creates its next job at recheckAtMillis, or earlier if the
+// partition grows.
+func (j *CompactionJob) Finish(recheckAtMillis int64) {
+	j.recheckAtMillis.Store(recheckAtMillis)
+	j.finished.Store(true)
+}
+
+// ProposeReplacement asks the leader to propose one command of a job. The leader either responds to
+// Cleaner with ReplacementStored, or cancels the job.
+type ProposeReplacement struct {
+	Job     *CompactionJob
+	Payload []byte
+	Cleaner *actor.PID
+}
+
+// ReplacementStored reports that a command is applied, and that views of the store show its result.
+type ReplacementStored struct {
+	Job      *CompactionJob
+	Accepted bool // false if the partition changed after the command was computed
+}
+
+// CompactionCounters holds the metrics of a node's cleaner.
+type CompactionCounters struct {
+	Passes, Failures                        atomic.Uint64
+	BytesRead, BytesWritten, RecordsRemoved atomic.Uint64
+	// PartitionsDue counts the partitions whose pass is waiting or running. DelaySeconds is the
+	// time since the oldest of these passes became due.
+	PartitionsDue, DelaySeconds atomic.Int64
+}
+
+// compactionScheduler creates compaction jobs on a partition's leader, and proposes their commands.
+// It does no I/O.
+type compactionScheduler struct {
+	*sharedState
+	proposer        *proposer
+	settingsChecker *retentionSettingsChecker
+
+	ticksUntilCheck int
+	job             *CompactionJob // the latest job, or nil if it was canceled
+	rowBytesAtJob   int64          // the partition's uncompacted bytes when job was created
+
+	// pending is the command in progress, or nil. appliedAt is the index of its entry once that
+	// is applied, and 0 before.
+	pending   *ProposeReplacement
+	appliedAt raftcore.Index
+	accepted  bool
+}
+
+// advanceTicks creates a job if the partition may need a pass. It checks once per election timeout,
+// because a busy partition can grow by hundreds of megabytes between two retention checks.
+func (c *compactionScheduler) advanceTicks(ticks int) {
+	if c.ticksUntilCheck -= ticks; c.ticksUntilCheck > 0 {
+		return
+	}
+	c.ticksUntilCheck = min(c.cfg.ElectionTicks, c.cfg.RetentionTicks)
+	if !c.cfg.Compaction.Enabled || c.leaderTerm == 0 || c.pending != nil || c.cfg.Compact == nil || !c.cfg.Gate.Version().Has(raftcore.FeatureCompaction) {
+		return
+	}
+	records, ok := c.stateMachine.(CompactedStateMachine)
+	if !ok {
+		return
+	}
+	s, now := records.Summary(), c.timeFromVoterClocks()
+	isClean := s.DirtyStart() == s.HighWatermark && !records.HasTombstonesToExpire()
+	if isClean || !now.Agreed || !c.needsNewJob(s.RowBytes, now.Millis) || !c.settingsChecker.checkOrRequestConfirmation() {
+		return
+	}
+	c.job = &CompactionJob{Group: c.cfg.Group, Replica: c.selfPID, Voters: c.cfg.Board.Load().Voters, Policy: c.cfg.Compaction, NowMillis: now.Millis}
+	c.rowBytesAtJob = s.RowBytes
+	c.cfg.Compact(c.job)
+}
+
+func (c *compactionScheduler) needsNewJob(rowBytes, nowMillis int64) bool {
+	if c.job == nil {
+		return true
+	}
+	return c.job.finished.Load() && (nowMillis >= c.job.recheckAtMillis.Load() || rowBytes-c.rowBytesAtJob >= c.cfg.Compaction.RecheckBytes())
+}
+
+// cancelJob abandons the current job, because the leadership or the settings may have changed. A
+// command that is already proposed still completes.
+func (c *compactionScheduler) cancelJob() {
+	if c.job != nil {
+		c.job.canceled.Store(true)
+		c.job = nil
+	}
+}
+
+func (c *compactionScheduler) setPolicy(p compaction.Policy) {
+	if p != c.cfg.Compaction {
+		c.cfg.Compaction = p
+		c.cancelJob()
+	}
+}
+
+func (c *compactionScheduler) propose(m *ProposeReplacement) {
+	if m.Job != c.job {
+		return
+	}
+	// The timestamp of the entry that completes a pass starts the retention of tombstones.
+	if !c.timeFromVoterClocks().Agreed {
+		c.cancelJob()
+		return
+	}
+	c.pending, c.appliedAt = m, 0
+	c.proposer.queuedProposals = append(c.proposer.queuedProposals, &Propose{Payload: m.Payload, Reply: c, Term: c.leaderTerm, isReplacement: true})
+}
+
+// Proposed implements ProposeReply.
+func (c *compactionScheduler) Proposed(res ProposeResult) {
+	if v := res.Outcome.Verdict; res.Err == nil && (v == raftcore.Accepted || v == raftcore.Refused) {
+		c.appliedAt, c.accepted = res.EntryPosition.Index, v == raftcore.Accepted
+		return
+	}
+	if res.Err == nil || errors.Is(res.Err, ErrPayloadTooLarge) {
+		c.cfg.Counters.Compaction.Failures.Add(1)
+		c.cfg.Logger.Error("compaction command was rejected", "group", c.cfg.Group, "at", res.EntryPosition.Index, "err", res.Err)
+		c.ticksUntilCheck = c.cfg.MinuteTicks
+	}
+	c.pending = nil
+	c.cancelJob()
+}
+
+// onStateStored lets the cleaner continue once the store shows the result of its command.
+func (c *compactionScheduler) onStateStored(appliedIndex raftcore.Index) {
+	if c.pending != nil && c.appliedAt != 0 && appliedIndex >= c.appliedAt {
+		c.rootContext.Send(c.pending.Cleaner, &ReplacementStored{Job: c.pending.Job, Accepted: c.accepted})
+		c.pending = nil
+	}
+}
+
+func (c *compactionScheduler) hasPendingWork() bool { return c.pending != nil }
+
+func (c *compactionScheduler) shutdown() { c.cancelJob() }

@@ -1,0 +1,30 @@
+package dispatch
+
+import (
+	"cmp"
+
+	"github.com/asynkron/protoactor-go/actor"
+
+	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/cleaner"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// sendToCleaner passes a leader's compaction job to the node's cleaner. Many nodes never compact,
+// so the cleaner is spawned on first use.
+func (r *routerState) sendToCleaner(ctx actor.Context, job *actors.CompactionJob) {
+	if r.logCleaner == nil {
+		cfg := cleaner.Config{
+			Log: r.cfg.Replica.Log, HasSpace: r.hasSpaceForRecords, Limits: r.cfg.Cleaner, TicksPerMinute: cmp.Or(r.cfg.Replica.MinuteTicks, actors.TicksPerMinuteDefault),
+			Counters: &r.cfg.Replica.Counters.Compaction, Logger: r.cfg.Replica.Logger,
+		}
+		r.logCleaner = ctx.SpawnPrefix(cleaner.Props(cfg, r.cfg.Props...), "cleaner")
+	}
+	ctx.Send(r.logCleaner, job)
+}
+
+// hasSpaceForRecords reports whether this node and a majority of the voters have free disk space.
+// It runs in the cleaner's goroutine, so it reads only published state.
+func (r *routerState) hasSpaceForRecords(voters []raftcore.NodeID) bool {
+	return r.cfg.Replica.Space.Level() == actors.SpaceEnough && quorumHasSpace(r.cfg.Tables.Load().Full, voters)
+}
