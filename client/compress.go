@@ -127,7 +127,7 @@ var decompressSemaphore = make(chan struct{}, runtime.GOMAXPROCS(0))
 // decompress returns the uncompressed form of a batch, which has at most
 // recordbatch.InflatedBytesMax bytes. An uncompressed batch is returned unchanged.
 func decompress(b []byte) ([]byte, error) {
-	if info, err := recordbatch.ParseHeader(b); err != nil || info.Compression == 0 {
+	if info, err := recordbatch.ParseStoredHeader(b); err != nil || info.Compression == 0 {
 		return b, err
 	}
 	decompressSemaphore <- struct{}{}

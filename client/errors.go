@@ -90,6 +90,9 @@ const (
 	BatchTooLarge Reason = "BATCH_TOO_LARGE"
 	// InvalidBatch means that the batch is malformed or uses an unsupported feature.
 	InvalidBatch Reason = "INVALID_BATCH"
+	// OffsetGap means that a read reached offsets without records, and the client did not declare
+	// that it supports such gaps. This package always does.
+	OffsetGap Reason = "OFFSET_GAP"
 	// InvalidTimestamp means that a record's timestamp is outside the range that the topic accepts.
 	InvalidTimestamp Reason = "INVALID_TIMESTAMP"
 	// CorruptBatch means that the batch does not match its checksum.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"sort"
 	"time"
 
 	"google.golang.org/grpc"
@@ -50,7 +51,8 @@ type ReadConfig struct {
 	// From is where to start. The default is [Start].
 	From Position
 	// To is where to stop, exclusive. It must be an [Offset] or [End]; the zero value means End. To
-	// is ignored if Follow is set.
+	// is ignored if Follow is set. On a compacted topic End can move up during the read, so that a
+	// key is not missed when its value is replaced by a later one. An Offset never moves.
 	To Position
 	// Follow makes the Reader wait for new records at the end of the partition.
 	Follow bool
@@ -77,8 +79,9 @@ type ReadConfig struct {
 }
 
 // Reader reads one partition in offset order. If a node fails, the Reader resumes at the next
-// offset on another node. It verifies each batch's checksum and that offsets are contiguous. A
-// Reader is not safe for concurrent use.
+// offset on another node. It verifies each batch's checksum, and that no records are missing
+// between responses. On a compacted topic, offsets have gaps. A Reader is not safe for concurrent
+// use.
 type Reader struct {
 	client                 *Client
 	cfg                    ReadConfig
@@ -92,6 +95,10 @@ type Reader struct {
 
 	// endOffset is exclusive. It is -1 with ReadConfig.Follow, and before the first response.
 	nextOffset, endOffset, logStart, highWatermark int64
+	// coveredEnd is the offset up to which the latest response holds every record. It is 0 for an
+	// older node, whose offsets must have no gaps.
+	coveredEnd int64
+	compaction *multiraftv1.CompactionProgress
 
 	stream              grpc.ServerStreamingClient[multiraftv1.ReadResponse]
 	cancel              context.CancelFunc
@@ -144,9 +151,18 @@ func (r *Reader) Recovery() uint64 {
 	return *r.disasterRecoveryNumber
 }
 
-// Offset returns the offset after the last record or batch returned. It is 0 before the first call
-// to Next or NextBatch.
-func (r *Reader) Offset() int64 { return r.nextOffset - int64(r.Buffered()) }
+// Offset returns the offset after the last record or batch returned, or a later offset if only a
+// gap lies between the two. It is 0 before the first call to Next or NextBatch.
+func (r *Reader) Offset() int64 {
+	if r.Buffered() > 0 {
+		return r.bufferedRecords[r.nextRecordIndex].Offset
+	}
+	return r.nextOffset
+}
+
+// Compaction returns how far the partition was compacted when the latest batches were read. It
+// returns nil if the partition was never compacted, or no batch has been read.
+func (r *Reader) Compaction() *multiraftv1.CompactionProgress { return r.compaction }
 
 // NextBatch returns the next encoded record batch, or io.EOF at the end. The batch has its base
 // offset set, and is decompressed unless ReadConfig.Compressed is set. The first batch may start
@@ -251,6 +267,7 @@ func (r *Reader) forEachBatchUntil(ctx context.Context, take func(batch []byte) 
 			}
 			continue
 		}
+		r.advanceTo(r.coveredEnd)
 		if r.startOffsetKnown && r.endOffset >= 0 && r.nextOffset >= r.endOffset {
 			r.terminalErr = io.EOF
 			break
@@ -274,30 +291,39 @@ func (r *Reader) decodeIntoRecordBuffer(batch []byte) error {
 	if err != nil {
 		return r.wrapDecodeError(err)
 	}
-	if base := records[0].Offset; base > r.nextOffset {
+	if base := records[0].Offset; base > r.nextOffset && r.coveredEnd == 0 {
 		return r.offsetGapError(base)
 	}
-	skip := min(r.nextOffset-records[0].Offset, int64(len(records)))
-	records = records[skip:]
-	if past := r.nextOffset + int64(len(records)) - r.endOffset; r.endOffset >= 0 && past > 0 {
-		records = records[:int64(len(records))-past]
-	}
-	r.bufferedRecords, r.nextRecordIndex, r.hasReadRecords = records, 0, true
-	r.nextOffset += int64(len(records))
+	from := r.nextOffset
+	r.advanceTo(records[len(records)-1].Offset + 1)
+	r.bufferedRecords, r.nextRecordIndex, r.hasReadRecords = records[countBefore(records, from):countBefore(records, r.nextOffset)], 0, true
 	return nil
+}
+
+// countBefore returns the number of records whose offsets are less than offset.
+func countBefore(records []Record, offset int64) int {
+	return sort.Search(len(records), func(i int) bool { return records[i].Offset >= offset })
+}
+
+// advanceTo moves r.nextOffset forward to offset, but not past the end of the read.
+func (r *Reader) advanceTo(offset int64) {
+	if r.endOffset >= 0 {
+		offset = min(offset, r.endOffset)
+	}
+	r.nextOffset = max(r.nextOffset, offset)
 }
 
 // advancePastBatch verifies the batch's checksum and offsets, and moves r.nextOffset past it. It
 // reports whether the batch contains unread records.
 func (r *Reader) advancePastBatch(batch []byte) (hasUnread bool, err error) {
-	info, err := recordbatch.Check(batch)
+	info, err := recordbatch.CheckStored(batch)
 	if err != nil {
 		return false, r.wrapDecodeError(err)
 	}
-	if info.BaseOffset > r.nextOffset {
+	if info.BaseOffset > r.nextOffset && r.coveredEnd == 0 {
 		return false, r.offsetGapError(info.BaseOffset)
 	}
-	if end := info.BaseOffset + int64(info.Count); end > r.nextOffset {
+	if end := info.EndOffset(); end > r.nextOffset {
 		r.nextOffset, r.hasReadRecords = end, true
 		return true, nil
 	}
@@ -327,7 +353,24 @@ func (r *Reader) receiveResponse(ctx context.Context) error {
 	}
 	r.consecutiveFailures = 0
 	r.undecodedBatches, r.logStart, r.highWatermark = resp.GetBatches(), resp.GetLogStart(), resp.GetHighWatermark()
+	if resp.FromOffset == nil {
+		return nil
+	}
+	if resp.GetFromOffset() > r.nextOffset {
+		r.terminalErr = r.offsetGapError(resp.GetFromOffset())
+		r.disconnect()
+		return r.terminalErr
+	}
+	r.coveredEnd, r.compaction = resp.GetNextOffset(), resp.GetCompaction()
+	if r.endMayMove() {
+		r.endOffset = max(r.endOffset, resp.GetEndOffset())
+	}
 	return nil
+}
+
+// endMayMove reports whether the read stops at the end of the partition, and not at a given offset.
+func (r *Reader) endMayMove() bool {
+	return !r.cfg.Follow && r.cfg.To.kind != positionOffset
 }
 
 // handleError closes the stream after err. It returns nil, usually after a backoff, if the read
@@ -447,7 +490,7 @@ func (r *Reader) handleRecoveryTruncation(first *multiraftv1.ReadResponse) error
 }
 
 func (r *Reader) buildReadRequest() *multiraftv1.ReadRequest {
-	req := &multiraftv1.ReadRequest{TopicId: r.topicID, Partition: r.cfg.Partition, Follow: r.cfg.Follow, MaxBytes: r.cfg.ResponseBytes, TakesCompressed: true, TakesLogAppendTime: true, LogTimes: r.cfg.LogTimes, MemberId: r.cfg.memberID, Recovery: r.disasterRecoveryNumber}
+	req := &multiraftv1.ReadRequest{TopicId: r.topicID, Partition: r.cfg.Partition, Follow: r.cfg.Follow, MaxBytes: r.cfg.ResponseBytes, TakesCompressed: true, TakesLogAppendTime: true, TakesGaps: true, LogTimes: r.cfg.LogTimes, MemberId: r.cfg.memberID, Recovery: r.disasterRecoveryNumber}
 	switch r.startPosition.kind {
 	case positionOffset:
 		req.From = &multiraftv1.ReadRequest_Offset{Offset: r.startPosition.value}
@@ -466,7 +509,7 @@ func (r *Reader) buildReadRequest() *multiraftv1.ReadRequest {
 		if r.endOffset >= 0 {
 			end = r.endOffset // keep the end offset from the first stream
 		}
-		req.ToOffset = &end
+		req.ToOffset, req.EndMayMove = &end, r.endMayMove()
 	}
 	return req
 }
@@ -487,5 +530,5 @@ func (r *Reader) applyFirstResponse(first *multiraftv1.ReadResponse) {
 
 func (r *Reader) disconnect() {
 	r.cancel()
-	r.stream, r.undecodedBatches = nil, nil
+	r.stream, r.undecodedBatches, r.coveredEnd = nil, nil, 0
 }

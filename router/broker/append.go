@@ -66,6 +66,13 @@ func (s *Appender) validateAndAdmit(ctx context.Context, a *InFlightAppend, item
 		return err
 	}
 	rules := s.validator.appendRules(item.GetTopicId())
+	if item.GetKeepOffsets() {
+		if err := s.checkMayKeepOffsets(ctx, item); err != nil {
+			return err
+		}
+		// The topic accepted these records once, but recompression may have changed their size.
+		rules.BatchBytesMax, rules.RequiresKeys = math.MaxInt, false
+	}
 	batch, err := s.validator.validateAppendItem(item, &rules)
 	if err != nil {
 		return err
@@ -77,7 +84,9 @@ func (s *Appender) validateAndAdmit(ctx context.Context, a *InFlightAppend, item
 	if a.QuotaDelay, err = s.chargeQuota(ctx, len(batch.asSent), mode); err != nil {
 		return err
 	}
-	if a.oldestUnacked {
+	if batch.keepsOffsets {
+		partition.MarkToKeepOffsets(stored, batch.baseOffsetAsSent)
+	} else if a.oldestUnacked {
 		partition.MarkAsOldestUnacked(stored)
 	}
 	s.proposer.setPayload(&a.Proposal, stored, millisSinceFirstSent(item))

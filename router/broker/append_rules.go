@@ -17,14 +17,22 @@ import (
 // reportedRecordsMax limits how many records of a rejected batch an error identifies.
 const reportedRecordsMax = 100
 
-// applyTopicRules enforces a topic's timestamp and compression settings on a validated batch, and
-// returns the batch to store. The producer fields and the record count stay the same, so the
+// applyTopicRules enforces a topic's timestamp, key and compression settings on a validated batch,
+// and returns the batch to store. The producer fields and the record count stay the same, so the
 // partition still recognizes a retry.
 //
 // The item is not modified, because it is forwarded if this node has just lost the leadership.
 func (s *Appender) applyTopicRules(ctx context.Context, it *multiraftv1.AppendItem, b *validatedBatch, rules *settings.AppendRules) ([]byte, error) {
 	if err := s.checkTimestamps(ctx, it, b, rules); err != nil {
 		return nil, err
+	}
+	if rules.RequiresKeys {
+		if err := checkKeysPresent(b.decompressed); err != nil {
+			return nil, err
+		}
+	}
+	if b.keepsOffsets && (b.baseOffsetAsSent < 0 || b.baseOffsetAsSent > partition.BaseOffsetMax) {
+		return nil, reason.Errorf(reason.InvalidBatch, "the batch has the base offset %d, but keep_offsets requires one from 0 to %d", b.baseOffsetAsSent, int64(partition.BaseOffsetMax))
 	}
 	stored, err := s.validator.convertToTopicCodec(b, rules, it.GetKeepTimestamps())
 	if err != nil || !rules.LogAppendTime || it.GetKeepTimestamps() {
@@ -34,6 +42,47 @@ func (s *Appender) applyTopicRules(ctx context.Context, it *multiraftv1.AppendIt
 		return nil, reason.Errorf(reason.NoLeader, "cannot append to a topic with LogAppendTime yet: this node is still switching to cluster version %d", raftcore.FeatureLogAppendTime.Version())
 	}
 	return partition.MarkForLogAppendTime(stored), nil
+}
+
+// checkMayKeepOffsets returns an error unless the caller may choose the offsets of an append.
+func (s *Appender) checkMayKeepOffsets(ctx context.Context, it *multiraftv1.AppendItem) error {
+	if it.GetBatch() == nil {
+		return reason.InvalidField("keep_offsets", "requires the batch field, because plain records have no offsets")
+	}
+	if !s.backend.Version().Has(raftcore.FeatureCompaction) {
+		return errNeedsUpgrade(s.backend, "appending a batch at its own offsets", raftcore.FeatureCompaction)
+	}
+	return s.authorizeEveryBatch(ctx, acl.Alter, it.GetTopicId())
+}
+
+// authorizeEveryBatch checks an administrative permission that a restore needs for each batch. It
+// writes no audit event if the permission is granted.
+func (s *Appender) authorizeEveryBatch(ctx context.Context, op acl.Operation, topicID uint64) error {
+	t, _ := s.backend.Table().Meta.Topic(topicID)
+	if s.cfg.AccessGate.Allows(ctx, op, acl.Resource{Kind: acl.Topic, Name: t.GetName()}) {
+		return nil
+	}
+	return authorizeTopic(ctx, s.sharedDeps, op, topicID)
+}
+
+// checkKeysPresent returns an INVALID_BATCH error if a record of an uncompressed batch has no key.
+// The batch must have base offset 0.
+func checkKeysPresent(batch []byte) error {
+	var invalid *reason.Error
+	err := recordbatch.Keys(batch, func(r recordbatch.KeyedRecord) bool {
+		if r.Key != nil {
+			return true
+		}
+		if invalid == nil {
+			invalid = reason.Errorf(reason.InvalidBatch, "record %d of the batch has no key, but a compacted topic requires a key in every record", r.Offset)
+		}
+		invalid.InvalidRecordIndexes = append(invalid.InvalidRecordIndexes, int32(r.Offset))
+		return len(invalid.InvalidRecordIndexes) < reportedRecordsMax
+	})
+	if invalid != nil {
+		return invalid
+	}
+	return err
 }
 
 // checkTimestamps returns an error if the topic does not accept the timestamps or the timestamp
@@ -47,12 +96,7 @@ func (s *Appender) checkTimestamps(ctx context.Context, it *multiraftv1.AppendIt
 			return errNeedsUpgrade(s.backend, "appending a batch of the timestamp type LogAppendTime", raftcore.FeatureLogAppendTime)
 		}
 		// A caller with this permission could also turn the timestamp settings off.
-		// Allows writes no audit event, which a restore would otherwise cause for every batch.
-		t, _ := s.backend.Table().Meta.Topic(it.GetTopicId())
-		if s.cfg.AccessGate.Allows(ctx, acl.AlterConfigs, acl.Resource{Kind: acl.Topic, Name: t.GetName()}) {
-			return nil
-		}
-		return authorizeTopic(ctx, s.sharedDeps, acl.AlterConfigs, it.GetTopicId())
+		return s.authorizeEveryBatch(ctx, acl.AlterConfigs, it.GetTopicId())
 	case b.info.LogAppendTime:
 		r := reason.InvalidBatch
 		if rules.LogAppendTime {
@@ -119,7 +163,7 @@ func fitsCompressedLimits(batch []byte, rules *settings.AppendRules) bool {
 	if len(batch) <= min(rules.DecompressedRecordBytesMax, recordbatch.InflatedBytesMax) {
 		return true
 	}
-	_, err := recordbatch.Validate(batch, recordbatch.Limits{RecordBytesMax: rules.DecompressedRecordBytesMax, BatchBytesMax: recordbatch.InflatedBytesMax})
+	_, err := recordbatch.ValidateStored(batch, recordbatch.Limits{RecordBytesMax: rules.DecompressedRecordBytesMax, BatchBytesMax: recordbatch.InflatedBytesMax})
 	return err == nil
 }
 
@@ -148,8 +192,8 @@ func (l *Led) appendTimeAt(ctx context.Context, o raftcore.Offset) (millis int64
 		err = r.awaitReadable(o)
 	}
 	if err == nil {
-		err = r.withStoreView(func(v store.View, prefix []byte, _ uint64) (err error) {
-			millis, ok, err = partition.AppendTimeAtOffset(v, prefix, o)
+		err = r.withEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
+			millis, ok, err = partition.AppendTimeAtOffset(v, prefix, src, o)
 			return err
 		})
 	}

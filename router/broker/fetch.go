@@ -50,6 +50,8 @@ type readCursor struct {
 	chunkBytesMax         int
 	acceptsCompressed     bool   // the client can decompress, so batches are sent as stored
 	acceptsLogAppendTime  bool   // the client can read batches of the timestamp type LogAppendTime
+	acceptsGaps           bool   // the client can read offsets that have no record
+	endMayMove            bool   // endOffset follows the compaction horizon
 	wantsAppendTimes      bool   // the client asked for each batch's log append time
 	memberID              string // consumer group member ID, or "" if there is none
 	// Bytes charged to the read quota in advance: the size of the previous chunk.
@@ -71,7 +73,7 @@ type Records struct {
 func (r *readCursor) readChunk() (c Records, err error) {
 	began := time.Now()
 	err = r.withStoreView(func(v store.View, prefix []byte, generation uint64) (err error) {
-		source := r.newEntrySource(c.Memory.View(v), generation)
+		source := partition.EntriesIn(c.Memory.View(v), r.replica.Group, generation)
 		c.Chunk, err = partition.Read(v, prefix, source, r.nextOffset, partition.ReadOptions{MaxBytes: r.reader.cfg.Quotas.AtOnce(r.ctx, access.Reads, r.chunkBytesMax), BeforeRead: c.Memory.Expect, WithAppendTimes: r.wantsAppendTimes})
 		return err
 	})
@@ -81,6 +83,10 @@ func (r *readCursor) readChunk() (c Records, err error) {
 	}
 	if err != nil {
 		return Records{}, err
+	}
+	if r.endMayMove {
+		// Compaction may have removed a key's value in favor of one beyond the end.
+		r.endOffset = max(r.endOffset, c.Compaction.Horizon)
 	}
 	if err := r.trimToEndOffset(&c.Chunk); err != nil {
 		return Records{}, err
@@ -97,9 +103,9 @@ func (r *readCursor) readChunk() (c Records, err error) {
 
 // trimToEndOffset drops the batches that start at or after r.endOffset.
 func (r *readCursor) trimToEndOffset(c *partition.Chunk) error {
-	for r.endOffset >= 0 && len(c.Batches) > 1 {
+	for r.endOffset >= 0 && len(c.Batches) > 0 {
 		last := c.Batches[len(c.Batches)-1]
-		info, err := recordbatch.ParseHeader(last)
+		info, err := recordbatch.ParseStoredHeader(last)
 		if err != nil {
 			return errors.Join(partition.ErrCorrupt, err)
 		}
@@ -133,7 +139,7 @@ func (r *readCursor) withStoreView(f func(v store.View, prefix []byte, generatio
 // from that snapshot.
 func (r *readCursor) withEntrySource(f func(v store.View, prefix []byte, src partition.RaftEntrySource) error) error {
 	return r.withStoreView(func(v store.View, prefix []byte, generation uint64) error {
-		return f(v, prefix, r.newEntrySource(v, generation))
+		return f(v, prefix, partition.EntriesIn(v, r.replica.Group, generation))
 	})
 }
 
@@ -145,23 +151,18 @@ func (r *readCursor) withDecompressionSlot(f func(v store.View, prefix []byte, s
 	return r.withEntrySource(f)
 }
 
-func (r *readCursor) newEntrySource(v store.View, generation uint64) partition.RaftEntrySource {
-	return func(i raftcore.Index) (raftcore.Position, []byte, error) {
-		return store.ReadEntryData(v, r.replica.Group, generation, i)
-	}
-}
-
 func (r *readCursor) localLogBounds() (b logBounds, err error) {
 	err = r.withStoreView(func(v store.View, prefix []byte, _ uint64) (err error) {
-		b.logStart, b.highWatermark, err = partition.ReadBounds(v, prefix)
+		s, err := partition.LoadSummary(v, prefix)
+		b.logStart, b.highWatermark, b.cleanEnd = s.LogStart, s.HighWatermark, s.CleanEnd
 		return err
 	})
 	return b, err
 }
 
 func (r *readCursor) offsetForTimestamp(millis int64) (o raftcore.Offset, err error) {
-	err = r.withStoreView(func(v store.View, prefix []byte, _ uint64) (err error) {
-		o, err = partition.OffsetAtAppendTime(v, prefix, millis)
+	err = r.withEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
+		o, err = partition.OffsetAtAppendTime(v, prefix, src, millis)
 		return err
 	})
 	return o, err

@@ -131,6 +131,7 @@ func (s *statusCollector) fillOffsetsFromLocalLeaders(ctx context.Context, infos
 	ends, err := s.proposer.linearizableLogBounds(ctx, reloadSettings, groups...)
 	for i, b := range ends {
 		infos[i].HighWatermark, infos[i].LogStart, infos[i].Term = int64(b.highWatermark), int64(b.logStart), b.term
+		infos[i].CleanEnd = int64(b.cleanEnd)
 	}
 	return err
 }
@@ -149,7 +150,7 @@ func (s *statusCollector) fillOffsetsFromRemoteLeader(ctx context.Context, o Req
 	}
 	for i, p := range resp.GetPartitions() {
 		infos[i].Leader, infos[i].Term = p.GetLeader(), p.GetTerm()
-		infos[i].HighWatermark, infos[i].LogStart = p.GetHighWatermark(), p.GetLogStart()
+		infos[i].HighWatermark, infos[i].LogStart, infos[i].CleanEnd = p.GetHighWatermark(), p.GetLogStart(), p.GetCleanEnd()
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -97,6 +98,7 @@ func (s *proposer) proposeCommand(ctx context.Context, h *dispatch.Hosted, c *me
 // that reported them. err is set if the lookup failed.
 type logBounds struct {
 	logStart, highWatermark raftcore.Offset
+	cleanEnd                raftcore.Offset // see partition.CompactionState
 	term                    uint64
 	err                     error
 }
@@ -107,7 +109,7 @@ type logBoundsReply chan logBounds
 // ReadEnd implements actors.EndOffsetReply.
 func (a logBoundsReply) ReadEnd(start, high raftcore.Offset, term uint64, err error) {
 	select {
-	case a <- logBounds{start, high, term, err}:
+	case a <- logBounds{logStart: start, highWatermark: high, term: term, err: err}:
 	default: // drop a duplicate reply instead of blocking the replica
 	}
 }
@@ -133,6 +135,9 @@ func (s *proposer) linearizableLogBounds(ctx context.Context, reloadSettings boo
 		case all[i] = <-a:
 			if all[i].err != nil {
 				return nil, all[i].err
+			}
+			if h, ok := s.backend.Table().Hosted(groups[i]); ok {
+				all[i].cleanEnd = cmp.Or(h.Board.Load(), &actors.Status{}).CleanEnd
 			}
 		case <-ctx.Done():
 			return nil, ctx.Err()

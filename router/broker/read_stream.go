@@ -67,7 +67,7 @@ func (s *Reader) Read(ctx context.Context, req *multiraftv1.ReadRequest, out Rea
 		return s.relayRead(ctx, t, g, st, req, out)
 	}
 	r := &readCursor{reader: s, ctx: ctx, replica: h, topic: topic, partition: req.GetPartition(), sink: out,
-		chunkBytesMax: min(cmp.Or(int(req.GetMaxBytes()), ReadBytesDefault), readBytesMax), acceptsCompressed: req.GetTakesCompressed(), acceptsLogAppendTime: req.GetTakesLogAppendTime(), wantsAppendTimes: req.GetLogTimes(), memberID: req.GetMemberId()}
+		chunkBytesMax: min(cmp.Or(int(req.GetMaxBytes()), ReadBytesDefault), readBytesMax), acceptsCompressed: req.GetTakesCompressed(), acceptsLogAppendTime: req.GetTakesLogAppendTime(), acceptsGaps: req.GetTakesGaps(), wantsAppendTimes: req.GetLogTimes(), memberID: req.GetMemberId()}
 	first, err := r.resolveOffsetRange(req)
 	if err != nil {
 		return err
@@ -133,11 +133,17 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 		return nil, err
 	}
 	end := local
-	if needsLeaderLogBounds(req, local.highWatermark) {
+	if needsLeaderLogBounds(req, local.highWatermark) || r.topic.GetConfig().GetCompacting() || local.cleanEnd > 0 {
 		if end, err = r.fetchLeaderLogBounds(); err != nil {
 			return nil, err
 		}
 	}
+	if end.cleanEnd > local.cleanEnd {
+		if local, err = r.awaitCleanEnd(end.cleanEnd); err != nil {
+			return nil, err
+		}
+	}
+	r.endMayMove = r.acceptsGaps && !req.GetFollow() && (req.ToOffset == nil || req.GetEndMayMove())
 	r.highWatermarkAtStart = max(local.highWatermark, end.highWatermark)
 	if r.nextOffset, err = r.resolveStartOffset(req, local, end); err != nil {
 		return nil, err
@@ -222,6 +228,9 @@ func (r *readCursor) streamChunks() error {
 			return err
 		}
 		chunk, err := r.readChunk()
+		if err == nil && !r.acceptsGaps {
+			err = r.trimAtFirstGap(&chunk.Chunk)
+		}
 		if err == nil && (!r.acceptsCompressed || !r.acceptsLogAppendTime) {
 			err = r.convertForClient(&chunk.Chunk, reserved)
 		}
@@ -229,7 +238,7 @@ func (r *readCursor) streamChunks() error {
 			return err
 		}
 		r.adjustQuotaCharge(TotalBatchBytes(chunk.Batches))
-		if len(chunk.Batches) == 0 {
+		if chunk.Next <= r.nextOffset {
 			r.sink.Give(reserved)
 			if err := r.sink.Flush(); err != nil {
 				return err
@@ -239,9 +248,12 @@ func (r *readCursor) streamChunks() error {
 			}
 			continue
 		}
-		r.nextOffset = chunk.Next
 		resp := &multiraftv1.ReadResponse{Batches: chunk.Batches, NextOffset: int64(chunk.Next), HighWatermark: int64(chunk.HighWatermark),
-			LogStart: int64(chunk.LogStart), EndOffset: int64(r.endOffset)}
+			LogStart: int64(chunk.LogStart), EndOffset: int64(r.endOffset), Compaction: compactionToAPI(chunk.Compaction)}
+		if r.acceptsGaps {
+			resp.FromOffset = new(int64(r.nextOffset))
+		}
+		r.nextOffset = chunk.Next
 		if err := r.sink.Send(resp, &chunk.Memory, reserved); err != nil {
 			return err
 		}
@@ -284,7 +296,7 @@ func (r *readCursor) adjustQuotaCharge(actualBytes int64) {
 // It drops the batches that no longer fit in reservedBytes; the next chunk reads them again.
 func (r *readCursor) convertForClient(c *partition.Chunk, reservedBytes int64) error {
 	for i, b := range c.Batches {
-		info, err := recordbatch.ParseHeader(b)
+		info, err := recordbatch.ParseStoredHeader(b)
 		if err != nil {
 			return errors.Join(partition.ErrCorrupt, err)
 		}
@@ -343,6 +355,6 @@ func (s *Reader) fetchLeaderLogBounds(ctx context.Context, g raftcore.GroupID, t
 				return logBounds{}, reason.Errorf(reason.NoLeader, "unexpected response: the leader of Raft group %d returned offsets for %d partitions, but the request was for one partition", g, len(resp.GetPartitions()))
 			}
 			p := resp.GetPartitions()[0]
-			return logBounds{raftcore.Offset(p.GetLogStart()), raftcore.Offset(p.GetHighWatermark()), p.GetTerm(), nil}, nil
+			return logBounds{logStart: raftcore.Offset(p.GetLogStart()), highWatermark: raftcore.Offset(p.GetHighWatermark()), cleanEnd: raftcore.Offset(p.GetCleanEnd()), term: p.GetTerm()}, nil
 		})
 }

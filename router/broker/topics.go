@@ -71,13 +71,20 @@ func (s *TopicAdmin) createTopicAsLeader(ctx context.Context, h *dispatch.Hosted
 func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav1.TopicConfig, error) {
 	config := retentionToTopicConfig(req.GetRetention())
 	switch {
-	case len(req.GetSettings()) == 0:
+	case len(req.GetSettings()) == 0 && !req.GetCompacting():
 		return config, nil
 	case !s.backend.Version().Has(raftcore.FeatureTopicSettings):
 		return nil, errNeedsUpgrade(s.backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
 	}
 	config, _, err := applySettings(s.sharedDeps, config, req.GetReplicas(), toMetadataSettings(req.GetSettings()))
-	return config, err
+	if err != nil {
+		return nil, err
+	}
+	config.Compacting = metadata.CleanupPolicyOf(config).Compact && s.backend.Version().Has(raftcore.FeatureCompaction)
+	if req.Compacting != nil {
+		config.Compacting = req.GetCompacting()
+	}
+	return config, nil
 }
 
 // unavailableNodes returns the nodes that are down or shutting down. New partitions are not placed

@@ -12,6 +12,8 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/compaction"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
 	"github.com/multiraftd/multiraftd/router/internal/health"
@@ -76,8 +78,8 @@ func (s *TopicAdmin) AlterTopic(ctx context.Context, req *multiraftv1.AlterTopic
 	defer s.callTracker.EndCall()
 	ctx, cancel := WithDefaultTimeout(ctx)
 	defer cancel()
-	if req.RetentionMs == nil && req.RetentionBytes == nil && req.Replicas == nil && len(req.GetSettings()) == 0 {
-		return nil, reason.InvalidField("retention_ms", "the request changes nothing; set retention_ms, retention_bytes, replicas or settings")
+	if req.RetentionMs == nil && req.RetentionBytes == nil && req.Replicas == nil && req.Compacting == nil && len(req.GetSettings()) == 0 {
+		return nil, reason.InvalidField("retention_ms", "the request changes nothing; set retention_ms, retention_bytes, replicas, compacting or settings")
 	}
 	if err := cmp.Or(s.checkReplicationChangeSupported(req), s.checkSettingsSupported(req.GetSettings())); err != nil {
 		return nil, err
@@ -96,6 +98,9 @@ func (s *TopicAdmin) alterTopicAsLeader(ctx context.Context, h *dispatch.Hosted,
 	if req.Replicas != nil && !s.backend.Version().Has(raftcore.FeatureAlterReplicationFactor) {
 		return nil, errNeedsUpgrade(s.backend, featureNameAlterReplication, raftcore.FeatureAlterReplicationFactor)
 	}
+	if req.Compacting != nil && !s.backend.Version().Has(raftcore.FeatureCompaction) {
+		return nil, errNeedsUpgrade(s.backend, "log compaction", raftcore.FeatureCompaction)
+	}
 	change, err := s.buildAlterCommand(id, req)
 	if err != nil {
 		return nil, err
@@ -108,18 +113,26 @@ func (s *TopicAdmin) alterTopicAsLeader(ctx context.Context, h *dispatch.Hosted,
 	if !ok {
 		return nil, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for AlterTopic", o.Value)
 	}
-	if change.RetentionMs != nil || change.RetentionBytes != nil {
+	if affectsCleanup(change) {
 		err = s.reloadSettingsOnLeaders(ctx, topic)
 	}
 	return &multiraftv1.AlterTopicResponse{TopicId: id, Retention: retentionToAPI(topic.GetConfig()), Replicas: topic.GetReplicas(),
-		Settings: toAPISettings(topic.GetConfig().GetSettings())}, err
+		Settings: toAPISettings(topic.GetConfig().GetSettings()), Compacting: topic.GetConfig().GetCompacting()}, err
+}
+
+// affectsCleanup reports whether a command may change which records retention or compaction
+// removes.
+func affectsCleanup(c *metav1.AlterTopic) bool {
+	return c.RetentionMs != nil || c.RetentionBytes != nil || c.Compacting != nil || slices.ContainsFunc(c.GetSettings(), func(s *metav1.TopicSetting) bool {
+		return slices.Contains([]string{metadata.CleanupPolicy, compaction.DeleteRetentionMs, compaction.MinLagMs}, s.GetName())
+	})
 }
 
 // buildAlterCommand builds the metadata command for an AlterTopic request. It validates the topic's
 // Kafka configs against the new replication factor. If a config such as retention.ms changes, the
 // command also updates the topic's retention limits.
 func (s *TopicAdmin) buildAlterCommand(id uint64, req *multiraftv1.AlterTopicRequest) (*metav1.AlterTopic, error) {
-	c := &metav1.AlterTopic{TopicId: id, RetentionMs: req.RetentionMs, RetentionBytes: req.RetentionBytes, Replicas: req.Replicas, Settings: toMetadataSettings(req.GetSettings())}
+	c := &metav1.AlterTopic{TopicId: id, RetentionMs: req.RetentionMs, RetentionBytes: req.RetentionBytes, Replicas: req.Replicas, Compacting: req.Compacting, Settings: toMetadataSettings(req.GetSettings())}
 	topic, ok := s.backend.Table().Meta.Topic(id)
 	if !ok || len(req.GetSettings()) == 0 && (req.Replicas == nil || len(topic.GetConfig().GetSettings()) == 0) {
 		return c, nil // the state machine validates everything else

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"time"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -21,10 +22,12 @@ type batchValidator struct {
 
 // validatedBatch is a record batch that every client can read.
 type validatedBatch struct {
-	asSent       []byte
-	codec        recordbatch.Codec // the codec of asSent
-	decompressed []byte            // the same as asSent if that is not compressed
-	info         recordbatch.Info  // the header of decompressed
+	asSent           []byte
+	codec            recordbatch.Codec // the codec of asSent
+	decompressed     []byte            // the same as asSent if that is not compressed
+	info             recordbatch.Info  // the header of decompressed
+	keepsOffsets     bool              // see AppendItem.keep_offsets
+	baseOffsetAsSent raftcore.Offset
 }
 
 // validateAppendItem returns the validated record batch of an append. If the item has a list of
@@ -32,7 +35,9 @@ type validatedBatch struct {
 func (s *batchValidator) validateAppendItem(it *multiraftv1.AppendItem, rules *settings.AppendRules) (b validatedBatch, err error) {
 	switch c := it.GetContent().(type) {
 	case *multiraftv1.AppendItem_Batch:
-		b.asSent = c.Batch
+		if b.asSent = c.Batch; it.GetKeepOffsets() {
+			b.asSent = slices.Clone(c.Batch) // the item needs its base offset if it is forwarded
+		}
 	case *multiraftv1.AppendItem_Records:
 		if b.asSent, err = encodeRecords(c.Records.GetRecords(), time.Now().UnixMilli()); err != nil {
 			return b, s.annotateSizeError(err, rules)
@@ -40,15 +45,16 @@ func (s *batchValidator) validateAppendItem(it *multiraftv1.AppendItem, rules *s
 	default:
 		return b, reason.InvalidField("content", "the append request has no data: set the batch or records field")
 	}
-	if info, err := recordbatch.ParseHeader(b.asSent); err == nil {
-		b.codec = recordbatch.Codec(info.Compression)
+	b.keepsOffsets = it.GetKeepOffsets()
+	if info, err := recordbatch.ParseStoredHeader(b.asSent); err == nil {
+		b.codec, b.baseOffsetAsSent = recordbatch.Codec(info.Compression), raftcore.Offset(info.BaseOffset)
 		// Clear the base offset that the client sent. The partition uses that header field
 		// internally to mark a retried batch (see partition.MarkAsRetry).
 		recordbatch.SetBase(b.asSent, 0, 0)
 	}
 	if b.codec == recordbatch.Plain {
 		b.decompressed = b.asSent
-		b.info, err = recordbatch.Validate(b.asSent, s.sizeLimits(rules))
+		err = b.validateRecords(s.sizeLimits(rules))
 	} else {
 		err = s.decompressAndValidate(&b, rules)
 	}
@@ -81,6 +87,16 @@ func (s *batchValidator) encodeForForwarding(it *multiraftv1.AppendItem) error {
 	return s.annotateSizeError(err, &rules)
 }
 
+// validateRecords validates b.decompressed and sets b.info.
+func (b *validatedBatch) validateRecords(lim recordbatch.Limits) (err error) {
+	if b.keepsOffsets {
+		b.info, err = recordbatch.ValidateStored(b.decompressed, lim)
+	} else {
+		b.info, err = recordbatch.Validate(b.decompressed, lim)
+	}
+	return err
+}
+
 // decompressAndValidate validates the compressed batch b.asSent, and sets b.decompressed and b.info.
 // Even if the batch is stored compressed, its header's record count must be verified. Offsets are
 // assigned from that count, and a wrong count would block every reader.
@@ -94,7 +110,7 @@ func (s *batchValidator) decompressAndValidate(b *validatedBatch, rules *setting
 	if b.decompressed, err = decompressBatch(b.asSent, recordbatch.InflateStrict); err != nil {
 		return err
 	}
-	b.info, err = recordbatch.Validate(b.decompressed, recordbatch.Limits{RecordBytesMax: min(s.cfg.RecordBytesMax, rules.DecompressedRecordBytesMax), BatchBytesMax: recordbatch.InflatedBytesMax})
+	err = b.validateRecords(recordbatch.Limits{RecordBytesMax: min(s.cfg.RecordBytesMax, rules.DecompressedRecordBytesMax), BatchBytesMax: recordbatch.InflatedBytesMax})
 	if errors.Is(err, recordbatch.ErrRecordTooLarge) && rules.DecompressedRecordBytesMax < s.cfg.RecordBytesMax {
 		// Kafka reports an invalid record for this limit, so that producers do not split the batch.
 		return reason.Errorf(reason.InvalidBatch, "%v; the topic's %s sets this limit", err, settings.MaxDecompressedMessageBytes)

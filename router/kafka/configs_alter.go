@@ -37,11 +37,14 @@ func newSetting(name, value string) *metav1.TopicSetting {
 	return &metav1.TopicSetting{Name: name, Value: &value}
 }
 
-// invalidTimestampRecords returns the record errors for the Produce response of a batch that
-// violates a topic's timestamp bounds. It returns nil for any other error.
-func invalidTimestampRecords(err error) (records []kmsg.ProduceResponseTopicPartitionErrorRecord) {
+// invalidRecords returns the record errors for the Produce response of a batch that violates a
+// topic's timestamp bounds or lacks keys. It returns nil for any other error.
+func invalidRecords(err error) (records []kmsg.ProduceResponseTopicPartitionErrorRecord) {
 	if e, ok := errors.AsType[*reason.Error](err); ok {
 		message := "the timestamp is out of range"
+		if e.Reason == reason.InvalidBatch {
+			message = "a compacted topic does not accept a record without a key"
+		}
 		for _, i := range e.InvalidRecordIndexes {
 			records = append(records, kmsg.ProduceResponseTopicPartitionErrorRecord{RelativeOffset: i, ErrorMessage: &message})
 		}

@@ -219,7 +219,7 @@ func (b *pendingProduceBatch) awaitResult(ctx context.Context) kmsg.ProduceRespo
 	}
 	if b.led != nil && b.wellFramed && !slices.Contains(errorsWithoutLogStart, p.ErrorCode) {
 		p.LogStartOffset = int64(b.led.LogStart())
-		p.ErrorRecords = invalidTimestampRecords(b.err)
+		p.ErrorRecords = invalidRecords(b.err)
 	}
 	return p
 }

@@ -14,7 +14,7 @@ type Error struct {
 	InvalidFieldName string            // the request field that an InvalidArgument error is about
 	Metadata         map[string]string // details for programs, such as the leader's address
 	RetryAfter       time.Duration     // how long the client should wait before a retry; 0 = the reason's default
-	// InvalidRecordIndexes identifies records of the batch that caused an InvalidTimestamp error.
+	// InvalidRecordIndexes identifies records of the batch that have an invalid timestamp or no key.
 	InvalidRecordIndexes []int32
 	// Cause is the underlying error, if any: another node's response, a transport error or a
 	// context error. The gRPC and Kafka adapters use Cause to keep the original status code.

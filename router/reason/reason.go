@@ -54,6 +54,7 @@ const (
 	UnknownUser          // no user has this name
 	NodeUnverified       // a node has no TLS certificate bound to its ID
 	QuotaExceeded        // the user has exceeded a produce or fetch quota
+	OffsetGap            // the client cannot read offsets that have gaps
 	Count                // the number of reasons
 )
 
@@ -71,6 +72,7 @@ var reasonNames = [Count]string{
 	RecordTooLarge:    "RECORD_TOO_LARGE",
 	BatchTooLarge:     "BATCH_TOO_LARGE",
 	InvalidBatch:      "INVALID_BATCH",
+	OffsetGap:         "OFFSET_GAP",
 	InvalidTimestamp:  "INVALID_TIMESTAMP",
 	CorruptBatch:      "CORRUPT_BATCH",
 	UnknownTopic:      "UNKNOWN_TOPIC",

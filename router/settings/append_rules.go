@@ -19,6 +19,8 @@ type AppendRules struct {
 	Codec    recordbatch.Codec
 	Level    int // Kafka's compression level for Codec; 0 selects the default
 
+	RequiresKeys bool // the topic is compacted
+
 	// LogAppendTime reports whether the leader replaces the timestamps of records.
 	LogAppendTime bool
 	// BeforeMillisMax and AfterMillisMax limit how far a record's timestamp may be from the
@@ -29,7 +31,7 @@ type AppendRules struct {
 // AppendRulesOf returns the rules of a topic with config c, which may be nil. It runs for every
 // append, so it reads the settings in one pass and does not allocate.
 func AppendRulesOf(c *metav1.TopicConfig) AppendRules {
-	r := AppendRules{BatchBytesMax: math.MaxInt, DecompressedRecordBytesMax: math.MaxInt, BeforeMillisMax: math.MaxInt64, AfterMillisMax: math.MaxInt64}
+	r := AppendRules{BatchBytesMax: math.MaxInt, DecompressedRecordBytesMax: math.MaxInt, BeforeMillisMax: math.MaxInt64, AfterMillisMax: math.MaxInt64, RequiresKeys: c.GetCompacting()}
 	var levels [recordbatch.Zstd + 1]int
 	differenceMillisMax := int64(math.MaxInt64)
 	for _, s := range c.GetSettings() {

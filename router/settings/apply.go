@@ -76,7 +76,7 @@ func ApplyChanges(t TopicProperties, changes []*metav1.TopicSetting) (*metav1.To
 		}
 	}
 	applyRetentionChanges(t.Config, next, changes)
-	if policy, _ := metadata.LookupSetting(next, metadata.CleanupPolicy); policy == metadata.CompactedPolicy && (next.GetRetentionMs() != 0 || next.GetRetentionBytes() != 0) {
+	if policy, _ := metadata.LookupSetting(next, metadata.CleanupPolicy); policy == metadata.CompactedPolicy && !t.ClusterVersion.Has(raftcore.FeatureCompaction) && (next.GetRetentionMs() != 0 || next.GetRetentionBytes() != 0) {
 		return nil, nil, newInvalidSettingError(metadata.CleanupPolicy, "cannot be set to compact while the topic has a retention limit; to use cleanup.policy=compact, also set %s=-1 and %s=-1", RetentionMs, RetentionBytes)
 	}
 	return next, changes, nil

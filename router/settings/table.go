@@ -8,6 +8,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
@@ -102,7 +103,6 @@ const (
 
 	noSegmentsText      = "This setting has no effect, because records are not stored in Kafka's segment files."
 	noTieredStorageText = "Tiered storage is not supported; all records are stored on the nodes."
-	noCompactionText    = "Log compaction is not implemented, so a newer record never removes an older record with the same key."
 	noThrottleText      = "Replication is not throttled per topic. To limit how fast data is copied to new replicas, start the nodes with --snapshot-rate."
 	oldFormatsText      = "This setting of Kafka 3.9 has no effect, because records are always stored and sent in message format 2."
 	fsyncText           = "Every record is fsynced on a majority of replicas before it is acknowledged."
@@ -118,14 +118,14 @@ var (
 // KafkaTopicSettings lists every topic setting of Kafka 3.9 to 4.4, sorted by name. Where the range
 // of a setting differs between those releases, the table has the widest range.
 var KafkaTopicSettings = []Setting{
-	{metadata.CleanupPolicy, "log.cleanup.policy", List, TakesEffect, "The delete policy removes old records according to the retention limits. The compact policy keeps every record, because log compaction is not implemented, and cannot be used with retention limits. The two policies cannot be combined.",
-		fixedDefault("delete"), checkOneOf("delete", metadata.CompactedPolicy)},
+	{metadata.CleanupPolicy, "log.cleanup.policy", List, TakesEffect, "The delete policy removes old records according to the retention limits. The compact policy removes a record once a later record has the same key, and ignores the retention limits. The value compact,delete does both.",
+		fixedDefault("delete"), checkOneOf("delete", "compact", "compact,delete", "delete,compact")},
 	{gzipLevel, gzipLevel, Int, TakesEffect, levelText, fixedDefault("-1"), checkRange(1, 9)},
 	{lz4Level, lz4Level, Int, TakesEffect, levelText, fixedDefault("9"), checkRange(1, 17)},
 	{compressionType, compressionType, String, TakesEffect, "The codec with which batches are stored and sent to consumers: gzip, snappy, lz4, zstd or uncompressed. The default, producer, keeps the codec that the producer chose.",
 		fixedDefault("producer"), checkOneOf("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd")},
 	{zstdLevel, zstdLevel, Int, TakesEffect, levelText, fixedDefault("3"), checkRange(-1<<17, 22)},
-	{"delete.retention.ms", "log.cleaner.delete.retention.ms", Long, AlreadyGuaranteed, "Tombstones are kept as long as any other record. If cleanup.policy is compact, tombstones are kept forever.", fixedDefault("86400000"), checkAtLeast(0)},
+	{compaction.DeleteRetentionMs, "log.cleaner.delete.retention.ms", Long, TakesEffect, "On a compacted topic, a tombstone is kept for at least this many milliseconds after compaction has removed the older records of its key.", fixedDefault("86400000"), checkAtLeast(0)},
 	{deadLetterQueueEnable, "", Boolean, AlreadyGuaranteed, "This setting has no effect, because share groups are not supported.", fixedDefault("false"), checkBoolean},
 	{"file.delete.delay.ms", "log.segment.delete.delay.ms", Long, AlreadyGuaranteed, noSegmentsText, fixedDefault("60000"), checkAtLeast(0)},
 	{"flush.messages", "log.flush.interval.messages", Long, AlreadyGuaranteed, fsyncText, fixedDefault("1"), checkAtLeast(1)},
@@ -136,7 +136,7 @@ var KafkaTopicSettings = []Setting{
 	{leaderThrottledReplicas, "", List, AlreadyGuaranteed, noThrottleText, fixedDefault(""), checkReplicaList},
 	{localRetentionBytes, "log.local.retention.bytes", Long, AlreadyGuaranteed, noTieredStorageText, fixedDefault("-2"), checkAtLeast(-2)},
 	{localRetentionMs, "log.local.retention.ms", Long, AlreadyGuaranteed, noTieredStorageText, fixedDefault("-2"), checkAtLeast(-2)},
-	{"max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms", Long, Unsupported, noCompactionText, fixedDefault(maxInt64Text), nil},
+	{compaction.MaxLagMs, "log.cleaner.max.compaction.lag.ms", Long, TakesEffect, "On a compacted topic, compaction starts once a record has waited for this many milliseconds, whatever min.cleanable.dirty.ratio is.", fixedDefault(maxInt64Text), checkAtLeast(1)},
 	{MaxDecompressedMessageBytes, MaxDecompressedMessageBytes, Int, TakesEffect, "The maximum size in bytes of the key, value and headers of one record in a batch that the producer has compressed.", fixedDefault("2147483639"), checkRange(1, 2147483639)},
 	{MaxMessageBytes, "message.max.bytes", Int, TakesEffect, "The maximum size in bytes of a record batch, measured after compression. A higher value does not raise the node's own limits on the size of a record (--record-bytes-max) and of a batch.",
 		func(t TopicProperties) string { return strconv.Itoa(t.RecordBytesMax) }, checkAtLeast(0)},
@@ -146,8 +146,8 @@ var KafkaTopicSettings = []Setting{
 	{timestampBeforeMaxMs, "log.message.timestamp.before.max.ms", Long, TakesEffect, "A batch is rejected if a record's timestamp is more than this many milliseconds earlier than the leader's clock. There is no limit by default.", fixedDefault(maxInt64Text), checkAtLeast(0)},
 	{timestampDifferenceMaxMs, "", Long, TakesEffect, "This setting of Kafka 3.9 provides the value of message.timestamp.after.max.ms and message.timestamp.before.max.ms if they have no limit.", fixedDefault(maxInt64Text), checkAtLeast(0)},
 	{timestampType, "log.message.timestamp.type", String, TakesEffect, "With CreateTime, records keep the timestamp that the producer set. With LogAppendTime, they get the time at which the leader stored them.", fixedDefault("CreateTime"), checkOneOf("CreateTime", logAppendTimeValue)},
-	{"min.cleanable.dirty.ratio", "log.cleaner.min.cleanable.ratio", Double, Unsupported, noCompactionText, fixedDefault("0.5"), nil},
-	{"min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", Long, AlreadyGuaranteed, noCompactionText, fixedDefault("0"), checkAtLeast(0)},
+	{compaction.MinDirtyRatio, "log.cleaner.min.cleanable.ratio", Double, TakesEffect, "On a compacted topic, compaction starts once this share of a partition's bytes has not been compacted yet.", fixedDefault("0.5"), checkRatio},
+	{compaction.MinLagMs, "log.cleaner.min.compaction.lag.ms", Long, TakesEffect, "On a compacted topic, a record is not removed, and does not replace an older record, until this many milliseconds after it was stored.", fixedDefault("0"), checkAtLeast(0)},
 	{MinInsyncReplicas, "min.insync.replicas", Int, AlreadyGuaranteed, "A record is acknowledged once a majority of replicas has it on disk, regardless of the producer's acks setting. min.insync.replicas cannot be set higher than that majority.",
 		func(t TopicProperties) string { return strconv.Itoa(t.quorumSize()) }, func(t TopicProperties, v string) error { return checkRange(1, int64(t.quorumSize()))(t, v) }},
 	{"preallocate", "log.preallocate", Boolean, AlreadyGuaranteed, noSegmentsText, fixedDefault("false"), checkBoolean},
@@ -189,7 +189,9 @@ func (s *Setting) isKnownToVersion7() bool {
 // value of s. All other values need raftcore.FeatureAllTopicSettings.
 func (s *Setting) isAcceptedByVersion7(t TopicProperties, value string) bool {
 	switch s.Name {
-	case compressionType, gzipLevel, lz4Level, zstdLevel, timestampType, timestampAfterMaxMs, timestampBeforeMaxMs,
+	case metadata.CleanupPolicy:
+		return value == metadata.DeletePolicy || value == metadata.CompactedPolicy
+	case compaction.MaxLagMs, compaction.MinDirtyRatio, compressionType, gzipLevel, lz4Level, zstdLevel, timestampType, timestampAfterMaxMs, timestampBeforeMaxMs,
 		followerThrottledReplicas, leaderThrottledReplicas, localRetentionBytes, localRetentionMs:
 		return value == s.defaultValue(t)
 	case MaxMessageBytes:

@@ -91,6 +91,13 @@ func checkRange(minimum, maximum int64) valueCheck {
 	}
 }
 
+func checkRatio(_ TopicProperties, v string) error {
+	if f, err := strconv.ParseFloat(v, 64); err != nil || !(f >= 0 && f <= 1) {
+		return errors.New("the value must be from 0 to 1")
+	}
+	return nil
+}
+
 func checkPattern(pattern *regexp.Regexp, description string) valueCheck {
 	return func(_ TopicProperties, v string) error {
 		if !pattern.MatchString(v) {

@@ -536,7 +536,10 @@ type CreateTopicRequest struct {
 	FirstOffsets []int64 `protobuf:"varint,7,rep,packed,name=first_offsets,json=firstOffsets,proto3" json:"first_offsets,omitempty"`
 	// True if a node creates the topic because a Kafka client has used its name. The call then fails
 	// with INVALID_ARGUMENT if the name is blocked. See ListAutoCreateBlocks.
-	AutoCreate    bool `protobuf:"varint,8,opt,name=auto_create,json=autoCreate,proto3" json:"auto_create,omitempty"`
+	AutoCreate bool `protobuf:"varint,8,opt,name=auto_create,json=autoCreate,proto3" json:"auto_create,omitempty"`
+	// Whether the topic is compacted by key. If absent, it is compacted if its cleanup.policy includes
+	// compact and the cluster is at version 8 or later. Older builds ignore this field.
+	Compacting    *bool `protobuf:"varint,9,opt,name=compacting,proto3,oneof" json:"compacting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -623,6 +626,13 @@ func (x *CreateTopicRequest) GetFirstOffsets() []int64 {
 func (x *CreateTopicRequest) GetAutoCreate() bool {
 	if x != nil {
 		return x.AutoCreate
+	}
+	return false
+}
+
+func (x *CreateTopicRequest) GetCompacting() bool {
+	if x != nil && x.Compacting != nil {
+		return *x.Compacting
 	}
 	return false
 }
@@ -760,7 +770,11 @@ type AlterTopicRequest struct {
 	Replicas *uint32 `protobuf:"varint,5,opt,name=replicas,proto3,oneof" json:"replicas,omitempty"`
 	// Kafka topic settings to change. Other settings keep their values. The changes are validated
 	// together and applied atomically.
-	Settings      []*TopicSetting `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty"`
+	Settings []*TopicSetting `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty"`
+	// Turns compaction on or off. Turning it on requires a cleanup.policy that includes compact, and
+	// cluster version 8. If absent, compaction changes only when the cleanup policy does. Older
+	// builds ignore this field.
+	Compacting    *bool `protobuf:"varint,7,opt,name=compacting,proto3,oneof" json:"compacting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -848,6 +862,13 @@ func (x *AlterTopicRequest) GetSettings() []*TopicSetting {
 	return nil
 }
 
+func (x *AlterTopicRequest) GetCompacting() bool {
+	if x != nil && x.Compacting != nil {
+		return *x.Compacting
+	}
+	return false
+}
+
 type isAlterTopicRequest_Topic interface {
 	isAlterTopicRequest_Topic()
 }
@@ -876,7 +897,9 @@ type AlterTopicResponse struct {
 	// Target replication factor.
 	Replicas uint32 `protobuf:"varint,3,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	// Kafka topic settings that are set explicitly, sorted by name.
-	Settings      []*TopicSetting `protobuf:"bytes,4,rep,name=settings,proto3" json:"settings,omitempty"`
+	Settings []*TopicSetting `protobuf:"bytes,4,rep,name=settings,proto3" json:"settings,omitempty"`
+	// True if the topic is compacted by key.
+	Compacting    bool `protobuf:"varint,5,opt,name=compacting,proto3" json:"compacting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -937,6 +960,13 @@ func (x *AlterTopicResponse) GetSettings() []*TopicSetting {
 		return x.Settings
 	}
 	return nil
+}
+
+func (x *AlterTopicResponse) GetCompacting() bool {
+	if x != nil {
+		return x.Compacting
+	}
+	return false
 }
 
 // AddPartitionsRequest sets a topic's new partition count.
@@ -4889,7 +4919,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x05value\"Z\n" +
 	"\x10GetTraceResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12-\n" +
-	"\x05spans\x18\x02 \x03(\v2\x17.multiraft.v1.TraceSpanR\x05spans\"\xb8\x02\n" +
+	"\x05spans\x18\x02 \x03(\v2\x17.multiraft.v1.TraceSpanR\x05spans\"\xec\x02\n" +
 	"\x12CreateTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -4902,30 +4932,41 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\bsettings\x18\x06 \x03(\v2\x1a.multiraft.v1.TopicSettingR\bsettings\x12#\n" +
 	"\rfirst_offsets\x18\a \x03(\x03R\ffirstOffsets\x12\x1f\n" +
 	"\vauto_create\x18\b \x01(\bR\n" +
-	"autoCreate\"G\n" +
+	"autoCreate\x12#\n" +
+	"\n" +
+	"compacting\x18\t \x01(\bH\x00R\n" +
+	"compacting\x88\x01\x01B\r\n" +
+	"\v_compacting\"G\n" +
 	"\fTopicSetting\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\tH\x00R\x05value\x88\x01\x01B\b\n" +
 	"\x06_value\"W\n" +
 	"\tRetention\x12!\n" +
 	"\fretention_ms\x18\x01 \x01(\x03R\vretentionMs\x12'\n" +
-	"\x0fretention_bytes\x18\x02 \x01(\x03R\x0eretentionBytes\"\xb0\x02\n" +
+	"\x0fretention_bytes\x18\x02 \x01(\x03R\x0eretentionBytes\"\xe4\x02\n" +
 	"\x11AlterTopicRequest\x12\x14\n" +
 	"\x04name\x18\x01 \x01(\tH\x00R\x04name\x12\x1b\n" +
 	"\btopic_id\x18\x02 \x01(\x04H\x00R\atopicId\x12&\n" +
 	"\fretention_ms\x18\x03 \x01(\x03H\x01R\vretentionMs\x88\x01\x01\x12,\n" +
 	"\x0fretention_bytes\x18\x04 \x01(\x03H\x02R\x0eretentionBytes\x88\x01\x01\x12\x1f\n" +
 	"\breplicas\x18\x05 \x01(\rH\x03R\breplicas\x88\x01\x01\x126\n" +
-	"\bsettings\x18\x06 \x03(\v2\x1a.multiraft.v1.TopicSettingR\bsettingsB\a\n" +
+	"\bsettings\x18\x06 \x03(\v2\x1a.multiraft.v1.TopicSettingR\bsettings\x12#\n" +
+	"\n" +
+	"compacting\x18\a \x01(\bH\x04R\n" +
+	"compacting\x88\x01\x01B\a\n" +
 	"\x05topicB\x0f\n" +
 	"\r_retention_msB\x12\n" +
 	"\x10_retention_bytesB\v\n" +
-	"\t_replicas\"\xba\x01\n" +
+	"\t_replicasB\r\n" +
+	"\v_compacting\"\xda\x01\n" +
 	"\x12AlterTopicResponse\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x125\n" +
 	"\tretention\x18\x02 \x01(\v2\x17.multiraft.v1.RetentionR\tretention\x12\x1a\n" +
 	"\breplicas\x18\x03 \x01(\rR\breplicas\x126\n" +
-	"\bsettings\x18\x04 \x03(\v2\x1a.multiraft.v1.TopicSettingR\bsettings\"r\n" +
+	"\bsettings\x18\x04 \x03(\v2\x1a.multiraft.v1.TopicSettingR\bsettings\x12\x1e\n" +
+	"\n" +
+	"compacting\x18\x05 \x01(\bR\n" +
+	"compacting\"r\n" +
 	"\x14AddPartitionsRequest\x12\x14\n" +
 	"\x04name\x18\x01 \x01(\tH\x00R\x04name\x12\x1b\n" +
 	"\btopic_id\x18\x02 \x01(\x04H\x00R\atopicId\x12\x1e\n" +
@@ -5449,6 +5490,7 @@ func file_multiraft_v1_admin_proto_init() {
 		(*TraceAttribute_Text)(nil),
 		(*TraceAttribute_Number)(nil),
 	}
+	file_multiraft_v1_admin_proto_msgTypes[4].OneofWrappers = []any{}
 	file_multiraft_v1_admin_proto_msgTypes[5].OneofWrappers = []any{}
 	file_multiraft_v1_admin_proto_msgTypes[7].OneofWrappers = []any{
 		(*AlterTopicRequest_Name)(nil),

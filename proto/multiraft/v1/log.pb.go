@@ -374,8 +374,13 @@ type AppendItem struct {
 	// or the batch has the timestamp type LogAppendTime, the caller needs the alter-configs
 	// permission on the topic. Older builds ignore this field, and have none of those settings.
 	KeepTimestamps bool `protobuf:"varint,8,opt,name=keep_timestamps,json=keepTimestamps,proto3" json:"keep_timestamps,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// If true, the batch is stored at its own base offset, and may lack records for some of its
+	// offsets. The base offset must not be below the partition's high watermark, and the offsets
+	// between the two become a gap. A restore of a compacted topic sets this field. The caller needs
+	// the alter permission on the topic. Requires cluster version 8; older builds ignore this field.
+	KeepOffsets   bool `protobuf:"varint,9,opt,name=keep_offsets,json=keepOffsets,proto3" json:"keep_offsets,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AppendItem) Reset() {
@@ -471,6 +476,13 @@ func (x *AppendItem) GetFirstSentMsAgo() uint64 {
 func (x *AppendItem) GetKeepTimestamps() bool {
 	if x != nil {
 		return x.KeepTimestamps
+	}
+	return false
+}
+
+func (x *AppendItem) GetKeepOffsets() bool {
+	if x != nil {
+		return x.KeepOffsets
 	}
 	return false
 }
@@ -997,6 +1009,13 @@ type ReadRequest struct {
 	// node converts them to uncompressed batches of the type CreateTime with the same timestamps.
 	// Older builds ignore this field, and store no such batches.
 	TakesLogAppendTime bool `protobuf:"varint,11,opt,name=takes_log_append_time,json=takesLogAppendTime,proto3" json:"takes_log_append_time,omitempty"`
+	// If true, the client accepts offsets that have no record, as on a compacted topic. If false, the
+	// stream fails with FAILED_PRECONDITION (OFFSET_GAP) at the first gap. Older builds ignore this
+	// field, and store no gaps.
+	TakesGaps bool `protobuf:"varint,12,opt,name=takes_gaps,json=takesGaps,proto3" json:"takes_gaps,omitempty"`
+	// If true, to_offset is the end of an earlier stream that had no to_offset. The node may then move
+	// the end as described for ReadResponse.end_offset.
+	EndMayMove bool `protobuf:"varint,13,opt,name=end_may_move,json=endMayMove,proto3" json:"end_may_move,omitempty"`
 	// ID of the consumer group member that is reading, or empty. The cluster uses the ID to determine
 	// whether the members of a lagging consumer group are fetching. Older builds ignore this field.
 	MemberId string `protobuf:"bytes,20,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
@@ -1128,6 +1147,20 @@ func (x *ReadRequest) GetTakesLogAppendTime() bool {
 	return false
 }
 
+func (x *ReadRequest) GetTakesGaps() bool {
+	if x != nil {
+		return x.TakesGaps
+	}
+	return false
+}
+
+func (x *ReadRequest) GetEndMayMove() bool {
+	if x != nil {
+		return x.EndMayMove
+	}
+	return false
+}
+
 func (x *ReadRequest) GetMemberId() string {
 	if x != nil {
 		return x.MemberId
@@ -1177,15 +1210,23 @@ type ReadResponse struct {
 	// start before the requested offset and the last batch can extend past to_offset. The client must
 	// skip those extra records.
 	Batches [][]byte `protobuf:"bytes,1,rep,name=batches,proto3" json:"batches,omitempty"`
-	// Offset after the last record in batches. In the first response, the offset at which the read
+	// Offset at which the next response starts. In the first response, the offset at which the read
 	// starts.
 	NextOffset int64 `protobuf:"varint,2,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
 	// First uncommitted offset, as known to the responding replica.
 	HighWatermark int64 `protobuf:"varint,3,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
 	// Log start offset: the first offset that is still stored.
 	LogStart int64 `protobuf:"varint,4,opt,name=log_start,json=logStart,proto3" json:"log_start,omitempty"`
-	// Offset at which this stream will stop, or -1 if the request set follow.
+	// Offset at which this stream will stop, or -1 if the request set follow. If the request set
+	// takes_gaps and no fixed to_offset, the end moves up to CompactionProgress.horizon, so that the
+	// read misses no key.
 	EndOffset int64 `protobuf:"varint,5,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	// Set only if the request set takes_gaps. The response then holds every record in
+	// [from_offset, next_offset), and the client continues at next_offset even if there are no
+	// batches. Absent in responses that only report the bounds.
+	FromOffset *int64 `protobuf:"varint,6,opt,name=from_offset,json=fromOffset,proto3,oneof" json:"from_offset,omitempty"`
+	// Absent if the partition was never compacted.
+	Compaction *CompactionProgress `protobuf:"bytes,7,opt,name=compaction,proto3" json:"compaction,omitempty"`
 	// Number of the cluster's latest disaster recovery, or 0 if there has been none. Set only in the
 	// first response. Older builds omit this field.
 	Recovery      *uint64 `protobuf:"varint,21,opt,name=recovery,proto3,oneof" json:"recovery,omitempty"`
@@ -1258,9 +1299,89 @@ func (x *ReadResponse) GetEndOffset() int64 {
 	return 0
 }
 
+func (x *ReadResponse) GetFromOffset() int64 {
+	if x != nil && x.FromOffset != nil {
+		return *x.FromOffset
+	}
+	return 0
+}
+
+func (x *ReadResponse) GetCompaction() *CompactionProgress {
+	if x != nil {
+		return x.Compaction
+	}
+	return nil
+}
+
 func (x *ReadResponse) GetRecovery() uint64 {
 	if x != nil && x.Recovery != nil {
 		return *x.Recovery
+	}
+	return 0
+}
+
+// CompactionProgress describes how far a partition has been compacted. No field ever decreases.
+type CompactionProgress struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// No key occurs twice before this offset.
+	CleanEnd int64 `protobuf:"varint,1,opt,name=clean_end,json=cleanEnd,proto3" json:"clean_end,omitempty"`
+	// Only records before this offset have superseded others. A read that stops earlier may miss a
+	// key whose old value is gone.
+	Horizon int64 `protobuf:"varint,2,opt,name=horizon,proto3" json:"horizon,omitempty"`
+	// Offset after the last tombstone that has expired and was removed. A read that resumes earlier
+	// may have missed a deletion.
+	PurgedEnd     int64 `protobuf:"varint,3,opt,name=purged_end,json=purgedEnd,proto3" json:"purged_end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompactionProgress) Reset() {
+	*x = CompactionProgress{}
+	mi := &file_multiraft_v1_log_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompactionProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompactionProgress) ProtoMessage() {}
+
+func (x *CompactionProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_log_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompactionProgress.ProtoReflect.Descriptor instead.
+func (*CompactionProgress) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_log_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *CompactionProgress) GetCleanEnd() int64 {
+	if x != nil {
+		return x.CleanEnd
+	}
+	return 0
+}
+
+func (x *CompactionProgress) GetHorizon() int64 {
+	if x != nil {
+		return x.Horizon
+	}
+	return 0
+}
+
+func (x *CompactionProgress) GetPurgedEnd() int64 {
+	if x != nil {
+		return x.PurgedEnd
 	}
 	return 0
 }
@@ -1289,7 +1410,7 @@ type DescribeRequest struct {
 
 func (x *DescribeRequest) Reset() {
 	*x = DescribeRequest{}
-	mi := &file_multiraft_v1_log_proto_msgTypes[15]
+	mi := &file_multiraft_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1301,7 +1422,7 @@ func (x *DescribeRequest) String() string {
 func (*DescribeRequest) ProtoMessage() {}
 
 func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_log_proto_msgTypes[15]
+	mi := &file_multiraft_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1314,7 +1435,7 @@ func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_multiraft_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DescribeRequest) GetTopic() isDescribeRequest_Topic {
@@ -1399,14 +1520,16 @@ type PartitionInfo struct {
 	// First uncommitted offset, or -1 if unknown to the responding node.
 	HighWatermark int64 `protobuf:"varint,7,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
 	// First offset that is still stored, or -1 if unknown to the responding node.
-	LogStart      int64 `protobuf:"varint,8,opt,name=log_start,json=logStart,proto3" json:"log_start,omitempty"`
+	LogStart int64 `protobuf:"varint,8,opt,name=log_start,json=logStart,proto3" json:"log_start,omitempty"`
+	// CompactionProgress.clean_end of the leader. Set only in a linearizable response.
+	CleanEnd      int64 `protobuf:"varint,9,opt,name=clean_end,json=cleanEnd,proto3" json:"clean_end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PartitionInfo) Reset() {
 	*x = PartitionInfo{}
-	mi := &file_multiraft_v1_log_proto_msgTypes[16]
+	mi := &file_multiraft_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1418,7 +1541,7 @@ func (x *PartitionInfo) String() string {
 func (*PartitionInfo) ProtoMessage() {}
 
 func (x *PartitionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_log_proto_msgTypes[16]
+	mi := &file_multiraft_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1431,7 +1554,7 @@ func (x *PartitionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionInfo.ProtoReflect.Descriptor instead.
 func (*PartitionInfo) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_multiraft_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PartitionInfo) GetPartition() uint32 {
@@ -1490,6 +1613,13 @@ func (x *PartitionInfo) GetLogStart() int64 {
 	return 0
 }
 
+func (x *PartitionInfo) GetCleanEnd() int64 {
+	if x != nil {
+		return x.CleanEnd
+	}
+	return 0
+}
+
 // NodeAddress is the client address of a node.
 type NodeAddress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1503,7 +1633,7 @@ type NodeAddress struct {
 
 func (x *NodeAddress) Reset() {
 	*x = NodeAddress{}
-	mi := &file_multiraft_v1_log_proto_msgTypes[17]
+	mi := &file_multiraft_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1515,7 +1645,7 @@ func (x *NodeAddress) String() string {
 func (*NodeAddress) ProtoMessage() {}
 
 func (x *NodeAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_log_proto_msgTypes[17]
+	mi := &file_multiraft_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1528,7 +1658,7 @@ func (x *NodeAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAddress.ProtoReflect.Descriptor instead.
 func (*NodeAddress) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_multiraft_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *NodeAddress) GetNodeId() uint64 {
@@ -1567,14 +1697,17 @@ type DescribeResponse struct {
 	// upgrade has not been finalized or the node runs a build without compression support.
 	TakesCompressed bool `protobuf:"varint,8,opt,name=takes_compressed,json=takesCompressed,proto3" json:"takes_compressed,omitempty"`
 	// Kafka topic settings that are set explicitly, sorted by name.
-	Settings      []*TopicSetting `protobuf:"bytes,90,rep,name=settings,proto3" json:"settings,omitempty"`
+	Settings []*TopicSetting `protobuf:"bytes,90,rep,name=settings,proto3" json:"settings,omitempty"`
+	// True if the topic is compacted by key. A topic that got the cleanup policy compact from an
+	// earlier release is not compacted until an operator turns compaction on.
+	Compacting    bool `protobuf:"varint,91,opt,name=compacting,proto3" json:"compacting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribeResponse) Reset() {
 	*x = DescribeResponse{}
-	mi := &file_multiraft_v1_log_proto_msgTypes[18]
+	mi := &file_multiraft_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1586,7 +1719,7 @@ func (x *DescribeResponse) String() string {
 func (*DescribeResponse) ProtoMessage() {}
 
 func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_log_proto_msgTypes[18]
+	mi := &file_multiraft_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1599,7 +1732,7 @@ func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeResponse.ProtoReflect.Descriptor instead.
 func (*DescribeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_multiraft_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DescribeResponse) GetName() string {
@@ -1665,6 +1798,13 @@ func (x *DescribeResponse) GetSettings() []*TopicSetting {
 	return nil
 }
 
+func (x *DescribeResponse) GetCompacting() bool {
+	if x != nil {
+		return x.Compacting
+	}
+	return false
+}
+
 var File_multiraft_v1_log_proto protoreflect.FileDescriptor
 
 const file_multiraft_v1_log_proto_rawDesc = "" +
@@ -1687,7 +1827,7 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\x06_value\"<\n" +
 	"\n" +
 	"RecordList\x12.\n" +
-	"\arecords\x18\x01 \x03(\v2\x14.multiraft.v1.RecordR\arecords\"\xce\x02\n" +
+	"\arecords\x18\x01 \x03(\v2\x14.multiraft.v1.RecordR\arecords\"\xf1\x02\n" +
 	"\n" +
 	"AppendItem\x12\x1d\n" +
 	"\n" +
@@ -1698,7 +1838,8 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\arecords\x18\x05 \x01(\v2\x18.multiraft.v1.RecordListH\x00R\arecords\x12 \n" +
 	"\vtraceparent\x18\x06 \x01(\tR\vtraceparent\x12.\n" +
 	"\x11first_sent_ms_ago\x18\a \x01(\x04H\x01R\x0efirstSentMsAgo\x88\x01\x01\x12'\n" +
-	"\x0fkeep_timestamps\x18\b \x01(\bR\x0ekeepTimestampsB\t\n" +
+	"\x0fkeep_timestamps\x18\b \x01(\bR\x0ekeepTimestamps\x12!\n" +
+	"\fkeep_offsets\x18\t \x01(\bR\vkeepOffsetsB\t\n" +
 	"\acontentB\x14\n" +
 	"\x12_first_sent_ms_ago\"\xd3\x01\n" +
 	"\aReceipt\x12\x1c\n" +
@@ -1731,7 +1872,7 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\x11AppendOnceRequest\x12,\n" +
 	"\x04item\x18\x01 \x01(\v2\x18.multiraft.v1.AppendItemR\x04item\"E\n" +
 	"\x12AppendOnceResponse\x12/\n" +
-	"\areceipt\x18\x01 \x01(\v2\x15.multiraft.v1.ReceiptR\areceipt\"\xee\x03\n" +
+	"\areceipt\x18\x01 \x01(\v2\x15.multiraft.v1.ReceiptR\areceipt\"\xaf\x04\n" +
 	"\vReadRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x18\n" +
@@ -1744,13 +1885,17 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\x10takes_compressed\x18\t \x01(\bR\x0ftakesCompressed\x12\x1b\n" +
 	"\tlog_times\x18\n" +
 	" \x01(\bR\blogTimes\x121\n" +
-	"\x15takes_log_append_time\x18\v \x01(\bR\x12takesLogAppendTime\x12\x1b\n" +
+	"\x15takes_log_append_time\x18\v \x01(\bR\x12takesLogAppendTime\x12\x1d\n" +
+	"\n" +
+	"takes_gaps\x18\f \x01(\bR\ttakesGaps\x12 \n" +
+	"\fend_may_move\x18\r \x01(\bR\n" +
+	"endMayMove\x12\x1b\n" +
 	"\tmember_id\x18\x14 \x01(\tR\bmemberId\x12\x1f\n" +
 	"\brecovery\x18\x15 \x01(\x04H\x02R\brecovery\x88\x01\x01B\x06\n" +
 	"\x04fromB\f\n" +
 	"\n" +
 	"_to_offsetB\v\n" +
-	"\t_recovery\"\xda\x01\n" +
+	"\t_recovery\"\xd2\x02\n" +
 	"\fReadResponse\x12\x18\n" +
 	"\abatches\x18\x01 \x03(\fR\abatches\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x03R\n" +
@@ -1758,9 +1903,20 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\x0ehigh_watermark\x18\x03 \x01(\x03R\rhighWatermark\x12\x1b\n" +
 	"\tlog_start\x18\x04 \x01(\x03R\blogStart\x12\x1d\n" +
 	"\n" +
-	"end_offset\x18\x05 \x01(\x03R\tendOffset\x12\x1f\n" +
-	"\brecovery\x18\x15 \x01(\x04H\x00R\brecovery\x88\x01\x01B\v\n" +
-	"\t_recovery\"\xb8\x01\n" +
+	"end_offset\x18\x05 \x01(\x03R\tendOffset\x12$\n" +
+	"\vfrom_offset\x18\x06 \x01(\x03H\x00R\n" +
+	"fromOffset\x88\x01\x01\x12@\n" +
+	"\n" +
+	"compaction\x18\a \x01(\v2 .multiraft.v1.CompactionProgressR\n" +
+	"compaction\x12\x1f\n" +
+	"\brecovery\x18\x15 \x01(\x04H\x01R\brecovery\x88\x01\x01B\x0e\n" +
+	"\f_from_offsetB\v\n" +
+	"\t_recovery\"j\n" +
+	"\x12CompactionProgress\x12\x1b\n" +
+	"\tclean_end\x18\x01 \x01(\x03R\bcleanEnd\x12\x18\n" +
+	"\ahorizon\x18\x02 \x01(\x03R\ahorizon\x12\x1d\n" +
+	"\n" +
+	"purged_end\x18\x03 \x01(\x03R\tpurgedEnd\"\xb8\x01\n" +
 	"\x0fDescribeRequest\x12\x14\n" +
 	"\x04name\x18\x01 \x01(\tH\x00R\x04name\x12\x1b\n" +
 	"\btopic_id\x18\x02 \x01(\x04H\x00R\atopicId\x12\"\n" +
@@ -1769,7 +1925,7 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"partitions\x18\x04 \x03(\rR\n" +
 	"partitions\x12%\n" +
 	"\x0erenew_settings\x18< \x01(\bR\rrenewSettingsB\a\n" +
-	"\x05topic\"\xf0\x01\n" +
+	"\x05topic\"\x8d\x02\n" +
 	"\rPartitionInfo\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x19\n" +
 	"\bgroup_id\x18\x02 \x01(\x04R\agroupId\x12\x16\n" +
@@ -1778,11 +1934,12 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\breplicas\x18\x05 \x03(\x04R\breplicas\x12\x1a\n" +
 	"\blearners\x18\x06 \x03(\x04R\blearners\x12%\n" +
 	"\x0ehigh_watermark\x18\a \x01(\x03R\rhighWatermark\x12\x1b\n" +
-	"\tlog_start\x18\b \x01(\x03R\blogStart\"G\n" +
+	"\tlog_start\x18\b \x01(\x03R\blogStart\x12\x1b\n" +
+	"\tclean_end\x18\t \x01(\x03R\bcleanEnd\"G\n" +
 	"\vNodeAddress\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
 	"\vclient_addr\x18\x02 \x01(\tR\n" +
-	"clientAddr\"\x88\x03\n" +
+	"clientAddr\"\xa8\x03\n" +
 	"\x10DescribeResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12;\n" +
@@ -1794,7 +1951,10 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\fretention_ms\x18\x06 \x01(\x03R\vretentionMs\x12'\n" +
 	"\x0fretention_bytes\x18\a \x01(\x03R\x0eretentionBytes\x12)\n" +
 	"\x10takes_compressed\x18\b \x01(\bR\x0ftakesCompressed\x126\n" +
-	"\bsettings\x18Z \x03(\v2\x1a.multiraft.v1.TopicSettingR\bsettings*J\n" +
+	"\bsettings\x18Z \x03(\v2\x1a.multiraft.v1.TopicSettingR\bsettings\x12\x1e\n" +
+	"\n" +
+	"compacting\x18[ \x01(\bR\n" +
+	"compacting*J\n" +
 	"\bPosition\x12\x18\n" +
 	"\x14POSITION_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0ePOSITION_START\x10\x01\x12\x10\n" +
@@ -1821,7 +1981,7 @@ func file_multiraft_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_multiraft_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_multiraft_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_multiraft_v1_log_proto_goTypes = []any{
 	(Position)(0),                // 0: multiraft.v1.Position
 	(*InitProducerRequest)(nil),  // 1: multiraft.v1.InitProducerRequest
@@ -1839,18 +1999,19 @@ var file_multiraft_v1_log_proto_goTypes = []any{
 	(*AppendOnceResponse)(nil),   // 13: multiraft.v1.AppendOnceResponse
 	(*ReadRequest)(nil),          // 14: multiraft.v1.ReadRequest
 	(*ReadResponse)(nil),         // 15: multiraft.v1.ReadResponse
-	(*DescribeRequest)(nil),      // 16: multiraft.v1.DescribeRequest
-	(*PartitionInfo)(nil),        // 17: multiraft.v1.PartitionInfo
-	(*NodeAddress)(nil),          // 18: multiraft.v1.NodeAddress
-	(*DescribeResponse)(nil),     // 19: multiraft.v1.DescribeResponse
-	nil,                          // 20: multiraft.v1.AppendError.MetadataEntry
-	(*TopicSetting)(nil),         // 21: multiraft.v1.TopicSetting
+	(*CompactionProgress)(nil),   // 16: multiraft.v1.CompactionProgress
+	(*DescribeRequest)(nil),      // 17: multiraft.v1.DescribeRequest
+	(*PartitionInfo)(nil),        // 18: multiraft.v1.PartitionInfo
+	(*NodeAddress)(nil),          // 19: multiraft.v1.NodeAddress
+	(*DescribeResponse)(nil),     // 20: multiraft.v1.DescribeResponse
+	nil,                          // 21: multiraft.v1.AppendError.MetadataEntry
+	(*TopicSetting)(nil),         // 22: multiraft.v1.TopicSetting
 }
 var file_multiraft_v1_log_proto_depIdxs = []int32{
 	3,  // 0: multiraft.v1.Record.headers:type_name -> multiraft.v1.Header
 	4,  // 1: multiraft.v1.RecordList.records:type_name -> multiraft.v1.Record
 	5,  // 2: multiraft.v1.AppendItem.records:type_name -> multiraft.v1.RecordList
-	20, // 3: multiraft.v1.AppendError.metadata:type_name -> multiraft.v1.AppendError.MetadataEntry
+	21, // 3: multiraft.v1.AppendError.metadata:type_name -> multiraft.v1.AppendError.MetadataEntry
 	7,  // 4: multiraft.v1.AppendResult.receipt:type_name -> multiraft.v1.Receipt
 	8,  // 5: multiraft.v1.AppendResult.error:type_name -> multiraft.v1.AppendError
 	6,  // 6: multiraft.v1.AppendRequest.items:type_name -> multiraft.v1.AppendItem
@@ -1858,24 +2019,25 @@ var file_multiraft_v1_log_proto_depIdxs = []int32{
 	6,  // 8: multiraft.v1.AppendOnceRequest.item:type_name -> multiraft.v1.AppendItem
 	7,  // 9: multiraft.v1.AppendOnceResponse.receipt:type_name -> multiraft.v1.Receipt
 	0,  // 10: multiraft.v1.ReadRequest.position:type_name -> multiraft.v1.Position
-	17, // 11: multiraft.v1.DescribeResponse.partitions:type_name -> multiraft.v1.PartitionInfo
-	18, // 12: multiraft.v1.DescribeResponse.nodes:type_name -> multiraft.v1.NodeAddress
-	21, // 13: multiraft.v1.DescribeResponse.settings:type_name -> multiraft.v1.TopicSetting
-	1,  // 14: multiraft.v1.LogService.InitProducer:input_type -> multiraft.v1.InitProducerRequest
-	10, // 15: multiraft.v1.LogService.Append:input_type -> multiraft.v1.AppendRequest
-	12, // 16: multiraft.v1.LogService.AppendOnce:input_type -> multiraft.v1.AppendOnceRequest
-	14, // 17: multiraft.v1.LogService.Read:input_type -> multiraft.v1.ReadRequest
-	16, // 18: multiraft.v1.LogService.Describe:input_type -> multiraft.v1.DescribeRequest
-	2,  // 19: multiraft.v1.LogService.InitProducer:output_type -> multiraft.v1.InitProducerResponse
-	11, // 20: multiraft.v1.LogService.Append:output_type -> multiraft.v1.AppendResponse
-	13, // 21: multiraft.v1.LogService.AppendOnce:output_type -> multiraft.v1.AppendOnceResponse
-	15, // 22: multiraft.v1.LogService.Read:output_type -> multiraft.v1.ReadResponse
-	19, // 23: multiraft.v1.LogService.Describe:output_type -> multiraft.v1.DescribeResponse
-	19, // [19:24] is the sub-list for method output_type
-	14, // [14:19] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	16, // 11: multiraft.v1.ReadResponse.compaction:type_name -> multiraft.v1.CompactionProgress
+	18, // 12: multiraft.v1.DescribeResponse.partitions:type_name -> multiraft.v1.PartitionInfo
+	19, // 13: multiraft.v1.DescribeResponse.nodes:type_name -> multiraft.v1.NodeAddress
+	22, // 14: multiraft.v1.DescribeResponse.settings:type_name -> multiraft.v1.TopicSetting
+	1,  // 15: multiraft.v1.LogService.InitProducer:input_type -> multiraft.v1.InitProducerRequest
+	10, // 16: multiraft.v1.LogService.Append:input_type -> multiraft.v1.AppendRequest
+	12, // 17: multiraft.v1.LogService.AppendOnce:input_type -> multiraft.v1.AppendOnceRequest
+	14, // 18: multiraft.v1.LogService.Read:input_type -> multiraft.v1.ReadRequest
+	17, // 19: multiraft.v1.LogService.Describe:input_type -> multiraft.v1.DescribeRequest
+	2,  // 20: multiraft.v1.LogService.InitProducer:output_type -> multiraft.v1.InitProducerResponse
+	11, // 21: multiraft.v1.LogService.Append:output_type -> multiraft.v1.AppendResponse
+	13, // 22: multiraft.v1.LogService.AppendOnce:output_type -> multiraft.v1.AppendOnceResponse
+	15, // 23: multiraft.v1.LogService.Read:output_type -> multiraft.v1.ReadResponse
+	20, // 24: multiraft.v1.LogService.Describe:output_type -> multiraft.v1.DescribeResponse
+	20, // [20:25] is the sub-list for method output_type
+	15, // [15:20] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_log_proto_init() }
@@ -1899,7 +2061,7 @@ func file_multiraft_v1_log_proto_init() {
 		(*ReadRequest_TimestampMs)(nil),
 	}
 	file_multiraft_v1_log_proto_msgTypes[14].OneofWrappers = []any{}
-	file_multiraft_v1_log_proto_msgTypes[15].OneofWrappers = []any{
+	file_multiraft_v1_log_proto_msgTypes[16].OneofWrappers = []any{
 		(*DescribeRequest_Name)(nil),
 		(*DescribeRequest_TopicId)(nil),
 	}
@@ -1909,7 +2071,7 @@ func file_multiraft_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_log_proto_rawDesc), len(file_multiraft_v1_log_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

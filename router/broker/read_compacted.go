@@ -1,0 +1,57 @@
+package broker
+
+import (
+	"context"
+	"errors"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// awaitCleanEnd waits until the local replica is compacted up to the leader's clean end, and
+// returns its bounds. A replica that lags further could serve an old value, and then catch up past
+// the removal of that key's tombstone. The client would never learn of the deletion.
+func (r *readCursor) awaitCleanEnd(cleanEnd raftcore.Offset) (local logBounds, err error) {
+	ctx, cancel := context.WithTimeout(r.ctx, replicaCatchUpTimeout)
+	defer cancel()
+	if !r.reader.callTracker.PollUntil(ctx, func() bool {
+		local, err = r.localLogBounds()
+		return err != nil || local.cleanEnd >= cleanEnd
+	}) {
+		return local, reason.Errorf(reason.NoLeader, "the replica on node %d is lagging: it is compacted up to offset %d, but the leader up to offset %d", r.reader.backend.Node(), local.cleanEnd, cleanEnd)
+	}
+	return local, err
+}
+
+// trimAtFirstGap keeps only the leading batches of c whose offsets have no gaps. It returns an
+// error if a gap comes first. The error must not be OFFSET_OUT_OF_RANGE, which older clients
+// attribute to retention and skip.
+func (r *readCursor) trimAtFirstGap(c *partition.Chunk) error {
+	next, n := r.nextOffset, 0
+	for ; n < len(c.Batches); n++ {
+		info, err := recordbatch.ParseStoredHeader(c.Batches[n])
+		if err != nil {
+			return errors.Join(partition.ErrCorrupt, err)
+		}
+		if info.HasGaps() || raftcore.Offset(info.BaseOffset) > next {
+			break
+		}
+		next = raftcore.Offset(info.EndOffset())
+	}
+	if n == 0 && c.Next > r.nextOffset {
+		return reason.Errorf(reason.OffsetGap, "cannot read partition %d of topic %s from offset %d: compaction has removed records there, and this client does not support gaps between offsets. Upgrade the client, or set takes_gaps in the read request",
+			r.partition, r.topic.GetName(), r.nextOffset)
+	}
+	c.Batches, c.Next = c.Batches[:n], next
+	return nil
+}
+
+func compactionToAPI(c partition.CompactionState) *multiraftv1.CompactionProgress {
+	if c.Revision == 0 {
+		return nil
+	}
+	return &multiraftv1.CompactionProgress{CleanEnd: int64(c.CleanEnd), Horizon: int64(c.Horizon), PurgedEnd: int64(c.PurgedEnd)}
+}
