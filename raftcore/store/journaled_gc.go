@@ -72,7 +72,12 @@ func (k *JournaledKV) DeleteDroppedSegments() error {
 
 // MayHaveGarbage reports whether anything has changed that might let CollectGarbage reclaim space.
 func (k *JournaledKV) MayHaveGarbage() bool {
-	return k.lastGCScan.hasSparseSegment || k.commitsWithDeletes.Load() != k.lastGCScan.commitsWithDeletes || k.journal.EndPosition().Segment() != k.lastGCScan.activeSegment
+	return k.lastGCScan.hasSparseSegment || k.hasNewDeletes() || k.journal.EndPosition().Segment() != k.lastGCScan.activeSegment
+}
+
+// hasNewDeletes reports whether a commit has deleted keys since the last garbage collection.
+func (k *JournaledKV) hasNewDeletes() bool {
+	return k.commitsWithDeletes.Load() != k.lastGCScan.commitsWithDeletes
 }
 
 // CollectGarbage garbage collects the journal. It scans the whole index and drops the segments that

@@ -13,6 +13,11 @@ import (
 const (
 	maintenanceInterval = time.Second
 	gcInterval          = 20 * time.Second
+	// A collection starts before gcInterval has passed if data was deleted and the journal has
+	// grown by 1/gcGrowthDivisor, and by at least gcGrowthBytesMin. Otherwise a small, busy
+	// partition would be a fraction of its own garbage.
+	gcGrowthDivisor  = 8
+	gcGrowthBytesMin = 32 << 20
 	// Garbage collection may spend at most 1/scanTimeDivisor of the time on scanning the index.
 	scanTimeDivisor        = 20
 	relocateBytesPerSecond = 16 << 20 // rate limit for relocating live values
@@ -93,7 +98,7 @@ func startMaintenance(k *JournaledKV, index *pebbleKV) *journaledPebble {
 func (p *journaledPebble) runMaintenance(ctx context.Context) {
 	ticks := time.NewTicker(maintenanceInterval)
 	defer ticks.Stop()
-	last, collect := p.journal.EndPosition(), time.Now().Add(gcInterval)
+	last, schedule := p.journal.EndPosition(), newGCSchedule(time.Now(), 0, p.journal.Bytes())
 	for {
 		select {
 		case <-ctx.Done():
@@ -111,8 +116,8 @@ func (p *journaledPebble) runMaintenance(ctx context.Context) {
 		if err == nil && p.UnflushedBytes() > unflushedBytesMax {
 			err = p.Flush()
 		}
-		if err == nil && time.Now().After(collect) && p.MayHaveGarbage() {
-			collect, err = p.collectGarbage(ctx)
+		if err == nil && schedule.isDue(time.Now(), p.journal.Bytes(), p.hasNewDeletes()) && p.MayHaveGarbage() {
+			schedule, err = p.collectGarbage(ctx)
 		}
 		if err != nil {
 			return // the store has failed and has already called OnFatal
@@ -121,12 +126,28 @@ func (p *journaledPebble) runMaintenance(ctx context.Context) {
 	}
 }
 
+// gcSchedule determines when the next garbage collection starts.
+type gcSchedule struct {
+	earliest, regular time.Time
+	earlyAtBytes      int64 // journal size at which a collection starts before the regular time
+}
+
+// newGCSchedule returns the schedule after a collection that began at the given time, scanned the
+// index for scanTime, and left a journal of journalBytes.
+func newGCSchedule(began time.Time, scanTime time.Duration, journalBytes int64) gcSchedule {
+	return gcSchedule{began.Add(scanTimeDivisor * scanTime), began.Add(gcInterval), journalBytes + max(gcGrowthBytesMin, journalBytes/gcGrowthDivisor)}
+}
+
+func (s gcSchedule) isDue(now time.Time, journalBytes int64, hasNewDeletes bool) bool {
+	return now.After(s.earliest) && (now.After(s.regular) || hasNewDeletes && journalBytes >= s.earlyAtBytes)
+}
+
 // collectGarbage garbage collects the journal, with limits on how fast and how long it copies live
-// values. It returns the earliest time for the next collection.
+// values. It returns the schedule for the next collection.
 //
 // A slow index scan postpones the next collection. Time spent deleting and copying does not,
 // because that work is slow exactly when there is much space to reclaim.
-func (p *journaledPebble) collectGarbage(ctx context.Context) (next time.Time, err error) {
+func (p *journaledPebble) collectGarbage(ctx context.Context) (next gcSchedule, err error) {
 	// Flush the index before timing the scan. The delay until the next collection is a multiple of
 	// the scan time, so a slow flush must not count toward it.
 	if err := p.Flush(); err != nil {
@@ -138,8 +159,8 @@ func (p *journaledPebble) collectGarbage(ctx context.Context) (next time.Time, e
 		return next, err
 	}
 	scanned := time.Now()
-	next = began.Add(max(gcInterval, scanTimeDivisor*scanned.Sub(began)))
-	return next, p.deleteDroppedThenRelocate(sparse, func(bytes int) bool { return time.Since(scanned) < relocateTimeMax && throttleRelocation(ctx, bytes) })
+	err = p.deleteDroppedThenRelocate(sparse, func(bytes int) bool { return time.Since(scanned) < relocateTimeMax && throttleRelocation(ctx, bytes) })
+	return newGCSchedule(began, scanned.Sub(began), p.journal.Bytes()), err
 }
 
 // throttleRelocation sleeps for as long as the rate limit requires after copying the given number
