@@ -46,18 +46,20 @@ func (j *CompactionJob) Finish(recheckAtMillis int64) {
 	j.finished.Store(true)
 }
 
-// ProposeReplacement asks the leader to propose one command of a job. The leader either responds to
-// Cleaner with ReplacementStored, or cancels the job.
+// ProposeReplacement asks the leader to propose the next commands of a job. The leader either
+// responds to Cleaner with ReplacementStored, or cancels the job.
 type ProposeReplacement struct {
-	Job     *CompactionJob
-	Payload []byte
-	Cleaner *actor.PID
+	Job      *CompactionJob
+	Payloads [][]byte
+	Cleaner  *actor.PID
 }
 
-// ReplacementStored reports that a command is applied, and that views of the store show its result.
+// ReplacementStored reports that views of the store show the results of a ProposeReplacement.
 type ReplacementStored struct {
-	Job      *CompactionJob
-	Accepted bool // false if the partition changed after the command was computed
+	Job *CompactionJob
+	// Accepted is the number of leading commands that took effect. The others were refused, because
+	// the partition had changed or the leader was overloaded.
+	Accepted int
 }
 
 // CompactionCounters holds the metrics of a node's cleaner.
@@ -80,11 +82,14 @@ type compactionScheduler struct {
 	job             *CompactionJob // the latest job, or nil if it was canceled
 	rowBytesAtJob   int64          // the partition's uncompacted bytes when job was created
 
-	// pending is the command in progress, or nil. appliedAt is the index of its entry once that
-	// is applied, and 0 before.
-	pending   *ProposeReplacement
-	appliedAt raftcore.Index
-	accepted  bool
+	// inPass is set from a job's first command until the check after its last. It keeps the Raft
+	// group awake, so that a pass that follows immediately does not wait for a quiesced leader.
+	inPass bool
+
+	pending            *ProposeReplacement // the commands in progress, or nil
+	answered, accepted int                 // how many of them have a result, and took effect
+	lastAppliedAt      raftcore.Index      // the last of their entries that was applied, or 0
+	storedIndex        raftcore.Index      // the applied index that views of the store show
 }
 
 // advanceTicks creates a job if the partition may need a pass. It checks once per election timeout,
@@ -94,6 +99,7 @@ func (c *compactionScheduler) advanceTicks(ticks int) {
 		return
 	}
 	c.ticksUntilCheck = min(c.cfg.ElectionTicks, c.cfg.RetentionTicks)
+	c.inPass = c.inPass && !c.job.finished.Load()
 	if !c.cfg.Compaction.Enabled || c.leaderTerm == 0 || c.pending != nil || c.cfg.Compact == nil || !c.cfg.Gate.Version().Has(raftcore.FeatureCompaction) {
 		return
 	}
@@ -123,7 +129,7 @@ func (c *compactionScheduler) needsNewJob(rowBytes, nowMillis int64) bool {
 func (c *compactionScheduler) cancelJob() {
 	if c.job != nil {
 		c.job.canceled.Store(true)
-		c.job = nil
+		c.job, c.inPass = nil, false
 	}
 }
 
@@ -143,33 +149,41 @@ func (c *compactionScheduler) propose(m *ProposeReplacement) {
 		c.cancelJob()
 		return
 	}
-	c.pending, c.appliedAt = m, 0
-	c.proposer.queuedProposals = append(c.proposer.queuedProposals, &Propose{Payload: m.Payload, Reply: c, Term: c.leaderTerm, isReplacement: true})
+	c.pending, c.answered, c.accepted, c.lastAppliedAt, c.inPass = m, 0, 0, 0, true
+	for _, payload := range m.Payloads {
+		c.proposer.queuedProposals = append(c.proposer.queuedProposals, &Propose{Payload: payload, Reply: c, Term: c.leaderTerm, isReplacement: true})
+	}
 }
 
 // Proposed implements ProposeReply.
 func (c *compactionScheduler) Proposed(res ProposeResult) {
-	if v := res.Outcome.Verdict; res.Err == nil && (v == raftcore.Accepted || v == raftcore.Refused) {
-		c.appliedAt, c.accepted = res.EntryPosition.Index, v == raftcore.Accepted
-		return
-	}
-	if res.Err == nil || errors.Is(res.Err, ErrPayloadTooLarge) {
+	switch v := res.Outcome.Verdict; {
+	case res.Err == nil && v == raftcore.Accepted:
+		c.accepted, c.lastAppliedAt = c.accepted+1, res.EntryPosition.Index
+	case res.Err == nil && v == raftcore.Refused:
+		c.lastAppliedAt = res.EntryPosition.Index
+	case errors.Is(res.Err, ErrOverloaded): // the cleaner repeats the command
+	case res.Err == nil || errors.Is(res.Err, ErrPayloadTooLarge):
 		c.cfg.Counters.Compaction.Failures.Add(1)
 		c.cfg.Logger.Error("compaction command was rejected", "group", c.cfg.Group, "at", res.EntryPosition.Index, "err", res.Err)
 		c.ticksUntilCheck = c.cfg.MinuteTicks
+		c.cancelJob()
+	default:
+		c.cancelJob()
 	}
-	c.pending = nil
-	c.cancelJob()
+	c.answered++
+	c.onStateStored(c.storedIndex)
 }
 
-// onStateStored lets the cleaner continue once the store shows the result of its command.
+// onStateStored lets the cleaner continue once the store shows the results of its commands.
 func (c *compactionScheduler) onStateStored(appliedIndex raftcore.Index) {
-	if c.pending != nil && c.appliedAt != 0 && appliedIndex >= c.appliedAt {
+	c.storedIndex = appliedIndex
+	if c.pending != nil && c.answered == len(c.pending.Payloads) && appliedIndex >= c.lastAppliedAt {
 		c.rootContext.Send(c.pending.Cleaner, &ReplacementStored{Job: c.pending.Job, Accepted: c.accepted})
 		c.pending = nil
 	}
 }
 
-func (c *compactionScheduler) hasPendingWork() bool { return c.pending != nil }
+func (c *compactionScheduler) hasPendingWork() bool { return c.pending != nil || c.inPass }
 
 func (c *compactionScheduler) shutdown() { c.cancelJob() }

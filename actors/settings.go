@@ -99,7 +99,7 @@ func (s *retentionSettingsChecker) requestRecheck(reply EndOffsetReply) {
 // reads, once no truncation or compaction command is in flight. The read confirms leadership: a
 // newer leader might exist that did not receive the request.
 func (s *retentionSettingsChecker) queueRechecksForReadIndex() {
-	if !s.retention.truncationInFlight && !s.compaction.hasPendingWork() {
+	if !s.retention.truncationInFlight && s.compaction.pending == nil {
 		s.linearizableReads.pendingReads = append(s.linearizableReads.pendingReads, s.pendingRechecks...)
 		s.pendingRechecks = nil
 	}

@@ -22,6 +22,8 @@ const (
 	// waitMinutesMax is how long a job may wait before it counts as overdue. Without it, dirtier
 	// partitions could delay a job forever.
 	waitMinutesMax = 10
+	// commandsInFlightMax limits the commands that are replicated at the same time.
+	commandsInFlightMax = 8
 )
 
 var errNoSpace = errors.New("compaction needs free disk space on the leader and on a majority of the replicas")
@@ -51,7 +53,11 @@ type cleaner struct {
 	running  *runningPass // nil if the cleaner is idle
 	// writeBudgetBytes is the token bucket of the rate limit. Steps wait while it is negative.
 	writeBudgetBytes int64
-	stepScheduled    bool
+	// extraCommands is how many commands a step may propose beyond the first. One command at a
+	// time disturbs appends least, but cannot keep up when a busy leader takes long to commit it.
+	// The number therefore grows while the cleaner waits for commits with write budget to spare.
+	extraCommands int
+	stepScheduled bool
 }
 
 // queuedJob is a job whose pass is due.
@@ -64,7 +70,7 @@ type queuedJob struct {
 type runningPass struct {
 	queuedJob
 	pass     *compaction.Pass
-	proposed *compaction.Step // the step whose command is in flight, or nil
+	proposed *compaction.Step // the step whose commands are in flight, or nil
 }
 
 // nextStep makes the cleaner run one step. Other messages are handled between steps.
@@ -110,6 +116,11 @@ func (c *cleaner) canStep() bool {
 func (c *cleaner) tick() {
 	c.nowTicks++
 	perTick := max(1, int64(float64(c.cfg.Limits.BytesPerSecond)*60/float64(c.cfg.TicksPerMinute)))
+	if c.running != nil && c.running.proposed != nil && c.writeBudgetBytes > 0 {
+		c.extraCommands = min(c.extraCommands+1, commandsInFlightMax-1)
+	} else if c.running == nil || c.writeBudgetBytes < 0 {
+		c.extraCommands = max(c.extraCommands-1, 0)
+	}
 	c.writeBudgetBytes = min(c.writeBudgetBytes+perTick, perTick)
 	c.waiting = slices.DeleteFunc(c.waiting, func(j queuedJob) bool { return j.Canceled() })
 	due, oldestTick := len(c.waiting), c.nowTicks
@@ -185,21 +196,29 @@ func (c *cleaner) step(ctx actor.Context) {
 	}
 	var step compaction.Step
 	err := c.withSource(r.CompactionJob, func(s *compaction.Source) (err error) {
-		step, err = r.pass.Step(s)
+		step, err = r.pass.Step(s, 1+c.extraCommands)
 		return err
 	})
 	c.cfg.Counters.BytesRead.Add(uint64(step.BytesRead))
-	if err == nil && step.HasRecords && !c.cfg.HasSpace(r.Voters) {
+	if err == nil && slices.ContainsFunc(step.Commands, func(m compaction.Command) bool { return m.HasRecords }) && !c.cfg.HasSpace(r.Voters) {
 		err = errNoSpace
 	}
 	if err != nil {
 		c.running = nil
 		c.fail(ctx, r.CompactionJob, err)
-	} else if step.Command != nil {
-		r.proposed = &step
-		c.writeBudgetBytes -= int64(len(step.Command))
-		ctx.Send(r.Replica, &actors.ProposeReplacement{Job: r.CompactionJob, Payload: step.Command, Cleaner: ctx.Self()})
+	} else if len(step.Commands) > 0 {
+		c.propose(ctx, &step)
 	}
+}
+
+func (c *cleaner) propose(ctx actor.Context, step *compaction.Step) {
+	m := &actors.ProposeReplacement{Job: c.running.CompactionJob, Cleaner: ctx.Self()}
+	for _, command := range step.Commands {
+		m.Payloads = append(m.Payloads, command.Payload)
+		c.writeBudgetBytes -= int64(len(command.Payload))
+	}
+	c.running.proposed = step
+	ctx.Send(m.Job.Replica, m)
 }
 
 func (c *cleaner) onReplacementStored(m *actors.ReplacementStored) {
@@ -207,11 +226,11 @@ func (c *cleaner) onReplacementStored(m *actors.ReplacementStored) {
 	if r == nil || r.CompactionJob != m.Job {
 		return
 	}
-	if m.Accepted {
-		c.cfg.Counters.BytesWritten.Add(uint64(len(r.proposed.Command)))
-		c.cfg.Counters.RecordsRemoved.Add(uint64(r.proposed.RecordsRemoved))
-		r.pass.Advance()
+	for _, command := range r.proposed.Commands[:m.Accepted] {
+		c.cfg.Counters.BytesWritten.Add(uint64(len(command.Payload)))
+		c.cfg.Counters.RecordsRemoved.Add(uint64(command.RecordsRemoved))
 	}
+	r.pass.Advance(m.Accepted)
 	if r.proposed = nil; r.pass.Finished() {
 		c.cfg.Counters.Passes.Add(1)
 		c.running = nil

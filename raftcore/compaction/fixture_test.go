@@ -132,20 +132,22 @@ func (f *fixture) startPass(p Policy) (pass *Pass) {
 	return pass
 }
 
-// step runs one step of a pass. It calls meanwhile before it applies the step's command.
+// step runs one step of a pass. It calls meanwhile before it applies each of the step's commands.
 func (f *fixture) step(pass *Pass, meanwhile func()) {
 	f.t.Helper()
 	var step Step
-	f.withSource(func(s *Source) { step = must(pass.Step(s)) })
-	if meanwhile(); step.Command == nil {
-		return
+	f.withSource(func(s *Source) { step = must(pass.Step(s, 1+len(f.appended)%4)) })
+	accepted := 0
+	for i, c := range step.Commands {
+		meanwhile()
+		switch o := f.apply(c.Payload)[0]; {
+		case o.Verdict == raftcore.Accepted && accepted == i:
+			accepted++
+		case o.Value != partition.ErrStaleReplacement:
+			f.t.Fatalf("command %d of a step got %+v after %d were accepted", i, o, accepted)
+		}
 	}
-	switch o := f.apply(step.Command)[0]; {
-	case o.Verdict == raftcore.Accepted:
-		pass.Advance()
-	case o.Value != partition.ErrStaleReplacement:
-		f.t.Fatalf("the command of a step got %+v", o)
-	}
+	pass.Advance(accepted)
 }
 
 // compact runs passes until none is due, and returns their number.

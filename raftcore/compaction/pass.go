@@ -38,15 +38,17 @@ const (
 )
 
 // Pass is one compaction pass over a partition. Call Step until Finished returns true. After a step
-// that returns a command, propose the command and wait until the store shows its result. Then call
-// Advance if the command was accepted. Otherwise the next step repeats the work.
+// that returns commands, propose them in order, wait until the store shows their results, and call
+// Advance.
 type Pass struct {
-	limits   Limits
-	filter   recordFilter
-	phase    phase
-	revision uint64          // the partition's revision after the pass's latest command
-	limit    raftcore.Offset // end of the dirty range; lowered if the key map fills up
-	cursor   raftcore.Offset // next offset to map, or end of the last pack that was checked
+	// progress assumes that the commands of the latest step are accepted. ifRefused[i] is the
+	// progress to return to if command i is not.
+	progress
+	ifRefused []progress
+
+	limits Limits
+	filter recordFilter
+	limit  raftcore.Offset // end of the dirty range; lowered if the key map fills up
 	// oldPacksEnd is where the packs of earlier passes end. Later packs are already filtered.
 	oldPacksEnd raftcore.Offset
 	proposedEnd raftcore.Offset // Replacement.To of the latest command
@@ -56,19 +58,30 @@ type Pass struct {
 	unpacked []partition.StoredBatch
 }
 
+type progress struct {
+	phase    phase
+	revision uint64          // the partition's revision after the pass's latest command
+	cursor   raftcore.Offset // next offset to map, or end of the last pack that was checked
+}
+
 // Step is the result of one step of a pass.
 type Step struct {
-	Command        []byte // an encoded partition.Replacement, or nil
-	HasRecords     bool   // the command carries batches
-	BytesRead      int64
-	RecordsRemoved int // by the command
+	Commands  []Command
+	BytesRead int64
+}
+
+// Command is an encoded partition.Replacement.
+type Command struct {
+	Payload        []byte
+	HasRecords     bool // the command carries batches
+	RecordsRemoved int
 }
 
 // NewPass starts the pass of a plan that is due on partition s.
 func NewPass(s *Source, plan Plan, l Limits) *Pass {
 	l = Limits{KeyMapBytes: cmp.Or(l.KeyMapBytes, KeyMapBytesMax), PackBytes: cmp.Or(l.PackBytes, packBytesDefault)}
 	return &Pass{
-		limits: l, revision: s.Revision, limit: max(plan.Limit, s.CleanEnd), cursor: s.DirtyStart(), oldPacksEnd: s.PackedEnd,
+		progress: progress{revision: s.Revision, cursor: s.DirtyStart()}, limits: l, limit: max(plan.Limit, s.CleanEnd), oldPacksEnd: s.PackedEnd,
 		filter: recordFilter{keys: newKeyMap(int64(plan.Limit-s.DirtyStart()), l.KeyMapBytes), expiredEnd: plan.ExpiredEnd},
 	}
 }
@@ -76,8 +89,40 @@ func NewPass(s *Source, plan Plan, l Limits) *Pass {
 // Finished reports whether the last command of the pass was accepted.
 func (p *Pass) Finished() bool { return p.phase == finished }
 
-// Advance records that the command of the latest step was accepted.
-func (p *Pass) Advance() {
+// Advance records how many commands of the latest step were accepted. Those are always the first
+// ones, because each command names the revision that its predecessor produces. The next step
+// repeats the work of the others.
+func (p *Pass) Advance(accepted int) {
+	if accepted < len(p.ifRefused) {
+		p.progress = p.ifRefused[accepted]
+	}
+	p.ifRefused = p.ifRefused[:0]
+}
+
+// Step does a limited amount of work on the current state of the partition, and returns at most
+// commandsMax commands.
+func (p *Pass) Step(current *Source, commandsMax int) (step Step, err error) {
+	if current.Revision != p.revision {
+		return Step{}, ErrInterrupted
+	}
+	s := *current // the state that the step's commands so far will produce
+	for p.phase != finished && len(step.Commands) < commandsMax && step.BytesRead < p.readBytesMax() {
+		var c commandBuilder
+		err := p.buildCommand(&s, &c)
+		if step.BytesRead += c.bytesRead; err != nil || !c.isNeeded && len(step.Commands) == 0 {
+			return step, err
+		}
+		if c.isNeeded {
+			step.Commands = append(step.Commands, c.command)
+			p.assumeAccepted()
+			s.Revision, s.PackedEnd = p.revision, max(s.PackedEnd, p.proposedEnd)
+		}
+	}
+	return step, nil
+}
+
+func (p *Pass) assumeAccepted() {
+	p.ifRefused = append(p.ifRefused, p.progress)
 	p.revision++
 	switch p.phase {
 	case rewritingPacks:
@@ -87,11 +132,8 @@ func (p *Pass) Advance() {
 	}
 }
 
-// Step does a limited amount of work on the current state s of the partition.
-func (p *Pass) Step(s *Source) (Step, error) {
-	if s.Revision != p.revision {
-		return Step{}, ErrInterrupted
-	}
+// buildCommand does the next unit of work, which may or may not need a command.
+func (p *Pass) buildCommand(s *Source, c *commandBuilder) (err error) {
 	p.filter.logStart, p.cursor = s.LogStart, max(p.cursor, s.LogStart)
 	if p.phase == mappingKeys && p.cursor >= p.limit {
 		p.phase, p.cursor = packingRows, s.LogStart
@@ -99,30 +141,28 @@ func (p *Pass) Step(s *Source) (Step, error) {
 	if p.phase == packingRows && s.RowsStart() >= p.limit {
 		p.phase, p.unpacked = rewritingPacks, nil
 	}
-	var c commandBuilder
-	var err error
 	switch p.phase {
 	case mappingKeys:
-		err = p.mapKeys(s, &c.step)
+		err = p.mapKeys(s, c)
 	case packingRows:
-		err = p.packRows(s, &c)
+		err = p.packRows(s, c)
 	case rewritingPacks:
-		err = p.rewritePacks(s, &c)
+		err = p.rewritePacks(s, c)
 	case finishing:
 		c.isNeeded, c.replacement.CleanEnd = true, p.limit
 	}
 	if err != nil || !c.isNeeded {
-		return c.step, err
+		return err
 	}
 	c.replacement.Horizon, p.proposedEnd = p.limit, c.replacement.To
-	c.step.HasRecords = !c.replacement.Batches.IsEmpty()
-	c.step.Command, err = c.replacement.Encode(s.view, s.keyPrefix, s.appliedIndex)
-	return c.step, err
+	c.command.HasRecords = !c.replacement.Batches.IsEmpty()
+	c.command.Payload, err = c.replacement.Encode(s.view, s.keyPrefix, s.appliedIndex, &s.Summary)
+	return err
 }
 
 // mapKeys adds the keys of the next batches to the key map. If the map fills up, the dirty range
 // ends at the first record that is not in it. That record may be in the middle of a batch.
-func (p *Pass) mapKeys(s *Source, step *Step) error {
+func (p *Pass) mapKeys(s *Source, c *commandBuilder) error {
 	batches, err := partition.ReadStored(s.view, s.keyPrefix, s.entries, p.cursor, p.limits.PackBytes)
 	for i := 0; i < len(batches) && p.cursor < p.limit && err == nil; i++ {
 		b := &batches[i]
@@ -136,7 +176,7 @@ func (p *Pass) mapKeys(s *Source, step *Step) error {
 				return offset < p.limit
 			})
 		}
-		step.BytesRead += int64(len(b.Data))
+		c.bytesRead += int64(len(b.Data))
 		p.cursor, err = b.EndOffset(), batchError(b, err)
 	}
 	return err
@@ -148,7 +188,7 @@ func (p *Pass) packRows(s *Source, c *commandBuilder) (err error) {
 	if r.From, r.To, c.isNeeded = s.RowsStart(), s.RowsStart(), true; r.From != p.proposedEnd {
 		p.unpacked = nil
 	}
-	for r.To < p.limit && c.step.BytesRead < p.readBytesMax() {
+	for r.To < p.limit && c.bytesRead < p.readBytesMax() {
 		if len(p.unpacked) == 0 {
 			if p.unpacked, err = partition.ReadStored(s.view, s.keyPrefix, s.entries, r.To, p.limits.PackBytes); err != nil {
 				return err
@@ -180,13 +220,13 @@ func (p *Pass) rewritePacks(s *Source, c *commandBuilder) error {
 			return err
 		}
 		r.To = pack.EndOffset
-		if c.isNeeded = c.isNeeded || c.step.RecordsRemoved > 0; !c.isNeeded && pack.PlainBytes >= packBytes/2 {
+		if c.isNeeded = c.isNeeded || c.command.RecordsRemoved > 0; !c.isNeeded && pack.PlainBytes >= packBytes/2 {
 			break
 		}
 		if pack, found, err = p.nextOldPack(s, r.To, nil); err != nil {
 			return err
 		}
-		if !found || !r.Batches.HasRoomFor(pack.PlainBytes, packBytes) || c.step.BytesRead >= p.readBytesMax() {
+		if !found || !r.Batches.HasRoomFor(pack.PlainBytes, packBytes) || c.bytesRead >= p.readBytesMax() {
 			break
 		}
 		c.isNeeded = true
@@ -211,17 +251,18 @@ func (p *Pass) nextOldPack(s *Source, from raftcore.Offset, matches func(*partit
 
 func (p *Pass) readBytesMax() int64 { return packsReadPerStepMax * int64(p.limits.PackBytes) }
 
-// commandBuilder collects the command and the statistics of one step.
+// commandBuilder collects one command and its statistics.
 type commandBuilder struct {
 	replacement partition.Replacement
-	step        Step
+	command     Command
+	bytesRead   int64
 	isNeeded    bool // the command must be proposed
 }
 
 // add adds the survivors of the batch original to the command.
 func (c *commandBuilder) add(original *partition.StoredBatch, kept *filteredBatch) {
-	c.step.BytesRead += int64(len(original.Data))
-	c.step.RecordsRemoved += kept.removedRecords
+	c.bytesRead += int64(len(original.Data))
+	c.command.RecordsRemoved += kept.removedRecords
 	c.replacement.PurgedEnd = max(c.replacement.PurgedEnd, kept.purgedEnd)
 	if kept.Data != nil {
 		c.replacement.Batches.Add(&kept.StoredBatch, kept.plainBytes, kept.firstTombstone)

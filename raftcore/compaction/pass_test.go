@@ -80,7 +80,7 @@ func TestPassStopsAfterCommandOfAnotherPass(t *testing.T) {
 	pass := f.startPass(eager)
 	f.compact(eager)
 	f.withSource(func(s *Source) {
-		if _, err := pass.Step(s); !errors.Is(err, ErrInterrupted) {
+		if _, err := pass.Step(s, 1); !errors.Is(err, ErrInterrupted) {
 			t.Fatalf("got %v, want ErrInterrupted", err)
 		}
 	})

@@ -43,14 +43,15 @@ type Replacement struct {
 }
 
 // Encode returns the payload of r, which must have been computed from v. appliedIndex is the index
-// of the last Raft entry that is applied in v.
-func (r *Replacement) Encode(v store.View, prefix []byte, appliedIndex raftcore.Index) ([]byte, error) {
+// of the last Raft entry that is applied in v. s is the Summary of v, updated for any Replacements
+// that will be applied between v and r.
+func (r *Replacement) Encode(v store.View, prefix []byte, appliedIndex raftcore.Index, s *Summary) ([]byte, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil {
 		return nil, err
 	}
-	r.Revision, r.LogStart = b.compaction.Revision, b.logStart
-	r.rows = Truncation{To: max(r.To, b.rowsStart()), Bytes: b.totalBytesWritten, Discard: appliedIndex}
+	r.Revision, r.LogStart = s.Revision, s.LogStart
+	r.rows = Truncation{To: max(r.To, s.RowsStart()), Bytes: b.totalBytesWritten, Discard: appliedIndex}
 	// Discard depends only on the first row. A pack's entry is newer than rows that follow the pack.
 	if r.rows.To < b.highWatermark {
 		r.rows, err = b.truncationToRow(v, prefix, r.rows.To)
