@@ -19,7 +19,7 @@ var testPrefix = store.StateMachineKeyPrefix(testGroup, 1)
 // fixture is one replica of a partition: a Raft log and a state machine in an in-memory store. It
 // truncates the log as early as the state machine allows.
 type fixture struct {
-	t         *testing.T
+	t         testing.TB
 	kv        *store.MemKV
 	log       *store.Log
 	machine   *partition.StateMachine
@@ -43,7 +43,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func newFixture(t *testing.T, l Limits) *fixture {
+func newFixture(t testing.TB, l Limits) *fixture {
 	f := &fixture{t: t, kv: store.NewMem(), term: 2, nowMillis: 1_000_000, limits: l}
 	var b store.Batch
 	store.PutBirth(&b, store.Birth{Group: testGroup, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1}})

@@ -1,0 +1,32 @@
+package compaction
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+)
+
+// BenchmarkPass measures a pass over a million updates of a million keys, per dirty byte.
+func BenchmarkPass(b *testing.B) {
+	const keys, batchRecords = 1_000_000, 1000
+	f, rng, value := newFixture(b, Limits{}), rand.New(rand.NewPCG(1, 1)), make([]byte, 92)
+	update := func() {
+		records := make([]recordbatch.Record, batchRecords)
+		for range keys / batchRecords {
+			for i := range records {
+				records[i] = recordbatch.Record{Key: fmt.Appendf(nil, "%08d", rng.IntN(keys)), Value: value}
+			}
+			f.apply(must(recordbatch.Encode(nil, recordbatch.None, records)))
+		}
+	}
+	update()
+	for b.Loop() {
+		b.StopTimer()
+		update()
+		b.SetBytes(f.machine.Summary().RowBytes)
+		b.StartTimer()
+		f.compact(eager)
+	}
+}
