@@ -70,6 +70,7 @@ func grpcTopicCases(id uint64, leader raftcore.NodeID) []auditCase {
 		{&v1.CreateTopicRequest{Name: "a\"}\n{\"b"}, "failed create-topic topic:a\"}\n{\"b partitions=0 replicas=0"},
 		{alter, "done alter-topic topic:t retention_ms=86400000"},
 		{alter, "unchanged alter-topic topic:t retention_ms=86400000"},
+		{&v1.AlterTopicRequest{Topic: alter.Topic, Compacting: new(false)}, "unchanged alter-topic topic:t compacting=false"},
 		{grow, "done add-partitions topic:new partitions=2"},
 		{grow, "unchanged add-partitions topic:new partitions=2"},
 		{&v1.KeepDeletedTopicsRequest{KeepMs: 600_000}, "done set-undelete-period cluster keep_ms=600000"},

@@ -173,6 +173,9 @@ func createTopic(r *multiraftv1.CreateTopicRequest) Action {
 	if bytes := r.GetRetention().GetRetentionBytes(); bytes != 0 {
 		a = a.With("retention_bytes", bytes)
 	}
+	if r.Compacting != nil {
+		a = a.With("compacting", r.GetCompacting())
+	}
 	return withSettings(a, r.GetSettings())
 }
 
@@ -186,6 +189,9 @@ func alterTopic(meta *metadata.State, r *multiraftv1.AlterTopicRequest) Action {
 	}
 	if r.RetentionBytes != nil {
 		a = a.With("retention_bytes", r.GetRetentionBytes())
+	}
+	if r.Compacting != nil {
+		a = a.With("compacting", r.GetCompacting())
 	}
 	return withSettings(a, r.GetSettings())
 }
