@@ -59,7 +59,7 @@ func TestActions(t *testing.T) {
 		run  func(*consoleFixture)
 	}{
 		{"Guards", checkGuards}, {"Settings", checkSettings}, {"DeleteAndUndelete", checkDeleteAndUndelete}, {"ConsumerGroup", checkConsumerGroup},
-		{"UsersAndACLs", checkUsersAndACLs}, {"Append", checkAppend}, {"Paging", checkPaging}, {"Tail", checkTail},
+		{"UsersAndACLs", checkUsersAndACLs}, {"Append", checkAppend}, {"Paging", checkPaging}, {"Tail", checkTail}, {"Compacted", checkCompacted},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			r := *shared
@@ -211,6 +211,27 @@ func checkPaging(r *consoleFixture) {
 		r.Errorf("newest first: got %v, want %v", got, want)
 	}
 	r.expect(200, "link is invalid", "/topic?name=paged&before=1.2.3.4", nil)
+}
+
+// checkCompacted creates a compacted topic, and browses its records once their offsets have gaps.
+func checkCompacted(r *consoleFixture) {
+	create := func(days string) url.Values {
+		return fields("name", "keys", "request", "keys", "partitions", "1", "replicas", "1", "cleanup", "compact", "days", days)
+	}
+	r.expect(400, "ignores the retention", "/create", create("7"))
+	r.expect(200, "latest record per key", "/create", create(""))
+	var records []client.Record
+	for _, key := range "abbaca" {
+		records = append(records, client.Record{Key: []byte{byte(key)}, Value: []byte("v")})
+	}
+	_, err := r.client.AppendOnce(r.ctx, "keys", 0, records...)
+	must(r, err)
+	r.expect(200, "<b>1</b>", fmt.Sprint("/edit-setting?name=keys&setting=max.compaction.lag.ms&topic_id=", r.describe("keys").GetTopicId()), fields("value", "1"))
+	r.awaitPageContains("/topic?name=keys", "at most 6", "3 records, newest first")
+	if got, want := findAll(recordIDPattern, r.expect(200, "", "/topic?name=keys&partition=0&from=1", nil)), []string{"0-2", "0-4", "0-5"}; !slices.Equal(got, want) {
+		r.Errorf("from an offset in a gap: got %v, want %v", got, want)
+	}
+	r.expect(400, "no record at offset 3", "/record?name=keys&offset=3", nil)
 }
 
 func checkTail(r *consoleFixture) {

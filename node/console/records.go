@@ -140,6 +140,7 @@ const leaderEpochMax = 1_500_000_000
 func (c *Console) scanRecords(ctx context.Context, req *multiraftv1.ReadRequest, f func(*storedRecord) bool) (next int64, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	req.TakesGaps = true
 	rpc, err := c.logClient.Read(ctx, req)
 	if err != nil {
 		return 0, err
@@ -156,7 +157,7 @@ func (c *Console) scanRecords(ctx context.Context, req *multiraftv1.ReadRequest,
 			next = resp.GetNextOffset()
 		}
 		for _, b := range resp.GetBatches() {
-			header, err := recordbatch.ParseHeader(b)
+			header, err := recordbatch.ParseStoredHeader(b)
 			if err != nil {
 				return next, err
 			}

@@ -31,6 +31,7 @@ type topicPage struct {
 	ID                uint64
 	ReplicationFactor uint32
 	Retention         string
+	IsCompacted       bool
 	Settings          []*metav1.TopicSetting
 	PartitionRows     pagedList[partitionStatus]
 	LaggingGroups     []consumerGroupLag  // consumer groups that lag in this topic
@@ -110,7 +111,7 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 		return nil, err
 	}
 	awaitRefreshes(r.Context(), c.statsCache.refreshIfStale(c), c.consumerLagCache.refreshIfStale(c))
-	p := topicPage{ID: t.GetTopicId(), ReplicationFactor: t.GetReplicas(), Retention: formatRetention(t.GetConfig()), Settings: t.GetConfig().GetSettings()}
+	p := topicPage{ID: t.GetTopicId(), ReplicationFactor: t.GetReplicas(), Retention: formatCleanup(t.GetConfig()), IsCompacted: t.GetConfig().GetCompacting(), Settings: t.GetConfig().GetSettings()}
 	partitions := c.partitionStatuses(t)
 	p.RecordResults, p.ReadDeniedReason = c.browseOrSearchRecords(r, v, t, partitions)
 	p.topicStats = sumPartitions(t, partitions)
@@ -191,6 +192,19 @@ func (c *Console) liveNodes() (all []uint64) {
 	return all
 }
 
+// formatCleanup describes which records a topic keeps.
+func formatCleanup(cfg *metav1.TopicConfig) string {
+	switch policy := metadata.CleanupPolicyOf(cfg); {
+	case cfg.GetCompacting() && policy.Delete:
+		return formatRetention(cfg) + ", compacted"
+	case cfg.GetCompacting():
+		return "latest record per key"
+	case !policy.Delete:
+		return "unlimited, compaction is off"
+	}
+	return formatRetention(cfg)
+}
+
 // formatRetention describes a topic's retention limits.
 func formatRetention(cfg *metav1.TopicConfig) string {
 	age, bytes := formatDuration(time.Duration(cfg.GetRetentionMs())*time.Millisecond), formatBytes(cfg.GetRetentionBytes())
@@ -209,9 +223,9 @@ func formatRetention(cfg *metav1.TopicConfig) string {
 // after an error.
 type topicForm struct {
 	// RequestID makes a repeated submission of the form idempotent.
-	RequestID                                 string
-	Name, Partitions, Replicas, RetentionDays string
-	SubmitError                               string // error of the previous submission, if any
+	RequestID                                                string
+	Name, Partitions, Replicas, RetentionDays, CleanupPolicy string
+	SubmitError                                              string // error of the previous submission, if any
 }
 
 func (c *Console) defaultTopicForm() topicForm {
@@ -229,7 +243,7 @@ func (c *Console) serveCreateTopic(w http.ResponseWriter, r *http.Request, v *vi
 		return nil, failed
 	}
 	again := s.templateData.(homePage)
-	again.CreateTopicForm = topicForm{rand.Text(), r.FormValue("name"), r.FormValue("partitions"), r.FormValue("replicas"), r.FormValue("days"), errorMessage(err)}
+	again.CreateTopicForm = topicForm{rand.Text(), r.FormValue("name"), r.FormValue("partitions"), r.FormValue("replicas"), r.FormValue("days"), r.FormValue("cleanup"), errorMessage(err)}
 	return &pageToRender{templateName: s.templateName, title: "Cannot create the topic", templateData: again, httpStatus: httpStatusOf(err)}, nil
 }
 
@@ -247,8 +261,14 @@ func (c *Console) createTopicFromForm(r *http.Request, v *visitor) error {
 	if err != nil {
 		return err
 	}
+	var settings []*multiraftv1.TopicSetting
+	if policy := r.FormValue("cleanup"); policy == metadata.CompactedPolicy && days > 0 {
+		return usageError("the cleanup policy compact ignores the retention: leave the retention empty, or select compact,delete")
+	} else if policy != "" && policy != metadata.DeletePolicy {
+		settings = []*multiraftv1.TopicSetting{{Name: metadata.CleanupPolicy, Value: &policy}}
+	}
 	id := [16]byte([]byte(fmt.Sprintf("%-16.16s", r.FormValue("request"))))
-	resp, err := c.adminClient.CreateTopic(v.ctx, &multiraftv1.CreateTopicRequest{Name: r.FormValue("name"), Partitions: uint32(partitions), Replicas: uint32(replicas), RequestId: id[:],
+	resp, err := c.adminClient.CreateTopic(v.ctx, &multiraftv1.CreateTopicRequest{Name: r.FormValue("name"), Partitions: uint32(partitions), Replicas: uint32(replicas), RequestId: id[:], Settings: settings,
 		Retention: &multiraftv1.Retention{RetentionMs: days * (24 * time.Hour).Milliseconds()}})
 	if err == nil {
 		c.awaitTopicChange(v.ctx, resp.GetTopicId(), func(t *metav1.Topic) bool { return t != nil })

@@ -13,6 +13,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -114,7 +115,7 @@ func (a topicAdmin) serveSettings(_ http.ResponseWriter, r *http.Request, v *vis
 
 // canDeleteRecords reports whether changing a setting can make the cluster delete records.
 func canDeleteRecords(setting string) bool {
-	return setting == settings.RetentionMs || setting == settings.RetentionBytes || setting == metadata.CleanupPolicy
+	return slices.Contains([]string{settings.RetentionMs, settings.RetentionBytes, metadata.CleanupPolicy, compaction.DeleteRetentionMs, compaction.MinLagMs}, setting)
 }
 
 func errUnknownSetting(name string) error {
