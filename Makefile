@@ -3,7 +3,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help build run test test-long test-race test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-page kafka-clients test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen demo bench compare compare-kafka compare-kafka-programs compare-restarts compare-nats compare-others power-cut test-compare chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
+.PHONY: help build run test test-long test-race test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-page kafka-clients test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen demo bench compare compare-kafka compare-kafka-programs compare-restarts compare-compaction compare-nats compare-others power-cut test-compare chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
 
 export PATH := $(PATH):/usr/local/go/bin
 # Tests, tools and what is shipped are built alike, so that what they share is compiled once: static, which the race detector
@@ -283,6 +283,11 @@ bin/peers/kafka: test/tools/peers/kafkaserver/pom.xml
 
 compare-restarts: compare-kafka-programs ## restart 50 consumers of a group in turn, here and on Apache Kafka (20 minutes; ARGS='-restarts 10 -rounds 1')
 	@exec bin/compare -restarts 50 -rounds 3 $(ARGS)
+
+compare-compaction: build bin/kafka/server ## compare log compaction with Apache Kafka's (ARGS='-parts memory' for 10 million keys; ARGS='-h')
+	@test/tools/need java=default-jre-headless
+	@go build -o bin/compactionbench ./test/compactionbench
+	@exec bin/compactionbench $(ARGS)
 
 test-compare: build compare-nats compare-kafka-programs ## test the comparison tools, with one short run against NATS and Apache Kafka
 	cd test/tools/peers && go vet ./... && go test -count=1 ./...

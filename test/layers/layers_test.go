@@ -138,6 +138,7 @@ var importRules = []importRule{
 	{packagePattern: "test/apachekafka", allowedImports: "test/localcluster"},
 	{packagePattern: "test/kafkadiff", allowedImports: "test/apachekafka test/localcluster"},
 	{packagePattern: "test/peers", allowedImports: "test/apachekafka test/localcluster test/trial"},
+	{packagePattern: "test/compactionbench", allowedImports: "test/apachekafka test/localcluster test/trial"},
 	{packagePattern: "test/mirrormaker", allowedImports: "", allowedTestImports: "test/apachekafka test/localcluster"},
 	{packagePattern: "test/manifests", allowedImports: "", allowedTestImports: "test/localcluster"},
 	{packagePattern: "test/prometheus", allowedImports: "", allowedTestImports: "test/localcluster"},
@@ -171,8 +172,8 @@ var dependencyRules = []dependencyRule{
 		reason: "only the store accesses the disk; node may pass it a file system"},
 	{restrictedImports: "go.opentelemetry.io/otel/...", allowedImporters: "node/...", appliesToTests: true,
 		reason: "other packages use a narrow tracer interface, which the simulator omits"},
-	// Test/chaos, test/idle and test/kafkadiff use franz-go as a third-party client.
-	{restrictedImports: "github.com/twmb/franz-go/...", allowedImporters: "router/kafka/... proto/consumerprotocol test/chaos test/idle test/kafkadiff",
+	// The listed packages under test/ use franz-go as a third-party client.
+	{restrictedImports: "github.com/twmb/franz-go/...", allowedImporters: "router/kafka/... proto/consumerprotocol test/chaos test/compactionbench test/idle test/kafkadiff",
 		reason: "the rest must not know Kafka's requests and codes"},
 	{restrictedImports: "github.com/minio/minio-go/v7/...", allowedImporters: "client/backup/bucket",
 		reason: "programs that back up to directories must not link the S3 client"},

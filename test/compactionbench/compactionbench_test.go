@@ -1,0 +1,119 @@
+package main
+
+import (
+	"encoding/binary"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Each cycle returns every key equally often, in an order of its own.
+func TestKeyOrderCycles(t *testing.T) {
+	t.Parallel()
+	for _, o := range []keyOrder{{keys: 1, updates: 1}, {keys: 256, updates: 4}, {keys: 1001, updates: 3}} {
+		var cycles [2][]uint64
+		for i := range cycles {
+			counts := make([]uint64, o.keys)
+			for range o.keys * o.updates {
+				key := o.next()
+				counts[key]++
+				cycles[i] = append(cycles[i], key)
+			}
+			if slices.Min(counts) != o.updates {
+				t.Errorf("%+v: a key occurs only %d times", o, slices.Min(counts))
+			}
+		}
+		if o.keys > 1 && slices.Equal(cycles[0], cycles[1]) {
+			t.Errorf("%+v: two cycles have the same order", o)
+		}
+	}
+}
+
+func TestBatchEncoderRoundTrip(t *testing.T) {
+	t.Parallel()
+	e := newBatchEncoder(200)
+	for _, n := range []int{200, 1, 70} {
+		for i := range n {
+			e.set(i, uint64(n+i), uint64(2*n+i))
+		}
+		response := kmsg.FetchResponseTopicPartition{RecordBatches: e.encode(kmsg.RecordBatch{NumRecords: int32(n)})}
+		p, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{}, &response, kgo.DefaultDecompressor(), nil)
+		if p.Err != nil || len(p.Records) != n {
+			t.Fatalf("decoded %d of %d records: %v", len(p.Records), n, p.Err)
+		}
+		for i, r := range p.Records {
+			if len(r.Key)+len(r.Value) != recordBytes || binary.BigEndian.Uint64(r.Key) != uint64(n+i) || binary.BigEndian.Uint64(r.Value) != uint64(2*n+i) {
+				t.Fatalf("record %d of %d has key %x and value %x", i, n, r.Key, r.Value)
+			}
+		}
+	}
+}
+
+func TestCheckVersionsFindsLoss(t *testing.T) {
+	t.Parallel()
+	topic := topic{producers: []*producer{{lastVersions: []uint64{5, 7}}, {lastVersions: []uint64{6}}}}
+	if err := topic.checkVersions([]uint64{5, 6, 7}); err != nil {
+		t.Error(err)
+	}
+	for _, versions := range [][]uint64{{5, 0, 7}, {5, 6, 4}} {
+		if topic.checkVersions(versions) == nil {
+			t.Errorf("versions %v were accepted", versions)
+		}
+	}
+}
+
+func TestDiskSamplerLimit(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	var d diskSampler
+	for _, name := range []string{"reserve", "0.log.deleted", "0.log"} {
+		if err := os.WriteFile(filepath.Join(dir, name), newBatchEncoder(2000).buf, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := d.sample([]string{dir}, 100_000); (err != nil) != (name == "0.log") {
+			t.Errorf("after writing %s: %v", name, err)
+		}
+	}
+}
+
+func TestReportGoals(t *testing.T) {
+	t.Parallel()
+	r := report{
+		multiraftd: systemResults{
+			load:             &loadResults{liveBytes: 100 * mib, peakDiskBytes: 429 * mib, settledDiskBytes: 428 * mib, cpuPerGB: 14, cleanerThreadCPUPerGB: math.NaN()},
+			baselineCPUPerGB: 10,
+			rounds:           roundResults{p99Millis: samplesByArm{{10, 10}, {9, 13}}, otherRecordsPerSecond: samplesByArm{{100, 200}, {90, 180}}},
+		},
+		kafka: systemResults{load: &loadResults{cleanerThreadCPUPerGB: 10}},
+	}
+	got := r.markdown(&options{})
+	for _, want := range []string{
+		"| Disk per replica, peak, MiB | at most 428 | 429 | no |",
+		"| Disk per replica, settled, MiB | at most 428 | 428 | yes |",
+		"cleaner threads | at most 0.50 | 0.40 | yes |",
+		"| yes, but the confidence interval includes the limit |",
+		"| at least 0.98 | 0.900 (0.900 to 0.900) | no |",
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("the report lacks %q:\n%s", want, got)
+		}
+	}
+	if got := new(report).markdown(&options{}); got != "" {
+		t.Errorf("a report without results is not empty:\n%s", got)
+	}
+}
+
+func TestParseFlagsRejects(t *testing.T) {
+	t.Parallel()
+	for _, args := range []string{"-parts disk", "-systems nats", "-keys 3", "-partitions 0", "-rate -1", "load"} {
+		if _, err := parseFlags(strings.Fields(args)); err == nil {
+			t.Errorf("%q was accepted", args)
+		}
+	}
+}

@@ -1,0 +1,138 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/multiraftd/multiraftd/test/trial"
+)
+
+// baselineShare is the size of the load without compaction, relative to the load with compaction.
+const baselineShare = 0.1
+
+// loadResults holds the measurements of one load on a compacted topic.
+type loadResults struct {
+	produced
+	liveBytes float64
+	// The disk figures are those of the largest replica. The peak includes the cleaning after the
+	// load, and the median does not.
+	peakDiskBytes, medianDiskBytes, settledDiskBytes float64
+	// The CPU times are seconds per GB produced, summed over the servers until they have settled.
+	cpuPerGB, cleanerThreadCPUPerGB float64
+	untilClean                      time.Duration // from the end of the load
+	peakResidentBytes               float64
+	readableRecords                 int
+	metrics                         map[string]float64
+}
+
+// measureLoad runs the load on a new compacted topic, waits until the topic is fully compacted, and
+// verifies it. name is the name of the topic and of the CPU profile.
+func measureLoad(ctx context.Context, o *options, c *cluster, name string, keys, updates int) (results *loadResults, err error) {
+	err = c.withTopic(ctx, name, o.partitions, keys, updates, []string{compactPolicy}, func(t *topic) error {
+		profiled := make(chan error, 1)
+		go func() { profiled <- profileLeader(ctx, o, t) }()
+		r := &loadResults{liveBytes: float64(keys) * recordBytes}
+		if err := r.loadAndClean(ctx, o, t, updates); err != nil {
+			return err
+		}
+		if r.readableRecords, err = t.verify(ctx); err != nil {
+			return err
+		}
+		if r.peakResidentBytes, err = peakResidentBytes(c.pids); err != nil {
+			return err
+		}
+		if r.metrics, err = c.metrics(ctx); err != nil {
+			return err
+		}
+		c.logf("every key has its last value")
+		results = r
+		return <-profiled
+	})
+	return results, err
+}
+
+// profileLeader saves a CPU profile of the first partition's leader, if the options ask for one.
+func profileLeader(ctx context.Context, o *options, t *topic) error {
+	if o.profileDir == "" || t.cluster.system != multiraftd {
+		return nil
+	}
+	leader, err := t.leader(ctx, 0)
+	if err != nil {
+		return err
+	}
+	return t.cluster.saveCPUProfile(ctx, leader, o.profileSeconds, filepath.Join(o.profileDir, t.name+".prof"))
+}
+
+func (r *loadResults) loadAndClean(ctx context.Context, o *options, t *topic, updates int) error {
+	c := t.cluster
+	before, err := c.readUsage()
+	if err != nil {
+		return err
+	}
+	c.logf("writing %d keys %d times", t.keys, updates)
+	c.disk.take()
+	if r.produced, err = t.produce(ctx, workload{batchRecords: batchRecordsMax, rate: o.loadRate, recordsPerKey: float64(updates)}); err != nil {
+		return err
+	}
+	loadEnd, samples := time.Now(), c.disk.take()
+	r.medianDiskBytes = trial.Median(samples)
+	c.logf("wrote %.0f records/s, with a median of %.0f MiB on disk; waiting until the topic is clean", r.recordsPerSecond(), r.medianDiskBytes/mib)
+
+	ctx, cancel := context.WithTimeout(ctx, o.cleanTimeout)
+	defer cancel()
+	if err := t.requestFullCleaning(ctx); err != nil {
+		return fmt.Errorf("requesting full cleaning: %w", err)
+	}
+	if err := t.awaitClean(ctx); err != nil {
+		return explainTimeout(ctx, err)
+	}
+	r.untilClean = time.Since(loadEnd)
+	c.logf("clean after %.1f s; waiting until disk use settles", r.untilClean.Seconds())
+	after, err := c.awaitIdle(ctx, o.settle)
+	if err != nil {
+		return explainTimeout(ctx, err)
+	}
+	r.settledDiskBytes = after.largestDiskBytes
+	r.peakDiskBytes = slices.Max(slices.Concat(samples, c.disk.take(), []float64{r.settledDiskBytes}))
+	r.cpuPerGB = (after.cpuSeconds - before.cpuSeconds) / r.gigabytes()
+	r.cleanerThreadCPUPerGB = (after.cleanerSeconds - before.cleanerSeconds) / r.gigabytes()
+	return nil
+}
+
+func explainTimeout(ctx context.Context, err error) error {
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return fmt.Errorf("cleaning did not finish within -clean-timeout: %w", err)
+	}
+	return err
+}
+
+// measureBaseline returns the servers' CPU seconds per GB for a part of the load, on a topic
+// without compaction.
+func measureBaseline(ctx context.Context, o *options, c *cluster) (cpuPerGB float64, err error) {
+	c.logf("writing to a topic without compaction")
+	err = c.withTopic(ctx, "baseline", o.partitions, o.keys, o.updates, nil, func(t *topic) error {
+		p, cpuSeconds, err := t.produceMeasuringCPU(ctx, workload{batchRecords: batchRecordsMax, rate: o.loadRate, recordsPerKey: baselineShare * float64(o.updates)})
+		if err == nil {
+			cpuPerGB = cpuSeconds / p.gigabytes()
+		}
+		return err
+	})
+	return cpuPerGB, err
+}
+
+// produceMeasuringCPU runs a workload, and also returns the CPU time that the servers used.
+func (t *topic) produceMeasuringCPU(ctx context.Context, w workload) (p produced, cpuSeconds float64, err error) {
+	before, err := trial.ReadResourceUsage(t.cluster.pids)
+	if err != nil {
+		return p, 0, err
+	}
+	if p, err = t.produce(ctx, w); err != nil {
+		return p, 0, err
+	}
+	after, err := trial.ReadResourceUsage(t.cluster.pids)
+	return p, (after.CPUTime - before.CPUTime).Seconds(), err
+}

@@ -1,0 +1,146 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+const (
+	multiraftd  = "multiraftd"
+	apacheKafka = "kafka"
+
+	partLoad       = "load"
+	partLatency    = "latency"
+	partThroughput = "throughput"
+	partMemory     = "memory"
+)
+
+// options holds the command's flags.
+type options struct {
+	binDir, profileDir          string
+	systems, parts, serverFlags []string
+
+	keys, updates, partitions, loadRate int
+	settle, cleanTimeout                time.Duration
+	profileSeconds                      int
+	diskGBMax                           float64
+
+	rounds, roundRate int
+	roundDuration     time.Duration
+
+	memoryKeys, memoryUpdates, memoryMiB int
+}
+
+func (o *options) has(part string) bool { return slices.Contains(o.parts, part) }
+
+func parseFlags(args []string) (*options, error) {
+	o := new(options)
+	f := flag.NewFlagSet("compactionbench", flag.ExitOnError)
+	systems := f.String("systems", "multiraftd,kafka", "systems to measure")
+	parts := f.String("parts", "load,latency,throughput", "measurements to run: load, latency, throughput, memory")
+	serverFlags := f.String("server-flags", "", "additional flags for multiraftd start, separated by spaces")
+	f.StringVar(&o.binDir, "bin", "bin", "directory of multiraftd and mrctl, with Kafka's JAR files in kafka/server")
+	f.IntVar(&o.keys, "keys", 1_000_000, "number of keys")
+	f.IntVar(&o.updates, "updates", 100, "records per key")
+	f.IntVar(&o.partitions, "partitions", 1, "partitions per topic")
+	f.IntVar(&o.loadRate, "rate", 1_000_000, "maximum records per second in the parts load and memory; 0 for no limit")
+	f.DurationVar(&o.settle, "settle", 5*time.Second, "how long disk use must be constant to count as settled")
+	f.DurationVar(&o.cleanTimeout, "clean-timeout", 10*time.Minute, "how long to wait for cleaning to finish")
+	f.StringVar(&o.profileDir, "profile", "", "directory for CPU profiles of multiraftd's leader: load.prof and memory.prof")
+	f.IntVar(&o.profileSeconds, "profile-seconds", 30, "length of a CPU profile, which starts with the load")
+	f.Float64Var(&o.diskGBMax, "disk-gb-max", 44, "stop if the three servers together use more GB of disk")
+	f.IntVar(&o.rounds, "rounds", 4, "rounds of the parts latency and throughput")
+	f.IntVar(&o.roundRate, "round-rate", 200_000, "records per second in a round")
+	f.DurationVar(&o.roundDuration, "round-duration", 4*time.Second, "length of each measurement in a round")
+	f.IntVar(&o.memoryKeys, "memory-keys", 10_000_000, "number of keys in the part memory")
+	f.IntVar(&o.memoryUpdates, "memory-updates", 3, "records per key in the part memory")
+	f.IntVar(&o.memoryMiB, "memory-mib", 512, "value of --memory in the part memory, in MiB")
+	if err := f.Parse(args); err != nil {
+		return nil, err
+	}
+	o.systems, o.parts, o.serverFlags = strings.Split(*systems, ","), strings.Split(*parts, ","), strings.Fields(*serverFlags)
+	switch {
+	case f.NArg() > 0:
+		return nil, fmt.Errorf("unexpected argument %q", f.Arg(0))
+	case min(o.updates, o.memoryUpdates, o.partitions, o.rounds, o.roundRate, o.profileSeconds) < 1 || o.roundDuration <= 0 || o.loadRate < 0:
+		return nil, errors.New("counts, rates and durations must be positive; only -rate may be 0")
+	case min(o.keys, o.memoryKeys) < producerCount(o.partitions):
+		return nil, fmt.Errorf("-keys and -memory-keys must be at least %d, the number of producers", producerCount(o.partitions))
+	}
+	return o, errors.Join(checkChoices("-systems", o.systems, multiraftd, apacheKafka),
+		checkChoices("-parts", o.parts, partLoad, partLatency, partThroughput, partMemory))
+}
+
+func checkChoices(flagName string, values []string, choices ...string) error {
+	for _, v := range values {
+		if !slices.Contains(choices, v) {
+			return fmt.Errorf("%s: unknown value %q; choose from %s", flagName, v, strings.Join(choices, ", "))
+		}
+	}
+	return nil
+}
+
+func main() {
+	log.SetFlags(log.Ltime)
+	o, err := parseFlags(os.Args[1:])
+	if err != nil {
+		log.Fatal(err)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+	var r report
+	err = run(ctx, o, &r)
+	stop()
+	// A run takes minutes, so the finished parts are printed even after a failure.
+	fmt.Print(r.markdown(o))
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+// run measures each system on a new cluster, and continues with the next one after a failure.
+func run(ctx context.Context, o *options, r *report) error {
+	var errs []error
+	for _, system := range o.systems {
+		results := &r.multiraftd
+		if system == apacheKafka {
+			results = &r.kafka
+		}
+		if o.has(partLoad) || o.has(partLatency) || o.has(partThroughput) {
+			errs = append(errs, withCluster(ctx, o, system, o.serverFlags, results.measure))
+		}
+	}
+	if o.has(partMemory) {
+		flags := append([]string{"--memory", fmt.Sprintf("%dMiB", o.memoryMiB)}, o.serverFlags...)
+		errs = append(errs, withCluster(ctx, o, multiraftd, flags, func(ctx context.Context, o *options, c *cluster) (err error) {
+			r.memory, err = measureLoad(ctx, o, c, partMemory, o.memoryKeys, o.memoryUpdates)
+			return err
+		}))
+	}
+	return errors.Join(errs...)
+}
+
+// measure runs the selected parts. The load comes first, because its disk use is that of the whole
+// data directory.
+func (r *systemResults) measure(ctx context.Context, o *options, c *cluster) (err error) {
+	if o.has(partLoad) {
+		if r.load, err = measureLoad(ctx, o, c, partLoad, o.keys, o.updates); err != nil {
+			return err
+		}
+		if r.baselineCPUPerGB, err = measureBaseline(ctx, o, c); err != nil {
+			return err
+		}
+	}
+	if o.has(partLatency) || o.has(partThroughput) {
+		return r.measureRounds(ctx, o, c)
+	}
+	return nil
+}

@@ -1,0 +1,191 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	producersMin    = 4
+	batchRecordsMax = 4000 // about 430 KiB
+	// markerKey is the key of records that are not part of the load. Readers ignore them.
+	markerKey = math.MaxUint64
+)
+
+// producerCount returns the number of a topic's producers, which is a multiple of its partitions.
+func producerCount(partitions int) int {
+	return (producersMin + partitions - 1) / partitions * partitions
+}
+
+// producer is an idempotent producer for one partition, with one request in flight. Producer i of
+// n owns the keys i, i+n, i+2n and so on, so it alone determines their last values.
+type producer struct {
+	topic        *topic
+	client       *kgo.Client
+	index, count uint64 // i and n
+	partition    int32
+	leader       int
+	header       kmsg.RecordBatch // holds the producer ID, epoch and next sequence number
+	encoder      *batchEncoder
+	order        keyOrder
+	version      uint64   // the number of records written, not counting markers
+	lastVersions []uint64 // by key/n; 0 if the key has not been written
+}
+
+func newProducer(t *topic, client *kgo.Client, index, updates int) *producer {
+	count := producerCount(t.partitions)
+	keys := (t.keys - index + count - 1) / count
+	return &producer{topic: t, client: client, index: uint64(index), count: uint64(count), partition: int32(index % t.partitions),
+		encoder: newBatchEncoder(batchRecordsMax), order: keyOrder{keys: uint64(keys), updates: uint64(updates)}, lastVersions: make([]uint64, keys)}
+}
+
+// start obtains a producer ID, and waits until the partition accepts a record.
+func (p *producer) start(ctx context.Context) error {
+	err := retry(ctx, func() error {
+		resp, err := kmsg.NewPtrInitProducerIDRequest().RequestWith(ctx, p.client)
+		if err != nil {
+			return err
+		}
+		p.header.ProducerID, p.header.ProducerEpoch = resp.ProducerID, resp.ProducerEpoch
+		return kerr.ErrorForCode(resp.ErrorCode)
+	})
+	if err != nil {
+		return err
+	}
+	if p.leader, err = p.topic.leader(ctx, p.partition); err != nil {
+		return err
+	}
+	return p.sendMarker(ctx, time.Now())
+}
+
+func (p *producer) sendMarker(ctx context.Context, timestamp time.Time) error {
+	p.encoder.set(0, markerKey, 0)
+	return p.send(ctx, 1, timestamp)
+}
+
+// sendUpdates writes the next n records as one batch.
+func (p *producer) sendUpdates(ctx context.Context, n int) error {
+	for i := range n {
+		k := p.order.next()
+		p.version++
+		p.lastVersions[k] = p.version
+		p.encoder.set(i, k*p.count+p.index, p.version)
+	}
+	return p.send(ctx, n, time.Now())
+}
+
+// send writes the encoder's first n records, and waits for the acknowledgment.
+func (p *producer) send(ctx context.Context, n int, timestamp time.Time) error {
+	p.header.NumRecords, p.header.FirstTimestamp, p.header.MaxTimestamp = int32(n), timestamp.UnixMilli(), timestamp.UnixMilli()
+	req := kmsg.NewPtrProduceRequest()
+	req.Acks, req.TimeoutMillis = -1, requestTimeoutMillis
+	req.Topics = []kmsg.ProduceRequestTopic{{Topic: p.topic.name, TopicID: p.topic.id,
+		Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: p.partition, Records: p.encoder.encode(p.header)}}}}
+	p.header.FirstSequence = (p.header.FirstSequence + int32(n)) & math.MaxInt32
+	return retry(ctx, func() error {
+		resp, err := req.RequestWith(ctx, p.client.Broker(p.leader))
+		if err == nil {
+			err = kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+		}
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+		if p.version > 0 { // Errors are normal while a new topic elects its leaders.
+			p.topic.cluster.logf("a produce request to topic %s failed: %v", p.topic.name, err)
+		}
+		var leaderErr error
+		p.leader, leaderErr = p.topic.leader(ctx, p.partition)
+		return errors.Join(err, leaderErr)
+	})
+}
+
+// workload describes what a topic's producers write.
+type workload struct {
+	batchRecords int
+	rate         int // records per second of all producers; 0 for no limit
+	// Exactly one of the following limits is set.
+	recordsPerKey float64
+	duration      time.Duration
+}
+
+// produced is the result of a workload.
+type produced struct {
+	records int
+	elapsed time.Duration
+	// latencies holds, in ascending order, the time from each batch's scheduled send to its
+	// acknowledgment. It is empty if the workload has no rate.
+	latencies []time.Duration
+}
+
+func (p produced) recordsPerSecond() float64 { return float64(p.records) / p.elapsed.Seconds() }
+
+func (p produced) gigabytes() float64 { return float64(p.records) * recordBytes / 1e9 }
+
+func (p produced) p99Millis() float64 {
+	return p.latencies[(len(p.latencies)*99+99)/100-1].Seconds() * 1000
+}
+
+// produce runs a workload on all producers.
+func (t *topic) produce(ctx context.Context, w workload) (total produced, err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	results := make([]produced, len(t.producers))
+	start := time.Now()
+	var wg sync.WaitGroup
+	for i, p := range t.producers {
+		wg.Go(func() {
+			if err := p.run(ctx, w, start, &results[i]); err != nil {
+				cancel(err)
+			}
+		})
+	}
+	wg.Wait()
+	if ctx.Err() != nil {
+		return total, fmt.Errorf("producing to topic %s: %w", t.name, context.Cause(ctx))
+	}
+	total.elapsed = time.Since(start)
+	for _, r := range results {
+		total.records, total.latencies = total.records+r.records, append(total.latencies, r.latencies...)
+	}
+	slices.Sort(total.latencies)
+	return total, nil
+}
+
+// run writes this producer's share of a workload. With a rate, the producers take turns on a fixed
+// schedule, and a slow response counts against every batch that it delays.
+func (p *producer) run(ctx context.Context, w workload, start time.Time, result *produced) error {
+	records := math.MaxInt
+	if w.duration == 0 {
+		records = int(math.Ceil(w.recordsPerKey * float64(p.order.keys)))
+	}
+	for turn := p.index; result.records < records; turn += p.count {
+		due := time.Since(start)
+		if w.rate > 0 {
+			due = time.Duration(float64(turn) * float64(w.batchRecords) / float64(w.rate) * float64(time.Second))
+		}
+		if w.duration > 0 && due >= w.duration {
+			break
+		}
+		if err := sleep(ctx, due-time.Since(start)); err != nil {
+			return err
+		}
+		n := min(w.batchRecords, records-result.records)
+		if err := p.sendUpdates(ctx, n); err != nil {
+			return err
+		}
+		result.records += n
+		if w.rate > 0 {
+			result.latencies = append(result.latencies, time.Since(start)-due)
+		}
+	}
+	return nil
+}

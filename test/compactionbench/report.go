@@ -1,0 +1,198 @@
+package main
+
+import (
+	"fmt"
+	"math"
+	"strings"
+
+	"github.com/multiraftd/multiraftd/test/trial"
+)
+
+const mib = 1 << 20
+
+// The goals for multiraftd.
+const (
+	diskFactorMax      = 3 // times the live data, plus diskSlackBytes
+	diskSlackBytes     = 128 * mib
+	cpuRatioMax        = 0.5 // of Kafka's
+	p99RatioMax        = 1.2
+	throughputRatioMin = 0.98
+)
+
+// report holds the results of a run. Parts that did not finish have zero values.
+type report struct {
+	multiraftd, kafka systemResults
+	memory            *loadResults
+}
+
+type systemResults struct {
+	load             *loadResults
+	baselineCPUPerGB float64
+	rounds           roundResults
+}
+
+// loadRows lists the measurements of a load. A value of NaN means that it was not measured.
+var loadRows = []struct {
+	name  string
+	value func(*loadResults) float64
+}{
+	{"Load, 1,000 records/s", func(l *loadResults) float64 { return l.recordsPerSecond() / 1000 }},
+	{"Live data, MiB", func(l *loadResults) float64 { return l.liveBytes / mib }},
+	{"Disk per replica, peak, MiB", func(l *loadResults) float64 { return l.peakDiskBytes / mib }},
+	{"Disk per replica, median during the load, MiB", func(l *loadResults) float64 { return l.medianDiskBytes / mib }},
+	{"Disk per replica, settled, MiB", func(l *loadResults) float64 { return l.settledDiskBytes / mib }},
+	{"Peak disk / live data", func(l *loadResults) float64 { return l.peakDiskBytes / l.liveBytes }},
+	{"Median disk / live data", func(l *loadResults) float64 { return l.medianDiskBytes / l.liveBytes }},
+	{"Settled disk / live data", func(l *loadResults) float64 { return l.settledDiskBytes / l.liveBytes }},
+	{"Time from the end of the load until clean, s", func(l *loadResults) float64 { return l.untilClean.Seconds() }},
+	{"Readable records per key at the end", func(l *loadResults) float64 { return float64(l.readableRecords) * recordBytes / l.liveBytes }},
+	{"Peak resident memory per server, MiB", func(l *loadResults) float64 { return l.peakResidentBytes / mib }},
+	{"Compaction passes", func(l *loadResults) float64 { return l.counter("passes") }},
+	{"Bytes read by the cleaner per byte produced", func(l *loadResults) float64 { return l.counter("read_bytes") / 1e9 / l.gigabytes() }},
+	{"Bytes written by the cleaner per byte produced", func(l *loadResults) float64 { return l.counter("written_bytes") / 1e9 / l.gigabytes() }},
+	{"Records removed, millions", func(l *loadResults) float64 { return l.counter("removed_records") / 1e6 }},
+	{"CPU with compaction, s per GB", func(l *loadResults) float64 { return l.cpuPerGB }},
+	{"CPU of the cleaner threads, s per GB", func(l *loadResults) float64 { return l.cleanerThreadCPUPerGB }},
+}
+
+// counter returns a compaction counter, or NaN if the servers do not export it.
+func (l *loadResults) counter(name string) float64 {
+	if v, ok := l.metrics["multiraft_compaction_"+name+"_total"]; ok {
+		return v
+	}
+	return math.NaN()
+}
+
+// valueOf returns NaN if the load did not finish.
+func valueOf(l *loadResults, value func(*loadResults) float64) float64 {
+	if l == nil {
+		return math.NaN()
+	}
+	return value(l)
+}
+
+// cpuPerGB returns the CPU seconds per GB without compaction, and how many more compaction takes.
+func (r *systemResults) cpuPerGB() (baseline, cleaning float64) {
+	if r.load == nil || r.baselineCPUPerGB == 0 {
+		return math.NaN(), math.NaN()
+	}
+	return r.baselineCPUPerGB, r.load.cpuPerGB - r.baselineCPUPerGB
+}
+
+// table is the rows of a Markdown table.
+type table [][]string
+
+// add appends a row, unless all its values are empty.
+func (t *table) add(name string, values ...string) {
+	if strings.Join(values, "") != "" {
+		*t = append(*t, append([]string{name}, values...))
+	}
+}
+
+func (t *table) addComparison(name string, ours, kafka float64) {
+	t.add(name, formatNumber(ours), formatNumber(kafka), formatNumber(ours/kafka))
+}
+
+// markdown returns "" if the table has no rows.
+func (t *table) markdown(title string, header ...string) string {
+	if len(*t) == 0 {
+		return ""
+	}
+	text := fmt.Sprintf("%s\n\n| %s |\n%s|\n", title, strings.Join(header, " | "), strings.Repeat("|---", len(header)))
+	for _, row := range *t {
+		text += "| " + strings.Join(row, " | ") + " |\n"
+	}
+	return text + "\n"
+}
+
+func formatNumber(v float64) string {
+	if math.IsNaN(v) {
+		return ""
+	}
+	return trial.FormatThreeDigits(v)
+}
+
+// formatRatio returns the ratio of the arms, with its confidence interval if there is one.
+func (s samplesByArm) formatRatio() string {
+	if len(s[whileCleaning]) == 0 {
+		return ""
+	}
+	ratio, low, high := trial.RatioWithConfidence(s[whileCleaning], s[withoutCleaning])
+	if math.IsInf(high, 1) {
+		return fmt.Sprintf("%.3f", ratio)
+	}
+	return fmt.Sprintf("%.3f (%.3f to %.3f)", ratio, low, high)
+}
+
+func (r *report) markdown(o *options) string {
+	var comparison, memory table
+	for _, row := range loadRows {
+		comparison.addComparison(row.name, valueOf(r.multiraftd.load, row.value), valueOf(r.kafka.load, row.value))
+		memory.add(row.name, formatNumber(valueOf(r.memory, row.value)))
+	}
+	ourBaseline, ourCleaning := r.multiraftd.cpuPerGB()
+	kafkaBaseline, kafkaCleaning := r.kafka.cpuPerGB()
+	comparison.addComparison("CPU without compaction, s per GB", ourBaseline, kafkaBaseline)
+	comparison.addComparison("CPU for cleaning (the difference), s per GB", ourCleaning, kafkaCleaning)
+	addArms := func(name, unit string, ours, kafka samplesByArm) {
+		comparison.addComparison(name+" without cleaning, "+unit, trial.Median(ours[withoutCleaning]), trial.Median(kafka[withoutCleaning]))
+		comparison.addComparison(name+" while cleaning, "+unit, trial.Median(ours[whileCleaning]), trial.Median(kafka[whileCleaning]))
+		comparison.add(name+", while cleaning / without", ours.formatRatio(), kafka.formatRatio(), "")
+	}
+	ours, kafka := r.multiraftd.rounds, r.kafka.rounds
+	addArms("Produce p99", "ms", ours.p99Millis, kafka.p99Millis)
+	addArms("CPU at the fixed rate", "cores", ours.cores, kafka.cores)
+	addArms("Other topic", "records/s", ours.otherRecordsPerSecond, kafka.otherRecordsPerSecond)
+
+	const loadFormat = "Keys: %d. Records per key: %d. Partitions: %d."
+	goals := r.goals(o)
+	return comparison.markdown(fmt.Sprintf(loadFormat, o.keys, o.updates, o.partitions), "Measurement", "multiraftd", "Kafka", "multiraftd / Kafka") +
+		memory.markdown(fmt.Sprintf(loadFormat+" `--memory %dMiB`.", o.memoryKeys, o.memoryUpdates, o.partitions, o.memoryMiB), "Measurement", "multiraftd") +
+		goals.markdown("Goals for multiraftd:", "Goal", "Limit", "Measured", "Met")
+}
+
+// goals returns a row for each goal that was measured.
+func (r *report) goals(o *options) (t table) {
+	atMost := func(name string, limit, measured float64) {
+		if !math.IsNaN(measured) {
+			t.add(name, "at most "+formatNumber(limit), formatNumber(measured), yesOrNo(measured <= limit))
+		}
+	}
+	if l := r.multiraftd.load; l != nil {
+		limit := (diskFactorMax*l.liveBytes + diskSlackBytes) / mib
+		atMost("Disk per replica, peak, MiB", limit, l.peakDiskBytes/mib)
+		atMost("Disk per replica, median during the load, MiB", limit, l.medianDiskBytes/mib)
+		atMost("Disk per replica, settled, MiB", limit, l.settledDiskBytes/mib)
+	}
+	if l := r.kafka.load; l != nil {
+		_, cleaning := r.multiraftd.cpuPerGB()
+		atMost("CPU for cleaning / CPU of Kafka's cleaner threads", cpuRatioMax, cleaning/l.cleanerThreadCPUPerGB)
+	}
+	t.addRatioGoal("Produce p99, while cleaning / without", fmt.Sprint("at most ", p99RatioMax), r.multiraftd.rounds.p99Millis,
+		func(ratio float64) bool { return ratio <= p99RatioMax })
+	t.addRatioGoal("Other topic, while cleaning / without", fmt.Sprint("at least ", throughputRatioMin), r.multiraftd.rounds.otherRecordsPerSecond,
+		func(ratio float64) bool { return ratio >= throughputRatioMin })
+	if r.memory != nil {
+		atMost("Peak resident memory with a memory limit, MiB", float64(o.memoryMiB), r.memory.peakResidentBytes/mib)
+	}
+	return t
+}
+
+func (t *table) addRatioGoal(name, limit string, s samplesByArm, meets func(ratio float64) bool) {
+	if len(s[whileCleaning]) == 0 {
+		return
+	}
+	ratio, low, high := trial.RatioWithConfidence(s[whileCleaning], s[withoutCleaning])
+	met := yesOrNo(meets(ratio))
+	if meets(low) != meets(high) {
+		met += ", but the confidence interval includes the limit"
+	}
+	t.add(name, limit, s.formatRatio(), met)
+}
+
+func yesOrNo(yes bool) string {
+	if yes {
+		return "yes"
+	}
+	return "no"
+}

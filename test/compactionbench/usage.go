@@ -1,0 +1,200 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/multiraftd/multiraftd/test/trial"
+)
+
+const (
+	samplePeriod = 250 * time.Millisecond
+	// kafkaCleanerThread is the name kafka-log-cleaner-thread-N, which Linux cuts to 15 bytes.
+	kafkaCleanerThread = "(kafka-log-clean)"
+	clockTicksPerSec   = 100 // USER_HZ, the unit of CPU times in /proc
+
+	// A cluster is idle if its disk use and the CPU time of Kafka's cleaner threads change by less
+	// than this in one sample period.
+	idleDiskBytesMax      = 1 << 20
+	idleCleanerSecondsMax = 0.035
+)
+
+// diskSampler records the disk use of the largest replica at regular intervals.
+type diskSampler struct {
+	mu      sync.Mutex
+	samples []float64
+}
+
+// sampleDuring takes samples while f runs. It cancels f if dirs together exceed bytesMax.
+func (d *diskSampler) sampleDuring(ctx context.Context, dirs []string, bytesMax float64, f func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var wg sync.WaitGroup
+	var samplerErr error
+	wg.Go(func() {
+		defer cancel()
+		for samplerErr == nil && sleep(ctx, samplePeriod) == nil {
+			samplerErr = d.sample(dirs, bytesMax)
+		}
+	})
+	err := f(ctx)
+	cancel()
+	wg.Wait()
+	return errors.Join(samplerErr, err)
+}
+
+func (d *diskSampler) sample(dirs []string, bytesMax float64) error {
+	largest, total, err := diskUse(dirs)
+	if err != nil {
+		return err
+	}
+	if total > bytesMax {
+		return fmt.Errorf("the servers use %.1f GB of disk, more than -disk-gb-max; lower -rate or -updates", total/1e9)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.samples = append(d.samples, largest)
+	return nil
+}
+
+// take returns the samples since the previous call.
+func (d *diskSampler) take() []float64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	samples := d.samples
+	d.samples = nil
+	return samples
+}
+
+// diskUse returns the allocated bytes of the largest directory and of all directories. It omits
+// multiraftd's reserve file, which holds no data, and the segments that Kafka is about to delete.
+func diskUse(dirs []string) (largest, total float64, err error) {
+	for _, dir := range dirs {
+		var bytes float64
+		err := filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
+			if errors.Is(err, fs.ErrNotExist) {
+				return nil // The server has deleted the file during the walk.
+			}
+			if err == nil && info.Name() != "reserve" && !strings.HasSuffix(info.Name(), ".deleted") {
+				bytes += float64(info.Sys().(*syscall.Stat_t).Blocks) * 512
+			}
+			return err
+		})
+		if err != nil {
+			return 0, 0, err
+		}
+		largest, total = max(largest, bytes), total+bytes
+	}
+	return largest, total, nil
+}
+
+// usage is a cluster's resource use at one moment.
+type usage struct {
+	at                          time.Time
+	cpuSeconds                  float64 // of all servers since their start
+	cleanerSeconds              float64 // of Kafka's cleaner threads; NaN for multiraftd
+	largestDiskBytes, diskBytes float64
+}
+
+func (c *cluster) readUsage() (u usage, err error) {
+	processes, err := trial.ReadResourceUsage(c.pids)
+	if err != nil {
+		return u, err
+	}
+	u = usage{at: time.Now(), cpuSeconds: processes.CPUTime.Seconds(), cleanerSeconds: math.NaN()}
+	if c.system == apacheKafka {
+		if u.cleanerSeconds, err = threadCPUSeconds(c.pids, kafkaCleanerThread); err != nil {
+			return u, err
+		}
+	}
+	u.largestDiskBytes, u.diskBytes, err = diskUse(c.dataDirs)
+	return u, err
+}
+
+// threadCPUSeconds returns the CPU time of the threads with the given name in parentheses.
+func threadCPUSeconds(pids []int, name string) (seconds float64, err error) {
+	for _, pid := range pids {
+		files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
+		if err != nil {
+			return 0, err
+		}
+		found := false
+		for _, file := range files {
+			stat, err := os.ReadFile(file)
+			if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
+				continue // The thread has exited.
+			} else if err != nil {
+				return 0, err
+			}
+			if _, rest, ok := strings.Cut(string(stat), name); ok {
+				// The user and system times are fields 12 and 13 after the name.
+				var user, system float64
+				if _, err := fmt.Sscan(strings.Join(strings.Fields(rest)[11:13], " "), &user, &system); err != nil {
+					return 0, fmt.Errorf("reading %s: %w", file, err)
+				}
+				seconds, found = seconds+(user+system)/clockTicksPerSec, true
+			}
+		}
+		if !found {
+			return 0, fmt.Errorf("process %d has no thread named %s", pid, name)
+		}
+	}
+	return seconds, nil
+}
+
+// peakResidentBytes returns the highest resident memory that any of the processes has had.
+func peakResidentBytes(pids []int) (float64, error) {
+	kib := make([]float64, len(pids))
+	for i, pid := range pids {
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+		if err != nil {
+			return 0, err
+		}
+		_, rest, _ := strings.Cut(string(status), "VmHWM:") // Sscan fails if the field is missing.
+		if _, err := fmt.Sscan(rest, &kib[i]); err != nil {
+			return 0, fmt.Errorf("reading the peak memory of process %d: %w", pid, err)
+		}
+	}
+	return slices.Max(kib) * 1024, nil
+}
+
+// awaitIdle waits until no server has cleaned or freed disk space for the given period. It returns
+// the usage at the start of that period.
+func (c *cluster) awaitIdle(ctx context.Context, period time.Duration) (usage, error) {
+	idleSince, err := c.readUsage()
+	for previous := idleSince; err == nil && previous.at.Sub(idleSince.at) < period; {
+		if err := sleep(ctx, samplePeriod); err != nil {
+			return usage{}, err
+		}
+		metrics, metricsErr := c.metrics(ctx)
+		u, usageErr := c.readUsage()
+		if metrics["multiraft_compaction_partitions_due"] > 0 || math.Abs(u.diskBytes-previous.diskBytes) > idleDiskBytesMax ||
+			u.cleanerSeconds-previous.cleanerSeconds > idleCleanerSecondsMax {
+			idleSince = u
+		}
+		previous, err = u, errors.Join(metricsErr, usageErr)
+	}
+	return idleSince, err
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	if d <= 0 {
+		return ctx.Err()
+	}
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(d):
+		return nil
+	}
+}

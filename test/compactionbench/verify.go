@@ -1,0 +1,127 @@
+package main
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const fetchBytesMax = 1 << 20
+
+// lastVersion returns the version that was last written for a key, or 0 if there is none.
+func (t *topic) lastVersion(key uint64) uint64 {
+	count := uint64(len(t.producers))
+	return t.producers[key%count].lastVersions[key/count]
+}
+
+// scan reads a partition from offset on, and calls visit for each record except markers. If visit
+// returns false, scan returns that record's offset. Otherwise it reports that it reached the end.
+func (t *topic) scan(ctx context.Context, partition int32, offset int64, visit func(key, version uint64) bool) (stoppedAt int64, atEnd bool, err error) {
+	leader, err := t.leader(ctx, partition)
+	if err != nil {
+		return 0, false, err
+	}
+	for {
+		fetched, next, err := t.fetch(ctx, &leader, partition, offset)
+		if err != nil {
+			return 0, false, fmt.Errorf("reading partition %d of topic %s at offset %d: %w", partition, t.name, offset, err)
+		}
+		for _, r := range fetched.Records {
+			if len(r.Key) != keyBytes || len(r.Value) != recordBytes-keyBytes {
+				return 0, false, fmt.Errorf("the record at offset %d of partition %d has the wrong size", r.Offset, partition)
+			}
+			switch key := binary.BigEndian.Uint64(r.Key); {
+			case key == markerKey:
+			case key >= uint64(t.keys):
+				return 0, false, fmt.Errorf("the record at offset %d of partition %d has a key that was never written", r.Offset, partition)
+			case !visit(key, binary.BigEndian.Uint64(r.Value)):
+				return r.Offset, false, nil
+			}
+		}
+		if offset = next; offset >= fetched.HighWatermark {
+			return offset, true, nil
+		}
+	}
+}
+
+// fetch sends a Fetch request to the leader, and updates leader after a failure.
+func (t *topic) fetch(ctx context.Context, leader *int, partition int32, offset int64) (fetched kgo.FetchPartition, next int64, err error) {
+	p := kmsg.NewFetchRequestTopicPartition()
+	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, offset, fetchBytesMax
+	req := kmsg.NewPtrFetchRequest()
+	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 500, 1, fetchBytesMax
+	req.Topics = []kmsg.FetchRequestTopic{{Topic: t.name, TopicID: t.id, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
+	attempts := 0
+	err = retry(ctx, func() (err error) {
+		if attempts++; attempts > 1 {
+			if *leader, err = t.leader(ctx, partition); err != nil {
+				return err
+			}
+		}
+		resp, err := req.RequestWith(ctx, t.admin.Broker(*leader))
+		if err != nil {
+			return err
+		}
+		if len(resp.Topics) == 0 {
+			return fmt.Errorf("the response has no topic, and error code %d", resp.ErrorCode)
+		}
+		opts := kgo.ProcessFetchPartitionOpts{Offset: offset, Topic: t.name, Partition: partition}
+		fetched, next = kgo.ProcessFetchPartition(opts, &resp.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
+		if fetched.Err == nil && next <= offset {
+			return fmt.Errorf("the response has no records, and high watermark %d", fetched.HighWatermark)
+		}
+		return fetched.Err
+	})
+	return fetched, next, err
+}
+
+// awaitClean waits until no superseded record can be read. Each poll resumes at the superseded
+// record that stopped the previous one, so the servers send the live data only once.
+func (t *topic) awaitClean(ctx context.Context) error {
+	isLive := func(key, version uint64) bool { return version == t.lastVersion(key) }
+	for partition := range int32(t.partitions) {
+		for offset := int64(0); ; {
+			stoppedAt, atEnd, err := t.scan(ctx, partition, offset, isLive)
+			if err != nil {
+				return err
+			}
+			if atEnd {
+				break
+			}
+			if err := sleep(ctx, 2*samplePeriod); err != nil {
+				return err
+			}
+			offset = stoppedAt
+		}
+	}
+	return nil
+}
+
+// verify reads the whole topic, checks that every key has its last value, and returns the number
+// of records.
+func (t *topic) verify(ctx context.Context) (records int, err error) {
+	versions := make([]uint64, t.keys)
+	for partition := range int32(t.partitions) {
+		_, _, err := t.scan(ctx, partition, 0, func(key, version uint64) bool {
+			versions[key] = version
+			records++
+			return true
+		})
+		if err != nil {
+			return 0, err
+		}
+	}
+	return records, t.checkVersions(versions)
+}
+
+func (t *topic) checkVersions(versionsByKey []uint64) error {
+	for key, got := range versionsByKey {
+		if want := t.lastVersion(uint64(key)); got != want {
+			return fmt.Errorf("key %d of topic %s has version %d, but its last version is %d (0 means no record)", key, t.name, got, want)
+		}
+	}
+	return nil
+}
