@@ -14,6 +14,9 @@ import (
 // baselineShare is the size of the load without compaction, relative to the load with compaction.
 const baselineShare = 0.1
 
+// kafkaSettlePeriod is shorter than -settle, because Kafka frees disk space as part of a pass.
+const kafkaSettlePeriod = 3 * time.Second
+
 // loadResults holds the measurements of one load on a compacted topic.
 type loadResults struct {
 	produced
@@ -92,7 +95,11 @@ func (r *loadResults) loadAndClean(ctx context.Context, o *options, t *topic, up
 	}
 	r.untilClean = time.Since(loadEnd)
 	c.logf("clean after %.1f s; waiting until disk use settles", r.untilClean.Seconds())
-	after, err := c.awaitIdle(ctx, o.settle)
+	settle := o.settle
+	if c.system == apacheKafka {
+		settle = kafkaSettlePeriod
+	}
+	after, err := c.awaitIdle(ctx, settle, func() error { return nil })
 	if err != nil {
 		return explainTimeout(ctx, err)
 	}

@@ -53,7 +53,7 @@ func parseFlags(args []string) (*options, error) {
 	f.IntVar(&o.updates, "updates", 100, "records per key")
 	f.IntVar(&o.partitions, "partitions", 1, "partitions per topic")
 	f.IntVar(&o.loadRate, "rate", 1_000_000, "maximum records per second in the parts load and memory; 0 for no limit")
-	f.DurationVar(&o.settle, "settle", 5*time.Second, "how long disk use must be constant to count as settled")
+	f.DurationVar(&o.settle, "settle", 22*time.Second, "how long multiraftd's disk use must be constant to count as settled; its store collects garbage every 20 s")
 	f.DurationVar(&o.cleanTimeout, "clean-timeout", 10*time.Minute, "how long to wait for cleaning to finish")
 	f.StringVar(&o.profileDir, "profile", "", "directory for CPU profiles of multiraftd's leader: load.prof and memory.prof")
 	f.IntVar(&o.profileSeconds, "profile-seconds", 30, "length of a CPU profile, which starts with the load")

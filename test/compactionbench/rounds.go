@@ -72,7 +72,9 @@ func (r *roundRunner) run(ctx context.Context) error {
 		if arm == withoutCleaning && previousArm == whileCleaning {
 			ctx, cancel := context.WithTimeout(ctx, r.options.cleanTimeout)
 			defer cancel()
-			if _, err := c.awaitIdle(ctx, idlePeriod); err != nil {
+			// A quiesced leader could start a pass that is due only during the next measurement.
+			keepAwake := func() error { return compacted.sendMarkers(ctx, time.Now()) }
+			if _, err := c.awaitIdle(ctx, idlePeriod, keepAwake); err != nil {
 				return explainTimeout(ctx, err)
 			}
 		}

@@ -138,15 +138,23 @@ func (t *topic) leader(ctx context.Context, partition int32) (id int, err error)
 	return id, err
 }
 
+// sendMarkers writes one record that readers ignore to each partition.
+func (t *topic) sendMarkers(ctx context.Context, timestamp time.Time) error {
+	for _, p := range t.producers[:t.partitions] {
+		if err := p.sendMarker(ctx, timestamp); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // requestFullCleaning makes both systems compact all records that the topic has now. Kafka never
 // compacts the active segment, and closes it when a record's timestamp is more than segment.ms
 // after the segment's first. A short max.compaction.lag.ms then overrides the dirty ratio in both
 // systems, and shrinks multiraftd's head.
 func (t *topic) requestFullCleaning(ctx context.Context) error {
-	for _, p := range t.producers[:t.partitions] {
-		if err := p.sendMarker(ctx, time.Now().Add(segmentAge+time.Minute)); err != nil {
-			return err
-		}
+	if err := t.sendMarkers(ctx, time.Now().Add(segmentAge+time.Minute)); err != nil {
+		return err
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.name,

@@ -169,11 +169,11 @@ func peakResidentBytes(pids []int) (float64, error) {
 }
 
 // awaitIdle waits until no server has cleaned or freed disk space for the given period. It returns
-// the usage at the start of that period.
-func (c *cluster) awaitIdle(ctx context.Context, period time.Duration) (usage, error) {
+// the usage at the start of that period. It calls beforeSample once per sample period.
+func (c *cluster) awaitIdle(ctx context.Context, period time.Duration, beforeSample func() error) (usage, error) {
 	idleSince, err := c.readUsage()
 	for previous := idleSince; err == nil && previous.at.Sub(idleSince.at) < period; {
-		if err := sleep(ctx, samplePeriod); err != nil {
+		if err := errors.Join(beforeSample(), sleep(ctx, samplePeriod)); err != nil {
 			return usage{}, err
 		}
 		metrics, metricsErr := c.metrics(ctx)
