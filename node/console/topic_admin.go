@@ -15,6 +15,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -52,7 +53,11 @@ func (a topicAdmin) topicToChange(r *http.Request, v *visitor) (*metav1.Topic, e
 	if _, err := parseFormInt(r, "topic_id", 1, math.MaxInt64); err != nil {
 		return nil, err
 	}
-	return a.console.requestedTopic(r, v)
+	t, err := a.console.requestedTopic(r, v)
+	if access.IsDeniedByACL(err) { // the request never reaches the services, which log all other actions
+		a.console.cfg.Gate.Note(access.Event{Who: v.caller, Act: "submit-form " + r.URL.Path, Decision: access.Refused, Why: err, Operation: "submit-form", Target: r.URL.Path})
+	}
+	return t, err
 }
 
 // topicURL returns a URL that is valid only for t, and not for a later topic of the same name.

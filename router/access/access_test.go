@@ -222,3 +222,14 @@ func TestCheckCurrentReportsStaleACLs(t *testing.T) {
 		t.Errorf("with stale ACLs: %v", err)
 	}
 }
+
+// A client must not be able to make the suggested command grant more than its own name needs.
+func TestDenialSuggestsNoHiddenWildcard(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]string{"b*": "no ACL allows it", "*": "'group:*' (this applies to every group)"} { // order does not matter
+		d := &DeniedError{Principal: "User:eve", Operation: acl.Read, Resource: acl.Resource{Kind: acl.Group, Name: name}}
+		if !strings.HasSuffix(d.Error(), want) {
+			t.Errorf("consumer group %q: got %q, want the ending %q", name, d.Error(), want)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package access
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
@@ -47,9 +48,16 @@ func (d *DeniedError) message() string {
 		return fmt.Sprintf("%s is not authorized to %s any %s: no ACL allows it; to grant access, run: mrctl acl allow %s %s %s:NAME",
 			d.Principal, d.Operation, d.Resource.Kind, quote.Word(d.Principal), d.Operation, d.Resource.Kind)
 	}
+	// A client can choose a name that the command would read as a prefix.
+	if strings.HasSuffix(d.Resource.Name, "*") && d.Resource.Name != acl.AnyName {
+		return what + ": no ACL allows it"
+	}
 	line := fmt.Sprintf("mrctl acl allow %s %s %s", quote.Word(d.Principal), d.Operation, quote.Word(d.Resource.String()))
 	if d.Operation == acl.Describe && d.Resource.Kind == acl.Topic {
 		line += " (an ACL that allows reading or writing the topic also allows describing it)"
+	}
+	if d.Resource.Name == acl.AnyName {
+		line += fmt.Sprintf(" (this applies to every %s)", d.Resource.Kind)
 	}
 	return what + ": no ACL allows it; to grant access, run: " + line
 }

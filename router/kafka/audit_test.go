@@ -160,6 +160,14 @@ func TestAuditLogHasEveryRefusal(t *testing.T) {
 	})
 }
 
+// A form for a topic that the user may not even describe never reaches the services.
+func TestAuditLogHasRefusedFormForHiddenTopic(t *testing.T) {
+	t.Parallel()
+	c := startAuditedAuthCluster(t)
+	want := c.sendAll([]auditCase{{form{"/delete-topic", "name=t&confirm=t&topic_id=1"}, "refused submit-form /delete-topic"}})
+	c.checkOutcomeLines(want, auditLine.String)
+}
+
 // pausableStore is a store whose writes wait while paused is locked.
 type pausableStore struct {
 	store.KV
