@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -180,14 +181,17 @@ func (c *Client) ChangeRules(ctx context.Context, add, remove []*multiraftv1.Acc
 	return resp, err
 }
 
-// markHostRanges returns the ACLs to add, with HostIsRange set where the host is a CIDR range. It
-// does not modify rules.
+// markHostRanges returns the ACLs to add, with HostIsRange set where the host is a CIDR range, and
+// with single addresses in canonical form. It does not modify rules.
 func markHostRanges(ctx context.Context, c *Client, op string, rules []*multiraftv1.AccessRule) ([]*multiraftv1.AccessRule, error) {
 	rules = slices.Clone(rules)
 	for i, r := range rules {
 		if strings.Contains(r.GetHost(), "/") && !r.GetVerbatim() {
 			rules[i] = proto.CloneOf(r)
 			rules[i].HostIsRange = true
+		} else if addr, err := netip.ParseAddr(r.GetHost()); err == nil && !r.GetVerbatim() {
+			rules[i] = proto.CloneOf(r)
+			rules[i].Host = addr.Unmap().String()
 		}
 	}
 	if !slices.ContainsFunc(rules, (*multiraftv1.AccessRule).GetHostIsRange) {

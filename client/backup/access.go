@@ -294,6 +294,9 @@ func (r *restoreRun) addMissingUsersAndACLs(ctx context.Context, a *Access, exis
 		if _, err := r.client.ChangeRules(ctx, rules, nil); err != nil {
 			return fmt.Errorf("cannot restore ACLs: %w", err)
 		}
+		if err := r.reportInactiveACLs(ctx); err != nil {
+			return err
+		}
 	}
 	if a.Quota != nil && existing.Quota == nil {
 		if err := r.client.SetQuota(ctx, "", a.Quota.toProto()); err != nil {
@@ -301,6 +304,28 @@ func (r *restoreRun) addMissingUsersAndACLs(ctx context.Context, a *Access, exis
 		}
 	}
 	r.reportRestoredUsersAndACLs(a, existing, created, withoutKeys)
+	return nil
+}
+
+// reportInactiveACLs warns about ACLs that never match. A deny ACL for a CIDR range becomes such an
+// ACL if an earlier mrctl, which does not know ranges, has made the backup.
+func (r *restoreRun) reportInactiveACLs(ctx context.Context) error {
+	rules, err := r.client.ListRules(ctx, "")
+	if err != nil {
+		return fmt.Errorf("cannot check the restored ACLs: %w", err)
+	}
+	inactive, denies := 0, 0
+	for _, rule := range rules {
+		if rule.GetNeverMatches() == "" {
+			continue
+		}
+		if inactive++; rule.GetDeny() {
+			denies++
+		}
+	}
+	if inactive > 0 {
+		r.options.Note(fmt.Sprintf("ACLs that never match: %d, of which deny ACLs: %d; to see them with the reasons, run: mrctl acl list", inactive, denies))
+	}
 	return nil
 }
 

@@ -62,6 +62,10 @@ func TestACLIsEnforcedOrRejected(t *testing.T) {
 
 		{"root", "acl allow bob read topic:t --from 127.0.0.0/8", 0, "added"},
 		{"bob", "read t", 0, "record"},
+		{"root", "acl deny bob read group:app*1", 0, "exactly the characters"},
+		{"root", "acl remove bob read group:app*1", 0, "removed"},
+		{"root", "acl allow bob read topic:t --from 2001:DB8::1", 0, "added"},
+		{"root", "acl remove bob read topic:t --from 2001:db8::1", 0, "removed"},
 		{"root", "acl deny bob read topic:t --from ::ffff:127.0.0.1", 0, "added"},
 		{"bob", "read t", cli.ExitAccessDenied, "from 127.0.0.1"},
 		{"root", "acl remove bob read topic:t --from ::ffff:7f00:1", 0, "deny User:bob read topic:t --from 127.0.0.1 removed"},
@@ -111,6 +115,7 @@ func TestRestoreKeepsMeaningOfACLs(t *testing.T) {
 	to := startAuthFixture(t)
 	to.runSteps([]aclStep{
 		{"root", "restore " + dir, 0, "the cluster now requires authentication"},
+		{"root", "restore --users add " + dir, 0, "ACLs that never match: 4, of which deny ACLs: 1"},
 		{"", "topic list", cli.ExitAccessDenied, "requires authentication"},
 		{"bob", "append t", 0, "appended 1"},
 		{"bob", "read t", cli.ExitAccessDenied, "no ACL allows it"},

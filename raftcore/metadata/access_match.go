@@ -62,16 +62,15 @@ func checkPrincipalCanMatch(principal string) error {
 
 func checkPatternCanMatch(p acl.Pattern) error {
 	switch {
-	case p.Kind == acl.Cluster, p.Name == acl.AnyName && !p.Prefixed:
+	// A consumer group ID may contain any character, so every name can match.
+	case p.Kind != acl.Topic, p.Name == acl.AnyName && !p.Prefixed:
 		return nil
-	// A consumer group ID may contain an asterisk, but in an ACL it is almost always a wildcard
-	// that the author expects to work.
 	case strings.Contains(p.Name, "*"):
 		return invalidFieldErrorf("name", "the * in the %s name %.80q is an ordinary character, not a wildcard; an ACL can match one name, all names (*), or a prefix (NAME* in mrctl, the pattern type PREFIXED without * in Kafka)", p.Kind, p.Name)
 	case hasInvisibleCharacter(p.Name):
 		return invalidFieldErrorf("name", "the %s name %.80q contains a control character, a byte order mark or invalid UTF-8", p.Kind, p.Name)
 	// The prefixes "." and ".." are not topic names themselves, but can begin one.
-	case p.Kind == acl.Topic && !(p.Prefixed && (p.Name == "." || p.Name == "..")):
+	case !p.Prefixed || p.Name != "." && p.Name != "..":
 		return ValidateTopicName(p.Name)
 	}
 	return nil

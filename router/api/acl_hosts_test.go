@@ -28,4 +28,10 @@ func TestACLRangeNeedsVersionAndMarker(t *testing.T) {
 	wantReason(t, add(false, false), reason.InvalidArgument)
 	must(t, add(false, true))
 	must(t, add(true, false))
+
+	// An address in another spelling never matched either.
+	inactive := parseACL("read topic:orders", false)
+	inactive.Host = "::ffff:127.0.0.1"
+	_, err = g.accessClient.ChangeRules(g.contextAs("root"), &multiraftv1.ChangeRulesRequest{Add: []*multiraftv1.AccessRule{inactive}})
+	wantReason(t, err, reason.InvalidArgument)
 }

@@ -151,6 +151,9 @@ func normalizeNewACLs(backend Backend, list []*multiraftv1.AccessRule) (all []*m
 		// An earlier mrctl restores an inactive range exactly as it adds a new one.
 		case rule.HostRange.IsSet() && !rule.Deny && !wanted.GetHostIsRange():
 			return nil, reason.InvalidField("host_is_range", "cannot add an allow ACL for the CIDR range %s: the request must set host_is_range; if you use mrctl or the Go client, upgrade it", rule.Host)
+		// The same holds for an inactive address. Current clients send the canonical form.
+		case !rule.HostRange.IsSet() && !rule.Deny && rule.Host != parsed.GetHost():
+			return nil, reason.InvalidField("host", "cannot add an allow ACL for the host %.80q: write the address in its canonical form, %s", parsed.GetHost(), rule.Host)
 		}
 		all = append(all, toAPIAccessRule(rule))
 	}

@@ -190,12 +190,21 @@ func newACLAddCommand(o *cli.Options, verb, short string, newACL func(user, oper
 					status = "there already"
 				}
 				warnAboutPrincipal(ctx, o, c, rule)
+				warnAboutGroupName(o, rule)
 				return aclChangeResult{Changed: resp.GetAdded()}.print(o, cmd, status, formatACL(rule))
 			})
 		},
 	}
 	cmd.Flags().StringVar(&from, "from", "", "apply the ACL only to clients at this `IP` address, or in a CIDR range such as 10.0.0.0/8 (default: any address)")
 	return cmd
+}
+
+// warnAboutGroupName prints a warning if the name in a new ACL is valid for a consumer group, but
+// is more likely a misplaced wildcard or the result of a wrong line ending.
+func warnAboutGroupName(o *cli.Options, rule *multiraftv1.AccessRule) {
+	if name := rule.GetName(); rule.GetKind() == "group" && name != "*" && (strings.Contains(name, "*") || quote.Printable(name) != name) {
+		fmt.Fprintf(o.Stderr, "mrctl: warning: the ACL applies only to consumer groups with exactly the characters %q; a * is a wildcard only at the end of a name\n", name)
+	}
 }
 
 // warnAboutPrincipal prints a warning if a new ACL applies to other clients than its author
