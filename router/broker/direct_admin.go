@@ -99,7 +99,7 @@ func (d *Direct) AlterTopic(ctx context.Context, t *metav1.Topic, changes []*met
 	if err != nil {
 		return err
 	}
-	want := &metav1.TopicConfig{RetentionMs: resp.GetRetention().GetRetentionMs(), RetentionBytes: resp.GetRetention().GetRetentionBytes(), Settings: toMetadataSettings(resp.GetSettings())}
+	want := &metav1.TopicConfig{RetentionMs: resp.GetRetention().GetRetentionMs(), RetentionBytes: resp.GetRetention().GetRetentionBytes(), Settings: toMetadataSettings(resp.GetSettings()), Compacting: resp.GetCompacting()}
 	d.deps.callTracker.PollUntil(ctx, func() bool { // wait so that the client's next request sees the change
 		now, ok := d.Table().Meta.Topic(t.GetTopicId())
 		return !ok || proto.Equal(now.GetConfig(), want) || !proto.Equal(now.GetConfig(), t.GetConfig())

@@ -1,0 +1,30 @@
+package kafka_test
+
+import (
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// TestAlterConfigsUnchangedCompactedTopics sends the current settings of two compacted topics in
+// one request, as MirrorMaker 2 does periodically. If the node waited for the first topic's config
+// to change, the request would time out before it reached the second topic.
+func TestAlterConfigsUnchangedCompactedTopics(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1)
+	cl := c.kafkaClient()
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	for _, name := range []string{"first", "second"} {
+		c.createTopicWithLeaders(name, 1)
+		req.Resources = append(req.Resources, kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name,
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "cleanup.policy", Value: kmsg.StringPtr("compact")}}})
+	}
+	for _, step := range []string{"setting the policy", "setting the same policy again"} {
+		for _, r := range sendRequestToNode[*kmsg.IncrementalAlterConfigsResponse](c, cl, 1, req).Resources {
+			if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
+				t.Fatalf("%s on topic %s: %v", step, r.ResourceName, err)
+			}
+		}
+	}
+}
