@@ -93,6 +93,9 @@ func (s *retentionSettingsChecker) onSettingsConfirmed(requestID uint64) {
 func (s *retentionSettingsChecker) requestRecheck(reply EndOffsetReply) {
 	s.invalidate()
 	s.pendingRechecks = append(s.pendingRechecks, reply)
+	// Repeat the compaction check now. Otherwise a client that alters the topic periodically could
+	// discard the result of every check.
+	s.compaction.ticksUntilCheck = 0
 }
 
 // queueRechecksForReadIndex queues the pending RecheckRetentionSettings requests as linearizable

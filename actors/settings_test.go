@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
@@ -85,6 +87,36 @@ func TestSettingsRecheckWaitsForTruncation(t *testing.T) {
 	r.wantLogStart("it is through", 1)
 	if end.err != nil {
 		t.Errorf("the answer is %v", end.err)
+	}
+}
+
+// MirrorMaker sends a topic's settings periodically. If each request arrives just after a compaction
+// check and discards its result, the partition must still be compacted.
+func TestSettingsRecheckDoesNotStarveCompaction(t *testing.T) {
+	var requestID uint64
+	var job *CompactionJob
+	r := newPartitionFixture(t, func(c *ReplicaConfig) {
+		c.Gate, c.Compaction = NewGate(raftcore.VersionKnown, nil), compaction.Policy{Enabled: true}
+		c.AskSettings = func(id uint64) { requestID = id }
+		c.Compact = func(j *CompactionJob) { job = j }
+	})
+	r.electAsLeader()
+	r.commitPayload(encodeTestBatch(1))
+	for ticks := 0; requestID == 0; ticks++ {
+		if ticks > testRetentionCheckTicks {
+			t.Fatal("the leader did not check whether compaction is due")
+		}
+		r.tickWithFollowerAcks(1)
+	}
+	r.queueForReplica(&RecheckRetentionSettings{Reply: &readErrorRecorder{}})
+	r.ackUntilIdle(r.runUntilIdle())
+	if job != nil {
+		t.Fatal("a job started before the settings were confirmed")
+	}
+	r.queueForReplica(&RetentionSettingsConfirmed{RequestID: requestID})
+	r.runUntilIdle()
+	if job == nil || job.Canceled() {
+		t.Error("no job is running after the settings were confirmed")
 	}
 }
 
