@@ -3,7 +3,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help build run test test-long test-race test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-page kafka-clients test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen demo bench compare compare-kafka compare-kafka-programs compare-restarts compare-compaction compare-nats compare-others power-cut test-compare chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
+.PHONY: help build run test test-long test-race test-deploy test-jaeger test-s3 test-kafka test-kafka-diff test-page kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen demo bench compare compare-kafka compare-kafka-programs compare-restarts compare-compaction compare-nats compare-others power-cut test-compare chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
 
 export PATH := $(PATH):/usr/local/go/bin
 # Tests, tools and what is shipped are built alike, so that what they share is compiled once: static, which the race detector
@@ -178,9 +178,24 @@ test-deploy: deps ## check deploy/ with the tools and types of systemd, Promethe
 test-jaeger: build deps bin/jaeger ## check the traces of three processes in a real Jaeger
 	JAEGER_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 5m -v ./test/jaeger $(ARGS)
 
-test-mirrormaker: build bin/kafka/mirror3.9 bin/kafka/mirror4.3 bin/kafka/server ## migrate topics from Apache Kafka 3.9 and 4.4 with MirrorMaker 2 (2 minutes; ARGS=-artifacts keeps the logs)
+APPS := $(patsubst test/%/pom.xml,bin/%,$(wildcard test/apps/*/pom.xml))
+MIRRORMAKER := bin/kafka/mirror3.9 bin/kafka/mirror4.3 bin/kafka/server
+
+test-apps: build $(APPS) $(MIRRORMAKER) ## run Kafka Streams and MirrorMaker 2 against three processes (3 minutes; ARGS='-run Streams -artifacts')
 	@test/tools/need java=default-jre-headless
-	MIRRORMAKER_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 15m -v ./test/mirrormaker $(ARGS)
+	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -p 1 -timeout 15m -v ./test/apps ./test/mirrormaker $(ARGS)
+
+# An application's classes and libraries. The directory gets its name only once it is complete.
+bin/apps/%: test/apps/%/pom.xml test/apps/%/Main.java
+	@test/tools/need mvn=maven javac=default-jdk-headless
+	@rm -rf $@ $@.new
+	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$@.new
+	javac -Xlint:all -Werror -cp '$@.new/*' -d $@.new $(<D)/Main.java
+	@mv $@.new $@
+
+test-mirrormaker: build $(MIRRORMAKER) ## migrate topics from Apache Kafka 3.9 and 4.4 with MirrorMaker 2 (2 minutes; ARGS=-artifacts keeps the logs)
+	@test/tools/need java=default-jre-headless
+	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 15m -v ./test/mirrormaker $(ARGS)
 
 bin/kafka/mirror%: test/tools/kafka/mirror%/pom.xml
 	@test/tools/need mvn=maven java=default-jre-headless

@@ -1,27 +1,18 @@
 package mirrormaker
 
 import (
+	"bytes"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/multiraftd/multiraftd/test/apachekafka"
+	"github.com/multiraftd/multiraftd/test/apps/harness"
 	"github.com/multiraftd/multiraftd/test/localcluster"
 	"github.com/multiraftd/multiraftd/test/testkit"
-)
-
-const (
-	nodeCount = 3
-	// waitTimeout allows for a JVM that starts on a busy machine.
-	waitTimeout = testkit.WaitTimeout(2 * time.Minute)
-	// smallJVM keeps the JVMs small and quick to start. It is passed in _JAVA_OPTIONS, which
-	// overrides the command line.
-	smallJVM = "-Xms64m -Xmx384m -XX:TieredStopAtLevel=1 -XX:-UseG1GC -XX:+UseSerialGC"
 )
 
 // testProperties follows the documented MirrorMaker configuration, and overrides it. The arguments
@@ -37,37 +28,36 @@ sync.topic.configs.interval.seconds = 1
 sync.group.offsets.interval.seconds = 1
 emit.checkpoints.interval.seconds = 1
 multiraftd.offset.flush.interval.ms = 1000
+kafka.plugin.discovery = service_load
+multiraftd.plugin.discovery = service_load
 `
 
 // fixture is a Kafka broker, a multiraftd cluster, and the MirrorMaker process between them.
 type fixture struct {
 	dir            string // holds the data and logs of all processes
 	mirrorMakerLib string // holds MirrorMaker's JAR files
-	mirrorMaker    *localcluster.Process
-	source, target *kafkaClient
+	mirrorMaker    *harness.JVM
+	source, target kafkaClient
 	cluster        *localcluster.Cluster
 }
 
 // newFixture starts Kafka and multiraftd, but not MirrorMaker. brokerLib and mirrorMakerLib name
 // directories of JAR files in bin/kafka.
 func newFixture(t *testing.T, brokerLib, mirrorMakerLib string) *fixture {
-	bin := os.Getenv("MIRRORMAKER_TEST_BIN")
-	if bin == "" {
-		t.Skip("run make test-mirrormaker, which downloads Kafka and passes its path")
-	}
-	t.Setenv("_JAVA_OPTIONS", smallJVM)
+	bin := harness.BinDir(t)
 	f := &fixture{dir: t.ArtifactDir(), mirrorMakerLib: filepath.Join(bin, "kafka", mirrorMakerLib)}
-	f.startKafka(t, filepath.Join(bin, "kafka", brokerLib))
-	f.startMultiraftd(t, bin)
-	testkit.Eventually(t, "Kafka accepts requests", func() error { return f.source.Ping(t.Context()) }, waitTimeout)
+	broker := f.startKafka(t, filepath.Join(bin, "kafka", brokerLib))
+	// Topic auto-creation is enabled by default, so MirrorMaker's producer can trigger it.
+	f.cluster, f.target.Client = harness.StartCluster(t, f.dir)
+	broker.WaitUntil(t, "Kafka accepts requests", func() error { return f.source.Ping(t.Context()) })
 	return f
 }
 
-func (f *fixture) startKafka(t *testing.T, lib string) {
+func (f *fixture) startKafka(t *testing.T, lib string) *harness.JVM {
 	port, err := localcluster.FreePorts(2)
 	testkit.Must(t, err)
 	servers := &apachekafka.Servers{
-		Lib: lib, Dir: f.dir, Data: t.TempDir(),
+		Lib: lib, Dir: f.dir, Data: t.TempDir(), JVMOptions: harness.JVMOptions,
 		Brokers:     []string{fmt.Sprintf("127.0.0.1:%d", port)},
 		Controllers: []string{fmt.Sprintf("127.0.0.1:%d", port+1)},
 		Settings: []string{"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1",
@@ -78,26 +68,9 @@ func (f *fixture) startKafka(t *testing.T, lib string) {
 	testkit.Must(t, servers.Format(testkit.Context(t)))
 	process, err := servers.Start(0, f.logFile("kafka"))
 	testkit.Must(t, err)
-	f.killOnCleanup(t, "kafka", process)
-	f.source = newKafkaClient(t, servers.Brokers)
-}
-
-// startMultiraftd leaves topic auto-creation enabled, so MirrorMaker's producer can trigger it.
-func (f *fixture) startMultiraftd(t *testing.T, bin string) {
-	port, err := localcluster.FreePorts(nodeCount)
-	testkit.Must(t, err)
-	var addrs []string
-	flags := map[int][]string{}
-	for i := range nodeCount {
-		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", port+i))
-		flags[i+1] = []string{"--kafka-addr", addrs[i]}
-	}
-	f.cluster, err = localcluster.New(localcluster.Config{Bin: bin, Dir: f.dir, Nodes: nodeCount, NodeFlags: flags})
-	testkit.Must(t, err)
-	t.Cleanup(func() { testkit.Must(t, f.cluster.Close()) })
-	testkit.Must(t, f.cluster.StartAll())
-	testkit.Must(t, f.cluster.Healthy(testkit.Context(t)))
-	f.target = newKafkaClient(t, addrs)
+	broker := harness.AdoptJVM(t, process, f.logFile("kafka"))
+	f.source.Client = harness.NewClient(t, servers.Brokers)
+	return broker
 }
 
 var propertiesBlock = regexp.MustCompile("(?s)```properties\n(.*?)```")
@@ -109,38 +82,12 @@ func (f *fixture) startMirrorMaker(t *testing.T) {
 	if documented == nil {
 		t.Fatal("docs/coming-from-kafka.md has no properties block")
 	}
-	properties := fmt.Appendf(documented[1], testProperties, strings.Join(f.source.addrs, ","), strings.Join(f.target.addrs, ","))
+	// The documented configuration excludes rejectedSetting, but one test needs it to be copied.
+	properties := bytes.Replace(documented[1], []byte(", "+rejectedSetting), nil, 1)
+	properties = fmt.Appendf(properties, testProperties, strings.Join(f.source.Addrs, ","), strings.Join(f.target.Addrs, ","))
 	file := filepath.Join(f.dir, "mirrormaker.properties")
 	testkit.Must(t, os.WriteFile(file, properties, 0o644))
-	cmd := exec.Command("java", "-cp", filepath.Join(f.mirrorMakerLib, "*"), "-Dorg.slf4j.simpleLogger.showDateTime=true",
-		"org.apache.kafka.connect.mirror.MirrorMaker", file)
-	f.mirrorMaker, err = localcluster.StartProcess(cmd, f.logFile("mirrormaker"))
-	testkit.Must(t, err)
-	f.killOnCleanup(t, "mirrormaker", f.mirrorMaker)
-}
-
-// waitForMirrorMaker waits until check returns nil. It ends the test early if MirrorMaker exits.
-func (f *fixture) waitForMirrorMaker(t *testing.T, what string, check func() error) {
-	t.Helper()
-	testkit.Eventually(t, what, func() error {
-		if !f.mirrorMaker.Running() {
-			t.Fatalf("MirrorMaker exited while the test waited until %s", what)
-		}
-		return check()
-	}, waitTimeout)
-}
-
-func (f *fixture) killOnCleanup(t *testing.T, name string, process *localcluster.Process) {
-	t.Cleanup(func() {
-		if !process.Running() {
-			t.Errorf("%s exited before the end of the test", name)
-		} else if _, err := process.Kill(); err != nil {
-			t.Error(err)
-		}
-		if t.Failed() {
-			t.Logf("the end of the %s log (ARGS=-artifacts keeps all logs):\n%s", name, localcluster.ReadLogTail(f.logFile(name)))
-		}
-	})
+	f.mirrorMaker = harness.StartJVM(t, f.logFile("mirrormaker"), f.mirrorMakerLib, "org.apache.kafka.connect.mirror.MirrorMaker", file)
 }
 
 func (f *fixture) logFile(name string) string { return filepath.Join(f.dir, name+".log") }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/multiraftd/multiraftd/test/apps/harness"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -21,6 +22,8 @@ const (
 	// largeValueBytes is above Kafka's default max.message.bytes and below --record-bytes-max.
 	largeValueBytes = 2 << 20
 	consumerGroup   = "billing"
+	// Kafka accepts the value true for this setting, and multiraftd does not.
+	rejectedSetting = "unclean.leader.election.enable"
 	// These are the values of the codec and the timestamp type in a batch's attributes.
 	codecLZ4      = 3
 	logAppendTime = 1
@@ -51,7 +54,7 @@ func TestMirrorMaker(t *testing.T) {
 		t.Run(kafka.version, func(t *testing.T) {
 			m := &migration{fixture: newFixture(t, kafka.brokerLib, kafka.mirrorMakerLib), produced: map[string][]*kgo.Record{}}
 			for _, topic := range initialTopics {
-				m.source.createTopic(t, topic)
+				m.source.CreateTopic(t, topic.name, topic.partitions, topic.settings)
 				m.produceToAllPartitions(t, topic)
 			}
 			m.produce(t, &kgo.Record{Topic: large.name, Value: bytes.Repeat([]byte("x"), largeValueBytes)})
@@ -65,6 +68,9 @@ func TestMirrorMaker(t *testing.T) {
 				t.Run("ChangedSettings", m.testChangedSettings) &&
 				t.Run("AddedPartitions", m.testAddedPartitions) &&
 				t.Run("RejectedSetting", m.testRejectedSetting) &&
+				t.Run("CompactedTopics", m.testCompactedTopics) &&
+				t.Run("CompactedInternalTopics", m.testCompactedInternalTopics) &&
+				t.Run("Restart", m.testRestart) &&
 				t.Run("NodeLogs", m.testNodeLogs)
 		})
 	}
@@ -85,14 +91,10 @@ func (m *migration) testRecords(t *testing.T) {
 // testCommittedOffsets checks that a group that has read a whole partition in Kafka continues after
 // the last copied record in multiraftd.
 func (m *migration) testCommittedOffsets(t *testing.T) {
+	m.source.commitOffset(t, consumerGroup, orders.name, m.sourceEnd(orders))
 	copies := m.target.consume(t, orders.name, len(m.produced[orders.name]))[0]
-	want := copies[recordsPerPartition-1].Offset + 1
-	m.waitForMirrorMaker(t, "the committed offset is copied", func() error {
-		got, err := m.target.committedOffset(t.Context(), consumerGroup, orders.name)
-		if err == nil && got != want {
-			return fmt.Errorf("the offset is %d, want %d", got, want)
-		}
-		return err
+	m.mirrorMaker.WaitUntil(t, "the committed offset is copied", func() error {
+		return m.target.CheckCommittedOffset(t.Context(), consumerGroup, orders.name, 0, copies[len(copies)-1].Offset+1)
 	})
 }
 
@@ -116,7 +118,7 @@ func (m *migration) testChangedSettings(t *testing.T) {
 
 func (m *migration) testAddedPartitions(t *testing.T) {
 	grown := topic{"grown", 2, settings{"retention.ms": "-1"}}
-	m.source.createTopic(t, grown)
+	m.source.CreateTopic(t, grown.name, grown.partitions, grown.settings)
 	m.produceToAllPartitions(t, grown)
 	m.waitForTopic(t, grown)
 	m.checkRecords(t, grown)
@@ -131,35 +133,39 @@ func (m *migration) testAddedPartitions(t *testing.T) {
 // testRejectedSetting checks that MirrorMaker's producer does not auto-create a topic that
 // MirrorMaker failed to create, and that the topic is copied once its settings are corrected.
 func (m *migration) testRejectedSetting(t *testing.T) {
-	rejected := topic{"windows", 2, settings{"cleanup.policy": "compact,delete", "retention.ms": "-1"}}
-	m.source.createTopic(t, rejected)
+	rejected := topic{"unclean", 2, settings{rejectedSetting: "true", "retention.ms": "-1"}}
+	m.source.CreateTopic(t, rejected.name, rejected.partitions, rejected.settings)
 	m.produceToAllPartitions(t, rejected)
-	m.waitForMirrorMaker(t, "MirrorMaker's producer has requested the topic", func() error {
+	m.mirrorMaker.WaitUntil(t, "MirrorMaker's producer has requested the topic", func() error {
 		if m.findInLog(t, "mirrormaker", `\[Producer .*\b`+rejected.name+`=UNKNOWN_TOPIC_OR_PARTITION`) == "" {
 			return errors.New("the producer has not logged UNKNOWN_TOPIC_OR_PARTITION for the topic")
 		}
 		return nil
 	})
-	if _, err := m.target.describePartitions(testkit.Context(t), rejected.name); !errors.Is(err, kerr.UnknownTopicOrPartition) {
+	if _, err := m.target.DescribePartitions(testkit.Context(t), rejected.name); !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		t.Fatalf("describing the topic returned %v, want UNKNOWN_TOPIC_OR_PARTITION", err)
 	}
 	if blocked := m.blockedTopics(t); !strings.Contains(blocked, rejected.name) {
 		t.Fatalf("the topic is not in the list of blocked names:\n%s", blocked)
 	}
 
-	rejected.settings["cleanup.policy"] = "delete"
+	delete(rejected.settings, rejectedSetting)
 	m.source.replaceSettings(t, rejected)
 	m.waitForTopic(t, rejected)
 	m.checkRecords(t, rejected)
 }
 
 func (m *migration) testNodeLogs(t *testing.T) {
-	testkit.Must(t, m.cluster.UnexpectedExitError())
-	for id := 1; id <= nodeCount; id++ {
+	for id := 1; id <= harness.NodeCount; id++ {
 		if line := m.findInLog(t, fmt.Sprint("node", id), `.*never connected to an advertised address.*`); line != "" {
 			t.Errorf("node %d logged: %s", id, line)
 		}
 	}
+}
+
+// sourceEnd returns the end offset in Kafka of a topic whose partitions have equally many records.
+func (m *migration) sourceEnd(topic topic) int64 {
+	return int64(len(m.produced[topic.name])) / int64(topic.partitions)
 }
 
 func (m *migration) produceToAllPartitions(t *testing.T, topic topic) {
@@ -183,7 +189,7 @@ func (m *migration) produce(t *testing.T, records ...*kgo.Record) {
 		m.produced[record.Topic] = append(m.produced[record.Topic], record)
 	}
 	// A new producer has the current partition counts.
-	producer := newKafkaClient(t, m.source.addrs)
+	producer := harness.NewClient(t, m.source.Addrs)
 	testkit.Must(t, producer.ProduceSync(testkit.Context(t), records...).FirstErr())
 }
 
@@ -192,15 +198,15 @@ func (m *migration) waitForTopic(t *testing.T, want topic) {
 	t.Helper()
 	retention := settings{"retention.ms": "604800000", "retention.bytes": "-1"} // multiraftd's defaults
 	maps.Copy(retention, want.settings)
-	m.waitForMirrorMaker(t, "topic "+want.name+" is copied", func() error {
-		partitions, err := m.target.describePartitions(t.Context(), want.name)
+	m.mirrorMaker.WaitUntil(t, "topic "+want.name+" is copied", func() error {
+		partitions, err := m.target.DescribePartitions(t.Context(), want.name)
 		if err != nil {
 			return err
 		}
-		if len(partitions) != int(want.partitions) || len(partitions[0].Replicas) != nodeCount {
-			return fmt.Errorf("the partitions are %+v, want %d with %d replicas", partitions, want.partitions, nodeCount)
+		if len(partitions) != int(want.partitions) || len(partitions[0].Replicas) != harness.NodeCount {
+			return fmt.Errorf("the partitions are %+v, want %d with %d replicas", partitions, want.partitions, harness.NodeCount)
 		}
-		explicit, effective, err := m.target.describeSettings(t.Context(), want.name)
+		explicit, effective, err := m.target.DescribeSettings(t.Context(), want.name)
 		if err != nil {
 			return err
 		}

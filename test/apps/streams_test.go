@@ -1,0 +1,253 @@
+package apps
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/test/apps/harness"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+const (
+	applicationID = "collector"
+	// streams/Main.java defines these names. Each store has an output topic of the same name.
+	eventsTopic  = "events"
+	totalsStore  = "totals"
+	windowsStore = "windows"
+	deleteEvent  = "delete"
+
+	partitionCount = 3
+	keyCount       = 300
+	windowCount    = 3
+	updatesMax     = 20 // per key and window, before the kill
+)
+
+// streamsProperties takes the application ID, the bootstrap servers and the state directory.
+const streamsProperties = `
+application.id = %s
+bootstrap.servers = %s
+state.dir = %s
+default.key.serde = org.apache.kafka.common.serialization.Serdes$StringSerde
+default.value.serde = org.apache.kafka.common.serialization.Serdes$StringSerde
+commit.interval.ms = 200
+session.timeout.ms = 10000
+
+# Write every update to the changelogs, and compact them within seconds.
+statestore.cache.max.bytes = 0
+topic.max.compaction.lag.ms = 2000
+topic.delete.retention.ms = 1000
+`
+
+var cleanupPolicyByStore = map[string]string{totalsStore: "compact", windowsStore: "compact,delete"}
+
+func changelogOf(store string) string { return applicationID + "-" + store + "-changelog" }
+
+// TestStreamsRestoresState checks that a Kafka Streams application restores its state from
+// compacted changelogs, after it and a broker were killed and its local state was deleted.
+//
+// The state consists of sets of event IDs, so processing an event again changes nothing. The early
+// events are deleted from the input before the kill, so only the changelogs can supply their IDs.
+// The last events make the application output the whole set of every key and window. A lost or
+// outdated value then lacks IDs, and a deleted key that has come back has too many.
+func TestStreamsRestoresState(t *testing.T) {
+	dir := t.ArtifactDir()
+	cluster, client := harness.StartCluster(t, dir)
+	for _, topic := range []string{eventsTopic, totalsStore, windowsStore} {
+		client.CreateTopic(t, topic, partitionCount, nil)
+	}
+	s := newStreamsTest(client, dir, t.TempDir())
+	s.startApplication(t)
+
+	// Keys get different numbers of updates, so the surviving records have gaps between them.
+	for update := range updatesMax {
+		s.addEvents(t, func(key int) bool { return key%updatesMax >= update })
+	}
+	s.deleteKeys(t, func(key int) bool { return key%7 == 0 })
+	// Compaction keeps a partition's last record, so that record must not be a tombstone.
+	s.addEvents(t, func(key int) bool { return key >= 1 && key <= partitionCount })
+	s.waitUntilProcessed(t)
+	s.checkCleanupPolicies(t)
+	s.waitUntilCompacted(t)
+	s.deleteProcessedEvents(t)
+
+	// The application may have processed any part of these events when it is killed.
+	leader, _, err := cluster.Leader(testkit.Context(t), changelogOf(windowsStore), 0)
+	testkit.Must(t, err)
+	s.addEvents(t, func(key int) bool { return key%2 == 1 })
+	s.application.Kill(t)
+	_, err = cluster.Kill(leader)
+	testkit.Must(t, err)
+	testkit.Must(t, os.RemoveAll(s.stateDir))
+
+	// The broker stays down, so a replica that did not run the compaction serves its result.
+	s.startApplication(t)
+	s.addEvents(t, func(int) bool { return true })
+	s.waitUntilProcessed(t)
+	s.checkOutput(t)
+	s.waitUntilCompacted(t)
+
+	testkit.Must(t, cluster.Start(leader))
+	testkit.Must(t, cluster.Healthy(testkit.Context(t)))
+}
+
+// streamsTest runs the application in streams/Main.java, and models its state.
+type streamsTest struct {
+	client        *harness.Client
+	dir, stateDir string
+	application   *harness.JVM
+
+	firstWindow time.Time
+	eventCount  int
+	inputEnds   [partitionCount]int64
+	// wantIDs holds the expected event IDs, by store and by key of the store's output topic.
+	wantIDs map[string]map[string][]string
+}
+
+func newStreamsTest(client *harness.Client, dir, stateDir string) *streamsTest {
+	return &streamsTest{client: client, dir: dir, stateDir: stateDir,
+		firstWindow: time.Now().Truncate(time.Minute).Add(-windowCount * time.Minute),
+		wantIDs:     map[string]map[string][]string{totalsStore: {}, windowsStore: {}}}
+}
+
+func (s *streamsTest) startApplication(t *testing.T) {
+	t.Helper()
+	file := filepath.Join(s.dir, "streams.properties")
+	properties := fmt.Appendf(nil, streamsProperties, applicationID, strings.Join(s.client.Addrs, ","), s.stateDir)
+	testkit.Must(t, os.WriteFile(file, properties, 0o644))
+	s.application = harness.StartJVM(t, filepath.Join(s.dir, "streams.log"), filepath.Join(harness.BinDir(t), "apps", "streams"), "Main", file)
+}
+
+// addEvents produces one event with a new ID for each selected key in each window.
+func (s *streamsTest) addEvents(t *testing.T, selected func(key int) bool) {
+	t.Helper()
+	var events []*kgo.Record
+	for key := range keyCount {
+		if !selected(key) {
+			continue
+		}
+		for window := range windowCount {
+			s.eventCount++
+			id := fmt.Sprintf("%06d", s.eventCount) // The application sorts IDs as strings.
+			event := s.newEvent(key, window, id)
+			events = append(events, event)
+			s.expectID(totalsStore, string(event.Key), id)
+			s.expectID(windowsStore, fmt.Sprintf("%s@%d", event.Key, event.Timestamp.UnixMilli()), id)
+		}
+	}
+	s.produce(t, events)
+}
+
+func (s *streamsTest) expectID(store, key, id string) {
+	s.wantIDs[store][key] = append(s.wantIDs[store][key], id)
+}
+
+// deleteKeys makes the application delete the selected keys from the totals store.
+func (s *streamsTest) deleteKeys(t *testing.T, selected func(key int) bool) {
+	t.Helper()
+	var events []*kgo.Record
+	for key := range keyCount {
+		if selected(key) {
+			event := s.newEvent(key, 0, deleteEvent)
+			events = append(events, event)
+			delete(s.wantIDs[totalsStore], string(event.Key))
+		}
+	}
+	s.produce(t, events)
+}
+
+// newEvent returns an event whose timestamp is the start of a window.
+func (s *streamsTest) newEvent(key, window int, value string) *kgo.Record {
+	return &kgo.Record{Topic: eventsTopic, Partition: int32(key % partitionCount), Key: fmt.Appendf(nil, "key%d", key),
+		Value: []byte(value), Timestamp: s.firstWindow.Add(time.Duration(window) * time.Minute)}
+}
+
+func (s *streamsTest) produce(t *testing.T, events []*kgo.Record) {
+	t.Helper()
+	testkit.Must(t, s.client.ProduceSync(testkit.Context(t), events...).FirstErr())
+	for _, event := range events {
+		s.inputEnds[event.Partition] = event.Offset + 1
+	}
+}
+
+// waitUntilProcessed waits until the application has committed all events. It commits an event only
+// after the resulting changelog and output records are acknowledged.
+func (s *streamsTest) waitUntilProcessed(t *testing.T) {
+	t.Helper()
+	for partition, end := range s.inputEnds {
+		s.application.WaitUntil(t, "all events are processed", func() error {
+			return s.client.CheckCommittedOffset(t.Context(), applicationID, eventsTopic, int32(partition), end)
+		})
+	}
+}
+
+func (s *streamsTest) checkCleanupPolicies(t *testing.T) {
+	t.Helper()
+	for store, want := range cleanupPolicyByStore {
+		settings, _, err := s.client.DescribeSettings(testkit.Context(t), changelogOf(store))
+		testkit.Must(t, err)
+		if got := settings["cleanup.policy"]; got != want {
+			t.Fatalf("%s has cleanup.policy %q, want %q", changelogOf(store), got, want)
+		}
+	}
+}
+
+// waitUntilCompacted waits until each changelog has gaps, and only as many records as its store has
+// keys. No outdated value and no tombstone is left then.
+func (s *streamsTest) waitUntilCompacted(t *testing.T) {
+	t.Helper()
+	for store, want := range s.wantIDs {
+		s.application.WaitUntil(t, changelogOf(store)+" is compacted", func() error {
+			got, err := s.client.ReadTopic(t.Context(), changelogOf(store))
+			if err != nil {
+				return err
+			}
+			if len(got.Records) != len(want) || got.Removed == 0 {
+				return fmt.Errorf("%d records are left and %d are removed, want %d left", len(got.Records), got.Removed, len(want))
+			}
+			t.Logf("%s: %d records are left and %d are removed", changelogOf(store), len(got.Records), got.Removed)
+			return nil
+		})
+	}
+}
+
+// deleteProcessedEvents empties the input topic, so that the application cannot rebuild lost state
+// by reading the input again.
+func (s *streamsTest) deleteProcessedEvents(t *testing.T) {
+	t.Helper()
+	for partition, end := range s.inputEnds {
+		req := kmsg.NewPtrDeleteRecordsRequest()
+		req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: eventsTopic,
+			Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: int32(partition), Offset: end}}}}
+		resp, err := req.RequestWith(testkit.Context(t), s.client)
+		testkit.Must(t, err)
+		testkit.Must(t, kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
+	}
+}
+
+// checkOutput compares the last output for every key with the model.
+func (s *streamsTest) checkOutput(t *testing.T) {
+	t.Helper()
+	for store, wantIDs := range s.wantIDs {
+		output, err := s.client.ReadTopic(t.Context(), store)
+		testkit.Must(t, err)
+		got := output.LatestValues()
+		for _, key := range slices.Sorted(maps.Keys(wantIDs)) {
+			if want := strings.Join(wantIDs[key], " "); got[key] != want {
+				t.Fatalf("%s of store %s has the event IDs [%s], want [%s]", key, store, got[key], want)
+			}
+		}
+		if len(got) != len(wantIDs) {
+			t.Fatalf("store %s has %d keys, want %d", store, len(got), len(wantIDs))
+		}
+	}
+}

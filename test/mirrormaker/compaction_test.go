@@ -1,0 +1,190 @@
+package mirrormaker
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/multiraftd/multiraftd/test/apps/harness"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// offsetsTopic stores how far MirrorMaker has copied each partition.
+const offsetsTopic = "mm2-offsets.kafka.internal"
+
+// internalTopics lists the topics in multiraftd that MirrorMaker reads when it starts.
+var internalTopics = []string{offsetsTopic, "mm2-configs.kafka.internal", "mm2-status.kafka.internal", "kafka.checkpoints.internal"}
+
+// testCompactedTopics checks that compacted topics arrive with their settings and tombstones, and
+// that the settings take effect in multiraftd.
+func (m *migration) testCompactedTopics(t *testing.T) {
+	topics := []topic{
+		// The compact policy alone ignores retention.ms, so no record may expire.
+		{"profiles", 2, settings{"cleanup.policy": "compact", "retention.ms": "1", "max.compaction.lag.ms": "2000",
+			"min.compaction.lag.ms": "500", "min.cleanable.dirty.ratio": "0.01", "delete.retention.ms": "172800000"}},
+		{"windows", 3, settings{"cleanup.policy": "compact,delete", "retention.ms": "259200000", "max.compaction.lag.ms": "2000",
+			"compression.type": "lz4"}},
+	}
+	for _, topic := range topics {
+		m.source.CreateTopic(t, topic.name, topic.partitions, topic.settings)
+		m.produceToAllPartitions(t, topic)
+	}
+	// The first values arrive before they are replaced, so Kafka's compaction cannot remove them.
+	for _, topic := range topics {
+		m.waitForTopic(t, topic)
+		m.checkRecords(t, topic)
+	}
+	for _, topic := range topics {
+		want := m.updateAndDeleteKeys(t, topic)
+		m.waitForCompactedRecords(t, topic, want)
+
+		topic.settings["delete.retention.ms"] = "0"
+		m.source.replaceSettings(t, topic)
+		m.waitForTopic(t, topic)
+		m.waitForCompactedRecords(t, topic, slices.DeleteFunc(want, func(r *kgo.Record) bool { return r.Value == nil }))
+	}
+	// MirrorMaker sends all settings every second, and only logs a request that fails.
+	if lines := m.findInLog(t, "mirrormaker", `Could not alter configuration.*\n.*TimeoutException.*`); lines != "" {
+		t.Errorf("MirrorMaker logged: %s", lines)
+	}
+}
+
+// updateAndDeleteKeys deletes a third of a topic's keys in Kafka and updates another third. It
+// returns the latest record of every key.
+func (m *migration) updateAndDeleteKeys(t *testing.T, topic topic) []*kgo.Record {
+	t.Helper()
+	var unchanged, tombstones, updates []*kgo.Record
+	for i, old := range m.produced[topic.name] {
+		record := &kgo.Record{Topic: topic.name, Partition: old.Partition, Key: old.Key}
+		switch i % 3 {
+		case 0:
+			unchanged = append(unchanged, old)
+		case 1:
+			tombstones = append(tombstones, record)
+		case 2:
+			record.Value = fmt.Appendf(nil, "updated value %d", i)
+			updates = append(updates, record)
+		}
+	}
+	// The updates come last, because compaction keeps a tombstone that ends a partition.
+	testkit.Must(t, m.source.ProduceSync(testkit.Context(t), slices.Concat(tombstones, updates)...).FirstErr())
+	return slices.Concat(unchanged, tombstones, updates)
+}
+
+// waitForCompactedRecords waits until a topic in multiraftd has gaps and only the wanted records.
+func (m *migration) waitForCompactedRecords(t *testing.T, topic topic, want []*kgo.Record) {
+	t.Helper()
+	m.mirrorMaker.WaitUntil(t, "topic "+topic.name+" is compacted", func() error {
+		got, err := m.target.ReadTopic(t.Context(), topic.name)
+		if err == nil && (got.Removed == 0 || formatRecords(got.Records) != formatRecords(want)) {
+			return fmt.Errorf("%d records are removed, and these are left:\n%s\nwant:\n%s", got.Removed, formatRecords(got.Records), formatRecords(want))
+		}
+		return err
+	})
+}
+
+// formatRecords returns one line for each record, in sorted order.
+func formatRecords(records []*kgo.Record) string {
+	var lines []string
+	for _, r := range records {
+		lines = append(lines, fmt.Sprintf("partition %d, key %q, value %q, tombstone %t", r.Partition, r.Key, r.Value, r.Value == nil))
+	}
+	slices.Sort(lines)
+	return strings.Join(lines, "\n")
+}
+
+// testCompactedInternalTopics checks that multiraftd compacts MirrorMaker's own topics.
+func (m *migration) testCompactedInternalTopics(t *testing.T) {
+	// The earlier steps have replaced task configurations and statuses, by adding topics. These
+	// calls replace the stored offsets and the checkpoint of one topic.
+	m.waitForStoredOffsets(t, orders)
+	m.produceToAllPartitions(t, orders)
+	m.waitForStoredOffsets(t, orders)
+	m.testCommittedOffsets(t)
+
+	// By default, the records of the last 10 minutes are not compacted.
+	for _, name := range internalTopics {
+		explicit, _, err := m.target.DescribeSettings(testkit.Context(t), name)
+		testkit.Must(t, err)
+		explicit["max.compaction.lag.ms"] = "2000"
+		m.target.replaceSettings(t, topic{name: name, settings: explicit})
+	}
+	for _, name := range internalTopics {
+		m.mirrorMaker.WaitUntil(t, "topic "+name+" is compacted", func() error {
+			got, err := m.target.ReadTopic(t.Context(), name)
+			if err == nil && got.Removed == 0 {
+				return errors.New("the topic has no gap")
+			}
+			return err
+		})
+	}
+}
+
+// waitForStoredOffsets waits until MirrorMaker has recorded that it has copied all of a topic.
+func (m *migration) waitForStoredOffsets(t *testing.T, topic topic) {
+	t.Helper()
+	want := map[int32]int64{}
+	for partition := range topic.partitions {
+		want[partition] = m.sourceEnd(topic) - 1
+	}
+	m.mirrorMaker.WaitUntil(t, "the offsets of topic "+topic.name+" are stored", func() error {
+		contents, err := m.target.ReadTopic(t.Context(), offsetsTopic)
+		if err != nil {
+			return err
+		}
+		if got := parseStoredOffsets(t, contents, topic.name); !maps.Equal(got, want) {
+			return fmt.Errorf("the offsets by partition are %v, want %v", got, want)
+		}
+		return nil
+	})
+}
+
+// parseStoredOffsets returns the offset of the last copied record in each partition of a topic.
+func parseStoredOffsets(t *testing.T, contents harness.Contents, name string) map[int32]int64 {
+	t.Helper()
+	offsets := map[int32]int64{}
+	for key, value := range contents.LatestValues() {
+		var connector string
+		var position struct {
+			Topic     string
+			Partition int32
+			Offset    int64
+		}
+		testkit.Must(t, json.Unmarshal([]byte(key), &[]any{&connector, &position}))
+		testkit.Must(t, json.Unmarshal([]byte(value), &position))
+		if connector == "MirrorSourceConnector" && position.Topic == name {
+			offsets[position.Partition] = position.Offset
+		}
+	}
+	return offsets
+}
+
+// testRestart checks that a killed MirrorMaker continues from its compacted internal topics. If it
+// had lost a stored offset, it would copy that partition again from the start.
+func (m *migration) testRestart(t *testing.T) {
+	m.mirrorMaker.Kill(t)
+	oldKeys := map[string]bool{}
+	for _, record := range m.produced[orders.name] {
+		oldKeys[string(record.Key)] = true
+	}
+	countOldRecords := func() int {
+		contents, err := m.target.ReadTopic(t.Context(), orders.name)
+		testkit.Must(t, err)
+		return len(slices.DeleteFunc(contents.Records, func(r *kgo.Record) bool { return !oldKeys[string(r.Key)] }))
+	}
+	before := countOldRecords()
+
+	m.produceToAllPartitions(t, orders)
+	m.startMirrorMaker(t)
+	m.waitForStoredOffsets(t, orders)
+	m.target.consume(t, orders.name, len(m.produced[orders.name])) // fails unless all new records arrive
+	if after := countOldRecords(); after != before {
+		t.Fatalf("MirrorMaker copied %d records again after its restart", after-before)
+	}
+}
