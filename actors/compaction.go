@@ -29,7 +29,7 @@ type CompactionJob struct {
 	Group     raftcore.GroupID
 	Replica   *actor.PID
 	Voters    []raftcore.NodeID
-	Policy    compaction.Policy // confirmed to be current when the job was created
+	Policy    compaction.Policy // the replica cancels the job if the policy changes
 	NowMillis int64             // the voters' agreed time when the job was created
 
 	canceled, finished atomic.Bool
@@ -86,6 +86,12 @@ type compactionScheduler struct {
 	// group awake, so that a pass that follows immediately does not wait for a quiesced leader.
 	inPass bool
 
+	// unconfirmed holds commands that wait until the leader has confirmed its settings. The pass
+	// pauses instead of ending, because a tool may send the same settings more often than a pass
+	// can complete.
+	unconfirmed      *ProposeReplacement
+	unconfirmedTicks int
+
 	pending            *ProposeReplacement // the commands in progress, or nil
 	answered, accepted int                 // how many of them have a result, and took effect
 	lastAppliedAt      raftcore.Index      // the last of their entries that was applied, or 0
@@ -95,6 +101,9 @@ type compactionScheduler struct {
 // advanceTicks creates a job if the partition may need a pass. It checks once per election timeout,
 // because a busy partition can grow by hundreds of megabytes between two retention checks.
 func (c *compactionScheduler) advanceTicks(ticks int) {
+	if c.unconfirmedTicks += ticks; c.unconfirmed != nil && c.unconfirmedTicks > c.cfg.MinuteTicks {
+		c.cancelJob() // free the cleaner for other partitions
+	}
 	if c.ticksUntilCheck -= ticks; c.ticksUntilCheck > 0 {
 		return
 	}
@@ -109,7 +118,7 @@ func (c *compactionScheduler) advanceTicks(ticks int) {
 	}
 	s, now := records.Summary(), c.timeFromVoterClocks()
 	isClean := s.DirtyStart() == s.HighWatermark && !records.HasTombstonesToExpire()
-	if isClean || !now.Agreed || !c.needsNewJob(s.RowBytes, now.Millis) || !c.settingsChecker.checkOrRequestConfirmation() {
+	if isClean || !now.Agreed || !c.needsNewJob(s.RowBytes, now.Millis) {
 		return
 	}
 	c.job = &CompactionJob{Group: c.cfg.Group, Replica: c.selfPID, Voters: c.cfg.Board.Load().Voters, Policy: c.cfg.Compaction, NowMillis: now.Millis}
@@ -124,12 +133,12 @@ func (c *compactionScheduler) needsNewJob(rowBytes, nowMillis int64) bool {
 	return c.job.finished.Load() && (nowMillis >= c.job.recheckAtMillis.Load() || rowBytes-c.rowBytesAtJob >= c.cfg.Compaction.RecheckBytes())
 }
 
-// cancelJob abandons the current job, because the leadership or the settings may have changed. A
+// cancelJob abandons the current job, because the leadership or the policy has changed. A
 // command that is already proposed still completes.
 func (c *compactionScheduler) cancelJob() {
 	if c.job != nil {
 		c.job.canceled.Store(true)
-		c.job, c.inPass = nil, false
+		c.job, c.inPass, c.unconfirmed = nil, false, nil
 	}
 }
 
@@ -141,7 +150,16 @@ func (c *compactionScheduler) setPolicy(p compaction.Policy) {
 }
 
 func (c *compactionScheduler) propose(m *ProposeReplacement) {
-	if m.Job != c.job {
+	if m.Job == c.job {
+		c.unconfirmed, c.unconfirmedTicks, c.inPass = m, 0, true
+		c.proposeIfConfirmed()
+	}
+}
+
+// proposeIfConfirmed proposes the waiting commands, unless the job's policy may be out of date.
+func (c *compactionScheduler) proposeIfConfirmed() {
+	m := c.unconfirmed
+	if m == nil || !c.settingsChecker.checkOrRequestConfirmation() {
 		return
 	}
 	// The timestamp of the entry that completes a pass starts the retention of tombstones.
@@ -149,7 +167,7 @@ func (c *compactionScheduler) propose(m *ProposeReplacement) {
 		c.cancelJob()
 		return
 	}
-	c.pending, c.answered, c.accepted, c.lastAppliedAt, c.inPass = m, 0, 0, 0, true
+	c.pending, c.answered, c.accepted, c.lastAppliedAt, c.unconfirmed = m, 0, 0, 0, nil
 	for _, payload := range m.Payloads {
 		c.proposer.queuedProposals = append(c.proposer.queuedProposals, &Propose{Payload: payload, Reply: c, Term: c.leaderTerm, isReplacement: true})
 	}

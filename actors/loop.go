@@ -219,6 +219,7 @@ func (r *Replica) updateLeadership() {
 	r.leaderTerm, r.proposer.awaitingVoterClocks, r.proposer.ticksAwaitingVoterClocks = leading, false, 0
 	r.quiescence.mustTickBeforeQuiescing = true
 	r.settingsChecker.invalidate()
+	r.compaction.cancelJob()
 	r.groupCoordinator.deactivate(ErrOutcomeUnknown)
 	if leading != 0 {
 		r.campaigner.campaignAttemptsLeft = 0

@@ -78,7 +78,6 @@ func (s *retentionSettingsChecker) checkOrRequestConfirmation() bool {
 
 func (s *retentionSettingsChecker) invalidate() {
 	s.settingsConfirmed, s.requestInFlight = false, false
-	s.compaction.cancelJob()
 }
 
 // onSettingsConfirmed handles RetentionSettingsConfirmed. It marks the retention settings as
@@ -86,16 +85,14 @@ func (s *retentionSettingsChecker) invalidate() {
 func (s *retentionSettingsChecker) onSettingsConfirmed(requestID uint64) {
 	if s.requestInFlight && requestID == s.requestID {
 		s.settingsConfirmed, s.requestInFlight, s.retention.ticksUntilRetentionCheck = true, false, 0
-		s.compaction.ticksUntilCheck = 0
+		s.compaction.proposeIfConfirmed()
 	}
 }
 
 func (s *retentionSettingsChecker) requestRecheck(reply EndOffsetReply) {
 	s.invalidate()
 	s.pendingRechecks = append(s.pendingRechecks, reply)
-	// Repeat the compaction check now. Otherwise a client that alters the topic periodically could
-	// discard the result of every check.
-	s.compaction.ticksUntilCheck = 0
+	s.compaction.proposeIfConfirmed() // repeats the request if commands are waiting for it
 }
 
 // queueRechecksForReadIndex queues the pending RecheckRetentionSettings requests as linearizable

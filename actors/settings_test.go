@@ -90,33 +90,38 @@ func TestSettingsRecheckWaitsForTruncation(t *testing.T) {
 	}
 }
 
-// MirrorMaker sends a topic's settings periodically. If each request arrives just after a compaction
-// check and discards its result, the partition must still be compacted.
-func TestSettingsRecheckDoesNotStarveCompaction(t *testing.T) {
-	var requestID uint64
-	var job *CompactionJob
-	r := newPartitionFixture(t, func(c *ReplicaConfig) {
-		c.Gate, c.Compaction = NewGate(raftcore.VersionKnown, nil), compaction.Policy{Enabled: true}
-		c.AskSettings = func(id uint64) { requestID = id }
-		c.Compact = func(j *CompactionJob) { job = j }
-	})
-	r.electAsLeader()
-	r.commitPayload(encodeTestBatch(1))
-	for ticks := 0; requestID == 0; ticks++ {
-		if ticks > testRetentionCheckTicks {
-			t.Fatal("the leader did not check whether compaction is due")
+// MirrorMaker sends a topic's settings periodically. A pass must pause for each such request, and
+// end only if the settings have changed.
+func TestSettingsRecheckPausesCompaction(t *testing.T) {
+	for _, changed := range []bool{false, true} {
+		var requestID uint64
+		var job *CompactionJob
+		r := newPartitionFixture(t, func(c *ReplicaConfig) {
+			c.Gate, c.Compaction = NewGate(raftcore.VersionKnown, nil), compaction.Policy{Enabled: true}
+			c.AskSettings = func(id uint64) { requestID = id }
+			c.Compact = func(j *CompactionJob) { job = j }
+		})
+		r.electAsLeader()
+		r.commitPayload(encodeTestBatch(1))
+		r.tickWithFollowerAcks(testRetentionCheckTicks)
+		if job == nil {
+			t.Fatal("the leader created no compaction job")
 		}
-		r.tickWithFollowerAcks(1)
-	}
-	r.queueForReplica(&RecheckRetentionSettings{Reply: &readErrorRecorder{}})
-	r.ackUntilIdle(r.runUntilIdle())
-	if job != nil {
-		t.Fatal("a job started before the settings were confirmed")
-	}
-	r.queueForReplica(&RetentionSettingsConfirmed{RequestID: requestID})
-	r.runUntilIdle()
-	if job == nil || job.Canceled() {
-		t.Error("no job is running after the settings were confirmed")
+		before := r.counters.Proposals.Load()
+		r.queueForReplica(&ProposeReplacement{Job: job, Payloads: [][]byte{[]byte("command")}})
+		r.queueForReplica(&RecheckRetentionSettings{Reply: &readErrorRecorder{}})
+		r.ackUntilIdle(r.runUntilIdle())
+		if r.counters.Proposals.Load() != before || job.Canceled() {
+			t.Fatal("the pass did not pause until the settings were confirmed")
+		}
+		if changed {
+			r.queueForReplica(&SetRetention{})
+		}
+		r.queueForReplica(&RetentionSettingsConfirmed{RequestID: requestID})
+		r.runUntilIdle()
+		if proposed := r.counters.Proposals.Load() > before; proposed == changed || job.Canceled() != changed {
+			t.Errorf("settings changed: %v, command proposed: %v, job canceled: %v", changed, proposed, job.Canceled())
+		}
 	}
 }
 
