@@ -113,6 +113,7 @@ func (n *Node) actorDependencies() Parts {
 		CacheBytes: n.memoryBudget.partitionEntryCacheBytes, Recent: n.entryCache, CommitBytesMax: n.memoryBudget.memtableBytes / commitsPerMemtable, RetentionTicks: n.cfg.retentionCheckTicks,
 		Adjust: func(c *dispatch.Config) {
 			c.Replica.Coordinator.SessionMillis = n.cfg.ConsumerSessionTimeout.Milliseconds()
+			c.Cleaner.BytesPerSecond, c.Cleaner.KeyMapBytes = int64(n.cfg.CompactionBytesPerSecond), n.memoryBudget.keyMapBytes
 		},
 		ActorCounters: &n.counters.actors, CoreCounters: &n.counters.raftCore, RouterCounters: &n.counters.router,
 	}

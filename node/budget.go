@@ -1,5 +1,7 @@
 package node
 
+import "github.com/multiraftd/multiraftd/raftcore/compaction"
+
 // fullBudgetMemoryBytes is the amount of memory that a node needs for its default buffer and
 // cache sizes. With less memory, the sizes shrink proportionally.
 const fullBudgetMemoryBytes = 4 << 30
@@ -21,7 +23,11 @@ type memoryBudget struct {
 	blockCacheBytes          int // the store's block cache
 	partitionEntryCacheBytes int // cached recent log entries of one partition
 	sharedEntryCacheBytes    int // cached recent log entries of all partitions
+	keyMapBytes              int // the key map of a compaction pass, allocated only during the pass
 }
+
+// keyMapMemoryDivisor is the ratio of a node's memory to the size of the compaction key map.
+const keyMapMemoryDivisor = 16
 
 // memoryBudgetFor divides the given memory among the components. Zero means that no limit is known.
 func memoryBudgetFor(bytes int64) memoryBudget {
@@ -32,6 +38,7 @@ func memoryBudgetFor(bytes int64) memoryBudget {
 	return memoryBudget{
 		nodeInFlightBytesMax: part(256<<20, 32<<20), partitionInFlightBytesMax: part(64<<20, 16<<20), partlyReceivedBytesMax: part(128<<20, 40<<20), unreadResponseBytesMax: part(64<<20, 20<<20),
 		peerSendQueueBytes: part(64<<20, 16<<20), memtableBytes: part(64<<20, 8<<20), blockCacheBytes: part(64<<20, 4<<20), partitionEntryCacheBytes: part(16<<20, 1<<20), sharedEntryCacheBytes: part(128<<20, 16<<20),
+		keyMapBytes: int(min(max(bytes/keyMapMemoryDivisor, 1), compaction.KeyMapBytesMax)),
 	}
 }
 

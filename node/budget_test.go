@@ -3,6 +3,7 @@ package node
 import (
 	"testing"
 
+	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/transport"
 )
 
@@ -26,5 +27,23 @@ func TestMemoryBudgetFitsLimitAndMaxMessage(t *testing.T) {
 		if most := int(max(size, 400)) * mib * 7 / 10; held > most {
 			t.Errorf("with %d MiB up to %d MiB are held, want at most %d", size, held/mib, most/mib)
 		}
+	}
+}
+
+func TestMemoryBudgetSizesKeyMap(t *testing.T) {
+	for _, c := range []struct{ memoryMiB, wantMiB int }{{256, 16}, {512, 32}, {2048, 128}, {3072, 128}} {
+		if got := memoryBudgetFor(int64(c.memoryMiB) << 20).keyMapBytes; got != c.wantMiB<<20 {
+			t.Errorf("with %d MiB the key map has %d bytes, want %d MiB", c.memoryMiB, got, c.wantMiB)
+		}
+	}
+}
+
+func TestCleanerLimitsComeFromConfig(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, func(cfg *Config) { cfg.MemoryBytes, cfg.CompactionBytesPerSecond = 512<<20, 5<<20 })
+	var cfg dispatch.Config
+	n.actorDependencies().Adjust(&cfg)
+	if cfg.Cleaner.KeyMapBytes != 32<<20 || cfg.Cleaner.BytesPerSecond != 5<<20 {
+		t.Errorf("the cleaner's limits are %+v, want a key map of 32 MiB and 5 MiB per second", cfg.Cleaner)
 	}
 }

@@ -94,6 +94,10 @@ type Config struct {
 	// start of the leader's log. A higher rate fills replicas sooner and leaves less bandwidth for
 	// clients. The default is 64 MiB.
 	SnapshotBytesPerSecond int
+	// CompactionBytesPerSecond limits the rate at which the node writes compacted records, over all
+	// partitions that it leads. The records are replicated, so the rate also costs bandwidth on the
+	// followers. The default is 32 MiB.
+	CompactionBytesPerSecond int
 	// ClientConnectionsMax is the maximum number of connections to ClientAddr. One remote address
 	// may use at most three quarters of them. Each connection costs up to 128 KiB of memory and one
 	// file descriptor. The default is as many as fit in an eighth of the memory and half of the
@@ -228,6 +232,9 @@ func (c *Config) Validate() error {
 	}
 	if c.SnapshotBytesPerSecond < 0 {
 		reportProblem("--snapshot-rate must not be negative, but is %d", c.SnapshotBytesPerSecond)
+	}
+	if c.CompactionBytesPerSecond < 0 {
+		reportProblem("--compaction-rate must not be negative, but is %d", c.CompactionBytesPerSecond)
 	}
 	if c.ClientConnectionsMax < 0 {
 		reportProblem("--client-connections-max must not be negative, but is %d", c.ClientConnectionsMax)

@@ -143,11 +143,13 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 	if cfg.ElectionTimeout, err = cliutil.ParseDuration(settings.Text("election-timeout")); err != nil {
 		bad("%s %q: want a duration such as 1s", settings.flagNameWithSource("election-timeout"), settings.Text("election-timeout"))
 	}
-	if cfg.RecordBytesMax, err = parseByteSize(settings.Text("record-bytes-max")); err != nil {
-		bad("%s %q: %v", settings.flagNameWithSource("record-bytes-max"), settings.Text("record-bytes-max"), err)
-	}
-	if cfg.SnapshotBytesPerSecond, err = parseByteSize(settings.Text("snapshot-rate")); err != nil {
-		bad("%s %q: %v", settings.flagNameWithSource("snapshot-rate"), settings.Text("snapshot-rate"), err)
+	for _, size := range []struct {
+		key string
+		to  *int
+	}{{"record-bytes-max", &cfg.RecordBytesMax}, {"snapshot-rate", &cfg.SnapshotBytesPerSecond}, {"compaction-rate", &cfg.CompactionBytesPerSecond}} {
+		if *size.to, err = parseByteSize(settings.Text(size.key)); err != nil {
+			bad("%s %q: %v", settings.flagNameWithSource(size.key), settings.Text(size.key), err)
+		}
 	}
 	if cfg.ClientConnectionsMax, err = strconv.Atoi(settings.Text("client-connections-max")); err != nil {
 		bad("%s %q: want a number", settings.flagNameWithSource("client-connections-max"), settings.Text("client-connections-max"))

@@ -36,3 +36,16 @@ func TestConfigNodeIDMustBeDecimal(t *testing.T) {
 		}
 	}
 }
+
+func TestConfigCompactionRate(t *testing.T) {
+	for line, want := range map[string]int{"": 32 << 20, "compaction-rate: 5MiB\n": 5 << 20} { // iteration order does not matter
+		cfg, err := configSources{file: []byte(minimalConfig + line)}.load(t)
+		if err != nil || cfg.CompactionBytesPerSecond != want {
+			t.Errorf("%q: got %d, %v, want %d", line, cfg.CompactionBytesPerSecond, err, want)
+		}
+	}
+	_, err := configSources{file: []byte(minimalConfig), args: []string{"--compaction-rate", "fast"}}.load(t)
+	if err == nil || !strings.Contains(err.Error(), `--compaction-rate "fast"`) {
+		t.Errorf("--compaction-rate fast: got %v", err)
+	}
+}

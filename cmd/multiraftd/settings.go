@@ -115,6 +115,11 @@ var allSettings = []settingDefinition{
 		flagUsage: "rate limit, in bytes per second, for sending and for receiving Raft snapshots",
 		docsDescription: "With a higher rate, new replicas catch up sooner, but snapshots leave less disk and " +
 			"network bandwidth for clients."},
+	{name: "compaction-rate", defaultValue: "32MiB",
+		flagUsage: "rate limit, in bytes per second, for the records that log compaction rewrites",
+		docsDescription: "The limit covers all partitions that the node leads. Compacted records are replicated, " +
+			"so followers receive and write them too. Raise the rate if compaction falls behind, and " +
+			"lower it if compaction slows down clients. See [Log compaction](compaction.md)."},
 	{name: "client-connections-max", defaultValue: "0",
 		flagUsage: "maximum connections to --client-addr; 0 derives the limit from memory and the open file limit",
 		docsDescription: "If the value is 0, the node allows one connection per MiB of memory, up to half of " +
@@ -129,7 +134,8 @@ var allSettings = []settingDefinition{
 		flagUsage: "memory limit of the node, such as 2GiB; auto uses the limit of the container or systemd unit",
 		docsDescription: "The limit covers the whole process and must be at least 256MiB. With a limit below 4 " +
 			"GiB, the node uses smaller buffers and caches, so it applies backpressure to clients and " +
-			"peers sooner. If `auto` finds no memory limit, the node sizes its buffers as it would " +
+			"peers sooner. Log compaction uses a sixteenth of the limit for its key map, at most 128 " +
+			"MiB. If `auto` finds no memory limit, the node sizes its buffers as it would " +
 			"for 4 GiB and does not limit the Go heap. The `GOMEMLIMIT` environment variable " +
 			"overrides the heap limit that the node derives from this setting. See " +
 			"[Deployment](deploy.md)."},
