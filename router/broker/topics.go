@@ -73,6 +73,9 @@ func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav
 	switch {
 	case len(req.GetSettings()) == 0 && !req.GetCompacting():
 		return config, nil
+	case req.GetCompacting() && !s.backend.Version().Has(raftcore.FeatureCompaction):
+		// The command must not be proposed. Older builds would ignore the field and create the topic.
+		return nil, errNeedsUpgrade(s.backend, "log compaction", raftcore.FeatureCompaction)
 	case !s.backend.Version().Has(raftcore.FeatureTopicSettings):
 		return nil, errNeedsUpgrade(s.backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
 	}
