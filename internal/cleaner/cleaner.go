@@ -142,7 +142,7 @@ func (c *cleaner) enqueueIfDue(ctx actor.Context, job *actors.CompactionJob) {
 	})
 	switch {
 	case err != nil:
-		c.fail(ctx, job, err)
+		c.fail(ctx, j, err)
 	case j.plan.Due:
 		c.waiting = append(c.waiting, j)
 	default:
@@ -179,7 +179,7 @@ func (c *cleaner) startPass(ctx actor.Context) {
 	})
 	if err != nil {
 		c.running = nil
-		c.fail(ctx, j.CompactionJob, err)
+		c.fail(ctx, j, err)
 	} else if !j.plan.Due {
 		j.Finish(j.plan.RecheckAtMillis)
 	}
@@ -205,7 +205,7 @@ func (c *cleaner) step(ctx actor.Context) {
 	}
 	if err != nil {
 		c.running = nil
-		c.fail(ctx, r.CompactionJob, err)
+		c.fail(ctx, r.queuedJob, err)
 	} else if len(step.Commands) > 0 {
 		c.propose(ctx, &step)
 	}
@@ -239,7 +239,7 @@ func (c *cleaner) onReplacementStored(m *actors.ReplacementStored) {
 }
 
 // fail ends a job after an error, and reports corrupt data to the job's replica.
-func (c *cleaner) fail(ctx actor.Context, job *actors.CompactionJob, err error) {
+func (c *cleaner) fail(ctx actor.Context, job queuedJob, err error) {
 	if job.Canceled() || errors.Is(err, compaction.ErrInterrupted) {
 		job.Finish(0)
 		return
@@ -249,7 +249,8 @@ func (c *cleaner) fail(ctx actor.Context, job *actors.CompactionJob, err error) 
 	}
 	c.cfg.Counters.Failures.Add(1)
 	c.cfg.Logger.Warn("cannot compact the partition; retrying in a minute", "group", job.Group, "err", err)
-	job.Finish(job.NowMillis + retryDelayMillis)
+	elapsedMillis := int64(c.nowTicks-job.queuedAtTick) * 60_000 / int64(c.cfg.TicksPerMinute)
+	job.Finish(job.NowMillis + elapsedMillis + retryDelayMillis)
 }
 
 // withSource calls f with a new view of the job's partition. A view is never kept between steps,
