@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -76,15 +78,24 @@ type NewTopic struct {
 	// not support start offsets, and with [ErrFirstOffsets] if the topic was created with different
 	// ones.
 	FirstOffsets []int64
+	// Compacting selects whether the topic is compacted by key. If it is nil, the topic is compacted
+	// if its cleanup.policy includes compact and the cluster version supports compaction. If it is
+	// true, the policy must include compact, and the caller needs permission to describe the topic.
+	// The call then fails with [UpgradeIncomplete] if the cluster does not support compaction. A
+	// node of an earlier release creates the topic without compaction in that case.
+	Compacting *bool
 }
 
 func (t *NewTopic) toCreateRequest(requestID []byte) *multiraftv1.CreateTopicRequest {
-	req := &multiraftv1.CreateTopicRequest{Name: t.Name, Partitions: t.Partitions, Replicas: t.Replicas, RequestId: requestID, Retention: t.Retention.toProto(),
-		FirstOffsets: t.FirstOffsets}
-	for _, name := range slices.Sorted(maps.Keys(t.Settings)) {
-		req.Settings = append(req.Settings, &multiraftv1.TopicSetting{Name: name, Value: proto.String(t.Settings[name])})
+	return &multiraftv1.CreateTopicRequest{Name: t.Name, Partitions: t.Partitions, Replicas: t.Replicas, RequestId: requestID, Retention: t.Retention.toProto(),
+		FirstOffsets: t.FirstOffsets, Settings: settingsToProto(t.Settings), Compacting: t.Compacting}
+}
+
+func settingsToProto(settings map[string]string) (sorted []*multiraftv1.TopicSetting) {
+	for _, name := range slices.Sorted(maps.Keys(settings)) {
+		sorted = append(sorted, &multiraftv1.TopicSetting{Name: name, Value: proto.String(settings[name])})
 	}
-	return req
+	return sorted
 }
 
 // checkFirstOffsets returns ErrFirstOffsets if the start offsets of the created topic differ from
@@ -105,7 +116,8 @@ func offsetOrZero(offsets []int64, i int) int64 {
 	return offsets[i]
 }
 
-// CreateTopicOf is like [Client.CreateTopicAs], but can also set topic configs and start offsets.
+// CreateTopicOf is like [Client.CreateTopicAs], but can also set topic configs, start offsets and
+// compaction.
 func (c *Client) CreateTopicOf(ctx context.Context, requestID [RequestIDBytes]byte, t NewTopic) (id uint64, ready bool, err error) {
 	req := t.toCreateRequest(requestID[:])
 	var resp *multiraftv1.CreateTopicResponse
@@ -116,7 +128,31 @@ func (c *Client) CreateTopicOf(ctx context.Context, requestID [RequestIDBytes]by
 	if err == nil {
 		err = t.checkFirstOffsets(resp.GetFirstOffsets())
 	}
+	if err == nil && req.GetCompacting() {
+		err = c.rpcClient.checkCompacting(ctx, t.Name, resp.GetTopicId())
+	}
 	return resp.GetTopicId(), resp.GetReady(), err
+}
+
+// checkCompacting returns an error unless a topic that was just created is compacted. It looks the
+// topic up by ID, because a node with stale metadata may know a deleted topic of the same name.
+func (c *rpcClient) checkCompacting(ctx context.Context, name string, id uint64) error {
+	req := &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: id}, Partitions: []uint32{0}}
+	var desc *multiraftv1.DescribeResponse
+	err := c.callWithRetries(ctx, unaryRequest{operationName: "check that the new topic " + name + " is compacted", attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+		desc, err = multiraftv1.NewLogServiceClient(conn).Describe(ctx, req)
+		return err
+	}})
+	if err == nil && !desc.GetCompacting() {
+		return errOlderRelease("create topic "+name, "the topic was created without compaction", "log compaction")
+	}
+	return err
+}
+
+// errOlderRelease reports that a node has ignored a request field that its release does not know.
+func errOlderRelease(op, outcome, feature string) error {
+	return &Error{Op: op, Code: codes.FailedPrecondition, Reason: UpgradeIncomplete,
+		Message: fmt.Sprintf("%s, because a node runs an earlier release that does not support %s; upgrade all nodes, then run mrctl cluster finalize", outcome, feature)}
 }
 
 // RetentionChange holds the new [Retention] limits for [Client.AlterTopic]. A nil field leaves that
@@ -129,19 +165,66 @@ type RetentionChange struct {
 // AlterTopic changes a topic's retention. It returns the topic's ID and the retention now in
 // effect.
 func (c *Client) AlterTopic(ctx context.Context, name string, change RetentionChange) (id uint64, current Retention, err error) {
-	req := &multiraftv1.AlterTopicRequest{RetentionBytes: change.Bytes}
-	if change.Age != nil {
-		req.RetentionMs = proto.Int64(change.Age.Milliseconds())
+	id, resp, err := c.alterTopic(ctx, name, &TopicChange{Retention: change})
+	return id, retentionFromProto(resp.GetRetention()), err
+}
+
+// TopicChange holds the changes for [Client.AlterTopicWith]. A zero field changes nothing.
+type TopicChange struct {
+	Retention RetentionChange
+	// Settings holds the Kafka topic configs to set, by name; docs/kafka.md lists the supported
+	// ones. ResetSettings names the configs that return to their defaults.
+	Settings      map[string]string
+	ResetSettings []string
+	// Compacting turns compaction on or off, like [Client.SetCompaction]. If it is nil, compaction
+	// changes only if Settings or ResetSettings changes the topic's cleanup.policy.
+	Compacting *bool
+}
+
+// AlterTopicWith changes a topic's retention, Kafka topic configs and compaction atomically, and
+// returns the values now in effect. The error is [InvalidArgument] for an unsupported config, and
+// [UpgradeIncomplete] if the cluster does not support a change. A node of an earlier release
+// applies the changes that it supports before the call fails.
+func (c *Client) AlterTopicWith(ctx context.Context, name string, change TopicChange) (*multiraftv1.AlterTopicResponse, error) {
+	_, resp, err := c.alterTopic(ctx, name, &change)
+	// A node that knows none of the request's fields rejects it as empty, and names retention_ms.
+	e, ok := errors.AsType[*Error](err)
+	rejectedAsEmpty := ok && e.Reason == InvalidArgument && strings.HasPrefix(e.Message, "retention_ms: ") && change.Retention == RetentionChange{}
+	switch op := "alter topic " + name; {
+	case rejectedAsEmpty && len(change.Settings)+len(change.ResetSettings) > 0, err == nil && len(change.Settings) > 0 && len(resp.GetSettings()) == 0:
+		return nil, errOlderRelease(op, "the settings were not changed", "topic settings")
+	case rejectedAsEmpty && change.Compacting != nil, err == nil && change.Compacting != nil && *change.Compacting != resp.GetCompacting():
+		return nil, errOlderRelease(op, "compaction was not changed", "log compaction")
+	}
+	return resp, err
+}
+
+// SetCompaction turns log compaction on or off for a topic, without changing its cleanup.policy.
+// Turning it on requires a policy that includes compact. A topic that got such a policy before the
+// cluster supported compaction keeps all its records until then. After SetCompaction has turned
+// compaction off, no more records are removed by key. The error is [UpgradeIncomplete] if the
+// cluster does not support compaction. See docs/compaction.md.
+func (c *Client) SetCompaction(ctx context.Context, name string, on bool) error {
+	_, err := c.AlterTopicWith(ctx, name, TopicChange{Compacting: &on})
+	return err
+}
+
+func (c *Client) alterTopic(ctx context.Context, name string, change *TopicChange) (id uint64, resp *multiraftv1.AlterTopicResponse, err error) {
+	req := &multiraftv1.AlterTopicRequest{RetentionBytes: change.Retention.Bytes, Settings: settingsToProto(change.Settings), Compacting: change.Compacting}
+	if age := change.Retention.Age; age != nil {
+		req.RetentionMs = proto.Int64(age.Milliseconds())
+	}
+	for _, setting := range change.ResetSettings {
+		req.Settings = append(req.Settings, &multiraftv1.TopicSetting{Name: setting})
 	}
 	id, err = c.withTopicID(ctx, name, func(id uint64) error {
 		req.Topic = &multiraftv1.AlterTopicRequest_TopicId{TopicId: id}
-		return c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "alter topic " + name, attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) error {
-			resp, err := multiraftv1.NewAdminServiceClient(conn).AlterTopic(ctx, req)
-			current = retentionFromProto(resp.GetRetention())
+		return c.rpcClient.callWithRetries(ctx, unaryRequest{operationName: "alter topic " + name, attemptTimeout: attemptTimeout, call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			resp, err = multiraftv1.NewAdminServiceClient(conn).AlterTopic(ctx, req)
 			return err
 		}})
 	})
-	return id, current, err
+	return id, resp, err
 }
 
 // AlterReplicas changes a topic's replication factor. The cluster adds or removes replicas in the

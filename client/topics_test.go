@@ -173,3 +173,26 @@ func TestCreateTopicChecksFirstOffsets(t *testing.T) {
 		t.Errorf("a node that need not know them: %v", err)
 	}
 }
+
+// A node of an earlier release ignores the fields for settings and compaction. It rejects a request
+// that has no other field, and otherwise reports success.
+func TestTopicChangesFailOnOlderRelease(t *testing.T) {
+	t.Parallel()
+	cluster, c := startCluster(t, 1)
+	cluster.SetPlainOnly(true)
+	ctx, compact, retention := testContext(t), map[string]string{"cleanup.policy": "compact"}, RetentionChange{Bytes: new(int64(5))}
+	if _, _, err := c.CreateTopicOf(ctx, [RequestIDBytes]byte{1}, NewTopic{Name: "t", Partitions: 1, Replicas: 1, Settings: compact, Compacting: new(true)}); !errors.Is(err, UpgradeIncomplete) {
+		t.Errorf("create with compaction: got %v, want UpgradeIncomplete", err)
+	}
+	if _, _, err := c.CreateTopicOf(ctx, [RequestIDBytes]byte{2}, NewTopic{Name: "u", Partitions: 1, Replicas: 1, Compacting: new(false)}); err != nil {
+		t.Errorf("create without compaction: %v", err)
+	}
+	if err := c.SetCompaction(ctx, "t", true); !errors.Is(err, UpgradeIncomplete) {
+		t.Errorf("SetCompaction: got %v, want UpgradeIncomplete", err)
+	}
+	for i, change := range []TopicChange{{Settings: compact}, {ResetSettings: []string{"segment.ms"}}, {Retention: retention, Settings: compact}, {Retention: retention, Compacting: new(true)}} {
+		if _, err := c.AlterTopicWith(ctx, "t", change); !errors.Is(err, UpgradeIncomplete) {
+			t.Errorf("change %d: got %v, want UpgradeIncomplete", i, err)
+		}
+	}
+}

@@ -74,6 +74,9 @@ func (s *adminService) AlterTopic(_ context.Context, req *multiraftv1.AlterTopic
 	if t == nil {
 		return nil, toStatusError(newAppendError(codes.NotFound, "UNKNOWN_TOPIC", "no such topic", 0))
 	}
+	if s.cluster.emulateOlderRelease && req.RetentionMs == nil && req.RetentionBytes == nil && req.Replicas == nil {
+		return nil, toStatusError(newAppendError(codes.InvalidArgument, "INVALID_ARGUMENT", "retention_ms: nothing is to change", 0))
+	}
 	r := &multiraftv1.Retention{RetentionMs: t.retention.GetRetentionMs(), RetentionBytes: t.retention.GetRetentionBytes()}
 	if req.RetentionMs != nil {
 		r.RetentionMs = req.GetRetentionMs()
