@@ -1,0 +1,30 @@
+package health
+
+import (
+	"fmt"
+
+	"github.com/multiraftd/multiraftd/internal/quote"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// uncompactedTopicNotes returns a note for each topic that has the compact policy but is not being
+// compacted. Such a topic does not make the cluster unhealthy, because it exists after every
+// upgrade from a release without compaction, and its owner may want to keep all records.
+func uncompactedTopicNotes(topics []*metav1.Topic, clusterVersion raftcore.Version) []*multiraftv1.HealthReason {
+	why, try := "compaction was turned off, or the topic got its policy before the cluster supported compaction", "if the topic needs only the latest record of each key, run "
+	if !clusterVersion.Has(raftcore.FeatureCompaction) {
+		why = fmt.Sprintf("compaction requires cluster version %d, and the cluster is at version %d", raftcore.FeatureCompaction.Version(), clusterVersion)
+		try = "upgrade all nodes and run mrctl cluster finalize. Then, " + try
+	}
+	var notes FindingList
+	for _, t := range topics {
+		if metadata.CleanupPolicyOf(t.GetConfig()).Compact && !t.GetConfig().GetCompacting() {
+			notes.Add(fmt.Sprintf("topic %s has the cleanup policy compact but is not being compacted", t.GetName()), why,
+				try+quote.Command("mrctl topic alter %s --compaction on", t.GetName()))
+		}
+	}
+	return notes.findingsWithOmittedCount()
+}

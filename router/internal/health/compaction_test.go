@@ -1,0 +1,26 @@
+package health
+
+import (
+	"strings"
+	"testing"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+func TestHealthNotesUncompactedTopics(t *testing.T) {
+	topic := func(name, policy string, compacting bool) *metav1.Topic {
+		return &metav1.Topic{Name: name, Config: &metav1.TopicConfig{Compacting: compacting, Settings: []*metav1.TopicSetting{{Name: metadata.CleanupPolicy, Value: &policy}}}}
+	}
+	topics := []*metav1.Topic{{Name: "plain"}, topic("deleting", "delete", false), topic("compacted", "compact", true), topic("old", "compact", false), topic("paused", "compact,delete", false)}
+	for _, version := range []raftcore.Version{raftcore.Version7, raftcore.Version8} {
+		notes := uncompactedTopicNotes(topics, version)
+		if len(notes) != 2 || !strings.HasPrefix(notes[1].GetWhat(), "topic paused ") || !strings.HasSuffix(notes[0].GetTry(), "mrctl topic alter old --compaction on") {
+			t.Fatalf("version %d: the notes are %v, want the topics old and paused", version, notes)
+		}
+		if strings.Contains(notes[0].GetTry(), "cluster finalize") != (version == raftcore.Version7) {
+			t.Errorf("version %d: the advice is %q", version, notes[0].GetTry())
+		}
+	}
+}
