@@ -21,8 +21,9 @@ var kafkaToolFlagHints = map[string]struct{ flag, hint string }{
 	"offset":             {"from", "use --from"},
 	"max-messages":       {"max", "use --max"},
 	"num":                {"max", "use --max"},
-	"config":             {"retention", "use --retention or --retention-bytes to set retention; to change other topic settings, use Kafka's admin tools"},
-	"topic-config":       {"retention", "use --retention or --retention-bytes to set retention; to change other topic settings, use Kafka's admin tools"},
+	"topic-config":       {"config", "use --config"},
+	"add-config":         {"config", "use --config"},
+	"delete-config":      {"reset-config", "use --reset-config"},
 }
 
 // addKafkaToolFlagHint adds a hint to an unknown-flag error if the flag is in kafkaToolFlagHints.

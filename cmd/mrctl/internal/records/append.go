@@ -44,6 +44,10 @@ type appendOptions struct {
 	traceBatches     bool
 	otlpEndpoint     string
 	keyFlagGiven     bool
+	// emptyIsTombstone makes an empty value null, if its record has a key.
+	emptyIsTombstone bool
+	// firstKeylessLine is the number of the first input line without a key, or 0.
+	firstKeylessLine atomic.Int64
 }
 
 const appendHelp = `Produce each line of stdin as one record. Each record is stored exactly once, and each
@@ -60,7 +64,10 @@ a line. A carriage return alone does not end a line: mrctl stores it, with a war
 
 Without --partition, a record with a key goes to the partition chosen by the hash of the
 key (murmur2, as in Kafka's Java client; librdkafka needs partitioner=murmur2_random to
-match). Records without a key are sent in batches, round-robin across the partitions.`
+match). Records without a key are sent in batches, round-robin across the partitions.
+
+A compacted topic requires a key in every record. To delete a key from such a topic,
+produce an empty value with --tombstone.`
 
 // NewAppendCommand returns the "mrctl append" command.
 func NewAppendCommand(o *cli.Options) *cobra.Command {
@@ -74,6 +81,7 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 			"mrctl append orders < orders.txt",
 			"echo hello | mrctl produce orders",
 			`printf 'user1\thello\n' | mrctl append orders --key-separator '\t'`,
+			"echo | mrctl append prices --key pear --tombstone",
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -88,6 +96,7 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 	f.IntVar(&a.partition, "partition", client.AnyPartition, "send all records to this partition instead of choosing one by key")
 	f.StringVar(&a.key, "key", "", "use this key for every record")
 	f.StringVar(&a.keySeparator, "key-separator", "", "split each line into key and value at the first `separator`. Escapes such as \\t and \\x1f are allowed. A line without the separator has no key")
+	f.BoolVar(&a.emptyIsTombstone, "tombstone", false, "store an empty value as null, which deletes the record's key from a compacted topic; requires --key or --key-separator")
 	f.StringVar(&a.inputFormat, "input", "", "`format` of stdin: \"bytes\" stores each line unchanged and turns off encoding warnings; \"text\" converts to UTF-8 and strips the byte-order mark and trailing carriage returns")
 	f.Float64Var(&a.recordsPerSecond, "rate", 0, "produce at most this many records per second; 0 means no limit")
 	f.IntVar(&a.batchBytes, "batch-bytes", 0, "send a batch when it reaches this many bytes (default 256 KiB)")
@@ -108,6 +117,8 @@ func (a *appendOptions) validate(cmd *cobra.Command) error {
 		return cli.UsageError(errors.New("--partition must not be negative"))
 	case a.keyFlagGiven && f.Changed("key-separator"):
 		return cli.UsageError(errors.New("--key and --key-separator cannot be used together"))
+	case a.emptyIsTombstone && !a.keyFlagGiven && !f.Changed("key-separator"):
+		return cli.UsageError(errors.New("--tombstone requires --key or --key-separator"))
 	case f.Changed("input") && a.inputFormat != inputFormatBytes && a.inputFormat != inputFormatText:
 		return cli.UsageError(fmt.Errorf("--input must be bytes or text, not %q", a.inputFormat))
 	case f.Changed("otlp-endpoint") && !a.traceBatches:
@@ -144,13 +155,30 @@ func (a *appendOptions) run(cmd *cobra.Command) error {
 	ctx, fail := context.WithCancelCause(cmd.Context())
 	defer fail(nil)
 	t := &ackTracker{options: a, stderr: cmd.ErrOrStderr(), receiptWriter: bufio.NewWriter(cmd.OutOrStdout()), cancelAppend: fail, startedAt: time.Now(), lastFlushAt: time.Now()}
-	err = a.produce(ctx, c, cmd.InOrStdin(), t)
+	err = a.addMissingKeyHint(cmd.Context(), c, a.produce(ctx, c, cmd.InOrStdin(), t))
 	fmt.Fprintf(t.stderr, "appended %d records\n", t.ackedRecords())
 	err = errors.Join(err, c.Close())
 	if exportErr := tracer.close(); exportErr != nil { // only warn, because the records are stored
 		fmt.Fprintf(t.stderr, "mrctl: %v\n", exportErr)
 	}
 	return err
+}
+
+// addMissingKeyHint adds the fix to err if a compacted topic has rejected a line without a key.
+func (a *appendOptions) addMissingKeyHint(ctx context.Context, c *client.Client, err error) error {
+	line := a.firstKeylessLine.Load()
+	if line == 0 || !errors.Is(err, client.InvalidBatch) {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
+	defer cancel()
+	if desc, describeErr := c.Describe(ctx, a.topic, false, 0); describeErr != nil || !desc.GetCompacting() {
+		return err // the hint is optional, so only the error of the append is reported
+	}
+	if a.keySeparator != "" {
+		return fmt.Errorf("%w; line %d has no key: start every line with a key and the separator %q", err, line, a.keySeparator)
+	}
+	return fmt.Errorf("%w; set the key with --key, or read a key from each line with --key-separator", err)
 }
 
 func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.Reader, t *ackTracker) error {
@@ -259,7 +287,11 @@ func (a *appendOptions) appendLines(ctx context.Context, p *client.Producer, in 
 		if err := limiter.wait(ctx); err != nil {
 			return appendInterruptedError(ctx)
 		}
-		if _, err := p.Append(ctx, a.partition, a.recordFromLine(line)); err != nil {
+		record := a.recordFromLine(line)
+		if record.Key == nil && a.firstKeylessLine.Load() == 0 {
+			a.firstKeylessLine.Store(int64(in.lineNumber))
+		}
+		if _, err := p.Append(ctx, a.partition, record); err != nil {
 			if ctx.Err() != nil {
 				return appendInterruptedError(ctx)
 			}
@@ -269,15 +301,18 @@ func (a *appendOptions) appendLines(ctx context.Context, p *client.Producer, in 
 }
 
 func (a *appendOptions) recordFromLine(line []byte) client.Record {
+	r := client.Record{Value: line}
 	if a.keyFlagGiven {
-		return client.Record{Key: []byte(a.key), Value: line}
-	}
-	if a.keySeparator != "" {
+		r.Key = []byte(a.key)
+	} else if a.keySeparator != "" {
 		if key, value, ok := bytes.Cut(line, []byte(a.keySeparator)); ok {
-			return client.Record{Key: key, Value: value}
+			r.Key, r.Value = key, value
 		}
 	}
-	return client.Record{Value: line}
+	if a.emptyIsTombstone && r.Key != nil && len(r.Value) == 0 {
+		r.Value = nil
+	}
+	return r
 }
 
 // ackTracker handles the producer's acknowledgments for "mrctl append". It counts the acknowledged

@@ -11,6 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	"github.com/multiraftd/multiraftd/internal/quote"
 )
 
 type alterResult struct {
@@ -21,6 +22,9 @@ type alterResult struct {
 	// ReplicationFactor and Partitions are omitted unless the command changed them.
 	ReplicationFactor uint32 `json:"replicas,omitempty"`
 	Partitions        uint32 `json:"partitions,omitempty"`
+	// Settings and Compacting are omitted unless the command changed a setting or compaction.
+	Settings   topicSettings `json:"settings,omitempty"`
+	Compacting *bool         `json:"compacting,omitempty"`
 }
 
 func (t *alterResult) writeText(w io.Writer) {
@@ -32,23 +36,33 @@ func (t *alterResult) writeText(w io.Writer) {
 		head, line = head+"\tPARTITIONS", fmt.Sprintf("%s\t%d", line, t.Partitions)
 	}
 	fmt.Fprintf(w, "%s\n%s\n", head, line)
+	if t.Compacting != nil && len(t.Settings) > 0 {
+		fmt.Fprintln(w)
+		t.Settings.writeText(w, *t.Compacting)
+	}
 }
 
 // alterOptions holds the changes requested with "mrctl topic alter".
 type alterOptions struct {
 	topic             string
-	retention         client.RetentionChange
+	change            client.TopicChange
 	replicationFactor uint32 // new replication factor; 0 means unchanged
 	partitions        uint32 // new partition count; 0 means unchanged
 	noWait            bool
 }
 
-const topicAlterHelp = `Change a topic's retention, partition count or replication factor. Settings that you
-omit are unchanged.
+const topicAlterHelp = `Change a topic's retention, Kafka topic settings, compaction, partition count or
+replication factor. Settings that you omit are unchanged.
 
 If you lower a retention limit, all replicas immediately and permanently delete the
 records beyond the new limit. mrctl does not ask for confirmation. If you raise a
 retention limit, the new limit is in effect when the command returns.
+
+Changing cleanup.policy to compact or compact,delete turns on compaction, which
+permanently removes records that have a later record with the same key. A topic that got
+the policy compact from an earlier release keeps all records until you run the command
+with --compaction on. Adding delete to the policy compact sets the retention to Kafka's
+default of 7 days, unless the topic has its own limit or you pass --retention.
 
 The partition count can only increase. Adding partitions changes which partition a key
 maps to, so per-key ordering is not preserved across the change. Producers start using
@@ -60,50 +74,87 @@ move" left a partition with too few or too many replicas, set --replicas to the 
 current replication factor to correct the count.`
 
 func newAlterCommand(o *cli.Options) *cobra.Command {
-	var retention retentionFlags
+	var flags changeFlags
 	var a alterOptions
 	cmd := &cobra.Command{
-		Use:   "alter NAME [--retention DURATION] [--retention-bytes SIZE] [--partitions N] [--replicas N [--no-wait]]",
-		Short: "Change a topic's retention, partition count or replication factor",
+		Use:   "alter NAME [--retention DURATION] [--retention-bytes SIZE] [--config NAME=VALUE]... [--reset-config NAME]... [--compaction on|off] [--partitions N] [--replicas N [--no-wait]]",
+		Short: "Change a topic's retention, settings, partition count or replication factor",
 		Long:  topicAlterHelp,
 		Example: cli.FormatExamples(
 			"mrctl topic alter orders --retention 7d",
 			"mrctl topic alter orders --partitions 12",
 			"mrctl topic alter orders --replication-factor 3",
+			"mrctl topic alter prices --config delete.retention.ms=3600000",
+			"mrctl topic alter prices --compaction on",
 		),
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			age, bytes, err := retention.parse()
-			if err != nil {
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if a.change, err = flags.parse(cmd); err != nil {
 				return err
-			}
-			if cmd.Flags().Changed("retention") {
-				a.retention.Age = &age
-			}
-			if cmd.Flags().Changed("retention-bytes") {
-				a.retention.Bytes = &bytes
 			}
 			switch resize, extend := cmd.Flags().Changed("replicas"), cmd.Flags().Changed("partitions"); {
 			case resize && a.replicationFactor == 0:
 				return cli.UsageError(errors.New("--replicas must be at least 1"))
 			case extend && a.partitions == 0:
 				return cli.UsageError(errors.New("--partitions must be at least 1"))
-			case !resize && !extend && a.retention == (client.RetentionChange{}):
-				return cli.UsageError(errors.New("topic alter needs --retention, --retention-bytes, --partitions or --replicas"))
+			case !resize && !extend && !a.changesRetention() && !a.changesSettings():
+				return cli.UsageError(errors.New("topic alter needs --retention, --retention-bytes, --config, --reset-config, --compaction, --partitions or --replicas"))
 			}
 			a.topic = args[0]
 			return alterTopic(o, cmd, &a)
 		},
 	}
-	retention.bind(cmd)
+	flags.bind(cmd)
 	cli.BindReplicasFlag(cmd, &a.replicationFactor, "new number of replicas of each partition")
 	cmd.Flags().Uint32Var(&a.partitions, "partitions", 0, "new total number of partitions; the partition count can only increase")
 	cmd.Flags().BoolVar(&a.noWait, "no-wait", false, "do not wait for the replication factor change to finish; rerun the command without this flag to watch the progress")
 	return cmd
 }
 
+// changeFlags holds the flags of "mrctl topic alter" that make up a client.TopicChange.
+type changeFlags struct {
+	retention  retentionFlags
+	settings   settingsFlags
+	compaction string
+}
+
+func (f *changeFlags) bind(cmd *cobra.Command) {
+	f.retention.bind(cmd)
+	f.settings.bind(cmd)
+	cmd.Flags().StringArrayVar(&f.settings.resets, "reset-config", nil, "reset the Kafka topic setting `NAME` to its default; can be repeated")
+	cmd.Flags().StringVar(&f.compaction, "compaction", "", "turn log compaction `on|off` without changing cleanup.policy, which must include compact")
+}
+
+func (f *changeFlags) parse(cmd *cobra.Command) (change client.TopicChange, err error) {
+	age, bytes, err := f.retention.parse()
+	if err != nil {
+		return change, err
+	}
+	if cmd.Flags().Changed("retention") {
+		change.Retention.Age = &age
+	}
+	if cmd.Flags().Changed("retention-bytes") {
+		change.Retention.Bytes = &bytes
+	}
+	if cmd.Flags().Changed("compaction") {
+		if f.compaction != "on" && f.compaction != "off" {
+			return change, cli.UsageError(fmt.Errorf("--compaction must be on or off, not %q", f.compaction))
+		}
+		change.Compacting = new(f.compaction == "on")
+	}
+	change.ResetSettings = f.settings.resets
+	change.Settings, err = f.settings.parse(cmd)
+	return change, err
+}
+
+func (a *alterOptions) changesRetention() bool { return a.change.Retention != client.RetentionChange{} }
+
+func (a *alterOptions) changesSettings() bool {
+	return len(a.change.Settings)+len(a.change.ResetSettings) > 0 || a.change.Compacting != nil
+}
+
 // alterTopic applies the requested changes. It changes the partition count and the replication
-// factor first, because the cluster may reject them. Each change gets its own request, because an
+// factor first, because the cluster may reject them. Each of these gets its own request, because an
 // older node would silently ignore an unknown field in a combined request.
 func alterTopic(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
 	v := alterResult{Name: a.topic, ReplicationFactor: a.replicationFactor, Partitions: a.partitions}
@@ -113,13 +164,10 @@ func alterTopic(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
 				return err
 			}
 		}
-		if a.retention == (client.RetentionChange{}) {
+		if !a.changesRetention() && !a.changesSettings() {
 			return nil
 		}
-		var now client.Retention
-		v.ID, now, err = c.AlterTopic(ctx, a.topic, a.retention)
-		v.RetentionMs, v.RetentionBytes = now.Age.Milliseconds(), now.Bytes
-		return err
+		return a.alterRetentionAndSettings(ctx, c, &v, o.Stderr)
 	})
 	if err == nil && a.replicationFactor > 0 && !a.noWait {
 		err = o.PollUntilDone(cmd, a.topic, func(ctx context.Context, c *client.Client) (string, bool, error) {
@@ -130,6 +178,23 @@ func alterTopic(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
 		return err
 	}
 	return o.PrintJSONOrText(cmd.OutOrStdout(), &v, v.writeText)
+}
+
+// alterRetentionAndSettings changes the retention, settings and compaction, and stores the result
+// in v. It uses one request, because a state between two requests could remove records.
+func (a *alterOptions) alterRetentionAndSettings(ctx context.Context, c *client.Client, v *alterResult, stderr io.Writer) error {
+	resp, err := c.AlterTopicWith(ctx, a.topic, a.change)
+	if err != nil {
+		return err
+	}
+	v.ID, v.RetentionMs, v.RetentionBytes = resp.GetTopicId(), resp.GetRetention().GetRetentionMs(), resp.GetRetention().GetRetentionBytes()
+	if a.changesSettings() {
+		v.Settings, v.Compacting = settingsFromProto(resp.GetSettings()), new(resp.GetCompacting())
+	}
+	if topicSettings(a.change.Settings).hasCompactPolicy() && a.change.Compacting == nil && !resp.GetCompacting() {
+		fmt.Fprintf(stderr, "mrctl: the topic is not being compacted. To turn compaction on, run: %s\n", quote.Command("mrctl topic alter %s --compaction on", a.topic))
+	}
+	return nil
 }
 
 // alterPartitionsAndReplicas changes the partition count and the replication factor. It stores the

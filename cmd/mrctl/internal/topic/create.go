@@ -2,6 +2,7 @@ package topic
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -16,17 +17,22 @@ import (
 func newCreateCommand(o *cli.Options) *cobra.Command {
 	var partitions, replicas uint32
 	var retention retentionFlags
+	var configs settingsFlags
 	cmd := &cobra.Command{
-		Use:   "create NAME [--partitions N] [--replicas N] [--retention DURATION] [--retention-bytes SIZE]",
+		Use:   "create NAME [--partitions N] [--replicas N] [--retention DURATION] [--retention-bytes SIZE] [--config NAME=VALUE]...",
 		Short: "Create a topic",
 		Long: `Create a topic and wait until every partition has a leader.
 
 The default partition count and replication factor are the same as for topics that Kafka
 clients auto-create. The default retention differs: it is unlimited for topics that
-mrctl creates.`,
+mrctl creates.
+
+With --config cleanup.policy=compact, the topic is compacted: it keeps the latest record
+of each key, and rejects records without a key.`,
 		Example: cli.FormatExamples(
 			"mrctl topic create orders",
 			"mrctl topic create events --partitions 12 --replication-factor 3 --retention 7d",
+			"mrctl topic create prices --config cleanup.policy=compact",
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -34,11 +40,15 @@ mrctl creates.`,
 			if err != nil {
 				return err
 			}
+			settings, err := configs.parse(cmd)
+			if err != nil {
+				return err
+			}
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) (err error) {
 				var id uint64
 				var ready bool
 				create := func(n uint32) (err error) {
-					id, ready, err = c.CreateTopicWith(ctx, args[0], partitions, n, client.Retention{Age: age, Bytes: bytes})
+					id, ready, err = createTopic(ctx, c, client.NewTopic{Name: args[0], Partitions: partitions, Replicas: n, Retention: client.Retention{Age: age, Bytes: bytes}, Settings: settings})
 					return err
 				}
 				if cmd.Flags().Changed("replicas") {
@@ -59,7 +69,32 @@ mrctl creates.`,
 	cmd.Flags().Uint32Var(&partitions, "partitions", topicdefaults.PartitionCount, "number of partitions")
 	cli.BindReplicasFlag(cmd, &replicas, fmt.Sprintf("number of replicas of each partition (default %d, or the number of nodes in a smaller cluster)", topicdefaults.ReplicationFactor))
 	retention.bind(cmd)
+	configs.bind(cmd)
 	return cmd
+}
+
+// createTopic creates a topic. It returns an error if the cluster does not apply the topic's
+// settings, or does not compact a topic whose cleanup policy includes compact.
+func createTopic(ctx context.Context, c *client.Client, t client.NewTopic) (id uint64, ready bool, err error) {
+	var requestID [client.RequestIDBytes]byte
+	if _, err := rand.Read(requestID[:]); err != nil {
+		return 0, false, fmt.Errorf("generate a request ID: %w", err)
+	}
+	if topicSettings(t.Settings).hasCompactPolicy() {
+		t.Compacting = new(true)
+	}
+	if id, ready, err = c.CreateTopicOf(ctx, requestID, t); err != nil || len(t.Settings) == 0 || t.Compacting != nil {
+		return id, ready, err
+	}
+	// Nodes of the first release ignore settings. That release has no ACLs, so a denied request
+	// shows that the nodes are newer.
+	switch desc, err := c.Describe(ctx, t.Name, false, 0); {
+	case err != nil && !errors.Is(err, client.NotAllowed):
+		return id, ready, fmt.Errorf("the topic was created, but its settings could not be checked: %w", err)
+	case desc.GetTopicId() == id && len(desc.GetSettings()) == 0:
+		return id, ready, errors.New("the topic was created without its settings, because a node runs an earlier release that does not support them; upgrade all nodes, then run mrctl cluster finalize and mrctl topic alter")
+	}
+	return id, ready, nil
 }
 
 // createWithDefaultReplicas calls create with the default replication factor. If the cluster has

@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -102,6 +100,8 @@ type Description struct {
 
 	// TopicConfigs holds the Kafka topic configs that were set explicitly.
 	TopicConfigs map[string]string `json:"settings,omitempty"`
+	// Compacting reports whether the topic is compacted by key.
+	Compacting bool `json:"compacting"`
 }
 
 type partitionDescription struct {
@@ -123,7 +123,10 @@ func newDescribeCommand(o *cli.Options) *cobra.Command {
 
 The EPOCH column is the partition's Raft term. The LEARNERS column lists the nodes whose
 replica is not yet a Raft voter. The GROUP column is the ID of the partition's Raft
-group, which you can pass to "mrctl group describe".`,
+group, which you can pass to "mrctl group describe".
+
+Kafka topic settings are listed only if they were set explicitly. If cleanup.policy
+includes compact, the COMPACTION line shows whether the topic is being compacted.`,
 		Example: cli.FormatExamples("mrctl topic describe orders"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -157,10 +160,7 @@ func describeTopic(ctx context.Context, c *client.Client, topic string) (*Descri
 
 func newDescription(desc *multiraftv1.DescribeResponse) *Description {
 	t := &Description{Name: desc.GetName(), ID: desc.GetTopicId(), Partitions: []partitionDescription{},
-		RetentionMs: desc.GetRetentionMs(), RetentionBytes: desc.GetRetentionBytes(), TopicConfigs: map[string]string{}}
-	for _, s := range desc.GetSettings() {
-		t.TopicConfigs[s.GetName()] = s.GetValue()
-	}
+		RetentionMs: desc.GetRetentionMs(), RetentionBytes: desc.GetRetentionBytes(), TopicConfigs: settingsFromProto(desc.GetSettings()), Compacting: desc.GetCompacting()}
 	for _, p := range desc.GetPartitions() {
 		t.Partitions = append(t.Partitions, partitionDescription{Partition: p.GetPartition(), RaftGroupID: p.GetGroupId(),
 			Leader: p.GetLeader(), Term: p.GetTerm(), Replicas: output.EmptyIfNil(p.GetReplicas()), Learners: output.EmptyIfNil(p.GetLearners()),
@@ -173,9 +173,7 @@ func newDescription(desc *multiraftv1.DescribeResponse) *Description {
 // term.
 func (t *Description) writeText(w io.Writer) {
 	fmt.Fprintf(w, "NAME\t%s\nID\t%d\nPARTITIONS\t%d\nRETENTION\t%s\nRETENTION-BYTES\t%s\n", t.Name, t.ID, len(t.Partitions), flagvalue.FormatRetentionTime(t.RetentionMs), flagvalue.FormatSize(t.RetentionBytes))
-	for _, name := range slices.Sorted(maps.Keys(t.TopicConfigs)) {
-		fmt.Fprintf(w, "%s\t%s\n", name, t.TopicConfigs[name])
-	}
+	topicSettings(t.TopicConfigs).writeText(w, t.Compacting)
 	fmt.Fprintln(w)
 	fmt.Fprintln(w, "PARTITION\tLEADER\tEPOCH\tREPLICAS\tLOG-START-OFFSET\tHIGH-WATERMARK\tLEARNERS\tGROUP")
 	for _, p := range t.Partitions {

@@ -1,0 +1,78 @@
+package topic
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// retentionFlagBySetting maps the Kafka settings for retention to the flags that set the same limits.
+var retentionFlagBySetting = map[string]string{"retention.ms": "retention", "retention.bytes": "retention-bytes"}
+
+// settingsFlags holds the values of --config and --reset-config.
+type settingsFlags struct{ assignments, resets []string }
+
+// bind defines --config. It is a string array, because a value such as compact,delete has a comma.
+func (f *settingsFlags) bind(cmd *cobra.Command) {
+	cmd.Flags().StringArrayVar(&f.assignments, "config", nil, "set a Kafka topic setting, given as `NAME=VALUE`, such as cleanup.policy=compact; can be repeated")
+}
+
+// parse returns the settings of --config. The cluster validates their names and values.
+func (f *settingsFlags) parse(cmd *cobra.Command) (topicSettings, error) {
+	settings, names := topicSettings{}, slices.Clone(f.resets)
+	for _, assignment := range f.assignments {
+		name, value, ok := strings.Cut(assignment, "=")
+		if !ok || name == "" {
+			return nil, cli.UsageError(fmt.Errorf("invalid --config %q: the value must have the form NAME=VALUE", assignment))
+		}
+		settings[name], names = value, append(names, name)
+	}
+	slices.Sort(names)
+	for i, name := range names {
+		switch flag := retentionFlagBySetting[name]; {
+		case name == "" || strings.ContainsAny(name, "=,"):
+			return nil, cli.UsageError(fmt.Errorf("%q is not the name of a setting; repeat --config or --reset-config for each setting, and give --reset-config no value", name))
+		case i > 0 && name == names[i-1]:
+			return nil, cli.UsageError(fmt.Errorf("the setting %q is given more than once", name))
+		case flag != "" && cmd.Flags().Changed(flag):
+			return nil, cli.UsageError(fmt.Errorf("--%s and the setting %s cannot be used together, because they set the same limit", flag, name))
+		}
+	}
+	return settings, nil
+}
+
+// topicSettings holds the Kafka topic settings that are set explicitly, by name.
+type topicSettings map[string]string
+
+func settingsFromProto(all []*multiraftv1.TopicSetting) topicSettings {
+	settings := topicSettings{}
+	for _, s := range all {
+		settings[s.GetName()] = s.GetValue()
+	}
+	return settings
+}
+
+// hasCompactPolicy reports whether cleanup.policy includes compact.
+func (s topicSettings) hasCompactPolicy() bool {
+	return slices.ContainsFunc(strings.Split(s["cleanup.policy"], ","), func(item string) bool { return strings.TrimSpace(item) == "compact" })
+}
+
+// writeText prints one line per setting. It starts with the state of compaction if the cleanup
+// policy allows compaction.
+func (s topicSettings) writeText(w io.Writer, compacting bool) {
+	if compacting {
+		fmt.Fprintln(w, "COMPACTION\ton")
+	} else if s.hasCompactPolicy() {
+		fmt.Fprintln(w, "COMPACTION\toff")
+	}
+	for _, name := range slices.Sorted(maps.Keys(s)) {
+		fmt.Fprintf(w, "%s\t%s\n", name, s[name])
+	}
+}
