@@ -36,6 +36,9 @@ type CompactionJob struct {
 	recheckAtMillis    atomic.Int64
 }
 
+// Cancel abandons the job. The cleaner drops it at its next message.
+func (j *CompactionJob) Cancel() { j.canceled.Store(true) }
+
 // Canceled reports whether the replica has abandoned the job.
 func (j *CompactionJob) Canceled() bool { return j.canceled.Load() }
 
@@ -44,6 +47,12 @@ func (j *CompactionJob) Canceled() bool { return j.canceled.Load() }
 func (j *CompactionJob) Finish(recheckAtMillis int64) {
 	j.recheckAtMillis.Store(recheckAtMillis)
 	j.finished.Store(true)
+}
+
+// Result reports whether the job has ended, and returns the time that was passed to Finish.
+func (j *CompactionJob) Result() (recheckAtMillis int64, finished bool) {
+	finished = j.finished.Load()
+	return j.recheckAtMillis.Load(), finished
 }
 
 // ProposeReplacement asks the leader to propose the next commands of a job. The leader either
@@ -69,6 +78,15 @@ type CompactionCounters struct {
 	// PartitionsDue counts the partitions whose pass is waiting or running. DelaySeconds is the
 	// time since the oldest of these passes became due.
 	PartitionsDue, DelaySeconds atomic.Int64
+}
+
+// Each calls f for every counter.
+func (c *CompactionCounters) Each(f func(name, label, value, help string, v uint64)) {
+	f("compaction_passes_total", "", "", "Log compaction passes completed on partitions that this node leads.", c.Passes.Load())
+	f("compaction_failures_total", "", "", "Log compaction passes on this node that stopped with an error, such as a full disk or corrupt data.", c.Failures.Load())
+	f("compaction_read_bytes_total", "", "", "Bytes of record batches that log compaction read on this node.", c.BytesRead.Load())
+	f("compaction_written_bytes_total", "", "", "Bytes that log compaction on this node wrote to Raft logs, before replication. --compaction-rate limits their rate.", c.BytesWritten.Load())
+	f("compaction_removed_records_total", "", "", "Superseded records and expired tombstones that log compaction removed from partitions that this node leads.", c.RecordsRemoved.Load())
 }
 
 // compactionScheduler creates compaction jobs on a partition's leader, and proposes their commands.
@@ -130,14 +148,15 @@ func (c *compactionScheduler) needsNewJob(rowBytes, nowMillis int64) bool {
 	if c.job == nil {
 		return true
 	}
-	return c.job.finished.Load() && (nowMillis >= c.job.recheckAtMillis.Load() || rowBytes-c.rowBytesAtJob >= c.cfg.Compaction.RecheckBytes())
+	recheckAtMillis, finished := c.job.Result()
+	return finished && (nowMillis >= recheckAtMillis || rowBytes-c.rowBytesAtJob >= c.cfg.Compaction.RecheckBytes())
 }
 
 // cancelJob abandons the current job, because the leadership or the policy has changed. A
 // command that is already proposed still completes.
 func (c *compactionScheduler) cancelJob() {
 	if c.job != nil {
-		c.job.canceled.Store(true)
+		c.job.Cancel()
 		c.job, c.inPass, c.unconfirmed = nil, false, nil
 	}
 }

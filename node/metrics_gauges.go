@@ -185,6 +185,13 @@ var gaugeDefinitions = []gaugeDefinition{
 	{"transport_peer_connected", "1 if this node's replication stream to the peer is open, otherwise 0.", []string{"peer"}, collectPeersConnected},
 	{"transport_queue_bytes", "Size of the messages that this node has queued for sending to the peer node.", []string{"peer"}, collectPeerQueueBytes},
 
+	{"compaction_partitions_due", "Partitions led by this node whose log compaction pass is waiting or running.", nil, nodeGauge(func(s *scrapeSnapshot) float64 {
+		return float64(s.nodeMetrics.counters.actors.Compaction.PartitionsDue.Load())
+	})},
+	{"compaction_delay_seconds", "Time since the oldest unfinished log compaction pass on this node became due; 0 if no pass is due.", nil, nodeGauge(func(s *scrapeSnapshot) float64 {
+		return float64(s.nodeMetrics.counters.actors.Compaction.DelaySeconds.Load())
+	})},
+
 	{"kafka_connections", "Open Kafka client connections.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.nodeMetrics.counters.kafka.OpenConnections.Load()) })},
 	{"kafka_groups", "Consumer groups that this node coordinates and that have at least one member.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.consumerGroups) })},
 	{"kafka_group_members", "Members of the consumer groups that this node coordinates.", nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.consumerGroupMembers) })},

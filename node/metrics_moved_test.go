@@ -118,6 +118,7 @@ func newMetricsFixture(t *testing.T) *metricsFixture {
 		a.configureNode = func(cfg *Config) {
 			id := cfg.ID
 			cfg.raftGroupSeriesLimit, cfg.ClientConnectionsMax, cfg.metadataLogRetention = 8, 600, actors.Keep{Entries: 10, Bytes: 1 << 20}
+			cfg.CompactionBytesPerSecond = slowCompactionBytesPerSecond
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			if cfg.DataDir == "" {
@@ -192,7 +193,7 @@ func (m *metricsFixture) runScenario(what string, scenario func(), names ...stri
 const metricChangeTimeout = 20 * time.Second
 
 func TestEveryMetricChangesInSomeScenario(t *testing.T) {
-	testkit.SkipUnlessLong(t, "17 failure scenarios in a row")
+	testkit.SkipUnlessLong(t, "18 scenarios in a row")
 	m := newMetricsFixture(t)
 	m.runScenario("traffic", m.appendAndRead, "append_duration_seconds", "append_stage_duration_seconds", "replica_entry_appends", "replica_replication_duration_seconds",
 		"log_read_duration_seconds", "log_read_end_duration_seconds", "store_fsync_duration_seconds", "router_forwarded_total")
@@ -205,6 +206,8 @@ func TestEveryMetricChangesInSomeScenario(t *testing.T) {
 	m.runScenario("many snapshots at once, and a leader that ends", m.exceedConcurrentSnapshotLimit, "transport_snapshots_refused_total", "transport_snapshots_broken_total")
 	m.runScenario("full disks", m.fillDisks, "disk_bytes", "disk_free_bytes", "disk_space_level", "router_appends_failed_total", "replica_appends_short_of_space_total",
 		"transport_controls_dropped_total")
+	m.runScenario("compaction", m.compactSlowly, "compaction_passes_total", "compaction_failures_total", "compaction_read_bytes_total", "compaction_written_bytes_total",
+		"compaction_removed_records_total", "compaction_partitions_due", "compaction_delay_seconds")
 	m.runScenario("a follower's slow disk", m.stallFollowerDisk, "apply_lag_entries", "group_apply_lag_entries", "replica_transfers_failed_total")
 	m.runScenario("a leader's slow disk", m.stallLeaderDisk, "replica_leader_messages_held_total", "replica_stall_handovers_total", "group_leading", "group_term")
 	m.runScenario("a node that comes and goes", m.joinAndDrainNode, "nodes", "controller_commands_total", "controller_transfers_total", "replica_membership_changes_total", "router_replicas_deleted_total")
@@ -263,4 +266,35 @@ func (m *metricsFixture) clientFor(id raftcore.NodeID) *client.Client {
 	must(m.t, err)
 	m.t.Cleanup(func() { must(m.t, c.Close()) })
 	return c
+}
+
+// slowCompactionBytesPerSecond makes the pass of compactSlowly last for several seconds.
+const slowCompactionBytesPerSecond = 1 << 10
+
+// compactSlowly lets a compaction pass fail on full disks, and then starts one that the rate limit
+// delays.
+func (m *metricsFixture) compactSlowly() {
+	_, _, err := m.client.CreateTopicOf(m.ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{Name: "compacted", Partitions: 1, Replicas: 3,
+		Settings: map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1"}, Compacting: new(false)})
+	must(m.t, err)
+	p, err := m.client.NewProducer(m.ctx, "compacted", client.ProducerConfig{})
+	must(m.t, err)
+	for i := range 2 {
+		_, err := p.Append(m.ctx, 0, client.Record{Key: []byte("k"), Value: recordValue(i, 3*slowCompactionBytesPerSecond)})
+		must(m.t, err)
+	}
+	must(m.t, p.Close(m.ctx))
+	setFreeSpace := func(bytes uint64, want actors.SpaceLevel) {
+		for id := raftcore.NodeID(1); id <= 3; id++ {
+			m.freeDiskBytes[id].Store(bytes)
+			testkit.Eventually(m.t, "the node has measured its disk", func() bool { return m.Nodes[id].diskSpace.Level() == want })
+		}
+	}
+	setFreeSpace(fakeDiskBytes/8, actors.SpaceLow)
+	must(m.t, m.client.SetCompaction(m.ctx, "compacted", true))
+	testkit.Eventually(m.t, "a pass has failed", m.metricsChangedCondition("compaction_failures_total"))
+	// A change of the settings ends the wait for the retry.
+	must(m.t, m.client.SetCompaction(m.ctx, "compacted", false))
+	setFreeSpace(fakeDiskBytes, actors.SpaceEnough)
+	must(m.t, m.client.SetCompaction(m.ctx, "compacted", true))
 }

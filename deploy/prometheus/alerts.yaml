@@ -109,6 +109,22 @@ groups:
           summary: "The disk of {{ $labels.instance }} is filling up"
           description: "Less than 15% of the disk is free, or less than 50% is free and the disk will be full within 24 hours at the current rate. The node rejects appends when less than 512 MiB is free."
 
+      - alert: MultiraftdCompactionBehind
+        expr: multiraft_compaction_delay_seconds > 1800
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Log compaction on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind"
+          description: "A compaction pass has been waiting or running for more than 30 minutes, so compacted topics keep growing. If the node writes at its --compaction-rate, raise that limit. Otherwise give the node more CPU or memory, or spread the compacted partitions over more nodes."
+
+      - alert: MultiraftdCompactionFailing
+        expr: increase(multiraft_compaction_failures_total[10m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Log compaction on {{ $labels.instance }} keeps failing"
+          description: "Compacted topics keep growing until a pass succeeds. The usual cause is a nearly full disk. Run mrctl cluster health, and search the node's log for the word compact."
+
       - alert: MultiraftdAppendsRefused
         expr: sum by (instance, reason) (rate(multiraft_router_appends_failed_total{reason=~"overloaded|no_leader|outcome_unknown|replica_failed|corrupt_batch"}[5m])) > 1
         for: 10m

@@ -157,3 +157,33 @@ tests:
             exp_annotations:
               summary: "The TLS certificate of node1:7090 for its peer address expires in 13d 23h 30m 0s"
               description: "Replace the certificate files; the node reloads them without a restart. New connections to the node fail once the certificate has expired. See docs/tls.md."
+
+  - name: CompactionBehind ignores a pass of 20 minutes, and fires for one that does not finish.
+    interval: 1m
+    input_series:
+      - {series: 'multiraft_compaction_delay_seconds{job="multiraftd", instance="node1:7090"}', values: "0+60x19 0+60x45 0x10"}
+    alert_rule_test:
+      - {eval_time: 19m, alertname: MultiraftdCompactionBehind, exp_alerts: []}
+      - eval_time: 60m
+        alertname: MultiraftdCompactionBehind
+        exp_alerts:
+          - exp_labels: {job: multiraftd, instance: "node1:7090", severity: warning}
+            exp_annotations:
+              summary: Log compaction on node1:7090 is 40m 0s behind
+              description: "A compaction pass has been waiting or running for more than 30 minutes, so compacted topics keep growing. If the node writes at its --compaction-rate, raise that limit. Otherwise give the node more CPU or memory, or spread the compacted partitions over more nodes."
+      - {eval_time: 70m, alertname: MultiraftdCompactionBehind, exp_alerts: []}
+
+  - name: CompactionFailing ignores a single failure, and fires for a failure every minute.
+    interval: 1m
+    input_series:
+      - {series: 'multiraft_compaction_failures_total{job="multiraftd", instance="node1:7090"}', values: "0x4 1x24 1+1x30"}
+    alert_rule_test:
+      - {eval_time: 12m, alertname: MultiraftdCompactionFailing, exp_alerts: []}
+      - {eval_time: 25m, alertname: MultiraftdCompactionFailing, exp_alerts: []}
+      - eval_time: 55m
+        alertname: MultiraftdCompactionFailing
+        exp_alerts:
+          - exp_labels: {job: multiraftd, instance: "node1:7090", severity: warning}
+            exp_annotations:
+              summary: Log compaction on node1:7090 keeps failing
+              description: "Compacted topics keep growing until a pass succeeds. The usual cause is a nearly full disk. Run mrctl cluster health, and search the node's log for the word compact."
