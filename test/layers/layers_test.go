@@ -53,7 +53,7 @@ var importRules = []importRule{
 	{packagePattern: "raftcore/recovery", allowedImports: "raftcore raftcore/store raftcore/metadata raftcore/partition raftcore/coordinator proto/..."},
 	{packagePattern: "actors", allowedImports: "raftcore/... proto/...", allowedTestImports: "test/rot"},
 	{packagePattern: "internal/controller", allowedImports: "actors raftcore raftcore/metadata proto/...", allowedTestImports: "raftcore/store"},
-	{packagePattern: "internal/cleaner", allowedImports: "actors raftcore raftcore/compaction raftcore/store"},
+	{packagePattern: "internal/cleaner", allowedImports: "actors raftcore raftcore/compaction raftcore/store", allowedTestImports: "raftcore/partition proto/..."},
 	{packagePattern: "internal/repairer", allowedImports: "actors raftcore raftcore/store proto/..."},
 	// The transport uses raftcore/measure only for metrics, and does not depend on Raft.
 	{packagePattern: "transport", allowedImports: "proto/... raftcore/measure transport/dial transport/guard transport/tlsfiles", allowedTestImports: "transport/guard/guardtest transport/tlsfiles/issue"},
@@ -167,7 +167,7 @@ type dependencyRule struct {
 var dependencyRules = []dependencyRule{
 	{restrictedImports: "github.com/asynkron/protoactor-go/...", allowedImporters: "actors internal/cleaner internal/controller internal/repairer router/dispatch node test/sim", appliesToTests: true,
 		reason: "other packages must not depend on the actor library"},
-	{restrictedImports: "go.etcd.io/raft/v3/...", allowedImporters: "raftcore/... actors internal/repairer", appliesToTests: true,
+	{restrictedImports: "go.etcd.io/raft/v3/...", allowedImporters: "raftcore/... actors internal/cleaner internal/repairer", appliesToTests: true,
 		reason: "only raftcore runs Raft; actors only forward raftpb messages"},
 	// damage.go distinguishes Pebble's checksum errors from other errors.
 	{restrictedImports: "github.com/cockroachdb/pebble/v2/...", allowedImporters: "raftcore/store/pebble*.go raftcore/store/damage.go node",

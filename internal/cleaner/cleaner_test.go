@@ -1,0 +1,175 @@
+package cleaner
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+func TestCleanerRunsOnlyDuePasses(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, BytesPerSecondDefault)
+	due, tooYoung := f.newJob(2, "abab"), f.newJob(3, "abab")
+	tooYoung.Policy.MinLagMillis, tooYoung.Policy.HeadMillis = 500, 4000
+	f.deliver(due, tooYoung)
+	if got := f.finishPasses(); !slices.Equal(got, []raftcore.GroupID{2}) {
+		t.Errorf("compacted the groups %v, want only group 2", got)
+	}
+	f.wantFinished(due, 0)
+	f.wantFinished(tooYoung, nowMillis+2000)
+	f.wantCounts(1, 0)
+	if c := &f.counters; c.RecordsRemoved.Load() != 2 || c.BytesRead.Load() < 4*valueBytes || c.BytesWritten.Load()/valueBytes != 2 {
+		t.Errorf("removed %d records, read %d bytes and wrote %d, want 2 of 4 records removed", c.RecordsRemoved.Load(), c.BytesRead.Load(), c.BytesWritten.Load())
+	}
+}
+
+func TestCleanerOrdersJobsByUrgency(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name        string
+		waitSeconds int
+		want        []raftcore.GroupID
+	}{
+		{"overdue and then dirtiest", 0, []raftcore.GroupID{9, 4, 3, 2}},
+		{"in order of arrival after a long wait", waitMinutesMax * 60, []raftcore.GroupID{9, 2, 3, 4}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			f := newFixture(t, BytesPerSecondDefault)
+			f.deliver(f.newJob(2, "abc"), f.newJob(3, "a"), f.newJob(4, "abcdefg"))
+			f.finishPasses()
+			f.deliver(f.newJob(9, "a")) // keeps the cleaner busy while the other jobs wait
+			quarterDirty, halfDirty, overdue := f.newJob(2, "a"), f.newJob(3, "a"), f.newJob(4, "a")
+			overdue.Policy.MaxLagMillis = 0
+			f.deliver(quarterDirty, halfDirty, overdue)
+			f.advanceSeconds(c.waitSeconds)
+			if got := f.finishPasses(); !slices.Equal(got, c.want) {
+				t.Errorf("compacted the groups in the order %v, want %v", got, c.want)
+			}
+		})
+	}
+}
+
+// The cleaner may exceed its rate by one command. It saves up no more than one tick's budget while
+// it is idle.
+func TestCleanerLimitsWriteRate(t *testing.T) {
+	t.Parallel()
+	const bytesPerSecond, commandBytesMax = 400, valueBytes + 200
+	f := newFixture(t, bytesPerSecond)
+	f.advanceSeconds(60)
+	f.deliver(f.newJob(2, "abcdefghij"))
+	for seconds := uint64(1); seconds <= 10*commandBytesMax/bytesPerSecond+1; seconds++ {
+		f.applyProposals()
+		if written := f.counters.BytesWritten.Load(); written > seconds*bytesPerSecond+commandBytesMax {
+			t.Fatalf("wrote %d bytes in %d s at %d bytes per second", written, seconds, bytesPerSecond)
+		}
+		f.advanceSeconds(1)
+	}
+	f.wantCounts(1, 0)
+}
+
+func TestCleanerReportsDuePartitionsAndDelay(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, BytesPerSecondDefault)
+	f.deliver(f.newJob(2, "a"))
+	f.advanceSeconds(5)
+	f.deliver(f.newJob(3, "a"))
+	f.advanceSeconds(2)
+	f.wantGauges(2, 7)
+	f.finishPasses()
+	f.advanceSeconds(1)
+	f.wantGauges(0, 0)
+}
+
+// Without disk space, the cleaner still proposes commands that only remove records. The delay
+// before the retry counts from the failure, and not from the start of the pass.
+func TestCleanerWritesNoRecordsToFullDisk(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, BytesPerSecondDefault)
+	job := f.newJob(2, "aaaaaaaaaaaaaaaaaaaa")
+	f.diskIsFull = true
+	f.deliver(job)
+	f.advanceSeconds(90)
+	f.finishPasses()
+	f.wantCounts(0, 1)
+	f.wantFinished(job, nowMillis+91_000+retryDelayMillis)
+	if removed, written := f.counters.RecordsRemoved.Load(), f.counters.BytesWritten.Load(); removed == 0 || written >= valueBytes {
+		t.Errorf("removed %d records and wrote %d bytes, want some removed and none written", removed, written)
+	}
+	f.diskIsFull = false
+	f.deliver(f.newJob(2, ""))
+	f.advanceSeconds(1)
+	f.finishPasses()
+	f.wantCounts(1, 1)
+}
+
+func TestCleanerDropsCanceledJobs(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, BytesPerSecondDefault)
+	running, waiting, next := f.newJob(2, "ab"), f.newJob(3, "ab"), f.newJob(4, "ab")
+	f.deliver(running, waiting, next)
+	lateResponse := f.applyProposal(f.takeProposal())
+	running.Cancel()
+	waiting.Cancel()
+	f.advanceSeconds(2)
+	f.wantGauges(1, 2)
+	// A late response to the canceled pass must not advance the new one.
+	f.deliver(lateResponse)
+	if got := f.finishPasses(); !slices.Equal(got, []raftcore.GroupID{4}) {
+		t.Errorf("compacted the groups %v, want only group 4", got)
+	}
+	f.wantCounts(1, 0)
+}
+
+func TestCleanerRepeatsRefusedCommand(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, BytesPerSecondDefault)
+	job := f.newJob(2, "aba")
+	f.deliver(job)
+	f.takeProposal()
+	f.advanceSeconds(1)
+	f.deliver(&actors.ReplacementStored{Job: job})
+	f.finishPasses()
+	f.wantCounts(1, 0)
+	if removed := f.counters.RecordsRemoved.Load(); removed != 1 {
+		t.Errorf("counted %d removed records, want 1", removed)
+	}
+}
+
+// A command of an earlier leader ends the pass. That is not a failure, so the retry does not wait.
+func TestCleanerEndsInterruptedPass(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, BytesPerSecondDefault)
+	job := f.newJob(2, "ab")
+	f.deliver(job)
+	f.applyProposal(f.takeProposal())
+	f.advanceSeconds(1)
+	f.deliver(&actors.ReplacementStored{Job: job})
+	f.wantFinished(job, 0)
+	f.wantCounts(0, 0)
+}
+
+func TestCleanerContinuesAfterReadError(t *testing.T) {
+	t.Parallel()
+	for _, err := range []error{errors.New("injected error"), store.ErrDamaged} {
+		f := newFixture(t, BytesPerSecondDefault)
+		inPass, inPlanning := f.newJob(2, "ab"), f.newJob(3, "ab")
+		f.deliver(inPass)
+		f.advanceSeconds(1)
+		f.viewErr = err
+		f.applyProposals()
+		f.deliver(inPlanning)
+		f.wantFinished(inPass, nowMillis+1000+retryDelayMillis)
+		f.wantFinished(inPlanning, nowMillis+retryDelayMillis)
+		if reported := len(f.corruptions) == 2; reported != errors.Is(err, store.ErrDamaged) {
+			t.Errorf("%v: %d reports of corruption", err, len(f.corruptions))
+		}
+		f.viewErr = nil
+		f.deliver(f.newJob(2, ""))
+		f.finishPasses()
+		f.wantCounts(1, 2)
+	}
+}

@@ -1,0 +1,197 @@
+package cleaner
+
+import (
+	"log/slog"
+	"math"
+	"testing"
+
+	"github.com/asynkron/protoactor-go/actor"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/compaction"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+const (
+	nowMillis      = 1_000_000
+	ticksPerMinute = 60
+	valueBytes     = 1000
+)
+
+// fixture runs a cleaner in the test's goroutine. It is the cleaner's actor.Context and store, and
+// takes the place of the partitions' leaders.
+type fixture struct {
+	actor.Context // nil; the cleaner calls only the methods that fixture defines
+	store.KV
+	t        *testing.T
+	cleaner  *cleaner
+	counters actors.CompactionCounters
+	replicas map[raftcore.GroupID]*replica
+
+	diskIsFull bool
+	viewErr    error // if set, View fails
+
+	mailbox     []any
+	proposals   []*actors.ProposeReplacement // sent to a leader and not applied yet
+	corruptions []*actors.CorruptionDetected
+}
+
+type replica struct {
+	log     *store.Log
+	machine *partition.StateMachine
+}
+
+// newFixture returns a cleaner whose packs hold one batch each.
+func newFixture(t *testing.T, bytesPerSecond int64) *fixture {
+	f := &fixture{t: t, KV: store.NewMem(), replicas: map[raftcore.GroupID]*replica{}}
+	f.cleaner = &cleaner{cfg: Config{
+		Log: f, HasSpace: func([]raftcore.NodeID) bool { return !f.diskIsFull }, Limits: Limits{compaction.Limits{PackBytes: valueBytes}, bytesPerSecond},
+		TicksPerMinute: ticksPerMinute, Counters: &f.counters, Logger: slog.New(slog.DiscardHandler),
+	}}
+	return f
+}
+
+func (f *fixture) View() (store.View, error) {
+	if f.viewErr != nil {
+		return nil, f.viewErr
+	}
+	return f.KV.View()
+}
+
+func (f *fixture) Message() any     { return f.mailbox[0] }
+func (f *fixture) Self() *actor.PID { return nil }
+
+func (f *fixture) Send(_ *actor.PID, message any) {
+	switch m := message.(type) {
+	case *actors.ProposeReplacement:
+		f.proposals = append(f.proposals, m)
+	case *actors.CorruptionDetected:
+		f.corruptions = append(f.corruptions, m)
+	default:
+		f.mailbox = append(f.mailbox, m)
+	}
+}
+
+// deliver puts messages in the cleaner's mailbox, and runs the cleaner until the mailbox is empty.
+func (f *fixture) deliver(messages ...any) {
+	for f.mailbox = messages; len(f.mailbox) > 0; f.mailbox = f.mailbox[1:] {
+		f.cleaner.Receive(f)
+	}
+}
+
+// advanceSeconds delivers one clock tick per second.
+func (f *fixture) advanceSeconds(seconds int) {
+	for range seconds {
+		f.deliver(&actors.ClockTick{})
+	}
+}
+
+// apply appends one entry to the log of a partition and applies it.
+func (f *fixture) apply(g raftcore.GroupID, payload []byte) raftcore.Verdict {
+	r := f.replicas[g]
+	state := r.log.AppliedState().Clone()
+	at := raftcore.Position{Index: state.AppliedIndex + 1, Term: 2}
+	e := raftcore.Entry{Time: nowMillis, Version: raftcore.VersionKnown, Payloads: [][]byte{payload}}
+	var b store.Batch
+	r.log.Append(&b, &raftpb.Message{Entries: []*raftpb.Entry{{Index: new(uint64(at.Index)), Term: new(at.Term), Data: e.AppendTo(nil)}}})
+	outcomes := r.machine.Apply(at, &e, &b)
+	state.AppliedIndex, state.AppliedTerm, state.ClusterVersion = at.Index, at.Term, raftcore.VersionKnown
+	r.log.PutAppliedStateHolding(&b, state, r.machine.TakeHeldEntries())
+	testkit.Must(f.t, f.Commit(&b, true))
+	return outcomes[0].Verdict
+}
+
+func (f *fixture) createPartition(g raftcore.GroupID) {
+	var b store.Batch
+	store.PutBirth(&b, store.Birth{Group: g, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1}})
+	testkit.Must(f.t, f.Commit(&b, true))
+	log, err := store.OpenLog(f.KV, g, 0)
+	testkit.Must(f.t, err)
+	v, err := f.View()
+	testkit.Must(f.t, err)
+	machine, err := partition.Open(v, store.StateMachineKeyPrefix(g, 1), partition.Limits{})
+	testkit.Must(f.t, err)
+	testkit.Must(f.t, v.Close())
+	f.replicas[g] = &replica{log, machine}
+}
+
+// newJob appends a batch of one record for each byte of keys, and returns a job that makes any
+// dirty record due.
+func (f *fixture) newJob(g raftcore.GroupID, keys string) *actors.CompactionJob {
+	if f.replicas[g] == nil {
+		f.createPartition(g)
+	}
+	for _, key := range []byte(keys) {
+		batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Key: []byte{key}, Value: make([]byte, valueBytes)}})
+		testkit.Must(f.t, err)
+		if v := f.apply(g, batch); v != raftcore.Accepted {
+			f.t.Fatalf("an append got the verdict %v", v)
+		}
+	}
+	return &actors.CompactionJob{Group: g, NowMillis: nowMillis, Policy: compaction.Policy{Enabled: true, MaxLagMillis: math.MaxInt64}}
+}
+
+// takeProposal removes and returns the cleaner's only proposal in flight.
+func (f *fixture) takeProposal() *actors.ProposeReplacement {
+	f.t.Helper()
+	if len(f.proposals) != 1 {
+		f.t.Fatalf("%d proposals are in flight, want 1", len(f.proposals))
+	}
+	p := f.proposals[0]
+	f.proposals = nil
+	return p
+}
+
+// applyProposal applies a proposal as the leader would, and returns the leader's response.
+func (f *fixture) applyProposal(p *actors.ProposeReplacement) *actors.ReplacementStored {
+	return &actors.ReplacementStored{Job: p.Job, Accepted: f.apply(p.Job.Group, p.Payload) == raftcore.Accepted}
+}
+
+// applyProposals applies commands until the cleaner is idle or waits for its rate limit.
+func (f *fixture) applyProposals() {
+	f.t.Helper()
+	for len(f.proposals) > 0 {
+		f.deliver(f.applyProposal(f.takeProposal()))
+	}
+}
+
+// finishPasses applies commands until the cleaner has no work. It returns the groups in the order
+// of their passes.
+func (f *fixture) finishPasses() (groups []raftcore.GroupID) {
+	f.t.Helper()
+	for len(f.proposals) > 0 {
+		p := f.takeProposal()
+		if len(groups) == 0 || groups[len(groups)-1] != p.Job.Group {
+			groups = append(groups, p.Job.Group)
+		}
+		f.advanceSeconds(1) // refills the rate limit
+		f.deliver(f.applyProposal(p))
+	}
+	return groups
+}
+
+func (f *fixture) wantFinished(job *actors.CompactionJob, wantRecheckAtMillis int64) {
+	f.t.Helper()
+	if at, finished := job.Result(); !finished || at != wantRecheckAtMillis {
+		f.t.Errorf("group %d: finished is %v with a recheck at %d, want a recheck at %d", job.Group, finished, at, wantRecheckAtMillis)
+	}
+}
+
+func (f *fixture) wantCounts(passes, failures uint64) {
+	f.t.Helper()
+	if p, n := f.counters.Passes.Load(), f.counters.Failures.Load(); p != passes || n != failures {
+		f.t.Errorf("%d passes and %d failures, want %d and %d", p, n, passes, failures)
+	}
+}
+
+func (f *fixture) wantGauges(partitionsDue, delaySeconds int64) {
+	f.t.Helper()
+	if due, delay := f.counters.PartitionsDue.Load(), f.counters.DelaySeconds.Load(); due != partitionsDue || delay != delaySeconds {
+		f.t.Errorf("%d partitions are due with a delay of %d s, want %d and %d s", due, delay, partitionsDue, delaySeconds)
+	}
+}
