@@ -143,14 +143,7 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 	if cfg.ElectionTimeout, err = cliutil.ParseDuration(settings.Text("election-timeout")); err != nil {
 		bad("%s %q: want a duration such as 1s", settings.flagNameWithSource("election-timeout"), settings.Text("election-timeout"))
 	}
-	for _, size := range []struct {
-		key string
-		to  *int
-	}{{"record-bytes-max", &cfg.RecordBytesMax}, {"snapshot-rate", &cfg.SnapshotBytesPerSecond}, {"compaction-rate", &cfg.CompactionBytesPerSecond}} {
-		if *size.to, err = parseByteSize(settings.Text(size.key)); err != nil {
-			bad("%s %q: %v", settings.flagNameWithSource(size.key), settings.Text(size.key), err)
-		}
-	}
+	settings.applySizeSettings(&cfg, bad)
 	if cfg.ClientConnectionsMax, err = strconv.Atoi(settings.Text("client-connections-max")); err != nil {
 		bad("%s %q: want a number", settings.flagNameWithSource("client-connections-max"), settings.Text("client-connections-max"))
 	}
@@ -187,6 +180,20 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 		}
 	}
 	return cfg, logger, problems
+}
+
+// applySizeSettings sets the record size limit and the rate limits in cfg. It calls bad for each
+// invalid value.
+func (e mergedSettings) applySizeSettings(cfg *node.Config, bad func(format string, args ...any)) {
+	var err error
+	for _, size := range []struct {
+		key string
+		to  *int
+	}{{"record-bytes-max", &cfg.RecordBytesMax}, {"snapshot-rate", &cfg.SnapshotBytesPerSecond}, {"compaction-rate", &cfg.CompactionBytesPerSecond}} {
+		if *size.to, err = parseByteSize(e.Text(size.key)); err != nil {
+			bad("%s %q: %v", e.flagNameWithSource(size.key), e.Text(size.key), err)
+		}
+	}
 }
 
 // sizeSettingBytesMax limits every size setting, so that sums and products of sizes cannot
