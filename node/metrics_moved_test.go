@@ -206,10 +206,10 @@ func TestEveryMetricChangesInSomeScenario(t *testing.T) {
 	m.runScenario("many snapshots at once, and a leader that ends", m.exceedConcurrentSnapshotLimit, "transport_snapshots_refused_total", "transport_snapshots_broken_total")
 	m.runScenario("full disks", m.fillDisks, "disk_bytes", "disk_free_bytes", "disk_space_level", "router_appends_failed_total", "replica_appends_short_of_space_total",
 		"transport_controls_dropped_total")
-	m.runScenario("compaction", m.compactSlowly, "compaction_passes_total", "compaction_failures_total", "compaction_read_bytes_total", "compaction_written_bytes_total",
-		"compaction_removed_records_total", "compaction_partitions_due", "compaction_delay_seconds")
 	m.runScenario("a follower's slow disk", m.stallFollowerDisk, "apply_lag_entries", "group_apply_lag_entries", "replica_transfers_failed_total")
 	m.runScenario("a leader's slow disk", m.stallLeaderDisk, "replica_leader_messages_held_total", "replica_stall_handovers_total", "group_leading", "group_term")
+	m.runScenario("compaction", m.compactSlowly, "compaction_passes_total", "compaction_failures_total", "compaction_read_bytes_total", "compaction_written_bytes_total",
+		"compaction_removed_records_total", "compaction_partitions_due", "compaction_delay_seconds")
 	m.runScenario("a node that comes and goes", m.joinAndDrainNode, "nodes", "controller_commands_total", "controller_transfers_total", "replica_membership_changes_total", "router_replicas_deleted_total")
 	m.runScenario("a lost leader of the metadata group", m.loseMetadataLeader, "transport_reports_dropped_total", "transport_reports_folded_total", "replica_leaders_gone_total")
 	m.runScenario("a replica that does not open", m.failReplicaOpen, "router_replicas_failed_total", "replicas_failed")
