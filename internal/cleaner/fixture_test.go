@@ -149,7 +149,13 @@ func (f *fixture) takeProposal() *actors.ProposeReplacement {
 
 // applyProposal applies a proposal as the leader would, and returns the leader's response.
 func (f *fixture) applyProposal(p *actors.ProposeReplacement) *actors.ReplacementStored {
-	return &actors.ReplacementStored{Job: p.Job, Accepted: f.apply(p.Job.Group, p.Payload) == raftcore.Accepted}
+	response := &actors.ReplacementStored{Job: p.Job}
+	for _, payload := range p.Payloads {
+		if f.apply(p.Job.Group, payload) == raftcore.Accepted {
+			response.Accepted++
+		}
+	}
+	return response
 }
 
 // applyProposals applies commands until the cleaner is idle or waits for its rate limit.
