@@ -72,14 +72,30 @@ func (r *readIndexQueue) confirmRounds(states []raftcore.ReadState) {
 	}
 }
 
+// CleanEndReply is an EndOffsetReply that also needs the partition's clean end. After a successful
+// read, the replica calls ReadCleanEnd instead of ReadEnd. Status.CleanEnd is no substitute, because
+// the status is published after the reply.
+type CleanEndReply interface {
+	EndOffsetReply
+	ReadCleanEnd(start, high, cleanEnd raftcore.Offset, term uint64)
+}
+
 // completeAppliedRounds completes the confirmed rounds whose index has been applied.
 func (r *readIndexQueue) completeAppliedRounds() {
 	start, high := r.stateMachine.Bounds()
+	var cleanEnd raftcore.Offset
+	if records, ok := r.stateMachine.(CompactedStateMachine); ok {
+		cleanEnd = records.Summary().CleanEnd
+	}
 	r.rounds = slices.DeleteFunc(r.rounds, func(round readIndexRound) bool {
 		if !round.leadershipConfirmed || round.readIndex > r.appliedState.AppliedIndex {
 			return false
 		}
 		for _, reply := range round.replies {
+			if c, ok := reply.(CleanEndReply); ok {
+				c.ReadCleanEnd(start, high, cleanEnd, r.leaderTerm)
+				continue
+			}
 			reply.ReadEnd(start, high, r.leaderTerm, nil)
 		}
 		return true

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -108,8 +107,19 @@ type logBoundsReply chan logBounds
 
 // ReadEnd implements actors.EndOffsetReply.
 func (a logBoundsReply) ReadEnd(start, high raftcore.Offset, term uint64, err error) {
+	a.deliver(logBounds{logStart: start, highWatermark: high, term: term, err: err})
+}
+
+var _ actors.CleanEndReply = logBoundsReply(nil)
+
+// ReadCleanEnd implements actors.CleanEndReply.
+func (a logBoundsReply) ReadCleanEnd(start, high, cleanEnd raftcore.Offset, term uint64) {
+	a.deliver(logBounds{logStart: start, highWatermark: high, cleanEnd: cleanEnd, term: term})
+}
+
+func (a logBoundsReply) deliver(b logBounds) {
 	select {
-	case a <- logBounds{logStart: start, highWatermark: high, term: term, err: err}:
+	case a <- b:
 	default: // drop a duplicate reply instead of blocking the replica
 	}
 }
@@ -135,9 +145,6 @@ func (s *proposer) linearizableLogBounds(ctx context.Context, reloadSettings boo
 		case all[i] = <-a:
 			if all[i].err != nil {
 				return nil, all[i].err
-			}
-			if h, ok := s.backend.Table().Hosted(groups[i]); ok {
-				all[i].cleanEnd = cmp.Or(h.Board.Load(), &actors.Status{}).CleanEnd
 			}
 		case <-ctx.Done():
 			return nil, ctx.Err()
