@@ -1,0 +1,47 @@
+package actors
+
+import (
+	"testing"
+
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// alwaysCleanMachine is a state machine that is compacted up to its high watermark.
+type alwaysCleanMachine struct{ Machine }
+
+func (m alwaysCleanMachine) Summary() (s partition.Summary) {
+	_, s.CleanEnd = m.Bounds()
+	return s
+}
+
+func (alwaysCleanMachine) HasTombstonesToExpire() bool        { return false }
+func (alwaysCleanMachine) TakeHeldEntries() store.HeldEntries { return store.HeldEntries{} }
+
+type cleanEndResult struct {
+	readEndOffsetResult
+	cleanEnd raftcore.Offset
+}
+
+func (c *cleanEndResult) ReadCleanEnd(_, _, cleanEnd raftcore.Offset, _ uint64) {
+	c.cleanEnd = cleanEnd
+}
+
+// The entry is applied in the same loop iteration that completes the read.
+func TestLinearizableReadReturnsCleanEnd(t *testing.T) {
+	r := newFixture(t, nil)
+	r.electAsLeader()
+	r.replicaActor.stateMachine = alwaysCleanMachine{r.replicaActor.stateMachine}
+	proposals, _ := newProposals(t, "a")
+	r.queueForReplica(proposals...)
+	ack := newAppendAck(requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_APPEND, 2))
+	read := &cleanEndResult{}
+	r.queueForReplica(&ReadEndOffset{read})
+	beat := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
+	r.queueForReplica(ack, newInboundMessages(2, &raftv1.Envelope{Type: raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE, Term: beat.Term, Context: beat.Context}))
+	if r.runUntilIdle(); read.cleanEnd != 1 {
+		t.Errorf("got %+v, want the clean end 1", read)
+	}
+}
