@@ -79,10 +79,15 @@ func (a *assignment) rewindProcessedOffset(s *assignedPartition, to int64) {
 	s.offsetAfterLastProcessed = min(s.offsetAfterLastProcessed, to)
 }
 
-func (a *assignment) markReadToEnd(s *assignedPartition) {
+// markReadToEnd records that the read of partition s has ended at endOffset. A gap before that
+// offset counts as processed, so that it is not reported as lag.
+func (a *assignment) markReadToEnd(s *assignedPartition, endOffset int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	s.readToEnd = true
+	if !s.revoked { // a revoked partition may have records that the application did not receive
+		s.offsetAfterLastProcessed = max(s.offsetAfterLastProcessed, endOffset)
+	}
 }
 
 // uncommittedOffsets returns the offsets to commit, by topic ID.

@@ -30,7 +30,7 @@ type fetcher struct {
 type fetchedBatch struct {
 	partition   *assignedPartition
 	batch       []byte
-	firstOffset int64 // first offset to return
+	firstOffset int64 // first offset to return; with io.EOF, the offset at which the read ended
 	endOffset   int64 // offset at which to stop, exclusive; -1 means no limit
 	err         error
 }
@@ -77,7 +77,9 @@ func (f *fetcher) fetchNextBatch(ctx context.Context, s *assignedPartition, r *R
 		f.assignment.setStartOffset(s, r.nextOffset)
 	}
 	c.batch, c.firstOffset, c.err = r.nextRawBatch(ctx)
-	c.endOffset = r.endOffset
+	if c.endOffset = r.endOffset; c.err != nil {
+		c.firstOffset = min(r.nextOffset, r.endOffset)
+	}
 	return c
 }
 

@@ -228,7 +228,7 @@ func (m *groupMember) startFetch(s *assignedPartition) {
 		cfg.Follow = false
 		// A partition that was added after the Consumer joined has end offset 0, so it is not read.
 		if end := m.endOffsetsAtJoin[s.topicPartition]; end >= 0 {
-			cfg.To, s.readToEnd = Offset(end), s.offsetAfterLastProcessed >= end
+			cfg.To, cfg.EndMayMove, s.readToEnd = Offset(end), true, s.offsetAfterLastProcessed >= end
 		}
 	}
 	ctx, stop := context.WithCancel(m.ctx)

@@ -52,8 +52,12 @@ type ReadConfig struct {
 	From Position
 	// To is where to stop, exclusive. It must be an [Offset] or [End]; the zero value means End. To
 	// is ignored if Follow is set. On a compacted topic End can move up during the read, so that a
-	// key is not missed when its value is replaced by a later one. An Offset never moves.
+	// key is not missed when its value is replaced by a later one. An Offset moves only if
+	// EndMayMove is set.
 	To Position
+	// EndMayMove lets an [Offset] in To move up like [End]. Set it if that offset is an earlier end
+	// of the partition, for example from [Client.Describe].
+	EndMayMove bool
 	// Follow makes the Reader wait for new records at the end of the partition.
 	Follow bool
 	// ResponseBytes limits the size of one response, but a response always holds at least one whole
@@ -115,9 +119,6 @@ type Reader struct {
 	nextRecordIndex int
 	terminalErr     error // permanent error, including io.EOF
 }
-
-// streamOpenTimeout limits the wait for the first response of a stream.
-const streamOpenTimeout = attemptTimeout
 
 // NewReader looks up the topic and returns a Reader. ctx limits only this call. Reading starts with
 // the first call to Next or NextBatch.
@@ -336,199 +337,4 @@ func (r *Reader) wrapDecodeError(err error) error {
 
 func (r *Reader) offsetGapError(baseOffset int64) error {
 	return fmt.Errorf("read %s/%d: %w: received offset %d after offset %d", r.topic, r.cfg.Partition, ErrGap, baseOffset, r.nextOffset-1)
-}
-
-// receiveResponse reads one response from the node, opening a stream if necessary. After a
-// retriable failure it returns nil without a response, so call it in a loop. An error must be
-// returned to the application.
-func (r *Reader) receiveResponse(ctx context.Context) error {
-	if r.stream == nil {
-		return r.openStream(ctx)
-	}
-	stop := context.AfterFunc(ctx, r.cancel)
-	resp, err := r.stream.Recv()
-	stop()
-	if err != nil {
-		return r.handleError(ctx, err)
-	}
-	r.consecutiveFailures = 0
-	r.undecodedBatches, r.logStart, r.highWatermark = resp.GetBatches(), resp.GetLogStart(), resp.GetHighWatermark()
-	if resp.FromOffset == nil {
-		return nil
-	}
-	if resp.GetFromOffset() > r.nextOffset {
-		r.terminalErr = r.offsetGapError(resp.GetFromOffset())
-		r.disconnect()
-		return r.terminalErr
-	}
-	r.coveredEnd, r.compaction = resp.GetNextOffset(), resp.GetCompaction()
-	if r.endMayMove() {
-		r.endOffset = max(r.endOffset, resp.GetEndOffset())
-	}
-	return nil
-}
-
-// endMayMove reports whether the read stops at the end of the partition, and not at a given offset.
-func (r *Reader) endMayMove() bool {
-	return !r.cfg.Follow && r.cfg.To.kind != positionOffset
-}
-
-// handleError closes the stream after err. It returns nil, usually after a backoff, if the read
-// should be retried.
-func (r *Reader) handleError(ctx context.Context, err error) error {
-	if r.stream != nil && time.Since(r.streamOpenedAt) > streamOpenTimeout {
-		r.consecutiveFailures = 0 // the stream worked for a while, so reset the backoff
-	}
-	r.disconnect()
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	e := errorFromStatus(fmt.Sprintf("read %s/%d", r.topic, r.cfg.Partition), err)
-	if e.Reason == OffsetOutOfRange && r.startPosition.kind == positionStart && r.startOffsetKnown && !r.hasReadRecords {
-		r.startOffsetKnown = false // retention deleted the first record; find the new start
-		return nil
-	}
-	if r.onRecordsSkipped != nil && r.skipToLogStart(e.logStartOffset()) {
-		return nil
-	}
-	othersMayKnow := e.Reason == UnknownTopic || e.Reason == WrongCluster || e.isNonClientAddress()
-	retry := e.retriable() || othersMayKnow && r.consecutiveFailures < unknownTopicTriesMax || e.isAccessDenied() && r.consecutiveFailures < accessDeniedTriesMax
-	if !errors.Is(err, io.EOF) && !retry {
-		r.terminalErr = e
-		return r.terminalErr
-	}
-	now := time.Now()
-	if r.consecutiveFailures == 0 {
-		r.failingSince = now
-	}
-	if r.cfg.RetryTimeout > 0 && now.Sub(r.failingSince) >= r.cfg.RetryTimeout {
-		r.terminalErr = r.client.addressBook.withOutageDetails(e)
-		return r.terminalErr
-	}
-	if e.Reason == "" || e.Reason == WrongCluster {
-		r.client.addressBook.markFailed(r.addr, now, e)
-		r.client.rpcClient.logOutage(e.Op, now)
-	}
-	r.leader = 0 // the next stream can use any node
-	if node, addr := e.leaderHint(); node != 0 {
-		r.client.addressBook.setAddr(node, addr)
-		r.leader = node
-	}
-	r.consecutiveFailures++
-	return sleep(ctx, backoffDelay(r.consecutiveFailures-1, e.retryDelay(r.consecutiveFailures-1)))
-}
-
-// skipToLogStart moves the Reader forward to the partition's log start offset, past deleted
-// records. It returns false if the Reader is already at or past that offset.
-func (r *Reader) skipToLogStart(logStart int64) bool {
-	next := r.nextOffset
-	if !r.startOffsetKnown {
-		next = r.startPosition.value
-	}
-	if !r.startOffsetKnown && r.startPosition.kind != positionOffset || logStart <= next {
-		return false
-	}
-	r.onRecordsSkipped(next, logStart)
-	r.nextOffset, r.startPosition = logStart, Offset(logStart)
-	return true
-}
-
-// openStream opens a Read stream at the next offset and receives its first response, which holds
-// the partition's offset range.
-func (r *Reader) openStream(ctx context.Context) error {
-	r.addr = r.client.addressBook.addrsToTry(r.leader, time.Now())[0]
-	conn, err := r.client.rpcClient.getOrCreateConn(r.addr)
-	if err != nil {
-		r.terminalErr = err
-		return err
-	}
-	// The stream outlives this call, so detach it from ctx. Reader.disconnect cancels the stream.
-	sctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	r.cancel = cancel
-	stop := context.AfterFunc(ctx, cancel)
-	timer := time.AfterFunc(streamOpenTimeout, cancel)
-	defer stop()
-	defer timer.Stop()
-	rpc, err := multiraftv1.NewLogServiceClient(conn).Read(sctx, r.buildReadRequest())
-	if err != nil {
-		return r.handleError(ctx, err)
-	}
-	first, err := rpc.Recv()
-	if err != nil {
-		return r.handleError(ctx, err)
-	}
-	r.client.addressBook.markHealthy(r.addr)
-	r.client.rpcClient.logOutage("", time.Now())
-	r.stream, r.streamOpenedAt = rpc, time.Now()
-	if r.terminalErr = r.handleRecoveryTruncation(first); r.terminalErr != nil {
-		r.disconnect()
-		return r.terminalErr
-	}
-	r.applyFirstResponse(first)
-	return nil
-}
-
-// handleRecoveryTruncation checks whether a new stream starts before the requested offset, which
-// means that a disaster recovery has truncated the partition. With ReadConfig.Follow, the Reader
-// continues at the earlier offset. Otherwise the result is ErrLogRewound.
-func (r *Reader) handleRecoveryTruncation(first *multiraftv1.ReadResponse) error {
-	requested, to := r.buildReadRequest().GetOffset(), first.GetNextOffset()
-	if to < requested && !r.cfg.Follow {
-		return fmt.Errorf("read %s/%d at offset %d: %w: records already read from offset %d onward may have been lost or replaced", r.topic, r.cfg.Partition, requested, ErrLogRewound, to)
-	}
-	if to < requested {
-		r.client.cfg.Logger.Warn("multiraftd: a disaster recovery of the cluster truncated the partition; reading continues at an earlier offset",
-			"topic", r.topic, "partition", r.cfg.Partition, "from", requested, "to", to)
-		if r.nextOffset = to; r.onOffsetRewound != nil {
-			r.onOffsetRewound(to)
-		}
-	}
-	if first.Recovery != nil {
-		r.disasterRecoveryNumber = first.Recovery
-	}
-	return nil
-}
-
-func (r *Reader) buildReadRequest() *multiraftv1.ReadRequest {
-	req := &multiraftv1.ReadRequest{TopicId: r.topicID, Partition: r.cfg.Partition, Follow: r.cfg.Follow, MaxBytes: r.cfg.ResponseBytes, TakesCompressed: true, TakesLogAppendTime: true, TakesGaps: true, LogTimes: r.cfg.LogTimes, MemberId: r.cfg.memberID, Recovery: r.disasterRecoveryNumber}
-	switch r.startPosition.kind {
-	case positionOffset:
-		req.From = &multiraftv1.ReadRequest_Offset{Offset: r.startPosition.value}
-	case positionTime:
-		req.From = &multiraftv1.ReadRequest_TimestampMs{TimestampMs: r.startPosition.value}
-	case positionEnd:
-		req.From = &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_END}
-	default:
-		req.From = &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_START}
-	}
-	if r.startOffsetKnown {
-		req.From = &multiraftv1.ReadRequest_Offset{Offset: r.nextOffset}
-	}
-	if to := r.cfg.To; !r.cfg.Follow && (r.endOffset >= 0 || to.kind == positionOffset) {
-		end := to.value
-		if r.endOffset >= 0 {
-			end = r.endOffset // keep the end offset from the first stream
-		}
-		req.ToOffset, req.EndMayMove = &end, r.endMayMove()
-	}
-	return req
-}
-
-// applyFirstResponse processes the first response of a stream. Only the first stream sets the start
-// and end offsets, so reconnecting does not extend the read to newer records.
-func (r *Reader) applyFirstResponse(first *multiraftv1.ReadResponse) {
-	r.logStart, r.highWatermark = first.GetLogStart(), first.GetHighWatermark()
-	r.undecodedBatches = first.GetBatches()
-	if r.startOffsetKnown {
-		return
-	}
-	r.startOffsetKnown, r.nextOffset = true, first.GetNextOffset()
-	if !r.cfg.Follow {
-		r.endOffset = first.GetEndOffset()
-	}
-}
-
-func (r *Reader) disconnect() {
-	r.cancel()
-	r.stream, r.undecodedBatches, r.coveredEnd = nil, nil, 0
 }

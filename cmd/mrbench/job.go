@@ -206,14 +206,14 @@ func runReadCommand(ctx context.Context, j *benchJob) error {
 }
 
 // verifyConsumedRecordCount checks that the number of records read matches the partitions' offset
-// ranges. The check is skipped if --records or --duration ended the read early. The client library
-// has already checked offset continuity and checksums.
+// ranges. The check is skipped if the topic is compacted, or if --records or --duration ended the
+// read early. The client library has already checked offset continuity and checksums.
 func (j *benchJob) verifyConsumedRecordCount(counter *countingSink, stoppedEarly bool) error {
 	v, read := &verifyResult{}, counter.records.Load()
 	for _, b := range j.topic.offsetRangeByPartition {
 		v.AckedRecords += uint64(b.to - b.from)
 	}
-	if stoppedEarly {
+	if stoppedEarly || j.topic.isCompacted {
 		v.AckedRecords = read
 	}
 	v.MissingRecords, v.DuplicatedRecords = max(v.AckedRecords, read)-read, max(v.AckedRecords, read)-v.AckedRecords

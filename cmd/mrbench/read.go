@@ -74,7 +74,7 @@ func readOffsetRange(ctx context.Context, c *client.Client, o *options, partitio
 	if offsets.from >= offsets.to {
 		return nil
 	}
-	r, err := c.NewReader(ctx, o.topic, client.ReadConfig{Partition: uint32(partition), From: client.Offset(offsets.from), To: client.Offset(offsets.to),
+	r, err := c.NewReader(ctx, o.topic, client.ReadConfig{Partition: uint32(partition), From: client.Offset(offsets.from), To: client.Offset(offsets.to), EndMayMove: true,
 		ResponseBytes: readResponseBytesMax, RetryTimeout: o.requestTimeout})
 	if err != nil {
 		return err

@@ -18,6 +18,7 @@ type offsetRange struct{ from, to int64 }
 type topicInfo struct {
 	partitionCount, replicationFactor int
 	offsetRangeByPartition            []offsetRange // stored offsets of each partition, from a linearizable read
+	isCompacted                       bool          // the offset ranges may have gaps
 }
 
 // createAndDescribeTopic creates the topic if --create is set, and describes it. If needOffsets is
@@ -72,6 +73,7 @@ func describeOffsets(ctx context.Context, c *client.Client, topic string) (*topi
 			return nil, fmt.Errorf("topic %s: the cluster returned no end offset for partition %d", topic, p.GetPartition())
 		}
 		t.replicationFactor = len(p.GetReplicas())
+		t.isCompacted = t.isCompacted || desc.GetCompacting() || p.GetCleanEnd() > 0
 		t.offsetRangeByPartition = append(t.offsetRangeByPartition, offsetRange{max(p.GetLogStart(), 0), p.GetHighWatermark()})
 	}
 	if t.partitionCount == 0 {

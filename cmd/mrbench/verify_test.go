@@ -95,3 +95,14 @@ func TestCheckerAllowsUnacknowledgedRecords(t *testing.T) {
 		t.Errorf("%+v", v)
 	}
 }
+
+func TestVerifyAllowsGapsOfCompactedTopic(t *testing.T) {
+	for _, isCompacted := range []bool{false, true} {
+		j := &benchJob{topic: &topicInfo{offsetRangeByPartition: []offsetRange{{0, 10}}, isCompacted: isCompacted}}
+		read := &countingSink{}
+		read.records.Store(3)
+		if err := j.verifyConsumedRecordCount(read, false); (err == nil) != isCompacted {
+			t.Errorf("3 records at 10 offsets, compacted %v: %v", isCompacted, err)
+		}
+	}
+}

@@ -124,9 +124,10 @@ func newDescribeCommand(o *cli.Options) *cobra.Command {
 		Short: "Show a consumer group's members, committed offsets and lag",
 		Long: `Show a consumer group's members, and its committed offset and lag in each partition.
 
-LAG is the number of records after the committed offset. LAG-SECONDS is how long the
-oldest of those records has been waiting. If the consumer group is not keeping up, the
-output includes the likely cause and a suggested fix.`,
+LAG is the number of records after the committed offset. On a compacted topic it is an
+upper bound, because it includes removed records. LAG-SECONDS is how long the oldest of
+those records has been waiting. If the consumer group is not keeping up, the output
+includes the likely cause and a suggested fix.`,
 		Example: cli.FormatExamples("mrctl consumer describe billing"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

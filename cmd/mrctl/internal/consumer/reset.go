@@ -41,7 +41,8 @@ group resumes from 15 minutes ago.
 
 A number with a sign is relative to each partition's committed offset: --to +5 skips
 five records, and --to -5 reads five records again. A partition without a committed
-offset is then set to its oldest record.`,
+offset is then set to its oldest record. On a compacted topic, the number counts
+offsets, including those whose records were removed.`,
 		Example: cli.FormatExamples(
 			"mrctl consumer reset billing --topic orders --to earliest",
 			"mrctl consumer reset billing --topic orders --to @2026-01-31T12:00:00Z --dry-run",

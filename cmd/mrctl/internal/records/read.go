@@ -55,6 +55,9 @@ value of every record, one partition after another, and exits at the end of the 
 If a partition has not reached the --from offset yet, mrctl skips that partition. With
 --follow, mrctl waits for the partition to reach the offset.
 
+On a compacted topic, offsets have gaps, and the end can move up so that no key is
+missed. Only --print json distinguishes a tombstone (null) from an empty value.
+
 With --group, mrctl joins a consumer group, resumes from the committed offsets, and
 commits the offsets of the records that it prints. In a consumer group, --from applies
 only to partitions without a committed offset.`
@@ -190,6 +193,7 @@ func (pr partitionReader) Next(ctx context.Context) (client.Record, error) {
 
 // openReaders opens one reader per partition. It fetches the end offsets of all partitions in one
 // call, so every reader stops at the offset that its partition had when the command started.
+// Only compaction moves that end; see client.ReadConfig.To.
 func (r *readOptions) openReaders(ctx context.Context, c *client.Client) ([]partitionReader, error) {
 	opening, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
@@ -239,7 +243,7 @@ func (r *readOptions) buildReadConfigs(ctx context.Context, c *client.Client) ([
 		cfg.Partition = p.GetPartition()
 		end := p.GetHighWatermark() // -1 if unknown
 		if toEnd && end >= 0 && r.fromPosition != "end" {
-			cfg.To = client.Offset(end)
+			cfg.To, cfg.EndMayMove = client.Offset(end), true
 		}
 		if end < 0 || end >= from {
 			configs = append(configs, cfg)

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"bytes"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/records"
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
+)
+
+// hookedOutput calls beforeWrite before each write.
+type hookedOutput struct {
+	written     bytes.Buffer
+	beforeWrite func()
+}
+
+func (o *hookedOutput) Write(p []byte) (int, error) {
+	o.beforeWrite()
+	return o.written.Write(p)
+}
+
+// While mrctl prints partition 0, the only key of partition 1 is overwritten and compacted.
+func TestReadToEndMissesNoCompactedKey(t *testing.T) {
+	t.Parallel()
+	ctx, cluster := testkit.Context(t), nodes.Start(t, 1)
+	c := cluster.Client(client.Config{})
+	_, _, err := c.CreateTopicOf(ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{Name: "t", Partitions: 2, Replicas: 1,
+		Settings: map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1"}})
+	testkit.Must(t, err)
+	put := func(partition int, value string) {
+		_, err := c.AppendOnce(ctx, "t", partition, client.Record{Key: []byte("k"), Value: []byte(value)})
+		testkit.Must(t, err)
+	}
+	large := strings.Repeat("x", 2*records.ReadBufferBytes)
+	put(0, large)
+	put(1, "old")
+	out := &hookedOutput{beforeWrite: sync.OnceFunc(func() {
+		put(1, "new")
+		testkit.Eventually(t, "partition 1 is compacted", func() bool {
+			desc, err := c.Describe(ctx, "t", true)
+			testkit.Must(t, err)
+			return desc.GetPartitions()[1].GetCleanEnd() == 2
+		})
+	})}
+	var stderr bytes.Buffer
+	code := run(ctx, []string{"--addr", cluster.Configs[1].ClientAddr, "read", "t"}, nil, out, &stderr)
+	if rest := strings.TrimPrefix(out.written.String(), large); code != cli.ExitOK || rest != "\nnew\n" {
+		t.Errorf("exit code %d, output %.100q, %s", code, rest, &stderr)
+	}
+}
