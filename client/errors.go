@@ -27,8 +27,8 @@ var (
 	ErrUnreachable = errors.New("no node is reachable")
 	// ErrTimedOut means that ProducerConfig.DeliveryTimeout expired and the batch was not stored.
 	ErrTimedOut = errors.New("delivery timeout expired before the batch was stored")
-	// ErrGap means that a node returned records whose offsets are not contiguous with the records
-	// before them.
+	// ErrGap means that a node's response does not continue where the previous one ended, so
+	// records may be missing. The gaps that compaction leaves do not cause this error.
 	ErrGap = errors.New("the node skipped offsets in a read response; offsets must be consecutive")
 	// ErrLogRewound means that a disaster recovery truncated the partition below the Reader's
 	// offset, so records that were already read may have been lost or replaced. A Reader with
@@ -93,6 +93,9 @@ const (
 	// OffsetGap means that a read reached offsets without records, and the client did not declare
 	// that it supports such gaps. This package always does.
 	OffsetGap Reason = "OFFSET_GAP"
+	// OffsetInUse means that a batch cannot be appended at its own offsets, as a restore does,
+	// because the partition already extends beyond the batch's base offset.
+	OffsetInUse Reason = "OFFSET_IN_USE"
 	// InvalidTimestamp means that a record's timestamp is outside the range that the topic accepts.
 	InvalidTimestamp Reason = "INVALID_TIMESTAMP"
 	// CorruptBatch means that the batch does not match its checksum.

@@ -41,6 +41,7 @@ var statusByReason = [reason.Count]struct {
 	reason.UnknownProducer:  {codes.FailedPrecondition, 0},
 	reason.ProducerFenced:   {codes.FailedPrecondition, 0},
 	reason.OffsetGap:        {codes.FailedPrecondition, 0},
+	reason.OffsetInUse:      {codes.FailedPrecondition, 0},
 	reason.RecordTooLarge:   {codes.InvalidArgument, 0},
 	reason.BatchTooLarge:    {codes.InvalidArgument, 0},
 	reason.InvalidBatch:     {codes.InvalidArgument, 0},

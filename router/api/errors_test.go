@@ -406,6 +406,7 @@ func TestErrorDocsMatchEveryRPC(t *testing.T) {
 	r.addUndeleteCases()
 	r.addAutoCreateBlockCases()
 	r.addTimestampCases()
+	r.addOffsetGapCases()
 	seen := map[string][]string{}
 	for _, c := range r.cases {
 		t.Run(c.rpcName+" "+c.wantReason.Name(), func(t *testing.T) {

@@ -64,6 +64,8 @@ func ClassifyError(err error, m *metadata.State) *reason.Error {
 		return reason.Errorf(reason.Stopping, "%v", err)
 	case errors.As(err, &offset):
 		return outOfRangeError(offset)
+	case is(partition.ErrOffsetInUse):
+		return reason.Errorf(reason.OffsetInUse, "cannot append the batch with keep_offsets: its base offset is below the partition's high watermark. Check whether the batch is already stored, or another client is appending to the partition")
 	case errors.As(err, &badMeta):
 		return reason.InvalidField(badMeta.Field, "%s", badMeta.Reason)
 	case errors.As(err, &limit):

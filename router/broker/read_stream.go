@@ -123,7 +123,7 @@ func (s *Reader) relayRead(ctx context.Context, t *dispatch.Table, g raftcore.Gr
 }
 
 // resolveOffsetRange determines the start and end offsets of a read and returns the first response.
-// It queries the leader only if the offsets depend on the end of the log.
+// It queries the leader only if the offsets depend on the end of the log, or the topic is compacted.
 func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraftv1.ReadResponse, error) {
 	local, err := r.localLogBounds()
 	if err != nil {

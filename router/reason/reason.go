@@ -55,6 +55,7 @@ const (
 	NodeUnverified       // a node has no TLS certificate bound to its ID
 	QuotaExceeded        // the user has exceeded a produce or fetch quota
 	OffsetGap            // the client cannot read offsets that have gaps
+	OffsetInUse          // an append that keeps its offsets starts below the high watermark
 	Count                // the number of reasons
 )
 
@@ -73,6 +74,7 @@ var reasonNames = [Count]string{
 	BatchTooLarge:     "BATCH_TOO_LARGE",
 	InvalidBatch:      "INVALID_BATCH",
 	OffsetGap:         "OFFSET_GAP",
+	OffsetInUse:       "OFFSET_IN_USE",
 	InvalidTimestamp:  "INVALID_TIMESTAMP",
 	CorruptBatch:      "CORRUPT_BATCH",
 	UnknownTopic:      "UNKNOWN_TOPIC",

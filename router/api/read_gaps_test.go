@@ -1,0 +1,266 @@
+package api
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/outgoing"
+	"github.com/multiraftd/multiraftd/router/reason"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// newItemAtOffset returns an append that keeps its offsets. Each character of values is the value
+// of one record, except that "." is a gap.
+func newItemAtOffset(t *testing.T, topic uint64, p recordbatch.Producer, base int64, values string) *multiraftv1.AppendItem {
+	t.Helper()
+	b, err := recordbatch.Filter(encodeBatch(t, p, strings.Split(values, "")...), func(r recordbatch.KeyedRecord) bool { return values[r.Offset] != '.' })
+	must(t, err)
+	recordbatch.SetBase(b, base, 0)
+	item := newAppendItem(0, topic, 0, b)
+	item.KeepOffsets = true
+	return item
+}
+
+func (n *testNode) appendItem(ctx context.Context, item *multiraftv1.AppendItem) (*multiraftv1.Receipt, error) {
+	resp, err := n.logClient.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: item})
+	return resp.GetReceipt(), err
+}
+
+// readRecords returns the records of a read as "offset:value", separated by spaces.
+func (n *testNode) readRecords(ctx context.Context, req *multiraftv1.ReadRequest) (string, error) {
+	rpc, err := n.logClient.Read(ctx, req)
+	if err != nil {
+		return "", err
+	}
+	records, _, err := readAllRecords(n.t, rpc)
+	return strings.Join(records, " "), err
+}
+
+func (r *rpcErrorFixture) addOffsetGapCases() {
+	r.addCase("LogService.AppendOnce", reason.OffsetInUse, func() error {
+		r.raiseVersionAndWait(raftcore.Version8)
+		item := newItemAtOffset(r.t, r.topicID, recordbatch.None, 0, "a")
+		item.KeepTimestamps = true // an earlier case has limited the topic's timestamps
+		return r.appendUnaryAndStreamed(item)
+	})
+	r.addCase("LogService.Read", reason.OffsetGap, func() error {
+		n := newSingleNode(r.t) // no case may store records on the fixture's node
+		n.raiseVersionAndWait(raftcore.Version8)
+		topic := n.createTopic(r.ctx, "t", 1, 1)
+		_, err := n.appendItem(r.ctx, newItemAtOffset(r.t, topic, recordbatch.None, 1, "a"))
+		must(r.t, err)
+		_, err = n.readRecords(r.ctx, readRequestFromStart(topic, 0))
+		return err
+	})
+}
+
+// A client that has not set takes_gaps receives the records up to the first gap, and then an error.
+func TestReadGapRequiresOptIn(t *testing.T) {
+	t.Parallel()
+	n, ctx := newSingleNode(t), testkit.Context(t)
+	n.raiseVersionAndWait(raftcore.Version8)
+	topic := n.createTopic(ctx, "t", 1, 1)
+	for _, b := range []struct {
+		base   int64
+		values string
+	}{{0, "ab"}, {2, "c"}, {5, "d"}, {6, ".e.f"}, {10, "gh"}} {
+		_, err := n.appendItem(ctx, newItemAtOffset(t, topic, recordbatch.None, b.base, b.values))
+		must(t, err)
+	}
+	for _, x := range []struct {
+		from, to              int64
+		withGaps, withoutGaps string
+		failsWithoutGaps      bool
+	}{
+		{0, 12, "0:a 1:b 2:c 5:d 7:e 9:f 10:g 11:h", "0:a 1:b 2:c", true},
+		{0, 3, "0:a 1:b 2:c", "0:a 1:b 2:c", false},
+		{0, 4, "0:a 1:b 2:c", "0:a 1:b 2:c", true},
+		{3, 5, "", "", true},
+		{4, 6, "5:d", "", true},
+		{5, 10, "5:d 7:e 9:f", "5:d", true},
+		{9, 10, "7:e 9:f", "", true},
+		{10, 12, "10:g 11:h", "10:g 11:h", false},
+	} {
+		for _, maxBytes := range []uint32{0, 1} {
+			req := readRequestFromOffset(topic, x.from)
+			req.ToOffset, req.MaxBytes = &x.to, maxBytes
+			got, err := n.readRecords(ctx, req)
+			if got != x.withoutGaps || (err != nil) != x.failsWithoutGaps || err != nil && rpcErrorFromStatus(err).reason != reason.OffsetGap {
+				t.Errorf("%v returned %q, %v", req, got, err)
+			}
+			req.TakesGaps = true
+			if got, err := n.readRecords(ctx, req); got != x.withGaps || err != nil {
+				t.Errorf("%v returned %q, %v", req, got, err)
+			}
+		}
+	}
+}
+
+func TestKeepOffsetsValidatesAppend(t *testing.T) {
+	t.Parallel()
+	n, ctx := newSingleNode(t), testkit.Context(t)
+	n.raiseVersionAndWait(raftcore.Version7)
+	topic := n.createTopic(ctx, "t", 1, 1)
+	wantRejected := func(item *multiraftv1.AppendItem, want reason.Reason) {
+		t.Helper()
+		_, err := n.appendItem(ctx, item)
+		wantReason(t, err, want)
+	}
+	first := newItemAtOffset(t, topic, recordbatch.Producer{ID: 7}, 10, "a.b")
+	wantRejected(first, reason.UpgradeIncomplete)
+	n.raiseVersionAndWait(raftcore.Version8)
+	wantRejected(newAppendItem(0, topic, 0, first.GetBatch()), reason.InvalidBatch)
+	wantRejected(newItemAtOffset(t, topic, recordbatch.None, -1, "a"), reason.InvalidBatch)
+	wantRejected(newItemAtOffset(t, topic, recordbatch.None, partition.BaseOffsetMax+1, "a"), reason.InvalidBatch)
+	wantRejected(&multiraftv1.AppendItem{TopicId: topic, KeepOffsets: true,
+		Content: &multiraftv1.AppendItem_Records{Records: &multiraftv1.RecordList{Records: []*multiraftv1.Record{{}}}}}, reason.InvalidArgument)
+	for _, isRetry := range []bool{false, true} {
+		receipt, err := n.appendItem(ctx, first)
+		if err != nil || receipt.GetFirstOffset() != 10 || receipt.GetCount() != 2 || receipt.GetDuplicate() != isRetry {
+			t.Errorf("retry %v: %v, %v", isRetry, receipt, err)
+		}
+	}
+	wantRejected(newItemAtOffset(t, topic, recordbatch.Producer{ID: 7, Sequence: 2}, 12, "c"), reason.OffsetInUse)
+	// Without keep_offsets, a client's base offset and leader epoch have no effect.
+	plain := encodeBatch(t, recordbatch.Producer{ID: 7, Sequence: 2}, "c")
+	partition.MarkToKeepOffsets(plain, 100)
+	if receipt, err := n.appendItem(ctx, newAppendItem(0, topic, 0, plain)); err != nil || receipt.GetFirstOffset() != 13 {
+		t.Errorf("plain append: %v, %v", receipt, err)
+	}
+}
+
+func TestKeepOffsetsRequiresAlter(t *testing.T) {
+	t.Parallel()
+	g := newAuthFixture(t)
+	g.raiseVersionAndWait(raftcore.Version8)
+	item := newItemAtOffset(t, g.topicID, recordbatch.None, 10, "a")
+	g.checkPermissionCase(t, permissionCase{"LogService.AppendOnce", []string{"write topic:orders", "alter topic:orders"},
+		bindUnaryCall(g.logClient.AppendOnce, &multiraftv1.AppendOnceRequest{Item: item})})
+}
+
+// appendKeyedValues appends one record for each "key=value".
+func (n *testNode) appendKeyedValues(ctx context.Context, topic uint64, pairs ...string) {
+	n.t.Helper()
+	var records []recordbatch.Record
+	for _, pair := range pairs {
+		key, value, _ := strings.Cut(pair, "=")
+		records = append(records, recordbatch.Record{Key: []byte(key), Value: []byte(value)})
+	}
+	b, err := recordbatch.Encode(nil, recordbatch.Producer{ID: lastTestProducerID.Add(1)}, records)
+	must(n.t, err)
+	retryWhileRetriable(n.t, func() error {
+		_, err := n.appendItem(ctx, newAppendItem(0, topic, 0, b))
+		return err
+	})
+}
+
+// compactImmediately makes a topic compact each record as soon as possible.
+func (n *testNode) compactImmediately(ctx context.Context, topic uint64) {
+	n.t.Helper()
+	retryWhileRetriable(n.t, func() error { return n.setTopicSetting(ctx, topic, "cleanup.policy", "compact") })
+	retryWhileRetriable(n.t, func() error { return n.setTopicSetting(ctx, topic, "max.compaction.lag.ms", "1") })
+}
+
+func (n *testNode) awaitCleanEnd(want raftcore.Offset) {
+	n.t.Helper()
+	testkit.Eventually(n.t, "the partition is compacted", func() bool { return firstPartitionReplica(n).Board.Load().CleanEnd == want })
+}
+
+// pausingSink collects the responses of a read, and calls afterFirst once the end offset is known.
+type pausingSink struct {
+	broker.ReadSink
+	afterFirst func()
+	responses  []*multiraftv1.ReadResponse
+}
+
+func (*pausingSink) Reserve(context.Context, int64) error { return nil }
+func (*pausingSink) Give(int64)                           {}
+func (*pausingSink) Flush() error                         { return nil }
+
+func (s *pausingSink) Send(resp *multiraftv1.ReadResponse, _ *outgoing.Memory, _ int64) error {
+	if s.responses = append(s.responses, resp); len(s.responses) == 1 {
+		s.afterFirst()
+	}
+	return nil
+}
+
+// Compaction replaces a value after a read has begun. The read must continue to the new value.
+func TestReadEndFollowsCompaction(t *testing.T) {
+	t.Parallel()
+	n, ctx := newSingleNode(t), testkit.Context(t)
+	n.raiseVersionAndWait(raftcore.Version8)
+	topic := n.createTopic(ctx, "t", 1, 1)
+	n.compactImmediately(ctx, topic)
+	n.appendKeyedValues(ctx, topic, "a=1", "b=old")
+	req := readRequestFromStart(topic, 0)
+	req.TakesGaps = true
+	sink := &pausingSink{afterFirst: func() {
+		n.appendKeyedValues(ctx, topic, "b=new")
+		n.awaitCleanEnd(3)
+		_, err := n.readRecords(ctx, req) // waits until the store shows the result
+		must(t, err)
+	}}
+	must(t, n.services.broker.Reader.Read(ctx, req, sink))
+	first, last := sink.responses[0], sink.responses[len(sink.responses)-1]
+	if first.GetEndOffset() != 2 || last.GetEndOffset() != 3 || last.GetNextOffset() != 3 || last.GetCompaction().GetHorizon() != 3 {
+		t.Errorf("responses: %v", sink.responses)
+	}
+	req.ToOffset = new(int64(2))
+	for mayMove, want := range map[bool]string{false: "0:1", true: "0:1 2:new"} { // the order does not matter
+		req.EndMayMove = mayMove
+		if got, err := n.readRecords(ctx, req); got != want || err != nil {
+			t.Errorf("%v returned %q, %v", req, got, err)
+		}
+	}
+}
+
+// A follower whose store is compacted less than the leader's must not serve its old values. A node
+// without a replica relays gaps and their error unchanged.
+func TestReadCompactedOnOtherNodes(t *testing.T) {
+	t.Parallel()
+	c, ctx := newCluster(t, 3), testkit.Context(t)
+	for _, n := range c.nodes { // the order does not matter
+		n.raiseVersionAndWait(raftcore.Version8)
+	}
+	topic := c.nodes[1].createTopic(ctx, "t", 1, 2)
+	var follower, relay *testNode
+	c.nodes[1].compactImmediately(ctx, topic)
+	c.nodes[1].appendKeyedValues(ctx, topic, "a=old")
+	desc, err := c.nodes[1].logClient.Describe(ctx, &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_TopicId{TopicId: topic}, Linearizable: true})
+	must(t, err)
+	for id, n := range c.nodes { // the order does not matter
+		switch p := desc.GetPartitions()[0]; {
+		case !slices.Contains(p.GetReplicas(), uint64(id)):
+			relay = n
+		case p.GetLeader() != uint64(id):
+			follower = n
+		}
+	}
+	req := readRequestFromOffset(topic, 0)
+	req.TakesGaps, req.ToOffset = true, new(int64(1))
+	if got, err := follower.readRecords(ctx, req); got != "0:old" || err != nil {
+		t.Fatalf("before compaction: %q, %v", got, err)
+	}
+	unfreeze := follower.interceptingCore.freezeStore(t)
+	follower.appendKeyedValues(ctx, topic, "a=new")
+	follower.awaitCleanEnd(2)
+	_, err = follower.readRecords(ctx, req)
+	unfreeze()
+	wantReason(t, err, reason.NoLeader)
+
+	req.EndMayMove = true
+	for _, n := range []*testNode{follower, relay} {
+		if got, err := n.readRecords(ctx, req); got != "1:new" || err != nil {
+			t.Errorf("node %d returned %q, %v", n.id, got, err)
+		}
+		_, err = n.readRecords(ctx, readRequestFromStart(topic, 0))
+		wantReason(t, err, reason.OffsetGap)
+	}
+}
