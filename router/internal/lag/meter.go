@@ -85,9 +85,9 @@ func (m *lagQueryEvaluator) measure(q *multiraftv1.LagQuestion) (*multiraftv1.La
 	return a, err
 }
 
-// logAppendTime returns a record's log append time in Unix milliseconds, or 0 if its partition has
-// just been deleted. For a record that is too new to be visible in the store, it returns the
-// current time.
+// logAppendTime returns the log append time of the first record at or after o, in Unix
+// milliseconds. It returns 0 if the partition has just been deleted or the time is unreadable. For a
+// record that is too new to be visible in the store, it returns the current time.
 func (m *lagQueryEvaluator) logAppendTime(g raftcore.GroupID, o raftcore.Offset) (millis int64, err error) {
 	if m.storeView == nil {
 		if m.storeView, err = m.localNode.View(); err != nil {
@@ -102,6 +102,11 @@ func (m *lagQueryEvaluator) logAppendTime(g raftcore.GroupID, o raftcore.Offset)
 		return 0, err
 	}
 	millis, ok, err := partition.AppendTimeAtOffset(m.storeView, store.StateMachineKeyPrefix(g, generation), partition.EntriesIn(m.storeView, g, generation), o)
+	// The times of compacted records are stored in Raft entries. The store reports a corrupt entry
+	// for repair, and one such entry must not fail the queries for all other partitions.
+	if errors.Is(err, store.ErrDamaged) {
+		return 0, nil
+	}
 	if !ok && err == nil {
 		millis = m.localNode.Time().Millis
 	}

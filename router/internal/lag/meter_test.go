@@ -1,0 +1,37 @@
+package lag
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// corruptView reports the values under a key prefix as corrupt.
+type corruptView struct {
+	store.View
+	prefix []byte
+}
+
+func (v corruptView) Get(key []byte) ([]byte, error) {
+	if bytes.HasPrefix(key, v.prefix) {
+		return nil, store.ErrDamaged
+	}
+	return v.View.Get(key)
+}
+
+func TestAppendTimeOfCorruptDataIsUnknown(t *testing.T) {
+	const group = 5
+	kv, b := store.NewMem(), new(store.Batch)
+	store.PutBirth(b, store.Birth{Group: group, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1}})
+	testkit.Must(t, kv.Commit(b, true))
+	v, err := kv.View()
+	testkit.Must(t, err)
+	m := &lagQueryEvaluator{storeView: corruptView{v, store.StateMachineKeyPrefix(group, 1)}}
+	if millis, err := m.logAppendTime(group, 0); millis != 0 || err != nil {
+		t.Errorf("got %d, %v; want an unknown time and no error", millis, err)
+	}
+	testkit.Must(t, v.Close())
+}
