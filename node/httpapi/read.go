@@ -111,7 +111,7 @@ func (h *Handler) writeJSONLines(w http.ResponseWriter, r *http.Request, params 
 func (h *Handler) readPartition(ctx context.Context, params readParams, partition int, follow bool, onStart func(int64) error, f func(*recordbatch.Record) error) error {
 	ctx, cancel := context.WithCancel(ctx) // ends the RPC if f stops early
 	defer cancel()
-	req := &multiraftv1.ReadRequest{TopicId: params.topic.GetTopicId(), Partition: uint32(partition), Follow: follow}
+	req := &multiraftv1.ReadRequest{TopicId: params.topic.GetTopicId(), Partition: uint32(partition), Follow: follow, TakesGaps: true}
 	params.setStartPosition(req, params.topic.GetPartitions()[partition])
 	rpc, err := h.logClient.Read(ctx, req)
 	if err != nil {
