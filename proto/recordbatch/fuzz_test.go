@@ -18,7 +18,7 @@ import (
 // because a record header takes two bytes encoded and forty decoded.
 const allocBytesPerInputByte = 64
 
-// FuzzDecode checks that no input panics and that Validate, Decode and ParseHeader agree. A decoded
+// FuzzDecode checks that no input panics and that Validate, Decode and ParseHeader agree. A valid
 // batch must re-encode to the same records and producer, within EncodedBytesMax.
 //
 // If fixHeader is true, the input first gets a correct length and checksum, which random mutation
@@ -38,7 +38,7 @@ func FuzzDecode(f *testing.F) {
 			_, invalid := Validate(b, noSizeLimits)
 			records, decodeErr := Decode(b)
 			info, headerErr := ParseHeader(b)
-			if (invalid == nil) != (decodeErr == nil) || invalid == nil && (headerErr != nil || info.Count != len(records)) {
+			if (invalid == nil) != (decodeErr == nil && headerErr == nil) || invalid == nil && (headerErr != nil || info.Count != len(records)) {
 				t.Fatalf("Validate: %v, Decode: %v, %d records, ParseHeader: %+v, %v", invalid, decodeErr, len(records), info, headerErr)
 			}
 			checkTimesMatchesDecode(t, b, records, decodeErr)

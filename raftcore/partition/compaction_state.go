@@ -110,11 +110,15 @@ func (m *StateMachine) recordCompletedPass(cleanEnd raftcore.Offset, writes *sto
 		h = h.withPass(CompletedPass{cleanEnd, m.state.logAppendTimeMillis})
 	}
 	m.passHistory, m.state.compaction.CleanEnd = h, max(m.state.compaction.CleanEnd, cleanEnd)
+	writes.Set(passHistoryKey(m.keyPrefix), encodePassHistory(h))
+}
+
+func encodePassHistory(h PassHistory) []byte {
 	value := []byte{passHistoryFormat}
 	for _, p := range h {
 		value = binary.AppendVarint(binary.AppendUvarint(value, uint64(p.CleanEnd)), p.Millis)
 	}
-	writes.Set(passHistoryKey(m.keyPrefix), value)
+	return value
 }
 
 func passHistoryKey(prefix []byte) []byte { return append(slices.Clone(prefix), passHistoryKeySpace) }

@@ -36,8 +36,12 @@ func FuzzStoredValue(f *testing.F) {
 	f.Add(uint8(timeIndexKeySpace), id(300), appendTimeIndexBlock(nil, 1<<40))
 	f.Add(uint8(sessionKeySpace), id(7), encodeProducerSession(3, 1<<33, 5, batchMeta{0, 1, 2}, batchMeta{math.MaxInt32, 300, 1 << 40}))
 	f.Add(uint8(sessionKeySpace), append(id(7), 1), encodeProducerSession(-1, 3, 5, batchMeta{-1, -1, -1}))
+	f.Add(uint8(stateKeySpace), []byte{}, appendPartitionState(nil, partitionState{highWatermark: 300, clusterVersion: raftcore.Version8, compaction: CompactionState{1, 200, 70, 100, 200, 50}}))
+	f.Add(uint8(offsetIndexKeySpace), id(300), appendIndexRow(nil, &offsetIndexRow{raftIndex: 9, offsetCount: 1 << 40, hasTimestamp: true, keepsOffsets: true}))
+	f.Add(uint8(packKeySpace), id(300), encodePackValue(&Pack{BaseOffset: 7, EndOffset: 300, RaftIndex: 9, Bytes: 70, MaxTimestamp: -1, FirstTombstone: NoTombstone}))
+	f.Add(uint8(passHistoryKeySpace), []byte{}, encodePassHistory(PassHistory{{7, -1}, {300, 1 << 40}}))
 	f.Fuzz(func(t *testing.T, space uint8, suffix, value []byte) {
-		space %= timeIndexKeySpace + 1
+		space %= passHistoryKeySpace + 1
 		key := append(append(slices.Clone(testKeyPrefix), space), suffix...)
 		decodetest.Bounded(t, len(value), decodetest.PerByte, func() {
 			againKey, again, err := decodeAndReencode(t, space, key, value)
@@ -59,15 +63,22 @@ func FuzzStoredValue(f *testing.F) {
 // decodeAndReencode decodes a stored key and value, and encodes them again.
 func decodeAndReencode(t *testing.T, space byte, key, value []byte) (againKey, again []byte, err error) {
 	switch space {
-	case stateKeySpace:
+	case packKeySpace:
+		p, err := decodePackValue(testKeyPrefix, key, value)
+		return packKey(testKeyPrefix, p.EndOffset), encodePackValue(&p), err
+	case stateKeySpace, passHistoryKeySpace:
 		kv, b := store.NewMem(), new(store.Batch)
-		b.Set(partitionStateKey(testKeyPrefix), value)
+		b.Set(append(slices.Clone(testKeyPrefix), space), value)
 		if err := kv.Commit(b, false); err != nil {
 			t.Fatal(err)
 		}
 		v, err := kv.View()
 		if err != nil {
 			t.Fatal(err)
+		}
+		if space == passHistoryKeySpace {
+			h, err := LoadPassHistory(v, testKeyPrefix)
+			return key, encodePassHistory(h), errors.Join(err, v.Close())
 		}
 		loaded, err := loadPartitionState(v, testKeyPrefix)
 		return key, appendPartitionState(nil, loaded), errors.Join(err, v.Close())

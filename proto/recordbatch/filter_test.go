@@ -1,0 +1,127 @@
+package recordbatch
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"math"
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/proto/decodetest"
+)
+
+// keyedBatch returns a batch at offset 100 whose records cover null and empty keys and values.
+func keyedBatch(t testing.TB) []byte {
+	b, err := Encode(nil, Producer{1, 2, 3}, []Record{
+		{Key: []byte("a"), Value: []byte("1"), TimestampMillis: 5},
+		{Key: []byte("a"), TimestampMillis: 9, Headers: []Header{{"h", nil}}},
+		{TimestampMillis: 2},
+		{Key: []byte{}, TimestampMillis: 7},
+		{Key: []byte("b"), Value: []byte{}, TimestampMillis: 1},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	SetBase(b, 100, 4)
+	return b
+}
+
+// keepByMask keeps a record if mask has the bit of its offset modulo 8.
+func keepByMask(mask uint8) func(KeyedRecord) bool {
+	return func(r KeyedRecord) bool { return mask>>(uint64(r.Offset)%8)&1 == 1 }
+}
+
+func TestKeysDistinguishesNullFromEmpty(t *testing.T) {
+	var got []KeyedRecord
+	err := Keys(keyedBatch(t), func(r KeyedRecord) bool { got = append(got, r); return true })
+	want := []KeyedRecord{{100, []byte("a"), false}, {101, []byte("a"), true}, {102, nil, false}, {103, []byte{}, true}, {104, []byte("b"), false}}
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+func TestFilterKeepsEverySubset(t *testing.T) {
+	for mask := range 256 {
+		checkFilter(t, keyedBatch(t), uint8(mask))
+	}
+}
+
+// checkFilter checks that Filter keeps exactly the selected records of the valid batch b.
+func checkFilter(t *testing.T, b []byte, mask uint8) {
+	original := slices.Clone(b)
+	all, err := Decode(b)
+	want := slices.DeleteFunc(slices.Clone(all), func(r Record) bool { return !keepByMask(mask)(KeyedRecord{Offset: r.Offset}) })
+	out, filterErr := Filter(b, keepByMask(mask))
+	if err = errors.Join(err, filterErr); err != nil || !bytes.Equal(b, original) || (out == nil) != (len(want) == 0) {
+		t.Fatalf("mask %b: %x, %v", mask, out, err)
+	}
+	if out == nil || len(want) == len(all) && bytes.Equal(out, b) {
+		return
+	}
+	got, err := Decode(out)
+	header, headerErr := ParseStoredHeader(out)
+	computed, invalid := ValidateStored(out, noSizeLimits)
+	if err = errors.Join(err, headerErr, invalid); err != nil || !reflect.DeepEqual(got, want) || header != computed || header.EndOffset() != want[len(want)-1].Offset+1 {
+		t.Fatalf("mask %b: header %+v, records %+v, %v; want %+v", mask, header, got, err, want)
+	}
+}
+
+func TestBatchWithGapsIsOnlyValidAsStored(t *testing.T) {
+	b, err := Filter(keyedBatch(t), func(r KeyedRecord) bool { return r.Offset%2 == 1 })
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, parseErr := ParseHeader(b)
+	_, checkErr := Check(b)
+	_, validateErr := Validate(b, noSizeLimits)
+	if !errors.Is(parseErr, ErrMalformed) || !errors.Is(checkErr, ErrMalformed) || !errors.Is(validateErr, ErrMalformed) {
+		t.Errorf("a producer's batch may have gaps: %v, %v, %v", parseErr, checkErr, validateErr)
+	}
+	for _, codec := range []Codec{Gzip, Snappy, LZ4, Zstd} {
+		compressed, err := Compress(b, codec)
+		info, checkErr := CheckStored(compressed)
+		plain, inflateErr := Inflate(compressed)
+		if err = errors.Join(err, checkErr, inflateErr); err != nil || !info.HasGaps() || info.EndOffset() != 104 || !bytes.Equal(plain, b) {
+			t.Errorf("%v: %+v, %v", codec, info, err)
+		}
+	}
+	// The records have the offset deltas 1 and 3.
+	for _, lastDelta := range []int32{-1, 0, 2, 4, math.MaxInt32} {
+		binary.BigEndian.PutUint32(b[lastOffsetDeltaAt:], uint32(lastDelta))
+		updateChecksum(b)
+		if _, err := ValidateStored(b, noSizeLimits); !errors.Is(err, ErrMalformed) {
+			t.Errorf("last offset delta %d: %v", lastDelta, err)
+		}
+	}
+}
+
+// FuzzFilter checks that Keys and Filter accept the same batches as Decode, and that Filter keeps
+// exactly the selected records.
+func FuzzFilter(f *testing.F) {
+	sparse, err := Filter(keyedBatch(f), keepByMask(0b10100001))
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Add(keyedBatch(f), uint8(0b01010000))
+	f.Add(sparse, uint8(0b10000000))
+	f.Fuzz(func(t *testing.T, b []byte, mask uint8) {
+		if b = slices.Clone(b); len(b) >= HeaderBytes {
+			binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-leaderEpochAt))
+			updateChecksum(b)
+		}
+		var keysErr, filterErr error
+		decodetest.Bounded(t, len(b), allocBytesPerInputByte, func() {
+			keysErr = Keys(b, func(KeyedRecord) bool { return true })
+			_, filterErr = Filter(b, keepByMask(mask))
+		})
+		_, err := Decode(b)
+		if (keysErr == nil) != (err == nil) || (filterErr == nil) != (err == nil) {
+			t.Fatalf("Decode: %v, Keys: %v, Filter: %v", err, keysErr, filterErr)
+		}
+		if err == nil {
+			checkFilter(t, b, mask)
+		}
+	})
+}

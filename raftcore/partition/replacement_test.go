@@ -1,0 +1,256 @@
+package partition
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/proto/decodetest"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// newCompactableFixture returns a partition with the offsets [0, 12) in four entries of three
+// records. Entry i has the time 100*(i+1) and the term 3+i.
+func newCompactableFixture(t testingT) *fixture {
+	w := newFixtureWith(t, Limits{}, raftcore.Version8)
+	for i := range int32(4) {
+		w.applyRaftEntry(100*int64(i+1), producerBatch(1, 3*i, 3))
+		w.raftTerm++
+	}
+	return w
+}
+
+func (w *fixture) withView(f func(store.View) error) {
+	w.t.Helper()
+	v := w.newStoreView()
+	if err := errors.Join(f(v), v.Close()); err != nil {
+		w.t.Fatalf("%v", err)
+	}
+}
+
+// encodeReplacement returns r with the records at the offsets in keep. It treats the first record
+// of each batch as a tombstone.
+func (w *fixture) encodeReplacement(r Replacement, keep ...int64) (payload []byte) {
+	w.t.Helper()
+	w.withView(func(v store.View) error {
+		batches, err := ReadStored(v, testKeyPrefix, w.readRaftEntry, r.From, math.MaxInt)
+		for _, b := range batches {
+			kept, filterErr := recordbatch.Filter(b.Data, func(r recordbatch.KeyedRecord) bool { return slices.Contains(keep, r.Offset) })
+			if err = errors.Join(err, filterErr); kept != nil {
+				b.Data = kept
+				b.Info, filterErr = recordbatch.ParseStoredHeader(kept)
+				r.Batches.Add(&b, len(kept), b.BaseOffset())
+				err = errors.Join(err, filterErr)
+			}
+		}
+		if err == nil {
+			payload, err = r.Encode(v, testKeyPrefix, w.lastRaftIndex)
+		}
+		return err
+	})
+	return payload
+}
+
+// wantOffsets checks the offsets of the records in the batches that a read returns.
+func (w *fixture) wantOffsets(from raftcore.Offset, want ...int64) {
+	w.t.Helper()
+	c, err := w.readBatches(from, math.MaxInt)
+	var got []int64
+	for _, b := range c.Batches {
+		err = errors.Join(err, recordbatch.Times(b, func(offset, _ int64) bool { got = append(got, offset); return true }))
+	}
+	if err != nil || !slices.Equal(got, want) || c.Next != c.HighWatermark {
+		w.t.Fatalf("a read from %d returned %v and ended at %d, %v; want %v", from, got, c.Next, err, want)
+	}
+}
+
+func TestReplacementMovesRecordsIntoPack(t *testing.T) {
+	w := newCompactableFixture(t)
+	lastPackedEntry := w.lastRaftIndex - 2
+	expectOutcomes(t, w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 9, Horizon: 9}, 1, 7)), "accepted 9")
+	for range 2 {
+		w.wantOffsets(0, 1, 7, 9, 10, 11)
+		w.wantOffsets(2, 7, 9, 10, 11)
+		w.wantOffsets(8, 9, 10, 11)
+		s, held := w.machine.Summary(), w.machine.TakeHeldEntries()
+		if s.LogStart != 0 || s.PackedEnd != 9 || s.Horizon != 9 || s.CleanEnd != 0 || !slices.Equal(held.Held, []raftcore.Index{w.lastRaftIndex}) {
+			t.Errorf("%+v, holding %+v", s, held)
+		}
+		if d := w.machine.Discarded(); d < lastPackedEntry || d >= lastPackedEntry+2 {
+			t.Errorf("entries up to %d are discarded, but the first unpacked records are in entry %d", d, lastPackedEntry+2)
+		}
+		w.reopenStateMachine()
+	}
+	// The retry of a batch that compaction has removed is still a duplicate.
+	expectOutcomes(t, w.applyRaftEntry(900, producerBatch(1, 3, 3)), "duplicate 3")
+}
+
+func TestPackKeepsAppendTimesAndTerms(t *testing.T) {
+	w := newCompactableFixture(t)
+	w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 9}, 1, 7))
+	w.withView(func(v store.View) error {
+		for from, want := range []int64{100, 100, 300, 300, 300, 300, 300, 300, 400, 400} {
+			if got, _, err := AppendTimeAtOffset(v, testKeyPrefix, w.readRaftEntry, raftcore.Offset(from)); got != want || err != nil {
+				t.Errorf("offset %d has the append time %d, %v; want %d", from, got, err, want)
+			}
+		}
+		for millis, want := range map[int64]raftcore.Offset{100: 0, 101: 2, 300: 2, 301: 8, 401: 12} { // the order does not matter
+			if got, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, millis); got != want || err != nil {
+				t.Errorf("time %d is at offset %d, %v; want %d", millis, got, err, want)
+			}
+		}
+		batches, err := ReadStored(v, testKeyPrefix, w.readRaftEntry, 0, math.MaxInt)
+		if len(batches) != 3 || batches[0].Info.LeaderEpoch != 3 || batches[1].Info.LeaderEpoch != 5 {
+			t.Errorf("batches %+v, want the leader epochs 3 and 5 first", batches)
+		}
+		return err
+	})
+}
+
+func TestReplacementReleasesOldPack(t *testing.T) {
+	w := newCompactableFixture(t)
+	w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 9}, 1, 7))
+	old := w.lastRaftIndex
+	expectOutcomes(t, w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 8}, 7)), "accepted 8")
+	if held := w.machine.TakeHeldEntries(); !slices.Equal(held.Held, []raftcore.Index{w.lastRaftIndex}) || !slices.Equal(held.Released, []raftcore.Index{old}) {
+		t.Errorf("got %+v", held)
+	}
+	if held := w.machine.TakeHeldEntries(); held.Released != nil {
+		t.Errorf("released twice: %+v", held)
+	}
+	delete(w.raftEntryData, old)
+	w.reopenStateMachine()
+	w.wantOffsets(0, 7, 9, 10, 11)
+}
+
+func TestRejectedReplacementChangesNothing(t *testing.T) {
+	w := newCompactableFixture(t)
+	first := w.encodeReplacement(Replacement{To: 3}, 1)
+	expectOutcomes(t, w.applyRaftEntry(900, first, nil), "invalid -1", "invalid -1")
+	expectOutcomes(t, w.applyRaftEntry(900, first), "accepted 3")
+	before := w.machine.Summary()
+	if o := w.applyRaftEntry(900, first)[0]; o.Value != ErrStaleReplacement {
+		t.Errorf("the same command again: %+v", o)
+	}
+	for name, payload := range map[string][]byte{ // the order does not matter
+		"skips rows":            w.encodeReplacement(Replacement{From: 6, To: 9}, 7),
+		"record after range":    w.encodeReplacement(Replacement{From: 3, To: 6}, 7),
+		"horizon after the end": w.encodeReplacement(Replacement{From: 3, To: 6, Horizon: 13}),
+		"clean end in the rows": w.encodeReplacement(Replacement{From: 3, To: 6, CleanEnd: 7}),
+		"truncated":             first[:len(replacementMagic)+3],
+	} {
+		if o := w.applyRaftEntry(900, payload)[0]; o.Verdict != raftcore.Invalid || w.machine.Summary() != before {
+			t.Errorf("%s: %+v, %+v", name, o, w.machine.Summary())
+		}
+	}
+	v7 := newFixtureWith(t, Limits{}, raftcore.Version7)
+	v7.applyRaftEntry(100, nonIdempotentBatch(3))
+	expectOutcomes(t, v7.applyRaftEntry(900, v7.encodeReplacement(Replacement{To: 3}, 2)), "invalid -1")
+}
+
+// A partition that was never compacted keeps the state format of cluster version 7.
+func TestStateFormat5OnlyAfterCompaction(t *testing.T) {
+	w := newCompactableFixture(t)
+	before := appendPartitionState(nil, w.machine.state)[0]
+	w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 9, Horizon: 9, CleanEnd: 6, PurgedEnd: 1}, 7))
+	want := w.machine.state
+	if w.reopenStateMachine(); before != stateFormat4 || appendPartitionState(nil, want)[0] != stateFormat5 || w.machine.state != want {
+		t.Errorf("format %d before compaction; reopened as %+v, want %+v", before, w.machine.state, want)
+	}
+	var b store.Batch
+	b.Delete(packKey(testKeyPrefix, 8))
+	w.withView(func(store.View) error { return w.kv.Commit(&b, false) })
+	if _, err := Open(w.newStoreView(), testKeyPrefix, Limits{}); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("opening a partition that lacks a pack: %v", err)
+	}
+}
+
+func TestPassHistoryCoversOnlyTombstones(t *testing.T) {
+	w := newCompactableFixture(t)
+	for i, x := range []struct {
+		r    Replacement
+		keep []int64
+		want PassHistory
+	}{
+		{Replacement{To: 3, CleanEnd: 3}, nil, nil},
+		{Replacement{From: 3, To: 6, CleanEnd: 6}, []int64{3}, PassHistory{{6, 1001}}},
+		{Replacement{From: 6, To: 9, CleanEnd: 9}, []int64{6}, PassHistory{{6, 1001}, {9, 1002}}},
+		{Replacement{From: 3, To: 4, CleanEnd: 9}, nil, PassHistory{{9, 1002}}},
+	} {
+		w.applyRaftEntry(1000+int64(i), w.encodeReplacement(x.r, x.keep...))
+		if w.reopenStateMachine(); !slices.Equal(w.machine.passHistory, x.want) {
+			t.Fatalf("after pass %d: %v, want %v", i, w.machine.passHistory, x.want)
+		}
+	}
+}
+
+// Thinning may postpone the expiry of a tombstone, but only by a small part of the history's span.
+func TestPassHistoryThinsEvenly(t *testing.T) {
+	const passes = 1000
+	var h PassHistory
+	for i := range int64(passes) {
+		h = h.withPass(CompletedPass{raftcore.Offset(i), i})
+	}
+	for i := 1; i < len(h); i++ {
+		if len(h) != passHistoryLenMax || h[len(h)-1].Millis != passes-1 || h[i].Millis != int64(h[i].CleanEnd) || h[i].Millis-h[i-1].Millis > passes/15 {
+			t.Fatalf("history %v", h)
+		}
+	}
+}
+
+func TestKeepOffsetsLeavesGaps(t *testing.T) {
+	sparse := func(base raftcore.Offset, sequence int32) []byte {
+		b, err := recordbatch.Filter(producerBatch(1, sequence, 3), func(r recordbatch.KeyedRecord) bool { return r.Offset != 1 })
+		if err != nil {
+			t.Fatal(err)
+		}
+		MarkToKeepOffsets(b, base)
+		return b
+	}
+	expectOutcomes(t, newFixtureWith(t, Limits{}, raftcore.Version7).applyRaftEntry(1, sparse(5, 0)), "invalid -1")
+	w := newFixtureWith(t, Limits{}, raftcore.Version8)
+	unmarked := sparse(0, 0)
+	recordbatch.SetBase(unmarked, 0, 0)
+	expectOutcomes(t, w.applyRaftEntry(1, unmarked, sparse(-1, 0), sparse(BaseOffsetMax+1, 0)), "invalid -1", "invalid -1", "invalid -1")
+	expectOutcomes(t, w.applyRaftEntry(1, MarkAsRetry(sparse(5, 0), 0), nonIdempotentBatch(1), sparse(5, 0), sparse(8, 2), sparse(20, 2)),
+		"accepted 5", "accepted 8", "duplicate 5", "refused -1", "accepted 20")
+	w.reopenStateMachine()
+	w.wantOffsets(0, 5, 7, 8, 20, 22)
+	w.wantOffsets(9, 20, 22)
+}
+
+// FuzzReplacement applies an arbitrary command to a partition that has a pack. The partition must
+// reopen with the same state, and every read must succeed or report corruption.
+func FuzzReplacement(f *testing.F) {
+	withPack := func(t testingT) *fixture {
+		w := newCompactableFixture(t)
+		w.applyRaftEntry(900, w.encodeReplacement(Replacement{To: 6, Horizon: 6, CleanEnd: 6}, 1, 4))
+		return w
+	}
+	w := withPack(f)
+	for _, seed := range [][]byte{
+		w.encodeReplacement(Replacement{From: 6, To: 12, Horizon: 12, CleanEnd: 12}, 7, 11),
+		w.encodeReplacement(Replacement{To: 5, PurgedEnd: 2}, 4),
+		w.encodeReplacement(Replacement{To: 5}),
+	} {
+		f.Add(seed[len(replacementMagic):])
+	}
+	f.Fuzz(func(t *testing.T, fields []byte) {
+		w, payload := withPack(t), append([]byte(replacementMagic), fields...)
+		decodetest.Bounded(t, len(payload), decodetest.PerByte, func() {
+			r, _ := decodeReplacement(payload)
+			decodePackBody(r.Batches.body)
+		})
+		w.applyRaftEntry(900, payload)
+		describe := func() string { return fmt.Sprint(w.machine.state, w.machine.packs.byOffset, w.machine.passHistory) }
+		want := describe()
+		if w.reopenStateMachine(); describe() != want {
+			t.Errorf("reopened as %s, was %s", describe(), want)
+		}
+		checkReads(t, w)
+	})
+}

@@ -1,0 +1,82 @@
+package store
+
+import (
+	"encoding/binary"
+	"slices"
+	"testing"
+
+	"go.etcd.io/raft/v3"
+	"pgregory.net/rapid"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// truncateHolding truncates l through the given index, at the given cluster version.
+func truncateHolding(t *testing.T, kv KV, l *Log, v raftcore.Version, through raftcore.Index, entries HeldEntries) {
+	t.Helper()
+	s, b := l.AppliedState().Clone(), new(Batch)
+	s.ClusterVersion, s.LastTruncated = v, raftcore.Position{Index: through, Term: 3}
+	l.PutAppliedStateHolding(b, s, entries)
+	must(t, kv.Commit(b, true))
+}
+
+// wantStoredEntries checks which entries kv has, and that Raft sees only those from first on.
+func wantStoredEntries(t *testing.T, kv KV, first uint64, want ...uint64) {
+	t.Helper()
+	l, v := openLog(t, kv, 0), viewOf(t, kv)
+	var got []uint64
+	for key := range keyValuesOfGeneration(t, v, l.KeyGeneration()) { // the order is restored below
+		if key[0] == keyKindEntry {
+			got = append(got, binary.BigEndian.Uint64([]byte(key[1:])))
+		}
+	}
+	must(t, v.Close())
+	slices.Sort(got)
+	gotFirst, _ := l.FirstIndex()
+	gotLast, _ := l.LastIndex()
+	if _, err := l.Entries(first-1, first, 1<<20); !slices.Equal(got, want) || gotFirst != first || gotLast != 10 || err != raft.ErrCompacted {
+		t.Errorf("stored %v, log [%d, %d], %v; want %v, log [%d, 10]", got, gotFirst, gotLast, err, want, first)
+	}
+}
+
+func TestHeldEntriesOutliveTruncation(t *testing.T) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+		kv := open(t)
+		l := createLogForSnapshot(t, kv, 10, 10, 1, 8)
+		truncateHolding(t, kv, l, raftcore.Version8, 6, HeldEntries{Held: []raftcore.Index{2, 3, 6, 8, 9}})
+		wantStoredEntries(t, kv, 7, 2, 3, 6, 7, 8, 9, 10)
+		// Raft still needs entry 8, although it is released.
+		truncateHolding(t, kv, l, raftcore.Version8, 6, HeldEntries{Held: []raftcore.Index{2, 9}, Released: []raftcore.Index{3, 6, 8}})
+		wantStoredEntries(t, kv, 7, 2, 7, 8, 9, 10)
+		truncateHolding(t, kv, l, raftcore.Version8, 10, HeldEntries{Held: []raftcore.Index{2, 9}})
+		wantStoredEntries(t, kv, 11, 2, 9)
+		must(t, kv.Close())
+	})
+}
+
+func TestSnapshotCarriesHeldEntries(t *testing.T) {
+	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
+		from, to := open(t), open(t)
+		truncateHolding(t, from, createLogForSnapshot(t, from, 10, 10, 1, 8), raftcore.Version8, 8, HeldEntries{Held: []raftcore.Index{3, 8}})
+		s, chunks := readSnapshotChunks(t, from, 7)
+		l := openJoiningReplica(t, to)
+		receiveSnapshot(t, to, l, s, chunks)
+		commitAppend(t, to, l, newSnapshotAppendMsg(s), true)
+		wantStoredEntries(t, to, 9, 3, 8, 9, 10)
+		must(t, from.Close())
+		must(t, to.Close())
+	})
+}
+
+func TestHeldEntriesRequireVersion8(t *testing.T) {
+	from, to := NewMem(), NewMem()
+	truncateHolding(t, from, createLogForSnapshot(t, from, 10, 10, 1, 8), raftcore.Version7, 8, HeldEntries{Held: []raftcore.Index{3}})
+	if _, err := OpenLog(from, testGroup, 0); err == nil {
+		t.Error("a log with an entry before its start was opened")
+	}
+	s, chunks := readSnapshotChunks(t, from, 1<<20)
+	b := new(Batch)
+	if openJoiningReplica(t, to).StageSnapshot(b, s.Position(), s.State.ConfState).AddChunk(b, chunks[0], true) == nil {
+		t.Error("a snapshot with an entry before its start was accepted")
+	}
+}
