@@ -1,0 +1,221 @@
+package node
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/multiraftd/multiraftd/client"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/recovery"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/rot"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// A node is down while a key is deleted and its tombstone expires. The node catches up on one
+// partition from the Raft log, and on another from a snapshot. As the leader of either, it must not
+// bring the key back.
+func TestChangelogKeepsKeyDeletedAfterOutage(t *testing.T) {
+	t.Parallel()
+	c := newProxiedCluster(t, nil)
+	byLog, bySnapshot := newChangelog(t, c, "by-log", 3), newChangelog(t, c, "by-snapshot", 3)
+	forBoth := func(f func(*changelog)) { f(byLog); f(bySnapshot) }
+	forBoth(func(l *changelog) { l.put("deleted=1", "kept=1", "changed=1") })
+	forBoth(func(l *changelog) { l.awaitCompacted(3) })
+	down := raftcore.NodeID(1)
+	for down == byLog.leader() || down == bySnapshot.leader() {
+		down++
+	}
+	logGeneration, snapshotGeneration := byLog.replica(down).keyGeneration, bySnapshot.replica(down).keyGeneration
+	last := c.replicaStatus(down, bySnapshot.group).Last
+	c.stopNode(down)
+	forBoth(func(l *changelog) { l.put("deleted", "changed=2") })
+	forBoth(func(l *changelog) { l.awaitCompacted(2) })
+	// The leader stops keeping entries for a member once they outweigh a snapshot.
+	bySnapshot.put("changed="+strings.Repeat("x", 2<<20), "changed=3")
+	bySnapshot.awaitCompacted(2)
+	leader := bySnapshot.leader()
+	testkit.Eventually(t, "the leader has truncated its log", func() bool { return c.replicaStatus(leader, bySnapshot.group).FirstIndex > last+1 })
+
+	c.startNodes(down)
+	forBoth(func(l *changelog) { l.awaitCompacted(3) })
+	if byLog.replica(down).keyGeneration != logGeneration || bySnapshot.replica(down).keyGeneration == snapshotGeneration {
+		t.Errorf("want a snapshot only of the second partition, got %+v and %+v", byLog.replica(down), bySnapshot.replica(down))
+	}
+	forBoth(func(l *changelog) { l.moveLeaderTo(down) })
+}
+
+func TestChangelogSurvivesDisasterRecovery(t *testing.T) {
+	t.Parallel()
+	c := newProxiedCluster(t, nil)
+	l := newChangelog(t, c, "t", 3)
+	l.put("deleted=1", "kept=1", "changed=1", "deleted", "changed=2")
+	l.awaitCompacted(3)
+	l.awaitFirstPackTruncated(1)
+	c.stopNode(2)
+	c.stopNode(3)
+	c.Stop(1)
+	kv := c.kvs[1]
+	report, err := recovery.BuildReport(kv, partition.Limits{})
+	must(t, err)
+	plan, err := recovery.BuildPlan([]*recovery.Report{report}, []raftcore.NodeID{2, 3})
+	must(t, err)
+	v, err := kv.View()
+	must(t, err)
+	self, _, err := store.LoadNodeRecord(v)
+	must(t, errors.Join(err, v.Close()))
+	b := new(store.Batch)
+	must(t, plan.AddWritesToBatch(kv, self, "", time.Now().UnixMilli(), b))
+	must(t, errors.Join(kv.Commit(b, true), kv.Close()))
+
+	c.startNodes(1)
+	must(t, c.Nodes[1].Ready(c.ctx))
+	c.client = openClient(t, client.Config{Addrs: []string{c.Configs[1].ClientAddr}})
+	l.wantSurvivorsReadable()
+	l.put("kept", "changed=3")
+	l.awaitCompacted(1)
+}
+
+// awaitFirstPackTruncated waits until a node's Raft log starts after the entry of the first pack.
+func (l *changelog) awaitFirstPackTruncated(id raftcore.NodeID) {
+	l.t.Helper()
+	testkit.Eventually(l.t, "the Raft log starts after the pack", func() bool { return l.cluster.replicaStatus(id, l.group).FirstIndex > l.replica(id).firstPack })
+}
+
+// The subtests share a cluster, and each has its own topic.
+func TestChangelog(t *testing.T) {
+	t.Parallel()
+	c := newProxiedCluster(t, func(c *proxiedCluster) { c.configureNode = func(cfg *Config) { cfg.KV = rot.Wrap(cfg.KV) } })
+	for name, test := range map[string]func(*testing.T, *proxiedCluster){ // the order does not matter
+		"new replica": testChangelogNewReplica, "corrupt pack": testChangelogRepair, "undelete and recreate": testChangelogUndelete,
+		"largest batch": testChangelogLargestBatch, "idle": testChangelogQuiesces, "policy delete": testChangelogPolicyChange,
+		"reader": testChangelogReader, "consumer": testChangelogConsumer,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, c)
+		})
+	}
+}
+
+func testChangelogNewReplica(t *testing.T, c *proxiedCluster) {
+	l := newChangelog(t, c, "new-replica", 1)
+	l.put("deleted=1", "kept=1", "deleted", "last=1")
+	l.awaitCompacted(1)
+	added := l.leader()%3 + 1
+	_, err := c.client.AlterReplicas(c.ctx, l.name, 3)
+	must(t, err)
+	l.awaitCompacted(3)
+	testkit.Eventually(t, "the new replicas are voters", func() bool {
+		s := c.replicaStatus(added, l.group)
+		return len(s.VoterIDs) == 3 && !s.Joint
+	})
+	l.moveLeaderTo(added)
+}
+
+func testChangelogRepair(t *testing.T, c *proxiedCluster) {
+	l := newChangelog(t, c, "repair", 3)
+	l.put("kept=1", "kept=2")
+	l.awaitCompacted(3)
+	id := l.leader()
+	l.awaitFirstPackTruncated(id)
+	before, disk := l.replica(id), c.Configs[id].KV.(*rot.KV)
+	if n, err := disk.CorruptMatchingValues(l.group, rot.MatchEntryAt(before.firstPack)); n != 1 || err != nil {
+		t.Fatalf("corrupted %d entries: %v", n, err)
+	}
+	l.wantSurvivorsReadable()
+	testkit.Eventually(t, "the pack is repaired", func() bool { return disk.ReportAllCorruption() == 0 })
+	if after := l.replica(id); after != before {
+		t.Errorf("the replica was not repaired in place: %+v became %+v", before, after)
+	}
+}
+
+func testChangelogUndelete(t *testing.T, c *proxiedCluster) {
+	old := newChangelog(t, c, "recreated", 3)
+	old.put("a=1", "b=1", "a=2")
+	old.awaitCompacted(3)
+	id, err := c.client.DeleteTopic(c.ctx, old.name)
+	must(t, err)
+	for _, n := range c.Nodes { // the order does not matter
+		testkit.Eventually(t, "the topic is deleted", func() bool { _, ok := n.core.Table().Meta.Topic(id); return !ok })
+	}
+	recreated := newChangelog(t, c, old.name, 3)
+	recreated.put("b=2", "b=3")
+	old.name = "undeleted"
+	_, err = c.client.UndeleteTopic(c.ctx, client.Undelete{ID: id, As: old.name})
+	must(t, err)
+	old.awaitMetadata()
+	old.wantSurvivorsReadable()
+	old.put("a=3")
+	old.awaitCompacted(3)
+	recreated.awaitCompacted(3)
+	recreated.wantSurvivorsReadable()
+}
+
+// The command that moves the largest batch into a pack is larger than any append.
+func testChangelogLargestBatch(t *testing.T, c *proxiedCluster) {
+	l := newChangelog(t, c, "largest", 3)
+	value := strings.Repeat("x", appendBytesMax/3)
+	changes := []string{"a=" + value, "b=" + value, "c=" + value}
+	batch, err := recordbatch.Encode(nil, recordbatch.None, recordsOfChanges(changes))
+	must(t, err)
+	changes[0] = changes[0][:len(changes[0])-(len(batch)-appendBytesMax)]
+	l.put(changes...)
+	l.awaitCompacted(3)
+	if s := l.replica(1); s.PackBytes != appendBytesMax {
+		t.Errorf("the pack has %d bytes, want %d", s.PackBytes, appendBytesMax)
+	}
+	l.wantSurvivorsReadable()
+}
+
+// awaitTwoPasses waits until another topic has been compacted twice. A pass that is due on any
+// other partition has had time to start by then.
+func awaitTwoPasses(t *testing.T, c *proxiedCluster, name string) {
+	l := newChangelog(t, c, name, 3)
+	for range 2 {
+		l.put("a=1")
+		l.awaitCompacted(3)
+	}
+}
+
+// The last record is an expired tombstone that cannot be removed. It must not cause more passes.
+func testChangelogQuiesces(t *testing.T, c *proxiedCluster) {
+	l := newChangelog(t, c, "idle", 3)
+	l.put("a=1", "a")
+	l.awaitCompacted(3)
+	before := l.replica(1)
+	awaitTwoPasses(t, c, "idle-control")
+	for id := range c.Nodes { // the order does not matter
+		testkit.Eventually(t, "the replica is quiesced", func() bool { return c.replicaStatus(id, l.group).Quiet })
+	}
+	if after := l.replica(1); after != before {
+		t.Errorf("an idle partition was compacted again: %+v became %+v", before, after)
+	}
+}
+
+func testChangelogPolicyChange(t *testing.T, c *proxiedCluster) {
+	l := newChangelog(t, c, "to-delete", 3)
+	l.put("a=1", "a=2")
+	l.awaitCompacted(3)
+	conn, err := grpc.NewClient(c.Configs[1].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	must(t, err)
+	l.put("a=3", "a=4")
+	_, err = multiraftv1.NewAdminServiceClient(conn).AlterTopic(c.ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: l.name},
+		Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("delete")}}})
+	must(t, errors.Join(err, conn.Close()))
+	leader := l.leader()
+	before := l.replica(leader).CompactionState
+	l.put("a=5", "a=6")
+	awaitTwoPasses(t, c, "to-delete-control")
+	if after := l.replica(leader).CompactionState; after != before {
+		t.Errorf("compaction continued after the change: %+v became %+v", before, after)
+	}
+}

@@ -1,0 +1,125 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"io"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/multiraftd/multiraftd/client"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// openClientWithReadHook opens a client that passes each of its Read streams through wrap.
+func openClientWithReadHook(t *testing.T, c *proxiedCluster, wrap func(grpc.ClientStream) grpc.ClientStream) *client.Client {
+	intercept := func(ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+		s, err := open(ctx, d, conn, method, opts...)
+		if err != nil || method != multiraftv1.LogService_Read_FullMethodName {
+			return s, err
+		}
+		return wrap(s), nil
+	}
+	return openClient(t, client.Config{Addrs: clientAddrs(c.testCluster), DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(intercept)}})
+}
+
+// breakingStream delivers one response. It then calls beforeBreak and fails.
+type breakingStream struct {
+	grpc.ClientStream
+	beforeBreak func()
+	hasReceived bool
+}
+
+func (s *breakingStream) RecvMsg(m any) error {
+	if s.hasReceived {
+		s.beforeBreak()
+		return status.Error(codes.Unavailable, "the test broke the connection")
+	}
+	s.hasReceived = true
+	return s.ClientStream.RecvMsg(m)
+}
+
+// A key is overwritten and compacted while a Reader reconnects. The Reader must not miss the key.
+func testChangelogReader(t *testing.T, c *proxiedCluster) {
+	l := newChangelog(t, c, "reader", 3)
+	l.put("a=1", "b=1", "c=1", "d=1")
+	var between time.Time
+	broken := openClientWithReadHook(t, c, func(s grpc.ClientStream) grpc.ClientStream {
+		if !between.IsZero() {
+			return s
+		}
+		return &breakingStream{ClientStream: s, beforeBreak: func() {
+			between = time.Now().Add(2 * time.Millisecond)
+			testkit.Eventually(t, "time passes", func() bool { return time.Now().After(between) })
+			l.put("a=2", "a=3", "c=2")
+			l.awaitCompacted(3)
+		}}
+	})
+	if got := l.read(broken, client.ReadConfig{}); got != l.survivors() || between.IsZero() {
+		t.Errorf("after reconnecting: %s, want %s", got, l.survivors())
+	}
+	for _, x := range []struct {
+		cfg  client.ReadConfig
+		keys string
+	}{
+		{client.ReadConfig{From: client.Offset(2)}, "dac"},
+		{client.ReadConfig{From: client.Offset(2), ResponseBytes: 1}, "dac"},
+		{client.ReadConfig{From: client.Time(between)}, "ac"},
+		{client.ReadConfig{To: client.Offset(1)}, ""},
+		{client.ReadConfig{To: client.Offset(5)}, "bd"},
+		{client.ReadConfig{To: client.Offset(1), EndMayMove: true}, "bdac"},
+	} {
+		var want []client.Record
+		for _, key := range x.keys {
+			want = append(want, l.latestByKey[string(key)])
+		}
+		if got := l.read(c.client, x.cfg); got != formatChanges(want) {
+			t.Errorf("%+v: %s, want the keys %s", x.cfg, got, x.keys)
+		}
+	}
+}
+
+// A key is overwritten and compacted after a Consumer has joined, but before its first read.
+func testChangelogConsumer(t *testing.T, c *proxiedCluster) {
+	l := newChangelog(t, c, "consumer", 3)
+	l.put("a=1", "b=1")
+	compacted, resume := context.WithCancel(t.Context())
+	delayed := openClientWithReadHook(t, c, func(s grpc.ClientStream) grpc.ClientStream {
+		<-compacted.Done()
+		return s
+	})
+	k, err := delayed.NewConsumer(c.ctx, "g", []string{l.name}, client.ConsumerConfig{ToEnd: true})
+	must(t, err)
+	l.put("a=2", "a=3")
+	l.awaitCompacted(3)
+	resume()
+	var got []client.Record
+	for err == nil {
+		var r client.Consumed
+		if r, err = k.Next(c.ctx); err == nil {
+			got = append(got, r.Record)
+		}
+	}
+	if must(t, k.Close()); !errors.Is(err, io.EOF) || formatChanges(got) != l.survivors() {
+		t.Errorf("consumed %s, %v; want %s", formatChanges(got), err, l.survivors())
+	}
+	position := func() *multiraftv1.ConsumerPosition {
+		group, err := c.client.DescribeConsumerGroup(c.ctx, "g")
+		must(t, err)
+		return group.GetPositions()[0]
+	}
+	p := position()
+	if p.GetCommitted() != 4 || p.GetLag() != 0 {
+		t.Errorf("at the end: %v", p)
+	}
+	// An offset in a gap is valid, and its lag is measured from the next record.
+	must(t, c.client.CommitOffsets(c.ctx, "g", &multiraftv1.OffsetToCommit{TopicId: p.GetTopicId(), Offset: 0}))
+	if p = position(); p.GetLag() != 4 || p.GetLagMs() <= 0 {
+		t.Errorf("in a gap: %v", p)
+	}
+}
