@@ -132,7 +132,7 @@ var importRules = []importRule{
 	{packagePattern: "test/demo", allowedImports: "test/localcluster"},
 	{packagePattern: "test/jaeger", allowedImports: "test/localcluster"},
 	{packagePattern: "test/kafka", allowedImports: "test/localcluster"},
-	{packagePattern: "test/upgrade", allowedImports: "test/localcluster"},
+	{packagePattern: "test/upgrade", allowedImports: "test/localcluster", allowedTestImports: "proto/..."},
 	{packagePattern: "test/trial", allowedImports: "test/localcluster"},
 	{packagePattern: "test/bench", allowedImports: "test/localcluster test/trial"},
 	{packagePattern: "test/apachekafka", allowedImports: "test/localcluster"},

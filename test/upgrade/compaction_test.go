@@ -1,0 +1,77 @@
+package upgrade
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// createCompactTopic creates a topic with the compact policy, and appends records with one key.
+func (r *fixture) createCompactTopic(name string) {
+	r.t.Helper()
+	cl, err := kgo.NewClient(kgo.SeedBrokers(r.kafkaAddrs[1]))
+	r.must(err)
+	defer cl.Close()
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: 3,
+		Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: "cleanup.policy", Value: new("compact")}, {Name: "segment.ms", Value: new("1")}}}}
+	resp, err := req.RequestWith(r.ctx, cl)
+	r.must(err)
+	r.must(kerr.ErrorForCode(resp.Topics[0].ErrorCode))
+	r.runMrctl(numberedLines(), "append", name, "--key", "k")
+}
+
+func (r *fixture) alterTopic(name string, req *multiraftv1.AlterTopicRequest) (*multiraftv1.AlterTopicResponse, error) {
+	r.t.Helper()
+	conn, err := grpc.NewClient(r.ClientAddr(1), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	r.must(err)
+	defer func() { r.must(conn.Close()) }()
+	req.Topic = &multiraftv1.AlterTopicRequest_Name{Name: name}
+	return multiraftv1.NewAdminServiceClient(conn).AlterTopic(r.ctx, req)
+}
+
+func (r *fixture) awaitOnlyLastRecord(topic string) {
+	r.t.Helper()
+	testkit.Eventually(r.t, "topic "+topic+" is compacted", func() bool {
+		values := strings.Fields(r.runMrctl("", "read", topic))
+		return len(values) == 1 && strings.HasSuffix(numberedLines(), values[0]+"\n")
+	})
+}
+
+// The earlier release accepted the compact policy and kept every record. Such a topic is compacted
+// only after an operator opts in, and the earlier mrctl then fails instead of skipping records.
+func TestCompactionRequiresOptIn(t *testing.T) {
+	r := newFixture(t, release{clusterVersion: 7})
+	r.createCompactTopic("old")
+	r.rollingRestart("", 1, 2, 3, 4, 5)
+	if _, err := r.alterTopic("old", &multiraftv1.AlterTopicRequest{Compacting: new(true)}); err == nil || !strings.Contains(err.Error(), "finalize") {
+		t.Errorf("opting in before the upgrade is finalized: %v", err)
+	}
+	r.runMrctl("", "cluster", "finalize")
+	resp, err := r.alterTopic("old", &multiraftv1.AlterTopicRequest{Settings: []*multiraftv1.TopicSetting{{Name: "cleanup.policy", Value: new("compact")}}})
+	if err != nil || resp.GetCompacting() {
+		t.Errorf("setting the same policy again: %v, %v", resp, err)
+	}
+	r.createCompactTopic("new")
+	r.awaitOnlyLastRecord("new")
+	r.verifyOldAndNewRead("old", numberedLines())
+
+	_, err = r.alterTopic("old", &multiraftv1.AlterTopicRequest{Compacting: new(true)})
+	r.must(err)
+	r.awaitOnlyLastRecord("old")
+	for _, args := range [][]string{{"read", "old"}, {"read", "old", "--group", "g"}, {"backup", filepath.Join(t.TempDir(), "backup"), "--topic", "old"}} {
+		out, err := r.Command(r.ctx, filepath.Join(r.oldRelease.binDirName(), "mrctl"), append([]string{"--addr", r.JoinedClientAddrs()}, args...)...).CombinedOutput()
+		if t.Logf("the earlier mrctl %v: %v, %s", args, err, out); err == nil || !strings.Contains(string(out), "Upgrade the client") {
+			t.Errorf("the earlier mrctl %v does not ask for an upgrade", args)
+		}
+	}
+}
