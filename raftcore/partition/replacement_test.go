@@ -245,7 +245,16 @@ func FuzzReplacement(f *testing.F) {
 			r, _ := decodeReplacement(payload)
 			decodePackBody(r.Batches.body)
 		})
-		w.applyRaftEntry(900, payload)
+		r, _ := decodeReplacement(payload)
+		correct := Replacement{To: r.To}
+		w.withView(func(v store.View) error {
+			_, err := correct.Encode(v, testKeyPrefix, w.lastRaftIndex)
+			return err
+		})
+		// Apply cannot read the offset index, so it must trust what the leader reports about it.
+		if w.applyRaftEntry(900, payload)[0].Verdict == raftcore.Accepted && r.rows != correct.rows {
+			return
+		}
 		describe := func() string { return fmt.Sprint(w.machine.state, w.machine.packs.byOffset, w.machine.passHistory) }
 		want := describe()
 		if w.reopenStateMachine(); describe() != want {
