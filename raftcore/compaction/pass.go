@@ -44,7 +44,8 @@ type Pass struct {
 	// progress assumes that the commands of the latest step are accepted. ifRefused[i] is the
 	// progress to return to if command i is not.
 	progress
-	ifRefused []progress
+	ifRefused          []progress
+	hasAcceptedCommand bool
 
 	limits Limits
 	filter recordFilter
@@ -96,7 +97,7 @@ func (p *Pass) Advance(accepted int) {
 	if accepted < len(p.ifRefused) {
 		p.progress = p.ifRefused[accepted]
 	}
-	p.ifRefused = p.ifRefused[:0]
+	p.ifRefused, p.hasAcceptedCommand = p.ifRefused[:0], p.hasAcceptedCommand || accepted > 0
 }
 
 // Step does a limited amount of work on the current state of the partition, and returns at most
@@ -104,6 +105,11 @@ func (p *Pass) Advance(accepted int) {
 func (p *Pass) Step(current *Source, commandsMax int) (step Step, err error) {
 	if current.Revision != p.revision {
 		return Step{}, ErrInterrupted
+	}
+	// The log may still hold a command of an earlier leader. That command would displace this
+	// pass's first one, but produce the revision that the second one expects.
+	if !p.hasAcceptedCommand {
+		commandsMax = 1
 	}
 	s := *current // the state that the step's commands so far will produce
 	for p.phase != finished && len(step.Commands) < commandsMax && step.BytesRead < p.readBytesMax() {

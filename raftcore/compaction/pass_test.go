@@ -86,6 +86,42 @@ func TestPassStopsAfterCommandOfAnotherPass(t *testing.T) {
 	})
 }
 
+// An earlier leader's command is applied after the new leader has computed its first step. The two
+// leaders cut their packs differently, so no command of that step may take effect.
+func TestNoCommandFollowsOneOfAnotherPass(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, Limits{})
+	for _, key := range []string{"a", "b", "c"} {
+		f.put(key, "1")
+	}
+	firstCommands := func(l Limits) (commands []Command) {
+		f.limits = l
+		for pass := f.startPass(eager); len(commands) == 0; {
+			f.withSource(func(s *Source) { commands = must(pass.Step(s, 8)).Commands })
+		}
+		return commands
+	}
+	earlier, later := firstCommands(Limits{PackBytes: 200}), firstCommands(Limits{PackBytes: 100})
+	for _, c := range append(earlier[:1], later...) {
+		f.apply(c.Payload)
+	}
+	f.expect("0:a=1 1:b=1 2:c=1")
+}
+
+func TestUndeleteRestartsTombstoneRetention(t *testing.T) {
+	t.Parallel()
+	f, p := newFixture(t, Limits{}), eager
+	f.put("a", "-", "b", "1")
+	f.compact(p)
+	f.nowMillis += 5000
+	p.UndeletedMillis = f.nowMillis
+	f.compact(p)
+	f.expect("0:a= 1:b=1")
+	f.nowMillis += p.DeleteRetentionMillis
+	f.compact(p)
+	f.expect("1:b=1")
+}
+
 func TestPlanWaitsForHeadRatioAndMaxLag(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Limits{})

@@ -75,7 +75,7 @@ func (p *Policy) cleanableEnd(s *Source, nowMillis int64) (raftcore.Offset, erro
 func (p *Policy) planTombstones(plan *Plan, s *Source, nowMillis int64) error {
 	history, err := partition.LoadPassHistory(s.view, s.keyPrefix)
 	for _, pass := range history {
-		if plan.hasPassed(addMillis(pass.Millis, p.DeleteRetentionMillis), nowMillis) {
+		if plan.hasPassed(addMillis(max(pass.Millis, p.UndeletedMillis), p.DeleteRetentionMillis), nowMillis) {
 			plan.ExpiredEnd = pass.CleanEnd
 		}
 	}

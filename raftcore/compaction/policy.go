@@ -36,6 +36,9 @@ type Policy struct {
 	Enabled bool
 	// DeleteRetentionMillis is how long a tombstone stays after the pass that first covered it.
 	DeleteRetentionMillis int64
+	// UndeletedMillis is when the topic was last undeleted, or 0. The retention of tombstones
+	// starts again then, because consumers could not read them while the topic was deleted.
+	UndeletedMillis int64
 	// MinLagMillis is the age below which a record is not removed and supersedes no other record.
 	MinLagMillis int64
 	// MaxLagMillis is the age of a dirty record at which a pass is due whatever the dirty ratio.

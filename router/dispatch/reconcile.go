@@ -10,7 +10,6 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
@@ -344,7 +343,7 @@ func (b *replicaReconciler) spawnReplica(ctx actor.Context, g raftcore.GroupID, 
 		}
 	}
 	if topic, _, ok := b.meta.Partition(g); ok {
-		cfg.Retention, cfg.Compaction = retentionOf(topic), compaction.PolicyOf(topic.GetConfig())
+		cfg.Retention, cfg.Compaction = retentionOf(topic), compactionOf(topic)
 	}
 	h := &Hosted{Group: g, Replica: id, Board: cfg.Board, tickCounter: cfg.Ticks}
 	h.PID = ctx.SpawnPrefix(actors.ReplicaProps(cfg, props...), fmt.Sprintf("g%d", g))

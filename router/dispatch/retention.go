@@ -22,8 +22,16 @@ func retentionOf(t *metav1.Topic) partition.Retention {
 	return r
 }
 
+func compactionOf(t *metav1.Topic) compaction.Policy {
+	p := compaction.PolicyOf(t.GetConfig())
+	if p.Enabled {
+		p.UndeletedMillis = t.GetUndeletedMs()
+	}
+	return p
+}
+
 func policiesOf(t *metav1.Topic) actors.SetRetention {
-	return actors.SetRetention{Retention: retentionOf(t), Compaction: compaction.PolicyOf(t.GetConfig())}
+	return actors.SetRetention{Retention: retentionOf(t), Compaction: compactionOf(t)}
 }
 
 // sendRetentionChanges sends the retention and compaction policies to the replicas of each topic
