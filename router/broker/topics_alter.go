@@ -113,7 +113,7 @@ func (s *TopicAdmin) alterTopicAsLeader(ctx context.Context, h *dispatch.Hosted,
 	if !ok {
 		return nil, reason.Errorf(reason.ReplicaFailed, "internal error: the metadata state machine returned %T for AlterTopic", o.Value)
 	}
-	if affectsCleanup(change) {
+	if affectsCleanup(change, topic.GetConfig(), s.backend.Version()) {
 		err = s.reloadSettingsOnLeaders(ctx, topic)
 	}
 	return &multiraftv1.AlterTopicResponse{TopicId: id, Retention: retentionToAPI(topic.GetConfig()), Replicas: topic.GetReplicas(),
@@ -121,10 +121,11 @@ func (s *TopicAdmin) alterTopicAsLeader(ctx context.Context, h *dispatch.Hosted,
 }
 
 // affectsCleanup reports whether a command may change which records retention or compaction
-// removes.
-func affectsCleanup(c *metav1.AlterTopic) bool {
+// removes. after is the topic's config after the command.
+func affectsCleanup(c *metav1.AlterTopic, after *metav1.TopicConfig, v raftcore.Version) bool {
 	return c.RetentionMs != nil || c.RetentionBytes != nil || c.Compacting != nil || slices.ContainsFunc(c.GetSettings(), func(s *metav1.TopicSetting) bool {
-		return slices.Contains([]string{metadata.CleanupPolicy, compaction.DeleteRetentionMs, compaction.MinLagMs}, s.GetName())
+		name := s.GetName()
+		return name == metadata.CleanupPolicy && v.Has(raftcore.FeatureCompaction) || after.GetCompacting() && (name == compaction.DeleteRetentionMs || name == compaction.MinLagMs)
 	})
 }
 
