@@ -32,8 +32,8 @@ type CompactionJob struct {
 	Policy    compaction.Policy // the replica cancels the job if the policy changes
 	NowMillis int64             // the voters' agreed time when the job was created
 
-	canceled, finished atomic.Bool
-	recheckAtMillis    atomic.Int64
+	canceled, finished, failed atomic.Bool
+	recheckAtMillis            atomic.Int64
 }
 
 // Cancel abandons the job. The cleaner drops it at its next message.
@@ -47,6 +47,12 @@ func (j *CompactionJob) Canceled() bool { return j.canceled.Load() }
 func (j *CompactionJob) Finish(recheckAtMillis int64) {
 	j.recheckAtMillis.Store(recheckAtMillis)
 	j.finished.Store(true)
+}
+
+// Fail ends the job after an error. The replica creates no job before retryAtMillis.
+func (j *CompactionJob) Fail(retryAtMillis int64) {
+	j.failed.Store(true)
+	j.Finish(retryAtMillis)
 }
 
 // Result reports whether the job has ended, and returns the time that was passed to Finish.
@@ -107,8 +113,7 @@ type compactionScheduler struct {
 	// unconfirmed holds commands that wait until the leader has confirmed its settings. The pass
 	// pauses instead of ending, because a tool may send the same settings more often than a pass
 	// can complete.
-	unconfirmed      *ProposeReplacement
-	unconfirmedTicks int
+	unconfirmed *ProposeReplacement
 
 	pending            *ProposeReplacement // the commands in progress, or nil
 	answered, accepted int                 // how many of them have a result, and took effect
@@ -119,14 +124,13 @@ type compactionScheduler struct {
 // advanceTicks creates a job if the partition may need a pass. It checks once per election timeout,
 // because a busy partition can grow by hundreds of megabytes between two retention checks.
 func (c *compactionScheduler) advanceTicks(ticks int) {
-	if c.unconfirmedTicks += ticks; c.unconfirmed != nil && c.unconfirmedTicks > c.cfg.MinuteTicks {
-		c.cancelJob() // free the cleaner for other partitions
-	}
 	if c.ticksUntilCheck -= ticks; c.ticksUntilCheck > 0 {
 		return
 	}
 	c.ticksUntilCheck = min(c.cfg.ElectionTicks, c.cfg.RetentionTicks)
-	c.inPass = c.inPass && !c.job.finished.Load()
+	if c.job != nil && c.job.finished.Load() {
+		c.inPass, c.unconfirmed = false, nil
+	}
 	if !c.cfg.Compaction.Enabled || c.leaderTerm == 0 || c.pending != nil || c.cfg.Compact == nil || !c.cfg.Gate.Version().Has(raftcore.FeatureCompaction) {
 		return
 	}
@@ -149,7 +153,7 @@ func (c *compactionScheduler) needsNewJob(rowBytes, nowMillis int64) bool {
 		return true
 	}
 	recheckAtMillis, finished := c.job.Result()
-	return finished && (nowMillis >= recheckAtMillis || rowBytes-c.rowBytesAtJob >= c.cfg.Compaction.RecheckBytes())
+	return finished && (nowMillis >= recheckAtMillis || !c.job.failed.Load() && rowBytes-c.rowBytesAtJob >= c.cfg.Compaction.RecheckBytes())
 }
 
 // cancelJob abandons the current job, because the leadership or the policy has changed. A
@@ -170,7 +174,7 @@ func (c *compactionScheduler) setPolicy(p compaction.Policy) {
 
 func (c *compactionScheduler) propose(m *ProposeReplacement) {
 	if m.Job == c.job {
-		c.unconfirmed, c.unconfirmedTicks, c.inPass = m, 0, true
+		c.unconfirmed, c.inPass = m, true
 		c.proposeIfConfirmed()
 	}
 }

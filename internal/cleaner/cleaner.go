@@ -26,7 +26,10 @@ const (
 	commandsInFlightMax = 8
 )
 
-var errNoSpace = errors.New("compaction needs free disk space on the leader and on a majority of the replicas")
+var (
+	errNoSpace = errors.New("compaction needs free disk space on the leader and on a majority of the replicas")
+	errStalled = errors.New("no compaction command has been committed for a minute, and other partitions are waiting")
+)
 
 // Limits bounds the memory and the write rate of a cleaner. A zero field selects the default.
 type Limits struct {
@@ -71,6 +74,9 @@ type runningPass struct {
 	queuedJob
 	pass     *compaction.Pass
 	proposed *compaction.Step // the step whose commands are in flight, or nil
+	// stalledTicks counts the ticks since the first command that has not been accepted. It is -1
+	// if there is no such command.
+	stalledTicks int
 }
 
 // nextStep makes the cleaner run one step. Other messages are handled between steps.
@@ -91,6 +97,7 @@ func (c *cleaner) Receive(ctx actor.Context) {
 		c.onReplacementStored(m)
 	case *actors.ClockTick:
 		c.tick()
+		c.abandonPassIfStalled(ctx)
 	case nextStep:
 		c.stepScheduled = false
 		c.step(ctx)
@@ -134,6 +141,18 @@ func (c *cleaner) tick() {
 	c.cfg.Counters.DelaySeconds.Store(int64((c.nowTicks - oldestTick) * 60 / c.cfg.TicksPerMinute))
 }
 
+// abandonPassIfStalled keeps a partition that cannot commit from blocking all others.
+func (c *cleaner) abandonPassIfStalled(ctx actor.Context) {
+	r := c.running
+	if r == nil || r.stalledTicks < 0 {
+		return
+	}
+	if r.stalledTicks++; r.stalledTicks > c.cfg.TicksPerMinute && len(c.waiting) > 0 {
+		c.running = nil
+		c.fail(ctx, r.queuedJob, errStalled)
+	}
+}
+
 func (c *cleaner) enqueueIfDue(ctx actor.Context, job *actors.CompactionJob) {
 	j := queuedJob{CompactionJob: job, queuedAtTick: c.nowTicks}
 	err := c.withSource(job, func(s *compaction.Source) (err error) {
@@ -173,7 +192,7 @@ func (c *cleaner) startPass(ctx actor.Context) {
 	j := c.takeMostUrgent()
 	err := c.withSource(j.CompactionJob, func(s *compaction.Source) (err error) {
 		if j.plan, err = j.Policy.Plan(s, j.NowMillis); err == nil && j.plan.Due {
-			c.running = &runningPass{queuedJob: j, pass: compaction.NewPass(s, j.plan, c.cfg.Limits.Limits)}
+			c.running = &runningPass{queuedJob: j, pass: compaction.NewPass(s, j.plan, c.cfg.Limits.Limits), stalledTicks: -1}
 		}
 		return err
 	})
@@ -217,7 +236,7 @@ func (c *cleaner) propose(ctx actor.Context, step *compaction.Step) {
 		m.Payloads = append(m.Payloads, command.Payload)
 		c.writeBudgetBytes -= int64(len(command.Payload))
 	}
-	c.running.proposed = step
+	c.running.proposed, c.running.stalledTicks = step, max(c.running.stalledTicks, 0)
 	ctx.Send(m.Job.Replica, m)
 }
 
@@ -230,7 +249,9 @@ func (c *cleaner) onReplacementStored(m *actors.ReplacementStored) {
 		c.cfg.Counters.BytesWritten.Add(uint64(len(command.Payload)))
 		c.cfg.Counters.RecordsRemoved.Add(uint64(command.RecordsRemoved))
 	}
-	r.pass.Advance(m.Accepted)
+	if r.pass.Advance(m.Accepted); m.Accepted > 0 {
+		r.stalledTicks = -1
+	}
 	if r.proposed = nil; r.pass.Finished() {
 		c.cfg.Counters.Passes.Add(1)
 		c.running = nil
@@ -250,7 +271,7 @@ func (c *cleaner) fail(ctx actor.Context, job queuedJob, err error) {
 	c.cfg.Counters.Failures.Add(1)
 	c.cfg.Logger.Warn("cannot compact the partition; retrying in a minute", "group", job.Group, "err", err)
 	elapsedMillis := int64(c.nowTicks-job.queuedAtTick) * 60_000 / int64(c.cfg.TicksPerMinute)
-	job.Finish(job.NowMillis + elapsedMillis + retryDelayMillis)
+	job.Fail(job.NowMillis + elapsedMillis + retryDelayMillis)
 }
 
 // withSource calls f with a new view of the job's partition. A view is never kept between steps,

@@ -45,7 +45,7 @@ func TestCleanerOrdersJobsByUrgency(t *testing.T) {
 			quarterDirty, halfDirty, overdue := f.newJob(2, "a"), f.newJob(3, "a"), f.newJob(4, "a")
 			overdue.Policy.MaxLagMillis = 0
 			f.deliver(quarterDirty, halfDirty, overdue)
-			f.advanceSeconds(c.waitSeconds)
+			f.cleaner.nowTicks += c.waitSeconds
 			if got := f.finishPasses(); !slices.Equal(got, c.want) {
 				t.Errorf("compacted the groups in the order %v, want %v", got, c.want)
 			}
@@ -122,6 +122,18 @@ func TestCleanerDropsCanceledJobs(t *testing.T) {
 		t.Errorf("compacted the groups %v, want only group 4", got)
 	}
 	f.wantCounts(1, 0)
+}
+
+func TestCleanerAbandonsPassThatCannotCommit(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, BytesPerSecondDefault)
+	f.deliver(f.newJob(2, "ab"), f.newJob(3, "ab"))
+	f.takeProposal()
+	f.advanceSeconds(61)
+	if got := f.finishPasses(); !slices.Equal(got, []raftcore.GroupID{3}) {
+		t.Errorf("compacted the groups %v, want only group 3", got)
+	}
+	f.wantCounts(1, 1)
 }
 
 func TestCleanerRepeatsRefusedCommand(t *testing.T) {

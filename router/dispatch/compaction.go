@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/asynkron/protoactor-go/actor"
 
@@ -23,8 +24,15 @@ func (r *routerState) sendToCleaner(ctx actor.Context, job *actors.CompactionJob
 	ctx.Send(r.logCleaner, job)
 }
 
-// hasSpaceForRecords reports whether this node and a majority of the voters have free disk space.
-// It runs in the cleaner's goroutine, so it reads only published state.
+// hasSpaceForRecords reports whether this node and a majority of the voters are up and have free
+// disk space. It runs in the cleaner's goroutine, so it reads only published state.
 func (r *routerState) hasSpaceForRecords(voters []raftcore.NodeID) bool {
-	return r.cfg.Replica.Space.Level() == actors.SpaceEnough && quorumHasSpace(r.cfg.Tables.Load().Full, voters)
+	unusable := slices.Clone(r.cfg.Tables.Load().Full)
+	for _, n := range voters {
+		// Without a full disk, Raft itself makes the leader step down if too many voters are down.
+		if len(unusable) > 0 && n != r.cfg.Replica.Node && r.isPresumedDown(n) {
+			unusable = append(unusable, n)
+		}
+	}
+	return r.cfg.Replica.Space.Level() == actors.SpaceEnough && quorumHasSpace(unusable, voters)
 }
