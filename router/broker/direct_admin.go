@@ -99,10 +99,13 @@ func (d *Direct) AlterTopic(ctx context.Context, t *metav1.Topic, changes []*met
 	if err != nil {
 		return err
 	}
-	want := &metav1.TopicConfig{RetentionMs: resp.GetRetention().GetRetentionMs(), RetentionBytes: resp.GetRetention().GetRetentionBytes(), Settings: toMetadataSettings(resp.GetSettings()), Compacting: resp.GetCompacting()}
+	hasResult := func(c *metav1.TopicConfig) bool {
+		return proto.Equal(retentionToAPI(c), resp.GetRetention()) &&
+			slices.EqualFunc(toAPISettings(c.GetSettings()), resp.GetSettings(), func(a, b *multiraftv1.TopicSetting) bool { return proto.Equal(a, b) })
+	}
 	d.deps.callTracker.PollUntil(ctx, func() bool { // wait so that the client's next request sees the change
 		now, ok := d.Table().Meta.Topic(t.GetTopicId())
-		return !ok || proto.Equal(now.GetConfig(), want) || !proto.Equal(now.GetConfig(), t.GetConfig())
+		return !ok || hasResult(now.GetConfig()) || !proto.Equal(now.GetConfig(), t.GetConfig())
 	})
 	return nil
 }
