@@ -401,6 +401,9 @@ func (f *activeFetch) readRecords(ctx context.Context, led *broker.Led, r *fetch
 	switch size := totalBytes(records.Batches); {
 	case size == 0:
 	case f.heldBytes == 0 || size <= limit || size > largeBatchBytes && size <= spaceLeft:
+		// heldBytes counts only the batches, but they may be a small part of a large Raft entry.
+		// That is usual in a compacted partition.
+		records.ReleaseIfMostlyUnused(records.Batches)
 		r.records, r.recordBytes = &records, size
 		f.heldBytes += size
 		f.respondNow = f.respondNow || records.Next < records.HighWatermark

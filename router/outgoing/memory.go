@@ -1,6 +1,8 @@
 package outgoing
 
 import (
+	"slices"
+
 	"google.golang.org/grpc/mem"
 
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -13,6 +15,10 @@ const (
 	// headerOverheadDivisor, plus headerOverheadBytes.
 	headerOverheadDivisor = 64
 	headerOverheadBytes   = 1 << 10
+	// ReleaseIfMostlyUnused keeps buffers of up to borrowedPerUsedByteMax times the used size, plus
+	// unusedBytesAllowance. Rounding up to a size class stays within that limit.
+	borrowedPerUsedByteMax = 4
+	unusedBytesAllowance   = 8 << 10
 )
 
 // Memory holds the values read from the store for one response. The zero value is ready to use. It
@@ -56,6 +62,25 @@ func (m *Memory) Release() {
 		bufferPool.Put(b)
 	}
 	m.borrowedBuffers, m.lastBufferRemainder = nil, nil
+}
+
+// ReleaseIfMostlyUnused calls Release if values, which are all that the caller still needs, fill
+// only a small part of m. It first replaces each element of values with a copy.
+func (m *Memory) ReleaseIfMostlyUnused(values [][]byte) {
+	borrowedBytes, usedBytes := 0, 0
+	for _, b := range m.borrowedBuffers {
+		borrowedBytes += cap(*b)
+	}
+	for _, v := range values {
+		usedBytes += len(v)
+	}
+	if borrowedBytes <= borrowedPerUsedByteMax*usedBytes+unusedBytesAllowance {
+		return
+	}
+	for i, v := range values {
+		values[i] = slices.Clone(v)
+	}
+	m.Release()
 }
 
 type pooledView struct {

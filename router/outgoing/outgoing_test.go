@@ -148,3 +148,20 @@ func (p *countingPool) Put(b *[]byte) {
 	p.putCount++
 	p.BufferPool.Put(b)
 }
+
+func TestMemoryReleasedIfMostlyUnused(t *testing.T) {
+	const expectedBytes = 1 << 20
+	for _, usedBytes := range []int{100, expectedBytes} {
+		var m Memory
+		m.Expect(expectedBytes)
+		buffer := m.lastBufferRemainder
+		copy(buffer, "batch")
+		values := [][]byte{buffer[:usedBytes]}
+		m.ReleaseIfMostlyUnused(values)
+		released, copied := len(m.borrowedBuffers) == 0, &values[0][0] != &buffer[0]
+		if want := usedBytes < expectedBytes; released != want || copied != want || len(values[0]) != usedBytes || string(values[0][:5]) != "batch" {
+			t.Errorf("%d bytes used: released %v, copied %v, value %.5q", usedBytes, released, copied, values[0])
+		}
+		m.Release()
+	}
+}
