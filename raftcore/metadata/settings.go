@@ -131,6 +131,22 @@ func copyRetentionToKafkaSettings(c *metav1.TopicConfig, entryVersion raftcore.V
 	}
 }
 
+// markIgnoredRetentionAsSet adds the Kafka setting for each retention limit that the cleanup policy
+// of c ignores. The gRPC API reports such a limit only as a setting, so a backup of the topic would
+// lose it otherwise.
+func markIgnoredRetentionAsSet(c *metav1.TopicConfig, entryVersion raftcore.Version) {
+	if !entryVersion.Has(raftcore.FeatureCompaction) || CleanupPolicyOf(c).Delete {
+		return
+	}
+	mark := func(name string, limit int64) {
+		if _, set := LookupSetting(c, name); !set && limit > 0 {
+			c.Settings = MergeSettings(c.GetSettings(), []*metav1.TopicSetting{{Name: name, Value: new(strconv.FormatInt(limit, 10))}})
+		}
+	}
+	mark(RetentionMs, c.GetRetentionMs())
+	mark(RetentionBytes, c.GetRetentionBytes())
+}
+
 // checkSettingsSupported rejects topic settings unless entryVersion has
 // FeatureTopicSettings, because older builds would ignore them.
 func checkSettingsSupported(settings []*metav1.TopicSetting, entryVersion raftcore.Version) error {

@@ -75,6 +75,7 @@ func (m *topicCommandHandler) alterTopic(c *metav1.AlterTopic, entryVersion raft
 		next.Config.RetentionBytes = c.GetRetentionBytes()
 	}
 	copyRetentionToKafkaSettings(next.Config, entryVersion)
+	markIgnoredRetentionAsSet(next.Config, entryVersion)
 	next.Config.Compacting = compactsAfterAlter(t.GetConfig(), next.Config, c, entryVersion)
 	if err := validateTopicConfig(next.Config, entryVersion); err != nil {
 		return refusedOutcome(err)

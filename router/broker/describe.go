@@ -36,8 +36,9 @@ func (s *TopicAdmin) describeTopic(ctx context.Context, req *multiraftv1.Describ
 	if err != nil {
 		return nil, err
 	}
+	retention := retentionToAPI(topic.GetConfig())
 	resp := &multiraftv1.DescribeResponse{Name: topic.GetName(), TopicId: topic.GetTopicId(), RecordBytesMax: s.validator.recordBytesMax(topic.GetTopicId()),
-		RetentionMs: topic.GetConfig().GetRetentionMs(), RetentionBytes: topic.GetConfig().GetRetentionBytes(), Settings: toAPISettings(topic.GetConfig().GetSettings()), Compacting: topic.GetConfig().GetCompacting(),
+		RetentionMs: retention.GetRetentionMs(), RetentionBytes: retention.GetRetentionBytes(), Settings: toAPISettings(topic.GetConfig().GetSettings()), Compacting: topic.GetConfig().GetCompacting(),
 		TakesCompressed: s.validator.clusterSupportsCompression()}
 	for _, n := range m.Nodes() {
 		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeAddress{NodeId: n.GetNodeId(), ClientAddr: n.GetClientAddr()})

@@ -83,6 +83,16 @@ func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav
 	if err != nil {
 		return nil, err
 	}
+	// A Kafka setting overrides the retention field, and is accepted with any cleanup policy.
+	limitWithoutSetting := func(name string, limit int64) int64 {
+		if _, set := metadata.LookupSetting(config, name); set {
+			return 0
+		}
+		return limit
+	}
+	if err := checkRetentionApplies(config, limitWithoutSetting(metadata.RetentionMs, config.GetRetentionMs()), limitWithoutSetting(metadata.RetentionBytes, config.GetRetentionBytes())); err != nil {
+		return nil, err
+	}
 	config.Compacting = metadata.CleanupPolicyOf(config).Compact && s.backend.Version().Has(raftcore.FeatureCompaction)
 	if req.Compacting != nil {
 		config.Compacting = req.GetCompacting()

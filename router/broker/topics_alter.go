@@ -21,8 +21,12 @@ import (
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-// retentionToAPI converts a topic's retention config to its API form.
+// retentionToAPI returns the retention limits that apply to a topic. Limits that its cleanup policy
+// ignores appear only in its Kafka settings.
 func retentionToAPI(c *metav1.TopicConfig) *multiraftv1.Retention {
+	if !metadata.CleanupPolicyOf(c).Delete {
+		return &multiraftv1.Retention{}
+	}
 	return &multiraftv1.Retention{RetentionMs: c.GetRetentionMs(), RetentionBytes: c.GetRetentionBytes()}
 }
 
@@ -136,7 +140,8 @@ func (s *TopicAdmin) buildAlterCommand(id uint64, req *multiraftv1.AlterTopicReq
 	c := &metav1.AlterTopic{TopicId: id, RetentionMs: req.RetentionMs, RetentionBytes: req.RetentionBytes, Replicas: req.Replicas, Compacting: req.Compacting, Settings: toMetadataSettings(req.GetSettings())}
 	topic, ok := s.backend.Table().Meta.Topic(id)
 	if !ok || len(req.GetSettings()) == 0 && (req.Replicas == nil || len(topic.GetConfig().GetSettings()) == 0) {
-		return c, nil // the state machine validates everything else
+		// The state machine validates everything else.
+		return c, checkRetentionApplies(topic.GetConfig(), req.GetRetentionMs(), req.GetRetentionBytes())
 	}
 	if len(req.GetSettings()) > 0 && !s.backend.Version().Has(raftcore.FeatureTopicSettings) {
 		return nil, errNeedsUpgrade(s.backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
@@ -153,7 +158,17 @@ func (s *TopicAdmin) buildAlterCommand(id uint64, req *multiraftv1.AlterTopicReq
 	if c.RetentionBytes == nil && next.GetRetentionBytes() != before.GetRetentionBytes() {
 		c.RetentionBytes = &next.RetentionBytes
 	}
-	return c, nil
+	return c, checkRetentionApplies(next, req.GetRetentionMs(), req.GetRetentionBytes())
+}
+
+// checkRetentionApplies rejects the retention fields of a request if they set a limit that a topic
+// with config c would ignore. Kafka's retention settings are not rejected, because Kafka accepts
+// them with any cleanup policy.
+func checkRetentionApplies(c *metav1.TopicConfig, millis, bytes int64) error {
+	if metadata.CleanupPolicyOf(c).Delete || millis <= 0 && bytes <= 0 {
+		return nil
+	}
+	return reason.InvalidField("settings", "a retention limit has no effect unless %s includes %s: remove the limit, or set %[1]s=compact,delete", metadata.CleanupPolicy, metadata.DeletePolicy)
 }
 
 // reloadSettingsOnLeaders makes every partition leader of a topic reload the topic's settings

@@ -11,17 +11,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-// applySettings validates the changes and returns a copy of t with them applied.
+// applySettings validates the settings of a new topic, and returns a copy of t with them applied.
 func applySettings(t settings.TopicProperties, changes []*metav1.TopicSetting) (settings.TopicProperties, error) {
 	config, _, err := settings.ApplyChanges(t, changes)
 	if err != nil {
 		return t, invalidConfigError("%v", err)
 	}
+	config.Compacting = metadata.CleanupPolicyOf(config).Compact && t.ClusterVersion.Has(raftcore.FeatureCompaction)
 	t.Config = config
 	return t, nil
 }

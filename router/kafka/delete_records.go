@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -44,6 +45,11 @@ func (h *recordHandler) deletePartitionRecords(ctx context.Context, req kmsg.Req
 	led, err := h.broker.LedByID(topic.GetTopicId(), p.Partition)
 	if err != nil {
 		return -1, errorCode(err)
+	}
+	// As in Kafka, compaction alone forbids deleting records by offset. A topic that has the compact
+	// policy but is not compacted allows it, as it did in earlier releases.
+	if c := topic.GetConfig(); c.GetCompacting() && !metadata.CleanupPolicyOf(c).Delete {
+		return -1, kerr.PolicyViolation.Code
 	}
 	start, err := led.DeleteRecords(ctx, raftcore.Offset(p.Offset))
 	switch {

@@ -138,7 +138,7 @@ func TestDeleteRecordsChecksEachPartition(t *testing.T) {
 		Topic: "compacted", NumPartitions: 1, ReplicationFactor: 1, Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: "cleanup.policy", Value: kmsg.StringPtr("compact")}},
 	}}})
 	c.produceWithTimestamps(cl, "t", 1, 2, 3)
-	c.produceWithTimestamps(cl, "compacted", 1)
+	must(t, cl.ProduceSync(c.ctx, &kgo.Record{Topic: "compacted", Key: []byte("k")}).FirstErr())
 	before := func(topic string, offset int64) kmsg.DeleteRecordsRequestTopic {
 		return kmsg.DeleteRecordsRequestTopic{Topic: topic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: offset}}}
 	}
@@ -149,7 +149,7 @@ func TestDeleteRecordsChecksEachPartition(t *testing.T) {
 			got = append(got, fmt.Sprint(topic.Topic, " ", p.ErrorCode, " ", p.LowWatermark))
 		}
 	}
-	if want := []string{"t 0 1", "compacted 0 1", fmt.Sprint("unknown ", kerr.UnknownTopicOrPartition.Code, " -1")}; !slices.Equal(got, want) {
+	if want := []string{"t 0 1", fmt.Sprint("compacted ", kerr.PolicyViolation.Code, " -1"), fmt.Sprint("unknown ", kerr.UnknownTopicOrPartition.Code, " -1")}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

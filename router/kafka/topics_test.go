@@ -46,8 +46,8 @@ func TestCreateAndDeleteTopics(t *testing.T) {
 		{"many", 1, 9, nil, kerr.InvalidReplicationFactor},
 		{"more-than-nodes", 1, 4, nil, kerr.InvalidReplicationFactor},
 		{"compact", 1, 1, []string{"cleanup.policy", "compact"}, nil},
-		{"compact-for-a-day", 1, 1, []string{"cleanup.policy", "compact", "retention.ms", "86400000"}, kerr.InvalidConfig},
-		{"both", 1, 1, []string{"cleanup.policy", "compact,delete"}, kerr.InvalidConfig},
+		{"compact-for-a-day", 1, 1, []string{"cleanup.policy", "compact", "retention.ms", "86400000"}, nil},
+		{"both", 1, 1, []string{"cleanup.policy", "compact,delete"}, nil},
 		{"strict", 1, 3, []string{"min.insync.replicas", "3"}, kerr.InvalidConfig},
 		{"weak", 1, 1, []string{"min.insync.replicas", "2"}, kerr.InvalidConfig},
 		{"strange", 1, 1, []string{"no.such.setting", "1"}, kerr.InvalidConfig},
@@ -76,8 +76,8 @@ func TestCreateAndDeleteTopics(t *testing.T) {
 	if s := c.topicSummary("plain"); s.GetPartitions() != 4 || s.GetReplicas() != 3 || s.GetRetention().GetRetentionMs() != 7*day {
 		t.Errorf("by default a topic has %+v", s)
 	}
-	if s := c.topicSummary("compact"); s.GetRetention().GetRetentionMs() != 0 {
-		t.Errorf("a compacted topic should have unlimited retention: %+v", s)
+	if compact, both := c.topicSummary("compact"), c.topicSummary("both"); compact.GetRetention().GetRetentionMs() != 0 || both.GetRetention().GetRetentionMs() != 7*day {
+		t.Errorf("only the delete policy should have the default retention: %+v and %+v", compact, both)
 	}
 	if s := c.topicSummary("kept"); s.GetPartitions() != 2 || s.GetRetention().GetRetentionMs() != day {
 		t.Errorf("kept for a day: %+v", s)

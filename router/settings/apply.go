@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -10,6 +11,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
@@ -42,7 +44,9 @@ func (s *Setting) EffectiveValue(t TopicProperties) (value string, set bool) {
 	// The gRPC API sets the retention limits without storing a setting.
 	switch value = s.defaultValue(t); s.Name {
 	case RetentionMs:
-		value = formatRetentionLimit(t.Config.GetRetentionMs())
+		if ms := t.Config.GetRetentionMs(); ms != defaultRetentionField(t.Config) {
+			value = formatRetentionLimit(ms)
+		}
 	case RetentionBytes:
 		value = formatRetentionLimit(t.Config.GetRetentionBytes())
 	}
@@ -75,11 +79,24 @@ func ApplyChanges(t TopicProperties, changes []*metav1.TopicSetting) (*metav1.To
 			return nil, nil, err
 		}
 	}
+	if err := checkCompactionLags(next); err != nil {
+		return nil, nil, err
+	}
 	applyRetentionChanges(t.Config, next, changes)
 	if policy, _ := metadata.LookupSetting(next, metadata.CleanupPolicy); policy == metadata.CompactedPolicy && !t.ClusterVersion.Has(raftcore.FeatureCompaction) && (next.GetRetentionMs() != 0 || next.GetRetentionBytes() != 0) {
 		return nil, nil, newInvalidSettingError(metadata.CleanupPolicy, "cannot be set to compact while the topic has a retention limit; to use cleanup.policy=compact, also set %s=-1 and %s=-1", RetentionMs, RetentionBytes)
 	}
 	return next, changes, nil
+}
+
+// checkCompactionLags rejects a minimum compaction lag above the maximum. As in Kafka, it does so
+// whatever the cleanup policy is.
+func checkCompactionLags(c *metav1.TopicConfig) error {
+	minLag, _ := metadata.LookupSetting(c, compaction.MinLagMs)
+	if maxLag, set := metadata.LookupSetting(c, compaction.MaxLagMs); set && parseIntOrMinInt64(minLag) > parseIntOrMinInt64(maxLag) {
+		return newInvalidSettingError(compaction.MinLagMs, "cannot be %s while %s is %s: the minimum lag must not exceed the maximum lag", minLag, compaction.MaxLagMs, maxLag)
+	}
+	return nil
 }
 
 // normalizeChanges validates each change on its own, and returns the changes to replicate.
@@ -127,12 +144,14 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 	}
 	valueType := s.Type
 	// Earlier releases accepted 64-bit sizes for Kafka's segment files, so backups can hold them.
-	if valueType == Int && s.Description == noSegmentsText {
+	if valueType == Int && (s.Description == noSegmentsText || name == compaction.SegmentBytes) {
 		valueType = Long
 	}
 	value, err := valueType.normalize(text)
-	if name == metadata.CleanupPolicy { // Kafka drops repeated items of this list only
-		value = strings.Join(slices.Compact(SplitList(value)), ",")
+	// Kafka drops repeated items of this list only. A list of empty items is invalid, and must not
+	// turn into the empty list.
+	if name == metadata.CleanupPolicy {
+		value = cmp.Or(withoutRepeats(value), value)
 	}
 	switch {
 	case err != nil || value == s.defaultValue(t):
@@ -155,19 +174,30 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 // retention.ms is set explicitly, it takes the default for the topic's cleanup policy.
 func applyRetentionChanges(before, next *metav1.TopicConfig, changes []*metav1.TopicSetting) {
 	_, hadRetentionMs := metadata.LookupSetting(before, RetentionMs)
-	if !hadRetentionMs && formatRetentionLimit(before.GetRetentionMs()) == defaultRetentionMs(before) {
-		next.RetentionMs = metadata.RetentionLimit(defaultRetentionMs(next))
+	// A topic that awaits the opt-in reports no time limit, so compact,delete must not add one.
+	staysUnlimited := awaitsCompactionOptIn(before) && metadata.CleanupPolicyOf(next).Compact
+	if !hadRetentionMs && !staysUnlimited && before.GetRetentionMs() == defaultRetentionField(before) {
+		next.RetentionMs = defaultRetentionField(next)
 	}
 	for _, c := range changes {
 		switch {
 		case c.GetName() == RetentionMs && c.Value == nil:
-			next.RetentionMs = metadata.RetentionLimit(defaultRetentionMs(next))
+			next.RetentionMs = defaultRetentionField(next)
 		case c.GetName() == RetentionMs:
 			next.RetentionMs = metadata.RetentionLimit(c.GetValue())
 		case c.GetName() == RetentionBytes:
 			next.RetentionBytes = metadata.RetentionLimit(c.GetValue())
 		}
 	}
+}
+
+// defaultRetentionField returns the RetentionMs field of a topic whose retention.ms is not set.
+// Without the delete policy it is 0, which the gRPC API reports as unlimited.
+func defaultRetentionField(c *metav1.TopicConfig) int64 {
+	if !metadata.CleanupPolicyOf(c).Delete {
+		return 0
+	}
+	return RetentionDefault.Milliseconds()
 }
 
 func formatRetentionLimit(n int64) string {

@@ -10,7 +10,8 @@
 //
 // Settings are stored as text with the topic (raftcore/metadata), in the normalized form that Kafka
 // reports. The retention limits are also stored as numeric fields, and those fields are
-// authoritative. The text of a retention setting records that the user set it explicitly.
+// authoritative. The text of a retention setting records that the user set it explicitly. A topic
+// without the delete policy stores its limits but ignores them, as in Kafka.
 //
 // The package does not handle requests. Validation runs on the metadata leader, so it may differ
 // between builds. Logic on which all replicas must agree is in raftcore/metadata.

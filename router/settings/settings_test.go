@@ -59,56 +59,76 @@ func newTopic() TopicProperties {
 	return TopicProperties{Config: &metav1.TopicConfig{RetentionMs: RetentionDefault.Milliseconds()}, ReplicationFactor: 3, RecordBytesMax: 1000, ClusterVersion: raftcore.Version8}
 }
 
+const rejected = "(rejected)"
+
+// valueCases lists values with their normalized form, and whether they need cluster version 8.
+var valueCases = []struct {
+	name, value, want string
+	needsVersion8     bool
+}{
+	{"segment.ms", " +007\t", "7", false},
+	{"segment.ms", "0", rejected, false},
+	{"segment.ms", "1.0", rejected, false},
+	{"segment.ms", "1_000", rejected, false},
+	{"segment.ms", "", rejected, false},
+	{"segment.ms", strings.Repeat("0", 1024) + "1", rejected, false},
+	{"segment.bytes", "1", "1", false},
+	{"segment.bytes", "0", rejected, false},
+	{"segment.bytes", "2147483648", "2147483648", false},
+	{"segment.index.bytes", "0", "0", false},
+	{"max.message.bytes", "2147483648", rejected, false},
+	{"preallocate", " TRUE ", "true", false},
+	{"preallocate", "1", rejected, false},
+	{"unclean.leader.election.enable", "False", "false", false},
+	{"unclean.leader.election.enable", "true", rejected, false},
+	{"remote.storage.enable", "true", rejected, false},
+	{"min.cleanable.dirty.ratio", "0.50", "0.5", false},
+	{"min.cleanable.dirty.ratio", "1", "1.0", true},
+	{"min.cleanable.dirty.ratio", "0", "0.0", true},
+	{"min.cleanable.dirty.ratio", "1e-3d", "0.001", true},
+	{"min.cleanable.dirty.ratio", ".0001", "1.0E-4", true},
+	{"min.cleanable.dirty.ratio", "1.25E-10", "1.25E-10", true},
+	{"min.cleanable.dirty.ratio", "1.01", rejected, false},
+	{"min.cleanable.dirty.ratio", "NaN", rejected, false},
+	{"max.compaction.lag.ms", "1", "1", true},
+	{"max.compaction.lag.ms", "0", rejected, false},
+	{"cleanup.policy", "delete, delete", "delete", false},
+	{"cleanup.policy", "compact", "compact", false},
+	{"cleanup.policy", "delete , compact", "delete,compact", true},
+	{"cleanup.policy", "compact,delete,compact", "compact,delete", true},
+	{"cleanup.policy", "", "", true},
+	{"cleanup.policy", ",", rejected, false},
+	{"cleanup.policy", "compact,", rejected, false},
+	{"cleanup.policy", "Compact", rejected, false},
+	{"compression.type", "producer", "producer", false},
+	{"compression.type", " zstd ", "zstd", true},
+	{"compression.type", "ZSTD", rejected, false},
+	{"compression.type", "none", rejected, false},
+	{"compression.gzip.level", "-1", "-1", false},
+	{"compression.gzip.level", "0", rejected, false},
+	{"compression.lz4.level", "18", rejected, false},
+	{"compression.zstd.level", "-131072", "-131072", true},
+	{"message.timestamp.type", "LogAppendTime", "LogAppendTime", true},
+	{"message.timestamp.type", "logappendtime", rejected, false},
+	{"message.timestamp.after.max.ms", "3600000", "3600000", true},
+	{"message.timestamp.before.max.ms", "-1", rejected, false},
+	{"message.downconversion.enable", "true", "true", true},
+	{"message.format.version", "0.10.2-IV0", "0.10.2-IV0", true},
+	{"message.format.version", "latest", rejected, false},
+	{"leader.replication.throttled.replicas", "0:1, 1:2", "0:1,1:2", true},
+	{"leader.replication.throttled.replicas", "*", "*", true},
+	{"leader.replication.throttled.replicas", "*,0:1", rejected, false},
+	{"local.retention.ms", "5", "5", true},
+	{"max.message.bytes", "1000", "1000", false},
+	{"max.message.bytes", "1001", "1001", true},
+	{"max.message.bytes", "0", "0", true},
+	{"retention.ms", "0", "0", true},
+	{"retention.ms", "-2", rejected, false},
+	{"retention.bytes", "-2", "-2", true},
+}
+
 func TestValuesAreParsedAsInKafka(t *testing.T) {
-	const rejected = "(rejected)"
-	for _, x := range []struct {
-		name, value, want string
-		needsVersion8     bool
-	}{
-		{"segment.ms", " +007\t", "7", false},
-		{"segment.ms", "0", rejected, false},
-		{"segment.ms", "1.0", rejected, false},
-		{"segment.ms", "1_000", rejected, false},
-		{"segment.ms", "", rejected, false},
-		{"segment.ms", strings.Repeat("0", 1024) + "1", rejected, false},
-		{"segment.bytes", "1", "1", false},
-		{"segment.bytes", "0", rejected, false},
-		{"segment.bytes", "2147483648", "2147483648", false},
-		{"segment.index.bytes", "0", "0", false},
-		{"max.message.bytes", "2147483648", rejected, false},
-		{"preallocate", " TRUE ", "true", false},
-		{"preallocate", "1", rejected, false},
-		{"unclean.leader.election.enable", "False", "false", false},
-		{"unclean.leader.election.enable", "true", rejected, false},
-		{"remote.storage.enable", "true", rejected, false},
-		{"min.cleanable.dirty.ratio", "0.50", "0.5", false},
-		{"cleanup.policy", "delete, delete", "delete", false},
-		{"compression.type", "producer", "producer", false},
-		{"compression.type", " zstd ", "zstd", true},
-		{"compression.type", "ZSTD", rejected, false},
-		{"compression.type", "none", rejected, false},
-		{"compression.gzip.level", "-1", "-1", false},
-		{"compression.gzip.level", "0", rejected, false},
-		{"compression.lz4.level", "18", rejected, false},
-		{"compression.zstd.level", "-131072", "-131072", true},
-		{"message.timestamp.type", "LogAppendTime", "LogAppendTime", true},
-		{"message.timestamp.type", "logappendtime", rejected, false},
-		{"message.timestamp.after.max.ms", "3600000", "3600000", true},
-		{"message.timestamp.before.max.ms", "-1", rejected, false},
-		{"message.downconversion.enable", "true", "true", true},
-		{"message.format.version", "0.10.2-IV0", "0.10.2-IV0", true},
-		{"message.format.version", "latest", rejected, false},
-		{"leader.replication.throttled.replicas", "0:1, 1:2", "0:1,1:2", true},
-		{"leader.replication.throttled.replicas", "*", "*", true},
-		{"leader.replication.throttled.replicas", "*,0:1", rejected, false},
-		{"local.retention.ms", "5", "5", true},
-		{"max.message.bytes", "1000", "1000", false},
-		{"max.message.bytes", "1001", "1001", true},
-		{"max.message.bytes", "0", "0", true},
-		{"retention.ms", "0", "0", true},
-		{"retention.ms", "-2", rejected, false},
-		{"retention.bytes", "-2", "-2", true},
-	} {
+	for _, x := range valueCases {
 		topic := newTopic()
 		got, err := topic.parseSetting(x.name, x.value)
 		if err != nil {
@@ -211,10 +231,13 @@ func TestApplyValidatesSettingsTogether(t *testing.T) {
 		{"no number", "", 3, "retention.ms=week", "retention.ms cannot be set to \"week\"", 0},
 		{"compacted: nothing goes", "", 3, "cleanup.policy=compact", "", 0},
 		{"compacted no more", "cleanup.policy=compact", 3, "cleanup.policy=", "", week},
-		{"compacted with a retention from before", "retention.ms=5", 3, "cleanup.policy=compact", "while the topic has a retention limit", 0},
+		{"compacted with a retention from before", "retention.ms=5", 3, "cleanup.policy=compact", "", 5},
 		{"compacted in place of a retention", "retention.ms=5", 3, "cleanup.policy=compact retention.ms=-1", "", 0},
-		{"a retention for what is compacted", "cleanup.policy=compact", 3, "retention.bytes=5", "while the topic has a retention limit", 0},
-		{"compacted and deleted", "", 3, "cleanup.policy=compact,delete", "cleanup.policy cannot be", 0},
+		{"a retention for what is compacted", "cleanup.policy=compact", 3, "retention.bytes=5", "", 0},
+		{"compacted and deleted", "", 3, "cleanup.policy=compact,delete", "", week},
+		{"equal lags", "max.compaction.lag.ms=5", 3, "min.compaction.lag.ms=5", "", week},
+		{"minimum lag above the maximum", "max.compaction.lag.ms=5", 3, "min.compaction.lag.ms=6", "must not exceed the maximum lag", 0},
+		{"maximum lag below the minimum", "min.compaction.lag.ms=6", 3, "max.compaction.lag.ms=5", "must not exceed the maximum lag", 0},
 		{"a majority", "", 5, "min.insync.replicas=3", "", week},
 		{"more than a majority", "", 3, "min.insync.replicas=3", "min.insync.replicas cannot be", 0},
 		{"fewer replicas than it needs", "min.insync.replicas=2", 1, "", "min.insync.replicas cannot be", 0},
@@ -236,6 +259,49 @@ func TestApplyValidatesSettingsTogether(t *testing.T) {
 			t.Errorf("%s: %v, %v", x.name, next, err)
 		case x.want != "" && (!errors.As(err, &refused) || !strings.Contains(err.Error(), x.want)):
 			t.Errorf("%s: %v", x.name, err)
+		}
+	}
+}
+
+// A version 7 node would enforce the limit, and so delete the latest records of some keys.
+func TestCompactRejectsRetentionAtVersion7(t *testing.T) {
+	topic := newTopic()
+	topic.ClusterVersion = raftcore.Version7
+	for _, limit := range []string{"retention.ms=5", "retention.bytes=5"} {
+		if _, _, err := ApplyChanges(topic, parseSettings("cleanup.policy=compact "+limit)); err == nil || !strings.Contains(err.Error(), "while the topic has a retention limit") {
+			t.Errorf("%s: %v", limit, err)
+		}
+	}
+}
+
+func TestRetentionAfterLeavingCompact(t *testing.T) {
+	const week = "604800000"
+	retentionMs, _ := FindByName(RetentionMs)
+	for _, x := range []struct {
+		compacting            bool
+		settings, newPolicy   string
+		wantBefore, wantAfter string
+	}{
+		{true, "", "delete", week, week},
+		{true, "", "compact,delete", week, week},
+		{true, "retention.ms=5", "compact,delete", "5", "5"},
+		{true, "retention.ms=-1", "delete", "-1", "-1"},
+		{false, "", "compact,delete", "-1", "-1"},
+		{false, "", "delete", "-1", week}, // as in earlier releases
+	} {
+		topic := newTopic()
+		config, _, err := ApplyChanges(topic, parseSettings("cleanup.policy=compact "+x.settings))
+		if err != nil {
+			t.Fatal(err)
+		}
+		topic.Config, config.Compacting = config, x.compacting
+		before, set := retentionMs.EffectiveValue(topic)
+		if topic.Config, _, err = ApplyChanges(topic, parseSettings("cleanup.policy="+x.newPolicy)); err != nil {
+			t.Fatal(err)
+		}
+		after, _ := retentionMs.EffectiveValue(topic)
+		if before != x.wantBefore || set != (x.settings != "") || after != x.wantAfter || formatRetentionLimit(topic.Config.GetRetentionMs()) != after {
+			t.Errorf("%+v: retention.ms was %s (set: %v), and is now %s with %v", x, before, set, after, topic.Config)
 		}
 	}
 }

@@ -118,8 +118,8 @@ var (
 // KafkaTopicSettings lists every topic setting of Kafka 3.9 to 4.4, sorted by name. Where the range
 // of a setting differs between those releases, the table has the widest range.
 var KafkaTopicSettings = []Setting{
-	{metadata.CleanupPolicy, "log.cleanup.policy", List, TakesEffect, "The delete policy removes old records according to the retention limits. The compact policy removes a record once a later record has the same key, and ignores the retention limits. The value compact,delete does both.",
-		fixedDefault("delete"), checkOneOf("delete", "compact", "compact,delete", "delete,compact")},
+	{metadata.CleanupPolicy, "log.cleanup.policy", List, TakesEffect, "The delete policy removes old records according to the retention limits. The compact policy removes a record once a later record has the same key, and ignores the retention limits. The value compact,delete does both, and an empty value keeps every record.",
+		fixedDefault(metadata.DeletePolicy), checkCleanupPolicy},
 	{gzipLevel, gzipLevel, Int, TakesEffect, levelText, fixedDefault("-1"), checkRange(1, 9)},
 	{lz4Level, lz4Level, Int, TakesEffect, levelText, fixedDefault("9"), checkRange(1, 17)},
 	{compressionType, compressionType, String, TakesEffect, "The codec with which batches are stored and sent to consumers: gzip, snappy, lz4, zstd or uncompressed. The default, producer, keeps the codec that the producer chose.",
@@ -136,7 +136,7 @@ var KafkaTopicSettings = []Setting{
 	{leaderThrottledReplicas, "", List, AlreadyGuaranteed, noThrottleText, fixedDefault(""), checkReplicaList},
 	{localRetentionBytes, "log.local.retention.bytes", Long, AlreadyGuaranteed, noTieredStorageText, fixedDefault("-2"), checkAtLeast(-2)},
 	{localRetentionMs, "log.local.retention.ms", Long, AlreadyGuaranteed, noTieredStorageText, fixedDefault("-2"), checkAtLeast(-2)},
-	{compaction.MaxLagMs, "log.cleaner.max.compaction.lag.ms", Long, TakesEffect, "On a compacted topic, compaction starts once a record has waited for this many milliseconds, whatever min.cleanable.dirty.ratio is.", fixedDefault(maxInt64Text), checkAtLeast(1)},
+	{compaction.MaxLagMs, "log.cleaner.max.compaction.lag.ms", Long, TakesEffect, "On a compacted topic, compaction starts once a record has waited for this many milliseconds, regardless of min.cleanable.dirty.ratio. The value must not be below min.compaction.lag.ms.", fixedDefault(maxInt64Text), checkAtLeast(1)},
 	{MaxDecompressedMessageBytes, MaxDecompressedMessageBytes, Int, TakesEffect, "The maximum size in bytes of the key, value and headers of one record in a batch that the producer has compressed.", fixedDefault("2147483639"), checkRange(1, 2147483639)},
 	{MaxMessageBytes, "message.max.bytes", Int, TakesEffect, "The maximum size in bytes of a record batch, measured after compression. A higher value does not raise the node's own limits on the size of a record (--record-bytes-max) and of a batch.",
 		func(t TopicProperties) string { return strconv.Itoa(t.RecordBytesMax) }, checkAtLeast(0)},
@@ -156,12 +156,12 @@ var KafkaTopicSettings = []Setting{
 	{"remote.log.copy.disable", "", Boolean, AlreadyGuaranteed, noTieredStorageText, fixedDefault("false"), checkBoolean},
 	{"remote.log.delete.on.disable", "", Boolean, AlreadyGuaranteed, noTieredStorageText, fixedDefault("false"), checkBoolean},
 	{"remote.storage.enable", "", Boolean, Unsupported, noTieredStorageText, fixedDefault("false"), nil},
-	{RetentionBytes, "log.retention.bytes", Long, TakesEffect, "The oldest records are deleted while a partition is larger than this many bytes; a negative value means no size limit.", fixedDefault(unlimitedValue), checkAtLeast(math.MinInt64)},
-	{RetentionMs, "log.retention.ms", Long, TakesEffect, "Records are deleted this many milliseconds after they were stored; -1 means no time limit.", func(t TopicProperties) string { return defaultRetentionMs(t.Config) }, checkAtLeast(-1)},
-	{"segment.bytes", "log.segment.bytes", Int, AlreadyGuaranteed, noSegmentsText, fixedDefault("1073741824"), checkAtLeast(1)},
+	{RetentionBytes, "log.retention.bytes", Long, TakesEffect, "The oldest records are deleted while a partition is larger than this many bytes; a negative value means no size limit. The limit applies only if cleanup.policy includes delete.", fixedDefault(unlimitedValue), checkAtLeast(math.MinInt64)},
+	{RetentionMs, "log.retention.ms", Long, TakesEffect, "Records are deleted this many milliseconds after they were stored; -1 means no time limit. The limit applies only if cleanup.policy includes delete.", defaultRetentionMs, checkAtLeast(-1)},
+	{compaction.SegmentBytes, "log.segment.bytes", Int, TakesEffect, "Compaction skips the newest records of a partition, as Kafka skips the active segment. It skips at most this many bytes, and never more than 64 MiB. The setting has no effect on retention.", fixedDefault("1073741824"), checkAtLeast(1)},
 	{"segment.index.bytes", "log.index.size.max.bytes", Int, AlreadyGuaranteed, noSegmentsText, fixedDefault("10485760"), checkAtLeast(0)},
 	{"segment.jitter.ms", "log.roll.jitter.ms", Long, AlreadyGuaranteed, noSegmentsText, fixedDefault("0"), checkAtLeast(0)},
-	{"segment.ms", "log.roll.ms", Long, AlreadyGuaranteed, noSegmentsText, fixedDefault("604800000"), checkAtLeast(1)},
+	{compaction.SegmentMs, "log.roll.ms", Long, TakesEffect, "Compaction skips the newest records of a partition, as Kafka skips the active segment. It skips a record for at most this many milliseconds, and never for more than 10 minutes. The setting has no effect on retention.", fixedDefault("604800000"), checkAtLeast(1)},
 	{"unclean.leader.election.enable", "unclean.leader.election.enable", Boolean, Unsupported, "Only a replica that has all acknowledged records can become the leader.", fixedDefault("false"), nil},
 }
 
@@ -210,11 +210,17 @@ func fixedDefault(value string) func(TopicProperties) string {
 	return func(TopicProperties) string { return value }
 }
 
-// defaultRetentionMs returns the default of retention.ms: unlimited for a compacted topic, and
-// otherwise Kafka's default.
-func defaultRetentionMs(c *metav1.TopicConfig) string {
-	if policy, _ := metadata.LookupSetting(c, metadata.CleanupPolicy); policy == metadata.CompactedPolicy {
+// defaultRetentionMs returns the default of retention.ms. As in Kafka, a compacted topic reports
+// the retention that it would have with the delete policy.
+func defaultRetentionMs(t TopicProperties) string {
+	if awaitsCompactionOptIn(t.Config) {
 		return unlimitedValue
 	}
 	return strconv.FormatInt(RetentionDefault.Milliseconds(), 10)
+}
+
+// awaitsCompactionOptIn reports whether a topic has only the compact policy but is not compacted.
+// Such a topic keeps every record, as it did before raftcore.FeatureCompaction.
+func awaitsCompactionOptIn(c *metav1.TopicConfig) bool {
+	return metadata.CleanupPolicyOf(c) == metadata.CleanupPolicies{Compact: true} && !c.GetCompacting()
 }

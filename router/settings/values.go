@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 // TrimValue removes the characters that Kafka ignores around a value: spaces and ASCII control
@@ -42,11 +44,7 @@ func (t ValueType) normalize(v string) (string, error) {
 	case Long:
 		return normalizeInteger(v, 64)
 	case Double:
-		f, err := strconv.ParseFloat(v, 64)
-		if err != nil {
-			return "", errors.New("the value must be a number")
-		}
-		return strconv.FormatFloat(f, 'g', -1, 64), nil
+		return normalizeDouble(v)
 	case List:
 		return strings.Join(SplitList(v), ","), nil
 	}
@@ -59,6 +57,41 @@ func normalizeInteger(v string, bits int) (string, error) {
 		return "", fmt.Errorf("the value must be a %d-bit integer", bits)
 	}
 	return strconv.FormatInt(n, 10), nil
+}
+
+// normalizeDouble parses and formats a finite number as Java does. For example, "1" and "1d" become
+// "1.0", and "0.0001" becomes "1.0E-4".
+func normalizeDouble(v string) (string, error) {
+	if n := len(v) - 1; n > 0 && strings.ContainsAny(v[n:], "dDfF") {
+		v = v[:n]
+	}
+	f, err := strconv.ParseFloat(v, 64)
+	if err != nil || math.IsNaN(f) || math.IsInf(f, 0) {
+		return "", errors.New("the value must be a number")
+	}
+	format := byte('E')
+	if size := math.Abs(f); size == 0 || size >= 1e-3 && size < 1e7 {
+		format = 'f'
+	}
+	digits, exponent, hasExponent := strings.Cut(strconv.FormatFloat(f, format, -1, 64), "E")
+	if !strings.Contains(digits, ".") {
+		digits += ".0"
+	}
+	if !hasExponent {
+		return digits, nil
+	}
+	return digits + "E" + strconv.FormatInt(parseIntOrMinInt64(exponent), 10), nil
+}
+
+// withoutRepeats returns a value of type List with only the first occurrence of each item.
+func withoutRepeats(list string) string {
+	var distinct []string
+	for _, item := range SplitList(list) {
+		if !slices.Contains(distinct, item) {
+			distinct = append(distinct, item)
+		}
+	}
+	return strings.Join(distinct, ",")
 }
 
 // valueCheck validates a normalized value. The error describes the values that are allowed.
@@ -89,6 +122,15 @@ func checkRange(minimum, maximum int64) valueCheck {
 		}
 		return nil
 	}
+}
+
+func checkCleanupPolicy(_ TopicProperties, v string) error {
+	for _, item := range SplitList(v) {
+		if item != metadata.CompactedPolicy && item != metadata.DeletePolicy {
+			return fmt.Errorf("each item must be %s or %s", metadata.CompactedPolicy, metadata.DeletePolicy)
+		}
+	}
+	return nil
 }
 
 func checkRatio(_ TopicProperties, v string) error {

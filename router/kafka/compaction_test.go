@@ -1,0 +1,205 @@
+package kafka_test
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/client/backup"
+	"github.com/multiraftd/multiraftd/node"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+func TestCompactedTopics(t *testing.T) {
+	t.Parallel()
+	// An idle leader checks for compaction only once in ten election timeouts.
+	c := startCluster(t, 1, func(cfg *node.Config) { cfg.ElectionTimeout = 100 * time.Millisecond })
+	t.Run("RequireKeys", func(t *testing.T) { testCompactedRequiresKeys(t, c) })
+	t.Run("OptIn", func(t *testing.T) { testCompactionOptIn(t, c) })
+	t.Run("IgnoredRetention", func(t *testing.T) { testIgnoredRetention(t, c) })
+	t.Run("Gaps", func(t *testing.T) { testRequestsInGaps(t, c) })
+}
+
+// batchWithKeys encodes a batch with one record per key. The key "-" stands for no key, and the
+// records have consecutive timestamps.
+func batchWithKeys(t testing.TB, codec recordbatch.Codec, firstMillis int64, keys ...string) []byte {
+	t.Helper()
+	var records []recordbatch.Record
+	for i, key := range keys {
+		records = append(records, recordbatch.Record{Value: make([]byte, 100), TimestampMillis: firstMillis + int64(i)})
+		if key != "-" {
+			records[i].Key = []byte(key)
+		}
+	}
+	b, err := recordbatch.Encode(nil, recordbatch.None, records)
+	must(t, err)
+	b, err = recordbatch.Compress(b, codec)
+	must(t, err)
+	return b
+}
+
+func (s settingsTopic) mustAlter(changes string) {
+	s.t.Helper()
+	if code, text := s.alterConfigs(s.kafkaClient(), kmsg.ConfigResourceTypeTopic, s.name, changes, false); code != 0 {
+		s.t.Fatalf("%s: %s", changes, text)
+	}
+}
+
+func testCompactedRequiresKeys(t *testing.T, c *cluster) {
+	const firstVersionWithErrorRecords = 8
+	s := c.newSettingsTopic(t, "keyed", "cleanup.policy=compact")
+	for codec := recordbatch.Plain; codec <= recordbatch.Zstd; codec++ {
+		for version := int16(3); version <= 13; version++ {
+			req := produceRequestFor(s.name, batchWithKeys(t, codec, 0, "a", "-", "", "-"))
+			if version == 13 {
+				req.Topics[0].TopicID = (&fetchedTopic{cluster: s.cluster, name: s.name}).metadata().TopicID
+			}
+			p := requestAtVersion[*kmsg.ProduceResponse](s.cluster, version, req).Topics[0].Partitions[0]
+			var indexes []int32
+			for _, r := range p.ErrorRecords {
+				indexes = append(indexes, r.RelativeOffset)
+			}
+			if p.ErrorCode != kerr.InvalidRecord.Code || version >= firstVersionWithErrorRecords && !slices.Equal(indexes, []int32{1, 3}) {
+				t.Errorf("%v, version %d: %v for the records %v", codec, version, kerr.ErrorForCode(p.ErrorCode), indexes)
+			}
+		}
+		if p := s.mustProduce(batchWithKeys(t, codec, 0, "")); p.BaseOffset != int64(codec) {
+			t.Errorf("%v: a record with an empty key has offset %d", codec, p.BaseOffset)
+		}
+	}
+}
+
+// A topic that an earlier release created with the compact policy behaves as it did then, until its
+// policy changes.
+func testCompactionOptIn(t *testing.T, c *cluster) {
+	s := c.newSettingsTopic(t, "old", "cleanup.policy=compact")
+	conn, err := grpc.NewClient(c.Configs[1].ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	must(t, err)
+	defer conn.Close()
+	_, err = multiraftv1.NewAdminServiceClient(conn).AlterTopic(c.ctx, &multiraftv1.AlterTopicRequest{Topic: &multiraftv1.AlterTopicRequest_Name{Name: s.name}, Compacting: new(false)})
+	must(t, err)
+	for _, same := range []string{"cleanup.policy=compact", "cleanup.policy=compact,compact", "cleanup.policy+=compact", "cleanup.policy-=delete retention.ms! segment.ms=1"} {
+		s.mustAlter(same)
+	}
+	replaceAll := &kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: s.name,
+		Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: "cleanup.policy", Value: new("compact")}}}}}
+	must(t, kerr.ErrorForCode(requestAtVersion[*kmsg.AlterConfigsResponse](s.cluster, 2, replaceAll).Resources[0].ErrorCode))
+	keyless := batchWithKeys(t, recordbatch.Plain, 0, "-", "-")
+	s.mustProduce(keyless)
+	must(t, kerr.ErrorForCode(s.deleteRecords(2, s.name, 1).ErrorCode))
+
+	s.mustAlter("cleanup.policy+=delete")
+	if code := s.produce(keyless).ErrorCode; code != kerr.InvalidRecord.Code {
+		t.Errorf("after the policy change, a record without a key gets %v", kerr.ErrorForCode(code))
+	}
+	s.mustAlter("cleanup.policy+=delete") // must not wait for a change that never comes
+}
+
+// A compacted topic stores Kafka's retention settings, also through a backup, but rejects the
+// retention fields of the gRPC API.
+func testIgnoredRetention(t *testing.T, c *cluster) {
+	hour := time.Hour
+	topic := client.NewTopic{Name: "ignoring", Partitions: 1, Replicas: 1, Retention: client.Retention{Age: hour}, Settings: map[string]string{"cleanup.policy": "compact"}}
+	if _, _, err := c.goClient.CreateTopicOf(c.ctx, uuid.New(), topic); !errors.Is(err, client.InvalidArgument) {
+		t.Errorf("creating a compacted topic with a retention: %v", err)
+	}
+	s := c.newSettingsTopic(t, topic.Name, "")
+	_, _, err := c.goClient.AlterTopic(c.ctx, s.name, client.RetentionChange{Age: &hour})
+	must(t, err)
+	for range 2 { // the second request changes nothing
+		s.mustAlter("cleanup.policy=compact retention.bytes=5")
+	}
+	if _, _, err := c.goClient.AlterTopic(c.ctx, s.name, client.RetentionChange{Age: &hour}); !errors.Is(err, client.InvalidArgument) {
+		t.Errorf("setting the retention of a compacted topic: %v", err)
+	}
+
+	dir := filepath.Join(t.TempDir(), "backup")
+	_, err = backup.Backup(c.ctx, c.goClient, backup.Options{Dir: dir, Topics: []string{s.name}})
+	must(t, err)
+	restored := settingsTopic{s.cluster, "ignoring-restored"}
+	_, err = backup.Restore(c.ctx, c.goClient, backup.RestoreOptions{Dir: dir, As: restored.name})
+	must(t, err)
+	for _, s := range []settingsTopic{s, restored} {
+		if r := s.topicSummary(s.name).GetRetention(); r.GetRetentionMs() != 0 || r.GetRetentionBytes() != 0 {
+			t.Errorf("%s reports the ignored limits %v", s.name, r)
+		}
+		s.mustAlter("cleanup.policy+=delete")
+		if r := s.topicSummary(s.name).GetRetention(); r.GetRetentionMs() != hour.Milliseconds() || r.GetRetentionBytes() != 5 {
+			t.Errorf("with the delete policy, %s has the limits %v", s.name, r)
+		}
+	}
+}
+
+// fetchOffsets returns the offsets of the fetched records, such as "[0 2] [7]" for two batches.
+func (f *fetchedTopic) fetchOffsets(p kmsg.FetchRequestTopicPartition) string {
+	f.t.Helper()
+	got := f.fetchFrom(1, f.request(p)).Topics[0].Partitions[0]
+	if got.ErrorCode != 0 || got.DivergingEpoch.Epoch != -1 {
+		return fmt.Sprint(kerr.ErrorForCode(got.ErrorCode), got.DivergingEpoch)
+	}
+	var batches []string
+	for rest := got.RecordBatches; len(rest) > 0; {
+		size, _ := recordbatch.Size(rest) // Keys rejects a wrong size
+		var offsets []int64
+		must(f.t, recordbatch.Keys(rest[:size], func(r recordbatch.KeyedRecord) bool {
+			offsets = append(offsets, r.Offset)
+			return true
+		}))
+		batches, rest = append(batches, fmt.Sprint(offsets)), rest[size:]
+	}
+	return strings.Join(batches, " ")
+}
+
+func testRequestsInGaps(t *testing.T, c *cluster) {
+	f := c.createFetchedTopic(t, "gaps", 1)
+	s := settingsTopic{f.cluster, f.name}
+	// Each record's timestamp is its offset.
+	s.mustProduce(batchWithKeys(t, recordbatch.Plain, 0, "a", "x", "b", "x"))
+	s.mustProduce(batchWithKeys(t, recordbatch.Plain, 4, "x", "x"))
+	s.mustProduce(batchWithKeys(t, recordbatch.Plain, 6, "x", "c"))
+	s.mustProduce(batchWithKeys(t, recordbatch.Plain, 8, "x"))
+	s.mustAlter("cleanup.policy=compact,delete segment.ms=1")
+	testkit.Eventually(t, "the topic is compacted", func() bool { return f.fetchOffsets(fetchAt(0, 0)) == "[0 2] [7] [8]" })
+
+	epoch := f.metadata().Partitions[0].LeaderEpoch
+	for offset, want := range []string{"[0 2]", "[0 2]", "[0 2]", "[7]", "[7]", "[7]", "[7]", "[7]", "[8]", ""} {
+		p := fetchAt(0, int64(offset))
+		p.PartitionMaxBytes, p.LastFetchedEpoch = 1, epoch
+		if got := f.fetchOffsets(p); got != want {
+			t.Errorf("a fetch of one batch from offset %d returns %q, want %q", offset, got, want)
+		}
+	}
+	// The minimum is never reached, but a Fetch does not wait while records remain unread.
+	limited := waiting(f.request(fetchAt(0, 4)))
+	limited.MinBytes, limited.Topics[0].Partitions[0].PartitionMaxBytes = 1<<20, 1
+	f.expect(limited, "0:[0,9)+")
+	session := f.openSession("0:[0,9)++", fetchAt(0, 3))
+	f.expect(session.next(fetchAt(0, 9)), "")
+
+	for _, x := range []struct{ millis, want int64 }{{-2, 0}, {-1, 9}, {-3, 8}, {1, 2}, {3, 7}, {6, 7}} {
+		if got := s.listOffset(8, s.name, x.millis); got.ErrorCode != 0 || got.Offset != x.want {
+			t.Errorf("ListOffsets for %d returns %+v, want offset %d", x.millis, got, x.want)
+		}
+	}
+	if got := s.offsetForLeaderEpoch(4, s.name, epoch, epoch); got.EndOffset != 9 || got.LeaderEpoch != epoch {
+		t.Errorf("OffsetForLeaderEpoch returns %+v", got)
+	}
+	if got := s.deleteRecords(2, s.name, 5); got.ErrorCode != 0 || got.LowWatermark != 5 {
+		t.Errorf("DeleteRecords in a gap returns %+v", got)
+	}
+	f.expect(f.request(fetchAt(0, 4)), "0:OFFSET_OUT_OF_RANGE")
+	f.expect(f.request(fetchAt(0, 5)), "0:[5,9)++")
+}
