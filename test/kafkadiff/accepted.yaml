@@ -179,6 +179,25 @@
     - {request: Fetch, versions: 4+, field: "Topics[*].Partitions[*].RecordBatches[*]", kafka: absent, multiraftd: present, when: ' MaxBytes:\d{3} .*PartitionMaxBytes:\d{3} .*PartitionMaxBytes', whole: true}
 
 - reason: >-
+    A compacted batch ends at its last remaining record, so a fetch from a later offset starts with the
+    next batch. Kafka keeps the batch's original last offset, and returns that batch first.
+  cases:
+    - {request: Fetch, versions: 4+, field: "Topics[compacted*].Partitions[0].RecordBatches[0].LastOffsetDelta", kafka: "2", multiraftd: "1", when: last record removed}
+    - {request: Fetch, versions: 4+, field: "Topics[compacted*].Partitions[0].RecordBatches[0].FirstOffset", kafka: "31", multiraftd: "34", when: &removedTail offset after the last remaining record}
+    - {request: Fetch, versions: 4+, field: "Topics[compacted*].Partitions[0].RecordBatches[0].LastOffsetDelta", kafka: "2", multiraftd: "0", when: *removedTail}
+    - {request: Fetch, versions: 4+, field: "Topics[compacted*].Partitions[0].RecordBatches[0].MaxTimestamp", kafka: "1700000000062", multiraftd: "1700000000064", when: *removedTail}
+    - {request: Fetch, versions: 4+, field: "Topics[compacted*].Partitions[0].RecordBatches[0].Records[0].Offset", kafka: "32", multiraftd: "34", when: *removedTail}
+    - {request: Fetch, versions: 4+, field: "Topics[compacted*].Partitions[0].RecordBatches[0].Records[0].Timestamp", kafka: "1700000000062", multiraftd: "1700000000064", when: *removedTail}
+    - {request: Fetch, versions: 4+, field: "Topics[compacted*].Partitions[0].RecordBatches[0].Records[0].Key", kafka: '"d"', multiraftd: '"old"', when: *removedTail}
+    - {request: Fetch, versions: 4+, field: "Topics[compacted*].Partitions[0].RecordBatches[0].Records[0].Value", kafka: '"value62"', multiraftd: '"value64"', when: *removedTail}
+
+- reason: >-
+    Compaction does not mark a batch that contains tombstones. Kafka sets the batch's delete horizon
+    attribute, which consumers ignore.
+  cases:
+    - {request: Fetch, versions: 4+, field: "Topics[compacted*].Partitions[0].RecordBatches[0].Attributes", kafka: "64", multiraftd: "0", when: tombstone}
+
+- reason: >-
     The earliest offset has the current leader epoch instead of the epoch of its record. The search for
     the largest timestamp skips deleted records, which Kafka may still return.
   cases:
@@ -224,8 +243,8 @@
     - {request: DeleteTopics, versions: 0+, field: "Topics[missing].ErrorCode", kafka: REQUEST_TIMED_OUT, multiraftd: UNKNOWN_TOPIC_OR_PARTITION, when: 'TimeoutMillis:0\}'}
 
 - reason: >-
-    The sizes of segment files and their indexes, which have no effect, may be outside Kafka's limits.
-    For example, `segment.bytes` may be below 1 MiB or above 2 GiB.
+    The sizes of segment files and their indexes may be outside Kafka's limits, because there are no
+    such files. For example, `segment.bytes` may be below 1 MiB or above 2 GiB.
   cases:
     - {request: CreateTopics, versions: 0+, field: "Topics[*].ErrorCode", kafka: INVALID_CONFIG, multiraftd: NONE, when: &smallSegment 'Name:(segment.bytes|index.interval.bytes) (Op:SET )?Value:(1048575|2147483648)|Name:segment.index.bytes (Op:SET )?Value:3\b'}
     - {request: AlterConfigs, versions: 0+, field: "Resources[TOPIC *].ErrorCode", kafka: INVALID_CONFIG, multiraftd: NONE, when: *smallSegment}
@@ -233,13 +252,12 @@
 
 - reason: >-
     Values are returned in canonical form, such as `1000` for `+1000`. The default `min.insync.replicas`
-    is the majority of the topic's replicas, and the default `retention.ms` of a compacted topic is -1.
+    is the majority of the topic's replicas.
   cases:
     - {request: CreateTopics, versions: 5+, field: "Topics[*].Configs[retention.ms].Value", kafka: "*1000*", multiraftd: "1000", when: 'Value:( 1000 |\+1000)\}'}
     - {request: CreateTopics, versions: 5+, field: "Topics[*].Configs[preallocate].Value", kafka: "TRUE", multiraftd: "true"}
     - {request: CreateTopics, versions: 5+, field: "Topics[*].Configs[min.insync.replicas].Value", kafka: "2", multiraftd: "1", when: "ReplicationFactor:1 "}
     - {request: DescribeConfigs, versions: 0+, field: "Resources[TOPIC new*].Configs[min.insync.replicas].Value", kafka: "2", multiraftd: "1"}
-    - {request: CreateTopics, versions: 5+, field: "Topics[*].Configs[retention.ms].Value", kafka: "604800000", multiraftd: "-1", when: "Value:compact"}
 
 - reason: >-
     `flush.ms`, `retention.ms`, `segment.jitter.ms` and `segment.ms` have no broker setting as a synonym.
@@ -393,8 +411,10 @@
 
 - reason: >-
     An ACL is rejected if it could never match: if its resource is a transactional ID, a delegation token
-    or a user, if its principal is not a user, or if its operation does not apply to the resource.
+    or a user, if its principal is not a user, if its operation does not apply to the resource, if no
+    topic can have its name, or if its host is a host name.
   cases:
+    - {request: CreateACLs, versions: 1+, field: "Results[*].ErrorCode", kafka: NONE, multiraftd: INVALID_REQUEST, when: 'ResourceName:bad name |Host:host\.example '}
     - {request: CreateACLs, versions: 1+, field: "Results[*].ErrorCode", kafka: NONE, multiraftd: INVALID_REQUEST,
        when: "Principal:Group:|ResourceType:GROUP .*Operation:WRITE|ResourceType:TOPIC .*Operation:CLUSTER_ACTION"}
     - {request: CreateACLs, versions: 1+, field: "Results[*].ErrorCode", kafka: NONE, multiraftd: INVALID_REQUEST, when: "ResourceType:(TRANSACTIONAL_ID|DELEGATION_TOKEN|USER) "}

@@ -19,7 +19,7 @@ type topicSetting struct {
 }
 
 var topicSettings = []topicSetting{
-	{"cleanup.policy", []string{"delete"}, []string{"compact", "none", "DELETE"}},
+	{"cleanup.policy", []string{"delete", "compact", "delete,compact", "compact,delete"}, []string{"", "compact,", "none", "DELETE"}},
 	{"compression.gzip.level", []string{"1", "9", "-1"}, []string{"0", "10"}},
 	{"compression.lz4.level", []string{"1", "17"}, []string{"0", "18"}},
 	{"compression.type", []string{"producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"}, []string{"none", "GZIP", ""}},
@@ -33,12 +33,12 @@ var topicSettings = []topicSetting{
 	{"leader.replication.throttled.replicas", []string{""}, []string{"*", "0:1", "0"}},
 	{"local.retention.bytes", []string{"-2"}, []string{"-1", "1000", "-3"}},
 	{"local.retention.ms", []string{"-2"}, []string{"1000", "-3"}},
-	{"max.compaction.lag.ms", []string{maxInt64Text}, []string{"0"}},
+	{"max.compaction.lag.ms", []string{"999", "1000", maxInt64Text}, []string{"0"}},
 	{"max.message.bytes", []string{"1000", "4194304", "2147483647"}, []string{"0", "-1", "2147483648"}},
 	{"message.timestamp.after.max.ms", []string{"0", "3600000", maxInt64Text}, []string{"-1"}},
 	{"message.timestamp.before.max.ms", []string{"0", "3600000", maxInt64Text}, []string{"-1"}},
 	{"message.timestamp.type", []string{"CreateTime", "LogAppendTime"}, []string{"logappendtime", "NoTimestampType"}},
-	{"min.cleanable.dirty.ratio", []string{"0.5"}, []string{"1.1", "-0.1"}},
+	{"min.cleanable.dirty.ratio", []string{"0.0", "0.5", "1.0", "1.0E-4"}, []string{"1.1", "-0.1", "half"}},
 	{"min.compaction.lag.ms", []string{"0", "1000"}, []string{"-1"}},
 	{"min.insync.replicas", []string{"1"}, []string{"2", "3", "0"}},
 	{"preallocate", []string{"false"}, []string{"true", "TRUE", "yes"}},

@@ -45,7 +45,6 @@ var kafkaSettings = []string{
 
 	// These settings stop background work that would change responses at unpredictable times.
 	"auto.leader.rebalance.enable=false",
-	"log.cleaner.enable=false",
 	"log.initial.task.delay.ms=86400000",
 	"group.consumer.assignment.interval.ms=0",
 	"group.consumer.assignor.offload.enable=false",
@@ -53,7 +52,9 @@ var kafkaSettings = []string{
 	"group.consumer.max.session.timeout.ms=300000",
 	"max.incremental.fetch.session.cache.slots=100000",
 
-	// These settings only save time.
+	// These settings only save time and memory.
+	"log.cleaner.backoff.ms=500",
+	"log.cleaner.dedupe.buffer.size=4194304",
 	"offsets.topic.num.partitions=3",
 	"transaction.state.log.num.partitions=1",
 	"group.initial.rebalance.delay.ms=0",

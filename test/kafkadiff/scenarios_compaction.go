@@ -1,0 +1,167 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+var compactionScenarios = []scriptSpec{
+	{name: "scenario/compacted-records", run: compactedRecordsScenario},
+	{name: "scenario/compaction-keys", run: compactionKeysScenario},
+	{name: "scenario/compaction-policies", run: compactionPoliciesScenario},
+	{name: "scenario/compaction-settings", run: compactionSettingsScenario},
+}
+
+// withKeys sets the keys of the first records.
+func (b *batch) withKeys(keys ...string) *batch {
+	for i, key := range keys {
+		b.records[i].Key = []byte(key)
+	}
+	return b
+}
+
+// withoutKeys removes the keys of the records at the given indexes.
+func (b *batch) withoutKeys(indexes ...int) *batch {
+	for _, i := range indexes {
+		b.records[i].Key = nil
+	}
+	return b
+}
+
+// compactionKeysScenario sends records without a key in every version and with every codec.
+func compactionKeysScenario(s *script) {
+	t := s.topics.create("a", 1, "cleanup.policy", "compact")
+	for version := s.offered[kmsg.Produce].Min; version <= latest(s, kmsg.Produce); version++ {
+		for _, codec := range allCodecs {
+			if codec != kgo.CodecZstd || version >= produceZstdVersion {
+				s.send(s.toLeader(), produceRequest(version, t, 0, newBatch(1, 2, 3, 4).withoutKeys(1, 3).withCodec(codec).encode()))
+			}
+		}
+	}
+	// A rejected batch does not use up its sequence numbers, and an empty key is a key.
+	p := newProducer(s)
+	produce(s, t, 0, newBatch(1).withoutKeys(0).withProducer(p.id, 0, 0))
+	produce(s, t, 0, newBatch(1).withKeys("").withProducer(p.id, 0, 0))
+	fetchAll(s, t, 0)
+}
+
+// compactionPoliciesScenario edits the cleanup policy as a list, and shows the effects of each value.
+func compactionPoliciesScenario(s *script) {
+	// With a time limit, Kafka's cleaner would delete the records, because their timestamps are old.
+	t := s.topics.create("a", 1, "retention.ms", "-1")
+	produce(s, t, 0, newBatch(1, 2))
+	for _, change := range []struct {
+		op    kmsg.IncrementalAlterConfigOp
+		value string
+	}{
+		{kmsg.IncrementalAlterConfigOpAppend, "compact"},
+		{kmsg.IncrementalAlterConfigOpSubtract, "delete"},
+		{kmsg.IncrementalAlterConfigOpAppend, "compact"},
+		{kmsg.IncrementalAlterConfigOpAppend, "none"},
+		{kmsg.IncrementalAlterConfigOpSubtract, "compact"},
+		{kmsg.IncrementalAlterConfigOpAppend, "compact,delete"},
+		{kmsg.IncrementalAlterConfigOpSet, "delete, compact,delete"},
+	} {
+		req := setConfigRequest(t.name, "cleanup.policy", change.value)
+		req.Resources[0].Configs[0].Op = change.op
+		s.send(s.toAnyBroker(), req)
+		s.send(s.toAnyBroker(), describeConfigsRequest(latest(s, kmsg.DescribeConfigs), t.name, "cleanup.policy"))
+		produce(s, t, 0, newBatch(3).withoutKeys(0))
+		deleteRecordsBefore(s, t, 0, 1)
+		deleteRecordsBefore(s, t, 0, 1000)
+	}
+}
+
+// compactionSettingsScenario sets values that depend on each other, or that Kafka reformats.
+func compactionSettingsScenario(s *script) {
+	t := s.topics.create("a", 1, "cleanup.policy", "compact")
+	for _, setting := range [][2]string{
+		{"retention.bytes", "1000"}, {"cleanup.policy", "compact,delete"}, {"cleanup.policy", "compact"}, {"retention.ms", "60000"},
+		{"max.compaction.lag.ms", "1000"}, {"min.compaction.lag.ms", "1001"}, {"min.compaction.lag.ms", "1000"}, {"max.compaction.lag.ms", "999"},
+		{"min.cleanable.dirty.ratio", "1"}, {"min.cleanable.dirty.ratio", "1e-3d"}, {"min.cleanable.dirty.ratio", ".00025"},
+	} {
+		s.send(s.toAnyBroker(), setConfigRequest(t.name, setting[0], setting[1]))
+		s.send(s.toAnyBroker(), describeConfigsRequest(latest(s, kmsg.DescribeConfigs), t.name, setting[0], "retention.ms"))
+	}
+}
+
+// compactedRecordsScenario waits until a partition is compacted, and reads it from every offset.
+//
+// Kafka does not compact its active segment. The timestamp of the last batch starts a new segment,
+// and that batch replaces no record, so both clusters keep the same records.
+func compactedRecordsScenario(s *script) {
+	const oldKey, lastTimestamp = "old", 10_000
+	t := s.topics.create("compacted", 1, "segment.ms", "1000")
+	notes, remaining := map[int64]string{}, 0
+	write := func(b *batch, remainingRecords int, notesByIndex ...string) {
+		for i, note := range notesByIndex {
+			notes[t.partitions[0].end+int64(i)] = note
+		}
+		produce(s, t, 0, b)
+		remaining += remainingRecords
+	}
+	for i, codec := range allCodecs {
+		at := int64(10 * i)
+		b := newBatch(at, at+5, at+2, at+3).withKeys(oldKey, fmt.Sprint("a", i), oldKey, fmt.Sprint("b", i)).withCodec(codec)
+		b.records[1].Value = bytes.Repeat([]byte("long"), 100) // multiraftd compresses the result only if that saves space
+		write(b, 2)
+		write(newBatch(at+6, at+7).withKeys(oldKey, oldKey).withCodec(codec), 0)
+	}
+	write(newBatch(60).withKeys("c"), 1)
+	s.topics.moveLeaders(assignment{t.name: {0: replicasLedBy(s.far)}})
+	s.awaitMetadata()
+	s.topics.observe(t.name, "has its preferred leader", hasPreferredLeader)
+	write(newBatch(61, 62, 63).withKeys("deleted", "d", oldKey), 1, "last record removed", "last record removed", "offset after the last remaining record")
+	write(newBatch(64).withKeys(oldKey), 1)
+	tombstone := newBatch(65).withKeys("deleted")
+	tombstone.records[0].Value = nil
+	write(tombstone, 1, "tombstone")
+	write(newBatch(lastTimestamp).withKeys("last"), 1)
+	s.send(s.toAnyBroker(), setConfigRequest(t.name, "min.cleanable.dirty.ratio", "0"))
+	s.send(s.toAnyBroker(), setConfigRequest(t.name, "cleanup.policy", "compact"))
+	awaitRecordCount(s, t, remaining)
+
+	for offset := range t.partitions[0].end + 1 {
+		if note := notes[offset]; note != "" {
+			s.note(note)
+		}
+		// The limit selects one batch, because Kafka ends a fetch at the end of a segment.
+		req := fetchRequest(latest(s, kmsg.Fetch), t, offset, 0)
+		req.Topics[0].Partitions[0].PartitionMaxBytes = 1
+		s.send(toLeaderOf(t, 0), req)
+	}
+	for _, timestamp := range []int64{latestOffset, earliestOffset, maxTimestampOffset, 0, baseTimestamp + 6, baseTimestamp + 61, baseTimestamp + 63} {
+		s.send(toLeaderOf(t, 0), listOffsetsRequest(latest(s, kmsg.ListOffsets), t, 0, timestamp))
+	}
+	for _, epoch := range []int32{t.partitions[0].PreviousEpoch, t.partitions[0].Epoch} {
+		s.send(toLeaderOf(t, 0), &kmsg.OffsetForLeaderEpochRequest{Version: latest(s, kmsg.OffsetForLeaderEpoch), ReplicaID: -1, Topics: []kmsg.OffsetForLeaderEpochRequestTopic{
+			{Topic: t.name, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{CurrentLeaderEpoch: -1, LeaderEpoch: epoch}}}}})
+	}
+}
+
+// awaitRecordCount waits until the leader of partition 0 has the given number of records.
+func awaitRecordCount(s *script, t *topic, want int) {
+	s.await(t.name+" is compacted", func() error {
+		count := 0
+		for offset := int64(0); offset < t.partitions[0].end; {
+			resp, err := call[*kmsg.FetchResponse](s.client, t.partitions[0].Leader, fetchRequest(latest(s, kmsg.Fetch), t, offset, 0))
+			if err != nil {
+				return err
+			}
+			batches := decodeBatches(resp.Topics[0].Partitions[0].RecordBatches)
+			if len(batches) == 0 {
+				return fmt.Errorf("a fetch from offset %d returns no batch: %+v", offset, resp.Topics[0].Partitions[0])
+			}
+			for _, b := range batches {
+				count, offset = count+len(b.Records), b.FirstOffset+int64(b.LastOffsetDelta)+1
+			}
+		}
+		if count != want {
+			return fmt.Errorf("the partition has %d records, want %d", count, want)
+		}
+		return nil
+	})
+}
