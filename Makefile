@@ -139,7 +139,7 @@ test-race: cc ## run the quick tests of the concurrent packages with the race de
 	$(RACE) $(ARGS) ./node/... ./router/... ./actors ./internal/... ./transport/... ./client/... ./raftcore/store/...
 
 test-kafka: build kafka-clients ## run the test suites of Kafka clients against three processes (11 minutes; SHORT=1 for half; ARGS='-h')
-	@test/tools/need unshare=util-linux ip=iproute2 kcat=kcat $(PYTHON)/kafka=python3-kafka \
+	@test/tools/need unshare=util-linux ip=iproute2 kcat=kcat javac=default-jdk-headless $(PYTHON)/kafka=python3-kafka \
 		$(PYTHON)/snappy=python3-snappy $(PYTHON)/lz4=python3-lz4 $(PYTHON)/zstandard=python3-zstandard
 	go build -o bin/kafka/suites ./test/kafka
 	@exec test/tools/alone bin/kafka/suites $(if $(SHORT),-short) $(ARGS)
@@ -156,6 +156,9 @@ bin/kafka/franz-go.test: test/tools/kafka/franzgo/go.mod test/tools/kafka/franzg
 bin/kafka/kafka-go.test: test/tools/kafka/kafkago/go.mod test/tools/kafka/kafkago/go.sum
 	go -C $(<D) test -c -o $(CURDIR)/$@ github.com/segmentio/kafka-go
 
+bin/kafka/goclients: $(wildcard test/tools/kafka/goclients/*)
+	go -C $(<D) build -o $(CURDIR)/$@ .
+
 # librdkafka is in the package, compiled for cgo.
 bin/kafka/confluent-kafka-go.test: test/tools/kafka/confluent/go.mod test/tools/kafka/confluent/go.sum | cc
 	CGO_ENABLED=1 go -C $(<D) test -c -o $(CURDIR)/$@ github.com/confluentinc/confluent-kafka-go/v2/kafka
@@ -166,7 +169,7 @@ bin/kafka/java bin/kafka/server: bin/kafka/%: test/tools/kafka/%/pom.xml
 	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$@ && touch $@
 
 PYTHON := /usr/lib/python3/dist-packages
-kafka-clients: deps bin/kafka/franz-go.test bin/kafka/kafka-go.test bin/kafka/confluent-kafka-go.test bin/kafka/java
+kafka-clients: deps bin/kafka/franz-go.test bin/kafka/kafka-go.test bin/kafka/confluent-kafka-go.test bin/kafka/goclients bin/kafka/java
 
 # What is tested here needs tools of Debian's; a test that lacks one fails.
 test-deploy: deps ## check deploy/ with the tools and types of systemd, Prometheus and Kubernetes

@@ -10,6 +10,7 @@
 //	auth.go       certificates, users and ACLs for the suites that need authorization
 //	gotests.go    runs a client's own tests from a compiled test binary
 //	checks.go     checks for programs that have no tests of their own
+//	compaction.go reads one compacted topic with every client
 //	outcomes.go   parses the outcome of each test
 //	known.go      compares the outcomes with the expected failures
 //

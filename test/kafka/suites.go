@@ -52,5 +52,6 @@ var suites = []suite{
 		env: []string{"KGO_SEEDS=" + seedBrokers(), "KGO_TEST_RF=3", "KGO_TEST_RECORDS=10000", "KGO_TEST_SCRAM_SEEDS=" + seedBrokers(), "KGO_TEST_SCRAM=" + suiteUser + ":" + suiteUser + ":512",
 			"KGO_TEST_TLS=ca:certs/ca.crt,cert:certs/client-" + suiteUser + ".crt,key:certs/client-" + suiteUser + ".key"},
 	}},
+	{name: "compaction", description: "six clients read a compacted topic from offsets that have no record", timeout: 4 * time.Minute, testRunner: compactionSuite{}},
 	{name: "java", description: "Apache Kafka's own tools, 4.4.0", timeout: 6 * time.Minute, testRunner: javaChecks()},
 }

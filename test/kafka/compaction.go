@@ -1,0 +1,159 @@
+package main
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+var (
+	//go:embed read_offsets.py
+	pythonReader []byte
+	//go:embed ReadOffsets.java
+	javaReader []byte
+)
+
+const (
+	compactedTopic = "compacted"
+	// replacedKey is the key of the topic's last record, and of every record that compaction removes.
+	replacedKey = "replaced"
+)
+
+// compactedBatches describes the batches that are written with each codec. Each character is a
+// record: k is kept, x is removed, and X is removed and has an offset at which the clients start.
+// They thus start inside a batch, after a batch's last kept record, in a batch that is removed
+// completely, and before a batch's first kept record.
+var compactedBatches = []string{"kXxkX", "xXx", "xXkk"}
+
+// compactedLog describes the only partition of compactedTopic.
+type compactedLog struct {
+	producerInput string   // the batches, in the input format of goclients
+	records       []string // by offset: "OFFSET KEY VALUE\n", or "" if compaction removes the record
+	startOffsets  []int
+}
+
+func newCompactedLog() *compactedLog {
+	l := &compactedLog{startOffsets: []int{0}}
+	for _, codec := range []string{"none", "gzip", "snappy", "lz4", "zstd"} {
+		for _, batch := range compactedBatches {
+			l.addBatch(codec, batch)
+		}
+	}
+	l.addBatch("none", "r")
+	return l
+}
+
+// addBatch adds a batch in the notation of compactedBatches. An r is the record that replaces all
+// removed ones.
+func (l *compactedLog) addBatch(codec, batch string) {
+	l.producerInput += codec
+	for _, kind := range batch {
+		offset, key := len(l.records), replacedKey
+		if kind == 'k' {
+			key = fmt.Sprint("key", offset)
+		}
+		value := strings.Repeat(fmt.Sprint(codec, "-", offset, "-"), 20) // a producer compresses only if that saves space
+		l.producerInput += " " + key + "=" + value
+		l.records = append(l.records, "")
+		switch kind {
+		case 'k', 'r':
+			l.records[offset] = fmt.Sprintln(offset, key, value)
+		case 'X':
+			l.startOffsets = append(l.startOffsets, offset)
+		}
+	}
+	l.producerInput += "\n"
+}
+
+// compactionSuite checks that each client can start at an offset that has no record, and then reads
+// exactly the remaining records up to the end. All clients share one topic.
+type compactionSuite struct{}
+
+func (compactionSuite) runTests(ctx context.Context, r *fixture, suite string) (testOutcomes, error) {
+	l, goClients := newCompactedLog(), filepath.Join(r.binDir, "kafka", "goclients")
+	if err := errors.Join(os.WriteFile(filepath.Join(r.dir, "read_offsets.py"), pythonReader, 0o644), os.WriteFile(filepath.Join(r.dir, "ReadOffsets.java"), javaReader, 0o644)); err != nil {
+		return nil, err
+	}
+	if _, err := r.runProgram(ctx, l.producerInput, goClients, "create", seedBrokers(), compactedTopic); err != nil {
+		return nil, err
+	}
+	if err := l.waitUntilCompacted(ctx, r); err != nil {
+		return nil, err
+	}
+	return clientCheckSuite{
+		l.newReaderCheck("Java", "java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(r.binDir, "kafka", "java", "*"), "ReadOffsets.java"),
+		{name: "StartsInGap/librdkafka", run: l.checkKcat},
+		l.newReaderCheck("franz-go", goClients, "franz-go"),
+		l.newReaderCheck("sarama", goClients, "sarama"),
+		l.newReaderCheck("kafka-go", goClients, "kafka-go"),
+		l.newReaderCheck("kafka-python", "/usr/bin/python3", "read_offsets.py"),
+	}.runTests(ctx, r, suite)
+}
+
+func (l *compactedLog) waitUntilCompacted(ctx context.Context, r *fixture) error {
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	defer cancel()
+	var readErr error
+	if err := waitUntil(ctx, func() bool {
+		readErr = l.checkKcatFrom(ctx, r, 0)
+		return readErr == nil
+	}); err != nil {
+		return fmt.Errorf("waiting for compaction: %w", errors.Join(err, readErr))
+	}
+	return nil
+}
+
+// newReaderCheck returns a check that runs a program with the further arguments SEEDS TOPIC END
+// START... For each start offset, the program must print the records up to the end offset.
+func (l *compactedLog) newReaderCheck(client, program string, args ...string) clientCheck {
+	args = slices.Concat(args, []string{seedBrokers(), compactedTopic, strconv.Itoa(len(l.records))})
+	for _, start := range l.startOffsets {
+		args = append(args, strconv.Itoa(start))
+	}
+	return clientCheck{name: "StartsInGap/" + client, run: func(ctx context.Context, r *fixture) error {
+		got, err := r.runProgram(ctx, "", program, args...)
+		if err != nil {
+			return err
+		}
+		return l.checkRecords(got, l.startOffsets...)
+	}}
+}
+
+func (l *compactedLog) checkKcat(ctx context.Context, r *fixture) (err error) {
+	for _, start := range l.startOffsets {
+		err = errors.Join(err, l.checkKcatFrom(ctx, r, start))
+	}
+	return err
+}
+
+func (l *compactedLog) checkKcatFrom(ctx context.Context, r *fixture, start int) error {
+	got, err := r.runProgram(ctx, "", "kcat", "-b", seedBrokers(), "-t", compactedTopic, "-p", "0", "-C", "-o", strconv.Itoa(start), "-e", "-q",
+		"-X", "auto.offset.reset=error", "-X", "fetch.wait.max.ms=10", "-f", `%o %k %s\n`)
+	if err != nil {
+		return err
+	}
+	return l.checkRecords(got, start)
+}
+
+// checkRecords checks that output holds the remaining records from each start offset, in order.
+func (l *compactedLog) checkRecords(output string, startOffsets ...int) error {
+	for _, start := range startOffsets {
+		for _, want := range l.records[start:] {
+			rest, found := strings.CutPrefix(output, want)
+			if !found {
+				return fmt.Errorf("reading from offset %d: got %.50q, want %.50q", start, output, want)
+			}
+			output = rest
+		}
+	}
+	if output != "" {
+		return fmt.Errorf("unexpected output after the last record: %.50q", output)
+	}
+	return nil
+}
