@@ -174,7 +174,7 @@ func (s *TopicAdmin) ListTopics(ctx context.Context, req *multiraftv1.ListTopics
 	for _, t := range s.backend.Table().Meta.TopicsByName() {
 		resp.Topics = append(resp.Topics, &multiraftv1.TopicSummary{
 			Name: t.GetName(), TopicId: t.GetTopicId(), Partitions: uint32(len(t.GetPartitions())), Replicas: t.GetReplicas(),
-			Retention: retentionToAPI(t.GetConfig()), Settings: toAPISettings(t.GetConfig().GetSettings())})
+			Retention: retentionToAPI(t.GetConfig()), Settings: toAPISettings(t.GetConfig().GetSettings()), Compacting: t.GetConfig().GetCompacting()})
 	}
 	return resp, nil
 }
