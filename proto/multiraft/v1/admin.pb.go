@@ -2211,7 +2211,9 @@ type TopicSummary struct {
 	// Retention limits.
 	Retention *Retention `protobuf:"bytes,5,opt,name=retention,proto3" json:"retention,omitempty"`
 	// Kafka topic settings that are set explicitly, sorted by name.
-	Settings      []*TopicSetting `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty"`
+	Settings []*TopicSetting `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty"`
+	// True if the topic is compacted by key.
+	Compacting    bool `protobuf:"varint,7,opt,name=compacting,proto3" json:"compacting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2286,6 +2288,13 @@ func (x *TopicSummary) GetSettings() []*TopicSetting {
 		return x.Settings
 	}
 	return nil
+}
+
+func (x *TopicSummary) GetCompacting() bool {
+	if x != nil {
+		return x.Compacting
+	}
+	return false
 }
 
 // ListTopicsResponse lists topics.
@@ -5047,7 +5056,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\bR\x05ready\x12#\n" +
 	"\rfirst_offsets\x18\x03 \x03(\x03R\ffirstOffsets\"\x13\n" +
-	"\x11ListTopicsRequest\"\xe8\x01\n" +
+	"\x11ListTopicsRequest\"\x88\x02\n" +
 	"\fTopicSummary\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1e\n" +
@@ -5056,7 +5065,10 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"partitions\x12\x1a\n" +
 	"\breplicas\x18\x04 \x01(\rR\breplicas\x125\n" +
 	"\tretention\x18\x05 \x01(\v2\x17.multiraft.v1.RetentionR\tretention\x126\n" +
-	"\bsettings\x18\x06 \x03(\v2\x1a.multiraft.v1.TopicSettingR\bsettings\"H\n" +
+	"\bsettings\x18\x06 \x03(\v2\x1a.multiraft.v1.TopicSettingR\bsettings\x12\x1e\n" +
+	"\n" +
+	"compacting\x18\a \x01(\bR\n" +
+	"compacting\"H\n" +
 	"\x12ListTopicsResponse\x122\n" +
 	"\x06topics\x18\x01 \x03(\v2\x1a.multiraft.v1.TopicSummaryR\x06topics\"\x16\n" +
 	"\x14ClusterStatusRequest\"\xf7\x01\n" +
