@@ -20,7 +20,20 @@ func (r *Record) EncodedBytesMax() int {
 
 // Encode appends one uncompressed batch of rs to dst, growing dst at most once. On error it returns
 // dst unchanged. The base offset is 0 and the leader epoch is -1 until SetBase is called.
-func Encode(dst []byte, p Producer, rs []Record) ([]byte, error) {
+func Encode(dst []byte, p Producer, rs []Record) ([]byte, error) { return encode(dst, p, rs, false) }
+
+// EncodeWithOffsets is like Encode, but keeps the records' offsets. They must ascend, may have
+// gaps, and must be less than 2^31 apart. The base offset is the offset of the first record.
+func EncodeWithOffsets(dst []byte, p Producer, rs []Record) ([]byte, error) {
+	for i := range rs {
+		if o := rs[i].Offset; o < 0 || i > 0 && o <= rs[i-1].Offset || o-rs[0].Offset > math.MaxInt32 {
+			return dst, malformedError("records", "cannot encode record %d with offset %d: offsets must ascend from 0 or more, and be less than 2^31 apart", i, o)
+		}
+	}
+	return encode(dst, p, rs, true)
+}
+
+func encode(dst []byte, p Producer, rs []Record, keepOffsets bool) ([]byte, error) {
 	if err := checkProducerAndCount(p, len(rs)); err != nil {
 		return dst, err
 	}
@@ -37,9 +50,19 @@ func Encode(dst []byte, p Producer, rs []Record) ([]byte, error) {
 	first, latest := rs[0].TimestampMillis, rs[0].TimestampMillis
 	for i := range rs {
 		latest = max(latest, rs[i].TimestampMillis)
-		dst = appendRecord(dst, &rs[i], i, first)
+		delta := i
+		if keepOffsets {
+			delta = int(rs[i].Offset - rs[0].Offset)
+		}
+		dst = appendRecord(dst, &rs[i], delta, first)
 	}
-	putHeader(dst[start:], p, len(rs), first, latest)
+	batch := dst[start:]
+	putHeader(batch, p, len(rs), first, latest)
+	if keepOffsets {
+		SetBase(batch, rs[0].Offset, -1)
+		binary.BigEndian.PutUint32(batch[lastOffsetDeltaAt:], uint32(rs[len(rs)-1].Offset-rs[0].Offset))
+		SetProducer(batch, p) // updates the checksum
+	}
 	return dst, nil
 }
 
