@@ -93,6 +93,7 @@ type Reader struct {
 	topicID                uint64
 	leader                 uint64
 	startPosition          Position // where to start reading; ignored once startOffsetKnown is true
+	startOffset            int64    // the offset that startPosition stands for
 	startOffsetKnown       bool     // whether the first response has set nextOffset and endOffset
 	disasterRecoveryNumber *uint64  // number of the last known disaster recovery; nil if unknown
 	hasReadRecords         bool     // whether any record has been returned or decoded
@@ -151,6 +152,10 @@ func (r *Reader) Recovery() uint64 {
 	}
 	return *r.disasterRecoveryNumber
 }
+
+// StartOffset returns the offset at which the read started, which may lie in a gap before the first
+// record. It is 0 before the first call to Next or NextBatch.
+func (r *Reader) StartOffset() int64 { return r.startOffset }
 
 // Offset returns the offset after the last record or batch returned, or a later offset if only a
 // gap lies between the two. It is 0 before the first call to Next or NextBatch.

@@ -197,7 +197,7 @@ func (r *Reader) applyFirstResponse(first *multiraftv1.ReadResponse) {
 	if r.startOffsetKnown {
 		return
 	}
-	r.startOffsetKnown, r.nextOffset = true, first.GetNextOffset()
+	r.startOffsetKnown, r.startOffset, r.nextOffset = true, first.GetNextOffset(), first.GetNextOffset()
 	if !r.cfg.Follow {
 		r.endOffset = first.GetEndOffset()
 	}
