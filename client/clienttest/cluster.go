@@ -72,6 +72,7 @@ type Cluster struct {
 	disasterRecoveryIDHeader string // sent in every response header; set by SetRecovery
 	requiredAuthHeader       string // required authorization header, set by SetLogin; "" if none
 	emulateOlderRelease      bool   // act like an older multiraftd release; set by SetPlainOnly
+	version                  uint32 // the cluster version; set by SetVersion
 	coordinator              groupCoordinator
 }
 
@@ -83,6 +84,7 @@ type topic struct {
 	topicConfigs           []*multiraftv1.TopicSetting
 	initialLogStartOffsets []int64 // initial log start offset of each partition; nil means 0
 	replicationFactor      int     // 0 means the number of nodes
+	compacting             bool    // only reported; Cluster.Compact does the work
 }
 
 type node struct {
@@ -101,7 +103,7 @@ func Start(n int) (*Cluster, error) {
 // StartAt starts a cluster with the given cluster ID and one node per address. Use it to start a
 // different cluster at the addresses of stopped nodes.
 func StartAt(id string, addrs ...string) (*Cluster, error) {
-	c := &Cluster{topics: make(map[string]*topic), topicIDByCreateRequestID: make(map[string]uint64), recordBytesMax: 4 << 20, clusterID: id}
+	c := &Cluster{topics: make(map[string]*topic), topicIDByCreateRequestID: make(map[string]uint64), recordBytesMax: 4 << 20, clusterID: id, version: defaultClusterVersion}
 	c.coordinator = groupCoordinator{cluster: c, groups: make(map[string]*multiraftv1.DescribeConsumerGroupResponse), members: make(map[string]*groupMember)}
 	for i, addr := range addrs {
 		c.nodes = append(c.nodes, &node{id: uint64(i + 1), addr: addr})
@@ -278,7 +280,7 @@ func (c *Cluster) DeleteRecords(name string, partition int, before int64) {
 func (c *Cluster) Append(name string, partition int, batch []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if _, refused := c.topics[name].partitions[partition].validateAndAppend(uint32(partition), batch); refused != nil {
+	if _, refused := c.topics[name].partitions[partition].validateAndAppend(uint32(partition), batch, false); refused != nil {
 		return fmt.Errorf("clienttest: %s", refused.GetMessage())
 	}
 	return nil

@@ -103,7 +103,7 @@ func (s *logService) handleAppendItem(item *multiraftv1.AppendItem) (*multiraftv
 	}
 	var receipt *multiraftv1.Receipt
 	if refused == nil {
-		receipt, refused = p.validateAndAppend(item.GetPartition(), encodedBatchOfItem(item))
+		receipt, refused = p.validateAndAppend(item.GetPartition(), encodedBatchOfItem(item), item.GetKeepOffsets() && s.cluster.supportsCompaction())
 	}
 	switch fault {
 	case BreakAfter:
@@ -200,7 +200,7 @@ func (s *logService) Describe(_ context.Context, req *multiraftv1.DescribeReques
 		return nil, toStatusError(newAppendError(codes.NotFound, "UNKNOWN_TOPIC", "topic "+req.GetName()+" does not exist", 0))
 	}
 	resp := &multiraftv1.DescribeResponse{Name: t.name, TopicId: t.id, RecordBytesMax: s.cluster.recordBytesMax,
-		RetentionMs: t.retention.GetRetentionMs(), RetentionBytes: t.retention.GetRetentionBytes(), TakesCompressed: !s.cluster.emulateOlderRelease, Settings: t.topicConfigs}
+		RetentionMs: t.retention.GetRetentionMs(), RetentionBytes: t.retention.GetRetentionBytes(), TakesCompressed: !s.cluster.emulateOlderRelease, Settings: t.topicConfigs, Compacting: t.compacting}
 	for i, p := range t.partitions {
 		if named := req.GetPartitions(); len(named) > 0 && !slices.Contains(named, uint32(i)) {
 			continue

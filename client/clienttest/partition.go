@@ -28,6 +28,8 @@ type partition struct {
 	topicDeleted      bool          // whether the topic has been deleted
 	batchAdded        chan struct{} // closed and replaced when a batch is added
 	clockUnixSeconds  *int64        // points to the cluster's fake clock
+
+	compaction *multiraftv1.CompactionProgress // nil until the first compaction; never modified
 }
 
 type producerState struct {
@@ -47,11 +49,14 @@ func newPartition(leader uint64, clockUnixSeconds *int64) *partition {
 }
 
 // validateAndAppend validates and deduplicates a batch as multiraftd does, and then stores the
-// batch. A compressed batch stays compressed.
-func (p *partition) validateAndAppend(partitionID uint32, batch []byte) (*multiraftv1.Receipt, *multiraftv1.AppendError) {
-	info, err := validateBatch(batch)
+// batch. A compressed batch stays compressed. keepOffsets is AppendItem.keep_offsets.
+func (p *partition) validateAndAppend(partitionID uint32, batch []byte, keepOffsets bool) (*multiraftv1.Receipt, *multiraftv1.AppendError) {
+	info, err := validateBatch(batch, keepOffsets)
 	if err != nil {
 		return nil, newAppendError(codes.InvalidArgument, "INVALID_BATCH", err.Error(), 0)
+	}
+	if !keepOffsets {
+		info.BaseOffset = p.nextOffset
 	}
 	receipt := &multiraftv1.Receipt{Partition: partitionID, Count: uint32(info.Count), Term: 1, Index: uint64(len(p.batches) + 2), FsyncedReplicas: 2}
 	if info.ProducerID >= 0 {
@@ -64,17 +69,24 @@ func (p *partition) validateAndAppend(partitionID uint32, batch []byte) (*multir
 			return receipt, nil
 		}
 	}
-	receipt.FirstOffset = p.nextOffset
+	if info.BaseOffset < p.nextOffset {
+		return nil, newAppendError(codes.FailedPrecondition, "OFFSET_IN_USE", "the batch starts below the high watermark", 0)
+	}
+	receipt.FirstOffset = info.BaseOffset
 	p.storeBatch(batch, info)
 	return receipt, nil
 }
 
-func validateBatch(b []byte) (recordbatch.Info, error) {
+func validateBatch(b []byte, allowGaps bool) (recordbatch.Info, error) {
 	plain, err := decompress(b)
 	if err != nil {
 		return recordbatch.Info{}, err
 	}
-	return recordbatch.Validate(plain, recordbatch.Limits{RecordBytesMax: messageBytesMax, BatchBytesMax: messageBytesMax})
+	limits := recordbatch.Limits{RecordBytesMax: messageBytesMax, BatchBytesMax: messageBytesMax}
+	if allowGaps {
+		return recordbatch.ValidateStored(plain, limits)
+	}
+	return recordbatch.Validate(plain, limits)
 }
 
 // decompress returns the uncompressed form of a batch.
@@ -86,15 +98,20 @@ func decompress(b []byte) ([]byte, error) {
 }
 
 func isCompressed(b []byte) bool {
-	info, err := recordbatch.ParseHeader(b)
+	info, err := recordbatch.ParseStoredHeader(b)
 	return err == nil && info.Compression != 0
 }
 
 func (p *partition) storeBatch(b []byte, info recordbatch.Info) {
 	b = slices.Clone(b)
-	recordbatch.SetBase(b, p.nextOffset, max(leaderEpoch, int32(*p.clockUnixSeconds)))
+	recordbatch.SetBase(b, info.BaseOffset, max(leaderEpoch, int32(*p.clockUnixSeconds)))
 	p.batches = append(p.batches, b)
-	p.nextOffset += int64(info.Count)
+	if s := p.producers[info.ProducerID]; s != nil {
+		s.nextSequence = recordbatch.NextSequence(info.BaseSequence, info.Count)
+		s.recentBatches = append(s.recentBatches, dedupBatchMetadata{info.BaseSequence, info.Count, info.BaseOffset})
+		s.recentBatches = s.recentBatches[max(0, len(s.recentBatches)-dedupWindowBatches):]
+	}
+	p.nextOffset = info.EndOffset()
 	close(p.batchAdded)
 	p.batchAdded = make(chan struct{})
 }
@@ -118,9 +135,6 @@ func (p *partition) checkSequence(info recordbatch.Info) (offset int64, duplicat
 	if info.BaseSequence != s.nextSequence {
 		return 0, false, newAppendError(codes.FailedPrecondition, "SEQUENCE_GAP", fmt.Sprintf("the batch has sequence number %d, expected %d", info.BaseSequence, s.nextSequence), 0)
 	}
-	s.nextSequence = recordbatch.NextSequence(info.BaseSequence, info.Count)
-	s.recentBatches = append(s.recentBatches, dedupBatchMetadata{info.BaseSequence, info.Count, p.nextOffset})
-	s.recentBatches = s.recentBatches[max(0, len(s.recentBatches)-dedupWindowBatches):]
 	return 0, false, nil
 }
 
@@ -133,7 +147,7 @@ func (p *partition) dropFirstBatch() {
 	if len(p.batches) == 0 {
 		return
 	}
-	if info, err := recordbatch.ParseHeader(p.batches[0]); err == nil {
-		p.logStartOffset, p.batches = info.BaseOffset+int64(info.Count), p.batches[1:]
+	if info, err := recordbatch.ParseStoredHeader(p.batches[0]); err == nil {
+		p.logStartOffset, p.batches = info.EndOffset(), p.batches[1:]
 	}
 }

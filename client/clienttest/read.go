@@ -22,6 +22,7 @@ type readStream struct {
 	responseBytesMax      int
 	sendCompressed        bool // send compressed batches without decompressing them
 	sendAppendTimes       bool // whether the client requested the time each batch was stored
+	endMayMove            bool // whether endOffset follows the compaction horizon
 }
 
 func (s *logService) Read(req *multiraftv1.ReadRequest, rpc grpc.ServerStreamingServer[multiraftv1.ReadResponse]) error {
@@ -68,6 +69,7 @@ func (s *logService) startRead(req *multiraftv1.ReadRequest) (*readStream, *mult
 		return nil, nil, toStatusError(accessDeniedError("read"))
 	}
 	r := &readStream{service: s, partition: p, partitionID: req.GetPartition(), endOffset: p.nextOffset, responseBytesMax: int(req.GetMaxBytes()), sendCompressed: req.GetTakesCompressed() && !s.cluster.emulateOlderRelease, sendAppendTimes: req.GetLogTimes()}
+	r.endMayMove = !req.GetFollow() && (req.ToOffset == nil || req.GetEndMayMove())
 	if r.responseBytesMax == 0 {
 		r.responseBytesMax = defaultReadResponseBytes
 	}
@@ -113,7 +115,7 @@ func (r *readStream) outOfRangeError() *multiraftv1.AppendError {
 // millis. If no batch does, it returns the log end offset.
 func (p *partition) offsetForTimestamp(millis int64) int64 {
 	for _, b := range p.batches {
-		if info, err := recordbatch.ParseHeader(b); err == nil && info.MaxTimestamp >= millis {
+		if info, err := recordbatch.ParseStoredHeader(b); err == nil && info.MaxTimestamp >= millis {
 			return info.BaseOffset
 		}
 	}
@@ -139,14 +141,20 @@ func (r *readStream) nextResponse() (*multiraftv1.ReadResponse, chan struct{}, e
 	if r.nextOffset < r.partition.logStartOffset {
 		return nil, nil, toStatusError(r.outOfRangeError())
 	}
-	resp := &multiraftv1.ReadResponse{HighWatermark: r.partition.nextOffset, LogStart: r.partition.logStartOffset, EndOffset: r.endOffset}
+	if r.endMayMove {
+		r.endOffset = max(r.endOffset, r.partition.compaction.GetHorizon())
+	}
+	resp := &multiraftv1.ReadResponse{HighWatermark: r.partition.nextOffset, LogStart: r.partition.logStartOffset, EndOffset: r.endOffset, Compaction: r.partition.compaction}
+	if r.service.cluster.supportsCompaction() {
+		resp.FromOffset = new(r.nextOffset)
+	}
 	bytes := 0
 	for _, b := range r.partition.batches {
-		info, err := recordbatch.ParseHeader(b)
+		info, err := recordbatch.ParseStoredHeader(b)
 		if err != nil {
 			return nil, nil, err
 		}
-		if info.BaseOffset+int64(info.Count) <= r.nextOffset {
+		if info.EndOffset() <= r.nextOffset {
 			continue
 		}
 		if len(resp.Batches) > 0 && (bytes+len(b) > r.responseBytesMax || r.endOffset >= 0 && r.nextOffset >= r.endOffset) {
@@ -163,7 +171,7 @@ func (r *readStream) nextResponse() (*multiraftv1.ReadResponse, chan struct{}, e
 		}
 		resp.Batches = append(resp.Batches, b)
 		bytes += len(b)
-		r.nextOffset = info.BaseOffset + int64(info.Count)
+		r.nextOffset = info.EndOffset()
 	}
 	if len(resp.Batches) == 0 {
 		return nil, r.partition.batchAdded, nil

@@ -1,0 +1,92 @@
+package clienttest
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+)
+
+const (
+	defaultClusterVersion       = 4
+	compactionMinClusterVersion = 8
+)
+
+// SetVersion sets the cluster version, which is 4 by default. Version 8 enables [Cluster.Compact],
+// and appends that keep their offsets.
+func (c *Cluster) SetVersion(version uint32) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.version = version
+}
+
+func (c *Cluster) supportsCompaction() bool {
+	return c.version >= compactionMinClusterVersion && !c.emulateOlderRelease
+}
+
+// requestsCompaction reports whether a new topic is compacted on a cluster that supports it.
+func requestsCompaction(req *multiraftv1.CreateTopicRequest) bool {
+	if req.Compacting != nil {
+		return req.GetCompacting()
+	}
+	return slices.ContainsFunc(req.GetSettings(), func(s *multiraftv1.TopicSetting) bool {
+		return s.GetName() == "cleanup.policy" && strings.Contains(s.GetValue(), "compact")
+	})
+}
+
+// Compact removes every record of a partition that a later record with the same key supersedes. If
+// purgeTombstones is set, it also removes all tombstones, except for the partition's last record.
+// The fake cluster never compacts by itself.
+func (c *Cluster) Compact(name string, partition int, purgeTombstones bool) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.supportsCompaction() {
+		return fmt.Errorf("clienttest: compaction requires SetVersion(%d)", compactionMinClusterVersion)
+	}
+	p := c.topics[name].partitions[partition]
+	progress := &multiraftv1.CompactionProgress{CleanEnd: p.nextOffset, Horizon: p.nextOffset, PurgedEnd: p.compaction.GetPurgedEnd()}
+	latestOffsets := map[string]int64{}
+	_, err := filterBatches(p.batches, func(r recordbatch.KeyedRecord) bool {
+		if r.Key != nil {
+			latestOffsets[string(r.Key)] = r.Offset
+		}
+		return true
+	})
+	if err != nil {
+		return err
+	}
+	kept, err := filterBatches(p.batches, func(r recordbatch.KeyedRecord) bool {
+		if r.IsTombstone && purgeTombstones && r.Offset < p.nextOffset-1 {
+			progress.PurgedEnd = max(progress.PurgedEnd, r.Offset+1)
+			return false
+		}
+		return r.Key == nil || r.Offset == latestOffsets[string(r.Key)]
+	})
+	if err == nil {
+		p.batches, p.compaction = kept, progress
+	}
+	return err
+}
+
+// filterBatches returns batches without the records for which keep returns false.
+func filterBatches(batches [][]byte, keep func(recordbatch.KeyedRecord) bool) (kept [][]byte, err error) {
+	for _, b := range batches {
+		info, err := recordbatch.ParseStoredHeader(b)
+		if err == nil {
+			b, err = decompress(b)
+		}
+		if err == nil {
+			b, err = recordbatch.Filter(b, keep)
+		}
+		if err == nil && b != nil {
+			b, err = recordbatch.Compress(b, recordbatch.Codec(info.Compression))
+			kept = append(kept, b)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("clienttest: %w", err)
+		}
+	}
+	return kept, nil
+}
