@@ -135,6 +135,14 @@ type ProducerConfig struct {
 	// replace or reject those. It is meant for restoring or copying records. On a topic with such
 	// settings, it requires the alter-configs permission.
 	KeepTimestamps bool
+	// KeepOffsets stores each batch from [Producer.AppendBatch] at its own offsets, which may have
+	// gaps. It is meant for restoring or copying a compacted topic. A batch fails if it starts below
+	// the partition's high watermark. After any failure, all later batches for that partition fail
+	// too, because they would turn the failed batch into a gap. [Producer.Append] cannot be used.
+	//
+	// KeepOffsets requires the alter permission on the topic and the describe permission on the
+	// cluster. [Client.NewProducer] fails with [UpgradeIncomplete] before cluster version 8.
+	KeepOffsets bool
 	// Unary sends each batch in its own unary RPC instead of on a stream, with one batch in flight
 	// per partition.
 	Unary bool

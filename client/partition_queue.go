@@ -49,6 +49,9 @@ type partitionQueue struct {
 	// fatalErr is set if access is denied or the node addresses now belong to another cluster. All
 	// batches fail with this error as soon as none is in flight.
 	fatalErr error
+	// keepOffsetsErr is set permanently when a batch fails under ProducerConfig.KeepOffsets. All
+	// later batches fail with this error.
+	keepOffsetsErr error
 }
 
 func (q *partitionQueue) idle() bool { return q.openBatch == nil && len(q.closedBatches) == 0 }

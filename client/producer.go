@@ -90,6 +90,11 @@ func (c *Client) NewProducer(ctx context.Context, topic string, cfg ProducerConf
 	if err != nil {
 		return nil, err
 	}
+	if cfg.KeepOffsets {
+		if err := c.checkCanKeepOffsets(ctx); err != nil {
+			return nil, err
+		}
+	}
 	id, err := c.rpcClient.newProducerID(ctx)
 	if err != nil {
 		return nil, err
@@ -104,6 +109,18 @@ func (c *Client) NewProducer(ctx context.Context, topic string, cfg ProducerConf
 		}
 	}
 	return p, nil
+}
+
+// keepOffsetsMinClusterVersion is the first cluster version that supports
+// ProducerConfig.KeepOffsets. Nodes of earlier releases would ignore the option.
+const keepOffsetsMinClusterVersion = 8
+
+func (c *Client) checkCanKeepOffsets(ctx context.Context) error {
+	st, err := c.ClusterStatus(ctx)
+	if err == nil && st.GetVersion() < keepOffsetsMinClusterVersion {
+		return newClientSideAppendError(UpgradeIncomplete, codes.FailedPrecondition, "ProducerConfig.KeepOffsets requires cluster version %d, but the cluster has version %d; upgrade all nodes, then run mrctl cluster finalize", keepOffsetsMinClusterVersion, st.GetVersion())
+	}
+	return err
 }
 
 func newProducer(c *Client, cfg ProducerConfig, desc *multiraftv1.DescribeResponse, id recordbatch.Producer) *Producer {
@@ -172,6 +189,9 @@ func (p *Producer) RecordBytesMax() int { return p.recordBytesMax }
 // An error means that r was not accepted. The result of an accepted record is reported by the
 // Ticket, ProducerConfig.OnAck and Flush.
 func (p *Producer) Append(ctx context.Context, partition int, r Record) (Ticket, error) {
+	if p.cfg.KeepOffsets {
+		return Ticket{}, newClientSideAppendError(InvalidArgument, codes.InvalidArgument, "a Producer with KeepOffsets accepts only encoded batches; use AppendBatch")
+	}
 	if partition != AnyPartition {
 		if err := p.checkPartition(partition); err != nil {
 			return Ticket{}, err
@@ -204,11 +224,18 @@ func (p *Producer) Append(ctx context.Context, partition int, r Record) (Ticket,
 //
 // A batch of the timestamp type LogAppendTime is converted with [recordbatch.ToCreateTime], unless
 // ProducerConfig.KeepTimestamps is set and the topic has that timestamp type too.
+//
+// With ProducerConfig.KeepOffsets, the batch keeps its base offset. Without it, a batch from which
+// compaction has removed records is rejected.
 func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byte) (Ticket, error) {
 	if err := p.checkPartition(partition); err != nil {
 		return Ticket{}, err
 	}
-	info, err := recordbatch.Check(encoded)
+	check := recordbatch.Check
+	if p.cfg.KeepOffsets {
+		check = recordbatch.CheckStored
+	}
+	info, err := check(encoded)
 	if err != nil {
 		return Ticket{}, newClientSideAppendError(InvalidBatch, codes.InvalidArgument, "%v", err)
 	}

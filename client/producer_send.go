@@ -26,6 +26,10 @@ func (p *Producer) sendReadyBatches(q *partitionQueue, now time.Time) {
 		q.failAllBatches(q.fatalErr)
 	}
 	p.collectCompletedBatches(q, now) // they must not count against the in-flight limit
+	if q.inFlightCount == 0 && q.keepOffsetsErr != nil && !q.idle() {
+		q.failAllBatches(q.keepOffsetsErr)
+		p.collectCompletedBatches(q, now)
+	}
 	if q.shouldCloseOpenBatch(now, p.cfg.Linger, p.cfg.InFlight) {
 		q.closeOpenBatch(now)
 	}
@@ -74,7 +78,7 @@ func (p *Producer) sendBatch(q *partitionQueue, b *batch, sender appendSender, n
 	p.inFlightBatches[p.lastRequestID] = b
 	q.markSent(b, sender, p.lastRequestID, now)
 	item := &multiraftv1.AppendItem{RequestId: p.lastRequestID, TopicId: p.topicID, Partition: q.partition, FirstSentMsAgo: b.millisSinceFirstSend(now),
-		KeepTimestamps: p.cfg.KeepTimestamps, Content: &multiraftv1.AppendItem_Batch{Batch: b.bytesWithSequence}}
+		KeepTimestamps: p.cfg.KeepTimestamps, KeepOffsets: p.cfg.KeepOffsets, Content: &multiraftv1.AppendItem_Batch{Batch: b.bytesWithSequence}}
 	if p.client.cfg.Tracer != nil {
 		p.traceBatch(b)
 		item.Traceparent = b.span.At().Traceparent()
@@ -134,6 +138,11 @@ func (p *Producer) collectCompletedBatches(q *partitionQueue, now time.Time) {
 	popped := q.popCompletedBatches(now)
 	if len(popped) == 0 {
 		return
+	}
+	for _, b := range popped {
+		if p.cfg.KeepOffsets && b.ack.Err != nil && q.keepOffsetsErr == nil {
+			q.keepOffsetsErr = fmt.Errorf("append: an earlier batch for partition %d has failed, and ProducerConfig.KeepOffsets is set: %w", q.partition, b.ack.Err)
+		}
 	}
 	p.ackNotifier.undeliveredBatches = append(p.ackNotifier.undeliveredBatches, popped...)
 	p.ackNotifier.lastCompletedBatch = popped[len(popped)-1]
