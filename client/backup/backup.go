@@ -20,7 +20,7 @@ const (
 	// yet.
 	startOffsetNotCopied = -1
 	// copyTriesMax limits the attempts to copy one partition. A copy starts over if retention
-	// deletes records before they have been copied.
+	// deletes records, or compaction removes a tombstone, before they have been copied.
 	copyTriesMax = 5
 )
 
@@ -38,8 +38,9 @@ type Options struct {
 	// Keep is the number of restore points to keep, including the one that this run creates. Data
 	// that no remaining restore point needs is deleted. [KeepAll] keeps every restore point.
 	//
-	// If Keep is 0, nothing is deleted. The run then adds a restore point only if the backup
-	// already has restore points.
+	// If Keep is 0, the run adds a restore point only if the backup already has restore points.
+	// Nothing is deleted then, except that a new copy of a compacted partition replaces the old one
+	// in a backup without restore points.
 	Keep int
 	// NoConsumers omits the committed offsets of consumer groups.
 	NoConsumers bool
@@ -128,6 +129,8 @@ func (b *backupRun) backUpAndCommitManifest(ctx context.Context) (*Result, bool,
 	m.Ended = nowInWholeSeconds()
 	if b.hasRestorePoints {
 		m.addRestorePoint(b.restorePointTopics, b.options.Keep)
+	} else {
+		m.dropEarlierGenerations()
 	}
 	var gone []string
 	m.Unused, gone = splitExpiredFiles(m.Unused, m.Ended)
@@ -148,10 +151,8 @@ func (b *backupRun) backUpAndCommitManifest(ctx context.Context) (*Result, bool,
 // copyClusterData copies the cluster's data to the backup location and returns the new manifest,
 // without storing the manifest.
 func (b *backupRun) copyClusterData(ctx context.Context) (*Manifest, error) {
-	if b.hasRestorePoints || !b.destination.isLocked() {
-		if err := b.destination.useUniqueSegmentNames(); err != nil {
-			return nil, err
-		}
+	if err := b.destination.chooseSegmentSuffixes(b.hasRestorePoints || !b.destination.isLocked()); err != nil {
+		return nil, err
 	}
 	m, chosen, err := b.prepareManifestAndTopics(ctx)
 	if err != nil {
@@ -188,7 +189,7 @@ func (b *backupRun) removeUnusedFiles(ctx context.Context, m *Manifest, expired 
 	if b.oldManifest == nil {
 		expired = append(expired, unfinishedMarkerName)
 	}
-	if b.hasRestorePoints || !b.destination.isLocked() {
+	if b.hasRestorePoints || !b.destination.isLocked() || m.hasRecopiedPartition() {
 		expired = append(expired, b.destination.orphanedFiles(m)...)
 	}
 	err := b.destination.trackWriteIO(func() error {
@@ -302,7 +303,7 @@ func (m *Manifest) addOrUpdateTopic(t *multiraftv1.TopicSummary, hasRestorePoint
 	for p := had; p < t.GetPartitions(); p++ {
 		entry.Partitions = append(entry.Partitions, Partition{Partition: p, Start: startOffsetNotCopied, Segments: []Segment{}})
 	}
-	entry.Name, entry.Replicas = t.GetName(), t.GetReplicas()
+	entry.Name, entry.Replicas, entry.Compacting = t.GetName(), t.GetReplicas(), t.GetCompacting()
 	entry.RetentionMillis, entry.RetentionBytes = t.GetRetention().GetRetentionMs(), t.GetRetention().GetRetentionBytes()
 	entry.Settings = map[string]string{}
 	for _, s := range t.GetSettings() {

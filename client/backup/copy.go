@@ -12,7 +12,6 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
 // partitionCopyJob holds the state of copying one partition.
@@ -22,6 +21,7 @@ type partitionCopyJob struct {
 	oldManifestEntry *Partition // the manifest entry before this run
 	newManifestEntry Partition  // the manifest entry including the new segments
 	logStartOffset   int64      // log start offset in the cluster
+	recovery         uint64     // disaster recovery number at which oldManifestEntry was checked
 	topicDeleted     bool       // whether the topic was deleted during the backup
 }
 
@@ -131,7 +131,8 @@ func (b *backupRun) addToRestorePoint(c *partitionCopyJob) {
 		b.restorePointTopics = slices.Insert(b.restorePointTopics, at, t)
 	}
 	start := min(max(c.logStartOffset, c.newManifestEntry.startOfContiguousRange(c.newManifestEntry.End)), c.newManifestEntry.End)
-	part := Partition{Partition: c.newManifestEntry.Partition, Start: start, End: c.newManifestEntry.End, Compressed: c.newManifestEntry.Compressed, LogAppendTime: c.newManifestEntry.LogAppendTime, Positions: c.newManifestEntry.Positions}
+	part := c.newManifestEntry.withOffsetRange(start, c.newManifestEntry.End)
+	part.Segments, part.Positions = nil, c.newManifestEntry.Positions
 	for i := range part.Positions {
 		part.Positions[i].Offset = max(part.Positions[i].Offset, start)
 	}
@@ -141,13 +142,19 @@ func (b *backupRun) addToRestorePoint(c *partitionCopyJob) {
 
 // copyNewRecords copies the records of the partition that are not in the backup yet. If retention
 // deletes records during a partition's first copy, the copy starts again at the new log start
-// offset.
+// offset. So does a full copy that has missed a tombstone.
 func (c *partitionCopyJob) copyNewRecords(ctx context.Context) (err error) {
 	for try := 1; ; try++ {
 		if c.newManifestEntry, err = c.attemptCopy(ctx); err == nil {
 			return nil
 		}
 		where := fmt.Sprintf("%s/%d", c.topic.Name, c.oldManifestEntry.Partition)
+		if errors.Is(err, errNeedsFullCopy) && try < copyTriesMax {
+			continue
+		}
+		if errors.Is(err, errNeedsFullCopy) {
+			return fmt.Errorf("backup of %s: %w: all %d attempts failed because tombstones or old records expire faster than the backup copies them; raise the topic's delete.retention.ms or its retention", where, ErrRetired, try)
+		}
 		if errors.Is(err, client.ErrLogRewound) {
 			return fmt.Errorf("backup of %s: %w: a disaster recovery may have removed records that this backup contains; keep this backup and start a new backup in another location (cause: %w)", where, ErrShorter, err)
 		}
@@ -166,40 +173,81 @@ func (c *partitionCopyJob) copyNewRecords(ctx context.Context) (err error) {
 	}
 }
 
-// attemptCopy makes one attempt to copy the partition and returns its updated manifest entry.
+// attemptCopy makes one attempt to copy the partition and returns its updated manifest entry. It
+// always starts by continuing the existing copy, because that detects whether the cluster has lost
+// records.
 func (c *partitionCopyJob) attemptCopy(ctx context.Context) (Partition, error) {
-	part := *c.oldManifestEntry
-	r, err := c.openReader(ctx)
+	part, err := c.extend(ctx, *c.oldManifestEntry)
+	if !errors.Is(err, errNeedsFullCopy) || len(c.oldManifestEntry.Segments) == 0 {
+		return part, err
+	}
+	part, err = c.extend(ctx, c.oldManifestEntry.nextGeneration())
+	if errors.Is(err, client.OffsetOutOfRange) { // retention has overtaken the new copy
+		err = errNeedsFullCopy
+	}
+	return part, err
+}
+
+// extend copies the records after part, and returns part with the new segments.
+func (c *partitionCopyJob) extend(ctx context.Context, part Partition) (Partition, error) {
+	r, err := c.openReader(ctx, &part)
 	if err != nil {
 		return part, err
 	}
 	defer r.Close()
-	if c.backupRun.hasRestorePoints {
-		r.SkipTruncated(func(int64, int64) {}) // retention may leave gaps between restore points
+	destination := c.backupRun.destination
+	w := newPartitionWriter(destination, c.topic.ID, part.Partition, destination.segmentSuffix)
+	if part.Generation > 0 {
+		w.fileSuffix = destination.recopySuffix
 	}
-	w := newPartitionWriter(c.backupRun.destination, c.topic.ID, part.Partition)
-	if err := c.copyBatches(ctx, r, w); err != nil {
-		return part, errors.Join(err, w.removeWrittenSegments(ctx))
+	if c.backupRun.hasRestorePoints { // retention may delete records between restore points
+		r.SkipTruncated(func(_, next int64) { w.nextOffset = next })
 	}
-	if part.Start == startOffsetNotCopied || len(part.Segments) == 0 {
-		part.Start = r.Offset()
-		if len(w.finishedSegments) > 0 {
-			part.Start = w.finishedSegments[0].Start
+	watcher := newCompactionWatcher(c.topic, &part)
+	err = c.copyBatches(ctx, r, w, watcher)
+	if part.Generation == c.oldManifestEntry.Generation {
+		c.recovery = r.Recovery()
+	} else if err == nil && r.Recovery() != c.recovery { // the old copy must be checked again
+		err = errNeedsFullCopy
+	}
+	if err != nil {
+		removeErr := w.removeWrittenSegments(ctx)
+		if removeErr != nil && errors.Is(err, errNeedsFullCopy) {
+			return part, removeErr
 		}
+		return part, errors.Join(err, removeErr)
 	}
 	c.logStartOffset, _ = r.Bounds()
-	part.End, part.Compressed, part.Recovery = r.Offset(), part.Compressed || w.hasCompressedBatch, r.Recovery()
-	part.LogAppendTime = part.LogAppendTime || w.hasLogAppendTime
-	part.Segments = append(part.Segments[:len(part.Segments):len(part.Segments)], w.finishedSegments...)
+	part.Recovery = r.Recovery()
+	part.addSegments(w, watcher.horizon)
+	if watcher.isFullCopy && c.topic.Compacting {
+		part.FullCopyBytes = part.Bytes()
+	}
 	return part, nil
 }
 
-// openReader returns a Reader that starts after the records that are already in the backup.
-func (c *partitionCopyJob) openReader(ctx context.Context) (*client.Reader, error) {
+// addSegments adds the finished segments of w to p. horizon is the highest compaction horizon that
+// the cluster reported while they were copied.
+func (p *Partition) addSegments(w *partitionWriter, horizon int64) {
+	if len(p.Segments) == 0 {
+		p.Start = w.nextOffset
+		if len(w.finishedSegments) > 0 {
+			p.Start = w.finishedSegments[0].Start
+		}
+	}
+	p.End, p.Compressed, p.LogAppendTime = w.nextOffset, p.Compressed || w.hasCompressedBatch, p.LogAppendTime || w.hasLogAppendTime
+	p.Segments = append(slices.Clip(p.Segments), w.finishedSegments...)
+	if gaps := p.countGaps(p.Start, p.End); gaps > p.Gaps {
+		p.Gaps, p.Horizon = gaps, max(p.Horizon, min(horizon, p.End))
+	}
+}
+
+// openReader returns a Reader that starts after the records of part.
+func (c *partitionCopyJob) openReader(ctx context.Context, part *Partition) (*client.Reader, error) {
 	timeout := c.backupRun.options.Timeout
-	cfg := client.ReadConfig{Partition: c.oldManifestEntry.Partition, To: client.End(), RetryTimeout: timeout, Compressed: true, LogTimes: true}
-	if c.oldManifestEntry.Start != startOffsetNotCopied {
-		cfg.From, cfg.Recovery = client.Offset(c.oldManifestEntry.End), &c.oldManifestEntry.Recovery
+	cfg := client.ReadConfig{Partition: part.Partition, To: client.End(), RetryTimeout: timeout, Compressed: true, LogTimes: true}
+	if part.Start != startOffsetNotCopied {
+		cfg.From, cfg.Recovery = client.Offset(part.End), new(part.Recovery)
 	}
 	callCtx, cancel := withTimeout(ctx, timeout)
 	defer cancel()
@@ -213,26 +261,27 @@ func (c *partitionCopyJob) openReader(ctx context.Context) (*client.Reader, erro
 	return r, nil
 }
 
-// copyBatches writes all remaining batches of r to w.
-func (c *partitionCopyJob) copyBatches(ctx context.Context, r *client.Reader, w *partitionWriter) error {
+// copyBatches writes all remaining batches of r to w. If the read ends in a gap, w ends before that
+// gap.
+func (c *partitionCopyJob) copyBatches(ctx context.Context, r *client.Reader, w *partitionWriter, watcher *compactionWatcher) error {
 	for {
 		batch, err := r.NextBatch(ctx)
-		if errors.Is(err, io.EOF) {
+		isAtEnd := errors.Is(err, io.EOF)
+		if err != nil && !isAtEnd {
+			return err
+		}
+		w.nextOffset = max(w.nextOffset, r.StartOffset())
+		if err := watcher.observe(r.Compaction(), w.nextOffset); err != nil {
+			return err
+		}
+		if isAtEnd {
 			return w.finish()
 		}
+		batch, info, err := trimBatch(batch, w.nextOffset, math.MaxInt64)
+		if err == nil && batch != nil {
+			err = w.appendBatch(ctx, batch, info)
+		}
 		if err != nil {
-			return err
-		}
-		info, err := recordbatch.ParseHeader(batch)
-		if err != nil {
-			return err
-		}
-		if start, _ := r.Bounds(); info.BaseOffset < start {
-			if batch, info, err = trimBatch(batch, start, math.MaxInt64); err != nil {
-				return err
-			}
-		}
-		if err := w.appendBatch(ctx, batch, info); err != nil {
 			return err
 		}
 		c.backupRun.progress.addRecordsAndBytes(int64(info.Count), int64(len(batch)))
@@ -241,8 +290,12 @@ func (c *partitionCopyJob) copyBatches(ctx context.Context, r *client.Reader, w 
 
 func (b *backupRun) countAddedRecords(topic uint64, before, after *Partition) {
 	a := b.result.Added[topic]
-	for _, s := range after.Segments[len(before.Segments):] {
-		a.Records += s.End - s.Start
+	added := after.Segments
+	if after.Generation == before.Generation {
+		added = added[len(before.Segments):]
+	}
+	for _, s := range added {
+		a.Records += s.End - s.Start - s.Gaps
 		a.Bytes += s.Bytes
 	}
 	b.result.Added[topic] = a

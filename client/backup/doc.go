@@ -20,10 +20,10 @@
 //	topic-7/00003-00000000000000001200-1a2b3c4d.batches  the same, with a suffix unique to a run
 //	unfinished                                           marks a first backup in progress
 //
-// A segment file is a sequence of Kafka record batches (format 2) with contiguous offsets, as
-// stored in the partition. The leader epoch field of each batch holds the time, in seconds, at
-// which the batch was stored. A batch's CRC covers neither that field nor the base offset, so the
-// manifest holds a SHA-256 checksum of each segment, as well as one of itself.
+// A segment file is a sequence of Kafka record batches (format 2) in offset order, as stored in
+// the partition. The leader epoch field of each batch holds the time, in seconds, at which the
+// batch was stored. A batch's CRC covers neither that field nor the base offset, so the manifest
+// holds a SHA-256 checksum of each segment, as well as one of itself.
 //
 // The manifest is replaced atomically, and a location without a manifest contains no backup. An
 // interrupted backup is therefore never mistaken for a complete one, and the previous backup stays
@@ -50,6 +50,20 @@
 // A Place needs no lock. Concurrent backups use unique file names and do not delete each other's
 // files. If the Place implements [Swapper], only one of them succeeds in replacing the manifest.
 //
+// # Compacted topics
+//
+// A segment's offset range includes the gaps before and inside its batches, and the manifest counts
+// those offsets. Compaction therefore never looks like retention, which skips offsets between
+// segments. A copy reads to the end of the partition, and the cluster moves that end up to the
+// compaction horizon, so the copy holds every key.
+//
+// If a tombstone expires before it is copied, extending the copy would keep the deleted key's old
+// value. Backup then copies the partition again as a new generation. It also does so when
+// increments have doubled a generation's size. Each restore point names its generation, and earlier
+// generations stay for as long as a restore point needs them.
+//
+// A copy that stops before its horizon may lack a key, so a point-in-time restore never ends there.
+//
 // # Restoring
 //
 // Restore preserves the keys, values, headers, timestamps and offsets of records. It appends them
@@ -57,6 +71,10 @@
 // duplicates. It merges small uncompressed batches to reduce the number of Raft entries. If a
 // record is acknowledged at a different offset than it has in the backup, another client is writing
 // to the topic, and Restore fails with [ErrForeign].
+//
+// A topic with gaps is appended with client.ProducerConfig.KeepOffsets, and is then read back to
+// check that the gaps are empty. Every topic is created with compaction off. Restore turns it on at
+// the end if Topic.Compacting is set.
 //
 // The topic's timestamp settings do not apply to restored records; see
 // client.ProducerConfig.KeepTimestamps.

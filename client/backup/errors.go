@@ -20,7 +20,8 @@ var (
 	ErrShorter = errors.New("the cluster has lost records")
 	// ErrChanged means that another process changed the backup while this backup was running.
 	ErrChanged = errors.New("another backup was written to the same location concurrently")
-	// ErrRetired means that retention deleted records before they were backed up.
+	// ErrRetired means that retention deleted records, or tombstones expired, before they were
+	// backed up.
 	ErrRetired = errors.New("retention deleted records before they were backed up")
 )
 
@@ -37,13 +38,16 @@ var (
 // Errors returned by [Restore].
 var (
 	// ErrOffsets means that the original offsets cannot be preserved, typically because a partition
-	// starts above offset 0 and the cluster version does not support that. See
+	// starts above offset 0 or has gaps, and the cluster version does not support that. See
 	// RestoreOptions.Renumber.
 	ErrOffsets = errors.New("the records cannot be restored at their original offsets")
 	// ErrForeign means that a target topic contains records that did not come from the backup.
 	ErrForeign = errors.New("the topic contains records that are not from the backup")
 	// ErrTooEarly means that RestoreOptions.Until is before the oldest record of the selected topics.
 	ErrTooEarly = errors.New("the backup has no records from before the requested time")
+	// ErrCompacted means that compaction removed records of a topic's state at RestoreOptions.Until
+	// before they were backed up, and the backup has no earlier restore point.
+	ErrCompacted = errors.New("compaction removed records that are needed for the requested time")
 )
 
 // occupiedLocationError reports a location that contains files but no manifest. It matches both

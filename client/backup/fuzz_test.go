@@ -8,8 +8,10 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -24,7 +26,7 @@ func exampleManifest() *Manifest {
 	at := time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC)
 	m := &Manifest{Format: formatName, ID: sum[:32], Cluster: "6f1b0a52-6f0d-4d5e-9d6c-000000000001", Began: at, Ended: at, Topics: []Topic{
 		{Name: "a", ID: 1, Replicas: 3, RetentionMillis: 1000, Settings: map[string]string{"segment.ms": "1000", "cleanup.policy": "delete"}, Partitions: []Partition{
-			{Start: 7, End: 9, Segments: []Segment{{segmentName(1, 0, 7, ""), 7, 8, 70, sum}, {segmentName(1, 0, 8, ""), 8, 9, 80, sum}}},
+			{Start: 7, End: 9, Segments: []Segment{{segmentName(1, 0, 7, ""), 7, 8, 70, sum, 0}, {segmentName(1, 0, 8, ""), 8, 9, 80, sum, 0}}},
 			{Partition: 1, Start: 5, End: 5, Segments: []Segment{}, Compressed: true}}},
 		{Name: "b", ID: 9, Replicas: 1, RetentionBytes: 5, Partitions: []Partition{{Segments: []Segment{}}}},
 	}}
@@ -36,7 +38,7 @@ func exampleManifest() *Manifest {
 func manifestWithRestorePoints() *Manifest {
 	m := exampleManifest()
 	p := &m.Topics[0].Partitions[0]
-	p.Segments[1] = Segment{segmentName(1, 0, 20, "0123abcd"), 20, 25, 80, p.Segments[0].SHA256}
+	p.Segments[1] = Segment{segmentName(1, 0, 20, "0123abcd"), 20, 25, 80, p.Segments[0].SHA256, 0}
 	p.End = 30
 	was := m.Topics[0]
 	was.Partitions = []Partition{{Start: 21, End: 24, Positions: []Position{{Group: "g", Offset: 22}}}}
@@ -44,6 +46,18 @@ func manifestWithRestorePoints() *Manifest {
 		Users: []User{{Name: "u", Keys: []Keys{{"SCRAM-SHA-256", []byte("salt"), 4096, []byte("stored"), []byte("server")}}, Quota: &Quota{AppendBytes: 5}}},
 		Rules: []Rule{{Principal: "User:u", Operation: "read", Kind: "topic", Name: "a", Prefixed: true}}}}}
 	m.Unused = []Unused{{File: segmentName(1, 0, 5, ""), Since: m.Began}}
+	m.Version = m.requiredFormatVersion()
+	return m
+}
+
+// manifestWithGenerations returns an example manifest whose restore point refers to an earlier
+// generation of a compacted partition.
+func manifestWithGenerations() *Manifest {
+	m := manifestWithRestorePoints()
+	p := &m.Topics[0].Partitions[0]
+	segment := Segment{File: segmentName(1, 0, 0, "89abcdef"), End: 40, Bytes: 90, SHA256: p.Segments[0].SHA256, Gaps: 37}
+	*p = Partition{End: 40, Segments: []Segment{segment}, Gaps: 37, Horizon: 35, Generation: 2, FullCopyBytes: 90, EarlierGenerations: []Partition{*p}}
+	m.Topics[0].Compacting = true
 	m.Version = m.requiredFormatVersion()
 	return m
 }
@@ -67,6 +81,11 @@ func FuzzManifest(f *testing.F) {
 	}
 	f.Add(points, false)
 	f.Add(points, true)
+	generations, err := manifestWithGenerations().encode()
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Add(generations, true)
 	f.Add(bytes.Replace(b, []byte("topic-1/"), []byte("../../topic-1/"), 1), true)
 	f.Add([]byte(`{"format":"multiraftd-backup","version":1,"topics":[{},{}]}`), false)
 	f.Add([]byte(`{"format":"multiraftd-backup","version":2}`), false)
@@ -116,7 +135,11 @@ func checkManifestNames(t *testing.T, m *Manifest) {
 			t.Errorf("topic %q", topic.Name)
 		}
 		for j := range topic.Partitions {
-			for _, s := range topic.Partitions[j].Segments {
+			var segments []Segment
+			for _, g := range topic.Partitions[j].generations() {
+				segments = append(segments, g.Segments...)
+			}
+			for _, s := range segments {
 				begin := strings.TrimSuffix(segmentName(topic.ID, topic.Partitions[j].Partition, s.Start, ""), segmentExtension)
 				if !strings.HasPrefix(s.File, begin) || !filepath.IsLocal(s.File) || filepath.Clean(s.File) != s.File || !segmentPattern.MatchString(s.File) {
 					t.Errorf("%q is opened, where it should begin with %q", s.File, begin)
@@ -184,6 +207,74 @@ func FuzzSegment(f *testing.F) {
 	})
 }
 
+// FuzzSegmentWithGaps checks that an accepted segment has ascending offsets within its range, and
+// exactly the expected number of records. Trimming a batch must not change offsets.
+func FuzzSegmentWithGaps(f *testing.F) {
+	var two []byte
+	for _, offsets := range [][2]int64{{7, 9}, {20, 21}} {
+		var err error
+		if two, err = recordbatch.EncodeWithOffsets(two, recordbatch.None, []recordbatch.Record{{Offset: offsets[0]}, {Offset: offsets[1]}}); err != nil {
+			f.Fatal(err)
+		}
+	}
+	f.Add(two, int64(5), int64(22), int64(13), int64(8))
+	f.Add(two, int64(5), int64(22), int64(14), int64(0))
+	f.Add(two, int64(8), int64(math.MaxInt64), int64(math.MaxInt64), int64(21))
+	f.Fuzz(func(t *testing.T, file []byte, start, end, gaps, trimAt int64) {
+		if start < 0 { // the manifest's validation rejects this
+			return
+		}
+		file = fixBatchChecksums(file)
+		d := segmentDecoder{segmentInput: bufio.NewReaderSize(bytes.NewReader(file), 4096), fileName: "x", bytesRemaining: int64(len(file)), nextOffset: start, endOffset: end, gapsRemaining: gaps}
+		for next, count := start, int64(0); ; {
+			b, info, err := d.nextBatch()
+			if errors.Is(err, io.EOF) && (next != end || count != end-start-gaps) {
+				t.Errorf("accepted %d records up to offset %d", count, next)
+			}
+			if errors.Is(err, io.EOF) || errors.Is(err, ErrDamaged) {
+				return
+			}
+			if err != nil || info.BaseOffset < next || info.EndOffset() <= info.BaseOffset || info.EndOffset() > end {
+				t.Fatalf("batch %+v after offset %d: %v", info, next, err)
+			}
+			next, count = info.EndOffset(), count+int64(info.Count)
+			if info.Compression == 0 { // recordbatch's FuzzInflate covers decompression
+				checkTrimKeepsOffsets(t, b, trimAt)
+			}
+		}
+	})
+}
+
+func checkTrimKeepsOffsets(t *testing.T, batch []byte, start int64) {
+	records, err := decodeBatch(batch)
+	if err != nil {
+		return // verification rejects a malformed batch
+	}
+	want := slices.DeleteFunc(records, func(r recordbatch.Record) bool { return r.Offset < start })
+	var got []recordbatch.Record
+	if batch, _, err = trimBatch(batch, start, math.MaxInt64); batch != nil {
+		got, err = decodeBatch(batch)
+	}
+	if err != nil || !slices.EqualFunc(got, want, func(a, b recordbatch.Record) bool { return a.Offset == b.Offset && sameRecord(&a, &b) }) {
+		t.Errorf("trimmed at offset %d: %+v, %v; want %+v", start, got, err, want)
+	}
+}
+
+// fixBatchChecksums fixes the checksum of each batch in file that has a valid header.
+func fixBatchChecksums(file []byte) []byte {
+	file = bytes.Clone(file)
+	for rest := file; ; {
+		size, ok := recordbatch.Size(rest)
+		if !ok {
+			return file
+		}
+		if info, err := recordbatch.ParseStoredHeader(rest[:size]); err == nil {
+			recordbatch.SetProducer(rest[:size], recordbatch.Producer{ID: info.ProducerID, Epoch: info.Epoch, Sequence: info.BaseSequence})
+		}
+		rest = rest[size:]
+	}
+}
+
 // fixBatchHeaders fixes the base offset and checksum of each batch in file that has a valid header.
 func fixBatchHeaders(file []byte, next int64) []byte {
 	file = bytes.Clone(file)
@@ -224,7 +315,7 @@ func FuzzFolder(f *testing.F) {
 			sum = sha256Hex(segment)
 		}
 		name := segmentName(9, 0, start, "")
-		m.Topics[0].Partitions[0] = Partition{Start: start, End: end, Segments: []Segment{{name, start, end, size, sum}}}
+		m.Topics[0].Partitions[0] = Partition{Start: start, End: end, Segments: []Segment{{name, start, end, size, sum, 0}}}
 		b, err := m.encode()
 		if err != nil {
 			t.Fatal(err)

@@ -30,8 +30,8 @@ const (
 	//   - 4: restore points, users and ACLs
 	//   - 5: disaster recovery numbers, and random suffixes on segment file names in backups
 	//     without restore points
-	//   - 6: batches of the timestamp type LogAppendTime, ACLs for CIDR ranges, and the setting that
-	//     requires authentication
+	//   - 6: batches of the timestamp type LogAppendTime, ACLs for CIDR ranges, the setting that
+	//     requires authentication, compacted topics, and gaps between offsets
 	formatVersion = 6
 
 	topicDirPrefix     = "topic-"
@@ -81,6 +81,9 @@ type Topic struct {
 	// Settings holds the Kafka topic configs that were set explicitly, by name. Format version 1
 	// has none.
 	Settings map[string]string `json:"settings,omitempty"`
+	// Compacting reports whether the cluster was compacting the topic. It is false in format
+	// versions below 6, whatever the cleanup policy.
+	Compacting bool `json:"compacting,omitempty"`
 	// Partitions is indexed by partition number.
 	Partitions []Partition `json:"partitions"`
 }
@@ -101,6 +104,19 @@ type Partition struct {
 	// Recovery is the number of the cluster's latest disaster recovery when the partition was last
 	// copied. It is 0 if the cluster had never been recovered, and in format versions below 5.
 	Recovery uint64 `json:"recovery,omitempty"`
+	// Gaps is the number of offsets in the range that have no record. In a restore point that
+	// starts inside a segment, it is a lower bound.
+	Gaps int64 `json:"gaps,omitempty"`
+	// Horizon is the lowest offset at which a point-in-time restore may end. Compaction has removed
+	// records in favor of later ones up to that offset.
+	Horizon int64 `json:"horizon,omitempty"`
+	// Generation counts how often the partition was copied again from its start, which compaction
+	// makes necessary. Segments holds the latest full copy and the records that were added to it.
+	Generation int64 `json:"generation,omitempty"`
+	// FullCopyBytes is the size of that full copy. It is 0 unless the topic was being compacted.
+	FullCopyBytes int64 `json:"full_copy_bytes,omitempty"`
+	// EarlierGenerations holds the replaced copies that restore points still need, oldest first.
+	EarlierGenerations []Partition `json:"earlier_generations,omitempty"`
 }
 
 // Position is the committed offset of one consumer group in one partition.
@@ -113,16 +129,19 @@ type Position struct {
 	Metadata string `json:"metadata,omitempty"`
 }
 
-// Segment describes one file of record batches, which holds the offsets [Start, End).
+// Segment describes one file of record batches, which holds the offsets [Start, End). The last of
+// those offsets always has a record.
 type Segment struct {
 	// File is the file's path within the backup, derived from the topic ID, the partition and
-	// Start. If the backup has restore points or is in an object store, the name also has a random
-	// suffix of eight hexadecimal digits.
+	// Start. If the backup has restore points or is in an object store, or the partition is past
+	// its first generation, the name also has a random suffix of eight hexadecimal digits.
 	File   string `json:"file"`
 	Start  int64  `json:"start_offset"`
 	End    int64  `json:"end_offset"`
 	Bytes  int64  `json:"bytes"`
 	SHA256 string `json:"sha256"`
+	// Gaps is the number of offsets in the range that have no record.
+	Gaps int64 `json:"gaps,omitempty"`
 }
 
 // requiredFormatVersion returns the lowest format version that can represent m.
@@ -130,7 +149,7 @@ func (m *Manifest) requiredFormatVersion() int {
 	if slices.ContainsFunc(m.Topics, func(t Topic) bool { return t.needsFormatVersion6() }) {
 		return 6
 	}
-	if m.Access.needsFormatVersion6() || slices.ContainsFunc(m.Points, func(p Point) bool { return p.Access.needsFormatVersion6() }) {
+	if m.Access.needsFormatVersion6() || slices.ContainsFunc(m.Points, func(p Point) bool { return p.needsFormatVersion6() }) {
 		return 6
 	}
 	if slices.ContainsFunc(m.Topics, func(t Topic) bool { return t.needsFormatVersion5(len(m.Points) > 0) }) {
@@ -158,7 +177,7 @@ func (m *Manifest) requiredFormatVersion() int {
 }
 
 func (t *Topic) needsFormatVersion6() bool {
-	return slices.ContainsFunc(t.Partitions, func(p Partition) bool { return p.LogAppendTime })
+	return t.hasCompactionFields() || slices.ContainsFunc(t.Partitions, func(p Partition) bool { return p.LogAppendTime })
 }
 
 func (t *Topic) needsFormatVersion5(hasRestorePoints bool) bool {
@@ -170,10 +189,11 @@ func (t *Topic) needsFormatVersion5(hasRestorePoints bool) bool {
 	})
 }
 
-// Records returns the number of records in the partition's offset range.
-func (p *Partition) Records() int64 { return p.End - p.Start }
+// Records returns the number of records in the partition's offset range. The result is an upper
+// bound if Gaps is a lower bound.
+func (p *Partition) Records() int64 { return p.End - p.Start - p.Gaps }
 
-// Bytes returns the total size of the partition's segments.
+// Bytes returns the total size of the partition's segments, without earlier generations.
 func (p *Partition) Bytes() (n int64) {
 	for i := range p.Segments {
 		n += p.Segments[i].Bytes
@@ -305,7 +325,7 @@ func (m *Manifest) validate() error {
 		return corruptBackupError(manifestName, "cluster_id %.80q is not a valid cluster ID", m.Cluster)
 	}
 	points := len(m.Points) > 0
-	if err := checkTopics(m.Topics, points, func(p *Partition, t *Topic) error { return p.validate(t, points) }); err != nil {
+	if err := checkTopics(m.Topics, points, func(p *Partition, t *Topic) error { return p.validateGenerations(t, points) }); err != nil {
 		return err
 	}
 	if err := m.Access.validate(); err != nil {
@@ -355,8 +375,9 @@ func (t *Topic) validate(check func(*Partition, *Topic) error) error {
 	return nil
 }
 
-// validate checks that the partition's segments are valid and have contiguous offsets. A backup
-// with restore points may have gaps, because retention may have deleted records between two runs.
+// validate checks that the partition's segments are valid and have contiguous offset ranges. A
+// backup with restore points may skip offsets, because retention may have deleted records between
+// two runs.
 func (p *Partition) validate(t *Topic, hasRestorePoints bool) error {
 	next := p.Start
 	for i := range p.Segments {
@@ -369,6 +390,9 @@ func (p *Partition) validate(t *Topic, hasRestorePoints bool) error {
 		}
 		if s.Bytes < 1 || !sha256Pattern.MatchString(s.SHA256) {
 			return corruptBackupError(manifestName, "partition %s/%d: the segment at offset %d has an invalid size (%d bytes) or sha256 (%.80q)", t.Name, p.Partition, s.Start, s.Bytes, s.SHA256)
+		}
+		if s.Gaps < 0 || s.Gaps >= s.End-s.Start {
+			return corruptBackupError(manifestName, "partition %s/%d: the segment with the offsets %d to %d cannot have %d offsets without a record", t.Name, p.Partition, s.Start, s.End, s.Gaps)
 		}
 		next = s.End
 	}

@@ -84,7 +84,8 @@ func (b *backupRun) mergeTrailingSegments(ctx context.Context, t *Topic, p *Part
 	last.Segments = p.Segments[len(p.Segments)-countSegmentsToMerge(p.Segments):]
 	last.Start, last.End = last.Segments[0].Start, last.Segments[len(last.Segments)-1].End
 	src := &partitionReader{backupLocation: b.destination.Place, topic: t, partition: &last, progress: &Progress{}, nextOffset: last.Start}
-	w := newPartitionWriter(b.destination, t.ID, p.Partition)
+	w := newPartitionWriter(b.destination, t.ID, p.Partition, b.destination.segmentSuffix)
+	w.nextOffset = last.Start
 	for {
 		batch, info, err := src.nextBatch(ctx)
 		if errors.Is(err, io.EOF) {

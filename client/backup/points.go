@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -21,6 +22,10 @@ func (p *Point) Records() (n int64) {
 		n += p.Topics[i].Records()
 	}
 	return n
+}
+
+func (p *Point) needsFormatVersion6() bool {
+	return p.Access.needsFormatVersion6() || slices.ContainsFunc(p.Topics, func(t Topic) bool { return t.hasCompactionFields() })
 }
 
 // Unused is a file that no restore point needs. The first backup that runs at least a day after
@@ -58,11 +63,14 @@ func (m *Manifest) checkRestorePointPartition(p *Partition, t *Topic) error {
 	if !ok || int(p.Partition) >= len(of.Partitions) {
 		return corruptBackupError(manifestName, "a restore point refers to partition %s/%d, which is not in the backup", t.Name, p.Partition)
 	}
-	all := &of.Partitions[p.Partition]
+	all := of.Partitions[p.Partition].generation(p.Generation)
+	if all == nil || len(p.EarlierGenerations) > 0 {
+		return corruptBackupError(manifestName, "partition %s/%d: a restore point must refer to one generation that is in the backup, but refers to generation %d", t.Name, p.Partition, p.Generation)
+	}
 	if p.Start < 0 || p.End < p.Start || p.Start < p.End && (p.End > all.End || all.startOfContiguousRange(p.End) > p.Start) || len(p.Segments) > 0 {
 		return corruptBackupError(manifestName, "partition %s/%d: a restore point needs offsets %d to %d, but some of those records are not in the backup", t.Name, p.Partition, p.Start, p.End)
 	}
-	return p.checkCommittedOffsets(t)
+	return cmp.Or(p.checkCompactionFields(t), p.checkCommittedOffsets(t))
 }
 
 // startOfContiguousRange returns the lowest offset from which the backup has every record up to end
@@ -84,9 +92,10 @@ func (p *Partition) startOfContiguousRange(end int64) int64 {
 // withOffsetRange returns p restricted to the offsets [start, end), with the segments that overlap
 // that range.
 func (p *Partition) withOffsetRange(start, end int64) Partition {
-	part := Partition{Partition: p.Partition, Start: start, End: end, Segments: []Segment{}, Compressed: p.Compressed, LogAppendTime: p.LogAppendTime}
+	part := Partition{Partition: p.Partition, Start: start, End: end, Segments: []Segment{}, Compressed: p.Compressed, LogAppendTime: p.LogAppendTime,
+		Gaps: p.countGaps(start, end), Horizon: min(p.Horizon, end), Generation: p.Generation}
 	for _, s := range p.Segments {
-		if s.End > start && s.Start < end {
+		if max(s.Start, start) < min(s.End, end) {
 			part.Segments = append(part.Segments, s)
 		}
 	}
@@ -103,8 +112,8 @@ func (m *Manifest) At(p *Point) *Manifest {
 		of, _ := m.topicByID(t.ID) // validation has ensured that the topic exists
 		for j := range t.Partitions {
 			was := &t.Partitions[j]
-			part := of.Partitions[j].withOffsetRange(was.Start, was.End)
-			part.Positions = was.Positions
+			part := of.Partitions[j].generation(was.Generation).withOffsetRange(was.Start, was.End)
+			part.Positions, part.Gaps, part.Horizon = was.Positions, was.Gaps, was.Horizon
 			*was = part
 		}
 	}
@@ -145,44 +154,62 @@ func (m *Manifest) convertToFirstRestorePoint(old *Manifest) {
 	m.Points = []Point{{Began: old.Began, Ended: old.Ended, Topics: topics, Access: old.Access}}
 }
 
+// generationID identifies one generation of a partition.
+type generationID struct {
+	topicPartition
+	generation int64
+}
+
 // pruneSegments moves the segments that no restore point needs to m.Unused.
 func (m *Manifest) pruneSegments() {
-	needed := map[topicPartition]int64{} // lowest start offset in any restore point
+	neededTopics := map[uint64]bool{}
+	neededFrom := map[generationID]int64{} // lowest start offset in any restore point
 	for _, p := range m.Points {
 		for i := range p.Topics {
+			neededTopics[p.Topics[i].ID] = true
 			for _, part := range p.Topics[i].Partitions {
-				at := topicPartition{p.Topics[i].ID, part.Partition}
-				if first, ok := needed[at]; !ok || part.Start < first {
-					needed[at] = part.Start
+				at := generationID{topicPartition{p.Topics[i].ID, part.Partition}, part.Generation}
+				if first, ok := neededFrom[at]; !ok || part.Start < first {
+					neededFrom[at] = part.Start
 				}
 			}
 		}
 	}
-	m.Topics = slices.DeleteFunc(m.Topics, func(t Topic) bool {
-		_, ok := needed[topicPartition{t.ID, 0}]
-		if !ok {
-			for i := range t.Partitions {
-				m.markSegmentsUnused(t.Partitions[i].Segments)
-			}
-		}
-		return !ok
-	})
 	for i := range m.Topics {
-		for j := range m.Topics[i].Partitions {
-			p := &m.Topics[i].Partitions[j]
-			first := needed[topicPartition{m.Topics[i].ID, p.Partition}]
-			keep := slices.IndexFunc(p.Segments, func(s Segment) bool { return s.End > first })
-			if keep < 0 {
-				keep = len(p.Segments)
+		t := &m.Topics[i]
+		for j := range t.Partitions {
+			p := &t.Partitions[j]
+			p.EarlierGenerations = slices.Clone(p.EarlierGenerations) // shared with the old manifest
+			var kept []Partition
+			for _, g := range p.generations() {
+				first, ok := neededFrom[generationID{topicPartition{t.ID, p.Partition}, g.Generation}]
+				if !ok && (g != p || !neededTopics[t.ID]) {
+					m.markSegmentsUnused(g.Segments)
+					continue
+				}
+				if m.pruneSegmentsBefore(g, first); g != p {
+					kept = append(kept, *g)
+				}
 			}
-			m.markSegmentsUnused(p.Segments[:keep])
-			if p.Segments = p.Segments[keep:]; len(p.Segments) > 0 {
-				p.Start = p.Segments[0].Start
-			} else {
-				p.Start = p.End
-			}
+			p.EarlierGenerations = kept
 		}
 	}
+	m.Topics = slices.DeleteFunc(m.Topics, func(t Topic) bool { return !neededTopics[t.ID] })
+}
+
+// pruneSegmentsBefore moves the segments of p that end at or before offset to m.Unused.
+func (m *Manifest) pruneSegmentsBefore(p *Partition, offset int64) {
+	keep := slices.IndexFunc(p.Segments, func(s Segment) bool { return s.End > offset })
+	if keep < 0 {
+		keep = len(p.Segments)
+	}
+	m.markSegmentsUnused(p.Segments[:keep])
+	if p.Segments = p.Segments[keep:]; len(p.Segments) > 0 {
+		p.Start = p.Segments[0].Start
+	} else {
+		p.Start = p.End
+	}
+	p.Gaps = p.countGaps(p.Start, p.End)
 }
 
 func (m *Manifest) markSegmentsUnused(segments []Segment) {

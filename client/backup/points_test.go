@@ -388,7 +388,7 @@ func TestBackupFailsIfPartitionLostRecords(t *testing.T) {
 	m, err := decodeManifest(p.files[manifestName])
 	r.must(err)
 	all := &m.Topics[0].Partitions[0]
-	all.End, all.Segments = 9, append(all.Segments, Segment{segmentName(1, 0, 5, "0123abcd"), 5, 9, 80, all.Segments[0].SHA256})
+	all.End, all.Segments = 9, append(all.Segments, Segment{segmentName(1, 0, 5, "0123abcd"), 5, 9, 80, all.Segments[0].SHA256, 0})
 	p.files[manifestName], err = m.encode()
 	r.must(err)
 	_, err = r.tryBackupWithRestorePoints(p, 3)

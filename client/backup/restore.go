@@ -27,7 +27,7 @@ type RestoreOptions struct {
 	// Place is the backup location. If it is nil, Dir is used.
 	Place Place
 	// Until limits the restore to records that the cluster stored before this time. The zero value
-	// restores the latest backup in full. See also [ErrTooEarly].
+	// restores the latest backup in full. See also [ErrTooEarly] and [ErrCompacted].
 	Until time.Time
 	// Topics lists the topics to restore. The default is all topics in the backup.
 	Topics []string
@@ -37,8 +37,11 @@ type RestoreOptions struct {
 	Replicas uint32
 	// NoSettings omits the Kafka topic configs, for a cluster that rejects them.
 	NoSettings bool
+	// NoCompaction leaves compaction off for the topics that were compacted when they were backed
+	// up. NoSettings implies it.
+	NoCompaction bool
 	// Renumber shifts offsets so that every partition starts at 0, for a cluster that does not
-	// support other start offsets.
+	// support other start offsets. Gaps between offsets remain.
 	Renumber bool
 	// NoConsumers skips restoring the committed offsets of consumer groups.
 	NoConsumers bool
@@ -79,14 +82,14 @@ type Renumbered struct {
 }
 
 // Restore verifies a backup, creates its topics and appends their records. It then restores
-// committed offsets, users and ACLs. Restore creates nothing until it has verified the selected
-// topics and checked that their names are available.
+// committed offsets, compaction, users and ACLs. Restore creates nothing until it has verified the
+// selected topics and checked that their names are available.
 //
 // To resume an interrupted restore, call Restore again with the same options. Repeating a completed
 // restore appends nothing. On failure, the result lists the topics created so far.
 //
-// The error can match [ErrDamaged], [ErrOffsets], [ErrForeign], [ErrTooEarly], [ErrStalled], or a
-// [client.Reason] such as [client.TopicExists].
+// The error can match [ErrDamaged], [ErrOffsets], [ErrForeign], [ErrTooEarly], [ErrCompacted],
+// [ErrStalled], or a [client.Reason] such as [client.TopicExists].
 func Restore(ctx context.Context, c *client.Client, o RestoreOptions) ([]Restored, error) {
 	a, err := openBackup(ctx, resolveBackupLocation(o.Dir, o.Place), o.Progress)
 	if err != nil {
@@ -109,7 +112,7 @@ func (r *restoreRun) selectStateToRestore(ctx context.Context) error {
 		r.manifest = r.manifest.Latest()
 		return nil
 	}
-	view, notes, err := r.manifestAt(ctx, r.options.Until)
+	view, notes, err := r.manifestAt(ctx, r.options.Until, r.options.Topics)
 	if err != nil {
 		return err
 	}
@@ -149,6 +152,10 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 	if len(found.problems) > 0 {
 		return nil, fmt.Errorf("restore: nothing was restored: %w", errors.Join(found.problems...))
 	}
+	fitToRecords(topics, found.contents)
+	if err := r.checkCompactionSupported(ctx, topics); err != nil {
+		return nil, err
+	}
 	ctx, stop := r.progress.startWatchdog(ctx, r.options.Timeout)
 	defer stop()
 	restored, err := r.createTopics(ctx, topics)
@@ -159,6 +166,9 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 		return restored, cancellationCause(ctx, err)
 	}
 	if err := r.restoreCommittedOffsets(ctx, restored); err != nil {
+		return restored, cancellationCause(ctx, err)
+	}
+	if err := r.turnOnCompaction(ctx, restored); err != nil {
 		return restored, cancellationCause(ctx, err)
 	}
 	return restored, cancellationCause(ctx, r.restoreUsersAndACLs(ctx))
@@ -296,8 +306,7 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 		return 0, fmt.Errorf("restore: topic %s: a retention of %d ms exceeds the maximum that the client supports", t.Name, t.RetentionMillis)
 	}
 	topic := client.NewTopic{Name: r.restoredTopicName(t), Partitions: uint32(len(t.Partitions)), Replicas: replicas, Settings: r.topicConfigs(t, replicas),
-		Retention:    client.Retention{Age: time.Duration(t.RetentionMillis) * time.Millisecond, Bytes: t.RetentionBytes},
-		FirstOffsets: r.firstOffsets(t)}
+		Retention: r.retention(t), FirstOffsets: r.firstOffsets(t), Compacting: new(false)}
 	// Ignore whether the partitions have leaders yet; the Producer waits for them.
 	id, _, err := r.client.CreateTopicOf(callCtx, r.createTopicRequestID(t), topic)
 	if err == nil && len(topic.Settings) > 0 {

@@ -21,8 +21,13 @@ type existingRecordChecker struct {
 	renumberingOffsetShift int64
 
 	clusterEndOffset  int64                // the partition's end offset in the cluster
+	recordsBeforeEnd  int64                // number of the backup's records before clusterEndOffset
 	uncomparedRecords []recordbatch.Record // records of the backup that have not been compared yet
 	isLogAppendTime   bool                 // whether their batch has the timestamp type LogAppendTime
+}
+
+func (r *restoreRun) newExistingRecordChecker(topic *Restored, src *partitionReader) *existingRecordChecker {
+	return &existingRecordChecker{restoreRun: r, restoredTopic: topic, partition: src.partition, backupReader: src, renumberingOffsetShift: r.renumberingOffsetShift(src.partition)}
 }
 
 // compareWithBackup reads the partition's existing records from the cluster and compares them with
@@ -48,7 +53,7 @@ func (e *existingRecordChecker) compareWithBackup(ctx context.Context) (rest []r
 		if err != nil {
 			return nil, err
 		}
-		if err := e.compareRecord(ctx, &rec); err != nil {
+		if err := e.compareRecord(ctx, r, &rec); err != nil {
 			return nil, err
 		}
 	}
@@ -56,34 +61,44 @@ func (e *existingRecordChecker) compareWithBackup(ctx context.Context) (rest []r
 	if e.clusterEndOffset+e.renumberingOffsetShift > e.partition.End {
 		return nil, e.mismatchError("the record at offset %d is past the end of the backup", e.clusterEndOffset-1)
 	}
-	// Retention may have deleted some or all of the records that an earlier restore appended.
-	err = e.skipBackupRecords(ctx, e.clusterEndOffset+e.renumberingOffsetShift, e.clusterEndOffset+e.renumberingOffsetShift)
+	err = e.skipBackupRecords(ctx, r, e.clusterEndOffset+e.renumberingOffsetShift, e.clusterEndOffset+e.renumberingOffsetShift)
 	return e.uncomparedRecords, err
 }
 
-func (e *existingRecordChecker) compareRecord(ctx context.Context, rec *client.Record) error {
+func (e *existingRecordChecker) compareRecord(ctx context.Context, r *client.Reader, rec *client.Record) error {
 	at := rec.Offset + e.renumberingOffsetShift
-	if err := e.skipBackupRecords(ctx, at, at+1); err != nil {
+	if err := e.skipBackupRecords(ctx, r, at, at+1); err != nil {
 		return err
 	}
 	if len(e.uncomparedRecords) == 0 {
 		return e.mismatchError("the record at offset %d is past the end of the backup", rec.Offset)
 	}
-	if want := &e.uncomparedRecords[0]; !sameRecord(want, rec) {
+	if want := &e.uncomparedRecords[0]; want.Offset != at || !sameRecord(want, rec) {
 		return e.mismatchError("the record at offset %d differs from the backup", rec.Offset)
 	}
-	e.uncomparedRecords = e.uncomparedRecords[1:]
+	e.uncomparedRecords, e.recordsBeforeEnd = e.uncomparedRecords[1:], e.recordsBeforeEnd+1
 	e.restoreRun.progress.watchdogActivityCount.Add(1)
 	return nil
 }
 
-// skipBackupRecords reads batches from the backup until it has read all offsets below readUpTo. It
-// then discards the records below offset from e.uncomparedRecords.
-func (e *existingRecordChecker) skipBackupRecords(ctx context.Context, offset, readUpTo int64) error {
-	for e.backupReader.nextOffset < readUpTo {
+// skipBackupRecords discards the backup's records below offset, which r has not returned. It reads
+// batches from the backup until it has read all offsets below readUpTo. A record may be absent from
+// the cluster only if retention or compaction can have removed it since an earlier restore.
+func (e *existingRecordChecker) skipBackupRecords(ctx context.Context, r *client.Reader, offset, readUpTo int64) error {
+	removableEnd := max(r.StartOffset(), r.Compaction().GetHorizon())
+	for {
+		for len(e.uncomparedRecords) > 0 && e.uncomparedRecords[0].Offset < offset {
+			if missing := e.uncomparedRecords[0].Offset - e.renumberingOffsetShift; missing >= removableEnd {
+				return e.mismatchError("the partition lacks the backup's record at offset %d, but has later records", missing)
+			}
+			e.uncomparedRecords, e.recordsBeforeEnd = e.uncomparedRecords[1:], e.recordsBeforeEnd+1
+		}
+		if e.backupReader.nextOffset >= readUpTo {
+			return nil
+		}
 		b, info, err := e.backupReader.nextBatch(ctx)
 		if errors.Is(err, io.EOF) {
-			break
+			return nil
 		}
 		if err != nil {
 			return err
@@ -93,10 +108,6 @@ func (e *existingRecordChecker) skipBackupRecords(ctx context.Context, offset, r
 			return err
 		}
 	}
-	for len(e.uncomparedRecords) > 0 && e.uncomparedRecords[0].Offset < offset {
-		e.uncomparedRecords = e.uncomparedRecords[1:]
-	}
-	return nil
 }
 
 func (e *existingRecordChecker) mismatchError(format string, offset int64) error {

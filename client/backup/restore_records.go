@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"sync"
 
 	"github.com/multiraftd/multiraftd/client"
@@ -13,6 +14,10 @@ import (
 
 // mergedBatchBytesMax limits the size of a batch that is merged from smaller ones.
 const mergedBatchBytesMax = 256 << 10
+
+// offsetInUse is the reason with which a node rejects a batch that keeps its offsets, if the
+// partition already extends beyond the batch's base offset.
+const offsetInUse client.Reason = "OFFSET_IN_USE"
 
 // appendMissingRecords appends the records that the restored topics lack, one topic at a time.
 func (r *restoreRun) appendMissingRecords(ctx context.Context, restored []Restored, largestRecordBytes map[uint64]int) error {
@@ -35,7 +40,7 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 	tracker := newAckTracker(topic, r.progress)
 	open, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
-	p, err := r.client.NewProducer(open, topic.As, client.ProducerConfig{DeliveryTimeout: r.options.Timeout, KeepTimestamps: true, OnAck: tracker.onAck})
+	p, err := r.client.NewProducer(open, topic.As, client.ProducerConfig{DeliveryTimeout: r.options.Timeout, KeepTimestamps: true, KeepOffsets: tracker.keepsOffsets, OnAck: tracker.onAck})
 	if err != nil {
 		return err
 	}
@@ -73,7 +78,11 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 			return err
 		}
 	}
-	return errors.Join(tracker.checkAllRecordsAcked(), r.checkEndOffsets(ctx, tracker))
+	err = errors.Join(tracker.checkAllRecordsAcked(), r.checkEndOffsets(ctx, tracker))
+	if err == nil && tracker.keepsOffsets && topic.Records > 0 {
+		err = r.checkGapsAreEmpty(ctx, topic)
+	}
+	return err
 }
 
 // checkEndOffsets checks that no partition extends past the backup. A delayed append from an
@@ -100,17 +109,20 @@ func (r *restoreRun) checkEndOffsets(ctx context.Context, tracker *ackTracker) e
 func (r *restoreRun) restorePartitionRecords(ctx context.Context, p *client.Producer, tracker *ackTracker, topic *Restored, part *Partition) error {
 	src := r.newPartitionReader(topic.Topic, part)
 	err := func() error {
-		shift := r.renumberingOffsetShift(part)
-		e := &existingRecordChecker{restoreRun: r, restoredTopic: topic, partition: part, backupReader: src, renumberingOffsetShift: shift}
+		e := r.newExistingRecordChecker(topic, src)
 		rest, err := e.compareWithBackup(ctx)
 		if err != nil {
 			return err
 		}
-		tracker.startPartition(part.Partition, e.clusterEndOffset, shift)
+		tracker.startPartition(e)
 		// RecordBytesMax reflects the topic's max.message.bytes. Half of it leaves space for the
 		// timestamp and offset deltas, which grow when batches are merged.
 		merger := &batchMerger{bytesMax: min(mergedBatchBytesMax, p.RecordBytesMax()/2), emitMergedBatch: func(b []byte) error {
-			b, err := toStandardSnappy(b)
+			info, err := recordbatch.ParseStoredHeader(b)
+			if err == nil {
+				recordbatch.SetBase(b, info.BaseOffset-e.renumberingOffsetShift, info.LeaderEpoch)
+				b, err = toStandardSnappy(b)
+			}
 			if err == nil {
 				_, err = p.AppendBatch(ctx, int(part.Partition), b)
 			}
@@ -127,8 +139,13 @@ func (r *restoreRun) restorePartitionRecords(ctx context.Context, p *client.Prod
 		}
 		return merger.mergeAll(ctx, src)
 	}()
+	return closePartitionReader(src, err)
+}
+
+// closePartitionReader closes src, and returns err with the partition number added.
+func closePartitionReader(src *partitionReader, err error) error {
 	if err != nil {
-		return fmt.Errorf("partition %d: %w", part.Partition, errors.Join(err, src.close()))
+		return fmt.Errorf("partition %d: %w", src.partition.Partition, errors.Join(err, src.close()))
 	}
 	return src.close()
 }
@@ -140,6 +157,7 @@ type batchMerger struct {
 	emitMergedBatch func(batch []byte) error
 	pendingBatches  [][]byte
 	pendingBytes    int
+	pendingStart    int64 // base offset of the first pending batch
 }
 
 func (merger *batchMerger) mergeAll(ctx context.Context, src *partitionReader) error {
@@ -155,10 +173,13 @@ func (merger *batchMerger) mergeAll(ctx context.Context, src *partitionReader) e
 			return err
 		}
 		staysUnchanged := info.Compression != 0 || info.LogAppendTime
-		if staysUnchanged || merger.pendingBytes+len(b) > merger.bytesMax {
+		if staysUnchanged || merger.pendingBytes+len(b) > merger.bytesMax || info.EndOffset()-merger.pendingStart > math.MaxInt32 {
 			if err := merger.flush(); err != nil {
 				return err
 			}
+		}
+		if len(merger.pendingBatches) == 0 {
+			merger.pendingStart = info.BaseOffset
 		}
 		merger.pendingBatches, merger.pendingBytes = append(merger.pendingBatches, b), merger.pendingBytes+len(b)
 		if staysUnchanged {
@@ -186,7 +207,7 @@ func (merger *batchMerger) flush() error {
 		}
 		records = append(records, rs...)
 	}
-	joined, err := recordbatch.Encode(nil, recordbatch.None, records)
+	joined, err := recordbatch.EncodeWithOffsets(nil, recordbatch.None, records)
 	if err != nil {
 		return err
 	}
@@ -199,28 +220,32 @@ type ackTracker struct {
 	restoredTopic *Restored
 	progress      *Progress
 	cancelRestore context.CancelCauseFunc
+	keepsOffsets  bool // the topic has gaps, so the restore chooses each batch's offsets
 
 	mu                  sync.Mutex
-	expectedNextOffsets map[uint32]int64 // expected offset of each partition's next batch
+	expectedNextOffsets map[uint32]int64 // a lower bound if the topic has gaps
 	expectedEndOffsets  map[uint32]int64
+	unackedRecords      map[uint32]int64
 	err                 error
 }
 
 func newAckTracker(topic *Restored, progress *Progress) *ackTracker {
-	return &ackTracker{restoredTopic: topic, progress: progress, cancelRestore: func(error) {}, expectedNextOffsets: map[uint32]int64{}, expectedEndOffsets: map[uint32]int64{}}
+	return &ackTracker{restoredTopic: topic, progress: progress, cancelRestore: func(error) {}, keepsOffsets: topic.Topic.hasGaps(),
+		expectedNextOffsets: map[uint32]int64{}, expectedEndOffsets: map[uint32]int64{}, unackedRecords: map[uint32]int64{}}
 }
 
-// startPartition records the offset at which appending to a partition starts.
-func (tracker *ackTracker) startPartition(partition uint32, nextOffset, offsetShift int64) {
+// startPartition records where appending to a partition starts, as e has determined.
+func (tracker *ackTracker) startPartition(e *existingRecordChecker) {
 	tracker.mu.Lock()
 	defer tracker.mu.Unlock()
-	part := &tracker.restoredTopic.Topic.Partitions[partition]
-	tracker.expectedNextOffsets[partition], tracker.expectedEndOffsets[partition] = nextOffset, part.End-offsetShift
-	tracker.restoredTopic.WereThere += nextOffset + offsetShift - part.Start
+	partition, offsetShift := e.partition.Partition, e.renumberingOffsetShift
+	tracker.expectedNextOffsets[partition], tracker.expectedEndOffsets[partition] = e.clusterEndOffset, e.partition.End-offsetShift
+	tracker.unackedRecords[partition] = e.partition.Records() - e.recordsBeforeEnd
+	tracker.restoredTopic.WereThere += e.recordsBeforeEnd
 	if offsetShift > 0 {
 		tracker.restoredTopic.Renumbered = append(tracker.restoredTopic.Renumbered, Renumbered{partition, offsetShift})
 	}
-	if nextOffset == tracker.expectedEndOffsets[partition] {
+	if tracker.unackedRecords[partition] == 0 {
 		tracker.progress.markPartitionDone()
 	}
 }
@@ -233,11 +258,13 @@ func (tracker *ackTracker) onAck(a client.Ack) {
 	switch {
 	case tracker.err != nil:
 		return
+	case errors.Is(a.Err, offsetInUse):
+		tracker.err = fmt.Errorf("partition %d: %w: the offsets of a restored batch are already in use; stop other producers, delete the topic and restore again", a.Partition, ErrForeign)
 	case a.Err != nil:
 		// Use %v instead of %w, so that the error does not match OutcomeUnknown. The caller need
 		// not handle that case, because a repeated restore finds out whether the batch was stored.
 		tracker.err = fmt.Errorf("cannot append to partition %d at offset %d: %v", a.Partition, want, a.Err)
-	case a.Receipt.Offset != want:
+	case a.Receipt.Offset != want && !tracker.keepsOffsets:
 		tracker.err = fmt.Errorf("partition %d: %w: a restored record should have offset %d but was assigned offset %d; stop other producers, delete the topic and restore again",
 			a.Partition, ErrForeign, want, a.Receipt.Offset)
 	}
@@ -245,10 +272,11 @@ func (tracker *ackTracker) onAck(a client.Ack) {
 		tracker.cancelRestore(tracker.err)
 		return
 	}
-	tracker.expectedNextOffsets[a.Partition] += int64(a.Records)
+	tracker.expectedNextOffsets[a.Partition] = a.Receipt.Offset + int64(a.Records)
+	tracker.unackedRecords[a.Partition] -= int64(a.Records)
 	tracker.restoredTopic.Records += int64(a.Records)
 	tracker.progress.addRecordsAndBytes(int64(a.Records), 0)
-	if tracker.expectedNextOffsets[a.Partition] == tracker.expectedEndOffsets[a.Partition] {
+	if tracker.unackedRecords[a.Partition] == 0 {
 		tracker.progress.markPartitionDone()
 	}
 }
@@ -263,9 +291,9 @@ func (tracker *ackTracker) firstError() error {
 func (tracker *ackTracker) checkAllRecordsAcked() error {
 	tracker.mu.Lock()
 	defer tracker.mu.Unlock()
-	for p, end := range tracker.expectedEndOffsets {
-		if tracker.expectedNextOffsets[p] != end {
-			return fmt.Errorf("the restored partition %d ends at offset %d, but should end at offset %d", p, tracker.expectedNextOffsets[p], end)
+	for p, n := range tracker.unackedRecords {
+		if n != 0 {
+			return fmt.Errorf("the restored partition %d should end at offset %d, but %d records were not acknowledged", p, tracker.expectedEndOffsets[p], n)
 		}
 	}
 	return nil
@@ -274,7 +302,7 @@ func (tracker *ackTracker) checkAllRecordsAcked() error {
 // toStandardSnappy compresses a Snappy batch again if it uses the S2 extensions. A backup can hold
 // such a batch, but nodes do not accept it. Other batches are returned unchanged.
 func toStandardSnappy(b []byte) ([]byte, error) {
-	info, err := recordbatch.ParseHeader(b)
+	info, err := recordbatch.ParseStoredHeader(b)
 	if err != nil || recordbatch.Codec(info.Compression) != recordbatch.Snappy {
 		return b, err
 	}

@@ -304,7 +304,7 @@ func TestRestoreDetectsTrailingRecords(t *testing.T) {
 	r, restored := to.createRestoredTopic(dir, "a")
 	to.must(r.appendMissingRecords(to.ctx(), restored, nil))
 	late := newAckTracker(&restored[0], &Progress{})
-	late.startPartition(0, 10, 0)
+	late.startPartition(&existingRecordChecker{partition: &restored[0].Topic.Partitions[0], clusterEndOffset: 10})
 	to.must(r.checkEndOffsets(to.ctx(), late))
 	to.appendBatches("a", 0, 1)
 	wantError(t, r.checkEndOffsets(to.ctx(), late), ErrForeign, "ends at offset 11, but the backup ends at 10")

@@ -66,23 +66,28 @@ func (s *partitionReader) nextBatch(ctx context.Context) ([]byte, recordbatch.In
 			}
 			continue
 		}
-		if err == nil {
-			s.progress.addRecordsAndBytes(0, int64(len(b)))
-			if info.BaseOffset+int64(info.Count) <= s.partition.Start || info.BaseOffset >= s.partition.End {
-				continue
-			}
-			if b, info, err = trimBatch(b, s.partition.Start, s.partition.End); err == nil {
-				s.nextOffset = info.BaseOffset + int64(info.Count)
-			}
+		if err != nil {
+			return nil, info, err
 		}
-		return b, info, err
+		s.progress.addRecordsAndBytes(0, int64(len(b)))
+		if info.EndOffset() <= s.partition.Start || info.BaseOffset >= s.partition.End {
+			continue
+		}
+		if b, info, err = trimBatch(b, s.partition.Start, s.partition.End); err != nil {
+			return nil, info, corruptBackupError(s.currentSegment.fileName, "invalid batch: %v", err)
+		}
+		if b != nil {
+			s.nextOffset = info.EndOffset()
+			return b, info, nil
+		}
 	}
 }
 
-// trimBatch returns the records of batch with offsets in [start, end), as a batch.
+// trimBatch returns the records of batch with offsets in [start, end), as a batch. The batch is nil
+// if there are none.
 func trimBatch(batch []byte, start, end int64) ([]byte, recordbatch.Info, error) {
-	info, err := recordbatch.ParseHeader(batch)
-	if err != nil || info.BaseOffset >= start && info.BaseOffset+int64(info.Count) <= end {
+	info, err := recordbatch.ParseStoredHeader(batch)
+	if err != nil || info.BaseOffset >= start && info.EndOffset() <= end {
 		return batch, info, err
 	}
 	records, err := decodeBatch(batch)
@@ -90,18 +95,21 @@ func trimBatch(batch []byte, start, end int64) ([]byte, recordbatch.Info, error)
 		return nil, recordbatch.Info{}, err
 	}
 	left := slices.DeleteFunc(records, func(r recordbatch.Record) bool { return r.Offset < start || r.Offset >= end })
+	if len(left) == 0 {
+		return nil, recordbatch.Info{}, nil
+	}
 	if batch, err = encodeRecords(left, info.LogAppendTime); err != nil {
 		return nil, recordbatch.Info{}, err
 	}
-	recordbatch.SetBase(batch, max(start, info.BaseOffset), info.LeaderEpoch)
-	info, err = recordbatch.ParseHeader(batch)
+	recordbatch.SetBase(batch, left[0].Offset, info.LeaderEpoch)
+	info, err = recordbatch.ParseStoredHeader(batch)
 	return batch, info, err
 }
 
-// encodeRecords encodes records that were decoded from one batch. isLogAppendTime gives the
-// timestamp type of that batch.
+// encodeRecords encodes records that were decoded from one batch, with their offsets.
+// isLogAppendTime gives the timestamp type of that batch.
 func encodeRecords(records []recordbatch.Record, isLogAppendTime bool) ([]byte, error) {
-	batch, err := recordbatch.Encode(nil, recordbatch.None, records)
+	batch, err := recordbatch.EncodeWithOffsets(nil, recordbatch.None, records)
 	if err == nil && isLogAppendTime {
 		recordbatch.SetLogAppendTime(batch, records[0].TimestampMillis)
 	}
@@ -140,7 +148,7 @@ func openSegment(ctx context.Context, p Place, seg *Segment) (*segmentReader, er
 	}
 	sum := sha256.New()
 	r := &segmentReader{file: f, hasher: sum, wantSHA256: seg.SHA256}
-	r.segmentDecoder = segmentDecoder{segmentInput: bufio.NewReaderSize(io.TeeReader(f, sum), ioBufferBytes), fileName: seg.File, bytesRemaining: seg.Bytes, nextOffset: seg.Start, endOffset: seg.End}
+	r.segmentDecoder = segmentDecoder{segmentInput: bufio.NewReaderSize(io.TeeReader(f, sum), ioBufferBytes), fileName: seg.File, bytesRemaining: seg.Bytes, nextOffset: seg.Start, endOffset: seg.End, gapsRemaining: seg.Gaps}
 	return r, nil
 }
 
@@ -159,7 +167,7 @@ func (r *segmentReader) nextBatch() ([]byte, recordbatch.Info, error) {
 // decodeBatch returns the records of a batch, decompressing it if necessary. Up to
 // partitionConcurrency calls run at a time, and each can use several megabytes.
 func decodeBatch(b []byte) ([]recordbatch.Record, error) {
-	info, err := recordbatch.ParseHeader(b)
+	info, err := recordbatch.ParseStoredHeader(b)
 	if err == nil && info.Compression != 0 {
 		b, err = recordbatch.Inflate(b)
 	}
@@ -176,6 +184,7 @@ type segmentDecoder struct {
 	bytesRead             int64
 	bytesRemaining        int64 // according to the file size in the manifest
 	nextOffset, endOffset int64 // next expected offset, and the segment's end offset
+	gapsRemaining         int64 // number of offsets without a record in the rest of the segment
 }
 
 // nextBatch returns the next batch. It never allocates more than the remaining size of the file.
@@ -183,6 +192,9 @@ func (d *segmentDecoder) nextBatch() ([]byte, recordbatch.Info, error) {
 	if d.bytesRemaining == 0 {
 		if d.nextOffset != d.endOffset {
 			return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "the records in the file end at offset %d, but the manifest specifies end offset %d", d.nextOffset, d.endOffset)
+		}
+		if d.gapsRemaining != 0 {
+			return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "the file has %d more records than the manifest specifies", d.gapsRemaining)
 		}
 		return nil, recordbatch.Info{}, io.EOF
 	}
@@ -201,14 +213,16 @@ func (d *segmentDecoder) nextBatch() ([]byte, recordbatch.Info, error) {
 	if _, err := io.ReadFull(d.segmentInput, b); err != nil {
 		return nil, recordbatch.Info{}, d.wrapReadError(err)
 	}
-	info, err := recordbatch.Check(b)
+	info, err := recordbatch.CheckStored(b)
 	if err != nil {
 		return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "invalid batch at byte %d, record offset %d: %v", d.bytesRead, d.nextOffset, err)
 	}
-	if info.BaseOffset != d.nextOffset || int64(info.Count) > d.endOffset-d.nextOffset {
+	isInRange := info.BaseOffset >= d.nextOffset && info.BaseOffset < d.endOffset && int64(info.LastOffsetDelta) < d.endOffset-info.BaseOffset
+	gaps := info.EndOffset() - d.nextOffset - int64(info.Count)
+	if !isInRange || gaps < 0 || gaps > d.gapsRemaining {
 		return nil, recordbatch.Info{}, corruptBackupError(d.fileName, "the batch at byte %d has unexpected offsets (%d records from offset %d); according to the manifest, the rest of the file should hold offsets %d to %d", d.bytesRead, info.Count, info.BaseOffset, d.nextOffset, d.endOffset-1)
 	}
-	d.bytesRead, d.bytesRemaining, d.nextOffset = d.bytesRead+size, d.bytesRemaining-size, d.nextOffset+int64(info.Count)
+	d.bytesRead, d.bytesRemaining, d.nextOffset, d.gapsRemaining = d.bytesRead+size, d.bytesRemaining-size, info.EndOffset(), d.gapsRemaining-gaps
 	return b, info, nil
 }
 

@@ -35,7 +35,10 @@ type destination struct {
 	oldManifestBytes []byte // the existing manifest file; nil if there is none
 	existingFiles    []File // the files that existed before this run
 	segmentSuffix    string // random suffix of this run's segment file names; "" for none
-	unlock           func(complete bool) error
+	// recopySuffix replaces segmentSuffix in a partition that is past its first generation. Its new
+	// segments can start at the same offsets as existing ones, including those just merged.
+	recopySuffix string
+	unlock       func(complete bool) error
 
 	mu           sync.Mutex
 	createdFiles []string // files created by this run, in order
@@ -129,8 +132,10 @@ func (t *destination) orphanedFiles(m *Manifest) (all []string) {
 	known := map[string]bool{manifestName: true}
 	for i := range m.Topics {
 		for _, p := range m.Topics[i].Partitions {
-			for _, s := range p.Segments {
-				known[s.File] = true
+			for _, g := range p.generations() {
+				for _, s := range g.Segments {
+					known[s.File] = true
+				}
 			}
 		}
 	}
@@ -145,14 +150,16 @@ func (t *destination) orphanedFiles(m *Manifest) (all []string) {
 	return all
 }
 
-// useUniqueSegmentNames chooses a random suffix for segment names, so that they cannot collide with
-// those of another run.
-func (t *destination) useUniqueSegmentNames() error {
-	id := make([]byte, segmentSuffixBytes)
+// chooseSegmentSuffixes chooses random suffixes for segment names, so that they cannot collide with
+// those of another run. A partition's first generation gets a suffix only if always is set.
+func (t *destination) chooseSegmentSuffixes(always bool) error {
+	id := make([]byte, 2*segmentSuffixBytes)
 	if _, err := rand.Read(id); err != nil {
 		return fmt.Errorf("backup: cannot generate a random suffix for segment file names: %w", err)
 	}
-	t.segmentSuffix = hex.EncodeToString(id)
+	if t.recopySuffix = hex.EncodeToString(id[:segmentSuffixBytes]); always {
+		t.segmentSuffix = hex.EncodeToString(id[segmentSuffixBytes:])
+	}
 	return nil
 }
 
@@ -253,7 +260,10 @@ func (t *destination) mayHaveStoredManifest(ctx context.Context, b []byte) bool 
 	if errors.Is(err, ErrNoManifest) {
 		return false
 	}
-	return err != nil || bytes.Equal(now, b) || t.segmentSuffix != "" && bytes.Contains(now, []byte("-"+t.segmentSuffix+segmentExtension))
+	listsSuffix := func(suffix string) bool {
+		return suffix != "" && bytes.Contains(now, []byte("-"+suffix+segmentExtension))
+	}
+	return err != nil || bytes.Equal(now, b) || listsSuffix(t.segmentSuffix) || listsSuffix(t.recopySuffix)
 }
 
 // fileUpload is a file that is being streamed to Place.Put.

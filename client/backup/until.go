@@ -27,7 +27,11 @@ func leaderAppendTime(i recordbatch.Info) (time.Time, bool) { return client.Stor
 //     later deletions and changes.
 //   - Newer topics, and the records stored before t, come from the first restore point after t.
 //   - Committed offsets also come from the later restore point, limited to the restored records.
-func (a *openedBackup) manifestAt(ctx context.Context, t time.Time) (view *Manifest, notes []string, err error) {
+//   - If compaction has removed records of a partition's state at t, the partition comes from the
+//     last restore point before t. If there is none, the error is ErrCompacted.
+//
+// names selects the topics that will be restored; an empty list selects all.
+func (a *openedBackup) manifestAt(ctx context.Context, t time.Time, names []string) (view *Manifest, notes []string, err error) {
 	m := a.manifest
 	before, after := (*Manifest)(nil), m
 	if len(m.Points) > 0 {
@@ -46,22 +50,32 @@ func (a *openedBackup) manifestAt(ctx context.Context, t time.Time) (view *Manif
 	if after == nil { // the whole backup is older than t
 		return before, []string{fmt.Sprintf("the last backup (%s) is older than the requested time (%s), so records written after that backup cannot be restored", before.Ended.Format(time.RFC3339), t.UTC().Format(time.RFC3339))}, nil
 	}
-	u := &pointInTimeFinder{openedBackup: a, cutoff: t, topicsWithoutAppendTimes: map[string]bool{}}
-	view, err = u.combineRestorePoints(ctx, before, after)
+	u := &pointInTimeFinder{openedBackup: a, cutoff: t, topicsWithoutAppendTimes: map[string]bool{}, isSelected: topicSelector(names), compactedTopics: map[string]bool{}}
+	if view, err = u.combineRestorePoints(ctx, before, after); err != nil {
+		return nil, nil, err
+	}
+	if compacted := formatTruncatedList(sortedKeys(u.compactedTopics)); compacted != "" && before == nil {
+		return nil, nil, a.compactedError(ctx, t, compacted, u.isSelected)
+	} else if compacted != "" {
+		notes = append(notes, fmt.Sprintf("compaction removed records that are needed for the requested time, so some partitions of these topics are restored as they were at the last backup before it (%s): %s", before.Ended.Format(time.RFC3339), compacted))
+	}
 	if len(u.topicsWithoutAppendTimes) > 0 {
 		notes = append(notes, fmt.Sprintf("the backup has no append times for these topics, so the restore compared the requested time with the record timestamps instead: %s", formatTruncatedList(sortedKeys(u.topicsWithoutAppendTimes))))
 	}
-	return view, notes, err
+	return view, notes, nil
 }
 
 // pointInTimeFinder finds the offset at which each partition ended at a given time.
 type pointInTimeFinder struct {
 	*openedBackup
-	cutoff time.Time
+	cutoff     time.Time
+	isSelected func(*Topic) bool
 
 	mu sync.Mutex
 	// Topics whose batches do not record when they were stored.
 	topicsWithoutAppendTimes map[string]bool
+	// Selected topics that have a partition whose horizon is after the cutoff.
+	compactedTopics map[string]bool
 }
 
 // combineRestorePoints merges the restore points before and after u.cutoff into one manifest. It
@@ -83,7 +97,7 @@ func (u *pointInTimeFinder) combineRestorePoints(ctx context.Context, before, af
 			view.Topics[i] = t // keep the topic configs of the earlier restore point
 		}
 	}
-	if err := u.trimPartitionsToCutoff(ctx, view); err != nil {
+	if err := u.trimPartitionsToCutoff(ctx, view, before); err != nil {
 		return nil, err
 	}
 	// Drop topics that are only in the later restore point and have no records before the cutoff.
@@ -101,10 +115,13 @@ func (u *pointInTimeFinder) combinePartitions(before, after *Topic) []Partition 
 	of, ok := u.manifest.topicByID(before.ID)
 	for i := range min(len(before.Partitions), len(all)) {
 		was, is := &before.Partitions[i], &all[i]
-		if ok && was.Start < is.Start && of.Partitions[i].startOfContiguousRange(is.End) <= was.Start {
-			positions := is.Positions
-			*is = of.Partitions[i].withOffsetRange(was.Start, is.End)
-			is.Positions = positions
+		if !ok || was.Start >= is.Start {
+			continue
+		}
+		if g := of.Partitions[i].generation(is.Generation); g.startOfContiguousRange(is.End) <= was.Start {
+			positions, horizon := is.Positions, is.Horizon
+			*is = g.withOffsetRange(was.Start, is.End)
+			is.Positions, is.Horizon = positions, horizon
 		}
 	}
 	return all
@@ -122,7 +139,7 @@ func dedupeByName(topics []Topic) []Topic {
 	return slices.DeleteFunc(topics, func(t Topic) bool { return last[t.Name] != t.ID })
 }
 
-func (u *pointInTimeFinder) trimPartitionsToCutoff(ctx context.Context, view *Manifest) error {
+func (u *pointInTimeFinder) trimPartitionsToCutoff(ctx context.Context, view, before *Manifest) error {
 	type job struct {
 		topic *Topic
 		part  *Partition
@@ -143,17 +160,34 @@ func (u *pointInTimeFinder) trimPartitionsToCutoff(ctx context.Context, view *Ma
 		if err != nil {
 			return err
 		}
-		positions := slices.Clone(p.Positions)
-		*p = p.withOffsetRange(p.Start, end)
-		for j := range positions {
-			positions[j].Offset = min(positions[j].Offset, end)
+		positions := p.Positions
+		if end < p.Horizon {
+			*p = u.fallBackToEarlierPoint(todo[i].topic, p, before)
+		} else {
+			*p = p.withOffsetRange(p.Start, end)
 		}
-		p.Positions = positions
+		p.Positions = positionsUpTo(positions, p.End)
 		return nil
 	})
 }
 
-// findCutoffOffset returns the offset of the first record that was stored at or after u.cutoff.
+// fallBackToEarlierPoint returns partition p of topic t as it is in the restore point before, which
+// may be nil. If that restore point lacks the partition, the result has no records.
+func (u *pointInTimeFinder) fallBackToEarlierPoint(t *Topic, p *Partition, before *Manifest) Partition {
+	if u.isSelected(t) {
+		u.mu.Lock()
+		u.compactedTopics[t.Name] = true
+		u.mu.Unlock()
+	}
+	if before != nil {
+		if was, ok := before.topicByID(t.ID); ok && int(p.Partition) < len(was.Partitions) {
+			return was.Partitions[p.Partition]
+		}
+	}
+	return p.withOffsetRange(p.Start, p.Start)
+}
+
+// findCutoffOffset returns the offset after the last record that was stored before u.cutoff.
 // Batches are in time order, so it finds the segment by a binary search on each segment's first
 // batch, and then scans that segment.
 func (u *pointInTimeFinder) findCutoffOffset(ctx context.Context, t *Topic, p *Partition) (int64, error) {
@@ -189,10 +223,11 @@ func (u *pointInTimeFinder) findCutoffOffset(ctx context.Context, t *Topic, p *P
 }
 
 // scanForCutoff reads a partition up to the first record stored at or after u.cutoff, and returns
-// that record's offset.
+// the offset after the record before it.
 func (u *pointInTimeFinder) scanForCutoff(ctx context.Context, t *Topic, p *Partition) (end int64, found bool, err error) {
 	src := u.newPartitionReader(t, p)
 	for {
+		previousEnd := src.nextOffset
 		b, info, err := src.nextBatch(ctx)
 		if errors.Is(err, io.EOF) {
 			return 0, false, nil
@@ -201,7 +236,7 @@ func (u *pointInTimeFinder) scanForCutoff(ctx context.Context, t *Topic, p *Part
 			return 0, false, errors.Join(err, src.close())
 		}
 		if at, ok := leaderAppendTime(info); ok {
-			found, end = !at.Before(u.cutoff), info.BaseOffset
+			found, end = !at.Before(u.cutoff), previousEnd
 		} else if end, found, err = u.findCutoffByProducerTimestamp(t, b); err != nil {
 			return 0, false, errors.Join(err, src.close())
 		}

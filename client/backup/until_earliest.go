@@ -16,17 +16,9 @@ import (
 // before the backup. If that is the case for all selected topics, the result is ErrTooEarly. If it
 // is the case for only some, the result is a warning that names them.
 func (a *openedBackup) checkCutoffNotTooEarly(ctx context.Context, view *Manifest, cutoff time.Time, names []string) (warnings []string, err error) {
-	points := a.manifest.Points
-	if len(points) == 0 {
-		points = []Point{{Ended: a.manifest.Ended, Topics: a.manifest.Topics}}
-	}
+	points, isSelected := a.restorePoints(), topicSelector(names)
 	// If there is an earlier restore point, view omits the topics whose state is unknown.
 	hasEarlierPoint := points[0].Ended.Before(cutoff)
-	selected := map[string]bool{}
-	for _, name := range names {
-		selected[name] = true
-	}
-	isSelected := func(t *Topic) bool { return len(names) == 0 || selected[t.Name] }
 	hasKnownTopic, emptyTopics := hasEarlierPoint && len(names) == 0, []string(nil)
 	for i := range view.Topics {
 		switch t := &view.Topics[i]; {
@@ -54,6 +46,34 @@ func (a *openedBackup) checkCutoffNotTooEarly(ctx context.Context, view *Manifes
 	return warnings, nil
 }
 
+// restorePoints returns the backup's restore points. A backup without any counts as one point.
+func (a *openedBackup) restorePoints() []Point {
+	if len(a.manifest.Points) == 0 {
+		return []Point{{Ended: a.manifest.Ended, Topics: a.manifest.Topics}}
+	}
+	return a.manifest.Points
+}
+
+// topicSelector returns a function that reports whether a topic has one of the given names. An
+// empty list selects all topics.
+func topicSelector(names []string) func(*Topic) bool {
+	selected := map[string]bool{}
+	for _, name := range names {
+		selected[name] = true
+	}
+	return func(t *Topic) bool { return len(names) == 0 || selected[t.Name] }
+}
+
+// compactedError returns the ErrCompacted error for the listed topics.
+func (a *openedBackup) compactedError(ctx context.Context, cutoff time.Time, topics string, isSelected func(*Topic) bool) error {
+	earliest, _, err := a.earliestCutoff(ctx, a.restorePoints(), isSelected)
+	if err != nil {
+		return err
+	}
+	return fmt.Errorf("%w (%s), so nothing was restored; this affects %s. The earliest usable time is %s; use that or a later time, or select other topics with --topic",
+		ErrCompacted, cutoff.UTC().Format(time.RFC3339), topics, earliest.UTC().Format(time.RFC3339))
+}
+
 func tooEarlyError(cutoff, earliest time.Time, names []string) error {
 	scope := ""
 	if len(names) > 0 {
@@ -63,7 +83,8 @@ func tooEarlyError(cutoff, earliest time.Time, names []string) error {
 }
 
 // earliestCutoff returns the earliest time, in whole seconds, for which a restore of the selected
-// topics includes a record. ok is false if those topics have no records in any restore point.
+// topics includes a record and reaches every partition's horizon. ok is false if those topics have
+// no records in any restore point.
 func (a *openedBackup) earliestCutoff(ctx context.Context, points []Point, isSelected func(*Topic) bool) (earliest time.Time, ok bool, err error) {
 	first := slices.IndexFunc(points, func(p Point) bool {
 		return slices.ContainsFunc(p.Topics, func(t Topic) bool { return isSelected(&t) && t.Records() > 0 })
@@ -75,23 +96,34 @@ func (a *openedBackup) earliestCutoff(ctx context.Context, points []Point, isSel
 	if len(view.Points) > 0 {
 		view = view.At(&points[first])
 	}
-	var readers []*partitionReader
+	var readers, horizonReaders []*partitionReader
 	for i := range view.Topics {
 		t := &view.Topics[i]
 		for j := range t.Partitions {
-			if p := &t.Partitions[j]; isSelected(t) && p.Records() > 0 {
-				readers = append(readers, a.newPartitionReader(t, p))
+			p := &t.Partitions[j]
+			if !isSelected(t) || p.Records() == 0 {
+				continue
+			}
+			readers = append(readers, a.newPartitionReader(t, p))
+			if p.Horizon > p.Start {
+				horizonReaders = append(horizonReaders, a.newPartitionReader(t, new(p.withOffsetRange(p.Horizon-1, p.End))))
 			}
 		}
 	}
+	partitions := len(readers)
+	readers = append(readers, horizonReaders...)
 	times := make([]time.Time, len(readers))
 	err = forEachParallel(ctx, partitionConcurrency, len(readers), func(ctx context.Context, i int) (err error) {
 		times[i], err = firstRecordTime(ctx, readers[i])
 		return errors.Join(err, readers[i].close())
 	})
+	oldest := slices.MinFunc(times[:partitions], time.Time.Compare)
+	earliest = slices.MaxFunc(append(times[partitions:], oldest), time.Time.Compare)
 	// The end of the restore point is an upper bound, even if producer timestamps are in the future.
-	oldest := slices.MinFunc(append(times, view.Ended), time.Time.Compare)
-	return oldest.Truncate(time.Second).Add(time.Second), true, err
+	if view.Ended.Before(earliest) {
+		earliest = view.Ended
+	}
+	return earliest.Truncate(time.Second).Add(time.Second), true, err
 }
 
 // firstRecordTime returns the time that a point-in-time restore uses for the first record of src.

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"sync"
+
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
 // reportedProblemsMax limits how many defects of a backup are reported.
@@ -79,27 +81,37 @@ type verifyResult struct {
 	// largestRecordBytes maps each topic ID to the size of its largest record, counting key, value
 	// and headers.
 	largestRecordBytes map[uint64]int
+	contents           map[*Partition]partitionContents
+}
+
+// partitionContents describes the records that a partition's segments hold in its offset range.
+type partitionContents struct {
+	records            int64
+	endOffset          int64 // offset after the last record, or the start offset if there is none
+	largestRecordBytes int
 }
 
 // verifyTopics reads and checks all segments of the given topics.
 func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verifyResult, error) {
-	s := verifyResult{largestRecordBytes: map[uint64]int{}}
+	s := verifyResult{largestRecordBytes: map[uint64]int{}, contents: map[*Partition]partitionContents{}}
 	var todo []*partitionReader
 	var total int64
 	for _, t := range topics {
-		total += t.Bytes()
 		for i := range t.Partitions {
-			todo = append(todo, a.newPartitionReader(t, &t.Partitions[i]))
+			for _, p := range t.Partitions[i].generations() {
+				todo, total = append(todo, a.newPartitionReader(t, p)), total+p.Bytes()
+			}
 		}
 	}
 	a.progress.startPhase("checking", total, len(todo))
 	var mu sync.Mutex
 	err := forEachParallel(ctx, partitionConcurrency, len(todo), func(ctx context.Context, i int) error {
 		src := todo[i]
-		largest, problems, err := a.verifyPartition(ctx, src)
+		found, problems, err := a.verifyPartition(ctx, src)
 		mu.Lock()
 		defer mu.Unlock()
-		s.largestRecordBytes[src.topic.ID] = max(s.largestRecordBytes[src.topic.ID], largest)
+		s.largestRecordBytes[src.topic.ID] = max(s.largestRecordBytes[src.topic.ID], found.largestRecordBytes)
+		s.contents[src.partition] = found
 		s.problems = append(s.problems, problems[:min(len(problems), reportedProblemsMax-len(s.problems))]...)
 		a.progress.markPartitionDone()
 		return err
@@ -109,36 +121,45 @@ func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verif
 
 // verifyPartition reads and checks one partition. After a corrupt segment it continues with the
 // next one.
-func (a *openedBackup) verifyPartition(ctx context.Context, src *partitionReader) (largestRecordBytes int, problems []error, err error) {
+func (a *openedBackup) verifyPartition(ctx context.Context, src *partitionReader) (found partitionContents, problems []error, err error) {
 	for {
 		if ctx.Err() != nil {
-			return largestRecordBytes, problems, errors.Join(context.Cause(ctx), src.close())
+			return found, problems, errors.Join(context.Cause(ctx), src.close())
 		}
 		b, info, err := src.nextBatch(ctx)
 		switch {
 		case errors.Is(err, io.EOF):
-			return largestRecordBytes, problems, nil
+			found.endOffset = src.nextOffset
+			return found, problems, nil
 		case errors.Is(err, ErrDamaged):
 			problems = append(problems, err)
 			if err := src.close(); err != nil {
-				return largestRecordBytes, problems, err
+				return found, problems, err
 			}
 			continue
 		case err != nil:
-			return largestRecordBytes, problems, errors.Join(err, src.close())
+			return found, problems, errors.Join(err, src.close())
 		}
 		size, err := largestRecordSize(b)
 		if err != nil {
 			problems = append(problems, corruptBackupError(src.currentSegment.fileName, "invalid batch at offset %d: %v", info.BaseOffset, err))
 		}
-		largestRecordBytes = max(largestRecordBytes, size)
+		found.records, found.largestRecordBytes = found.records+int64(info.Count), max(found.largestRecordBytes, size)
 		a.progress.addRecordsAndBytes(int64(info.Count), 0)
 	}
 }
 
-// largestRecordSize returns the size of the largest record in a batch.
+// largestRecordSize returns the size of the largest record in a batch. It returns an error if the
+// batch is malformed.
 func largestRecordSize(b []byte) (largest int, err error) {
+	info, err := recordbatch.ParseStoredHeader(b)
+	if err != nil {
+		return 0, err
+	}
 	records, err := decodeBatch(b)
+	if err == nil && records[len(records)-1].Offset != info.EndOffset()-1 {
+		return 0, fmt.Errorf("%w: the batch's last offset has no record", recordbatch.ErrMalformed)
+	}
 	for i := range records {
 		largest = max(largest, records[i].Bytes())
 	}

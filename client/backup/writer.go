@@ -22,7 +22,11 @@ type partitionWriter struct {
 	destination      *destination
 	topicID          uint64
 	partition        uint32
+	fileSuffix       string
 	finishedSegments []Segment
+	// nextOffset is where the next batch's offset range starts, including any gap before the batch.
+	// The caller raises it to skip offsets that retention has deleted.
+	nextOffset int64
 
 	hasCompressedBatch bool // whether any batch is compressed
 	hasLogAppendTime   bool // whether any batch has the timestamp type LogAppendTime
@@ -33,21 +37,21 @@ type partitionWriter struct {
 	hasher         hash.Hash
 }
 
-func newPartitionWriter(t *destination, topic uint64, partition uint32) *partitionWriter {
-	return &partitionWriter{destination: t, topicID: topic, partition: partition, segmentWriter: bufio.NewWriterSize(nil, ioBufferBytes), hasher: sha256.New()}
+func newPartitionWriter(t *destination, topic uint64, partition uint32, fileSuffix string) *partitionWriter {
+	return &partitionWriter{destination: t, topicID: topic, partition: partition, fileSuffix: fileSuffix, segmentWriter: bufio.NewWriterSize(nil, ioBufferBytes), hasher: sha256.New()}
 }
 
-// appendBatch appends a batch. It starts a new segment if the current one is full or the offsets
-// have a gap.
+// appendBatch appends a batch that starts at or after w.nextOffset. It starts a new segment if the
+// current one is full or offsets were skipped.
 func (w *partitionWriter) appendBatch(ctx context.Context, batch []byte, info recordbatch.Info) error {
 	return w.destination.trackWriteIO(func() error {
-		if w.upload != nil && (w.currentSegment.Bytes+int64(len(batch)) > segmentBytesMax || w.currentSegment.End != info.BaseOffset) {
+		if w.upload != nil && (w.currentSegment.Bytes+int64(len(batch)) > segmentBytesMax || w.currentSegment.End != w.nextOffset) {
 			if err := w.finishSegment(); err != nil {
 				return err
 			}
 		}
 		if w.upload == nil {
-			w.startSegment(ctx, info.BaseOffset)
+			w.startSegment(ctx, w.nextOffset)
 		}
 		if _, err := w.segmentWriter.Write(batch); err != nil {
 			return err
@@ -55,13 +59,14 @@ func (w *partitionWriter) appendBatch(ctx context.Context, batch []byte, info re
 		w.hasCompressedBatch = w.hasCompressedBatch || info.Compression != 0
 		w.hasLogAppendTime = w.hasLogAppendTime || info.LogAppendTime
 		w.currentSegment.Bytes += int64(len(batch))
-		w.currentSegment.End = info.BaseOffset + int64(info.Count)
+		w.currentSegment.Gaps += info.EndOffset() - w.nextOffset - int64(info.Count)
+		w.currentSegment.End, w.nextOffset = info.EndOffset(), info.EndOffset()
 		return nil
 	})
 }
 
 func (w *partitionWriter) startSegment(ctx context.Context, start int64) {
-	name := segmentName(w.topicID, w.partition, start, w.destination.segmentSuffix)
+	name := segmentName(w.topicID, w.partition, start, w.fileSuffix)
 	w.upload, w.currentSegment = w.destination.startUpload(ctx, name), Segment{File: name, Start: start}
 	w.hasher.Reset()
 	w.segmentWriter.Reset(io.MultiWriter(w.upload, w.hasher))

@@ -1,0 +1,477 @@
+package backup
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/client/clienttest"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+)
+
+// newVersion8Fixture returns a fixture whose cluster supports compaction.
+func newVersion8Fixture(t *testing.T) *fixture {
+	r := newFixture(t)
+	r.cluster.SetVersion(8)
+	return r
+}
+
+// newCompactedFixture returns a fixture with the empty compacted topic "c".
+func newCompactedFixture(t *testing.T) *fixture {
+	r := newVersion8Fixture(t)
+	r.createTopicWithConfigs("c", map[string]string{"cleanup.policy": "compact"})
+	return r
+}
+
+// encodeKeyed encodes a batch of space-separated records. "k=v" is a value, and "k" a tombstone.
+func (r *fixture) encodeKeyed(text string) []byte {
+	r.Helper()
+	var records []client.Record
+	for field := range strings.FieldsSeq(text) {
+		key, value, hasValue := strings.Cut(field, "=")
+		record := client.Record{Key: []byte(key)}
+		if hasValue {
+			record.Value = []byte(value)
+		}
+		records = append(records, record)
+	}
+	b, err := recordbatch.Encode(nil, recordbatch.None, records)
+	r.must(err)
+	return b
+}
+
+// appendKeyed appends batches in the notation of encodeKeyed to topic "c".
+func (r *fixture) appendKeyed(batches ...string) {
+	r.Helper()
+	for _, text := range batches {
+		r.must(r.cluster.Append("c", 0, r.encodeKeyed(text)))
+	}
+}
+
+func (r *fixture) compact() { r.must(r.cluster.Compact("c", 0, false)) }
+
+func (r *fixture) compactAndPurge() { r.must(r.cluster.Compact("c", 0, true)) }
+
+// wantKeyed checks the records of a topic, written as "offset:k=v" or "offset:k".
+func (r *fixture) wantKeyed(topic, want string) {
+	r.Helper()
+	var got []string
+	for _, record := range r.storedRecords(topic, 0) {
+		got = append(got, strings.TrimSuffix(fmt.Sprintf("%d:%s=%s", record.Offset, record.Key, record.Value), "="))
+	}
+	if text := strings.Join(got, " "); text != want {
+		r.Errorf("topic %s holds %.200q, want %q", topic, text, want)
+	}
+}
+
+func (r *fixture) wantCompacting(topic string, want bool) {
+	r.Helper()
+	desc, err := r.client.Describe(r.ctx(), topic, false)
+	if r.must(err); desc.GetCompacting() != want {
+		r.Errorf("topic %s: compacting is %v, want %v", topic, !want, want)
+	}
+}
+
+// extendBackup adds to the backup in p. keep is Options.Keep. The fake cluster has no users.
+func (r *fixture) extendBackup(p Place, keep int) *Result {
+	r.Helper()
+	res, err := Backup(r.ctx(), r.client, Options{Place: p, Incremental: true, Keep: keep, NoUsers: true, Timeout: 10 * time.Second})
+	r.must(err)
+	mustVerifyLocation(r.T, p)
+	return res
+}
+
+func (r *fixture) restoreWith(o RestoreOptions) ([]Restored, error) {
+	o.Timeout = 10 * time.Second
+	return Restore(r.ctx(), r.client, o)
+}
+
+func firstPartition(res *Result) *Partition { return &res.Manifest.Topics[0].Partitions[0] }
+
+// backUpTopicWithGaps backs up a topic with gaps before, inside and between its batches.
+func backUpTopicWithGaps(t *testing.T) (from *fixture, p *inMemoryBackupLocation) {
+	from, p = newCompactedFixture(t), newInMemoryBackupLocation()
+	from.appendKeyed("a=0 b=0", "c=0 d=1 a=1 e=1", "b=1", "a=2 b=2 c")
+	from.compact()
+	from.commitOffset("first", "c", 0, 1)
+	from.commitOffset("gap", "c", 0, 6)
+	from.extendBackup(p, 0)
+	return from, p
+}
+
+const recordsWithGaps = "3:d=1 5:e=1 7:a=2 8:b=2 9:c"
+
+func TestRestoreKeepsGaps(t *testing.T) {
+	t.Parallel()
+	_, p := backUpTopicWithGaps(t)
+	if m := mustVerifyLocation(t, p); m.Version != 6 || m.Topics[0].Records() != 5 || m.Topics[0].Partitions[0].Start != 0 {
+		t.Errorf("manifest: %+v", m)
+	}
+	to := newVersion8Fixture(t)
+	if restored, _ := to.restoreFrom(p, time.Time{}); restored[0].Records != 5 || restored[0].WereThere != 0 {
+		t.Errorf("first restore: %+v", restored)
+	}
+	to.wantKeyed("c", recordsWithGaps)
+	to.wantCompacting("c", true)
+	to.wantCommitted("first", "c/0=1")
+	to.wantCommitted("gap", "c/0=6")
+	to.compactAndPurge()
+	if restored, _ := to.restoreFrom(p, time.Time{}); restored[0].Records != 0 || restored[0].WereThere != 5 {
+		t.Errorf("second restore: %+v", restored)
+	}
+	_, err := to.restoreWith(RestoreOptions{Place: p, As: "renamed", NoCompaction: true})
+	to.must(err)
+	to.wantKeyed("renamed", recordsWithGaps)
+	to.wantCompacting("renamed", false)
+}
+
+// Compaction of a restored topic removes records that the backup holds.
+func TestRestoreRepeatsAfterCompaction(t *testing.T) {
+	t.Parallel()
+	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
+	from.appendKeyed("a=0 b=0", "a=1")
+	from.extendBackup(p, 0)
+	to.restoreFrom(p, time.Time{})
+	to.compact()
+	if restored, _ := to.restoreFrom(p, time.Time{}); restored[0].Records != 0 || restored[0].WereThere != 3 {
+		t.Errorf("second restore: %+v", restored)
+	}
+}
+
+func TestRestoreGapsNeedVersion8(t *testing.T) {
+	t.Parallel()
+	_, p := backUpTopicWithGaps(t)
+	to := newFixture(t)
+	to.cluster.SetVersion(7)
+	_, err := to.restoreWith(RestoreOptions{Place: p, NoSettings: true})
+	wantError(t, err, ErrOffsets, "gaps between offsets (c)", "version 8")
+
+	from, withoutGaps := newCompactedFixture(t), newInMemoryBackupLocation()
+	from.appendKeyed("a=0")
+	from.extendBackup(withoutGaps, 0)
+	_, err = to.restoreWith(RestoreOptions{Place: withoutGaps})
+	wantError(t, err, client.UpgradeIncomplete, "--no-compaction")
+	if topics := to.cluster.Topics(); len(topics) > 0 {
+		t.Fatalf("the failed restores created %v", topics)
+	}
+	_, err = to.restoreWith(RestoreOptions{Place: withoutGaps, NoCompaction: true})
+	to.must(err)
+	to.wantKeyed("c", "0:a=0")
+}
+
+// The log start lies inside a batch with gaps, and the last batch is far away.
+func TestRestoreRenumbersAroundGaps(t *testing.T) {
+	t.Parallel()
+	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
+	from.appendKeyed("a=0 b=0 c=0 d=0", "c=1")
+	from.compact()
+	from.cluster.DeleteRecords("c", 0, 2)
+	from.appendAtOffset("c", 1<<40, "e=0")
+	from.extendBackup(p, 0)
+	_, err := to.restoreWith(RestoreOptions{Place: p, Renumber: true})
+	to.must(err)
+	to.wantKeyed("c", fmt.Sprintf("1:d=0 2:c=1 %d:e=0", int64(1<<40-2)))
+}
+
+func (r *fixture) appendAtOffset(topic string, offset int64, text string) {
+	r.Helper()
+	p, err := r.client.NewProducer(r.ctx(), topic, client.ProducerConfig{KeepOffsets: true})
+	r.must(err)
+	b := r.encodeKeyed(text)
+	recordbatch.SetBase(b, offset, 0)
+	_, err = p.AppendBatch(r.ctx(), 0, b)
+	r.must(err)
+	r.must(p.Close(r.ctx()))
+}
+
+// A rejected batch must not become a gap when the batches after it are stored.
+func TestRestoreWithGapsResumes(t *testing.T) {
+	t.Parallel()
+	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
+	for i := range 8 {
+		b, err := recordbatch.Compress(from.encodeKeyed(fmt.Sprintf("old=0 k%d=%s", i, strings.Repeat("v", 500))), recordbatch.Gzip)
+		from.must(err)
+		from.must(from.cluster.Append("c", 0, b))
+	}
+	from.compact()
+	from.extendBackup(p, 0)
+	appends := -1 // creating the topic counts as one
+	to.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
+		if appends += boolToInt(!c.Read); !c.Read && appends == 3 {
+			return clienttest.TooLarge
+		}
+		return clienttest.None
+	})
+	if _, err := to.restoreWith(RestoreOptions{Place: p}); err == nil {
+		t.Fatal("the restore ignored a rejected batch")
+	}
+	to.wantCompacting("c", false)
+	if restored, _ := to.restoreFrom(p, time.Time{}); restored[0].WereThere != 2 || restored[0].Records != 7 {
+		t.Errorf("resumed restore: %+v", restored)
+	}
+	to.wantSameRecords("c", 0, from, "c")
+	to.wantCompacting("c", true)
+}
+
+func TestRestoreWithGapsRejectsOtherRecords(t *testing.T) {
+	t.Parallel()
+	from, dir := newCompactedFixture(t), newBackupDir(t)
+	from.appendKeyed("a=0", "b=0", "a=1")
+	from.compact()
+	from.extendBackup(Folder(dir), 0)
+	for _, tt := range []struct {
+		offset       int64
+		record, want string
+	}{
+		{0, "b=0", "offset 0 differs from the backup"},
+		{2, "a=1", "lacks the backup's record at offset 1"},
+	} {
+		to := newVersion8Fixture(t)
+		to.createRestoredTopic(dir, "c")
+		to.appendAtOffset("c", tt.offset, tt.record)
+		_, err := to.restoreWith(RestoreOptions{Dir: dir})
+		wantError(t, err, ErrForeign, tt.want)
+	}
+}
+
+// Another producer appends after the restore has checked the topic, but before its first batch.
+func TestRestoreWithGapsDetectsProducer(t *testing.T) {
+	t.Parallel()
+	_, p := backUpTopicWithGaps(t)
+	for records, want := range map[string]string{"x=0": "offset 0 differs", "x=0 x=1 x=2 x=3": "already in use"} {
+		to := newVersion8Fixture(t)
+		hasRead := false
+		err := to.runWithInterruption(func() error { _, err := to.restoreWith(RestoreOptions{Place: p}); return err },
+			func(c clienttest.Call) bool { hasRead = hasRead || c.Read; return hasRead && !c.Read }, clienttest.Overloaded, func() { to.appendKeyed(records) })
+		wantError(t, err, ErrForeign, want)
+	}
+}
+
+// runWithInterruption runs operation, and calls f once operation has made a matching call. The fake
+// cluster answers matching calls with a retriable fault until f returns.
+func (r *fixture) runWithInterruption(operation func() error, matches func(clienttest.Call) bool, fault clienttest.Fault, f func()) error {
+	r.Helper()
+	reached, result := make(chan struct{}), make(chan error, 1)
+	signalReached := sync.OnceFunc(func() { close(reached) })
+	r.cluster.SetFault(func(c clienttest.Call) clienttest.Fault {
+		if !matches(c) {
+			return clienttest.None
+		}
+		signalReached()
+		return fault
+	})
+	go func() { result <- operation() }()
+	select {
+	case err := <-result:
+		r.Fatalf("the operation ended before it was interrupted: %v", err)
+	case <-reached:
+	}
+	f()
+	r.cluster.SetFault(nil)
+	return <-result
+}
+
+// backUpWithInterruption calls f after a first backup has been sent its first records.
+func (r *fixture) backUpWithInterruption(p Place, f func()) {
+	r.Helper()
+	reads := 0 // opening the stream counts as one, and so does each response
+	r.must(r.runWithInterruption(func() error { _, err := Backup(r.ctx(), r.client, Options{Place: p, NoUsers: true}); return err },
+		func(clienttest.Call) bool { reads++; return reads > 2 }, clienttest.BreakBefore, f))
+}
+
+// fullResponse is a record that fills a read response by itself.
+var fullResponse = "large=" + strings.Repeat("x", 1<<20)
+
+func TestBackupFollowsCompactionHorizon(t *testing.T) {
+	t.Parallel()
+	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
+	from.appendKeyed(fullResponse, "a=0", "b=0")
+	from.backUpWithInterruption(p, func() {
+		from.appendKeyed("c=0", "a=1")
+		from.compact()
+	})
+	to.restoreFrom(p, time.Time{})
+	to.wantSameRecords("c", 0, from, "c")
+}
+
+func TestBackupRestartsIfTombstoneExpires(t *testing.T) {
+	t.Parallel()
+	from, to, p := newCompactedFixture(t), newVersion8Fixture(t), newInMemoryBackupLocation()
+	from.appendKeyed("a=0 "+fullResponse, "a large", "b=0")
+	from.backUpWithInterruption(p, from.compactAndPurge)
+	to.restoreFrom(p, time.Time{})
+	to.wantKeyed("c", "4:b=0")
+	if len(p.files) != 2 {
+		t.Errorf("files in the backup: %v", slices.Sorted(maps.Keys(p.files)))
+	}
+}
+
+func TestIncrementalNeverResurrectsKey(t *testing.T) {
+	t.Parallel()
+	for _, keep := range []int{0, 1, KeepAll} {
+		from, to, p := newCompactedFixture(t), newVersion8Fixture(t), Folder(newBackupDir(t))
+		from.appendKeyed("a=0 b=0 c=0 d=0 e=0 f=0")
+		from.extendBackup(p, keep)
+		from.appendKeyed("a b=1")
+		from.compact()
+		if res := from.extendBackup(p, keep); firstPartition(res).Generation != 0 || res.Added[1].Records != 2 {
+			t.Errorf("keep %d: a tombstone that can still be copied caused a full copy: %+v", keep, res.Added)
+		}
+		from.appendKeyed("c d e", "b=2")
+		from.compactAndPurge()
+		res := from.extendBackup(p, keep)
+		if got := firstPartition(res); got.Generation != 1 || res.Added[1].Records != 2 || len(got.EarlierGenerations) != boolToInt(keep == KeepAll) || len(res.Manifest.Unused) != 2*boolToInt(keep != KeepAll) {
+			t.Errorf("keep %d: added %+v to %+v", keep, res.Added, res.Manifest)
+		}
+		from.appendKeyed("g=0")
+		if res := from.extendBackup(p, keep); firstPartition(res).Generation != 1 {
+			t.Errorf("keep %d: a tombstone that expired before the full copy caused another", keep)
+		}
+		to.restoreFrom(p, time.Time{})
+		to.wantKeyed("c", "5:f=0 11:b=2 12:g=0")
+	}
+}
+
+func TestIncrementalSizeIsBounded(t *testing.T) {
+	t.Parallel()
+	from, p := newCompactedFixture(t), newInMemoryBackupLocation()
+	from.appendKeyed("a=0", "b=0", "c=0", "d=0")
+	liveBytes := firstPartition(from.extendBackup(p, 0)).Bytes()
+	var latest *Partition
+	for range 12 {
+		from.appendKeyed("a=1")
+		from.compact()
+		if latest = firstPartition(from.extendBackup(p, 0)); latest.Bytes() > 2*liveBytes+liveBytes/4 {
+			t.Fatalf("the backup holds %d bytes for %d live bytes", latest.Bytes(), liveBytes)
+		}
+	}
+	if latest.Generation != 2 {
+		t.Errorf("%d full copies, want 2", latest.Generation)
+	}
+}
+
+// Merged segments, and segments that only an old restore point needs, survive later runs.
+func TestRestorePointsKeepEarlierGenerations(t *testing.T) {
+	t.Parallel()
+	from, p := newCompactedFixture(t), newInMemoryBackupLocation()
+	p.fileAge = func(string) time.Duration { return 2 * unusedGracePeriod }
+	from.must(from.client.SetCompaction(from.ctx(), "c", false)) // no full copies because of size
+	for range minSegmentsToMerge {
+		from.appendKeyed("a=0", "a=1")
+		from.compact()
+		from.extendBackup(p, 3)
+	}
+	from.appendKeyed("a", "b=0")
+	from.compactAndPurge()
+	from.extendBackup(p, 3) // merges the old generation, and starts a new one at the same offset
+	earlier := firstPartition(from.extendBackup(p, 3)).EarlierGenerations
+	if len(earlier) != 1 || len(earlier[0].Segments) != 1 || earlier[0].Records() != minSegmentsToMerge {
+		t.Fatalf("earlier generations: %+v", earlier)
+	}
+	p.files[earlier[0].Segments[0].File][0] ^= 1
+	if _, problems, err := VerifyIn(t.Context(), p, nil); err != nil || len(problems) != 1 {
+		t.Errorf("verifying a corrupt earlier generation: %v, %v", problems, err)
+	}
+	if earlier := firstPartition(from.extendBackup(p, 3)).EarlierGenerations; len(earlier) != 0 {
+		t.Errorf("no restore point needs %+v", earlier)
+	}
+}
+
+func TestRestoreUntilRespectsHorizon(t *testing.T) {
+	t.Parallel()
+	from, p := newCompactedFixture(t), newInMemoryBackupLocation()
+	appendAt := func(minute float64, text string) { from.setLeaderClock(minute); from.appendKeyed(text) }
+	appendAt(0, "a=0 b=0")
+	appendAt(10, "a=1")
+	from.compact()
+	appendAt(20, "c=0")
+	from.extendBackup(p, KeepAll)
+	appendAt(40, "b c=1")
+	appendAt(50, "c=2")
+	from.compactAndPurge()
+	appendAt(60, "d=0")
+	from.appendAtOffset("c", 20, "e=0")
+	from.setLeaderClock(70)
+	from.appendAtOffset("c", 30, "f=0")
+	from.commitOffset("g", "c", 0, 25)
+	from.extendBackup(p, KeepAll)
+	setRestorePointTimes(t, p, 30, 80)
+
+	_, err := newVersion8Fixture(t).restoreWith(RestoreOptions{Place: p, Until: baseTime.Add(5 * time.Minute)})
+	wantError(t, err, ErrCompacted, "affects c", "earliest usable time is 2024-12-24T09:10:01Z")
+	for _, tt := range []struct {
+		until     time.Duration
+		want      string
+		committed string
+		warnings  int
+	}{
+		{10*time.Minute + time.Second, "1:b=0 2:a=1", "", 0},
+		{45 * time.Minute, "1:b=0 2:a=1 3:c=0", "c/0=4", 1},
+		{55 * time.Minute, "2:a=1 6:c=2", "c/0=7", 0},
+		{65 * time.Minute, "2:a=1 6:c=2 7:d=0 20:e=0", "c/0=21", 0},
+	} {
+		to := newVersion8Fixture(t)
+		if _, notes := to.restoreFrom(p, baseTime.Add(tt.until)); len(notes) != tt.warnings {
+			t.Errorf("until %v: warnings %q", tt.until, notes)
+		}
+		if to.wantKeyed("c", tt.want); tt.committed != "" {
+			to.wantCommitted("g", tt.committed)
+		}
+	}
+}
+
+func TestRestoreWithoutPolicyDropsRetention(t *testing.T) {
+	t.Parallel()
+	r := &restoreRun{options: RestoreOptions{NoSettings: true}}
+	for policy, want := range map[string]int64{"compact": 0, "compact,delete": 5, "": 5} {
+		if got := r.retention(&Topic{RetentionBytes: 5, Settings: map[string]string{"cleanup.policy": policy}}); got.Bytes != want {
+			t.Errorf("policy %q: retention %+v, want %d bytes", policy, got, want)
+		}
+	}
+}
+
+// Earlier releases kept every record of a topic with the compact policy. Their backups keep their
+// format when they are extended, and such a topic stays uncompacted when it is restored.
+func TestUncompactedTopicKeepsOldFormat(t *testing.T) {
+	t.Parallel()
+	from, to, dir := newFixture(t), newVersion8Fixture(t), newBackupDir(t)
+	from.createTopicWithConfigs("c", map[string]string{"cleanup.policy": "compact"})
+	from.appendBatches("c", 0, 10)
+	from.mustBackUp(dir)
+	from.cluster.SetVersion(8)
+	from.appendBatches("c", 0, 30)
+	if m := from.extendBackup(Folder(dir), 0).Manifest; m.Version != 2 {
+		t.Errorf("format version %d, want 2", m.Version)
+	}
+	to.mustRestore(dir)
+	to.wantSameRecords("c", 0, from, "c")
+	to.wantCompacting("c", false)
+}
+
+func TestManifestRejectsBadCompactionFields(t *testing.T) {
+	t.Parallel()
+	if err := manifestWithGenerations().validate(); err != nil {
+		t.Fatal(err)
+	}
+	for name, change := range map[string]func(p, inPoint *Partition){
+		"gaps differ from segments": func(p, _ *Partition) { p.Gaps++ },
+		"segment without records":   func(p, _ *Partition) { p.Gaps, p.Segments[0].Gaps = 40, 40 },
+		"horizon past the end":      func(_, inPoint *Partition) { inPoint.Horizon = inPoint.End + 1 },
+		"negative gaps":             func(_, inPoint *Partition) { inPoint.Gaps = -1 },
+		"unknown generation":        func(_, inPoint *Partition) { inPoint.Generation = 1 },
+		"generations out of order":  func(p, _ *Partition) { p.EarlierGenerations[0].Generation = 2 },
+		"nested generations":        func(p, _ *Partition) { p.EarlierGenerations[0].EarlierGenerations = []Partition{{}} },
+		"file outside the backup":   func(p, _ *Partition) { p.EarlierGenerations[0].Segments[0].File = "../x" },
+	} {
+		m := manifestWithGenerations()
+		change(&m.Topics[0].Partitions[0], &m.Points[0].Topics[0].Partitions[0])
+		if err := m.validate(); err == nil {
+			t.Errorf("%s: the manifest was accepted", name)
+		}
+	}
+}
