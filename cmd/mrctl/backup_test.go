@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/client/backup"
 	"github.com/multiraftd/multiraftd/client/clienttest"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
@@ -49,6 +51,25 @@ func TestBackupShowVerifyAndRestore(t *testing.T) {
 	if out := to.mustRun("", "restore", dir, "--topic", "a", "--as", "c", "--replicas", "1", "-o", "json"); out != `[{"topic":"a","as":"c","id":3,"partitions":2,"records":500,"were_there":0,"renumbered":[],"consumer_groups":[]}]`+"\n" {
 		t.Error(out)
 	}
+}
+
+func TestRestoreNoCompaction(t *testing.T) {
+	from, to := startCluster(t, 1), startCluster(t, 1)
+	from.cluster.SetVersion(8)
+	c, err := client.Open(client.Config{Addrs: from.cluster.Addrs()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, _, err = c.CreateTopicOf(t.Context(), [client.RequestIDBytes]byte{1}, client.NewTopic{Name: "c", Partitions: 1, Replicas: 1, Settings: map[string]string{"cleanup.policy": "compact"}})
+	if err = errors.Join(err, c.Close()); err != nil {
+		t.Fatal(err)
+	}
+	dir := filepath.Join(t.TempDir(), "backup")
+	from.mustRun("", "backup", dir, "--no-users")
+	if r := to.run(nil, "restore", dir); r.exitCode == 0 || !strings.Contains(r.stderr, "--no-compaction") {
+		t.Errorf("restore into an old cluster: %+v", r)
+	}
+	to.mustRun("", "restore", dir, "--no-compaction")
 }
 
 func TestBackupJSONOutput(t *testing.T) {

@@ -101,7 +101,8 @@ func (r *testRestoreCommandFlags) run(cmd *cobra.Command, location string) (err 
 	if err := r.Validate(); err != nil {
 		return err
 	}
-	o := backup.RestoreOptions{Topics: r.topics, Replicas: 1, Timeout: r.Timeout, Note: func(n string) { fmt.Fprintln(cmd.ErrOrStderr(), n) }}
+	// Compaction would remove records before they are compared.
+	o := backup.RestoreOptions{Topics: r.topics, Replicas: 1, NoCompaction: true, Timeout: r.Timeout, Note: func(n string) { fmt.Fprintln(cmd.ErrOrStderr(), n) }}
 	if o.Until, err = parseUntilFlag(cmd, r.untilTimeFlag); err != nil {
 		return err
 	}

@@ -19,7 +19,8 @@ import (
 
 const restoreHelp = `Restore a backup into the cluster. mrctl creates the topics with their partitions and
 settings, and appends each record exactly once, with its original key, value, headers,
-timestamp and offset.
+timestamp and offset. A compacted topic keeps the gaps between its offsets, and is
+compacted again once it is restored.
 
 mrctl also restores the committed offsets of consumer groups. It skips consumer groups
 that have members in the target cluster. It also skips groups whose committed offsets in
@@ -100,6 +101,7 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 	f.StringVar(&r.As, "as", "", "restore the topic selected by --topic under this `name`")
 	cli.BindReplicasFlag(cmd, &r.Replicas, "number of replicas of each partition (default: as in the backup)")
 	f.BoolVar(&r.NoSettings, "no-settings", false, "do not restore Kafka topic settings; use this if the cluster rejects them")
+	f.BoolVar(&r.NoCompaction, "no-compaction", false, "leave compaction off for the topics that were compacted when they were backed up")
 	f.BoolVar(&r.NoConsumers, "no-consumers", false, "do not restore the committed offsets of consumer groups")
 	f.BoolVar(&r.Renumber, "renumber", false, "renumber records so that every partition starts at offset 0; use this if the target cluster's version is too old to keep the original offsets")
 	return cmd
