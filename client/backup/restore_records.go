@@ -15,10 +15,6 @@ import (
 // mergedBatchBytesMax limits the size of a batch that is merged from smaller ones.
 const mergedBatchBytesMax = 256 << 10
 
-// offsetInUse is the reason with which a node rejects a batch that keeps its offsets, if the
-// partition already extends beyond the batch's base offset.
-const offsetInUse client.Reason = "OFFSET_IN_USE"
-
 // appendMissingRecords appends the records that the restored topics lack, one topic at a time.
 func (r *restoreRun) appendMissingRecords(ctx context.Context, restored []Restored, largestRecordBytes map[uint64]int) error {
 	var total int64
@@ -258,7 +254,7 @@ func (tracker *ackTracker) onAck(a client.Ack) {
 	switch {
 	case tracker.err != nil:
 		return
-	case errors.Is(a.Err, offsetInUse):
+	case errors.Is(a.Err, client.OffsetInUse):
 		tracker.err = fmt.Errorf("partition %d: %w: the offsets of a restored batch are already in use; stop other producers, delete the topic and restore again", a.Partition, ErrForeign)
 	case a.Err != nil:
 		// Use %v instead of %w, so that the error does not match OutcomeUnknown. The caller need

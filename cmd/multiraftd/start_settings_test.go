@@ -35,11 +35,11 @@ func TestStartCommandsOmitSecrets(t *testing.T) {
 	}
 	const envVars = "[MULTIRAFT_OTLP_ENDPOINT MULTIRAFT_OAUTH_KEYS MULTIRAFT_PASSWORD]"
 	s := decodeStartSettings(text)
-	if got := fmt.Sprint(s.restartCommand("/my data")); got != "multiraftd start --data-dir '/my data' --node-id 1 --http-addr '' --kafka-addr a.test:1,a.test:2 --kafka-auto-create=false "+
-		"--rack 'it'\\''s\nhere' --log-level warn --user root --insecure"+envVars {
+	if got := fmt.Sprint(s.restartCommand("/my data")); got != "multiraftd start --data-dir '/my data' --node-id 1 --http-addr '' --kafka-addr 'a.test:1,a.test:2' --kafka-auto-create=false "+
+		`--rack "$(printf 'it\047s\012here')" --log-level warn --user root --insecure`+envVars {
 		t.Errorf("restart: %s", got)
 	}
-	if got := fmt.Sprint(s.replacementCommand("[::1]:1")); got != "multiraftd start --data-dir NEW_DIR --http-addr '' --kafka-addr HOST:PORT,HOST:PORT --kafka-auto-create=false "+
+	if got := fmt.Sprint(s.replacementCommand("[::1]:1")); got != "multiraftd start --data-dir NEW_DIR --http-addr '' --kafka-addr 'HOST:PORT,HOST:PORT' --kafka-auto-create=false "+
 		"--rack RACK --log-level warn --user root --insecure --join '[::1]:1'"+envVars {
 		t.Errorf("replacement: %s", got)
 	}

@@ -48,7 +48,7 @@ func (w *fixture) encodeReplacement(r Replacement, keep ...int64) (payload []byt
 			}
 		}
 		if err == nil {
-			payload, err = r.Encode(v, testKeyPrefix, w.lastRaftIndex)
+			payload, err = r.Encode(v, testKeyPrefix, w.lastRaftIndex, new(w.machine.Summary()))
 		}
 		return err
 	})
@@ -248,7 +248,7 @@ func FuzzReplacement(f *testing.F) {
 		r, _ := decodeReplacement(payload)
 		correct := Replacement{To: r.To}
 		w.withView(func(v store.View) error {
-			_, err := correct.Encode(v, testKeyPrefix, w.lastRaftIndex)
+			_, err := correct.Encode(v, testKeyPrefix, w.lastRaftIndex, new(w.machine.Summary()))
 			return err
 		})
 		// Apply cannot read the offset index, so it must trust what the leader reports about it.
