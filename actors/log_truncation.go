@@ -127,6 +127,9 @@ type catchUpWindow struct {
 
 // limitForLaggingMembers returns the index, at most to, up to which the log may be truncated. The
 // leader stops waiting for a member once a snapshot is cheaper than the missed entries.
+//
+// It also does not wait while one of its entries is corrupt. The followers may have truncated that
+// entry already, so it could not be repaired, and it would block both appends and snapshots.
 func (a *applier) limitForLaggingMembers(to raftcore.Index) raftcore.Index {
 	records, ok := a.stateMachine.(CompactedStateMachine)
 	if !ok || a.leaderTerm == 0 {
@@ -136,7 +139,7 @@ func (a *applier) limitForLaggingMembers(to raftcore.Index) raftcore.Index {
 	for _, p := range a.membershipChanger.memberProgress {
 		slowest = min(slowest, p.Match)
 	}
-	if s.Revision == 0 || slowest == to {
+	if s.Revision == 0 || slowest == to || a.repairStatus().State != NoRepair {
 		w.awaitedIndex = 0
 		return to
 	}

@@ -1,0 +1,33 @@
+package actors
+
+import (
+	"testing"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// compactedOnceMachine is a state machine that has applied one compaction command.
+type compactedOnceMachine struct{ CompactedStateMachine }
+
+func (compactedOnceMachine) Summary() partition.Summary {
+	return partition.Summary{CompactionState: partition.CompactionState{Revision: 1}}
+}
+
+// A leader keeps entries for a lagging member, unless one of its entries is corrupt.
+func TestCatchUpWindowEndsOnCorruption(t *testing.T) {
+	t.Parallel()
+	const matched, discarded = 10, 50
+	a := &applier{
+		sharedState:       &sharedState{cfg: ReplicaConfig{MinuteTicks: 600}, log: &store.Log{}, stateMachine: compactedOnceMachine{}, leaderTerm: 2},
+		membershipChanger: &membershipChanger{memberProgress: []raftcore.Progress{{Match: discarded}, {Match: matched}}},
+	}
+	if got := a.limitForLaggingMembers(discarded); got != matched {
+		t.Errorf("an intact leader truncates its log up to entry %d, want %d", got, matched)
+	}
+	a.latestRepairStatus.State = Repairing
+	if got := a.limitForLaggingMembers(discarded); got != discarded {
+		t.Errorf("a leader with a corrupt entry truncates its log up to entry %d, want %d", got, discarded)
+	}
+}
