@@ -7,8 +7,8 @@ import (
 )
 
 // This file decides the responses on which a client acts irreversibly: whether an append succeeded,
-// and whether a consumer's offset is out of range. The Kafka listener, the gRPC services and the
-// simulator share this code.
+// whether a consumer's offset is out of range, and whether a read of a compacted partition is
+// complete. The Kafka listener, the gRPC services and the simulator share this code.
 
 // OutcomeForProducer returns the outcome to report to the producer of a batch. It turns a Duplicate
 // whose offset is unknown into a SequenceGap.
@@ -51,4 +51,20 @@ func CheckFetchOffset(offset, logStart, high, confirmed raftcore.Offset) error {
 		return &OutOfRangeError{Offset: offset, LogStart: logStart, HighWatermark: high}
 	}
 	return nil
+}
+
+// IsCompactedEnoughToRead reports whether a replica that is compacted up to localCleanEnd may serve
+// a read. leaderCleanEnd is the CleanEnd that the leader reported after the request arrived.
+//
+// A replica that lags further could serve an old value, and then catch up past the removal of that
+// key's tombstone. The client would never learn of the deletion.
+func IsCompactedEnoughToRead(localCleanEnd, leaderCleanEnd raftcore.Offset) bool {
+	return localCleanEnd >= leaderCleanEnd
+}
+
+// ExtendReadEnd returns the offset at which a read to the end of a partition may stop, after it has
+// received a chunk with the compaction state c. Compaction may have removed a key's value in favor
+// of one beyond the previous end.
+func ExtendReadEnd(end raftcore.Offset, c CompactionState) raftcore.Offset {
+	return max(end, c.Horizon)
 }

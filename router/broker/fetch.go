@@ -85,8 +85,7 @@ func (r *readCursor) readChunk() (c Records, err error) {
 		return Records{}, err
 	}
 	if r.endMayMove {
-		// Compaction may have removed a key's value in favor of one beyond the end.
-		r.endOffset = max(r.endOffset, c.Compaction.Horizon)
+		r.endOffset = partition.ExtendReadEnd(r.endOffset, c.Compaction)
 	}
 	if err := r.trimToEndOffset(&c.Chunk); err != nil {
 		return Records{}, err

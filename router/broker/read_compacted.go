@@ -19,7 +19,7 @@ func (r *readCursor) awaitCleanEnd(cleanEnd raftcore.Offset) (local logBounds, e
 	defer cancel()
 	if !r.reader.callTracker.PollUntil(ctx, func() bool {
 		local, err = r.localLogBounds()
-		return err != nil || local.cleanEnd >= cleanEnd
+		return err != nil || partition.IsCompactedEnoughToRead(local.cleanEnd, cleanEnd)
 	}) {
 		return local, reason.Errorf(reason.NoLeader, "the replica on node %d is lagging: it is compacted up to offset %d, but the leader up to offset %d", r.reader.backend.Node(), local.cleanEnd, cleanEnd)
 	}

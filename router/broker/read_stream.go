@@ -138,7 +138,7 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 			return nil, err
 		}
 	}
-	if end.cleanEnd > local.cleanEnd {
+	if !partition.IsCompactedEnoughToRead(local.cleanEnd, end.cleanEnd) {
 		if local, err = r.awaitCleanEnd(end.cleanEnd); err != nil {
 			return nil, err
 		}
