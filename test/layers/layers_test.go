@@ -122,6 +122,8 @@ var importRules = []importRule{
 	// The history checker imports no product code, so that a product bug cannot also hide in the
 	// checker.
 	{packagePattern: "test/sim/history", allowedImports: ""},
+	// The model of compaction must not share code with the cleaner (raftcore/compaction).
+	{packagePattern: "test/sim/compacted", allowedImports: "proto/... raftcore raftcore/partition raftcore/store"},
 	// Test/v2 holds the state machines of an older build, which the simulator runs.
 	{packagePattern: "test/v2/partition", allowedImports: "raftcore raftcore/store proto/..."},
 	{packagePattern: "test/v2/metadata", allowedImports: "raftcore raftcore/store proto/..."},

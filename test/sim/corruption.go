@@ -65,6 +65,9 @@ func (cr *corruptionInjector) corruptEntriesLoop() {
 		unavailableVoter = s.Voters[rnd.IntN(len(s.Voters))]
 	}
 	sharedIndex := s.FirstIndex + raftcore.Index(rnd.Uint64N(uint64(s.Last-s.FirstIndex+2)))
+	if packs := sim.compaction.packEntries(g); len(packs) > 0 && rnd.IntN(2) == 0 {
+		sharedIndex = packs[rnd.IntN(len(packs))] // usually before the start of the Raft log
+	}
 	if unavailableVoter != 0 && rnd.IntN(2) == 0 {
 		cr.corruptAllButOneVoter(s, sharedIndex, unavailableVoter)
 		return
@@ -192,11 +195,11 @@ func (cr *corruptionInjector) isCorruptSomewhere(key string) bool {
 }
 
 // isEntryRetained reports whether the log entry under key must still be kept: its topic exists and
-// retention has not removed its records.
+// neither retention nor compaction has removed its records.
 func (cr *corruptionInjector) isEntryRetained(key string) bool {
 	l := cr.sim.recordChecker.partitionByGroup[groupOfKey(key)]
 	records, ok := cr.sim.stateMachineChecker.referenceByGroup[groupOfKey(key)].stateMachine.(actors.RecordStateMachine)
-	return ok && l != nil && !l.deleting && indexOfKey(key) > records.Discarded()
+	return ok && l != nil && !l.deleting && (indexOfKey(key) > records.Discarded() || slices.Contains(cr.sim.compaction.packEntries(l.group), indexOfKey(key)))
 }
 
 // isIntactOnOtherDisk reports whether the log entry stored under key on node n has another intact

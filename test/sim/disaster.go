@@ -49,6 +49,7 @@ func runDisasterScenario(seed uint64, logLine func(string)) sweep.Result {
 		sc := &standardScenario{sim: sim}
 		sc.bootstrap()
 		sc.maybeCreateLowReplicationTopic()
+		sim.compaction.createTopicAndStartClients()
 		sim.aclChecker.enableAuthAndStartClients(sim.topicAdmin.trackedTopics)
 		sc.runFaultPhase()
 		ds := &disasterScenario{sim}
@@ -264,6 +265,10 @@ func (rc *recoveredCluster) checkRecoveredRecords() {
 		below, limited := safeBelow[g]
 		if !limited {
 			below = 1 << 60
+		}
+		if l.model != nil {
+			rc.sim.compaction.checkRecovered(n.kv, l, below)
+			continue
 		}
 		start, values, err := (&node{sim: rc.sim, memStore: n.kv}).readAll(g)
 		if err != nil {

@@ -31,10 +31,11 @@
 //
 // The standard scenario has these phases:
 //
-//  1. Bootstrap: the cluster starts and creates a topic, often with a short retention.
+//  1. Bootstrap: the cluster starts and creates a topic, often with a short retention. Half of
+//     the simulations add a topic with keyed records, which is compacted.
 //  2. Fault phase: faults are injected while clients work and topic settings change.
 //  3. Quorum heal: faults stop, but one node may stay absent. All pending requests must finish.
-//  4. Full heal: all nodes run, and all replicas must converge.
+//  4. Full heal: all nodes run, all replicas must converge, and compaction must finish.
 //  5. Final checks: the replicas and the clients' histories are compared with the log.
 //
 // An incarnation is one run of a node's process, from a start to a crash. Callbacks capture the
@@ -57,6 +58,8 @@
 //	clocks.go            entry timestamps agree with the clocks that the leader knew
 //	retention.go         records are removed only when retention allows it in true time, or a
 //	                     client deletes them; deleted records are gone when acknowledged
+//	compaction.go        compaction removes only superseded records and expired tombstones, and
+//	compacted/           readers see the latest value of each key
 //	corruption.go        corrupt entries are repaired or their replicas replaced, and the last
 //	                     intact copy is never deleted
 //	responses.go         a valid offset is never out of range, and a batch acknowledged as a

@@ -81,6 +81,15 @@ const (
 	entryRepaired
 	sequenceRestarted
 	offsetCheckedWithQuorum
+	compactionPassCompleted
+	recordSuperseded
+	tombstoneExpired
+	compactionCommandStale
+	topicFullyCompacted
+	cleanupSettingsAltered
+	compactPolicyBeforeVersion8
+	sparseBatchAppended
+	tableRead
 	numFaultKinds
 )
 
@@ -103,6 +112,8 @@ var faultNames = [numFaultKinds]string{
 	"topics deleted by mistake", "topics undeleted",
 	"joint memberships that lasted",
 	"entries repaired in place", "producers that restarted their sequence", "offsets beyond a leader's stored log",
+	"compaction passes", "superseded records removed", "tombstones expired", "stale compaction commands", "topics fully compacted",
+	"cleanup settings altered", "compact policies set before version 8", "batches appended at their own offsets", "compacted partitions read to the end",
 }
 
 func (k faultKind) String() string { return faultNames[k] }

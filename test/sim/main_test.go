@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -64,6 +65,26 @@ func TestSweepFindsNoViolation(t *testing.T) {
 		t.Errorf("%s%v", &out, err)
 	}
 	t.Logf("%s", &out)
+}
+
+// The checks of compaction pass trivially if nothing is compacted, so the first seeds that have a
+// topic with keyed records must reach each of these events.
+func TestSeedsExerciseCompaction(t *testing.T) {
+	const seedsMax = 30
+	missing := []faultKind{compactionPassCompleted, recordSuperseded, tombstoneExpired, topicFullyCompacted, cleanupSettingsAltered, tableRead}
+	for seed := uint64(1); seed <= seedsMax && len(missing) > 0; seed++ {
+		if !seedHasKeyedTopic(seed) {
+			continue
+		}
+		r := runStandardScenario(seed, nil)
+		if r.Violation != "" {
+			t.Fatalf("seed %d: %s", seed, r.Violation)
+		}
+		missing = slices.DeleteFunc(missing, func(k faultKind) bool { return r.FaultCounts[k] > 0 })
+	}
+	if len(missing) > 0 {
+		t.Errorf("events that did not occur in %d seeds: %q", seedsMax, missing)
+	}
 }
 
 func TestOverloadedClusterElectsLeaders(t *testing.T) {

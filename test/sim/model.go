@@ -16,6 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/sim/compacted"
 )
 
 // referenceStateMachine is the reference copy of a Raft group's state machine. It applies each log
@@ -72,9 +73,9 @@ func newReferenceStateMachine(g raftcore.GroupID, writeInitial func(*store.Batch
 // initialAppliedIndex is the applied index of a newly created group.
 const initialAppliedIndex = 1
 
-// apply applies one log entry. Configuration changes and a new leader's empty entry only advance
-// the applied index.
-func (m *referenceStateMachine) apply(at raftcore.Position, data []byte) {
+// apply applies one log entry and returns the result. Configuration changes and a new leader's empty
+// entry only advance the applied index, and return nil.
+func (m *referenceStateMachine) apply(at raftcore.Position, data []byte) (applied *compacted.AppliedEntry) {
 	if e, err := raftcore.DecodeEntry(data); err == nil {
 		if e.FirstSeq < m.nextProposalSeq[e.Origin] {
 			m.duplicateProposalDescription = fmt.Sprintf("entry %d has proposal %d of %+v", at.Index, e.FirstSeq, e.Origin)
@@ -83,12 +84,13 @@ func (m *referenceStateMachine) apply(at raftcore.Position, data []byte) {
 		m.clusterVersion = max(m.clusterVersion, e.Version)
 		e.Version = m.clusterVersion
 		b := new(store.Batch)
-		m.stateMachine.Apply(at, &e, b)
+		applied = &compacted.AppliedEntry{Position: at, Data: data, Entry: e, Outcomes: m.stateMachine.Apply(at, &e, b), Writes: b}
 		for _, op := range b.Ops() {
 			m.applyOp(op)
 		}
 	}
 	m.appliedIndex, m.hashSumByIndex, m.entryHashes = at.Index, append(m.hashSumByIndex, m.keyValueHashSum), append(m.entryHashes, entryHash(at, data))
+	return applied
 }
 
 func (m *referenceStateMachine) applyOp(op store.Op) {
@@ -201,7 +203,7 @@ func (mc *stateMachineChecker) advanceReferenceMachine(n *node, s *actors.Status
 		var at raftcore.Position
 		var data []byte
 		if at, data, err = store.ReadEntryData(v, s.Group, generation, m.appliedIndex+1); err == nil {
-			m.apply(at, data)
+			sim.compaction.onEntryApplied(n, s.Group, m.apply(at, data))
 			sim.aclChecker.onEntryApplied(s.Group, data)
 		}
 	}
@@ -234,6 +236,7 @@ func (mc *stateMachineChecker) checkStoredState(n *node, g raftcore.GroupID) {
 		mc.sim.failf("state machines differ", "node %d, group %d has stored something else at index %d than what the log makes of it%s", n.id, g, state.AppliedIndex, differs)
 	}
 	mc.checkAppliedLogEntries(n, v, g, generation, state)
+	mc.sim.compaction.checkReplica(n, v, g, generation, state.LastTruncated.Index, true)
 }
 
 // checkAppliedLogEntries compares every applied entry in a replica's log with the reference state

@@ -138,6 +138,7 @@ func (n *node) applySimulationConfig(c *dispatch.Config) {
 	r.TurnMessagesMax, r.ShortEntriesBytesMax, r.Raft = l.actorBatchMessagesMax, l.shortEntriesBytesMax, l.raftLimits
 	c.Writer.TurnMessagesMax, c.Writer.CommitBytesMax = l.actorBatchMessagesMax, l.storeCommitBytesMax
 	c.Controller.Plan, c.Limits = l.controllerLimits, l.nodeLimits
+	c.Cleaner.KeyMapBytes, c.Cleaner.PackBytes, c.Cleaner.BytesPerSecond = sim.compaction.keyMapBytes, sim.compaction.packBytes, sim.compaction.bytesPerSecond
 	r.Coordinator.SessionMillis, r.Topics = sessionTimeout.Milliseconds(), sim.consumerGroup.topicLookup(n)
 	if sim.aclChecker != nil {
 		c.InformedMax = sim.aclChecker.aclStalenessMax

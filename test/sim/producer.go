@@ -117,17 +117,26 @@ func (p *producer) addBatch() {
 		session = recordbatch.Producer{ID: p.producerID, Epoch: p.epoch, Sequence: p.seq}
 		p.seq += int32(len(b.recordValues))
 	}
-	var records []recordbatch.Record
-	for _, v := range b.recordValues {
-		records = append(records, recordbatch.Record{Value: encodeRecordValue(v), TimestampMillis: 1})
-	}
-	payload, err := recordbatch.Encode(nil, session, records)
+	payload, err := p.encodeBatch(session, b.recordValues)
 	if err != nil {
 		panic("mrsim: a batch that can't be encoded: " + err.Error())
 	}
 	b.payload = payload
 	p.unackedBatches = append(p.unackedBatches, b)
 	p.sendNewBatches()
+}
+
+// encodeBatch encodes one record for each value. The records have keys if the partition may be
+// compacted.
+func (p *producer) encodeBatch(session recordbatch.Producer, values []uint64) ([]byte, error) {
+	if p.partition.model != nil {
+		return p.sim.compaction.generator.Batch(session, values, p.sim.upgrade.rnd == nil)
+	}
+	var records []recordbatch.Record
+	for _, v := range values {
+		records = append(records, recordbatch.Record{Value: encodeRecordValue(v), TimestampMillis: 1})
+	}
+	return recordbatch.Encode(nil, session, records)
 }
 
 // sendNewBatches sends the batches that have never been sent, unless the producer is stalled.

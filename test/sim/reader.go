@@ -8,6 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/test/sim/compacted"
 	"github.com/multiraftd/multiraftd/test/sim/history"
 )
 
@@ -149,4 +150,88 @@ func (r *readerClient) pollForNextRecord(n *node, incarnation int, replica raftc
 	default:
 		r.sim.eventLoop.scheduleAfter(10*time.Millisecond, func() { r.pollForNextRecord(n, incarnation, replica, l, next, reply) })
 	}
+}
+
+// startTableReadersLoop starts tableReaders at random intervals until the fault phase ends.
+func (d *compactionDriver) startTableReadersLoop(l *observedPartition) {
+	sim := d.sim
+	if sim.faultPhaseOver {
+		return
+	}
+	if n := sim.randomLeaderOf(l.group); n != nil {
+		r := &tableReader{driver: d, partition: l, table: l.model.NewTable(), node: n, incarnation: n.incarnation, thinkTimeMax: 20 * time.Millisecond << d.rnd.IntN(8)}
+		n.pendingRequests[r] = true
+		n.routerCore.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.ReadEndOffset{Reply: r}})
+	}
+	sim.workload.afterThinkTime(time.Duration(d.rnd.Int64N(int64(electionTimeout/2))), func() { d.startTableReadersLoop(l) })
+}
+
+// tableReader is a client that reads a partition with keyed records to its end once, as an
+// application does that restores its state. It often changes replicas, and may take many seconds.
+type tableReader struct {
+	driver       *compactionDriver
+	partition    *observedPartition
+	table        *compacted.Table
+	thinkTimeMax time.Duration
+	node         *node // the node that gets the next request; at first a leader
+	incarnation  int   // of that leader
+}
+
+// ReadEnd implements actors.EndOffsetReply.
+func (r *tableReader) ReadEnd(start, high raftcore.Offset, _ uint64, err error) {
+	sim, g := r.driver.sim, r.partition.group
+	if !r.node.stillRunning(r.incarnation) {
+		return
+	}
+	h, ok := r.node.routerCore.Table().Hosted(g)
+	if delete(r.node.pendingRequests, r); err != nil || !ok {
+		return
+	}
+	// The leader publishes its clean end after this call returns.
+	sim.eventLoop.scheduleAfter(0, func() {
+		leader := h.Board.Load()
+		if leader == nil || leader.Failure != "" {
+			return
+		}
+		r.table.SetLeaderOffsets(start, high, leader.CleanEnd)
+		for _, n := range sim.nodes { // prefer a lagging replica, which may have deleted keys
+			if s := n.status(g); s != nil && s.CleanEnd < leader.CleanEnd {
+				r.node = n
+			}
+		}
+		r.readLoop()
+	})
+}
+
+func (r *tableReader) readLoop() {
+	sim, rnd := r.driver.sim, r.driver.rnd
+	if r.table.IsComplete() {
+		r.driver.report(nil, r.partition.group, r.table.Check())
+		sim.recordFault(tableRead, "")
+		return
+	}
+	if err := r.readChunk(); errors.Is(err, partition.ErrOutOfRange) {
+		return // retention or a client has deleted the next records
+	} else if err != nil {
+		r.driver.report(r.node, r.partition.group, err)
+	}
+	if rnd.IntN(3) == 0 {
+		r.node = sim.nodes[rnd.IntN(len(sim.nodes))]
+	}
+	sim.eventLoop.scheduleAfter(time.Duration(rnd.Int64N(int64(r.thinkTimeMax))), r.readLoop)
+}
+
+// readChunk reads from r.node if that is possible. It returns no error for an injected fault.
+func (r *tableReader) readChunk() error {
+	sim, n, g := r.driver.sim, r.node, r.partition.group
+	if !n.up || n.paused || sim.lacksReplica(n, g) {
+		return nil
+	}
+	err := withSource(n.routerCore.View, g, func(s compacted.Source) error {
+		return r.table.ReadChunk(s, sim.readOptions(1+r.driver.rnd.IntN(2000)))
+	})
+	if _, isViolation := errors.AsType[*compacted.Violation](err); err != nil && !isViolation && (n.hadIOError || sim.corruptionInjector.handleReadError(n, g, err)) {
+		return nil
+	}
+	return err
 }

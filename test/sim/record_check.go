@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/sim/compacted"
 	"github.com/multiraftd/multiraftd/test/sim/history"
 )
 
@@ -25,6 +26,8 @@ type observedPartition struct {
 	// deleting is set once a client has requested deletion of the topic.
 	deleting  bool
 	retention retentionState
+	// model is nil unless the partition has keyed records and may be compacted.
+	model *compacted.Partition
 }
 
 // toHistoryOffset converts a partition offset to the numbering of package history, in which the
@@ -128,12 +131,10 @@ func (rc *recordChecker) checkFinalLogs() (windows int) {
 		if l == nil || sim.violation != nil {
 			continue
 		}
-		start, values, err := sim.leaderOf(g).readAll(g)
-		if err != nil {
-			sim.failf("the log can't be read", "group %d: %v", g, err)
-			return windows
+		start, values, ok := rc.readFinalLog(l)
+		if !ok {
+			continue
 		}
-		rc.checkValuesUnchanged(l, "the final log", start, values)
 		// Skip the history check if a wrong clock affected a cluster that started before version 3.
 		// There, timestamps that jump ahead expire producer sessions, so duplicate records are
 		// expected.
@@ -152,6 +153,21 @@ func (rc *recordChecker) checkFinalLogs() (windows int) {
 		windows += s.Windows
 	}
 	return windows
+}
+
+// readFinalLog returns a partition's records, and compares them with all earlier observations. It
+// returns false if the clients' history cannot be checked against them.
+func (rc *recordChecker) readFinalLog(l *observedPartition) (start raftcore.Offset, values []uint64, ok bool) {
+	if l.model != nil {
+		return rc.sim.compaction.uncompactedLog(l)
+	}
+	start, values, err := rc.sim.leaderOf(l.group).readAll(l.group)
+	if err != nil {
+		rc.sim.failf("the log can't be read", "group %d: %v", l.group, err)
+		return 0, nil, false
+	}
+	rc.checkValuesUnchanged(l, "the final log", start, values)
+	return start, values, true
 }
 
 // readResult holds the records of one read, and the Raft log position of the last one.

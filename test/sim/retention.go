@@ -61,7 +61,7 @@ func (ta *topicAdmin) alterRetentionLoop() {
 		return
 	}
 	r := ta.trackedTopics[sim.rnd.IntN(len(ta.trackedTopics))]
-	if r.topicID != 0 && !r.deleting && !r.softDeleted {
+	if r.topicID != 0 && !r.deleting && !r.softDeleted && r != sim.compaction.topic {
 		r.alterRetention(ta.chooseRetention())
 	}
 	sim.eventLoop.scheduleAfter(sim.randomDuration(500*time.Millisecond, 5*time.Second), ta.alterRetentionLoop)
@@ -84,6 +84,10 @@ func (rc *recordChecker) checkLogAfterTruncation(n *node, g raftcore.GroupID) {
 	}
 	generation, err := store.CurrentKeyGeneration(v, g)
 	if err != nil || g == raftcore.MetadataGroup {
+		return
+	}
+	if rc.sim.compaction.modelByGroup[g] != nil {
+		rc.sim.compaction.checkReplica(n, v, g, generation, s.TruncatedIndex, false)
 		return
 	}
 	start, high, err := partition.ReadBounds(v, store.StateMachineKeyPrefix(g, generation))
@@ -136,7 +140,7 @@ func (r *trackedTopic) alterRetention(c *metav1.TopicConfig) {
 			r.retentionCandidates = slices.DeleteFunc(r.retentionCandidates, func(q *retentionSetting) bool { return q == p })
 		default:
 			p.metadataIndex = res.EntryPosition.Index
-			r.reloadConfigOnLeaders(p)
+			r.reloadConfigOnLeaders(func() { r.onRetentionChangeAcked(p) })
 		}
 	})
 }
@@ -152,13 +156,13 @@ func (r *trackedTopic) maybeCutLinkFromMetadataLeader() {
 }
 
 // reloadConfigOnLeaders makes all partition leaders reload the topic's settings, as AlterTopic does
-// before it responds.
-func (r *trackedTopic) reloadConfigOnLeaders(p *retentionSetting) {
+// before it responds, and then calls onDone.
+func (r *trackedTopic) reloadConfigOnLeaders(onDone func()) {
 	left := len(r.partitions)
 	for _, l := range r.partitions {
 		call := &topicConfigReloadCall{topic: r, log: l, onDone: func() {
 			if left--; left == 0 {
-				r.onRetentionChangeAcked(p)
+				onDone()
 			}
 		}}
 		call.send()
@@ -256,7 +260,7 @@ func (l *retentionState) advanceLogStart(start raftcore.Offset) (newest time.Dur
 func (rc *recordChecker) checkRetention(s *actors.Status) {
 	sim := rc.sim
 	l := rc.partitionByGroup[s.Group]
-	if l == nil {
+	if l == nil || l.model != nil { // the model checks the log start of its partition
 		return
 	}
 	if len(s.Voters) == 1 && uint64(s.Voters[0]) == sim.wrongClockFault.nodeID {

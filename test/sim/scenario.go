@@ -42,6 +42,7 @@ func runStandardScenario(seed uint64, logLine func(string)) sweep.Result {
 	sc := &standardScenario{sim: sim}
 	sc.bootstrap()
 	sc.maybeCreateLowReplicationTopic()
+	sim.compaction.createTopicAndStartClients()
 	sim.aclChecker.enableAuthAndStartClients(sim.topicAdmin.trackedTopics)
 	sc.runFaultPhase()
 	healTime := sc.stopFaultsAndAwaitProgress()
@@ -56,6 +57,7 @@ func runStandardScenario(seed uint64, logLine func(string)) sweep.Result {
 		sc.restoreAllNodes()
 	}
 	sim.upgrade.completeAndCheckVersion()
+	sim.compaction.awaitCompacted()
 	sc.checkSnapshotLeftoversRemoved()
 	sim.joinAndDrainDriver.awaitDrained()
 	sc.checkLeaderBalancing()
@@ -150,6 +152,7 @@ func (sc *standardScenario) runFaultPhase() {
 	sim.faultInjector.start()
 	sim.joinAndDrainDriver.scheduleJoinsAndDrain()
 	sim.topicAdmin.alterRetentionLoop()
+	sim.compaction.alterSettingsLoop()
 	sim.eventLoop.scheduleAfter(electionTimeout, sim.wrongClockFault.restartToErasePeerClocks)
 	sim.topicAdmin.scheduleTopicDeletion()
 	sim.reassigner.randomReassignmentLoop()

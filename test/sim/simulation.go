@@ -54,6 +54,7 @@ type simulation struct {
 	reassigner           partitionReassigner
 	joinAndDrainDriver   joinAndDrainDriver
 	upgrade              rollingUpgrade
+	compaction           compactionDriver
 	consumerGroup        *consumerGroup // nil if there is no consumer group
 	aclChecker           *aclChecker    // nil if there are no users or ACLs
 
@@ -119,6 +120,7 @@ func newSimulation(seed uint64, logLine func(string)) *simulation {
 	sim.useJournal = seedUsesJournal(seed, &sim.upgrade)
 	sim.corruptionInjector = newCorruptionInjector(sim, seed)
 	sim.topicUndeleter = newTopicUndeleter(sim, seed)
+	sim.compaction = newCompactionDriver(sim, seed)
 	sim.startNodes()
 	return sim
 }
@@ -135,6 +137,7 @@ func newSimulationWithoutNodes(seed uint64, logLine func(string)) *simulation {
 	sim.topicAdmin, sim.singleBatchProducers, sim.recordDeleter = topicAdmin{sim: sim}, singleBatchProducers{sim: sim}, recordDeleter{sim: sim}
 	sim.topicUndeleter, sim.reassigner = topicUndeleter{sim: sim}, partitionReassigner{sim: sim}
 	sim.joinAndDrainDriver, sim.upgrade = joinAndDrainDriver{sim: sim}, rollingUpgrade{sim: sim}
+	sim.compaction = compactionDriver{sim: sim}
 
 	sim.faultInjector, sim.leaderFaultInjector, sim.diskFullInjector = faultInjector{sim: sim}, leaderFaultInjector{sim: sim}, diskFullInjector{sim: sim}
 	sim.partialLeaveJointFault, sim.delayedLeaveJointFault = partialLeaveJointFault{sim: sim}, delayedLeaveJointFault{sim: sim}
@@ -271,16 +274,20 @@ func (sim *simulation) proposeMetadata(from *node, c *metav1.Command, onResult f
 	if to == nil || from != nil && !sim.network.canReach(from, to) {
 		return
 	}
-	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(c)
-	if err != nil {
-		panic("mrsim: a command that can't be marshalled: " + err.Error())
-	}
-	incarnation := to.incarnation
+	data, incarnation := marshalCommand(c), to.incarnation
 	sim.eventLoop.scheduleAfter(sim.randomDuration(time.Millisecond/10, clientDelayMax), func() {
 		if to.stillRunning(incarnation) {
 			to.routerCore.Dispatch(dispatch.Routed{Group: raftcore.MetadataGroup, Msg: &actors.Propose{Payload: data, Reply: metadataProposalCallback{to, incarnation, onResult}}})
 		}
 	})
+}
+
+func marshalCommand(c *metav1.Command) []byte {
+	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(c)
+	if err != nil {
+		panic("mrsim: a command that can't be marshalled: " + err.Error())
+	}
+	return data
 }
 
 // leaderOf returns the node that leads g in the highest term, or nil if there is none.
@@ -322,5 +329,5 @@ func (r metadataProposalCallback) Proposed(res actors.ProposeResult) {
 	}
 }
 
-// encodeRecordValue encodes a number as a record value. Simulated records hold only such numbers.
+// encodeRecordValue encodes a number as a record value.
 func encodeRecordValue(v uint64) []byte { return binary.BigEndian.AppendUint64(nil, v) }

@@ -45,10 +45,14 @@ func (ta *topicAdmin) createTopic(partitions, replicas int) *trackedTopic {
 }
 
 func (ta *topicAdmin) createNamedTopic(name string, partitions, replicas int, onCreated func()) *trackedTopic {
+	return ta.createTopicWithConfig(name, partitions, replicas, ta.chooseRetention(), onCreated)
+}
+
+func (ta *topicAdmin) createTopicWithConfig(name string, partitions, replicas int, config *metav1.TopicConfig, onCreated func()) *trackedTopic {
 	r := &trackedTopic{sim: ta.sim, createRequestNumber: len(ta.trackedTopics) + 1, onCreated: onCreated, presentInNodeMetadata: map[incarnationKey]bool{}}
 	id := binary.BigEndian.AppendUint64(make([]byte, metadata.RequestIDBytes-8), uint64(r.createRequestNumber))
 	r.createCommand = &metav1.CreateTopic{Name: name, Partitions: uint32(partitions), Replicas: uint32(replicas), RequestId: id,
-		Config: ta.chooseRetention(), FirstOffsets: ta.sim.firstOffsetPicker.pickOffsets(partitions)}
+		Config: config, FirstOffsets: ta.sim.firstOffsetPicker.pickOffsets(partitions)}
 	r.retentionCandidates = []*retentionSetting{{Retention: retentionOf(r.createCommand.GetConfig()), metadataIndex: 1}}
 	ta.trackedTopics = append(ta.trackedTopics, r)
 	r.sendCreate()

@@ -91,6 +91,9 @@ func (u *rollingUpgrade) raiseClusterVersion() {
 	}
 	if l := u.sim.leaderOf(raftcore.MetadataGroup); l != nil {
 		if known, _ := l.routerCore.Table().Meta.KnownByAll(); known == raftcore.VersionKnown {
+			if u.sim.compaction.keepsVersion7(l.routerCore.Version()) {
+				known = raftcore.Version7
+			}
 			l.routerCore.Raise(known)
 		}
 	}

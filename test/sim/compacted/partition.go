@@ -1,0 +1,226 @@
+package compacted
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"sort"
+
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// modelRecord is a record that the partition has accepted, and its history.
+type modelRecord struct {
+	record
+	appendMillis int64        // log time of the record's Raft entry
+	successor    *modelRecord // the next record with the same key, or nil
+	// cleanedMillis is the log time at which CleanEnd moved past the record, once it has.
+	cleanedMillis int64
+	// removedAtRevision is the revision of the first state that lacks the record, or 0.
+	removedAtRevision uint64
+}
+
+// Partition is the model of one partition. It keeps every record that was ever accepted.
+type Partition struct {
+	topic       *Topic
+	records     []*modelRecord // by offset
+	latestByKey map[string]*modelRecord
+	state       partition.Summary
+	logMillis   int64
+	commands    [][]byte // the accepted compaction commands
+	decoded     batchCache
+
+	// The reference state machine's writes and the Raft entries, from which the model reads the
+	// partition with the product's code.
+	kv      *store.MemKV
+	entries map[raftcore.Index]raftEntry
+}
+
+type raftEntry struct {
+	position raftcore.Position
+	data     []byte
+}
+
+// AddPartition adds an empty partition that starts at the given offset.
+func (t *Topic) AddPartition(first raftcore.Offset) error {
+	p := &Partition{
+		topic: t, latestByKey: map[string]*modelRecord{}, state: partition.Summary{LogStart: first, HighWatermark: first},
+		decoded: batchCache{}, kv: store.NewMem(), entries: map[raftcore.Index]raftEntry{},
+	}
+	t.Partitions = append(t.Partitions, p)
+	b := new(store.Batch)
+	if first > 0 {
+		partition.PutInitialState(b, nil, first)
+	}
+	return p.kv.Commit(b, true)
+}
+
+// AppliedEntry is a Raft entry and the result of applying it to the reference state machine.
+type AppliedEntry struct {
+	Position raftcore.Position
+	Data     []byte
+	Entry    raftcore.Entry
+	Outcomes []raftcore.Outcome
+	Writes   *store.Batch
+}
+
+// Bounds limits what an entry may remove.
+type Bounds struct {
+	// LatestMillis is the latest time that any leader can have used for its decisions so far.
+	LatestMillis int64
+	// DeleteBefore is the highest offset before which a client has asked to delete the records.
+	DeleteBefore raftcore.Offset
+}
+
+// Effects counts what an entry did, so that the simulator can report its coverage.
+type Effects struct {
+	CompletedPasses, StaleCommands       int
+	SupersededRecords, ExpiredTombstones int
+}
+
+// Apply adds the next entry of the partition's log to the model, and checks the entry's effect.
+func (p *Partition) Apply(a *AppliedEntry, b Bounds) (effects Effects, err error) {
+	p.logMillis, p.entries[a.Position.Index] = max(p.logMillis, a.Entry.Time), raftEntry{a.Position, a.Data}
+	if err := p.kv.Commit(a.Writes, true); err != nil {
+		return effects, err
+	}
+	v := p.kv.SyncedView()
+	defer func() { err = errors.Join(err, v.Close()) }()
+	before := p.state
+	for i, payload := range a.Entry.Payloads {
+		switch verdict := a.Outcomes[i].Verdict; {
+		case partition.IsReplacement(payload):
+			err = p.addCommand(payload, a, verdict)
+			if verdict == raftcore.Refused {
+				effects.StaleCommands++
+			}
+		case verdict == raftcore.Accepted && len(payload) >= recordbatch.HeaderBytes:
+			err = p.appendBatch(payload, a, a.Outcomes[i].Offset)
+		}
+		if err != nil {
+			return effects, err
+		}
+	}
+	high := p.state.HighWatermark
+	if p.state, err = partition.LoadSummary(v, nil); err != nil {
+		return effects, err
+	}
+	if p.state.HighWatermark != high {
+		return effects, violationf("the high watermark is wrong", "it is %d, but the accepted batches end at offset %d", p.state.HighWatermark, high)
+	}
+	if err := p.checkLogStart(before.LogStart, b); err != nil || p.state.Revision == before.Revision {
+		return effects, err
+	}
+	return effects, p.checkReplacement(Source{View: v, entries: p.readEntry}, &before, b, &effects)
+}
+
+// addCommand checks the verdict on a compaction command. A leader may propose a stale command, but
+// never a malformed one. A command that is already in the log is stale, and the simulator may have
+// proposed it together with other payloads.
+func (p *Partition) addCommand(payload []byte, a *AppliedEntry, verdict raftcore.Verdict) error {
+	isRepeat := slices.ContainsFunc(p.commands, func(c []byte) bool { return bytes.Equal(c, payload) })
+	switch {
+	case isRepeat && verdict == raftcore.Accepted:
+		return violationf("a compaction command is applied twice", "entry %d", a.Position.Index)
+	case verdict == raftcore.Accepted:
+		p.commands = append(p.commands, payload)
+	case verdict != raftcore.Refused && (!isRepeat || len(a.Entry.Payloads) == 1):
+		return violationf("a compaction command is invalid", "%v, in an entry of cluster version %d with %d payloads", verdict, a.Entry.Version, len(a.Entry.Payloads))
+	}
+	return nil
+}
+
+// AppliedCommands returns the compaction commands that were accepted, oldest first.
+func (p *Partition) AppliedCommands() [][]byte { return p.commands }
+
+// appendBatch adds the records of a batch that was accepted at offset base.
+func (p *Partition) appendBatch(payload []byte, a *AppliedEntry, base raftcore.Offset) error {
+	info, err := recordbatch.ParseStoredHeader(payload)
+	if err != nil {
+		return err
+	}
+	want := p.state.HighWatermark
+	if info.LeaderEpoch > 0 { // only partition.MarkToKeepOffsets sets this field
+		want = max(want, raftcore.Offset(info.BaseOffset))
+	}
+	if base != want || info.LeaderEpoch > 0 && int64(base) != info.BaseOffset {
+		return violationf("a batch is stored at the wrong offset", "offset %d, high watermark %d, header %+v", base, p.state.HighWatermark, info)
+	}
+	batch := bytes.Clone(payload)
+	recordbatch.SetBase(batch, int64(base), int32(a.Position.Term))
+	records, err := p.decoded.decode(batch)
+	for i := range records {
+		r := &modelRecord{record: records[i], appendMillis: p.logMillis}
+		if r.Key != nil {
+			if previous := p.latestByKey[string(r.Key)]; previous != nil {
+				previous.successor = r
+			}
+			p.latestByKey[string(r.Key)] = r
+		}
+		p.records, p.state.HighWatermark = append(p.records, r), r.offset()+1
+	}
+	return err
+}
+
+// readEntry is the partition.RaftEntrySource of the reference state machine.
+func (p *Partition) readEntry(i raftcore.Index) (raftcore.Position, []byte, error) {
+	e, ok := p.entries[i]
+	if !ok {
+		return e.position, nil, fmt.Errorf("entry %d is not in the log", i)
+	}
+	return e.position, bytes.Clone(e.data), nil
+}
+
+// recordsIn returns the accepted records with offsets in [from, to), including removed ones.
+func (p *Partition) recordsIn(from, to raftcore.Offset) []*modelRecord {
+	search := func(o raftcore.Offset) int {
+		return sort.Search(len(p.records), func(i int) bool { return p.records[i].offset() >= o })
+	}
+	return p.records[search(from):search(max(from, to))]
+}
+
+// retained returns the records that the partition serves at the model's applied index.
+func (p *Partition) retained() (records []*modelRecord) {
+	for _, r := range p.recordsIn(p.state.LogStart, p.state.HighWatermark) {
+		if r.removedAtRevision == 0 {
+			records = append(records, r)
+		}
+	}
+	return records
+}
+
+// Summary returns the partition's state at the model's applied index.
+func (p *Partition) Summary() partition.Summary { return p.state }
+
+// LogMillis returns the largest timestamp of any entry.
+func (p *Partition) LogMillis() int64 { return p.logMillis }
+
+// IDs returns the offset and the ID of every record that was ever accepted, in order.
+func (p *Partition) IDs() iter.Seq2[raftcore.Offset, uint64] {
+	return func(yield func(raftcore.Offset, uint64) bool) {
+		for _, r := range p.records {
+			if !yield(r.offset(), r.id()) {
+				return
+			}
+		}
+	}
+}
+
+// IsFullyCompacted reports whether compaction has reached the end of the partition, and has
+// removed every tombstone except the last record.
+func (p *Partition) IsFullyCompacted() bool {
+	if p.state.DirtyStart() < p.state.HighWatermark {
+		return false
+	}
+	for _, r := range p.retained() {
+		if r.isTombstone() && r.offset() < p.state.HighWatermark-1 {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,152 @@
+package compacted
+
+import (
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+)
+
+// This file checks the entries that remove records: truncations and compaction commands.
+
+// checkLogStart checks that the log start has moved only at a client's request, or by a retention
+// limit of a topic whose cleanup policy includes delete.
+//
+// It does not check how many bytes a size limit leaves, because compaction may shrink the partition
+// after the leader has computed the truncation.
+func (p *Partition) checkLogStart(before raftcore.Offset, b Bounds) error {
+	if p.state.LogStart <= max(before, b.DeleteBefore) {
+		return nil
+	}
+	newestMillis := int64(math.MinInt64)
+	for _, r := range p.recordsIn(max(before, b.DeleteBefore), p.state.LogStart) {
+		if r.removedAtRevision == 0 {
+			newestMillis = r.appendMillis
+		}
+	}
+	if !p.topic.anyVersion(func(v settingsVersion) bool {
+		return v.Policy != Compact && (v.RetentionBytes > 0 || v.RetentionMillis > 0 && newestMillis+v.RetentionMillis <= b.LatestMillis)
+	}) {
+		return violationf("the log start moves without a reason", "from offset %d to %d, past a record of time %d at time %d; settings %+v", before, p.state.LogStart, newestMillis, b.LatestMillis, p.topic.versions)
+	}
+	return nil
+}
+
+// checkReplacement checks the state after an accepted compaction command.
+func (p *Partition) checkReplacement(s Source, before *partition.Summary, b Bounds, effects *Effects) error {
+	now := &p.state
+	switch {
+	case !p.topic.anyVersion(func(v settingsVersion) bool { return v.isCompacting }):
+		return violationf("a topic is compacted although compaction is off", "settings %+v", p.topic.versions)
+	case now.LogStart != before.LogStart || now.CleanEnd < before.CleanEnd || now.Horizon < before.Horizon || now.PurgedEnd < before.PurgedEnd:
+		return violationf("compaction moves an offset that it must not move", "before %+v, after %+v", *before, *now)
+	}
+	missing, err := p.findMissingRecords(s)
+	if err != nil {
+		return err
+	}
+	for _, r := range missing {
+		r.removedAtRevision = now.Revision
+	}
+	for _, r := range missing {
+		switch {
+		case r.offset() == now.HighWatermark-1:
+			return violationf("compaction removes the last record", "offset %d", r.Offset)
+		case p.isSuperseded(r, b):
+			effects.SupersededRecords++
+		case r.offset() < before.CleanEnd && p.isExpiredTombstone(r, b):
+			effects.ExpiredTombstones++
+		default:
+			return violationf("compaction removes a record without a reason", "%+v, whose successor is %+v, at time %d; before %+v, after %+v; settings %+v",
+				*r, r.successor, b.LatestMillis, *before, *now, p.topic.versions)
+		}
+	}
+	if now.CleanEnd == before.CleanEnd {
+		return nil
+	}
+	effects.CompletedPasses++
+	for _, r := range p.recordsIn(before.CleanEnd, now.CleanEnd) {
+		r.cleanedMillis = p.logMillis
+	}
+	retained := p.retained()
+	return errors.Join(p.checkKeysAreUnique(retained), p.checkSearches(s, retained))
+}
+
+// findMissingRecords reads the packs and the entry after them. It returns the records that were
+// served before and are now missing, and checks that all other records are unchanged.
+func (p *Partition) findMissingRecords(s Source) (missing []*modelRecord, err error) {
+	for next := p.state.LogStart; next < p.state.HighWatermark && next <= p.state.PackedEnd; {
+		served, end, err := s.readWithAppendTimes(p.decoded, next)
+		if err != nil {
+			return nil, err
+		}
+		for _, r := range p.recordsIn(next, end) {
+			switch {
+			case r.removedAtRevision != 0:
+			case len(served) == 0 || served[0].Offset > r.Offset:
+				missing = append(missing, r)
+			case served[0].isCopyOf(&r.record) && served[0].appendMillis == r.appendMillis:
+				served = served[1:]
+			default:
+				return nil, violationf("compaction changes or restores a record", "read %+v, expected %+v", served[0], *r)
+			}
+		}
+		if len(served) > 0 {
+			return nil, violationf("compaction changes or restores a record", "read %+v, which is not in the log", served[0])
+		}
+		next = end
+	}
+	return missing, nil
+}
+
+// isSuperseded reports whether r has a successor that is old enough and lies before the horizon.
+func (p *Partition) isSuperseded(r *modelRecord, b Bounds) bool {
+	return r.successor != nil && r.successor.offset() < p.state.Horizon && p.topic.anyVersion(func(v settingsVersion) bool {
+		age := v.protectedAgeMillis()
+		return v.isCompacting && (age == 0 || r.successor.appendMillis+age <= b.LatestMillis)
+	})
+}
+
+// isExpiredTombstone reports whether r, which must be before CleanEnd, is a tombstone whose
+// retention has ended. No older value of its key remains, because checkKeysAreUnique has passed.
+func (p *Partition) isExpiredTombstone(r *modelRecord, b Bounds) bool {
+	return r.isTombstone() && r.offset() < p.state.PurgedEnd && p.topic.anyVersion(func(v settingsVersion) bool {
+		return v.isCompacting && r.cleanedMillis+v.DeleteRetentionMillis <= b.LatestMillis
+	})
+}
+
+// checkKeysAreUnique checks that no retained record has a successor before CleanEnd.
+func (p *Partition) checkKeysAreUnique(retained []*modelRecord) error {
+	for _, r := range retained {
+		if r.successor != nil && r.successor.offset() < p.state.CleanEnd {
+			return violationf("a superseded record stays before the clean end", "key %q at offsets %d and %d; %+v", r.Key, r.Offset, r.successor.Offset, p.state)
+		}
+	}
+	return nil
+}
+
+// checkSearches looks up one retained record by leader epoch, append time and timestamp.
+func (p *Partition) checkSearches(s Source, retained []*modelRecord) error {
+	if len(retained) == 0 {
+		return nil
+	}
+	probe := retained[p.state.Revision%uint64(len(retained))]
+	// A search may return any offset from which a read begins with the first matching record.
+	check := func(search string, got raftcore.Offset, err error, matches func(*modelRecord) bool) error {
+		if err != nil || slices.IndexFunc(retained, matches) != slices.IndexFunc(retained, func(r *modelRecord) bool { return r.offset() >= got }) {
+			return violationf("a search returns the wrong offset", "the search by %s for %+v returns offset %d, error %v; %+v", search, *probe, got, err, p.state)
+		}
+		return nil
+	}
+	_, end, err := partition.LeaderEpochEndOffset(s.View, s.keyPrefix, s.entries, uint64(probe.leaderEpoch))
+	byEpoch := check("leader epoch", end, err, func(r *modelRecord) bool { return r.leaderEpoch > probe.leaderEpoch })
+	first, err := partition.OffsetAtAppendTime(s.View, s.keyPrefix, s.entries, probe.appendMillis)
+	byAppendTime := check("append time", first, err, func(r *modelRecord) bool { return r.appendMillis >= probe.appendMillis })
+	found, _, err := partition.FindByTimestamp(s.View, s.keyPrefix, s.entries, probe.TimestampMillis)
+	if errors.Is(err, partition.ErrTimeIndexIncomplete) { // the partition predates the time index
+		return errors.Join(byEpoch, byAppendTime)
+	}
+	return errors.Join(byEpoch, byAppendTime, check("timestamp", found.Offset, err, func(r *modelRecord) bool { return r.TimestampMillis >= probe.TimestampMillis }))
+}

@@ -1,0 +1,153 @@
+package compacted
+
+import (
+	"slices"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// This file checks what replicas store and serve.
+
+// Source is a partition as one view of a store shows it.
+type Source struct {
+	store.View
+	keyPrefix []byte
+	entries   partition.RaftEntrySource
+}
+
+// NewSource returns the replica of Raft group g that has the given key generation in v.
+func NewSource(v store.View, g raftcore.GroupID, generation uint64) Source {
+	return Source{v, store.StateMachineKeyPrefix(g, generation), partition.EntriesIn(v, g, generation)}
+}
+
+// wholeReadBytes is the size of a read that checks a whole partition.
+const wholeReadBytes = 1 << 20
+
+// readWithAppendTimes returns the records of the next pack or Raft entry, starting at offset from,
+// and the offset after them. from must be before the high watermark.
+func (s Source) readWithAppendTimes(cache batchCache, from raftcore.Offset) (served []modelRecord, end raftcore.Offset, err error) {
+	batches, err := partition.ReadStored(s.View, s.keyPrefix, s.entries, from, 1)
+	if err != nil {
+		return nil, 0, err
+	}
+	if len(batches) == 0 {
+		return nil, 0, violationf("a read before the high watermark returns no batch", "offset %d", from)
+	}
+	for i := range batches {
+		records, err := cache.decode(batches[i].Data)
+		if err != nil {
+			return nil, 0, err
+		}
+		for _, r := range records {
+			if r.offset() >= from {
+				served = append(served, modelRecord{record: r, appendMillis: batches[i].AppendMillis})
+			}
+		}
+	}
+	return served, batches[len(batches)-1].EndOffset(), nil
+}
+
+// read reads from a replica as a client does, and checks that the replica serves exactly the records
+// that the model has at the replica's revision.
+func (p *Partition) read(s Source, from raftcore.Offset, opts partition.ReadOptions) (c partition.Chunk, served []record, err error) {
+	if c, err = partition.Read(s.View, s.keyPrefix, s.entries, from, opts); err != nil {
+		return c, nil, err
+	}
+	if from < c.HighWatermark && len(c.Batches) == 0 {
+		return c, nil, violationf("a read before the high watermark returns no batch", "offset %d", from)
+	}
+	for _, b := range c.Batches {
+		records, err := p.decoded.decode(b)
+		if err != nil {
+			return c, nil, err
+		}
+		served = append(served, records...)
+	}
+	served = slices.DeleteFunc(served, func(r record) bool { return r.offset() < from })
+	if p.isBehind(&c) {
+		return c, served, nil
+	}
+	want := slices.DeleteFunc(slices.Clone(p.recordsIn(from, c.Next)), func(r *modelRecord) bool {
+		return r.removedAtRevision != 0 && r.removedAtRevision <= c.Compaction.Revision
+	})
+	if !slices.EqualFunc(served, want, func(got record, r *modelRecord) bool { return got.isCopyOf(&r.record) }) {
+		return c, nil, violationf("a read differs from the log", "offsets [%d, %d) at revision %d have %d records, but the read returns %+v", from, c.Next, c.Compaction.Revision, len(want), served)
+	}
+	return c, served, nil
+}
+
+// isBehind reports whether a replica has applied entries that the model lacks. That happens if the
+// replica fails before it publishes its status.
+func (p *Partition) isBehind(c *partition.Chunk) bool {
+	return c.HighWatermark > p.state.HighWatermark || c.Compaction.Revision > p.state.Revision
+}
+
+// CheckRecords reads a whole replica and compares it with the model.
+func (p *Partition) CheckRecords(s Source) error {
+	next, high, err := partition.ReadBounds(s.View, s.keyPrefix)
+	for err == nil && next < high {
+		var c partition.Chunk
+		c, _, err = p.read(s, next, partition.ReadOptions{MaxBytes: wholeReadBytes})
+		next = c.Next
+	}
+	return err
+}
+
+// CheckHeldEntries checks that a replica has kept the Raft entries of its packs, and no others, in
+// the truncated part of its log. stored lists the entries up to lastTruncated that are in the store.
+func CheckHeldEntries(s Source, stored []raftcore.Index, lastTruncated raftcore.Index) error {
+	var held []raftcore.Index
+	_, _, err := partition.FindPack(s.View, s.keyPrefix, 0, func(p *partition.Pack) bool {
+		if p.RaftIndex <= lastTruncated {
+			held = append(held, p.RaftIndex)
+		}
+		return false
+	})
+	if slices.Sort(held); err == nil && !slices.Equal(held, stored) {
+		return violationf("the truncated log holds the wrong entries", "up to index %d, the store has the entries %v, but the packs are in %v", lastTruncated, stored, held)
+	}
+	return err
+}
+
+// PackEntries returns the Raft entries that hold the partition's packs, in the order of offsets.
+func (p *Partition) PackEntries() (indexes []raftcore.Index, err error) {
+	v := p.kv.SyncedView()
+	defer v.Close()
+	_, _, err = partition.FindPack(v, nil, 0, func(p *partition.Pack) bool {
+		indexes = append(indexes, p.RaftIndex)
+		return false
+	})
+	return indexes, err
+}
+
+// CheckRecovered checks the records before offset end on a replica after a disaster recovery. The
+// model has not followed the log since the disaster, so it accepts any missing record that
+// compaction could have removed.
+func (p *Partition) CheckRecovered(s Source, end raftcore.Offset) error {
+	state, err := partition.LoadSummary(s.View, s.keyPrefix)
+	if err != nil {
+		return err
+	}
+	byOffset, lastOffsetByKey := map[int64]record{}, map[string]int64{}
+	for next := state.LogStart; next < state.HighWatermark; {
+		var served []modelRecord
+		if served, next, err = s.readWithAppendTimes(p.decoded, next); err != nil {
+			return err
+		}
+		for _, r := range served {
+			if byOffset[r.Offset] = r.record; r.Key != nil {
+				lastOffsetByKey[string(r.Key)] = r.Offset
+			}
+		}
+	}
+	for _, r := range p.recordsIn(state.LogStart, end) {
+		got, isServed := byOffset[r.Offset]
+		mayBeRemoved := r.Key != nil && state.Revision > 0 && (r.offset() < state.PurgedEnd || lastOffsetByKey[string(r.Key)] > r.Offset)
+		if isServed && !got.isCopyOf(&r.record) || !isServed && !mayBeRemoved {
+			return violationf("recovery lost guaranteed records", "offsets before %d were guaranteed, but %+v is missing or changed; %+v", end, *r, state)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,139 @@
+package compacted
+
+import (
+	"slices"
+	"strconv"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// Values of cleanup.policy.
+const (
+	Delete           = "delete"
+	Compact          = "compact"
+	CompactAndDelete = "compact,delete"
+)
+
+// hourMillis is a duration that outlasts every simulation.
+const hourMillis = 3600 * 1000
+
+// Settings holds the settings of a topic that decide which records may be removed.
+type Settings struct {
+	Policy                                            string
+	RetentionMillis, RetentionBytes                   int64 // 0 means no limit
+	DeleteRetentionMillis, MinLagMillis, MaxLagMillis int64
+	SegmentMillis, SegmentBytes                       int64
+	DirtyPercentMin                                   int64
+}
+
+// Change is a request to replace all settings of a topic.
+type Change struct {
+	Settings
+	Compacting *bool // turns compaction on or off explicitly; may be nil
+}
+
+// kafkaSettings returns s as Kafka's topic settings, sorted by name.
+func (s *Settings) kafkaSettings() []*metav1.TopicSetting {
+	number := func(n int64) *string { return new(strconv.FormatInt(n, 10)) }
+	return []*metav1.TopicSetting{
+		{Name: "cleanup.policy", Value: new(s.Policy)},
+		{Name: "delete.retention.ms", Value: number(s.DeleteRetentionMillis)},
+		{Name: "max.compaction.lag.ms", Value: number(s.MaxLagMillis)},
+		{Name: "min.cleanable.dirty.ratio", Value: new(strconv.FormatFloat(float64(s.DirtyPercentMin)/100, 'f', 2, 64))},
+		{Name: "min.compaction.lag.ms", Value: number(s.MinLagMillis)},
+		{Name: "segment.bytes", Value: number(s.SegmentBytes)},
+		{Name: "segment.ms", Value: number(s.SegmentMillis)},
+	}
+}
+
+// CompactsEverything reports whether a partition with these settings, once idle, is compacted to
+// its end and loses its tombstones within a simulation.
+func (s *Settings) CompactsEverything() bool {
+	return max(s.DeleteRetentionMillis, s.MinLagMillis, s.MaxLagMillis) < hourMillis
+}
+
+// protectedAgeMillis returns the age below which a record must not supersede another record.
+func (s *Settings) protectedAgeMillis() int64 {
+	if s.SegmentBytes < largeSegmentBytes {
+		return s.MinLagMillis
+	}
+	// The partition is smaller than a segment, so only age ends the uncompacted head.
+	return max(s.MinLagMillis, min(s.SegmentMillis, s.MaxLagMillis/2))
+}
+
+// settingsVersion is the state of a topic's settings after one entry of the metadata log.
+type settingsVersion struct {
+	Settings
+	isCompacting  bool
+	metadataIndex raftcore.Index
+}
+
+// Topic is the model of a topic's settings and partitions.
+type Topic struct {
+	Partitions []*Partition
+	// versions holds the settings that a leader may be using: those of the latest acknowledged
+	// change, and all later ones. It is never empty.
+	versions []settingsVersion
+	// requested holds the changes that were proposed, by the encoding of their command.
+	requested map[string]Change
+}
+
+// NewTopic returns the model of a topic that is created with the given settings, and the topic's
+// config. If s is nil, the topic has no settings.
+func NewTopic(s *Settings, isCompacting bool) (*Topic, *metav1.TopicConfig) {
+	t := &Topic{versions: []settingsVersion{{Settings: Settings{Policy: Delete}}}, requested: map[string]Change{}}
+	if s == nil {
+		return t, nil
+	}
+	t.versions[0] = settingsVersion{Settings: *s, isCompacting: isCompacting}
+	return t, &metav1.TopicConfig{RetentionMs: s.RetentionMillis, RetentionBytes: s.RetentionBytes, Settings: s.kafkaSettings(), Compacting: isCompacting}
+}
+
+// Latest returns the latest committed settings, and whether they enable compaction.
+func (t *Topic) Latest() (s Settings, isCompacting bool) {
+	v := &t.versions[len(t.versions)-1]
+	return v.Settings, v.isCompacting
+}
+
+// AlterCommand returns the metadata command for a change. The caller must pass the command's
+// encoding to Expect before it proposes the command.
+func (c *Change) AlterCommand(topicID uint64) *metav1.Command {
+	return &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{
+		TopicId: topicID, RetentionMs: new(c.RetentionMillis), RetentionBytes: new(c.RetentionBytes), Settings: c.kafkaSettings(), Compacting: c.Compacting,
+	}}}
+}
+
+// Expect registers the encoded command of a change, so that ApplyMetadata recognizes it.
+func (t *Topic) Expect(payload []byte, c Change) { t.requested[string(payload)] = c }
+
+// ApplyMetadata updates the settings from one applied entry of the metadata log.
+func (t *Topic) ApplyMetadata(index raftcore.Index, e *raftcore.Entry, outcomes []raftcore.Outcome) {
+	for i, payload := range e.Payloads {
+		c, ok := t.requested[string(payload)]
+		if !ok || outcomes[i].Verdict != raftcore.Accepted {
+			continue
+		}
+		before, isCompacting := t.Latest()
+		switch {
+		case c.Compacting != nil:
+			isCompacting = *c.Compacting
+		case c.Policy != before.Policy:
+			isCompacting = c.Policy != Delete && e.Version.Has(raftcore.FeatureCompaction)
+		}
+		t.versions = append(t.versions, settingsVersion{c.Settings, isCompacting, index})
+	}
+}
+
+// Acknowledge records that the change in the metadata entry at index was acknowledged. Leaders must
+// no longer use the settings of earlier entries.
+func (t *Topic) Acknowledge(index raftcore.Index) {
+	if i := slices.IndexFunc(t.versions, func(v settingsVersion) bool { return v.metadataIndex >= index }); i > 0 {
+		t.versions = t.versions[i:]
+	}
+}
+
+// anyVersion reports whether f is true for any settings that a leader may be using.
+func (t *Topic) anyVersion(f func(settingsVersion) bool) bool {
+	return slices.ContainsFunc(t.versions, f)
+}

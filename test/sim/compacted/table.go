@@ -1,0 +1,87 @@
+package compacted
+
+import (
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+)
+
+// Table is the latest value of each key, which a client builds by reading a partition from its
+// start to its end. The client may read each chunk from another replica.
+type Table struct {
+	model            *Partition
+	start, next, end raftcore.Offset
+	leaderCleanEnd   raftcore.Offset
+	// cleanEndAtRequest is the model's CleanEnd when the client sent its request to the leader.
+	cleanEndAtRequest raftcore.Offset
+	offsetByKey       map[string]raftcore.Offset // the record of each key that has a value
+}
+
+// NewTable returns an empty table for a client that is about to ask the leader for its offsets.
+func (p *Partition) NewTable() *Table {
+	return &Table{model: p, cleanEndAtRequest: p.state.CleanEnd, offsetByKey: map[string]raftcore.Offset{}}
+}
+
+// SetLeaderOffsets stores the leader's response. It must precede ReadChunk.
+func (t *Table) SetLeaderOffsets(logStart, highWatermark, cleanEnd raftcore.Offset) {
+	t.start, t.next, t.end, t.leaderCleanEnd = logStart, logStart, highWatermark, cleanEnd
+}
+
+// IsComplete reports whether the client has read to the end.
+func (t *Table) IsComplete() bool { return t.next >= t.end }
+
+// ReadChunk adds the next records from a replica, by the same rules as the broker's Read call. It
+// does nothing if the replica lags too far to serve the read.
+func (t *Table) ReadChunk(s Source, opts partition.ReadOptions) error {
+	local, err := partition.LoadSummary(s.View, s.keyPrefix)
+	if err != nil || t.next >= local.HighWatermark || !partition.IsCompactedEnoughToRead(local.CleanEnd, t.leaderCleanEnd) {
+		return err
+	}
+	c, served, err := t.model.read(s, t.next, opts)
+	if err != nil || t.model.isBehind(&c) {
+		return err
+	}
+	t.end = partition.ExtendReadEnd(t.end, c.Compaction)
+	t.next = min(c.Next, t.end)
+	for _, r := range served {
+		switch {
+		case r.offset() >= t.end || r.Key == nil:
+		case r.isTombstone():
+			delete(t.offsetByKey, string(r.Key))
+		default:
+			t.offsetByKey[string(r.Key)] = r.offset()
+		}
+	}
+	return t.checkNoDeletedValue(served)
+}
+
+// checkNoDeletedValue checks that a chunk has no value whose tombstone was before CleanEnd when the
+// client sent its request. Other replicas may remove such a tombstone at any moment.
+func (t *Table) checkNoDeletedValue(served []record) error {
+	for i := range served {
+		r := t.model.recordsIn(served[i].offset(), served[i].offset()+1)[0]
+		if s := r.successor; s != nil && s.isTombstone() && s.offset() < t.cleanEndAtRequest {
+			return violationf("a reader gets a deleted value", "key %q at offset %d, deleted at offset %d; the clean end was %d before the read", r.Key, r.Offset, s.Offset, t.cleanEndAtRequest)
+		}
+	}
+	return nil
+}
+
+// Check compares a complete table with the model's table at the same end offset.
+//
+// The client may miss a tombstone only if a pass first covered the tombstone after the client's
+// request. The model has checked that such a tombstone stayed for delete.retention.ms, so the client
+// took longer than that.
+func (t *Table) Check() error {
+	for _, r := range t.model.recordsIn(t.start, t.end) {
+		if r.Key == nil || r.successor != nil && r.successor.offset() < t.end {
+			continue
+		}
+		switch got, hasValue := t.offsetByKey[string(r.Key)]; {
+		case !r.isTombstone() && (!hasValue || got != r.offset()):
+			return violationf("a reader misses the latest value of a key", "key %q at offset %d, in a read of the offsets [%d, %d)", r.Key, r.Offset, t.start, t.end)
+		case r.isTombstone() && hasValue && (r.removedAtRevision == 0 || r.offset() < t.cleanEndAtRequest):
+			return violationf("a reader keeps a deleted key", "key %q from offset %d, deleted at offset %d, in a read of the offsets [%d, %d)", r.Key, got, r.Offset, t.start, t.end)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,381 @@
+package main
+
+import (
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/test/sim/compacted"
+)
+
+// compactionDriver runs a topic with keyed records whose cleanup settings keep changing. It passes
+// the topic's log entries, reads and replicas to the model in package compacted. The topic is
+// subject to the same faults as all others.
+type compactionDriver struct {
+	sim       *simulation
+	rnd       *rand.Rand // nil if disabled
+	generator compacted.Generator
+
+	keyMapBytes, packBytes int   // the cleaners' limits; 0 means the production default
+	bytesPerSecond         int64 // the cleaners' write rate; 0 means the production default
+	writesGaps             bool  // a client appends batches at their own offsets, as a restore does
+	lastSparseRecordID     uint64
+	cleanerBytesRead       uint64 // by all cleaners, after the last mailbox run
+
+	topic        *trackedTopic // nil until the topic is requested
+	model        *compacted.Topic
+	modelByGroup map[raftcore.GroupID]*compacted.Partition
+	// version7Until is when a rolling upgrade may leave cluster version 7, or 0 if that is not known
+	// yet.
+	version7Until time.Duration
+}
+
+const keyedTopicName = "keyed"
+
+// seedHasKeyedTopic enables the topic for half of the seeds.
+func seedHasKeyedTopic(seed uint64) bool { return rand.New(rand.NewPCG(seed, 37)).IntN(2) == 1 }
+
+func newCompactionDriver(sim *simulation, seed uint64) compactionDriver {
+	if !seedHasKeyedTopic(seed) {
+		return compactionDriver{sim: sim}
+	}
+	rnd := rand.New(rand.NewPCG(seed, 38))
+	d := compactionDriver{sim: sim, rnd: rnd, generator: compacted.Generator{Rand: rnd}, modelByGroup: map[raftcore.GroupID]*compacted.Partition{}, writesGaps: rnd.IntN(4) == 0}
+	// A pack must fit in a Raft entry, as it does with the production limits.
+	if d.packBytes = 100 + rnd.IntN(1500); sim.config.entryBytesMax > 0 {
+		d.packBytes = min(d.packBytes, sim.config.entryBytesMax)
+	}
+	if rnd.IntN(2) == 0 {
+		d.keyMapBytes = 1 + rnd.IntN(400) // 1 to 20 keys
+	}
+	if rnd.IntN(3) == 0 {
+		d.bytesPerSecond = 2000 + rnd.Int64N(10_000)
+	}
+	return d
+}
+
+// createTopicAndStartClients creates the topic before the fault phase.
+func (d *compactionDriver) createTopicAndStartClients() {
+	sim := d.sim
+	if d.rnd == nil || sim.violation != nil {
+		return
+	}
+	var config *metav1.TopicConfig
+	if s := d.generator.Settings(); sim.upgrade.rnd != nil {
+		d.model, config = compacted.NewTopic(nil, false) // the previous build has no topic settings
+	} else {
+		d.model, config = compacted.NewTopic(&s, s.Policy != compacted.Delete && d.rnd.IntN(8) > 0)
+	}
+	d.topic = sim.topicAdmin.createTopicWithConfig(keyedTopicName, 1+d.rnd.IntN(4)/3, 3, config, func() {
+		for i, l := range d.topic.partitions {
+			l.model = d.model.Partitions[i]
+		}
+	})
+	for i := range d.topic.createCommand.GetPartitions() {
+		d.report(nil, 0, d.model.AddPartition(d.topic.firstOffset(i)))
+	}
+	if !sim.eventLoop.await(bootstrapTimeout, func() bool { return len(d.topic.partitions) > 0 && sim.livenessChecker.hasLeaders(d.topic) }) {
+		sim.failf("liveness", "the topic with keyed records does not come up")
+		return
+	}
+	for _, l := range d.topic.partitions {
+		sim.workload.startProducer(l)
+		d.startTableReadersLoop(l)
+	}
+	if d.writesGaps {
+		d.appendSparseBatchLoop(d.topic.partitions[0])
+	}
+}
+
+// report fails the simulation if err is not nil. n is the node that was checked, or nil.
+func (d *compactionDriver) report(n *node, g raftcore.GroupID, err error) {
+	if v, ok := errors.AsType[*compacted.Violation](err); ok {
+		d.sim.failf(v.Invariant, "group %d on %v: %s", g, n, v.Details)
+	} else if err != nil {
+		d.sim.failf("a compacted partition can't be read", "group %d on %v: %v", g, n, err)
+	}
+}
+
+// onEntryApplied passes an entry that node n has applied first to the model.
+func (d *compactionDriver) onEntryApplied(n *node, g raftcore.GroupID, a *compacted.AppliedEntry) {
+	if d.topic == nil || a == nil {
+		return
+	}
+	if g == raftcore.MetadataGroup {
+		d.model.ApplyMetadata(a.Position.Index, &a.Entry, a.Outcomes)
+		for _, o := range a.Outcomes {
+			if t, ok := o.Value.(*metav1.Topic); ok && t.GetName() == keyedTopicName {
+				for i, p := range t.GetPartitions() {
+					d.modelByGroup[raftcore.GroupID(p.GetGroupId())] = d.model.Partitions[i]
+				}
+			}
+		}
+	}
+	model := d.modelByGroup[g]
+	if model == nil || d.sim.violation != nil {
+		return
+	}
+	bounds := compacted.Bounds{LatestMillis: d.latestLeaderMillis()}
+	if l := d.sim.recordChecker.partitionByGroup[g]; l != nil {
+		bounds.DeleteBefore = l.retention.requestedDeleteOffset
+	}
+	effects, err := model.Apply(a, bounds)
+	d.report(n, g, err)
+	counts := &d.sim.faultCounts
+	counts[recordSuperseded] += uint64(effects.SupersededRecords)
+	counts[tombstoneExpired] += uint64(effects.ExpiredTombstones)
+	counts[compactionCommandStale] += uint64(effects.StaleCommands)
+	if effects.CompletedPasses > 0 {
+		d.sim.recordFault(compactionPassCompleted, "group %d is compacted: %+v", g, model.Summary())
+	}
+}
+
+// latestLeaderMillis returns the latest time that a leader can have derived from the voters' clocks.
+// A leader whose own clock is wrong extrapolates its peers' clocks, which is less accurate.
+func (d *compactionDriver) latestLeaderMillis() int64 {
+	latest := d.sim.eventLoop.now + clockSkewMax
+	if d.sim.wrongClockFault.nodeID != 0 {
+		latest += retentionClockSkewTolerance
+	}
+	return startUnixMillis + latest.Milliseconds()
+}
+
+// checkReplica checks which truncated entries a replica has kept and, if readsRecords is set, all
+// of its records. It does nothing for other topics.
+func (d *compactionDriver) checkReplica(n *node, v store.View, g raftcore.GroupID, generation uint64, lastTruncated raftcore.Index, readsRecords bool) {
+	model := d.modelByGroup[g]
+	if model == nil {
+		return
+	}
+	var stored []raftcore.Index
+	d.report(n, g, v.Scan([]byte(entryKey(g, generation, 0)), []byte(entryKey(g, generation, lastTruncated+1)), false, func(key, _ []byte) bool {
+		stored = append(stored, indexOfKey(string(key)))
+		return true
+	}))
+	source := compacted.NewSource(v, g, generation)
+	if d.report(n, g, compacted.CheckHeldEntries(source, stored, lastTruncated)); readsRecords {
+		d.report(n, g, model.CheckRecords(source))
+	}
+}
+
+// packEntries returns the Raft entries that hold the packs of group g.
+func (d *compactionDriver) packEntries(g raftcore.GroupID) (indexes []raftcore.Index) {
+	if model := d.modelByGroup[g]; model != nil {
+		var err error
+		indexes, err = model.PackEntries()
+		d.report(nil, g, err)
+	}
+	return indexes
+}
+
+// checkRecovered checks the acknowledged records before offset end after a disaster recovery.
+func (d *compactionDriver) checkRecovered(kv *store.MemKV, l *observedPartition, end raftcore.Offset) {
+	ackedEnd := l.firstOffset
+	for offset := range l.valueByOffset { // takes the maximum: the order does not matter
+		ackedEnd = max(ackedEnd, offset+1)
+	}
+	d.report(nil, l.group, withSource(kv.View, l.group, func(s compacted.Source) error { return l.model.CheckRecovered(s, min(end, ackedEnd)) }))
+}
+
+// withSource calls f with the replica of group g in a new view of a store.
+func withSource(openView func() (store.View, error), g raftcore.GroupID, f func(compacted.Source) error) error {
+	v, err := openView()
+	if err != nil {
+		return err
+	}
+	generation, err := store.CurrentKeyGeneration(v, g)
+	if err == nil {
+		err = f(compacted.NewSource(v, g, generation))
+	}
+	return errors.Join(err, v.Close())
+}
+
+// uncompactedLog compares the acknowledgements with the model, and returns the log as it would be
+// without compaction. It returns false if the log has gaps, which package history does not support.
+func (d *compactionDriver) uncompactedLog(l *observedPartition) (start raftcore.Offset, ids []uint64, isDense bool) {
+	s := l.model.Summary()
+	for offset, id := range l.model.IDs() {
+		if d.sim.recordChecker.checkValuesUnchanged(l, "the final log", offset, []uint64{id}); offset >= s.LogStart {
+			ids = append(ids, id)
+		}
+	}
+	return s.LogStart, ids, !d.writesGaps || l.partitionIndex > 0
+}
+
+// alterSettingsLoop changes the topic's settings at random intervals during the fault phase.
+func (d *compactionDriver) alterSettingsLoop() {
+	sim := d.sim
+	if d.topic == nil || !sim.faultInjector.enabled {
+		return
+	}
+	sim.eventLoop.scheduleAfter(time.Duration(d.rnd.Int64N(int64(5*time.Second))), d.alterSettingsLoop)
+	leader := sim.leaderOf(raftcore.MetadataGroup)
+	if leader == nil || !leader.routerCore.Version().Has(raftcore.FeatureCompaction) || d.topic.softDeleted {
+		return
+	}
+	c := compacted.Change{Settings: d.generator.Settings()}
+	if d.rnd.IntN(4) == 0 {
+		c.Compacting = new(c.Policy != compacted.Delete && d.rnd.IntN(2) == 0)
+	}
+	d.topic.maybeCutLinkFromMetadataLeader()
+	d.alter(c)
+}
+
+// alter proposes a change once. Like AlterTopic, it acknowledges the change after all partition
+// leaders have stopped using the old settings.
+func (d *compactionDriver) alter(c compacted.Change) {
+	sim, command := d.sim, c.AlterCommand(d.topic.topicID)
+	d.model.Expect(marshalCommand(command), c)
+	sim.logf("topic %d is to have the settings %+v", d.topic.topicID, c)
+	sim.proposeMetadata(nil, command, func(res actors.ProposeResult) {
+		if res.Err != nil || res.Outcome.Verdict != raftcore.Accepted {
+			return
+		}
+		d.topic.reloadConfigOnLeaders(func() {
+			// The leader responds before it publishes its status, so the model may lack its last entries.
+			sim.eventLoop.scheduleAfter(0, func() {
+				d.model.Acknowledge(res.EntryPosition.Index)
+				sim.recordFault(cleanupSettingsAltered, "the settings of topic %d at index %d are acknowledged", d.topic.topicID, res.EntryPosition.Index)
+			})
+		})
+	})
+}
+
+// keepsVersion7 reports whether a rolling upgrade must stay at cluster version 7 for now. In that
+// time the topic gets the compact policy, which must not compact it, even after the upgrade.
+func (d *compactionDriver) keepsVersion7(current raftcore.Version) bool {
+	if d.topic == nil {
+		return false
+	}
+	if d.version7Until == 0 {
+		if s, _ := d.model.Latest(); s.Policy != compacted.Compact {
+			if current == raftcore.Version7 {
+				d.alter(compacted.Change{Settings: d.generator.ShortSettings()})
+			}
+			return true
+		}
+		d.version7Until = d.sim.eventLoop.now + time.Duration(d.rnd.Int64N(int64(2*electionTimeout)))
+		d.sim.recordFault(compactPolicyBeforeVersion8, "topic %d has the compact policy at cluster version 7", d.topic.topicID)
+	}
+	return d.sim.eventLoop.now < d.version7Until
+}
+
+// maybeRepeatOldCommand sometimes proposes an earlier compaction command again, right after the
+// cleaner of node n has run. The repeat stands for the delayed command of a former leader, and must
+// have no effect. It also puts a second proposal next to the cleaner's in the leader's mailbox.
+func (d *compactionDriver) maybeRepeatOldCommand(n *node) {
+	sim, before := d.sim, d.cleanerBytesRead
+	if d.cleanerBytesRead = sim.actorMetrics.Compaction.BytesRead.Load(); d.cleanerBytesRead == before || !sim.faultInjector.enabled || d.rnd.IntN(10) > 0 {
+		return
+	}
+	l := d.topic.partitions[d.rnd.IntN(len(d.topic.partitions))]
+	if old := l.model.AppliedCommands(); len(old) > 0 && n == sim.leaderOf(l.group) {
+		payload := old[len(old)-1-d.rnd.IntN(min(len(old), 10))]
+		n.routerCore.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.Propose{Payload: payload, Reply: proposeReplyFunc(func(actors.ProposeResult) {})}})
+	}
+}
+
+// appendSparseBatchLoop appends batches with gaps at their own offsets until the fault phase ends.
+// A producer may take the offsets first, so a batch can be refused.
+func (d *compactionDriver) appendSparseBatchLoop(l *observedPartition) {
+	sim := d.sim
+	if sim.faultPhaseOver {
+		return
+	}
+	sim.workload.afterThinkTime(time.Duration(d.rnd.Int64N(int64(electionTimeout/2))), func() { d.appendSparseBatchLoop(l) })
+	n := sim.leaderOf(l.group)
+	if n == nil || !n.routerCore.Version().Has(raftcore.FeatureCompaction) {
+		return
+	}
+	var ids []uint64
+	for range 1 + d.rnd.IntN(batchRecordsMax) {
+		d.lastSparseRecordID++
+		ids = append(ids, d.lastSparseRecordID)
+	}
+	payload, err := d.generator.SparseBatch(ids)
+	if err != nil {
+		panic("mrsim: a batch that can't be encoded: " + err.Error())
+	}
+	partition.MarkToKeepOffsets(payload, n.status(l.group).HighWatermark+raftcore.Offset(d.rnd.IntN(30)))
+	n.routerCore.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.Propose{Payload: payload, Reply: proposeReplyFunc(func(res actors.ProposeResult) {
+		if v := res.Outcome.Verdict; res.Err == nil && v == raftcore.Accepted {
+			sim.recordFault(sparseBatchAppended, "")
+		} else if res.Err == nil && v != raftcore.Refused {
+			sim.failf("a good batch is refused", "group %d: a batch that keeps its offsets: %v", l.group, v)
+		}
+	})}})
+}
+
+const (
+	// compactionPassTimeout is how long a healthy cluster may take to complete the next pass or to
+	// remove the last tombstones. A cleaner waits for a minute after an error.
+	compactionPassTimeout = 120 * time.Second
+	// finalPassesMax bounds the work after the faults, because a tiny key map needs many passes.
+	finalPassesMax = 8
+)
+
+// awaitCompacted checks that a healthy cluster compacts the idle topic completely. Afterwards the
+// topic needs no more passes, so that its Raft groups can quiesce.
+func (d *compactionDriver) awaitCompacted() {
+	sim := d.sim
+	if d.topic == nil || sim.violation != nil {
+		return
+	}
+	s, isCompacting := d.model.Latest()
+	if s.Policy == compacted.Compact && !isCompacting { // setting the same policy again is no opt-in
+		d.awaitAltered(compacted.Change{Settings: d.generator.ShortSettings()})
+		sim.eventLoop.runUntil(sim.eventLoop.now + 2*electionTimeout)
+	}
+	// New settings restart the cleaner. Keep the old ones sometimes, to check that it resumes by itself.
+	if !isCompacting || !s.CompactsEverything() || d.rnd.IntN(2) == 0 {
+		s = d.generator.ShortSettings()
+		d.awaitAltered(compacted.Change{Settings: s, Compacting: new(true)})
+	}
+	for range finalPassesMax {
+		passes := sim.faultCounts[compactionPassCompleted]
+		if !sim.eventLoop.await(compactionPassTimeout, func() bool {
+			return sim.faultCounts[compactionPassCompleted] > passes || d.isFullyCompacted() || d.hasFutureLogTime()
+		}) {
+			sim.failf("liveness", "compaction makes no progress for %v with the settings %+v; first partition: %+v", compactionPassTimeout, s, d.model.Partitions[0].Summary())
+		}
+	}
+	if d.isFullyCompacted() {
+		sim.recordFault(topicFullyCompacted, "topic %d is fully compacted", d.topic.topicID)
+		return
+	}
+	d.awaitAltered(compacted.Change{Settings: s, Compacting: new(false)})
+}
+
+func (d *compactionDriver) isFullyCompacted() bool {
+	return !slices.ContainsFunc(d.model.Partitions, func(p *compacted.Partition) bool { return !p.IsFullyCompacted() })
+}
+
+// hasFutureLogTime reports whether a wrong clock has moved the log time of a partition years ahead.
+// Its records then never become old enough to be compacted.
+func (d *compactionDriver) hasFutureLogTime() bool {
+	return slices.ContainsFunc(d.model.Partitions, func(p *compacted.Partition) bool {
+		return p.LogMillis() > d.latestLeaderMillis()+(year/2).Milliseconds()
+	})
+}
+
+// awaitAltered proposes a change until it is committed.
+func (d *compactionDriver) awaitAltered(c compacted.Change) {
+	for end := d.sim.eventLoop.now + convergeTimeout; d.sim.violation == nil; {
+		if d.alter(c); d.sim.eventLoop.await(electionTimeout, func() bool {
+			s, isCompacting := d.model.Latest()
+			return s == c.Settings && (c.Compacting == nil || isCompacting == *c.Compacting)
+		}) {
+			return
+		}
+		if d.sim.eventLoop.now > end {
+			d.sim.failf("liveness", "topic %d does not get the settings %+v", d.topic.topicID, c)
+		}
+	}
+}
