@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -32,8 +33,8 @@ type compactionDriver struct {
 	topic        *trackedTopic // nil until the topic is requested
 	model        *compacted.Topic
 	modelByGroup map[raftcore.GroupID]*compacted.Partition
-	// version7Until is when a rolling upgrade may leave cluster version 7, or 0 if that is not known
-	// yet.
+	// version7Until is when a rolling upgrade may leave cluster version 7, or 0 if that is not
+	// known yet.
 	version7Until time.Duration
 }
 
@@ -96,10 +97,17 @@ func (d *compactionDriver) createTopicAndStartClients() {
 
 // report fails the simulation if err is not nil. n is the node that was checked, or nil.
 func (d *compactionDriver) report(n *node, g raftcore.GroupID, err error) {
+	if err == nil {
+		return
+	}
+	where := fmt.Sprintf("group %d", g)
+	if n != nil {
+		where = fmt.Sprintf("%v, group %d", n, g)
+	}
 	if v, ok := errors.AsType[*compacted.Violation](err); ok {
-		d.sim.failf(v.Invariant, "group %d on %v: %s", g, n, v.Details)
-	} else if err != nil {
-		d.sim.failf("a compacted partition can't be read", "group %d on %v: %v", g, n, err)
+		d.sim.failf(v.Invariant, "%s: %s", where, v.Details)
+	} else {
+		d.sim.failf("a compacted partition can't be read", "%s: %v", where, err)
 	}
 }
 
@@ -137,8 +145,8 @@ func (d *compactionDriver) onEntryApplied(n *node, g raftcore.GroupID, a *compac
 	}
 }
 
-// latestLeaderMillis returns the latest time that a leader can have derived from the voters' clocks.
-// A leader whose own clock is wrong extrapolates its peers' clocks, which is less accurate.
+// latestLeaderMillis returns the latest time that a leader can have derived from the voters'
+// clocks. A leader whose own clock is wrong extrapolates its peers' clocks, which is less accurate.
 func (d *compactionDriver) latestLeaderMillis() int64 {
 	latest := d.sim.eventLoop.now + clockSkewMax
 	if d.sim.wrongClockFault.nodeID != 0 {
@@ -239,7 +247,8 @@ func (d *compactionDriver) alter(c compacted.Change) {
 			return
 		}
 		d.topic.reloadConfigOnLeaders(func() {
-			// The leader responds before it publishes its status, so the model may lack its last entries.
+			// The leader responds before it publishes its status, so the model may lack its last
+			// entries.
 			sim.eventLoop.scheduleAfter(0, func() {
 				d.model.Acknowledge(res.EntryPosition.Index)
 				sim.recordFault(cleanupSettingsAltered, "the settings of topic %d at index %d are acknowledged", d.topic.topicID, res.EntryPosition.Index)
@@ -267,16 +276,28 @@ func (d *compactionDriver) keepsVersion7(current raftcore.Version) bool {
 	return d.sim.eventLoop.now < d.version7Until
 }
 
-// maybeRepeatOldCommand sometimes proposes an earlier compaction command again, right after the
-// cleaner of node n has run. The repeat stands for the delayed command of a former leader, and must
-// have no effect. It also puts a second proposal next to the cleaner's in the leader's mailbox.
-func (d *compactionDriver) maybeRepeatOldCommand(n *node) {
-	sim, before := d.sim, d.cleanerBytesRead
-	if d.cleanerBytesRead = sim.actorMetrics.Compaction.BytesRead.Load(); d.cleanerBytesRead == before || !sim.faultInjector.enabled || d.rnd.IntN(10) > 0 {
+// maybeDisturbPass is called after each mailbox run on node n. If the node's cleaner has just
+// worked, it sometimes sends a request that races with the cleaner's next command.
+func (d *compactionDriver) maybeDisturbPass(n *node) {
+	before := d.cleanerBytesRead
+	if d.cleanerBytesRead = d.sim.actorMetrics.Compaction.BytesRead.Load(); d.cleanerBytesRead == before || !d.sim.faultInjector.enabled {
 		return
 	}
+	switch perMille := d.rnd.IntN(1000); {
+	case perMille < 100:
+		d.repeatOldCommand(n)
+	case perMille < 110:
+		c := compacted.Change{Settings: d.generator.Settings()}
+		c.Policy = compacted.Delete
+		d.alter(c)
+	}
+}
+
+// repeatOldCommand proposes an earlier compaction command again, if node n is the leader. The
+// repeat stands for the delayed command of a former leader, and must have no effect.
+func (d *compactionDriver) repeatOldCommand(n *node) {
 	l := d.topic.partitions[d.rnd.IntN(len(d.topic.partitions))]
-	if old := l.model.AppliedCommands(); len(old) > 0 && n == sim.leaderOf(l.group) {
+	if old := l.model.AppliedCommands(); len(old) > 0 && n == d.sim.leaderOf(l.group) {
 		payload := old[len(old)-1-d.rnd.IntN(min(len(old), 10))]
 		n.routerCore.Dispatch(dispatch.Routed{Group: l.group, Msg: &actors.Propose{Payload: payload, Reply: proposeReplyFunc(func(actors.ProposeResult) {})}})
 	}
@@ -333,7 +354,8 @@ func (d *compactionDriver) awaitCompacted() {
 		d.awaitAltered(compacted.Change{Settings: d.generator.ShortSettings()})
 		sim.eventLoop.runUntil(sim.eventLoop.now + 2*electionTimeout)
 	}
-	// New settings restart the cleaner. Keep the old ones sometimes, to check that it resumes by itself.
+	// New settings restart the cleaner. Keep the old ones sometimes, to check that it resumes by
+	// itself.
 	if !isCompacting || !s.CompactsEverything() || d.rnd.IntN(2) == 0 {
 		s = d.generator.ShortSettings()
 		d.awaitAltered(compacted.Change{Settings: s, Compacting: new(true)})

@@ -73,8 +73,8 @@ func newReferenceStateMachine(g raftcore.GroupID, writeInitial func(*store.Batch
 // initialAppliedIndex is the applied index of a newly created group.
 const initialAppliedIndex = 1
 
-// apply applies one log entry and returns the result. Configuration changes and a new leader's empty
-// entry only advance the applied index, and return nil.
+// apply applies one log entry and returns the result. Configuration changes and a new leader's
+// empty entry only advance the applied index, and return nil.
 func (m *referenceStateMachine) apply(at raftcore.Position, data []byte) (applied *compacted.AppliedEntry) {
 	if e, err := raftcore.DecodeEntry(data); err == nil {
 		if e.FirstSeq < m.nextProposalSeq[e.Origin] {

@@ -70,7 +70,7 @@ func (rc *raftChecker) checkReplicasOnNode(n *node) {
 	sim.topicAdmin.checkTopicsInMetadata(n)
 	sim.joinAndDrainDriver.checkReplicaPlacement(n)
 	sim.aclChecker.checkNodeACLs(n)
-	sim.compaction.maybeRepeatOldCommand(n)
+	sim.compaction.maybeDisturbPass(n)
 }
 
 func (rc *raftChecker) checkReplicaStatus(n *node, last, s *actors.Status) {

@@ -49,8 +49,8 @@ func (s Source) readWithAppendTimes(cache batchCache, from raftcore.Offset) (ser
 	return served, batches[len(batches)-1].EndOffset(), nil
 }
 
-// read reads from a replica as a client does, and checks that the replica serves exactly the records
-// that the model has at the replica's revision.
+// read reads from a replica as a client does, and checks that the replica serves exactly the
+// records that the model has at the replica's revision.
 func (p *Partition) read(s Source, from raftcore.Offset, opts partition.ReadOptions) (c partition.Chunk, served []record, err error) {
 	if c, err = partition.Read(s.View, s.keyPrefix, s.entries, from, opts); err != nil {
 		return c, nil, err
@@ -96,7 +96,8 @@ func (p *Partition) CheckRecords(s Source) error {
 }
 
 // CheckHeldEntries checks that a replica has kept the Raft entries of its packs, and no others, in
-// the truncated part of its log. stored lists the entries up to lastTruncated that are in the store.
+// the truncated part of its log. stored lists the entries up to lastTruncated that are in the
+// store.
 func CheckHeldEntries(s Source, stored []raftcore.Index, lastTruncated raftcore.Index) error {
 	var held []raftcore.Index
 	_, _, err := partition.FindPack(s.View, s.keyPrefix, 0, func(p *partition.Pack) bool {

@@ -69,8 +69,8 @@ func (t *Table) checkNoDeletedValue(served []record) error {
 // Check compares a complete table with the model's table at the same end offset.
 //
 // The client may miss a tombstone only if a pass first covered the tombstone after the client's
-// request. The model has checked that such a tombstone stayed for delete.retention.ms, so the client
-// took longer than that.
+// request. The model has checked that such a tombstone stayed for delete.retention.ms, so the
+// client took longer than that.
 func (t *Table) Check() error {
 	for _, r := range t.model.recordsIn(t.start, t.end) {
 		if r.Key == nil || r.successor != nil && r.successor.offset() < t.end {
