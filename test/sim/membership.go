@@ -66,6 +66,9 @@ func (mc *membershipChecker) checkReportedChangeIsDurable(led *raftv1.LedGroup) 
 	if !pending || latest.Joint || len(led.GetConfState().GetVotersOutgoing()) > 0 || led.GetTargetId() == 0 || led.GetTargetId() != latest.FollowedTarget {
 		return
 	}
+	if !slices.EqualFunc(voters, latest.VoterIDs, func(a uint64, b raftcore.ReplicaID) bool { return a == uint64(b) }) {
+		return // a deposed leader reports an earlier step of the same move
+	}
 	delete(mc.lastJointIndex, g)
 	if l := mc.sim.recordChecker.partitionByGroup[g]; l != nil && l.deleting {
 		return // the replicas may already be deleted with their topic

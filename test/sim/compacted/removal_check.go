@@ -54,7 +54,7 @@ func (p *Partition) checkReplacement(s Source, before *partition.Summary, b Boun
 		switch {
 		case r.offset() == now.HighWatermark-1:
 			return violationf("compaction removes the last record", "offset %d", r.Offset)
-		case p.isSuperseded(r, b):
+		case p.isSuperseded(r, before.PackedEnd, b):
 			effects.SupersededRecords++
 		case r.offset() < before.CleanEnd && p.isExpiredTombstone(r, b):
 			effects.ExpiredTombstones++
@@ -102,9 +102,13 @@ func (p *Partition) findMissingRecords(s Source) (missing []*modelRecord, err er
 }
 
 // isSuperseded reports whether r has a successor that is old enough and lies before the horizon.
-func (p *Partition) isSuperseded(r *modelRecord, b Bounds) bool {
+// A successor before packedEnd has left the head, and a longer segment.ms does not bring it back.
+func (p *Partition) isSuperseded(r *modelRecord, packedEnd raftcore.Offset, b Bounds) bool {
 	return r.successor != nil && r.successor.offset() < p.state.Horizon && p.topic.anyVersion(func(v settingsVersion) bool {
 		age := v.protectedAgeMillis()
+		if r.successor.offset() < packedEnd {
+			age = v.MinLagMillis
+		}
 		return v.isCompacting && (age == 0 || r.successor.appendMillis+age <= b.LatestMillis)
 	})
 }
