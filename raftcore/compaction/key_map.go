@@ -21,7 +21,8 @@ type keyMapSlot struct {
 }
 
 const (
-	keyMapSlotBytes = 16
+	// keyMapSlotBytes is the size of a slot and of its share of keyMap.superseded.
+	keyMapSlotBytes = 16 + 1
 	// keyMapLoadPercentMax keeps the probe sequences of absent keys short.
 	keyMapLoadPercentMax = 80
 )
@@ -36,50 +37,91 @@ type keyMap struct {
 	keyCount, keysMax int
 	origin            raftcore.Offset // one less than the first offset that was added
 	highSeed, lowSeed maphash.Seed
+	// superseded has a bit for each of the first distances from origin. It is set if a later record
+	// has replaced that distance in a slot. Reading it in offset order avoids a cache miss per record.
+	superseded []uint8
+	// prefetched keeps the compiler from removing the loads in putAll.
+	prefetched uint32
+}
+
+// hashedKey is the hash of a record's key, with the record's offset.
+type hashedKey struct {
+	high   uint64
+	low    uint32
+	offset raftcore.Offset
 }
 
 // newKeyMap returns a map for the given number of keys, or for as many as fit in bytesMax. It holds
 // at least one key.
 func newKeyMap(keys int64, bytesMax int) *keyMap {
 	n := int(max(1, min(keys, int64(bytesMax)/keyMapSlotBytes*keyMapLoadPercentMax/100)))
-	return &keyMap{slots: make([]keyMapSlot, max(n+1, n*100/keyMapLoadPercentMax)), keysMax: n, highSeed: maphash.MakeSeed(), lowSeed: maphash.MakeSeed()}
+	slots := max(n+1, n*100/keyMapLoadPercentMax)
+	return &keyMap{slots: make([]keyMapSlot, slots), superseded: make([]uint8, slots), keysMax: n, highSeed: maphash.MakeSeed(), lowSeed: maphash.MakeSeed()}
 }
 
-// find returns the slot of key, or the empty slot in which key belongs, and the key's hash.
-func (m *keyMap) find(key []byte) (slot *keyMapSlot, high uint64, low uint32) {
-	high, low = maphash.Bytes(m.highSeed, key), uint32(maphash.Bytes(m.lowSeed, key))
-	for i, _ := bits.Mul64(high, uint64(len(m.slots))); ; i++ {
+func (m *keyMap) hash(key []byte, offset raftcore.Offset) hashedKey {
+	return hashedKey{maphash.Bytes(m.highSeed, key), uint32(maphash.Bytes(m.lowSeed, key)), offset}
+}
+
+func (m *keyMap) firstProbe(k hashedKey) uint64 {
+	i, _ := bits.Mul64(k.high, uint64(len(m.slots)))
+	return i
+}
+
+// find returns the slot of a key, or the empty slot in which the key belongs.
+func (m *keyMap) find(k hashedKey) *keyMapSlot {
+	for i := m.firstProbe(k); ; i++ {
 		if i == uint64(len(m.slots)) {
 			i = 0
 		}
-		if slot = &m.slots[i]; slot.distance == 0 || slot.hashHigh == high && slot.hashLow == low {
-			return slot, high, low
+		if slot := &m.slots[i]; slot.distance == 0 || slot.hashHigh == k.high && slot.hashLow == k.low {
+			return slot
 		}
 	}
 }
 
-// put records that key occurs at offset, which must be higher than all earlier offsets. It returns
-// false, and changes nothing, if the map has no room for the key or the offset.
-func (m *keyMap) put(key []byte, offset raftcore.Offset) bool {
+// putAll adds keys in order until the map has no room for a key or its offset, and returns how many
+// it added. Each offset must be higher than all earlier offsets.
+func (m *keyMap) putAll(keys []hashedKey) int {
+	// These loads do not depend on each other, so the processor overlaps their cache misses.
+	var sum uint32
+	for _, k := range keys {
+		sum += m.slots[m.firstProbe(k)].distance
+	}
+	m.prefetched = sum
+	for i, k := range keys {
+		if !m.put(k) {
+			return i
+		}
+	}
+	return len(keys)
+}
+
+func (m *keyMap) put(k hashedKey) bool {
 	if m.keyCount == 0 {
-		m.origin = offset - 1
+		m.origin = k.offset - 1
 	}
-	slot, high, low := m.find(key)
-	if offset-m.origin > math.MaxUint32 || slot.distance == 0 && m.keyCount == m.keysMax {
+	slot := m.find(k)
+	switch {
+	case k.offset-m.origin > math.MaxUint32, slot.distance == 0 && m.keyCount == m.keysMax:
 		return false
-	}
-	if slot.distance == 0 {
+	case slot.distance == 0:
 		m.keyCount++
+	case int(slot.distance/8) < len(m.superseded):
+		m.superseded[slot.distance/8] |= 1 << (slot.distance % 8)
 	}
-	*slot = keyMapSlot{high, low, uint32(offset - m.origin)}
+	*slot = keyMapSlot{k.high, k.low, uint32(k.offset - m.origin)}
 	return true
 }
 
-// supersedes reports whether key occurs after offset.
+// supersedes reports whether key, which is the key of the record at offset, occurs after offset.
 func (m *keyMap) supersedes(key []byte, offset raftcore.Offset) bool {
 	if m.keyCount == 0 {
 		return false
 	}
-	slot, _, _ := m.find(key)
+	if distance := offset - m.origin; offset > m.origin && int64(distance/8) < int64(len(m.superseded)) {
+		return m.superseded[distance/8]&(1<<(distance%8)) != 0
+	}
+	slot := m.find(m.hash(key, offset))
 	return slot.distance != 0 && m.origin+raftcore.Offset(slot.distance) > offset
 }

@@ -11,7 +11,7 @@ import (
 // Limits bounds the memory of a pass and the size of its commands. A zero field selects the
 // default.
 type Limits struct {
-	KeyMapBytes int // default 128 MiB, which holds 6.7 million keys
+	KeyMapBytes int // default 128 MiB, which holds 6.3 million keys
 	// PackBytes is the size of a pack before compression, unless it has only one batch. The default
 	// is 1 MiB.
 	PackBytes int
@@ -25,6 +25,8 @@ const (
 	// packsReadPerStepMax limits how much one step reads, in units of Limits.PackBytes, when few
 	// records survive.
 	packsReadPerStepMax = 16
+	// keysPerPut is how many keys are added to the key map at once. Their slots fit in the L1 cache.
+	keysPerPut = 128
 )
 
 type phase uint8
@@ -172,19 +174,35 @@ func (p *Pass) mapKeys(s *Source, c *commandBuilder) error {
 	batches, err := partition.ReadStored(s.view, s.keyPrefix, s.entries, p.cursor, p.limits.PackBytes)
 	for i := 0; i < len(batches) && p.cursor < p.limit && err == nil; i++ {
 		b := &batches[i]
-		var plain []byte
-		if plain, err = decompressed(b); err == nil {
-			err = recordbatch.Keys(plain, func(r recordbatch.KeyedRecord) bool {
-				offset := raftcore.Offset(r.Offset)
-				if offset >= p.cursor && offset < p.limit && r.Key != nil && !p.filter.keys.put(r.Key, offset) {
-					p.limit = offset
-				}
-				return offset < p.limit
-			})
-		}
 		c.bytesRead += int64(len(b.Data))
-		p.cursor, err = b.EndOffset(), batchError(b, err)
+		err = batchError(b, p.mapBatch(b))
+		p.cursor = b.EndOffset()
 	}
+	return err
+}
+
+func (p *Pass) mapBatch(b *partition.StoredBatch) error {
+	plain, err := decompressed(b)
+	if err != nil {
+		return err
+	}
+	keys := make([]hashedKey, 0, keysPerPut)
+	put := func() {
+		if added := p.filter.keys.putAll(keys); added < len(keys) {
+			p.limit = keys[added].offset
+		}
+		keys = keys[:0]
+	}
+	err = recordbatch.Keys(plain, func(r recordbatch.KeyedRecord) bool {
+		offset := raftcore.Offset(r.Offset)
+		if offset >= p.cursor && offset < p.limit && r.Key != nil {
+			if keys = append(keys, p.filter.keys.hash(r.Key, offset)); len(keys) == keysPerPut {
+				put()
+			}
+		}
+		return offset < p.limit
+	})
+	put()
 	return err
 }
 
