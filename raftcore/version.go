@@ -103,6 +103,8 @@ const (
 	// FeatureCompaction adds log compaction by key, offsets with gaps, and Raft entries that stay
 	// in the store after the log is truncated.
 	FeatureCompaction = Feature(Version8)
+	// FeatureTransactions adds transactional IDs, transactional batches and their markers.
+	FeatureTransactions = Feature(Version8)
 )
 
 // Version returns the cluster version that introduced f.

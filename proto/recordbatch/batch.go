@@ -34,6 +34,8 @@ const (
 	compressionMask     = 0x7
 	compressionCodecMax = 4 // the highest codec number (zstd)
 	logAppendTimeFlag   = 0x8
+	transactionalFlag   = 0x10
+	controlFlag         = 0x20
 )
 
 var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
@@ -94,6 +96,9 @@ type Info struct {
 	// LogAppendTime reports whether the batch has the timestamp type LogAppendTime. Every record
 	// then has the timestamp MaxTimestamp, and the timestamps encoded in the records are unused.
 	LogAppendTime bool
+	// Transactional reports whether the batch belongs to a transaction. Control reports whether it
+	// is the marker at the end of a transaction, which holds no client data.
+	Transactional, Control bool
 }
 
 // EndOffset returns the offset after the last offset of the batch.
@@ -111,11 +116,12 @@ func (i *Info) HasGaps() bool { return int64(i.Count) <= int64(i.LastOffsetDelta
 func ParseHeader(b []byte) (Info, error) { return parseHeader(b, false) }
 
 // ParseStoredHeader is like ParseHeader, but also accepts a batch from which compaction has removed
-// records. Such a batch has fewer records than offsets. Use it for batches read from a partition.
+// records, which has fewer records than offsets, and the batches of transactions. Use it for
+// batches read from a partition.
 func ParseStoredHeader(b []byte) (Info, error) { return parseHeader(b, true) }
 
-func parseHeader(b []byte, allowGaps bool) (Info, error) {
-	if err := checkLengthMagicAttributes(b); err != nil {
+func parseHeader(b []byte, isStored bool) (Info, error) {
+	if err := checkLengthMagicAttributes(b, isStored); err != nil {
 		return Info{}, err
 	}
 	i := Info{
@@ -130,15 +136,17 @@ func parseHeader(b []byte, allowGaps bool) (Info, error) {
 		MaxTimestamp:    int64(binary.BigEndian.Uint64(b[maxTimestampAt:])),
 		Compression:     int(b[attributesAt+1] & compressionMask),
 		LogAppendTime:   b[attributesAt+1]&logAppendTimeFlag != 0,
+		Transactional:   b[attributesAt+1]&transactionalFlag != 0,
+		Control:         b[attributesAt+1]&controlFlag != 0,
 	}
-	if err := i.checkCountAndProducer(len(b), allowGaps); err != nil {
+	if err := i.checkCountAndProducer(len(b), isStored); err != nil {
 		return Info{}, err
 	}
 	return i, nil
 }
 
 // checkLengthMagicAttributes checks the length, magic byte and attributes of a batch.
-func checkLengthMagicAttributes(b []byte) error {
+func checkLengthMagicAttributes(b []byte, isStored bool) error {
 	if len(b) < HeaderBytes {
 		return malformedError("length", "batch has %d bytes, but the header alone needs %d", len(b), HeaderBytes)
 	}
@@ -148,8 +156,11 @@ func checkLengthMagicAttributes(b []byte) error {
 	if n := int64(int32(binary.BigEndian.Uint32(b[lengthAt:]))) + leaderEpochAt; n != int64(len(b)) {
 		return malformedError("length", "header declares %d bytes, but the batch has %d", n, len(b))
 	}
-	// Reject all other attribute bits: transactional, control and the reserved bits.
-	if a := binary.BigEndian.Uint16(b[attributesAt:]); a&^logAppendTimeFlag > compressionCodecMax {
+	allowed := uint16(logAppendTimeFlag)
+	if isStored && b[attributesAt+1]&transactionalFlag != 0 {
+		allowed |= transactionalFlag | controlFlag
+	}
+	if a := binary.BigEndian.Uint16(b[attributesAt:]); a&^allowed > compressionCodecMax {
 		return malformedError("attributes", "unsupported batch attributes %#x: the compression codec is unknown, or an unsupported flag (such as transactional or control) is set", a)
 	}
 	return nil
@@ -165,7 +176,10 @@ func (i *Info) checkCountAndProducer(size int, allowGaps bool) error {
 	if i.ProducerID < -1 {
 		return malformedError("producer id", "the batch has producer ID %d, but the minimum is -1", i.ProducerID)
 	}
-	if i.ProducerID >= 0 && (i.Epoch < 0 || i.BaseSequence < 0) {
+	if i.Transactional && i.ProducerID < 0 {
+		return malformedError("producer id", "the batch is transactional, but has no producer ID")
+	}
+	if i.ProducerID >= 0 && (i.Epoch < 0 || i.BaseSequence < 0 && !i.Control) {
 		return malformedError("producer", "the batch has producer ID %d with a negative epoch (%d) or base sequence (%d)", i.ProducerID, i.Epoch, i.BaseSequence)
 	}
 	return nil
@@ -176,11 +190,11 @@ func (i *Info) checkCountAndProducer(size int, allowGaps bool) error {
 // on error.
 func Check(b []byte) (Info, error) { return check(b, false) }
 
-// CheckStored is like Check, but also accepts a batch from which compaction has removed records.
+// CheckStored is like Check, but accepts the same batches as ParseStoredHeader.
 func CheckStored(b []byte) (Info, error) { return check(b, true) }
 
-func check(b []byte, allowGaps bool) (Info, error) {
-	info, err := parseHeader(b, allowGaps)
+func check(b []byte, isStored bool) (Info, error) {
+	info, err := parseHeader(b, isStored)
 	if err == nil && !checksumMatches(b) {
 		return Info{}, ErrCorrupt
 	}

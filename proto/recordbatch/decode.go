@@ -17,15 +17,15 @@ type Limits struct {
 // header, unless the batch has the timestamp type LogAppendTime. Validate allocates only on error.
 func Validate(b []byte, lim Limits) (Info, error) { return validate(b, lim, false) }
 
-// ValidateStored is like Validate, but also accepts a batch from which compaction has removed
-// records. The last offset of the batch must have a record.
+// ValidateStored is like Validate, but accepts the same batches as ParseStoredHeader. The last
+// offset of the batch must have a record.
 func ValidateStored(b []byte, lim Limits) (Info, error) { return validate(b, lim, true) }
 
-func validate(b []byte, lim Limits, allowGaps bool) (Info, error) {
+func validate(b []byte, lim Limits, isStored bool) (Info, error) {
 	if len(b) > lim.BatchBytesMax {
 		return Info{}, fmt.Errorf("%w: the batch has %d bytes, the limit is %d", ErrBatchTooLarge, len(b), lim.BatchBytesMax)
 	}
-	info, err := checkBatchRejectCompressed(b, allowGaps)
+	info, err := checkBatchRejectCompressed(b, isStored)
 	if err != nil {
 		return Info{}, err
 	}
@@ -96,8 +96,8 @@ func Times(b []byte, f func(offset, millis int64) bool) error {
 }
 
 // checkBatchRejectCompressed verifies the header and checksum, and rejects a compressed batch.
-func checkBatchRejectCompressed(b []byte, allowGaps bool) (Info, error) {
-	info, err := check(b, allowGaps)
+func checkBatchRejectCompressed(b []byte, isStored bool) (Info, error) {
+	info, err := check(b, isStored)
 	if err != nil {
 		return Info{}, err
 	}

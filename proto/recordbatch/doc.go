@@ -7,7 +7,7 @@
 //	12-15  partition leader epoch             no: set to the Raft term when a batch is read
 //	16     magic, always 2                    no
 //	17-20  CRC32C of bytes 21 to the end      -
-//	21-22  attributes (codec, timestamp type) yes
+//	21-22  attributes (codec and flags)       yes
 //	23-26  last offset delta                  yes
 //	27-42  first and max timestamp            yes
 //	43-56  producer ID, epoch, base sequence  yes
@@ -33,6 +33,9 @@
 // offsets. ParseHeader, Check and Validate reject such a batch, because a producer must not send
 // one. Readers use ParseStoredHeader and CheckStored, and take the end of a batch from
 // Info.EndOffset.
+//
+// The same functions reject the batches of transactions. Info.Transactional identifies them, and
+// Info.Control identifies the marker that ends a transaction (NewMarker).
 //
 // In a batch of the timestamp type LogAppendTime, the header's max timestamp is the timestamp of
 // every record. Decode and Times take that into account. ToCreateTime converts such a batch for

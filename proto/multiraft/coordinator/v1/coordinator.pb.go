@@ -35,6 +35,10 @@ type Command struct {
 	//	*Command_Generation
 	//	*Command_Forget
 	//	*Command_Consumers
+	//	*Command_Transaction
+	//	*Command_RecoverTransactions
+	//	*Command_Participant
+	//	*Command_TransactionalCommit
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -113,6 +117,42 @@ func (x *Command) GetConsumers() *Consumers {
 	return nil
 }
 
+func (x *Command) GetTransaction() *TransactionCommand {
+	if x != nil {
+		if x, ok := x.Command.(*Command_Transaction); ok {
+			return x.Transaction
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecoverTransactions() *RecoverTransactions {
+	if x != nil {
+		if x, ok := x.Command.(*Command_RecoverTransactions); ok {
+			return x.RecoverTransactions
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetParticipant() *ParticipantCommand {
+	if x != nil {
+		if x, ok := x.Command.(*Command_Participant); ok {
+			return x.Participant
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetTransactionalCommit() *TransactionalCommit {
+	if x != nil {
+		if x, ok := x.Command.(*Command_TransactionalCommit); ok {
+			return x.TransactionalCommit
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -137,6 +177,26 @@ type Command_Consumers struct {
 	Consumers *Consumers `protobuf:"bytes,4,opt,name=consumers,proto3,oneof"`
 }
 
+type Command_Transaction struct {
+	// Changes the state of a transactional ID. Requires cluster version 8, like the fields below.
+	Transaction *TransactionCommand `protobuf:"bytes,5,opt,name=transaction,proto3,oneof"`
+}
+
+type Command_RecoverTransactions struct {
+	// Aborts transactions after a disaster recovery.
+	RecoverTransactions *RecoverTransactions `protobuf:"bytes,6,opt,name=recover_transactions,json=recoverTransactions,proto3,oneof"`
+}
+
+type Command_Participant struct {
+	// Begins or ends a transaction that commits offsets to this coordinator.
+	Participant *ParticipantCommand `protobuf:"bytes,7,opt,name=participant,proto3,oneof"`
+}
+
+type Command_TransactionalCommit struct {
+	// Commits offsets in a transaction.
+	TransactionalCommit *TransactionalCommit `protobuf:"bytes,8,opt,name=transactional_commit,json=transactionalCommit,proto3,oneof"`
+}
+
 func (*Command_Commit) isCommand_Command() {}
 
 func (*Command_Generation) isCommand_Command() {}
@@ -144,6 +204,125 @@ func (*Command_Generation) isCommand_Command() {}
 func (*Command_Forget) isCommand_Command() {}
 
 func (*Command_Consumers) isCommand_Command() {}
+
+func (*Command_Transaction) isCommand_Command() {}
+
+func (*Command_RecoverTransactions) isCommand_Command() {}
+
+func (*Command_Participant) isCommand_Command() {}
+
+func (*Command_TransactionalCommit) isCommand_Command() {}
+
+// TransactionalCommit stores offsets that take effect when their transaction commits.
+type TransactionalCommit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The producer of the transaction.
+	Producer *ProducerIdentity `protobuf:"bytes,1,opt,name=producer,proto3" json:"producer,omitempty"`
+	// The offsets.
+	Commit        *Commit `protobuf:"bytes,2,opt,name=commit,proto3" json:"commit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactionalCommit) Reset() {
+	*x = TransactionalCommit{}
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactionalCommit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactionalCommit) ProtoMessage() {}
+
+func (x *TransactionalCommit) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactionalCommit.ProtoReflect.Descriptor instead.
+func (*TransactionalCommit) Descriptor() ([]byte, []int) {
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *TransactionalCommit) GetProducer() *ProducerIdentity {
+	if x != nil {
+		return x.Producer
+	}
+	return nil
+}
+
+func (x *TransactionalCommit) GetCommit() *Commit {
+	if x != nil {
+		return x.Commit
+	}
+	return nil
+}
+
+// PendingOffsets holds the offsets of open transactions for one consumer group and partition.
+// Stored in the state machine.
+type PendingOffsets struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Consumer group ID.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// One entry per producer, in log order. Never empty.
+	Entries       []*PendingOffsets_Entry `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PendingOffsets) Reset() {
+	*x = PendingOffsets{}
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PendingOffsets) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PendingOffsets) ProtoMessage() {}
+
+func (x *PendingOffsets) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PendingOffsets.ProtoReflect.Descriptor instead.
+func (*PendingOffsets) Descriptor() ([]byte, []int) {
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PendingOffsets) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *PendingOffsets) GetEntries() []*PendingOffsets_Entry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
 
 // Commit stores the committed offsets of a consumer group.
 type Commit struct {
@@ -158,7 +337,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[1]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -170,7 +349,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[1]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -183,7 +362,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{1}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Commit) GetGroup() string {
@@ -221,7 +400,7 @@ type Committed struct {
 
 func (x *Committed) Reset() {
 	*x = Committed{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[2]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -233,7 +412,7 @@ func (x *Committed) String() string {
 func (*Committed) ProtoMessage() {}
 
 func (x *Committed) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[2]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -246,7 +425,7 @@ func (x *Committed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Committed.ProtoReflect.Descriptor instead.
 func (*Committed) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{2}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Committed) GetTopicId() uint64 {
@@ -324,7 +503,7 @@ type Generation struct {
 
 func (x *Generation) Reset() {
 	*x = Generation{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[3]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -336,7 +515,7 @@ func (x *Generation) String() string {
 func (*Generation) ProtoMessage() {}
 
 func (x *Generation) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[3]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -349,7 +528,7 @@ func (x *Generation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Generation.ProtoReflect.Descriptor instead.
 func (*Generation) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{3}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Generation) GetGroup() string {
@@ -457,7 +636,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[4]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -469,7 +648,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[4]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -482,7 +661,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{4}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Member) GetId() string {
@@ -561,7 +740,7 @@ type Protocol struct {
 
 func (x *Protocol) Reset() {
 	*x = Protocol{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[5]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -573,7 +752,7 @@ func (x *Protocol) String() string {
 func (*Protocol) ProtoMessage() {}
 
 func (x *Protocol) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[5]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -586,7 +765,7 @@ func (x *Protocol) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protocol.ProtoReflect.Descriptor instead.
 func (*Protocol) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{5}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Protocol) GetName() string {
@@ -618,7 +797,7 @@ type Forget struct {
 
 func (x *Forget) Reset() {
 	*x = Forget{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[6]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -630,7 +809,7 @@ func (x *Forget) String() string {
 func (*Forget) ProtoMessage() {}
 
 func (x *Forget) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[6]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -643,7 +822,7 @@ func (x *Forget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forget.ProtoReflect.Descriptor instead.
 func (*Forget) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{6}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Forget) GetGroup() string {
@@ -685,7 +864,7 @@ type Consumers struct {
 
 func (x *Consumers) Reset() {
 	*x = Consumers{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[7]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -697,7 +876,7 @@ func (x *Consumers) String() string {
 func (*Consumers) ProtoMessage() {}
 
 func (x *Consumers) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[7]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -710,7 +889,7 @@ func (x *Consumers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumers.ProtoReflect.Descriptor instead.
 func (*Consumers) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{7}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Consumers) GetGeneration() *Generation {
@@ -783,7 +962,7 @@ type Consumer struct {
 
 func (x *Consumer) Reset() {
 	*x = Consumer{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[8]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -795,7 +974,7 @@ func (x *Consumer) String() string {
 func (*Consumer) ProtoMessage() {}
 
 func (x *Consumer) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[8]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -808,7 +987,7 @@ func (x *Consumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumer.ProtoReflect.Descriptor instead.
 func (*Consumer) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{8}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Consumer) GetId() string {
@@ -929,7 +1108,7 @@ type Classic struct {
 
 func (x *Classic) Reset() {
 	*x = Classic{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[9]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -941,7 +1120,7 @@ func (x *Classic) String() string {
 func (*Classic) ProtoMessage() {}
 
 func (x *Classic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[9]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -954,7 +1133,7 @@ func (x *Classic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Classic.ProtoReflect.Descriptor instead.
 func (*Classic) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{9}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Classic) GetSessionMs() int64 {
@@ -987,7 +1166,7 @@ type Assigned struct {
 
 func (x *Assigned) Reset() {
 	*x = Assigned{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[10]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -999,7 +1178,7 @@ func (x *Assigned) String() string {
 func (*Assigned) ProtoMessage() {}
 
 func (x *Assigned) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[10]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1012,7 +1191,7 @@ func (x *Assigned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assigned.ProtoReflect.Descriptor instead.
 func (*Assigned) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{10}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Assigned) GetTopicId() uint64 {
@@ -1036,19 +1215,88 @@ func (x *Assigned) GetSince() []int32 {
 	return nil
 }
 
+// Entry is the offset of one transaction.
+type PendingOffsets_Entry struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Producer ID of the transaction.
+	ProducerId int64 `protobuf:"varint,1,opt,name=producer_id,json=producerId,proto3" json:"producer_id,omitempty"`
+	// The offset.
+	Offset        *Committed `protobuf:"bytes,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PendingOffsets_Entry) Reset() {
+	*x = PendingOffsets_Entry{}
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PendingOffsets_Entry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PendingOffsets_Entry) ProtoMessage() {}
+
+func (x *PendingOffsets_Entry) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PendingOffsets_Entry.ProtoReflect.Descriptor instead.
+func (*PendingOffsets_Entry) Descriptor() ([]byte, []int) {
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{2, 0}
+}
+
+func (x *PendingOffsets_Entry) GetProducerId() int64 {
+	if x != nil {
+		return x.ProducerId
+	}
+	return 0
+}
+
+func (x *PendingOffsets_Entry) GetOffset() *Committed {
+	if x != nil {
+		return x.Offset
+	}
+	return nil
+}
+
 var File_multiraft_coordinator_v1_coordinator_proto protoreflect.FileDescriptor
 
 const file_multiraft_coordinator_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
-	"*multiraft/coordinator/v1/coordinator.proto\x12\x18multiraft.coordinator.v1\"\x99\x02\n" +
+	"*multiraft/coordinator/v1/coordinator.proto\x12\x18multiraft.coordinator.v1\x1a*multiraft/coordinator/v1/transaction.proto\"\x85\x05\n" +
 	"\aCommand\x12:\n" +
 	"\x06commit\x18\x01 \x01(\v2 .multiraft.coordinator.v1.CommitH\x00R\x06commit\x12F\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\v2$.multiraft.coordinator.v1.GenerationH\x00R\n" +
 	"generation\x12:\n" +
 	"\x06forget\x18\x03 \x01(\v2 .multiraft.coordinator.v1.ForgetH\x00R\x06forget\x12C\n" +
-	"\tconsumers\x18\x04 \x01(\v2#.multiraft.coordinator.v1.ConsumersH\x00R\tconsumersB\t\n" +
-	"\acommand\"]\n" +
+	"\tconsumers\x18\x04 \x01(\v2#.multiraft.coordinator.v1.ConsumersH\x00R\tconsumers\x12P\n" +
+	"\vtransaction\x18\x05 \x01(\v2,.multiraft.coordinator.v1.TransactionCommandH\x00R\vtransaction\x12b\n" +
+	"\x14recover_transactions\x18\x06 \x01(\v2-.multiraft.coordinator.v1.RecoverTransactionsH\x00R\x13recoverTransactions\x12P\n" +
+	"\vparticipant\x18\a \x01(\v2,.multiraft.coordinator.v1.ParticipantCommandH\x00R\vparticipant\x12b\n" +
+	"\x14transactional_commit\x18\b \x01(\v2-.multiraft.coordinator.v1.TransactionalCommitH\x00R\x13transactionalCommitB\t\n" +
+	"\acommand\"\x97\x01\n" +
+	"\x13TransactionalCommit\x12F\n" +
+	"\bproducer\x18\x01 \x01(\v2*.multiraft.coordinator.v1.ProducerIdentityR\bproducer\x128\n" +
+	"\x06commit\x18\x02 \x01(\v2 .multiraft.coordinator.v1.CommitR\x06commit\"\xd7\x01\n" +
+	"\x0ePendingOffsets\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12H\n" +
+	"\aentries\x18\x02 \x03(\v2..multiraft.coordinator.v1.PendingOffsets.EntryR\aentries\x1ae\n" +
+	"\x05Entry\x12\x1f\n" +
+	"\vproducer_id\x18\x01 \x01(\x03R\n" +
+	"producerId\x12;\n" +
+	"\x06offset\x18\x02 \x01(\v2#.multiraft.coordinator.v1.CommittedR\x06offset\"]\n" +
 	"\x06Commit\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12=\n" +
 	"\aoffsets\x18\x02 \x03(\v2#.multiraft.coordinator.v1.CommittedR\aoffsets\"\xb4\x01\n" +
@@ -1142,41 +1390,56 @@ func file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP() []byte {
 	return file_multiraft_coordinator_v1_coordinator_proto_rawDescData
 }
 
-var file_multiraft_coordinator_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_multiraft_coordinator_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_multiraft_coordinator_v1_coordinator_proto_goTypes = []any{
-	(*Command)(nil),    // 0: multiraft.coordinator.v1.Command
-	(*Commit)(nil),     // 1: multiraft.coordinator.v1.Commit
-	(*Committed)(nil),  // 2: multiraft.coordinator.v1.Committed
-	(*Generation)(nil), // 3: multiraft.coordinator.v1.Generation
-	(*Member)(nil),     // 4: multiraft.coordinator.v1.Member
-	(*Protocol)(nil),   // 5: multiraft.coordinator.v1.Protocol
-	(*Forget)(nil),     // 6: multiraft.coordinator.v1.Forget
-	(*Consumers)(nil),  // 7: multiraft.coordinator.v1.Consumers
-	(*Consumer)(nil),   // 8: multiraft.coordinator.v1.Consumer
-	(*Classic)(nil),    // 9: multiraft.coordinator.v1.Classic
-	(*Assigned)(nil),   // 10: multiraft.coordinator.v1.Assigned
+	(*Command)(nil),              // 0: multiraft.coordinator.v1.Command
+	(*TransactionalCommit)(nil),  // 1: multiraft.coordinator.v1.TransactionalCommit
+	(*PendingOffsets)(nil),       // 2: multiraft.coordinator.v1.PendingOffsets
+	(*Commit)(nil),               // 3: multiraft.coordinator.v1.Commit
+	(*Committed)(nil),            // 4: multiraft.coordinator.v1.Committed
+	(*Generation)(nil),           // 5: multiraft.coordinator.v1.Generation
+	(*Member)(nil),               // 6: multiraft.coordinator.v1.Member
+	(*Protocol)(nil),             // 7: multiraft.coordinator.v1.Protocol
+	(*Forget)(nil),               // 8: multiraft.coordinator.v1.Forget
+	(*Consumers)(nil),            // 9: multiraft.coordinator.v1.Consumers
+	(*Consumer)(nil),             // 10: multiraft.coordinator.v1.Consumer
+	(*Classic)(nil),              // 11: multiraft.coordinator.v1.Classic
+	(*Assigned)(nil),             // 12: multiraft.coordinator.v1.Assigned
+	(*PendingOffsets_Entry)(nil), // 13: multiraft.coordinator.v1.PendingOffsets.Entry
+	(*TransactionCommand)(nil),   // 14: multiraft.coordinator.v1.TransactionCommand
+	(*RecoverTransactions)(nil),  // 15: multiraft.coordinator.v1.RecoverTransactions
+	(*ParticipantCommand)(nil),   // 16: multiraft.coordinator.v1.ParticipantCommand
+	(*ProducerIdentity)(nil),     // 17: multiraft.coordinator.v1.ProducerIdentity
 }
 var file_multiraft_coordinator_v1_coordinator_proto_depIdxs = []int32{
-	1,  // 0: multiraft.coordinator.v1.Command.commit:type_name -> multiraft.coordinator.v1.Commit
-	3,  // 1: multiraft.coordinator.v1.Command.generation:type_name -> multiraft.coordinator.v1.Generation
-	6,  // 2: multiraft.coordinator.v1.Command.forget:type_name -> multiraft.coordinator.v1.Forget
-	7,  // 3: multiraft.coordinator.v1.Command.consumers:type_name -> multiraft.coordinator.v1.Consumers
-	2,  // 4: multiraft.coordinator.v1.Commit.offsets:type_name -> multiraft.coordinator.v1.Committed
-	4,  // 5: multiraft.coordinator.v1.Generation.members:type_name -> multiraft.coordinator.v1.Member
-	5,  // 6: multiraft.coordinator.v1.Member.protocols:type_name -> multiraft.coordinator.v1.Protocol
-	2,  // 7: multiraft.coordinator.v1.Forget.offsets:type_name -> multiraft.coordinator.v1.Committed
-	3,  // 8: multiraft.coordinator.v1.Consumers.generation:type_name -> multiraft.coordinator.v1.Generation
-	8,  // 9: multiraft.coordinator.v1.Consumers.changed:type_name -> multiraft.coordinator.v1.Consumer
-	10, // 10: multiraft.coordinator.v1.Consumer.reads:type_name -> multiraft.coordinator.v1.Assigned
-	10, // 11: multiraft.coordinator.v1.Consumer.revoked:type_name -> multiraft.coordinator.v1.Assigned
-	10, // 12: multiraft.coordinator.v1.Consumer.target:type_name -> multiraft.coordinator.v1.Assigned
-	9,  // 13: multiraft.coordinator.v1.Consumer.classic:type_name -> multiraft.coordinator.v1.Classic
-	5,  // 14: multiraft.coordinator.v1.Classic.protocols:type_name -> multiraft.coordinator.v1.Protocol
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	3,  // 0: multiraft.coordinator.v1.Command.commit:type_name -> multiraft.coordinator.v1.Commit
+	5,  // 1: multiraft.coordinator.v1.Command.generation:type_name -> multiraft.coordinator.v1.Generation
+	8,  // 2: multiraft.coordinator.v1.Command.forget:type_name -> multiraft.coordinator.v1.Forget
+	9,  // 3: multiraft.coordinator.v1.Command.consumers:type_name -> multiraft.coordinator.v1.Consumers
+	14, // 4: multiraft.coordinator.v1.Command.transaction:type_name -> multiraft.coordinator.v1.TransactionCommand
+	15, // 5: multiraft.coordinator.v1.Command.recover_transactions:type_name -> multiraft.coordinator.v1.RecoverTransactions
+	16, // 6: multiraft.coordinator.v1.Command.participant:type_name -> multiraft.coordinator.v1.ParticipantCommand
+	1,  // 7: multiraft.coordinator.v1.Command.transactional_commit:type_name -> multiraft.coordinator.v1.TransactionalCommit
+	17, // 8: multiraft.coordinator.v1.TransactionalCommit.producer:type_name -> multiraft.coordinator.v1.ProducerIdentity
+	3,  // 9: multiraft.coordinator.v1.TransactionalCommit.commit:type_name -> multiraft.coordinator.v1.Commit
+	13, // 10: multiraft.coordinator.v1.PendingOffsets.entries:type_name -> multiraft.coordinator.v1.PendingOffsets.Entry
+	4,  // 11: multiraft.coordinator.v1.Commit.offsets:type_name -> multiraft.coordinator.v1.Committed
+	6,  // 12: multiraft.coordinator.v1.Generation.members:type_name -> multiraft.coordinator.v1.Member
+	7,  // 13: multiraft.coordinator.v1.Member.protocols:type_name -> multiraft.coordinator.v1.Protocol
+	4,  // 14: multiraft.coordinator.v1.Forget.offsets:type_name -> multiraft.coordinator.v1.Committed
+	5,  // 15: multiraft.coordinator.v1.Consumers.generation:type_name -> multiraft.coordinator.v1.Generation
+	10, // 16: multiraft.coordinator.v1.Consumers.changed:type_name -> multiraft.coordinator.v1.Consumer
+	12, // 17: multiraft.coordinator.v1.Consumer.reads:type_name -> multiraft.coordinator.v1.Assigned
+	12, // 18: multiraft.coordinator.v1.Consumer.revoked:type_name -> multiraft.coordinator.v1.Assigned
+	12, // 19: multiraft.coordinator.v1.Consumer.target:type_name -> multiraft.coordinator.v1.Assigned
+	11, // 20: multiraft.coordinator.v1.Consumer.classic:type_name -> multiraft.coordinator.v1.Classic
+	7,  // 21: multiraft.coordinator.v1.Classic.protocols:type_name -> multiraft.coordinator.v1.Protocol
+	4,  // 22: multiraft.coordinator.v1.PendingOffsets.Entry.offset:type_name -> multiraft.coordinator.v1.Committed
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_coordinator_v1_coordinator_proto_init() }
@@ -1184,11 +1447,16 @@ func file_multiraft_coordinator_v1_coordinator_proto_init() {
 	if File_multiraft_coordinator_v1_coordinator_proto != nil {
 		return
 	}
+	file_multiraft_coordinator_v1_transaction_proto_init()
 	file_multiraft_coordinator_v1_coordinator_proto_msgTypes[0].OneofWrappers = []any{
 		(*Command_Commit)(nil),
 		(*Command_Generation)(nil),
 		(*Command_Forget)(nil),
 		(*Command_Consumers)(nil),
+		(*Command_Transaction)(nil),
+		(*Command_RecoverTransactions)(nil),
+		(*Command_Participant)(nil),
+		(*Command_TransactionalCommit)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1196,7 +1464,7 @@ func file_multiraft_coordinator_v1_coordinator_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_coordinator_v1_coordinator_proto_rawDesc), len(file_multiraft_coordinator_v1_coordinator_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

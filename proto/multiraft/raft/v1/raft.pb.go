@@ -115,6 +115,9 @@ const (
 	// Response to an entry request, with one intact copy in entries. A response without entries ends
 	// the series.
 	MessageType_MESSAGE_TYPE_ENTRY_RESPONSE MessageType = 12
+	// A multiraft.coordinator.v1.TransactionMessage for the leader of group_id, encoded in context.
+	// The message is sent only at cluster version 8, and never reaches Raft.
+	MessageType_MESSAGE_TYPE_TRANSACTION MessageType = 13
 )
 
 // Enum value maps for MessageType.
@@ -133,6 +136,7 @@ var (
 		10: "MESSAGE_TYPE_TIMEOUT_NOW",
 		11: "MESSAGE_TYPE_ENTRY_REQUEST",
 		12: "MESSAGE_TYPE_ENTRY_RESPONSE",
+		13: "MESSAGE_TYPE_TRANSACTION",
 	}
 	MessageType_value = map[string]int32{
 		"MESSAGE_TYPE_UNSPECIFIED":        0,
@@ -148,6 +152,7 @@ var (
 		"MESSAGE_TYPE_TIMEOUT_NOW":        10,
 		"MESSAGE_TYPE_ENTRY_REQUEST":      11,
 		"MESSAGE_TYPE_ENTRY_RESPONSE":     12,
+		"MESSAGE_TYPE_TRANSACTION":        13,
 	}
 )
 
@@ -2177,7 +2182,7 @@ type Envelope struct {
 	// With reject, the index at which the logs may match.
 	RejectHint uint64 `protobuf:"varint,11,opt,name=reject_hint,json=rejectHint,proto3" json:"reject_hint,omitempty"`
 	// In a heartbeat, empty or 8 bytes. In a vote request, empty or exactly etcd/raft's leadership
-	// transfer marker. Empty in all other messages.
+	// transfer marker. See also MESSAGE_TYPE_TRANSACTION. Empty in all other messages.
 	Context []byte `protobuf:"bytes,12,opt,name=context,proto3" json:"context,omitempty"`
 	// Set only for MESSAGE_TYPE_SNAPSHOT.
 	Snapshot *SnapshotMetadata `protobuf:"bytes,13,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
@@ -2925,7 +2930,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\tEntryType\x12\x1a\n" +
 	"\x16ENTRY_TYPE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16ENTRY_TYPE_CONF_CHANGE\x10\x01\x12\x1d\n" +
-	"\x19ENTRY_TYPE_CONF_CHANGE_V2\x10\x02*\x97\x03\n" +
+	"\x19ENTRY_TYPE_CONF_CHANGE_V2\x10\x02*\xb5\x03\n" +
 	"\vMessageType\x12\x1c\n" +
 	"\x18MESSAGE_TYPE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13MESSAGE_TYPE_APPEND\x10\x01\x12 \n" +
@@ -2940,7 +2945,8 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x18MESSAGE_TYPE_TIMEOUT_NOW\x10\n" +
 	"\x12\x1e\n" +
 	"\x1aMESSAGE_TYPE_ENTRY_REQUEST\x10\v\x12\x1f\n" +
-	"\x1bMESSAGE_TYPE_ENTRY_RESPONSE\x10\f*r\n" +
+	"\x1bMESSAGE_TYPE_ENTRY_RESPONSE\x10\f\x12\x1c\n" +
+	"\x18MESSAGE_TYPE_TRANSACTION\x10\r*r\n" +
 	"\n" +
 	"StoreState\x12\x1b\n" +
 	"\x17STORE_STATE_UNSPECIFIED\x10\x00\x12\x15\n" +
