@@ -45,11 +45,12 @@ var importRules = []importRule{
 	{packagePattern: "raftcore/store", allowedImports: "raftcore raftcore/measure raftcore/store/journal proto/..."},
 	// The journal does not depend on the key layout or on Raft groups.
 	{packagePattern: "raftcore/store/journal", allowedImports: ""},
-	{packagePattern: "raftcore/partition", allowedImports: "raftcore raftcore/store proto/..."},
+	{packagePattern: "raftcore/transaction", allowedImports: "raftcore raftcore/store proto/..."},
+	{packagePattern: "raftcore/partition", allowedImports: "raftcore raftcore/store raftcore/transaction proto/..."},
 	{packagePattern: "raftcore/compaction", allowedImports: "raftcore raftcore/store raftcore/partition raftcore/metadata proto/..."},
 	{packagePattern: "raftcore/acl", allowedImports: ""},
 	{packagePattern: "raftcore/metadata", allowedImports: "raftcore raftcore/acl raftcore/store proto/..."},
-	{packagePattern: "raftcore/coordinator", allowedImports: "raftcore raftcore/store proto/..."},
+	{packagePattern: "raftcore/coordinator", allowedImports: "raftcore raftcore/store raftcore/transaction proto/..."},
 	{packagePattern: "raftcore/recovery", allowedImports: "raftcore raftcore/store raftcore/metadata raftcore/partition raftcore/coordinator proto/..."},
 	{packagePattern: "actors", allowedImports: "raftcore/... proto/...", allowedTestImports: "test/rot"},
 	{packagePattern: "internal/controller", allowedImports: "actors raftcore raftcore/metadata proto/...", allowedTestImports: "raftcore/store"},
@@ -84,7 +85,7 @@ var importRules = []importRule{
 	{packagePattern: "router/api", allowedImports: "router/broker router/internal/audit router/internal/flow router/internal/lag router/access router/outgoing router/dispatch router/reason actors raftcore/... proto/... transport/dial transport/guard transport/packing transport/tlsfiles", allowedTestImports: "transport transport/guard/guardtest transport/tlsfiles/issue"},
 	{packagePattern: "router/kafka/internal/fetchsession", allowedImports: "router/access router/broker"},
 	// The tests import client/backup to check that consumers resume after a restore.
-	{packagePattern: "router/kafka", allowedImports: "router/kafka/internal/... router/internal/audit internal/topicdefaults router/access router/outgoing router/broker router/reason router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", allowedTestImports: "node client client/backup transport/tlsfiles/issue test/testkit/nodes"},
+	{packagePattern: "router/kafka", allowedImports: "actors router/kafka/internal/... router/internal/audit internal/topicdefaults router/access router/outgoing router/broker router/reason router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles", allowedTestImports: "node client client/backup transport/tlsfiles/issue test/testkit/nodes"},
 	{packagePattern: "router/kafka/internal/stuckclient", allowedImports: ""},
 	{packagePattern: "node/console", allowedImports: "internal/topicdefaults proto/... raftcore raftcore/compaction raftcore/metadata raftcore/acl router/access router/api router/settings", allowedTestImports: "node client transport/tlsfiles/issue test/testkit/nodes"},
 	{packagePattern: "node", allowedImports: "proto/... raftcore/... actors router/... transport transport/dial transport/guard transport/tlsfiles node/tracing node/httpapi node/console node/internal/workers node/internal/hostcheck", allowedTestImports: "test/rot client client/backup transport/guard/guardtest transport/tlsfiles/issue"},

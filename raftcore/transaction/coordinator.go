@@ -1,0 +1,280 @@
+package transaction
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"sync/atomic"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+)
+
+// expiriesPerCallMax limits how many transactional IDs one call of ExpireIDs deletes.
+const expiriesPerCallMax = 2000
+
+// Coordinator serves transactional IDs on the leader of a coordinator group, for one Raft term. It
+// holds the timeouts, the waiting requests and the progress of sending end commands. The next leader
+// rebuilds all of that from the CoordinatorState.
+type Coordinator struct {
+	cfg         Config
+	state       *CoordinatorState
+	nowMillis   int64 // time since the term began, advanced by ticks
+	connections connectionHistory
+	// active holds the IDs that have an unfinished transaction. activeInOrder has the same elements,
+	// in the order in which they were added.
+	active        map[string]*activeID
+	activeInOrder []*activeID
+	isBusy        bool
+	shutdownErr   error // set once the term has ended
+}
+
+// NewCoordinator returns the Coordinator for a new leader's term. unixMillis is the time according
+// to a majority of the replicas, or 0 if their clocks disagree.
+func NewCoordinator(s *CoordinatorState, cfg Config, unixMillis int64) *Coordinator {
+	cfg.Limits = cfg.Limits.withDefaults()
+	c := &Coordinator{cfg: cfg, state: s, active: map[string]*activeID{}}
+	for _, t := range s.All() {
+		if a := c.track(t.GetId()); a != nil && t.GetOpen() != nil {
+			elapsed := max(0, unixMillis-t.GetOpen().GetStartMs())
+			a.deadlineMillis = max(int64(t.GetTimeoutMs())-elapsed, cfg.Limits.GraceMillis)
+		}
+	}
+	return c
+}
+
+// Serve handles a request. The reply may be sent after Serve returns.
+func (c *Coordinator) Serve(r Request) { r.serve(c) }
+
+// Stats returns the number of transactional IDs and of open transactions.
+func (c *Coordinator) Stats() (ids, open int) { return len(c.state.byID), c.state.openCount }
+
+// IsBusy reports whether AdvanceClock must be called regularly. Otherwise occasional calls suffice.
+func (c *Coordinator) IsBusy() bool { return c.isBusy }
+
+// AdvanceClock aborts the transactions that have timed out, and repeats unanswered messages.
+func (c *Coordinator) AdvanceClock(millis int64) {
+	c.nowMillis, c.isBusy = c.nowMillis+millis, false
+	for _, a := range c.activeInOrder {
+		c.abortIfTimedOut(a)
+		c.sendEnds(a)
+		c.runWaiters(a)
+		c.storeConfirmations(a)
+		c.isBusy = c.isBusy || c.state.byID[a.id].GetOpen() != nil || a.hasRunningParticipant || len(a.confirmed) > 0
+	}
+	c.activeInOrder = slices.DeleteFunc(c.activeInOrder, func(a *activeID) bool {
+		if !isIdle(c.state.byID[a.id]) {
+			return false
+		}
+		delete(c.active, a.id)
+		return true
+	})
+}
+
+// Shutdown fails all waiting requests with err when the Raft term ends. Afterwards, only the
+// callbacks of pending proposals may run.
+func (c *Coordinator) Shutdown(err error) {
+	c.shutdownErr = err
+	for _, a := range c.activeInOrder {
+		c.runWaiters(a)
+	}
+}
+
+// propose replicates a command, together with the confirmations that are not stored yet.
+func (c *Coordinator) propose(command *coordinatorv1.TransactionCommand, then func(Result, error)) {
+	command.EpochLimit, command.Confirmations = c.cfg.Limits.Epoch, c.active[command.GetId()].confirmations()
+	c.cfg.Replica.ProposeTransaction(command, func(r Result, err error) {
+		switch r.Ended {
+		case Committed:
+			c.cfg.Counters.Committed.Add(1)
+		case Aborted:
+			c.cfg.Counters.Aborted.Add(1)
+		}
+		if c.shutdownErr == nil {
+			c.track(command.GetId())
+		}
+		then(r, err)
+	})
+}
+
+// proposeAndReply proposes a command, and replies with the producer's identity after it.
+func (c *Coordinator) proposeAndReply(command *coordinatorv1.TransactionCommand, awaitParticipants bool, reply func(Producer, error)) {
+	c.propose(command, func(r Result, err error) {
+		finish := func(err error) {
+			if err != nil {
+				r.Producer = NoProducer
+			}
+			reply(r.Producer, err)
+		}
+		if err != nil || !awaitParticipants {
+			finish(err)
+			return
+		}
+		c.awaitConfirmations(command.GetId(), nil, finish)
+	})
+}
+
+func (c *Coordinator) afterConfirmingLeadership(then func(error)) {
+	c.cfg.Replica.ConfirmLeadership(func(err error) { then(cmp.Or(err, c.shutdownErr)) })
+}
+
+// addParticipants adds groups, which must be distinct, to the transaction of p.
+func (c *Coordinator) addParticipants(id string, p *coordinatorv1.ProducerIdentity, groups []uint64, then func(error)) {
+	if c.checkLimits(id, p, groups) == nil {
+		c.proposeAdd(id, p, groups, then)
+		return
+	}
+	c.afterConfirmingLeadership(func(err error) {
+		if err == nil {
+			if err = c.checkLimits(id, p, groups); err == nil {
+				c.proposeAdd(id, p, groups, then)
+				return
+			}
+			c.cfg.Counters.RejectedByLimit.Add(1)
+		}
+		then(err)
+	})
+}
+
+func (c *Coordinator) proposeAdd(id string, p *coordinatorv1.ProducerIdentity, groups []uint64, then func(error)) {
+	op := &coordinatorv1.TransactionCommand_Add_{Add: &coordinatorv1.TransactionCommand_Add{Producer: p, Participants: groups}}
+	c.propose(&coordinatorv1.TransactionCommand{Id: id, Operation: op}, func(_ Result, err error) { then(err) })
+}
+
+// checkLimits returns an error if adding groups would exceed a limit. It does not count the commands
+// in flight, so a limit can be exceeded by those.
+func (c *Coordinator) checkLimits(id string, p *coordinatorv1.ProducerIdentity, groups []uint64) error {
+	t := c.state.byID[id]
+	count := len(t.GetOpen().GetParticipants())
+	for _, g := range groups {
+		if !isOpenAt(t, p, g) {
+			count++
+		}
+	}
+	switch {
+	case len(groups) > c.cfg.Limits.Participants:
+		return ErrTooManyParticipants
+	case !isSameProducer(t.GetProducer(), p): // the state machine rejects the command
+		return nil
+	case count > max(c.cfg.Limits.Participants, len(t.GetOpen().GetParticipants())):
+		return ErrTooManyParticipants
+	case t.GetOpen() == nil && c.state.openCount >= c.cfg.Limits.Open:
+		return ErrTooManyOpen
+	}
+	return nil
+}
+
+func (c *Coordinator) abortIfTimedOut(a *activeID) {
+	t := c.state.byID[a.id]
+	if t.GetOpen() == nil || compareNumbers(t.GetOpen().GetNumber(), a.timed) != 0 || c.nowMillis <= a.deadlineMillis || a.isAborting {
+		return
+	}
+	a.isAborting = true
+	c.forceAbort(t, &c.cfg.Counters.TimedOut, func(error) { a.isAborting = false }) // the next tick retries
+}
+
+// forceAbort aborts the open transaction of t, unless it ends first.
+func (c *Coordinator) forceAbort(t *coordinatorv1.TransactionalState, counter *atomic.Uint64, then func(error)) {
+	op := &coordinatorv1.TransactionCommand_ForceAbort{ForceAbort: t.GetOpen().GetNumber()}
+	c.propose(&coordinatorv1.TransactionCommand{Id: t.GetId(), Operation: op}, func(_ Result, err error) {
+		if err == nil {
+			counter.Add(1)
+		}
+		then(err)
+	})
+}
+
+// ExpireIDs deletes the transactional IDs that have been unused for too long. unixMillis is the
+// time according to a majority of the replicas.
+func (c *Coordinator) ExpireIDs(unixMillis int64) {
+	idleMillis, excess := c.cfg.Limits.IDIdleMillis, len(c.state.byID)-c.cfg.Limits.IDs/2
+	var candidates []*coordinatorv1.TransactionalState
+	for _, t := range c.state.byID { // sorted below, so map order does not matter
+		if age := unixMillis - t.GetUpdatedMs(); isIdle(t) && (age > idleMillis || excess > 0 && age > idleMillis/7) {
+			candidates = append(candidates, t)
+		}
+	}
+	slices.SortFunc(candidates, func(a, b *coordinatorv1.TransactionalState) int {
+		return cmp.Or(cmp.Compare(a.GetUpdatedMs(), b.GetUpdatedMs()), cmp.Compare(a.GetId(), b.GetId()))
+	})
+	for i, t := range candidates {
+		if i == expiriesPerCallMax || i >= excess && unixMillis-t.GetUpdatedMs() <= idleMillis {
+			return
+		}
+		op := &coordinatorv1.TransactionCommand_ExpireIfUpdatedByMs{ExpireIfUpdatedByMs: t.GetUpdatedMs()}
+		c.propose(&coordinatorv1.TransactionCommand{Id: t.GetId(), Operation: op}, func(_ Result, err error) {
+			if err == nil { // otherwise the ID is in use again, or the next call retries
+				c.cfg.Counters.ExpiredIDs.Add(1)
+			}
+		})
+	}
+}
+
+// Receive handles a message from a participant.
+func (c *Coordinator) Receive(from Address, m *coordinatorv1.TransactionMessage) {
+	switch m := m.GetMessage().(type) {
+	case *coordinatorv1.TransactionMessage_BeginRequest_:
+		c.serveBeginRequest(from, m.BeginRequest)
+	case *coordinatorv1.TransactionMessage_EndResponse:
+		c.recordConfirmation(m.EndResponse, uint64(from.Group))
+	case *coordinatorv1.TransactionMessage_OrphanCheck:
+		c.afterConfirmingLeadership(func(err error) {
+			if err == nil { // otherwise the participant asks again
+				c.abortIfOrphaned(from, m.OrphanCheck)
+			}
+		})
+	}
+}
+
+func (c *Coordinator) serveBeginRequest(from Address, r *coordinatorv1.TransactionMessage_BeginRequest) {
+	id, p, g := r.GetId(), r.GetProducer(), uint64(from.Group)
+	respond := func(err error) {
+		if err != nil {
+			c.respondToBegin(from, r, err)
+			return
+		}
+		c.awaitConfirmations(id, []uint64{g}, func(err error) { c.respondToBegin(from, r, err) })
+	}
+	switch {
+	case !IsValidID(id):
+		respond(ErrInvalidID)
+	case isOpenAt(c.state.byID[id], p, g):
+		respond(nil)
+	case r.GetAdd():
+		c.addParticipants(id, p, []uint64{g}, respond)
+	default:
+		c.afterConfirmingLeadership(func(err error) {
+			if t := c.state.byID[id]; err == nil && !isOpenAt(t, p, g) {
+				err = cmp.Or(checkCurrentProducer(t, p, c.cfg.Limits.Epoch), error(ErrInvalidState))
+			}
+			respond(err)
+		})
+	}
+}
+
+// respondToBegin sends the begin command, or the reason for a definite rejection. In all other
+// cases it sends nothing, and the participant repeats its request.
+func (c *Coordinator) respondToBegin(to Address, r *coordinatorv1.TransactionMessage_BeginRequest, err error) {
+	response, t := &coordinatorv1.TransactionMessage_BeginResponse{Request: r}, c.state.byID[r.GetId()]
+	switch code, isDefinite := errors.AsType[Error](err); {
+	case isDefinite && code != ErrPreviousStillEnding:
+		response.Error = uint32(code)
+	case err == nil && isOpenAt(t, r.GetProducer(), uint64(to.Group)):
+		response.Begin = &coordinatorv1.ParticipantCommand{Id: t.GetId(), Producer: r.GetProducer(), Number: t.GetOpen().GetNumber(), TimeoutMs: t.GetTimeoutMs()}
+	default:
+		return
+	}
+	c.cfg.Cluster.Respond(to, &coordinatorv1.TransactionMessage{FromGroup: uint64(c.cfg.Group), Message: &coordinatorv1.TransactionMessage_BeginResponse_{BeginResponse: response}})
+}
+
+// abortIfOrphaned tells a participant to abort a transaction that would otherwise never end there.
+func (c *Coordinator) abortIfOrphaned(participant Address, begin *coordinatorv1.ParticipantCommand) {
+	t := c.state.byID[begin.GetId()]
+	includesParticipant := func(known *coordinatorv1.Transaction) bool {
+		return compareNumbers(known.GetNumber(), begin.GetNumber()) == 0 && containsSorted(known.GetParticipants(), uint64(participant.Group))
+	}
+	if includesParticipant(t.GetOpen()) || slices.ContainsFunc(t.GetEnding(), includesParticipant) {
+		return
+	}
+	end := &coordinatorv1.ParticipantCommand{Id: begin.GetId(), Producer: begin.GetProducer(), Number: begin.GetNumber(), Result: ForcedAbort, Orphaned: true}
+	c.cfg.Cluster.Respond(participant, c.newEndRequest(end))
+}

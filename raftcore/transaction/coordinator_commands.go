@@ -1,0 +1,207 @@
+package transaction
+
+import (
+	"cmp"
+	"slices"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+)
+
+// stateUpdate applies one command to the state of a transactional ID. The state is nil if the ID
+// does not exist. A method that returns an error has changed nothing. Producer identities are
+// shared between fields, so they are replaced and never modified.
+type stateUpdate struct {
+	*coordinatorv1.TransactionalState
+	command   *coordinatorv1.TransactionCommand
+	term      uint64
+	nowMillis int64
+
+	isChanged bool
+	ended     coordinatorv1.TransactionResult
+}
+
+func (u *stateUpdate) applyConfirmations() {
+	for _, c := range u.command.GetConfirmations() {
+		i := slices.IndexFunc(u.GetEnding(), func(t *coordinatorv1.Transaction) bool { return compareNumbers(t.GetNumber(), c.GetNumber()) == 0 })
+		if i < 0 {
+			continue
+		}
+		t, confirmed := u.Ending[i], slices.Sorted(slices.Values(c.GetParticipants()))
+		t.Participants = slices.DeleteFunc(t.Participants, func(g uint64) bool { return containsSorted(confirmed, g) })
+		if u.isChanged = true; len(t.Participants) == 0 {
+			u.Ending = slices.Delete(u.Ending, i, i+1)
+		}
+	}
+}
+
+func (u *stateUpdate) applyOperation() error {
+	switch op := u.command.GetOperation().(type) {
+	case *coordinatorv1.TransactionCommand_Init_:
+		return u.applyInit(op.Init)
+	case *coordinatorv1.TransactionCommand_Add_:
+		return u.applyAdd(op.Add)
+	case *coordinatorv1.TransactionCommand_End_:
+		return u.applyEnd(op.End)
+	case *coordinatorv1.TransactionCommand_ForceAbort:
+		if u.GetOpen() == nil || compareNumbers(u.GetOpen().GetNumber(), op.ForceAbort) != 0 {
+			return ErrInvalidState
+		}
+		u.forceAbort()
+	case *coordinatorv1.TransactionCommand_ExpireIfUpdatedByMs:
+		if !isIdle(u.TransactionalState) || u.GetUpdatedMs() > op.ExpireIfUpdatedByMs {
+			return ErrInvalidState
+		}
+		u.TransactionalState, u.isChanged = nil, true
+	}
+	return nil
+}
+
+func isIdle(t *coordinatorv1.TransactionalState) bool {
+	return t.GetOpen() == nil && len(t.GetEnding()) == 0
+}
+
+// applyInit gives a producer a new epoch, and aborts the open transaction.
+func (u *stateUpdate) applyInit(c *coordinatorv1.TransactionCommand_Init) error {
+	if u.TransactionalState == nil { // as in Kafka, the producer of an expired ID starts afresh
+		if u.command.SpareProducerId == nil {
+			return ErrNeedsProducerID
+		}
+		p := &coordinatorv1.ProducerIdentity{Id: u.command.GetSpareProducerId()}
+		u.TransactionalState, u.isChanged = &coordinatorv1.TransactionalState{Id: u.command.GetId(), Producer: p, TimeoutMs: c.GetTimeoutMs()}, true
+		return nil
+	}
+	if isSameProducer(c.GetProducer(), u.GetPreviousProducer()) { // a retry, or the first request after a timeout
+		return u.replaceReservedEpoch()
+	}
+	if c.GetProducer() != nil && u.checkProducer(c.GetProducer()) != nil {
+		return ErrFenced
+	}
+	next, err := u.usableProducer(u.GetProducer().GetEpoch() + 1)
+	if err != nil {
+		return err
+	}
+	u.endOpenTransaction(Aborted)
+	u.Producer, u.PreviousProducer, u.TimeoutMs = next, c.GetProducer(), c.GetTimeoutMs()
+	u.LastProducer, u.LastResult, u.isChanged = nil, NotEnded, true
+	return nil
+}
+
+func (u *stateUpdate) checkProducer(p *coordinatorv1.ProducerIdentity) error {
+	return checkCurrentProducer(u.TransactionalState, p, u.command.GetEpochLimit())
+}
+
+// usableProducer returns the current producer ID with the given epoch, or the spare producer ID if
+// that epoch is reserved for fencing.
+func (u *stateUpdate) usableProducer(epoch int32) (*coordinatorv1.ProducerIdentity, error) {
+	switch {
+	case epoch < cmp.Or(u.command.GetEpochLimit(), epochLimitDefault):
+		return &coordinatorv1.ProducerIdentity{Id: u.GetProducer().GetId(), Epoch: epoch}, nil
+	case u.command.SpareProducerId == nil:
+		return nil, ErrNeedsProducerID
+	}
+	return &coordinatorv1.ProducerIdentity{Id: u.command.GetSpareProducerId()}, nil
+}
+
+// replaceReservedEpoch makes the current identity fit to be given to a producer. A forced abort may
+// have raised the epoch to the reserved value.
+func (u *stateUpdate) replaceReservedEpoch() error {
+	next, err := u.usableProducer(u.GetProducer().GetEpoch())
+	if err == nil && !isSameProducer(next, u.GetProducer()) {
+		u.Producer, u.isChanged = next, true
+	}
+	return err
+}
+
+func (u *stateUpdate) applyAdd(c *coordinatorv1.TransactionCommand_Add) error {
+	if err := u.checkProducer(c.GetProducer()); err != nil {
+		return err
+	}
+	added := slices.DeleteFunc(slices.Clone(c.GetParticipants()), func(g uint64) bool { return containsSorted(u.GetOpen().GetParticipants(), g) })
+	if len(added) == 0 {
+		return nil
+	}
+	if slices.ContainsFunc(added, u.mustWaitForEnd) {
+		return ErrPreviousStillEnding
+	}
+	if u.GetOpen() == nil {
+		u.Sequence++
+		u.Open = &coordinatorv1.Transaction{Number: &coordinatorv1.TransactionNumber{Term: u.term, Sequence: u.GetSequence()}, Producer: u.GetProducer(), StartMs: u.nowMillis}
+	}
+	all := append(u.Open.Participants, added...)
+	slices.Sort(all)
+	u.Open.Participants, u.isChanged = slices.Compact(all), true
+	return nil
+}
+
+// mustWaitForEnd reports whether participant g cannot join a transaction until it has confirmed an
+// earlier one. One unconfirmed transaction of another epoch is allowed, so that ending it overlaps
+// with opening the next. The participant does not mistake writes of a new epoch for the old one.
+func (u *stateUpdate) mustWaitForEnd(g uint64) bool {
+	unconfirmed := 0
+	for _, t := range u.GetEnding() {
+		if containsSorted(t.GetParticipants(), g) {
+			if unconfirmed++; unconfirmed > 1 || isSameProducer(t.GetProducer(), u.GetProducer()) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (u *stateUpdate) applyEnd(c *coordinatorv1.TransactionCommand_End) error {
+	result := Aborted
+	if c.GetCommit() {
+		result = Committed
+	}
+	notCurrent := u.checkProducer(c.GetProducer())
+	// In version 2 of the protocol, a producer also aborts to get a new epoch after a failed write.
+	canEnd := notCurrent == nil && (u.GetOpen() != nil || c.GetRaiseEpoch() && !c.GetCommit())
+	switch {
+	case canEnd:
+	case isSameProducer(c.GetProducer(), u.GetLastProducer()):
+		return u.repeatEnd(result, c.GetRaiseEpoch())
+	case notCurrent != nil:
+		return notCurrent
+	default:
+		return ErrInvalidState
+	}
+	if c.GetRaiseEpoch() {
+		next, err := u.usableProducer(u.GetProducer().GetEpoch() + 1)
+		if err != nil {
+			return err
+		}
+		u.Producer, u.PreviousProducer = next, u.GetProducer()
+	}
+	u.endOpenTransaction(result)
+	u.LastProducer, u.LastResult, u.isChanged = c.GetProducer(), result, true
+	return nil
+}
+
+// repeatEnd handles a request to end the transaction that has ended last.
+func (u *stateUpdate) repeatEnd(result coordinatorv1.TransactionResult, returnsProducer bool) error {
+	switch last := u.GetLastResult(); {
+	case last == ForcedAbort && !returnsProducer: // the producer has no way to learn the new epoch
+		return ErrFenced
+	case (last == Committed) != (result == Committed):
+		return ErrInvalidState
+	case returnsProducer:
+		return u.replaceReservedEpoch()
+	}
+	return nil
+}
+
+// forceAbort aborts the open transaction without a request from its producer. It raises the epoch,
+// or the producer's remaining writes would open a new transaction that it could commit.
+func (u *stateUpdate) forceAbort() {
+	p := u.GetProducer()
+	u.endOpenTransaction(ForcedAbort)
+	u.Producer, u.PreviousProducer = &coordinatorv1.ProducerIdentity{Id: p.GetId(), Epoch: p.GetEpoch() + 1}, p
+	u.LastProducer, u.LastResult, u.isChanged = p, ForcedAbort, true
+}
+
+func (u *stateUpdate) endOpenTransaction(result coordinatorv1.TransactionResult) {
+	if t := u.GetOpen(); t != nil {
+		t.Result, u.ended = result, result
+		u.Open, u.Ending = nil, append(u.Ending, t)
+	}
+}

@@ -1,0 +1,135 @@
+package transaction
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"slices"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// CoordinatorState is the replicated state of a coordinator's transactional IDs.
+type CoordinatorState struct {
+	keyPrefix []byte
+	byID      map[string]*coordinatorv1.TransactionalState
+	openCount int
+	// changedIDs lists, with duplicates, the IDs that have changed since the last call of Flush.
+	changedIDs []string
+}
+
+// LoadCoordinatorState loads the state that is stored under keyPrefix.
+func LoadCoordinatorState(v store.View, keyPrefix []byte) (*CoordinatorState, error) {
+	s := &CoordinatorState{keyPrefix: slices.Clone(keyPrefix), byID: map[string]*coordinatorv1.TransactionalState{}}
+	return s, loadValues(v, keyPrefix, func(key []byte, t *coordinatorv1.TransactionalState) bool {
+		if s.byID[t.GetId()] = t; t.GetOpen() != nil {
+			s.openCount++
+		}
+		return IsValidID(t.GetId()) && isValidProducer(t.GetProducer()) && bytes.Equal(key, s.key(t.GetId()))
+	})
+}
+
+func (s *CoordinatorState) key(id string) []byte { return append(slices.Clip(s.keyPrefix), id...) }
+
+// All returns the states of all transactional IDs, ordered by ID. They must not be modified, and
+// are valid until the next command is applied.
+func (s *CoordinatorState) All() []*coordinatorv1.TransactionalState {
+	return slices.SortedFunc(maps.Values(s.byID), func(a, b *coordinatorv1.TransactionalState) int { return cmp.Compare(a.GetId(), b.GetId()) })
+}
+
+// Flush adds the changes of the commands applied so far to b. Call it at the end of each Raft entry,
+// so that an entry with many commands for one ID stores its state once.
+func (s *CoordinatorState) Flush(b *store.Batch) {
+	slices.Sort(s.changedIDs)
+	for _, id := range slices.Compact(s.changedIDs) {
+		if t := s.byID[id]; t != nil {
+			b.Set(s.key(id), encodeValue(t))
+		} else {
+			b.Delete(s.key(id))
+		}
+	}
+	s.changedIDs = nil
+}
+
+// Result is the Value of the outcome of an accepted command.
+type Result struct {
+	Producer Producer // the transactional ID's producer after the command
+	// Ended is the result of the transaction that the command has ended, or NotEnded.
+	Ended coordinatorv1.TransactionResult
+}
+
+// Apply applies a command of an entry with the given term and time. The outcome's Value is a Result
+// or an Error.
+func (s *CoordinatorState) Apply(c *coordinatorv1.TransactionCommand, term uint64, nowMillis int64) raftcore.Outcome {
+	if !IsValidID(c.GetId()) || c.GetSpareProducerId() < 0 || c.GetEpochLimit() < 0 || c.GetEpochLimit() > epochLimitDefault {
+		return raftcore.Outcome{Verdict: raftcore.Invalid}
+	}
+	u := stateUpdate{TransactionalState: s.byID[c.GetId()], command: c, term: term, nowMillis: nowMillis}
+	wasOpen := u.GetOpen() != nil
+	u.applyConfirmations()
+	err := u.applyOperation()
+	s.record(c.GetId(), &u, wasOpen)
+	if err != nil {
+		return raftcore.Outcome{Verdict: raftcore.Refused, Value: err}
+	}
+	return raftcore.Outcome{Value: Result{ProducerOf(u.GetProducer()), u.ended}}
+}
+
+// record makes a finished update part of the state.
+func (s *CoordinatorState) record(id string, u *stateUpdate, wasOpen bool) {
+	if !u.isChanged {
+		return
+	}
+	if s.changedIDs = append(s.changedIDs, id); wasOpen {
+		s.openCount--
+	}
+	if u.TransactionalState == nil {
+		delete(s.byID, id)
+		return
+	}
+	if s.byID[id], u.UpdatedMs = u.TransactionalState, u.nowMillis; u.GetOpen() != nil {
+		s.openCount++
+	}
+}
+
+// ApplyRecovery aborts the transactions that may have lost writes or commands in a disaster
+// recovery.
+func (s *CoordinatorState) ApplyRecovery(c *coordinatorv1.RecoverTransactions, nowMillis int64) {
+	truncated := slices.Sorted(slices.Values(c.GetTruncatedGroups()))
+	isTruncated := func(g uint64) bool { return containsSorted(truncated, g) }
+	for _, t := range s.All() {
+		u, wasOpen := stateUpdate{TransactionalState: t, nowMillis: nowMillis}, t.GetOpen() != nil
+		if wasOpen && (c.GetCoordinatorTruncated() || slices.ContainsFunc(t.GetOpen().GetParticipants(), isTruncated)) {
+			u.forceAbort()
+		}
+		if c.GetCoordinatorTruncated() {
+			// The lost entries may have given out any later epoch, or ended a later transaction.
+			t.Producer, t.PreviousProducer = &coordinatorv1.ProducerIdentity{Id: t.GetProducer().GetId(), Epoch: epochLimitDefault}, nil
+			t.LastProducer, t.LastResult, u.isChanged = nil, NotEnded, true
+		}
+		s.record(t.GetId(), &u, wasOpen)
+	}
+}
+
+func containsSorted(groups []uint64, g uint64) bool {
+	_, found := slices.BinarySearch(groups, g)
+	return found
+}
+
+// checkCurrentProducer returns an error unless p may open a transaction in t, which may be nil.
+func checkCurrentProducer(t *coordinatorv1.TransactionalState, p *coordinatorv1.ProducerIdentity, epochLimit int32) error {
+	switch {
+	case isSameProducer(t.GetProducer(), p) && p.GetEpoch() < cmp.Or(epochLimit, epochLimitDefault):
+		return nil
+	case t != nil && (p.GetId() == t.GetProducer().GetId() || isSameProducer(t.GetPreviousProducer(), p)):
+		return ErrFenced
+	}
+	return ErrUnknownProducer
+}
+
+// isOpenAt reports whether p has an open transaction in t that includes the participant g.
+func isOpenAt(t *coordinatorv1.TransactionalState, p *coordinatorv1.ProducerIdentity, g uint64) bool {
+	return isSameProducer(t.GetOpen().GetProducer(), p) && containsSorted(t.GetOpen().GetParticipants(), g)
+}

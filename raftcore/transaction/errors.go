@@ -1,0 +1,70 @@
+package transaction
+
+import (
+	"errors"
+	"fmt"
+)
+
+// Error is a reason for rejecting a transactional request. The values are sent between nodes, so
+// they must not change. Any other error means that the result is unknown and the client should
+// retry.
+type Error uint32
+
+// Errors after which a retry is pointless.
+const (
+	// ErrFenced means that a newer producer has the transactional ID, or that the coordinator has
+	// aborted the transaction.
+	ErrFenced Error = 1
+	// ErrUnknownProducer means that the transactional ID has expired or has another producer ID.
+	ErrUnknownProducer Error = 2
+	// ErrInvalidState means that the request contradicts the state of the transaction.
+	ErrInvalidState        Error = 3
+	ErrInvalidID           Error = 4
+	ErrInvalidTimeout      Error = 5
+	ErrTooManyParticipants Error = 6
+	// ErrUnknownID is the result of an admin request for a transactional ID that does not exist.
+	ErrUnknownID Error = 7
+)
+
+// Errors after which the client should retry.
+const (
+	// ErrPreviousStillEnding means that a participant has not confirmed an earlier transaction.
+	ErrPreviousStillEnding Error = 8
+	// ErrRepeatRequest rejects a request that may have been delayed (see Connection).
+	ErrRepeatRequest Error = 9
+	// ErrNeedsProducerID means that the request must be repeated with a spare producer ID.
+	ErrNeedsProducerID Error = 10
+	// ErrNotBegun rejects a write whose transaction is not open at the participant. The coordinator
+	// did not respond in time, or the transaction ended before the write was applied.
+	ErrNotBegun    Error = 11
+	ErrTooManyIDs  Error = 12
+	ErrTooManyOpen Error = 13
+	ErrNotEnabled  Error = 14
+)
+
+var errorMessages = map[Error]string{
+	ErrFenced:              "the producer is fenced: another producer has started with the same transactional ID, or the transaction has timed out or was aborted by an operator",
+	ErrUnknownProducer:     "the producer ID is not assigned to the transactional ID, which may have expired",
+	ErrInvalidState:        "the request is not valid in the current state of the transaction",
+	ErrInvalidID:           fmt.Sprintf("a transactional ID must be 1 to %d bytes of UTF-8", IDBytesMax),
+	ErrInvalidTimeout:      "the transaction timeout must be positive and must not exceed the cluster's maximum",
+	ErrTooManyParticipants: "the transaction has reached the maximum number of partitions",
+	ErrUnknownID:           "unknown transactional ID",
+	ErrPreviousStillEnding: "the previous transaction has not finished on all its partitions yet",
+	ErrRepeatRequest:       "the request arrived on an older connection; send it again",
+	ErrNeedsProducerID:     "the transactional ID needs a new producer ID",
+	ErrNotBegun:            "the transaction's coordinator has not confirmed that the transaction is open",
+	ErrTooManyIDs:          "the coordinator has reached the maximum number of transactional IDs",
+	ErrTooManyOpen:         "the coordinator has reached the maximum number of open transactions",
+	ErrNotEnabled:          "transactions require cluster version 8; finish the upgrade with: mrctl cluster finalize",
+}
+
+func (e Error) Error() string {
+	if message, ok := errorMessages[e]; ok {
+		return message
+	}
+	return fmt.Sprintf("transaction error %d", uint32(e))
+}
+
+// ErrCorrupt means that the stored state is inconsistent.
+var ErrCorrupt = errors.New("transaction: stored state is corrupt")

@@ -1,0 +1,215 @@
+package transaction
+
+import (
+	"maps"
+	"slices"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+)
+
+// Writer identifies the sender of a transactional write.
+type Writer struct {
+	ID       string // the transactional ID
+	Producer Producer
+	// AddsParticipant selects version 2 of the protocol, in which a write adds the participant to
+	// the transaction.
+	AddsParticipant bool
+}
+
+// Participant admits transactional writes and ends transactions on the leader of a participant,
+// for one Raft term.
+type Participant struct {
+	cfg           Config
+	state         *ParticipantState
+	nowMillis     int64 // time since the term began, advanced by ticks
+	lastRequestID uint64
+	connections   connectionHistory
+	queues        map[int64]*writeQueue // by producer ID
+	// beginning holds the begin commands that are proposed and not yet applied, by producer ID.
+	beginning map[int64]*coordinatorv1.ParticipantCommand
+}
+
+// writeQueue holds the writes of one producer ID while the first of them waits for the coordinator.
+// Later writes wait too, or their sequence numbers would be out of order.
+type writeQueue struct {
+	writes  []queuedWrite
+	request *coordinatorv1.TransactionMessage_BeginRequest // for writes[0]
+	// writesAtRequest is how many of the writes are older than the request. A rejection does not
+	// apply to the others, because their transaction may have been opened since.
+	writesAtRequest int
+	resend          resendTimer
+}
+
+type queuedWrite struct {
+	Writer
+	deadlineMillis int64
+	then           func(error)
+}
+
+// NewParticipant returns the Participant for a new leader's term.
+func NewParticipant(s *ParticipantState, cfg Config) *Participant {
+	cfg.Limits = cfg.Limits.withDefaults()
+	return &Participant{cfg: cfg, state: s, queues: map[int64]*writeQueue{}, beginning: map[int64]*coordinatorv1.ParticipantCommand{}}
+}
+
+// CheckConnection returns ErrRepeatRequest if a write that has no sequence number may be a delayed
+// copy from an earlier transaction.
+func (p *Participant) CheckConnection(w Writer, c Connection) error {
+	return p.connections.check(w.ID, c, p.state.Open(w.Producer.ID) != nil || p.state.ended.find(w.Producer.ID) != nil)
+}
+
+// Admit calls then with nil when the caller must propose a write, or with an error if it must not.
+// The calls for one producer ID keep their order. The state machine can still reject the write.
+func (p *Participant) Admit(w Writer, then func(error)) {
+	q := p.queues[w.Producer.ID]
+	switch {
+	case !IsValidID(w.ID):
+		then(ErrInvalidID)
+	case q != nil:
+		q.writes = append(q.writes, queuedWrite{w, p.nowMillis + p.cfg.Limits.BeginWaitMillis, then})
+	case p.hasBegun(w):
+		then(nil)
+	default:
+		q = &writeQueue{writes: []queuedWrite{{w, p.nowMillis + p.cfg.Limits.BeginWaitMillis, then}}}
+		p.queues[w.Producer.ID] = q
+		p.startRequest(q)
+	}
+}
+
+func (p *Participant) hasBegun(w Writer) bool {
+	begin := p.beginning[w.Producer.ID]
+	if begin == nil {
+		begin = p.state.Open(w.Producer.ID).GetCommand()
+	}
+	return begin.GetId() == w.ID && ProducerOf(begin.GetProducer()) == w.Producer
+}
+
+// startRequest asks the coordinator about the first write of q.
+func (p *Participant) startRequest(q *writeQueue) {
+	p.lastRequestID++
+	w := q.writes[0]
+	q.request = &coordinatorv1.TransactionMessage_BeginRequest{Id: w.ID, Producer: w.Producer.Proto(), Add: w.AddsParticipant, Term: p.cfg.Term, RequestId: p.lastRequestID}
+	q.writesAtRequest, q.resend = len(q.writes), resendTimer{}
+	p.sendRequestIfDue(q)
+}
+
+func (p *Participant) sendRequestIfDue(q *writeQueue) {
+	if isDue, isRetry := q.resend.takeAttempt(p.nowMillis); isDue {
+		p.sendToCoordinator(q.request.GetId(), &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_BeginRequest_{BeginRequest: q.request}}, isRetry)
+	}
+}
+
+func (p *Participant) sendToCoordinator(id string, m *coordinatorv1.TransactionMessage, isRetry bool) {
+	if g, ok := p.cfg.Cluster.CoordinatorOf(id); ok {
+		m.FromGroup = uint64(p.cfg.Group)
+		p.cfg.Cluster.Send(g, m, isRetry)
+	}
+}
+
+// Receive handles a message from a coordinator.
+func (p *Participant) Receive(from Address, m *coordinatorv1.TransactionMessage) {
+	switch m := m.GetMessage().(type) {
+	case *coordinatorv1.TransactionMessage_BeginResponse_:
+		p.handleBeginResponse(m.BeginResponse)
+	case *coordinatorv1.TransactionMessage_EndRequest:
+		if m.EndRequest.GetResult() == NotEnded {
+			return
+		}
+		p.propose(m.EndRequest, func(err error) {
+			if err == nil { // otherwise the coordinator repeats the request
+				p.cfg.Cluster.Respond(from, &coordinatorv1.TransactionMessage{FromGroup: uint64(p.cfg.Group), Message: &coordinatorv1.TransactionMessage_EndResponse{EndResponse: m.EndRequest}})
+			}
+		})
+	}
+}
+
+func (p *Participant) propose(c *coordinatorv1.ParticipantCommand, then func(error)) {
+	p.cfg.Replica.ProposeParticipant(c, func(e Effect, err error) {
+		if e.Orphaned {
+			p.cfg.Counters.Orphaned.Add(1)
+		}
+		then(err)
+	})
+}
+
+func (p *Participant) handleBeginResponse(r *coordinatorv1.TransactionMessage_BeginResponse) {
+	id, begin := r.GetRequest().GetProducer().GetId(), r.GetBegin()
+	q := p.queues[id]
+	switch {
+	case q == nil || r.GetRequest().GetTerm() != p.cfg.Term || r.GetRequest().GetRequestId() != q.request.GetRequestId():
+		return
+	case begin == nil:
+		first := q.writes[0].Writer
+		for n := q.writesAtRequest; n > 0 && q.writes[0].Writer == first; n-- {
+			q.completeFirst(Error(r.GetError()))
+		}
+	case p.state.isOutdated(begin): // the response is late, or its sender is no longer the leader
+		return
+	default:
+		p.beginning[id] = begin
+		p.propose(begin, func(error) { // if the command fails, so do the writes that follow it
+			if p.beginning[id] == begin {
+				delete(p.beginning, id)
+			}
+		})
+	}
+	p.continueQueue(id, q)
+}
+
+func (q *writeQueue) completeFirst(err error) {
+	w := q.writes[0]
+	q.writes[0], q.writes = queuedWrite{}, q.writes[1:]
+	w.then(err)
+}
+
+// continueQueue admits the leading writes whose transaction has begun, and asks about the next.
+func (p *Participant) continueQueue(producerID int64, q *writeQueue) {
+	for len(q.writes) > 0 && p.hasBegun(q.writes[0].Writer) {
+		q.completeFirst(nil)
+	}
+	if len(q.writes) == 0 {
+		delete(p.queues, producerID)
+		return
+	}
+	p.startRequest(q)
+}
+
+// IsBusy reports whether writes are waiting, in which case AdvanceClock must be called regularly.
+func (p *Participant) IsBusy() bool { return len(p.queues) > 0 }
+
+// AdvanceClock repeats unanswered requests, and fails the writes that have waited too long.
+func (p *Participant) AdvanceClock(millis int64) {
+	p.nowMillis += millis
+	for _, id := range slices.Sorted(maps.Keys(p.queues)) {
+		if q := p.queues[id]; p.nowMillis > q.writes[0].deadlineMillis {
+			p.failQueue(id, ErrNotBegun) // the later writes would be out of sequence
+		} else {
+			p.sendRequestIfDue(q)
+		}
+	}
+}
+
+func (p *Participant) failQueue(producerID int64, err error) {
+	q := p.queues[producerID]
+	delete(p.queues, producerID)
+	for len(q.writes) > 0 {
+		q.completeFirst(err)
+	}
+}
+
+// CheckForOrphans asks the coordinators about the transactions that are open beyond their timeout.
+func (p *Participant) CheckForOrphans(unixMillis int64) {
+	for _, t := range p.state.AllOpen() {
+		// The log time can be ahead of the clock, and must not postpone the check indefinitely.
+		if age, timeout := unixMillis-t.GetTimeMs(), int64(t.GetCommand().GetTimeoutMs()); age > timeout || age < -timeout {
+			p.sendToCoordinator(t.GetCommand().GetId(), &coordinatorv1.TransactionMessage{Message: &coordinatorv1.TransactionMessage_OrphanCheck{OrphanCheck: t.GetCommand()}}, true)
+		}
+	}
+}
+
+// Shutdown fails all waiting writes with err when the Raft term ends.
+func (p *Participant) Shutdown(err error) {
+	for _, id := range slices.Sorted(maps.Keys(p.queues)) {
+		p.failQueue(id, err)
+	}
+}

@@ -1,0 +1,211 @@
+package transaction
+
+import (
+	"bytes"
+	"cmp"
+	"container/heap"
+	"encoding/binary"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// expiriesPerCommandMax limits how many ended transactions one command removes. A command adds at
+// most one.
+const expiriesPerCommandMax = 16
+
+// ParticipantState is the replicated state of a participant: the latest transaction of each
+// producer ID. The messages that it returns must not be modified.
+type ParticipantState struct {
+	keyPrefix   []byte
+	open        map[int64]*coordinatorv1.ParticipantState // by producer ID
+	ended       endedTransactions
+	withRecords []*coordinatorv1.ParticipantState // the open transactions that have records, by first offset
+}
+
+// LoadParticipantState loads the state that is stored under keyPrefix.
+func LoadParticipantState(v store.View, keyPrefix []byte) (*ParticipantState, error) {
+	s := &ParticipantState{keyPrefix: slices.Clone(keyPrefix)}
+	err := loadValues(v, keyPrefix, func(key []byte, t *coordinatorv1.ParticipantState) bool {
+		if !isValidCommand(t.GetCommand()) || !bytes.Equal(key, s.key(producerIDOf(t))) || t.GetFirstOffset() < 0 {
+			return false
+		}
+		s.insert(t)
+		return true
+	})
+	slices.SortFunc(s.withRecords, func(a, b *coordinatorv1.ParticipantState) int {
+		return cmp.Compare(a.GetFirstOffset(), b.GetFirstOffset())
+	})
+	return s, err
+}
+
+func isValidCommand(c *coordinatorv1.ParticipantCommand) bool {
+	return IsValidID(c.GetId()) && isValidProducer(c.GetProducer()) && c.GetNumber().GetSequence() > 0 && c.GetResult() >= NotEnded && c.GetResult() <= ForcedAbort
+}
+
+func producerIDOf(t *coordinatorv1.ParticipantState) int64 {
+	return t.GetCommand().GetProducer().GetId()
+}
+
+func (s *ParticipantState) key(producerID int64) []byte {
+	return binary.BigEndian.AppendUint64(slices.Clip(s.keyPrefix), uint64(producerID))
+}
+
+// Open returns the open transaction of a producer ID, or nil.
+func (s *ParticipantState) Open(producerID int64) *coordinatorv1.ParticipantState {
+	return s.open[producerID]
+}
+
+// HasOpen reports whether any transaction is open.
+func (s *ParticipantState) HasOpen() bool { return len(s.open) > 0 }
+
+// AllOpen returns the open transactions, ordered by producer ID.
+func (s *ParticipantState) AllOpen() (all []*coordinatorv1.ParticipantState) {
+	for _, id := range slices.Sorted(maps.Keys(s.open)) {
+		all = append(all, s.open[id])
+	}
+	return all
+}
+
+// OldestWithRecords returns the open transaction that has the lowest first offset, or nil.
+func (s *ParticipantState) OldestWithRecords() *coordinatorv1.ParticipantState {
+	if len(s.withRecords) == 0 {
+		return nil
+	}
+	return s.withRecords[0]
+}
+
+// Accepts reports whether p has an open transaction, and may therefore write.
+func (s *ParticipantState) Accepts(p Producer) bool {
+	t := s.open[p.ID]
+	return t != nil && ProducerOf(t.GetCommand().GetProducer()) == p
+}
+
+// isOutdated reports whether c is for a transaction that has ended or has a successor.
+func (s *ParticipantState) isOutdated(c *coordinatorv1.ParticipantCommand) bool {
+	id := c.GetProducer().GetId()
+	if t := s.ended.find(id); t != nil {
+		return compareNumbers(c.GetNumber(), t.GetCommand().GetNumber()) <= 0
+	}
+	return compareNumbers(c.GetNumber(), s.open[id].GetCommand().GetNumber()) < 0
+}
+
+// Effect describes what a participant command has done to the open transaction of its producer.
+type Effect struct {
+	// Closed is the transaction that the command has closed, or nil.
+	Closed    *coordinatorv1.ParticipantState
+	Committed bool
+	// Orphaned is set if Closed was aborted because its coordinator had forgotten it.
+	Orphaned bool
+}
+
+// Apply applies a begin or end command at log time nowMillis, and adds the writes to b. The
+// outcome's Value is the Effect, or ErrNotBegun for an outdated begin command.
+func (s *ParticipantState) Apply(c *coordinatorv1.ParticipantCommand, nowMillis int64, b *store.Batch) (raftcore.Outcome, Effect) {
+	if !isValidCommand(c) {
+		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}, Effect{}
+	}
+	id, isBegin := c.GetProducer().GetId(), c.GetResult() == NotEnded
+	before := s.open[id]
+	isSame := before != nil && compareNumbers(c.GetNumber(), before.GetCommand().GetNumber()) == 0
+	switch isOutdated := s.isOutdated(c); {
+	case isOutdated && isBegin:
+		return raftcore.Outcome{Verdict: raftcore.Refused, Offset: -1, Value: ErrNotBegun}, Effect{}
+	case isOutdated, isSame && isBegin:
+		return raftcore.Outcome{Verdict: raftcore.Duplicate, Offset: -1}, Effect{}
+	}
+	s.remove(id)
+	s.expireEnded(nowMillis, b)
+	t := &coordinatorv1.ParticipantState{Command: c, TimeMs: nowMillis}
+	s.insert(t)
+	b.Set(s.key(id), encodeValue(t))
+	effect := Effect{Closed: before, Committed: isSame && c.GetResult() == Committed, Orphaned: before != nil && (!isSame || c.GetOrphaned())}
+	return raftcore.Outcome{Offset: -1, Value: effect}, effect
+}
+
+// RecordWrite notes that the open transaction of a producer ID has a record at offset, which must
+// be higher than all offsets so far.
+func (s *ParticipantState) RecordWrite(producerID int64, offset raftcore.Offset, b *store.Batch) {
+	before := s.open[producerID]
+	if before.FirstOffset != nil {
+		return
+	}
+	t := &coordinatorv1.ParticipantState{Command: before.GetCommand(), TimeMs: before.GetTimeMs(), FirstOffset: proto.Int64(int64(offset))}
+	s.insert(t)
+	b.Set(s.key(producerID), encodeValue(t))
+}
+
+func (s *ParticipantState) insert(t *coordinatorv1.ParticipantState) {
+	if t.GetCommand().GetResult() != NotEnded {
+		heap.Push(&s.ended, t)
+		return
+	}
+	if s.open == nil {
+		s.open = map[int64]*coordinatorv1.ParticipantState{}
+	}
+	if s.open[producerIDOf(t)] = t; t.FirstOffset != nil {
+		s.withRecords = append(s.withRecords, t)
+	}
+}
+
+func (s *ParticipantState) remove(producerID int64) {
+	if i, ok := s.ended.indexByProducerID[producerID]; ok {
+		heap.Remove(&s.ended, i)
+	}
+	if i := slices.Index(s.withRecords, s.open[producerID]); i >= 0 {
+		s.withRecords = slices.Delete(s.withRecords, i, i+1)
+	}
+	delete(s.open, producerID)
+}
+
+func (s *ParticipantState) expireEnded(nowMillis int64, b *store.Batch) {
+	for n := 0; n < expiriesPerCommandMax && s.ended.Len() > 0 && nowMillis-s.ended.all[0].GetTimeMs() > endedStateMillisMax; n++ {
+		b.Delete(s.key(producerIDOf(heap.Pop(&s.ended).(*coordinatorv1.ParticipantState))))
+	}
+}
+
+// endedTransactions is a heap of ended transactions, oldest first. The order is total, so a
+// restarted replica expires the same transactions as the others.
+type endedTransactions struct {
+	all               []*coordinatorv1.ParticipantState
+	indexByProducerID map[int64]int
+}
+
+func (h *endedTransactions) find(producerID int64) *coordinatorv1.ParticipantState {
+	if i, ok := h.indexByProducerID[producerID]; ok {
+		return h.all[i]
+	}
+	return nil
+}
+
+func (h *endedTransactions) Len() int { return len(h.all) }
+
+func (h *endedTransactions) Less(i, j int) bool {
+	return cmp.Or(cmp.Compare(h.all[i].GetTimeMs(), h.all[j].GetTimeMs()), cmp.Compare(producerIDOf(h.all[i]), producerIDOf(h.all[j]))) < 0
+}
+
+func (h *endedTransactions) Swap(i, j int) {
+	h.all[i], h.all[j] = h.all[j], h.all[i]
+	h.indexByProducerID[producerIDOf(h.all[i])], h.indexByProducerID[producerIDOf(h.all[j])] = i, j
+}
+
+func (h *endedTransactions) Push(x any) {
+	if h.indexByProducerID == nil {
+		h.indexByProducerID = map[int64]int{}
+	}
+	t := x.(*coordinatorv1.ParticipantState)
+	h.indexByProducerID[producerIDOf(t)], h.all = len(h.all), append(h.all, t)
+}
+
+func (h *endedTransactions) Pop() any {
+	last := len(h.all) - 1
+	t := h.all[last]
+	h.all[last], h.all = nil, h.all[:last]
+	delete(h.indexByProducerID, producerIDOf(t))
+	return t
+}

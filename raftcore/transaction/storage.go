@@ -1,0 +1,44 @@
+package transaction
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// valueFormat is the first byte of each stored value. A protobuf message follows it.
+const valueFormat = 1
+
+// mustAppend appends the encoding of m, whose strings must be valid UTF-8, to dst.
+func mustAppend(dst []byte, m proto.Message) []byte {
+	dst, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(dst, m)
+	if err != nil {
+		panic(fmt.Sprintf("transaction: cannot encode %T: %v", m, err))
+	}
+	return dst
+}
+
+func encodeValue(m proto.Message) []byte { return mustAppend([]byte{valueFormat}, m) }
+
+// loadValues decodes each value whose key begins with prefix, and passes it to add with its key.
+// The last byte of prefix must not be 0xff. add reports whether the value is valid.
+func loadValues[T any, M interface {
+	*T
+	proto.Message
+}](v store.View, prefix []byte, add func(key []byte, m M) bool) error {
+	end := slices.Clone(prefix)
+	end[len(end)-1]++
+	var corrupt error
+	err := v.Scan(prefix, end, false, func(key, value []byte) bool {
+		m := M(new(T))
+		if len(value) == 0 || value[0] != valueFormat || proto.Unmarshal(value[1:], m) != nil || !add(key, m) {
+			corrupt = fmt.Errorf("%w: invalid value with key %x", ErrCorrupt, key)
+		}
+		return corrupt == nil
+	})
+	return errors.Join(err, corrupt)
+}
