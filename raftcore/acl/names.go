@@ -26,9 +26,10 @@ type Kind uint8
 
 // Supported resource types.
 const (
-	Topic   Kind = 2
-	Group   Kind = 3 // a consumer group
-	Cluster Kind = 4
+	Topic           Kind = 2
+	Group           Kind = 3 // a consumer group
+	Cluster         Kind = 4
+	TransactionalID Kind = 5
 )
 
 // ClusterName is the name of the only resource of kind Cluster.

@@ -23,8 +23,22 @@ type filteredBatch struct {
 	removedRecords int
 }
 
-// apply returns the surviving records of b. A batch that loses no record is returned unchanged.
+// hasRecords reports whether b is neither a transaction's marker nor aborted.
+func hasRecords(b *partition.StoredBatch) bool { return !b.Info.Control && !b.IsAborted }
+
+// apply returns the surviving records of b. A batch that loses no record is not encoded again. The
+// batch of a committed transaction becomes an ordinary batch, because its marker is removed.
 func (f *recordFilter) apply(b *partition.StoredBatch) (filteredBatch, error) {
+	if !hasRecords(b) {
+		return filteredBatch{}, nil
+	}
+	if b.Info.Transactional {
+		if _, err := recordbatch.CheckStored(b.Data); err != nil {
+			return filteredBatch{}, batchError(b, err)
+		}
+		recordbatch.SetTransactional(b.Data, false)
+		b.Info.Transactional = false
+	}
 	out := filteredBatch{StoredBatch: *b, firstTombstone: partition.NoTombstone}
 	plain, err := decompressed(b)
 	if err == nil {

@@ -182,6 +182,9 @@ func (p *Pass) mapKeys(s *Source, c *commandBuilder) error {
 }
 
 func (p *Pass) mapBatch(b *partition.StoredBatch) error {
+	if !hasRecords(b) {
+		return nil
+	}
 	plain, err := decompressed(b)
 	if err != nil {
 		return err

@@ -58,7 +58,7 @@ func (p *Policy) planDirtyRange(plan *Plan, s *Source, nowMillis int64) error {
 	return err
 }
 
-// cleanableEnd returns the first offset that is in the head or within the minimum lag.
+// cleanableEnd returns the first offset that is in the head, within the minimum lag or not stable.
 func (p *Policy) cleanableEnd(s *Source, nowMillis int64) (raftcore.Offset, error) {
 	byLag, err := s.endOfRecordsAged(p.MinLagMillis, nowMillis)
 	if err != nil {
@@ -69,7 +69,7 @@ func (p *Policy) cleanableEnd(s *Source, nowMillis int64) (raftcore.Offset, erro
 		return 0, err
 	}
 	bySize, err := partition.StartOfLastRowBytes(s.view, s.keyPrefix, p.HeadBytes)
-	return min(byLag, max(byAge, bySize)), err
+	return min(byLag, max(byAge, bySize), s.LastStable), err
 }
 
 func (p *Policy) planTombstones(plan *Plan, s *Source, nowMillis int64) error {

@@ -76,6 +76,8 @@ func (r *ListGroupsRequest) serve(c *Coordinator) {
 func (r *DeleteGroupRequest) serve(c *Coordinator) {
 	g := c.classicGroups[r.Group]
 	switch {
+	case len(c.stateMachine.pending.byGroup[r.Group]) > 0:
+		r.Refuse(ErrNotEmpty)
 	case g == nil && c.stateMachine.groups[r.Group] == nil:
 		r.Refuse(ErrUnknownGroup)
 	case c.serverAssignedGroups[r.Group] != nil:

@@ -32,6 +32,9 @@
 // are stored before the commit is acknowledged. The offsets of an empty group expire after
 // OffsetRetentionMillis.
 //
+// Offsets that are committed in a transaction stay pending until it ends. The StateMachine also
+// holds the transactional IDs that its Raft group coordinates (see package transaction).
+//
 // # Server-side assignment
 //
 // In the consumer protocol (KIP-848), members send their subscription and their owned partitions in

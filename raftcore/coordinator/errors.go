@@ -8,7 +8,7 @@ var (
 	ErrInvalidGroup = errors.New("a consumer group ID must be 1 to 1024 bytes long")
 	// ErrUnknownGroup means that the group does not exist.
 	ErrUnknownGroup = errors.New("unknown consumer group")
-	// ErrNotEmpty means that the group still has members.
+	// ErrNotEmpty means that the group still has members, or offsets in an open transaction.
 	ErrNotEmpty = errors.New("the consumer group has active members")
 	// ErrUnknownMember means that the member was removed or never joined. It must rejoin as a new
 	// member.
@@ -46,6 +46,9 @@ var (
 	// ErrOffsetMetadataTooLarge means that the metadata of a committed offset exceeds
 	// OffsetMetadataBytesMax.
 	ErrOffsetMetadataTooLarge = errors.New("the metadata of a committed offset must be at most 4096 bytes")
+	// ErrUnstableOffsets means that an open transaction may change a requested offset. The request
+	// can be retried.
+	ErrUnstableOffsets = errors.New("the consumer group has offsets in a transaction that has not ended yet")
 	// ErrWriteNotConfirmed means that the write was not confirmed, although it may still be
 	// applied. The request can be retried.
 	ErrWriteNotConfirmed = errors.New("the coordinator could not store the change; retry the request")

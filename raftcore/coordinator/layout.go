@@ -10,6 +10,7 @@ import (
 
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
 // A key space is the first key byte after the state machine's prefix. These values differ from
@@ -20,6 +21,11 @@ const (
 	groupKeySpace  = 65 // key: consumer group ID; value: the latest generation
 	offsetKeySpace = 66 // key: group ID length, group ID, topic ID, partition
 	memberKeySpace = 67 // key: group ID length, group ID, member ID
+
+	// These key spaces require raftcore.FeatureTransactions.
+	transactionKeySpace       = 68 // key: transactional ID; see package transaction
+	offsetTransactionKeySpace = 69 // key: producer ID; see package transaction
+	pendingOffsetKeySpace     = 70 // key: as in offsetKeySpace
 
 	formatVersion = 1
 
@@ -45,7 +51,11 @@ func IsCoordinator(v store.View, prefix []byte) (bool, error) {
 // Open loads a machine from the records that Apply has stored under prefix.
 func Open(v store.View, prefix []byte) (*StateMachine, error) {
 	m := &StateMachine{keyPrefix: slices.Clone(prefix), groups: map[string]*storedGroup{}}
-	return m, errors.Join(m.loadKeySpace(v, groupKeySpace, m.loadGroup), m.loadKeySpace(v, memberKeySpace, m.loadConsumerRecord), m.loadKeySpace(v, offsetKeySpace, m.loadCommittedOffset))
+	var errIDs, errOffsets error
+	m.transactions, errIDs = transaction.LoadCoordinatorState(v, append(slices.Clone(prefix), transactionKeySpace))
+	m.offsetTransactions, errOffsets = transaction.LoadParticipantState(v, append(slices.Clone(prefix), offsetTransactionKeySpace))
+	return m, errors.Join(errIDs, errOffsets, m.loadKeySpace(v, groupKeySpace, m.loadGroup), m.loadKeySpace(v, memberKeySpace, m.loadConsumerRecord),
+		m.loadKeySpace(v, offsetKeySpace, m.loadCommittedOffset), m.loadKeySpace(v, pendingOffsetKeySpace, m.loadPendingOffsets))
 }
 
 // loadKeySpace calls add for each record in a key space. The key passed to add excludes the prefix

@@ -9,14 +9,19 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
 // StateMachine is the replicated state of a coordinator: each consumer group's committed offsets
-// and its latest complete generation.
+// and its latest complete generation, and the state of transactions.
 type StateMachine struct {
 	keyPrefix            []byte
 	groups               map[string]*storedGroup
 	committedOffsetCount int // number of offsets in all groups
+
+	transactions       *transaction.CoordinatorState
+	offsetTransactions *transaction.ParticipantState
+	pending            pendingOffsets
 }
 
 // storedGroup is the replicated state of one consumer group. Its protobuf messages are shared with
@@ -45,29 +50,36 @@ func (m *StateMachine) Bounds() (logStart, highWatermark raftcore.Offset) { retu
 func (m *StateMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.Batch) []raftcore.Outcome {
 	outcomes := make([]raftcore.Outcome, len(e.Payloads))
 	for i, payload := range e.Payloads {
-		if !m.applyCommand(payload, at.Term, e.Time, b) {
-			outcomes[i].Verdict = raftcore.Invalid
-		}
+		outcomes[i] = m.applyCommand(payload, at.Term, e, b)
 	}
+	m.transactions.Flush(b)
 	return outcomes
 }
 
-func (m *StateMachine) applyCommand(payload []byte, term uint64, now int64, b *store.Batch) bool {
+func (m *StateMachine) applyCommand(payload []byte, term uint64, e *raftcore.Entry, b *store.Batch) raftcore.Outcome {
 	var c coordinatorv1.Command
 	if err := proto.Unmarshal(payload, &c); err != nil {
-		return false
+		return raftcore.Outcome{Verdict: raftcore.Invalid}
 	}
-	switch c := c.GetCommand().(type) {
+	accepted := false
+	switch op := c.GetCommand().(type) {
 	case *coordinatorv1.Command_Commit:
-		return m.applyOffsetCommit(c.Commit, now, b)
+		accepted = m.applyOffsetCommit(op.Commit, e.Time, b)
 	case *coordinatorv1.Command_Generation:
-		return m.applyGeneration(c.Generation, term, now, b)
+		accepted = m.applyGeneration(op.Generation, term, e.Time, b)
 	case *coordinatorv1.Command_Forget:
-		return m.applyGroupOrOffsetDeletion(c.Forget, b)
+		accepted = m.applyGroupOrOffsetDeletion(op.Forget, b)
 	case *coordinatorv1.Command_Consumers:
-		return m.applyMemberChanges(c.Consumers, term, now, b)
+		accepted = m.applyMemberChanges(op.Consumers, term, e.Time, b)
+	default:
+		if e.Version.Has(raftcore.FeatureTransactions) {
+			return m.applyTransactionCommand(&c, term, e.Time, b)
+		}
 	}
-	return false
+	if !accepted {
+		return raftcore.Outcome{Verdict: raftcore.Invalid}
+	}
+	return raftcore.Outcome{}
 }
 
 func isValidGroupID(id string) bool {
@@ -79,11 +91,16 @@ func (m *StateMachine) applyOffsetCommit(c *coordinatorv1.Commit, now int64, b *
 		return false
 	}
 	for _, o := range c.GetOffsets() {
-		o.TimeMs = now
-		m.putOffset(c.GetGroup(), o)
-		putProtoMessage(b, m.offsetKey(c.GetGroup(), partitionOf(o)), o)
+		m.storeOffset(c.GetGroup(), o, now, b)
+		m.storePendingOffsets(groupPartition{c.GetGroup(), partitionOf(o)}, nil, b)
 	}
 	return true
+}
+
+func (m *StateMachine) storeOffset(group string, o *coordinatorv1.Committed, now int64, b *store.Batch) {
+	o.TimeMs = now
+	m.putOffset(group, o)
+	putProtoMessage(b, m.offsetKey(group, partitionOf(o)), o)
 }
 
 // getOrCreateGroup returns the group with this ID, creating it if necessary.
@@ -166,7 +183,7 @@ func removesAllConsumers(c *coordinatorv1.Consumers, current map[string]*coordin
 // depend on each replica's clock.
 func (m *StateMachine) applyGroupOrOffsetDeletion(c *coordinatorv1.Forget, b *store.Batch) bool {
 	g := m.groups[c.GetGroup()]
-	if g == nil || c.GetWhole() && len(g.generation.GetMembers())+len(g.consumers) > 0 {
+	if g == nil || c.GetWhole() && len(g.generation.GetMembers())+len(g.consumers)+len(m.pending.byGroup[c.GetGroup()]) > 0 {
 		return false
 	}
 	if c.GetWhole() {
@@ -177,6 +194,7 @@ func (m *StateMachine) applyGroupOrOffsetDeletion(c *coordinatorv1.Forget, b *st
 		return true
 	}
 	for _, o := range c.GetOffsets() {
+		m.storePendingOffsets(groupPartition{c.GetGroup(), partitionOf(o)}, nil, b)
 		if p := partitionOf(o); g.offsets[p] != nil {
 			m.committedOffsetCount--
 			delete(g.offsets, p)

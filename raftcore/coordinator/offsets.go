@@ -14,7 +14,12 @@ func (r *OffsetCommitRequest) serve(c *Coordinator) {
 		r.Reply(err)
 		return
 	}
-	c.proposeCommand(&coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: &coordinatorv1.Commit{Group: r.Group, Offsets: offsets}}}, r.Reply)
+	commit := &coordinatorv1.Commit{Group: r.Group, Offsets: offsets}
+	command := &coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: commit}}
+	if r.Producer != nil {
+		command.Command = &coordinatorv1.Command_TransactionalCommit{TransactionalCommit: &coordinatorv1.TransactionalCommit{Producer: r.Producer.Proto(), Commit: commit}}
+	}
+	c.proposeCommand(command, r.Reply)
 }
 
 // selectOffsetsToCommit returns the offsets of r that may be stored, or an error if the whole
@@ -23,13 +28,18 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 	switch {
 	case !isValidGroupID(r.Group):
 		return nil, ErrInvalidGroup
-	case c.stateMachine.committedOffsetCount+len(r.Offsets) > c.limits.Offsets || c.stateMachine.groups[r.Group] == nil && len(c.stateMachine.groups) >= c.limits.Groups:
+	case c.stateMachine.committedOffsetCount+c.stateMachine.pending.count+len(r.Offsets) > c.limits.Offsets || c.stateMachine.groups[r.Group] == nil && len(c.stateMachine.groups) >= c.limits.Groups:
 		return nil, ErrLimitReached
 	}
-	if err := c.validateOffsetCommitSender(r); err != nil {
-		return nil, err
+	// Producers before Kafka 2.5 do not name the member in a transactional commit. They rely on
+	// their transactional ID alone to fence their predecessors.
+	var g *serverAssignedGroup
+	if r.Producer == nil || !r.isFromNonMember() {
+		if err := c.validateOffsetCommitSender(r); err != nil {
+			return nil, err
+		}
+		g = c.serverAssignedGroups[r.Group]
 	}
-	g := c.serverAssignedGroups[r.Group]
 	accepted := make([]*coordinatorv1.Committed, 0, len(r.Offsets))
 	for i, o := range r.Offsets {
 		var err error
@@ -50,6 +60,10 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 	return accepted, nil
 }
 
+func (r *OffsetCommitRequest) isFromNonMember() bool {
+	return r.Generation < 0 && r.MemberID == "" && r.InstanceID == ""
+}
+
 // validateOffsetCommitSender checks that the sender may commit for the group. A non-member may
 // commit only while the group is empty.
 func (c *Coordinator) validateOffsetCommitSender(r *OffsetCommitRequest) error {
@@ -57,7 +71,6 @@ func (c *Coordinator) validateOffsetCommitSender(r *OffsetCommitRequest) error {
 		return b.validateOffsetCommitSender(r)
 	}
 	g := c.classicGroups[r.Group]
-	nonMember := r.Generation < 0 && r.MemberID == "" && r.InstanceID == ""
 	switch {
 	case r.Generation < 0 && (g == nil || g.state == Empty):
 		return nil
@@ -65,14 +78,15 @@ func (c *Coordinator) validateOffsetCommitSender(r *OffsetCommitRequest) error {
 		// Kafka reports an unknown group here, but its classic consumers rejoin only after this
 		// error.
 		return ErrOldGeneration
-	case nonMember:
+	case r.isFromNonMember():
 		return ErrUnknownMember
 	}
 	_, m, err := c.findMemberCheckingGeneration(r.Group, r.Generation, r.MemberID, r.InstanceID)
 	if err != nil {
 		return err
 	}
-	if g.renewSession(m); g.state == CompletingRebalance { // the member has not received its new assignment yet
+	// The member has not received its new assignment yet. Producers cannot handle that error.
+	if g.renewSession(m); g.state == CompletingRebalance && r.Producer == nil {
 		return ErrRebalancing
 	}
 	return nil
@@ -145,7 +159,19 @@ func (r *OffsetFetchRequest) serve(c *Coordinator) {
 			return
 		}
 	}
-	r.Reply(c.stateMachine.committedOffsets(r.Group, r.Partitions), nil)
+	offsets := c.stateMachine.committedOffsets(r.Group, r.Partitions)
+	if r.RequireStable {
+		for _, p := range c.stateMachine.pending.partitionsOf(r.Group, r.Partitions) {
+			if r.OnUnstable == nil {
+				r.Refuse(ErrUnstableOffsets)
+				return
+			}
+			r.OnUnstable(p)
+		}
+		pending := c.stateMachine.pending.byGroup[r.Group]
+		offsets = slices.DeleteFunc(offsets, func(o *coordinatorv1.Committed) bool { return pending[partitionOf(o)] != nil })
+	}
+	r.Reply(offsets, nil)
 }
 
 // ForEachCommitted calls f for every committed offset, sorted by group and partition.
@@ -231,7 +257,7 @@ func (c *Coordinator) ExpireOffsets(nowMillis int64, isTopicDeleted func(topic u
 		if proposed == groupsExpiredPerCallMax {
 			return
 		}
-		if c.classicGroups[id] == nil && c.serverAssignedGroups[id] == nil && s.lastUsedMillis(undeletedAt) < nowMillis-OffsetRetentionMillis {
+		if c.classicGroups[id] == nil && c.serverAssignedGroups[id] == nil && len(c.stateMachine.pending.byGroup[id]) == 0 && s.lastUsedMillis(undeletedAt) < nowMillis-OffsetRetentionMillis {
 			c.deleteGroup(id, ignoreResult)
 			proposed++
 		} else if gone := s.partitionsOfTopics(isTopicDeleted); len(gone) > 0 {

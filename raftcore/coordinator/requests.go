@@ -1,6 +1,9 @@
 package coordinator
 
-import coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+import (
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
+)
 
 // Request is a client request about a consumer group. Its Reply function is called exactly once and
 // must not block.
@@ -139,6 +142,9 @@ type OffsetCommitRequest struct {
 	Generation           int32
 	MemberID, InstanceID string
 	Offsets              []*coordinatorv1.Committed
+	// Producer, if set, makes the offsets part of its transaction, which must have begun at this
+	// coordinator (see actors.TransactionalOffsetCommit).
+	Producer *transaction.Producer
 	// OnOffsetRejected allows a partial commit. It is called before Reply for each element of
 	// Offsets that cannot be stored, and Reply then reports the result for the other elements. If
 	// it is nil, one such element fails the whole commit.
@@ -155,7 +161,11 @@ type OffsetFetchRequest struct {
 	MemberID    string
 	MemberEpoch int32
 	Partitions  []Partition
-	Reply       func([]*coordinatorv1.Committed, error)
+	// RequireStable withholds the offsets that an open transaction may change. OnUnstable is called
+	// before Reply for each such partition. If it is nil, the request fails with ErrUnstableOffsets.
+	RequireStable bool
+	OnUnstable    func(Partition)
+	Reply         func([]*coordinatorv1.Committed, error)
 }
 
 // DescribeGroupRequest asks for the state and members of a group.

@@ -36,15 +36,18 @@ func (c *CompactionState) appendTo(dst []byte) []byte {
 
 func (f *varintFieldDecoder) readCompactionState(highWatermark raftcore.Offset) CompactionState {
 	c := CompactionState{Revision: f.uvarint(), PackedEnd: f.offset(), PackBytes: int64(f.uvarintAtMost(math.MaxInt64)), CleanEnd: f.offset(), Horizon: f.offset(), PurgedEnd: f.offset()}
-	f.malformed = f.malformed || c.Revision == 0 || max(c.PackedEnd, c.CleanEnd, c.Horizon, c.PurgedEnd) > highWatermark
+	isAbsent := c == CompactionState{} && f.formatVersion >= stateFormat6
+	f.malformed = f.malformed || c.Revision == 0 && !isAbsent || max(c.PackedEnd, c.CleanEnd, c.Horizon, c.PurgedEnd) > highWatermark
 	return c
 }
 
-// Summary holds the offsets and sizes on which compaction bases its decisions.
+// Summary holds the main offsets and sizes of a partition.
 type Summary struct {
 	CompactionState
 	LogStart, HighWatermark raftcore.Offset
 	RowBytes                int64 // total size of the batches that are not in packs
+	// LastStable is the first offset of the oldest open transaction, or the high watermark.
+	LastStable raftcore.Offset
 }
 
 // DirtyStart returns the first offset whose key has not been used to remove earlier records.
@@ -54,7 +57,7 @@ func (s *Summary) DirtyStart() raftcore.Offset { return max(s.LogStart, s.CleanE
 func (s *Summary) RowsStart() raftcore.Offset { return max(s.LogStart, s.PackedEnd) }
 
 func (b *partitionState) summary() Summary {
-	return Summary{b.compaction, b.logStart, b.highWatermark, b.rowBytes()}
+	return Summary{b.compaction, b.logStart, b.highWatermark, b.rowBytes(), b.lastStable()}
 }
 
 // Summary returns the partition's current Summary.

@@ -23,6 +23,8 @@
 //	prefix|3|end offset    Time index block: the maximum record timestamp of 1,024 rows.
 //	prefix|4|end offset    Pack: the Raft index, size, times and terms of compacted records.
 //	prefix|5               History of compaction passes, from which tombstones expire.
+//	prefix|6|producer ID   The producer's latest transaction (package transaction).
+//	prefix|7|end|producer  Aborted transaction: its first offset, and the last stable offset after it.
 //
 // The records themselves stay in the Raft log. Read fetches the entry that a row points to, skips
 // the batches that were not accepted, and sets the base offset and leader epoch in the rest. There
@@ -38,15 +40,16 @@
 // # Control commands
 //
 // A payload is either a record batch or a control command: a Truncation, a ProducerExpiry, a
-// TimeIndexBackfill or a Replacement. The first three are shorter than a batch header, and a
-// Replacement lacks a batch's magic byte, so a client's batch can never be mistaken for a command.
-// Each is a magic string, a version byte and varints:
+// TimeIndexBackfill, a Replacement or a transaction command. The first three are shorter than a
+// batch header, and the others lack a batch's magic byte, so a client's batch can never be mistaken
+// for a command. Each is a magic string, a version byte and fields:
 //
 //	"mrtrunc" 1   uvarints To, Bytes, Discard
 //	"mrtrunc" 2   uvarints To, Bytes, Discard, Into (from raftcore.Version4)
 //	"mrforget" 1  uvarints ExpireSessionsBefore, TrimDedupWindowsBefore (from raftcore.Version3)
 //	"mrsum" 1     uvarint EndOffset, varint MaxTimestamp (from raftcore.Version4)
 //	"mrreplace-records" 1  the fields of Replacement, then a pack if any (from raftcore.Version8)
+//	"mrtransaction-cmd" 1  a ParticipantCommand in protobuf (from raftcore.Version8)
 //
 // # Retention and truncation
 //
@@ -75,10 +78,21 @@
 //
 // Offsets in [log start, PackedEnd) are read from packs, and later offsets through the offset
 // index. Compaction never moves the log start, so an offset in a gap is not out of range. It also
-// never removes the last record, so every read before the high watermark returns a batch.
+// never removes the last record, unless that is a marker or belongs to an aborted transaction.
 //
 // A batch from MarkToKeepOffsets can also leave gaps in the offset index. A batch's offsets are
 // therefore always counted by its last offset delta, and not by its record count.
+//
+// # Transactions
+//
+// A transactional batch is accepted only between the commands that begin and end its transaction
+// (see package transaction). If the transaction has records, its end command takes one offset. Read
+// returns that command as a Kafka control batch, the marker, or omits it.
+//
+// The last stable offset is the first offset of the oldest open transaction. Committed reads,
+// retention and compaction stop there. Read omits aborted batches itself, by the aborted index,
+// whereas Kafka leaves that to the client. Packs hold neither aborted batches nor markers, so the
+// aborted index covers only the offset index.
 //
 // # Searching by record timestamp
 //

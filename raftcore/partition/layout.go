@@ -20,13 +20,17 @@ const (
 	timeIndexKeySpace   = 3
 	packKeySpace        = 4
 	passHistoryKeySpace = 5
+	transactionKeySpace = 6
+	abortedKeySpace     = 7
 )
 
 // Format versions, stored in the first byte of each value. Older builds reject unknown formats, so
 // a new format is written only once the cluster version allows it. State format 3 requires
-// raftcore.Version3. State format 4 and row format 3 require raftcore.Version4. State format 5 and
-// row format 4 require raftcore.Version8, and are written only where their fields are needed.
+// raftcore.Version3. State format 4 and row format 3 require raftcore.Version4. State formats 5
+// and 6 and row format 4 require raftcore.Version8, and are written only where their fields are
+// needed.
 const (
+	stateFormat6    = 6
 	stateFormat5    = 5
 	stateFormat4    = 4
 	stateFormat3    = 3
@@ -40,7 +44,7 @@ const (
 
 // Maximum encoded sizes, used to size buffers.
 const (
-	stateBytesMax     = 1 + 17*binary.MaxVarintLen64
+	stateBytesMax     = 1 + 19*binary.MaxVarintLen64
 	indexRowBytesMax  = 1 + 6*binary.MaxVarintLen64 // plus a varint per skipped payload
 	timeBlockBytesMax = 1 + binary.MaxVarintLen64
 	sessionBytesMax   = 1 + binary.MaxVarintLen16 + 2*binary.MaxVarintLen64 + 1 + dedupWindowBatches*(2*binary.MaxVarintLen32+binary.MaxVarintLen64)
@@ -70,7 +74,8 @@ type partitionState struct {
 
 	openTimeIndexBlock timeIndexBlock // the time index block that is still being filled (from Version4)
 
-	compaction CompactionState
+	compaction   CompactionState
+	transactions transactionOffsets
 }
 
 // rowsStart returns the first offset that is read through the offset index. Earlier offsets are
@@ -135,7 +140,9 @@ func stateFormatForVersion(v raftcore.Version) byte {
 
 func appendPartitionState(dst []byte, b partitionState) []byte {
 	version := stateFormatForVersion(b.clusterVersion)
-	if b.compaction != (CompactionState{}) {
+	if b.transactions != (transactionOffsets{}) {
+		version = stateFormat6
+	} else if b.compaction != (CompactionState{}) {
 		version = stateFormat5
 	}
 	dst = append(dst, version)
@@ -157,6 +164,9 @@ func appendPartitionState(dst []byte, b partitionState) []byte {
 	}
 	if version >= stateFormat5 {
 		dst = b.compaction.appendTo(dst)
+	}
+	if version >= stateFormat6 {
+		dst = b.transactions.appendTo(dst)
 	}
 	return dst
 }
@@ -274,7 +284,7 @@ func loadPartitionState(v store.View, prefix []byte) (partitionState, error) {
 	if err != nil {
 		return partitionState{}, fmt.Errorf("partition: read the stored partition state: %w", err)
 	}
-	f := newVarintFieldDecoder(value, stateFormat2, stateFormat5)
+	f := newVarintFieldDecoder(value, stateFormat2, stateFormat6)
 	b := partitionState{highWatermark: raftcore.Offset(f.uvarintAtMost(offsetMax)), logStart: raftcore.Offset(f.uvarintAtMost(offsetMax)), logAppendTimeMillis: f.varint()}
 	b.totalBytesWritten, b.bytesBeforeLogStart, b.lastDeletableRaftIndex = f.uvarintAtMost(math.MaxInt64), f.uvarint(), raftcore.Index(f.uvarint())
 	if f.formatVersion >= stateFormat3 {
@@ -289,6 +299,9 @@ func loadPartitionState(v store.View, prefix []byte) (partitionState, error) {
 	if f.formatVersion >= stateFormat5 {
 		b.compaction = f.readCompactionState(b.highWatermark)
 		f.malformed = f.malformed || !b.clusterVersion.Has(raftcore.FeatureCompaction) || !b.hasPackedRange() && b.compaction.PackBytes != 0
+	}
+	if f.formatVersion >= stateFormat6 {
+		b.transactions = f.readTransactionOffsets(b.highWatermark)
 	}
 	if !f.fullyDecoded() || b.logStart > b.highWatermark || b.bytesBeforeLogStart > b.totalBytesWritten || b.rowsStart() == b.highWatermark && b.rowBytes() != 0 {
 		return partitionState{}, corruptErrorf("cannot decode the stored partition state %x", value)

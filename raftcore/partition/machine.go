@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
 // Hard limits that Apply enforces regardless of node configuration. They are part of the replicated
@@ -30,6 +31,7 @@ type StateMachine struct {
 	producerSessions  producerSessionTable
 	packs             packDirectory
 	passHistory       PassHistory
+	transactions      *transaction.ParticipantState
 
 	// The following fields are temporary state for the Raft entry being applied.
 	skippedPayloadIndexes []uint64 // indexes of the entry's rejected batches and commands
@@ -53,6 +55,9 @@ func Open(v store.View, prefix []byte, l Limits) (*StateMachine, error) {
 		return nil, err
 	}
 	if err := m.loadPacks(v); err != nil {
+		return nil, err
+	}
+	if err := m.loadTransactions(v); err != nil {
 		return nil, err
 	}
 	return m, m.loadProducerSessions(v)
@@ -145,9 +150,9 @@ func (m *StateMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.B
 	for i, payload := range e.Payloads {
 		var isCommand bool
 		if outcomes[i], isCommand = m.applyControlCommand(payload, at.Index, before.highWatermark, len(e.Payloads) == 1, b); !isCommand {
-			outcomes[i] = m.applyRecordBatch(payload)
+			outcomes[i] = m.applyRecordBatch(payload, b)
 		}
-		if isCommand || outcomes[i].Verdict != raftcore.Accepted {
+		if outcomes[i].Count == 0 || outcomes[i].Verdict != raftcore.Accepted { // the payload has no offset
 			m.skippedPayloadIndexes = append(m.skippedPayloadIndexes, uint64(i))
 			continue
 		}
@@ -193,16 +198,19 @@ func (m *StateMachine) applyControlCommand(payload []byte, at raftcore.Index, en
 	if IsReplacement(payload) && isOnlyPayload && m.state.clusterVersion.Has(raftcore.FeatureCompaction) {
 		return m.applyReplacement(payload, at, b), true
 	}
+	if c, ok := decodeTransactionCommand(payload); ok && m.state.clusterVersion.Has(raftcore.FeatureTransactions) {
+		return m.applyTransactionCommand(c, b), true
+	}
 	return o, false
 }
 
-func (m *StateMachine) applyRecordBatch(payload []byte) raftcore.Outcome {
+func (m *StateMachine) applyRecordBatch(payload []byte, b *store.Batch) raftcore.Outcome {
 	if len(payload) > BatchBytesMax {
 		return raftcore.Outcome{Verdict: raftcore.TooLarge, Offset: -1}
 	}
 	info, err := recordbatch.ParseStoredHeader(payload)
 	// The node that received an invalid batch reports the details to the client.
-	if err != nil || !m.hasValidOffsets(&info) || info.LogAppendTime && !m.state.clusterVersion.Has(raftcore.FeatureLogAppendTime) {
+	if err != nil || !m.hasValidOffsets(&info) || !m.hasValidAttributes(&info) {
 		return raftcore.Outcome{Verdict: raftcore.Invalid, Offset: -1}
 	}
 	o := raftcore.Outcome{Offset: -1, Count: uint32(info.Count)}
@@ -212,6 +220,10 @@ func (m *StateMachine) applyRecordBatch(payload []byte) raftcore.Outcome {
 	}
 	var session slabRef
 	if info.ProducerID >= 0 {
+		if err := m.checkTransaction(&info); err != nil {
+			o.Verdict, o.Value = raftcore.Refused, err
+			return o
+		}
 		o, session = m.checkProducerSequence(&info)
 	}
 	if o.Verdict == raftcore.Accepted && m.keepsOffsets(&info) && raftcore.Offset(info.BaseOffset) < m.state.highWatermark {
@@ -223,7 +235,20 @@ func (m *StateMachine) applyRecordBatch(payload []byte) raftcore.Outcome {
 	if o.Verdict == raftcore.Accepted {
 		o.Offset = m.acceptBatch(&info, session)
 	}
+	if o.Verdict == raftcore.Accepted && info.Transactional {
+		m.transactions.RecordWrite(info.ProducerID, o.Offset, b)
+		m.updateFirstUnstable()
+	}
 	return o
+}
+
+// hasValidAttributes reports whether a batch with these attributes may be proposed. Markers are
+// never proposed as batches.
+func (m *StateMachine) hasValidAttributes(info *recordbatch.Info) bool {
+	if info.Transactional && (info.Control || m.keepsOffsets(info) || !m.state.clusterVersion.Has(raftcore.FeatureTransactions)) {
+		return false
+	}
+	return !info.LogAppendTime || m.state.clusterVersion.Has(raftcore.FeatureLogAppendTime)
 }
 
 func (m *StateMachine) checkProducerSequence(info *recordbatch.Info) (o raftcore.Outcome, at slabRef) {
@@ -316,12 +341,15 @@ func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before parti
 	b.Set(m.partitionStateKey, appendPartitionState(buf, m.state))
 }
 
-// deleteTruncatedIndexRows deletes the offset index rows and time index blocks before rowsStart.
-// It keeps the row that contains that offset.
+// deleteTruncatedIndexRows deletes the offset index rows, time index blocks and aborted transactions
+// before rowsStart. It keeps those that contain that offset.
 func (m *StateMachine) deleteTruncatedIndexRows(b *store.Batch) {
 	b.DeleteRange(indexRowKey(m.keyPrefix, 0), indexRowKey(m.keyPrefix, m.offsetIndexStart))
 	if m.state.clusterVersion.Has(raftcore.FeatureTimeIndex) {
 		b.DeleteRange(timeIndexBlockKey(m.keyPrefix, 0), timeIndexBlockKey(m.keyPrefix, m.state.rowsStart()+1))
+	}
+	if m.state.transactions.abortedEnd > 0 {
+		b.DeleteRange(abortedIndexKey(m.keyPrefix, 0), abortedIndexKey(m.keyPrefix, m.state.rowsStart()+1))
 	}
 }
 

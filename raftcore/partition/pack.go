@@ -40,6 +40,8 @@ type StoredBatch struct {
 	Data         []byte
 	Info         recordbatch.Info
 	AppendMillis int64 // when the batch was first appended, by the leaders' clocks
+	// IsAborted is set by ReadStored for a batch of an aborted transaction.
+	IsAborted bool
 }
 
 // BaseOffset returns the first offset of the batch. Compaction may have removed its record.
@@ -172,7 +174,7 @@ func decodePackBody(body []byte) (batches []StoredBatch, ok bool) {
 		if err != nil || info.BaseOffset < end || info.BaseOffset > offsetMax {
 			return nil, false
 		}
-		batches, end, f.unreadBytes = append(batches, StoredBatch{data, info, millis}), info.EndOffset(), f.unreadBytes[n:]
+		batches, end, f.unreadBytes = append(batches, StoredBatch{Data: data, Info: info, AppendMillis: millis}), info.EndOffset(), f.unreadBytes[n:]
 	}
 	return batches, true
 }

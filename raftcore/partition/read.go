@@ -19,6 +19,11 @@ type ReadOptions struct {
 	IndexRowsPerScan int // index rows to load per scan; 0 means 32
 	// WithAppendTimes replaces each batch's leader epoch with its append time in Unix seconds.
 	WithAppendTimes bool
+	// CommittedOnly stops at the last stable offset, and omits the batches of aborted transactions.
+	CommittedOnly bool
+	// WithMarkers includes the markers of transactions. If the read then omits offsets and returns
+	// no batch, it returns a commit marker at the last of them, so that a Kafka client advances.
+	WithMarkers bool
 	// BeforeRead, if set, is called before Raft entries are read. It receives the approximate size
 	// of their batches.
 	BeforeRead func(bytes int)
@@ -39,8 +44,10 @@ func EntriesIn(v store.View, g raftcore.GroupID, generation uint64) RaftEntrySou
 type Chunk struct {
 	Batches [][]byte // with base offset and leader epoch set; owned by the caller
 	// Next is the offset at which to continue. Batches holds every record from the requested offset
-	// up to Next. Only a read at the high watermark returns no batches.
+	// up to Next that the options select. If a partition has transactions, Next can advance although
+	// there are no batches.
 	Next          raftcore.Offset
+	LastStable    raftcore.Offset
 	HighWatermark raftcore.Offset
 	LogStart      raftcore.Offset
 	Compaction    CompactionState
@@ -57,18 +64,24 @@ func ReadBounds(v store.View, prefix []byte) (logStart, highWatermark raftcore.O
 // limit. If from is the high watermark, the chunk is empty. If from is outside the log, the error
 // is an *OutOfRangeError.
 func Read(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset, opts ReadOptions) (Chunk, error) {
-	f := readResultBuilder{entrySource: src, bytesLeft: opts.MaxBytes, withAppendTimes: opts.WithAppendTimes}
+	f := readResultBuilder{entrySource: src, bytesLeft: opts.MaxBytes, withAppendTimes: opts.WithAppendTimes, withMarkers: opts.WithMarkers, omittedEpoch: -1}
 	if err := f.read(v, prefix, from, &opts); err != nil {
 		return Chunk{}, err
+	}
+	if opts.WithMarkers && len(f.result.Batches) == 0 && f.result.Next > from {
+		marker := recordbatch.NewMarker(0, 0, true, recordbatch.NoTimestamp)
+		recordbatch.SetBase(marker, int64(f.result.Next-1), f.omittedEpoch)
+		f.result.Batches = [][]byte{marker}
 	}
 	return f.result, nil
 }
 
 // ReadStored is like Read, but also returns the header and append time of each batch. It returns
-// the rest of the last Raft entry even if that exceeds maxBytes, so that no entry is read twice.
+// the rest of the last Raft entry even if that exceeds maxBytes, so that no entry is read twice. It
+// stops at the last stable offset, and includes markers and aborted batches.
 func ReadStored(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset, maxBytes int) ([]StoredBatch, error) {
 	f := readResultBuilder{entrySource: src, bytesLeft: maxBytes, collectsStored: true}
-	if err := f.read(v, prefix, from, &ReadOptions{}); err != nil {
+	if err := f.read(v, prefix, from, &ReadOptions{CommittedOnly: true}); err != nil {
 		return nil, err
 	}
 	return f.stored, nil
@@ -82,14 +95,17 @@ func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offs
 	if from < b.logStart || from > b.highWatermark {
 		return &OutOfRangeError{from, b.logStart, b.highWatermark}
 	}
-	f.result = Chunk{Next: from, HighWatermark: b.highWatermark, LogStart: b.logStart, Compaction: b.compaction}
+	f.result = Chunk{Next: from, LastStable: b.lastStable(), HighWatermark: b.highWatermark, LogStart: b.logStart, Compaction: b.compaction}
+	if f.end = b.highWatermark; opts.CommittedOnly {
+		f.end, f.aborted = f.result.LastStable, abortedFilter{view: v, keyPrefix: prefix, abortedEnd: b.transactions.abortedEnd}
+	}
 	for f.result.Next < b.compaction.PackedEnd && !f.isFull() {
 		if err := f.addNextPack(v, prefix, opts.BeforeRead); err != nil {
 			return err
 		}
 	}
 	scan := cmp.Or(opts.IndexRowsPerScan, indexRowsPerScan)
-	for f.result.Next < b.highWatermark && !f.isFull() {
+	for f.result.Next < f.end && !f.isFull() {
 		rows, err := indexRowsFrom(v, prefix, f.result.Next, b.highWatermark, scan)
 		if err != nil {
 			return err
@@ -155,8 +171,13 @@ type readResultBuilder struct {
 	entrySource        RaftEntrySource
 	bytesLeft          int
 	withAppendTimes    bool // put each batch's append time in its leader epoch field
-	byteLimitReached   bool // a batch did not fit, so no more are added
-	entryExceededLimit bool // the batches of a Raft entry did not fit, so no more entries are read
+	withMarkers        bool
+	end                raftcore.Offset // batches from this offset on are not read
+	aborted            abortedFilter   // the zero value omits nothing
+	hasAdvanced        bool            // a batch was added or omitted
+	omittedEpoch       int32           // leader epoch of the last omitted batch
+	byteLimitReached   bool            // a batch did not fit or is beyond end, so no more are added
+	entryExceededLimit bool            // the batches of a Raft entry did not fit, so no more entries are read
 
 	// If collectsStored is set, batches are also added to stored, and entries are added whole.
 	collectsStored bool
@@ -193,7 +214,7 @@ func (f *readResultBuilder) indexRowsWithinByteLimit(rows []offsetIndexRow, b *p
 	bytes := 0
 	for i := range rows {
 		size := batchBytesOfFirstRow(rows[i:], b)
-		if (i > 0 || len(f.result.Batches) > 0) && size > f.bytesLeft-bytes {
+		if rows[i].firstOffset >= f.end || (i > 0 || f.hasAdvanced) && size > f.bytesLeft-bytes {
 			rows, f.entryExceededLimit = rows[:i], true
 			break
 		}
@@ -237,6 +258,7 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 			refused = refused[1:]
 			continue
 		}
+		payload = markerOrBatch(payload, r.logAppendTimeMillis)
 		info, err := recordbatch.ParseStoredHeader(payload)
 		if err != nil {
 			return corruptErrorf("Raft entry %d has an invalid header in record batch %d: %v", r.raftIndex, i, err)
@@ -251,14 +273,34 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 			info.BaseOffset = int64(offset)
 		}
 		info.LeaderEpoch = epochOfTerm(at.Term)
-		if f.addBatch(&StoredBatch{payload, info, r.logAppendTimeMillis}); f.byteLimitReached {
-			return nil
+		if err := f.addUnlessOmitted(&StoredBatch{Data: payload, Info: info, AppendMillis: r.logAppendTimeMillis}); err != nil || f.byteLimitReached {
+			return err
 		}
 		offset = raftcore.Offset(info.EndOffset())
 	}
 	if offset != r.endOffset() {
 		return corruptErrorf("the records in Raft entry %d end at offset %d, but the offset index expects them to end at offset %d", r.raftIndex, offset, r.endOffset())
 	}
+	return nil
+}
+
+// addUnlessOmitted adds a batch from the offset index to the chunk, unless the read omits it because
+// of a transaction. An omitted batch counts against the byte limit, which bounds the work of a read.
+func (f *readResultBuilder) addUnlessOmitted(b *StoredBatch) (err error) {
+	if f.byteLimitReached = b.BaseOffset() >= f.end; f.byteLimitReached || b.EndOffset() <= f.result.Next {
+		return nil
+	}
+	if b.Info.Transactional && !b.Info.Control {
+		if b.IsAborted, err = f.aborted.isAborted(b.Info.ProducerID, b.BaseOffset()); err != nil {
+			return err
+		}
+	}
+	if f.collectsStored || !b.IsAborted && (f.withMarkers || !b.Info.Control) {
+		f.addBatch(b)
+		return nil
+	}
+	f.result.Next, f.hasAdvanced, f.omittedEpoch = b.EndOffset(), true, b.Info.LeaderEpoch
+	f.bytesLeft -= len(b.Data)
 	return nil
 }
 
@@ -286,6 +328,6 @@ func (f *readResultBuilder) addBatch(b *StoredBatch) {
 	}
 	recordbatch.SetBase(b.Data, b.Info.BaseOffset, epoch)
 	f.result.Batches = append(f.result.Batches, b.Data)
-	f.result.Next = b.EndOffset()
+	f.result.Next, f.hasAdvanced = b.EndOffset(), true
 	f.bytesLeft -= len(b.Data)
 }

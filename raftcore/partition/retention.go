@@ -43,7 +43,10 @@ func LoadOldestRecord(v store.View, prefix []byte, src RaftEntrySource) (Oldest,
 		return Oldest{Offset: b.logStart, TimeMillis: math.MaxInt64}, err
 	}
 	if b.hasPackedRange() {
-		millis, _, err := b.appendTimeAtOffset(v, prefix, src, b.logStart)
+		millis, found, err := b.appendTimeAtOffset(v, prefix, src, b.logStart)
+		if !found { // compaction has removed the markers and aborted records, and nothing else is left
+			millis = math.MaxInt64
+		}
 		return Oldest{Offset: b.logStart, TimeMillis: millis}, err
 	}
 	r, err := indexRowAt(v, prefix, b.logStart, b.highWatermark)
@@ -64,8 +67,9 @@ func (r Retention) Due(o Oldest, bytes, nowMillis int64) bool {
 }
 
 // Truncation returns the command that the leader should propose to enforce r at nowMillis, or false
-// if none is needed. The result depends only on the view and the time, and takes a few seeks to
-// compute. In a compacted partition it also reads the deleted packs' keys, and at most one pack.
+// if none is needed. It keeps the records from the last stable offset on. The result depends only
+// on the view and the time, and takes a few seeks to compute. In a compacted partition it also reads
+// the deleted packs' keys, and at most one pack.
 func (r Retention) Truncation(v store.View, prefix []byte, src RaftEntrySource, nowMillis int64) (Truncation, bool, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil || b.logStart == b.highWatermark {
@@ -84,7 +88,7 @@ func (r Retention) Truncation(v store.View, prefix []byte, src RaftEntrySource, 
 		}
 		to = max(to, bySize)
 	}
-	if to <= b.logStart {
+	if to = min(to, b.lastStable()); to <= b.logStart {
 		return Truncation{}, false, nil
 	}
 	t, err := b.newTruncationToOffset(v, prefix, to)

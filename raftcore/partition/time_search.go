@@ -236,7 +236,7 @@ func (s *timeSearch) maxTimestampInPacks() (int64, error) {
 // batchesOfRow returns the batches of the Raft entry that the index row r points to. It omits those
 // that end before rowsStart.
 func (s *timeSearch) batchesOfRow(r *offsetIndexRow) ([]StoredBatch, error) {
-	fill := readResultBuilder{result: Chunk{Next: max(r.firstOffset, s.rowsStart()), HighWatermark: s.highWatermark}, entrySource: s.entrySource, collectsStored: true}
+	fill := readResultBuilder{result: Chunk{Next: max(r.firstOffset, s.rowsStart()), HighWatermark: s.highWatermark}, entrySource: s.entrySource, end: s.highWatermark, collectsStored: true}
 	err := fill.addBatchesOfIndexRow(r)
 	return fill.stored, err
 }
@@ -263,7 +263,7 @@ func (s *timeSearch) forEachPackedRecord(p *Pack, millis int64, f func(Timed) bo
 func (s *timeSearch) forEachRecordOf(batches []StoredBatch, millis int64, f func(Timed) bool) (err error) {
 	for i, more := 0, true; i < len(batches) && more; i++ {
 		b := &batches[i]
-		if b.Info.MaxTimestamp < millis {
+		if b.Info.MaxTimestamp < millis || b.Info.Control {
 			continue
 		}
 		if b.Info.Compression != 0 {

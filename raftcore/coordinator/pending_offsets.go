@@ -1,0 +1,172 @@
+package coordinator
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
+)
+
+// This file holds the offsets of open transactions. As in Kafka, the offset that is later in the
+// log wins, whichever transaction commits first.
+
+// groupPartition identifies a committed offset.
+type groupPartition struct {
+	group string
+	Partition
+}
+
+// pendingOffsets indexes the offsets of open transactions.
+type pendingOffsets struct {
+	byGroup      map[string]map[Partition]*coordinatorv1.PendingOffsets
+	byProducerID map[int64]map[groupPartition]bool
+	count        int
+}
+
+func (p *pendingOffsets) entries(at groupPartition) []*coordinatorv1.PendingOffsets_Entry {
+	return p.byGroup[at.group][at.Partition].GetEntries()
+}
+
+// set replaces the entries of one group and partition.
+func (p *pendingOffsets) set(at groupPartition, entries []*coordinatorv1.PendingOffsets_Entry) {
+	for _, e := range p.entries(at) {
+		deleteNested(p.byProducerID, e.GetProducerId(), at)
+	}
+	p.count += len(entries) - len(p.entries(at))
+	if len(entries) == 0 {
+		deleteNested(p.byGroup, at.group, at.Partition)
+		return
+	}
+	setNested(&p.byGroup, at.group, at.Partition, &coordinatorv1.PendingOffsets{Group: at.group, Entries: entries})
+	for _, e := range entries {
+		setNested(&p.byProducerID, e.GetProducerId(), at, true)
+	}
+}
+
+func setNested[A, B comparable, V any](m *map[A]map[B]V, a A, b B, v V) {
+	if *m == nil {
+		*m = map[A]map[B]V{}
+	}
+	if (*m)[a] == nil {
+		(*m)[a] = map[B]V{}
+	}
+	(*m)[a][b] = v
+}
+
+func deleteNested[A, B comparable, V any](m map[A]map[B]V, a A, b B) {
+	if delete(m[a], b); len(m[a]) == 0 {
+		delete(m, a)
+	}
+}
+
+// partitionsOf returns those of the wanted partitions in which a group has pending offsets. If
+// wanted is nil, it returns all of them, sorted.
+func (p *pendingOffsets) partitionsOf(group string, wanted []Partition) []Partition {
+	pending := p.byGroup[group]
+	switch {
+	case len(pending) == 0:
+		return nil
+	case wanted == nil:
+		return slices.SortedFunc(maps.Keys(pending), comparePartitions)
+	}
+	return slices.DeleteFunc(slices.Clone(wanted), func(w Partition) bool { return pending[w] == nil })
+}
+
+// Transactions returns the state of the transactional IDs that this group coordinates.
+func (m *StateMachine) Transactions() *transaction.CoordinatorState { return m.transactions }
+
+// OffsetTransactions returns the transactions that commit offsets to this group.
+func (m *StateMachine) OffsetTransactions() *transaction.ParticipantState {
+	return m.offsetTransactions
+}
+
+// applyTransactionCommand applies one of the commands that require raftcore.FeatureTransactions.
+func (m *StateMachine) applyTransactionCommand(c *coordinatorv1.Command, term uint64, now int64, b *store.Batch) raftcore.Outcome {
+	switch c := c.GetCommand().(type) {
+	case *coordinatorv1.Command_Transaction:
+		return m.transactions.Apply(c.Transaction, term, now)
+	case *coordinatorv1.Command_RecoverTransactions:
+		m.transactions.ApplyRecovery(c.RecoverTransactions, now)
+		return raftcore.Outcome{}
+	case *coordinatorv1.Command_Participant:
+		o, effect := m.offsetTransactions.Apply(c.Participant, now, b)
+		if effect.Closed != nil {
+			m.endPendingOffsets(c.Participant.GetProducer().GetId(), effect.Committed, now, b)
+		}
+		return o
+	case *coordinatorv1.Command_TransactionalCommit:
+		return m.applyTransactionalCommit(c.TransactionalCommit, b)
+	}
+	return raftcore.Outcome{Verdict: raftcore.Invalid}
+}
+
+func (m *StateMachine) applyTransactionalCommit(c *coordinatorv1.TransactionalCommit, b *store.Batch) raftcore.Outcome {
+	group, producer := c.GetCommit().GetGroup(), transaction.ProducerOf(c.GetProducer())
+	switch {
+	case !isValidGroupID(group):
+		return raftcore.Outcome{Verdict: raftcore.Invalid}
+	case !m.offsetTransactions.Accepts(producer):
+		return raftcore.Outcome{Verdict: raftcore.Refused, Value: transaction.ErrNotBegun}
+	}
+	for _, o := range c.GetCommit().GetOffsets() {
+		at := groupPartition{group, partitionOf(o)}
+		others := slices.DeleteFunc(slices.Clone(m.pending.entries(at)), func(e *coordinatorv1.PendingOffsets_Entry) bool { return e.GetProducerId() == producer.ID })
+		m.storePendingOffsets(at, append(others, &coordinatorv1.PendingOffsets_Entry{ProducerId: producer.ID, Offset: o}), b)
+	}
+	return raftcore.Outcome{}
+}
+
+// endPendingOffsets commits or discards the offsets of a producer's transaction.
+func (m *StateMachine) endPendingOffsets(producerID int64, commit bool, now int64, b *store.Batch) {
+	for _, at := range slices.SortedFunc(maps.Keys(m.pending.byProducerID[producerID]), func(a, b groupPartition) int {
+		return cmp.Or(cmp.Compare(a.group, b.group), comparePartitions(a.Partition, b.Partition))
+	}) {
+		entries := m.pending.entries(at)
+		i := slices.IndexFunc(entries, func(e *coordinatorv1.PendingOffsets_Entry) bool { return e.GetProducerId() == producerID })
+		if !commit {
+			m.storePendingOffsets(at, slices.Concat(entries[:i], entries[i+1:]), b)
+			continue
+		}
+		m.storeOffset(at.group, entries[i].GetOffset(), now, b)
+		m.storePendingOffsets(at, entries[i+1:], b)
+	}
+}
+
+// storePendingOffsets replaces the pending offsets of one group and partition.
+func (m *StateMachine) storePendingOffsets(at groupPartition, entries []*coordinatorv1.PendingOffsets_Entry, b *store.Batch) {
+	if len(entries)+len(m.pending.entries(at)) == 0 {
+		return
+	}
+	if m.pending.set(at, entries); len(entries) == 0 {
+		b.Delete(pendingOffsetKey(m.keyPrefix, at))
+		return
+	}
+	putProtoMessage(b, pendingOffsetKey(m.keyPrefix, at), m.pending.byGroup[at.group][at.Partition])
+}
+
+func pendingOffsetKey(prefix []byte, at groupPartition) []byte {
+	key := offsetKey(prefix, at.group, at.Partition)
+	key[len(prefix)] = pendingOffsetKeySpace
+	return key
+}
+
+func (m *StateMachine) loadPendingOffsets(key, value []byte) error {
+	p := new(coordinatorv1.PendingOffsets)
+	if err := decodeStoredMessage(value, p); err != nil {
+		return err
+	}
+	var at groupPartition
+	for _, e := range p.GetEntries() {
+		at = groupPartition{p.GetGroup(), partitionOf(e.GetOffset())}
+		if e.GetOffset() == nil || m.offsetTransactions.Open(e.GetProducerId()) == nil || !slices.Equal(pendingOffsetKey(nil, at)[1:], key) {
+			return fmt.Errorf("%w: pending offset %v has an invalid key or no open transaction", ErrCorrupt, e)
+		}
+	}
+	m.pending.set(at, p.GetEntries())
+	return nil
+}
